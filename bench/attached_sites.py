@@ -40,7 +40,7 @@ def attached_sites(folder: Path, plan: Plan) -> Figures:
             "connections to the other sites",
         )
         span_s = plan.window_s / (2 * ROUNDS)
-        rounds = [(run(_writes(north, "shared", span_s)), run(_writes(north, "own", span_s)))
+        rounds = [(run(_write_rate(north, "shared", span_s)), run(_write_rate(north, "own", span_s)))
                   for _ in range(ROUNDS)]  # fmt: skip
         figures.extra["attached x"] = statistics.median(shared / local for shared, local in rounds)
         shared, local = (statistics.median(rates) for rates in zip(*rounds, strict=True))
@@ -53,7 +53,7 @@ def attached_sites(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-async def _writes(site: RealSite, prefix: str, span_s: float) -> float:
+async def _write_rate(site: RealSite, prefix: str, span_s: float) -> float:
     """Return the writes per second that native clients achieve under `prefix`."""
     async with AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(site.members.client()) for _ in range(CLIENTS)]

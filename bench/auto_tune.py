@@ -25,8 +25,8 @@ from gateway.aio.loop import run
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction
-from tests.cluster.storage.sites.far_line import FarLine
 from tests.cluster.storage.sites.site_processes import RealSites
+from tests.cluster.storage.sites.wan_link import WanLink
 from tests.system.waiting import Background
 
 PREFIX: Final = b"readings/"
@@ -51,11 +51,11 @@ def start_pair(folder: Path, stack: ExitStack, *, policies: list[str], is_real_t
     sites = RealSites(
         folder,
         rules=[{"match": f"{PREFIX.decode()}*", "at": ["north", "south"], "policies": policies}],
-        ways=lambda _from_site, _to_site, port: FarLine(port, background, delay_s=ROUND_TRIP_S / 2).address,
+        ways=lambda _from_site, _to_site, port: WanLink(port, background, delay_s=ROUND_TRIP_S / 2).address,
     )
     stack.push(sites)
     for site in sites.sites.values():
-        site.members.begin()
+        site.members.start_all()
         site.storages[1].start(*(() if is_real_time else (sys.executable, "-c", _WITH_SHORT_PERIODS)))
     return sites
 

@@ -21,7 +21,7 @@ from drivers.can.bus.library import open_library_bus
 
 RATE = 4000  # frames per second
 STEP_S = 0.001
-REST_S = 2.0  # time allowed for the last frames to arrive
+DRAIN_TIMEOUT_S = 2.0  # time allowed for the last frames to arrive
 SERIAL = "slcan"
 GROUP = "239.74.163.2"
 OPTIONS: dict[str, dict[str, float]] = {SERIAL: {"sleep_after_open": 0.0}, "udp_multicast": {"hop_limit": 0}}
@@ -41,7 +41,7 @@ def send_all(send: Send, count: int) -> None:
 
 
 @contextmanager
-def channel_of(interface: str) -> Iterator[tuple[str, Send]]:
+def open_channel(interface: str) -> Iterator[tuple[str, Send]]:
     """Yield the channel to read and a function that sends frames to it, as slcan text or
     through python-can.
     """
@@ -66,7 +66,7 @@ def channel_of(interface: str) -> Iterator[tuple[str, Send]]:
         yield GROUP, send_frames
 
 
-async def ours(interface: str, channel: str, send: Send, count: int) -> None:
+async def read_with_driver(interface: str, channel: str, send: Send, count: int) -> None:
     """Send `count` frames and receive them as the gateway's driver does."""
     received, done = 0, asyncio.Event()
 
@@ -79,7 +79,7 @@ async def ours(interface: str, channel: str, send: Send, count: int) -> None:
     async with open_library_bus(interface, channel, OPTIONS[interface]) as bus:
         reading = asyncio.create_task(bus.receive(on_frames))
         await asyncio.to_thread(send_all, send, count)
-        async with asyncio.timeout(REST_S):
+        async with asyncio.timeout(DRAIN_TIMEOUT_S):
             await done.wait()
         reading.cancel()
 
@@ -98,24 +98,24 @@ async def notifier(interface: str, channel: str, send: Send, count: int) -> None
         reader = can.Notifier(bus, [on_message], loop=asyncio.get_running_loop())
         await asyncio.to_thread(send_all, send, count)
         with suppress(TimeoutError):  # it loses some frames on a busy machine
-            async with asyncio.timeout(REST_S):
+            async with asyncio.timeout(DRAIN_TIMEOUT_S):
                 await done.wait()
         reader.stop()
 
 
-async def nobody(_interface: str, _channel: str, send: Send, count: int) -> None:
+async def send_only(_interface: str, _channel: str, send: Send, count: int) -> None:
     """Send `count` frames without a receiver, to measure the sender alone."""
     await asyncio.to_thread(send_all, send, count)
 
 
-READERS = {"ours": ours, "notifier": notifier, "nobody": nobody}
+READERS = {"ours": read_with_driver, "notifier": notifier, "nobody": send_only}
 
 
 def main(interface: str, reader: str, count: int) -> None:
     """Measure one reader on one interface, and print the CPU time per frame in µs."""
 
     async def run() -> float:
-        with channel_of(interface) as (channel, send):
+        with open_channel(interface) as (channel, send):
             read = READERS[reader]
             await read(interface, channel, send, RATE // 4)  # warm-up: load modules and start threads
             started = time.process_time()

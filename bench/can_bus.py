@@ -22,7 +22,7 @@ from drivers.can.database.dbc import read_dbc
 RATE: Final = 4000  # frames per second: a full bus at 500 kbit/s
 CHANGING: Final = 3
 DEVICES: Final = 5
-TURNS: Final = 5  # repetitions; the median is reported
+REPETITIONS: Final = 5  # repetitions; the median is reported
 MESSAGES: Final = read_dbc(DATABASE, "bench.dbc").messages
 TAGS: Final = sum(len(message.signals) for message in MESSAGES)
 SITE: Final = """
@@ -43,7 +43,7 @@ def full_bus(folder: Path, plan: Plan) -> Figures:
     """
     figures = Figures(row="can bus")
     for scan in ("normal", "at-once"):
-        percent, received, rss_mb = _measured(folder / scan, plan, scan)
+        percent, received, rss_mb = _measure(folder / scan, plan, scan)
         figures.extra[f"{scan} percent"] = percent
         figures.rss_mb = max(rss_mb, figures.rss_mb or 0.0)
         figures.lines.append(
@@ -53,7 +53,7 @@ def full_bus(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def beside_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_with_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure a full bus while the gateway also polls a Modbus site as fast as it can.
 
     No frame may be lost.
@@ -63,7 +63,7 @@ def beside_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures:
     with plant(programs, folder, mode=Mode.ALL, units=plan.devices, registers=plan.registers,
                ports=plan.connections, logs_reads=False) as load:  # fmt: skip
         before = load.counters()
-        percent, received, rss_mb = _measured(folder / "site", plan, "normal", load)
+        percent, received, rss_mb = _measure(folder / "site", plan, "normal", load)
         after = load.counters()
     figures.seconds = (after["t_ns"] - before["t_ns"]) / 1e9
     figures.read_points_per_s = (after["registers"] - before["registers"]) / figures.seconds
@@ -83,9 +83,9 @@ def adapter(plan: Plan) -> Figures:
     figures = Figures(row="can adapter")
     for interface, kind in (("slcan", "serial adapter"), ("udp_multicast", "multicast")):
         us: dict[str, list[float]] = {"ours": [], "notifier": []}
-        for _ in range(TURNS):  # alternate, so that a busy machine slows both equally
+        for _ in range(REPETITIONS):  # alternate, so that a busy machine slows both equally
             for reader, samples in us.items():
-                samples.append(_adapter_us(interface, reader, frames // TURNS))
+                samples.append(_adapter_us(interface, reader, frames // REPETITIONS))
         driver, notifier = (statistics.median(samples) for samples in us.values())
         figures.extra[f"{interface} x"] = driver / notifier
         figures.lines.append(
@@ -105,7 +105,7 @@ def _adapter_us(interface: str, reader: str, frames: int) -> float:
     return float(done.stdout)
 
 
-def _measured(folder: Path, plan: Plan, scan: str, modbus: Plant | None = None) -> tuple[float, float, float]:
+def _measure(folder: Path, plan: Plan, scan: str, modbus: Plant | None = None) -> tuple[float, float, float]:
     """Run a gateway on a full bus.
 
     Return its CPU percentage, frames per second and RSS. Raises `RigError` if a frame is lost.

@@ -54,7 +54,10 @@ def latency(folder: Path, plan: Plan) -> Figures:
     ):
         bus.bind(("127.0.0.1", 0))
         bus.settimeout(60)
-        threads = [_thread(_send_values, bus, register, is_over), _thread(_answer, plc, register, is_over)]
+        threads = [
+            _thread(_send_values, bus, register, is_over),
+            _thread(_serve_modbus, plc, register, is_over),
+        ]
         try:
             with broker(folder) as middle:
                 http = free_port()
@@ -122,7 +125,7 @@ def _send_values(bus: socket.socket, register: Register, is_over: threading.Even
             step += 1
 
 
-def _answer(plc: socket.socket, register: Register, is_over: threading.Event) -> None:
+def _serve_modbus(plc: socket.socket, register: Register, is_over: threading.Event) -> None:
     """Serve Modbus requests, returning the value as holding registers 0 and 1."""
     plc.settimeout(60)
     link, _ = plc.accept()

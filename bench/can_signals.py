@@ -45,13 +45,13 @@ DATABASE: Final = "BU_: XXX\n" + "".join(
 )
 
 
-class Shown:
+class LastValues:
     """A stand-in for the driver's readings that stores the last value of each tag."""
 
     def __init__(self) -> None:
         self.values: Sequence[Value] = ()
 
-    def take(
+    def accept(
         self,
         columns: Sequence[int],  # noqa: ARG002 - driver's interface
         values: Sequence[Value],
@@ -60,7 +60,7 @@ class Shown:
     ) -> None:
         self.values = values
 
-    event = take
+    event = accept
 
     def mark(self, columns: Collection[int], quality: Quality) -> None:
         """Ignore quality changes: no message goes missing in this benchmark."""
@@ -74,12 +74,12 @@ def decoding(plan: Plan) -> Figures:
         frames = _frames(count, share)
         database = cantools.database.load_string(DATABASE, "dbc")
         receivers, last_values = _receivers()
-        figures.wrong += _wrong(frames, database, receivers, last_values)
+        figures.wrong += _count_mismatches(frames, database, receivers, last_values)
         # Take the fastest of several rounds, alternating so that a busy machine slows both equally.
         gateway_us, cantools_us = float("inf"), float("inf")
         for _ in range(ROUNDS):
-            gateway_us = min(gateway_us, _us(_ours, frames, receivers))
-            cantools_us = min(cantools_us, _us(_theirs, frames, database))
+            gateway_us = min(gateway_us, _us_per_frame(_decode_with_gateway, frames, receivers))
+            cantools_us = min(cantools_us, _us_per_frame(_decode_with_cantools, frames, database))
         figures.extra |= {f"{name} us": gateway_us, f"{name} x": cantools_us / gateway_us}
         figures.lines.append(
             f"{name}: {gateway_us:.2f} us per frame, cantools {cantools_us:.2f} us "
@@ -104,39 +104,41 @@ def _frames(count: int, share: int) -> list[Frame]:
     return frames
 
 
-def _receivers() -> tuple[dict[int, Callable[[Frame], None]], dict[int, Shown]]:
+def _receivers() -> tuple[dict[int, Callable[[Frame], None]], dict[int, LastValues]]:
     missing = MissingMessages(lambda _device, _reason: None)
     receivers, last_values = {}, {}
     for message in read_dbc(DATABASE, "bench.dbc").messages:
-        readings = last_values[message.identifier] = Shown()
+        readings = last_values[message.identifier] = LastValues()
         tags = [TagSignal(column, signal, signal.type) for column, signal in enumerate(message.signals)]
         reader = MessageReader("bench", message, tags, readings, missing)
         receivers[message.identifier] = reader.receive
     return receivers, last_values
 
 
-def _ours(frames: Sequence[Frame], receivers: dict[int, Callable[[Frame], None]]) -> None:
+def _decode_with_gateway(frames: Sequence[Frame], receivers: dict[int, Callable[[Frame], None]]) -> None:
     for frame in frames:
         receivers[frame[0]](frame)
 
 
-def _theirs(frames: Sequence[Frame], database: Any) -> None:
+def _decode_with_cantools(frames: Sequence[Frame], database: Any) -> None:
     decode = database.decode_message
     for identifier, data, _ in frames:
         decode(identifier, data)
 
 
-def _us(run: Callable[[Sequence[Frame], Any], None], frames: Sequence[Frame], subject: Any) -> float:
+def _us_per_frame(
+    run: Callable[[Sequence[Frame], Any], None], frames: Sequence[Frame], subject: Any
+) -> float:
     started = time.thread_time()
     run(frames, subject)
     return (time.thread_time() - started) * 1e6 / len(frames)
 
 
-def _wrong(
+def _count_mismatches(
     frames: Sequence[Frame],
     database: Any,
     receivers: dict[int, Callable[[Frame], None]],
-    last_values: dict[int, Shown],
+    last_values: dict[int, LastValues],
 ) -> int:
     mismatches = 0
     for frame in frames:

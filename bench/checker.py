@@ -23,12 +23,12 @@ from typing import Any, BinaryIO
 
 import msgspec
 
-from bench.formula import MODULUS, PLACE, RESIDUES, SERIES, Mode, read_of, version_at
+from bench.formula import MODULUS, POSITION, RESIDUES, SERIES, Mode, read_of, version_at
 
 SNAPSHOT_NS = 100_000_000
 MISSING_MAX = 2_000_000  # maximum number of missing reads to track; any more are only counted
 TELEGRAF_VALUES = b'{"fields":'  # Telegraf's name for `v`
-TOLD_MAX = 5  # maximum number of wrong messages to print
+PRINTED_MAX = 5  # maximum number of wrong messages to print
 
 
 class Payload(msgspec.Struct):
@@ -85,7 +85,7 @@ class Checker:
             msgspec.defstruct("Whole", [("v", self._block)])
         ).decode
         self._units: dict[bytes, tuple[int, int]] = {}
-        self._told = 0
+        self._printed = 0
 
     def message(self, topic: bytes, payload: bytes, t_ns: int) -> None:
         """Verify one PUBLISH message."""
@@ -93,8 +93,8 @@ class Checker:
         counters.messages += 1
         if payload.startswith(TELEGRAF_VALUES):
             payload = b'{"v":' + payload.removeprefix(TELEGRAF_VALUES)
-        unit, tag = self._units.get(topic) or self._where(topic)
-        if tag < 0 and self.mode is Mode.ALL and self._whole(unit, payload, t_ns):
+        unit, tag = self._units.get(topic) or self._parse_topic(topic)
+        if tag < 0 and self.mode is Mode.ALL and self._check_full_read(unit, payload, t_ns):
             return
         values = self._decode(payload).v
         if tag >= 0:
@@ -102,18 +102,18 @@ class Checker:
                 counters.bad += 1
                 return
             counters.points += 1
-            is_right = self._one(unit, tag, values, t_ns)
+            is_right = self._check_tag(unit, tag, values, t_ns)
         elif type(values) is dict:
-            is_right = self._device(unit, values, t_ns)
+            is_right = self._check_device(unit, values, t_ns)
         else:
             is_right = False
         if not is_right:
             counters.wrong += 1
-            if self._told < TOLD_MAX:
-                self._told += 1
+            if self._printed < PRINTED_MAX:
+                self._printed += 1
                 print(f"checker: wrong: {topic!r} {payload[:300]!r}", file=sys.stderr, flush=True)
 
-    def _whole(self, unit: int, payload: bytes, t_ns: int) -> bool:
+    def _check_full_read(self, unit: int, payload: bytes, t_ns: int) -> bool:
         """Verify a message that holds all values of one read (the fast path).
 
         Return False if it needs the full check.
@@ -122,10 +122,10 @@ class Checker:
             block = self._decode_whole(payload).v
         except msgspec.ValidationError:
             return False
-        position = PLACE.get(block.f0, -1)
+        position = POSITION.get(block.f0, -1)
         if not 0 <= position < MODULUS or block != self._block(*SERIES[position : position + self.registers]):
             return False
-        if not self._version((unit, 0), version_at(position, unit=unit), unit, 0, t_ns):
+        if not self._record_version((unit, 0), version_at(position, unit=unit), unit, 0, t_ns):
             return False
         self.counters.points += self.registers
         return True
@@ -135,13 +135,13 @@ class Checker:
         if self._arrivals is not None:
             self._arrivals.flush()
 
-    def _where(self, topic: bytes) -> tuple[int, int]:
+    def _parse_topic(self, topic: bytes) -> tuple[int, int]:
         parts = topic.decode().split("/")
         tag = int(parts.pop()[1:]) if parts[-1][0] == "r" else -1
         self._units[topic] = parsed = int(parts[-1].removeprefix("dev")), tag
         return parsed
 
-    def _device(self, unit: int, by_tag: dict[str, Any], t_ns: int) -> bool:
+    def _check_device(self, unit: int, by_tag: dict[str, Any], t_ns: int) -> bool:
         values = list(by_tag.values())
         self.counters.points += len(values)
         if None in values:
@@ -151,35 +151,37 @@ class Checker:
             return bad == len(values)
         tags = list(by_tag)
         if self.mode is Mode.ALL:
-            return tags == self._tags and self._slice(unit, 0, values, t_ns)
+            return tags == self._tags and self._check_slice(unit, 0, values, t_ns)
         if len(tags) == len(self._tenths[int(tags[0][1:]) % RESIDUES]):
             residue = int(tags[0][1:]) % RESIDUES
-            return tags == self._tenths[residue] and self._slice(unit, residue, values, t_ns)
+            return tags == self._tenths[residue] and self._check_slice(unit, residue, values, t_ns)
         # More than one residue: the first read, or reads that report-by-exception merged.
         for residue, residue_tags in enumerate(self._tenths):
             part = [by_tag[tag] for tag in residue_tags if tag in by_tag]
-            if part and (len(part) != len(residue_tags) or not self._slice(unit, residue, part, t_ns)):
+            if part and (len(part) != len(residue_tags) or not self._check_slice(unit, residue, part, t_ns)):
                 return False
         return True
 
-    def _slice(self, unit: int, residue: int, values: list[int], t_ns: int) -> bool:
-        position = PLACE.get(values[0], -1)
+    def _check_slice(self, unit: int, residue: int, values: list[int], t_ns: int) -> bool:
+        position = POSITION.get(values[0], -1)
         if not 0 <= position < MODULUS or list(SERIES[position : position + len(values)]) != values:
             return False
         version = version_at(position, unit=unit, residue=residue)
-        return self._version((unit, residue), version, unit, residue, t_ns)
+        return self._record_version((unit, residue), version, unit, residue, t_ns)
 
-    def _one(self, unit: int, tag: int, value: int, t_ns: int) -> bool:
+    def _check_tag(self, unit: int, tag: int, value: int, t_ns: int) -> bool:
         residue = tag % RESIDUES if self.mode is Mode.TENTH else 0
         offset = tag // RESIDUES if self.mode is Mode.TENTH else tag
-        position = PLACE.get(value, -1) - offset
+        position = POSITION.get(value, -1) - offset
         if not 0 <= position < MODULUS:
             return False
-        return self._version(
+        return self._record_version(
             (unit, tag), version_at(position, unit=unit, residue=residue), unit, residue, t_ns
         )
 
-    def _version(self, stream: tuple[int, int], version: int, unit: int, residue: int, t_ns: int) -> bool:
+    def _record_version(
+        self, stream: tuple[int, int], version: int, unit: int, residue: int, t_ns: int
+    ) -> bool:
         """Record a version.
 
         Return False if it is further from the last one than any backlog could explain.

@@ -33,14 +33,14 @@ from gateway.aio.loop import run
 from gateway.aio.tls import TlsFiles, client_context
 from gateway.cluster.client import ClusterClient
 from gateway.features.demo.ports import free_port
-from tests.cluster.doubters import Doubters
 from tests.cluster.members import NAME, Members
+from tests.cluster.pbft_members import PbftMembers
 from tests.peers import PEERS
 from tests.system.waiting import LOOPBACK
 
 VALUE: Final = b"v" * 256
 SETTLE_S: Final = 2.0
-ASKERS: Final = 512
+WRITERS: Final = 512
 MEMBER_MB_MAX: Final = 75  # goal for RSS after a million writes
 # minimum ratio of writes/s, maximum ratio of p50
 GOALS: Final[dict[tuple[str, int], tuple[float, float]]] = {
@@ -62,7 +62,7 @@ class Window(msgspec.Struct, frozen=True):
     cpu_us: float = 0  # per write, for all members and the client; independent of machine load
 
 
-class Side(Protocol):
+class ClusterUnderTest(Protocol):
     """A cluster under test."""
 
     name: str
@@ -80,18 +80,18 @@ class Side(Protocol):
         ...
 
 
-class Ours:
+class GatewayCluster:
     """A cluster of gateways that are configured with nothing but the cluster."""
 
     def __init__(self, folder: Path, name: str, algorithm: str = "raft") -> None:
         self.name = name
         self.members: Final = (
-            Doubters(folder) if algorithm == "pbft" else Members(folder, algorithm=algorithm)
+            PbftMembers(folder) if algorithm == "pbft" else Members(folder, algorithm=algorithm)
         )
         for gateway in self.members.gateways.values():
             # same scheduler group as etcd and the clients (autogroup), or they delay each other
             gateway.is_apart = False
-        self.members.begin()
+        self.members.start_all()
 
     async def connect(self) -> tuple[Put, Callable[[], Awaitable[None]]]:
         """Return the write and close functions of a new client, which finds the leader automatically."""
@@ -147,7 +147,7 @@ class Etcd:
     async def connect(self) -> tuple[Put, Callable[[], Awaitable[None]]]:
         """Connect a client to the leader, and return its write and close functions."""
         client = await self.leader()
-        return client.put, _at_once(client.close)
+        return client.put, _as_async(client.close)
 
     async def leader(self) -> EtcdClient:
         """Connect to the leader and set `leader_pid`."""
@@ -156,7 +156,7 @@ class Etcd:
             for port, proc in zip(self._clients, self._procs, strict=True):
                 try:
                     client = await EtcdClient.connect(LOOPBACK, port, self._tls)
-                    if await client.leads():
+                    if await client.is_leader():
                         self.leader_pid = proc.pid
                         return client
                     client.close()
@@ -183,14 +183,14 @@ def etcd_program() -> str:
     return program
 
 
-def _at_once(close: Callable[[], None]) -> Callable[[], Awaitable[None]]:
+def _as_async(close: Callable[[], None]) -> Callable[[], Awaitable[None]]:
     async def end() -> None:
         close()
 
     return end
 
 
-async def look(side: Side, clients: int, seconds: float) -> Window:
+async def measure(side: ClusterUnderTest, clients: int, seconds: float) -> Window:
     """Measure a cluster while `clients` clients write back to back for `seconds`."""
     connections = [await side.connect() for _ in range(clients)]
     latencies: list[float] = []
@@ -232,18 +232,18 @@ def sync_rate(folder: Path, seconds: float = 1.0) -> float:
     return count / elapsed
 
 
-def begin(folder: Path, algorithms: tuple[str, ...], stack: ExitStack) -> list[Side]:
+def start_clusters(folder: Path, algorithms: tuple[str, ...], stack: ExitStack) -> list[ClusterUnderTest]:
     """Start the clusters to compare and pause each with SIGSTOP. The first is the baseline."""
-    sides: list[Side] = []
+    sides: list[ClusterUnderTest] = []
     for name, algorithm in [("raft", "raft"), *zip(algorithms, algorithms, strict=True)]:
-        cluster = Ours(folder / name, name if algorithms else "gateway", algorithm)
+        cluster = GatewayCluster(folder / name, name if algorithms else "gateway", algorithm)
         stack.callback(cluster.members.stop)
         cluster.signal(signal.SIGSTOP)
         sides.append(cluster)
     if not algorithms:
         (folder / "etcd").mkdir()
         etcd = Etcd(folder / "etcd", cluster.members, etcd_program(), stack)
-        run(_once(etcd))
+        run(_write_once(etcd))
         etcd.signal(signal.SIGSTOP)
         sides.insert(0, etcd)
 
@@ -261,14 +261,14 @@ def compare(
     """Measure all clusters. Return the results keyed by "name clients", plus the sync rate under "disk"."""
     windows: dict[str, list[Window]] = {}
     with ExitStack() as stack:
-        sides = begin(folder, algorithms, stack)
+        sides = start_clusters(folder, algorithms, stack)
         for number in range(runs):
             for clients in counts:
                 windows.setdefault("disk", []).append(Window(sync_rate(folder), 0, 0))
                 for side in sides if number % 2 == 0 else sides[::-1]:
                     side.signal(signal.SIGCONT)
                     time.sleep(SETTLE_S)
-                    window = run(look(side, clients, seconds))
+                    window = run(measure(side, clients, seconds))
                     side.signal(signal.SIGSTOP)
                     windows.setdefault(f"{side.name} {clients}", []).append(window)
                     print(
@@ -280,17 +280,17 @@ def compare(
     return windows
 
 
-def remember(folder: Path, writes: int) -> list[str]:
+def measure_memory(folder: Path, writes: int) -> list[str]:
     """Write `writes` times to 10,000 keys, and report each member's RSS before and after, and
     its log size.
     """
-    cluster = Ours(folder, "gateway")
+    cluster = GatewayCluster(folder, "gateway")
     try:
         before = [_rss_mb(gateway.running.pid) for gateway in cluster.members.gateways.values()]
         started = time.monotonic()
         run(_write_all(cluster, writes))
         rate = writes / (time.monotonic() - started)
-        lines = [f"{writes:,} writes from {ASKERS} concurrent writers over one connection: {rate:.0f}/s"]
+        lines = [f"{writes:,} writes from {WRITERS} concurrent writers over one connection: {rate:.0f}/s"]
         for number, gateway in cluster.members.gateways.items():
             log = sum(path.stat().st_size for path in (gateway.state / "cluster" / "log").iterdir())
             after = _rss_mb(gateway.running.pid)
@@ -304,7 +304,7 @@ def remember(folder: Path, writes: int) -> list[str]:
         cluster.members.stop()
 
 
-async def _write_all(cluster: Ours, writes: int) -> None:
+async def _write_all(cluster: GatewayCluster, writes: int) -> None:
     left = iter(range(writes))
     async with cluster.members.client() as client:
 
@@ -312,7 +312,7 @@ async def _write_all(cluster: Ours, writes: int) -> None:
             for number in left:
                 await client.put(b"key%05d" % (number % 10_000), VALUE)
 
-        await asyncio.gather(*(write_loop() for _ in range(ASKERS)))
+        await asyncio.gather(*(write_loop() for _ in range(WRITERS)))
 
 
 def _rss_mb(pid: int) -> float:
@@ -320,7 +320,7 @@ def _rss_mb(pid: int) -> float:
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmRSS"))
 
 
-async def _once(side: Side) -> None:
+async def _write_once(side: ClusterUnderTest) -> None:
     put, end = await side.connect()
     await put(b"first", VALUE)
     await end()
@@ -328,7 +328,7 @@ async def _once(side: Side) -> None:
 
 def outages(folder: Path, algorithm: str, kills: int) -> list[float]:
     """Return the seconds from each SIGKILL of the leader to the next successful write."""
-    cluster = Ours(folder / f"{algorithm}-kills", algorithm, algorithm)
+    cluster = GatewayCluster(folder / f"{algorithm}-kills", algorithm, algorithm)
     members = cluster.members
     durations = []
 
@@ -409,7 +409,7 @@ def main() -> int:
     folder = Path(tempfile.mkdtemp(prefix="gateway-bench-cluster-"))
     try:
         if options.memory:
-            print("\n".join(remember(folder / "gateway", options.memory)))
+            print("\n".join(measure_memory(folder / "gateway", options.memory)))
             return 0
         windows = compare(
             folder, algorithms=algorithms, runs=options.runs, seconds=options.seconds, counts=counts

@@ -14,7 +14,7 @@ import msgspec
 from bench.checker import packets
 
 PAUSE_S = 0.02  # pause between commands, so that each hits a different phase of the polling
-ANSWER_S = 1.0
+REPLY_WAIT_S = 1.0
 COMMANDS_MAX = 30_000  # keeps the packet identifiers of commands and echoes distinct
 
 
@@ -72,7 +72,7 @@ def drive(mqtt_port: int, *, devices: int, count: int) -> Sent:
             listen(time.monotonic() + PAUSE_S)
             _publish(link, b"echo", str(time.monotonic_ns()).encode(), number=COMMANDS_MAX + number)
             listen(time.monotonic() + PAUSE_S)
-        listen(time.monotonic() + ANSWER_S)
+        listen(time.monotonic() + REPLY_WAIT_S)
         link.sendall(b"\xe0\0")
     counts = {status: len(latencies) for status, latencies in answers_ms.items()}
     figures = CommandFigures(sent=count, answers=counts, answers_ms=answers_ms)

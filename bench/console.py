@@ -30,7 +30,7 @@ BROWSERS = 50
 ROUNDS = 8
 # a fifth of the normal CPU weight, like `CPUWeight=20` in the console's unit
 AS_SERVICE = ("nice", "-n", "7")
-ELSEWHERE = 19  # lowest priority, because real browsers run on other machines
+BROWSER_NICENESS = 19  # lowest priority, because real browsers run on other machines
 PASSWORD = "only for this bench"
 
 
@@ -56,17 +56,17 @@ class Browsers:
         self._thread.join(20)
 
     def _run(self) -> None:
-        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), ELSEWHERE)
+        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), BROWSER_NICENESS)
 
         async def all_of_them() -> None:
-            await asyncio.gather(*[self._look() for _ in range(self._count)], return_exceptions=True)
+            await asyncio.gather(*[self._run_tab() for _ in range(self._count)], return_exceptions=True)
 
         try:
             self._loop.run_until_complete(all_of_them())
         except asyncio.CancelledError:
             pass
 
-    async def _look(self) -> None:
+    async def _run_tab(self) -> None:
         headers = {"Cookie": self._cookie, "Origin": self._url}
         try:
             async with connect(
@@ -126,8 +126,8 @@ def console(programs: Programs, folder: Path, plan: Plan) -> Figures:
 
 
 def _measure(subject: Proc, pages: Proc, load: Plant, arrivals: Path, folder: Path, plan: Plan) -> Figures:
-    url = said(folder / "console.err", r"console listens.*?address=(\S+)", pages)
-    port = int(said(folder / "gateway.err", r"status=http://127\.0\.0\.1:(\d+)", subject))
+    url = wait_for_log_match(folder / "console.err", r"console listens.*?address=(\S+)", pages)
+    port = int(wait_for_log_match(folder / "gateway.err", r"status=http://127\.0\.0\.1:(\d+)", subject))
     cookie = log_in(url)
     page, first_bytes = _first_page(url, cookie)
     catalogue = int(page.partition('data-catalogue="')[2].partition('"')[0])
@@ -214,7 +214,7 @@ def _p99(reads_log: Path, arrivals: Path, windows: Sequence[Window]) -> float:
     return percentiles(took_ms).get("p99", 0.0)
 
 
-def said(log: Path, pattern: str, process: Proc) -> str:
+def wait_for_log_match(log: Path, pattern: str, process: Proc) -> str:
     wait_for(f"a line matching {pattern}", lambda: re.search(pattern, log.read_text()) is not None, process)
     match = re.search(pattern, log.read_text())
     if match is None:

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from bench.console import PASSWORD, log_in, said
+from bench.console import PASSWORD, log_in, wait_for_log_match
 from bench.formula import Mode
 from bench.rig import Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures
@@ -99,7 +99,7 @@ def _site(programs: Programs, folder: Path, devices: int, tags: int) -> Iterator
             wait_for("the console socket", (state / "console").exists, gateway)
             command = [GATEWAY, "console", "--state", state, "--listen", "127.0.0.1:0"]
             with running("console", command, folder=folder) as pages:
-                yield said(folder / "console.err", r"console listens.*?address=(\S+)", pages)
+                yield wait_for_log_match(folder / "console.err", r"console listens.*?address=(\S+)", pages)
 
 
 def _page(browser: Any, url: str) -> Any:

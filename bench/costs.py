@@ -49,10 +49,10 @@ class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 PARTS = msgspec.convert(yaml.safe_load((ROOT / "bench" / "parts.yaml").read_text()), dict[str, Part])
 
 
-def merged(base: Any, other: Any) -> Any:
+def merge_config(base: Any, other: Any) -> Any:
     """Merge two configuration trees: dicts by key, lists without duplicates."""
     if isinstance(base, dict):
-        return base | {key: merged(base.get(key), value) for key, value in other.items()}
+        return base | {key: merge_config(base.get(key), value) for key, value in other.items()}
     return base + [item for item in other if item not in base] if isinstance(base, list) else other
 
 
@@ -80,8 +80,8 @@ def write_site(name: str, folder: Path, *, broker_port: int) -> Path:
         for part in parts_of(name):
             if part.area:
                 area = yaml.safe_load((PLANT / "areas" / f"{part.area}.yaml").read_text())
-                config = merged(config, _without({"alarm", "bridge"}, area))
-            config = merged(config, part.adds)
+                config = merge_config(config, _without({"alarm", "bridge"}, area))
+            config = merge_config(config, part.adds)
         site.mkdir(parents=True)
         (site / "gateway.yaml").write_text(yaml.safe_dump(config, sort_keys=False))
     port = functools.cache(lambda named: broker_port if named == BROKER_PORT else free_port())
@@ -116,11 +116,11 @@ class RunningSite:
             )
         run = [GATEWAY, "run", site, "--state", state]
         self.processes: list[Proc] = [stack.enter_context(running("gateway", run, folder=folder))]
-        self._said = "no response"
+        self._last_status = "no response"
         try:
-            wait_for("good values", self._works, *self.processes, self._devices, every_s=0.25)
+            wait_for("good values", self._is_working, *self.processes, self._devices, every_s=0.25)
         except RigError as error:
-            raise RigError(f"{name}: {self._said}; {error}") from error
+            raise RigError(f"{name}: {self._last_status}; {error}") from error
         commands = ["console"] if name == THE_PLANT else [part.command for part in parts_of(name)]
         for command in filter(None, commands):
             section: Any = loaded.console if command == "console" else loaded.specs[command]
@@ -135,12 +135,12 @@ class RunningSite:
             self.processes.append(process)
         self.start_s = self.usage()[0]
 
-    def _works(self) -> bool:
+    def _is_working(self) -> bool:
         try:
             status = self._client.status()
         except LinkError:
             return False
-        self._said = f"{status.points} of {self._read}, {status.health}"
+        self._last_status = f"{status.points} of {self._read}, {status.health}"
         return status.points.good >= self._read and status.health.ok
 
     def usage(self) -> tuple[float, float]:
@@ -152,8 +152,8 @@ class RunningSite:
         """Raise `RigError` unless the gateway is doing its work, since an idle gateway would look cheap."""
         self._devices.check()
         status = self._client.status()
-        if not self._works() or any(uplink.state != "up" for uplink in status.uplinks):
-            raise RigError(f"{self.name} is not working: {self._said}, {status.uplinks}")
+        if not self._is_working() or any(uplink.state != "up" for uplink in status.uplinks):
+            raise RigError(f"{self.name} is not working: {self._last_status}, {status.uplinks}")
         if self._sends and not (self._devices.json_line()["arrived"] or any(self._folder.glob("files/*"))):
             raise RigError(f"{self.name} has delivered no document")
 

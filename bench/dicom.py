@@ -20,7 +20,7 @@ from pynetdicom import AE
 
 from bench.dicom_peer import TITLE
 from bench.formula import Mode
-from bench.iec104_server import REGISTERS, site_of
+from bench.iec104_server import REGISTERS, write_site_config
 from bench.rig import ROOT, Proc, Programs, RigError, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
@@ -60,7 +60,7 @@ def images(programs: Programs, folder: Path, plan: Plan) -> Figures:
         f"CPU to store an object of 512 KB: gateway {ours_ms:.1f} ms ({rate:.0f}/s), "
         f"pynetdicom {theirs_ms:.1f} ms ({their_rate:.0f}/s)"
     )
-    _field(figures, programs, folder / "field", plan)
+    _measure_scan_periods(figures, programs, folder / "field", plan)
     return figures
 
 
@@ -70,7 +70,7 @@ def _stored_by_gateway(figures: Figures, folder: Path, count: int) -> tuple[floa
     site.write_text(SITE.replace("PORT", str(port)))
     with _gateway(site, folder, port) as subject:
         result = _measure(subject, port, folder, count)
-        _silent_callers(figures, subject, port)
+        _measure_idle_connections(figures, subject, port)
         _open_associations(figures, subject, port)
         return result
 
@@ -94,7 +94,7 @@ def _measure(subject: Proc, port: int, folder: Path, count: int) -> tuple[float,
     return 1000 * (_cpu_s(subject) - before_s) / count, count / (ended_ns - began_ns) * 1e9
 
 
-def _silent_callers(figures: Figures, subject: Proc, port: int) -> None:
+def _measure_idle_connections(figures: Figures, subject: Proc, port: int) -> None:
     time.sleep(1.0)  # let the last association close
     threads, alone = _threads(subject), _percent(subject)
     with ExitStack() as callers:
@@ -130,7 +130,7 @@ def _percent(subject: Proc) -> float:
     return 100 * (_cpu_s(subject) - cpu_s) / SILENT_S
 
 
-def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
+def _measure_scan_periods(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
     """Measure the scan period when idle, and while images and messages arrive.
 
     An average would hide late scans, so the median and the 95th percentile are compared.
@@ -144,7 +144,9 @@ def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> No
     with plant(
         programs, folder, mode=Mode.ALL, units=DEVICES, registers=REGISTERS, ports=1, logs_reads=True
     ) as load:
-        site = site_of(site_text, "", folder, plc=load.ports[0], port=port, devices=DEVICES, scan="100ms")
+        site = write_site_config(
+            site_text, "", folder, plc=load.ports[0], port=port, devices=DEVICES, scan="100ms"
+        )
         with _gateway(site, folder, port) as subject:
             wait_for("values", lambda: load.counters()["registers"] > 0, subject, load.proc)
             _send(port, folder, 5)
@@ -163,7 +165,7 @@ def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> No
             alone = scan_periods(load.reads_log, [Span(began_ns, alone_until_ns)])
             busy = scan_periods(load.reads_log, [Span(first_ns, last_ns)])
             rate = IMAGES / (last_ns - first_ns) * 1e9
-    figures.extra |= busy.beside(alone)
+    figures.extra |= busy.ratios_to(alone)
     figures.lines.append(
         f"scan period {alone}; with {IMAGES} images at {rate:.0f}/s and {per_s:.0f} HL7 messages/s: {busy}"
     )
@@ -196,7 +198,7 @@ def _send(port: int, folder: Path, count: int) -> tuple[int, int]:
     return first_ns, last_ns
 
 
-def _family(subject: Proc) -> list[Path]:
+def _process_dirs(subject: Proc) -> list[Path]:
     """Return the /proc directories of the process and its children."""
     children = Path(f"/proc/{subject.pid}/task/{subject.pid}/children").read_text().split()
     return [Path("/proc") / str(pid) for pid in (subject.pid, *children)]
@@ -207,4 +209,4 @@ def _cpu_s(subject: Proc) -> float:
 
 
 def _threads(subject: Proc) -> int:
-    return sum(len(list((process / "task").iterdir())) for process in _family(subject))
+    return sum(len(list((process / "task").iterdir())) for process in _process_dirs(subject))

@@ -33,7 +33,7 @@ devices:
 """
 
 
-class Taken(msgspec.Struct, frozen=True):
+class MasterResult(msgspec.Struct, frozen=True):
     """The event rate, CPU time and memory of one master."""
 
     events_per_s: float
@@ -49,11 +49,11 @@ def master(folder: Path, plan: Plan) -> Figures:
     rate because an outstation sends one response at a time.
     """
     figures = Figures(row="dnp3 master")
-    quick = _taken(folder / "received", plan, partial(_gateway, "received"))
+    quick = _measure(folder / "received", plan, partial(_gateway, "received"))
     others_by_name = {
-        name: _taken(folder / name, plan, partial(_other, name)) for name in ("opendnp3", "dnp3py")
+        name: _measure(folder / name, plan, partial(_other, name)) for name in ("opendnp3", "dnp3py")
     }
-    safe = _taken(folder / "committed", plan, partial(_gateway, "committed"))
+    safe = _measure(folder / "committed", plan, partial(_gateway, "committed"))
     for name, result in others_by_name.items():
         figures.extra[f"{name} x"] = quick.events_per_s / result.events_per_s
         figures.extra[f"{name} cpu x"] = result.cpu_us / quick.cpu_us
@@ -71,7 +71,7 @@ def master(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _taken(folder: Path, plan: Plan, subject: Callable[[Path, int], list[str | Path]]) -> Taken:
+def _measure(folder: Path, plan: Plan, subject: Callable[[Path, int], list[str | Path]]) -> MasterResult:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     sender = [sys.executable, "-m", "bench.dnp3_station", str(POINTS)]
@@ -87,7 +87,7 @@ def _taken(folder: Path, plan: Plan, subject: Callable[[Path, int], list[str | P
     if not rate:
         raise RigError(f"no event in {plan.window_s:g} s: {client.errors}")
     cpu_s = (later.cpu_s - usage.cpu_s) / (later.t_ns - usage.t_ns) * 1e9
-    return Taken(rate, cpu_s / rate * 1e6, later.rss_mb)
+    return MasterResult(rate, cpu_s / rate * 1e6, later.rss_mb)
 
 
 def _other(name: str, _folder: Path, port: int) -> list[str | Path]:

@@ -16,7 +16,7 @@ import msgspec
 
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.channel import Channel
-from drivers.dnp3.wire.events import Answered, Received
+from drivers.dnp3.wire.events import Received, ResponseComplete
 from drivers.dnp3.wire.master import MasterSession
 from gateway.aio.loop import run
 
@@ -37,8 +37,8 @@ class Centre(asyncio.Protocol):
     def connection_made(self, transport: Any) -> None:
         """Enable unsolicited responses for all event classes."""
         self._transport = transport
-        self._channel.connected(time.monotonic_ns())
-        self._session.ask(requests.enable_unsolicited(), token=self)
+        self._channel.on_connect(time.monotonic_ns())
+        self._session.submit(requests.enable_unsolicited(), token=self)
         self._flush()
 
     def data_received(self, data: bytes) -> None:
@@ -46,7 +46,7 @@ class Centre(asyncio.Protocol):
         for _session, event in self._channel.receive(data, time.monotonic_ns()):
             if isinstance(event, Received):
                 self.values += sum(len(block.indexes) for block in event.objects)
-            elif isinstance(event, Answered) and event.refusal:
+            elif isinstance(event, ResponseComplete) and event.rejection:
                 raise SystemExit(f"rejected: {event.indications!r}")
         self._flush()
 

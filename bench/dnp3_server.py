@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.formula import Mode
-from bench.iec104_server import POINTS, REGISTERS, site_of, told
+from bench.iec104_server import POINTS, REGISTERS, measure_event_rate, write_site_config
 from bench.rig import Programs, plant, running
 from bench.rows import GATEWAY, Figures, Plan
 from gateway.features.demo.ports import free_port
@@ -38,7 +38,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     port = free_port()
     opendnp3_command = [sys.executable, "-m", "bench.dnp3_opendnp3_server", str(port)]
     with running("opendnp3", opendnp3_command, folder=folder) as subject:
-        opendnp3_rate, their_cpu, _ = told(CENTRE, subject, port, folder, plan)
+        opendnp3_rate, their_cpu, _ = measure_event_rate(CENTRE, subject, port, folder, plan)
     rates = {}
     for name, count, scan in (("gateway", REGISTERS, "continuous"), (f"{POINTS:,} points", POINTS, "5s")):
         devices = count // REGISTERS
@@ -46,10 +46,12 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
             programs, folder, mode=Mode.ALL, units=devices, registers=REGISTERS, ports=1, logs_reads=False
         ) as load:
             port, run_dir = free_port(), folder / name
-            site = site_of(SITE, EXPOSE, run_dir, plc=load.ports[0], port=port, devices=devices, scan=scan)
+            site = write_site_config(
+                SITE, EXPOSE, run_dir, plc=load.ports[0], port=port, devices=devices, scan=scan
+            )
             command: list[str | Path] = [GATEWAY, "run", site, "--state", run_dir / "state"]
             with running("subject", command, folder=folder) as subject:
-                rates[name] = told(CENTRE, subject, port, folder, plan)
+                rates[name] = measure_event_rate(CENTRE, subject, port, folder, plan)
     gateway_rate, our_cpu, _ = rates["gateway"]
     figures.rss_mb = rates[f"{POINTS:,} points"][2]
     figures.extra = {"server x": gateway_rate / opendnp3_rate, "server us": our_cpu}

@@ -27,7 +27,7 @@ from tests.drivers.dnp3.link_frames import data_frame
 
 MASTER: Final = 1
 STATION: Final = 10
-IN_ONE: Final = 155  # events that fit into 2048 bytes
+EVENTS_PER_RESPONSE: Final = 155  # events that fit into 2048 bytes
 RESPONSES: Final = 16  # one response per sequence number
 EVERY_S: Final = 0.1
 _WHEN_MS: Final = time.time_ns() // 1_000_000  # an old timestamp would count as a wrong clock
@@ -41,7 +41,7 @@ class Counts(msgspec.Struct):
     t_ns: int = 0
 
 
-def framed(fragment: Fragment) -> bytes:
+def encode_frames(fragment: Fragment) -> bytes:
     """Encode a fragment as link-layer frames."""
     cut = segments(fragments.encode(fragment), 0)
     return b"".join(
@@ -53,12 +53,18 @@ def responses(points: int) -> list[bytes]:
     """Build the encoded responses, with events for all points in rotation."""
     encoded = []
     for sequence in range(RESPONSES):
-        indexes = [(sequence * IN_ONE + number) * 7 % points for number in range(IN_ONE)]
+        indexes = [
+            (sequence * EVENTS_PER_RESPONSE + number) * 7 % points for number in range(EVENTS_PER_RESPONSE)
+        ]
         values = [index + sequence / 4 for index in indexes]
-        events = codec.indexed(32, 7, [*indexes], [1] * IN_ONE, values, [_WHEN_MS] * IN_ONE)
+        events = codec.indexed_objects(
+            32, 7, [*indexes], [1] * EVENTS_PER_RESPONSE, values, [_WHEN_MS] * EVENTS_PER_RESPONSE
+        )
         octets = codec.encode_one(events)
         encoded.append(
-            framed(Fragment(Function.UNSOLICITED_RESPONSE, sequence, octets, confirm=True, unsolicited=True))
+            encode_frames(
+                Fragment(Function.UNSOLICITED_RESPONSE, sequence, octets, confirm=True, unsolicited=True)
+            )
         )
     return encoded
 
@@ -67,7 +73,7 @@ class Station(asyncio.Protocol):
     """The outstation's side of one connection."""
 
     def __init__(self, counts: Counts, made: list[bytes]) -> None:
-        self._counts, self._made = counts, made
+        self._counts, self._responses = counts, made
         self._deframer = Deframer()
         self._next = 0
         self._is_enabled = False
@@ -82,22 +88,22 @@ class Station(asyncio.Protocol):
         self._deframer.feed(data, frames)
         for frame in frames:
             if frame.data:
-                self._take(frame.data[1:])
+                self._handle_fragment(frame.data[1:])
             elif frame.function in {Primary.REQUEST_STATUS, Primary.RESET_LINK} and frame.control & PRM:
                 kind = Secondary.STATUS if frame.function == Primary.REQUEST_STATUS else Secondary.ACK
                 self._transport.write(encode(Frame(kind & ~DIR, MASTER, STATION)))
 
-    def _take(self, octets: bytes) -> None:
+    def _handle_fragment(self, octets: bytes) -> None:
         request = fragments.decode(octets)
         if request.function != Function.CONFIRM:
-            self._transport.write(framed(Fragment(Function.RESPONSE, request.sequence)))
+            self._transport.write(encode_frames(Fragment(Function.RESPONSE, request.sequence)))
             if request.function == Function.ENABLE_UNSOLICITED and not self._is_enabled:
                 self._is_enabled = True
-                self._transport.write(self._made[self._next])
+                self._transport.write(self._responses[self._next])
         elif request.unsolicited and request.sequence == self._next:
-            self._counts.acknowledged += IN_ONE
+            self._counts.acknowledged += EVENTS_PER_RESPONSE
             self._next = (self._next + 1) % RESPONSES
-            self._transport.write(self._made[self._next])
+            self._transport.write(self._responses[self._next])
 
 
 async def serve(points: int) -> None:

@@ -24,14 +24,14 @@ from bench.sites import SiteSpec, Topics, write_site
 
 BACKLOG_BYTES = 1 << 30
 BACKLOG_BYTES_QUICK = 100 << 20
-TOGETHER = 20
+GROUP_SIZE = 20
 REPLAY_S = 3.0  # time to observe the replay after the first live value
 
 
 def commits(folder: Path, plan: Plan) -> Figures:
     """Measure single and group commits, and the CPU time per batch."""
     figures = Figures(row="journal")
-    for together in (1, TOGETHER):
+    for together in (1, GROUP_SIZE):
         result = journal.commits(
             _fresh(folder / f"commits{together}"), together=together, seconds=plan.window_s / 2
         )
@@ -78,7 +78,7 @@ class Listener:
         if kind == "live" and not self.first_live_s:
             self.first_live_s = now_s
         self.counts[kind] += 1
-        self.counts["wrong"] += not journal.is_true(list(payload["v"].values()))
+        self.counts["wrong"] += not journal.is_valid_read(list(payload["v"].values()))
 
     def close(self) -> None:
         """Disconnect from the broker."""

@@ -95,7 +95,7 @@ class EtcdClient(asyncio.Protocol):
         request = b"\x0a" + varint(len(key)) + key + b"\x12" + varint(len(value)) + value
         await self.call(b"/etcdserverpb.KV/Put", request)
 
-    async def leads(self) -> bool:
+    async def is_leader(self) -> bool:
         """Return whether this member is the leader, according to `Maintenance.Status`."""
         status = dict(fields(await self.call(b"/etcdserverpb.Maintenance/Status", b"")))
         header = status[1]
@@ -132,9 +132,9 @@ class EtcdClient(asyncio.Protocol):
             kind, flags = buffer[3], buffer[4]
             payload = bytes(buffer[9 : 9 + size])
             del buffer[: 9 + size]
-            self._take(kind, flags, payload)
+            self._handle_frame(kind, flags, payload)
 
-    def _take(self, kind: int, flags: int, payload: bytes) -> None:
+    def _handle_frame(self, kind: int, flags: int, payload: bytes) -> None:
         assert self._transport is not None
         if kind in {SETTINGS, PING} and not flags & ACK:
             self._transport.write(frame(kind, ACK, 0, payload if kind == PING else b""))

@@ -16,7 +16,7 @@ from bench.rows import Figures, Plan
 from drivers.fhir.validation.files import validate
 from drivers.fhir.validation.validator import Validator
 from tests.drivers.fhir import verdict_cases
-from tests.drivers.fhir.hapi_peer.engine import ask, missing
+from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.peers import PEERS
 
 ROUNDS: Final = 7  # the fastest round is reported
@@ -145,7 +145,7 @@ def examples(folder: Path, plan: Plan) -> Figures:
         figures.lines.append(f"not measured: {missing() or 'the official examples are not there'}")
         return figures
     folder.mkdir()
-    verdicts = ask(folder, [*files, *files])[len(files) :]
+    verdicts = validate_files(folder, [*files, *files])[len(files) :]
     hapi_ms = sum(verdict.cpu_ms for verdict in verdicts)
     contents = [file.read_bytes() for file in files]
     for data in contents:

@@ -21,11 +21,11 @@ from bench.rows import Figures
 from gateway.fleet.content.packing import pack
 from gateway.fleet.content.pieces import has_piece, read_piece, write_piece
 from gateway.fleet.content.store import FileStore
-from gateway.fleet.content.tree import tree_of
+from gateway.fleet.content.tree import scan_tree
 from gateway.fleet.content.unpacking import needed_pieces
 from gateway.fleet.manifest import Content, Manifest
 from gateway.fleet.source import FolderSource
-from gateway.fleet.trust.verify import begin_trust, verify
+from gateway.fleet.trust.verify import reset_trust, verify
 from tests.fleet.repositories import SignedRepository
 
 NEW_COMMIT = "c7d9616a"
@@ -59,7 +59,7 @@ print(re.search(r"VmHWM:\\s*(\\d+)", Path("/proc/self/status").read_text())[1], 
 """
 
 
-class Line(FolderSource):
+class CountingSource(FolderSource):
     """A repository source that counts a gateway's requests and the bytes that it downloads."""
 
     requests = size_bytes = 0
@@ -93,7 +93,7 @@ def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
     newest = pack(new, repository.folder, list(contents.values()))
     for name, content in contents.items():
         _publish(repository, name, content, [name])
-        begin_trust(folder / "gateways" / name / "trust", repository.root)
+        reset_trust(folder / "gateways" / name / "trust", repository.root)
         _offer(repository, repository.source, folder / "gateways" / name)
     _publish(repository, "new", newest, list(olds))
     full_bytes = len(zstandard.compress(_run("tar", "-c", "--sort=name", "-C", str(new), "."), 19))
@@ -107,7 +107,7 @@ def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
         counting_source = _fetch(repository, gateway_dir)
         output = _run(sys.executable, "-c", INSTALL, str(gateway_dir), data=msgspec.json.encode(newest))
         peak_kb, cpu_s = map(float, output.split())
-        figures.wrong += tree_of(gateway_dir / "release") != tree_of(new)
+        figures.wrong += scan_tree(gateway_dir / "release") != scan_tree(new)
         figures.extra |= {
             f"{name} rsync x": counting_source.size_bytes / rsync,
             f"{name} whole x": counting_source.size_bytes / full_bytes,
@@ -133,9 +133,9 @@ def _offer(repository: SignedRepository, source: FolderSource, gateway_dir: Path
     return verified.offers[0].manifest
 
 
-def _fetch(repository: SignedRepository, gateway_dir: Path) -> Line:
+def _fetch(repository: SignedRepository, gateway_dir: Path) -> CountingSource:
     counting_source, inbox, store = (
-        Line(repository.folder),
+        CountingSource(repository.folder),
         FolderSource(gateway_dir / "inbox"),
         FileStore(gateway_dir / "store"),
     )
@@ -169,7 +169,7 @@ def _release(folder: Path, libraries: Path, commit: str, older: tuple[str, ...])
     _run("tar", "-x", "--no-same-permissions", "-C", str(site), data=code)
     _compile(site)
     # The best case for rsync: identical files get identical times, so it need not compare their content.
-    for entry in tree_of(folder).files:
+    for entry in scan_tree(folder).files:
         os.utime(folder / entry.path, (0, int(entry.sha256[:7], 16)))
     return folder
 
@@ -201,7 +201,7 @@ def _rsync_bytes(old: Path, new: Path, work: Path) -> int:
     shutil.copytree(old, work, symlinks=True)
     options = ("-az", "--no-whole-file", "--omit-dir-times", "--delete", "--stats", "--no-human-readable")
     output = _run("rsync", *options, f"{new}/", f"{work}/").decode()
-    if tree_of(work) != tree_of(new):
+    if scan_tree(work) != scan_tree(new):
         raise RigError("rsync did not reproduce the new release")
     shutil.rmtree(work)
     return sum(map(int, re.findall(r"Total bytes (?:sent|received): (\d+)", output)))

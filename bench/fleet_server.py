@@ -36,7 +36,7 @@ GATEWAYS = 300
 ROUNDS = 3
 UPDATE_BYTES = 1_300_000  # size of a typical update
 IDLE_S = 20.0
-ASK_S = 900.0  # the default of `fleet: ask`
+CHECK_IN_INTERVAL_S = 900.0  # the default of `fleet: ask`
 TIMESTAMP = "/metadata/timestamp.json"
 
 
@@ -47,7 +47,7 @@ class Gateway(msgspec.Struct, frozen=True):
     report: bytes
 
 
-class Side(msgspec.Struct, frozen=True):
+class ServerUnderTest(msgspec.Struct, frozen=True):
     """One of the two servers under test."""
 
     process: Proc
@@ -86,7 +86,7 @@ def fleet_server(folder: Path) -> Figures:
     update = {
         path: data for path, data in update.items() if path.startswith(("/meta", "/targets", "/pieces"))
     }
-    with _ours(folder, repository.folder) as (fleet, client):
+    with _fleet_server(folder, repository.folder) as (fleet, client):
         gateways = [_gateway(client, f"gw-{number}") for number in range(GATEWAYS)]
         with _nginx(folder, repository.folder, client.locations.server) as nginx:
             check_in = _cpu_ms_each(fleet, nginx, gateways, {})
@@ -96,7 +96,7 @@ def fleet_server(folder: Path) -> Figures:
     extra = {
         "ask x": check_in[0] / check_in[1],
         "update x": updating[0] / updating[1],
-        "with idle x": (check_in[0] + idle_ms * ASK_S / GATEWAYS) / check_in[1],
+        "with idle x": (check_in[0] + idle_ms * CHECK_IN_INTERVAL_S / GATEWAYS) / check_in[1],
     }
     lines = [
         f"CPU per check-in {check_in[0]:.2f} ms, nginx {check_in[1]:.2f} ms",
@@ -106,18 +106,18 @@ def fleet_server(folder: Path) -> Figures:
 
 
 def _cpu_ms_each(
-    fleet: Side, nginx: Side, gateways: Sequence[Gateway], files: dict[str, bytes]
+    fleet: ServerUnderTest, nginx: ServerUnderTest, gateways: Sequence[Gateway], files: dict[str, bytes]
 ) -> list[float]:
     """Return the CPU time per gateway for each server, as the median of the rounds."""
 
-    def round_at(side: Side) -> float:
+    def round_at(side: ServerUnderTest) -> float:
         return _cpu_ms_of(side, lambda: [side.visit(gateway, files) for gateway in gateways]) / len(gateways)
 
     rounds = [(round_at(fleet), round_at(nginx)) for _ in range(ROUNDS)]
     return [statistics.median(side) for side in zip(*rounds, strict=True)]
 
 
-def _cpu_ms_of(side: Side, work: Callable[[], object]) -> float:
+def _cpu_ms_of(side: ServerUnderTest, work: Callable[[], object]) -> float:
     before_ms = side.cpu_ms()
     work()
     return side.cpu_ms() - before_ms
@@ -133,8 +133,8 @@ def _gateway(client: ServerClient, name: str) -> Gateway:
 
 
 @contextmanager
-def _ours(folder: Path, repository: Path) -> Iterator[tuple[Side, ServerClient]]:
-    locations = Locations.of(folder / "keeper")
+def _fleet_server(folder: Path, repository: Path) -> Iterator[tuple[ServerUnderTest, ServerClient]]:
+    locations = Locations.from_state_dir(folder / "keeper")
     locations.server.mkdir(parents=True)
     settings = ServerSettings(listen=Address("127.0.0.1", 0), repository=str(repository))
     locations.server_settings.write_bytes(msgspec.json.encode(settings))
@@ -142,11 +142,11 @@ def _ours(folder: Path, repository: Path) -> Iterator[tuple[Side, ServerClient]]
     with running("fleet-server", command, folder=folder) as process:
         client = ServerClient(locations, folder / "gateways")
         client.await_serving()
-        yield Side(process, client.port, takes_reports=True), client
+        yield ServerUnderTest(process, client.port, takes_reports=True), client
 
 
 @contextmanager
-def _nginx(folder: Path, repository: Path, keys: Path) -> Iterator[Side]:
+def _nginx(folder: Path, repository: Path, keys: Path) -> Iterator[ServerUnderTest]:
     program = PEERS["nginx"].find()
     if program is None:
         raise RigError("nginx is missing: apt-get install nginx-light")
@@ -156,12 +156,12 @@ def _nginx(folder: Path, repository: Path, keys: Path) -> Iterator[Side]:
         f"daemon off; master_process off; pid {folder}/pid; events {{}}\n"
         f"http {{ access_log off; {''.join(f'{kind}_temp_path {folder}/{kind};' for kind in kinds)}\n"
         f"server {{ listen 127.0.0.1:{port} ssl reuseport; root {repository}; ssl_protocols TLSv1.3;\n"
-        f"ssl_certificate {keys / certificates.SELF_MADE};\n"
-        f"ssl_certificate_key {keys / certificates.SELF_MADE_KEY};\n"
+        f"ssl_certificate {keys / certificates.GENERATED};\n"
+        f"ssl_certificate_key {keys / certificates.GENERATED_KEY};\n"
         f"ssl_client_certificate {keys / certificates.AUTHORITY}; ssl_verify_client on;\n"
         "ssl_conf_command NumTickets 1; } }\n"
     )
     command = [program, "-e", "stderr", "-p", folder, "-c", folder / "nginx.conf"]
     with running("nginx", command, folder=folder) as process:
         wait_for("nginx", (folder / "pid").exists, process)
-        yield Side(process, port, takes_reports=False)
+        yield ServerUnderTest(process, port, takes_reports=False)

@@ -15,21 +15,21 @@ from pathlib import Path
 from bench.rows import Figures
 from gateway.features.demo.ports import free_port
 from gateway.fleet.rollout import Policy, Rollout
-from gateway.fleet.server.fleet_state import ASK_AGAIN_S_MAX
+from gateway.fleet.server.fleet_state import POLL_INTERVAL_S_MAX
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ShareSettings
-from tests.fleet.agent.support import JoinedGateway, noise, paired
+from tests.fleet.agent.support import JoinedGateway, noise, paired_gateway
 from tests.fleet.server.servers import RunningServer
 from tests.system.waiting import LOOPBACK, Background, until
 
 GATEWAYS = 15
 UPDATE_BYTES = 1_300_000  # size of a typical release update
 # during the default ten minutes of probation
-WATCH_CHECK_INS = round(Policy().watch_s / (0.875 * ASK_AGAIN_S_MAX))
-PATIENCE_S = 300
+WATCH_CHECK_INS = round(Policy().watch_s / (0.875 * POLL_INTERVAL_S_MAX))
+TIMEOUT_S = 300
 
 
-class Line:
+class CountingRelay:
     """A TCP relay to the fleet server that counts the bytes in both directions."""
 
     def __init__(self, port: int) -> None:
@@ -43,7 +43,7 @@ class Line:
         far_reader, far_writer = await asyncio.open_connection(LOOPBACK, self._port)
         await asyncio.gather(self._copy(reader, far_writer), self._copy(far_reader, writer))
 
-    def hang_up(self) -> None:
+    def close_connections(self) -> None:
         """Close all connections, as the server does with idle ones."""
         while self._writers:
             self._writers.pop().close()
@@ -77,33 +77,38 @@ def site_bytes(folder: Path, count: int) -> int:
     """
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(contextlib.closing(RunningServer(folder)))
-        background, counter = stack.enter_context(contextlib.closing(Background())), Line(server.port)
+        background, counter = (
+            stack.enter_context(contextlib.closing(Background())),
+            CountingRelay(server.port),
+        )
         relay = background.call(asyncio.start_server(counter.relay, LOOPBACK, 0))
         background.at_end.append(lambda: background.do(relay.close))
         url = f"https://{LOOPBACK}:{relay.sockets[0].getsockname()[1]}"
         gateways = [
-            paired(server, f"pump-{number}", url, share=ShareSettings(listen=Address(LOOPBACK, free_port())))
+            paired_gateway(
+                server, f"pump-{number}", url, share=ShareSettings(listen=Address(LOOPBACK, free_port()))
+            )
             for number in range(count)
         ]
         before = server.repository.roll_out("firmware", "board", "1", {"library": b"of before"})
         for gateway in gateways:
-            gateway.installer_says(before, "kept")
-            stack.enter_context(gateway.running()).ask("ask-now")
+            gateway.set_installer_phase(before, "kept")
+            stack.enter_context(gateway.running()).send_request("ask-now")
         time.sleep(1)  # let the gateways report it
-        background.do(counter.hang_up)
+        background.do(counter.close_connections)
         before_bytes = counter.size_bytes
         files = {f"library-{number}": noise(UPDATE_BYTES // 10, number) for number in range(10)}
         rollout = server.repository.roll_out("firmware", "board", "2", files)
 
         def kept_count() -> int | None:
-            rollouts = server.ask("status", FleetView).rollouts
+            rollouts = server.send_request("status", FleetView).rollouts
             return next((view.kept for view in rollouts if view.number == rollout.number), None)
 
         until(lambda: kept_count() is not None, "the server has the roll-out")
         for gateway in gateways:
-            gateway.ask("notified")
+            gateway.send_request("notified")
         _install(gateways, rollout)
-        until(lambda: kept_count() == count, "all gateways have reported", within_s=PATIENCE_S)
+        until(lambda: kept_count() == count, "all gateways have reported", within_s=TIMEOUT_S)
         return counter.size_bytes - before_bytes
 
 
@@ -112,24 +117,24 @@ def _install(gateways: list[JoinedGateway], rollout: Rollout) -> None:
 
     def take_requests() -> bool:
         for gateway in [candidate for candidate in waiting if candidate.locations.request.exists()]:
-            gateway.take_request()
-            gateway.installer_says(rollout, "installing")
+            gateway.consume_request()
+            gateway.set_installer_phase(rollout, "installing")
             waiting.remove(gateway)
         time.sleep(0.1)
         return not waiting
 
-    until(take_requests, "all gateways have requested the installation", within_s=PATIENCE_S)
+    until(take_requests, "all gateways have requested the installation", within_s=TIMEOUT_S)
     for gateway in gateways:
         gateway.await_update(rollout, "installing")
     time.sleep(1)  # let the gateways report it
     for gateway in gateways:
-        gateway.installer_says(rollout, "watching")
+        gateway.set_installer_phase(rollout, "watching")
     for gateway in gateways:
         gateway.await_update(rollout, "watching")
     time.sleep(1)
     for _ in range(WATCH_CHECK_INS):
         for gateway in gateways:
-            gateway.ask("ask-now")
+            gateway.send_request("ask-now")
         time.sleep(0.1)  # the server accepts twenty reports per second
     for gateway in gateways:
-        gateway.installer_says(rollout, "kept")
+        gateway.set_installer_phase(rollout, "kept")

@@ -70,16 +70,16 @@ def measure(package: Path) -> Figures:
 
 
 def _restart_s(site: Site) -> float:
-    site.flows()
-    since = len(site.heard())
+    site.wait_for_values()
+    since = len(site.received())
     site.machine.run("systemctl", "restart", "edge-gateway")
-    site.flows()
-    return site.standstill_s(since)
+    site.wait_for_values()
+    return site.longest_gap_s(since)
 
 
 def _switch_s(site: Site, version: str) -> float:
     site.add_release(version)
-    since = len(site.heard())
+    since = len(site.received())
     site.outcome(site.publish(version, watch_s=8), "kept")
     site.runs(version)
-    return site.standstill_s(since)
+    return site.longest_gap_s(since)

@@ -31,7 +31,7 @@ WRITABLE_AT: Final = 1000
 WRITABLE: Final = 16
 
 SERIES: Final = tuple((x * 40503 + 12345) & 0xFFFF for x in range(65536))
-PLACE: Final = {value: position for position, value in enumerate(SERIES)}
+POSITION: Final = {value: position for position, value in enumerate(SERIES)}
 _UNDO_READ: Final = pow(READ_STEP, -1, MODULUS)
 
 
@@ -49,7 +49,7 @@ def version_at(position: int, *, unit: int, residue: int = 0) -> int:
     return (position - unit * UNIT_STEP - residue * RESIDUE_STEP) * _UNDO_READ % MODULUS
 
 
-def place_of(version: int, *, unit: int, residue: int = 0) -> int:
+def position_of(version: int, *, unit: int, residue: int = 0) -> int:
     """Return the position in the series at which the slice of a read or version starts."""
     return (unit * UNIT_STEP + residue * RESIDUE_STEP + version * READ_STEP) % MODULUS
 
@@ -67,11 +67,11 @@ def read_of(version: int, residue: int) -> int:
 def registers_of(read: int, *, unit: int, count: int, mode: Mode) -> list[int]:
     """Return the register values of the given read of a unit."""
     if mode is Mode.ALL:
-        position = place_of(read, unit=unit)
+        position = position_of(read, unit=unit)
         return list(SERIES[position : position + count])
     registers = [0] * count
     for residue in range(min(RESIDUES, count)):
-        position = place_of(version_of(read, residue), unit=unit, residue=residue)
+        position = position_of(version_of(read, residue), unit=unit, residue=residue)
         addresses = range(residue, count, RESIDUES)
         registers[residue::RESIDUES] = SERIES[position : position + len(addresses)]
     return registers

@@ -20,7 +20,7 @@ import hl7
 
 from bench.formula import Mode
 from bench.hl7_senders import HEAD
-from bench.iec104_server import REGISTERS, site_of
+from bench.iec104_server import REGISTERS, write_site_config
 from bench.rig import READY_S, Proc, Programs, RigError, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
@@ -32,7 +32,7 @@ from tests.peers import PEERS
 READ: Final = ("MSH-10", "PID-3.1", "PID-5.1", "OBR-4.1", "OBX-5.1")
 ROUNDS: Final = 5  # the fastest round is reported
 SENDERS: Final = 50
-TURNS: Final = 5
+REPETITIONS: Final = 5
 RESULTS: Final = (
     b"PID|||4711^^^CLINIC^MR||DOE^JANE||19700101|F\rOBR|1||77^LAB|58410-2^CBC panel^LN\r"
     + b"".join(
@@ -118,10 +118,10 @@ def source(folder: Path, plan: Plan) -> Figures:
             for name, command in commands.items()
         }
         for name, server in servers.items():
-            _await(ports[name], server)
-        for _ in range(TURNS):  # alternate, so that a busy machine slows all equally
+            _wait_until_listening(ports[name], server)
+        for _ in range(REPETITIONS):  # alternate, so that a busy machine slows all equally
             for name, server in servers.items():
-                results[name].append(_answered(server, ports[name], folder, plan, figures))
+                results[name].append(_measure_server(server, ports[name], folder, plan, figures))
     rates = {name: median([rate for rate, _ in turns]) for name, turns in results.items()}
     cpu_us = {name: median([us for _, us in turns]) for name, turns in results.items()}
     ratios = [
@@ -141,7 +141,7 @@ def source(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _await(port: int, server: Proc) -> None:
+def _wait_until_listening(port: int, server: Proc) -> None:
     """Wait until the server is listening."""
     deadline = time.monotonic() + READY_S
     while time.monotonic() < deadline:
@@ -152,14 +152,16 @@ def _await(port: int, server: Proc) -> None:
     raise RigError(f"{server.name} is not listening: {server.errors}")
 
 
-def _answered(server: Proc, port: int, folder: Path, plan: Plan, figures: Figures) -> tuple[float, float]:
+def _measure_server(
+    server: Proc, port: int, folder: Path, plan: Plan, figures: Figures
+) -> tuple[float, float]:
     """Return the server's messages/s and its CPU time per message in µs."""
     senders_command: list[str | Path] = [sys.executable, "-m", "bench.hl7_senders", str(port), str(SENDERS)]
     with running(f"{server.name}-senders", senders_command, folder=folder) as senders:
         senders.json_line()
         time.sleep(min(plan.settle_s, 1.0))
         first, before = senders.json_line(), server.usage()
-        time.sleep(plan.window_s / TURNS)
+        time.sleep(plan.window_s / REPETITIONS)
         last, after = senders.json_line(), server.usage()
         senders.check()
     figures.wrong += last["wrong"]
@@ -169,7 +171,7 @@ def _answered(server: Proc, port: int, folder: Path, plan: Plan, figures: Figure
     return count / (after.t_ns - before.t_ns) * 1e9, (after.cpu_s - before.cpu_s) * 1e6 / count
 
 
-def beside_devices(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def measure_polling_jitter(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Measure how evenly devices are polled, when idle and while messages arrive."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
@@ -182,14 +184,16 @@ def beside_devices(programs: Programs, folder: Path, plan: Plan) -> Figures:
     with plant(
         programs, folder, mode=Mode.ALL, units=DEVICES, registers=REGISTERS, ports=1, logs_reads=True
     ) as load:
-        site = site_of(DEVICES_SITE, "", folder, plc=load.ports[0], port=port, devices=DEVICES, scan="100ms")
+        site = write_site_config(
+            DEVICES_SITE, "", folder, plc=load.ports[0], port=port, devices=DEVICES, scan="100ms"
+        )
         with running(
             "gateway", [GATEWAY, "run", site, "--state", folder / "state"], folder=folder
         ) as subject:
-            _await(port, subject)
+            _wait_until_listening(port, subject)
             wait_for("values", lambda: load.counters()["registers"] > 0, subject, load.proc)
             time.sleep(plan.settle_s)
-            for _ in range(TURNS):  # alternate, so that a busy machine slows both equally
+            for _ in range(REPETITIONS):  # alternate, so that a busy machine slows both equally
                 spans[False].append(_span(plan))
                 with running("senders", senders_command, folder=folder) as senders:
                     first = senders.json_line()
@@ -200,12 +204,12 @@ def beside_devices(programs: Programs, folder: Path, plan: Plan) -> Figures:
                 seconds += (span.until_ns - span.since_ns) / 1e9
             load.counters()  # flushes its log
             alone, busy = (scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
-    figures.extra = busy.beside(alone)
+    figures.extra = busy.ratios_to(alone)
     figures.lines.append(f"scan period {alone}; with {count / seconds:.0f} messages/s: {busy}")
     return figures
 
 
 def _span(plan: Plan) -> Span:
     began_ns = time.monotonic_ns()
-    time.sleep(plan.window_s / TURNS)
+    time.sleep(plan.window_s / REPETITIONS)
     return Span(began_ns, time.monotonic_ns())

@@ -19,7 +19,7 @@ REST = b"PID|||4711^^^CLINIC||DOE^JANE||19700101|F\rOBR|1|||vitals\r" + b"".join
     for number in range(1, 9)
 )
 END = b"\x1c\r"
-TELL_S = 0.1
+REPORT_INTERVAL_S = 0.1
 
 
 def main(port: int, count: int, rate: float = 0.0) -> None:
@@ -57,7 +57,7 @@ def main(port: int, count: int, rate: float = 0.0) -> None:
                 time.sleep(max(0.0, due - time.monotonic()))
             link.sendall(HEAD % number + REST + END)
         now = time.monotonic()
-        if now - reported_at >= TELL_S:
+        if now - reported_at >= REPORT_INTERVAL_S:
             reported_at = now
             print(json.dumps({"answered": acknowledged, "wrong": mismatches}), flush=True)
 

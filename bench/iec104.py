@@ -58,9 +58,9 @@ def client(folder: Path, plan: Plan) -> Figures:
     figures = Figures(row="iec104 client")
     for name, packed, points in (("single", 1, FEW), ("single 10k", 1, POINTS), ("packed", PACKED, POINTS)):
         load = Load(packed, points)
-        c104 = _received(folder / f"c104-{name}", plan, load, _c104)
-        quick = _received(folder / f"received-{name}", plan, load, partial(_gateway, "received"))
-        safe = _received(folder / f"committed-{name}", plan, load, partial(_gateway, "committed"))
+        c104 = _measure(folder / f"c104-{name}", plan, load, _c104)
+        quick = _measure(folder / f"received-{name}", plan, load, partial(_gateway, "received"))
+        safe = _measure(folder / f"committed-{name}", plan, load, partial(_gateway, "committed"))
         figures.extra[f"{name} x"] = quick.values_per_s / c104.values_per_s
         figures.extra[f"{name} cpu x"] = c104.cpu_us / quick.cpu_us
         figures.extra[f"{name} safe x"] = safe.values_per_s / c104.values_per_s
@@ -73,7 +73,7 @@ def client(folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _received(
+def _measure(
     folder: Path, plan: Plan, load: Load, subject: Callable[[Path, int, int], list[str | Path]]
 ) -> Received:
     shutil.rmtree(folder, ignore_errors=True)

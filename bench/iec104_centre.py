@@ -28,7 +28,7 @@ class Centre(asyncio.Protocol):
     def __init__(self) -> None:
         self.values = 0
         self._rest = b""
-        self._frames = self._told = 0
+        self._frames = self._acknowledged = 0
 
     def connection_made(self, transport: Any) -> None:
         """Start data transfer with STARTDT."""
@@ -47,8 +47,8 @@ class Centre(asyncio.Protocol):
                 self._transport.write(bytes((0x68, 4, _CONFIRMED[data[at + 2]], 0, 0, 0)))
             at = stop
         self._rest = data[at:]
-        if self._frames - self._told >= W:
-            self._told = self._frames
+        if self._frames - self._acknowledged >= W:
+            self._acknowledged = self._frames
             self._transport.write(b"\x68\x04\x01\x00" + (self._frames % 32768 << 1).to_bytes(2, "little"))
 
 

@@ -46,7 +46,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     with running(
         "c104", [sys.executable, "-m", "bench.iec104_c104_server", str(port)], folder=folder
     ) as subject:
-        c104_rate, their_cpu, _ = told(CENTRE, subject, port, folder, plan)
+        c104_rate, their_cpu, _ = measure_event_rate(CENTRE, subject, port, folder, plan)
     rates = {}
     for name, count, scan in (("gateway", REGISTERS, "continuous"), (f"{POINTS:,} points", POINTS, "5s")):
         with plant(
@@ -62,7 +62,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
             command: list[str | Path] = [
                 GATEWAY,
                 "run",
-                site_of(
+                write_site_config(
                     SITE,
                     EXPOSE,
                     folder / name,
@@ -73,7 +73,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
                 ),
             ]
             with running("subject", [*command, "--state", folder / name / "state"], folder=folder) as subject:
-                rates[name] = told(CENTRE, subject, port, folder, plan)
+                rates[name] = measure_event_rate(CENTRE, subject, port, folder, plan)
     gateway_rate, our_cpu, _ = rates["gateway"]
     figures.rss_mb = rates[f"{POINTS:,} points"][2]
     figures.extra = {"server x": gateway_rate / c104_rate, "server us": our_cpu}
@@ -86,7 +86,9 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def told(module: str, subject: Proc, port: int, folder: Path, plan: Plan) -> tuple[float, float, float]:
+def measure_event_rate(
+    module: str, subject: Proc, port: int, folder: Path, plan: Plan
+) -> tuple[float, float, float]:
     """Return a server's events/s, CPU per event in µs, and RSS in MB.
 
     `module` is the client that counts the events.
@@ -109,7 +111,9 @@ def _listens(port: int) -> bool:
     return False
 
 
-def site_of(head: str, expose: str, folder: Path, *, plc: int, port: int, devices: int, scan: str) -> Path:
+def write_site_config(
+    head: str, expose: str, folder: Path, *, plc: int, port: int, devices: int, scan: str
+) -> Path:
     """Write a configuration with `devices` devices of `REGISTERS` registers each.
 
     `expose` is the body of its `expose` section.

@@ -68,12 +68,12 @@ class Station(asyncio.Protocol):
         data = self._rest + data
         while len(data) > 1 and len(data) >= 2 + data[1]:
             frame, data = data[: 2 + data[1]], data[2 + data[1] :]
-            self._take(frame)
+            self._handle_frame(frame)
         self._rest = data
         if self._started:
             self._send()
 
-    def _take(self, frame: bytes) -> None:
+    def _handle_frame(self, frame: bytes) -> None:
         control = frame[2]
         if control & 3 == 3:
             self._started |= control == 0x07
@@ -104,9 +104,9 @@ class Station(asyncio.Protocol):
             self._transport.write(b"".join(out))
 
     def _frame(self, asdu: bytes) -> None:
-        self._transport.write(self._framed(asdu))
+        self._transport.write(self._encode_frame(asdu))
 
-    def _framed(self, asdu: bytes) -> bytes:
+    def _encode_frame(self, asdu: bytes) -> bytes:
         sent, received = self._sent, self._received % 32768
         self._sent = (sent + 1) % 32768
         return _HEAD(0x68, 4 + len(asdu), sent << 1, received << 1) + asdu

@@ -22,7 +22,7 @@ from typing import Any
 
 import msgspec
 
-from bench.formula import PLACE, SERIES, Mode, registers_of
+from bench.formula import POSITION, SERIES, Mode, registers_of
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
@@ -30,7 +30,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Priority
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Entry
-from gateway.pipeline.delivery.deliveries import missing
+from gateway.pipeline.delivery.deliveries import unacknowledged_ranges
 from gateway.pipeline.flow.outbox import Outbox, Replay
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
@@ -50,7 +50,7 @@ SLICE = 10  # consecutive groups per pipelined sample
 Calls = queue.SimpleQueue[Callable[[], None]]
 
 
-class Took(msgspec.Struct, frozen=True):
+class CommitTimes(msgspec.Struct, frozen=True):
     """Commit latencies in µs for groups of `together` batches, measured alternately on the same disk."""
 
     together: int
@@ -118,9 +118,9 @@ def scans(layouts: Sequence[Layout], epoch: int, count: int, *, first_seq: int =
         )  # fmt: skip
 
 
-def is_true(values: Sequence[object]) -> bool:
+def is_valid_read(values: Sequence[object]) -> bool:
     """Return whether `values` are the registers of some read of a unit."""
-    position = PLACE.get(values[0]) if isinstance(values[0], int) else None
+    position = POSITION.get(values[0]) if isinstance(values[0], int) else None
     return (
         position is not None
         and len(values) == POINTS
@@ -129,7 +129,7 @@ def is_true(values: Sequence[object]) -> bool:
 
 
 @contextmanager
-def opened(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Cursor, Calls, Compiled]]:
+def open_journal(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Cursor, Calls, Compiled]]:
     """Open a standalone journal.
 
     Yield it with the cursor of the site's rule, its callback queue and the compiled site.
@@ -153,12 +153,12 @@ def opened(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Cursor, Cal
         journal.close()
 
 
-def commits(folder: Path, *, together: int, seconds: float) -> Took:
+def commits(folder: Path, *, together: int, seconds: float) -> CommitTimes:
     """Measure commit latencies, alternating between the variants because other disk activity varies by the
     second.
     """
-    times = Took(together, [], [], [], [], [])
-    with opened(folder, commit_interval_ms=0) as (store, cursor, calls, compiled):
+    times = CommitTimes(together, [], [], [], [], [])
+    with open_journal(folder, commit_interval_ms=0) as (store, cursor, calls, compiled):
         stream = cursor.name
         ready = list(scans(compiled.layouts, store.epoch, together))
         bodies = [codec.encode_batch(batch, b"abcd") for batch in ready]
@@ -214,7 +214,7 @@ def commits(folder: Path, *, together: int, seconds: float) -> Took:
 
 def cpu(folder: Path, *, count: int = 20_000) -> Cpu:
     """Measure the CPU time to append, encode, write, sync, acknowledge and read back a batch."""
-    with opened(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
+    with open_journal(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
         batches = list(scans(compiled.layouts, store.epoch, count))
         owner, process_start = time.thread_time(), time.process_time()
         for batch in batches:
@@ -245,7 +245,7 @@ def cpu(folder: Path, *, count: int = 20_000) -> Cpu:
     return Cpu(len(bodies[0]), *a_batch)
 
 
-class _Now:
+class _InlineWorker:
     """A worker that runs each job synchronously, so that everything uses one core."""
 
     def submit(
@@ -263,7 +263,7 @@ def replay(folder: Path, *, count: int = 20_000) -> Replayed:
     """Replay a backlog through the real journal, outbox, translation and cursor, acknowledging every entry
     without an uplink.
     """
-    with opened(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
+    with open_journal(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
         for batch in scans(compiled.layouts, store.epoch, count):
             receipt = store.append(batch, lane=N, stream=cursor.name)
         while not receipt.is_committed():
@@ -271,14 +271,16 @@ def replay(folder: Path, *, count: int = 20_000) -> Replayed:
         end = store.end(N)
         outbox = Outbox(
             cursor=cursor, open_reader=lambda after: store.reader(cursor, after),
-            committed=lambda: store.committed(N), on_commit=lambda _callback: None, background=_Now(),
-            holes=missing(cursor, end), end=end, replay=Replay(), wake=lambda: None, fail=_raise,
+            committed=lambda: store.committed(N), on_commit=lambda _callback: None,
+            background=_InlineWorker(),
+            holes=unacknowledged_ranges(cursor, end), end=end, replay=Replay(), wake=lambda: None,
+            fail=_raise,
         )  # fmt: skip
         outbox.online()
         routes = RuleCompiler(compiled.site).routes
         payloads: list[bytes] = []
         start = time.process_time()
-        while outbox.is_behind:
+        while outbox.has_backlog:
             entry = outbox.take()
             if entry is None:
                 continue
@@ -287,7 +289,9 @@ def replay(folder: Path, *, count: int = 20_000) -> Replayed:
             entry.acknowledge()
         cpu_s = time.process_time() - start
         assert cursor.low >= end, "some records were not replayed"
-    mismatches = sum(not is_true(list(msgspec.json.decode(payload)["v"].values())) for payload in payloads)
+    mismatches = sum(
+        not is_valid_read(list(msgspec.json.decode(payload)["v"].values())) for payload in payloads
+    )
     return Replayed(POINTS * len(payloads), cpu_s, mismatches + abs(count - len(payloads)))
 
 
@@ -332,7 +336,7 @@ def _size(store: Store) -> int:
     return sum(lane.size_bytes for lane in store.journal.stats().lanes)
 
 
-def lines(times: Took) -> list[str]:
+def lines(times: CommitTimes) -> list[str]:
     """Format commit latencies as report lines."""
     report = []
     for name, share in (("p50", 0.5), ("p99", 0.99)):

@@ -110,12 +110,14 @@ def _decode(rounds: int, *, scale: Scale | None, deadband: float, moves: bool) -
     reported, mismatches = 0, 0
     started = time.thread_time()
     for number in range(rounds):
-        read.take(bytes(memoryview(responses[number % 100])))  # a fresh bytes object, as from a socket
+        read.decode_response(
+            bytes(memoryview(responses[number % 100]))
+        )  # a fresh bytes object, as from a socket
         batch = assembly.batch(received_ns=number, monotonic_ns=number)
         reported += reporter.offer(batch, number) is not None
     us = (time.thread_time() - started) / rounds / REGISTERS * 1e6
     for registers, response in zip(blocks, responses, strict=True):
-        read.take(response)
+        read.decode_response(response)
         expected = tuple(registers) if scale is None else tuple(register / 10 for register in registers)
         mismatches += read.values != expected or read.quality != 0
     return us, mismatches + abs(reported - 1)
@@ -134,7 +136,9 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     for name in ("pymodbus", "pymodbus-asyncio"):
         command: list[str | Path] = [sys.executable, "-m", "bench.modbus_masters", name, str(REGISTERS)]
         with running(name, command, folder=folder) as subject:
-            rates[name], _ = _asked(figures, name, subject.json_line()["port"], subject, folder, plan)
+            rates[name], _ = _measure_server(
+                figures, name, subject.json_line()["port"], subject, folder, plan
+            )
     for name, scan in (("gateway", "1h"), ("gateway, values changing", "100ms")):
         with (
             broker(_fresh(folder / scan)) as middle,
@@ -147,8 +151,10 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
             write_site(site, spec, modbus_ports=load.ports, mqtt_port=middle.port)
             command = [GATEWAY, "run", site, "--state", folder / scan / "state"]
             with running("subject", command, folder=folder / scan) as subject:
-                wait_for("a value in the first register", partial(_shows, port), subject, load.proc)
-                rates[name], moves = _asked(figures, name, port, subject, folder / scan, plan)
+                wait_for(
+                    "a value in the first register", partial(_has_first_register, port), subject, load.proc
+                )
+                rates[name], moves = _measure_server(figures, name, port, subject, folder / scan, plan)
                 if (moves > CLIENTS) is not (scan != "1h"):
                     raise RigError(f"{name}: {moves} responses differed from the previous one")
     figures.extra = {
@@ -159,7 +165,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _asked(
+def _measure_server(
     figures: Figures, name: str, port: int, subject: Proc, folder: Path, plan: Plan
 ) -> tuple[float, int]:
     """Load a server with clients. Return its requests per CPU second, and how often the values changed."""
@@ -181,7 +187,7 @@ def _asked(
     return rate / cpu_share, last.moves
 
 
-def _shows(port: int) -> bool:
+def _has_first_register(port: int) -> bool:
     """Return whether the first register is readable.
 
     Before the first scan, reading it gives an exception response.
@@ -222,7 +228,8 @@ def framing(_folder: Path, plan: Plan) -> Figures:
     figures = Figures(row="rtu framer")
     for name, (data, expected) in kinds.items():
         rates = [
-            max(_framed(figures, data, expected, direction) for _ in range(ROUNDS)) for direction in rtu.Hears
+            max(_measure_framer(figures, data, expected, direction) for _ in range(ROUNDS))
+            for direction in rtu.FrameKinds
         ]
         figures.extra[f"rtu {name}"] = min(rates)
         figures.lines.append(
@@ -235,14 +242,16 @@ def framing(_folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _framed(figures: Figures, data: bytes, expected: list[rtu.Frame] | None, direction: rtu.Hears) -> float:
+def _measure_framer(
+    figures: Figures, data: bytes, expected: list[rtu.Frame] | None, direction: rtu.FrameKinds
+) -> float:
     """Feed `data` to a framer, verify the result, and return MB per CPU second."""
     counters, frames = Counters(), list[rtu.Frame]()
     framer = rtu.Framer(direction, counters)
     started = time.thread_time()
     for at in range(0, len(data), CHUNK):
         framer.feed(data[at : at + CHUNK], frames)
-    framer.silence(frames)
+    framer.on_idle_timeout(frames)
     rate = len(data) / (time.thread_time() - started) / 1e6
     in_frames = sum(len(pdu) + rtu.OVERHEAD for _, pdu in frames)
     figures.wrong += in_frames + counters.noise_bytes != len(data)

@@ -26,7 +26,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from bench.formula import PLACE, Mode, registers_of, version_at
+from bench.formula import POSITION, Mode, registers_of, version_at
 from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.assemble import LinkParts, make_driver
 from gateway.aio.clock import SystemClock
@@ -46,7 +46,7 @@ def cpu_s() -> float:
     return used.ru_utime + used.ru_stime
 
 
-class Taken:
+class ReadCollector:
     """Collects the blocks that were read, and measures the CPU time until there are enough."""
 
     def __init__(self, reads: int) -> None:
@@ -55,7 +55,7 @@ class Taken:
         self._reads = reads + WARM_UP
         self._done = asyncio.Event()
 
-    def take(self, values: Sequence[Any], unit: int = 1) -> None:
+    def add(self, values: Sequence[Any], unit: int = 1) -> None:
         """Record one block, and start or stop the CPU measurement when due."""
         blocks = self.blocks
         blocks.append((unit, values))
@@ -65,7 +65,7 @@ class Taken:
             self.cpu_s += cpu_s()
             self._done.set()
 
-    async def enough(self) -> None:
+    async def wait_done(self) -> None:
         """Wait until all reads have been collected."""
         await self._done.wait()
 
@@ -81,11 +81,11 @@ class _Receipt:
 class _Sink:
     """A stand-in for the hub that passes batches to the collector."""
 
-    def __init__(self, collector: Taken) -> None:
-        self._taken, self._receipt = collector, _Receipt()
+    def __init__(self, collector: ReadCollector) -> None:
+        self._collector, self._receipt = collector, _Receipt()
 
     def put(self, batch: Batch) -> _Receipt:
-        self._taken.take(batch.values if batch.quality == 0 else (), int(batch.layout.device[3:]))
+        self._collector.add(batch.values if batch.quality == 0 else (), int(batch.layout.device[3:]))
         return self._receipt
 
     def put_all(self, batches: Sequence[Batch]) -> None:
@@ -105,7 +105,7 @@ class _Sink:
         return [0] * scans
 
 
-async def gateway(port: int, registers: int, collector: Taken, *, units: int = 1) -> None:
+async def gateway(port: int, registers: int, collector: ReadCollector, *, units: int = 1) -> None:
     """Read with the real driver, configured from YAML."""
     spec = SiteSpec(
         devices=units, registers=registers, scan="continuous", topics=Topics.DEVICE, in_flight=units
@@ -116,13 +116,13 @@ async def gateway(port: int, registers: int, collector: Taken, *, units: int = 1
     assert isinstance(parts, LinkParts)
     driver = make_driver(parts, sink=_Sink(collector), clock=SystemClock())
     running = asyncio.create_task(driver.run())
-    await collector.enough()
+    await collector.wait_done()
     running.cancel()
 
 
 class _Raw(asyncio.Protocol):
-    def __init__(self, registers: int, collector: Taken) -> None:
-        self._unpack, self._taken = struct.Struct(f">{registers}H").unpack_from, collector
+    def __init__(self, registers: int, collector: ReadCollector) -> None:
+        self._unpack, self._collector = struct.Struct(f">{registers}H").unpack_from, collector
         self._request = struct.pack(">HHHBBHH", 1, 0, 6, UNIT, 3, 0, registers)
         self._size, self._rest = 9 + 2 * registers, b""
 
@@ -137,18 +137,18 @@ class _Raw(asyncio.Protocol):
             return
         self._rest = b""
         self._transport.write(self._request)
-        self._taken.take(self._unpack(data, 9))
+        self._collector.add(self._unpack(data, 9))
 
 
-async def raw(port: int, registers: int, collector: Taken) -> None:
+async def raw(port: int, registers: int, collector: ReadCollector) -> None:
     """Read with a bare protocol that has none of a real client's features."""
     loop = asyncio.get_running_loop()
     transport, _ = await loop.create_connection(lambda: _Raw(registers, collector), "127.0.0.1", port)
-    await collector.enough()
+    await collector.wait_done()
     transport.close()
 
 
-async def pymodbus(port: int, registers: int, collector: Taken) -> None:
+async def pymodbus(port: int, registers: int, collector: ReadCollector) -> None:
     """Read with pymodbus, as its manual recommends."""
     from pymodbus.client import AsyncModbusTcpClient
 
@@ -156,7 +156,7 @@ async def pymodbus(port: int, registers: int, collector: Taken) -> None:
     await client.connect()
     while not collector.cpu_s > 0:
         result = await client.read_holding_registers(0, count=registers, device_id=UNIT)
-        collector.take(result.registers)
+        collector.add(result.registers)
     client.close()
 
 
@@ -164,14 +164,14 @@ def wrong_blocks(blocks: Sequence[Sequence[Any]], registers: int, *, unit: int) 
     """Return the number of blocks that do not match the plant's consecutive reads."""
     if not blocks or not blocks[0]:
         return max(1, len(blocks))
-    first = version_at(PLACE[blocks[0][0]], unit=unit)
+    first = version_at(POSITION[blocks[0][0]], unit=unit)
     return sum(
         list(block) != registers_of(first + number, unit=unit, count=registers, mode=Mode.ALL)
         for number, block in enumerate(blocks)
     )
 
 
-CLIENTS: Final[dict[str, Callable[[int, int, Taken], Awaitable[None]]]] = {
+CLIENTS: Final[dict[str, Callable[[int, int, ReadCollector], Awaitable[None]]]] = {
     "gateway": gateway,
     "gateway-8": partial(gateway, units=8),
     "raw": raw,
@@ -184,8 +184,8 @@ def main() -> None:
     """Run the selected client, verify the values and print the result as JSON."""
     client_name, (port, reads, registers) = sys.argv[1], map(int, sys.argv[2:])
 
-    async def measure() -> Taken:
-        collector = Taken(reads)
+    async def measure() -> ReadCollector:
+        collector = ReadCollector(reads)
         await CLIENTS[client_name](port, registers, collector)
         return collector
 

@@ -23,7 +23,7 @@ from typing import Any, Final
 
 import msgspec
 
-from bench.formula import PLACE, SERIES, Mode, registers_of
+from bench.formula import POSITION, SERIES, Mode, registers_of
 from gateway.aio.loop import run
 
 UNIT: Final = 1
@@ -69,7 +69,7 @@ class Master(asyncio.Protocol):
             return
         self._last = data
         counts.moves += 1
-        position = 2 * PLACE[data[9] << 8 | data[10]] if len(data) > 10 else 0
+        position = 2 * POSITION[data[9] << 8 | data[10]] if len(data) > 10 else 0
         counts.wrong += data != self._head + _SERIES_BYTES[position : position + self._size - 9]
 
     def connection_lost(self, _error: Exception | None) -> None:
@@ -77,7 +77,7 @@ class Master(asyncio.Protocol):
         self._counts.lost += 1
 
 
-async def ask(port: int, clients: int, registers: int) -> None:
+async def run_clients(port: int, clients: int, registers: int) -> None:
     """Run the clients and print the totals until terminated."""
     counts = Counts()
     loop = asyncio.get_running_loop()
@@ -111,7 +111,7 @@ def main() -> None:
         start(pymodbus_server(int(sys.argv[2])))
         return
     port, clients, registers = map(int, sys.argv[1:4])
-    run(ask(port, clients, registers))
+    run(run_clients(port, clients, registers))
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from statistics import median
 from typing import Final
 
 from bench.formula import Mode
-from bench.iec104_server import site_of
+from bench.iec104_server import write_site_config
 from bench.rig import Proc, Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
@@ -26,11 +26,11 @@ from gateway.cluster.storage.objects.chunk_files import ChunkFiles, digest_of
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
 
-TURNS: Final = 5
+REPETITIONS: Final = 5
 DEVICES: Final = 10
 MB_PER_S: Final = 10  # a camera that sends five 2 MB pictures per second
 AS_SERVICE: Final = ("nice", "-n", "7")  # a fifth of the normal CPU weight, like `CPUWeight=20` in the unit
-ELSEWHERE: Final = ("nice", "-n", "19")  # lowest priority, because real cameras are other machines
+LOW_PRIORITY: Final = ("nice", "-n", "19")  # lowest priority, because real cameras are other machines
 SITE: Final = """
 version: 1
 gateway: {name: bench}
@@ -54,7 +54,9 @@ def objects(programs: Programs, folder: Path, plan: Plan) -> Figures:
         load = stack.enter_context(
             plant(programs, folder, mode=Mode.ALL, units=DEVICES, registers=100, ports=1, logs_reads=True)
         )
-        site = site_of(SITE, "", folder, plc=load.ports[0], port=free_port(), devices=DEVICES, scan="100ms")
+        site = write_site_config(
+            SITE, "", folder, plc=load.ports[0], port=free_port(), devices=DEVICES, scan="100ms"
+        )
         state = folder / "state"
         subprocess.run([GATEWAY, "cluster", "init", site, "--state", state], check=True, capture_output=True)
         gateway = stack.enter_context(
@@ -70,14 +72,14 @@ def objects(programs: Programs, folder: Path, plan: Plan) -> Figures:
         address, secret = _address(storage), _secret(state)
         _cost(figures, storage, (address, secret), bare, folder, plan)
         spans: dict[bool, list[Span]] = {False: [], True: []}
-        for _ in range(TURNS):  # alternate, so that other load on the machine affects both
+        for _ in range(REPETITIONS):  # alternate, so that other load on the machine affects both
             spans[False].append(_span(plan))
-            count = int(MB_PER_S * (plan.window_s / TURNS + 10))
+            count = int(MB_PER_S * (plan.window_s / REPETITIONS + 10))
             with _sender(address, count, folder, str(MB_PER_S), secret):
                 spans[True].append(_span(plan))
         load.counters()  # flushes its log
         alone, busy = (scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
-    figures.extra |= busy.beside(alone)
+    figures.extra |= busy.ratios_to(alone)
     figures.lines.append(f"scan period {alone}; with an upload of {MB_PER_S} MB/s: {busy}")
     return figures
 
@@ -92,10 +94,10 @@ def _cost(
     _upload(bare, bare_address, count, folder)
     before = storage.usage()
     samples: dict[str, list[float]] = {name: [] for name in ("upload", "stream", "disk")}
-    for _ in range(TURNS):
+    for _ in range(REPETITIONS):
         samples["upload"].append(_upload(storage, address, count, folder, "commit", secret))
         samples["stream"].append(_upload(bare, bare_address, count, folder))
-        samples["disk"].append(_keep(folder / "chunks", count))
+        samples["disk"].append(_measure_storing(folder / "chunks", count))
     ms = {name: median(turns) for name, turns in samples.items()}
     memory_mb = storage.usage().peak_mb - before.rss_mb
     figures.extra = {
@@ -131,7 +133,7 @@ def _secret(state: Path) -> str:
 
 
 def _sender(address: str, count: int, folder: Path, *arguments: str) -> AbstractContextManager[Proc]:
-    command = [*ELSEWHERE, sys.executable, "-m", "bench.object_sender", address, str(count), *arguments]
+    command = [*LOW_PRIORITY, sys.executable, "-m", "bench.object_sender", address, str(count), *arguments]
     return running("sender", command, folder=folder)
 
 
@@ -145,7 +147,7 @@ def _upload(server: Proc, address: str, count: int, folder: Path, *arguments: st
     return (after.cpu_s - before.cpu_s) * 1000 / count
 
 
-def _keep(folder: Path, count: int) -> float:
+def _measure_storing(folder: Path, count: int) -> float:
     """Return the CPU time in ms to hash a megabyte (as a chunk and as part of the object) and write it
     durably.
     """
@@ -163,5 +165,5 @@ def _keep(folder: Path, count: int) -> float:
 
 def _span(plan: Plan) -> Span:
     began_ns = time.monotonic_ns()
-    time.sleep(plan.window_s / TURNS)
+    time.sleep(plan.window_s / REPETITIONS)
     return Span(began_ns, time.monotonic_ns())

@@ -25,14 +25,14 @@ from cryptography import x509
 from bench.rig import RigError
 from bench.rows import Figures, Plan
 from drivers.opcua.certificates import CertificateFolder
-from tests.drivers.opcua.costs import PERIOD_S, Subscriber, cpu_s, cpu_while, running, say
+from tests.drivers.opcua.costs import PERIOD_S, Subscriber, cpu_s, cpu_while, print_port, running
 from tests.drivers.opcua.scripted_client import ScriptedClient, der
 
 ITEMS: Final = (1000, 10_000)
 CLIENTS: Final = (1, 10)
 CHANGES_MAX: Final = 20  # changes of asyncua's points per measurement
 NOTIFICATIONS: Final = 20_000  # approximate number of notifications per asyncua measurement
-CALM_S: Final = 0.3  # a server that uses no CPU for this long has sent everything
+IDLE_S: Final = 0.3  # a server that uses no CPU for this long has sent everything
 
 
 class Case(NamedTuple):
@@ -60,7 +60,10 @@ CASES: Final = [Case(*parameters) for parameters in product(ITEMS, CLIENTS, (Fal
 def notifications(plan: Plan, cases: Sequence[Case] = CASES) -> Figures:
     """Measure each case on both servers."""
     try:
-        gateway_costs, asyncua_costs = _ours(cases, min(plan.window_s, 3.0)), _asyncua(cases)
+        gateway_costs, asyncua_costs = (
+            _measure_gateway(cases, min(plan.window_s, 3.0)),
+            _measure_asyncua(cases),
+        )
     except OSError as error:  # a server that cannot keep up may disconnect its clients
         raise RigError(f"a client lost its connection to the server: {error}") from error
     figures = Figures(row="opcua notifications")
@@ -81,7 +84,7 @@ def _subscribed(port: int, space: int, case: Case, folder: Path) -> Iterator[lis
     names = [f"plant/t{n}" for n in range(case.items)]
     clients = [Subscriber(port, space, names, certificate, is_begun=False) for _ in range(case.clients)]
     for client in clients:  # start only now: creating all clients takes so long that the first would time out
-        client.begin()
+        client.start()
     try:
         yield clients
     finally:
@@ -89,7 +92,7 @@ def _subscribed(port: int, space: int, case: Case, folder: Path) -> Iterator[lis
             client.close()
 
 
-def _ours(cases: Sequence[Case], window_s: float) -> dict[Case, Cost]:
+def _measure_gateway(cases: Sequence[Case], window_s: float) -> dict[Case, Cost]:
     costs: dict[Case, Cost] = {}
     with TemporaryDirectory() as name, running("ours", max(ITEMS), name) as (process, port):
         folder = Path(name)
@@ -106,7 +109,7 @@ def _ours(cases: Sequence[Case], window_s: float) -> dict[Case, Cost]:
     return costs
 
 
-def _asyncua(cases: Sequence[Case]) -> dict[Case, Cost]:
+def _measure_asyncua(cases: Sequence[Case]) -> dict[Case, Cost]:
     costs: dict[Case, Cost] = {}
     with TemporaryDirectory() as name:
         folder = Path(name)
@@ -119,7 +122,7 @@ def _asyncua(cases: Sequence[Case]) -> dict[Case, Cost]:
                     changes = NOTIFICATIONS // (case.items * case.clients)
                     changes = max(1, min(changes, CHANGES_MAX))
                     with _subscribed(port, 2, case, folder) as clients:
-                        _settle(process, clients)
+                        _wait_until_idle(process, clients)
                         before = _count(clients)
                         busy_s, took_s = _changes(process, case.items, changes, clients)
                         count = _count(clients) - before
@@ -139,16 +142,16 @@ def _changes(
     before_s, begin_s = cpu_s(process.pid), time.monotonic()
     process.stdin.write(f"{items} {changes}\n")
     process.stdin.flush()
-    end_s = _settle(process, clients)
+    end_s = _wait_until_idle(process, clients)
     return cpu_s(process.pid) - before_s, end_s - begin_s
 
 
-def _settle(process: Popen[str], clients: Sequence[Subscriber]) -> float:
+def _wait_until_idle(process: Popen[str], clients: Sequence[Subscriber]) -> float:
     """Drain the clients until the server is idle, and return the time at which it became idle."""
     used_s, since_s = cpu_s(process.pid), time.monotonic()
-    while time.monotonic() < since_s + CALM_S:
+    while time.monotonic() < since_s + IDLE_S:
         for client in clients:
-            client.take()
+            client.consume_notifications()
         time.sleep(0.002)
         if (now_s := cpu_s(process.pid)) > used_s + 0.01:
             used_s, since_s = now_s, time.monotonic()
@@ -186,7 +189,7 @@ async def serve(folder: Path) -> None:
         nodes.append((await part.add_variable(ua.NodeId(f"plant/t{n}", space), f"t{n}", 0.0)).nodeid)
     loop, value = asyncio.get_running_loop(), 0
     async with server:
-        say(server.bserver.port)
+        print_port(server.bserver.port)
         while line := await loop.run_in_executor(None, sys.stdin.readline):
             items, changes = map(int, line.split())
             due_s = time.monotonic()

@@ -29,7 +29,7 @@ READ_AT_ONCE: Final = 1000
 READS: Final = 20
 STARTS: Final = 5  # repeated because generating the server's key takes from 0.02 to 0.12 s of CPU
 CLIENTS: Final = 10
-ELSEWHERE: Final = 19  # nice value of the clients
+CLIENT_NICENESS: Final = 19  # nice value of the clients
 SCAN_MS: Final = 100  # scan period that clients must not disturb
 SITE: Final = """
 version: 1
@@ -53,7 +53,7 @@ expose:
 """
 
 
-class Start(NamedTuple):
+class StartupCost(NamedTuple):
     """The CPU time and memory that a server needed until a client had read all its tags."""
 
     cpu_s: float
@@ -68,7 +68,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     folder.mkdir(parents=True)
     figures = Figures(row="opcua server")
     _many_tags(figures, programs, folder, plan)
-    _field(figures, programs, folder, plan)
+    _measure_scan_periods(figures, programs, folder, plan)
     return figures
 
 
@@ -103,7 +103,7 @@ def _many_tags(figures: Figures, programs: Programs, folder: Path, plan: Plan) -
     ]
 
 
-def _pair(programs: Programs, folder: Path, plan: Plan, *, tags: int) -> tuple[Start, Start]:
+def _pair(programs: Programs, folder: Path, plan: Plan, *, tags: int) -> tuple[StartupCost, StartupCost]:
     """Measure the gateway without the server and with it."""
     alone, served = (
         _gateway(programs, folder / f"{is_served}", plan, tags=tags, is_served=is_served)
@@ -152,7 +152,7 @@ def _names(devices: int, tags: int) -> list[str]:
     return [f"d{device}/r{tag}" for device in range(1, devices + 1) for tag in range(tags)]
 
 
-def _gateway(programs: Programs, folder: Path, plan: Plan, *, tags: int, is_served: bool) -> Start:
+def _gateway(programs: Programs, folder: Path, plan: Plan, *, tags: int, is_served: bool) -> StartupCost:
     tags_per_device = tags // DEVICES
     with _running(
         programs, folder, devices=DEVICES, tags=tags_per_device, scan="1h", is_served=is_served
@@ -167,13 +167,13 @@ def _gateway(programs: Programs, folder: Path, plan: Plan, *, tags: int, is_serv
         time.sleep(plan.settle_s)
         started = subject.usage()
         if client is None:
-            return Start(started.cpu_s, started.rss_mb)
-        return Start(
+            return StartupCost(started.cpu_s, started.rss_mb)
+        return StartupCost(
             started.cpu_s, started.rss_mb, _read_ms(client, _names(DEVICES, tags_per_device), subject)
         )
 
 
-def _asyncua(folder: Path, plan: Plan) -> Start:
+def _asyncua(folder: Path, plan: Plan) -> StartupCost:
     """Measure asyncua in a separate process, subtracting the cost of an idle interpreter."""
     command = [sys.executable, "-c", "import asyncio; asyncio.run(asyncio.sleep(60))"]
     with running("nothing", command, folder=folder) as nothing:
@@ -188,7 +188,7 @@ def _asyncua(folder: Path, plan: Plan) -> Start:
         time.sleep(plan.settle_s)
         started = subject.usage()
         read_ms = _read_ms(client, names, subject)
-    return Start(started.cpu_s - empty.cpu_s, started.rss_mb - empty.rss_mb, read_ms)
+    return StartupCost(started.cpu_s - empty.cpu_s, started.rss_mb - empty.rss_mb, read_ms)
 
 
 def _client(port: int, space: int, subject: Proc) -> ConnectedClient:
@@ -218,7 +218,7 @@ def _read_ms(client: ConnectedClient, names: list[str], subject: Proc) -> float:
     return (subject.usage().cpu_s - before) / READS * 1000
 
 
-def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
+def _measure_scan_periods(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
     """Measure the scan periods without clients, and with ten clients that monitor every tag."""
     window_s, devices = min(plan.window_s, 10.0), 10
     with _running(
@@ -251,18 +251,18 @@ class Periods(NamedTuple):
         )
 
 
-def _take_values(clients: list[Subscriber], until_s: float) -> None:
+def _drain_notifications(clients: list[Subscriber], until_s: float) -> None:
     """Drain the clients' notifications at the lowest priority, because real clients run on other machines."""
-    os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), ELSEWHERE)
+    os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), CLIENT_NICENESS)
     while time.monotonic() < until_s:
         for client in clients:
-            client.take()
+            client.consume_notifications()
         time.sleep(0.01)
 
 
 def _periods(load: Plant, window_s: float, clients: list[Subscriber]) -> Periods:
     since_ns = time.monotonic_ns()
-    client_thread = threading.Thread(target=_take_values, args=(clients, time.monotonic() + window_s))
+    client_thread = threading.Thread(target=_drain_notifications, args=(clients, time.monotonic() + window_s))
     client_thread.start()
     client_thread.join()
     load.counters()  # flushes its log

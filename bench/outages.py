@@ -23,20 +23,20 @@ from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.changes.changes import Changes
-from gateway.cluster.storage.sites.changes.records import HEARD
+from gateway.cluster.storage.sites.changes.records import RECEIVED
 from gateway.cluster.storage.sites.config import SiteRule
-from gateway.cluster.storage.sites.lines import Lines, Way, site_name
+from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute, site_name
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.cluster.storage.sites.far_line import FarLine
+from tests.cluster.storage.sites.wan_link import WanLink
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.system.waiting import LOOPBACK, Background
 
 KEYS: Final = 10_000
 CHANGED: Final = KEYS // 100
-AT_ONCE: Final = 100  # keys per transaction
+BATCH_SIZE: Final = 100  # keys per transaction
 QUIET_S: Final = 3.0  # extra wait so that all remaining traffic is counted
 WITHIN_S: Final = 300.0
 SITES: Final = ("north", "south")
@@ -92,7 +92,7 @@ def _mirror(folder: Path, background: Background) -> int:
         _fill(program, source)
         byte_counts = []
         for reads_far, target in zip((True, False), targets, strict=True):
-            relay = FarLine(source if reads_far else target, background, delay_s=0)
+            relay = WanLink(source if reads_far else target, background, delay_s=0)
             source_address = relay.address if reads_far else f"{LOOPBACK}:{source}"
             target_address = f"{LOOPBACK}:{target}" if reads_far else relay.address
             command = [
@@ -136,8 +136,8 @@ def _etcd(folder: Path) -> Iterator[int]:
 def _fill(program: str, port: int) -> None:
     pairs = list(_contents().items())
     _wait(lambda: _count(program, port) == 0)
-    for at in range(0, KEYS, AT_ONCE):
-        puts = "\n".join(f"put {key.decode()} {value.decode()}" for key, value in pairs[at : at + AT_ONCE])
+    for at in range(0, KEYS, BATCH_SIZE):
+        puts = "\n".join(f"put {key.decode()} {value.decode()}" for key, value in pairs[at : at + BATCH_SIZE])
         command = [program, f"--endpoints={LOOPBACK}:{port}", "txn"]
         subprocess.run(command, input=f"\n{puts}\n\n\n".encode(), check=True, capture_output=True)
 
@@ -176,7 +176,7 @@ class _Site:
         self.engine: Final = StoreEngine()
         self.copy: Final = StoreCopy(self.engine)
         self.client, self.server = client_context(files), server_context(files)
-        self.lines: Lines | None = None
+        self.lines: SiteConnections | None = None
         self.tasks: list[asyncio.Task[None]] = []
 
     async def listen(self) -> int:
@@ -191,14 +191,17 @@ class _Site:
             await asyncio.sleep(0.01)
         return listener.bound[1]
 
-    async def speak(self, other: str, address: str) -> None:
+    async def start_replication(self, other: str, address: str) -> None:
         """Start replicating to the other site."""
         result = await self.engine.change(Put(AGENT, b"1"))
-        await self.copy.reach(result.revision)
+        await self.copy.wait_for_revision(result.revision)
         store = AgentStore(self.engine, self.copy, term=result.revision)
         host, _, port = address.rpartition(":")
-        self.lines = Lines(
-            self.name, {other: [Way("line", ((host, int(port)),))]}, clock=SystemClock(), tls=self.client
+        self.lines = SiteConnections(
+            self.name,
+            {other: [SiteRoute("line", ((host, int(port)),))]},
+            clock=SystemClock(),
+            tls=self.client,
         )
         changes = Changes(store, self.lines, [RULE], clock=SystemClock())
         self.lines.handlers = changes.handlers
@@ -211,12 +214,12 @@ class _Site:
         await asyncio.gather(*self.tasks, return_exceptions=True)
 
     async def write(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
-        """Write the keys in transactions of `AT_ONCE`."""
-        for at in range(0, len(pairs), AT_ONCE):
-            puts = tuple([Put(*pair) for pair in pairs[at : at + AT_ONCE]])
+        """Write the keys in transactions of `BATCH_SIZE`."""
+        for at in range(0, len(pairs), BATCH_SIZE):
+            puts = tuple([Put(*pair) for pair in pairs[at : at + BATCH_SIZE]])
             await self.engine.change(Transaction((), puts))
 
-    def held(self) -> dict[bytes, bytes]:
+    def contents(self) -> dict[bytes, bytes]:
         """Return the site's keys and values."""
         return {key: item.value for key, item in self.copy.range(b"\x01")}
 
@@ -230,16 +233,16 @@ async def _sites(folder: Path, background: Background) -> tuple[int, int]:
         sites.append(_Site(name, TlsFiles(ca=authority.file, cert=cert, key_file=key)))
     north, south = sites
     lines = [
-        await asyncio.to_thread(FarLine, await site.listen(), background, delay_s=0)
+        await asyncio.to_thread(WanLink, await site.listen(), background, delay_s=0)
         for site in (north, south)
     ]
 
     async def synchronise() -> int:
         """Connect the sites and return the bytes transferred until their contents are equal."""
         before = sum(line.passed for line in lines)
-        await north.speak("south", lines[1].address)
-        await south.speak("north", lines[0].address)
-        await _until(lambda: north.held() == south.held() != {})
+        await north.start_replication("south", lines[1].address)
+        await south.start_replication("north", lines[0].address)
+        await _until(lambda: north.contents() == south.contents() != {})
         await asyncio.sleep(QUIET_S)
         return sum(line.passed for line in lines) - before
 
@@ -252,7 +255,7 @@ async def _sites(folder: Path, background: Background) -> tuple[int, int]:
             await site.stop()
             if forgets:
                 other = SITES[site.name == SITES[0]].encode()
-                await site.engine.change(Put(HEARD + other, b"\x93\xa0\x80\x80"))
+                await site.engine.change(Put(RECEIVED + other, b"\x93\xa0\x80\x80"))
         await north.write([(key, _value(rng)) for key, _ in rng.sample(contents, CHANGED)])
         byte_counts.append(await synchronise())
     for site in sites:

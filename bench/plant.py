@@ -40,25 +40,25 @@ class Plant:
         self.logs = reads_log, writes_log
         self.counts = dict.fromkeys(("reads", "registers", "writes", "refused"), 0)
 
-    def answer(self, unit: int, pdu: bytes) -> bytes:
+    def respond(self, unit: int, pdu: bytes) -> bytes:
         """Return the response PDU for a request PDU."""
         function = pdu[0]
         if unit not in self.reads:
-            return self._refuse(function, 11)
+            return self._exception_response(function, 11)
         if function in {3, 4} and len(pdu) == 5:
             return self._read(unit, function, *struct.unpack_from(">HH", pdu, 1))
         if function == 6 and len(pdu) == 5:
             at, value = struct.unpack_from(">HH", pdu, 1)
-            return pdu if self._write(unit, at, [value]) else self._refuse(function, 2)
+            return pdu if self._write(unit, at, [value]) else self._exception_response(function, 2)
         if function == 16 and len(pdu) >= 8 and len(pdu) == 6 + pdu[5] == 6 + 2 * int.from_bytes(pdu[3:5]):
             at, count = struct.unpack_from(">HH", pdu, 1)
             values = struct.unpack_from(f">{count}H", pdu, 6)
-            return pdu[:5] if self._write(unit, at, list(values)) else self._refuse(function, 2)
-        return self._refuse(function, 3 if function in {3, 4, 6, 16} else 1)
+            return pdu[:5] if self._write(unit, at, list(values)) else self._exception_response(function, 2)
+        return self._exception_response(function, 3 if function in {3, 4, 6, 16} else 1)
 
     def _read(self, unit: int, function: int, at: int, count: int) -> bytes:
         if not 1 <= count <= 125:
-            return self._refuse(function, 3)
+            return self._exception_response(function, 3)
         if at + count <= self.registers:
             if at == 0:
                 self._next(unit)
@@ -66,7 +66,7 @@ class Plant:
         elif at >= WRITABLE_AT and at + count <= WRITABLE_AT + WRITABLE:
             values = self.writable[unit][at - WRITABLE_AT : at - WRITABLE_AT + count]
         else:
-            return self._refuse(function, 2)
+            return self._exception_response(function, 2)
         self.counts["reads"] += 1
         self.counts["registers"] += count
         return struct.pack(f">BB{count}H", function, 2 * count, *values)
@@ -89,7 +89,7 @@ class Plant:
             self.logs[1].flush()
         return True
 
-    def _refuse(self, function: int, exception: int) -> bytes:
+    def _exception_response(self, function: int, exception: int) -> bytes:
         self.counts["refused"] += 1
         return bytes((function | 0x80, exception))
 
@@ -116,7 +116,7 @@ class Connection(asyncio.Protocol):
                 return
             if len(data) - at < 6 + length:
                 break
-            reply = self._plant.answer(unit, data[at + 7 : at + 6 + length])
+            reply = self._plant.respond(unit, data[at + 7 : at + 6 + length])
             replies.append(struct.pack(">HHHB", transaction, 0, len(reply) + 1, unit) + reply)
             at += 6 + length
         self._buffer = data[at:]

@@ -29,9 +29,9 @@ def queries(folder: Path) -> Figures:
     """
     shutil.rmtree(folder, ignore_errors=True)
     items, index = _pictures(), EntryIndex(folder / "labels.sqlite")
-    index.begin(COUNT, items)
-    again_s = _spent_s(lambda: index.begin(COUNT, items))
-    reader, query = index.reader(), Query(_wanted())
+    index.sync(COUNT, items)
+    again_s = _spent_s(lambda: index.sync(COUNT, items))
+    reader, query = index.reader(), Query(_query_request())
     match_count = len(query.run(reader, may_read=lambda _: True).entries)
     ms = 1000 * min(_spent_s(lambda: query.run(reader, may_read=lambda _: True)) for _ in range(ROUNDS))
     reader.close()
@@ -62,7 +62,7 @@ def _pictures() -> dict[bytes, Item]:
     return items
 
 
-def _wanted() -> schema.QueryRequest:
+def _query_request() -> schema.QueryRequest:
     request = schema.QueryRequest()
     for label, comparison in (
         ("result", schema.COMPARISON_EQUAL),

@@ -48,7 +48,7 @@ class Broker(asyncio.Protocol):
         if self.in_flight < WINDOW // 2:
             waiting, self.waiting = self.waiting, []
             for plant in waiting:
-                plant.ask(plant.owed)
+                plant.send_requests(plant.owed)
 
     def publish(self, topic: bytes, payload: bytes) -> None:
         """Queue one message for the next flush."""
@@ -80,9 +80,9 @@ class Plant(asyncio.Protocol):
     def connection_made(self, transport: Any) -> None:
         """Send the first requests to fill the pipeline."""
         self.transport = transport
-        self.ask(self.depth)
+        self.send_requests(self.depth)
 
-    def ask(self, count: int) -> None:
+    def send_requests(self, count: int) -> None:
         """Send the next requests."""
         self.owed = 0
         requests, n = self.requests, len(self.requests)
@@ -104,7 +104,7 @@ class Plant(asyncio.Protocol):
         if complete:
             broker.flush()
             if broker.in_flight < WINDOW:
-                self.ask(complete + self.owed)
+                self.send_requests(complete + self.owed)
             else:
                 if not self.owed:
                     broker.waiting.append(self)

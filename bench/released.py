@@ -60,7 +60,7 @@ def _start(
     return gateway, check, gateway.usage().cpu_s
 
 
-def beside_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
+def compare_with_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
     """Run both versions at the same time with default settings, alternating which starts first."""
     release = unpack_release(folder / "release")
     codes = {

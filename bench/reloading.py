@@ -35,7 +35,7 @@ publish: [{uplink: up, match: "*/*", topic: "{device}/{tag}"}]
 """
 
 
-class _Answers(threading.Thread):
+class _HealthPoller(threading.Thread):
     """A thread that polls `/healthz` continuously and records the slowest response."""
 
     def __init__(self, port: int) -> None:
@@ -63,7 +63,7 @@ def reload(folder: Path, plan: Plan) -> Figures:
     """
     tags = TAGS if plan.window_s > 10 else TAGS_QUICK
     site = folder / "large"
-    with nobody() as port:
+    with closed_port() as port:
         return _measure(site, _write(site, tags, port), tags, folder, plan)
 
 
@@ -81,7 +81,7 @@ def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) ->
         if match is None:
             raise RigError("the gateway did not log its status address")
         time.sleep(plan.settle_s)
-        poller = _Answers(int(match[1]))
+        poller = _HealthPoller(int(match[1]))
         before_mb = subject.usage().rss_mb
         same_s, same_slowest_s = _reload(subject, poller, lambda: count_in_log("configuration unchanged"))
         spent, slowest = [], 0.0
@@ -113,7 +113,7 @@ def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) ->
     )
 
 
-def _reload(subject: Proc, poller: _Answers, count: Callable[[], int]) -> tuple[float, float]:
+def _reload(subject: Proc, poller: _HealthPoller, count: Callable[[], int]) -> tuple[float, float]:
     """Trigger a reload. Return its CPU time and the slowest response, in seconds."""
     done, before_s = count(), subject.usage().cpu_s
     poller.slowest_s = 0.0
@@ -124,7 +124,7 @@ def _reload(subject: Proc, poller: _Answers, count: Callable[[], int]) -> tuple[
 
 
 @contextmanager
-def nobody() -> Iterator[int]:
+def closed_port() -> Iterator[int]:
     """Reserve and yield a port that refuses connections on every loopback address."""
     with socket.socket() as bound:
         bound.bind(("0.0.0.0", 0))

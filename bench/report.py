@@ -34,7 +34,7 @@ class _Rule(msgspec.Struct, frozen=True):
     is_gate: bool = False
 
 
-def _of(row: str, read: Callable[[Figures], float | None]) -> Callable[[Rows], float | None]:
+def _row_getter(row: str, read: Callable[[Figures], float | None]) -> Callable[[Rows], float | None]:
     return lambda rows: read(rows[row]) if row in rows else None
 
 
@@ -85,7 +85,7 @@ def _command_p99(figures: Figures) -> float | None:
     return figures.command_ms["p99"] - (figures.fdatasync_ms or {}).get("p50", 0.0)
 
 
-def _refused(figures: Figures) -> float | None:
+def _rejected_commands(figures: Figures) -> float | None:
     return None if figures.commands is None else figures.commands.answers.get("rejected", 0)
 
 
@@ -115,229 +115,244 @@ RULES = (
     _Rule("memory, 10,000 tags at 1 s, vs Telegraf", "10k tags 1s",
           _ratio("10k tags 1s", "telegraf 1s", _memory), 1.0, "x"),
     _Rule("Modbus site, memory vs the first release", "first release",
-          _of("first release", _extra("memory x")), 1.05, "x", is_gate=True),
+          _row_getter("first release", _extra("memory x")), 1.05, "x", is_gate=True),
     _Rule("Modbus site, start-up CPU vs the "
-    "first release", "first release", _of("first release", _extra("start x")), 1.05, "x"),
+    "first release", "first release", _row_getter("first release", _extra("start x")), 1.05, "x"),
     _Rule("Modbus site, CPU vs the "
-    "first release", "first release", _of("first release", _extra("CPU x")), 1.05, "x"),
-    _Rule("CPU per point, all values change", "device all", _of("device all", _cpu), 1.5, "us"),
-    _Rule("CPU per point, 10 % change", "device tenth", _of("device tenth", _cpu), 0.6, "us"),
-    _Rule("CPU per message, topic per tag", "tag topics", _of("tag topics", _cpu_message), 15.0, "us"),
-    _Rule("CPU, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _cpu_percent), 3.0, "%"),
-    _Rule("RSS, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _memory), 65.0, "MB"),
-    _Rule("end-to-end p99, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _p99), 5.0, "ms"),
-    _Rule("command to write p99, minus one fdatasync", "commands", _of("commands", _command_p99), 4.0, "ms"),
-    _Rule("set-point commands rejected under load", "commands", _of("commands", _refused), 0.0, ""),
+    "first release", "first release", _row_getter("first release", _extra("CPU x")), 1.05, "x"),
+    _Rule("CPU per point, all values change", "device all", _row_getter("device all", _cpu), 1.5, "us"),
+    _Rule("CPU per point, 10 % change", "device tenth", _row_getter("device tenth", _cpu), 0.6, "us"),
+    _Rule("CPU per message, "
+    "topic per tag", "tag topics", _row_getter("tag topics", _cpu_message), 15.0, "us"),
+    _Rule("CPU, 10,000 tags at 1 s", "10k tags 1s", _row_getter("10k tags 1s", _cpu_percent), 3.0, "%"),
+    _Rule("RSS, 10,000 tags at 1 s", "10k tags 1s", _row_getter("10k tags 1s", _memory), 65.0, "MB"),
+    _Rule("end-to-end p99, 10,000 tags at 1 s", "10k tags 1s", _row_getter("10k tags 1s", _p99), 5.0, "ms"),
+    _Rule("command to write p99, minus one "
+    "fdatasync", "commands", _row_getter("commands", _command_p99), 4.0, "ms"),
+    _Rule("set-point commands rejected "
+    "under load", "commands", _row_getter("commands", _rejected_commands), 0.0, ""),
     _Rule("serial line, 9,600 baud, ten meters, one dead, scan period vs minimum", "serial line",
-          _of("serial line", _extra("period x")), 1.1, "x"),
+          _row_getter("serial line", _extra("period x")), 1.1, "x"),
     _Rule("serial line, requests started between a command and its write", "serial line",
-          _of("serial line", _extra("requests between")), 1.0, ""),
+          _row_getter("serial line", _extra("requests between")), 1.0, ""),
     _Rule("console, gateway CPU with 50 browsers vs one", "console",
-          _of("console", _extra("fifty x")), 1.2, "x"),
+          _row_getter("console", _extra("fifty x")), 1.2, "x"),
     _Rule("console, gateway CPU for one browser vs a polling program", "console",
-          _of("console", _extra("poller x")), 0.3, "x"),
+          _row_getter("console", _extra("poller x")), 0.3, "x"),
     _Rule("console, p99 to the broker with 50 browsers vs none", "console",
-          _of("console", _extra("p99 x")), 1.2, "x"),
-    _Rule("console, bytes per changed tag", "console", _of("console", _extra("bytes")), 24.0, ""),
-    _Rule("console, memory with 50 browsers", "console", _of("console", _extra("console mb")), 60.0, "MB"),
-    _Rule("console, stop time, 50 browsers", "console", _of("console", _extra("stop s")), 5.0, "s"),
-    _Rule("console, first page, compressed", "console", _of("console", _extra("first kb")), 60.0, "kB"),
+          _row_getter("console", _extra("p99 x")), 1.2, "x"),
+    _Rule("console, bytes per changed tag", "console", _row_getter("console", _extra("bytes")), 24.0, ""),
+    _Rule("console, memory with 50 "
+    "browsers", "console", _row_getter("console", _extra("console mb")), 60.0, "MB"),
+    _Rule("console, stop time, 50 browsers", "console", _row_getter("console", _extra("stop s")), 5.0, "s"),
+    _Rule("console, first page, "
+    "compressed", "console", _row_getter("console", _extra("first kb")), 60.0, "kB"),
     _Rule("console, first paint with 10,000 tags vs 28", "console pages",
-          _of("console pages", _extra("paint x")), 1.5, "x"),
+          _row_getter("console pages", _extra("paint x")), 1.5, "x"),
     _Rule("console, table rows rendered for 10,000 tags", "console pages",
-          _of("console pages", _extra("rows")), 200.0, ""),
+          _row_getter("console pages", _extra("rows")), 200.0, ""),
     _Rule("console, editor page, compressed", "console pages",
-          _of("console pages", _extra("editor kb")), 220.0, "kB"),
+          _row_getter("console pages", _extra("editor kb")), 220.0, "kB"),
     _Rule("console, largest trend response", "console pages",
-          _of("console pages", _extra("trend kb")), 60.0, "kB"),
+          _row_getter("console pages", _extra("trend kb")), 60.0, "kB"),
     _Rule("Modbus client, CPU per read of 120 registers", "modbus client",
-          _of("modbus client", _extra("client us")), 45.0, "us"),
+          _row_getter("modbus client", _extra("client us")), 45.0, "us"),
     _Rule("Modbus client, sequential reads, pymodbus CPU vs gateway", "modbus client",
-          _of("modbus client", _extra("pymodbus x")), 4.0, "x", is_at_most=False),
+          _row_getter("modbus client", _extra("pymodbus x")), 4.0, "x", is_at_most=False),
     _Rule("Modbus client, 8 devices, pymodbus CPU vs gateway", "modbus client",
-          _of("modbus client", _extra("pymodbus 8 x")), 4.0, "x", is_at_most=False),
+          _row_getter("modbus client", _extra("pymodbus 8 x")), 4.0, "x", is_at_most=False),
     _Rule("Modbus decoding, unchanged, per tag", "modbus decode",
-          _of("modbus decode", _extra("unchanged us")), 0.1, "us"),
+          _row_getter("modbus decode", _extra("unchanged us")), 0.1, "us"),
     _Rule("Modbus decoding, scaling and deadband, per tag", "modbus decode",
-          _of("modbus decode", _extra("scaled us")), 0.3, "us"),
+          _row_getter("modbus decode", _extra("scaled us")), 0.3, "us"),
     _Rule("Modbus server, requests per CPU second, vs pymodbus", "modbus server",
-          _of("modbus server", _extra("server x")), 5.0, "x", is_at_most=False),
+          _row_getter("modbus server", _extra("server x")), 5.0, "x", is_at_most=False),
     _Rule("Modbus server, requests per CPU second, vs pymodbus on asyncio's loop", "modbus server",
-          _of("modbus server", _extra("server asyncio x")), 5.0, "x", is_at_most=False),
+          _row_getter("modbus server", _extra("server asyncio x")), 5.0, "x", is_at_most=False),
     _Rule("Modbus server, requests per CPU second, changing values, vs pymodbus", "modbus server",
-          _of("modbus server", _extra("server moving x")), 5.0, "x", is_at_most=False),
+          _row_getter("modbus server", _extra("server moving x")), 5.0, "x", is_at_most=False),
     _Rule("RTU framer, valid frames", "rtu framer",
-          _of("rtu framer", _extra("rtu frames")), 2.0, "MB/s", is_at_most=False),
+          _row_getter("rtu framer", _extra("rtu frames")), 2.0, "MB/s", is_at_most=False),
     _Rule("RTU framer, worst-case noise", "rtu framer",
-          _of("rtu framer", _extra("rtu worst")), 2.0, "MB/s", is_at_most=False),
+          _row_getter("rtu framer", _extra("rtu worst")), 2.0, "MB/s", is_at_most=False),
     _Rule("RTU framer, rate on half the noise vs all of it", "rtu framer",
-          _of("rtu framer", _extra("rtu linear")), 1.3, "x"),
+          _row_getter("rtu framer", _extra("rtu linear")), 1.3, "x"),
     _Rule("IEC 104 client, values/s, 1 per ASDU, 100 points, vs c104", "iec104 client",
-          _of("iec104 client", _extra("single x")), 2.0, "x", is_at_most=False),
+          _row_getter("iec104 client", _extra("single x")), 2.0, "x", is_at_most=False),
     _Rule("IEC 104 client, values/s, 1 per ASDU, 10,000 points, vs c104", "iec104 client",
-          _of("iec104 client", _extra("single 10k x")), 2.0, "x", is_at_most=False),
+          _row_getter("iec104 client", _extra("single 10k x")), 2.0, "x", is_at_most=False),
     _Rule("IEC 104 client, values/s, 30 per ASDU, vs c104", "iec104 client",
-          _of("iec104 client", _extra("packed x")), 5.0, "x", is_at_most=False),
+          _row_getter("iec104 client", _extra("packed x")), 5.0, "x", is_at_most=False),
     _Rule("IEC 104 client, values/s, 30 per ASDU, acknowledged on disk, vs c104", "iec104 client",
-          _of("iec104 client", _extra("packed safe x")), 5.0, "x", is_at_most=False),
+          _row_getter("iec104 client", _extra("packed safe x")), 5.0, "x", is_at_most=False),
     _Rule("IEC 104 server, events/s, vs c104", "iec104 server",
-          _of("iec104 server", _extra("server x")), 5.0, "x", is_at_most=False),
+          _row_getter("iec104 server", _extra("server x")), 5.0, "x", is_at_most=False),
     _Rule("DNP3 master, events/s, vs opendnp3 (C++)", "dnp3 master",
-          _of("dnp3 master", _extra("opendnp3 x")), 0.5, "x", is_at_most=False),
+          _row_getter("dnp3 master", _extra("opendnp3 x")), 0.5, "x", is_at_most=False),
     _Rule("DNP3 master, events/s, vs dnp3py", "dnp3 master",
-          _of("dnp3 master", _extra("dnp3py x")), 5.0, "x", is_at_most=False),
+          _row_getter("dnp3 master", _extra("dnp3py x")), 5.0, "x", is_at_most=False),
     _Rule("DNP3 outstation, events/s, vs opendnp3 (C++)", "dnp3 outstation",
-          _of("dnp3 outstation", _extra("server x")), 1.0, "x", is_at_most=False),
+          _row_getter("dnp3 outstation", _extra("server x")), 1.0, "x", is_at_most=False),
     _Rule("OPC UA client, CPU per value, vs asyncua's handler", "opcua client",
-          _of("opcua client", _extra("notification x")), 0.5, "x"),
+          _row_getter("opcua client", _extra("notification x")), 0.5, "x"),
     _Rule("OPC UA server, CPU per notification, vs asyncua", "opcua notifications",
-          _of("opcua notifications", _extra("notification x")), 0.1, "x"),
+          _row_getter("opcua notifications", _extra("notification x")), 0.1, "x"),
     _Rule("OPC UA server, CPU until 10,000 tags are read, vs asyncua", "opcua server",
-          _of("opcua server", _extra("start x")), 0.1, "x"),
+          _row_getter("opcua server", _extra("start x")), 0.1, "x"),
     _Rule("OPC UA server, memory for 10,000 tags, vs asyncua", "opcua server",
-          _of("opcua server", _extra("memory x")), 0.2, "x"),
+          _row_getter("opcua server", _extra("memory x")), 0.2, "x"),
     _Rule("OPC UA server, memory per additional tag", "opcua server",
-          _of("opcua server", _extra("tag bytes")), 100.0, "bytes"),
+          _row_getter("opcua server", _extra("tag bytes")), 100.0, "bytes"),
     _Rule("OPC UA server, CPU per read of 1,000 values, vs asyncua", "opcua server",
-          _of("opcua server", _extra("read x")), 1 / 3, "x"),
+          _row_getter("opcua server", _extra("read x")), 1 / 3, "x"),
     _Rule("Modbus scan period, mean, with ten OPC UA clients vs none", "opcua server",
-          _of("opcua server", _extra("field x")), 1.05, "x"),
+          _row_getter("opcua server", _extra("field x")), 1.05, "x"),
     _Rule("Modbus scan period, p95 deviation, with ten OPC UA clients", "opcua server",
-          _of("opcua server", _extra("field percent")), 5.0, "%"),
+          _row_getter("opcua server", _extra("field percent")), 5.0, "%"),
     _Rule("DICOM, CPU to store a 512 KB object, vs pynetdicom", "dicom",
-          _of("dicom", _extra("store x")), 1.3, "x"),
-    _Rule("DICOM, threads for 60 idle callers", "dicom", _of("dicom", _extra("silent threads")), 0.0, ""),
-    _Rule("DICOM, CPU for 60 idle callers", "dicom", _of("dicom", _extra("silent percent")), 0.5, "%"),
-    _Rule("DICOM, threads for 20 open associations", "dicom", _of("dicom", _extra("open threads")), 0.0, ""),
-    _Rule("DICOM, CPU for 20 open associations", "dicom", _of("dicom", _extra("open percent")), 1.0, "%"),
+          _row_getter("dicom", _extra("store x")), 1.3, "x"),
+    _Rule("DICOM, threads for 60 "
+    "idle callers", "dicom", _row_getter("dicom", _extra("silent threads")), 0.0, ""),
+    _Rule("DICOM, CPU for 60 "
+    "idle callers", "dicom", _row_getter("dicom", _extra("silent percent")), 0.5, "%"),
+    _Rule("DICOM, threads for 20 open "
+    "associations", "dicom", _row_getter("dicom", _extra("open threads")), 0.0, ""),
+    _Rule("DICOM, CPU for 20 open "
+    "associations", "dicom", _row_getter("dicom", _extra("open percent")), 1.0, "%"),
     _Rule("Modbus scan period, p50, with 500 images and HL7 vs none", "dicom",
-          _of("dicom", _extra("period p50 x")), 1.05, "x"),
+          _row_getter("dicom", _extra("period p50 x")), 1.05, "x"),
     _Rule("Modbus scan period, p95, with 500 images and "
-    "HL7 vs none", "dicom", _of("dicom", _extra("period p95 x")), 1.05, "x"),
+    "HL7 vs none", "dicom", _row_getter("dicom", _extra("period p95 x")), 1.05, "x"),
     _Rule("time-window tags, ten per tag, CPU vs one object per window", "windows",
-          _of("windows", _extra("objects x")), 1 / 6, "x", is_gate=True),
+          _row_getter("windows", _extra("objects x")), 1 / 6, "x", is_gate=True),
     _Rule("typical release update, bytes vs rsync -z", "fleet bytes",
-          _of("fleet bytes", _extra("ordinary rsync x")), 0.6, "x", is_gate=True),
+          _row_getter("fleet bytes", _extra("ordinary rsync x")), 0.6, "x", is_gate=True),
     _Rule("typical release update, bytes vs the full release", "fleet bytes",
-          _of("fleet bytes", _extra("ordinary whole x")), 0.1, "x", is_gate=True),
+          _row_getter("fleet bytes", _extra("ordinary whole x")), 0.1, "x", is_gate=True),
     _Rule("shadow after an outage, 1,000 changes of 50 paths, bytes vs pycrdt", "shadows",
-          _of("shadows", _extra("pycrdt x")), 1 / 2, "x", is_gate=True),
+          _row_getter("shadows", _extra("pycrdt x")), 1 / 2, "x", is_gate=True),
     _Rule("fleet server, 300 gateways check in, CPU vs nginx", "fleet server",
-          _of("fleet server", _extra("ask x")), 2.0, "x", is_gate=True),
+          _row_getter("fleet server", _extra("ask x")), 2.0, "x", is_gate=True),
     _Rule("fleet server, 300 gateways check in, CPU including idle time vs nginx", "fleet server",
-          _of("fleet server", _extra("with idle x")), 2.0, "x"),
+          _row_getter("fleet server", _extra("with idle x")), 2.0, "x"),
     _Rule("fleet server, 300 gateways fetch an update, CPU vs nginx", "fleet server",
-          _of("fleet server", _extra("update x")), 2.0, "x"),
+          _row_getter("fleet server", _extra("update x")), 2.0, "x"),
     _Rule("update for 15 gateways of a site, bytes downloaded vs one gateway", "fleet swarm",
-          _of("fleet swarm", _extra("one gateway x")), 1.2, "x", is_gate=True),
+          _row_getter("fleet swarm", _extra("one gateway x")), 1.2, "x", is_gate=True),
     _Rule("gap in values during a release switch vs a restart", "fleet switch",
-          _of("fleet switch", _extra("restart x")), 1.2, "x"),
+          _row_getter("fleet switch", _extra("restart x")), 1.2, "x"),
     _Rule("10,000 tags, ten time-window tags per device, CPU vs none", "windows site",
-          _of("windows site", _extra("cpu x")), 1.2, "x"),
+          _row_getter("windows site", _extra("cpu x")), 1.2, "x"),
     _Rule("10,000 tags, ten time-window tags per device, "
-    "memory vs none", "windows site", _of("windows site", _extra("memory x")), 1.15, "x"),
+    "memory vs none", "windows site", _row_getter("windows site", _extra("memory x")), 1.15, "x"),
     _Rule("10,000 tags, ten time-window tags per tag, CPU vs none", "windows on all tags",
-          _of("windows on all tags", _extra("cpu x")), 1.2, "x"),
+          _row_getter("windows on all tags", _extra("cpu x")), 1.2, "x"),
     _Rule("10,000 tags, ten time-window tags per tag, "
-    "memory vs none", "windows on all tags", _of("windows on all tags", _extra("memory x")),
+    "memory vs none", "windows on all tags", _row_getter("windows on all tags", _extra("memory x")),
           1.15, "x"),
     _Rule("slow links, 2G to LTE, error of the bandwidth estimate", "slow lines",
-          _of("slow lines", _extra("bandwidth percent")), 15.0, "%"),
+          _row_getter("slow lines", _extra("bandwidth percent")), 15.0, "%"),
     _Rule("slow links, error of an 80/20 split between small and large messages", "slow lines",
-          _of("slow lines", _extra("share percent")), 2.0, "%"),
+          _row_getter("slow lines", _extra("share percent")), 2.0, "%"),
     _Rule("CAN decoding, every frame changed, frames/s, vs cantools", "can decoding",
-          _of("can decoding", _extra("every frame changed x")), 3.0, "x", is_at_most=False, is_gate=True),
+          _row_getter("can decoding", _extra("every frame "
+          "changed x")), 3.0, "x", is_at_most=False, is_gate=True),
     _Rule("CAN decoding, one in ten changed, frames/s, vs cantools", "can decoding",
-          _of("can decoding", _extra("one in ten changed x")), 15.0, "x", is_at_most=False, is_gate=True),
+          _row_getter("can decoding", _extra("one in ten "
+          "changed x")), 15.0, "x", is_at_most=False, is_gate=True),
     _Rule("CAN bus, CPU for 4,000 frames/s to the journal, sampled each second", "can bus",
-          _of("can bus", _extra("normal percent")), 10.0, "%"),
+          _row_getter("can bus", _extra("normal percent")), 10.0, "%"),
     _Rule("CAN, serial adapter, CPU per frame vs python-can's Notifier", "can adapter",
-          _of("can adapter", _extra("slcan x")), 0.7, "x", is_gate=True),
+          _row_getter("can adapter", _extra("slcan x")), 0.7, "x", is_gate=True),
     _Rule("CAN, multicast, CPU per frame vs python-can's Notifier", "can adapter",
-          _of("can adapter", _extra("udp_multicast x")), 0.7, "x"),
+          _row_getter("can adapter", _extra("udp_multicast x")), 0.7, "x"),
     _Rule("CAN, median latency to MQTT, vs Modbus", "can latency",
-          _of("can latency", _extra("modbus x")), 1.0, "x"),
+          _row_getter("can latency", _extra("modbus x")), 1.0, "x"),
     _Rule("FHIR, Patient validation, CPU vs @medplum/core", "fhir validation",
-          _of("fhir validation", _extra("Patient x")), 0.5, "x", is_gate=True),
+          _row_getter("fhir validation", _extra("Patient x")), 0.5, "x", is_gate=True),
     _Rule("FHIR, Observation validation with profile slices, CPU vs @medplum/core", "fhir validation",
-          _of("fhir validation", _extra("Observation x")), 0.5, "x", is_gate=True),
+          _row_getter("fhir validation", _extra("Observation x")), 0.5, "x", is_gate=True),
     _Rule("FHIR, memory for validation with its definitions", "fhir validation",
-          _of("fhir validation", _extra("memory mb")), 15.0, "MB"),
+          _row_getter("fhir validation", _extra("memory mb")), 15.0, "MB"),
     _Rule("FHIR, 400 official examples, CPU vs HAPI's validator, warm", "fhir examples",
-          _of("fhir examples", _extra("hapi x")), 0.25, "x", is_gate=True),
+          _row_getter("fhir examples", _extra("hapi x")), 0.25, "x", is_gate=True),
     _Rule("HL7, parsing five fields of a result message, speed vs hl7", "hl7 reading",
-          _of("hl7 reading", _extra("reading x")), 50.0, "x", is_at_most=False, is_gate=True),
+          _row_getter("hl7 reading", _extra("reading x")), 50.0, "x", is_at_most=False, is_gate=True),
     _Rule("HL7 source, CPU per stored message, vs hl7's server", "hl7 source",
-          _of("hl7 source", _extra("cpu x")), 0.25, "x"),
+          _row_getter("hl7 source", _extra("cpu x")), 0.25, "x"),
     _Rule("HL7 source, 50 senders, messages/s, vs @medplum/hl7", "hl7 source",
-          _of("hl7 source", _extra("medplum x")), 1.0, "x", is_at_most=False),
+          _row_getter("hl7 source", _extra("medplum x")), 1.0, "x", is_at_most=False),
     _Rule("Modbus scan period, p50, with 100 HL7 messages/s vs none", "hl7 beside modbus",
-          _of("hl7 beside modbus", _extra("period p50 x")), 1.05, "x"),
+          _row_getter("hl7 beside modbus", _extra("period p50 x")), 1.05, "x"),
     _Rule("Modbus scan period, p95, with 100 HL7 "
-    "messages/s vs none", "hl7 beside modbus", _of("hl7 beside modbus", _extra("period p95 x")), 1.05, "x"),
+    "messages/s "
+    "vs none", "hl7 beside modbus", _row_getter("hl7 beside modbus", _extra("period p95 x")), 1.05, "x"),
     _Rule("storage, CPU per stale-tolerant read, vs a bare gRPC server", "storage",
-          _of("storage", _extra("read x")), 1.2, "x"),
+          _row_getter("storage", _extra("read x")), 1.2, "x"),
     _Rule("storage, CPU per read in a batch of 100, vs a single read", "storage",
-          _of("storage", _extra("read many x")), 1 / 30, "x"),
+          _row_getter("storage", _extra("read many x")), 1 / 30, "x"),
     _Rule("sites, writes/s of keys replicated to two sites, vs local keys", "sites",
-          _of("sites", _extra("attached x")), 0.95, "x", is_at_most=False),
+          _row_getter("sites", _extra("attached x")), 0.95, "x", is_at_most=False),
     _Rule("storage, writes/s by 64 tasks of one program, vs the native client", "storage",
-          _of("storage", _extra("write x, 64 tasks")), 0.8, "x", is_at_most=False),
+          _row_getter("storage", _extra("write x, 64 tasks")), 0.8, "x", is_at_most=False),
     _Rule("storage, writes/s by 64 programs, vs the native client", "storage",
-          _of("storage", _extra("write x, 64 programs")), 0.8, "x", is_at_most=False),
+          _row_getter("storage", _extra("write x, 64 programs")), 0.8, "x", is_at_most=False),
     _Rule("objects, upload CPU excluding hashing and writing, vs a bare gRPC stream", "objects",
-          _of("objects", _extra("cpu x")), 1.3, "x"),
-    _Rule("objects, memory for an upload", "objects", _of("objects", _extra("memory mb")), 16.0, "MB"),
+          _row_getter("objects", _extra("cpu x")), 1.3, "x"),
+    _Rule("objects, memory for "
+    "an upload", "objects", _row_getter("objects", _extra("memory mb")), 16.0, "MB"),
     _Rule("Modbus scan period, p50, during an upload vs none", "objects",
-          _of("objects", _extra("period p50 x")), 1.05, "x"),
+          _row_getter("objects", _extra("period p50 x")), 1.05, "x"),
     _Rule("Modbus scan period, p95, during an "
-    "upload vs none", "objects", _of("objects", _extra("period p95 x")), 1.05, "x"),
+    "upload vs none", "objects", _row_getter("objects", _extra("period p95 x")), 1.05, "x"),
     _Rule("RTOS boards, CPU per request, vs smpclient", "rtos client",
-          _of("rtos client", _extra("request x")), 0.5, "x", is_gate=True),
+          _row_getter("rtos client", _extra("request x")), 0.5, "x", is_gate=True),
     _Rule("RTOS boards, memory for the first board, vs smpclient", "rtos client",
-          _of("rtos client", _extra("memory x")), 0.2, "x"),
+          _row_getter("rtos client", _extra("memory x")), 0.2, "x"),
     _Rule("RTOS boards, upload time, vs smpclient", "rtos client",
-          _of("rtos client", _extra("upload x")), 1.0, "x"),
+          _row_getter("rtos client", _extra("upload x")), 1.0, "x"),
     _Rule("RTOS boards, bytes for 5 changed of 100 points, vs all 100", "rtos client",
-          _of("rtos client", _extra("octets x")), 0.2, "x", is_gate=True),
+          _row_getter("rtos client", _extra("octets x")), 0.2, "x", is_gate=True),
     _Rule("RTOS agent on a Cortex-M3, flash memory", "rtos agent",
-          _of("rtos agent", _extra("flash kb")), 10.0, "KB", is_gate=True),
+          _row_getter("rtos agent", _extra("flash kb")), 10.0, "KB", is_gate=True),
     _Rule("RTOS agent on a Cortex-M3, RAM excluding its stack", "rtos agent",
-          _of("rtos agent", _extra("memory kb")), 4.0, "KB", is_gate=True),
+          _row_getter("rtos agent", _extra("memory kb")), 4.0, "KB", is_gate=True),
     _Rule("RTOS agent on a Cortex-M3, extra missed 10 ms deadlines at 10 requests/s", "rtos agent",
-          _of("rtos agent", _extra("late")), 0.0, ""),
+          _row_getter("rtos agent", _extra("late")), 0.0, ""),
     _Rule("Sparkplug DATA, per metric, floats", "sparkplug data",
-          _of("sparkplug data", _extra("floats us")), 0.6, "us"),
+          _row_getter("sparkplug data", _extra("floats us")), 0.6, "us"),
     _Rule("Sparkplug DATA, per metric, mixed types", "sparkplug data",
-          _of("sparkplug data", _extra("mixed us")), 0.6, "us"),
+          _row_getter("sparkplug data", _extra("mixed us")), 0.6, "us"),
     _Rule("Sparkplug DATA, per metric, counters around 10^12", "sparkplug data",
-          _of("sparkplug data", _extra("counters us")), 0.6, "us"),
+          _row_getter("sparkplug data", _extra("counters us")), 0.6, "us"),
     _Rule("Sparkplug DATA, mixed types, CPU of protobuf objects vs gateway", "sparkplug data",
-          _of("sparkplug data", _extra("mixed x")), 1.2, "x", is_at_most=False, is_gate=True),
+          _row_getter("sparkplug data", _extra("mixed x")), 1.2, "x", is_at_most=False, is_gate=True),
     _Rule("JSON object, four fields, per point", "translation",
-          _of("translation", _extra("json us")), 0.3, "us"),
+          _row_getter("translation", _extra("json us")), 0.3, "us"),
     _Rule("JSON object, four fields, speed vs dicts and json.dumps", "translation",
-          _of("translation", _extra("json x")), 4.0, "x", is_at_most=False, is_gate=True),
+          _row_getter("translation", _extra("json x")), 4.0, "x", is_at_most=False, is_gate=True),
     _Rule("one message per tag, CPU per message", "translation",
-          _of("translation", _extra("tag us")), 3.0, "us"),
+          _row_getter("translation", _extra("tag us")), 3.0, "us"),
     _Rule("one message per tag, speed vs dicts and json.dumps", "translation",
-          _of("translation", _extra("tag x")), 3.0, "x", is_at_most=False, is_gate=True),
+          _row_getter("translation", _extra("tag x")), 3.0, "x", is_at_most=False, is_gate=True),
     _Rule("scaling, range and deadband, per point", "translation",
-          _of("translation", _extra("scale us")), 0.3, "us"),
-    _Rule("expression, per point", "translation", _of("translation", _extra("expression us")), 0.3, "us"),
+          _row_getter("translation", _extra("scale us")), 0.3, "us"),
+    _Rule("expression, "
+    "per point", "translation", _row_getter("translation", _extra("expression us")), 0.3, "us"),
     _Rule("journal, pipelined commits of 20 batches, time vs bare disk", "journal",
-          _of("journal", _extra("ratio 20")), 1.3, "x"),
+          _row_getter("journal", _extra("ratio 20")), 1.3, "x"),
     _Rule("backlog replay, "
-    "null uplink", "replay", _of("replay", _points), 500_000, "points/s", is_at_most=False),
-    _Rule("first live value with a backlog", "start-up", _of("start-up", _extra("first live s")), 2.0, "s"),
+    "null uplink", "replay", _row_getter("replay", _points), 500_000, "points/s", is_at_most=False),
+    _Rule("first live value with "
+    "a backlog", "start-up", _row_getter("start-up", _extra("first live s")), 2.0, "s"),
     _Rule("reload with one tag changed, CPU vs a start", "reload",
-          _of("reload", _extra("reload x")), 0.15, "x"),
+          _row_getter("reload", _extra("reload x")), 0.15, "x"),
     _Rule("slowest HTTP response during a reload with one tag changed", "reload",
-          _of("reload", _extra("reload slowest ms")), 200.0, "ms"),
+          _row_getter("reload", _extra("reload slowest ms")), 200.0, "ms"),
     _Rule("1 % of keys changed in an outage, bytes vs a restarted etcd mirror", "outages",
-          _of("outages", _extra("of a mirror")), 0.1, "x", is_gate=True),
+          _row_getter("outages", _extra("of a mirror")), 0.1, "x", is_gate=True),
     _Rule("1 % of keys changed, sites must be compared, bytes vs an etcd mirror", "outages",
-          _of("outages", _extra("of a mirror, compared")), 0.1, "x", is_gate=True),
+          _row_getter("outages", _extra("of a mirror, compared")), 0.1, "x", is_gate=True),
     _Rule("CPU per point, all values change, vs minimal Python program", "device all",
           _ratio("device all", "raw", _cpu), float("inf"), "x"),
 )  # fmt: skip
@@ -349,7 +364,7 @@ NEURON = (
 )
 
 
-def judge(rows: Rows) -> list[Goal]:
+def evaluate_goals(rows: Rows) -> list[Goal]:
     """Evaluate every goal against the measured rows."""
     goals = []
     for rule in RULES:
@@ -411,19 +426,21 @@ def table(rows: Rows, goals: list[Goal], *, failed: Mapping[str, str], machine: 
         others = ", ".join(f"{process} {percent:.0f}%" for process, percent in figures.others.items())
         lines.append(f"{name}: {checks}; other processes: {others}")
         if figures.latency_ms:
-            lines.append(f"{name}: end to end ms {_said(figures.latency_ms)}")
+            lines.append(f"{name}: end to end ms {_format_values(figures.latency_ms)}")
         if figures.commands:
             lines.append(
-                f"{name}: command to write ms {_said(figures.command_ms or {})}; one concurrent "
-                f"fdatasync {_said(figures.fdatasync_ms or {})}; through the broker "
-                f"alone {_said(figures.broker_ms or {})}; {figures.commands.sent} sent, "
+                f"{name}: command to write ms {_format_values(figures.command_ms or {})}; one concurrent "
+                f"fdatasync {_format_values(figures.fdatasync_ms or {})}; through the broker "
+                f"alone {_format_values(figures.broker_ms or {})}; {figures.commands.sent} sent, "
                 f"replies {figures.commands.answers}"
             )
             lines += [
-                f"{name}: command to reply '{status}' ms {_said(percentiles(took_ms))}"
+                f"{name}: command to reply '{status}' ms {_format_values(percentiles(took_ms))}"
                 for status, took_ms in figures.commands.answers_ms.items()
             ]
-    lines += [f"{name}: could not be measured: {_ends(reason)}" for name, reason in failed.items()]
+    lines += [
+        f"{name}: could not be measured: {_first_and_last_line(reason)}" for name, reason in failed.items()
+    ]
     lines += ["", _line(("goal", "wanted", "found", ""), GOAL_WIDTHS)]
     for goal in goals:
         verdict = {True: "met", False: "MISSED", None: ""}[goal.is_met] if goal.goal != "-" else ""
@@ -446,11 +463,11 @@ def _text(value: float | None, form: str) -> str:
     return "" if value is None else format(value, form)
 
 
-def _ends(text: str) -> str:
+def _first_and_last_line(text: str) -> str:
     """Return the first and last line of an error, which name the process and give its final output."""
     lines = [line for line in text.splitlines() if line.strip()]
     return " … ".join(dict.fromkeys((lines[0], lines[-1])))
 
 
-def _said(values: Mapping[str, float]) -> str:
+def _format_values(values: Mapping[str, float]) -> str:
     return " ".join(f"{name} {value:.2f}" for name, value in values.items())

@@ -35,7 +35,7 @@ from tests.firmware_bridge.emulated_board import agent_size, missed_deadlines
 from tests.peers import LOOPBACK, PEERS
 
 REQUESTS: Final = 1000
-TURNS: Final = 5  # the fastest repetition is reported
+REPETITIONS: Final = 5  # the fastest repetition is reported
 IMAGE_BYTES: Final = 200_000
 POINTS: Final = 100
 CHANGED: Final = 5
@@ -115,9 +115,9 @@ def _measure(port: int, figures: Figures, requests: int) -> None:
     Each runs on its usual event loop.
     """
     gateway_times, smpclient_times = [], []
-    for _ in range(TURNS):
-        gateway_times.append(run_loop(_ours(port, requests)))
-        smpclient_times.append(asyncio.run(_theirs(port, requests)))
+    for _ in range(REPETITIONS):
+        gateway_times.append(run_loop(_measure_gateway(port, requests)))
+        smpclient_times.append(asyncio.run(_measure_smpclient(port, requests)))
     our_us, our_s = (min(times) for times in zip(*gateway_times, strict=True))
     their_us, their_s = (min(times) for times in zip(*smpclient_times, strict=True))
     figures.extra |= {"request us": our_us, "request x": our_us / their_us, "upload x": our_s / their_s}
@@ -127,7 +127,7 @@ def _measure(port: int, figures: Figures, requests: int) -> None:
     ]
 
 
-async def _ours(port: int, requests: int) -> Times:
+async def _measure_gateway(port: int, requests: int) -> Times:
     board = Board("bench", UdpOpener(LOOPBACK, port), clock=SystemClock())
     is_open = asyncio.Event()
     connection_task = asyncio.create_task(board.keep(up=is_open.set))
@@ -135,7 +135,7 @@ async def _ours(port: int, requests: int) -> Times:
     await images.erase(board)
     before_s = time.process_time()
     for _ in range(requests):
-        await board.ask(0, 0, {"d": "x"}, is_write=True)
+        await board.request(0, 0, {"d": "x"}, is_write=True)
     request_us = (time.process_time() - before_s) * 1e6 / requests
     before_s = time.perf_counter()
     await images.upload(board, read_image(_image()))
@@ -146,7 +146,7 @@ async def _ours(port: int, requests: int) -> Times:
     return Times(request_us, upload_s)
 
 
-async def _theirs(port: int, requests: int) -> Times:
+async def _measure_smpclient(port: int, requests: int) -> Times:
     from smpclient import SMPClient
     from smpclient.requests import os_management as system
     from smpclient.transport.udp import SMPUDPTransport
@@ -208,7 +208,7 @@ def _octets() -> tuple[int, int]:
         total, body = 0, {"more": 1}
         while "more" in body:
             request = write_message(Message(READ, GROUP, VALUES, 1, {"from": cursor}), version=1)
-            reply = board.answer(request, 1000)
+            reply = board.handle(request, 1000)
             assert reply is not None
             total += len(request) + len(reply)
             body = _body(reply)

@@ -54,7 +54,7 @@ from bench import (
 )
 from bench.features import features
 from bench.formula import Mode
-from bench.report import NEURON, Goal, judge, table
+from bench.report import NEURON, Goal, evaluate_goals, table
 from bench.rig import ROOT, Programs, RigError, build
 from bench.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
 from bench.sites import SiteSpec, Topics
@@ -106,7 +106,7 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
             commands=plan.commands,
         ),
         "costs": lambda: costs.costs(folder / "costs", plan),
-        "first release": lambda: released.beside_release(programs, folder / "first-release", plan),
+        "first release": lambda: released.compare_with_release(programs, folder / "first-release", plan),
         "serial line": lambda: serial_line.serial_line(folder / "serial-line", plan),
         "modbus client": lambda: modbus.client(programs, folder, plan),
         "modbus decode": lambda: modbus.decoding(folder, plan),
@@ -131,14 +131,14 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
         "slow lines": lambda: slow_lines.slow_lines(programs, folder / "slow-lines", plan),
         "can decoding": lambda: can_signals.decoding(plan),
         "can bus": lambda: can_bus.full_bus(folder / "can-bus", plan),
-        "can beside modbus": lambda: can_bus.beside_modbus(programs, folder / "can-modbus", plan),
+        "can beside modbus": lambda: can_bus.measure_with_modbus(programs, folder / "can-modbus", plan),
         "can adapter": lambda: can_bus.adapter(plan),
         "can latency": lambda: can_latency.latency(folder / "can-latency", plan),
         "fhir validation": lambda: fhir.validation(plan),
         "fhir examples": lambda: fhir.examples(folder / "fhir", plan),
         "hl7 reading": lambda: hl7.reading(plan),
         "hl7 source": lambda: hl7.source(folder / "hl7", plan),
-        "hl7 beside modbus": lambda: hl7.beside_devices(programs, folder / "hl7-modbus", plan),
+        "hl7 beside modbus": lambda: hl7.measure_polling_jitter(programs, folder / "hl7-modbus", plan),
         "rtos client": lambda: rtos.client(folder / "rtos", plan),
         "rtos agent": lambda: rtos.agent(folder / "rtos-agent", plan),
         "sparkplug data": lambda: sparkplug.data(folder, plan),
@@ -198,7 +198,7 @@ def main() -> int:
             print(f"bench: configurations and logs are in {folder}", file=sys.stderr)
         else:
             shutil.rmtree(folder, ignore_errors=True)
-    goals = [goal for goal in judge(measured) if goal.is_met is not None or not options.only]
+    goals = [goal for goal in evaluate_goals(measured) if goal.is_met is not None or not options.only]
     print(table(measured, goals, failed=failed, machine=_machine()))
     if "floor" in measured:
         print(NEURON)

@@ -27,7 +27,7 @@ class ScanPeriods(NamedTuple):
     def __str__(self) -> str:
         return f"{self.p50_ms:.1f} ms (p50) and {self.p95_ms:.1f} ms (p95)"
 
-    def beside(self, alone: ScanPeriods) -> dict[str, float]:
+    def ratios_to(self, alone: ScanPeriods) -> dict[str, float]:
         """Return the ratios of these periods to those of an otherwise idle gateway."""
         return {"period p50 x": self.p50_ms / alone.p50_ms, "period p95 x": self.p95_ms / alone.p95_ms}
 

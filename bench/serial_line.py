@@ -21,7 +21,7 @@ LIVING, DEAD = range(1, 10), 10
 REGISTERS: Final = 10
 TOKEN: Final = "5e1f" * 8
 SETTLE_S: Final = 10.0  # time for the gateway to detect the dead meter
-BETWEEN_S: Final = 1.0007  # interval between writes, so that each hits a different phase of a request
+WRITE_INTERVAL_S: Final = 1.0007  # interval between writes, so that each hits a different phase of a request
 
 
 def serial_line(folder: Path, plan: Plan) -> Figures:
@@ -47,7 +47,7 @@ def serial_line(folder: Path, plan: Plan) -> Figures:
 def _measure(gateway: Gateway, meters: Meters, figures: Figures, *, for_s: float) -> None:
     began_ns, command_times_ns = time.monotonic_ns(), []
     while time.monotonic_ns() < began_ns + for_s * 1e9:
-        time.sleep(BETWEEN_S)
+        time.sleep(WRITE_INTERVAL_S)
         command_times_ns.append(time.monotonic_ns())
         _write(gateway, len(command_times_ns))
     took_s = (time.monotonic_ns() - began_ns) / 1e9

@@ -13,8 +13,8 @@ from typing import Final
 
 from bench.rows import Figures, Plan
 from gateway.core.replica import State
-from gateway.features.shadows.messages import encode_news
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.features.shadows.messages import encode_update
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 
 CHANGES: Final = 1_000
 PATHS: Final = 50
@@ -42,7 +42,7 @@ def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - needs no time window
     rng = random.Random(20)
     paths = [f"reported/tag-{number}" for number in range(PATHS)]
     changes = [(rng.choice(paths), round(rng.random() * 100, 1)) for _ in range(CHANGES)]
-    own_bytes, values = _told(paths, changes)
+    own_bytes, values = _synchronise(paths, changes)
     figures.wrong = sum([values[path] != value for path, value in dict(changes).items()])
     figures.lines.append(f"{CHANGES} changes of {PATHS} paths: {own_bytes} bytes")
     if PEERS.exists() and shutil.which(PEERS) is not None:
@@ -60,31 +60,31 @@ def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - needs no time window
     return figures
 
 
-def _told(paths: list[str], changes: list[tuple[str, float]]) -> tuple[int, dict[str, float]]:
+def _synchronise(paths: list[str], changes: list[tuple[str, float]]) -> tuple[int, dict[str, float]]:
     """Synchronise two shadows after `changes`.
 
     Return the bytes of all messages, including replies, and the final values.
     """
-    sides = [OtherSide(SavedSide(State(site=site)), new_site=str) for site in ("gw-1/9f2c1b", "cloud-4a11e0")]
+    sides = [PeerSync(SavedSide(State(site=site)), new_site=str) for site in ("gw-1/9f2c1b", "cloud-4a11e0")]
     gateway, cloud = sides
     now_ms = 1_766_500_000_000
     gateway.replica.write(dict.fromkeys(paths, 0.0), now_ms)
-    _talk(gateway, cloud)
+    _exchange_messages(gateway, cloud)
     for path, value in changes:
         now_ms += 1_000
         gateway.replica.write({path: value}, now_ms)
-    size_bytes = _talk(gateway, cloud)
+    size_bytes = _exchange_messages(gateway, cloud)
     return size_bytes, {path: cloud.replica.changes(path)[-1].value for path in paths}
 
 
-def _talk(gateway: OtherSide, cloud: OtherSide) -> int:
+def _exchange_messages(gateway: PeerSync, cloud: PeerSync) -> int:
     size_bytes = 0
     while True:
-        messages = [side.next_news() for side in (gateway, cloud)]
+        messages = [side.next_update() for side in (gateway, cloud)]
         if not any(messages):
             return size_bytes
         for message, sender, other in zip(messages, (gateway, cloud), (cloud, gateway), strict=True):
             if message is not None:
-                size_bytes += len(encode_news(message))
+                size_bytes += len(encode_update(message))
                 sender.sent(message)
-                other.hear(message)
+                other.receive(message)

@@ -17,9 +17,9 @@ from tests.system.waiting import Background
 STEPS: Final = {"2G": 2_500, "EDGE": 15_000, "3G": 250_000, "LTE": 2_500_000, "EDGE again": 15_000}
 """The bandwidth of each step, in bytes per second."""
 LEARN_S: Final = 10.0
-LOOK_S: Final = 8.0
+MEASURE_S: Final = 8.0
 # minimum per measurement, so that one large message changes the result by under 1 %
-LOOK_BYTES: Final = 150_000
+MEASURE_BYTES: Final = 150_000
 # steps that check the shares: faster links carry all small messages, and later steps still drain LTE's queue
 SHARED: Final = ("2G", "EDGE")
 DEVICES, REGISTERS = 20, 100
@@ -64,7 +64,7 @@ def _measure(wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: 
         estimated = gateway.uplink("cloud")["line_bytes_per_s"]
         listener.heard.clear()
         before, started = wire.carried_bytes, time.monotonic()
-        time.sleep(max(LOOK_S, LOOK_BYTES / bytes_per_s))
+        time.sleep(max(MEASURE_S, MEASURE_BYTES / bytes_per_s))
         actual = (wire.carried_bytes - before) / (time.monotonic() - started)
         worst = max(worst, abs(estimated / actual - 1) * 100)
         share = _small_share(listener)

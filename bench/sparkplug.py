@@ -36,11 +36,11 @@ def data(_folder: Path, plan: Plan) -> Figures:
         ("mixed", (ValueType.FLOAT, ValueType.INT, ValueType.BOOL, ValueType.FLOAT), 1234),
         ("counters", (ValueType.INT,), 10**12),
     ):
-        node, batch, birth = node_with(kinds, int_value)
-        objects = Objects(message, birth)
-        figures.wrong += objects.differences(said(node, batch), batch)
-        ours_us = _best_us(partial(said, node, batch), rounds)
-        theirs_us = _best_us(partial(objects.said, batch), rounds // 4)
+        node, batch, birth = build_edge_node(kinds, int_value)
+        objects = ProtobufEncoder(message, birth)
+        figures.wrong += objects.differences(encode_with_gateway(node, batch), batch)
+        ours_us = _best_us(partial(encode_with_gateway, node, batch), rounds)
+        theirs_us = _best_us(partial(objects.encode, batch), rounds // 4)
         figures.extra |= {f"{name} us": ours_us, f"{name} x": theirs_us / ours_us}
         figures.lines.append(
             f"CPU per metric in DDATA of {METRICS} {name}: gateway {ours_us:.2f} us, protobuf "
@@ -49,12 +49,12 @@ def data(_folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def said(node: EdgeNode, batch: Batch) -> bytes:
+def encode_with_gateway(node: EdgeNode, batch: Batch) -> bytes:
     """Return the DDATA payload that the gateway's edge node encodes for a batch."""
     return node.data("d1", node.metrics(batch, historical=False), now_ms=NOW_NS // 1_000_000)[1]
 
 
-class Objects:
+class ProtobufEncoder:
     """The baseline encoder: a protobuf message with an object for each metric, and `SerializeToString`."""
 
     def __init__(self, message: Callable[[], Any], birth: bytes) -> None:
@@ -64,7 +64,7 @@ class Objects:
         born.ParseFromString(birth)
         self._aliases = {metric.name: metric.alias for metric in born.metrics}
 
-    def said(self, batch: Batch) -> bytes:
+    def encode(self, batch: Batch) -> bytes:
         """Return the DDATA payload for a batch, equivalent to the gateway's."""
         payload = self._message()
         payload.timestamp = NOW_NS // 1_000_000
@@ -86,7 +86,7 @@ class Objects:
         """Return the number of metrics in `payload` that differ from this encoder's output for `batch`."""
         actual, expected = self._message(), self._message()
         actual.ParseFromString(payload)
-        expected.ParseFromString(self.said(batch))
+        expected.ParseFromString(self.encode(batch))
         return sum(metric != other for metric, other in zip(actual.metrics, expected.metrics, strict=True))
 
 
@@ -115,7 +115,7 @@ def _describe(message: Any, fields: Mapping[int, Any]) -> None:
             descriptor.oneof_index = 0
 
 
-def node_with(kinds: tuple[ValueType, ...], whole: int) -> tuple[EdgeNode, Batch, bytes]:
+def build_edge_node(kinds: tuple[ValueType, ...], whole: int) -> tuple[EdgeNode, Batch, bytes]:
     """Return an edge node, a batch and the DBIRTH for points of these types.
 
     `whole` is the value of the integer points.
@@ -123,8 +123,8 @@ def node_with(kinds: tuple[ValueType, ...], whole: int) -> tuple[EdgeNode, Batch
     points = [Point(device="d1", tag=f"tag{n:03}", type=kinds[n % len(kinds)]) for n in range(METRICS)]
     layout = Layout(device="d1", scan="fast", points=points)
     node = EdgeNode(Address("north", "gw1"), primary_host=None, layouts={layout: range(METRICS)})
-    node.begin(0, 0)
-    node.subscribed()
+    node.start_session(0, 0)
+    node.on_subscribed()
     rows = [BirthRow(column, None, BAD, NOW_NS) for column in range(METRICS)]
     (_, (_topic, birth)) = node.births(lambda _layout: rows, now_ns=0, now_ms=0)
     values = {ValueType.FLOAT: 21.5, ValueType.INT: whole, ValueType.BOOL: True}

@@ -67,7 +67,7 @@ def storage(folder: Path, plan: Plan) -> Figures:
         for gateway in members.gateways.values():
             # same scheduler group as the clients (autogroup), or they delay each other
             gateway.is_apart = False
-        members.begin()
+        members.start_all()
         platform = Storage(members.gateways[members.leader()])
         platform.is_apart = False
         stack.callback(platform.kill)

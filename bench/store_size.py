@@ -144,7 +144,7 @@ def measure(
     began_s = time.monotonic()
     for first, end in ((0, 0), (0, keys // 4), (keys // 4, keys)):
         if end:
-            run(_awaited(write(first, end)))
+            run(_await_work(write(first, end)))
         marks.append({process: usage_of(pid) for process, pid in pids.items()})
     rate = keys / (time.monotonic() - began_s)
     rows = {f"{name}: {process}": [process] for process in pids if len(pids) > 1} | {name: list(pids)}
@@ -164,12 +164,12 @@ def measure(
     return all_s / quarter_s, now
 
 
-async def _awaited(work: Awaitable[None]) -> None:
+async def _await_work(work: Awaitable[None]) -> None:
     await work
 
 
 @contextmanager
-def slowest_answers(storage: Storage) -> Iterator[None]:
+def slowest_responses(storage: Storage) -> Iterator[None]:
     """Poll both processes ten times a second and print the slowest response, which bounds their event loop
     pauses.
     """
@@ -250,13 +250,13 @@ def main() -> int:
         members = Members(folder, options.members, site={"storage": {"listen": "127.0.0.1:0"}})
         with ExitStack() as stack:
             stack.callback(members.stop)
-            members.begin()
+            members.start_all()
             leader = members.leader()
             storage = Storage(members.gateways[leader])
             stack.callback(storage.kill)
             storage.start()
             storage.metadata()
-            with slowest_answers(storage):
+            with slowest_responses(storage):
                 ratio, size = measure("gateway", _pids(storage), partial(write_to_gateway, storage), keys)
             if members.leader() != leader:
                 print("  the leader has changed")

@@ -23,15 +23,15 @@ from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.rules import RuleCompiler
-from gateway.pipeline.plan.subscriptions import policy_of, stream_name
+from gateway.pipeline.plan.subscriptions import stream_name, to_report_policy
 
 POINTS: Final = 100
 BATCHES: Final = 50  # number of distinct batches
 ROUNDS: Final = 5  # the fastest round is reported
 RECEIVED_NS: Final = 1_700_000_000_123_456_789
 FIELDS: Final = "{v: value, q: quality, t: time, u: unit}"
-WRITTEN: Final = "value / 10 - 4"  # the naive version hard-codes this expression
-CHOICE: Final = "(value - 400) * 0.625 if value > 400 else 0.0"
+SCALING: Final = "value / 10 - 4"  # the naive version hard-codes this expression
+CONDITIONAL: Final = "(value - 400) * 0.625 if value > 400 else 0.0"
 SITE: Final = """\
 version: 1
 gateway: {name: gw, site: bench}
@@ -82,7 +82,7 @@ def _us(call: Callable[[Batch], Any], batches: list[Batch], passes: int) -> floa
     quickest = float("inf")
     for _ in range(ROUNDS):
         # expressions modify their batch
-        copies = [_copied(batch) for _ in range(passes) for batch in batches]
+        copies = [_copy_batch(batch) for _ in range(passes) for batch in batches]
         started = time.thread_time()
         for batch in copies:
             call(batch)
@@ -90,7 +90,7 @@ def _us(call: Callable[[Batch], Any], batches: list[Batch], passes: int) -> floa
     return quickest / passes / len(batches) / POINTS * 1e6
 
 
-def _copied(batch: Batch) -> Batch:
+def _copy_batch(batch: Batch) -> Batch:
     return Batch(
         layout=batch.layout,
         values=batch.values,
@@ -100,7 +100,7 @@ def _copied(batch: Batch) -> Batch:
     )
 
 
-def _compiled(folder: Path, *, keys: str = "scale: 0.1", topic: str = "p/{device}") -> Compiled:
+def _compile_config(folder: Path, *, keys: str = "scale: 0.1", topic: str = "p/{device}") -> Compiled:
     folder.mkdir(parents=True, exist_ok=True)
     tags = "\n".join(f'      r{number:03d}: {{at: "hr:{number}"}}' for number in range(POINTS))
     text = SITE.replace("KEYS", keys).replace("TAGS", tags).replace("TOPIC", topic).replace("FIELDS", FIELDS)
@@ -135,7 +135,7 @@ def _route(compiled: Compiled, layout: Layout) -> Route:
 
 
 def _object(folder: Path) -> Case:
-    compiled = _compiled(folder / "object")
+    compiled = _compile_config(folder / "object")
     (layout,) = compiled.layouts
     messages, batches = _route(compiled, layout).messages, _batches(layout, lambda raw: raw / 10)
     units = {point.tag: point.unit for point in layout.points}
@@ -159,7 +159,7 @@ def _object(folder: Path) -> Case:
 
 
 def _messages(folder: Path) -> Case:
-    compiled = _compiled(folder / "messages", topic="p/{device}/{tag}")
+    compiled = _compile_config(folder / "messages", topic="p/{device}/{tag}")
     (layout,) = compiled.layouts
     messages, batches = _route(compiled, layout).messages, _batches(layout, lambda raw: raw / 10)
 
@@ -184,11 +184,11 @@ def _scaling(folder: Path) -> Case:
     """Build the case in which all values change within their deadband, so all are evaluated and none is
     reported.
     """
-    keys = f'expr: "{WRITTEN}", range: [-10, 10000], deadband: 5'
-    compiled = _compiled(folder / "scaling", keys=keys)
+    keys = f'expr: "{SCALING}", range: [-10, 10000], deadband: 5'
+    compiled = _compile_config(folder / "scaling", keys=keys)
     (layout,) = compiled.layouts
     block = compiled.expressions.blocks[layout]
-    reporter = Reporter(layout, policy=policy_of(compiled.site.publish[0].model.report))
+    reporter = Reporter(layout, policy=to_report_policy(compiled.site.publish[0].model.report))
     batches = [
         Batch(
             layout=layout,
@@ -202,9 +202,9 @@ def _scaling(folder: Path) -> Case:
         block.apply(batch)
         return reporter.offer(batch, 0)
 
-    mismatches = int(with_gateway(_copied(batches[0])) is None)  # the first batch is reported in full
+    mismatches = int(with_gateway(_copy_batch(batches[0])) is None)  # the first batch is reported in full
     for batch in batches:
-        result = _copied(batch)
+        result = _copy_batch(batch)
         mismatches += with_gateway(result) is not None
         mismatches += (
             result.values != tuple(value / 10 - 4 for value in _numbers(batch)) or result.quality != 0
@@ -225,17 +225,17 @@ def _scaling(folder: Path) -> Case:
 
 
 def _expression(folder: Path) -> Case:
-    compiled = _compiled(folder / "expression", keys=f'expr: "{CHOICE}"')
+    compiled = _compile_config(folder / "expression", keys=f'expr: "{CONDITIONAL}"')
     (layout,) = compiled.layouts
     block, batches = compiled.expressions.blocks[layout], _batches(layout, lambda raw: raw % 800)
     mismatches = 0
     for batch in batches:
-        result = _copied(batch)
+        result = _copy_batch(batch)
         block.apply(result)
         mismatches += result.values != tuple(
             (raw - 400) * 0.625 if raw > 400 else 0.0 for raw in _numbers(batch)
         )
-    code = compile(CHOICE, "expression", "eval")
+    code = compile(CONDITIONAL, "expression", "eval")
 
     def naive(batch: Batch) -> dict[str, Any]:
         pairs = zip(layout.index, _numbers(batch), strict=True)

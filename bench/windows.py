@@ -24,8 +24,8 @@ from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
 
 FUNCTIONS: Final = ("mean", "min", "max", "count", "total")
 ON_SITES: Final = (*FUNCTIONS, "std", "delta", "slope", "first", "last")
-TWICE: Final = 2  # each function is computed over two window lengths
-TURNS: Final = 7  # repeated because other processes share the machine
+SPAN_COUNT: Final = 2  # each function is computed over two window lengths
+REPETITIONS: Final = 7  # repeated because other processes share the machine
 SPANS_S: Final = (300, 900)
 DEVICES, TAGS = 10, 100
 SECOND_NS: Final = 1_000_000_000
@@ -36,7 +36,10 @@ def windows(plan: Plan) -> Figures:
     figures = Figures(row="windows")
     rng = random.Random(20)
     scans = [tuple([rng.random() * 100 for _ in range(TAGS)]) for _ in range(50)]
-    repetitions = [(_folded(scans, plan.window_s), _alone(scans, plan.window_s)) for _ in range(TURNS)]
+    repetitions = [
+        (_measure_gateway(scans, plan.window_s), _measure_naive(scans, plan.window_s))
+        for _ in range(REPETITIONS)
+    ]
     for (_, gateway_means), (_, means) in repetitions:
         figures.wrong += sum([abs(gateway_means[tag] - mean) > 1e-9 for tag, mean in enumerate(means)])
     figures.extra["objects x"] = median([folded[0] / alone[0] for folded, alone in repetitions])
@@ -99,7 +102,7 @@ def on_a_site(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> F
     return figures
 
 
-def _folded(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
+def _measure_gateway(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
     """Return the gateway's CPU time per value in µs, and one device's means for the first five minutes."""
     sources = [_layout(f"d{number}", [f"t{tag}" for tag in range(TAGS)]) for number in range(DEVICES)]
     groups = [_group(source, span_s) for source in sources for span_s in SPANS_S]
@@ -140,7 +143,7 @@ def _group(source: Layout, span_s: int) -> WindowGroup:
     )
 
 
-class Alone:
+class NaiveWindow:
     """The baseline: a typical hand-written window that processes each value individually."""
 
     __slots__ = ("area", "at_s", "count", "high", "last", "low", "seconds")
@@ -150,7 +153,7 @@ class Alone:
         self.low, self.high, self.count = float("inf"), float("-inf"), 0
         self.last: float | None = None
 
-    def take(self, value: float, at_s: float) -> None:
+    def add(self, value: float, at_s: float) -> None:
         """Add a value that was read at `at_s`."""
         if self.last is not None:
             held_s = at_s - self.at_s
@@ -164,16 +167,16 @@ class Alone:
         self.last, self.at_s = value, at_s
 
 
-def _alone(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
+def _measure_naive(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
     """Return the baseline's CPU time per value in µs for 100 tags, and their five-minute means."""
-    objects = [[Alone() for _ in range(len(FUNCTIONS) * TWICE)] for _ in range(TAGS)]
+    objects = [[NaiveWindow() for _ in range(len(FUNCTIONS) * SPAN_COUNT)] for _ in range(TAGS)]
     means: list[float] = []
     second, values, started = 0, 0, time.process_time()
     while time.process_time() - started < for_s / 15 or not means:
         row = scans[second % len(scans)]
         for value, tag_windows in zip(row, objects, strict=True):
             for window in tag_windows:
-                window.take(value, second)
+                window.add(value, second)
         values += TAGS
         second += 1
         if second == SPANS_S[0] + 1:

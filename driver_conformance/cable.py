@@ -59,7 +59,7 @@ class Cable:
         self._writers: Final[set[asyncio.StreamWriter]] = set()
 
     @classmethod
-    async def to(cls, target_port: int, stack: AsyncExitStack) -> Cable:
+    async def forward_to(cls, target_port: int, stack: AsyncExitStack) -> Cable:
         """Return a cable that forwards to `target_port` until `stack` closes."""
         cable = cls(target_port)
         cable.port = await listen(stack, cable._forward)

@@ -14,11 +14,11 @@ from driver_conformance.broker import RecordingBroker
 from driver_conformance.cable import HOST, listen
 from drivers.opcua import structures
 from drivers.opcua.client_channel import Security
-from drivers.opcua.one_shot_client import Login, connected, logged_in
+from drivers.opcua.one_shot_client import Login, connect, open_session
 from drivers.opcua.wire.values import NodeId
 from gateway.config.load import load
 from gateway.core.command import Outcome
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 
@@ -144,10 +144,10 @@ class Site:
         url = f"opc.tcp://{HOST}:{server['address'].rpartition(':')[2]}"
         node = structures.ReadValueId(node_id=NodeId(1, f"{DEVICE}/{tag}"), attribute_id=_VALUE_ATTRIBUTE)
         async with (
-            connected(url, Security(), clock=self.adapter.clock, within_s=REQUEST_TIMEOUT_S) as client,
-            logged_in(client, url, "urn:conformance", Login()),
+            connect(url, Security(), clock=self.adapter.clock, within_s=REQUEST_TIMEOUT_S) as client,
+            open_session(client, url, "urn:conformance", Login()),
         ):
-            (result,) = (await client.ask(structures.ReadRequest(nodes_to_read=[node]))).results
+            (result,) = (await client.request(structures.ReadRequest(nodes_to_read=[node]))).results
         return Observation(not result.status >> 30, None if result.value is None else result.value.value)
 
 

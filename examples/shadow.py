@@ -97,7 +97,7 @@ class Shadow:
                 name = top_name if f"{part}/{top_name}" in self.paths else name  # a file name may contain a /
                 by_name.setdefault(name, {})[path[len(part) + 1 + len(name) :]] = changes
         rule = self.both_changed if part in {"desired", "documents"} else "newest"
-        resolved = {name: _joined(leaves, rule) for name, leaves in by_name.items()}
+        resolved = {name: _resolve(leaves, rule) for name, leaves in by_name.items()}
         return {name: entry[1] for name, entry in resolved.items() if entry is not None}
 
     def versions(self, name: str, part: str = "documents") -> dict[str, Any]:
@@ -136,7 +136,7 @@ class Shadow:
         message = json.loads(payload)
         if message.get("format", FORMAT) != FORMAT:
             raise ValueError(f"found format {message['format']}, expected {FORMAT}")
-        self.told = _highest(message["has"], self.told) if message.get("heard") else message["has"]
+        self.told = _merge_highest(message["has"], self.told) if message.get("heard") else message["has"]
         after = message.get("after", {})
         received = self._changes_in(message)
         self.owes_answer |= bool(received) or any(
@@ -148,8 +148,10 @@ class Shadow:
             return  # the gateway resends what was lost once it receives the reply
         for path, remote in received.items():
             local = self.paths.get(path, [])
-            retained = [change for change in local if change in remote or not _knows(message["has"], change)]
-            new = [change for change in remote if change not in local and not _knows(self.has, change)]
+            retained = [
+                change for change in local if change in remote or not _is_received(message["has"], change)
+            ]
+            new = [change for change in remote if change not in local and not _is_received(self.has, change)]
             if retained or new:
                 self.paths[path] = retained + new
         if message.get("everything"):
@@ -158,7 +160,9 @@ class Shadow:
                 for path, changes in self.paths.items()
                 if (
                     retained := [
-                        change for change in changes if path in received or not _knows(message["has"], change)
+                        change
+                        for change in changes
+                        if path in received or not _is_received(message["has"], change)
                     ]
                 )
             }
@@ -184,7 +188,7 @@ class Shadow:
         """
         groups: dict[tuple[int, str], dict[str, Any]] = {}
         for path, changes in self.paths.items():
-            if all(_knows(self.told, change) for change in changes):
+            if all(_is_received(self.told, change) for change in changes):
                 continue
             part, _, name = path.partition("/")
             for number, site, is_there, value in changes:
@@ -204,7 +208,7 @@ class Shadow:
         if not self.missed:
             message["heard"] = True
         self.owes_answer = self.missed = False
-        self.told = _highest(self.has, self.told)
+        self.told = _merge_highest(self.has, self.told)
         return json.dumps(message)
 
     @classmethod
@@ -230,7 +234,7 @@ class Shadow:
         os.replace(f"{path}.new", path)
 
 
-def _joined(leaves: Leaves, rule: str, since: int = 0) -> tuple[int, Any] | None:
+def _resolve(leaves: Leaves, rule: str, since: int = 0) -> tuple[int, Any] | None:
     """Resolve conflicts by `rule` and return (number, value), or None if there is no value.
 
     An object is assembled from its fields and a list from its elements, ignoring any that are older than
@@ -264,7 +268,7 @@ def _joined(leaves: Leaves, rule: str, since: int = 0) -> tuple[int, Any] | None
     children = {
         name: child
         for name, child_leaves in inside.items()
-        if (child := _joined(child_leaves, rule, number)) is not None
+        if (child := _resolve(child_leaves, rule, number)) is not None
     }
     if value == []:
         return number, [child[1] for name, child in sorted(children.items()) if name.startswith("~2")]
@@ -280,15 +284,15 @@ def _joined(leaves: Leaves, rule: str, since: int = 0) -> tuple[int, Any] | None
     return number, value
 
 
-def _highest(first: dict[str, int], other: dict[str, int]) -> dict[str, int]:
+def _merge_highest(first: dict[str, int], other: dict[str, int]) -> dict[str, int]:
     return {site: max(first.get(site, 0), other.get(site, 0)) for site in {**first, **other}}
 
 
-def _knows(has: dict[str, int], change: Change) -> bool:
+def _is_received(has: dict[str, int], change: Change) -> bool:
     return change[0] <= has.get(change[1], 0)
 
 
-def _value_of(text: str) -> Any:
+def _parse_value(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError:
@@ -333,7 +337,7 @@ def main() -> None:
     if options.values:
         shadow.want(
             {
-                name: _value_of(text)
+                name: _parse_value(text)
                 for name, _, text in (assignment.partition("=") for assignment in options.values)
             }
         )

@@ -17,7 +17,7 @@ import msgspec
 from firmware_bridge import agent_entries as made
 from firmware_bridge.agent_entries import Number as Number  # noqa: PLC0414 - a point's value
 from firmware_bridge.agent_entries import entries
-from firmware_bridge.board import Board, BoardRefusal, OutcomeUnknown
+from firmware_bridge.board import Board, BoardRejectedError, OutcomeUnknownError
 from firmware_bridge.interface import (
     Heap,
     Interrupt,
@@ -29,12 +29,12 @@ from firmware_bridge.interface import (
     TaskState,
     Timer,
     TooManyTasksError,
-    ranked,
+    rank_tasks,
 )
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
 from gateway.core.errors import GatewayError, RemoteProtocolError
-from gateway.core.single import shortest_floats
+from gateway.core.float32 import shortest_floats
 from gateway.core.transfer_time import check_progress
 
 GROUP: Final = 100  # default SMP group id; the firmware may use another
@@ -47,10 +47,10 @@ OPEN, SET, START, CONTROL, SERVICE = range(12, 17)  # write commands; BUFFER can
 # Beyond: The request fails.
 BUFFER_BYTES_MAX: Final = 16 << 20
 PAGES_MAX: Final = 1000
-OPENINGS_MAX: Final = 5
+OPEN_ATTEMPTS_MAX: Final = 5
 BUSY_S: Final = 2.0  # how long a write is retried while the board reports that it is busy
 _BUSY_WAIT_S: Final = 0.05
-_AROUND_DATA: Final = 128  # message overhead around a buffer chunk, including the signature
+_MESSAGE_OVERHEAD_BYTES: Final = 128  # message overhead around a buffer chunk, including the signature
 _STATES: Final[tuple[TaskState, ...]] = ("ready", "waiting", "sleeping", "suspended", "ended")
 EventKind: TypeAlias = Literal["deadline missed", "priority inversion", "lease ended"]
 _EVENTS: Final[dict[int, EventKind]] = {1: "deadline missed", 2: "priority inversion", 3: "lease ended"}
@@ -132,18 +132,18 @@ class BoardEvent(msgspec.Struct, frozen=True, kw_only=True):
     age_ms: int
 
 
-class NoAgent(GatewayError):
+class NoAgentError(GatewayError):
     """The firmware has no agent."""
 
 
-class BoardRestarted(GatewayError):
+class BoardRestartedError(GatewayError):
     """The board restarted and did not execute the write. Point and task numbers may have changed."""
 
 
 class AgentClient:
     """A client for one board's agent, valid since the link was opened.
 
-    Methods raise the errors of `Board.ask`.
+    Methods raise the errors of `Board.request`.
     """
 
     def __init__(self, board: Board, *, group: int = GROUP, key: bytes | None = None) -> None:
@@ -158,42 +158,42 @@ class AgentClient:
         self._number = 0
 
     async def about(self) -> BoardInfo:
-        """Read the board's information. Raises `NoAgent` if the firmware has no agent."""
+        """Read the board's information. Raises `NoAgentError` if the firmware has no agent."""
         try:
-            about = await self._ask_about()
-        except NoAgent:
+            about = await self._request_about()
+        except NoAgentError:
             if self._is_searched:
                 raise
             self._is_searched = True
-            group = await self._named_group()
+            group = await self._find_group_by_name()
             if group in {None, self._group}:
                 raise
             self._group = group
-            about = await self._ask_about()
+            about = await self._request_about()
         if self._about is not None and about.nonce != self._about.nonce:
             self._session = 0
         self._about = about
         return about
 
-    async def _ask_about(self) -> BoardInfo:
+    async def _request_about(self) -> BoardInfo:
         try:
-            response = await self._board.ask(self._group, ABOUT)
-        except BoardRefusal as rejection:
+            response = await self._board.request(self._group, ABOUT)
+        except BoardRejectedError as rejection:
             if not rejection.is_not_supported:
                 raise
-            raise NoAgent("the firmware has no gateway agent") from rejection
+            raise NoAgentError("the firmware has no gateway agent") from rejection
         try:
             return msgspec.convert(response, BoardInfo)
         except msgspec.ValidationError as error:
-            raise NoAgent(f"group {self._group} is not the gateway agent: {error}") from error
+            raise NoAgentError(f"group {self._group} is not the gateway agent: {error}") from error
 
-    async def _named_group(self) -> int | None:
+    async def _find_group_by_name(self) -> int | None:
         """Look up the agent's group id by name (enumeration group, "Details"), in case the default id is
         taken.
         """
         try:
-            groups = (await self._board.ask(ENUMERATION, 2)).get("groups")
-        except BoardRefusal:
+            groups = (await self._board.request(ENUMERATION, 2)).get("groups")
+        except BoardRejectedError:
             return None
         named = groups if isinstance(groups, list) else []
         return next(
@@ -214,7 +214,7 @@ class AgentClient:
         meaningful only in relation to all tasks.
         """
         about = self._about or await self.about()
-        pages = [page async for page in self._answers(TASKS)]
+        pages = [page async for page in self._page_responses(TASKS)]
         tasks = [
             Task(
                 number=number, name=name or f"#{number}", priority=priority, state=_STATES[state],
@@ -223,7 +223,7 @@ class AgentClient:
             for page in pages
             for number, name, priority, state, size, free, runtime in entries(page, "tasks", made.TASK)
         ]  # fmt: skip
-        tasks = ranked(tasks, lower_is_urgent=about.low_urgent)
+        tasks = rank_tasks(tasks, lower_is_urgent=about.low_urgent)
         # Older firmware with the FreeRTOS port sends an empty list without the `unlisted` marker.
         if "unlisted" not in pages[-1] and (tasks or not about.system.startswith("FreeRTOS")):
             self.task_overflow = ""
@@ -318,37 +318,40 @@ class AgentClient:
 
         A cursor of 0 returns all values.
         """
-        response = await self._board.ask(self._group, VALUES, {"from": cursor})
-        now, changed = _whole(response, "now"), list(entries(response, "values", made.VALUE))
+        response = await self._board.request(self._group, VALUES, {"from": cursor})
+        now, changed = _require_int(response, "now"), list(entries(response, "values", made.VALUE))
         values = shortest_floats([value for _, value, _ in changed])
         point_values = tuple(
             PointValue(number=number, value=value, age_ms=(now - at) % (1 << 32))
             for (number, _, at), value in zip(changed, values, strict=True)
         )
         return ChangedValues(
-            point_values, _whole(response, "cursor"), _whole(response, "start"), "more" in response
+            point_values,
+            _require_int(response, "cursor"),
+            _require_int(response, "start"),
+            "more" in response,
         )
 
     async def events(self, cursor: int) -> BoardEvents:
         """Return the events after `cursor`."""
-        response = await self._board.ask(self._group, EVENTS, {"from": cursor})
-        now = _whole(response, "now")
+        response = await self._board.request(self._group, EVENTS, {"from": cursor})
+        now = _require_int(response, "now")
         events = [
             BoardEvent(kind=_EVENTS[kind], which=which, value=value, age_ms=(now - at) % (1 << 32))
             for kind, which, value, at in entries(response, "events", made.EVENT)
             if kind in _EVENTS
         ]
-        return BoardEvents(events, *(_whole(response, key) for key in ("cursor", "lost", "start")))
+        return BoardEvents(events, *(_require_int(response, key) for key in ("cursor", "lost", "start")))
 
     async def log(self, cursor: int) -> LogLines:
         """Return the log lines after `cursor`."""
-        response = await self._board.ask(self._group, LOG, {"from": cursor})
-        now = _whole(response, "now")
+        response = await self._board.request(self._group, LOG, {"from": cursor})
+        now = _require_int(response, "now")
         lines = [
             LogLine(text=text, number=number, age_ms=(now - at) % (1 << 32))
             for text, number, at in entries(response, "events", made.LOG_LINE)
         ]
-        return LogLines(lines, *(_whole(response, key) for key in ("cursor", "lost", "start")))
+        return LogLines(lines, *(_require_int(response, key) for key in ("cursor", "lost", "start")))
 
     async def read_buffer(self, handle: int) -> bytes:
         """Return the buffer's content. Raises `RemoteProtocolError` if it is too large or too slow."""
@@ -357,17 +360,18 @@ class AgentClient:
         started_s = now_s()
         while True:
             check_progress(len(data), elapsed_s=now_s() - started_s)
-            response = await self._board.ask(self._group, BUFFER, {"handle": handle, "off": len(data)})
+            response = await self._board.request(self._group, BUFFER, {"handle": handle, "off": len(data)})
             part = response.get("data")
             if not isinstance(part, bytes):
                 raise RemoteProtocolError("a response without 'data'")
             data += part
-            if not part or len(data) >= (size := _whole(response, "len")):
+            if not part or len(data) >= (size := _require_int(response, "len")):
                 return bytes(data)
             if size > BUFFER_BYTES_MAX:
                 raise RemoteProtocolError(f"a buffer of {size} bytes, expected at most {BUFFER_BYTES_MAX}")
 
-    # Write requests raise `BoardRefusal`, `BoardRestarted`, or `OutcomeUnknown` if the request may have been
+    # Write requests raise `BoardRejectedError`, `BoardRestartedError`, or `OutcomeUnknownError` if the
+    # request may have been
     # executed. With any other error, nothing was sent. A request is not sent after `within_s` has passed.
 
     async def set_point(self, number: int, value: Number, *, within_s: float | None = None) -> None:
@@ -395,9 +399,9 @@ class AgentClient:
         about = await self.about()
         if len(data) > about.buffer:
             raise GatewayError(f"found {len(data)} bytes, but the board's buffers hold only {about.buffer}")
-        chunk_bytes = await self._board.buffer_bytes() - _AROUND_DATA
+        chunk_bytes = await self._board.buffer_bytes() - _MESSAGE_OVERHEAD_BYTES
         response = await self._change(BUFFER, {"ms": for_ms, "data": data[:chunk_bytes]})
-        handle = _whole(response, "handle")
+        handle = _require_int(response, "handle")
         for offset in range(chunk_bytes, len(data), chunk_bytes):
             body: dict[str, Value] = {
                 "handle": handle,
@@ -431,7 +435,7 @@ class AgentClient:
         while True:
             try:
                 return await self._change_once(command, body, deadline_s)
-            except BoardRefusal as rejection:
+            except BoardRejectedError as rejection:
                 is_late = deadline_s is not None and now_s() + _BUSY_WAIT_S >= deadline_s
                 is_over = now_s() - started_s >= BUSY_S or is_late
                 if rejection.code != BUSY or is_over:
@@ -444,34 +448,34 @@ class AgentClient:
         before = self._about
         about = await self.about()
         if before is not None and before.nonce != about.nonce:
-            raise BoardRestarted("the board has just restarted")
+            raise BoardRestartedError("the board has just restarted")
         for _ in range(2):
             if not self._session:
-                await self._open()
+                await self._open_session()
             self._number += 1
             full_body = {"session": self._session, "number": self._number, **body}
             within_s = None if deadline_s is None else deadline_s - asyncio.get_running_loop().time()
             try:
-                return await self._ask_signed(command, full_body, is_change=True, within_s=within_s)
-            except BoardRefusal as rejection:
+                return await self._request_signed(command, full_body, is_change=True, within_s=within_s)
+            except BoardRejectedError as rejection:
                 if rejection.may_have_had_effect:
-                    raise OutcomeUnknown(
+                    raise OutcomeUnknownError(
                         f"{rejection}: the board may have executed the request"
                     ) from rejection
                 if rejection.code not in {SESSION_OVER, ACCESS_DENIED}:
                     raise
-                await self._judge(rejection)
+                await self._handle_session_error(rejection)
         raise GatewayError(
             "the board keeps dropping the gateway's session: too many other clients are writing to it"
         )
 
-    async def _judge(self, rejection: BoardRefusal) -> None:
+    async def _handle_session_error(self, rejection: BoardRejectedError) -> None:
         """Handle a rejected session or signature.
 
         Return only if the request can be resent in a new session.
         """
         if rejection.code == SESSION_OVER and rejection.is_repeated:
-            raise OutcomeUnknown(
+            raise OutcomeUnknownError(
                 "the board lost the session of a request that was sent twice: it may have been executed"
             )
         assert self._about is not None  # set by `_change`
@@ -480,35 +484,37 @@ class AgentClient:
             has_restarted = (await self.about()).nonce != nonce
         except GatewayError as error:
             if rejection.is_repeated:
-                raise OutcomeUnknown(f"{error}: the board may already have executed the request") from error
+                raise OutcomeUnknownError(
+                    f"{error}: the board may already have executed the request"
+                ) from error
             raise
         if has_restarted:
             if rejection.is_repeated:
-                raise OutcomeUnknown(
+                raise OutcomeUnknownError(
                     "the board restarted in the meantime: it may already have executed the request"
                 )
-            raise BoardRestarted("the board has just restarted")
+            raise BoardRestartedError("the board has just restarted")
         if rejection.code == ACCESS_DENIED:
             raise rejection
         self._session = 0
 
-    async def _open(self) -> None:
-        for _ in range(OPENINGS_MAX):
+    async def _open_session(self) -> None:
+        for _ in range(OPEN_ATTEMPTS_MAX):
             assert self._about is not None  # set by `_change`
             before, nonce = self._about.sessions, self._about.nonce
             try:
-                response = await self._ask_signed(OPEN, {"after": before})
-            except BoardRefusal as rejection:
+                response = await self._request_signed(OPEN, {"after": before})
+            except BoardRejectedError as rejection:
                 if rejection.code != SESSION_OVER:
                     raise
                 if (await self.about()).nonce != nonce:  # otherwise another client has just opened a session
-                    raise BoardRestarted("the board has just restarted") from rejection
+                    raise BoardRestartedError("the board has just restarted") from rejection
             else:
-                self._session, self._number = _whole(response, "session"), 0
+                self._session, self._number = _require_int(response, "session"), 0
                 return
         raise GatewayError("cannot open a session: other clients keep opening sessions on the board")
 
-    async def _ask_signed(
+    async def _request_signed(
         self,
         command: int,
         body: Mapping[str, Value],
@@ -521,7 +527,7 @@ class AgentClient:
         if about.signed and self._key is None:
             raise GatewayError("the board requires signed writes, but the link has no key_file")
         sign = self._sign if about.signed else None
-        return await self._board.ask(
+        return await self._board.request(
             self._group, command, body, is_write=True, sign=sign, is_change=is_change, sent_within_s=within_s
         )
 
@@ -531,14 +537,14 @@ class AgentClient:
         return hmac.digest(self._key, bytes.fromhex(self._about.nonce) + message, "sha256")
 
     async def _pages(self, command: int, key: str, kind: type[T]) -> AsyncIterator[T]:
-        async for response in self._answers(command):
+        async for response in self._page_responses(command):
             for entry in entries(response, key, kind):
                 yield entry
 
-    async def _answers(self, command: int) -> AsyncIterator[Mapping[str, Value]]:
+    async def _page_responses(self, command: int) -> AsyncIterator[Mapping[str, Value]]:
         start = 0
         for _ in range(PAGES_MAX):
-            response = await self._board.ask(self._group, command, {"from": start})
+            response = await self._board.request(self._group, command, {"from": start})
             yield response
             following = response.get("next")
             if not isinstance(following, int) or following <= start:
@@ -546,7 +552,7 @@ class AgentClient:
             start = following
 
 
-def _whole(response: Mapping[str, Value], key: str) -> int:
+def _require_int(response: Mapping[str, Value], key: str) -> int:
     value = response.get(key)
     if not isinstance(value, int):
         raise RemoteProtocolError(f"a response without {key!r}")

@@ -13,25 +13,25 @@ import msgspec
 from firmware_bridge.wire.cbor import Value
 from gateway.core.errors import RemoteProtocolError
 
-Whole: TypeAlias = int | None
+OptionalInt: TypeAlias = int | None
 _State: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=4)]
 Number: TypeAlias = bool | int | float
 
-TASK: Final = tuple[int, str, int, _State, Whole, Whole, Whole]
+TASK: Final = tuple[int, str, int, _State, OptionalInt, OptionalInt, OptionalInt]
 """A task: number, name, priority, state, stack size, minimum free stack, run time."""
-HEAP: Final = tuple[str, Whole, Whole, Whole, Whole]
+HEAP: Final = tuple[str, OptionalInt, OptionalInt, OptionalInt, OptionalInt]
 """A heap: name, size, free bytes, minimum free bytes, largest free block."""
-POOL: Final = tuple[str, int, int, int, Whole]
+POOL: Final = tuple[str, int, int, int, OptionalInt]
 """A memory pool: name, block size, total blocks, free blocks, minimum free blocks."""
-INTERRUPT: Final = tuple[int, str, Whole, Whole, bool | int]
+INTERRUPT: Final = tuple[int, str, OptionalInt, OptionalInt, bool | int]
 """An interrupt: number, name, count, longest duration, whether it is masked."""
 JOB: Final = tuple[str, int, int, int, int, int, int, int]
 """A job: name, period, deadline, runs, missed deadlines, longest run, latest start, task number."""
-TIMER: Final = tuple[str, int, Whole]
+TIMER: Final = tuple[str, int, OptionalInt]
 """A timer: name, period, remaining time."""
 LOG_LINE: Final = tuple[str, int, int]
 """A log line: text, its numeric argument, time of writing."""
-LOCK: Final = tuple[str, Whole, int, int, int]
+LOCK: Final = tuple[str, OptionalInt, int, int, int]
 """A lock: name, owner, waiting tasks, priority inversions, longest wait."""
 POINT: Final = tuple[str, str, int, bool | int]
 """A point: name, unit, type, whether it is writable."""

@@ -20,11 +20,11 @@ BUFFER_BYTES: Final = 256  # default for a board that does not report its buffer
 _TOO_LATE: Final = "the request timed out before it could be sent to the board"
 
 
-class BoardRefusal(GatewayError):
+class BoardRejectedError(GatewayError):
     """The board responded with an error."""
 
     def __init__(self, request: Request) -> None:
-        super().__init__(request.refusal())
+        super().__init__(request.error_text())
         assert request.error is not None
         self.code, self.group = request.error
         self.is_repeated: Final = request.times_sent > 1  # an earlier copy may have been executed
@@ -54,15 +54,15 @@ class BoardRefusal(GatewayError):
         return self.code in {UNKNOWN_ERROR, TIMED_OUT, TOO_LONG}
 
 
-class NoAnswer(LinkError):
+class NoResponseError(LinkError):
     """The link is open, but the board does not respond."""
 
 
-class NotSentInTime(LinkError):
+class NotSentInTimeError(LinkError):
     """The request expired before it could be sent, because the board was busy with other requests."""
 
 
-class OutcomeUnknown(LinkError):
+class OutcomeUnknownError(LinkError):
     """A write request was sent, and it is unknown whether the board executed it."""
 
 
@@ -88,17 +88,17 @@ class Board:
         back = RestoredWhen.HEARD if line_byte_ns is None else RestoredWhen.OPEN
         self.endpoint: Final = Endpoint(name, opener, clock=clock, backoff=backoff, back=back)
         self.timeout_ns: Final = timeout_ns
-        self._asked: Final[dict[Request, asyncio.Future[Request]]] = {}
-        self._up: Callable[[], None] = lambda: None
+        self._pending: Final[dict[Request, asyncio.Future[Request]]] = {}
+        self._on_up: Callable[[], None] = lambda: None
         self._buffer_bytes = 0
         self._is_open: bool = False
 
     async def keep(self, *, up: Callable[[], None] = lambda: None) -> None:
         """Keep the link open, reconnecting as needed, until cancelled. `up` is called each time it opens."""
-        self._up = up
-        await self.endpoint.keep(self)
+        self._on_up = up
+        await self.endpoint.keep_connected(self)
 
-    async def ask(
+    async def request(
         self,
         group: int,
         command: int,
@@ -115,45 +115,46 @@ class Board:
     ) -> Mapping[str, Value]:
         """Send a request and return the response body.
 
-        Raises `BoardRefusal`, `LinkError` if there is no response, and `OutcomeUnknown`.
+        Raises `BoardRejectedError`, `LinkError` if there is no response, and `OutcomeUnknownError`.
 
         `may_repeat` means that the board can safely receive the request twice; it is then sent up to
         `attempts` times. See `Request` for `sign` and `rest_ns`. `is_change` marks a write whose
         retransmissions the board detects; without a response its outcome is unknown, unless it was never
-        sent. After `sent_within_s` the request is not retried, and `NotSentInTime` is raised if it was never
+        sent. After `sent_within_s` the request is not retried, and `NotSentInTimeError` is raised if it was
+        never
         sent.
         """
         if not self._is_open:
             raise LinkError(self.endpoint.reason_down)
         if sent_within_s is not None and sent_within_s <= 0:
-            raise NotSentInTime(_TOO_LATE)
+            raise NotSentInTimeError(_TOO_LATE)
         request = Request(
             group=group, command=command, body=body or {}, is_write=is_write, may_repeat=may_repeat,
             attempts=attempts, timeout_ns=timeout_ns or self.timeout_ns, sign=sign, rest_ns=rest_ns,
             waits_for_busy=not is_change,
         )  # fmt: skip
         completed = asyncio.get_running_loop().create_future()
-        self._asked[request] = completed
-        self.session.ask(request)
+        self._pending[request] = completed
+        self.session.enqueue(request)
         self.endpoint.flush()  # only one request is in flight, so there is nothing to batch
         try:
             if sent_within_s is not None:
                 await asyncio.wait([completed], timeout=sent_within_s)
                 if not request.times_sent and not completed.done():
-                    raise NotSentInTime(_TOO_LATE)
+                    raise NotSentInTimeError(_TOO_LATE)
                 request.attempts = 0  # the board must not get an expired command
             await completed
         finally:
-            self._asked.pop(request, None)
-            self.session.give_up(request)
+            self._pending.pop(request, None)
+            self.session.abandon(request)
         if request.answer is not None:
             return request.answer
         if request.error is not None:
-            raise BoardRefusal(request)
+            raise BoardRejectedError(request)
         reason = self.endpoint.reason_down if request.is_lost else request.reason
         if request.times_sent and (is_change or not may_repeat):
-            raise OutcomeUnknown(f"{reason}: it is unknown whether the board executed the request")
-        raise (LinkError if request.is_lost else NoAnswer)(reason)
+            raise OutcomeUnknownError(f"{reason}: it is unknown whether the board executed the request")
+        raise (LinkError if request.is_lost else NoResponseError)(reason)
 
     async def buffer_bytes(self) -> int:
         """Return the longest message that the board accepts, including the header (OS group, "MCUmgr
@@ -161,8 +162,8 @@ class Board:
         """
         if not self._buffer_bytes:
             try:
-                reported = (await self.ask(0, 6)).get("buf_size")
-            except BoardRefusal:
+                reported = (await self.request(0, 6)).get("buf_size")
+            except BoardRejectedError:
                 reported = None
             self._buffer_bytes = reported if isinstance(reported, int) and reported > 0 else BUFFER_BYTES
         return self._buffer_bytes
@@ -172,7 +173,7 @@ class Board:
         session = self.session
         return WireCounts(
             requests=session.requests, timeouts=session.timeouts, late=session.late,
-            errors=session.not_understood, check_errors=session.spoiled,
+            errors=session.malformed, check_errors=session.corrupt,
         )  # fmt: skip
 
     # Owner protocol
@@ -181,12 +182,12 @@ class Board:
         """Handle the link opening. See `Owner.link_up`."""
         self._is_open = True
         self._buffer_bytes = 0  # the firmware may have changed
-        self._up()
+        self._on_up()
 
     def link_events(self, events: list[Request]) -> None:
         """Wake the callers whose requests have completed. See `Owner.link_events`."""
         for request in events:
-            completed = self._asked.pop(request, None)
+            completed = self._pending.pop(request, None)
             if completed is not None and not completed.done():
                 completed.set_result(request)
 

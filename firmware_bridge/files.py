@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Final
 
-from firmware_bridge.board import Board, BoardRefusal
+from firmware_bridge.board import Board, BoardRejectedError
 from firmware_bridge.standard import longest_message
 from firmware_bridge.wire.cbor import Value, encode
 from firmware_bridge.wire.message import HEADER
@@ -25,27 +25,27 @@ FILE_BYTES_MAX: Final = 64 << 20
 _LENGTH_BYTES: Final = 4
 
 
-class FileFault(GatewayError):
+class FileTransferError(GatewayError):
     """A file transfer failed, or the file on the board differs from the data that was sent or read."""
 
 
 async def read_file(board: Board, name: str) -> bytes:
-    """Read a whole file from the board. Raises `FileFault` and the errors of `Board.ask`."""
+    """Read a whole file from the board. Raises `FileTransferError` and the errors of `Board.request`."""
     data, size = b"", None
     now_s = asyncio.get_running_loop().time
     started_s = now_s()
     while size is None or len(data) < size:
         check_progress(len(data), elapsed_s=now_s() - started_s)
-        response = await board.ask(FILES, 0, {"name": name, "off": len(data)})
+        response = await board.request(FILES, 0, {"name": name, "off": len(data)})
         part, reported_size = response.get("data"), response.get("len")
         if size is None:
             size = reported_size if isinstance(reported_size, int) else None
         if not isinstance(part, bytes) or size is None:
             raise RemoteProtocolError("a file chunk without data")
         if size > FILE_BYTES_MAX:
-            raise FileFault(f"{name} has {size} bytes; the limit is {FILE_BYTES_MAX}")
+            raise FileTransferError(f"{name} has {size} bytes; the limit is {FILE_BYTES_MAX}")
         if not part and len(data) < size:
-            raise FileFault(f"{name} has {size} bytes, but the board returned only {len(data)}")
+            raise FileTransferError(f"{name} has {size} bytes, but the board returned only {len(data)}")
         data += part
     await _check(board, name, data)
     return data
@@ -54,7 +54,7 @@ async def read_file(board: Board, name: str) -> bytes:
 async def write_file(board: Board, name: str, data: bytes) -> None:
     """Write a file to the board, replacing any existing one.
 
-    Raises `FileFault` and the errors of `Board.ask`.
+    Raises `FileTransferError` and the errors of `Board.request`.
     """
     message_bytes = await longest_message(board)
     offset = 0
@@ -64,12 +64,16 @@ async def write_file(board: Board, name: str, data: bytes) -> None:
             body["len"] = len(data)
         part = message_bytes - HEADER.size - _LENGTH_BYTES - len(encode(body))
         if part <= 0:
-            raise FileFault(f"a file name of {len(name)} characters is too long for the board's messages")
+            raise FileTransferError(
+                f"a file name of {len(name)} characters is too long for the board's messages"
+            )
         body["data"] = data[offset : offset + part]
-        next_offset = (await board.ask(FILES, 0, body, is_write=True)).get("off")
+        next_offset = (await board.request(FILES, 0, body, is_write=True)).get("off")
         expected = min(offset + part, len(data))
         if next_offset != expected:
-            raise FileFault(f"the board requested offset {next_offset} of {name}, expected {expected}")
+            raise FileTransferError(
+                f"the board requested offset {next_offset} of {name}, expected {expected}"
+            )
         offset = expected
         if offset == len(data):
             break
@@ -81,16 +85,16 @@ async def _check(board: Board, name: str, data: bytes) -> None:
     if not data:
         return
     try:
-        digest = (await board.ask(FILES, 2, {"name": name, "type": "sha256"})).get("output")
-    except BoardRefusal:
+        digest = (await board.request(FILES, 2, {"name": name, "type": "sha256"})).get("output")
+    except BoardRejectedError:
         return
     if digest != hashlib.sha256(data).digest():
-        raise FileFault(f"{name} changed during the transfer: its hash does not match")
+        raise FileTransferError(f"{name} changed during the transfer: its hash does not match")
 
 
 async def read_setting(board: Board, name: str) -> bytes:
     """Return the raw value of a setting as the firmware stores it."""
-    value = (await board.ask(SETTINGS, 0, {"name": name})).get("val")
+    value = (await board.request(SETTINGS, 0, {"name": name})).get("val")
     if not isinstance(value, bytes):
         raise RemoteProtocolError("a setting without a value")
     return value
@@ -113,10 +117,10 @@ async def _save(board: Board) -> None:
     for command in (2, 3):
         try:
             await _set(board, command, {})
-        except BoardRefusal as rejection:
+        except BoardRejectedError as rejection:
             if not rejection.is_not_supported:
                 raise
 
 
 async def _set(board: Board, command: int, body: Mapping[str, Value]) -> None:
-    await board.ask(SETTINGS, command, body, is_write=True)
+    await board.request(SETTINGS, command, body, is_write=True)

@@ -35,13 +35,13 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     is_pending: bool  # the image boots next
 
 
-class UploadFault(GatewayError):
+class UploadError(GatewayError):
     """The board did not store the image as it was sent."""
 
 
 async def read_slots(board: Board) -> list[Slot]:
     """Return the slots that contain a valid image."""
-    return _slots(await board.ask(IMAGES, 0))
+    return _slots(await board.request(IMAGES, 0))
 
 
 async def upload(
@@ -49,7 +49,7 @@ async def upload(
 ) -> None:
     """Upload an image into the free slot, resuming an earlier upload of the same image.
 
-    Raises `UploadFault` and the errors of `Board.ask`.
+    Raises `UploadError` and the errors of `Board.request`.
     """
     session = hashlib.sha256(image.data).digest()
     await _send(board, image.data, session, number, progress)
@@ -58,7 +58,7 @@ async def upload(
     # The board resumed an upload whose slot has since been erased, and stored nothing. A new id restarts it.
     await _send(board, image.data, hashlib.sha256(session).digest(), number, progress)
     if not any(slot.hash == image.hash for slot in await read_slots(board)):
-        raise UploadFault(
+        raise UploadError(
             "the board accepted the image but does not list it: the image is not valid for this board"
         )
 
@@ -78,7 +78,7 @@ async def confirm(board: Board) -> list[Slot]:
 
 async def erase(board: Board) -> None:
     """Erase the free slot."""
-    await board.ask(IMAGES, 5, is_write=True, timeout_ns=_ERASE_NS)
+    await board.request(IMAGES, 5, is_write=True, timeout_ns=_ERASE_NS)
 
 
 async def _send(
@@ -99,13 +99,15 @@ async def _send(
             body = {"image": number, "len": len(data), "sha": session, **body}
         part = message_bytes - HEADER.size - _LENGTH_BYTES - len(encode(body))
         body["data"] = data[offset : offset + part]
-        response = await board.ask(IMAGES, 1, body, is_write=True, timeout_ns=None if offset else _ERASE_NS)
+        response = await board.request(
+            IMAGES, 1, body, is_write=True, timeout_ns=None if offset else _ERASE_NS
+        )
         next_offset = response.get("off")
         if not isinstance(next_offset, int) or not 0 <= next_offset <= len(data):
             raise RemoteProtocolError(f"an upload response without a valid offset: {next_offset!r}")
         stalled = stalled + 1 if next_offset <= offset else 0
         if stalled > _STALLED_MAX:
-            raise UploadFault(f"the board keeps requesting offset {next_offset}")
+            raise UploadError(f"the board keeps requesting offset {next_offset}")
         offset, furthest = next_offset, max(furthest, next_offset)
         progress(offset)
 
@@ -114,7 +116,7 @@ async def _set_state(board: Board, image_hash: bytes | None, *, is_confirmed: bo
     body: dict[str, Value] = {"confirm": is_confirmed}
     if image_hash is not None:
         body["hash"] = image_hash
-    return _slots(await board.ask(IMAGES, 0, body, is_write=True))
+    return _slots(await board.request(IMAGES, 0, body, is_write=True))
 
 
 def _slots(response: Mapping[str, Value]) -> list[Slot]:

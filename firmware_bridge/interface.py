@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.core.errors import GatewayError
 
-_COUNTER: Final = 1 << 32  # run time counters of small systems wrap at this value
+_COUNTER_MODULUS: Final = 1 << 32  # run time counters of small systems wrap at this value
 _TASK_LIMITS: Final = {
     "FreeRTOS": "EDGE_FREERTOS_TASKS",
     "QNX": "EDGE_QNX_THREADS",
@@ -133,7 +133,7 @@ class TooManyTasksError(GatewayError):
         super().__init__(f"the board has more tasks than its agent can list: raise {limit} in the firmware")
 
 
-def ranked(tasks: Sequence[Task], *, lower_is_urgent: bool) -> list[Task]:
+def rank_tasks(tasks: Sequence[Task], *, lower_is_urgent: bool) -> list[Task]:
     """Return the tasks with their ranks, highest priority first.
 
     Duplicate names get the task number appended.
@@ -167,8 +167,8 @@ def load_percent(before: Sequence[Task], now: Sequence[Task]) -> dict[str, float
         # a new task has run only since the last sample
         difference = task.runtime - runtimes.get(task.name, 0)
         if difference < 0:
-            difference += _COUNTER
-            if not 0 <= difference < _COUNTER // 2:
+            difference += _COUNTER_MODULUS
+            if not 0 <= difference < _COUNTER_MODULUS // 2:
                 return {}
         used[task.name] = difference
     total = sum(used.values())

@@ -20,7 +20,7 @@ _VENDOR: Final = 0x74
 _CLASS: Final = 0x75
 
 
-class ImageFault(ValueError):
+class InvalidImageError(ValueError):
     """The file is not an image that the board would boot."""
 
 
@@ -33,7 +33,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     entries: tuple[tuple[int, bytes], ...] = ()  # (type, content) of the trailer entries: hash, signature …
 
     @property
-    def signed(self) -> bytes:
+    def signed_bytes(self) -> bytes:
         """The bytes that the hash and the signature cover."""
         _, _, header, protected, size, *_ = _HEADER.unpack_from(self.data)
         return self.data[: header + size + protected]
@@ -50,34 +50,38 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_image(data: bytes) -> Image:
-    """Parse an image and verify its hash. Raises `ImageFault`."""
+    """Parse an image and verify its hash. Raises `InvalidImageError`."""
     if len(data) < _HEADER.size:
-        raise ImageFault(f"found {len(data)} bytes, expected an image signed for MCUboot with imgtool")
+        raise InvalidImageError(f"found {len(data)} bytes, expected an image signed for MCUboot with imgtool")
     magic, _address, header, protected, size, _flags, major, minor, revision, build, _ = _HEADER.unpack_from(
         data
     )
     if magic != _HEADER_MAGIC:
         hint = "an ELF file" if data[:4] == b"\x7fELF" else "Intel HEX" if data[:1] == b":" else "other data"
-        raise ImageFault(f"found {hint}, expected an image signed for MCUboot with imgtool (….signed.bin)")
+        raise InvalidImageError(
+            f"found {hint}, expected an image signed for MCUboot with imgtool (….signed.bin)"
+        )
     end = header + size + protected
     protected_entries = _entries(data, end - protected, _PROTECTED_MAGIC) if protected else []
     entries = (*protected_entries, *_entries(data, end, _TRAILER_MAGIC))
     declared = next((content for kind, content in entries if kind == _SHA256), None)
     if declared is None:
-        raise ImageFault("found no SHA-256 in its trailer, expected one: sign it with imgtool")
+        raise InvalidImageError("found no SHA-256 in its trailer, expected one: sign it with imgtool")
     digest = hashlib.sha256(data[:end]).digest()
     if declared != digest:
-        raise ImageFault("its content does not match its hash: the file is corrupt or truncated")
+        raise InvalidImageError("its content does not match its hash: the file is corrupt or truncated")
     version = f"{major}.{minor}.{revision}" + (f".{build}" if build else "")
     return Image(data=data, version=version, hash=digest, entries=entries)
 
 
 def check_board(image: Image, *, vendor: str | None, model: str | None) -> None:
-    """Raise `ImageFault` unless the image is for this vendor and model, which are named as for imgtool."""
+    """Raise `InvalidImageError` unless the image is for this vendor and model, which are named as for
+    imgtool.
+    """
     if vendor is not None and image.vendor != _uuid(vendor, NAMESPACE_DNS):
-        raise ImageFault(f"it is not for boards of {vendor}: sign it with --vid {vendor}")
+        raise InvalidImageError(f"it is not for boards of {vendor}: sign it with --vid {vendor}")
     if model is not None and image.model != _uuid(model, image.vendor or NAMESPACE_DNS):
-        raise ImageFault(f"it is not for the board {model}: sign it with --cid {model}")
+        raise InvalidImageError(f"it is not for the board {model}: sign it with --cid {model}")
 
 
 def _uuid(name: str, space: UUID) -> UUID:
@@ -89,10 +93,10 @@ def _uuid(name: str, space: UUID) -> UUID:
 
 def _entries(data: bytes, at: int, expected: int) -> list[tuple[int, bytes]]:
     if at + _TRAILER.size > len(data):
-        raise ImageFault(f"found {len(data)} bytes, expected more than {at}: the file is truncated")
+        raise InvalidImageError(f"found {len(data)} bytes, expected more than {at}: the file is truncated")
     magic, length = _TRAILER.unpack_from(data, at)
     if magic != expected:
-        raise ImageFault("found no trailer after the program, expected one created by imgtool")
+        raise InvalidImageError("found no trailer after the program, expected one created by imgtool")
     end = min(at + length, len(data))
     at += _TRAILER.size
     entries = []
@@ -100,7 +104,7 @@ def _entries(data: bytes, at: int, expected: int) -> list[tuple[int, bytes]]:
         kind, length = _TRAILER.unpack_from(data, at)
         at += _TRAILER.size
         if at + length > end:
-            raise ImageFault("its trailer is truncated")
+            raise InvalidImageError("its trailer is truncated")
         entries.append((kind, data[at : at + length]))
         at += length
     return entries

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from firmware_bridge.mcuboot import Image, ImageFault
+from firmware_bridge.mcuboot import Image, InvalidImageError
 
 _RSA: Final = frozenset({0x20, 0x23})
 _ECDSA: Final = 0x22
@@ -22,27 +22,27 @@ _SALT_BYTES: Final = 32
 
 
 def check_signature(image: Image, key: bytes) -> None:
-    """Verify an image's signature. Raises `ImageFault`.
+    """Verify an image's signature. Raises `InvalidImageError`.
 
     `key` is the public key as written by `imgtool getpub --encoding pem`.
     """
     try:
         public = load_pem_public_key(key)
     except ValueError:
-        raise ImageFault("the key for verifying its signature is not a public key in PEM") from None
+        raise InvalidImageError("the key for verifying its signature is not a public key in PEM") from None
     for kind, signature in image.entries:
         try:
             if kind in _RSA and isinstance(public, RSAPublicKey):
                 padding = PSS(mgf=MGF1(SHA256()), salt_length=_SALT_BYTES)
-                public.verify(signature, image.signed, padding, SHA256())
+                public.verify(signature, image.signed_bytes, padding, SHA256())
             elif kind == _ECDSA and isinstance(public, EllipticCurvePublicKey):
                 unpadded = signature[: 2 + signature[1]]  # some signatures are padded with zeros
-                public.verify(unpadded, image.signed, ECDSA(SHA256()))
+                public.verify(unpadded, image.signed_bytes, ECDSA(SHA256()))
             elif kind == _ED25519 and isinstance(public, Ed25519PublicKey):
-                public.verify(signature, hashlib.sha256(image.signed).digest())
+                public.verify(signature, hashlib.sha256(image.signed_bytes).digest())
             else:
                 continue
         except (InvalidSignature, IndexError):
             continue
         return
-    raise ImageFault("it is not signed with the configured key")
+    raise InvalidImageError("it is not signed with the configured key")

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple, TypeGuard
 
 from msgspec.structs import replace
 
-from firmware_bridge.board import Board, BoardRefusal, NoAnswer
-from firmware_bridge.interface import Pool, Task, TaskState, ranked
-from firmware_bridge.wire.cbor import Value, pairs_of
+from firmware_bridge.board import Board, BoardRejectedError, NoResponseError
+from firmware_bridge.interface import Pool, Task, TaskState, rank_tasks
+from firmware_bridge.wire.cbor import Value, map_entries
 from gateway.core.errors import RemoteProtocolError
 
 SYSTEM: Final = 0
@@ -33,8 +33,8 @@ _STATES: Final[tuple[tuple[int, TaskState], ...]] = (  # bits of Zephyr's `threa
 
 async def read_tasks(board: Board) -> list[Task]:
     """Return all tasks, highest priority first."""
-    tasks = _map(await board.ask(SYSTEM, 2), "tasks")
-    entries = [*pairs_of(tasks)]
+    tasks = _map(await board.request(SYSTEM, 2), "tasks")
+    entries = [*map_entries(tasks)]
     parsed = [_task(number, name, entry) for number, (name, entry) in enumerate(entries)]
     if any(_is_negative_byte(task.priority) for task in parsed) and not _is_mynewt(entries):
         parsed = [
@@ -47,7 +47,7 @@ async def read_tasks(board: Board) -> list[Task]:
         _map(tasks, name).get("cswcnt") == 0 for name in tasks
     ):
         parsed = [replace(task, runtime=None) for task in parsed]
-    return ranked(parsed, lower_is_urgent=True)
+    return rank_tasks(parsed, lower_is_urgent=True)
 
 
 def _is_negative_byte(priority: int | None) -> TypeGuard[int]:
@@ -71,11 +71,13 @@ def _is_mynewt(tasks: Iterable[tuple[str, Value]]) -> bool:
 
 async def read_pools(board: Board) -> list[Pool]:
     """Return the board's memory pools."""
-    response = await board.ask(SYSTEM, 3)
+    response = await board.request(SYSTEM, 3)
     pools = []
-    for name, entry in pairs_of(response):
+    for name, entry in map_entries(response):
         if isinstance(entry, Mapping):
-            size, blocks, free, lowest = (_whole(entry, key) for key in ("blksiz", "nblks", "nfree", "min"))
+            size, blocks, free, lowest = (
+                _optional_int(entry, key) for key in ("blksiz", "nblks", "nfree", "min")
+            )
             if size is not None and blocks is not None and free is not None:
                 pools.append(Pool(name=name, block_bytes=size, blocks=blocks, free=free, lowest_free=lowest))
     return pools
@@ -83,13 +85,13 @@ async def read_pools(board: Board) -> list[Pool]:
 
 async def read_statistics(board: Board, group: str) -> dict[str, int]:
     """Return the counters of one statistics group."""
-    fields = _map(await board.ask(STATISTICS, 0, {"name": group}), "fields")
+    fields = _map(await board.request(STATISTICS, 0, {"name": group}), "fields")
     return {name: count for name, count in fields.items() if isinstance(count, int)}
 
 
 async def list_statistics(board: Board) -> list[str]:
     """Return the names of the statistics groups."""
-    names = (await board.ask(STATISTICS, 1)).get("stat_list")
+    names = (await board.request(STATISTICS, 1)).get("stat_list")
     return [name for name in names if isinstance(name, str)] if isinstance(names, list) else []
 
 
@@ -99,7 +101,7 @@ async def read_system(board: Board) -> dict[str, str]:
     """
     details: dict[str, str] = {}
     for key, letter in (("system", "s"), ("version", "v"), ("processor", "p"), ("board", "i")):
-        text = (await board.ask(SYSTEM, 7, {"format": letter})).get("output")
+        text = (await board.request(SYSTEM, 7, {"format": letter})).get("output")
         if isinstance(text, str) and text not in {"", "unknown"}:
             details[key] = text
     return details
@@ -114,29 +116,29 @@ async def longest_message(board: Board) -> int:
     while True:
         text = "x" * (size - _ECHO_BYTES)
         try:
-            await board.ask(SYSTEM, 0, {"d": text}, is_write=True, attempts=2)
-        except NoAnswer:
+            await board.request(SYSTEM, 0, {"d": text}, is_write=True, attempts=2)
+        except NoResponseError:
             if size <= _MESSAGE_BYTES_MIN:
                 raise
             size = max(_MESSAGE_BYTES_MIN, size // 2)
-        except BoardRefusal:  # the message arrived, even though it was rejected
+        except BoardRejectedError:  # the message arrived, even though it was rejected
             return size
         else:
             return size
 
 
-class ShellAnswer(NamedTuple):
+class ShellResult(NamedTuple):
     """The output and exit code of a shell command."""
 
     output: str
     code: int  # 0 means success
 
 
-async def run_shell(board: Board, arguments: Sequence[str]) -> ShellAnswer:
+async def run_shell(board: Board, arguments: Sequence[str]) -> ShellResult:
     """Run a command in the board's shell, without retries (shell group, "Shell command line execute")."""
-    response = await board.ask(SHELL, 0, {"argv": list(arguments)}, is_write=True, may_repeat=False)
+    response = await board.request(SHELL, 0, {"argv": list(arguments)}, is_write=True, may_repeat=False)
     output = response.get("o")
-    return ShellAnswer(output if isinstance(output, str) else "", _whole(response, "ret") or 0)
+    return ShellResult(output if isinstance(output, str) else "", _optional_int(response, "ret") or 0)
 
 
 async def reset(board: Board) -> None:
@@ -144,23 +146,23 @@ async def reset(board: Board) -> None:
 
     Nothing is sent for a while afterwards, because a bootloader may treat incoming data as console input.
     """
-    await board.ask(SYSTEM, 5, is_write=True, may_repeat=False, rest_ns=_START_NS)
+    await board.request(SYSTEM, 5, is_write=True, may_repeat=False, rest_ns=_START_NS)
 
 
 def _task(position: int, name: str, entry: Value) -> Task:
     if not isinstance(entry, Mapping):
         raise RemoteProtocolError("a task that is not a map")
-    number = _whole(entry, "tid")
-    size, used = _whole(entry, "stksiz"), _whole(entry, "stkuse")
+    number = _optional_int(entry, "tid")
+    size, used = _optional_int(entry, "stksiz"), _optional_int(entry, "stkuse")
     # Every task uses some stack: 0 means that it is not measured, as in Zephyr without CONFIG_INIT_STACKS.
     return Task(
         name=name or f"#{position if number is None else number}",
         number=position if number is None else number,
-        priority=_whole(entry, "prio"),
-        state=_state(_whole(entry, "state")),
+        priority=_optional_int(entry, "prio"),
+        state=_state(_optional_int(entry, "state")),
         stack_bytes=None if not size else size * _WORD_BYTES,
         stack_free_bytes=None if not size or not used else max(size - used, 0) * _WORD_BYTES,
-        runtime=_whole(entry, "runtime"),
+        runtime=_optional_int(entry, "runtime"),
     )
 
 
@@ -170,7 +172,7 @@ def _state(bits: int | None) -> TaskState:
     return next((state for mask, state in _STATES if bits & mask), "ready")
 
 
-def _whole(fields: Mapping[str, Value], key: str) -> int | None:
+def _optional_int(fields: Mapping[str, Value], key: str) -> int | None:
     value = fields.get(key)
     return value if isinstance(value, int) and not isinstance(value, bool) else None
 

@@ -10,22 +10,22 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from firmware_bridge import images, standard
-from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import Board, BoardRefusal
+from firmware_bridge.agent_client import AgentClient, NoAgentError
+from firmware_bridge.board import Board, BoardRejectedError
 from firmware_bridge.images import Slot
 from firmware_bridge.mcuboot import Image
 from firmware_bridge.wire.errors import ACCESS_DENIED
 from gateway.core.errors import GatewayError, LinkError
 
-START_S: Final = 180.0  # time for the bootloader to copy images and for the system to boot
-SILENCE_S: Final = 30.0  # how long an image on probation may be unresponsive
-LOOK_MS: Final = 5_000
+BOOT_TIMEOUT_S: Final = 180.0  # time for the bootloader to copy images and for the system to boot
+UNRESPONSIVE_S: Final = 30.0  # how long an image on probation may be unresponsive
+READ_LEASE_MS: Final = 5_000
 SERVICE_MS: Final = 600_000  # the maximum that the agent allows
-_LOOK_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 _REVERTING: Final = frozenset({1, 3, 5, 9})  # MCUboot modes: three swap modes, and direct XIP with revert
 
 
-class UpdateFailed(GatewayError):
+class FirmwareUpdateError(GatewayError):
     """The new image is not running. The message says which image is."""
 
 
@@ -34,13 +34,13 @@ async def read_mode(board: Board) -> int | None:
     not reported.
     """
     try:
-        mode = (await board.ask(standard.SYSTEM, 8, {"query": "mode"})).get("mode")
-    except BoardRefusal:
+        mode = (await board.request(standard.SYSTEM, 8, {"query": "mode"})).get("mode")
+    except BoardRejectedError:
         return None
     return mode if isinstance(mode, int) and mode >= 0 else None
 
 
-async def can_return(board: Board) -> bool:
+async def can_roll_back(board: Board) -> bool:
     """Return whether the previous image is restored if the new one fails.
 
     True if the mode is not reported.
@@ -49,26 +49,26 @@ async def can_return(board: Board) -> bool:
     return mode is None or mode in _REVERTING
 
 
-async def read_trial_warning(agent: AgentClient) -> str:
+async def read_rollback_warning(agent: AgentClient) -> str:
     """Return a warning if the board does not revert a hanging image automatically, otherwise an
     empty string.
     """
     try:
         if (await agent.about()).trial:
             return ""
-    except NoAgent:
+    except NoAgentError:
         pass
     return "this board does not roll back automatically: if the new firmware hangs, restart it manually"
 
 
-async def look_at_slots(board: Board, agent: AgentClient) -> list[Slot]:
+async def read_protected_slots(board: Board, agent: AgentClient) -> list[Slot]:
     """Read the image slots. If the board protects them, unlock it for this request only."""
     try:
         return await images.read_slots(board)
-    except BoardRefusal as rejection:
+    except BoardRejectedError as rejection:
         if rejection.code != ACCESS_DENIED:
             raise
-    await agent.open_service(LOOK_MS)
+    await agent.open_service(READ_LEASE_MS)
     try:
         return await images.read_slots(board)
     finally:
@@ -77,12 +77,12 @@ async def look_at_slots(board: Board, agent: AgentClient) -> list[Slot]:
 
 async def allow_changes(agent: AgentClient) -> None:
     """Unlock the commands that a board with a key protects: uploads, files, settings, shell and reset."""
-    with contextlib.suppress(NoAgent):
+    with contextlib.suppress(NoAgentError):
         if (await agent.about()).signed:
             await agent.open_service(SERVICE_MS)
 
 
-async def shut_changes(agent: AgentClient) -> None:
+async def forbid_changes(agent: AgentClient) -> None:
     """Lock the protected commands again. A restart of the board also locks them."""
     with contextlib.suppress(GatewayError):  # on failure, the board locks them when the lease expires
         if (await agent.about()).signed:
@@ -113,48 +113,52 @@ class Update:
         self._image: Final = image
         self._allow: Final = allow
         self._restart: Final = restart
-        self._look: Final = look
-        self._trial_s: Final = trial_s
-        self._tell: Final = tell
+        self._check_health: Final = look
+        self._probation_s: Final = trial_s
+        self._on_progress: Final = tell
 
     async def run(self) -> None:
         """Upload, boot, monitor and confirm the image.
 
-        Raises `UpdateFailed`, and the errors of `Board.ask` until the board has been restarted.
+        Raises `FirmwareUpdateError`, and the errors of `Board.request` until the board has been restarted.
         """
         image = self._image
         active = _active(await self._slots())
         if active.hash != image.hash:
             if not active.is_confirmed:
-                raise UpdateFailed(
+                raise FirmwareUpdateError(
                     f"version {active.version} is on probation: confirm it or restart the board first"
                 )
-            slot_bytes = await read_room(self._board)
+            slot_bytes = await read_slot_size(self._board)
             if slot_bytes is not None and len(image.data) > slot_bytes:
-                raise UpdateFailed(
+                raise FirmwareUpdateError(
                     f"the image has {len(image.data)} bytes, but the board's slot holds only {slot_bytes}"
                 )
             await self._send()
-            self._tell(f"version {image.version} is waiting for a restart of the board")
+            self._on_progress(f"version {image.version} is waiting for a restart of the board")
             await self._restart()
-            self._tell(f"version {image.version} is starting")
-            running = await self._started()
+            self._on_progress(f"version {image.version} is starting")
+            running = await self._wait_for_boot()
             if running.hash != image.hash:
-                raise UpdateFailed(f"the new image did not start: version {running.version} is running again")
+                raise FirmwareUpdateError(
+                    f"the new image did not start: version {running.version} is running again"
+                )
         elif active.is_confirmed:
             return
-        await self._try()
+        await self._monitor_probation()
         await self._allow()
         await images.confirm(self._board)
         running = _active(await self._slots())
         if running.hash != image.hash or not running.is_confirmed:
-            raise UpdateFailed(f"the board did not keep the new image: version {running.version} is running")
+            raise FirmwareUpdateError(
+                f"the board did not keep the new image: version {running.version} is running"
+            )
 
     async def _slots(self) -> list[Slot]:
         """Read the slots, unlocking the board again if a restart or an expired lease has locked it."""
         try:
             return await images.read_slots(self._board)
-        except BoardRefusal as rejection:
+        except BoardRejectedError as rejection:
             if rejection.code != ACCESS_DENIED:
                 raise
         await self._allow()
@@ -164,7 +168,7 @@ class Update:
         image = self._image
 
         def progress(sent: int) -> None:
-            self._tell(f"version {image.version} is being uploaded, {100 * sent // len(image.data)} %")
+            self._on_progress(f"version {image.version} is being uploaded, {100 * sent // len(image.data)} %")
 
         await self._allow()
         if not any(slot.hash == image.hash for slot in await self._slots()):
@@ -172,66 +176,69 @@ class Update:
             await self._allow()
         await images.set_for_test(self._board, image.hash)
 
-    async def _started(self) -> Slot:
+    async def _wait_for_boot(self) -> Slot:
         """Wait for the restart and return the active slot.
 
         The old image may still respond while the new is pending.
         """
         try:
-            async with asyncio.timeout(START_S):
+            async with asyncio.timeout(BOOT_TIMEOUT_S):
                 while True:
-                    await asyncio.sleep(_LOOK_S)
+                    await asyncio.sleep(_POLL_INTERVAL_S)
                     try:
                         slots = await self._slots()
-                    except (LinkError, BoardRefusal):
+                    except (LinkError, BoardRejectedError):
                         continue
                     if not any(slot.is_pending and not slot.is_active for slot in slots):
                         return _active(slots)
         except TimeoutError:
-            raise UpdateFailed(
-                f"the board has not responded since its restart {START_S:g} s ago: the next restart restores "
+            raise FirmwareUpdateError(
+                f"the board has not responded since its restart {BOOT_TIMEOUT_S:g} s ago: the next restart "
+                "restores "
                 "the previous image"
             ) from None
 
-    async def _try(self) -> None:
+    async def _monitor_probation(self) -> None:
         """Monitor the new image, and return once it has been healthy for long enough."""
         version = self._image.version
         loop = asyncio.get_running_loop()
         started_s = last_response_s = loop.time()
-        self._tell(f"version {version} is on probation")
-        while loop.time() < started_s + self._trial_s:
-            await asyncio.sleep(min(_LOOK_S, self._trial_s))
+        self._on_progress(f"version {version} is on probation")
+        while loop.time() < started_s + self._probation_s:
+            await asyncio.sleep(min(_POLL_INTERVAL_S, self._probation_s))
             try:
                 running = _active(await self._slots())
-                problem = await self._look() if running.hash == self._image.hash else ""
-            except (LinkError, BoardRefusal) as error:
-                if loop.time() > last_response_s + SILENCE_S:
-                    raise UpdateFailed(
+                problem = await self._check_health() if running.hash == self._image.hash else ""
+            except (LinkError, BoardRejectedError) as error:
+                if loop.time() > last_response_s + UNRESPONSIVE_S:
+                    raise FirmwareUpdateError(
                         f"version {version} stopped responding ({error}): the next restart of the board "
                         "restores the previous image"
                     ) from error
                 continue
             last_response_s = loop.time()
             if running.hash != self._image.hash:
-                raise UpdateFailed(f"version {version} failed: version {running.version} is running again")
+                raise FirmwareUpdateError(
+                    f"version {version} failed: version {running.version} is running again"
+                )
             if problem:
-                self._tell(f"version {version} is being rolled back: {problem}")
+                self._on_progress(f"version {version} is being rolled back: {problem}")
                 await self._restart()
-                before = await self._started()
+                before = await self._wait_for_boot()
                 is_back = before.hash != self._image.hash
                 outcome = f"version {before.version} is running again" if is_back else "but the board kept it"
-                raise UpdateFailed(f"version {version} was not healthy, {outcome}: {problem}")
-        if loop.time() > last_response_s + 2 * _LOOK_S + self._board.timeout_ns / 1e9:
-            raise UpdateFailed(f"version {version} is not responding at the end of its probation")
+                raise FirmwareUpdateError(f"version {version} was not healthy, {outcome}: {problem}")
+        if loop.time() > last_response_s + 2 * _POLL_INTERVAL_S + self._board.timeout_ns / 1e9:
+            raise FirmwareUpdateError(f"version {version} is not responding at the end of its probation")
 
 
-async def read_room(board: Board) -> int | None:
+async def read_slot_size(board: Board) -> int | None:
     """Return the size of the smallest slot in bytes (image group, "Slot info"), or None if it is not
     reported.
     """
     try:
-        entries = (await board.ask(images.IMAGES, 6)).get("images")
-    except BoardRefusal:
+        entries = (await board.request(images.IMAGES, 6)).get("images")
+    except BoardRejectedError:
         return None
     listed = (
         [entry.get("slots") for entry in entries if isinstance(entry, dict)]
@@ -252,4 +259,4 @@ def _active(slots: list[Slot]) -> Slot:
     for slot in slots:
         if slot.is_active:
             return slot
-    raise UpdateFailed("the board does not report a running image: it has no MCUboot")
+    raise FirmwareUpdateError("the board does not report a running image: it has no MCUboot")

@@ -16,10 +16,10 @@ import pytest
 from hypothesis import HealthCheck, settings
 from pytest_timeout import timeout_timer
 
-from gateway.aio.backports import correct_asyncio
+from gateway.aio.backports import patch_asyncio
 from gateway.aio.heap import YOUNG_MAX
-from tests.patience import Limit
 from tests.peers import X86_ONLY, in_ci
+from tests.timeouts import Deadline
 
 pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients", "tests.turns"]
 # These rigs contain complete tests that are shared by several storage engines.
@@ -31,18 +31,18 @@ settings.register_profile("unhurried", deadline=None, suppress_health_check=[Hea
 settings.load_profile("unhurried")
 
 
-class Watch:
+class Watchdog:
     """One watchdog thread for the timeouts of all tests.
 
     Starting a thread takes longer than most tests do.
     """
 
     def __init__(self) -> None:
-        self._now: tuple[Limit, Callable[[], None]] | None = None
+        self._now: tuple[Deadline, Callable[[], None]] | None = None
         self._thread = threading.Thread()
         self._never = threading.Event()  # tests replace `time.sleep`
 
-    def begin(self, limit: Limit, give_up: Callable[[], None]) -> None:
+    def start_test(self, limit: Deadline, give_up: Callable[[], None]) -> None:
         """Start timing a test. `give_up` is called if it does not finish in time."""
         self._now = limit, give_up
         if not self._thread.is_alive():  # on the first test, including the first one after a fork
@@ -57,11 +57,11 @@ class Watch:
         while True:
             self._never.wait(1.0)
             now = self._now
-            if now is not None and now[0].passed() and self._now is now:
+            if now is not None and now[0].has_expired() and self._now is now:
                 now[1]()
 
 
-_WATCH = pytest.StashKey[Watch]()
+_WATCHDOG = pytest.StashKey[Watchdog]()
 
 
 class PeerCount:
@@ -137,14 +137,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 @cache
-def _text_of(path: Path) -> str:
+def _read_text(path: Path) -> str:
     return path.read_text()
 
 
 def _check_marks(item: pytest.Item) -> None:
     """Require markers to appear in the test's own file, because `script/test` selects files by their text."""
     for name in ("interop", "kills", "simulation"):
-        if item.get_closest_marker(name) and f"pytest.mark.{name}" not in _text_of(item.path):
+        if item.get_closest_marker(name) and f"pytest.mark.{name}" not in _read_text(item.path):
             raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.{name}` in its own file")
 
 
@@ -173,7 +173,7 @@ def pytest_runtest_setup() -> None:
 def pytest_sessionstart() -> None:
     """Make the process-wide side effects of in-process commands the same for all tests."""
     os.nice = lambda _step: 0  # otherwise all tests after `gateway backup` would run at low priority
-    correct_asyncio()
+    patch_asyncio()
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -187,8 +187,8 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> bool:
         terminal.write_line(f"\nFAILED {item.nodeid} - it hangs")
         timeout_timer(item, settings)
 
-    item.config.stash[_WATCH].begin(Limit(settings.timeout), abort)
-    item.cancel_timeout = item.config.stash[_WATCH].end  # pytest-timeout calls this when the test ends
+    item.config.stash[_WATCHDOG].start_test(Deadline(settings.timeout), abort)
+    item.cancel_timeout = item.config.stash[_WATCHDOG].end  # pytest-timeout calls this when the test ends
     return True
 
 
@@ -197,5 +197,5 @@ def pytest_configure(config: pytest.Config) -> None:
     are collected.
     """
     gc.disable()
-    config.stash[_WATCH] = Watch()
+    config.stash[_WATCHDOG] = Watchdog()
     config.pluginmanager.register(PeerCount(), "peer count")

@@ -137,7 +137,7 @@ def declarations() -> tuple[Declaration, ...]:
     return tuple(result)
 
 
-def marked_in(source: str) -> Iterator[str]:
+def limits_marked_in(source: str) -> Iterator[str]:
     """Yield the names in the `reaches` decorators of a module's test functions."""
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test_"):
@@ -147,10 +147,10 @@ def marked_in(source: str) -> Iterator[str]:
 
 
 @cache
-def reached() -> frozenset[str]:
+def tested_limits() -> frozenset[str]:
     """Return the names of all limits that a test reaches."""
     sources = (path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
-    return frozenset(name for source in sources if "@reaches(" in source for name in marked_in(source))
+    return frozenset(name for source in sources if "@reaches(" in source for name in limits_marked_in(source))
 
 
 def table() -> str:

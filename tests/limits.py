@@ -9,7 +9,7 @@ from pathlib import Path
 
 import drivers
 import gateway
-from gateway.api.metrics import families_of
+from gateway.api.metrics import metric_families
 from gateway.cluster.metrics import cluster_families
 from gateway.core.bounded import Bound
 from gateway.features.documents.api import DocumentQueueView, DocumentSourceView, DocumentsView
@@ -65,7 +65,7 @@ def metrics_table() -> str:
         sources=(DocumentSourceView(name="s", driver="d"),),
         destinations=(DocumentQueueView(name="d", state="ok"),),
     )
-    for family in (*families_of(status), *cluster_families(cluster), *document_families(documents)):
+    for family in (*metric_families(status), *cluster_families(cluster), *document_families(documents)):
         labels = ", ".join(f"`{name}`" for name, _ in family.samples[0].labels) if family.samples else ""
         lines.append(f"| `{family.name}` | {labels} | {family.help} |")
     return "\n".join(lines) + "\n"

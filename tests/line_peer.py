@@ -19,7 +19,7 @@ class LinePeer:
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._process: Final = process
 
-    def ask(self, line: str) -> Any:
+    def send_request(self, line: str) -> Any:
         """Send one line and return the decoded response."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None

@@ -29,7 +29,7 @@ import msgspec
 import pytest
 
 from gateway.features.demo.ports import free_port
-from tests.patience import Limit, patience
+from tests.timeouts import Deadline, scaled_timeout
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 LOOPBACK: Final = "127.0.0.1"
@@ -239,7 +239,7 @@ class Broker:
         process = self._running()
         process.terminate()
         try:
-            process.wait(patience(STOP_S))
+            process.wait(scaled_timeout(STOP_S))
         except subprocess.TimeoutExpired:
             self.kill()
             raise RuntimeError(f"mosquitto did not end within {STOP_S:g} s of SIGTERM\n{self.log}") from None
@@ -291,21 +291,21 @@ class Broker:
 
     def _await_ready(self, port: int) -> None:
         process = self._running()
-        limit = Limit(READY_S)
-        while process.poll() is None and not limit.passed():
-            if _answers(self.host, port, tls=self._tls):
+        limit = Deadline(READY_S)
+        while process.poll() is None and not limit.has_expired():
+            if _responds(self.host, port, tls=self._tls):
                 return
             time.sleep(0.005)  # pause between failed handshakes; readiness is never assumed
         state = "still runs" if process.poll() is None else f"ended with {process.returncode}"
         raise RuntimeError(f"mosquitto on port {port} did not answer CONNECT and {state}\n{self.log}")
 
 
-def _answers(host: str, port: int, *, tls: bool) -> bool:
+def _responds(host: str, port: int, *, tls: bool) -> bool:
     """Return whether a broker completes a TLS handshake or responds to CONNECT (MQTT 3.1.1 §3.1) with a
     CONNACK.
     """
     try:
-        with socket.create_connection((host, port), timeout=patience(1.0)) as link:
+        with socket.create_connection((host, port), timeout=scaled_timeout(1.0)) as link:
             if tls:
                 context = ssl.create_default_context()
                 context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

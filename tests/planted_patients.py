@@ -19,7 +19,7 @@ PATIENTS: Final = re.compile(
 )
 
 
-def no_patients(output: bytes, source: str) -> None:
+def assert_no_patient_data(output: bytes, source: str) -> None:
     """Assert that no patient data appears in a gateway's logs, metrics or other unrestricted output."""
     match = PATIENTS.search(output)
     assert match is None, f"{source} has {output[max(0, match.start() - 200) : match.end() + 50]!r}"
@@ -34,9 +34,9 @@ class LogSearch(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         """Check the line in the form in which it would be written."""
-        from gateway.aio.logs import words
+        from gateway.aio.logs import format_message
 
-        line = words(record)
+        line = format_message(record)
         if PATIENTS.search(line.encode(errors="replace")):
             self.found.append(line)
 

@@ -9,18 +9,18 @@ from gateway.pipeline.plan import plugins
 
 
 @contextmanager
-def installed(**drivers: str) -> Iterator[None]:
+def install_drivers(**drivers: str) -> Iterator[None]:
     """Install drivers, given as KIND=MODULE:OBJECT, in addition to the built-in ones."""
     points = [EntryPoint(kind, target, plugins.GROUP) for kind, target in drivers.items()]
     with patch.object(plugins, "entry_points", lambda **_: points):
-        _forget()
+        _clear_caches()
         try:
             yield
         finally:
-            _forget()
+            _clear_caches()
 
 
-def _forget() -> None:
+def _clear_caches() -> None:
     for attribute in vars(plugins).values():
         if hasattr(attribute, "cache_clear"):
             attribute.cache_clear()

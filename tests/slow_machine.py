@@ -17,10 +17,10 @@ import time
 from pathlib import Path
 
 SLOWER = 4
-STANDS_S = 0.075
+PAUSE_S = 0.075
 
 
-def _hold(pid: int, stopped: list[int]) -> None:
+def _stop_tree(pid: int, stopped: list[int]) -> None:
     """Stop a process and its descendants. Skip processes that a test has already stopped."""
     children = []
     with contextlib.suppress(OSError):  # the process has exited
@@ -31,14 +31,14 @@ def _hold(pid: int, stopped: list[int]) -> None:
         for file in Path(f"/proc/{pid}/task").glob("*/children"):
             children += file.read_text().split()
     for child in children:
-        _hold(int(child), stopped)
+        _stop_tree(int(child), stopped)
 
 
-def stand_and_run(pid: int, pause_s: float = STANDS_S) -> list[int]:
+def pause_and_resume(pid: int, pause_s: float = PAUSE_S) -> list[int]:
     """Pause a process and its descendants once, then let them run. Return the IDs of the paused processes."""
     stopped: list[int] = []
     try:
-        _hold(pid, stopped)
+        _stop_tree(pid, stopped)
         time.sleep(pause_s)
     finally:
         for stopped_pid in reversed(stopped):
@@ -52,7 +52,7 @@ def main() -> int:
     """Run the command and return its exit code."""
     parser = argparse.ArgumentParser(description="Run a command with a quarter of the machine's speed.")
     parser.add_argument(
-        "--stands", type=float, default=STANDS_S, metavar="SECONDS", help="length of each pause"
+        "--stands", type=float, default=PAUSE_S, metavar="SECONDS", help="length of each pause"
     )
     parser.add_argument("command", nargs=argparse.REMAINDER)
     arguments = parser.parse_args()
@@ -60,7 +60,7 @@ def main() -> int:
     with subprocess.Popen(arguments.command) as process:
         try:
             while process.poll() is None:
-                stand_and_run(process.pid, arguments.stands)
+                pause_and_resume(process.pid, arguments.stands)
         finally:
             process.terminate()
     return process.returncode

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from gateway.core.abilities import implements
-from gateway.core.ports import JudgingTarget, SelectTarget
+from gateway.core.ports import SelectTarget, ValidatingTarget
 
 
-class Judging:
+class Validating:
     def value_objection(self, command):
         return ""
 
 
-class HalfSelecting(Judging):
+class HalfSelecting(Validating):
     async def select(self, command): ...
 
 
@@ -23,10 +23,10 @@ class Selecting(HalfSelecting):
 
 class Delegating:
     def __init__(self):
-        self.value_objection = Judging().value_objection
+        self.value_objection = Validating().value_objection
 
 
-@pytest.mark.parametrize("thing", [None, object(), Judging(), HalfSelecting(), Selecting(), Delegating()])
-@pytest.mark.parametrize("interface", [JudgingTarget, SelectTarget])
+@pytest.mark.parametrize("thing", [None, object(), Validating(), HalfSelecting(), Selecting(), Delegating()])
+@pytest.mark.parametrize("interface", [ValidatingTarget, SelectTarget])
 def test_implements_agrees_with_isinstance(thing, interface) -> None:
     assert implements(thing, interface) == isinstance(thing, interface)

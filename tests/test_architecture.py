@@ -17,7 +17,7 @@ from tests.source_files import ROOT, files_with, module_name, project_files, pyt
 
 RUNTIME = ("gateway", "drivers", "firmware_bridge")
 
-PURE_ROOMS = (
+PURE_PACKAGES = (
     "gateway/core",
     "gateway/pipeline/translate",
     "gateway/cluster/consensus",
@@ -56,7 +56,7 @@ IGNORE = "# type: " + "ignore"
 
 def is_pure(path: Path) -> bool:
     relative = path.relative_to(ROOT)
-    return relative.as_posix().startswith(tuple(f"{package}/" for package in PURE_ROOMS)) or (
+    return relative.as_posix().startswith(tuple(f"{package}/" for package in PURE_PACKAGES)) or (
         relative.parts[0] in RUNTIME and "wire" in relative.parts[:-1]
     )
 
@@ -110,7 +110,7 @@ def lines_with(pattern: re.Pattern[str], paths: Iterable[Path]) -> list[str]:
     ]
 
 
-FRESH = """
+IMPORT_EACH_SCRIPT = """
 import importlib, json, os, sys
 names, third_party = json.load(sys.stdin)
 for name in third_party:
@@ -136,7 +136,7 @@ def test_pure_packages_load_no_impure_modules() -> None:
     names = [module_name(path) for path in pure_files()]
     assert len(names) > 8
     done = subprocess.run(
-        [sys.executable, "-c", FRESH],
+        [sys.executable, "-c", IMPORT_EACH_SCRIPT],
         input=json.dumps([names, THIRD_PARTY_FOR_PURE]),
         cwd=ROOT,
         capture_output=True,
@@ -208,24 +208,24 @@ def test_drivers_do_not_import_their_command_line_tools() -> None:
     assert not violations, "\n".join(violations)
 
 
-WORDS = frozenset({"can", "folder"})
+EVERYDAY_WORDS = frozenset({"can", "folder"})
 """Drivers whose names are also everyday words."""
 
-SPELLED = {"iec104": r"60870-5-104"}
+OTHER_SPELLINGS = {"iec104": r"60870-5-104"}
 """Other spellings of a protocol's name, by driver folder."""
 
 
 def test_gateway_package_does_not_name_driver_protocols() -> None:
     """This includes strings and comments: text about one protocol belongs in its driver's folder."""
-    kinds = sorted({path.parent.name for path in ROOT.glob("drivers/*/plugin.py")} - WORDS)
+    kinds = sorted({path.parent.name for path in ROOT.glob("drivers/*/plugin.py")} - EVERYDAY_WORDS)
     assert len(kinds) > 3
     names = [re.sub(r"(?<=[a-z])(?=\d)", r"[\\W_]{0,2}", kind) for kind in kinds]  # iec104, IEC 104, iec_104
     names[kinds.index("s7")] = r"(?<![a-z])s7(?!04)"  # neither a serial port's CS7 nor ruff's rule S704
-    pattern = re.compile("|".join([*names, *SPELLED.values()]), re.IGNORECASE)
+    pattern = re.compile("|".join([*names, *OTHER_SPELLINGS.values()]), re.IGNORECASE)
     assert lines_with(pattern, python_files("gateway")) == []
 
 
-COMPILED = """
+COMPILE_SITE_SCRIPT = """
 import sys
 from pathlib import Path
 from gateway.pipeline.plan.compiled import compile_site
@@ -238,7 +238,7 @@ print(*{name.split(".")[1] for name in sys.modules if name.startswith("drivers."
 
 def test_site_loads_only_configured_drivers() -> None:
     done = subprocess.run(
-        [sys.executable, "-c", COMPILED, "configs/demo"],
+        [sys.executable, "-c", COMPILE_SITE_SCRIPT, "configs/demo"],
         cwd=ROOT,
         capture_output=True,
         text=True,
@@ -303,7 +303,7 @@ def test_every_type_ignore_has_a_reason() -> None:
 
 
 def test_tls_clients_trust_the_same_certificates_on_every_python() -> None:
-    """The default context is stricter from Python 3.13 on, but `gateway.aio.tls.trusting` is not."""
+    """The default context is stricter from Python 3.13 on, but `gateway.aio.tls.verifying_context` is not."""
     source = [path for path in python_files("gateway", "drivers") if module_name(path) != "gateway.aio.tls"]
     assert lines_with(re.compile(r"create_default_context"), source) == []
 

@@ -18,9 +18,9 @@ from drivers.hl7.client import MllpClient
 from drivers.s7.iso import IsoConnection
 from gateway.aio import exchange
 from gateway.aio.clock import SystemClock
-from gateway.aio.exchange import ResponseTooLarge
+from gateway.aio.exchange import ResponseTooLargeError
 from gateway.aio.http.client_session import ClientSession
-from gateway.aio.tls import TlsFiles, trusting
+from gateway.aio.tls import TlsFiles, verifying_context
 from gateway.api.management import openid
 from gateway.api.management.wire import S3Settings
 from gateway.cluster.storage.objects import s3_bucket
@@ -30,13 +30,13 @@ from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from gateway.fleet.agent import web
 from gateway.fleet.agent.web import HEADER_BYTES_MAX, StallLimits, WebClient
-from gateway.fleet.errors import SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import connection as pairing
 from gateway.terminal.gateway_client import GatewayClient
 from tests.declared_limits import reaches
 from tests.misbehaving_server import endless, serving
-from tests.patience import patience, within
+from tests.timeouts import scaled_timeout, within
 
 OK = b"HTTP/1.1 200 OK\r\n"
 TRICKLE = endless(OK + b"\r\n", b" ", pause_s=0.05)
@@ -45,14 +45,16 @@ HUGE = endless(OK + b"Content-Length: 1000000000\r\n\r\n", b" ", pause_s=0.05)
 SHORT_S = 0.1
 
 
-@reaches("drivers.fhir.rest.client.ANSWER_BYTES_MAX")
+@reaches("drivers.fhir.rest.client.RESPONSE_BYTES_MAX")
 def test_fhir_aborts_an_endless_response(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fhir_client, "ANSWER_BYTES_MAX", 100_000)
+    monkeypatch.setattr(fhir_client, "RESPONSE_BYTES_MAX", 100_000)
 
     async def request(port: int) -> None:
         address = read_address(f"http://127.0.0.1:{port}")
-        client = fhir_client.FhirClient(address, tls=TlsFiles(), timeout_s=patience(10), clock=SystemClock())
-        await client.ask("GET", "metadata")
+        client = fhir_client.FhirClient(
+            address, tls=TlsFiles(), timeout_s=scaled_timeout(10), clock=SystemClock()
+        )
+        await client.request("GET", "metadata")
 
     with serving(FLOOD) as port, pytest.raises(LinkError, match="exceeds the limit of 100000 bytes"):
         asyncio.run(request(port))
@@ -60,7 +62,7 @@ def test_fhir_aborts_an_endless_response(monkeypatch: pytest.MonkeyPatch) -> Non
 
 @reaches("drivers.fhir.definitions.resource.BYTES_MAX")
 def test_fhir_does_not_parse_an_oversized_resource() -> None:
-    with pytest.raises(resource.UnreadableResource, match="at most 67108864"):
+    with pytest.raises(resource.UnreadableResourceError, match="at most 67108864"):
         resource.read_json(bytes(resource.BYTES_MAX + 1))
 
 
@@ -72,21 +74,23 @@ def test_fhir_releases_an_unfinished_response_with_the_connection() -> None:
     assert not session._body
 
 
-@reaches("drivers.fhir.rest.http_client.ONCE_S", "drivers.fhir.rest.http_client.ONCE_BYTES_MAX")
+@reaches(
+    "drivers.fhir.rest.http_client.OAUTH_TIMEOUT_S", "drivers.fhir.rest.http_client.OAUTH_RESPONSE_BYTES_MAX"
+)
 def test_oauth_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     async def request(port: int) -> None:
         address = read_address(f"http://127.0.0.1:{port}/token")
-        await http_client.ask_once("POST", address, {}, b"", tls=TlsFiles(), clock=SystemClock())
+        await http_client.request_once("POST", address, {}, b"", tls=TlsFiles(), clock=SystemClock())
 
-    monkeypatch.setattr(http_client, "ONCE_S", patience(15))
+    monkeypatch.setattr(http_client, "OAUTH_TIMEOUT_S", scaled_timeout(15))
     with serving(FLOOD) as port, pytest.raises(LinkError, match="exceeds the limit of 1048576 bytes"):
         asyncio.run(request(port))
-    monkeypatch.setattr(http_client, "ONCE_S", SHORT_S)
+    monkeypatch.setattr(http_client, "OAUTH_TIMEOUT_S", SHORT_S)
     with serving(TRICKLE) as port, pytest.raises(TimeoutError):
         asyncio.run(request(port))
 
 
-@reaches("drivers.hl7.client.ANSWER_BYTES_MAX")
+@reaches("drivers.hl7.client.ACK_BYTES_MAX")
 def test_mllp_aborts_an_endless_acknowledgement() -> None:
     async def send(port: int) -> str:
         client = MllpClient(HostPort("127.0.0.1", port), None, take=lambda _: None, clock=SystemClock())
@@ -103,7 +107,7 @@ def test_s7_aborts_a_response_without_a_last_packet(size: int) -> None:
 
     async def receive(port: int) -> None:
         connection = IsoConnection("127.0.0.1", port, local_tsap=1, remote_tsap=1)
-        connection.timeout = patience(10)
+        connection.timeout = scaled_timeout(10)
         connection._reader, writer = await asyncio.open_connection("127.0.0.1", port)
         with contextlib.closing(writer):
             await connection.receive_data()
@@ -116,23 +120,28 @@ def test_s7_aborts_a_response_without_a_last_packet(size: int) -> None:
 @reaches("gateway.terminal.http_client.RESPONSE_BYTES_MAX", "gateway.terminal.http_client.BYTES_PER_S_MIN")
 def test_commands_are_bounded() -> None:
     for script, timeout_s, reason in (
-        (HUGE, patience(10), "256,000,000 bytes"),
+        (HUGE, scaled_timeout(10), "256,000,000 bytes"),
         (TRICKLE, SHORT_S, "timed out"),
     ):
         with serving(script) as port, pytest.raises(LinkError, match=reason):
             GatewayClient(f"127.0.0.1:{port}", timeout_s=timeout_s).points()
 
 
-@reaches("gateway.fleet.pairing.connection.ANSWER_S", "gateway.fleet.pairing.connection.RESPONSE_BYTES_MAX")
+@reaches(
+    "gateway.fleet.pairing.connection.RESPONSE_TIMEOUT_S",
+    "gateway.fleet.pairing.connection.RESPONSE_BYTES_MAX",
+)
 def test_pairing_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    context = trusting()
+    context = verifying_context()
     for script, timeout_s, error in (
-        (FLOOD, patience(10), ResponseTooLarge),
+        (FLOOD, scaled_timeout(10), ResponseTooLargeError),
         (TRICKLE, SHORT_S, TimeoutError),
     ):
-        monkeypatch.setattr(pairing, "ANSWER_S", timeout_s)
+        monkeypatch.setattr(pairing, "RESPONSE_TIMEOUT_S", timeout_s)
         with serving(script) as port:
-            connection = pairing.connection_to(f"http://127.0.0.1:{port}", context, Locations.of(tmp_path))
+            connection = pairing.create_connection(
+                f"http://127.0.0.1:{port}", context, Locations.from_state_dir(tmp_path)
+            )
             connection.request("GET", "/")
             with contextlib.closing(connection), pytest.raises(error):
                 connection.getresponse().read()
@@ -142,7 +151,7 @@ def test_pairing_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 def test_download_below_the_minimum_rate_is_aborted() -> None:
     with serving(TRICKLE) as port:
         client = WebClient(f"http://127.0.0.1:{port}", patience=StallLimits(silent_s=SHORT_S))
-        with pytest.raises(SourceUnavailable, match="little or no data received"):
+        with pytest.raises(SourceUnavailableError, match="little or no data received"):
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
 
 
@@ -156,7 +165,7 @@ def test_download_does_not_time_out_on_local_delays(monkeypatch: pytest.MonkeyPa
     with serving(FLOOD) as port:
         limits = StallLimits(silent_s=1000, bytes_per_s_min=1e9)
         client = WebClient(f"http://127.0.0.1:{port}", bytes_per_s=1, patience=limits)
-        with pytest.raises(UpdateRefused, match="more than 50,000 bytes"):
+        with pytest.raises(UpdateRejectedError, match="more than 50,000 bytes"):
             client.download("file", lambda *_: delays_s.append(2000), offset=0, bytes_max=50_000)
 
 
@@ -169,19 +178,19 @@ def test_libcurl_download_aborts_on_endless_headers() -> None:
         client = CurlClient(f"http://127.0.0.1:{port}", authority=None, proxy=None)
         with (
             contextlib.closing(client),
-            pytest.raises(SourceUnavailable, match=f"{HEADER_BYTES_MAX:,} bytes"),
+            pytest.raises(SourceUnavailableError, match=f"{HEADER_BYTES_MAX:,} bytes"),
         ):
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
 
 
 @reaches(
     "gateway.cluster.storage.objects.s3_bucket.TIMEOUT_S",
-    "gateway.cluster.storage.objects.s3_bucket.ANSWER_BYTES_MAX",
+    "gateway.cluster.storage.objects.s3_bucket.RESPONSE_BYTES_MAX",
 )
 def test_s3_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(s3_bucket, "TRIES", 1)
     for script, timeout_s, reason in (
-        (HUGE, patience(10), "8,388,608 bytes"),
+        (HUGE, scaled_timeout(10), "8,388,608 bytes"),
         (TRICKLE, SHORT_S, "timed out"),
     ):
         monkeypatch.setattr(s3_bucket, "TIMEOUT_S", timeout_s)
@@ -200,8 +209,8 @@ def test_a_trickling_openid_provider_fails_the_login(monkeypatch: pytest.MonkeyP
         settings = ConsoleOpenId.model_construct(
             issuer=f"http://127.0.0.1:{port}", client="gateway", url="http://127.0.0.1"
         )
-        with pytest.raises(openid.OpenIdRefused, match="timed out"):
-            openid.OpenId(settings, clock=SystemClock()).begin()
+        with pytest.raises(openid.OpenIdError, match="timed out"):
+            openid.OpenId(settings, clock=SystemClock()).start_login()
 
 
 @reaches(
@@ -215,8 +224,8 @@ def test_incomplete_messages_from_another_site_are_bounded() -> None:
         (long_message, "a message of more than"),
         (range(frames.OPEN_MAX + 1), "incomplete messages"),
     ):
-        joiner = frames.Joiner()
+        joiner = frames.MessageAssembler()
         *accepted, last = (frames.Slice(kind, 0, number, data, is_last=False) for number in numbers)
-        assert not any(map(joiner.take, accepted))
+        assert not any(map(joiner.add, accepted))
         with pytest.raises(RemoteProtocolError, match=reason):
-            joiner.take(last)
+            joiner.add(last)

@@ -11,9 +11,9 @@ from tests.declared_limits import (
     ROOT,
     Declaration,
     declarations,
-    marked_in,
+    limits_marked_in,
     parse,
-    reached,
+    tested_limits,
     with_unit,
 )
 from tests.limits import LIMITS_PAGE, with_declared_limits
@@ -34,11 +34,13 @@ class Settings:
 
 
 def test_every_declared_limit_has_a_test_that_reaches_it() -> None:
-    assert sorted({limit.name for limit in declarations()} - reached()) == [], "mark a test with `@reaches`"
+    assert sorted({limit.name for limit in declarations()} - tested_limits()) == [], (
+        "mark a test with `@reaches`"
+    )
 
 
 def test_every_limit_that_a_test_names_is_declared() -> None:
-    assert sorted(reached() - {limit.name for limit in declarations()}) == []
+    assert sorted(tested_limits() - {limit.name for limit in declarations()}) == []
 
 
 def test_the_manual_has_the_current_table() -> None:
@@ -71,7 +73,7 @@ def test_an_incomplete_declaration_is_an_error(rest: str) -> None:
 
 def test_only_test_functions_reach_a_limit() -> None:
     source = "@reaches('a.B', 'a.C')\ndef test_it(): ...\n@reaches('a.D')\ndef helper(): ..."
-    assert list(marked_in(source)) == ["a.B", "a.C"]
+    assert list(limits_marked_in(source)) == ["a.B", "a.C"]
 
 
 @pytest.mark.parametrize(

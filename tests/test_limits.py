@@ -22,17 +22,17 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.disk.writer.Writer._finished": "groups of the journal's buffer, counted there",
     "gateway.disk.writer.Writer._due": "callbacks of these groups",
     "gateway.disk.writer.Writer._deletions": "segments of the journal, each once",
-    "gateway.disk.writer.Writer._errands": "one for each new segment",
-    "gateway.pipeline.journal.findings.Findings._held": "HELD_MAX, a memory that may forget",
-    "gateway.pipeline.journal.findings.FindingsByQuestion._known": "QUESTIONS_MAX, a memory that may forget",
-    "gateway.pipeline.journal.historian.Historian._known_dates": "DECODED_MAX, a memory that may forget",
+    "gateway.disk.writer.Writer._jobs": "one for each new segment",
+    "gateway.pipeline.journal.query_cache.QueryCache._last_values": "HELD_MAX, a memory that may forget",
+    "gateway.pipeline.journal.query_cache.QueryCaches._caches": "QUESTIONS_MAX, a memory that may forget",
+    "gateway.pipeline.journal.historian.Historian._corrected_indexes": "a cache, see DECODED_MAX",
     "gateway.cluster.condition.Conditions._committed": "4, its maxlen",
     "drivers.opcua.history.past_events.EventRecorder._waiting": "WAITING_MAX, then the oldest are written",
     "gateway.pipeline.windows.late.LateGroup._spans": "those that are younger than `late`: LATE_SPANS_MAX",
     "gateway.pipeline.windows.engine.TimeWindows._ready": "one for each group",
     "gateway.pipeline.windows.engine.TimeWindows._completed": "spans that ended during a restart, each once",
-    "gateway.pipeline.windows.engine.TimeWindows._to_ask": "groups whose beginnings may be missing",
-    "gateway.pipeline.windows.filling.WindowFilling._waiting": "one for each source, once",
+    "gateway.pipeline.windows.engine.TimeWindows._backfill_queue": "groups whose beginnings may be missing",
+    "gateway.pipeline.windows.backfill.WindowBackfill._waiting": "one for each source, once",
     "gateway.core.rates.Rates._samples": "a ring of seconds: nothing is lost",
     "gateway.pipeline.status.status._Notices.last": "a ring of recent log records",
     "gateway.uplink.mqtt.record_sender.RecordSender._blocks": "the messages of one record",
@@ -43,30 +43,31 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.api.management.gateway_link.GatewayLink._notes": "NOTES_MAX, one a minute for each application",
     "drivers.fhir.rest.order_keys.LinkedNumbers._groups": "NUMBERS_MAX, a cache",
     "drivers.hl7.sent_ids.SentIds._ids": "IDS_MAX, a cache",
-    "drivers.hl7.receiver.KnownIds._known": "KNOWN_MAX, a memory that may forget",
-    "drivers.hl7.inbound.MessageSender._waiting": "WAITING_MAX, then nothing more is read from the sender",
+    "drivers.hl7.receiver.RecentControlIds._known": "KNOWN_MAX, a memory that may forget",
+    "drivers.hl7.inbound.InboundConnection._waiting": "WAITING_MAX, then nothing more is read from "
+    "the sender",
     "gateway.uplink.mqtt.document_messages.DocumentMessages._waiting": "one of each queue of documents",
     "gateway.uplink.sparkplug.message_sender.MessageSender.out": "one birth, or the messages of one record",
     "gateway.uplink.sparkplug.message_sender.MessageSender.unconfirmed": "uplink_in_flight, as with MQTT",
     "gateway.uplink.bandwidth.BandwidthEstimate._blocks": "_BLOCKS_MAX, a part of what is in flight",
     "gateway.uplink.bandwidth._Window._sums": "the last seconds, in steps of 20 ms",
-    "gateway.pipeline.delivery.line_watch.LineWatch.past": "a ring of a day for people",
-    "gateway.uplink.line.Line._marks": "MARKS_MAX round trips",
+    "gateway.pipeline.delivery.network_link_monitor.NetworkLinkMonitor.history": "a ring of a day for people",
+    "gateway.uplink.congestion_window.CongestionWindow._probes": "MARKS_MAX round trips",
     "gateway.uplink.mqtt.wire.incoming._Lane.order": "bounded by our Receive Maximum",
     "gateway.uplink.mqtt.wire.outgoing.Outgoing.waiting": "a part of the messages in flight",
     "gateway.uplink.mqtt.wire.outgoing.Outgoing.refusals": "messages in flight, emptied by the uplink",
     "gateway.uplink.mqtt.wire.session.ClientSession.refusals": "the same queue",
-    "gateway.features.alarms.alarm.Change._samples": "SAMPLES_MAX for each rate alarm",
+    "gateway.features.alarms.alarm.ChangeWindow._samples": "SAMPLES_MAX for each rate alarm",
     "gateway.features.alarms.flood.FloodCounter._steps": "steps of ten seconds in ten minutes",
-    "gateway.aio.patient_thread.PatientThread._calls": "its owner waits for each call",
+    "gateway.aio.detached_worker.DetachedWorker._calls": "its owner waits for each call",
     "gateway.features.documents.transfer_audit.AuditTrail._waiting": (
         "WAITING_MAX, then the audit counts them"
     ),
     "gateway.features.documents.queue.DocumentQueue._times": "TIMES_MAX, one a minute",
     "gateway.core.frames.FrameLog._ring": "a ring for people while they look",
     "gateway.client.commands.CommandExecutor._selections": "SELECTIONS_MAX, a Bound of each driver",
-    "gateway.client.commit_acknowledger.CommitAcknowledger._pages": "what a device sends unacknowledged",
-    "gateway.client.held_back.HeldBack._held": "most, a Bound of each driver",
+    "gateway.client.commit_acknowledger.CommitAcknowledger._pending": "what a device sends unacknowledged",
+    "gateway.client.backpressure_buffer.HeldBack._items": "most, a Bound of each driver",
     "drivers.modbus.wire.line_server_session.LineServerSession._slots": "QUEUED_MAX for a connection",
     "drivers.can.wire.j1939.sending.Sender._waiting": "WAITING_MAX, messages of commands",
     "drivers.iec104.event_encoder.EventEncoder._ready": "what one session did not confirm",
@@ -78,30 +79,30 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "drivers.opcua.subscriptions.clients.Client._requests": "publish_requests_max for a session",
     "drivers.opcua.subscriptions.clients.Client.notices": "its maxlen",
     "drivers.opcua.subscriptions.subscriptions.Subscriptions._ending": "items of gone subscriptions",
-    "drivers.opcua.subscriptions.subscriptions.Subscriptions._repeating": "subscriptions, each once",
+    "drivers.opcua.subscriptions.subscriptions.Subscriptions._resending": "subscriptions, each once",
     "gateway.api.management.recent_values.RecentValues._rows": "SAMPLES, a ring of the last minutes",
     "gateway.api.management.jobs.Job.lines": "LINES_MAX, what a tool said last",
     "gateway.pipeline.status.recent_logs.RecentLogs._lines": "LINES_MAX, a ring of recent log records",
-    "drivers.dnp3.wire.link_layer.LinkLayer._answers": "SEGMENTS_MAX",
+    "drivers.dnp3.wire.link_layer.LinkLayer._responses": "SEGMENTS_MAX",
     "drivers.dnp3.wire.link_layer.LinkLayer._waiting": "SEGMENTS_MAX",
     "drivers.dnp3.wire.link_layer.LinkLayer._unconfirmed": "SEGMENTS_MAX",
     "drivers.dnp3.wire.master.MasterSession._queue": "requests_max",
     "drivers.dnp3.wire.outstation.OutstationSession._out": "ANSWERS_MAX, its maxlen",
-    "drivers.dnp3.wire.reading.Reading._blocks": "the points of an outstation, once",
-    "drivers.iec104.one_shot_client.OneShotClient._heard": "of a tool, which ends at HEARD_MAX",
+    "drivers.dnp3.wire.reading.ReadResponseBuilder._blocks": "the points of an outstation, once",
+    "drivers.iec104.one_shot_client.OneShotClient._received": "of a tool, which ends at HEARD_MAX",
     "gateway.cluster.store.Store._changes": "a ring for those who watch from a revision: they are told",
-    "gateway.cluster.wire.sessions.PlainSession._out": "one frame for each of a few answers",
+    "gateway.cluster.wire.sessions.BaseSession._out": "one frame for each of a few answers",
     "gateway.cluster.storage.engines.nats_log.Subscription._messages": (
         "flow control: the server waits for `_go_on`"
     ),
     "gateway.cluster.storage.engines.nats_writer.LogWriter._queue": "one write for each call in progress",
-    "gateway.cluster.storage.sites.agreement.coordinator.Coordinator._untold": (
+    "gateway.cluster.storage.sites.agreement.coordinator.Coordinator._unannounced": (
         "write names of calls in progress"
     ),
     "gateway.cluster.consensus.paxos.leader.Leader._waiting": "undecided_bytes",
     "gateway.cluster.consensus.pbft.requests.Requests._waiting": "waiting_max",
     "gateway.cluster.consensus.agenda.Agenda._writes": "writes in progress: undecided_bytes",
-    "gateway.cluster.consensus.reads.Reads._asked": "reads_max",
+    "gateway.cluster.consensus.reads.Reads._queue": "reads_max",
     "gateway.cluster.consensus.raft.leadership.Leadership._sent": (
         "a ring of heartbeats, needed for the lease"
     ),
@@ -109,12 +110,12 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.demo.whole_plant.readings.Readings._events_ms": (
         "the plant's checker: at most SHOWN_MAX"
     ),
-    "gateway.features.demo.whole_plant.readings.Readings._shown": "the plant's checker: at most SHOWN_MAX",
+    "gateway.features.demo.whole_plant.readings.Readings._history": "the plant's checker: at most SHOWN_MAX",
     "gateway.features.demo.cluster._Demo._events": "a ring of what the demo shows last",
-    "gateway.features.demo.cluster._Demo._pace": "as above",
+    "gateway.features.demo.cluster._Demo._write_counts": "as above",
     "gateway.features.demo.mqtt_client.MqttClient._messages": "of the demo",
     "firmware_bridge.wire.session.SmpSession._lines": "the lines of one message",
-    "firmware_bridge.wire.session.SmpSession._waiting": "one request for each scan in progress",
+    "firmware_bridge.wire.session.SmpSession._queue": "one request for each scan in progress",
     "drivers.modbus.tools.board.Board.latest": "a ring of what the simulator shows last",
 }
 
@@ -139,7 +140,7 @@ def container_attributes(tree: ast.Module) -> Iterator[str]:
                 yield f"{owner.name}.{target.attr}"
 
 
-def held() -> set[str]:
+def bounded_attributes() -> set[str]:
     """Return the attributes that the bounds cover.
 
     A name that includes a module refers to a sibling module.
@@ -160,7 +161,7 @@ def test_every_queue_has_a_bound_or_a_reason() -> None:
         for attribute in container_attributes(tree_of(path))
     }
     assert len(queues) > 15
-    missing = sorted(queues - held() - EXEMPT.keys())
+    missing = sorted(queues - bounded_attributes() - EXEMPT.keys())
     assert not missing, f"give each a `Bound` and a level, or a reason in EXEMPT: {missing}"
 
 
@@ -168,7 +169,7 @@ def test_declared_and_exempt_attributes_exist() -> None:
     text = {
         module_name(path): path.read_text() for path in python_files("gateway", "drivers", "firmware_bridge")
     }
-    for dotted_name in held() | EXEMPT.keys():
+    for dotted_name in bounded_attributes() | EXEMPT.keys():
         module, _class, attribute = dotted_name.rsplit(".", 2)
         assert re.search(rf"\b{attribute}\b", text[module]), dotted_name
 

@@ -21,7 +21,7 @@ PAGES = [
     *sorted((ROOT / "configs").glob("*/README.md")),
     *sorted((ROOT / "configs").glob("*/gateway.yaml")),
 ]
-OF_A_PACKAGE = {"hwmon"}  # the driver in examples/, which is not installed here
+PLUGIN_COMMANDS = {"hwmon"}  # the driver in examples/, which is not installed here
 INLINE = re.compile(r"`((?:\.venv/bin/)?gateway\s[^`]+)`")
 LINE = re.compile(r"^ *(?:\$ |> )?(?:sudo )?((?:\S*/)?gateway [a-z].*)$", re.MULTILINE)
 
@@ -38,17 +38,17 @@ def command_lines(text: str) -> Iterator[str]:
         yield from LINE.findall(example)
 
 
-def commands_below(command: click.Command):
+def subcommands(command: click.Command):
     if isinstance(command, click.Group):
         command.list_commands(click.Context(command))  # some groups load their commands lazily
     return getattr(command, "commands", None)
 
 
-def fault(line: str) -> str:
+def command_error(line: str) -> str:
     """Return what is wrong with a command line, or an empty string if it is valid."""
     words = [word.strip("[]") for word in shlex.split(re.sub(r"[…|]", " ", line), comments=True)][1:]
     command: click.Command = cli
-    while words and (others := commands_below(command)):
+    while words and (others := subcommands(command)):
         name = words[0].rstrip(",")
         if name in others:
             command, words = others[name], words[1:]
@@ -56,7 +56,7 @@ def fault(line: str) -> str:
             isinstance(command, click.Group)
             and name.isalpha()
             and name.islower()
-            and name not in OF_A_PACKAGE
+            and name not in PLUGIN_COMMANDS
         ):
             return f"no command {name!r}"
         else:  # an option, a placeholder such as TAG, or an argument
@@ -68,19 +68,19 @@ def fault(line: str) -> str:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_and_options_exist(page: Path) -> None:
-    errors = {line: fault(line) for line in command_lines(page.read_text())}
+    errors = {line: command_error(line) for line in command_lines(page.read_text())}
     assert {line: reason for line, reason in errors.items() if reason} == {}
 
 
 def test_checker_detects_unknown_commands_and_options() -> None:
     assert sum(len(list(command_lines(page.read_text()))) for page in PAGES) > 200
-    assert fault("gateway plan DIR --sheet x") == "no option '--sheet'"
-    assert fault("gateway journal look") == "no command 'look'"
-    assert fault("gateway probe dnp3 --host h --station 1") == "no option '--station'"
-    assert fault("gateway probe dnp3 --host h --remote 1 integrity") == ""
+    assert command_error("gateway plan DIR --sheet x") == "no option '--sheet'"
+    assert command_error("gateway journal look") == "no command 'look'"
+    assert command_error("gateway probe dnp3 --host h --station 1") == "no option '--station'"
+    assert command_error("gateway probe dnp3 --host h --remote 1 integrity") == ""
 
 
 def test_the_ansible_task_runs_a_command_that_exists() -> None:
     page = (ROOT / "docs/fleet-enrolment.md").read_text()
     (task,) = yaml.safe_load(re.findall(r"^```yaml\n(- name:.*?)^```$", page, re.DOTALL | re.MULTILINE)[0])
-    assert not fault(shlex.join(task["ansible.builtin.command"]["argv"]))
+    assert not command_error(shlex.join(task["ansible.builtin.command"]["argv"]))

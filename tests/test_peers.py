@@ -10,13 +10,13 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests import peers
-from tests.patience import patience
 from tests.peers import PEERS, Peer, Source, mosquitto, require
+from tests.timeouts import scaled_timeout
 
 
 def connack(port: int) -> bytes:
     """Return the response to an MQTT 3.1.1 CONNECT with a clean session (§3.1, §3.2)."""
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(5)) as link:
+    with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(5)) as link:
         link.sendall(bytes.fromhex("10 0d 0004 4d515454 04 02 003c 0001 61"))
         return link.recv(4)
 

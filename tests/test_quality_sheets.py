@@ -23,11 +23,11 @@ def test_done_features_have_a_proof_and_others_a_reason(sheet: Path) -> None:
             label = f"{section}: {name}"
             assert entry["status"] in {"done", "todo", "exempt"}, label
             assert entry["proof"] if entry["status"] == "done" else entry["why"], label
-            missing = [proof for proof in entry.get("proof", ()) if not is_there(proof)]
+            missing = [proof for proof in entry.get("proof", ()) if not proof_exists(proof)]
             assert not missing, label
 
 
-def is_there(proof: str) -> bool:
+def proof_exists(proof: str) -> bool:
     """Return whether a proof exists. It is a test file, `FILE::TEST` or a case file."""
     name, _, test = proof.partition("::")
     path = ROOT / name

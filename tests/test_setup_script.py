@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 SETUP = (Path(__file__).parents[1] / "script" / "setup").read_text()
-SYSTEMS = Path(f"/usr/bin/python3.{sys.version_info.minor}")
+SYSTEM_PYTHON = Path(f"/usr/bin/python3.{sys.version_info.minor}")
 
 
 def chosen(folder: Path, **variables: str) -> str:
@@ -26,10 +26,13 @@ def chosen(folder: Path, **variables: str) -> str:
 
 @pytest.mark.long
 def test_system_python_is_preferred_to_a_slow_build_unless_overridden(tmp_path: Path) -> None:
-    if not SYSTEMS.exists() or subprocess.run([SYSTEMS, "-c", "import ensurepip"], check=False).returncode:
-        pytest.skip(f"{SYSTEMS} is missing, or makes no virtual environments")
+    if (
+        not SYSTEM_PYTHON.exists()
+        or subprocess.run([SYSTEM_PYTHON, "-c", "import ensurepip"], check=False).returncode
+    ):
+        pytest.skip(f"{SYSTEM_PYTHON} is missing, or makes no virtual environments")
     slow = tmp_path / "python3"
-    slow.write_text(f'#!/bin/sh\nexec {SYSTEMS} -X tracemalloc "$@"\n')
+    slow.write_text(f'#!/bin/sh\nexec {SYSTEM_PYTHON} -X tracemalloc "$@"\n')
     slow.chmod(0o755)
-    assert chosen(tmp_path) == str(SYSTEMS)
+    assert chosen(tmp_path) == str(SYSTEM_PYTHON)
     assert chosen(tmp_path, PYTHON=str(slow)) == str(slow)

@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import (
     START_NS,
     Deadlock,
     Outside,
-    OutsideRefused,
+    RealIoError,
     TimeExhausted,
     VirtualTimeError,
     now_ns,
@@ -33,7 +33,7 @@ def test_long_sleeps_are_instant_and_exact() -> None:
 
     before = time.monotonic()
     seen = run(main())
-    assert time.monotonic() - before < patience(1)
+    assert time.monotonic() - before < scaled_timeout(1)
     assert seen == [START_NS, START_NS + HOUR_NS, START_NS + HOUR_NS + 10**6, START_NS + 73 * HOUR_NS + 10**6]
 
 
@@ -102,7 +102,7 @@ def test_real_sockets_are_rejected() -> None:
             asyncio.get_running_loop().add_reader(left.fileno(), lambda: None)
 
     for main in (connect, bare):
-        with pytest.raises(OutsideRefused, match="memory link"):
+        with pytest.raises(RealIoError, match="memory link"):
             run(main())
 
 

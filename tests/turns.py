@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-LOOK_S = 0.04
-LOOKS = 4  # consecutive samples that must show a free core; a single one may hit a pause
+POLL_S = 0.04
+FREE_SAMPLES = 4  # consecutive samples that must show a free core; a single one may hit a pause
 
 
 def runnable() -> int:
@@ -23,7 +23,7 @@ def runnable() -> int:
     return int(Path("/proc/loadavg").read_text().split()[3].partition("/")[0])
 
 
-class Turns:
+class CoreScheduler:
     """Makes one test run wait for a free core. Each active run has a file named after its process ID."""
 
     def __init__(self, directory: Path, *, cores: int, count: Callable[[], int] = runnable) -> None:
@@ -41,12 +41,12 @@ class Turns:
         with (self._directory / "next").open("w") as queue:
             fcntl.flock(queue, fcntl.LOCK_EX)
             free = 0
-            while free < LOOKS and self._at_work() > self._cores:
-                self._never.wait(LOOK_S)
+            while free < FREE_SAMPLES and self._active_runs() > self._cores:
+                self._never.wait(POLL_S)
                 free = free + 1 if self._count() <= self._cores + 1 else 0  # this thread counts too
             self._own.touch()
 
-    def _at_work(self) -> int:
+    def _active_runs(self) -> int:
         return sum(Path("/proc", file.stem).exists() for file in self._directory.glob("*.works"))
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -66,4 +66,4 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Register the plug-in if `--turns` is given."""
     if directory := config.getoption("--turns"):
-        config.pluginmanager.register(Turns(directory, cores=len(os.sched_getaffinity(0))), "turns")
+        config.pluginmanager.register(CoreScheduler(directory, cores=len(os.sched_getaffinity(0))), "turns")

@@ -30,15 +30,15 @@ from functools import partial
 from typing import Any, TypeVar, TypeVarTuple
 
 from gateway.aio import threads
-from tests.patience import Limit, slowness
+from tests.timeouts import Deadline, slowness
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 START_NS = 1_000 * 10**9
 LIMIT_NS = 30 * 86_400 * 10**9  # a test that needs more than a month is stuck on a repeating timer
-EXECUTOR_PATIENCE_S = 5.0  # real seconds for one job in a thread
-OUTSIDE_PATIENCE_S = 5.0  # real seconds without socket data before a deadlock is reported
+EXECUTOR_TIMEOUT_S = 5.0  # real seconds for one job in a thread
+OUTSIDE_TIMEOUT_S = 5.0  # real seconds without socket data before a deadlock is reported
 OUTSIDE_GRACE_S = 0.002  # real seconds to wait for socket data before each jump
 
 
@@ -62,7 +62,7 @@ class TimeExhausted(VirtualTimeError):
     """Timers kept firing until the limit and the main coroutine was still not done."""
 
 
-class OutsideRefused(VirtualTimeError):
+class RealIoError(VirtualTimeError):
     """A real socket, pipe or process was requested in a run that allows no real I/O."""
 
 
@@ -76,7 +76,7 @@ class _JumpingSelector(selectors.BaseSelector):
 
     def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
         if self._outside is Outside.NOTHING and self._real.get_map():  # the first is the loop's own self-pipe
-            raise OutsideRefused(
+            raise RealIoError(
                 f"a real file descriptor ({fileobj!r}) in virtual time: use a memory link, "
                 "or run(..., outside=Outside.SOCKETS)"
             )
@@ -105,16 +105,16 @@ class _JumpingSelector(selectors.BaseSelector):
             loop.advance(min(time.monotonic() - began_s, math.inf if timeout is None else timeout))
             return ready
         if loop.jobs_in_threads:
-            ready = self._wait(EXECUTOR_PATIENCE_S)
+            ready = self._wait(EXECUTOR_TIMEOUT_S)
             if not ready:
                 raise Deadlock(
                     f"{loop.jobs_in_threads} job(s) in the default executor did not end within "
-                    f"{EXECUTOR_PATIENCE_S:g} real seconds\n{loop.pending()}"
+                    f"{EXECUTOR_TIMEOUT_S:g} real seconds\n{loop.pending()}"
                 )
             return ready
         if self._outside is Outside.SOCKETS:
             if timeout is None:
-                ready = self._wait(OUTSIDE_PATIENCE_S)
+                ready = self._wait(OUTSIDE_TIMEOUT_S)
             else:
                 ready = self._real.select(OUTSIDE_GRACE_S * slowness())
             if ready:
@@ -126,10 +126,10 @@ class _JumpingSelector(selectors.BaseSelector):
 
     def _wait(self, seconds: float) -> list[tuple[selectors.SelectorKey, int]]:
         """Wait for a real event for up to `seconds`, scaled to this machine's speed."""
-        limit = Limit(seconds)
+        limit = Deadline(seconds)
         while True:
             ready = self._real.select(1.0)
-            if ready or limit.passed():
+            if ready or limit.has_expired():
                 return ready
 
 
@@ -189,50 +189,50 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def _job_ended(self, _job: object) -> None:
         self.jobs_in_threads -= 1
 
-    def _refuse(self, verb: str) -> None:
+    def _reject_real_io(self, verb: str) -> None:
         if self._outside is Outside.NOTHING:
-            raise OutsideRefused(
+            raise RealIoError(
                 f"loop.{verb} in virtual time: use a memory link, or run(..., outside=Outside.SOCKETS)"
             )
 
     async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("getaddrinfo")
+        self._reject_real_io("getaddrinfo")
         return await super().getaddrinfo(*args, **kwargs)
 
     async def create_connection(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("create_connection")
+        self._reject_real_io("create_connection")
         return await super().create_connection(*args, **kwargs)
 
     async def create_server(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("create_server")
+        self._reject_real_io("create_server")
         return await super().create_server(*args, **kwargs)
 
     async def create_datagram_endpoint(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("create_datagram_endpoint")
+        self._reject_real_io("create_datagram_endpoint")
         return await super().create_datagram_endpoint(*args, **kwargs)
 
     async def create_unix_connection(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("create_unix_connection")
+        self._reject_real_io("create_unix_connection")
         return await super().create_unix_connection(*args, **kwargs)
 
     async def create_unix_server(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("create_unix_server")
+        self._reject_real_io("create_unix_server")
         return await super().create_unix_server(*args, **kwargs)
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        self._refuse("sock_connect")
+        self._reject_real_io("sock_connect")
         return await super().sock_connect(sock, address)
 
     async def subprocess_exec(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("subprocess_exec")
+        self._reject_real_io("subprocess_exec")
         return await super().subprocess_exec(*args, **kwargs)
 
     async def subprocess_shell(self, *args: Any, **kwargs: Any) -> Any:
-        self._refuse("subprocess_shell")
+        self._reject_real_io("subprocess_shell")
         return await super().subprocess_shell(*args, **kwargs)
 
 
-class _HoldingTime(threads._Answer[Any]):
+class _ClockHoldingJob(threads._ThreadFuture[Any]):
     """A `Worker` job that holds the virtual clock still until it ends."""
 
     def __init__(self, pool: ThreadPoolExecutor, work: Callable[[], Any]) -> None:
@@ -240,15 +240,17 @@ class _HoldingTime(threads._Answer[Any]):
         loop = self._loop
         if isinstance(loop, VirtualLoop):
             loop.jobs_in_threads += 1
-            self._job.add_done_callback(partial(_tell_end, loop))  # also called if the job never started
+            self._job.add_done_callback(
+                partial(_notify_job_ended, loop)
+            )  # also called if the job never started
 
 
-def _tell_end(loop: VirtualLoop, job: Future[None]) -> None:
+def _notify_job_ended(loop: VirtualLoop, job: Future[None]) -> None:
     with suppress(RuntimeError):  # the loop is closed
         loop.call_soon_threadsafe(loop._job_ended, job)
 
 
-threads._Answer = _HoldingTime
+threads._ThreadFuture = _ClockHoldingJob
 
 
 def now_ns() -> int:

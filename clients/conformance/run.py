@@ -82,10 +82,10 @@ class Case:
             field = step.get("field", error.field)
             return "" if error.field == field else f"field: found {error.field}, expected {field}"
         if "fails" in step:
-            return f"found {shown(result)}, expected it to fail with {step['fails']}"
+            return f"found {to_case_form(result)}, expected it to fail with {step['fails']}"
         if "keep" in step:
             self.kept[step["keep"]] = result
-        return difference(shown(result), step["gives"], "answer") if "gives" in step else ""
+        return difference(to_case_form(result), step["gives"], "answer") if "gives" in step else ""
 
     # Step implementations
 
@@ -118,22 +118,22 @@ class Case:
 
     def query(self, prefix: str, where: Any, min_revision: int, sort: Any = (), page_size: int = 100) -> Any:
         options = {"sort": sort, "min_revision": min_revision, "page_size": page_size}
-        return [*self.sdk.query(prefix, filter_of(where), **options)]
+        return [*self.sdk.query(prefix, build_filter(where), **options)]
 
     def list_all(self, prefix: str) -> Any:
         return summary(self.sdk.list_all(prefix))
 
     def query_all(self, prefix: str, where: Any, **options: Any) -> Any:
-        return summary(self.sdk.query_all(prefix, filter_of(where), **options))
+        return summary(self.sdk.query_all(prefix, build_filter(where), **options))
 
     def write_large(self, key: str, size: int) -> int:
         return self.sdk.write(key, bytes(size))
 
     def write(self, labels: Any = None, **fields: Any) -> int:
-        return self.sdk.write(**fields, labels=labels_of(labels))
+        return self.sdk.write(**fields, labels=parse_labels(labels))
 
     def write_many(self, writes: Any) -> int:
-        return self.sdk.write_many([write_of(write) for write in writes])
+        return self.sdk.write_many([build_write(write) for write in writes])
 
     def write_each(self, writes: Any) -> Any:
         def result(fields: Any) -> str:
@@ -159,7 +159,7 @@ class Case:
 
     def transact(self, conditions: Any, then: Any, otherwise: Any) -> bool:
         parts = [
-            [operation if isinstance(operation, str) else write_of(operation) for operation in part]
+            [operation if isinstance(operation, str) else build_write(operation) for operation in part]
             for part in (then, otherwise)
         ]
         return self.sdk.transact([eg.Condition(**condition) for condition in conditions], *parts)
@@ -207,7 +207,7 @@ class Case:
         self.leases[lease].__exit__(None, None, None)
 
     def upload(self, content: dict[str, int], labels: Any = None, **fields: Any) -> Any:
-        return self.sdk.upload(source=content_of(**content), labels=labels_of(labels), **fields)
+        return self.sdk.upload(source=make_content(**content), labels=parse_labels(labels), **fields)
 
     def download(self, key: str) -> Any:
         with tempfile.TemporaryDirectory() as folder:
@@ -248,7 +248,7 @@ class Case:
             time.sleep(0.2)
 
 
-def content_of(begin: int, size: int) -> bytes:
+def make_content(begin: int, size: int) -> bytes:
     """Return `size` bytes of test content: consecutive 4-byte big-endian integers."""
     count = (size + 3) // 4
     return struct.pack(f">{count}I", *range(begin, begin + count))[:size]
@@ -258,33 +258,33 @@ def summary(listing: eg.Listing) -> Any:
     return {"count": len(listing.entries), "revision": listing.revision}
 
 
-def label_of(value: Any) -> Any:
+def parse_label(value: Any) -> Any:
     if not isinstance(value, dict):
         return value
     return int(value["integer"]) if "integer" in value else datetime.fromisoformat(value["time"])
 
 
-def shown_label(value: Any) -> Any:
+def label_to_case_form(value: Any) -> Any:
     if isinstance(value, datetime):
         return {"time": re.sub(r"\+00:00$", "Z", value.isoformat())}
     return {"integer": str(value)} if isinstance(value, int) and abs(value) > SAFE_MAX else value
 
 
-def labels_of(labels: Any) -> Any:
-    return {name: label_of(value) for name, value in (labels or {}).items()}
+def parse_labels(labels: Any) -> Any:
+    return {name: parse_label(value) for name, value in (labels or {}).items()}
 
 
-def write_of(fields: Any) -> eg.Write:
-    return eg.Write(**{**fields, "labels": labels_of(fields.get("labels"))})
+def build_write(fields: Any) -> eg.Write:
+    return eg.Write(**{**fields, "labels": parse_labels(fields.get("labels"))})
 
 
-def filter_of(where: Any) -> eg.Filter:
+def build_filter(where: Any) -> eg.Filter:
     if "not" in where:
-        return ~filter_of(where["not"])
+        return ~build_filter(where["not"])
     for name, join in (("all", lambda left, other: left & other), ("any", lambda left, other: left | other)):
         if name in where:
-            return reduce(join, map(filter_of, where[name]))
-    label, value = eg.label(where["label"]), label_of(where.get("value"))
+            return reduce(join, map(build_filter, where[name]))
+    label, value = eg.label(where["label"]), parse_label(where.get("value"))
     tests: dict[str, Callable[[], eg.Filter]] = {
         "=": lambda: label == value,
         "<": lambda: label < value,
@@ -297,15 +297,15 @@ def filter_of(where: Any) -> eg.Filter:
     return tests[where["is"]]()
 
 
-def shown(result: Any) -> Any:
+def to_case_form(result: Any) -> Any:
     """Convert an SDK result to the JSON form that the cases use."""
     if isinstance(result, list):
-        return [shown(item) for item in result]
+        return [to_case_form(item) for item in result]
     if isinstance(result, eg.Change):
         return {"key": result.key, "revision": result.revision, "value": result.entry and result.entry.text}
     if isinstance(result, eg.Entry):
         text = None if result.value is None else result.text
-        labels = {name: shown_label(value) for name, value in result.labels.items()}
+        labels = {name: label_to_case_form(value) for name, value in result.labels.items()}
         more = {"value": text, "sha256": result.sha256.hex(), "labels": labels}
         return {**vars(result), **more, "is_object": result.is_object}
     return result

@@ -9,7 +9,7 @@ from pydantic import PlainValidator, WithJsonSchema
 from drivers.can.canopen import address as canopen
 from drivers.can.j1939 import address as j1939
 from drivers.can.signals import address as signals
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import fault
 
 TagAddress: TypeAlias = signals.SignalAddress | j1939.Address | canopen.CanopenAddress
@@ -40,14 +40,14 @@ def parse_address(text: str) -> Address:
         parsed = parse(text)
         if parsed is not None:
             return Address(str(parsed), protocol, parsed)
-    raise fault(shown(text), EXPECTED)
+    raise fault(format_value(text), EXPECTED)
 
 
 def _address(value: object) -> Address:
     if isinstance(value, Address):
         return value
     if not isinstance(value, str):
-        raise fault(shown(value), EXPECTED)
+        raise fault(format_value(value), EXPECTED)
     return parse_address(value)
 
 

@@ -16,8 +16,8 @@ from drivers.can.link_plan import J1939, SIGNALS, LinkPlan
 from drivers.can.models import CanDevice, CanLink, CanTag
 from drivers.can.protocol import CompiledProtocol, CompileProtocol, ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
-from drivers.can.signals.doubts import HasMessages, doubts_of
 from drivers.can.signals.lookup import message_named, named_signal
+from drivers.can.signals.tag_warnings import HasMessages, tag_warnings
 from gateway.config.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.core.clock import Clock
@@ -62,14 +62,14 @@ def compile_link(
     layouts: list[Layout] = []
     parts: dict[str, list[ProtocolDevice]] = {}
     tags: dict[tuple[str, str], str] = {}
-    database, problems = _database_of(link)
+    database, problems = _load_database(link)
     periods_ns = {name: scan.every_ns for name, scan in scans.items()}
     for device in devices:
         classes: dict[str, list[Point]] = {}
         columns: dict[str, list[int]] = {}
         for column, tag in enumerate(device.tags.values()):
             protocol = tags[device.name, tag.name] = protocol_of(link, device, tag, database)
-            classes.setdefault(_model_of(tag).scan, []).append(_point_of(tag, database, protocol))
+            classes.setdefault(_model_of(tag).scan, []).append(_build_point(tag, database, protocol))
             columns.setdefault(protocol, []).append(column)
         layouts += [
             Layout(device=device.name, scan=name, points=points, attributes=device.attributes)
@@ -99,12 +99,12 @@ def compile_link(
         tags,
         periods_ns,
         tuple(problems),
-        warnings=tuple(map(str, [*database.problems, *_doubts(link, devices, protocols)])),
+        warnings=tuple(map(str, [*database.problems, *_warnings(link, devices, protocols)])),
         database=database,
     )
 
 
-def _doubts(
+def _warnings(
     link: LinkSpec, devices: Sequence[DeviceSpec], protocols: Mapping[str, CompiledProtocol]
 ) -> list[Problem]:
     assert isinstance(link.model, CanLink)
@@ -115,7 +115,9 @@ def _doubts(
         if isinstance(protocol, HasMessages)
         for plan in protocol.messages
     ]
-    return [warning for plan in plans for warning in doubts_of(plan, specs[plan.device], is_fd=link.model.fd)]
+    return [
+        warning for plan in plans for warning in tag_warnings(plan, specs[plan.device], is_fd=link.model.fd)
+    ]
 
 
 def protocol_of(link: LinkSpec, device: DeviceSpec, tag: TagSpec, database: Database) -> str:
@@ -135,12 +137,12 @@ def protocol_of(link: LinkSpec, device: DeviceSpec, tag: TagSpec, database: Data
     return address.protocol
 
 
-def _point_of(tag: TagSpec, database: Database, protocol: str) -> Point:
+def _build_point(tag: TagSpec, database: Database, protocol: str) -> Point:
     """Return a tag's point with the unit and state names from the database, unless overridden
     or calculated.
     """
     point, model = tag.point, _model_of(tag)
-    signal = None if model.is_calculated else _signal_of(model.at.place, database, protocol)
+    signal = None if model.is_calculated else _find_signal(model.at.place, database, protocol)
     if signal is None:
         return point
     states: tuple[tuple[int, str], ...] = ()
@@ -150,7 +152,7 @@ def _point_of(tag: TagSpec, database: Database, protocol: str) -> Point:
     return msgspec.structs.replace(point, unit=point.unit or signal.unit, states=states, labels=labels)
 
 
-def _signal_of(address: object, database: Database, protocol: str) -> Signal | None:
+def _find_signal(address: object, database: Database, protocol: str) -> Signal | None:
     """Return the database signal that an address refers to, if any.
 
     On J1939, the common parameters are searched too.
@@ -168,7 +170,7 @@ def _signal_of(address: object, database: Database, protocol: str) -> Signal | N
     return None
 
 
-def _database_of(link: LinkSpec) -> tuple[Database, list[Problem]]:
+def _load_database(link: LinkSpec) -> tuple[Database, list[Problem]]:
     assert isinstance(link.model, CanLink)
     if not link.model.database:
         return Database(), []

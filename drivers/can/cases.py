@@ -16,12 +16,12 @@ from pydantic_core import PydanticCustomError
 from drivers.can.assemble import LinkParts
 from drivers.can.canopen.address import ObjectAddress
 from drivers.can.canopen.address import parse as parse_object
-from drivers.can.rehearsal import Rehearsal, source_of
+from drivers.can.dry_run import DryRun, source_address
 from drivers.can.signals.address import parse_identifier
 from drivers.can.wire.frame import EXTENDED, STANDARD_MASK
 from drivers.can.wire.j1939.identifier import GLOBAL
-from gateway.config.maps import Given, Reading
-from gateway.config.scalars import shown
+from gateway.config.maps import RawData, Reading
+from gateway.config.scalars import format_value
 from gateway.core.command import Outcome
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
@@ -53,18 +53,18 @@ def device_keys(template: Mapping[str, object]) -> Mapping[str, object]:
     addresses = (
         [tag.get("at") for tag in tags.values() if isinstance(tag, dict)] if isinstance(tags, dict) else []
     )
-    is_node = any(isinstance(address, str) and _is_of_node(address) for address in addresses)
+    is_node = any(isinstance(address, str) and _is_canopen_address(address) for address in addresses)
     return {"node": NODE} if is_node and "node" not in template else {}
 
 
-def _is_of_node(address: str) -> bool:
+def _is_canopen_address(address: str) -> bool:
     try:
         return parse_object(address) is not None
     except PydanticCustomError:  # an invalid object, or one with the `{n}` of a series
         return True
 
 
-def device_of(case_data: Mapping[str | int, Given]) -> Device:
+def build_device(case_data: Mapping[str | int, RawData]) -> Device:
     """Build a `Device` from a test case's data.
 
     Raises ValueError with a user-facing message for invalid data.
@@ -79,12 +79,12 @@ def device_of(case_data: Mapping[str | int, Given]) -> Device:
         elif "/" in key:
             address = parse_object(key.strip())
             if not isinstance(address, ObjectAddress):
-                raise ValueError(f"found {shown(key)}, expected {_EXPECTED}")
+                raise ValueError(f"found {format_value(key)}, expected {_EXPECTED}")
             device.objects[address.index, address.subindex] = octets
         elif (identifier := parse_identifier(key)) is not None:
             device.frames.append((identifier, octets))
         else:
-            raise ValueError(f"found {shown(key)}, expected {_EXPECTED}")
+            raise ValueError(f"found {format_value(key)}, expected {_EXPECTED}")
     return device
 
 
@@ -94,29 +94,29 @@ def _octets(key: str | int, numbers: tuple[int, ...]) -> bytes:
     return bytes(numbers)
 
 
-def rehearse(parts: LinkParts, device: str, contents: Device) -> Rehearsal:
+def start_dry_run(parts: LinkParts, device: str, contents: Device) -> DryRun:
     """Return a dry run of the link in which the device has sent each of its frames and messages once."""
-    dry_run = Rehearsal(parts)
+    dry_run = DryRun(parts)
     dry_run.open(contents.objects)
     for identifier, data in contents.frames:
         dry_run.receive(identifier, data)
     for pgn, data in contents.messages:
-        dry_run.receive_message(pgn, source_of(parts, device), data, contents.destination)
+        dry_run.receive_message(pgn, source_address(parts, device), data, contents.destination)
     return dry_run
 
 
-def read_case(parts: CompiledLink, case_data: Mapping[str | int, Given]) -> Reading:
+def read_case(parts: CompiledLink, case_data: Mapping[str | int, RawData]) -> Reading:
     """Return tag → (value, quality) for every tag that has data.
 
     Raises ValueError with a user-facing message.
     """
     assert isinstance(parts, LinkParts)
     (device,) = parts.devices
-    return rehearse(parts, device.name, device_of(case_data)).shown(device.name)
+    return start_dry_run(parts, device.name, build_device(case_data)).values_of(device.name)
 
 
 def write_case(
-    parts: CompiledLink, tag: str, value: Value, case_data: Mapping[str | int, Given]
+    parts: CompiledLink, tag: str, value: Value, case_data: Mapping[str | int, RawData]
 ) -> tuple[bytes, ...]:
     """Return the frames that write a value to a tag.
 
@@ -127,12 +127,14 @@ def write_case(
     writable = [name for name, spec in device.tags.items() if spec.point.writable]
     if tag not in writable:
         raise ValueError(f"found no writable tag {tag}, expected one of {', '.join(writable) or 'none'}")
-    return written(parts, device.name, tag, value, device_of(case_data))
+    return written_frames(parts, device.name, tag, value, build_device(case_data))
 
 
-def written(parts: LinkParts, device: str, tag: str, value: Value, contents: Device) -> tuple[bytes, ...]:
+def written_frames(
+    parts: LinkParts, device: str, tag: str, value: Value, contents: Device
+) -> tuple[bytes, ...]:
     """Return the frames that write a value to a tag of the given device. See `write_case`."""
-    dry_run = rehearse(parts, device, contents)
+    dry_run = start_dry_run(parts, device, contents)
     dry_run.sent.clear()
     result = dry_run.write(device, tag, value)
     if result is not None and result.outcome is not Outcome.SENT:

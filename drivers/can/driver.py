@@ -13,7 +13,7 @@ import msgspec
 
 from drivers.can.bus.interface import Bus, BusReport, ConfirmingBus, UnconfirmedFrameError
 from drivers.can.bus.opening import open_bus
-from drivers.can.frame_words import FrameWords
+from drivers.can.frame_formatter import FrameFormatter
 from drivers.can.link_plan import LinkPlan
 from drivers.can.models import CanDevice, CanLink
 from drivers.can.protocol import NEVER_NS, BusProtocol, KeepsRawData, PollableProtocol, ProtocolHost
@@ -24,10 +24,10 @@ from drivers.can.wire.frame import Frame
 from drivers.can.writable import Writable, writable_tags
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import link_report
+from gateway.client.backpressure_buffer import HeldBack
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.connection import ClientConnection
-from gateway.client.device_health import DeviceHealth, SharedLine
-from gateway.client.held_back import HeldBack
+from gateway.client.device_health import DeviceHealth, SharedLinkState
 from gateway.client.link_keys import backoff_of, limits_of
 from gateway.client.lost_values import LostValues
 from gateway.client.read_back import ReadBack
@@ -67,30 +67,30 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._model: Final = model
         self._sink: Final = sink
         self._clock: Final = clock
-        self.frames: Final = FrameLog(FrameWords(parts.described))
-        self._alarm: DeadlineTimer | None = None
+        self.frames: Final = FrameLog(FrameFormatter(parts.known_messages))
+        self._timer: DeadlineTimer | None = None
         self._reported: ReportedAlarms | None = None
         self._fault_devices: Final = frozenset(parts.fault_devices)
-        self._is_taking = False  # a batch of frames is being processed
-        self._is_alarm_due = False  # a deadline changed during that batch
+        self._is_processing = False  # a batch of frames is being processed
+        self._is_timer_due = False  # a deadline changed during that batch
         self._bus: Bus | None = None
         self._protocols: Final[dict[str, BusProtocol]] = {}
         self._router: Final = FrameRouter(parts.link.name, self._protocols.values(), self.frames)
         self._held: HeldBack[Batch] = HeldBack(parts.link.name, sink, most=EVENTS_MAX)
         self._lost: Final = LostValues(sink, clock)
-        self._gone: Final = SharedLine()  # tracks which devices are offline
+        self._offline_devices: Final = SharedLinkState()  # tracks which devices are offline
         self._opened_ns = 0
-        self._readings: Final = {device.name: self._readings_of(device.name) for device in parts.devices}
+        self._readings: Final = {device.name: self._build_readings(device.name) for device in parts.devices}
         self._transmitter: Final = Transmitter(clock, is_silent=model.listen_only)
         host = ProtocolHost(
             sender=self._transmitter,
             readings=dict(self._readings),
             clock=clock,
-            forget_receivers=self._router.forget,
-            deadline_changed=self._set_alarm,
+            forget_receivers=self._router.clear_receivers,
+            deadline_changed=self._schedule_timer,
             state=self._set_state,
             faults=self._report_faults,
-            identified=self._identified,
+            identified=self._record_identity,
             unreadable=_log_unreadable,
         )
         self._protocols.update({name: protocol.make(host) for name, protocol in parts.protocols.items()})
@@ -122,14 +122,14 @@ class CanDriver(DeviceCommands[Writable, None]):
 
     async def run(self) -> None:
         """Keep the bus open and process frames until cancelled."""
-        self._alarm = DeadlineTimer(
+        self._timer = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_deadline
         )
         try:
-            await self._connection.keep(self._work, lost=self._lose)
+            await self._connection.keep(self._run_bus, lost=self._mark_all_offline)
         finally:
-            self._alarm.cancel()
-            self._alarm = None
+            self._timer.cancel()
+            self._timer = None
 
     def report(self, now_ns: int) -> LinkReport:
         """Return the status of the link and its devices."""
@@ -194,7 +194,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         for protocol in self._protocols.values():
             if isinstance(protocol, PollableProtocol):
                 protocol.read_now(device, now_ns)
-        self._set_alarm()
+        self._schedule_timer()
 
     # Bus
 
@@ -205,45 +205,46 @@ class CanDriver(DeviceCommands[Writable, None]):
                 opening = open_bus(self._model, self._parts.filters(), gather_s=self._parts.gather_s)
                 bus = await stack.enter_async_context(opening)
             except (LinkError, OSError) as error:
-                self._lose(str(error))  # even if the bus was never open
+                self._mark_all_offline(str(error))  # even if the bus was never open
                 raise
             yield bus
 
-    async def _work(self, bus: Bus) -> None:
+    async def _run_bus(self, bus: Bus) -> None:
         self._bus = bus
         now_ns = self._clock.monotonic_ns()
-        self._router.forget()
+        self._router.clear_receivers()
         self._opened_ns = now_ns
-        self._gone.silent.clear()  # some devices only listen, so commands must reach them before they send
+        # some devices only listen, so commands must reach them before they send
+        self._offline_devices.silent.clear()
         for readings in self._readings.values():
-            readings.opened(now_ns)
+            readings.on_open(now_ns)
             readings.health.reason = ""
         confirmations = bus.confirmations if isinstance(bus, ConfirmingBus) else None
         self._transmitter.open(partial(self._send, bus), confirmations)
         try:
             for protocol in self._protocols.values():
-                protocol.opened(now_ns)
-            self._set_alarm()
-            await bus.receive(self._take)
+                protocol.on_open(now_ns)
+            self._schedule_timer()
+            await bus.receive(self._process_frames)
         finally:
             self._bus = None
             self._transmitter.close("the bus is down")
             for protocol in self._protocols.values():
                 protocol.lost()
 
-    def _take(self, frames: Sequence[Frame]) -> None:
+    def _process_frames(self, frames: Sequence[Frame]) -> None:
         """Process a batch of frames. Values that are due immediately are delivered after the last frame."""
-        self._is_taking = True
+        self._is_processing = True
         try:
-            self._router.take(frames, self._clock.monotonic_ns())
+            self._router.route(frames, self._clock.monotonic_ns())
         finally:
-            self._is_taking = False
-        if self._is_alarm_due:
-            self._is_alarm_due = False
+            self._is_processing = False
+        if self._is_timer_due:
+            self._is_timer_due = False
             now_ns = self._clock.monotonic_ns()
             for readings in self._readings.values():
                 readings.on_deadline(now_ns)
-            self._set_alarm()
+            self._schedule_timer()
 
     def _send(self, bus: Bus, frame: Frame) -> bool:
         is_accepted = bus.send(frame)
@@ -251,7 +252,7 @@ class CanDriver(DeviceCommands[Writable, None]):
             self.frames.add(self._clock.monotonic_ns(), "sent", *frame[:2])
         return is_accepted
 
-    def _lose(self, reason: str = "") -> None:
+    def _mark_all_offline(self, reason: str = "") -> None:
         """Mark all devices as offline and their values as lost."""
         reason = reason or self._connection.reason_down
         now_ns = self._clock.monotonic_ns()
@@ -262,12 +263,12 @@ class CanDriver(DeviceCommands[Writable, None]):
             for scan in readings.scans:
                 self._lost.expect(scan, now_ns)
         for device in self._parts.devices:
-            self._forget_faults(device.name)
-        self._set_alarm()
+            self._clear_faults(device.name)
+        self._schedule_timer()
 
     # Devices
 
-    def _readings_of(self, name: str) -> DeviceReadings:
+    def _build_readings(self, name: str) -> DeviceReadings:
         device = next(spec for spec in self._parts.devices if spec.name == name)
         column_of = {tag: column for column, tag in enumerate(device.tags)}
         scans = [
@@ -281,35 +282,35 @@ class CanDriver(DeviceCommands[Writable, None]):
             if layout.device == name
         ]
         return DeviceReadings(
-            DeviceHealth(name, line=self._gone),
+            DeviceHealth(name, line=self._offline_devices),
             scans,
             sink=self._sink,
             clock=self._clock,
             put_event=self._put_event,
-            due=self._set_alarm,
-            heard=self._hear,
+            due=self._schedule_timer,
+            heard=self._mark_online,
         )
 
-    def _hear(self, readings: DeviceReadings) -> None:
+    def _mark_online(self, readings: DeviceReadings) -> None:
         """Mark a device as online after it was offline."""
         readings.health.answered()
         readings.health.reason = ""
         for scan in readings.scans:
             self._lost.heard(scan)
         readings.resume()
-        self._set_alarm()
+        self._schedule_timer()
 
     def _set_state(self, device: str, reason: str) -> None:
         """Mark a device as offline for `reason`, or as online if it is empty. See `ProtocolHost.state`."""
         readings, now_ns = self._readings[device], self._clock.monotonic_ns()
         if not reason:
-            self._hear(readings)
+            self._mark_online(readings)
             return
         readings.health.failed(reason, now_ns)
         readings.health.demote(now_ns)
-        self._forget_faults(device)
+        self._clear_faults(device)
 
-    def _identified(self, device: str, identity: Mapping[str, str], warning: str) -> None:
+    def _record_identity(self, device: str, identity: Mapping[str, str], warning: str) -> None:
         """Record a device's identity and any warning about it. See `ProtocolHost.identified`."""
         health = self._readings[device].health
         if warning and warning != health.doubt:
@@ -321,31 +322,31 @@ class CanDriver(DeviceCommands[Writable, None]):
         if self._reported is not None and device in self._fault_devices:
             self._reported.report(device, faults, part=part)
 
-    def _forget_faults(self, device: str) -> None:
+    def _clear_faults(self, device: str) -> None:
         if self._reported is not None and device in self._fault_devices:
             self._reported.lost(device)
 
     def _put_event(self, batch: Batch) -> None:
         if self._held.must_wait():
             self._held.add([batch], self._clock.monotonic_ns())
-            self._set_alarm()
+            self._schedule_timer()
         else:
             self._sink.put(batch)
 
     # Timers
 
-    def _set_alarm(self) -> None:
-        if self._is_taking:
-            self._is_alarm_due = True
+    def _schedule_timer(self) -> None:
+        if self._is_processing:
+            self._is_timer_due = True
             return
-        if self._alarm is None:
+        if self._timer is None:
             return
         times = [self._lost.deadline_ns, self._held.deadline_ns]
         if self._bus is not None:
             times += [protocol.deadline_ns() for protocol in self._protocols.values()]
             times += [readings.deadline_ns() for readings in self._readings.values()]
         next_ns = min([time_ns for time_ns in times if time_ns is not None], default=NEVER_NS)
-        self._alarm.set(None if next_ns == NEVER_NS else next_ns)
+        self._timer.set(None if next_ns == NEVER_NS else next_ns)
 
     def _on_deadline(self, now_ns: int) -> None:
         if self._bus is not None:
@@ -362,17 +363,17 @@ class CanDriver(DeviceCommands[Writable, None]):
             else:
                 for batch in self._held.take():
                     self._sink.put(batch)
-        self._set_alarm()
+        self._schedule_timer()
 
     # Commands
 
     def objection(self, target: Writable, value: Value) -> str:
         """Return why `value` cannot be written to `target`, or an empty string."""
-        return target.protocol.objection(target.device, target.tag, value)
+        return target.protocol.rejection_reason(target.device, target.tag, value)
 
     def rounded(self, target: Writable, value: Value) -> Value:
         """Return `value` rounded to the target's resolution."""
-        return target.rounded(value)
+        return target.round_value(value)
 
     def waits(self, target: Writable) -> bool:
         """Return whether a command may wait in a queue, which is true except for switches."""
@@ -395,7 +396,7 @@ class CanDriver(DeviceCommands[Writable, None]):
             column=target.shown_in,
             expected=target.as_sent(value),
             within_ns=target.read_back_ns,
-            ask=_it_comes_by_itself,
+            ask=_no_read_request,
             least=target.least,
         )
 
@@ -405,7 +406,7 @@ def _at_once(model: object) -> int:
     return model.commands_at_once
 
 
-def _it_comes_by_itself() -> None:
+def _no_read_request() -> None:
     """Do nothing: a CAN device sends its values cyclically, so no read request is needed."""
 
 

@@ -1,6 +1,6 @@
 """Explains how the CAN driver decodes a frame into a value, and encodes a value into frames.
 
-See `core/way.py`.
+See `core/explain_steps.py`.
 
 `data` is the whole message or, for a CANopen object, the object's value.
 """
@@ -11,25 +11,25 @@ from collections.abc import Iterator, Sequence
 
 from drivers.can.assemble import LinkParts
 from drivers.can.canopen.address import ObjectAddress
-from drivers.can.cases import Device, rehearse, written
+from drivers.can.cases import Device, start_dry_run, written_frames
 from drivers.can.database.model import Message, Signal
 from drivers.can.driver import CanDriver
 from drivers.can.j1939.address import FaultAddress, IdentityAddress
+from drivers.can.j1939.device import FAULTS
 from drivers.can.j1939.identification import PGN_OF
 from drivers.can.j1939.protocol import CompiledJ1939
-from drivers.can.j1939.station import FAULTS
 from drivers.can.models import CanTag
 from drivers.can.signals.drawing import describe_bits, draw_bits
 from drivers.can.signals.encoding import is_present
 from drivers.can.signals.multiplexing import multiplexers_above, raw_number
 from drivers.can.signals.plan import MessagePlan
 from drivers.can.signals.protocol import SignalsLink
-from drivers.can.wire.frame import named
+from drivers.can.wire.frame import format_identifier
 from drivers.can.wire.j1939.identifier import GLOBAL
 from gateway.core.driver import CompiledLink, LinkDriver
+from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ
-from gateway.core.way import Read, Shown, Step
 
 TIMES = "\N{MULTIPLICATION SIGN}"
 IS_SAMPLED = True  # see `Explainer`
@@ -38,13 +38,13 @@ IS_SAMPLED = True  # see `Explainer`
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
     """Return the steps that decode `data` into a tag's value. See `Explainer.read_steps`."""
     assert isinstance(parts, LinkParts)
-    message_and_signal = _signal_of(parts, device, tag)
+    message_and_signal = _find_signal(parts, device, tag)
     test_device = _device(parts, device, tag, data, message_and_signal)
     if message_and_signal is None:
         steps = [Step(name="message", how=str(_model(parts, device, tag).at), value=data.hex(" "))]
     else:
         steps = [*_signal_steps(*message_and_signal, data)]
-    values = rehearse(parts, device, test_device).shown(device)
+    values = start_dry_run(parts, device, test_device).values_of(device)
     value, quality = values.get(tag, (None, BAD | NOT_YET_READ))
     return Read(steps, value, quality)
 
@@ -59,14 +59,14 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:
     """Return the steps that encode `value` into frames. See `Explainer.write_steps`."""
     assert isinstance(parts, LinkParts)
-    message_and_signal = _signal_of(parts, device, tag)
+    message_and_signal = _find_signal(parts, device, tag)
     test_device = (
         Device([], [], {}) if data is None else _device(parts, device, tag, data, message_and_signal)
     )
     steps = []
-    for frame in written(parts, device, tag, value, test_device):
+    for frame in written_frames(parts, device, tag, value, test_device):
         identifier, octets = int.from_bytes(frame[:4], "big"), frame[4:]
-        steps.append(Step(name="frame", how=named(identifier), value=octets.hex(" ")))
+        steps.append(Step(name="frame", how=format_identifier(identifier), value=octets.hex(" ")))
         if message_and_signal is not None:
             steps.append(Step(name="bits", how=draw_bits(message_and_signal[1], octets)))
     return steps
@@ -99,11 +99,11 @@ def _signal_steps(message: Message, signal: Signal, data: bytes) -> Iterator[Ste
     yield Step(name="raw", how=f"'{text}' in the value table" if text else "", value=raw)
     if signal.scale != 1 or signal.offset:
         offset = f" {'-' if signal.offset < 0 else '+'} {abs(signal.offset):g}" if signal.offset else ""
-        scaled: Shown = raw * signal.scale + signal.offset
+        scaled: StepValue = raw * signal.scale + signal.offset
         yield Step(name="scale", how=f"{TIMES} {signal.scale:g}{offset}", value=scaled)
 
 
-def _signal_of(parts: LinkParts, device: str, tag: str) -> tuple[Message, Signal] | None:
+def _find_signal(parts: LinkParts, device: str, tag: str) -> tuple[Message, Signal] | None:
     """Return the message and signal of a tag, or None if the tag is not a signal."""
     column = next(column for column, name in enumerate(_tags(parts, device)) if name == tag)
     protocol = parts.protocols[parts.protocol_of[device, tag]]

@@ -7,13 +7,13 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.bus.interface import ANSWERS_S, GATHER_S, QUICK_S
+from drivers.can.bus.interface import GATHER_S, QUICK_S, REQUEST_GATHER_S
 from drivers.can.database.model import Database
 from drivers.can.protocol import CompiledProtocol
 from gateway.config.site import CONTINUOUS, DeviceSpec, LinkSpec
 from gateway.core.alarms import FaultReportingLink
 from gateway.core.errors import Problem
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.point import Layout
 
 SIGNALS: Final = "signals"
@@ -37,8 +37,8 @@ class LinkPlan(msgspec.Struct, frozen=True):
     def reports(self) -> str:
         """Return a description of the bus traffic for the planning report."""
         points, devices = sum(map(len, self.layouts)), len(self.devices)
-        tags = counted(points, "point")
-        return f"{tags} of {counted(devices, 'device')}, which send unsolicited"
+        tags = format_count(points, "point")
+        return f"{tags} of {format_count(devices, 'device')}, which send unsolicited"
 
     @property
     def fault_devices(self) -> Collection[str]:
@@ -48,7 +48,7 @@ class LinkPlan(msgspec.Struct, frozen=True):
         ]
         return tuple(name for protocol in reporting for name in protocol.fault_devices)
 
-    def described(self) -> Database:
+    def known_messages(self) -> Database:
         """Return all known messages, including the common J1939 parameters if the link uses J1939."""
         if J1939 not in self.protocols:
             return self.database
@@ -61,7 +61,7 @@ class LinkPlan(msgspec.Struct, frozen=True):
         """How long frames on a busy bus may be buffered before they are processed together."""
         if any(self.periods_ns[layout.scan] == CONTINUOUS for layout in self.layouts):
             return QUICK_S
-        return ANSWERS_S if CANOPEN in self.protocols else GATHER_S
+        return REQUEST_GATHER_S if CANOPEN in self.protocols else GATHER_S
 
     def filters(self) -> list[tuple[int, int]] | None:
         """Return the combined receive filters of all protocols, or None to receive all frames."""

@@ -35,7 +35,7 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
     is_page: bool = False  # a multiplexed page: `cycle_ns` applies only until its interval is measured
 
 
-def _estimate_for(timing: Timing) -> CycleEstimate | PageInterval | None:
+def _make_estimator(timing: Timing) -> CycleEstimate | PageInterval | None:
     if timing.is_page:
         return PageInterval(timing.cycle_ns)
     return None if timing.cycle_ns or timing.is_on_change else CycleEstimate(timing.assumed_ns)
@@ -71,7 +71,7 @@ class WatchedMessage:
         self.sent_columns: Final[set[int]] = set()  # columns that hold a value sent since the last frame
         self.is_required: Final = bool(timing.cycle_ns) and not timing.is_optional
         self.pages: Sequence[WatchedMessage] = ()  # its pages are missing whenever this message is
-        self.estimate: Final = _estimate_for(timing)
+        self.estimate: Final = _make_estimator(timing)
         self.step_ns = max(timing.cycle_ns * 3 // 2, TICK_NS) if timing.cycle_ns else NEVER_NS
         self.is_expected = self.is_required  # False while the device is not required to send it
         self.has_arrived = False  # since the bus was opened
@@ -195,7 +195,7 @@ class MissingMessages:
         for message in self._devices[device].messages:
             message.suspend()
 
-    def opened(self, now_ns: int) -> None:
+    def on_open(self, now_ns: int) -> None:
         """Start watching after the bus has opened."""
         for device in self._devices.values():
             for message in device.messages:

@@ -13,12 +13,12 @@ from drivers.can.canopen.keys import CanopenKeys
 from drivers.can.j1939.keys import J1939DeviceKeys, J1939LinkKeys, J1939TagKeys
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.keys import SignalKeys, SignalTagKeys
-from gateway.config.installing import lacking
+from gateway.config.installing import missing_library
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Name, defaults
 from gateway.config.models import Device, Link
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import choice, shown
+from gateway.config.scalars import choice, format_value
 from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, Text, duration_text
 from gateway.core.errors import Problem
@@ -82,21 +82,23 @@ class CanLink(J1939LinkKeys, Link):
         return self.channel if self.interface == SOCKETCAN else f"{self.interface} {self.channel}"
 
     def lacks(self) -> tuple[str, str] | None:
-        if self.interface != SOCKETCAN and (lack := lacking("can", package="python-can", extra="can")):
+        if self.interface != SOCKETCAN and (
+            lack := missing_library("can", package="python-can", extra="can")
+        ):
             return lack
         if all(_is_dbc(file) for file in self.database):
             return None
-        return lacking("cantools", package="cantools", extra="can")
+        return missing_library("cantools", package="cantools", extra="can")
 
     def files(self) -> tuple[str, ...]:
         return tuple(self.database)
 
     def problems(self) -> Iterable[Problem]:
         if not is_interface(self.interface):
-            yield Problem(("interface",), shown(self.interface), choice(self.interface, INTERFACES))
+            yield Problem(("interface",), format_value(self.interface), choice(self.interface, INTERFACES))
         if self.interface == SOCKETCAN and "/" in self.channel:
             expected = "a network interface such as can0, or interface: slcan for a serial adapter"
-            yield Problem(("channel",), shown(self.channel), expected)
+            yield Problem(("channel",), format_value(self.channel), expected)
         if self.data_bitrate is not None and not self.fd:
             yield Problem(("data_bitrate",), "data_bitrate without CAN FD", "fd: true as well")
         if self.options and self.interface == SOCKETCAN:

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.driver import CompileLink
+from gateway.core.explain_steps import Explainer
 from gateway.core.plugin import CaseCodec, DriverPlugin, ImportFormat
-from gateway.core.way import Explainer
 
 if TYPE_CHECKING:
     import click

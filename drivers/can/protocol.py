@@ -34,14 +34,14 @@ Receive: TypeAlias = Callable[[Frame], None]
 """A callback that handles one frame. It is called synchronously in the event loop."""
 
 
-def one_receiver(receivers: Sequence[Receive]) -> Receive | None:
+def combine_receivers(receivers: Sequence[Receive]) -> Receive | None:
     """Combine receivers into one that calls each of them. Return None if there are none."""
     if len(receivers) > 1:
-        return partial(_give_each, receivers)
+        return partial(_call_each, receivers)
     return receivers[0] if receivers else None
 
 
-def _give_each(receivers: Sequence[Receive], frame: Frame) -> None:
+def _call_each(receivers: Sequence[Receive], frame: Frame) -> None:
     for receive in receivers:
         receive(frame)
 
@@ -49,7 +49,7 @@ def _give_each(receivers: Sequence[Receive], frame: Frame) -> None:
 class Readings(Protocol):
     """Receives the values of one device. The driver batches them at the rate of the tags' `scan` class."""
 
-    def take(
+    def accept(
         self,
         columns: Sequence[int],
         values: Sequence[Value],
@@ -125,7 +125,7 @@ class BusProtocol(Protocol):
         """
         ...
 
-    def needs_each(self, identifier: int) -> bool:
+    def needs_every_frame(self, identifier: int) -> bool:
         """Return whether every frame with this identifier matters, as in a transport protocol or an event
         stream.
 
@@ -133,7 +133,7 @@ class BusProtocol(Protocol):
         """
         ...
 
-    def opened(self, now_ns: int) -> None:
+    def on_open(self, now_ns: int) -> None:
         """Handle the bus opening, and send any initial frames. `now_ns` is monotonic."""
         ...
 
@@ -149,7 +149,7 @@ class BusProtocol(Protocol):
         """Handle expired timers, and mark the values whose messages are overdue."""
         ...
 
-    def objection(self, device: str, tag: str, value: Value) -> str:
+    def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         """Return why this value cannot be written, or an empty string if it can. Does not use the bus."""
         ...
 
@@ -191,15 +191,15 @@ class PollableProtocol(Protocol):
         ...
 
 
-def _nobody_asked(_device: str, _faults: Collection[Fault], _part: str) -> None:
+def _ignore_faults(_device: str, _faults: Collection[Fault], _part: str) -> None:
     """Ignore faults. This is the default if the gateway has no alarms."""
 
 
-def _nobody_meets(_device: str, _identity: Mapping[str, str], _warning: str) -> None:
+def _ignore_identity(_device: str, _identity: Mapping[str, str], _warning: str) -> None:
     """Ignore a device's identity. This is the default for `ProtocolHost.identified`."""
 
 
-def _nobody_told(_device: str, _tag: str, _reason: str) -> None:
+def _ignore_unreadable(_device: str, _tag: str, _reason: str) -> None:
     """Ignore an unreadable tag. This is the default for `ProtocolHost.unreadable`."""
 
 
@@ -216,18 +216,18 @@ class ProtocolHost(msgspec.Struct, frozen=True, kw_only=True):
 
     An empty reason means that it is online.
     """
-    faults: Callable[[str, Collection[Fault], str], None] = _nobody_asked
+    faults: Callable[[str, Collection[Fault], str], None] = _ignore_faults
     """Callback (device, faults, part) with the complete set of a device's active faults.
 
     See `ReportedAlarms.report`.
     """
-    identified: Callable[[str, Mapping[str, str], str], None] = _nobody_meets
+    identified: Callable[[str, Mapping[str, str], str], None] = _ignore_identity
     """Callback (device, identity, doubt) with the identity that a device reports, as in
     `DeviceReport.identity`.
 
     `doubt` says why its values may be wrong even though it responds.
     """
-    unreadable: Callable[[str, str, str], None] = _nobody_told
+    unreadable: Callable[[str, str, str], None] = _ignore_unreadable
     """Callback (device, tag, reason) that reports why a tag of an online device has no value; empty once it
     has one.
     """

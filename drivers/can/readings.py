@@ -18,7 +18,7 @@ from gateway.client.watches import Watches
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
-from gateway.core.limit import Limit, judged
+from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.ports import Sink
 from gateway.core.quality import Quality
@@ -70,13 +70,13 @@ def _picker(columns: Sequence[int]) -> Callable[[list[Any]], Sequence[Any]]:
 class _Block:
     """Columns that arrive together, such as those of one message. Good values are copied as one slice."""
 
-    __slots__ = ("columns", "is_good", "is_row", "place", "scans")
+    __slots__ = ("columns", "is_contiguous", "is_good", "scans", "span")
 
     def __init__(self, columns: Sequence[int], rows: Mapping[ScannedTags, Sequence[int]]) -> None:
         first = columns[0] if columns else 0
         self.columns: Final = columns
-        self.place: Final = slice(first, first + len(columns))
-        self.is_row: Final = list(columns) == list(range(first, first + len(columns)))
+        self.span: Final = slice(first, first + len(columns))
+        self.is_contiguous: Final = list(columns) == list(range(first, first + len(columns)))
         self.scans: Final = tuple(
             (scan, scan.times.received, Rows(scan_rows)) for scan, scan_rows in rows.items()
         )
@@ -110,8 +110,8 @@ class DeviceReadings:
         self._sink: Final = sink
         self._clock: Final = clock
         self._put_event: Final = put_event
-        self._due: Final = due
-        self._heard: Final = heard
+        self._on_deadline_changed: Final = due
+        self._on_online: Final = heard
         self._values: Final[list[Value]] = [None] * count
         self._quality: Final[list[Quality]] = [UNKNOWN] * count
         self._scan_of: Final[list[ScannedTags]] = [scans[0]] * count
@@ -125,40 +125,40 @@ class DeviceReadings:
 
     # Readings protocol
 
-    def take(
+    def accept(
         self,
         columns: Sequence[int],
         values: Sequence[Value],
         quality: Sequence[Quality] | Quality,
         time_ns: int,
     ) -> None:
-        """Store the values from one frame and schedule their scans. See `Readings.take`."""
+        """Store the values from one frame and schedule their scans. See `Readings.accept`."""
         self.values_taken += len(values)
         block = self._blocks.get(id(columns))
         if block is None or block.columns is not columns:
-            block = self._block_of(columns)
+            block = self._build_block(columns)
         if block.is_good and quality.__class__ is int and not quality:
-            self._values[block.place] = values
+            self._values[block.span] = values
             is_due = False
             for scan, received, rows in block.scans:
                 received[rows] = time_ns
                 if not scan.is_new:
                     scan.is_new = True
-                    is_due |= self._plan(scan)
+                    is_due |= self._schedule(scan)
         else:
-            is_due = self._take_each(columns, values, quality)
+            is_due = self._store_each(columns, values, quality)
             self._record_time(block, quality, time_ns)
-            block.is_good = block.is_row and quality.__class__ is int and not quality
+            block.is_good = block.is_contiguous and quality.__class__ is int and not quality
         if not self.health.is_there:
-            self._heard(self)
+            self._on_online(self)
         if self.watches:
-            self.watches.tell(
+            self.watches.notify(
                 columns, values, (quality,) * len(values) if isinstance(quality, int) else quality
             )
         if is_due:
-            self._due()
+            self._on_deadline_changed()
 
-    def _take_each(
+    def _store_each(
         self, columns: Sequence[int], values: Sequence[Value], quality: Sequence[Quality] | Quality
     ) -> bool:
         """Store values one by one, and return whether a scan is now due earlier."""
@@ -173,11 +173,11 @@ class DeviceReadings:
             scan = scan_of[column]
             if not scan.is_new:
                 scan.is_new = True
-                is_due |= self._plan(scan)
+                is_due |= self._schedule(scan)
             if before != column_quality:
-                self._distrust()
+                self._disable_fast_path()
                 if (before ^ column_quality) & q.BAD:
-                    is_due |= self._hasten(scan)
+                    is_due |= self._schedule_soon(scan)
         return is_due
 
     def _record_time(self, block: _Block, quality: Sequence[Quality] | Quality, time_ns: int) -> None:
@@ -187,7 +187,7 @@ class DeviceReadings:
                 for column, column_quality in zip(block.columns, quality, strict=True)
                 if column_quality != UNKNOWN
             ]
-            block = _Block(present, self._rows_of(present))
+            block = _Block(present, self._rows_by_scan(present))
         for scan, received, rows in block.scans:
             received[rows] = time_ns
             if scan.times.failed:
@@ -196,20 +196,20 @@ class DeviceReadings:
             if len(received) > 2 * len(scan.columns) + BLOCKS_MIN:
                 scan.times.merge()
 
-    def _rows_of(self, columns: Sequence[int]) -> dict[ScannedTags, list[int]]:
+    def _rows_by_scan(self, columns: Sequence[int]) -> dict[ScannedTags, list[int]]:
         rows: dict[ScannedTags, list[int]] = {}
         for column in columns:
             rows.setdefault(self._scan_of[column], []).append(self._row_of[column])
         return rows
 
-    def _block_of(self, columns: Sequence[int]) -> _Block:
+    def _build_block(self, columns: Sequence[int]) -> _Block:
         # a protocol creates new column lists each time
         if len(self._blocks) > 2 * len(self._values) + BLOCKS_MIN:
             self._blocks.clear()
-        block = self._blocks[id(columns)] = _Block(columns, self._rows_of(columns))
+        block = self._blocks[id(columns)] = _Block(columns, self._rows_by_scan(columns))
         return block
 
-    def _distrust(self) -> None:
+    def _disable_fast_path(self) -> None:
         """Disable the fast path after a quality change, so that the next values are examined one by one."""
         for block in self._blocks.values():
             block.is_good = False
@@ -224,16 +224,16 @@ class DeviceReadings:
         """Store event values and deliver them immediately. See `Readings.event`."""
         qualities = (quality,) * len(columns) if isinstance(quality, int) else tuple(quality)
         self.values_taken += len(columns)
-        self._distrust()
+        self._disable_fast_path()
         rows: dict[ScannedTags, list[int]] = {}
         for row, column in enumerate(columns):
             rows.setdefault(self._scan_of[column], []).append(row)
             self._values[column], self._quality[column] = values[row], qualities[row]
-        self._record_time(_Block(columns, self._rows_of(columns)), qualities, time_ns)
+        self._record_time(_Block(columns, self._rows_by_scan(columns)), qualities, time_ns)
         if not self.health.is_there:
-            self._heard(self)
+            self._on_online(self)
         if self.watches:
-            self.watches.tell(columns, values, qualities)
+            self.watches.notify(columns, values, qualities)
         for scan, chosen in rows.items():
             batch = Batch(
                 layout=scan.layout,
@@ -259,19 +259,19 @@ class DeviceReadings:
             else:
                 after = q.worst(before, quality)
             if after != before:
-                self._distrust()
+                self._disable_fast_path()
                 self._quality[column] = after
                 scan = self._scan_of[column]
                 if quality & q.BAD:
                     scan.times.failed.add(self._row_of[column])
                 scan.is_new = True
-                is_due |= self._hasten(scan)
+                is_due |= self._schedule_soon(scan)
         if is_due:
-            self._due()
+            self._on_deadline_changed()
 
     # Scans
 
-    def opened(self, now_ns: int) -> None:
+    def on_open(self, now_ns: int) -> None:
         """Reset the scan schedule after the bus has opened."""
         self._opened_ns = now_ns
         for scan in self.scans:
@@ -288,14 +288,14 @@ class DeviceReadings:
 
     def lost(self) -> None:
         """Discard all values because the bus is down."""
-        self._distrust()
+        self._disable_fast_path()
         self._values[:] = [None] * len(self._values)
         self._quality[:] = [COMM_LOST] * len(self._quality)
         for scan in self.scans:
             scan.is_new, scan.due_ns = False, NEVER_NS
             scan.times.failed.update(range(len(scan.columns)))
         if self.watches:
-            self.watches.tell(range(len(self._values)), self._values, self._quality)
+            self.watches.notify(range(len(self._values)), self._values, self._quality)
 
     def resume(self) -> None:
         """Schedule the scans that still have lost values when the device sends again, in case they were not
@@ -304,7 +304,7 @@ class DeviceReadings:
         for scan in self.scans:
             if any(self._quality[column] == COMM_LOST for column in scan.columns):
                 scan.is_new = True
-                self._hasten(scan)
+                self._schedule_soon(scan)
 
     def deadline_ns(self) -> int:
         """Return the monotonic time at which the next scan is due."""
@@ -314,9 +314,9 @@ class DeviceReadings:
         """Deliver the scans that are due."""
         for scan in self.scans:
             if scan.due_ns <= now_ns:
-                self._hand_over(scan, now_ns)
+                self._deliver(scan, now_ns)
 
-    def _plan(self, scan: ScannedTags) -> bool:
+    def _schedule(self, scan: ScannedTags) -> bool:
         """Schedule a scan that has new values, and return whether it is now due earlier."""
         at_ns = scan.next_ns
         if at_ns >= scan.due_ns:
@@ -324,14 +324,14 @@ class DeviceReadings:
         scan.due_ns = at_ns
         return True
 
-    def _hasten(self, scan: ScannedTags) -> bool:
+    def _schedule_soon(self, scan: ScannedTags) -> bool:
         at_ns = self._clock.monotonic_ns() + SOON_NS
         if at_ns >= scan.due_ns:
             return False
         scan.due_ns = at_ns
         return True
 
-    def _hand_over(self, scan: ScannedTags, now_ns: int) -> None:
+    def _deliver(self, scan: ScannedTags, now_ns: int) -> None:
         if self._sink.is_blocked():
             self.paused += 1
             scan.due_ns = now_ns + BLOCKED_NS
@@ -342,7 +342,7 @@ class DeviceReadings:
             return
         values = list(scan.pick(self._values))
         for row, limit in scan.limits.items():
-            values[row], quality[row] = judged(values[row], quality[row], limit)
+            values[row], quality[row] = apply_limit(values[row], quality[row], limit)
         for row in scan.flags:
             if values[row] is not None:
                 values[row] = bool(values[row])

@@ -6,11 +6,11 @@ import logging
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from drivers.can.protocol import BusProtocol, Receive, one_receiver
+from drivers.can.protocol import BusProtocol, Receive, combine_receivers
 from drivers.can.wire.frame import EXTENDED, MESSAGE_MASK, Frame
 from gateway.core.frames import FrameLog
 
-BEHIND: Final = 1000  # a larger batch means falling behind: 0.25 s of a full bus at 500 kbit/s
+BACKLOG_FRAMES: Final = 1000  # a larger batch means falling behind: 0.25 s of a full bus at 500 kbit/s
 RECEIVERS_MAX: Final = 8192  # cached identifiers; a J1939 bus has a few hundred
 STANDARD_BITS, EXTENDED_BITS = 47, 67  # frame overhead, including the interframe space
 STUFFING: Final = 1.1  # approximate overhead of bit stuffing
@@ -32,11 +32,11 @@ class FrameRouter:
         self._receivers: dict[int, Receive | None] = {}
         self._frame_bits = STANDARD_BITS
 
-    def forget(self) -> None:
+    def clear_receivers(self) -> None:
         """Clear the cached receivers, because the protocols now want different frames."""
         self._receivers.clear()
 
-    def take(self, frames: Sequence[Frame], now_ns: int) -> None:
+    def route(self, frames: Sequence[Frame], now_ns: int) -> None:
         """Pass each frame to its receivers. `now_ns` is monotonic."""
         if now_ns < self._log.until_ns:
             for identifier, data, _ in frames:
@@ -44,7 +44,7 @@ class FrameRouter:
         self.frames += len(frames)
         self.bytes += sum([len(data) for _, data, _ in frames])
         self._frame_bits = EXTENDED_BITS if frames[-1][0] & EXTENDED else STANDARD_BITS
-        if len(frames) > BEHIND:
+        if len(frames) > BACKLOG_FRAMES:
             frames = self._newest(frames)
         receivers = self._receivers
         for frame in frames:
@@ -52,7 +52,7 @@ class FrameRouter:
             if identifier in receivers:
                 receive = receivers[identifier]
             else:
-                receive = self._receiver_of(identifier)
+                receive = self._resolve_receiver(identifier)
             if receive is not None:
                 receive(frame)
 
@@ -65,9 +65,9 @@ class FrameRouter:
         bits = STUFFING * (frames * self._frame_bits + 8 * octets)
         return int(bits * 1e9 / bitrate) if bitrate else 0
 
-    def _receiver_of(self, identifier: int) -> Receive | None:
+    def _resolve_receiver(self, identifier: int) -> Receive | None:
         candidates = [protocol.receiver(identifier & MESSAGE_MASK) for protocol in self._protocols]
-        receive = one_receiver([receive for receive in candidates if receive is not None])
+        receive = combine_receivers([receive for receive in candidates if receive is not None])
         if len(self._receivers) >= RECEIVERS_MAX:  # a node is sending arbitrary identifiers
             self._receivers.clear()
         self._receivers[identifier] = receive
@@ -82,7 +82,9 @@ class FrameRouter:
         for frame in reversed(frames):
             identifier = frame[0] & MESSAGE_MASK
             if identifier not in counts:
-                counts[identifier] = any(protocol.needs_each(identifier) for protocol in self._protocols)
+                counts[identifier] = any(
+                    protocol.needs_every_frame(identifier) for protocol in self._protocols
+                )
                 retained.append(frame)
             elif counts[identifier]:
                 retained.append(frame)

@@ -21,7 +21,7 @@ from gateway.core.errors import LinkError
 # Beyond: Commands are rejected, and protocol responses are dropped.
 WAITING_MAX: Final = 1000  # frames: a quarter of a second of a full bus at 500 kbit/s
 # how long a protocol's frame may wait; also the minimum confirmation timeout
-ANSWER_NS: Final = 1_000_000_000
+RESPONSE_TIMEOUT_NS: Final = 1_000_000_000
 RETRY_S: Final = 0.002  # how soon a full queue is retried; Linux does not signal free space
 
 UNSENT: Final = Bound(
@@ -38,17 +38,17 @@ _NOT_CONFIRMED: Final = (
 )
 
 
-class _Waiting:
+class _QueuedFrame:
     """A queued frame. The result of `taken` is the future of the frame's confirmation."""
 
-    __slots__ = ("deadline_ns", "frame", "taken")
+    __slots__ = ("accepted", "deadline_ns", "frame")
 
     def __init__(
         self, frame: Frame, deadline_ns: int, accepted: asyncio.Future[asyncio.Future[str]] | None
     ) -> None:
         self.frame: Final = frame
         self.deadline_ns: Final = deadline_ns
-        self.taken: Final = accepted
+        self.accepted: Final = accepted
 
 
 class Transmitter:
@@ -59,9 +59,9 @@ class Transmitter:
         self.frames_sent = 0
         self._clock: Final = clock
         self._is_silent: Final = is_silent
-        self._waiting: deque[_Waiting] = deque()
-        self._refused = 0
-        self._give: Callable[[Frame], bool] | None = None
+        self._waiting: deque[_QueuedFrame] = deque()
+        self._rejected = 0
+        self._bus_send: Callable[[Frame], bool] | None = None
         self._confirmations: Confirmations | None = None
         self._retry: asyncio.TimerHandle | None = None
         self._reason = "the bus is not open yet"
@@ -72,30 +72,30 @@ class Transmitter:
 
         Without `confirmations`, an accepted frame counts as sent.
         """
-        self._give, self._confirmations = give, confirmations
+        self._bus_send, self._confirmations = give, confirmations
 
     def close(self, reason: str) -> None:
         """Discard all queued frames, because the bus is down."""
-        self._give, self._confirmations, self._reason = None, None, reason
+        self._bus_send, self._confirmations, self._reason = None, None, reason
         self._dropped_ns = self._clock.monotonic_ns()
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
         waiting, self._waiting = self._waiting, deque()
         for entry in waiting:
-            if entry.taken is not None and not entry.taken.done():
-                entry.taken.set_exception(LinkError(reason))
+            if entry.accepted is not None and not entry.accepted.done():
+                entry.accepted.set_exception(LinkError(reason))
 
     async def send(self, frame: Frame, *, deadline_ns: int) -> None:
         """Queue a frame and wait until its transmission is confirmed. See `Sender.send`."""
         if self._is_silent:
             raise LinkError("the link cannot send: listen_only is set")
-        if self._give is None:
+        if self._bus_send is None:
             raise LinkError(self._reason)
         if not self._has_space(1):
             raise TimeoutError(f"the transmit queue is full: {WAITING_MAX} frames are already waiting")
         accepted: asyncio.Future[asyncio.Future[str]] = asyncio.get_running_loop().create_future()
-        self._add(_Waiting(frame, deadline_ns, accepted))
+        self._add(_QueuedFrame(frame, deadline_ns, accepted))
         try:
             await asyncio.wait([accepted], timeout=max(0, deadline_ns - self._clock.monotonic_ns()) / 1e9)
         finally:
@@ -109,16 +109,16 @@ class Transmitter:
     def send_soon(self, frames: Sequence[Frame]) -> bool:
         """Queue frames without waiting, and return False if they are dropped. See `Sender.send_soon`."""
         now_ns = self._clock.monotonic_ns()
-        if self._is_silent or self._give is None or not self._has_space(len(frames)):
+        if self._is_silent or self._bus_send is None or not self._has_space(len(frames)):
             self._dropped_ns = now_ns
             return False
         for frame in frames:
-            self._add(_Waiting(frame, now_ns + ANSWER_NS, None))
+            self._add(_QueuedFrame(frame, now_ns + RESPONSE_TIMEOUT_NS, None))
         return True
 
     async def flush(self, *, since_ns: int) -> None:
         """Wait until the frames queued since `since_ns` are transmitted. See `Sender.flush`."""
-        deadline_ns = self._clock.monotonic_ns() + ANSWER_NS
+        deadline_ns = self._clock.monotonic_ns() + RESPONSE_TIMEOUT_NS
         last = self._waiting[-1] if self._waiting else None
         while last in self._waiting:  # polling: this is rare, and protocol frames have no future
             if self._clock.monotonic_ns() > deadline_ns:
@@ -130,11 +130,11 @@ class Transmitter:
 
     def level(self) -> Level:
         """Return the depth of the queue."""
-        return UNSENT.at(len(self._waiting), WAITING_MAX, self._refused)
+        return UNSENT.at(len(self._waiting), WAITING_MAX, self._rejected)
 
     async def _confirm(self, confirmation: asyncio.Future[str], deadline_ns: int) -> None:
         if not confirmation.done():
-            left_ns = max(ANSWER_NS, deadline_ns - self._clock.monotonic_ns())
+            left_ns = max(RESPONSE_TIMEOUT_NS, deadline_ns - self._clock.monotonic_ns())
             await asyncio.wait([confirmation], timeout=left_ns / 1e9)
         if error := confirmation.result() if confirmation.done() else _NOT_CONFIRMED:
             raise UnconfirmedFrameError(error)
@@ -148,11 +148,11 @@ class Transmitter:
 
     def _has_space(self, count: int) -> bool:
         if len(self._waiting) + count > WAITING_MAX:
-            self._refused += count
+            self._rejected += count
             return False
         return True
 
-    def _add(self, entry: _Waiting) -> None:
+    def _add(self, entry: _QueuedFrame) -> None:
         self._waiting.append(entry)
         if self._retry is None:
             self._send()
@@ -163,12 +163,12 @@ class Transmitter:
 
     def _send(self) -> None:
         self._retry = None
-        waiting, send, confirmations = self._waiting, self._give, self._confirmations
+        waiting, send, confirmations = self._waiting, self._bus_send, self._confirmations
         while waiting and send is not None:
             entry, now_ns = waiting[0], self._clock.monotonic_ns()
-            if now_ns > entry.deadline_ns or (entry.taken is not None and entry.taken.done()):
+            if now_ns > entry.deadline_ns or (entry.accepted is not None and entry.accepted.done()):
                 waiting.popleft()
-                if entry.taken is None:
+                if entry.accepted is None:
                     self._dropped_ns = now_ns
                 continue
             if confirmations is not None and confirmations.is_busy():
@@ -178,15 +178,15 @@ class Transmitter:
                 is_accepted = send(entry.frame)
             except LinkError as error:  # affects only this frame; the receiver detects a bus that is down
                 waiting.popleft()
-                if entry.taken is None:
+                if entry.accepted is None:
                     self._dropped_ns = now_ns
                 else:
-                    entry.taken.set_exception(error)
+                    entry.accepted.set_exception(error)
                 continue
             if not is_accepted:
                 self._retry = asyncio.get_running_loop().call_later(RETRY_S, self._send)
                 return
             waiting.popleft()
             self.frames_sent += 1
-            if entry.taken is not None:
-                entry.taken.set_result(self._confirmation())
+            if entry.accepted is not None:
+                entry.accepted.set_result(self._confirmation())

@@ -41,7 +41,7 @@ class Writable(msgspec.Struct, frozen=True, eq=False):
             return round(Fraction(value - offset, scale)) * scale + offset
         return round((value - offset) / scale) * scale + offset
 
-    def rounded(self, value: Value) -> Value:
+    def round_value(self, value: Value) -> Value:
         """Like `as_sent`, but in decimal arithmetic, as the signal is encoded: three steps of 0.1 are 0.3."""
         if not self.steps[0] or isinstance(value, bool) or not isinstance(value, int | float):
             return value
@@ -50,7 +50,7 @@ class Writable(msgspec.Struct, frozen=True, eq=False):
         return int(result) if result.denominator == 1 else float(result)
 
 
-def _steps_of(database: Database, tag: TagSpec) -> tuple[float, float]:
+def _scale_and_offset(database: Database, tag: TagSpec) -> tuple[float, float]:
     """Return the scale and offset of a tag's signal. The scale is 0 for a float or unknown signal."""
     assert isinstance(tag.model, CanTag)
     address, signal = tag.model.at.place, None
@@ -80,7 +80,7 @@ def writable_tags(
                     tag.model.is_switch,
                     columns[write.answer or tag.name],
                     write.within_ns if write.verify == "readback" else 0,
-                    _steps_of(parts.database, tag),
-                    _steps_of(parts.database, device.tags[write.answer or tag.name])[0] / 2,
+                    _scale_and_offset(parts.database, tag),
+                    _scale_and_offset(parts.database, device.tags[write.answer or tag.name])[0] / 2,
                 )
     return writable

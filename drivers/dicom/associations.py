@@ -10,9 +10,9 @@ from typing import Final
 from gateway.core.admission import ConnectionTable, Phase
 from gateway.core.components import ListenerLoad
 
-SILENT_NS: Final = 500_000_000  # a modality sends its request immediately; no eviction before this time
+IDLE_NS: Final = 500_000_000  # a modality sends its request immediately; no eviction before this time
 # longer for callers from the same host, so that a burst is properly rejected
-OWN_SILENT_NS: Final = 5_000_000_000
+SAME_HOST_IDLE_NS: Final = 5_000_000_000
 
 
 class Associations:
@@ -24,7 +24,9 @@ class Associations:
         self._table: Final[ConnectionTable[int]] = ConnectionTable(
             associations_max, peer_connections_max=per_caller
         )
-        self._silent: Final[dict[int, tuple[socket.socket, str, int]]] = {}  # (socket, host, connect time)
+        self._awaiting_request: Final[
+            dict[int, tuple[socket.socket, str, int]]
+        ] = {}  # (socket, host, connect time)
         self._handed_over: Final[set[int]] = set()
 
     def __len__(self) -> int:
@@ -42,34 +44,34 @@ class Associations:
 
         May evict an idle connection.
         """
-        for idle_number, (_socket, its_host, called_ns) in self._silent.items():
-            is_silent = now_ns - called_ns >= (OWN_SILENT_NS if its_host == host else SILENT_NS)
+        for idle_number, (_socket, its_host, called_ns) in self._awaiting_request.items():
+            is_silent = now_ns - called_ns >= (SAME_HOST_IDLE_NS if its_host == host else IDLE_NS)
             self._table.update(idle_number, Phase.IDLE if is_silent else Phase.ANSWERING, called_ns)
         decision = self._table.admit(number, host, now_ns)
         if decision.evicted is not None:
             with contextlib.suppress(OSError):  # already disconnected
-                self._silent.pop(decision.evicted)[0].shutdown(socket.SHUT_RDWR)
+                self._awaiting_request.pop(decision.evicted)[0].shutdown(socket.SHUT_RDWR)
         if not decision.refusal:
-            self._silent[number] = caller, host, now_ns
+            self._awaiting_request[number] = caller, host, now_ns
             self._table.update(number, Phase.ANSWERING, now_ns)
         return not decision.refusal
 
     @contextlib.contextmanager
-    def greeting(self, number: int) -> Iterator[None]:
+    def handshake(self, number: int) -> Iterator[None]:
         """Release the caller's slot at the end of the block, unless it was handed over."""
         try:
             yield
         finally:
-            self._silent.pop(number, None)
+            self._awaiting_request.pop(number, None)
             if number not in self._handed_over:
                 self._table.remove(number)
 
-    def heard(self, number: int, now_ns: int) -> bool:
+    def request_received(self, number: int, now_ns: int) -> bool:
         """Protect a caller from eviction once its request has arrived.
 
         Return False if it was already evicted.
         """
-        self._silent.pop(number, None)
+        self._awaiting_request.pop(number, None)
         self._table.update(number, Phase.ANSWERING, now_ns)
         return number in self._table
 

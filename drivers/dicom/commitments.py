@@ -40,13 +40,13 @@ class AwaitedCommitments:
         """Stop listening for reports."""
         REPORT_LISTENERS.discard(self.report)
 
-    def begin(self) -> str:
+    def register(self) -> str:
         """Register a new request and return its transaction UID."""
         transaction = f"2.25.{uuid.uuid4().int}"
         self._waiting[transaction] = asyncio.get_running_loop().create_future()
         return transaction
 
-    def give_up(self, transaction: str) -> None:
+    def cancel(self, transaction: str) -> None:
         """Stop waiting for a transaction, for example because the archive did not accept the request."""
         self._waiting.pop(transaction, None)
 
@@ -56,7 +56,7 @@ class AwaitedCommitments:
         if waiting is not None and not waiting.done():
             waiting.set_result(message["failures"])
 
-    async def answer(
+    async def wait_for_report(
         self, transaction: str, document: str, note_committed: Callable[[], Awaitable[None]]
     ) -> str | None:
         """Wait for the archive's report, then return or raise as `DocumentDestination.send` does."""
@@ -69,7 +69,7 @@ class AwaitedCommitments:
                 "its reports"
             ) from None
         finally:
-            self.give_up(transaction)
+            self.cancel(transaction)
         if not failures:
             self._failed.pop(document, None)
             await note_committed()

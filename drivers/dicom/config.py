@@ -11,11 +11,11 @@ from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicom.worklist.attributes import KNOWN
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
-from gateway.config.installing import lacking
+from gateway.config.installing import missing_library
 from gateway.config.kinds import DocumentModels
 from gateway.config.model import Model
 from gateway.config.networks import Network, read_network
-from gateway.config.scalars import choice, shown
+from gateway.config.scalars import choice, format_value
 from gateway.config.tls_keys import TlsKeys
 from gateway.config.values import Duration, Host, HostPort, fault
 from gateway.core.errors import Problem
@@ -28,14 +28,14 @@ def _title(value: object) -> object:
     """Validate an AE title (PS3.5, 6.2)."""
     text = value.strip() if isinstance(value, str) else ""
     if not text or len(text) > 16 or not text.isascii() or not text.isprintable() or "\\" in text:
-        raise fault(shown(value), "an AE title of at most 16 characters, such as CT1")
+        raise fault(format_value(value), "an AE title of at most 16 characters, such as CT1")
     return text
 
 
 Title = Annotated[str, BeforeValidator(_title)]
 
 
-def _place(value: object) -> Network | str:
+def _caller_origin(value: object) -> Network | str:
     """Parse a caller's network or certificate name. The last label of a name starts with a letter."""
     if isinstance(value, str) and _NAME.fullmatch(value):
         return value
@@ -43,12 +43,12 @@ def _place(value: object) -> Network | str:
 
 
 _NAME: Final = re.compile(r"(?:[\w-]+\.)*[A-Za-z][\w-]*")
-Place = Annotated[Any, PlainValidator(_place), WithJsonSchema({"type": "string"})]
+CallerOrigin = Annotated[Any, PlainValidator(_caller_origin), WithJsonSchema({"type": "string"})]
 
 
 def _keyword(value: object) -> object:
     if value not in KNOWN:
-        raise fault(shown(value), choice(str(value), KNOWN))
+        raise fault(format_value(value), choice(str(value), KNOWN))
     return value
 
 
@@ -71,7 +71,7 @@ class DicomSource(TlsKeys, SourceModel):
     title: Title | None = Field(
         None, description="The gateway's called AE title. Default: any title is accepted."
     )
-    callers: dict[Title, list[Place]] = Field(
+    callers: dict[Title, list[CallerOrigin]] = Field(
         default_factory=dict,
         description="Allowed senders: AE titles with their networks, `{CT1: [10.0.3.7]}`, or with the DNS "
         "names in their certificates, `{CT1: [ct1.clinic.example]}`. Default: all senders.",
@@ -90,7 +90,7 @@ class DicomSource(TlsKeys, SourceModel):
         description="Maximum number of associations from one address, so that no caller can lock out "
         "the others.",
     )
-    query: dict[Title, list[Place]] = Field(
+    query: dict[Title, list[CallerOrigin]] = Field(
         default_factory=dict,
         description="Callers that may query and retrieve stored objects (C-FIND, C-GET, C-MOVE), in the "
         "format of `callers`. Default: none.",
@@ -110,7 +110,7 @@ class DicomSource(TlsKeys, SourceModel):
         alias="commit_within",
         description="Time allowed for an archive to commit before modalities get a failure report.",
     )
-    worklist: dict[Title, list[Place]] = Field(
+    worklist: dict[Title, list[CallerOrigin]] = Field(
         default_factory=dict,
         description="Modalities that may query the worklist and report performed procedure steps, in the "
         "format of `callers`. Default: none.",
@@ -127,7 +127,7 @@ class DicomSource(TlsKeys, SourceModel):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
-        if lack := lacking("pynetdicom", package="pynetdicom", extra="dicom"):
+        if lack := missing_library("pynetdicom", package="pynetdicom", extra="dicom"):
             yield Problem(("driver",), *lack)
         if self.move_to and not self.query:
             yield Problem(
@@ -235,19 +235,22 @@ class DicomDestination(TlsKeys, DestinationModel):
         files = self.ca, self.cert, self.key_file
         return ProbeTarget(self.host.host, self.host.port, self.transport == "tls", files)
 
-    def wanted(self) -> Mapping[str, tuple[str, ...]]:
+    def required_fields(self) -> Mapping[str, tuple[str, ...]]:
         if self.fetch is not None or self.worklist is not None:
             return {}
         return {"SOPClassUID": (PROCEDURE_STEP if self.procedure_steps else f"!{PROCEDURE_STEP}",)}
 
-    def order_places(self) -> Iterable[tuple[tuple[str, ...], str]]:
-        """Return the configured order field paths with their keys. See `DestinationModel.order_places`."""
+    def order_field_paths(self) -> Iterable[tuple[tuple[str, ...], str]]:
+        """Return the configured order field paths with their keys.
+
+        See `DestinationModel.order_field_paths`.
+        """
         paths = {} if self.worklist is None else self.worklist.places
         return [(("worklist", "places", name), path) for name, texts in paths.items() for path in texts]
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
-        if lack := lacking("pynetdicom", package="pynetdicom", extra="dicom"):
+        if lack := missing_library("pynetdicom", package="pynetdicom", extra="dicom"):
             yield Problem(("driver",), *lack)
         present = [name for name in ("host", "title") if getattr(self, name) is not None]
         if self.worklist is None:

@@ -14,7 +14,7 @@ from gateway.core.document import ShownPart
 TIMEOUT_S: Final = 30
 
 
-def described(data: bytes) -> Sequence[ShownPart]:
+def describe_attributes(data: bytes) -> Sequence[ShownPart]:
     """Return the attributes of a possibly truncated DICOM file.
 
     Blocks for about a second. Raises ValueError with a user-facing message.

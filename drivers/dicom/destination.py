@@ -18,23 +18,29 @@ from drivers.dicom.commitments import AwaitedCommitments
 from drivers.dicom.committed import CommittedObjects
 from drivers.dicom.config import DicomDestination as DicomDestinationModel
 from drivers.dicom.out_of_resources import Action, OutOfResources
-from drivers.dicom.process import COMMITTING, STEP_LISTENERS, DicomProcess, ProcessDied, caller_of
-from drivers.dicom.versions import OpenVersions, Version, identity_of
-from gateway.aio.patient_thread import PatientThread
+from drivers.dicom.process import (
+    COMMITTING,
+    STEP_LISTENERS,
+    DicomProcess,
+    ProcessDiedError,
+    connection_settings,
+)
+from drivers.dicom.versions import OpenVersions, Version, read_identity
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
 from gateway.core.errors import LinkError
-from gateway.core.poison import PoisonInput
+from gateway.core.poison import PoisonInputError
 
 _log = logging.getLogger("gateway.documents")
 
 IDLE_S: Final = 5.0  # idle time before the association is released
-_BEGAN_S: Final = time.time()
+_STARTED_S: Final = time.time()
 _NUMBERS: Final = count(1)
 LOST_MAX: Final = 5
 OUT_OF_RESOURCES: Final = 0xA7
 NO_RESOURCES: Final = 0x0213
-STATUS_WORDS: Final = {
+STATUS_DESCRIPTIONS: Final = {
     0x0106: "invalid attribute value",
     0x0110: "processing failure",
     0x0111: "duplicate SOP instance",
@@ -67,26 +73,26 @@ class DicomDestination:
         self._out_of_resources: Final = OutOfResources()
         self._last_failure = ""
         self._versions: Final = OpenVersions()
-        self._thread: Final = PatientThread("documents-dicom")
+        self._thread: Final = DetachedWorker("documents-dicom")
 
-    def store_in(self, state: Path) -> None:
-        """Set the directory for temporary files and delete stale ones. See `KeepsFiles.store_in`."""
+    def set_state_dir(self, state: Path) -> None:
+        """Set the directory for temporary files and delete stale ones. See `KeepsFiles.set_state_dir`."""
         self._folder = state / "dicom"
         for path in (
             stale for end in ("out", "clean", "even", "converted") for stale in self._folder.glob(f"*.{end}")
         ):
             with contextlib.suppress(OSError):
-                if path.stat().st_ctime < _BEGAN_S:  # left behind by a killed gateway process
+                if path.stat().st_ctime < _STARTED_S:  # left behind by a killed gateway process
                     path.unlink()
 
     async def send(self, document: OutgoingDocument) -> str | None:
         """Send an object to the archive. See `DocumentDestination.send`."""
-        instance, series = await self._thread.run(lambda: identity_of(document))
+        instance, series = await self._thread.run(lambda: read_identity(document))
         try:
             if self._versions.must_wait(instance, document):
-                raise _postponed(LinkError("an earlier version of this object must be delivered first"))
+                raise _postpone_error(LinkError("an earlier version of this object must be delivered first"))
             if self._out_of_resources.should_skip(document.id, series):
-                raise _postponed(LinkError(self._last_failure))
+                raise _postpone_error(LinkError(self._last_failure))
             rejection = await self._send(document, series)
         except ConfirmationFollows as later:
             version = self._versions.keep(instance, document)
@@ -94,7 +100,7 @@ class DicomDestination:
             later.answer = confirmation = asyncio.ensure_future(later.answer)
             confirmation.add_done_callback(partial(self._end_wait, instance, document.id, version))
             raise
-        self._versions.settle(instance, document.id)
+        self._versions.mark_finished(instance, document.id)
         return rejection
 
     def _end_wait(
@@ -104,39 +110,41 @@ class DicomDestination:
         if confirmation.cancelled() or confirmation.exception() is not None:
             return
         if confirmation.result() is None or self._model.refused != "hold":  # a held object is resent
-            self._versions.settle(instance, document_id)
+            self._versions.mark_finished(instance, document_id)
 
     async def _send(self, document: OutgoingDocument, series: str) -> str | None:
-        process = await self._started()
+        process = await self._ensure_process()
         path = await self._thread.run(lambda: self._write(document))
-        transaction = self._commitments.begin() if self._commitments is not None else ""
+        transaction = self._commitments.register() if self._commitments is not None else ""
         response: Message = {}
         try:
-            response = await process.ask(
+            response = await process.request(
                 {
                     "path": str(path),
                     "transaction": transaction,
                     "may_be_repeated": document.may_be_repeated,
                 }
             )
-        except ProcessDied:  # the queue retries it a few times, then dead-letters it
-            raise PoisonInput("the DICOM process crashed while sending this object") from None
+        except ProcessDiedError:  # the queue retries it a few times, then dead-letters it
+            raise PoisonInputError("the DICOM process crashed while sending this object") from None
         finally:
             path.unlink(missing_ok=True)
             if self._commitments is not None and "asked" not in response:
-                self._commitments.give_up(transaction)
+                self._commitments.cancel(transaction)
         if self._commitments is not None and "asked" in response:
             self._record_success(document)
-            record_committed = partial(self._note_committed, str(response["asked"]))
-            raise ConfirmationFollows(self._commitments.answer(transaction, document.id, record_committed))
+            record_committed = partial(self._record_committed, str(response["asked"]))
+            raise ConfirmationFollows(
+                self._commitments.wait_for_report(transaction, document.id, record_committed)
+            )
         if "refused" in response:
             return str(response["refused"])
         if "poison" in response:
-            raise PoisonInput(str(response["poison"]))
+            raise PoisonInputError(str(response["poison"]))
         if "timeout" in response:
-            return self._retry_or_refuse(document, series, response, response["timeout"])
+            return self._retry_or_reject(document, series, response, response["timeout"])
         if "aborted" in response and self._may_abort_everything:
-            return self._retry_or_refuse(document, series, response, response["aborted"])
+            return self._retry_or_reject(document, series, response, response["aborted"])
         if reason := response.get("lost") or response.get("aborted"):
             self._lost = (document.id, self._lost[1] + 1 if self._lost[0] == document.id else 1)
             if self._lost[1] >= LOST_MAX:  # stop blocking the following objects
@@ -152,17 +160,17 @@ class DicomDestination:
             self._record_success(document)
             return None
         if status >> 8 == OUT_OF_RESOURCES or status == NO_RESOURCES:
-            return self._retry_or_refuse(
+            return self._retry_or_reject(
                 document, series, response, f"the archive is out of resources ({status:04X})"
             )
-        description = STATUS_WORDS.get(min(49152, status), "failure")
+        description = STATUS_DESCRIPTIONS.get(min(49152, status), "failure")
         return f"the archive responded with status {status:04X}: {description}"
 
     def _record_success(self, document: OutgoingDocument) -> None:
         self._may_abort_everything = False
         self._out_of_resources.record_success(document.id)
 
-    def _retry_or_refuse(
+    def _retry_or_reject(
         self, document: OutgoingDocument, series: str, response: Message, reason: str
     ) -> str:
         """Raise the exception that makes the queue retry an object, or return the reason to
@@ -177,7 +185,7 @@ class DicomDestination:
             return f"this object keeps failing while others are stored: {reason}"
         if action is Action.RETRY:
             raise error
-        raise _postponed(error)
+        raise _postpone_error(error)
 
     def close(self) -> None:
         """Stop the DICOM process and the worker thread."""
@@ -189,7 +197,7 @@ class DicomDestination:
         if self._process is not None:
             self._process.stop("the gateway is closing the connection")
 
-    async def _note_committed(self, instance: str) -> None:
+    async def _record_committed(self, instance: str) -> None:
         """Record a commitment for modalities to query.
 
         De-identified copies are different objects and are not recorded.
@@ -220,7 +228,7 @@ class DicomDestination:
             self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
             # other destinations may send the same object
             path = self._folder / f"{document.id}-{next(_NUMBERS)}.out"
-            if document.file is not None and _is_linked(document, path):
+            if document.file is not None and _try_hard_link(document, path):
                 return path
             with path.open("wb") as file:
                 for chunk in document.chunks():
@@ -231,12 +239,12 @@ class DicomDestination:
             raise LinkError(f"{self._folder}: {error.strerror}") from error
         return path
 
-    async def _started(self) -> DicomProcess:
+    async def _ensure_process(self) -> DicomProcess:
         process = self._process
         if process is None or process.lost.done():
             model = self._model
             settings: Message = {
-                **caller_of(model),
+                **connection_settings(model),
                 "role": "send",
                 "folder": str(self._folder),
                 # some archives report only on the same association
@@ -250,7 +258,7 @@ class DicomDestination:
         return process
 
 
-def _postponed(error: LinkError) -> ConfirmationFollows:
+def _postpone_error(error: LinkError) -> ConfirmationFollows:
     """Return the exception that makes the queue retry an object later and send the next ones meanwhile."""
     outcome: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
     outcome.set_exception(error)
@@ -258,7 +266,7 @@ def _postponed(error: LinkError) -> ConfirmationFollows:
     return ConfirmationFollows(outcome)
 
 
-def _is_linked(document: OutgoingDocument, path: Path) -> bool:
+def _try_hard_link(document: OutgoingDocument, path: Path) -> bool:
     """Try to hard-link the stored file to `path`, which needs no free space, and return whether that worked.
 
     Raises `StorageError` if the file is corrupt.

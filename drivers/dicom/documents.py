@@ -10,7 +10,7 @@ from typing import Final
 from drivers.dicom.index import INDEXED
 from drivers.dicom.nodes import Node, compile_nodes, to_iso, value_of
 from drivers.dicom.values import populated_values
-from drivers.dicom.wire.attributes import Attribute, parse_place
+from drivers.dicom.wire.attributes import Attribute, parse_attribute_path
 from drivers.dicom.wire.dataset import CHARACTER_SET, MAGIC, PREAMBLE_BYTES, TRANSFER_SYNTAX, DataSet, read
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from gateway.core.document import ABSENT, Absent, Leaf, Select, ShownPart
@@ -22,9 +22,9 @@ EXPLICIT: Final = "1.2.840.10008.1.2.1"
 class DicomDocuments:
     """The `DocumentKind` for DICOM objects."""
 
-    indexed: Final = INDEXED
+    indexed_paths: Final = INDEXED
     head_bytes: Final = 1 << 20  # attributes precede the pixel data
-    zone_place: Final = "TimezoneOffsetFromUTC"  # default for all times in the object (PS3.3, C.12.1.1.8)
+    zone_path: Final = "TimezoneOffsetFromUTC"  # default for all times in the object (PS3.3, C.12.1.1.8)
 
     def __init__(self) -> None:
         self._modality: Final = self.select("Modality")
@@ -56,13 +56,13 @@ class DicomDocuments:
 
     def readable(self, data: bytes) -> Sequence[ShownPart]:
         """Return all attributes except pixel data for display. A child process looks up their names."""
-        from drivers.dicom.description import described
+        from drivers.dicom.description import describe_attributes
 
-        return described(data)
+        return describe_attributes(data)
 
     def select(self, path: str) -> Select:
         """Compile a selector for an attribute path such as `Modality`, `(0010,0020)` or `ImageType[2]`."""
-        (tag, vr), number = parse_place(path)
+        (tag, vr), number = parse_attribute_path(path)
 
         def find(part: DataSet) -> Leaf | Absent:
             values = part.values(tag, vr)
@@ -73,8 +73,8 @@ class DicomDocuments:
 
         return find
 
-    def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
-        """Return the root node of the object. See `NodeKind.nodes_of`."""
+    def parse_nodes(self, data: bytes, each: str) -> Sequence[Node]:
+        """Return the root node of the object. See `NodeKind.parse_nodes`."""
         return [Node(part) for part in self.parts(data, each)]
 
     def nodes(self, path: str) -> Callable[[Node], Sequence[Node]]:
@@ -91,7 +91,7 @@ class DicomDocuments:
 
     def example(self, texts: Mapping[str, str]) -> bytes:
         """Build an example object with these attributes and no pixel data, in explicit VR little endian."""
-        attributes = {parse_place(path)[0]: str(text) for path, text in texts.items()}
+        attributes = {parse_attribute_path(path)[0]: str(text) for path, text in texts.items()}
         attributes[Attribute(CHARACTER_SET, "CS")] = "ISO_IR 192"
         syntax = _element(Attribute(TRANSFER_SYNTAX, "UI"), EXPLICIT)
         body = b"".join(_element(attribute, attributes[attribute]) for attribute in sorted(attributes))

@@ -10,13 +10,13 @@ from typing import Any, Final
 from drivers.dicom.child.channel import Message
 from drivers.dicom.config import DicomDestination as DicomDestinationModel
 from drivers.dicom.config import FetchKeys
-from drivers.dicom.process import RECEIVERS, DicomProcess, caller_of
+from drivers.dicom.process import RECEIVERS, DicomProcess, connection_settings
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
 from drivers.dicom.worklist.orders import EntryReader
 from gateway.core.document import DocumentKind
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
-from gateway.core.orders import OrderControl, TellsOrders
+from gateway.core.orders import OrderControl, OrderKind
 
 REQUEST_BYTES_MAX: Final = 10_000
 JSON: Final = "json"
@@ -25,7 +25,7 @@ KEYS: Final = (
     "StudyID", "ModalitiesInStudy",
 )  # fmt: skip
 """The attributes that a request can specify."""
-EXACT: Final = ("PatientID", "StudyInstanceUID", "AccessionNumber")
+IDENTIFYING_KEYS: Final = ("PatientID", "StudyInstanceUID", "AccessionNumber")
 """A request must specify one of these attributes, or it would match the whole archive."""
 
 
@@ -39,23 +39,23 @@ class FetchDestination:
         self._types: Mapping[str, DocumentKind] = {}
         self._process: DicomProcess | None = None
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Set the directory that buffers fetched objects on disk rather than in memory."""
         self._folder = state / "dicom" / "fetched"
 
-    def read_with(self, types: Mapping[str, DocumentKind]) -> None:
-        """Set the document types used to parse orders. See `LooksIntoDocuments.read_with`."""
+    def set_parsers(self, types: Mapping[str, DocumentKind]) -> None:
+        """Set the document types used to parse orders. See `ParsingDestination.set_parsers`."""
         self._types = types
 
     async def send(self, document: OutgoingDocument) -> str | None:
         """Fetch the studies for an order or request. Other documents are ignored."""
         try:
-            keys = self._asked(document)
+            keys = self._query_keys(document)
         except ValueError as error:
             return str(error)
         if not keys:
             return None
-        response = await (await self._started()).ask({"keys": keys})
+        response = await (await self._ensure_process()).request({"keys": keys})
         if "error" in response:
             raise LinkError(f"{self._model.host}: {response['error']}")
         if response["failed"]:
@@ -69,7 +69,7 @@ class FetchDestination:
         if self._process is not None:
             self._process.stop("the gateway is closing the connection")
 
-    def _asked(self, document: OutgoingDocument) -> Mapping[str, str]:
+    def _query_keys(self, document: OutgoingDocument) -> Mapping[str, str]:
         """Return the query keys for a document, or an empty mapping if there is nothing to fetch.
 
         Raises ValueError with a user-facing message that does not quote the document.
@@ -78,23 +78,23 @@ class FetchDestination:
         if type_ == JSON:
             return _read_request(document)
         kind: object = self._types.get(type_)
-        if not isinstance(kind, TellsOrders):
+        if not isinstance(kind, OrderKind):
             return {}
         new = [
             order for order in kind.orders(b"".join(document.chunks())) if order.control is OrderControl.ENTER
         ]
         if not new:
             return {}
-        patient = EntryReader(self._types[type_], {}).patient(new[0].part)
+        patient = EntryReader(self._types[type_], {}).read_patient(new[0].part)
         return {name: patient[name] for name in KEYS if patient.get(name)}
 
-    async def _started(self) -> DicomProcess:
+    async def _ensure_process(self) -> DicomProcess:
         process = self._process
         if process is None or process.lost.done():
             model = self._model
             self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
             settings: Message = {
-                **caller_of(model),
+                **connection_settings(model),
                 "role": "fetch",
                 "folder": str(self._folder),
                 "move_to": self._keys.move_to or "",
@@ -110,7 +110,7 @@ class FetchDestination:
         """Pass a fetched object to the DICOM source that accepts the gateway's calling AE title."""
         for receiver in RECEIVERS:
             if receiver.title in {None, self._model.calling}:
-                return {"status": await receiver.take(Path(message["path"]), by=message["by"])}
+                return {"status": await receiver.store_file(Path(message["path"]), by=message["by"])}
         return {"status": OUT_OF_RESOURCES}
 
 
@@ -125,6 +125,6 @@ def _read_request(document: OutgoingDocument) -> Mapping[str, str]:
         raise ValueError('found other JSON, expected an object with string values: {"PatientID": "4711"}')
     if unknown := [name for name in request if name not in KEYS]:
         raise ValueError(f"found {len(unknown)} unknown keys, expected only {', '.join(KEYS)}")
-    if not any(request.get(name, "").strip("*? ") for name in EXACT):
-        raise ValueError(f"found none of the required keys, expected {' or '.join(EXACT)}")
+    if not any(request.get(name, "").strip("*? ") for name in IDENTIFYING_KEYS):
+        raise ValueError(f"found none of the required keys, expected {' or '.join(IDENTIFYING_KEYS)}")
     return request

@@ -10,7 +10,7 @@ from typing import Final
 from drivers.dicom.wire.names import is_name_match
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from gateway.core.document_transport import ArchivedDocument
-from gateway.disk.database import change, open_database
+from gateway.disk.database import open_database, transaction
 
 VERSION: Final = 1  # in version 0, text with ISO 2022 escape sequences is not decoded
 LEVELS: Final = {
@@ -54,14 +54,14 @@ class ObjectIndex:
         Queries keep working meanwhile.
         """
         if self._database.execute("PRAGMA user_version").fetchone()[0] < VERSION:
-            with change(self._database) as database:
+            with transaction(self._database) as database:
                 database.execute("DELETE FROM read")
                 database.execute(f"PRAGMA user_version = {VERSION}")
 
     def last(self) -> str:
         """Return the ID of the last indexed document, or an empty string."""
         row = self._database.execute("SELECT epoch, number FROM read").fetchone()
-        return "" if row is None else _text(*row)
+        return "" if row is None else _document_id(*row)
 
     def add(self, documents: Sequence[ArchivedDocument]) -> int:
         """Index documents and return their number. A newer copy of an object replaces the older one."""
@@ -73,7 +73,7 @@ class ObjectIndex:
             for document in documents
             if document.fields.get("SOPInstanceUID") and document.fields.get("SOPClassUID") != PROCEDURE_STEP
         ]
-        with change(self._database) as database:
+        with transaction(self._database) as database:
             # marks
             database.executemany(f"INSERT OR REPLACE INTO objects VALUES ({marks})", rows)  # noqa: S608
             database.execute("DELETE FROM read")
@@ -82,7 +82,7 @@ class ObjectIndex:
 
     def skip(self, document: str) -> None:
         """Continue after a document that cannot be indexed, and remember it for `retry_skipped`."""
-        with change(self._database) as database:
+        with transaction(self._database) as database:
             database.execute("INSERT INTO skipped VALUES (?, ?, ?)", (*_position(document), self.last()))
             database.execute("DELETE FROM read")
             database.execute("INSERT INTO read VALUES (?, ?)", _position(document))
@@ -95,7 +95,7 @@ class ObjectIndex:
         """Rewind `last` to before the first skipped document, so that newer copies still replace it."""
         first = self._database.execute("SELECT previous FROM skipped ORDER BY epoch, number").fetchone()
         if first is not None:
-            with change(self._database) as database:
+            with transaction(self._database) as database:
                 database.execute("DELETE FROM skipped")
                 database.execute("DELETE FROM read")
                 if first[0]:
@@ -103,7 +103,7 @@ class ObjectIndex:
 
     def remove_before(self, document: str) -> None:
         """Remove the entries of all documents older than this one, or all entries if `document` is empty."""
-        with change(self._database) as database:
+        with transaction(self._database) as database:
             condition = "(epoch, number) < (?, ?)" if document else "1"
             position = _position(document) if document else ()
             for table in ("objects", "skipped"):
@@ -111,7 +111,7 @@ class ObjectIndex:
 
     def remove(self, document: str) -> None:
         """Remove the entry of a deleted document."""
-        with change(self._database) as database:
+        with transaction(self._database) as database:
             database.execute("DELETE FROM objects WHERE (epoch, number) = (?, ?)", _position(document))
 
     def find(self, level: str, keys: Mapping[str, str]) -> Iterator[Mapping[str, str]]:
@@ -145,7 +145,7 @@ class ObjectIndex:
         # as above
         query = f'SELECT epoch, number, "SOPInstanceUID" FROM objects WHERE {condition} ORDER BY rowid'  # noqa: S608
         return [
-            (_text(epoch, number), str(instance))
+            (_document_id(epoch, number), str(instance))
             for epoch, number, instance in self._database.execute(query, values)
         ]
 
@@ -172,7 +172,7 @@ def _position(document: str) -> tuple[int, int]:
     return int(epoch), int(number)
 
 
-def _text(epoch: int, number: int) -> str:
+def _document_id(epoch: int, number: int) -> str:
     return f"{epoch}/{number}"
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Final, NamedTuple
 
-from drivers.dicom.wire.attributes import parse_place
+from drivers.dicom.wire.attributes import parse_attribute_path
 from drivers.dicom.wire.dataset import DataSet
 from gateway.core.document import ABSENT, Absent, Leaf
 
@@ -34,7 +34,7 @@ def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
         return lambda node: _part(node, number) if number else (node,)
     if path in _GROUPS:
         return lambda node: _group(node, _GROUPS[path])
-    (tag, vr), number = parse_place(path.removesuffix(_EACH))
+    (tag, vr), number = parse_attribute_path(path.removesuffix(_EACH))
     is_each = path.endswith(_EACH)
 
     def find(node: Node) -> Sequence[Node]:
@@ -74,7 +74,7 @@ def to_iso(text: str) -> str:
     Raises ValueError with a user-facing message.
     """
     matched = _TIME.fullmatch(text.strip().replace(" ", "").replace(":", ""))  # older objects have 08:05:00
-    if matched is None or not _is_possible(matched):
+    if matched is None or not _is_valid_time(matched):
         raise ValueError("expected a date or time such as 20260131 or 20260131080500+0100")
     *parts, fraction, zone = matched.groups()
     date, clock = "-".join(filter(None, parts[:3])), ":".join(filter(None, parts[3:]))
@@ -83,7 +83,7 @@ def to_iso(text: str) -> str:
     return f"{date}T{clock}{fraction or ''}{f'{zone[:3]}:{zone[3:]}' if zone else ''}"
 
 
-def _is_possible(time: re.Match[str]) -> bool:
+def _is_valid_time(time: re.Match[str]) -> bool:
     year, month, day, hour, minute, second, _, zone = time.groups()
     try:
         datetime.date(int(year), int(month or 1), int(day or 1))

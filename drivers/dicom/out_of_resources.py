@@ -51,7 +51,7 @@ class OutOfResources:
         # No failure for a whole round: the failed objects may have been removed from the queue.
         if self._untried.pop(document_id, None) == self._failure_count:
             return False
-        if self._postponed()[series] < POSTPONED_MAX:
+        if self._count_postponed()[series] < POSTPONED_MAX:
             return False
         self._untried[document_id] = self._failure_count
         return True
@@ -72,7 +72,7 @@ class OutOfResources:
         if history.overtaken >= OVERTAKEN_MAX:
             return Action.REFUSE
         if not was_postponed:
-            postponed = self._postponed()
+            postponed = self._count_postponed()
             if series and series in postponed:  # the series' first object has already been retried
                 history.attempts = ATTEMPTS_MAX
             elif len(postponed) < SERIES_MAX and postponed[series] < POSTPONED_MAX:
@@ -82,7 +82,7 @@ class OutOfResources:
             del self._objects[next(iter(self._objects))]
         return Action.POSTPONE if history.attempts >= ATTEMPTS_MAX else Action.RETRY
 
-    def _postponed(self) -> Counter[str]:
+    def _count_postponed(self) -> Counter[str]:
         """Count by series the postponed objects that have failed since the last success."""
         return Counter(
             history.series

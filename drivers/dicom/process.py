@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 from drivers.dicom.child.channel import MESSAGE_BYTES_MAX, Message, encode
 from drivers.dicom.config import DicomDestination
 from gateway.aio.children import python_command
-from gateway.aio.tls import TlsFault, client_context
+from gateway.aio.tls import TlsFileError, client_context
 from gateway.client.link_keys import named_files
 from gateway.config.tls_keys import TlsKeys
 from gateway.core.errors import LinkError
@@ -29,7 +29,7 @@ STEP_LISTENERS: Final[set[object]] = set()
 """The destinations that receive performed procedure steps from modalities."""
 
 
-class ProcessDied(LinkError):
+class ProcessDiedError(LinkError):
     """The DICOM process exited unexpectedly while handling a request."""
 
 
@@ -41,17 +41,17 @@ class Receiver(Protocol):
         """The source's called AE title, or None if it accepts any."""
         ...
 
-    async def take(self, path: Path, *, by: str) -> int:
+    async def store_file(self, path: Path, *, by: str) -> int:
         """Store a file and return the DICOM status for its sender."""
         ...
 
 
 RECEIVERS: Final[set[Receiver]] = set()
-READY_S: Final = 60.0  # importing the library takes seconds on small hardware
-STOP_S: Final = 3.0
+START_TIMEOUT_S: Final = 60.0  # importing the library takes seconds on small hardware
+STOP_TIMEOUT_S: Final = 3.0
 
 
-def caller_of(model: DicomDestination) -> Message:
+def connection_settings(model: DicomDestination) -> Message:
     """Return the connection settings for a process that calls an archive.
 
     Raises `LinkError` for invalid TLS files.
@@ -59,7 +59,7 @@ def caller_of(model: DicomDestination) -> Message:
     if model.transport == "tls":
         try:
             client_context(named_files(model))  # check here: the process could only exit
-        except TlsFault as error:
+        except TlsFileError as error:
             raise LinkError(f"TLS: {error}") from error
     return {
         "host": model.host.host,
@@ -119,10 +119,10 @@ class DicomProcess:
             child_end.close()
         self._socket = parent_end
         asyncio.get_running_loop().add_reader(parent_end.fileno(), self._read)
-        self._tell(self._settings)
+        self._send(self._settings)
         ready = self._spawn(self._ready.wait())
         try:
-            async with asyncio.timeout(READY_S):
+            async with asyncio.timeout(START_TIMEOUT_S):
                 await asyncio.wait({ready, self.lost}, return_when=asyncio.FIRST_COMPLETED)
         except TimeoutError:
             self.stop("startup timed out")
@@ -145,16 +145,16 @@ class DicomProcess:
         finally:
             caller.close()
 
-    async def ask(self, message: Message) -> Message:
+    async def request(self, message: Message) -> Message:
         """Send a request and return the response.
 
-        Raises `LinkError`, or `ProcessDied` if the process crashes.
+        Raises `LinkError`, or `ProcessDiedError` if the process crashes.
         """
         number = next(self._numbers)
         response: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
         self._waiting[number] = response
         try:
-            self._tell({**message, "number": number})
+            self._send({**message, "number": number})
             return await response
         finally:
             self._waiting.pop(number, None)
@@ -179,7 +179,7 @@ class DicomProcess:
     @staticmethod
     async def _end(process: asyncio.subprocess.Process) -> None:
         try:
-            async with asyncio.timeout(STOP_S):
+            async with asyncio.timeout(STOP_TIMEOUT_S):
                 await process.wait()
         except TimeoutError:
             process.kill()
@@ -191,7 +191,7 @@ class DicomProcess:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def _tell(self, message: Message) -> None:
+    def _send(self, message: Message) -> None:
         if self._socket is None:
             raise LinkError("the DICOM process is not running")
         try:
@@ -210,11 +210,11 @@ class DicomProcess:
                 self.stop(error.strerror or "socket error")
                 return
             if not data:
-                self.stop("unexpected exit", ProcessDied)
+                self.stop("unexpected exit", ProcessDiedError)
                 return
-            self._take(json.loads(data))
+            self._dispatch(json.loads(data))
 
-    def _take(self, message: Message) -> None:
+    def _dispatch(self, message: Message) -> None:
         if message.get("tell") == "ready":
             self._ready.set()
         elif "answers" in message:
@@ -222,9 +222,9 @@ class DicomProcess:
             if response is not None and not response.done():
                 response.set_result(message)
         else:
-            self._spawn(self._answer(message))
+            self._spawn(self._respond(message))
 
-    async def _answer(self, message: Message) -> None:
+    async def _respond(self, message: Message) -> None:
         response = await self._handle(message)
         if response is not None and self._socket is not None:
-            self._tell({"answers": message["number"], **response})
+            self._send({"answers": message["number"], **response})

@@ -18,7 +18,7 @@ as a server:
 as a caller:
   C-STORE, in the stored transfer syntax or another uncompressed one: {status: done, proof: &negotiation [tests/drivers/dicom/test_dicom_interop.py, tests/drivers/dicom/test_dicom_negotiation.py, tests/drivers/dicom/test_dicom_conversion.py]}
   an object that the archive has no presentation context for is set aside: {status: done, proof: *negotiation}
-  an object that alone is answered with A7xx or 0213, or times out, does not block the queue: {status: done, proof: [tests/drivers/dicom/test_dicom_answers.py]}
+  an object that alone is answered with A7xx or 0213, or times out, does not block the queue: {status: done, proof: [tests/drivers/dicom/test_dicom_store_statuses.py]}
   versions of an object stay in order, and a rejected series does not block others: {status: done, proof: [tests/drivers/dicom/test_dicom_overtaking.py]}
   a procedure step that alone is answered with 0213, or times out: {status: todo, why: "procedure steps stay in order: one that keeps timing out or getting 0213 blocks its queue until it is skipped"}
   an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if the disk has no room for a converted or de-identified copy, the queue waits until there is room or the object is skipped"}

@@ -21,7 +21,7 @@ import msgspec
 from drivers.dicom.associations import Associations
 from drivers.dicom.child.channel import Message
 from drivers.dicom.config import DicomSource
-from drivers.dicom.index_keeper import IndexKeeper
+from drivers.dicom.index_updater import IndexUpdater
 from drivers.dicom.process import (
     COMMITTING,
     RECEIVERS,
@@ -32,11 +32,11 @@ from drivers.dicom.process import (
 )
 from drivers.dicom.rights import Caller, Rights
 from drivers.dicom.wire.association import REQUEST_HEAD_BYTES, Rejection, read_request, reject
-from drivers.dicom.wire.terms import DOES_NOT_FIT, OUT_OF_RESOURCES, SUCCESS
-from gateway.aio.listener import Medium, bound_socket, plain_host
-from gateway.aio.patient_thread import PatientThread
+from drivers.dicom.wire.terms import DOES_NOT_MATCH_CLASS, OUT_OF_RESOURCES, SUCCESS
+from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.listener import Medium, bound_socket, unmap_ipv4
 from gateway.aio.pump import explain
-from gateway.aio.tls import TlsFault, server_context
+from gateway.aio.tls import TlsFileError, server_context
 from gateway.client.link_keys import named_files
 from gateway.config.document_models import SourceModel
 from gateway.config.networks import Network
@@ -48,12 +48,12 @@ from gateway.core.peer_log import PeerLog
 
 _log = logging.getLogger("gateway.documents")
 
-REQUEST_S: Final = 10.0  # time allowed for a caller's association request
+REQUEST_TIMEOUT_S: Final = 10.0  # time allowed for a caller's association request
 IDLE_S: Final = 60.0  # idle time before a process without callers is stopped
 RETRY_S: Final = 5.0
 _WARNINGS_SHOWN: Final = 20  # keep the newest warnings about incomplete worklist responses
 CHUNK_BYTES: Final = 1 << 20
-REFUSED_MAX: Final = 50  # concurrent rejections with a reason; further callers are just disconnected
+REJECTING_MAX: Final = 50  # concurrent rejections with a reason; further callers are just disconnected
 
 
 class DicomReceiver:
@@ -75,14 +75,14 @@ class DicomReceiver:
         self._numbers: Final = count(1)
         self._associations: Final = Associations(model.associations, per_caller=model.per_caller)
         self._clients: Final = ClientLog(model.listen.host, model.listen.port, medium=model.transport)
-        self._refused: Final[set[int]] = set()  # rejected callers that are still connected
+        self._rejected: Final[set[int]] = set()  # rejected callers that are still connected
         self._reports = 0  # pending commitment reports for modalities
         self._incomplete: Final[dict[str, str]] = {}  # warnings about worklist responses, by caller
         self._peer_log: Final = PeerLog()
-        self._thread: Final = PatientThread("documents-dicom")  # for the index and for retrieving objects
-        self._index: Final = IndexKeeper(self._thread)
+        self._thread: Final = DetachedWorker("documents-dicom")  # for the index and for retrieving objects
+        self._index: Final = IndexUpdater(self._thread)
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Set the directory that buffers incoming objects on disk rather than in memory."""
         self._state = state
         self._folder = state / "dicom" / str(self._model.listen.port)
@@ -104,7 +104,9 @@ class DicomReceiver:
                     tasks.create_task(self._index.run(self._index_path, intake))
                 while True:
                     caller, address = await loop.sock_accept(listener_socket)
-                    tasks.create_task(self._greet(caller, plain_host(address[0]), address[1], intake))
+                    tasks.create_task(
+                        self._serve_connection(caller, unmap_ipv4(address[0]), address[1], intake)
+                    )
         finally:
             listener_socket.close()
             RECEIVERS.discard(self)
@@ -151,7 +153,7 @@ class DicomReceiver:
                 if self._model.transport == "tls":
                     server_context(named_files(self._model))  # check here: the process could only exit
                 listener_socket = bound_socket(listen.host, listen.port, Medium.TCP)
-            except (OSError, TlsFault) as error:
+            except (OSError, TlsFileError) as error:
                 reason = explain(error) if isinstance(error, OSError) else f"TLS: {error}"
                 self.trouble = f"cannot listen on {listen}: {reason}"
                 await asyncio.sleep(RETRY_S)
@@ -161,71 +163,75 @@ class DicomReceiver:
 
     # Handling one connection
 
-    async def _greet(self, caller: socket.socket, host: str, port: int, intake: DocumentIntake) -> None:
+    async def _serve_connection(
+        self, caller: socket.socket, host: str, port: int, intake: DocumentIntake
+    ) -> None:
         model = self._model
         with contextlib.ExitStack() as closing:
             closing.callback(caller.close)
             is_unencrypted = model.transport == "tcp"
             number = next(self._numbers)
             is_over_limit = not self._associations.admit(number, caller, host, time.monotonic_ns())
-            if is_over_limit and len(self._refused) >= REFUSED_MAX:
+            if is_over_limit and len(self._rejected) >= REJECTING_MAX:
                 return
             if is_over_limit and is_unencrypted:
-                await self._turn_away(caller, host, "", Rejection.LIMIT)
+                await self._reject(caller, host, "", Rejection.LIMIT)
                 return
-            with self._associations.greeting(number):
+            with self._associations.handshake(number):
                 calling = ""
                 try:
                     head = await _peek(caller, REQUEST_HEAD_BYTES if is_unencrypted else 1)
                     request = read_request(head) if is_unencrypted else None
                 except (OSError, ValueError, TimeoutError) as error:
-                    reason = str(error) or f"sent no request within {REQUEST_S:g} s"
+                    reason = str(error) or f"sent no request within {REQUEST_TIMEOUT_S:g} s"
                     if not is_over_limit and number not in self._associations:
                         reason = "sent no request and was evicted for another caller"
-                    self._say(host, reason, type(error).__name__)
+                    self._log_rejection(host, reason, type(error).__name__)
                     return
-                if not is_over_limit and not self._associations.heard(number, time.monotonic_ns()):
+                if not is_over_limit and not self._associations.request_received(number, time.monotonic_ns()):
                     return
                 if request is not None:  # with TLS, the process checks the titles
                     calling = request.calling
                     if model.title is not None and request.called != model.title:
-                        await self._turn_away(caller, host, calling, Rejection.CALLED_TITLE)
+                        await self._reject(caller, host, calling, Rejection.CALLED_TITLE)
                         return
                 if calling and not self._rights.may_call(Caller(calling, host)):
-                    await self._turn_away(caller, host, calling, Rejection.CALLING_TITLE)
+                    await self._reject(caller, host, calling, Rejection.CALLING_TITLE)
                     return
                 try:
-                    process = await self._started(intake)
+                    process = await self._ensure_process(intake)
                     if is_over_limit:  # with TLS, only the process can send the rejection
-                        self._refused.add(number)
-                        self._say(host, _refusal("", Rejection.LIMIT))
+                        self._rejected.add(number)
+                        self._log_rejection(host, _rejection_text("", Rejection.LIMIT))
                     else:
                         self._associations.hand_over(number)
-                        self._clients.served(host, plain_host(caller.getsockname()[0]), time.monotonic_ns())
+                        self._clients.record_served(
+                            host, unmap_ipv4(caller.getsockname()[0]), time.monotonic_ns()
+                        )
                     message: Message = {
                         "caller": number,
                         "host": host,
                         "port": port,
-                        "handshake_s": REQUEST_S,
+                        "handshake_s": REQUEST_TIMEOUT_S,
                         "is_one_too_many": is_over_limit,
                         "has_committing_archive": bool(COMMITTING),  # a reload may change this
                     }
                     closing.pop_all()  # the process now owns the socket
                     process.hand_over(caller, message)
                 except LinkError as error:
-                    self._say(host, str(error))
+                    self._log_rejection(host, str(error))
 
-    async def _turn_away(self, caller: socket.socket, host: str, calling: str, rejection: Rejection) -> None:
+    async def _reject(self, caller: socket.socket, host: str, calling: str, rejection: Rejection) -> None:
         """Send a rejection and wait for the caller to disconnect (PS3.8, 9.2.3).
 
         Closing the connection first could cause the rejection to be lost.
         """
-        self._say(host, _refusal(calling, rejection))
-        self._clients.refused(host, "association rejected")
+        self._log_rejection(host, _rejection_text(calling, rejection))
+        self._clients.record_rejection(host, "association rejected")
         number, loop = next(self._numbers), asyncio.get_running_loop()
-        self._refused.add(number)
+        self._rejected.add(number)
         try:
-            async with asyncio.timeout(REQUEST_S):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 await loop.sock_recv(
                     caller, CHUNK_BYTES
                 )  # callers ignore a response that precedes their request
@@ -235,9 +241,9 @@ class DicomReceiver:
         except (OSError, TimeoutError):
             """Nothing more can be sent to this caller."""
         finally:
-            self._refused.discard(number)
+            self._rejected.discard(number)
 
-    def _say(self, host: str, reason: str, topic: str = "") -> None:
+    def _log_rejection(self, host: str, reason: str, topic: str = "") -> None:
         if self._peer_log.is_due(host, topic or reason, time.monotonic_ns()):
             _log.warning(
                 "DICOM association rejected (repeats are not logged)", extra={"peer": host, "reason": reason}
@@ -245,11 +251,11 @@ class DicomReceiver:
 
     # The child process
 
-    async def _started(self, intake: DocumentIntake) -> DicomProcess:
+    async def _ensure_process(self, intake: DocumentIntake) -> DicomProcess:
         async with self._starting:
             process = self._process
             if process is None or process.lost.done():
-                self._forget_callers()
+                self._release_callers()
                 self._reports = 0
                 model = self._model
                 settings: Message = {
@@ -275,12 +281,12 @@ class DicomReceiver:
                 process = DicomProcess(settings, lambda message: self._handle(message, intake))
                 await process.start()
                 self._process = process
-                process.lost.add_done_callback(lambda _lost: self._forget_callers())
+                process.lost.add_done_callback(lambda _lost: self._release_callers())
             return process
 
-    def _forget_callers(self) -> None:
+    def _release_callers(self) -> None:
         self._associations.end_all()
-        self._refused.clear()
+        self._rejected.clear()
 
     async def _end_idle_process(self) -> None:
         idle = 0
@@ -294,9 +300,9 @@ class DicomReceiver:
         """Handle a message from the DICOM process. An object is stored before its sender gets a response."""
         if message.get("tell") == "gone":
             self._associations.end(message["caller"])
-            self._refused.discard(message["caller"])
+            self._rejected.discard(message["caller"])
             if message["reason"]:
-                self._say("", message["reason"])
+                self._log_rejection("", message["reason"])
             return None
         if message.get("tell") == "unwritable":
             if message["reason"] != self.trouble:
@@ -315,15 +321,15 @@ class DicomReceiver:
             return None
         if message.get("tell") == "search":
             if isinstance(intake, DocumentArchive):
-                intake.searched(message["places"], by=message["by"])
+                intake.record_search(message["places"], by=message["by"])
             return None
         if message["ask"] == "fetch":
             return await self._fetch(message, intake)
         if message["ask"] == "step" and not STEP_LISTENERS:
             return {"status": SUCCESS}
-        return {"status": await self.take(Path(message["path"]), by=message["by"])}
+        return {"status": await self.store_file(Path(message["path"]), by=message["by"])}
 
-    async def take(self, path: Path, *, by: str) -> int:
+    async def store_file(self, path: Path, *, by: str) -> int:
         """Store a received file and return the DICOM status for its sender."""
         if self._intake is None:
             return OUT_OF_RESOURCES
@@ -331,7 +337,7 @@ class DicomReceiver:
             await self._intake.accept(_chunks(path), sender=by, is_repetition_possible=True)
         except ValueError as error:
             _log.warning("DICOM object rejected", extra={"from": by, "reason": str(error)})
-            return DOES_NOT_FIT
+            return DOES_NOT_MATCH_CLASS
         except (StorageError, OSError) as error:
             self.trouble = str(error)
             return OUT_OF_RESOURCES
@@ -362,7 +368,7 @@ class DicomReceiver:
         return {"path": str(path)}
 
 
-def _refusal(calling: str, rejection: Rejection) -> str:
+def _rejection_text(calling: str, rejection: Rejection) -> str:
     return f"{calling or 'a caller'} was rejected: {rejection.name.lower().replace('_', ' ')}"
 
 
@@ -383,7 +389,7 @@ async def _peek(caller: socket.socket, size: int) -> bytes:
     caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)  # avoid a wake-up for each byte
     loop.add_reader(caller.fileno(), ready.set)
     try:
-        async with asyncio.timeout(REQUEST_S):
+        async with asyncio.timeout(REQUEST_TIMEOUT_S):
             await ready.wait()
     finally:
         loop.remove_reader(caller.fileno())

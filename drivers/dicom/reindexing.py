@@ -11,7 +11,7 @@ from typing import Final
 
 from drivers.dicom.documents import DicomDocuments
 from drivers.dicom.index import INDEXED
-from gateway.core.document_places import compile_place
+from gateway.core.document_paths import compile_field_path
 from gateway.core.document_transport import ArchivedDocument, DocumentArchive
 from gateway.core.errors import StorageError
 
@@ -20,7 +20,7 @@ _log = logging.getLogger("gateway.documents")
 READER: Final = "the query index"  # the reader's name in the audit log
 
 
-def decoded_again(archive: DocumentArchive, document: ArchivedDocument) -> ArchivedDocument:
+def redecode(archive: DocumentArchive, document: ArchivedDocument) -> ArchivedDocument:
     """Return the document with freshly decoded attributes, unless they are all plain ASCII. Blocks."""
     if all(text.isascii() and "\x1b" not in text for text in document.fields.values()):
         return document
@@ -38,6 +38,6 @@ def decoded_again(archive: DocumentArchive, document: ArchivedDocument) -> Archi
             extra={"document": document.id, "reason": type(error).__name__},
         )
         return document
-    texts = {name: compile_place(kind, name)(data_set, data) for name in INDEXED}
+    texts = {name: compile_field_path(kind, name)(data_set, data) for name in INDEXED}
     fields = {name: text for name, text in texts.items() if text is not None}
     return ArchivedDocument(id=document.id, fields=fields)

@@ -36,36 +36,36 @@ class Rights:
 
     def may_send(self, caller: Caller) -> bool:
         """Return whether the caller may use C-STORE."""
-        return not self._callers or _is_among(self._callers, caller)
+        return not self._callers or _is_listed(self._callers, caller)
 
     def may_search(self, caller: Caller) -> bool:
         """Return whether the caller may use C-FIND, C-GET and C-MOVE."""
-        return _is_among(self._query, caller)
+        return _is_listed(self._query, caller)
 
-    def may_work(self, caller: Caller) -> bool:
+    def may_use_worklist(self, caller: Caller) -> bool:
         """Return whether the caller may query the worklist and report performed procedure steps."""
-        return _is_among(self._worklist, caller)
+        return _is_listed(self._worklist, caller)
 
     def may_call(self, caller: Caller) -> bool:
         """Return whether the caller may use any service, which also permits C-ECHO."""
-        return any(may(caller) for may in (self.may_send, self.may_search, self.may_work))
+        return any(may(caller) for may in (self.may_send, self.may_search, self.may_use_worklist))
 
 
-_Places: TypeAlias = list[ipaddress.IPv4Network | ipaddress.IPv6Network | str]
+_Origins: TypeAlias = list[ipaddress.IPv4Network | ipaddress.IPv6Network | str]
 
 
-def _read(callers: Callers) -> dict[str, _Places]:
-    return {title: [_read_place(str(origin)) for origin in origins] for title, origins in callers.items()}
+def _read(callers: Callers) -> dict[str, _Origins]:
+    return {title: [_parse_origin(str(origin)) for origin in origins] for title, origins in callers.items()}
 
 
-def _read_place(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | str:
+def _parse_origin(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | str:
     try:
         return ipaddress.ip_network(text)
     except ValueError:
         return text.lower()
 
 
-def _is_among(callers: Mapping[str, _Places], caller: Caller) -> bool:
+def _is_listed(callers: Mapping[str, _Origins], caller: Caller) -> bool:
     origins = callers.get(caller.title.strip())
     if not origins:
         return origins is not None

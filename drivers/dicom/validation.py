@@ -12,8 +12,8 @@ from typing import Final
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.character_sets import is_known_character_set
 from drivers.dicom.wire.dataset import CHARACTER_SET, DataSet, read
-from gateway.core.errors import found_and_expected
-from gateway.core.figures import shortened
+from gateway.core.errors import split_found_expected
+from gateway.core.formatting import truncate
 from gateway.core.validation import Finding, Verdict
 
 FORMS: Final = {
@@ -33,7 +33,7 @@ FORMS: Final = {
 """The pattern for one value of each VR, and the description used in findings."""
 _FORMS: Final = {vr: (re.compile(form), expected) for vr, (form, expected) in FORMS.items()}
 _KEYWORDS: Final = {attribute.tag: keyword for keyword, attribute in ATTRIBUTES.items()}
-_STATED: Final = ((0x0002_0002, "SOPClassUID"), (0x0002_0003, "SOPInstanceUID"))
+_HEADER_UIDS: Final = ((0x0002_0002, "SOPClassUID"), (0x0002_0003, "SOPInstanceUID"))
 _NEEDED: Final = ("SOPClassUID", "SOPInstanceUID")
 _USUAL: Final = ("StudyInstanceUID", "SeriesInstanceUID", "Modality", "PatientID", "PatientName")
 UID_MAX: Final = 64
@@ -45,7 +45,7 @@ def validate(data: bytes) -> Verdict:
     try:
         data_set = read(data)
     except ValueError as error:
-        reason, expected = found_and_expected(error)
+        reason, expected = split_found_expected(error)
         return Verdict(
             findings=(Finding(line=0, found=reason, expected=expected or "a DICOM file"),),
             summary="not a DICOM object",
@@ -63,7 +63,7 @@ def _findings(data_set: DataSet) -> Iterator[Finding]:
             yield Finding(
                 line=0, place=keyword, found="nothing", expected="this attribute", is_warning=is_warning
             )
-    for tag, keyword in _STATED:
+    for tag, keyword in _HEADER_UIDS:
         stated, actual = data_set.values(tag, "UI"), data_set.values(*ATTRIBUTES[keyword])
         if stated and actual and stated != actual:
             yield Finding(
@@ -77,7 +77,7 @@ def _findings(data_set: DataSet) -> Iterator[Finding]:
             yield Finding(
                 line=0,
                 place="SpecificCharacterSet",
-                found=_shown(name),
+                found=_format_value(name),
                 expected="a defined term from PS3.3, C.12.1.1.2",
             )
     for tag, element in data_set.elements.items():
@@ -85,18 +85,18 @@ def _findings(data_set: DataSet) -> Iterator[Finding]:
             (attribute.vr for attribute in ATTRIBUTES.values() if attribute.tag == tag), ""
         )
         if vr in _FORMS:
-            yield from _judged(data_set, tag, vr)
+            yield from _check_values(data_set, tag, vr)
 
 
-def _judged(data_set: DataSet, tag: int, vr: str) -> Iterator[Finding]:
+def _check_values(data_set: DataSet, tag: int, vr: str) -> Iterator[Finding]:
     form, expected = _FORMS[vr]
     attribute_name = _KEYWORDS.get(tag, f"({tag >> 16:04X},{tag & 0xFFFF:04X})")
     for value in data_set.values(tag, vr):
         text = str(value)
         if not form.fullmatch(text) or (vr == "UI" and len(text) > UID_MAX):
-            yield Finding(line=0, place=attribute_name, found=_shown(text), expected=expected)
+            yield Finding(line=0, place=attribute_name, found=_format_value(text), expected=expected)
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     text = repr(str(value))
-    return shortened(text, SHOWN_MAX)
+    return truncate(text, SHOWN_MAX)

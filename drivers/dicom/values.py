@@ -27,8 +27,10 @@ def populated_values(data: bytes) -> Iterator[PopulatedValue]:
     """
     data_set = read(data)
     texts = {tag: _texts(data_set, tag) for tag in data_set.elements if tag >= _META_END}
-    encoded = {tag: _encoded(tag, vr, values) for tag, (vr, values) in texts.items() if vr not in _BINARY}
-    encoded[CHARACTER_SET] = _encoded(CHARACTER_SET, "CS", ["ISO_IR 192"])
+    encoded = {
+        tag: _encode_element(tag, vr, values) for tag, (vr, values) in texts.items() if vr not in _BINARY
+    }
+    encoded[CHARACTER_SET] = _encode_element(CHARACTER_SET, "CS", ["ISO_IR 192"])
     for tag, (vr, values) in texts.items():
         keyword = _KNOWN[tag][0] if tag in _KNOWN else ""
         name = keyword or f"({tag >> 16:04X},{tag & 0xFFFF:04X})"
@@ -41,7 +43,7 @@ def populated_values(data: bytes) -> Iterator[PopulatedValue]:
             for span in spans:
                 if (text := value[slice(*span)]).strip():
                     steps = (Step(keyword or f"{tag:08X}", index + 1),)
-                    replaced = partial(_replaced, encoded, (tag, vr, values), index, span)
+                    replaced = partial(_replace_value, encoded, (tag, vr, values), index, span)
                     yield PopulatedValue(f"{name}[{index + 1}]" if index else name, steps, text, replaced)
 
 
@@ -53,7 +55,7 @@ def _texts(data_set: DataSet, tag: int) -> tuple[str, list[str]]:
     return vr, [str(value) for value in data_set.values(tag, vr)]
 
 
-def _replaced(
+def _replace_value(
     encoded: Mapping[int, bytes],
     attribute: tuple[int, str, list[str]],
     index: int,
@@ -66,11 +68,11 @@ def _replaced(
         raise ValueError("expected an attribute that a map can read")
     changed = values.copy()
     changed[index] = values[index][: span[0]] + text + values[index][span[1] :]
-    elements = {**encoded, tag: _encoded(tag, vr, changed)}
+    elements = {**encoded, tag: _encode_element(tag, vr, changed)}
     return _EXPLICIT_HEAD + b"".join(elements[element_tag] for element_tag in sorted(elements))
 
 
-def _encoded(tag: int, vr: str, values: list[str]) -> bytes:
+def _encode_element(tag: int, vr: str, values: list[str]) -> bytes:
     """Encode one element (PS3.5, 7.1.2). Raise ValueError for a number that does not fit its VR."""
     if code := NUMBERS.get(vr):
         try:

@@ -22,7 +22,7 @@ class Identity(NamedTuple):
     series: str = ""
 
 
-def identity_of(document: OutgoingDocument) -> Identity:
+def read_identity(document: OutgoingDocument) -> Identity:
     """Read an object's UIDs. Blocks, and may raise `StorageError`."""
     head = b""
     for chunk in document.chunks():
@@ -80,7 +80,7 @@ class OpenVersions:
             self._open.setdefault(instance, {})[document.id] = version
         return version
 
-    def settle(self, instance: str, document_id: str) -> None:
+    def mark_finished(self, instance: str, document_id: str) -> None:
         """Record that the object was delivered or rejected."""
         versions = self._open.get(instance, {})
         versions.pop(document_id, None)

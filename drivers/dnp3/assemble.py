@@ -26,14 +26,14 @@ from drivers.dnp3.driver import Dnp3Driver
 from drivers.dnp3.intake import Intake
 from drivers.dnp3.keys import UserKey
 from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.place import FAMILIES
+from drivers.dnp3.point_address import FAMILIES
 from drivers.dnp3.poll_settings import PollSettings
 from drivers.dnp3.renewing import Renewals
 from drivers.dnp3.session import make_renewals, make_session, open_authorities, open_keys
 from drivers.dnp3.tag import Dnp3Tag, Dnp3Write, Pulse
 from drivers.dnp3.timekeeping import Procedure
 from drivers.dnp3.transport import (
-    FROM_OUTSTATIONS_MAX,
+    RECEIVED_FRAGMENT_MAX,
     channel_settings,
     link_settings,
     make_endpoint,
@@ -47,14 +47,14 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Operation, TripClose
 from drivers.dnp3.wire.update_keys import Authority
 from gateway.client.commands import CommandExecutor
-from gateway.client.device_health import DeviceHealth, SharedLine
+from gateway.client.device_health import DeviceHealth, SharedLinkState
 from gateway.client.link_keys import limits_of
 from gateway.client.ranges import ranges_of
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import duration_text
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.limit import Limit
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import Sink
@@ -63,8 +63,8 @@ from gateway.pipeline.flow.report import deadband_of
 POLL_NS: Final = 5_000_000_000  # default event poll interval per class
 QUIET_POLL_NS: Final = 60_000_000_000  # default for polled classes when others are unsolicited
 DEADBAND_GROUP: Final = 34
-_WHOLE: Final = 1  # group 34 variation for 16-bit integers
-_SINGLE: Final = 3  # group 34 variation for single-precision floats
+_DEADBAND_16_BIT: Final = 1  # group 34 variation for 16-bit integers
+_DEADBAND_FLOAT: Final = 3  # group 34 variation for single-precision floats
 OPERATIONS: Final = {
     "latch_on": Operation.LATCH_ON,
     "latch_off": Operation.LATCH_OFF,
@@ -107,11 +107,11 @@ class LinkParts(msgspec.Struct, frozen=True):
         count = len(self.remotes)
         descriptions = sorted(
             {
-                _polls_in_words(poll_settings_of(link, _device(outstation.device), ()))
+                _describe_polls(poll_settings_of(link, _device(outstation.device), ()))
                 for outstation in self.remotes
             }
         )
-        return f"{counted(count, 'outstation')} with {points} points; {'; or '.join(descriptions)}"
+        return f"{format_count(count, 'outstation')} with {points} points; {'; or '.join(descriptions)}"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         """Create the driver for this link. Implements `CompiledLink.make_driver`."""
@@ -149,7 +149,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
     """Create the driver for a compiled link. Nothing is opened until `run` is called."""
     link = _link(parts.link)
     is_shared = len(parts.remotes) > 1 and (link.shared_line or link.transport == "serial")
-    settings = channel_settings(link, is_shared=is_shared, fragment_size_max=FROM_OUTSTATIONS_MAX)
+    settings = channel_settings(link, is_shared=is_shared, fragment_size_max=RECEIVED_FRAGMENT_MAX)
     channel = Channel(settings)
     command_channels = {
         outstation.device.name: CommandChannel(
@@ -166,7 +166,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
             link=link_settings(link),
         )
 
-    line = SharedLine()
+    line = SharedLinkState()
 
     def remotes(driver: Dnp3Driver) -> list[Device]:
         return [
@@ -175,7 +175,9 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
                 address=_device(outstation.device).remote,
                 session=command_channels[outstation.device.name].session,
                 intake=command_channels[outstation.device.name].intake,
-                settings=poll_settings_of(link, _device(outstation.device), settings_of(outstation)),
+                settings=poll_settings_of(
+                    link, _device(outstation.device), build_settings_requests(outstation)
+                ),
                 clock=clock,
                 health=DeviceHealth(
                     outstation.device.name,
@@ -183,7 +185,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
                     line=line,
                     silence_ns=link.timeout_ns if is_shared else 0,
                 ),
-                gone=driver.gone,
+                gone=driver.on_outstation_lost,
                 mark=driver.mark,
                 wake=driver.wake,
             )
@@ -222,7 +224,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         sink=sink,
         clock=clock,
         is_dropped=link.transport in {"tcp", "tls"},
-        is_reopened=link.transport in {"tcp", "tls"} and not link.is_called,
+        is_reopened=link.transport in {"tcp", "tls"} and not link.is_listening,
         waits_for_disk=link.acknowledge == "committed",
     )
 
@@ -259,7 +261,7 @@ def _remote(device: DeviceSpec, problems: list[Problem]) -> RemoteParts:
             found = f"{tag.at}, which {tags[first].name} already uses"
             problems.append(Problem((*spec.path, "at"), found, "a separate point"))
         feedback_tag = None if tag.write is None else tag.write.shown_by
-        if feedback_tag is not None and not _can_show(device.tags.get(feedback_tag), tag):
+        if feedback_tag is not None and not _is_valid_feedback(device.tags.get(feedback_tag), tag):
             expected = "a binary or double-bit input tag of the same device, or an analog tag for ao"
             problems.append(Problem((*spec.path, "write", "shown_by"), feedback_tag, expected))
     points = [tag.point for tag in tags]
@@ -267,7 +269,7 @@ def _remote(device: DeviceSpec, problems: list[Problem]) -> RemoteParts:
     return RemoteParts(device, layout, columns)
 
 
-def _can_show(spec: TagSpec | None, written: Dnp3Tag) -> bool:
+def _is_valid_feedback(spec: TagSpec | None, written: Dnp3Tag) -> bool:
     if spec is None or not isinstance(spec.model, Dnp3Tag):
         return False
     is_analog = spec.model.at.family.value_type is ValueType.FLOAT
@@ -312,7 +314,7 @@ def poll_settings_of(
     )
 
 
-def _polls_in_words(settings: PollSettings) -> str:
+def _describe_polls(settings: PollSettings) -> str:
     periods = {
         every: [n for n, period in settings.polls.items() if period == every]
         for every in settings.polls.values()
@@ -333,7 +335,7 @@ def _polls_in_words(settings: PollSettings) -> str:
     return ", ".join([*parts, f"all values {every}"])
 
 
-def settings_of(parts: RemoteParts) -> tuple[tuple[str, Request], ...]:
+def build_settings_requests(parts: RemoteParts) -> tuple[tuple[str, Request], ...]:
     """Return the requests that configure the outstation's event classes and deadbands."""
     tags = [_tag(spec) for spec in parts.device.tags.values()]
     named_requests: list[tuple[str, Request]] = []
@@ -348,8 +350,8 @@ def settings_of(parts: RemoteParts) -> tuple[tuple[str, Request], ...]:
     if bands:
         is_integer = all(value == int(value) and value <= 0xFFFF for _, value in bands)
         values = [int(value) if is_integer else value for _, value in bands]
-        variation = _WHOLE if is_integer else _SINGLE
-        deadbands = codec.indexed(DEADBAND_GROUP, variation, [index for index, _ in bands], values)
+        variation = _DEADBAND_16_BIT if is_integer else _DEADBAND_FLOAT
+        deadbands = codec.indexed_objects(DEADBAND_GROUP, variation, [index for index, _ in bands], values)
         named_requests.append(("deadbands", requests.write_deadbands(deadbands)))
     return tuple(named_requests)
 

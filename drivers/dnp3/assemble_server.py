@@ -11,7 +11,6 @@ from pathlib import Path
 
 import msgspec
 
-from drivers.dnp3.answering import Policy
 from drivers.dnp3.database import StaticData
 from drivers.dnp3.exposed import server_name
 from drivers.dnp3.file_server import FUNCTIONS
@@ -19,16 +18,17 @@ from drivers.dnp3.freezing import Freezer
 from drivers.dnp3.keys import (
     AUTHORITY_EXPECTED,
     EXPECTED,
-    KeyFault,
+    KeyFileError,
     UserKey,
     read_authorities,
     read_keys,
 )
 from drivers.dnp3.line import Line
-from drivers.dnp3.notes import OutstationEvents
+from drivers.dnp3.outstation_events import OutstationEvents
 from drivers.dnp3.outstation_link import Dnp3OutstationLink
-from drivers.dnp3.outstation_parts import OutstationParts, exposure_of, place_points
+from drivers.dnp3.outstation_parts import OutstationParts, compile_outstation, expose_rule_model
 from drivers.dnp3.peer import Master, OutstationState
+from drivers.dnp3.request_handler import Policy
 from drivers.dnp3.server import Dnp3Server, MakeListener
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.transport import channel_settings, link_settings, make_endpoint, open_tls
@@ -86,12 +86,12 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     problems = [
         Problem((*rule.path, "outstation"), named, choice(named, model.outstations))
         for rule in rules
-        if (named := exposure_of(rule).outstation) not in addresses
+        if (named := expose_rule_model(rule).outstation) not in addresses
     ]
     outstations: list[OutstationParts] = []
     for name, local in addresses.items():
-        outstation_rules = [rule for rule in rules if exposure_of(rule).outstation == name]
-        parts, point_problems = place_points(site, name, local, outstation_rules, columns)
+        outstation_rules = [rule for rule in rules if expose_rule_model(rule).outstation == name]
+        parts, point_problems = compile_outstation(site, name, local, outstation_rules, columns)
         outstations.append(parts)
         problems += point_problems
     tls, tls_problems = open_tls(link, model)
@@ -156,8 +156,8 @@ def make_server(
         ),
         is_stream=model.transport in {"tcp", "tls"},
         clock=clock,
-        listener=_listener(name, model, parts.tls, clock) if model.is_called else None,
-        endpoint=None if model.is_called else make_endpoint(name, model, clock=clock, tls=parts.tls),
+        listener=_listener(name, model, parts.tls, clock) if model.is_listening else None,
+        endpoint=None if model.is_listening else make_endpoint(name, model, clock=clock, tls=parts.tls),
         notes=notes,
     )
     security_settings = SecuritySettings(aggressive=model.aggressive_mode == "accept")
@@ -177,7 +177,7 @@ def make_server(
             outputs={
                 (point.family.command, point.index): point for point in outstation.shown if point.is_writable
             },
-            events_of=outstation.events_of(),
+            events_of=outstation.served_points_lookup(),
             policy=policy,
             paths=outstation.files,
             read=server.read,
@@ -246,7 +246,7 @@ def _open_keys(spec: LinkSpec) -> tuple[dict[int, tuple[UserKey, ...]], list[Pro
     path = (*spec.path, "security")
     try:
         keys = read_keys(Path(model.security))
-    except KeyFault as error:
+    except KeyFileError as error:
         return {}, [Problem(path, str(error), EXPECTED)]
     if unknown := sorted(keys.keys() - {master_config.remote for master_config in model.masters.values()}):
         return {}, [
@@ -263,7 +263,7 @@ def _open_authorities(spec: LinkSpec) -> tuple[dict[int, Authority], list[Proble
     path = (*spec.path, "authority")
     try:
         authorities = read_authorities(Path(model.authority))
-    except KeyFault as error:
+    except KeyFileError as error:
         return {}, [Problem(path, str(error), AUTHORITY_EXPECTED)]
     if set(authorities) != {model.local}:
         return {}, [

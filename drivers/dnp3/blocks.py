@@ -9,11 +9,11 @@ from typing import Any
 import msgspec
 
 from drivers.dnp3.quality import Flags
-from drivers.dnp3.shown import ServedPoint, known_flags
+from drivers.dnp3.served_point import ServedPoint, cached_flags
 from drivers.dnp3.wire.terms import STATE
 from gateway.core.batch import Batch
 
-_EACH_BY_ITSELF = frozenset({Flags.NONE, Flags.DOUBLE})
+_CONVERTED_SINGLY = frozenset({Flags.NONE, Flags.DOUBLE})
 
 
 class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -31,18 +31,18 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         """The first point, which represents the properties that all points in the block share."""
         return self.shown[0]
 
-    def said(self, batch: Batch) -> tuple[Sequence[int], Sequence[Any]]:
-        """Return the flags and values of all points, as `ServedPoint.said` does for one."""
+    def flags_and_values(self, batch: Batch) -> tuple[Sequence[int], Sequence[Any]]:
+        """Return the flags and values of all points, as `ServedPoint.to_wire` does for one."""
         first, rows = self.first, self.rows
         kind = first.family.flags
-        if kind in _EACH_BY_ITSELF or first.is_tally:
+        if kind in _CONVERTED_SINGLY or first.is_tally:
             return self._each(batch)
         quality, native = batch.quality, batch.native if first.has_native else None
         if isinstance(quality, tuple) or isinstance(native, tuple):
             qualities, natives = batch.quality_column(), _column(native, batch)
-            flags = [known_flags(qualities[row], kind, natives[row]) for row in rows]
+            flags = [cached_flags(qualities[row], kind, natives[row]) for row in rows]
         else:
-            flags = [known_flags(quality, kind, native)] * len(rows)
+            flags = [cached_flags(quality, kind, native)] * len(rows)
         values: list[Any] = [batch.values[row] for row in rows]
         if kind is Flags.BINARY or kind is Flags.OUTPUT:
             states = [
@@ -60,7 +60,7 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def _each(self, batch: Batch) -> tuple[Sequence[int], Sequence[Any]]:
         qualities, natives = batch.quality_column(), _column(batch.native, batch)
         rows = zip(self.shown, self.rows, strict=True)
-        converted = [point.said(batch.values[row], qualities[row], natives[row]) for point, row in rows]
+        converted = [point.to_wire(batch.values[row], qualities[row], natives[row]) for point, row in rows]
         return [flags for flags, _ in converted], [value for _, value in converted]
 
 
@@ -68,7 +68,7 @@ def _column(native: int | tuple[int | None, ...] | None, batch: Batch) -> tuple[
     return native if isinstance(native, tuple) else (native,) * len(batch.values)
 
 
-def blocks_of(
+def split_into_blocks(
     served: Mapping[int, Sequence[ServedPoint]],
     columns: Sequence[int],
     *,
@@ -86,16 +86,16 @@ def blocks_of(
         if (event_class := class_of(point))
     ]
     blocks = []
-    for _, alike in groupby(entries, key=_treatment):
+    for _, alike in groupby(entries, key=_block_key):
         chosen, rows, classes = zip(*alike, strict=True)
         deadbands = tuple(map(deadband_of, chosen))
         blocks.append(
-            block_of(chosen, rows, event_class=classes[0], deadbands=deadbands if any(deadbands) else None)
+            build_block(chosen, rows, event_class=classes[0], deadbands=deadbands if any(deadbands) else None)
         )
     return tuple(blocks)
 
 
-def block_of(
+def build_block(
     served: Sequence[ServedPoint],
     rows: Sequence[int] | None = None,
     *,
@@ -117,7 +117,7 @@ def block_of(
     )
 
 
-def _treatment(entry: tuple[ServedPoint, int, int]) -> tuple[object, ...]:
+def _block_key(entry: tuple[ServedPoint, int, int]) -> tuple[object, ...]:
     point, _, event_class = entry
     return (
         event_class,

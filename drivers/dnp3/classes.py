@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from drivers.dnp3.database import StaticData
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.wire.event_buffer import CLASSES
 from drivers.dnp3.wire.layouts import CLASSES as CLASS_GROUP
 from drivers.dnp3.wire.objects import Objects
@@ -21,7 +21,7 @@ class Classes:
         self._data: Final = data
         self._assigned: Final[dict[ServedPoint, int]] = {}  # bounded by the number of points
 
-    def of(self, served: ServedPoint) -> int:
+    def event_class(self, served: ServedPoint) -> int:
         """Return a point's event class for this master; 0 means no events."""
         return self._assigned.get(served, served.event_class)
 

@@ -12,13 +12,13 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from drivers.dnp3.control import CAUSES, NATIVE, REFUSALS, Output, control_of, output_value
+from drivers.dnp3.control import CAUSES, NATIVE_PREFIX, STATUS_FAILURES, Output, build_control, output_value
 from drivers.dnp3.intake import Intake
-from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.refusals import control_refused, status_way_out
+from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.rejections import describe_rejected_control, status_hint
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import statuses
-from drivers.dnp3.wire.events import Answered, Event, Failed, Sent
+from drivers.dnp3.wire.events import Event, Failed, ResponseComplete, Sent
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function, Status
@@ -68,7 +68,7 @@ class CommandChannel(NamedTuple):
     intake: Intake
 
 
-class _Asked:
+class _PendingRequest:
     """A command's pending request. It serves as the request token in the session."""
 
     __slots__ = ("end",)
@@ -77,7 +77,7 @@ class _Asked:
         self.end: asyncio.Future[Event] = asyncio.get_running_loop().create_future()
 
 
-class OutstationCommands(DeviceCommands[Target, _Asked]):
+class OutstationCommands(DeviceCommands[Target, _PendingRequest]):
     """The commands of one link.
 
     The driver passes it every response. A selection is represented by its SELECT request.
@@ -85,17 +85,17 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
 
     def __init__(self, *, ways: Mapping[str, CommandChannel], clock: Clock, wake: Callable[[], None]) -> None:
         """`ways` holds the channel of each device. `wake()` is called when there is a request to send."""
-        self._ways: Final = dict(ways)
+        self._channels: Final = dict(ways)
         self._clock: Final = clock
         self._wake: Final = wake
 
     # Events from the driver
 
-    def answered(self, event: Answered) -> None:
+    def on_response(self, event: ResponseComplete) -> None:
         """Complete the request that a response belongs to, if it is a command's."""
         _end(event.token, event)
 
-    def failed(self, event: Failed) -> None:
+    def on_failure(self, event: Failed) -> None:
         """Complete a request that got no response."""
         _end(event.token, event)
 
@@ -109,7 +109,7 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
     def objection(self, target: Target, value: Value) -> str:
         """Return why the value cannot be written to the output, or an empty string if it can."""
         try:
-            control_of(target.output, value)
+            build_control(target.output, value)
         except ValueError as error:
             return str(error)
         return ""
@@ -122,35 +122,35 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
         """Return whether the tag is configured for select-before-operate."""
         return target.mode is Mode.SELECT
 
-    async def select(self, command: Command, target: Target) -> _Asked | CommandResult | None:
+    async def select(self, command: Command, target: Target) -> _PendingRequest | CommandResult | None:
         """Send a SELECT and return the selection or the failure. Return None for a directly operated tag."""
         if target.mode is not Mode.SELECT:
             return None
-        control, pending = control_of(target.output, command.value), _Asked()
-        return await self._ask(command, target, requests.select(control), control, pending) or pending
+        control, pending = build_control(target.output, command.value), _PendingRequest()
+        return await self._request(command, target, requests.select(control), control, pending) or pending
 
     async def operate(
-        self, command: Command, target: Target, selection: _Asked | None
+        self, command: Command, target: Target, selection: _PendingRequest | None
     ) -> CommandResult | None:
         """Operate the output. Return None on success, otherwise the failure."""
-        control = control_of(target.output, command.value)
+        control = build_control(target.output, command.value)
         if selection is not None:
             request = requests.operate(control, selection=selection)
         elif target.mode is Mode.UNANSWERED:
             request = requests.direct_operate_no_ack(control)
         else:
             request = requests.direct_operate(control)
-        failure = await self._ask(command, target, request, control, _Asked())
+        failure = await self._request(command, target, request, control, _PendingRequest())
         if failure is None and target.mode is Mode.UNANSWERED and target.read_back is None:
             return command.result(Outcome.UNKNOWN, "sent without acknowledgement: the result is unknown")
         return failure
 
-    def forget(self, target: Target, selection: _Asked) -> None:
+    def forget(self, target: Target, selection: _PendingRequest) -> None:
         """Release a selection.
 
         DNP3 has no deselect request: the next request cancels it at the outstation.
         """
-        self._ways[target.device].session.release(selection)
+        self._channels[target.device].session.release(selection)
         self._wake()
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
@@ -161,7 +161,7 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
         if feedback is None:
             return None
         return ReadBack(
-            watches=self._ways[target.device].intake.gathered.watches,
+            watches=self._channels[target.device].intake.gathered.watches,
             column=feedback.column,
             expected=(2 if value else 1) if feedback.is_double else value,
             within_ns=feedback.within_ns,
@@ -172,16 +172,16 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
     # Helpers
 
     def _read(self, device: str, points: Objects) -> None:
-        session = self._ways[device].session
+        session = self._channels[device].session
         if session.is_connected and session.capacity() > 0:
-            session.ask(requests.read(points), token=None, urgent=True)
+            session.submit(requests.read(points), token=None, urgent=True)
             self._wake()
 
-    async def _ask(
-        self, command: Command, target: Target, request: Request, control: Objects, pending: _Asked
+    async def _request(
+        self, command: Command, target: Target, request: Request, control: Objects, pending: _PendingRequest
     ) -> CommandResult | None:
         """Send a request and wait for its result. Return None on success or if no response is expected."""
-        session = self._ways[target.device].session
+        session = self._channels[target.device].session
         left_ns = min(command.deadline_monotonic_ns - self._clock.monotonic_ns(), target.timeout_ns)
         if left_ns <= 0:
             return command.result(Outcome.EXPIRED, "expired before it was sent")
@@ -191,7 +191,7 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
         if session.capacity() <= 0:
             reason = f"too many requests are already queued for {target.device}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
-        session.ask(request, token=pending, urgent=True)
+        session.submit(request, token=pending, urgent=True)
         self._wake()
         done, _ = await asyncio.wait([pending.end], timeout=left_ns / 1e9)
         if not done:
@@ -199,8 +199,8 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
                 return command.result(Outcome.EXPIRED, "expired in the queue and was not sent")
             return command.result(Outcome.UNKNOWN, "sent, but the response timed out")
         event = pending.end.result()
-        if isinstance(event, Answered):
-            return _judged(command, request, control, event)
+        if isinstance(event, ResponseComplete):
+            return _result_of_response(command, request, control, event)
         if isinstance(event, Failed):
             outcome = Outcome.UNKNOWN if event.sent else Outcome.REJECTED
             return command.result(
@@ -210,23 +210,25 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
 
 
 def _end(token: object, event: Event) -> None:
-    if isinstance(token, _Asked) and not token.end.done():
+    if isinstance(token, _PendingRequest) and not token.end.done():
         token.end.set_result(event)
 
 
-def _judged(command: Command, request: Request, control: Objects, response: Answered) -> CommandResult | None:
+def _result_of_response(
+    command: Command, request: Request, control: Objects, response: ResponseComplete
+) -> CommandResult | None:
     """Convert a control response to a failure result, or None for success."""
     echoed, is_binary = statuses([control], response.objects), control.group == FAMILIES["bo"].command
     if echoed is not None and echoed[0] is not Status.SUCCESS:
-        outcome, description = REFUSALS[echoed[0]]
+        outcome, description = STATUS_FAILURES[echoed[0]]
         if request.function == Function.SELECT:  # a failed SELECT never changes an output
             outcome = Outcome.REJECTED
-        hint = status_way_out(echoed[0], request.function, is_binary=is_binary)
+        hint = status_hint(echoed[0], request.function, is_binary=is_binary)
         reason = f"{description} ({echoed[0].name})" + (f"; {hint}" if hint else "")
         failure = command.result(outcome, reason, cause=CAUSES.get(echoed[0], RefusalCause.DEVICE))
-        return msgspec.structs.replace(failure, native=f"{NATIVE}{echoed[0].name}")
-    if response.refusal:
-        reason = control_refused(request.function, response.refusal, is_binary=is_binary)
+        return msgspec.structs.replace(failure, native=f"{NATIVE_PREFIX}{echoed[0].name}")
+    if response.rejection:
+        reason = describe_rejected_control(request.function, response.rejection, is_binary=is_binary)
         if echoed is not None and request.function != Function.SELECT:
             return command.result(Outcome.UNKNOWN, f"the control has the status SUCCESS, but: {reason}")
         return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)
@@ -235,4 +237,4 @@ def _judged(command: Command, request: Request, control: Objects, response: Answ
     return None
 
 
-Executor: TypeAlias = CommandExecutor[Target, _Asked]
+Executor: TypeAlias = CommandExecutor[Target, _PendingRequest]

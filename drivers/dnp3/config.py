@@ -8,11 +8,11 @@ from typing import Annotated, Final, Literal, NamedTuple
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.dnp3.link import EventClass, Poll
-from drivers.dnp3.place import INDEX_MAX, Family, parse_place
+from drivers.dnp3.point_address import INDEX_MAX, Family, parse_point_address
 from drivers.dnp3.wiring import StationAddress
 from gateway.config.model import Model
 from gateway.config.models import Device
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 
@@ -35,14 +35,14 @@ def parse_span(value: object) -> Span:
     if isinstance(value, Span):
         return value
     text, dash, last = value.partition("-") if isinstance(value, str) else ("", "", "")
-    address = parse_place(text if dash else value)
+    address = parse_point_address(text if dash else value)
     family, start = address.family, address.index
     if not family.static:
-        raise fault(shown(value), f"readable points: {family}s are only reported as events")
+        raise fault(format_value(value), f"readable points: {family}s are only reported as events")
     if not dash:
         return Span(family, start, start)
     if not (last.isascii() and last.isdigit() and len(last) <= 5 and start <= int(last) <= INDEX_MAX):
-        raise fault(shown(value), f"two indexes with the lower one first, such as {family.key}:0-15")
+        raise fault(format_value(value), f"two indexes with the lower one first, such as {family.key}:0-15")
     return Span(family, start, int(last))
 
 

@@ -13,12 +13,12 @@ from drivers.dnp3.wire.controls import analog_output, crob
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Operation, Status, TripClose
 from gateway.core.command import Outcome, RefusalCause
-from gateway.core.figures import range_text
+from gateway.core.float32 import as_singles, shortest_singles
+from gateway.core.formatting import range_text
 from gateway.core.point import Value
-from gateway.core.single import as_singles, shortest_singles
 
 _SINGLE_VARIATION: Final = 3
-_WHOLE_MAX: Final = {1: (1 << 31) - 1, 2: (1 << 15) - 1}  # for variations 1 and 2 of group 41
+_INTEGER_MAX: Final = {1: (1 << 31) - 1, 2: (1 << 15) - 1}  # for variations 1 and 2 of group 41
 
 
 class Relay(msgspec.Struct, frozen=True, kw_only=True):
@@ -46,7 +46,7 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
     high: float | None = None
 
 
-def control_of(output: Output, value: Value) -> Objects:
+def build_control(output: Output, value: Value) -> Objects:
     """Return the control object that writes a value.
 
     Raises ValueError with a user-facing message if it is invalid.
@@ -69,7 +69,7 @@ def control_of(output: Output, value: Value) -> Objects:
     low, high = output.low, output.high
     if (low is not None and value < low) or (high is not None and value > high):
         raise ValueError(f"found {value!r}, expected {range_text(low, high)}")
-    limit = _WHOLE_MAX.get(output.variation)
+    limit = _INTEGER_MAX.get(output.variation)
     if limit is None:
         rounded = as_singles([value])[0] if output.variation == _SINGLE_VARIATION else float(value)
         return analog_output(output.index, rounded, output.variation)  # as the response will echo it
@@ -85,8 +85,8 @@ def output_value(output: Output, value: Value) -> Value:
     return value
 
 
-NATIVE: Final = "dnp3 "  # prefix of a status in `CommandResult.native`
-REFUSALS: Final[Mapping[Status, tuple[Outcome, str]]] = MappingProxyType(
+NATIVE_PREFIX: Final = "dnp3 "  # prefix of a status in `CommandResult.native`
+STATUS_FAILURES: Final[Mapping[Status, tuple[Outcome, str]]] = MappingProxyType(
     {
         Status.TIMEOUT: (Outcome.REJECTED, "the select timed out before the operate"),
         Status.NO_SELECT: (Outcome.REJECTED, "no matching select"),

@@ -6,35 +6,35 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from drivers.dnp3.identity import ask_attributes, identity_of
-from drivers.dnp3.indications import SelfReport
+from drivers.dnp3.identity import attributes_request, parse_identity
+from drivers.dnp3.indications import IndicationTracker
 from drivers.dnp3.intake import Intake, QualityMark
-from drivers.dnp3.missing import UNREAD, MissingPoints, points_of
+from drivers.dnp3.missing import UNREAD, MissingPoints, affected_points
 from drivers.dnp3.poll_settings import PollSettings
 from drivers.dnp3.reads import Reads
-from drivers.dnp3.refusals import request_refused
+from drivers.dnp3.rejections import describe_rejected_request
 from drivers.dnp3.task import Task, Tasks
 from drivers.dnp3.timekeeping import Timekeeper
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.describe import indication_words
-from drivers.dnp3.wire.events import Answered, Failed, Indicated, Received, Unreadable
+from drivers.dnp3.wire.describe import describe_indications
+from drivers.dnp3.wire.events import Failed, IndicationsChanged, Received, ResponseComplete, Unreadable
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.terms import Indications
 from gateway.client.device_health import DeviceHealth
-from gateway.client.not_understood import NotUnderstood
+from gateway.client.parse_error_log import NotUnderstood
 from gateway.client.timetable import Timetable
 from gateway.client.unmapped_points import GATHER_NS
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("drivers.dnp3")
 
-AGAIN_NS: Final = 60_000_000_000  # retry delay after a rejected integrity poll or time sync
+RETRY_NS: Final = 60_000_000_000  # retry delay after a rejected integrity poll or time sync
 FALLBACK_NS: Final = 10_000_000_000  # poll interval for classes that fail to arrive unsolicited
 FETCH_NS: Final = 5_000_000_000  # minimum interval between polls for indicated events
-READ_AGAIN_NS: Final = 600_000_000_000  # minimum interval between integrity polls caused by unreadable data
-_TROUBLE: Final = Indications.DEVICE_TROUBLE | Indications.CONFIGURATION_CORRUPT
+REREAD_NS: Final = 600_000_000_000  # minimum interval between integrity polls caused by unreadable data
+_ERROR_INDICATIONS: Final = Indications.DEVICE_TROUBLE | Indications.CONFIGURATION_CORRUPT
 
 
 class Device:
@@ -70,7 +70,7 @@ class Device:
         self.intake: Final = intake
         self.health: Final = health  # an integrity poll counts as a scan
         self.events_lost = 0  # number of event buffer overflows reported
-        self.report: Final = SelfReport(session)
+        self.report: Final = IndicationTracker(session)
         self._settings: Final = settings
         self._clock: Final = clock
         self._gone: Final = gone
@@ -82,7 +82,7 @@ class Device:
         self._is_up = False  # the link is open
         self._is_paused = False  # storage is not keeping up
         self._is_set_up = False  # classes and deadbands were sent since its last restart
-        self._distrust = ""  # reason for the last authentication failure
+        self._authentication_error = ""  # reason for the last authentication failure
         self._fetched_ns = 0  # time of the last poll for indicated events
         self._read_again_ns = 0  # earliest time to poll again after unreadable data
         self._unreadable: Final = NotUnderstood(_log, clock=clock, device=name)
@@ -91,7 +91,7 @@ class Device:
             intake.places,
             ask=self._tasks.add,
             mark=lambda places, quality: mark(self, QualityMark(places, quality)),
-            look_again=self._look_again,
+            look_again=self._schedule_missing_points,
         )
         self._reads: Final = Reads(session, self._tasks, self._points, self.health)
 
@@ -110,12 +110,12 @@ class Device:
 
     # --- events from the driver ----------------------------------------------------------------------------
 
-    def connected(self, now_ns: int) -> None:
+    def on_connect(self, now_ns: int) -> None:
         """Run the start-up sequence after the link has come up."""
         self._is_up, self.health.failures_in_row = True, 0
         self._start(now_ns)
 
-    def disconnected(self) -> None:
+    def on_disconnect(self) -> None:
         """Drop all pending tasks and timers after the link has gone down."""
         self._is_up = self.health.is_there = self.delivers = False
         self._timetable.clear()
@@ -145,11 +145,11 @@ class Device:
         if self._is_up and not self._is_paused:
             self._timetable.set("start" if self.health.is_demoted else "integrity", now_ns)
 
-    def received(self, event: Received) -> list[Received | QualityMark]:
+    def on_values(self, event: Received) -> list[Received | QualityMark]:
         """Record received values and events, and return what should be passed to the journal."""
         if isinstance(event.token, Task) and event.token.points is not None:
-            event.token.points.take(event)
-        self._points.heard(event)
+            event.token.points.record(event)
+        self._points.mark_received(event)
         self.delivers = self.delivers or bool(event.objects)
         return [event]
 
@@ -165,12 +165,12 @@ class Device:
         is_read_again = isinstance(event.token, Task) and event.token.points is not None  # an explicit read
         if not is_read_again and self._is_up and not self._is_paused:
             self._timetable.set_by("read again", max(now_ns, self._read_again_ns))
-        affected = points_of(event, self.intake.places)
+        affected = affected_points(event, self.intake.places)
         return [QualityMark(affected, UNREAD)] if affected else []
 
-    def heard(self, now_ns: int) -> None:
+    def record_activity(self, now_ns: int) -> None:
         """Record that the outstation sent an unsolicited response or completed a response."""
-        self._look_for_events(now_ns)
+        self._schedule_event_poll(now_ns)
         if self.intake.unmapped.is_new and "unmapped points" not in self._timetable:
             self._timetable.set("unmapped points", now_ns + GATHER_NS)
         if self.health.answered():
@@ -179,26 +179,26 @@ class Device:
             if self._tasks.current is None:
                 self._start(now_ns)
 
-    def answered(self, event: Answered, now_ns: int) -> None:
+    def on_response(self, event: ResponseComplete, now_ns: int) -> None:
         """Handle the response to one of this device's requests, which may be a rejection."""
-        self.heard(now_ns)
+        self.record_activity(now_ns)
         task = self._tasks.end(event.token)
         if task is None:
             return
-        if event.refusal:
-            self._refused(task, event.refusal, now_ns)
+        if event.rejection:
+            self._on_rejected(task, event.rejection, now_ns)
         else:
             is_trusted = isinstance(self.session, SecureMasterSession) and self.session.has_keys
             reason = self.health.reason
-            if reason.startswith(f"{task.name}:") or (is_trusted and reason == self._distrust):
+            if reason.startswith(f"{task.name}:") or (is_trusted and reason == self._authentication_error):
                 self.health.reason = ""
             self.delivers |= task.points is not None
             task.done(event)
         if task.points is not None:
-            self._points.answered(task.points, is_refused=bool(event.refusal))
-        self._ask()
+            self._points.on_read_complete(task.points, is_refused=bool(event.rejection))
+        self._send_next()
 
-    def failed(self, event: Failed, now_ns: int) -> None:
+    def on_failure(self, event: Failed, now_ns: int) -> None:
         """Handle a request that got no response or an unreadable one."""
         task = self._tasks.end(event.token)
         if not self._is_up:
@@ -207,8 +207,8 @@ class Device:
         if not event.sent or (task is not None and task.is_optional):
             health.failure_count += 1
             if event.sent and task is not None and task.points is not None:
-                self._points.unanswered(task.points)
-            self._ask()
+                self._points.on_read_failed(task.points)
+            self._send_next()
             return
         was_demoted, reason = health.is_demoted, health.reason
         if self._is_paused:  # the cause may be our withheld confirmation
@@ -219,36 +219,36 @@ class Device:
         health.reason = reason  # a single missed response is not reported
         if task is not None and not self._is_paused:
             self._tasks.put_first(task)  # retry
-        self._ask()
+        self._send_next()
 
-    def indicated(self, event: Indicated, now_ns: int) -> None:
+    def on_indications(self, event: IndicationsChanged, now_ns: int) -> None:
         """Handle a change in the outstation's internal indications (IIN)."""
         new = event.indications & ~event.before
         if new & Indications.EVENTS_LOST:
-            self._overflowed(now_ns)
-        set_ns = self._time.told_ns or self._clock.wall_ns()
-        self.report.note_time(event, set_ns if self._clock.is_synchronised() else 0)
-        errors = event.indications & _TROUBLE
+            self._on_overflow(now_ns)
+        set_ns = self._time.synced_ns or self._clock.wall_ns()
+        self.report.track_clock(event, set_ns if self._clock.is_synchronised() else 0)
+        errors = event.indications & _ERROR_INDICATIONS
         if errors:
-            self.health.reason = f"it says: {indication_words(errors)}"
+            self.health.reason = f"it says: {describe_indications(errors)}"
         elif self.health.reason.startswith("it says:"):
             self.health.reason = ""
-        if new & Indications.DEVICE_RESTART and self.report.is_news(Indications.DEVICE_RESTART):
+        if new & Indications.DEVICE_RESTART and self.report.should_handle(Indications.DEVICE_RESTART):
             _log.info("outstation has restarted", extra={"device": self.name})
             self._is_set_up = False
             if not self._is_paused and self.health.is_there:
                 self._start(now_ns)
         elif new & Indications.NEED_TIME and self._settings.sets_time and not self._is_paused:
-            self._tasks.add(self._time.begin())
-            self._timetable.set_by("time", now_ns + AGAIN_NS)
-        self._ask()
+            self._tasks.add(self._time.start())
+            self._timetable.set_by("time", now_ns + RETRY_NS)
+        self._send_next()
 
-    def distrusted(self, reason: str) -> None:
+    def authentication_failed(self, reason: str) -> None:
         """Record a Secure Authentication failure."""
         _log.error(
             "Secure Authentication with the outstation failed", extra={"device": self.name, "reason": reason}
         )
-        self.health.reason = self._distrust = reason
+        self.health.reason = self._authentication_error = reason
 
     def unreachable(self, reason: str, now_ns: int) -> None:
         """Demote the outstation because its link layer is not responding."""
@@ -259,15 +259,15 @@ class Device:
 
     # --- internal indications ------------------------------------------------------------------------------
 
-    def _overflowed(self, now_ns: int) -> None:
-        if not self.report.is_news(Indications.EVENTS_LOST):
+    def _on_overflow(self, now_ns: int) -> None:
+        if not self.report.should_handle(Indications.EVENTS_LOST):
             self._timetable.set_by("read again", max(now_ns, self._read_again_ns))
             return
         self.events_lost += 1
         _log.error("outstation lost events: its buffer overflowed", extra={"device": self.name})
         self.poll()
 
-    def _look_for_events(self, now_ns: int) -> None:
+    def _schedule_event_poll(self, now_ns: int) -> None:
         """Schedule a poll for indicated events that no periodic poll covers."""
         if self._is_paused or not self._is_up:
             return
@@ -291,12 +291,12 @@ class Device:
             if timer == "integrity":
                 self._tasks.add(self._reads.everything())
             elif timer == "read again":
-                self._read_again_ns = now_ns + READ_AGAIN_NS
+                self._read_again_ns = now_ns + REREAD_NS
                 self._tasks.add(self._reads.everything())
             elif timer == "unmapped points":
                 self.intake.unmapped.tell()
             elif timer == "missing points":
-                self._points.ask_again()
+                self._points.retry()
             elif timer == "events":
                 self._fetched_ns = now_ns
                 waiting = self.report.waiting({*self._settings.on_demand, *self._settings.unsolicited})
@@ -310,7 +310,7 @@ class Device:
             else:
                 points = next(points for name, points, _every_ns in self._settings.reads if name == timer)
                 self._tasks.add(self._reads.points(timer, points))
-        self._ask()
+        self._send_next()
 
     # --- requests ------------------------------------------------------------------------------------------
 
@@ -318,41 +318,41 @@ class Device:
         settings = self._settings
         self._tasks.clear()
         self._timetable.clear()
-        self._reads.forget_events()
-        self._points.begin()
+        self._reads.clear_due_classes()
+        self._points.reset()
         self._tasks.add(Task("unsolicited off", requests.disable_unsolicited))
         if self._is_paused:
-            self._ask()
+            self._send_next()
             return
         self._tasks.add(
             Task("restart", self._clear_restart, done=self._restart_cleared),
             *(Task(name, self._setting(request)) for name, request in settings.settings),
-            Task("set up", self._settled),
+            Task("set up", self._mark_set_up),
             self._reads.everything(),
             Task("time", self._need_time),
         )
         if settings.unsolicited:
             self._tasks.add(Task("unsolicited on", self._enable_unsolicited))
         if settings.identifies:
-            self._tasks.add(Task("identity", ask_attributes, tell=self._take_attributes, is_optional=True))
-        settings.begin(self._timetable, now_ns)
-        self._ask()
+            self._tasks.add(Task("identity", attributes_request, tell=self._store_identity, is_optional=True))
+        settings.schedule_polls(self._timetable, now_ns)
+        self._send_next()
 
-    def _ask(self) -> None:
+    def _send_next(self) -> None:
         if not self._is_up:
             return
         next_request = self._tasks.next()
         if next_request is not None:
             task, request = next_request
-            self.session.ask(request, token=task)
+            self.session.submit(request, token=task)
         self._wake()
 
     def _clear_restart(self) -> Request | None:
         is_restarted = self.session.indications & Indications.DEVICE_RESTART
         return requests.clear_restart() if is_restarted else None
 
-    def _restart_cleared(self, _response: Answered) -> None:
-        self.session.settle(Indications.DEVICE_RESTART)
+    def _restart_cleared(self, _response: ResponseComplete) -> None:
+        self.session.mark_handled(Indications.DEVICE_RESTART)
 
     def _setting(self, request: Request) -> Callable[[], Request | None]:
         return lambda: None if self._is_set_up else request
@@ -360,14 +360,14 @@ class Device:
     def _enable_unsolicited(self) -> Request:
         return requests.enable_unsolicited(*self._settings.unsolicited)
 
-    def _settled(self) -> None:
+    def _mark_set_up(self) -> None:
         self._is_set_up = True
 
-    def _look_again(self, after_ns: int) -> None:
+    def _schedule_missing_points(self, after_ns: int) -> None:
         self._timetable.set("missing points", self._clock.monotonic_ns() + after_ns)
 
-    def _take_attributes(self, objects: list[Objects]) -> None:
-        self.health.identity = identity_of(objects) or self.health.identity
+    def _store_identity(self, objects: list[Objects]) -> None:
+        self.health.identity = parse_identity(objects) or self.health.identity
 
     # Time
 
@@ -381,19 +381,19 @@ class Device:
         """Queue a time sync if one is needed, and schedule the next check."""
         every_ns = self._settings.time_every_ns
         if every_ns or not self.report.has_time:
-            self._timetable.set("time", now_ns + (every_ns if self.report.has_time else AGAIN_NS))
-            self._tasks.put_first(self._time.begin())
+            self._timetable.set("time", now_ns + (every_ns if self.report.has_time else RETRY_NS))
+            self._tasks.put_first(self._time.start())
 
     # --- errors --------------------------------------------------------------------------------------------
 
-    def _refused(self, task: Task, errors: Indications, now_ns: int) -> None:
+    def _on_rejected(self, task: Task, errors: Indications, now_ns: int) -> None:
         if task.is_optional or task.name == "unsolicited off":
             return  # not supported, which is harmless
-        if task.name == "time" and errors & Indications.NO_FUNCTION and self._time.use_plain():
-            self._tasks.put_first(self._time.begin())
+        if task.name == "time" and errors & Indications.NO_FUNCTION and self._time.fall_back():
+            self._tasks.put_first(self._time.start())
             return
         self.health.failure_count += 1
-        reason = request_refused(task.name, errors, procedure=self._time.procedure)
+        reason = describe_rejected_request(task.name, errors, procedure=self._time.procedure)
         if reason != self.health.reason:
             _log.warning("outstation rejected a request", extra={"device": self.name, "reason": reason})
         self.health.reason = reason
@@ -401,9 +401,9 @@ class Device:
             for number in self._settings.unsolicited:
                 self._timetable.repeat(f"class{number}", FALLBACK_NS, now_ns)
         elif task.name == "event poll":
-            self._reads.forget_events()  # each class returns to its own schedule
+            self._reads.clear_due_classes()  # each class returns to its own schedule
         elif task.name == "integrity poll":
-            self._timetable.set_by("integrity", now_ns + AGAIN_NS)
+            self._timetable.set_by("integrity", now_ns + RETRY_NS)
 
     def _lose(self, *, is_news: bool) -> None:
         health = self.health

@@ -21,11 +21,11 @@ from drivers.dnp3.task import TASKS, TASKS_MAX
 from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import (
     AcknowledgementDue,
-    Answered,
     Failed,
-    Indicated,
+    IndicationsChanged,
     KeysChanged,
     Received,
+    ResponseComplete,
     Unauthenticated,
     Unreachable,
     Unreadable,
@@ -44,7 +44,7 @@ from gateway.core.wire_counts import WireCounts
 _log = logging.getLogger("drivers.dnp3")
 
 GRACE_NS: Final = 2_000_000_000  # time for a lost link to recover before all values go bad
-BRIEF_NS: Final = 1_000_000_000  # a connection that ends sooner is an error, even if it carried data
+CONNECTION_MIN_NS: Final = 1_000_000_000  # a connection that ends sooner is an error, even if it carried data
 
 
 class Dnp3Driver:
@@ -102,7 +102,7 @@ class Dnp3Driver:
             wake=self.wake,
             waits_for_disk=waits_for_disk,
         )
-        self._alarm: DeadlineTimer | None = None
+        self._timer: DeadlineTimer | None = None
         self._lost: Final = LostValues(sink, clock)
 
     @property
@@ -113,19 +113,19 @@ class Dnp3Driver:
     async def run(self) -> None:
         """Keep the link open until cancelled."""
         now_ns = self._clock.monotonic_ns()
-        self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_alarm)
+        self._timer = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_timer)
         for remote in self._remotes.values():
             self._lost.expect(remote.intake, now_ns + GRACE_NS)
-        self._set_alarm()
+        self._set_timer()
         try:
             if self._renewals is None:
-                await self.endpoint.keep(self)
+                await self.endpoint.keep_connected(self)
                 return
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._renewals.run())
-                await self.endpoint.keep(self)
+                await self.endpoint.keep_connected(self)
         finally:
-            self._alarm.cancel()
+            self._timer.cancel()
 
     # --- status and requests ----------------------------------------------------------------------
 
@@ -183,9 +183,9 @@ class Dnp3Driver:
 
     def read_now(self, device: str) -> None:
         """Poll a device now, reconnecting immediately if necessary."""
-        self.endpoint.hurry()
+        self.endpoint.skip_backoff()
         self.remotes[device].read_now(self._clock.monotonic_ns())
-        self._set_alarm()
+        self._set_timer()
 
     def offline_reason(self, device: str) -> str:
         """Return why a device cannot accept commands now, or an empty string if it can."""
@@ -199,11 +199,11 @@ class Dnp3Driver:
         """Run the start-up sequence of every outstation."""
         self._addressed_before = self.session.addressed
         now_ns = self._opened_ns = self._clock.monotonic_ns()
-        self.session.connected(now_ns)
-        self._writer.connected(now_ns)
+        self.session.on_connect(now_ns)
+        self._writer.on_connect(now_ns)
         for remote in self._remotes.values():
-            remote.connected(now_ns)
-        self._set_alarm()
+            remote.on_connect(now_ns)
+        self._set_timer()
 
     def link_events(self, events: list[StationEvent]) -> None:
         """Handle session events: first each outstation's values as one batch, then the other
@@ -218,20 +218,20 @@ class Dnp3Driver:
                 remote = self._remotes[station_event.session]  # type: ignore[index]  # masters only
                 received = values.setdefault(remote, [])
                 received += (
-                    remote.received(event)
+                    remote.on_values(event)
                     if isinstance(event, Received)
                     else remote.unreadable(event, now_ns)
                 )
             else:
                 others.append(station_event)
         for remote, received in values.items():
-            self._writer.take(remote, received, now_ns)
+            self._writer.submit(remote, received, now_ns)
             if any(isinstance(item, Received) and item.unsolicited for item in received):
-                remote.heard(now_ns)
+                remote.record_activity(now_ns)
             self._lost.heard(remote.intake)
         for station_event in others:
-            self._answer(self._remotes[station_event.session], station_event, now_ns)  # type: ignore[index]  # as above
-        self._set_alarm()
+            self._dispatch(self._remotes[station_event.session], station_event, now_ns)  # type: ignore[index]  # as above
+        self._set_timer()
 
     def link_is_valid(self) -> bool:
         """Return whether a frame of a configured outstation has arrived on this connection."""
@@ -244,58 +244,58 @@ class Dnp3Driver:
         """Handle a lost connection. Outstations will resend unconfirmed events."""
         now_ns = self._clock.monotonic_ns()
         has_responded = any(health.is_there for health in self.devices.values())
-        if self._is_reopened and has_responded and now_ns - self._opened_ns >= BRIEF_NS:
+        if self._is_reopened and has_responded and now_ns - self._opened_ns >= CONNECTION_MIN_NS:
             self.endpoint.reopen(Reopen.AT_ONCE)  # many outstations close idle connections
         if self._delivers():
             self._grace_ns = now_ns + GRACE_NS
-        self._writer.disconnected()
+        self._writer.on_disconnect()
         for remote in self._remotes.values():
-            remote.disconnected()
+            remote.on_disconnect()
             self._lost.expect(remote.intake, now_ns + GRACE_NS)
-        self._set_alarm()
+        self._set_timer()
 
     # --- events -----------------------------------------------------------------------------------
 
-    def _answer(self, remote: Device, station_event: StationEvent, now_ns: int) -> None:
+    def _dispatch(self, remote: Device, station_event: StationEvent, now_ns: int) -> None:
         event = station_event.event
-        if isinstance(event, Indicated):
-            remote.indicated(event, now_ns)
-            remote.heard(now_ns)
+        if isinstance(event, IndicationsChanged):
+            remote.on_indications(event, now_ns)
+            remote.record_activity(now_ns)
         elif isinstance(event, AcknowledgementDue):
-            self._writer.give_up(remote, event, now_ns)
+            self._writer.discard_unconfirmed(remote, event, now_ns)
         elif isinstance(event, Unreachable):
             remote.unreachable(event.reason, now_ns)
         elif isinstance(event, Unauthenticated):
-            remote.distrusted(event.reason)
+            remote.authentication_failed(event.reason)
         elif isinstance(event, KeysChanged):
             if self._renewals is not None:
-                self._renewals.take(station_event.session, event)
-        elif isinstance(event, Answered):
-            self._commands.answered(event)
-            remote.answered(event, now_ns)
+                self._renewals.enqueue(station_event.session, event)
+        elif isinstance(event, ResponseComplete):
+            self._commands.on_response(event)
+            remote.on_response(event, now_ns)
             self._lost.heard(remote.intake)
         elif isinstance(event, Failed):
-            self._commands.failed(event)
-            remote.failed(event, now_ns)
+            self._commands.on_failure(event)
+            remote.on_failure(event, now_ns)
         else:
             self._commands.sent(event)
 
     def mark(self, remote: Device, mark: QualityMark) -> None:
         """Lower the quality of some of an outstation's points, after all values received so far."""
-        self._writer.take(remote, [mark], self._clock.monotonic_ns())
+        self._writer.submit(remote, [mark], self._clock.monotonic_ns())
 
     # --- loss -------------------------------------------------------------------------------------
 
-    def gone(self, remote: Device) -> None:
+    def on_outstation_lost(self, remote: Device) -> None:
         """Mark an outstation's values as lost, and drop the connection if no outstation is responding."""
         self._lost.expect(remote.intake, self._clock.monotonic_ns())
         if self._is_dropped and all(health.is_demoted for health in self.devices.values()):
             self.endpoint.drop(f"no outstation is responding: {remote.health.reason}")
-        self._set_alarm()
+        self._set_timer()
 
     # --- timers -----------------------------------------------------------------------------------
 
-    def _on_alarm(self, now_ns: int) -> None:
+    def _on_timer(self, now_ns: int) -> None:
         try:
             self._writer.on_deadline(now_ns)
             self._lost.on_deadline(now_ns)
@@ -305,11 +305,11 @@ class Dnp3Driver:
                 deadline_ns = remote.deadline_ns()
                 if deadline_ns is not None and deadline_ns <= now_ns:
                     remote.on_deadline(now_ns)
-            self._set_alarm()
+            self._set_timer()
         except Exception as error:  # noqa: BLE001 - re-raised from `run` for the supervisor
             self.endpoint.fail(error)
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         times = self._lost.deadline_ns, self._writer.deadline_ns
         deadlines = [at_ns for at_ns in times if at_ns is not None]
         if self._renewals is not None:
@@ -318,5 +318,5 @@ class Dnp3Driver:
             deadline_ns = remote.deadline_ns()
             if deadline_ns is not None:
                 deadlines.append(deadline_ns)
-        if self._alarm is not None:
-            self._alarm.set(min(deadlines, default=None))
+        if self._timer is not None:
+            self._timer.set(min(deadlines, default=None))

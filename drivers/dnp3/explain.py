@@ -1,10 +1,12 @@
-"""Traces how a tag's objects become a value, and how a written value becomes requests. See `core/way.py`."""
+"""Traces how a tag's objects become a value, and how a written value becomes requests. See
+`core/explain_steps.py`.
+"""
 
 from __future__ import annotations
 
 from drivers.dnp3.assemble import LinkParts, RemoteParts, make_intake, write_targets
 from drivers.dnp3.command import Mode
-from drivers.dnp3.control import control_of
+from drivers.dnp3.control import build_control
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
@@ -15,10 +17,10 @@ from drivers.dnp3.wire.terms import Function
 from gateway.client.link_keys import limits_of
 from gateway.core.batch import Cause
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.limit import judged
+from gateway.core.explain_steps import Read, Step
+from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.core.way import Read, Step
 
 _REQUESTS = {
     Mode.SELECT: (Function.SELECT, Function.OPERATE),
@@ -32,12 +34,12 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
 
     Raises ValueError.
     """
-    remote, model = _place(parts, device, tag)
+    remote, model = _find_tag(parts, device, tag)
     family = model.at.family
-    objects = _objects_of(data, model)
+    objects = _decode_tag_objects(data, model)
     limits = limits_of(remote.device, remote.layout)
     intake = make_intake(remote, limits={})
-    intake.take(objects, cause=Cause.INTERROGATION, has_time=True, received_ns=0, monotonic_ns=0)
+    intake.add(objects, cause=Cause.INTERROGATION, has_time=True, received_ns=0, monotonic_ns=0)
     column = remote.layout.index[tag]
     rows = [row for batch in intake.gathered.batches(received_ns=0, monotonic_ns=0) for row in batch.rows()]
     _point, value, quality, _time = next(row for row in rows if row[0] is remote.layout.points[column])
@@ -46,7 +48,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
         Step(name="objects", how=describe_objects(objects), value=data.hex(" ")),
         Step(name=str(family), how=describe(quality), value=displayed),
     ]
-    return Read(steps, *judged(value, quality, limits.get(column)))
+    return Read(steps, *apply_limit(value, quality, limits.get(column)))
 
 
 # as every driver has it
@@ -58,11 +60,11 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
 # nothing depends on what is there
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:  # noqa: ARG001
     """Return the requests that a write sends: the select, if any, and the operate. Raises ValueError."""
-    remote, _ = _place(parts, device, tag)
+    remote, _ = _find_tag(parts, device, tag)
     target = dict(write_targets(remote)).get((device, tag))
     if target is None:
         raise ValueError(f"found the read-only tag {device}/{tag}, expected a tag with write:")
-    control = codec.encode_one(control_of(target.output, value))
+    control = codec.encode_one(build_control(target.output, value))
     steps = []
     for sequence, function in enumerate(_REQUESTS[target.mode]):
         octets = fragments.encode(Fragment(function, sequence, control))
@@ -71,7 +73,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     return steps
 
 
-def _objects_of(data: bytes, tag: Dnp3Tag) -> Objects:
+def _decode_tag_objects(data: bytes, tag: Dnp3Tag) -> Objects:
     family = tag.at.family
     groups = [group for group in (family.static, family.events) if group]
     expected = f"an object header of group {' or '.join(map(str, groups))} with point {tag.at.index} in it"
@@ -86,7 +88,7 @@ def _objects_of(data: bytes, tag: Dnp3Tag) -> Objects:
     raise ValueError(f"found {description}, expected {expected}")
 
 
-def _place(parts: CompiledLink, device: str, tag: str) -> tuple[RemoteParts, Dnp3Tag]:
+def _find_tag(parts: CompiledLink, device: str, tag: str) -> tuple[RemoteParts, Dnp3Tag]:
     assert isinstance(parts, LinkParts)
     remote = next(candidate for candidate in parts.remotes if candidate.device.name == device)
     model = remote.device.tags[tag].model

@@ -8,25 +8,25 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field
 
-from drivers.dnp3.place import Family, PlaceField
+from drivers.dnp3.point_address import Family, PointAddressField
 from drivers.dnp3.wire.files import NAME_SIZE_MAX
 from gateway.config.model import Name
 from gateway.config.models import Exposed, Exposure
-from gateway.config.scalars import one_of
+from gateway.config.scalars import format_choices
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-_OF_COUNTERS: Final = (1, 2, 5, 6)
+_COUNTER_VARIATIONS: Final = (1, 2, 5, 6)
 VARIATIONS: Final[Mapping[int, tuple[int, ...]]] = MappingProxyType(
     {
-        1: (1, 2), 3: (1, 2), 10: (1, 2), 20: _OF_COUNTERS, 21: (*_OF_COUNTERS, 9, 10),
+        1: (1, 2), 3: (1, 2), 10: (1, 2), 20: _COUNTER_VARIATIONS, 21: (*_COUNTER_VARIATIONS, 9, 10),
         30: (1, 2, 3, 4, 5, 6), 31: (1, 2, 3, 4, 5, 6, 7, 8), 40: (1, 2, 3, 4),
-        2: (1, 2, 3), 4: (1, 2, 3), 11: (1, 2), 22: _OF_COUNTERS, 23: _OF_COUNTERS,
+        2: (1, 2, 3), 4: (1, 2, 3), 11: (1, 2), 22: _COUNTER_VARIATIONS, 23: _COUNTER_VARIATIONS,
         32: (1, 2, 3, 4, 5, 6, 7, 8), 33: (1, 2, 3, 4, 5, 6, 7, 8), 42: (1, 2, 3, 4, 5, 6, 7, 8),
     }
 )  # fmt: skip
 """The supported variations by group. Delta counters are not supported; a string's variation is its length."""
-_FAVOURITES: Final = MappingProxyType(
+_DEFAULT_VARIATIONS: Final = MappingProxyType(
     {
         1: 2,
         3: 2,
@@ -48,7 +48,7 @@ _FAVOURITES: Final = MappingProxyType(
         43: 3,
     }
 )  # default variations: with flags, and with time for events
-_OF_FRACTIONS: Final = MappingProxyType({30: 5, 31: 7, 40: 3, 32: 7, 33: 7, 42: 7, 43: 7})
+_FLOAT_VARIATIONS: Final = MappingProxyType({30: 5, 31: 7, 40: 3, 32: 7, 33: 7, 42: 7, 43: 7})
 _CLASSES: Final = MappingProxyType({"bi": 1, "dbi": 1, "bo": 1, "os": 1, "ai": 2, "ao": 2, "fai": 2})
 FROZEN: Final = "frozen"  # kind of extra event for counters
 COMMANDED: Final = "commanded"  # kind of extra event for outputs
@@ -57,12 +57,12 @@ FILES_MAX: Final = 256
 OCTETS_MAX: Final = 255  # maximum length of an octet string
 
 
-def favourite(group: int, kind: ValueType) -> int:
+def default_variation(group: int, kind: ValueType) -> int:
     """Return the default variation of a group that represents the value type without loss; 0 for octet
     strings.
     """
-    integer_variation = _FAVOURITES.get(group, 0)
-    return _OF_FRACTIONS.get(group, integer_variation) if kind is ValueType.FLOAT else integer_variation
+    integer_variation = _DEFAULT_VARIATIONS.get(group, 0)
+    return _FLOAT_VARIATIONS.get(group, integer_variation) if kind is ValueType.FLOAT else integer_variation
 
 
 def default_class(family: Family) -> int:
@@ -94,7 +94,7 @@ class Dnp3Exposure(Exposure):
 
     def signal(self, exposed: Exposed) -> dict[str, str]:
         assert isinstance(exposed, Dnp3Exposed)
-        return {"address": str(exposed.at), "class": str(exposed.own_class)}
+        return {"address": str(exposed.at), "class": str(exposed.effective_class)}
 
 
 def server_name(link: str, outstation: str) -> str:
@@ -105,7 +105,7 @@ def server_name(link: str, outstation: str) -> str:
 class Dnp3Exposed(Exposed):
     """One exposed point of an outstation."""
 
-    at: PlaceField = Field(
+    at: PointAddressField = Field(
         description="Point type and 0-based index: `bi:4` binary input, `dbi` double-bit input, `bo` binary "
         "output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` frozen analog input, `ao` "
         "analog output, `os` octet string."
@@ -176,13 +176,13 @@ class Dnp3Exposed(Exposed):
     )
 
     @property
-    def own_class(self) -> int:
+    def effective_class(self) -> int:
         """The configured event class, or the default for the point type."""
         return default_class(self.at.family) if self.event_class is None else self.event_class
 
     @property
     def has_events(self) -> bool:
-        return self.own_class > 0
+        return self.effective_class > 0
 
     @property
     def is_switch(self) -> bool:
@@ -199,7 +199,7 @@ class Dnp3Exposed(Exposed):
 
     def class_of(self, kind: str) -> int:
         """Return the event class for one of `notes`, or for value changes if it is empty."""
-        return {"": self.own_class, FROZEN: self.frozen_class, COMMANDED: self.command_class}[kind]
+        return {"": self.effective_class, FROZEN: self.frozen_class, COMMANDED: self.command_class}[kind]
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
@@ -231,5 +231,7 @@ class Dnp3Exposed(Exposed):
 def _variation_problems(key: str, variation: int | None, family: Family, group: int) -> Iterable[Problem]:
     supported = VARIATIONS.get(group, ())
     if variation is not None and variation not in supported:
-        expected = one_of(map(str, supported)) if supported else f"no {key}: it is the length of the text"
+        expected = (
+            format_choices(map(str, supported)) if supported else f"no {key}: it is the length of the text"
+        )
         yield Problem((key,), f"{variation} for {family}s, which are group {group}", expected)

@@ -16,7 +16,7 @@ from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire import files
 from drivers.dnp3.wire.file_transfer import FILE_SIZE_MAX
 from drivers.dnp3.wire.files import Block, BlockState, Command, Entry, FileStatus, Mode, State
-from drivers.dnp3.wire.objects import Objects, sized
+from drivers.dnp3.wire.objects import Objects, sized_objects
 from drivers.dnp3.wire.terms import Function
 from gateway.core.errors import RemoteProtocolError
 from gateway.disk.exchange import read_or_log
@@ -33,7 +33,7 @@ Read: TypeAlias = Callable[[Callable[[], Any]], Coroutine[Any, Any, Any]]
 """A function that runs a blocking callable outside the event loop."""
 
 
-class _Open(msgspec.Struct):
+class _OpenFile(msgspec.Struct):
     data: bytes
     block_size: int
 
@@ -46,14 +46,14 @@ class FileServer:
         self._paths: Final = paths
         self._read: Final = read
         self._block_size_max: Final = fragment_size - _OVERHEAD
-        self._open: dict[int, _Open] = {}  # at most OPEN_MAX
+        self._open: dict[int, _OpenFile] = {}  # at most OPEN_MAX
         self._handles: Final = count(1)
 
     def close(self) -> None:
         """Close all open files after the master has disconnected."""
         self._open.clear()
 
-    async def answer(self, function: int, objects: list[Objects]) -> list[Objects] | None:
+    async def respond(self, function: int, objects: list[Objects]) -> list[Objects] | None:
         """Return the response objects for a request in `FUNCTIONS`, or None if it is not a valid file
         request.
         """
@@ -65,18 +65,18 @@ class FileServer:
             request = files.decode(objects[0].variation, objects[0].columns[0][0])
         except RemoteProtocolError:
             return None
-        response = await self._answer(function, request)
+        response = await self._handle(function, request)
         return (
             None
             if response is None
-            else [sized(GROUP, files.VARIATIONS[type(response)], files.encode(response))]
+            else [sized_objects(GROUP, files.VARIATIONS[type(response)], files.encode(response))]
         )
 
-    async def _answer(self, function: int, request: files.Object) -> files.Object | None:
+    async def _handle(self, function: int, request: files.Object) -> files.Object | None:
         if isinstance(request, Command) and function == Function.OPEN_FILE:
             return await self._open_file(request)
         if isinstance(request, Command) and function == Function.DELETE_FILE:
-            return _refusal(request, FileStatus.PERMISSION_DENIED)
+            return _error_state(request, FileStatus.PERMISSION_DENIED)
         if isinstance(request, Block) and function == Function.READ:
             return self._block(request)
         if isinstance(request, State) and function == Function.CLOSE_FILE:
@@ -85,20 +85,24 @@ class FileServer:
             return State(request.handle, 0, 0, request.request, status)
         if isinstance(request, Entry) and function == Function.GET_FILE_INFO:
             entry = await self._read(lambda: self._entry(request.name))
-            return _refusal(request, FileStatus.FILE_NOT_FOUND) if entry is None else _for(request, entry)
+            return (
+                _error_state(request, FileStatus.FILE_NOT_FOUND)
+                if entry is None
+                else _with_request_id(request, entry)
+            )
         return None
 
     async def _open_file(self, request: Command) -> State:
         if request.mode != Mode.READ:
-            return _refusal(request, FileStatus.PERMISSION_DENIED)
+            return _error_state(request, FileStatus.PERMISSION_DENIED)
         if len(self._open) >= OPEN_MAX:
-            return _refusal(request, FileStatus.TOO_MANY_OPEN)
+            return _error_state(request, FileStatus.TOO_MANY_OPEN)
         data = await self._read(lambda: self._data(request.name))
         if data is None:
-            return _refusal(request, FileStatus.FILE_NOT_FOUND)
+            return _error_state(request, FileStatus.FILE_NOT_FOUND)
         handle = next(self._handles)
         block_size = max(1, min(request.block_size or self._block_size_max, self._block_size_max))
-        self._open[handle] = _Open(data, block_size)
+        self._open[handle] = _OpenFile(data, block_size)
         return State(handle, len(data), block_size, request.request, FileStatus.SUCCESS)
 
     def _block(self, request: Block) -> Block | BlockState:
@@ -136,9 +140,9 @@ class FileServer:
         )
 
 
-def _for(request: Entry, entry: Entry) -> Entry:
+def _with_request_id(request: Entry, entry: Entry) -> Entry:
     return entry._replace(request=request.request)
 
 
-def _refusal(request: Command | Entry, status: FileStatus) -> State:
+def _error_state(request: Command | Entry, status: FileStatus) -> State:
     return State(0, 0, 0, request.request, status)

@@ -10,8 +10,8 @@ from typing import Final
 import msgspec
 
 from drivers.dnp3.database import StaticData
-from drivers.dnp3.notes import OutstationEvents
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.outstation_events import OutstationEvents
+from drivers.dnp3.served_point import ServedPoint
 from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -19,7 +19,7 @@ from gateway.core.errors import StorageError
 _log = logging.getLogger("gateway.dnp3")
 
 EVERY_NS_MIN: Final = 1_000_000_000
-_LOOK_S: Final = 1.0  # maximum sleep, because the wall clock may be adjusted
+_POLL_S: Final = 1.0  # maximum sleep, because the wall clock may be adjusted
 
 
 class _Plan(msgspec.Struct):
@@ -39,13 +39,13 @@ class Freezer:
         self._has_changed: Final = asyncio.Event()
 
     def freeze(self, chosen: Sequence[ServedPoint]) -> list[ServedPoint]:
-        """Freeze counters now. Resettable counters are not frozen but returned, for `freeze_tallies`."""
+        """Freeze counters now. Resettable counters are not frozen but returned, for `freeze_resettable`."""
         resettable = [point for point in chosen if point.is_tally]
         if len(resettable) < len(chosen):
             self._data.freeze([point for point in chosen if not point.is_tally])
         return resettable
 
-    async def freeze_tallies(self, resettable: Sequence[ServedPoint], *, clear: bool = False) -> bool:
+    async def freeze_resettable(self, resettable: Sequence[ServedPoint], *, clear: bool = False) -> bool:
         """Freeze resettable counters and persist the values. With `clear`, also reset them to 0.
 
         Return False if clearing failed, in which case nothing has changed.
@@ -74,7 +74,7 @@ class Freezer:
         now_ns = self._clock.wall_ns()
         if 0 < every_ns < EVERY_NS_MIN or (not every_ns and at_ns < now_ns):
             return False
-        self.forget(chosen)
+        self.unschedule(chosen)
         plan = _Plan(at_ns, every_ns, list(chosen))
         if plan.due_ns < now_ns:
             plan.due_ns = _next_ns(plan, now_ns)
@@ -82,7 +82,7 @@ class Freezer:
         self._has_changed.set()
         return True
 
-    def forget(self, chosen: Sequence[ServedPoint]) -> None:
+    def unschedule(self, chosen: Sequence[ServedPoint]) -> None:
         """Cancel all scheduled freezes of these counters."""
         removed = frozenset(chosen)
         for plan in self._plans:
@@ -96,13 +96,13 @@ class Freezer:
             due = [plan for plan in self._plans if plan.due_ns <= now_ns]
             for plan in due:
                 if resettable := self.freeze(plan.points):
-                    await self.freeze_tallies(resettable)
+                    await self.freeze_resettable(resettable)
                 if plan.every_ns:
                     plan.due_ns = _next_ns(plan, now_ns)
             self._plans = [plan for plan in self._plans if plan.due_ns > now_ns]
             self._has_changed.clear()
             left_ns = [max(0, plan.due_ns - self._clock.wall_ns()) for plan in self._plans]
-            wait_s = min(_LOOK_S, min(left_ns) / 1e9) if left_ns else None
+            wait_s = min(_POLL_S, min(left_ns) / 1e9) if left_ns else None
             await wait_at_most(wait_s, self._has_changed)
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.attributes import ALL, NAMES, value_of
+from drivers.dnp3.wire.attributes import ALL, NAMES, decode_value
 from drivers.dnp3.wire.layouts import ATTRIBUTES
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
@@ -16,16 +16,16 @@ from drivers.dnp3.wire.objects import Objects
 SHOWN: Final = (252, 250, 248, 243, 242, 247, 245)
 
 
-def ask_attributes() -> Request:
+def attributes_request() -> Request:
     """Return a request for all device attributes, since the supported ones vary by device."""
     return requests.read(codec.span(ATTRIBUTES, 0, 0, ALL))
 
 
-def identity_of(objects: Iterable[Objects]) -> dict[str, str]:
+def parse_identity(objects: Iterable[Objects]) -> dict[str, str]:
     """Return the names and values of the reported attributes, in the order of `SHOWN`."""
     values: dict[int, str] = {}
     for header in objects:
         if header.group == ATTRIBUTES and header.variation in SHOWN and header.columns and header.columns[0]:
-            value = value_of(header.columns[0][0], header.columns[1][0])
+            value = decode_value(header.columns[0][0], header.columns[1][0])
             values[header.variation] = value.hex(" ") if isinstance(value, bytes) else str(value)
     return {NAMES[number]: values[number] for number in SHOWN if number in values}

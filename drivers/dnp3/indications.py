@@ -6,7 +6,7 @@ from collections.abc import Collection
 from types import MappingProxyType
 from typing import Final
 
-from drivers.dnp3.wire.events import Indicated
+from drivers.dnp3.wire.events import IndicationsChanged
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.terms import Indications
 
@@ -16,13 +16,13 @@ _WAITING: Final = MappingProxyType(
 )
 
 
-class SelfReport:
+class IndicationTracker:
     """The state derived from one outstation's internal indications."""
 
     def __init__(self, session: MasterSession) -> None:
         self.dated_from_ns = 0  # when its clock was set; earlier timestamps are unreliable
         self._session: Final = session
-        self._standing = Indications(0)  # bits that stay set despite being handled
+        self._stuck = Indications(0)  # bits that stay set despite being handled
         self._was_without_time = False  # it restarted and its clock has not been set since
 
     @property
@@ -30,17 +30,17 @@ class SelfReport:
         """Whether the outstation's clock is valid, that is, NEED_TIME is not set."""
         return not self._session.indications & Indications.NEED_TIME
 
-    def is_news(self, indication: Indications) -> bool:
+    def should_handle(self, indication: Indications) -> bool:
         """Return False if an indication has stayed set twice despite being handled, so that it is stuck.
 
         The first repeat may be real: the outstation can restart again before the cleared bit was ever seen.
         """
         is_still_set = not self._session.cleared & indication
-        is_news = not (is_still_set and self._standing & indication)
-        self._standing = self._standing | indication if is_still_set else self._standing & ~indication
+        is_news = not (is_still_set and self._stuck & indication)
+        self._stuck = self._stuck | indication if is_still_set else self._stuck & ~indication
         return is_news
 
-    def note_time(self, event: Indicated, set_ns: int) -> None:
+    def track_clock(self, event: IndicationsChanged, set_ns: int) -> None:
         """Track when the outstation's clock became valid.
 
         `set_ns` is the wall-clock time at which it was set, or 0 if the gateway's clock is not synchronised.

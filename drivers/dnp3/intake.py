@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 
-from drivers.dnp3.place import FAMILIES, FAMILY_OF, Family
+from drivers.dnp3.point_address import FAMILIES, FAMILY_OF, Family
 from drivers.dnp3.reading import read_values
-from drivers.dnp3.timestamps import DOUBTED, times_ns
+from drivers.dnp3.timestamps import UNSYNCHRONISED_TIME, times_ns
 from drivers.dnp3.wire.objects import Objects
-from gateway.client.event_batcher import EventBatcher, chosen, each
+from gateway.client.event_batcher import EventBatcher, each, select_rows
 from gateway.client.unmapped_points import UnmappedPoints
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
@@ -58,7 +58,7 @@ class Intake:
         self.places: Final = {family.key: dict(places.get(family.key, {})) for family in FAMILIES.values()}
         self._own_types: Final = dict(own_types or {})
 
-    def take(
+    def add(
         self,
         objects: Objects,
         *,
@@ -82,7 +82,7 @@ class Intake:
         self.gathered.begin(cause, received_ns=received_ns, monotonic_ns=monotonic_ns)
         columns = [*map(self.places[family.key].get, objects.indexes)]
         read = read_values(family, objects)
-        values = self._typed(family, read.values, columns)
+        values = self._convert_values(family, read.values, columns)
         count = len(columns)
         quality, native = each(read.quality, count), each(read.native, count)
         if family.key not in _NO_NUMBERS and family.value_type is not ValueType.FLOAT:
@@ -93,16 +93,20 @@ class Intake:
             pairs = zip(objects.indexes, columns, strict=True)
             self.unmapped.note([index for index, column in pairs if column is None], family.key)
         if None in columns or cause is Cause.CYCLIC:
-            rows = self._kept(columns, values, quality, cause)
-            columns, values, quality = chosen(columns, rows), chosen(values, rows), chosen(quality, rows)
-            native, times = chosen(native, rows), chosen(times, rows)
+            rows = self._rows_to_keep(columns, values, quality, cause)
+            columns, values, quality = (
+                select_rows(columns, rows),
+                select_rows(values, rows),
+                select_rows(quality, rows),
+            )
+            native, times = select_rows(native, rows), select_rows(times, rows)
         self.gathered.add(
             columns,  # type: ignore[arg-type]  # None was filtered out
             values=values,
             quality=quality,
             native=native,
             times=times,
-            doubts=_doubts(objects, times, has_time=has_time, dated_from_ns=dated_from_ns),
+            doubts=_time_qualities(objects, times, has_time=has_time, dated_from_ns=dated_from_ns),
         )
 
     def mark(self, mark: QualityMark, *, received_ns: int, monotonic_ns: int) -> None:
@@ -120,7 +124,7 @@ class Intake:
         """Return a batch that marks all points as lost, because the outstation is unreachable."""
         return self.gathered.lost(received_ns=received_ns, monotonic_ns=monotonic_ns)
 
-    def _kept(
+    def _rows_to_keep(
         self, columns: Sequence[int | None], values: Sequence[Value], quality: Sequence[Quality], cause: Cause
     ) -> list[int]:
         """Return the rows to pass on: those of mapped points, and for cyclic polls only those
@@ -133,7 +137,7 @@ class Intake:
             and (cause is not Cause.CYCLIC or self.gathered.is_news(column, values[row], quality[row]))
         ]
 
-    def _typed(
+    def _convert_values(
         self, family: Family, values: Sequence[Value], columns: Sequence[int | None]
     ) -> Sequence[Value]:
         """Convert values to their tags' types.
@@ -161,7 +165,7 @@ def _times(objects: Objects) -> list[int | None]:
     return [] if times_ms is None else times_ns(times_ms)
 
 
-def _doubts(
+def _time_qualities(
     objects: Objects, times: Sequence[int | None], *, has_time: bool, dated_from_ns: int
 ) -> Sequence[Quality]:
     """Return the quality of each timestamp.
@@ -169,9 +173,9 @@ def _doubts(
     A missing one is good, because the gateway's time is used instead.
     """
     if not has_time or (objects.common is not None and not objects.common.synchronized):
-        return [q.GOOD if time is None else DOUBTED for time in times]
+        return [q.GOOD if time is None else UNSYNCHRONISED_TIME for time in times]
     if dated_from_ns:
-        return [q.GOOD if time is None or time >= dated_from_ns else DOUBTED for time in times]
+        return [q.GOOD if time is None or time >= dated_from_ns else UNSYNCHRONISED_TIME for time in times]
     return (q.GOOD,) * len(times)
 
 

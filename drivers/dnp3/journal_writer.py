@@ -18,14 +18,14 @@ from drivers.dnp3.task import Task
 from drivers.dnp3.wire.events import AcknowledgementDue, Received
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.terms import Indications
+from gateway.client.backpressure_buffer import HeldBack
 from gateway.client.commit_acknowledger import CommitAcknowledger
-from gateway.client.held_back import HeldBack
 from gateway.core.batch import Cause
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
 
-PATIENCE_NS: Final = 30_000_000_000
+PAUSE_TIMEOUT_NS: Final = 30_000_000_000
 """The time after which polling resumes even though earlier data is not yet on disk.
 
 If the journal has failed and live values bypass it (`on_failure: live_only`), that data never will be.
@@ -43,7 +43,7 @@ HELD: Final = Bound(
 )
 
 
-class _Held(msgspec.Struct, frozen=True, eq=False):
+class _BufferedResponse(msgspec.Struct, frozen=True, eq=False):
     remote: Device
     received: Received | QualityMark
 
@@ -70,8 +70,8 @@ class JournalWriter:
         self._remotes: Final = tuple(remotes)
         self._wake: Final = wake
         self._waits_for_disk: Final = waits_for_disk
-        self._held: Final[HeldBack[_Held]] = HeldBack(link, sink, most=HELD_MAX)
-        self._unsafe: Final[dict[Device, CommitAcknowledger[list[int]]]] = {
+        self._held: Final[HeldBack[_BufferedResponse]] = HeldBack(link, sink, most=HELD_MAX)
+        self._uncommitted: Final[dict[Device, CommitAcknowledger[list[int]]]] = {
             remote: CommitAcknowledger(partial(self._confirm, remote.session)) for remote in remotes
         }
         self._paused_ns: int | None = None  # when polling was paused
@@ -85,14 +85,14 @@ class JournalWriter:
         """Return the depth of the queue of buffered responses."""
         return HELD.at(len(self._held), HELD_MAX, self._held.dropped)
 
-    def take(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
+    def submit(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
         """Write or buffer one outstation's values and quality marks, in order."""
         if not self._held.must_wait():
             self._put(remote, received, now_ns)
-        elif not self._held.add([_Held(remote, item) for item in received], now_ns):
+        elif not self._held.add([_BufferedResponse(remote, item) for item in received], now_ns):
             self._pause(now_ns)  # all values are polled again on resume
 
-    def give_up(self, remote: Device, event: AcknowledgementDue, now_ns: int) -> None:
+    def discard_unconfirmed(self, remote: Device, event: AcknowledgementDue, now_ns: int) -> None:
         """Discard a buffered response that was not confirmed in time, and pause.
 
         The outstation will resend it.
@@ -107,12 +107,12 @@ class JournalWriter:
         self._held.tell_behind(event.waited_ns)
         self._pause(now_ns)
 
-    def connected(self, now_ns: int) -> None:
+    def on_connect(self, now_ns: int) -> None:
         """Pause before the first poll on a new connection if storage is blocked."""
         if self._sink.is_blocked():
             self._pause(now_ns)
 
-    def disconnected(self) -> None:
+    def on_disconnect(self) -> None:
         """Discard the buffered responses after the link has gone down. Unconfirmed events will be resent."""
         self._held.take()
 
@@ -121,7 +121,11 @@ class JournalWriter:
         if not self._held.is_due(now_ns):
             return
         since_ns = self._paused_ns
-        is_behind = since_ns is not None and self._is_owing() and now_ns - since_ns < PATIENCE_NS
+        is_behind = (
+            since_ns is not None
+            and self._has_pending_confirmations()
+            and now_ns - since_ns < PAUSE_TIMEOUT_NS
+        )
         if self._sink.is_blocked() or is_behind:
             self._held.look_later(now_ns)
             return
@@ -129,7 +133,7 @@ class JournalWriter:
             self._put(held.remote, [held.received], now_ns)
         if since_ns is not None:
             self._paused_ns = None
-            self._tell_followed()
+            self._report_caught_up()
             for remote in self._remotes:
                 remote.resume(now_ns)
 
@@ -144,10 +148,10 @@ class JournalWriter:
             has_time = not item.indications & Indications.NEED_TIME
             task = item.token if isinstance(item.token, Task) else None
             cause = Cause.INTERROGATION if task is None else task.cause
-            if task is not None and task.tell is not None:
-                task.tell(item.objects)
+            if task is not None and task.on_objects is not None:
+                task.on_objects(item.objects)
             for objects in item.objects:
-                intake.take(
+                intake.add(
                     objects,
                     cause=cause,
                     has_time=has_time,
@@ -161,18 +165,18 @@ class JournalWriter:
         ]
         numbers = [item.number for item in received if isinstance(item, Received) and item.number]
         if numbers:
-            unsafe = self._unsafe[remote]
+            unsafe = self._uncommitted[remote]
             unsafe.enter(numbers, receipts if self._waits_for_disk else [])
             if len(unsafe):
                 self._sink.commit_soon()  # the outstation waits for the confirmation
 
-    def _is_owing(self) -> bool:
+    def _has_pending_confirmations(self) -> bool:
         """Return whether any confirmations are waiting for a commit."""
-        return any(map(len, self._unsafe.values()))
+        return any(map(len, self._uncommitted.values()))
 
     def _confirm(self, session: MasterSession, committed: Sequence[list[int]]) -> None:
         now_ns = self._clock.monotonic_ns()
-        self._tell_followed()
+        self._report_caught_up()
         for numbers in committed:
             for number in numbers:
                 session.acknowledge(number, now_ns)
@@ -185,6 +189,6 @@ class JournalWriter:
             for remote in self._remotes:
                 remote.pause()
 
-    def _tell_followed(self) -> None:
-        if self._paused_ns is None and not self._is_owing():
+    def _report_caught_up(self) -> None:
+        if self._paused_ns is None and not self._has_pending_confirmations():
             self._held.tell_followed()

@@ -22,9 +22,9 @@ import msgspec
 from drivers.dnp3.wire.authentication import UPDATE_KEY_SIZES, USER_MAX
 from drivers.dnp3.wire.terms import ADDRESS_MAX
 from drivers.dnp3.wire.update_keys import KEY_SIZE, KEYS_MAX, Authority, Credential
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 LINES_MAX: Final = 10_000
 EXPECTED: Final = "ADDRESS USER KEY, with 32 or 64 hexadecimal digits as the key: `10 1 0011…`"
@@ -41,39 +41,39 @@ class UserKey(msgspec.Struct, frozen=True):
     since_ms: int = 0
 
 
-class KeyFault(ValueError):
+class KeyFileError(ValueError):
     """A key file is unusable. The message gives the location and the problem, but never a key."""
 
 
 def read_keys(path: Path) -> dict[int, tuple[UserKey, ...]]:
-    """Return the users of each peer address, in file order. Raises `KeyFault`."""
+    """Return the users of each peer address, in file order. Raises `KeyFileError`."""
     users: dict[int, tuple[UserKey, ...]] = {}
-    for fields, location in _words(path):
+    for fields, location in _fields_by_line(path):
         remote, user_key = _read(fields, location)
         existing = users.get(remote, ())
         if any(other.user == user_key.user for other in existing):
-            raise KeyFault(f"{location}: duplicate user {user_key.user} of station {remote}")
+            raise KeyFileError(f"{location}: duplicate user {user_key.user} of station {remote}")
         users[remote] = (*existing, user_key)
     return users
 
 
 def read_authorities(path: Path) -> dict[int, Authority]:
-    """Return the key change authority for each outstation address. Raises `KeyFault`."""
+    """Return the key change authority for each outstation address. Raises `KeyFileError`."""
     authorities: dict[int, Authority] = {}
-    for fields, location in _words(path):
+    for fields, location in _fields_by_line(path):
         if len(fields) != 3 or not fields[0].isdigit() or int(fields[0]) > ADDRESS_MAX:
-            raise KeyFault(f"{location}: {len(fields)} fields that are not an address, key and name")
+            raise KeyFileError(f"{location}: {len(fields)} fields that are not an address, key and name")
         key = _key(fields[1], location)
         if len(key) != KEY_SIZE:
-            raise KeyFault(f"{location}: a key of {len(key)} octets")
+            raise KeyFileError(f"{location}: a key of {len(key)} octets")
         if int(fields[0]) in authorities:
-            raise KeyFault(f"{location}: duplicate outstation {fields[0]}")
+            raise KeyFileError(f"{location}: duplicate outstation {fields[0]}")
         authorities[int(fields[0])] = Authority(key, fields[2].encode())
     return authorities
 
 
 def write_keys(path: Path, remote: int, user: int, credential: Credential, now_ms: int) -> None:
-    """Replace a user's keys in the file. Blocks until the change is durable. Raises `KeyFault`."""
+    """Replace a user's keys in the file. Blocks until the change is durable. Raises `KeyFileError`."""
     with _writing:
         lines = _lines(path)
         for number, line in enumerate(lines):
@@ -86,7 +86,7 @@ def write_keys(path: Path, remote: int, user: int, credential: Credential, now_m
                 lines[number] = _line(remote, UserKey(user, credential, since_ms), comment)
                 _replace(path, "\n".join(lines) + "\n")
                 return
-    raise KeyFault(f"{path.name}: the line for user {user} of station {remote} no longer exists")
+    raise KeyFileError(f"{path.name}: the line for user {user} of station {remote} no longer exists")
 
 
 # --- helpers ------------------------------------------------------------------------------------------------
@@ -94,16 +94,16 @@ def write_keys(path: Path, remote: int, user: int, credential: Credential, now_m
 
 def _lines(path: Path) -> list[str]:
     try:
-        lines = read_whole(path, SECRET_BYTES_MAX).decode("ascii").splitlines()
+        lines = read_bounded(path, SECRET_BYTES_MAX).decode("ascii").splitlines()
     except (OSError, UnicodeDecodeError) as error:
         reason = error.strerror if isinstance(error, OSError) else "not plain text"
-        raise KeyFault(f"{path.name}, which cannot be read ({reason})") from None
+        raise KeyFileError(f"{path.name}, which cannot be read ({reason})") from None
     if len(lines) > LINES_MAX:
-        raise KeyFault(f"{path.name} with {len(lines)} lines, which is more than {LINES_MAX}")
+        raise KeyFileError(f"{path.name} with {len(lines)} lines, which is more than {LINES_MAX}")
     return lines
 
 
-def _words(path: Path) -> Iterator[tuple[list[str], str]]:
+def _fields_by_line(path: Path) -> Iterator[tuple[list[str], str]]:
     for number, line in enumerate(_lines(path), 1):
         if fields := line.partition("#")[0].split():
             yield fields, f"line {number} of {path.name}"
@@ -113,16 +113,16 @@ def _read(fields: list[str], location: str) -> tuple[int, UserKey]:
     options = dict(field.split("=", 1) for field in fields[3:] if "=" in field)
     is_valid = len(fields) == 3 + len(options) and options.keys() <= {"name", "since", "until"}
     if len(fields) < 3 or not is_valid or not fields[0].isdigit() or not fields[1].isdigit():
-        raise KeyFault(f"{location}: {len(fields)} fields that are not an address, user and key")
+        raise KeyFileError(f"{location}: {len(fields)} fields that are not an address, user and key")
     remote, user = int(fields[0]), int(fields[1])
     keys = tuple(_key(text, location) for text in fields[2].split(","))
     for key in keys:
         if len(key) not in UPDATE_KEY_SIZES:
-            raise KeyFault(f"{location}: a key of {len(key)} octets")
+            raise KeyFileError(f"{location}: a key of {len(key)} octets")
     if remote > ADDRESS_MAX or not 0 < user <= USER_MAX:
-        raise KeyFault(f"{location}: station {remote}, user {user}")
+        raise KeyFileError(f"{location}: station {remote}, user {user}")
     if len(keys) > KEYS_MAX:
-        raise KeyFault(f"{location}: {len(keys)} keys")
+        raise KeyFileError(f"{location}: {len(keys)} keys")
     since_ms, until_ms = (_time_ms(options.get(key, ""), location) for key in ("since", "until"))
     return remote, UserKey(user, Credential(keys, options.get("name", "").encode(), until_ms), since_ms)
 
@@ -131,7 +131,7 @@ def _key(text: str, location: str) -> bytes:
     try:
         return bytes.fromhex(text)
     except ValueError:
-        raise KeyFault(f"{location}: a key that is not hexadecimal") from None
+        raise KeyFileError(f"{location}: a key that is not hexadecimal") from None
 
 
 def _time_ms(text: str, location: str) -> int:
@@ -140,7 +140,9 @@ def _time_ms(text: str, location: str) -> int:
     try:
         return int(datetime.strptime(text, _TIME).replace(tzinfo=UTC).timestamp()) * 1000
     except ValueError:
-        raise KeyFault(f"{location}: the time {text}, expected one such as 2026-05-01T00:00:00Z") from None
+        raise KeyFileError(
+            f"{location}: the time {text}, expected one such as 2026-05-01T00:00:00Z"
+        ) from None
 
 
 def _line(remote: int, user_key: UserKey, comment: str) -> str:
@@ -159,4 +161,4 @@ def _replace(path: Path, text: str) -> None:
         mode = stat.S_IMODE(path.stat().st_mode)
         replace_file(RealFileSystem(), path, text.encode(), mode=mode)
     except OSError as error:
-        raise KeyFault(f"cannot write {path.name}: {error.strerror or error}") from None
+        raise KeyFileError(f"cannot write {path.name}: {error.strerror or error}") from None

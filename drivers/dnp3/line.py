@@ -18,8 +18,10 @@ from gateway.core.frames import FrameLog
 _log = logging.getLogger("gateway.dnp3")
 
 # a connection with traffic this recent counts as alive when it is replaced
-_RIVALS_NS: Final = 10_000_000_000
-_SAID_NS: Final = 60_000_000_000  # log interval: two masters may displace each other several times a second
+_ALIVE_NS: Final = 10_000_000_000
+_LOG_INTERVAL_NS: Final = (
+    60_000_000_000  # log interval: two masters may displace each other several times a second
+)
 
 
 class Wire(Protocol):
@@ -78,8 +80,10 @@ class Line:
         self._wire: Final = wire
         self._host: Final = host
         self._masters: Final = {master.session: master for master in masters}
-        self._perhaps: Final = tuple(perhaps)
-        self.session: Final = Channel(server.channel, self._greet if host else None, frames=server.frames)
+        self._possible_masters: Final = tuple(perhaps)
+        self.session: Final = Channel(
+            server.channel, self._identify_master if host else None, frames=server.frames
+        )
         now_ns = server.clock.monotonic_ns()
         for master in self._masters.values():
             self.session.join(master.session, local=master.local, remote=master.remote, now_ns=now_ns)
@@ -92,10 +96,10 @@ class Line:
 
     def link_up(self) -> None:
         """Bring the known masters online so that they can receive events, and probe for the possible ones."""
-        self.session.connected(self._server.clock.monotonic_ns())
+        self.session.on_connect(self._server.clock.monotonic_ns())
         for master in self._masters.values():
             master.online(self)
-        for master in self._perhaps:
+        for master in self._possible_masters:
             self.session.call(local=master.local, remote=master.remote)
 
     def link_events(self, events: list[StationEvent]) -> None:
@@ -107,7 +111,7 @@ class Line:
                 if self._server.is_stream:
                     self._wire.drop(station_event.event.reason)
             else:
-                self._masters[station_event.session].take(station_event.event)
+                self._masters[station_event.session].handle_event(station_event.event)
 
     def link_is_valid(self) -> bool:
         """Return whether a frame of a configured master has arrived."""
@@ -115,7 +119,7 @@ class Line:
 
     def link_phase(self) -> Phase:
         """Return whether a request is in progress."""
-        if self.session.addressed and any(master.operator.under_way for master in self._masters.values()):
+        if self.session.addressed and any(master.operator.in_progress for master in self._masters.values()):
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
 
@@ -130,34 +134,34 @@ class Line:
 
     # Identifying the master
 
-    def _greet(self, local: int, remote: int) -> OutstationSession | None:
+    def _identify_master(self, local: int, remote: int) -> OutstationSession | None:
         """Return the session for a master's first frame, replacing its older connection.
 
         Return None if it is unknown.
         """
         server = self._server
         master = server.masters.get((local, remote))
-        if master is None or not master.holds(self._host):
+        if master is None or not master.allows_host(self._host):
             server.exceptions["unknown address"] += 1
             return None
         if master.line is not None:
-            master.line.give_way(master, self.name)
+            master.line.release_master(master, self.name)
         self._masters[master.session] = master
         master.online(self)
         return master.session
 
-    def give_way(self, master: Master, successor: str) -> None:
+    def release_master(self, master: Master, successor: str) -> None:
         """Release a master that has reconnected.
 
         This connection is half-open or belongs to a master with the same address.
         """
         now_ns = self._server.clock.monotonic_ns()
-        is_alive = now_ns - self.session.heard_ns < _RIVALS_NS
+        is_alive = now_ns - self.session.last_received_ns < _ALIVE_NS
         is_rival = is_alive and successor.rpartition(":")[0] != self.name.rpartition(":")[0]
         if is_rival:
             self._server.exceptions["two masters with one address"] += 1
         if now_ns >= master.quiet_ns:
-            master.quiet_ns = now_ns + _SAID_NS
+            master.quiet_ns = now_ns + _LOG_INTERVAL_NS
             fields = {"master": master.name, "address": master.remote, "before": self.name, "now": successor}
             if is_rival:
                 _log.warning("a second master with the same address replaced the first", extra=fields)

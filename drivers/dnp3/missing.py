@@ -9,8 +9,8 @@ import logging
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final, TypeAlias
 
-from drivers.dnp3.place import FAMILIES, FAMILY_OF
-from drivers.dnp3.task import Places, PointsToRead, Task
+from drivers.dnp3.point_address import FAMILIES, FAMILY_OF
+from drivers.dnp3.task import IndexesByType, PointsToRead, Task
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.events import Received, Unreadable
 from drivers.dnp3.wire.master import Request
@@ -25,8 +25,8 @@ _log = logging.getLogger("drivers.dnp3")
 
 RANGES_MAX: Final = 64  # ranges per request, and maximum number to retry individually
 SHOWN_MAX: Final = 20  # ranges listed in a log line
-AGAIN_NS: Final = 60_000_000_000  # first delay before missing points are read again; doubles each time
-AGAIN_NS_MAX: Final = 3_600_000_000_000  # maximum of that delay
+RETRY_NS: Final = 60_000_000_000  # first delay before missing points are read again; doubles each time
+RETRY_NS_MAX: Final = 3_600_000_000_000  # maximum of that delay
 MISSING: Final[Quality] = q.BAD | q.NO_SUCH_ADDRESS
 UNREAD: Final[Quality] = q.UNCERTAIN | q.STALE  # a newer value may exist but could not be read
 
@@ -44,30 +44,30 @@ class MissingPoints:
     def __init__(
         self,
         device: str,
-        places: Places,
+        places: IndexesByType,
         *,
         ask: Callable[[Task], None],
-        mark: Callable[[Places, Quality], None],
+        mark: Callable[[IndexesByType, Quality], None],
         look_again: Callable[[int], None],
     ) -> None:
         """`mark(places, quality)` lowers the quality of points.
 
-        `look_again(ns)` schedules a call to `ask_again`.
+        `look_again(ns)` schedules a call to `retry`.
         """
         self._device: Final = device
         self._places: Final = places
-        self._ask: Final = ask
+        self._add_task: Final = ask
         self._mark: Final = mark
-        self._look_again: Final = look_again
+        self._schedule_retry: Final = look_again
         self._missing: dict[str, set[int]] = {}  # bounded by the number of points
         self._by_events: dict[str, set[int]] = {}  # reported as events but not readable
-        self._told = ""  # the last logged list of points
-        self._again_ns = AGAIN_NS
+        self._logged = ""  # the last logged list of points
+        self._retry_ns = RETRY_NS
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Reset at the outstation's start-up, since its points may have changed."""
         self._missing, self._by_events = {}, {}
-        self._again_ns = AGAIN_NS
+        self._retry_ns = RETRY_NS
 
     def everything(self) -> PointsToRead:
         """Return the expected points of an integrity poll."""
@@ -78,7 +78,7 @@ class MissingPoints:
         key = FAMILY_OF[header.group].key
         return PointsToRead({key: {index for index in self._places.get(key, ()) if index in header.indexes}})
 
-    def heard(self, received: Received) -> None:
+    def mark_received(self, received: Received) -> None:
         """Clear the missing state of received points.
 
         Those that arrive as events are not expected in reads any more.
@@ -95,10 +95,10 @@ class MissingPoints:
             self._missing = _without(self._missing, {family.key: reappeared})
             if header.group == family.events:
                 self._by_events.setdefault(family.key, set()).update(reappeared)
-            fields = {"device": self._device, "points": words_of({family.key: reappeared})}
+            fields = {"device": self._device, "points": format_points({family.key: reappeared})}
             _log.info("missing points are available again", extra=fields)
 
-    def answered(self, points: PointsToRead, *, is_refused: bool) -> None:
+    def on_read_complete(self, points: PointsToRead, *, is_refused: bool) -> None:
         """Handle the points that a finished read did not return: read them explicitly, or mark them."""
         left = _without(_without(points.left(), self._by_events), self._missing)
         ranges = [*_ranges(left)]
@@ -106,31 +106,31 @@ class MissingPoints:
             return
         if not points.are_named:
             for part in _parts(ranges):
-                self._ask(self._read(part, is_readable=points.is_readable))
+                self._add_task(self._read(part, is_readable=points.is_readable))
         elif is_refused and 1 < len(ranges) <= RANGES_MAX:  # one absent point can fail the whole request
             for span in ranges:
-                self._ask(self._read([span], is_readable=points.is_readable))
+                self._add_task(self._read([span], is_readable=points.is_readable))
         elif not points.is_readable:
-            fields = {"device": self._device, "points": words_of(left)}
+            fields = {"device": self._device, "points": format_points(left)}
             _log.warning(
                 "cannot read these points: their tags are uncertain until a read succeeds", extra=fields
             )
             self._mark(left, UNREAD)
         else:
-            self._miss(left)
+            self._mark_missing(left)
 
-    def unanswered(self, points: PointsToRead) -> None:
+    def on_read_failed(self, points: PointsToRead) -> None:
         """Handle an explicit read whose response was missing or incomplete."""
         points.is_readable = False
-        self.answered(points, is_refused=False)
+        self.on_read_complete(points, is_refused=False)
 
-    def ask_again(self) -> None:
+    def retry(self) -> None:
         """Read the missing points again, in case an I/O module has returned or was slow to start."""
         for part in _parts([*_ranges(self._missing)]):
-            self._ask(self._read(part, is_readable=True))
+            self._add_task(self._read(part, is_readable=True))
         if self._missing:
-            self._look_again(self._again_ns)
-            self._again_ns = min(self._again_ns * 2, AGAIN_NS_MAX)
+            self._schedule_retry(self._retry_ns)
+            self._retry_ns = min(self._retry_ns * 2, RETRY_NS_MAX)
 
     def _read(self, ranges: list[Range], *, is_readable: bool) -> Task:
         """Return a task that reads these ranges.
@@ -144,34 +144,34 @@ class MissingPoints:
         points = PointsToRead(indexes_by_type, are_named=True)
 
         def make() -> Request:
-            points.begin()
+            points.reset()
             points.is_readable = is_readable
             return Request(function=Function.READ, objects=tuple(headers), repeats=1)
 
         return Task(
-            f"read of {words_of(indexes_by_type)}",
+            f"read of {format_points(indexes_by_type)}",
             make,
             cause=Cause.INTEGRITY,
             points=points,
             is_optional=True,
         )
 
-    def _miss(self, indexes_by_type: Mapping[str, set[int]]) -> None:
+    def _mark_missing(self, indexes_by_type: Mapping[str, set[int]]) -> None:
         if not self._missing:
-            self._look_again(self._again_ns)
+            self._schedule_retry(self._retry_ns)
         self._missing = {
             key: self._missing.get(key, set()) | indexes_by_type.get(key, set())
             for key in {*self._missing, *indexes_by_type}
         }
         self._mark(indexes_by_type, MISSING)
-        description = words_of(self._missing)
-        if description != self._told:
-            self._told = description
+        description = format_points(self._missing)
+        if description != self._logged:
+            self._logged = description
             fields = {"device": self._device, "points": description}
             _log.warning("points not found in the outstation: their tags are bad", extra=fields)
 
 
-def words_of(indexes_by_type: Places) -> str:
+def format_points(indexes_by_type: IndexesByType) -> str:
     """Format point ranges such as `ai:3-7, bi:4`, listing only the first `SHOWN_MAX`."""
     ranges = [*_ranges(indexes_by_type)]
     texts = [f"{key}:{start}" if start == stop else f"{key}:{start}-{stop}" for key, start, stop in ranges]
@@ -179,7 +179,7 @@ def words_of(indexes_by_type: Places) -> str:
     return ", ".join(texts[:SHOWN_MAX]) + more
 
 
-def _ranges(indexes_by_type: Places) -> Iterator[Range]:
+def _ranges(indexes_by_type: IndexesByType) -> Iterator[Range]:
     for key in sorted(indexes_by_type):
         for first, last in ranges_of(indexes_by_type[key]):
             yield key, first, last
@@ -196,7 +196,7 @@ def _parts(ranges: list[Range]) -> Iterator[list[Range]]:
         yield ranges[at : at + RANGES_MAX]
 
 
-def points_of(event: Unreadable, indexes_by_type: Mapping[str, Collection[int]]) -> dict[str, set[int]]:
+def affected_points(event: Unreadable, indexes_by_type: Mapping[str, Collection[int]]) -> dict[str, set[int]]:
     """Return the points in `indexes_by_type` that an unreadable object affects, or the whole type if its
     indexes are unknown.
     """

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Final, Self
 
 from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.transport import FROM_OUTSTATIONS_MAX, OPEN_S, channel_settings, link_settings, make_opener
+from drivers.dnp3.transport import OPEN_S, RECEIVED_FRAGMENT_MAX, channel_settings, link_settings, make_opener
 from drivers.dnp3.wire.channel import Channel, StationEvent
-from drivers.dnp3.wire.events import Answered, Event, Failed, Received, Sent, Unreachable
+from drivers.dnp3.wire.events import Event, Failed, Received, ResponseComplete, Sent, Unreachable
 from drivers.dnp3.wire.master import MasterSession, MasterSettings, Request
 from gateway.aio.pump import Pump
 from gateway.client.one_shot import close_once, open_once
@@ -35,7 +35,7 @@ class OneShotClient:
         tell: Callable[[Received], None] = lambda _: None,
     ) -> None:
         self.master: Final = MasterSession(MasterSettings(response_s=link.timeout_ns / 1e9))
-        settings = channel_settings(link, is_shared=False, fragment_size_max=FROM_OUTSTATIONS_MAX)
+        settings = channel_settings(link, is_shared=False, fragment_size_max=RECEIVED_FRAGMENT_MAX)
         self.session: Final = Channel(settings)
         self.session.join(
             self.master,
@@ -48,9 +48,9 @@ class OneShotClient:
         self._remote: Final = remote
         self._opener: Final = make_opener(link, clock, tls)
         self._clock: Final = clock
-        self._tell: Final = tell
+        self._on_received: Final = tell
         self._pump: Pump | None = None
-        self._asked: asyncio.Future[Event] | None = None
+        self._pending: asyncio.Future[Event] | None = None
 
     @property
     def address(self) -> str:
@@ -69,19 +69,19 @@ class OneShotClient:
         pump, self._pump = self._pump, None
         await close_once(self._opener, pump)
 
-    async def ask(self, request: Request) -> Answered | None:
+    async def request(self, request: Request) -> ResponseComplete | None:
         """Send a request and return its response once all its values have been passed on.
 
         Return None for a request that has no response. Raises `LinkError`.
         """
         if self._pump is None or not self.master.is_connected:
             raise LinkError(f"{self.address}: not connected")
-        self._asked = asyncio.get_running_loop().create_future()
-        self.master.ask(request, token=self._asked)
+        self._pending = asyncio.get_running_loop().create_future()
+        self.master.submit(request, token=self._pending)
         self._pump.flush()
-        event = await self._asked
-        if isinstance(event, Answered | Sent):
-            return event if isinstance(event, Answered) else None
+        event = await self._pending
+        if isinstance(event, ResponseComplete | Sent):
+            return event if isinstance(event, ResponseComplete) else None
         reason = event.reason if isinstance(event, Failed | Unreachable) else "no response"
         others = self.session.misdirected
         hint = f"; received {others} frames with other addresses" if others else ""
@@ -93,19 +93,19 @@ class OneShotClient:
 
     def link_up(self) -> None:
         """Start the session without sending any request."""
-        self.session.connected(self._clock.monotonic_ns())
+        self.session.on_connect(self._clock.monotonic_ns())
 
     def link_events(self, events: list[StationEvent]) -> None:
         """Pass values to the callback, and complete the pending request."""
         for _, event in events:
             if isinstance(event, Received):
-                self._tell(event)
+                self._on_received(event)
             elif (
-                isinstance(event, Answered | Failed | Sent | Unreachable)
-                and self._asked is not None
-                and not self._asked.done()
+                isinstance(event, ResponseComplete | Failed | Sent | Unreachable)
+                and self._pending is not None
+                and not self._pending.done()
             ):
-                self._asked.set_result(event)
+                self._pending.set_result(event)
 
     def link_closing(self) -> None:
         """Do nothing, because DNP3 has no disconnect message."""
@@ -114,9 +114,9 @@ class OneShotClient:
         """Fail the pending request if the session does not, as happens when the `tell`
         callback has raised.
         """
-        asyncio.get_running_loop().call_soon(self._give_up, reason)
+        asyncio.get_running_loop().call_soon(self._fail_pending, reason)
 
-    def _give_up(self, reason: str) -> None:
-        if self._asked is not None and not self._asked.done():
+    def _fail_pending(self, reason: str) -> None:
+        if self._pending is not None and not self._pending.done():
             error = None if self._pump is None else self._pump.error
-            self._asked.set_exception(error or LinkError(f"{self.address}: {reason}"))
+            self._pending.set_exception(error or LinkError(f"{self.address}: {reason}"))

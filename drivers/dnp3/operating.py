@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, TypeAlias
 
-from drivers.dnp3.control import NATIVE
-from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.control import NATIVE_PREFIX
+from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.wire.controls import with_statuses
-from drivers.dnp3.wire.events import Asked
+from drivers.dnp3.wire.events import RequestReceived
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import (
     CLEAR,
@@ -27,23 +27,23 @@ from drivers.dnp3.wire.terms import (
     TripClose,
 )
 from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value, ValueType
 from gateway.core.ports import CommandService
-from gateway.core.single import shortest_singles
 from gateway.core.tasks import Launch
 
 CONTROLS_MAX: Final = 32  # points per request; larger requests are rejected
-UNDER_WAY_MAX: Final = 64  # points in progress per master; further ones are rejected
+IN_PROGRESS_MAX: Final = 64  # points in progress per master; further ones are rejected
 CONTROLS: Final = frozenset(
     {Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DIRECT_OPERATE_NO_ACK}
 )
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 _SINGLE: Final = 3  # g41v3
-_WHOLE: Final = 1e-6  # tolerance for an integer value after scaling
+_INTEGER_TOLERANCE: Final = 1e-6  # tolerance for an integer value after scaling
 
-Answer: TypeAlias = Callable[[Asked, Sequence[Objects]], bool]
+SendResponse: TypeAlias = Callable[[RequestReceived, Sequence[Objects]], bool]
 """A callback that sends a response. It returns False if the master is no longer waiting for it."""
-Told: TypeAlias = Callable[[Sequence[Objects], Sequence[Status]], None]
+OnControlled: TypeAlias = Callable[[Sequence[Objects], Sequence[Status]], None]
 """A callback that is notified of controls and their statuses."""
 Outputs: TypeAlias = Mapping[tuple[int, int], ServedPoint]
 """The writable points, by (command group, index)."""
@@ -61,33 +61,33 @@ class Operator:
         launch: Launch,
         issuer: str,
         outputs: Outputs,
-        answer: Answer,
-        told: Told,
+        answer: SendResponse,
+        told: OnControlled,
         refused: Callable[[Status], None],
     ) -> None:
         self._command_service: Final = command_service
         self._launch: Final = launch
         self._issuer: Final = issuer
         self._outputs: Final = outputs
-        self._answer: Final = answer
-        self._told: Final = told
-        self._refused: Final = refused
+        self._send_response: Final = answer
+        self._on_controlled: Final = told
+        self._on_rejected: Final = refused
         self._selections: dict[int, list[str]] = {}  # by SELECT number; a session has one at a time
-        self.under_way = 0
+        self.in_progress = 0
         self.crowded = 0  # points rejected because too many were in progress
 
-    def take(self, request: Asked) -> None:
+    def handle(self, request: RequestReceived) -> None:
         """Handle a request in `CONTROLS`. The response is sent once every point's outcome is known."""
         count = sum(len(header.indexes) for header in request.objects)
         too_many = Status.TOO_MANY_OBJECTS if count > CONTROLS_MAX else None
-        if self.under_way + count > UNDER_WAY_MAX:
+        if self.in_progress + count > IN_PROGRESS_MAX:
             too_many = too_many or Status.PROCESSING_LIMITED
             self.crowded += count
         if too_many is not None:
-            self._say(request, [too_many] * count)
+            self._respond(request, [too_many] * count)
             return
         controls = list(_controls(request.objects, self._outputs))
-        self.under_way += count
+        self.in_progress += count
         if request.function == Function.SELECT:
             self._launch("dnp3 select", self._select(request, controls))
         else:
@@ -98,7 +98,7 @@ class Operator:
         """Record controls that the session has already rejected with `status` because they did not match
         their SELECT.
         """
-        self._told(objects, [status] * sum(len(header.indexes) for header in objects))
+        self._on_controlled(objects, [status] * sum(len(header.indexes) for header in objects))
 
     def deselect(self, number: int) -> None:
         """Cancel the selections made by this SELECT request."""
@@ -107,7 +107,7 @@ class Operator:
 
     # --- helpers --------------------------------------------------------------------------------------------
 
-    async def _select(self, request: Asked, controls: Sequence[Control]) -> None:
+    async def _select(self, request: RequestReceived, controls: Sequence[Control]) -> None:
         """Select each point at its device. If one fails, the earlier selections are cancelled."""
         statuses: list[Status] = []
         selected: list[str] = []
@@ -128,17 +128,19 @@ class Operator:
                 if statuses[-1] is Status.SUCCESS:
                     selected.append(result.id)
         finally:
-            self.under_way -= len(controls)
+            self.in_progress -= len(controls)
             statuses += [Status.UNDEFINED] * (len(controls) - len(statuses))
             is_selected = all(status is Status.SUCCESS for status in statuses)
             if is_selected:
                 self._selections[request.number] = selected
-            is_awaited = self._say(request, statuses) and request.wants_answer
+            is_awaited = self._respond(request, statuses) and request.wants_answer
             if not is_awaited or not is_selected:
                 self._selections[request.number] = selected
                 self.deselect(request.number)
 
-    async def _operate(self, request: Asked, controls: Sequence[Control], selections: list[str]) -> None:
+    async def _operate(
+        self, request: RequestReceived, controls: Sequence[Control], selections: list[str]
+    ) -> None:
         """Operate the points in sequence, each with its own status."""
         statuses: list[Status] = []
         is_direct = request.function != Function.OPERATE
@@ -158,19 +160,23 @@ class Operator:
                 )
                 statuses.append(self._status(result, served))
         finally:
-            self.under_way -= len(controls)
-            self._say(request, statuses + [Status.UNDEFINED] * (len(controls) - len(statuses)))
+            self.in_progress -= len(controls)
+            self._respond(request, statuses + [Status.UNDEFINED] * (len(controls) - len(statuses)))
 
-    def _say(self, request: Asked, statuses: Sequence[Status]) -> bool:
+    def _respond(self, request: RequestReceived, statuses: Sequence[Status]) -> bool:
         for status in statuses:
             if status is not Status.SUCCESS:
-                self._refused(status)
+                self._on_rejected(status)
         if request.function != Function.SELECT:
-            self._told(request.objects, statuses)
-        return not request.wants_answer or self._answer(request, with_statuses(request.objects, statuses))
+            self._on_controlled(request.objects, statuses)
+        return not request.wants_answer or self._send_response(
+            request, with_statuses(request.objects, statuses)
+        )
 
     def _status(self, result: CommandResult, served: ServedPoint) -> Status:
-        return status_of(result, is_offline=bool(self._command_service.offline_reason(served.point.device)))
+        return to_control_status(
+            result, is_offline=bool(self._command_service.offline_reason(served.point.device))
+        )
 
 
 _STATUSES: Final[Mapping[RefusalCause, Status]] = MappingProxyType(
@@ -188,14 +194,14 @@ _STATUSES: Final[Mapping[RefusalCause, Status]] = MappingProxyType(
 """The DNP3 status for each rejection cause. Any other cause is reported as BLOCKED."""
 
 
-def status_of(result: CommandResult, *, is_offline: bool) -> Status:
+def to_control_status(result: CommandResult, *, is_offline: bool) -> Status:
     """Convert a command result to a DNP3 control status.
 
     `is_offline` is true if the point's device is offline.
     """
     if result.outcome in _DONE:
         return Status.SUCCESS
-    native_status = result.native.removeprefix(NATIVE)
+    native_status = result.native.removeprefix(NATIVE_PREFIX)
     if native_status in Status.__members__:  # pass on a downstream outstation's status
         return Status[native_status]
     if result.outcome is Outcome.UNKNOWN:
@@ -250,4 +256,4 @@ def _number(served: ServedPoint, variation: int, sent: float) -> Value | Status:
     if served.point.type is ValueType.FLOAT:
         return float(number)
     rounded = round(number)
-    return rounded if abs(rounded - number) < _WHOLE else Status.OUT_OF_RANGE
+    return rounded if abs(rounded - number) < _INTEGER_TOLERANCE else Status.OUT_OF_RANGE

@@ -39,7 +39,7 @@ class KnownMaster(Model):
     )
 
 
-def _short(value: object) -> object:
+def _expand_address(value: object) -> object:
     return {"remote": value} if isinstance(value, int) and not isinstance(value, bool) else value
 
 
@@ -52,7 +52,7 @@ class _OrAddress:
         return {"anyOf": [{"type": "integer", "minimum": 0, "maximum": ADDRESS_MAX}, handler(core)]}
 
 
-MasterField = Annotated[KnownMaster, BeforeValidator(_short), _OrAddress()]
+MasterField = Annotated[KnownMaster, BeforeValidator(_expand_address), _OrAddress()]
 
 
 def _masters() -> dict[str, Any]:
@@ -178,26 +178,26 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
 
     guard: ClassVar[str] = "transport: tls, security: with keys, or allow: with the permitted addresses"
 
-    def open_to_anybody(self) -> HostPort | None:
+    def unauthenticated_address(self) -> HostPort | None:
         is_known = bool(self.allow) or all(master.allow for master in self.masters.values())
         return None if self.transport == "tls" or self.security or is_known else self.listen
 
     def files(self) -> tuple[str, ...]:
         return (*super().files(), *(path for path in (self.security, self.authority) if path is not None))
 
-    def takers(self) -> tuple[str, ...]:
+    def consumers(self) -> tuple[str, ...]:
         return tuple(
-            taker(name, number, outstation)
+            consumer_name(name, number, outstation)
             for outstation in self.addresses()
             for name in self.masters
             for number in CLASSES
         )
 
-    def tells(self, group: str, exposure: Exposure, exposed: Exposed, kind: str = "") -> bool:
+    def delivers_to(self, group: str, exposure: Exposure, exposed: Exposed, kind: str = "") -> bool:
         assert isinstance(exposure, Dnp3Exposure)
         assert isinstance(exposed, Dnp3Exposed)
         event_class = exposed.class_of(kind)
-        return any(group == taker(name, event_class, exposure.outstation) for name in self.masters)
+        return any(group == consumer_name(name, event_class, exposure.outstation) for name in self.masters)
 
     def addresses(self) -> dict[str, int]:
         """Return the addresses of all outstations by name. The one at `local` has an empty name."""
@@ -218,7 +218,7 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
             expected = "a separate link for the outstation whose keys change"
             yield Problem(("authority",), "authority with several outstations", expected)
         for name, master in self.masters.items():
-            if master.allow and not self.is_called:
+            if master.allow and not self.is_listening:
                 expected = "listen: without host, or no allow"
                 yield Problem(
                     ("masters", name, "allow"), "allow on a link that does not accept connections", expected
@@ -237,7 +237,7 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
                 yield Problem(("masters", second, "remote"), found, "a unique address")
 
 
-def taker(master: str, event_class: int, outstation: str = "") -> str:
+def consumer_name(master: str, event_class: int, outstation: str = "") -> str:
     """Return the journal consumer name for one master and event class.
 
     Each class has its own consumer, so a class that is not polled does not block the others.

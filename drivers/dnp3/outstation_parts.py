@@ -9,16 +9,16 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.dnp3.exposed import FROZEN, Dnp3Exposed, Dnp3Exposure, favourite
-from drivers.dnp3.notes import Note
-from drivers.dnp3.place import COMMANDS, FAMILIES, PointAddress
+from drivers.dnp3.exposed import FROZEN, Dnp3Exposed, Dnp3Exposure, default_variation
+from drivers.dnp3.outstation_events import GeneratedEvent
+from drivers.dnp3.point_address import COMMANDS, FAMILIES, PointAddress
 from drivers.dnp3.reporting import EventsOf
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire.attributes import Value
 from gateway.client.served_columns import served_columns
-from gateway.config.calculated import TallyTag
-from gateway.config.notes import NotedEvent, noted_of
+from gateway.config.calculated import ResettableCounterTag
+from gateway.config.server_events import ServerEvent, server_events
 from gateway.config.site import ExposedPoint, ExposeRule, Site
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
@@ -33,7 +33,7 @@ _COUNTS: Final = {"bi": (239, 238), "dbi": (236, 235), "bo": (224, 223), "ctr": 
                   "ao": (221, 220)}  # fmt: skip
 """For each point type, the device attribute variations for the point count and the maximum index."""
 
-Places: TypeAlias = Mapping[str, tuple[Layout, int]]
+ColumnsByName: TypeAlias = Mapping[str, tuple[Layout, int]]
 """The layout and column of each point, by device/tag name."""
 
 
@@ -43,11 +43,11 @@ class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
     name: str  # name on its link; empty for the one at `local`
     local: int
     shown: tuple[ServedPoint, ...]
-    notes: tuple[Note, ...]
+    notes: tuple[GeneratedEvent, ...]
     says: dict[int, Value]  # device attributes
     files: dict[str, Path]
 
-    def events_of(self) -> EventsOf:
+    def served_points_lookup(self) -> EventsOf:
         """Return a function that maps a layout's columns to served points.
 
         Points are matched by name, because the journal also holds layouts from earlier configurations.
@@ -56,8 +56,8 @@ class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
         return served_columns((point.point.name, point) for point in points if point.event_class)
 
 
-def place_points(
-    site: Site, name: str, local: int, rules: Sequence[ExposeRule], columns: Places
+def compile_outstation(
+    site: Site, name: str, local: int, rules: Sequence[ExposeRule], columns: ColumnsByName
 ) -> tuple[OutstationParts, list[Problem]]:
     """Compile the outstation that `rules` expose points on. Return it with the problems found."""
     problems: list[Problem] = []
@@ -67,17 +67,17 @@ def place_points(
         if exposed_point.point.name not in columns:
             continue  # its device has its own configuration error
         problems += _type_problems(exposed_point)
-        at = _exposed(exposed_point).at
+        at = _exposed_model(exposed_point).at
         first = occupied.setdefault(at, exposed_point)
         if first is not exposed_point:
             found = f"{exposed_point.point.name} at {at}, which {first.point.name} already uses"
             problems.append(
                 Problem((*exposed_point.path, "at"), found, "a unique index, or stride for a pattern")
             )
-        served[id(exposed_point)] = _shown(site, exposed_point, *columns[exposed_point.point.name])
+        served[id(exposed_point)] = _served_point(site, exposed_point, *columns[exposed_point.point.name])
     notes = [
-        _note(noted_event, served[id(noted_event.exposed)], *columns[noted_event.point.name])
-        for noted_event in noted_of(rules)
+        _generated_event(noted_event, served[id(noted_event.exposed)], *columns[noted_event.point.name])
+        for noted_event in server_events(rules)
         if id(noted_event.exposed) in served
     ]
     points = tuple(served.values())
@@ -87,13 +87,13 @@ def place_points(
         shown=points,
         notes=tuple(notes),
         says=_attributes(site, points),
-        files={file: Path(path) for rule in rules for file, path in exposure_of(rule).files.items()},
+        files={file: Path(path) for rule in rules for file, path in expose_rule_model(rule).files.items()},
     )
     return parts, problems
 
 
-def _shown(site: Site, exposed_point: ExposedPoint, layout: Layout, column: int) -> ServedPoint:
-    model, point = _exposed(exposed_point), exposed_point.point
+def _served_point(site: Site, exposed_point: ExposedPoint, layout: Layout, column: int) -> ServedPoint:
+    model, point = _exposed_model(exposed_point), exposed_point.point
     family, index = model.at.family, model.at.index
     device = site.devices.get(point.device)
     tag = None if device is None or point.tag not in device.tags else device.tags[point.tag].model
@@ -103,24 +103,28 @@ def _shown(site: Site, exposed_point: ExposedPoint, layout: Layout, column: int)
         column=column,
         family=family,
         index=index,
-        variation=model.variation or favourite(family.static, point.type),
-        event_variation=model.event_variation or favourite(family.events, point.type),
-        event_class=model.own_class,
+        variation=model.variation or default_variation(family.static, point.type),
+        event_variation=model.event_variation or default_variation(family.events, point.type),
+        event_class=model.effective_class,
         deadband=model.event_deadband,
         only_last=model.events == "last",
         scale=model.scale,
         has_native=isinstance(tag, Dnp3Tag) and tag.at.family.flags is family.flags,
-        is_tally=isinstance(tag, TallyTag),
+        is_tally=isinstance(tag, ResettableCounterTag),
         is_writable=model.write,
         needs_select=model.select,
         takes_pulse=model.pulse,
     )
 
 
-def _note(noted_event: NotedEvent, of: ServedPoint, layout: Layout, column: int) -> Note:
+def _generated_event(
+    noted_event: ServerEvent, of: ServedPoint, layout: Layout, column: int
+) -> GeneratedEvent:
     """Describe the generated events of a point. They match its own events except for the object group."""
     family = FAMILIES["fctr"] if noted_event.note == FROZEN else COMMANDS[of.family.key]
-    variation = of.event_variation if noted_event.note == FROZEN else favourite(family.events, of.point.type)
+    variation = (
+        of.event_variation if noted_event.note == FROZEN else default_variation(family.events, of.point.type)
+    )
     served = ServedPoint(
         point=noted_event.point,
         layout=layout,
@@ -129,16 +133,16 @@ def _note(noted_event: NotedEvent, of: ServedPoint, layout: Layout, column: int)
         index=of.index,
         variation=0,
         event_variation=variation,
-        event_class=_exposed(noted_event.exposed).class_of(noted_event.note),
+        event_class=_exposed_model(noted_event.exposed).class_of(noted_event.note),
         scale=of.scale,
         has_native=of.has_native,
         is_tally=of.is_tally,
     )
-    return Note(noted_event.note, of, served)
+    return GeneratedEvent(noted_event.note, of, served)
 
 
 def _type_problems(exposed_point: ExposedPoint) -> Iterable[Problem]:
-    family, kind = _exposed(exposed_point).at.family, exposed_point.point.type
+    family, kind = _exposed_model(exposed_point).at.family, exposed_point.point.type
     found = f"{exposed_point.point.name}, a {kind.value}, as {family}"
     if (kind in _TEXTS) is not (family.key == "os"):
         expected = "os: for text" if kind in _TEXTS else "bi:, ai: or another type: os is for text"
@@ -167,12 +171,12 @@ def _attributes(site: Site, served: Sequence[ServedPoint]) -> dict[int, Value]:
     }
 
 
-def _exposed(exposed_point: ExposedPoint) -> Dnp3Exposed:
+def _exposed_model(exposed_point: ExposedPoint) -> Dnp3Exposed:
     assert isinstance(exposed_point.model, Dnp3Exposed)
     return exposed_point.model
 
 
-def exposure_of(rule: ExposeRule) -> Dnp3Exposure:
+def expose_rule_model(rule: ExposeRule) -> Dnp3Exposure:
     """Return the DNP3 model of an `expose` entry."""
     assert isinstance(rule.model, Dnp3Exposure)
     return rule.model

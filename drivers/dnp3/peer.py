@@ -11,25 +11,25 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from drivers.dnp3.answering import TIME_HOLDS_NS, Policy, RequestHandler
 from drivers.dnp3.classes import Classes
 from drivers.dnp3.database import StaticData
 from drivers.dnp3.file_server import FileServer
 from drivers.dnp3.freezing import Freezer
-from drivers.dnp3.keys import KeyFault, write_keys
-from drivers.dnp3.notes import OutstationEvents
+from drivers.dnp3.keys import KeyFileError, write_keys
 from drivers.dnp3.operating import Operator, Outputs
-from drivers.dnp3.outstation_link import taker
-from drivers.dnp3.reporting import WINDOW, EventsOf, MastersTime, Reporter, done
+from drivers.dnp3.outstation_events import OutstationEvents
+from drivers.dnp3.outstation_link import consumer_name
+from drivers.dnp3.reporting import WINDOW, EventsOf, MastersTime, Reporter, release_events
+from drivers.dnp3.request_handler import TIME_VALID_NS, Policy, RequestHandler
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire.event_buffer import CLASSES, EventBuffer
 from drivers.dnp3.wire.events import (
-    Asked,
     Confirmed,
     Declined,
     Deselected,
     Event,
     KeysChanged,
+    RequestReceived,
     Unauthenticated,
     Unconfirmed,
 )
@@ -37,7 +37,7 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.terms import Indications
-from gateway.aio.listener import Network, is_in
+from gateway.aio.listener import Network, is_in_networks
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.ports import CommandService
@@ -45,8 +45,8 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 _log = logging.getLogger("gateway.dnp3")
-_NOTHING: Final = Indications(0)
-_SAID_NS: Final = 60_000_000_000
+_NO_INDICATIONS: Final = Indications(0)
+_LOG_INTERVAL_NS: Final = 60_000_000_000
 
 
 class OutstationState(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,11 +76,11 @@ class MasterLine(Protocol):
 
     def wake(self) -> None: ...
 
-    def give_way(self, master: Master, successor: str) -> None: ...
+    def release_master(self, master: Master, successor: str) -> None: ...
 
 
 class Master:
-    """One master of the outstation, implementing `answering.Host`.
+    """One master of the outstation, implementing `request_handler.Host`.
 
     Its session and buffers outlive connections.
     """
@@ -108,17 +108,17 @@ class Master:
         self._clock: Final = station.clock
         self._time: MastersTime | None = None
         self._is_load_due = False
-        self._unproven_ns = 0  # authentication failures are not logged until this time
+        self._auth_quiet_ns = 0  # authentication failures are not logged until this time
         buffer = EventBuffer((WINDOW, WINDOW, WINDOW))
         buffer.refill = self._refill
         classes = Classes(station.data)
         self.session: Final = make_session(buffer)
         self._reporters: Final = {
-            taker(name, number, station.outstation): Reporter(
+            consumer_name(name, number, station.outstation): Reporter(
                 number,
                 buffer,
                 events_of=station.events_of,
-                class_of=classes.of,
+                class_of=classes.event_class,
                 deadband_of=station.data.deadband_of,
                 changes=lambda: classes.changes + station.data.changes,
                 now_ns=self._clock.monotonic_ns,
@@ -131,9 +131,11 @@ class Master:
             launch=station.launch,
             issuer=f"{station.name}:{name}",
             outputs=station.outputs,
-            answer=self.answer,
-            told=station.notes.controlled,
-            refused=lambda status: self._refuse(f"status {status} {status.name.lower().replace('_', ' ')}"),
+            answer=self.respond,
+            told=station.notes.record_controls,
+            refused=lambda status: self._count_rejection(
+                f"status {status} {status.name.lower().replace('_', ' ')}"
+            ),
         )
         self._file_server: Final = (
             FileServer(station.paths, read=station.read, fragment_size=station.fragment_size)
@@ -150,12 +152,12 @@ class Master:
             policy=station.policy,
             clock=station.clock,
             launch=station.launch,
-            refused=self._refuse,
+            refused=self._count_rejection,
         )
 
-    def holds(self, host: str) -> bool:
+    def allows_host(self, host: str) -> bool:
         """Return whether the master may connect from this host."""
-        return not self._networks or is_in(host, self._networks)
+        return not self._networks or is_in_networks(host, self._networks)
 
     def feeds(self) -> Mapping[str, DeliveryQueue]:
         """Return the master's delivery queues by journal consumer name."""
@@ -167,7 +169,7 @@ class Master:
 
     # Connection state
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Preload events, so that a master that connects, polls once and disconnects receives them."""
         for reporter in self._reporters.values():
             reporter.feed.online()
@@ -175,7 +177,7 @@ class Master:
     def online(self, line: MasterLine) -> None:
         """Attach the master to a connection."""
         self.line = line
-        self.look_at_clock()
+        self.check_clock()
         for reporter in self._reporters.values():
             reporter.feed.online()
 
@@ -209,50 +211,52 @@ class Master:
 
     # Session events
 
-    def take(self, event: Event) -> None:
+    def handle_event(self, event: Event) -> None:
         """Handle an event from the master's session."""
         if isinstance(event, Confirmed):
-            done(event.tokens)
-        elif isinstance(event, Asked):
-            self._requests.take(event)
+            release_events(event.tokens)
+        elif isinstance(event, RequestReceived):
+            self._requests.handle(event)
         elif isinstance(event, Declined):
             self.operator.decline(event.objects, event.status)
         elif isinstance(event, Deselected):
             self.operator.deselect(event.number)
         elif isinstance(event, Unconfirmed):
-            self._refuse("events not confirmed in time")
+            self._count_rejection("events not confirmed in time")
         elif isinstance(event, Unauthenticated):
-            self._refuse("not authenticated")
+            self._count_rejection("not authenticated")
             now_ns = self._clock.monotonic_ns()
-            if now_ns >= self._unproven_ns:  # rate-limited so that key guessing cannot flood the log
-                self._unproven_ns = now_ns + _SAID_NS
+            if now_ns >= self._auth_quiet_ns:  # rate-limited so that key guessing cannot flood the log
+                self._auth_quiet_ns = now_ns + _LOG_INTERVAL_NS
                 fields = {"master": self.name, "reason": event.reason}
                 _log.warning("master authentication failed", extra=fields)
         elif isinstance(event, KeysChanged) and self._station.keys is not None:
-            self._station.launch("dnp3 keys", self._keep_keys(event, self._station.keys))
+            self._station.launch("dnp3 keys", self._store_keys(event, self._station.keys))
 
-    async def _keep_keys(self, changed: KeysChanged, path: Path) -> None:
+    async def _store_keys(self, changed: KeysChanged, path: Path) -> None:
         """Write new update keys to disk before the change is confirmed to the master."""
         failure, now_ms = "", time_ms(self._clock.wall_ns())
         try:
             await self._station.read(
                 lambda: write_keys(path, self.remote, changed.user, changed.credential, now_ms)
             )
-        except KeyFault as error:
+        except KeyFileError as error:
             failure = str(error)
             _log.error("cannot write update keys", extra={"master": self.name, "reason": failure})
         if changed.is_awaited and isinstance(self.session, SecureOutstationSession):
-            self.session.keys_kept(changed, self._clock.monotonic_ns(), is_kept=not failure)
+            self.session.on_keys_stored(changed, self._clock.monotonic_ns(), is_kept=not failure)
             self.wake()
 
-    def _refuse(self, reason: str) -> None:
+    def _count_rejection(self, reason: str) -> None:
         self._station.refused[reason] += 1
 
     # Request handler interface
 
-    def answer(self, request: Asked, objects: Sequence[Objects], errors: Indications = _NOTHING) -> bool:
+    def respond(
+        self, request: RequestReceived, objects: Sequence[Objects], errors: Indications = _NO_INDICATIONS
+    ) -> bool:
         """Send the response to a request. Return False if the master is no longer waiting for it."""
-        is_awaited = self.session.answer(request.number, self._clock.monotonic_ns(), objects, errors)
+        is_awaited = self.session.respond(request.number, self._clock.monotonic_ns(), objects, errors)
         self.wake()
         return is_awaited
 
@@ -267,14 +271,14 @@ class Master:
     def set_time(self, master_time: MastersTime) -> None:
         """Store the time that the master has written."""
         self._time = master_time
-        self.look_at_clock()
+        self.check_clock()
 
-    def look_at_clock(self) -> None:
+    def check_clock(self) -> None:
         """Set NEED_TIME if the gateway's clock is not synchronised and the master's last time has expired."""
         time, is_synchronised = self._time, self._clock.is_synchronised()
-        if time is not None and self._clock.monotonic_ns() - time.at_ns > TIME_HOLDS_NS:
+        if time is not None and self._clock.monotonic_ns() - time.at_ns > TIME_VALID_NS:
             time = None
         needs = self._station.policy.takes_clock and not is_synchronised and time is None
-        self.session.state = Indications.NEED_TIME if needs else _NOTHING
+        self.session.state = Indications.NEED_TIME if needs else _NO_INDICATIONS
         for reporter in self._reporters.values():
             reporter.masters_time = None if is_synchronised else self._time

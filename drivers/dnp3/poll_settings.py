@@ -26,7 +26,7 @@ class PollSettings(msgspec.Struct, frozen=True, kw_only=True):
     time_every_ns: int = 0
     procedure: Procedure = Procedure.LAN
 
-    def begin(self, timetable: Timetable, now_ns: int) -> None:
+    def schedule_polls(self, timetable: Timetable, now_ns: int) -> None:
         """Schedule the periodic requests that follow the start-up integrity poll."""
         for number, every_ns in self.polls.items():
             timetable.repeat(f"class{number}", every_ns, now_ns)

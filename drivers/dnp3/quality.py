@@ -46,7 +46,7 @@ _REASONS: Final = (
     (Flag.REMOTE_FORCED, q.SUBSTITUTED),
     (Flag.LOCAL_FORCED, q.SUBSTITUTED),
 )
-_OWN_REASONS: Final = MappingProxyType(
+_KIND_REASONS: Final = MappingProxyType(
     {
         Flags.BINARY: ((Flag.CHATTER_FILTER, q.BLOCKED),),  # changes too fast, so events are suppressed
         Flags.DOUBLE: ((Flag.CHATTER_FILTER, q.BLOCKED),),
@@ -56,17 +56,17 @@ _OWN_REASONS: Final = MappingProxyType(
         Flags.NONE: (),
     }
 )
-_SAYS_WHY_OFFLINE: Final = q.NOT_YET_READ | q.COMM_LOST
+_OFFLINE_REASONS: Final = q.NOT_YET_READ | q.COMM_LOST
 _FORCED: Final = Flag.REMOTE_FORCED | Flag.LOCAL_FORCED
 
 
 def _quality(flags: int, kind: Flags) -> Quality:
     reasons = 0
-    for flag, reason in (*_REASONS, *_OWN_REASONS[kind]):
+    for flag, reason in (*_REASONS, *_KIND_REASONS[kind]):
         if flags & flag:
             reasons |= reason
     if not flags & Flag.ONLINE:
-        return q.BAD | (reasons if reasons & _SAYS_WHY_OFFLINE else reasons | q.INVALID)
+        return q.BAD | (reasons if reasons & _OFFLINE_REASONS else reasons | q.INVALID)
     return q.UNCERTAIN | reasons if reasons else q.GOOD
 
 
@@ -88,7 +88,7 @@ blocked.
 """
 
 
-def flags_of(quality: Quality, kind: Flags, own: int | None = None) -> int:
+def quality_to_flags(quality: Quality, kind: Flags, own: int | None = None) -> int:
     """Return the flags for a value of this quality, without the state bits.
 
     `own` holds the value's original DNP3 flags if it came from a point of the same kind. They are kept if
@@ -105,7 +105,7 @@ def flags_of(quality: Quality, kind: Flags, own: int | None = None) -> int:
         flags |= Flag.COMM_LOST  # only the last known value
     if quality & q.SUBSTITUTED:
         flags |= (own or 0) & _FORCED or Flag.REMOTE_FORCED
-    for flag, reason in _OWN_REASONS[kind]:
+    for flag, reason in _KIND_REASONS[kind]:
         if quality & reason:
             flags |= flag
     if quality & q.OUT_OF_RANGE and kind is Flags.ANALOG:

@@ -65,7 +65,7 @@ master as a driver:
   an outstation that connects to the gateway and hangs up: {status: todo, why: "its values are bad/comm-lost until it connects again, because nothing shows whether it still works"}
   ranges with periods of their own, frozen counters, deadbands: {status: done, how: "with the gateway's own outstation; no peer accepts deadbands", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
   select before operate, direct operate, a reason for every status, read-back, selections by others: {status: done, proof: [tests/drivers/dnp3/test_dnp3_commands.py, tests/drivers/dnp3/test_dnp3_driver_interop.py]}
-  every refusal names its cause, and the setting that helps: {status: done, proof: [tests/drivers/dnp3/test_dnp3_refusals.py]}
+  every refusal names its cause, and the setting that helps: {status: done, proof: [tests/drivers/dnp3/test_dnp3_rejections.py]}
   events are confirmed after they are on disk; a journal that is too slow stops polls and unsolicited responses: {status: done, proof: *driver}
   every event reaches the journal, and only unconfirmed ones twice: {status: done, how: "200 seeds in virtual time: links that lose, delay, break and fall silent, a gateway that crashes; in 40 of them a disk that is full at times", proof: [tests/drivers/dnp3/test_dnp3_storms.py]}
   wrong, late, incomplete or too many data: {status: done, proof: *spoilt}
@@ -104,7 +104,7 @@ outstation as a server:
   writing deadbands: {status: done, how: "with `deadbands: accept`, until a restart; opendnp3 writes them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
   ASSIGN_CLASS: {status: done, how: "with `classes: accept`, for each master separately, until a restart; opendnp3 assigns them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
   reassigned events are independent of their old class: {status: todo, why: "on disk, events are sorted by their configured class. If a master does not read this class, reassigned events behind it wait"}
-  FREEZE_CLEAR: {status: done, how: "with `clear: accept` of a counter, over restarts and resets of the device; opendnp3 clears one before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_tallies.py, tests/system/test_dnp3_outstation.py]}
+  FREEZE_CLEAR: {status: done, how: "with `clear: accept` of a counter, over restarts and resets of the device; opendnp3 clears one before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_resettable_counters.py, tests/system/test_dnp3_outstation.py]}
   meaning of DISCONTINUITY: {status: todo, why: "named as in opendnp3; no source shows that it is meant for a counter that starts again"}
   freeze at a time: {status: done, how: "times and intervals as CODESYS documents them for its master; tested with the gateway's own master, because no peer sends the request", proof: [*functions]}
   writing files: {status: exempt, why: "refused, because the files belong to the configuration"}
@@ -125,7 +125,7 @@ security:
   replayed or late messages, and those of another user or key, prove nothing: {status: done, proof: *security}
   an attacker without a key gets no control carried out, and none twice: {status: done, how: "200 seeds with spoiled, repeated and forged fragments while everything below is in use; afterwards both stations agree on keys again. A forged refusal can end a request, because errors are not authenticated", proof: [tests/drivers/dnp3/test_dnp3_secure_fuzz.py]}
   aggressive mode, as master and as outstation: {status: done, how: "off by default; the same MAC as an example in go-dnp3's tests; no control is carried out twice over lines that lose, cut and delay. If an outstation refuses it, one direct command fails", proof: [tests/drivers/dnp3/test_dnp3_aggressive.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_served_security.py]}
-  a master challenges the outstation, which then proves what it said: {status: done, how: "solicited and unsolicited responses, as in go-dnp3 and DNP3-EXTRA", proof: [tests/drivers/dnp3/test_dnp3_examination.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_security.py]}
+  a master challenges the outstation, which then proves what it said: {status: done, how: "solicited and unsolicited responses, as in go-dnp3 and DNP3-EXTRA", proof: [tests/drivers/dnp3/test_dnp3_response_authentication.py, tests/drivers/dnp3/test_dnp3_line.py, tests/drivers/dnp3/test_dnp3_security.py]}
   update keys changed over the wire, method 4 (AES-256, SHA-256): {status: done, how: "with examples of DNP3-EXTRA's tests. Both stations store a key before they confirm it, and share one whatever is lost or late", proof: [tests/drivers/dnp3/test_dnp3_update_keys.py, tests/drivers/dnp3/test_dnp3_renewing.py, tests/drivers/dnp3/test_dnp3_line.py]}
   the last three with a peer: {status: todo, why: "no peer that runs here has them: yadnp3 offers no Secure Authentication in Python, and its master neither uses aggressive mode nor challenges. Wireshark 4.0 reads the functions and headers, not the contents of the objects (tests/drivers/dnp3/test_dnp3_secure_wireshark.py)"}
   challenges by a master for a user other than number 1: {status: todo, why: "they name the user whose session keys are in use; the sources only show user 1"}

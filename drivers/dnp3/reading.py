@@ -6,15 +6,15 @@ import math
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from drivers.dnp3.place import Family
+from drivers.dnp3.point_address import Family
 from drivers.dnp3.quality import MASKS, OUTCOMES, QUALITIES, Flags
 from drivers.dnp3.wire.layouts import LAYOUTS
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import DOUBLE_SHIFT, STATE, Flag
 from gateway.core import quality as q
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
-from gateway.core.single import shortest_singles
 
 _ONLINE: Final = int(Flag.ONLINE)
 # ONLINE with any state bits
@@ -83,7 +83,7 @@ def _values(family: Family, objects: Objects, flags: Sequence[int]) -> Sequence[
     if "value" in fields:
         position = fields.index("value")
         layout = LAYOUTS[objects.group, objects.variation]
-        if layout.format[_format_place(layout.time_at, position)] != "f":
+        if layout.format[_format_position(layout.time_at, position)] != "f":
             return columns[position]
         numbers = columns[position]
         return shortest_singles(numbers) if math.isfinite(sum(numbers)) else _singles(numbers)
@@ -97,7 +97,7 @@ def _values(family: Family, objects: Objects, flags: Sequence[int]) -> Sequence[
     return [octet > 0x7F for octet in flags]
 
 
-def _format_place(time_at: int, position: int) -> int:
+def _format_position(time_at: int, position: int) -> int:
     return position + 1 if -1 < time_at < position else position  # a time takes two format fields
 
 

@@ -9,7 +9,7 @@ from drivers.dnp3.missing import MissingPoints
 from drivers.dnp3.task import Task, Tasks
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Indications
@@ -31,7 +31,7 @@ class Reads:
         self._points: Final = points
         self._classes: set[int] = set()  # classes with an event poll due
 
-    def forget_events(self) -> None:
+    def clear_due_classes(self) -> None:
         """Clear the due event classes, after a restart or a rejected poll."""
         self._classes.clear()
 
@@ -40,13 +40,13 @@ class Reads:
         points = self._points.everything()
 
         def make() -> Request:
-            points.begin()
+            points.reset()
             self._health.scan_count += 1
             self._classes.clear()
             return requests.integrity()
 
-        def done(_response: Answered) -> None:
-            self._session.settle(Indications.EVENTS_LOST)
+        def done(_response: ResponseComplete) -> None:
+            self._session.mark_handled(Indications.EVENTS_LOST)
 
         return Task("integrity poll", make, done=done, cause=Cause.INTEGRITY, points=points)
 
@@ -59,7 +59,7 @@ class Reads:
             polled.update(self._classes)
             return requests.events(*sorted(self._classes)) if self._classes else None
 
-        def done(_response: Answered) -> None:
+        def done(_response: ResponseComplete) -> None:
             self._classes -= polled  # they stay due until a response arrives
 
         return Task("event poll", make, done=done)
@@ -69,7 +69,7 @@ class Reads:
         points = self._points.within(header)
 
         def make() -> Request:
-            points.begin()
+            points.reset()
             return requests.read(header)
 
         return Task(name, make, cause=Cause.CYCLIC, points=points)
@@ -77,8 +77,8 @@ class Reads:
     def freeze(self, *, clear: bool) -> Task:
         """Return a task that freezes the counters and then reads the frozen values."""
 
-        def frozen(_response: Answered) -> None:
-            everything = codec.everything(_FROZEN_COUNTERS)
+        def frozen(_response: ResponseComplete) -> None:
+            everything = codec.all_points(_FROZEN_COUNTERS)
             self._tasks.put_first(Task("frozen counters", lambda: requests.read(everything)))
 
         return Task("freeze", lambda: requests.freeze(clear=clear), done=frozen)

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from drivers.dnp3.keys import KeyFault, UserKey, write_keys
+from drivers.dnp3.keys import KeyFileError, UserKey, write_keys
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire.channel import StationEvent
 from drivers.dnp3.wire.events import KeysChanged
@@ -20,12 +20,12 @@ from gateway.core.clock import Clock
 
 _log = logging.getLogger("drivers.dnp3")
 
-LOOK_NS: Final = 60_000_000_000  # interval for checking the key age
-AGAIN_NS: Final = 3_600_000_000_000  # retry delay after a renewal attempt
+CHECK_NS: Final = 60_000_000_000  # interval for checking the key age
+RETRY_NS: Final = 3_600_000_000_000  # retry delay after a renewal attempt
 _S_MS: Final = 1000
 
 
-class Renewed:
+class RenewalState:
     """The renewal state of one outstation for which the gateway acts as the authority."""
 
     def __init__(self, session: SecureMasterSession, remote: int, key: UserKey, authority: Authority) -> None:
@@ -43,7 +43,7 @@ class Renewals:
     """Renews the update keys of all outstations on a link that have an authority."""
 
     def __init__(
-        self, path: Path, outstations: Iterable[Renewed], *, age_ns: int, clock: Clock,
+        self, path: Path, outstations: Iterable[RenewalState], *, age_ns: int, clock: Clock,
         tell: Callable[[list[StationEvent]], None], wake: Callable[[], None],
     ) -> None:  # fmt: skip
         """`age_ns` is the maximum key age.
@@ -55,9 +55,11 @@ class Renewals:
         self._outstations: Final = {outstation.session: outstation for outstation in outstations}
         self._age_ms: Final = time_ms(age_ns)
         self._clock: Final = clock
-        self._tell: Final = tell
+        self._on_events: Final = tell
         self._wake: Final = wake
-        self._changes: Final = asyncio.Queue[tuple[Renewed, KeysChanged]]()  # at most a few per outstation
+        self._changes: Final = asyncio.Queue[
+            tuple[RenewalState, KeysChanged]
+        ]()  # at most a few per outstation
 
     async def run(self) -> None:
         """Write key changes to the file in the order in which the sessions reported them."""
@@ -71,15 +73,15 @@ class Renewals:
                 )
                 try:
                     await worker.run(write)
-                except KeyFault as error:
+                except KeyFileError as error:
                     failure = str(error)
                     _log.error(
                         "cannot write update keys", extra={"reason": failure, "remote": outstation.remote}
                     )
                 if changed.is_awaited:
                     now_ns = self._clock.monotonic_ns()
-                    events = outstation.session.keys_kept(changed, now_ns, is_kept=not failure)
-                    self._tell([StationEvent(outstation.session, event) for event in events])
+                    events = outstation.session.on_keys_stored(changed, now_ns, is_kept=not failure)
+                    self._on_events([StationEvent(outstation.session, event) for event in events])
                     self._wake()
         finally:
             worker.close()
@@ -88,19 +90,19 @@ class Renewals:
         """Start a key change for each key that is too old or is dated in the future."""
         if now_ns < self.deadline_ns:
             return
-        self.deadline_ns = now_ns + LOOK_NS
+        self.deadline_ns = now_ns + CHECK_NS
         now_ms = time_ms(self._clock.wall_ns())
         for outstation in self._outstations.values():
             age_ms = now_ms - outstation.since_ms
             is_old = age_ms >= self._age_ms or (age_ms < 0 and self._clock.is_synchronised())
-            is_tried = outstation.tried_ns is not None and now_ns - outstation.tried_ns < AGAIN_NS
+            is_tried = outstation.tried_ns is not None and now_ns - outstation.tried_ns < RETRY_NS
             if is_old and not is_tried and outstation.session.has_keys:
                 outstation.tried_ns = now_ns
                 outstation.sequence = max(now_ms // _S_MS, outstation.sequence + 1)
                 outstation.session.change_update_key(outstation.authority, outstation.sequence)
                 self._wake()
 
-    def take(self, session: object, changed: KeysChanged) -> None:
+    def enqueue(self, session: object, changed: KeysChanged) -> None:
         """Queue a session's key change for writing."""
         outstation = self._outstations.get(session)  # type: ignore[call-overload]  # others have no authority
         if outstation is None:

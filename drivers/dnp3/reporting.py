@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from drivers.dnp3.blocks import Block, blocks_of
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.blocks import Block, split_into_blocks
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire.event_buffer import EventBuffer, Events
 from drivers.dnp3.wire.terms import Flag
@@ -67,7 +67,7 @@ class MastersTime(msgspec.Struct, frozen=True):
     wall_ns: int  # the gateway's wall clock at that moment
     at_ns: int  # monotonic
 
-    def corrected(self, wall_ns: int, monotonic_ns: int) -> int | None:
+    def to_master_time(self, wall_ns: int, monotonic_ns: int) -> int | None:
         """Convert a gateway timestamp to the master's clock.
 
         Return None if the gateway's clock was stepped or restarted since.
@@ -76,7 +76,7 @@ class MastersTime(msgspec.Struct, frozen=True):
         return None if abs(step_ns) > _STEP_NS else self.said_ns + monotonic_ns - self.at_ns
 
 
-class _Told(NamedTuple):
+class _PendingEvents(NamedTuple):
     events: Events
     event_class: int
     only_last: bool  # if set, `events` holds a single event
@@ -113,7 +113,7 @@ class Reporter:
         self._deadband_of: Final = deadband_of
         self._changes: Final = changes
         self._now_ns: Final = now_ns
-        self._pending: deque[_Told] = deque()  # remaining events of the current entry
+        self._pending: deque[_PendingEvents] = deque()  # remaining events of the current entry
         # last reported (value, flags) of points with a deadband
         self._last: dict[ServedPoint, tuple[object, int]] = {}
         # cached for the last batch of each layout
@@ -138,7 +138,7 @@ class Reporter:
         buffer, number = self._buffer, self._class
         if (lost := self.feed.lost) != self._lost:
             if lost > self._lost:
-                buffer.note_loss(number)
+                buffer.record_loss(number)
             self._lost = lost
         now_ns = self._now_ns()
         while True:
@@ -146,18 +146,18 @@ class Reporter:
                 entry = self.feed.take() if buffer.capacity(number) > 0 else None
                 if entry is None:
                     break
-                self._begin(entry)
+                self._queue_entry(entry)
                 continue
             events, event_class, only_last = self._pending.popleft()
             free = buffer.capacity(event_class)
             if free < len(events.points):
-                self._pending.appendleft(_Told(events.part(max(0, free)), event_class, only_last))
+                self._pending.appendleft(_PendingEvents(events.part(max(0, free)), event_class, only_last))
                 if free <= 0:
                     break
                 events = events.part(0, free)
                 _entry(events).waiting += 1  # for the remainder
             if only_last:
-                done(buffer.replace(event_class, events, now_ns))
+                release_events(buffer.replace(event_class, events, now_ns))
             else:
                 buffer.add(event_class, (events,), now_ns)
         if self._pending or self.feed.is_behind or self.feed.window:
@@ -165,29 +165,29 @@ class Reporter:
         else:
             buffer.elsewhere.discard(number)
 
-    def _begin(self, entry: Entry) -> None:
+    def _queue_entry(self, entry: Entry) -> None:
         """Queue the events of an entry. An entry that yields no events is acknowledged immediately."""
-        pending = list(self._told(entry))
+        pending = list(self._events_of_entry(entry))
         self._pending += pending
         entry.waiting = len(pending) + 1
-        done((entry,))
+        release_events((entry,))
 
-    def _told(self, entry: Entry) -> Iterator[_Told]:
+    def _events_of_entry(self, entry: Entry) -> Iterator[_PendingEvents]:
         batch = entry.batch
         if not batch.values:
             return
         has_common_time = not isinstance(batch.source_time_ns, tuple) and not isinstance(
             batch.time_quality, tuple
         )
-        time_ms, time_quality = self._time_of(batch, 0)
+        time_ms, time_quality = self._event_time(batch, 0)
         for block in self._blocks_of(batch):
-            flags, values = block.said(batch)
-            positions = self._moved(batch, block, flags)
+            flags, values = block.flags_and_values(batch)
+            positions = self._changed_positions(batch, block, flags)
             group, variation = block.first.family.events, block.first.event_variation
             if not positions:
                 continue
             if has_common_time and variation:
-                kind = _kind(group, variation, time_quality)
+                kind = _variation_for_time(group, variation, time_quality)
                 points: Sequence[int] = block.points
                 if len(positions) < len(points):
                     points, flags, values = (
@@ -196,15 +196,15 @@ class Reporter:
                 times = (time_ms,) * len(positions)
                 produced = [Events(group, kind[0], points, flags, values, times, entry, kind[1])]
             else:
-                produced = list(self._each(entry, block, flags, values, positions))
+                produced = list(self._individual_events(entry, block, flags, values, positions))
             if block.first.only_last:
                 produced = [
                     events.part(at, at + 1) for events in produced for at in range(len(events.points))
                 ]
             for events in produced:
-                yield _Told(events, block.event_class, block.first.only_last)
+                yield _PendingEvents(events, block.event_class, block.first.only_last)
 
-    def _moved(self, batch: Batch, block: Block, flags: Sequence[int]) -> Sequence[int]:
+    def _changed_positions(self, batch: Batch, block: Block, flags: Sequence[int]) -> Sequence[int]:
         """Return the positions in a block that generate an event: all, except those within their deadband."""
         if block.deadbands is None:
             return range(len(block.rows))
@@ -215,7 +215,7 @@ class Reporter:
             if not deadband or self._has_moved(served, batch.values[row], point_flags, deadband)
         ]
 
-    def _each(
+    def _individual_events(
         self,
         entry: Entry,
         block: Block,
@@ -233,8 +233,8 @@ class Reporter:
                 if not flags[position] & Flag.ONLINE:
                     continue  # skip: strings have no flags to mark them offline
                 variation = len(value)
-            time_ms, time_quality = self._time_of(batch, block.rows[position])
-            kind = _kind(group, variation, time_quality)
+            time_ms, time_quality = self._event_time(batch, block.rows[position])
+            kind = _variation_for_time(group, variation, time_quality)
             produced.append((kind, served.index, flags[position], value, time_ms))
         for (variation, is_synchronized), alike in groupby(produced, key=itemgetter(0)):
             _, points, own_flags, own_values, times = zip(*alike, strict=True)
@@ -248,7 +248,7 @@ class Reporter:
             self._last = {served: last for served, last in self._last.items() if self._deadband_of(served)}
         columns, blocks = self._blocks.get(batch.layout, ((), ()))
         if columns != batch.columns:
-            blocks = blocks_of(
+            blocks = split_into_blocks(
                 self._events_of(batch.layout),
                 range(len(batch.values)) if batch.columns is None else batch.columns,
                 class_of=lambda served: self._class_of(served) if served.event_class == self._class else 0,
@@ -269,7 +269,7 @@ class Reporter:
         self._last[served] = (value, flags)
         return True
 
-    def _time_of(self, batch: Batch, row: int) -> tuple[int, Quality]:
+    def _event_time(self, batch: Batch, row: int) -> tuple[int, Quality]:
         """Return a value's event time in ms and the quality of that time.
 
         Without a source timestamp, a polled value gets the time it was read, and an event the time it was
@@ -283,17 +283,19 @@ class Reporter:
         if batch.dated_ns is not None:
             return time_ms(batch.dated_ns), time_quality
         if self.masters_time is not None and time_quality & q.CLOCK_NOT_SYNCHRONISED:
-            corrected = self.masters_time.corrected(batch.received_ns, batch.monotonic_ns)
+            corrected = self.masters_time.to_master_time(batch.received_ns, batch.monotonic_ns)
             if corrected is not None:
                 return time_ms(corrected), q.GOOD
-        quality = time_quality if batch.kind is not Kind.EVENT else q.worst(time_quality, _CAME_IN)
+        quality = (
+            time_quality if batch.kind is not Kind.EVENT else q.worst(time_quality, _RECEIVE_TIME_QUALITY)
+        )
         return time_ms(batch.received_ns), quality
 
 
-_CAME_IN: Final = q.UNCERTAIN | q.SUBSTITUTED
+_RECEIVE_TIME_QUALITY: Final = q.UNCERTAIN | q.SUBSTITUTED
 
 
-def _kind(group: int, variation: int, time_quality: Quality) -> tuple[int, bool]:
+def _variation_for_time(group: int, variation: int, time_quality: Quality) -> tuple[int, bool]:
     """Return the variation that best conveys the time quality, and whether the clock was synchronised."""
     if q.is_good(time_quality):
         return variation, True
@@ -304,7 +306,7 @@ def _kind(group: int, variation: int, time_quality: Quality) -> tuple[int, bool]
     return variation, False
 
 
-def done(tokens: Iterable[object]) -> None:
+def release_events(tokens: Iterable[object]) -> None:
     """Release events that were confirmed or superseded. An entry is acknowledged with its last event."""
     for entry in tokens:
         assert isinstance(entry, Entry)

@@ -10,11 +10,11 @@ from typing import Any, Final, TypeAlias
 
 from drivers.dnp3.database import COUNTER, StaticData
 from drivers.dnp3.line import Line
-from drivers.dnp3.notes import OutstationEvents
-from drivers.dnp3.operating import UNDER_WAY_MAX
+from drivers.dnp3.operating import IN_PROGRESS_MAX
+from drivers.dnp3.outstation_events import OutstationEvents
 from drivers.dnp3.peer import Master
 from drivers.dnp3.wire.channel import ChannelSettings
-from drivers.dnp3.wire.describe import channel_words
+from drivers.dnp3.wire.describe import describe_log_entry
 from gateway.aio.endpoint import Endpoint, LinkState
 from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener
@@ -26,11 +26,11 @@ from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 _log = logging.getLogger("gateway.dnp3")
 
-LOOK_S: Final = 1.0  # interval for checking whether the time is needed
+CLOCK_CHECK_S: Final = 1.0  # interval for checking whether the time is needed
 COMMANDS: Final = Bound(
     noun="dnp3_outstation_controls",
     unit="points",
@@ -70,7 +70,7 @@ class Dnp3Server:
         self.channel: Final = channel
         self.is_stream: Final = is_stream
         self.clock: Final = clock
-        self.frames: Final = FrameLog(channel_words)  # shared by all connections
+        self.frames: Final = FrameLog(describe_log_entry)  # shared by all connections
         self.points: Final = sum(map(len, data))
         self.exceptions: Final[Counter[str]] = Counter()  # rejected requests, by reason
         self.masters: Final[dict[tuple[int, int], Master]] = {}  # by (outstation address, master address)
@@ -130,18 +130,18 @@ class Dnp3Server:
         """Return the depths of the server's bounded queues."""
         end = self.listener or self.endpoint
         masters = self.masters.values()
-        depth = sum(master.operator.under_way for master in masters)
+        depth = sum(master.operator.in_progress for master in masters)
         return (
             *(() if end is None else end.levels()),
             COMMANDS.at(
-                depth, UNDER_WAY_MAX * len(masters), sum(master.operator.crowded for master in masters)
+                depth, IN_PROGRESS_MAX * len(masters), sum(master.operator.crowded for master in masters)
             ),
             *(level for master in masters for level in master.levels()),
         )
 
     # Lifecycle
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Set the source of current values."""
         for data in self.data:
             data.look = look
@@ -153,26 +153,26 @@ class Dnp3Server:
             for row, at_ns in notes.frozen_before(data.points(COUNTER, None)):
                 data.keep_frozen([row], at_ns, is_news=False)
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
-        """Record command events for a command from any source. See `LogsEvents.commanded`."""
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
+        """Record command events for a command from any source. See `LogsEvents.on_command_result`."""
         for notes in self._notes:
-            notes.commanded(command, result)
+            notes.on_command_result(command, result)
 
     async def run(self) -> None:
         """Serve until cancelled."""
         self._reading = Worker("dnp3-files")  # its thread starts with the first file request
         for master in self.masters.values():
-            master.begin()
+            master.start()
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._look_at_clock())
+                group.create_task(self._check_clock())
                 for freezer in {master.freezer for master in self.masters.values()}:
                     group.create_task(freezer.run())
                 if self.listener is not None:
                     group.create_task(self.listener.serve())
                 elif self.endpoint is not None:
                     line = Line(self, self.endpoint, who=self.endpoint.address, masters=self.masters.values())
-                    group.create_task(self.endpoint.keep(line))
+                    group.create_task(self.endpoint.keep_connected(line))
         finally:
             self._reading.close()
 
@@ -181,11 +181,11 @@ class Dnp3Server:
         assert self._reading is not None  # masters connect only while it runs
         return await self._reading.run(work)
 
-    async def _look_at_clock(self) -> None:
+    async def _check_clock(self) -> None:
         while True:
             for master in self.masters.values():
-                master.look_at_clock()
-            await asyncio.sleep(LOOK_S)
+                master.check_clock()
+            await asyncio.sleep(CLOCK_CHECK_S)
 
     # Incoming connections
 
@@ -195,7 +195,7 @@ class Dnp3Server:
         If only one master may connect from this host and it is not connected yet, it is attached immediately.
         """
         host, peer_name = connection.peer.host, str(connection.peer)
-        candidates = [master for master in self.masters.values() if master.holds(host)]
+        candidates = [master for master in self.masters.values() if master.allows_host(host)]
         if not candidates:
             return "not in the `allow` list of any master"
         if len({master.remote for master in candidates}) == 1 and all(

@@ -8,16 +8,16 @@ from pathlib import Path
 from drivers.dnp3.keys import (
     AUTHORITY_EXPECTED,
     EXPECTED,
-    KeyFault,
+    KeyFileError,
     UserKey,
     read_authorities,
     read_keys,
 )
 from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.renewing import Renewals, Renewed
+from drivers.dnp3.renewing import Renewals, RenewalState
 from drivers.dnp3.wire.channel import StationEvent
-from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings
+from drivers.dnp3.wire.response_challenge import ResponseKind
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.update_keys import Authority
 from gateway.config.site import LinkSpec
@@ -50,7 +50,7 @@ def open_keys(spec: LinkSpec, link: Dnp3Link, remotes: set[int]) -> tuple[dict[i
     path = (*spec.path, "security")
     try:
         keys = read_keys(Path(link.security))
-    except KeyFault as error:
+    except KeyFileError as error:
         return {}, [Problem(path, str(error), EXPECTED)]
     if unknown := sorted(keys.keys() - remotes):
         found = f"a key for the unknown outstation {unknown[0]}"
@@ -67,7 +67,7 @@ def open_authorities(
     path = (*spec.path, "authority")
     try:
         authorities = read_authorities(Path(link.authority))
-    except KeyFault as error:
+    except KeyFileError as error:
         return {}, [Problem(path, str(error), AUTHORITY_EXPECTED)]
     for remote in authorities:
         if remote not in keys or not keys[remote].credential.name:
@@ -88,7 +88,7 @@ def make_renewals(
     if link.security is None or not authorities:
         return None
     renewed = [
-        Renewed(session, remote, keys[remote], authority)
+        RenewalState(session, remote, keys[remote], authority)
         for remote, authority in authorities.items()
         if isinstance(session := sessions[remote], SecureMasterSession)
     ]

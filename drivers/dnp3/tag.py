@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from drivers.dnp3.place import PlaceField
+from drivers.dnp3.point_address import PointAddressField
 from drivers.dnp3.quality import Flags
 from drivers.dnp3.wire.terms import Flag
 from gateway.config.model import Model, Name
@@ -68,7 +68,7 @@ class Dnp3Write(Write):
 class Dnp3Tag(Tag):
     """One point of an outstation."""
 
-    at: PlaceField = Field(
+    at: PointAddressField = Field(
         description="Point type and 0-based index: `bi:4` binary input, `dbi` double-bit input, `bo` binary "
         "output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` frozen analog input, `ao` "
         "analog output, `os` octet string; `boc` and `aoc`: the last command to a binary or analog output, "
@@ -119,24 +119,28 @@ class Dnp3Tag(Tag):
         of_text = {ValueType.STRING: ("string", "bytes"), ValueType.FLOAT: ("float", "int")}
         if self.type is not None and self.type not in of_text.get(default_type, ()):
             yield Problem(
-                ("type",), f"type {self.type} for {family.one}", f"no type: it is {default_type.value}"
+                ("type",),
+                f"type {self.type} for {family.with_article}",
+                f"no type: it is {default_type.value}",
             )
         if self.event_class is not None and not family.static:
-            yield Problem(("event_class",), f"event_class for {family.one}", "a readable point")
+            yield Problem(("event_class",), f"event_class for {family.with_article}", "a readable point")
         if self.event_deadband is not None and family.key != "ai":
-            yield Problem(("event_deadband",), f"event_deadband for {family.one}", "an analog input")
+            yield Problem(("event_deadband",), f"event_deadband for {family.with_article}", "an analog input")
         if self.write is not None:
             yield from self._write_problems(self.write)
 
     def _write_problems(self, write: Dnp3Write) -> Iterable[Problem]:
         family = self.at.family
         if not family.command:
-            yield Problem(("write",), f"write for {family.one}", "no write: only bo and ao can be controlled")
+            yield Problem(
+                ("write",), f"write for {family.with_article}", "no write: only bo and ao can be controlled"
+            )
             return
         misplaced = ("size",) if family.key == "bo" else ("on", "off")
         for key in misplaced:
             if getattr(write, key) is not None:
-                yield Problem(("write", key), f"{key} for {family.one}", f"no {key}")
+                yield Problem(("write", key), f"{key} for {family.with_article}", f"no {key}")
         if (
             write.mode == "direct_no_ack"
             and write.verify == "none"

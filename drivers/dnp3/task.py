@@ -9,14 +9,14 @@ from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from typing import Final, TypeAlias
 
-from drivers.dnp3.place import FAMILIES, FAMILY_OF
-from drivers.dnp3.wire.events import Answered, Received
+from drivers.dnp3.point_address import FAMILIES, FAMILY_OF
+from drivers.dnp3.wire.events import Received, ResponseComplete
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
 from gateway.core.batch import Cause
 from gateway.core.bounded import Bound
 
-Places: TypeAlias = Mapping[str, Collection[int]]
+IndexesByType: TypeAlias = Mapping[str, Collection[int]]
 """Point indexes by point type key."""
 
 TASKS_MAX: Final = 128  # per outstation; enough for all distinct task names
@@ -34,19 +34,19 @@ TASKS: Final = Bound(
 class PointsToRead:
     """The points that a read is expected to return. Stored in `Task.points`."""
 
-    def __init__(self, places: Places, *, are_named: bool = False) -> None:
+    def __init__(self, places: IndexesByType, *, are_named: bool = False) -> None:
         """`are_named` is true if the request lists exactly these points."""
         self.are_named: Final = are_named
         self.is_readable = True  # the whole response could be parsed
         self._places: Final = {key: frozenset(places[key]) for key in places if FAMILIES[key].static}
         self._left: dict[str, set[int]] = {}
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Reset the expected points when the request is sent or resent."""
         self.is_readable = True
         self._left = {key: set(indexes) for key, indexes in self._places.items()}
 
-    def take(self, received: Received) -> None:
+    def record(self, received: Received) -> None:
         """Record the points in one response fragment."""
         self.is_readable &= not received.fault
         for header in received.objects:
@@ -67,14 +67,14 @@ class PointsToRead:
 class Task:
     """One automatic request. It is also the session's token, which links responses to it."""
 
-    __slots__ = ("cause", "done", "is_optional", "make", "name", "points", "tell")
+    __slots__ = ("cause", "done", "is_optional", "make", "name", "on_objects", "points")
 
     def __init__(
         self,
         name: str,
         make: Callable[[], Request | None],
         *,
-        done: Callable[[Answered], None] = lambda _: None,
+        done: Callable[[ResponseComplete], None] = lambda _: None,
         cause: Cause = Cause.INTERROGATION,
         tell: Callable[[list[Objects]], None] | None = None,
         is_optional: bool = False,
@@ -91,7 +91,7 @@ class Task:
         self.make: Final = make
         self.done: Final = done
         self.cause: Final = cause
-        self.tell: Final = tell
+        self.on_objects: Final = tell
         self.is_optional: Final = is_optional
         self.points: Final = points
 

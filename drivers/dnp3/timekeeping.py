@@ -13,7 +13,7 @@ from typing import Final
 from drivers.dnp3.task import Task
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.master import Request
 from gateway.core.clock import UNSYNCHRONISED, Clock
 
@@ -34,22 +34,26 @@ class Timekeeper:
     def __init__(
         self, device: str, procedure: Procedure, *, clock: Clock, go_on: Callable[[Task], None]
     ) -> None:
-        self.told_ns = 0  # wall-clock time of the last time sync
+        self.synced_ns = 0  # wall-clock time of the last time sync
         self._device: Final = device
         self.procedure = procedure  # falls back to PLAIN if the outstation rejects it
         self._clock: Final = clock
-        self._go_on: Final = go_on
-        self._is_told = False  # the unsynchronised clock warning was logged
+        self._queue_next_step: Final = go_on
+        self._is_warned = False  # the unsynchronised clock warning was logged
 
-    def begin(self) -> Task:
+    def start(self) -> Task:
         """Return the first task of the time sync procedure."""
         if self.procedure is Procedure.LAN:
-            return Task("time", lambda: self._if_synchronised(requests.record_time()), done=self._recorded)
+            return Task(
+                "time", lambda: self._if_synchronised(requests.record_time()), done=self._on_time_recorded
+            )
         if self.procedure is Procedure.SERIAL:
-            return Task("time", lambda: self._if_synchronised(requests.measure_delay()), done=self._measured)
+            return Task(
+                "time", lambda: self._if_synchronised(requests.measure_delay()), done=self._on_delay_measured
+            )
         return self._writing(0)
 
-    def use_plain(self) -> bool:
+    def fall_back(self) -> bool:
         """Fall back to the plain procedure after a rejection. Return False if it is already in use."""
         if self.procedure is Procedure.PLAIN:
             return False
@@ -67,25 +71,25 @@ class Timekeeper:
 
     def _if_synchronised(self, request: Request) -> Request | None:
         if self._clock.is_synchronised():
-            self._is_told = False
-            self.told_ns = self._clock.wall_ns()
+            self._is_warned = False
+            self.synced_ns = self._clock.wall_ns()
             return request
-        if not self._is_told:
-            self._is_told = True
+        if not self._is_warned:
+            self._is_warned = True
             _log.warning(
                 "cannot set the outstation's clock",
                 extra={"device": self._device, "reason": UNSYNCHRONISED},
             )
         return None
 
-    def _recorded(self, response: Answered) -> None:
+    def _on_time_recorded(self, response: ResponseComplete) -> None:
         def make() -> Request | None:
             return self._if_synchronised(requests.write_recorded_time(self.utc_ms(response.sent_ns)))
 
-        self._go_on(Task("time written", make))
+        self._queue_next_step(Task("time written", make))
 
-    def _measured(self, response: Answered) -> None:
-        self._go_on(self._writing(requests.propagation_ms(response) or 0))
+    def _on_delay_measured(self, response: ResponseComplete) -> None:
+        self._queue_next_step(self._writing(requests.propagation_ms(response) or 0))
 
     def _writing(self, delay_ms: int) -> Task:
         def make() -> Request | None:

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.core import quality as q
 from gateway.core.quality import Quality
 
-DOUBTED: Final[Quality] = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+UNSYNCHRONISED_TIME: Final[Quality] = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
 TIME_MS_MAX: Final = (1 << 48) - 1
 _MS_NS: Final = 1_000_000
 _BEYOND_MS: Final = (1 << 63) // _MS_NS

@@ -20,9 +20,9 @@ from gateway.config.site import LinkSpec
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 
-FROM_OUTSTATIONS_MAX: Final = 16_384  # fragment size in octets: some outstations exceed the standard's 2048
+RECEIVED_FRAGMENT_MAX: Final = 16_384  # fragment size in octets: some outstations exceed the standard's 2048
 OPEN_S: Final = 10.0  # connection timeout
-_CALLED_S: Final = 86_400.0  # a station that connects to us may do so rarely, which is not an error
+_ACCEPT_TIMEOUT_S: Final = 86_400.0  # a station that connects to us may do so rarely, which is not an error
 
 
 def open_tls(spec: LinkSpec, wiring: Wiring) -> tuple[ssl.SSLContext | None, list[Problem]]:
@@ -30,7 +30,7 @@ def open_tls(spec: LinkSpec, wiring: Wiring) -> tuple[ssl.SSLContext | None, lis
 
     The listening side is the TLS server in either role.
     """
-    return link_keys.open_tls(spec, wiring, is_server=wiring.is_called)
+    return link_keys.open_tls(spec, wiring, is_server=wiring.is_listening)
 
 
 def make_endpoint(name: str, wiring: Wiring, *, clock: Clock, tls: ssl.SSLContext | None) -> Endpoint:
@@ -39,7 +39,7 @@ def make_endpoint(name: str, wiring: Wiring, *, clock: Clock, tls: ssl.SSLContex
         name,
         make_opener(wiring, clock, tls),
         clock=clock,
-        open_timeout_s=_CALLED_S if wiring.is_called else OPEN_S,
+        open_timeout_s=_ACCEPT_TIMEOUT_S if wiring.is_listening else OPEN_S,
         backoff=link_keys.backoff_of(wiring.reconnect),
         back=RestoredWhen.HEARD,  # a device server accepts connections even with no device behind it
     )

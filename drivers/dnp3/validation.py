@@ -12,8 +12,8 @@ from drivers.dnp3.wire.describe import describe_frame
 from drivers.dnp3.wire.link import HEADER_SIZE, LENGTH_MIN, START, Deframer, Frame
 from drivers.dnp3.wire.transport import Reassembler
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.figures import counted
-from gateway.core.hex_frames import fault, hex_lines
+from gateway.core.formatting import format_count
+from gateway.core.hex_frames import finding_from_error, hex_lines
 from gateway.core.validation import Finding, Verdict
 
 FRAGMENT_SIZE_MAX: Final = 65_536
@@ -31,7 +31,7 @@ def validate(data: bytes) -> Verdict:
             continue
         at, octets = 0, line.octets
         while at < len(octets):
-            size, finding = _size_of(line.number, octets[at:])
+            size, finding = _first_frame_size(line.number, octets[at:])
             if finding is not None:
                 findings.append(finding)
                 break
@@ -42,12 +42,12 @@ def validate(data: bytes) -> Verdict:
             for frame in parsed:
                 sender = senders.setdefault((frame.source, frame.destination), Reassembler(FRAGMENT_SIZE_MAX))
                 if frame.data and (fragment := sender.feed(frame.data)) is not None:
-                    findings += _judged(line.number, fragment)
+                    findings += _check_fragment(line.number, fragment)
     description = f": {describe_frame(frames[0])}" if len(frames) == 1 and not findings else ""
-    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{description}")
+    return Verdict(findings=tuple(findings), summary=f"{format_count(len(frames), 'frame')}{description}")
 
 
-def _size_of(line: int, octets: bytes) -> tuple[int, Finding | None]:
+def _first_frame_size(line: int, octets: bytes) -> tuple[int, Finding | None]:
     """Return the size of the first frame in `octets`, or a finding if it is malformed."""
 
     def malformed(location: str, found: str, expected: str) -> tuple[int, Finding]:
@@ -78,9 +78,9 @@ def _size_of(line: int, octets: bytes) -> tuple[int, Finding | None]:
     return size, None
 
 
-def _judged(line: int, octets: bytes) -> Iterator[Finding]:
+def _check_fragment(line: int, octets: bytes) -> Iterator[Finding]:
     try:
         fragment = fragments.decode(octets)
         objects.decode(fragment.objects, fragment.function)
     except RemoteProtocolError as error:
-        yield fault(line, str(error))
+        yield finding_from_error(line, str(error))

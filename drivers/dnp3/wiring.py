@@ -9,11 +9,11 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, Val
 
 from drivers.dnp3.wire.terms import ADDRESS_MAX
 from gateway.config.certificate_keys import certificate_files, pair_problems, server_problems
-from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, wire_of
+from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
 from gateway.config.model import Model, defaults
 from gateway.config.networks import NetworkField
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import one_of
+from gateway.config.scalars import format_choices
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port
 from gateway.core.errors import Problem
 
@@ -42,7 +42,7 @@ def _address(value: object, info: ValidationInfo) -> HostPort | None:
     return address
 
 
-def _needed_on_a_line(value: object, info: ValidationInfo) -> object:
+def _required_for_serial(value: object, info: ValidationInfo) -> object:
     if value is None and info.data.get("transport") == "serial":
         key = str(info.field_name)
         raise fault(f"no '{key}'", f"{key}: {PORT_EXPECTED if key == 'port' else LINE_EXPECTED}")
@@ -84,10 +84,10 @@ class Wiring(Model):
         default_factory=list,
         description="With listen: addresses that may connect, `[10.0.0.5]`. Default: any.",
     )
-    port: Annotated[Port | None, AfterValidator(_needed_on_a_line)] = Field(
+    port: Annotated[Port | None, AfterValidator(_required_for_serial)] = Field(
         None, validate_default=True, description="Serial port, preferably as /dev/serial/by-id/…."
     )
-    serial: Annotated[Line | None, AfterValidator(_needed_on_a_line)] = Field(
+    serial: Annotated[Line | None, AfterValidator(_required_for_serial)] = Field(
         None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `9600-8N1`."
     )
     rs485: Rs485Mode | None = Field(
@@ -128,7 +128,7 @@ class Wiring(Model):
     )
 
     @property
-    def is_called(self) -> bool:
+    def is_listening(self) -> bool:
         """Whether the remote station connects to the gateway."""
         return self.listen is not None and self.host is None
 
@@ -138,7 +138,7 @@ class Wiring(Model):
         See `gateway.config.models.Link`.
         """
         if self.port is not None:
-            return wire_of(self.port)
+            return canonical_port(self.port)
         if self.host is not None:
             return f"{'udp' if self.transport == 'udp' else 'tcp'} {self.host}"
         over = "udp" if self.transport == "udp" else "tcp"
@@ -162,7 +162,7 @@ class Wiring(Model):
         """Yield the configuration errors that involve several keys."""
         for key, transports in _KEYS.items():
             if self.transport not in transports and key in self.model_fields_set:
-                expected = f"no {key}: it applies only to {one_of(sorted(transports))}"
+                expected = f"no {key}: it applies only to {format_choices(sorted(transports))}"
                 if key == "port" and self.transport in _NETWORK:
                     expected = "no port: that key is for serial ports; write a network port as host:port"
                 yield Problem((key,), f"{key} with transport: {self.transport}", expected)
@@ -186,11 +186,11 @@ class Wiring(Model):
                 "both host and listen",
                 "only one of them: the gateway either connects or listens",
             )
-        if self.allow and not self.is_called:
+        if self.allow and not self.is_listening:
             yield Problem(
                 ("allow",),
                 "allow on a link that does not accept connections",
                 "listen: without host, or no allow",
             )
-        if self.transport == "tls" and self.is_called:
+        if self.transport == "tls" and self.is_listening:
             yield from server_problems(self)

@@ -44,7 +44,7 @@ class BundleIndex:
                 type_, id_ = resource.get("resourceType"), resource.get("id")
                 if isinstance(type_, str) and isinstance(id_, str):
                     self._by_id[type_, id_].append(entry)
-            for contained in _contained(resource):
+            for contained in _contained_resources(resource):
                 self._holders[id(contained)] = entry
                 if isinstance(id_ := contained.get("id"), str):
                     self._contained[id(resource), id_].append(contained)
@@ -77,10 +77,10 @@ class BundleIndex:
         by_id = [
             entry for entry in self._by_id.get((type_, id_), ()) if not base or _base(entry.url) in ("", base)
         ]
-        return _of_version(by_url, version) or _of_version(by_id, version)
+        return _filter_by_version(by_url, version) or _filter_by_version(by_id, version)
 
 
-def _of_version(entries: Sequence[_Entry], version: str) -> list[_Object]:
+def _filter_by_version(entries: Sequence[_Entry], version: str) -> list[_Object]:
     return [entry.resource for entry in entries if not version or _version(entry.resource) in (None, version)]
 
 
@@ -103,7 +103,7 @@ def _entries(root: Any) -> Sequence[_Entry]:
     ]
 
 
-def _contained(container: Any) -> Sequence[_Object]:
+def _contained_resources(container: Any) -> Sequence[_Object]:
     listed = container.get("contained") if isinstance(container, dict) else None
     return (
         [contained for contained in listed if isinstance(contained, dict)] if isinstance(listed, list) else ()

@@ -12,14 +12,14 @@ from drivers.fhir.server.search_parameters import PARAMETERS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.kinds import DocumentModels
 from gateway.config.networks import NetworkField
-from gateway.config.scalars import choice, shown
+from gateway.config.scalars import choice, format_value
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, fault
 from gateway.core.errors import Problem
 
 PORT: Final = 8443
 TYPE: Final = "fhir"
-HERE: Final = frozenset({"localhost", "127.0.0.1", "::1"})
+LOOPBACK_HOSTS: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
 def _resource_types(value: object) -> tuple[str, ...]:
@@ -27,7 +27,7 @@ def _resource_types(value: object) -> tuple[str, ...]:
     names = value if isinstance(value, list | tuple) else [value]
     for name in names:
         if not isinstance(name, str) or name not in PARAMETERS:
-            raise fault(shown(name), choice(str(name), PARAMETERS))
+            raise fault(format_value(name), choice(str(name), PARAMETERS))
     return tuple(names)
 
 
@@ -136,7 +136,7 @@ class FhirSource(SourceModel):
             except ValueError:
                 issuer = None
             if issuer is None or not is_private(issuer):
-                yield Problem(("issuer",), shown(self.issuer), "an https:// URL, or keys_file")
+                yield Problem(("issuer",), format_value(self.issuer), "an https:// URL, or keys_file")
 
 
 class FhirDestination(DestinationModel):
@@ -256,9 +256,9 @@ class FhirDestination(DestinationModel):
         for name in ("packages", "profiles"):
             if self.validation == "none" and getattr(self, name):
                 yield Problem((name,), f"{name} without validate", "validate: refuse, or report")
-        yield from self._wrong_login()
+        yield from self._login_problems()
 
-    def _wrong_login(self) -> Iterable[Problem]:
+    def _login_problems(self) -> Iterable[Problem]:
         secrets = [name for name in ("secret_file", "signing_key") if getattr(self, name) is not None]
         if self.client is None:
             for name in ("secret_file", "signing_key", "key_id", "scopes", "token_url"):
@@ -278,7 +278,7 @@ def is_private(address: WebAddress) -> bool:
     """Return whether traffic to this address is safe from eavesdropping: it uses HTTPS or stays
     on this host.
     """
-    return address.scheme == "https" or address.host.host in HERE
+    return address.scheme == "https" or address.host.host in LOOPBACK_HOSTS
 
 
 MODELS: Final = DocumentModels(source=FhirSource, destination=FhirDestination)

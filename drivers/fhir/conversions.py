@@ -23,8 +23,8 @@ _URI: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 _OID: Final = re.compile(r"[0-2](\.(0|[1-9]\d*))+", re.ASCII)
 _UUID: Final = re.compile(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}", re.ASCII)
 # left unescaped, in addition to the characters that `percent_encoded` keeps
-_SEARCH_PLAIN: Final = frozenset("/:@")
-_SEARCH_SIGNS: Final = re.compile(r"([\\,$|])")
+_SEARCH_UNESCAPED: Final = frozenset("/:@")
+_SEARCH_SPECIAL: Final = re.compile(r"([\\,$|])")
 _BLOCK: Final = 12 << 15  # a multiple of 3 and 4; one call for a whole attachment would block the event loop
 
 
@@ -33,7 +33,7 @@ def _code(text: str) -> Leaf | Absent:
     return " ".join(text.split()) or ABSENT
 
 
-def _unsigned(text: str) -> int:
+def _to_unsigned_int(text: str) -> int:
     """Convert to an R4 "unsignedInt"."""
     if not _UNSIGNED.fullmatch(text) or int(text) > _UNSIGNED_MAX:
         raise ValueError("expected a non-negative integer")
@@ -66,8 +66,8 @@ def _id(text: str) -> str:
 
 def _search(text: str) -> str:
     """Escape a search parameter value (R4, "Escaping Search Parameters") and percent-encode it for a URL."""
-    escaped = _SEARCH_SIGNS.sub(r"\\\1", text)
-    return "".join(char if char in _SEARCH_PLAIN else percent_encoded(char) for char in escaped)
+    escaped = _SEARCH_SPECIAL.sub(r"\\\1", text)
+    return "".join(char if char in _SEARCH_UNESCAPED else percent_encoded(char) for char in escaped)
 
 
 def _without_space(text: str) -> str:
@@ -75,7 +75,7 @@ def _without_space(text: str) -> str:
     return "".join(blocks)
 
 
-def _encoded(data: bytes) -> str:
+def _encode_base64(data: bytes) -> str:
     blocks = (base64.b64encode(data[start : start + _BLOCK]) for start in range(0, len(data), _BLOCK))
     return "".join([block.decode() for block in blocks])
 
@@ -94,14 +94,14 @@ def _base64(text: str) -> str:
     return packed
 
 
-def _moment(text: str) -> str:
+def _instant(text: str) -> str:
     """Validate an R4 "instant". A date alone, or a time without a time zone, is rejected."""
     if not _INSTANT.fullmatch(text):
         raise ValueError("expected a timestamp with seconds and a time zone")
     return text
 
 
-def _clock(text: str) -> str:
+def _time_of_day(text: str) -> str:
     """Convert an HL7 v2 or DICOM TM value (hours, minutes and optional seconds) to an R4 "time"."""
     match = _CLOCK.fullmatch(text)
     if match is None:
@@ -111,13 +111,13 @@ def _clock(text: str) -> str:
 
 
 def _from_text(text: str) -> str:
-    return _encoded(text.encode())
+    return _encode_base64(text.encode())
 
 
 def _from_hex(text: str) -> str:
     """Convert hexadecimal bytes (HL7 v2, table 0299: Hex) to Base64."""
     try:
-        return _encoded(bytes.fromhex(text))
+        return _encode_base64(bytes.fromhex(text))
     except ValueError:
         raise ValueError("expected bytes in hexadecimal") from None
 
@@ -125,7 +125,7 @@ def _from_hex(text: str) -> str:
 CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
     {
         "code": _code,
-        "unsigned": _unsigned,
+        "unsigned": _to_unsigned_int,
         "uri": _uri,
         "oid": _oid,
         "uuid": _uuid,
@@ -134,8 +134,8 @@ CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
         "base64": _base64,
         "hex-as-base64": _from_hex,
         "text-as-base64": _from_text,
-        "moment": _moment,
-        "clock": _clock,
+        "moment": _instant,
+        "clock": _time_of_day,
         **TIME_KEYS,
     }
 )

@@ -13,7 +13,7 @@ from drivers.fhir.bundle_index import IndexedRoot
 from drivers.fhir.conversions import CONVERSIONS
 from drivers.fhir.references import compile_nodes
 from drivers.fhir.resource_types import RESOURCE_TYPES
-from drivers.fhir.transactions import without_repetitions
+from drivers.fhir.transactions import deduplicate_entries
 from gateway.core.document import ABSENT, Absent, Leaf, Select
 from gateway.core.document_values import PopulatedValue
 from gateway.pipeline.translate.json_document import JsonDocuments
@@ -68,9 +68,9 @@ class FhirDocuments:
         write = self._json.write(paths)
         return lambda values: write([ABSENT if value is None else value for value in values])
 
-    def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
+    def parse_nodes(self, data: bytes, each: str) -> Sequence[Node]:
         """Return the nodes as for JSON, with a root that keeps the index for `resolve()`."""
-        nodes = self._json.nodes_of(data, each)
+        nodes = self._json.parse_nodes(data, each)
         if not nodes:
             return nodes
         root = IndexedRoot(nodes[0].root)
@@ -99,7 +99,7 @@ class FhirDocuments:
         write = self._json.write_body(template)
         if TYPE not in template and "$include" not in template:
             raise ValueError(f"found no {TYPE}, expected it in the body, such as {TYPE}: Bundle")
-        return lambda body: write(without_repetitions(body))
+        return lambda body: write(deduplicate_entries(body))
 
     def time_from(self, text: str) -> str:
         """Return the text unchanged, because a FHIR dateTime is already ISO 8601."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from gateway.core.document import DocumentKind
 from gateway.core.document_transport import MakeDestination, MakeSource
 from gateway.core.plugin import DriverPlugin
-from gateway.core.validation import OwnRules, Validate
+from gateway.core.validation import CustomValidator, Validate
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -72,10 +72,10 @@ class FhirPlugin(DriverPlugin):
 
         return validate
 
-    def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> OwnRules:
-        from drivers.fhir.validation.own_rules import own_rules
+    def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> CustomValidator:
+        from drivers.fhir.validation.custom_rules import load_custom_rules
 
-        return own_rules(packages, profiles)
+        return load_custom_rules(packages, profiles)
 
     def recognises(self, start: bytes) -> bool:
         """Return whether these first bytes look like a FHIR resource in JSON or XML."""

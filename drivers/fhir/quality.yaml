@@ -45,7 +45,7 @@ maps: # translation_maps/documents
   JSON of megabytes of tiny values never holds the event loop for 50 ms: {status: todo, why: "it is decoded in slices, but encoding it and a garbage collection are single calls"}
   allergies, diagnoses, procedures, medication and insurance: {status: exempt, why: "the maps are for admissions, orders and results. The segments are listed in translation_maps/documents/hl7/shapes/hl7-ignored.yaml"}
   "every value of real HL7 messages is carried over, listed in the map as ignored, or refused": {status: done, proof: [tests/pipeline/maps/test_hl7_coverage.py]}
-  "members of results, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors": {status: done, proof: [tests/pipeline/maps/test_context_is_kept.py]}
+  "members of results, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors": {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   "an unescaped & in order, specimen, visit and staff numbers (EI.1, CX.1, XCN.1)": {status: todo, why: "the number is cut at the &. The maps refuse only such patient numbers. Device assignments and the DICOM worklist have no test for them"}
   "a discharge time later on the day of an update": {status: todo, why: "only days are compared, so PV1-45 finishes the visit"}
   "the text of a name that has a family name, or of an address that has a street": {status: todo, why: "only the parts are written to HL7 v2, also if the text says more"}

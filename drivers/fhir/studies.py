@@ -8,17 +8,17 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
 
 TYPE: Final = "ImagingStudy"
-GROWING: Final = frozenset({"series", "modality", "numberOfSeries", "numberOfInstances"})
+GROWING_ELEMENTS: Final = frozenset({"series", "modality", "numberOfSeries", "numberOfInstances"})
 """Elements that change whenever a DICOM object is added to the study."""
-UIDS: Final = "urn:dicom:uid"  # the system of Study Instance UIDs (FHIR R4, ImagingStudy, Notes)
+UID_SYSTEM: Final = "urn:dicom:uid"  # the system of Study Instance UIDs (FHIR R4, ImagingStudy, Notes)
 OTHER_PATIENT: Final = "the server has a study with this Study Instance UID for another patient"
 _PATIENT: Final = re.compile(r"(?:^|/)(Patient/[^/]+)(?:/_history/[^/]+)?$")
 
 
-def has_objects(resource: Mapping[str, Any]) -> bool:
+def is_study_with_series(resource: Mapping[str, Any]) -> bool:
     """Return whether a resource is an ImagingStudy that lists at least one series."""
     return resource.get("resourceType") == TYPE and bool(_objects(resource.get("series")))
 
@@ -26,12 +26,12 @@ def has_objects(resource: Mapping[str, Any]) -> bool:
 def study_uid(resource: Mapping[str, Any]) -> str:
     """Return the Study Instance UID as written in the identifier (`urn:oid:1.2.3`), or an empty string."""
     for identifier in _objects(resource.get("identifier")):
-        if identifier.get("system") == UIDS and isinstance(identifier.get("value"), str):
+        if identifier.get("system") == UID_SYSTEM and isinstance(identifier.get("value"), str):
             return str(identifier["value"])
     return ""
 
 
-def with_objects_of(stored: Mapping[str, Any], *others: Mapping[str, Any]) -> Resource:
+def merge_studies(stored: Mapping[str, Any], *others: Mapping[str, Any]) -> Resource:
     """Return the stored study plus the modalities, series and instances that only the other studies list.
 
     Existing content is unchanged, except for the series and instance counts, which never decrease.
@@ -79,7 +79,7 @@ def subject_at_server(study: Mapping[str, Any], entries: Sequence[Any], response
     subject = subject_of(study)
     try:
         results = _objects(read_json(response).get("entry"))
-    except UnreadableResource:
+    except UnreadableResourceError:
         return subject
     for entry, result in zip(entries, results if len(results) == len(entries) else (), strict=False):
         if isinstance(entry, dict) and entry.get("fullUrl") == subject:
@@ -88,7 +88,7 @@ def subject_at_server(study: Mapping[str, Any], entries: Sequence[Any], response
     return subject
 
 
-def is_of_other_patient(stored_study: Mapping[str, Any], subject: str) -> bool:
+def belongs_to_other_patient(stored_study: Mapping[str, Any], subject: str) -> bool:
     """Return whether a stored study is known to belong to a different patient than the reference `subject`.
 
     Modalities reuse a Study Instance UID when the wrong worklist entry stays selected.

@@ -12,16 +12,16 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json, write_json
-from drivers.fhir.studies import GROWING, TYPE, has_objects, study_uid, with_objects_of
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json, write_json
+from drivers.fhir.studies import GROWING_ELEMENTS, TYPE, is_study_with_series, merge_studies, study_uid
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 
 PAUSE_S: Final = 1.0
 PAUSE_FACTOR: Final = 10  # ratio of a pause to the duration of the preceding write
 PAUSE_MAX_S: Final = 60.0
-BRIEF_BYTES_MAX: Final = 100_000  # maximum size of a single object's bundle that is batched
+BUNDLE_BYTES_MAX: Final = 100_000  # maximum size of a single object's bundle that is batched
 _NAME: Final = f'"{TYPE}"'.encode()
 
 
@@ -33,7 +33,7 @@ class StudyBundle(NamedTuple):
     key: bytes  # equal for bundles that differ only in their DICOM objects
 
 
-class _Waiting(NamedTuple):
+class _QueuedBundle(NamedTuple):
     bundle: StudyBundle
     document: str
     answer: asyncio.Future[str | None]
@@ -53,12 +53,12 @@ class StudyBatcher:
     ) -> None:
         """Create a batcher.
 
-        `run_in_thread` runs slow work off the event loop, for example `PatientThread.run`.
+        `run_in_thread` runs slow work off the event loop, for example `DetachedWorker.run`.
         """
         self._write: Final = write
-        self._aside: Final = run_in_thread
+        self._run_in_thread: Final = run_in_thread
         # waiting objects of each recently written study
-        self._studies: Final[dict[bytes, list[_Waiting]]] = {}
+        self._studies: Final[dict[bytes, list[_QueuedBundle]]] = {}
         self._tasks: Final[set[asyncio.Task[None]]] = set()
 
     async def send(self, bundle: StudyBundle, data: bytes, document: str) -> str | None:
@@ -72,19 +72,19 @@ class StudyBatcher:
             result.add_done_callback(
                 lambda done: done.cancelled() or done.exception()
             )  # the future may never be awaited
-            waiting.append(_Waiting(bundle, document, result))
+            waiting.append(_QueuedBundle(bundle, document, result))
             raise ConfirmationFollows(result)
         self._studies[bundle.key] = []
         began_s = asyncio.get_running_loop().time()
         try:
             rejection = await self._write(data, [document])
         except BaseException:
-            _settle(
+            _complete_all(
                 self._studies.pop(bundle.key),
                 LinkError("an earlier object of the same study was not delivered"),
             )
             raise
-        task = asyncio.create_task(self._go_on(bundle.key, began_s))
+        task = asyncio.create_task(self._write_batches(bundle.key, began_s))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return rejection
@@ -94,9 +94,9 @@ class StudyBatcher:
         for task in self._tasks:
             task.cancel()
         for waiting in self._studies.values():
-            _settle(waiting, LinkError("the gateway is closing the connection"))
+            _complete_all(waiting, LinkError("the gateway is closing the connection"))
 
-    async def _go_on(self, key: bytes, began_s: float) -> None:
+    async def _write_batches(self, key: bytes, began_s: float) -> None:
         """Keep writing batches until no more objects arrive.
 
         `began_s` is the start time of the first write.
@@ -112,35 +112,37 @@ class StudyBatcher:
             self._studies[key] = []
             began_s = clock_s()
             try:
-                await self._write_together(waiting)
+                await self._write_batch(waiting)
             except Exception as error:  # noqa: BLE001 - re-raised where the results are awaited
-                _settle([*waiting, *self._studies.pop(key)], error)
+                _complete_all([*waiting, *self._studies.pop(key)], error)
                 return
 
-    async def _write_together(self, waiting: Sequence[_Waiting]) -> None:
+    async def _write_batch(self, waiting: Sequence[_QueuedBundle]) -> None:
         """Write a batch. If the server rejects it, retry each half to isolate the invalid object."""
-        rejection: str | PoisonInput | None
+        rejection: str | PoisonInputError | None
         try:
             with isolated(GatewayError, OSError):
-                data = await self._aside(lambda: _together([queued.bundle for queued in waiting]))
+                data = await self._run_in_thread(
+                    lambda: _merge_bundles([queued.bundle for queued in waiting])
+                )
                 rejection = await self._write(data, [queued.document for queued in waiting])
-        except PoisonInput as error:
+        except PoisonInputError as error:
             rejection = error
         if rejection is None or len(waiting) == 1:
-            _settle(waiting, rejection)
+            _complete_all(waiting, rejection)
             return
         half = len(waiting) // 2
-        await self._write_together(waiting[:half])
-        await self._write_together(waiting[half:])
+        await self._write_batch(waiting[:half])
+        await self._write_batch(waiting[half:])
 
 
 def study_bundle(data: bytes) -> StudyBundle | None:
     """Parse a bundle that can be batched. Return None for any other document, which is sent unchanged."""
-    if len(data) > BRIEF_BYTES_MAX or _NAME not in data or not data.startswith(b"{"):
+    if len(data) > BUNDLE_BYTES_MAX or _NAME not in data or not data.startswith(b"{"):
         return None
     try:
         resource = read_json(data)
-    except UnreadableResource:
+    except UnreadableResourceError:
         return None
     entries = resource.get("entry")
     if resource.get("type") != "transaction" or not isinstance(entries, list):
@@ -153,7 +155,7 @@ def study_bundle(data: bytes) -> StudyBundle | None:
             return None
         if request.get("method") != "POST" or not request.get("ifNoneExist"):
             return None
-        if has_objects(entry_resource) and study_uid(entry_resource):
+        if is_study_with_series(entry_resource) and study_uid(entry_resource):
             study_indexes.append(index)
     return (
         StudyBundle(resource, study_indexes[0], _key(resource, study_indexes[0]))
@@ -167,7 +169,7 @@ def _key(bundle: Resource, index: int) -> bytes:
     study = entries[index]["resource"]
     entries[index] = {
         **entries[index],
-        "resource": {name: value for name, value in study.items() if name not in GROWING},
+        "resource": {name: value for name, value in study.items() if name not in GROWING_ELEMENTS},
     }
     key = write_json({**bundle, "entry": entries})
     for number, entry in enumerate(entries):
@@ -177,15 +179,15 @@ def _key(bundle: Resource, index: int) -> bytes:
     return key
 
 
-def _together(bundles: Sequence[StudyBundle]) -> bytes:
+def _merge_bundles(bundles: Sequence[StudyBundle]) -> bytes:
     resource, index, _ = bundles[0]
     entries = list(resource["entry"])
     studies = [bundle.resource["entry"][bundle.place]["resource"] for bundle in bundles]
-    entries[index] = {**entries[index], "resource": with_objects_of(*studies)}
+    entries[index] = {**entries[index], "resource": merge_studies(*studies)}
     return write_json({**resource, "entry": entries})
 
 
-def _settle(waiting: Sequence[_Waiting], outcome: str | Exception | None) -> None:
+def _complete_all(waiting: Sequence[_QueuedBundle], outcome: str | Exception | None) -> None:
     for queued in waiting:
         if queued.answer.done():
             continue

@@ -7,7 +7,7 @@ from typing import Any
 from drivers.fhir.updates.instructions import with_encoded_instructions
 
 
-def without_repetitions(bundle: dict[str, Any]) -> dict[str, Any]:
+def deduplicate_entries(bundle: dict[str, Any]) -> dict[str, Any]:
     """Return the Bundle with only the first entry for each request, and with update instructions encoded as
     links.
 

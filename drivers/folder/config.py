@@ -9,14 +9,14 @@ from pydantic import BeforeValidator, Field
 
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.kinds import DocumentModels
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, fault
 
 
 def _absolute(value: object) -> object:
     if isinstance(value, str) and value.startswith("/") and "\0" not in value:
         return os.path.normpath(value)
-    raise fault(shown(value), "an absolute folder path, such as /srv/hl7/in")
+    raise fault(format_value(value), "an absolute folder path, such as /srv/hl7/in")
 
 
 Folder = Annotated[str, BeforeValidator(_absolute)]

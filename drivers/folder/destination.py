@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Final
 
 from drivers.folder.config import FolderDestination as FolderDestinationModel
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
 from gateway.disk.durable import replacing
 
-ANSWER_S: Final = 300.0  # long enough for a large document on a slow share
+WRITE_TIMEOUT_S: Final = 300.0  # long enough for a large document on a slow share
 NAME_BYTES_MAX: Final = 255  # maximum length of a file name on common file systems
 
 
@@ -29,14 +29,14 @@ class FolderDestination:
         assert isinstance(model, FolderDestinationModel)
         self._path: Final = Path(model.path)
         self._suffix: Final = model.suffix
-        self._thread: Final = PatientThread("documents-folder")  # the folder may be on a server that hangs
+        self._thread: Final = DetachedWorker("documents-folder")  # the folder may be on a server that hangs
 
     async def send(self, document: OutgoingDocument) -> str | None:
         """Write a document as a file. See `DocumentDestination.send`."""
         if self._thread.waiting:
             raise LinkError(f"{self._path}: not responding")
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(WRITE_TIMEOUT_S):
                 await self._thread.run(lambda: self._write(document))
         except TimeoutError:
             raise LinkError(f"{self._path}: not responding") from None

@@ -7,7 +7,7 @@ source:
   a crash at any moment neither loses nor repeats a file: {status: done, proof: [tests/system/test_documents.py, tests/drivers/folder/test_folder_source.py]}
   files that are not documents of the type are set aside: {status: done, proof: *source}
   folders that are missing, full or do not answer: {status: done, proof: *source}
-  several documents in one file: {status: done, proof: [tests/features/documents/test_several.py]}
+  several documents in one file: {status: done, proof: [tests/features/documents/test_split_files.py]}
   subfolders: {status: todo, why: "one folder without its subfolders"}
   a real network share: {status: todo, why: "tested with a simulated folder that hangs, not with an SMB or NFS server"}
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from drivers.folder.config import FolderSource as FolderSourceModel
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import SourceModel
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import StorageError
@@ -22,11 +22,11 @@ from gateway.core.pattern import Where
 
 _log = logging.getLogger("gateway.documents")
 
-TAKEN: Final = ".accepting"  # subfolder for the file that is being stored; a crash leaves it there
-REFUSED: Final = "refused"  # subfolder for files that are not valid documents for this source
-LOOK_EVERY_S: Final = 1.0
+CLAIMED_DIR: Final = ".accepting"  # subfolder for the file that is being stored; a crash leaves it there
+REJECTED_DIR: Final = "refused"  # subfolder for files that are not valid documents for this source
+POLL_INTERVAL_S: Final = 1.0
 RETRY_S: Final = 5.0
-ANSWER_S: Final = 30.0  # a network folder that takes longer is reported as not responding
+SCAN_TIMEOUT_S: Final = 30.0  # a network folder that takes longer is reported as not responding
 CHUNK_BYTES: Final = 1 << 20
 UNFINISHED: Final = (".tmp", ".part", ".filepart")
 # Limit (Documents): Attempts to open a file in a source folder.
@@ -36,7 +36,7 @@ NAME_BYTES_MAX: Final = 255
 _ERRORS_OF_ONE_FILE: Final = frozenset({errno.EACCES, errno.EPERM, errno.ENOENT, errno.EISDIR, errno.ELOOP})
 
 
-class _UnopenableFile(OSError):
+class _UnopenableFileError(OSError):
     """A file cannot be opened although its folder is accessible, for lack of permission or because it is a
     broken link.
     """
@@ -49,7 +49,7 @@ class _File(NamedTuple):
 
 
 class FolderSource:
-    """Source that polls a folder. Implements `DocumentSource` and `RefusingSource`."""
+    """Source that polls a folder. Implements `DocumentSource` and `RejectingSource`."""
 
     def __init__(self, model: SourceModel) -> None:
         assert isinstance(model, FolderSourceModel)
@@ -63,7 +63,7 @@ class FolderSource:
         self._match: Final = Where([("name", model.match)])
         # name → last seen state, and since when it is unchanged (monotonic)
         self._seen: dict[str, tuple[_File, int]] = {}
-        self._thread: Final = PatientThread("documents-folder")  # a folder may be on a server that hangs
+        self._thread: Final = DetachedWorker("documents-folder")  # a folder may be on a server that hangs
         self._not_accepted: set[Path] = set()  # claimed files that have certainly not been stored yet
 
     async def run(self, intake: DocumentIntake) -> None:
@@ -72,21 +72,21 @@ class FolderSource:
             try:
                 if self._thread.waiting:
                     raise TimeoutError
-                async with asyncio.timeout(ANSWER_S):
-                    left_over, complete = await self._thread.run(self._look)
+                async with asyncio.timeout(SCAN_TIMEOUT_S):
+                    left_over, complete = await self._thread.run(self._scan)
                 for path in left_over:
                     await self._accept(intake, path)
                 for file in complete:
-                    path = await self._thread.run(partial(self._take, file.name))
+                    path = await self._thread.run(partial(self._claim, file.name))
                     self._not_accepted.add(path)
                     await self._accept(intake, path)
             except (StorageError, OSError) as error:  # the file stays and is retried
-                self._say(_reason(error, self._path))
+                self._set_error(_reason(error, self._path))
             else:
-                self._say("")
-            await asyncio.sleep(RETRY_S if self.trouble else LOOK_EVERY_S)
+                self._set_error("")
+            await asyncio.sleep(RETRY_S if self.trouble else POLL_INTERVAL_S)
 
-    def _say(self, error: str) -> None:
+    def _set_error(self, error: str) -> None:
         if error and not self.trouble:
             _log.warning("cannot read documents from a folder: files remain there", extra={"reason": error})
         elif self.trouble and not error:
@@ -102,14 +102,14 @@ class FolderSource:
                 may_be_several=self._is_split,
             )
         except ValueError as error:
-            await self._refuse(path, str(error))
-        except _UnopenableFile as error:
+            await self._reject(path, str(error))
+        except _UnopenableFileError as error:
             failures = self._open_failures[1] + 1 if self._open_failures[0] == path else 1
             self._open_failures = path, failures
             # its writer may still have it open, or be about to change its mode
             if failures < OPEN_ATTEMPTS_MAX:
                 raise
-            await self._refuse(path, f"cannot open the file: {error.strerror}")
+            await self._reject(path, f"cannot open the file: {error.strerror}")
             self.refused += 1
         else:
             # if the file cannot be deleted, it is read again as a possible duplicate
@@ -117,12 +117,12 @@ class FolderSource:
             await self._thread.run(path.unlink)
         self._open_failures = None, 0
 
-    async def _refuse(self, path: Path, reason: str) -> None:
+    async def _reject(self, path: Path, reason: str) -> None:
         self._not_accepted.discard(path)
-        await self._thread.run(partial(self._put_aside, path))
+        await self._thread.run(partial(self._move_to_rejected, path))
         _log.warning(
             "a file was rejected and moved to a subfolder",
-            extra={"folder": str(self._path / REFUSED), "reason": reason},
+            extra={"folder": str(self._path / REJECTED_DIR), "reason": reason},
         )
 
     def close(self) -> None:
@@ -131,12 +131,12 @@ class FolderSource:
 
     # Methods that run in the worker thread
 
-    def _look(self) -> tuple[list[Path], list[_File]]:
+    def _scan(self) -> tuple[list[Path], list[_File]]:
         return self._left_over(), self._complete()
 
     def _left_over(self) -> list[Path]:
         """Return the claimed files that a crash or a full disk left behind."""
-        claimed_dir = self._path / TAKEN
+        claimed_dir = self._path / CLAIMED_DIR
         return (
             sorted(path for path in claimed_dir.iterdir() if path.name[0] != ".")
             if claimed_dir.is_dir()
@@ -156,7 +156,7 @@ class FolderSource:
     def _files(self) -> Iterator[_File]:
         for path in self._path.iterdir():
             name = path.name
-            if name.startswith(".") or name.endswith(UNFINISHED) or not self._match.takes({"name": name}):
+            if name.startswith(".") or name.endswith(UNFINISHED) or not self._match.matches({"name": name}):
                 continue
             try:
                 status = path.stat()
@@ -169,14 +169,14 @@ class FolderSource:
             if stat.S_ISREG(status.st_mode):
                 yield _File(status.st_mtime_ns, name, status.st_size)
 
-    def _take(self, name: str) -> Path:
+    def _claim(self, name: str) -> Path:
         """Move a file into the claim subfolder, which shows after a crash that it may already be stored."""
-        claimed_dir = self._path / TAKEN
+        claimed_dir = self._path / CLAIMED_DIR
         claimed_dir.mkdir(exist_ok=True)
         return (self._path / name).rename(claimed_dir / name)
 
-    def _put_aside(self, path: Path) -> None:
-        rejected_dir = self._path / REFUSED
+    def _move_to_rejected(self, path: Path) -> None:
+        rejected_dir = self._path / REJECTED_DIR
         if not rejected_dir.is_dir():
             rejected_dir.mkdir()
             rejected_dir.chmod(self._path.stat().st_mode & 0o777)  # so that users of the folder can read it
@@ -192,7 +192,7 @@ def _chunks(path: Path) -> Iterator[bytes]:
         file = path.open("rb")
     except OSError as error:
         if error.errno in _ERRORS_OF_ONE_FILE:
-            raise _UnopenableFile(error.errno, error.strerror) from None
+            raise _UnopenableFileError(error.errno, error.strerror) from None
         raise
     with file:
         while chunk := file.read(CHUNK_BYTES):

@@ -7,13 +7,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from drivers.hl7.wire.answers import REJECTED, Fault
+from drivers.hl7.wire.acks import REJECTED, ErrorDetail
 from drivers.hl7.wire.header import MessageHeader, read_header, salvage_header
 from drivers.hl7.wire.message import Message, parse
 
 MERGES: Final = frozenset({"A18", "A30", "A34", "A35", "A36", "A39", "A40", "A41", "A43"})
 """Trigger events that merge one patient or account into another."""
-_OF_ACCOUNTS: Final = frozenset({"A35", "A41"})  # these merge the accounts of one patient
+_ACCOUNT_MERGES: Final = frozenset({"A35", "A41"})  # these merge the accounts of one patient
 QUERIES: Final = frozenset(
     {"CCF", "CCQ", "EQQ", "ERQ", "MFQ", "NMQ", "OSQ", "QBP", "QRY", "QSB", "QVR", "RQA", "RQC", "RQI", "RQP",
      "RQQ", "SPQ", "SQM", "VQQ", "VXQ"}
@@ -24,10 +24,12 @@ Cancellations (QCN, QSX) and equipment requests (ESR, INR, LSR, SSR, TCR) are an
 """
 
 
-class Refused(Exception):
+class MessageRejectedError(Exception):
     """A message is rejected. The error holds what is reported to the sender in the acknowledgement."""
 
-    def __init__(self, fault: Fault, *, outcome: str = "E", header: MessageHeader | None = None) -> None:
+    def __init__(
+        self, fault: ErrorDetail, *, outcome: str = "E", header: MessageHeader | None = None
+    ) -> None:
         super().__init__(fault.text)
         self.fault: Final = fault
         self.outcome: Final = outcome
@@ -35,25 +37,27 @@ class Refused(Exception):
 
 
 def accepted_header(message: bytes, *, accepts_queries: bool = False) -> MessageHeader:
-    """Return the header of an acceptable message. Raises `Refused`."""
+    """Return the header of an acceptable message. Raises `MessageRejectedError`."""
     try:
         header = read_header(message)
     except ValueError as error:
         salvaged = salvage_header(message)
         error_detail = (
-            Fault(str(error), "MSH", "100") if salvaged is None else Fault(str(error), "MSH-2", "102")
+            ErrorDetail(str(error), "MSH", "100")
+            if salvaged is None
+            else ErrorDetail(str(error), "MSH-2", "102")
         )
-        raise Refused(error_detail, outcome=REJECTED, header=salvaged) from None
+        raise MessageRejectedError(error_detail, outcome=REJECTED, header=salvaged) from None
     if not header.type:
-        error_detail = Fault("found nothing, expected a message type such as ADT", "MSH-9", "101")
-        raise Refused(error_detail, outcome=REJECTED, header=header)
+        error_detail = ErrorDetail("found nothing, expected a message type such as ADT", "MSH-9", "101")
+        raise MessageRejectedError(error_detail, outcome=REJECTED, header=header)
     if header.type in QUERIES and not accepts_queries and not _is_deferred(parse(message, is_lenient=True)):
         text = (
             "found a query, but the gateway cannot return a response: send it to the system that has the data"
         )
         # The sender waits for a response even if MSH-15 and MSH-16 ask for no acknowledgement.
         waiting = header._replace(application_answer="AL") if header.is_enhanced else header
-        raise Refused(Fault(text, "MSH-9", "200"), outcome=REJECTED, header=waiting)
+        raise MessageRejectedError(ErrorDetail(text, "MSH-9", "200"), outcome=REJECTED, header=waiting)
     if header.type == "ADT" and header.trigger in MERGES:
         _check_merge(parse(message, is_lenient=True), header)
     return header
@@ -69,7 +73,7 @@ def _check_merge(message: Message, header: MessageHeader) -> None:
     number.
     """
     subject, surviving_field, retired_field = (
-        ("account", 18, 3) if header.trigger in _OF_ACCOUNTS else ("patient", 3, 1)
+        ("account", 18, 3) if header.trigger in _ACCOUNT_MERGES else ("patient", 3, 1)
     )
     numbers: list[_Identifier] = []
     for segment in message.segments:
@@ -78,9 +82,9 @@ def _check_merge(message: Message, header: MessageHeader) -> None:
         elif segment[0] == "MRG":
             old = list(_identifiers(segment, retired_field, message, header))
             # PID-3 may list the retired number too, after the surviving one.
-            if old and all(map(_Known(numbers).has, old)) and _Known(old).has(numbers[0]):
+            if old and all(map(_IdentifierSet(numbers).has, old)) and _IdentifierSet(old).has(numbers[0]):
                 text = f"found the same {subject} as in PID-{surviving_field}, expected the retired number"
-                raise Refused(Fault(text, f"MRG-{retired_field}", "102"), header=header)
+                raise MessageRejectedError(ErrorDetail(text, f"MRG-{retired_field}", "102"), header=header)
 
 
 class _Identifier(NamedTuple):
@@ -91,7 +95,7 @@ class _Identifier(NamedTuple):
     authority_id: str
 
 
-class _Known:
+class _IdentifierSet:
     """The identifiers of one patient.
 
     Authorities are compared by universal ID if both have one, otherwise by name.

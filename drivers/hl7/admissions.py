@@ -30,7 +30,7 @@ EVENTS: Final[Mapping[str, Event]] = {
     "A47": Event.IS_MERGED,  # the patient's list of numbers changes
     **dict.fromkeys(("A18", "A30", "A34", "A36", "A39", "A40"), Event.IS_MERGED),
 }
-_PLACES: Final = {
+_FIELDS: Final = {
     "trigger": "MSH-9.2",
     "sender": "MSH-4.1",
     "sender_id": "MSH-4.2",
@@ -52,14 +52,14 @@ _PLACES: Final = {
     "facility": "PV1-3.4",
     "visit": "PV1-19.1",
 }
-_OLD_PLACES: Final = {
+_RETIRED_FIELDS: Final = {
     "number": "MRG-1[{}].1",
     "authority": "MRG-1[{}].4",
     "authority_id": "MRG-1[{}].4.2",
     "authority_type": "MRG-1[{}].4.3",
 }
-OLD_MAX: Final = 16  # retired numbers per patient in one message
-_TAKEN: Final = ("number", "family", "given", "birth", "sex", "visit")
+RETIRED_NUMBERS_MAX: Final = 16  # retired numbers per patient in one message
+_PATIENT_FIELDS: Final = ("number", "family", "given", "birth", "sex", "visit")
 _Segments: TypeAlias = dict[str, tuple[str, ...]]
 
 
@@ -69,7 +69,7 @@ class AdmissionReader:
     def __init__(self, kind: DocumentKind, part: Callable[[_Segments, Message], Any]) -> None:
         self._kind: Final = kind
         self._part: Final = part
-        self._selects: Final = {name: kind.select(path) for name, path in _PLACES.items()}
+        self._selects: Final = {name: kind.select(path) for name, path in _FIELDS.items()}
 
     def read(self, data: bytes) -> Sequence[Admission]:
         """Return the admission events of all patients in a message.
@@ -81,17 +81,17 @@ class AdmissionReader:
         if event is None:
             return ()
         parts = [self._part(segments, first.message) for segments in _patients(first.message)]
-        return [admission for part in parts for admission in self._of(part, event)]
+        return [admission for part in parts for admission in self._events_of(part, event)]
 
     def _texts(self, part: Any) -> dict[str, str]:
         return {name: _text(select(part)) for name, select in self._selects.items()}
 
-    def _of(self, part: Any, event: Event) -> Iterator[Admission]:
+    def _events_of(self, part: Any, event: Event) -> Iterator[Admission]:
         """Yield the events of one patient. A merge yields one event for each retired number."""
         texts = self._texts(part)
         if not texts["number"]:
             raise ValueError("found no PID-3, expected the patient's number")
-        patient = Patient(**_authority(texts, "authority"), **{name: texts[name] for name in _TAKEN})
+        patient = Patient(**_authority(texts, "authority"), **{name: texts[name] for name in _PATIENT_FIELDS})
         location = "^".join(texts[name] for name in ("unit", "room", "bed", "facility")).rstrip("^")
         admission = Admission(
             event, f"ADT^{texts['trigger']}", patient, location, self._time(texts), part=part
@@ -99,17 +99,17 @@ class AdmissionReader:
         if event is not Event.IS_MERGED:
             yield admission
             return
-        merged = list(self._given_up(part, texts))
+        merged = list(self._retired_patients(part, texts))
         if not merged:
             raise ValueError("found no MRG-1, expected the retired number")
         for old in merged:
             yield admission._replace(old=old)
 
-    def _given_up(self, part: Any, texts: Mapping[str, str]) -> Iterator[Patient]:
-        for repetition in range(1, OLD_MAX + 1):
+    def _retired_patients(self, part: Any, texts: Mapping[str, str]) -> Iterator[Patient]:
+        for repetition in range(1, RETIRED_NUMBERS_MAX + 1):
             old = {
                 name: _text(self._kind.select(path.format(repetition))(part))
-                for name, path in _OLD_PLACES.items()
+                for name, path in _RETIRED_FIELDS.items()
             }
             if not old["number"]:
                 return

@@ -12,9 +12,9 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from drivers.hl7.units import UNIT_CONVERSIONS
-from drivers.hl7.wire.message import DEFAULT, DELIMITER_FIELDS, END, codec_of, escape
+from drivers.hl7.wire.message import DEFAULT, DELIMITER_FIELDS, END, escape, lookup_codec
 from gateway.core.document import Conversion
-from gateway.pipeline.translate.steps import plain_text
+from gateway.pipeline.translate.steps import to_text
 
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")
 _NUMBER_MAX: Final = 999  # highest field or component number
@@ -66,7 +66,7 @@ def _check(segment: Any) -> None:
     if not _NAME.fullmatch(str(name)):
         raise ValueError(f"found {name!r}, expected a segment name such as PID")
     if isinstance(fields, Mapping) and not any(str(key).startswith("$") for key in fields):
-        _ordered(fields, name)
+        _by_number(fields, name)
         if name == "MSH" and any(int(number) in DELIMITER_FIELDS for number in fields):
             raise ValueError(
                 "found MSH-1 or MSH-2, which are generated automatically, expected fields from 3 upwards"
@@ -85,7 +85,7 @@ def _write(segments: Any) -> bytes:
     for segment in segments:
         _check(segment)
         (name, fields), *_ = segment.items()
-        by_number = _ordered(fields, name)
+        by_number = _by_number(fields, name)
         if name in _NUMBERED:
             if name == "OBR":
                 count = Counter(OBR=count[name])
@@ -97,9 +97,9 @@ def _write(segments: Any) -> bytes:
         else:
             texts = [_field(by_number.get(number)) for number in range(1, last + 1)]
         lines.append(DEFAULT.field.join([name, *texts]).rstrip(DEFAULT.field) + END)
-    header = _ordered(segments[0]["MSH"], "MSH")
+    header = _by_number(segments[0]["MSH"], "MSH")
     try:
-        return "".join(lines).encode(codec_of(str(header.get(18, ""))))
+        return "".join(lines).encode(lookup_codec(str(header.get(18, ""))))
     except UnicodeEncodeError:
         raise ValueError(
             "MSH-18: expected a character set that can encode all characters of the message"
@@ -108,25 +108,26 @@ def _write(segments: Any) -> bytes:
 
 def _field(value: Any) -> str:
     return DEFAULT.repetition.join(
-        _piece(repetition, _LEVELS) for repetition in (value if isinstance(value, list) else [value])
+        _encode_value(repetition, _LEVELS) for repetition in (value if isinstance(value, list) else [value])
     )
 
 
-def _piece(value: Any, levels: Sequence[str]) -> str:
+def _encode_value(value: Any, levels: Sequence[str]) -> str:
     if isinstance(value, Mapping):
         if not levels:
             raise ValueError(f"found parts nested below a subcomponent, {_EXPECTED}")
-        by_number = _ordered(value, "a field")
+        by_number = _by_number(value, "a field")
         parts = [
-            _piece(by_number.get(number), levels[1:]) for number in range(1, max(by_number, default=0) + 1)
+            _encode_value(by_number.get(number), levels[1:])
+            for number in range(1, max(by_number, default=0) + 1)
         ]
         return levels[0].join(parts).rstrip(levels[0])
     if value is None:
         return ""
-    return escape("Y" if value is True else "N" if value is False else plain_text(value))
+    return escape("Y" if value is True else "N" if value is False else to_text(value))
 
 
-def _ordered(parts: Mapping[Any, Any], name: str) -> dict[int, Any]:
+def _by_number(parts: Mapping[Any, Any], name: str) -> dict[int, Any]:
     by_number: dict[int, Any] = {}
     for key, value in parts.items():
         text = str(key)

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from drivers.hl7.wire.answers import Answer, read_answer
+from drivers.hl7.wire.acks import Ack, read_ack
 from drivers.hl7.wire.mllp import MllpSession
 from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles
@@ -18,14 +18,14 @@ _log = logging.getLogger("gateway.documents")
 
 # Limit (HL7): One acknowledgement from a receiver.
 # Beyond: The connection is closed. The message stays queued and is retried.
-ANSWER_BYTES_MAX: Final = 1_000_000
+ACK_BYTES_MAX: Final = 1_000_000
 
 
 class MllpClient:
     """MLLP client for one receiver."""
 
     def __init__(
-        self, host: HostPort, tls: TlsFiles | None, *, take: Callable[[Answer], None], clock: Clock
+        self, host: HostPort, tls: TlsFiles | None, *, take: Callable[[Ack], None], clock: Clock
     ) -> None:
         """Create a client.
 
@@ -35,7 +35,7 @@ class MllpClient:
         self.addresses: Final = {host.host}
         self._host: Final = host
         self._tls: Final = tls
-        self._take: Final = take
+        self._on_ack: Final = take
         self._clock: Final = clock
         self._connection: Connection | None = None
 
@@ -62,7 +62,7 @@ class MllpClient:
 
     async def connect(self) -> Connection:
         """Open a new connection. Raises `LinkError`."""
-        connection = self._connection = Connection(self._take)
+        connection = self._connection = Connection(self._on_ack)
         connection.pump = await connect(self._host, self._tls, connection, clock=self._clock)
         if address := connection.pump.peer_address:
             self.addresses.add(address)
@@ -78,10 +78,10 @@ class MllpClient:
 class Connection:
     """One connection to the receiver. It is the `Owner` of its pump."""
 
-    def __init__(self, on_ack: Callable[[Answer], None]) -> None:
-        self.session: Final = MllpSession(size_max=ANSWER_BYTES_MAX)
+    def __init__(self, on_ack: Callable[[Ack], None]) -> None:
+        self.session: Final = MllpSession(size_max=ACK_BYTES_MAX)
         self.pump: Pump | None = None
-        self._take: Final = on_ack
+        self._on_ack: Final = on_ack
 
     def link_up(self) -> None:
         """Do nothing when the connection opens."""
@@ -90,13 +90,13 @@ class Connection:
         """Parse the received messages as acknowledgements and pass them to the callback."""
         for message in events:
             try:
-                ack = read_answer(message)
+                ack = read_ack(message)
             except ValueError:
                 ack = None
             if ack is None:
                 _log.warning("an HL7 receiver sent a message that is not an acknowledgement")
             else:
-                self._take(ack)
+                self._on_ack(ack)
 
     def link_closing(self) -> None:
         """Do nothing, because MLLP has no closing handshake."""

@@ -6,12 +6,12 @@ from typing import Annotated, ClassVar, Final, Literal
 
 from pydantic import BeforeValidator, Field
 
-from drivers.hl7.wire.answers import AckMode
+from drivers.hl7.wire.acks import AckMode
 from drivers.hl7.wire.message import CHARACTER_SETS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.kinds import DocumentModels
 from gateway.config.networks import NetworkField
-from gateway.config.scalars import choice, shown
+from gateway.config.scalars import choice, format_value
 from gateway.config.tls_keys import TlsKeys
 from gateway.config.values import Duration, Host, HostPort, Size, fault
 
@@ -23,7 +23,7 @@ def _character_set(value: object) -> object:
     if isinstance(value, str) and value in CHARACTER_SETS:
         return value
     names = [name for name in CHARACTER_SETS if name]
-    raise fault(shown(value), choice(str(value), names))
+    raise fault(format_value(value), choice(str(value), names))
 
 
 class Hl7Source(TlsKeys, SourceModel):

@@ -10,14 +10,20 @@ from typing import Final
 from drivers.hl7.client import MllpClient
 from drivers.hl7.config import Hl7Destination
 from drivers.hl7.exchange import Exchange
-from drivers.hl7.late_answers import LateAnswers, as_ambiguous, is_not_refused, is_power_of_ten, refusal_of
+from drivers.hl7.late_acks import (
+    LateAcks,
+    as_ambiguous,
+    is_not_rejected,
+    is_power_of_ten,
+    rejection_reason_of,
+)
 from drivers.hl7.sent_ids import IdUses, SentIds, is_addressed_to
-from drivers.hl7.wire.answers import Answer
+from drivers.hl7.wire.acks import Ack
 from drivers.hl7.wire.header import MessageHeader
-from drivers.hl7.wire.message import as_sent
+from drivers.hl7.wire.message import prepare_for_sending
 from gateway.aio.cancellation import CancelledAfterStoring
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.endpoint import STOPPING
-from gateway.aio.patient_thread import PatientThread
 from gateway.aio.pump import CLOSED_BY_PEER, Pump
 from gateway.client.link_keys import tls_files
 from gateway.core.clock import Clock
@@ -39,15 +45,15 @@ DRAIN_POLL_S: Final = 0.01
 class ReceiverConnection:
     """The connection to a receiver. If it is lost, it is reopened when the next message is sent."""
 
-    def __init__(self, model: Hl7Destination, thread: PatientThread, clock: Clock) -> None:
+    def __init__(self, model: Hl7Destination, thread: DetachedWorker, clock: Clock) -> None:
         """Create the connection state. `thread` reads large messages."""
         self.is_busy = False  # a message is in flight
-        self.strangers = 0  # acknowledgements that match no message in flight, such as late ones
+        self.unmatched_acks = 0  # acknowledgements that match no message in flight, such as late ones
         self.unmatched_refusals = 0  # how many of those were negative
         self._model: Final = model
         self._timeout_s: Final = model.timeout_ns / 1e9
         self._accepts_empty_id: Final = model.empty_msa_2 == "accept"
-        self._late: Final = LateAnswers()
+        self._late: Final = LateAcks()
         # copies sent of messages that may get another acknowledgement on this connection
         self._unfinished: Final = SentIds[int]()
         self._uses: Final = SentIds[IdUses]()  # messages that may be acknowledged at a source
@@ -60,7 +66,7 @@ class ReceiverConnection:
         self._client: Final = MllpClient(
             model.host,
             tls_files(model) if model.transport == "tls" else None,
-            take=self._take,
+            take=self._on_ack,
             clock=clock,
         )
         self._exchange: Exchange | None = None
@@ -84,7 +90,7 @@ class ReceiverConnection:
         finally:
             self.is_busy = False
 
-    def match(self, header: MessageHeader, ack: Answer, sender: str) -> AcknowledgementMatch | None:
+    def match(self, header: MessageHeader, ack: Ack, sender: str) -> AcknowledgementMatch | None:
         """Return the message that an application acknowledgement received at a source may refer to."""
         uses = self._uses.get(ack.control_id)
         if uses is None:
@@ -99,7 +105,7 @@ class ReceiverConnection:
         return AcknowledgementMatch(
             is_same_host=sender in self._client.addresses,
             is_open=is_due or uses.is_due or is_current or self._late.is_open(ack.control_id),
-            apply=partial(self._take_from_source, uses, header, ack),
+            apply=partial(self._on_source_ack, uses, header, ack),
         )
 
     def close(self) -> None:
@@ -119,7 +125,7 @@ class ReceiverConnection:
             self._exchange = None
             message = await self._read(document)
             if document.file_name or model.line_ends == "cr":  # otherwise it arrived over MLLP
-                message = as_sent(message)
+                message = prepare_for_sending(message)
             try:
                 exchange = Exchange(
                     document.id, message, mode=model.ack_mode, accepts_empty_id=self._accepts_empty_id
@@ -136,11 +142,11 @@ class ReceiverConnection:
             self._exchange = exchange
         # An acknowledgement may have arrived during the delay before this attempt.
         if not exchange.outcome.done() and not exchange.is_stored:
-            await self._ask(exchange)
+            await self._send_and_wait(exchange)
         if not exchange.outcome.done():
-            return await self._await_refusal(exchange)
+            return await self._await_rejection(exchange)
         self._finish(exchange)
-        return refusal_of(exchange.outcome.result())
+        return rejection_reason_of(exchange.outcome.result())
 
     def _can_share_id(self, exchange: Exchange) -> bool:
         """Return whether to send immediately although earlier messages with this ID may still be rejected.
@@ -173,7 +179,7 @@ class ReceiverConnection:
             return document.document.data
         return await self._thread.run(lambda: b"".join(document.chunks()))
 
-    async def _ask(self, exchange: Exchange) -> None:
+    async def _send_and_wait(self, exchange: Exchange) -> None:
         """Send the message and wait for the first acknowledgement, if one is due.
 
         Raises LinkError or TimeoutError.
@@ -182,16 +188,16 @@ class ReceiverConnection:
         if copies and exchange.copies >= copies:
             exchange.copies = 0  # start counting again once an operator has released the queue
             reason = f"{self._model.host} did not acknowledge {copies} copies of one message"
-            raise HoldQueue(reason + _others(exchange))
+            raise HoldQueue(reason + _unmatched_hint(exchange))
         was_connected = self._client.is_connected
-        trusts_silence = not exchange.is_answered_always and self._model.ack_mode != "none"
+        trusts_silence = not exchange.is_ack_required and self._model.ack_mode != "none"
         if trusts_silence and not was_connected:
             await self._connect_and_wait()
         pump = await self._client.send(exchange.message)
         exchange.copies += 1
         if not exchange.was_written:
             self._record_written(exchange)
-        if exchange.is_answered_always:
+        if exchange.is_ack_required:
             await exchange.wait(pump, self._timeout_s)
         else:
             await self._drain(pump)
@@ -205,19 +211,20 @@ class ReceiverConnection:
         if exchange.outcome.done() or exchange.is_stored:
             return
         if pump.lost.done() and was_connected:  # some receivers close after each message
-            await self._ask(exchange)
+            await self._send_and_wait(exchange)
         elif pump.lost.done():
             # A receiver that closes with unread data resets the connection instead.
             if not trusts_silence or pump.lost.result() != CLOSED_BY_PEER:
                 raise LinkError(
                     f"{self._model.host}: {pump.lost.result()} before the acknowledgement arrived"
                 )
-        elif exchange.is_answered_always:
+        elif exchange.is_ack_required:
             if self._accepts_empty_id or not exchange.header.control_id:
                 # a late acknowledgement could be matched to the next message
                 pump.drop("acknowledgement timed out")
             raise TimeoutError(
-                f"{self._model.host}: no acknowledgement within {self._timeout_s:g} s{_others(exchange)}"
+                f"{self._model.host}: no acknowledgement within {self._timeout_s:g} "
+                f"s{_unmatched_hint(exchange)}"
             )
 
     def _record_written(self, exchange: Exchange) -> None:
@@ -254,7 +261,7 @@ class ReceiverConnection:
                 )
             await asyncio.wait([pump.lost], timeout=DRAIN_POLL_S)
 
-    async def _await_refusal(self, exchange: Exchange) -> str | None:
+    async def _await_rejection(self, exchange: Exchange) -> str | None:
         """Handle CA, or silence that may mean success: the receiver has `timeout` to reject the message.
 
         Raises `ConfirmationFollows` if the next messages can be sent in the meantime.
@@ -268,19 +275,19 @@ class ReceiverConnection:
             await exchange.wait(pump, wait_s)
         self._finish(exchange)
         if exchange.outcome.done():
-            return refusal_of(exchange.outcome.result())
+            return rejection_reason_of(exchange.outcome.result())
         if exchange.expects_application_ack and self._is_prompt:
             self._is_prompt = False
             _log.warning(
                 "a receiver sent CA and no application acknowledgement yet; "
                 "set `ack_mode: commit` if it never sends one",
-                extra=self._facts(),
+                extra=self._log_fields(),
             )
         if wait_s >= self._timeout_s:
             return None
         result = self._late.expect(exchange.header.control_id, self._timeout_s - wait_s)
         is_stored = exchange.is_stored  # the closure must not keep the message in memory
-        raise ConfirmationFollows(result, is_stored=lambda: is_stored and is_not_refused(result))
+        raise ConfirmationFollows(result, is_stored=lambda: is_stored and is_not_rejected(result))
 
     def _blocking_wait_s(self, exchange: Exchange) -> float:
         """Return how long the next message waits for the final acknowledgement of this one."""
@@ -307,7 +314,7 @@ class ReceiverConnection:
             if not is_complete or exchange.copies > 1:
                 self._client.drop("a late acknowledgement could be matched to the next message")
 
-    def _take(self, ack: Answer) -> None:
+    def _on_ack(self, ack: Ack) -> None:
         """Handle an acknowledgement that arrived on this connection."""
         if ack.is_final:
             if (uses := self._uses.get(ack.control_id)) is not None:
@@ -319,7 +326,7 @@ class ReceiverConnection:
                 self._committed.discard(ack.control_id)
         self._assign(ack)
 
-    def _take_from_source(self, uses: IdUses, header: MessageHeader, ack: Answer) -> None:
+    def _on_source_ack(self, uses: IdUses, header: MessageHeader, ack: Ack) -> None:
         """Handle an application acknowledgement from a source.
 
         Messages with the same ID are matched oldest first.
@@ -336,45 +343,49 @@ class ReceiverConnection:
         else:  # the earlier acknowledgement may have been lost
             self._assign(as_ambiguous(ack))
 
-    def _assign(self, ack: Answer) -> None:
+    def _assign(self, ack: Ack) -> None:
         exchange = self._exchange
         if ack.is_final:
             self._is_commit_only = False
         is_shared = bool(self._shared.get(ack.control_id)) and ack.code.startswith("A")
         if is_shared and not ack.is_positive:
             ack = as_ambiguous(ack)
-        is_taken = exchange is not None and exchange.take(ack)
+        is_taken = exchange is not None and exchange.record_ack(ack)
         if is_shared or not is_taken:
-            is_taken |= self._late.take(ack, is_shared=is_shared)
+            is_taken |= self._late.record_ack(ack, is_shared=is_shared)
         if not is_taken:
             self._ignore(ack)
 
-    def _ignore(self, ack: Answer) -> None:
+    def _ignore(self, ack: Ack) -> None:
         exchange = self._exchange
-        self.strangers += 1
+        self.unmatched_acks += 1
         if exchange is not None:
-            exchange.strangers += 1
+            exchange.unmatched_acks += 1
             exchange.has_empty_ids |= not ack.control_id
         if not ack.is_positive:
             self.unmatched_refusals += 1
             if is_power_of_ten(self.unmatched_refusals):
-                facts = {**self._facts(), "reason": refusal_of(ack), "answers": self.unmatched_refusals}
+                facts = {
+                    **self._log_fields(),
+                    "reason": rejection_reason_of(ack),
+                    "answers": self.unmatched_refusals,
+                }
                 _log.warning(
                     "ignoring a rejection that arrived too late or matches no open message", extra=facts
                 )
-        elif is_power_of_ten(self.strangers):
-            facts = {**self._facts(), "answers": self.strangers}
+        elif is_power_of_ten(self.unmatched_acks):
+            facts = {**self._log_fields(), "answers": self.unmatched_acks}
             _log.info("ignoring acknowledgements that match no message in flight", extra=facts)
 
-    def _facts(self) -> dict[str, str]:
+    def _log_fields(self) -> dict[str, str]:
         return {"receiver": str(self._model.host)}
 
 
-def _others(exchange: Exchange) -> str:
+def _unmatched_hint(exchange: Exchange) -> str:
     """Return a message suffix about unmatched acknowledgements.
 
     Some receivers acknowledge with an ID of their own.
     """
-    count = exchange.strangers
+    count = exchange.unmatched_acks
     hint = "; if the receiver leaves it empty, set `empty_msa_2: accept`" if exchange.has_empty_ids else ""
     return f", but {count} arrived for another control ID (MSA-2){hint}" if count else ""

@@ -7,10 +7,10 @@ from typing import Final
 
 from drivers.hl7.config import Hl7Destination as Hl7DestinationModel
 from drivers.hl7.connection import ReceiverConnection
-from drivers.hl7.wire.answers import read_application_answer
+from drivers.hl7.wire.acks import read_application_ack
 from drivers.hl7.wire.header import read_header
 from gateway.aio.clock import SystemClock
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import AcknowledgementMatch, OutgoingDocument
@@ -24,15 +24,15 @@ class Hl7Destination:
 
     def __init__(self, model: DestinationModel, clock: Clock | None = None) -> None:
         assert isinstance(model, Hl7DestinationModel)
-        self._thread: Final = PatientThread("documents-hl7")  # reads large messages
+        self._thread: Final = DetachedWorker("documents-hl7")  # reads large messages
         self._connections: Final = [
             ReceiverConnection(model, self._thread, clock or SystemClock()) for _ in range(model.connections)
         ]
 
     @property
-    def strangers(self) -> int:
+    def unmatched_acks(self) -> int:
         """The number of acknowledgements that matched no message in flight, such as late ones."""
-        return sum(connection.strangers for connection in self._connections)
+        return sum(connection.unmatched_acks for connection in self._connections)
 
     @property
     def counters(self) -> Mapping[str, int]:
@@ -45,7 +45,7 @@ class Hl7Destination:
 
         See `AcknowledgedAtSource.match_acknowledgement`.
         """
-        ack = read_application_answer(data)
+        ack = read_application_ack(data)
         if ack is None:
             return None
         header = read_header(data)

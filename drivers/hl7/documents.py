@@ -17,20 +17,20 @@ from drivers.hl7.wire import timestamps
 from drivers.hl7.wire.batches import split, split_chunks
 from drivers.hl7.wire.blocks import BLOCK_BYTES, with_short_fields
 from drivers.hl7.wire.field_names import FIELDS, SEGMENTS
-from drivers.hl7.wire.header import header_of
+from drivers.hl7.wire.header import build_header
 from drivers.hl7.wire.message import (
     DEFAULT,
     DELIMITER_FIELDS,
     END,
     NULL,
     Message,
-    codec_of,
     escape,
+    lookup_codec,
     parse,
     unescape,
 )
 from drivers.hl7.wire.path import FieldPath, parse_path, parse_wildcard_path
-from gateway.core.document import ABSENT, Absent, DocumentTooLarge, Leaf, Select, ShownField, ShownPart
+from gateway.core.document import ABSENT, Absent, DocumentTooLargeError, Leaf, Select, ShownField, ShownPart
 from gateway.core.document_values import PopulatedValue
 from gateway.core.orders import OrderedStep
 from gateway.core.patients import Admission
@@ -59,7 +59,7 @@ class Hl7Documents:
     """
 
     conversions: Final = body.CONVERSIONS
-    zone_place: Final = "MSH-7"  # its offset is the default for the whole message
+    zone_path: Final = "MSH-7"  # its offset is the default for the whole message
     admissions_where: Final = MappingProxyType({"MSH-9.1": "ADT"})
 
     def parts(self, data: bytes, each: str) -> Sequence[Part]:
@@ -77,7 +77,7 @@ class Hl7Documents:
             if segment[0] == each:
                 result.append(Part(dict(latest), message))
                 if len(result) * len(latest) > PART_SEGMENTS_MAX:
-                    raise DocumentTooLarge(
+                    raise DocumentTooLargeError(
                         f"found more than {len(result)} {each} segments and {len(latest)} segment types, "
                         f"expected a product of at most {PART_SEGMENTS_MAX}"
                     )
@@ -105,7 +105,7 @@ class Hl7Documents:
     def title(self, part: Part) -> str:
         """Return the title of a message. See `MessageHeader.title`."""
         message = part.message
-        return header_of(message.first("MSH"), message.delimiters).title(message.codec)
+        return build_header(message.first("MSH"), message.delimiters).title(message.codec)
 
     def readable(self, data: bytes) -> Sequence[ShownPart]:
         """Return all segments with their non-empty fields, for display. See `ReadableKind.readable`."""
@@ -206,10 +206,10 @@ class Hl7Documents:
 
         return find
 
-    def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
+    def parse_nodes(self, data: bytes, each: str) -> Sequence[Node]:
         """Return a node for each segment named `each`, or one for the whole message.
 
-        See `NodeKind.nodes_of`.
+        See `NodeKind.parse_nodes`.
         """
         root = Node(SegmentGroups(parse(data)))
         return compile_nodes(f"{each}[*]")(root) if each else [root]
@@ -227,11 +227,11 @@ class Hl7Documents:
         return body.writer(template)
 
     def admissions(self, data: bytes) -> Sequence[Admission]:
-        """Return the admission events in a message. See `TellsAdmissions.admissions`."""
+        """Return the admission events in a message. See `AdmissionKind.admissions`."""
         return AdmissionReader(self, Part).read(data)
 
     def orders(self, data: bytes) -> Sequence[OrderedStep]:
-        """Return the order steps in a message. See `TellsOrders.orders`."""
+        """Return the order steps in a message. See `OrderKind.orders`."""
         return OrderReader(self, Part).read(data)
 
     def write(self, paths: Sequence[str]) -> Callable[[Sequence[Leaf | Absent]], bytes]:
@@ -256,7 +256,7 @@ class Hl7Documents:
 
         def make(values: Sequence[Leaf | Absent]) -> bytes:
             texts = {field_path: _text(value) for field_path, value in zip(field_paths, values, strict=True)}
-            codec = codec_of(texts.get(parse_path(CHARACTER_SET), ""))
+            codec = lookup_codec(texts.get(parse_path(CHARACTER_SET), ""))
             segments = [_segment(*name, texts) for name in names]
             message = "".join(segment + END for segment in segments if segment)
             try:
@@ -292,7 +292,7 @@ def _segment(name: str, occurrence: int, texts: Mapping[FieldPath, str]) -> str:
         if (field_path.segment, field_path.occurrence or 1) == (name, occurrence) and text
     }
     fields = [
-        _joined(
+        _join_field(
             {field_path: text for field_path, text in segment_texts.items() if field_path.field == number},
             (("repetition", DEFAULT.repetition), ("component", DEFAULT.component),
              ("subcomponent", DEFAULT.subcomponent)),
@@ -304,14 +304,14 @@ def _segment(name: str, occurrence: int, texts: Mapping[FieldPath, str]) -> str:
     return DEFAULT.field.join([name, *fields]) if fields else ""
 
 
-def _joined(texts: Mapping[FieldPath, str], levels: Sequence[tuple[str, str]]) -> str:
+def _join_field(texts: Mapping[FieldPath, str], levels: Sequence[tuple[str, str]]) -> str:
     """Join the repetitions, components and subcomponents of one field."""
     if not levels:
         return next(iter(texts.values()), "")
     (level, delimiter), *deeper = levels
     count = max((getattr(field_path, level) for field_path in texts), default=0)
     return delimiter.join(
-        _joined(
+        _join_field(
             {field_path: text for field_path, text in texts.items() if getattr(field_path, level) == number},
             deeper,
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from drivers.hl7.wire.answers import AckMode, Answer
+from drivers.hl7.wire.acks import Ack, AckMode
 from drivers.hl7.wire.header import read_header
 from gateway.aio.pump import Pump
 
@@ -26,18 +26,18 @@ class Exchange:
         self.was_written = False  # unlike `copies`, this is never reset
         # earlier messages with this ID got CA on the connection and may still be rejected
         self.shares_id = False
-        self.strangers = 0  # acknowledgements of other messages that arrived in the meantime
+        self.unmatched_acks = 0  # acknowledgements of other messages that arrived in the meantime
         self.has_empty_ids = False  # some of them had no MSA-2
         self.is_stored = False  # the receiver sent CA, and an application acknowledgement may follow
         # an acknowledgement other than CA arrived, even if CA had decided the outcome
         self.has_final_answer = False
-        self.outcome: Final[asyncio.Future[Answer]] = asyncio.get_running_loop().create_future()
+        self.outcome: Final[asyncio.Future[Ack]] = asyncio.get_running_loop().create_future()
         self._mode: Final = mode
         self._accepts_empty_id: Final = accepts_empty_id
         self._commit: asyncio.Future[None] | None = None
 
     @property
-    def is_answered_always(self) -> bool:
+    def is_ack_required(self) -> bool:
         """Whether the receiver acknowledges success, so that silence is a failure."""
         if self._mode != "auto":
             return self._mode != "none"
@@ -72,7 +72,7 @@ class Exchange:
             ends.append(self._commit)
         await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
 
-    def take(self, ack: Answer) -> bool:
+    def record_ack(self, ack: Ack) -> bool:
         """Record the acknowledgement if it belongs to this message, and return whether it does."""
         if ack.control_id != self.header.control_id and (ack.control_id or not self._accepts_empty_id):
             return False

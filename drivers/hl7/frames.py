@@ -7,15 +7,16 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
-from drivers.hl7.acceptance import Refused, accepted_header
-from drivers.hl7.wire.answers import ERROR, Answer, Fault, read_application_answer
+from drivers.hl7.acceptance import MessageRejectedError, accepted_header
+from drivers.hl7.wire.acks import ERROR, Ack, ErrorDetail, read_application_ack
 from drivers.hl7.wire.batches import each_message
+from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.header import MessageHeader, read_header
-from drivers.hl7.wire.message import MARK, with_character_set
-from drivers.hl7.wire.mllp import framed
+from drivers.hl7.wire.message import with_character_set
+from drivers.hl7.wire.mllp import frame_message
 from gateway.core.poison import isolated
 
-ANSWERS_PER_BLOCK: Final = 500
+ACKS_PER_BLOCK: Final = 500
 
 
 class Inspected(NamedTuple):
@@ -23,8 +24,8 @@ class Inspected(NamedTuple):
 
     message: bytes
     header: MessageHeader
-    answer: Answer | None = None  # set if the message is an application acknowledgement
-    fault: Fault | None = None  # set if the message is rejected
+    answer: Ack | None = None  # set if the message is an application acknowledgement
+    fault: ErrorDetail | None = None  # set if the message is rejected
     outcome: str = ERROR  # the outcome to acknowledge for a rejection
 
 
@@ -39,18 +40,18 @@ def inspect(frame: bytes, *, accepts_queries: bool, character_set: str | None) -
     """Yield each message of a frame. For a large frame, iterate in a worker thread."""
     messages = each_message(frame)
     first = list(islice(messages, 2))
-    if not first or first == [frame.removeprefix(MARK)]:
+    if not first or first == [frame.removeprefix(BYTE_ORDER_MARK)]:
         first = [frame]
     for message in chain(first, messages):
         try:
-            with isolated(Refused, ValueError):
+            with isolated(MessageRejectedError, ValueError):
                 header = accepted_header(message, accepts_queries=accepts_queries)
                 complete = with_default_character_set(message, header, character_set)
-                inspected = Inspected(complete, header, read_application_answer(complete))
-        except Refused as rejection:
+                inspected = Inspected(complete, header, read_application_ack(complete))
+        except MessageRejectedError as rejection:
             inspected = Inspected(b"", rejection.header, fault=rejection.fault, outcome=rejection.outcome)
         except ValueError as error:
-            inspected = Inspected(b"", _header_or_default(message), fault=Fault(str(error)))
+            inspected = Inspected(b"", _header_or_default(message), fault=ErrorDetail(str(error)))
         yield inspected
 
 
@@ -61,7 +62,7 @@ def _header_or_default(message: bytes) -> MessageHeader:
         return MessageHeader()
 
 
-class HeldAnswers:
+class PendingAcks:
     """The acknowledgements for one frame, held back until all its messages are on disk.
 
     Some senders treat the first acknowledgement as that of the whole batch. Together they can be several
@@ -75,8 +76,8 @@ class HeldAnswers:
     def add(self, acks: list[bytes]) -> None:
         """Append the acknowledgements for one message."""
         self.last += acks
-        if len(self.last) >= ANSWERS_PER_BLOCK:
-            self._blocks.append(zlib.compress(b"".join(map(framed, self.last)), 1))
+        if len(self.last) >= ACKS_PER_BLOCK:
+            self._blocks.append(zlib.compress(b"".join(map(frame_message, self.last)), 1))
             self.last = []
 
     def blocks(self) -> Iterator[bytes]:

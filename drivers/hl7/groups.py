@@ -16,7 +16,7 @@ PATIENT: Final = "PID"
 _ORDER: Final = ("ORC", "OBR")
 _ATTACHED: Final = frozenset({"NTE", "PRT", "ROL", "CTD"})  # these annotate the preceding segment
 _CONTINUED: Final = frozenset({"PD1", "PV2"})  # these may come between a segment and its annotations
-_KEPT_MAX: Final = 10_000  # cached lookups; a message may have 100,000 segments
+_CACHE_SIZE_MAX: Final = 10_000  # cached lookups; a message may have 100,000 segments
 _Span = tuple[int, int]
 
 
@@ -62,7 +62,7 @@ class SegmentGroups:
         """
         key = name, at
         if key not in self._first:  # cached because it is needed for every field
-            if len(self._first) > _KEPT_MAX:
+            if len(self._first) > _CACHE_SIZE_MAX:
                 self._first.clear()
             is_itself = at >= 0 and self.message.segments[at][0] == name
             self._first[key] = at if is_itself else next(iter(self.all(name, at)), None)

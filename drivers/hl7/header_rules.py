@@ -6,15 +6,15 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from drivers.hl7.value_rules import judged_text, judged_values, shown
+from drivers.hl7.value_rules import quote_text, validate_text, validate_values
 from drivers.hl7.wire.definitions import (
+    ACK_CONDITIONS,
     FIELD_TYPES,
     OTHER_CHARACTER_SETS,
     PROCESSING_IDS,
     VERSIONS,
-    WHEN_TO_ANSWER,
 )
-from drivers.hl7.wire.message import CHARACTER_SETS, Delimiters, codec_by_name, delimiters_of
+from drivers.hl7.wire.message import CHARACTER_SETS, Delimiters, codec_by_name, parse_delimiters
 from drivers.hl7.wire.value_types import VALUE_TYPES
 from gateway.core.validation import Finding
 
@@ -33,7 +33,7 @@ class Header(NamedTuple):
     character_set: str = ""
     codec: str = "ascii"
 
-    def decoded(self, data: bytes) -> tuple[str, int | None]:
+    def decode_segment(self, data: bytes) -> tuple[str, int | None]:
         """Decode a segment.
 
         Return its text and the offset of the first byte that is invalid in the character set, or None.
@@ -44,14 +44,16 @@ class Header(NamedTuple):
             return data.decode("latin-1"), error.start
 
 
-def judged_header(line: int, data: bytes) -> tuple[Header, list[Finding]]:
+def validate_header(line: int, data: bytes) -> tuple[Header, list[Finding]]:
     """Parse an MSH segment and return its header settings and findings."""
     start = data.decode("latin-1")
     try:
-        delimiters = delimiters_of(f"{start}    "[:16])
+        delimiters = parse_delimiters(f"{start}    "[:16])
     except ValueError:
         expected = "distinct characters that are not letters or digits, such as |^~\\&"
-        return Header(None), [Finding(line=line, place="MSH-2", found=shown(start[3:11]), expected=expected)]
+        return Header(None), [
+            Finding(line=line, place="MSH-2", found=quote_text(start[3:11]), expected=expected)
+        ]
     # MSH-1 is the separator itself.
     fields = [delimiters.field, *start.split(delimiters.field)]
     character_set = _part(fields, 18, delimiters.repetition).strip()
@@ -64,19 +66,23 @@ def judged_header(line: int, data: bytes) -> tuple[Header, list[Finding]]:
         character_set=character_set,
         codec=codec,
     )
-    return header, list(_faults(line, fields, header, delimiters))
+    return header, list(_header_findings(line, fields, header, delimiters))
 
 
-def _faults(line: int, fields: Sequence[str], header: Header, delimiters: Delimiters) -> Iterator[Finding]:
+def _header_findings(
+    line: int, fields: Sequence[str], header: Header, delimiters: Delimiters
+) -> Iterator[Finding]:
     def finding(path: str, found: str, expected: str) -> Finding:
-        return Finding(line=line, place=path, found=shown(found) if found else "nothing", expected=expected)
+        return Finding(
+            line=line, place=path, found=quote_text(found) if found else "nothing", expected=expected
+        )
 
     encoding = fields[2]
     if len(encoding) > ENCODING_CHARACTERS_MAX or delimiters.escape * 2 in encoding:
         yield finding("MSH-2", encoding, "four characters such as ^~\\&")
     for number, type_ in FIELD_TYPES["MSH"]:
         if number < len(fields):
-            yield from judged_values(line, f"MSH-{number}", fields[number], VALUE_TYPES[type_], delimiters)
+            yield from validate_values(line, f"MSH-{number}", fields[number], VALUE_TYPES[type_], delimiters)
     is_dated = header.version in VERSIONS and VERSIONS.index(header.version) >= _DATED_SINCE
     if is_dated and not _at(fields, 7):
         yield finding("MSH-7", "", f"the message time, required since version {VERSIONS[_DATED_SINCE]}")
@@ -98,11 +104,11 @@ def _faults(line: int, fields: Sequence[str], header: Header, delimiters: Delimi
     if header.version not in VERSIONS:
         yield finding("MSH-12", header.version, f"a version of the standard, {VERSIONS[0]} to {VERSIONS[-1]}")
     for number in (15, 16):
-        if (condition := _at(fields, number)) and condition not in WHEN_TO_ANSWER:
-            yield finding(f"MSH-{number}", condition, f"one of {', '.join(WHEN_TO_ANSWER)}")
+        if (condition := _at(fields, number)) and condition not in ACK_CONDITIONS:
+            yield finding(f"MSH-{number}", condition, f"one of {', '.join(ACK_CONDITIONS)}")
     yield from _character_set(line, header.character_set)
     for number, field in enumerate(fields[3:], 3):
-        yield from judged_text(line, f"MSH-{number}", field, delimiters.escape)
+        yield from validate_text(line, f"MSH-{number}", field, delimiters.escape)
 
 
 def _character_set(line: int, name: str) -> Iterator[Finding]:
@@ -111,10 +117,13 @@ def _character_set(line: int, name: str) -> Iterator[Finding]:
     supported = ", ".join(filter(None, CHARACTER_SETS))
     if name in OTHER_CHARACTER_SETS:
         expected = f"one that the gateway can read: {supported}"
-        yield Finding(line=line, place="MSH-18", found=shown(name), expected=expected, is_warning=True)
+        yield Finding(line=line, place="MSH-18", found=quote_text(name), expected=expected, is_warning=True)
     else:
         yield Finding(
-            line=line, place="MSH-18", found=shown(name), expected=f"a name from table 0211: {supported} …"
+            line=line,
+            place="MSH-18",
+            found=quote_text(name),
+            expected=f"a name from table 0211: {supported} …",
         )
 
 

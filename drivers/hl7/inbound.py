@@ -10,19 +10,19 @@ from functools import partial
 from itertools import islice
 from typing import Final, Protocol
 
-from drivers.hl7.acceptance import Refused, accepted_header
+from drivers.hl7.acceptance import MessageRejectedError, accepted_header
 from drivers.hl7.config import Hl7Source
-from drivers.hl7.frames import HeldAnswers, Inspected, inspect, with_default_character_set
-from drivers.hl7.late_answers import is_power_of_ten, refusal_of
-from drivers.hl7.wire.answers import (
-    Answer,
-    Fault,
+from drivers.hl7.frames import Inspected, PendingAcks, inspect, with_default_character_set
+from drivers.hl7.late_acks import is_power_of_ten, rejection_reason_of
+from drivers.hl7.wire.acks import (
+    Ack,
+    ErrorDetail,
 )
 from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.mllp import LARGE_BYTES, MllpSession
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.listener import Connection
 from gateway.aio.pacing import Pacer
-from gateway.aio.patient_thread import PatientThread
 from gateway.aio.read_ahead import ReadAheadBudget
 from gateway.core.admission import Phase
 from gateway.core.document_transport import AcknowledgementIntake, DocumentIntake
@@ -44,14 +44,14 @@ INLINE_BYTES_MAX: Final = 20_000  # a larger frame is inspected in a worker thre
 INSPECTED_AT_ONCE: Final = 200  # messages of a batch per inspection step
 DRAIN_POLL_S: Final = 0.02
 # delay between CA and AA: some clients read one acknowledgement at a time and would miss the second
-APART_S: Final = 0.02
-LOOK_S: Final = 1.0
+ACK_GAP_S: Final = 0.02
+POLL_INTERVAL_S: Final = 1.0
 
 
 class Receiver(Protocol):
     """The part of `Hl7Receiver` that its connections share."""
 
-    storage_trouble: str
+    storage_error: str
     refused: int
     unmatched_refusals: int
 
@@ -62,18 +62,20 @@ class Receiver(Protocol):
     def read_ahead(self) -> ReadAheadBudget: ...
 
     @property
-    def thread(self) -> PatientThread: ...
+    def thread(self) -> DetachedWorker: ...
 
-    def answers(self, header: MessageHeader, outcome: str, fault: Fault | None = None) -> list[bytes]: ...
+    def build_acks(
+        self, header: MessageHeader, outcome: str, fault: ErrorDetail | None = None
+    ) -> list[bytes]: ...
 
-    def accepted(self, header: MessageHeader, message: bytes) -> list[bytes]: ...
+    def build_accept_acks(self, header: MessageHeader, message: bytes) -> list[bytes]: ...
 
-    def log_refusal(self, host: str, fault: Fault) -> None: ...
+    def log_rejection(self, host: str, fault: ErrorDetail) -> None: ...
 
     def is_log_due(self, host: str, reason: str) -> bool: ...
 
 
-class MessageSender:
+class InboundConnection:
     """Handler for one sender's connection. Its messages are stored and acknowledged one at a time."""
 
     def __init__(
@@ -93,10 +95,12 @@ class MessageSender:
         self._waiting_bytes = 0
         self._busy_bytes = 0  # size of the frame that is being stored
         self._is_holding = False  # registered with the read-ahead budget
-        self._is_looping = False  # `_go_on` is running
+        self._is_looping = False  # `_process_next` is running
         self._is_busy = False  # a message is being stored or acknowledged
         self._is_open = True
-        self._is_last = False  # the sender closed its side and may still be waiting for acknowledgements
+        self._is_half_closed = (
+            False  # the sender closed its side and may still be waiting for acknowledgements
+        )
 
     # Owner interface
 
@@ -109,14 +113,14 @@ class MessageSender:
             self._connection.mark_valid()
         self._waiting.extend(events)
         self._waiting_bytes += sum(map(len, events))
-        self._go_on()
+        self._process_next()
         self._regulate()
 
     def link_phase(self) -> Phase:
         """Return whether a message is in progress, for the listener policy."""
-        if self._is_busy or self._waiting or not self.session.is_read:
+        if self._is_busy or self._waiting or not self.session.is_reading:
             return Phase.ANSWERING
-        return Phase.RECEIVING if self.session.held_bytes else Phase.IDLE
+        return Phase.RECEIVING if self.session.buffered_bytes else Phase.IDLE
 
     def link_closing(self) -> None:
         """Do nothing, because MLLP has no closing handshake."""
@@ -139,7 +143,7 @@ class MessageSender:
 
         `nc` and scripts close their side after the last message.
         """
-        self._is_last = True
+        self._is_half_closed = True
         return self._is_busy
 
     # Helpers
@@ -147,7 +151,7 @@ class MessageSender:
     def _regulate(self) -> None:
         """Pause or resume reading, according to what this connection and the others hold in memory."""
         session, budget = self.session, self._receiver.read_ahead
-        ahead_bytes = self._waiting_bytes + session.held_bytes if self._is_open else 0
+        ahead_bytes = self._waiting_bytes + session.buffered_bytes if self._is_open else 0
         may_read = not self._is_busy or (len(self._waiting) < WAITING_MAX and ahead_bytes < WAITING_BYTES_MAX)
         if ahead_bytes + self._busy_bytes >= LARGE_BYTES:
             self._is_holding = True
@@ -156,8 +160,8 @@ class MessageSender:
             may_read = may_read and (ahead_bytes < LARGE_BYTES or budget.may_read(self._regulate))
         elif self._is_holding:
             self._release()
-        if may_read != session.is_read:
-            session.is_read = may_read
+        if may_read != session.is_reading:
+            session.is_reading = may_read
             if may_read:
                 self._connection.resume_reading()
             else:
@@ -167,7 +171,7 @@ class MessageSender:
         self._is_holding = False
         self._receiver.read_ahead.release(self._regulate)
 
-    def _go_on(self) -> None:
+    def _process_next(self) -> None:
         """Start processing the next message. A short one needs no task if it can be stored immediately."""
         if self._is_looping:  # a duplicate message is already on disk, so its callback runs immediately
             return
@@ -181,12 +185,12 @@ class MessageSender:
                 count += 1
                 is_due = count <= WAITING_MAX and self.session.queued_bytes < UNSENT_BYTES_MAX
                 if not (is_due and self._store_short(received)):
-                    self._tasks.create_task(self._take_long(received))
+                    self._tasks.create_task(self._process_slow_path(received))
         finally:
             self._is_looping = False
 
     def _store_short(self, received: bytes) -> bool:
-        """Try the fast path for a short message, and return whether `_stored` will be called.
+        """Try the fast path for a short message, and return whether `_on_stored` will be called.
 
         Return False if the frame may hold several messages, is too long or is rejected, or if storage is
         full.
@@ -200,10 +204,10 @@ class MessageSender:
         if b"MSA" in received:  # it may be an application acknowledgement
             return False
         try:
-            with isolated(Refused):
+            with isolated(MessageRejectedError):
                 header = accepted_header(received, accepts_queries=self._accepts_queries)
                 message = with_default_character_set(received, header, self._receiver.model.character_set)
-        except (Refused, ValueError):
+        except (MessageRejectedError, ValueError):
             return False
         if not header.control_id:  # without a control ID, identical messages may be distinct
             return False
@@ -211,45 +215,45 @@ class MessageSender:
             message,
             sender=self._connection.peer.host,
             label=_label(header),
-            then=partial(self._stored, header, message),
+            then=partial(self._on_stored, header, message),
         )
 
-    def _stored(self, header: MessageHeader, message: bytes, error: StorageError | None) -> None:
+    def _on_stored(self, header: MessageHeader, message: bytes, error: StorageError | None) -> None:
         if not self._is_open:
             self._done()
             return
         if error is not None:
-            self._tasks.create_task(self._take_long(message))
+            self._tasks.create_task(self._process_slow_path(message))
             return
-        acks = self._receiver.accepted(header, message)
+        acks = self._receiver.build_accept_acks(header, message)
         if len(acks) > 1:
-            self._tasks.create_task(self._answer_apart(acks))
+            self._tasks.create_task(self._send_acks(acks))
             return
         for ack in acks:
             self.session.send(ack)
         self._done()
 
-    async def _take_long(self, received: bytes) -> None:
-        await self._drained()
-        acks = await self._take(received)
+    async def _process_slow_path(self, received: bytes) -> None:
+        await self._wait_drained()
+        acks = await self._store_frame(received)
         for block in acks.blocks():
             if self._is_open:
                 self.session.send_framed(block)
                 self._connection.flush()
                 await asyncio.sleep(0)
-                await self._drained()
-        await self._answer_apart(acks.last)
+                await self._wait_drained()
+        await self._send_acks(acks.last)
 
-    async def _drained(self) -> None:
+    async def _wait_drained(self) -> None:
         """Wait until the sender has read most of its acknowledgements, or has disconnected."""
         while self._is_open and self.session.queued_bytes >= UNSENT_BYTES_MAX:  # noqa: ASYNC110 - rare
             await asyncio.sleep(DRAIN_POLL_S)
 
-    async def _answer_apart(self, acks: Sequence[bytes]) -> None:
+    async def _send_acks(self, acks: Sequence[bytes]) -> None:
         if len(acks) == 2:
             self.session.send(acks[0])
             self._connection.flush()
-            await asyncio.sleep(APART_S)
+            await asyncio.sleep(ACK_GAP_S)
             acks = acks[1:]
         for ack in acks:
             self.session.send(ack)
@@ -261,14 +265,14 @@ class MessageSender:
         if self._is_holding:
             self._release()  # its next large message queues behind those of other connections
         self._connection.flush()
-        self._go_on()
-        if self._is_last and not self._is_busy and not self._waiting:
+        self._process_next()
+        if self._is_half_closed and not self._is_busy and not self._waiting:
             self._tasks.create_task(self._connection.close())
         self._regulate()
 
-    async def _take(self, received: bytes) -> HeldAnswers:
+    async def _store_frame(self, received: bytes) -> PendingAcks:
         """Store the message or messages of one frame, and return their acknowledgements."""
-        receiver, acks, pacer = self._receiver, HeldAnswers(), Pacer()
+        receiver, acks, pacer = self._receiver, PendingAcks(), Pacer()
         messages = inspect(
             received, accepts_queries=self._accepts_queries, character_set=receiver.model.character_set
         )
@@ -281,13 +285,13 @@ class MessageSender:
                     if fault is None and number not in stored and not await self._store(message, header, ack):
                         return acks
                 except ValueError as error:  # counted by the intake
-                    fault = Fault(str(error))
+                    fault = ErrorDetail(str(error))
                 if fault is None:
-                    acks.add(receiver.accepted(header, message))
+                    acks.add(receiver.build_accept_acks(header, message))
                 else:
                     receiver.refused += rejection is not None
-                    receiver.log_refusal(self._connection.peer.host, fault)
-                    acks.add(receiver.answers(header, outcome, fault))
+                    receiver.log_rejection(self._connection.peer.host, fault)
+                    acks.add(receiver.build_acks(header, outcome, fault))
                 await pacer.pause()
         return acks
 
@@ -300,14 +304,14 @@ class MessageSender:
             if ack is not None or not header.control_id:
                 break
             commit: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
-            sender, on_commit = self._connection.peer.host, partial(_settle, commit)
+            sender, on_commit = self._connection.peer.host, partial(_complete_commit, commit)
             if not self._intake.accept_short(message, sender=sender, label=_label(header), then=on_commit):
                 break
             commits[number] = commit
             await pacer.pause()
         return {number for number, commit in commits.items() if await commit is None}
 
-    async def _store(self, message: bytes, header: MessageHeader, ack: Answer | None) -> bool:
+    async def _store(self, message: bytes, header: MessageHeader, ack: Ack | None) -> bool:
         """Store a message and return whether it is on disk.
 
         While storage is full, retry until the sender disconnects.
@@ -323,24 +327,24 @@ class MessageSender:
                 ):
                     self._report_unmatched(ack)
             except StorageError as error:
-                self._receiver.storage_trouble = str(error)
-                await asyncio.sleep(LOOK_S)
-                if not self._is_open or self._is_last:
+                self._receiver.storage_error = str(error)
+                await asyncio.sleep(POLL_INTERVAL_S)
+                if not self._is_open or self._is_half_closed:
                     return False
             else:
-                self._receiver.storage_trouble = ""
+                self._receiver.storage_error = ""
                 return True
 
-    def _report_unmatched(self, ack: Answer) -> None:
+    def _report_unmatched(self, ack: Ack) -> None:
         if ack.is_positive:
             return
         self._receiver.unmatched_refusals += 1
         if is_power_of_ten(total := self._receiver.unmatched_refusals):
-            facts = {"peer": self._connection.peer.host, "reason": refusal_of(ack), "answers": total}
+            facts = {"peer": self._connection.peer.host, "reason": rejection_reason_of(ack), "answers": total}
             _log.warning("a rejection received at a source matches no sent message, or several", extra=facts)
 
 
-def _settle(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
+def _complete_commit(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
     if not commit.done():
         commit.set_result(error)
 

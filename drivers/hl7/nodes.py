@@ -20,7 +20,9 @@ _PATH: Final = re.compile(
 )
 # control characters, which do not occur in ordinary text
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
-_PIECE: Final = re.compile(r"(?:[A-Z][A-Z0-9]{1,2})?\.(\*|[1-9]\d{0,2}(?:\.(?:[1-9]\d{0,2}|\*))?)?", re.ASCII)
+_RELATIVE_PATH: Final = re.compile(
+    r"(?:[A-Z][A-Z0-9]{1,2})?\.(\*|[1-9]\d{0,2}(?:\.(?:[1-9]\d{0,2}|\*))?)?", re.ASCII
+)
 _SEGMENT, _REPETITION, _COMPONENT, _SUBCOMPONENT = range(4)  # the possible depths of a node
 
 
@@ -35,7 +37,7 @@ class Node(NamedTuple):
 
 def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
     """Compile a node path (see `NodeKind.nodes`). Raises ValueError with a message for the user."""
-    if relative := _PIECE.fullmatch(path):
+    if relative := _RELATIVE_PATH.fullmatch(path):
         relative_numbers = _numbers(relative[1])
         return lambda node: _inner([node], relative_numbers)
     match = _PATH.fullmatch(path)

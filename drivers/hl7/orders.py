@@ -41,7 +41,7 @@ class OrderReader:
         self._selects: Final = {name: kind.select(name) for name in names}
 
     def read(self, data: bytes) -> Sequence[OrderedStep]:
-        """Return the order steps in a message. See `TellsOrders.orders`."""
+        """Return the order steps in a message. See `OrderKind.orders`."""
         first = self._look(data)
         if f"{self._text(first, 'MSH-9.1')}^{self._text(first, 'MSH-9.2')}" not in TYPES:
             return ()

@@ -37,7 +37,7 @@ validation: # gateway validate hl7
 
 routing:
   by type, control id, sender and any place of a message, however it was saved (MLLP frame, byte order mark, line ends, other character sets): {status: done, proof: [tests/features/documents/test_fields.py, tests/system/test_documents.py]}
-  several messages in one file, also as a batch: {status: done, how: "taken apart if the source says `split`", proof: [tests/features/documents/test_several.py]}
+  several messages in one file, also as a batch: {status: done, how: "taken apart if the source says `split`", proof: [tests/features/documents/test_split_files.py]}
 
 transport:
   frames of MLLP, however they are cut, with noise between them and without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/wire/test_mllp.py]}
@@ -45,7 +45,7 @@ transport:
   large batches do not stop scans, and read-ahead has a byte budget: {status: done, proof: [tests/drivers/hl7/test_hl7_large_input.py]}
   a message with attachments is translated up to 64 MiB, or refused at the source: {status: done, proof: [tests/features/documents/test_large_documents.py]}
   translating or sending a message above 20 MB never holds the event loop for 50 ms: {status: todo, why: "copying and JSON encoding of an attachment are single calls, about 2 ms for each MB"}
-  answers in original and enhanced mode, ERR of all versions: {status: done, proof: &answers [tests/drivers/hl7/test_hl7_answers.py]}
+  answers in original and enhanced mode, ERR of all versions: {status: done, proof: &answers [tests/drivers/hl7/test_hl7_acknowledgements.py]}
   acknowledgement modes, commit-only receivers, late refusals, an empty MSA-2: {status: done, proof: *modes}
   queries are refused unless they ask for a deferred response: {status: done, proof: *modes}
   the response to a query is returned to its sender: {status: todo, why: "the gateway only stores and forwards"}
@@ -60,7 +60,7 @@ transport:
   a message that is open to a late refusal is not sent again after a crash: {status: todo, why: "the queue does not store CA"}
   merges of a patient or an account with itself are refused: {status: done, proof: *answers}
   messages to receivers that are slow, silent, cut off or answer for another message: {status: done, proof: [tests/drivers/hl7/test_hl7_destination.py]}
-  "what a receiver refuses is put aside, or holds the queue": {status: done, proof: [tests/features/documents/test_document_refusals.py]}
+  "what a receiver refuses is put aside, or holds the queue": {status: done, proof: [tests/features/documents/test_document_rejections.py]}
   nothing acknowledged is lost or repeated by kill -9, with the client and the server of the package hl7: {status: done, proof: [tests/system/test_mllp.py]}
   "senders and receivers hl7, hl7apy, @medplum/hl7 (original and enhanced mode), node-hl7-client and node-hl7-server": {status: done, proof: &peers [tests/system/test_mllp_peers.py]}
   "HAPI HL7v2 as sender and receiver, also with `ack_mode`, late refusals, an empty MSA-2 and queries": {status: done, proof: [tests/system/test_mllp_hapi.py]}
@@ -71,4 +71,4 @@ transport:
   probe, simulated monitor and receiver: {status: done, proof: [tests/drivers/hl7/tools/test_hl7_tools.py]}
   TLS with certificates of both ends: {status: done, proof: [tests/drivers/hl7/test_hl7_tls.py]}
   no patient's data in logs, status, metrics and lists, whatever messages and answers say: {status: done, proof: [tests/system/test_privacy.py]}
-  several connections to one destination, each with a message under way: {status: done, proof: [tests/features/documents/test_sender_at_once.py, tests/drivers/hl7/test_hl7_destination.py]}
+  several connections to one destination, each with a message under way: {status: done, proof: [tests/features/documents/test_sender_concurrency.py, tests/drivers/hl7/test_hl7_destination.py]}

@@ -13,19 +13,19 @@ from itertools import count
 from typing import Final
 
 from drivers.hl7.config import Hl7Source
-from drivers.hl7.inbound import LOOK_S, MessageSender
-from drivers.hl7.wire.answers import (
+from drivers.hl7.inbound import POLL_INTERVAL_S, InboundConnection
+from drivers.hl7.wire.acks import (
     ACCEPTED,
-    Fault,
-    codes_for,
-    make_answer,
+    ErrorDetail,
+    ack_codes,
+    make_ack,
 )
 from drivers.hl7.wire.header import MessageHeader
 from gateway.aio.clock import SystemClock
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium
-from gateway.aio.patient_thread import PatientThread
 from gateway.aio.read_ahead import ReadAheadBudget
-from gateway.aio.tls import TlsFault, server_context
+from gateway.aio.tls import TlsFileError, server_context
 from gateway.client.link_keys import tls_files
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
@@ -40,7 +40,7 @@ READ_AHEAD_BYTES_MAX: Final = 32 << 20
 # Limit (HL7): Extra memory for large messages behind slow senders, or twice `message_max` if that is more.
 # Beyond: Other large messages wait for the oldest one, and the source reports it.
 SLOW_BYTES_MAX: Final = 96 << 20
-KNOWN_MAX: Final = 10_000  # control IDs that are remembered
+RECENT_IDS_MAX: Final = 10_000  # control IDs that are remembered
 CONTENT_BYTES: Final = 65_536  # leading bytes by which messages with the same control ID are distinguished
 SAME_ID_MAX: Final = 8  # messages remembered per control ID
 RETRY_S: Final = 5.0
@@ -53,7 +53,7 @@ def _time(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y%m%d%H%M%S+0000")
 
 
-class KnownIds:
+class RecentControlIds:
     """The control IDs of recent messages, with hashes of their content."""
 
     def __init__(self) -> None:
@@ -66,7 +66,7 @@ class KnownIds:
         content = hash((len(message), message[:CONTENT_BYTES]))
         before = self._known.pop(key, ())
         self._known[key] = before if content in before else (*before[1 - SAME_ID_MAX :], content)
-        if len(self._known) > KNOWN_MAX:
+        if len(self._known) > RECENT_IDS_MAX:
             self._known.popitem(last=False)
         return bool(before) and content not in before
 
@@ -74,23 +74,23 @@ class KnownIds:
 class Hl7Receiver:
     """The MLLP listener as a document source.
 
-    Implements `DocumentSource`, `CountingTransport` and `RefusingSource`.
+    Implements `DocumentSource`, `CountingTransport` and `RejectingSource`.
     """
 
     def __init__(self, model: SourceModel, clock: Clock | None = None) -> None:
         assert isinstance(model, Hl7Source)
         self.trouble = ""
-        self.storage_trouble = ""  # why messages cannot be stored at the moment
+        self.storage_error = ""  # why messages cannot be stored at the moment
         self.model: Final = model
         self.listener: Listener | None = None
-        self.known: Final = KnownIds()
+        self.known: Final = RecentControlIds()
         self.reused = 0
         self.refused = 0
         self.unmatched_refusals = 0
         self.read_ahead: Final = ReadAheadBudget(
             READ_AHEAD_BYTES_MAX, max(SLOW_BYTES_MAX, 2 * model.message_max)
         )
-        self.thread: Final = PatientThread("hl7-in")  # starts with the first large frame
+        self.thread: Final = DetachedWorker("hl7-in")  # starts with the first large frame
         self._peer_log: Final = PeerLog()
         self._clock: Final = clock or SystemClock()
         # start from the time, so that IDs stay unique after a restart
@@ -111,7 +111,7 @@ class Hl7Receiver:
         while model.transport == "tls" and tls is None:
             try:
                 tls = server_context(tls_files(model))
-            except TlsFault as error:
+            except TlsFileError as error:
                 self.trouble = str(error)
                 await asyncio.sleep(RETRY_S)
         limits = Limits(
@@ -126,7 +126,7 @@ class Hl7Receiver:
                 "hl7",
                 model.listen.host,
                 model.listen.port,
-                accept=lambda connection: MessageSender(self, connection, intake, tasks),
+                accept=lambda connection: InboundConnection(self, connection, intake, tasks),
                 clock=self._clock,
                 over=Medium.TCP if tls is None else Medium.TLS,
                 tls=tls,
@@ -139,22 +139,24 @@ class Hl7Receiver:
         """Stop the worker thread."""
         self.thread.close()
 
-    def answers(self, header: MessageHeader, outcome: str, fault: Fault | None = None) -> list[bytes]:
+    def build_acks(
+        self, header: MessageHeader, outcome: str, fault: ErrorDetail | None = None
+    ) -> list[bytes]:
         """Build the acknowledgements for a message: none, one or two, depending on the mode and the sender's
         request.
         """
         time = _time(self._clock.wall_ns() // 1_000_000_000)
         return [
-            make_answer(header, code, control_id=f"A{next(self._numbers)}", time=time, fault=fault)
-            for code in codes_for(header, outcome, self.model.ack_mode)
+            make_ack(header, code, control_id=f"A{next(self._numbers)}", time=time, fault=fault)
+            for code in ack_codes(header, outcome, self.model.ack_mode)
         ]
 
-    def accepted(self, header: MessageHeader, message: bytes) -> list[bytes]:
+    def build_accept_acks(self, header: MessageHeader, message: bytes) -> list[bytes]:
         """Build the acknowledgements for a message that is on disk."""
         self.reused += self.known.is_reused(header, message)
-        return self.answers(header, ACCEPTED)
+        return self.build_acks(header, ACCEPTED)
 
-    def log_refusal(self, host: str, fault: Fault) -> None:
+    def log_rejection(self, host: str, fault: ErrorDetail) -> None:
         """Log why a message was rejected, once an hour for each peer and reason."""
         if self.is_log_due(host, fault.place + fault.text):
             facts = {"peer": host, "place": fault.place, "reason": fault.text}
@@ -169,5 +171,5 @@ class Hl7Receiver:
         while True:
             self.read_ahead.review()
             blocked = _BLOCKED if self.read_ahead.is_blocked else ""
-            self.trouble = listener.last_error or self.storage_trouble or blocked
-            await asyncio.sleep(LOOK_S)
+            self.trouble = listener.last_error or self.storage_error or blocked
+            await asyncio.sleep(POLL_INTERVAL_S)

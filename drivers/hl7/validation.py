@@ -11,20 +11,20 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from drivers.hl7.header_rules import Header, judged_header
-from drivers.hl7.value_rules import judged_text, judged_values, shown
-from drivers.hl7.wire.blocks import with_one_end
+from drivers.hl7.header_rules import Header, validate_header
+from drivers.hl7.value_rules import quote_text, validate_text, validate_values
+from drivers.hl7.wire.blocks import BYTE_ORDER_MARK, normalise_terminators
 from drivers.hl7.wire.definitions import FIELD_TYPES, SEGMENTS
-from drivers.hl7.wire.message import MARK, NULL, Delimiters
+from drivers.hl7.wire.message import NULL, Delimiters
 from drivers.hl7.wire.value_types import VALUE_TYPES
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.validation import Finding, Verdict
 
 _UTF_16: Final = b"\xff\xfe", b"\xfe\xff"
 _FRAME: Final = b"\x0b", b"\x1c"  # the MLLP start and end bytes
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")
-_HEADS: Final = ("FHS", "BHS")
-_ENDS: Final = {"BTS": "messages", "FTS": "batches"}
+_BATCH_HEADERS: Final = ("FHS", "BHS")
+_BATCH_TRAILERS: Final = {"BTS": "messages", "FTS": "batches"}
 
 
 class _Line(NamedTuple):
@@ -34,12 +34,12 @@ class _Line(NamedTuple):
 
 def validate(data: bytes) -> Verdict:
     """Validate a file of messages. See `gateway.core.validation.Validate`."""
-    validator = _Judge()
+    validator = _FileValidator()
     findings = tuple(validator.findings(data))
     return Verdict(findings=findings, summary=validator.summary())
 
 
-class _Judge:
+class _FileValidator:
     """Validator for one file."""
 
     def __init__(self) -> None:
@@ -52,9 +52,9 @@ class _Judge:
         if not self._headers:
             return "no message"
         if len(self._headers) > 1:
-            return f"{len(self._headers)} messages, {counted(self._segments, 'segment')}"
+            return f"{len(self._headers)} messages, {format_count(self._segments, 'segment')}"
         header = self._headers[0]
-        segments = counted(self._segments, "segment")
+        segments = format_count(self._segments, "segment")
         return f"{header.title or 'a message'}, version {header.version or '?'}, {segments}"
 
     def findings(self, data: bytes) -> Iterator[Finding]:
@@ -72,51 +72,53 @@ class _Judge:
         for line in lines:
             name = line.data[:3].decode("latin-1")
             if name == "MSH" and (len(line.data) < 4 or not line.data[3:4].isalnum()):
-                header, header_findings = judged_header(line.number, line.data)
+                header, header_findings = validate_header(line.number, line.data)
                 yield from header_findings
                 self._headers.append(header)
                 self._segments += 1
                 self._counts["messages"] += 1
-            elif name in _HEADS:
+            elif name in _BATCH_HEADERS:
                 self._counts["batches"] += name == "BHS"
                 header = None
-            elif name in _ENDS:
-                yield from self._judged_end(line, name)
+            elif name in _BATCH_TRAILERS:
+                yield from self._validate_trailer(line, name)
                 header = None
             elif header is None:
                 yield Finding(
-                    line=line.number, found=shown(_text(line.data)), expected="MSH, the start of a message"
+                    line=line.number,
+                    found=quote_text(_text(line.data)),
+                    expected="MSH, the start of a message",
                 )
                 if not self._headers:  # the file is not HL7 at all
                     return
             elif header.delimiters is not None:
                 self._segments += 1
-                yield from _judged_segment(line, header)
+                yield from _validate_segment(line, header)
 
-    def _judged_end(self, line: _Line, name: str) -> Iterator[Finding]:
-        unit = _ENDS[name]
+    def _validate_trailer(self, line: _Line, name: str) -> Iterator[Finding]:
+        unit = _BATCH_TRAILERS[name]
         count, self._counts[unit] = self._counts[unit], 0
         declared = re.split(rb"[^0-9A-Za-z ]", line.data[4:])[0].decode("latin-1").strip()
         if declared and declared != str(count):
             yield Finding(
                 line=line.number,
                 place=f"{name}-1",
-                found=shown(declared),
+                found=quote_text(declared),
                 expected=f"{count}, the number of {unit}",
             )
 
 
-def _judged_segment(line: _Line, header: Header) -> Iterator[Finding]:
+def _validate_segment(line: _Line, header: Header) -> Iterator[Finding]:
     delimiters = header.delimiters
     assert delimiters is not None
-    text, bad = header.decoded(line.data)
+    text, bad = header.decode_segment(line.data)
     fields = text.split(delimiters.field)
     name = fields[0].rstrip()
     if not _NAME.fullmatch(name):
         expected = (
             f"a segment, or {delimiters.escape}.br{delimiters.escape} for a line break in the preceding field"
         )
-        yield Finding(line=line.number, found=shown(text), expected=expected)
+        yield Finding(line=line.number, found=quote_text(text), expected=expected)
         return
     if bad is not None:
         path = f"{name}-{line.data[:bad].count(delimiters.field.encode('latin-1'))}"
@@ -134,17 +136,17 @@ def _judged_segment(line: _Line, header: Header) -> Iterator[Finding]:
         yield Finding(line=line.number, found=f"the segment {name}", expected=expected, is_warning=True)
     for number, field in enumerate(fields[1:], 1):
         if field:
-            yield from judged_text(line.number, f"{name}-{number}", field, delimiters.escape)
+            yield from validate_text(line.number, f"{name}-{number}", field, delimiters.escape)
     for number, type_ in FIELD_TYPES.get(name, ()):
         if number < len(fields):
-            yield from judged_values(
+            yield from validate_values(
                 line.number, f"{name}-{number}", fields[number], VALUE_TYPES[type_], delimiters
             )
     if name == "OBX":
-        yield from _judged_observation(line.number, fields, delimiters)
+        yield from _validate_observation(line.number, fields, delimiters)
 
 
-def _judged_observation(line: int, fields: list[str], delimiters: Delimiters) -> Iterator[Finding]:
+def _validate_observation(line: int, fields: list[str], delimiters: Delimiters) -> Iterator[Finding]:
     """Check the value in OBX-5 against the type that OBX-2 specifies."""
     type_, value = (fields[number].strip() if number < len(fields) else "" for number in (2, 5))
     if not type_:
@@ -158,10 +160,10 @@ def _judged_observation(line: int, fields: list[str], delimiters: Delimiters) ->
         return
     if not re.fullmatch(r"[A-Z][A-Z0-9]{1,2}", type_):
         yield Finding(
-            line=line, place="OBX-2", found=shown(type_), expected="a value type such as NM, ST or CWE"
+            line=line, place="OBX-2", found=quote_text(type_), expected="a value type such as NM, ST or CWE"
         )
     elif type_ in VALUE_TYPES:
-        yield from judged_values(
+        yield from validate_values(
             line, "OBX-5", value, VALUE_TYPES[type_], delimiters, why=f" ({type_}, according to OBX-2)"
         )
 
@@ -173,8 +175,8 @@ def _lines(data: bytes) -> Iterator[_Line]:
     """
     without_frames = data.replace(_FRAME[1] + b"\r", _FRAME[1])
     end = b"\r" if b"\r" in without_frames else b"\n"
-    data = with_one_end(data) if end == b"\r" else without_frames
-    for number, line in enumerate(data.removeprefix(MARK).split(end), 1):
+    data = normalise_terminators(data) if end == b"\r" else without_frames
+    for number, line in enumerate(data.removeprefix(BYTE_ORDER_MARK).split(end), 1):
         text = (
             line.strip(b"\n")
             .removeprefix(_FRAME[1])
@@ -182,7 +184,7 @@ def _lines(data: bytes) -> Iterator[_Line]:
             .removeprefix(_FRAME[0])
             .removesuffix(_FRAME[1])
         )
-        text = text.removeprefix(MARK)
+        text = text.removeprefix(BYTE_ORDER_MARK)
         if text.strip():
             yield _Line(number, text)
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from drivers.hl7.wire.message import NULL, Delimiters
 from drivers.hl7.wire.value_types import ValueType
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 from gateway.core.validation import Finding
 
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
@@ -16,21 +16,21 @@ _HEX: Final = re.compile(r"(?:[0-9A-Fa-f]{2})+")
 _CHARACTERS_SHOWN: Final = 40
 
 
-def judged_text(line: int, path: str, field: str, escape: str) -> Iterator[Finding]:
+def validate_text(line: int, path: str, field: str, escape: str) -> Iterator[Finding]:
     if (control := _CONTROL.search(field)) is not None:
         actual = f"the control character {ord(control[0]):02X}"
         yield Finding(line=line, place=path, found=actual, expected=f"{escape}X{ord(control[0]):02X}{escape}")
     if f"{escape}X" in field:
         for code in field.split(escape)[1::2]:
             if code.startswith("X") and not _HEX.fullmatch(code[1:]):
-                actual = shown(f"{escape}{code}{escape}")
+                actual = quote_text(f"{escape}{code}{escape}")
                 yield Finding(
                     line=line, place=path, found=actual, expected="pairs of hexadecimal digits after X"
                 )
                 return
 
 
-def judged_values(
+def validate_values(
     line: int, path: str, field: str, type_: ValueType, delimiters: Delimiters, *, why: str = ""
 ) -> Iterator[Finding]:
     """Check each repetition of a field against a value type."""
@@ -39,9 +39,11 @@ def judged_values(
         text = repetition.split(delimiters.component)[0].strip()
         if text and text != NULL and not type_.is_valid(text):
             location = f"{path}[{number}]" if len(repetitions) > 1 else path
-            yield Finding(line=line, place=location, found=shown(text), expected=f"{type_.expected}{why}")
+            yield Finding(
+                line=line, place=location, found=quote_text(text), expected=f"{type_.expected}{why}"
+            )
 
 
-def shown(text: str) -> str:
+def quote_text(text: str) -> str:
     """Quote and shorten text for a message, escaping control characters."""
-    return repr(shortened(text, _CHARACTERS_SHOWN))
+    return repr(truncate(text, _CHARACTERS_SHOWN))

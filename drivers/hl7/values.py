@@ -27,7 +27,7 @@ def populated_values(data: bytes) -> Iterator[PopulatedValue]:
         first = DELIMITER_FIELDS[-1] + 1 if name == "MSH" else 1
         start = line_start + len(_line(segment[:first], message)) + 1
         for field, field_text in enumerate(segment[first:], first):
-            for repetition, component, subcomponent, suffix, raw in _pieces(field_text, message):
+            for repetition, component, subcomponent, suffix, raw in _subcomponents(field_text, message):
                 text = unescape(raw.rstrip(" "), delimiters, message.codec)
                 if text.strip() and raw != NULL:
                     path = f"{name}{_index(seen[name])}-{field}{_index(repetition)}{suffix}"
@@ -37,7 +37,7 @@ def populated_values(data: bytes) -> Iterator[PopulatedValue]:
                         Step(str(component)),
                         Step(str(subcomponent)),
                     )
-                    replaced = partial(_replaced, message, full_text, start, start + len(raw))
+                    replaced = partial(_replace_text, message, full_text, start, start + len(raw))
                     yield PopulatedValue(path, steps, text, replaced)
                 start += len(raw) + 1
         line_start += len(line) + 1
@@ -48,7 +48,7 @@ def _line(segment: tuple[str, ...], message: Message) -> str:
     return message.delimiters.field.join(segment[:1] + segment[2:] if segment[0] == "MSH" else segment)
 
 
-def _pieces(field: str, message: Message) -> Iterator[tuple[int, int, int, str, str]]:
+def _subcomponents(field: str, message: Message) -> Iterator[tuple[int, int, int, str, str]]:
     """Yield the numbers of each subcomponent, its shortest name within the field, and its raw text."""
     delimiters = message.delimiters
     for repetition, repeated in enumerate(field.split(delimiters.repetition), 1):
@@ -70,5 +70,5 @@ def _index(number: int) -> str:
     return f"[{number}]" if number > 1 else ""
 
 
-def _replaced(message: Message, full_text: str, start: int, end: int, text: str) -> bytes:
+def _replace_text(message: Message, full_text: str, start: int, end: int, text: str) -> bytes:
     return (full_text[:start] + escape(text, message.delimiters) + full_text[end:]).encode(message.codec)

@@ -18,7 +18,7 @@ from drivers.iec104.intake import Intake
 from drivers.iec104.link import Iec104Link
 from drivers.iec104.tag import PULSES, Iec104Tag
 from drivers.iec104.timestamps import Zone
-from drivers.iec104.wire.describe import frame_words
+from drivers.iec104.wire.describe import describe_for_frame_log
 from drivers.iec104.wire.elements import Freeze
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.settings import Acknowledgement
@@ -30,7 +30,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import HostPort, duration_text
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
@@ -73,7 +73,7 @@ class LinkParts(msgspec.Struct, frozen=True):
             duration_text(interval_ns) if interval_ns else "never" for interval_ns in sorted(every)
         )
         points = sum(len(station.layout) for station in self.stations)
-        stations = counted(len(self.stations), "station")
+        stations = format_count(len(self.stations), "station")
         return (
             f"{stations} with {points} points, reported spontaneously; general interrogation: "
             f"every {intervals}"
@@ -109,7 +109,7 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
 def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
     """Build the driver of a link. No connection is opened until `run` is called."""
     link = _link(parts.link)
-    zone, frames = Zone(link.time_zone), FrameLog(frame_words)
+    zone, frames = Zone(link.time_zone), FrameLog(describe_for_frame_log)
     intakes = {
         _device(station.device).common_address: Intake(
             layout=station.layout,
@@ -130,8 +130,8 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
                 poll_settings=_poll_settings(_device(station.device)),
                 zone=zone,
                 clock=clock,
-                send=driver.ask,
-                fell_silent=driver.fell_silent,
+                send=driver.request,
+                fell_silent=driver.on_station_unresponsive,
                 originator=link.originator,
             )
             for station in parts.stations

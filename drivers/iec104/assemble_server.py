@@ -11,7 +11,7 @@ import msgspec
 
 from drivers.iec104.centre import Client
 from drivers.iec104.requests import Policy, ServerState
-from drivers.iec104.served import Send, ServedObject, ServedStation, event_type_of, plain_type_of
+from drivers.iec104.served import Send, ServedObject, ServedStation, event_type_of, type_without_timestamp
 from drivers.iec104.server import Iec104Server
 from drivers.iec104.server_link import Iec104Exposed, Iec104Exposure, Iec104ServerLink
 from drivers.iec104.timestamps import Zone
@@ -73,7 +73,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
             if exposed.point.name not in columns:
                 continue  # its device has a configuration error, which is reported separately
             problems += _type_problems(exposed)
-            obj = _served(site, rule, exposed, *columns[exposed.point.name])
+            obj = _build_served_object(site, rule, exposed, *columns[exposed.point.name])
             problems += _clashes(obj, exposed, by_address)
             served.append(obj)
     tls, tls_problems = open_tls(link, _link(link), is_server=True)
@@ -163,7 +163,9 @@ def _listener(
     )
 
 
-def _served(site: Site, rule: ExposeRule, exposed: ExposedPoint, layout: Layout, column: int) -> ServedObject:
+def _build_served_object(
+    site: Site, rule: ExposeRule, exposed: ExposedPoint, layout: Layout, column: int
+) -> ServedObject:
     model, exposure = exposed.model, rule.model
     assert isinstance(model, Iec104Exposed)
     assert isinstance(exposure, Iec104Exposure)
@@ -176,7 +178,7 @@ def _served(site: Site, rule: ExposeRule, exposed: ExposedPoint, layout: Layout,
         address=model.at,
         family=model.type.family,
         event_type=event_type_of(model.type.family, model.type.type_id),
-        plain_type=plain_type_of(model.type.family, model.type.type_id),
+        plain_type=type_without_timestamp(model.type.family, model.type.type_id),
         send=Send(model.send),
         group=model.group,
         scale=model.scale,

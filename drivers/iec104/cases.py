@@ -10,7 +10,7 @@ from typing import Final
 from drivers.iec104.assemble import LinkParts
 from drivers.iec104.explain import read_steps, write_steps
 from drivers.iec104.tag import Iec104Tag, object_address
-from gateway.config.maps import Given, Reading
+from gateway.config.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 
@@ -20,7 +20,7 @@ DEVICE: Final = {"common_address": 1}
 """The settings that a device on that link requires."""
 
 
-def read_case(parts: CompiledLink, inputs: Mapping[str | int, Given]) -> Reading:
+def read_case(parts: CompiledLink, inputs: Mapping[str | int, RawData]) -> Reading:
     """Return tag → (value, quality) for every tag whose object is in the inputs, which map addresses to
     element bytes.
 
@@ -48,7 +48,7 @@ def write_case(
     parts: CompiledLink,
     tag: str,
     value: Value,
-    inputs: Mapping[str | int, Given],  # noqa: ARG001 - a command does not depend on current values
+    inputs: Mapping[str | int, RawData],  # noqa: ARG001 - a command does not depend on current values
 ) -> tuple[bytes, ...]:
     """Return the ASDUs that write `value` to a tag.
 

@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from drivers.iec104.answering import Answer
 from drivers.iec104.event_encoder import EventAsdu, EventEncoder
-from drivers.iec104.file_server import FileServer, Listed, Span
+from drivers.iec104.file_server import FileServer, Listing, Span
 from drivers.iec104.inbox import Inbox
-from drivers.iec104.operating import Operator
-from drivers.iec104.requests import Requests, ServerState, initialised
+from drivers.iec104.operating import CommandHandler
+from drivers.iec104.requests import Requests, ServerState, end_of_initialisation
+from drivers.iec104.responses import PendingResponse
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.events import (
     Confirmed,
@@ -33,8 +33,8 @@ from drivers.iec104.wire.files import FILE_SIZE_MAX
 from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import TypeId
-from gateway.aio.listener import Connection, Network, is_in
-from gateway.client.not_understood import NotUnderstood
+from gateway.aio.listener import Connection, Network, is_in_networks
+from gateway.client.parse_error_log import NotUnderstood
 from gateway.core.admission import Phase
 from gateway.core.bounded import Bound
 from gateway.core.clock import Clock
@@ -46,10 +46,10 @@ from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 _log = logging.getLogger("gateway.iec104")
 
 # ASDUs queued in a session beyond its window, so that more are ready when an acknowledgement arrives
-AHEAD: Final = 8
+SEND_AHEAD: Final = 8
 ANSWERS_MAX: Final = 32  # limit on pending interrogation and periodic responses per connection
-CROWDED_ANSWERS: Final = "too many answers"
-TAKEN: Final = "another control centre has the data"
+TOO_MANY_RESPONSES: Final = "too many answers"
+OTHER_CENTRE_ACTIVE: Final = "another control centre has the data"
 
 ANSWERS: Final = Bound(
     noun="iec104_server_answers",
@@ -72,15 +72,15 @@ class Group:
     def __init__(self, name: str, networks: tuple[Network, ...], teller: EventEncoder) -> None:
         self.name: Final = name
         self.networks: Final = networks
-        self.teller: Final = teller
+        self.encoder: Final = teller
         self.feed: Final = DeliveryQueue(self._wake)
         self.started: Client | None = None
-        self.was_greeted = False  # whether the end of initialisation has been sent
-        self._turned_away = ""  # host of the last rejected client
+        self.end_of_init_sent = False  # whether the end of initialisation has been sent
+        self._last_rejected_host = ""  # host of the last rejected client
 
     def holds(self, host: str) -> bool:
         """Return whether a client at `host` belongs to the group."""
-        return not self.networks or is_in(host, self.networks)
+        return not self.networks or is_in_networks(host, self.networks)
 
     def start(self, client: Client) -> bool:
         """Send the group's events to `client` from now on.
@@ -93,15 +93,15 @@ class Group:
         before = self.started
         if before is not None and before is not client:
             if not self.networks and before.host != client.host:
-                if self._turned_away != client.host:
-                    self._turned_away = client.host
+                if self._last_rejected_host != client.host:
+                    self._last_rejected_host = client.host
                     _log.warning(
                         "a second control centre requested data transfer: list each control centre under "
                         "`clients` of the link",
                         extra={"client": client.host, "has_it": before.host},
                     )
                 return False
-            before.give_way(f"replaced by {client.name}, another connection of {self.name}")
+            before.hand_over(f"replaced by {client.name}, another connection of {self.name}")
         self.started = client
         self.feed.online()
         return True
@@ -126,7 +126,7 @@ class Server(Protocol):
     def name(self) -> str: ...
 
     @property
-    def plant(self) -> ServerState: ...
+    def state(self) -> ServerState: ...
 
     @property
     def settings(self) -> Settings: ...
@@ -157,9 +157,9 @@ class Server(Protocol):
 
     async def read(self, path: Path, span: Span | None = None) -> bytes | None: ...
 
-    async def look_for_files(self, common_address: int) -> Listed: ...
+    async def list_files(self, common_address: int) -> Listing: ...
 
-    async def keep(self, name: str, data: bytes) -> bool: ...
+    async def store_file(self, name: str, data: bytes) -> bool: ...
 
 
 class Client:
@@ -174,46 +174,46 @@ class Client:
         self.session: Final = Session(
             Role.CONTROLLED, server.settings, server.codec, frames=server.frames, name=self.name
         )
-        self._fill_below: Final = server.settings.k + AHEAD
-        self._answers: deque[Answer] = deque()  # at most ANSWERS_MAX
+        self._fill_below: Final = server.settings.k + SEND_AHEAD
+        self._answers: deque[PendingResponse] = deque()  # at most ANSWERS_MAX
         self._taken = 0  # number of entries taken from the feed
         self._is_fill_due = False
-        self.operator: Final = Operator(
+        self.operator: Final = CommandHandler(
             command_service=server.command_service,
             launch=server.launch,
             issuer=f"{server.name}:{connection.peer.host}",
             reply=self._reply,
             now_ns=server.clock.monotonic_ns,
             select_ns=server.select_ns,
-            returns=server.plant.returns,
+            returns=server.state.returns,
         )
         self._file_server: Final = FileServer(
-            server.plant.files,
+            server.state.files,
             self,
             read=server.read,
-            look=server.look_for_files,
+            look=server.list_files,
             launch=server.launch,
-            segment_size=server.codec.segment_room(),
-            entries=server.codec.room(TypeId.F_DR_TA_1),
+            segment_size=server.codec.segment_capacity(),
+            entries=server.codec.capacity(TypeId.F_DR_TA_1),
         )
         self._inbox: Final = Inbox(
             self,
-            keep=server.keep,
+            keep=server.store_file,
             launch=server.launch,
-            bytes_max=min(server.plant.inbox_max, FILE_SIZE_MAX),
+            bytes_max=min(server.state.inbox_max, FILE_SIZE_MAX),
         )
         self._requests: Final = Requests(
-            server.plant,
+            server.state,
             self,
             self.operator,
             self._file_server,
             self._inbox,
-            group.teller.parameters,
+            group.encoder.parameters,
             clock=server.clock,
         )
 
     @property
-    def answers(self) -> int:
+    def pending_responses(self) -> int:
         """The number of responses in progress."""
         return len(self._answers)
 
@@ -227,7 +227,7 @@ class Client:
 
     def link_up(self) -> None:
         """Start the session. No data is sent until STARTDT arrives."""
-        self.session.connected(self._server.clock.monotonic_ns())
+        self.session.on_connect(self._server.clock.monotonic_ns())
 
     def link_events(self, events: list[Event]) -> None:
         """Handle the session's events, then refill the send queue."""
@@ -235,12 +235,12 @@ class Client:
             if isinstance(event, Confirmed):
                 for token in event.tokens:
                     if isinstance(token, EventAsdu):
-                        EventEncoder.confirmed(token)
+                        EventEncoder.on_confirm(token)
             elif isinstance(event, Received) and not event.fault:
                 self._server.requests += 1
-                self._requests.take(event.asdu)
+                self._requests.handle(event.asdu)
             else:
-                self._seldom(event)
+                self._handle_rare_event(event)
         self._fill()
 
     def link_is_valid(self) -> bool:
@@ -253,7 +253,7 @@ class Client:
 
         STARTDT alone does not protect against eviction, because the client may be gone.
         """
-        return Phase.ANSWERING if self.operator.under_way else Phase.IDLE
+        return Phase.ANSWERING if self.operator.in_progress else Phase.IDLE
 
     def link_closing(self) -> None:
         """Send nothing before closing: a client reconnects after a disconnect, whereas STOPDT would make it
@@ -267,48 +267,48 @@ class Client:
         self._inbox.close()
         self._server.clients.discard(self)
 
-    def _seldom(self, event: Event) -> None:
+    def _handle_rare_event(self, event: Event) -> None:
         if isinstance(event, Started):
             if self._group.start(self):
-                self._greet()
+                self._send_end_of_init()
             else:
-                self._server.plant.refused[TAKEN] += 1
-                self._connection.drop(TAKEN)
+                self._server.state.refused[OTHER_CENTRE_ACTIVE] += 1
+                self._connection.drop(OTHER_CENTRE_ACTIVE)
         elif isinstance(event, Stopping):
-            self._keep([], self.session.withdraw())
+            self._requeue([], self.session.withdraw())
             self._group.stop(self)
             self.restart()
         elif isinstance(event, Lost):
-            self._keep(event.unconfirmed, event.unsent)
+            self._requeue(event.unconfirmed, event.unsent)
             self._group.stop(self)
         elif isinstance(event, Received | Ignored):
             self._server.not_understood.tell(event.fault, event.octets, {"client": self.host})
             # acknowledged like any other frame, or the client would repeat it
             if isinstance(event, Received):
-                self._requests.take_not_understood(self.session.codec.first_object(event.octets))
+                self._requests.handle_undecodable(self.session.codec.first_object(event.octets))
         elif isinstance(event, NoResponse):
             self._connection.drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s (t1)")
 
-    def give_way(self, reason: str) -> None:
+    def hand_over(self, reason: str) -> None:
         """Close this connection immediately, so that another connection of the group can resume where it
         stopped.
         """
         self.link_events(self.session.lost(self._server.clock.monotonic_ns()))
         self._connection.drop(reason)
 
-    def _keep(self, unconfirmed: list[object], unsent: list[object]) -> None:
+    def _requeue(self, unconfirmed: list[object], unsent: list[object]) -> None:
         """Requeue the events that the client may not have received.
 
         The next started client gets them first.
         """
         events = [token for token in (*unconfirmed, *unsent) if isinstance(token, EventAsdu)]
-        self._group.teller.put_back(events)
+        self._group.encoder.requeue(events)
 
-    def _greet(self) -> None:
-        if not self._group.was_greeted:
-            self._group.was_greeted = True
-            for common_address in self._server.plant.stations:
-                self.send(initialised(common_address, 0))
+    def _send_end_of_init(self) -> None:
+        if not self._group.end_of_init_sent:
+            self._group.end_of_init_sent = True
+            for common_address in self._server.state.stations:
+                self.send(end_of_initialisation(common_address, 0))
 
     # Host of requests
 
@@ -325,16 +325,18 @@ class Client:
     def _reply(self, asdu: Asdu, cause: int, **options: Any) -> None:
         self._requests.reply(asdu, cause, **options)
 
-    def begin(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
+    def queue_response(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
         """Queue a response built from current values; return False if too many are pending.
 
         Earlier events are sent before it and later events after it.
         """
         if len(self._answers) >= ANSWERS_MAX:
-            self._server.plant.refused[CROWDED_ANSWERS] += 1
+            self._server.state.refused[TOO_MANY_RESPONSES] += 1
             return False
         feed = self._group.feed
-        self._answers.append(Answer(asdus, self._taken + (0 if feed.is_behind else feed.window), name))
+        self._answers.append(
+            PendingResponse(asdus, self._taken + (0 if feed.is_behind else feed.window), name)
+        )
         return True
 
     def end(self, name: tuple[int, ...]) -> bool:
@@ -389,7 +391,7 @@ class Client:
 
     def _next_events(self) -> EventAsdu | None:
         """Return the next event ASDU, or None if there is none or a response is due first."""
-        encoder, feed = self._group.teller, self._group.feed
+        encoder, feed = self._group.encoder, self._group.feed
         while not len(encoder):
             is_response_due = bool(self._answers) and self._taken >= self._answers[0].after
             entry = None if is_response_due else feed.take()
@@ -398,4 +400,4 @@ class Client:
                 break
             self._taken += 1
             encoder.add(entry)
-        return encoder.take()
+        return encoder.pop_asdu()

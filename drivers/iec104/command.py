@@ -16,7 +16,7 @@ import msgspec
 
 from drivers.iec104.information import COMMAND_OF, SWITCHES, TIMED, Columns
 from drivers.iec104.intake import Intake
-from drivers.iec104.refusals import command_refused
+from drivers.iec104.rejections import describe_command_rejection
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire import elements as e
 from drivers.iec104.wire.asdu import Asdu
@@ -25,9 +25,9 @@ from gateway.client.commands import CommandExecutor, DeviceCommands, command_bou
 from gateway.client.read_back import ReadBack
 from gateway.core.clock import UNSYNCHRONISED, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
-from gateway.core.figures import range_text
+from gateway.core.float32 import as_singles, shortest_singles
+from gateway.core.formatting import range_text
 from gateway.core.point import Value
-from gateway.core.single import as_singles, shortest_singles
 
 COMMANDS, SELECTIONS = command_bounds("iec104", "stations")
 
@@ -44,9 +44,9 @@ class Reply(enum.Enum):
     UNSENT = "the link went down before the command was sent"
 
 
-Answer: TypeAlias = tuple[Reply, str]
+ReplyWithReason: TypeAlias = tuple[Reply, str]
 """A reply, with a human-readable reason if the station rejected the command."""
-_DONE: Final[Answer] = (Reply.DONE, "")
+_DONE: Final[ReplyWithReason] = (Reply.DONE, "")
 Key: TypeAlias = tuple[int, int, int]
 """Common address, type and object address. The station's response repeats all three."""
 
@@ -130,8 +130,10 @@ class _Pending:
         self.target = target
         self.columns = columns
         loop = asyncio.get_running_loop()
-        self.answer: asyncio.Future[Answer] = loop.create_future()
-        self.end: asyncio.Future[Answer] = loop.create_future()  # resolved by the activation termination
+        self.answer: asyncio.Future[ReplyWithReason] = loop.create_future()
+        self.end: asyncio.Future[ReplyWithReason] = (
+            loop.create_future()
+        )  # resolved by the activation termination
         self.cause = cause  # cause of transmission of the expected response
         self.sent = columns if must_match else None
 
@@ -163,7 +165,7 @@ class StationCommands(DeviceCommands[Target, bool]):
 
     # Called by the driver
 
-    def take(self, asdu: Asdu) -> bool:
+    def handle_response(self, asdu: Asdu) -> bool:
         """Handle a response to a command. Return False if no command is waiting for it."""
         matched = False
         for address in asdu.addresses:
@@ -185,7 +187,7 @@ class StationCommands(DeviceCommands[Target, bool]):
             elif asdu.cause >= Cause.UNKNOWN_TYPE or (
                 asdu.cause == pending.cause and pending.sent in (None, asdu.columns)
             ):
-                response = (Reply.AMBIGUOUS, "") if is_late else _refusal(asdu, pending.target)
+                response = (Reply.AMBIGUOUS, "") if is_late else _rejection(asdu, pending.target)
                 awaited = pending.answer
             else:
                 continue
@@ -252,7 +254,7 @@ class StationCommands(DeviceCommands[Target, bool]):
     async def cancel(self, target: Target, value: Value, selection: bool) -> None:  # noqa: ARG002, FBT001
         """Send a deactivation to cancel the selection. The station's response is ignored."""
         columns = elements(target, value, select=True)
-        await self._ask(target, columns, Cause.DEACTIVATION, target.timeout_ns)
+        await self._request(target, columns, Cause.DEACTIVATION, target.timeout_ns)
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
         """Return how to verify the write against the station's report of the object, or None if it is not
@@ -291,7 +293,7 @@ class StationCommands(DeviceCommands[Target, bool]):
             return command.result(Outcome.EXPIRED, "the command expired before it was sent")
         within_ns = min(left_ns, target.timeout_ns)
         has_end = target.waits_for_end and not select
-        first, last = await self._ask(target, columns, Cause.ACTIVATION, within_ns, has_end=has_end)
+        first, last = await self._request(target, columns, Cause.ACTIVATION, within_ns, has_end=has_end)
         if first[0] is Reply.DONE:
             if last[0] is Reply.DONE:
                 return None
@@ -302,9 +304,9 @@ class StationCommands(DeviceCommands[Target, bool]):
             return command.result(Outcome.REJECTED, detail or reply.value, cause=cause)
         return command.result(Outcome.UNKNOWN, f"sent, {reply.value}")
 
-    async def _ask(
+    async def _request(
         self, target: Target, columns: tuple[Any, ...], cause: Cause, within_ns: int, *, has_end: bool = False
-    ) -> tuple[Answer, Answer]:
+    ) -> tuple[ReplyWithReason, ReplyWithReason]:
         """Send a command and return the replies for its confirmation and, if `has_end`, its termination."""
         if target.type_id in TIMED:
             if not self._clock.is_synchronised():
@@ -325,12 +327,12 @@ class StationCommands(DeviceCommands[Target, bool]):
             reason = self._send(asdu, pending)
             if reason:
                 return (Reply.UNSENT, reason), _DONE
-            first = await _within(pending.answer, within_ns)
+            first = await _wait_for_reply(pending.answer, within_ns)
             if first[0] is Reply.SILENT:
                 self._unanswered[key] = asdu.columns
             if first[0] is not Reply.DONE or not has_end:
                 return first, _DONE
-            return first, await _within(pending.end, target.timeout_ns)
+            return first, await _wait_for_reply(pending.end, target.timeout_ns)
         finally:
             if self._pending.get(key) is pending:
                 del self._pending[key]
@@ -350,13 +352,13 @@ def _value_and_select(type_id: int, columns: Columns) -> tuple[object, bool]:
     return first, family != "bitstring" and bool(columns[1][0] & e.SELECT)
 
 
-def _refusal(asdu: Asdu, target: Target) -> Answer:
-    reason = command_refused(
+def _rejection(asdu: Asdu, target: Target) -> ReplyWithReason:
+    reason = describe_command_rejection(
         asdu.cause, type_id=target.type_id, address=target.address, selects=target.selects
     )
     return Reply.REFUSED, reason
 
 
-async def _within(awaited: asyncio.Future[Answer], within_ns: int) -> Answer:
+async def _wait_for_reply(awaited: asyncio.Future[ReplyWithReason], within_ns: int) -> ReplyWithReason:
     done, _ = await asyncio.wait([awaited], timeout=within_ns / 1e9)
     return awaited.result() if done else (Reply.SILENT, "")

@@ -15,19 +15,19 @@ from gateway.core.clock import Clock
 class Group(Protocol):
     """The owner of a set of redundant connections. It decides which one carries the data."""
 
-    def opened(self, connection: Connection) -> None:
+    def on_open(self, connection: Connection) -> None:
         """Handle a newly opened connection, on which data transfer is still stopped."""
         ...
 
-    def closed(self, connection: Connection, reason: str) -> None:
+    def on_close(self, connection: Connection, reason: str) -> None:
         """Handle a closed connection."""
         ...
 
-    def heard(self, connection: Connection, events: list[Event]) -> None:
+    def on_events(self, connection: Connection, events: list[Event]) -> None:
         """Handle the events of a connection's session, in order."""
         ...
 
-    def acknowledged(self) -> None:
+    def schedule_ack(self) -> None:
         """Schedule a wake-up, so that committed frames are acknowledged by the connection's `quiet_ns` at the
         latest.
         """
@@ -49,17 +49,19 @@ class Connection:
         self.is_open = False
         self.is_closing = False  # the gateway is closing it permanently
         # numbers of the frames that are not yet on disk
-        self.unsafe: CommitAcknowledger[int] = CommitAcknowledger(self._acknowledge)
-        self.safe = 0  # every frame up to this one is on disk
+        self.uncommitted: CommitAcknowledger[int] = CommitAcknowledger(self._acknowledge)
+        self.last_committed = 0  # every frame up to this one is on disk
         self.quiet_ns: int | None = None  # when to acknowledge fewer than w frames if no more arrive
         self._group: Final = group
         self._clock: Final = clock
-        self._is_hearing = False  # while events are handled; the session's output is sent right afterwards
+        self._is_handling_events = (
+            False  # while events are handled; the session's output is sent right afterwards
+        )
 
     async def run(self) -> None:
         """Keep the connection open until cancelled."""
         try:
-            await self.endpoint.keep(self)
+            await self.endpoint.keep_connected(self)
         finally:
             self.session.lost(self._clock.monotonic_ns())
 
@@ -67,21 +69,21 @@ class Connection:
 
     def link_up(self) -> None:
         """Start a session on the new connection, with data transfer stopped."""
-        self.session.connected(self._clock.monotonic_ns())
-        self.is_open, self.is_closing, self.safe = True, False, 0
-        self.unsafe = CommitAcknowledger(self._acknowledge)
-        self._group.opened(self)
+        self.session.on_connect(self._clock.monotonic_ns())
+        self.is_open, self.is_closing, self.last_committed = True, False, 0
+        self.uncommitted = CommitAcknowledger(self._acknowledge)
+        self._group.on_open(self)
 
     def link_events(self, events: list[Event]) -> None:
         """Pass events to the group.
 
         Drop the connection after a response timeout, from which a session cannot recover.
         """
-        self._is_hearing = True
+        self._is_handling_events = True
         try:
-            self._group.heard(self, events)
+            self._group.on_events(self, events)
         finally:
-            self._is_hearing = False
+            self._is_handling_events = False
         for event in events:
             if isinstance(event, NoResponse):
                 self.endpoint.drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s")
@@ -94,11 +96,11 @@ class Connection:
 
     def link_down(self, reason: str) -> None:
         """Stop acknowledging, deliver the events that preceded the failure, and then notify the group."""
-        self.unsafe.is_closed = True
+        self.uncommitted.is_closed = True
         events = self.session.lost(self._clock.monotonic_ns())
-        self._group.heard(self, events)
+        self._group.on_events(self, events)
         self.is_open = False
-        self._group.closed(self, reason)
+        self._group.on_close(self, reason)
 
     def on_quiet(self, now_ns: int) -> None:
         """Send outstanding acknowledgements once `quiet_ns` has passed, because the station may be waiting
@@ -106,17 +108,17 @@ class Connection:
         """
         if self.quiet_ns is not None and now_ns >= self.quiet_ns:
             self.quiet_ns = None
-            self.session.hasten()
+            self.session.flush_acknowledgement()
             self.endpoint.wake()
 
     def _acknowledge(self, numbers: Sequence[int]) -> None:
         now_ns = self._clock.monotonic_ns()
-        self.safe = numbers[-1]
-        events = self.session.acknowledge(self.safe, now_ns)
-        if self.session.owes():
+        self.last_committed = numbers[-1]
+        events = self.session.acknowledge(self.last_committed, now_ns)
+        if self.session.has_unsent_acknowledgement():
             self.quiet_ns = now_ns + QUIET_NS
-            self._group.acknowledged()
+            self._group.schedule_ack()
         if events:
-            self._group.heard(self, events)
-        if not self._is_hearing:
+            self._group.on_events(self, events)
+        if not self._is_handling_events:
             self.endpoint.wake()

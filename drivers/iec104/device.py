@@ -19,16 +19,16 @@ from gateway.client.device_health import DeviceHealth
 from gateway.client.timetable import Timetable
 from gateway.client.unmapped_points import GATHER_NS
 from gateway.core.clock import UNSYNCHRONISED, Clock
-from gateway.core.figures import first_few
+from gateway.core.formatting import first_few
 
 _log = logging.getLogger("drivers.iec104")
 
 # an event that predates its connection by more than this was buffered by the station
 LATE_NS: Final = 10_000_000_000
 MISSING_SHOWN_MAX: Final = 10
-AGAIN_NS: Final = 60_000_000_000  # delay before a failed interrogation is retried
+RETRY_NS: Final = 60_000_000_000  # delay before a failed interrogation is retried
 # minimum interval between interrogations triggered by undecodable data
-READ_AGAIN_NS: Final = 600_000_000_000
+REREAD_INTERVAL_NS: Final = 600_000_000_000
 
 
 class PollSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,24 +76,29 @@ class Device:
         self._zone: Final = zone
         self._clock: Final = clock
         self._send: Final = send
-        self._fell_silent: Final = fell_silent
+        self._on_unresponsive: Final = fell_silent
         self._originator: Final = originator
         self._inquiries: Final = Inquiries(
-            send=self._ask, began=self._began, ended=self._ended, timeout_ns=poll_settings.timeout_ns
+            send=self._send_step,
+            began=self._on_step_started,
+            ended=self._on_step_ended,
+            timeout_ns=poll_settings.timeout_ns,
         )
         self._is_started = False
         self._started_ns = 0  # wall-clock time at which data transfer started
-        self._has_late = False  # whether events buffered by the station have arrived
+        self._has_buffered_events = False  # whether events buffered by the station have arrived
         self._timetable: Final = Timetable(clock)
-        self._is_clock_told = False  # whether the warning about the unsynchronised gateway clock was logged
-        self._is_missing_told = False
-        self._is_whole = True  # whether everything received since the last request could be decoded
-        self._asked_ns = 0  # time of the last request
-        self._has_been_heard = False  # whether anything was received since the last request
+        self._clock_warning_logged = (
+            False  # whether the warning about the unsynchronised gateway clock was logged
+        )
+        self._missing_warning_logged = False
+        self._all_decoded = True  # whether everything received since the last request could be decoded
+        self._last_request_ns = 0  # time of the last request
+        self._has_responded = False  # whether anything was received since the last request
         self._has_been_interrogated = False  # whether the station has ever completed an interrogation
         # whether values or a complete interrogation arrived since data transfer started
         self._has_delivered = False
-        self._read_again_ns = 0  # earliest time for the next interrogation triggered by undecodable data
+        self._next_reread_ns = 0  # earliest time for the next interrogation triggered by undecodable data
 
     @property
     def waiting(self) -> int:
@@ -107,13 +112,13 @@ class Device:
 
     # Called by the driver
 
-    def started(self, now_ns: int) -> None:
+    def on_transfer_start(self, now_ns: int) -> None:
         """Handle the start of data transfer.
 
         Schedule the requests and interrogate the station, which is the only way to recover missed values.
         """
         poll_settings = self._poll_settings
-        self._is_started, self._has_late = True, False
+        self._is_started, self._has_buffered_events = True, False
         self._started_ns = self._clock.wall_ns()
         self._timetable.clear()
         self.intake.periodic.restart(now_ns)
@@ -126,29 +131,29 @@ class Device:
         if poll_settings.counters_every_ns:
             self._timetable.repeat("counters", poll_settings.counters_every_ns, now_ns, by_clock=True)
 
-    def stopped(self) -> None:
+    def on_transfer_stop(self) -> None:
         """Handle the end of data transfer by cancelling all scheduled and pending requests."""
         self._is_started = self._has_delivered = False
         self._timetable.clear()
-        self._inquiries.forget()
-        self.intake.give_up_interrogation()
+        self._inquiries.clear()
+        self.intake.abort_interrogation()
 
     def read_now(self, now_ns: int) -> None:
         """Schedule an immediate interrogation if data transfer is started."""
         if self._is_started:
             self._timetable.set("interrogation", now_ns)
 
-    def take_report(self, asdu: Asdu, *, received_ns: int, now_ns: int) -> None:
+    def handle_report(self, asdu: Asdu, *, received_ns: int, now_ns: int) -> None:
         """Handle an ASDU that carries values."""
-        self.health.is_there = self._has_been_heard = self._has_delivered = True
-        self.intake.take(asdu, received_ns=received_ns, monotonic_ns=now_ns)
+        self.health.is_there = self._has_responded = self._has_delivered = True
+        self.intake.handle(asdu, received_ns=received_ns, monotonic_ns=now_ns)
         if asdu.cause > Cause.FILE_TRANSFER:
-            self._inquiries.heard(now_ns)
-        elif not self._has_late and asdu.cause == Cause.SPONTANEOUS:
+            self._inquiries.on_values(now_ns)
+        elif not self._has_buffered_events and asdu.cause == Cause.SPONTANEOUS:
             time_ns = self.intake.oldest_time_ns
-            self._has_late = time_ns is not None and time_ns < self._started_ns - LATE_NS
+            self._has_buffered_events = time_ns is not None and time_ns < self._started_ns - LATE_NS
 
-    def take_not_understood(
+    def handle_undecodable(
         self, addresses: Iterable[int], *, is_broken: bool, received_ns: int, now_ns: int
     ) -> None:
         """Handle an undecodable ASDU that refers to `addresses`, and schedule a rate-limited interrogation.
@@ -157,13 +162,13 @@ class Device:
         but of an unknown type.
         """
         self.health.failure_count += 1
-        self._has_been_heard = True
-        self._is_whole = False
-        is_ours = self.intake.doubt(addresses, received_ns=received_ns, monotonic_ns=now_ns)
+        self._has_responded = True
+        self._all_decoded = False
+        is_ours = self.intake.mark_undecodable(addresses, received_ns=received_ns, monotonic_ns=now_ns)
         if self._is_started and (is_ours or is_broken):
-            self._timetable.set_by("reading again", max(now_ns, self._read_again_ns))
+            self._timetable.set_by("reading again", max(now_ns, self._next_reread_ns))
 
-    def note_unmapped(self, now_ns: int) -> bool:
+    def schedule_unmapped_log(self, now_ns: int) -> bool:
         """Schedule a log message about objects that have no tag; return whether that is a new deadline."""
         if not self.intake.unmapped.is_new or "unmapped points" in self._timetable:
             return False
@@ -177,15 +182,15 @@ class Device:
         self._timetable.set("periodic", self.intake.periodic.next_check_ns(now_ns))
         return True
 
-    def take_answer(self, asdu: Asdu, now_ns: int) -> None:
+    def handle_response(self, asdu: Asdu, now_ns: int) -> None:
         """Handle a response to a request, or the station's end of initialisation."""
-        self._has_been_heard = True
+        self._has_responded = True
         if asdu.type_id == TypeId.M_EI_NA_1:
             _log.info("station has initialised", extra={"device": self.name})
             if self._is_started:
-                self.started(now_ns)
+                self.on_transfer_start(now_ns)
             return
-        if self._inquiries.take(asdu, now_ns):
+        if self._inquiries.handle_response(asdu, now_ns):
             self.health.is_there |= asdu.cause < Cause.UNKNOWN_TYPE
             if asdu.cause == Cause.UNKNOWN_COMMON_ADDRESS:
                 self._has_delivered = False
@@ -211,12 +216,12 @@ class Device:
                 self.intake.mark_overdue(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
                 self.watch_periodic(now_ns)
             elif task == "reading again":
-                self._read_again_ns = now_ns + READ_AGAIN_NS
+                self._next_reread_ns = now_ns + REREAD_INTERVAL_NS
                 self._interrogate(now_ns)
                 if poll_settings.counters_every_ns:
-                    self._inquiries.ask(inquiry.counters(poll_settings.counter_groups), now_ns)
+                    self._inquiries.enqueue(inquiry.counters(poll_settings.counter_groups), now_ns)
             else:
-                self._inquiries.ask(
+                self._inquiries.enqueue(
                     inquiry.counters(poll_settings.counter_groups, poll_settings.freeze), now_ns
                 )
 
@@ -225,24 +230,24 @@ class Device:
     def _interrogate(self, now_ns: int) -> None:
         if self._poll_settings.interrogate_every_ns:
             self._timetable.set("interrogation", now_ns + self._poll_settings.interrogate_every_ns)
-        self._inquiries.ask(inquiry.interrogation(self._poll_settings.groups), now_ns)
+        self._inquiries.enqueue(inquiry.interrogation(self._poll_settings.groups), now_ns)
 
     def _set_clock(self, now_ns: int) -> None:
         self._timetable.set("clock", now_ns + self._poll_settings.set_clock_every_ns)
-        self._inquiries.ask([CLOCK], now_ns)
+        self._inquiries.enqueue([CLOCK], now_ns)
 
-    def _ask(self, step: Step) -> str | None:
+    def _send_step(self, step: Step) -> str | None:
         element: object = step.octet
         if step.type_id == TypeId.C_CS_NA_1:
             if not self._clock.is_synchronised():
-                if not self._is_clock_told:
-                    self._is_clock_told = True
+                if not self._clock_warning_logged:
+                    self._clock_warning_logged = True
                     _log.warning(
                         "station clock was not set",
                         extra={"device": self.name, "reason": UNSYNCHRONISED},
                     )
                 return None
-            self._is_clock_told = False
+            self._clock_warning_logged = False
             element = self._zone.write(self._clock.wall_ns())
         return self._send(
             Asdu(
@@ -255,21 +260,25 @@ class Device:
             )
         )
 
-    def _began(self, step: Step) -> None:
-        self._is_whole, self._has_been_heard, self._asked_ns = True, False, self._clock.monotonic_ns()
+    def _on_step_started(self, step: Step) -> None:
+        self._all_decoded, self._has_responded, self._last_request_ns = (
+            True,
+            False,
+            self._clock.monotonic_ns(),
+        )
         if step.type_id == TypeId.C_IC_NA_1:
             self.health.scan_count += 1
         if step.has_end:
-            self.intake.begin_interrogation(has_counters=step.type_id == TypeId.C_CI_NA_1)
+            self.intake.start_interrogation(has_counters=step.type_id == TypeId.C_CI_NA_1)
 
-    def _tell_missing(self) -> None:
+    def _log_missing(self) -> None:
         """Log the tags that the interrogation omitted, usually because of a wrong address.
 
         Logged only once, since a station may legitimately report fewer points at times.
         """
-        missing = [] if self._is_missing_told else self.intake.missing()
+        missing = [] if self._missing_warning_logged else self.intake.missing()
         if missing:
-            self._is_missing_told = True
+            self._missing_warning_logged = True
             _log.warning(
                 "some tags are missing from the station's interrogation response",
                 extra={"device": self.name, "tags": first_few(missing, MISSING_SHOWN_MAX)},
@@ -278,11 +287,11 @@ class Device:
     def _end_interrogation(self, step: Step, now_ns: int) -> None:
         if step.type_id == TypeId.C_IC_NA_1:
             self._has_been_interrogated = self._has_delivered = True
-            if step.octet == QOI_STATION and self._is_whole:
-                self._tell_missing()
+            if step.octet == QOI_STATION and self._all_decoded:
+                self._log_missing()
         missing = self.intake.end_interrogation(
             step,
-            is_whole=self._is_whole,
+            is_whole=self._all_decoded,
             is_last=not len(self._inquiries),
             received_ns=self._clock.wall_ns(),
             monotonic_ns=now_ns,
@@ -293,30 +302,30 @@ class Device:
                 extra={"device": self.name, "tags": first_few(missing, MISSING_SHOWN_MAX)},
             )
 
-    def _ended(self, step: Step, error: str) -> None:
+    def _on_step_ended(self, step: Step, error: str) -> None:
         now_ns = self._clock.monotonic_ns()
         if step.has_end and error:
-            self.intake.give_up_interrogation()
-            if step.type_id == TypeId.C_IC_NA_1 and self._has_been_interrogated and not self._has_been_heard:
+            self.intake.abort_interrogation()
+            if step.type_id == TypeId.C_IC_NA_1 and self._has_been_interrogated and not self._has_responded:
                 self._has_delivered = False
-                self._fell_silent(self, self._asked_ns)
+                self._on_unresponsive(self, self._last_request_ns)
         elif step.has_end:
             self._end_interrogation(step, now_ns)
         if error:
             self.health.failure_count += 1
-            reason = f"{step.words}: {error}"
+            reason = f"{step.description}: {error}"
             if reason != self.health.reason:
                 _log.warning("request to station failed", extra={"device": self.name, "reason": reason})
             self.health.reason = reason
             if step.type_id == TypeId.C_IC_NA_1:
-                self._timetable.set_by("interrogation", now_ns + AGAIN_NS)
+                self._timetable.set_by("interrogation", now_ns + RETRY_NS)
             return
-        if self.health.reason.startswith(step.words):
+        if self.health.reason.startswith(step.description):
             _log.info("requests to station succeed again", extra={"device": self.name})
             self.health.reason = ""
-        if step.type_id == TypeId.C_IC_NA_1 and self._has_late:
+        if step.type_id == TypeId.C_IC_NA_1 and self._has_buffered_events:
             # Buffered events may have arrived after newer values, so interrogate again to get the current
             # state.
-            self._has_late = False
+            self._has_buffered_events = False
             self._started_ns = 0
-            self._inquiries.ask(inquiry.interrogation(self._poll_settings.groups), now_ns)
+            self._inquiries.enqueue(inquiry.interrogation(self._poll_settings.groups), now_ns)

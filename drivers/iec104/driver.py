@@ -38,7 +38,7 @@ from gateway.aio.link_report import link_report
 from gateway.aio.pump import CLOSED_BY_PEER
 from gateway.client.event_batcher import COMM_LOST
 from gateway.client.lost_values import LostValues
-from gateway.client.not_understood import NotUnderstood
+from gateway.client.parse_error_log import NotUnderstood
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport
@@ -61,7 +61,7 @@ HELD: Final = Bound(
     labels=("link",),
     holds=("journal_writer.JournalWriter._accepted",),
 )
-NO_ROOM: Final = "the send window is full: earlier frames are not yet acknowledged"
+WINDOW_FULL: Final = "the send window is full: earlier frames are not yet acknowledged"
 
 
 class Iec104Driver:
@@ -100,7 +100,7 @@ class Iec104Driver:
         self.cancel: Final = executor.cancel
         self._sink: Final = sink
         self._clock: Final = clock
-        self._alarm: DeadlineTimer | None = None
+        self._timer: DeadlineTimer | None = None
         # the connection that carries the data, or has been asked to start
         self._active: Connection | None = None
         self._is_flowing = False
@@ -114,18 +114,18 @@ class Iec104Driver:
         self._writer: Final = JournalWriter(
             name, self._reports, sink=sink, clock=clock, waits_for_disk=waits_for_disk
         )
-        self._is_asking = False  # whether a station has outstanding requests
+        self._has_pending_requests = False  # whether a station has outstanding requests
         self._tested_ns = 0  # when the last test frame was sent because of an outstanding request
-        self._heard_ns: int | None = None  # arrival time of the last ASDU on the active connection
+        self._last_received_ns: int | None = None  # arrival time of the last ASDU on the active connection
 
     # Lifecycle
 
     async def run(self) -> None:
         """Keep every connection open until cancelled."""
         loop = asyncio.get_running_loop()
-        self._alarm = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_alarm)
+        self._timer = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_timer)
         self._expect_loss(self._clock.monotonic_ns() + SWITCH_NS)
-        self._set_alarm()
+        self._set_timer()
         try:
             if len(self._connections) == 1:
                 await self._connections[0].run()
@@ -134,7 +134,7 @@ class Iec104Driver:
                 for connection in self._connections:
                     group.create_task(connection.run(), name=f"{self.name} {connection.endpoint.address}")
         finally:
-            self._alarm.cancel()
+            self._timer.cancel()
 
     @property
     def session(self) -> Session:
@@ -187,7 +187,7 @@ class Iec104Driver:
 
     def levels(self) -> tuple[Level, ...]:
         """Return the depth and limit of each bounded queue of the link."""
-        owed = sum(len(connection.unsafe) for connection in self._connections)
+        owed = sum(len(connection.uncommitted) for connection in self._connections)
         uncommitted = HELD.at(len(self._writer) + owed, UNACKNOWLEDGED_MAX)
         unsent = [level for connection in self._connections for level in connection.endpoint.levels()]
         first = unsent[0]
@@ -197,13 +197,13 @@ class Iec104Driver:
         return uncommitted, inquiries, *self._executor.levels(), first.bound.at(depth, limit)
 
     def read_now(self, device: str) -> None:
-        """Interrogate `device` as soon as possible; see `AskableDriver.read_now`."""
+        """Interrogate `device` as soon as possible; see `OnDemandDriver.read_now`."""
         for connection in self._connections:
-            connection.endpoint.hurry()
+            connection.endpoint.skip_backoff()
         now_ns = self._clock.monotonic_ns()
         next(station for station in self.stations.values() if station.name == device).read_now(now_ns)
-        self._reports.is_look_due = True
-        self._set_alarm()
+        self._reports.deadlines_changed = True
+        self._set_timer()
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all stations share the link's state
         """Return the reason why the device cannot accept commands now, or "" if it can."""
@@ -211,20 +211,20 @@ class Iec104Driver:
             return ""
         if self.endpoint.state is not LinkState.UP:
             return self.endpoint.reason_down
-        if self._writer.is_behind:
+        if self._writer.is_lagging:
             return "data transfer is stopped until the journal catches up"
         return "the station has not yet confirmed the start of data transfer (STARTDT)"
 
     # Group: callbacks from the connections
 
-    def opened(self, connection: Connection) -> None:
+    def on_open(self, connection: Connection) -> None:
         """Start data transfer on the connection, unless another one is already active."""
         if self._active is None:
             self._start(connection)
         else:
-            connection.endpoint.settled()
+            connection.endpoint.mark_established()
 
-    def closed(self, connection: Connection, reason: str) -> None:
+    def on_close(self, connection: Connection, reason: str) -> None:
         """Handle a closed connection.
 
         If it was the active one, fail over immediately to an open standby connection.
@@ -234,7 +234,7 @@ class Iec104Driver:
             return
         self._active = None
         now_ns = self._clock.monotonic_ns()
-        is_quiet = self._is_flowing and now_ns - (self._heard_ns or 0) > IDLE_NS
+        is_quiet = self._is_flowing and now_ns - (self._last_received_ns or 0) > IDLE_NS
         if is_quiet and reason == CLOSED_BY_PEER and not connection.is_closing:
             connection.endpoint.reopen(Reopen.AT_ONCE)  # many stations close idle connections
         self._end_flow()
@@ -251,10 +251,10 @@ class Iec104Driver:
             )
             self._start(standby)
             standby.endpoint.wake()
-        self._tell_lost(now_ns)
-        self._set_alarm()
+        self._mark_lost_values(now_ns)
+        self._set_timer()
 
-    def heard(self, connection: Connection, events: list[Event]) -> None:
+    def on_events(self, connection: Connection, events: list[Event]) -> None:
         """Handle session events.
 
         Command responses are processed immediately, and values are passed on as one burst.
@@ -265,11 +265,11 @@ class Iec104Driver:
             if isinstance(event, Received):
                 reports.append(event)
                 if event.asdu.type_id in COMMAND_OF and not event.fault:
-                    self._commands.take(event.asdu)
+                    self._commands.handle_response(event.asdu)
             elif isinstance(event, Ignored):
                 self._not_understood.tell(event.fault, event.octets)
             elif isinstance(event, Started):
-                self._begin_flow(connection, now_ns)
+                self._start_data_transfer(connection, now_ns)
             elif isinstance(event, Stopped):
                 self._end_flow()
             elif isinstance(event, AcknowledgementDue):
@@ -278,58 +278,58 @@ class Iec104Driver:
                 self._commands.lost(event.unsent)
                 self._executor.forget_selections()
         if reports:
-            self._heard_ns = now_ns
-            self._writer.take(connection, reports, now_ns)
-        self._set_alarm()
+            self._last_received_ns = now_ns
+            self._writer.submit(connection, reports, now_ns)
+        self._set_timer()
 
-    def acknowledged(self) -> None:
+    def schedule_ack(self) -> None:
         """Reschedule the timer to include the connection's acknowledgement deadline."""
-        self._set_alarm()
+        self._set_timer()
 
     # Data transfer
 
     def _start(self, connection: Connection) -> None:
         self._active = connection
         self._writer.start(connection)
-        self._set_alarm()
+        self._set_timer()
 
-    def _begin_flow(self, connection: Connection, now_ns: int) -> None:
-        connection.endpoint.settled()
-        self._is_flowing = self._reports.is_look_due = True
-        self._heard_ns, self._tested_ns = None, now_ns
+    def _start_data_transfer(self, connection: Connection, now_ns: int) -> None:
+        connection.endpoint.mark_established()
+        self._is_flowing = self._reports.deadlines_changed = True
+        self._last_received_ns, self._tested_ns = None, now_ns
         for station in self.stations.values():
             self._lost.heard(station.intake)
-        self._writer.started()
+        self._writer.on_transfer_start()
         # otherwise the transfer has already stopped and no request can be sent
         if connection.session.state is State.STARTED:
             for station in self.stations.values():
-                station.started(now_ns)
+                station.on_transfer_start(now_ns)
 
     def _end_flow(self) -> None:
         if self._delivers():
             self._grace_ns = self._clock.monotonic_ns() + SWITCH_NS
         if self._is_flowing:
-            self._is_flowing, self._reports.is_look_due = False, True
+            self._is_flowing, self._reports.deadlines_changed = False, True
             for station in self.stations.values():
-                station.stopped()
+                station.on_transfer_stop()
 
     # Values
 
-    def fell_silent(self, station: Device, since_ns: int) -> None:
+    def on_station_unresponsive(self, station: Device, since_ns: int) -> None:
         """Handle an unresponsive station.
 
         If no station has responded on this connection, drop it, because another connection may work.
         """
         now_ns = self._clock.monotonic_ns()
-        if self._heard_ns is not None and self._heard_ns < since_ns:
+        if self._last_received_ns is not None and self._last_received_ns < since_ns:
             self.endpoint.drop("all stations have stopped responding")
             return
         station.intake.end(COMM_LOST, received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
 
     @property
-    def strangers(self) -> Counter[int]:
+    def unknown_stations(self) -> Counter[int]:
         """The number of reports received from each common address that is not configured as a device."""
-        return self._reports.strangers
+        return self._reports.unknown_stations
 
     # Link loss
 
@@ -337,7 +337,7 @@ class Iec104Driver:
         for station in self.stations.values():
             self._lost.expect(station.intake, at_ns)
 
-    def _tell_lost(self, now_ns: int) -> None:
+    def _mark_lost_values(self, now_ns: int) -> None:
         """Mark values as bad once their link has been down past the failover deadline."""
         if self._lost.on_deadline(now_ns):
             for station in self.stations.values():
@@ -345,13 +345,13 @@ class Iec104Driver:
 
     # Timers
 
-    def _on_alarm(self, now_ns: int) -> None:
+    def _on_timer(self, now_ns: int) -> None:
         try:
             self._writer.on_deadline(self._active, now_ns)
-            self._tell_lost(now_ns)
+            self._mark_lost_values(now_ns)
             if self._active is not None:
                 self._active.on_quiet(now_ns)
-                if self._is_asking and now_ns >= self._test_ns():
+                if self._has_pending_requests and now_ns >= self._test_ns():
                     self._tested_ns = now_ns
                     self._active.session.test()
                     self._active.endpoint.wake()
@@ -360,34 +360,36 @@ class Iec104Driver:
                     deadline_ns = station.deadline_ns()
                     if deadline_ns is not None and deadline_ns <= now_ns:
                         station.on_deadline(now_ns)
-                self._reports.is_look_due = True
+                self._reports.deadlines_changed = True
                 if not self._sink.is_blocked():  # otherwise the values are written with the next burst
                     self._reports.put(self.stations.values(), self._clock.wall_ns(), now_ns)
-            self._set_alarm()
+            self._set_timer()
         except Exception as error:  # noqa: BLE001 - re-raised from `run`, where the supervisor handles it
             self.endpoint.fail(error)
 
     def _test_ns(self) -> int:
-        return max(self._heard_ns or 0, self._tested_ns) + TEST_NS
+        return max(self._last_received_ns or 0, self._tested_ns) + TEST_NS
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         quiet_ns = None if self._active is None else self._active.quiet_ns
         deadlines = [
             at for at in (self._lost.deadline_ns, self._writer.deadline_ns, quiet_ns) if at is not None
         ]
-        if self._reports.is_look_due:
-            self._reports.is_look_due = False
+        if self._reports.deadlines_changed:
+            self._reports.deadlines_changed = False
             station_deadlines = (
                 [station.deadline_ns() for station in self.stations.values()] if self._is_flowing else []
             )
             self._station_ns = min([at_ns for at_ns in station_deadlines if at_ns is not None], default=None)
-            self._is_asking = self._is_flowing and any(station.waiting for station in self.stations.values())
-        if self._is_asking:
+            self._has_pending_requests = self._is_flowing and any(
+                station.waiting for station in self.stations.values()
+            )
+        if self._has_pending_requests:
             deadlines.append(self._test_ns())
         if self._station_ns is not None:
             deadlines.append(self._station_ns)
-        if self._alarm is not None:
-            self._alarm.set(min(deadlines, default=None))
+        if self._timer is not None:
+            self._timer.set(min(deadlines, default=None))
 
     # Sending
 
@@ -398,10 +400,10 @@ class Iec104Driver:
         """
         connection = self._active
         if connection is not None and not connection.session.is_window_open():
-            return NO_ROOM
-        return self.ask(asdu, token)
+            return WINDOW_FULL
+        return self.request(asdu, token)
 
-    def ask(self, asdu: Asdu, token: object = None) -> str:
+    def request(self, asdu: Asdu, token: object = None) -> str:
         """Like `send`, but for a request that may be queued until the station has acknowledged earlier
         frames.
         """
@@ -409,7 +411,7 @@ class Iec104Driver:
         if connection is None or connection.session.state is not State.STARTED:
             return f"link {self.name} is down: {self.offline_reason('')}"
         if connection.session.capacity() <= 0:
-            return NO_ROOM
+            return WINDOW_FULL
         connection.session.send(asdu, token=token)
         connection.endpoint.wake()
         return ""

@@ -16,7 +16,7 @@ import msgspec
 
 from drivers.iec104.information import FAMILY_OF
 from drivers.iec104.parameters import Parameters
-from drivers.iec104.served import ServedObject, has_time, tells
+from drivers.iec104.served import ServedObject, can_carry_quality, has_time
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause
@@ -67,7 +67,7 @@ class EventEncoder:
         self._returns: Final = returns
         self._returned: Returns = {}  # commands whose return information has been sent
         self._objects_of: Final = objects_of
-        self._room: Final = {type_id: codec.room(type_id) for type_id in FAMILY_OF}
+        self._capacity: Final = {type_id: codec.capacity(type_id) for type_id in FAMILY_OF}
         self._zone: Final = zone
         self._ready: deque[EventAsdu] = deque()
         self._key: _Key = (0, 0, 0)  # header of the ASDU that is being filled
@@ -83,9 +83,9 @@ class EventEncoder:
     def add(self, entry: Entry) -> None:
         """Encode an entry as ASDUs. An entry with nothing to send is acknowledged immediately."""
         entry.waiting = 1  # prevents acknowledgement until the whole entry is encoded
-        for key, rows in self._groups_of(entry.batch):
+        for key, rows in self._group_objects(entry.batch):
             self.values += len(rows)
-            capacity, at = self._room[key[1]], 0
+            capacity, at = self._capacity[key[1]], 0
             while at < len(rows):
                 if key != self._key or len(self._rows) >= capacity:
                     self.close()
@@ -108,27 +108,27 @@ class EventEncoder:
         self._ready.append(EventAsdu(asdu, self._entries))
         self._rows, self._entries = [], []
 
-    def take(self) -> EventAsdu | None:
+    def pop_asdu(self) -> EventAsdu | None:
         """Remove and return the next ASDU to send, or None."""
         return self._ready.popleft() if self._ready else None
 
-    def put_back(self, events: Iterable[EventAsdu]) -> None:
+    def requeue(self, events: Iterable[EventAsdu]) -> None:
         """Requeue unconfirmed ASDUs at the front, preserving their order."""
         self._ready.extendleft(reversed(list(events)))
 
     @staticmethod
-    def confirmed(event: EventAsdu) -> None:
+    def on_confirm(event: EventAsdu) -> None:
         """Record that the client confirmed an ASDU, and acknowledge the entries that are now complete."""
         for entry in event.entries:
             _count_down(entry)
 
-    def _groups_of(self, batch: Batch) -> Iterator[tuple[_Key, list[_Object]]]:
+    def _group_objects(self, batch: Batch) -> Iterator[tuple[_Key, list[_Object]]]:
         """Yield, in order, the groups of objects that can share an ASDU."""
         is_alike = batch.kind is not Kind.EVENT and not batch.quality and not batch.native
-        if is_alike and not self.parameters.thresholds and not self._is_awaited(batch):
-            stamp = _Stamp(batch, self._zone)
-            if stamp.is_one:
-                yield from self._good_groups(batch, stamp.of(0))
+        if is_alike and not self.parameters.thresholds and not self._may_hold_return_information(batch):
+            stamp = _TimeTags(batch, self._zone)
+            if stamp.is_uniform:
+                yield from self._good_groups(batch, stamp.for_row(0))
                 return
         for key, rows in groupby(self._rows_of(batch), key=itemgetter(0)):
             yield key, [row for _key, row in rows]
@@ -150,11 +150,14 @@ class EventEncoder:
                 rows = [served.elements(type_id, value, q.GOOD, None) for served, value in members]
                 encoded = tuple(zip(*rows, strict=True))
             if has_time(type_id):
-                encoded = (*encoded, (time if type_id >= _LONG else time[:CP24_SIZE],) * len(members))
+                encoded = (
+                    *encoded,
+                    (time if type_id >= _FIRST_CP56_TYPE else time[:CP24_SIZE],) * len(members),
+                )
             addresses = [served.address for served, _value in members]
             yield (common_address, type_id, _SPONTANEOUS), list(zip(addresses, *encoded, strict=True))
 
-    def _is_awaited(self, batch: Batch) -> bool:
+    def _may_hold_return_information(self, batch: Batch) -> bool:
         """Return whether the batch may hold the return information of a command.
 
         The newest command is last in `_returns`.
@@ -166,23 +169,26 @@ class EventEncoder:
         objects = self._objects_of(batch.layout)
         columns = batch.columns if batch.columns is not None else range(len(batch.values))
         quality, native = batch.quality, batch.native
-        stamp, thresholds = _Stamp(batch, self._zone), self.parameters.thresholds
+        stamp, thresholds = _TimeTags(batch, self._zone), self.parameters.thresholds
         rows: list[_Row] = []
         for row, column in enumerate(columns):
             for served in objects.get(column, ()):
                 type_id = served.event_type
                 own_quality = quality[row] if isinstance(quality, tuple) else quality
-                if not tells(type_id, own_quality):
+                if not can_carry_quality(type_id, own_quality):
                     continue
                 native_flags = native[row] if isinstance(native, tuple) else native
                 fields = served.elements(type_id, batch.values[row], own_quality, native_flags)
                 cause = self._cause(served, batch) if self._returns else _SPONTANEOUS
-                if thresholds and not self.parameters.is_news(
+                if thresholds and not self.parameters.should_report(
                     served, fields, is_awaited=cause != _SPONTANEOUS
                 ):
                     continue
                 if has_time(type_id):
-                    fields = (*fields, stamp.of(row) if type_id >= _LONG else stamp.of(row)[:CP24_SIZE])
+                    fields = (
+                        *fields,
+                        stamp.for_row(row) if type_id >= _FIRST_CP56_TYPE else stamp.for_row(row)[:CP24_SIZE],
+                    )
                 rows.append(((served.common_address, type_id, cause), (served.address, *fields)))
         if batch.kind is not Kind.EVENT and len(rows) > 1:
             rows.sort(key=itemgetter(0))
@@ -201,7 +207,7 @@ class EventEncoder:
 
 
 _SPONTANEOUS: Final = int(Cause.SPONTANEOUS)
-_LONG: Final = 30  # types from this one on have CP56Time2a, of which CP24Time2a is a prefix
+_FIRST_CP56_TYPE: Final = 30  # types from this one on have CP56Time2a, of which CP24Time2a is a prefix
 
 
 def _count_down(entry: Entry) -> None:
@@ -210,7 +216,7 @@ def _count_down(entry: Entry) -> None:
         entry.acknowledge()
 
 
-class _Stamp:
+class _TimeTags:
     """The time tags of one batch.
 
     A polled value carries the time at which the gateway read it, marked as genuine because the gateway is the
@@ -223,19 +229,19 @@ class _Stamp:
         self._zone = zone
         self._own_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
         self._own_mark: Quality = q.UNCERTAIN | q.SUBSTITUTED if batch.kind is Kind.EVENT else q.GOOD
-        self.is_one: Final = not isinstance(self._times, tuple) and not isinstance(self._quality, tuple)
-        self._one = b""
+        self.is_uniform: Final = not isinstance(self._times, tuple) and not isinstance(self._quality, tuple)
+        self._cached = b""
 
-    def of(self, row: int) -> bytes:
+    def for_row(self, row: int) -> bytes:
         """Return the CP56Time2a of the value in `row`."""
-        if self.is_one and self._one:
-            return self._one
+        if self.is_uniform and self._cached:
+            return self._cached
         time_ns = self._times[row] if isinstance(self._times, tuple) else self._times
         quality = self._quality[row] if isinstance(self._quality, tuple) else self._quality
         if time_ns is None:
             time_ns, quality = self._own_ns, q.worst(quality, self._own_mark)
-        self._one = time_tag(self._zone, time_ns, quality)
-        return self._one
+        self._cached = time_tag(self._zone, time_ns, quality)
+        return self._cached
 
 
 def time_tag(zone: Zone, time_ns: int, quality: Quality) -> bytes:
@@ -243,7 +249,9 @@ def time_tag(zone: Zone, time_ns: int, quality: Quality) -> bytes:
     try:
         return zone.write(time_ns, quality)
     except ValueError:  # the year cannot be encoded: send a placeholder that is marked invalid
-        return zone.write(_SOME_TIME_NS, q.worst(quality, q.BAD))
+        return zone.write(_PLACEHOLDER_TIME_NS, q.worst(quality, q.BAD))
 
 
-_SOME_TIME_NS: Final = 946_684_800_000_000_000  # 2000-01-01, the earliest time that a time tag can hold
+_PLACEHOLDER_TIME_NS: Final = (
+    946_684_800_000_000_000  # 2000-01-01, the earliest time that a time tag can hold
+)

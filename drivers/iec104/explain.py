@@ -1,6 +1,6 @@
 """Trace how this driver converts a tag: from elements to a value, and from a value to ASDUs.
 
-See `core/way.py`.
+See `core/explain_steps.py`.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause
 from gateway.client.link_keys import limits_of
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.limit import judged
+from gateway.core.explain_steps import Read, Step
+from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.core.way import Read, Step
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
@@ -32,7 +32,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
 
     Raises ValueError.
     """
-    station, model = _place(parts, device, tag)
+    station, model = _find_tag(parts, device, tag)
     family = model.type.family
     sizes = {struct.calcsize("<" + LAYOUTS[type_id].format): type_id for type_id in family.types}
     type_id = sizes.get(len(data))
@@ -51,7 +51,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
         Step(name=family.name, how=describe(quality), value=read.values[0]),  # type: ignore[arg-type]  # no type has bytes
     ]
     limit = limits_of(station.device, station.layout).get(station.layout.index[tag])
-    value, worse = judged(read.values[0], quality, limit)
+    value, worse = apply_limit(read.values[0], quality, limit)
     return Read(steps, value, worse)
 
 
@@ -64,7 +64,7 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
 # nothing depends on what is there
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:  # noqa: ARG001
     """Return the steps of a write: the selection, if configured, and the execution. Raises ValueError."""
-    station, _ = _place(parts, device, tag)
+    station, _ = _find_tag(parts, device, tag)
     target = dict(write_targets(station)).get((device, tag))
     if target is None:
         raise ValueError(f"found {device}/{tag}, which is read-only, expected a tag with write:")
@@ -87,7 +87,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     return steps
 
 
-def _place(parts: CompiledLink, device: str, tag: str) -> tuple[StationParts, Iec104Tag]:
+def _find_tag(parts: CompiledLink, device: str, tag: str) -> tuple[StationParts, Iec104Tag]:
     assert isinstance(parts, LinkParts)
     station = next(candidate for candidate in parts.stations if candidate.device.name == device)
     model = station.device.tags[tag].model

@@ -24,7 +24,7 @@ Span: TypeAlias = tuple[bytes, bytes]
 """A time range: start and end as CP56Time2a"""
 Read: TypeAlias = Callable[[Path, Span | None], Coroutine[Any, Any, bytes | None]]
 """Reads a file or, given a time range, the matching part of an archive"""
-Listed: TypeAlias = list[tuple[int, int, bytes]]
+Listing: TypeAlias = list[tuple[int, int, bytes]]
 """A directory listing: the number, size and CP56Time2a of each file"""
 
 
@@ -35,7 +35,7 @@ class Host(Protocol):
         """Send an ASDU immediately."""
         ...
 
-    def begin(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
+    def queue_response(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
         """Queue a response behind the waiting events. Return False if too many responses are pending."""
         ...
 
@@ -44,7 +44,7 @@ class Host(Protocol):
         ...
 
 
-def listed(files: Files, common_address: int) -> list[tuple[int, int, int]]:
+def list_station_files(files: Files, common_address: int) -> list[tuple[int, int, int]]:
     """Return the number, size and modification time of each downloadable file of a station. Blocking."""
     entries: list[tuple[int, int, int]] = []
     for (station, name), path in sorted(files.items()):
@@ -59,7 +59,7 @@ def listed(files: Files, common_address: int) -> list[tuple[int, int, int]]:
     return entries
 
 
-def archived(path: Path, begin_ns: int, end_ns: int) -> bytes | None:
+def read_archive(path: Path, begin_ns: int, end_ns: int) -> bytes | None:
     """Return the concatenated contents of the files at `path` (a directory or a file) that were modified in
     the time range, oldest first. Blocking.
 
@@ -90,7 +90,7 @@ class FileServer:
         host: Host,
         *,
         read: Read,
-        look: Callable[[int], Coroutine[Any, Any, Listed]],
+        look: Callable[[int], Coroutine[Any, Any, Listing]],
         launch: Launch,
         segment_size: int,
         entries: int,
@@ -102,13 +102,13 @@ class FileServer:
         self._files: Final = files
         self._host: Final = host
         self._read: Final = read
-        self._look: Final = look
+        self._list_files: Final = look
         self._entries: Final = entries
         self._launch: Final = launch
         self._segment_size: Final = segment_size
         self._open: dict[tuple[int, int], FileSender] = {}  # at most OPEN_MAX
 
-    def take(self, asdu: Asdu) -> bool:
+    def handle(self, asdu: Asdu) -> bool:
         """Handle F_SC_NA_1, F_AF_NA_1 or F_SC_NB_1.
 
         Return False if the ASDU is not valid in the current state.
@@ -127,21 +127,21 @@ class FileServer:
             self._launch("iec104 file", self._select(asdu, key))
             return True
         offer = self._open.get(key)
-        response = None if offer is None else offer.take(asdu)
+        response = None if offer is None else offer.handle(asdu)
         if offer is None or response is None:
             return False
         if offer.is_done:
             del self._open[key]
-        return self._host.begin(response, (*key, int(TypeId.F_SG_NA_1)))
+        return self._host.queue_response(response, (*key, int(TypeId.F_SG_NA_1)))
 
     def close(self) -> None:
         """Discard all open transfers after the client has disconnected."""
         self._open.clear()
 
     async def _list(self, asdu: Asdu) -> None:
-        listing = await self._look(asdu.common_address)
+        listing = await self._list_files(asdu.common_address)
         response = directory(asdu, listing, room=self._entries)
-        if listing and self._host.begin(response, (asdu.common_address, int(TypeId.F_DR_TA_1))):
+        if listing and self._host.queue_response(response, (asdu.common_address, int(TypeId.F_DR_TA_1))):
             self._host.wake()
         else:
             self._host.send(confirmation(asdu, cause=Cause.REQUEST, negative=True))

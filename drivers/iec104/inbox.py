@@ -12,14 +12,14 @@ import msgspec
 
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.file_transfer import file_ready
-from drivers.iec104.wire.files import Fetch, LastQualifier
+from drivers.iec104.wire.files import FileReceiver, LastQualifier
 from drivers.iec104.wire.terms import TypeId
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.tasks import Launch
 
-Keep: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, bool]]
+StoreFile: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, bool]]
 """Writes a file durably under the given name; returns False on failure."""
-SENT: Final = frozenset({TypeId.F_FR_NA_1, TypeId.F_SR_NA_1, TypeId.F_SG_NA_1, TypeId.F_LS_NA_1})
+UPLOAD_TYPES: Final = frozenset({TypeId.F_FR_NA_1, TypeId.F_SR_NA_1, TypeId.F_SG_NA_1, TypeId.F_LS_NA_1})
 """The ASDU types that a client sends during an upload."""
 
 
@@ -41,20 +41,23 @@ class Inbox:
         self,
         host: Host,
         *,
-        keep: Keep,
+        keep: StoreFile,
         launch: Launch,
         bytes_max: int,
     ) -> None:
         """`bytes_max` is the maximum size of one file."""
         self._host: Final = host
-        self._keep: Final = keep
+        self._store_file: Final = keep
         self._launch: Final = launch
         self._bytes_max: Final = bytes_max
         self._key = (0, 0)  # common address and number of the file being received
-        self._file: Fetch | None = None
+        self._file: FileReceiver | None = None
 
-    def take(self, asdu: Asdu) -> bool:
-        """Handle an ASDU of a type in `SENT`. Return False if it is not valid in the current state."""
+    def handle(self, asdu: Asdu) -> bool:
+        """Handle an ASDU of a type in `UPLOAD_TYPES`.
+
+        Return False if it is not valid in the current state.
+        """
         key = (asdu.common_address, asdu.column("nof")[0])
         if asdu.type_id == TypeId.F_FR_NA_1:
             size = int.from_bytes(asdu.column("lof")[0], "little")
@@ -62,7 +65,9 @@ class Inbox:
                 self._host.send(file_ready(asdu, None))
                 return True
             self._key = key
-            self._file = Fetch(common_address=key[0], address=asdu.addresses[0], name=key[1], size_max=size)
+            self._file = FileReceiver(
+                common_address=key[0], address=asdu.addresses[0], name=key[1], size_max=size
+            )
         file = self._file
         if file is None or key != self._key:
             return False
@@ -71,11 +76,11 @@ class Inbox:
             return True
         try:
             responses = [
-                msgspec.structs.replace(reply, originator=asdu.originator) for reply in file.take(asdu)
+                msgspec.structs.replace(reply, originator=asdu.originator) for reply in file.handle(asdu)
             ]
         except RemoteProtocolError:
             self._file = None
-            self._host.send(file.refusal())
+            self._host.send(file.rejection())
             return True
         if file.is_done:
             self._file = None
@@ -89,7 +94,7 @@ class Inbox:
         """Discard the upload in progress after the client has disconnected."""
         self._file = None
 
-    async def _finish(self, file: Fetch, name: str, responses: list[Asdu]) -> None:
-        is_stored = await self._keep(name, bytes(file.data))
-        for response in responses if is_stored else [file.refusal()]:
+    async def _finish(self, file: FileReceiver, name: str, responses: list[Asdu]) -> None:
+        is_stored = await self._store_file(name, bytes(file.data))
+        for response in responses if is_stored else [file.rejection()]:
             self._host.send(response)

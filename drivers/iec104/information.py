@@ -33,12 +33,12 @@ from drivers.iec104.quality import (
 from drivers.iec104.wire import elements as e
 from drivers.iec104.wire.terms import TypeId as T
 from gateway.core import quality as q
+from gateway.core.float32 import SINGLE_MAX, SINGLE_OVER, shortest_singles
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
-from gateway.core.single import SINGLE_MAX, SINGLE_OVER, shortest_singles
 
 # in the native flags, the descriptor is below this bit and family-specific data starts at it
-OWN_SHIFT: Final = 8
+FAMILY_BITS_SHIFT: Final = 8
 Columns: TypeAlias = tuple[tuple[Any, ...], ...]
 _NO_NUMBER: Final = q.BAD | q.INVALID
 
@@ -92,10 +92,12 @@ def _read(values: Sequence[Value], octets: Sequence[int], mask: int) -> Read:
     if not any(octets):
         return Read(tuple(values))
     native = tuple([octet & mask for octet in octets])
-    return _judged(values, tuple([QUALITIES[octet & VALUE_FLAGS] for octet in native]), native)
+    return _without_bad_values(values, tuple([QUALITIES[octet & VALUE_FLAGS] for octet in native]), native)
 
 
-def _judged(values: Sequence[Value], quality: tuple[Quality, ...], native: tuple[int, ...]) -> Read:
+def _without_bad_values(
+    values: Sequence[Value], quality: tuple[Quality, ...], native: tuple[int, ...]
+) -> Read:
     masked = [
         None if value_quality & q.BAD else value for value, value_quality in zip(values, quality, strict=True)
     ]
@@ -122,7 +124,7 @@ def _read_step(columns: Columns) -> Read:
         return read
     native = read.native if isinstance(read.native, tuple) else (read.native,) * len(positions)
     pairs = zip(native, positions, strict=True)
-    return read._replace(native=tuple([flags | moves << OWN_SHIFT for flags, (_, moves) in pairs]))
+    return read._replace(native=tuple([flags | moves << FAMILY_BITS_SHIFT for flags, (_, moves) in pairs]))
 
 
 def _read_plain(columns: Columns) -> Read:
@@ -145,13 +147,13 @@ def _read_float(columns: Columns) -> Read:
         QUALITIES[octet] if ok else q.worst(QUALITIES[octet], _NO_NUMBER)
         for octet, ok in zip(native, usable, strict=True)
     ]
-    return _judged([next(short) if ok else None for ok in usable], tuple(quality), native)
+    return _without_bad_values([next(short) if ok else None for ok in usable], tuple(quality), native)
 
 
 def _read_counter(columns: Columns) -> Read:
     counters, bcr = columns[:2]
-    native = [octet & COUNTER_FLAGS | (octet & e.COUNTER_SEQUENCE_MASK) << OWN_SHIFT for octet in bcr]
-    return _judged(counters, tuple([COUNTER_QUALITIES[octet] for octet in bcr]), tuple(native))
+    native = [octet & COUNTER_FLAGS | (octet & e.COUNTER_SEQUENCE_MASK) << FAMILY_BITS_SHIFT for octet in bcr]
+    return _without_bad_values(counters, tuple([COUNTER_QUALITIES[octet] for octet in bcr]), tuple(native))
 
 
 def _read_protection_event(columns: Columns) -> Read:
@@ -165,21 +167,21 @@ def _read_circuits(columns: Columns) -> Read:
 
 def _read_protection(values: Sequence[Value], flags: Sequence[int], elapsed: Sequence[int]) -> Read:
     pairs = zip(flags, elapsed, strict=True)
-    native = tuple([octet & PROTECTION_FLAGS | ms << OWN_SHIFT for octet, ms in pairs])
-    return _judged(values, tuple([QUALITIES[octet & POINT_FLAGS] for octet in flags]), native)
+    native = tuple([octet & PROTECTION_FLAGS | ms << FAMILY_BITS_SHIFT for octet, ms in pairs])
+    return _without_bad_values(values, tuple([QUALITIES[octet & POINT_FLAGS] for octet in flags]), native)
 
 
 def _read_packed(columns: Columns) -> Read:
     status, changes, qds = columns
     pairs = zip(qds, changes, strict=True)
-    native = tuple([octet & VALUE_FLAGS | bits << OWN_SHIFT for octet, bits in pairs])
-    return _judged(status, tuple([QUALITIES[octet & VALUE_FLAGS] for octet in qds]), native)
+    native = tuple([octet & VALUE_FLAGS | bits << FAMILY_BITS_SHIFT for octet, bits in pairs])
+    return _without_bad_values(status, tuple([QUALITIES[octet & VALUE_FLAGS] for octet in qds]), native)
 
 
 # --- values to elements ------------------------------------------------------------------------------------
 
 
-def _whole(value: Value, low: int, high: int) -> int:
+def _to_int(value: Value, low: int, high: int) -> int:
     """Return `value` as an integer within the range, or raise ValueError.
 
     None is sent as 0, since its quality marks it as invalid.
@@ -195,21 +197,21 @@ def _whole(value: Value, low: int, high: int) -> int:
 
 
 def _write_single(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
-    return (_whole(value, 0, 1) | descriptor(quality, allowed=POINT_FLAGS, own=native),)
+    return (_to_int(value, 0, 1) | descriptor(quality, allowed=POINT_FLAGS, own=native),)
 
 
 def _write_double(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
-    state = e.DoublePoint.OFF + value if isinstance(value, bool) else _whole(value, 0, 3)
+    state = e.DoublePoint.OFF + value if isinstance(value, bool) else _to_int(value, 0, 3)
     return (state | descriptor(quality, allowed=POINT_FLAGS, own=native),)
 
 
 def _write_step(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
-    position = _whole(value, e.STEP_POSITION_MIN, e.STEP_POSITION_MAX)
-    return e.vti(position, transient=bool(native >> OWN_SHIFT & 1)), descriptor(quality, own=native)
+    position = _to_int(value, e.STEP_POSITION_MIN, e.STEP_POSITION_MAX)
+    return e.vti(position, transient=bool(native >> FAMILY_BITS_SHIFT & 1)), descriptor(quality, own=native)
 
 
-def _write_whole(low: int, high: int) -> Callable[[Value, Quality, int], tuple[Any, ...]]:
-    return lambda value, quality, native: (_whole(value, low, high), descriptor(quality, own=native))
+def _int_writer(low: int, high: int) -> Callable[[Value, Quality, int], tuple[Any, ...]]:
+    return lambda value, quality, native: (_to_int(value, low, high), descriptor(quality, own=native))
 
 
 def _write_normalized(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
@@ -231,21 +233,21 @@ def _write_counter(value: Value, quality: Quality, native: int) -> tuple[Any, ..
     if value is not None and not isinstance(value, int | float):
         raise ValueError(f"found {value!r}, expected a number")
     wrapped = (int(value or 0) + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000
-    return wrapped, counter_flags(quality, own=native) | native >> OWN_SHIFT & e.COUNTER_SEQUENCE_MASK
+    return wrapped, counter_flags(quality, own=native) | native >> FAMILY_BITS_SHIFT & e.COUNTER_SEQUENCE_MASK
 
 
 def _write_event(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
     flags = descriptor(quality, allowed=PROTECTION_FLAGS, own=native)
-    return _whole(value, 0, 3) | flags, native >> OWN_SHIFT & 0xFFFF
+    return _to_int(value, 0, 3) | flags, native >> FAMILY_BITS_SHIFT & 0xFFFF
 
 
 def _write_circuits(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
     flags = descriptor(quality, allowed=PROTECTION_FLAGS, own=native)
-    return _whole(value, 0, 0xFF), flags, native >> OWN_SHIFT & 0xFFFF
+    return _to_int(value, 0, 0xFF), flags, native >> FAMILY_BITS_SHIFT & 0xFFFF
 
 
 def _write_packed(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
-    return _whole(value, 0, 0xFFFF), native >> OWN_SHIFT & 0xFFFF, descriptor(quality, own=native)
+    return _to_int(value, 0, 0xFFFF), native >> FAMILY_BITS_SHIFT & 0xFFFF, descriptor(quality, own=native)
 
 
 def _good_floats(values: Sequence[Any]) -> Columns | None:
@@ -256,7 +258,7 @@ def _good_floats(values: Sequence[Any]) -> Columns | None:
     return (tuple(values), (0,) * len(values)) if fits else None
 
 
-def _good_whole(low: int, high: int, *, has_flags: bool = True) -> Callable[[Sequence[Any]], Columns | None]:
+def _good_ints(low: int, high: int, *, has_flags: bool = True) -> Callable[[Sequence[Any]], Columns | None]:
     def columns(values: Sequence[Any]) -> Columns | None:
         if set(map(type, values)) != {int} or min(values) < low or max(values) > high:
             return None
@@ -276,7 +278,7 @@ _ALL: Final = (
     Family(
         name="double", value_type=_INT, plain=T.M_DP_NA_1, short=T.M_DP_TA_1, long=T.M_DP_TB_1,
         command=T.C_DC_NA_1, command_timed=T.C_DC_TA_1, read=_read_double, write=_write_double,
-        write_good=_good_whole(0, 3, has_flags=False),
+        write_good=_good_ints(0, 3, has_flags=False),
     ),
     Family(
         name="step", value_type=_INT, plain=T.M_ST_NA_1, short=T.M_ST_TA_1, long=T.M_ST_TB_1,
@@ -284,8 +286,8 @@ _ALL: Final = (
     ),
     Family(
         name="bitstring", value_type=_INT, plain=T.M_BO_NA_1, short=T.M_BO_TA_1, long=T.M_BO_TB_1,
-        command=T.C_BO_NA_1, command_timed=T.C_BO_TA_1, read=_read_plain, write=_write_whole(0, 0xFFFF_FFFF),
-        write_good=_good_whole(0, 0xFFFF_FFFF),
+        command=T.C_BO_NA_1, command_timed=T.C_BO_TA_1, read=_read_plain, write=_int_writer(0, 0xFFFF_FFFF),
+        write_good=_good_ints(0, 0xFFFF_FFFF),
     ),
     Family(
         name="normalized", value_type=_FLOAT, plain=T.M_ME_NA_1, short=T.M_ME_TA_1, long=T.M_ME_TD_1,
@@ -294,8 +296,8 @@ _ALL: Final = (
     ),
     Family(
         name="scaled", value_type=_INT, plain=T.M_ME_NB_1, short=T.M_ME_TB_1, long=T.M_ME_TE_1,
-        command=T.C_SE_NB_1, command_timed=T.C_SE_TB_1, read=_read_plain, write=_write_whole(-32768, 32767),
-        write_good=_good_whole(-32768, 32767),
+        command=T.C_SE_NB_1, command_timed=T.C_SE_TB_1, read=_read_plain, write=_int_writer(-32768, 32767),
+        write_good=_good_ints(-32768, 32767),
     ),
     Family(
         name="float", value_type=_FLOAT, plain=T.M_ME_NC_1, short=T.M_ME_TC_1, long=T.M_ME_TF_1,
@@ -304,7 +306,7 @@ _ALL: Final = (
     ),
     Family(
         name="counter", value_type=_INT, plain=T.M_IT_NA_1, short=T.M_IT_TA_1, long=T.M_IT_TB_1,
-        read=_read_counter, write=_write_counter, write_good=_good_whole(-0x8000_0000, 0x7FFF_FFFF),
+        read=_read_counter, write=_write_counter, write_good=_good_ints(-0x8000_0000, 0x7FFF_FFFF),
     ),
     Family(
         name="protection_event", value_type=_INT, plain=None, short=T.M_EP_TA_1, long=T.M_EP_TD_1,

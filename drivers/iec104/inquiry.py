@@ -14,13 +14,15 @@ from typing import Final
 
 import msgspec
 
-from drivers.iec104.refusals import inquiry_refused
+from drivers.iec104.rejections import describe_inquiry_rejection
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import QCC_GENERAL, QOI_STATION, Freeze, counter_interrogation
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.bounded import Bound
 
-ANSWER_NS: Final = 30_000_000_000  # timeout for a confirmation that is not followed by a termination
+CONFIRMATION_TIMEOUT_NS: Final = (
+    30_000_000_000  # timeout for a confirmation that is not followed by a termination
+)
 # Limit (IEC 104): Total duration of an interrogation. Its values are not accumulated in memory.
 # Beyond: The interrogation fails and is repeated later. Values that have arrived are kept.
 # Value: {} times its timeout
@@ -49,12 +51,12 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     has_end: bool = True  # a termination follows the confirmation
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         """A human-readable name for the step."""
-        return _WORDS[self.type_id]
+        return _DESCRIPTIONS[self.type_id]
 
 
-_WORDS: Final = {
+_DESCRIPTIONS: Final = {
     int(TypeId.C_IC_NA_1): "interrogation",
     int(TypeId.C_CI_NA_1): "counter interrogation",
     int(TypeId.C_CS_NA_1): "clock synchronisation",
@@ -111,8 +113,8 @@ class Inquiries:
         self.phase = Phase.NOTHING
         self.deadline_ns: int | None = None
         self._send: Final = send
-        self._began: Final = began
-        self._ended: Final = ended
+        self._on_started: Final = began
+        self._on_ended: Final = ended
         self._timeout_ns: Final = timeout_ns
         self._waiting: deque[Step] = deque()  # at most QUEUE_MAX
         self._current: Step | None = None
@@ -122,14 +124,14 @@ class Inquiries:
         """Return the number of steps that are queued or in progress."""
         return len(self._waiting) + (self._current is not None)
 
-    def ask(self, steps: list[Step], now_ns: int) -> None:
+    def enqueue(self, steps: list[Step], now_ns: int) -> None:
         """Queue the steps, except those that are already queued."""
         new_steps = [step for step in steps if step not in self._waiting]
         if len(self._waiting) + len(new_steps) <= QUEUE_MAX:
             self._waiting += new_steps
         self._next(now_ns)
 
-    def take(self, asdu: Asdu, now_ns: int) -> bool:
+    def handle_response(self, asdu: Asdu, now_ns: int) -> bool:
         """Handle a confirmation or termination. Return False if no step of that type is in progress."""
         step = self._current
         if step is None or asdu.type_id != step.type_id:
@@ -139,7 +141,7 @@ class Inquiries:
                 return True  # belongs to the previous step, which did not wait for it
             self._end("negative activation termination" if asdu.negative else "", now_ns)
         elif asdu.negative or asdu.cause >= Cause.UNKNOWN_TYPE:
-            self._end(inquiry_refused(asdu.cause, type_id=step.type_id), now_ns)
+            self._end(describe_inquiry_rejection(asdu.cause, type_id=step.type_id), now_ns)
         elif asdu.cause == Cause.ACTIVATION_CONFIRMATION and self.phase is Phase.CONFIRMATION:
             if step.has_end:
                 self.phase = Phase.TERMINATION
@@ -147,7 +149,7 @@ class Inquiries:
                 self._end("", now_ns)
         return True
 
-    def heard(self, now_ns: int) -> None:
+    def on_values(self, now_ns: int) -> None:
         """Extend the deadline because interrogated values are arriving.
 
         Some stations send values without ever confirming.
@@ -161,7 +163,7 @@ class Inquiries:
         if self.deadline_ns is not None and now_ns >= self.deadline_ns:
             self._end(f"timed out waiting for {self.phase.value}", now_ns)
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Discard all steps after the link has gone down."""
         self._waiting.clear()
         self._current = None
@@ -174,17 +176,17 @@ class Inquiries:
             if reason is None:
                 continue
             if reason:
-                self._ended(step, reason)
+                self._on_ended(step, reason)
                 continue
             self._current, self.phase = step, Phase.CONFIRMATION
-            self.deadline_ns = now_ns + (self._timeout_ns if step.has_end else ANSWER_NS)
+            self.deadline_ns = now_ns + (self._timeout_ns if step.has_end else CONFIRMATION_TIMEOUT_NS)
             self._limit_ns = now_ns + INTERROGATION_TIMEOUTS_MAX * self._timeout_ns
-            self._began(step)
+            self._on_started(step)
 
     def _end(self, error: str, now_ns: int) -> None:
         step = self._current
         assert step is not None
         self._current = None
         self.phase, self.deadline_ns = Phase.NOTHING, None
-        self._ended(step, error)
+        self._on_ended(step, error)
         self._next(now_ns)

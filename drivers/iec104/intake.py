@@ -18,7 +18,7 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TYPE_NAMES
 from drivers.iec104.wire.terms import Cause as Why
 from drivers.iec104.wire.timetag import CP24_SIZE
-from gateway.client.event_batcher import EventBatcher, chosen, each
+from gateway.client.event_batcher import EventBatcher, each, select_rows
 from gateway.client.unmapped_points import UnmappedPoints
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
@@ -41,9 +41,9 @@ _CAUSES: Final[Mapping[int, Cause]] = {
 Any other cause is an event: spontaneous, or the return information of a command.
 """
 MISSING: Final[Quality] = q.BAD | q.NO_SUCH_ADDRESS
-UNREAD: Final[Quality] = q.UNCERTAIN | q.STALE  # a newer value exists but could not be decoded
+STALE: Final[Quality] = q.UNCERTAIN | q.STALE  # a newer value exists but could not be decoded
 _NOT_YET_READ: Final[Quality] = q.BAD | q.NOT_YET_READ
-_OF_ANOTHER_TYPE: Final[Quality] = q.BAD | q.CONFIG_FAULT
+_TYPE_MISMATCH: Final[Quality] = q.BAD | q.CONFIG_FAULT
 
 
 class Intake:
@@ -78,24 +78,26 @@ class Intake:
             at: column for columns in objects.values() for at, column in columns.items()
         }
         self._address_of: Final = {column: at for at, column in self._column_at.items()}
-        self._moved: set[int] | None = None  # columns that had an event during the current interrogation
+        self._changed_columns: set[int] | None = (
+            None  # columns that had an event during the current interrogation
+        )
         # columns received in an interrogation response or periodically
-        self._answered: set[int | None] = set()
-        self._mistaken: set[int] = set()  # addresses whose type mismatch has been logged
+        self._reported_columns: set[int | None] = set()
+        self._mismatched: set[int] = set()  # addresses whose type mismatch has been logged
         self._interrogated: Final = InterrogatedPoints()
         self._was_lost = False  # all points were marked as lost
 
     # Interrogations
 
-    def begin_interrogation(self, *, has_counters: bool = False) -> None:
+    def start_interrogation(self, *, has_counters: bool = False) -> None:
         """Start an interrogation.
 
         Until it ends, an event takes precedence over the interrogated value of its point.
 
         Counters are exempt: both the value frozen for this request and spontaneous reports are kept.
         """
-        self._interrogated.begin()
-        self._moved = None if has_counters else set()
+        self._interrogated.start()
+        self._changed_columns = None if has_counters else set()
 
     def missing(self) -> list[str]:
         """Return the tags, with their addresses, that the station has not reported by the end of an
@@ -103,19 +105,19 @@ class Intake:
 
         Counters and protection events are excluded, because a general interrogation never contains them.
         """
-        points, seen = self.gathered.layout.points, self._answered | (self._moved or set())
+        points, seen = self.gathered.layout.points, self._reported_columns | (self._changed_columns or set())
         return [
             f"{points[column].tag} ({address})"
             for address, name in self._family_at.items()
             if FAMILIES[name].plain is not None
             and name != "counter"
-            and address not in self._mistaken
+            and address not in self._mismatched
             and (column := self._columns[FAMILIES[name].types[0]][address]) not in seen
         ]
 
-    def give_up_interrogation(self) -> None:
+    def abort_interrogation(self) -> None:
         """Abort the interrogation without marking any point as missing."""
-        self._moved = None
+        self._changed_columns = None
         self._interrogated.end(None, is_whole=False)
 
     def end_interrogation(
@@ -127,7 +129,7 @@ class Intake:
         `is_whole` means that the entire response could be decoded, and `is_last` that no other request is
         queued.
         """
-        self._moved = None
+        self._changed_columns = None
         missing = self._interrogated.end(request, is_whole=is_whole)
         self.gathered.begin(Cause.INTERROGATION, received_ns=received_ns, monotonic_ns=monotonic_ns)
         self.gathered.mark(missing | self._interrogated.missing, MISSING)
@@ -155,11 +157,11 @@ class Intake:
 
     def mark_overdue(self, *, received_ns: int, monotonic_ns: int) -> None:
         """Mark points as stale if their periodic transmission has stopped."""
-        if columns := self.periodic.take_overdue(monotonic_ns):
+        if columns := self.periodic.pop_overdue(monotonic_ns):
             self.gathered.begin(Cause.INTEGRITY, received_ns=received_ns, monotonic_ns=monotonic_ns)
-            self.gathered.mark(columns, UNREAD)
+            self.gathered.mark(columns, STALE)
 
-    def doubt(self, addresses: Iterable[int], *, received_ns: int, monotonic_ns: int) -> bool:
+    def mark_undecodable(self, addresses: Iterable[int], *, received_ns: int, monotonic_ns: int) -> bool:
         """Mark these objects as stale because an update for them could not be decoded.
 
         Return False if none of them has a tag.
@@ -167,14 +169,14 @@ class Intake:
         columns = {column for address in addresses if (column := self._column_at.get(address)) is not None}
         if columns:
             self.gathered.begin(Cause.EVENT, received_ns=received_ns, monotonic_ns=monotonic_ns)
-            self.gathered.mark(columns, UNREAD)
-            if self._moved is not None:  # the response to an interrogation in progress may be older
-                self._moved |= {column for column in columns if self.gathered.is_known(column)}
+            self.gathered.mark(columns, STALE)
+            if self._changed_columns is not None:  # the response to an interrogation in progress may be older
+                self._changed_columns |= {column for column in columns if self.gathered.is_known(column)}
         return bool(columns)
 
     # Incoming values
 
-    def take(self, asdu: Asdu, *, received_ns: int, monotonic_ns: int) -> None:
+    def handle(self, asdu: Asdu, *, received_ns: int, monotonic_ns: int) -> None:
         """Handle an ASDU of a monitor type.
 
         Objects without a tag are counted, and a type mismatch makes the tag bad.
@@ -184,9 +186,9 @@ class Intake:
         column_by_address = self._columns[asdu.type_id]
         columns = list(map(column_by_address.get, asdu.addresses))
         if asdu.cause == Why.PERIODIC:
-            self.periodic.take_periodic(columns, monotonic_ns)
+            self.periodic.record_periodic(columns, monotonic_ns)
         elif self.periodic.periods_ns:
-            self.periodic.take_other(columns, monotonic_ns)
+            self.periodic.record_other(columns, monotonic_ns)
         read = FAMILY_OF[asdu.type_id].read(asdu.columns)
         count = len(columns)
         times: Sequence[int | None]
@@ -199,13 +201,17 @@ class Intake:
                 self.oldest_time_ns = min([time for time in times if time is not None], default=None)
         values: Sequence[Value] = read.values
         quality, native = each(read.quality, count), each(read.native, count)
-        rows = self._kept(asdu, cause, columns, read, quality)
+        rows = self._select_rows(asdu, cause, columns, read, quality)
         if rows is not None:
-            columns, values, quality = chosen(columns, rows), chosen(values, rows), chosen(quality, rows)
+            columns, values, quality = (
+                select_rows(columns, rows),
+                select_rows(values, rows),
+                select_rows(quality, rows),
+            )
             native, times, time_quality = (
-                chosen(native, rows),
-                chosen(times, rows),
-                chosen(time_quality, rows),
+                select_rows(native, rows),
+                select_rows(times, rows),
+                select_rows(time_quality, rows),
             )
         self.gathered.add(
             columns,  # type: ignore[arg-type]  # no column is None at this point
@@ -228,7 +234,7 @@ class Intake:
             pairs = [zone.read(raw) for raw in octets]
         return [time for time, _ in pairs], [time_quality for _, time_quality in pairs]
 
-    def _kept(
+    def _select_rows(
         self,
         asdu: Asdu,
         cause: Cause,
@@ -239,17 +245,17 @@ class Intake:
         """Return the indices of the rows to pass on, or None for all rows."""
         all_mapped = None not in columns
         if not all_mapped:
-            self._note_unmapped(asdu, columns)
+            self._record_unmapped(asdu, columns)
         is_response = cause is Cause.INTERROGATION and asdu.cause != Why.REQUEST
-        self._interrogated.take(columns, is_answer=is_response)
+        self._interrogated.mark_received(columns, is_answer=is_response)
         if cause is Cause.EVENT:
-            if self._moved is not None:
-                self._moved.update([column for column in columns if column is not None])
+            if self._changed_columns is not None:
+                self._changed_columns.update([column for column in columns if column is not None])
             return None if all_mapped else [row for row, column in enumerate(columns) if column is not None]
         if cause is Cause.INTERROGATION:
-            self._answered.update(columns)
+            self._reported_columns.update(columns)
             # the response to a read command is newer than both the event and the interrogation
-            moved = None if asdu.cause == Why.REQUEST else self._moved
+            moved = None if asdu.cause == Why.REQUEST else self._changed_columns
             if all_mapped and not moved:
                 return None
             return [
@@ -257,27 +263,27 @@ class Intake:
                 for row, column in enumerate(columns)
                 if column is not None and not (moved and column in moved)
             ]
-        self._answered.update(columns)
+        self._reported_columns.update(columns)
         return [
             row
             for row, column in enumerate(columns)
             if column is not None and self.gathered.is_news(column, read.values[row], quality[row])
         ]
 
-    def _note_unmapped(self, asdu: Asdu, columns: list[int | None]) -> None:
+    def _record_unmapped(self, asdu: Asdu, columns: list[int | None]) -> None:
         unknown = [address for address, column in zip(asdu.addresses, columns, strict=True) if column is None]
         self.unmapped.note([address for address in unknown if address not in self._family_at])
         for address in unknown:
             family = self._family_at.get(address)
             if family is None:
                 continue
-            if address in self._mistaken:
+            if address in self._mismatched:
                 # the point was marked as lost and is reported again
                 if not self.gathered.is_known(self._column_at[address]):
-                    self.gathered.mark([self._column_at[address]], _OF_ANOTHER_TYPE)
+                    self.gathered.mark([self._column_at[address]], _TYPE_MISMATCH)
             else:
-                self._mistaken.add(address)  # at most one for each tag
-                self.gathered.mark([self._column_at[address]], _OF_ANOTHER_TYPE)
+                self._mismatched.add(address)  # at most one for each tag
+                self.gathered.mark([self._column_at[address]], _TYPE_MISMATCH)
                 _log.warning(
                     "type reported by the station does not match the tag; the tag is set to bad quality",
                     extra={

@@ -17,40 +17,40 @@ class InterrogatedPoints:
 
     def __init__(self) -> None:
         # by request: the columns that its responses have contained
-        self._in: Final[dict[Hashable, set[int]]] = {}
-        self._heard: set[int] | None = None  # columns received since the request was sent, with any cause
-        self._answered: set[int] = set()
+        self._columns_by_request: Final[dict[Hashable, set[int]]] = {}
+        self._received: set[int] | None = None  # columns received since the request was sent, with any cause
+        self._in_response: set[int] = set()
         self.missing: set[int] = set()
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start tracking a new interrogation."""
-        self._heard, self._answered = set(), set()
+        self._received, self._in_response = set(), set()
 
-    def take(self, columns: Iterable[int | None], *, is_answer: bool) -> None:
+    def mark_received(self, columns: Iterable[int | None], *, is_answer: bool) -> None:
         """Record that values arrived for these columns."""
-        if self._heard is None and not self.missing:
+        if self._received is None and not self.missing:
             return
         columns_seen = {column for column in columns if column is not None}
         if self.missing & columns_seen:
             self.missing -= columns_seen
             if not is_answer:  # the point exists but is no longer part of any interrogation
-                for expected in self._in.values():
+                for expected in self._columns_by_request.values():
                     expected -= columns_seen
-        if self._heard is not None:
-            self._heard |= columns_seen
+        if self._received is not None:
+            self._received |= columns_seen
             if is_answer:
-                self._answered |= columns_seen
+                self._in_response |= columns_seen
 
     def end(self, request: Hashable, *, is_whole: bool) -> set[int]:
         """End an interrogation and return the columns that are newly missing.
 
         `is_whole` means that it completed and was fully decoded.
         """
-        received, self._heard = self._heard, None
+        received, self._received = self._received, None
         if received is None or not is_whole:
             return set()
-        expected = self._in.setdefault(request, set())
+        expected = self._columns_by_request.setdefault(request, set())
         missing = expected - received - self.missing
-        expected |= self._answered
+        expected |= self._in_response
         self.missing |= missing
         return missing

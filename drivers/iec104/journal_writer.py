@@ -13,8 +13,8 @@ from drivers.iec104.reports import Reports
 from drivers.iec104.wire.events import AcknowledgementDue, Received
 from drivers.iec104.wire.session import State
 from drivers.iec104.wire.window import UNACKNOWLEDGED_MAX
+from gateway.client.backpressure_buffer import STORAGE_CHECK_NS, HeldBack
 from gateway.client.commit_acknowledger import CommitAcknowledger
-from gateway.client.held_back import LOOK_NS, HeldBack
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
 
@@ -33,7 +33,9 @@ class JournalWriter:
         self._clock: Final = clock
         self._waits_for_disk: Final = waits_for_disk
         self._held: Final[HeldBack[Received]] = HeldBack(link, sink, most=UNACKNOWLEDGED_MAX)
-        self._unsettled: CommitAcknowledger[int] | None = None  # uncommitted frames of a closed connection
+        self._previous_uncommitted: CommitAcknowledger[int] | None = (
+            None  # uncommitted frames of a closed connection
+        )
         self._accepted: list[Received] = []  # acknowledged on receipt, to be written at `_put_ns`
         self._put_ns = 0
 
@@ -42,7 +44,7 @@ class JournalWriter:
         return len(self._held) + len(self._accepted)
 
     @property
-    def is_behind(self) -> bool:
+    def is_lagging(self) -> bool:
         """Whether data transfer is stopped until the journal catches up."""
         return self._held.is_behind
 
@@ -63,18 +65,18 @@ class JournalWriter:
         elif connection.session.state is State.STOPPED:
             connection.session.start()
 
-    def started(self) -> None:
+    def on_transfer_start(self) -> None:
         """Record that data transfer has started."""
         self._held.tell_followed()
 
-    def take(self, connection: Connection, received: list[Received], now_ns: int) -> None:
+    def submit(self, connection: Connection, received: list[Received], now_ns: int) -> None:
         """Write or buffer the received frames, in order."""
         if self._held.must_wait():
             self._held.add(received, now_ns)
         elif self._waits_for_disk:
             self._put(connection, received, now_ns)
         else:
-            connection.unsafe.enter(received[-1].number, ())
+            connection.uncommitted.enter(received[-1].number, ())
             connection.endpoint.flush()  # let the station continue while these frames are written
             self._accepted += received
             if now_ns >= self._put_ns:
@@ -97,8 +99,8 @@ class JournalWriter:
         Unacknowledged frames are dropped, because the station resends them.
         """
         self._held.take()
-        if len(connection.unsafe):
-            self._unsettled = connection.unsafe
+        if len(connection.uncommitted):
+            self._previous_uncommitted = connection.uncommitted
 
     # Writing to the journal
 
@@ -108,11 +110,11 @@ class JournalWriter:
         They are kept, even across a disconnect, while storage is blocked.
         """
         if self._accepted and self._sink.is_blocked():
-            self._put_ns = now_ns + LOOK_NS
+            self._put_ns = now_ns + STORAGE_CHECK_NS
         elif self._accepted:
             accepted, self._accepted = self._accepted, []
             self._put_ns = now_ns + GATHER_NS
-            self._reports.take(accepted, self._clock.wall_ns(), now_ns)
+            self._reports.handle(accepted, self._clock.wall_ns(), now_ns)
 
     def on_deadline(self, connection: Connection | None, now_ns: int) -> None:
         """Write the buffered frames and resume data transfer if storage accepts values again.
@@ -137,14 +139,14 @@ class JournalWriter:
 
     def _is_ready(self) -> bool:
         """Return whether storage accepts values and the previous connection's frames are committed."""
-        if self._unsettled is not None and not len(self._unsettled):
-            self._unsettled = None
-        return self._unsettled is None and not self._sink.is_blocked()
+        if self._previous_uncommitted is not None and not len(self._previous_uncommitted):
+            self._previous_uncommitted = None
+        return self._previous_uncommitted is None and not self._sink.is_blocked()
 
     def _put(self, connection: Connection, received: list[Received], now_ns: int) -> None:
         """Write frames to the journal and acknowledge them, after the commit if `waits_for_disk` is set."""
-        number, uncommitted = received[-1].number, connection.unsafe
-        receipts = self._reports.take(received, self._clock.wall_ns(), now_ns)
+        number, uncommitted = received[-1].number, connection.uncommitted
+        receipts = self._reports.handle(received, self._clock.wall_ns(), now_ns)
         uncommitted.enter(number, receipts if self._waits_for_disk else ())
-        if len(uncommitted) and number - connection.safe >= connection.session.settings.w:
+        if len(uncommitted) and number - connection.last_committed >= connection.session.settings.w:
             self._sink.commit_soon()  # the station sends nothing more until it gets an acknowledgement

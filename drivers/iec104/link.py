@@ -1,7 +1,7 @@
 """Configuration model of an IEC 60870-5-104 link: the station's address and the parameters that both ends
 must agree on.
 
-`Agreement` holds the settings that client and server share.
+`ProtocolParameters` holds the settings that client and server share.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Link
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
 from gateway.core.errors import Problem
 
@@ -29,11 +29,11 @@ HOSTS_MAX: Final = 8  # maximum connections in one redundancy group
 
 def _zone(value: object) -> str:
     if not isinstance(value, str):
-        raise fault(shown(value), "UTC, local, Europe/Berlin or +01:00")
+        raise fault(format_value(value), "UTC, local, Europe/Berlin or +01:00")
     try:
         parse_zone(value)
     except ValueError as error:
-        raise fault(shown(value), str(error).partition("expected ")[2]) from None
+        raise fault(format_value(value), str(error).partition("expected ")[2]) from None
     return value
 
 
@@ -62,7 +62,7 @@ class AsduSizes(Model):
     asdu: int = Field(249, ge=32, le=249, description="Maximum size of an ASDU in octets.")
 
 
-class Agreement(Model):
+class ProtocolParameters(Model):
     """Parameters that the controlling and the controlled station must agree on (clause 9 of the standard)."""
 
     k: int = Field(
@@ -99,7 +99,7 @@ class Agreement(Model):
         description="Sizes of the address fields, if they differ from the standard.",
     )
 
-    def agreement_problems(self) -> Iterable[Problem]:
+    def parameter_problems(self) -> Iterable[Problem]:
         """Yield the problems that involve more than one field."""
         if self.t2_ns >= self.t1_ns:
             actual = f"t2 {duration_text(self.t2_ns)} with t1 {duration_text(self.t1_ns)}"
@@ -131,7 +131,7 @@ class Agreement(Model):
         )
 
 
-class Iec104Link(Agreement, Link):
+class Iec104Link(ProtocolParameters, Link):
     """A connection to one or several stations. The gateway is the controlling station."""
 
     driver: Literal["iec104"] = Field(description="The protocol of the link.")
@@ -186,7 +186,7 @@ class Iec104Link(Agreement, Link):
         return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
-        yield from self.agreement_problems()
+        yield from self.parameter_problems()
         for key in ("ca", "cert", "key_file", "server_name"):
             if self.transport != "tls" and key in self.model_fields_set:
                 yield Problem((key,), f"{key} with transport: tcp", f"no {key}, or transport: tls")

@@ -22,7 +22,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.transfer_time import SLOWEST_BYTES_PER_S
 
-HEARD_MAX: Final = 100_000  # limit on unread ASDUs; exceeding it closes the connection
+RECEIVED_MAX: Final = 100_000  # limit on unread ASDUs; exceeding it closes the connection
 # Limit (IEC 104): Duration of one `gateway probe` request, plus one second for every 50 bytes of a file.
 # Beyond: The command fails.
 # Value: {} times its timeout
@@ -53,9 +53,9 @@ class OneShotClient:
         self._opener: Final = TcpOpener(host.host, host.port, tls=tls, server_name=link.server_name)
         self._open_s: Final = link.t0_ns / 1e9
         self._clock: Final = clock
-        self._tell: Final = tell
+        self._report_error: Final = tell
         self._pump: Pump | None = None
-        self._heard: Final[asyncio.Queue[Asdu | str]] = asyncio.Queue(HEARD_MAX)
+        self._received: Final[asyncio.Queue[Asdu | str]] = asyncio.Queue(RECEIVED_MAX)
         self._started: asyncio.Future[str] | None = None  # resolves to the failure reason, or "" on success
 
     @property
@@ -90,7 +90,7 @@ class OneShotClient:
         self.session.send(asdu, token=None)
         self._pump.flush()
 
-    async def heard(self, within_s: float) -> AsyncIterator[Asdu]:
+    async def receive(self, within_s: float) -> AsyncIterator[Asdu]:
         """Yield received ASDUs until none arrives for `within_s` seconds. Raises `LinkError`."""
         while (asdu := await self._next(within_s)) is not None:
             yield asdu
@@ -117,7 +117,7 @@ class OneShotClient:
     async def _next(self, within_s: float) -> Asdu | None:
         try:
             async with asyncio.timeout(within_s):
-                item = await self._heard.get()
+                item = await self._received.get()
         except TimeoutError:
             return None
         if isinstance(item, str):
@@ -128,19 +128,19 @@ class OneShotClient:
 
     def link_up(self) -> None:
         """Start the session and request data transfer."""
-        self.session.connected(self._clock.monotonic_ns())
+        self.session.on_connect(self._clock.monotonic_ns())
         self.session.start()
 
     def link_events(self, events: list[Event]) -> None:
         """Queue the received ASDUs for the caller."""
         for event in events:
             if isinstance(event, Ignored) or (isinstance(event, Received) and event.fault):
-                self._tell(f"cannot decode frame: {event.fault}: {event.octets.hex(' ')}")
+                self._report_error(f"cannot decode frame: {event.fault}: {event.octets.hex(' ')}")
             elif isinstance(event, Received):
-                if self._heard.full():
-                    self._drop(f"receive queue is full ({HEARD_MAX} ASDUs)")
+                if self._received.full():
+                    self._drop(f"receive queue is full ({RECEIVED_MAX} ASDUs)")
                     return
-                self._heard.put_nowait(event.asdu)
+                self._received.put_nowait(event.asdu)
             elif isinstance(event, Started) and self._started is not None and not self._started.done():
                 self._started.set_result("")
             elif isinstance(event, NoResponse):
@@ -153,8 +153,8 @@ class OneShotClient:
         """Pass the reason for the disconnect to any waiting caller."""
         if self._started is not None and not self._started.done():
             self._started.set_result(reason)
-        if not self._heard.full():
-            self._heard.put_nowait(reason)
+        if not self._received.full():
+            self._received.put_nowait(reason)
 
     def _drop(self, reason: str) -> None:
         if self._pump is not None:

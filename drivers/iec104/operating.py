@@ -15,14 +15,14 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import LAYOUTS, NORMALIZED_UNIT, SELECT, STATE_MASK, DoublePoint
 from drivers.iec104.wire.terms import Cause
 from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value, ValueType
 from gateway.core.ports import CommandService
-from gateway.core.single import shortest_singles
 from gateway.core.tasks import Launch
 
-CROWDED: Final = "too many commands"
+TOO_MANY_COMMANDS: Final = "too many commands"
 # limit on one client's commands in progress, and on its selections; further ones are rejected
-UNDER_WAY_MAX: Final = 32
+IN_PROGRESS_MAX: Final = 32
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 
 Reply: TypeAlias = Callable[..., None]
@@ -41,7 +41,7 @@ class Selection(msgspec.Struct, eq=False):
     id: str = ""
 
 
-class Operator:
+class CommandHandler:
     """Handles the commands of one connection."""
 
     def __init__(
@@ -67,25 +67,25 @@ class Operator:
         self._now_ns: Final = now_ns
         self._select_ns: Final = select_ns
         self._selections: dict[ServedObject, Selection] = {}  # at most UNDER_WAY_MAX
-        self.under_way = 0
+        self.in_progress = 0
 
-    def take(self, asdu: Asdu, served: ServedObject) -> None:
+    def handle(self, asdu: Asdu, served: ServedObject) -> None:
         """Handle an activation or deactivation for an object that accepts this command type."""
-        value = commanded(asdu, served)
+        value = commanded_value(asdu, served)
         if asdu.cause == Cause.DEACTIVATION:
             self._deactivate(asdu, served)
         elif value is None:
-            self._refuse(asdu, _REASONS[RefusalCause.VALUE])
+            self._reject(asdu, _REASONS[RefusalCause.VALUE])
         elif asdu.test:  # a test command is confirmed but not executed
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
-        elif self.under_way >= UNDER_WAY_MAX or len(self._selections) >= UNDER_WAY_MAX:
-            self._refuse(asdu, CROWDED)
+        elif self.in_progress >= IN_PROGRESS_MAX or len(self._selections) >= IN_PROGRESS_MAX:
+            self._reject(asdu, TOO_MANY_COMMANDS)
         elif is_select(asdu):
             self._select(asdu, served, value)
         else:
             self._execute(asdu, served, value)
 
-    def _refuse(self, asdu: Asdu, reason: str) -> None:
+    def _reject(self, asdu: Asdu, reason: str) -> None:
         self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=True, reason=reason)
 
     def close(self) -> None:
@@ -102,18 +102,18 @@ class Operator:
         now_ns = self._now_ns()
         for served, selection in list(self._selections.items()):
             if selection.until_ns <= now_ns:
-                self._forget(served)
+                self._drop_selection(served)
 
     # Select before operate
 
     def _select(self, asdu: Asdu, served: ServedObject, value: Value) -> None:
-        self._forget(served)  # a new selection replaces the previous one
+        self._drop_selection(served)  # a new selection replaces the previous one
         selection = Selection(asdu.type_id, value, self._now_ns() + self._select_ns)
         self._selections[served] = selection
-        self.under_way += 1
-        self._launch("iec104 select", self._ask_selection(asdu, served, selection))
+        self.in_progress += 1
+        self._launch("iec104 select", self._request_selection(asdu, served, selection))
 
-    async def _ask_selection(self, asdu: Asdu, served: ServedObject, selection: Selection) -> None:
+    async def _request_selection(self, asdu: Asdu, served: ServedObject, selection: Selection) -> None:
         point = served.point
         is_selected = False
         result: CommandResult | None = None
@@ -128,17 +128,17 @@ class Operator:
                     is_selected = False
                     await self._command_service.cancel(result.id)
         finally:
-            self.under_way -= 1
+            self.in_progress -= 1
             if not is_selected and self._selections.get(served) is selection:
                 del self._selections[served]
             reason = _reason(result)
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_selected, reason=reason)
 
     def _deactivate(self, asdu: Asdu, served: ServedObject) -> None:
-        was_selected = self._forget(served)
+        was_selected = self._drop_selection(served)
         self._reply(asdu, Cause.DEACTIVATION_CONFIRMATION, negative=not was_selected)
 
-    def _forget(self, served: ServedObject) -> bool:
+    def _drop_selection(self, served: ServedObject) -> bool:
         selection = self._selections.pop(served, None)
         if selection is None:
             return False
@@ -156,12 +156,12 @@ class Operator:
         fits = selection is None or (selection.id and selection.value == value)
         is_selected = selection is not None and selection.until_ns > self._now_ns()
         if not fits or (served.needs_select and not is_selected):
-            self._forget(served)
-            self._refuse(asdu, _REASONS[RefusalCause.NOT_SELECTED])
+            self._drop_selection(served)
+            self._reject(asdu, _REASONS[RefusalCause.NOT_SELECTED])
             return
         if selection is not None:
             del self._selections[served]
-        self.under_way += 1
+        self.in_progress += 1
         self._launch("iec104 command", self._send_to_device(asdu, served, value, selection))
 
     async def _send_to_device(
@@ -185,7 +185,7 @@ class Operator:
                 selection="" if selection is None else selection.id,
             )
         finally:
-            self.under_way -= 1
+            self.in_progress -= 1
             is_done = result is not None and result.outcome in _DONE
             reason = _reason(result)
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_done, reason=reason)
@@ -227,7 +227,7 @@ def is_select(asdu: Asdu) -> bool:
     return bool(asdu.columns[1 if has_qos else 0][0] & SELECT)
 
 
-def commanded(asdu: Asdu, served: ServedObject) -> Value:
+def commanded_value(asdu: Asdu, served: ServedObject) -> Value:
     """Return the value that a command writes, converted to the point's type, or None if it is
     not permitted.
     """
@@ -250,7 +250,7 @@ def commanded(asdu: Asdu, served: ServedObject) -> Value:
     if kind is ValueType.FLOAT:
         return float(number)
     rounded = round(number)
-    return rounded if abs(rounded - number) < _WHOLE else None
+    return rounded if abs(rounded - number) < _INTEGER_TOLERANCE else None
 
 
-_WHOLE: Final = 1e-6  # rounding error that is tolerated in an integer after scaling
+_INTEGER_TOLERANCE: Final = 1e-6  # rounding error that is tolerated in an integer after scaling

@@ -51,7 +51,7 @@ class Parameters:
         self._loaded[key, Parameter(kind)] = value
         if not is_threshold:
             return kind | NOT_IN_OPERATION
-        self._operate(key, is_on=not qualifier & NOT_IN_OPERATION)
+        self._set_active(key, is_on=not qualifier & NOT_IN_OPERATION)
         return kind | qualifier & NOT_IN_OPERATION
 
     def activate(self, common_address: int, address: int, *, is_on: bool) -> bool:
@@ -65,10 +65,10 @@ class Parameters:
             if kind is Parameter.THRESHOLD and key[0] == common_address and address in (0, key[1])
         ]
         for key in keys:
-            self._operate(key, is_on=is_on)
+            self._set_active(key, is_on=is_on)
         return bool(keys)
 
-    def is_news(self, served: ServedObject, fields: tuple[Any, ...], *, is_awaited: bool) -> bool:
+    def should_report(self, served: ServedObject, fields: tuple[Any, ...], *, is_awaited: bool) -> bool:
         """Return whether to report a value: it differs from the last one by more than the threshold, its
         quality changed, or `is_awaited` is set. `fields` excludes the timestamp.
         """
@@ -83,7 +83,7 @@ class Parameters:
         self._last[key] = fields
         return True
 
-    def _operate(self, key: _Key, *, is_on: bool) -> None:
+    def _set_active(self, key: _Key, *, is_on: bool) -> None:
         self._last.pop(key, None)  # the next value is always reported
         if is_on:
             self.thresholds[key] = self._loaded[key, Parameter.THRESHOLD]

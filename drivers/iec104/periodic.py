@@ -27,7 +27,7 @@ class PeriodicPoints:
         # time of each point's last transmission with another cause
         self._received_ns: Final[dict[int | None, int]] = {}
 
-    def take_periodic(self, columns: Sequence[int | None], now_ns: int) -> None:
+    def record_periodic(self, columns: Sequence[int | None], now_ns: int) -> None:
         """Record the points of one periodic ASDU. None stands for an object without a tag."""
         first = next((column for column in columns if column is not None), None)
         period_ns = now_ns - self._periodic_ns.get(first, now_ns)
@@ -35,7 +35,7 @@ class PeriodicPoints:
             self.periods_ns.update(dict.fromkeys(columns, period_ns))
         self._periodic_ns.update(dict.fromkeys(columns, now_ns))
 
-    def take_other(self, columns: Sequence[int | None], now_ns: int) -> None:
+    def record_other(self, columns: Sequence[int | None], now_ns: int) -> None:
         """Record points that arrived with another cause, which also refreshes them."""
         self._received_ns.update(dict.fromkeys(columns, now_ns))
 
@@ -49,7 +49,7 @@ class PeriodicPoints:
         ends = map(self._overdue_ns, self.periods_ns)
         return max(now_ns + CHECK_EVERY_NS, min([now_ns + stale_after_ns(0), *ends]))
 
-    def take_overdue(self, now_ns: int) -> list[int]:
+    def pop_overdue(self, now_ns: int) -> list[int]:
         """Return the points that are overdue, and stop watching them until they are periodic again."""
         overdue = [column for column in self.periods_ns if self._overdue_ns(column) <= now_ns]
         for column in overdue:

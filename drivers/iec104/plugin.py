@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.driver import CompileLink, CompileServer
+from gateway.core.explain_steps import Explainer
 from gateway.core.plugin import CaseCodec, DriverPlugin
 from gateway.core.validation import Validate
-from gateway.core.way import Explainer
 
 if TYPE_CHECKING:
     import click

@@ -25,7 +25,7 @@ _MEANINGS: Final = (
     (Flag.BL, q.UNCERTAIN | q.BLOCKED),
     (Flag.OV, q.UNCERTAIN | q.OVERFLOW),
 )
-_OLD: Final = q.STALE | q.COMM_LOST | q.NOT_YET_READ
+_NOT_TOPICAL: Final = q.STALE | q.COMM_LOST | q.NOT_YET_READ
 
 
 def _quality(octet: int) -> Quality:
@@ -56,7 +56,7 @@ def descriptor(quality: Quality, *, allowed: int = VALUE_FLAGS, own: int = 0) ->
     flags = own & Flag.EI
     if q.is_bad(quality):
         flags |= Flag.IV
-    if quality & _OLD:
+    if quality & _NOT_TOPICAL:
         flags |= Flag.NT
     if quality & q.SUBSTITUTED:
         flags |= Flag.SB

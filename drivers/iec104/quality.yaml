@@ -112,7 +112,7 @@ controlled station:
   which connection ends when two of a group are started: {status: todo, why: "the older one is closed. The text of the standard was not seen; lib60870 stops it and keeps it open"}
   TLS with certificates on both sides: {status: done, proof: *c104server}
   session resumption and renegotiation of IEC 62351-3, revocation lists: {status: todo, why: "as in Python's ssl module"}
-  thresholds of measured values (110 to 113): {status: done, how: "a deadband for one group, until the gateway restarts; kinds and qualifiers as in lib60870-C, Wireshark reads the answers", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_telling.py]}
+  thresholds of measured values (110 to 113): {status: done, how: "a deadband for one group, until the gateway restarts; kinds and qualifiers as in lib60870-C, Wireshark reads the answers", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_event_encoder.py]}
   smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP), without an effect"}
   parameters with addresses of their own, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen with others; periodic transmission is refused, because the configuration defines it"}
   files that clients fetch (120 to 125): {status: done, how: "by the gateway's own client, with the octets of a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}

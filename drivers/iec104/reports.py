@@ -11,7 +11,7 @@ from drivers.iec104.device import Device
 from drivers.iec104.information import COMMAND_OF, FAMILY_OF
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.events import Received
-from gateway.client.not_understood import NotUnderstood
+from gateway.client.parse_error_log import NotUnderstood
 from gateway.core.ports import Receipt, Sink
 
 _log = logging.getLogger("drivers.iec104")
@@ -24,44 +24,44 @@ class Reports:
         self, link: str, stations: Mapping[int, Device], *, codec: Codec, sink: Sink, log: NotUnderstood
     ) -> None:
         """`stations` is keyed by common address."""
-        self.is_look_due = False  # the stations' deadlines may have changed and must be recomputed
+        self.deadlines_changed = False  # the stations' deadlines may have changed and must be recomputed
         # number of reports from each common address that is not configured
-        self.strangers: Counter[int] = Counter()
+        self.unknown_stations: Counter[int] = Counter()
         self._link: Final = link
         self._stations: Final = stations
         self._codec: Final = codec
         self._sink: Final = sink
         self._not_understood: Final = log
 
-    def take(self, reports: list[Received], received_ns: int, now_ns: int) -> list[Receipt]:
+    def handle(self, reports: list[Received], received_ns: int, now_ns: int) -> list[Receipt]:
         touched: dict[Device, None] = {}
         for event in reports:
             asdu = event.asdu
             station = self._stations.get(asdu.common_address)
             if asdu.raw is not None:
-                touched |= dict.fromkeys(self._take_not_understood(event, station, received_ns, now_ns))
+                touched |= dict.fromkeys(self._handle_undecodable(event, station, received_ns, now_ns))
             elif asdu.type_id in FAMILY_OF:
                 if station is None:
-                    self._note_stranger(asdu)
+                    self._count_unknown_station(asdu)
                 elif not asdu.test:
-                    station.take_report(asdu, received_ns=received_ns, now_ns=now_ns)
+                    station.handle_report(asdu, received_ns=received_ns, now_ns=now_ns)
                     touched[station] = None
             elif station is not None and asdu.type_id not in COMMAND_OF:
-                station.take_answer(asdu, now_ns)
+                station.handle_response(asdu, now_ns)
                 touched[station] = None
-                self.is_look_due = True
+                self.deadlines_changed = True
         return self.put(touched, received_ns, now_ns)
 
     def put(self, stations: Iterable[Device], received_ns: int, now_ns: int) -> list[Receipt]:
         """Write the pending values and quality changes of `stations` to the sink, and return the receipts."""
         receipts: list[Receipt] = []
         for station in stations:
-            self.is_look_due |= station.note_unmapped(now_ns) | station.watch_periodic(now_ns)
+            self.deadlines_changed |= station.schedule_unmapped_log(now_ns) | station.watch_periodic(now_ns)
             batches = station.intake.gathered.batches(received_ns=received_ns, monotonic_ns=now_ns)
             receipts += [self._sink.put(batch) for batch in batches]
         return receipts
 
-    def _take_not_understood(
+    def _handle_undecodable(
         self, event: Received, station: Device | None, received_ns: int, now_ns: int
     ) -> Sequence[Device]:
         """Handle an undecodable ASDU and return the affected stations.
@@ -80,21 +80,21 @@ class Reports:
             error = f"unknown type {asdu.type_id}"
             self._not_understood.tell(error, octets, {"device": station.name}, once=asdu.type_id)
         else:
-            self._note_stranger(asdu)
-        named, is_broken = codec.named(asdu), bool(event.fault)
+            self._count_unknown_station(asdu)
+        named, is_broken = codec.apparent_addresses(asdu), bool(event.fault)
         for affected in stations:
-            affected.take_not_understood(named, is_broken=is_broken, received_ns=received_ns, now_ns=now_ns)
-        self.is_look_due = True
+            affected.handle_undecodable(named, is_broken=is_broken, received_ns=received_ns, now_ns=now_ns)
+        self.deadlines_changed = True
         return stations
 
-    def _note_stranger(self, asdu: Asdu) -> None:
+    def _count_unknown_station(self, asdu: Asdu) -> None:
         """Count a report from an unconfigured common address and log the first one.
 
         The counter is bounded by the address range.
         """
-        if asdu.common_address not in self.strangers:
+        if asdu.common_address not in self.unknown_stations:
             _log.warning(
                 "ignoring reports from a station that is not configured as a device",
                 extra={"link": self._link, "common_address": asdu.common_address},
             )
-        self.strangers[asdu.common_address] += 1
+        self.unknown_stations[asdu.common_address] += 1

@@ -125,16 +125,18 @@ def chunks(served: Sequence[ServedObject], codec: Codec) -> tuple[Chunk, ...]:
             by_type.setdefault(obj.plain_type, []).append(obj)
     for type_id, same_type in by_type.items():
         single: list[ServedObject] = []
-        for row in _rows(same_type):
+        for row in _consecutive_runs(same_type):
             if len(row) < SEQUENCE_MIN:
                 single += row
                 continue
-            result += [Chunk(type_id, part, True) for part in _parts(row, codec.room(type_id, sequence=True))]
-        result += [Chunk(type_id, part, False) for part in _parts(single, codec.room(type_id))]
+            result += [
+                Chunk(type_id, part, True) for part in _parts(row, codec.capacity(type_id, sequence=True))
+            ]
+        result += [Chunk(type_id, part, False) for part in _parts(single, codec.capacity(type_id))]
     return tuple(result)
 
 
-def _rows(served: Sequence[ServedObject]) -> list[list[ServedObject]]:
+def _consecutive_runs(served: Sequence[ServedObject]) -> list[list[ServedObject]]:
     rows: list[list[ServedObject]] = []
     for obj in served:
         if rows and rows[-1][-1].address + 1 == obj.address:
@@ -160,7 +162,7 @@ def event_type_of(family: Family, type_id: int | None) -> int:
     return default
 
 
-def plain_type_of(family: Family, type_id: int | None) -> int | None:
+def type_without_timestamp(family: Family, type_id: int | None) -> int | None:
     """Return the type for a point in responses: the configured type if it has no timestamp, or else the
     family's plain type.
     """
@@ -172,7 +174,7 @@ def has_time(type_id: int) -> bool:
     return type_id in _WITH_TIME
 
 
-def tells(type_id: int, quality: Quality) -> bool:
+def can_carry_quality(type_id: int, quality: Quality) -> bool:
     """Return whether a value of this quality can be sent in the type.
 
     M_ME_ND_1 has no descriptor, so it carries only good values.

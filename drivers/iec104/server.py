@@ -12,15 +12,15 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from drivers.iec104.answering import answers
-from drivers.iec104.centre import ANSWERS, ANSWERS_MAX, CROWDED_ANSWERS, Client, Group
+from drivers.iec104.centre import ANSWERS, ANSWERS_MAX, TOO_MANY_RESPONSES, Client, Group
 from drivers.iec104.event_encoder import EventEncoder, Objects, time_tag
-from drivers.iec104.file_server import Listed, Span, archived, listed
-from drivers.iec104.operating import CROWDED, UNDER_WAY_MAX
+from drivers.iec104.file_server import Listing, Span, list_station_files, read_archive
+from drivers.iec104.operating import IN_PROGRESS_MAX, TOO_MANY_COMMANDS
 from drivers.iec104.requests import ServerState
+from drivers.iec104.responses import response_asdus
 from drivers.iec104.served import Chunk, ServedStation
 from drivers.iec104.wire.asdu import Codec
-from drivers.iec104.wire.describe import frame_words
+from drivers.iec104.wire.describe import describe_for_frame_log
 from drivers.iec104.wire.files import FILE_SIZE_MAX
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause
@@ -28,7 +28,7 @@ from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener, Network
 from gateway.aio.threads import Worker
-from gateway.client.not_understood import NotUnderstood
+from gateway.client.parse_error_log import NotUnderstood
 from gateway.core import quality as q
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -37,11 +37,11 @@ from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.disk.exchange import read_or_log, write_whole
+from gateway.disk.exchange import read_or_log, write_atomic
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
-LOOK_NS: Final = 1_000_000_000  # interval between checks for expired selections
+SELECTION_CHECK_NS: Final = 1_000_000_000  # interval between checks for expired selections
 
 COMMANDS: Final = Bound(
     noun="iec104_server_commands",
@@ -82,19 +82,19 @@ class Iec104Server:
         A group without networks accepts any client.
         """
         self.name: Final = name
-        self.plant: Final = plant
+        self.state: Final = plant
         self.settings: Final = settings
         self.codec: Final = codec
         self.command_service: Final = command_service
         self.launch: Final = launch
         self.clock: Final = clock
-        self.frames: Final = FrameLog(frame_words)  # shared by all connections
+        self.frames: Final = FrameLog(describe_for_frame_log)  # shared by all connections
         self.not_understood: Final = NotUnderstood(_log, clock=clock, link=name)
         self.select_ns: Final = select_ns
         self._periods: Final = {Cause.PERIODIC: cyclic_ns, Cause.BACKGROUND_SCAN: background_ns}
         self._due: dict[Cause, int] = {}
-        self._alarm: DeadlineTimer | None = None
-        self._reading: Worker | None = None
+        self._timer: DeadlineTimer | None = None
+        self._file_worker: Worker | None = None
         self.groups: Final = [
             Group(
                 name,
@@ -114,7 +114,7 @@ class Iec104Server:
     @property
     def exceptions(self) -> Counter[str]:
         """The number of rejected requests, by reason."""
-        return self.plant.refused
+        return self.state.refused
 
     @property
     def address(self) -> str:
@@ -145,22 +145,26 @@ class Iec104Server:
     def levels(self) -> tuple[Level, ...]:
         """Return the depth and limit of each bounded queue of the server."""
         clients, most = self.clients, self.listener.limits.connections_max
-        rejected = self.plant.refused
+        rejected = self.state.refused
         return (
             *self.listener.levels(),
             COMMANDS.at(
-                sum(client.operator.under_way for client in clients), UNDER_WAY_MAX * most, rejected[CROWDED]
+                sum(client.operator.in_progress for client in clients),
+                IN_PROGRESS_MAX * most,
+                rejected[TOO_MANY_COMMANDS],
             ),
             ANSWERS.at(
-                sum(client.answers for client in clients), ANSWERS_MAX * most, rejected[CROWDED_ANSWERS]
+                sum(client.pending_responses for client in clients),
+                ANSWERS_MAX * most,
+                rejected[TOO_MANY_RESPONSES],
             ),
         )
 
     # Lifecycle
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the current values."""
-        self.plant.look = look
+        self.state.look = look
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -168,52 +172,52 @@ class Iec104Server:
         self._due = {
             cause: now_ns + period_ns
             for cause, period_ns in self._periods.items()
-            if any(_periodic(station, cause) for station in self.plant.stations.values())
+            if any(_periodic(station, cause) for station in self.state.stations.values())
         }
-        self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self._on_alarm)
-        self._alarm.set(self._next_look_ns(now_ns))
-        self._reading = Worker("iec104-files")  # the thread starts when the first file is accessed
+        self._timer = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self._on_timer)
+        self._timer.set(self._next_check_ns(now_ns))
+        self._file_worker = Worker("iec104-files")  # the thread starts when the first file is accessed
         try:
             await self.listener.serve()
         finally:
-            self._alarm.cancel()
-            self._reading.close()
+            self._timer.cancel()
+            self._file_worker.close()
 
     async def read(self, path: Path, span: Span | None = None) -> bytes | None:
         """Read a file for a client, or the part of an archive within `span`, in a worker thread."""
-        assert self._reading is not None  # clients connect only while the server is running
+        assert self._file_worker is not None  # clients connect only while the server is running
         if span is None:
-            return await self._reading.run(lambda: read_or_log(path, FILE_SIZE_MAX))
-        begin_ns, end_ns = (self.plant.zone.read(tag)[0] for tag in span)
+            return await self._file_worker.run(lambda: read_or_log(path, FILE_SIZE_MAX))
+        begin_ns, end_ns = (self.state.zone.read(tag)[0] for tag in span)
         if begin_ns is None or end_ns is None:
             return None
-        return await self._reading.run(lambda: archived(path, begin_ns, end_ns))
+        return await self._file_worker.run(lambda: read_archive(path, begin_ns, end_ns))
 
-    async def look_for_files(self, common_address: int) -> Listed:
+    async def list_files(self, common_address: int) -> Listing:
         """List the files of a station in a worker thread."""
-        assert self._reading is not None  # clients connect only while the server is running
-        entries = await self._reading.run(lambda: listed(self.plant.files, common_address))
-        zone = self.plant.zone
+        assert self._file_worker is not None  # clients connect only while the server is running
+        entries = await self._file_worker.run(lambda: list_station_files(self.state.files, common_address))
+        zone = self.state.zone
         return [(name, size, time_tag(zone, changed_ns, q.GOOD)) for name, size, changed_ns in entries]
 
-    async def keep(self, name: str, data: bytes) -> bool:
+    async def store_file(self, name: str, data: bytes) -> bool:
         """Store a file uploaded by a client, in a worker thread. Return False on failure."""
-        folder, folder_max = self.plant.inbox, self.plant.inbox_max
+        folder, folder_max = self.state.inbox, self.state.inbox_max
         assert folder is not None  # uploads are rejected if there is no inbox
-        assert self._reading is not None  # clients connect only while the server is running
-        return await self._reading.run(lambda: write_whole(folder, name, data, folder_max))
+        assert self._file_worker is not None  # clients connect only while the server is running
+        return await self._file_worker.run(lambda: write_atomic(folder, name, data, folder_max))
 
-    def _next_look_ns(self, now_ns: int) -> int:
-        return min([now_ns + LOOK_NS, *self._due.values()])
+    def _next_check_ns(self, now_ns: int) -> int:
+        return min([now_ns + SELECTION_CHECK_NS, *self._due.values()])
 
-    def _on_alarm(self, now_ns: int) -> None:
+    def _on_timer(self, now_ns: int) -> None:
         """Cancel expired selections and start the periodic transmissions that are due."""
-        if self._alarm is None:
+        if self._timer is None:
             return
         due = [cause for cause, due_ns in self._due.items() if due_ns <= now_ns]
         self._due |= {cause: now_ns + self._periods[cause] for cause in due}
         # rearm first, so that an error below does not stop the timer
-        self._alarm.set(self._next_look_ns(now_ns))
+        self._timer.set(self._next_check_ns(now_ns))
         for client in list(self.clients):
             client.operator.expire()
         for cause in due:
@@ -222,18 +226,20 @@ class Iec104Server:
     def _repeat(self, cause: Cause) -> None:
         for group in self.groups:
             if group.started is not None:
-                for station in self.plant.stations.values():
-                    self._send_again(group.started, station, cause)
+                for station in self.state.stations.values():
+                    self._send_periodic(group.started, station, cause)
 
-    def _send_again(self, client: Client, station: ServedStation, cause: Cause) -> None:
+    def _send_periodic(self, client: Client, station: ServedStation, cause: Cause) -> None:
         """Send the current values of the periodic points, unless the previous transmission is still in
         progress.
         """
         chunks, name = _periodic(station, cause), (station.common_address, int(cause))
         if not chunks or client.has(name):
             return
-        moment = self.plant.moment(station.layouts, self.clock.monotonic_ns())
-        client.begin(answers(chunks, moment, common_address=station.common_address, cause=cause), name)
+        moment = self.state.snapshot(station.layouts, self.clock.monotonic_ns())
+        client.queue_response(
+            response_asdus(chunks, moment, common_address=station.common_address, cause=cause), name
+        )
         client.wake()
 
     def _accept(self, connection: Connection) -> Client | str:

@@ -12,7 +12,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo, Wit
 
 from drivers.iec104.config import COMMON_ADDRESS_MAX, COUNTER_GROUPS, GROUPS
 from drivers.iec104.information import SWITCHES
-from drivers.iec104.link import PORT, PORT_TLS, Agreement
+from drivers.iec104.link import PORT, PORT_TLS, ProtocolParameters
 from drivers.iec104.tag import Information, ObjectAddress
 from gateway.config.certificate_keys import CERTIFICATE_KEYS, certificate_files, server_problems
 from gateway.config.model import Name
@@ -23,7 +23,7 @@ from gateway.core.errors import Problem
 
 CONNECTIONS_MAX: Final = 256
 CLIENTS_MAX: Final = 16  # client groups; each has its own position in the journal
-ANYBODY: Final = "all"  # name of the default group, used if none is configured
+DEFAULT_GROUP: Final = "all"  # name of the default group, used if none is configured
 
 
 def _listen(value: object, info: ValidationInfo) -> HostPort:
@@ -48,7 +48,7 @@ Networks = Annotated[
 ]
 
 
-class Iec104ServerLink(Agreement, EventServerLink):
+class Iec104ServerLink(ProtocolParameters, EventServerLink):
     """An IEC 60870-5-104 server (controlled station). Control centres connect and receive every event."""
 
     driver: Literal["iec104"] = Field(description="The protocol of the link.")
@@ -134,12 +134,12 @@ class Iec104ServerLink(Agreement, EventServerLink):
         None, description="Private key of this certificate (PEM)."
     )
 
-    def takers(self) -> tuple[str, ...]:
-        return tuple(self.clients) or (ANYBODY,)
+    def consumers(self) -> tuple[str, ...]:
+        return tuple(self.clients) or (DEFAULT_GROUP,)
 
     def networks(self) -> Mapping[str, tuple[Network, ...]]:
         """Return the networks of each client group. An empty tuple allows any address."""
-        return {name: tuple(self.clients.get(name, ())) for name in self.takers()}
+        return {name: tuple(self.clients.get(name, ())) for name in self.consumers()}
 
     def wire(self) -> str | None:
         return f"listen tcp {self.listen}" if self.listen.port else None
@@ -152,7 +152,7 @@ class Iec104ServerLink(Agreement, EventServerLink):
 
     guard: ClassVar[str] = "transport: tls, or clients: with the allowed addresses"
 
-    def open_to_anybody(self) -> HostPort | None:
+    def unauthenticated_address(self) -> HostPort | None:
         is_known = bool(self.clients) and all(self.clients.values())
         return None if self.transport == "tls" or is_known else self.listen
 
@@ -161,7 +161,7 @@ class Iec104ServerLink(Agreement, EventServerLink):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
-        yield from self.agreement_problems()
+        yield from self.parameter_problems()
         if self.transport == "tls":
             yield from server_problems(self)
         for key in CERTIFICATE_KEYS:

@@ -11,7 +11,7 @@ from drivers.iec104.information import COMMAND_OF, FAMILIES, FAMILY_OF, SWITCHES
 from drivers.iec104.wire.elements import QL_MASK, QOC_MASK, CounterFlag, Pulse
 from drivers.iec104.wire.terms import TypeId
 from gateway.config.model import Model
-from gateway.config.scalars import did_you_mean, one_of, shown
+from gateway.config.scalars import did_you_mean, format_choices, format_value
 from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
@@ -35,7 +35,7 @@ def object_address(value: object) -> int:
     """
     if isinstance(value, int) and not isinstance(value, bool) and 1 <= value <= ADDRESS_MAX:
         return value
-    raise fault(shown(value), f"the address of an information object, 1 to {ADDRESS_MAX}")
+    raise fault(format_value(value), f"the address of an information object, 1 to {ADDRESS_MAX}")
 
 
 def object_type(value: object) -> ObjectType:
@@ -46,7 +46,7 @@ def object_type(value: object) -> ObjectType:
     if parsed is None:
         names = (*FAMILIES, *_MONITOR_NAMES, *_COMMAND_NAMES)
         hint = did_you_mean(value, names) if isinstance(value, str) else ""
-        raise fault(shown(value), f"{one_of(FAMILIES)}, or a type such as M_ME_NC_1{hint}")
+        raise fault(format_value(value), f"{format_choices(FAMILIES)}, or a type such as M_ME_NC_1{hint}")
     return parsed
 
 
@@ -105,7 +105,7 @@ class Iec104Write(Write):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.type is not None and not self.type.is_command:
-            expected = f"a command type: {one_of(_COMMAND_NAMES)}"
+            expected = f"a command type: {format_choices(_COMMAND_NAMES)}"
             yield Problem(("type",), str(self.type), expected)
         if self.qualifier is not None and self.pulse != "none":
             yield Problem(("qualifier",), "qualifier and pulse", "only one of them")

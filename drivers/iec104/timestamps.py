@@ -17,9 +17,11 @@ from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
 
-MINUTES_KEPT_MAX: Final = 1024  # cache size in minutes: another tag of a cached minute costs only a lookup
+MINUTES_CACHED_MAX: Final = 1024  # cache size in minutes: another tag of a cached minute costs only a lookup
 EXPECTED: Final = "UTC, local, a name such as Europe/Berlin, or an offset such as +01:00"
-DOUBTED: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED  # IV: the station marks its clock as unreliable
+UNRELIABLE_TIME: Final = (
+    q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+)  # IV: the station marks its clock as unreliable
 SUBSTITUTED: Final = q.UNCERTAIN | q.SUBSTITUTED  # the time was substituted by another station or in transit
 
 _MS_NS: Final = 1_000_000
@@ -69,7 +71,7 @@ class Zone:
         minute = octets[2:]
         cached = self._read.get(minute)
         if cached is None:
-            if len(self._read) >= MINUTES_KEPT_MAX:
+            if len(self._read) >= MINUTES_CACHED_MAX:
                 self._read.clear()
             cached = self._read[minute] = self._read_minute(minute)
         begin_ns, quality = cached
@@ -102,7 +104,7 @@ class Zone:
         key = minute, quality
         cached = self._written.get(key)
         if cached is None:
-            if len(self._written) >= MINUTES_KEPT_MAX:
+            if len(self._written) >= MINUTES_CACHED_MAX:
                 self._written.clear()
             cached = self._written[key] = self._write_minute(minute, quality)
         return ms.to_bytes(2, "little") + cached
@@ -137,4 +139,4 @@ class Zone:
 
 
 def _quality(*, invalid: bool, substituted: bool) -> Quality:
-    return (DOUBTED if invalid else q.GOOD) | (SUBSTITUTED if substituted else q.GOOD)
+    return (UNRELIABLE_TIME if invalid else q.GOOD) | (SUBSTITUTED if substituted else q.GOOD)

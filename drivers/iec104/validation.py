@@ -10,8 +10,8 @@ from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.describe import describe_frame
 from drivers.iec104.wire.terms import APDU_LENGTH_MAX, APDU_LENGTH_MIN, CAUSE_NAMES, TYPE_NAMES
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.figures import counted
-from gateway.core.hex_frames import fault, hex_lines
+from gateway.core.formatting import format_count
+from gateway.core.hex_frames import finding_from_error, hex_lines
 from gateway.core.validation import Finding, Verdict
 
 _CODEC: Final = Codec()
@@ -29,18 +29,18 @@ def validate(data: bytes) -> Verdict:
         try:
             apci.Framer().feed(line.octets, line_frames)
         except RemoteProtocolError as error:
-            findings.append(fault(line.number, str(error)))
+            findings.append(finding_from_error(line.number, str(error)))
         else:
             if rest := len(line.octets) - sum(map(len, line_frames)):
                 expected = "a complete frame of the length given in its second octet"
                 findings.append(Finding(line=line.number, found=f"{rest} trailing octets", expected=expected))
-        findings += [finding for frame in line_frames for finding in _judged(line.number, frame)]
+        findings += [finding for frame in line_frames for finding in _check_frame(line.number, frame)]
         frames += line_frames
     description = f": {describe_frame(frames[0], _CODEC)}" if len(frames) == 1 and not findings else ""
-    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{description}")
+    return Verdict(findings=tuple(findings), summary=f"{format_count(len(frames), 'frame')}{description}")
 
 
-def _judged(line: int, frame: bytes) -> Iterator[Finding]:
+def _check_frame(line: int, frame: bytes) -> Iterator[Finding]:
     length = frame[1]
     if length > APDU_LENGTH_MAX:
         yield Finding(line=line, place="length", found=str(length), expected=f"at most {APDU_LENGTH_MAX}")
@@ -53,7 +53,7 @@ def _judged(line: int, frame: bytes) -> Iterator[Finding]:
             return
         asdu = _CODEC.decode(decoded.asdu)
     except RemoteProtocolError as error:
-        yield fault(line, str(error))
+        yield finding_from_error(line, str(error))
         return
     if asdu.type_id not in TYPE_NAMES:
         yield Finding(

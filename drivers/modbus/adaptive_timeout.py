@@ -25,7 +25,7 @@ class AdaptiveTimeout:
         self._variation_ns = 0
         self.timeout_ns = most_ns
 
-    def answered(self, took_ns: int) -> None:
+    def record_response(self, took_ns: int) -> None:
         """Update the estimate with the duration of one request."""
         if not self._smoothed_ns:
             self._smoothed_ns, self._variation_ns = max(1, took_ns), took_ns // 2
@@ -35,7 +35,7 @@ class AdaptiveTimeout:
             self._smoothed_ns += off_ns >> _GAIN_SHIFT
         self._set(self._smoothed_ns + max(_HEADROOM_NS, _VARIANCES * self._variation_ns))
 
-    def silent(self) -> None:
+    def record_timeout(self) -> None:
         """Double the timeout after a request has timed out."""
         self._set(2 * self.timeout_ns)
 

@@ -6,7 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 
 PREFIXES: Final = {
     "co": Table.COILS,
@@ -55,13 +55,13 @@ def parse(at: object) -> Address:
     if isinstance(at, bool) or not isinstance(at, int | str):
         raise ValueError(_describe_wrong_type(at))
     if isinstance(at, int) and not 0 <= at <= _MODICON_MAX:
-        raise ValueError(f"found {_shown(at)}, expected {_EXPECTED}")
+        raise ValueError(f"found {_format_address(at)}, expected {_EXPECTED}")
     text = str(at).strip().lower()
     if match := _PROTOCOL.fullmatch(text):
         return _from_protocol(at, match["prefix"], match["offset"])
     if text.isascii() and text.isdigit():
         return _from_modicon(at, text)
-    raise ValueError(f"found {_shown(at)}, expected {_EXPECTED}")
+    raise ValueError(f"found {_format_address(at)}, expected {_EXPECTED}")
 
 
 def leaves_table(first: object, last: object) -> bool:
@@ -73,30 +73,36 @@ def leaves_table(first: object, last: object) -> bool:
 def _from_protocol(at: object, prefix: str, offset_text: str) -> Address:
     table = PREFIXES.get(prefix)
     if table is None:
-        raise ValueError(f"found {_shown(at)}, expected one of {', '.join(PREFIXES)} before the colon")
+        raise ValueError(
+            f"found {_format_address(at)}, expected one of {', '.join(PREFIXES)} before the colon"
+        )
     base = 16 if offset_text.startswith("0x") else 10
     # A number this long is out of range whatever it is, and Python refuses to convert very long ones.
     offset = int(offset_text, base) if len(offset_text) < _TEXT_MAX else ADDRESS_COUNT
     if offset >= ADDRESS_COUNT:
-        raise ValueError(f"found {_shown(at)}, expected {prefix}:0 to {prefix}:{ADDRESS_COUNT - 1}")
+        raise ValueError(f"found {_format_address(at)}, expected {prefix}:0 to {prefix}:{ADDRESS_COUNT - 1}")
     return Address(table, offset)
 
 
 def _from_modicon(at: object, text: str) -> Address:
     if len(text) not in _MODICON_LENGTHS:
         hint = ' (coils as a string with leading zeros, "00005", or "co:4")' if len(text) < 5 else ""
-        raise ValueError(f"found {_shown(at)}, expected five or six digits such as 40101 or 400101{hint}")
+        raise ValueError(
+            f"found {_format_address(at)}, expected five or six digits such as 40101 or 400101{hint}"
+        )
     table = _MODICON.get(text[0])
     if table is None:
         raise ValueError(
-            f"found {_shown(at)}, expected a number that begins with 0 (coil), 1 (discrete input), "
+            f"found {_format_address(at)}, expected a number that begins with 0 (coil), 1 (discrete input), "
             "3 (input register) or 4 (holding register)"
         )
     number = int(text[1:])
     number_max = 9999 if len(text) == 5 else ADDRESS_COUNT
     if not 1 <= number <= number_max:
         first, last = f"{text[0]}{1:0{len(text) - 1}d}", f"{text[0]}{number_max}"
-        raise ValueError(f"found {_shown(at)}, expected {first} to {last}: Modicon numbers start at 1")
+        raise ValueError(
+            f"found {_format_address(at)}, expected {first} to {last}: Modicon numbers start at 1"
+        )
     return Address(table, number - 1)
 
 
@@ -106,12 +112,12 @@ def _describe_wrong_type(at: object) -> str:
             f"found the decimal number {at!r}, expected {_EXPECTED}; to address a bit of a register, "
             "use bit: 3"
         )
-    return f"found {_shown(at)} ({type(at).__name__}), expected {_EXPECTED}"
+    return f"found {_format_address(at)} ({type(at).__name__}), expected {_EXPECTED}"
 
 
-def _shown(at: object) -> str:
+def _format_address(at: object) -> str:
     # Integers of any length may come out of YAML; repr() of a huge one raises.
     if isinstance(at, int) and not isinstance(at, bool) and abs(at) >= 10**_TEXT_MAX:
         return f"a number of more than {_TEXT_MAX} digits"
     text = repr(at)
-    return shortened(text, _TEXT_MAX)
+    return truncate(text, _TEXT_MAX)

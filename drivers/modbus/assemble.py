@@ -13,11 +13,11 @@ from drivers.modbus.adaptive_timeout import AdaptiveTimeout
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.device_scan import CompileDecode, Device, Scan
 from drivers.modbus.driver import ModbusDriver
-from drivers.modbus.heartbeat import Counter, Heartbeat
+from drivers.modbus.heartbeat import Heartbeat, WatchdogCounter
 from drivers.modbus.identify import IdentityInquiry
-from drivers.modbus.lanes import Lanes, lanes_of
-from drivers.modbus.link import AUTO, LINES, NETWORK, ModbusLink
-from drivers.modbus.parallel import reads_of
+from drivers.modbus.lanes import Lanes, build_lanes
+from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
+from drivers.modbus.parallel import build_probe_reads
 from drivers.modbus.planner import Block, Plan
 from drivers.modbus.scale import POWER_MAX, Scale, ScalePower
 from drivers.modbus.scan import Decode
@@ -25,7 +25,7 @@ from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from drivers.modbus.write import BitWrite, ByPower, WriteFunction, WriteTarget
-from gateway.client.device_health import SharedLine
+from gateway.client.device_health import SharedLinkState
 from gateway.client.link_keys import open_tls
 from gateway.config.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
@@ -34,7 +34,7 @@ from gateway.core.driver import ScanCost
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
-from gateway.pipeline.flow.schedule import staggered
+from gateway.pipeline.flow.schedule import staggered_start
 
 TOGETHER_NS: Final = 200_000_000  # scans of one class that are due within this window may start together
 SECOND_HALF_NS: Final = (
@@ -113,7 +113,7 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
         for tag in device.tags.values():
             classes.setdefault(tag.model.scan, []).append(tag)
         for name, tags in classes.items():
-            tags.sort(key=_place)
+            tags.sort(key=_sort_key)
             try:
                 compiled.append(_compile_scan(plans, device, scans[name], tags))
             except ValueError as error:
@@ -137,7 +137,7 @@ def _first_scans(name: str, link: ModbusLink, members: Sequence[ScanParts]) -> l
     together = min(capacity, TOGETHER_NS * count // scan.every_ns) if scan.spread else 1
     is_later = together > 1 and sum(name.encode()) % 2 == 1  # consecutively numbered names alternate
     return [
-        staggered(
+        staggered_start(
             now_ns=SECOND_HALF_NS if is_later else 0,
             every_ns=scan.every_ns,
             index=index - index % max(1, together),
@@ -166,7 +166,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
                 device=devices.get(part.device),
                 layout=part.layout,
                 plan=part.plan,
-                compile_decode=decoders.of(part.fields),
+                compile_decode=decoders.get_factory(part.fields),
             )
             scans[part.layout] = (scan, part.scan.every_ns, first_ns)
     for part in parts.scans:
@@ -202,7 +202,7 @@ def _parallel_reads(parts: LinkParts) -> Sequence[bytes]:
         return ()
     blocks = [block for part in parts.scans for block in part.plan.blocks if not block.table.has_bits]
     longest = max(blocks, key=lambda block: block.count, default=None)
-    return () if longest is None else reads_of(longest.table, longest.start, longest.count)
+    return () if longest is None else build_probe_reads(longest.table, longest.start, longest.count)
 
 
 def _link(spec: LinkSpec) -> ModbusLink:
@@ -220,7 +220,7 @@ def _tag(spec: TagSpec) -> ModbusTag:
     return spec.model
 
 
-def _place(spec: TagSpec) -> tuple[int, int, int]:
+def _sort_key(spec: TagSpec) -> tuple[int, int, int]:
     """Return a tag's column sort key. It matches the planner's read order, so most scans need no sorting."""
     tag = _tag(spec)
     return (tag.at.table, tag.at.offset, tag.bit or 0)
@@ -234,9 +234,9 @@ class _Plans:
 
     def __init__(self, link: ModbusLink) -> None:
         self._link: Final = link
-        self._known: Final[dict[tuple[Any, ...], tuple[tuple[field.Field, ...], Plan]]] = {}
+        self._cache: Final[dict[tuple[Any, ...], tuple[tuple[field.Field, ...], Plan]]] = {}
 
-    def of(self, model: ModbusDevice, tags: Sequence[TagSpec]) -> tuple[tuple[field.Field, ...], Plan]:
+    def get_plan(self, model: ModbusDevice, tags: Sequence[TagSpec]) -> tuple[tuple[field.Field, ...], Plan]:
         """Return the fields, by column, and the read plan. Raises ValueError if no plan is possible."""
         link = self._link
         options = planner.Options(
@@ -249,11 +249,11 @@ class _Plans:
         )
         models = [_tag(tag) for tag in tags]
         key = (options, model.shift, *map(id, models))  # id() is safe: the models outlive the cache entries
-        cached = self._known.get(key)
+        cached = self._cache.get(key)
         if cached is None:
-            fields = tuple(_shifted(tag, model.shift) for tag in tags)
+            fields = tuple(_shift_field(tag, model.shift) for tag in tags)
             requested = [
-                planner.WantedValue(
+                planner.RequestedValue(
                     column=column,
                     table=tag.at.table,
                     start=value_field.first,
@@ -262,12 +262,12 @@ class _Plans:
                 )
                 for column, (tag, value_field) in enumerate(zip(models, fields, strict=True))
             ]
-            cached = self._known[key] = fields, planner.make_plan(requested, options)
+            cached = self._cache[key] = fields, planner.make_plan(requested, options)
         return cached
 
 
 def _compile_scan(plans: _Plans, device: DeviceSpec, scan: ScanClass, tags: Sequence[TagSpec]) -> ScanParts:
-    fields, plan = plans.of(_device(device), tags)
+    fields, plan = plans.get_plan(_device(device), tags)
     layout = Layout(
         device=device.name,
         scan=scan.name,
@@ -277,7 +277,7 @@ def _compile_scan(plans: _Plans, device: DeviceSpec, scan: ScanClass, tags: Sequ
     return ScanParts(device, scan, layout, plan, fields)
 
 
-def _shifted(tag: TagSpec, shift: int) -> field.Field:
+def _shift_field(tag: TagSpec, shift: int) -> field.Field:
     """Return the tag's field with the device's shift applied. Raises ValueError if it is out of range."""
     value_field = _tag(tag).field()
     if not shift:
@@ -292,7 +292,7 @@ def _shifted(tag: TagSpec, shift: int) -> field.Field:
 
 def _is_broadcast(link: ModbusLink, device: DeviceSpec) -> bool:
     """Return whether the device is the serial broadcast address (MODBUS over Serial Line V1.02 §2.2)."""
-    return link.transport in LINES and _device(device).unit == BROADCAST
+    return link.transport in SERIAL_FRAMING and _device(device).unit == BROADCAST
 
 
 def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]:
@@ -324,30 +324,32 @@ class _Decoders:
     """A cache that lets identical blocks of identical devices share one compiled decoder."""
 
     def __init__(self) -> None:
-        self._known: dict[decode.BlockKey, decode.Decoder] = {}
+        self._cache: dict[decode.BlockKey, decode.Decoder] = {}
 
-    def of(self, fields: tuple[field.Field, ...]) -> CompileDecode:
+    def get_factory(self, fields: tuple[field.Field, ...]) -> CompileDecode:
         """Return a function that compiles decoders for the blocks of one scan."""
 
         def compile_decode(block: Block) -> tuple[Decode, tuple[int, ...], Lanes | None]:
             block_fields = tuple(fields[column] for column in block.columns)
             decoder = decode.compile_block(
-                block_fields, table=block.table, start=block.start, count=block.count, cache=self._known
+                block_fields, table=block.table, start=block.start, count=block.count, cache=self._cache
             )
             singles = tuple(
-                position for position, value_field in enumerate(block_fields) if _is_plain_single(value_field)
+                position
+                for position, value_field in enumerate(block_fields)
+                if _is_unscaled_float32(value_field)
             )
-            return decoder, singles, lanes_of(block_fields, start=block.start)
+            return decoder, singles, build_lanes(block_fields, start=block.start)
 
         return compile_decode
 
 
-def decoders_of(part: ScanParts) -> CompileDecode:
+def decoder_factory(part: ScanParts) -> CompileDecode:
     """Return a function that compiles decoders for the blocks of one scan, for use without a driver."""
-    return _Decoders().of(part.fields)
+    return _Decoders().get_factory(part.fields)
 
 
-def _is_plain_single(value_field: field.Field) -> bool:
+def _is_unscaled_float32(value_field: field.Field) -> bool:
     return value_field.type is field.DataType.FLOAT32 and value_field.scale is None
 
 
@@ -356,12 +358,12 @@ class _Devices:
 
     def __init__(self, link: ModbusLink) -> None:
         self._link = link
-        self._known: dict[str, Device] = {}
-        self._line = SharedLine(drops_absent=True)
+        self._cache: dict[str, Device] = {}
+        self._line = SharedLinkState(drops_absent=True)
 
     def get(self, spec: DeviceSpec) -> Device:
         """Return the `Device` for `spec`, creating it on first use."""
-        device = self._known.get(spec.name)
+        device = self._cache.get(spec.name)
         if device is None:
             model = _device(spec)
             device = Device(
@@ -370,23 +372,25 @@ class _Devices:
                 timeout_ns=self._link.timeout_ns,
                 attempts=self._link.attempts,
                 demote=model.demote,
-                patience=_patience(self._link),
+                patience=_adaptive_timeout(self._link),
                 counter=_counter(spec),
                 line=self._line,
             )
-            self._known[spec.name] = device
+            self._cache[spec.name] = device
         return device
 
 
-def _patience(link: ModbusLink) -> AdaptiveTimeout | None:
+def _adaptive_timeout(link: ModbusLink) -> AdaptiveTimeout | None:
     if link.min_timeout_ns is None:
         return None
     return AdaptiveTimeout(least_ns=link.min_timeout_ns, most_ns=link.timeout_ns)
 
 
-def _counter(spec: DeviceSpec) -> Counter | None:
+def _counter(spec: DeviceSpec) -> WatchdogCounter | None:
     watch = _device(spec).watch
-    return None if watch is None else Counter(device=spec.name, tag=watch.tag, within_ns=watch.within_ns)
+    return (
+        None if watch is None else WatchdogCounter(device=spec.name, tag=watch.tag, within_ns=watch.within_ns)
+    )
 
 
 def _heartbeats(devices: Iterable[DeviceSpec]) -> Iterable[Heartbeat]:

@@ -11,7 +11,7 @@ import msgspec
 
 from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import Family
-from drivers.modbus.link import LINES
+from drivers.modbus.link import SERIAL_FRAMING
 from drivers.modbus.register_map import RegisterMap, Served, overlap
 from drivers.modbus.server import Client, ModbusServer, Permission, ServedUnit
 from drivers.modbus.server_link import ModbusExposed, ModbusExposure, ModbusServerLink
@@ -80,7 +80,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
                 continue  # its device has a configuration error that is reported separately
             problems += _type_problems(exposed)
             layout, column = columns[exposed.point.name]
-            served_point = _served(exposed, layout, column)
+            served_point = _build_served_point(exposed, layout, column)
             served.setdefault(exposure.unit, []).append(served_point)
             paths[served_point] = exposed
     units: dict[int, ServedUnit] = {}
@@ -114,7 +114,7 @@ def make_server(
     model, name = _link(parts.link), parts.link.name
     roles = {role: Permission(writes=access == "write") for role, access in model.roles.items()}
     line: Callable[[Responder], LineServerSession] | None = None
-    if model.transport in LINES:
+    if model.transport in SERIAL_FRAMING:
         line = _line(model, [unit for unit in parts.units if unit != BROADCAST])
     listener: Callable[[Callable[[Connection], Client | str]], Listener] | None = None
     endpoint: Endpoint | None = None
@@ -195,19 +195,19 @@ def _exposure(rule: ExposeRule) -> ModbusExposure:
     return rule.model
 
 
-def _exposed(exposed: ExposedPoint) -> ModbusExposed:
+def _exposed_model(exposed: ExposedPoint) -> ModbusExposed:
     assert isinstance(exposed.model, ModbusExposed)
     return exposed.model
 
 
 def _unit_problems(link: ModbusServerLink, exposure: ModbusExposure, rule: ExposeRule) -> Iterable[Problem]:
-    if link.transport in LINES and not BROADCAST < exposure.unit <= ADDRESS_MAX:
+    if link.transport in SERIAL_FRAMING and not BROADCAST < exposure.unit <= ADDRESS_MAX:
         description = f"unit {exposure.unit} on a serial line"
         yield Problem((*rule.path, "unit"), description, f"1 to {ADDRESS_MAX}")
 
 
 def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
-    model = _exposed(exposed)
+    model = _exposed_model(exposed)
     kind, family = exposed.point.type, model.data_type.family
     path, description = (
         (*exposed.path, "type"),
@@ -222,8 +222,8 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
         yield Problem(path, description, "float32 or float64, or a scale that converts it to an integer")
 
 
-def _served(exposed: ExposedPoint, layout: Layout, column: int) -> Served:
-    model = _exposed(exposed)
+def _build_served_point(exposed: ExposedPoint, layout: Layout, column: int) -> Served:
+    model = _exposed_model(exposed)
     return Served(
         point=exposed.point,
         layout=layout,

@@ -9,14 +9,14 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.address import Address, parse
-from drivers.modbus.assemble import LinkParts, decoders_of, write_targets
+from drivers.modbus.assemble import LinkParts, decoder_factory, write_targets
 from drivers.modbus.scan import BlockRead
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer
+from drivers.modbus.wire.client import Response
 from drivers.modbus.wire.pdu import FunctionCode, Table
 from drivers.modbus.write import Step, WriteTarget
 from gateway.aio.clock import SystemClock
-from gateway.config.maps import Given, Reading
+from gateway.config.maps import RawData, Reading
 from gateway.core.command import Command, Outcome
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
@@ -42,7 +42,7 @@ class Registers:
     Raises ValueError with a user-facing message for invalid data.
     """
 
-    def __init__(self, contents: Mapping[str | int, Given]) -> None:
+    def __init__(self, contents: Mapping[str | int, RawData]) -> None:
         self._items: dict[tuple[Table, int], int] = {}
         for key, data in contents.items():
             address = parse(key)
@@ -64,7 +64,7 @@ class Registers:
         return b"".join(item.to_bytes(2, "big") for item in items)
 
 
-def _items(address: Address, data: Given) -> tuple[int, ...]:
+def _items(address: Address, data: RawData) -> tuple[int, ...]:
     if not isinstance(data, bytes):
         if address.table.has_bits and any(item > 1 for item in data):
             raise ValueError(f"found {max(data)} at {address}, expected 0 or 1")
@@ -76,7 +76,7 @@ def _items(address: Address, data: Given) -> tuple[int, ...]:
     return tuple(int.from_bytes(data[at : at + 2], "big") for at in range(0, len(data), 2))
 
 
-def read_case(parts: CompiledLink, contents: Mapping[str | int, Given]) -> Reading:
+def read_case(parts: CompiledLink, contents: Mapping[str | int, RawData]) -> Reading:
     """Return tag → (value, quality) for every tag whose registers are all provided.
 
     Raises ValueError with a user-facing message.
@@ -86,9 +86,9 @@ def read_case(parts: CompiledLink, contents: Mapping[str | int, Given]) -> Readi
     reading: Reading = {}
     for part in parts.scans:
         for block in part.plan.blocks:
-            decode, singles, _lanes = decoders_of(part)(block)
+            decode, singles, _lanes = decoder_factory(part)(block)
             read = BlockRead(block=block, pdu=b"", decode=decode, columns=block.columns, singles=singles)
-            read.take(registers.data(block.table, block.start, block.count))
+            read.decode_response(registers.data(block.table, block.start, block.count))
             quality = read.quality
             for position, column in enumerate(block.columns):
                 value_field = part.fields[column]
@@ -102,7 +102,7 @@ def read_case(parts: CompiledLink, contents: Mapping[str | int, Given]) -> Readi
 
 
 def write_case(
-    parts: CompiledLink, tag: str, value: Value, contents: Mapping[str | int, Given]
+    parts: CompiledLink, tag: str, value: Value, contents: Mapping[str | int, RawData]
 ) -> tuple[bytes, ...]:
     """Return the request PDUs that write a value to a tag.
 
@@ -113,11 +113,11 @@ def write_case(
     if tag not in targets:
         raise ValueError(f"found no writable tag {tag}, expected one of {', '.join(targets) or 'none'}")
     registers = Registers(contents)
-    requests = requests_of(targets[tag], tag, value, registers.data)
+    requests = write_request_pdus(targets[tag], tag, value, registers.data)
     return tuple(request for request in requests if request[0] in _WRITES)
 
 
-def requests_of(
+def write_request_pdus(
     target: WriteTarget, tag: str, value: Value, data_of: Callable[[Table, int, int], bytes]
 ) -> list[bytes]:
     """Return all request PDUs of one write, without the readback. `data_of` serves any preceding reads.
@@ -127,12 +127,12 @@ def requests_of(
     target = msgspec.structs.replace(target, verify_within_ns=0, attempts=1)
     sent: list[bytes] = []
 
-    async def send_request(step: Step) -> Answer:
+    async def send_request(step: Step) -> Response:
         sent.append(step.pdu)
         if step.pdu[0] in _WRITES:
-            return Answer(None, b"", 0)
+            return Response(None, b"", 0)
         _, start, count = struct.unpack(">BHH", step.pdu)
-        return Answer(None, data_of(target.table, start, count), 0)
+        return Response(None, data_of(target.table, start, count), 0)
 
     command = Command(
         id="", device="", tag=tag, value=value, issuer="", received_ns=0, deadline_monotonic_ns=0

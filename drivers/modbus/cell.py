@@ -12,13 +12,13 @@ from drivers.modbus.scale import POWER_MAX, Scale, ScalePower, ScaleTable, by_po
 from gateway.core.quality import BAD, GOOD, INVALID, OUT_OF_RANGE, UNCERTAIN, Quality
 
 NOT_A_VALUE: Final = BAD | INVALID
-BEYOND_RANGE: Final = UNCERTAIN | OUT_OF_RANGE
-FAR_BEYOND: Final = BAD | OUT_OF_RANGE
-_FLOAT_WHOLE_MAX: Final = 1 << 53  # a float represents every integer up to this exactly
+UNCERTAIN_OUT_OF_RANGE: Final = UNCERTAIN | OUT_OF_RANGE
+BAD_OUT_OF_RANGE: Final = BAD | OUT_OF_RANGE
+_FLOAT_EXACT_INT_MAX: Final = 1 << 53  # a float represents every integer up to this exactly
 _NO_MOD10K: Final = 10**18  # error marker, larger than any valid mod10k value
 
 
-class Fault(NamedTuple):
+class Check(NamedTuple):
     """A generated check: the failure condition, its negation ("" if checked via a sum), and the quality."""
 
     bad: str
@@ -36,7 +36,7 @@ class Cell:
         """
         self.column: Final = column
         self.prepare: Final[list[str]] = []
-        self.faults: Final[list[Fault]] = []
+        self.checks: Final[list[Check]] = []
         self.finite: str = ""  # name of a float variable whose finiteness is checked together with others
         self.names: Final[dict[str, object]] = {}  # functions that the generated expressions call, by name
         self.value: str = raw
@@ -51,7 +51,7 @@ class Cell:
         if isinstance(field.scale, ScaleTable):
             if field.type.is_float:
                 self._finite()
-            self._by_table(field.scale)
+            self._scale_by_table(field.scale)
         elif isinstance(field.scale, ScalePower):
             self._check(
                 f"not -{POWER_MAX} <= {power} <= {POWER_MAX}", f"-{POWER_MAX} <= {power} <= {POWER_MAX}"
@@ -59,7 +59,7 @@ class Cell:
             self.names["by_power"] = by_power
             self._assign("v", f"by_power({self.value}, {power})")
         elif field.scale is not None:
-            self._by_line(field.scale, is_float=field.type.is_float)
+            self._scale_linear(field.scale, is_float=field.type.is_float)
         if field.type.is_float and not self.finite:
             self._finite()
         self._limit(field)
@@ -67,12 +67,12 @@ class Cell:
     @property
     def is_checked(self) -> bool:
         """Whether the value has any validity checks."""
-        return bool(self.faults)
+        return bool(self.checks)
 
     @property
     def checks_finite_only(self) -> bool:
         """Whether the only check is that the value is finite."""
-        return bool(self.finite) and len(self.faults) == 1
+        return bool(self.finite) and len(self.checks) == 1
 
     # Reading
 
@@ -130,7 +130,7 @@ class Cell:
             self._check(f"{self.value} in {listed}", f"{self.value} not in {listed}")
 
     def _check(self, bad: str, good: str, quality: Quality = NOT_A_VALUE) -> None:
-        self.faults.append(Fault(bad, good, quality))
+        self.checks.append(Check(bad, good, quality))
 
     def _finite(self) -> None:
         self.finite = self.value
@@ -143,9 +143,9 @@ class Cell:
 
     # Scaling
 
-    def _by_line(self, scale: Scale, *, is_float: bool) -> None:
+    def _scale_linear(self, scale: Scale, *, is_float: bool) -> None:
         numerator, shift, denominator = scale.numerator, scale.shift, scale.denominator
-        if is_float and max(abs(numerator), abs(shift), denominator) > _FLOAT_WHOLE_MAX:
+        if is_float and max(abs(numerator), abs(shift), denominator) > _FLOAT_EXACT_INT_MAX:
             # As floats, these three integers would lose precision or overflow in intermediate results.
             parts = (float(Fraction(numerator, denominator)), float(Fraction(shift, denominator)), 1.0)
         else:
@@ -160,9 +160,9 @@ class Cell:
             text += f" / {divisor_text}"
         self._assign("v", text)
 
-    def _by_table(self, table: ScaleTable) -> None:
+    def _scale_by_table(self, table: ScaleTable) -> None:
         span = f"{table.raw[0]!r} <= {self.value} <= {table.raw[-1]!r}"
-        self._check(f"not {span}", span, FAR_BEYOND)
+        self._check(f"not {span}", span, BAD_OUT_OF_RANGE)
         name = f"table{self.column}"
         self.names[name] = table.value
         self._assign("v", f"{name}({self.value})")
@@ -173,23 +173,28 @@ class Cell:
             (field.high, ">", "<=", field.above),
         ):
             if limit is not None and rule is not OutOfRangeRule.GOOD:
-                quality = FAR_BEYOND if rule is OutOfRangeRule.BAD else BEYOND_RANGE
+                quality = BAD_OUT_OF_RANGE if rule is OutOfRangeRule.BAD else UNCERTAIN_OUT_OF_RANGE
                 self._check(f"{self.value} {bad} {limit!r}", f"{self.value} {good} {limit!r}", quality)
 
 
-def checked(cells: list[Cell], result: str) -> list[str]:
+def combined_check_source(cells: list[Cell], result: str) -> list[str]:
     """Return source lines that test all cells in one condition and fall back to individual checks."""
     lines = [line for cell in cells for line in cell.prepare]
-    conditions = [check.good for cell in cells for check in cell.faults if check.good]
+    conditions = [check.good for cell in cells for check in cell.checks if check.good]
     floats = [cell.finite for cell in cells if cell.finite]
     if floats:
         conditions.append(f"finite({' + '.join(floats)})")
     if not conditions:
         return [*lines, f"return {result}, 0"]
-    return [*lines, f"if {' and '.join(conditions)}:", f"    return {result}, 0", *one_by_one(cells)]
+    return [
+        *lines,
+        f"if {' and '.join(conditions)}:",
+        f"    return {result}, 0",
+        *per_value_check_source(cells),
+    ]
 
 
-def one_by_one(cells: list[Cell]) -> list[str]:
+def per_value_check_source(cells: list[Cell]) -> list[str]:
     """Return source lines that compute a separate quality for each value."""
     lines: list[str] = []
     values: list[str] = []
@@ -201,7 +206,7 @@ def one_by_one(cells: list[Cell]) -> list[str]:
             continue
         value, quality = f"x{cell.column}", f"q{cell.column}"
         lines.append(f"{value}, {quality} = {cell.value}, {GOOD}")
-        for number, check in enumerate(cell.faults):
+        for number, check in enumerate(cell.checks):
             outcome = f"{value}, {quality} = None, {check.quality}"
             if not check.quality & BAD:
                 outcome = f"{quality} = {check.quality}"

@@ -26,7 +26,7 @@ from drivers.modbus.field import Field as ValueField
 from drivers.modbus.scale import AnyScale, Scale, ScalePower, ScaleTable
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, READ_REGISTERS_MAX
 from gateway.config.model import Model
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -58,7 +58,7 @@ def _order(value: object) -> str:
             return {("big", "big"): "ABCD", ("little", "big"): "CDAB", ("big", "little"): "BADC"}.get(
                 (word, byte), "DCBA"
             )
-    raise fault(shown(value), f"{one_of(ORDERS)}, or {{word: big|little, byte: big|little}}")
+    raise fault(format_value(value), f"{format_choices(ORDERS)}, or {{word: big|little, byte: big|little}}")
 
 
 def _scale(value: object) -> Scale | ScaleTable | Address:
@@ -77,7 +77,7 @@ def _scale(value: object) -> Scale | ScaleTable | Address:
         if keys == {"power"}:
             return parse(value["power"])
     raise fault(
-        shown(value),
+        format_value(value),
         "a non-zero factor, {factor: 0.1, offset: -40}, {raw: [low, high], eu: [low, high]}, {table: [[raw, "
         "eu], …]} or {power: address of the register that holds the power of ten}",
     )
@@ -89,7 +89,9 @@ def _bits(value: object) -> tuple[int, int]:
     text = str(value) if isinstance(value, int) and not isinstance(value, bool) else value
     match = re.fullmatch(r"(\d{1,2})(?:-(\d{1,2}))?", text) if isinstance(text, str) else None
     if match is None or int(match[1]) > int(match[2] or match[1]):
-        raise fault(shown(value), "a bit range such as 4-7, lowest bit first; 0 is the least significant")
+        raise fault(
+            format_value(value), "a bit range such as 4-7, lowest bit first; 0 is the least significant"
+        )
     return int(match[1]), int(match[2] or match[1])
 
 
@@ -101,7 +103,7 @@ def _invalid(value: object) -> list[object]:
         return [SUNSPEC]
     if isinstance(value, list):
         return value
-    raise fault(shown(value), "a list of raw values such as [0x8000], or sunspec")
+    raise fault(format_value(value), "a list of raw values such as [0x8000], or sunspec")
 
 
 def _sentinel(value: object) -> int | float | str:
@@ -117,13 +119,13 @@ def _pair(value: object, name: str) -> tuple[float, float]:
     numbers = value if isinstance(value, list) else []
     if len(numbers) == 2 and all(isinstance(n, int | float) and not isinstance(n, bool) for n in numbers):
         return numbers[0], numbers[1]
-    raise fault(f"{name} of scale is {shown(value)}", f"{name}: [low, high]")
+    raise fault(f"{name} of scale is {format_value(value)}", f"{name}: [low, high]")
 
 
 def _number(value: object) -> int | float:
     if isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < float("inf"):
         return value
-    raise fault(shown(value), "a number")
+    raise fault(format_value(value), "a number")
 
 
 TEXT_OR_INT: Final = {"anyOf": [{"type": "string"}, {"type": "integer"}]}
@@ -273,7 +275,7 @@ class Coding(Model):
         if family in {Family.STRING, Family.TIME}:
             return ValueType.STRING
         is_integer = family is not Family.FLOAT and (
-            self.scale is None or (isinstance(self.scale, Scale) and self.scale.is_whole)
+            self.scale is None or (isinstance(self.scale, Scale) and self.scale.is_integral)
         )
         return ValueType.INT if is_integer else ValueType.FLOAT
 
@@ -372,7 +374,7 @@ class Coding(Model):
                     ("type",), f"type {self.type_name} at {self.at}", "bool or bits, or a register (hr:, ir:)"
                 )
         elif self.type is None and self.bit is None:
-            yield Problem(("type",), "no 'type'", f"type: {one_of(TYPES)}")
+            yield Problem(("type",), "no 'type'", f"type: {format_choices(TYPES)}")
         elif self.type == "bool" and self.bit is None:
             yield Problem(("type",), f"bool at register {self.at}", "bit: 0 to 15 as well")
         elif self.bit is not None and self.type_name != "bool":
@@ -410,11 +412,13 @@ class Coding(Model):
         for position, value in enumerate(self.invalid):
             if isinstance(value, str):
                 if kind not in NOT_IMPLEMENTED and not kind.is_float:
-                    listed = one_of([member.value for member in NOT_IMPLEMENTED])
+                    listed = format_choices([member.value for member in NOT_IMPLEMENTED])
                     expected = f"{listed}, a float or a string; or an explicit list of values"
                     yield Problem(("invalid", position), f"sunspec with type {self.type_name}", expected)
                 continue
             try:
                 ValueField(type=kind, start=0, invalid=(value,))
             except ValueError as error:
-                yield Problem(("invalid", position), shown(value), str(error).partition("expected ")[2])
+                yield Problem(
+                    ("invalid", position), format_value(value), str(error).partition("expected ")[2]
+                )

@@ -17,7 +17,7 @@ from gateway.core.point import Value
 
 
 class Commands:
-    """Executes the write commands of a link as a `CommandTarget`, `JudgingTarget` and `RoundingTarget`."""
+    """Executes the write commands of a link as a `CommandTarget`, `ValidatingTarget` and `RoundingTarget`."""
 
     def __init__(
         self,
@@ -37,8 +37,8 @@ class Commands:
         self._clock: Final = clock
         self._offline_reason: Final = offline_reason
         # the last validated command, which is executed next
-        self._judged: tuple[Command, Steps] | None = None
-        self._turns: Final = {  # per-unit locks that keep other writes out of a read-modify-write
+        self._validated: tuple[Command, Steps] | None = None
+        self._unit_locks: Final = {  # per-unit locks that keep other writes out of a read-modify-write
             target.unit: asyncio.Lock()
             for target in self._targets.values()
             if target.bit_write is BitWrite.READ_MODIFY_WRITE
@@ -53,15 +53,17 @@ class Commands:
         if self._queue.link is Link.LOST:
             reason = f"link {self._link} is down: {self._offline_reason(command.device)}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE)
-        if not self._queue.urgent.has_room():
+        if not self._queue.urgent.has_capacity():
             reason = f"the queue of link {self._link} is full ({URGENT_MAX} requests)"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
-        validated, self._judged = self._judged, None
+        validated, self._validated = self._validated, None
         try:
             steps = validated[1] if validated and validated[0] is command else target.steps(command.value)
         except ValueError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
-        return await steps.execute(command, self._ask, on_sent, self._clock, self._turns.get(target.unit))
+        return await steps.execute(
+            command, self._send_request, on_sent, self._clock, self._unit_locks.get(target.unit)
+        )
 
     def value_objection(self, command: Command) -> str:
         """Return the reason why the value does not fit its register, or "" if it fits."""
@@ -69,7 +71,7 @@ class Commands:
         if target is None:
             return ""
         try:
-            self._judged = command, target.steps(command.value)
+            self._validated = command, target.steps(command.value)
         except ValueError as error:
             return str(error)
         return ""
@@ -82,7 +84,7 @@ class Commands:
         target = self._targets.get((device, tag))
         return None if target is None or target.by_power is not None else target.decode(target.encode(value))
 
-    async def _ask(self, step: Step) -> Reply:
+    async def _send_request(self, step: Step) -> Reply:
         if self._queue.link is Link.LOST:
             return Lost(None, was_sent=False)
         reply = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns)

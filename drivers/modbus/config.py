@@ -13,7 +13,7 @@ from drivers.modbus.coding import TEXT_OR_INT, At
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.model import Model, Name
 from gateway.config.models import Device
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 
@@ -37,7 +37,7 @@ def read_span(value: object) -> Span:
     if isinstance(value, int) and not isinstance(value, bool):
         value = str(value)
     if not isinstance(value, str):
-        raise fault(shown(value), expected)
+        raise fault(format_value(value), expected)
     first_text, dash, last_text = value.partition("-")
     first = parse(first_text)
     if not dash:
@@ -45,7 +45,7 @@ def read_span(value: object) -> Span:
     prefix = re.match(r"\s*([a-z]+:)", first_text)
     last = parse(last_text if not prefix or ":" in last_text else prefix[1] + last_text.strip())
     if last.table is not first.table or last.offset < first.offset:
-        raise fault(shown(value), f"{expected}, in ascending order within one table")
+        raise fault(format_value(value), f"{expected}, in ascending order within one table")
     return Span(first.table, first.offset, last.offset)
 
 

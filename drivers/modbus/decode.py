@@ -12,7 +12,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from drivers.modbus.cell import Cell, checked, one_by_one, tuple_text
+from drivers.modbus.cell import Cell, combined_check_source, per_value_check_source, tuple_text
 from drivers.modbus.field import SHAPES, DataType, Endian, Field, Half
 from drivers.modbus.scale import ScalePower
 from drivers.modbus.wire.pdu import Table, unpack_bits
@@ -133,7 +133,7 @@ def _single_views(byte: Endian) -> tuple[_View, ...]:
     return (_RAW_BIG, _SWAPPED_LITTLE) if byte is Endian.BIG else (_RAW_LITTLE, _SWAPPED_BIG)
 
 
-class _Piece(NamedTuple):
+class _Chunk(NamedTuple):
     """The byte range of a block that one `struct` item reads."""
 
     offset: int  # within the block's first register, in bytes
@@ -144,15 +144,15 @@ class _Piece(NamedTuple):
 _BITS_CODES: Final = {1: "H", 2: "I", 4: "Q"}
 
 
-def _piece(field: Field, view: _View) -> _Piece:
+def _chunk_of(field: Field, view: _View) -> _Chunk:
     size = field.count * 2
     if field.type in {DataType.INT8, DataType.UINT8}:
         is_first = (field.half is Half.HIGH) is (field.order.byte is Endian.BIG)
-        return _Piece(int(is_first is view.is_swapped), 1, SHAPES[field.type].code or "")
+        return _Chunk(int(is_first is view.is_swapped), 1, SHAPES[field.type].code or "")
     if field.type is DataType.BITS:
-        return _Piece(0, size, _BITS_CODES.get(field.count, f"{size}s"))
+        return _Chunk(0, size, _BITS_CODES.get(field.count, f"{size}s"))
     shape = SHAPES.get(field.type)
-    return _Piece(0, size, (shape.code if shape is not None else None) or f"{size}s")
+    return _Chunk(0, size, (shape.code if shape is not None else None) or f"{size}s")
 
 
 class _Reader:
@@ -164,7 +164,7 @@ class _Reader:
         self._format = view.endian
         self._end = 0
 
-    def takes(self, offset: int) -> bool:
+    def can_append(self, offset: int) -> bool:
         return offset >= self._end
 
     def add(self, name: str, code: str, offset: int, size: int) -> None:
@@ -188,7 +188,7 @@ class _RegisterBlock:
         self._readers: Final[list[_Reader]] = []
         self._powers: Final[dict[int, str]] = {}  # column → variable name of its scale factor
         self._chosen: Final = self._choose()
-        self._raw: Final = self._place()
+        self._raw: Final = self._assign_variables()
 
     def compile(self) -> Decoder:
         names: dict[str, object] = {"finite": math.isfinite}
@@ -212,13 +212,13 @@ class _RegisterBlock:
             names |= cell.names
         names_in_order = [cell.value for cell in cells]
         if len(self._readers) == 1 and self._readers[0].names == names_in_order:
-            body += self._plain(cells)
+            body += self._single_struct_body(cells)
         else:
             body += [self._unpack(number) for number in range(len(self._readers))]
-            body += checked(cells, tuple_text([cell.value for cell in cells]))
+            body += combined_check_source(cells, tuple_text([cell.value for cell in cells]))
         return _make(body, self._size, names)
 
-    def _plain(self, cells: list[Cell]) -> list[str]:
+    def _single_struct_body(self, cells: list[Cell]) -> list[str]:
         """Return the decoder body for the case where one struct yields all values in order."""
         source = "swapped" if self._readers[0].view.is_swapped else "data"
         read = f"values = unpack0({source})"
@@ -226,8 +226,14 @@ class _RegisterBlock:
         if not any(cell.is_checked for cell in cells):
             return [read, "return values, 0"]
         if all(cell.checks_finite_only for cell in cells):
-            return [read, "if finite(sum(values)):", "    return values, 0", split, *one_by_one(cells)]
-        return [read, split, *checked(cells, "values")]
+            return [
+                read,
+                "if finite(sum(values)):",
+                "    return values, 0",
+                split,
+                *per_value_check_source(cells),
+            ]
+        return [read, split, *combined_check_source(cells, "values")]
 
     def _unpack(self, number: int) -> str:
         reader = self._readers[number]
@@ -247,12 +253,12 @@ class _RegisterBlock:
             used.add(chosen[column])
         return [chosen[column] for column in range(len(self._fields))]
 
-    def _place(self) -> list[str]:
+    def _assign_variables(self) -> list[str]:
         """Assign each field a raw variable in a reader. Fields that read the same item share a variable."""
         items: list[tuple[int, int, str, _View, int, bool]] = []  # offset, size, code, view, column, is power
         for column, field in enumerate(self._fields):
             view = self._chosen[column]
-            chunk = _piece(field, view)
+            chunk = _chunk_of(field, view)
             offset = (field.start - self._start) * 2 + chunk.offset
             items.append((offset, chunk.size, chunk.code, view, column, False))
             if isinstance(field.scale, ScalePower):
@@ -274,7 +280,7 @@ class _RegisterBlock:
 
     def _reader(self, view: _View, offset: int) -> _Reader:
         for reader in self._readers:
-            if reader.view == view and reader.takes(offset):
+            if reader.view == view and reader.can_append(offset):
                 return reader
         self._readers.append(_Reader(view))
         return self._readers[-1]

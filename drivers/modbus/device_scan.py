@@ -10,15 +10,15 @@ from typing import Final, TypeAlias
 import msgspec
 
 from drivers.modbus.adaptive_timeout import AdaptiveTimeout
-from drivers.modbus.heartbeat import Counter
+from drivers.modbus.heartbeat import WatchdogCounter
 from drivers.modbus.lanes import Lanes
 from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Plan
-from drivers.modbus.refusals import read_refused
+from drivers.modbus.rejections import describe_read_rejection
 from drivers.modbus.scan import Assembly, BlockRead, Decode
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer, Event, Lost, Mismatched, Refused, TimedOut
+from drivers.modbus.wire.client import Event, ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from drivers.modbus.wire.pdu import ExceptionCode
-from gateway.client.device_health import DeviceHealth, SharedLine
+from gateway.client.device_health import DeviceHealth, SharedLinkState
 from gateway.config.models import Demote
 from gateway.core import quality as q
 from gateway.core.point import Layout
@@ -27,9 +27,11 @@ from gateway.core.quality import Quality
 _log = logging.getLogger("drivers.modbus")
 
 BUSY_WAIT_NS: Final = 100_000_000
-REFUSED_FIRST_NS: Final = 5_000_000_000  # first retry delay for rejected reads; it doubles on each retry
+REJECTED_RETRY_FIRST_NS: Final = (
+    5_000_000_000  # first retry delay for rejected reads; it doubles on each retry
+)
 # maximum delay if the read used to work, otherwise `PROBE_INTERVAL_NS`
-REFUSED_KNOWN_NS: Final = 60_000_000_000
+REJECTED_RETRY_MAX_NS: Final = 60_000_000_000
 
 _LOST: Final = q.BAD | q.COMM_LOST
 _BUSY: Final = frozenset({ExceptionCode.ACKNOWLEDGE, ExceptionCode.SERVER_DEVICE_BUSY})
@@ -52,7 +54,7 @@ class ReadJob(msgspec.Struct, eq=False, gc=False):
     was_cut: bool = False  # the peer closed the connection instead of responding to this request
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class NextStep(msgspec.Struct, frozen=True):
     """The next step of a scan after a response: jobs to send now or later, and whether it is complete."""
 
     now: tuple[ReadJob, ...] = ()
@@ -60,8 +62,8 @@ class Verdict(msgspec.Struct, frozen=True):
     is_complete: bool = False
 
 
-_COMPLETE: Final = Verdict(is_complete=True)
-_WAIT: Final = Verdict()
+_COMPLETE: Final = NextStep(is_complete=True)
+_WAIT: Final = NextStep()
 
 
 class Device:
@@ -76,8 +78,8 @@ class Device:
         attempts: int,
         demote: Demote | None = None,
         patience: AdaptiveTimeout | None = None,
-        counter: Counter | None = None,
-        line: SharedLine | None = None,
+        counter: WatchdogCounter | None = None,
+        line: SharedLinkState | None = None,
     ) -> None:
         """Initialise the device.
 
@@ -88,17 +90,17 @@ class Device:
         self.name: Final = name
         self.health: Final = DeviceHealth(name, demote=demote, line=line, silence_ns=timeout_ns)
         self.unit: Final = unit
-        self.patience: Final = patience
+        self.adaptive_timeout: Final = patience
         self.counter: Final = counter
         self._timeout_ns: Final = timeout_ns
         self.attempts: Final = attempts
         self.scans: list[Scan] = []
-        self.is_away = False  # the device is unresponsive and all its values are bad
+        self.is_lost = False  # the device is unresponsive and all its values are bad
 
     @property
     def timeout_ns(self) -> int:
         """The current response timeout."""
-        return self._timeout_ns if self.patience is None else self.patience.timeout_ns
+        return self._timeout_ns if self.adaptive_timeout is None else self.adaptive_timeout.timeout_ns
 
     @property
     def is_expected(self) -> bool:
@@ -108,26 +110,26 @@ class Device:
             health.has_answered and not health.is_demoted and any(scan.assembly.blocks for scan in self.scans)
         )
 
-    def question(self) -> bytes:
+    def probe_pdu(self) -> bytes:
         """Return a request PDU that the device is expected to answer, for use as a probe."""
         return next(scan.assembly.blocks[0].pdu for scan in self.scans if scan.assembly.blocks)
 
     def lost(self) -> None:
         """Mark the device as lost after all attempts have failed. All its values are bad from now on."""
-        if not self.is_away:
-            self.is_away = True
+        if not self.is_lost:
+            self.is_lost = True
             _log.warning(
                 "device lost; its values are bad until it responds again",
                 extra={"device": self.name, "reason": self.health.reason},
             )
 
-    def back(self) -> None:
+    def mark_reachable(self) -> None:
         """Mark the device as reachable again after a completed scan."""
-        if self.is_away:
-            self.is_away = False
+        if self.is_lost:
+            self.is_lost = False
             _log.info("device is responding again", extra={"device": self.name})
 
-    def link_back(self) -> None:
+    def on_reconnect(self) -> None:
         """Allow an immediate retry after a reconnect."""
         self.health.asked_again_ns = 0
 
@@ -151,8 +153,8 @@ class Scan:
         self.assembly: Final = Assembly(layout)
         self.is_continuous = False  # has no period; periodic scans and commands take priority
         self.first_ns = 0  # monotonic time of the first response in this run; 0 if none yet
-        self.is_lost_told = False  # whether the sink has been notified that the values are lost
-        self.is_owed = False  # skipped or reported as lost: read it as soon as possible
+        self.is_loss_reported = False  # whether the sink has been notified that the values are lost
+        self.needs_catch_up = False  # skipped or reported as lost: read it as soon as possible
         self.aborted: Quality = 0  # if not 0, the quality given to the unsent rest of this run
         self._use(plan)
         self._compile_decode = compile_decode
@@ -161,11 +163,11 @@ class Scan:
         self._run: list[BlockRead] = []  # the blocks of this run, with rejected ones replaced by their halves
         self._has_learned = False
         self._is_probe_due = False  # rejected addresses are due to be retried, as after a reconnect
-        self._faults: dict[Block, str] = {}  # unreadable blocks and the reason that was logged
-        self._refused_wait_ns = 0  # current interval between retries of rejected reads
-        self._refused_again_ns = 0
+        self._block_errors: dict[Block, str] = {}  # unreadable blocks and the reason that was logged
+        self._retry_interval_ns = 0  # current interval between retries of rejected reads
+        self._retry_ns = 0
         self._was_good = False  # whether any rejected block was readable earlier
-        self.refused_known_ns = REFUSED_KNOWN_NS  # maximum retry interval if `_was_good`
+        self.retry_interval_max_ns = REJECTED_RETRY_MAX_NS  # maximum retry interval if `_was_good`
         device.scans.append(self)
         self._install()
 
@@ -174,12 +176,12 @@ class Scan:
         self.device.health.scan_count += 1
         self.aborted = 0
         self.first_ns = 0
-        if self._refused_wait_ns and now_ns >= self._refused_again_ns:
-            longest_ns = self.refused_known_ns if self._was_good else PROBE_INTERVAL_NS
-            self._refused_wait_ns = min(2 * self._refused_wait_ns, longest_ns)
-            self._refused_again_ns = now_ns + self._refused_wait_ns
+        if self._retry_interval_ns and now_ns >= self._retry_ns:
+            longest_ns = self.retry_interval_max_ns if self._was_good else PROBE_INTERVAL_NS
+            self._retry_interval_ns = min(2 * self._retry_interval_ns, longest_ns)
+            self._retry_ns = now_ns + self._retry_interval_ns
             self._is_probe_due = self._is_probe_due or bool(self._plan.dead_columns)
-        if self._is_probe_due or (self._has_refusals and self._plan.probe_due(now_ns)):
+        if self._is_probe_due or (self._has_rejections and self._plan.probe_due(now_ns)):
             self._is_probe_due = False
             self._use(self._plan.probe(now_ns))
             self._install()
@@ -191,88 +193,88 @@ class Scan:
         self._waiting = len(jobs)
         return jobs
 
-    def link_back(self) -> None:
+    def on_reconnect(self) -> None:
         """Schedule a retry of rejected addresses after a reconnect, since the device
         may have been replaced.
         """
         self._is_probe_due = self._plan.has_learned
 
-    def take(self, job: ReadJob, event: Event, now_ns: int) -> Verdict:
+    def handle_result(self, job: ReadJob, event: Event, now_ns: int) -> NextStep:
         """Handle the response to, or failure of, one request of this run."""
-        if event.__class__ is Answer:
-            job.block.take(event.data)
+        if event.__class__ is Response:
+            job.block.decode_response(event.data)
             if not self.first_ns:
                 self.first_ns = event.received_ns
-            adaptive_timeout = self.device.patience
+            adaptive_timeout = self.device.adaptive_timeout
             # after a retry it is unclear which attempt was answered
             if adaptive_timeout is not None and job.attempts == 1:
-                adaptive_timeout.answered(event.received_ns - job.sent_ns)
+                adaptive_timeout.record_response(event.received_ns - job.sent_ns)
             if job.is_probe:
                 self._run.append(job.block)
-            if self._faults:
-                self._faults.pop(job.block.block, None)
+            if self._block_errors:
+                self._block_errors.pop(job.block.block, None)
             if self._is_learning:
-                self._learn(self._plan.accepted(job.block.block))
+                self._learn(self._plan.after_success(job.block.block))
             health = self.device.health
             if health.failures_in_row or not health.is_there:
                 health.answered()
             self._waiting -= 1
             return _WAIT if self._waiting else _COMPLETE
-        if isinstance(event, Refused):
-            return self._refused(job, event.code, now_ns)
+        if isinstance(event, ExceptionResponse):
+            return self._handle_exception(job, event.code, now_ns)
         if isinstance(event, Lost):
             self.aborted = _LOST
             return self.skip(job, _LOST)
         if isinstance(event, TimedOut):
             reason = f"no response within {self.device.timeout_ns // 1_000_000} ms"
-            if self.device.patience is not None:
-                self.device.patience.silent()
+            if self.device.adaptive_timeout is not None:
+                self.device.adaptive_timeout.record_timeout()
         else:
             assert isinstance(event, Mismatched)
             reason = f"unexpected response: found {event.found}, expected {event.expected}"
         self.device.health.failed(reason, now_ns, sent_ns=job.sent_ns)
         if isinstance(event, Mismatched) and event.is_misshapen and self._is_last_attempt(job):
-            verdict = self._misshapen(job, reason, now_ns)
+            verdict = self._handle_malformed(job, reason, now_ns)
             if verdict is not None:
                 return verdict
         # If the device has never responded, poll the others first to see whether the link works at all.
-        return self._once_more(job, is_now=self.device.health.has_answered)
+        return self._retry_or_abort(job, is_now=self.device.health.has_answered)
 
-    def cut(self, job: ReadJob, now_ns: int) -> Verdict:
+    def on_closed_without_response(self, job: ReadJob, now_ns: int) -> NextStep:
         """Handle a request for which the peer has repeatedly closed the connection instead of responding."""
         self.device.health.failed("connection closed without a response", now_ns, sent_ns=job.sent_ns)
-        return self._once_more(job, is_now=False)
+        return self._retry_or_abort(job, is_now=False)
 
     def _is_last_attempt(self, job: ReadJob) -> bool:
         return job.attempts >= self.device.attempts or self.device.health.is_demoted
 
-    def _misshapen(self, job: ReadJob, reason: str, now_ns: int) -> Verdict | None:
+    def _handle_malformed(self, job: ReadJob, reason: str, now_ns: int) -> NextStep | None:
         """Handle a malformed response, such as a long one that the device has truncated.
 
         Return None if the block cannot be split and this run has had no valid response.
         """
-        if not job.is_probe and self._plan.narrower(job.block.block):
+        if not job.is_probe and self._plan.halves_of(job.block.block):
             self.device.health.answered()
-            return self._narrow(job, now_ns)
+            return self._bisect(job, now_ns)
         if not self.first_ns:
             return None
         self.device.health.answered()
-        self._note_fault(job, reason, now_ns)
+        self._record_block_error(job, reason, now_ns)
         return self.skip(job, q.BAD | q.DEVICE_FAILURE)
 
-    def _once_more(self, job: ReadJob, *, is_now: bool) -> Verdict:
+    def _retry_or_abort(self, job: ReadJob, *, is_now: bool) -> NextStep:
         """Retry the job if attempts remain; otherwise abort the run with the device lost."""
         if not self._is_last_attempt(job):
             job.attempts += 1
-            return Verdict(now=(job,)) if is_now else Verdict(later=(job,))
+            return NextStep(now=(job,)) if is_now else NextStep(later=(job,))
         self.aborted = _LOST
         return self.skip(job, _LOST)
 
-    def skip(self, job: ReadJob, quality: Quality) -> Verdict:
+    def skip(self, job: ReadJob, quality: Quality) -> NextStep:
         """Abandon an unanswered request for this run and give its values `quality`."""
         if not job.is_probe:
             job.block.fail(quality)
-        return self._one_less()
+        return self._job_done()
 
     def finish(self) -> None:
         """Finish the run and prepare the assembly for building the batch."""
@@ -281,93 +283,95 @@ class Scan:
         device = self.device
         if self.aborted:
             return
-        if self._refused_wait_ns and not self.complaint:
-            self._refused_wait_ns = 0
+        if self._retry_interval_ns and not self.read_error:
+            self._retry_interval_ns = 0
             self._was_good = False
             _log.info(
                 "device accepts all reads again", extra={"device": device.name, "scan": self.layout.scan}
             )
         if device.health.reason:
-            device.health.reason = next((scan.complaint for scan in device.scans if scan.complaint), "")
+            device.health.reason = next((scan.read_error for scan in device.scans if scan.read_error), "")
 
     @property
-    def refused_again_ns(self) -> int | None:
+    def next_retry_ns(self) -> int | None:
         """The time of the next retry of rejected reads, or None if there are none."""
-        return self._refused_again_ns if self._refused_wait_ns else None
+        return self._retry_ns if self._retry_interval_ns else None
 
-    def _note_refusal(self, job: ReadJob, now_ns: int) -> None:
+    def _schedule_retry(self, job: ReadJob, now_ns: int) -> None:
         """Schedule an early retry of a newly rejected read, since a booting device may
         reject reads briefly.
         """
         self._was_good = self._was_good or bool(job.block.raw)
-        self._refused_wait_ns = REFUSED_FIRST_NS
-        self._refused_again_ns = now_ns + REFUSED_FIRST_NS
+        self._retry_interval_ns = REJECTED_RETRY_FIRST_NS
+        self._retry_ns = now_ns + REJECTED_RETRY_FIRST_NS
 
     @property
-    def complaint(self) -> str:
+    def read_error(self) -> str:
         """A user-facing description of what this scan cannot read; empty if it reads everything."""
-        for block, reason in self._faults.items():
+        for block, reason in self._block_errors.items():
             return f"{block.span}: {reason}"
         for column in sorted(self._plan.dead_columns):
             return f"{self.layout.points[column].name}: address does not exist on the device"
         return ""
 
-    def settle(self) -> None:
+    def apply_plan(self) -> None:
         """Apply the updated read plan for the next run. Called after the batch has been built."""
         if self._has_learned:
             self._install()
 
     # Exception responses
 
-    def _refused(self, job: ReadJob, code: int, now_ns: int) -> Verdict:
+    def _handle_exception(self, job: ReadJob, code: int, now_ns: int) -> NextStep:
         device = self.device
         if code in _UNREACHABLE:
-            device.health.failed(pdu.meaning(code), now_ns, sent_ns=job.sent_ns, is_refusal=True)
-            return self._once_more(job, is_now=False)
+            device.health.failed(pdu.describe_exception(code), now_ns, sent_ns=job.sent_ns, is_refusal=True)
+            return self._retry_or_abort(job, is_now=False)
         device.health.answered()
         is_part_refused = code == ExceptionCode.ILLEGAL_DATA_VALUE and bool(
-            self._plan.narrower(job.block.block)
+            self._plan.halves_of(job.block.block)
         )
         if code == ExceptionCode.ILLEGAL_DATA_ADDRESS or (is_part_refused and not job.is_probe):
-            return self._narrow(job, now_ns)  # some devices use exception code 3 for "too many items"
+            return self._bisect(job, now_ns)  # some devices use exception code 3 for "too many items"
         if code in _BUSY and job.attempts < device.attempts:
             job.attempts += 1
-            return Verdict(later=(job,))
+            return NextStep(later=(job,))
         device.health.failure_count += 1
         if code == ExceptionCode.ILLEGAL_DATA_VALUE and self._plan.is_learning:
             # rejected on its own: read it separately from now on
-            self._learn(self._plan.accepted(job.block.block))
-        self._note_fault(job, read_refused(code, job.block.block.table), now_ns)
+            self._learn(self._plan.after_success(job.block.block))
+        self._record_block_error(job, describe_read_rejection(code, job.block.block.table), now_ns)
         return self.skip(job, q.BAD | (q.CONFIG_FAULT if code in _MAP_FAULT else q.DEVICE_FAILURE))
 
-    def _narrow(self, job: ReadJob, now_ns: int) -> Verdict:
+    def _bisect(self, job: ReadJob, now_ns: int) -> NextStep:
         """Bisect a rejected block within the current run until the offending address is isolated."""
         before = self._plan
-        after = before.refused(job.block.block)
+        after = before.after_rejection(job.block.block)
         # record this now, as the halves have no earlier data
         self._was_good = self._was_good or bool(job.block.raw)
         if len(after.dead_columns) > len(before.dead_columns):  # this request counts as the latest probe
             after = msgspec.structs.replace(after, probed_ns=now_ns)
-            self._note_refusal(job, now_ns)
+            self._schedule_retry(job, now_ns)
         self._learn(after)
         if job.is_probe:
-            return self._one_less()
+            return self._job_done()
         if job.block in self._run:
             self._run.remove(job.block)
         # Do not rely on the plan's own halves: with several requests in flight, it may have been rebuilt.
-        jobs = tuple(ReadJob(self, self._block_read(block)) for block in self._plan.narrower(job.block.block))
+        jobs = tuple(
+            ReadJob(self, self._block_read(block)) for block in self._plan.halves_of(job.block.block)
+        )
         if jobs:
             self._run += [part.block for part in jobs]
             self._waiting += len(jobs) - 1
             self._has_learned = True
-            return Verdict(now=jobs)
+            return NextStep(now=jobs)
         for column in job.block.columns:
             if column in self._plan.dead_columns:
-                self._log_hole(column)
+                self._log_missing_address(column)
         if not self._plan.dead_columns.issuperset(job.block.columns):
             job.block.fail(q.BAD | q.NO_SUCH_ADDRESS)
             self._run.append(job.block)
-        return self._one_less()
+        return self._job_done()
 
     def _learn(self, plan: Plan) -> None:
         if plan is not self._plan:
@@ -377,7 +381,7 @@ class Scan:
     def _use(self, plan: Plan) -> None:
         self._plan = plan
         # cached: needed for every response
-        self._is_learning, self._has_refusals = plan.is_learning, plan.has_learned
+        self._is_learning, self._has_rejections = plan.is_learning, plan.has_learned
 
     def _missing(self) -> dict[int, Quality]:
         return dict.fromkeys(self._plan.dead_columns, q.BAD | q.NO_SUCH_ADDRESS)
@@ -405,13 +409,13 @@ class Scan:
             self._compiled[block] = read
         return read
 
-    def _one_less(self) -> Verdict:
+    def _job_done(self) -> NextStep:
         self._waiting -= 1
         return _WAIT if self._waiting else _COMPLETE
 
     # Warnings that are logged once
 
-    def _log_hole(self, column: int) -> None:
+    def _log_missing_address(self, column: int) -> None:
         point = self.layout.points[column]
         self.device.health.reason = f"{point.name}: address does not exist on the device"
         _log.warning(
@@ -419,13 +423,13 @@ class Scan:
             extra={"device": self.device.name, "tag": point.tag},
         )
 
-    def _note_fault(self, job: ReadJob, reason: str, now_ns: int) -> None:
+    def _record_block_error(self, job: ReadJob, reason: str, now_ns: int) -> None:
         block = job.block.block
-        if block not in self._faults:
-            self._note_refusal(job, now_ns)
+        if block not in self._block_errors:
+            self._schedule_retry(job, now_ns)
         self.device.health.reason = f"{block.span}: {reason}"
-        if self._faults.get(block) != reason:
-            self._faults[block] = reason
+        if self._block_errors.get(block) != reason:
+            self._block_errors[block] = reason
             _log.warning(
                 "device rejected a read request",
                 extra={"device": self.device.name, "block": str(block.span), "reason": reason},

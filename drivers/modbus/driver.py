@@ -14,13 +14,13 @@ from drivers.modbus.connection_watch import ConnectionWatch
 from drivers.modbus.device_scan import ReadJob, Scan
 from drivers.modbus.heartbeat import Heartbeat
 from drivers.modbus.identify import IdentityInquiry
-from drivers.modbus.parallel import FAULTS, AutomaticParallelism
+from drivers.modbus.parallel import OVERLOAD_EVENTS, AutomaticParallelism
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import URGENT_MAX, Reply, Request
 from drivers.modbus.scanning import Scanning
 from drivers.modbus.transport import AnySession
-from drivers.modbus.wire.client import Answer, ClientSession, Event, Lost, TimedOut
-from drivers.modbus.write import WriteTarget, meaning
+from drivers.modbus.wire.client import ClientSession, Event, Lost, Response, TimedOut
+from drivers.modbus.write import WriteTarget, outcome_of
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.link_report import link_report
@@ -35,7 +35,7 @@ from gateway.core.wire_counts import WireCounts
 _log = logging.getLogger("drivers.modbus")
 
 # maximum queueing time of the reads that probe for parallel request support
-_TOGETHER_NS: Final = 10_000_000_000
+_PARALLEL_PROBE_TIMEOUT_NS: Final = 10_000_000_000
 _SAME_DEVICE_NS: Final = 60_000_000_000  # a reconnect within this time is assumed to reach the same device
 
 
@@ -87,7 +87,7 @@ class ModbusDriver:
             connections=self._connections,
             timeout_ns=timeout_ns,
             reads_max=sum(map(len, scans)),  # total number of points in all layouts
-            changed=self._set_alarm,
+            changed=self._set_timer,
             dropped=self._drop,
             renew=self._renew,
         )
@@ -98,7 +98,7 @@ class ModbusDriver:
             inquiries=self._inquiries,
             sink=sink,
             clock=clock,
-            changed=self._set_alarm,
+            changed=self._set_timer,
         )
         self._watch: Final = (
             None
@@ -128,7 +128,7 @@ class ModbusDriver:
             AutomaticParallelism(
                 name,
                 parallel_reads,
-                ask=self._ask_together,
+                ask=self._send_concurrently,
                 hold=self._hold_reads,
                 session=session,
                 clock=clock,
@@ -137,32 +137,32 @@ class ModbusDriver:
             else None
         )
         self._connected_ns = 0
-        self._alarm: DeadlineTimer | None = None
+        self._timer: DeadlineTimer | None = None
 
     # Life cycle
 
     async def run(self) -> None:
         """Keep the link open and run the scan schedule until cancelled."""
         loop = asyncio.get_running_loop()
-        self._alarm = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_alarm)
+        self._timer = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_timer)
         self.scanning.begin()
-        self._set_alarm()
+        self._set_timer()
         if self._parallelism is not None:
-            self._parallelism.begin(failed=self.endpoint.fail)
+            self._parallelism.start(failed=self.endpoint.fail)
         try:
-            await self.endpoint.keep(self, unreachable=self._lose)
+            await self.endpoint.keep_connected(self, unreachable=self._mark_link_lost)
         finally:
             if self._parallelism is not None:
                 self._parallelism.end()
-            self._alarm.cancel()
-            self._forget()
+            self._timer.cancel()
+            self._discard_pending()
 
-    def _forget(self) -> None:
+    def _discard_pending(self) -> None:
         """Discard all pending requests, including any left behind by an internal error."""
         self._queue.link = Link.LOST
-        self._queue.witness = None
-        self._queue.urgent.forget()
-        self._queue.take_reads()
+        self._queue.probe_device = None
+        self._queue.urgent.fail_all()
+        self._queue.drain_reads()
         self.session.lost(self._clock.monotonic_ns())
 
     # `Owner` callbacks, called by the pump
@@ -175,52 +175,54 @@ class ModbusDriver:
         pause_ns = self._pause_after_connect_ns
         is_renewed = False
         if self._connections is not None:
-            is_renewed = self._connections.is_mute and self._connections.has_heard
-            pause_ns = max(pause_ns, self._connections.opened())
+            is_renewed = self._connections.was_unresponsive and self._connections.has_received
+            pause_ns = max(pause_ns, self._connections.record_open())
         self._queue.not_before_ns = now_ns + pause_ns
         if was_lost or is_renewed:
             for device in self.units.values():
-                device.link_back()
+                device.on_reconnect()
         # The device may have been replaced. With frequent reconnects, do not assume that each time.
         if was_lost or now_ns - self._connected_ns >= _SAME_DEVICE_NS:
             for inquiry in self._inquiries.values():
-                inquiry.again()
+                inquiry.restart()
             for scan in self.scanning.scans:
-                scan.link_back()
+                scan.on_reconnect()
             if self._parallelism is not None:
                 self._parallelism.renew()
         self._connected_ns = now_ns
         if was_lost or is_renewed:
-            self.scanning.make_up(self.scanning.scans, now_ns)
+            self.scanning.catch_up(self.scanning.scans, now_ns)
         self._queue.fill(now_ns)
 
     def link_events(self, events: list[Event]) -> None:
         """Handle responses, exception responses and timeouts."""
         watch = self._watch
         if watch is not None and self._queue.link is Link.BETWEEN:
-            events = watch.ask_again(events)
+            events = watch.requeue_lost(events)
         now_ns = self._clock.monotonic_ns()
         for event in events:
             job = event.token
             if job.__class__ is ReadJob:
-                if event.__class__ is TimedOut and watch is not None and watch.is_all_silent():
+                if event.__class__ is TimedOut and watch is not None and watch.is_still_unresponsive():
                     job.attempts = (
                         job.scan.device.attempts
                     )  # no retries, or the last of many devices would keep good quality for minutes
-                self.scanning.take(job, event, now_ns)
+                self.scanning.handle_result(job, event, now_ns)
             elif job.__class__ is IdentityInquiry:
-                if job.take(event):
+                if job.handle_response(event):
                     self._queue.inquiries.append(job)
-            elif job.__class__ is Request and not job.answer.done():
-                job.answer.set_result(event)
+            elif job.__class__ is Request and not job.reply.done():
+                job.reply.set_result(event)
             if event.__class__ is TimedOut and event.was_sent and watch is not None:
-                watch.hear_nothing(job)
-            if self._parallelism is not None and event.__class__ in FAULTS:
-                self._parallelism.fault(event)
-        self.scanning.go_on()
-        if self.session.is_doubtful and self._queue.link is Link.UP:
+                watch.on_timeout(job)
+            if self._parallelism is not None and event.__class__ in OVERLOAD_EVENTS:
+                self._parallelism.on_error(event)
+        self.scanning.advance()
+        if self.session.may_mismatch and self._queue.link is Link.UP:
             self._renew("a late response could be matched to the wrong request")
-        if not self._queue.link.is_kept:  # the link is lost: fail any reads that these events have queued
+        if (
+            not self._queue.link.keeps_requests
+        ):  # the link is lost: fail any reads that these events have queued
             self._fail_reads()
             return
         now_ns = self._clock.monotonic_ns()
@@ -236,7 +238,7 @@ class ModbusDriver:
 
     def link_down(self, reason: str) -> None:
         """Handle a closed connection: reconnect if the close was benign, otherwise mark the link as lost."""
-        self._queue.witness = None
+        self._queue.probe_device = None
         if self._queue.link is Link.STOPPING:
             self._queue.urgent.fail()
             self._fail_reads()
@@ -245,20 +247,20 @@ class ModbusDriver:
         if self._connections is not None:
             in_flight = self.session.in_flight
             is_busy = in_flight > 0 or bool(self._queue)
-            reopen = self._connections.closed(in_flight=in_flight, is_busy=is_busy)
+            reopen = self._connections.record_close(in_flight=in_flight, is_busy=is_busy)
         if reopen is None:
             if self._connections is not None and self._connections.is_unanswered:
                 reason = f"{reason} without a response; the device may accept only one client"
-                self.endpoint.blame(reason)
-            self._lose(reason)
+                self.endpoint.set_loss_reason(reason)
+            self._mark_link_lost(reason)
         else:
             self.endpoint.reopen(reopen)
 
-    def _lose(self, reason: str) -> None:
+    def _mark_link_lost(self, reason: str) -> None:
         """Mark the link as lost: fail all queued requests and report every point as bad."""
         self._queue.link = Link.LOST
         for scan in self.scanning.scans:
-            self.scanning.tell_lost(scan, reason)
+            self.scanning.report_lost(scan, reason)
         self._queue.urgent.fail()
         self._fail_reads()
 
@@ -268,11 +270,11 @@ class ModbusDriver:
             self._queue.fill(self._clock.monotonic_ns())
             self.endpoint.flush()
 
-    async def _ask_together(self, reads: Sequence[bytes]) -> Sequence[Reply]:
+    async def _send_concurrently(self, reads: Sequence[bytes]) -> Sequence[Reply]:
         """Send `reads` concurrently to the link's only device and return the replies."""
         now_ns = self._clock.monotonic_ns()
         unit = next(iter(self.units.values())).unit
-        futures = [self._queue.urgent.add(unit, pdu, now_ns + _TOGETHER_NS) for pdu in reads]
+        futures = [self._queue.urgent.add(unit, pdu, now_ns + _PARALLEL_PROBE_TIMEOUT_NS) for pdu in reads]
         self._queue.fill(now_ns)
         self.endpoint.flush()
         return [await future for future in futures]
@@ -288,18 +290,18 @@ class ModbusDriver:
     def _drop(self, job: ReadJob) -> None:
         """Discard a queued read whose scan has been aborted."""
         scan = job.scan
-        self.scanning.follow(scan, scan.skip(job, scan.aborted), self._clock.monotonic_ns())
-        self.scanning.go_on()
+        self.scanning.continue_scan(scan, scan.skip(job, scan.aborted), self._clock.monotonic_ns())
+        self.scanning.advance()
 
     def _fail_reads(self) -> None:
         now_ns = self._clock.monotonic_ns()
-        for job in self._queue.take_reads():
-            self.scanning.take(job, Lost(job, was_sent=False), now_ns)
-        self.scanning.go_on()
+        for job in self._queue.drain_reads():
+            self.scanning.handle_result(job, Lost(job, was_sent=False), now_ns)
+        self.scanning.advance()
 
     # Scans
 
-    def _on_alarm(self, now_ns: int) -> None:
+    def _on_timer(self, now_ns: int) -> None:
         try:
             self._tick(now_ns)
         except Exception as error:  # noqa: BLE001 - re-raised from `run`, where the supervisor sees it
@@ -309,27 +311,27 @@ class ModbusDriver:
         """Start due scans, heartbeats and retries of busy devices."""
         self._queue.on_deadline(now_ns)
         if self._watch is not None:
-            self._watch.look(now_ns)
+            self._watch.check(now_ns)
         self.scanning.start(self.scanning.schedule.due(now_ns), now_ns)
         if self._heartbeats:
-            self._beat(now_ns)
+            self._send_heartbeats(now_ns)
         self._queue.fill(now_ns)
         if self._queue.link is Link.UP or self._queue:
             self.endpoint.wake()
-        self._set_alarm()
+        self._set_timer()
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         deadline_ns, queue_ns = self.scanning.schedule.deadline_ns(), self._queue.deadline_ns()
         if queue_ns is not None and (deadline_ns is None or queue_ns < deadline_ns):
             deadline_ns = queue_ns
         for heartbeat in self._heartbeats:
             deadline_ns = heartbeat.due_ns if deadline_ns is None else min(deadline_ns, heartbeat.due_ns)
-        if self._alarm is not None:
-            self._alarm.set(deadline_ns)
+        if self._timer is not None:
+            self._timer.set(deadline_ns)
 
     # Heartbeats
 
-    def _beat(self, now_ns: int) -> None:
+    def _send_heartbeats(self, now_ns: int) -> None:
         for heartbeat in self._heartbeats:
             if now_ns < heartbeat.due_ns:
                 continue
@@ -337,11 +339,11 @@ class ModbusDriver:
             device = self.units.get(heartbeat.device)
             if self._queue.link is Link.LOST or (device is not None and device.health.is_left_alone(now_ns)):
                 continue
-            if self._queue.urgent.has_room():
+            if self._queue.urgent.has_capacity():
                 future = self._queue.urgent.add(heartbeat.unit, heartbeat.request(), heartbeat.due_ns)
-                future.add_done_callback(partial(_tell, heartbeat))
+                future.add_done_callback(partial(_report_heartbeat_result, heartbeat))
             else:
-                heartbeat.ended(f"the link's queue is full ({URGENT_MAX} requests)")
+                heartbeat.record_result(f"the link's queue is full ({URGENT_MAX} requests)")
 
     # Status and operator requests
 
@@ -378,14 +380,14 @@ class ModbusDriver:
         )
 
     def read_now(self, device: str) -> None:
-        """Read a device immediately; see `AskableDriver.read_now`."""
+        """Read a device immediately; see `OnDemandDriver.read_now`."""
         unit, now_ns = self.units[device], self._clock.monotonic_ns()
-        unit.link_back()
-        self.endpoint.hurry()
+        unit.on_reconnect()
+        self.endpoint.skip_backoff()
         self.scanning.read_now(unit.scans, now_ns)
         self._queue.fill(now_ns)
         self.endpoint.wake()
-        self._set_alarm()
+        self._set_timer()
 
     def offline_reason(self, device: str) -> str:
         """Return the reason why a device cannot be written to now, or "" if it can."""
@@ -397,7 +399,7 @@ class ModbusDriver:
         return ""
 
 
-def _tell(heartbeat: Heartbeat, future: asyncio.Future[Reply]) -> None:
+def _report_heartbeat_result(heartbeat: Heartbeat, future: asyncio.Future[Reply]) -> None:
     if not future.cancelled():
         event = future.result()
-        heartbeat.ended("" if isinstance(event, Answer) else meaning(event)[1])
+        heartbeat.record_result("" if isinstance(event, Response) else outcome_of(event)[1])

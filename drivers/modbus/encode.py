@@ -8,8 +8,8 @@ from fractions import Fraction
 from typing import Final
 
 from drivers.modbus import timestamps
-from drivers.modbus.field import SHAPES, Charset, DataType, Endian, Family, Field, Padding, through
-from drivers.modbus.scale import ScalePower, is_finite, shown
+from drivers.modbus.field import SHAPES, Charset, DataType, Endian, Family, Field, Padding, round_to_type
+from drivers.modbus.scale import ScalePower, format_number, is_finite
 from drivers.modbus.wire.pdu import pack_bits
 from gateway.core.point import Value
 
@@ -36,13 +36,13 @@ def encode(field: Field, value: Value, *, low: float | None = None, high: float 
         raise ValueError(f"found {value!r}, expected {_span_text(low, high)}")
     if family is Family.FLOAT:
         raw = _float_raw(field, number)
-        _refuse_sentinel(field, value, raw)
+        _reject_sentinel(field, value, raw)
         return _in_order(field, struct.pack(f">{SHAPES[field.type].code}", raw))
-    integer = _whole_raw(field, number)
+    integer = _integer_raw(field, number)
     if field.of_coils:
         return integer.to_bytes((field.length + 7) // 8, "little")
-    _refuse_sentinel(field, value, int(str(integer), 16) if family is Family.BCD else integer)
-    return _in_order(field, _whole_bytes(field, integer))
+    _reject_sentinel(field, value, int(str(integer), 16) if family is Family.BCD else integer)
+    return _in_order(field, _integer_bytes(field, integer))
 
 
 def wire_mask(field: Field) -> int:
@@ -69,11 +69,11 @@ def _as_number(value: Value) -> int | float:
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise ValueError(f"found {value!r}, expected a number")
     if not is_finite(value):
-        raise ValueError(f"found {shown(value)}, expected a finite number")
+        raise ValueError(f"found {format_number(value)}, expected a finite number")
     return value
 
 
-def _refuse_sentinel(field: Field, value: Value, raw: float) -> None:
+def _reject_sentinel(field: Field, value: Value, raw: float) -> None:
     if raw in field.sentinels():
         raise ValueError(f"found {value!r} (raw {raw!r}), expected a value that is not listed as invalid")
 
@@ -92,7 +92,7 @@ def _float_raw(field: Field, number: float) -> float:
         raw = float(number if field.scale is None else _raw(field, number))
     except OverflowError:
         raise ValueError(f"found {number!r}, expected a number that fits {field.type.value}") from None
-    return through(field.type, raw)
+    return round_to_type(field.type, raw)
 
 
 def _rounded_raw(field: Field, number: float) -> int:
@@ -103,7 +103,7 @@ def _rounded_raw(field: Field, number: float) -> int:
     return raw if exact >= 0 else -raw
 
 
-def _whole_raw(field: Field, number: float) -> int:
+def _integer_raw(field: Field, number: float) -> int:
     raw = number if field.scale is None and isinstance(number, int) else _rounded_raw(field, number)
     low, high = raw_span(field)
     if not low <= raw <= high:
@@ -122,7 +122,7 @@ def raw_span(field: Field) -> tuple[int, int]:
     return shape.low, shape.high
 
 
-def _whole_bytes(field: Field, raw: int) -> bytes:
+def _integer_bytes(field: Field, raw: int) -> bytes:
     """Encode a raw integer for the field, most significant byte first."""
     size = field.count * 2
     if field.type.family is Family.MOD10K:

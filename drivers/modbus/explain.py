@@ -1,6 +1,7 @@
 """Step-by-step traces of how registers become a tag's value and a value becomes requests.
 
-See `core/way.py`. Each step uses the production decoder on a field with only the rules up to that step.
+See `core/explain_steps.py`. Each step uses the production decoder on a field with only the rules up to that
+step.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import msgspec
 
 from drivers.modbus.address import Address
 from drivers.modbus.assemble import LinkParts, ScanParts, write_targets
-from drivers.modbus.cases import requests_of
+from drivers.modbus.cases import write_request_pdus
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.decode import compile_block
 from drivers.modbus.driver import ModbusDriver
@@ -19,19 +20,19 @@ from drivers.modbus.field import ORDERS, DataType, Field, Half
 from drivers.modbus.scale import AnyScale, Scale, ScalePower, ScaleTable
 from drivers.modbus.scan import BlockRead
 from drivers.modbus.tag import ModbusTag
-from drivers.modbus.wire.describe import request_words
+from drivers.modbus.wire.describe import describe_request
 from drivers.modbus.wire.pdu import FunctionCode, Table, pack_bits, unpack_bits
 from gateway.core.driver import CompiledLink, LinkDriver
+from gateway.core.explain_steps import Read, Step, StepValue
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import GOOD, Quality
-from gateway.core.way import Read, Shown, Step
 
 _ORDER_NAMES: Final = {order: name for name, order in ORDERS.items()}
 TIMES: Final = "\N{MULTIPLICATION SIGN}"
 _READS: Final = frozenset({FunctionCode.READ_COILS, FunctionCode.READ_HOLDING_REGISTERS})
 
 
-class _Place(msgspec.Struct, frozen=True):
+class _TagLocation(msgspec.Struct, frozen=True):
     """The location of one tag in its device."""
 
     part: ScanParts
@@ -49,25 +50,27 @@ class _Place(msgspec.Struct, frozen=True):
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
     """Trace the decoding of `data`, the registers or packed bits; see `Explainer.read_steps`."""
-    location = _place(parts, device, tag)
+    location = _locate(parts, device, tag)
     value_field = location.field
     if len(data) != location.size:
         extent_text = f"{value_field.extent} {'bits' if location.table.has_bits else 'registers'}"
         raise ValueError(
             f"found {len(data)} bytes, expected {location.size} for the {extent_text} of {device}/{tag}"
         )
-    steps = [Step(name=_items(location), how=_where(location), value=_hex(data))]
+    steps = [Step(name=_items(location), how=_describe_location(location), value=_hex(data))]
     if not location.table.has_bits:
-        raw = _decoded(location, _plain(value_field), data)[0]
-        steps.append(Step(name="raw", how=_type_words(value_field), value=_shown(raw)))
-    value, quality = _decoded(location, value_field, data)
+        raw = _decode_value(location, _raw_field(value_field), data)[0]
+        steps.append(Step(name="raw", how=_describe_type(value_field), value=_displayable(raw)))
+    value, quality = _decode_value(location, value_field, data)
     if value_field.scale is not None:
         scaled = value
         if value is None:
-            scaled = _decoded(
+            scaled = _decode_value(
                 location, msgspec.structs.replace(value_field, invalid=(), low=None, high=None), data
             )[0]
-        steps.append(Step(name="scale", how=_scale_words(value_field.scale, location), value=_shown(scaled)))
+        steps.append(
+            Step(name="scale", how=_describe_scale(value_field.scale, location), value=_displayable(scaled))
+        )
     if quality != GOOD and value_field.invalid:
         listed = ", ".join(_number(number) for number in value_field.invalid)
         steps.append(Step(name="invalid", how=f'the raw values {listed} mean "no value"'))
@@ -76,7 +79,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
 
 def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:
     """Return the tag's bytes from the last response, or None; see `Explainer.held`."""
-    location = _place(parts, device, tag)
+    location = _locate(parts, device, tag)
     assert isinstance(driver, ModbusDriver)
     owner = driver.units.get(device)
     for scan in owner.scans if owner is not None else ():
@@ -84,13 +87,13 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
             continue
         for read in scan.assembly.blocks:
             if location.column in read.columns and read.raw:
-                return _cut(read, location)
+                return _extract(read, location)
     return None
 
 
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:
     """Trace a write: the raw register value, then each request; see `Explainer.write_steps`."""
-    location = _place(parts, device, tag)
+    location = _locate(parts, device, tag)
     target = dict(write_targets(location.part)).get((device, tag))
     if target is None:
         raise ValueError(f"found no write: for {device}/{tag}, expected a writable tag")
@@ -104,16 +107,16 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
         return data[2 * (start - first) : 2 * (start - first + count)]
 
     steps: list[Step] = []
-    requests = requests_of(target, tag, value, data_of)
+    requests = write_request_pdus(target, tag, value, data_of)
     if target.by_power is None and not location.table.has_bits:
-        raw = _decoded(location, _plain(location.field), _stretched(location, target.encode(value)))[0]
-        description = _type_words(location.field)
+        raw = _decode_value(location, _raw_field(location.field), _padded(location, target.encode(value)))[0]
+        description = _describe_type(location.field)
         if location.field.scale is not None:
-            description = f"{_scale_words(location.field.scale, location)}, reversed; {description}"
-        steps.append(Step(name="raw", how=description, value=_shown(raw)))
+            description = f"{_describe_scale(location.field.scale, location)}, reversed; {description}"
+        steps.append(Step(name="raw", how=description, value=_displayable(raw)))
     for request in requests:
         name = "read first" if request[0] in _READS else "request"
-        description = f"function {request[0]:02d}: {request_words(request)}"
+        description = f"function {request[0]:02d}: {describe_request(request)}"
         steps.append(Step(name=name, how=description, value=_hex(request)))
     if target.verify_within_ns:
         description = f"until it matches the written value, at most {target.verify_within_ns / 1e9:g} s"
@@ -121,7 +124,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     return steps
 
 
-def _place(parts: CompiledLink, device: str, tag: str) -> _Place:
+def _locate(parts: CompiledLink, device: str, tag: str) -> _TagLocation:
     assert isinstance(parts, LinkParts)
     for part in parts.scans:
         column = part.layout.index.get(tag)
@@ -129,36 +132,36 @@ def _place(parts: CompiledLink, device: str, tag: str) -> _Place:
             model, owner = part.device.tags[tag].model, part.device.model
             assert isinstance(model, ModbusTag)
             assert isinstance(owner, ModbusDevice)
-            return _Place(part, column, part.fields[column], model.at.table, owner.unit)
+            return _TagLocation(part, column, part.fields[column], model.at.table, owner.unit)
     raise ValueError(f"found no tag {device}/{tag}, expected a tag of link {parts.link.name}")
 
 
-def _plain(value_field: Field) -> Field:
+def _raw_field(value_field: Field) -> Field:
     """Return a copy of the field without scaling, sentinels or range limits."""
     return msgspec.structs.replace(
         value_field, scale=None, invalid=(), low=None, high=None, empty_is_invalid=False
     )
 
 
-def _decoded(location: _Place, value_field: Field, data: bytes) -> tuple[Value, Quality]:
+def _decode_value(location: _TagLocation, value_field: Field, data: bytes) -> tuple[Value, Quality]:
     full_field = location.field
     decode = compile_block(
         [value_field], table=location.table, start=full_field.first, count=full_field.extent
     )
     is_single = value_field.type is DataType.FLOAT32 and value_field.scale is None
     read = BlockRead(block=None, pdu=b"", decode=decode, columns=(0,), singles=(0,) if is_single else ())
-    read.take(data)
+    read.decode_response(data)
     quality = read.quality
     return read.values[0], quality if isinstance(quality, int) else quality[0]
 
 
-def _stretched(location: _Place, data: bytes) -> bytes:
+def _padded(location: _TagLocation, data: bytes) -> bytes:
     """Pad the written bytes with zeros to the full range that is read for the tag."""
     before = 2 * (location.field.start - location.field.first)
     return (bytes(before) + data).ljust(location.size, b"\0")
 
 
-def _cut(read: BlockRead, location: _Place) -> bytes:
+def _extract(read: BlockRead, location: _TagLocation) -> bytes:
     offset, extent = location.field.first - read.block.start, location.field.extent
     if location.table.has_bits:
         return pack_bits(unpack_bits(read.raw, read.block.count)[offset : offset + extent])
@@ -168,19 +171,19 @@ def _cut(read: BlockRead, location: _Place) -> bytes:
 # Descriptions
 
 
-def _items(location: _Place) -> str:
+def _items(location: _TagLocation) -> str:
     noun = "bit" if location.table.has_bits else "register"
     return noun if location.field.extent == 1 else f"{noun}s"
 
 
-def _where(location: _Place) -> str:
+def _describe_location(location: _TagLocation) -> str:
     value_field = location.field
     first = Address(location.table, value_field.first)
     last = f" to {value_field.first + value_field.extent - 1}" if value_field.extent > 1 else ""
     return f"{first}{last} of unit {location.unit}"
 
 
-def _type_words(value_field: Field) -> str:
+def _describe_type(value_field: Field) -> str:
     terms = [value_field.type.value]
     if value_field.bit is not None:
         terms.append(f"bit {value_field.bit}")
@@ -195,7 +198,7 @@ def _type_words(value_field: Field) -> str:
     return " ".join(terms)
 
 
-def _scale_words(scale: AnyScale, location: _Place) -> str:
+def _describe_scale(scale: AnyScale, location: _TagLocation) -> str:
     if isinstance(scale, Scale):
         factor = f"{TIMES} {scale.numerator / scale.denominator:.7g}"
         shift = scale.shift / scale.denominator
@@ -214,5 +217,5 @@ def _hex(data: bytes) -> str:
     return data.hex(" ").upper()
 
 
-def _shown(value: Value) -> Shown:
+def _displayable(value: Value) -> StepValue:
     return _hex(value) if isinstance(value, bytes) else value

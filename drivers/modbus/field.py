@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from drivers.modbus.scale import AnyScale, ScalePower, is_finite, shown
+from drivers.modbus.scale import AnyScale, ScalePower, format_number, is_finite
 from gateway.core.point import ValueType
 
 # the write limit of one request, so that any readable string is also writable
@@ -98,28 +98,28 @@ class Shape(NamedTuple):
     high: int = 0
 
 
-def _signed(bits: int) -> tuple[int, int]:
+def _signed_range(bits: int) -> tuple[int, int]:
     return -(1 << (bits - 1)), (1 << (bits - 1)) - 1
 
 
-def _unsigned(bits: int) -> tuple[int, int]:
+def _unsigned_range(bits: int) -> tuple[int, int]:
     return 0, (1 << bits) - 1
 
 
 SHAPES: Final = {
     DataType.BOOL: Shape("H", 1, 0, 1),
-    DataType.INT8: Shape("b", 1, *_signed(8)),
-    DataType.UINT8: Shape("B", 1, *_unsigned(8)),
-    DataType.INT16: Shape("h", 1, *_signed(16)),
-    DataType.UINT16: Shape("H", 1, *_unsigned(16)),
-    DataType.INT24: Shape("I", 2, *_signed(24)),
-    DataType.UINT24: Shape("I", 2, *_unsigned(24)),
-    DataType.INT32: Shape("i", 2, *_signed(32)),
-    DataType.UINT32: Shape("I", 2, *_unsigned(32)),
-    DataType.INT48: Shape(None, 3, *_signed(48)),
-    DataType.UINT48: Shape(None, 3, *_unsigned(48)),
-    DataType.INT64: Shape("q", 4, *_signed(64)),
-    DataType.UINT64: Shape("Q", 4, *_unsigned(64)),
+    DataType.INT8: Shape("b", 1, *_signed_range(8)),
+    DataType.UINT8: Shape("B", 1, *_unsigned_range(8)),
+    DataType.INT16: Shape("h", 1, *_signed_range(16)),
+    DataType.UINT16: Shape("H", 1, *_unsigned_range(16)),
+    DataType.INT24: Shape("I", 2, *_signed_range(24)),
+    DataType.UINT24: Shape("I", 2, *_unsigned_range(24)),
+    DataType.INT32: Shape("i", 2, *_signed_range(32)),
+    DataType.UINT32: Shape("I", 2, *_unsigned_range(32)),
+    DataType.INT48: Shape(None, 3, *_signed_range(48)),
+    DataType.UINT48: Shape(None, 3, *_unsigned_range(48)),
+    DataType.INT64: Shape("q", 4, *_signed_range(64)),
+    DataType.UINT64: Shape("Q", 4, *_unsigned_range(64)),
     DataType.FLOAT16: Shape("e", 1),
     DataType.FLOAT32: Shape("f", 2),
     DataType.FLOAT64: Shape("d", 4),
@@ -129,7 +129,7 @@ SHAPES: Final = {
     DataType.MOD10K32: Shape(None, 2, -(10**8) + 1, 10**8 - 1),
     DataType.MOD10K48: Shape(None, 3, -(10**12) + 1, 10**12 - 1),
     DataType.MOD10K64: Shape(None, 4, -(10**16) + 1, 10**16 - 1),
-    DataType.UNIX32: Shape("I", 2, *_unsigned(32)),
+    DataType.UNIX32: Shape("I", 2, *_unsigned_range(32)),
     DataType.TI081: Shape(None, 4),
     DataType.YMDHMS: Shape(None, 6),
 }
@@ -249,14 +249,14 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     def __post_init__(self) -> None:
         """Reject invalid combinations of settings."""
-        self._check_place()
+        self._check_size_and_bits()
         if not self.type.is_number and (
             self.scale or self.invalid or self.low is not None or self.high is not None
         ):
             raise ValueError(f"scale, invalid or range with type {self.type.value}: expected on numbers only")
         for name, limit in (("low", self.low), ("high", self.high)):
             if limit is not None and not is_finite(limit):
-                raise ValueError(f"{name}: found {shown(limit)}, expected a finite number")
+                raise ValueError(f"{name}: found {format_number(limit)}, expected a finite number")
         if self.low is not None and self.high is not None and self.low > self.high:
             raise ValueError(f"range: found {self.low:g} to {self.high:g}, expected the lower end first")
         self.sentinels()
@@ -266,7 +266,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
                 f"one request of {EXTENT_MAX} registers"
             )
 
-    def _check_place(self) -> None:
+    def _check_size_and_bits(self) -> None:
         if self.bit is not None and (self.type is not DataType.BOOL or not 0 <= self.bit <= 15):
             raise ValueError(f"bit: found {self.bit} with type {self.type.value}, expected bool and 0..15")
         if self.type is DataType.STRING and not 1 <= self.length <= STRING_REGISTERS_MAX:
@@ -327,7 +327,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             return ValueType.BOOL
         if self.type.family in {Family.STRING, Family.TIME}:
             return ValueType.STRING
-        is_integer = not self.type.is_float and (self.scale is None or self.scale.is_whole)
+        is_integer = not self.type.is_float and (self.scale is None or self.scale.is_integral)
         return ValueType.INT if is_integer else ValueType.FLOAT
 
     def sentinels(self) -> tuple[float, ...]:
@@ -341,9 +341,10 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         if self.type.is_float:
             if isinstance(number, bool) or not is_finite(number):
                 raise ValueError(
-                    f"invalid: found {shown(number)}, expected a finite number (NaN is always invalid)"
+                    f"invalid: found {format_number(number)}, expected a finite number (NaN is always "
+                    "invalid)"
                 )
-            return through(self.type, float(number))
+            return round_to_type(self.type, float(number))
         shape = SHAPES[self.type]
         is_wrapped = self.type.family is Family.WHOLE  # 0x8000 for -32768
         low, limit = shape.low, shape.high
@@ -353,7 +354,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             limit = (1 << 16 * shape.registers) - 1
         if isinstance(number, bool) or not isinstance(number, int) or not low <= number <= limit:
             top = str(limit) if self.type.family is Family.MOD10K else f"0x{limit:x}"
-            raise ValueError(f"invalid: found {shown(number)}, expected an integer {low}..{top}")
+            raise ValueError(f"invalid: found {format_number(number)}, expected an integer {low}..{top}")
         return number - limit - 1 if is_wrapped and number > shape.high else number
 
 
@@ -362,7 +363,7 @@ def _width(shape: Shape) -> int:
     return (shape.high - shape.low).bit_length()
 
 
-def through(data_type: DataType, number: float) -> float:
+def round_to_type(data_type: DataType, number: float) -> float:
     """Round a number to the precision of a float type. Raises ValueError if it is too large."""
     code = f">{SHAPES[data_type].code}"
     try:

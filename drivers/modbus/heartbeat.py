@@ -18,7 +18,7 @@ _log = logging.getLogger("drivers.modbus")
 FROZEN: Final = q.UNCERTAIN | q.STALE
 
 
-class Counter:
+class WatchdogCounter:
     """Watches a device's counter. If it stops changing, the device's values are reported as stale."""
 
     def __init__(self, *, device: str, tag: str, within_ns: int) -> None:
@@ -27,22 +27,22 @@ class Counter:
         self._tag: Final = tag
         self._within_ns: Final = within_ns
         self._value: Value = None
-        self._moved_ns = -1  # monotonic time of the last change; -1 if not read yet
+        self._changed_ns = -1  # monotonic time of the last change; -1 if not read yet
 
-    def look(self, layout: Layout, values: tuple[Value, ...], now_ns: int) -> bool:
+    def check(self, layout: Layout, values: tuple[Value, ...], now_ns: int) -> bool:
         """Check the counter after a scan. Return whether it has just frozen or resumed."""
         column = layout.index.get(self._tag)
         if column is None:
             return False
         was_frozen = self.is_frozen
         value = values[column]
-        if value is not None and (value != self._value or self._moved_ns < 0):
+        if value is not None and (value != self._value or self._changed_ns < 0):
             has_changed = value != self._value
-            self._value, self._moved_ns = value, now_ns
+            self._value, self._changed_ns = value, now_ns
             if self.is_frozen and has_changed:
                 self.is_frozen = False
                 _log.info("device counter is changing again", extra=self._names)
-        elif not self.is_frozen and self._moved_ns >= 0 and now_ns - self._moved_ns >= self._within_ns:
+        elif not self.is_frozen and self._changed_ns >= 0 and now_ns - self._changed_ns >= self._within_ns:
             self.is_frozen = True
             _log.warning(
                 "device responds but its counter has stopped; its values are stale",
@@ -52,7 +52,7 @@ class Counter:
 
     def lost(self) -> None:
         """Reset the timer because the device is unresponsive. Timing restarts when it responds again."""
-        self._moved_ns = -1
+        self._changed_ns = -1
 
     @property
     def reason(self) -> str:
@@ -108,7 +108,7 @@ class Heartbeat:
         self._value = self._first if self._value >= self._last else self._value + 1
         return pdu.write_single_register(self._start, self._value)
 
-    def ended(self, error: str) -> None:
+    def record_result(self, error: str) -> None:
         """Record the result of a write; `error` is empty on success. Only failure and recovery are logged."""
         if bool(error) is self._is_failing:
             return

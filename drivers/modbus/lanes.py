@@ -42,7 +42,7 @@ def _lanes(count: int, lane_bytes: int) -> Lanes:
     return Lanes(count, lane_bytes)
 
 
-def lanes_of(fields: Sequence[Field], *, start: int) -> Lanes | None:
+def build_lanes(fields: Sequence[Field], *, start: int) -> Lanes | None:
     """Return `Lanes` for the fields, or None unless they are contiguous, equally sized integers.
 
     Raw bytes and decoded values must also correspond one to one.
@@ -50,13 +50,13 @@ def lanes_of(fields: Sequence[Field], *, start: int) -> Lanes | None:
     lane_bytes = _BYTES.get(fields[0].type, 0) if fields else 0
     address = start
     for field in fields:
-        is_one_to_one = field.bits is None and _keeps_apart(field.scale)
+        is_one_to_one = field.bits is None and _is_injective(field.scale)
         if _BYTES.get(field.type) != lane_bytes or field.start != address or not is_one_to_one:
             return None
         address += lane_bytes // 2
     return _lanes(len(fields), lane_bytes) if fields else None
 
 
-def _keeps_apart(scale: AnyScale | None) -> bool:
+def _is_injective(scale: AnyScale | None) -> bool:
     """Return whether distinct raw values always scale to distinct floats. A huge offset prevents this."""
     return scale is None or (isinstance(scale, Scale) and abs(scale.shift) < abs(scale.numerator) << 50)

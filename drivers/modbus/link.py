@@ -9,11 +9,11 @@ from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo, With
 
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from gateway.config.certificate_keys import certificate_files, pair_problems
-from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, wire_of
+from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
 from gateway.config.model import defaults
 from gateway.config.models import Link
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import Duration, FileRef, HostPort, Text, duration_text, fault, host_port
 from gateway.core.errors import Problem
 
@@ -23,17 +23,17 @@ TransportName = Literal["tcp", "tls", "udp", "rtu", "ascii", "rtu_over_tcp", "as
 
 SERIAL: Final = frozenset({"rtu", "ascii"})
 # no transaction identifiers, so one request at a time
-LINES: Final = SERIAL | {"rtu_over_tcp", "ascii_over_tcp"}
+SERIAL_FRAMING: Final = SERIAL | {"rtu_over_tcp", "ascii_over_tcp"}
 NETWORK: Final = frozenset({"tcp", "tls", "udp", "rtu_over_tcp", "ascii_over_tcp"})
 KEYS: Final = {
     "host": NETWORK,
     "port": SERIAL,
     "serial": SERIAL,
     "rs485": SERIAL,
-    "echo": LINES,
-    "turnaround": LINES,
-    "max_in_flight": NETWORK - LINES,
-    "ignore_transaction_id": NETWORK - LINES,
+    "echo": SERIAL_FRAMING,
+    "turnaround": SERIAL_FRAMING,
+    "max_in_flight": NETWORK - SERIAL_FRAMING,
+    "ignore_transaction_id": NETWORK - SERIAL_FRAMING,
     "socket": NETWORK,
     "ca": frozenset({"tls"}),
     "cert": frozenset({"tls"}),
@@ -46,17 +46,17 @@ AUTO: Final = 0
 """The internal value of `max_in_flight: auto`."""
 
 
-def _requests_at_once(value: object) -> int:
+def _max_in_flight(value: object) -> int:
     if value == "auto":
         return AUTO
     if type(value) is int and 1 <= value <= IN_FLIGHT_MAX:
         return value
-    raise fault(shown(value), f"a number from 1 to {IN_FLIGHT_MAX}, or auto")
+    raise fault(format_value(value), f"a number from 1 to {IN_FLIGHT_MAX}, or auto")
 
 
-RequestsAtOnce = Annotated[
+MaxInFlight = Annotated[
     int,
-    PlainValidator(_requests_at_once),
+    PlainValidator(_max_in_flight),
     WithJsonSchema(
         {"anyOf": [{"type": "integer", "minimum": 1, "maximum": IN_FLIGHT_MAX}, {"const": "auto"}]}
     ),
@@ -76,7 +76,7 @@ def _host(value: object, info: ValidationInfo) -> HostPort | None:
     return address
 
 
-def _needed_on_a_line(value: object, info: ValidationInfo) -> object:
+def _required_for_serial(value: object, info: ValidationInfo) -> object:
     if value is None and info.data.get("transport") in SERIAL:
         key = str(info.field_name)
         raise fault(f"no '{key}'", f"{key}: {PORT_EXPECTED if key == 'port' else LINE_EXPECTED}")
@@ -101,12 +101,12 @@ class ModbusLink(Link):
         description=f"Address and port of the server. The default port is {PORT}, or {PORT_TLS} with tls. "
         "Put an IPv6 address in brackets. Not with rtu and ascii.",
     )
-    port: Annotated[Port | None, AfterValidator(_needed_on_a_line)] = Field(
+    port: Annotated[Port | None, AfterValidator(_required_for_serial)] = Field(
         None,
         validate_default=True,
         description="Serial port, preferably as /dev/serial/by-id/…. Only with rtu and ascii.",
     )
-    serial: Annotated[Line | None, AfterValidator(_needed_on_a_line)] = Field(
+    serial: Annotated[Line | None, AfterValidator(_required_for_serial)] = Field(
         None,
         validate_default=True,
         description="Baud rate, data bits, parity, stop bits: `19200-8E1`. Only with rtu and ascii.",
@@ -160,7 +160,7 @@ class ModbusLink(Link):
     attempts: int = Field(
         3, ge=1, le=10, description="Number of attempts for a read before its values become bad."
     )
-    max_in_flight: RequestsAtOnce = Field(
+    max_in_flight: MaxInFlight = Field(
         1,
         description="Maximum number of requests in flight, up to 16. Only with tcp, tls and udp. auto: the "
         "gateway determines the best number, if the link has only one unit.",
@@ -199,7 +199,7 @@ class ModbusLink(Link):
 
     def wire(self) -> str | None:
         if self.port is not None:
-            return wire_of(self.port)
+            return canonical_port(self.port)
         if self.host is None:
             return None
         further = f" socket {self.socket}" if self.socket > 1 else ""
@@ -215,7 +215,7 @@ class ModbusLink(Link):
         return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
-        yield from self._misplaced()
+        yield from self._inapplicable_keys()
         yield from self._line_problems()
         yield from pair_problems(self)
         if self.ignore_transaction_id and self.max_in_flight != 1:
@@ -230,11 +230,11 @@ class ModbusLink(Link):
             yield Problem(("min_timeout",), description, f"at most {duration_text(self.timeout_ns)}")
         yield from self.reconnect.problems()
 
-    def _misplaced(self) -> Iterable[Problem]:
+    def _inapplicable_keys(self) -> Iterable[Problem]:
         for key, transports in KEYS.items():
             if self.transport in transports or _ALIASES.get(key, key) not in self.model_fields_set:
                 continue
-            expected = f"no {key}: it applies only to {one_of(_in_order(transports))}"
+            expected = f"no {key}: it applies only to {format_choices(_in_order(transports))}"
             if key == "max_in_flight" and self.max_in_flight == 1:
                 continue
             if key == "max_in_flight":

@@ -74,7 +74,7 @@ class OneShotClient:
         self._clock: Final = clock
         self._opener: Final = make_opener(link, clock, tls)
         self._pump: Pump | None = None
-        self._answers: list[asyncio.Future[Event]] = []  # futures of the requests in flight
+        self._futures: list[asyncio.Future[Event]] = []  # futures of the requests in flight
 
     @property
     def address(self) -> str:
@@ -108,7 +108,7 @@ class OneShotClient:
         pump, self._pump = self._pump, None
         await close_once(self._opener, pump)
 
-    async def ask(self, unit: int, pdu: bytes, *, timeout_ns: int) -> Exchange:
+    async def request(self, unit: int, pdu: bytes, *, timeout_ns: int) -> Exchange:
         """Send one request and wait for its result, reconnecting first if the link was lost.
 
         Raises `LinkError` if reconnecting fails, and `LocalProtocolError` for an invalid PDU.
@@ -116,19 +116,19 @@ class OneShotClient:
         session, clock = self.session, self._clock
         session.sent_bytes = session.received_bytes = b""
         began_ns = clock.monotonic_ns()
-        (event,) = await self.ask_together(unit, [pdu], timeout_ns=timeout_ns)
+        (event,) = await self.request_concurrently(unit, [pdu], timeout_ns=timeout_ns)
         took_ns = clock.monotonic_ns() - began_ns
         return Exchange(
             event=event, sent=session.sent_bytes, received=session.received_bytes, took_ns=took_ns
         )
 
-    async def ask_together(self, unit: int, pdus: Sequence[bytes], *, timeout_ns: int) -> list[Event]:
+    async def request_concurrently(self, unit: int, pdus: Sequence[bytes], *, timeout_ns: int) -> list[Event]:
         """Like `ask`, but send all PDUs before awaiting a response.
 
         Several PDUs need transaction identifiers.
         """
         session = self.session.inner
-        if session.is_doubtful:
+        if session.may_mismatch:
             await self.close()
         if self._pump is None or self._pump.lost.done():
             await self.open()
@@ -137,14 +137,14 @@ class OneShotClient:
         if isinstance(session, ClientSession):
             session.in_flight_max = len(pdus)
         loop, now_ns = asyncio.get_running_loop(), self._clock.monotonic_ns()
-        self._answers = [loop.create_future() for _ in pdus]
-        for pdu, future in zip(pdus, self._answers, strict=True):
+        self._futures = [loop.create_future() for _ in pdus]
+        for pdu, future in zip(pdus, self._futures, strict=True):
             session.request(unit, pdu, token=future, timeout_ns=timeout_ns, now_ns=now_ns)
         pump.flush()
         try:
-            events = [await future for future in self._answers]
+            events = [await future for future in self._futures]
         finally:
-            self._answers = []
+            self._futures = []
         if pump.error is not None:
             raise pump.error
         return events
@@ -157,7 +157,7 @@ class OneShotClient:
     def link_events(self, events: list[Any]) -> None:
         """Complete the futures of the requests in flight."""
         for event in events:
-            for future in self._answers:
+            for future in self._futures:
                 if event.token is future:
                     with contextlib.suppress(asyncio.InvalidStateError):
                         future.set_result(event)

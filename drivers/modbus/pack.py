@@ -27,10 +27,10 @@ def compile_pack(field: Field) -> Pack:
     size = field.count * 2
     if field.count == 1 or word is byte:
         endian = "<" if byte is Endian.LITTLE else ">"
-        return _straight(struct.Struct(endian + shape.code).pack, field)
+        return _with_fallback(struct.Struct(endian + shape.code).pack, field)
     # CDAB is DCBA with the bytes of each word swapped, BADC is ABCD with them swapped.
     pack = struct.Struct((">" if word is Endian.BIG else "<") + shape.code).pack
-    return _straight(_swapped(pack, size), field)
+    return _with_fallback(_with_byte_swap(pack, size), field)
 
 
 def _is_exact(shape: Shape) -> bool:
@@ -40,7 +40,7 @@ def _is_exact(shape: Shape) -> bool:
     return shape.code in "efd" or shape.high - shape.low == (1 << bits) - 1
 
 
-def _straight(pack: Callable[[Value], bytes], field: Field) -> Pack:
+def _with_fallback(pack: Callable[[Value], bytes], field: Field) -> Pack:
     accepted = (int, float) if field.type.is_float else (int,)
 
     def straight(value: Value) -> bytes:
@@ -54,7 +54,7 @@ def _straight(pack: Callable[[Value], bytes], field: Field) -> Pack:
     return straight
 
 
-def _swapped(pack: Callable[[Value], bytes], size: int) -> Callable[[Value], bytes]:
+def _with_byte_swap(pack: Callable[[Value], bytes], size: int) -> Callable[[Value], bytes]:
     def swapped(value: Value) -> bytes:
         data = pack(value)
         out = bytearray(size)

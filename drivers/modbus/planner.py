@@ -22,7 +22,7 @@ from drivers.modbus.wire.pdu import ADDRESS_COUNT, READ_BITS_MAX, READ_REGISTERS
 MAX_HOLE_DEFAULT: Final = 8  # unused registers or bits that may be read between two values
 PROBE_INTERVAL_NS: Final = 3600 * 10**9  # interval between retries of rejected addresses
 _READ_REQUEST_SIZE: Final = mbap.HEADER_SIZE + 5  # bytes
-_READ_ANSWER_SIZE: Final = mbap.HEADER_SIZE + 2  # bytes without the data
+_READ_RESPONSE_SIZE: Final = mbap.HEADER_SIZE + 2  # bytes without the data
 
 
 class Span(msgspec.Struct, frozen=True):
@@ -42,7 +42,7 @@ class Span(msgspec.Struct, frozen=True):
         return str(first) if self.count == 1 else f"{first}..{self.end - 1}"
 
 
-class WantedValue(msgspec.Struct, frozen=True):
+class RequestedValue(msgspec.Struct, frozen=True):
     """One value to read. `column` is the caller's index for it and `count` its size in registers or bits."""
 
     column: int
@@ -121,7 +121,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         """Whether successful reads must be reported to `accepted`. If false, the calls can be skipped."""
         return bool(self._splits or self.probes)
 
-    def refused(self, block: Block) -> Plan:
+    def after_rejection(self, block: Block) -> Plan:
         """Return the plan after the device rejected a block with "illegal data address".
 
         If the block is a single atom, that atom is marked as dead. Otherwise the block is read in two halves
@@ -134,7 +134,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         splits = tuple(split for split in self._splits if block not in {split.left, split.right})
         atoms = self._atoms_of(block)
         if len(atoms) > 1:
-            left, right = (_block_of(half) for half in (atoms[: len(atoms) // 2], atoms[len(atoms) // 2 :]))
+            left, right = (
+                _build_block(half) for half in (atoms[: len(atoms) // 2], atoms[len(atoms) // 2 :])
+            )
             position = self.blocks.index(block)
             blocks = (*self.blocks[:position], left, right, *self.blocks[position + 1 :])
             return self._after(blocks=blocks, splits=(*splits, _Split(left, right)))
@@ -142,7 +144,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         blocks = tuple(other for other in self.blocks if other != block)
         return self._after(blocks=blocks, splits=splits, dead=dead)
 
-    def narrower(self, block: Block) -> tuple[Block, ...]:
+    def halves_of(self, block: Block) -> tuple[Block, ...]:
         """Return the halves of a rejected block, or an empty tuple if it cannot be split further.
 
         The block need not be in the plan any more. Fields already known to be rejected are omitted.
@@ -152,9 +154,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         if len(atoms) == 1 or not alive:
             return ()
         middle = len(alive) // 2
-        return tuple(_block_of(half) for half in (alive[:middle], alive[middle:]) if half)
+        return tuple(_build_block(half) for half in (alive[:middle], alive[middle:]) if half)
 
-    def accepted(self, block: Block) -> Plan:
+    def after_success(self, block: Block) -> Plan:
         """Return the plan after a block was read successfully."""
         if block in self.probes:
             atoms = self._atoms_of(block)
@@ -192,7 +194,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         Used after a reconnect and when `probe_due`: the device may have been replaced, or the rejection may
         have been temporary.
         """
-        probes = tuple(_block_of((atom,)) for atom in sorted(self._dead))
+        probes = tuple(_build_block((atom,)) for atom in sorted(self._dead))
         return self._after(probes=probes, probed_ns=now_ns, cuts=frozenset(), splits=())
 
     def _atoms_of(self, block: Block) -> tuple[_Atom, ...]:
@@ -216,7 +218,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         holes = tuple(Span(atom.table, atom.start, atom.end - atom.start) for atom in sorted(dead))
         if not splits:
             alive = [atom for atom in self._atoms if atom not in dead]
-            blocks = _lay(alive, self._options, holes=holes, cuts=cuts)
+            blocks = _pack_blocks(alive, self._options, holes=holes, cuts=cuts)
         return Plan(
             blocks=self.blocks if blocks is None else blocks,
             probes=self.probes if probes is None else probes,
@@ -246,7 +248,7 @@ def cost(blocks: Iterable[Block]) -> Cost:
     requests = registers = bits = response_bytes = 0
     for block in blocks:
         requests += 1
-        response_bytes += _READ_ANSWER_SIZE
+        response_bytes += _READ_RESPONSE_SIZE
         if block.table.has_bits:
             bits += block.count
             response_bytes += (block.count + 7) // 8
@@ -256,7 +258,7 @@ def cost(blocks: Iterable[Block]) -> Cost:
     return Cost(requests, registers, bits, requests * _READ_REQUEST_SIZE, response_bytes)
 
 
-def make_plan(fields: Sequence[WantedValue], options: Options, *, now_ns: int = 0) -> Plan:
+def make_plan(fields: Sequence[RequestedValue], options: Options, *, now_ns: int = 0) -> Plan:
     """Plan the fewest blocks that read all fields.
 
     Raises ValueError with a user-facing message if a limit is out of range, if a field is beyond the end of
@@ -266,7 +268,7 @@ def make_plan(fields: Sequence[WantedValue], options: Options, *, now_ns: int = 
     atoms = tuple(sorted(_atoms(fields)))
     for atom in atoms:
         _check_atom(atom, options)
-    blocks = _lay(atoms, options, holes=(), cuts=frozenset())
+    blocks = _pack_blocks(atoms, options, holes=(), cuts=frozenset())
     return Plan(
         blocks=blocks,
         probes=(),
@@ -291,10 +293,10 @@ def _check_options(options: Options) -> None:
             raise ValueError(f"{name}: found {value}, expected {low}..{high}")
 
 
-def _atoms(fields: Sequence[WantedValue]) -> list[_Atom]:
+def _atoms(fields: Sequence[RequestedValue]) -> list[_Atom]:
     """Build atoms by merging fields that have the same address range or belong to the same group."""
     columns_by_range: dict[tuple[Table, int, int], list[int]] = {}
-    groups: dict[str, list[WantedValue]] = {}
+    groups: dict[str, list[RequestedValue]] = {}
     for field in fields:
         if field.group is None:
             columns_by_range.setdefault((field.table, field.start, field.start + field.count), []).append(
@@ -341,7 +343,7 @@ def _overlaps(span: Span, table: Table, start: int, end: int) -> bool:
     return span.table == table and span.start < end and start < span.end
 
 
-def _lay(
+def _pack_blocks(
     atoms: Sequence[_Atom], options: Options, *, holes: Sequence[Span], cuts: frozenset[tuple[int, int, int]]
 ) -> tuple[Block, ...]:
     """Pack atoms into blocks greedily from the lowest address, making each block as long as allowed.
@@ -365,10 +367,10 @@ def _lay(
             end = max(end, next_end)
         else:
             if run:
-                blocks.append(_block_of(run))
+                blocks.append(_build_block(run))
             run, end = next_run, next_end
     if run:
-        blocks.append(_block_of(run))
+        blocks.append(_build_block(run))
     return tuple(blocks)
 
 
@@ -390,7 +392,7 @@ def _runs(
 
 
 def _parts(run: list[_Atom], options: Options) -> list[list[_Atom]]:
-    return [run] if _block_of(run).count <= options.read_max(run[0].table) else [[atom] for atom in run]
+    return [run] if _build_block(run).count <= options.read_max(run[0].table) else [[atom] for atom in run]
 
 
 def _may_join(
@@ -408,7 +410,7 @@ def _may_join(
     )
 
 
-def _block_of(atoms: Sequence[_Atom]) -> Block:
+def _build_block(atoms: Sequence[_Atom]) -> Block:
     start = atoms[0].start
     end = max(atom.end for atom in atoms)
     columns = tuple(column for atom in atoms for column in atom.columns)

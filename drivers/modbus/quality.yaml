@@ -52,9 +52,9 @@ maps:
 reading:
   few requests, holes allowed or forbidden: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
   values and atomic groups are never split: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
-  refused addresses are found, remembered, and tried again later: {status: done, proof: [tests/drivers/modbus/test_scan.py, tests/drivers/modbus/test_driver_refusals.py]}
-  requests become shorter if a device refuses their length: {status: done, proof: [tests/drivers/modbus/test_driver_refusals.py]}
-  a quality for each exception: {status: done, proof: [tests/drivers/modbus/test_driver_refusals.py]}
+  refused addresses are found, remembered, and tried again later: {status: done, proof: [tests/drivers/modbus/test_scan.py, tests/drivers/modbus/test_driver_rejections.py]}
+  requests become shorter if a device refuses their length: {status: done, proof: [tests/drivers/modbus/test_driver_rejections.py]}
+  a quality for each exception: {status: done, proof: [tests/drivers/modbus/test_driver_rejections.py]}
   one connection to a host, more only if configured: {status: done, proof: [tests/config/test_cases_config.py, tests/drivers/modbus/test_transport.py]}
   several requests in flight: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
   "`max_in_flight: auto`": {status: done, how: "with simulated devices that accept some requests at once, refuse them, or mix up their answers; no real device was tested", proof: [tests/drivers/modbus/test_parallel.py]}

@@ -28,10 +28,10 @@ from gateway.core.quality import (
     worst,
 )
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 _PAGE_SHIFT: Final = 7  # pages of 128 items, so that a request checks only a few
-_SHOWN: Final = 1  # state of an item with data; higher states are shifted exception codes
+_HAS_DATA: Final = 1  # state of an item with data; higher states are shifted exception codes
 _CODE_SHIFT: Final = 1
 
 
@@ -67,15 +67,17 @@ class Write(NamedTuple):
 
 
 class _Item:
-    __slots__ = ("code", "is_now", "mask", "pack", "served", "shown")
+    __slots__ = ("code", "exposed", "is_current", "mask", "pack", "served")
 
     def __init__(self, served: Served) -> None:
         self.served = served
         self.pack: Pack = compile_pack(served.field)
         self.mask = wire_mask(served.field)
         self.code = ExceptionCode.SERVER_DEVICE_FAILURE << _CODE_SHIFT  # no value has been read yet
-        self.shown = b""
-        self.is_now = False  # whether the exposed bytes are the current value, not a held value or sentinel
+        self.exposed = b""
+        self.is_current = (
+            False  # whether the exposed bytes are the current value, not a held value or sentinel
+        )
 
 
 class _Group:
@@ -126,8 +128,8 @@ class RegisterMap:
         self._pages: dict[int, list[_Group]] = {}
         if fills_gaps and items:
             first = items[0].served.start
-            self._states[first:] = bytes((_SHOWN,)) * (self._size - first)
-        self._lay()
+            self._states[first:] = bytes((_HAS_DATA,)) * (self._size - first)
+        self._build_index()
 
     def __len__(self) -> int:
         """Return the number of points in the map."""
@@ -137,7 +139,7 @@ class RegisterMap:
         """Return the served points in address order."""
         return [item.served for item in self._items]
 
-    def _lay(self) -> None:
+    def _build_index(self) -> None:
         groups: dict[Layout, _Group] = {}
         for item in self._items:
             served = item.served
@@ -149,7 +151,7 @@ class RegisterMap:
             self._mark(item)
             addresses = [served.start, served.end - 1]
             if served.quality_at is not None:
-                self._states[served.quality_at] = _SHOWN
+                self._states[served.quality_at] = _HAS_DATA
                 addresses.append(served.quality_at)
             for page in {address >> _PAGE_SHIFT for address in addresses}:
                 of_page = self._pages.setdefault(page, [])
@@ -159,21 +161,21 @@ class RegisterMap:
     # Reading
 
     def read(
-        self, start: int, count: int, get_snapshot: Look, now_ns: int
+        self, start: int, count: int, get_snapshot: SnapshotGetter, now_ns: int
     ) -> bytes | bytearray | ExceptionCode:
         """Return the current data, two bytes per register or one (0 or 1) per coil, or an exception code."""
         end = start + count
         if end > self._size:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        self._look(start, end, get_snapshot, now_ns)
-        if self._states.count(_SHOWN, start, end) != count:
+        self._refresh_range(start, end, get_snapshot, now_ns)
+        if self._states.count(_HAS_DATA, start, end) != count:
             states = self._states[start:end]
             if not min(states):
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
             return ExceptionCode(max(states) >> _CODE_SHIFT)
         return self._data[start * self._width : end * self._width]
 
-    def _look(self, start: int, end: int, get_snapshot: Look, now_ns: int) -> None:
+    def _refresh_range(self, start: int, end: int, get_snapshot: SnapshotGetter, now_ns: int) -> None:
         for page in range(start >> _PAGE_SHIFT, (end - 1 >> _PAGE_SHIFT) + 1):
             for group in self._pages.get(page, ()):
                 snapshot = get_snapshot(group.layout)
@@ -192,24 +194,24 @@ class RegisterMap:
             now = quality[column] if isinstance(quality, tuple) else quality
             previous = quality_before[column] if isinstance(quality_before, tuple) else quality_before
             if is_new or now != previous or value is not before[column]:
-                self._show(item, value, worst(now, UNCERTAIN | STALE) if is_old else now)
+                self._expose(item, value, worst(now, UNCERTAIN | STALE) if is_old else now)
         group.change, group.values, group.quality = snapshot.change, values, quality
 
-    def _show(self, item: _Item, value: Value, quality: Quality) -> None:
+    def _expose(self, item: _Item, value: Value, quality: Quality) -> None:
         served = item.served
         # Without a quality register a stale value would look fresh, so treat it as bad.
         is_unmarked = quality & STALE and served.quality_at is None
         if quality & BAD or value is None or is_unmarked:
-            self._show_bad(item, quality)
+            self._expose_bad(item, quality)
         else:
             try:
                 data = item.pack(value)
             except ValueError:  # the value does not fit: report it as bad rather than expose a wrong number
-                self._show_bad(item, BAD)
+                self._expose_bad(item, BAD)
                 quality = BAD
             else:
-                item.code = _SHOWN
-                item.is_now = not quality & STALE
+                item.code = _HAS_DATA
+                item.is_current = not quality & STALE
                 self._put(item, data)
         self._mark(item)
         if served.quality_at is not None:
@@ -217,13 +219,13 @@ class RegisterMap:
             at = served.quality_at * 2
             self._data[at : at + 2] = bytes((0, level))
 
-    def _show_bad(self, item: _Item, quality: Quality) -> None:
+    def _expose_bad(self, item: _Item, quality: Quality) -> None:
         served = item.served
-        item.is_now = False
-        if served.holds and item.shown:
-            item.code = _SHOWN
+        item.is_current = False
+        if served.holds and item.exposed:
+            item.code = _HAS_DATA
         elif served.sentinel is not None:
-            item.code = _SHOWN
+            item.code = _HAS_DATA
             self._put(item, served.sentinel)
         else:
             is_unreachable = quality & (COMM_LOST | NOT_YET_READ | STALE)
@@ -235,7 +237,7 @@ class RegisterMap:
             item.code = code << _CODE_SHIFT
 
     def _put(self, item: _Item, data: bytes) -> None:
-        item.shown = data
+        item.exposed = data
         served = item.served
         if self._table.has_bits:
             bits = int.from_bytes(data, "little")
@@ -264,7 +266,7 @@ class RegisterMap:
         start: int,
         data: bytes,
         decode: Callable[[Served, bytes], Value],
-        get_snapshot: Look,
+        get_snapshot: SnapshotGetter,
         now_ns: int,
     ) -> list[Write] | ExceptionCode:
         """Convert a client's write to point writes, or return an exception code. `data` is in `read` format.
@@ -274,7 +276,7 @@ class RegisterMap:
         reads, modifies and writes back a block cannot turn it into a real value.
         """
         end = start + len(data) // self._width
-        self._look(start, min(end, self._size), get_snapshot, now_ns)
+        self._refresh_range(start, min(end, self._size), get_snapshot, now_ns)
         point_writes: list[Write] = []
         covered = start
         for item in self._items:
@@ -287,7 +289,7 @@ class RegisterMap:
             item_data = data[(served.start - start) * self._width : (served.end - start) * self._width]
             if item.mask:
                 word = int.from_bytes(item_data, "big") & item.mask
-                if item.is_now and word == int.from_bytes(item.shown, "big"):
+                if item.is_current and word == int.from_bytes(item.exposed, "big"):
                     continue
                 item_data = word.to_bytes(2, "big")
             value = None if item_data == served.sentinel else decode(served, item_data)

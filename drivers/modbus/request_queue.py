@@ -15,7 +15,7 @@ from drivers.modbus.transport import AnySession
 from gateway.core.bounded import Level
 from gateway.core.ports import Sink
 
-HURRIED_WAIT_NS: Final = 2_000_000  # how long a continuous scan yields to a command before checking again
+YIELD_TO_COMMAND_NS: Final = 2_000_000  # how long a continuous scan yields to a command before checking again
 
 
 class Link(enum.Enum):
@@ -27,7 +27,7 @@ class Link(enum.Enum):
     STOPPING = "stopping"  # closed by the gateway, which implies nothing about the devices
 
     def __init__(self, value: str) -> None:
-        self.is_kept: Final = value in {"up", "between"}
+        self.keeps_requests: Final = value in {"up", "between"}
         """Whether queued requests will still be sent in this state."""
 
 
@@ -54,11 +54,11 @@ class RequestQueue:
         self.link = Link.LOST
         self.urgent: Final = CommandRequests()
         self.inquiries: Final[deque[IdentityInquiry]] = deque()  # at most one for each device
-        self.witness: Device | None = None  # device to query next, to test whether the connection works
+        self.probe_device: Device | None = None  # device to query next, to test whether the connection works
         self.not_before_ns = 0  # end of the gap after the last response, or of the pause after connecting
         self._reads: deque[ReadJob] = deque()
         # delayed retries; sorted, because all have the same delay
-        self._later: deque[tuple[int, ReadJob]] = deque()
+        self._delayed: deque[tuple[int, ReadJob]] = deque()
         self.are_reads_held = False  # pauses scans, but not commands, during a parallelism probe
         self._is_gap_awaited = False
         self._resume_ns = 0  # when to resume continuous reads that yielded to a command; 0: none are waiting
@@ -73,11 +73,11 @@ class RequestQueue:
 
     def __bool__(self) -> bool:
         """Return whether any request is waiting to be sent."""
-        return bool(self._reads or self.urgent or self.inquiries or self.witness)
+        return bool(self._reads or self.urgent or self.inquiries or self.probe_device)
 
     def levels(self) -> tuple[Level, ...]:
         """Return the depths and limits of the read, command and in-flight queues."""
-        reads = len(self._reads) + len(self._later) + len(self.inquiries)
+        reads = len(self._reads) + len(self._delayed) + len(self.inquiries)
         return (
             READS.at(reads, self._reads_max),
             self.urgent.level(),
@@ -94,28 +94,28 @@ class RequestQueue:
 
     def put_later(self, jobs: Iterable[ReadJob], at_ns: int) -> None:
         """Queue jobs for a retry at `at_ns`, to give a busy device time."""
-        self._later.extend([(at_ns, job) for job in jobs])
+        self._delayed.extend([(at_ns, job) for job in jobs])
 
-    def take_reads(self) -> list[ReadJob]:
+    def drain_reads(self) -> list[ReadJob]:
         """Remove and return all queued reads, and discard identification requests.
 
         Used when the link is lost.
         """
         self.inquiries.clear()
-        waiting = [*self._reads, *(job for _due, job in self._later)]
+        waiting = [*self._reads, *(job for _due, job in self._delayed)]
         self._reads.clear()
-        self._later.clear()
+        self._delayed.clear()
         return waiting
 
     def on_deadline(self, now_ns: int) -> None:
         """Move delayed jobs that are due to the read queue."""
         self._resume_ns = 0
-        while self._later and self._later[0][0] <= now_ns:
-            self._reads.append(self._later.popleft()[1])
+        while self._delayed and self._delayed[0][0] <= now_ns:
+            self._reads.append(self._delayed.popleft()[1])
 
     def deadline_ns(self) -> int | None:
         """Return when `on_deadline` and `fill` should next be called, or None."""
-        deadline_ns = self._later[0][0] if self._later else None
+        deadline_ns = self._delayed[0][0] if self._delayed else None
         if self._is_gap_awaited:
             gap_ns = self.not_before_ns
             deadline_ns = gap_ns if deadline_ns is None else min(deadline_ns, gap_ns)
@@ -137,7 +137,7 @@ class RequestQueue:
         capacity = session.capacity()
         while capacity > 0 and self.link is Link.UP:
             if urgent.waiting and not is_read_first:
-                if self._is_near_end():
+                if self._is_about_to_close():
                     return
                 if (request := urgent.take(now_ns)) is not None:
                     request.sent_ns = now_ns
@@ -145,17 +145,17 @@ class RequestQueue:
                     session.request(
                         request.unit, request.pdu, token=request, timeout_ns=self._timeout_ns, now_ns=now_ns
                     )
-            elif self.witness is not None:
-                device, self.witness = self.witness, None
-                self._ask(device, device.question(), device, now_ns)
+            elif self.probe_device is not None:
+                device, self.probe_device = self.probe_device, None
+                self._send_request(device, device.probe_pdu(), device, now_ns)
                 capacity -= 1
             elif self.inquiries:
                 inquiry = self.inquiries.popleft()
-                self._ask(inquiry.device, inquiry.request(), inquiry, now_ns)
+                self._send_request(inquiry.device, inquiry.request(), inquiry, now_ns)
                 capacity -= 1
             elif reads and not self.are_reads_held:
                 if is_hurried and reads[0].scan.is_continuous:
-                    self._resume_ns = now_ns + HURRIED_WAIT_NS
+                    self._resume_ns = now_ns + YIELD_TO_COMMAND_NS
                     self._changed()
                     return
                 job = reads.popleft()
@@ -171,10 +171,10 @@ class RequestQueue:
             else:
                 return
 
-    def _ask(self, device: Device, pdu: bytes, token: object, now_ns: int) -> None:
+    def _send_request(self, device: Device, pdu: bytes, token: object, now_ns: int) -> None:
         self._session.request(device.unit, pdu, token=token, timeout_ns=device.timeout_ns, now_ns=now_ns)
 
-    def _is_near_end(self) -> bool:
+    def _is_about_to_close(self) -> bool:
         """Return whether the peer is about to close the connection, and renew it if it is idle.
 
         A write that coincides with the close would have an unknown outcome.

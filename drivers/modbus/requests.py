@@ -20,13 +20,13 @@ Reply: TypeAlias = Event | None
 class Request:
     """One request of a command. It is sent before any queued read."""
 
-    __slots__ = ("answer", "deadline_ns", "pdu", "sent_ns", "unit", "was_cut")
+    __slots__ = ("deadline_ns", "pdu", "reply", "sent_ns", "unit", "was_cut")
 
     def __init__(self, *, unit: int, pdu: bytes, deadline_ns: int, answer: asyncio.Future[Reply]) -> None:
         self.unit = unit
         self.pdu = pdu
         self.deadline_ns = deadline_ns
-        self.answer = answer
+        self.reply = answer
         self.sent_ns = 0
         self.was_cut = False  # the peer closed the connection instead of responding to this request
 
@@ -36,29 +36,29 @@ class CommandRequests:
 
     def __init__(self) -> None:
         self.waiting: deque[Request] = deque()
-        self._asked: set[Request] = set()  # all unanswered requests, queued or sent
-        self._refused = 0
+        self._pending: set[Request] = set()  # all unanswered requests, queued or sent
+        self._rejected = 0
 
     def __bool__(self) -> bool:
         """Return whether any request is queued."""
         return bool(self.waiting)
 
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Return whether another request can be queued. If not, count a rejection."""
         is_full = len(self.waiting) >= URGENT_MAX
-        self._refused += is_full
+        self._rejected += is_full
         return not is_full
 
     def add(self, unit: int, pdu: bytes, deadline_ns: int) -> asyncio.Future[Reply]:
         """Queue a request and return a future for its reply."""
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         request = Request(unit=unit, pdu=pdu, deadline_ns=deadline_ns, answer=future)
-        self._asked.add(request)
-        future.add_done_callback(lambda _future: self._asked.discard(request))
+        self._pending.add(request)
+        future.add_done_callback(lambda _future: self._pending.discard(request))
         self.waiting.append(request)
         return future
 
-    def again(self, request: Request, *, was_sent: bool) -> bool:
+    def requeue(self, request: Request, *, was_sent: bool) -> bool:
         """Requeue a request lost with its connection if that is safe, and return whether it was requeued."""
         if was_sent and (request.was_cut or request.pdu[0] not in _READS):
             return False
@@ -70,30 +70,30 @@ class CommandRequests:
         """Dequeue the next request that is neither done nor expired, or return None."""
         while self.waiting:
             request = self.waiting.popleft()
-            if request.answer.done():
+            if request.reply.done():
                 continue
             if now_ns < request.deadline_ns:
                 return request
-            request.answer.set_result(None)
+            request.reply.set_result(None)
         return None
 
     def fail(self) -> None:
         """Fail all queued requests as unsent because the link is lost."""
         for request in self.waiting:
-            if not request.answer.done():
-                request.answer.set_result(Lost(request, was_sent=False))
+            if not request.reply.done():
+                request.reply.set_result(Lost(request, was_sent=False))
         self.waiting.clear()
 
-    def forget(self) -> None:
+    def fail_all(self) -> None:
         """Fail all queued and sent requests because the driver is stopping."""
         self.fail()
-        for request in self._asked:
-            if not request.answer.done():
-                request.answer.set_result(Lost(request, was_sent=True))
+        for request in self._pending:
+            if not request.reply.done():
+                request.reply.set_result(Lost(request, was_sent=True))
 
     def level(self) -> Level:
         """Return the queue's depth, limit and rejection count."""
-        return URGENT.at(len(self.waiting), URGENT_MAX, self._refused)
+        return URGENT.at(len(self.waiting), URGENT_MAX, self._rejected)
 
 
 READS: Final = Bound(
@@ -105,7 +105,7 @@ READS: Final = Bound(
     labels=("link",),
     holds=(
         "request_queue.RequestQueue._reads",
-        "request_queue.RequestQueue._later",
+        "request_queue.RequestQueue._delayed",
         "request_queue.RequestQueue.inquiries",
     ),
 )

@@ -32,7 +32,7 @@ class Scale(msgspec.Struct, frozen=True):
 
         Raises ValueError if a number is not finite or `factor` is 0.
         """
-        return cls._of(_exact("factor", factor), _exact("offset", offset))
+        return cls._from_fractions(_exact("factor", factor), _exact("offset", offset))
 
     @classmethod
     def from_points(cls, raw: tuple[float, float], eu: tuple[float, float]) -> Scale:
@@ -47,17 +47,17 @@ class Scale(msgspec.Struct, frozen=True):
                 f"scale: found raw {list(raw)}, eu {list(eu)}, expected two different end points"
             )
         factor = (eu_high - eu_low) / (raw_high - raw_low)
-        return cls._of(factor, eu_low - raw_low * factor)
+        return cls._from_fractions(factor, eu_low - raw_low * factor)
 
     @classmethod
-    def _of(cls, factor: Fraction, offset: Fraction) -> Scale:
+    def _from_fractions(cls, factor: Fraction, offset: Fraction) -> Scale:
         if not 1 / Fraction(SCALE_MAGNITUDE_MAX) <= abs(factor) <= SCALE_MAGNITUDE_MAX:
             raise ValueError(f"scale: found factor {float(factor):g}, expected 1e-30 to 1e30 of either sign")
         denominator = math.lcm(factor.denominator, offset.denominator)
         return cls(int(factor * denominator), int(offset * denominator), denominator)
 
     @property
-    def is_whole(self) -> bool:
+    def is_integral(self) -> bool:
         """Whether integer raw values scale to integers."""
         return self.denominator == 1
 
@@ -98,7 +98,7 @@ class ScaleTable(msgspec.Struct, frozen=True):
         return cls(tuple(point[0] for point in points), tuple(float(point[1]) for point in points))
 
     @property
-    def is_whole(self) -> bool:
+    def is_integral(self) -> bool:
         """Always false, because interpolation can yield fractions."""
         return False
 
@@ -134,7 +134,7 @@ class ScalePower(msgspec.Struct, frozen=True):
     register: int  # protocol address of the exponent, in the same table as the value
 
     @property
-    def is_whole(self) -> bool:
+    def is_integral(self) -> bool:
         """Always false, because the exponent is unknown until it is read."""
         return False
 
@@ -153,7 +153,7 @@ def by_power(raw: float, power: int) -> float:
 
 def _exact(name: str, number: float) -> Fraction:
     if isinstance(number, bool) or not is_finite(number):
-        raise ValueError(f"scale: found {name} {shown(number)}, expected a finite number")
+        raise ValueError(f"scale: found {name} {format_number(number)}, expected a finite number")
     exact = Fraction(repr(number))  # the decimal number as written, not its binary approximation
     if exact and not 1 / Fraction(SCALE_MAGNITUDE_MAX) <= abs(exact) <= SCALE_MAGNITUDE_MAX:
         raise ValueError(f"scale: found {name} {number:g}, expected 0, or 1e-30 to 1e30 of either sign")
@@ -169,7 +169,7 @@ def is_finite(number: float) -> bool:
 
 
 # int is explicit because only integers can be that long
-def shown(number: int | float) -> str:  # noqa: PYI041
+def format_number(number: int | float) -> str:  # noqa: PYI041
     """Format a number for an error message. Python cannot print an integer with thousands of digits."""
     return (
         repr(number) if isinstance(number, float) or is_finite(number) else "an integer of 309 digits or more"

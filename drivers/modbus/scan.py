@@ -9,9 +9,9 @@ from typing import Any, Final, TypeAlias, cast
 from drivers.modbus.lanes import Lanes
 from gateway.core import quality as q
 from gateway.core.batch import Batch
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
-from gateway.core.single import shortest_singles
 
 Decode: TypeAlias = Callable[[bytes], tuple[tuple[Value, ...], Quality | tuple[Quality, ...]]]
 
@@ -50,18 +50,18 @@ class BlockRead:
         self.values: tuple[Value, ...] = ()
         self.quality: Quality | tuple[Quality, ...] = q.GOOD
 
-    def take(self, data: bytes) -> None:
+    def decode_response(self, data: bytes) -> None:
         """Decode a response. Unchanged bytes keep the same tuple, so later comparisons can use identity."""
         if data != self.raw:
             values, quality = self.decode(data)
             is_good = quality == 0 == self.quality
             is_unlike = is_good and self._lanes is not None and self._lanes.all_differ(data, self.raw)
             self.unlike = self.values if is_unlike else None
-            self.values = self._shortened(values) if self.singles else values
+            self.values = self._round_floats(values) if self.singles else values
             self.quality = quality
             self.raw = data
 
-    def _shortened(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
+    def _round_floats(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
         """Round the float32 values to their shortest decimal form, reusing the results
         for unchanged values.
         """
@@ -101,7 +101,7 @@ class Assembly:
         self.layout: Final = layout
         self.blocks: tuple[BlockRead, ...] = ()
         self._missing: dict[int, Quality] = {}
-        self._is_whole = False  # whether the concatenated blocks match the layout's columns exactly
+        self._is_contiguous = False  # whether the concatenated blocks match the layout's columns exactly
         self._parts: list[tuple[Value, ...]] = []
         self._joined: tuple[Value, ...] = ()
 
@@ -110,7 +110,7 @@ class Assembly:
         self.blocks = tuple(blocks)
         self._missing = dict(missing)
         order = [column for block in blocks for column in block.columns]
-        self._is_whole = not missing and order == list(range(len(self.layout)))
+        self._is_contiguous = not missing and order == list(range(len(self.layout)))
         self._parts = []
 
     def batch(self, *, received_ns: int, monotonic_ns: int) -> Batch:
@@ -118,8 +118,8 @@ class Assembly:
         blocks = self.blocks
         quality: Quality | tuple[Quality, ...]
         unlike: tuple[Value, ...] | None = None
-        if not self._is_whole:
-            values, quality = self._scattered()
+        if not self._is_contiguous:
+            values, quality = self._scatter_values()
         elif len(blocks) == 1:
             block = blocks[0]
             values, quality, unlike = block.values, block.quality, block.unlike
@@ -161,7 +161,7 @@ class Assembly:
             return first
         return tuple(chain.from_iterable(_column(block) for block in self.blocks))
 
-    def _scattered(self) -> tuple[tuple[Value, ...], tuple[Quality, ...]]:
+    def _scatter_values(self) -> tuple[tuple[Value, ...], tuple[Quality, ...]]:
         count = len(self.layout)
         values: list[Value] = [None] * count
         quality = [q.BAD | q.NOT_YET_READ] * count

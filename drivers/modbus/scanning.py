@@ -7,13 +7,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from drivers.modbus.device_scan import BUSY_WAIT_NS, REFUSED_KNOWN_NS, Device, ReadJob, Scan, Verdict
+from drivers.modbus.device_scan import BUSY_WAIT_NS, REJECTED_RETRY_MAX_NS, Device, NextStep, ReadJob, Scan
 from drivers.modbus.heartbeat import stale
 from drivers.modbus.identify import IdentityInquiry
-from drivers.modbus.request_queue import HURRIED_WAIT_NS, Link, RequestQueue
+from drivers.modbus.request_queue import YIELD_TO_COMMAND_NS, Link, RequestQueue
 from drivers.modbus.wire.client import Event
 from gateway.aio.endpoint import Endpoint, LinkState
-from gateway.client.held_back import LOOK_NS
+from gateway.client.backpressure_buffer import STORAGE_CHECK_NS
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
@@ -51,12 +51,12 @@ class Scanning:
         self.paused_scans = 0
         self._read: list[Batch] = []  # batches of the scans that finished in this event loop iteration
         self._ended: list[Scan] = []  # continuous scans that finished in this iteration; they pause together
-        self._following: list[Scan] = []  # scans that can start because others have finished
+        self._ready: list[Scan] = []  # scans that can start because others have finished
         self._times: Final = tuple(scans.values())
         self._units: Final[Mapping[str, Device]] = {scan.device.name: scan.device for scan in self.scans}
         for scan, every_ns, _offset in self._times:
             scan.is_continuous = not every_ns
-            scan.refused_known_ns = max(REFUSED_KNOWN_NS, every_ns // 10)
+            scan.retry_interval_max_ns = max(REJECTED_RETRY_MAX_NS, every_ns // 10)
         self._queue: Final = queue
         self._endpoint: Final = endpoint
         self._inquiries: Final = inquiries
@@ -68,7 +68,7 @@ class Scanning:
         """Reset the schedule and start it from the current time."""
         start_ns = on_grid(self._clock.monotonic_ns())
         self.schedule = ScanSchedule()
-        self._read, self._ended, self._following = [], [], []
+        self._read, self._ended, self._ready = [], [], []
         for scan, every_ns, offset_ns in self._times:
             self.schedule.add(scan, group=scan.device.name, every_ns=every_ns, first_ns=start_ns + offset_ns)
 
@@ -89,80 +89,80 @@ class Scanning:
             scan = due.pop()
             health = scan.device.health
             if self._queue.link is Link.LOST:
-                self._leave_out(scan, now_ns)
+                self._skip(scan, now_ns)
             elif not health.is_there and health.is_left_alone(now_ns):
-                self.tell_lost(scan, health.reason)
+                self.report_lost(scan, health.reason)
                 self._done(scan, now_ns, again_ns=health.asked_again_ns)
             elif is_blocked:
                 self.paused_scans += 1
-                self._done(scan, now_ns, again_ns=now_ns + LOOK_NS)
+                self._done(scan, now_ns, again_ns=now_ns + STORAGE_CHECK_NS)
             elif is_hurried and scan.is_continuous:
-                self._done(scan, now_ns, again_ns=now_ns + HURRIED_WAIT_NS)
+                self._done(scan, now_ns, again_ns=now_ns + YIELD_TO_COMMAND_NS)
             else:
-                scan.is_owed = False
+                scan.needs_catch_up = False
                 jobs = scan.start(now_ns)
                 if jobs:
                     self._queue.put(jobs)
                 else:  # the device rejects all addresses of this scan
                     self._complete(scan, now_ns, defer_ns=_DOWN_WAIT_NS)
-            if self._following:
-                due += self._following
-                self._following = []
-        self._hand_over()
+            if self._ready:
+                due += self._ready
+                self._ready = []
+        self._deliver_batches()
 
-    def go_on(self) -> None:
+    def advance(self) -> None:
         """Deliver finished batches and start the scans that were waiting. Call once per group of events."""
-        self._hand_over()
+        self._deliver_batches()
         if self._ended:
             ended, self._ended = self._ended, []
             now_ns = self._clock.monotonic_ns()
             for scan, pause_ns in zip(ended, self._sink.pauses_ns(len(ended)), strict=True):
-                self._following += self.schedule.done(scan, now_ns, defer_ns=pause_ns)
+                self._ready += self.schedule.done(scan, now_ns, defer_ns=pause_ns)
             self._changed()
-        if self._following:
-            due, self._following = self._following, []
+        if self._ready:
+            due, self._ready = self._ready, []
             due.reverse()  # scans that finished first restart first
             self.start(due, self._clock.monotonic_ns())
 
-    def _hand_over(self) -> None:
+    def _deliver_batches(self) -> None:
         if len(self._read) == 1:  # always the case with one request in flight
             self._sink.put(self._read.pop())
         elif self._read:
             batches, self._read = self._read, []
             self._sink.put_all(batches)
 
-    def _leave_out(self, scan: Scan, now_ns: int) -> None:
+    def _skip(self, scan: Scan, now_ns: int) -> None:
         """Skip a scan until the link is back.
 
         Report its points as lost once a connection attempt has failed.
         """
         if self._endpoint.state is not LinkState.UP and self._endpoint.last_error:
-            self.tell_lost(scan, self._endpoint.last_error)
-        scan.is_owed = True
-        again_ns = None if scan.is_lost_told else now_ns + _DOWN_WAIT_NS
+            self.report_lost(scan, self._endpoint.last_error)
+        scan.needs_catch_up = True
+        again_ns = None if scan.is_loss_reported else now_ns + _DOWN_WAIT_NS
         self._done(scan, now_ns, defer_ns=_DOWN_WAIT_NS, again_ns=again_ns)
 
-    def make_up(self, scans: Iterable[Scan], now_ns: int) -> None:
+    def catch_up(self, scans: Iterable[Scan], now_ns: int) -> None:
         """Run skipped or lost scans now instead of at their next slot, which may be hours away."""
         for scan in scans:
-            if scan.is_owed:
-                self.start(self.schedule.hasten(scan), now_ns)
+            if scan.needs_catch_up:
+                self.start(self.schedule.scan_now(scan), now_ns)
 
     def read_now(self, scans: Iterable[Scan], now_ns: int) -> None:
         """Run the scans immediately, outside their schedule."""
         for scan in scans:
-            scan.is_owed = True
-        self.make_up(scans, now_ns)
+            scan.needs_catch_up = True
+        self.catch_up(scans, now_ns)
 
-    def take(self, job: ReadJob, event: Event, now_ns: int) -> None:
-        """Handle a response or failure for a job. Call `go_on` after the last event of a group."""
-        verdict = job.scan.take(job, event, now_ns)
+    def handle_result(self, job: ReadJob, event: Event, now_ns: int) -> None:
+        """Handle a response or failure for a job. Call `advance` after the last event of a group."""
+        verdict = job.scan.handle_result(job, event, now_ns)
         if verdict.is_complete:
             self._complete(job.scan, now_ns)
         else:
-            self.follow(job.scan, verdict, now_ns)
+            self.continue_scan(job.scan, verdict, now_ns)
 
-    def follow(self, scan: Scan, verdict: Verdict, now_ns: int) -> None:
+    def continue_scan(self, scan: Scan, verdict: NextStep, now_ns: int) -> None:
         if verdict.is_complete:
             self._complete(scan, now_ns)
             return
@@ -175,11 +175,13 @@ class Scanning:
     def _complete(self, scan: Scan, now_ns: int, *, defer_ns: int = 0) -> None:
         scan.finish()
         counter_state_changed = False  # whether the device's counter has just frozen or resumed
-        if not self._queue.link.is_kept:  # the link was lost during the scan, which has already been reported
-            scan.settle()
+        if (
+            not self._queue.link.keeps_requests
+        ):  # the link was lost during the scan, which has already been reported
+            scan.apply_plan()
         elif scan.aborted:  # the device stopped responding: discard the partial results too
-            scan.settle()
-            self.tell_lost(scan, scan.device.health.reason)
+            scan.apply_plan()
+            self.report_lost(scan, scan.device.health.reason)
             if scan.device.counter is not None:
                 scan.device.counter.lost()
         else:
@@ -187,19 +189,19 @@ class Scanning:
             first_ns = scan.first_ns or now_ns
             received_ns = self._clock.wall_ns() - (self._clock.monotonic_ns() - first_ns)
             batch = scan.assembly.batch(received_ns=received_ns, monotonic_ns=first_ns)
-            scan.settle()
-            scan.is_lost_told = False
+            scan.apply_plan()
+            scan.is_loss_reported = False
             self.points_read += len(batch.values)
             counter = scan.device.counter
             if counter is not None:
-                counter_state_changed = counter.look(scan.layout, batch.values, now_ns)
+                counter_state_changed = counter.check(scan.layout, batch.values, now_ns)
                 scan.device.health.doubt = counter.reason
                 if counter.is_frozen:
                     batch = stale(batch)
             self._read.append(batch)
-        again_ns = None if scan.is_continuous else scan.refused_again_ns
-        if scan.aborted or scan.device.is_away:
-            again_ns = self._judge(scan, now_ns)
+        again_ns = None if scan.is_continuous else scan.next_retry_ns
+        if scan.aborted or scan.device.is_lost:
+            again_ns = self._update_device_state(scan, now_ns)
         elif self._inquiries:
             inquiry = self._inquiries.get(scan.device.name)
             if inquiry is not None and inquiry.is_due and self._queue.link is not Link.LOST:
@@ -211,41 +213,41 @@ class Scanning:
             self._done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns)
         if counter_state_changed:  # update the device's other scans now, not at their next slots
             for other in scan.device.scans:
-                other.is_owed |= other is not scan
-            self.make_up(scan.device.scans, now_ns)
+                other.needs_catch_up |= other is not scan
+            self.catch_up(scan.device.scans, now_ns)
 
-    def _judge(self, scan: Scan, now_ns: int) -> int | None:
+    def _update_device_state(self, scan: Scan, now_ns: int) -> int | None:
         """Apply a device's loss or recovery to all its scans. Return when to retry this scan, or None."""
         device = scan.device
         if not scan.aborted:
-            device.back()
-            self.make_up(device.scans, now_ns)
+            device.mark_reachable()
+            self.catch_up(device.scans, now_ns)
             # Other devices may have recovered too: try one, and if it responds, the next.
-            lost_device = next((candidate for candidate in self._units.values() if candidate.is_away), None)
+            lost_device = next((candidate for candidate in self._units.values() if candidate.is_lost), None)
             if lost_device is not None:
-                lost_device.link_back()
-                self.make_up(lost_device.scans, now_ns)
+                lost_device.on_reconnect()
+                self.catch_up(lost_device.scans, now_ns)
             return None
-        if not self._queue.link.is_kept:
+        if not self._queue.link.keeps_requests:
             return None
         device.lost()
         for other in device.scans:
-            self.tell_lost(other, device.health.reason)
+            self.report_lost(other, device.health.reason)
         return device.health.asked_again_ns if device.health.is_demoted else now_ns + _LOST_WAIT_NS
 
     def _done(self, scan: Scan, now_ns: int, *, defer_ns: int = 0, again_ns: int | None = None) -> None:
         before_ns = self.schedule.deadline_ns()
-        self._following += self.schedule.done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns)
+        self._ready += self.schedule.done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns)
         if self.schedule.deadline_ns() != before_ns:
             self._changed()
 
-    def tell_lost(self, scan: Scan, reason: str) -> None:
-        scan.is_owed = True
-        if scan.is_lost_told or self._sink.is_blocked():
+    def report_lost(self, scan: Scan, reason: str) -> None:
+        scan.needs_catch_up = True
+        if scan.is_loss_reported or self._sink.is_blocked():
             return
-        scan.is_lost_told = True
+        scan.is_loss_reported = True
         scan.device.health.reason = reason
-        self._hand_over()  # deliver earlier batches first
+        self._deliver_batches()  # deliver earlier batches first
         batch = scan.assembly.lost(
             received_ns=self._clock.wall_ns(),
             monotonic_ns=self._clock.monotonic_ns(),

@@ -12,7 +12,7 @@ from drivers.modbus.decode import Decoder
 from drivers.modbus.register_map import RegisterMap, Served, Write
 from drivers.modbus.role import role_of
 from drivers.modbus.wire.line_server_session import LineServerSession
-from drivers.modbus.wire.model import Later
+from drivers.modbus.wire.model import DeferredWrite
 from drivers.modbus.wire.pdu import ExceptionCode, Table, pack_bits, unpack_bits
 from drivers.modbus.wire.pdu_identity import Identity
 from drivers.modbus.wire.respond import Responder
@@ -28,7 +28,7 @@ from gateway.core.point import Value
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 # Limit (Listeners): Points written by one request to the Modbus server.
 # Beyond: Exception 3; nothing is written.
@@ -60,7 +60,7 @@ class ServedUnit:
 class ConnectionHost(Protocol):
     """The connection interface through which a `PointModel` executes writes."""
 
-    def execute(self, writes: list[Write]) -> Later:
+    def execute(self, writes: list[Write]) -> DeferredWrite:
         """Start the commands and return a token for their deferred result."""
         ...
 
@@ -71,7 +71,7 @@ class PointModel:
     def __init__(
         self,
         units: Mapping[int, ServedUnit],
-        get_snapshot: Look,
+        get_snapshot: SnapshotGetter,
         permission: Permission,
         host: ConnectionHost,
         *,
@@ -80,7 +80,7 @@ class PointModel:
         """`now_ns` returns the monotonic time."""
         self._now_ns: Final = now_ns
         self._units: Final = units
-        self._look: Final = get_snapshot
+        self._get_snapshot: Final = get_snapshot
         self._permission: Final = permission
         self._host: Final = host
 
@@ -104,24 +104,28 @@ class PointModel:
         register_map = self._units[unit].maps.get(table)
         if register_map is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        return register_map.read(start, count, self._look, self._now_ns())
+        return register_map.read(start, count, self._get_snapshot, self._now_ns())
 
-    def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
+    def write_bits(
+        self, unit: int, start: int, count: int, data: bytes
+    ) -> ExceptionCode | DeferredWrite | None:
         """Convert a coil write to commands."""
         return self._write(unit, Table.COILS, start, bytes(unpack_bits(data, count)))
 
-    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
+    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | DeferredWrite | None:
         """Convert a holding register write to commands."""
         return self._write(unit, Table.HOLDING_REGISTERS, start, data)
 
-    def _write(self, unit: int, table: Table, start: int, data: bytes) -> ExceptionCode | Later | None:
+    def _write(
+        self, unit: int, table: Table, start: int, data: bytes
+    ) -> ExceptionCode | DeferredWrite | None:
         if not self._permission.writes:
             return ExceptionCode.ILLEGAL_FUNCTION
         served = self._units[unit]
         register_map = served.maps.get(table)
         if register_map is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        writes = register_map.writes(start, data, served.decode, self._look, self._now_ns())
+        writes = register_map.writes(start, data, served.decode, self._get_snapshot, self._now_ns())
         if isinstance(writes, ExceptionCode):
             return writes
         if len(writes) > WRITES_MAX:
@@ -140,7 +144,7 @@ class Client:
         self._wake: Callable[[], None] = lambda: None
         self._has_requested = False
         self.name: Final = name
-        model = PointModel(server.units, server.look, permission, self, now_ns=server.now_ns)
+        model = PointModel(server.units, server.get_snapshot, permission, self, now_ns=server.now_ns)
         responder = Responder(model, identity=server.identity)
         self.session: Final[AnySession] = server.make_session(responder)
 
@@ -173,11 +177,11 @@ class Client:
     def link_down(self, reason: str) -> None:
         """Do nothing: commands that were already accepted continue."""
 
-    def execute(self, writes: list[Write]) -> Later:
+    def execute(self, writes: list[Write]) -> DeferredWrite:
         """Run one command per point, in order. Stop at the first failure and report it in the response."""
         token = object()
         self._server.launch("modbus write", self._write(token, writes))
-        return Later(token)
+        return DeferredWrite(token)
 
     async def _write(self, token: object, writes: list[Write]) -> None:
         command_service, issuer = self._server.command_service, f"{self._server.name}:{self.name}"
@@ -186,7 +190,7 @@ class Client:
             result = await command_service.command(
                 write.point.device, write.point.tag, write.value, issuer=issuer
             )
-            exception_code = _refusal(
+            exception_code = _exception_code(
                 result, is_offline=bool(command_service.offline_reason(write.point.device))
             )
             if exception_code is not None:
@@ -196,7 +200,7 @@ class Client:
         self._wake()
 
 
-def _refusal(result: CommandResult, *, is_offline: bool) -> ExceptionCode | None:
+def _exception_code(result: CommandResult, *, is_offline: bool) -> ExceptionCode | None:
     """Return the exception code for a command result, or None on success.
 
     Code 6 (busy) is never used, because it invites the client to retry.
@@ -250,7 +254,7 @@ class ModbusServer:
         self._roles: Final = roles
         self._unknown_unit: Final = unknown_unit
         self._line: Final = line
-        self._image: Look | None = None
+        self._image: SnapshotGetter | None = None
         self.endpoint: Final = endpoint
         self.listener: Final = None if listener is None else listener(self._accept)
 
@@ -292,11 +296,11 @@ class ModbusServer:
         assert self.listener is not None  # a server has either a listener or an endpoint
         return self.listener
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the latest snapshot of a layout."""
         self._image = look
 
-    def look(self, layout: Any) -> Any:
+    def get_snapshot(self, layout: Any) -> Any:
         """Return the latest snapshot of a layout."""
         assert self._image is not None  # `bind` is called before `run`
         return self._image(layout)
@@ -308,7 +312,7 @@ class ModbusServer:
         elif self.endpoint is not None:
             client = Client(self, "line", Permission())
             client.connect(self.endpoint.wake)
-            await self.endpoint.keep(client)
+            await self.endpoint.keep_connected(client)
 
     def make_session(self, responder: Responder) -> AnySession:
         """Create the session for one connection."""

@@ -11,13 +11,13 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 from drivers.modbus.address import Address
 from drivers.modbus.coding import At, Coding
 from drivers.modbus.encode import encode
-from drivers.modbus.link import LINES, NETWORK, SERIAL, TransportName
+from drivers.modbus.link import NETWORK, SERIAL, SERIAL_FRAMING, TransportName
 from drivers.modbus.wire.pdu import Table
 from gateway.config.certificate_keys import certificate_files, server_problems
-from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, wire_of
+from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, canonical_port
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.networks import NetworkField
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
@@ -38,7 +38,7 @@ _KEYS: Final = {
     "cert": frozenset({"tls"}),
     "key_file": frozenset({"tls"}),
     "roles": frozenset({"tls"}),
-    "unknown_unit": NETWORK - LINES,
+    "unknown_unit": NETWORK - SERIAL_FRAMING,
 }
 
 
@@ -103,7 +103,7 @@ class ModbusServerLink(ServerLink):
 
     def wire(self) -> str | None:
         if self.port is not None:
-            return wire_of(self.port)
+            return canonical_port(self.port)
         if self.listen is None or not self.listen.port:
             return None
         return f"listen {'udp' if self.transport == 'udp' else 'tcp'} {self.listen}"
@@ -114,7 +114,7 @@ class ModbusServerLink(ServerLink):
     def peer(self) -> str:
         return str(self.listen) if self.port is None else f"{self.port} {self.serial}"
 
-    def open_to_anybody(self) -> HostPort | None:
+    def unauthenticated_address(self) -> HostPort | None:
         return None if self.transport == "tls" or self.allow else self.listen
 
     def files(self) -> tuple[str, ...]:
@@ -124,7 +124,7 @@ class ModbusServerLink(ServerLink):
         for key, transports in _KEYS.items():
             name = "idle" if key == "idle_ns" else key
             if key in self.model_fields_set and self.transport not in transports:
-                expected = f"no {name}: it applies only to {one_of(sorted(transports))}"
+                expected = f"no {name}: it applies only to {format_choices(sorted(transports))}"
                 yield Problem((name,), f"{name} with transport: {self.transport}", expected)
         if self.transport in SERIAL:
             if self.port is None:
@@ -162,7 +162,7 @@ def _bad(value: object) -> object:
         isinstance(value, dict) and set(value) == {"value"} and isinstance(value["value"], int | float)
     ):
         return value
-    raise fault(shown(value), 'exception, hold, or {value: a number that means "no value"}')
+    raise fault(format_value(value), 'exception, hold, or {value: a number that means "no value"}')
 
 
 Bad = Annotated[
@@ -255,4 +255,4 @@ class ModbusExposed(Coding, Exposed):
             self.sentinel()
         except ValueError as error:
             expected = str(error).partition("expected ")[2] or f"a value that fits {self.type_name}"
-            yield Problem(("bad", "value"), shown(self.bad["value"]), expected)
+            yield Problem(("bad", "value"), format_value(self.bad["value"]), expected)

@@ -17,7 +17,7 @@ from gateway.config.tag import Tag, Write
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-_BEYOND: Final = {rule.value: rule for rule in OutOfRangeRule}
+_OUT_OF_RANGE_RULES: Final = {rule.value: rule for rule in OutOfRangeRule}
 
 
 class ModbusWrite(Write):
@@ -67,7 +67,12 @@ class ModbusTag(Coding, Tag):
 
     def limits(self) -> tuple[float | None, float | None, OutOfRangeRule, OutOfRangeRule]:
         low, high = (None, None) if self.range is None or self.is_calculated else self.range
-        return low, high, _BEYOND[self.out_of_range.below], _BEYOND[self.out_of_range.above]
+        return (
+            low,
+            high,
+            _OUT_OF_RANGE_RULES[self.out_of_range.below],
+            _OUT_OF_RANGE_RULES[self.out_of_range.above],
+        )
 
     def write_limits(self) -> tuple[float | None, float | None]:
         """Return the write limits in device units. With `expr` there are none, since the units differ."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 import ssl
 from typing import Final, TypeAlias
 
-from drivers.modbus.link import LINES, NETWORK, ModbusLink
+from drivers.modbus.link import NETWORK, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.planner import Cost
 from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.line import Mode, Timing
@@ -23,21 +23,21 @@ _MBAP_OVERHEAD: Final = 7  # bytes of a Modbus TCP frame besides its PDU, as `pl
 _OPEN_S_MIN: Final = 1.0  # minimum connect timeout, however short the response timeout is
 
 
-def mode_of(link: ModbusLink) -> Mode:
+def framing_mode(link: ModbusLink) -> Mode:
     """Return the framing mode, RTU or ASCII, of a link with serial framing."""
     return Mode.ASCII if link.transport.startswith("ascii") else Mode.RTU
 
 
 def make_session(link: ModbusLink) -> AnySession:
     """Create the protocol session for a link."""
-    if link.transport not in LINES:
+    if link.transport not in SERIAL_FRAMING:
         is_udp = link.transport == "udp"
         return ClientSession(
             max_in_flight=link.max_in_flight or 1,
             has_datagrams=is_udp,
             ignores_transaction=link.ignore_transaction_id,
         )
-    return LineClientSession(mode=mode_of(link), timing=_timing(link), has_echo=link.echo)
+    return LineClientSession(mode=framing_mode(link), timing=_timing(link), has_echo=link.echo)
 
 
 def make_endpoint(name: str, link: ModbusLink, *, clock: Clock, tls: ssl.SSLContext | None) -> Endpoint:
@@ -59,7 +59,7 @@ def wire_ns(link: ModbusLink, cost: Cost) -> int:
     """
     if link.serial is None or link.port is None:
         return 0
-    timing, mode = _timing(link), mode_of(link)
+    timing, mode = _timing(link), framing_mode(link)
     pdu_bytes = cost.request_bytes + cost.answer_bytes - 2 * cost.requests * _MBAP_OVERHEAD
     per_byte = mode.size(1) - mode.size(0)
     characters = pdu_bytes * per_byte + 2 * cost.requests * mode.size(0)
@@ -69,9 +69,9 @@ def wire_ns(link: ModbusLink, cost: Cost) -> int:
 def frame_bytes(link: ModbusLink, cost: Cost) -> int:
     """Return the size of the requests and responses in this link's framing, without TCP/IP headers."""
     total_bytes = cost.request_bytes + cost.answer_bytes
-    if link.transport not in LINES:
+    if link.transport not in SERIAL_FRAMING:
         return total_bytes
-    mode = mode_of(link)
+    mode = framing_mode(link)
     pdu_bytes = total_bytes - 2 * cost.requests * _MBAP_OVERHEAD
     return pdu_bytes * (mode.size(1) - mode.size(0)) + 2 * cost.requests * mode.size(0)
 
@@ -86,7 +86,7 @@ def line_timing(mode: Mode, line: Line | None, *, turnaround_ns: int = 0) -> Tim
 
 
 def _timing(link: ModbusLink) -> Timing:
-    return line_timing(mode_of(link), link.serial, turnaround_ns=link.turnaround_ns)
+    return line_timing(framing_mode(link), link.serial, turnaround_ns=link.turnaround_ns)
 
 
 def make_opener(link: ModbusLink, clock: Clock, tls: ssl.SSLContext | None) -> Opener:

@@ -10,9 +10,17 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.modbus.refusals import write_refused
+from drivers.modbus.rejections import describe_write_rejection
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer, Broadcast, Event, Lost, Mismatched, Refused, TimedOut
+from drivers.modbus.wire.client import (
+    Broadcast,
+    Event,
+    ExceptionResponse,
+    Lost,
+    Mismatched,
+    Response,
+    TimedOut,
+)
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
@@ -53,7 +61,7 @@ class Step(msgspec.Struct, frozen=True):
     deadline_ns: int
 
 
-Ask: TypeAlias = Callable[[Step], Awaitable[Event | None]]
+SendRequest: TypeAlias = Callable[[Step], Awaitable[Event | None]]
 
 
 class ByPower(msgspec.Struct, frozen=True):
@@ -104,7 +112,7 @@ class Steps:
     async def execute(
         self,
         command: Command,
-        send_request: Ask,
+        send_request: SendRequest,
         on_sent: Callable[[], None],
         clock: Clock,
         lock: asyncio.Lock | None = None,
@@ -115,7 +123,7 @@ class Steps:
         had no effect. The lock `lock` is held until the write is answered.
         """
         if self._target.by_power is not None:
-            failure = await self._take_power(command, send_request, self._target.by_power)
+            failure = await self._read_scale_factor(command, send_request, self._target.by_power)
             if failure is not None:
                 return failure
         attempts = self._target.attempts
@@ -135,7 +143,7 @@ class Steps:
                 return command.result(Outcome.UNKNOWN, f"{unknown_result.reason}; on retry: {failure.reason}")
             unknown_result = failure
             event = await send_request(self._step(self._target.read_pdu(), command.deadline_monotonic_ns))
-            if not isinstance(event, Answer):
+            if not isinstance(event, Response):
                 return failure
             value = self._target.decode(event.data)
             if self._is_as_written(event.data):
@@ -147,14 +155,16 @@ class Steps:
         on_sent()
         return await self._verify(command, send_request, clock)
 
-    async def _take_power(self, command: Command, send_request: Ask, by: ByPower) -> CommandResult | None:
+    async def _read_scale_factor(
+        self, command: Command, send_request: SendRequest, by: ByPower
+    ) -> CommandResult | None:
         """Read the device's scale factor and encode the value with it. Return a failure result, or None."""
         request = pdu.read(self._target.table, start=by.register, count=1)
         event = await send_request(self._step(request, command.deadline_monotonic_ns))
-        if not isinstance(event, Answer):
-            outcome = meaning(event)[0]
+        if not isinstance(event, Response):
+            outcome = outcome_of(event)[0]
             outcome = Outcome.EXPIRED if outcome is Outcome.EXPIRED else Outcome.REJECTED
-            return command.result(outcome, f"cannot read the scale factor: {meaning(event)[1]}")
+            return command.result(outcome, f"cannot read the scale factor: {outcome_of(event)[1]}")
         power = by.read(event.data)
         if power is None:
             raw_factor = int.from_bytes(event.data, "big")
@@ -168,20 +178,20 @@ class Steps:
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         return None
 
-    async def _write(self, command: Command, send_request: Ask) -> CommandResult | None:
+    async def _write(self, command: Command, send_request: SendRequest) -> CommandResult | None:
         """Send the write. Return None if the device confirmed it, otherwise the failure result."""
         deadline_ns = command.deadline_monotonic_ns
         request = self._write_pdu()
         if request is None:  # read, modify, write
             event = await send_request(self._step(self._target.read_pdu(), deadline_ns))
-            if not isinstance(event, Answer):
-                outcome, reason = meaning(event)
+            if not isinstance(event, Response):
+                outcome, reason = outcome_of(event)
                 if outcome is Outcome.UNKNOWN:
                     outcome = Outcome.REJECTED  # only the read is in doubt, nothing was written
                 return command.result(outcome, f"cannot read the register before changing it: {reason}")
             request = self._modified_pdu(event.data)
         event = await send_request(self._step(request, deadline_ns))
-        return None if isinstance(event, Answer) else _failure(command, event, request)
+        return None if isinstance(event, Response) else _failure(command, event, request)
 
     def _step(self, request: bytes, deadline_ns: int) -> Step:
         return Step(self._target.unit, request, deadline_ns)
@@ -212,12 +222,12 @@ class Steps:
             return pdu.write_single_register(target.start, int.from_bytes(data, "big"))
         return pdu.write_multiple_registers(target.start, data)
 
-    async def _verify(self, command: Command, send_request: Ask, clock: Clock) -> CommandResult:
+    async def _verify(self, command: Command, send_request: SendRequest, clock: Clock) -> CommandResult:
         target = self._target
         deadline_ns = clock.monotonic_ns() + target.verify_within_ns
         while True:
             event = await send_request(self._step(target.read_pdu(), deadline_ns))
-            if isinstance(event, Answer):
+            if isinstance(event, Response):
                 value = target.decode(event.data)
                 if self._is_as_written(event.data):
                     return command.result(Outcome.VERIFIED, "", value)
@@ -226,7 +236,7 @@ class Steps:
                 )
             else:
                 value = None
-                reason = f"confirmed by the device, but the read-back failed: {meaning(event)[1]}"
+                reason = f"confirmed by the device, but the read-back failed: {outcome_of(event)[1]}"
             if clock.monotonic_ns() + _VERIFY_WAIT_S * 1e9 >= deadline_ns:
                 return command.result(Outcome.UNKNOWN, reason, value)
             await asyncio.sleep(_VERIFY_WAIT_S)
@@ -242,11 +252,11 @@ class Steps:
 
 def _failure(command: Command, event: Event | None, request: bytes) -> CommandResult:
     """Return the command result for a failed write, with a configuration hint if one applies."""
-    outcome, reason = meaning(event)
-    if not isinstance(event, Refused):
+    outcome, reason = outcome_of(event)
+    if not isinstance(event, ExceptionResponse):
         return command.result(outcome, reason)
     cause = _CAUSES.get(event.code, RefusalCause.DEVICE)
-    return command.result(outcome, write_refused(event.code, request), cause=cause)
+    return command.result(outcome, describe_write_rejection(event.code, request), cause=cause)
 
 
 _CAUSES: Final[Mapping[int, RefusalCause]] = MappingProxyType(
@@ -258,13 +268,13 @@ _CAUSES: Final[Mapping[int, RefusalCause]] = MappingProxyType(
 )
 
 
-def meaning(event: Event | None) -> tuple[Outcome, str]:
+def outcome_of(event: Event | None) -> tuple[Outcome, str]:
     """Return the command outcome and reason for a failed request."""
     if event is None:
         return Outcome.EXPIRED, "the command expired while queued for the link"
-    if isinstance(event, Refused):
+    if isinstance(event, ExceptionResponse):
         outcome = Outcome.UNKNOWN if event.code in _MAYBE_DONE else Outcome.REJECTED
-        return outcome, pdu.meaning(event.code)
+        return outcome, pdu.describe_exception(event.code)
     if isinstance(event, TimedOut):
         if event.was_sent:
             return Outcome.UNKNOWN, "sent, but the response timed out"

@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 from drivers.opcua.endpoints import EndpointSettings
+from drivers.opcua.host_names import local_host_names
 from drivers.opcua.methods.declared import DeclaredMethod, compile_method
 from drivers.opcua.nodes.point_nodes import PointNodes
-from drivers.opcua.nodes.served_points import HIDDEN, ServedPoints, ShownColumns
+from drivers.opcua.nodes.served_points import HIDDEN, ExposedColumns, ServedPoints
 from drivers.opcua.nodes.server_object import PRODUCT_NAME, PRODUCT_URI
-from drivers.opcua.own_names import own_names
 from drivers.opcua.point_services import PointServices
 from drivers.opcua.quality import built_in_type
 from drivers.opcua.security_policies import POLICIES
@@ -24,14 +24,14 @@ from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType
 from gateway.aio.listener import EvictionPolicy, Limits, Listener
 from gateway.config.calculated import CalculatedTag
-from gateway.config.notes import event_point
+from gateway.config.server_events import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.layout_index import LayoutIndex
-from gateway.core.point import INNER, Layout, ValueType
+from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
@@ -69,7 +69,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     def shows(self) -> str:
         """Return a one-line, human-readable summary of the exposed points."""
         points, count = self.nodes.points.count, len(self.nodes.points.devices)
-        devices = counted(count, "device")
+        devices = format_count(count, "device")
         return f"{points} points of {devices}, as nsu={self.application_uri};s=device/tag"
 
     @property
@@ -97,9 +97,9 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
         )
         return OpcUaServer(
             name=name,
-            offer=_offer(model, self.application_uri),
+            offer=_endpoint_settings(model, self.application_uri),
             certificates=self.certificates,
-            hosts=own_names(model.listen.host),
+            hosts=local_host_names(model.listen.host),
             point_services=point_services,
             launch=launch,
             clock=clock,
@@ -109,7 +109,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def _offer(model: OpcUaServerLink, application_uri: str) -> EndpointSettings:
+def _endpoint_settings(model: OpcUaServerLink, application_uri: str) -> EndpointSettings:
     return EndpointSettings(
         application_uri=application_uri,
         product_uri=PRODUCT_URI,
@@ -143,7 +143,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     assert isinstance(model, OpcUaServerLink)
     rules = site.exposed_on(link.name)
     index = LayoutIndex(layouts)
-    collector = _Shown(site, index)
+    collector = _ExposedPointCollector(site, index)
     problems = [problem for rule in rules for problem in collector.add(rule)]
     points = collector.points()
     methods, method_problems = _methods(rules, index, points.devices)
@@ -156,7 +156,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
             site=site.site or site.name,
             maps={name: device.template for name, device in site.devices.items() if device.template},
             methods=methods,
-            recorded=_recorded(site),
+            recorded=_history_predicate(site),
             event_log=_event_log(index, link),
         ),
         application_uri=uri,
@@ -174,7 +174,7 @@ def _event_log(index: LayoutIndex, link: LinkSpec) -> Layout | None:
     return None if position is None else position[0]
 
 
-def _recorded(site: Site) -> Callable[[str, str], bool]:
+def _history_predicate(site: Site) -> Callable[[str, str], bool]:
     """Return a function of device and tag that returns whether the tag's history is recorded."""
     history = site.journal.history
     return (lambda _device, _tag: False) if history is None else Match(tuple(history.match)).covers
@@ -198,13 +198,13 @@ def _methods(
     return methods, problems
 
 
-class _Shown:
+class _ExposedPointCollector:
     """Collects the exposed points of several rules. A point is writable if any rule allows writing it."""
 
     def __init__(self, site: Site, index: LayoutIndex) -> None:
         self._site: Final = site
         self._index: Final = index
-        self._shown: Final[dict[Layout, tuple[bytearray, bytearray]]] = {}
+        self._columns: Final[dict[Layout, tuple[bytearray, bytearray]]] = {}
         self._calculated: Final[dict[str, tuple[Layout, int]]] = {}
 
     def add(self, rule: ExposeRule) -> Iterable[Problem]:
@@ -214,7 +214,7 @@ class _Shown:
             if position is None:
                 continue  # its device has a configuration error, which is reported elsewhere
             layout, column = position
-            if exposed.device.startswith(INNER):
+            if exposed.device.startswith(INTERNAL_PREFIX):
                 name = self._source(exposed)
                 if self._calculated.setdefault(name, position) != position:
                     actual = f"{name} with two different `expr` results"
@@ -224,9 +224,9 @@ class _Shown:
                     continue
             if exposed.declared.type is ValueType.STRUCTURE:
                 continue  # structures cannot be exposed, which is reported elsewhere
-            if layout not in self._shown:
-                self._shown[layout] = bytearray(len(layout)), bytearray(len(layout))
-            kinds, writable = self._shown[layout]
+            if layout not in self._columns:
+                self._columns[layout] = bytearray(len(layout)), bytearray(len(layout))
+            kinds, writable = self._columns[layout]
             if isinstance(exposed.model, OpcUaExposed) and exposed.model.type is not None:
                 kinds[column] = _NUMBERS[exposed.model.type]
                 yield from _type_problems(exposed)
@@ -243,17 +243,17 @@ class _Shown:
     def points(self) -> ServedPoints:
         """Return all added points. A tag with an `expr` is hidden, and only the result is exposed."""
         for name in self._calculated:
-            position = self._index.named(name)
-            if position is not None and position[0] in self._shown:
-                self._shown[position[0]][0][position[1]] = HIDDEN
+            position = self._index.find_point(name)
+            if position is not None and position[0] in self._columns:
+                self._columns[position[0]][0][position[1]] = HIDDEN
         scans = self._site.scans
         return ServedPoints(
             {
-                layout: ShownColumns(bytes(kinds), bytes(writable))
-                for layout, (kinds, writable) in self._shown.items()
+                layout: ExposedColumns(bytes(kinds), bytes(writable))
+                for layout, (kinds, writable) in self._columns.items()
             },
             calculated=self._calculated,
             periods_ns={
-                layout: scans[layout.scan].every_ns for layout in self._shown if layout.scan in scans
+                layout: scans[layout.scan].every_ns for layout in self._columns if layout.scan in scans
             },
         )

@@ -7,11 +7,11 @@ from collections.abc import Callable, Generator, Iterator, Mapping
 from typing import Final
 
 from drivers.opcua import structures
+from drivers.opcua.batched_responses import respond_in_batches
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import Node, NodeClass, Reference
 from drivers.opcua.services import Service, ServiceError, ServiceSet, Session
 from drivers.opcua.structures import Structure
-from drivers.opcua.turns import answer_in_turns
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_NODE_ID, ExpandedNodeId, LocalizedText, NodeId, QualifiedName
 from gateway.core.tasks import Launch
@@ -24,16 +24,16 @@ NODES_MAX: Final = 1_000
 REFERENCES_MAX: Final = 1_000
 """Maximum references per node in one response. The client requests the rest with a continuation point."""
 
-ANSWER_MAX: Final = 10_000
+RESPONSE_REFERENCES_MAX: Final = 10_000
 """Maximum references in one response.
 
 Further nodes get BadNoContinuationPoints, and the client retries them.
 """
 
-TURN: Final = 500
+REFERENCES_PER_BATCH: Final = 500
 """Number of references to examine before yielding to the event loop."""
 
-PATHS_TURN: Final = 50
+PATH_ELEMENTS_PER_BATCH: Final = 50
 """Number of browse path elements to resolve before yielding to the event loop."""
 
 # Limit (OPC UA): Browse continuation points of one session.
@@ -57,7 +57,7 @@ class Browsing(ServiceSet):
     def __init__(self, space: AddressSpace, launch: Launch) -> None:
         self._space: Final = space
         self._launch: Final = launch
-        self._rest: Final[dict[Session, dict[bytes, RemainingReferences]]] = {}
+        self._continuation_points: Final[dict[Session, dict[bytes, RemainingReferences]]] = {}
         self._numbers: Final = itertools.count(1)
 
     @property
@@ -73,7 +73,7 @@ class Browsing(ServiceSet):
 
     def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002 - hook
         """Discard the continuation points of a closed session."""
-        self._rest.pop(session, None)
+        self._continuation_points.pop(session, None)
 
     # Browse
 
@@ -84,7 +84,7 @@ class Browsing(ServiceSet):
         check_count(len(request.nodes_to_browse))
         response = structures.BrowseResponse(results=[])
         turns = self._browse_each(session, request, response)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _browse_each(
         self, session: Session, request: structures.BrowseRequest, response: structures.BrowseResponse
@@ -95,15 +95,17 @@ class Browsing(ServiceSet):
         response.results = results
         reference_count, steps = 0, itertools.count(1)
         for description in request.nodes_to_browse:
-            if not next(steps) % TURN:
+            if not next(steps) % REFERENCES_PER_BATCH:
                 yield
             error_status = (
                 StatusCode.BadNoContinuationPoints
-                if reference_count >= ANSWER_MAX
-                else self._fault(description)
+                if reference_count >= RESPONSE_REFERENCES_MAX
+                else self._validate(description)
             )
             if error_status is None:
-                rest = RemainingReferences(self._found(description), description.result_mask, size)
+                rest = RemainingReferences(
+                    self._matching_references(description), description.result_mask, size
+                )
                 results.append((yield from self._page(session, rest, steps)))
             else:
                 results.append(structures.BrowseResult(status_code=error_status))
@@ -116,7 +118,7 @@ class Browsing(ServiceSet):
         check_count(len(request.continuation_points))
         response = structures.BrowseNextResponse()
         turns = self._continue_each(session, request, response)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _continue_each(
         self, session: Session, request: structures.BrowseNextRequest, response: structures.BrowseNextResponse
@@ -124,7 +126,7 @@ class Browsing(ServiceSet):
         """Process each continuation point into `response`, yielding periodically so that other
         tasks can run.
         """
-        continuation_points, steps = self._rest.get(session, {}), itertools.count(1)
+        continuation_points, steps = self._continuation_points.get(session, {}), itertools.count(1)
         results = []
         for rest in [continuation_points.pop(name or b"", None) for name in request.continuation_points]:
             if rest is None:
@@ -135,7 +137,7 @@ class Browsing(ServiceSet):
                 results.append((yield from self._page(session, rest, steps)))
         response.results = results
 
-    def _fault(self, description: structures.BrowseDescription) -> StatusCode | None:
+    def _validate(self, description: structures.BrowseDescription) -> StatusCode | None:
         if self._space.find(description.node_id) is None:
             return StatusCode.BadNodeIdUnknown
         if description.browse_direction not in {FORWARD, INVERSE, BOTH}:
@@ -146,7 +148,9 @@ class Browsing(ServiceSet):
                 return StatusCode.BadReferenceTypeIdInvalid
         return None
 
-    def _found(self, description: structures.BrowseDescription) -> Iterator[tuple[Reference, Node] | None]:
+    def _matching_references(
+        self, description: structures.BrowseDescription
+    ) -> Iterator[tuple[Reference, Node] | None]:
         """Lazily yield each matching reference, and None for each non-matching one so that the caller can
         count the work.
         """
@@ -169,8 +173,8 @@ class Browsing(ServiceSet):
     ) -> Generator[None, None, structures.BrowseResult]:
         """Return the next page of a node's references. `steps` counts the work done for the whole request."""
         references: list[structures.ReferenceDescription] = []
-        for more in rest.found:
-            if not next(steps) % TURN:
+        for more in rest.references:
+            if not next(steps) % REFERENCES_PER_BATCH:
                 yield
             if more is None:
                 continue
@@ -181,12 +185,12 @@ class Browsing(ServiceSet):
             return structures.BrowseResult(references=references)
         if not session.is_connected:  # the session may have been closed while this generator was suspended
             return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
-        continuation_points = self._rest.setdefault(session, {})
+        continuation_points = self._continuation_points.setdefault(session, {})
         if len(continuation_points) >= CONTINUATION_POINTS_MAX:
             return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
         name = next(self._numbers).to_bytes(8, "big")
         continuation_points[name] = RemainingReferences(
-            itertools.chain((more,), rest.found), rest.mask, rest.size
+            itertools.chain((more,), rest.references), rest.mask, rest.size
         )
         return structures.BrowseResult(continuation_point=name, references=references)
 
@@ -198,10 +202,10 @@ class Browsing(ServiceSet):
         """Handle TranslateBrowsePathsToNodeIds: return the nodes that the browse paths lead to."""
         check_count(len(request.browse_paths))
         response = structures.TranslateBrowsePathsToNodeIdsResponse()
-        turns = self._follow_each(request, response)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        turns = self._resolve_paths(request, response)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
-    def _follow_each(
+    def _resolve_paths(
         self,
         request: structures.TranslateBrowsePathsToNodeIdsRequest,
         response: structures.TranslateBrowsePathsToNodeIdsResponse,
@@ -211,15 +215,15 @@ class Browsing(ServiceSet):
         response.results = results
         since = 0
         for path in request.browse_paths:
-            if since >= PATHS_TURN:
+            if since >= PATH_ELEMENTS_PER_BATCH:
                 yield
                 since = 0
-            results.append(self._follow(path))
+            results.append(self._resolve_path(path))
             elements = path.relative_path.elements
             is_open = bool(elements) and not elements[-1].target_name.name  # scans all references of a node
-            since += PATHS_TURN if is_open else 1 + len(elements)
+            since += PATH_ELEMENTS_PER_BATCH if is_open else 1 + len(elements)
 
-    def _follow(self, path: structures.BrowsePath) -> structures.BrowsePathResult:
+    def _resolve_path(self, path: structures.BrowsePath) -> structures.BrowsePathResult:
         elements = path.relative_path.elements
         if self._space.find(path.starting_node) is None:
             return structures.BrowsePathResult(status_code=StatusCode.BadNodeIdUnknown)
@@ -252,7 +256,9 @@ class Browsing(ServiceSet):
     def _targets(self, node_id: NodeId, element: structures.RelativePathElement) -> Iterator[NodeId]:
         matches_type = self._filter(element.reference_type_id, has_subtypes=element.include_subtypes)
         name = element.target_name
-        references = self._space.named(node_id, name) if name.name else self._space.references(node_id)
+        references = (
+            self._space.references_for_name(node_id, name) if name.name else self._space.references(node_id)
+        )
         for reference in references:
             if reference.is_forward is not element.is_inverse and matches_type(reference):
                 node = self._space.find(reference.target)
@@ -281,10 +287,10 @@ class Browsing(ServiceSet):
 class RemainingReferences:
     """The references of a node that have not been returned to the client yet."""
 
-    __slots__ = ("found", "mask", "size")
+    __slots__ = ("mask", "references", "size")
 
     def __init__(self, references: Iterator[tuple[Reference, Node] | None], mask: int, size: int) -> None:
-        self.found: Final = references
+        self.references: Final = references
         self.mask: Final = mask
         self.size: Final = size
 

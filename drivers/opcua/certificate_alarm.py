@@ -10,8 +10,8 @@ from typing import Final
 
 from gateway.core.alarms import Fault, ReportedAlarms, link_source
 
-SOON_NS: Final = 90 * 86_400_000_000_000  # how long before expiry the alarm is raised
-LOOK_EVERY_NS: Final = 86_400_000_000_000
+EXPIRY_WARNING_NS: Final = 90 * 86_400_000_000_000  # how long before expiry the alarm is raised
+CHECK_INTERVAL_NS: Final = 86_400_000_000_000
 PART: Final = "certificate"
 CODE: Final = "ends"
 
@@ -25,13 +25,13 @@ class CertificateAlarm:
         self._link: Final = link
         self._peers: Final = peers
 
-    def look(self, ends_ns: int | None, now_ns: int) -> bool:
+    def check_expiry(self, ends_ns: int | None, now_ns: int) -> bool:
         """Update the alarm and return whether the certificate has expired or expires soon.
 
         `ends_ns` is the expiry time, or None if there is no certificate. `now_ns` is wall-clock time.
         """
         faults: list[Fault] = []
-        if ends_ns is not None and ends_ns - now_ns < SOON_NS:
+        if ends_ns is not None and ends_ns - now_ns < EXPIRY_WARNING_NS:
             faults.append(Fault(code=CODE, text=self._text(ends_ns, has_ended=ends_ns <= now_ns)))
         if self.alarms is not None:
             self.alarms.report(link_source(self._link), faults, part=PART)

@@ -22,13 +22,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.x509.oid import NameOID
 
-from drivers.opcua.own_certificate import make_certificate
+from drivers.opcua.application_certificate import make_certificate
 from drivers.opcua.security_policies import KEY_BITS
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.errors import ConfigError
+from gateway.disk.atomic_file import give_to_owner, replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import give_to_owner, replace_file
 
 FOLDER: Final = "opcua"  # in the state directory; contains one certificate folder per link
 KEY_FILE: Final = "key.pem"
@@ -58,7 +58,7 @@ class Identity(NamedTuple):
     ends_ns: int  # expiry time of the certificate
 
 
-class _Known(NamedTuple):
+class _TrustList(NamedTuple):
     """The cached contents of the `trusted/` and `issuers/` folders."""
 
     files: list[tuple[str, int, int]]
@@ -79,8 +79,8 @@ class CertificateFolder:
         It is only for simulated machines, which have nothing to protect.
         """
         self.folder: Final = folder
-        self._trusts_anybody: Final = trusts_anybody
-        self._known = _Known([], set(), [], [])
+        self._trusts_all: Final = trusts_anybody
+        self._trust_list = _TrustList([], set(), [], [])
 
     # Own certificate
 
@@ -95,7 +95,7 @@ class CertificateFolder:
                 problem = "is missing: a backup includes it only if made with --with-secrets"
                 raise ConfigError(f"{key_file} {problem}. Restore it, or run gateway opcua renew")
             if not certificate_file.exists():
-                self._make(certificate_file, key_file, application_uri, hosts, now_ns)
+                self._create_identity(certificate_file, key_file, application_uri, hosts, now_ns)
             certificate = x509.load_der_x509_certificate(certificate_file.read_bytes())
             key = _read_key(key_file.read_bytes())
         except (OSError, ValueError, TypeError) as error:
@@ -116,7 +116,7 @@ class CertificateFolder:
             int(certificate.not_valid_after_utc.timestamp()) * 1_000_000_000,
         )
 
-    def _make(
+    def _create_identity(
         self, certificate_file: Path, key_file: Path, application_uri: str, hosts: Iterable[str], now_ns: int
     ) -> None:
         for name in ("own", "trusted", "issuers", "rejected"):
@@ -168,9 +168,9 @@ class CertificateFolder:
             )
             raise ChannelError(StatusCode.BadCertificatePolicyCheckFailed, reason)
         check_time(certificate, now_ns, StatusCode.BadCertificateTimeInvalid)
-        _check_use(certificate)
-        trust_list = self._look()
-        if certificate not in trust_list.trusted and not self._trusts_anybody:
+        _check_key_usage(certificate)
+        trust_list = self._load_trust_list()
+        if certificate not in trust_list.trusted and not self._trusts_all:
             self._check_issuers(certificate, chain[1:], trust_list, now_ns)
         _check_revocation(certificate, trust_list)
         return certificate
@@ -179,7 +179,7 @@ class CertificateFolder:
         self,
         certificate: x509.Certificate,
         sent: Sequence[x509.Certificate],
-        trust_list: _Known,
+        trust_list: _TrustList,
         now_ns: int | None,
     ) -> None:
         current = certificate
@@ -199,18 +199,18 @@ class CertificateFolder:
         reason = f"{_name(certificate)} is not trusted yet: {command}"
         raise ChannelError(StatusCode.BadCertificateUntrusted, reason)
 
-    def _look(self) -> _Known:
+    def _load_trust_list(self) -> _TrustList:
         """Return the trust list, reloading it if any file has changed."""
         folders = [self.folder / "trusted", self.folder / "issuers"]
-        files = [file_info for folder in folders for file_info in _listed(folder)]
-        if files != self._known.files:
+        files = [file_info for folder in folders for file_info in _list_files(folder)]
+        if files != self._trust_list.files:
             trusted, issuers = (
                 [certificate for _, certificate in read_certificates(folder)] for folder in folders
             )
             signing = [certificate for certificate in (*trusted, *issuers) if _may_sign(certificate)]
             revocations = [crl for folder in folders for crl in _revocations(folder)]
-            self._known = _Known(files, set(trusted), signing, revocations)
-        return self._known
+            self._trust_list = _TrustList(files, set(trusted), signing, revocations)
+        return self._trust_list
 
     def _reject(self, certificate: x509.Certificate) -> None:
         """Save a certificate in `rejected/` for the operator to review."""
@@ -239,7 +239,7 @@ def application_uris(certificate: x509.Certificate) -> list[str]:
     return names.get_values_for_type(x509.UniformResourceIdentifier)
 
 
-def first_of(sent: bytes) -> bytes:
+def leaf_certificate(sent: bytes) -> bytes:
     """Return the first certificate of a DER chain: the peer's own, without its issuers."""
     return sent[: _der_size(sent, 0)]
 
@@ -291,7 +291,7 @@ def check_time(certificate: x509.Certificate, now_ns: int | None, status: Status
         raise ChannelError(status, reason)
 
 
-def _check_use(certificate: x509.Certificate) -> None:
+def _check_key_usage(certificate: x509.Certificate) -> None:
     """Check that the key usage extension, if present, allows signing and encryption (Part 6, 6.2.2)."""
     try:
         usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
@@ -304,7 +304,7 @@ def _check_use(certificate: x509.Certificate) -> None:
         raise ChannelError(StatusCode.BadCertificateUseNotAllowed, reason)
 
 
-def _check_revocation(certificate: x509.Certificate, trust_list: _Known) -> None:
+def _check_revocation(certificate: x509.Certificate, trust_list: _TrustList) -> None:
     for crl in trust_list.revocations:
         if crl.issuer != certificate.issuer:
             continue
@@ -329,12 +329,12 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
     return True
 
 
-def _log_fault(file: Path, reason: str) -> None:
+def _log_invalid_file(file: Path, reason: str) -> None:
     _log.warning("invalid certificate file", extra={"file": str(file), "reason": reason})
 
 
 def read_certificates(
-    folder: Path, on_error: Callable[[Path, str], None] = _log_fault
+    folder: Path, on_error: Callable[[Path, str], None] = _log_invalid_file
 ) -> Iterator[tuple[Path, x509.Certificate]]:
     """Yield the path and certificate for each certificate in `folder`.
 
@@ -361,7 +361,7 @@ def _revocations(folder: Path) -> Iterator[x509.CertificateRevocationList]:
             _log.warning("invalid revocation list", extra={"file": str(file), "reason": str(error)})
 
 
-def _listed(folder: Path) -> list[tuple[str, int, int]]:
+def _list_files(folder: Path) -> list[tuple[str, int, int]]:
     """Return the path, size and modification time of each file in `folder`."""
     if not folder.is_dir():
         return []
@@ -371,7 +371,7 @@ def _listed(folder: Path) -> list[tuple[str, int, int]]:
 
 
 def _files(folder: Path, endings: set[str]) -> Iterator[tuple[Path, bytes]]:
-    for name, _, _ in _listed(folder):
+    for name, _, _ in _list_files(folder):
         path = Path(name)
         if path.suffix.lower() in endings:
             try:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import first_of
+from drivers.opcua.certificates import leaf_certificate
 from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, DerivedKeys, RsaEnvelope
 from drivers.opcua.wire.chunks import (
     CHUNK_SIZE_MIN,
@@ -31,17 +31,19 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Address
 
 CHUNK_SIZE_MAX: Final = 65_535
-OPEN_NS: Final = 10_000_000_000  # a client is disconnected unless it opens a secure channel within this time
+OPEN_TIMEOUT_NS: Final = (
+    10_000_000_000  # a client is disconnected unless it opens a secure channel within this time
+)
 LIFETIME_MS: Final = (1_000, 3_600_000)  # minimum and maximum lifetime of a security token
 # Limit (Listeners): Size of an OPC UA request before login, in bytes.
 # Beyond: The connection is closed with an error message.
-STRANGER_SIZE_MAX: Final = 65_536
+UNAUTHENTICATED_SIZE_MAX: Final = 65_536
 # Limit (Listeners): Responses that an OPC UA client has not read.
 # Beyond: The connection is closed.
 UNSENT_BYTES_MAX: Final = 8 << 20
 
 
-def most_chunks(message_size_max: int) -> int:
+def max_chunk_count(message_size_max: int) -> int:
     """Return the maximum number of chunks allowed for a message of `message_size_max` bytes."""
     return -(-message_size_max // (CHUNK_SIZE_MIN // 2))
 
@@ -98,10 +100,10 @@ class ServerChannel:
         message_size_max: int,
     ) -> None:
         """`channel_id` must not have been used recently, even before a restart."""
-        chunks_max = most_chunks(message_size_max)
+        chunks_max = max_chunk_count(message_size_max)
         self.sizes: Final = Sizes(CHUNK_SIZE_MAX, CHUNK_SIZE_MAX, message_size_max, chunks_max)
         self.conversation: Final = Conversation(
-            message_size_max=min(message_size_max, STRANGER_SIZE_MAX), chunks_max=chunks_max
+            message_size_max=min(message_size_max, UNAUTHENTICATED_SIZE_MAX), chunks_max=chunks_max
         )
         self.endpoint_url = ""  # the URL from the client's Hello message
         self.policy_uri = ""  # empty until the channel is open
@@ -115,7 +117,7 @@ class ServerChannel:
         self._reader: Final = ChunkReader(CHUNK_SIZE_MAX)
         self._out: list[bytes] = []
         self._unsent_bytes = 0
-        self._is_greeted = False
+        self._has_received_hello = False
         self._is_over = False
         self._tokens = 0
         self._deadline_ns: int | None = None
@@ -132,8 +134,8 @@ class ServerChannel:
         if self._is_over:
             return events
         try:
-            for chunk in self._reader.take(data):
-                event = self._take(chunk, now_ns)
+            for chunk in self._reader.feed(data):
+                event = self._handle_chunk(chunk, now_ns)
                 if event is not None:
                     events.append(event)
                     if isinstance(event, Closed):
@@ -146,7 +148,7 @@ class ServerChannel:
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the queued chunks in order and clear the queue."""
         if self._deadline_ns is None:
-            self._deadline_ns = now_ns + OPEN_NS
+            self._deadline_ns = now_ns + OPEN_TIMEOUT_NS
         out, self._out = self._out, []
         self._unsent_bytes = 0
         return out
@@ -192,7 +194,7 @@ class ServerChannel:
     @property
     def is_receiving(self) -> bool:
         """Whether a request has been partly received."""
-        return self._reader.is_inside or self.conversation.is_inside
+        return self._reader.has_partial_chunk or self.conversation.has_partial_message
 
     @property
     def is_over(self) -> bool:
@@ -200,7 +202,7 @@ class ServerChannel:
         return self._is_over
 
     @property
-    def is_clogged(self) -> bool:
+    def is_send_queue_full(self) -> bool:
         """Whether too many responses are unsent because the client sends requests without reading."""
         return self._unsent_bytes > UNSENT_BYTES_MAX
 
@@ -213,12 +215,12 @@ class ServerChannel:
 
     # Internal methods
 
-    def _take(self, chunk: bytes, now_ns: int) -> Event | None:
+    def _handle_chunk(self, chunk: bytes, now_ns: int) -> Event | None:
         kind = chunk[:3]
         if kind == HELLO:
-            self._greet(Hello.decode(chunk))
+            self._handle_hello(Hello.decode(chunk))
             return None
-        if not self._is_greeted:
+        if not self._has_received_hello:
             raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, f"{kind.decode()} received before Hello")
         if kind == OPEN:
             self._open(chunk, now_ns)
@@ -232,15 +234,15 @@ class ServerChannel:
             return None
         return Closed() if message.type == CLOSE else Request(message.request_id, message.body)
 
-    def _greet(self, hello: Hello) -> None:
-        if self._is_greeted:
+    def _handle_hello(self, hello: Hello) -> None:
+        if self._has_received_hello:
             raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, "duplicate Hello message")
         client_sizes = hello.sizes
         if min(client_sizes.receive_buffer, client_sizes.send_buffer) < CHUNK_SIZE_MIN:
             raise ChannelError(
                 StatusCode.BadTcpNotEnoughResources, f"buffer size is less than {CHUNK_SIZE_MIN} bytes"
             )
-        self._is_greeted = True
+        self._has_received_hello = True
         self.endpoint_url = hello.endpoint_url
         sizes = self.sizes._replace(
             receive_buffer=min(self.sizes.receive_buffer, client_sizes.send_buffer),
@@ -270,7 +272,7 @@ class ServerChannel:
             self.policy_uri, self.mode = header.policy_uri, mode
             self._sent_certificate = header.certificate
             if envelope is not None and header.certificate is not None:
-                self.certificate = first_of(header.certificate)
+                self.certificate = leaf_certificate(header.certificate)
             self.conversation.channel_id = self._id
         nonce = self._random(NONCE_SIZE) if envelope is not None else b""
         token, lifetime_ms = self._new_token(request, mode, envelope, nonce, now_ns)

@@ -20,7 +20,7 @@ from drivers.opcua.wire.chunks import (
     ChunkReader,
     Hello,
     Sizes,
-    error_of,
+    format_error,
 )
 from drivers.opcua.wire.conversation import Conversation, Token, open_header
 from drivers.opcua.wire.security import SecurityMode
@@ -78,7 +78,7 @@ class ClientChannel:
         body = structures.encode(request)
         return self._conversation.send_open(self._count, body, self.security.policy_uri, self._envelope)
 
-    def ask(self, request: Any) -> tuple[int, bytes]:
+    def encode_request(self, request: Any) -> tuple[int, bytes]:
         """Encode a request.
 
         Return its request handle, which identifies the response, and the bytes to send.
@@ -99,32 +99,32 @@ class ClientChannel:
             algorithm=policy.signature_algorithm, signature=sign(policy, identity.key, data)
         )
 
-    def take(self, data: bytes, now_ns: int) -> list[Structure | Acknowledge]:
+    def receive(self, data: bytes, now_ns: int) -> list[Structure | Acknowledge]:
         """Process received bytes and return the complete responses in order.
 
         Raises RemoteProtocolError, which includes the server's reason if the server sent an error.
         """
         responses: list[Structure | Acknowledge] = []
-        for chunk in self._reader.take(data):
+        for chunk in self._reader.feed(data):
             kind = chunk[:3]
             if kind == ERROR:
-                raise RemoteProtocolError(f"the server sent an error: {error_of(chunk)}")
+                raise RemoteProtocolError(f"the server sent an error: {format_error(chunk)}")
             if kind == ACKNOWLEDGE:
                 acknowledge = Acknowledge.decode(chunk)
                 self._conversation.send_chunk_size = min(CHUNK_SIZE, acknowledge.sizes.receive_buffer)
                 responses.append(acknowledge)
             elif kind == OPEN:
-                responses.append(self._opened(chunk, now_ns))
+                responses.append(self._handle_open_response(chunk, now_ns))
             else:
                 message = self._conversation.receive(chunk, now_ns)
                 if message is not None:
                     responses.append(structures.decode(message.body))
-                elif self._conversation.given_up:
-                    reason = self._conversation.given_up
+                elif self._conversation.abort_reason:
+                    reason = self._conversation.abort_reason
                     raise RemoteProtocolError(f"the server aborted its response: {reason}")
         return responses
 
-    def _opened(self, chunk: bytes, now_ns: int) -> Structure:
+    def _handle_open_response(self, chunk: bytes, now_ns: int) -> Structure:
         message = self._conversation.receive_open(chunk, open_header(chunk), self._envelope)
         response = structures.decode(message.body)
         if not isinstance(response, structures.OpenSecureChannelResponse):

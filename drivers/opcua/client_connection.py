@@ -13,7 +13,7 @@ from drivers.opcua.diagnostics import Diagnostics
 from drivers.opcua.endpoints import Endpoints
 from drivers.opcua.logins import Login, Password
 from drivers.opcua.services import Service, ServiceError
-from drivers.opcua.sessions import WAITING_MAX, Call, ServerSession, Sessions
+from drivers.opcua.sessions import PENDING_REQUESTS_MAX, Call, ServerSession, Sessions
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
@@ -22,14 +22,14 @@ from gateway.aio.ordered_parsing import INLINE_BYTES_MAX
 from gateway.core.admission import Phase
 from gateway.core.clock import Clock
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from gateway.core.frames import FrameLog, Way
+from gateway.core.frames import FrameDirection, FrameLog
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.opcua")
 
 
-def _decoded(body: bytes) -> Structure | RemoteProtocolError:
+def _try_decode(body: bytes) -> Structure | RemoteProtocolError:
     try:
         return structures.decode(body)
     except RemoteProtocolError as error:
@@ -67,11 +67,11 @@ class Server(Protocol):
     @property
     def clients(self) -> set[ClientConnection]: ...
 
-    def refused(self, host: str, status: int, reason: str) -> None: ...
+    def record_rejection(self, host: str, status: int, reason: str) -> None: ...
 
-    def look_at_timers(self) -> None: ...
+    def check_timers(self) -> None: ...
 
-    async def role_of(self, credentials: Password, host: str) -> Role: ...
+    async def authenticate(self, credentials: Password, host: str) -> Role: ...
 
 
 class ClientConnection:
@@ -114,37 +114,37 @@ class ClientConnection:
     def respond(self, call: Call, response: Structure | ServiceError) -> None:
         """Send a response, or a ServiceFault if `response` is an error."""
         if isinstance(response, ServiceError):
-            response = self._fault(call, response)
+            response = self._service_fault(call, response)
         try:
-            self.session.send(call.request_id, self._encoded(call, response))
+            self.session.send(call.request_id, self._encode_response(call, response))
         except (ValueError, LocalProtocolError) as error:
             status = StatusCode.BadResponseTooLarge
             if isinstance(error, LocalProtocolError):
                 status = StatusCode.BadEncodingError
                 _log.exception("cannot encode a response", extra={"service": call.service})
-            service_fault = self._fault(call, ServiceError(status, str(error)))
-            self.session.send(call.request_id, self._encoded(call, service_fault))
-        if self.session.is_clogged:
+            service_fault = self._service_fault(call, ServiceError(status, str(error)))
+            self.session.send(call.request_id, self._encode_response(call, service_fault))
+        if self.session.is_send_queue_full:
             self._connection.drop("the client sends requests but does not read responses")
         self._connection.wake()
 
-    def _encoded(self, call: Call, response: Structure) -> bytes:
+    def _encode_response(self, call: Call, response: Structure) -> bytes:
         header = response.response_header  # type: ignore[attr-defined] # every response has one
         header.request_handle = call.request_handle
         header.timestamp = self._server.clock.wall_ns()
         body = structures.encode(response)
-        self._keep("sent", body)
+        self._record_frame("sent", body)
         return body
 
-    def _keep(self, direction: Way, body: bytes, detail: str = "") -> None:
+    def _record_frame(self, direction: FrameDirection, body: bytes, detail: str = "") -> None:
         """Record a message for `gateway frames` if a capture is active."""
         frames = self._server.frames
         if frames.until_ns:
             frames.add(self._server.clock.monotonic_ns(), direction, body, self.name, detail)
 
-    def _fault(self, call: Call, error: ServiceError) -> structures.ServiceFault:
-        self._server.diagnostics.rejected(call.service, error.status)
-        self._server.refused(self.host, error.status, f"{call.service}: {error}")
+    def _service_fault(self, call: Call, error: ServiceError) -> structures.ServiceFault:
+        self._server.diagnostics.count_rejected(call.service, error.status)
+        self._server.record_rejection(self.host, error.status, f"{call.service}: {error}")
         return structures.ServiceFault(response_header=structures.ResponseHeader(service_result=error.status))
 
     # Owner
@@ -160,16 +160,16 @@ class ClientConnection:
             elif isinstance(event, Request) and len(event.body) > INLINE_BYTES_MAX:
                 self._deferred = []
                 self._connection.pause_reading()
-                self._server.launch(f"{self._server.name}/large request", self._take_large(event))
+                self._server.launch(f"{self._server.name}/large request", self._handle_large_request(event))
             elif isinstance(event, Request):
-                self._take(event, _decoded(event.body))
+                self._handle_request(event, _try_decode(event.body))
             elif isinstance(event, Failed):
-                self._keep("fault", b"", f"{event.status.name}: {event.reason}")
-                self._server.refused(self.host, event.status, event.reason)
+                self._record_frame("fault", b"", f"{event.status.name}: {event.reason}")
+                self._server.record_rejection(self.host, event.status, event.reason)
                 self._server.launch(f"{self._server.name}/closing", self._connection.close())
             elif isinstance(event, Closed):
                 self._connection.drop("closed by the client")
-        self._server.look_at_timers()
+        self._server.check_timers()
 
     def link_is_valid(self) -> bool:
         """Return whether a session was activated.
@@ -198,26 +198,26 @@ class ClientConnection:
 
     # Requests
 
-    async def _take_large(self, event: Request) -> None:
+    async def _handle_large_request(self, event: Request) -> None:
         """Decode a large request in a worker thread, because megabytes of small items would block the event
         loop.
         """
         try:
-            request = await asyncio.to_thread(_decoded, event.body)
+            request = await asyncio.to_thread(_try_decode, event.body)
         except BaseException:
             self._connection.drop("cannot decode the client's request")
             raise
         deferred, self._deferred = self._deferred or [], None
         if self in self._server.clients:
             self._connection.resume_reading()
-            self._take(event, request)
+            self._handle_request(event, request)
             self.link_events(deferred)
             self._connection.wake()
 
-    def _take(self, event: Request, request: Structure | RemoteProtocolError) -> None:
+    def _handle_request(self, event: Request, request: Structure | RemoteProtocolError) -> None:
         server = self._server
         server.requests += 1
-        self._keep("received", event.body)
+        self._record_frame("received", event.body)
         try:
             if isinstance(request, RemoteProtocolError):
                 raise request
@@ -258,21 +258,22 @@ class ClientConnection:
             return structures.CancelResponse(cancel_count=session.cancel(request.request_handle))
         session.requests[call.service] += 1
         try:
-            return self._ask(call, session, request)
+            return self._call_service(call, session, request)
         except ServiceError:
             session.failures[call.service] += 1
             raise
 
-    def _ask(self, call: Call, session: ServerSession, request: Structure) -> Structure | None:
+    def _call_service(self, call: Call, session: ServerSession, request: Structure) -> Structure | None:
         """Call the handler that a service set has registered for the request's type."""
         service = self._server.services.get(type(request))
         if service is None:
             raise ServiceError(StatusCode.BadServiceUnsupported)
-        if session.waiting >= WAITING_MAX:
+        if session.waiting >= PENDING_REQUESTS_MAX:
             raise ServiceError(
-                StatusCode.BadTooManyOperations, f"too many pending requests: the limit is {WAITING_MAX}"
+                StatusCode.BadTooManyOperations,
+                f"too many pending requests: the limit is {PENDING_REQUESTS_MAX}",
             )
-        session.wait(request, self, call)
+        session.add_pending(request, self, call)
         response = None
         is_deferred = False
         try:
@@ -280,7 +281,7 @@ class ClientConnection:
             is_deferred = response is None
         finally:
             if not is_deferred:
-                session.forget(request)
+                session.remove_pending(request)
         return response
 
     # Discovery
@@ -312,7 +313,7 @@ class ClientConnection:
 
     def _activate(self, call: Call, request: structures.ActivateSessionRequest) -> Structure | None:
         server = self._server
-        session, identity = server.sessions.begin_activation(self, request)
+        session, identity = server.sessions.start_activation(self, request)
         if isinstance(identity, Login):
             return server.sessions.activate(self, session, identity, request, server.clock.monotonic_ns())
         self._logins += 1
@@ -332,7 +333,7 @@ class ClientConnection:
         """
         server = self._server
         try:
-            login = Login(credentials.user, await server.role_of(credentials, self.host))
+            login = Login(credentials.user, await server.authenticate(credentials, self.host))
             now_ns = server.clock.monotonic_ns()
             response = server.sessions.activate(self, session, login, request, now_ns)
         except ServiceError as error:

@@ -21,7 +21,7 @@ from drivers.opcua.wire.values import (
     Variant,
 )
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 
 ITEMS_MAX: Final = 8  # array items shown; the rest are only counted
 TEXT_MAX: Final = 80
@@ -56,10 +56,10 @@ ATTRIBUTES: Final = [
 ]
 
 
-def message_words(direction: str, body: bytes, client: str, detail: str) -> tuple[str, str]:
+def describe_message(direction: str, body: bytes, client: str, detail: str) -> tuple[str, str]:
     """Return the hex dump of a message without its header, and its description, for the frame log.
 
-    `direction` is a `gateway.core.frames.Way` value.
+    `direction` is a `gateway.core.frames.FrameDirection` value.
     """
     if direction == "fault":
         return "", f"{client}: {detail}"
@@ -85,14 +85,14 @@ def _fields(structure: Structure) -> str:
     """Format the fields of a structure that differ from their defaults, except for headers."""
     empty = type(structure)()
     fields = [
-        f"{name}={words(getattr(structure, name), name)}"
+        f"{name}={format_value(getattr(structure, name), name)}"
         for name in structure.__struct_fields__
         if not name.endswith("_header") and getattr(structure, name) != getattr(empty, name)
     ]
     return f" {', '.join(fields)}" if fields else ""
 
 
-def words(value: Any, name: str = "") -> str:
+def format_value(value: Any, name: str = "") -> str:
     """Format a value for display. `name` is the name of the field that holds it."""
     if name in HIDDEN:
         return "…"
@@ -105,28 +105,28 @@ def words(value: Any, name: str = "") -> str:
     if isinstance(value, Structure):
         return f"{{{_fields(value).strip()}}}"
     if isinstance(value, list):
-        formatted = [words(item, name.removesuffix("s")) for item in value[:ITEMS_MAX]]
+        formatted = [format_value(item, name.removesuffix("s")) for item in value[:ITEMS_MAX]]
         more = len(value) - ITEMS_MAX
         return f"[{', '.join(formatted)}{f', and {more} more' if more > 0 else ''}]"
-    return _plain_words(value)
+    return _format_scalar(value)
 
 
-def _plain_words(value: Any) -> str:
+def _format_scalar(value: Any) -> str:
     match value:
         case NodeId(namespace, identifier):
             kind = {int: "i", str: "s", bytes: "b"}.get(type(identifier), "g")
             text = b64encode(identifier).decode() if isinstance(identifier, bytes) else str(identifier)
-            return f"{f'ns={namespace};' if namespace else ''}{kind}={shortened(text, TEXT_MAX)}"
+            return f"{f'ns={namespace};' if namespace else ''}{kind}={truncate(text, TEXT_MAX)}"
         case ExpandedNodeId(node_id):
-            return _plain_words(node_id)
+            return _format_scalar(node_id)
         case QualifiedName(namespace, text):
-            return shortened(f"{namespace}:{text}", TEXT_MAX)
+            return truncate(f"{namespace}:{text}", TEXT_MAX)
         case LocalizedText(text):
-            return _plain_words(text)
+            return _format_scalar(text)
         case Variant(kind, inner):
-            return words(inner, "of_time" if kind == BuiltInType.DATE_TIME else "")
+            return format_value(inner, "of_time" if kind == BuiltInType.DATE_TIME else "")
         case DataValue(inner, status, source_ns):
-            parts = [] if inner is None else [words(inner)]
+            parts = [] if inner is None else [format_value(inner)]
             parts += [name_of(status)] if status != StatusCode.Good else []
             parts += [] if source_ns is None else [_time(source_ns)]
             return " ".join(parts) or "nothing"
@@ -134,7 +134,7 @@ def _plain_words(value: Any) -> str:
             more = "…" if len(value) > OCTETS_MAX else ""
             return f"{value[:OCTETS_MAX].hex()}{more}"
         case str():
-            return repr(shortened(value, TEXT_MAX))
+            return repr(truncate(value, TEXT_MAX))
         case float():
             return f"{value:g}"
     return str(value)

@@ -18,7 +18,7 @@ from gateway.core.clock import Clock
 SUMMARY: Final = 2275
 SUBSCRIPTIONS: Final = 2290
 SESSIONS: Final = 3707
-_PARTS: Final = {
+_SUMMARY_FIELDS: Final = {
     2276: "server_view_count",
     2277: "current_session_count",
     2278: "cumulated_session_count",
@@ -38,7 +38,7 @@ _ESTABLISHING: Final = frozenset({"CreateSessionRequest", "ActivateSessionReques
 _SECURITY: Final = re.compile(
     "Bad(Security|Certificate|Identity|User|Nonce|ApplicationSignature|TcpSecureChannel)"
 )
-_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
+_WORD_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 class Diagnostics:
@@ -48,17 +48,17 @@ class Diagnostics:
         self._subscriptions: Final = subscriptions
         self._clock: Final = clock
         self._rejected = self._rejected_for_security = 0
-        self._no_sessions = self._no_sessions_for_security = 0
+        self._rejected_sessions = self._rejected_sessions_for_security = 0
         self.sessions: Sessions | None = None  # set when the server starts
 
-    def rejected(self, service: str, status: int) -> None:
+    def count_rejected(self, service: str, status: int) -> None:
         """Count a request that was rejected with a ServiceFault."""
         is_security = _SECURITY.match(name_of(status)) is not None
         self._rejected += 1
         self._rejected_for_security += is_security
         if service in _ESTABLISHING:
-            self._no_sessions += 1
-            self._no_sessions_for_security += is_security
+            self._rejected_sessions += 1
+            self._rejected_sessions_for_security += is_security
 
     def variables(self) -> Mapping[int, Callable[[], Variant]]:
         """Return a getter for the value of each diagnostic variable, by numeric node ID."""
@@ -71,11 +71,11 @@ class Diagnostics:
             SUBSCRIPTIONS: lambda: _structure(
                 [
                     self._subscription(session, subscription)
-                    for session, subscription in self._subscriptions().owned()
+                    for session, subscription in self._subscriptions().with_sessions()
                 ]
             ),
             SESSIONS: lambda: _structure([self._session(session) for session in self.sessions or ()]),
-            **{number: part(name) for number, name in _PARTS.items()},
+            **{number: part(name) for number, name in _SUMMARY_FIELDS.items()},
         }
 
     def summary(self) -> structures.ServerDiagnosticsSummaryDataType:
@@ -83,15 +83,15 @@ class Diagnostics:
         sessions, subscriptions = self.sessions, self._subscriptions()
         return structures.ServerDiagnosticsSummaryDataType(
             current_session_count=0 if sessions is None else len(sessions),
-            cumulated_session_count=0 if sessions is None else sessions.created,
-            security_rejected_session_count=self._no_sessions_for_security,
-            rejected_session_count=self._no_sessions,
+            cumulated_session_count=0 if sessions is None else sessions.created_total,
+            security_rejected_session_count=self._rejected_sessions_for_security,
+            rejected_session_count=self._rejected_sessions,
             session_timeout_count=0 if sessions is None else sessions.timed_out,
             session_abort_count=0 if sessions is None else sessions.aborted,
             current_subscription_count=len(subscriptions),
             cumulated_subscription_count=subscriptions.created,
             publishing_interval_count=len(
-                {subscription.settings.interval_ns for _, subscription in subscriptions.owned()}
+                {subscription.settings.interval_ns for _, subscription in subscriptions.with_sessions()}
             ),
             security_rejected_requests_count=self._rejected_for_security,
             rejected_requests_count=self._rejected,
@@ -100,12 +100,12 @@ class Diagnostics:
     def _session(self, server_session: ServerSession) -> structures.SessionDiagnosticsDataType:
         subscriptions = [
             subscription
-            for session, subscription in self._subscriptions().owned()
+            for session, subscription in self._subscriptions().with_sessions()
             if session is server_session
         ]
         to_wall_ns = self._clock.wall_ns() - self._clock.monotonic_ns()
         counts: Any = {
-            f"{_WORDS.sub('_', name.removesuffix('Request')).lower()}_count": _count(
+            f"{_WORD_BOUNDARY.sub('_', name.removesuffix('Request')).lower()}_count": _count(
                 total, server_session.failures[name]
             )
             for name, total in server_session.requests.items()
@@ -118,8 +118,8 @@ class Diagnostics:
             locale_ids=list(server_session.locale_ids),
             actual_session_timeout=server_session.timeout_ns / 1e6,
             max_response_message_size=server_session.size_max,
-            client_connection_time=to_wall_ns + server_session.begun_ns,
-            client_last_contact_time=to_wall_ns + server_session.heard_ns,
+            client_connection_time=to_wall_ns + server_session.created_ns,
+            client_last_contact_time=to_wall_ns + server_session.last_request_ns,
             current_subscriptions_count=len(subscriptions),
             current_monitored_items_count=sum(len(subscription.items) for subscription in subscriptions),
             current_publish_requests_in_queue=self._subscriptions().requests(server_session),

@@ -25,7 +25,7 @@ USER_NAME: Final = "username"
 CERTIFICATE: Final = "certificate"
 # the policy for user tokens on a channel without security
 TOKEN_POLICY: Final = next(iter(POLICIES.values()))
-_LEVELS: Final = {NONE_URI: 0} | {uri: 10 * rank for rank, uri in enumerate(POLICIES, 1)}
+_SECURITY_LEVELS: Final = {NONE_URI: 0} | {uri: 10 * rank for rank, uri in enumerate(POLICIES, 1)}
 
 
 class EndpointSettings(NamedTuple):
@@ -47,7 +47,7 @@ class Endpoints:
     def __init__(
         self, offer: EndpointSettings, identity: Identity, certificates: CertificateFolder, clock: Clock
     ) -> None:
-        self.offer: Final = offer
+        self.settings: Final = offer
         self.identity: Final = identity
         self._certificates: Final = certificates
         self._clock: Final = clock
@@ -59,7 +59,7 @@ class Endpoints:
 
         Raises ChannelError.
         """
-        if policy_uri not in self.offer.policies:
+        if policy_uri not in self.settings.policies:
             raise ChannelError(
                 StatusCode.BadSecurityPolicyRejected, f"unsupported security policy {policy_uri[:100]!r}"
             )
@@ -78,19 +78,19 @@ class Endpoints:
 
     def check(self, certificate: bytes) -> x509.Certificate:
         """Validate and return a client's application certificate. Raises ChannelError."""
-        return self._certificates.check(certificate, self._judging_ns())
+        return self._certificates.check(certificate, self._validation_time_ns())
 
     def check_time(self, certificate: x509.Certificate) -> None:
         """Raise ChannelError if a user certificate is outside its validity period."""
-        check_time(certificate, self._judging_ns(), StatusCode.BadIdentityTokenRejected)
+        check_time(certificate, self._validation_time_ns(), StatusCode.BadIdentityTokenRejected)
 
-    def _judging_ns(self) -> int | None:
+    def _validation_time_ns(self) -> int | None:
         """Return the time for validity checks, or None if the clock is not synchronised, so that it locks no
         client out.
         """
         return self._clock.wall_ns() if self._clock.is_synchronised() else None
 
-    def uris_of(self, certificate: bytes) -> list[str]:
+    def validated_application_uris(self, certificate: bytes) -> list[str]:
         """Validate a client certificate and return its application URIs. Raises ChannelError."""
         return application_uris(self.check(certificate))
 
@@ -99,18 +99,18 @@ class Endpoints:
 
         A channel without security is always allowed, for discovery.
         """
-        if policy_uri != NONE_URI and mode not in self.offer.modes:
+        if policy_uri != NONE_URI and mode not in self.settings.modes:
             raise ChannelError(StatusCode.BadSecurityModeRejected, f"unsupported security mode {mode.name}")
 
     def allows_sessions(self, mode: SecurityMode) -> bool:
         """Return whether a channel with this mode may be used for sessions, not just for discovery."""
-        return mode in self.offer.modes
+        return mode in self.settings.modes
 
     # Discovery
 
     def describe(self, url: str) -> structures.ApplicationDescription:
         """Return the server's application description. `url` is the address that the client connected to."""
-        offer = self.offer
+        offer = self.settings
         return structures.ApplicationDescription(
             application_uri=offer.application_uri,
             product_uri=offer.product_uri,
@@ -123,7 +123,7 @@ class Endpoints:
         """Return the endpoint descriptions, strongest security mode first, because simple clients use the
         first one.
         """
-        offer = self.offer
+        offer = self.settings
         pairs = [
             (uri, mode)
             for mode in sorted(offer.modes, reverse=True)
@@ -139,7 +139,7 @@ class Endpoints:
                 security_policy_uri=uri,
                 user_identity_tokens=self._tokens(uri),
                 transport_profile_uri=TRANSPORT,
-                security_level=_LEVELS[uri] + mode,
+                security_level=_SECURITY_LEVELS[uri] + mode,
             )
             for uri, mode in pairs
         ]
@@ -149,7 +149,7 @@ class Endpoints:
 
         On a channel without security, they specify how a password is encrypted.
         """
-        offer, kind = self.offer, structures.UserTokenType
+        offer, kind = self.settings, structures.UserTokenType
         uri = TOKEN_POLICY.uri if policy_uri == NONE_URI else None
         token_kinds = (
             (offer.anonymous is not None, ANONYMOUS, kind.ANONYMOUS, None),

@@ -16,9 +16,9 @@ from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.backoff import backoff_delay
 from gateway.core.clock import NS_PER_S
 
-GUESSES: Final = 5  # number of failures that triggers the first delay
+FAILURES_BEFORE_DELAY: Final = 5  # number of failures that triggers the first delay
 WAIT_S_MAX: Final = 300
-FORGET_NS: Final = 3600 * NS_PER_S  # a failure count is reset after this time without a new failure
+RESET_AFTER_NS: Final = 3600 * NS_PER_S  # a failure count is reset after this time without a new failure
 HOSTS_MAX: Final = 256
 USERS_MAX: Final = 64  # per host
 NAME_MAX: Final = 64  # user names are truncated to this many characters
@@ -32,8 +32,12 @@ class _Failures(msgspec.Struct):
     until_ns: int = 0  # no password is checked before this time
 
     def add(self, now_ns: int) -> None:
-        self.count = 1 if now_ns - self.until_ns > FORGET_NS else self.count + 1
-        wait_s = backoff_delay(1, self.count - GUESSES, limit=WAIT_S_MAX) if self.count >= GUESSES else 0
+        self.count = 1 if now_ns - self.until_ns > RESET_AFTER_NS else self.count + 1
+        wait_s = (
+            backoff_delay(1, self.count - FAILURES_BEFORE_DELAY, limit=WAIT_S_MAX)
+            if self.count >= FAILURES_BEFORE_DELAY
+            else 0
+        )
         self.until_ns = now_ns + wait_s * NS_PER_S
 
 
@@ -65,15 +69,15 @@ class FailedLogins:
 
     def record(self, host: str, user: str, now_ns: int, *, is_right: bool) -> None:
         """Record the result of a password check, and log a warning when a client is first blocked."""
-        host_state, user = _use(self._hosts, host, _Host(), HOSTS_MAX), user[:NAME_MAX]
+        host_state, user = _lru_setdefault(self._hosts, host, _Host(), HOSTS_MAX), user[:NAME_MAX]
         is_new = user not in host_state.users
-        failures = _use(host_state.users, user, _Failures(), USERS_MAX)
+        failures = _lru_setdefault(host_state.users, user, _Failures(), USERS_MAX)
         if is_right:
             host_state.users[user] = _Failures()
             return
         facts = {"link": self._link, "client": host, "user": user}
         failures.add(now_ns)
-        if failures.count == GUESSES:
+        if failures.count == FAILURES_BEFORE_DELAY:
             _log.warning(
                 "too many wrong passwords: this user is temporarily blocked from this host, even with the "
                 "correct password",
@@ -81,14 +85,14 @@ class FailedLogins:
             )
         if is_new:
             host_state.new_names.add(now_ns)
-            if host_state.new_names.count == GUESSES:
+            if host_state.new_names.count == FAILURES_BEFORE_DELAY:
                 _log.warning(
                     "too many failed user names: new users are temporarily blocked from this host",
                     extra=facts,
                 )
 
 
-def _use(entries: dict[str, T], key: str, default: T, limit: int) -> T:
+def _lru_setdefault(entries: dict[str, T], key: str, default: T, limit: int) -> T:
     """Return the entry for `key`, adding `default` if it is missing.
 
     Evicts the least recently used entry when full.

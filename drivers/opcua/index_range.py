@@ -12,13 +12,13 @@ from drivers.opcua.wire.values import BuiltInType, Variant
 
 Ranges: TypeAlias = "tuple[slice, ...]"
 DIMENSIONS_MAX: Final = 8
-_ONE: Final = re.compile(r"([0-9]{1,10})(?::([0-9]{1,10}))?", re.ASCII)
+_RANGE_PATTERN: Final = re.compile(r"([0-9]{1,10})(?::([0-9]{1,10}))?", re.ASCII)
 _TEXTS: Final = frozenset({BuiltInType.STRING, BuiltInType.BYTE_STRING})
 
 
 def parse_ranges(text: str) -> Ranges | None:
     """Parse an index range into one slice per dimension. Return None if the syntax is invalid."""
-    parts = [_ONE.fullmatch(part) for part in text.split(",", DIMENSIONS_MAX)]
+    parts = [_RANGE_PATTERN.fullmatch(part) for part in text.split(",", DIMENSIONS_MAX)]
     slices = []
     for part in parts:
         if part is None:
@@ -31,7 +31,7 @@ def parse_ranges(text: str) -> Ranges | None:
     return tuple(slices) if len(slices) <= DIMENSIONS_MAX else None
 
 
-def within(value: Variant, ranges: Ranges) -> Variant | StatusCode:
+def apply_ranges(value: Variant, ranges: Ranges) -> Variant | StatusCode:
     """Return the part of `value` that `ranges` select, or BadIndexRangeNoData.
 
     For strings and byte strings, the last range selects a substring.
@@ -42,16 +42,16 @@ def within(value: Variant, ranges: Ranges) -> Variant | StatusCode:
     depth = value.is_array + (value.type in _TEXTS)
     if len(ranges) > depth:
         return StatusCode.BadIndexRangeNoData
-    part = _part(part, ranges)
+    part = _slice_value(part, ranges)
     return Variant(value.type, part) if part else StatusCode.BadIndexRangeNoData
 
 
-def _part(value: Any, ranges: Ranges) -> Any:
+def _slice_value(value: Any, ranges: Ranges) -> Any:
     if value is None:
         return None
     part = value[ranges[0]]
     return (
         part
         if len(ranges) == 1
-        else [sliced for sliced in (_part(item, ranges[1:]) for item in part) if sliced]
+        else [sliced for sliced in (_slice_value(item, ranges[1:]) for item in part) if sliced]
     )

@@ -16,7 +16,7 @@ from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.api.users.store import Role, plain_name
+from gateway.api.users.store import Role, normalise_name
 
 PASSWORD_SIZE_MAX: Final = 1024
 # maximum bytes of an encrypted password; decrypting takes a millisecond per block
@@ -47,7 +47,7 @@ class Login(NamedTuple):
     role: Role
 
 
-class Proof(NamedTuple):
+class TokenContext(NamedTuple):
     """The context in which a token is validated: the channel's security and the server's latest nonce."""
 
     policy_uri: str
@@ -56,30 +56,30 @@ class Proof(NamedTuple):
 
 
 def read_token(
-    request: structures.ActivateSessionRequest, proof: Proof, endpoints: Endpoints, users: Users
+    request: structures.ActivateSessionRequest, proof: TokenContext, endpoints: Endpoints, users: Users
 ) -> Login | Password:
     """Return the login, or the password still to be checked, from a request's identity token.
 
     Raises ServiceError if the token is not allowed or is invalid.
     """
-    token, offer = request.user_identity_token, endpoints.offer
+    token, offer = request.user_identity_token, endpoints.settings
     if token is None or isinstance(token, structures.AnonymousIdentityToken):
         if offer.anonymous is None:
             raise ServiceError(StatusCode.BadIdentityTokenRejected, "anonymous access is not allowed")
         return Login("", offer.anonymous)
     if isinstance(token, structures.UserNameIdentityToken) and offer.allows_user_names:
-        return Password(plain_name(token.user_name or ""), _password(token, proof, endpoints))
+        return Password(normalise_name(token.user_name or ""), _password(token, proof, endpoints))
     if isinstance(token, structures.X509IdentityToken) and offer.allows_certificates:
-        return _by_certificate(token, request.user_token_signature, proof, endpoints, users)
+        return _login_by_certificate(token, request.user_token_signature, proof, endpoints, users)
     raise ServiceError(StatusCode.BadIdentityTokenRejected, "unsupported type of user identity token")
 
 
-def _policy(proof: Proof) -> Policy:
+def _policy(proof: TokenContext) -> Policy:
     """Return the channel's security policy, or the endpoint's token policy if the channel has no security."""
     return POLICIES.get(proof.policy_uri, TOKEN_POLICY)
 
 
-def _password(token: structures.UserNameIdentityToken, proof: Proof, endpoints: Endpoints) -> str:
+def _password(token: structures.UserNameIdentityToken, proof: TokenContext, endpoints: Endpoints) -> str:
     """Return the password in a token.
 
     Plain text is accepted only on an encrypted channel (Part 4, 7.40.4).
@@ -88,7 +88,7 @@ def _password(token: structures.UserNameIdentityToken, proof: Proof, endpoints: 
     if not token.encryption_algorithm:
         if proof.mode is not SecurityMode.SIGN_AND_ENCRYPT:
             raise ServiceError(StatusCode.BadIdentityTokenInvalid, "the password is not encrypted")
-        return _text(secret)
+        return _decode_password(secret)
     policy = next(
         (
             candidate
@@ -120,10 +120,10 @@ def _password(token: structures.UserNameIdentityToken, proof: Proof, endpoints: 
         raise ServiceError(
             StatusCode.BadIdentityTokenInvalid, "the password was encrypted for a different session"
         )
-    return _text(decrypted[4:end])
+    return _decode_password(decrypted[4:end])
 
 
-def _text(secret: bytes) -> str:
+def _decode_password(secret: bytes) -> str:
     if len(secret) > PASSWORD_SIZE_MAX:
         raise ServiceError(
             StatusCode.BadIdentityTokenInvalid, f"the password is too long: {len(secret)} bytes"
@@ -131,10 +131,10 @@ def _text(secret: bytes) -> str:
     return secret.decode(errors="replace")
 
 
-def _by_certificate(
+def _login_by_certificate(
     token: structures.X509IdentityToken,
     signature: structures.SignatureData,
-    proof: Proof,
+    proof: TokenContext,
     endpoints: Endpoints,
     users: Users,
 ) -> Login:
@@ -166,7 +166,7 @@ def check_client(certificate: bytes | None, application_uri: str | None, endpoin
     if certificate is None:
         return
     try:
-        uris = endpoints.uris_of(certificate)
+        uris = endpoints.validated_application_uris(certificate)
     except ChannelError as error:
         raise ServiceError(error.status, error.reason) from error
     if application_uri not in uris:

@@ -25,7 +25,7 @@ PORT: Final = 4840
 CLOSED: Final = "the server closed the connection"
 
 
-class Refused(GatewayError):
+class ServerStatusError(GatewayError):
     """The server responded to a request with a status code other than Good."""
 
     def __init__(self, what: str, status: int) -> None:
@@ -58,14 +58,16 @@ class OneShotClient:
         self._clock: Final = clock
         self.within_s: Final = within_s
 
-    async def ask(self, request: Any) -> Any:
-        """Send a request and return its response. Raises `Refused`, `LinkError` or `RemoteProtocolError`."""
+    async def request(self, request: Any) -> Any:
+        """Send a request and return its response. Raises `ServerStatusError`, `LinkError` or
+        `RemoteProtocolError`.
+        """
         request.request_header.timestamp = self._clock.wall_ns()  # some servers reject requests without one
-        _, octets = self.channel.ask(request)
+        _, octets = self.channel.encode_request(request)
         response = await self.exchange(octets)
         status = response.response_header.service_result
         if status >> 30:
-            raise Refused(type(request).__name__.removesuffix("Request"), status)
+            raise ServerStatusError(type(request).__name__.removesuffix("Request"), status)
         return response
 
     async def exchange(self, octets: bytes) -> Any:
@@ -77,7 +79,7 @@ class OneShotClient:
                     data = await self._reader.read(1 << 16)
                     if not data:
                         raise LinkError(CLOSED)
-                    responses = self.channel.take(data, self._clock.monotonic_ns())
+                    responses = self.channel.receive(data, self._clock.monotonic_ns())
                     if responses:
                         return responses[0]
         except TimeoutError:
@@ -87,7 +89,7 @@ class OneShotClient:
 
 
 @asynccontextmanager
-async def connected(
+async def connect(
     url: str, security: Security, *, clock: Clock, within_s: float
 ) -> AsyncIterator[OneShotClient]:
     """Connect and open a channel without a session, which is enough for GetEndpoints.
@@ -114,12 +116,12 @@ async def connected(
 
 async def endpoints(url: str, *, clock: Clock, within_s: float) -> list[structures.EndpointDescription]:
     """Return the endpoints that the server at `url` offers."""
-    async with connected(url, Security(), clock=clock, within_s=within_s) as client:
-        response = await client.ask(structures.GetEndpointsRequest(endpoint_url=url))
+    async with connect(url, Security(), clock=clock, within_s=within_s) as client:
+        response = await client.request(structures.GetEndpointsRequest(endpoint_url=url))
         return list(response.endpoints)
 
 
-def choose(
+def choose_security(
     offered: list[structures.EndpointDescription], identity: Identity, *, mode: SecurityMode | None
 ) -> Security:
     """Return the settings for the most secure supported endpoint, restricted to `mode` if it is given.
@@ -147,13 +149,13 @@ def choose(
 
 
 @asynccontextmanager
-async def logged_in(
+async def open_session(
     client: OneShotClient, url: str, application_uri: str, login: Login
 ) -> AsyncIterator[None]:
     """Create and activate a session, and close it on exit."""
     channel = client.channel
     identity = channel.security.identity
-    created = await client.ask(
+    created = await client.request(
         structures.CreateSessionRequest(
             client_description=structures.ApplicationDescription(
                 application_uri=application_uri, application_type=structures.ApplicationType.CLIENT
@@ -167,7 +169,7 @@ async def logged_in(
     )
     channel.token = created.authentication_token
     nonce = created.server_nonce or b""
-    await client.ask(
+    await client.request(
         structures.ActivateSessionRequest(
             client_signature=channel.prove((created.server_certificate or b"") + nonce),
             user_identity_token=_identity_token(client, created, login),
@@ -176,7 +178,7 @@ async def logged_in(
     try:
         yield
     finally:
-        await client.ask(structures.CloseSessionRequest(delete_subscriptions=True))
+        await client.request(structures.CloseSessionRequest(delete_subscriptions=True))
 
 
 def _identity_token(

@@ -7,7 +7,7 @@ from typing import Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from drivers.opcua.certificates import first_of
+from drivers.opcua.certificates import leaf_certificate
 from drivers.opcua.security_policies import POLICIES, encrypt_secret
 
 _URI: Final = "http://opcfoundation.org/UA/SecurityPolicy#"
@@ -21,7 +21,7 @@ PASSWORD_POLICIES: Final = (_BASIC_128, _BASIC_256, *POLICIES)
 
 def encrypt_password(policy_uri: str, certificate: bytes, password: bytes, nonce: bytes) -> tuple[bytes, str]:
     """Return the encrypted password and the URI of the algorithm. Raises ValueError for a bad certificate."""
-    certificate = first_of(certificate)
+    certificate = leaf_certificate(certificate)
     if policy_uri != _BASIC_128:
         policy = POLICIES[
             f"{_URI}Basic256Sha256" if policy_uri == _BASIC_256 else policy_uri

@@ -21,30 +21,30 @@ from drivers.opcua.history.aggregates import AGGREGATES
 from drivers.opcua.history.history_reading import HistoryReading
 from drivers.opcua.history.past_events import EventRecorder
 from drivers.opcua.methods import calling
+from drivers.opcua.methods.built_in import BuiltInMethods
 from drivers.opcua.methods.calling import CallService
 from drivers.opcua.methods.method_nodes import MethodNodes
-from drivers.opcua.methods.ready import ReadyMethods
 from drivers.opcua.methods.server_methods import server_methods
 from drivers.opcua.nodes.address_space import AddressSpace, MachineNodes
 from drivers.opcua.nodes.point_nodes import PointNodes
 from drivers.opcua.nodes.server_object import PRODUCT_NAME, OperationLimits, Product, ServerObject
 from drivers.opcua.nodes.standard import StandardNodes
-from drivers.opcua.reading import Reading
+from drivers.opcua.reading import ReadService
 from drivers.opcua.services import ServiceSet
 from drivers.opcua.sessions import SESSIONS_MAX
 from drivers.opcua.subscriptions import monitoring
 from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.subscriptions.sources import Sources
-from drivers.opcua.subscriptions.subscribing import Subscribing
+from drivers.opcua.subscriptions.subscribing import SubscriptionServices
 from drivers.opcua.wire.standard_ids import SERVER
-from drivers.opcua.writing import Refused, WriteService
+from drivers.opcua.writing import RejectionCallback, WriteService
 from gateway.core.alarms import Alarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.driver import CompiledServer, PastValues
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 SUBSCRIPTION_IDS: Final = 1 << 31
 """The modulus for the first subscription ID, which is derived from the clock so that a client does not
@@ -121,20 +121,20 @@ class PointServices:
         )
         standard = StandardNodes(server_object.variables, AGGREGATES.keys())
         self.space: Final = AddressSpace(standard, nodes, machine)
-        self.reading: Final = Reading(self.space, monotonic_ns=clock.monotonic_ns, launch=launch)
+        self.reading: Final = ReadService(self.space, monotonic_ns=clock.monotonic_ns, launch=launch)
         self.writing: Final = WriteService(
             self.space, server=name, command_service=command_service, launch=launch
         )
-        ready = ReadyMethods(self.reading, server=name, command_service=command_service)
+        ready = BuiltInMethods(self.reading, server=name, command_service=command_service)
         self.recorder: Final = EventRecorder(clock)
-        self.recorder.keep_as(nodes.event_log)
+        self.recorder.set_layout(nodes.event_log)
         self.history_reading: Final = HistoryReading(
             self.space, launch=launch, flush_events=self.recorder.flush
         )
         self.events: Final = EventHub(
             clock, server=application_uri, random=secrets.token_bytes, recorder=self.recorder
         )
-        self.subscribing: Final = Subscribing(
+        self.subscribing: Final = SubscriptionServices(
             Sources(self.reading, clock),
             EventMonitoring(self.events, self.space),
             clock,
@@ -149,10 +149,7 @@ class PointServices:
         )
         self.space.methods = methods = MethodNodes(
             lambda device: (
-                *[
-                    method.bound(command_service, name)
-                    for method in self.space.points.methods.get(device, ())
-                ],
+                *[method.bind(command_service, name) for method in self.space.points.methods.get(device, ())],
                 *ready.of_device(device),
                 *condition_methods.of_device(device),
             )
@@ -188,7 +185,7 @@ class PointServices:
         """Set the source of historical values."""
         self.history_reading.recall_from(history)
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the last values of a layout."""
         self.reading.bind(look)
         self.subscribing.bind(look)
@@ -197,15 +194,15 @@ class PointServices:
     def serve_alarms(self, alarms: Alarms) -> None:
         """Expose the gateway's alarms as conditions."""
         self.conditions.serve(alarms)
-        self.events.tell_states(self.conditions)
+        self.events.set_conditions(self.conditions)
 
     def adapt(self, parts: CompiledServer) -> None:
         """Apply a new set of points. Clients keep their subscriptions to the points that remain."""
         assert isinstance(parts, HasNodes)  # always the result of this driver's `compile_server`
-        self.space.show(parts.nodes)
+        self.space.set_points(parts.nodes)
         self.conditions.adapt()
-        self.recorder.keep_as(parts.nodes.event_log)
-        self.events.changed()
+        self.recorder.set_layout(parts.nodes.event_log)
+        self.events.report_model_change()
 
     def warn(self, text: str) -> None:
         """Send clients a warning event about a server problem that needs the operator's attention."""
@@ -215,17 +212,19 @@ class PointServices:
         """Flush the pending events when the server stops."""
         self.recorder.flush()
 
-    def tell_timers(self, callback: Callable[[], None]) -> None:
+    def set_timer_callback(self, callback: Callable[[], None]) -> None:
         """Set the callback to call when a timer becomes due earlier than it was scheduled."""
         self.recorder.wake = callback
 
-    def tell_refusals(self, callback: Refused) -> None:
+    def set_rejection_callback(self, callback: RejectionCallback) -> None:
         """Set the callback to call when a write is rejected."""
-        self.writing.on_refused = callback
+        self.writing.on_rejected = callback
 
     def subscribers(self) -> set[object]:
         """Return the sessions that have a subscription."""
-        return {session for session, _ in self.subscribing.subscriptions.owned() if session is not None}
+        return {
+            session for session, _ in self.subscribing.subscriptions.with_sessions() if session is not None
+        }
 
     def levels(self) -> tuple[Level, ...]:
         """Return the load and limit of each service's bounded queues and tables."""

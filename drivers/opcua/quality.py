@@ -15,7 +15,7 @@ from gateway.core import quality as q
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
 
-_MEANINGS: Final = (
+_QUALITY_STATUS_PAIRS: Final = (
     # A quality maps to the status of the first row whose level and reasons it includes. A status maps to the
     # quality of the first row that has it.
     (q.GOOD | q.SUBSTITUTED, StatusCode.GoodLocalOverride),
@@ -53,7 +53,7 @@ _MEANINGS: Final = (
     (q.BAD | q.NO_SUCH_ADDRESS, StatusCode.BadNodeIdUnknown),
     (q.BAD | q.NO_SUCH_ADDRESS, StatusCode.BadNodeIdInvalid),
 )
-_QUALITIES: Final = {int(status): quality for quality, status in reversed(_MEANINGS)}
+_QUALITIES: Final = {int(status): quality for quality, status in reversed(_QUALITY_STATUS_PAIRS)}
 _LEVELS: Final = {0: q.GOOD, UNCERTAIN: q.UNCERTAIN, BAD: q.BAD | q.INVALID, SEVERITY_MASK: q.BAD | q.INVALID}
 _TYPES: Final = {
     ValueType.BOOL: BuiltInType.BOOLEAN,
@@ -70,7 +70,7 @@ _VALUE_TYPES: Final = {
     BuiltInType.STRING: ValueType.STRING,
     BuiltInType.BYTE_STRING: ValueType.BYTES,
 }
-_WHOLE: Final = {
+_INTEGER_RANGES: Final = {
     BuiltInType.INT16: range(-(1 << 15), 1 << 15),
     BuiltInType.UINT16: range(1 << 16),
     BuiltInType.INT32: range(-(1 << 31), 1 << 31),
@@ -83,19 +83,19 @@ _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
 
 
 @functools.lru_cache(maxsize=1024)
-def status_of(quality: Quality) -> int:
+def quality_to_status(quality: Quality) -> int:
     """Return the status code for a quality. Flags that concern only the timestamp are ignored."""
     quality = q.of_value(quality)
     level = q.level(quality)
     return next(
         int(status)
-        for row_quality, status in _MEANINGS
+        for row_quality, status in _QUALITY_STATUS_PAIRS
         if q.level(row_quality) == level and row_quality & quality == row_quality
     )
 
 
 @functools.lru_cache(maxsize=1024)
-def quality_of(status: int) -> Quality:
+def status_to_quality(status: int) -> Quality:
     """Return the quality for a status code. For an unknown code, the two severity bits decide."""
     quality = _QUALITIES.get(status & CODE_MASK)
     return _LEVELS[status & SEVERITY_MASK] if quality is None else quality
@@ -112,7 +112,7 @@ def value_type(kind: BuiltInType) -> ValueType:
 
 
 def _fits(kind: BuiltInType, value: Value) -> bool:
-    integer_range = _WHOLE.get(kind)
+    integer_range = _INTEGER_RANGES.get(kind)
     if integer_range is not None:
         return value in integer_range
     return kind is not BuiltInType.FLOAT or not isinstance(value, int | float) or not abs(value) > _FLOAT_MAX
@@ -131,7 +131,7 @@ def data_value(
         value, quality = None, q.worst(quality, _DOES_NOT_FIT)
     return DataValue(
         None if value is None else Variant(kind, value),
-        status_of(quality) if quality else 0,
+        quality_to_status(quality) if quality else 0,
         None if quality & q.CLOCK_NOT_SYNCHRONISED else source_time_ns,
         received_ns or None,
     )

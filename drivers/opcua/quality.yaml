@@ -89,7 +89,7 @@ tools:
 
 client:
   addresses, faults of a configuration, and the node in `gateway explain`: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_link.py]}
-  tags by a path with wildcards: {status: done, how: "found at the first connection, known from then on; against asyncua's server", proof: [tests/system/test_found_tags.py, tests/config/test_found_tags.py, tests/runtime/test_found_tags.py]}
+  tags by a path with wildcards: {status: done, how: "found at the first connection, known from then on; against asyncua's server", proof: [tests/system/test_discovered_tags.py, tests/config/test_discovered_tags.py, tests/runtime/test_discovered_tags.py]}
   sessions signed and encrypted, paths, writes: {status: done, how: "on asyncua, which is loaded only where a link reads a server", proof: [tests/drivers/opcua/client/test_opcua_client.py, tests/drivers/opcua/client/test_opcua_client_library.py]}
   the server pinned, passwords read anew, tokens renewed: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_security.py]}
   quality, types, operation limits, writes in the node's own type and read back: {status: done, how: "against node-opcua's server", proof: &outages [tests/drivers/opcua/client/test_opcua_client_outages.py]}
@@ -108,7 +108,7 @@ client:
   all tags of a device read at once when somebody asks: {status: done, proof: [tests/console/test_reading_now.py]}
   values from before the gateway started: {status: done, how: "from the last one in the journal on; the gateway is killed three times", proof: [tests/system/test_opcua_client.py]}
   values from history marked in payloads: {status: done, proof: [tests/drivers/opcua/client/test_opcua_client_outages.py, tests/uplink/mqtt/test_past_values.py]}
-  arrays and structures, also of the server's own types, read and written: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_own_types.py]}
+  arrays and structures, also of the server's own types, read and written: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_structures.py, tests/drivers/opcua/test_opcua_custom_types.py]}
   method calls; events, with alarms that are active already, and those of an outage from the server's history: {status: done, how: "against asyncua's server", proof: [tests/drivers/opcua/client/test_opcua_client_methods.py]}
   CPU time of a received value: {status: done, how: "at most half of what asyncua's own handler needs", proof: [tests/drivers/opcua/client/test_opcua_client_cost.py]}
   types of servers before version 1.04, which describe them in a dictionary: {status: done, how: "against Eclipse Milo and asyncua", proof: [tests/drivers/opcua/test_opcua_type_lookup.py, tests/drivers/opcua/test_opcua_foreign_stacks.py]}

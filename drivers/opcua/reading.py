@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from drivers.opcua import structures
+from drivers.opcua.batched_responses import respond_in_batches
 from drivers.opcua.browsing import check_count
-from drivers.opcua.index_range import parse_ranges, within
+from drivers.opcua.index_range import apply_ranges, parse_ranges
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import AttributeId, Node, NodeClass, attribute
 from drivers.opcua.nodes.served_points import LastValues, ServedPoint
@@ -19,7 +20,6 @@ from drivers.opcua.recent_writes import WAIT_S, RecentWrites, Write, is_same
 from drivers.opcua.services import Service, ServiceError, ServiceSet, Session
 from drivers.opcua.structures import Structure
 from drivers.opcua.subscriptions.encoding import TIMES, encoded_value
-from drivers.opcua.turns import answer_in_turns
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import (
     BuiltInType,
@@ -33,20 +33,20 @@ from gateway.core.point import Layout
 from gateway.core.role import Role
 from gateway.core.snapshot import Snapshot
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 # Limit (OPC UA): Nodes in one Read request to the server.
 # Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 5_000
 """Maximum number of attributes in one request."""
 
-LOOK_S: Final = 0.1
+POLL_INTERVAL_S: Final = 0.1
 """The polling interval while waiting for a written value to be read back."""
 
-TURN: Final = 500
+ATTRIBUTES_PER_BATCH: Final = 500
 """Number of attributes to read before yielding to the event loop."""
 
-VALUES_TURN: Final = 2_000
+VALUES_PER_BATCH: Final = 2_000
 """Number of tag values to read before yielding to the event loop.
 
 One scan's values are always read together.
@@ -56,19 +56,19 @@ VALUE: Final = int(AttributeId.VALUE)
 _DEFAULT_BINARY: Final = "Default Binary"
 
 
-class Reading(ServiceSet):
+class ReadService(ServiceSet):
     """The Read service of a server."""
 
     def __init__(self, space: AddressSpace, *, monotonic_ns: Callable[[], int], launch: Launch) -> None:
         self._space: Final = space
         self._monotonic_ns: Final = monotonic_ns
         self._launch: Final = launch
-        self._look: Look | None = None
+        self._get_snapshot: SnapshotGetter | None = None
         self.recent_writes: Final = RecentWrites(space, look=self._snapshot, monotonic_ns=monotonic_ns)
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the last values of a layout."""
-        self._look = look
+        self._get_snapshot = look
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
@@ -88,14 +88,16 @@ class Reading(ServiceSet):
             raise ServiceError(StatusCode.BadMaxAgeInvalid)
         check_count(len(request.nodes_to_read), NODES_MAX)
         positions = (
-            self._space.place(item.node_id) for item in request.nodes_to_read if item.attribute_id == VALUE
+            self._space.locate(item.node_id) for item in request.nodes_to_read if item.attribute_id == VALUE
         )
         if writes := self.recent_writes.outdated(positions, max_age_ms=request.max_age):
-            self._launch("opcua read after write", self._answer_after(writes, session, request, now_ns))
+            self._launch(
+                "opcua read after write", self._respond_after_refresh(writes, session, request, now_ns)
+            )
             return None
-        return self._answer(session, request, now_ns)
+        return self._respond(session, request, now_ns)
 
-    async def _answer_after(
+    async def _respond_after_refresh(
         self, writes: list[Write], session: Session, request: structures.ReadRequest, now_ns: int
     ) -> None:
         """Respond once the written tags have been read again, but well before the client's timeout."""
@@ -103,16 +105,16 @@ class Reading(ServiceSet):
         response: Structure | ServiceError | None = ServiceError(StatusCode.BadInternalError)
         try:
             await self.recent_writes.refresh(writes, timeout_s=min(WAIT_S, hint_s / 2 or WAIT_S))
-            response = self._answer(session, request, now_ns + self._monotonic_ns() - started_ns)
+            response = self._respond(session, request, now_ns + self._monotonic_ns() - started_ns)
         finally:
             if response is not None:
-                session.answer(request, response)
+                session.respond(request, response)
 
-    def _answer(self, session: Session, request: structures.ReadRequest, now_ns: int) -> Structure | None:
+    def _respond(self, session: Session, request: structures.ReadRequest, now_ns: int) -> Structure | None:
         reader = AttributeReader(self, now_ns, may_write=session.role >= Role.OPERATOR)
         response = structures.ReadResponse()
         turns = self._read_each(reader, request, response, now_ns)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _read_each(
         self,
@@ -130,7 +132,7 @@ class Reading(ServiceSet):
         results = [b""] * count
         # per layout: indices in the results, and columns
         blocks: dict[Layout, tuple[list[int], list[int]]] = {}
-        find, since, points = self._space.place, 0, self._space.points
+        find, since, points = self._space.locate, 0, self._space.points
         for at, item in enumerate(request.nodes_to_read):
             if (
                 item.attribute_id == VALUE
@@ -146,12 +148,12 @@ class Reading(ServiceSet):
                 continue
             results[at] = encoded_value(reader.read(item), times=requested_times)
             since += 1
-            if since == TURN:
+            if since == ATTRIBUTES_PER_BATCH:
                 yield
                 since = 0
         since = count  # looking up the tags also counts as work
         for layout, (positions, columns) in blocks.items():
-            if since > VALUES_TURN:
+            if since > VALUES_PER_BATCH:
                 yield
                 since = 0
             if self._space.points is not points:  # a reload moved the tags while this generator was suspended
@@ -159,32 +161,34 @@ class Reading(ServiceSet):
                 return
             since += len(columns)
             kinds = self._space.points.points.kinds(layout)
-            encoded = self.last_values(layout).encoded(kinds, columns, times=requested_times, now_ns=now_ns)
+            encoded = self.last_values(layout).encode_columns(
+                kinds, columns, times=requested_times, now_ns=now_ns
+            )
             for at, octets in zip(positions, encoded, strict=True):
                 results[at] = octets
         response.results = EncodedArray(count, b"".join(results))
 
     def _snapshot(self, layout: Layout) -> Snapshot:
-        assert self._look is not None  # `bind` is called before the server runs
-        return self._look(layout)
+        assert self._get_snapshot is not None  # `bind` is called before the server runs
+        return self._get_snapshot(layout)
 
     def last_values(self, layout: Layout) -> LastValues:
         """Return the last values of a layout."""
-        assert self._look is not None  # `bind` is called before the server runs
-        return self._space.points.points.last_values(self._look(layout), self._monotonic_ns())
+        assert self._get_snapshot is not None  # `bind` is called before the server runs
+        return self._space.points.points.last_values(self._get_snapshot(layout), self._monotonic_ns())
 
-    async def shows(self, point: ServedPoint, value: object, *, within_s: float) -> bool:
+    async def wait_for_value(self, point: ServedPoint, value: object, *, within_s: float) -> bool:
         """Wait until a new reading of `point` equals `value`. Return False if none does within `within_s`."""
-        assert self._look is not None  # `bind` is called before the server runs
+        assert self._get_snapshot is not None  # `bind` is called before the server runs
         since_ns = self._monotonic_ns()
-        for _ in range(1 + round(within_s / LOOK_S)):
-            view = self._look(point.layout)
+        for _ in range(1 + round(within_s / POLL_INTERVAL_S)):
+            view = self._get_snapshot(point.layout)
             read_ns = view.monotonic_ns
             if not isinstance(read_ns, int):
                 read_ns = read_ns[point.column]
             if read_ns >= since_ns and is_same(view.values[point.column], value):
                 return True
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         return False
 
     @property
@@ -198,7 +202,7 @@ class AttributeReader:
 
     __slots__ = ("_may_write", "_now_ns", "_reading", "_space")
 
-    def __init__(self, reading: Reading, now_ns: int, *, may_write: bool) -> None:
+    def __init__(self, reading: ReadService, now_ns: int, *, may_write: bool) -> None:
         self._reading: Final = reading
         self._space: Final = reading.space
         self._now_ns: Final = now_ns
@@ -208,7 +212,7 @@ class AttributeReader:
         """Read one attribute, including its source and server timestamps."""
         position = None
         if item.attribute_id == VALUE and not item.data_encoding.name:
-            position = self._space.place(item.node_id)
+            position = self._space.locate(item.node_id)
         if position is None:
             return self._read_attribute(item)
         layout, column = position
@@ -216,32 +220,32 @@ class AttributeReader:
         result = self._reading.last_values(layout).data_value(column, kind)
         if result.server_time_ns is None:
             result = result._replace(server_time_ns=self._now_ns)
-        return self._part(result, item.index_range) if item.index_range else result
+        return self._apply_index_range(result, item.index_range) if item.index_range else result
 
     def _read_attribute(self, item: structures.ReadValueId) -> DataValue:
         node = self._space.find(item.node_id)
         if node is None:
-            return self._refused(StatusCode.BadNodeIdUnknown)
+            return self._error_value(StatusCode.BadNodeIdUnknown)
         if item.attribute_id == AttributeId.VALUE and node.node_class == NodeClass.VARIABLE:
             result = self._value(node, item.data_encoding)
-            return self._part(result, item.index_range) if item.index_range else result
+            return self._apply_index_range(result, item.index_range) if item.index_range else result
         variant = attribute(node, item.attribute_id, may_write=self._may_write)
         if variant is None:
-            return self._refused(StatusCode.BadAttributeIdInvalid)
+            return self._error_value(StatusCode.BadAttributeIdInvalid)
         if item.data_encoding.name:
-            return self._refused(StatusCode.BadDataEncodingInvalid)
+            return self._error_value(StatusCode.BadDataEncodingInvalid)
         result = DataValue(variant, server_time_ns=self._now_ns)
-        return self._part(result, item.index_range) if item.index_range else result
+        return self._apply_index_range(result, item.index_range) if item.index_range else result
 
     def _value(self, node: Node, encoding: QualifiedName) -> DataValue:
         if not node.is_readable:
-            return self._refused(StatusCode.BadNotReadable)
+            return self._error_value(StatusCode.BadNotReadable)
         if encoding.name:
             has_structure = node.value is not None and node.value.type is BuiltInType.EXTENSION_OBJECT
             if not has_structure:
-                return self._refused(StatusCode.BadDataEncodingInvalid)
+                return self._error_value(StatusCode.BadDataEncodingInvalid)
             if encoding != QualifiedName(0, _DEFAULT_BINARY):
-                return self._refused(StatusCode.BadDataEncodingUnsupported)
+                return self._error_value(StatusCode.BadDataEncodingUnsupported)
         if node.point is None or not node.shows_text:
             return DataValue(node.value, server_time_ns=self._now_ns)
         point = node.point
@@ -251,14 +255,14 @@ class AttributeReader:
         text = dict(point.point.labels).get(result.value.value)
         return result._replace(value=Variant(BuiltInType.LOCALIZED_TEXT, LocalizedText(text)))
 
-    def _part(self, result: DataValue, text: str) -> DataValue:
+    def _apply_index_range(self, result: DataValue, text: str) -> DataValue:
         ranges = parse_ranges(text)
         if ranges is None:
-            return self._refused(StatusCode.BadIndexRangeInvalid)
+            return self._error_value(StatusCode.BadIndexRangeInvalid)
         if result.value is None:
             return result
-        part = within(result.value, ranges)
-        return self._refused(part) if isinstance(part, StatusCode) else result._replace(value=part)
+        part = apply_ranges(result.value, ranges)
+        return self._error_value(part) if isinstance(part, StatusCode) else result._replace(value=part)
 
-    def _refused(self, status: StatusCode) -> DataValue:
+    def _error_value(self, status: StatusCode) -> DataValue:
         return DataValue(None, status, server_time_ns=self._now_ns)

@@ -18,7 +18,7 @@ from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import DeviceReader
 from gateway.core.point import Layout, Value
 from gateway.pipeline.flow.image import stale_after_ns
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 WAIT_S: Final = 2.0
 """Maximum time that a Read waits for devices."""
@@ -29,7 +29,7 @@ READS: Final = 2  # the first result may come from a scan that started before th
 SETTLED_NS: Final = 2_000_000_000
 _MAY_HAVE_CHANGED: Final = frozenset({Outcome.SENT, Outcome.VERIFIED, Outcome.UNKNOWN})
 
-Place: TypeAlias = tuple[Layout, int]
+TagPosition: TypeAlias = tuple[Layout, int]
 
 
 class Write(NamedTuple):
@@ -44,29 +44,29 @@ class Write(NamedTuple):
 class RecentWrites:
     """Tracks the last command for each exposed tag until the cached value reflects it."""
 
-    def __init__(self, space: AddressSpace, *, look: Look, monotonic_ns: Callable[[], int]) -> None:
+    def __init__(self, space: AddressSpace, *, look: SnapshotGetter, monotonic_ns: Callable[[], int]) -> None:
         self.devices: DeviceReader | None = None  # None in simulators, which have no devices
         self._space: Final = space
-        self._look: Final = look
+        self._get_snapshot: Final = look
         self._monotonic_ns: Final = monotonic_ns
         self._writes: Final[dict[str, Write]] = {}
 
     def record(self, command: Command, result: CommandResult) -> None:
         """Record a command, from any source, that may have changed an exposed tag."""
         name = command.target
-        if result.outcome in _MAY_HAVE_CHANGED and self._space.points.points.place(name) is not None:
+        if result.outcome in _MAY_HAVE_CHANGED and self._space.points.points.locate(name) is not None:
             self._writes[name] = Write(name, command.device, command.value, self._monotonic_ns())
 
-    def outdated(self, positions: Iterable[Place | None], *, max_age_ms: float) -> list[Write]:
+    def outdated(self, positions: Iterable[TagPosition | None], *, max_age_ms: float) -> list[Write]:
         """Return the writes to `positions` whose cached value is older than `max_age_ms`.
 
         `positions` is not consumed while no write is pending.
         """
         if not self._writes:
             return []
-        now_ns, pending = self._monotonic_ns(), dict[Place, Write]()
+        now_ns, pending = self._monotonic_ns(), dict[TagPosition, Write]()
         for write in [*self._writes.values()]:
-            position = self._pending_place(write)
+            position = self._pending_position(write)
             if position is None:
                 del self._writes[write.name]
             elif (now_ns - self._read_ns(position)) / 1e6 >= max_age_ms:
@@ -79,7 +79,7 @@ class RecentWrites:
         for _ in range(READS):
             requested_ns = self._monotonic_ns()
             if self.devices is not None and requested_ns < deadline_ns:
-                for device in {write.device for write in writes if self._pending_place(write) is not None}:
+                for device in {write.device for write in writes if self._pending_position(write) is not None}:
                     self.devices.read_now(device)
             # the image has no event
             while self._monotonic_ns() < deadline_ns and self._is_waiting(writes, requested_ns):  # noqa: ASYNC110
@@ -89,20 +89,20 @@ class RecentWrites:
                 del self._writes[write.name]
 
     def _is_waiting(self, writes: Iterable[Write], since_ns: int) -> bool:
-        positions = map(self._pending_place, writes)
+        positions = map(self._pending_position, writes)
         return any(position is not None and self._read_ns(position) <= since_ns for position in positions)
 
-    def _pending_place(self, write: Write) -> Place | None:
+    def _pending_position(self, write: Write) -> TagPosition | None:
         """Return the tag's position if its cache may still hold the previous value with good quality, else
         None.
         """
         points = self._space.points.points
-        position = points.place(write.name)
+        position = points.locate(write.name)
         if position is None:  # removed by a reload
             return None
         layout, column = position
         now_ns = self._monotonic_ns()
-        cached = points.last_values(self._look(layout), now_ns)
+        cached = points.last_values(self._get_snapshot(layout), now_ns)
         is_settled = (
             is_same(cached.values[column], write.value)
             or q.level(cached.quality(column)) == q.BAD
@@ -111,8 +111,8 @@ class RecentWrites:
         )
         return None if is_settled else position
 
-    def _read_ns(self, position: Place) -> int:
-        read_ns = self._look(position[0]).monotonic_ns
+    def _read_ns(self, position: TagPosition) -> int:
+        read_ns = self._get_snapshot(position[0]).monotonic_ns
         return read_ns if isinstance(read_ns, int) else read_ns[position[1]]
 
 

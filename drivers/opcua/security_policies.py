@@ -124,7 +124,7 @@ class DerivedKeys:
     def __init__(self, policy: Policy, *, secret: bytes, seed: bytes) -> None:
         """`secret` and `seed` are the nonces of the receiver and the sender (Part 6, table 66)."""
         size = policy.encrypting_key_size
-        stream = _stream(secret, seed, _SIGNING_KEY_SIZE + size + _BLOCK_SIZE)
+        stream = _p_sha256(secret, seed, _SIGNING_KEY_SIZE + size + _BLOCK_SIZE)
         self._signing = stream[:_SIGNING_KEY_SIZE]
         self._cipher = Cipher(
             algorithms.AES(stream[_SIGNING_KEY_SIZE : _SIGNING_KEY_SIZE + size]),
@@ -144,7 +144,7 @@ class DerivedKeys:
         return self._cipher.decryptor().update(data)
 
 
-def _stream(secret: bytes, seed: bytes, size: int) -> bytes:
+def _p_sha256(secret: bytes, seed: bytes, size: int) -> bytes:
     """Derive `size` bytes of key material with P_SHA256 (RFC 5246, 5)."""
     link, out = seed, b""
     while len(out) < size:

@@ -13,11 +13,11 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from drivers.opcua.certificate_alarm import LOOK_EVERY_NS, CertificateAlarm
+from drivers.opcua.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
 from drivers.opcua.certificates import FOLDER, CertificateFolder, Identity
-from drivers.opcua.channel import ServerChannel, most_chunks
+from drivers.opcua.channel import ServerChannel, max_chunk_count
 from drivers.opcua.client_connection import ClientConnection
-from drivers.opcua.describe import message_words
+from drivers.opcua.describe import describe_message
 from drivers.opcua.endpoints import Endpoints, EndpointSettings
 from drivers.opcua.failed_logins import FailedLogins
 from drivers.opcua.logins import Password, Users
@@ -42,7 +42,7 @@ from gateway.core.fullness import TableLoad, with_tables
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 # Limit (OPC UA): Size of one request to the server.
 # Beyond: The connection is closed with `BadTcpMessageTooLarge`.
@@ -50,10 +50,12 @@ MESSAGE_SIZE_MAX: Final = 4 << 20
 LOGINS_MAX: Final = 20  # maximum number of pending password checks
 RETRY_S: Final = 30.0  # retry interval if the certificate cannot be loaded or created
 DAY_NS: Final = 86_400_000_000_000
-USERS_NS: Final = 60_000_000_000
-AFTER_FAULT_NS: Final = 1_000_000_000  # delay before the timers run again after an exception
-SAID_NS: Final = 3_600_000_000_000
-_SAID_MAX: Final = 256  # maximum number of (host, status) pairs tracked to suppress repeated log lines
+USER_CHECK_INTERVAL_NS: Final = 60_000_000_000
+TIMER_RETRY_NS: Final = 1_000_000_000  # delay before the timers run again after an exception
+LOG_SUPPRESSION_NS: Final = 3_600_000_000_000
+_LOG_SUPPRESSIONS_MAX: Final = (
+    256  # maximum number of (host, status) pairs tracked to suppress repeated log lines
+)
 
 SESSIONS: Final = Bound(
     noun="opcua_server_sessions",
@@ -64,7 +66,7 @@ SESSIONS: Final = Bound(
     lost="refused",
     labels=("server",),
 )
-_USUAL: Final = frozenset(
+_ROUTINE_STATUSES: Final = frozenset(
     {
         StatusCode.BadNoSubscription,
         StatusCode.BadRequestCancelledByClient,
@@ -77,7 +79,7 @@ _UNITS: Final = MappingProxyType({"items": "monitored items", "reads": "history 
 _log = logging.getLogger("gateway.opcua")
 
 
-def _table(level: Level) -> TableLoad:
+def _table_load(level: Level) -> TableLoad:
     unit = _UNITS.get(level.bound.unit, level.bound.unit)
     name = f"{unit.removesuffix('s')} table"
     return TableLoad(name=name, unit=unit, used=level.depth, limit=level.limit, turned_away=level.lost)
@@ -115,31 +117,33 @@ class OpcUaServer:
             self.services.update(service_set.services)
         self.clients: Final[set[ClientConnection]] = set()
         self.requests = 0
-        self.frames: Final = FrameLog(message_words)  # the messages of all clients, unencrypted
+        self.frames: Final = FrameLog(describe_message)  # the messages of all clients, unencrypted
         self.endpoints: Endpoints  # this and `sessions` are set when the server starts
         self.sessions: Sessions
         self.listener: Final = listener(self.accept)
-        self._offer: Final = offer
+        self._endpoint_settings: Final = offer
         self._folder: Final = certificates
         self._hosts: Final = tuple(hosts)
         self._point_services: Final = point_services
-        point_services.tell_refusals(self.refused)
-        point_services.tell_timers(self.look_at_timers)
+        point_services.set_rejection_callback(self.record_rejection)
+        point_services.set_timer_callback(self.check_timers)
         self._sets: Final = point_services.sets
         self.diagnostics: Final = point_services.diagnostics
         self._sessions_max: Final = sessions_max
         self._message_size_max: Final = message_size_max
-        self._refusals: Counter[str] = Counter()
-        self._said: dict[tuple[str, int], int] = {}  # until when logging is suppressed, by host and status
-        self._fault = ""
+        self._rejections: Counter[str] = Counter()
+        self._suppressed_until: dict[
+            tuple[str, int], int
+        ] = {}  # until when logging is suppressed, by host and status
+        self._certificate_error = ""
         self._logins = 0
-        self._guesses: Final = FailedLogins(name)
+        self._failed_logins: Final = FailedLogins(name)
         self._thread: Worker | None = None
-        self._alarm: DeadlineTimer | None = None
+        self._timer: DeadlineTimer | None = None
         self._certificate_alarm: Final = CertificateAlarm(name, "each client")
         self._certificate_ns = 0  # monotonic time of the next certificate expiry check
         self._users_ns = 0  # when logged-in users are next checked against the user store
-        self._certificates: CertificateFolder  # this and `_users` are set by `store_in`
+        self._certificates: CertificateFolder  # this and `_users` are set by `set_state_dir`
         self._users: Users
         # Start at a random ID, so that a channel from the previous run is not mistaken for a new one (Part 6,
         # 6.7.2.2).
@@ -152,13 +156,15 @@ class OpcUaServer:
         """The number of points that clients can read."""
         return self._point_services.points
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Use the user store and, unless another is configured, the certificate folder in the state
         directory.
         """
-        self.admit(CertificateFolder(self._folder or state / FOLDER / self.name), UserStore(state))
+        self.set_authentication(
+            CertificateFolder(self._folder or state / FOLDER / self.name), UserStore(state)
+        )
 
-    def admit(self, certificates: CertificateFolder, users: Users) -> None:
+    def set_authentication(self, certificates: CertificateFolder, users: Users) -> None:
         """Set the certificate folder and the user store that authenticate clients."""
         self._certificates, self._users = certificates, users
 
@@ -180,14 +186,14 @@ class OpcUaServer:
 
     def use_event_log(self, event_log: ServerEventLog) -> None:
         """Set the log that stores past events if the journal keeps a history."""
-        self._point_services.recorder.keep_in(event_log)
+        self._point_services.recorder.set_log(event_log)
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Record a completed command for read-after-write, and report it as an event."""
         self._point_services.reading.recent_writes.record(command, result)
-        self._point_services.events.commanded(command, result)
+        self._point_services.events.on_command_result(command, result)
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the last values of a layout."""
         self._point_services.bind(look)
 
@@ -212,13 +218,13 @@ class OpcUaServer:
         return server_report(
             is_up=self.is_up,
             address=self.address,
-            last_error=self._fault or self.listener.last_error,
+            last_error=self._certificate_error or self.listener.last_error,
             requests=self.requests,
-            refusals=dict(sorted(self._refusals.items())),
+            refusals=dict(sorted(self._rejections.items())),
             listener=with_tables(self.listener.load(), tuple(self._tables())),
             counters={
                 "largest message in octets": self._message_size_max,
-                "most chunks of a message": most_chunks(self._message_size_max),
+                "most chunks of a message": max_chunk_count(self._message_size_max),
             },
         )
 
@@ -226,8 +232,10 @@ class OpcUaServer:
         """Yield the load of each table that clients can fill, except for connections."""
         sessions = getattr(self, "sessions", None)
         if sessions is not None:
-            yield _table(SESSIONS.at(len(sessions), self._sessions_max, sessions.refused + sessions.evicted))
-        yield from map(_table, self._point_services.levels())
+            yield _table_load(
+                SESSIONS.at(len(sessions), self._sessions_max, sessions.refused + sessions.evicted)
+            )
+        yield from map(_table_load, self._point_services.levels())
 
     def levels(self) -> tuple[Level, ...]:
         """Return the load and limit of the server's bounded queues and tables."""
@@ -236,23 +244,23 @@ class OpcUaServer:
         session_level = SESSIONS.at(count, self._sessions_max, rejected)
         return (*self.listener.levels(), session_level, *self._point_services.levels())
 
-    def refused(self, host: str, status: int, reason: str) -> None:
+    def record_rejection(self, host: str, status: int, reason: str) -> None:
         """Count a rejection.
 
         Unless its status is routine, log it, at most once an hour per host and status.
         """
-        self._refusals[name_of(status)] += 1
-        if status in _USUAL:
+        self._rejections[name_of(status)] += 1
+        if status in _ROUTINE_STATUSES:
             return
         now_ns = self.clock.monotonic_ns()
-        suppressed_until = self._said
+        suppressed_until = self._suppressed_until
         if now_ns < suppressed_until.get((host, status), 0):
             return
-        if len(suppressed_until) >= _SAID_MAX:
+        if len(suppressed_until) >= _LOG_SUPPRESSIONS_MAX:
             for key in [key for key, until_ns in suppressed_until.items() if until_ns <= now_ns]:
                 del suppressed_until[key]
-        if len(suppressed_until) < _SAID_MAX:
-            suppressed_until[host, status] = now_ns + SAID_NS
+        if len(suppressed_until) < _LOG_SUPPRESSIONS_MAX:
+            suppressed_until[host, status] = now_ns + LOG_SUPPRESSION_NS
             facts = {"link": self.name, "client": host, "reason": reason}
             _log.warning("OPC UA client rejected; repeats are not logged for an hour", extra=facts)
 
@@ -263,19 +271,19 @@ class OpcUaServer:
         self._thread = Worker("opcua-logins")
         try:
             self.open(await self._open_identity(self._thread))
-            self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self.on_timer)
-            self.look_at_timers()
+            self._timer = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self.on_timer)
+            self.check_timers()
             await self.listener.serve()
         finally:
-            if self._alarm is not None:
-                self._alarm.cancel()
+            if self._timer is not None:
+                self._timer.cancel()
             self._point_services.close()
             self._thread.close()
 
     def open(self, identity: Identity) -> None:
         """Create the endpoints and the session table, so that clients can be served."""
         self._certificate_ns = self._users_ns = self.clock.monotonic_ns()
-        self.endpoints = Endpoints(self._offer, identity, self._certificates, self.clock)
+        self.endpoints = Endpoints(self._endpoint_settings, identity, self._certificates, self.clock)
         self.sessions = Sessions(
             self.endpoints,
             self._users,
@@ -296,16 +304,18 @@ class OpcUaServer:
             try:
                 identity = await thread.run(
                     lambda: self._certificates.open_identity(
-                        self._offer.application_uri, self._hosts, self.clock.wall_ns()
+                        self._endpoint_settings.application_uri, self._hosts, self.clock.wall_ns()
                     )
                 )
             except ConfigError as error:
-                if str(error) != self._fault:
-                    self._fault = str(error)
-                    _log.error("cannot load the OPC UA server certificate", extra={"reason": self._fault})
+                if str(error) != self._certificate_error:
+                    self._certificate_error = str(error)
+                    _log.error(
+                        "cannot load the OPC UA server certificate", extra={"reason": self._certificate_error}
+                    )
                 await asyncio.sleep(RETRY_S)
             else:
-                self._fault = ""
+                self._certificate_error = ""
                 return identity
 
     def accept(self, connection: Connection) -> ClientConnection:
@@ -324,13 +334,13 @@ class OpcUaServer:
 
     # Sessions
 
-    async def role_of(self, credentials: Password, host: str) -> Role:
+    async def authenticate(self, credentials: Password, host: str) -> Role:
         """Check a password and return the user's role. Raises ServiceError."""
         if self._logins >= LOGINS_MAX:
             raise ServiceError(
                 StatusCode.BadTcpServerTooBusy, f"too many pending logins: the limit is {LOGINS_MAX}"
             )
-        self._guesses.check(host, credentials.user, self.clock.monotonic_ns())
+        self._failed_logins.check(host, credentials.user, self.clock.monotonic_ns())
         assert self._thread is not None  # clients connect only while the server runs
         self._logins += 1
         try:
@@ -341,7 +351,9 @@ class OpcUaServer:
             raise ServiceError(StatusCode.BadUserAccessDenied, str(error)) from error
         finally:
             self._logins -= 1
-        self._guesses.record(host, credentials.user, self.clock.monotonic_ns(), is_right=role is not None)
+        self._failed_logins.record(
+            host, credentials.user, self.clock.monotonic_ns(), is_right=role is not None
+        )
         if role is None:
             raise ServiceError(
                 StatusCode.BadUserAccessDenied, f"user {credentials.user[:64]!r}: wrong name or password"
@@ -355,17 +367,17 @@ class OpcUaServer:
 
     # Timers
 
-    def look_at_timers(self) -> None:
+    def check_timers(self) -> None:
         """Reschedule the timer, because something may now be due earlier."""
-        if self._alarm is not None:
-            self._alarm.set(self.next_timer_ns())
+        if self._timer is not None:
+            self._timer.set(self.next_timer_ns())
 
     def next_timer_ns(self) -> int | None:
         """Return the monotonic time at which `on_timer` is next due."""
         due = [
             self._certificate_ns,
             self._users_ns,
-            self.sessions.next_end_ns(),
+            self.sessions.next_expiry_ns(),
             *(service_set.next_timer_ns() for service_set in self._sets),
         ]
         return min((time_ns for time_ns in due if time_ns is not None), default=None)
@@ -374,11 +386,11 @@ class OpcUaServer:
         """Run the periodic checks, session expiry and service timers that are due."""
         try:
             if self._users_ns <= now_ns:
-                self._users_ns = now_ns + USERS_NS
-                self._look_at_users()
+                self._users_ns = now_ns + USER_CHECK_INTERVAL_NS
+                self._check_users()
             if self._certificate_ns <= now_ns:
-                self._certificate_ns = now_ns + LOOK_EVERY_NS
-                self._look_at_certificate()
+                self._certificate_ns = now_ns + CHECK_INTERVAL_NS
+                self._check_certificate_expiry()
             self.sessions.expire(now_ns)
             for service_set in self._sets:
                 due_ns = service_set.next_timer_ns()
@@ -386,22 +398,22 @@ class OpcUaServer:
                     service_set.tick(now_ns)
         except Exception:  # noqa: BLE001 - a bug that affects one client must not stop service to the others
             _log.exception("OPC UA server timer failed", extra={"link": self.name})
-            if self._alarm is not None:
-                self._alarm.set(now_ns + AFTER_FAULT_NS)
+            if self._timer is not None:
+                self._timer.set(now_ns + TIMER_RETRY_NS)
         else:
-            self.look_at_timers()
+            self.check_timers()
 
-    def _look_at_users(self) -> None:
+    def _check_users(self) -> None:
         """Close the sessions of removed users and apply role changes to the others."""
         try:
-            self.sessions.look_at_users()
+            self.sessions.refresh_roles()
         except UsersError as error:
             _log.error("cannot read the user store", extra={"link": self.name, "reason": str(error)})
 
-    def _look_at_certificate(self) -> None:
+    def _check_certificate_expiry(self) -> None:
         """Warn well before the certificate expires, because every client must trust the new one."""
         ends_ns, now_ns = self.endpoints.identity.ends_ns, self.clock.wall_ns()
-        if self._certificate_alarm.look(ends_ns, now_ns):
+        if self._certificate_alarm.check_expiry(ends_ns, now_ns):
             days = max(ends_ns - now_ns, 0) // DAY_NS
             facts = {"link": self.name, "days_left": days, "next": "gateway opcua renew"}
             _log.warning("the OPC UA server certificate expires soon", extra=facts)

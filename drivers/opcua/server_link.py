@@ -19,7 +19,7 @@ SecurityName = Literal["sign_encrypt", "sign", "none"]
 PolicyName = Literal["Basic256Sha256", "Aes128-Sha256-RsaOaep", "Aes256-Sha256-RsaPss"]
 
 
-def _several(value: object) -> object:
+def _as_list(value: object) -> object:
     return value if isinstance(value, list) else [value]
 
 
@@ -34,7 +34,7 @@ class OpcUaServerLink(ServerLink):
     )
     security: Annotated[
         list[SecurityName],
-        BeforeValidator(_several),
+        BeforeValidator(_as_list),
         Field(min_length=1),
         WithJsonSchema(
             {
@@ -97,7 +97,7 @@ class OpcUaServerLink(ServerLink):
     records_events: ClassVar[bool] = True
     guard: ClassVar[str] = "security: without none, anonymous: viewer, or allow: with the permitted clients"
 
-    def open_to_anybody(self) -> HostPort | None:
+    def unauthenticated_address(self) -> HostPort | None:
         is_open = "none" in self.security and self.anonymous == "operator" and not self.allow
         return self.listen if is_open else None
 

@@ -59,7 +59,7 @@ class Session(Protocol):
     def is_connected(self) -> bool:
         """Whether the session has a connection on which responses can be sent."""
 
-    def answer(self, request: Structure, response: Structure | ServiceError) -> bool:
+    def respond(self, request: Structure, response: Structure | ServiceError) -> bool:
         """Send the deferred response to a request whose handler returned None.
 
         Return False if the client is no longer waiting for it.

@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 class Candidate(Protocol):
     """The part of a `ServerSession` that the choice depends on."""
 
-    heard_ns: int
+    last_request_ns: int
 
     @property
     def host(self) -> str: ...
@@ -39,7 +39,7 @@ def choose_evicted(candidates: Collection[SessionT], subscribers: Container[obje
         return session.waiting > 0 or session in subscribers
 
     def rank(session: SessionT) -> tuple[int, bool, int, int]:
-        return -by_host[session.host], is_busy(session), -by_link[session.link], session.heard_ns
+        return -by_host[session.host], is_busy(session), -by_link[session.link], session.last_request_ns
 
     evictable = (session for session in candidates if by_host[session.host] > 1 or not is_busy(session))
     return min(evictable, key=rank, default=None)

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from drivers.opcua import structures
 from drivers.opcua.endpoints import Endpoints
-from drivers.opcua.logins import Login, Password, Proof, Users, check_client, read_token
+from drivers.opcua.logins import Login, Password, TokenContext, Users, check_client, read_token
 from drivers.opcua.security_policies import NONCE_SIZE, POLICIES, sign, verify
 from drivers.opcua.services import ServiceError
 from drivers.opcua.session_eviction import choose_evicted
@@ -35,14 +35,14 @@ SESSIONS_MAX: Final = 100
 RESERVE_MAX: Final = 8
 # Limit (OPC UA): Time between creating and activating a session.
 # Beyond: The session is closed.
-UNACTIVATED_NS: Final = 10_000_000_000
+ACTIVATION_TIMEOUT_NS: Final = 10_000_000_000
 TIMEOUT_MIN_MS: Final = 10_000.0
 # Limit (OPC UA): Timeout of an idle session.
 # Beyond: The requested timeout is revised.
 TIMEOUT_MAX_MS: Final = 3_600_000.0
 # Limit (OPC UA): Pending requests of one session.
 # Beyond: `BadTooManyOperations`.
-WAITING_MAX: Final = 200
+PENDING_REQUESTS_MAX: Final = 200
 
 
 class Call(NamedTuple):
@@ -83,7 +83,7 @@ class Link(Protocol):
         """Send a response, or a ServiceFault if `response` is an error."""
 
 
-class _Waiting(NamedTuple):
+class _PendingRequest(NamedTuple):
     request: Structure  # kept alive so that its id() is not reused
     link: Link
     call: Call
@@ -102,7 +102,7 @@ class ServerSession:
         self.nonce = nonce
         self.timeout_ns = 0
         self.size_max = 0  # maximum response size that the client requested; 0 for no limit
-        self.heard_ns = 0  # monotonic time of the last request
+        self.last_request_ns = 0  # monotonic time of the last request
         self.user = ""
         self.role = Role.VIEWER
         self.locale_ids: Sequence[str] = ()
@@ -110,10 +110,10 @@ class ServerSession:
         # request count per service; `failures` counts the failed ones
         self.requests: Final[Counter[str]] = Counter()
         self.failures: Final[Counter[str]] = Counter()
-        self.begun_ns = 0  # monotonic creation time
+        self.created_ns = 0  # monotonic creation time
         self.description = structures.ApplicationDescription()  # as sent by the client
         self.endpoint_url = ""
-        self._waiting: dict[int, _Waiting] = {}  # by id() of the request, at most WAITING_MAX
+        self._waiting: dict[int, _PendingRequest] = {}  # by id() of the request, at most WAITING_MAX
 
     @property
     def host(self) -> str:
@@ -133,13 +133,13 @@ class ServerSession:
     @property
     def ends_ns(self) -> int:
         """The monotonic time at which the session expires."""
-        return self.heard_ns + (self.timeout_ns if self.is_activated else UNACTIVATED_NS)
+        return self.last_request_ns + (self.timeout_ns if self.is_activated else ACTIVATION_TIMEOUT_NS)
 
-    def wait(self, request: Structure, link: Link, call: Call) -> None:
+    def add_pending(self, request: Structure, link: Link, call: Call) -> None:
         """Register a pending request, so that `answer` can respond to it later."""
-        self._waiting[id(request)] = _Waiting(request, link, call)
+        self._waiting[id(request)] = _PendingRequest(request, link, call)
 
-    def forget(self, request: Structure) -> None:
+    def remove_pending(self, request: Structure) -> None:
         """Remove a pending request that was handled immediately."""
         self._waiting.pop(id(request), None)
 
@@ -148,7 +148,7 @@ class ServerSession:
         """The number of pending requests."""
         return len(self._waiting)
 
-    def answer(self, request: Structure, response: Structure | ServiceError) -> bool:
+    def respond(self, request: Structure, response: Structure | ServiceError) -> bool:
         pending = self._waiting.pop(id(request), None)
         if pending is None or pending.link is not self.link:
             return False
@@ -163,10 +163,10 @@ class ServerSession:
             pending for pending in self._waiting.values() if pending.call.request_handle == request_handle
         ]
         for pending in matching:
-            self.answer(pending.request, ServiceError(StatusCode.BadRequestCancelledByClient))
+            self.respond(pending.request, ServiceError(StatusCode.BadRequestCancelledByClient))
         return len(matching)
 
-    def leave(self) -> None:
+    def detach(self) -> None:
         """Detach the session from its connection and discard its pending requests."""
         self.link = None
         self._waiting.clear()
@@ -209,7 +209,7 @@ class Sessions:
         self.aborted = 0  # sessions that were evicted, or disconnected before activation
 
     @property
-    def created(self) -> int:
+    def created_total(self) -> int:
         """The total number of sessions created."""
         return self._count
 
@@ -242,7 +242,7 @@ class Sessions:
                     "the client certificate differs from that of the channel",
                 )
             check_client(link.certificate, request.client_description.application_uri, endpoints)
-        self._make_room(now_ns)
+        self._free_slot(now_ns)
         self._count += 1
         token = NodeId(0, self._random(NONCE_SIZE))
         session = ServerSession(
@@ -252,7 +252,7 @@ class Sessions:
         timeout_ms = request.requested_session_timeout
         timeout_ms = min(max(timeout_ms, low), high) if timeout_ms > 0 else high  # NaN also gets the maximum
         session.timeout_ns = int(timeout_ms * 1e6)
-        session.heard_ns = session.begun_ns = now_ns
+        session.last_request_ns = session.created_ns = now_ns
         session.size_max = request.max_response_message_size
         session.description, session.endpoint_url = request.client_description, url
         self._by_token[token] = session
@@ -277,7 +277,7 @@ class Sessions:
             signature=sign(policy, self._endpoints.identity.key, link.certificate + nonce),
         )
 
-    def begin_activation(
+    def start_activation(
         self, link: Link, request: structures.ActivateSessionRequest
     ) -> tuple[ServerSession, Login | Password]:
         """Validate an ActivateSession request and return the session and the user's identity.
@@ -290,7 +290,7 @@ class Sessions:
         if session.certificate != link.certificate or (not session.is_activated and session.link is not link):
             raise ServiceError(StatusCode.BadSecurityChecksFailed, "the session belongs to another client")
         self._check_signature(link, session, request.client_signature)
-        proof = Proof(link.policy_uri, link.mode, session.nonce)
+        proof = TokenContext(link.policy_uri, link.mode, session.nonce)
         return session, read_token(request, proof, self._endpoints, self._users)
 
     def _check_signature(
@@ -322,9 +322,9 @@ class Sessions:
         if session.is_activated and session.link is not link and session.user != login.user:
             raise ServiceError(StatusCode.BadIdentityTokenRejected, "the session belongs to another user")
         if not session.is_activated:
-            self._make_room_to_activate(session, now_ns)
+            self._free_activation_slot(session, now_ns)
         if session.link is not link:
-            session.leave()
+            session.detach()
             session.link = link
             session.client = link.name
         is_login = not session.is_activated or session.user != login.user
@@ -335,7 +335,7 @@ class Sessions:
         link.admit()
         session.locale_ids = tuple(locale for locale in request.locale_ids if locale)
         session.is_activated = True
-        session.heard_ns = now_ns
+        session.last_request_ns = now_ns
         session.nonce = self._random(NONCE_SIZE)
         return structures.ActivateSessionResponse(server_nonce=session.nonce)
 
@@ -347,16 +347,16 @@ class Sessions:
         if not session.is_activated:
             self.close(session, delete_subscriptions=True)
             raise ServiceError(StatusCode.BadSessionNotActivated, "the session has not been activated")
-        session.heard_ns = now_ns
+        session.last_request_ns = now_ns
         return session
 
     def close(self, session: ServerSession, *, delete_subscriptions: bool) -> None:
         """Close a session and remove it from the table."""
         if self._by_token.pop(session.token, None) is not None:
             self._closed(session, delete_subscriptions)
-            session.leave()
+            session.detach()
 
-    def look_at_users(self) -> None:
+    def refresh_roles(self) -> None:
         """Update each session's role from the user store, and close the sessions of removed users.
 
         Raises UsersError.
@@ -377,12 +377,12 @@ class Sessions:
         """Handle a lost connection. Activated sessions stay open for a reconnect; the others are closed."""
         for session in self:
             if session.link is link:
-                session.leave()
+                session.detach()
                 if not session.is_activated:
                     self.aborted += 1
                     self.close(session, delete_subscriptions=True)
 
-    def next_end_ns(self) -> int | None:
+    def next_expiry_ns(self) -> int | None:
         """Return the monotonic time at which the next session expires, or None if there are no sessions."""
         return min((session.ends_ns for session in self._by_token.values()), default=None)
 
@@ -393,7 +393,7 @@ class Sessions:
                 self.timed_out += 1
                 self.close(session, delete_subscriptions=False)
 
-    def _make_room(self, now_ns: int) -> None:
+    def _free_slot(self, now_ns: int) -> None:
         """Free a slot for a new session.
 
         It is not activated yet, so it must not displace a connected user.
@@ -407,16 +407,16 @@ class Sessions:
         if (chosen := choose_evicted(unactivated) or self._longest_disconnected()) is not None:
             self._evict(chosen)
         elif choose_evicted(list(self), self._subscribers()) is None:
-            raise self._refusal()
+            raise self._reject_session()
 
-    def _make_room_to_activate(self, new: ServerSession, now_ns: int) -> None:
+    def _free_activation_slot(self, new: ServerSession, now_ns: int) -> None:
         activated = [session for session in self if session.is_activated]
         if len(activated) < self.sessions_max:
             return
         chosen = self._longest_disconnected() or choose_evicted(activated, self._subscribers())
         if chosen is None:
             self.close(new, delete_subscriptions=True)
-            raise self._refusal()
+            raise self._reject_session()
         if self._peer_log.is_due(chosen.host, "evicted", now_ns):
             facts = {"client": chosen.client, "limit": self.sessions_max}
             _log.warning(
@@ -427,7 +427,7 @@ class Sessions:
 
     def _longest_disconnected(self) -> ServerSession | None:
         disconnected = (session for session in self if not session.is_connected)
-        return min(disconnected, key=lambda session: session.heard_ns, default=None)
+        return min(disconnected, key=lambda session: session.last_request_ns, default=None)
 
     def _evict(self, session: ServerSession) -> None:
         """Close a session. Its subscriptions remain for a transfer."""
@@ -435,6 +435,6 @@ class Sessions:
         self.evicted += 1
         self.close(session, delete_subscriptions=not session.is_activated)
 
-    def _refusal(self) -> ServiceError:
+    def _reject_session(self) -> ServiceError:
         self.refused += 1
         return ServiceError(StatusCode.BadTooManySessions, f"all {self.sessions_max} sessions are in use")

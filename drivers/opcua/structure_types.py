@@ -11,14 +11,14 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from drivers.opcua.wire import binary
-from drivers.opcua.wire.binary import BROKEN, Out, Read, Write, check_depth
+from drivers.opcua.wire.binary import CODEC_ERRORS, Out, Read, Write, check_depth
 from drivers.opcua.wire.structure_source import (
     Definition,
     Field,
     find_definition,
     find_members,
+    generate_source,
     names_by_encoding,
-    source_of,
 )
 from drivers.opcua.wire.values import ExtensionObject, NodeId
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
@@ -53,7 +53,7 @@ def encode(message: Structure) -> bytes:
         binary.write_node_id(message.ENCODING, parts.append)
         type(message).write(message, parts.append)
         return b"".join(parts)
-    except BROKEN as error:
+    except CODEC_ERRORS as error:
         raise LocalProtocolError(f"{type(message).__name__} cannot be encoded: {error}") from error
 
 
@@ -68,7 +68,7 @@ def decode(data: bytes) -> Structure:
         if read is None:
             raise RemoteProtocolError(f"unknown message type {type_id}")
         message, at = read(data, at, 0)
-    except BROKEN as error:
+    except CODEC_ERRORS as error:
         raise RemoteProtocolError(f"cannot decode message: {error}") from error
     if at != len(data):
         raise RemoteProtocolError(f"{type(message).__name__} has {len(data)} bytes, expected {at}")
@@ -84,7 +84,7 @@ def decode_start(data: bytes) -> tuple[str, int]:
         type_id, at = binary.read_node_id(data, 0, 0)
         name = _name_of(type_id)
         header, _ = _compile("RequestHeader")[1](data, at, 0)
-    except BROKEN:
+    except CODEC_ERRORS:
         return "", 0
     return name or "", header.request_handle
 
@@ -94,8 +94,8 @@ def decode_extension(value: ExtensionObject) -> Structure | ExtensionObject:
     unknown.
     """
     try:
-        return _open(value, 0)
-    except BROKEN as error:
+        return _decode_body(value, 0)
+    except CODEC_ERRORS as error:
         raise RemoteProtocolError(f"cannot decode extension object: {error}") from error
 
 
@@ -125,24 +125,24 @@ def _compile(name: str) -> tuple[type[Structure], Read[Any], Write]:
 def _compile_once(name: str) -> tuple[type[Structure], Read[Any], Write]:
     definition = find_definition(name)
     assert definition is not None, name
-    kind = _class(definition)
+    kind = _define_class(definition)
     names: dict[str, Any] = {name: kind, "pack": struct.pack, "unpack": struct.unpack_from}
     names |= {
         function_name: value
         for function_name, value in vars(binary).items()
         if function_name.startswith(("read_", "write_"))
     }
-    names |= {"ticks": binary.ticks, "time_of": binary.time_of}
+    names |= {"ticks": binary.ticks, "time_of": binary.ticks_to_ns}
     names |= {"read_extension": _read_extension, "write_extension": binary.write_extension_object}
     for field in definition.fields:
         if field.is_structure:
             _, names[f"read_{field.type}"], names[f"write_{field.type}"] = _compile(field.type)
-    exec(source_of(definition), names)  # noqa: S102 - generated from the standard's table, without user input
+    exec(generate_source(definition), names)  # noqa: S102 - generated from the standard's table, without user input
     kind.write = names[f"write_{name}"]
     return kind, names[f"read_{name}"], names[f"write_{name}"]
 
 
-def _class(definition: Definition) -> type[Structure]:
+def _define_class(definition: Definition) -> type[Structure]:
     return msgspec.defstruct(  # type: ignore[return-value] # derives from Structure through `bases`
         definition.name,
         [(field.name, Any, _default(field)) for field in definition.fields],
@@ -186,10 +186,10 @@ def _read_extension(data: bytes, at: int, depth: int) -> tuple[Structure | Exten
         if read is not None:
             check_depth(depth + 1)
             return read(data, end, depth + 1)
-    return _open(value, depth + 1), end
+    return _decode_body(value, depth + 1), end
 
 
-def _open(value: ExtensionObject, depth: int) -> Structure | ExtensionObject:
+def _decode_body(value: ExtensionObject, depth: int) -> Structure | ExtensionObject:
     read = _reader(value.type_id)
     if read is None or value.body is None or value.is_xml:
         return value

@@ -25,10 +25,10 @@ from gateway.core.tasks import Launch
 NODES_MAX: Final = 1_000
 """Maximum number of values in one request."""
 
-UNDER_WAY_MAX: Final = 2_000
+COMMANDS_IN_PROGRESS_MAX: Final = 2_000
 """Maximum number of commands in progress, over all clients."""
 
-TURN: Final = 50
+COMMANDS_PER_BATCH: Final = 50
 """Number of commands for one device before yielding to the event loop.
 
 An immediate rejection never yields.
@@ -43,7 +43,7 @@ COMMANDS: Final = Bound(
     labels=("server",),
 )
 
-Refused: TypeAlias = Callable[[str, int, str], None]
+RejectionCallback: TypeAlias = Callable[[str, int, str], None]
 """A callback for each rejection. Its arguments are the client's host, the status code and a description."""
 
 
@@ -58,9 +58,9 @@ class WriteService(ServiceSet):
         self._server: Final = server
         self._command_service: Final = command_service
         self._launch: Final = launch
-        self._under_way = 0
-        self._crowded_out = 0
-        self.on_refused: Refused = lambda *_: None
+        self._in_progress = 0
+        self._rejected_for_overload = 0
+        self.on_rejected: RejectionCallback = lambda *_: None
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
@@ -69,16 +69,18 @@ class WriteService(ServiceSet):
 
     def level(self) -> Level:
         """Return the number of commands in progress and its limit."""
-        return COMMANDS.at(self._under_way, UNDER_WAY_MAX, self._crowded_out)
+        return COMMANDS.at(self._in_progress, COMMANDS_IN_PROGRESS_MAX, self._rejected_for_overload)
 
     def write(self, session: Session, request: structures.WriteRequest, _now_ns: int) -> None:
         """Handle Write. The response is sent when every command has a result."""
         count = len(request.nodes_to_write)
         check_count(count, NODES_MAX)
-        if self._under_way + count > UNDER_WAY_MAX:
-            self._crowded_out += count
-            raise ServiceError(StatusCode.BadTooManyOperations, f"{self._under_way} commands are in progress")
-        self._under_way += count
+        if self._in_progress + count > COMMANDS_IN_PROGRESS_MAX:
+            self._rejected_for_overload += count
+            raise ServiceError(
+                StatusCode.BadTooManyOperations, f"{self._in_progress} commands are in progress"
+            )
+        self._in_progress += count
         self._launch("opcua write", self._write(session, request))
 
     async def _write(self, session: Session, request: structures.WriteRequest) -> None:
@@ -94,14 +96,14 @@ class WriteService(ServiceSet):
                 target = self._check(session, item)
                 if isinstance(target, StatusCode):
                     results[index] = target
-                    self._tell(session, target, f"write to {item.node_id.identifier!r:.200}")
+                    self._report_rejection(session, target, f"write to {item.node_id.identifier!r:.200}")
                 else:
                     value = item.value.value.value if item.value.value is not None else None
                     by_device.setdefault(target.point.device, []).append((index, target, value))
             await asyncio.gather(*[self._command(session, writes, results) for writes in by_device.values()])
         finally:
-            self._under_way -= count
-            session.answer(request, structures.WriteResponse(results=results))
+            self._in_progress -= count
+            session.respond(request, structures.WriteResponse(results=results))
 
     def _check(self, session: Session, item: structures.WriteValue) -> ServedPoint | StatusCode:
         """Return the point to write, or a status code if the write can be rejected without issuing a command.
@@ -133,14 +135,14 @@ class WriteService(ServiceSet):
     ) -> None:
         issuer = issuer_of(self._server, session)
         for count, (index, target, value) in enumerate(writes, 1):
-            if not count % TURN:
+            if not count % COMMANDS_PER_BATCH:
                 await asyncio.sleep(0)
             result = await self._command_service.command(
                 target.point.device, target.point.tag, value, issuer=issuer, role=session.role
             )
             results[index] = status_of_result(result)
             if results[index]:
-                self._tell(session, results[index], f"write to {target.name}: {result.reason}")
+                self._report_rejection(session, results[index], f"write to {target.name}: {result.reason}")
 
-    def _tell(self, session: Session, status: int, reason: str) -> None:
-        self.on_refused(host_of(session), status, reason)
+    def _report_rejection(self, session: Session, status: int, reason: str) -> None:
+        self.on_rejected(host_of(session), status, reason)

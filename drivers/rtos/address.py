@@ -10,45 +10,45 @@ from typing import Annotated, Final, NamedTuple
 
 from pydantic import PlainValidator, WithJsonSchema
 
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 
-_WHOLE: Final = ValueType.INT
-_REAL: Final = ValueType.FLOAT
+_INT: Final = ValueType.INT
+_FLOAT: Final = ValueType.FLOAT
 _TEXT: Final = ValueType.STRING
 
 FIGURES: Final[Mapping[str, Mapping[str, ValueType]]] = MappingProxyType(
     {
         "task": {
-            "load": _REAL, "priority": _WHOLE, "rank": _WHOLE, "stack_free": _WHOLE, "stack_size": _WHOLE,
-            "stack_used": _WHOLE, "state": _TEXT, "suspended": ValueType.BOOL,
+            "load": _FLOAT, "priority": _INT, "rank": _INT, "stack_free": _INT, "stack_size": _INT,
+            "stack_used": _INT, "state": _TEXT, "suspended": ValueType.BOOL,
         },
-        "heap": {"free": _WHOLE, "largest_free": _WHOLE, "lowest_free": _WHOLE, "size": _WHOLE},
-        "pool": {"block_size": _WHOLE, "blocks": _WHOLE, "free": _WHOLE, "lowest_free": _WHOLE},
-        "interrupt": {"count": _WHOLE, "longest": _REAL, "masked": ValueType.BOOL},
+        "heap": {"free": _INT, "largest_free": _INT, "lowest_free": _INT, "size": _INT},
+        "pool": {"block_size": _INT, "blocks": _INT, "free": _INT, "lowest_free": _INT},
+        "interrupt": {"count": _INT, "longest": _FLOAT, "masked": ValueType.BOOL},
         "job": {
-            "can_be_late": ValueType.BOOL, "deadline": _REAL, "latest_start": _REAL, "longest": _REAL,
-            "missed": _WHOLE, "period": _REAL, "runs": _WHOLE, "start": ValueType.BOOL, "worst": _REAL,
+            "can_be_late": ValueType.BOOL, "deadline": _FLOAT, "latest_start": _FLOAT, "longest": _FLOAT,
+            "missed": _INT, "period": _FLOAT, "runs": _INT, "start": ValueType.BOOL, "worst": _FLOAT,
         },
-        "timer": {"left": _WHOLE, "period": _WHOLE},
-        "lock": {"inversions": _WHOLE, "longest_wait": _REAL, "owner": _TEXT, "waiting": _WHOLE},
+        "timer": {"left": _INT, "period": _INT},
+        "lock": {"inversions": _INT, "longest_wait": _FLOAT, "owner": _TEXT, "waiting": _INT},
     }
 )  # fmt: skip
 """The figures and their types for each kind of named object.
 
 Counters (`statistic`) are named by the firmware instead.
 """
-SINGLE: Final[Mapping[str, Mapping[str, ValueType]]] = MappingProxyType(
+SINGLETON_FIGURES: Final[Mapping[str, Mapping[str, ValueType]]] = MappingProxyType(
     {
-        "board": {"boot": _WHOLE, "reset": _TEXT, "unfed": _WHOLE, "uptime": _WHOLE},
+        "board": {"boot": _INT, "reset": _TEXT, "unfed": _INT, "uptime": _INT},
         "firmware": {"update": _TEXT, "version": _TEXT},
     }
 )
 """The figures and their types for the objects that exist once per board."""
 LEASED: Final = frozenset({("task", "suspended"), ("task", "priority"), ("interrupt", "masked")})
 """The figures that can be changed temporarily, for the duration of a lease."""
-KINDS: Final = ("point", *FIGURES, "statistic", *SINGLE)
+KINDS: Final = ("point", *FIGURES, "statistic", *SINGLETON_FIGURES)
 _EXPECTED: Final = "an address such as point:NAME, task:NAME.stack_free or board:uptime"
 
 
@@ -62,9 +62,9 @@ class Address(NamedTuple):
     @property
     def value_type(self) -> ValueType:
         """The type of the value at this address. For a point, the tag's `type` applies instead."""
-        if self.kind in SINGLE:
-            return SINGLE[self.kind][self.figure]
-        return FIGURES.get(self.kind, {}).get(self.figure, _WHOLE)
+        if self.kind in SINGLETON_FIGURES:
+            return SINGLETON_FIGURES[self.kind][self.figure]
+        return FIGURES.get(self.kind, {}).get(self.figure, _INT)
 
     @property
     def is_leased(self) -> bool:
@@ -90,7 +90,7 @@ class Address(NamedTuple):
         return f"{self.kind}:{'.'.join(filter(None, (self.name, self.figure)))}"
 
 
-def read_address(value: object) -> Address:
+def parse_address(value: object) -> Address:
     """Parse a tag address, raising a validation error if it is invalid.
 
     Names may contain dots; figures may not.
@@ -99,20 +99,20 @@ def read_address(value: object) -> Address:
         return value
     kind, _, rest = value.partition(":") if isinstance(value, str) else ("", "", "")
     if kind not in KINDS or not rest:
-        raise fault(shown(value), _EXPECTED)
+        raise fault(format_value(value), _EXPECTED)
     if kind == "point":
         return Address(kind, rest, "")
-    name, _, figure = ("", "", rest) if kind in SINGLE else rest.rpartition(".")
-    figures = SINGLE.get(kind) or FIGURES.get(kind)
+    name, _, figure = ("", "", rest) if kind in SINGLETON_FIGURES else rest.rpartition(".")
+    figures = SINGLETON_FIGURES.get(kind) or FIGURES.get(kind)
     if figures is not None and figure not in figures:
-        raise fault(f"{figure!r} in {shown(value)}", one_of(figures))
-    if kind not in SINGLE and not name:
-        raise fault(shown(value), _EXPECTED)
+        raise fault(f"{figure!r} in {format_value(value)}", format_choices(figures))
+    if kind not in SINGLETON_FIGURES and not name:
+        raise fault(format_value(value), _EXPECTED)
     return Address(kind, name, figure)
 
 
 AddressField = Annotated[
     Address,
-    PlainValidator(read_address),
+    PlainValidator(parse_address),
     WithJsonSchema({"type": "string", "pattern": f"^({'|'.join(KINDS)}):."}),
 ]

@@ -29,9 +29,9 @@ class EventWatch:
         self._names: Mapping[tuple[EventKind, int], str] = {}
         self._faults: Final[dict[str, Fault]] = {}  # the latest fault for each code
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Fetch and report the events since the last poll. Errors from the agent client propagate."""
-        await self._firmware.look()
+        await self._firmware.detect()
         if not self._firmware.has_agent:
             return
         page = await self._agent.events(self._cursor)
@@ -45,10 +45,10 @@ class EventWatch:
             extra = {"device": self._device, "events": page.lost}
             _log.warning("board events lost: the board keeps only the most recent ones", extra=extra)
         for event in page.events:
-            self._take(event)
+            self._handle_event(event)
         self._report()
 
-    def lose(self) -> None:
+    def mark_lost(self) -> None:
         """Mark the board's alarms as lost because it does not respond."""
         if self.alarms is not None:
             self.alarms.lost(self._device)
@@ -60,7 +60,7 @@ class EventWatch:
             **{("priority inversion", number): lock.name for number, lock in enumerate(locks)},
         }
 
-    def _take(self, event: BoardEvent) -> None:
+    def _handle_event(self, event: BoardEvent) -> None:
         name = self._names.get((event.kind, event.which), f"#{event.which}")
         at_ns = self._clock.wall_ns() - event.age_ms * 1_000_000
         if event.kind == "deadline missed":

@@ -6,7 +6,7 @@ from typing import Annotated, Final, NamedTuple
 
 from pydantic import PlainValidator, WithJsonSchema
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import fault, is_name
 from gateway.core.driver import FindValue
 from gateway.core.quality import is_good
@@ -21,7 +21,7 @@ class Condition(NamedTuple):
     tag: str
     is_not: bool
 
-    def objection(self, board: str, find: FindValue | None) -> str:
+    def unmet_reason(self, board: str, find: FindValue | None) -> str:
         """Return why the condition is not met, or an empty string if it is.
 
         A value that is not good never meets it.
@@ -39,17 +39,19 @@ class Condition(NamedTuple):
         return f"{_NOT if self.is_not else ''}{'/'.join(filter(None, (self.device, self.tag)))}"
 
 
-def _read(value: object) -> Condition:
+def _parse_condition(value: object) -> Condition:
     if isinstance(value, Condition):
         return value
     text = value.strip() if isinstance(value, str) else ""
     is_not = text.startswith(_NOT)
     device, slash, tag = text.removeprefix(_NOT).strip().rpartition("/")
     if not is_name(tag) or (slash and not is_name(device)):
-        raise fault(shown(value), "a tag such as press/stopped, or `not running` for a tag of this board")
+        raise fault(
+            format_value(value), "a tag such as press/stopped, or `not running` for a tag of this board"
+        )
     return Condition(device, tag, is_not)
 
 
 ConditionField = Annotated[
-    Condition, PlainValidator(_read), WithJsonSchema({"type": "string", "minLength": 1})
+    Condition, PlainValidator(_parse_condition), WithJsonSchema({"type": "string", "minLength": 1})
 ]

@@ -10,11 +10,11 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.rtos.address import AddressField
 from drivers.rtos.condition import ConditionField
 from firmware_bridge.agent_client import GROUP
-from gateway.config.lines import Line, Port, wire_of
+from gateway.config.lines import Line, Port, canonical_port
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host_port
 from gateway.core.errors import Problem
@@ -77,7 +77,7 @@ class RtosLink(Link):
 
     def wire(self) -> str | None:
         if self.port is not None:
-            return wire_of(self.port)
+            return canonical_port(self.port)
         return None if self.host is None else f"{'udp' if self.transport == 'udp' else 'tcp'} {self.host}"
 
     def wire_key(self) -> str:
@@ -105,7 +105,7 @@ class RtosLink(Link):
 def _absolute(value: object) -> str:
     if isinstance(value, str) and value.startswith("/") and "\0" not in value:
         return value
-    raise fault(shown(value), "an absolute path: /var/lib/boiler-images")
+    raise fault(format_value(value), "an absolute path: /var/lib/boiler-images")
 
 
 class FirmwareKeys(Model):

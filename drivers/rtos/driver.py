@@ -23,7 +23,7 @@ from gateway.client.polling import Polling, Reading
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.driver import FindValue, LinkReport, LinkState, TakeTags
+from gateway.core.driver import DiscoveredTagsCallback, FindValue, LinkReport, LinkState
 from gateway.core.errors import GatewayError, RemoteProtocolError
 from gateway.core.firmware import FirmwareState
 from gateway.core.point import Layout, Value
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from drivers.rtos.substitute import Substitute
     from drivers.rtos.updating import FirmwareUpdater
 
-EVENTS_S: Final = 2.0  # interval between event polls
+EVENT_POLL_INTERVAL_S: Final = 2.0  # interval between event polls
 
 
 class RtosDriver:
@@ -82,13 +82,13 @@ class RtosDriver:
             losses=(RemoteProtocolError,),
         )
 
-    def report_tags_to(self, take_tags: TakeTags) -> None:
+    def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that receives discovered health tags."""
         self._finder.take_tags = take_tags
 
     def find_tags(self) -> None:
         """Trigger discovery of the health tags."""
-        self._finder.ask()
+        self._finder.request_discovery()
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
         """Set the alarm sink to which board events are reported."""
@@ -117,7 +117,7 @@ class RtosDriver:
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._polling.run())
-            tasks.create_task(self._board.keep(up=self._begin))
+            tasks.create_task(self._board.keep(up=self._on_connected))
             if self._updater is not None:
                 tasks.create_task(self._updater.watch())
             if self._substitute is not None:
@@ -139,7 +139,7 @@ class RtosDriver:
 
     def read_now(self, device: str) -> None:
         """Scan a device immediately, without waiting for the reconnect delay."""
-        self._board.endpoint.hurry()
+        self._board.endpoint.skip_backoff()
         self._polling.read_now(device)
 
     def offline_reason(self, device: str) -> str:
@@ -149,9 +149,9 @@ class RtosDriver:
             return endpoint.reason_down
         return health.reason if health.is_demoted else ""
 
-    def _begin(self) -> None:
-        self._firmware.forget()
-        self._finder.ask()
+    def _on_connected(self) -> None:
+        self._firmware.invalidate()
+        self._finder.request_discovery()
         self._polling.read_now()
 
     async def _read(self, layout: Layout) -> Reading:
@@ -161,7 +161,7 @@ class RtosDriver:
             self._read_error = ""
         except GatewayError as error:
             self._read_error = str(error)
-            self._firmware.forget()  # the board may come back with different firmware
+            self._firmware.invalidate()  # the board may come back with different firmware
             if self._substitute is None:
                 raise
             figures = await self._substitute.read(self._addresses[layout])
@@ -177,10 +177,10 @@ class RtosDriver:
     async def _watch_events(self) -> None:
         while True:
             try:
-                await self._events.look()
+                await self._events.poll()
             except GatewayError:  # the scans already report that the board does not respond
-                self._events.lose()
-            await asyncio.sleep(EVENTS_S)
+                self._events.mark_lost()
+            await asyncio.sleep(EVENT_POLL_INTERVAL_S)
 
 
 def _updater(

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from drivers.rtos.address import Address
 from drivers.rtos.firmware import LARGER_BUFFER, Firmware
 from drivers.rtos.points import BoardPoints
-from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import Board, BoardRefusal
+from firmware_bridge.agent_client import AgentClient, NoAgentError
+from firmware_bridge.board import Board, BoardRejectedError
 from firmware_bridge.interface import (
     Heap,
     Interrupt,
@@ -25,13 +25,13 @@ from firmware_bridge.interface import (
 )
 from firmware_bridge.standard import read_pools, read_statistics
 from firmware_bridge.timing import WorstCase, worst_cases
-from firmware_bridge.update import look_at_slots
+from firmware_bridge.update import read_protected_slots
 from gateway.core import quality as q
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-_WORST: Final = frozenset({"can_be_late", "worst"})
-_PASSING: Final = frozenset(
+_WORST_CASE_FIGURES: Final = frozenset({"can_be_late", "worst"})
+_SOMETIMES_ABSENT: Final = frozenset(
     {
         ("task", "load"), ("timer", "left"), ("job", "period"), ("job", "deadline"), ("job", "worst"),
         ("job", "can_be_late"), ("firmware", "version"),
@@ -42,7 +42,7 @@ _PASSING: Final = frozenset(
 For any other figure, a missing value means that the system does not support it.
 """
 _EXACT_MAX: Final = 2**53  # up to here, a float holds every integer
-_OF_STANDARD: Final = frozenset({"task", "pool", "statistic", "firmware"})
+_KINDS_WITHOUT_AGENT: Final = frozenset({"task", "pool", "statistic", "firmware"})
 
 
 class Figure(NamedTuple):
@@ -81,36 +81,39 @@ class FigureReader:
 
     async def read(self, addresses: Sequence[Address]) -> list[Figure]:
         """Return a figure for each address. Raises `LinkError` if the board does not respond."""
-        await self._firmware.look()
+        await self._firmware.detect()
         by_request: defaultdict[tuple[str, str], list[Address]] = defaultdict(list)
         for address in addresses:
             by_request[address.kind, address.name if address.kind == "statistic" else ""].append(address)
         results: dict[Address, Figure] = {}
         for (kind, group), requested in by_request.items():
-            if not self._firmware.has_agent and kind not in _OF_STANDARD:
+            if not self._firmware.has_agent and kind not in _KINDS_WITHOUT_AGENT:
                 results |= {address: self._not_supported(address) for address in requested}
                 continue
             try:
-                results |= await self._ask(kind, group, requested)
-            except (BoardRefusal, NoAgent, TooManyTasksError) as error:
+                results |= await self._read_kind(kind, group, requested)
+            except (BoardRejectedError, NoAgentError, TooManyTasksError) as error:
                 results |= {
-                    address: self._refused(address, f"{kind} {group}".strip(), error) for address in requested
+                    address: self._error_figure(address, f"{kind} {group}".strip(), error)
+                    for address in requested
                 }
         return [results[address] for address in addresses]
 
-    def _refused(
-        self, address: Address, request: str, error: BoardRefusal | NoAgent | TooManyTasksError
+    def _error_figure(
+        self, address: Address, request: str, error: BoardRejectedError | NoAgentError | TooManyTasksError
     ) -> Figure:
         if isinstance(error, TooManyTasksError):
             return Figure(None, q.BAD | q.CONFIG_FAULT, str(error))
-        if isinstance(error, NoAgent) or error.is_not_supported:
+        if isinstance(error, NoAgentError) or error.is_not_supported:
             return self._not_supported(address)
         if error.is_too_long:
             return Figure(None, q.BAD | q.CONFIG_FAULT, f"{request}: {error}. {LARGER_BUFFER}")
         cause = q.DEVICE_FAILURE if error.is_temporary else q.NO_SUCH_ADDRESS
         return Figure(None, q.BAD | cause, f"{request}: {error}")
 
-    async def _ask(self, kind: str, group: str, requested: Sequence[Address]) -> Mapping[Address, Figure]:
+    async def _read_kind(
+        self, kind: str, group: str, requested: Sequence[Address]
+    ) -> Mapping[Address, Figure]:
         if kind == "point":
             await self._points.refresh()
             self._firmware.offers.add(kind)
@@ -121,7 +124,7 @@ class FigureReader:
             return {address: self._figure(address, counters) for address in requested}
         if kind == "firmware":
             slots = (
-                await look_at_slots(self._board, self._agent)
+                await read_protected_slots(self._board, self._agent)
                 if any(address.is_image for address in requested)
                 else []
             )
@@ -145,17 +148,17 @@ class FigureReader:
                 invalid = Figure(None, q.BAD | q.INVALID, "board:reset: found invalid bytes, expected UTF-8")
                 results |= {address: invalid for address in requested if address.figure == "reset"}
             return results
-        objects = await self._things(
+        objects = await self._read_objects(
             kind,
             with_loads=any(address.figure == "load" for address in requested),
-            with_worst=any(address.figure in _WORST for address in requested),
+            with_worst=any(address.figure in _WORST_CASE_FIGURES for address in requested),
         )
         if not objects:  # the system has no such objects, or the agent's port does not expose them
             return {address: self._not_supported(address) for address in requested}
         self._firmware.offers.add(kind)
         return {address: self._figure(address, objects.get(address.name)) for address in requested}
 
-    async def _things(
+    async def _read_objects(
         self, kind: str, *, with_loads: bool, with_worst: bool
     ) -> Mapping[str, Mapping[str, Value]]:
         """Return the figures of all objects of one kind, by object name.
@@ -169,28 +172,30 @@ class FigureReader:
             loads: dict[str, float] = {}
             if with_loads:
                 loads, self._tasks = load_percent(self._tasks, tasks), tasks
-            return {task.name: _of_task(task, loads.get(task.name)) for task in tasks}
+            return {task.name: _task_figures(task, loads.get(task.name)) for task in tasks}
         if kind == "pool":
             pools = await (agent.pools() if self._firmware.has_agent else read_pools(self._board))
-            return {pool.name: _of_pool(pool) for pool in pools}
+            return {pool.name: _pool_figures(pool) for pool in pools}
         if kind == "heap":
-            return {heap.name: _of_heap(heap) for heap in await agent.heaps()}
+            return {heap.name: _heap_figures(heap) for heap in await agent.heaps()}
         if kind == "interrupt":
-            return {interrupt.name: _of_interrupt(interrupt) for interrupt in await agent.interrupts()}
+            return {interrupt.name: _interrupt_figures(interrupt) for interrupt in await agent.interrupts()}
         if kind == "job":
             jobs = await agent.jobs()
             if not with_worst:
-                return {job.name: _of_job(job) for job in jobs}
+                return {job.name: _job_figures(job) for job in jobs}
             worst = worst_cases(jobs, await agent.listed_tasks(), await agent.locks())
-            return {job.name: {**_of_job(job), **_of_worst(job, worst[job.name])} for job in jobs}
+            return {
+                job.name: {**_job_figures(job), **_worst_case_figures(job, worst[job.name])} for job in jobs
+            }
         if kind == "timer":
-            return {timer.name: _of_timer(timer) for timer in await agent.timers()}
-        return {lock.name: _of_lock(lock) for lock in await agent.locks()}
+            return {timer.name: _timer_figures(timer) for timer in await agent.timers()}
+        return {lock.name: _lock_figures(lock) for lock in await agent.locks()}
 
     def _point(self, address: Address) -> Figure:
         if address.name not in self._points.declared:
             return Figure(None, q.BAD | q.NO_SUCH_ADDRESS, f"the firmware declares no point {address.name!r}")
-        reading = self._points.shown.get(address.name)
+        reading = self._points.readings.get(address.name)
         if reading is None or (value := reading.value) is None or not math.isfinite(value):
             return Figure(None, q.BAD | q.INVALID, f"{address}: the firmware currently has no value")
         if abs(value) > _EXACT_MAX and float(value) != value and address.name in self._float_points:
@@ -199,7 +204,7 @@ class FigureReader:
         return Figure(value, source_time_ns=reading.at_ns)
 
     def _not_supported(self, address: Address) -> Figure:
-        error = self._firmware.cannot_show(address.kind, of=str(address))
+        error = self._firmware.unsupported_kind_error(address.kind, of=str(address))
         return Figure(None, q.BAD | q.CONFIG_FAULT, str(error))
 
     def _figure(self, address: Address, figures: Mapping[str, Value] | None) -> Figure:
@@ -213,14 +218,14 @@ class FigureReader:
         value = figures.get(address.figure)
         if value is not None:
             return Figure(value)
-        if address.figure in figures and (address.kind, address.figure) in _PASSING:
+        if address.figure in figures and (address.kind, address.figure) in _SOMETIMES_ABSENT:
             return Figure(None, q.BAD | q.INVALID, f"{address}: no value at present")
         offers = [name for name, figure_value in figures.items() if figure_value is not None]
-        error = self._firmware.cannot_tell(address, offers=offers)
+        error = self._firmware.unsupported_figure_error(address, offers=offers)
         return Figure(None, q.BAD | q.CONFIG_FAULT, str(error))
 
 
-def _of_task(task: Task, load: float | None) -> dict[str, Value]:
+def _task_figures(task: Task, load: float | None) -> dict[str, Value]:
     return {
         **({} if task.runtime is None else {"load": load}),
         "priority": task.priority,
@@ -233,7 +238,7 @@ def _of_task(task: Task, load: float | None) -> dict[str, Value]:
     }
 
 
-def _of_pool(pool: Pool) -> dict[str, Value]:
+def _pool_figures(pool: Pool) -> dict[str, Value]:
     return {
         "block_size": pool.block_bytes,
         "blocks": pool.blocks,
@@ -242,7 +247,7 @@ def _of_pool(pool: Pool) -> dict[str, Value]:
     }
 
 
-def _of_heap(heap: Heap) -> dict[str, Value]:
+def _heap_figures(heap: Heap) -> dict[str, Value]:
     return {
         "free": heap.free_bytes,
         "largest_free": heap.largest_free_bytes,
@@ -251,7 +256,7 @@ def _of_heap(heap: Heap) -> dict[str, Value]:
     }
 
 
-def _of_interrupt(interrupt: Interrupt) -> dict[str, Value]:
+def _interrupt_figures(interrupt: Interrupt) -> dict[str, Value]:
     longest = interrupt.longest_us
     return {
         "count": interrupt.count,
@@ -260,7 +265,7 @@ def _of_interrupt(interrupt: Interrupt) -> dict[str, Value]:
     }
 
 
-def _of_job(job: Job) -> dict[str, Value]:
+def _job_figures(job: Job) -> dict[str, Value]:
     return {
         "deadline": job.deadline_us / 1000 or None,
         "latest_start": job.latest_start_us / 1000,
@@ -272,21 +277,21 @@ def _of_job(job: Job) -> dict[str, Value]:
     }
 
 
-def _of_worst(job: Job, worst: WorstCase) -> dict[str, Value]:
+def _worst_case_figures(job: Job, worst: WorstCase) -> dict[str, Value]:
     return {
         "can_be_late": worst.is_late(job),
         "worst": None if worst.worst_us is None else worst.worst_us / 1000,
     }
 
 
-def _of_timer(timer: Timer) -> dict[str, Value]:
+def _timer_figures(timer: Timer) -> dict[str, Value]:
     return {
         "left": timer.left_ms,
         "period": timer.period_ms,
     }
 
 
-def _of_lock(lock: Lock) -> dict[str, Value]:
+def _lock_figures(lock: Lock) -> dict[str, Value]:
     return {
         "inversions": lock.inversions,
         "longest_wait": lock.longest_wait_us / 1000,

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from drivers.rtos.address import Address
-from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import Board, BoardRefusal
+from firmware_bridge.agent_client import AgentClient, NoAgentError
+from firmware_bridge.board import Board, BoardRejectedError
 from firmware_bridge.interface import NotSupportedOnPlatformError, Task
 from firmware_bridge.standard import read_system, read_tasks
 from gateway.core.clock import Clock
@@ -50,7 +50,9 @@ _CONTROLS: Final = {
     ("job", "start"): "start jobs",
     ("point", ""): "write application values",
 }
-LOOK_NS: Final = 60_000_000_000  # how often to check whether firmware without the agent has gained one
+DETECT_INTERVAL_NS: Final = (
+    60_000_000_000  # how often to check whether firmware without the agent has gained one
+)
 
 
 class Firmware:
@@ -64,33 +66,38 @@ class Firmware:
         self._board: Final = board
         self._agent: Final = agent
         self._clock: Final = clock
-        self._looked_ns: int | None = None
+        self._detected_ns: int | None = None
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Discard the detection result, because the board may now run different firmware."""
-        self._looked_ns = None
+        self._detected_ns = None
 
-    async def look(self) -> None:
-        """Detect the firmware unless the last result is still valid. Errors from `Board.ask` propagate."""
+    async def detect(self) -> None:
+        """Detect the firmware unless the last result is still valid.
+
+        Errors from `Board.request` propagate.
+        """
         now_ns = self._clock.monotonic_ns()
-        if self._looked_ns is not None and (self.has_agent or now_ns < self._looked_ns + LOOK_NS):
+        if self._detected_ns is not None and (
+            self.has_agent or now_ns < self._detected_ns + DETECT_INTERVAL_NS
+        ):
             return
         try:
             self.system = (await self._agent.about()).system
             self.has_agent = True
-        except NoAgent:
+        except NoAgentError:
             self.has_agent = False
-            if self._looked_ns is None:
+            if self._detected_ns is None:
                 self.system = await self._system()
-        if self._looked_ns is None:
+        if self._detected_ns is None:
             self.offers.clear()
-        self._looked_ns = now_ns
+        self._detected_ns = now_ns
 
     async def tasks(self) -> list[Task]:
-        """Return the board's tasks, highest priority first. Errors from `Board.ask` propagate."""
+        """Return the board's tasks, highest priority first. Errors from `Board.request` propagate."""
         return await (self._agent.tasks() if self.has_agent else read_tasks(self._board))
 
-    def cannot_show(self, kind: str, *, of: str) -> NotSupportedOnPlatformError:
+    def unsupported_kind_error(self, kind: str, *, of: str) -> NotSupportedOnPlatformError:
         """Return the error for a kind of figure that the firmware does not support.
 
         `of` is the tag's address.
@@ -102,7 +109,9 @@ class Firmware:
                 remedy = f"Build it with {options}"
         return self._error(operation, remedy)
 
-    def cannot_tell(self, address: Address, *, offers: Iterable[str]) -> NotSupportedOnPlatformError:
+    def unsupported_figure_error(
+        self, address: Address, *, offers: Iterable[str]
+    ) -> NotSupportedOnPlatformError:
         """Return the error for a single unsupported figure.
 
         `offers` names the figures that the same object does support.
@@ -121,7 +130,7 @@ class Firmware:
             return _ZEPHYR_OPTIONS.get(subject, "")
         return _AGENT_OPTIONS.get((self.system.partition(" ")[0], subject), "")
 
-    def cannot_control(self, kind: str, figure: str, *, of: str) -> NotSupportedOnPlatformError:
+    def unsupported_control_error(self, kind: str, figure: str, *, of: str) -> NotSupportedOnPlatformError:
         """Return the error for a write that the firmware does not support. `of` is the tag's address."""
         if self.has_agent:
             remedy = f'Remove `write` from the tag "{of}", or implement it in the agent\'s port'
@@ -140,6 +149,6 @@ class Firmware:
     async def _system(self) -> str:
         try:
             info = await read_system(self._board)
-        except BoardRefusal:
+        except BoardRejectedError:
             info = {}
         return " ".join(filter(None, (info.get("system"), info.get("version")))) or "its firmware"

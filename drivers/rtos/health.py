@@ -8,7 +8,7 @@ from typing import Final
 
 from drivers.rtos.firmware import Firmware
 from firmware_bridge.agent_client import AgentClient
-from firmware_bridge.board import BoardRefusal
+from firmware_bridge.board import BoardRejectedError
 from firmware_bridge.interface import TooManyTasksError
 
 
@@ -21,14 +21,14 @@ class HealthCheck:
         self._start = ""
         self._missed: dict[str, int] = {}  # missed deadlines per job at the first check
 
-    async def look(self) -> str:
+    async def check(self) -> str:
         """Return the health problem, or an empty string if there is none.
 
         Raises `LinkError` if the board does not respond.
         """
         if not self._start:
-            self._firmware.forget()
-        await self._firmware.look()
+            self._firmware.invalidate()
+        await self._firmware.detect()
         if self._firmware.has_agent:
             start = (await self._agent.about()).nonce
             if self._start and start != self._start:
@@ -40,7 +40,7 @@ class HealthCheck:
         self._start = self._start or "seen"
         try:
             tasks = await self._firmware.tasks()
-        except (BoardRefusal, TooManyTasksError):  # the firmware cannot list its tasks
+        except (BoardRejectedError, TooManyTasksError):  # the firmware cannot list its tasks
             return ""
         full = [task.name for task in tasks if task.stack_free_bytes == 0]
         return f"the stack of {full[0]} is full" if full else ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from firmware_bridge.agent_client import KEY_BYTES
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 
 
 def read_key(path: str) -> bytes:
@@ -14,7 +14,7 @@ def read_key(path: str) -> bytes:
     Raises `ValueError` that describes the invalid content or the read error.
     """
     try:
-        key = bytes.fromhex(read_whole(Path(path), SECRET_BYTES_MAX).decode("ascii"))
+        key = bytes.fromhex(read_bounded(Path(path), SECRET_BYTES_MAX).decode("ascii"))
     except OSError as error:
         raise ValueError(error.strerror or str(error)) from error
     except ValueError:

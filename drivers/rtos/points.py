@@ -6,7 +6,7 @@ import asyncio
 from typing import Final, NamedTuple
 
 from firmware_bridge.agent_client import PAGES_MAX, AgentClient, DeclaredPoint, Number
-from firmware_bridge.board import NoAnswer
+from firmware_bridge.board import NoResponseError
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
 
@@ -23,31 +23,31 @@ class BoardPoints:
 
     def __init__(self, agent: AgentClient, clock: Clock) -> None:
         self.declared: dict[str, DeclaredPoint] = {}
-        self.shown: dict[str, PointReading] = {}
+        self.readings: dict[str, PointReading] = {}
         self._agent: Final = agent
         self._clock: Final = clock
         self._names: list[str] = []
         self._cursor = 0
         self._start: int | None = None
-        self._silence: NoAnswer | None = None  # the error of the last refresh that timed out
-        self._turn: Final = asyncio.Lock()  # concurrent refreshes would corrupt the cursor
+        self._last_timeout: NoResponseError | None = None  # the error of the last refresh that timed out
+        self._lock: Final = asyncio.Lock()  # concurrent refreshes would corrupt the cursor
 
     def value_of(self, name: str) -> Number | None:
         """Return the latest value of a point, or None if it has none."""
-        reading = self.shown.get(name)
+        reading = self.readings.get(name)
         return None if reading is None else reading.value
 
     async def refresh(self) -> None:
         """Fetch the values that have changed. Errors from the agent client propagate."""
-        previous_timeout = self._silence
-        async with self._turn:
+        previous_timeout = self._last_timeout
+        async with self._lock:
             # the refresh ahead of this one timed out: do not wait again
-            if self._silence is not previous_timeout:
-                raise NoAnswer(str(self._silence))
+            if self._last_timeout is not previous_timeout:
+                raise NoResponseError(str(self._last_timeout))
             try:
                 await self._refresh()
-            except NoAnswer as error:
-                self._silence = error
+            except NoResponseError as error:
+                self._last_timeout = error
                 raise
 
     async def _refresh(self) -> None:
@@ -58,14 +58,14 @@ class BoardPoints:
                 points = await self._agent.points()
                 self.declared = {point.name: point for point in points}
                 self._names = [point.name for point in points]
-                self.shown.clear()
+                self.readings.clear()
                 self._start, self._cursor = page.start, 0
                 continue
             now_ns = self._clock.wall_ns()
             for point in page.values:
                 if point.number < len(self._names):
                     at_ns = now_ns - point.age_ms * 1_000_000
-                    self.shown[self._names[point.number]] = PointReading(point.value, at_ns)
+                    self.readings[self._names[point.number]] = PointReading(point.value, at_ns)
             received += len(page.values)
             # Points that change faster than they can be fetched would make this loop forever; the next scan
             # continues.

@@ -8,7 +8,7 @@ peers:
   Zephyr 4.4 with MCUboot on an emulated microbit: {status: done, proof: *zephyr}
   a board on a desk: {status: exempt, why: "never tried; yours is proven in a minute by `gateway probe rtos … selftest`"}
   Linux, with the agent: {status: done, proof: &agent [tests/firmware_bridge/test_agent.py, tests/drivers/rtos/test_rtos_agent.py]}
-  smpclient and mcumgr-toolkit as clients of the agent and of the simulated board: {status: done, proof: &clients [tests/firmware_bridge/test_foreign_clients.py]}
+  smpclient and mcumgr-toolkit as clients of the agent and of the simulated board: {status: done, proof: &clients [tests/firmware_bridge/test_third_party_clients.py]}
   FreeRTOS 11.2.0 as a Linux process, with the agent in C++ firmware: {status: done, proof: &freertos [tests/firmware_bridge/test_agent_on_freertos.py]}
   a Cortex-M3 without a system of others, emulated, with the agent on its serial port: {status: done, proof: &m3 [tests/firmware_bridge/test_agent_on_a_microcontroller.py]}
   Zephyr 3.5, with the agent as a module: {status: exempt, why: "tests use a stand-in (tests/firmware_bridge/test_agent_ports.py). Tried by hand on 2026-12-24 with the development tree of 3.5 (3.4.99), board native_sim_64, a Linux process, over UDP: selftest, tasks, heap, a pool, a timer, jobs, a missed deadline, an inversion, points, signed writes, a buffer, leases, and SMP's own groups shut without the key. Images were not updated"}
@@ -18,11 +18,11 @@ peers:
 reading:
   tasks with priority, rank, state, stack and load: {status: done, proof: *zephyr}
   counters of the firmware: {status: done, proof: *zephyr}
-  memory pools: {status: done, how: "with the agent; Zephyr 4.4 by itself has no statistics of them", proof: [tests/firmware_bridge/test_agent_inside.py, tests/firmware_bridge/test_agent_pages.py]}
+  memory pools: {status: done, how: "with the agent; Zephyr 4.4 by itself has no statistics of them", proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_agent_pages.py]}
   values of the application with the board's time, deadlines, locks, timers, the log, why it started: {status: done, proof: *agent}
   which job can be late: {status: done, proof: &simulated [tests/firmware_bridge/test_simulated_board.py]}
   interrupts, missed deadlines, priority inversions: {status: done, proof: *m3}
-  heaps: {status: done, proof: [tests/firmware_bridge/test_agent_on_freertos.py, tests/firmware_bridge/test_agent_inside.py, &lacking tests/drivers/rtos/test_rtos_lacking.py]}
+  heaps: {status: done, proof: [tests/firmware_bridge/test_agent_on_freertos.py, tests/firmware_bridge/test_agent_internals.py, &lacking tests/drivers/rtos/test_rtos_lacking.py]}
   what a system cannot do, as a fault of the configuration that says what there is instead: {status: done, proof: [*lacking]}
   stacks and loads that the firmware does not measure are not good: {status: done, proof: &imperfect [tests/drivers/rtos/test_rtos_imperfect_boards.py]}
   priorities of Zephyr before 3.2, which have no sign: {status: done, how: "with scripted answers", proof: *imperfect}
@@ -46,7 +46,7 @@ firmware:
   an update by command, with a verified signature, only while a condition of the site holds: {status: done, proof: *zephyr}
   an update by hand with a verified signature: {status: done, proof: *hand}
   signatures with Ed25519, ECDSA P-256 and RSA, as imgtool 2.5 makes them: {status: done, proof: [tests/firmware_bridge/test_signed_images.py]}
-  a new image that hangs or that nobody confirms is given up by the board itself: {status: done, proof: [tests/firmware_bridge/test_agent_inside.py, tests/firmware_bridge/test_simulated_board.py]}
+  a new image that hangs or that nobody confirms is given up by the board itself: {status: done, proof: [tests/firmware_bridge/test_agent_internals.py, tests/firmware_bridge/test_simulated_board.py]}
   a simulated board, also in the place of one that does not answer: {status: done, proof: *substitute}
   files: {status: done, proof: *zephyr}
   settings: {status: done, how: "Zephyr's test firmware has none to change, so that mcumgr-toolkit and the simulated board prove them", proof: *clients}

@@ -11,29 +11,38 @@ from firmware_bridge.agent_entries import Number
 from firmware_bridge.interface import Heap, Pool
 from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
-from firmware_bridge.simulation.kernel import Give, InterruptPlan, Run, Take, TaskPlan
-from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
+from firmware_bridge.simulation.kernel import Acquire, Give, InterruptPlan, Run, TaskPlan
+from gateway.client.simulated_values import (
+    ValueGenerator,
+    ValueLimits,
+    ValueShape,
+    generator_for,
+    integer_limits,
+)
 from gateway.core.point import Point, Value, ValueType
 
 if TYPE_CHECKING:
     from drivers.rtos.link_plan import LinkPlan
 
-_ROOMS: Final = {ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH), ValueType.INT: whole(31)}
+_VALUE_LIMITS: Final = {
+    ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH),
+    ValueType.INT: integer_limits(31),
+}
 
 
 class MovingPoints:
     """An `Application` whose values change plausibly for the unit and range of their tags."""
 
-    def __init__(self, motions: Mapping[str, Motion], shows: Callable[[str, Value], None]) -> None:
+    def __init__(self, motions: Mapping[str, ValueGenerator], shows: Callable[[str, Value], None]) -> None:
         self._names: Final = list(motions)
         self._motions: Final = list(motions.values())
-        self._shows: Final = shows
+        self._on_value: Final = shows
 
     def values(self, now_us: int) -> Sequence[Number | None]:
         """Return the value of every point at `now_us`, and report each to the `shows` callback."""
         values = [motion(now_us / 1e6) for motion in self._motions]
         for name, value in zip(self._names, values, strict=True):
-            self._shows(name, value)
+            self._on_value(name, value)
         return [value if isinstance(value, bool | int | float) else None for value in values]
 
     def write(self, point: int, value: Number) -> bool:
@@ -46,7 +55,7 @@ class MovingPoints:
         return False
 
 
-def board_of(
+def build_board(
     parts: LinkPlan, *, seed: int = 0, shows: Callable[[str, Value], None] = lambda _name, _value: None
 ) -> SimulatedBoard:
     """Build a simulated board for the tags of one link.
@@ -91,7 +100,9 @@ def board_of(
 
     def application() -> MovingPoints:
         motions = {
-            point.name: motion_of(point, _ROOMS.get(point.type, ValueLimits()), seed=seed, start_ns=0)
+            point.name: generator_for(
+                point, _VALUE_LIMITS.get(point.type, ValueLimits()), seed=seed, start_ns=0
+            )
             for point in points.values()
         }
         return MovingPoints(motions, shows)
@@ -101,7 +112,7 @@ def board_of(
 
 def _jobs(names: Iterable[str], locks: Sequence[str]) -> Iterable[TaskPlan]:
     for number, name in enumerate(names):
-        locked = [(Take(lock), Run(200), Give(lock)) for lock in range(len(locks))] if not number else []
+        locked = [(Acquire(lock), Run(200), Give(lock)) for lock in range(len(locks))] if not number else []
         yield TaskPlan(
             name=name, priority=max(2, 20 - number), period_us=10_000 * (number + 1),
             deadline_us=8_000 * (number + 1), steps=(Run(500), *(step for steps in locked for step in steps)),

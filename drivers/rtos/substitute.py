@@ -10,7 +10,7 @@ from drivers.rtos.address import Address
 from drivers.rtos.figures import Figure, FigureReader
 from drivers.rtos.firmware import Firmware
 from drivers.rtos.points import BoardPoints
-from drivers.rtos.simulated_board import board_of
+from drivers.rtos.simulated_board import build_board
 from firmware_bridge.agent_client import AgentClient
 from firmware_bridge.board import Board
 from firmware_bridge.simulation.link import SimulatedOpener
@@ -26,7 +26,7 @@ class Substitute:
     """A simulated stand-in for one board. `keep` must be running for as long as it may be read."""
 
     def __init__(self, parts: LinkPlan, clock: Clock) -> None:
-        self._board: Final = Board("simulated", SimulatedOpener(board_of(parts), clock), clock=clock)
+        self._board: Final = Board("simulated", SimulatedOpener(build_board(parts), clock), clock=clock)
         agent = AgentClient(self._board)
         firmware = Firmware(parts.board_name, self._board, agent, clock)
         points = BoardPoints(agent, clock)

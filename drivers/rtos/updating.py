@@ -15,24 +15,24 @@ from drivers.rtos.firmware import Firmware
 from drivers.rtos.health import HealthCheck
 from firmware_bridge import standard
 from firmware_bridge.agent_client import AgentClient
-from firmware_bridge.board import Board, BoardRefusal, OutcomeUnknown
-from firmware_bridge.mcuboot import IMAGE_BYTES_MAX, Image, ImageFault, check_board, read_image
+from firmware_bridge.board import Board, BoardRejectedError, OutcomeUnknownError
+from firmware_bridge.mcuboot import IMAGE_BYTES_MAX, Image, InvalidImageError, check_board, read_image
 from firmware_bridge.signature import check_signature
 from firmware_bridge.update import (
     Update,
     allow_changes,
-    can_return,
-    look_at_slots,
-    read_trial_warning,
-    shut_changes,
+    can_roll_back,
+    forbid_changes,
+    read_protected_slots,
+    read_rollback_warning,
 )
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.driver import FindValue
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 
 FILES_MAX: Final = 100
-_LOOK_S: Final = 1.0
-_AGAIN_S: Final = 5.0
+_CONDITION_POLL_S: Final = 1.0
+_RETRY_S: Final = 5.0
 _log = logging.getLogger("gateway.link")
 
 
@@ -46,33 +46,35 @@ class ImageFolder:
     def with_version(self, version: str) -> Image:
         """Return a valid image with this version.
 
-        Raises `ImageFault` with the reason why each candidate was rejected.
+        Raises `InvalidImageError` with the reason why each candidate was rejected.
         """
         return self._find(lambda image: image.version == version.replace("+", "."), f"version {version}")
 
     def with_hash(self, image_hash: bytes) -> Image:
-        """Return a valid image with this hash. Raises `ImageFault` if there is none."""
+        """Return a valid image with this hash. Raises `InvalidImageError` if there is none."""
         return self._find(lambda image: image.hash == image_hash, "this hash")
 
     def only_version(self) -> str:
         """Return the single version of the images that are valid for this board.
 
-        Raises `ImageFault` if there is none or several.
+        Raises `InvalidImageError` if there is none or several.
         """
         versions, errors = set(), []
         for path, image in self._images():
             try:
                 self._check(image)
-            except ImageFault as error:
+            except InvalidImageError as error:
                 errors.append(f"{path.name}: {error}")
             else:
                 versions.add(image.version)
         if len(versions) > 1:
-            raise ImageFault(
+            raise InvalidImageError(
                 f"found images with versions {', '.join(sorted(versions))}, expected a single version"
             )
         if not versions:
-            raise ImageFault("; ".join(errors) or "found no image, expected NAME.bin, signed with imgtool")
+            raise InvalidImageError(
+                "; ".join(errors) or "found no image, expected NAME.bin, signed with imgtool"
+            )
         return versions.pop()
 
     def _find(self, fits: Callable[[Image], bool], description: str) -> Image:
@@ -81,29 +83,29 @@ class ImageFolder:
             if fits(image):
                 try:
                     self._check(image)
-                except ImageFault as error:
+                except InvalidImageError as error:
                     errors.append(f"{path.name}: {error}")
                 else:
                     return image
-        raise ImageFault("; ".join(errors) or f"no image with {description} in {self._keys.folder}")
+        raise InvalidImageError("; ".join(errors) or f"no image with {description} in {self._keys.folder}")
 
     def _images(self) -> Iterator[tuple[Path, Image]]:
         try:
             paths = sorted(path for path in Path(self._keys.folder).iterdir() if path.suffix == ".bin")
         except OSError as error:
-            raise ImageFault(f"{self._keys.folder}: {error.strerror}") from None
+            raise InvalidImageError(f"{self._keys.folder}: {error.strerror}") from None
         for path in paths[:FILES_MAX]:
             try:
-                yield path, read_image(read_whole(path, IMAGE_BYTES_MAX))
-            except (ImageFault, OSError):
+                yield path, read_image(read_bounded(path, IMAGE_BYTES_MAX))
+            except (InvalidImageError, OSError):
                 continue  # partly copied, or not an image
 
     def _check(self, image: Image) -> None:
         keys = self._keys
         try:
-            public = read_whole(Path(self._image_key), SECRET_BYTES_MAX)
+            public = read_bounded(Path(self._image_key), SECRET_BYTES_MAX)
         except OSError as error:
-            raise ImageFault(f"{self._image_key}: {error.strerror}") from None
+            raise InvalidImageError(f"{self._image_key}: {error.strerror}") from None
         check_signature(image, public)
         check_board(image, vendor=keys.vendor, model=keys.model)
 
@@ -154,34 +156,34 @@ class FirmwareUpdater:
         """Whether an update is in progress."""
         return self._task is not None and not self._task.done()
 
-    async def begin(self, version: str) -> RunningUpdate:
+    async def start_update(self, version: str) -> RunningUpdate:
         """Start an update; `state` and `fault` report its progress.
 
-        Raises `ImageFault` or an error from the board.
+        Raises `InvalidImageError` or an error from the board.
         """
         image = await asyncio.to_thread(self._folder.with_version, version)
-        if not await can_return(self._board):
-            raise ImageFault(
+        if not await can_roll_back(self._board):
+            raise InvalidImageError(
                 "the board's bootloader cannot roll back to the previous image if this one fails: update it "
                 "manually with `gateway probe rtos`"
             )
         if self.is_busy:
-            raise ImageFault(f"another update is in progress: {self.state}")
+            raise InvalidImageError(f"another update is in progress: {self.state}")
         return self._start(image)
 
     async def watch(self) -> None:
         """Resume an update that a gateway shutdown interrupted, as soon as the board responds."""
         while True:
             with contextlib.suppress(LinkError, RemoteProtocolError):
-                await self._go_on()
+                await self._resume()
                 return
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_RETRY_S)
 
-    async def _go_on(self) -> None:
+    async def _resume(self) -> None:
         """Resume an interrupted update, which is detected from the state of the board's image slots."""
         try:
-            slots = await look_at_slots(self._board, self._agent)
-        except BoardRefusal:  # the board has no bootloader
+            slots = await read_protected_slots(self._board, self._agent)
+        except BoardRejectedError:  # the board has no bootloader
             return
         for slot in slots:
             if self.is_busy:
@@ -189,7 +191,7 @@ class FirmwareUpdater:
             if slot.is_pending or (slot.is_active and not slot.is_confirmed):
                 try:
                     image = await asyncio.to_thread(self._folder.with_hash, slot.hash)
-                except ImageFault:
+                except InvalidImageError:
                     self.state = f"version {slot.version} is on probation, installed by another tool"
                 else:
                     self._start(image)
@@ -214,17 +216,17 @@ class FirmwareUpdater:
             image,
             allow=partial(allow_changes, self._agent),
             restart=self._restart,
-            look=health.look,
+            look=health.check,
             trial_s=self._keys.trial_ns / 1e9,
-            tell=self._tell,
+            tell=self._set_state,
         )
         extra = {"device": self._device, "version": image.version}
         _log.info("firmware update started", extra=extra)
         try:
-            if warning := await read_trial_warning(self._agent):
+            if warning := await read_rollback_warning(self._agent):
                 _log.warning("firmware on probation", extra={**extra, "reason": warning})
             await update.run()
-            await shut_changes(self._agent)
+            await forbid_changes(self._agent)
         except GatewayError as error:
             self.state = self.fault = str(error)
             _log.warning("firmware update failed", extra={**extra, "reason": self.fault})
@@ -233,18 +235,18 @@ class FirmwareUpdater:
             self._is_sent.set()
             _log.info("firmware update completed", extra=extra)
 
-    def _tell(self, text: str) -> None:
+    def _set_state(self, text: str) -> None:
         self.state = text
 
     async def _restart(self) -> None:
         """Restart the board as soon as the configured `when` condition is met."""
         self._is_sent.set()
         condition = self._keys.when
-        while condition is not None and (reason := condition.objection(self._device, self.find_value)):
+        while condition is not None and (reason := condition.unmet_reason(self._device, self.find_value)):
             self.state = f"waiting to restart: {reason}"
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_CONDITION_POLL_S)
         await allow_changes(self._agent)
         try:
             await standard.reset(self._board)
-        except OutcomeUnknown:
+        except OutcomeUnknownError:
             pass  # the image that runs next shows whether the reset happened

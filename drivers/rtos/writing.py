@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from drivers.rtos.address import Address
 from drivers.rtos.firmware import Firmware
 from drivers.rtos.points import BoardPoints
-from firmware_bridge.agent_client import AgentClient, BoardRestarted, Control, Number
-from firmware_bridge.board import BoardRefusal, NotSentInTime, OutcomeUnknown
-from firmware_bridge.mcuboot import ImageFault
+from firmware_bridge.agent_client import AgentClient, BoardRestartedError, Control, Number
+from firmware_bridge.board import BoardRejectedError, NotSentInTimeError, OutcomeUnknownError
+from firmware_bridge.mcuboot import InvalidImageError
 from firmware_bridge.wire.errors import ACCESS_DENIED
 from gateway.client.command_slots import CommandSlots
 from gateway.client.commands import command_bounds
@@ -24,10 +24,10 @@ from gateway.core.point import Value
 if TYPE_CHECKING:
     from drivers.rtos.updating import FirmwareUpdater
 
-AT_ONCE: Final = 4
+CONCURRENT_COMMANDS_MAX: Final = 4
 COMMANDS: Final = command_bounds("rtos", "boards")[0]
-_LOOK_S: Final = 0.1
-_SINGLE: Final = 1e-6  # relative tolerance for float32 rounding, with a margin
+_READ_BACK_INTERVAL_S: Final = 0.1
+_FLOAT32_TOLERANCE: Final = 1e-6  # relative tolerance for float32 rounding, with a margin
 _CONTROLS: Final[Mapping[str, Control]] = {"suspended": "suspend", "priority": "priority", "masked": "mask"}
 
 
@@ -42,7 +42,7 @@ class Target(NamedTuple):
 Read: TypeAlias = Callable[[Address], Awaitable[Value]]
 
 
-class _Refused(Exception):
+class _CommandRejectedError(Exception):
     """A command was rejected without changing anything on the board."""
 
     def __init__(self, reason: str, cause: RefusalCause) -> None:
@@ -73,11 +73,11 @@ class BoardWriter:
         self._read: Final = read
         self._updater: Final = updater
         self._clock: Final = clock
-        self._places: Final = CommandSlots(device, AT_ONCE, clock=clock)
+        self._slots: Final = CommandSlots(device, CONCURRENT_COMMANDS_MAX, clock=clock)
 
     def levels(self) -> tuple[Level, ...]:
         """Return the number of commands in progress, with its limit."""
-        return (COMMANDS.at(self._places.under_way, AT_ONCE, self._places.refused),)
+        return (COMMANDS.at(self._slots.in_flight, CONCURRENT_COMMANDS_MAX, self._slots.rejected),)
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Execute a command and return its result (see `CommandTarget.execute`)."""
@@ -85,37 +85,39 @@ class BoardWriter:
         if target is None:
             reason = f"{command.target} is read-only"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)
-        rejection = await self._places.enter(command, waits=not isinstance(command.value, bool))
+        rejection = await self._slots.enter(command, waits=not isinstance(command.value, bool))
         if rejection is not None:
             return rejection
         try:
             if target.address.is_image:
                 return await self._update(command, target, on_sent)
-            failure = await self._sent(command, target)
+            failure = await self._send(command, target)
             if failure is not None:
                 return failure
             if target.within_ns is None:
                 return command.result(Outcome.SENT)
             on_sent()
-            return await self._verified(command, target, target.within_ns)
+            return await self._verify(command, target, target.within_ns)
         finally:
-            self._places.leave()
+            self._slots.leave()
 
-    async def _sent(self, command: Command, target: Target) -> CommandResult | None:
+    async def _send(self, command: Command, target: Target) -> CommandResult | None:
         """Send a command. Return the failure result, or None if the board acknowledged it."""
         try:
             try:
                 await self._change(command, target)
-            except BoardRestarted:  # object numbers may have changed with the restart, so look them up again
+            except (
+                BoardRestartedError
+            ):  # object numbers may have changed with the restart, so look them up again
                 await self._change(command, target)
-        except _Refused as rejection:
+        except _CommandRejectedError as rejection:
             return command.result(Outcome.REJECTED, str(rejection), cause=rejection.cause)
-        except BoardRefusal as board_error:
+        except BoardRejectedError as board_error:
             reason = f"rejected by the board: {board_error}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)
-        except OutcomeUnknown as error:
+        except OutcomeUnknownError as error:
             return command.result(Outcome.UNKNOWN, str(error))
-        except NotSentInTime as error:
+        except NotSentInTimeError as error:
             return command.result(Outcome.EXPIRED, str(error), cause=RefusalCause.BUSY)
         except LinkError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
@@ -134,8 +136,8 @@ class BoardWriter:
             )
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         try:
-            update = await updater.begin(version)
-        except ImageFault as image_error:
+            update = await updater.start_update(version)
+        except InvalidImageError as image_error:
             return command.result(Outcome.REJECTED, str(image_error), cause=RefusalCause.VALUE)
         except LinkError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
@@ -155,15 +157,19 @@ class BoardWriter:
         return command.result(Outcome.VERIFIED, "", version)
 
     async def _change(self, command: Command, target: Target) -> None:
-        """Apply a command's value to the board. Raises `_Refused` or an error from the agent client."""
+        """Apply a command's value to the board. Raises `_CommandRejectedError` or an error from the agent
+        client.
+        """
         address, value = target.address, command.value
         if not isinstance(value, bool | int | float):
-            raise _Refused("found a string, expected a number", RefusalCause.VALUE)
-        await self._firmware.look()
+            raise _CommandRejectedError("found a string, expected a number", RefusalCause.VALUE)
+        await self._firmware.detect()
         if not self._firmware.has_agent:
             raise self._not_supported(address)
         if address.is_start and value is not True:
-            raise _Refused("found false, expected true, which starts the job", RefusalCause.VALUE)
+            raise _CommandRejectedError(
+                "found false, expected true, which starts the job", RefusalCause.VALUE
+            )
         number = await (self._point(address) if address.kind == "point" else self._number(address))
         within_s = (command.deadline_monotonic_ns - self._clock.monotonic_ns()) / 1e9
         if address.kind == "point":
@@ -179,14 +185,14 @@ class BoardWriter:
             for_ms, value = (for_ms if value else 0), 0
         try:
             await self._agent.control(control, number, for_ms=for_ms, value=int(value), within_s=within_s)
-        except BoardRefusal as error:
+        except BoardRejectedError as error:
             if error.is_not_supported:
                 raise self._not_supported(target.address) from error
             if error.code == ACCESS_DENIED:
                 reason = (
                     f"{target.address}: the firmware permits this only if it is declared in its `controls`"
                 )
-                raise _Refused(reason, RefusalCause.NOT_WRITABLE) from error
+                raise _CommandRejectedError(reason, RefusalCause.NOT_WRITABLE) from error
             raise
 
     async def _point(self, address: Address) -> int:
@@ -195,7 +201,7 @@ class BoardWriter:
         point = self._points.declared.get(address.name)
         if point is None or not point.is_writable:
             problem = "declares no such point" if point is None else "declares it read-only"
-            raise _Refused(f"{address}: the firmware {problem}", RefusalCause.NOT_WRITABLE)
+            raise _CommandRejectedError(f"{address}: the firmware {problem}", RefusalCause.NOT_WRITABLE)
         return point.number
 
     async def _number(self, address: Address) -> int:
@@ -211,14 +217,14 @@ class BoardWriter:
         if address.name not in numbers:
             overflow = self._agent.task_overflow if address.kind == "task" else ""
             reason = overflow or f"no {address.kind} {address.name!r} on the board"
-            raise _Refused(reason, RefusalCause.NOT_WRITABLE)
+            raise _CommandRejectedError(reason, RefusalCause.NOT_WRITABLE)
         return numbers[address.name]
 
-    def _not_supported(self, address: Address) -> _Refused:
-        error = self._firmware.cannot_control(address.kind, address.figure, of=str(address))
-        return _Refused(str(error), RefusalCause.NOT_WRITABLE)
+    def _not_supported(self, address: Address) -> _CommandRejectedError:
+        error = self._firmware.unsupported_control_error(address.kind, address.figure, of=str(address))
+        return _CommandRejectedError(str(error), RefusalCause.NOT_WRITABLE)
 
-    async def _verified(self, command: Command, target: Target, within_ns: int) -> CommandResult:
+    async def _verify(self, command: Command, target: Target, within_ns: int) -> CommandResult:
         expected, actual = command.value, None
         try:
             async with asyncio.timeout(within_ns / 1e9):
@@ -226,7 +232,7 @@ class BoardWriter:
                     actual = await self._read(target.address)
                     if _is_same(actual, expected):
                         return command.result(Outcome.VERIFIED, "", actual)
-                    await asyncio.sleep(_LOOK_S)
+                    await asyncio.sleep(_READ_BACK_INTERVAL_S)
         except (TimeoutError, GatewayError):
             reason = f"acknowledged by the board, but {expected!r} was not read back in time"
             return command.result(Outcome.UNKNOWN, reason, actual)
@@ -234,5 +240,5 @@ class BoardWriter:
 
 def _is_same(actual: Value, expected: Value) -> bool:
     if isinstance(actual, float) and isinstance(expected, int | float):
-        return abs(actual - expected) <= _SINGLE * abs(expected)
+        return abs(actual - expected) <= _FLOAT32_TOLERANCE * abs(expected)
     return isinstance(actual, int) and actual == expected

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from drivers.s7.variable import Variable
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value
-from gateway.core.single import shortest_singles
 
 GAP_BYTES_MAX: Final = 64  # reading this many unused bytes is faster than a second request
 
@@ -24,9 +24,9 @@ class Block:
         self.columns: Final = [column for _, column in members]
         self.first: Final = members[0][0]
         self.size: Final = max(variable.byte + variable.size for variable, _ in members) - self.first.byte
-        self.refusal = ""  # why the controller rejected the last request
-        self.refused_quality = 0
-        self.asked_again_ns = 0
+        self.rejection_reason = ""  # why the controller rejected the last request
+        self.rejected_quality = 0
+        self.retry_at_ns = 0
         self._layers, self._sources = _layers(self.first.byte, [variable for variable, _ in members])
         indexed = list(enumerate(variable for variable, _ in members))
         self._bits: Final = [

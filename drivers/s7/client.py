@@ -20,16 +20,16 @@ from snap7.datatypes import S7Area, S7WordLen
 from snap7.error import S7Error, S7ProtocolError
 from snap7.s7protocol import S7Protocol
 
+from drivers.s7.errors import Cause, ControllerError, header_error, item_error
 from drivers.s7.iso import IsoConnection
 from drivers.s7.models import PORT, S7Link
-from drivers.s7.refusal import Cause, Refusal, header_refusal, item_refusal
 from drivers.s7.variable import Variable
 from gateway.aio.pump import explain
 from gateway.core.errors import LinkError
 
 logging.getLogger("snap7").setLevel(logging.ERROR)  # the link logs connection events itself
 
-_ANSWER_HEAD_BYTES: Final = 18
+_RESPONSE_HEADER_BYTES: Final = 18
 _WRITE_HEAD_BYTES: Final = 28
 _STRING_READS: Final = 4  # maximum reads of a multi-request string to get two equal results in a row
 _CONNECT_S: Final = 5.0
@@ -40,7 +40,7 @@ _MODE_OFFSET: Final = 11
 _HALTED: Final = {1: "STOP", 2: "STOP", 3: "STOP", 4: "STOP", 0xA: "HOLD", 0xD: "DEFECT"}
 
 
-class NoModeResponse(Exception):
+class NoModeResponseError(Exception):
     """The mode request broke the connection. A LOGO! disconnects when it receives this request."""
 
     def __init__(self, reconnect_error: LinkError | None) -> None:
@@ -64,7 +64,7 @@ class _Protocol(S7Protocol):
 class S7Client(AsyncClient):
     """An S7 client that sends one request at a time, in FIFO order.
 
-    Requests raise `Refusal` or `LinkError` on failure.
+    Requests raise `ControllerError` or `LinkError` on failure.
     """
 
     def __init__(self, timeout_s: float, counts: Counter[str]) -> None:
@@ -73,13 +73,13 @@ class S7Client(AsyncClient):
         self.protocol = _Protocol()
         self._timeout_s: Final = timeout_s
         self._counts: Final = counts
-        self._turn: Final = asyncio.Lock()
+        self._request_lock: Final = asyncio.Lock()
         self._is_broken = False
 
     @property
     def read_bytes_max(self) -> int:
         """The maximum number of bytes per read request, given the negotiated PDU size."""
-        return self.pdu_length - _ANSWER_HEAD_BYTES
+        return self.pdu_length - _RESPONSE_HEADER_BYTES
 
     async def connect(self, address: str, rack: int, slot: int, tcp_port: int = PORT) -> S7Client:
         """Connect and negotiate the PDU size. Raises `LinkError` or `OSError`."""
@@ -105,8 +105,8 @@ class S7Client(AsyncClient):
             return await self._read_long_string(first)
         area = S7Area(first.area)
         request = self.protocol.build_read_request(area, first.db, first.byte, S7WordLen.BYTE, size)
-        async with self._turn:
-            response = await self._ask(request)
+        async with self._request_lock:
+            response = await self._request(request)
         try:
             return bytes(self.protocol.extract_read_data(response, S7WordLen.BYTE, size))
         except S7Error as error:
@@ -126,7 +126,7 @@ class S7Client(AsyncClient):
             if used <= step or data == previous:
                 return data.ljust(string.size, b"\0")
             previous = data
-        raise Refusal("the string needs several requests and keeps changing between them", Cause.BUSY)
+        raise ControllerError("the string needs several requests and keeps changing between them", Cause.BUSY)
 
     async def write(self, variable: Variable, data: bytes, sending: Callable[[], None]) -> None:
         """Write a variable; a bit is written alone. `sending()` is called before the first request.
@@ -136,7 +136,7 @@ class S7Client(AsyncClient):
         area, start, unit = S7Area(variable.area), variable.byte, S7WordLen.BYTE
         if variable.type == "bool":
             start, unit = 8 * start + variable.bit, S7WordLen.BIT
-        async with self._turn:
+        async with self._request_lock:
             self._check_connection()
             sending()
             step = self.pdu_length - _WRITE_HEAD_BYTES
@@ -144,31 +144,33 @@ class S7Client(AsyncClient):
                 part = data[offset : offset + step]
                 request = self.protocol.build_write_request(area, variable.db, start + offset, unit, part)
                 try:
-                    self.protocol.check_write_response(await self._ask(request))
+                    self.protocol.check_write_response(await self._request(request))
                 except S7Error as error:
                     raise LinkError(str(error)) from error
-                except Refusal as rejection:
+                except ControllerError as rejection:
                     if written:
-                        raise Refusal(f"{rejection}, after a partial write", Cause.FAULT) from rejection
+                        raise ControllerError(
+                            f"{rejection}, after a partial write", Cause.FAULT
+                        ) from rejection
                     raise
 
     async def halted_mode(self, *, reconnects: bool) -> str:
         """Return STOP, HOLD or DEFECT, or an empty string while the CPU runs or starts.
 
         With `reconnects`, a connection that this request breaks is replaced before other requests notice,
-        and `NoModeResponse` is raised instead of `LinkError`.
+        and `NoModeResponseError` is raised instead of `LinkError`.
         """
-        async with self._turn:
+        async with self._request_lock:
             self._check_connection()
             try:
-                response = await self._ask(self.protocol.build_read_szl_request(_MODE_LIST, 0))
+                response = await self._request(self.protocol.build_read_szl_request(_MODE_LIST, 0))
             except LinkError as error:
                 if not reconnects:
                     raise
-                raise NoModeResponse(await self._reconnect()) from error
+                raise NoModeResponseError(await self._reconnect()) from error
         record = response["data"].get("data", b"")
         if len(record) <= _MODE_OFFSET:
-            raise Refusal("the CPU does not report its mode", Cause.SETTINGS)
+            raise ControllerError("the CPU does not report its mode", Cause.SETTINGS)
         return _HALTED.get(record[_MODE_OFFSET] & 0x0F, "")
 
     async def _reconnect(self) -> LinkError | None:
@@ -191,8 +193,8 @@ class S7Client(AsyncClient):
         if self._is_broken:
             raise LinkError("the connection was lost")
 
-    async def _ask(self, request: bytes) -> dict[str, Any]:
-        """Send a request and return its response. The caller holds `_turn`."""
+    async def _request(self, request: bytes) -> dict[str, Any]:
+        """Send a request and return its response. The caller holds `_request_lock`."""
         self._check_connection()
         self._counts["requests"] += 1
         self._is_broken = True  # stays set if the task is cancelled: a response may be partly read
@@ -207,19 +209,19 @@ class S7Client(AsyncClient):
             if not isinstance(error, S7ProtocolError) or not error.error_code:
                 raise LinkError(str(error)) from error
             self._is_broken = False
-            raise header_refusal(error.error_code, str(error)) from error
+            raise header_error(error.error_code, str(error)) from error
         code = (response["data"] or {}).get("return_code")
         self._counts["errors"] += code != _SUCCESS
         if code is None:
             raise LinkError("found a response without a return code, expected one")
         self._is_broken = False
         if code != _SUCCESS:
-            raise item_refusal(code)
+            raise item_error(code)
         return response
 
 
 @contextlib.asynccontextmanager
-async def connected(link: S7Link, counts: Counter[str]) -> AsyncIterator[S7Client]:
+async def connect(link: S7Link, counts: Counter[str]) -> AsyncIterator[S7Client]:
     """Connect to a controller for the duration of the context. Raises `LinkError` on failure."""
     client = S7Client(link.timeout_ns / 1e9, counts)
     try:

@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 from drivers.s7.blocks import Block
-from drivers.s7.client import S7Client, connected
+from drivers.s7.client import S7Client, connect
+from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.link_plan import LinkPlan, Target
 from drivers.s7.mode import ModeWatch
 from drivers.s7.models import S7Link
-from drivers.s7.refusal import Cause, Refusal
 from drivers.s7.scanning import Scan
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.connection import ClientConnection
@@ -28,19 +28,19 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.errors import LinkError
-from gateway.core.limit import judged
+from gateway.core.float32 import as_singles, shortest_singles
+from gateway.core.limit import apply_limit
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
-from gateway.core.single import as_singles, shortest_singles
 from gateway.core.wire_counts import WireCounts
 
 COMMANDS, SELECTIONS = command_bounds("s7", "controllers")
 COMMANDS_AT_ONCE: Final = 16
 MODE_NS: Final = 1_000_000_000  # how long the CPU mode is cached
-REFUSED_NS: Final = 10_000_000_000  # delay before a rejected variable is requested again
+REJECTED_RETRY_NS: Final = 10_000_000_000  # delay before a rejected variable is requested again
 
 
-class _Expired(Exception):
+class _CommandExpiredError(Exception):
     """A command's deadline passed while it was waiting for the connection."""
 
 
@@ -58,7 +58,7 @@ class S7Driver(DeviceCommands[Target, None]):
         self._connection: Final = ClientConnection(
             parts.link.name,
             link.peer(),
-            lambda: connected(link, self._counts),
+            lambda: connect(link, self._counts),
             clock=clock,
             backoff=backoff_of(link.reconnect),
         )
@@ -85,19 +85,19 @@ class S7Driver(DeviceCommands[Target, None]):
     async def run(self) -> None:
         """Keep the controller connected and poll it until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._connection.keep(self._begin))
+            tasks.create_task(self._connection.keep(self._on_connected))
             await self._connection.first_attempt()
             tasks.create_task(self._polling.run())
 
-    async def _begin(self, client: S7Client) -> None:
+    async def _on_connected(self, client: S7Client) -> None:
         """Reset all per-connection state, because another PLC program may have been loaded, then wait until
         cancelled.
         """
         self._scans = {
-            layout: Scan(variables, client.read_bytes_max, clock=self._clock, retry_ns=REFUSED_NS)
+            layout: Scan(variables, client.read_bytes_max, clock=self._clock, retry_ns=REJECTED_RETRY_NS)
             for layout, variables in self._parts.variables.items()
         }
-        self._mode.connected()
+        self._mode.on_connect()
         self._pdu_bytes = client.pdu_length
         self._is_responding = not self._scans
         self._polling.read_now()
@@ -124,9 +124,9 @@ class S7Driver(DeviceCommands[Target, None]):
         """Return the reason if the controller's settings forbid every read, else an empty string."""
         reason = ""
         for block in (block for scan in self._scans.values() for block in scan.blocks):
-            if not block.refusal or block.refused_quality != q.BAD | q.CONFIG_FAULT:
+            if not block.rejection_reason or block.rejected_quality != q.BAD | q.CONFIG_FAULT:
                 return ""
-            reason = reason or block.refusal
+            reason = reason or block.rejection_reason
         return reason
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all share one controller
@@ -148,10 +148,12 @@ class S7Driver(DeviceCommands[Target, None]):
             self._connection.drop(str(error))
             raise
         self._is_responding = True
-        reading = self._judged(layout, scan.blocks, values)
+        reading = self._build_reading(layout, scan.blocks, values)
         if watches := self._watches[layout]:
             quality = reading.quality
-            watches.tell(count(), reading.values, quality if isinstance(quality, tuple) else repeat(quality))
+            watches.notify(
+                count(), reading.values, quality if isinstance(quality, tuple) else repeat(quality)
+            )
         return reading
 
     async def _read_values(self, client: S7Client, scan: Scan) -> list[Value]:
@@ -163,7 +165,7 @@ class S7Driver(DeviceCommands[Target, None]):
         self._mode.read_succeeded()
         return values
 
-    def _judged(self, layout: Layout, blocks: list[Block], values: list[Value]) -> Reading:
+    def _build_reading(self, layout: Layout, blocks: list[Block], values: list[Value]) -> Reading:
         """Assign a quality to each value.
 
         A CPU in STOP still responds with its last values, so these are marked stale.
@@ -176,11 +178,11 @@ class S7Driver(DeviceCommands[Target, None]):
             return Reading(values=tuple(values), quality=usual, reason=reason)
         qualities = [q.BAD | q.INVALID if value is None else usual for value in values]
         for block in blocks:
-            for column in block.columns if block.refusal else ():
-                qualities[column], reason = block.refused_quality, reason or block.refusal
+            for column in block.columns if block.rejection_reason else ():
+                qualities[column], reason = block.rejected_quality, reason or block.rejection_reason
         reason = reason or next((block.invalid_text for block in blocks if block.invalid_text), "")
         for column, limit in limits.items():
-            values[column], qualities[column] = judged(values[column], qualities[column], limit)
+            values[column], qualities[column] = apply_limit(values[column], qualities[column], limit)
         return Reading(values=tuple(values), quality=tuple(qualities), reason=reason)
 
     # Writing
@@ -215,7 +217,7 @@ class S7Driver(DeviceCommands[Target, None]):
         def sending() -> None:
             nonlocal is_sent
             if self._clock.monotonic_ns() > command.deadline_monotonic_ns:
-                raise _Expired
+                raise _CommandExpiredError
             is_sent = True
 
         try:
@@ -224,11 +226,11 @@ class S7Driver(DeviceCommands[Target, None]):
                 declared = (await client.read(variable, 1))[0]
                 if declared != variable.characters:
                     reason = f"found String[{declared}], expected String[{variable.characters}]"
-                    raise Refusal(reason, Cause.SETTINGS)
+                    raise ControllerError(reason, Cause.SETTINGS)
             await client.write(variable, data, sending)
-        except _Expired:
+        except _CommandExpiredError:
             return command.result(Outcome.EXPIRED, "the command expired while waiting for other requests")
-        except Refusal as rejection:
+        except ControllerError as rejection:
             reason, is_busy = f"{variable}: {rejection}", rejection.cause is Cause.BUSY
             if is_sent and rejection.cause is Cause.FAULT:
                 return command.result(Outcome.UNKNOWN, reason)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from drivers.s7.client import NoModeResponse, S7Client
-from drivers.s7.refusal import Refusal
+from drivers.s7.client import NoModeResponseError, S7Client
+from drivers.s7.errors import ControllerError
 from gateway.core.clock import NS_PER_S, Clock
 
 FAILURES: Final = 3  # consecutive failures after which the mode counts as unknown
@@ -35,7 +35,7 @@ class ModeWatch:
         """The warning for the link's status; empty while the mode is known."""
         return "the CPU does not report its mode: STOP is not detected" * (self._failures >= FAILURES)
 
-    def connected(self) -> None:
+    def on_connect(self) -> None:
         """Reset the state for a new connection, which may be to a different CPU."""
         self._is_reported = self._is_lost = False
         if not self._drops:
@@ -49,12 +49,12 @@ class ModeWatch:
         self._due_ns = now_ns + self._period_ns * 9 // 10  # a scan with the same period may be early
         try:
             self.halted = await client.halted_mode(reconnects=not self._is_reported)
-        except Refusal:
+        except ControllerError:
             self._count_failure()
             self._was_refused = True
             if self._failures >= FAILURES and not self._is_reported:
                 self._due_ns = now_ns + REFUSED_WAIT_NS
-        except NoModeResponse as error:
+        except NoModeResponseError as error:
             self._count_failure()
             self._count_drop()
             if error.reconnect_error is not None:

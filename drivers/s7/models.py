@@ -9,12 +9,12 @@ from typing import Annotated, Final, Literal
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.s7.variable import CHARACTERS_MAX, CODES, Address, Area, Variable, parse_address
-from gateway.config.installing import lacking
+from gateway.config.installing import missing_library
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, Host, HostPort, fault
 from gateway.core.errors import Problem
@@ -22,7 +22,7 @@ from gateway.core.point import ValueType
 
 PORT: Final = 102  # ISO on TCP, RFC 1006
 _WIDTHS: Final = {"B": 1, "W": 2, "D": 4}
-_OF_OTHER_DRIVERS: Final = {
+_TYPE_ALIASES: Final = {
     "int8": "sint",
     "int16": "int",
     "int32": "dint",
@@ -48,7 +48,7 @@ _SUBSTITUTES: Final = {
 def _address(value: object) -> Address:
     address = parse_address(value) if isinstance(value, str) else None
     if address is None:
-        raise fault(shown(value), "an address such as DB10.DBD4, DB10.DBX0.3, DB10.4.0, MW20 or I0.1")
+        raise fault(format_value(value), "an address such as DB10.DBD4, DB10.DBX0.3, DB10.4.0, MW20 or I0.1")
     return address
 
 
@@ -59,11 +59,13 @@ def _type(value: object) -> tuple[str, int]:
     if text.startswith("string"):
         length = re.fullmatch(r"string\[([0-9]{1,3})\]", text)
         if length is None or not 1 <= int(length[1]) <= CHARACTERS_MAX:
-            raise fault(shown(value), f'"string[20]", with its declared length from 1 to {CHARACTERS_MAX}')
+            raise fault(
+                format_value(value), f'"string[20]", with its declared length from 1 to {CHARACTERS_MAX}'
+            )
         return "string", int(length[1])
-    name = _OF_OTHER_DRIVERS.get(text, text)
+    name = _TYPE_ALIASES.get(text, text)
     if name not in CODES:
-        raise fault(shown(value), _expected_type(text))
+        raise fault(format_value(value), _expected_type(text))
     return name, 0
 
 
@@ -80,7 +82,7 @@ def _expected_type(text: str) -> str:
             "provides it"
         )
     swapped = [name for name in CODES if sorted(name) == sorted(text)]
-    return one_of(list(CODES)) + (f" — did you mean {swapped[0]!r}?" if swapped else "")
+    return format_choices(list(CODES)) + (f" — did you mean {swapped[0]!r}?" if swapped else "")
 
 
 class S7Link(Link):
@@ -106,7 +108,7 @@ class S7Link(Link):
         return str(self.host)
 
     def lacks(self) -> tuple[str, str] | None:
-        return lacking("snap7", package="python-snap7", extra="s7")
+        return missing_library("snap7", package="python-snap7", extra="s7")
 
     def problems(self) -> Iterable[Problem]:
         return self.reconnect.problems()

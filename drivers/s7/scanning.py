@@ -7,7 +7,7 @@ from typing import Final
 
 from drivers.s7.blocks import Block, group_blocks, plan_blocks
 from drivers.s7.client import S7Client
-from drivers.s7.refusal import Cause, Refusal
+from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.variable import Variable
 from gateway.core import quality as q
 from gateway.core.clock import Clock
@@ -50,45 +50,45 @@ class Scan:
         while index < len(blocks):
             block, now_ns = blocks[index], self._clock.monotonic_ns()
             try:
-                if now_ns >= block.asked_again_ns:
+                if now_ns >= block.retry_at_ns:
                     decoded = block.decode(await client.read(block.first, block.size))
-                    if block.refusal:
-                        block.refusal, self._regroup_ns = "", now_ns
+                    if block.rejection_reason:
+                        block.rejection_reason, self._regroup_ns = "", now_ns
                     for column, value in zip(block.columns, decoded, strict=True):
                         values[column] = value
-            except Refusal as error:
+            except ControllerError as error:
                 if await _is_partly_readable(client, block, error):
                     blocks[index : index + 1] = block.halves()
                     self._regroup_ns = now_ns + self._retry_ns
                     continue
-                self._mark_refused(block, error, now_ns)
+                self._mark_rejected(block, error, now_ns)
             index += 1
         return values
 
-    def _mark_refused(self, block: Block, error: Refusal, now_ns: int) -> None:
+    def _mark_rejected(self, block: Block, error: ControllerError, now_ns: int) -> None:
         has_advice = error.is_address and block.first.db
         advice = "; check that the data block is long enough and not optimized" if has_advice else ""
-        block.refusal = f"{block.first}: {error}{advice}"
-        block.refused_quality = _QUALITY[error.cause]
+        block.rejection_reason = f"{block.first}: {error}{advice}"
+        block.rejected_quality = _QUALITY[error.cause]
         if error.cause not in {Cause.BUSY, Cause.FAULT}:
-            block.asked_again_ns = now_ns + self._retry_ns
+            block.retry_at_ns = now_ns + self._retry_ns
 
     def _regroup(self) -> None:
-        readable = [member for block in self.blocks if not block.refusal for member in block.members]
+        readable = [member for block in self.blocks if not block.rejection_reason for member in block.members]
         blocks = [
             *group_blocks(readable, self._bytes_max),
-            *[block for block in self.blocks if block.refusal],
+            *[block for block in self.blocks if block.rejection_reason],
         ]
         self.blocks, self._regroup_ns = sorted(blocks, key=lambda block: block.first), None
 
 
-async def _is_partly_readable(client: S7Client, block: Block, error: Refusal) -> bool:
+async def _is_partly_readable(client: S7Client, block: Block, error: ControllerError) -> bool:
     """Return whether halving a rejected block can help. It cannot if the whole data block is missing."""
     if not error.is_address or len(block.members) == 1:
         return False
     if error.cause is Cause.NO_AREA and block.first.db:
         try:
             await client.read(block.first, 1)
-        except Refusal as first:
+        except ControllerError as first:
             return first.cause is not Cause.NO_AREA
     return True

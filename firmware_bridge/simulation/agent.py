@@ -26,7 +26,7 @@ OK, NO_MEMORY, INVALID, MISSING, TOO_LONG, BUSY, REFUSED = 0, 2, 3, 5, 7, 10, 25
 _STATES: Final = ("ready", "waiting", "sleeping", "suspended", "ended")
 _EVENTS: Final = {"deadline missed": 1, "priority inversion": 2, "lease ended": 3}
 _CONTROLS: Final[dict[Value, asked.Control]] = {1: "suspend", 2: "priority", 4: "mask"}
-_AROUND_ENTRIES: Final = 64  # response overhead around the list of entries
+_RESPONSE_OVERHEAD_BYTES: Final = 64  # response overhead around the list of entries
 
 
 class _Session(msgspec.Struct):
@@ -79,7 +79,7 @@ class SimulatedAgent:
         self._opened = 0
         self._leases: Final[dict[tuple[Value, Value], _Lease]] = {}
         self._buffers: Final[dict[int, _Buffer]] = {}
-        self._buffers_taken = 0
+        self._buffers_allocated = 0
         self._changes = 0
         self._points: Final[list[_Point]] = []
 
@@ -110,7 +110,7 @@ class SimulatedAgent:
                 point.value, point.changed = value, self._changes
             point.at_ms = now_us // 1000
 
-    def answer(
+    def handle(
         self, command: int, body: Mapping[str, Value], message: bytes, *, is_write: bool, room: int
     ) -> tuple[int, Mapping[str, Value]]:
         """Handle a request and return the result code and body.
@@ -118,16 +118,16 @@ class SimulatedAgent:
         `message` is the raw request, and `room` is the maximum size of the response.
         """
         if is_write:
-            return self._answer_write(command, body, message)
+            return self._handle_write(command, body, message)
         since = body.get("from", 0)
         if not isinstance(since, int):
             return INVALID, {}
         if command == asked.ABOUT:
-            return OK, self._tell_about()
+            return OK, self._about_response()
         if command == asked.MEMORY:
             return OK, self._memory(since, room)
         if command == asked.VALUES:
-            return OK, self._changed(since, room)
+            return OK, self._changed_points(since, room)
         if command == asked.EVENTS:
             return OK, self._latest(self.events, since, room)
         if command == asked.LOG:
@@ -139,7 +139,7 @@ class SimulatedAgent:
 
     # Read requests
 
-    def _tell_about(self) -> Mapping[str, Value]:
+    def _about_response(self) -> Mapping[str, Value]:
         firmware, kernel = self._firmware, self._kernel
         return {
             "agent": asked.NAME, "version": 1, "name": firmware.name, "system": firmware.system,
@@ -205,7 +205,7 @@ class SimulatedAgent:
         heaps_left = max(0, len(heaps) - since)
         return {**page, "heaps": entries[:heaps_left], "pools": entries[heaps_left:]}
 
-    def _changed(self, since: int, bytes_max: int) -> Mapping[str, Value]:
+    def _changed_points(self, since: int, bytes_max: int) -> Mapping[str, Value]:
         self.tick()
         entries: list[Value] = []
         cursor = since
@@ -215,7 +215,7 @@ class SimulatedAgent:
         for at, number in changed:
             point = self._points[number]
             entry = [number, point.value, point.at_ms % (1 << 32)]
-            if len(encode([*entries, entry])) > bytes_max - _AROUND_ENTRIES:
+            if len(encode([*entries, entry])) > bytes_max - _RESPONSE_OVERHEAD_BYTES:
                 return {"values": entries, "more": 1, "cursor": cursor, **self._now()}
             entries.append(entry)
             cursor = at
@@ -241,12 +241,12 @@ class SimulatedAgent:
             return MISSING, {}
         if not isinstance(offset, int) or not 0 <= offset <= len(buffer.data):
             return INVALID, {}
-        part = buffer.data[offset : offset + bytes_max - _AROUND_ENTRIES]
+        part = buffer.data[offset : offset + bytes_max - _RESPONSE_OVERHEAD_BYTES]
         return OK, {"len": len(buffer.data), "data": part}
 
     # Write requests
 
-    def _answer_write(
+    def _handle_write(
         self, command: int, body: Mapping[str, Value], message: bytes
     ) -> tuple[int, Mapping[str, Value]]:
         if not self._is_signed(body, message):
@@ -259,7 +259,7 @@ class SimulatedAgent:
             if len(self._sessions) > SESSIONS_MAX:
                 del self._sessions[min(self._sessions)]
             return OK, {"session": self._opened}
-        number, session = body.get("number"), self._sessions.get(_whole(body, "session"))
+        number, session = body.get("number"), self._sessions.get(_int_field(body, "session"))
         if not isinstance(number, int) or number < 1:
             return INVALID, {}
         if session is None or number < session.last:
@@ -278,10 +278,10 @@ class SimulatedAgent:
 
     def _execute(self, command: int, body: Mapping[str, Value]) -> tuple[int, Mapping[str, Value]]:
         if command == asked.SET:
-            return self._set_point(_whole(body, "point"), body.get("value")), {}
+            return self._set_point(_int_field(body, "point"), body.get("value")), {}
         if command == asked.START:
-            return self._start_job(_whole(body, "job")), {}
-        for_ms = _whole(body, "ms")
+            return self._start_job(_int_field(body, "job")), {}
+        for_ms = _int_field(body, "ms")
         if not 0 <= for_ms <= LEASE_MS_MAX:
             return INVALID, {}
         until_us = self._kernel.now_us + 1000 * for_ms
@@ -315,13 +315,17 @@ class SimulatedAgent:
             return ACCESS_DENIED
         if jobs[number].due_us is not None:
             return REFUSED
-        jobs[number].ask(self._kernel.now_us)
+        jobs[number].release(self._kernel.now_us)
         return OK
 
     def _fill_buffer(
         self, body: Mapping[str, Value], until_us: int, *, is_given_back: bool
     ) -> tuple[int, Mapping[str, Value]]:
-        handle, offset, data = _whole(body, "handle", 0), _whole(body, "off", 0), body.get("data", b"")
+        handle, offset, data = (
+            _int_field(body, "handle", 0),
+            _int_field(body, "off", 0),
+            body.get("data", b""),
+        )
         if not isinstance(data, bytes) or (is_given_back and not handle):
             return INVALID, {}
         if handle and handle not in self._buffers:
@@ -335,13 +339,13 @@ class SimulatedAgent:
             del self._buffers[handle]
             return OK, {"handle": handle}
         if not handle:
-            self._buffers_taken += 1
-            handle = self._buffers_taken
+            self._buffers_allocated += 1
+            handle = self._buffers_allocated
         self._buffers[handle] = _Buffer(until_us, before[:offset] + data if data else before)
         return OK, {"handle": handle}
 
     def _control(self, body: Mapping[str, Value], until_us: int, *, is_given_back: bool) -> int:
-        kind, target, value = _CONTROLS.get(body.get("do")), _whole(body, "target"), body.get("value")
+        kind, target, value = _CONTROLS.get(body.get("do")), _int_field(body, "target"), body.get("value")
         if kind is None or (kind == "priority" and not isinstance(value, int)):
             return INVALID
         kernel, key = self._kernel, (body["do"], target)
@@ -366,7 +370,7 @@ class SimulatedAgent:
             end: Callable[[], None] = lambda: setattr(pulse, "is_masked", False)  # noqa: E731
         elif kind == "suspend":
             assert task is not None
-            is_working = task.plan.is_job and task.begun_us is not None
+            is_working = task.plan.is_job and task.started_us is not None
             if is_working or any(lock.owner is task for lock in kernel.locks):
                 return BUSY
             task.is_suspended = True
@@ -380,7 +384,7 @@ class SimulatedAgent:
         return OK
 
 
-def _whole(body: Mapping[str, Value], key: str, missing: int = -1) -> int:
+def _int_field(body: Mapping[str, Value], key: str, missing: int = -1) -> int:
     value = body.get(key, missing)
     return value if isinstance(value, int) else -1
 
@@ -389,7 +393,7 @@ def _page(key: str, entries: Iterator[Sequence[Value]], since: int, bytes_max: i
     """Return as many entries from index `since` as fit into a response, with the index of the next one."""
     page: list[Value] = []
     for number, entry in enumerate(islice(entries, since, None), since):
-        if len(encode([*page, entry])) > bytes_max - _AROUND_ENTRIES:
+        if len(encode([*page, entry])) > bytes_max - _RESPONSE_OVERHEAD_BYTES:
             return {key: page, "next": number}
         page.append(entry)
     return {key: page}

@@ -13,7 +13,7 @@ from firmware_bridge.simulation.firmware import BOILER, Application, Boiler, Fir
 from firmware_bridge.simulation.kernel import Kernel, SimulatedTask
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import ACCESS_DENIED, NOT_SUPPORTED
-from firmware_bridge.wire.message import ANSWER, HEADER, WRITE, Message, read_message, write_message
+from firmware_bridge.wire.message import HEADER, RESPONSE, WRITE, Message, read_message, write_message
 from gateway.core.errors import RemoteProtocolError
 
 MESSAGE_BYTES: Final = 512
@@ -56,8 +56,8 @@ class SimulatedBoard:
         self._bootloader: Final = Bootloader()
         self._files: Final[dict[str, bytes]] = {}
         self._settings: Final[dict[str, bytes]] = {}
-        self._began_us = 0
-        self._wants_restart: str = ""
+        self._started_us = 0
+        self._restart_reason: str = ""
         self._start("power", 0)
 
     def set_fault(self, fault: Fault, *, is_there: bool) -> None:
@@ -68,31 +68,31 @@ class SimulatedBoard:
     def advance(self, now_us: int) -> None:
         """Run the simulation until `now_us`, restarting the board if its watchdog or probation expires."""
         while True:
-            self.kernel.advance(now_us - self._began_us)
+            self.kernel.advance(now_us - self._started_us)
             self.agent.tick()
             uptime_ms = self.kernel.now_us // 1000
-            if self.kernel.is_bitten:
+            if self.kernel.is_watchdog_expired:
                 self.faults.discard("hang")
-                self._start("watchdog", self._began_us + self.kernel.now_us)
-            elif self._bootloader.is_trial and uptime_ms > TRIAL_MS:
+                self._start("watchdog", self._started_us + self.kernel.now_us)
+            elif self._bootloader.is_unconfirmed and uptime_ms > TRIAL_MS:
                 self._start("image not confirmed", now_us)
             else:
                 return
 
-    def answer(self, request: bytes, now_us: int) -> bytes | None:
+    def handle(self, request: bytes, now_us: int) -> bytes | None:
         """Return the response to a request, or None if the board is silent or the request is malformed."""
-        if now_us < self._began_us or "silent" in self.faults:  # it is still booting
+        if now_us < self._started_us or "silent" in self.faults:  # it is still booting
             return None
         self.advance(now_us)
         try:
             message = read_message(request)
         except RemoteProtocolError:
             return None
-        if message.operation & ANSWER or now_us < self._began_us:
+        if message.operation & RESPONSE or now_us < self._started_us:
             return None
         version = request[0] >> _VERSION_SHIFT & 3
         try:
-            code, body = self._answer(message, request)
+            code, body = self._dispatch(message, request)
         except GroupError as error:
             group_error: Value = {"group": message.group, "rc": error.code}
             body = {"err": group_error} if version else {"rc": 1}
@@ -100,10 +100,10 @@ class SimulatedBoard:
             body = {"rc": code} if code else body
         self.answered += 1
         reply = write_message(
-            message._replace(operation=message.operation + ANSWER, body=body), version=version
+            message._replace(operation=message.operation + RESPONSE, body=body), version=version
         )
-        if self._wants_restart:
-            self._start(self._wants_restart, now_us)
+        if self._restart_reason:
+            self._start(self._restart_reason, now_us)
         return reply
 
     # Helpers
@@ -113,7 +113,7 @@ class SimulatedBoard:
             self._bootloader.restart()
             now_us += RESTART_US
         self.boot += 1
-        self._began_us, self._wants_restart = now_us, ""
+        self._started_us, self._restart_reason = now_us, ""
         firmware = self._firmware
         self.kernel = Kernel(
             firmware.tasks,
@@ -135,46 +135,46 @@ class SimulatedBoard:
     def _apply_faults(self) -> None:
         self.kernel.has_inheritance = "inversion" not in self.faults
         for job in self.kernel.jobs[:1]:
-            job.slower = 1_000_000 if "hang" in self.faults else 10 if "overrun" in self.faults else 1
+            job.slowdown = 1_000_000 if "hang" in self.faults else 10 if "overrun" in self.faults else 1
 
-    def _answer(self, message: Message, request: bytes) -> tuple[int, Mapping[str, Value]]:
+    def _dispatch(self, message: Message, request: bytes) -> tuple[int, Mapping[str, Value]]:
         is_write = message.operation == WRITE
         command, body = message.command, message.body
         if message.group == agent_client.GROUP:
             bytes_max = MESSAGE_BYTES - HEADER.size
-            return self.agent.answer(command, body, request, is_write=is_write, room=bytes_max)
+            return self.agent.handle(command, body, request, is_write=is_write, room=bytes_max)
         if message.group == standard.SYSTEM:
-            return self._answer_system(command, body, is_write=is_write)
+            return self._handle_system(command, body, is_write=is_write)
         if message.group == standard.STATISTICS and not is_write:
-            return self._answer_statistics(command, body)
+            return self._handle_statistics(command, body)
         if message.group == agent_client.ENUMERATION and not is_write:
-            return self._answer_groups(command)
+            return self._handle_groups(command)
         if message.group not in {images.IMAGES, files.FILES, files.SETTINGS}:
             return NOT_SUPPORTED, {}
-        if self._is_shut():
+        if self._is_locked():
             return ACCESS_DENIED, {}
         if message.group == images.IMAGES:
-            return self._answer_images(command, body, is_write=is_write)
+            return self._handle_images(command, body, is_write=is_write)
         if message.group == files.FILES:
-            return self._answer_files(command, body, is_write=is_write)
-        return self._answer_settings(command, body, is_write=is_write)
+            return self._handle_files(command, body, is_write=is_write)
+        return self._handle_settings(command, body, is_write=is_write)
 
-    def _is_shut(self) -> bool:
+    def _is_locked(self) -> bool:
         """Return whether the standard SMP write commands are locked.
 
         With a key, a client must unlock them first.
         """
         return self._key is not None and self.kernel.now_us >= self.agent.service_until_us
 
-    def _answer_system(
+    def _handle_system(
         self, command: int, body: Mapping[str, Value], *, is_write: bool
     ) -> tuple[int, Mapping[str, Value]]:
         if command == 0:
             return OK, {"r": body.get("d", "")}
         if command == 5 and is_write:
-            if self._is_shut():
+            if self._is_locked():
                 return ACCESS_DENIED, {}
-            self._wants_restart = "asked for"
+            self._restart_reason = "asked for"
             return OK, {}
         if is_write:
             return NOT_SUPPORTED, {}
@@ -200,7 +200,7 @@ class SimulatedBoard:
             return OK, {"mode": 1} if body.get("query") == "mode" else {"bootloader": "MCUboot"}
         return NOT_SUPPORTED, {}
 
-    def _answer_statistics(self, command: int, body: Mapping[str, Value]) -> tuple[int, Mapping[str, Value]]:
+    def _handle_statistics(self, command: int, body: Mapping[str, Value]) -> tuple[int, Mapping[str, Value]]:
         names = [name.rpartition(".") for name in self._firmware.statistics]
         if command == 1:
             groups: list[Value] = [*dict.fromkeys(group for group, _, _ in names)]
@@ -213,7 +213,7 @@ class SimulatedBoard:
             raise GroupError(_NO_STATISTICS)
         return OK, {"name": requested_group, "fields": fields}
 
-    def _answer_groups(self, command: int) -> tuple[int, Mapping[str, Value]]:
+    def _handle_groups(self, command: int) -> tuple[int, Mapping[str, Value]]:
         names: dict[int, Value] = {
             standard.SYSTEM: "os mgmt", images.IMAGES: "img mgmt", standard.STATISTICS: "stat mgmt",
             files.SETTINGS: "settings mgmt", files.FILES: "fs mgmt", agent_client.ENUMERATION: "enum mgmt",
@@ -227,14 +227,14 @@ class SimulatedBoard:
             return OK, {"groups": [{"group": number, "name": name} for number, name in names.items()]}
         return NOT_SUPPORTED, {}
 
-    def _answer_images(
+    def _handle_images(
         self, command: int, body: Mapping[str, Value], *, is_write: bool
     ) -> tuple[int, Mapping[str, Value]]:
         bootloader = self._bootloader
         if command == 0:
             return OK, bootloader.set(body) if is_write else bootloader.slots()
         if command == 1 and is_write:
-            return OK, bootloader.take(body)
+            return OK, bootloader.upload_chunk(body)
         if command == 5 and is_write:
             bootloader.erase()
             return OK, {}
@@ -242,7 +242,7 @@ class SimulatedBoard:
             return OK, bootloader.sizes()
         return NOT_SUPPORTED, {}
 
-    def _answer_files(
+    def _handle_files(
         self, command: int, body: Mapping[str, Value], *, is_write: bool
     ) -> tuple[int, Mapping[str, Value]]:
         name, offset = body.get("name"), body.get("off", 0)
@@ -273,7 +273,7 @@ class SimulatedBoard:
             return OK, {"type": "sha256", "len": len(content), "output": hashlib.sha256(content).digest()}
         return NOT_SUPPORTED, {}
 
-    def _answer_settings(
+    def _handle_settings(
         self, command: int, body: Mapping[str, Value], *, is_write: bool
     ) -> tuple[int, Mapping[str, Value]]:
         name, value = body.get("name"), body.get("val")

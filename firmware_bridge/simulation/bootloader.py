@@ -10,11 +10,11 @@ from typing import Final
 
 import msgspec
 
-from firmware_bridge.mcuboot import Image, ImageFault, read_image
+from firmware_bridge.mcuboot import Image, InvalidImageError, read_image
 from firmware_bridge.wire.cbor import Value
 
 SLOT_BYTES: Final = 1 << 20
-_NO_IMAGE, _NO_FREE_SLOT, _NO_OFFSET, _NO_LENGTH, _TOO_LARGE, _IT_RUNS = 3, 9, 20, 21, 30, 33
+_NO_IMAGE, _NO_FREE_SLOT, _NO_OFFSET, _NO_LENGTH, _TOO_LARGE, _IMAGE_IS_ACTIVE = 3, 9, 20, 21, 30, 33
 """Error codes of the SMP image group."""
 
 
@@ -39,30 +39,30 @@ class Bootloader:
         self.active = _Slot(version, version.encode().ljust(32, b"\0"), is_confirmed=True)
         self.other: _Slot | None = None
         self._is_pending = False
-        self._stays = False
+        self._is_permanent = False
         self._parts: bytearray = bytearray()
         self._size = 0
         self._name: Value = None
 
     @property
-    def is_trial(self) -> bool:
+    def is_unconfirmed(self) -> bool:
         """Whether the running image is unconfirmed."""
         return not self.active.is_confirmed
 
     def restart(self) -> None:
         """Swap the images if the other one is pending or the running one was not confirmed."""
-        if self.other is None or not (self._is_pending or self.is_trial):
+        if self.other is None or not (self._is_pending or self.is_unconfirmed):
             return
         self.active, self.other = self.other, self.active
         # a reverted image was already confirmed
-        self.active.is_confirmed = self._stays or not self._is_pending
-        self._is_pending = self._stays = False
+        self.active.is_confirmed = self._is_permanent or not self._is_pending
+        self._is_pending = self._is_permanent = False
 
     def slots(self) -> Mapping[str, Value]:
         """Return the response body that lists the images in the slots."""
-        images: list[Value] = [self._told(0, self.active)]
+        images: list[Value] = [self._slot_entry(0, self.active)]
         if self.other is not None:
-            images.append(self._told(1, self.other))
+            images.append(self._slot_entry(1, self.other))
         return {"images": images, "splitStatus": 0}
 
     def sizes(self) -> Mapping[str, Value]:
@@ -70,7 +70,7 @@ class Bootloader:
         slots: list[Value] = [{"slot": number, "size": SLOT_BYTES} for number in (0, 1)]
         return {"images": [{"image": 0, "slots": slots}]}
 
-    def take(self, body: Mapping[str, Value]) -> Mapping[str, Value]:
+    def upload_chunk(self, body: Mapping[str, Value]) -> Mapping[str, Value]:
         """Accept one chunk of an image upload and return the next offset. Raises `GroupError`."""
         offset, data = body.get("off"), body.get("data")
         if not isinstance(offset, int) or not isinstance(data, bytes):
@@ -95,17 +95,17 @@ class Bootloader:
         image_hash, is_permanent = body.get("hash"), body.get("confirm") is True
         if image_hash in {None, b"", self.active.hash}:
             if not is_permanent:
-                raise GroupError(_IT_RUNS)
+                raise GroupError(_IMAGE_IS_ACTIVE)
             self.active.is_confirmed = True
         elif self.other is None or image_hash != self.other.hash:
             raise GroupError(_NO_IMAGE)
         else:
-            self._is_pending, self._stays = True, is_permanent
+            self._is_pending, self._is_permanent = True, is_permanent
         return self.slots()
 
     def erase(self) -> None:
         """Erase the free slot. Raises `GroupError`."""
-        if self.is_trial:
+        if self.is_unconfirmed:
             raise GroupError(_NO_FREE_SLOT)
         self.other, self._is_pending, self._name = None, False, None
         self._parts, self._size = bytearray(), 0
@@ -113,11 +113,11 @@ class Bootloader:
     def _finish(self) -> None:
         try:
             image: Image = read_image(bytes(self._parts))
-        except ImageFault:
+        except InvalidImageError:
             return  # as on a real board, an invalid image is not listed
         self.other = _Slot(image.version, image.hash)
 
-    def _told(self, number: int, slot: _Slot) -> Mapping[str, Value]:
+    def _slot_entry(self, number: int, slot: _Slot) -> Mapping[str, Value]:
         is_active = slot is self.active
         return {
             "slot": number,
@@ -127,5 +127,5 @@ class Bootloader:
             "pending": not is_active and self._is_pending,
             "confirmed": slot.is_confirmed if is_active else False,
             "active": is_active,
-            "permanent": not is_active and self._stays,
+            "permanent": not is_active and self._is_permanent,
         }

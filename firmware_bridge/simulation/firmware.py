@@ -11,7 +11,7 @@ import msgspec
 from firmware_bridge.agent_client import Control
 from firmware_bridge.agent_entries import Number
 from firmware_bridge.interface import Heap, Pool
-from firmware_bridge.simulation.kernel import Give, InterruptPlan, Run, Take, TaskPlan
+from firmware_bridge.simulation.kernel import Acquire, Give, InterruptPlan, Run, TaskPlan
 
 
 class PointPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,7 +110,7 @@ BOILER: Final = Firmware(
     tasks=(
         TaskPlan(
             name="control", priority=5, period_us=10_000, deadline_us=8_000, is_job=True, feeds_watchdog=True,
-            steps=(Run(300), Take(0), Run(400), Give(0), Run(300)), stack_free_bytes=612,
+            steps=(Run(300), Acquire(0), Run(400), Give(0), Run(300)), stack_free_bytes=612,
         ),
         TaskPlan(name="agent", priority=4, period_us=100_000, steps=(Run(150),), stack_free_bytes=1204),
         TaskPlan(
@@ -118,7 +118,7 @@ BOILER: Final = Firmware(
             stack_free_bytes=1888,
         ),
         TaskPlan(
-            name="record", priority=2, period_us=187_000, steps=(Take(0), Run(2_000), Give(0), Run(5_000)),
+            name="record", priority=2, period_us=187_000, steps=(Acquire(0), Run(2_000), Give(0), Run(5_000)),
             stack_free_bytes=440,
         ),
         TaskPlan(name="flush", priority=1, steps=(Run(20_000),), is_job=True),

@@ -21,7 +21,7 @@ class Run(NamedTuple):
     us: int
 
 
-class Take(NamedTuple):
+class Acquire(NamedTuple):
     """A step that acquires a lock, waiting until it is free."""
 
     lock: int
@@ -33,7 +33,7 @@ class Give(NamedTuple):
     lock: int
 
 
-Step: TypeAlias = Run | Take | Give
+Step: TypeAlias = Run | Acquire | Give
 
 
 class TaskPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,9 +76,9 @@ class SimulatedTask:
         self.latest_end_us = 0
         self.next_due_us: int | None = plan.period_us or None
         self.waits_for: int | None = None  # index of a lock
-        self.slower = 1  # slowdown factor
+        self.slowdown = 1  # slowdown factor
         self.due_us: int | None = None  # when the current run was due
-        self.begun_us: int | None = None
+        self.started_us: int | None = None
         self.steps: list[Step] = []  # the remaining steps, in reverse order
         self.left_us = 0  # time left in the current step
         self.is_missed = False  # the current run is already counted as missed
@@ -93,14 +93,14 @@ class SimulatedTask:
         return "sleeping" if self.due_us is None else "ready"
 
     @property
-    def urgency(self) -> int:
+    def effective_priority(self) -> int:
         """The effective priority, including priority inherited from the tasks that wait for its locks."""
         return max(self.priority, self.inherited)
 
-    def ask(self, now_us: int) -> None:
+    def release(self, now_us: int) -> None:
         """Release a new run of the task, due at `now_us`."""
         self.due_us = now_us
-        self.begun_us = None
+        self.started_us = None
         self.is_missed = False
         self.steps = list(reversed(self.plan.steps))
 
@@ -126,7 +126,7 @@ class SimulatedInterrupt:
         self.next_us = plan.period_us
 
 
-Tell: TypeAlias = Callable[[str, int, int, int], None]
+EventCallback: TypeAlias = Callable[[str, int, int, int], None]
 """An event callback. Arguments: the kind of event, the job or lock number, a value, and the time in µs."""
 
 
@@ -138,7 +138,7 @@ class Kernel:
         tasks: Sequence[TaskPlan],
         locks: Sequence[str],
         interrupts: Sequence[InterruptPlan],
-        on_event: Tell,
+        on_event: EventCallback,
     ) -> None:
         self.now_us = 0
         self.has_inheritance = True
@@ -149,22 +149,22 @@ class Kernel:
         self.jobs: Final = [task for task in self.tasks if task.plan.is_job]
         self.locks: Final = [SimulatedLock(name) for name in locks]
         self.interrupts: Final = [SimulatedInterrupt(plan) for plan in interrupts]
-        self._tell: Final = on_event
+        self._on_event: Final = on_event
 
     @property
-    def is_bitten(self) -> bool:
+    def is_watchdog_expired(self) -> bool:
         """Whether the watchdog has expired, so that the board must restart."""
         return bool(self.watchdog_us) and self.now_us - self.fed_us > self.watchdog_us
 
     def advance(self, until_us: int) -> None:
         """Run until `until_us`, or until the watchdog expires."""
         if until_us - self.now_us > _PAST_MAX_US:
-            self._leave_out(until_us - self.now_us - _PAST_MAX_US)
-        while self.now_us < until_us and not self.is_bitten:
+            self._skip(until_us - self.now_us - _PAST_MAX_US)
+        while self.now_us < until_us and not self.is_watchdog_expired:
             self._interrupt()
             self._release()
-            self._judge()
-            running = self._most_urgent()
+            self._check_deadlines()
+            running = self._highest_priority_task()
             next_us = max(self.now_us, min(until_us, self._next_event_us()))
             if running is None:
                 self.now_us = next_us
@@ -173,13 +173,13 @@ class Kernel:
 
     # Helpers
 
-    def _leave_out(self, span_us: int) -> None:
+    def _skip(self, span_us: int) -> None:
         self.now_us += span_us
         self.fed_us += span_us
         for task in self.tasks:
             task.next_due_us = None if task.next_due_us is None else task.next_due_us + span_us
             task.due_us = None if task.due_us is None else task.due_us + span_us
-            task.begun_us = None if task.begun_us is None else task.begun_us + span_us
+            task.started_us = None if task.started_us is None else task.started_us + span_us
         for interrupt in self.interrupts:
             interrupt.next_us += span_us
         for lock in self.locks:
@@ -210,9 +210,9 @@ class Kernel:
                 due_us = task.next_due_us
                 task.next_due_us += task.plan.period_us
                 if task.due_us is None:  # otherwise the previous run continues, and this one is skipped
-                    task.ask(due_us)
+                    task.release(due_us)
 
-    def _judge(self) -> None:
+    def _check_deadlines(self) -> None:
         for number, task in enumerate(self.jobs):
             if task.due_us is None or not task.plan.deadline_us or task.is_missed:
                 continue
@@ -220,30 +220,30 @@ class Kernel:
             if since_us > task.plan.deadline_us:
                 task.is_missed = True
                 task.missed += 1
-                self._tell("deadline missed", number, since_us, self.now_us)
+                self._on_event("deadline missed", number, since_us, self.now_us)
 
-    def _most_urgent(self) -> SimulatedTask | None:
+    def _highest_priority_task(self) -> SimulatedTask | None:
         ready = [task for task in self.tasks if task.state == "ready"]
-        return max(ready, key=lambda task: task.urgency, default=None)
+        return max(ready, key=lambda task: task.effective_priority, default=None)
 
     def _run(self, task: SimulatedTask, next_us: int) -> None:
         """Run one step of a task, or the part of it that fits before `next_us`."""
         assert task.due_us is not None  # the task is ready
-        if task.begun_us is None:
-            task.begun_us = self.now_us
+        if task.started_us is None:
+            task.started_us = self.now_us
             task.latest_start_us = max(task.latest_start_us, self.now_us - task.due_us)
         if not task.left_us:
             if not task.steps:
                 self._end(task)
                 return
             step = task.steps[-1]
-            if isinstance(step, Take):
-                if not self._take(task, self.locks[step.lock]):
+            if isinstance(step, Acquire):
+                if not self._acquire(task, self.locks[step.lock]):
                     return
             elif isinstance(step, Give):
                 self._give(self.locks[step.lock])
             else:
-                task.left_us = step.us * task.slower
+                task.left_us = step.us * task.slowdown
             task.steps.pop()
         span_us = min(task.left_us, next_us - self.now_us)
         task.left_us -= span_us
@@ -251,35 +251,35 @@ class Kernel:
         self.now_us += span_us
 
     def _end(self, task: SimulatedTask) -> None:
-        assert task.begun_us is not None
+        assert task.started_us is not None
         assert task.due_us is not None
         task.runs += 1
         task.latest_end_us = max(task.latest_end_us, self.now_us - task.due_us)
-        task.longest_us = max(task.longest_us, self.now_us - task.begun_us)
-        task.due_us = task.begun_us = None
+        task.longest_us = max(task.longest_us, self.now_us - task.started_us)
+        task.due_us = task.started_us = None
         if task.plan.feeds_watchdog:
             self.longest_unfed_us = max(self.longest_unfed_us, self.now_us - self.fed_us)
             self.fed_us = self.now_us
 
-    def _take(self, task: SimulatedTask, lock: SimulatedLock) -> bool:
+    def _acquire(self, task: SimulatedTask, lock: SimulatedLock) -> bool:
         if lock.owner is None:
             lock.owner = task
             return True
         lock.waiting.append((task, self.now_us))
         task.waits_for = self.locks.index(lock)
-        if task.urgency > lock.owner.priority:
+        if task.effective_priority > lock.owner.priority:
             lock.inversions += 1
-            self._tell("priority inversion", task.waits_for, lock.owner.number, self.now_us)
+            self._on_event("priority inversion", task.waits_for, lock.owner.number, self.now_us)
             self._inherit(lock.owner)
         return False
 
     def _give(self, lock: SimulatedLock) -> None:
         before, lock.owner = lock.owner, None
         if lock.waiting:
-            index = max(range(len(lock.waiting)), key=lambda at: lock.waiting[at][0].urgency)
+            index = max(range(len(lock.waiting)), key=lambda at: lock.waiting[at][0].effective_priority)
             lock.owner, since_us = lock.waiting.pop(index)
             lock.owner.waits_for = None
-            lock.owner.steps.pop()  # its `Take` step is now complete
+            lock.owner.steps.pop()  # its `Acquire` step is now complete
             lock.longest_wait_us = max(lock.longest_wait_us, self.now_us - since_us)
             self._inherit(lock.owner)
         if before is not None:
@@ -287,5 +287,10 @@ class Kernel:
 
     def _inherit(self, task: SimulatedTask) -> None:
         """Make a task inherit the highest priority of the tasks that wait for its locks."""
-        waiting = [waiter.urgency for lock in self.locks if lock.owner is task for waiter, _ in lock.waiting]
+        waiting = [
+            waiter.effective_priority
+            for lock in self.locks
+            if lock.owner is task
+            for waiter, _ in lock.waiting
+        ]
         task.inherited = max(waiting, default=0) if self.has_inheritance else 0

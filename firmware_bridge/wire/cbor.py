@@ -44,7 +44,7 @@ class _IgnoredTags(dict[int, Callable[[Any, bool], Any]]):
         return lambda content, _immutable: content
 
 
-def pairs_of(mapping: Mapping[str, Value]) -> list[tuple[str, Value]]:
+def map_entries(mapping: Mapping[str, Value]) -> list[tuple[str, Value]]:
     """Return all entries of a map, including duplicates, in the order in which the board sent them."""
     return mapping.pairs if isinstance(mapping, RepeatedKeys) else list(mapping.items())
 
@@ -94,7 +94,7 @@ def _decoder(stream: BytesIO, *, allow_duplicate_keys: bool, read_size: int = 40
 def _read(stream: BytesIO, data: bytes) -> Value:
     """Read the first value from a stream of `data`."""
     try:
-        return _plain(_decoder(stream, allow_duplicate_keys=False).decode())
+        return _convert_item(_decoder(stream, allow_duplicate_keys=False).decode())
     except cbor2.CBORDecodeError:
         stream.seek(0)
     _decoder(stream, allow_duplicate_keys=True).decode()  # raises unless duplicates were the only problem
@@ -107,7 +107,7 @@ def _read_with_duplicates(decoder: cbor2.CBORDecoder, data: bytes) -> Value:
     stream = decoder.fp
     major_type, count = divmod(data[stream.tell()], 32)
     if major_type not in {_LIST, _MAP, _TAG}:
-        return _plain(decoder.decode())
+        return _convert_item(decoder.decode())
     stream.read(1)
     items = []
     if count == _INDEFINITE:
@@ -123,22 +123,22 @@ def _read_with_duplicates(decoder: cbor2.CBORDecoder, data: bytes) -> Value:
         items = [_read_with_duplicates(decoder, data) for _ in range(count)]
     if major_type == _LIST:
         return items
-    return _map_of([(_key(key), value) for key, value in zip(items[::2], items[1::2], strict=True)])
+    return _build_map([(_key(key), value) for key, value in zip(items[::2], items[1::2], strict=True)])
 
 
-def _plain(item: object) -> Value:
+def _convert_item(item: object) -> Value:
     if isinstance(item, (int, str, bytes, float)):
         return item
     if isinstance(item, list):
-        return [_plain(element) for element in item]
+        return [_convert_item(element) for element in item]
     if isinstance(item, dict):
-        return _map_of([(_key(key), _plain(value)) for key, value in item.items()])
+        return _build_map([(_key(key), _convert_item(value)) for key, value in item.items()])
     if isinstance(item, cbor2.CBORSimpleValue):
         raise CborError(f"unsupported simple value {item.value}")
     return None  # null or undefined
 
 
-def _map_of(pairs: list[tuple[str, Value]]) -> Mapping[str, Value]:
+def _build_map(pairs: list[tuple[str, Value]]) -> Mapping[str, Value]:
     mapping = dict(pairs)
     return mapping if len(mapping) == len(pairs) else RepeatedKeys(pairs)
 

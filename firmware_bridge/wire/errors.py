@@ -29,12 +29,12 @@ BUSY: Final = 10
 ACCESS_DENIED: Final = 11
 TOO_NEW: Final = 13  # the request's protocol version is too new
 SESSION_OVER: Final = 256  # from the gateway's agent: the board restarted, or dropped the session for others
-_OF_AGENT: Final = {
+_AGENT_ERRORS: Final = {
     SESSION_OVER: "the board has restarted in the meantime",
     257: "the firmware currently rejects this value",
 }
 
-_OF_GROUP: Final = {
+_GROUP_ERRORS: Final = {
     0: (
         "no error",
         "an unknown error",
@@ -122,12 +122,12 @@ _OF_GROUP: Final = {
 }
 
 
-def in_words(code: int, group: int | None = None) -> str:
+def describe_error(code: int, group: int | None = None) -> str:
     """Return the description of an error code. `group` is set for a group-specific SMP 2 error."""
-    descriptions = GENERAL if group is None else _OF_GROUP.get(group, ())
+    descriptions = GENERAL if group is None else _GROUP_ERRORS.get(group, ())
     group_suffix = "" if group is None else f" of group {group}"
-    if group is None and code in _OF_AGENT:
-        return _OF_AGENT[code]
+    if group is None and code in _AGENT_ERRORS:
+        return _AGENT_ERRORS[code]
     return (
         f"{descriptions[code]} (error {code}{group_suffix})"
         if 0 <= code < len(descriptions)

@@ -12,7 +12,7 @@ from gateway.core.errors import RemoteProtocolError
 HEADER: Final = struct.Struct(">BBHHBB")  # version and operation, flags, length, group, number, command
 READ: Final = 0
 WRITE: Final = 2
-ANSWER: Final = 1  # added to the request's operation to mark a response
+RESPONSE: Final = 1  # added to the request's operation to mark a response
 _OPERATION: Final = 0x07
 _VERSION_SHIFT: Final = 3
 _VERSIONS: Final = 0x18
@@ -41,7 +41,7 @@ def read_message(data: bytes) -> Message:
     if len(data) < HEADER.size:
         raise RemoteProtocolError(f"a message of {len(data)} bytes, expected at least {HEADER.size}")
     first, _flags, size, group, number, command = HEADER.unpack_from(data)
-    if first & ~(_OPERATION | _VERSIONS) or first & _OPERATION > WRITE + ANSWER:
+    if first & ~(_OPERATION | _VERSIONS) or first & _OPERATION > WRITE + RESPONSE:
         raise RemoteProtocolError(f"a message that starts with {first:02X}, expected an SMP header")
     if len(data) - HEADER.size != size:
         actual = f"{len(data) - HEADER.size} bytes after the header"

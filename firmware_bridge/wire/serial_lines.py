@@ -10,7 +10,7 @@ from base64 import b64encode
 from typing import Final
 
 FIRST: Final = b"\x06\x09"
-FURTHER: Final = b"\x04\x14"
+CONTINUATION: Final = b"\x04\x14"
 LINE_BYTES: Final = 127  # including the marker and newline; every board accepts this length
 # Limit (RTOS): Length of one line on a board's serial console.
 # Beyond: The line is discarded.
@@ -24,14 +24,16 @@ def write_lines(message: bytes) -> list[bytes]:
     checked = message + binascii.crc_hqx(message, 0).to_bytes(2)
     packet = len(checked).to_bytes(2) + checked
     parts = [packet[at : at + _PART_BYTES] for at in range(0, len(packet), _PART_BYTES)]
-    return [(FURTHER if number else FIRST) + b64encode(part) + b"\n" for number, part in enumerate(parts)]
+    return [
+        (CONTINUATION if number else FIRST) + b64encode(part) + b"\n" for number, part in enumerate(parts)
+    ]
 
 
 class LineReader:
     """Extracts SMP messages from a board's console output."""
 
     def __init__(self) -> None:
-        self.spoiled = 0  # messages that arrived incomplete or corrupt
+        self.corrupt = 0  # messages that arrived incomplete or corrupt
         self._line = bytearray()
         self._packet = bytearray()
 
@@ -39,7 +41,7 @@ class LineReader:
         """Process received bytes and return the messages that are now complete."""
         self._line += data
         *lines, rest = self._line.split(b"\n")
-        messages = [self._take(bytes(line)) for line in lines]
+        messages = [self._process_line(bytes(line)) for line in lines]
         # Discard an overlong line, but keep its last byte, which may start a marker.
         self._line = rest if len(rest) <= LINE_BYTES_MAX else rest[-1:]
         return [message for message in messages if message is not None]
@@ -49,12 +51,12 @@ class LineReader:
         self._line.clear()
         self._packet.clear()
 
-    def _take(self, line: bytes) -> bytes | None:
+    def _process_line(self, line: bytes) -> bytes | None:
         """Process a line and return the message that it completes, if any.
 
         Console output may precede the marker.
         """
-        first, further = line.rfind(FIRST), line.rfind(FURTHER)
+        first, further = line.rfind(FIRST), line.rfind(CONTINUATION)
         if first < 0 and further < 0:
             return None
         if first > further:
@@ -65,7 +67,7 @@ class LineReader:
             part = line[max(first, further) + 2 :].rstrip(b"\r")
             self._packet += binascii.a2b_base64(part, strict_mode=True)
         except binascii.Error:
-            self.spoiled += 1
+            self.corrupt += 1
             self._packet.clear()
             return None
         size = int.from_bytes(self._packet[:2])
@@ -78,10 +80,10 @@ class LineReader:
         self._packet.clear()
         if binascii.crc_hqx(message, 0).to_bytes(2) == check:
             return message
-        self.spoiled += 1
+        self.corrupt += 1
         return None
 
     def _drop(self) -> None:
         if self._packet:
-            self.spoiled += 1
+            self.corrupt += 1
             self._packet.clear()

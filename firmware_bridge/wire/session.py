@@ -12,11 +12,11 @@ from typing import Final
 import msgspec
 
 from firmware_bridge.wire.cbor import Value
-from firmware_bridge.wire.errors import BUSY, TOO_NEW, in_words
+from firmware_bridge.wire.errors import BUSY, TOO_NEW, describe_error
 from firmware_bridge.wire.message import (
-    ANSWER,
     NEWEST_VERSION,
     READ,
+    RESPONSE,
     WRITE,
     Message,
     read_message,
@@ -55,13 +55,13 @@ class Request(msgspec.Struct, eq=False, kw_only=True):
     silent_ns: int = 0  # time lost to any request's timeouts since it was queued or the last response
 
     @property
-    def has_waited_enough(self) -> bool:
+    def has_timed_out(self) -> bool:
         """Whether the board has been unresponsive for as long as all attempts of this request would take."""
         return self.silent_ns >= max(self.attempts, SILENT_TIMEOUTS) * self.timeout_ns
 
-    def refusal(self) -> str:
+    def error_text(self) -> str:
         """Return the description of the board's error, or an empty string if there is none."""
-        return "" if self.error is None else in_words(*self.error)
+        return "" if self.error is None else describe_error(*self.error)
 
 
 class SmpSession:
@@ -79,41 +79,41 @@ class SmpSession:
         self.requests = 0
         self.timeouts = 0
         self.late = 0  # responses to abandoned requests
-        self.not_understood = 0
+        self.malformed = 0
         self._reader: Final = None if line_byte_ns is None else LineReader()
         self._line_byte_ns: Final = line_byte_ns or 0
         self._version = NEWEST_VERSION
         self._number = first_number % 256
-        self._waiting: deque[Request] = deque()
+        self._queue: deque[Request] = deque()
         self._current: Request | None = None
-        self._sent_as = b""
+        self._encoded = b""
         self._attempts = 0
         self._deadline_ns: int | None = None
-        self._again_ns: int | None = None  # when to retry after a busy response
+        self._retry_at_ns: int | None = None  # when to retry after a busy response
         self._lines: deque[bytes] = deque()
         self._next_line_ns = 0
         self._rest_until_ns = 0
 
     @property
-    def spoiled(self) -> int:
+    def corrupt(self) -> int:
         """The number of messages corrupted by the serial line or by interleaved console output."""
-        return 0 if self._reader is None else self._reader.spoiled
+        return 0 if self._reader is None else self._reader.corrupt
 
     @property
-    def held(self) -> int:
+    def pending_count(self) -> int:
         """The number of unfinished requests."""
-        return len(self._waiting) + (self._current is not None)
+        return len(self._queue) + (self._current is not None)
 
-    def ask(self, request: Request) -> None:
+    def enqueue(self, request: Request) -> None:
         """Queue a request."""
-        self._waiting.append(request)
+        self._queue.append(request)
 
-    def give_up(self, request: Request) -> None:
+    def abandon(self, request: Request) -> None:
         """Abandon a request. If it was already sent, the board may still execute it."""
         if request is self._current:
             self._end_current()
-        elif request in self._waiting:
-            self._waiting.remove(request)
+        elif request in self._queue:
+            self._queue.remove(request)
 
     # Session protocol
 
@@ -125,11 +125,13 @@ class SmpSession:
             try:
                 response = read_message(message)
             except RemoteProtocolError:
-                self.not_understood += 1
+                self.malformed += 1
                 continue
             for pending in self._pending():
                 pending.silent_ns = 0
-            if (request := self._match(response)) is not None and self._is_over(request, response, now_ns):
+            if (request := self._match(response)) is not None and self._handle_response(
+                request, response, now_ns
+            ):
                 self._end_current()
                 self._rest_until_ns = now_ns + request.rest_ns
                 finished.append(request)
@@ -140,8 +142,8 @@ class SmpSession:
 
         On a serial port, this is one line at a time at the speed of the wire.
         """
-        if self._current is None and self._waiting and now_ns >= self._rest_until_ns:
-            self._begin(now_ns)
+        if self._current is None and self._queue and now_ns >= self._rest_until_ns:
+            self._start_next(now_ns)
         if self._reader is None:
             sent, self._lines = list(self._lines), deque()
             return sent
@@ -161,7 +163,7 @@ class SmpSession:
         for request in finished:
             request.is_lost = True
         self._end_current()
-        self._waiting.clear()
+        self._queue.clear()
         if self._reader is not None:
             self._reader.clear()
         return finished
@@ -170,7 +172,7 @@ class SmpSession:
         """Return when `on_deadline` must next be called, or None."""
         times = (
             self._deadline_ns,
-            self._again_ns,
+            self._retry_at_ns,
             self._next_line_ns if self._lines else None,
             self._rest_end_ns(),
         )
@@ -181,7 +183,7 @@ class SmpSession:
         request = self._current
         if request is None:
             return []
-        if self._again_ns is not None and now_ns >= self._again_ns:
+        if self._retry_at_ns is not None and now_ns >= self._retry_at_ns:
             self._send(request, now_ns)
         elif self._deadline_ns is not None and now_ns >= self._deadline_ns:
             return self._time_out(request, now_ns)
@@ -190,18 +192,18 @@ class SmpSession:
     # Helpers
 
     def _pending(self) -> list[Request]:
-        return [*([] if self._current is None else [self._current]), *self._waiting]
+        return [*([] if self._current is None else [self._current]), *self._queue]
 
     def _time_out(self, request: Request, now_ns: int) -> list[Request]:
         """Retry or fail the current request. Queued ones share its timeouts instead of adding their own."""
         self.timeouts += 1
         for pending in self._pending():
             pending.silent_ns += request.timeout_ns
-        failed = [queued for queued in self._waiting if queued.has_waited_enough]
+        failed = [queued for queued in self._queue if queued.has_timed_out]
         for queued in failed:
             queued.reason = f"no response within {queued.silent_ns / 1e9:g} s to the preceding requests"
-            self._waiting.remove(queued)
-        if request.may_repeat and self._attempts < request.attempts and not request.has_waited_enough:
+            self._queue.remove(queued)
+        if request.may_repeat and self._attempts < request.attempts and not request.has_timed_out:
             self._send(request, now_ns)
             return failed
         times = f", sent {self._attempts} times" if self._attempts > 1 else ""
@@ -210,12 +212,10 @@ class SmpSession:
         return [request, *failed]
 
     def _rest_end_ns(self) -> int | None:
-        return (
-            self._rest_until_ns if self._rest_until_ns and self._waiting and self._current is None else None
-        )
+        return self._rest_until_ns if self._rest_until_ns and self._queue and self._current is None else None
 
-    def _begin(self, now_ns: int) -> None:
-        request = self._current = self._waiting.popleft()
+    def _start_next(self, now_ns: int) -> None:
+        request = self._current = self._queue.popleft()
         self._rest_until_ns = 0
         self._number = (self._number + 1) % 256
         self._attempts = 0
@@ -230,7 +230,7 @@ class SmpSession:
         written = write_message(message, version=self._version)
         if request.sign is not None:
             written = written[:-MAC_BYTES] + request.sign(written[:-MAC_BYTES])
-        self._sent_as = written
+        self._encoded = written
 
     def _send(self, request: Request, now_ns: int) -> None:
         """Send or resend a request.
@@ -238,14 +238,14 @@ class SmpSession:
         The bytes are identical each time, so a board or proxy can detect a retransmission.
         """
         self._attempts += 1
-        self._again_ns = None
-        self._lines = deque([self._sent_as] if self._reader is None else write_lines(self._sent_as))
+        self._retry_at_ns = None
+        self._lines = deque([self._encoded] if self._reader is None else write_lines(self._encoded))
         takes_ns = sum(map(len, self._lines)) * self._line_byte_ns
         self._deadline_ns = now_ns + takes_ns + request.timeout_ns
         request.times_sent += 1
 
     def _end_current(self) -> None:
-        self._current = self._deadline_ns = self._again_ns = None
+        self._current = self._deadline_ns = self._retry_at_ns = None
         self._lines.clear()
 
     def _match(self, response: Message) -> Request | None:
@@ -254,7 +254,7 @@ class SmpSession:
         if request is None or response.number != self._number:
             self.late += 1
             return None
-        operation = (WRITE if request.is_write else READ) + ANSWER
+        operation = (WRITE if request.is_write else READ) + RESPONSE
         if (response.operation, response.group, response.command) != (
             operation,
             request.group,
@@ -264,15 +264,15 @@ class SmpSession:
             return None
         return request
 
-    def _is_over(self, request: Request, response: Message, now_ns: int) -> bool:
-        error = _error_of(response.body)
+    def _handle_response(self, request: Request, response: Message, now_ns: int) -> bool:
+        error = _parse_error(response.body)
         if error == (TOO_NEW, None) and self._version:
             self._version = 0
             self._encode(request)
             self._send(request, now_ns)
             return False
         if error == (BUSY, None) and request.waits_for_busy and self._attempts < request.attempts:
-            self._again_ns, self._deadline_ns = now_ns + BUSY_WAIT_NS, None
+            self._retry_at_ns, self._deadline_ns = now_ns + BUSY_WAIT_NS, None
             return False
         if error is None:
             request.answer = response.body
@@ -281,7 +281,7 @@ class SmpSession:
         return True
 
 
-def _error_of(body: Mapping[str, Value]) -> tuple[int, int | None] | None:
+def _parse_error(body: Mapping[str, Value]) -> tuple[int, int | None] | None:
     """Return the (code, group) of an error response.
 
     The original protocol and general errors have no group.

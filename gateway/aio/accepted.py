@@ -64,7 +64,7 @@ class Connection:
     def __init__(self, peer: Peer, now_ns: int, policy: ConnectionPolicy | None = None) -> None:
         self.peer = peer  # the TLS handshake adds the certificate before an owner sees it
         self.traffic: Final = Traffic()
-        self.heard_ns = now_ns  # monotonic time of the last read
+        self.last_read_ns = now_ns  # monotonic time of the last read
         self.is_valid = False
         self.handshake: socket.socket | None = None  # the raw socket, until a pump is attached
         self.reported_bytes = 0  # how much of `traffic.bytes_received` was reported to the connection table
@@ -162,7 +162,7 @@ class _WatchedPump(Pump):
 
     def data_received(self, data: bytes) -> None:
         connection = self._connection
-        connection.heard_ns = self._clock.monotonic_ns()
+        connection.last_read_ns = self._clock.monotonic_ns()
         Pump.data_received(self, data)
         if not connection.is_valid and not self._reason:
             connection.check_valid()

@@ -5,10 +5,10 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from gateway.core.backoff import PlainBackoff
+from gateway.core.backoff import BasicBackoff
 
 
-class Backoff(PlainBackoff):
+class Backoff(BasicBackoff):
     """Draws each delay from the upper half of its nominal value, so that clients do not retry together."""
 
     __slots__ = ("_rng",)

@@ -42,7 +42,7 @@ class TaskGroup(asyncio.TaskGroup):
                 parent.uncancel()
 
 
-def correct_asyncio() -> None:
+def patch_asyncio() -> None:
     """Patch the backports into `asyncio` for the whole process, if this Python version needs them."""
     if sys.version_info < (3, 12):
         vars(asyncio)["wait_for"] = wait_for

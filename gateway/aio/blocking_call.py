@@ -26,12 +26,12 @@ class BlockingCall(Generic[T]):
         """
         self._name: Final = name
         self._work: Final = work
-        self._answer: asyncio.Future[_Outcome[T]] | None = None
+        self._future: asyncio.Future[_Outcome[T]] | None = None
 
     @property
-    def is_under_way(self) -> bool:
+    def is_in_progress(self) -> bool:
         """Whether the call was made and has not returned."""
-        return self._answer is not None and not self._answer.done()
+        return self._future is not None and not self._future.done()
 
     async def result(self) -> T:
         """Return the call's result, or raise its `OSError`.
@@ -39,22 +39,22 @@ class BlockingCall(Generic[T]):
         Cancelling the wait leaves the call running. The next wait gets that result instead of starting a
         second call.
         """
-        future = self._answer or self._call()
+        future = self._future or self._call()
         try:
             value, error = await asyncio.shield(future)
         except asyncio.CancelledError:
             raise
         except BaseException:
-            self._answer = None
+            self._future = None
             raise
-        self._answer = None
+        self._future = None
         if error is not None:
             raise error
         return value  # type: ignore[return-value]  # without an error, `value` is the call's result
 
-    def forget(self, discard: Callable[[T], None]) -> None:
+    def abandon(self, discard: Callable[[T], None]) -> None:
         """Abandon the call in progress. If it later succeeds, its result is passed to `discard`."""
-        future, self._answer = self._answer, None
+        future, self._future = self._future, None
         if future is None:
             return
 
@@ -70,7 +70,7 @@ class BlockingCall(Generic[T]):
     def _call(self) -> asyncio.Future[_Outcome[T]]:
         loop = asyncio.get_running_loop()
         future: asyncio.Future[_Outcome[T]] = loop.create_future()
-        self._answer = future
+        self._future = future
 
         def execute() -> None:
             try:
@@ -78,15 +78,15 @@ class BlockingCall(Generic[T]):
             except OSError as error:
                 outcome = (None, error)
             except Exception as exception:  # noqa: BLE001 - raised where the result is awaited
-                _tell(loop, future.set_exception, exception)
+                _call_in_loop(loop, future.set_exception, exception)
                 return
-            _tell(loop, future.set_result, outcome)
+            _call_in_loop(loop, future.set_result, outcome)
 
         threading.Thread(target=execute, name=self._name, daemon=True).start()
         return future
 
 
-def _tell(loop: asyncio.AbstractEventLoop, callback: Callable[[T], None], argument: T) -> None:
+def _call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[T], None], argument: T) -> None:
     try:
         loop.call_soon_threadsafe(callback, argument)
     except RuntimeError:

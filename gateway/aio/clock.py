@@ -32,10 +32,10 @@ class SystemClock:
         now = time.monotonic_ns()
         if now - self._checked_ns >= _SYNC_CHECK_NS:
             self._checked_ns = now
-            self._synchronised = self._ask_kernel()
+            self._synchronised = self._query_kernel_sync()
         return self._synchronised
 
-    def _ask_kernel(self) -> bool:
+    def _query_kernel_sync(self) -> bool:
         if self._adjtimex is None:
             return False
         timex = (ctypes.c_ubyte * _TIMEX_SIZE)()  # modes = 0: read only

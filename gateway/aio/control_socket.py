@@ -22,7 +22,7 @@ _CREDENTIALS: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
 
 
 @contextlib.contextmanager
-def address_of(path: Path) -> Iterator[str]:
+def socket_address(path: Path) -> Iterator[str]:
     """Yield an address for binding or connecting to `path`, even if the path is too
     long for a Unix socket.
     """
@@ -40,7 +40,7 @@ async def open_control_socket(
     accept: Callable[[], asyncio.Protocol], path: Path, *, backlog: int, mode: int = MODE
 ) -> asyncio.Server:
     """Listen on the Unix socket `path`, replacing a stale socket file. Raises `OSError`."""
-    listener = _bound(path, mode)
+    listener = _bind(path, mode)
     try:
         return await asyncio.get_running_loop().create_unix_server(accept, sock=listener, backlog=backlog)
     except BaseException:
@@ -48,11 +48,11 @@ async def open_control_socket(
         raise
 
 
-def _bound(path: Path, mode: int) -> socket.socket:
+def _bind(path: Path, mode: int) -> socket.socket:
     path.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
-        with address_of(path) as address:
+        with socket_address(path) as address:
             listener.bind(address)
         path.chmod(mode)  # before `listen`, so that no client can connect earlier
     except BaseException:
@@ -61,21 +61,21 @@ def _bound(path: Path, mode: int) -> socket.socket:
     return listener
 
 
-def user_behind(transport: asyncio.BaseTransport) -> str:
+def peer_user_name(transport: asyncio.BaseTransport) -> str:
     """Return the peer's user name, or a text such as `uid 1001` if the user has no name."""
-    uid = uid_behind(transport)
+    uid = peer_uid(transport)
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:
         return f"uid {uid}"
 
 
-def uid_behind(transport: asyncio.BaseTransport) -> int:
+def peer_uid(transport: asyncio.BaseTransport) -> int:
     """Return the user id of the peer process."""
-    return process_behind(transport.get_extra_info("socket"))[1]
+    return peer_credentials(transport.get_extra_info("socket"))[1]
 
 
-def process_behind(connection: socket.socket) -> tuple[int, int]:
+def peer_credentials(connection: socket.socket) -> tuple[int, int]:
     """Return the process id and user id of the peer."""
     data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     pid, uid, _gid = _CREDENTIALS.unpack(data)

@@ -50,9 +50,9 @@ class DeadlineTimer:
         tick_ns = self._tick_ns
         # Round up to whole ticks; rounding down would busy-loop during the last fraction of a tick.
         ticks = max(0, -(-(deadline_ns - self._clock.monotonic_ns()) // tick_ns))
-        self._handle = self._loop.call_later(ticks * tick_ns / 1e9, self._look)
+        self._handle = self._loop.call_later(ticks * tick_ns / 1e9, self._on_timer)
 
-    def _look(self) -> None:
+    def _on_timer(self) -> None:
         self._handle = None
         deadline = self._deadline_ns
         if deadline is None:

@@ -6,11 +6,11 @@ from collections.abc import Coroutine, Generator
 from typing import Any, Final
 
 
-async def _nothing() -> None:
+async def _noop() -> None:
     """Do nothing. Returned in place of a coroutine that finished without suspending."""
 
 
-def begun(work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+def start_eagerly(work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
     """Run `work` until it first suspends, and return a coroutine for the rest, to be run as a task.
 
     The first part runs outside that task, so `asyncio.timeout` and `asyncio.current_task` do not work there.
@@ -19,21 +19,21 @@ def begun(work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
     try:
         first = work.send(None)
     except StopIteration:
-        return _nothing()
+        return _noop()
     except Exception as error:  # noqa: BLE001 - re-raised in the task
         return _raise(error)
-    return _go_on(_Rest(work, first))
+    return _resume(_Suspended(work, first))
 
 
 async def _raise(error: Exception) -> None:
     raise error
 
 
-async def _go_on(rest: _Rest) -> None:
+async def _resume(rest: _Suspended) -> None:
     await rest
 
 
-class _Rest:
+class _Suspended:
     """An awaitable that resumes a coroutine that is already suspended."""
 
     def __init__(self, work: Coroutine[Any, Any, None], first: object) -> None:

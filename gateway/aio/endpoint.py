@@ -53,7 +53,7 @@ class Opener(Protocol):
         ...
 
     @property
-    def awaited(self) -> str:
+    def waiting_for(self) -> str:
         """The awaited event of `open`, for timeout messages such as "no connection within 5 s"."""
         ...
 
@@ -95,15 +95,15 @@ class Endpoint:
         self._open_timeout_s = open_timeout_s
         self._backoff = backoff or Backoff(first_s=0.25, limit_s=30.0)
         self._pump: Pump | None = None
-        self._back: Final = back
+        self._restored_when: Final = back
         self._log: Final = LinkLog(name, opener.address)
         self._reopen: Reopen | None = None  # set from an expected close until the next connection
         self._demand: Final = asyncio.Event()
-        self._hurry: Final = asyncio.Event()
-        self._keeper: asyncio.Task[object] | None = None
+        self._skip_backoff: Final = asyncio.Event()
+        self._task: asyncio.Task[object] | None = None
         self._failure: Exception | None = None
 
-    def settled(self) -> None:
+    def mark_established(self) -> None:
         """Log that the link is up.
 
         With `RestoredWhen.OWNER`, call this once the peer has accepted the session.
@@ -154,9 +154,9 @@ class Endpoint:
         if self._reopen is not None:
             self._demand.set()
 
-    def hurry(self) -> None:
+    def skip_backoff(self) -> None:
         """Skip the remaining backoff delay if the link is down."""
-        self._hurry.set()
+        self._skip_backoff.set()
 
     def gather(self, for_s: float) -> None:
         """Pause reading for `for_s` seconds; see `Pump.gather`."""
@@ -177,7 +177,7 @@ class Endpoint:
         self._demand.clear()
         self.state = LinkState.UP
 
-    def blame(self, reason: str) -> None:
+    def set_loss_reason(self, reason: str) -> None:
         """Replace the reason for the loss with a more precise one.
 
         The owner calls this from its link-down callback.
@@ -189,17 +189,19 @@ class Endpoint:
 
         For errors of the owner outside the pump's callbacks, such as in a timer.
         """
-        if self._keeper is not None and self._failure is None:
+        if self._task is not None and self._failure is None:
             self._failure = error
-            self._keeper.cancel()
+            self._task.cancel()
 
-    async def keep(self, owner: Owner, *, unreachable: Callable[[str], None] = lambda _reason: None) -> None:
+    async def keep_connected(
+        self, owner: Owner, *, unreachable: Callable[[str], None] = lambda _reason: None
+    ) -> None:
         """Connect and reconnect until cancelled. On cancellation, the session's queued data is still sent.
 
         `unreachable` is called with the reason after each failed attempt. Propagates exceptions from the
         owner or its session, and the one passed to `fail`.
         """
-        task = self._begin()
+        task = self._register_task()
         try:
             while True:
                 opened_ns = await self._connect_and_pump(owner, unreachable)
@@ -210,13 +212,13 @@ class Endpoint:
                     continue
                 if opened_ns is not None and self._clock.monotonic_ns() - opened_ns > STABLE_NS:
                     self._backoff.reset()
-                await pause(self._backoff.wait_s(), unless=self._hurry)
+                await pause(self._backoff.wait_s(), unless=self._skip_backoff)
         except asyncio.CancelledError:
             if self._failure is None or task.uncancel():
                 raise
             raise self._failure from None
         finally:
-            self._keeper = None
+            self._task = None
             self._reopen = None
             try:
                 if self._pump is not None:
@@ -226,10 +228,10 @@ class Endpoint:
                 self.state = LinkState.DOWN
                 self._opener.release()
 
-    def _begin(self) -> asyncio.Task[object]:
+    def _register_task(self) -> asyncio.Task[object]:
         task = asyncio.current_task()
         assert task is not None
-        self._keeper = task
+        self._task = task
         self._failure = None
         return task
 
@@ -240,21 +242,21 @@ class Endpoint:
             async with asyncio.timeout(self._open_timeout_s):
                 pump = await self._opener.open(lambda: self._new_pump(owner))
         except TimeoutError:
-            self._note_down(f"no {self._opener.awaited} within {self._open_timeout_s:g} s")
+            self._record_down(f"no {self._opener.waiting_for} within {self._open_timeout_s:g} s")
             unreachable(self.last_error)
             return None
         except OSError as error:
-            self._note_down(explain(error))
+            self._record_down(explain(error))
             unreachable(self.last_error)
             return None
         self.state = LinkState.UP
-        if self._back is RestoredWhen.OPEN:
-            self.settled()
+        if self._restored_when is RestoredWhen.OPEN:
+            self.mark_established()
         opened_ns = self._clock.monotonic_ns()
         reason = await asyncio.shield(pump.lost)
         self._pump = None
         if self._reopen is None:
-            self._note_down(self.last_error or reason)
+            self._record_down(self.last_error or reason)
         if pump.error is not None:
             raise pump.error
         return opened_ns
@@ -266,11 +268,11 @@ class Endpoint:
             loop=asyncio.get_running_loop(),
             traffic=self.traffic,
             made=self._adopt,
-            heard=self.settled if self._back is RestoredWhen.HEARD else None,
-            ending=self._end,
+            heard=self.mark_established if self._restored_when is RestoredWhen.HEARD else None,
+            ending=self._on_ending,
         )
 
-    def _end(self, reason: str) -> None:
+    def _on_ending(self, reason: str) -> None:
         """Record that the link is down and why, before the owner is notified."""
         self.state = LinkState.DOWN
         self.last_error = reason
@@ -279,7 +281,7 @@ class Endpoint:
         self._pump = pump
         self._reopen = None
 
-    def _note_down(self, reason: str) -> None:
+    def _record_down(self, reason: str) -> None:
         self._pump = None
         self._reopen = None
         self.state = LinkState.DOWN

@@ -18,7 +18,7 @@ from typing import Any, Final
 _SEND_BYTES: Final = 65_536
 
 
-class ResponseTooLarge(OSError):
+class ResponseTooLargeError(OSError):
     """The peer sent more than the client accepts."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -28,7 +28,7 @@ class ResponseTooLarge(OSError):
 class Exchange:
     """The time and the bytes that remain for one exchange.
 
-    The methods raise `TimeoutError` after the deadline and `ResponseTooLarge` above the cap.
+    The methods raise `TimeoutError` after the deadline and `ResponseTooLargeError` above the cap.
     """
 
     def __init__(
@@ -114,7 +114,7 @@ class Exchange:
                 self.on_receive(size_bytes, time.monotonic() - began_s)
         self._bytes_left -= size_bytes
         if self._bytes_left < 0:
-            raise ResponseTooLarge(self.bytes_max)
+            raise ResponseTooLargeError(self.bytes_max)
         self._extend(size_bytes)
         self._arm(sock)  # a TLS handshake may follow: STARTTLS, or a proxy's tunnel
         return size_bytes

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from gateway.aio.listener import plain_host
+from gateway.aio.listener import unmap_ipv4
 from gateway.aio.pacing import Pacer
 from gateway.core.components import ListenerLoad
 from gateway.core.peer_log import PeerLog
@@ -128,7 +128,7 @@ def _identify(descriptor: int, port: int) -> _Accepted | None:
             host, peer_port = borrowed.getpeername()[:2]
     except OSError:  # not a socket, not connected, or closed meanwhile
         return None
-    return _Accepted(descriptor, plain_host(host).partition("%")[0], peer_port)
+    return _Accepted(descriptor, unmap_ipv4(host).partition("%")[0], peer_port)
 
 
 @contextlib.contextmanager

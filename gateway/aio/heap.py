@@ -15,16 +15,16 @@ YOUNG_MAX: Final = 10_000
 _NEVER: Final = 1 << 30
 
 
-def expect_much() -> None:
+def disable_full_collections() -> None:
     """Disable full collections until `settle`, since a configuration that is being loaded is not garbage."""
     gc.set_threshold(YOUNG_MAX, 4, _NEVER)
 
 
 @contextlib.contextmanager
-def growing() -> Iterator[None]:
+def full_collections_disabled() -> Iterator[None]:
     """Disable full collections within the block, then restore the previous thresholds."""
     before = gc.get_threshold()
-    expect_much()
+    disable_full_collections()
     try:
         yield
     finally:
@@ -39,9 +39,9 @@ class LongLived:
     """
 
     def __init__(self) -> None:
-        self._most = 0  # number of frozen objects above which all are unfrozen and collected
+        self._frozen_max = 0  # number of frozen objects above which all are unfrozen and collected
 
-    def settle(self) -> None:
+    def freeze(self) -> None:
         """Collect garbage and freeze all remaining objects.
 
         A replaced configuration leaves a few frozen reference cycles. They are collected only once the frozen
@@ -49,10 +49,10 @@ class LongLived:
         """
         gc.collect()
         gc.freeze()
-        if self._most and gc.get_freeze_count() > self._most:
+        if self._frozen_max and gc.get_freeze_count() > self._frozen_max:
             gc.unfreeze()
             gc.collect()
             gc.freeze()
-            self._most = 0
-        self._most = self._most or gc.get_freeze_count() * 5 // 4
+            self._frozen_max = 0
+        self._frozen_max = self._frozen_max or gc.get_freeze_count() * 5 // 4
         gc.set_threshold(YOUNG_MAX, 10, 10)

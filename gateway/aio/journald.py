@@ -24,7 +24,7 @@ PREFIX: Final = "GATEWAY_"  # prevents clashes with journald's own fields, such 
 FIELDS_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 64 - len(PREFIX)  # length of a field name; journald drops longer ones
 VALUE_BYTES_MAX: Final = 16_384  # per value; a datagram must fit the socket's send buffer
-PATIENCE_MS: Final = 20  # send timeout for a slow journald; the event loop is blocked meanwhile
+SEND_TIMEOUT_MS: Final = 20  # send timeout for a slow journald; the event loop is blocked meanwhile
 PRIORITY: Final = {"CRITICAL": 2, "ERROR": 3, "WARNING": 4, "INFO": 6, "DEBUG": 7}  # syslog(3) priorities
 _NOT_A_NAME: Final = re.compile(r"[^A-Z0-9_]")
 
@@ -68,8 +68,8 @@ class JournalHandler(logging.Handler):
     ) -> None:
         """Connect to journald, or raise `OSError`. `words` formats a record's human-readable message."""
         super().__init__()
-        self._words = words
-        self._facts = facts
+        self._format_message = words
+        self._extra_fields = facts
         self._address = address
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
         self._socket.setblocking(False)
@@ -85,7 +85,7 @@ class JournalHandler(logging.Handler):
         """Send a record as one datagram, or count it as dropped."""
         try:
             data = encode(self._fields(record))
-            if self.dropped and self._send(encode(self._apology())):
+            if self.dropped and self._send(encode(self._dropped_notice())):
                 self.dropped = 0
             if self.dropped or not self._send(data):
                 self.dropped += 1
@@ -100,22 +100,22 @@ class JournalHandler(logging.Handler):
 
     def _fields(self, record: logging.LogRecord) -> dict[str, str]:
         fields = {
-            "MESSAGE": self._words(record),
+            "MESSAGE": self._format_message(record),
             "PRIORITY": str(PRIORITY.get(record.levelname, 6)),
             "SYSLOG_IDENTIFIER": "edge-gateway",
             "GATEWAY_LOGGER": record.name,
         }
-        for name, value in list(self._facts(record).items())[:FIELDS_MAX]:
+        for name, value in list(self._extra_fields(record).items())[:FIELDS_MAX]:
             key = _NOT_A_NAME.sub("_", name.upper())[:NAME_CHARACTERS_MAX]
             fields[PREFIX + key] = str(value)
         return fields
 
-    def _apology(self) -> dict[str, str]:
+    def _dropped_notice(self) -> dict[str, str]:
         message = f"{self.dropped} log lines were dropped: journald did not accept them"
         return {"MESSAGE": message, "PRIORITY": "4", "SYSLOG_IDENTIFIER": "edge-gateway"}
 
     def _send(self, data: bytes) -> bool:
-        for timeout_ms in (0 if self.dropped else PATIENCE_MS, None):
+        for timeout_ms in (0 if self.dropped else SEND_TIMEOUT_MS, None):
             try:
                 self._socket.send(data)
             except BlockingIOError:

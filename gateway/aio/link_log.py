@@ -19,28 +19,32 @@ class LinkLog:
     """Logs the state changes of one link without repetition."""
 
     def __init__(self, name: str, address: str) -> None:
-        self._facts: Final = {"link": name, "address": address}
+        self._log_fields: Final = {"link": name, "address": address}
         self._was_up = False  # whether the link has ever been up
-        self._told: Final[set[str]] = set()  # reasons logged during the current outage
+        self._logged_reasons: Final[set[str]] = set()  # reasons logged during the current outage
         self._reason, self._attempts = "", 0  # the last reason, and its number of consecutive failures
 
     def up(self) -> None:
         """Log that the link is up, if this is the first time or an outage was logged."""
-        if self._was_up and not self._told:
+        if self._was_up and not self._logged_reasons:
             return  # no outage was logged
         self._was_up = True
-        _log.info("link is up again" if self._told else "link is up", extra=self._facts)
-        self._told.clear()
+        _log.info("link is up again" if self._logged_reasons else "link is up", extra=self._log_fields)
+        self._logged_reasons.clear()
 
     def down(self, reason: str) -> None:
         """Record a failed attempt. Log it if it starts an outage or has a new, persistent reason."""
         self._attempts = self._attempts + 1 if reason == self._reason else 1
         self._reason = reason
-        if not self._told:
+        if not self._logged_reasons:
             message = "link is down, reconnecting"
-        elif self._attempts == ATTEMPTS and reason not in self._told and len(self._told) < REASONS_MAX:
+        elif (
+            self._attempts == ATTEMPTS
+            and reason not in self._logged_reasons
+            and len(self._logged_reasons) < REASONS_MAX
+        ):
             message = "link is still down, for a different reason"
         else:
             return
-        self._told.add(reason)
-        _log.warning(message, extra={**self._facts, "reason": reason})
+        self._logged_reasons.add(reason)
+        _log.warning(message, extra={**self._log_fields, "reason": reason})

@@ -53,7 +53,7 @@ _RESERVE_CHECK_S: Final = 1.0  # check interval while there are more connections
 _EVICTED: Final = "closed to free a slot: it was idle longest"
 EXHAUSTED_WAIT_S: Final = 0.5  # delay before accepting again when file descriptors are exhausted
 # idle checks per timeout period, so detection is at most a quarter of the timeout late
-_LOOKS_A_LIMIT: Final = 4
+_IDLE_CHECKS_PER_TIMEOUT: Final = 4
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -66,7 +66,7 @@ class Medium(enum.Enum):
     UDP = "udp"
 
 
-class Refusal(enum.Enum):
+class RejectionReason(enum.Enum):
     """The reason why a connection was rejected."""
 
     NOT_ALLOWED = "address not in the allow list"
@@ -118,7 +118,7 @@ class Listener:
             )
         self.name: Final = name
         self.connections: Final[set[Connection]] = set()
-        self.refused: Final = dict.fromkeys(Refusal, 0)
+        self.refused: Final = dict.fromkeys(RejectionReason, 0)
         self.accepted = 0
         self.idle = 0  # number of connections closed by the idle timeout
         self.crashes = 0  # number of connections ended by an internal error
@@ -140,7 +140,7 @@ class Listener:
             refresh=self._refresh,
         )
         self._clients: Final = ClientLog(host, port, medium=over.value, allow=self.limits.allow)
-        self._dialled: Final[dict[Connection, str]] = {}  # the local address of each open connection
+        self._local_addresses: Final[dict[Connection, str]] = {}  # the local address of each open connection
         self._refreshed_ns = 0
         self._reserve_check: asyncio.TimerHandle | None = None
 
@@ -155,14 +155,14 @@ class Listener:
 
     def load(self) -> ListenerLoad:
         """Return the listener's connection load and its clients, for the health model."""
-        connected = {connection.peer.host: dialled for connection, dialled in self._dialled.items()}
+        connected = {connection.peer.host: dialled for connection, dialled in self._local_addresses.items()}
         entrance = self._clients.entrance(connected, self._clock.monotonic_ns())
         return msgspec.structs.replace(self._table.load(), entrance=entrance)
 
     def validate(self, connection: Connection) -> None:
         """Record the first valid request of a connection, evicting another one if necessary."""
         now_ns = self._clock.monotonic_ns()
-        self._clients.served(connection.peer.host, self._dialled.get(connection, ""), now_ns)
+        self._clients.record_served(connection.peer.host, self._local_addresses.get(connection, ""), now_ns)
         self._evict(self._table.validate(connection, now_ns))
 
     def release(self, connection: Connection) -> None:
@@ -186,7 +186,7 @@ class Listener:
                     )
                     group.create_task(server.serve())
                 else:
-                    await self._take(server_socket, group)
+                    await self._accept_loop(server_socket, group)
         finally:
             self.bound = None
             server_socket.close()
@@ -219,27 +219,27 @@ class Listener:
             _log.info("listening", extra={"listener": self.name, "address": socket_address(*self.bound)})
             return server_socket
 
-    async def _take(self, server_socket: socket.socket, group: asyncio.TaskGroup) -> None:
+    async def _accept_loop(self, server_socket: socket.socket, group: asyncio.TaskGroup) -> None:
         loop = asyncio.get_running_loop()
         while True:
             try:
                 sock, address = await accept_socket(loop, server_socket)
             except OSError as error:
-                self._refuse(Refusal.EXHAUSTED, "", explain(error))
+                self._reject(RejectionReason.EXHAUSTED, "", explain(error))
                 await asyncio.sleep(EXHAUSTED_WAIT_S)
                 continue
             connection = self._admit(address)
             if connection is not None:
                 connection.handshake = sock
-                group.create_task(self._greet(sock, connection))
+                group.create_task(self._handshake(sock, connection))
             else:
                 sock.close()
             await asyncio.sleep(0)  # yield, so that a flood of connections cannot starve other tasks
 
-    async def _greet(self, sock: socket.socket, connection: Connection) -> None:
+    async def _handshake(self, sock: socket.socket, connection: Connection) -> None:
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: _Gate(lambda transport: self._enter(connection, transport)),
+                lambda: _Gate(lambda transport: self._attach_owner(connection, transport)),
                 sock,
                 ssl=self._tls,
                 ssl_handshake_timeout=HANDSHAKE_S if self._tls else None,
@@ -247,7 +247,7 @@ class Listener:
         except (OSError, ssl.SSLError) as error:  # includes a handshake timeout
             sock.close()
             if connection in self._table:  # otherwise it failed because it was evicted
-                self._refuse(Refusal.HANDSHAKE, connection.peer.host, explain(error))
+                self._reject(RejectionReason.HANDSHAKE, connection.peer.host, explain(error))
         finally:
             connection.handshake = None
             if connection not in self.connections:
@@ -255,14 +255,14 @@ class Listener:
 
     def _admit(self, address: tuple[str, int]) -> Connection | None:
         """Apply `allow` and the listener policy. Return None if the peer is rejected."""
-        host, now_ns = plain_host(address[0]), self._clock.monotonic_ns()
-        if self.limits.allow and not is_in(host, self.limits.allow):
-            self._refuse(Refusal.NOT_ALLOWED, host, "")
+        host, now_ns = unmap_ipv4(address[0]), self._clock.monotonic_ns()
+        if self.limits.allow and not is_in_networks(host, self.limits.allow):
+            self._reject(RejectionReason.NOT_ALLOWED, host, "")
             return None
         connection = Connection(Peer(host, address[1]), now_ns, self)
         decision = self._table.admit(connection, host, now_ns)
         if decision.refusal:
-            self._refuse(Refusal.FULL, host, decision.refusal)
+            self._reject(RejectionReason.FULL, host, decision.refusal)
             return None
         self._evict(decision.evicted)
         self._schedule_reserve_check()
@@ -285,11 +285,11 @@ class Listener:
         self._refreshed_ns = now_ns
         for connection in self._table:
             if is_stale:
-                self._table.update(connection, Phase.IDLE, connection.heard_ns)
+                self._table.update(connection, Phase.IDLE, connection.last_read_ns)
             self._table.update(
                 connection,
                 connection.phase,
-                connection.heard_ns,
+                connection.last_read_ns,
                 connection.traffic.bytes_received - connection.reported_bytes,
             )
             connection.reported_bytes = connection.traffic.bytes_received
@@ -304,7 +304,7 @@ class Listener:
             self._evict(connection)
         self._schedule_reserve_check()
 
-    def _enter(self, connection: Connection, transport: asyncio.BaseTransport) -> Pump | None:
+    def _attach_owner(self, connection: Connection, transport: asyncio.BaseTransport) -> Pump | None:
         """Give an admitted connection an owner and a pump. Return None if it was evicted or is rejected."""
         if connection not in self._table:
             return None
@@ -313,27 +313,29 @@ class Listener:
             names = (tls.getpeercert() or {}).get("subjectAltName", ())
             names = tuple(name for kind, name in names if kind == "DNS")
             connection.peer = Peer(peer.host, peer.port, tls.getpeercert(binary_form=True), names)
-        connection.heard_ns = self._clock.monotonic_ns()
+        connection.last_read_ns = self._clock.monotonic_ns()
         owner = self._accept(connection)
         if isinstance(owner, str):
             self._table.remove(connection)
-            self._refuse(Refusal.OWNER, peer.host, owner)
+            self._reject(RejectionReason.OWNER, peer.host, owner)
             return None
         pump = connection.start(owner, self._clock)
         self.connections.add(connection)
-        self._dialled[connection] = plain_host((transport.get_extra_info("sockname") or ("",))[0])
+        self._local_addresses[connection] = unmap_ipv4((transport.get_extra_info("sockname") or ("",))[0])
         self.accepted += 1
-        pump.lost.add_done_callback(lambda _lost: self._leave(connection, pump))
+        pump.lost.add_done_callback(lambda _lost: self._on_closed(connection, pump))
         return pump
 
-    def _leave(self, connection: Connection, pump: Pump) -> None:
+    def _on_closed(self, connection: Connection, pump: Pump) -> None:
         self.connections.discard(connection)
         self._table.remove(connection)
-        dialled = self._dialled.pop(connection, "")
+        dialled = self._local_addresses.pop(connection, "")
         if connection.is_valid:
-            self._clients.served(connection.peer.host, dialled, self._clock.monotonic_ns())
+            self._clients.record_served(connection.peer.host, dialled, self._clock.monotonic_ns())
         else:
-            self._clients.refused(connection.peer.host, "its connections close without a valid request")
+            self._clients.record_rejection(
+                connection.peer.host, "its connections close without a valid request"
+            )
         if pump.error is not None:
             self.crashes += 1
             if connection.is_log_due(type(pump.error).__name__):
@@ -342,22 +344,22 @@ class Listener:
 
     def _new_datagram_peer(self, address: tuple[str, int], transport: asyncio.BaseTransport) -> Pump | None:
         connection = self._admit(address)
-        return None if connection is None else self._enter(connection, transport)
+        return None if connection is None else self._attach_owner(connection, transport)
 
     async def _watch_idle(self) -> None:
         idle_ns = self.limits.idle_ns
         while True:
-            await asyncio.sleep(idle_ns / _LOOKS_A_LIMIT / 1e9)
+            await asyncio.sleep(idle_ns / _IDLE_CHECKS_PER_TIMEOUT / 1e9)
             now_ns = self._clock.monotonic_ns()
             for connection in list(self.connections):
-                if now_ns - connection.heard_ns >= idle_ns:
+                if now_ns - connection.last_read_ns >= idle_ns:
                     self.idle += 1
                     connection.drop(f"idle timeout: no data received for {idle_ns / 1e9:g} s")
 
-    def _refuse(self, rejection: Refusal, host: str, detail: str) -> None:
+    def _reject(self, rejection: RejectionReason, host: str, detail: str) -> None:
         """Count a rejection, and log it once for each host."""
         self.refused[rejection] += 1
-        self._clients.refused(host, rejection.value)
+        self._clients.record_rejection(host, rejection.value)
         if self.is_log_due(host, rejection):
             facts = {
                 "listener": self.name,
@@ -405,7 +407,7 @@ def bound_socket(host: str, port: int, over: Medium) -> socket.socket:
     return server_socket
 
 
-def plain_host(host: str) -> str:
+def unmap_ipv4(host: str) -> str:
     """Convert an IPv4-mapped IPv6 address to dotted IPv4 notation. Other hosts are returned unchanged."""
     mapped = None
     with contextlib.suppress(ValueError):
@@ -413,7 +415,7 @@ def plain_host(host: str) -> str:
     return host if mapped is None else str(mapped)
 
 
-def is_in(host: str, networks: Iterable[Network]) -> bool:
+def is_in_networks(host: str, networks: Iterable[Network]) -> bool:
     """Return whether an IP address, as in `Peer.host`, is in one of the networks."""
     address = ipaddress.ip_address(host.partition("%")[0])
     return any(address in network for network in networks)

@@ -43,11 +43,11 @@ class LineWriter(logging.Handler):
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._dropped = 0
-        self._untold = 0  # dropped lines that have not been reported yet
+        self._unreported = 0  # dropped lines that have not been reported yet
         self._changed = threading.Condition()
         self._thread: threading.Thread | None = None
 
-    def level_now(self) -> Level:
+    def queue_level(self) -> Level:
         """Return the queue's size, its limit and the number of dropped lines."""
         with self._changed:
             return QUEUE.at(self._waiting_bytes, QUEUED_BYTES_MAX, self._dropped)
@@ -62,7 +62,7 @@ class LineWriter(logging.Handler):
         with self._changed:
             if self._waiting_bytes + len(line) > QUEUED_BYTES_MAX:
                 self._dropped += 1
-                self._untold += 1
+                self._unreported += 1
                 return
             self._waiting.append(line)
             self._waiting_bytes += len(line)
@@ -85,16 +85,16 @@ class LineWriter(logging.Handler):
                     self._changed.wait()
                 lines = list(self._waiting)
                 self._waiting.clear()
-                unreported, self._untold = self._untold, 0
+                unreported, self._unreported = self._unreported, 0
             if unreported:
-                lines.append(self._gap(unreported))
+                lines.append(self._dropped_notice(unreported))
             lost = 0 if self._write(b"".join(lines)) else len(lines)
             with self._changed:
                 self._waiting_bytes -= sum(map(len, lines)) - (len(lines[-1]) if unreported else 0)
                 self._dropped += lost
                 self._changed.notify_all()
 
-    def _gap(self, count: int) -> bytes:
+    def _dropped_notice(self, count: int) -> bytes:
         facts = {"name": "gateway", "levelno": logging.WARNING, "levelname": "WARNING", "lines": count}
         record = logging.makeLogRecord({**facts, "msg": "log lines were dropped: standard error was blocked"})
         return (self.format(record) + "\n").encode(self._encoding, "backslashreplace")

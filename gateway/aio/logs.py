@@ -33,7 +33,7 @@ def log_levels() -> Iterator[Level]:
     """Yield the level of the log queue. With journald there is no queue, only a count of dropped lines."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, LineWriter):
-            yield handler.level_now()
+            yield handler.queue_level()
             return
         if isinstance(handler, JournalHandler):
             yield QUEUE.at(0, 0, handler.lost)
@@ -51,13 +51,13 @@ def _handler(stream: TextIO, journald: str) -> logging.Handler:
         lines.setFormatter(TerminalLines(has_colour=stream.isatty() and "NO_COLOR" not in os.environ))
         return lines
     try:
-        return JournalHandler(words=words, facts=fields_of, address=journald)
+        return JournalHandler(words=format_message, facts=extra_fields, address=journald)
     except OSError:  # journald collects the stream but its socket is unreachable, for example in a container
         lines.setFormatter(JsonLines())
         return lines
 
 
-def fields_of(record: logging.LogRecord) -> dict[str, Any]:
+def extra_fields(record: logging.LogRecord) -> dict[str, Any]:
     """Return the fields that were passed to the logger as `extra`."""
     return {key: value for key, value in vars(record).items() if key not in _STANDARD}
 
@@ -68,12 +68,15 @@ class JsonLines(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return `<6>{"level":…,"logger":…,"message":…, fields…}`. journald adds the time."""
         out: dict[str, Any] = {"level": record.levelname.lower(), "logger": record.name}
-        out["message"] = _safe(record.getMessage())
+        out["message"] = _redact(record.getMessage())
         out.update(
-            {key: _safe(text) if isinstance(text, str) else text for key, text in fields_of(record).items()}
+            {
+                key: _redact(text) if isinstance(text, str) else text
+                for key, text in extra_fields(record).items()
+            }
         )
         if record.exc_info:
-            out["exception"] = _safe(self.formatException(record.exc_info))
+            out["exception"] = _redact(self.formatException(record.exc_info))
         return f"<{PRIORITY.get(record.levelname, 6)}>{json.dumps(out, default=str, ensure_ascii=False)}"
 
 
@@ -89,7 +92,7 @@ class TerminalLines(logging.Formatter):
         moment = datetime.datetime.fromtimestamp(record.created, tz=datetime.UTC).astimezone()
         time = f"{moment:%H:%M:%S}.{moment.microsecond // 1000:03}"
         level = f"{record.levelname:<7}"
-        facts = _facts(record)
+        facts = _format_fields(record)
         if self._has_colour:
             time, facts = f"{_DIM}{time}{_RESET}", f"{_DIM}{facts}{_RESET}" if facts else ""
             level = f"{_COLOUR.get(record.levelname, '')}{level}{_RESET}"
@@ -98,18 +101,18 @@ class TerminalLines(logging.Formatter):
             line += f"  {facts}"
         if record.exc_info:
             line += "\n" + self.formatException(record.exc_info)
-        return _safe(line)
+        return _redact(line)
 
 
-def words(record: logging.LogRecord) -> str:
+def format_message(record: logging.LogRecord) -> str:
     """Format a record without its time and level, which journald shows itself."""
-    text = "  ".join(part for part in (record.getMessage(), _facts(record)) if part)
+    text = "  ".join(part for part in (record.getMessage(), _format_fields(record)) if part)
     if record.exc_info:
         text += "\n" + logging.Formatter().formatException(record.exc_info)
-    return _safe(text)
+    return _redact(text)
 
 
-def _safe(text: str) -> str:
+def _redact(text: str) -> str:
     """Return the text without logins and tokens in URLs, which exceptions of libraries may quote."""
     if "://" not in text:
         return text
@@ -118,11 +121,11 @@ def _safe(text: str) -> str:
     return replace_spans(text, merge_spans(url_secrets(text)), lambda _: STARS)
 
 
-def _facts(record: logging.LogRecord) -> str:
-    return " ".join(f"{key}={_quoted(value)}" for key, value in fields_of(record).items())
+def _format_fields(record: logging.LogRecord) -> str:
+    return " ".join(f"{key}={_quote(value)}" for key, value in extra_fields(record).items())
 
 
-def _quoted(value: object) -> str:
+def _quote(value: object) -> str:
     text = str(value)
     if not text or not text.isprintable() or any(c in text for c in ' "'):
         return json.dumps(text, ensure_ascii=not text.isprintable())

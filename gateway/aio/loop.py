@@ -8,7 +8,7 @@ import traceback
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, TypeVar
 
-from gateway.aio.backports import correct_asyncio
+from gateway.aio.backports import patch_asyncio
 
 T = TypeVar("T")
 
@@ -44,7 +44,7 @@ def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
 def run(main: Coroutine[Any, Any, T]) -> T:
     """Run `main` to completion on the fastest available event loop."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    correct_asyncio()
+    patch_asyncio()
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.get_loop().set_exception_handler(_report)
         return runner.run(main)

@@ -25,7 +25,7 @@ def available_bytes(path: Path = _MEMINFO) -> int | None:
     return None
 
 
-def give_back() -> None:
+def trim_heap() -> None:
     """Return free heap memory to the operating system with glibc's malloc_trim(3), if available."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:

@@ -7,7 +7,7 @@ import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn
 
-from gateway.aio.backports import correct_asyncio
+from gateway.aio.backports import patch_asyncio
 from gateway.aio.logs import set_up_logs
 from gateway.aio.loop import run
 
@@ -20,7 +20,7 @@ def run_process(main: Callable[[], Coroutine[Any, Any, int | None]], *, is_small
     """
     set_up_logs()
     if is_small:
-        correct_asyncio()
+        patch_asyncio()
         raise SystemExit(asyncio.run(main()))
     raise SystemExit(run(main()))
 

@@ -23,10 +23,10 @@ class PtyOpener:
 
     def __init__(self, *, clock: Clock, character_ns: int) -> None:
         """Create the pseudo-terminal. Raises `OSError` if none is available."""
-        self._mine, self._other = os.openpty()
-        tty.setraw(self._other)
-        os.set_blocking(self._mine, False)
-        self.name: Final = os.ttyname(self._other)
+        self._master, self._slave = os.openpty()
+        tty.setraw(self._slave)
+        os.set_blocking(self._master, False)
+        self.name: Final = os.ttyname(self._slave)
         self._clock: Final = clock
         self._character_ns: Final = character_ns
 
@@ -36,7 +36,7 @@ class PtyOpener:
         return self.name
 
     @property
-    def awaited(self) -> str:
+    def waiting_for(self) -> str:
         """The noun for timeout messages. `open` never actually waits."""
         return "pseudo-terminal"
 
@@ -44,7 +44,7 @@ class PtyOpener:
         """Return a pump on the master end. Only one may be active at a time."""
         pump = new_pump()
         SerialTransport(
-            os.dup(self._mine),
+            os.dup(self._master),
             pump,
             loop=asyncio.get_running_loop(),
             clock=self._clock,
@@ -58,5 +58,5 @@ class PtyOpener:
 
     def close(self) -> None:
         """Close both ends of the pseudo-terminal."""
-        os.close(self._mine)
-        os.close(self._other)
+        os.close(self._master)
+        os.close(self._slave)

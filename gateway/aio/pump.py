@@ -22,7 +22,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Session
 
-_PIECE_BYTES: Final = 8192  # a larger read is passed to the session in chunks of this size
+_CHUNK_BYTES: Final = 8192  # a larger read is passed to the session in chunks of this size
 # high-water mark of the write buffer; above it, data stays queued in the session
 _WRITE_HIGH_BYTES: Final = 256 * 1024
 UNSENT: Final = Bound(
@@ -34,11 +34,11 @@ UNSENT: Final = Bound(
     labels=("link",),
 )
 CLOSED_BY_PEER: Final = "closed by peer"
-_DRAIN_LOOK_S: Final = 0.002
-_DRAIN_LOOK_S_MAX: Final = 0.05  # longest drain poll interval, for slow links whose buffer is never empty
+_DRAIN_POLL_S: Final = 0.002
+_DRAIN_POLL_S_MAX: Final = 0.05  # longest drain poll interval, for slow links whose buffer is never empty
 # TCP_USER_TIMEOUT, tcp(7): detects a peer that disappeared without closing
 _UNACKNOWLEDGED_MS: Final = 20_000
-_TAKES_SLOWLY_MS: Final = (
+_SLOW_READER_TIMEOUT_MS: Final = (
     600_000  # longer timeout for sessions with `moved`, since TCP_USER_TIMEOUT also disconnects slow readers
 )
 _UNSENT_MAX_BYTES: Final = 16_384  # limit on unsent data in the kernel, which urgent messages cannot overtake
@@ -121,19 +121,19 @@ class Pump(asyncio.Protocol):
         self.error: Exception | None = None
         self._owner = owner
         self._session = owner.session
-        self._is_drain_looked_for = not getattr(owner.session, "ignores_sent", False)
+        self._reports_drain = not getattr(owner.session, "ignores_sent", False)
         # Optional `moved(now_ns)`: notifies a session with its own liveness check that its data is still
         # being delivered.
         self._moved: Callable[[int], None] | None = getattr(owner.session, "moved", None)
-        self._taken_bytes = 0  # bytes acknowledged by the peer at the last check
+        self._acknowledged_bytes = 0  # bytes acknowledged by the peer at the last check
         self._clock = clock
         self._loop = loop
         self._traffic = traffic
         self._received_before = traffic.bytes_received
-        self._alarm = DeadlineTimer(loop=loop, clock=clock, fire=self._on_deadline)
-        self._made = made
-        self._heard = heard
-        self._ending = ending
+        self._timer = DeadlineTimer(loop=loop, clock=clock, fire=self._on_deadline)
+        self._on_made = made
+        self._on_first_data = heard
+        self._on_ending = ending
         self._transport: asyncio.Transport | None = None
         self._is_datagram = False
         self._drain_wait_s: Callable[[], float] = self._buffer_wait_s
@@ -141,9 +141,9 @@ class Pump(asyncio.Protocol):
         self._is_paused = False
         self._is_wake_due = False
         self._is_drain_due = False
-        self._drain_look_s = _DRAIN_LOOK_S
+        self._drain_poll_s = _DRAIN_POLL_S
         self._is_gathering = False
-        self._is_held = False  # set by `pause_reading`
+        self._is_reading_paused = False  # set by `pause_reading`
         self._backlog = b""  # received data deferred to the next event loop iteration
         self._spent_ns = 0  # time spent on large reads since the last yield to the event loop
         self._reason = ""
@@ -165,23 +165,23 @@ class Pump(asyncio.Protocol):
         transport = self._transport
         if transport is not None and not self._is_gathering and not self._reason:
             self._is_gathering = True
-            if not self._is_held and not self._backlog:
+            if not self._is_reading_paused and not self._backlog:
                 transport.pause_reading()
-            self._loop.call_later(for_s, self._read_on)
+            self._loop.call_later(for_s, self._continue_reading)
 
     def pause_reading(self) -> None:
         """Stop reading until `resume_reading`, to apply backpressure to the peer."""
-        if self._transport is not None and not self._is_held and not self._reason:
-            self._is_held = True
+        if self._transport is not None and not self._is_reading_paused and not self._reason:
+            self._is_reading_paused = True
             if not self._is_gathering and not self._backlog:
                 self._transport.pause_reading()
 
     def resume_reading(self) -> None:
         """Resume reading after `pause_reading`."""
-        if self._is_held:
-            self._is_held = False
+        if self._is_reading_paused:
+            self._is_reading_paused = False
             if not self._is_gathering:
-                self._read_on()
+                self._continue_reading()
 
     def drop(self, reason: str) -> None:
         """Close the link at once because of `reason`."""
@@ -245,7 +245,9 @@ class Pump(asyncio.Protocol):
             return
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
         self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]  # uvloop's transports only duck-type
-        _notice_silence(transport, _UNACKNOWLEDGED_MS if self._moved is None else _TAKES_SLOWLY_MS)
+        _enable_dead_peer_detection(
+            transport, _UNACKNOWLEDGED_MS if self._moved is None else _SLOW_READER_TIMEOUT_MS
+        )
         if self._moved is not None:
             _limit_unsent(transport)
         transport_socket = transport.get_extra_info("socket")
@@ -255,7 +257,7 @@ class Pump(asyncio.Protocol):
         self._drain_wait_s = transport.get_extra_info("drain_wait_s") or self._buffer_wait_s
         self._traffic.connects += 1
         try:
-            self._made(self)
+            self._on_made(self)
             self._owner.link_up()
             self._flush()
         except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
@@ -266,42 +268,42 @@ class Pump(asyncio.Protocol):
         self._traffic.bytes_received += len(data)
         if self._backlog:  # TLS may deliver what it has decrypted although reading is paused
             self._backlog += data
-        elif len(data) <= _PIECE_BYTES or self._is_datagram:
+        elif len(data) <= _CHUNK_BYTES or self._is_datagram:
             self._receive(data)
         else:
-            self._receive_in_pieces(data)
+            self._receive_in_chunks(data)
 
-    def _receive_in_pieces(self, data: bytes) -> None:
+    def _receive_in_chunks(self, data: bytes) -> None:
         """Process a large read in chunks for one time slice.
 
         It may contain tens of thousands of small messages.
         """
         last_ns = self._clock.monotonic_ns()
-        for start in range(0, len(data), _PIECE_BYTES):
+        for start in range(0, len(data), _CHUNK_BYTES):
             if self._transport is None or self._reason:
                 return
             if self._spent_ns >= SLICE_NS:
                 self._backlog = data[start:]
-                if not self._is_held and not self._is_gathering:
+                if not self._is_reading_paused and not self._is_gathering:
                     self._transport.pause_reading()
                 self._loop.call_soon(self._receive_backlog)
                 return
-            self._receive(data[start : start + _PIECE_BYTES])
+            self._receive(data[start : start + _CHUNK_BYTES])
             now_ns = self._clock.monotonic_ns()
             self._spent_ns, last_ns = self._spent_ns + now_ns - last_ns, now_ns
 
     def _receive_backlog(self) -> None:
         if self._backlog:
             data, self._backlog, self._spent_ns = self._backlog, b"", 0
-            self._receive_in_pieces(data)
+            self._receive_in_chunks(data)
             if not self._is_gathering:
-                self._read_on()
+                self._continue_reading()
 
     def _receive(self, data: bytes) -> None:
         try:
-            if self._heard is not None:
-                self._heard()
-                self._heard = None
+            if self._on_first_data is not None:
+                self._on_first_data()
+                self._on_first_data = None
             events = self._session.receive(data, self._clock.monotonic_ns())
             if events:
                 self._owner.link_events(events)
@@ -339,7 +341,7 @@ class Pump(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Clean up, notify the owner and resolve `lost` with the reason."""
         self._backlog = b""
-        self._alarm.cancel()
+        self._timer.cancel()
         if self._socket is not None:
             self._traffic.ip_bytes += ip_bytes(self._socket)
             self._socket.close()
@@ -348,20 +350,20 @@ class Pump(asyncio.Protocol):
         if self._transport is not None:  # otherwise the owner was never notified of this connection
             self._transport = None
             self._traffic.losses += 1
-            self._ending(reason)
-            self._tell_lost(reason)
+            self._on_ending(reason)
+            self._notify_lost(reason)
         if not self.lost.done():
             self.lost.set_result(reason)
 
     # Internal methods
 
-    def _read_on(self) -> None:
+    def _continue_reading(self) -> None:
         self._is_gathering = False
         transport = self._transport
-        if transport is not None and not self._is_held and not self._backlog and not self._reason:
+        if transport is not None and not self._is_reading_paused and not self._backlog and not self._reason:
             transport.resume_reading()
 
-    def _tell_lost(self, reason: str) -> None:
+    def _notify_lost(self, reason: str) -> None:
         try:
             try:
                 self._owner.link_down(reason)
@@ -399,19 +401,19 @@ class Pump(asyncio.Protocol):
                     data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
                     self._traffic.bytes_sent += len(data)
                     transport.write(data)
-                if self._is_drain_looked_for and not self._is_drain_due:
+                if self._reports_drain and not self._is_drain_due:
                     self._is_drain_due = True
-                    self._loop.call_soon(self._look_drained)
+                    self._loop.call_soon(self._check_drained)
         # also while writing is paused, so that a stalled peer times out
-        self._alarm.set(self._session.deadline_ns())
+        self._timer.set(self._session.deadline_ns())
 
-    def _look_drained(self) -> None:
+    def _check_drained(self) -> None:
         transport = self._transport
         if transport is None:
             self._is_drain_due = False
             return
         if wait_s := self._drain_wait_s():
-            self._loop.call_later(wait_s, self._look_drained)
+            self._loop.call_later(wait_s, self._check_drained)
             return
         self._is_drain_due = False
         try:
@@ -424,9 +426,9 @@ class Pump(asyncio.Protocol):
 
     def _buffer_wait_s(self) -> float:
         if self._transport is None or not self._transport.get_write_buffer_size():
-            self._drain_look_s = _DRAIN_LOOK_S
+            self._drain_poll_s = _DRAIN_POLL_S
             return 0
-        wait_s, self._drain_look_s = self._drain_look_s, min(_DRAIN_LOOK_S_MAX, 2 * self._drain_look_s)
+        wait_s, self._drain_poll_s = self._drain_poll_s, min(_DRAIN_POLL_S_MAX, 2 * self._drain_poll_s)
         return wait_s
 
     def _has_moved(self) -> bool:
@@ -435,8 +437,8 @@ class Pump(asyncio.Protocol):
         if self._socket is not None:  # SIOCOUTQ, tcp(7): what the peer has not acknowledged
             queued = fcntl.ioctl(self._socket, termios.TIOCOUTQ, b"\0\0\0\0")
             left_bytes += int(struct.unpack("i", queued)[0])
-        before, self._taken_bytes = self._taken_bytes, self._traffic.bytes_sent - left_bytes
-        return bool(left_bytes) and self._taken_bytes > before
+        before, self._acknowledged_bytes = self._acknowledged_bytes, self._traffic.bytes_sent - left_bytes
+        return bool(left_bytes) and self._acknowledged_bytes > before
 
     def _on_deadline(self, now_ns: int) -> None:
         if self._transport is None:
@@ -455,7 +457,7 @@ class Pump(asyncio.Protocol):
             self._crash(error)
 
 
-def _notice_silence(transport: asyncio.BaseTransport, unacknowledged_ms: int) -> None:
+def _enable_dead_peer_detection(transport: asyncio.BaseTransport, unacknowledged_ms: int) -> None:
     peer = transport.get_extra_info("socket")
     if peer is not None and peer.family in {socket.AF_INET, socket.AF_INET6}:
         peer.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -471,7 +473,7 @@ def _limit_unsent(transport: asyncio.BaseTransport) -> None:
         peer.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_MAX_BYTES)
 
 
-_PLAIN_WORDS: Final[dict[int, str]] = {
+_ERRNO_MESSAGES: Final[dict[int, str]] = {
     errno.ECONNREFUSED: "connection refused: nothing is listening on that port",
     errno.EHOSTUNREACH: "host unreachable",
     errno.ENETUNREACH: "network unreachable",
@@ -481,16 +483,16 @@ _PLAIN_WORDS: Final[dict[int, str]] = {
 }
 
 
-CLOSED_WHERE_TLS_BEGINS: Final = (
+CLOSED_DURING_HANDSHAKE: Final = (
     "the peer closed the connection during the handshake: the port does not use TLS, or the peer rejected "
     "the gateway"
 )
 _NO_TLS: Final = "the peer did not respond with TLS: the port does not use TLS, or belongs to another service"
-_TLS_WORDS: Final[Mapping[str | None, str]] = MappingProxyType(
+_TLS_MESSAGES: Final[Mapping[str | None, str]] = MappingProxyType(
     {
         "WRONG_VERSION_NUMBER": _NO_TLS,
         "RECORD_LAYER_FAILURE": _NO_TLS,
-        "UNEXPECTED_EOF_WHILE_READING": CLOSED_WHERE_TLS_BEGINS,
+        "UNEXPECTED_EOF_WHILE_READING": CLOSED_DURING_HANDSHAKE,
         "TLSV1_ALERT_PROTOCOL_VERSION": "the peer supports only TLS versions before 1.2",
         "UNSUPPORTED_PROTOCOL": "the peer supports only TLS versions before 1.2",
         "TLSV1_ALERT_UNKNOWN_CA": "the peer does not trust the CA of the gateway's certificate",
@@ -505,9 +507,9 @@ def explain(error: BaseException) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"TLS certificate rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
-        return f"TLS failed: {_TLS_WORDS.get(error.reason, error.reason or str(error))}"
+        return f"TLS failed: {_TLS_MESSAGES.get(error.reason, error.reason or str(error))}"
     if isinstance(error, socket.gaierror):
         return f"cannot resolve the host name: {error.strerror}"
-    if isinstance(error, OSError) and error.errno in _PLAIN_WORDS:
-        return _PLAIN_WORDS[error.errno]
+    if isinstance(error, OSError) and error.errno in _ERRNO_MESSAGES:
+        return _ERRNO_MESSAGES[error.errno]
     return str(error) or type(error).__name__

@@ -22,7 +22,7 @@ _RTS_ON_SEND: Final = 1 << 1
 _RTS_AFTER_SEND: Final = 1 << 2
 _RX_DURING_TX: Final = 1 << 4
 _TERMINATE_BUS: Final = 1 << 5
-_OURS: Final = _ENABLED | _RTS_ON_SEND | _RTS_AFTER_SEND | _RX_DURING_TX | _TERMINATE_BUS
+_MANAGED_FLAGS: Final = _ENABLED | _RTS_ON_SEND | _RTS_AFTER_SEND | _RX_DURING_TX | _TERMINATE_BUS
 _STRUCT: Final = struct.Struct("=III5I")  # flags, delay before and after sending in ms, padding
 
 Ioctl: TypeAlias = Callable[[int, int, bytes], bytes]
@@ -59,7 +59,7 @@ def apply(fd: int, settings: Rs485, *, ioctl: Ioctl = _ioctl) -> None:
     """Enable RS-485 mode. Raises `OSError` if the port's driver does not support it, or ignores a setting."""
     try:
         before = _STRUCT.unpack(ioctl(fd, TIOCGRS485, bytes(_STRUCT.size)))
-        flags = before[0] & ~_OURS | _flags(settings)
+        flags = before[0] & ~_MANAGED_FLAGS | _flags(settings)
         request = _STRUCT.pack(flags, settings.delay_before_ms, settings.delay_after_ms, *before[3:])
         ioctl(fd, TIOCSRS485, request)
         after = _STRUCT.unpack(ioctl(fd, TIOCGRS485, bytes(_STRUCT.size)))

@@ -25,7 +25,7 @@ from gateway.aio.pump import Pump
 from gateway.aio.rs485 import Rs485
 from gateway.aio.serial_transport import SerialTransport
 from gateway.core.clock import Clock
-from gateway.core.line import SerialLine
+from gateway.core.serial_line import SerialLine
 
 BY_ID: Final = Path("/dev/serial/by-id")
 PORTS_SHOWN_MAX: Final = 8
@@ -63,7 +63,7 @@ class SerialOpener:
         return f"{self._port} {self._line}"
 
     @property
-    def awaited(self) -> str:
+    def waiting_for(self) -> str:
         """Name the port's kernel driver as the cause of a timeout in `open`."""
         return f"response from the kernel driver of {self._port}"
 
@@ -85,7 +85,7 @@ class SerialOpener:
 
     def release(self) -> None:
         """Abandon an open in progress, and close the port as soon as it completes."""
-        self._opening.forget(self._close)
+        self._opening.abandon(self._close)
 
     # Blocking work, done in threads
 
@@ -94,7 +94,7 @@ class SerialOpener:
         if (closing := _closings.get(device)) is not None:
             closing.join()
         try:
-            port = _opened(device, self._line)
+            port = _open_exclusive(device, self._line)
         except (OSError, termios.error, ValueError) as error:
             raise OSError(explain(error, self._port, self._line)) from error
         try:
@@ -110,12 +110,14 @@ class SerialOpener:
         """Discard unsent data and close the port in a thread, since closing can block for 30 s
         (tty_ioctl(4)).
         """
-        closing = threading.Thread(target=_closed, args=(port,), name=f"close {self._port}", daemon=True)
+        closing = threading.Thread(
+            target=_flush_and_close, args=(port,), name=f"close {self._port}", daemon=True
+        )
         closing.start()
         _closings[str(port.port)] = closing
 
 
-def _opened(path: str, line: SerialLine) -> serial.Serial:
+def _open_exclusive(path: str, line: SerialLine) -> serial.Serial:
     """Open the port exclusively in raw mode. Raises `OSError`, `termios.error` or `ValueError`."""
     port = serial.Serial(
         port=path,
@@ -138,7 +140,7 @@ def _opened(path: str, line: SerialLine) -> serial.Serial:
     return port
 
 
-def _closed(port: serial.Serial) -> None:
+def _flush_and_close(port: serial.Serial) -> None:
     fd = port.fileno()
     for step in (
         lambda: termios.tcflush(fd, termios.TCIOFLUSH),
@@ -160,12 +162,12 @@ def _check_line(fd: int, line: SerialLine) -> None:
         return
     if abs(baud - line.baud) > line.baud * _BAUD_TOLERANCE:
         raise OSError(f"the port does not support {line.baud} baud: it runs at {baud}")
-    actual = _line_of(flags, line.baud)
+    actual = _decode_line_settings(flags, line.baud)
     if actual != line:
         raise OSError(f"the port does not support {line}: its driver set {actual}")
 
 
-def _line_of(flags: int, baud: int) -> SerialLine:
+def _decode_line_settings(flags: int, baud: int) -> SerialLine:
     data_bits = {termios.CS5: 5, termios.CS6: 6, termios.CS7: 7, termios.CS8: 8}[flags & termios.CSIZE]
     is_odd = bool(flags & termios.PARODD)
     parity = "N"
@@ -179,13 +181,13 @@ def _line_of(flags: int, baud: int) -> SerialLine:
 
 def explain(error: Exception, path: str, line: SerialLine) -> str:
     """Return a one-line description of a port error and how to fix it."""
-    number = _number(error)
+    number = _errno_of(error)
     if number in {errno.ENOENT, errno.ENODEV, errno.ENXIO}:
-        return f"no such port: {path} ({_ports()})"
+        return f"no such port: {path} ({_describe_ports()})"
     if number in {errno.EACCES, errno.EPERM}:
-        return _forbidden(path)
+        return _explain_permission_error(path)
     if number in {errno.EBUSY, errno.EAGAIN}:
-        return f"the port is in use{_by_whom(path)}"
+        return f"the port is in use{_describe_holder(path)}"
     if number in {errno.ENOTDIR, errno.EISDIR, errno.ENOTTY} or not Path(path).is_char_device():
         return f"{path} is not a serial port"
     if number == errno.EIO:
@@ -197,17 +199,17 @@ def explain(error: Exception, path: str, line: SerialLine) -> str:
     return str(getattr(error, "strerror", None) or error)
 
 
-def _number(error: BaseException | None) -> int | None:
+def _errno_of(error: BaseException | None) -> int | None:
     """Return the errno of an exception or of its context, since pyserial wraps some errors in a plain
     message.
     """
     if error is None:
         return None
     first = error.args[0] if error.args else None
-    return first if isinstance(first, int) else _number(error.__context__)
+    return first if isinstance(first, int) else _errno_of(error.__context__)
 
 
-def _ports() -> str:
+def _describe_ports() -> str:
     try:
         ports = sorted(str(path) for path in BY_ID.iterdir())
     except OSError:
@@ -218,7 +220,7 @@ def _ports() -> str:
     return f"available: {', '.join(ports[:PORTS_SHOWN_MAX])}{more}"
 
 
-def _forbidden(path: str) -> str:
+def _explain_permission_error(path: str) -> str:
     try:
         status = Path(path).stat()
         group = _name(grp.getgrgid, status.st_gid)
@@ -255,7 +257,7 @@ def _name(lookup: Callable[[int], grp.struct_group | pwd.struct_passwd], number:
         return str(number)
 
 
-def _opened_as(descriptor: Path) -> str:
+def _link_target(descriptor: Path) -> str:
     """Return the target of a /proc descriptor link without resolving it further, since a file system may
     hang.
     """
@@ -265,24 +267,24 @@ def _opened_as(descriptor: Path) -> str:
         return ""
 
 
-def _leads_to(descriptor: Path, target: str) -> bool:
+def _refers_to(descriptor: Path, target: str) -> bool:
     """Return whether a descriptor refers to the port.
 
     Pseudo-terminals in a container can have the same names.
     """
-    if _opened_as(descriptor) != target:
+    if _link_target(descriptor) != target:
         return False
     return not target.startswith("/dev/pts/") or descriptor.samefile(target)
 
 
-def _by_whom(path: str) -> str:
+def _describe_holder(path: str) -> str:
     """Return a phrase that names the process holding the port, if it is visible."""
     target = os.path.realpath(path)
     for process in Path("/proc").iterdir():
         if not process.name.isdigit():
             continue
         with contextlib.suppress(OSError):  # permission denied, or the process has exited
-            if any(_leads_to(fd, target) for fd in (process / "fd").iterdir()):
+            if any(_refers_to(fd, target) for fd in (process / "fd").iterdir()):
                 if int(process.name) == os.getpid():
                     return " by this gateway: another link uses the same port under a different name"
                 name = (process / "comm").read_text().strip()

@@ -16,7 +16,7 @@ from typing import Any, Final
 from gateway.core.clock import Clock
 
 READ_BYTES_MAX: Final = 4096  # per event loop iteration; the size of the kernel's line discipline buffer
-_LOOK_S: Final = 0.002  # poll interval while waiting for the output to drain
+_DRAIN_POLL_S: Final = 0.002  # poll interval while waiting for the output to drain
 # the port counts as hung if bytes are still unsent this long after they were due
 STALL_NS: Final = 2_000_000_000
 _UNPLUGGED: Final = frozenset({errno.EIO, errno.ENODEV, errno.ENXIO, errno.EBADF})
@@ -98,7 +98,7 @@ class SerialTransport(asyncio.Transport):
             self._drained_ns = now_ns + self._lead_ns
         self._drained_ns += len(data) * self._character_ns
         if not self._waiting:
-            data = memoryview(data)[self._hand_over(data) :]
+            data = memoryview(data)[self._write_some(data) :]
             if not data or self._is_lost:
                 return
             self._loop.add_writer(self._fd, self._on_writable)
@@ -118,41 +118,41 @@ class SerialTransport(asyncio.Transport):
     def abort(self) -> None:
         """Close the port immediately, discarding unsent data."""
         self._is_closing = True
-        self._lose(None)
+        self._force_close(None)
 
     # Internal methods
 
     def _drain_wait_s(self) -> float:
         if self._is_lost:
-            return _LOOK_S  # never drained
+            return _DRAIN_POLL_S  # never drained
         now_ns = self._clock.monotonic_ns()
-        left = len(self._waiting) or self._in_kernel()
+        left = len(self._waiting) or self._kernel_queue_bytes()
         if left and now_ns > self._drained_ns + STALL_NS:
             detail = f"{left} bytes are still unsent {STALL_NS / 1e9:g} s after they were due"
-            self._lose(OSError(f"the port is stalled: {detail} (check flow control and the adapter)"))
-            return _LOOK_S
+            self._force_close(OSError(f"the port is stalled: {detail} (check flow control and the adapter)"))
+            return _DRAIN_POLL_S
         if left:
-            return max(_LOOK_S, min(left, READ_BYTES_MAX) * self._character_ns / 1e9)
+            return max(_DRAIN_POLL_S, min(left, READ_BYTES_MAX) * self._character_ns / 1e9)
         return max(0, self._drained_ns - now_ns) / 1e9
 
-    def _in_kernel(self) -> int:
+    def _kernel_queue_bytes(self) -> int:
         try:
             count: int = struct.unpack("i", fcntl.ioctl(self._fd, termios.TIOCOUTQ, bytes(4)))[0]
         except OSError:  # unsupported by the driver: rely on the computed transmission time
             return 0
         return count
 
-    def _hand_over(self, data: bytes | bytearray | memoryview) -> int:
+    def _write_some(self, data: bytes | bytearray | memoryview) -> int:
         try:
             return os.write(self._fd, data)
         except (BlockingIOError, InterruptedError):
             return 0
         except OSError as error:
-            self._lose(_in_words(error))
+            self._force_close(_readable_error(error))
             return 0
 
     def _on_writable(self) -> None:
-        del self._waiting[: self._hand_over(self._waiting)]
+        del self._waiting[: self._write_some(self._waiting)]
         if self._is_lost:
             return
         if not self._waiting:
@@ -167,12 +167,12 @@ class SerialTransport(asyncio.Transport):
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
-            self._lose(_in_words(error))
+            self._force_close(_readable_error(error))
             return
         if data:
             self._protocol.data_received(data)
         else:  # with VMIN 1, an empty read means a hang-up, termios(3)
-            self._lose(OSError("port disconnected: the adapter was unplugged, or hung up"))
+            self._force_close(OSError("port disconnected: the adapter was unplugged, or hung up"))
 
     def _close_drained(self) -> None:
         if self._is_lost:
@@ -180,9 +180,9 @@ class SerialTransport(asyncio.Transport):
         if wait_s := self._drain_wait_s():
             self._loop.call_later(wait_s, self._close_drained)
         else:
-            self._lose(None)
+            self._force_close(None)
 
-    def _lose(self, error: OSError | None) -> None:
+    def _force_close(self, error: OSError | None) -> None:
         if self._is_lost:
             return
         self._is_lost = self._is_closing = True
@@ -194,7 +194,7 @@ class SerialTransport(asyncio.Transport):
         self._loop.call_soon(self._protocol.connection_lost, error)
 
 
-def _in_words(error: OSError) -> OSError:
+def _readable_error(error: OSError) -> OSError:
     if error.errno in _UNPLUGGED:
         return OSError(f"port disconnected: the adapter was unplugged ({os.strerror(error.errno or 0)})")
     return OSError(f"the port failed: {error.strerror or error}")

@@ -51,13 +51,13 @@ class Supervisor:
         """Keep `run` running under `name` until stopped; a normal return ends it."""
         if name in self._tasks:
             raise InvariantError(f"a task named {name} is already running")
-        task = self._group.create_task(self._keep(name, run), name=name)
+        task = self._group.create_task(self._run_with_restarts(name, run), name=name)
         self._tasks[name] = task
-        task.add_done_callback(lambda done: self._forget(name, done))
+        task.add_done_callback(lambda done: self._remove(name, done))
 
     def launch(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` once as a background task. A crash is logged and not propagated."""
-        task = self._group.create_task(self._once(name, work), name=name)
+        task = self._group.create_task(self._run_once(name, work), name=name)
         self._launched.add(task)
         task.add_done_callback(self._launched.discard)
 
@@ -78,11 +78,11 @@ class Supervisor:
         if self._crash_log is not None:
             self._crash_log.record(name, error, parent=self._parent, restart_s=restart_s)
 
-    def _forget(self, name: str, task: asyncio.Task[None]) -> None:
+    def _remove(self, name: str, task: asyncio.Task[None]) -> None:
         if self._tasks.get(name) is task:
             del self._tasks[name]
 
-    async def _once(self, name: str, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_once(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         try:
             await work
         except InvariantError:
@@ -91,7 +91,7 @@ class Supervisor:
             self._record(name, error)
             _log.exception("task crashed", extra={"task": name})
 
-    async def _keep(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
+    async def _run_with_restarts(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         backoff = Backoff(first_s=_FIRST_WAIT_S, limit_s=_LIMIT_WAIT_S)
         clock_s = asyncio.get_running_loop().time
         while True:

@@ -7,10 +7,10 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
-from gateway.aio.names import Lookup
-from gateway.aio.pump import CLOSED_WHERE_TLS_BEGINS, Pump
+from gateway.aio.dns_lookup import Lookup
+from gateway.aio.pump import CLOSED_DURING_HANDSHAKE, Pump
 
-GIVEN_UP: Final = "connection attempt abandoned"
+ABANDONED: Final = "connection attempt abandoned"
 
 
 class TcpOpener:
@@ -32,9 +32,9 @@ class TcpOpener:
         return socket_address(self._host, self._port)
 
     @property
-    def awaited(self) -> str:
+    def waiting_for(self) -> str:
         """What `open` is waiting for, for timeout messages: the DNS lookup or the connection."""
-        return f"DNS response for {self._host}" if self._lookup.is_under_way else "connection"
+        return f"DNS response for {self._host}" if self._lookup.is_in_progress else "connection"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
         """Try the host's addresses in order until one connects. Raises `OSError`, including TLS errors."""
@@ -60,12 +60,12 @@ class TcpOpener:
             )
         # TCP had connected; otherwise the error would be "connection refused"
         except ConnectionResetError as error:
-            pump.abandon(GIVEN_UP)
+            pump.abandon(ABANDONED)
             if self._tls is None:
                 raise
-            raise ConnectionResetError(f"TLS failed: {CLOSED_WHERE_TLS_BEGINS}") from error
+            raise ConnectionResetError(f"TLS failed: {CLOSED_DURING_HANDSHAKE}") from error
         except BaseException:
-            pump.abandon(GIVEN_UP)
+            pump.abandon(ABANDONED)
             raise
         return pump
 

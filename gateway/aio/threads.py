@@ -24,7 +24,7 @@ JOBS: Final = Bound(
 )
 
 
-class _Answer(Generic[T]):
+class _ThreadFuture(Generic[T]):
     """A future for a thread's result that resumes its task in the same event loop iteration in which the
     result arrives.
 
@@ -36,7 +36,7 @@ class _Answer(Generic[T]):
         self._loop: Final = asyncio.get_running_loop()
         self._waiting: tuple[Callable[[object], object], Context] | None = None
         self._is_done = False
-        self._found: T | None = None
+        self._result: T | None = None
         self._error: BaseException | None = None
         self._asyncio_future_blocking = False  # asyncio tasks recognise a future by this attribute
         self._job: Final = pool.submit(self._work, work)
@@ -54,12 +54,12 @@ class _Answer(Generic[T]):
         except BaseException as raised:  # noqa: BLE001 - re-raised where the result is awaited
             error = raised
         with contextlib.suppress(RuntimeError):  # the loop is closed, so nothing awaits the result
-            self._loop.call_soon_threadsafe(self._arrive, result, error)
+            self._loop.call_soon_threadsafe(self._complete, result, error)
 
-    def _arrive(self, result: T | None, error: BaseException | None) -> None:
+    def _complete(self, result: T | None, error: BaseException | None) -> None:
         if self._is_done:  # already cancelled
             return
-        self._is_done, self._found, self._error = True, result, error
+        self._is_done, self._result, self._error = True, result, error
         if self._waiting is not None:
             wake, context = self._waiting
             context.run(wake, self)
@@ -92,7 +92,7 @@ class _Answer(Generic[T]):
         """Return the job's result, or raise its exception."""
         if self._error is not None:
             raise self._error
-        return self._found  # type: ignore[return-value]  # set whenever there is no error
+        return self._result  # type: ignore[return-value]  # set whenever there is no error
 
 
 class Worker:
@@ -104,7 +104,7 @@ class Worker:
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run `work()` in the thread and return its result or raise its exception."""
-        return await _Answer(self._pool, work)
+        return await _ThreadFuture(self._pool, work)
 
     def submit(
         self, work: Callable[[], T], *, done: Callable[[T], None], failed: Callable[[BaseException], None]

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import ConfigError
 
 
-class TlsFault(ConfigError):
+class TlsFileError(ConfigError):
     """An unusable TLS file. `key` is its configuration key: ca, cert or key_file."""
 
     def __init__(self, key: str, found: str, expected: str) -> None:
@@ -33,21 +33,21 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
     key_file: Path | None = None
 
     def contents(self) -> list[tuple[str, bytes]]:
-        """Return each file's key and content, for detecting changes. Raises `TlsFault`."""
-        return [(key, _read(key, path)) for key, path in self._named() if path is not None]
+        """Return each file's key and content, for detecting changes. Raises `TlsFileError`."""
+        return [(key, _read(key, path)) for key, path in self._paths_by_key() if path is not None]
 
     def digest(self) -> str:
         """Return a digest of the files' contents, or "" if one cannot be read."""
         try:
             return digest(self.contents())
-        except TlsFault:
+        except TlsFileError:
             return ""
 
-    def _named(self) -> tuple[tuple[str, Path | None], ...]:
+    def _paths_by_key(self) -> tuple[tuple[str, Path | None], ...]:
         return (("ca", self.ca), ("cert", self.cert), ("key_file", self.key_file))
 
 
-def trusting(*, file: Path | str | None = None, pem: bytes = b"") -> ssl.SSLContext:
+def verifying_context(*, file: Path | str | None = None, pem: bytes = b"") -> ssl.SSLContext:
     """Return a client context that verifies servers against these CAs, or else the system's.
 
     Raises `OSError`.
@@ -62,10 +62,10 @@ def client_context(files: TlsFiles) -> ssl.SSLContext:
     """Return a client context (TLS 1.2 or later) that verifies the server and presents the certificate, if
     any.
 
-    Raises `TlsFault`.
+    Raises `TlsFileError`.
     """
     try:
-        context = trusting(file=files.ca)
+        context = verifying_context(file=files.ca)
     except (OSError, ssl.SSLError) as error:
         raise _no_certificates(files, error) from None
     _set_up(context, files)
@@ -75,13 +75,16 @@ def client_context(files: TlsFiles) -> ssl.SSLContext:
 def server_context(files: TlsFiles, *, takes_anybody: bool = False) -> ssl.SSLContext:
     """Return a server context (TLS 1.2 or later) that requires client certificates issued by `ca`.
 
-    Raises `TlsFault` unless all three files are usable. With `takes_anybody`, `ca` may be omitted; clients
+    Raises `TlsFileError` unless all three files are usable. With `takes_anybody`, `ca` may be omitted;
+    clients
     then need no certificate and must authenticate in another way.
     """
     is_open = takes_anybody and files.ca is None
     for key in ("cert", "key_file") if is_open else ("ca", "cert", "key_file"):
         if getattr(files, key) is None:
-            raise TlsFault(key, f"no {key}", "ca, cert and key_file: both sides must present a certificate")
+            raise TlsFileError(
+                key, f"no {key}", "ca, cert and key_file: both sides must present a certificate"
+            )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     if is_open:
         _set_up(context, files)
@@ -111,7 +114,7 @@ def _set_up(context: ssl.SSLContext, files: TlsFiles) -> None:
         context.load_cert_chain(files.cert, files.key_file, password=_no_passphrase)
     except (OSError, ssl.SSLError) as error:
         problem = f"{files.cert} with {files.key_file}, which are not a valid pair: {_reason(error)}"
-        raise TlsFault("cert", problem, "a certificate and its key in PEM format") from None
+        raise TlsFileError("cert", problem, "a certificate and its key in PEM format") from None
 
 
 def _no_passphrase() -> bytes:
@@ -119,17 +122,17 @@ def _no_passphrase() -> bytes:
     return b""
 
 
-def _no_certificates(files: TlsFiles, error: OSError) -> TlsFault:
+def _no_certificates(files: TlsFiles, error: OSError) -> TlsFileError:
     problem = f"{files.ca or 'the system'}, which contains no certificate: {_reason(error)}"
-    return TlsFault("ca", problem, "certificates in PEM format")
+    return TlsFileError("ca", problem, "certificates in PEM format")
 
 
 def _read(key: str, path: Path) -> bytes:
     try:
-        return read_whole(path, SECRET_BYTES_MAX)
+        return read_bounded(path, SECRET_BYTES_MAX)
     except OSError as error:
         problem = f"{path}, which cannot be read: {error.strerror}"
-        raise TlsFault(key, problem, "a file that the gateway can read") from None
+        raise TlsFileError(key, problem, "a file that the gateway can read") from None
 
 
 def _reason(error: OSError) -> str:

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.aio.datagrams import DatagramTransport
-from gateway.aio.names import Lookup
+from gateway.aio.dns_lookup import Lookup
 from gateway.aio.pump import Pump
 from gateway.aio.tcp import socket_address
 
 DATAGRAM_BYTES_MAX: Final = 65535  # the maximum size of a UDP datagram
 # datagrams read per event loop iteration, so that one peer cannot starve others
-_DATAGRAMS_A_TURN: Final = 64
-_REFUSALS: Final = {
+_DATAGRAMS_PER_ITERATION: Final = 64
+_ERRNO_MESSAGES: Final = {
     errno.ECONNREFUSED: "port unreachable: nothing is listening on that port",  # ICMP, udp(7)
     errno.EHOSTUNREACH: "host unreachable",
     errno.ENETUNREACH: "network unreachable",
@@ -35,7 +35,7 @@ class UdpOpener:
 
         `near` is a local address and port to bind, for peers that respond only to a fixed port.
         """
-        self._near: Final = near
+        self._local_address: Final = near
         self._host: Final = host
         self._port: Final = port
         self._lookup: Final = Lookup(host, port)
@@ -46,7 +46,7 @@ class UdpOpener:
         return socket_address(self._host, self._port)
 
     @property
-    def awaited(self) -> str:
+    def waiting_for(self) -> str:
         """The awaited event of `open`, for timeout messages. With UDP it is always the DNS lookup."""
         return f"DNS response for {self._host}"
 
@@ -67,8 +67,8 @@ class UdpOpener:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
-            if self._near is not None:
-                sock.bind(self._near)
+            if self._local_address is not None:
+                sock.bind(self._local_address)
             sock.connect((address, self._port))
         except BaseException:
             sock.close()
@@ -101,35 +101,35 @@ class UdpTransport(DatagramTransport):
         except (BlockingIOError, InterruptedError):
             return
         except OSError as error:
-            self._lose(error)
+            self._force_close(error)
 
     def close(self) -> None:
         """Close the socket. There is no buffered data to flush."""
-        self._lose(None)
+        self._force_close(None)
 
     def abort(self) -> None:
         """Close the socket, exactly as `close` does."""
-        self._lose(None)
+        self._force_close(None)
 
     def _on_readable(self) -> None:
-        for _ in range(_DATAGRAMS_A_TURN):
+        for _ in range(_DATAGRAMS_PER_ITERATION):
             try:
                 data = self._socket.recv(DATAGRAM_BYTES_MAX)
             except (BlockingIOError, InterruptedError):
                 return
             except OSError as error:
-                self._lose(error)
+                self._force_close(error)
                 return
             self._protocol.data_received(data)
             if self._is_closing:
                 return
 
-    def _lose(self, error: OSError | None) -> None:
+    def _force_close(self, error: OSError | None) -> None:
         if self._is_closing:
             return
         self._is_closing = True
         self._loop.remove_reader(self._socket.fileno())
         self._socket.close()
-        if error is not None and error.errno in _REFUSALS:
-            error = OSError(_REFUSALS[error.errno])
+        if error is not None and error.errno in _ERRNO_MESSAGES:
+            error = OSError(_ERRNO_MESSAGES[error.errno])
         self._loop.call_soon(self._protocol.connection_lost, error)

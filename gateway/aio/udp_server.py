@@ -11,7 +11,9 @@ from gateway.aio.datagrams import DatagramTransport
 from gateway.aio.pump import Pump
 from gateway.aio.udp import DATAGRAM_BYTES_MAX
 
-_DATAGRAMS_A_TURN: Final = 64  # datagrams read per event loop iteration, so that other work is not starved
+_DATAGRAMS_PER_ITERATION: Final = (
+    64  # datagrams read per event loop iteration, so that other work is not starved
+)
 
 
 class DatagramServer:
@@ -26,34 +28,34 @@ class DatagramServer:
         loop: asyncio.AbstractEventLoop,
         enter: Callable[[tuple[str, int], asyncio.BaseTransport], Pump | None],
     ) -> None:
-        self._near: Final = near
+        self._socket: Final = near
         self._loop: Final = loop
         self._enter: Final = enter
         self._pumps: dict[tuple[Any, ...], Pump] = {}  # bounded by the number of peers that `enter` admits
 
     async def serve(self) -> None:
         """Receive and dispatch datagrams until cancelled."""
-        self._loop.add_reader(self._near.fileno(), self._on_readable)
+        self._loop.add_reader(self._socket.fileno(), self._on_readable)
         try:
             await self._loop.create_future()
         finally:
-            self._loop.remove_reader(self._near.fileno())
+            self._loop.remove_reader(self._socket.fileno())
 
     def send(self, data: bytes | bytearray | memoryview, address: tuple[Any, ...]) -> None:
         """Send one datagram. It is silently dropped if the buffer is full or there is no route."""
         try:
-            self._near.sendto(data, address)
+            self._socket.sendto(data, address)
         except OSError:
             return
 
-    def forget(self, address: tuple[Any, ...]) -> None:
+    def remove_peer(self, address: tuple[Any, ...]) -> None:
         """Remove a peer. The next datagram from its address starts a new connection."""
         self._pumps.pop(address, None)
 
     def _on_readable(self) -> None:
-        for _ in range(_DATAGRAMS_A_TURN):
+        for _ in range(_DATAGRAMS_PER_ITERATION):
             try:
-                data, address = self._near.recvfrom(DATAGRAM_BYTES_MAX)
+                data, address = self._socket.recvfrom(DATAGRAM_BYTES_MAX)
             except BlockingIOError:
                 return
             except OSError:  # an ICMP error for an earlier response; that peer will become idle
@@ -99,6 +101,6 @@ class _PeerTransport(DatagramTransport):
         """Remove the peer from the server and notify its pump."""
         if not self._is_closing:
             self._is_closing = True
-            self._server.forget(self._address)
+            self._server.remove_peer(self._address)
             if self._pump is not None:
                 self._loop.call_soon(self._pump.connection_lost, None)

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 
 AUTHORITY: Final = "authority.pem"
 AUTHORITY_KEY: Final = "authority.key"
-SELF_MADE: Final = "server.pem"
-SELF_MADE_KEY: Final = "server.key"
+GENERATED: Final = "server.pem"
+GENERATED_KEY: Final = "server.key"
 OWN: Final = "own.pem"
 OWN_KEY: Final = "own.key"
-LIFE: Final = datetime.timedelta(days=397)  # browsers reject longer validity periods
+VALIDITY: Final = datetime.timedelta(days=397)  # browsers reject longer validity periods
 RENEW_BEFORE: Final = datetime.timedelta(days=60)
-AUTHORITY_LIFE: Final = datetime.timedelta(days=365 * 20)
-_CLOCK_WRONG: Final = datetime.timedelta(days=2)  # the browser's clock or ours may be behind
+AUTHORITY_VALIDITY: Final = datetime.timedelta(days=365 * 20)
+_CLOCK_SKEW: Final = datetime.timedelta(days=2)  # the browser's clock or ours may be behind
 
 
 class CertificateInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +50,7 @@ class CertificateInfo(msgspec.Struct, frozen=True, kw_only=True):
     sha256: str  # fingerprint, for comparison with the one that a client displays
 
 
-class CertificateFault(Exception):
+class CertificateError(Exception):
     """The supplied certificate or private key is invalid."""
 
 
@@ -59,15 +59,15 @@ def prepare(directory: Path, names: Iterable[str]) -> CertificateInfo:
     if (directory / OWN).exists() and (directory / OWN_KEY).exists():
         return _info(directory, OWN, OWN_KEY)
     required_names = _all_names(names)
-    if not _holds(directory, required_names):
-        _make(directory, required_names)
-    return _info(directory, SELF_MADE, SELF_MADE_KEY)
+    if not _is_current(directory, required_names):
+        _generate(directory, required_names)
+    return _info(directory, GENERATED, GENERATED_KEY)
 
 
 def install(directory: Path, certificate: bytes, key: bytes) -> CertificateInfo:
     """Install the site's own PEM certificate, followed by its chain, and its key.
 
-    Raises `CertificateFault`.
+    Raises `CertificateError`.
     """
     from cryptography import x509
     from cryptography.hazmat.primitives.serialization import (
@@ -81,25 +81,25 @@ def install(directory: Path, certificate: bytes, key: bytes) -> CertificateInfo:
     try:
         first = x509.load_pem_x509_certificates(certificate)[0]
     except (ValueError, IndexError):
-        raise CertificateFault("found no certificate, expected one in PEM") from None
+        raise CertificateError("found no certificate, expected one in PEM") from None
     try:
         private = load_pem_private_key(key, None)
     except TypeError:
-        raise CertificateFault("the key is protected by a passphrase: save it without one first") from None
+        raise CertificateError("the key is protected by a passphrase: save it without one first") from None
     except ValueError:
-        raise CertificateFault("found no private key, expected one in PEM") from None
+        raise CertificateError("found no private key, expected one in PEM") from None
     form = Encoding.DER, PublicFormat.SubjectPublicKeyInfo
     if private.public_key().public_bytes(*form) != first.public_key().public_bytes(*form):
-        raise CertificateFault("the key does not match the certificate")
+        raise CertificateError("the key does not match the certificate")
     if first.not_valid_after_utc <= datetime.datetime.now(datetime.UTC):
-        raise CertificateFault(f"the certificate expired on {first.not_valid_after_utc:%Y-%m-%d}")
+        raise CertificateError(f"the certificate expired on {first.not_valid_after_utc:%Y-%m-%d}")
     unencrypted_key = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     _write(directory / OWN_KEY, unencrypted_key)
     _write(directory / OWN, certificate)
     return _info(directory, OWN, OWN_KEY)
 
 
-def remove_own(directory: Path) -> None:
+def remove_custom_certificate(directory: Path) -> None:
     """Remove the site's own certificate, so that a generated one is used again."""
     (directory / OWN).unlink(missing_ok=True)
     (directory / OWN_KEY).unlink(missing_ok=True)
@@ -108,10 +108,10 @@ def remove_own(directory: Path) -> None:
 def _all_names(names: Iterable[str]) -> tuple[str, ...]:
     host = socket.gethostname()
     local_names = [host, *([] if "." in host else [f"{host}.local"]), "localhost", "127.0.0.1", "::1"]
-    return tuple(dict.fromkeys([*local_names, *_own_addresses(), *names]))
+    return tuple(dict.fromkeys([*local_names, *_local_addresses(), *names]))
 
 
-def _own_addresses(proc: Path = Path("/proc/net")) -> list[str]:
+def _local_addresses(proc: Path = Path("/proc/net")) -> list[str]:
     """Return the IP addresses of this machine's interfaces, except link-local ones."""
     try:
         routes = (proc / "fib_trie").read_text()
@@ -128,17 +128,17 @@ def _own_addresses(proc: Path = Path("/proc/net")) -> list[str]:
     ]
 
 
-def _holds(directory: Path, names: tuple[str, ...]) -> bool:
+def _is_current(directory: Path, names: tuple[str, ...]) -> bool:
     """Return whether the generated certificate covers all these names and is not due for renewal."""
     try:
-        certificate = _read(directory / SELF_MADE)
+        certificate = _read(directory / GENERATED)
     except (OSError, ValueError):
         return False
     remaining = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
-    return remaining > RENEW_BEFORE and set(names) <= set(_names_of(certificate))
+    return remaining > RENEW_BEFORE and set(names) <= set(_subject_alt_names(certificate))
 
 
-def _make(directory: Path, names: tuple[str, ...]) -> None:
+def _generate(directory: Path, names: tuple[str, ...]) -> None:
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -153,9 +153,9 @@ def _make(directory: Path, names: tuple[str, ...]) -> None:
         .issuer_name(authority.subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCK_WRONG)
-        .not_valid_after(now - _CLOCK_WRONG + LIFE)
-        .add_extension(x509.SubjectAlternativeName([_general(name) for name in names]), critical=False)
+        .not_valid_before(now - _CLOCK_SKEW)
+        .not_valid_after(now - _CLOCK_SKEW + VALIDITY)
+        .add_extension(x509.SubjectAlternativeName([_general_name(name) for name in names]), critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(
@@ -164,8 +164,8 @@ def _make(directory: Path, names: tuple[str, ...]) -> None:
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(authority_key, hashes.SHA256())
     )
-    _write(directory / SELF_MADE_KEY, _pem_of(key))
-    _write(directory / SELF_MADE, _pem(certificate) + _pem(authority))
+    _write(directory / GENERATED_KEY, _key_to_pem(key))
+    _write(directory / GENERATED, _pem(certificate) + _pem(authority))
 
 
 def _authority(directory: Path) -> tuple[x509.Certificate, EllipticCurvePrivateKey]:
@@ -196,8 +196,8 @@ def _authority(directory: Path) -> tuple[x509.Certificate, EllipticCurvePrivateK
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCK_WRONG)
-        .not_valid_after(now + AUTHORITY_LIFE)
+        .not_valid_before(now - _CLOCK_SKEW)
+        .not_valid_after(now + AUTHORITY_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(
             x509.KeyUsage(
@@ -216,12 +216,12 @@ def _authority(directory: Path) -> tuple[x509.Certificate, EllipticCurvePrivateK
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    _write(directory / AUTHORITY_KEY, _pem_of(key))
+    _write(directory / AUTHORITY_KEY, _key_to_pem(key))
     _write(directory / AUTHORITY, _pem(certificate))
     return certificate, key
 
 
-def _general(name: str) -> x509.GeneralName:
+def _general_name(name: str) -> x509.GeneralName:
     from cryptography import x509
 
     try:
@@ -230,7 +230,7 @@ def _general(name: str) -> x509.GeneralName:
         return x509.DNSName(name.encode("idna").decode())
 
 
-def _names_of(certificate: x509.Certificate) -> tuple[str, ...]:
+def _subject_alt_names(certificate: x509.Certificate) -> tuple[str, ...]:
     from cryptography import x509
 
     try:
@@ -248,7 +248,7 @@ def _info(directory: Path, file: str, key_file: str) -> CertificateInfo:
         file=str(directory / file),
         key_file=str(directory / key_file),
         ends_ms=int(certificate.not_valid_after_utc.timestamp() * 1000),
-        names=_names_of(certificate),
+        names=_subject_alt_names(certificate),
         is_own=file == OWN,
         sha256=certificate.fingerprint(hashes.SHA256()).hex(":").upper(),
     )
@@ -266,7 +266,7 @@ def _pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(Encoding.PEM)
 
 
-def _pem_of(key: EllipticCurvePrivateKey) -> bytes:
+def _key_to_pem(key: EllipticCurvePrivateKey) -> bytes:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
@@ -286,9 +286,9 @@ def main() -> int:
             certificate, _, key = sys.stdin.buffer.read().partition(b"\0")
             install(Path(directory), certificate, key)
         elif action == "remove":
-            remove_own(Path(directory))
+            remove_custom_certificate(Path(directory))
         info = prepare(Path(directory), names)
-    except CertificateFault as certificate_error:
+    except CertificateError as certificate_error:
         sys.stderr.write(str(certificate_error))
         return 1
     except OSError as error:

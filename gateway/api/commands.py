@@ -15,11 +15,11 @@ from typing import Final, Protocol
 from urllib.parse import parse_qs, urlsplit
 
 from gateway.api.handlers import (
+    complete_future,
     not_allowed,
     not_served,
-    settle,
 )
-from gateway.api.request import Answer, Listener, Refused, Request
+from gateway.api.request import ApiError, Listener, Request, Response
 from gateway.api.route import ANYBODY, Fallback, Route
 from gateway.core.command import CommandResult, Outcome
 from gateway.pipeline.translate.command import PAYLOAD_BYTES_MAX, build_reply
@@ -44,11 +44,11 @@ class CommandSource(Protocol):
         """Return whether the configuration allows any program to send commands."""
         ...
 
-    def caller_of(self, token: bytes) -> str | None:
+    def caller_for_token(self, token: bytes) -> str | None:
         """Return the name of the program that has this token, or None."""
         ...
 
-    def forbid(self, target: str, peer: str, *, done: Callable[[], None]) -> None:
+    def audit_unauthorised(self, target: str, peer: str, *, done: Callable[[], None]) -> None:
         """Audit an attempt to write a tag without a valid token."""
         ...
 
@@ -63,7 +63,7 @@ class CommandSource(Protocol):
         """
         ...
 
-    def known(self, caller: str, identity: str) -> CommandResult | None:
+    def cached_result(self, caller: str, identity: str) -> CommandResult | None:
         """Return the result of one of this program's commands by its ID, or None if it is not cached."""
         ...
 
@@ -87,60 +87,62 @@ class CommandResource:
             route(method="GET", path="/commands", handle=self._show, summary="Get the result of a command."),
             route(method="GET", path="/commands/", handle=self._show, summary="Get the result of a command."),
             route(method="POST", path="/commands/{target*}", handle=self._execute, summary="Write a tag."),
-            Fallback(PATH, self._explain),
+            Fallback(PATH, self._fallback_error),
         )
 
-    def _explain(self, request: Request) -> Refused:
+    def _fallback_error(self, request: Request) -> ApiError:
         if request.listener is Listener.SOCKET:
             return not_served(request)
         usage = f"POST {PATH}/DEVICE/TAG writes a tag, GET {PATH}?id=ID returns a command's result"
         method = "POST" if request.path.removeprefix(PATH).removeprefix("/") else "GET"
-        return self._objection(request) or not_allowed(f"found {request.method}: {usage}", method)
+        return self._rejection(request) or not_allowed(f"found {request.method}: {usage}", method)
 
-    def _objection(self, request: Request) -> Refused | None:
+    def _rejection(self, request: Request) -> ApiError | None:
         if not self._source.has_callers():
             expected = "`http: commands` in the configuration lists the programs that may send them"
-            return Refused(404, f"commands over HTTP are not enabled: {expected}")
-        return _objection_to_page(request.headers)
+            return ApiError(404, f"commands over HTTP are not enabled: {expected}")
+        return _check_origin(request.headers)
 
-    def _show(self, request: Request) -> Answer:
-        if rejection := self._objection(request):
+    def _show(self, request: Request) -> Response:
+        if rejection := self._rejection(request):
             raise rejection
-        caller = self._source.caller_of(_token(request.headers))
+        caller = self._source.caller_for_token(_token(request.headers))
         if caller is None:
-            raise _unauthorized()
+            raise _unauthorized_error()
         fields = parse_qs(request.query, keep_blank_values=True)
         if list(fields) != ["id"] or len(fields["id"]) != 1:
-            raise Refused(400, f"expected the id of a command: {PATH}?id=ID")
-        result = self._source.known(caller, fields["id"][0])
+            raise ApiError(400, f"expected the id of a command: {PATH}?id=ID")
+        result = self._source.cached_result(caller, fields["id"][0])
         if result is None:
-            raise Refused(404, f"no stored command of {caller} has this id")
-        return Answer(200, build_reply(result, now_ns=self._source.wall_ns()))
+            raise ApiError(404, f"no stored command of {caller} has this id")
+        return Response(200, build_reply(result, now_ns=self._source.wall_ns()))
 
-    def _execute(self, request: Request) -> asyncio.Future[Answer]:
+    def _execute(self, request: Request) -> asyncio.Future[Response]:
         target = request.variables["target"]
         if not target:
-            raise self._explain(request)
-        if rejection := self._objection(request) or _objection_to_type(request.headers):
+            raise self._fallback_error(request)
+        if rejection := self._rejection(request) or _check_content_type(request.headers):
             raise rejection
-        future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
-        caller = self._source.caller_of(_token(request.headers))
+        future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
+        caller = self._source.caller_for_token(_token(request.headers))
         if caller is None:
-            self._source.forbid(target, request.caller.peer, done=lambda: settle(future, _unauthorized()))
+            self._source.audit_unauthorised(
+                target, request.caller.peer, done=lambda: complete_future(future, _unauthorized_error())
+            )
             return future
         if request.query:
-            raise Refused(400, "found query parameters, expected the command in the body")
+            raise ApiError(400, "found query parameters, expected the command in the body")
 
         def done(code: int | None, result: CommandResult) -> None:
             body = build_reply(result, now_ns=self._source.wall_ns())
-            settle(future, Answer(code or _CODES[result.outcome], body))
+            complete_future(future, Response(code or _CODES[result.outcome], body))
 
         self._source.execute(caller, target, request.body, done=done)
         return future
 
 
-def _unauthorized() -> Refused:
-    return Refused(
+def _unauthorized_error() -> ApiError:
+    return ApiError(
         401,
         "expected the header `Authorization: Bearer TOKEN`, with the token of a program listed in `http: "
         "commands`",
@@ -148,7 +150,7 @@ def _unauthorized() -> Refused:
     )
 
 
-def _objection_to_page(fields: Mapping[str, str]) -> Refused | None:
+def _check_origin(fields: Mapping[str, str]) -> ApiError | None:
     """Return an error for a cross-origin browser request, or None.
 
     Only same-origin pages may send commands.
@@ -162,15 +164,15 @@ def _objection_to_page(fields: Mapping[str, str]) -> Refused | None:
             )
         except ValueError:
             is_foreign = True
-    return Refused(403, "cross-origin web pages may not send commands") if is_foreign else None
+    return ApiError(403, "cross-origin web pages may not send commands") if is_foreign else None
 
 
-def _objection_to_type(fields: Mapping[str, str]) -> Refused | None:
+def _check_content_type(fields: Mapping[str, str]) -> ApiError | None:
     """Return an error unless the content type is JSON, which HTML forms cannot send."""
     content_type = fields.get("content-type", "")
     if content_type.partition(";")[0].strip().lower() == _JSON:
         return None
-    return Refused(
+    return ApiError(
         415,
         f"found Content-Type {content_type!r}, expected {_JSON}"
         if content_type

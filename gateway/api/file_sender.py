@@ -9,10 +9,10 @@ from typing import Final, Protocol
 from gateway.aio.threads import Worker
 from gateway.api.request import FileBody
 
-PIECE_BYTES: Final = 1 << 18
+CHUNK_BYTES: Final = 1 << 18
 
 
-class Ended(Protocol):
+class EndCallback(Protocol):
     """Callback that is called once when the transfer ends."""
 
     def __call__(self, *, is_whole: bool) -> None:
@@ -21,55 +21,57 @@ class Ended(Protocol):
 
 
 class FileSender:
-    """Sends a file in chunks. Call `go_on` whenever the peer can accept more data."""
+    """Sends a file in chunks. Call `resume` whenever the peer can accept more data."""
 
     def __init__(
-        self, file: FileBody, worker: Worker, *, piece: Callable[[bytes], bool], ended: Ended
+        self, file: FileBody, worker: Worker, *, piece: Callable[[bytes], bool], ended: EndCallback
     ) -> None:
         """`piece(data)` sends a chunk and returns whether the next one may follow immediately."""
         self._file: Final = file
         self._worker: Final = worker
-        self._piece: Final = piece
-        self._ended: Final = ended
+        self._send_chunk: Final = piece
+        self._on_end: Final = ended
         self._offset = 0
         self._is_reading = False
-        self._is_over = False
+        self._is_finished = False
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Read and send the next chunk, unless a read is already in progress."""
-        if self._is_reading or self._is_over:
+        if self._is_reading or self._is_finished:
             return
         if self._offset == self._file.size:
             self._close(is_whole=True)
             return
         self._is_reading = True
-        count = min(PIECE_BYTES, self._file.size - self._offset)
+        count = min(CHUNK_BYTES, self._file.size - self._offset)
         self._worker.submit(
-            lambda: os.pread(self._file.descriptor, count, self._offset), done=self._read, failed=self._failed
+            lambda: os.pread(self._file.descriptor, count, self._offset),
+            done=self._on_read,
+            failed=self._on_read_error,
         )
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """Abort the transfer because the peer has disconnected."""
-        self._is_over = True
+        self._is_finished = True
         if not self._is_reading:
             self._file.close()
 
-    def _read(self, data: bytes) -> None:
+    def _on_read(self, data: bytes) -> None:
         self._is_reading = False
-        if self._is_over:
+        if self._is_finished:
             self._file.close()
         elif not data:
             self._close(is_whole=False)
         else:
             self._offset += len(data)
-            if self._piece(data):
-                self.go_on()
+            if self._send_chunk(data):
+                self.resume()
 
-    def _failed(self, _error: BaseException) -> None:
-        self._read(b"")
+    def _on_read_error(self, _error: BaseException) -> None:
+        self._on_read(b"")
 
     def _close(self, *, is_whole: bool) -> None:
-        if not self._is_over:
-            self._is_over = True
+        if not self._is_finished:
+            self._is_finished = True
             self._file.close()
-            self._ended(is_whole=is_whole)
+            self._on_end(is_whole=is_whole)

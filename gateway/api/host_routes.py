@@ -6,11 +6,11 @@ from gateway.aio.threads import Worker
 from gateway.api.commands import CommandResource
 from gateway.api.http_commands import HttpCommands
 from gateway.api.http_frames import frame_routes
-from gateway.api.lines import line_routes
+from gateway.api.lines import network_link_routes
 from gateway.api.monitoring import StatusResource, history_routes
 from gateway.api.operators import intervention_routes
 from gateway.api.ports import Configuration, Ports
-from gateway.api.refused import refused_routes
+from gateway.api.rejected import rejected_message_routes
 from gateway.api.reload import reload_routes
 from gateway.api.route import Fallback, Route
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
@@ -29,7 +29,7 @@ def host_routes(ports: Ports, worker: Worker) -> tuple[Route | Fallback, ...]:
         *frame_routes(status),
         *intervention_routes(ports.host(ManualOverrides)),
         *CommandResource(commands).routes(),
-        *line_routes(ports),
-        *refused_routes(ports),
+        *network_link_routes(ports),
+        *rejected_message_routes(ports),
         *reload_routes(ports.host(Configuration), worker),
     )

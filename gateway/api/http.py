@@ -47,13 +47,13 @@ class HttpServer:
         self._control: asyncio.Server | None = None
         self._server: asyncio.Server | None = None
         self._connections: Final[set[HttpConnection]] = set()
-        self._table: Final = _table_of(self._connections)
+        self._table: Final = _build_connection_table(self._connections)
         # Counted separately, so that network clients cannot use up the control socket's connection slots.
         self._control_connections: Final[set[HttpConnection]] = set()
-        self._control_table: Final = _table_of(self._control_connections)
+        self._control_table: Final = _build_connection_table(self._control_connections)
 
     @property
-    def refused_total(self) -> int:
+    def rejected_total(self) -> int:
         """The number of connections that got 503 because all others were busy."""
         return self._table.refused + self._control_table.refused
 
@@ -66,7 +66,7 @@ class HttpServer:
     def levels(self) -> tuple[Level, ...]:
         """Return the usage and limits of the connections and the worker queue."""
         return (
-            CONNECTIONS.at(min(len(self._table), CONNECTIONS_MAX), CONNECTIONS_MAX, self.refused_total),
+            CONNECTIONS.at(min(len(self._table), CONNECTIONS_MAX), CONNECTIONS_MAX, self.rejected_total),
             self._worker.level(CONNECTIONS_MAX),
         )
 
@@ -130,7 +130,7 @@ class HttpServer:
         )
 
 
-def _table_of(connections: set[HttpConnection]) -> ConnectionTable[HttpConnection]:
+def _build_connection_table(connections: set[HttpConnection]) -> ConnectionTable[HttpConnection]:
     def refresh() -> None:
         for connection in connections:
             connection.report_phase()

@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from gateway.aio.eager import begun
+from gateway.aio.eager import start_eagerly
 from gateway.core.clock import Clock
 from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.translate.command import ParsedCommand, Refusal
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
 
 # time to wait for a command's result; after it, the response reports the progress so far
-WAIT_S: Final = 30.0
+RESULT_TIMEOUT_S: Final = 30.0
 # Limit (Commands): HTTP requests that wait for the result of their command.
 # Beyond: The response is sent as soon as the command is accepted.
 # further requests get a response as soon as they are accepted, to keep connections available
@@ -23,7 +23,7 @@ UNFINISHED: Final = 202  # HTTP status for a command that is still in progress
 MINUTE_NS: Final = 60_000_000_000
 # Limit (Commands): Audit entries in a minute for HTTP commands without a valid token.
 # Beyond: Further attempts are only counted.
-FORBIDDEN_WRITTEN_MAX: Final = 30  # audit records per minute, to limit disk writes; the rest are only counted
+FORBIDDEN_AUDITED_MAX: Final = 30  # audit records per minute, to limit disk writes; the rest are only counted
 # maximum length of the target that is audited for a request without a valid token
 TARGET_CHARACTERS_MAX: Final = 256
 # the sender waits for the response, so the command is as old as its request
@@ -53,28 +53,30 @@ class HttpCommands:
         """Return whether the configuration allows any program to send commands."""
         return bool(self._commands.callers)
 
-    def caller_of(self, token: bytes) -> str | None:
+    def caller_for_token(self, token: bytes) -> str | None:
         """Return the name of the program that has this token, or None."""
         return self._commands.callers.with_token(token)
 
-    def known(self, caller: str, identity: str) -> CommandResult | None:
+    def cached_result(self, caller: str, identity: str) -> CommandResult | None:
         """Return the cached result of one of this program's commands, or None."""
-        return self._commands.known(identity, issuer=_issuer(caller))
+        return self._commands.result_of(identity, issuer=_issuer(caller))
 
-    def forbid(self, target: str, peer: str, *, done: Callable[[], None]) -> None:
+    def audit_unauthorised(self, target: str, peer: str, *, done: Callable[[], None]) -> None:
         """Audit an attempt without a valid token, subject to a rate limit, then call `done`."""
 
         now_ns = self._monotonic_ns()
         if now_ns - self._forbidden_since_ns > MINUTE_NS:
             self._forbidden_since_ns, self._forbidden = now_ns, 0
         self._forbidden += 1
-        if self._forbidden > FORBIDDEN_WRITTEN_MAX:
+        if self._forbidden > FORBIDDEN_AUDITED_MAX:
             self._commands.flooded()
             done()
             return
 
         async def audit() -> None:
-            rejection = Refusal(reason=f"no valid token, from {peer}", target=target[:TARGET_CHARACTERS_MAX])
+            rejection = RejectedCommand(
+                reason=f"no valid token, from {peer}", target=target[:TARGET_CHARACTERS_MAX]
+            )
             try:
                 await self._commands.refuse(rejection, issuer="http")
             finally:
@@ -86,63 +88,67 @@ class HttpCommands:
         self, caller: str, target: str, payload: bytes, *, done: Callable[[int | None, CommandResult], None]
     ) -> None:
         """Parse and execute a command, then call `done` once. See `CommandSource.execute`."""
-        command, code = self._commands.callers.understood(caller, target, payload)
+        command, code = self._commands.callers.parse_request(caller, target, payload)
 
         def respond(late_code: int | None, result: CommandResult) -> None:
             self._waiting -= 1
             done(late_code or code, result)
 
-        response = _Answer(respond, patience_s=WAIT_S if self._waiting < WAITING_MAX else 0.0)
+        response = _PendingResponse(
+            respond, patience_s=RESULT_TIMEOUT_S if self._waiting < WAITING_MAX else 0.0
+        )
         self._waiting += 1
-        self._launch("command", begun(self._execute(command, _issuer(caller), response)))
+        self._launch("command", start_eagerly(self._execute(command, _issuer(caller), response)))
 
-    async def _execute(self, command: ParsedCommand | Refusal, issuer: str, response: _Answer) -> None:
+    async def _execute(
+        self, command: ParsedCommand | RejectedCommand, issuer: str, response: _PendingResponse
+    ) -> None:
         try:
             result = await self._commands.execute(
                 command,
                 issuer=issuer,
                 arrival=_LIVE,
                 policy=_LIVE_POLICY
-                if isinstance(command, Refusal) or command.issued_ns is None
+                if isinstance(command, RejectedCommand) or command.issued_ns is None
                 else Policy(),
                 on_progress=response.progress,
             )
         except BaseException:
             reason = "was interrupted and may have been executed; see the gateway log for details"
-            response.give(CommandResult(id=command.id or "", outcome=Outcome.UNKNOWN, reason=reason))
+            response.send(CommandResult(id=command.id or "", outcome=Outcome.UNKNOWN, reason=reason))
             raise
-        response.give(result)
+        response.send(result)
 
 
-class _Answer:
+class _PendingResponse:
     """The pending response to one request: the command's result, or its progress when the timeout expires."""
 
     def __init__(self, give: Callable[[int | None, CommandResult], None], *, patience_s: float) -> None:
-        self._give: Callable[[int | None, CommandResult], None] | None = give
+        self._callback: Callable[[int | None, CommandResult], None] | None = give
         self._newest: CommandResult | None = None
-        self._is_late = patience_s <= 0
+        self._is_timed_out = patience_s <= 0
         loop = asyncio.get_running_loop()
-        self._timer: Final = None if self._is_late else loop.call_later(patience_s, self._end_patience)
+        self._timer: Final = None if self._is_timed_out else loop.call_later(patience_s, self._on_timeout)
 
     def progress(self, result: CommandResult) -> None:
         """Record that the command was accepted, or was sent and awaits verification."""
         self._newest = result
-        if self._is_late:
-            self._end_patience()
+        if self._is_timed_out:
+            self._on_timeout()
 
-    def give(self, result: CommandResult, code: int | None = None) -> None:
+    def send(self, result: CommandResult, code: int | None = None) -> None:
         """Send the response, unless it has already been sent."""
-        give, self._give = self._give, None
+        give, self._callback = self._callback, None
         if self._timer is not None:
             self._timer.cancel()
         if give is not None:
             give(code, result)
 
-    def _end_patience(self) -> None:
-        self._is_late = True
+    def _on_timeout(self) -> None:
+        self._is_timed_out = True
         # otherwise the command is not on disk yet, and there is nothing to report
         if self._newest is not None:
-            self.give(self._newest, UNFINISHED)
+            self.send(self._newest, UNFINISHED)
 
 
 def _issuer(caller: str) -> str:

@@ -12,13 +12,13 @@ import time
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.aio.control_socket import user_behind
-from gateway.aio.http.server_session import BadRequest, Event, RequestHead, ServerSession
+from gateway.aio.control_socket import peer_user_name
+from gateway.aio.http.server_session import BadRequestError, Event, RequestHead, ServerSession
 from gateway.aio.pacing import SLICE_NS
 from gateway.aio.threads import Worker
 from gateway.api.file_sender import FileSender
 from gateway.api.hosts import is_local_name, is_loopback
-from gateway.api.request import Answer, Caller, Listener, Refused, Request
+from gateway.api.request import ApiError, Caller, Listener, Request, Response
 from gateway.api.request_body import RequestBody
 from gateway.api.route import Upload
 from gateway.api.v1_router import Pending, V1Router
@@ -70,12 +70,14 @@ class HttpConnection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._is_in_header = False
         self._is_paused = False
-        self._heard_ns = time.monotonic_ns()  # time of the accept or of the last response
+        self._last_activity_ns = time.monotonic_ns()  # time of the accept or of the last response
         self._eof_ns: int | None = None  # when the client closed its sending side
         self._body = RequestBody()  # on the control socket, the body holds additional form-encoded parameters
         self._pending: Pending | None = None
         self._upload: Upload | None = None  # the upload whose body is being received
-        self._is_held = False  # reading is paused for an upload, or until the next event loop iteration
+        self._is_reading_suspended = (
+            False  # reading is paused for an upload, or until the next event loop iteration
+        )
         self._sender: FileSender | None = None
         self._client: tuple[Listener, Caller] | None = None  # set on the first request
 
@@ -86,13 +88,13 @@ class HttpConnection(asyncio.Protocol):
         assert self._transport is not None
         self._transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
         self._connections.add(self)
-        self._arm(IDLE_TIMEOUT_S)
+        self._start_timer(IDLE_TIMEOUT_S)
         decision = self._table.admit(self, self._peer(), time.monotonic_ns())
         if decision.evicted is not None:
             decision.evicted.close()
         if decision.refusal:
             self._connections.discard(self)  # it is closing and must not occupy a slot
-            self._give_up(
+            self._fail(
                 _error(
                     503, f"too many connections (limit {CONNECTIONS_MAX}), retry later", ("Retry-After", "1")
                 )
@@ -108,9 +110,9 @@ class HttpConnection(asyncio.Protocol):
             return
         if not self._is_in_header and self._http.is_between_requests:
             self._is_in_header = True
-            self._arm(HEADER_TIMEOUT_S)
+            self._start_timer(HEADER_TIMEOUT_S)
         self._http.receive(data)
-        self._work()
+        self._process_events()
 
     def eof_received(self) -> bool:
         pending = self._pending
@@ -119,8 +121,10 @@ class HttpConnection(asyncio.Protocol):
         if self._eof_ns is None:
             self._eof_ns = time.monotonic_ns()
         self._http.receive(b"")
-        self._work()
-        return self._pending is not None or self._is_held  # stay half open until the response is sent
+        self._process_events()
+        return (
+            self._pending is not None or self._is_reading_suspended
+        )  # stay half open until the response is sent
 
     def pause_writing(self) -> None:
         self._is_paused = True
@@ -131,17 +135,17 @@ class HttpConnection(asyncio.Protocol):
         self._is_paused = False
         if self._transport is not None:
             self._transport.resume_reading()
-            self._arm(IDLE_TIMEOUT_S)
+            self._start_timer(IDLE_TIMEOUT_S)
             if self._sender is not None:
-                self._sender.go_on()
-            self._work()
+                self._sender.resume()
+            self._process_events()
 
     def connection_lost(self, _exc: Exception | None) -> None:
         self._transport = None
         self._connections.discard(self)
         self._table.remove(self)
         if self._sender is not None:
-            self._sender.end()
+            self._sender.abort()
         if self._upload is not None:
             self._upload.abort()
         self._cancel_pending()
@@ -156,7 +160,7 @@ class HttpConnection(asyncio.Protocol):
     def report_phase(self) -> None:
         """Update the table before it chooses a connection to evict."""
         can_evict = self.is_idle or self._is_abandoned()
-        self._table.update(self, Phase.IDLE if can_evict else Phase.ANSWERING, self._heard_ns)
+        self._table.update(self, Phase.IDLE if can_evict else Phase.ANSWERING, self._last_activity_ns)
 
     # Internals
 
@@ -164,14 +168,14 @@ class HttpConnection(asyncio.Protocol):
         """Return whether a half-closed connection has waited for its route longer than the grace period."""
         if self._eof_ns is None or self._pending is None or self._sender is not None:
             return False
-        return time.monotonic_ns() - max(self._eof_ns, self._heard_ns) > HALF_CLOSED_GRACE_S * 1e9
+        return time.monotonic_ns() - max(self._eof_ns, self._last_activity_ns) > HALF_CLOSED_GRACE_S * 1e9
 
     def _cancel_pending(self) -> None:
         """Cancel the pending request, unless this is an eviction: a half-closed client may still be waiting
         for its write or command.
         """
         if self._pending is not None and not self._is_abandoned():
-            self._pending.give_up()
+            self._pending.cancel()
 
     def close(self) -> None:
         """Close the connection after flushing written data. A pending response is cancelled."""
@@ -184,32 +188,34 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _go_on(self) -> None:
-        self._is_held = False
+    def _resume(self) -> None:
+        self._is_reading_suspended = False
         if self._transport is not None:
             if not self._is_paused:
                 self._transport.resume_reading()
-            self._work()
+            self._process_events()
 
-    def _work(self) -> None:
+    def _process_events(self) -> None:
         due_ns = time.monotonic_ns() + SLICE_NS
-        while self._transport is not None and not (self._is_paused or self._is_held or self._pending):
+        while self._transport is not None and not (
+            self._is_paused or self._is_reading_suspended or self._pending
+        ):
             if time.monotonic_ns() > due_ns:  # one read can hold thousands of requests or chunks
-                self._is_held = True
+                self._is_reading_suspended = True
                 self._transport.pause_reading()
-                asyncio.get_running_loop().call_soon(self._go_on)
+                asyncio.get_running_loop().call_soon(self._resume)
                 return
             try:
                 event = self._http.next_event()
-            except BadRequest as error:
-                self._give_up(_error(error.status, str(error)))
+            except BadRequestError as error:
+                self._fail(_error(error.status, str(error)))
                 return
             if event is None:
                 return
             if event is Event.HEAD:
                 request = self._http.request
                 if _header_size(request) > HEADER_BYTES_MAX:  # the session limits only an incomplete head
-                    self._give_up(_error(431, f"the header exceeds {HEADER_BYTES_MAX} bytes"))
+                    self._fail(_error(431, f"the header exceeds {HEADER_BYTES_MAX} bytes"))
                     return
                 if (evicted := self._table.validate(self, time.monotonic_ns())) is not None:
                     evicted.close()
@@ -217,9 +223,9 @@ class HttpConnection(asyncio.Protocol):
                     return
             elif event is Event.BODY:
                 if self._upload is not None:
-                    self._take_piece(self._upload, self._http.take_body())
+                    self._on_upload_chunk(self._upload, self._http.take_body())
                 elif not self._body.add(self._http.take_body()):
-                    self._give_up(_error(413, self._body.fault))
+                    self._fail(_error(413, self._body.error))
                     return
             elif event is Event.END:
                 if self._upload is not None:
@@ -231,11 +237,11 @@ class HttpConnection(asyncio.Protocol):
                 self.close()
                 return
 
-    def _take_piece(self, upload: Upload, data: bytes) -> None:
+    def _on_upload_chunk(self, upload: Upload, data: bytes) -> None:
         self._is_in_header = False
-        self._arm(IDLE_TIMEOUT_S)
-        self._is_held = not upload.add(data, self._go_on)
-        if self._is_held and self._transport is not None:
+        self._start_timer(IDLE_TIMEOUT_S)
+        self._is_reading_suspended = not upload.add(data, self._resume)
+        if self._is_reading_suspended and self._transport is not None:
             self._transport.pause_reading()
 
     def _expect_body(self, head: RequestHead) -> bool:
@@ -244,14 +250,14 @@ class HttpConnection(asyncio.Protocol):
         if head.method != "GET" or not _BODY_FIELDS.isdisjoint(head.headers):
             with contextlib.suppress(ValueError):  # `_reply` reports a bad target
                 request = self._request(head)
-                limit, is_upload = self._router.expects(request)
+                limit, is_upload = self._router.body_policy(request)
         if is_upload:
-            upload = self._router.begin_upload(request)
-            if isinstance(upload, Answer):
-                self._give_up(upload)
+            upload = self._router.start_upload(request)
+            if isinstance(upload, Response):
+                self._fail(upload)
                 return False
             self._upload = upload
-        self._body.begin(FORM_BYTES_MAX if self._is_control else limit)
+        self._body.reset(FORM_BYTES_MAX if self._is_control else limit)
         if self._body.limit and self._http.expects_continue and self._transport:
             self._transport.write(self._http.send_continue())
         return True
@@ -277,20 +283,20 @@ class HttpConnection(asyncio.Protocol):
     def _identify(self) -> tuple[Listener, Caller]:
         assert self._transport is not None
         if self._is_control:
-            return Listener.SOCKET, Caller(name=user_behind(self._transport), role=Role.ADMINISTRATOR)
+            return Listener.SOCKET, Caller(name=peer_user_name(self._transport), role=Role.ADMINISTRATOR)
         peer = self._peer()
         return Listener.LOOPBACK if is_loopback(peer) else Listener.NETWORK, Caller(peer=peer)
 
     def _reply(self) -> None:
-        response = self._response(self._http.request, self._body.take())
+        response = self._response(self._http.request, self._body.pop_body())
         if isinstance(response, Pending):
             self._wait(response)
         else:
             self._finish(response)
 
-    def _response(self, head: RequestHead, body: bytes) -> Answer | Pending:
-        if self._body.fault:
-            return _error(413, self._body.fault)
+    def _response(self, head: RequestHead, body: bytes) -> Response | Pending:
+        if self._body.error:
+            return _error(413, self._body.error)
         host = head.headers.get("host", "")
         if self._is_loopback and host and not is_local_name(host):
             # Prevent DNS rebinding: a web page whose name resolves to 127.0.0.1 must not read plant data
@@ -300,7 +306,7 @@ class HttpConnection(asyncio.Protocol):
             request = self._request(head, body)
         except ValueError:
             return _error(400, "the request target is not a path")
-        return self._router.answer(request)
+        return self._router.respond(request)
 
     def _wait(self, pending: Pending) -> None:
         """Suspend request processing until the response is ready.
@@ -311,36 +317,36 @@ class HttpConnection(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
 
-        def send(response: Answer) -> None:
+        def send(response: Response) -> None:
             self._pending = None
             if self._transport is not None:
                 self._finish(response)
-                self._work()
+                self._process_events()
 
         pending.then(send)
 
-    def _finish(self, response: Answer) -> None:
+    def _finish(self, response: Response) -> None:
         self._send(response)
         if self._sender is None:
-            self._end_answer()
+            self._end_response()
         else:
             self._pending = Pending(is_brief=True)  # until the file has been sent
-            self._sender.go_on()
+            self._sender.resume()
 
-    def _end_answer(self) -> None:
+    def _end_response(self) -> None:
         if self._http.is_over:
             self.close()
             return
-        self._heard_ns = time.monotonic_ns()
+        self._last_activity_ns = time.monotonic_ns()
         # Any buffered data is the start of the next request, whose header timeout starts now.
         self._is_in_header = self._http.buffered_bytes > 0
-        self._arm(HEADER_TIMEOUT_S if self._is_in_header else IDLE_TIMEOUT_S)
+        self._start_timer(HEADER_TIMEOUT_S if self._is_in_header else IDLE_TIMEOUT_S)
 
     def _peer(self) -> str:
         peer = self._transport.get_extra_info("peername") if self._transport is not None else None
         return str(peer[0]) if peer else ""  # a Unix socket has no peer address
 
-    def _send(self, response: Answer, *, is_last: bool = False) -> None:
+    def _send(self, response: Response, *, is_last: bool = False) -> None:
         headers = [
             ("Content-Type", response.content_type),
             ("Content-Length", str(len(response.body) if response.file is None else response.file.size)),
@@ -350,7 +356,7 @@ class HttpConnection(asyncio.Protocol):
         if response.file is not None and self._http.has_response_body:
             data = self._http.start_response(response.code, headers, close=is_last)
             self._sender = FileSender(
-                response.file, self._worker, piece=self._send_piece, ended=self._sent_file
+                response.file, self._worker, piece=self._send_chunk, ended=self._on_file_sent
             )
         else:
             if response.file is not None:
@@ -359,14 +365,14 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.write(data)
 
-    def _send_piece(self, data: bytes) -> bool:
+    def _send_chunk(self, data: bytes) -> bool:
         """Send a chunk of a file, and return whether the next one may follow immediately."""
         if self._transport is not None:
-            self._arm(IDLE_TIMEOUT_S)
+            self._start_timer(IDLE_TIMEOUT_S)
             self._transport.write(self._http.send_body(data))
         return self._transport is not None and not self._is_paused
 
-    def _sent_file(self, *, is_whole: bool) -> None:
+    def _on_file_sent(self, *, is_whole: bool) -> None:
         self._sender = self._pending = None
         if self._transport is None:
             return
@@ -374,10 +380,10 @@ class HttpConnection(asyncio.Protocol):
             self.abort()
             return
         self._transport.write(self._http.end_response())
-        self._end_answer()
-        self._work()
+        self._end_response()
+        self._process_events()
 
-    def _give_up(self, response: Answer) -> None:
+    def _fail(self, response: Response) -> None:
         """Send an error response and close the connection, because any further data on it
         cannot be trusted.
         """
@@ -385,7 +391,7 @@ class HttpConnection(asyncio.Protocol):
             self._send(response, is_last=True)
         self.close()
 
-    def _arm(self, timeout_s: float) -> None:
+    def _start_timer(self, timeout_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(timeout_s, self._on_timeout)
@@ -394,9 +400,7 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is None:
             return
         if self._is_in_header and not self._is_paused:
-            self._give_up(
-                _error(408, f"the request was not received completely within {HEADER_TIMEOUT_S:g} s")
-            )
+            self._fail(_error(408, f"the request was not received completely within {HEADER_TIMEOUT_S:g} s"))
         else:
             self._transport.abort()
 
@@ -406,5 +410,5 @@ def _header_size(request: RequestHead) -> int:
     return len(request.method) + len(request.target) + fields
 
 
-def _error(status: int, reason: str, *headers: tuple[str, str]) -> Answer:
-    return Refused(status, reason, headers=headers).v1_answer()
+def _error(status: int, reason: str, *headers: tuple[str, str]) -> Response:
+    return ApiError(status, reason, headers=headers).to_v1_response()

@@ -14,8 +14,8 @@ from urllib.parse import parse_qs
 import msgspec
 
 from gateway.api.handlers import bad_request, not_allowed, not_served
-from gateway.api.query import duration_of
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.query import parse_duration_parameter
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.core.frames import WATCH_MAX_NS
 from gateway.core.role import Role
@@ -40,19 +40,19 @@ class WatchQuery(msgspec.Struct, frozen=True, kw_only=True):
 def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
     """Return the routes that record and read a link's frames."""
 
-    def read(request: Request) -> Answer:
+    def read(request: Request) -> Response:
         link, since = request.variables["link"], _parameter(request, "since", "0")
         if not since.isascii() or not since.isdigit() or len(since) > 19:
-            raise Refused(400, f"since: found {since!r}, expected a frame number (an integer)")
-        return _answer(link, source.frames(link, int(since)))
+            raise ApiError(400, f"since: found {since!r}, expected a frame number (an integer)")
+        return _frames_response(link, source.frames(link, int(since)))
 
-    def record(request: Request) -> Answer:
+    def record(request: Request) -> Response:
         link, duration = request.variables["link"], _parameter(request, "for", WatchQuery().duration)
         with bad_request():
-            for_ns = 0 if duration in {"0", "0s"} else duration_of("for", duration)
+            for_ns = 0 if duration in {"0", "0s"} else parse_duration_parameter("for", duration)
         if for_ns > WATCH_MAX_NS:
-            raise Refused(400, f"for: found {duration}, expected at most {WATCH_MAX_NS // 60_000_000_000}m")
-        return _answer(link, source.watch_frames(link, for_ns))
+            raise ApiError(400, f"for: found {duration}, expected at most {WATCH_MAX_NS // 60_000_000_000}m")
+        return _frames_response(link, source.watch_frames(link, for_ns))
 
     return (
         Route(
@@ -75,27 +75,27 @@ def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
             query=WatchQuery,
             gives=Frames,
         ),
-        Fallback("/v1/links", _explain),
+        Fallback("/v1/links", _fallback_error),
     )
 
 
-def _explain(request: Request) -> Refused:
+def _fallback_error(request: Request) -> ApiError:
     if not _PATH.fullmatch(request.path):
         return not_served(request)
     if request.method not in {"GET", "HEAD", "PUT"}:
         return not_allowed(f"{request.method} is not allowed here, expected GET or PUT", "GET, HEAD, PUT")
-    return Refused(403, "the frames of a link are only available locally, at 127.0.0.1")
+    return ApiError(403, "the frames of a link are only available locally, at 127.0.0.1")
 
 
 def _parameter(request: Request, name: str, default: str) -> str:
     """Return the value of the route's only query parameter, and reject any other."""
     fields = parse_qs(request.form(), keep_blank_values=True)
     if unknown := sorted(set(fields) - {name}):
-        raise Refused(400, f"unknown parameter {unknown[0]!r}, expected {name}")
+        raise ApiError(400, f"unknown parameter {unknown[0]!r}, expected {name}")
     return fields.get(name, [default])[-1]
 
 
-def _answer(link: str, frames: Frames | None) -> Answer:
+def _frames_response(link: str, frames: Frames | None) -> Response:
     if frames is None:
-        raise Refused(404, f"no link {link!r} with frames; /v1/status lists all links")
-    return answer(frames)
+        raise ApiError(404, f"no link {link!r} with frames; /v1/status lists all links")
+    return json_response(frames)

@@ -76,8 +76,8 @@ class HttpService(Service[HostPort]):
         """Return warnings about feature routes that are not served."""
         return (
             HEALTHY
-            if self._table is None or not self._table.faults
-            else ServiceHealth(warnings=tuple(self._table.faults))
+            if self._table is None or not self._table.errors
+            else ServiceHealth(warnings=tuple(self._table.errors))
         )
 
     def components(self) -> Iterator[Component]:

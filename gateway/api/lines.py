@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Protocol
 
 from gateway.api.handlers import not_allowed, not_served
-from gateway.api.refused import PATH as REFUSED_PATH
-from gateway.api.refused import explain_refused
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.rejected import PATH as REFUSED_PATH
+from gateway.api.rejected import unmatched_route_error
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.core.role import Role
-from gateway.pipeline.views.lines import LineList
+from gateway.pipeline.views.network_links import LineList
 
 if TYPE_CHECKING:  # the command line imports this module
     from gateway.api.ports import Ports
@@ -26,23 +26,23 @@ class LineSource(Protocol):
         ...
 
 
-def line_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+def network_link_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     """Return the route, and the fallback for everything below `PATH`."""
 
-    def show(request: Request) -> Answer:
+    def show(request: Request) -> Response:
         uplinks = ports.service(LineSource)
         if uplinks is None or request.query:
             raise explain(request)
-        return answer(uplinks.line_list())
+        return json_response(uplinks.line_list())
 
-    def explain(request: Request) -> Refused:
+    def explain(request: Request) -> ApiError:
         if ports.service(LineSource) is None:
             return not_served(request)
         if request.path.startswith(REFUSED_PATH):
-            return explain_refused(request)
+            return unmatched_route_error(request)
         if request.method not in {"GET", "HEAD"}:
             return not_allowed("found another method, expected GET", "GET")
-        return Refused(404, f"found {request.path}, expected {PATH} without parameters")
+        return ApiError(404, f"found {request.path}, expected {PATH} without parameters")
 
     return (
         Route(

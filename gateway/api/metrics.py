@@ -50,7 +50,7 @@ class _Collector(Collector):
         self._source = source
 
     def collect(self) -> Iterator[Metric]:
-        for family in (*families_of(self._source.status()), *self._source.families()):
+        for family in (*metric_families(self._source.status()), *self._source.families()):
             yield _metric(family)
 
 
@@ -63,7 +63,7 @@ def _metric(family: Family) -> Metric:
     return metric
 
 
-def families_of(status: Status) -> Iterator[Family]:
+def metric_families(status: Status) -> Iterator[Family]:
     """Yield every metric family that is derived from the status alone."""
     yield _info(status)
     yield _gauge("gateway_uptime_seconds", "Time since the gateway started", status.uptime_s)
@@ -329,8 +329,8 @@ def _journal_families(status: Status) -> Iterator[Family]:
         "Last sequence number of this run that is on disk",
         journal.committed_seq,
     )
-    yield _count("gateway_journal_commits_total", "Commits to disk", journal.commits_total)
-    yield _count(
+    yield _counter("gateway_journal_commits_total", "Commits to disk", journal.commits_total)
+    yield _counter(
         "gateway_journal_commit_seconds_total", "Time spent in commits", journal.commit_seconds_total
     )
     yield _gauge(
@@ -338,12 +338,12 @@ def _journal_families(status: Status) -> Iterator[Family]:
         "99th percentile of the duration of recent commits",
         journal.commit_p99_s,
     )
-    yield _count(
+    yield _counter(
         "gateway_journal_damaged_records_total",
         "Damaged records that were quarantined",
         journal.damaged_total,
     )
-    yield _count(
+    yield _counter(
         "gateway_journal_missing_records_total",
         "Records that were missing at the last start",
         journal.missing_records_total,
@@ -367,12 +367,12 @@ def _history_families(history: HistoryStatus) -> Iterator[Family]:
             "Timestamp of the oldest history record",
             datetime.datetime.fromisoformat(history.oldest).timestamp(),
         )
-    yield _count(
+    yield _counter(
         "gateway_history_deleted_bytes_total",
         "History deleted because of keep or max",
         history.deleted_bytes_total,
     )
-    yield _count(
+    yield _counter(
         "gateway_history_gave_way_bytes_total",
         "History deleted early because the disk was full",
         history.gave_way_bytes_total,
@@ -398,7 +398,7 @@ def _gauge(name: str, text: str, value: float) -> Family:
     return Family(name=name, help=text, kind="gauge", samples=(Sample(value),))
 
 
-def _count(name: str, text: str, value: float) -> Family:
+def _counter(name: str, text: str, value: float) -> Family:
     return Family(name=name, help=text, kind="counter", samples=(Sample(value),))
 
 

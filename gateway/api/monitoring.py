@@ -11,12 +11,18 @@ from urllib.parse import parse_qs
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.handlers import settle
-from gateway.api.questions import HistoryRowsQuery
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.handlers import complete_future
+from gateway.api.query_types import HistoryRowsQuery
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.core.role import Role
-from gateway.pipeline.views.history import HistoryAnswer, HistorySource, QuestionError, answer_of, question_of
+from gateway.pipeline.views.history import (
+    HistoryAnswer,
+    HistoryQueryError,
+    HistorySource,
+    build_response,
+    parse_query,
+)
 from gateway.pipeline.views.source import Status, StatusSource
 
 if TYPE_CHECKING:
@@ -81,53 +87,53 @@ class StatusResource:
             ),
         )
 
-    def _health(self, _request: Request) -> Answer:
+    def _health(self, _request: Request) -> Response:
         health = self._source.health()
-        return answer(health, 200 if health.ok else 503)
+        return json_response(health, 200 if health.ok else 503)
 
-    def _liveness(self, _request: Request) -> Answer:
+    def _liveness(self, _request: Request) -> Response:
         liveness = self._source.liveness()
-        return answer(liveness, 200 if liveness.ok else 503)
+        return json_response(liveness, 200 if liveness.ok else 503)
 
-    def _status(self, _request: Request) -> Answer:
-        return answer(self._source.status())
+    def _status(self, _request: Request) -> Response:
+        return json_response(self._source.status())
 
-    def _metrics(self, request: Request) -> Answer | Awaitable[Answer]:
+    def _metrics(self, request: Request) -> Response | Awaitable[Response]:
         if self._exposition is None:
             return self._first_metrics(request)
-        return Answer(200, *self._exposition.write(request.headers.get("accept", "")))
+        return Response(200, *self._exposition.write(request.headers.get("accept", "")))
 
-    async def _first_metrics(self, request: Request) -> Answer:
+    async def _first_metrics(self, request: Request) -> Response:
         exposition_type = await self._worker.run(_import_exposition)
         self._exposition = self._exposition or exposition_type(self._source)
-        return Answer(200, *self._exposition.write(request.headers.get("accept", "")))
+        return Response(200, *self._exposition.write(request.headers.get("accept", "")))
 
-    def _points(self, request: Request) -> asyncio.Future[Answer]:
+    def _points(self, request: Request) -> asyncio.Future[Response]:
         fields = parse_qs(request.query, keep_blank_values=True)
         if unknown := sorted(set(fields) - {"since"}):
-            raise Refused(400, f"unknown parameter {unknown[0]!r}, expected since")
+            raise ApiError(400, f"unknown parameter {unknown[0]!r}, expected since")
         text = fields.get("since", ["0"])[-1]
         if not text.isascii() or not text.isdigit() or len(text) > 19:
-            raise Refused(
+            raise ApiError(
                 400, f"since: found {text!r}, expected the counter from an earlier response (an integer)"
             )
-        future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         _encode_in_thread(self._worker, self._source.points(int(text)), future)
         return future
 
 
-class _QueryFuture(asyncio.Future[Answer]):
+class _QueryFuture(asyncio.Future[Response]):
     """A future that cancels its query immediately when cancelled.
 
     A done callback could run after the worker has closed.
     """
 
-    give_up: Callable[[], None]
+    cancel_query: Callable[[], None]
 
     def cancel(self, msg: object = None) -> bool:
         is_cancelled = super().cancel(msg)
         if is_cancelled:
-            self.give_up()
+            self.cancel_query()
         return is_cancelled
 
 
@@ -139,21 +145,21 @@ def history_routes(
     `worker` encodes the responses, and `time_zone` returns the site's time zone.
     """
 
-    def rows(request: Request) -> asyncio.Future[Answer]:
+    def rows(request: Request) -> asyncio.Future[Response]:
         try:
-            query = question_of(request.form(), source.wall_ns(), time_zone())
-        except QuestionError as error:
-            raise Refused(400, str(error)) from None
+            query = parse_query(request.form(), source.wall_ns(), time_zone())
+        except HistoryQueryError as error:
+            raise ApiError(400, str(error)) from None
         future = _QueryFuture()
-        cancel_query = source.ask(
+        cancel_query = source.query(
             query,
-            done=lambda page: _encode_in_thread(worker, partial(answer_of, query, page), future),
-            failed=lambda status, reason: settle(future, Refused(status, reason)),
+            done=lambda page: _encode_in_thread(worker, partial(build_response, query, page), future),
+            failed=lambda status, reason: complete_future(future, ApiError(status, reason)),
         )
         if cancel_query is None:
             reason = "too many history queries are running, retry later"
-            raise Refused(503, reason, headers=(("Retry-After", "1"),))
-        future.give_up = cancel_query
+            raise ApiError(503, reason, headers=(("Retry-After", "1"),))
+        future.cancel_query = cancel_query
         return future
 
     route = Route(
@@ -177,10 +183,10 @@ def history_routes(
     return route, in_journal
 
 
-def _encode_in_thread(worker: Worker, make: Callable[[], object], future: asyncio.Future[Answer]) -> None:
+def _encode_in_thread(worker: Worker, make: Callable[[], object], future: asyncio.Future[Response]) -> None:
     """Complete the future with the JSON of `make()`, which may be megabytes."""
-    complete = partial(settle, future)
-    worker.submit(lambda: answer(make()), done=complete, failed=complete)
+    complete = partial(complete_future, future)
+    worker.submit(lambda: json_response(make()), done=complete, failed=complete)
 
 
 def _import_exposition() -> type[Exposition]:

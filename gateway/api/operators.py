@@ -16,17 +16,17 @@ import msgspec
 from gateway.api.handlers import (
     SOCKET_ONLY,
     bad_request,
-    called_back,
+    future_from_callbacks,
     not_allowed,
 )
 from gateway.api.query import (
-    duration_of,
-    last_of_each,
+    audit_name,
+    last_values,
+    parse_duration_parameter,
     printable,
-    signed_by,
 )
-from gateway.api.questions import about
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.query_types import about
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.core.role import Role
 from gateway.pipeline.views.interventions import (
@@ -54,11 +54,11 @@ class InterventionBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
 def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
     """Return the routes for manual overrides."""
 
-    def change(request: Request) -> asyncio.Future[Answer]:
+    def change(request: Request) -> asyncio.Future[Response]:
         tag = "/".join(request.variables.values())  # two variables on `/api/v1`, one on `/v1`
         with bad_request():
-            override = override_request_of(request.method, tag, request.form(), who=request.caller.name)
-        return called_back(partial(source.execute, override))
+            override = parse_override_request(request.method, tag, request.form(), who=request.caller.name)
+        return future_from_callbacks(partial(source.execute, override))
 
     of_tag = partial(
         Route,
@@ -74,7 +74,7 @@ def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
             method="GET",
             path="/interventions",
             role=Role.VIEWER,
-            handle=lambda _: answer(source.held()),
+            handle=lambda _: json_response(source.active_interventions()),
             summary="List the manual overrides of tags.",
             served=Listener.API | Listener.V1,
             gives=InterventionList,
@@ -85,22 +85,22 @@ def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
             body=InterventionBody,
         ),
         of_tag(method="DELETE", summary="Release the manual overrides of a tag."),
-        Fallback(PATH, _explain),
+        Fallback(PATH, _fallback_error),
     )
 
 
-def _explain(request: Request) -> Refused:
+def _fallback_error(request: Request) -> ApiError:
     if request.method not in {"PUT", "DELETE"}:
         expected = f"GET of {PATH}, or PUT or DELETE of a tag below it"
         return not_allowed(f"found {request.method}, expected {expected}", "PUT, DELETE")
     if request.listener is not Listener.SOCKET:
-        return Refused(403, SOCKET_ONLY)
-    return Refused(400, "found the tag '', expected device/tag")
+        return ApiError(403, SOCKET_ONLY)
+    return ApiError(400, "found the tag '', expected device/tag")
 
 
-def override_request_of(method: str, tag: str, query: str, *, who: str) -> OverrideRequest:
+def parse_override_request(method: str, tag: str, query: str, *, who: str) -> OverrideRequest:
     """Parse an override request for a tag from the user `who`. Raises `ValueError`."""
-    fields = last_of_each(query)
+    fields = last_values(query)
     unknown = sorted(set(fields) - set(_KEYS))
     if unknown:
         raise ValueError(f"unknown parameter {unknown[0]!r}, expected {', '.join(_KEYS)}")
@@ -116,8 +116,8 @@ def override_request_of(method: str, tag: str, query: str, *, who: str) -> Overr
     return OverrideRequest(
         action="release" if method == "DELETE" else action,  # type: ignore[arg-type]  # validated above
         tag=tag,
-        by=signed_by(who, claimed),
+        by=audit_name(who, claimed),
         value=fields.get("value"),
         why=reason,
-        for_ns=duration_of("for", fields["for"]) if "for" in fields else None,
+        for_ns=parse_duration_parameter("for", fields["for"]) if "for" in fields else None,
     )

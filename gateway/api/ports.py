@@ -17,7 +17,7 @@ from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.trial import TrialResult
+from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult
 from gateway.pipeline.views.source import UplinkStatus
 
 if TYPE_CHECKING:  # imported on the first configuration change
@@ -70,7 +70,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     journal: Path  # the journal's directory in this run, which may be on another disk than the state
     compiled: Callable[[], Compiled]
     # validates the configuration with the given files replaced (dry run)
-    try_out: Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
+    try_out: Callable[[Mapping[str, bytes | None]], Awaitable[ConfigDryRunResult]]
     reload: Callable[[], Awaitable[Sequence[str]]]  # waits for the reload and returns its errors
     restart: Callable[[], None]  # shuts down gracefully and starts again
     restart_pending: Callable[[], Sequence[str]]  # changed sections that apply at the next start

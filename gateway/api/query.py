@@ -29,7 +29,7 @@ def parameters(
     return values
 
 
-def last_of_each(query: str) -> dict[str, str]:
+def last_values(query: str) -> dict[str, str]:
     """Parse a query string, keeping only the last value of each parameter."""
     return {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
 
@@ -43,12 +43,12 @@ def printable(key: str, text: str, characters_max: int = WHY_CHARACTERS_MAX) -> 
     return text
 
 
-def printable_of(values: Mapping[str, list[str]], key: str) -> str:
+def printable_parameter(values: Mapping[str, list[str]], key: str) -> str:
     """Apply `printable` to a value from `parameters`. Return an empty string if the key is absent."""
     return printable(key, values.get(key, [""])[0])
 
 
-def duration_of(key: str, text: str) -> int:
+def parse_duration_parameter(key: str, text: str) -> int:
     """Parse a duration parameter such as `8h` into nanoseconds."""
     try:
         return duration_ns(text)
@@ -56,6 +56,6 @@ def duration_of(key: str, text: str) -> int:
         raise ValueError(f"{key}: {error.message()}") from None
 
 
-def signed_by(user: str, claimed: str) -> str:
+def audit_name(user: str, claimed: str) -> str:
     """Return the name for the audit log: the authenticated user, plus the claimed name if it differs."""
     return user if claimed in {"", user} else f"{claimed} ({user})"

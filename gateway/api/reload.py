@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from gateway.api.handlers import not_allowed, not_served
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.role import Role
@@ -30,18 +30,18 @@ class ReloadResult(msgspec.Struct, frozen=True):
 def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route | Fallback, ...]:
     """Return the reload and snapshot routes. `worker` encodes snapshots."""
 
-    async def reload(_request: Request) -> Answer:
+    async def reload(_request: Request) -> Response:
         try:
-            return answer(ReloadResult(tuple(await configuration.reload())))
+            return json_response(ReloadResult(tuple(await configuration.reload())))
         except asyncio.CancelledError:
-            raise Refused(503, "the gateway stopped during the reload") from None
+            raise ApiError(503, "the gateway stopped during the reload") from None
 
-    async def snapshot(request: Request) -> Answer:
+    async def snapshot(request: Request) -> Response:
         probe = dict(parse_qsl(request.query)).get("probe", Probing.NONE)
         if probe not in tuple(Probing):
-            raise Refused(400, f"probe: found {probe!r:.40}, expected one of {', '.join(Probing)}")
+            raise ApiError(400, f"probe: found {probe!r:.40}, expected one of {', '.join(Probing)}")
         result = await configuration.snapshot(Probing(probe))
-        return await worker.run(lambda: answer(result))
+        return await worker.run(lambda: json_response(result))
 
     return (
         Route(
@@ -70,11 +70,11 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
 
 
 def _fallback(method: str, path: str, subject: str) -> Fallback:
-    def explain(request: Request) -> Refused:
+    def explain(request: Request) -> ApiError:
         if request.path != path:
             return not_served(request)
         if request.listener is not Listener.SOCKET:
-            return Refused(403, f"{subject} on the socket `control` in the state directory")
+            return ApiError(403, f"{subject} on the socket `control` in the state directory")
         return not_allowed(f"expected {method} of {path}", method)
 
     return Fallback(path, explain)

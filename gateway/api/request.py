@@ -16,8 +16,8 @@ from gateway.core.role import Role
 
 T = TypeVar("T")
 
-AGAIN_S: Final = 5  # default value of Retry-After
-_LATER: Final = frozenset({429, 503})
+RETRY_AFTER_S: Final = 5  # default value of Retry-After
+_RETRYABLE_STATUSES: Final = frozenset({429, 503})
 APPLICATION: Final = "application"  # caller kind: a program that the storage platform has authorised
 PROBLEM: Final = "application/problem+json"  # RFC 9457
 NESTED_TOO_DEEPLY: Final = "the JSON body is nested too deeply"
@@ -53,9 +53,11 @@ _TYPES: Final = {
     "object": "an object",
     "array": "a list",
 }
-_SAID: Final = re.compile(  # the common format of error messages: "for: found 'x', expected a duration"
-    r"(?:([a-z_]+): |[^:]{1,300}: )?(?:found|unknown parameter) '?([^\n]{1,300}?)'?, expected (.{1,500})",
-    re.DOTALL,
+_FOUND_EXPECTED: Final = (
+    re.compile(  # the common format of error messages: "for: found 'x', expected a duration"
+        r"(?:([a-z_]+): |[^:]{1,300}: )?(?:found|unknown parameter) '?([^\n]{1,300}?)'?, expected (.{1,500})",
+        re.DOTALL,
+    )
 )
 
 
@@ -119,7 +121,7 @@ class ProblemDetails(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     faults: tuple[Fault, ...] = ()
 
 
-class Refused(GatewayError):
+class ApiError(GatewayError):
     """Raised by a handler to reject a request.
 
     The response gives the reason and, if applicable, when to retry.
@@ -137,7 +139,7 @@ class Refused(GatewayError):
         headers: tuple[tuple[str, str], ...] = (),
     ) -> None:
         super().__init__(detail)
-        if not (field or found or expected) and (match := _SAID.fullmatch(detail)) is not None:
+        if not (field or found or expected) and (match := _FOUND_EXPECTED.fullmatch(detail)) is not None:
             field, found, expected = (text or "" for text in match.groups())
         self.problem: Final = ProblemDetails(
             status=status,
@@ -148,19 +150,19 @@ class Refused(GatewayError):
             expected=expected,
             faults=faults,
         )
-        if status in _LATER and all(name != "Retry-After" for name, _ in headers):
-            headers = (*headers, ("Retry-After", str(AGAIN_S)))
+        if status in _RETRYABLE_STATUSES and all(name != "Retry-After" for name, _ in headers):
+            headers = (*headers, ("Retry-After", str(RETRY_AFTER_S)))
         self.headers: Final = headers
 
-    def answer(self) -> Answer:
+    def to_response(self) -> Response:
         """Return the response for `/api/v1`: problem details."""
         problem = self.problem
-        return Answer(problem.status, msgspec.json.encode(problem), PROBLEM, self.headers)
+        return Response(problem.status, msgspec.json.encode(problem), PROBLEM, self.headers)
 
-    def v1_answer(self) -> Answer:
+    def to_v1_response(self) -> Response:
         """Return the response for `/v1`: `{"error": …}`."""
         problem = self.problem
-        return Answer(problem.status, msgspec.json.encode(ErrorBody(problem.detail)), headers=self.headers)
+        return Response(problem.status, msgspec.json.encode(ErrorBody(problem.detail)), headers=self.headers)
 
 
 class FileBody(msgspec.Struct, frozen=True):
@@ -180,7 +182,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
     error: str
 
 
-class Answer(msgspec.Struct, frozen=True):
+class Response(msgspec.Struct, frozen=True):
     """An HTTP response: status code, body, content type and headers."""
 
     code: int
@@ -190,9 +192,9 @@ class Answer(msgspec.Struct, frozen=True):
     file: FileBody | None = None  # instead of `body`, only on `/v1`
 
 
-def answer(body: object, code: int = 200) -> Answer:
+def json_response(body: object, code: int = 200) -> Response:
     """Return a response with `body` encoded as JSON."""
-    return Answer(code, msgspec.json.encode(body))
+    return Response(code, msgspec.json.encode(body))
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
@@ -212,19 +214,19 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     has_too_many_values: bool = False  # set by the router; see `VALUES_MAX`
 
     def json(self, kind: type[T]) -> T:
-        """Decode the JSON body as `kind`. Raises `Refused` with status 400 if it is invalid."""
+        """Decode the JSON body as `kind`. Raises `ApiError` with status 400 if it is invalid."""
         if self.has_too_many_values:
-            raise Refused(
+            raise ApiError(
                 400, f"{NESTED_TOO_DEEPLY} or has too many values", expected=f"at most {VALUES_MAX}"
             )
         try:
             return msgspec.json.decode(self.body or b"{}", type=kind)
         except msgspec.MsgspecError as error:
-            raise _not_understood(error, _fields_of(kind)) from None
+            raise _bad_request_error(error, _field_types(kind)) from None
         except UnicodeDecodeError:
-            raise Refused(400, "the body is not valid UTF-8") from None
+            raise ApiError(400, "the body is not valid UTF-8") from None
         except RecursionError:
-            raise Refused(400, NESTED_TOO_DEEPLY) from None
+            raise ApiError(400, NESTED_TOO_DEEPLY) from None
 
     def form(self) -> str:
         """Return the query string with the fields of the body added, for a route that has its own parser.
@@ -243,10 +245,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     def fields(self, kind: type[T]) -> T:
         """Decode the query parameters as `kind`. A list field receives all values of a repeated parameter."""
         parameters = parse_qs(self.query, keep_blank_values=True)
-        names = _fields_of(kind)
+        names = _field_types(kind)
         for name in parameters:
             if name not in names:
-                raise Refused(
+                raise ApiError(
                     400, f"unknown parameter {name!r:.100}", field=name[:100], expected=", ".join(names)
                 )
         values: dict[str, Any] = {
@@ -255,10 +257,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.convert(values, kind, strict=False)
         except msgspec.ValidationError as error:
-            raise _not_understood(error, names) from None
+            raise _bad_request_error(error, names) from None
 
 
-def _fields_of(kind: Any) -> dict[str, Any]:
+def _field_types(kind: Any) -> dict[str, Any]:
     """Return a Struct's field types by name, or an empty dict for any other type."""
     is_struct = isinstance(kind, type) and issubclass(kind, msgspec.Struct)
     return {field.encode_name: field.type for field in msgspec.structs.fields(kind)} if is_struct else {}
@@ -268,14 +270,14 @@ def _is_list(kind: Any) -> bool:
     return getattr(kind, "__origin__", None) in {list, tuple}
 
 
-def _not_understood(error: Exception, kinds: Mapping[str, Any]) -> Refused:
+def _bad_request_error(error: Exception, kinds: Mapping[str, Any]) -> ApiError:
     """Convert a msgspec error such as "Expected `int`, got `str` - at `$.age`" to "age: found a string,
     expected …".
     """
     if not isinstance(error, msgspec.ValidationError):
         reason = str(error).removeprefix("JSON is malformed: ")
         expected = "valid JSON, without NaN or Infinity"
-        return Refused(400, f"the body is not valid JSON: {reason}", expected=expected)
+        return ApiError(400, f"the body is not valid JSON: {reason}", expected=expected)
     text, _, field_path = str(error).partition(" - at ")
     field = field_path.strip("`").removeprefix("$").removeprefix(".")
     if (missing := text.removeprefix("Object missing required field ")) != text:
@@ -291,7 +293,7 @@ def _not_understood(error: Exception, kinds: Mapping[str, Any]) -> Refused:
     reason = f"found {found}, expected {expected}" if found else f"expected {expected}"
     if text == expected:  # such as "Number out of range"
         reason, expected = text.lower(), ""
-    return Refused(
+    return ApiError(
         400, f"{field}: {reason}" if field else reason, field=field, found=found, expected=expected
     )
 

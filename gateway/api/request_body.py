@@ -16,7 +16,7 @@ class RequestBody:
         self._data: Final = bytearray()
         self._skipped = 0
 
-    def begin(self, limit: int) -> None:
+    def reset(self, limit: int) -> None:
         """Reset the buffer for a new request whose body may have up to `limit` bytes."""
         self.limit, self._skipped = limit, 0
         self._data.clear()
@@ -29,7 +29,7 @@ class RequestBody:
         return bool(self.limit) and self._skipped <= SKIPPED_BYTES_MAX
 
     @property
-    def fault(self) -> str:
+    def error(self) -> str:
         """The reason why the body is rejected, or an empty string if it is accepted."""
         if not self._skipped:
             return ""
@@ -39,7 +39,7 @@ class RequestBody:
             else "a request body is not allowed here"
         )
 
-    def take(self) -> bytes:
+    def pop_body(self) -> bytes:
         """Return the complete body and clear the buffer."""
         data = bytes(self._data)
         self._data.clear()

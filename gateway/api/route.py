@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
 
-from gateway.api.request import Answer, Listener, Refused, Request
+from gateway.api.request import ApiError, Listener, Request, Response
 from gateway.core.role import Role
 
 ANYBODY: Final = None
@@ -22,8 +22,8 @@ class Upload(Protocol):
         """Accept a chunk. Return False to pause the client until `resume` is called."""
         ...
 
-    async def finish(self) -> Answer:
-        """Return the response after the last chunk. Raises `Refused`."""
+    async def finish(self) -> Response:
+        """Return the response after the last chunk. Raises `ApiError`."""
         ...
 
     def abort(self) -> None:
@@ -31,17 +31,17 @@ class Upload(Protocol):
         ...
 
 
-Handler: TypeAlias = Callable[[Request], Answer | Awaitable[Answer] | Upload]
-"""A route handler, which returns the response or raises `Refused`.
+Handler: TypeAlias = Callable[[Request], Response | Awaitable[Response] | Upload]
+"""A route handler, which returns the response or raises `ApiError`.
 
 If the client disconnects, a returned future is cancelled. A coroutine is cancelled on `/api/v1`, and runs to
 completion on `/v1`.
 """
 
 
-def checked_answer(result: object) -> Answer:
+def check_response(result: object) -> Response:
     """Return the result of a handler. Raises `TypeError` if it is not a response."""
-    if not isinstance(result, Answer):
+    if not isinstance(result, Response):
         raise TypeError(f"the route returned {type(result).__name__}, expected an Answer")
     return result
 
@@ -93,4 +93,4 @@ class Fallback(msgspec.Struct, frozen=True):
     """
 
     prefix: str  # `/v1/NAME`
-    explain: Callable[[Request], Refused]
+    explain: Callable[[Request], ApiError]

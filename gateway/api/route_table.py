@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.api.request import Listener, Refused
+from gateway.api.request import ApiError, Listener
 from gateway.api.route import Fallback, Route
 from gateway.config.features import InstalledFeature, features
 from gateway.core.errors import InvariantError
@@ -79,7 +79,7 @@ class RouteTable:
         reserved: Iterable[str] = (),
     ) -> None:
         """`root` is `V1` or `API`. No feature may have one of the `reserved` prefixes."""
-        self.faults: Final[list[str]] = []  # reasons why feature routes are not served
+        self.errors: Final[list[str]] = []  # reasons why feature routes are not served
         self._root: Final = root
         self._tree: Final = _Branch()
         self._routes: Final[dict[str, Route]] = {}  # by method and path
@@ -116,13 +116,13 @@ class RouteTable:
     def matches(self, segments: Sequence[str]) -> list[tuple[Mapping[str, Route], list[str]]]:
         """Return the routes by method that match a full path, with the values of their variables.
 
-        The best match is first. Raises `Refused` if the routes of the path's feature cannot be loaded.
+        The best match is first. Raises `ApiError` if the routes of the path's feature cannot be loaded.
         """
         prefix = "/" + "/".join(segments[: self._root.count("/") + 1])
         self._load(prefix)
         if prefix in self._failed:
             name = self._owners[prefix].feature
-            raise Refused(500, f"feature {name} cannot serve {prefix}; see the gateway log for details")
+            raise ApiError(500, f"feature {name} cannot serve {prefix}; see the gateway log for details")
         matches: list[tuple[Mapping[str, Route], list[str]]] = []
         values: list[str] = []
         branch = self._tree
@@ -161,17 +161,17 @@ class RouteTable:
         owned = {prefix for prefix, owner in self._owners.items() if owner is source}
         self._unloaded.difference_update(owned)
         try:
-            built = _checked(source)
+            built = _build_and_validate(source)
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the other routes keep working; it is logged
             self._failed.update(owned)
             reason = f"{type(error).__name__}: {error}"
-            self.faults.append(f"the routes of feature {source.feature} cannot be loaded: {reason}")
+            self.errors.append(f"the routes of feature {source.feature} cannot be loaded: {reason}")
             _log.error("cannot load routes", extra={"feature": source.feature}, exc_info=error)
         else:
             self._add(declared for declared in built if _prefix_of(declared, self._root) in owned)
 
     def _report(self, source: FeatureRoutes, reason: str) -> None:
-        self.faults.append(f"routes of feature {source.feature} are not served: {reason}")
+        self.errors.append(f"routes of feature {source.feature} are not served: {reason}")
         _log.error("routes are not served", extra={"feature": source.feature, "reason": reason})
 
     def _add(self, declarations: Iterable[Route | Fallback]) -> None:
@@ -196,7 +196,7 @@ class RouteTable:
         return branch.routes
 
 
-def _checked(source: FeatureRoutes) -> tuple[Route | Fallback, ...]:
+def _build_and_validate(source: FeatureRoutes) -> tuple[Route | Fallback, ...]:
     """Build a feature's routes. Raises `ValueError` for a duplicate, or for one outside its prefixes."""
     built = tuple(source.build())
     seen = set()

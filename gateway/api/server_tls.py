@@ -18,7 +18,7 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.tls")
 
 
-class NoCertificate(GatewayError):
+class NoCertificateError(GatewayError):
     """No usable certificate is available."""
 
 
@@ -44,21 +44,21 @@ class ServerTls:
     async def prepare(self, names: Iterable[str]) -> CertificateInfo:
         """Load a certificate for these names, generating or renewing it if necessary.
 
-        Raises `NoCertificate`.
+        Raises `NoCertificateError`.
         """
         self._names = tuple(names)
-        return self._use(await self._ask("prepare"))
+        return self._use(await self._run_helper("prepare"))
 
     async def install(self, certificate: bytes, key: bytes) -> CertificateInfo:
         """Install and use the site's own certificate.
 
-        Raises `NoCertificate` with the reason if it is invalid.
+        Raises `NoCertificateError` with the reason if it is invalid.
         """
-        return self._use(await self._ask("install", certificate + b"\0" + key))
+        return self._use(await self._run_helper("install", certificate + b"\0" + key))
 
-    async def remove_own(self) -> CertificateInfo:
+    async def remove_custom(self) -> CertificateInfo:
         """Remove the site's own certificate and switch back to a generated one."""
-        return self._use(await self._ask("remove"))
+        return self._use(await self._run_helper("remove"))
 
     def authority(self) -> bytes | None:
         """Return the PEM certificate of the local CA that signs generated certificates, or None if there is
@@ -69,11 +69,11 @@ class ServerTls:
         except OSError:
             return None
 
-    async def _ask(self, action: str, data: bytes = b"") -> CertificateInfo:
+    async def _run_helper(self, action: str, data: bytes = b"") -> CertificateInfo:
         command = python_command("-m", "gateway.api.certificates", action, str(self._directory), *self._names)
         child = await run_child(command, data)
         if child.returncode:
-            raise NoCertificate(child.stderr.decode(errors="replace").strip()[-500:])
+            raise NoCertificateError(child.stderr.decode(errors="replace").strip()[-500:])
         return msgspec.json.decode(child.stdout, type=CertificateInfo)
 
     def _use(self, info: CertificateInfo) -> CertificateInfo:
@@ -82,7 +82,7 @@ class ServerTls:
             try:
                 context.load_cert_chain(info.file, info.key_file, password=lambda: b"")
             except (OSError, ssl.SSLError) as error:
-                raise NoCertificate(f"{info.file} cannot be used: {error}") from error
+                raise NoCertificateError(f"{info.file} cannot be used: {error}") from error
             self.context.current, self.info = context, info
             self.changed()
             _log.info("certificate", extra={"names": " ".join(info.names), "sha256": info.sha256})

@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.api.ports import Ports
 from gateway.config.features import features
-from gateway.config.packages import PluginFault, loaded
+from gateway.config.packages import PluginError, load_guarded
 from gateway.config.site import Site
 from gateway.pipeline.flow.uplink import CommandMessage
 
@@ -29,7 +29,7 @@ class UplinkTopics(msgspec.Struct, frozen=True, kw_only=True):
 class ReceivesMessages(Protocol):
     """A service that subscribes to topics."""
 
-    def hear(self, message: CommandMessage) -> None:
+    def on_message(self, message: CommandMessage) -> None:
         """Handle a message, as described for `Receive`.
 
         A retained message may arrive before `start` is called.
@@ -46,7 +46,7 @@ def to_service(service_class: type[ReceivesMessages]) -> Callable[[Ports], Recei
             if service is None:
                 message.acknowledge()
             else:
-                service.hear(message)
+                service.on_message(message)
 
         return receive
 
@@ -65,8 +65,11 @@ class FeatureTopics:
                 label = f"feature {feature.name}: {reference}"
                 try:
                     # called at once
-                    self._entries += loaded(label, lambda: _checked(feature.load(reference)(site)))  # noqa: B023
-                except PluginFault as error:
+                    self._entries += load_guarded(
+                        label,
+                        lambda: _check_entries(feature.load(reference)(site)),  # noqa: B023
+                    )
+                except PluginError as error:
                     self.errors.append(str(error))
 
     def on(self, uplink: str) -> list[UplinkTopics]:
@@ -78,7 +81,7 @@ class FeatureTopics:
         return tuple((dict(entry.filters), frozenset(entry.topics)) for entry in self.on(uplink))
 
 
-def _checked(entries: Collection[object]) -> list[UplinkTopics]:
+def _check_entries(entries: Collection[object]) -> list[UplinkTopics]:
     checked = []
     for entry in entries:
         if not isinstance(entry, UplinkTopics):

@@ -27,7 +27,7 @@ _AUTHENTICATED: Final = "authenticated"
 # Limit (HTTP servers): Time for the TLS handshake, for a request header, and for a whole request without
 # authentication, at the console and the platform.
 # Beyond: The connection is closed.
-REQUEST_S: Final = 30.0
+REQUEST_TIMEOUT_S: Final = 30.0
 BUFFERING_BYTES: Final = 16 << 10  # received before authentication; above it a connection counts as buffering
 
 
@@ -58,7 +58,7 @@ class Server(Protocol):
     def evict(self, connection: WebConnection | None) -> None:
         """Close the connection that a table has chosen for eviction, if any."""
 
-    def forget(self, connection: WebConnection) -> None:
+    def remove_connection(self, connection: WebConnection) -> None:
         """Release the slot of a connection that has closed."""
 
 
@@ -89,18 +89,18 @@ class WebConnection(asyncio.Protocol):
         tls = self._server.tls
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: self, self._socket, ssl=tls, ssl_handshake_timeout=REQUEST_S if tls else None
+                lambda: self, self._socket, ssl=tls, ssl_handshake_timeout=REQUEST_TIMEOUT_S if tls else None
             )
         except OSError as error:
             self._socket.close()
-            self._server.forget(self)
+            self._server.remove_connection(self)
             if not self._is_aborted:
                 self._server.warn(self.host, "TLS handshake failed", str(error) or type(error).__name__)
 
     def abort(self) -> None:
         """Close the connection immediately, even during the handshake."""
         self._is_aborted = True
-        self._server.forget(self)
+        self._server.remove_connection(self)
         if self._transport is not None:
             self._transport.abort()
         else:
@@ -129,7 +129,7 @@ class WebConnection(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
         server = self._server.uvicorn
         http = _Http(server.config, server.server_state, {CONNECTION: self})
-        http.attach(self._warn, self._upgraded)
+        http.attach(self._warn, self._on_upgrade)
         self._protocol = self._http = http
         http.connection_made(self._transport)
         self._update()
@@ -160,7 +160,7 @@ class WebConnection(asyncio.Protocol):
         protocol, self._protocol = self._protocol, asyncio.Protocol()
         self._transport = self._http = None
         self._stop_timer()
-        self._server.forget(self)
+        self._server.remove_connection(self)
         protocol.connection_lost(error)
 
     # Internals
@@ -189,7 +189,7 @@ class WebConnection(asyncio.Protocol):
         if phase is not Phase.IDLE:
             self._stop_timer()
         elif self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(REQUEST_S, self._time_out)
+            self._timer = asyncio.get_running_loop().call_later(REQUEST_TIMEOUT_S, self._time_out)
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -205,7 +205,7 @@ class WebConnection(asyncio.Protocol):
         if self in self._server.table and not self._is_established and self not in buffering:
             self._server.evict(buffering.admit(self, self.host, time.monotonic_ns()).evicted)
 
-    def _upgraded(self) -> None:
+    def _on_upgrade(self) -> None:
         """Reinsert this layer in front of the WebSocket protocol that uvicorn has set on the transport."""
         assert self._transport is not None
         self._protocol, self._http = cast("asyncio.Protocol", self._transport.get_protocol()), None

@@ -24,10 +24,10 @@ from gateway.core.admission import ConnectionTable
 from gateway.core.components import ListenerLoad
 from gateway.core.peer_log import PeerLog
 
-STOP_S: Final = 2  # shutdown timeout for requests in progress
+STOP_TIMEOUT_S: Final = 2  # shutdown timeout for requests in progress
 BACKLOG: Final = 1024
-REPORT_S: Final = 1.0  # minimum interval between load reports of a full server
-_ACCEPTS_PER_TURN: Final = 8  # choosing a connection to evict takes up to a millisecond
+REPORT_INTERVAL_S: Final = 1.0  # minimum interval between load reports of a full server
+_ACCEPTS_PER_ITERATION: Final = 8  # choosing a connection to evict takes up to a millisecond
 _EXHAUSTED_WAIT_S: Final = 0.5  # retry delay when file descriptors are exhausted
 _UNAVAILABLE: Final = (
     b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
@@ -84,7 +84,7 @@ class WebServer:
             log_config=None,
             access_log=False,
             server_header=False,
-            timeout_graceful_shutdown=STOP_S,
+            timeout_graceful_shutdown=STOP_TIMEOUT_S,
             proxy_headers=False,
             **options,
         )
@@ -106,7 +106,7 @@ class WebServer:
             await asyncio.gather(*self._opening)
 
     def stop(self) -> None:
-        """Stop accepting connections, and give requests in progress `STOP_S` to finish."""
+        """Stop accepting connections, and give requests in progress `STOP_TIMEOUT_S` to finish."""
         self.uvicorn.should_exit = True
         listener, self._listener = self._listener, None
         if listener is not None:
@@ -139,7 +139,7 @@ class WebServer:
             connection.abort()
             self._report_soon()
 
-    def forget(self, connection: WebConnection) -> None:
+    def remove_connection(self, connection: WebConnection) -> None:
         """Release the slot of a connection that has closed."""
         self.table.remove(connection)
         self.buffering.remove(connection)
@@ -152,7 +152,7 @@ class WebServer:
         asyncio.get_running_loop().add_reader(listener.fileno(), self._accept, listener)
 
     def _accept(self, listener: socket.socket) -> None:
-        for _ in range(_ACCEPTS_PER_TURN):
+        for _ in range(_ACCEPTS_PER_ITERATION):
             try:
                 accepted, address = listener.accept()
             except (BlockingIOError, ConnectionAbortedError):
@@ -191,7 +191,7 @@ class WebServer:
             self._load_changed()
 
         if self._report is None and self._listener is not None:
-            self._report = asyncio.get_running_loop().call_later(REPORT_S, report)
+            self._report = asyncio.get_running_loop().call_later(REPORT_INTERVAL_S, report)
 
     # Requests
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.change.snapshot import GatewaySnapshot
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 
 IN_FLIGHT_S_MAX: Final = 5.0  # a connected uplink delivers a backlog younger than this during shutdown
 RECHECKS: Final = 10  # further snapshots while documents are in flight
@@ -22,16 +22,16 @@ class JournalBacklog:
         self._now = first
 
     @property
-    def why(self) -> str:
+    def rejection_reason(self) -> str:
         """The reason why `journal: directory` cannot change; empty if nothing is undelivered."""
-        return _refusal([*_waiting_values(self._now), *self._documents.values()])
+        return _rejection_reason([*_waiting_values(self._now), *self._documents.values()])
 
     @property
     def may_clear(self) -> bool:
         """Whether only documents are pending, so that another snapshot is worth taking."""
         return bool(self._documents) and not _waiting_values(self._now)
 
-    def see(self, now: GatewaySnapshot) -> None:
+    def update(self, now: GatewaySnapshot) -> None:
         """Process the next snapshot. A destination that was idle once is not awaited again."""
         self._documents = {
             key: text for key, text in _waiting_documents(now).items() if key in self._documents
@@ -49,7 +49,7 @@ def _waiting_values(now: GatewaySnapshot) -> list[str]:
 
 def _waiting_documents(now: GatewaySnapshot) -> dict[str, str]:
     return {
-        key: f"{counted(component.pending, 'document') if component.pending else 'the documents'}"
+        key: f"{format_count(component.pending, 'document') if component.pending else 'the documents'}"
         f" for destination {key.partition('/')[2]}"
         for key, component in now.components.items()
         # Paused or dead-lettered documents are not pending, but they make their destination unhealthy.
@@ -57,7 +57,7 @@ def _waiting_documents(now: GatewaySnapshot) -> dict[str, str]:
     }
 
 
-def _refusal(waiting: list[str]) -> str:
+def _rejection_reason(waiting: list[str]) -> str:
     if not waiting:
         return ""
     return (

@@ -25,7 +25,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     components: dict[str, ComponentSnapshot] = {}
 
     @classmethod
-    def of(cls, snapshot: GatewaySnapshot | None) -> Baseline:
+    def from_snapshot(cls, snapshot: GatewaySnapshot | None) -> Baseline:
         """Return the baseline for the last snapshot before a change, taken with `Probing.ALL`."""
         if snapshot is None:
             return cls()

@@ -8,10 +8,12 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator, Sequence
 
-from gateway.core.components import Entrance
+from gateway.core.components import ListenerAccess
 
 
-def shut_out(before: Entrance, candidates: Sequence[Entrance], *, has_changed: bool) -> Iterator[str]:
+def locked_out_clients(
+    before: ListenerAccess, candidates: Sequence[ListenerAccess], *, has_changed: bool
+) -> Iterator[str]:
     """Yield a description of each earlier client that none of the candidate listeners admits.
 
     Failed attempts count only if the settings have changed, because a health check from the same host looks
@@ -23,7 +25,9 @@ def shut_out(before: Entrance, candidates: Sequence[Entrance], *, has_changed: b
             yield f"{client} ({obstacles[0]})"
 
 
-def _obstacle(client: str, dialled: str, before: Entrance, now: Entrance, *, has_changed: bool) -> str:
+def _obstacle(
+    client: str, dialled: str, before: ListenerAccess, now: ListenerAccess, *, has_changed: bool
+) -> str:
     if now.allow and not _is_allowed(client, now.allow):
         return "not in `allow`"
     if client in now.clients and client not in now.refused:

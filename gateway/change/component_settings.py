@@ -46,13 +46,13 @@ def component_settings(site: Site, state: Path, clock: Clock) -> dict[str, Compo
     return settings
 
 
-def probed(digest: str, driver: str, target: ProbeTarget) -> ComponentSettings:
+def probed_settings(digest: str, driver: str, target: ProbeTarget) -> ComponentSettings:
     """Return the settings of a component whose peer is tested by connecting to it."""
-    peer = digest_of(target, file_marks(*target.files))
+    peer = digest_of(target, file_signatures(*target.files))
     return ComponentSettings(digest_of(digest, peer), driver, peer, partial(check_target, target))
 
 
-def file_marks(*files: str | None) -> list[tuple[int, int]]:
+def file_signatures(*files: str | None) -> list[tuple[int, int]]:
     """Return the inode and modification time of each file, which detect changes without revealing secrets."""
     marks = []
     for name in filter(None, files):

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from gateway.change.baseline import Baseline
-from gateway.change.clients import shut_out
+from gateway.change.clients import locked_out_clients
 from gateway.change.findings import Finding, first_few, subject_of
 from gateway.change.snapshot import (
     CONSOLE,
@@ -45,8 +45,8 @@ class ComponentComparison:
                 yield Finding((subject_of(key),), "the console is not running")
             subjects = tuple(map(subject_of, successors))
             if successors and not any(subject in waived for subject in subjects):
-                errors = [self._fault(successor, old) for successor in successors]
-                if error := (all(errors) and errors[0]) or self._client_fault(old, successors):
+                errors = [self._component_error(successor, old) for successor in successors]
+                if error := (all(errors) and errors[0]) or self._client_error(old, successors):
                     yield Finding(subjects, f"{subjects[0]} {error}")
         had_path = any(key.startswith(PATH) for key in self._before.components)
         for key in self._added if self._before.components else ():
@@ -58,7 +58,7 @@ class ComponentComparison:
             elif _kind_of(key) == "task":
                 yield Finding((subject_of(key),), f"{subject_of(key)} is crashing: {new.reason}")
 
-    def awaited(self) -> Iterator[Finding]:
+    def pending_checks(self) -> Iterator[Finding]:
         """Yield the changed components and devices whose first attempt has not ended."""
         for key, new in self._now.components.items():
             is_trying = new.state == "starting" or new.reach is Reach.PENDING
@@ -97,21 +97,21 @@ class ComponentComparison:
     def _is_affected(self, old: ComponentSnapshot | None, new: ComponentSnapshot) -> bool:
         return old is None or _has_changed(old, new) or self._now.run != self._before.run
 
-    def _fault(self, key: str, old: ComponentSnapshot) -> str:
+    def _component_error(self, key: str, old: ComponentSnapshot) -> str:
         new, kind = self._now.components[key], _kind_of(key)
         if kind == "member":  # see `GatewaySnapshot.cluster_trouble`
             return ""
         was_working = old.state in {"ok", "degraded"} and not _is_failing(kind, old)
         if not was_working or (old.reach is Reach.FAILED and not old.progress):
-            return self._path_fault(key, old, new)
+            return self._path_error(key, old, new)
         is_degraded = (old.state, new.state) == ("ok", "degraded") and kind not in _ONLY_WHEN_DOWN
         if new.state in {"down", "starting"} or (is_degraded and self._is_affected(old, new)):
             return f"is {new.state}: {new.reason}" if new.reason else f"is {new.state}"
         if _is_failing(kind, new):
             return f"is failing: {new.reason}"
-        return self._path_fault(key, old, new) or self._route_fault(key, old, new)
+        return self._path_error(key, old, new) or self._route_error(key, old, new)
 
-    def _path_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
+    def _path_error(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
         """Describe a failed probe, but only if the settings changed: otherwise the
         change did not cause it.
         """
@@ -120,7 +120,7 @@ class ComponentComparison:
             return f"{'fails' if _kind_of(key) == 'path' else 'cannot be reached'}: {new.reach_error}"
         return ""
 
-    def _route_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
+    def _route_error(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
         """Describe a destination that receives no documents although its usual share would be significant."""
         if _kind_of(key) != "destination" or new.pending or self._progress.get(key):
             return ""
@@ -133,13 +133,13 @@ class ComponentComparison:
             return f"received none of the last {arrived:,} documents"
         return ""
 
-    def _client_fault(self, old: ComponentSnapshot, successors: list[str]) -> str:
+    def _client_error(self, old: ComponentSnapshot, successors: list[str]) -> str:
         if old.entrance is None:
             return ""
         servers = [self._now.components[key] for key in successors]
         entrances = [server.entrance for server in servers if server.entrance is not None]
         has_changed = any(server.settings != old.settings for server in servers)
-        clients = list(shut_out(old.entrance, entrances, has_changed=has_changed))
+        clients = list(locked_out_clients(old.entrance, entrances, has_changed=has_changed))
         return f"locks out {first_few(clients)}" if clients else ""
 
 

@@ -13,10 +13,10 @@ from typing import Final, TypeAlias
 from gateway.aio.blocking_call import BlockingCall
 from gateway.aio.pump import explain
 from gateway.aio.tcp import socket_address
-from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.aio.tls import TlsFileError, TlsFiles, client_context
 from gateway.change.snapshot import Probing, Reach
 from gateway.config.document_models import ProbeTarget
-from gateway.core.backoff import PlainBackoff
+from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
 from gateway.core.tasks import Launch
@@ -38,7 +38,7 @@ class _Probe:
         self.result: tuple[Reach, str] = Reach.PENDING, ""
         self.idle: Final = asyncio.Event()
         self.idle.set()
-        self.backoff: Final = PlainBackoff(first_s=RETRY_S_FIRST, limit_s=RETRY_S_LAST)
+        self.backoff: Final = BasicBackoff(first_s=RETRY_S_FIRST, limit_s=RETRY_S_LAST)
         self.due_ns = 0
 
     def _error(self) -> str:
@@ -106,5 +106,5 @@ def check_target(target: ProbeTarget) -> None:
                 context.wrap_socket(connection, server_hostname=target.host).close()
     except OSError as error:
         raise OSError(f"{socket_address(target.host, target.port)}: {explain(error)}") from error
-    except (TlsFault, UnicodeError) as error:
+    except (TlsFileError, UnicodeError) as error:
         raise OSError(f"{socket_address(target.host, target.port)}: {error}") from error

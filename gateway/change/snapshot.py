@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from gateway.core.components import Entrance
+from gateway.core.components import ListenerAccess
 
 SNAPSHOT_PATH: Final = "/v1/snapshot"  # GET ?probe=PROBING, on the control socket
 CONSOLE: Final = "server/console"
@@ -74,7 +74,9 @@ class ComponentSnapshot(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     pending: int = 0
     reach: Reach = Reach.UNKNOWN
     reach_error: str = ""
-    entrance: Entrance | None = None  # listener settings and clients, if the component accepts connections
+    entrance: ListenerAccess | None = (
+        None  # listener settings and clients, if the component accepts connections
+    )
 
 
 class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.change.trial_record import TrialRecord, TrialState
+from gateway.change.transaction_record import TransactionRecord, TransactionState
 from gateway.core.errors import StorageError
 from gateway.disk.file_set import Change
 from gateway.disk.filesystem import FileSystem, RealFileSystem
@@ -29,7 +29,7 @@ _FAILURE_CHARACTERS_MAX: Final = 500
 class Startup(msgspec.Struct, frozen=True, kw_only=True):
     """Whether this start tests a pending configuration or has fallen back to the previous one."""
 
-    trial: TrialState | None = None  # the pending change that this start tests
+    trial: TransactionState | None = None  # the pending change that this start tests
     fallback: str = ""  # why this start uses the previous configuration after a failed one
 
 
@@ -41,28 +41,28 @@ def prepare_start(state: Path, filesystem: FileSystem | None = None) -> Startup:
     filesystem = filesystem or RealFileSystem()
     try:
         with contextlib.closing(filesystem.lock(state / LOCK)):  # a running gateway owns its change
-            return _prepare(TrialRecord(filesystem, state))
+            return _prepare(TransactionRecord(filesystem, state))
     except StorageError as error:
         _log.error("cannot roll back to the previous configuration", extra={"reason": str(error)})
         return Startup()
 
 
-def record_start_failure(state: Path, pending: TrialState, reason: str) -> None:
+def record_start_failure(state: Path, pending: TransactionState, reason: str) -> None:
     """Store the reason why the start with the new configuration failed, for the next start."""
     reason = reason.partition("\n")[0][:_FAILURE_CHARACTERS_MAX]
     _log.error("cannot start with the new configuration", extra={"reason": reason})
     pending.start_failure = reason
     try:
-        TrialRecord(RealFileSystem(), state).save_restart(pending)
+        TransactionRecord(RealFileSystem(), state).save_restart(pending)
     except StorageError as error:  # the next start rolls back without the reason
         _log.error("cannot save the reason for the failed start", extra={"reason": str(error)})
 
 
-def _prepare(record: TrialRecord) -> Startup:
+def _prepare(record: TransactionRecord) -> Startup:
     try:
         pending = record.load_restart()
         if pending is not None and not pending.is_start_attempted:
-            return _begin_trial_start(record, pending)
+            return _begin_test_start(record, pending)
     except StorageError as error:  # a start that is not recorded could fail forever
         _log.error("cannot test the new configuration", extra={"reason": str(error)})
         pending = None
@@ -74,10 +74,11 @@ def _prepare(record: TrialRecord) -> Startup:
     return Startup(fallback=f"the configuration that {pending.by} applied was rolled back, because {reason}")
 
 
-def _begin_trial_start(record: TrialRecord, pending: TrialState) -> Startup:
+def _begin_test_start(record: TransactionRecord, pending: TransactionState) -> Startup:
     change = record.files.pending()
     if not pending.baseline and change is not None and _is_edited(change):
-        record.keep()  # written while the gateway was stopped and edited since, so treat it as a manual edit
+        # written while the gateway was stopped and edited since, so treat it as a manual edit
+        record.commit()
         return Startup()
     pending.is_start_attempted = True
     record.save_restart(pending)

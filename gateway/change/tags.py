@@ -21,12 +21,14 @@ def tag_findings(before: Baseline, now: GatewaySnapshot, waived: Collection[str]
     if len(lost) > len(recovered):
         good_before = len(before.good & now.tags)
         good_now = good_before - len(lost) + len(recovered)
-        yield _about(lost, f"{good_now:,} tags are good, down from {good_before:,}; not good: {_few(lost)}")
+        yield _finding_for(
+            lost, f"{good_now:,} tags are good, down from {good_before:,}; not good: {_list_tags(lost)}"
+        )
     elif before.good and bad and not now.good:
-        yield _about(bad, f"no tags are good, down from {len(before.good):,}")
+        yield _finding_for(bad, f"no tags are good, down from {len(before.good):,}")
     elif replacements := _bad_replacements(before, now, bad):
-        text = f"good tags were replaced by tags that are not good: {_few(replacements)}"
-        yield _about(replacements, text)
+        text = f"good tags were replaced by tags that are not good: {_list_tags(replacements)}"
+        yield _finding_for(replacements, text)
     else:
         for name, device in now.devices.items():
             was_ok = name in before.devices and before.devices[name].state == "ok"
@@ -64,9 +66,9 @@ def _device_of(tag: str) -> str:
     return tag.partition("/")[0]
 
 
-def _few(tags: Iterable[str]) -> str:
+def _list_tags(tags: Iterable[str]) -> str:
     return first_few(sorted(tags))
 
 
-def _about(tags: Iterable[str], text: str) -> Finding:
+def _finding_for(tags: Iterable[str], text: str) -> Finding:
     return Finding(tuple(sorted({f"device {_device_of(tag)}" for tag in tags})), text)

@@ -1,7 +1,8 @@
 """The configuration transaction of a running gateway: apply, observe, then commit or roll back.
 
 The caller validates the files first. A change is committed when it is confirmed and the verdict of
-`gateway.change.trial` is to keep it. Sections that apply only at startup are tested by a restart, after which
+`gateway.change.evaluation` is to keep it. Sections that apply only at startup are tested by a restart, after
+which
 `Transaction.resume` continues in the new process.
 """
 
@@ -22,10 +23,10 @@ from gateway.aio.threads import Worker
 from gateway.aio.waiting import wait_at_most
 from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
+from gateway.change.evaluation import HEALTH_TIMEOUT_S_MIN, ChangeEvaluation, Outcome, Verdict
 from gateway.change.findings import subject_of
 from gateway.change.snapshot import CONSOLE, GatewaySnapshot, Probing
-from gateway.change.trial import PATIENCE_S_MIN, Outcome, Trial, Verdict
-from gateway.change.trial_record import Reverted, TrialRecord, TrialState
+from gateway.change.transaction_record import Reverted, TransactionRecord, TransactionState
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.tasks import Launch
@@ -43,11 +44,11 @@ _OBSERVING_SHARE: Final = 0.1  # largest share of time spent on snapshots, which
 _NO_VERDICT: Final = Verdict(Outcome.WAITING)
 
 
-class TransactionConflict(GatewayError):
+class TransactionConflictError(GatewayError):
     """The request conflicts with the current state of the transaction."""
 
 
-class ReloadRefused(GatewayError):
+class ReloadRejectedError(GatewayError):
     """The gateway rejected the new configuration and restored the previous one."""
 
 
@@ -71,7 +72,7 @@ class TransactionPorts(msgspec.Struct, frozen=True, kw_only=True):
     """The dependencies that the running gateway provides to a transaction."""
 
     home: Path  # the directory of the configuration
-    record: TrialRecord
+    record: TransactionRecord
     clock: Clock
     worker: Worker
     launch: Launch
@@ -79,7 +80,7 @@ class TransactionPorts(msgspec.Struct, frozen=True, kw_only=True):
     reload: Callable[[], Awaitable[Sequence[str]]]  # returns the errors
     restart_pending: Callable[[], Collection[str]]  # changed sections that apply at the next start
     restart: Callable[[], None]
-    kept: Callable[[TrialState], None]  # called in `worker`; may raise `StorageError`
+    kept: Callable[[TransactionState], None]  # called in `worker`; may raise `StorageError`
     is_journal_moved: Callable[[], bool] = lambda: False  # the next start would use another directory
 
 
@@ -97,7 +98,7 @@ class Transaction:
     def __init__(self, ports: TransactionPorts) -> None:
         self.worker: Final = ports.worker  # the only thread that may write the configuration's files
         self._ports: Final = ports
-        self._state: TrialState | None = None
+        self._state: TransactionState | None = None
         self._phase = _Phase.APPLYING
         self._verdict = _NO_VERDICT
         self._deadline_ns = 0  # monotonic, so unaffected by clock changes
@@ -132,9 +133,9 @@ class Transaction:
             phase=self._phase.value,
         )
 
-    def reverted(self) -> Reverted | None:
+    def last_rollback(self) -> Reverted | None:
         """Return the last rollback, unless a change has been committed since. Blocks."""
-        return self._ports.record.reverted()
+        return self._ports.record.last_rollback()
 
     def previous_files(self) -> tuple[dict[str, bytes | None], dict[str, bytes | None]]:
         """Return the files and the secrets that a rollback would restore. Blocks."""
@@ -146,16 +147,16 @@ class Transaction:
         )
 
     def require_idle(self) -> None:
-        """Raise `TransactionConflict` if a change is pending confirmation."""
+        """Raise `TransactionConflictError` if a change is pending confirmation."""
         if self._state is not None:
-            raise TransactionConflict(
+            raise TransactionConflictError(
                 f"a change by {self._state.by} is pending confirmation: confirm it or roll it back first"
             )
 
-    def require_open(self) -> TrialState:
-        """Return the undecided change, or raise `TransactionConflict`."""
+    def require_open(self) -> TransactionState:
+        """Return the undecided change, or raise `TransactionConflictError`."""
         if self._state is None or self._phase in {_Phase.KEEPING, _Phase.ROLLING_BACK}:
-            raise TransactionConflict(
+            raise TransactionConflictError(
                 "no configuration is pending confirmation: it has already been confirmed or rolled back"
             )
         return self._state
@@ -172,14 +173,15 @@ class Transaction:
         is_confirmed: bool = False,
         is_forced: bool = False,
     ) -> None:
-        """Write the files and reload. Raises `TransactionConflict`, `ReloadRefused` and `StorageError`.
+        """Write the files and reload. Raises `TransactionConflictError`, `ReloadRejectedError` and
+        `StorageError`.
 
         `secrets` is keyed by full path. A change of only secrets needs no confirmation. `restart_for` lists
         the sections for which a restart was announced; no other section causes one.
         """
         self.require_idle()
         secrets = secrets or {}
-        state = TrialState(
+        state = TransactionState(
             by=by,
             why=why,
             files=(*files, *[f"secret {Path(name).name}" for name in secrets]),
@@ -191,16 +193,16 @@ class Transaction:
             restart_for=tuple(restart_for),
         )
         self._enter(state, _Phase.APPLYING)
-        await self._uninterrupted(self._apply(state, {**files, **secrets}, secrets))
+        await self._run_shielded(self._apply(state, {**files, **secrets}, secrets))
 
-    def expect(self, state: TrialState) -> None:
+    def expect(self, state: TransactionState) -> None:
         """Show the change as pending during the restart, because the console responds before startup has
         finished.
         """
         self._enter(state, _Phase.RESTARTING)
         self._is_restarting = True
 
-    def resume(self, state: TrialState) -> None:
+    def resume(self, state: TransactionState) -> None:
         """Resume observing after the gateway has started with the new configuration."""
         self._is_restarting = False
         now_ns = self._ports.clock.monotonic_ns()
@@ -213,7 +215,7 @@ class Transaction:
 
         `is_forced` skips the health verdict.
 
-        A required restart is still tested. Raises `TransactionConflict` and `StorageError`.
+        A required restart is still tested. Raises `TransactionConflictError` and `StorageError`.
         """
         state = self.require_open()
         state.is_confirmed, state.without = True, state.without | frozenset(without)
@@ -224,21 +226,21 @@ class Transaction:
             await self._ports.worker.run(partial(self._ports.record.save_restart, state))
 
     async def roll_back(self, by: str) -> None:
-        """Roll back now. Raises `TransactionConflict`."""
+        """Roll back now. Raises `TransactionConflictError`."""
         self.require_open()
         if self._phase is _Phase.APPLYING or self._is_restarting:
-            raise TransactionConflict(f"the gateway is {self._phase.value}: try again in a moment")
+            raise TransactionConflictError(f"the gateway is {self._phase.value}: try again in a moment")
         self._phase = _Phase.ROLLING_BACK
-        await self._uninterrupted(self._roll_back(f"{by} rolled it back"))
+        await self._run_shielded(self._roll_back(f"{by} rolled it back"))
 
-    def _enter(self, state: TrialState, phase: _Phase) -> None:
+    def _enter(self, state: TransactionState, phase: _Phase) -> None:
         self._state, self._phase, self._verdict = state, phase, _NO_VERDICT
         self._deadline_ns = self._ports.clock.monotonic_ns() + state.confirm_s * NS_PER_S
 
-    def _is_in(self, state: TrialState, phase: _Phase) -> bool:
+    def _is_in(self, state: TransactionState, phase: _Phase) -> bool:
         return self._state is state and self._phase is phase
 
-    async def _uninterrupted(self, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_shielded(self, work: Coroutine[Any, Any, None]) -> None:
         """Finish the work even if the client disconnects."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
@@ -246,14 +248,18 @@ class Transaction:
         await asyncio.shield(task)
 
     async def _apply(
-        self, state: TrialState, files: Mapping[str, bytes | None], secrets: Collection[str]
+        self, state: TransactionState, files: Mapping[str, bytes | None], secrets: Collection[str]
     ) -> None:
         ports = self._ports
         try:
             before = await ports.snapshot(Probing.ALL)
             # Before the reload, which may break the destination that is awaited.
-            reason = (await self._await_documents(before)).why if "journal" in state.restart_for else ""
-            state.baseline = msgspec.json.encode(Baseline.of(before))
+            reason = (
+                (await self._await_documents(before)).rejection_reason
+                if "journal" in state.restart_for
+                else ""
+            )
+            state.baseline = msgspec.json.encode(Baseline.from_snapshot(before))
             await ports.worker.run(
                 partial(ports.record.files.replace, ports.home, files, state.about(), secrets=secrets)
             )
@@ -264,12 +270,12 @@ class Transaction:
         _log.warning("new configuration applied, pending confirmation", extra=facts)
         if errors := await ports.reload():
             await self._roll_back("the gateway rejected it")
-            raise ReloadRefused(
+            raise ReloadRejectedError(
                 f"the gateway rejected the new configuration and is using the previous one: {errors[0]}"
             )
         if reason and ports.is_journal_moved():
             await self._roll_back(reason)
-            raise ReloadRefused(reason)
+            raise ReloadRejectedError(reason)
         state.runs_since_ns = ports.clock.monotonic_ns()
         state.restart_for = tuple(name for name in state.restart_for if name in ports.restart_pending())
         self._enter(state, _Phase.RESTARTING if state.restart_for else _Phase.OBSERVING)
@@ -283,10 +289,10 @@ class Transaction:
             if not backlog.may_clear:
                 break
             await asyncio.sleep(RECHECK_S)
-            backlog.see(await self._ports.snapshot(Probing.NONE))
+            backlog.update(await self._ports.snapshot(Probing.NONE))
         return backlog
 
-    async def _restart(self, state: TrialState) -> None:
+    async def _restart(self, state: TransactionState) -> None:
         await asyncio.sleep(RESTART_AFTER_S)
         if not self._is_in(state, _Phase.RESTARTING):
             return
@@ -300,14 +306,14 @@ class Transaction:
         _log.warning("restarting to test the new configuration", extra={"for": ", ".join(state.restart_for)})
         self._ports.restart()
 
-    async def _observe_after_restart(self, state: TrialState) -> None:
+    async def _observe_after_restart(self, state: TransactionState) -> None:
         try:
             await self._ports.worker.run(self._ports.record.clear_restart)
         except StorageError as error:  # it is marked as attempted, so it allows no second start
             _log.error("cannot record the successful start", extra={"reason": str(error)})
         await self._observe(state)
 
-    async def _observe(self, state: TrialState) -> None:
+    async def _observe(self, state: TransactionState) -> None:
         try:
             reason = await self._await_decision(state)
         except Exception:  # an unobserved change must not stay
@@ -315,15 +321,15 @@ class Transaction:
                 await self._roll_back("its health could not be monitored: see the log")
             raise
         if self._is_in(state, _Phase.OBSERVING):
-            await (self._roll_back(reason) if reason else self._keep(state))
+            await (self._roll_back(reason) if reason else self._commit(state))
 
-    async def _await_decision(self, state: TrialState) -> str:
+    async def _await_decision(self, state: TransactionState) -> str:
         """Return why the change must be rolled back; empty if it can be kept, or is already decided."""
         clock = self._ports.clock
         baseline = msgspec.json.decode(state.baseline or b"{}", type=Baseline)
         now_s = clock.monotonic_ns() / NS_PER_S
         # the transaction enforces its own deadline
-        evaluation = Trial(baseline, healthy_s=HEALTHY_S, patience_s=math.inf, now_s=now_s)
+        evaluation = ChangeEvaluation(baseline, healthy_s=HEALTHY_S, patience_s=math.inf, now_s=now_s)
         while True:
             self._wake.clear()
             began_ns = clock.monotonic_ns()
@@ -331,7 +337,7 @@ class Transaction:
             if not self._is_in(state, _Phase.OBSERVING):
                 return ""
             evaluation.waive(state.without)
-            self._verdict = evaluation.see(clock.monotonic_ns() / NS_PER_S, snapshot)
+            self._verdict = evaluation.evaluate(clock.monotonic_ns() / NS_PER_S, snapshot)
             if state.is_confirmed and (state.is_forced or self._verdict.outcome is Outcome.KEEP):
                 return ""
             if reason := self._failure(state, snapshot):
@@ -339,23 +345,23 @@ class Transaction:
             took_s = (clock.monotonic_ns() - began_ns) / NS_PER_S
             await wait_at_most(max(OBSERVE_EVERY_S, took_s / _OBSERVING_SHARE), self._wake)
 
-    def _failure(self, state: TrialState, snapshot: GatewaySnapshot) -> str:
+    def _failure(self, state: TransactionState, snapshot: GatewaySnapshot) -> str:
         verdict, console = self._verdict, snapshot.components.get(CONSOLE)
         is_console_lost = console is not None and console.state == "down"
         if is_console_lost and subject_of(CONSOLE) in verdict.subjects:
-            return verdict.fault  # the operator cannot reach the console to confirm or roll back
+            return verdict.reason  # the operator cannot reach the console to confirm or roll back
         overdue_s = (self._ports.clock.monotonic_ns() - self._deadline_ns) / NS_PER_S
         if overdue_s < 0:
             return ""
         if not state.is_confirmed:
             return "; ".join(("it was not confirmed in time", *verdict.reasons))
-        if verdict.reasons or overdue_s < PATIENCE_S_MIN:  # first attempts may outlast a short deadline
-            return verdict.fault
+        if verdict.reasons or overdue_s < HEALTH_TIMEOUT_S_MIN:  # first attempts may outlast a short deadline
+            return verdict.reason
         return "; ".join(verdict.awaited) or "the gateway did not become healthy in time"
 
-    async def _keep(self, state: TrialState) -> None:
+    async def _commit(self, state: TransactionState) -> None:
         self._phase = _Phase.KEEPING
-        await self._retry(self._ports.record.keep, "cannot commit the new configuration")
+        await self._retry(self._ports.record.commit, "cannot commit the new configuration")
         _log.info("new configuration committed", extra={"by": state.by})
         try:
             await self._ports.worker.run(partial(self._ports.kept, state))

@@ -31,7 +31,7 @@ class UplinkComparison:
 
     def findings(self, now_s: float, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
         """Yield the uplinks that are worse than before."""
-        for name, was_busy in self._judged(now, waived):
+        for name, was_busy in self._uplinks_to_check(now, waived):
             uplink, subject = now.uplinks[name], f"uplink {name}"
             is_stuck = was_busy and self._is_quiet(name, now, now_s - QUIET_S_MAX)
             is_new_run = now.run != self._before.run  # each start sends all values once
@@ -40,9 +40,11 @@ class UplinkComparison:
             elif is_stuck or (is_new_run and not uplink.acknowledged):
                 yield Finding((subject,), f"{subject} is not delivering values")
 
-    def awaited(self, since_s: float, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
+    def pending_checks(
+        self, since_s: float, now: GatewaySnapshot, waived: Collection[str]
+    ) -> Iterator[Finding]:
         """Yield the busy uplinks that have had no acknowledgement since that time."""
-        for name, was_busy in self._judged(now, waived):
+        for name, was_busy in self._uplinks_to_check(now, waived):
             if was_busy and self._is_quiet(name, now, since_s):
                 yield Finding((f"uplink {name}",), f"uplink {name} has not delivered a value yet")
 
@@ -50,7 +52,7 @@ class UplinkComparison:
         has_work = now.has_changes or now.uplinks[name].backlog > 0
         return has_work and self._acknowledged_s.get(name, -math.inf) < since_s
 
-    def _judged(self, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[tuple[str, bool]]:
+    def _uplinks_to_check(self, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[tuple[str, bool]]:
         """Yield each uplink to check, and whether it was busy.
 
         A new uplink may be a removed one that was renamed.

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from gateway.core.figures import counted
-from gateway.disk.state_directory import usual_state
+from gateway.core.formatting import format_count
+from gateway.disk.state_directory import default_state_dir
 from gateway.terminal.hooks import collect
 from gateway.terminal.parameters import EXIT_CONFIG, config_argument
 from gateway.terminal.text import echo
@@ -25,27 +25,27 @@ def check(config: Path) -> None:
     Reports all errors with file, line and column, without opening any connection. The exit code is 78 if
     there are errors.
     """
-    from gateway.config.found_tags import origins
+    from gateway.config.discovered_tags import describe_discovered
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
-    from gateway.core.driver import DoubtfulLink
+    from gateway.core.driver import LinkWithWarnings
     from gateway.pipeline.flow.uplink import HasRemark
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.dead_ends import dead_ends
     from gateway.pipeline.plan.kinds import kinds
-    from gateway.pipeline.plan.open_doors import open_doors
-    from gateway.pipeline.plan.plugins import plugin_faults
-    from gateway.pipeline.plan.uplink_plugins import uplink_faults
+    from gateway.pipeline.plan.plugins import plugin_errors
+    from gateway.pipeline.plan.security_warnings import security_warnings
+    from gateway.pipeline.plan.uplink_plugins import uplink_errors
 
     report = check_config(config, kinds())
     errors = list(report.errors)
-    warnings = [*plugin_faults(), *uplink_faults(), *report.warnings]
+    warnings = [*plugin_errors(), *uplink_errors(), *report.warnings]
     notes = []
     if report.site is not None:
         try:
             compiled = compile_site(report.site)
             for link in compiled.links.values():
-                warnings += link.warnings if isinstance(link, DoubtfulLink) else ()
+                warnings += link.warnings if isinstance(link, LinkWithWarnings) else ()
             warnings += report.site.located(dead_ends(compiled))
             for name, uplink in compiled.uplinks.items():
                 if isinstance(uplink, HasRemark) and (remark := uplink.remark()):
@@ -53,8 +53,8 @@ def check(config: Path) -> None:
         except ConfigErrors as config_errors:
             errors += config_errors.errors
     if report.site is not None:
-        warnings += report.site.located(open_doors(report.site))
-        site, state = report.site, usual_state(config)
+        warnings += report.site.located(security_warnings(report.site))
+        site, state = report.site, default_state_dir(config)
         warnings += collect(lambda hooks: site.located(hooks.warnings(site, state)))
     for line in warnings:
         echo(f"{line} (warning)")
@@ -64,16 +64,16 @@ def check(config: Path) -> None:
         echo(f"{len(errors)} {'error' if len(errors) == 1 else 'errors'}", err=True)
         raise SystemExit(EXIT_CONFIG)
     assert report.site is not None
-    for line in (*notes, *origins(report.site.devices.values())):
+    for line in (*notes, *describe_discovered(report.site.devices.values())):
         echo(line)
     echo(f"{config}: no errors: {summary(report.site)} (version {report.site.version})")
 
 
 def summary(site: Site) -> str:
     """Return a line such as `1 link, 3 devices, 28 tags, 2 publish rules`. Counts of 0 are omitted."""
-    from gateway.core.point import INNER
+    from gateway.core.point import INTERNAL_PREFIX
 
-    devices = [device for device in site.devices.values() if not device.name.startswith(INNER)]
+    devices = [device for device in site.devices.values() if not device.name.startswith(INTERNAL_PREFIX)]
     counts = (
         (len(site.links), "link"),
         (len(devices), "device"),
@@ -83,6 +83,6 @@ def summary(site: Site) -> str:
         (len(site.bridge), "bridge"),
         *collect(lambda hooks: hooks.counts(site)),
     )
-    parts = [counted(count, name) for count, name in counts if count]
+    parts = [format_count(count, name) for count, name in counts if count]
     parts += collect(lambda hooks: hooks.remarks(site))
     return ", ".join(parts) or "nothing is configured yet"

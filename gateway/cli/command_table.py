@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 # The references are relative to this package. Each names a command, or a function that builds one from the
 # installed drivers or features.
-OWN_COMMANDS: Final = {
+BUILTIN_COMMANDS: Final = {
     "check": CliCommand("check:check", "set up"),
     "import": CliCommand("importing:import_command", "set up"),
     "maps": CliCommand("maps:maps_", "set up"),
@@ -67,7 +67,7 @@ def feature_commands() -> FeatureCommands:
 
     installed = features()
     holders = {kind: f"driver {kind}" for kind in SHIPPED_DRIVERS} | dict.fromkeys(
-        OWN_COMMANDS, "the gateway"
+        BUILTIN_COMMANDS, "the gateway"
     )
     unusable: dict[str, str] = {}
     for shipped, names in SHIPPED_COMMANDS.items():
@@ -82,35 +82,35 @@ def feature_commands() -> FeatureCommands:
             if holder == f"feature {feature.name}":
                 owners[name] = feature
             else:
-                errors.append((name, _clash(feature, name, holder)))
+                errors.append((name, _conflict_message(feature, name, holder)))
     return FeatureCommands(owners, unusable, tuple(errors))
 
 
-def _clash(feature: InstalledFeature, name: str, holder: str) -> str:
+def _conflict_message(feature: InstalledFeature, name: str, holder: str) -> str:
     return f"feature {feature.name} declares the command '{name}', which belongs to {holder}"
 
 
 def _load_feature_command(name: str) -> click.Command:
     """Import a feature's command, or return a placeholder command that reports why the import failed."""
-    from gateway.config.packages import PluginFault, loaded
+    from gateway.config.packages import PluginError, load_guarded
 
     declared, last_word = feature_commands(), name.rpartition(" ")[2]
     if name in declared.unusable:
-        return UnavailableCommand(last_word, PluginFault(declared.unusable[name]))
+        return UnavailableCommand(last_word, PluginError(declared.unusable[name]))
     feature = declared.owners[name]
     label = f"the command '{name}' of feature {feature.name}"
     try:
-        command = loaded(label, lambda: feature.load(feature.declared.commands[name].reference))
-    except PluginFault as error:
+        command = load_guarded(label, lambda: feature.load(feature.declared.commands[name].reference))
+    except PluginError as error:
         return UnavailableCommand(last_word, error)
     if not isinstance(command, click.Command):
         message = f"{label} is of type {type(command).__name__}, expected a click command"
-        return UnavailableCommand(last_word, PluginFault(message))
+        return UnavailableCommand(last_word, PluginError(message))
     return command
 
 
-def _load_own_command(name: str) -> click.Command:
-    module, _, attribute = OWN_COMMANDS[name].reference.partition(":")
+def _load_builtin_command(name: str) -> click.Command:
+    module, _, attribute = BUILTIN_COMMANDS[name].reference.partition(":")
     target = getattr(import_module(f"gateway.cli.{module}"), attribute)
     command: click.Command = target if isinstance(target, click.Command) else target()
     return command
@@ -134,14 +134,14 @@ class CommandTable(MutableMapping[str, click.Command]):
     def __getitem__(self, name: str) -> click.Command:
         if name in self._added:
             return self._added[name]
-        if name in OWN_COMMANDS:
-            command = _load_own_command(name)
+        if name in BUILTIN_COMMANDS:
+            command = _load_builtin_command(name)
         elif name in _feature_names(""):
             command = _load_feature_command(name)
         else:
-            from gateway.cli.driver_commands import Commands
+            from gateway.cli.driver_commands import DriverCommands
 
-            command = Commands("command")[name]
+            command = DriverCommands("command")[name]
         if isinstance(command, click.Group):
             for subcommand, full_name in _feature_names(name).items():
                 if subcommand not in command.list_commands(click.Context(command)):
@@ -158,7 +158,7 @@ class CommandTable(MutableMapping[str, click.Command]):
         from gateway.pipeline.plan.plugins import drivers_with
 
         return iter(
-            dict.fromkeys([*self._added, *OWN_COMMANDS, *_feature_names(""), *drivers_with("command")])
+            dict.fromkeys([*self._added, *BUILTIN_COMMANDS, *_feature_names(""), *drivers_with("command")])
         )
 
     def __len__(self) -> int:
@@ -168,15 +168,15 @@ class CommandTable(MutableMapping[str, click.Command]):
 def _heading(name: str) -> Heading:
     from gateway.pipeline.plan.plugins import driver_names, driver_plugin
 
-    if name in OWN_COMMANDS:
-        return OWN_COMMANDS[name].heading
+    if name in BUILTIN_COMMANDS:
+        return BUILTIN_COMMANDS[name].heading
     if feature := feature_commands().owners.get(name):
         return feature.declared.commands[name].heading
     is_for_documents = name in driver_names() and driver_plugin(name).document_types
     return "hospital" if is_for_documents else "commission"
 
 
-def _subcommand_faults(table: Mapping[str, click.Command]) -> Iterator[tuple[str, str]]:
+def _subcommand_errors(table: Mapping[str, click.Command]) -> Iterator[tuple[str, str]]:
     """Yield the name and the reason for each `GROUP COMMAND` of a feature that is not available
     in its group.
     """
@@ -196,7 +196,7 @@ def _subcommand_faults(table: Mapping[str, click.Command]) -> Iterator[tuple[str
                 ),
             )
         elif group.get_command(click.Context(group), subcommand) is not command:
-            yield name, _clash(feature, name, f"the group '{parent}'")
+            yield name, _conflict_message(feature, name, f"the group '{parent}'")
 
 
 class GatewayGroup(click.Group):
@@ -205,7 +205,7 @@ class GatewayGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write a section for each heading, and one for the commands that cannot be used."""
         sections: dict[str, list[tuple[str, str]]] = {heading: [] for heading in get_args(Heading)}
-        errors = [*feature_commands().faults, *_subcommand_faults(self.commands)]
+        errors = [*feature_commands().faults, *_subcommand_errors(self.commands)]
         for name in self.list_commands(ctx):
             command = self.commands[name]
             if isinstance(command, UnavailableCommand):

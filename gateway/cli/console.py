@@ -12,7 +12,7 @@ import click
 
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import console_files, find_console_socket
-from gateway.terminal.access_audit import written_down
+from gateway.terminal.access_audit import audited
 from gateway.terminal.control_options import state_option
 from gateway.terminal.text import echo
 
@@ -46,12 +46,12 @@ def code(context: click.Context, state: Path | None) -> None:
 
     The code is valid for 15 minutes and can be used once.
     """
-    from gateway.api.users.first_code import MINUTES, FirstCode
+    from gateway.api.users.setup_code import VALID_MINUTES, SetupCode
     from gateway.api.users.store import UserStore, is_administrator
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
     parent_state = context.parent.params["state"] if context.parent is not None else None
-    state_dir = state or parent_state or usual_state()
+    state_dir = state or parent_state or default_state_dir()
     if not state_dir.is_dir():
         raise GatewayError(f"found no state directory at {state_dir}: no gateway has run here yet")
     names = [name for name, user in UserStore(state_dir).read().items() if is_administrator(user)]
@@ -60,7 +60,7 @@ def code(context: click.Context, state: Path | None) -> None:
             f"this gateway already has administrators: {', '.join(sorted(names)[:10])}. To reset a forgotten "
             "password: sudo gateway user password NAME"
         )
-    with written_down(state_dir, "make-code", "first administrator"):
-        setup_code = FirstCode(state_dir).make()
+    with audited(state_dir, "make-code", "first administrator"):
+        setup_code = SetupCode(state_dir).generate()
     echo(f"{setup_code}")
-    echo(f"Enter it on the console's start page within {MINUTES} minutes.")
+    echo(f"Enter it on the console's start page within {VALID_MINUTES} minutes.")

@@ -13,9 +13,9 @@ import click
 import msgspec
 
 from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
-from gateway.config.packages import PluginFault
-from gateway.pipeline.plan.plugins import drivers_with, part_of
-from gateway.terminal.options import PlaceOption
+from gateway.config.packages import PluginError
+from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
+from gateway.terminal.options import AddressOption
 
 
 def discovery() -> Discovery:
@@ -27,15 +27,15 @@ def discovery() -> Discovery:
     imports: dict[str, Tool] = {}
     for kind in drivers_with("scan"):
         try:
-            command = part_of(kind, lambda plugin: plugin.scan())
-        except PluginFault:
+            command = load_driver_part(kind, lambda plugin: plugin.scan())
+        except PluginError:
             continue
         if command is not None and any(option.name == "out" for option in command.params):
             scans.append(Tool(name=kind, options=tuple(_options(command.params))))
     for kind in drivers_with("import_formats"):
         try:
-            formats = part_of(kind, lambda plugin: tuple(plugin.import_formats()))
-        except PluginFault:
+            formats = load_driver_part(kind, lambda plugin: tuple(plugin.import_formats()))
+        except PluginError:
             continue
         for import_format in formats:
             tool = Tool(
@@ -60,19 +60,19 @@ def _options(parameters: Iterable[click.Parameter]) -> Iterator[ToolOption]:
             name=option.opts[0].lstrip("-"),
             help=option.help or "",
             values=tuple(map(str, kind.choices)) if isinstance(kind, click.Choice) else (),
-            low=_whole(kind.min) if is_range else None,  # type: ignore[attr-defined]  # `kind` is an IntRange
-            high=_whole(kind.max) if is_range else None,  # type: ignore[attr-defined]  # as above
-            default=str(default) if _is_told(default) else "",
+            low=_to_int(kind.min) if is_range else None,  # type: ignore[attr-defined]  # `kind` is an IntRange
+            high=_to_int(kind.max) if is_range else None,  # type: ignore[attr-defined]  # as above
+            default=str(default) if _has_default(default) else "",
             is_list=option.multiple,
-            says_where=isinstance(option, PlaceOption),
+            says_where=isinstance(option, AddressOption),
         )
 
 
-def _whole(number: float | None) -> int | None:
+def _to_int(number: float | None) -> int | None:
     return None if number is None else int(number)
 
 
-def _is_told(default: Any) -> bool:
+def _has_default(default: Any) -> bool:
     """Return whether an option has a real default. click 8.3 uses a sentinel object for
     options without one.
     """

@@ -15,28 +15,28 @@ import click
 from gateway.cli.unavailable import UnavailableCommand
 
 
-class Commands(MutableMapping[str, click.Command]):
+class DriverCommands(MutableMapping[str, click.Command]):
     """The commands of drivers by kind. `part` is the method of `DriverPlugin` that returns them."""
 
     def __init__(self, part: str) -> None:
         self._part: Final = part
-        self._own: Final[dict[str, click.Command]] = {}
+        self._added: Final[dict[str, click.Command]] = {}
 
     def __getitem__(self, name: str) -> click.Command:
-        if name in self._own:
-            return self._own[name]
+        if name in self._added:
+            return self._added[name]
         return _command_of(name, self._part)
 
     def __setitem__(self, name: str, command: click.Command) -> None:
-        self._own[name] = command
+        self._added[name] = command
 
     def __delitem__(self, name: str) -> None:
-        del self._own[name]
+        del self._added[name]
 
     def __iter__(self) -> Iterator[str]:
         from gateway.pipeline.plan.plugins import drivers_with
 
-        return iter(dict.fromkeys([*self._own, *drivers_with(self._part)]))
+        return iter(dict.fromkeys([*self._added, *drivers_with(self._part)]))
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
@@ -45,20 +45,20 @@ class Commands(MutableMapping[str, click.Command]):
 def _command_of(kind: str, part: str) -> click.Command:
     """Return a driver's command. Raise `KeyError` if it has none."""
     from drivers.kinds import SHIPPED_DRIVERS
-    from gateway.config.packages import PluginFault
-    from gateway.pipeline.plan.plugins import driver_names, part_of
+    from gateway.config.packages import PluginError
+    from gateway.pipeline.plan.plugins import driver_names, load_driver_part
 
     if kind not in {*SHIPPED_DRIVERS, *driver_names()}:
         raise KeyError(kind)
     try:
-        command: object = part_of(kind, lambda plugin: getattr(plugin, part)())
-    except PluginFault as error:
+        command: object = load_driver_part(kind, lambda plugin: getattr(plugin, part)())
+    except PluginError as error:
         return UnavailableCommand(kind, error)
     if command is None:
         raise KeyError(kind)
     if not isinstance(command, click.Command):
         reason = f"its {part}() returns {type(command).__name__}, expected a click command"
-        return UnavailableCommand(kind, PluginFault(f"driver {kind} cannot be used: {reason}"))
+        return UnavailableCommand(kind, PluginError(f"driver {kind} cannot be used: {reason}"))
     return command
 
 
@@ -90,7 +90,7 @@ def probe() -> click.Command:
     """Build the `gateway probe` command."""
     from drivers.kinds import DEFAULT_DRIVER
 
-    commands = Commands("probe")
+    commands = DriverCommands("probe")
     default = commands[DEFAULT_DRIVER]
     others = ", ".join(f"gateway probe {kind} --help" for kind in commands if kind != DEFAULT_DRIVER)
     command = CommandByKind(
@@ -106,10 +106,10 @@ def probe() -> click.Command:
 
 
 scan: Final = click.Group(
-    "scan", commands=Commands("scan"), help="Find devices and their addresses (read-only)."
+    "scan", commands=DriverCommands("scan"), help="Find devices and their addresses (read-only)."
 )
 simulate: Final = click.Group(
     "simulate",
-    commands=Commands("simulate"),
+    commands=DriverCommands("simulate"),
     help="Simulate devices for evaluation and tests.",
 )

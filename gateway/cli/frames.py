@@ -14,7 +14,7 @@ from gateway.terminal.url_option import url_option
 if TYPE_CHECKING:
     from gateway.pipeline.views.source import Frames, FrameView
 
-LOOK_S: Final = 0.2
+POLL_INTERVAL_S: Final = 0.2
 _SIGNS: Final = {"sent": ">", "received": "<", "fault": "!"}
 
 
@@ -34,7 +34,8 @@ def frames(link: str, duration: str, with_hex: bool, url: str) -> None:  # noqa:
 def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
     """Print frames as they arrive until the time is up, Ctrl-C or SIGTERM. Return the exit code.
 
-    Raises `LinkError` if nothing is listening at `url`, and `NotAGateway` if the request is rejected, as for
+    Raises `LinkError` if nothing is listening at `url`, and `NotAGatewayError` if the request is rejected, as
+    for
     an unknown link.
     """
     from gateway.terminal.gateway_client import GatewayClient
@@ -47,7 +48,7 @@ def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
         try:
             with interrupted_by_sigterm():
                 while time.monotonic() < ends_s:
-                    time.sleep(LOOK_S)
+                    time.sleep(POLL_INTERVAL_S)
                     since = _print(client.frames(link, since=since), since, with_hex=with_hex)
         except KeyboardInterrupt:
             pass

@@ -20,12 +20,12 @@ from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
 
 if TYPE_CHECKING:
-    from gateway.core.history import Page, Question
+    from gateway.core.history import HistoryQuery, Page
     from gateway.disk.record import Damage
     from gateway.pipeline.journal.historian import Pages
     from gateway.pipeline.views.history import HistoryAnswer
 
-ANSWER_TIMEOUT_S: Final = 40.0  # longer than the gateway's maximum time for one page
+RESPONSE_TIMEOUT_S: Final = 40.0  # longer than the gateway's maximum time for one page
 TABLE_ROWS_MAX: Final = 1000
 
 
@@ -115,9 +115,11 @@ def show_history(
     from gateway.terminal.console import Console
 
     query_params = {**params, "limit": str(min(limit or LIMIT_MAX, LIMIT_MAX))}
-    pages = ask_gateway(url, tags, query_params) if state is None else ask_journal(state, tags, query_params)
+    pages = (
+        query_gateway(url, tags, query_params) if state is None else query_journal(state, tags, query_params)
+    )
     seen: set[str] = set()
-    pages = _noted(pages, seen)
+    pages = _tracking_names(pages, seen)
     try:
         if form == "csv":
             count = write_csv(pages, limit, sys.stdout)
@@ -128,7 +130,7 @@ def show_history(
     except BrokenPipeError:  # the reader, such as `| head`, closed the pipe
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
-    unknown_tags = [] if state is not None else _unknown(url, tags, seen)
+    unknown_tags = [] if state is not None else _unknown_tag_messages(url, tags, seen)
     for message in unknown_tags:
         echo(message, err=True)
     if not count and not unknown_tags:
@@ -140,7 +142,7 @@ def show_history(
     return 0
 
 
-def _noted(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAnswer]:
+def _tracking_names(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAnswer]:
     """Yield the pages unchanged, adding the name of each tag that has rows to `seen`."""
     from gateway.pipeline.views.history import GapRow
 
@@ -149,12 +151,12 @@ def _noted(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAn
         yield page
 
 
-def _unknown(url: str, tags: Sequence[str], seen: AbstractSet[str]) -> list[str]:
+def _unknown_tag_messages(url: str, tags: Sequence[str], seen: AbstractSet[str]) -> list[str]:
     """Return a message for each requested pattern that matches neither a recorded nor a current tag."""
-    from gateway.config.scalars import did_you_mean, shown
+    from gateway.config.scalars import did_you_mean, format_value
     from gateway.terminal.gateway_client import GatewayClient
 
-    without_rows = [tag for tag in tags if not _is_among(tag, seen)]
+    without_rows = [tag for tag in tags if not _matches_any(tag, seen)]
     if not without_rows:
         return []
     client = GatewayClient(url)
@@ -165,27 +167,27 @@ def _unknown(url: str, tags: Sequence[str], seen: AbstractSet[str]) -> list[str]
     finally:
         client.close()
     return [
-        f"unknown tag {shown(tag)}{did_you_mean(tag, current_names)}"
+        f"unknown tag {format_value(tag)}{did_you_mean(tag, current_names)}"
         for tag in without_rows
-        if not _is_among(tag, current_names)
+        if not _matches_any(tag, current_names)
     ]
 
 
-def _is_among(pattern: str, names: Iterable[str]) -> bool:
+def _matches_any(pattern: str, names: Iterable[str]) -> bool:
     from gateway.pipeline.translate.match import Match
 
     match = Match([pattern])
     return any(match.covers(*name.split("/", 1)) for name in names)
 
 
-def ask_gateway(url: str, tags: Sequence[str], params: Mapping[str, str]) -> Iterator[HistoryAnswer]:
+def query_gateway(url: str, tags: Sequence[str], params: Mapping[str, str]) -> Iterator[HistoryAnswer]:
     """Yield the result pages from a running gateway.
 
     Raises `GatewayError` if it rejects the query or cannot be reached.
     """
     from gateway.terminal.http_client import open_connection
 
-    connection, base = open_connection(url, timeout_s=ANSWER_TIMEOUT_S)
+    connection, base = open_connection(url, timeout_s=RESPONSE_TIMEOUT_S)
     fields = [*(("tag", tag) for tag in tags), *((key, text) for key, text in params.items() if text)]
     try:
         while True:
@@ -200,7 +202,7 @@ def ask_gateway(url: str, tags: Sequence[str], params: Mapping[str, str]) -> Ite
                 ) from error
             if code != 200:
                 raise GatewayError(_reason(code, body))
-            response = _decoded(base, body)
+            response = _decode(base, body)
             yield response
             if response.after is None:
                 return
@@ -210,22 +212,22 @@ def ask_gateway(url: str, tags: Sequence[str], params: Mapping[str, str]) -> Ite
         connection.close()
 
 
-def ask_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -> Iterator[HistoryAnswer]:
+def query_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -> Iterator[HistoryAnswer]:
     """Yield the result pages from a journal on disk, read-only and without taking its lock.
 
     Raises `GatewayError`.
     """
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.journal.historian import Historian, RunningEpoch
-    from gateway.pipeline.journal.inspection import journal_directory, look
+    from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
     from gateway.pipeline.journal.lane_index import LaneIndex
     from gateway.pipeline.journal.lane_scan import HistoryLane
-    from gateway.pipeline.views.history import answer_of, make_question, zone_for
+    from gateway.pipeline.views.history import build_query, build_response, zone_for
 
     now_ns = time.time_ns()
-    query = make_question(tags, params, now_ns, zone_for(params, None))
+    query = build_query(tags, params, now_ns, zone_for(params, None))
     filesystem = RealFileSystem()
-    views = look(journal_directory(state), filesystem)
+    views = inspect_journal(journal_directory(state), filesystem)
     damage: list[Damage] = []
     historian = Historian(
         [HistoryLane(view.name, view, LaneIndex()) for view in views],
@@ -233,18 +235,18 @@ def ask_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -> 
         report=lambda _, found: damage.append(found),
     )
     while True:
-        page = _whole(historian.ask(query, RunningEpoch(now_ns, 0)))
-        yield answer_of(query, page)
+        page = _run_to_completion(historian.query(query, RunningEpoch(now_ns, 0)))
+        yield build_response(query, page)
         if not page.after:
             return
-        query = _following(query, page)
+        query = _next_query(query, page)
 
 
-def _following(query: Question, page: Page) -> Question:
+def _next_query(query: HistoryQuery, page: Page) -> HistoryQuery:
     return msgspec.structs.replace(query, after=page.after)
 
 
-def _whole(pages: Pages) -> Page:
+def _run_to_completion(pages: Pages) -> Page:
     while True:
         try:
             next(pages)
@@ -253,7 +255,7 @@ def _whole(pages: Pages) -> Page:
             return page
 
 
-def _decoded(base: str, body: bytes) -> HistoryAnswer:
+def _decode(base: str, body: bytes) -> HistoryAnswer:
     from gateway.pipeline.views.history import HistoryAnswer
 
     try:

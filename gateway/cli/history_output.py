@@ -12,7 +12,7 @@ import msgspec
 from rich.console import Console
 from rich.text import Text
 
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.core.quality import REASON_NAMES, SPAN_START
 from gateway.pipeline.plan.spreadsheet import csv_cell
 from gateway.pipeline.views.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
@@ -36,7 +36,7 @@ def write_csv(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO)
     writer = csv.writer(out, lineterminator="\n")
     count = 0
     has_head = False
-    for page, row in _limited(pages, rows_max):
+    for page, row in _limit_rows(pages, rows_max):
         if not has_head:
             writer.writerow(_VALUE_COLUMNS if page.every_s is None else (*_SPAN_COLUMNS, *_extra(row)))
             has_head = True
@@ -48,7 +48,7 @@ def write_csv(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO)
 def write_jsonl(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO) -> int:
     """Write one JSON object per row. Return the number of rows, excluding gaps."""
     count = 0
-    for _page, row in _limited(pages, rows_max):
+    for _page, row in _limit_rows(pages, rows_max):
         out.write(msgspec.json.encode(row).decode() + "\n")
         count += not isinstance(row, GapRow)
     return count
@@ -56,15 +56,15 @@ def write_jsonl(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextI
 
 def write_table(pages: Iterator[HistoryAnswer], rows_max: int | None, console: Console) -> int:
     """Print the rows in local time as they arrive. Return the number of rows, excluding gaps."""
-    table = _Lines(console)
+    table = _TablePrinter(console)
     count = 0
-    for page, row in _limited(pages, rows_max):
+    for page, row in _limit_rows(pages, rows_max):
         table.show(page, row)
         count += not isinstance(row, GapRow)
     return count
 
 
-class _Lines:
+class _TablePrinter:
     """Prints rows as table lines.
 
     The date is printed as a heading when it changes, rather than on every line.
@@ -83,7 +83,7 @@ class _Lines:
             width_max = _SPAN_NAME_WIDTH_MAX if is_spans else _NAME_WIDTH_MAX
             self._width = min(max(map(len, names), default=8), width_max)
             if is_spans:
-                titles = ("mean", "min", "max", *_more(row))
+                titles = ("mean", "min", "max", *_additional_aggregates(row))
                 numbers = "".join(f" {title:>{_width(title)}}" for title in titles)
                 self._print(Text(f"{'time':<13}{'tag':<{self._width}}{numbers}  count  good", style="bold"))
         moment = _local(row.time if isinstance(row, ValueRow) else row.from_)
@@ -92,15 +92,15 @@ class _Lines:
             self._day = day
             self._print(Text(day, style="dim"))
         if isinstance(row, GapRow):
-            self._print(Text(f"{_clock(moment)} ── {_gap(row)} ──", style="yellow"))
+            self._print(Text(f"{_format_time(moment)} ── {_describe_gap(row)} ──", style="yellow"))
         elif isinstance(row, SpanRow):
             self._print(self._span(moment, row))
         else:
             self._print(self._value(moment, row))
 
     def _value(self, moment: datetime.datetime, row: ValueRow) -> Text:
-        text = Text.assemble((_clock(moment), ""), " ", (_fit(row.name, self._width), "bold"), " ")
-        value_text = row.text or _shown(row.value)
+        text = Text.assemble((_format_time(moment), ""), " ", (_fit(row.name, self._width), "bold"), " ")
+        value_text = row.text or _format_value(row.value)
         text.append(f"{value_text:>{_NUMBER_WIDTH}} {row.unit}".rstrip())
         if row.quality != "good":
             text.append(f"  {row.quality}", style="bold red" if row.quality.startswith("bad") else "yellow")
@@ -116,11 +116,14 @@ class _Lines:
         return text
 
     def _span(self, moment: datetime.datetime, row: SpanRow) -> Text:
-        aggregates = {"mean": row.mean, "min": row.min, "max": row.max, **_more(row)}
-        numbers = "".join(f" {_short(number):>{_width(title)}}" for title, number in aggregates.items())
+        aggregates = {"mean": row.mean, "min": row.min, "max": row.max, **_additional_aggregates(row)}
+        numbers = "".join(
+            f" {_format_number(number):>{_width(title)}}" for title, number in aggregates.items()
+        )
         share = f"{row.good:.0%}" if row.good in {0.0, 1.0} else f"{min(max(row.good, 0.001), 0.999):.1%}"
         style = "" if row.good == 1.0 else "yellow" if row.good else "dim"
-        line = f"{_clock(moment)} {_fit(row.name, self._width)}{numbers}{row.count:>7}{share:>6} {row.unit}"
+        name = _fit(row.name, self._width)
+        line = f"{_format_time(moment)} {name}{numbers}{row.count:>7}{share:>6} {row.unit}"
         if row.good == 1.0 and isinstance(row.quality, str) and row.quality != "good":
             line, style = f"{line.rstrip()}  {row.quality}", "yellow"
         return Text(line.rstrip(), style=style)
@@ -129,7 +132,7 @@ class _Lines:
         self._console.print(text, soft_wrap=True, highlight=False)
 
 
-def _limited(pages: Iterator[HistoryAnswer], rows_max: int | None) -> Iterator[tuple[HistoryAnswer, Row]]:
+def _limit_rows(pages: Iterator[HistoryAnswer], rows_max: int | None) -> Iterator[tuple[HistoryAnswer, Row]]:
     count = 0
     for page in pages:
         for row in page.rows:
@@ -140,22 +143,22 @@ def _limited(pages: Iterator[HistoryAnswer], rows_max: int | None) -> Iterator[t
             count += 1
 
 
-def _gap(row: GapRow) -> str:
+def _describe_gap(row: GapRow) -> str:
     start, end = _local(row.from_), _local(row.to)
     seconds = (end - start).total_seconds()
     if seconds < 0:
-        return f"{row.reason}: moved back by {duration(-seconds)}, to {_clock(end)}"
+        return f"{row.reason}: moved back by {duration(-seconds)}, to {_format_time(end)}"
     lane_suffix = f" (lane {row.lane})" if row.lane else ""
     if not seconds:
         return f"{row.reason}{lane_suffix}, duration unknown: the clock was changed in the meantime"
-    return f"{row.reason}{lane_suffix}: {duration(seconds)}, until {_clock(end)}"
+    return f"{row.reason}{lane_suffix}: {duration(seconds)}, until {_format_time(end)}"
 
 
 def _local(text: str) -> datetime.datetime:
     return datetime.datetime.fromisoformat(text).astimezone()
 
 
-def _clock(moment: datetime.datetime) -> str:
+def _format_time(moment: datetime.datetime) -> str:
     return f"{moment:%H:%M:%S}.{moment.microsecond // 1000:03d}"
 
 
@@ -167,11 +170,11 @@ def _width(title: str) -> int:
     return max(_NUMBER_WIDTH, len(title))
 
 
-def _short(number: float | None) -> str:
+def _format_number(number: float | None) -> str:
     return "-" if number is None else f"{number:.5g}"
 
 
-def _shown(value: PlainValue) -> str:
+def _format_value(value: PlainValue) -> str:
     if value is None:
         return "-"
     if isinstance(value, bool):
@@ -222,12 +225,12 @@ def _extra(row: Row) -> dict[str, object]:
 
     `quality` is added only with `delta`; otherwise `good` implies it.
     """
-    more: dict[str, object] = {**_more(row)}
+    more: dict[str, object] = {**_additional_aggregates(row)}
     if "delta" in more and isinstance(row, SpanRow) and isinstance(row.quality, str):
         more["quality"] = row.quality
     return more
 
 
-def _more(row: Row) -> dict[str, bool | float | None]:
+def _additional_aggregates(row: Row) -> dict[str, bool | float | None]:
     """Return the results of the additional functions requested with `--with`."""
     return row.more if isinstance(row, SpanRow) and isinstance(row.more, dict) else {}

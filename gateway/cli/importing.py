@@ -23,7 +23,7 @@ _HELP: Final = (
 GATEWAY: Final = "imported"
 
 
-class Format(click.Choice):  # type: ignore[type-arg]  # generic since click 8.2
+class FormatChoice(click.Choice):  # type: ignore[type-arg]  # generic since click 8.2
     """The choice of import format.
 
     For an unknown name, the error also lists unusable drivers as a possible cause.
@@ -31,7 +31,7 @@ class Format(click.Choice):  # type: ignore[type-arg]  # generic since click 8.2
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Validate the name like `click.Choice`, adding any driver errors to the message."""
-        from gateway.pipeline.plan.plugins import plugin_faults
+        from gateway.pipeline.plan.plugins import plugin_errors
 
         try:
             chosen: str = super().convert(value, param, ctx)
@@ -40,7 +40,7 @@ class Format(click.Choice):  # type: ignore[type-arg]  # generic since click 8.2
                 error.message if self.choices else f"found {value!r}, but no driver provides import formats."
             )
             self.fail(
-                " ".join([message, *(f"{plugin_error}." for plugin_error in plugin_faults())]), param, ctx
+                " ".join([message, *(f"{plugin_error}." for plugin_error in plugin_errors())]), param, ctx
             )
         return chosen
 
@@ -64,29 +64,29 @@ class Importer(NamedTuple):
             option = name.replace("_", "-")
             raise ConfigError(
                 f"found --{option} with {self.format.name}, expected it only "
-                f"with {_listed(supporting_formats)}"
+                f"with {_format_names(supporting_formats)}"
             )
         return self.format.read(data, file, **given_options)
 
 
 def importers() -> dict[str, Importer]:
     """Return the importers by format name. If names conflict, a built-in driver wins, otherwise the first."""
-    from gateway.config.packages import PluginFault
+    from gateway.config.packages import PluginError
     from gateway.core.plugin import ImportFormat
-    from gateway.pipeline.plan.plugins import drivers_with, part_of
+    from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
 
     by_name: dict[str, Importer] = {}
     for kind in drivers_with("import_formats"):
         try:
-            formats = part_of(kind, lambda plugin: tuple(plugin.import_formats()))
-        except PluginFault as error:
-            formats = (ImportFormat(name=kind, read=_refusing(error)),)
+            formats = load_driver_part(kind, lambda plugin: tuple(plugin.import_formats()))
+        except PluginError as error:
+            formats = (ImportFormat(name=kind, read=_failing_reader(error)),)
         for import_format in formats:
             by_name.setdefault(import_format.name, Importer(kind, import_format))
     return by_name
 
 
-def _refusing(error: Exception) -> Callable[..., Draft]:
+def _failing_reader(error: Exception) -> Callable[..., Draft]:
     def read(_data: bytes, _file: str) -> Draft:
         raise error
 
@@ -96,7 +96,7 @@ def _refusing(error: Exception) -> Callable[..., Draft]:
 def import_command() -> click.Command:
     """Build the `gateway import` command with the formats of the installed drivers."""
     by_name = importers()
-    options = _merged(option for importer in by_name.values() for option in importer.format.options)
+    options = _merge_options(option for importer in by_name.values() for option in importer.format.options)
     labels = [
         f"{name} ({importer.format.note})" if importer.format.note else name
         for name, importer in by_name.items()
@@ -105,7 +105,7 @@ def import_command() -> click.Command:
         "import",
         callback=_import,
         params=[
-            click.Argument(["kind"], metavar="FORMAT", type=Format(list(by_name))),
+            click.Argument(["kind"], metavar="FORMAT", type=FormatChoice(list(by_name))),
             click.Argument(["file"], type=click.Path()),
             click.Option(
                 ["--out"],
@@ -115,12 +115,12 @@ def import_command() -> click.Command:
             ),
             *options,
         ],
-        help=_HELP.format(formats=(labels and f": {_listed(labels)}") or ""),
+        help=_HELP.format(formats=(labels and f": {_format_names(labels)}") or ""),
         short_help="Import register lists and foreign configurations.",
     )
 
 
-def _merged(options: Iterable[click.Option]) -> list[click.Option]:
+def _merge_options(options: Iterable[click.Option]) -> list[click.Option]:
     """Return one option per name. If several formats define it, their help texts are joined."""
     by_name: dict[str | None, list[click.Option]] = {}
     for option in options:
@@ -144,7 +144,7 @@ def _names(options: Sequence[click.Option]) -> set[str | None]:
     return {option.name for option in options}
 
 
-def _listed(names: Sequence[str]) -> str:
+def _format_names(names: Sequence[str]) -> str:
     """Format names as `a, b or c`."""
     return " or ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
@@ -158,10 +158,10 @@ def import_file(
 
     `options` supply what the file itself does not specify. Options that were not given are None.
     """
-    from gateway.config.whole_file import TABLE_BYTES_MAX, read_whole
+    from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
 
     try:
-        data = b"" if importer.format.asks_device else read_whole(Path(path), TABLE_BYTES_MAX)
+        data = b"" if importer.format.asks_device else read_bounded(Path(path), TABLE_BYTES_MAX)
     except OSError as error:
         raise GatewayError(f"{path}: {error.strerror or error}") from error
     draft = importer.read(data, str(path), options)
@@ -170,8 +170,8 @@ def import_file(
     if not draft.tag_count:
         echo(f"{path}: no tags could be imported", err=True)
         return 1
-    files = texts(draft, driver=importer.driver)
-    check_errors = faults_of(files)
+    files = render_files(draft, driver=importer.driver)
+    check_errors = validate_files(files)
     if out is None:
         click.echo("\n".join(f"# {name}\n{text}" if len(files) > 1 else text for name, text in files.items()))
     else:
@@ -182,7 +182,7 @@ def import_file(
     return 0
 
 
-def texts(draft: Draft, *, driver: str) -> dict[str, str]:
+def render_files(draft: Draft, *, driver: str) -> dict[str, str]:
     """Render a draft's files, as a mapping of relative file name → text."""
     from gateway.config.draft import map_text, site_text
     from gateway.config.files import MAIN_FILE
@@ -196,14 +196,14 @@ def texts(draft: Draft, *, driver: str) -> dict[str, str]:
     return files
 
 
-def faults_of(files: Mapping[str, str]) -> list[str]:
+def validate_files(files: Mapping[str, str]) -> list[str]:
     """Return the errors that `gateway check` reports for the files, or an empty list if they are valid."""
     from tempfile import TemporaryDirectory
 
     from gateway.config.files import MAIN_FILE
     from gateway.config.load import ConfigErrors, check
     from gateway.config.maps import load_map
-    from gateway.pipeline.maps.trial import try_map
+    from gateway.pipeline.maps.device_cases import compile_test_map
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
 
@@ -214,7 +214,7 @@ def faults_of(files: Mapping[str, str]) -> list[str]:
         for name in files:
             try:
                 if name != MAIN_FILE:
-                    try_map(load_map(directory / name))
+                    compile_test_map(load_map(directory / name))
                     continue
                 report = check(directory, kinds())
                 messages += map(str, report.errors)

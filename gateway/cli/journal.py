@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from gateway.core import figures
+from gateway.core import formatting
 from gateway.disk.state_directory import DOCUMENTS
 from gateway.terminal.hooks import collect
 from gateway.terminal.journal import EXIT_DAMAGED, parse_position, report_damage
@@ -60,7 +60,7 @@ def dump(directory: Path, *, device: str | None, after: Position) -> int:
     Return 1 if anything is damaged, otherwise 0.
     """
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.pipeline.journal.inspection import journal_directory, look
+    from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 
     filesystem = RealFileSystem()
     journal_dir = journal_directory(directory)
@@ -71,7 +71,7 @@ def dump(directory: Path, *, device: str | None, after: Position) -> int:
         with command.make_context(DOCUMENTS, arguments, click.get_current_context().parent) as context:
             command.invoke(context)
         return 0
-    views = look(journal_dir, filesystem)
+    views = inspect_journal(journal_dir, filesystem)
     out = sys.stdout.buffer
     for view in views:
         for record in view.records(filesystem, after=after):
@@ -87,7 +87,7 @@ def as_object(lane: str, record: Record) -> dict[str, Any]:
     `q` holds the qualities that are not good, `source` the device timestamps, `tq` the quality of unreliable
     timestamps, and `m` the number of values removed before each value.
     """
-    from gateway.core.figures import rfc3339
+    from gateway.core.formatting import rfc3339
     from gateway.core.quality import describe
 
     batch = record.batch
@@ -134,14 +134,14 @@ def stat(directory: Path, *, is_verified: bool) -> int:
     With `is_verified`, every record is read and the epochs are printed too.
     """
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.pipeline.journal.inspection import journal_directory, look
+    from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 
     filesystem = RealFileSystem()
     journal_dir = journal_directory(directory)
-    views = look(journal_dir, filesystem)
-    echo(f"{journal_dir}: {figures.size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
+    views = inspect_journal(journal_dir, filesystem)
+    echo(f"{journal_dir}: {formatting.size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
     for view in views:
-        for line in _lane(view, filesystem, is_verified=is_verified):
+        for line in _lane_lines(view, filesystem, is_verified=is_verified):
             echo(line)
     lanes = [(view.name, view) for view in views]
     errors: list[str] = []
@@ -154,8 +154,8 @@ def stat(directory: Path, *, is_verified: bool) -> int:
     return report_damage(lanes) or (EXIT_DAMAGED if errors else 0)
 
 
-def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Iterator[str]:
-    from gateway.core.figures import rfc3339
+def _lane_lines(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Iterator[str]:
+    from gateway.core.formatting import rfc3339
 
     records = sum(segment.records for segment in view.files)
     times = [
@@ -166,28 +166,32 @@ def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Itera
     ]
     files = "1 segment" if len(view.files) == 1 else f"{len(view.files)} segments"
     yield (
-        f"lane {view.name}: {records} records, {figures.size(view.size_bytes)} in {files}"
+        f"lane {view.name}: {records} records, {formatting.size(view.size_bytes)} in {files}"
         f" ({view.unsealed} not sealed)"
     )
     if times:
-        yield f"  {rfc3339(min(times))} to {rfc3339(max(times))}, last {_place(view.last)}"
+        yield f"  {rfc3339(min(times))} to {rfc3339(max(times))}, last {_format_position(view.last)}"
     if view.torn is not None:
         yield (
             f"  end: {view.torn.length} bytes of {view.torn.segment} are incomplete: still being written, or "
             "torn by a crash; they are truncated at the next start"
         )
     for cursor in () if view.cursors is None else view.cursors.cursors:
-        progress = "fully delivered" if cursor.low >= view.last else f"delivered up to {_place(cursor.low)}"
+        progress = (
+            "fully delivered"
+            if cursor.low >= view.last
+            else f"delivered up to {_format_position(cursor.low)}"
+        )
         ranges = f" and {len(cursor.ranges)} later ranges" if cursor.ranges else ""
         dropped = f", {cursor.dropped} records dropped" if cursor.dropped else ""
         thinned = f", {cursor.thinned} values thinned out" if cursor.thinned else ""
         yield f"  rule {cursor.name}"
         yield f"    {progress}{ranges}{dropped}{thinned} (as last saved)"
     if is_verified:
-        yield from _epochs(view, filesystem)
+        yield from _epoch_lines(view, filesystem)
 
 
-def _epochs(view: LaneView, filesystem: FileSystem) -> Iterator[str]:
+def _epoch_lines(view: LaneView, filesystem: FileSystem) -> Iterator[str]:
     """Yield a line per epoch.
 
     A lane's sequence numbers have gaps for records that are in another lane or were not stored.
@@ -204,5 +208,5 @@ def _epochs(view: LaneView, filesystem: FileSystem) -> Iterator[str]:
         yield f"  epoch {epoch}: {count} records, numbers {first} to {last}{elsewhere}"
 
 
-def _place(position: Position) -> str:
+def _format_position(position: Position) -> str:
     return f"{position[0]}/{position[1]}" if position != (0, 0) else "none"

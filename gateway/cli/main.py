@@ -24,7 +24,7 @@ def cli() -> None:
     """Edge gateway: reads field devices, publishes their values, and executes commands."""
 
 
-class _Warnings(logging.Handler):
+class _StderrHandler(logging.Handler):
     """Fallback log handler for commands that do not configure logging."""
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -35,35 +35,35 @@ class _Warnings(logging.Handler):
 
 def main() -> None:
     """Run the command line, reporting expected errors as messages rather than tracebacks."""
-    logging.lastResort = _Warnings(logging.WARNING)
+    logging.lastResort = _StderrHandler(logging.WARNING)
     try:
         cli(prog_name="gateway")
     except ConfigError as error:
-        _complain(str(error))
+        _print_error(str(error))
         sys.exit(EXIT_CONFIG)
     except GatewayError as error:
-        _complain(f"gateway: {error}")
+        _print_error(f"gateway: {error}")
         sys.exit(1)
     except ModuleNotFoundError as error:
         from drivers.kinds import DRIVER_LIBRARIES
-        from gateway.config.installing import LIBRARIES, what_to_install
+        from gateway.config.installing import LIBRARIES, missing_library_message
 
-        if (advice := what_to_install(error.name, {**LIBRARIES, **DRIVER_LIBRARIES})) is None:
+        if (advice := missing_library_message(error.name, {**LIBRARIES, **DRIVER_LIBRARIES})) is None:
             raise
-        _complain(f"gateway: {advice}")
+        _print_error(f"gateway: {advice}")
         sys.exit(1)
     # only ENAMETOOLONG, which user input causes, is handled here; other OS errors are handled where they
     # occur
     except OSError as error:
         if error.errno != errno.ENAMETOOLONG:
             raise
-        _complain(
+        _print_error(
             f"gateway: found {str(error.filename)[:40]!r}… as a file, expected a name of at most 255 bytes"
         )
         sys.exit(1)
 
 
-def _complain(text: str) -> None:
+def _print_error(text: str) -> None:
     from gateway.aio.journald import is_journal
 
     # sd-daemon(3) error priority: shown in red and found by `journalctl -p err`

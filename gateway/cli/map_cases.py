@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 import click
 
 from gateway.cli.maps import CONFIG_OPTION, available_maps, load_named
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.terminal.parameters import configuration
-from gateway.terminal.text import echo, plain
+from gateway.terminal.text import echo, strip_control_characters
 
 if TYPE_CHECKING:
+    from gateway.pipeline.maps.device_cases import CompiledTestMap
     from gateway.pipeline.maps.difference import CaseResults
-    from gateway.pipeline.maps.trial import Trial
 
 
 @click.command("test-maps", short_help="Run the test cases of maps and configurations.")
@@ -39,7 +39,7 @@ def check_cases(names: Sequence[str], config: Path) -> int:
     from gateway.config.document_maps import DocumentMaps
     from gateway.config.documents import is_document_map
     from gateway.config.files import MAIN_FILE
-    from gateway.config.maps import OWN_DIRECTORY
+    from gateway.config.maps import SITE_MAPS_DIRECTORY
     from gateway.pipeline.plan.kinds import kinds
 
     documents = DocumentMaps(config, kinds().maps).paths
@@ -50,7 +50,7 @@ def check_cases(names: Sequence[str], config: Path) -> int:
     for name in names:
         path = Path(name)
         if (path / MAIN_FILE).is_file():
-            site_maps = sorted((path / OWN_DIRECTORY).glob("*.yaml"))
+            site_maps = sorted((path / SITE_MAPS_DIRECTORY).glob("*.yaml"))
             failed += _check_maps([str(map_path) for map_path in site_maps], path) if site_maps else 0
             failed += sum(map(check_document_map, DocumentMaps(path, ()).paths.values()))
             failed += _check_site(path)
@@ -66,26 +66,26 @@ def check_cases(names: Sequence[str], config: Path) -> int:
 def _check_maps(names: Sequence[str], config: Path) -> int:
     """Run and print the cases of the named device maps, by default all. Return how many fail."""
     from gateway.config.maps import load_map
-    from gateway.pipeline.maps.trial import run_cases, try_map, untested
+    from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 
     maps = available_maps(config)
     files = [load_named(name, config) for name in names] or [load_map(path) for path in maps.paths.values()]
     failed = 0
     for map_file in files:
-        compiled_map = try_map(map_file)
+        compiled_map = compile_test_map(map_file)
         failures = run_cases(compiled_map)
-        missing = untested(compiled_map)
+        missing = untested_tags(compiled_map)
         failed += len(failures)
         echo(
             f"{map_file.name}: {_summary(len(map_file.cases), len(failures))}, "
-            f"{_missing(compiled_map, missing)}"
+            f"{_describe_coverage(compiled_map, missing)}"
         )
         for failure in failures:
             echo(f"  {failure}")
     return failed
 
 
-def _missing(compiled_map: Trial, missing: Sequence[str]) -> str:
+def _describe_coverage(compiled_map: CompiledTestMap, missing: Sequence[str]) -> str:
     total = len(compiled_map.device.tags)
     if not missing:
         return f"all {total} tags covered"
@@ -128,8 +128,8 @@ def _print_results(results: CaseResults) -> None:
                 echo(f"    {heading}")
             for sign, text, colour in (("-", difference.expected, "red"), ("+", difference.found, "green")):
                 if text is not None:
-                    click.echo("      " + click.style(f"{sign} {plain(text)}", fg=colour))
+                    click.echo("      " + click.style(f"{sign} {strip_control_characters(text)}", fg=colour))
 
 
 def _summary(total: int, failed: int) -> str:
-    return f"{counted(total, 'case')}, {failed or 'none'} failed"
+    return f"{format_count(total, 'case')}, {failed or 'none'} failed"

@@ -54,7 +54,7 @@ def print_maps(config: Path) -> None:
     from rich.table import Table
 
     from gateway.config.maps import load_map
-    from gateway.pipeline.maps.trial import try_map
+    from gateway.pipeline.maps.device_cases import compile_test_map
     from gateway.terminal.console import Console
 
     maps = available_maps(config)
@@ -67,7 +67,7 @@ def print_maps(config: Path) -> None:
     errors: list[str] = []
     for path in maps.paths.values():
         try:
-            compiled_map = try_map(load_map(path))
+            compiled_map = compile_test_map(load_map(path))
         except ConfigError as error:
             errors += str(error).splitlines()
             continue
@@ -96,10 +96,10 @@ def print_map(name: str, config: Path) -> None:
     """Print a device map's sources, notes and tags."""
     from rich.table import Table
 
-    from gateway.pipeline.maps.trial import try_map
+    from gateway.pipeline.maps.device_cases import compile_test_map
     from gateway.terminal.console import Console
 
-    compiled_map = try_map(load_named(name, config))
+    compiled_map = compile_test_map(load_named(name, config))
     map_file = compiled_map.map
     echo(f"{map_file.name}: {map_file.about.maker} {map_file.about.model}")
     echo(f"file     {map_file.path}")
@@ -120,10 +120,10 @@ def print_map(name: str, config: Path) -> None:
         table.add_row(
             tag,
             str(getattr(spec.model, "at", "")),
-            _type(spec.model),
+            _describe_type(spec.model),
             spec.point.unit,
-            _scale(getattr(spec.model, "scale", None)),
-            _write(spec.model.write),
+            _describe_scale(getattr(spec.model, "scale", None)),
+            _describe_write(spec.model.write),
             _meaning(spec),
         )
     Console().print(table)
@@ -147,7 +147,7 @@ def load_named(name: str, config: Path) -> MapFile:
     maps = available_maps(config)
     path = maps.paths.get(name)
     if path is None:
-        raise GatewayError(f"no map '{name}'{maps.near(name)}; `gateway maps` lists them")
+        raise GatewayError(f"no map '{name}'{maps.suggest(name)}; `gateway maps` lists them")
     return load_map(path)
 
 
@@ -163,7 +163,7 @@ def _meaning(spec: TagSpec) -> str:
     return ": ".join(filter(None, (spec.point.description, texts)))
 
 
-def _type(model: Any) -> str:
+def _describe_type(model: Any) -> str:
     parts = [getattr(model, "type_name", "")]
     for key in ("length", "bit", "bits", "byte"):
         value = getattr(model, key, None)
@@ -173,7 +173,7 @@ def _type(model: Any) -> str:
     return " ".join(parts + ([order] if order != "ABCD" else []))
 
 
-def _scale(scale: Any) -> str:
+def _describe_scale(scale: Any) -> str:
     if scale is None:
         return ""
     if hasattr(scale, "numerator"):
@@ -182,7 +182,7 @@ def _scale(scale: Any) -> str:
     return f"10^{scale}" if not hasattr(scale, "raw") else "table"
 
 
-def _write(write: Any) -> str:
+def _describe_write(write: Any) -> str:
     if write is None:
         return ""
     low, high = write.min, write.max
@@ -196,7 +196,7 @@ def find_document_map(name: str, config: Path) -> Path | None:
 
     if name.endswith(".yaml"):
         return Path(name) if is_document_map(Path(name)) else None
-    return _paths(config).get(name)
+    return _document_map_paths(config).get(name)
 
 
 def print_document_map(path: Path) -> None:
@@ -222,11 +222,11 @@ def print_coverage(name: str, files: Sequence[Path], config: Path) -> int:
     """Print the fields that a map does not convert, but never their values. Return the exit code."""
     from gateway.config.documents import load_document_map
     from gateway.pipeline.maps.coverage import MapCoverage
-    from gateway.pipeline.translate.faults import nearest
+    from gateway.pipeline.translate.errors import did_you_mean
 
     path = find_document_map(name, config)
     if path is None:
-        raise GatewayError(f"no document map '{name}'{nearest(name, _paths(config))}")
+        raise GatewayError(f"no document map '{name}'{did_you_mean(name, _document_map_paths(config))}")
     coverage = MapCoverage(load_document_map(path), systems=_systems(config))
     is_complete = True
     for file in files:
@@ -244,7 +244,7 @@ def _print_document(coverage: MapCoverage, title: str, data: bytes) -> bool:
     from gateway.pipeline.maps.coverage import Outcome
 
     try:
-        if not coverage.translator.takes(data):
+        if not coverage.translator.applies_to(data):
             echo(f"{title}: the map does not apply to this document")
             return True
         findings = coverage.check(data)
@@ -271,7 +271,7 @@ def _print_section(title: str, lines: Sequence[str]) -> None:
         echo(f"{'' if index else title:8} {line}")
 
 
-def _paths(config: Path) -> dict[str, Path]:
+def _document_map_paths(config: Path) -> dict[str, Path]:
     from gateway.config.document_maps import DocumentMaps
     from gateway.pipeline.plan.kinds import kinds
 

@@ -36,7 +36,7 @@ def substitute(tag: str, value: str, state: Path | None, **fields: str | None) -
     The override lasts until `gateway release`, and its quality is uncertain/substituted. Put `--` before a
     negative number.
     """
-    _ask("PUT", tag, state, do="substitute", value=value, **fields)
+    _request_and_print("PUT", tag, state, do="substitute", value=value, **fields)
 
 
 @click.command(short_help="Take a tag out of service: no value, no commands.")
@@ -47,7 +47,7 @@ def block(tag: str, state: Path | None, **fields: str | None) -> None:
 
     Until `gateway release`, its quality is bad/blocked and commands to it are rejected.
     """
-    _ask("PUT", tag, state, do="block", **fields)
+    _request_and_print("PUT", tag, state, do="block", **fields)
 
 
 @click.command(short_help="Reject commands to a tag.")
@@ -58,7 +58,7 @@ def inhibit(tag: str, state: Path | None, **fields: str | None) -> None:
 
     This lasts until `gateway release`. The tag's value is still read.
     """
-    _ask("PUT", tag, state, do="inhibit", **fields)
+    _request_and_print("PUT", tag, state, do="inhibit", **fields)
 
 
 @click.command(short_help="List or release manual overrides.")
@@ -76,20 +76,22 @@ def release(tag: str | None, is_all: bool, why: str, by: str, state: Path | None
     if tag is not None and is_all:
         raise click.UsageError("found both TAG and --all, expected only one of them")
     if tag is None and not is_all:
-        _ask("GET", None, state)
+        _request_and_print("GET", None, state)
     else:
-        _ask("DELETE", tag or "*/*", state, why=why, by=by)
+        _request_and_print("DELETE", tag or "*/*", state, why=why, by=by)
 
 
-def _ask(method: str, tag: str | None, state: Path | None, **fields: str | None) -> None:
+def _request_and_print(method: str, tag: str | None, state: Path | None, **fields: str | None) -> None:
 
     if "duration" in fields:
         fields["for"] = fields.pop("duration")
-    for line in ask(method, tag, state, {name: text for name, text in fields.items() if text}):
+    for line in request_overrides(method, tag, state, {name: text for name, text in fields.items() if text}):
         echo(line)
 
 
-def ask(method: str, tag: str | None, state: Path | None, fields: Mapping[str, str]) -> list[str]:
+def request_overrides(
+    method: str, tag: str | None, state: Path | None, fields: Mapping[str, str]
+) -> list[str]:
     """Send an override request and return one line per override that is then active.
 
     Raises `GatewayError`.
@@ -102,4 +104,4 @@ def ask(method: str, tag: str | None, state: Path | None, fields: Mapping[str, s
     overrides = msgspec.json.decode(call(method, target, state, fields), type=InterventionList).interventions
     if not overrides:
         return ["no manual overrides" if tag in {None, "*/*"} else f"{tag} has no manual override"]
-    return [override.said() for override in overrides]
+    return [override.describe() for override in overrides]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.terminal.hooks import collect
 from gateway.terminal.parameters import config_argument, parse_duration_ns
 from gateway.terminal.text import echo
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from gateway.pipeline.plan.compiled import Compiled
     from gateway.pipeline.plan.costs import ClassCost, LinkCost
-    from gateway.pipeline.plan.data import RuleData
+    from gateway.pipeline.plan.data_volume import RuleDataRate
     from gateway.terminal.console import Console
 
 
@@ -46,19 +46,19 @@ def plan(config: Path, answer_time: str, share: str, card: str, endurance: str |
     from gateway.pipeline.plan.kinds import kinds
 
     compiled, response_ns = compile_site(load(config, kinds())), parse_duration_ns(answer_time)
-    endurance_bytes = None if endurance is None else _size(endurance.upper().removesuffix("W"))
+    endurance_bytes = None if endurance is None else _parse_size(endurance.upper().removesuffix("W"))
     costs = link_costs(compiled, answer_ns=response_ns)
     print_plan(compiled, costs, answer_ns=response_ns)
-    print_data(compiled, costs, share=_share(share))
+    print_data(compiled, costs, share=_parse_share(share))
     print_wear(
         compiled,
         costs,
-        card=StorageMedium(_size(card), endurance_bytes),
-        share=_share(share),
+        card=StorageMedium(_parse_size(card), endurance_bytes),
+        share=_parse_share(share),
     )
 
 
-def _size(text: str) -> int:
+def _parse_size(text: str) -> int:
     from pydantic_core import PydanticCustomError
 
     from gateway.config.values import size_bytes
@@ -69,7 +69,7 @@ def _size(text: str) -> int:
         raise click.BadParameter(error.message()) from None
 
 
-def _share(text: str) -> float:
+def _parse_share(text: str) -> float:
     number = text.removesuffix("%")
     try:
         share = float(number) / 100
@@ -164,11 +164,14 @@ def print_data(
     """Print the monthly data volume of each rule, then a warning for each uplink that would exceed its
     budget.
     """
-    from gateway.pipeline.plan.data import by_uplink, data_of
+    from gateway.pipeline.plan.data_volume import estimate_data_rates, monthly_bytes_by_uplink
     from gateway.terminal.console import Console
 
     console = console or Console()
-    worst, usual = data_of(compiled, costs, share=1.0), data_of(compiled, costs, share=share)
+    worst, usual = (
+        estimate_data_rates(compiled, costs, share=1.0),
+        estimate_data_rates(compiled, costs, share=share),
+    )
     if not worst:
         return
     share_label = f"{share * 100:.3g}%"
@@ -180,7 +183,7 @@ def print_data(
         style="dim",
         highlight=False,
     )
-    for name, month_bytes in by_uplink(usual):
+    for name, month_bytes in monthly_bytes_by_uplink(usual):
         budget = compiled.site.uplinks[name].model.data_budget
         if budget is None:
             continue
@@ -194,17 +197,17 @@ def print_data(
             )
 
 
-def _table(worst: list[RuleData], usual: list[RuleData], share_label: str) -> Table:
+def _table(worst: list[RuleDataRate], usual: list[RuleDataRate], share_label: str) -> Table:
     from rich.table import Table
 
-    from gateway.pipeline.plan.data import by_uplink
+    from gateway.pipeline.plan.data_volume import monthly_bytes_by_uplink
 
     table = Table(box=None, pad_edge=False, header_style="bold")
     table.add_column("uplink", no_wrap=True)
     table.add_column("rule", no_wrap=True, overflow="ellipsis", max_width=32)
     for title in ("all: data per month", f"{share_label}: data per month"):
         table.add_column(title, justify="right", no_wrap=True)
-    totals, typical_totals = dict(by_uplink(worst)), dict(by_uplink(usual))
+    totals, typical_totals = dict(monthly_bytes_by_uplink(worst)), dict(monthly_bytes_by_uplink(usual))
     for name, total in totals.items():
         table.add_row(name, "", size(round(total)), size(round(typical_totals[name])), style="bold")
         for worst_rule, typical_rule in zip(worst, usual, strict=True):

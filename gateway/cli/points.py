@@ -33,7 +33,7 @@ def points(config: Path, form: str, out: Path | None) -> None:
 
     It lists each tag with its description, its source, and its address on each server.
     """
-    from gateway.config.found_tags import origins
+    from gateway.config.discovered_tags import describe_discovered
     from gateway.config.load import load
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
@@ -49,7 +49,7 @@ def points(config: Path, form: str, out: Path | None) -> None:
         raise GatewayError("cannot write a workbook to a terminal: use --out points.xlsx")
     else:
         data = workbook("signals", signals.heads, signals.rows)
-    for line in origins(site.devices.values()):
+    for line in describe_discovered(site.devices.values()):
         echo(line, err=True)
     if out is None:
         sys.stdout.buffer.write(data)

@@ -37,9 +37,9 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
 
     It runs until Ctrl-C or SIGTERM.
     """
-    from gateway.aio.heap import LongLived, expect_much
+    from gateway.aio.heap import LongLived, disable_full_collections
 
-    expect_much()  # call this first, so that it also covers the imports below
+    disable_full_collections()  # call this first, so that it also covers the imports below
 
     from gateway.aio.clock import SystemClock
     from gateway.aio.logs import set_up_logs
@@ -70,7 +70,7 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     async def main() -> int:
         nonlocal gateway
         gateway = Gateway(
-            config, state=state_dir, clock=SystemClock(), loaded=LongLived().settle, startup=startup
+            config, state=state_dir, clock=SystemClock(), loaded=LongLived().freeze, startup=startup
         )
         # keep no reference to the site: a reload replaces it
         return await gateway.run(load(config, kinds(state=state_dir)))
@@ -83,7 +83,7 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
             from gateway.change.startup import record_start_failure
 
             record_start_failure(state_dir, startup.trial, reason)
-            _start_again()
+            _restart_process()
 
     try:
         code = run_loop(main())
@@ -91,7 +91,7 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
         fall_back(str(error) or type(error).__name__)
         raise
     if code == EXIT_RESTART:
-        _start_again()
+        _restart_process()
     if code:
         fall_back(f"exit status {code}: see the log")
     raise SystemExit(code)
@@ -103,15 +103,15 @@ def _run_requested_steps(config: Path, state: Path) -> None:
     An error aborts the start, as the state may be inconsistent.
     """
     from gateway.config.features import features
-    from gateway.config.packages import loaded
+    from gateway.config.packages import load_guarded
 
     for feature in features().usable:
         for file, reference in feature.declared.before_start.items():
             if (state / file).exists():
-                loaded(f"feature {feature.name}", partial(feature.load, reference))(config, state)
+                load_guarded(f"feature {feature.name}", partial(feature.load, reference))(config, state)
 
 
-def _start_again() -> None:
+def _restart_process() -> None:
     """Re-execute this process, which needs no service manager and keeps the process ID."""
     logging.shutdown()  # flush the queued log records
     sys.stderr.flush()

@@ -18,8 +18,8 @@ from gateway.terminal.text import echo
 if TYPE_CHECKING:
     from gateway.cli.service_install import HostSystem
 
-_DRY: str = "Show what would be done without changing anything."
-RELOAD_S: Final = 280.0  # less than TimeoutStartSec, after which systemd would kill this command
+_DRY_RUN_HELP: str = "Show what would be done without changing anything."
+RELOAD_TIMEOUT_S: Final = 280.0  # less than TimeoutStartSec, after which systemd would kill this command
 
 
 @click.group()
@@ -32,7 +32,7 @@ def service() -> None:
 
 @service.command(short_help="Install and start the systemd service.")
 @click.argument("config", type=click.Path(path_type=Path), metavar="DIR")
-@click.option("--dry-run", "is_dry", is_flag=True, help=_DRY)
+@click.option("--dry-run", "is_dry", is_flag=True, help=_DRY_RUN_HELP)
 def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - a click flag
     """Install and start the systemd service.
 
@@ -55,7 +55,7 @@ def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - a click flag
     _require_root(is_dry=is_dry)
     execute(install_steps(program, config), host, is_dry=is_dry, say=click.echo)
     echo(
-        _after(
+        _final_message(
             is_dry=is_dry,
             text="the service is running; see gateway service status or journalctl -u edge-gateway -f",
         )
@@ -66,7 +66,7 @@ def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - a click flag
 @click.option(
     "--purge", "is_purge", is_flag=True, help="Also delete the journal, the audit log and the service user."
 )
-@click.option("--dry-run", "is_dry", is_flag=True, help=_DRY)
+@click.option("--dry-run", "is_dry", is_flag=True, help=_DRY_RUN_HELP)
 def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - a click flag
     """Stop and remove the service.
 
@@ -81,7 +81,7 @@ def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - a click f
     _require_root(is_dry=is_dry)
     execute(uninstall_steps(host, is_purge=is_purge), host, is_dry=is_dry, say=click.echo)
     outcome = "removed everything except the configuration" if is_purge else f"its data remains in {STATE}"
-    echo(_after(is_dry=is_dry, text=outcome))
+    echo(_final_message(is_dry=is_dry, text=outcome))
 
 
 @service.command(short_help="Show the service's state and any problems.")
@@ -90,9 +90,9 @@ def status() -> None:
 
     Each problem comes with a suggested fix. The exit code is 1 if there are problems.
     """
-    from gateway.cli.service_status import look
+    from gateway.cli.service_status import service_report
 
-    report = look(_host())
+    report = service_report(_host())
     for line in report.lines:
         echo(line)
     for finding in report.findings:
@@ -126,7 +126,7 @@ def _require_root(*, is_dry: bool) -> None:
         )
 
 
-def _after(*, is_dry: bool, text: str) -> str:
+def _final_message(*, is_dry: bool, text: str) -> str:
     return "nothing was changed" if is_dry else text
 
 
@@ -139,7 +139,7 @@ def reload_gateway(state: Path, pid: int) -> None:
     from gateway.api.reload import RELOAD_PATH, ReloadResult
     from gateway.terminal.http_client import SocketConnection
 
-    with contextlib.closing(SocketConnection(state / SOCKET, timeout_s=RELOAD_S)) as connection:
+    with contextlib.closing(SocketConnection(state / SOCKET, timeout_s=RELOAD_TIMEOUT_S)) as connection:
         try:
             connection.connect()
         except OSError as error:

@@ -42,45 +42,45 @@ USER_FILE: Final = Path("/etc/sysusers.d") / f"{NAME}.conf"
 STATE: Final = Path("/var/lib") / NAME
 PROGRAMS: Final = Path("/opt") / NAME
 # a start may wait for the network; the unit's TimeoutStartSec is deliberately longer
-COMMAND_S: Final = 120.0
+COMMAND_TIMEOUT_S: Final = 120.0
 CONSOLE_STATE: Final = Path("/var/lib") / f"{NAME}-console"
 STORAGE_STATE: Final = Path("/var/lib") / f"{NAME}-storage"
 _PACKAGED_PROGRAM: Final = "/opt/edge-gateway/bin/gateway"
-_PACKAGE_ITSELF: Final = "/opt/edge-gateway/libexec/gateway"  # independent of the current release
+_PACKAGED_LIBEXEC: Final = "/opt/edge-gateway/libexec/gateway"  # independent of the current release
 _LAUNCH: Final = "/opt/edge-gateway/bin/launch"  # release launcher, only in the Debian package
 _PACKAGED_COMMAND: Final = "/opt/edge-gateway/bin/gateway run /etc/edge-gateway"
 _PACKAGED_CREDENTIALS: Final = f"gateway:/etc/edge-gateway/{FOLDER}"
 # refused
-_OUT_OF_REACH: Final = (Path("/root"), Path("/tmp"), Path("/var/tmp"), Path("/run/user"))  # noqa: S108
+_INACCESSIBLE_DIRECTORIES: Final = (Path("/root"), Path("/tmp"), Path("/var/tmp"), Path("/run/user"))  # noqa: S108
 
 
-class Answer(msgspec.Struct, frozen=True):
+class CommandOutput(msgspec.Struct, frozen=True):
     """The exit code and output of a command."""
 
     code: int
     text: str
 
 
-def run_command(*command: str) -> Answer:
+def run_command(*command: str) -> CommandOutput:
     """Run a command and return its exit code and combined output.
 
     A missing program gives 127, a timeout 124.
     """
     try:
         # our own words
-        done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S, check=False)  # noqa: S603
+        done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=False)  # noqa: S603
     except FileNotFoundError:
-        return Answer(127, f"{command[0]}: command not found")
+        return CommandOutput(127, f"{command[0]}: command not found")
     except subprocess.TimeoutExpired:
-        return Answer(124, f"{' '.join(command)} timed out after {COMMAND_S:g} s")
-    return Answer(done.returncode, (done.stdout + done.stderr).strip())
+        return CommandOutput(124, f"{' '.join(command)} timed out after {COMMAND_TIMEOUT_S:g} s")
+    return CommandOutput(done.returncode, (done.stdout + done.stderr).strip())
 
 
 class HostSystem(msgspec.Struct, frozen=True):
     """The machine to operate on: its file system root and the function that runs commands."""
 
     root: Path = Path("/")
-    run: Callable[..., Answer] = run_command
+    run: Callable[..., CommandOutput] = run_command
 
     def at(self, path: Path) -> Path:
         """Return the location of an absolute path below `root`."""
@@ -96,7 +96,7 @@ class Step(msgspec.Struct, frozen=True):
     make: Path | None = None  # a directory to create with mode 700
     remove: tuple[Path, ...] = ()
 
-    def words(self) -> list[str]:
+    def describe(self) -> list[str]:
         """Return the step's actions as lines for display, mostly as shell commands."""
         lines = [" ".join(self.command)] if self.command else []
         if self.write is not None:
@@ -105,7 +105,7 @@ class Step(msgspec.Struct, frozen=True):
             lines.append(f"mkdir -m 700 {self.make}")
         return lines + [f"rm -rf {path}" for path in self.remove]
 
-    def take(self, host: HostSystem) -> None:
+    def apply(self, host: HostSystem) -> None:
         """Execute the step. Raise `GatewayError`, naming the step, if it fails."""
         try:
             if self.write is not None:
@@ -135,7 +135,7 @@ def _remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def shipped(name: str) -> str:
+def shipped_file_text(name: str) -> str:
     """Return the text of a file in `systemd/`, from the source tree or the installed package.
 
     Raises `GatewayError`.
@@ -150,23 +150,25 @@ def shipped(name: str) -> str:
 
 def unit_text(program: Path, config: Path) -> str:
     """Return the gateway's unit file with the paths of this environment and configuration."""
-    text = "".join(line for line in shipped(UNIT).splitlines(keepends=True) if _LAUNCH not in line)
-    text = text.replace(_PACKAGED_COMMAND, f"{_quoted(program)} run {_quoted(config)}")
-    text = text.replace(_PACKAGE_ITSELF, _quoted(program))
+    text = "".join(line for line in shipped_file_text(UNIT).splitlines(keepends=True) if _LAUNCH not in line)
+    text = text.replace(_PACKAGED_COMMAND, f"{_quote_path(program)} run {_quote_path(config)}")
+    text = text.replace(_PACKAGED_LIBEXEC, _quote_path(program))
     text = text.replace(_PACKAGED_CREDENTIALS, f"gateway:{config / FOLDER}")
-    text = text.replace("Paths=/etc/edge-gateway", f"Paths={_quoted(config)}")
+    text = text.replace("Paths=/etc/edge-gateway", f"Paths={_quote_path(config)}")
     if any(_is_below(path, Path("/home")) for path in (program, config)):
         text = text.replace("ProtectHome=yes", "# This environment is under /home.\nProtectHome=read-only")
     return text
 
 
-def beside_text(unit: str, program: Path, config: Path) -> str:
+def companion_unit_text(unit: str, program: Path, config: Path) -> str:
     """Return a companion program's unit file with the paths of this environment and configuration."""
-    text = shipped(unit).replace(f"{_LAUNCH} last-good", _PACKAGED_PROGRAM)
+    text = shipped_file_text(unit).replace(f"{_LAUNCH} last-good", _PACKAGED_PROGRAM)
     text = re.sub(
-        f"/etc/{NAME}(/{FOLDER})?", lambda path: _quoted(config / FOLDER if path[1] else config), text
+        f"/etc/{NAME}(/{FOLDER})?", lambda path: _quote_path(config / FOLDER if path[1] else config), text
     )
-    text = text.replace(_PACKAGED_PROGRAM, _quoted(program)).replace(_PACKAGE_ITSELF, _quoted(program))
+    text = text.replace(_PACKAGED_PROGRAM, _quote_path(program)).replace(
+        _PACKAGED_LIBEXEC, _quote_path(program)
+    )
     if any(_is_below(path, Path("/home")) for path in (program, config)):
         text = text.replace("ProtectHome=yes", "# This environment is under /home.\nProtectHome=read-only")
     return text
@@ -177,7 +179,7 @@ def install_steps(program: Path, config: Path) -> list[Step]:
     started = (UNIT, CONSOLE_UNIT, STORAGE_START, *FLEET_STARTS, RESET_START)
     return [
         Step("define a dedicated service user in the serial port group",
-             write=(USER_FILE, shipped(f"{NAME}.sysusers"))),
+             write=(USER_FILE, shipped_file_text(f"{NAME}.sysusers"))),
         Step("create the user", command=("systemd-sysusers", str(USER_FILE))),
         Step("create the secrets folder: a file NAME in it is `credential:NAME` in the configuration",
              make=config / FOLDER),
@@ -187,21 +189,21 @@ def install_steps(program: Path, config: Path) -> list[Step]:
         Step("install the gateway's unit, which defines what runs and what it "
         "may access", write=(UNIT_FILE, unit_text(program, config))),
         Step("install the unit that sets up fieldbus network interfaces as root, if you enable it",
-             write=(UNIT_FILE.with_name(BUS_UNIT), shipped(BUS_UNIT))),
+             write=(UNIT_FILE.with_name(BUS_UNIT), shipped_file_text(BUS_UNIT))),
         Step("install the web console's unit, which runs as a separate user",
-             write=(UNIT_FILE.with_name(CONSOLE_UNIT), beside_text(CONSOLE_UNIT, program, config))),
+             write=(UNIT_FILE.with_name(CONSOLE_UNIT), companion_unit_text(CONSOLE_UNIT, program, config))),
         Step("install the storage platform's unit, which also runs as a separate user",
-             write=(UNIT_FILE.with_name(STORAGE_UNIT), beside_text(STORAGE_UNIT, program, config))),
+             write=(UNIT_FILE.with_name(STORAGE_UNIT), companion_unit_text(STORAGE_UNIT, program, config))),
         Step("start the storage platform once `storage` is in the configuration",
-             write=(UNIT_FILE.with_name(STORAGE_START), shipped(STORAGE_START))),
+             write=(UNIT_FILE.with_name(STORAGE_START), shipped_file_text(STORAGE_START))),
         *(Step("install a fleet unit, which runs only if `fleet` is in the configuration",
-               write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
+               write=(UNIT_FILE.with_name(unit), companion_unit_text(unit, program, config)))
           for unit in (*FLEET_UNITS, *FLEET_STARTS, ENROL_UNIT, STICK_UNIT)),
         *(Step("install a unit that completes a factory reset as root",
-               write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
+               write=(UNIT_FILE.with_name(unit), companion_unit_text(unit, program, config)))
           for unit in (RESET_UNIT, RESET_START)),
         Step("install the udev rule that mounts USB sticks "
-        "with updates", write=(STICK_RULES, shipped(f"{NAME}-stick.rules"))),
+        "with updates", write=(STICK_RULES, shipped_file_text(f"{NAME}-stick.rules"))),
         Step("create the directory for maps and firmware from "
         "the fleet", command=("mkdir", "-p", "-m755", str(PROGRAMS))),
         Step("reload the systemd units", command=("systemctl", "daemon-reload")),
@@ -265,12 +267,12 @@ def problems(program: Path, config: Path, host: HostSystem) -> list[str]:
             f"{program} does not exist or is not executable: install the gateway into this environment"
         )
     for path in (program, config):
-        reasons += _reach_problems(path, host)
+        reasons += _access_problems(path, host)
     return list(dict.fromkeys(reasons))
 
 
-def _reach_problems(path: Path, host: HostSystem) -> list[str]:
-    for directory in _OUT_OF_REACH:
+def _access_problems(path: Path, host: HostSystem) -> list[str]:
+    for directory in _INACCESSIBLE_DIRECTORIES:
         if _is_below(path, directory):
             return [
                 (
@@ -289,7 +291,7 @@ def _is_below(path: Path, directory: Path) -> bool:
     return path == directory or directory in path.parents
 
 
-def _quoted(path: Path) -> str:
+def _quote_path(path: Path) -> str:
     """Quote a path as a command-line argument for systemd.service(5)."""
     text = str(path).replace("%", "%%").replace("$", "$$")
     return (
@@ -303,10 +305,10 @@ def execute(steps: Sequence[Step], host: HostSystem, *, is_dry: bool, say: Calla
     """Print each step and, unless `is_dry`, execute it. Raises `GatewayError` at the first failure."""
     for number, step in enumerate(steps, 1):
         say(f"{number}. {step.why}")
-        for line in step.words():
+        for line in step.describe():
             say(f"     {line}")
         if not is_dry:
-            step.take(host)
+            step.apply(host)
 
 
 def this_program() -> Path:

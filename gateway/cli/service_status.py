@@ -21,7 +21,7 @@ from gateway.cli.service_install import (
     STORAGE_STATE,
     STORAGE_UNIT,
     UNIT,
-    Answer,
+    CommandOutput,
     HostSystem,
 )
 from gateway.disk.state_directory import CONSOLE, INSTALLED_CONFIG, INSTALLED_RUNTIME, INSTALLED_UPDATES
@@ -31,7 +31,7 @@ from gateway.terminal.parameters import EXIT_CONFIG
 # The package's postinst creates it, and systemd removes it when the service stops.
 OUTDATED: Final = INSTALLED_RUNTIME / "outdated"
 _UP: Final = frozenset({"active", "reloading"})
-_SHOWN: Final = (
+_PROPERTIES: Final = (
     "LoadState ActiveState SubState Result ExecMainStatus NRestarts UnitFileState StatusText MainPID "
     "FragmentPath ActiveEnterTimestamp"
 )
@@ -51,9 +51,9 @@ class Report(msgspec.Struct, frozen=True):
     findings: tuple[Finding, ...]
 
 
-def look(host: HostSystem) -> Report:
+def service_report(host: HostSystem) -> Report:
     """Query systemd and return the status report. Changes nothing."""
-    output = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
+    output = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _PROPERTIES.split()))
     if output.code:
         return Report((), (Finding(output.text, "start the gateway with this system's service manager"),))
     properties = _properties(output)
@@ -61,7 +61,7 @@ def look(host: HostSystem) -> Report:
         return Report(
             (f"{NAME} is not installed",), (Finding("no unit", "sudo gateway service install DIR"),)
         )
-    fleet = _look_at_fleet(host)
+    fleet = _fleet_report(host)
     companion_findings = [
         finding
         for unit in (CONSOLE_UNIT, STORAGE_UNIT, RESET_UNIT)
@@ -69,7 +69,7 @@ def look(host: HostSystem) -> Report:
     ]
     findings = (
         *_findings(properties),
-        *_outdated(host),
+        *_check_outdated_process(host),
         *companion_findings,
         *_read_only(host),
         *fleet.findings,
@@ -77,7 +77,7 @@ def look(host: HostSystem) -> Report:
     return Report((*_lines(properties), *fleet.lines), findings)
 
 
-def _properties(output: Answer) -> dict[str, str]:
+def _properties(output: CommandOutput) -> dict[str, str]:
     return dict(line.partition("=")[::2] for line in output.text.splitlines() if "=" in line)
 
 
@@ -109,7 +109,7 @@ def _read_only(host: HostSystem) -> list[Finding]:
     ]
 
 
-def _outdated(host: HostSystem) -> list[Finding]:
+def _check_outdated_process(host: HostSystem) -> list[Finding]:
     """Return a finding if the old process is still running after a package upgrade."""
     try:
         upgraded_ns = host.at(OUTDATED).lstat().st_mtime_ns
@@ -126,7 +126,7 @@ def _outdated(host: HostSystem) -> list[Finding]:
     ]
 
 
-def _look_at_fleet(host: HostSystem) -> Report:
+def _fleet_report(host: HostSystem) -> Report:
     """Report on the units that install updates, and add the reports of features."""
     units = {unit: _show(host, unit) for unit in (*FLEET_UNITS, ENROL_UNIT)}
     running = [

@@ -11,7 +11,7 @@ import msgspec
 from click.core import ParameterSource
 
 from gateway.core.errors import GatewayError
-from gateway.core.figures import count, counted, duration
+from gateway.core.formatting import count, duration, format_count
 from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import echo, table, write_out
 from gateway.terminal.url_option import url_option
@@ -68,7 +68,7 @@ class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
     components: tuple[ComponentStatus, ...] = ()
 
 
-def report_of(status: Status) -> StatusReport:
+def summarise_status(status: Status) -> StatusReport:
     """Summarise the response of `/v1/status`."""
     health = status.health
     is_degraded = health.warnings or any(component.is_finding for component in status.components)
@@ -117,7 +117,7 @@ def _table(listed: Sequence[ComponentStatus], quiet: Sequence[ComponentStatus]) 
     rows = [_row(component) for component in listed]
     if quiet:
         has_others = any(component.kind == "service" for component in listed)
-        rows.append((counted(len(quiet), "other service" if has_others else "service"), "ok", "", ""))
+        rows.append((format_count(len(quiet), "other service" if has_others else "service"), "ok", "", ""))
     head, *lines = table([_HEAD, *rows])
     yield Text(head, style="dim")
     start = head.index("STATE")
@@ -157,7 +157,7 @@ def _fetch(url: str) -> StatusReport:
     try:
         client = GatewayClient(url, timeout_s=TIMEOUT_S)
         try:
-            return report_of(client.status())
+            return summarise_status(client.status())
         finally:
             client.close()
     except GatewayError as error:

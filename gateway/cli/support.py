@@ -18,7 +18,7 @@ import click
 
 from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.disk.state_directory import INSTALLED_CONFIG, usual_state
+from gateway.disk.state_directory import INSTALLED_CONFIG, default_state_dir
 from gateway.terminal.parameters import config_option, configuration
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from gateway.disk.gateway_user import GatewayUser
     from gateway.disk.root_reads import RootReads
 
-ANSWERS: Final = {
+ENDPOINTS: Final = {
     "status.json": "/v1/status",
     "health.json": "/healthz",
     "points.json": "/v1/points",
     "metrics.txt": "/metrics",
 }
-ANSWER_TIMEOUT_S: Final = 10.0
+RESPONSE_TIMEOUT_S: Final = 10.0
 COMMAND_TIMEOUT_S: Final = 30.0
 LOG_LINES: Final = "20000"
 _IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - a private directory is made in it
@@ -70,7 +70,7 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
     import zipfile
 
     from gateway.config.inventory import Inventory, read_inventory
-    from gateway.config.known_secrets import hide_known, secret_values
+    from gateway.config.secret_redaction import mask_known_secrets, secret_values
     from gateway.disk.root_reads import DENIED, RootReads
     from gateway.pipeline.plan.kinds import kinds
 
@@ -78,14 +78,14 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
     missing: list[str] = []
     names: list[str] = []
     inventory: Inventory | ConfigError
-    state = usual_state(config_path)
+    state = default_state_dir(config_path)
     reads, installed_kinds = RootReads(state, config_path), kinds()
     try:
-        with reads.applied():
+        with reads.activate():
             inventory = read_inventory(config_path, installed_kinds)
     except ConfigError as error:
         inventory = error
-    with reads.applied(with_credentials=True):
+    with reads.activate(with_credentials=True):
         values = secret_values(inventory, state) if isinstance(inventory, Inventory) else []
     missing += [f"{path}: {DENIED}" for path in reads.denied]
     configured = partial(_configuration, config_path, inventory, reads)
@@ -94,12 +94,12 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
             open(file, "xb", opener=partial(os.open, mode=0o600)) as opened,
             zipfile.ZipFile(opened, "w", zipfile.ZIP_DEFLATED) as archive,
         ):
-            for part in (_versions, lambda: _answers(url), configured, _system):
+            for part in (_versions, lambda: _responses(url), configured, _system):
                 for name, content in part():
                     if isinstance(content, Exception):
                         missing.append(f"{name}: {content}")
                     else:
-                        archive.writestr(name, hide_known(content, values))
+                        archive.writestr(name, mask_known_secrets(content, values))
                         names.append(name)
             lines = [*sorted(names), *(["", "not included:", *missing] if missing else [])]
             archive.writestr("README.txt", _README + "\n".join(lines) + "\n")
@@ -133,15 +133,15 @@ def _versions() -> Part:
     yield "versions.txt", text.encode()
 
 
-def _answers(url: str) -> Part:
+def _responses(url: str) -> Part:
     """Yield the running gateway's HTTP responses.
 
     Each uses a new connection, so that one failure does not affect the others.
     """
     from gateway.terminal.http_client import open_connection
 
-    for name, path in ANSWERS.items():
-        connection, base = open_connection(url, timeout_s=ANSWER_TIMEOUT_S)
+    for name, path in ENDPOINTS.items():
+        connection, base = open_connection(url, timeout_s=RESPONSE_TIMEOUT_S)
         try:
             yield name, connection.fetch("GET", path).body
         except REQUEST_ERRORS as error:
@@ -167,7 +167,7 @@ def _configuration(config_path: Path, inventory: Inventory | ConfigError, reads:
         absolute = path.absolute()
         is_inside = absolute.is_relative_to(config_dir)
         name = absolute.relative_to(config_dir) if is_inside else Path("elsewhere", *absolute.parts[1:])
-        yield f"configuration/{name}", _tried(partial(_without_secrets, path, reads))
+        yield f"configuration/{name}", _result_or_error(partial(_without_secrets, path, reads))
     yield "check.txt", _check(config_path, reads)
 
 
@@ -177,30 +177,30 @@ def _check(config_path: Path, reads: RootReads) -> bytes | Exception:
     from gateway.config.files import main_file
 
     command = python_command("-m", "gateway.cli.main", "check", str(config_path))
-    if not reads.user.is_another:
+    if not reads.user.needs_switch:
         return _output(*command)
     try:
-        with _handed_credentials(main_file(config_path).parent, reads) as folder:
+        with _temporary_credentials(main_file(config_path).parent, reads) as folder:
             return _output(*command, user=reads.user, env={"CREDENTIALS_DIRECTORY": folder, **os.environ})
     except OSError as error:
         return error
 
 
 @contextmanager
-def _handed_credentials(config_dir: Path, reads: RootReads) -> Iterator[str]:
+def _temporary_credentials(config_dir: Path, reads: RootReads) -> Iterator[str]:
     """Yield a temporary credentials directory, like the one in which systemd passes credentials to the
     gateway.
     """
     import tempfile
 
+    from gateway.config.bounded_read import SECRET_BYTES_MAX, read_regular
     from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
-    from gateway.config.whole_file import SECRET_BYTES_MAX, read_regular
 
     files: dict[str, bytes] = {}
     running = [("", SERVICE_CREDENTIALS)] if config_dir.absolute() == INSTALLED_CONFIG else []
     for prefix, source in (*running, (PREFIX, config_dir / FOLDER)):
         # `gateway check` reports any that are missing
-        with suppress(OSError), reads.applied(with_credentials=True):
+        with suppress(OSError), reads.activate(with_credentials=True):
             for path in reads.entries(source):
                 with suppress(OSError):
                     files[prefix + path.name] = read_regular(path, SECRET_BYTES_MAX)
@@ -214,13 +214,13 @@ def _handed_credentials(config_dir: Path, reads: RootReads) -> Iterator[str]:
 
 
 def _without_secrets(path: Path, reads: RootReads) -> bytes:
+    from gateway.config.bounded_read import read_bounded
     from gateway.config.hidden_secrets import STARS
     from gateway.config.inline_secrets import find_secrets, replace_secrets
-    from gateway.config.whole_file import read_whole
     from gateway.pipeline.plan.kinds import kinds
 
-    with reads.applied():
-        text = read_whole(path).decode(errors="surrogateescape")
+    with reads.activate():
+        text = read_bounded(path).decode(errors="surrogateescape")
     hidden = replace_secrets(text, find_secrets(text, kinds()), lambda _: STARS)
     return hidden.encode(errors="surrogateescape")
 
@@ -230,7 +230,7 @@ def _system() -> Part:
         yield name, _output(*command)
 
 
-def _tried(read: Callable[[], bytes]) -> bytes | Exception:
+def _result_or_error(read: Callable[[], bytes]) -> bytes | Exception:
     try:
         return read()
     except OSError as error:

@@ -17,11 +17,11 @@ class UnavailableCommand(click.Command):
         super().__init__(
             name,
             params=[click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)],
-            callback=self._refuse,
+            callback=self._raise_error,
             help=str(error),
             context_settings={"ignore_unknown_options": True},
         )
         self.fault: Final = error
 
-    def _refuse(self, **_: object) -> None:
+    def _raise_error(self, **_: object) -> None:
         raise self.fault

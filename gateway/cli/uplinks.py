@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Final
 import click
 import msgspec
 
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.text import table, write_out
 from gateway.terminal.url_option import url_option
 
 if TYPE_CHECKING:
-    from gateway.pipeline.views.lines import LineInterval, LineView
+    from gateway.pipeline.views.network_links import LineInterval, LineView
     from gateway.pipeline.views.source import BudgetStatus
 
-_HEIGHTS: Final = " ▁▂▃▄▅▆▇█"
-_PLAIN_HEIGHTS: Final = " ._-=+*#@"
+_BARS: Final = " ▁▂▃▄▅▆▇█"
+_ASCII_BARS: Final = " ._-=+*#@"
 _MARKS: Final = {"good": " ", "limited": "~", "bad": "!", "offline": "x"}
 
 
-def _change(command: Command) -> Command:
+def _change_options(command: Command) -> Command:
     """Add the arguments and options that `resend` and `discard` share."""
     for decorate in (
         state_option(),
@@ -57,7 +57,7 @@ def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - a clic
 
     Shows the number of messages and the reason for each topic.
     """
-    write_out("\n".join(list_refused(state, as_json=as_json)))
+    write_out("\n".join(list_rejected(state, as_json=as_json)))
 
 
 @uplinks.command(short_help="Retry rejected messages now.")
@@ -67,19 +67,19 @@ def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - a clic
 @click.option(
     "--via", default="", metavar="UPLINK", help="Move the messages to this uplink, which sends them."
 )
-@_change
+@_change_options
 def resend(uplink: str, topics: tuple[str, ...], state: Path | None, **fields: str) -> None:
     """Retry rejected messages now.
 
     Applies to the given topics, or to all topics. The request is audited.
     """
-    done = change_refused(state, {"do": "resend", "uplink": uplink, "topic": topics, **fields})
+    done = change_rejected(state, {"do": "resend", "uplink": uplink, "topic": topics, **fields})
     write_out(f"retrying {done}; `gateway uplinks refused` shows what remains")
 
 
 @uplinks.command(short_help="Delete rejected messages.")
 @click.option("--all", "is_all", is_flag=True, help="Delete the rejected messages of all topics.")
-@_change
+@_change_options
 def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all: bool, **fields: str) -> None:
     """Permanently delete rejected messages.
 
@@ -88,11 +88,11 @@ def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all:
     if is_all == bool(topics):
         raise click.UsageError("expected either topics or --all")
     write_out(
-        f"discarded {change_refused(state, {'do': 'discard', 'uplink': uplink, 'topic': topics, **fields})}"
+        f"discarded {change_rejected(state, {'do': 'discard', 'uplink': uplink, 'topic': topics, **fields})}"
     )
 
 
-def lines_of(uplinks: Sequence[LineView], *, width: int, is_unicode: bool) -> Iterator[str]:
+def format_uplinks(uplinks: Sequence[LineView], *, width: int, is_unicode: bool) -> Iterator[str]:
     """Yield the text output: a table row per uplink, then a plot for each uplink that has history."""
     if not uplinks:
         yield "no uplinks"
@@ -104,7 +104,7 @@ def lines_of(uplinks: Sequence[LineView], *, width: int, is_unicode: bool) -> It
     for view in uplinks:
         if view.past:
             yield ""
-            yield from plot_of(view, width=width, is_unicode=is_unicode)
+            yield from plot_send_rate(view, width=width, is_unicode=is_unicode)
 
 
 def _row(view: LineView) -> tuple[str, ...]:
@@ -122,13 +122,13 @@ def _budget(budget: BudgetStatus | None) -> str:
     return f"{share:.0%} of {size(budget.limit_bytes)} until {budget.ends[:10]}"
 
 
-def plot_of(view: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
+def plot_send_rate(view: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
     """Yield a plot of the send rate over time, with marks below the intervals in which the network link was
     not good.
     """
-    past = _fitted(view.past, width)
+    past = _downsample(view.past, width)
     peak = max(interval.sent for interval in past)
-    heights = _HEIGHTS if is_unicode else _PLAIN_HEIGHTS
+    heights = _BARS if is_unicode else _ASCII_BARS
     yield f"{view.name}: send rate, peak {size(round(peak))}/s"
     top = len(heights) - 1
     yield "".join([heights[0 if not peak else -int(-interval.sent * top // peak)] for interval in past])
@@ -139,11 +139,11 @@ def plot_of(view: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
     yield f"{past[0].until[:16]} to {past[-1].until[:16]} UTC"
 
 
-def _fitted(past: Sequence[LineInterval], width: int) -> list[LineInterval]:
+def _downsample(past: Sequence[LineInterval], width: int) -> list[LineInterval]:
     """Downsample the intervals to at most `width`, keeping each group's highest send rate and worst link
     state.
     """
-    from gateway.pipeline.views.lines import LineInterval
+    from gateway.pipeline.views.network_links import LineInterval
 
     step = -(-len(past) // max(1, width))
     groups = [past[at : at + step] for at in range(0, len(past), step)]
@@ -174,17 +174,17 @@ def show_uplinks(url: str, *, as_json: bool) -> None:
         lines = [msgspec.json.encode(view).decode() for view in uplinks]
     else:
         is_unicode = glyphs_for(console).is_unicode
-        lines = list(lines_of(uplinks, width=min(console.width, 144), is_unicode=is_unicode))
+        lines = list(format_uplinks(uplinks, width=min(console.width, 144), is_unicode=is_unicode))
     write_out("\n".join(lines))
 
 
-def list_refused(state: Path | None, *, as_json: bool) -> Iterator[str]:
+def list_rejected(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Yield a line for each topic that has rejected messages. Raises `GatewayError`."""
-    from gateway.api.refused import PATH
-    from gateway.pipeline.views.refused import RefusedList
+    from gateway.api.rejected import PATH
+    from gateway.pipeline.views.rejected import RejectedList
     from gateway.terminal.control_client import call
 
-    topics = msgspec.json.decode(call("GET", PATH, state, {}), type=RefusedList).topics
+    topics = msgspec.json.decode(call("GET", PATH, state, {}), type=RejectedList).topics
     if as_json:
         yield from (msgspec.json.encode(view).decode() for view in topics)
     elif not topics:
@@ -204,13 +204,13 @@ def list_refused(state: Path | None, *, as_json: bool) -> Iterator[str]:
         yield from table([("UPLINK", "TOPIC", "MESSAGES", "SIZE", "SINCE", "REASON"), *rows])
 
 
-def change_refused(state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> str:
+def change_rejected(state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> str:
     """Send a request to resend or discard, and describe what it applied to. Raises `GatewayError`."""
-    from gateway.api.refused import PATH
-    from gateway.pipeline.views.refused import RefusedDone
+    from gateway.api.rejected import PATH
+    from gateway.pipeline.views.rejected import RejectedActionResult
     from gateway.terminal.control_client import call
 
-    done = msgspec.json.decode(call("PUT", PATH, state, fields), type=RefusedDone)
+    done = msgspec.json.decode(call("PUT", PATH, state, fields), type=RejectedActionResult)
     return f"{_count(done.messages, 'message')} of {_count(done.topics, 'topic')}"
 
 

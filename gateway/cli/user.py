@@ -12,7 +12,7 @@ import click
 
 from gateway.core.errors import GatewayError
 from gateway.terminal.control_options import state_option
-from gateway.terminal.password import ask_password
+from gateway.terminal.password import prompt_password
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
@@ -50,8 +50,8 @@ def add(name: str, role: str, is_without: bool, state: Path | None) -> None:  # 
     from gateway.api.users.store import Role
 
     store = _store(state, may_be_new=state is not None)
-    password = None if is_without else ask_password(name, is_new=True)
-    with _written_down(store, "add-user", f"{name} as {role}"):
+    password = None if is_without else prompt_password(name, is_new=True)
+    with _audited(store, "add-user", f"{name} as {role}"):
         store.add(name, Role.of(role), password)
     if is_without:
         echo(f"{name} has the role {role} and needs a certificate: gateway user certificate {name} FILE")
@@ -67,8 +67,8 @@ def password(name: str, state: Path | None) -> None:
 
     The password is prompted for, or read from standard input.
     """
-    store, new = _store(state), ask_password(name, is_new=True)
-    with _written_down(store, "change-password", name):
+    store, new = _store(state), prompt_password(name, is_new=True)
+    with _audited(store, "change-password", name):
         store.set_password(name, new)
     echo(f"password changed for {name}")
 
@@ -85,7 +85,7 @@ def role(name: str, role: str, state: Path | None) -> None:
     from gateway.api.users.store import Role
 
     store = _store(state)
-    with _written_down(store, "change-role", f"{name} to {role}"):
+    with _audited(store, "change-role", f"{name} to {role}"):
         store.set_role(name, Role.of(role))
     echo(f"{name} now has the role {role}")
     _revoke_tokens(store, name, Role.of(role))
@@ -100,7 +100,7 @@ def allow(name: str, right: str, state: Path | None) -> None:
 
     Each access is audited.
     """
-    _let(name, right, state, is_allowed=True)
+    _set_permission(name, right, state, is_allowed=True)
 
 
 @user.command(short_help="Revoke a permission granted with `allow`.")
@@ -112,13 +112,13 @@ def forbid(name: str, right: str, state: Path | None) -> None:
 
     This takes effect immediately.
     """
-    _let(name, right, state, is_allowed=False)
+    _set_permission(name, right, state, is_allowed=False)
 
 
-def _let(name: str, right: str, state: Path | None, *, is_allowed: bool) -> None:
+def _set_permission(name: str, right: str, state: Path | None, *, is_allowed: bool) -> None:
     store = _store(state)
-    with _written_down(store, f"{'allow' if is_allowed else 'forbid'}-{right}", name):
-        store.let_read_documents(name, is_allowed=is_allowed)
+    with _audited(store, f"{'allow' if is_allowed else 'forbid'}-{right}", name):
+        store.set_reads_documents(name, is_allowed=is_allowed)
     echo(f"{name} may {'look' if is_allowed else 'no longer look'} at document contents")
 
 
@@ -141,7 +141,7 @@ def certificate(name: str, file: Path, state: Path | None) -> None:
     except ValueError as error:
         raise GatewayError(f"{file}: found no certificate, expected one in DER or PEM") from error
     store = _store(state)
-    with _written_down(store, "add-certificate", name):
+    with _audited(store, "add-certificate", name):
         store.add_certificate(name, parsed.public_bytes(Encoding.DER))
     echo(f"{name} can now log in with this certificate")
 
@@ -155,7 +155,7 @@ def remove(name: str, state: Path | None) -> None:
     Their connections are closed within a minute.
     """
     store = _store(state)
-    with _written_down(store, "remove-user", name):
+    with _audited(store, "remove-user", name):
         store.remove(name)
     echo(f"{name} was removed and can no longer log in")
     _revoke_tokens(store, name, None)
@@ -168,15 +168,15 @@ def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
     from gateway.aio.clock import SystemClock
     from gateway.api.management.token_revocation import revoke_feature_tokens
     from gateway.api.management.tokens import Tokens
-    from gateway.api.users.store import plain_name
-    from gateway.terminal.access_audit import who
+    from gateway.api.users.store import normalise_name
+    from gateway.terminal.access_audit import audit_user
 
-    state, name = store.path.parent, plain_name(name)
+    state, name = store.path.parent, normalise_name(name)
     revoked = Tokens(SystemClock(), state).revoke(name, role)
     for token in revoked:
-        with _written_down(store, "remove-token", token):
+        with _audited(store, "remove-token", token):
             echo(f"revoked the token {token}")
-    for warning in asyncio.run(revoke_feature_tokens(state, name, role, revoked, by=who())):
+    for warning in asyncio.run(revoke_feature_tokens(state, name, role, revoked, by=audit_user())):
         click.echo(f"warning: {warning}", err=True)
 
 
@@ -195,18 +195,18 @@ def list_users(state: Path | None) -> None:
         echo("no users: gateway user add NAME --role operator")
 
 
-def _written_down(store: UserStore, action: str, target: str) -> AbstractContextManager[None]:
-    from gateway.terminal.access_audit import written_down
+def _audited(store: UserStore, action: str, target: str) -> AbstractContextManager[None]:
+    from gateway.terminal.access_audit import audited
 
-    return written_down(store.path.parent, action, target)
+    return audited(store.path.parent, action, target)
 
 
 def _store(state: Path | None, *, may_be_new: bool = False) -> UserStore:
     """Return the user store. With `may_be_new`, the state directory need not exist yet."""
     from gateway.api.users.store import UserStore
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
-    state = state or usual_state()
+    state = state or default_state_dir()
     if not state.is_dir() and not may_be_new:
         raise GatewayError(
             f"found no state directory at {state}: no gateway has run here yet. Specify its directory with "

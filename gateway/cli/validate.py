@@ -12,7 +12,7 @@ import click
 from gateway.core.validation import Finding, Validate, Verdict
 from gateway.terminal.text import echo
 
-FAULTY: Final = 78  # same exit code as `gateway check`
+EXIT_INVALID: Final = 78  # same exit code as `gateway check`
 FINDINGS_SHOWN: Final = 200  # per file; a file of the wrong kind would produce countless findings
 START_BYTES: Final = 4096  # bytes used to detect a file's kind
 _STDIN: Final = "-"
@@ -51,7 +51,7 @@ def validate_command() -> click.Command:
 
 
 def _validate(words: Sequence[str], packages: Sequence[Path], profiles: Sequence[str]) -> None:
-    from gateway.pipeline.plan.plugins import drivers_with, part_of
+    from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
 
     kinds = drivers_with("validate")
     kind, files = (words[0], words[1:]) if words[0] in kinds else ("", words)
@@ -63,10 +63,10 @@ def _validate(words: Sequence[str], packages: Sequence[Path], profiles: Sequence
 
     def validator_of(file_kind: str) -> Validate | None:
         if not packages and not profiles:
-            return part_of(file_kind, lambda plugin: plugin.validate())
+            return load_driver_part(file_kind, lambda plugin: plugin.validate())
         if file_kind not in custom_validators:
             try:
-                custom_validators[file_kind], problems = part_of(
+                custom_validators[file_kind], problems = load_driver_part(
                     file_kind, lambda plugin: plugin.validate_by
                 )(packages, profiles)
             except ValueError as error:
@@ -75,24 +75,24 @@ def _validate(words: Sequence[str], packages: Sequence[Path], profiles: Sequence
                 echo(problem, err=True)
         return custom_validators[file_kind]
 
-    invalid = [name for name in files if not _judge(name, [kind] if kind else kinds, validator_of)]
-    raise SystemExit(FAULTY if invalid else 0)
+    invalid = [name for name in files if not _validate_file(name, [kind] if kind else kinds, validator_of)]
+    raise SystemExit(EXIT_INVALID if invalid else 0)
 
 
-def _kind_of(kinds: Sequence[str], data: bytes) -> str | None:
+def _detect_kind(kinds: Sequence[str], data: bytes) -> str | None:
     """Return the only candidate kind, or the first that recognises the data, or None."""
-    from gateway.pipeline.plan.plugins import part_of
+    from gateway.pipeline.plan.plugins import load_driver_part
 
     start = data[:START_BYTES]
     matching = (
         kinds
         if len(kinds) == 1
-        else [kind for kind in kinds if part_of(kind, lambda plugin: plugin.recognises(start))]
+        else [kind for kind in kinds if load_driver_part(kind, lambda plugin: plugin.recognises(start))]
     )
     return matching[0] if matching else None
 
 
-def _judge(name: str, kinds: Sequence[str], validator_of: Callable[[str], Validate | None]) -> bool:
+def _validate_file(name: str, kinds: Sequence[str], validator_of: Callable[[str], Validate | None]) -> bool:
     """Validate a file, print the findings, and return whether it has no errors.
 
     `kinds` are the candidate kinds.
@@ -102,7 +102,7 @@ def _judge(name: str, kinds: Sequence[str], validator_of: Callable[[str], Valida
     except OSError as error:
         echo(f"{name}: cannot read the file: {error.strerror or error}")
         return False
-    kind = _kind_of(kinds, data)
+    kind = _detect_kind(kinds, data)
     validate = validator_of(kind) if kind is not None else None
     if validate is None:
         echo(
@@ -117,15 +117,15 @@ def _judge(name: str, kinds: Sequence[str], validator_of: Callable[[str], Valida
 
 
 def _read(path: Path) -> bytes:
-    from gateway.config.whole_file import TABLE_BYTES_MAX, read_whole
+    from gateway.config.bounded_read import TABLE_BYTES_MAX, read_bounded
 
-    return read_whole(path, TABLE_BYTES_MAX)
+    return read_bounded(path, TABLE_BYTES_MAX)
 
 
 def _lines(name: str, verdict: Verdict) -> Iterator[str]:
     findings = verdict.findings
     for finding in findings[:FINDINGS_SHOWN]:
-        yield f"{name}:{_told(finding)}"
+        yield f"{name}:{_format_finding(finding)}"
     if len(findings) > FINDINGS_SHOWN:
         yield f"{name}: and {len(findings) - FINDINGS_SHOWN} more"
     errors = sum(not finding.is_warning for finding in findings)
@@ -133,7 +133,7 @@ def _lines(name: str, verdict: Verdict) -> Iterator[str]:
     yield f"{name}: {error_text}: {verdict.summary}"
 
 
-def _told(finding: Finding) -> str:
+def _format_finding(finding: Finding) -> str:
     line = f"{finding.line}: " if finding.line else " "
     field_path = f"{finding.place}: " if finding.place else ""
     if finding.not_checked:

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from rich.table import Table
 
-from gateway.core import figures
+from gateway.core import formatting
 from gateway.core.point import Priority
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.costs import LinkCost
@@ -57,22 +57,23 @@ def print_wear(
     share_label = f"{share * 100:.3g}%"
     console.print()
     console.print(_table(worst, usual, share_label))
-    _say(
+    _print_note(
         console,
         "lasts: how long values are kept while the uplink is down: until the buffer or its lane is full, or "
         f"(*) as long as `keep`. all: every value changes in each scan; {share_label}: this share of the "
-        f"values changes (--share). Deadbands are not considered.{_spilled(worst)}",
+        f"values changes (--share). Deadbands are not considered.{_spill_note(worst)}",
     )
     console.print()
     for name, cost in (("all", worst), (share_label, usual)):
         console.print(
             f"{name:>4}: journal growth {_estimated_size(cost.bytes_per_day)} per day, disk "
-            f"writes {_estimated_size(cost.disk_bytes_per_day)} per day, disk life {_life(card.years(cost))}",
+            f"writes {_estimated_size(cost.disk_bytes_per_day)} per day, disk "
+            f"life {_format_life(card.years(cost))}",
             highlight=False,
         )
     packed = f"compressed to {min(usual.packed, worst.packed):.0%}" if worst.packed < 1 else "not compressed"
     guess = "" if card.endurance_bytes else f", estimated as {FULL_WRITES} times its size (--endurance)"
-    _say(
+    _print_note(
         console,
         f"There are {worst.commits_per_s:.3g} commits per second, and each rewrites a page of {PAGE_BYTES} "
         f"bytes. Records are {packed}, measured with synthetic values. The disk life assumes "
@@ -83,13 +84,13 @@ def print_wear(
     years = card.years(usual)
     if years < WARN_YEARS:
         echo(
-            f"warning: with {share_label} of the values changing, the card lasts {_life(years)}, less "
+            f"warning: with {share_label} of the values changing, the card lasts {_format_life(years)}, less "
             f"than {WARN_YEARS:g} years: commit less often (journal: commit), report or scan less, or "
             "use an SSD"
         )
 
 
-def _spilled(cost: Wear) -> str:
+def _spill_note(cost: Wear) -> str:
     if all(stream.lane is not Priority.SPILLED for stream in cost.streams):
         return ""
     return " spilled: only written while the uplink is down, and not included below."
@@ -120,25 +121,25 @@ def _lasts(stream: StreamCost) -> str:
     """
     if stream.lasts_s is None:
         return "-"
-    return _span(stream.lasts_s) + (" *" if stream.lasts_s >= stream.keep_ns / 1e9 else "  ")
+    return _format_duration(stream.lasts_s) + (" *" if stream.lasts_s >= stream.keep_ns / 1e9 else "  ")
 
 
 def _estimated_size(size_bytes: float) -> str:
-    return figures.size(size_bytes, is_estimate=True)
+    return formatting.size(size_bytes, is_estimate=True)
 
 
-def _span(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     for unit, size in (("y", YEAR_S), ("d", DAY_S), ("h", 3600.0), ("min", 60.0)):
         if seconds >= 2 * size or (unit == "y" and seconds >= size):
             return f"{seconds / size:.3g} {unit}"
     return f"{seconds:.3g} s"
 
 
-def _life(years: float) -> str:
+def _format_life(years: float) -> str:
     if years > 100:
         return "over 100 years"
     return f"{years:.1f} years" if years >= 1 else f"{years * 365.25:.0f} days"
 
 
-def _say(console: Console, text: str) -> None:
+def _print_note(console: Console, text: str) -> None:
     console.print(text, style="dim", highlight=False)

@@ -14,8 +14,8 @@ class CommandSlots:
     def __init__(self, device: str, limit: int, *, clock: Clock, setting: str = "") -> None:
         """`setting` is the configuration key that raises the limit, for use in messages."""
         self.limit = limit
-        self.under_way = 0
-        self.refused = 0
+        self.in_flight = 0
+        self.rejected = 0
         self._device = device
         self._clock = clock
         self._hint = f" (set {setting} on the device)" if setting else ""
@@ -26,12 +26,12 @@ class CommandSlots:
 
         With `waits`, wait for a slot until the command's deadline.
         """
-        if self.under_way < self.limit:
-            self.under_way += 1
+        if self.in_flight < self.limit:
+            self.in_flight += 1
             return None
-        reason = f"{self._device} has {self.under_way} commands in progress, expected at most {self.limit}"
+        reason = f"{self._device} has {self.in_flight} commands in progress, expected at most {self.limit}"
         if not waits:
-            self.refused += 1
+            self.rejected += 1
             cause = RefusalCause.BUSY if self.limit == 1 else RefusalCause.CROWDED
             return command.result(Outcome.REJECTED, reason, cause=cause)
         if await self._wait(command.deadline_monotonic_ns - self._clock.monotonic_ns()):
@@ -44,7 +44,7 @@ class CommandSlots:
         if self._waiting:
             self._waiting.pop(0).set_result(None)
         else:
-            self.under_way -= 1
+            self.in_flight -= 1
 
     async def _wait(self, within_ns: int) -> bool:
         """Wait for a slot and return whether one was granted before the timeout."""

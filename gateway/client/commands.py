@@ -108,7 +108,7 @@ class _Selected(msgspec.Struct, Generic[TargetT, SelectionT], frozen=True):
 
 
 class CommandExecutor(Generic[TargetT, SelectionT]):
-    """A `CommandTarget`, `JudgingTarget` and `SelectTarget` for the devices of one link."""
+    """A `CommandTarget`, `ValidatingTarget` and `SelectTarget` for the devices of one link."""
 
     def __init__(
         self,
@@ -128,24 +128,24 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         """
         self._commands: Final = commands
         self._targets: Final = dict(targets)
-        self._places: Final = {
+        self._slots: Final = {
             name: CommandSlots(name, limit, clock=clock, setting=setting) for name, limit in at_once.items()
         }
         self._bounds: Final = bounds
         self._peer: Final = peer
         self._selections: OrderedDict[str, _Selected[TargetT, SelectionT]] = OrderedDict()
-        self._forgotten = 0
+        self._discarded = 0
 
     def levels(self) -> tuple[Level, ...]:
         """Return the current counts and limits of commands in flight and of selections."""
-        all_slots, (commands, selections) = self._places.values(), self._bounds
+        all_slots, (commands, selections) = self._slots.values(), self._bounds
         in_flight, rejected = (
-            sum(slots.under_way for slots in all_slots),
-            sum(slots.refused for slots in all_slots),
+            sum(slots.in_flight for slots in all_slots),
+            sum(slots.rejected for slots in all_slots),
         )
         return (
             commands.at(in_flight, sum(slots.limit for slots in all_slots), rejected),
-            selections.at(len(self._selections), SELECTIONS_MAX, self._forgotten),
+            selections.at(len(self._selections), SELECTIONS_MAX, self._discarded),
         )
 
     def forget_selections(self) -> None:
@@ -153,7 +153,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         self._selections.clear()
 
     def value_objection(self, command: Command) -> str:
-        """Return why the command's value is invalid, or "". Implements `JudgingTarget.value_objection`."""
+        """Return why the command's value is invalid, or "". Implements `ValidatingTarget.value_objection`."""
         target = self._targets.get((command.device, command.tag))
         return "" if target is None else self._commands.objection(target, command.value)
 
@@ -177,7 +177,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         selection = None if selected is None else selected.selection
         rejection = await self._enter(command, target, waits=self._commands.waits(target))
         if rejection is not None:
-            self._forget(target, selection)
+            self._discard(target, selection)
             return rejection
         try:
             if selected is None and self._commands.needs_selection(target):
@@ -187,7 +187,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
                 selection = select_result
             return await self._operate(command, target, selection, on_sent)
         finally:
-            self._places[command.device].leave()
+            self._slots[command.device].leave()
 
     async def select(self, command: Command) -> CommandResult:
         """Select a target, as in `SelectTarget.select`. A tag that needs no selection is accepted too."""
@@ -200,13 +200,13 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         try:
             select_result = await self._commands.select(command, target)
         finally:
-            self._places[command.device].leave()
+            self._slots[command.device].leave()
         if isinstance(select_result, CommandResult):
             return select_result.of_selection()
         if len(self._selections) >= SELECTIONS_MAX:
             _, oldest = self._selections.popitem(last=False)
-            self._forget(oldest.target, oldest.selection)
-            self._forgotten += 1
+            self._discard(oldest.target, oldest.selection)
+            self._discarded += 1
         self._selections[command.id] = _Selected(target, command.value, select_result)
         return command.result(Outcome.ACCEPTED)
 
@@ -225,9 +225,9 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         """
         if reason := self._commands.objection(target, command.value):
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
-        return await self._places[command.device].enter(command, waits=waits)
+        return await self._slots[command.device].enter(command, waits=waits)
 
-    def _forget(self, target: TargetT, selection: SelectionT | None) -> None:
+    def _discard(self, target: TargetT, selection: SelectionT | None) -> None:
         if selection is not None:
             self._commands.forget(target, selection)
 
@@ -243,8 +243,8 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
             failure = await self._commands.operate(command, target, selection)
             return failure or command.result(Outcome.SENT)
         verification = Verification(read_back)
-        if not verification.begin():
-            self._forget(target, selection)
+        if not verification.start():
+            self._discard(target, selection)
             reason = "too many commands are already waiting for their read-back"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
         try:

@@ -11,7 +11,7 @@ from gateway.core.ports import Receipt
 T = TypeVar("T")
 
 
-class _Page(Generic[T]):
+class _PendingItem(Generic[T]):
     """A received item and the number of its batches that are not yet on disk."""
 
     __slots__ = ("waiting", "what")
@@ -27,20 +27,20 @@ class CommitAcknowledger(Generic[T]):
     def __init__(self, acknowledge: Callable[[Sequence[T]], None]) -> None:
         """`acknowledge` is called with the items that have become durable, in order of arrival."""
         self._acknowledge: Final = acknowledge
-        self._pages: deque[_Page[T]] = deque()
+        self._pending: deque[_PendingItem[T]] = deque()
         self.is_closed = False  # set when the connection is lost; stops further acknowledgements
 
     def __len__(self) -> int:
         """Return the number of items not yet acknowledged."""
-        return len(self._pages)
+        return len(self._pending)
 
     def enter(self, what: T, receipts: Iterable[Receipt]) -> None:
         """Register a received item with the receipts of its batches, which are empty if
         nothing was stored.
         """
         open_receipts = [receipt for receipt in receipts if not receipt.is_committed()]
-        page = _Page(what, len(open_receipts))
-        self._pages.append(page)
+        page = _PendingItem(what, len(open_receipts))
+        self._pending.append(page)
         if not open_receipts:
             self._settle()
             return
@@ -54,7 +54,7 @@ class CommitAcknowledger(Generic[T]):
             receipt.on_commit(committed)
 
     def _settle(self) -> None:
-        pages, durable = self._pages, []
+        pages, durable = self._pending, []
         while pages and not pages[0].waiting:
             durable.append(pages.popleft().what)
         if durable and not self.is_closed:

@@ -85,7 +85,7 @@ class ClientConnection(Generic[ClientT]):
         self._client: ClientT | None = None
         self._dropped: asyncio.Future[str] | None = None  # resolved with the reason by `drop`
         self._last_error = ""
-        self._hurry: Final = asyncio.Event()
+        self._skip_backoff: Final = asyncio.Event()
         self._has_tried: Final = asyncio.Event()
 
     @property
@@ -113,8 +113,8 @@ class ClientConnection(Generic[ClientT]):
             self._dropped.set_result(reason)
 
     def hurry(self) -> None:
-        """Skip the wait before the next connection attempt, as `Endpoint.hurry` does."""
-        self._hurry.set()
+        """Skip the wait before the next connection attempt, as `Endpoint.skip_backoff` does."""
+        self._skip_backoff.set()
 
     async def keep(
         self, work: Work[ClientT] = _until_lost, *, lost: Callable[[], None] = lambda: None
@@ -149,7 +149,7 @@ class ClientConnection(Generic[ClientT]):
                     self._backoff.reset()
             self._log.down(self._last_error)
             self._has_tried.set()
-            await pause(self._backoff.wait_s(), unless=self._hurry)
+            await pause(self._backoff.wait_s(), unless=self._skip_backoff)
 
     async def _connect_and_work(self, work: Work[ClientT]) -> str:
         manager = self._connect()

@@ -82,7 +82,7 @@ class CycleEstimate:
         interval, previous = tick - self._tick, self._data
         self._tick, self._data = tick, data
         if is_late:
-            self._doubt()
+            self._drop_uncertain_cycle()
         if previous is None:
             return
         if is_late:
@@ -116,9 +116,9 @@ class CycleEstimate:
         self._data = None
         self._repeats.count = self._any.count = self._uneven = self._uneven_longest = 0
         self._late = self._late_longest = 0
-        self._doubt()
+        self._drop_uncertain_cycle()
 
-    def _doubt(self) -> None:
+    def _drop_uncertain_cycle(self) -> None:
         """Drop the cycle after a pause, unless unchanged data has confirmed it."""
         if not self._is_certain:
             self._former_ns, self.cycle_ns = self.cycle_ns or self._former_ns, 0

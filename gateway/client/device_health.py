@@ -8,15 +8,17 @@ from gateway.config.model import defaults
 from gateway.config.models import Demote
 from gateway.core.driver import DeviceState
 
-SILENT_SHARE: Final = 30  # unresponsive devices together use at most 1/30 of a shared link's time
+UNRESPONSIVE_SHARE: Final = 30  # unresponsive devices together use at most 1/30 of a shared link's time
 
-REFUSED_WAIT_NS: Final = 5_000_000_000  # retry delay for a device that an intermediary reports as unreachable
+UNREACHABLE_RETRY_NS: Final = (
+    5_000_000_000  # retry delay for a device that an intermediary reports as unreachable
+)
 
 
-class SharedLine:
+class SharedLinkState:
     """The state of devices that share a link, used to limit the time spent on unresponsive ones."""
 
-    __slots__ = ("drops_absent", "has_answered", "silent")
+    __slots__ = ("drops_absent", "has_responded", "silent")
 
     def __init__(self, *, drops_absent: bool = False) -> None:
         """With `drops_absent`, a device that has never responded is demoted on its first failure if others
@@ -24,7 +26,7 @@ class SharedLine:
         """
         self.drops_absent: Final = drops_absent
         self.silent: set[str] = set()  # names of the demoted devices
-        self.has_answered = False  # whether any device on the link has ever responded
+        self.has_responded = False  # whether any device on the link has ever responded
 
 
 class DeviceHealth:
@@ -38,7 +40,7 @@ class DeviceHealth:
         name: str,
         *,
         demote: Demote | None = None,
-        line: SharedLine | None = None,
+        line: SharedLinkState | None = None,
         silence_ns: int = 0,
     ) -> None:
         """`line` is shared by all devices on the link. `silence_ns` is the link time that one timeout costs.
@@ -57,8 +59,8 @@ class DeviceHealth:
         self.has_answered = False  # whether the device has ever responded
         self.asked_again_ns = 0  # monotonic time of the next retry while demoted
         self._demote: Final = demote or defaults(Demote)()
-        self._line: Final = line or SharedLine()
-        self._silence_ns: Final = silence_ns
+        self._shared: Final = line or SharedLinkState()
+        self._timeout_cost_ns: Final = silence_ns
         self._failed_ns = -1
 
     @property
@@ -73,7 +75,7 @@ class DeviceHealth:
     @property
     def is_demoted(self) -> bool:
         """Whether the device has failed too often and has not responded since."""
-        return self.name in self._line.silent
+        return self.name in self._shared.silent
 
     def is_left_alone(self, now_ns: int) -> bool:
         """Return whether the device is demoted and its retry is not yet due."""
@@ -85,9 +87,9 @@ class DeviceHealth:
             return False  # fast path: already healthy
         is_back = self.is_demoted
         if is_back:
-            self._line.silent.discard(self.name)
+            self._shared.silent.discard(self.name)
         self.failures_in_row = 0
-        self.is_there = self.has_answered = self._line.has_answered = True
+        self.is_there = self.has_answered = self._shared.has_responded = True
         return is_back
 
     def failed(
@@ -105,7 +107,7 @@ class DeviceHealth:
             return False
         self._failed_ns = now_ns
         self.failures_in_row += 1
-        is_absent = self._line.drops_absent and self._line.has_answered and not self.has_answered
+        is_absent = self._shared.drops_absent and self._shared.has_responded and not self.has_answered
         if not is_absent and self.failures_in_row < self._demote.after:
             return False
         self.demote(now_ns, took_ns=now_ns - sent_ns if is_refusal and sent_ns is not None else None)
@@ -117,9 +119,9 @@ class DeviceHealth:
         `took_ns` is how long an intermediary took to report the device as unreachable.
         """
         self.is_there = False
-        self._line.silent.add(self.name)
-        shares = SILENT_SHARE * len(self._line.silent)
-        wait_ns = max(self._demote.retry_ns, shares * self._silence_ns)
+        self._shared.silent.add(self.name)
+        shares = UNRESPONSIVE_SHARE * len(self._shared.silent)
+        wait_ns = max(self._demote.retry_ns, shares * self._timeout_cost_ns)
         if took_ns is not None:
-            wait_ns = min(wait_ns, max(REFUSED_WAIT_NS, shares * took_ns))
+            wait_ns = min(wait_ns, max(UNREACHABLE_RETRY_NS, shares * took_ns))
         self.asked_again_ns = now_ns + wait_ns

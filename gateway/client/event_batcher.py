@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 from gateway.client.watches import Watches
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.limit import Limit, judged
+from gateway.core.limit import Limit, apply_limit
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 
@@ -43,7 +43,9 @@ class EventBatcher:
         self.values_taken = 0
         self._limits: Final = dict(limits or {})
         self._deadbands: Final = tuple(deadbands) or (0.0,) * len(layout)
-        self._mortal: Final = tuple([column for column in range(len(layout)) if column not in lasting])
+        self._losable_columns: Final = tuple(
+            [column for column in range(len(layout)) if column not in lasting]
+        )
         # value, quality, native bits
         self._latest: Final[list[tuple[Value, Quality, int] | None]] = [None] * len(layout)
         self.watches: Final = Watches()
@@ -53,7 +55,7 @@ class EventBatcher:
         self._quality: list[Quality] = []
         self._native: list[int] = []
         self._times: list[int | None] = []
-        self._doubts: list[Quality] = []
+        self._time_qualities: list[Quality] = []
         self._done: list[Batch] = []
 
     def begin(self, cause: Cause, *, received_ns: int, monotonic_ns: int) -> None:
@@ -85,7 +87,7 @@ class EventBatcher:
         self._quality += quality
         self._native += native
         self._times += times
-        self._doubts += doubts
+        self._time_qualities += doubts
 
     def mark(self, columns: Iterable[int], quality: Quality) -> None:
         """Degrade these points to `quality` under the current cause, for example because no data arrived.
@@ -137,14 +139,14 @@ class EventBatcher:
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
         """Clear the latest values and return a batch that marks all points but the `lasting` ones as lost."""
         self._latest[:] = [None] * len(self._latest)
-        self.watches.tell(tuple(self.watches), repeat(None), repeat(COMM_LOST))
+        self.watches.notify(tuple(self.watches), repeat(None), repeat(COMM_LOST))
         return Batch(
             layout=self.layout,
-            values=(None,) * len(self._mortal),
+            values=(None,) * len(self._losable_columns),
             quality=COMM_LOST,
             received_ns=received_ns,
             monotonic_ns=monotonic_ns,
-            columns=None if len(self._mortal) == len(self.layout) else self._mortal,
+            columns=None if len(self._losable_columns) == len(self.layout) else self._losable_columns,
             kind=Kind.EVENT,
         )
 
@@ -154,9 +156,9 @@ class EventBatcher:
         if not rows:
             return
         if self._limits:
-            self._judge()
+            self._apply_limits()
         if self.watches and self._cause is not Cause.HISTORY:
-            self.watches.tell(self._rows, self._values, self._quality)
+            self.watches.notify(self._rows, self._values, self._quality)
         assert self._cause is not None  # `begin` was called first
         self.values_taken += len(rows)
         self._done.append(
@@ -165,23 +167,25 @@ class EventBatcher:
                 values=tuple(self._values),
                 received_ns=received_ns,
                 monotonic_ns=monotonic_ns,
-                quality=_one_or_all(self._quality),
+                quality=_collapse_if_uniform(self._quality),
                 columns=tuple(rows),
                 kind=Kind.EVENT,
                 cause=self._cause,
-                source_time_ns=_one_or_all(self._times),
-                time_quality=_one_or_all(self._doubts),
-                native=_one_or_all(self._native),
+                source_time_ns=_collapse_if_uniform(self._times),
+                time_quality=_collapse_if_uniform(self._time_qualities),
+                native=_collapse_if_uniform(self._native),
             )
         )
         self._rows, self._values, self._quality, self._native = [], [], [], []
-        self._times, self._doubts = [], []
+        self._times, self._time_qualities = [], []
 
-    def _judge(self) -> None:
+    def _apply_limits(self) -> None:
         for row, column in enumerate(self._rows):
             limit = self._limits.get(column)
             if limit is not None:
-                self._values[row], self._quality[row] = judged(self._values[row], self._quality[row], limit)
+                self._values[row], self._quality[row] = apply_limit(
+                    self._values[row], self._quality[row], limit
+                )
 
 
 def each(number: int | Sequence[int], count: int) -> Sequence[int]:
@@ -189,11 +193,11 @@ def each(number: int | Sequence[int], count: int) -> Sequence[int]:
     return (number,) * count if isinstance(number, int) else number
 
 
-def chosen(column: Sequence[T], rows: Sequence[int]) -> list[T]:
+def select_rows(column: Sequence[T], rows: Sequence[int]) -> list[T]:
     """Return the items of `column` at the indexes in `rows`."""
     return [column[row] for row in rows]
 
 
-def _one_or_all(column: Sequence[T]) -> T | tuple[T, ...]:
+def _collapse_if_uniform(column: Sequence[T]) -> T | tuple[T, ...]:
     first = column[0]
     return first if column.count(first) == len(column) else tuple(column)

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Protocol
 
 from gateway.aio.backoff import Backoff
-from gateway.aio.tls import TlsFault, TlsFiles, client_context, server_context
+from gateway.aio.tls import TlsFileError, TlsFiles, client_context, server_context
 from gateway.config.certificate_keys import CertificateKeys
 from gateway.config.reconnect import Reconnect
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.core.errors import Problem
-from gateway.core.limit import BEYOND, Limit
+from gateway.core.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.core.point import Layout
 
 
@@ -45,7 +45,7 @@ def open_tls(
         return None, []
     try:
         return (server_context if is_server else client_context)(tls_files(model)), []
-    except TlsFault as error:
+    except TlsFileError as error:
         return None, [Problem((*spec.path, error.key), error.found, error.expected)]
 
 
@@ -64,5 +64,7 @@ def limits_of(device: DeviceSpec, layout: Layout) -> dict[int, Limit]:
         tag = device.tags[point.tag].model
         if tag.range is not None and not tag.is_calculated:
             beyond = tag.out_of_range
-            limits[column] = Limit(*tag.range, BEYOND[beyond.below], BEYOND[beyond.above])
+            limits[column] = Limit(
+                *tag.range, OUT_OF_RANGE_QUALITIES[beyond.below], OUT_OF_RANGE_QUALITIES[beyond.above]
+            )
     return limits

@@ -8,7 +8,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
 
-LOOK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
+STORAGE_CHECK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
 
 
 class Losable(Protocol):
@@ -26,7 +26,7 @@ class LostValues:
         self._sink: Final = sink
         self._clock: Final = clock
         self._due: dict[Losable, int] = {}
-        self._told: set[Losable] = set()
+        self._reported: set[Losable] = set()
 
     @property
     def deadline_ns(self) -> int | None:
@@ -38,22 +38,22 @@ class LostValues:
 
         An earlier deadline is kept.
         """
-        if device not in self._told:
+        if device not in self._reported:
             self._due[device] = min(at_ns, self._due.get(device, at_ns))
 
     def heard(self, device: Losable) -> None:
         """Record that the device has responded, and cancel its pending loss."""
         self._due.pop(device, None)
-        self._told.discard(device)
+        self._reported.discard(device)
 
     def on_deadline(self, now_ns: int) -> bool:
         """Mark the values of overdue devices as bad. Return whether any were marked."""
         overdue = [device for device, at_ns in self._due.items() if at_ns <= now_ns]
         if overdue and self._sink.is_blocked():
-            self._due.update(dict.fromkeys(overdue, now_ns + LOOK_NS))
+            self._due.update(dict.fromkeys(overdue, now_ns + STORAGE_CHECK_NS))
             return False
         for device in overdue:
             del self._due[device]
-            self._told.add(device)
+            self._reported.add(device)
             self._sink.put(device.lost(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns))
         return bool(overdue)

@@ -11,7 +11,7 @@ from typing import Final
 from gateway.aio.endpoint import Opener
 from gateway.aio.pump import Owner, Pump, Traffic, explain
 from gateway.aio.tcp import TcpOpener
-from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.aio.tls import TlsFileError, TlsFiles, client_context
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -40,7 +40,9 @@ async def open_once(
                 lambda: Pump(owner, clock=clock, loop=loop, traffic=traffic or Traffic())
             )
     except TimeoutError:
-        raise LinkError(f"{opener.address}: no {awaited or opener.awaited} within {within_s:g} s") from None
+        raise LinkError(
+            f"{opener.address}: no {awaited or opener.waiting_for} within {within_s:g} s"
+        ) from None
     except OSError as error:
         raise LinkError(f"{opener.address}: {explain(error)}") from error
 
@@ -59,7 +61,7 @@ async def connect(host: HostPort, tls: TlsFiles | None, owner: Owner, *, clock: 
     """
     try:
         context = None if tls is None else client_context(tls)
-    except TlsFault as error:
+    except TlsFileError as error:
         raise LinkError(f"{error.key}: {error}") from None
     opener = TcpOpener(host.host, host.port, tls=context)
     return await open_once(opener, owner, clock=clock, within_s=CONNECT_S, awaited="connection")

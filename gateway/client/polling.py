@@ -14,7 +14,7 @@ from gateway.aio.pump import explain
 from gateway.aio.waiting import wait_at_most
 from gateway.client.connection import raise_if_cancelled
 from gateway.client.device_health import DeviceHealth
-from gateway.client.lost_values import LOOK_NS, Losable, LostValues
+from gateway.client.lost_values import STORAGE_CHECK_NS, Losable, LostValues
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Times
 from gateway.core.clock import Clock
@@ -111,7 +111,7 @@ class Polling:
         for entry in self._schedule.entries():
             if device in {"", entry.key.health.name}:
                 entry.key.health.asked_again_ns = 0
-                self._start(self._schedule.hasten(entry.key))
+                self._start(self._schedule.scan_now(entry.key))
 
     def lose(self, device: Losable) -> None:
         """Mark a device's unsolicited values as lost, such as those of an `EventBatcher` on the same link."""
@@ -145,7 +145,7 @@ class Polling:
             scan = due.pop()
             if self._sink.is_blocked():
                 self.paused_scans += 1
-                due += self._schedule.done(scan, now_ns, again_ns=now_ns + LOOK_NS)
+                due += self._schedule.done(scan, now_ns, again_ns=now_ns + STORAGE_CHECK_NS)
             elif scan.health.is_left_alone(now_ns):
                 due += self._schedule.done(scan, now_ns, again_ns=scan.health.asked_again_ns)
             else:
@@ -161,9 +161,9 @@ class Polling:
         else:
             if self._sink.is_blocked():  # storage became blocked during the read
                 self.paused_scans += 1
-                again_ns = self._clock.monotonic_ns() + LOOK_NS
+                again_ns = self._clock.monotonic_ns() + STORAGE_CHECK_NS
             else:
-                self._take(scan, reading)
+                self._accept_reading(scan, reading)
         raise_if_cancelled()
         defer_ns = max(CONTINUOUS_NS, self._sink.pause_ns())
         now_ns = self._clock.monotonic_ns()
@@ -177,7 +177,7 @@ class Polling:
             if other is scan or (is_demoted and other.health is scan.health):
                 self._lost.expect(other, now_ns)
 
-    def _take(self, scan: _Scan, reading: Reading) -> None:
+    def _accept_reading(self, scan: _Scan, reading: Reading) -> None:
         health, scan.reason = scan.health, reading.reason
         others = [other for other in self._periods if other.health is health and other is not scan]
         has_recovered = health.answered()
@@ -193,4 +193,4 @@ class Polling:
         self._sink.put(batch)
         if has_recovered:
             for other in others:
-                self._start(self._schedule.hasten(other))
+                self._start(self._schedule.scan_now(other))

@@ -16,7 +16,7 @@ def ranges_of(addresses: Iterable[int]) -> Iterator[tuple[int, int]]:
         yield members[0], members[-1]
 
 
-def ranges_in_words(addresses: Iterable[int]) -> str:
+def format_ranges(addresses: Iterable[int]) -> str:
     """Format addresses as ranges, such as `7, 1001-1050 and 12 more`."""
     ranges = [*ranges_of(addresses)]
     formatted = [str(first) if first == last else f"{first}-{last}" for first, last in ranges[:RANGES_MAX]]

@@ -14,7 +14,7 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 
 READS: Final = 2  # read requests per read-back, in addition to waiting for a report
-_SINGLE: Final = 1e-6  # relative tolerance, a little above the rounding error of a 32-bit float
+_FLOAT32_TOLERANCE: Final = 1e-6  # relative tolerance, a little above the rounding error of a 32-bit float
 
 
 class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,39 +38,39 @@ class Verification:
     """
 
     def __init__(self, back: ReadBack) -> None:
-        self._back: Final = back
-        self._shown: Final[asyncio.Future[Value]] = asyncio.get_running_loop().create_future()
+        self._read_back: Final = back
+        self._verified: Final[asyncio.Future[Value]] = asyncio.get_running_loop().create_future()
 
-    def begin(self) -> bool:
+    def start(self) -> bool:
         """Start watching the point. Return False if too many read-backs are already pending."""
-        return self._back.watches.watch(self._back.column, self._take)
+        return self._read_back.watches.watch(self._read_back.column, self._on_value)
 
     def end(self) -> None:
         """Stop watching the point."""
-        self._back.watches.unwatch(self._back.column, self._take)
+        self._read_back.watches.unwatch(self._read_back.column, self._on_value)
 
     async def result(self, command: Command, *, peer: str) -> CommandResult:
         """Return VERIFIED, or UNKNOWN if the value is not read back in time.
 
         `peer` is the term for the device.
         """
-        back = self._back
+        back = self._read_back
         waits = READS + back.waits_first
         for attempt in range(waits):
             if attempt or not back.waits_first:
                 back.ask()
-            done, _ = await asyncio.wait([self._shown], timeout=back.within_ns / waits / 1e9)
+            done, _ = await asyncio.wait([self._verified], timeout=back.within_ns / waits / 1e9)
             if done:
-                return command.result(Outcome.VERIFIED, "", self._shown.result())
+                return command.result(Outcome.VERIFIED, "", self._verified.result())
         reason = f"confirmed by the {peer}, but {back.expected!r} was not read back in time"
         return command.result(Outcome.UNKNOWN, reason)
 
-    def _take(self, value: Value, quality: Quality) -> None:  # noqa: ARG002 - a bad sample has no value
-        if not self._shown.done() and self._is_expected(value):
-            self._shown.set_result(value)
+    def _on_value(self, value: Value, quality: Quality) -> None:  # noqa: ARG002 - a bad sample has no value
+        if not self._verified.done() and self._is_expected(value):
+            self._verified.set_result(value)
 
     def _is_expected(self, actual: Value) -> bool:
-        written = self._back.expected
+        written = self._read_back.expected
         if isinstance(actual, float) and isinstance(written, int | float):
-            return abs(actual - written) <= max(abs(written) * _SINGLE, self._back.least)
+            return abs(actual - written) <= max(abs(written) * _FLOAT32_TOLERANCE, self._read_back.least)
         return actual == written

@@ -18,7 +18,7 @@ import msgspec
 
 from gateway.core.point import Point, Value
 
-Motion: TypeAlias = Callable[[float], Value]
+ValueGenerator: TypeAlias = Callable[[float], Value]
 """A function from the seconds since the start to the engineering value."""
 
 _COUNTED_UNITS: Final = frozenset({
@@ -30,7 +30,7 @@ _COUNTED_NAME: Final = re.compile(
     re.IGNORECASE,
 )
 # Typical value ranges: lower-case unit → low, high.
-_USUAL: Final[dict[str, tuple[float, float]]] = {
+_TYPICAL_RANGES: Final[dict[str, tuple[float, float]]] = {
     "v": (225.0, 235.0), "kv": (10.2, 10.8), "a": (2.0, 16.0), "ma": (4.0, 20.0), "hz": (49.95, 50.05),
     "w": (400.0, 3600.0), "kw": (1.0, 25.0), "mw": (0.5, 4.0), "var": (50.0, 600.0), "kvar": (0.2, 4.0),
     "va": (420.0, 3700.0), "kva": (1.1, 25.5), "°c": (18.0, 65.0), "c": (18.0, 65.0), "degc": (18.0, 65.0),
@@ -43,7 +43,7 @@ _USUAL: Final[dict[str, tuple[float, float]]] = {
     "w/m2": (50.0, 900.0), "w/m²": (50.0, 900.0), "deg": (10.0, 350.0), "°": (10.0, 350.0), "ph": (6.8, 7.4),
     "s": (1.0, 60.0), "ms": (1.0, 60.0), "min": (1.0, 60.0),
 }  # fmt: skip
-_PLAIN: Final = (10.0, 90.0)
+_DEFAULT_RANGE: Final = (10.0, 90.0)
 _COUNTS_PER_S: Final = 0.25
 _DIGITS: Final = 6  # significant digits, as in a real measurement
 FLOAT_MAX: Final = 1e9  # upper bound of simulated floats
@@ -72,15 +72,15 @@ class ValueLimits(msgspec.Struct, frozen=True, kw_only=True):
     zone: str = ""  # time zone suffix of a timestamp
 
 
-def whole(bits: int, *, is_signed: bool = True) -> ValueLimits:
+def integer_limits(bits: int, *, is_signed: bool = True) -> ValueLimits:
     """Return the limits of an integer with the given number of bits."""
     high = (1 << bits - is_signed) - 1
     return ValueLimits(low=-high - 1 if is_signed else 0, high=high, is_whole=True, is_float=False, bits=bits)
 
 
-def motion_of(
+def generator_for(
     point: Point, limits: ValueLimits, *, seed: int, start_ns: int, is_watched: bool = False
-) -> Motion:
+) -> ValueGenerator:
     """Return the function that generates a point's values. Writable points stay constant until written.
 
     `start_ns` is the wall clock at second 0, for device clocks. `is_watched` marks the watchdog counter by
@@ -88,40 +88,42 @@ def motion_of(
     """
     rng = random.Random(f"{seed}/{point.name}")  # noqa: S311 - not used for security
     if limits.shape is ValueShape.TEXT:
-        return _still(f"SIM-{point.tag}".encode("ascii", "replace").decode()[: limits.characters])
+        return _constant(f"SIM-{point.tag}".encode("ascii", "replace").decode()[: limits.characters])
     if limits.shape is ValueShape.TIME:
         return _clock(limits.zone, start_ns)
     if limits.shape is ValueShape.SWITCH:
-        return _still(value=False) if point.writable else _switching(rng)
+        return _constant(value=False) if point.writable else _switching(rng)
     if limits.shape is ValueShape.BITS or (point.flags and not point.labels):
-        return _still(value=0) if point.writable else _walking(max(1, limits.bits), rng)
+        return _constant(value=0) if point.writable else _walking(max(1, limits.bits), rng)
     if point.labels:
         codes = [code for code, _text in point.labels]
-        return _still(codes[0]) if point.writable else _stepping(codes, rng)
+        return _constant(codes[0]) if point.writable else _stepping(codes, rng)
     low, high, is_whole = limits.low, limits.high, limits.is_whole
     if is_watched:
         return _counting(0, low=low, high=high, per_s=10.0, is_whole=True)
-    if not point.writable and is_counted(point):
+    if not point.writable and is_counter(point):
         return _counting(rng.uniform(100, 9000), low=low, high=high, per_s=_COUNTS_PER_S, is_whole=is_whole)
-    low, high = _usual(point, limits)
+    low, high = _simulated_range(point, limits)
     if point.writable:
-        return _still(_rounded((low + high) / 2, is_whole=is_whole))
+        return _constant(_round_value((low + high) / 2, is_whole=is_whole))
     return _waving(low, high, rng, is_whole=is_whole)
 
 
-def is_counted(point: Point) -> bool:
+def is_counter(point: Point) -> bool:
     """Return whether the point's unit or name indicates an increasing counter."""
     return point.unit.lower() in _COUNTED_UNITS or bool(_COUNTED_NAME.search(f"_{point.tag}"))
 
 
-def _usual(point: Point, limits: ValueLimits) -> tuple[float, float]:
+def _simulated_range(point: Point, limits: ValueLimits) -> tuple[float, float]:
     """Return the range to simulate, from the point's range or its unit's typical values, within the type's
     limits.
     """
     low, high = limits.low, limits.high
-    preferred = _USUAL.get(point.unit.lower(), _PLAIN)
+    preferred = _TYPICAL_RANGES.get(point.unit.lower(), _DEFAULT_RANGE)
     if point.low is not None and point.high is not None:
-        is_known = point.unit.lower() in _USUAL and point.low <= preferred[0] and preferred[1] <= point.high
+        is_known = (
+            point.unit.lower() in _TYPICAL_RANGES and point.low <= preferred[0] and preferred[1] <= point.high
+        )
         if not is_known:
             quarter = (point.high - point.low) / 4
             preferred = (point.low + quarter, point.high - quarter)
@@ -139,15 +141,15 @@ def _usual(point: Point, limits: ValueLimits) -> tuple[float, float]:
     return inside if inside[0] < inside[1] else (low + third, high - third)
 
 
-def _rounded(value: float, *, is_whole: bool) -> Value:
+def _round_value(value: float, *, is_whole: bool) -> Value:
     return round(value) if is_whole else float(f"{value:.{_DIGITS}g}")
 
 
-def _still(value: Value) -> Motion:
+def _constant(value: Value) -> ValueGenerator:
     return lambda _second: value
 
 
-def _waving(low: float, high: float, rng: random.Random, *, is_whole: bool) -> Motion:
+def _waving(low: float, high: float, rng: random.Random, *, is_whole: bool) -> ValueGenerator:
     """Return a sine, triangle or sawtooth wave with a smaller, faster ripple on top."""
     middle, swing = (low + high) / 2, (high - low) / 2
     period_s, ripple_s = rng.uniform(40, 180), rng.uniform(3, 9)
@@ -157,7 +159,7 @@ def _waving(low: float, high: float, rng: random.Random, *, is_whole: bool) -> M
     def wave(second: float) -> Value:
         slow = shape(second / period_s + phase)
         quick = _sine(second / ripple_s + ripple_phase)
-        return _rounded(middle + swing * (0.92 * slow + 0.08 * quick), is_whole=is_whole)
+        return _round_value(middle + swing * (0.92 * slow + 0.08 * quick), is_whole=is_whole)
 
     return wave
 
@@ -176,7 +178,7 @@ def _saw(turns: float) -> float:
     return part / 0.45 - 1 if part < 0.9 else (0.95 - part) / 0.05
 
 
-def _counting(first: float, *, low: float, high: float, per_s: float, is_whole: bool) -> Motion:
+def _counting(first: float, *, low: float, high: float, per_s: float, is_whole: bool) -> ValueGenerator:
     """Return an increasing counter that wraps around at `high`."""
     first = max(first, low, 0.0)
     span = high - first + (1 if is_whole else 0)
@@ -190,24 +192,24 @@ def _counting(first: float, *, low: float, high: float, per_s: float, is_whole: 
     return count
 
 
-def _stepping(codes: list[int], rng: random.Random) -> Motion:
+def _stepping(codes: list[int], rng: random.Random) -> ValueGenerator:
     """Return a generator that cycles through the codes."""
     stay_s, offset = rng.uniform(4, 12), rng.randrange(len(codes))
     return lambda second: codes[(int(second / stay_s) + offset) % len(codes)]
 
 
-def _switching(rng: random.Random) -> Motion:
+def _switching(rng: random.Random) -> ValueGenerator:
     period_s, duty, phase = rng.uniform(8, 40), rng.uniform(0.3, 0.7), rng.random()
     return lambda second: (second / period_s + phase) % 1 < duty
 
 
-def _walking(bits: int, rng: random.Random) -> Motion:
+def _walking(bits: int, rng: random.Random) -> ValueGenerator:
     """Return a generator that sets one bit at a time, in rotation."""
     stay_s, offset = rng.uniform(3, 9), rng.randrange(bits)
     return lambda second: 1 << (int(second / stay_s) + offset) % bits
 
 
-def _clock(zone: str, start_ns: int) -> Motion:
+def _clock(zone: str, start_ns: int) -> ValueGenerator:
     def now(second: float) -> Value:
         moment = datetime.fromtimestamp(start_ns // 10**9 + int(second), UTC)
         return moment.strftime("%Y-%m-%dT%H:%M:%S") + zone

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterable
 from typing import Final
 
-from gateway.client.ranges import ranges_in_words
+from gateway.client.ranges import format_ranges
 
 NAMED_MAX: Final = 100_000  # addresses logged per device
 GATHER_NS: Final = 5_000_000_000  # how long addresses are collected for one log line
@@ -20,9 +20,9 @@ class UnmappedPoints:
     def __init__(self, device: str) -> None:
         self.count = 0  # number of reports of unmapped points
         self._device: Final = device
-        self._told: dict[str, set[int]] = {}  # logged addresses by kind; at most NAMED_MAX including `_new`
+        self._logged: dict[str, set[int]] = {}  # logged addresses by kind; at most NAMED_MAX including `_new`
         self._new: dict[str, set[int]] = {}
-        self._room = NAMED_MAX
+        self._remaining = NAMED_MAX
 
     @property
     def is_new(self) -> bool:
@@ -33,9 +33,9 @@ class UnmappedPoints:
         """Record reports of unmapped addresses. `kind` is their prefix in the configuration, such as "ai"."""
         reported = list(addresses)
         self.count += len(reported)
-        new = set(reported) - self._told.get(kind, set()) - self._new.get(kind, set())
-        if new and self._room >= len(new):
-            self._room -= len(new)
+        new = set(reported) - self._logged.get(kind, set()) - self._new.get(kind, set())
+        if new and self._remaining >= len(new):
+            self._remaining -= len(new)
             self._new.setdefault(kind, set()).update(new)
 
     def tell(self) -> None:
@@ -43,10 +43,10 @@ class UnmappedPoints:
         if not self._new:
             return
         kinds = [
-            (f"{kind}:" if kind else "") + ranges_in_words(addresses) for kind, addresses in self._new.items()
+            (f"{kind}:" if kind else "") + format_ranges(addresses) for kind, addresses in self._new.items()
         ]
         facts = {"device": self._device, "addresses": "; ".join(kinds)}
         _log.info("device reports points that are not mapped to a tag", extra=facts)
         for kind, addresses in self._new.items():
-            self._told.setdefault(kind, set()).update(addresses)
+            self._logged.setdefault(kind, set()).update(addresses)
         self._new = {}

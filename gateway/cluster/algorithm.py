@@ -8,14 +8,14 @@ from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot, Strategy
 
 
-class Fold(Protocol):
+class LogReplay(Protocol):
     """Rebuilds a group's state from the log and the snapshot when a member starts."""
 
     def add(self, record: Record) -> None:
         """Apply one log record. Records are added oldest first."""
         ...
 
-    def settle(self, snapshot: Snapshot) -> None:
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
         """Apply the newest durable snapshot. Called after the last record."""
         ...
 
@@ -30,11 +30,11 @@ class Algorithm(Protocol):
         """This member's keys, or None if the members trust each other."""
         ...
 
-    def fold(self, members: Members) -> Fold:
-        """Return a `Fold` for a starting member. `members` is the group's initial membership."""
+    def fold(self, members: Members) -> LogReplay:
+        """Return a `LogReplay` for a starting member. `members` is the group's initial membership."""
         ...
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Strategy:
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> Strategy:
         """Create the strategy that resumes from the state in `fold`."""
         ...
 

@@ -18,15 +18,15 @@ import msgspec
 
 from gateway.api.handlers import (
     bad_request,
-    called_back,
+    future_from_callbacks,
     not_allowed,
     not_served,
 )
 from gateway.api.query import (
-    last_of_each,
+    last_values,
 )
-from gateway.api.questions import about
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.query_types import about
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route, Upload
 from gateway.core.role import Role
 from gateway.pipeline.views.source import ClusterView
@@ -81,7 +81,7 @@ class ChangesView(msgspec.Struct, frozen=True, kw_only=True):
     changes: tuple[ChangeView, ...] = ()
 
 
-class Interest(msgspec.Struct, frozen=True, kw_only=True):
+class WatchRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The key or prefix to watch, and the revision after which to report changes (null: from now on)."""
 
     key: str
@@ -99,7 +99,7 @@ class ClusterRequest(msgspec.Struct, frozen=True, kw_only=True):
     is_exact: bool = False  # return the value of `get` as Latin-1, one character per byte
 
 
-def text_of(value: bytes, *, is_exact: bool = False) -> str:
+def decode_text(value: bytes, *, is_exact: bool = False) -> str:
     """Decode a value as text. See `ClusterRequest.is_exact`."""
     return value.decode("latin-1") if is_exact else value.decode(errors="backslashreplace")
 
@@ -139,7 +139,7 @@ class ClusterSource(Protocol):
 
     def follow(
         self,
-        interest: Interest,
+        interest: WatchRequest,
         *,
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],
@@ -151,7 +151,7 @@ class ClusterSource(Protocol):
 class FileRequests(Protocol):
     """The handlers for `FILES`. See `gateway.cluster.file_api`."""
 
-    async def download(self, request: Request) -> Answer:
+    async def download(self, request: Request) -> Response:
         """Return the file of a key."""
         ...
 
@@ -168,7 +168,7 @@ class ClusterServer(ClusterSource, Protocol):
         ...
 
     def file_requests(self) -> FileRequests:
-        """Return the handlers for files. Raises `Refused` if it stores no files."""
+        """Return the handlers for files. Raises `ApiError` if it stores no files."""
         ...
 
 
@@ -184,7 +184,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
 
     def server(request: Request) -> ClusterServer:
         if request.listener is Listener.API and {"cluster", "cache"}.isdisjoint(ports.site().sections):
-            raise Refused(
+            raise ApiError(
                 404,
                 "this gateway is not in a cluster: add a `cluster:` section to the configuration to make it "
                 "a member",
@@ -194,17 +194,19 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
                 return service
         raise not_served(request)
 
-    def execute(request: Request) -> asyncio.Future[Answer]:
+    def execute(request: Request) -> asyncio.Future[Response]:
         source = server(request)
         with bad_request():
-            return called_back(
-                partial(source.execute, request_of(request.method, request.path, request.form()))
+            return future_from_callbacks(
+                partial(source.execute, parse_cluster_request(request.method, request.path, request.form()))
             )
 
-    def follow(request: Request) -> asyncio.Future[Answer]:
+    def follow(request: Request) -> asyncio.Future[Response]:
         source = server(request)
         with bad_request():
-            return called_back(partial(source.follow, interest_of(request.method, request.query)))
+            return future_from_callbacks(
+                partial(source.follow, parse_watch_request(request.method, request.query))
+            )
 
     store = partial(Route, role=Role.ENGINEER, served=Listener.SOCKET, allows_head=False)
     files = partial(
@@ -216,7 +218,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             method="GET",
             path="/cluster",
             role=Role.VIEWER,
-            handle=lambda request: answer(server(request).view()),
+            handle=lambda request: json_response(server(request).view()),
             summary="Get the cluster's members and leader.",
             served=Listener.API | Listener.V1,
             gives=ClusterView,
@@ -257,33 +259,33 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             gives=Applied,
             takes_upload=True,
         ),
-        Fallback(PATH, lambda request: _explain(server(request), request)),
+        Fallback(PATH, lambda request: _unmatched_request_error(server(request), request)),
     )
 
 
-def _explain(server: ClusterServer, request: Request) -> Refused:
+def _unmatched_request_error(server: ClusterServer, request: Request) -> ApiError:
     is_local = request.listener is Listener.SOCKET
     if request.path.startswith(FILES):
         server.file_requests()
         if not is_local:
-            return Refused(
+            return ApiError(
                 403, "files can only be accessed through the `control` socket in the state directory"
             )
         return not_allowed(f"found {request.method}, expected GET or PUT", "GET, PUT")
     if not is_local:
-        return Refused(
+        return ApiError(
             403, "the store can only be accessed through the `control` socket in the state directory"
         )
     with bad_request():  # the parsers produce the error message for a wrong method
         if request.path == CHANGES:
-            interest_of(request.method, request.query)
-        request_of(request.method, request.path, request.query)
-    return Refused(404, f"nothing at {request.path}, expected {PATH}")
+            parse_watch_request(request.method, request.query)
+        parse_cluster_request(request.method, request.path, request.query)
+    return ApiError(404, f"nothing at {request.path}, expected {PATH}")
 
 
-def interest_of(method: str, query: str) -> Interest:
+def parse_watch_request(method: str, query: str) -> WatchRequest:
     """Parse a watch request. Raises `ValueError` with a message for the user."""
-    fields = last_of_each(query)
+    fields = last_values(query)
     if method != "GET" or len(fields.keys() & {"key", "prefix"}) != 1 or fields.get("key") == "":
         raise ValueError(
             "expected GET with key=… or prefix=…, and optionally after=REVISION to include past changes"
@@ -294,16 +296,16 @@ def interest_of(method: str, query: str) -> Interest:
     after = fields.get("after")
     if after is not None and not (after.isascii() and after.isdigit() and len(after) < 19):
         raise ValueError(f"after: found {after!r}, expected a revision")
-    return Interest(
+    return WatchRequest(
         key=key,
         is_prefix="prefix" in fields,
         after=None if after is None else int(after),
     )
 
 
-def request_of(method: str, path: str, query: str) -> ClusterRequest:
+def parse_cluster_request(method: str, path: str, query: str) -> ClusterRequest:
     """Parse a cluster or store request. Raises `ValueError` with a message for the user."""
-    fields = last_of_each(query)
+    fields = last_values(query)
     if f"{path}/" == KEYS:
         if method != "GET" or "prefix" not in fields:
             raise ValueError("expected GET with prefix=…, which may be empty")

@@ -14,29 +14,29 @@ from typing import Final, Self
 import msgspec
 
 from gateway.aio.supervisor import Supervisor
-from gateway.cluster.byzantine_member import Told, Wanted
+from gateway.cluster.byzantine_member import ClientCommand, CommandResult
 from gateway.cluster.byzantine_watch import ByzantineWatch
 from gateway.cluster.consensus.pbft import sizes
-from gateway.cluster.consensus.pbft.keys import Keys, is_true
-from gateway.cluster.consensus.pbft.keys import signed as sign
+from gateway.cluster.consensus.pbft.keys import Keys, has_valid_signature
+from gateway.cluster.consensus.pbft.keys import sign_message as sign
 from gateway.cluster.consensus.pbft.messages import ENCODER, Reply, Request
-from gateway.cluster.consensus.pbft.replies import agreed
+from gateway.cluster.consensus.pbft.replies import agreed_result
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.link import Link, open_link
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.quorum_reader import QuorumReader
-from gateway.cluster.watch import SILENCE_S
+from gateway.cluster.watch import WATCH_TIMEOUT_S
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.cluster.wire.frames import Ask, Held, Look, Signed, Vouch
+from gateway.cluster.wire.frames import ClientRequest, KeyValue, RangeRequest, Signed, Vouch
 from gateway.cluster.wire.watch import Update
 from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
-PATIENCE_S: Final = 30.0  # long enough for a view change, with a margin
-_PAUSE_S: Final = 0.2  # delay before retrying a member
+TIMEOUT_S: Final = 30.0  # long enough for a view change, with a margin
+_RETRY_DELAY_S: Final = 0.2  # delay before retrying a member
 _REPLY: Final = msgspec.msgpack.Decoder(Reply)
-_TOLD: Final = msgspec.msgpack.Decoder(Told)
+_RESULT_DECODER: Final = msgspec.msgpack.Decoder(CommandResult)
 
 
 class ByzantineClient:
@@ -54,23 +54,23 @@ class ByzantineClient:
         *,
         clock: Clock,
         tls: ssl.SSLContext | None = None,
-        patience_s: float = PATIENCE_S,
+        patience_s: float = TIMEOUT_S,
     ) -> None:
         """`places` must list all members, because f is derived from their number.
 
         `client` is the ID that `keys` belong to.
         """
         self._cluster: Final = cluster
-        self._places: Final = places
+        self._addresses: Final = places
         self._client: Final = client
         self._keys: Final = keys
         self._clock: Final = clock
         self._tls: Final = tls
-        self._patience_s: Final = patience_s
+        self._timeout_s: Final = patience_s
         self._timestamp = 0  # the latest timestamp used for a request or a watch poll
-        self._asked = 0  # the timestamp of the latest signed request
+        self._request_timestamp = 0  # the timestamp of the latest signed request
         self._links: dict[NodeId, Link] = {}
-        self._troubles: dict[NodeId, str] = {}
+        self._errors: dict[NodeId, str] = {}
         self._listeners: Final = Supervisor()
         self._watches = 0
         self._open_link: Final = partial(open_link, cluster, places=places, clock=clock, tls=tls)
@@ -96,12 +96,12 @@ class ByzantineClient:
         """Delete a key and return whether it existed."""
         return (await self.ask(Delete(key))).outcome.count > 0
 
-    async def get(self, key: bytes) -> Held | None:
+    async def get(self, key: bytes) -> KeyValue | None:
         """Return a key's current entry, or None if it does not exist."""
-        entries = (await self.ask(Look(key))).found
+        entries = (await self.ask(RangeRequest(key))).found
         return entries[0] if entries else None
 
-    def _stamp(self) -> int:
+    def _next_timestamp(self) -> int:
         """Return a new timestamp. Timestamps increase even across restarts."""
         self._timestamp = max(self._timestamp + 1, self._clock.wall_ns())
         return self._timestamp
@@ -115,27 +115,27 @@ class ByzantineClient:
         agree in time.
         """
         if from_revision is None:
-            from_revision = (await self.ask(Look(first))).outcome.revision + 1
-        faults_max = sizes.faults_of(len(self._places))
-        reader = QuorumReader(self._places, first, end, after=from_revision - 1, faults=faults_max)
+            from_revision = (await self.ask(RangeRequest(first))).outcome.revision + 1
+        faults_max = sizes.max_faulty_of(len(self._addresses))
+        reader = QuorumReader(self._addresses, first, end, after=from_revision - 1, faults=faults_max)
         watch = ByzantineWatch(
             reader,
             self._keys,
-            question=lambda follow: Vouch(follow, self._client, self._stamp()),
+            question=lambda follow: Vouch(follow, self._client, self._next_timestamp()),
             connect=self._open_link,
         )
         self._watches += 1
-        names = {node: f"watch {self._watches} of member {node}" for node in self._places}
+        names = {node: f"watch {self._watches} of member {node}" for node in self._addresses}
         try:
             for node, name in names.items():
                 self._listeners.spawn(name, partial(watch.listen, node))
             while True:
                 try:
-                    async with asyncio.timeout(SILENCE_S + self._patience_s):
-                        updates = await watch.hear()
+                    async with asyncio.timeout(WATCH_TIMEOUT_S + self._timeout_s):
+                        updates = await watch.next_updates()
                 except TimeoutError:
-                    raise self._too_few(
-                        f"on the changes after revision {reader.after}", watch.troubles
+                    raise self._no_quorum_error(
+                        f"on the changes after revision {reader.after}", watch.errors
                     ) from None
                 for update in updates:
                     yield update
@@ -143,77 +143,88 @@ class ByzantineClient:
             for name in names.values():
                 await self._listeners.stop(name)
 
-    def _too_few(self, on: str, errors: Mapping[NodeId, str]) -> GatewayError:
+    def _no_quorum_error(self, on: str, errors: Mapping[NodeId, str]) -> GatewayError:
         details = "; ".join(f"member {node}: {reason}" for node, reason in sorted(errors.items()))
-        return GatewayError(f"too few members agree {on} within {self._patience_s:g} s: {details}")
+        return GatewayError(f"too few members agree {on} within {self._timeout_s:g} s: {details}")
 
-    async def ask(self, wanted: Wanted) -> Told:
+    async def ask(self, wanted: ClientCommand) -> CommandResult:
         """Execute a command exactly once, retrying as needed, and return its result.
 
         Raises `GatewayError` if it is rejected or if too few members agree in time. In the latter case it may
         have been applied, or may still be.
         """
-        timestamp = self._asked = self._stamp()
+        timestamp = self._request_timestamp = self._next_timestamp()
         request = sign(Request(self._client, timestamp, (ENCODER.encode(wanted),)), self._keys)
         replies: dict[NodeId, Reply] = {}
         enough: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        faults_max = sizes.faults_of(len(self._places))
+        faults_max = sizes.max_faulty_of(len(self._addresses))
 
         def on_reply(node: NodeId, reply: Reply) -> None:
             replies[node] = reply
-            result = agreed(replies, faults_max)
+            result = agreed_result(replies, faults_max)
             if result is not None and not enough.done():
                 self.confirmed_by = tuple(
                     sorted(member for member in replies if replies[member].result == result)
                 )
                 enough.set_result(result)
 
-        command_result = _TOLD.decode(await self._ask_all(ENCODER.encode(request), on_reply, enough))
+        command_result = _RESULT_DECODER.decode(
+            await self._broadcast(ENCODER.encode(request), on_reply, enough)
+        )
         if command_result.outcome.error:
             raise GatewayError(command_result.outcome.error)
         return command_result
 
-    async def _ask_all(
+    async def _broadcast(
         self, request: bytes, on_reply: Callable[[NodeId, Reply], None], enough: asyncio.Future[bytes]
     ) -> bytes:
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._persist(node, request, on_reply)) for node in self._places]
+            tasks = [
+                group.create_task(self._request_with_retry(node, request, on_reply))
+                for node in self._addresses
+            ]
             try:
-                async with asyncio.timeout(self._patience_s):
+                async with asyncio.timeout(self._timeout_s):
                     return await enough
             except TimeoutError:
-                raise self._too_few("on a response", self._troubles) from None
+                raise self._no_quorum_error("on a response", self._errors) from None
             finally:
                 for task in tasks:
                     task.cancel()
 
-    async def _persist(self, node: NodeId, request: bytes, on_reply: Callable[[NodeId, Reply], None]) -> None:
+    async def _request_with_retry(
+        self, node: NodeId, request: bytes, on_reply: Callable[[NodeId, Reply], None]
+    ) -> None:
         """Send a request to one member, retrying until it returns a valid reply."""
         while True:
             link = self._links.get(node)
             if link is None or link.is_lost:
                 link = await self._connect(node)
             if link is not None:
-                response = await link.ask(lambda id_: Ask(id_, Signed(request)))
+                response = await link.ask(lambda id_: ClientRequest(id_, Signed(request)))
                 reply = self._read(node, response.signed)
                 if reply is not None:
                     on_reply(node, reply)
                     return
-                self._troubles[node] = response.reason or "the response has no valid signature"
-            await asyncio.sleep(_PAUSE_S)
+                self._errors[node] = response.reason or "the response has no valid signature"
+            await asyncio.sleep(_RETRY_DELAY_S)
 
     def _read(self, node: NodeId, data: bytes) -> Reply | None:
         try:
             reply = _REPLY.decode(data)
         except DECODE_ERRORS:
             return None
-        is_ours = (reply.client, reply.timestamp, reply.member) == (self._client, self._asked, node)
-        return reply if is_ours and is_true(reply, node, self._keys) else None
+        is_ours = (reply.client, reply.timestamp, reply.member) == (
+            self._client,
+            self._request_timestamp,
+            node,
+        )
+        return reply if is_ours and has_valid_signature(reply, node, self._keys) else None
 
     async def _connect(self, node: NodeId) -> Link | None:
         link = await self._open_link(node)
         if isinstance(link, Link):
             self._links[node] = link
             return link
-        self._troubles[node] = link
+        self._errors[node] = link
         return None

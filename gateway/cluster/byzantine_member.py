@@ -15,7 +15,7 @@ import msgspec
 from gateway.cluster.consensus.pbft.messages import Request, decode_batch
 from gateway.cluster.consensus.pbft.messages import decode_request as decode_signed
 from gateway.cluster.consensus.strategy import ByzantineStrategy, NodeId, Record, Replied, Strategy
-from gateway.cluster.parts import PART_BYTES, cut
+from gateway.cluster.parts import PART_BYTES, split_snapshot
 from gateway.cluster.queries import look_up
 from gateway.cluster.snapshots import encode_snapshot
 from gateway.cluster.store import Store
@@ -26,32 +26,32 @@ from gateway.cluster.wire.commands import (
     Renew,
     Revoke,
     decode_request,
-    problem_of,
+    operation_error,
 )
 from gateway.cluster.wire.commands import Request as Ordered
-from gateway.cluster.wire.frames import Held, Look
+from gateway.cluster.wire.frames import KeyValue, RangeRequest
 from gateway.core.decoding import DECODE_ERRORS
 
 WAITING_MAX: Final = 1_000  # limit on clients waiting for a signed reply
-REPLY_NS: Final = 5_000_000_000  # timeout for a reply, after which the client retries
+REPLY_TIMEOUT_NS: Final = 5_000_000_000  # timeout for a reply, after which the client retries
 
-Replying: TypeAlias = Callable[[bytes | str], None]
-Wanted: TypeAlias = Operation | Look
+ReplyCallback: TypeAlias = Callable[[bytes | str], None]
+ClientCommand: TypeAlias = Operation | RangeRequest
 """A command from a client that is not a member."""
 
 
-class Told(msgspec.Struct, frozen=True, array_like=True):
+class CommandResult(msgspec.Struct, frozen=True, array_like=True):
     """The result of a client's command, identical on all honest members."""
 
     outcome: Outcome
-    found: tuple[Held, ...] = ()
+    found: tuple[KeyValue, ...] = ()
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
-_WANTED: Final[msgspec.msgpack.Decoder[Wanted]] = msgspec.msgpack.Decoder(Wanted)
+_COMMAND_DECODER: Final[msgspec.msgpack.Decoder[ClientCommand]] = msgspec.msgpack.Decoder(ClientCommand)
 
 
-class Finish(Protocol):
+class FinishCallback(Protocol):
     """The callback that completes one of this member's own requests."""
 
     def __call__(self, number: int, outcome: Outcome, /) -> None:
@@ -59,7 +59,7 @@ class Finish(Protocol):
         ...
 
 
-def doubter(strategy: Strategy) -> ByzantineStrategy | None:
+def as_byzantine_strategy(strategy: Strategy) -> ByzantineStrategy | None:
     """Return the strategy if it is a `ByzantineStrategy`, otherwise None."""
     return cast("ByzantineStrategy", strategy) if hasattr(strategy, "is_vouched") else None
 
@@ -68,14 +68,14 @@ class ByzantineMember:
     """The PBFT extension of a `Member`."""
 
     def __init__(
-        self, node: NodeId, strategy: ByzantineStrategy, finish: Finish, part_bytes: int = PART_BYTES
+        self, node: NodeId, strategy: ByzantineStrategy, finish: FinishCallback, part_bytes: int = PART_BYTES
     ) -> None:
         self._node: Final = node
         self._strategy: Final = strategy
         self._finish: Final = finish
         self._part_bytes: Final = part_bytes
         # (client, timestamp) → deadline and callback
-        self._waiting: dict[tuple[int, int], tuple[int, Replying]] = {}
+        self._waiting: dict[tuple[int, int], tuple[int, ReplyCallback]] = {}
         self._checkpoints: list[Callable[[], None]] = []  # callbacks waiting for the next checkpoint
 
     # Entries
@@ -87,16 +87,16 @@ class ByzantineMember:
         members = self._strategy.audit().members.voters
         for request in batch.requests:
             is_member = request.client in members
-            result = Told(Outcome(store.revision))
+            result = CommandResult(Outcome(store.revision))
             for command in filter(None, request.commands):
                 if is_member:
-                    self._apply_own(entry.index, command, request, store, batch.time_ms)
+                    self._apply_member_command(entry.index, command, request, store, batch.time_ms)
                 else:
-                    result = _apply_wanted(entry.index, command, store, batch.time_ms)
+                    result = _apply_client_command(entry.index, command, store, batch.time_ms)
             if not is_member:
                 self._strategy.reply(request.client, request.timestamp, _ENCODER.encode(result))
 
-    def _apply_own(
+    def _apply_member_command(
         self, index: int, command: bytes, signed_request: Request, store: Store, time_ms: int
     ) -> None:
         """Apply a command that a member submitted, for itself or for a client that trusts it."""
@@ -104,7 +104,7 @@ class ByzantineMember:
             request = decode_request(command)
         except DECODE_ERRORS:
             return
-        problem = problem_of(request.operation)
+        problem = operation_error(request.operation)
         if problem:
             return  # an honest member rejects an invalid operation without submitting it
         outcome = _execute(index, request, store, time_ms)
@@ -116,21 +116,21 @@ class ByzantineMember:
     def checkpoint(self, index: int, store: Store, save: Callable[[bytes, Callable[[], None]], None]) -> None:
         """Save a snapshot of the current state, and announce its digest once it is durable."""
         data = encode_snapshot(self._strategy.snapshot_at(index), store.encode())
-        digest = cut(data, self._part_bytes)[0].digest()
+        digest = split_snapshot(data, self._part_bytes)[0].digest()
         waiting, self._checkpoints = self._checkpoints, []
 
         def saved() -> None:
-            self._strategy.checkpointed(index, digest)
+            self._strategy.on_checkpointed(index, digest)
             for callback in waiting:
                 callback()
 
         save(data, saved)
 
-    def recall(self, index: int, data: bytes) -> None:
+    def announce_snapshot(self, index: int, data: bytes) -> None:
         """Announce the digest of the snapshot loaded at startup, because other members may still be waiting
         for it.
         """
-        self._strategy.checkpointed(index, cut(data, self._part_bytes)[0].digest())
+        self._strategy.on_checkpointed(index, split_snapshot(data, self._part_bytes)[0].digest())
 
     def want_checkpoint(self, callback: Callable[[], None]) -> None:
         """Request a checkpoint, and call `callback` once it is saved locally."""
@@ -139,7 +139,7 @@ class ByzantineMember:
 
     # Clients
 
-    def submit(self, data: bytes, replying: Replying, now_ns: int) -> None:
+    def submit(self, data: bytes, replying: ReplyCallback, now_ns: int) -> None:
         """Submit a request signed by a client.
 
         `replying` is called once, with this member's signed reply or an error message.
@@ -156,13 +156,13 @@ class ByzantineMember:
         before = self._waiting.pop(name, None)
         if before is not None:
             before[1]("superseded by a retry")
-        self._waiting[name] = (now_ns + REPLY_NS, replying)
+        self._waiting[name] = (now_ns + REPLY_TIMEOUT_NS, replying)
         problem = self._strategy.submit(data)
         if problem:
             del self._waiting[name]
             replying(problem)
 
-    def replied(self, event: Replied) -> None:
+    def on_reply(self, event: Replied) -> None:
         """Send a signed reply to the client that is waiting for it."""
         reply = event.reply
         waiting = self._waiting.pop((reply.client, reply.timestamp), None)
@@ -182,11 +182,11 @@ def replay(entry: Record, store: Store, members: Collection[NodeId]) -> None:
     for request in batch.requests:
         for command in filter(None, request.commands):
             if request.client not in members:
-                _apply_wanted(entry.index, command, store, batch.time_ms)
+                _apply_client_command(entry.index, command, store, batch.time_ms)
                 continue
             with suppress(*DECODE_ERRORS):  # invalid commands are ignored, as when the slot was first applied
                 member_request = decode_request(command)
-                if not problem_of(member_request.operation):
+                if not operation_error(member_request.operation):
                     _execute(entry.index, member_request, store, batch.time_ms)
 
 
@@ -208,15 +208,15 @@ def _execute(index: int, request: Ordered, store: Store, time_ms: int) -> Outcom
     return outcome
 
 
-def _apply_wanted(index: int, command: bytes, store: Store, time_ms: int) -> Told:
+def _apply_client_command(index: int, command: bytes, store: Store, time_ms: int) -> CommandResult:
     try:
-        operation = _WANTED.decode(command)
+        operation = _COMMAND_DECODER.decode(command)
     except DECODE_ERRORS as error:
-        return Told(Outcome(store.revision, is_done=False, error=f"that is no operation: {error}"))
-    if isinstance(operation, Look):
+        return CommandResult(Outcome(store.revision, is_done=False, error=f"that is no operation: {error}"))
+    if isinstance(operation, RangeRequest):
         entries, is_all = look_up(store, operation, is_brief=True)
-        return Told(Outcome(store.revision, is_done=is_all, count=len(entries)), entries)
-    problem = problem_of(operation)
+        return CommandResult(Outcome(store.revision, is_done=is_all, count=len(entries)), entries)
+    problem = operation_error(operation)
     if problem:
-        return Told(Outcome(store.revision, is_done=False, error=problem))
-    return Told(_execute(index, Ordered(0, operation), store, time_ms))
+        return CommandResult(Outcome(store.revision, is_done=False, error=problem))
+    return CommandResult(_execute(index, Ordered(0, operation), store, time_ms))

@@ -79,7 +79,7 @@ class Listener(Generic[E]):
         self._waiting.append(event)
         self._arrived.set()
 
-    async def take(self) -> E:
+    async def next_event(self) -> E:
         """Wait for the next event and return it."""
         while not self._waiting:
             self._arrived.clear()
@@ -124,7 +124,7 @@ class Channel(Generic[E]):
         listener = self.open()
         try:
             async with asyncio.timeout(timeout_s):
-                while not true(await listener.take()):
+                while not true(await listener.next_event()):
                     pass
         except TimeoutError:
             return False

@@ -41,7 +41,7 @@ class CheckedContents:
             checksums += _checksums(data)
             offset += len(data)
         if hasher.hexdigest() != digest:
-            self._set_aside(digest)
+            self._mark_damaged(digest)
             return False
         if len(self._checksums) >= CACHED_FILES:
             del self._checksums[next(iter(self._checksums))]
@@ -57,7 +57,7 @@ class CheckedContents:
         blocks = -(-(skip + count) // BLOCK_BYTES)
         data = self._read(digest, first * BLOCK_BYTES, blocks * BLOCK_BYTES)
         if _checksums(data) != expected[first : first + blocks]:
-            self._set_aside(digest)
+            self._mark_damaged(digest)
             return None
         return data[skip : skip + count]
 
@@ -73,10 +73,10 @@ class CheckedContents:
                 return b""
             raise
 
-    def _set_aside(self, digest: str) -> None:
+    def _mark_damaged(self, digest: str) -> None:
         self._checksums.pop(digest, None)
         path = self._contents.path(digest)
-        with self._contents.told():
+        with self._contents.wrap_errors():
             self._contents.filesystem.rename(path, path.with_suffix(DAMAGED))
         self._on_damage(digest)
 

@@ -18,42 +18,42 @@ import msgspec
 
 from gateway.cluster.consensus.strategy import NOBODY, NodeId
 from gateway.cluster.lease import Lease
-from gateway.cluster.link import SILENCE_NS, Link, MakeAsk, NoAnswer, open_link
+from gateway.cluster.link import RESPONSE_TIMEOUT_NS, Link, NoAnswer, RequestFactory, open_link
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.queries import FOUND_MAX
+from gateway.cluster.queries import RESULT_KEYS_MAX
 from gateway.cluster.watch import Watch
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Close, Delete, Open, Operation, Outcome, Put
 from gateway.cluster.wire.files import (
     PIECE_BYTES_MAX,
+    AppendChunk,
     FileReference,
     GetFromOthers,
-    KeepPiece,
-    ReadPiece,
+    ReadChunk,
     SpreadFile,
 )
-from gateway.cluster.wire.frames import Ask, Held, Look, Reply
-from gateway.cluster.wire.watch import Compacted, Course, Update
-from gateway.core.backoff import PlainBackoff
+from gateway.cluster.wire.frames import ClientRequest, KeyValue, RangeRequest, Reply
+from gateway.cluster.wire.watch import Compacted, Update, WatchCursor
+from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
-__all__ = ["ClusterClient", "Compacted", "Found", "Lease", "NoAnswer", "Update", "end_of"]
+__all__ = ["ClusterClient", "Compacted", "Lease", "NoAnswer", "RangeResult", "Update", "end_of"]
 
-PATIENCE_S: Final = 30.0  # long enough for a leader change, with a margin
+TIMEOUT_S: Final = 30.0  # long enough for a leader change, with a margin
 # time within which a connection returns a reply, even if only that the outcome is unknown
-ANSWER_S: Final = SILENCE_NS / 1e9 + 1
-_PAUSE_S: Final = 0.05  # delay before a retry
-_FETCH_S: Final = 0.2  # interval for checking whether a file has arrived from another member
+REPLY_TIMEOUT_S: Final = RESPONSE_TIMEOUT_NS / 1e9 + 1
+_RETRY_DELAY_S: Final = 0.05  # delay before a retry
+_FETCH_POLL_S: Final = 0.2  # interval for checking whether a file has arrived from another member
 Gather: TypeAlias = Callable[[], Awaitable[None]]
 """A coroutine function that delays a watch's next request, so that changes accumulate."""
 
 
-class Found(msgspec.Struct, frozen=True):
+class RangeResult(msgspec.Struct, frozen=True):
     """The entries read at one revision. They include every write acknowledged before the request."""
 
     revision: int
-    held: tuple[Held, ...]
+    held: tuple[KeyValue, ...]
     is_all: bool  # false if there are more entries than fit in one response
     changed: int = 0  # the newest revision at which a key changed, and that a watch would therefore report
 
@@ -68,7 +68,7 @@ class ClusterClient:
         *,
         clock: Clock,
         tls: ssl.SSLContext | None = None,
-        patience_s: float = PATIENCE_S,
+        patience_s: float = TIMEOUT_S,
         connect: Callable[[NodeId], Awaitable[Link | str]] | None = None,
     ) -> None:
         """`tls` needs a certificate for `client.CLUSTER`; see `gateway.cluster.incoming`.
@@ -76,10 +76,10 @@ class ClusterClient:
         `connect` replaces the network connection to a member with another transport.
         """
         self._cluster: Final = cluster
-        self._places: Final = places
+        self._addresses: Final = places
         self._tls: Final = tls
         self._clock: Final = clock
-        self._patience_s: Final = patience_s
+        self._timeout_s: Final = patience_s
         self._order = sorted(places)  # the order in which members are tried
         self._link: Link | None = None
         self._connecting: Final = asyncio.Lock()
@@ -92,7 +92,7 @@ class ClusterClient:
 
     async def __aenter__(self) -> Self:
         try:
-            self._session = (await self._ask(Open(), 0)).revision
+            self._session = (await self._execute(Open(), 0)).revision
         except BaseException:
             await self.close()
             raise
@@ -103,7 +103,7 @@ class ClusterClient:
     ) -> None:
         try:
             if kind is None:
-                await self._ask(Close(self._session), 0)
+                await self._execute(Close(self._session), 0)
         finally:
             await self.close()
 
@@ -135,26 +135,28 @@ class ClusterClient:
         """Delete a key and return whether it existed."""
         return (await self.change(Delete(key))).count > 0
 
-    async def get(self, key: bytes) -> Held | None:
+    async def get(self, key: bytes) -> KeyValue | None:
         """Return a key's current entry, or None if it does not exist."""
         entries = (await self.look(key)).held
         return entries[0] if entries else None
 
-    async def range(self, first: bytes, end: bytes, *, limit: int) -> tuple[Held, ...]:
+    async def range(self, first: bytes, end: bytes, *, limit: int) -> tuple[KeyValue, ...]:
         """Return up to `limit` current entries with keys from `first` to `end` (exclusive), in order.
 
         There may be fewer.
         """
         return (await self.look(first, end, limit=limit)).held
 
-    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         """Read like `range`, and also return the revision, so that `watch` can continue from the next one.
 
         Without `end`, only the key `first` is read.
         """
-        reply = await self._persist(lambda id_: Ask(id_, Look(first, end, limit)))
-        assert reply.outcome is not None  # guaranteed by `_persist`
-        return Found(
+        reply = await self._request_with_retry(
+            lambda id_: ClientRequest(id_, RangeRequest(first, end, limit))
+        )
+        assert reply.outcome is not None  # guaranteed by `_request_with_retry`
+        return RangeResult(
             reply.outcome.revision,
             reply.found,
             is_all=reply.outcome.is_done,
@@ -167,20 +169,20 @@ class ClusterClient:
         A member without an intact copy fetches one from another member. Raises `NoAnswer` if none has one.
         """
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + self._patience_s
+        until_s = loop.time() + self._timeout_s
         fetch = GetFromOthers(reference.digest, reference.size, waits=True)
         while True:
-            chunk_request = ReadPiece(reference.digest, offset, min(count, PIECE_BYTES_MAX))
+            chunk_request = ReadChunk(reference.digest, offset, min(count, PIECE_BYTES_MAX))
             # called at once
-            entries = (await self._persist(lambda id_: Ask(id_, chunk_request))).found  # noqa: B023
+            entries = (await self._request_with_retry(lambda id_: ClientRequest(id_, chunk_request))).found  # noqa: B023
             if entries:
                 if entries[0].value or not count or offset >= reference.size:
                     return entries[0].value
                 raise NoAnswer(f"the content {reference.digest} is shorter than {reference.size} bytes")
             if loop.time() > until_s:
                 raise NoAnswer(f"no reachable member has the content {reference.digest} of this file")
-            next_s = loop.time() + _FETCH_S
-            outcome = _result(await self._persist(lambda id_: Ask(id_, fetch)))
+            next_s = loop.time() + _FETCH_POLL_S
+            outcome = _result(await self._request_with_retry(lambda id_: ClientRequest(id_, fetch)))
             if isinstance(outcome, GatewayError):
                 raise NoAnswer(f"{outcome} (SHA-256 {reference.digest})")
             if not outcome.is_done:
@@ -191,14 +193,18 @@ class ClusterClient:
 
         Returns the next offset, or None once a majority has the complete file. Raises `GatewayError`.
         """
-        chunk_request = KeepPiece(reference.digest, reference.size, offset, data)
-        outcome = _done(await self._persist(lambda id_: Ask(id_, chunk_request)))
+        chunk_request = AppendChunk(reference.digest, reference.size, offset, data)
+        outcome = _outcome_or_raise(
+            await self._request_with_retry(lambda id_: ClientRequest(id_, chunk_request))
+        )
         if not outcome.is_done:
             return outcome.revision
         spread = SpreadFile(reference.digest, reference.size)
-        backoff = PlainBackoff(first_s=_PAUSE_S / 10, limit_s=_FETCH_S)
+        backoff = BasicBackoff(first_s=_RETRY_DELAY_S / 10, limit_s=_FETCH_POLL_S)
         # polls a member
-        while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:  # noqa: ASYNC110
+        while not _outcome_or_raise(  # noqa: ASYNC110
+            await self._request_with_retry(lambda id_: ClientRequest(id_, spread))
+        ).is_done:
             await asyncio.sleep(backoff.wait_s())
         return None
 
@@ -228,12 +234,12 @@ class ClusterClient:
             from_revision = (await self.look(first)).revision + 1
         leader, *others = self._order
         random.shuffle(others)  # prefer followers, to keep load off the leader
-        course = Course(first, end, after=from_revision - 1)
+        course = WatchCursor(first, end, after=from_revision - 1)
         watch = Watch(course, (*others, leader), self._open_link)
         self._watches.add(watch)
         try:
             while True:
-                for update in await watch.hear(self._patience_s):
+                for update in await watch.next_updates(self._timeout_s):
                     yield update
                 if gather is not None:
                     await gather()
@@ -250,7 +256,7 @@ class ClusterClient:
         serial = self._serial
         self._open[serial] = None
         try:
-            return await self._ask(operation, serial)
+            return await self._execute(operation, serial)
         finally:
             del self._open[serial]
 
@@ -260,24 +266,30 @@ class ClusterClient:
         Repeating both returns the same outcome. `settled` is the serial number up to which the caller has
         received all responses.
         """
-        return _done(await self._persist(lambda id_: Ask(id_, operation, session, serial, settled)))
+        return _outcome_or_raise(
+            await self._request_with_retry(
+                lambda id_: ClientRequest(id_, operation, session, serial, settled)
+            )
+        )
 
     async def change_each_as(
         self, changes: Sequence[tuple[Operation, int, int, int]]
     ) -> list[Outcome | GatewayError]:
         """Send several `change_as` operations in one frame. Return the outcome or the exception for each."""
-        requests = [partial(_ask_as, *change) for change in changes]
+        requests = [partial(_build_request, *change) for change in changes]
         replies: Sequence[Reply | None] = [None] * len(requests)
         with suppress(TimeoutError):  # each request is then retried separately
-            async with asyncio.timeout(self._patience_s):
-                replies = await (self._link or await self._connect()).ask_each(requests)
+            async with asyncio.timeout(self._timeout_s):
+                replies = await (self._link or await self._connect()).request_many(requests)
 
-        async def ask_again(make_request: MakeAsk, reply: Reply | None) -> Outcome | GatewayError:
+        async def ask_again(make_request: RequestFactory, reply: Reply | None) -> Outcome | GatewayError:
             if reply is not None and reply.outcome is not None:
                 return _result(reply)
             try:
                 return _result(
-                    await self._persist(make_request, may_have_happened=reply is None or reply.is_unknown)
+                    await self._request_with_retry(
+                        make_request, may_have_happened=reply is None or reply.is_unknown
+                    )
                 )
             except GatewayError as error:
                 return error
@@ -287,27 +299,29 @@ class ClusterClient:
             return done
         return await asyncio.gather(*map(ask_again, requests, replies))
 
-    async def _ask(self, operation: Operation, serial: int) -> Outcome:
+    async def _execute(self, operation: Operation, serial: int) -> Outcome:
         session = self._session if serial else 0
 
-        def make_request(id_: int) -> Ask:
-            return Ask(id_, operation, session, serial, next(iter(self._open), 1) - 1)
+        def make_request(id_: int) -> ClientRequest:
+            return ClientRequest(id_, operation, session, serial, next(iter(self._open), 1) - 1)
 
-        return _done(await self._persist(make_request))
+        return _outcome_or_raise(await self._request_with_retry(make_request))
 
-    async def _persist(self, make_request: MakeAsk, *, may_have_happened: bool = False) -> Reply:
+    async def _request_with_retry(
+        self, make_request: RequestFactory, *, may_have_happened: bool = False
+    ) -> Reply:
         """Send a request, retrying on one member after another until there is an outcome."""
-        until_s = asyncio.get_running_loop().time() + self._patience_s
+        until_s = asyncio.get_running_loop().time() + self._timeout_s
         self.trouble = "no member is reachable"
         link = self._link
         # the usual case; skipping the timer saves a tenth of the time
-        if link is not None and self._patience_s > ANSWER_S:
+        if link is not None and self._timeout_s > REPLY_TIMEOUT_S:
             reply = await link.ask(make_request)
             if reply.outcome is not None:
                 return reply
             may_have_happened |= reply.is_unknown
-            self._note(link, reply)
-            await asyncio.sleep(_PAUSE_S)
+            self._record_failure(link, reply)
+            await asyncio.sleep(_RETRY_DELAY_S)
         try:
             async with asyncio.timeout_at(until_s):
                 while True:
@@ -317,13 +331,13 @@ class ClusterClient:
                     if reply.outcome is not None:
                         return reply
                     may_have_happened = before or reply.is_unknown
-                    self._note(link, reply)
-                    await asyncio.sleep(_PAUSE_S)
+                    self._record_failure(link, reply)
+                    await asyncio.sleep(_RETRY_DELAY_S)
         except TimeoutError:
-            text = f"no response within {self._patience_s:g} s: {self.trouble}"
+            text = f"no response within {self._timeout_s:g} s: {self.trouble}"
             raise NoAnswer(text, may_have_happened=may_have_happened) from None
 
-    def _note(self, link: Link, reply: Reply) -> None:
+    def _record_failure(self, link: Link, reply: Reply) -> None:
         """Record a reply without an outcome, and switch members if the connection is lost or the request was
         rejected.
         """
@@ -350,8 +364,8 @@ class ClusterClient:
                 if isinstance(link, str):
                     self.trouble = f"member {node}: {link}"
                     self._order.append(self._order.pop(0))
-                    await asyncio.sleep(_PAUSE_S)
-                elif link.leader in {NOBODY, node} or link.leader not in self._places or is_moved:
+                    await asyncio.sleep(_RETRY_DELAY_S)
+                elif link.leader in {NOBODY, node} or link.leader not in self._addresses or is_moved:
                     self._link = link
                 else:
                     link.pump.drop("another member is the leader")
@@ -361,17 +375,19 @@ class ClusterClient:
             return self._link
 
 
-def _ask_as(operation: Operation, session: int, serial: int, settled_serial: int, id_: int) -> Ask:
-    return Ask(id_, operation, session, serial, settled_serial)
+def _build_request(
+    operation: Operation, session: int, serial: int, settled_serial: int, id_: int
+) -> ClientRequest:
+    return ClientRequest(id_, operation, session, serial, settled_serial)
 
 
 def _result(reply: Reply) -> Outcome | GatewayError:
     outcome = reply.outcome
-    assert outcome is not None  # guaranteed by `_persist`
+    assert outcome is not None  # guaranteed by `_request_with_retry`
     return GatewayError(outcome.error) if outcome.error else outcome
 
 
-def _done(reply: Reply) -> Outcome:
+def _outcome_or_raise(reply: Reply) -> Outcome:
     result = _result(reply)
     if isinstance(result, GatewayError):
         raise result

@@ -10,29 +10,29 @@ from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import NOBODY
 from gateway.cluster.member import Member
 from gateway.cluster.queries import look_up
-from gateway.cluster.requests import Answer, Answered, Refusal, Unknown
-from gateway.cluster.vouching import vouched
+from gateway.cluster.requests import Rejection, RequestResult, ResultCallback, UnknownOutcome
+from gateway.cluster.vouching import authenticate_reply
 from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.changes import Follow
 from gateway.cluster.wire.commands import Operation, Outcome
-from gateway.cluster.wire.files import FileAsk
-from gateway.cluster.wire.frames import Ask, Look, Reply, Signed, Vouch
+from gateway.cluster.wire.files import FileRequest
+from gateway.cluster.wire.frames import ClientRequest, RangeRequest, Reply, Signed, Vouch
 from gateway.core.errors import GatewayError
 
 if TYPE_CHECKING:
     from gateway.cluster.write_rules import WriteRules
 
 # request timeout, after which the client is told that the outcome is unknown
-ANSWER_NS: Final = 5_000_000_000
+REQUEST_TIMEOUT_NS: Final = 5_000_000_000
 
-_Told = Callable[[Reply], None]
+_ReplyCallback = Callable[[Reply], None]
 
 
 def execute(
     member: Member,
     watchers: Watchers,
-    request: Ask,
-    reply: _Told,
+    request: ClientRequest,
+    reply: _ReplyCallback,
     now_ns: int,
     *,
     keys: Keys | None = None,
@@ -43,16 +43,16 @@ def execute(
 
     `rules` are the write rules of a site that has peer sites; they need the current time `wall_ms`.
     """
-    until_ns, body = now_ns + ANSWER_NS, request.what
-    assert not isinstance(body, FileAsk)  # `MemberFiles` handles file requests
+    until_ns, body = now_ns + REQUEST_TIMEOUT_NS, request.what
+    assert not isinstance(body, FileRequest)  # `MemberFiles` handles file requests
     if isinstance(body, Follow):
         watchers.add(request.id, body, reply, member.store, now_ns)
         return
-    if isinstance(body, Look):
-        member.read(partial(_looked, member, request.id, body, reply), now_ns, until_ns=until_ns)
+    if isinstance(body, RangeRequest):
+        member.read(partial(_reply_with_entries, member, request.id, body, reply), now_ns, until_ns=until_ns)
         return
     if isinstance(body, Signed | Vouch):
-        if member.doubts is None or keys is None:
+        if member.byzantine is None or keys is None:
             reply(
                 Reply(
                     request.id, None, "this cluster does not use pbft: send the request without a signature"
@@ -62,15 +62,17 @@ def execute(
             vouch = partial(_vouch, body, reply, keys)
             watchers.add(request.id, body.follow, vouch, member.store, now_ns)
         else:
-            member.doubts.submit(body.request, partial(_submitted, member, request.id, reply), now_ns)
+            member.byzantine.submit(
+                body.request, partial(_reply_with_signed, member, request.id, reply), now_ns
+            )
         return
-    on_result: Answered = partial(_answered, request.id, reply)
+    on_result: ResultCallback = partial(_reply_with_result, request.id, reply)
     if rules is not None:
         admitted = admit(rules, member, body, on_result, wall_ms)
         if admitted is None:
             return
         body, on_result = admitted
-    member.ask(
+    member.submit(
         body,
         on_result,
         now_ns,
@@ -82,8 +84,8 @@ def execute(
 
 
 def admit(
-    rules: WriteRules, member: Member, operation: Operation, on_result: Answered, wall_ms: int
-) -> tuple[Operation, Answered] | None:
+    rules: WriteRules, member: Member, operation: Operation, on_result: ResultCallback, wall_ms: int
+) -> tuple[Operation, ResultCallback] | None:
     """Return the operation to propose and its callback.
 
     If a rule forbids it, report the error and return None.
@@ -94,41 +96,47 @@ def admit(
         on_result(Outcome(member.store.revision, is_done=False, error=str(error)))
         return None
 
-    def without_locks(result: Answer) -> None:
+    def without_locks(result: RequestResult) -> None:
         on_result(admitted.outcome(result) if isinstance(result, Outcome) else result)
 
     return admitted.operation, without_locks
 
 
-def _answered(id_: int, reply: _Told, result: Answer) -> None:
+def _reply_with_result(id_: int, reply: _ReplyCallback, result: RequestResult) -> None:
     if isinstance(result, Outcome):
         reply(Reply(id_, result))
     else:
-        reply(Reply(id_, None, result.reason, is_unknown=isinstance(result, Unknown)))
+        reply(Reply(id_, None, result.reason, is_unknown=isinstance(result, UnknownOutcome)))
 
 
-def _submitted(member: Member, id_: int, reply: _Told, result: bytes | str) -> None:
+def _reply_with_signed(member: Member, id_: int, reply: _ReplyCallback, result: bytes | str) -> None:
     if isinstance(result, str):
         reply(Reply(id_, None, result, is_unknown=True))
     else:
         reply(Reply(id_, Outcome(member.store.revision), signed=result))
 
 
-def _vouch(request: Vouch, reply: _Told, keys: Keys, response: Reply) -> None:
-    reply(vouched(request, response, keys))
+def _vouch(request: Vouch, reply: _ReplyCallback, keys: Keys, response: Reply) -> None:
+    reply(authenticate_reply(request, response, keys))
 
 
-def _looked(member: Member, id_: int, query: Look, reply: _Told, problem: Refusal | Unknown | None) -> None:
+def _reply_with_entries(
+    member: Member,
+    id_: int,
+    query: RangeRequest,
+    reply: _ReplyCallback,
+    problem: Rejection | UnknownOutcome | None,
+) -> None:
     if problem is not None:  # a read has no effect, so its outcome is never unknown
         reply(Reply(id_, None, problem.reason))
         return
     entries, is_all = look_up(member.store, query)
     store = member.store
     outcome = Outcome(store.revision, is_done=is_all, count=len(entries))
-    reply(Reply(id_, outcome, found=entries, changed=store.changed))
+    reply(Reply(id_, outcome, found=entries, changed=store.last_change_revision))
 
 
-def deafness(member: Member, *, is_full: bool) -> str:
+def staleness_reason(member: Member, *, is_full: bool) -> str:
     """Return why a member may miss committed changes, or an empty string.
 
     `is_full` is true if its disk is full.

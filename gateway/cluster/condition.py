@@ -11,64 +11,66 @@ from typing import Final
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, Members, NodeId
 from gateway.cluster.log import GroupId
-from gateway.cluster.memory_check import MemoryCheck
 from gateway.cluster.node import Node
 from gateway.cluster.peers import Peers
+from gateway.cluster.state_loss import StateLossCheck
 from gateway.cluster.wire.frames import Condition
 from gateway.core.errors import GatewayError
 from gateway.disk.writer import Writer
 
-TELL_NS: Final = 1_000_000_000  # interval between condition reports
-HEARD_NS: Final = 3_500_000_000  # a member that sends no report for this long counts as unresponsive
-HANGS_NS: Final = 2_000_000_000  # a disk write that takes longer than this counts as hung
+REPORT_INTERVAL_NS: Final = 1_000_000_000  # interval between condition reports
+REPORT_TIMEOUT_NS: Final = 3_500_000_000  # a member that sends no report for this long counts as unresponsive
+DISK_TIMEOUT_NS: Final = 2_000_000_000  # a disk write that takes longer than this counts as hung
 
 
-class DiskWatch:
+class DiskWatchdog:
     """Checks that the log writer thread still responds, because a disk can hang without an error."""
 
     def __init__(self, writer: Writer) -> None:
         self._writer: Final = writer
         self._since_ns: int | None = None  # when the outstanding probe was sent
 
-    def look(self, now_ns: int) -> None:
+    def poll(self, now_ns: int) -> None:
         """Send a new probe if the previous one was answered. Call this frequently."""
-        if not self._writer.is_silent:
+        if not self._writer.is_unresponsive:
             self._since_ns = now_ns
-            self._writer.ask()
+            self._writer.request_liveness_check()
 
-    def silent_ns(self, now_ns: int) -> int:
-        """Return how long the writer has been unresponsive if that exceeds `HANGS_NS`, otherwise 0."""
-        silent_ns = 0 if self._since_ns is None or not self._writer.is_silent else now_ns - self._since_ns
-        return silent_ns if silent_ns > HANGS_NS else 0
+    def unresponsive_ns(self, now_ns: int) -> int:
+        """Return how long the writer has been unresponsive if that exceeds `DISK_TIMEOUT_NS`, otherwise 0."""
+        silent_ns = (
+            0 if self._since_ns is None or not self._writer.is_unresponsive else now_ns - self._since_ns
+        )
+        return silent_ns if silent_ns > DISK_TIMEOUT_NS else 0
 
 
 class Conditions:
-    """The conditions that the other members report every `TELL_NS`."""
+    """The conditions that the other members report every `REPORT_INTERVAL_NS`."""
 
     def __init__(self, node: NodeId) -> None:
         self._node: Final = node
         # each member's last report and when it arrived
-        self._told: Final[dict[NodeId, tuple[int, Condition]]] = {}
+        self._reports: Final[dict[NodeId, tuple[int, Condition]]] = {}
         # the local commit index at each of the last reports
         self._committed: Final[deque[int]] = deque(maxlen=4)
 
-    def hear(self, sender: NodeId, condition: Condition, now_ns: int) -> None:
+    def on_report(self, sender: NodeId, condition: Condition, now_ns: int) -> None:
         """Record another member's condition report."""
-        self._told[sender] = now_ns, condition
+        self._reports[sender] = now_ns, condition
 
-    def note(self, committed: int) -> None:
+    def record_commit_index(self, committed: int) -> None:
         """Record the local commit index. Called with each report that this member sends."""
         self._committed.append(committed)
 
-    def trouble_of(self, node: NodeId, now_ns: int) -> str:
+    def error_of(self, node: NodeId, now_ns: int) -> str:
         """Return why a connected member does not count as healthy, or an empty string.
 
         Members on a release that sends no reports count as healthy while they are connected.
         """
-        if node == self._node or node not in self._told:
+        if node == self._node or node not in self._reports:
             return ""
-        received_ns, condition = self._told[node]
-        if now_ns - received_ns > HEARD_NS:
+        received_ns, condition = self._reports[node]
+        if now_ns - received_ns > REPORT_TIMEOUT_NS:
             return f"unresponsive for {(now_ns - received_ns) // 10**9} s"
         if condition.trouble:
             return condition.trouble
@@ -77,7 +79,7 @@ class Conditions:
         return ""
 
 
-def spare_of(members: Members, able: Collection[NodeId], *, is_doubting: bool) -> int:
+def failures_tolerated(members: Members, able: Collection[NodeId], *, is_doubting: bool) -> int:
     """Return how many more members may fail without losing the quorum.
 
     With `is_doubting`, a third may lie.
@@ -91,84 +93,84 @@ def spare_of(members: Members, able: Collection[NodeId], *, is_doubting: bool) -
     return max(0, min(spare(voters) for voters in (members.voters, members.outgoing) if voters))
 
 
-class Removed(GatewayError):
+class MemberRemovedError(GatewayError):
     """This member was removed from the cluster."""
 
 
-class Standing:
+class MemberHealth:
     """Tracks the health of this member and the others, and whether this member has been removed."""
 
     def __init__(
-        self, node: Node, group: GroupId, peers: Peers, memory: MemoryCheck, *, is_doubting: bool
+        self, node: Node, group: GroupId, peers: Peers, memory: StateLossCheck, *, is_doubting: bool
     ) -> None:
         """`group` is the group whose members count. With `is_doubting`, a third of them may lie."""
-        self.disk: Final = DiskWatch(node.log.writer)
+        self.disk: Final = DiskWatchdog(node.log.writer)
         self.conditions: Final = Conditions(node.node)
         self._node: Final = node
         self._group: Final = group
         self._peers: Final = peers
         self._memory: Final = memory
-        self._is_doubting: Final = is_doubting
+        self._is_byzantine: Final = is_doubting
         self._removers: Final[set[NodeId]] = set()  # members that report this one as removed
-        self._tell_ns = 0
+        self._next_report_ns = 0
 
-    def look(self, now_ns: int) -> None:
-        """Probe the disk, and send this member's condition to the others every `TELL_NS`.
+    def poll(self, now_ns: int) -> None:
+        """Probe the disk, and send this member's condition to the others every `REPORT_INTERVAL_NS`.
 
         Call this frequently.
         """
-        self.disk.look(now_ns)
+        self.disk.poll(now_ns)
         member = self._node.members.get(self._group)
-        if now_ns < self._tell_ns or member is None:
+        if now_ns < self._next_report_ns or member is None:
             return
-        self._tell_ns = now_ns + TELL_NS
+        self._next_report_ns = now_ns + REPORT_INTERVAL_NS
         audit = member.strategy.audit()
-        all_members = quorum.everybody(audit.members)
+        all_members = quorum.all_members(audit.members)
         self._memory.was_voter |= self._node.node in audit.members.voters and audit.leader != NOBODY
-        self.conditions.note(audit.committed)
-        error = self.trouble(now_ns)
+        self.conditions.record_commit_index(audit.committed)
+        error = self.local_error(now_ns)
         for node in self._peers.connected():
             removed_at = 0 if node in all_members else audit.committed
-            self._peers.tell(node, Condition(audit.applied, error, removed_at))
+            self._peers.send_condition(node, Condition(audit.applied, error, removed_at))
 
     def announce(self) -> None:
         """Send the condition with the next `look`, because the others record a run only with its first
         message.
         """
-        self._tell_ns = 0
+        self._next_report_ns = 0
 
-    def hear(self, sender: NodeId, condition: Condition, now_ns: int) -> bool:
+    def on_report(self, sender: NodeId, condition: Condition, now_ns: int) -> bool:
         """Record another member's condition report.
 
         Return True if it confirms that this member was removed.
         """
-        self.conditions.hear(sender, condition, now_ns)
+        self.conditions.on_report(sender, condition, now_ns)
         audit = self._node.members[self._group].strategy.audit()
         is_new = not self._memory.was_voter  # this member is joining, which not all others know yet
         if not condition.removed_at or condition.removed_at < audit.committed or is_new:
             self._removers.discard(sender)
             return False
         self._removers.add(sender)
-        return len(self._removers) > ((len(audit.members.voters) - 1) // 3 if self._is_doubting else 0)
+        return len(self._removers) > ((len(audit.members.voters) - 1) // 3 if self._is_byzantine else 0)
 
-    def trouble(self, now_ns: int) -> str:
+    def local_error(self, now_ns: int) -> str:
         """Return why this member is not healthy, or an empty string."""
         if self._node.log.is_full:
             return "its disk is full: it participates again when there is free space"
-        if silent_ns := self.disk.silent_ns(now_ns):
+        if silent_ns := self.disk.unresponsive_ns(now_ns):
             return f"its disk has not responded for {silent_ns // 10**9} s: check the disk"
         if any(member.strategy.audit().quarantined for member in self._node.members.values()):
             return "part of its log was lost: it votes again once the other members have resent it"
         return ""
 
-    def trouble_of(self, node: NodeId, now_ns: int) -> str:
+    def error_of(self, node: NodeId, now_ns: int) -> str:
         """Return why another connected member is not healthy, or an empty string if no problem is known."""
-        return self.conditions.trouble_of(node, now_ns) if node in self._peers.connected() else ""
+        return self.conditions.error_of(node, now_ns) if node in self._peers.connected() else ""
 
-    def able(self, now_ns: int) -> set[NodeId]:
+    def healthy_members(self, now_ns: int) -> set[NodeId]:
         """Return the members that are currently healthy, as far as this member knows."""
-        healthy = {node for node in self._peers.connected() if not self.conditions.trouble_of(node, now_ns)}
-        return healthy if self.trouble(now_ns) else healthy | {self._node.node}
+        healthy = {node for node in self._peers.connected() if not self.conditions.error_of(node, now_ns)}
+        return healthy if self.local_error(now_ns) else healthy | {self._node.node}
 
     def spare(self, now_ns: int) -> int:
         """Return how many more members may fail."""
@@ -176,4 +178,4 @@ class Standing:
         audit = None if member is None else member.strategy.audit()
         if audit is None or audit.leader == NOBODY:
             return 0
-        return spare_of(audit.members, self.able(now_ns), is_doubting=self._is_doubting)
+        return failures_tolerated(audit.members, self.healthy_members(now_ns), is_doubting=self._is_byzantine)

@@ -14,23 +14,23 @@ from gateway.config.links import named_files
 from gateway.config.model import Model
 from gateway.config.networks import is_local
 from gateway.config.reading import Reading
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.errors import Problem
 
 MEMBERS_MAX: Final = 7
-DOUBTERS_MIN: Final = 4
+PBFT_MEMBERS_MIN: Final = 4
 # minimum heartbeats per election timeout; with fewer, one late heartbeat deposes the leader
 ELECTION_FACTOR_MIN: Final = 3
 _NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
-_PLACE: Final = Host(port_low=1)
+_ADDRESS: Final = Host(port_low=1)
 
 
 def cluster_name(value: object) -> object:
     """Validate a cluster name and return it unchanged."""
     if isinstance(value, str) and _NAME.fullmatch(value):
         return value
-    raise fault(shown(value), "a name of a-z, 0-9 and -, as in the members' certificates")
+    raise fault(format_value(value), "a name of a-z, 0-9 and -, as in the members' certificates")
 
 
 def _numbers(value: object) -> object:
@@ -39,7 +39,8 @@ def _numbers(value: object) -> object:
         for key in value:
             if not isinstance(key, int) or isinstance(key, bool) or key < 1:
                 raise fault(
-                    f"{shown(key)} as a member", "a number above 0 that was never used for another machine"
+                    f"{format_value(key)} as a member",
+                    "a number above 0 that was never used for another machine",
                 )
     return value
 
@@ -47,7 +48,7 @@ def _numbers(value: object) -> object:
 MemberNumbers: Final = BeforeValidator(_numbers)
 
 
-def survivors(algorithm: str, voters: int) -> int:
+def tolerated_failures(algorithm: str, voters: int) -> int:
     """Return how many voters may fail at once or, with pbft, lie."""
     return (voters - 1) // (3 if algorithm == "pbft" else 2)
 
@@ -59,7 +60,7 @@ class ClusterSection(Model):
         description="Name of the cluster. Certificates are for `member-NUMBER.NAME`."
     )
     member: int = Field(ge=1, le=2**32 - 1, description="Member number of this gateway.")
-    members: Annotated[dict[int, Annotated[HostPort, _PLACE]], MemberNumbers] = Field(
+    members: Annotated[dict[int, Annotated[HostPort, _ADDRESS]], MemberNumbers] = Field(
         min_length=1, description='Addresses of all members: `{1: "10.0.0.11:7400", 2: "10.0.0.12:7400", …}`.'
     )
     listen: Annotated[HostPort, Host(port_low=0)] | None = Field(
@@ -103,7 +104,7 @@ class ClusterSection(Model):
     @property
     def survives(self) -> int:
         """The number of members that may fail at once."""
-        return survivors(self.algorithm, len(self.members))
+        return tolerated_failures(self.algorithm, len(self.members))
 
     def problems(self) -> Iterable[Problem]:
         yield from self._problems_of_keys()
@@ -124,12 +125,12 @@ class ClusterSection(Model):
         yield from all_or_none_problems(self)
 
     def _problems_of_keys(self) -> Iterable[Problem]:
-        if self.algorithm == "pbft" and len(self.members) < DOUBTERS_MIN:
+        if self.algorithm == "pbft" and len(self.members) < PBFT_MEMBERS_MIN:
             description = f"{len(self.members)} members"
             yield Problem(
                 ("members",),
                 description,
-                f"at least {DOUBTERS_MIN} for pbft: 3 f + 1 members tolerate f that lie",
+                f"at least {PBFT_MEMBERS_MIN} for pbft: 3 f + 1 members tolerate f that lie",
             )
         for key in ("secret_file", "public_file"):
             is_given = getattr(self, key) is not None

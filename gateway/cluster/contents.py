@@ -14,7 +14,7 @@ from typing import Final
 from gateway.cluster.wire.files import FILE_BYTES_MAX, FileReference, checked_size
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import File, FileSystem
-from gateway.disk.room import check_room
+from gateway.disk.free_space import check_free_space
 
 SYNC_BYTES: Final = 4 << 20  # bytes written between syncs; a long sync would delay the journal's syncs
 _READ_BYTES: Final = 1 << 20
@@ -43,7 +43,7 @@ class NewContent:
     def add(self, data: bytes) -> None:
         """Append a chunk. Raises `StorageError`, or `GatewayError` if the content becomes too large."""
         checked_size(self.size + len(data))
-        with self._contents.told():
+        with self._contents.wrap_errors():
             self._file.append(data)
             self._hash.update(data)
             self.size += len(data)
@@ -62,7 +62,7 @@ class NewContent:
             raise StorageError(
                 f"found content {actual_digest}, expected {digest}: it was corrupted in transit"
             )
-        with self._contents.told():
+        with self._contents.wrap_errors():
             self._file.fdatasync()
             self.close()
             self._contents.filesystem.rename(self._path, self._contents.path(actual_digest))
@@ -73,7 +73,7 @@ class NewContent:
         """Close the file, keeping the partial content so that writing can resume later."""
         if not self._is_closed:
             self._is_closed = True
-            self._contents.ended(self._path)
+            self._contents.mark_closed(self._path)
             self._file.close()
 
     def drop(self) -> None:
@@ -94,11 +94,11 @@ class Contents:
         """Return the path of a content, whether or not it exists."""
         return self.directory / digest
 
-    def begin(self) -> dict[str, os.stat_result]:
+    def scan(self) -> dict[str, os.stat_result]:
         """Delete abandoned temporary files, and return the file status of each complete content by digest."""
         if not self.directory.is_dir():
             return {}
-        with self.told():
+        with self.wrap_errors():
             for path in self.directory.glob(f"*{_NEW}"):
                 if path not in self._new:  # left over from an earlier run
                     path.unlink(missing_ok=True)
@@ -110,7 +110,7 @@ class Contents:
 
     def new(self, size: int | None = None) -> NewContent:
         """Start a content whose digest is not known yet. `size` is None if that is unknown too."""
-        self._make_room(FILE_BYTES_MAX if size is None else size)
+        self._check_free_space(FILE_BYTES_MAX if size is None else size)
         path = self.directory / f"{secrets.token_hex(8)}{_NEW}"
         self._new.add(path)
         return NewContent(self, path, is_known=False)
@@ -122,7 +122,7 @@ class Contents:
         path = self.directory / f"{reference.digest}{_PART}"
         is_known = path.exists()
         if not is_known:
-            self._make_room(reference.size)
+            self._check_free_space(reference.size)
         content = NewContent(self, path, is_known=is_known)
         if content.size <= reference.size:
             return content
@@ -136,7 +136,7 @@ class Contents:
         except FileNotFoundError:
             return None
 
-    def come(self, digest: str) -> int:
+    def partial_size(self, digest: str) -> int:
         """Return how many bytes of an incomplete content have arrived."""
         try:
             return (self.directory / f"{digest}{_PART}").stat().st_size if _DIGEST.fullmatch(digest) else 0
@@ -145,7 +145,7 @@ class Contents:
 
     def read(self, digest: str, offset: int, count: int) -> bytes:
         """Read up to `count` bytes of a complete content."""
-        with self.told():
+        with self.wrap_errors():
             file = self.filesystem.open_read(self.path(digest))
             try:
                 return file.pread(count, offset)
@@ -154,34 +154,34 @@ class Contents:
 
     def link(self, digest: str, to: Contents) -> None:
         """Hard-link a content into another directory on the same file system."""
-        with self.told(), contextlib.suppress(FileExistsError):
+        with self.wrap_errors(), contextlib.suppress(FileExistsError):
             to.filesystem.make_directory(to.directory)
             os.link(self.path(digest), to.path(digest))
             to.filesystem.sync_directory(to.directory)
 
     def remove(self, digest: str) -> None:
         """Delete a content, complete or partial. Reads in progress continue."""
-        with self.told():
+        with self.wrap_errors():
             self.path(digest).unlink(missing_ok=True)
             (self.directory / f"{digest}{_PART}").unlink(missing_ok=True)
 
-    def ended(self, path: Path) -> None:
+    def mark_closed(self, path: Path) -> None:
         """Record that a temporary file is no longer being written."""
         self._new.discard(path)
 
     def open(self, path: Path, *, is_new: bool) -> File:
         """Open or create a file for writing."""
-        with self.told():
+        with self.wrap_errors():
             self.filesystem.make_directory(self.directory)
             return self.filesystem.create(path) if is_new else self.filesystem.open(path)
 
-    def _make_room(self, size: int) -> None:
-        with self.told():
+    def _check_free_space(self, size: int) -> None:
+        with self.wrap_errors():
             self.filesystem.make_directory(self.directory)
-            check_room(self.filesystem, self.directory, size)
+            check_free_space(self.filesystem, self.directory, size)
 
     @contextlib.contextmanager
-    def told(self) -> Iterator[None]:
+    def wrap_errors(self) -> Iterator[None]:
         """Convert an `OSError` into a `StorageError` that names the directory."""
         try:
             yield

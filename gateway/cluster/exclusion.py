@@ -14,7 +14,7 @@ from typing import Final
 
 from gateway.cluster.admission import Advice
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.wire.origins import NUMBER_IN_USE, is_foreign_refusal
+from gateway.cluster.wire.origins import NUMBER_IN_USE, is_foreign_rejection
 
 _log = logging.getLogger("gateway.cluster")
 
@@ -30,15 +30,17 @@ class Exclusion:
         """With `is_doubting`, a third of the members may lie, so the quorum is larger."""
         self._node: Final = node
         self._advice: Final = advice
-        self._is_doubting: Final = is_doubting
+        self._is_byzantine: Final = is_doubting
         self.reason = ""  # why this member is excluded and what to do; empty while a quorum is possible
 
     def update(self, rejections: Mapping[NodeId, str], voters: AbstractSet[NodeId]) -> None:
         """Recompute `reason` from the current rejections, and log a change."""
         foreign = {
-            node: rejections[node] for node in sorted(voters) if is_foreign_refusal(rejections.get(node, ""))
+            node: rejections[node]
+            for node in sorted(voters)
+            if is_foreign_rejection(rejections.get(node, ""))
         }
-        spare = (len(voters) - 1) // (3 if self._is_doubting else 2)
+        spare = (len(voters) - 1) // (3 if self._is_byzantine else 2)
         reason = ""
         if len(foreign) > spare:
             is_used = any(NUMBER_IN_USE in rejection for rejection in foreign.values())

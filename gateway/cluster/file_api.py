@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, Protocol, TypeVar
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, FileBody, Refused, Request, answer
+from gateway.api.request import ApiError, FileBody, Request, Response, json_response
 from gateway.cluster.api import Applied, ClusterRequest, ClusterSource, KeysView, KeyView
 from gateway.cluster.contents import Contents, NewContent
 from gateway.cluster.link import NoAnswer
@@ -45,11 +45,11 @@ class Files(Protocol):
         """Register a content that was just written to the directory. Raises `GatewayError`."""
         ...
 
-    async def have(self, reference: FileReference) -> None:
+    async def ensure_local(self, reference: FileReference) -> None:
         """Ensure that a content is in the directory, fetching it if necessary. Raises `GatewayError`."""
         ...
 
-    async def make_room(self) -> None:
+    async def evict(self) -> None:
         """Evict contents if space is needed. Called once the requested file has been opened."""
         ...
 
@@ -69,9 +69,9 @@ class ClusterFiles:
         self._source: Final = source
         self.files: Final = files
 
-    async def download(self, request: Request) -> Answer:
+    async def download(self, request: Request) -> Response:
         """Return the file of a key. Implements `FileRequests.download`."""
-        with _refusals():
+        with _as_http_errors():
             return await self._read(_key_of(request))
 
     def upload(self, request: Request) -> FileUpload:
@@ -82,33 +82,33 @@ class ClusterFiles:
             content_type = checked_type(request.content_type)
             checked_size(size or 0)
         except GatewayError as error:
-            raise Refused(413 if size and size > FILE_BYTES_MAX else 400, str(error)) from None
+            raise ApiError(413 if size and size > FILE_BYTES_MAX else 400, str(error)) from None
         return FileUpload(self, key, content_type, size)
 
-    async def _read(self, key: str) -> Answer:
+    async def _read(self, key: str) -> Response:
         result = await self._execute(ClusterRequest(action="get", key=key, is_exact=True))
         assert isinstance(result, KeyView)
         if result.value is None:
-            raise Refused(404, f"key {key} does not exist")
+            raise ApiError(404, f"key {key} does not exist")
         value = result.value.encode("latin-1")
         reference = FileReference.of(value)
         age = ("Age", str(int(result.age_s)))
         if reference is None:
-            return Answer(200, value, _type_of(value), (age,))
-        await self.files.have(reference)
+            return Response(200, value, _media_type(value), (age,))
+        await self.files.ensure_local(reference)
         path = self.files.contents.path(reference.digest)
         descriptor = await self.files.worker.run(lambda: os.open(path, os.O_RDONLY | os.O_CLOEXEC))
-        await self.files.make_room()
+        await self.files.evict()
         headers = age, ("ETag", f'"{reference.digest}"')
-        return Answer(200, b"", reference.content_type, headers, FileBody(descriptor, reference.size))
+        return Response(200, b"", reference.content_type, headers, FileBody(descriptor, reference.size))
 
-    async def put(self, key: str, content: NewContent, content_type: str) -> Answer:
+    async def put(self, key: str, content: NewContent, content_type: str) -> Response:
         """Store a completely received content, and set the key to its reference."""
         digest = await self.files.worker.run(content.keep)
         reference = FileReference(digest, content.size, content_type)
         await self.files.add(reference)
         done = await self._execute(ClusterRequest(action="put", key=key, value=reference.line()))
-        return answer(done)
+        return json_response(done)
 
     async def keep(self, data: bytes, content_type: str) -> str:
         """Store data as a file and return its reference. Implements `LargeValues.keep`."""
@@ -132,7 +132,7 @@ class ClusterFiles:
         reference = FileReference.of(value.encode())
         if reference is None:
             return None
-        await self.files.have(reference)
+        await self.files.ensure_local(reference)
         return await self.files.worker.run(
             lambda: self.files.contents.read(reference.digest, 0, reference.size)
         )
@@ -146,13 +146,13 @@ class ClusterFiles:
 
         def on_rejected(code: int, reason: str) -> None:
             if not future.done():
-                future.set_exception(Refused(code, reason))
+                future.set_exception(ApiError(code, reason))
 
         self._source.execute(request, done=done, refused=on_rejected)
         return await future
 
 
-def _type_of(value: bytes) -> str:
+def _media_type(value: bytes) -> str:
     try:
         value.decode()
     except UnicodeDecodeError:
@@ -163,24 +163,24 @@ def _type_of(value: bytes) -> str:
 def _key_of(request: Request) -> str:
     key = request.variables["key"]
     if key.startswith("\0"):
-        raise Refused(400, "found a key reserved for the gateway after /files/, expected a user key")
+        raise ApiError(400, "found a key reserved for the gateway after /files/, expected a user key")
     if not 0 < len(key.encode()) <= KEY_BYTES_MAX:
-        raise Refused(
+        raise ApiError(
             400, f"found a key of {len(key.encode())} bytes after /files/, expected 1 to {KEY_BYTES_MAX}"
         )
     return key
 
 
 @contextlib.contextmanager
-def _refusals() -> Iterator[None]:
+def _as_http_errors() -> Iterator[None]:
     try:
         yield
-    except Refused:
+    except ApiError:
         raise
     except (NoAnswer, StorageError) as error:
-        raise Refused(503, str(error)) from None
+        raise ApiError(503, str(error)) from None
     except GatewayError as error:
-        raise Refused(400, str(error)) from None
+        raise ApiError(400, str(error)) from None
 
 
 class FileUpload:
@@ -193,13 +193,13 @@ class FileUpload:
         self._content: NewContent | None = None  # used only by the worker thread
         self._waiting = 0  # bytes that the worker thread has not written yet
         self._drained = 0
-        self._go_on: Callable[[], None] | None = None
-        self._fault: BaseException | None = None
+        self._resume: Callable[[], None] | None = None
+        self._error: BaseException | None = None
         try:
             files.check_key(key.encode())
         except GatewayError as error:
             # the body is read and discarded, so that the sender gets this error
-            self._fault = Refused(409, str(error))
+            self._error = ApiError(409, str(error))
         else:
             self._submit(lambda: self._open(size), 0)
 
@@ -208,14 +208,14 @@ class FileUpload:
 
     def add(self, data: bytes, resume: Callable[[], None]) -> bool:
         """Queue a chunk for writing. Return False to pause the sender until `resume` is called."""
-        if self._fault is not None:
+        if self._error is not None:
             self._drained += len(data)
             # beyond this, reading stops and the connection is dropped
             return self._drained < _DRAINED_BYTES_MAX
         self._submit(lambda: self._write(data), len(data))
         if self._waiting <= WAITING_BYTES_MAX:
             return True
-        self._go_on = resume
+        self._resume = resume
         return False
 
     def _write(self, data: bytes) -> None:
@@ -227,28 +227,28 @@ class FileUpload:
 
         def done(_: object) -> None:
             self._waiting -= size
-            resume, self._go_on = self._go_on, None
+            resume, self._resume = self._resume, None
             if resume is not None:
                 resume()
 
         def failed(error: BaseException) -> None:
-            self._fault = self._fault or error
+            self._error = self._error or error
             done(None)
 
         self._files.files.worker.submit(work, done=done, failed=failed)
 
-    async def finish(self) -> Answer:
+    async def finish(self) -> Response:
         """Store the file once all chunks are written, and return the response."""
-        with _refusals():
+        with _as_http_errors():
             return await self._finish()
 
-    async def _finish(self) -> Answer:
+    async def _finish(self) -> Response:
         await self._files.files.worker.run(lambda: None)  # wait until all chunks are written
         content, self._content = self._content, None
-        if self._fault is not None or content is None:
+        if self._error is not None or content is None:
             if content is not None:
                 await self._files.files.worker.run(content.drop)
-            raise self._fault or StorageError("nothing was written")
+            raise self._error or StorageError("nothing was written")
         return await self._files.put(self._key, content, self._content_type)
 
     def abort(self) -> None:

@@ -16,26 +16,26 @@ from gateway.cluster.contents import Contents
 from gateway.cluster.link import Link, NoAnswer
 from gateway.cluster.wire.files import (
     PIECE_BYTES_MAX,
-    FileAsk,
+    AppendChunk,
     FileReference,
+    FileRequest,
     GetFromOthers,
-    KeepPiece,
-    ReadPiece,
+    ReadChunk,
 )
-from gateway.cluster.wire.frames import Ask, Reply
+from gateway.cluster.wire.frames import ClientRequest, Reply
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 
 T = TypeVar("T")
-PIECE_BYTES_MIN: Final = 1 << 10
-FIRST_BYTES: Final = 1 << 12  # initial chunk size, while the connection's speed is unknown
+CHUNK_BYTES_MIN: Final = 1 << 10
+INITIAL_CHUNK_BYTES: Final = 1 << 12  # initial chunk size, while the connection's speed is unknown
 QUICK_NS: Final = 250_000_000  # a chunk that takes less time than this doubles the chunk size
 SLOW_NS: Final = 1_000_000_000  # a chunk that takes longer than this halves the chunk size
-PATIENCE_S: Final = 15.0  # timeout for a transfer that makes no progress
-AGAIN_S: Final = 0.2
+STALL_TIMEOUT_S: Final = 15.0  # timeout for a transfer that makes no progress
+RETRY_DELAY_S: Final = 0.2
 
 
-class ContentMissing(NoAnswer):
+class ContentMissingError(NoAnswer):
     """A majority of the members responded and none of them has the content, so retrying does not help."""
 
 
@@ -59,9 +59,9 @@ class FileExchange:
         self._in_thread: Final = worker.run
         self._clock: Final = clock
         self._links: Final[dict[NodeId, Link]] = {}
-        self._piece_bytes: Final[dict[NodeId, int]] = {}
-        self._turns: Final[dict[NodeId, asyncio.Lock]] = {}
-        self.trouble = ""  # why the last request to a member failed
+        self._chunk_bytes: Final[dict[NodeId, int]] = {}
+        self._locks: Final[dict[NodeId, asyncio.Lock]] = {}
+        self.last_error = ""  # why the last request to a member failed
 
     async def deliver(self, reference: FileReference) -> None:
         """Upload a local content until a majority has it on disk. Raises `NoAnswer` or `StorageError`."""
@@ -70,7 +70,7 @@ class FileExchange:
         while True:
             nodes = list(self._nodes())
             replies = await asyncio.gather(
-                *[self._ask(node, KeepPiece(reference.digest, reference.size)) for node in nodes]
+                *[self._request(node, AppendChunk(reference.digest, reference.size)) for node in nodes]
             )
             outcomes = {
                 node: reply.outcome
@@ -83,14 +83,15 @@ class FileExchange:
             bytes_stored = sum([outcome.revision for outcome in outcomes.values()])
             if bytes_stored > last:
                 last, since_ns = bytes_stored, self._clock.monotonic_ns()
-            elif self._clock.monotonic_ns() - since_ns > PATIENCE_S * 1e9:
+            elif self._clock.monotonic_ns() - since_ns > STALL_TIMEOUT_S * 1e9:
                 raise NoAnswer(
-                    f"{self._where(complete)}, but a majority is needed: {self.trouble or 'no response'}"
+                    f"{self._describe_holders(complete)}, but a majority is "
+                    f"needed: {self.last_error or 'no response'}"
                 )
             if complete:
                 others = [node for node in outcomes if node not in complete]
                 await asyncio.gather(
-                    *[self._ask(node, GetFromOthers(reference.digest, reference.size)) for node in others]
+                    *[self._request(node, GetFromOthers(reference.digest, reference.size)) for node in others]
                 )
             elif outcomes:
                 failed = failed if outcomes.keys() - failed else set()
@@ -98,10 +99,10 @@ class FileExchange:
                 if await self._push(best, reference, outcomes[best].revision):
                     continue
                 failed.add(best)
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     @staticmethod
-    def _where(complete: Collection[NodeId]) -> str:
+    def _describe_holders(complete: Collection[NodeId]) -> str:
         names = " and ".join(map(str, complete))
         return f"only member {names} has the file" if names else "no member has the file"
 
@@ -112,13 +113,14 @@ class FileExchange:
         """
         first = offset
         while offset < reference.size:
-            count = self._piece_bytes.get(node, FIRST_BYTES)
+            count = self._chunk_bytes.get(node, INITIAL_CHUNK_BYTES)
             data = await self._in_thread(
-                lambda at=offset, count=count: self._contents.read(reference.digest, at, count)  # type: ignore[misc]  # mypy does not infer it
+                # mypy does not infer it
+                lambda at=offset, count=count: self._contents.read(reference.digest, at, count)  # type: ignore[misc]
             )
             if not data:
                 raise StorageError(f"the local copy of content {reference.digest} is incomplete")
-            reply = await self._ask(node, KeepPiece(reference.digest, reference.size, offset, data))
+            reply = await self._request(node, AppendChunk(reference.digest, reference.size, offset, data))
             if reply.outcome is None or reply.outcome.error or reply.outcome.revision == offset:
                 break  # an unchanged offset means that it is already fetching the content from another member
             offset = reply.outcome.revision
@@ -137,15 +139,16 @@ class FileExchange:
                     while content.size < reference.size and (
                         data := await self._pull(node, reference, content.size, lacking)
                     ):
-                        await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]  # as above
+                        # as above
+                        await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]
                 if content.size > before:
                     since_ns = self._clock.monotonic_ns()
                 elif len(lacking) == len(nodes) or (len(lacking) > len(nodes) // 2 and not content.size):
-                    raise ContentMissing("no reachable member has an intact copy of this file")
-                elif self._clock.monotonic_ns() - since_ns > PATIENCE_S * 1e9:
-                    raise NoAnswer(f"no reachable member has the content of this file: {self.trouble}")
+                    raise ContentMissingError("no reachable member has an intact copy of this file")
+                elif self._clock.monotonic_ns() - since_ns > STALL_TIMEOUT_S * 1e9:
+                    raise NoAnswer(f"no reachable member has the content of this file: {self.last_error}")
                 else:
-                    await asyncio.sleep(AGAIN_S)
+                    await asyncio.sleep(RETRY_DELAY_S)
         except BaseException:  # close it on the worker thread, which may still be writing to it
             self._worker.submit(content.close, done=lambda _: None, failed=lambda _: None)
             raise
@@ -153,44 +156,44 @@ class FileExchange:
 
     async def _pull(self, node: NodeId, reference: FileReference, offset: int, lacking: set[NodeId]) -> bytes:
         """Return the next chunk, or empty bytes. A member that responds without one is added to `lacking`."""
-        count = self._piece_bytes.get(node, FIRST_BYTES)
-        reply = await self._ask(node, ReadPiece(reference.digest, offset, count))
+        count = self._chunk_bytes.get(node, INITIAL_CHUNK_BYTES)
+        reply = await self._request(node, ReadChunk(reference.digest, offset, count))
         data = reply.found[0].value if reply.found else b""
         if reply.outcome is not None and not data:
             lacking.add(node)
         return data
 
-    async def _ask(self, node: NodeId, request: FileAsk) -> Reply:
+    async def _request(self, node: NodeId, request: FileRequest) -> Reply:
         """Send a request to a member.
 
         Only one is in flight per member, so that its duration can tune the chunk size.
         """
-        async with self._turns.setdefault(node, asyncio.Lock()):
+        async with self._locks.setdefault(node, asyncio.Lock()):
             link = self._links.get(node)
             if link is None or link.is_lost:
                 opened = await self._open_link(node)
                 if isinstance(opened, str):
-                    self.trouble = f"member {node}: {opened}"
+                    self.last_error = f"member {node}: {opened}"
                     return Reply(0, None, opened)
                 link = self._links[node] = opened
             before_ns = self._clock.monotonic_ns()
-            reply = await link.ask(lambda id_: Ask(id_, request))
+            reply = await link.ask(lambda id_: ClientRequest(id_, request))
             took_ns = self._clock.monotonic_ns() - before_ns
             if reply.outcome is None or reply.outcome.error:
-                self.trouble = (
+                self.last_error = (
                     f"member {node}: {reply.reason or (reply.outcome.error if reply.outcome else '')}"
                 )
-            if reply.found or (isinstance(request, KeepPiece) and request.data) or link.is_lost:
-                self._fit(node, took_ns, is_lost=link.is_lost)
+            if reply.found or (isinstance(request, AppendChunk) and request.data) or link.is_lost:
+                self._adjust_chunk_size(node, took_ns, is_lost=link.is_lost)
             return reply
 
-    def _fit(self, node: NodeId, took_ns: int, *, is_lost: bool) -> None:
-        size = self._piece_bytes.get(node, FIRST_BYTES)
+    def _adjust_chunk_size(self, node: NodeId, took_ns: int, *, is_lost: bool) -> None:
+        size = self._chunk_bytes.get(node, INITIAL_CHUNK_BYTES)
         if is_lost or took_ns > SLOW_NS:
-            size = max(size // 2, PIECE_BYTES_MIN)
+            size = max(size // 2, CHUNK_BYTES_MIN)
         elif took_ns < QUICK_NS:
             size = min(2 * size, PIECE_BYTES_MAX)
-        self._piece_bytes[node] = size
+        self._chunk_bytes[node] = size
 
     def close(self) -> None:
         """Close all connections."""

@@ -22,7 +22,7 @@ _FIRST: Final = b"\x01"  # lower keys are internal, and no prefix guard covers t
 LOCKED: Final = " is locked: "  # separates the key from the guard text in an error message
 
 
-def guard_of(key: bytes) -> bytes:
+def guard_key(key: bytes) -> bytes:
     """Return the key of a key's guard.
 
     The guard's value is readable text that says who locked the key and why.
@@ -61,7 +61,7 @@ class Guards:
         guarded = self._prefixes if guard.startswith(_PREFIX) else self._keys
         del guarded[bisect_left(guarded, guard[len(_KEY) :])]
 
-    def of(self, change: Put | Delete) -> list[bytes]:
+    def for_change(self, change: Put | Delete) -> list[bytes]:
         """Return the guards of the keys that a change affects."""
         first = change.key
         end = isinstance(change, Delete) and change.end
@@ -81,18 +81,18 @@ class Guards:
         ]
         return guards + [_KEY + key for key in self._keys if first <= key < end]
 
-    def refused_by(
+    def first_violation(
         self, changes: Sequence[Put | Delete], checks: Iterable[Check]
     ) -> tuple[bytes, bytes] | None:
         """Return the first changed key whose guard is not among `checks`, and that guard, or None."""
         checked = {check.key for check in checks if check.revision}
         for change in changes:
-            for guard in self.of(change):
+            for guard in self.for_change(change):
                 if guard not in checked:
                     return guard[len(_KEY) :] if guard.startswith(_KEY) else change.key, guard
         return None
 
 
-def refusal(key: bytes, text: bytes) -> str:
+def locked_message(key: bytes, text: bytes) -> str:
     """Format the error message for a locked key. `text` is the guard's value."""
     return f"{key.decode(errors='backslashreplace')}{LOCKED}{text.decode(errors='backslashreplace')}"

@@ -13,11 +13,11 @@ import msgspec
 from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Peer
 from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles, client_context, server_context
-from gateway.cluster.admission import FORGOTTEN
+from gateway.cluster.admission import LOST_STATE_REASON
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.memory_check import MemoryCheck
-from gateway.cluster.wire.frames import Ask, Condition, Greeting, Hello, Reply
-from gateway.cluster.wire.sessions import Asked, Event, Received, Receiver, SnapshotReceived
+from gateway.cluster.state_loss import StateLossCheck
+from gateway.cluster.wire.frames import ClientHello, ClientRequest, Condition, Hello, Reply
+from gateway.cluster.wire.sessions import Event, Received, Receiver, RequestsReceived, SnapshotReceived
 from gateway.core.admission import Phase
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
@@ -39,14 +39,14 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 def contexts(files: TlsFiles) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """Return the (client, server) TLS contexts, which require TLS 1.3. Raises `TlsFault`."""
+    """Return the (client, server) TLS contexts, which require TLS 1.3. Raises `TlsFileError`."""
     pair = client_context(files), server_context(files)
     for context in pair:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
     return pair
 
 
-def name_of(cluster: str, node: NodeId) -> str:
+def member_dns_name(cluster: str, node: NodeId) -> str:
     """Return the DNS name that a member's certificate must contain."""
     return f"member-{node}.{cluster}"
 
@@ -66,7 +66,7 @@ class MessageReceiver(Protocol):
         """Handle messages from a member."""
         ...
 
-    def hear(self, sender: NodeId, condition: Condition) -> None:
+    def receive_condition(self, sender: NodeId, condition: Condition) -> None:
         """Handle a member's condition report."""
         ...
 
@@ -74,7 +74,7 @@ class MessageReceiver(Protocol):
         """Handle a snapshot from a member, and call `on_stored` once it is durable."""
         ...
 
-    def receive_asks(self, requests: tuple[Ask, ...], reply: Callable[[Reply], None]) -> None:
+    def receive_requests(self, requests: tuple[ClientRequest, ...], reply: Callable[[Reply], None]) -> None:
         """Handle client requests, and call `reply` once for each."""
         ...
 
@@ -82,11 +82,11 @@ class MessageReceiver(Protocol):
         """Return the current leader, as far as it is known."""
         ...
 
-    def forgot(self, sender: NodeId) -> None:
+    def on_peer_lost_state(self, sender: NodeId) -> None:
         """Handle a member that our records show to have lost its state. It must be notified."""
         ...
 
-    def reminded(self, by: NodeId, reason: str) -> None:
+    def report_lost_state(self, by: NodeId, reason: str) -> None:
         """Handle another member's report of state that this member has lost.
 
         `reason` is empty if there is none.
@@ -104,17 +104,17 @@ class IncomingConnections:
         port: int,
         *,
         household: MessageReceiver,
-        memory: MemoryCheck,
+        memory: StateLossCheck,
         clock: Clock,
     ) -> None:
         """Create the listener for `host` and `port`."""
         self.identity: Final = identity
-        self.household: Final = household
+        self.receiver: Final = household
         self.memory: Final = memory
-        self.forgetful: Final[dict[NodeId, str]] = {}  # members rejected for lost state, and what they lack
+        self.lost_state: Final[dict[NodeId, str]] = {}  # members rejected for lost state, and what they lack
         self.known: set[NodeId] = set()
         self.clients = 0
-        self.answered: Final[set[Connection]] = set()  # connections with responses to send
+        self.unflushed: Final[set[Connection]] = set()  # connections with responses to send
         self.clock: Final = clock
         self.listener: Final = Listener(
             "cluster",
@@ -142,11 +142,11 @@ class IncomingConnections:
 
     def flush(self) -> None:
         """Send the pending responses, in one frame per client."""
-        for connection in self.answered:
+        for connection in self.unflushed:
             connection.flush()
-        self.answered.clear()
+        self.unflushed.clear()
 
-    def judge(self, hello: Hello | Greeting, names: Sequence[str]) -> str:
+    def check_peer(self, hello: Hello | ClientHello, names: Sequence[str]) -> str:
         """Return why a peer is rejected, or an empty string if it is accepted.
 
         `names` are from its certificate.
@@ -154,18 +154,20 @@ class IncomingConnections:
         identity = self.identity
         if hello.cluster != identity.cluster:
             return f"found cluster {hello.cluster!r}, expected {identity.cluster!r}"
-        if isinstance(hello, Greeting):
+        if isinstance(hello, ClientHello):
             if self.clients >= CLIENTS_MAX:
                 return f"too many clients: the limit is {CLIENTS_MAX}"
             name = client_name_of(identity.cluster)
-            is_member = any(name_of(identity.cluster, node) in names for node in self.known)
-            return "" if identity.server is None or is_member else _not_for(name, names)
+            is_member = any(member_dns_name(identity.cluster, node) in names for node in self.known)
+            return "" if identity.server is None or is_member else _certificate_error(name, names)
         if hello.to != identity.node:
             return f"found a connection for member {hello.to}, but this is member {identity.node}"
         certificate_error = (
-            "" if identity.server is None else _not_for(name_of(hello.cluster, hello.sender), names)
+            ""
+            if identity.server is None
+            else _certificate_error(member_dns_name(hello.cluster, hello.sender), names)
         )
-        if not certificate_error and (reason := self.memory.judge_origin(hello)):
+        if not certificate_error and (reason := self.memory.check_origin(hello)):
             return reason  # also sent to an old member that the restored cluster's configuration omits
         if hello.sender == identity.node or hello.sender not in self.known:
             return f"unknown member {hello.sender}"
@@ -174,31 +176,31 @@ class IncomingConnections:
         if self.memory.is_premature(hello):
             return f"member {identity.node} is joining, and member {hello.sender} is not participating yet"
         self.memory.learn_origin(hello, self.known - {identity.node})
-        return self._judge_memory(hello)
+        return self._check_state(hello)
 
-    def _judge_memory(self, hello: Hello) -> str:
+    def _check_state(self, hello: Hello) -> str:
         """Return a rejection reason if the peer or this member has lost acknowledged state, or an empty
         string.
         """
         sender, local_node = hello.sender, self.identity.node
-        reason = self.memory.own_loss(hello)
-        self.household.reminded(sender, reason)
+        reason = self.memory.local_state_loss(hello)
+        self.receiver.report_lost_state(sender, reason)
         if reason:
             return (
                 f"member {local_node} does not have the state that member {sender} recorded for it: {reason}"
             )
-        reason = self.memory.judge(hello)
+        reason = self.memory.check_peer(hello)
         if not reason:
-            self.forgetful.pop(sender, None)
+            self.lost_state.pop(sender, None)
             return ""
-        if self.forgetful.get(sender) != reason:
-            self.forgetful[sender] = reason
-            self.household.forgot(sender)
+        if self.lost_state.get(sender) != reason:
+            self.lost_state[sender] = reason
+            self.receiver.on_peer_lost_state(sender)
             _log.error(
                 "rejected a member that has lost its state: remove it, and rejoin it under a new number",
                 extra={"member": sender, "reason": reason},
             )
-        return f"member {sender} {FORGOTTEN}: {reason}"
+        return f"member {sender} {LOST_STATE_REASON}: {reason}"
 
 
 class _IncomingConnection:
@@ -210,12 +212,12 @@ class _IncomingConnection:
         self._is_client = False
         self._hello: Hello | None = None
         self.session: Final = Receiver(
-            self._judge, incoming.clock.monotonic_ns(), leader=incoming.household.leader
+            self._check_peer, incoming.clock.monotonic_ns(), leader=incoming.receiver.leader
         )
 
-    def _judge(self, hello: Hello | Greeting) -> str:
-        reason = self._incoming.judge(hello, self._connection.peer.names)
-        if isinstance(hello, Greeting) and not reason:
+    def _check_peer(self, hello: Hello | ClientHello) -> str:
+        reason = self._incoming.check_peer(hello, self._connection.peer.names)
+        if isinstance(hello, ClientHello) and not reason:
             self._is_client = True
             self._incoming.clients += 1
         elif isinstance(hello, Hello):
@@ -227,27 +229,29 @@ class _IncomingConnection:
 
     def link_events(self, events: list[Event]) -> None:
         """Dispatch the events from a member or a client."""
-        receiver = self._incoming.household
+        receiver = self._incoming.receiver
         for event in events:
             if isinstance(event, Received):
-                if self._hello is None or not self._incoming.memory.hear(self._hello, event.records):
+                if self._hello is None or not self._incoming.memory.record_log_length(
+                    self._hello, event.records
+                ):
                     raise RemoteProtocolError(f"member {event.sender} was restarted or is running twice")
                 if event.condition is not None:
                     # the rejected peer was only a copy of this member
-                    self._incoming.forgetful.pop(event.sender, None)
-                    receiver.hear(event.sender, event.condition)
+                    self._incoming.lost_state.pop(event.sender, None)
+                    receiver.receive_condition(event.sender, event.condition)
                 receiver.receive(event.sender, event.messages)
-            elif isinstance(event, Asked):
-                receiver.receive_asks(event.asks, self._reply)
+            elif isinstance(event, RequestsReceived):
+                receiver.receive_requests(event.asks, self._reply)
             elif isinstance(event, SnapshotReceived):
-                receiver.receive_snapshot(event, self._taken)
+                receiver.receive_snapshot(event, self._on_snapshot_stored)
 
     def _reply(self, reply: Reply) -> None:
         self.session.reply(reply)
-        self._incoming.answered.add(self._connection)
+        self._incoming.unflushed.add(self._connection)
 
-    def _taken(self) -> None:
-        self.session.taken()
+    def _on_snapshot_stored(self) -> None:
+        self.session.acknowledge_snapshot()
         self._connection.wake()
 
     def link_is_valid(self) -> bool:
@@ -266,7 +270,7 @@ class _IncomingConnection:
         self._incoming.clients -= self._is_client
 
 
-def _not_for(name: str, names: Sequence[str]) -> str:
+def _certificate_error(name: str, names: Sequence[str]) -> str:
     """Return an error message if `name` is not among a certificate's `names`, or an empty string."""
     if name in names:
         return ""

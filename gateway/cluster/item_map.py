@@ -22,7 +22,7 @@ LEAF_KEYS: Final = 48  # a leaf with more keys is split
 LEAF_BYTES: Final = 8 << 10  # a larger leaf is split, unless it has a single key
 CACHE_BYTES: Final = 2 << 20  # memory for recently used entries that are kept as objects
 _OBJECT_BYTES: Final = 200  # approximate overhead of a cached entry, in addition to key and value
-_PIECE_BYTES: Final = 1 << 20
+_CHUNK_BYTES: Final = 1 << 20
 _BIN8: Final = 0xC4  # the header of a key below 256 bytes; longer ones have a length of two bytes
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_item: Final = msgspec.msgpack.Decoder(Item).decode
@@ -89,7 +89,7 @@ class ItemMap(Mapping[bytes, Item]):
             _, start, end = leaf.find(key)
             if start < end:
                 item = _decode_item(leaf.data[start + len(key) + (2 if len(key) < 256 else 3) : end])
-                self._remember(key, item)
+                self._add_to_cache(key, item)
         return item
 
     def range(self, first: bytes, end: bytes = b"") -> Iterator[tuple[bytes, Item]]:
@@ -117,7 +117,7 @@ class ItemMap(Mapping[bytes, Item]):
         before = self._cache.get(key)
         if before is None:
             self._write(key, item)
-            self._remember(key, item)
+            self._add_to_cache(key, item)
             return
         self._cache[key] = self._dirty[key] = item
         self._cache_bytes += len(item.value) - len(before.value)
@@ -159,9 +159,9 @@ class ItemMap(Mapping[bytes, Item]):
     def encode(self) -> Iterator[bytes]:
         """Return the current entries as chunks of one MessagePack map. Any thread may consume them."""
         self._flush()
-        return _pieces(self._count, self._leaves[::-1])
+        return _chunks(self._count, self._leaves[::-1])
 
-    def _remember(self, key: bytes, item: Item) -> None:
+    def _add_to_cache(self, key: bytes, item: Item) -> None:
         if self._cache_bytes > CACHE_BYTES:
             self._clear_cache()
         self._cache[key] = item
@@ -206,11 +206,11 @@ class ItemMap(Mapping[bytes, Item]):
         self._set_leaf(index, _Leaf(leaf.data[:offset], lower))
 
 
-def _pieces(count: int, reversed_leaves: list[_Leaf]) -> Iterator[bytes]:
+def _chunks(count: int, reversed_leaves: list[_Leaf]) -> Iterator[bytes]:
     chunk = bytearray(map_header(count))
     while reversed_leaves:
         chunk += reversed_leaves.pop().data  # frees a leaf that the map has replaced meanwhile
-        if len(chunk) >= _PIECE_BYTES:
+        if len(chunk) >= _CHUNK_BYTES:
             yield bytes(chunk)
             chunk.clear()
     yield bytes(chunk)

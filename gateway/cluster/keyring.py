@@ -30,13 +30,13 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import ConfigError
 
 CODE_BYTES: Final = 16
 _CLIENT: Final = 1 << 62  # client IDs are above this, member IDs below
-_WHO: Final = r"(member-[1-9]\d{0,9}|client-[\w.-]{1,64})"
-_LINE: Final = re.compile(rf"{_WHO} ed25519:(\S+) x25519:(\S+)", re.ASCII)
+_NAME_PATTERN: Final = r"(member-[1-9]\d{0,9}|client-[\w.-]{1,64})"
+_LINE: Final = re.compile(rf"{_NAME_PATTERN} ed25519:(\S+) x25519:(\S+)", re.ASCII)
 _EXPECTED: Final = "member-NUMBER or client-NAME, ed25519:KEY and x25519:KEY"
 
 
@@ -71,7 +71,7 @@ class Secret(msgspec.Struct, frozen=True):
 
 def is_name(name: str) -> bool:
     """Return whether a string is a valid member or client name."""
-    return re.fullmatch(_WHO, name, re.ASCII) is not None
+    return re.fullmatch(_NAME_PATTERN, name, re.ASCII) is not None
 
 
 def public_line(name: str, keys: tuple[bytes, bytes]) -> str:
@@ -84,7 +84,7 @@ def name_of_member(number: NodeId) -> str:
     return f"member-{number}"
 
 
-def number_of(name: str) -> int:
+def sender_id(name: str) -> int:
     """Return the ID used in messages: a member's number, or a hash of a client's name."""
     kind, _, rest = name.partition("-")
     if kind == "member":
@@ -116,31 +116,33 @@ class Keyring:
     ) -> None:
         """`public` is the result of `read_public`. Raises `ConfigError`."""
         self._context: Final = f"{cluster}/{group}\0".encode()
-        self._own: Final = number_of(secret.name)
+        self._own_id: Final = sender_id(secret.name)
         self._signing: Final = Ed25519PrivateKey.from_private_bytes(secret.signing)
-        self._agreeing: Final = X25519PrivateKey.from_private_bytes(secret.agreeing)
+        self._agreement_key: Final = X25519PrivateKey.from_private_bytes(secret.agreeing)
         self._signers: Final[dict[int, Ed25519PublicKey]] = {}
-        self._between: Final[dict[int, bytes]] = {}
-        self.learn(public)
+        self._shared_keys: Final[dict[int, bytes]] = {}
+        self.add_public_keys(public)
 
-    def learn(self, public: Mapping[str, tuple[bytes, bytes]]) -> None:
+    def add_public_keys(self, public: Mapping[str, tuple[bytes, bytes]]) -> None:
         """Add the public keys of new members and clients.
 
         Existing keys are not replaced. Raises `ConfigError`.
         """
-        new = {number_of(name): name for name in public if number_of(name) not in self._signers}
+        new = {sender_id(name): name for name in public if sender_id(name) not in self._signers}
         codes = {
-            number: self._agree(name, public[name][1]) for number, name in new.items() if number != self._own
+            number: self._derive_shared_key(name, public[name][1])
+            for number, name in new.items()
+            if number != self._own_id
         }
         signers = {
             number: Ed25519PublicKey.from_public_bytes(public[name][0]) for number, name in new.items()
         }
-        self._between.update(codes)
+        self._shared_keys.update(codes)
         self._signers.update(signers)
 
-    def _agree(self, name: str, other: bytes) -> bytes:
+    def _derive_shared_key(self, name: str, other: bytes) -> bytes:
         try:
-            shared = self._agreeing.exchange(X25519PublicKey.from_public_bytes(other))
+            shared = self._agreement_key.exchange(X25519PublicKey.from_public_bytes(other))
         except ValueError as error:
             raise ConfigError(f"the x25519 key of {name} is invalid: {error}") from error
         return HKDF(algorithm=SHA256(), length=32, salt=None, info=self._context).derive(shared)
@@ -151,12 +153,12 @@ class Keyring:
 
     def code(self, to: NodeId, body: bytes) -> bytes:
         """Return the authentication code of a message to another member."""
-        return self._code(self._own, to, self._between[to], body)
+        return self._code(self._own_id, to, self._shared_keys[to], body)
 
     def is_code(self, sender: NodeId, body: bytes, code: bytes) -> bool:
         """Return whether an authentication code from `sender` is valid."""
-        key = self._between.get(sender)
-        return key is not None and hmac.compare_digest(code, self._code(sender, self._own, key, body))
+        key = self._shared_keys.get(sender)
+        return key is not None and hmac.compare_digest(code, self._code(sender, self._own_id, key, body))
 
     def sign(self, body: bytes) -> bytes:
         """Return the signature of a message."""
@@ -181,7 +183,7 @@ def _line(name: str, signing: bytes, agreeing: bytes) -> str:
 def _read(path: Path) -> dict[str, tuple[bytes, bytes]]:
     """Parse a key file with one name and its keys per line. `#` starts a comment."""
     try:
-        text = read_whole(path, SECRET_BYTES_MAX).decode()
+        text = read_bounded(path, SECRET_BYTES_MAX).decode()
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigError(f"cannot read {path}: {error}") from error
     keys_by_name: dict[str, tuple[bytes, bytes]] = {}

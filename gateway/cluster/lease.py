@@ -34,7 +34,7 @@ class Lease:
         self._ttl_s: Final = ttl_s
         self._change: Final = change
         self._clock: Final = clock
-        self._keeper: Final = Supervisor()
+        self._supervisor: Final = Supervisor()
         self._until_ns = 0
         self.number = 0  # the lease ID for `Put`
         self.ended = ""  # why the lease ended before the end of the block
@@ -45,19 +45,21 @@ class Lease:
         return not self.ended and self._clock.monotonic_ns() < self._until_ns
 
     async def __aenter__(self) -> Self:
-        self.number = (await self._last(Grant(round(self._ttl_s * 1000)))).revision
-        await self._keeper.__aenter__()
-        self._keeper.spawn(f"lease {self.number}", self._keep)
+        self.number = (await self._extend(Grant(round(self._ttl_s * 1000)))).revision
+        await self._supervisor.__aenter__()
+        self._supervisor.spawn(f"lease {self.number}", self._keep_alive)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._keeper.__aexit__(None, None, None)  # let an exception from the block propagate unchanged
+        await self._supervisor.__aexit__(
+            None, None, None
+        )  # let an exception from the block propagate unchanged
         if kind is None and not self.ended:
             await self._change(Revoke(self.number))
 
-    async def _last(self, operation: Grant | Renew) -> Outcome:
+    async def _extend(self, operation: Grant | Renew) -> Outcome:
         """Grant or renew the lease.
 
         The local expiry counts from now, so it is earlier than the members' expiry.
@@ -67,11 +69,11 @@ class Lease:
         self._until_ns = requested_ns + int(self._ttl_s * 1e9)
         return outcome
 
-    async def _keep(self) -> None:
+    async def _keep_alive(self) -> None:
         while not self.ended:
             await asyncio.sleep(self._ttl_s / _RENEWALS)
             try:
-                await self._last(Renew(self.number))
+                await self._extend(Renew(self.number))
             except NoAnswer:
                 continue  # the lease may still exist; the next renewal will show
             except GatewayError as error:

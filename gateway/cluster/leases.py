@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from gateway.cluster.asked_writes import is_for_agent
 from gateway.cluster.store import Lease, Store
 from gateway.cluster.wire.commands import Put, Revoke
+from gateway.cluster.write_requests import is_for_agent
 
 # Key prefix, followed by a lease ID. The key is deleted with that lease, and its value is empty once the site
 # agent has responded.
@@ -31,35 +31,35 @@ class Leases:
     """The expiry times of the leases that this member monitors."""
 
     def __init__(self) -> None:
-        self._known: Final[dict[int, tuple[int, int]]] = {}  # lease → (renewal count, deadline)
+        self._deadlines: Final[dict[int, tuple[int, int]]] = {}  # lease → (renewal count, deadline)
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Discard all deadlines, because another member now monitors the leases."""
-        self._known.clear()
+        self._deadlines.clear()
 
-    def ended(self, leases: Mapping[int, Lease], now_ns: int) -> Iterator[Revoke]:
+    def expired(self, leases: Mapping[int, Lease], now_ns: int) -> Iterator[Revoke]:
         """Yield a `Revoke` for each expired lease, with its renewal count at the time of expiry."""
-        for number in self._known.keys() - leases.keys():
-            del self._known[number]
+        for number in self._deadlines.keys() - leases.keys():
+            del self._deadlines[number]
         for number, granted in leases.items():
-            renewals, until_ns = self._known.get(number, (-1, 0))
+            renewals, until_ns = self._deadlines.get(number, (-1, 0))
             if renewals != granted.renewals:
-                self._known[number] = (granted.renewals, now_ns + granted.ttl_ms * 1_000_000)
+                self._deadlines[number] = (granted.renewals, now_ns + granted.ttl_ms * 1_000_000)
             elif now_ns >= until_ns:
                 retry_ns = now_ns + granted.ttl_ms * 1_000_000  # retry then, in case this revocation is lost
-                self._known[number] = (renewals, retry_ns)
+                self._deadlines[number] = (renewals, retry_ns)
                 yield Revoke(number, renewals)
 
     def due(self, store: Store, now_ns: int) -> Iterator[Revoke | Put]:
         """Yield the revocations of `ended`, or first a detach request if a lease has keys that only the site
         agent may delete.
         """
-        for revoke in self.ended(store.leases(), now_ns):
+        for revoke in self.expired(store.leases(), now_ns):
             number = revoke.lease
-            if not is_for_agent(store.revoke_refusal(number)):
+            if not is_for_agent(store.revoke_error(number)):
                 yield revoke
                 continue
-            self._known[number] = (store.leases()[number].renewals, now_ns + RETRY_NS)
+            self._deadlines[number] = (store.leases()[number].renewals, now_ns + RETRY_NS)
             request = store.get(ending_key(number))
             if request is None or not request.value:
                 yield request_detach(number)

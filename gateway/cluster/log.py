@@ -18,11 +18,11 @@ import msgspec
 
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Record
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import Log, random_salt
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.segment import Scanner, Segment, parse_name
-from gateway.disk.whole import WholeFile
 from gateway.disk.writer import Group, LogSettings, Notify, State
 
 GroupId: TypeAlias = int
@@ -32,7 +32,7 @@ SEGMENT_BYTES: Final = 16 << 20
 # chained checksum, write number of the group's newest promise; records follow
 _HEAD: Final = struct.Struct("<IQ")
 _RECORD: Final = struct.Struct("<BQQI")  # kind, index, term, data length; the data follows
-_TOGETHER_BYTES: Final = 1 << 20  # approximate data limit per file record; its last record may exceed it
+_BATCH_BYTES: Final = 1 << 20  # approximate data limit per file record; its last record may exceed it
 _TYPE: Final = 1  # the type of every file record
 _EPOCH: Final = 1
 _LANE: Final = 0
@@ -40,7 +40,7 @@ _STEP_BYTES: Final = 64 << 10  # granularity of the index from entries to file o
 _READ_BYTES: Final = 256 << 10
 
 
-class _Place(msgspec.Struct):
+class _Location(msgspec.Struct):
     """An index entry: log entries from `index` up to the next index entry are in this segment, starting at
     `offset`.
     """
@@ -50,7 +50,7 @@ class _Place(msgspec.Struct):
     offset: int
 
 
-class Found(msgspec.Struct, frozen=True, gc=False):
+class RecoveredRecord(msgspec.Struct, frozen=True, gc=False):
     """One record as it is read at startup.
 
     Records that were written together have the same `number`. It increases by one with each write, across all
@@ -109,25 +109,29 @@ class MemberLog:
         self.writer: Final = self._log.writer
         self._filesystem: Final = filesystem
         # Holds the index of the first valid segment while the earlier ones are being deleted.
-        self._begins: Final = WholeFile(filesystem, directory.with_name(f"{directory.name}-begins"))
+        self._first_segment_file: Final = AtomicFile(
+            filesystem, directory.with_name(f"{directory.name}-begins")
+        )
         self._carry: Final = carry
         self._chain = 0
-        self._places: dict[GroupId, list[_Place]] = {}
-        self._tops: dict[int, dict[GroupId, int]] = {}  # the highest entry index of each group, by segment
+        self._locations: dict[GroupId, list[_Location]] = {}
+        self._highest_indexes: dict[
+            int, dict[GroupId, int]
+        ] = {}  # the highest entry index of each group, by segment
         self._compacted: dict[GroupId, int] = {}
         self._promised: dict[GroupId, int] = {}
         self._carried: Group | None = None  # the write of the carried records that begin the active segment
 
     # Startup
 
-    def open(self, visit: Callable[[Found], None]) -> Loss | None:
+    def open(self, visit: Callable[[RecoveredRecord], None]) -> Loss | None:
         """Call `visit` with every valid record, oldest first. Blocking.
 
         Raises `StorageError` if the disk cannot be read. Returns a `Loss` if durable records were lost; in
         that case all readable records, including those after the loss, have been visited a second time.
         """
-        self._drop_void()
-        recovery = self._log.open(_pass)
+        self._delete_replaced_segments()
+        recovery = self._log.open(_ignore_entry)
         reader = _Reader(self, visit)
         losses = [*recovery.damage]
         reasons = []
@@ -136,7 +140,7 @@ class MemberLog:
             if last is not None and segment.after != last:
                 reasons.append(f"records between {last} and {segment.after} are missing")
                 losses.append(Damage(segment.name, 0, 0, last, segment.after))
-            losses += self._log.scan(segment, reader.take)
+            losses += self._log.scan(segment, reader.handle_entry)
             last = segment.last
         self._chain = reader.chain or 0
         self._make_durable()
@@ -146,7 +150,7 @@ class MemberLog:
         # the newest.
         reader = _Reader(self, visit, is_behind_loss=True)
         for segment in self._log.segments():
-            self._log.scan(segment, reader.take)
+            self._log.scan(segment, reader.handle_entry)
         reasons += [str(damage) for damage in losses if damage.length]
         return Loss(min(damage.after[1] for damage in losses), tuple(dict.fromkeys(reasons)))
 
@@ -166,27 +170,27 @@ class MemberLog:
         except OSError as error:
             raise StorageError(f"cannot sync {path}: {error}: check the disk") from error
 
-    def begin_again(self, records: Iterable[tuple[GroupId, Sequence[Record]]]) -> None:
+    def reset(self, records: Iterable[tuple[GroupId, Sequence[Record]]]) -> None:
         """Replace the whole log with the given records, durably. Blocking; call it before `start`."""
-        self._places.clear()
-        self._tops.clear()
+        self._locations.clear()
+        self._highest_indexes.clear()
         first = self._log.roll(b"")
         for group, group_records in records:
             self._append(group, group_records)
         self._sync()
-        self._begins.write(b"%d" % first.index)
+        self._first_segment_file.write(b"%d" % first.index)
         while len(self._log.segments()) > 1:
             self._log.delete_first()
         self._sync()
-        self._drop_void()
+        self._delete_replaced_segments()
 
-    def _drop_void(self) -> None:
-        """Durably delete the segments that `begin_again` replaced.
+    def _delete_replaced_segments(self) -> None:
+        """Durably delete the segments that `reset` replaced.
 
-        After a power cut during `begin_again`, the remaining old segments may look complete although they are
+        After a power cut during `reset`, the remaining old segments may look complete although they are
         not.
         """
-        first = self._begins.read()
+        first = self._first_segment_file.read()
         if first is None:
             return
         directory, filesystem = self._log.directory, self._filesystem
@@ -196,7 +200,7 @@ class MemberLog:
                 if parsed is not None and parsed[0] < int(first):
                     filesystem.unlink(directory / name)
             filesystem.sync_directory(directory)
-            filesystem.unlink(self._begins.path)
+            filesystem.unlink(self._first_segment_file.path)
         except OSError as error:
             raise StorageError(
                 f"cannot delete old segments in {directory}: {error}: check the disk"
@@ -245,7 +249,7 @@ class MemberLog:
         start = size = 0
         for end, record in enumerate(records, 1):
             size += len(record.data)
-            if end == len(records) or size > _TOGETHER_BYTES:
+            if end == len(records) or size > _BATCH_BYTES:
                 receipt = self._write(group, records[start:end])
                 start, size = end, 0
         assert receipt is not None  # `records` is never empty
@@ -266,17 +270,21 @@ class MemberLog:
         body = b"".join(parts)
         self._chain = crc32(body, self._chain)
         receipt = self._log.append(_TYPE, (_EPOCH, number), group, 0, struct.pack("<I", self._chain) + body)
-        self._note(group, records, segment, offset)
+        self._index_entries(group, records, segment, offset)
         return receipt
 
-    def _recall(self, entry: Entry, records: Sequence[Record], promised: int, segment: Segment) -> None:
+    def _index_recovered(
+        self, entry: Entry, records: Sequence[Record], promised: int, segment: Segment
+    ) -> None:
         self._promised[entry.stream] = promised
-        self._note(entry.stream, records, segment, entry.offset)
+        self._index_entries(entry.stream, records, segment, entry.offset)
 
-    def _note(self, group: GroupId, records: Sequence[Record], segment: Segment, offset: int) -> None:
+    def _index_entries(
+        self, group: GroupId, records: Sequence[Record], segment: Segment, offset: int
+    ) -> None:
         """Record where entries are stored. An overwritten entry starts a new index entry."""
-        locations = self._places.setdefault(group, [])
-        tops = self._tops.setdefault(segment.index, {})
+        locations = self._locations.setdefault(group, [])
+        tops = self._highest_indexes.setdefault(segment.index, {})
         top, following = tops.get(group, 0), 0
         for record in records:
             index = record.index
@@ -286,13 +294,13 @@ class MemberLog:
                     locations.clear()
                 continue
             if index != following:  # a consecutive entry is found through its predecessor
-                self._place(locations, index, segment, offset, is_again=top >= index)
+                self._add_location(locations, index, segment, offset, is_again=top >= index)
             following = index + 1
             if index > top:
                 tops[group] = top = index
 
-    def _place(
-        self, locations: list[_Place], index: int, segment: Segment, offset: int, *, is_again: bool
+    def _add_location(
+        self, locations: list[_Location], index: int, segment: Segment, offset: int, *, is_again: bool
     ) -> None:
         while locations and locations[-1].index >= index:
             locations.pop()
@@ -303,7 +311,7 @@ class MemberLog:
             or before.segment is not segment
             or offset - before.offset > _STEP_BYTES
         ):
-            locations.append(_Place(index, segment, offset))
+            locations.append(_Location(index, segment, offset))
 
     # Reading
 
@@ -313,12 +321,12 @@ class MemberLog:
         The result is shorter if it reaches `bytes_max`, and empty if the entries were deleted. Raises
         `StorageError`.
         """
-        locations = tuple(self._places.get(group, ()))
+        locations = tuple(self._locations.get(group, ()))
         number = bisect_right(locations, first, key=lambda place: place.index) - 1
         records: list[Record] = []
         while number >= 0 and first <= upto and bytes_max > 0:
             end = locations[number + 1].index if number + 1 < len(locations) else upto + 1
-            part = self._read_place(group, locations[number], first, min(upto + 1, end), bytes_max)
+            part = self._read_location(group, locations[number], first, min(upto + 1, end), bytes_max)
             records += part
             first += len(part)
             bytes_max -= sum(len(record.data) for record in part)
@@ -327,8 +335,8 @@ class MemberLog:
             number += 1
         return records
 
-    def _read_place(
-        self, group: GroupId, location: _Place, first: int, end: int, bytes_max: int
+    def _read_location(
+        self, group: GroupId, location: _Location, first: int, end: int, bytes_max: int
     ) -> list[Record]:
         segment = location.segment
         try:
@@ -367,11 +375,11 @@ class MemberLog:
             return  # the promises are durable only in older segments so far
         segments = self._log.segments()
         for segment in segments[:-1]:
-            tops = self._tops.get(segment.index, {})
+            tops = self._highest_indexes.get(segment.index, {})
             if any(self._compacted.get(group, 0) < top for group, top in tops.items()):
                 return
-            self._tops.pop(segment.index, None)
-            for locations in self._places.values():
+            self._highest_indexes.pop(segment.index, None)
+            for locations in self._locations.values():
                 while locations and locations[0].segment is segment:
                     del locations[0]
             self._log.delete_first()
@@ -390,27 +398,27 @@ class _Reader:
     """Verifies the checksum chain while the log is read at startup."""
 
     def __init__(
-        self, log: MemberLog, visit: Callable[[Found], None], *, is_behind_loss: bool = False
+        self, log: MemberLog, visit: Callable[[RecoveredRecord], None], *, is_behind_loss: bool = False
     ) -> None:
         self.chain: int | None = None
-        self._is_behind_loss: Final = is_behind_loss
+        self._is_after_loss: Final = is_behind_loss
         self._log: Final = log
         self._visit: Final = visit
 
-    def take(self, segment: Segment, entry: Entry) -> None:
+    def handle_entry(self, segment: Segment, entry: Entry) -> None:
         (chain,) = struct.unpack_from("<I", entry.body)
         is_next = self.chain is None or crc32(entry.body[4:], self.chain) == chain
-        if not is_next and not self._is_behind_loss:
+        if not is_next and not self._is_after_loss:
             return  # after a hole in the last write before a crash, so it was never acknowledged
         self.chain = chain
         records = _records(entry)
         _, promised = _HEAD.unpack_from(entry.body)
         for record in records:
-            self._visit(Found(entry.stream, record, entry.position[1], promised))
-        self._log._recall(entry, records, promised, segment)  # noqa: SLF001 - helper class
+            self._visit(RecoveredRecord(entry.stream, record, entry.position[1], promised))
+        self._log._index_recovered(entry, records, promised, segment)  # noqa: SLF001 - helper class
 
 
-def _pass(segment: Segment, entry: Entry) -> None:
+def _ignore_entry(segment: Segment, entry: Entry) -> None:
     """Ignore an entry, because `open` scans all entries in order afterwards."""
 
 

@@ -14,12 +14,12 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.cluster.byzantine_member import ByzantineMember, doubter
+from gateway.cluster.byzantine_member import ByzantineMember, as_byzantine_strategy
 from gateway.cluster.consensus.strategy import (
     NOBODY,
     ByzantineStrategy,
     Checkpointing,
-    Disposable,
+    Compactable,
     Event,
     Kind,
     Load,
@@ -27,8 +27,8 @@ from gateway.cluster.consensus.strategy import (
     NodeId,
     Ready,
     Record,
-    Refused,
     Replied,
+    RequestRejected,
     Snapshot,
     Strategy,
     Transfer,
@@ -37,9 +37,9 @@ from gateway.cluster.consensus.strategy import (
 from gateway.cluster.leases import Leases
 from gateway.cluster.log import GroupId, MemberLog
 from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
-from gateway.cluster.parts import GotPart, Outline, Parts, WantParts
-from gateway.cluster.requests import Answer, Answered, Refusal, Requests, Unknown
-from gateway.cluster.snapshots import NewSnapshot, check_snapshot, state_of
+from gateway.cluster.parts import GotPart, Outline, SnapshotTransfer, WantParts
+from gateway.cluster.requests import Rejection, RequestResult, Requests, ResultCallback, UnknownOutcome
+from gateway.cluster.snapshots import NewSnapshot, check_snapshot, decode_verified_state
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import (
     Operation,
@@ -47,8 +47,8 @@ from gateway.cluster.wire.commands import (
     Request,
     decode_request,
     encode_request,
-    problem_of,
-    version_of,
+    min_format_version,
+    operation_error,
 )
 from gateway.core.bounded import Level
 from gateway.core.decoding import DECODE_ERRORS
@@ -56,7 +56,7 @@ from gateway.disk.written_formats import version_to_write
 
 JOIN_ENTRIES: Final = 1_000  # a learner becomes a voter once it lags by at most this many entries
 JOIN_EVERY_NS: Final = 1_000_000_000
-LOOK_NS: Final = 100_000_000  # interval for checking request timeouts
+POLL_INTERVAL_NS: Final = 100_000_000  # interval for checking request timeouts
 LOAD_BYTES: Final = 1 << 20  # bytes of log read for one `Load`
 _LEADERLESS: Final = "there is no leader: more than half of the members must be able to reach each other"
 
@@ -74,7 +74,9 @@ def store_from(data: bytes, snapshot: Snapshot, node: NodeId, strategy: Strategy
     if node in snapshot.members.witnesses:
         store = Store()
     else:
-        store = Store.decode(state_of(data), keeps_insertion_order=doubter(strategy) is not None)
+        store = Store.decode(
+            decode_verified_state(data), keeps_insertion_order=as_byzantine_strategy(strategy) is not None
+        )
     store.skip(snapshot.index)
     return store
 
@@ -113,37 +115,37 @@ class Member:
         self._io: Final = member_io
         self._store_version: Final = version_to_write("store")
         self._requests: Final = Requests(first_id, self._reply)
-        byzantine_strategy = doubter(strategy)
-        self.doubts: Final = (
+        byzantine_strategy = as_byzantine_strategy(strategy)
+        self.byzantine: Final = (
             None
             if byzantine_strategy is None
             else ByzantineMember(node, byzantine_strategy, self._requests.finish, keeping.part_bytes)
         )
         self._parts: Final = (
-            None if byzantine_strategy is None else self._divide(byzantine_strategy, keeping.part_bytes)
+            None if byzantine_strategy is None else self._create_parts(byzantine_strategy, keeping.part_bytes)
         )
         self._changes: list[int] = []  # IDs of the membership changes requested since the last `pump`
         self._is_joining = is_joining
         self._join_ns = 0
-        self._look_ns = 0
+        self._next_poll_ns = 0
         # pending reads as (index that must be applied first, request ID)
         self._reads_at: list[tuple[int, int]] = []
-        self._snapshot_index = store.applied
+        self._snapshot_index = store.applied_index
         self._applied_bytes = 0  # size of the entries applied since the last snapshot
         # stores of received snapshots by (index, term), kept until the next `pump`
         self._received: dict[tuple[int, int], Store] = {}
-        self._keeping: Final = keeping
+        self._snapshot_policy: Final = keeping
         self._is_saving = False
-        self._wanted: dict[NodeId, WantsSnapshot] = {}  # snapshots that cannot be sent yet
+        self._pending_snapshots: dict[NodeId, WantsSnapshot] = {}  # snapshots that cannot be sent yet
         self._leases: Final = Leases()
         self._is_pending = False  # whether a log write is not yet durable
 
-    def _divide(self, byzantine_strategy: ByzantineStrategy, part_bytes: int) -> Parts:
-        return Parts(
+    def _create_parts(self, byzantine_strategy: ByzantineStrategy, part_bytes: int) -> SnapshotTransfer:
+        return SnapshotTransfer(
             say=lambda to, message: self._io.post(to, self.group, message),
             read=lambda done: self._io.read_snapshot(self.group, done),
             is_vouched=byzantine_strategy.is_vouched,
-            take=lambda sender, data, now_ns: self._take_whole(sender, 0, data, now_ns, _nothing),
+            take=lambda sender, data, now_ns: self._store_snapshot(sender, 0, data, now_ns, _nothing),
             ask_another=byzantine_strategy.want_state,
             part_bytes=part_bytes,
         )
@@ -153,11 +155,11 @@ class Member:
     def receive(self, sender: NodeId, message: Any, now_ns: int) -> None:
         """Handle a message from another member."""
         if isinstance(message, Forward):
-            self._take_forward(sender, message, now_ns)
+            self._handle_forward(sender, message, now_ns)
         elif isinstance(message, Forwarded):
-            self._requests.finish(message.id, message.answer or Refusal(message.refusal))
+            self._requests.finish(message.id, message.answer or Rejection(message.refusal))
         elif isinstance(message, Join):
-            self._take_in(sender, message, now_ns)
+            self._handle_join(sender, message, now_ns)
         elif isinstance(message, Outline | WantParts | GotPart):
             if self._parts is not None:
                 self._parts.step(sender, message, now_ns)
@@ -171,10 +173,12 @@ class Member:
 
         Raises `RemoteProtocolError` if it is corrupted.
         """
-        if self.doubts is None:  # with PBFT it could be forged, so `Parts` fetches verified chunks instead
-            self._take_whole(sender, term, data, now_ns, on_stored)
+        if (
+            self.byzantine is None
+        ):  # with PBFT it could be forged, so `SnapshotTransfer` fetches verified chunks instead
+            self._store_snapshot(sender, term, data, now_ns, on_stored)
 
-    def _take_whole(
+    def _store_snapshot(
         self, sender: NodeId, term: int, data: bytes, now_ns: int, on_stored: Callable[[], None]
     ) -> None:
         snapshot, _ = check_snapshot(data)
@@ -195,87 +199,94 @@ class Member:
 
     # Requests
 
-    def ask(
-        self, operation: Operation, on_result: Answered, now_ns: int, *, until_ns: int, session: int = 0,
+    def submit(
+        self, operation: Operation, on_result: ResultCallback, now_ns: int, *, until_ns: int,
+        session: int = 0,
         serial: int = 0, settled: int = 0,
     ) -> None:  # fmt: skip
         """Propose a change to the store, or forward it to the leader. `on_result` is called exactly once."""
-        if problem := problem_of(operation) or self._trouble() or self._too_new(operation):
-            on_result(Refusal(problem))
+        if (
+            problem := operation_error(operation)
+            or self._unavailable_reason()
+            or self._version_error(operation)
+        ):
+            on_result(Rejection(problem))
             return
-        id_ = self._requests.take(on_result, until_ns)
+        id_ = self._requests.add(on_result, until_ns)
         if id_:
             request = Request(id_, operation, session, serial, settled)
-            self._hand_in(encode_request(request), id_, now_ns)
+            self._propose_or_forward(encode_request(request), id_, now_ns)
 
-    def _too_new(self, operation: Operation) -> str:
-        if version_of(operation) > self._store_version:
+    def _version_error(self, operation: Operation) -> str:
+        if min_format_version(operation) > self._store_version:
             return (
                 "this release is on probation, and the previous release could not read this operation "
                 "in the log"
             )
         return ""
 
-    def _trouble(self) -> str:
+    def _unavailable_reason(self) -> str:
         """Return why nothing can be committed at the moment, or an empty string."""
-        if self.leader != NOBODY or self.doubts is not None:
+        if self.leader != NOBODY or self.byzantine is not None:
             return ""
         return _LEADERLESS if self.strategy.audit().leader == NOBODY else ""
 
-    def _hand_in(self, data: bytes, id_: int, now_ns: int) -> None:
-        if self.leader in {NOBODY, self.node} or self.doubts is not None:
+    def _propose_or_forward(self, data: bytes, id_: int, now_ns: int) -> None:
+        if self.leader in {NOBODY, self.node} or self.byzantine is not None:
             self.strategy.propose(data, id_, now_ns)
         else:
             self._io.post(self.leader, self.group, Forward(data))
 
-    def _take_forward(self, sender: NodeId, message: Forward, now_ns: int) -> None:
-        if self.doubts is not None:
+    def _handle_forward(self, sender: NodeId, message: Forward, now_ns: int) -> None:
+        if self.byzantine is not None:
             return  # with PBFT, each member signs and submits its own requests
         try:
             request = decode_request(message.data)
         except DECODE_ERRORS:
             return  # the sender times out and reports an unknown outcome
-        local_id = self._requests.host(sender, request.id, now_ns)
+        local_id = self._requests.add_forwarded(sender, request.id, now_ns)
         if local_id:
             self.strategy.propose(
                 encode_request(msgspec.structs.replace(request, id=local_id)), local_id, now_ns
             )
 
-    def _reply(self, to: NodeId, number: int, result: Outcome | Refusal) -> None:
+    def _reply(self, to: NodeId, number: int, result: Outcome | Rejection) -> None:
         if isinstance(result, Outcome):
             self._io.post(to, self.group, Forwarded(number, result))
         else:
             self._io.post(to, self.group, Forwarded(number, None, result.reason))
 
     def read(
-        self, on_result: Callable[[Refusal | Unknown | None], None], now_ns: int, *, until_ns: int
+        self, on_result: Callable[[Rejection | UnknownOutcome | None], None], now_ns: int, *, until_ns: int
     ) -> None:
         """Call `on_result(None)` once `store` includes every write acknowledged so far, or call it with an
         error.
         """
         if self.node in self.strategy.audit().members.witnesses:
-            on_result(Refusal("this member is a witness: it votes but stores no data"))
+            on_result(Rejection("this member is a witness: it votes but stores no data"))
             return
-        if problem := self._trouble():
-            on_result(Refusal(problem))
+        if problem := self._unavailable_reason():
+            on_result(Rejection(problem))
             return
 
-        def passed(result: Answer) -> None:
+        def passed(result: RequestResult) -> None:
             on_result(None if isinstance(result, Outcome) else result)
 
-        id_ = self._requests.take(passed, until_ns)
+        id_ = self._requests.add(passed, until_ns)
         if id_:
             self.strategy.read_index(id_, now_ns)
 
-    def change(self, target: Members | Transfer, on_result: Answered, now_ns: int, *, until_ns: int) -> None:
+    def change(
+        self, target: Members | Transfer, on_result: ResultCallback, now_ns: int, *, until_ns: int
+    ) -> None:
         """Start a membership change or a leadership transfer.
 
         This works only on the leader. `strategy.audit` shows the progress.
         """
-        if problem := self._trouble():
-            on_result(Refusal(problem))
+        if problem := self._unavailable_reason():
+            on_result(Rejection(problem))
             return
-        id_ = self._requests.take(on_result, until_ns)
+        id_ = self._requests.add(on_result, until_ns)
         if id_:
             self._changes.append(id_)
             self.strategy.reconfigure(target, id_, now_ns)
@@ -288,33 +299,34 @@ class Member:
         deadline_ns = self.strategy.deadline_ns()
         if deadline_ns is not None and now_ns >= deadline_ns:
             self.strategy.tick(now_ns)
-        self._look_ns = now_ns + LOOK_NS
+        self._next_poll_ns = now_ns + POLL_INTERVAL_NS
         self._requests.expire(now_ns)
-        if self.doubts is not None:
-            self.doubts.expire(now_ns)
+        if self.byzantine is not None:
+            self.byzantine.expire(now_ns)
         if self._parts is not None:
             self._parts.tick(now_ns)
         self._end_leases(now_ns)
         if self._is_joining and now_ns >= self._join_ns:
             self._join_ns = now_ns + JOIN_EVERY_NS
-            self._ask_in()
-        pending, self._wanted = self._wanted, {}
+            self._request_join()
+        pending, self._pending_snapshots = self._pending_snapshots, {}
         for request in pending.values():
             self._send_snapshot(request)
 
     def deadline_ns(self) -> int | None:
-        """Return when `tick` is due: at the algorithm's deadline, and every `LOOK_NS` while anything is
+        """Return when `tick` is due: at the algorithm's deadline, and every `POLL_INTERVAL_NS` while anything
+        is
         waiting for a response.
         """
         due_ns = self.strategy.deadline_ns()
-        if not (self._is_joining or self._wanted or self._requests.are_waiting):
+        if not (self._is_joining or self._pending_snapshots or self._requests.are_waiting):
             return due_ns
-        return self._look_ns if due_ns is None else min(due_ns, self._look_ns)
+        return self._next_poll_ns if due_ns is None else min(due_ns, self._next_poll_ns)
 
     def _end_leases(self, now_ns: int) -> None:
         # with PBFT every member revokes leases, because the leader may never do it
-        if self.leader != self.node and self.doubts is None:
-            self._leases.forget()
+        if self.leader != self.node and self.byzantine is None:
+            self._leases.clear()
             return
         for ended in self._leases.due(self.store, now_ns):
             self.strategy.propose(encode_request(Request(0, ended)), 0, now_ns)
@@ -325,15 +337,15 @@ class Member:
         """Stop sending join requests, so that a member that was removed does not rejoin automatically."""
         self._is_joining = False
 
-    def _ask_in(self) -> None:
+    def _request_join(self) -> None:
         members = self.strategy.audit().members
         if self.node in members.voters:
             self._is_joining = False
             return
         for node in members.voters:
-            self._io.post(node, self.group, Join(self.store.applied))
+            self._io.post(node, self.group, Join(self.store.applied_index))
 
-    def _take_in(self, sender: NodeId, message: Join, now_ns: int) -> None:
+    def _handle_join(self, sender: NodeId, message: Join, now_ns: int) -> None:
         """Handle a join request: add the sender as a learner, and make it a voter once it has nearly caught
         up.
 
@@ -342,9 +354,9 @@ class Member:
         audit = self.strategy.audit()
         members = audit.members
         # with PBFT, each member approves the change itself
-        if self.doubts is not None and sender not in members.voters:
+        if self.byzantine is not None and sender not in members.voters:
             self.strategy.reconfigure(Members((*members.voters, sender)), 0, now_ns)
-        if self.doubts is not None or audit.leader != self.node or members.outgoing:
+        if self.byzantine is not None or audit.leader != self.node or members.outgoing:
             return
         if sender in members.voters:
             if message.applied < audit.committed:
@@ -380,23 +392,23 @@ class Member:
         for envelope in ready.send:
             self._io.post(envelope.to, self.group, envelope.message)
         if self._is_pending:
-            self._receipt.on_commit(partial(self._persisted, ready))
+            self._receipt.on_commit(partial(self._on_persisted, ready))
         else:
             self._confirm(ready)
         if ready.committed:
             self._apply(ready.committed)
-            self.strategy.applied(self.store.applied)
-            self.on_applied(self.store.applied)
+            self.strategy.on_applied(self.store.applied_index)
+            self.on_applied(self.store.applied_index)
         self._reads_at += [(read.index, read.id) for read in ready.reads]
         if self._reads_at:
-            self._answer_reads()
+            self._complete_reads()
         for load in ready.loads:
             self._load(load, now_ns)
         for event in ready.events:
-            self._take_event(event)
+            self._handle_event(event)
         self._maybe_snapshot()
 
-    def _persisted(self, ready: Ready) -> None:
+    def _on_persisted(self, ready: Ready) -> None:
         """Handle the completion of a log write. This runs after `pump` has returned."""
         if self._is_pending and self._receipt.is_committed():
             self._is_pending = False
@@ -404,12 +416,12 @@ class Member:
         self._io.wake()
 
     def _confirm(self, ready: Ready) -> None:
-        self.strategy.persisted(ready.id)
+        self.strategy.on_persisted(ready.id)
         for envelope in ready.send_durable:
             self._io.post(envelope.to, self.group, envelope.message)
 
     def _apply(self, entries: Sequence[Record]) -> None:
-        store, byzantine, finish = self.store, self.doubts, self._requests.finish
+        store, byzantine, finish = self.store, self.byzantine, self._requests.finish
         for entry in entries:
             if byzantine is not None:
                 byzantine.apply(entry, store)
@@ -420,36 +432,36 @@ class Member:
                 request = decode_request(entry.data)
                 finish(request.id, store.apply(entry.index, request))
 
-    def _answer_reads(self) -> None:
-        applied = self.store.applied
+    def _complete_reads(self) -> None:
+        applied = self.store.applied_index
         waiting = self._reads_at
         self._reads_at = [read for read in waiting if read[0] > applied]
         for index, id_ in waiting:
             if index <= applied:
                 self._requests.finish(id_, Outcome(self.store.revision))
 
-    def _take_event(self, event: Event) -> None:
-        if isinstance(event, Refused):
-            self._requests.finish(event.id, Refusal(event.reason, event.leader))
+    def _handle_event(self, event: Event) -> None:
+        if isinstance(event, RequestRejected):
+            self._requests.finish(event.id, Rejection(event.reason, event.leader))
         elif isinstance(event, WantsSnapshot):
             self._send_snapshot(event)
-        elif isinstance(event, Checkpointing | Disposable | Replied):
-            self._take_doubts(event)
+        elif isinstance(event, Checkpointing | Compactable | Replied):
+            self._handle_byzantine_event(event)
         else:
             leader = self.strategy.audit().leader
             if leader != self.leader and self.leader != NOBODY:
-                self._requests.give_up(f"member {self.leader} is no longer the leader")
+                self._requests.fail_all(f"member {self.leader} is no longer the leader")
             self.leader = leader
             self.on_event(event)
 
-    def _take_doubts(self, event: Checkpointing | Disposable | Replied) -> None:
-        assert self.doubts is not None
+    def _handle_byzantine_event(self, event: Checkpointing | Compactable | Replied) -> None:
+        assert self.byzantine is not None
         if isinstance(event, Replied):
-            self.doubts.replied(event)
-        elif isinstance(event, Disposable):
+            self.byzantine.on_reply(event)
+        elif isinstance(event, Compactable):
             self._log.compact(self.group, event.upto)
         else:
-            self.doubts.checkpoint(event.index, self.store, self._save_checkpoint)
+            self.byzantine.checkpoint(event.index, self.store, self._save_checkpoint)
 
     def _save_checkpoint(self, data: bytes, callback: Callable[[], None]) -> None:
         def saved() -> None:
@@ -472,9 +484,9 @@ class Member:
         self._snapshot_index, self._applied_bytes = snapshot.index, 0
 
     def _maybe_snapshot(self) -> None:
-        if self.doubts is not None:
+        if self.byzantine is not None:
             return
-        new_entries, policy = self.store.applied - self._snapshot_index, self._keeping
+        new_entries, policy = self.store.applied_index - self._snapshot_index, self._snapshot_policy
         is_large = new_entries > policy.entries_kept and self._log.size_bytes > policy.log_bytes_max
         if (new_entries >= policy.entries_max or is_large) and policy.is_worthwhile(
             store_bytes=self.store.size_bytes, applied_bytes=self._applied_bytes
@@ -488,19 +500,19 @@ class Member:
         """
         if self._is_saving or self._received:
             return False
-        if self.doubts is not None:
-            self.doubts.want_checkpoint(then)
+        if self.byzantine is not None:
+            self.byzantine.want_checkpoint(then)
             self._io.wake()
             return True
-        index = self.store.applied
+        index = self.store.applied_index
         snapshot = self.strategy.snapshot_at(index)
-        state = () if self.node in snapshot.members.witnesses else self.store.encode_pieces()
+        state = () if self.node in snapshot.members.witnesses else self.store.encode_chunks()
         self._is_saving, self._applied_bytes = True, 0
 
         def saved() -> None:
             self._is_saving = False
             self._snapshot_index = max(index, self._snapshot_index)
-            upto = index - self._keeping.entries_kept
+            upto = index - self._snapshot_policy.entries_kept
             self.strategy.compact(upto)
             self._log.compact(self.group, upto)
             then()
@@ -525,8 +537,8 @@ class Member:
 
         if self._snapshot_index > request.after:
             send()
-        elif self.store.applied <= request.after or not self.take_snapshot(then=send):
-            self._wanted[request.to] = request  # retried on the next tick
+        elif self.store.applied_index <= request.after or not self.take_snapshot(then=send):
+            self._pending_snapshots[request.to] = request  # retried on the next tick
 
     def levels(self) -> tuple[Level, ...]:
         """Return the depth of the queue of pending requests."""

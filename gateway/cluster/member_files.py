@@ -17,7 +17,7 @@ from gateway.aio.threads import Worker
 from gateway.cluster.checked_contents import DAMAGED, CheckedContents
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.contents import Contents, NewContent
-from gateway.cluster.file_exchange import AGAIN_S, ContentMissing, FileExchange
+from gateway.cluster.file_exchange import RETRY_DELAY_S, ContentMissingError, FileExchange
 from gateway.cluster.incoming import Identity
 from gateway.cluster.link import NoAnswer, open_link
 from gateway.cluster.peers import MemberAddress
@@ -25,23 +25,23 @@ from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.files import (
     PIECE_BYTES_MAX,
-    FileAsk,
+    AppendChunk,
     FileReference,
-    KeepPiece,
-    ReadPiece,
+    FileRequest,
+    ReadChunk,
     SpreadFile,
     checked_size,
 )
-from gateway.cluster.wire.frames import Held, Reply
+from gateway.cluster.wire.frames import KeyValue, Reply
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 
 _log = logging.getLogger("gateway.cluster")
 
-LOOK_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
 # how long an unreferenced content is kept, because a key may be about to refer to it
 UNUSED_NS: Final = 600_000_000_000
 UNFINISHED_S: Final = 86_400.0  # how long an abandoned partial content is kept
@@ -49,7 +49,7 @@ PUSHED_NS: Final = 5_000_000_000  # after a chunk has arrived, that content is n
 OPEN_MAX: Final = 8  # limit on open partial uploads; further ones are closed and resume from disk
 FETCH_WAIT_S: Final = 1.0  # time to wait for a transfer before the client gets a response and polls again
 DAMAGE_WARNING_NS: Final = 600_000_000_000  # how long damage is reported even if the file was replaced
-_Told = Callable[[Reply], None]
+_ReplyCallback = Callable[[Reply], None]
 
 
 class MemberFiles:
@@ -73,10 +73,10 @@ class MemberFiles:
         """
         self.contents: Final = Contents(directory, filesystem)
         # used only by the worker thread
-        self._checked: Final = CheckedContents(self.contents, self._note_damage)
+        self._checked: Final = CheckedContents(self.contents, self._on_damage)
         self._damage_ns: int | None = None  # when a damaged content was last found
         # a content was lost, so the directory must be checked although the store is unchanged
-        self._is_look_due = False
+        self._is_check_due = False
         self._store: Final = store
         self._wake: Final = wake
         self._clock: Final = clock
@@ -99,19 +99,19 @@ class MemberFiles:
         self._unused: Final[dict[str, int]] = {}  # since when each content has been unreferenced, by digest
         self._tried: dict[str, int] = {}  # when each missing content was last requested, by digest
         self.missing = 0  # number of contents that have not been fetched yet
-        self.trouble = ""
+        self.last_error = ""
 
     async def run(self) -> None:
         """Fetch the contents that the store refers to and delete unused ones, until cancelled."""
         try:
-            await self.worker.run(self.contents.begin)
+            await self.worker.run(self.contents.scan)
             while True:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(CHECK_INTERVAL_S)
                 store = self._store()
-                is_due = self._is_look_due or self._unused or self.missing
+                is_due = self._is_check_due or self._unused or self.missing
                 if store is not None and (store.revision != self._revision or is_due):
-                    self._revision, self._is_look_due = store.revision, False
-                    await self._tidy(store)
+                    self._revision, self._is_check_due = store.revision, False
+                    await self._reconcile(store)
         finally:
             for task in (*self._fetching.values(), *self._spreading.values()):
                 task.cancel()
@@ -120,21 +120,21 @@ class MemberFiles:
     def warnings(self) -> tuple[str, ...]:
         """Return the health warnings about missing and damaged contents."""
         messages = []
-        if self.trouble and self.missing:
+        if self.last_error and self.missing:
             messages.append(
-                f"this member is missing {counted(self.missing, 'file')} of the store: {self.trouble}"
+                f"this member is missing {format_count(self.missing, 'file')} of the store: {self.last_error}"
             )
         if self._damage_ns is not None and self._clock.monotonic_ns() - self._damage_ns < DAMAGE_WARNING_NS:
             messages.append(f"a damaged file was found in {self.contents.directory}: check the disk")
         return tuple(messages)
 
-    def _note_damage(self, digest: str) -> None:
+    def _on_damage(self, digest: str) -> None:
         """Log a damaged content and schedule a check. Runs on the worker thread."""
         path = self.contents.path(digest).with_suffix(DAMAGED)
         _log.warning("a cluster file is damaged and was renamed", extra={"file": str(path)})
-        self._damage_ns, self._is_look_due = self._clock.monotonic_ns(), True
+        self._damage_ns, self._is_check_due = self._clock.monotonic_ns(), True
 
-    async def _tidy(self, store: Store) -> None:
+    async def _reconcile(self, store: Store) -> None:
         named = {reference.digest: reference for reference in store.files.values()}
         present = await self.worker.run(lambda: self._list(named))
         now_ns = self._clock.monotonic_ns()
@@ -147,19 +147,19 @@ class MemberFiles:
         missing = [reference for reference in named.values() if reference.digest not in present]
         self.missing = len(missing)
         if not missing:
-            self.trouble = ""
+            self.last_error = ""
         missing.sort(key=lambda reference: self._tried.get(reference.digest, 0))
         for reference in missing[:1]:  # one at a time, to leave bandwidth for other traffic
             self._tried = {other.digest: self._tried.get(other.digest, 0) for other in missing}
             self._tried[reference.digest] = now_ns
             try:
-                await self.have(reference)
+                await self.ensure_local(reference)
             except (NoAnswer, StorageError) as error:
-                if self.trouble != str(error):
+                if self.last_error != str(error):
                     _log.warning("cannot fetch a cluster file yet", extra={"reason": str(error)})
-                self.trouble = str(error)
+                self.last_error = str(error)
             else:
-                self.trouble = ""
+                self.last_error = ""
 
     def _list(self, named: Collection[str]) -> set[str]:
         """Return the digests of the complete contents, and delete abandoned files.
@@ -169,7 +169,7 @@ class MemberFiles:
         if not self.contents.directory.is_dir():
             return set()
         present = set()
-        with self.contents.told():
+        with self.contents.wrap_errors():
             for path in self.contents.directory.iterdir():
                 if not path.suffix:  # a complete content
                     present.add(path.name)
@@ -188,7 +188,7 @@ class MemberFiles:
         self._unused.pop(reference.digest, None)
         await self.exchange.deliver(reference)
 
-    async def have(self, reference: FileReference) -> None:
+    async def ensure_local(self, reference: FileReference) -> None:
         """Ensure that an intact copy is stored locally.
 
         Concurrent calls share one fetch. Raises `NoAnswer` or `StorageError`.
@@ -196,7 +196,7 @@ class MemberFiles:
         digest = reference.digest
         while not await self.worker.run(lambda: self._checked.verify(digest)):
             if self._is_pushed(digest):
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
                 continue
             task = self._fetching.get(digest)
             if task is None:
@@ -213,20 +213,20 @@ class MemberFiles:
         """Return whether a client or member is currently uploading this content."""
         return digest in self._pushed and self._clock.monotonic_ns() - self._pushed[digest] < PUSHED_NS
 
-    async def make_room(self) -> None:
+    async def evict(self) -> None:
         """Do nothing, because a member keeps all contents."""
 
     async def _fetch(self, reference: FileReference) -> None:
-        await self.worker.run(lambda: self._set_down(reference.digest))
+        await self.worker.run(lambda: self._close_upload(reference.digest))
         await self.exchange.fetch(reference)
 
-    def _set_down(self, digest: str) -> None:
+    def _close_upload(self, digest: str) -> None:
         if digest in self._open:
             self._open.pop(digest).close()
 
     # Requests from clients and other members
 
-    def answer(self, id_: int, request: FileAsk, reply: _Told) -> None:
+    def handle_request(self, id_: int, request: FileRequest, reply: _ReplyCallback) -> None:
         """Handle a file request, and call `reply` once."""
 
         def done(response: Reply) -> None:
@@ -243,14 +243,16 @@ class MemberFiles:
                 self._pushed.pop(request.digest, None)
             done(response)
 
-        if isinstance(request, ReadPiece):
+        if isinstance(request, ReadChunk):
             self.worker.submit(lambda: self._read(id_, request), done=done, failed=failed)
             return
         self._unused.pop(request.digest, None)
-        if isinstance(request, KeepPiece):
-            self._before_piece(
+        if isinstance(request, AppendChunk):
+            self._before_chunk(
                 request,
-                lambda: self.worker.submit(lambda: self._take(id_, request), done=on_stored, failed=failed),
+                lambda: self.worker.submit(
+                    lambda: self._store_chunk(id_, request), done=on_stored, failed=failed
+                ),
             )
             return
         reference = FileReference(request.digest, request.size)
@@ -263,10 +265,12 @@ class MemberFiles:
         if request.digest not in self._fetching:
             self._launch("file from another member", self._get(reference))
         self.worker.submit(
-            lambda: self._take(id_, KeepPiece(request.digest, request.size)), done=done, failed=failed
+            lambda: self._store_chunk(id_, AppendChunk(request.digest, request.size)),
+            done=done,
+            failed=failed,
         )
 
-    def _before_piece(self, chunk: KeepPiece, store_chunk: Callable[[], object]) -> None:
+    def _before_chunk(self, chunk: AppendChunk, store_chunk: Callable[[], object]) -> None:
         """Cancel a fetch of the same content before storing a chunk.
 
         The upload may come from another site because no member has it.
@@ -296,34 +300,34 @@ class MemberFiles:
 
     async def _get(self, reference: FileReference) -> None:
         try:
-            await self.have(reference)
+            await self.ensure_local(reference)
         except GatewayError as error:
-            self.trouble, self._is_look_due = str(error), True
+            self.last_error, self._is_check_due = str(error), True
 
-    async def _get_for_reader(self, id_: int, reference: FileReference, reply: _Told) -> None:
+    async def _get_for_reader(self, id_: int, reference: FileReference, reply: _ReplyCallback) -> None:
         """Wait briefly for a content. The transfer continues after the response."""
         outcome = Outcome(0, is_done=False)
         try:
             async with asyncio.timeout(FETCH_WAIT_S):
-                await self.have(reference)
+                await self.ensure_local(reference)
             outcome = Outcome(reference.size)
         except TimeoutError:
             pass  # the reader polls
         except GatewayError as error:
-            self.trouble, self._is_look_due = str(error), True
-            if isinstance(error, ContentMissing):
+            self.last_error, self._is_check_due = str(error), True
+            if isinstance(error, ContentMissingError):
                 outcome = Outcome(0, is_done=False, error=str(error))
         finally:
             reply(Reply(id_, outcome))
 
-    def _read(self, id_: int, request: ReadPiece) -> Reply:
+    def _read(self, id_: int, request: ReadChunk) -> Reply:
         data = self._checked.read(request.digest, request.offset, min(request.count, PIECE_BYTES_MAX))
         size = self.contents.size(request.digest)
         if data is None or size is None:
             return Reply(id_, Outcome(0, is_done=False))
-        return Reply(id_, Outcome(size), found=(Held(request.digest.encode(), data, size),))
+        return Reply(id_, Outcome(size), found=(KeyValue(request.digest.encode(), data, size),))
 
-    def _take(self, id_: int, request: KeepPiece) -> Reply:
+    def _store_chunk(self, id_: int, request: AppendChunk) -> Reply:
         """Append an uploaded chunk and reply with the stored size.
 
         A chunk at the wrong offset is ignored; the reply shows where to resume.
@@ -335,7 +339,7 @@ class MemberFiles:
         checked_size(request.size)
         content = self._open.get(request.digest)
         if request.digest in self._fetching or (content is None and not request.data and request.size):
-            return Reply(id_, Outcome(self.contents.come(request.digest), is_done=False))
+            return Reply(id_, Outcome(self.contents.partial_size(request.digest), is_done=False))
         if content is None:
             if len(self._open) >= OPEN_MAX:
                 self._open.pop(next(iter(self._open))).close()

@@ -56,7 +56,7 @@ class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
     applied: int
 
 
-OurMessage: TypeAlias = Forward | Forwarded | Join | Outline | WantParts | GotPart
+MemberMessage: TypeAlias = Forward | Forwarded | Join | Outline | WantParts | GotPart
 """The messages that members exchange in addition to those of the consensus algorithm."""
 
 

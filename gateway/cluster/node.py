@@ -12,15 +12,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.algorithm import Algorithm, Fold
-from gateway.cluster.byzantine_member import doubter
+from gateway.cluster.algorithm import Algorithm, LogReplay
+from gateway.cluster.byzantine_member import as_byzantine_strategy
 from gateway.cluster.consensus.splitmix import SplitMix64
 from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record
-from gateway.cluster.log import Found, GroupId, Loss, MemberLog
+from gateway.cluster.log import GroupId, Loss, MemberLog, RecoveredRecord
 from gateway.cluster.member import Member, store_from
 from gateway.cluster.member_io import MemberIO, SnapshotPolicy
-from gateway.cluster.memory_check import MemoryLost
 from gateway.cluster.snapshots import Snapshots, read_header
+from gateway.cluster.state_loss import StateLostError
 from gateway.cluster.store import Store
 from gateway.core.errors import InvariantError, StorageError
 from gateway.disk.filesystem import FileSystem
@@ -32,7 +32,7 @@ _log = logging.getLogger("gateway.cluster")
 ID_SPACE: Final = 1 << 62  # request IDs start at a random point in this range, so that runs do not share any
 
 
-_KEEPING: Final = SnapshotPolicy()
+_DEFAULT_SNAPSHOT_POLICY: Final = SnapshotPolicy()
 
 
 _REPLACE: Final = "remove it from the cluster and add it as a new member"
@@ -64,7 +64,7 @@ class Node:
         seed: int,
         salt: Callable[[], int] = random_salt,
         segment_bytes: int = 16 << 20,
-        keeping: SnapshotPolicy = _KEEPING,
+        keeping: SnapshotPolicy = _DEFAULT_SNAPSHOT_POLICY,
         is_joining: bool = False,
     ) -> None:
         """`seed` randomises timeouts and request IDs, and must differ at each start.
@@ -80,25 +80,27 @@ class Node:
             filesystem=filesystem,
             notify=notify,
             wall_ns=wall_ns,
-            carry=self._carried,
+            carry=self._carry_over_records,
             salt=salt,
             segment_bytes=segment_bytes,
         )
         self._groups: Final = groups
         self._io: Final = member_io
-        self._chance: Final = SplitMix64(seed)
+        self._random: Final = SplitMix64(seed)
         self._is_joining: Final = is_joining
         self.log.writer.on_failure = lambda failure: member_io.wake()  # noqa: ARG005 - `pump` raises it
-        self._keeping: Final = keeping
+        self._snapshot_policy: Final = keeping
 
     def open(self, now_ns: int) -> None:
         """Load the log and the snapshots, and start the members. Blocking.
 
         Raises `StorageError` if the disk cannot be read, or if acknowledged state was lost.
         """
-        reading = _Reading({group: spec.algorithm.fold(spec.members) for group, spec in self._groups.items()})
+        reading = _Recovery(
+            {group: spec.algorithm.fold(spec.members) for group, spec in self._groups.items()}
+        )
         self.snapshots.open()
-        loss = self.log.open(reading.take)
+        loss = self.log.open(reading.apply_record)
         folds = reading.folds
         if loss is not None:
             folds = self._quarantine(loss, reading)
@@ -109,16 +111,16 @@ class Node:
         for group, fold in folds.items():
             self._start(group, fold, now_ns)
 
-    def _quarantine(self, loss: Loss, reading: _Reading) -> dict[GroupId, Fold]:
+    def _quarantine(self, loss: Loss, reading: _Recovery) -> dict[GroupId, LogReplay]:
         """Restart all groups from their snapshots, without voting.
 
-        Raises `MemoryLost` if a group's last promise is unknown.
+        Raises `StateLostError` if a group's last promise is unknown.
         """
         records: list[tuple[GroupId, list[Record]]] = []
         for group, spec in self._groups.items():
             promise = spec.algorithm.quarantine(reading.promise_of(group, loss))
             if promise is None:
-                raise MemoryLost(
+                raise StateLostError(
                     f"{self.directory}: {'; '.join(loss.reasons)}: this member's acknowledged state in "
                     f"group {group} is lost; {_REPLACE}"
                 )
@@ -128,27 +130,27 @@ class Node:
             "resent it",
             extra={"directory": str(self.directory), "found": "; ".join(loss.reasons)},
         )
-        self.log.begin_again(records)
+        self.log.reset(records)
         folds = {group: spec.algorithm.fold(spec.members) for group, spec in self._groups.items()}
         for group, group_records in records:
             folds[group].add(group_records[0])
         return folds
 
-    def _start(self, group: GroupId, fold: Fold, now_ns: int) -> None:
+    def _start(self, group: GroupId, fold: LogReplay, now_ns: int) -> None:
         data = self.snapshots.newest(group)
         if data is not None:
             snapshot, _ = read_header(data)
-            fold.settle(snapshot)
-        rng = self._chance
+            fold.apply_snapshot(snapshot)
+        rng = self._random
         algorithm = self._groups[group].algorithm
         strategy = algorithm.start(self.node, fold, seed=rng.below(ID_SPACE), now_ns=now_ns)
         if data is None:
-            store = Store(keeps_insertion_order=doubter(strategy) is not None)
+            store = Store(keeps_insertion_order=as_byzantine_strategy(strategy) is not None)
         else:
             store = store_from(data, snapshot, self.node, strategy)
         # continuing would make its store diverge from the others
-        if (decided := strategy.audit().committed) > store.applied:
-            raise MemoryLost(
+        if (decided := strategy.audit().committed) > store.applied_index:
+            raise StateLostError(
                 f"{self.directory}: the log of group {group} begins after entry {decided}, and no snapshot "
                 f"covers the earlier entries; {_REPLACE}"
             )
@@ -160,13 +162,13 @@ class Node:
             log=self.log,
             member_io=self._io,
             first_id=1 + rng.below(ID_SPACE),
-            keeping=self._keeping,
+            keeping=self._snapshot_policy,
             is_joining=self._is_joining,
         )
-        if member.doubts is not None and data is not None:
-            member.doubts.recall(snapshot.index, data)
+        if member.byzantine is not None and data is not None:
+            member.byzantine.announce_snapshot(snapshot.index, data)
 
-    def _carried(self) -> Iterator[tuple[GroupId, Sequence[Record]]]:
+    def _carry_over_records(self) -> Iterator[tuple[GroupId, Sequence[Record]]]:
         for group, member in self.members.items():
             yield group, member.strategy.carry()
 
@@ -194,16 +196,16 @@ class Node:
         self.log.close()
 
 
-class _Reading:
-    """Replays the log into each group's `Fold` at startup."""
+class _Recovery:
+    """Replays the log into each group's `LogReplay` at startup."""
 
-    def __init__(self, folds: dict[GroupId, Fold]) -> None:
+    def __init__(self, folds: dict[GroupId, LogReplay]) -> None:
         self.folds: Final = folds
         self.broken = ""
         self._promises: dict[GroupId, tuple[int, Record]] = {}
-        self._last: dict[GroupId, Found] = {}
+        self._last: dict[GroupId, RecoveredRecord] = {}
 
-    def take(self, recovered: Found) -> None:
+    def apply_record(self, recovered: RecoveredRecord) -> None:
         """Apply one record. Records of groups that no longer exist are skipped."""
         group, record = recovered.group, recovered.record
         fold = self.folds.get(group)

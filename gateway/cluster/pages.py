@@ -21,11 +21,11 @@ async def show_applications(request: PageRequest) -> dict[str, Any]:
     """Return the applications, each with the field values for its edit form."""
     applications = await request.read("/applications")
     return {
-        "applications": [{**application, "fields": _fields_of(application)} for application in applications]
+        "applications": [{**application, "fields": _form_fields(application)} for application in applications]
     }
 
 
-def _fields_of(application: dict[str, Any]) -> dict[str, Any]:
+def _form_fields(application: dict[str, Any]) -> dict[str, Any]:
     """Return the field values for an application's edit form."""
     return {
         "id": application["id"],

@@ -18,9 +18,11 @@ from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.snapshots import read_header
 
 PART_BYTES: Final = 128 << 10  # must be the same on every member, because the signed digests depend on it
-ASKED_MAX: Final = 16  # parts requested at once
-PATIENCE_NS: Final = 1_000_000_000  # if no requested part arrives within this time, another member is tried
-KEPT_NS: Final = 10_000_000_000  # an idle offer or fetch is discarded after this time
+REQUESTED_PARTS_MAX: Final = 16  # parts requested at once
+PART_TIMEOUT_NS: Final = (
+    1_000_000_000  # if no requested part arrives within this time, another member is tried
+)
+IDLE_TIMEOUT_NS: Final = 10_000_000_000  # an idle offer or fetch is discarded after this time
 _HASH_BYTES: Final = 32  # size of the checksum at the end of a snapshot
 
 
@@ -54,7 +56,7 @@ PartMessage: TypeAlias = Outline | WantParts | GotPart
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
-def cut(data: bytes, part_bytes: int) -> tuple[Outline, list[bytes]]:
+def split_snapshot(data: bytes, part_bytes: int) -> tuple[Outline, list[bytes]]:
     """Split a snapshot into its variable-length header and chunks of the state, omitting the checksum.
 
     Return the outline and the parts.
@@ -94,10 +96,10 @@ class SnapshotFetch(msgspec.Struct):
     def missing(self) -> tuple[int, ...]:
         """Return the numbers of the next parts to request."""
         numbers = (number for number in range(len(self.outline.digests)) if number not in self.parts)
-        return tuple(number for number, _ in zip(numbers, range(ASKED_MAX), strict=False))
+        return tuple(number for number, _ in zip(numbers, range(REQUESTED_PARTS_MAX), strict=False))
 
 
-class Parts:
+class SnapshotTransfer:
     """One member's snapshot transfers. It serves one snapshot and downloads one at a time."""
 
     def __init__(
@@ -116,14 +118,14 @@ class Parts:
 
         `ask_another()` requests an offer from another member after the only source has lied.
         """
-        self._say: Final = say
+        self._send: Final = say
         self._read: Final = read
         self._is_vouched: Final = is_vouched
-        self._take: Final = take
-        self._ask_another: Final = ask_another
+        self._on_complete: Final = take
+        self._request_another_offer: Final = ask_another
         self._part_bytes: Final = part_bytes
-        self._giving: SnapshotOffer | None = None
-        self._getting: SnapshotFetch | None = None
+        self._offer: SnapshotOffer | None = None
+        self._fetch: SnapshotFetch | None = None
         self._now_ns = 0  # time of the last tick
 
     def step(self, sender: NodeId, message: PartMessage, now_ns: int) -> None:
@@ -138,19 +140,19 @@ class Parts:
     def tick(self, now_ns: int) -> None:
         """Discard idle transfers, and switch to another source after a timeout. Call this regularly."""
         self._now_ns = now_ns
-        if self._giving is not None and now_ns >= self._giving.until_ns:
-            self._giving = None
-        fetch = self._getting
-        if fetch is None or now_ns < fetch.since_ns + PATIENCE_NS:
+        if self._offer is not None and now_ns >= self._offer.until_ns:
+            self._offer = None
+        fetch = self._fetch
+        if fetch is None or now_ns < fetch.since_ns + PART_TIMEOUT_NS:
             return
         if not fetch.sources or fetch.is_stuck:
-            if now_ns >= fetch.since_ns + KEPT_NS:
-                self._getting = None
+            if now_ns >= fetch.since_ns + IDLE_TIMEOUT_NS:
+                self._fetch = None
             return
         fetch.is_stuck = len(fetch.sources) == 1
         fetch.sources.rotate(-1)
         fetch.since_ns = now_ns
-        self._ask(fetch, now_ns)
+        self._request_parts(fetch, now_ns)
 
     # Serving
 
@@ -158,31 +160,33 @@ class Parts:
         """Offer a member the snapshot being served if its index is above `after`, otherwise
         the newest one.
         """
-        offer = self._giving
+        offer = self._offer
         if offer is not None and offer.outline.index > after:
-            offer.until_ns = self._now_ns + KEPT_NS
-            self._say(to, offer.outline)
+            offer.until_ns = self._now_ns + IDLE_TIMEOUT_NS
+            self._send(to, offer.outline)
             return
 
         def on_read(data: bytes | None) -> None:
             if data is not None:
-                self._giving = SnapshotOffer(*cut(data, self._part_bytes), self._now_ns + KEPT_NS)
-                self._say(to, self._giving.outline)
+                self._offer = SnapshotOffer(
+                    *split_snapshot(data, self._part_bytes), self._now_ns + IDLE_TIMEOUT_NS
+                )
+                self._send(to, self._offer.outline)
 
         self._read(on_read)
 
     def _on_want(self, sender: NodeId, message: WantParts, now_ns: int) -> None:
-        offer = self._giving
+        offer = self._offer
         if offer is not None and offer.outline.index == message.index:
-            offer.until_ns = now_ns + KEPT_NS
-            for number in message.numbers[:ASKED_MAX]:
+            offer.until_ns = now_ns + IDLE_TIMEOUT_NS
+            for number in message.numbers[:REQUESTED_PARTS_MAX]:
                 if 0 <= number < len(offer.parts):
-                    self._say(sender, GotPart(message.index, number, offer.parts[number]))
+                    self._send(sender, GotPart(message.index, number, offer.parts[number]))
 
     # Downloading
 
     def _on_outline(self, sender: NodeId, outline: Outline, now_ns: int) -> None:
-        before = self._getting
+        before = self._fetch
         if before is not None and sender in before.liars:
             return
         if before is not None and before.outline == outline:
@@ -193,16 +197,16 @@ class Parts:
             return  # another snapshot is already being downloaded
         if not self._is_vouched(outline.index, outline.digest()):
             return
-        fetch = self._getting = SnapshotFetch(outline, deque([sender]), now_ns)
+        fetch = self._fetch = SnapshotFetch(outline, deque([sender]), now_ns)
         if before is not None:
             fetch.liars = before.liars
             fetch.fill([*before.parts.values()])
 
         def on_read(data: bytes | None) -> None:
             if data is not None:
-                fetch.fill(cut(data, self._part_bytes)[1])
-            if self._getting is fetch:
-                self._ask(fetch, now_ns)
+                fetch.fill(split_snapshot(data, self._part_bytes)[1])
+            if self._fetch is fetch:
+                self._request_parts(fetch, now_ns)
 
         self._read(on_read)
 
@@ -215,21 +219,21 @@ class Parts:
             return
         fetch.sources.appendleft(sender)
         fetch.since_ns, fetch.is_stuck = now_ns, False
-        self._ask(fetch, now_ns)
+        self._request_parts(fetch, now_ns)
 
-    def _ask(self, fetch: SnapshotFetch, now_ns: int) -> None:
+    def _request_parts(self, fetch: SnapshotFetch, now_ns: int) -> None:
         missing = fetch.missing()
         source = fetch.sources[0]
         if missing:
             fetch.asked = set(missing)
-            self._say(source, WantParts(fetch.outline.index, missing))
+            self._send(source, WantParts(fetch.outline.index, missing))
             return
-        self._getting = None
+        self._fetch = None
         body = b"".join(fetch.parts[number] for number in range(len(fetch.parts)))
-        self._take(source, body + hashlib.sha256(body).digest(), now_ns)
+        self._on_complete(source, body + hashlib.sha256(body).digest(), now_ns)
 
     def _on_part(self, sender: NodeId, message: GotPart, now_ns: int) -> None:
-        fetch = self._getting
+        fetch = self._fetch
         if fetch is None or message.index != fetch.outline.index or message.number not in fetch.asked:
             return
         if hashlib.sha256(message.data).digest() != fetch.outline.digests[message.number]:
@@ -237,12 +241,12 @@ class Parts:
                 fetch.sources.remove(sender)
                 fetch.liars.add(sender)
                 if fetch.sources:
-                    self._ask(fetch, now_ns)
+                    self._request_parts(fetch, now_ns)
                 else:
-                    self._ask_another()
+                    self._request_another_offer()
             return
         fetch.parts[message.number] = message.data
         fetch.asked.discard(message.number)
         fetch.since_ns, fetch.is_stuck = now_ns, False
         if not fetch.asked and fetch.sources:
-            self._ask(fetch, now_ns)
+            self._request_parts(fetch, now_ns)

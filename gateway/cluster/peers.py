@@ -14,8 +14,8 @@ from gateway.aio.endpoint import Endpoint, RestoredWhen
 from gateway.aio.pump import Pump, Traffic
 from gateway.aio.tcp import TcpOpener
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.incoming import Identity, name_of
-from gateway.cluster.memory_check import MemoryCheck
+from gateway.cluster.incoming import Identity, member_dns_name
+from gateway.cluster.state_loss import StateLossCheck
 from gateway.cluster.wire.frames import VERSION, Condition, Hello
 from gateway.cluster.wire.sessions import (
     QUEUE_BYTES_MAX,
@@ -23,8 +23,8 @@ from gateway.cluster.wire.sessions import (
     Event,
     Rejected,
     Sender,
+    SnapshotAcknowledged,
     SnapshotSender,
-    SnapshotTaken,
 )
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -61,20 +61,23 @@ class _Peer:
         node: NodeId,
         address: MemberAddress,
         *,
-        memory: MemoryCheck,
+        memory: StateLossCheck,
         clock: Clock,
         lost: Callable[[NodeId], None],
         answered: Callable[[], None],
     ) -> None:
         self.session: Final = Sender(_hello(identity, node))
-        self.refusal = ""
+        self.rejection = ""
         self._memory: Final = memory
         opener = TcpOpener(
-            address.host, address.port, tls=identity.client, server_name=name_of(identity.cluster, node)
+            address.host,
+            address.port,
+            tls=identity.client,
+            server_name=member_dns_name(identity.cluster, node),
         )
         self._lost: Final = lost
-        self._answered: Final = answered
-        self.place: Final = address
+        self._on_handshake: Final = answered
+        self.address: Final = address
         self.node: Final = node
         self.endpoint: Final = Endpoint(
             f"member {node}",
@@ -86,24 +89,24 @@ class _Peer:
 
     def link_up(self) -> None:
         """Send the handshake."""
-        self.session.hello = self._memory.greet(self.session.hello)
+        self.session.hello = self._memory.complete_hello(self.session.hello)
         self.session.connect()
 
     def link_events(self, events: list[Event]) -> None:
         """Handle the member's acceptance or rejection of the handshake."""
         for event in events:
             if isinstance(event, Accepted):
-                self.refusal = ""
-                self.endpoint.settled()
-                self._answered()
+                self.rejection = ""
+                self.endpoint.mark_established()
+                self._on_handshake()
             elif isinstance(event, Rejected):
-                if event.reason != self.refusal:
-                    self.refusal = event.reason
+                if event.reason != self.rejection:
+                    self.rejection = event.reason
                     _log.error(
                         "another member rejected this member",
                         extra={"member": self.node, "reason": event.reason},
                     )
-                    self._answered()
+                    self._on_handshake()
                 self.endpoint.drop(event.reason)
 
     def link_closing(self) -> None:
@@ -114,7 +117,7 @@ class _Peer:
         self._lost(self.node)
 
 
-class _Courier:
+class _SnapshotConnection:
     """A connection that sends one snapshot. Implements `Owner`."""
 
     def __init__(self, session: SnapshotSender) -> None:
@@ -129,8 +132,8 @@ class _Courier:
     def link_events(self, events: list[Event]) -> None:
         """Close the connection once the snapshot is accepted or rejected."""
         for event in events:
-            if isinstance(event, SnapshotTaken | Rejected):
-                self.is_taken = isinstance(event, SnapshotTaken)
+            if isinstance(event, SnapshotAcknowledged | Rejected):
+                self.is_taken = isinstance(event, SnapshotAcknowledged)
                 assert self.pump is not None
                 self.pump.drop("done")
 
@@ -155,7 +158,7 @@ class Peers:
         self,
         identity: Identity,
         *,
-        memory: MemoryCheck,
+        memory: StateLossCheck,
         lost: Callable[[NodeId], None],
         accepted: Callable[[], None],
         clock: Clock,
@@ -185,13 +188,13 @@ class Peers:
                 answered=self._accepted,
             )
             self._peers[node] = peer
-            self._spawn(peer.endpoint.name, lambda: peer.endpoint.keep(peer))
+            self._spawn(peer.endpoint.name, lambda: peer.endpoint.keep_connected(peer))
 
     def disconnect(self, node: NodeId) -> str:
         """Remove a member, and return the name of its connection task for the caller to stop."""
         return self._peers.pop(node).endpoint.name if node in self._peers else ""
 
-    def greet_again(self, node: NodeId) -> None:
+    def reconnect(self, node: NodeId) -> None:
         """Reconnect to a member, so that the new handshake tells it which state it has lost."""
         if node in self._peers:
             self._peers[node].endpoint.drop("the member has lost its state")
@@ -201,10 +204,10 @@ class Peers:
         peer = self._peers.get(to)
         return peer is not None and peer.session.post(group, message)
 
-    def tell(self, to: NodeId, condition: Condition) -> None:
+    def send_condition(self, to: NodeId, condition: Condition) -> None:
         """Queue this member's condition report for the next `flush`."""
         if to in self._peers:
-            self._peers[to].session.tell(condition)
+            self._peers[to].session.send_condition(condition)
 
     def flush(self) -> None:
         """Send the queued messages, in one frame per member."""
@@ -217,9 +220,9 @@ class Peers:
         self, to: NodeId, group: int, *, term: int, data: bytes, ended: Callable[[bool], None]
     ) -> None:
         """Send a snapshot on a separate connection, and call `ended` with whether it was accepted."""
-        self._launch(f"snapshot for member {to}", self._bring(to, group, term, data, ended))
+        self._launch(f"snapshot for member {to}", self._send_snapshot(to, group, term, data, ended))
 
-    async def _bring(
+    async def _send_snapshot(
         self, to: NodeId, group: int, term: int, data: bytes, ended: Callable[[bool], None]
     ) -> None:
         identity, peer = self.identity, self._peers.get(to)
@@ -227,8 +230,10 @@ class Peers:
             ended(False)
             return
         hello = _hello(identity, to, group, term, len(data))
-        connection = _Courier(SnapshotSender(self._memory.greet(hello), data, self._clock.monotonic_ns()))
-        address, name = peer.place, name_of(identity.cluster, to)
+        connection = _SnapshotConnection(
+            SnapshotSender(self._memory.complete_hello(hello), data, self._clock.monotonic_ns())
+        )
+        address, name = peer.address, member_dns_name(identity.cluster, to)
         opener = TcpOpener(address.host, address.port, tls=identity.client, server_name=name)
 
         def new_pump() -> Pump:
@@ -253,9 +258,9 @@ class Peers:
         )
         return tuple(waiting)
 
-    def refusals(self) -> dict[NodeId, str]:
+    def rejections(self) -> dict[NodeId, str]:
         """Return the rejection reason of each member that rejects this one."""
-        return {node: peer.refusal for node, peer in self._peers.items() if peer.refusal}
+        return {node: peer.rejection for node, peer in self._peers.items() if peer.rejection}
 
     def connected(self) -> set[NodeId]:
         """Return the members that have accepted this member's connection."""

@@ -31,13 +31,13 @@ real processes:
   disk errors (EIO) of a real member: {status: todo, why: "only simulated"}
   members on different machines: {status: todo, why: "one machine, with network namespaces"}
   faults for days: {status: todo, why: "script/torture cluster ran for minutes"}
-  join by SIGHUP, remove, transfer; a leader that stops hands over: {status: done, proof: [tests/cluster/test_cluster_life.py]}
+  join by SIGHUP, remove, transfer; a leader that stops hands over: {status: done, proof: [tests/cluster/test_membership_changes.py]}
   snapshot to a file, and a new cluster from it: {status: done, proof: [tests/cluster/test_other_algorithms.py]}
 
 refused, and nothing changed:
-  wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_refusals.py]}
-  replayed and oversized frames, invalid data, damaged and older snapshots: {status: done, proof: [tests/cluster/test_refusals.py, tests/cluster/test_cluster_frames.py]}
-  state of another member: {status: done, proof: [tests/cluster/embedded/test_cluster_begin.py]}
+  wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_rejections.py]}
+  replayed and oversized frames, invalid data, damaged and older snapshots: {status: done, proof: [tests/cluster/test_rejections.py, tests/cluster/test_cluster_frames.py]}
+  state of another member: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
   a second gateway that runs as a member, by all others: {status: todo, why: "a member that has not seen what the copy lacks may accept it, and then refuses the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
 

@@ -7,43 +7,45 @@ from typing import Final
 from gateway.cluster.store import Store
 from gateway.cluster.wire.changes import Change, Follow, Item
 from gateway.cluster.wire.commands import Outcome
-from gateway.cluster.wire.frames import Held, Look
+from gateway.cluster.wire.frames import KeyValue, RangeRequest
 
-FOUND_MAX: Final = 1000  # keys per response
-FOUND_BYTES_MAX: Final = 4 << 20  # approximate bytes per response; the last entry may exceed it
+RESULT_KEYS_MAX: Final = 1000  # keys per response
+RESULT_BYTES_MAX: Final = 4 << 20  # approximate bytes per response; the last entry may exceed it
 _CHANGE_BYTES: Final = 32  # approximate overhead per change, in addition to key and value
 
 
-def look_up(store: Store, query: Look, *, is_brief: bool = False) -> tuple[tuple[Held, ...], bool]:
+def look_up(
+    store: Store, query: RangeRequest, *, is_brief: bool = False
+) -> tuple[tuple[KeyValue, ...], bool]:
     """Return the matching entries, and whether the result is complete.
 
     `is_brief` omits the fields that older releases lack, for responses that must be identical on all members.
     """
-    make_entry = _brief if is_brief else _held
+    make_entry = _brief_entry if is_brief else _full_entry
     if not query.end:
         item = store.get(query.first)
         return (() if item is None else (make_entry(query.first, item),)), True
-    limit = max(0, min(query.limit, FOUND_MAX))
+    limit = max(0, min(query.limit, RESULT_KEYS_MAX))
     items = store.range(query.first, query.end, limit=limit + 1)
-    entries: list[Held] = []
+    entries: list[KeyValue] = []
     size = 0
     for key, item in items[:limit]:
-        if size > FOUND_BYTES_MAX:
+        if size > RESULT_BYTES_MAX:
             break
         entries.append(make_entry(key, item))
         size += len(key) + len(item.value)
     return tuple(entries), len(entries) == len(items)
 
 
-def _held(key: bytes, item: Item) -> Held:
-    return Held(key, item.value, item.changed, item.created, item.lease)
+def _full_entry(key: bytes, item: Item) -> KeyValue:
+    return KeyValue(key, item.value, item.changed, item.created, item.lease)
 
 
-def _brief(key: bytes, item: Item) -> Held:
-    return Held(key, item.value, item.changed)
+def _brief_entry(key: bytes, item: Item) -> KeyValue:
+    return KeyValue(key, item.value, item.changed)
 
 
-def look_back(store: Store, follow: Follow) -> tuple[Outcome, tuple[Change, ...]]:
+def read_changes(store: Store, follow: Follow) -> tuple[Outcome, tuple[Change, ...]]:
     """Return the changes that a watch has missed, with an outcome that has the revision up to which they are
     complete.
 
@@ -56,7 +58,7 @@ def look_back(store: Store, follow: Follow) -> tuple[Outcome, tuple[Change, ...]
     changes = [change for change in changes if follow.concerns(change.key)][max(0, follow.begun) :]
     size = 0
     for count, change in enumerate(changes):
-        if size > FOUND_BYTES_MAX:
+        if size > RESULT_BYTES_MAX:
             upto = max(follow.after, change.revision - 1)  # the response may include part of that revision
             return Outcome(upto, is_done=False, count=count), tuple(changes[:count])
         size += _CHANGE_BYTES + len(change.key) + (0 if change.item is None else len(change.item.value))

@@ -8,13 +8,13 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.wire.watch import Course, Update
+from gateway.cluster.wire.watch import Update, WatchCursor
 
 
 class _MemberUpdates(msgspec.Struct):
     """The updates from one member. They follow `QuorumReader.after` without gaps."""
 
-    course: Course
+    course: WatchCursor
     # updates with changes that are not confirmed yet
     told: list[Update] = msgspec.field(default_factory=list)
     oldest: int = 0  # the member's oldest available revision, if it has compacted the next one
@@ -23,22 +23,25 @@ class _MemberUpdates(msgspec.Struct):
 class QuorumReader:
     """Confirms updates by quorum.
 
-    Poll each member with its `course`, pass the result to `hear`, and call `believe` for confirmed updates.
+    Poll each member with its `course`, pass the result to `add_updates`, and call `pop_confirmed` for
+    confirmed updates.
     """
 
     def __init__(
         self, members: Iterable[NodeId], first: bytes, end: bytes, *, after: int, faults: int
     ) -> None:
-        """`first` and `end` are the key range, as in `Course`.
+        """`first` and `end` are the key range, as in `WatchCursor`.
 
         `faults` is the number of members that may lie.
         """
         self._keys: Final = (first, end)
-        self._faults: Final = faults
+        self._faults_max: Final = faults
         self.after = after  # all changes up to this revision are confirmed
-        self._updates: Final = {node: _MemberUpdates(Course(first, end, after=after)) for node in members}
+        self._updates: Final = {
+            node: _MemberUpdates(WatchCursor(first, end, after=after)) for node in members
+        }
 
-    def course(self, node: NodeId) -> Course:
+    def course(self, node: NodeId) -> WatchCursor:
         """Return the watch position from which to poll a member next."""
         return self._updates[node].course
 
@@ -49,47 +52,47 @@ class QuorumReader:
         """
         return bool(self._updates[node].told)
 
-    def hear(self, node: NodeId, updates: list[Update]) -> None:
+    def add_updates(self, node: NodeId, updates: list[Update]) -> None:
         """Record the updates that a member reported."""
         member = self._updates[node]
         member.oldest = 0
         member.told += [update for update in updates if update.changes and update.revision > self.after]
 
-    def forget(self, node: NodeId, *, oldest: int = 0) -> None:
+    def reset_member(self, node: NodeId, *, oldest: int = 0) -> None:
         """Discard a member's updates after an invalid or compacted response, and restart it from the
         confirmed revision.
         """
-        self._updates[node] = _MemberUpdates(Course(*self._keys, after=self.after), oldest=oldest)
+        self._updates[node] = _MemberUpdates(WatchCursor(*self._keys, after=self.after), oldest=oldest)
 
-    def believe(self) -> list[Update]:
+    def pop_confirmed(self) -> list[Update]:
         """Return the newly confirmed updates, in order."""
         updates: list[Update] = []
-        while (update := self._confirmed()) is not None:
+        while (update := self._next_confirmed_update()) is not None:
             updates.append(update)
-            self._go_on(update.revision)
-        quiet = self._quiet()
+            self._advance(update.revision)
+        quiet = self._unchanged_revision()
         if quiet > self.after:
-            self._go_on(quiet)
+            self._advance(quiet)
             updates = updates or [Update(quiet)]
         return updates
 
-    def _confirmed(self) -> Update | None:
+    def _next_confirmed_update(self) -> Update | None:
         """Return the next update if f + 1 members agree on it.
 
         At least one of them is honest, so none was skipped.
         """
         heads = [member.told[0] for member in self._updates.values() if member.told]
-        return next((head for head in heads if heads.count(head) > self._faults), None)
+        return next((head for head in heads if heads.count(head) > self._faults_max), None)
 
-    def _quiet(self) -> int:
+    def _unchanged_revision(self) -> int:
         """Return the revision up to which f + 1 members report no changes."""
         revisions = [
             member.told[0].revision - 1 if member.told else member.course.after
             for member in self._updates.values()
         ]
-        return sorted(revisions, reverse=True)[self._faults]
+        return sorted(revisions, reverse=True)[self._faults_max]
 
-    def _go_on(self, after: int) -> None:
+    def _advance(self, after: int) -> None:
         self.after = after
         for member in self._updates.values():
             member.told = [update for update in member.told if update.revision > after]
@@ -98,4 +101,4 @@ class QuorumReader:
         """Return the oldest revision that f + 1 members still have if too few have the next
         one, otherwise 0.
         """
-        return sorted(member.oldest for member in self._updates.values())[self._faults]
+        return sorted(member.oldest for member in self._updates.values())[self._faults_max]

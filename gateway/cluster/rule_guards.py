@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.asked_writes import AGENT_WRITES
 from gateway.cluster.guards import Guards, guard_of_prefix
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Put
+from gateway.cluster.write_requests import AGENT_WRITES
 from gateway.cluster.write_rules import WriteRules
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ _IDENTITY: Final = b"\x00sites/identity"  # stored by the first agent of a site
 ReadKey: TypeAlias = Callable[[bytes], Item | None]
 
 
-class Lead(msgspec.Struct, frozen=True, array_like=True):
+class RuleLeader(msgspec.Struct, frozen=True, array_like=True):
     """The site that leads a rule's keys.
 
     `after` is the previous leading site's revision up to which this one had all changes.
@@ -38,18 +38,18 @@ class Lead(msgspec.Struct, frozen=True, array_like=True):
     site: str
     after: int = 0
 
-    def is_newer(self, other: Lead) -> bool:
+    def is_newer(self, other: RuleLeader) -> bool:
         """Return whether this leadership supersedes `other`."""
         return (self.epoch, self.site) > (other.epoch, other.site)
 
 
-decode_lead: Final = msgspec.msgpack.Decoder(Lead).decode
+decode_lead: Final = msgspec.msgpack.Decoder(RuleLeader).decode
 
 
-def lead_of(rule: SiteRule, read: ReadKey) -> Lead:
+def read_leader(rule: SiteRule, read: ReadKey) -> RuleLeader:
     """Return the leadership of a rule's keys, as recorded in the store."""
     item = read(LEADS + rule.match.encode())
-    return Lead(1, rule.lead) if item is None else decode_lead(item.value)
+    return RuleLeader(1, rule.lead) if item is None else decode_lead(item.value)
 
 
 def prefix_of(rule: SiteRule) -> bytes:
@@ -75,7 +75,7 @@ class RuleGuards:
     """The guards that the rules of one site require."""
 
     def __init__(self, rules: Sequence[SiteRule], local_site: str) -> None:
-        self._own: Final = local_site
+        self._local_site: Final = local_site
         self._rules: Final[dict[bytes, list[SiteRule]]] = {}  # rules by guard; `a` and `a*` share one
         for rule in rules:
             if guard_text(rule, local_site, leader=""):
@@ -84,16 +84,16 @@ class RuleGuards:
         self.writes: Final = WriteRules(rules, local_site)
         self.has_commands: Final = any(rule.commands and local_site in rule.at for rule in rules)
 
-    def wanted(self, read: ReadKey) -> dict[bytes, bytes]:
+    def required(self, read: ReadKey) -> dict[bytes, bytes]:
         """Return the guards that the store must have, with their texts."""
         return {guard: required[1] for guard in self._rules if (required := self._first(guard, read))}
 
-    def why_not_yet(self, changes: Iterable[Put | Delete], read: ReadKey) -> str:
+    def missing_guard_error(self, changes: Iterable[Put | Delete], read: ReadKey) -> str:
         """Return an error message if a guard for the changed keys is not stored yet, otherwise an empty
         string.
         """
         for change in changes if self._guards else ():
-            for guard in self._guards.of(change):
+            for guard in self._guards.for_change(change):
                 if read(guard) is None and (required := self._first(guard, read)):
                     return (
                         f"nothing was written: the rule for {required[0].match} is new, and the gateway that "
@@ -104,7 +104,7 @@ class RuleGuards:
     def _first(self, guard: bytes, read: ReadKey) -> tuple[SiteRule, bytes] | None:
         """Return the first rule that currently requires a guard, and the guard's text, or None."""
         for rule in self._rules[guard]:
-            if text := guard_text(rule, self._own, lead_of(rule, read).site):
+            if text := guard_text(rule, self._local_site, read_leader(rule, read).site):
                 return rule, text
             # this site may be the empty replacement of a leading site
             if rule.lead and read(_IDENTITY) is None:

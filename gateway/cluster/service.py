@@ -18,10 +18,10 @@ import msgspec
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
-from gateway.cluster.admission import BACK_S, NEW_S, Admission, Advice
+from gateway.cluster.admission import FIRST_START_WAIT_S, RESTART_WAIT_S, Admission, Advice
 from gateway.cluster.channels import Channels
-from gateway.cluster.clients import deafness, execute
-from gateway.cluster.condition import Removed, Standing
+from gateway.cluster.clients import execute, staleness_reason
+from gateway.cluster.condition import MemberHealth, MemberRemovedError
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, NodeId, Record, Transfer
 from gateway.cluster.exclusion import Exclusion
@@ -29,33 +29,35 @@ from gateway.cluster.incoming import Identity, IncomingConnections
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
 from gateway.cluster.member_files import MemberFiles
-from gateway.cluster.member_io import OurMessage
-from gateway.cluster.memory_check import SAVE_NS, MemoryCheck, MemoryLost
+from gateway.cluster.member_io import MemberMessage
 from gateway.cluster.node import GroupSpec, Node
 from gateway.cluster.peers import MemberAddress, Peers
-from gateway.cluster.requests import Answer
+from gateway.cluster.requests import RequestResult
 from gateway.cluster.snapshots import NewSnapshot
+from gateway.cluster.state_loss import SAVE_NS, StateLossCheck, StateLostError
 from gateway.cluster.watchers import Watchers
-from gateway.cluster.wire.files import FileAsk
-from gateway.cluster.wire.frames import Ask, Condition, Reply
+from gateway.cluster.wire.files import FileRequest
+from gateway.cluster.wire.frames import ClientRequest, Condition, Reply
 from gateway.cluster.wire.sessions import SnapshotReceived
 from gateway.cluster.write_rules import WriteRules
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError, RemoteProtocolError, StorageError
-from gateway.disk.filesystem import NO_ROOM, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 
 _log = logging.getLogger("gateway.cluster")
 
 CLIENTS_GROUP: Final = 1  # the group whose store clients use
-LOOK_NS: Final = 100_000_000  # interval of the periodic checks, and so the precision of request timeouts
+POLL_INTERVAL_NS: Final = (
+    100_000_000  # interval of the periodic checks, and so the precision of request timeouts
+)
 HAND_OVER_S: Final = 0.5  # time to wait at shutdown for another member to take over leadership
-ROOM_S: Final = 1.0  # retry delay when the disk is full
-_OURS: Final = b"\x01"  # prefix of the messages that are not part of the consensus algorithm
+DISK_FULL_RETRY_S: Final = 1.0  # retry delay when the disk is full
+_MEMBER_MESSAGE: Final = b"\x01"  # prefix of the messages that are not part of the consensus algorithm
 _ALGORITHM: Final = b"\x00"
 _ENCODER: Final = msgspec.msgpack.Encoder()
-_DECODER: Final = msgspec.msgpack.Decoder(OurMessage)
+_DECODER: Final = msgspec.msgpack.Decoder(MemberMessage)
 
 
 _NO_ADVICE: Final = Advice()
@@ -79,18 +81,18 @@ class ClusterMember:
     ) -> None:
         """`places` has the addresses of the members."""
         self._groups: Final = groups
-        self._places: dict[NodeId, MemberAddress] = dict(places)
+        self._addresses: dict[NodeId, MemberAddress] = dict(places)
         self._clock: Final = clock
         self._disk: Final = Worker("cluster-disk")
         self._loop = asyncio.get_running_loop()
         self._supervisor: Final = Supervisor()
         self.failure = ""  # why this member stopped participating
-        self._trouble = ""  # why this member is not participating yet
+        self._startup_error = ""  # why this member is not participating yet
         self._advice: Final = advice
         self._is_joining: Final = is_joining
-        self.memory: Final = MemoryCheck(filesystem, directory)
+        self.memory: Final = StateLossCheck(filesystem, directory)
         is_doubting = any(spec.algorithm.keys is not None for spec in groups.values())
-        self._is_doubting: Final = is_doubting
+        self._is_byzantine: Final = is_doubting
         self._is_saving = False
         self._save_ns = 0
         self.channels: Final = Channels(identity.node)
@@ -101,7 +103,7 @@ class ClusterMember:
             identity,
             memory=self.memory,
             lost=self._lost,
-            accepted=self._answered,
+            accepted=self._on_handshake,
             clock=clock,
             spawn=self._supervisor.spawn,
             launch=self._supervisor.launch,
@@ -123,21 +125,21 @@ class ClusterMember:
         self.files: Final = MemberFiles(
             directory.with_name(f"{directory.name}-files"),
             identity,
-            places=lambda: self._places,
+            places=lambda: self._addresses,
             store=lambda: self.node.members[CLIENTS_GROUP].store if self._is_open else None,
             wake=self.wake,
             filesystem=filesystem,
             clock=clock,
             launch=self._supervisor.launch,
         )
-        self.standing: Final = Standing(
+        self.health: Final = MemberHealth(
             self.node, CLIENTS_GROUP, self.peers, self.memory, is_doubting=is_doubting
         )
-        self._heirs = 0  # number of leadership transfers attempted so far
-        self._alarm: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_alarm)
+        self._transfer_count = 0  # number of leadership transfers attempted so far
+        self._timer: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_timer)
         self._is_awake = False
         self._is_pumping = False
-        self._look_ns = 0
+        self._next_poll_ns = 0
         self._is_open = False
         self._is_connected = False
         self.admission: Final = Admission(self._voters, identity.node, is_doubting=is_doubting)
@@ -156,7 +158,7 @@ class ClusterMember:
     @property
     def absence(self) -> str:
         """The reason why this member is not participating."""
-        if reason := self.failure or self._trouble or self._exclusion.reason:
+        if reason := self.failure or self._startup_error or self._exclusion.reason:
             return reason
         if not self.admission.awaited:
             return "starting"
@@ -177,19 +179,19 @@ class ClusterMember:
         """Participate in the cluster until cancelled or until an error occurs."""
         try:
             await self._disk.run(lambda: self.node.open(self._clock.monotonic_ns()))
-            await self._begin_run()
+            await self._record_run()
             self.node.log.start()
             for group, member in self.node.members.items():
                 self.channels.listen(group, member)
             async with self._supervisor:
                 self._is_connected = True
-                for node, address in self._places.items():
+                for node, address in self._addresses.items():
                     self._connect(node, address)
                 self._supervisor.spawn("cluster listener", self.incoming.listener.serve)
                 await self._await_others()
                 self._is_open = True
-                self._answered()
-                if not self._is_doubting:
+                self._on_handshake()
+                if not self._is_byzantine:
                     self._supervisor.spawn("cluster files", self.files.run)
                 self.wake()
                 await self._ended.wait()
@@ -198,7 +200,7 @@ class ClusterMember:
         finally:
             await self._close()
 
-    async def _begin_run(self) -> None:
+    async def _record_run(self) -> None:
         """Record the new run durably, retrying while the disk is full.
 
         The other members check this record.
@@ -206,14 +208,14 @@ class ClusterMember:
         records, run = self.node.log.writer.committed[1], int.from_bytes(os.urandom(6))
         while True:
             try:
-                await self._disk.run(partial(self.memory.begin, records, run))
+                await self._disk.run(partial(self.memory.record_run, records, run))
             except StorageError as error:
-                if getattr(error.__cause__, "errno", None) not in NO_ROOM:
+                if getattr(error.__cause__, "errno", None) not in DISK_FULL_ERRNOS:
                     raise
-                self._trouble = f"{error}: this member participates once there is free space"
-                await asyncio.sleep(ROOM_S)
+                self._startup_error = f"{error}: this member participates once there is free space"
+                await asyncio.sleep(DISK_FULL_RETRY_S)
             else:
-                self._trouble = ""
+                self._startup_error = ""
                 break
         self.memory.was_voter |= not self._is_joining
         if self.memory.was_voter:
@@ -223,13 +225,13 @@ class ClusterMember:
     async def _await_others(self) -> None:
         """Wait for the other members to check this member's state against their records."""
         memory = self.memory
-        timeout_s = NEW_S if memory.is_new else BACK_S
+        timeout_s = FIRST_START_WAIT_S if memory.is_new else RESTART_WAIT_S
         await self.admission.wait(self.peers.connected, patience_s=timeout_s, needs_all=memory.is_copy)
         if memory.is_copy and not self.failure:
-            await self._disk.run(memory.settle)
+            await self._disk.run(memory.mark_current)
             await self._disk.run(partial(memory.save, memory.to_save()))
 
-    def _save_memory(self, now_ns: int) -> None:
+    def _save_runs(self, now_ns: int) -> None:
         """Save the record of the other members' runs in the background, if that is due."""
         if self._is_saving or not (
             self.memory.is_save_due() or (now_ns >= self._save_ns and self.memory.is_changed())
@@ -244,8 +246,8 @@ class ClusterMember:
 
     async def _close(self) -> None:
         self._is_open = self._is_connected = False
-        self._alarm.cancel()
-        self.watchers.give_up("this gateway is no longer participating in the cluster")
+        self._timer.cancel()
+        self.watchers.fail_all("this gateway is no longer participating in the cluster")
         try:
             await self._disk.run(self.node.close)
             if self.memory.is_changed():
@@ -258,13 +260,15 @@ class ClusterMember:
         """Stop the member after an error. The gateway keeps running."""
         if not self.failure:
             self.failure = str(error) if isinstance(error, GatewayError) else f"internal error: {error!r}"
-            if isinstance(error, MemoryLost | Removed):
-                advice = self._advice.removed if isinstance(error, Removed) else self._advice.forgotten
+            if isinstance(error, StateLostError | MemberRemovedError):
+                advice = (
+                    self._advice.removed if isinstance(error, MemberRemovedError) else self._advice.forgotten
+                )
                 self.failure += f". {advice}"
             _log.error(
                 "this gateway is no longer participating in the cluster",
                 extra={"reason": self.failure},
-                exc_info=None if isinstance(error, StorageError | Removed) else error,
+                exc_info=None if isinstance(error, StorageError | MemberRemovedError) else error,
             )
         self.admission.end()
         self._ended.set()
@@ -274,13 +278,13 @@ class ClusterMember:
         if not self._is_open or self.failure:
             return
         for group, member in self.node.members.items():
-            if self._give_away(member):
+            if self._transfer_leadership(member):
                 await self.channels.elect.until(
                     lambda led, group=group: led.group == group and led.leader != self.node.node,  # type: ignore[misc]  # mypy does not infer it
                     timeout_s=HAND_OVER_S,
                 )
 
-    def _give_away(self, member: Member) -> bool:
+    def _transfer_leadership(self, member: Member) -> bool:
         """Start a leadership transfer if this member leads and a healthy voter exists.
 
         Return whether it was started.
@@ -288,34 +292,35 @@ class ClusterMember:
         now_ns = self._clock.monotonic_ns()
         members = member.strategy.audit().members
         candidates = sorted(
-            self.standing.able(now_ns) & set(members.voters) - set(members.witnesses) - {self.node.node}
+            self.health.healthy_members(now_ns)
+            & set(members.voters) - set(members.witnesses) - {self.node.node}
         )
         if member.leader != self.node.node or not candidates or members.outgoing:
             return False
-        self._heirs += 1
+        self._transfer_count += 1
         # rotate the candidates, because a transfer to one may fail
-        successor = candidates[self._heirs % len(candidates)]
+        successor = candidates[self._transfer_count % len(candidates)]
         member.change(Transfer(successor), _ignore, now_ns, until_ns=now_ns + int(HAND_OVER_S * 1e9))
         return True
 
-    def _look(self, now_ns: int) -> None:
+    def _poll(self, now_ns: int) -> None:
         """Run the periodic checks.
 
         They are needed because a follower that receives heartbeats has no deadline of its own.
         """
-        self._look_ns = now_ns + LOOK_NS
+        self._next_poll_ns = now_ns + POLL_INTERVAL_NS
         self.node.tick(now_ns)
-        self._save_memory(now_ns)
-        self.standing.look(now_ns)
+        self._save_runs(now_ns)
+        self.health.poll(now_ns)
         # A leader could apply commits and respond only once its disk works again, so transfer leadership.
-        if self.node.log.is_full or self.standing.disk.silent_ns(now_ns):
+        if self.node.log.is_full or self.health.disk.unresponsive_ns(now_ns):
             for member in self.node.members.values():
-                self._give_away(member)
+                self._transfer_leadership(member)
 
-    def hear(self, sender: NodeId, condition: Condition) -> None:
+    def receive_condition(self, sender: NodeId, condition: Condition) -> None:
         """Handle a member's condition report, and stop if it confirms that this member was removed."""
-        if self._is_open and self.standing.hear(sender, condition, self._clock.monotonic_ns()):
-            self._fail(Removed(f"member {self.node.node} was removed from the cluster"))
+        if self._is_open and self.health.on_report(sender, condition, self._clock.monotonic_ns()):
+            self._fail(MemberRemovedError(f"member {self.node.node} was removed from the cluster"))
 
     # Other members
 
@@ -329,23 +334,23 @@ class ClusterMember:
             member.strategy.unreachable(node)
         self.wake()
 
-    def _answered(self) -> None:
+    def _on_handshake(self) -> None:
         """Re-evaluate whether this member participates, after another one has accepted or rejected it."""
-        rejections = self.peers.refusals()
-        self.admission.notice(rejections)
+        rejections = self.peers.rejections()
+        self.admission.update_rejections(rejections)
         self._exclusion.update(rejections, self._voters())
         self.memory.is_provisional = not self._is_open or bool(self.failure or self._exclusion.reason)
-        self.standing.announce()
-        self._look_ns = 0
+        self.health.announce()
+        self._next_poll_ns = 0
         self.wake()
 
-    async def set_places(self, addresses: Mapping[NodeId, MemberAddress]) -> None:
+    async def set_addresses(self, addresses: Mapping[NodeId, MemberAddress]) -> None:
         """Apply the member addresses of a new configuration."""
-        for node in [node for node, address in self._places.items() if addresses.get(node) != address]:
+        for node in [node for node, address in self._addresses.items() if addresses.get(node) != address]:
             self.incoming.known.discard(node)
             if self._is_connected:
                 await self._supervisor.stop(self.peers.disconnect(node))
-        self._places = dict(addresses)
+        self._addresses = dict(addresses)
         if self._is_connected:
             for node, address in addresses.items():
                 self._connect(node, address)
@@ -365,14 +370,14 @@ class ClusterMember:
             self._is_pumping = True
             now_ns = self._clock.monotonic_ns()
             try:
-                if now_ns >= self._look_ns:
-                    self._look(now_ns)
+                if now_ns >= self._next_poll_ns:
+                    self._poll(now_ns)
                 self.node.pump(now_ns)
                 self.memory.records = self.node.log.writer.committed[1]
                 self.peers.flush()
-                self._tell_watchers(now_ns)
+                self._notify_watchers(now_ns)
                 dues = [self.node.deadline_ns(), self.watchers.deadline_ns()]
-                self._alarm.set(min((due for due in dues if due is not None), default=None))
+                self._timer.set(min((due for due in dues if due is not None), default=None))
                 self.node.log.flush()  # last, because the writer thread immediately competes for the GIL
             except Exception as error:  # noqa: BLE001 - as in `run`
                 self._fail(error)
@@ -380,19 +385,19 @@ class ClusterMember:
                 self._is_pumping = False
         self.incoming.flush()
 
-    def _tell_watchers(self, now_ns: int) -> None:
+    def _notify_watchers(self, now_ns: int) -> None:
         member = self.node.members.get(CLIENTS_GROUP)
         if member is not None:
-            get_error = partial(deafness, member, is_full=self.node.log.is_full)
-            self.watchers.tell(member.store, now_ns, get_error)
+            get_error = partial(staleness_reason, member, is_full=self.node.log.is_full)
+            self.watchers.notify(member.store, now_ns, get_error)
 
-    def _on_alarm(self, now_ns: int) -> None:
+    def _on_timer(self, now_ns: int) -> None:
         self._guard(partial(self.node.tick, now_ns))
         self._pump()
 
     def _notify(self, work: Callable[[], None]) -> None:
         """Run a callback on the event loop. Any thread may call this."""
-        self._loop.call_soon_threadsafe(self._now, work)
+        self._loop.call_soon_threadsafe(self._run_and_pump, work)
 
     def _guard(self, work: Callable[[], None]) -> None:
         try:
@@ -400,7 +405,7 @@ class ClusterMember:
         except Exception as error:  # noqa: BLE001 - as in `run`
             self._fail(error)
 
-    def _now(self, work: Callable[[], None]) -> None:
+    def _run_and_pump(self, work: Callable[[], None]) -> None:
         """Run `work` and pump immediately instead of in the next iteration, because other members are
         waiting.
         """
@@ -424,7 +429,7 @@ class ClusterMember:
             if member is None:
                 continue  # this member is not in that group
             try:
-                if data[:1] == _OURS:
+                if data[:1] == _MEMBER_MESSAGE:
                     message = _DECODER.decode(data[1:])
                 else:
                     message = self._groups[group].algorithm.decode(data[1:])
@@ -439,7 +444,7 @@ class ClusterMember:
             for member, message in decoded:
                 member.receive(sender, message, now_ns)
 
-        self._now(deliver)
+        self._run_and_pump(deliver)
 
     def receive_snapshot(self, received: SnapshotReceived, on_stored: Callable[[], None]) -> None:
         """Pass a received snapshot to its group's member, which calls `on_stored` once it is durable."""
@@ -448,7 +453,7 @@ class ClusterMember:
             now_ns = self._clock.monotonic_ns()
             member.receive_snapshot(received.sender, received.term, received.data, now_ns, on_stored)
 
-    def receive_asks(self, requests: tuple[Ask, ...], reply: Callable[[Reply], None]) -> None:
+    def receive_requests(self, requests: tuple[ClientRequest, ...], reply: Callable[[Reply], None]) -> None:
         """Execute client requests, and call `reply` once for each."""
         try:
             member = self.member(CLIENTS_GROUP)
@@ -462,22 +467,22 @@ class ClusterMember:
         rules = self.write_rules()
         wall_ms = 0 if rules is None else self._clock.wall_ns() // 1_000_000
         for request in requests:
-            if isinstance(request.what, FileAsk):
-                if self._is_doubting:
+            if isinstance(request.what, FileRequest):
+                if self._is_byzantine:
                     reply(Reply(request.id, None, "files are not supported with pbft"))
                 else:
-                    self.files.answer(request.id, request.what, reply)
+                    self.files.handle_request(request.id, request.what, reply)
                 continue
             execute(member, self.watchers, request, reply, now_ns, keys=keys, rules=rules, wall_ms=wall_ms)
         self.wake()
 
-    def reminded(self, by: NodeId, reason: str) -> None:
+    def report_lost_state(self, by: NodeId, reason: str) -> None:
         """Pass another member's report of lost state to the admission check."""
-        self._guard(partial(self.admission.reminded, by, reason))
+        self._guard(partial(self.admission.report_lost_state, by, reason))
 
-    def forgot(self, sender: NodeId) -> None:
+    def on_peer_lost_state(self, sender: NodeId) -> None:
         """Reconnect to a member that has lost its state, so that the handshake notifies it."""
-        self.peers.greet_again(sender)
+        self.peers.reconnect(sender)
 
     def leader(self) -> NodeId:
         """Return the current leader, or `NOBODY`."""
@@ -488,8 +493,8 @@ class ClusterMember:
 
     def post(self, to: NodeId, group: GroupId, message: Any) -> None:
         """Encode a message and queue it for another member."""
-        if isinstance(message, OurMessage):
-            data = _OURS + _ENCODER.encode(message)
+        if isinstance(message, MemberMessage):
+            data = _MEMBER_MESSAGE + _ENCODER.encode(message)
         else:
             data = _ALGORITHM + self._groups[group].algorithm.encode(message)
         self.peers.post(to, group, data)
@@ -509,21 +514,21 @@ class ClusterMember:
 
     def read_snapshot(self, group: GroupId, done: Callable[[bytes | None], None]) -> None:
         """Read the newest snapshot on the disk thread."""
-        self._aside(partial(self.node.snapshots.newest, group), done)
+        self._run_on_disk_thread(partial(self.node.snapshots.newest, group), done)
 
     def save_snapshot(
         self, group: GroupId, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
     ) -> None:
         """Build and save a snapshot on the disk thread."""
-        self._aside(lambda: self.node.snapshots.save(group, make()), lambda _: saved())
+        self._run_on_disk_thread(lambda: self.node.snapshots.save(group, make()), lambda _: saved())
 
     def read_log(
         self, group: GroupId, first: int, upto: int, bytes_max: int, done: Callable[[list[Record]], None]
     ) -> None:
         """Read log entries on the disk thread."""
-        self._aside(partial(self.node.log.read, group, first, upto, bytes_max), done)
+        self._run_on_disk_thread(partial(self.node.log.read, group, first, upto, bytes_max), done)
 
-    def _aside(self, work: Callable[[], Any], done: Callable[[Any], None]) -> None:
+    def _run_on_disk_thread(self, work: Callable[[], Any], done: Callable[[Any], None]) -> None:
         def on_done(result: Any) -> None:
             self._guard(partial(done, result))
 
@@ -542,5 +547,5 @@ class ClusterMember:
         )
 
 
-def _ignore(_: Answer) -> None:
+def _ignore(_: RequestResult) -> None:
     """Ignore the result of a transfer, because the next leader event shows it."""

@@ -35,7 +35,7 @@ class NewSnapshot(msgspec.Struct, frozen=True):
     header: Snapshot
     state: Iterable[bytes]
 
-    def pieces(self) -> Iterator[bytes]:
+    def chunks(self) -> Iterator[bytes]:
         """Yield the content of the file. This consumes `state`."""
         header = msgspec.msgpack.encode(self.header)
         digest = hashlib.sha256()
@@ -47,7 +47,7 @@ class NewSnapshot(msgspec.Struct, frozen=True):
 
 def encode_snapshot(snapshot: Snapshot, state: bytes) -> bytes:
     """Encode a snapshot. Files and transfers use the same format."""
-    return b"".join(NewSnapshot(snapshot, (state,)).pieces())
+    return b"".join(NewSnapshot(snapshot, (state,)).chunks())
 
 
 def decode_snapshot(data: bytes) -> tuple[Snapshot, bytes]:
@@ -56,7 +56,7 @@ def decode_snapshot(data: bytes) -> tuple[Snapshot, bytes]:
     return header, data[start:-_HASH_BYTES]
 
 
-def state_of(data: bytes) -> memoryview:
+def decode_verified_state(data: bytes) -> memoryview:
     """Return the state of an already verified snapshot, skipping the slow checksum."""
     return memoryview(data)[read_header(data)[1] : -_HASH_BYTES]
 
@@ -106,7 +106,7 @@ class Snapshots:
         Raises `RemoteProtocolError` if the data is corrupted.
         """
         if isinstance(data, NewSnapshot):
-            snapshot, chunks = data.header, data.pieces()
+            snapshot, chunks = data.header, data.chunks()
         else:
             snapshot, chunks = check_snapshot(data)[0], iter((data,))
         path = self._directory / f"{group}-{snapshot.index:020d}-{snapshot.term}.snapshot"

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import GUARDS, GUARDS_END, Guards, refusal
+from gateway.cluster.guards import GUARDS, GUARDS_END, Guards, locked_message
 from gateway.cluster.item_map import InsertionOrderItems, ItemMap
 from gateway.cluster.wire.changes import Change, Item
 from gateway.cluster.wire.commands import (
@@ -40,7 +40,7 @@ from gateway.cluster.wire.item_maps import read_items
 # Limit (Cluster): Client sessions.
 # Beyond: The session that has been idle longest ends, and its retries are rejected.
 SESSIONS_MAX: Final = 10_000  # beyond this, the session idle longest is evicted and its retries are rejected
-ANSWERS_MAX: Final = 1024  # cached results per session that the client has not acknowledged
+CACHED_RESULTS_MAX: Final = 1024  # cached results per session that the client has not acknowledged
 # Limit (Cluster): Changes that are kept for watches from a past revision.
 # Beyond: A watch from an older revision is rejected.
 CHANGES_MAX: Final = 10_000  # changes retained for watches from a past revision
@@ -104,7 +104,7 @@ class Store:
                 self._files[key] = file
 
     @property
-    def applied(self) -> int:
+    def applied_index(self) -> int:
         """The index of the last applied entry."""
         return self._state.applied
 
@@ -114,7 +114,7 @@ class Store:
         return self._state.revision
 
     @property
-    def changed(self) -> int:
+    def last_change_revision(self) -> int:
         """The newest revision at which a key changed.
 
         It can be below `revision`, which also counts leases and sessions.
@@ -159,12 +159,12 @@ class Store:
         """Return all leases by ID. The leader monitors their expiry."""
         return self._state.leases
 
-    def revoke_refusal(self, lease: int) -> str:
+    def revoke_error(self, lease: int) -> str:
         """Return the error with which a guard would reject revoking a lease, or an empty string."""
         keys = self._state.leases[lease].keys if self._guards else ()
-        violation = self._guards.refused_by([Delete(key) for key in sorted(keys)], ())
+        violation = self._guards.first_violation([Delete(key) for key in sorted(keys)], ())
         guard = None if violation is None else self._items.get(violation[1])
-        return "" if violation is None or guard is None else refusal(violation[0], guard.value)
+        return "" if violation is None or guard is None else locked_message(violation[0], guard.value)
 
     # Changing
 
@@ -182,7 +182,7 @@ class Store:
         if session is None:
             return Outcome(state.revision, is_done=False, error="the session is not known: open a new one")
         session.heard = index
-        self._settle(session, request.settled)
+        self._discard_acknowledged(session, request.settled)
         cached = session.answers.get(request.serial)
         if cached is not None:
             return cached
@@ -192,17 +192,17 @@ class Store:
                 is_done=False,
                 error="duplicate request: its response was already acknowledged",
             )
-        if len(session.answers) >= ANSWERS_MAX:
+        if len(session.answers) >= CACHED_RESULTS_MAX:
             return Outcome(
                 state.revision,
                 is_done=False,
-                error=f"too many unacknowledged responses in this session: the limit is {ANSWERS_MAX}",
+                error=f"too many unacknowledged responses in this session: the limit is {CACHED_RESULTS_MAX}",
             )
         outcome = self._execute(request.operation)
         session.answers[request.serial] = outcome
         return outcome
 
-    def _settle(self, session: Session, upto: int) -> None:
+    def _discard_acknowledged(self, session: Session, upto: int) -> None:
         if upto > session.settled:
             session.settled = upto
             for serial in [serial for serial in session.answers if serial <= upto]:
@@ -262,10 +262,10 @@ class Store:
         """Apply all operations atomically at one revision. `checks` are the checks that passed."""
         state = self._state
         operations = tuple(operations)
-        if self._guards and (violation := self._guards.refused_by(operations, checks)):
+        if self._guards and (violation := self._guards.first_violation(operations, checks)):
             guard = self._items.get(violation[1])
             assert guard is not None
-            error = refusal(violation[0], guard.value)
+            error = locked_message(violation[0], guard.value)
             return Outcome(state.revision, is_done=False, error=error)
         for operation in operations:
             if isinstance(operation, Put) and operation.lease and operation.lease not in state.leases:
@@ -301,7 +301,7 @@ class Store:
         self.size_bytes += len(key) + len(value)
         item = Item(value, revision if before is None else before.created, revision, put.lease)
         self._items.put(key, item)
-        self._remember(Change(revision, key, item))
+        self._record_change(Change(revision, key, item))
 
     def _remove(self, key: bytes, revision: int) -> bool:
         item = self._items.remove(key)
@@ -310,7 +310,7 @@ class Store:
         if key.startswith(GUARDS):
             self._guards.remove(key)
         self._release(key, item)
-        self._remember(Change(revision, key, None))
+        self._record_change(Change(revision, key, None))
         return True
 
     def _release(self, key: bytes, item: Item) -> None:
@@ -320,7 +320,7 @@ class Store:
         if item.lease:
             self._state.leases[item.lease].keys.pop(key, None)
 
-    def _remember(self, change: Change) -> None:
+    def _record_change(self, change: Change) -> None:
         changes = self._changes
         changes.append(change)
         self._changes_bytes += _size_of(change)
@@ -335,9 +335,9 @@ class Store:
 
     def encode(self) -> bytes:
         """Encode the whole store. Members that applied the same entries produce the same bytes."""
-        return b"".join(self.encode_pieces())
+        return b"".join(self.encode_chunks())
 
-    def encode_pieces(self) -> Iterator[bytes]:
+    def encode_chunks(self) -> Iterator[bytes]:
         """Return `encode()` in chunks, without copying the keys. Another thread may consume them later."""
         state = self._state
         head = _STATE_HEADER + _ENCODER.encode(state.applied) + _ENCODER.encode(state.revision)

@@ -13,7 +13,7 @@ from gateway.cluster.wire.frames import Reply, Vouch
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
-def vouched(request: Vouch, reply: Reply, keys: Keys) -> Reply:
+def authenticate_reply(request: Vouch, reply: Reply, keys: Keys) -> Reply:
     """Return the reply with this member's authentication code, or a rejection if the client's
     key is unknown.
     """
@@ -24,7 +24,7 @@ def vouched(request: Vouch, reply: Reply, keys: Keys) -> Reply:
     return msgspec.structs.replace(reply, signed=code)
 
 
-def is_vouched(request: Vouch, reply: Reply, member: NodeId, keys: Keys) -> bool:
+def is_authentic_reply(request: Vouch, reply: Reply, member: NodeId, keys: Keys) -> bool:
     """Return whether `member` sent this reply to this request."""
     return keys.is_code(member, _body(request, reply), reply.signed)
 

@@ -11,19 +11,22 @@ from typing import Final
 
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.link import Link, NoAnswer
-from gateway.cluster.wire.frames import Ask
-from gateway.cluster.wire.watch import Compacted, Course, Update
+from gateway.cluster.wire.frames import ClientRequest
+from gateway.cluster.wire.watch import Compacted, Update, WatchCursor
 from gateway.core.errors import RemoteProtocolError
 
-SILENCE_S: Final = 5.0  # response timeout; a live member responds within 2 s
-_PAUSE_S: Final = 0.05  # delay before trying the next member
+WATCH_TIMEOUT_S: Final = 5.0  # response timeout; a live member responds within 2 s
+_RETRY_DELAY_S: Final = 0.05  # delay before trying the next member
 
 
 class Watch:
-    """A watch that fails over between members. Call `hear` repeatedly, then `close`."""
+    """A watch that fails over between members. Call `next_updates` repeatedly, then `close`."""
 
     def __init__(
-        self, course: Course, members: Iterable[NodeId], connect: Callable[[NodeId], Awaitable[Link | str]]
+        self,
+        course: WatchCursor,
+        members: Iterable[NodeId],
+        connect: Callable[[NodeId], Awaitable[Link | str]],
     ) -> None:
         """`connect` returns a connection to a member or an error message."""
         self._course: Final = course
@@ -31,7 +34,7 @@ class Watch:
         self._connect: Final = connect
         self._link: Link | None = None
 
-    async def hear(self, timeout_s: float) -> list[Update]:
+    async def next_updates(self, timeout_s: float) -> list[Update]:
         """Return the next updates, from the first member that provides them.
 
         Raises `Compacted` if no reachable member still has the next revision, and `NoAnswer` if all members
@@ -44,7 +47,7 @@ class Watch:
             node = self._order[0]
             tried.add(node)
             try:
-                result = await self._ask(node)
+                result = await self._poll(node)
             except Compacted as error:  # another member may retain more changes
                 compacted[node] = error
                 result = str(error)
@@ -59,9 +62,9 @@ class Watch:
             if now >= until:
                 message = f"no response within {timeout_s:g} s after revision {self._course.after}"
                 raise NoAnswer(f"{message}: member {node}: {result}")
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(_RETRY_DELAY_S)
 
-    async def _ask(self, node: NodeId) -> list[Update] | str:
+    async def _poll(self, node: NodeId) -> list[Update] | str:
         """Poll a member once. Return its updates or an error message."""
         if self._link is None:
             link = await self._connect(node)
@@ -69,14 +72,14 @@ class Watch:
                 return link
             self._link = link
         try:
-            async with asyncio.timeout(SILENCE_S):
-                reply = await self._link.ask(lambda id_: Ask(id_, self._course.question()))
+            async with asyncio.timeout(WATCH_TIMEOUT_S):
+                reply = await self._link.ask(lambda id_: ClientRequest(id_, self._course.next_request()))
         except TimeoutError:
-            return f"no response for {SILENCE_S:g} s"
+            return f"no response for {WATCH_TIMEOUT_S:g} s"
         if reply.outcome is None:
             return reply.reason
         try:
-            return self._course.take(reply)
+            return self._course.advance(reply)
         except RemoteProtocolError as error:
             return str(error)
 

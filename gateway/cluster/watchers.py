@@ -12,14 +12,14 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.queries import look_back
+from gateway.cluster.queries import read_changes
 from gateway.cluster.store import Store
 from gateway.cluster.wire.changes import Follow
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.frames import Reply
 from gateway.core.bounded import Bound, Level
 
-WORD_NS: Final = 2_000_000_000  # longest time without a response while the member is running
+IDLE_TIMEOUT_NS: Final = 2_000_000_000  # longest time without a response while the member is running
 # Limit (Cluster): Waiting watches at a member.
 # Beyond: The watch is rejected.
 WATCHERS_MAX: Final = 1024
@@ -33,7 +33,7 @@ WATCHERS: Final = Bound(
 )
 
 
-class _Waiting(msgspec.Struct, frozen=True):
+class _PendingWatch(msgspec.Struct, frozen=True):
     id: int  # the client's request ID
     follow: Follow
     reply: Callable[[Reply], None]
@@ -44,33 +44,33 @@ class Watchers:
     """The pending watch requests on one store."""
 
     def __init__(self) -> None:
-        self._waiting: dict[int, _Waiting] = {}  # oldest first
+        self._waiting: dict[int, _PendingWatch] = {}  # oldest first
         self._next = 0
-        self._refused = 0
+        self._rejected = 0
         self._revision = 0  # all watches have been notified up to this revision
 
     def add(
         self, id_: int, follow: Follow, reply: Callable[[Reply], None], store: Store, now_ns: int
     ) -> None:
         """Register a watch, or respond at once if there are changes. `reply` is called exactly once."""
-        watch = _Waiting(id_, follow, reply, now_ns + WORD_NS)
-        if _tell(watch, store):
+        watch = _PendingWatch(id_, follow, reply, now_ns + IDLE_TIMEOUT_NS)
+        if _respond_if_changed(watch, store):
             return
         if len(self._waiting) >= WATCHERS_MAX:
-            self._refused += 1
+            self._rejected += 1
             reply(Reply(id_, None, f"too many watches: the limit is {WATCHERS_MAX}"))
             return
         self._next += 1
         self._waiting[self._next] = watch
 
-    def tell(self, store: Store, now_ns: int, trouble: Callable[[], str]) -> None:
+    def notify(self, store: Store, now_ns: int, trouble: Callable[[], str]) -> None:
         """Respond to the watches affected by new changes, and to those whose idle timeout has expired.
 
         `trouble` returns why this member may be missing changes, or an empty string.
         """
         revision = store.revision
         if self._waiting and revision != self._revision:
-            self._tell_changes(store)
+            self._notify_changes(store)
         self._revision = revision
         while self._waiting:
             number, watch = next(iter(self._waiting.items()))
@@ -82,14 +82,14 @@ class Watchers:
             else:
                 watch.reply(Reply(watch.id, Outcome(store.revision)))
 
-    def _tell_changes(self, store: Store) -> None:
+    def _notify_changes(self, store: Store) -> None:
         changes = store.changes_after(self._revision)
         keys = None if changes is None else sorted({change.key for change in changes})
         for number, watch in list(self._waiting.items()):
-            if (keys is None or _is_concerned(watch.follow, keys)) and _tell(watch, store):
+            if (keys is None or _covers_any(watch.follow, keys)) and _respond_if_changed(watch, store):
                 del self._waiting[number]
 
-    def give_up(self, reason: str) -> None:
+    def fail_all(self, reason: str) -> None:
         """Fail all pending watch requests with `reason`."""
         waiting, self._waiting = self._waiting, {}
         for watch in waiting.values():
@@ -101,18 +101,18 @@ class Watchers:
 
     def level(self) -> Level:
         """Return the number of pending watches as a queue depth."""
-        return WATCHERS.at(len(self._waiting), WATCHERS_MAX, self._refused)
+        return WATCHERS.at(len(self._waiting), WATCHERS_MAX, self._rejected)
 
 
-def _is_concerned(follow: Follow, keys: list[bytes]) -> bool:
+def _covers_any(follow: Follow, keys: list[bytes]) -> bool:
     """Return whether a watch covers any of the sorted `keys`."""
     at = bisect_left(keys, follow.first)
     return at < len(keys) and follow.concerns(keys[at])
 
 
-def _tell(waiting: _Waiting, store: Store) -> bool:
+def _respond_if_changed(waiting: _PendingWatch, store: Store) -> bool:
     """Respond to a watch if there are changes or an error, and return whether it did."""
-    outcome, changes = look_back(store, waiting.follow)
+    outcome, changes = read_changes(store, waiting.follow)
     if not changes and not outcome.error:
         return False
     waiting.reply(Reply(waiting.id, outcome, changes=changes))

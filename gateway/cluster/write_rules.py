@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.guards import guard_of
-from gateway.cluster.refusals import KEPT, NOT_HERE, WriteDenied
+from gateway.cluster.guards import guard_key
+from gateway.cluster.rejections import KEPT, NOT_HERE, WriteDeniedError
 from gateway.cluster.replication.rules import RuleFinder
-from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction, problem_of
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction, operation_error
 
 if TYPE_CHECKING:
     from gateway.cluster.storage.sites.config import SiteRule
@@ -43,7 +43,7 @@ class Admitted(msgspec.Struct, frozen=True):
 def keep_lock(key: bytes, match: str, *, until_s: float) -> Put:
     """Return the guard that protects a key under the rule `match`. `until_s` counts from 1970."""
     until = datetime.fromtimestamp(until_s, UTC).isoformat(" ", "minutes")
-    return Put(guard_of(key), KEPT + f"{until} by the rule {match}".encode())
+    return Put(guard_key(key), KEPT + f"{until} by the rule {match}".encode())
 
 
 class WriteRules:
@@ -51,7 +51,7 @@ class WriteRules:
 
     def __init__(self, rules: Sequence[SiteRule], local_site: str) -> None:
         self._rules: Final = tuple(rules)
-        self._own: Final = local_site
+        self._local_site: Final = local_site
         self._finder: Final = RuleFinder([rule.match for rule in rules])
         self._is_needed: Final = any(rule.keep_ns or local_site not in rule.at for rule in rules)
 
@@ -59,7 +59,7 @@ class WriteRules:
         return self._is_needed
 
     def admit(self, operation: Operation, now_ms: int) -> Admitted:
-        """Check a program's write and add its locks. Raises `WriteDenied`.
+        """Check a program's write and add its locks. Raises `WriteDeniedError`.
 
         The agent's own transactions pass unchanged: it adds their locks itself.
         """
@@ -80,14 +80,14 @@ class WriteRules:
             self.with_locks(transaction.otherwise, now_ms),
         )
         locked = msgspec.structs.replace(transaction, then=then_changes, otherwise=otherwise)
-        if (problem := problem_of(locked)) and not problem_of(transaction):
-            raise WriteDenied(f"nothing was written: with the locks that `keep` needs, {problem}")
+        if (problem := operation_error(locked)) and not operation_error(transaction):
+            raise WriteDeniedError(f"nothing was written: with the locks that `keep` needs, {problem}")
         return Admitted(
             locked, len(then_changes) - len(transaction.then), len(otherwise) - len(transaction.otherwise)
         )
 
     def check_site(self, key: bytes) -> None:
-        """Raise `WriteDenied` if the key may not be stored at this site."""
+        """Raise `WriteDeniedError` if the key may not be stored at this site."""
         if (rule := self._rule_of(key)) is not None:
             self._check_site(key, rule)
 
@@ -103,18 +103,18 @@ class WriteRules:
         locks: dict[bytes, Put] = {}
         for key, change in last.items():
             rule = self._rule_of(key) if isinstance(change, Put) else None
-            if rule is None or not rule.keep_ns or isinstance(last.get(guard_of(key)), Put):
+            if rule is None or not rule.keep_ns or isinstance(last.get(guard_key(key)), Put):
                 continue
             until_ms = (now_ms if written_ms is None else written_ms(key)) + rule.keep_ns / 1e6
             if until_ms > now_ms:
-                locks[guard_of(key)] = keep_lock(key, rule.match, until_s=until_ms / 1000)
+                locks[guard_key(key)] = keep_lock(key, rule.match, until_s=until_ms / 1000)
         if not locks:
             return changes
         writes = [
             msgspec.structs.replace(change, lease=0)
             if isinstance(change, Put)
             and change.lease
-            and guard_of(change.key.removeprefix(_DETAILS)) in locks
+            and guard_key(change.key.removeprefix(_DETAILS)) in locks
             else change
             for change in changes
             if change.key not in locks
@@ -126,8 +126,9 @@ class WriteRules:
         return None if at is None else self._rules[at]
 
     def _check_site(self, key: bytes, rule: SiteRule) -> None:
-        if self._own not in rule.at:
-            raise WriteDenied(
-                f"{key.decode(errors='backslashreplace')}{NOT_HERE}{self._own}: the rule {rule.match} "
-                f"allows it only at {' and '.join(rule.at)}. Write it there, or add {self._own} to `at`"
+        if self._local_site not in rule.at:
+            raise WriteDeniedError(
+                f"{key.decode(errors='backslashreplace')}{NOT_HERE}{self._local_site}: the rule {rule.match} "
+                f"allows it only at {' and '.join(rule.at)}. Write it there, or "
+                f"add {self._local_site} to `at`"
             )

@@ -11,7 +11,7 @@ from pydantic import BeforeValidator, Field, GetCoreSchemaHandler, GetJsonSchema
 from pydantic_core import CoreSchema, core_schema
 
 from gateway.config.model import Model, Name
-from gateway.config.scalars import choice, one_of, shown
+from gateway.config.scalars import choice, format_choices, format_value
 from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.alarms import SILENT
 from gateway.core.errors import Problem
@@ -34,7 +34,7 @@ class _OrNumber(msgspec.Struct, frozen=True):
                 return {"limit": value}
             if isinstance(value, dict | AlarmLimit):
                 return value
-            raise fault(shown(value), "a number, or {limit: NUMBER, priority: high}")
+            raise fault(format_value(value), "a number, or {limit: NUMBER, priority: high}")
 
         return core_schema.no_info_before_validator_function(parse, handler(source))
 
@@ -76,7 +76,7 @@ class AlarmRate(AlarmCondition):
 def _rate(value: object) -> object:
     if isinstance(value, dict | AlarmRate):
         return value
-    raise fault(shown(value), "{limit: NUMBER, over: 1m}: the largest change and its period")
+    raise fault(format_value(value), "{limit: NUMBER, over: 1m}: the largest change and its period")
 
 
 def _states(value: object) -> object:
@@ -84,7 +84,7 @@ def _states(value: object) -> object:
         return tuple(value)
     if isinstance(value, bool | int | str):
         return (value,)
-    raise fault(shown(value), "a value, such as true or tripped, or a list of values")
+    raise fault(format_value(value), "a value, such as true or tripped, or a list of values")
 
 
 _STATE: Final = {"type": ["boolean", "integer", "string"]}
@@ -193,7 +193,7 @@ class TagAlarm(_Alarm):
         if self.silent_ns is not None:
             yield SILENT, self.priority
 
-    def problems_with(
+    def validate_for_type(
         self,
         value_type: ValueType,
         *,
@@ -229,7 +229,7 @@ class TagAlarm(_Alarm):
             problem = "a percentage deadband without range"
             yield Problem(("deadband",), problem, "range: [low, high] on the tag")
             return
-        size = deadband_of(self.deadband, value_range)
+        size = absolute_deadband(self.deadband, value_range)
         low, high = value_range or (-float("inf"), float("inf"))
         for name, limit in limits:
             is_above = name in _ABOVE
@@ -260,15 +260,17 @@ class TagAlarm(_Alarm):
                 names = [*labels, *flags]
                 if state not in names:
                     yield Problem(
-                        path, shown(state), choice(state, names) if names else one_of(_plain(value_type))
+                        path,
+                        format_value(state),
+                        choice(state, names) if names else format_choices(_example_values(value_type)),
                     )
             elif isinstance(state, bool) is not (value_type is ValueType.BOOL) or (
                 value_type is ValueType.STRING and not isinstance(state, str)
             ):
-                yield Problem(path, shown(state), one_of(_plain(value_type)))
+                yield Problem(path, format_value(state), format_choices(_example_values(value_type)))
 
 
-def _plain(value_type: ValueType) -> list[str]:
+def _example_values(value_type: ValueType) -> list[str]:
     """Return examples of valid values of a type, for error messages."""
     return {
         ValueType.BOOL: ["true", "false"],
@@ -277,7 +279,7 @@ def _plain(value_type: ValueType) -> list[str]:
     }[value_type]
 
 
-def deadband_of(deadband: Deadband, value_range: tuple[float, float] | None) -> float:
+def absolute_deadband(deadband: Deadband, value_range: tuple[float, float] | None) -> float:
     """Return the deadband as an absolute value in the tag's unit."""
     if deadband.percent and value_range is not None:
         return (value_range[1] - value_range[0]) * deadband.percent / 100

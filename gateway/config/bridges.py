@@ -16,9 +16,9 @@ from gateway.config.faults import Collector, locate, validate
 from gateway.config.links import Links
 from gateway.config.model import Model, defaults
 from gateway.config.publish import Report
-from gateway.config.scalars import choice, did_you_mean, shown
+from gateway.config.scalars import choice, did_you_mean, format_value
 from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposeRule
-from gateway.config.tree import Mapping, Node, Scalar, Sequence, is_null, plain
+from gateway.config.tree import Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Point, Value, ValueType
@@ -31,7 +31,7 @@ _CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BYTES: (),
     ValueType.STRUCTURE: (),
 }
-_WORDS: Final = {
+_TYPE_DESCRIPTIONS: Final = {
     ValueType.BOOL: "true or false",
     ValueType.INT: "an integer",
     ValueType.FLOAT: "a number",
@@ -39,7 +39,7 @@ _WORDS: Final = {
     ValueType.BYTES: "bytes",
     ValueType.STRUCTURE: "an array or a structure",
 }
-_REMEDIES: Final = {  # (source type, target type) → suggested conversion expression
+_CONVERSION_HINTS: Final = {  # (source type, target type) → suggested conversion expression
     (ValueType.FLOAT, ValueType.INT): "expr: round(value)",
     (ValueType.BOOL, ValueType.INT): "expr: int(value)",
     (ValueType.BOOL, ValueType.FLOAT): "expr: float(value)",
@@ -48,19 +48,21 @@ _REMEDIES: Final = {  # (source type, target type) → suggested conversion expr
 }
 
 
-def _bad(value: object) -> object:
-    if value == "hold" or (isinstance(value, dict) and set(value) == {"value"} and _is_atom(value["value"])):
+def _validate_bad(value: object) -> object:
+    if value == "hold" or (
+        isinstance(value, dict) and set(value) == {"value"} and _is_scalar(value["value"])
+    ):
         return value
-    raise fault(shown(value), "hold, or {value: substitute value}")
+    raise fault(format_value(value), "hold, or {value: substitute value}")
 
 
-def _is_atom(value: object) -> bool:
+def _is_scalar(value: object) -> bool:
     return isinstance(value, bool | int | float | str)
 
 
 Bad = Annotated[
     Any,
-    BeforeValidator(_bad),
+    BeforeValidator(_validate_bad),
     WithJsonSchema(
         {
             "anyOf": [
@@ -176,9 +178,9 @@ class Bridges:
         self._links = links
         self._exposures = exposures
         self._calculated = calculated
-        self._is_written = is_written
-        self._faults = faults
-        self._written: dict[str, str] = {}  # target point name → source point name
+        self._is_declared = is_written
+        self._errors = faults
+        self._source_by_target: dict[str, str] = {}  # target point name → source point name
 
     def build(self, section: Node | None) -> tuple[tuple[BridgeRule, ...], tuple[ExposeRule, ...]]:
         """Return the rules for the valid entries, as (bridges to devices, bridges to servers)."""
@@ -187,11 +189,13 @@ class Bridges:
         if section is None or is_null(section):
             return (), ()
         if not isinstance(section, Sequence):
-            self._faults.add((section.place, shown(plain(section)), "a list of {from: device/tag, to: …}"))
+            self._errors.add(
+                (section.place, format_value(to_python(section)), "a list of {from: device/tag, to: …}")
+            )
             return (), ()
         for index, node in enumerate(section.items):
             if not isinstance(node, Mapping):
-                self._faults.add((node.place, shown(plain(node)), "a mapping: from, to …"))
+                self._errors.add((node.place, format_value(to_python(node)), "a mapping: from, to …"))
             elif isinstance(node.items.get("to"), Mapping):
                 to_servers.extend(self._to_server(index, node))
             else:
@@ -206,27 +210,27 @@ class Bridges:
         for key, child in node.items.items():
             if key != "to":
                 source_settings.put(key, node.places[key], child)
-        model, errors = validate(ServerBridge, source_settings, plain(source_settings), node.place)
+        model, errors = validate(ServerBridge, source_settings, to_python(source_settings), node.place)
         for error in errors:
-            self._faults.add(error)
+            self._errors.add(error)
         to = node.items["to"]
         assert isinstance(to, Mapping)
         point = to.items.get("point")
-        link, slash, address = str(plain(point)).partition("/") if point is not None else ("", "", "")
+        link, slash, address = str(to_python(point)).partition("/") if point is not None else ("", "", "")
         if point is None or not slash or not address:
             position = node.places["to"] if point is None else point.place
-            problem = "no 'point'" if point is None else shown(plain(point))
-            self._faults.add((position, problem, "point: LINK/ADDRESS, such as 'hmi/hr:10'"))
+            problem = "no 'point'" if point is None else format_value(to_python(point))
+            self._errors.add((position, problem, "point: LINK/ADDRESS, such as 'hmi/hr:10'"))
             return
         if model is None or errors:
             return
         server = self._links.specs.get(link)
-        if self._links.has_faults(link):
+        if self._links.is_invalid(link):
             return
         if server is None or not server.is_server:
             servers = [name for name, spec in self._links.specs.items() if spec.is_server]
             expected = choice(link, servers) if servers else "a link with role: server"
-            self._faults.add((point.place, f"no server link {shown(link)}", expected))
+            self._errors.add((point.place, f"no server link {format_value(link)}", expected))
             return
         entry = Mapping(node.places["to"])
         entry.put("link", point.place, Scalar(link, point.place))
@@ -253,9 +257,9 @@ class Bridges:
     # Bridges to devices
 
     def _to_device(self, index: int, node: Mapping) -> Iterator[BridgeRule]:
-        model, errors = validate(DeviceBridge, node, plain(node), node.place)
+        model, errors = validate(DeviceBridge, node, to_python(node), node.place)
         for error in errors:
-            self._faults.add(error)
+            self._errors.add(error)
         if model is None or errors:
             return
         position = locate(node, ("from",), node.place)
@@ -263,35 +267,37 @@ class Bridges:
         device, slash, tag = model.source.partition("/")
         if not slash or not tag or "/" in tag:
             expected = "device/tag, or a pattern such as 'pump-*/speed'"
-            self._faults.add((position, shown(model.source), expected))
+            self._errors.add((position, format_value(model.source), expected))
             return
         wildcard_count = model.source.count("*")
         for key, text in (("to", model.to), ("quality", model.quality or "")):
             if text.count("*") > wildcard_count:
-                found_text = f"{shown(text)} with more * than {shown(model.source)}"
-                self._faults.add((locate(node, (key,), position), found_text, "at most as many * as in from"))
+                found_text = f"{format_value(text)} with more * than {format_value(model.source)}"
+                self._errors.add((locate(node, (key,), position), found_text, "at most as many * as in from"))
                 return
         matched = list(self._matching(model.source))
-        if not matched and not self._is_written(model.source):
+        if not matched and not self._is_declared(model.source):
             candidates = [
                 tag_spec.point.name for spec in self._devices.values() for tag_spec in spec.tags.values()
             ]
             hint = did_you_mean(model.source, candidates)
-            found_text = f"{shown(model.source)}, which no tag matches"
-            self._faults.unmatched((position, found_text, f"an existing device/tag{hint}"), device=device)
+            found_text = f"{format_value(model.source)}, which no tag matches"
+            self._errors.report_unmatched(
+                (position, found_text, f"an existing device/tag{hint}"), device=device
+            )
         points: list[BridgedPoint] = []
         for source, texts in matched:
-            target = self._target(node, "to", _filled(model.to, texts), source)
+            target = self._target(node, "to", _fill_wildcards(model.to, texts), source)
             quality = None
             if model.quality is not None:
-                quality = self._target(node, "quality", _filled(model.quality, texts), source)
+                quality = self._target(node, "quality", _fill_wildcards(model.quality, texts), source)
             if target is None or (quality is None and model.quality is not None):
                 continue
-            mismatch = _misfit(model, source, target, quality)
+            mismatch = _type_mismatch(model, source, target, quality)
             if mismatch is not None:
-                self._faults.add((locate(node, mismatch.path, position), mismatch.found, mismatch.expected))
+                self._errors.add((locate(node, mismatch.path, position), mismatch.found, mismatch.expected))
                 continue
-            source_point = self._shown(source, model, target, path)
+            source_point = self._source_point(source, model, target, path)
             points.append(BridgedPoint(source=source_point, target=target, quality=quality))
         yield BridgeRule(index=index, model=model, points=tuple(points), path=path)
 
@@ -303,7 +309,9 @@ class Bridges:
                 if (match := regex.fullmatch(tag.point.name)) is not None:
                     yield tag.point, match.groups()
 
-    def _shown(self, source: Point, model: DeviceBridge, target: Point, path: tuple[PathPart, ...]) -> Point:
+    def _source_point(
+        self, source: Point, model: DeviceBridge, target: Point, path: tuple[PathPart, ...]
+    ) -> Point:
         """Return the source point, or a point calculated from it if the bridge has an
         `expr` or a deadband.
         """
@@ -322,17 +330,17 @@ class Bridges:
         if spec is not None and tag in spec.tags:
             point = spec.tags[tag].point
             if not point.writable:
-                self._faults.add((position, f"{name}, which is read-only", "a tag with write:"))
-            elif name in self._written:
-                problem = f"{name}, which is already the target of {self._written[name]}"
-                self._faults.add((position, problem, "one bridge for each target"))
+                self._errors.add((position, f"{name}, which is read-only", "a tag with write:"))
+            elif name in self._source_by_target:
+                problem = f"{name}, which is already the target of {self._source_by_target[name]}"
+                self._errors.add((position, problem, "one bridge for each target"))
             else:
-                self._written[name] = source.name
+                self._source_by_target[name] = source.name
                 return point
         elif device in self._links.specs and self._links.specs[device].is_server:
-            problem = f"{shown(name)}, which is on a server"
-            self._faults.add((position, problem, f"to: {{point: {name!r}, …}}"))
-        elif not self._is_written(name):
+            problem = f"{format_value(name)}, which is on a server"
+            self._errors.add((position, problem, f"to: {{point: {name!r}, …}}"))
+        elif not self._is_declared(name):
             near = (
                 [(device, candidate) for candidate in spec.tags]
                 if spec
@@ -340,11 +348,13 @@ class Bridges:
             )
             candidates = ["/".join(names) for names in near]
             expected = f"an existing tag{did_you_mean(name, candidates)}"
-            self._faults.unmatched((position, f"no tag {shown(name)}", expected), device=device)
+            self._errors.report_unmatched((position, f"no tag {format_value(name)}", expected), device=device)
         return None
 
 
-def _misfit(model: DeviceBridge, source: Point, target: Point, quality: Point | None) -> Problem | None:
+def _type_mismatch(
+    model: DeviceBridge, source: Point, target: Point, quality: Point | None
+) -> Problem | None:
     """Return the first type mismatch between the source, the target and the bridge settings, or None."""
     source_type, target_type = source.type, target.type
     if (
@@ -352,21 +362,28 @@ def _misfit(model: DeviceBridge, source: Point, target: Point, quality: Point | 
         and source_type is not target_type
         and (source_type, target_type) != (ValueType.INT, ValueType.FLOAT)
     ):
-        remedy = _REMEDIES.get((source_type, target_type), f"a point that is {_WORDS[target_type]}")
+        remedy = _CONVERSION_HINTS.get(
+            (source_type, target_type), f"a point that is {_TYPE_DESCRIPTIONS[target_type]}"
+        )
         problem = (
-            f"source {source.name} ({_WORDS[source_type]}) for target {target.name} ({_WORDS[target_type]})"
+            f"source {source.name} ({_TYPE_DESCRIPTIONS[source_type]}) for target {target.name} "
+            f"({_TYPE_DESCRIPTIONS[target_type]})"
         )
         return Problem(("to",), problem, remedy)
     if model.deadband and target_type not in NUMBER_TYPES:
         return Problem(
             ("deadband",),
-            f"deadband for {_WORDS[target_type]}",
+            f"deadband for {_TYPE_DESCRIPTIONS[target_type]}",
             "no deadband, because it only applies to numbers",
         )
     if not _is_value(model.substitute, target_type):
-        return Problem(("bad", "value"), f"{shown(model.substitute)} for {target.name}", _WORDS[target_type])
+        return Problem(
+            ("bad", "value"),
+            f"{format_value(model.substitute)} for {target.name}",
+            _TYPE_DESCRIPTIONS[target_type],
+        )
     if quality is not None and quality.type not in {ValueType.BOOL, *NUMBER_TYPES}:
-        problem = f"{quality.name} ({_WORDS[quality.type]}) as the quality tag"
+        problem = f"{quality.name} ({_TYPE_DESCRIPTIONS[quality.type]}) as the quality tag"
         return Problem(("quality",), problem, "a numeric or bool tag")
     return None
 
@@ -377,7 +394,7 @@ def _is_value(value: Value, kind: ValueType) -> bool:
     return isinstance(value, _CLASSES[kind]) and (kind is ValueType.BOOL or not isinstance(value, bool))
 
 
-def _filled(text: str, texts: tuple[str, ...]) -> str:
+def _fill_wildcards(text: str, texts: tuple[str, ...]) -> str:
     """Replace the `*` wildcards in a pattern with `texts`, in order."""
     parts = text.split("*")
     return "".join(

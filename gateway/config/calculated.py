@@ -12,7 +12,7 @@ from gateway.config.tag import Tag
 from gateway.config.values import Text
 from gateway.config.virtual import VirtualDevice, VirtualTag
 from gateway.core.errors import PathPart
-from gateway.core.point import INNER, Point, ValueType
+from gateway.core.point import INTERNAL_PREFIX, Point, ValueType
 
 
 class CalculatedTag(VirtualTag):
@@ -21,14 +21,14 @@ class CalculatedTag(VirtualTag):
     source: Text = Field(description="The tag, as device/tag, that `value` refers to.")
 
 
-class MomentTag(CalculatedTag):
+class InstantaneousTag(CalculatedTag):
     """Internal tag for the instantaneous value of the argument of a time-based function.
 
     `source` is the tag that uses the function.
     """
 
 
-class TallyTag(Tag):
+class ResettableCounterTag(Tag):
     """Internal tag for a counter's increase since a server's clients last reset it."""
 
     source: Text = Field(description="The counter, as device/tag.")
@@ -56,7 +56,7 @@ class Calculated:
         The point's name is derived from its definition, so that data queued for a server's clients keeps its
         meaning after a reload.
         """
-        device, tags = self._device(f"{INNER}{source.device}", path)
+        device, tags = self._device(f"{INTERNAL_PREFIX}{source.device}", path)
         tag = f"{source.tag} = {expr}" + (f" as {result}" if result not in {None, "float"} else "")
         tag += f" (by {deadband:g})" if deadband else ""
         if tag not in tags:
@@ -74,7 +74,7 @@ class Calculated:
             tags[tag] = TagSpec(name=tag, model=model, point=point, written=path)
         return tags[tag].point
 
-    def moment(
+    def add_instantaneous(
         self, of: Point, expr: str, *, result: str | None, path: tuple[PathPart, ...], name: str = ""
     ) -> None:
         """Add the point for the argument of a time-based function in the tag `of`.
@@ -82,18 +82,18 @@ class Calculated:
         `name` defaults to that tag's name.
         """
         name = name or of.tag
-        device, tags = self._device(f"{INNER}{of.device}", path)
-        model = MomentTag.model_validate({"expr": expr, "result": result, "source": of.name})
+        device, tags = self._device(f"{INTERNAL_PREFIX}{of.device}", path)
+        model = InstantaneousTag.model_validate({"expr": expr, "result": result, "source": of.name})
         point = Point(device=device, tag=name, type=model.point_type())
         tags[name] = TagSpec(name=name, model=model, point=point, written=path)
 
-    def tally(self, source: Point, server: str, path: tuple[PathPart, ...]) -> Point:
+    def resettable_counter(self, source: Point, server: str, path: tuple[PathPart, ...]) -> Point:
         """Return the point for a counter's increase since the server's clients last reset it."""
-        device, tags = self._device(f"{INNER}{source.device.removeprefix(INNER)}", path)
+        device, tags = self._device(f"{INTERNAL_PREFIX}{source.device.removeprefix(INTERNAL_PREFIX)}", path)
         tag = f"{source.tag} since {server} cleared it"
         if tag not in tags:
             point = Point(device=device, tag=tag, type=ValueType.INT, priority=source.priority)
-            model = TallyTag.model_validate({"source": source.name})
+            model = ResettableCounterTag.model_validate({"source": source.name})
             tags[tag] = TagSpec(name=tag, model=model, point=point, written=path)
         return tags[tag].point
 

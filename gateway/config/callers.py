@@ -8,17 +8,17 @@ from collections.abc import Mapping as Named
 from pathlib import Path
 from typing import Final
 
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.faults import Collector, locate
-from gateway.config.links import with_files
+from gateway.config.links import resolve_file_paths
 from gateway.config.models import HttpCaller
 from gateway.config.selection import Selection
 from gateway.config.site import CallerSpec
 from gateway.config.tree import FilePosition, Mapping, Node
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 
 TOKEN_CHARACTERS_MIN: Final = 20
 _TOKEN: Final = re.compile(rb"[A-Za-z0-9._~+/=-]+")  # RFC 6750 §2.1
-_MARK: Final = b"\xef\xbb\xbf"  # UTF-8 byte order mark, which some editors add
+_BOM: Final = b"\xef\xbb\xbf"  # UTF-8 byte order mark, which some editors add
 _EXPECTED: Final = (
     f"at least {TOKEN_CHARACTERS_MIN} letters, digits or ._~+/=- on one line, such as the output of `openssl "
     "rand -hex 32`"
@@ -36,7 +36,7 @@ def callers(
         return specs
     for name, declared in models.items():
         node, position = section.items[name], section.places[name]
-        model = with_files(declared, node, position, errors)
+        model = resolve_file_paths(declared, node, position, errors)
         if selection.check(node, model.match) and selection.check_where(node, model.match, model.where):
             selection.check_writable(node, model.match, model.where)
         token_position = locate(node, ("token_file",), position)
@@ -60,8 +60,8 @@ def _digest(path: Path, position: FilePosition, errors: Collector) -> bytes | No
     Errors never include the token.
     """
     try:
-        token = read_whole(path, SECRET_BYTES_MAX).removeprefix(_MARK).strip()
-    except OSError:  # already reported by `with_files`
+        token = read_bounded(path, SECRET_BYTES_MAX).removeprefix(_BOM).strip()
+    except OSError:  # already reported by `resolve_file_paths`
         return None
     if _TOKEN.fullmatch(token) and len(token) >= TOKEN_CHARACTERS_MIN:
         return token_digest(token)

@@ -14,10 +14,10 @@ import msgspec
 from pydantic import Field, PlainValidator
 
 from gateway.config.faults import Collector, validate
-from gateway.config.maps import Expected, Frame, Given, expected_value, given_data, read_sections
+from gateway.config.maps import Expected, Frame, RawData, expected_value, parse_raw_data, read_sections
 from gateway.config.model import Model, Name
-from gateway.config.scalars import shown
-from gateway.config.tree import FilePosition, is_null, plain
+from gateway.config.scalars import format_value
+from gateway.config.tree import FilePosition, is_null, to_python
 from gateway.config.tree import Sequence as List
 from gateway.config.values import fault
 from gateway.core.errors import ConfigError, Problem
@@ -25,11 +25,11 @@ from gateway.core.errors import ConfigError, Problem
 DIRECTORY: Final = "cases"
 """Directory of a site's test cases, next to its gateway.yaml."""
 
-Scan = dict[str, Expected | dict[str | int, Given]]
+Scan = dict[str, Expected | dict[str | int, RawData]]
 """Input of one scan: `device/tag` → value from the driver, or device → address → raw data."""
 
 
-class MessageOf(Model):
+class CaseMessage(Model):
     """A message with a topic and a payload."""
 
     topic: str = Field(min_length=1, description="The message's topic.")
@@ -40,17 +40,17 @@ class MessageOf(Model):
 
 def _scan(value: object) -> Scan:
     if not isinstance(value, dict) or not value:
-        raise fault(shown(value), "device/tag: VALUE, or a device with its raw data: {address: bytes}")
+        raise fault(format_value(value), "device/tag: VALUE, or a device with its raw data: {address: bytes}")
     scan: Scan = {}
     for key, entry in value.items():
         if not isinstance(key, str):
-            raise fault(shown(key), "a device, or device/tag")
+            raise fault(format_value(key), "a device, or device/tag")
         if "/" in key:
             scan[key] = expected_value(entry)
         elif isinstance(entry, dict) and entry:
-            scan[key] = {address: given_data(data) for address, data in entry.items()}
+            scan[key] = {address: parse_raw_data(data) for address, data in entry.items()}
         else:
-            raise fault(f"{key}: {shown(entry)}", f"{key}: {{address: bytes}}, or {key}/TAG: VALUE")
+            raise fault(f"{key}: {format_value(entry)}", f"{key}: {{address: bytes}}, or {key}/TAG: VALUE")
     return scan
 
 
@@ -58,13 +58,13 @@ def _scans(value: object) -> list[Scan]:
     return [_scan(item) for item in value] if isinstance(value, list) else [_scan(value)]
 
 
-def messages_of(value: object) -> list[MessageOf]:
+def parse_messages(value: object) -> list[CaseMessage]:
     """Parse messages from a mapping of topic → payload, or from a list."""
     if isinstance(value, dict):
-        return [MessageOf(topic=str(topic), payload=payload) for topic, payload in value.items()]
+        return [CaseMessage(topic=str(topic), payload=payload) for topic, payload in value.items()]
     if isinstance(value, list):
-        return [MessageOf.model_validate(item) for item in value]
-    raise fault(shown(value), "topic: PAYLOAD, or a list of {topic, payload}")
+        return [CaseMessage.model_validate(item) for item in value]
+    raise fault(format_value(value), "topic: PAYLOAD, or a list of {topic, payload}")
 
 
 class SiteCase(Model):
@@ -77,10 +77,10 @@ class SiteCase(Model):
     given: Annotated[Any, PlainValidator(_scans)] = Field(
         default_factory=list, description="The data read in one scan, or a list of scans, one per second."
     )
-    expect: Annotated[Any, PlainValidator(messages_of)] = Field(
+    expect: Annotated[Any, PlainValidator(parse_messages)] = Field(
         None, description="All messages that the last scan must produce: topic → payload."
     )
-    message: MessageOf | None = Field(None, description="An incoming message, instead of `given`.")
+    message: CaseMessage | None = Field(None, description="An incoming message, instead of `given`.")
     written: dict[str, int | float | str | bool] = Field(
         default_factory=dict,
         description="`device/tag` → the value that its driver must be asked to write, by the message or by "
@@ -146,7 +146,7 @@ def _read(path: Path, errors: Collector) -> Iterable[tuple[SiteCase, FilePositio
         if is_null(item):
             errors.add((item.place, "nothing", "a case (- name: …)"))
             continue
-        case, case_errors = validate(SiteCase, item, plain(item), item.place)
+        case, case_errors = validate(SiteCase, item, to_python(item), item.place)
         for error in case_errors:
             errors.add(error)
         if case is not None and not case_errors:

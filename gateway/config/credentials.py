@@ -50,7 +50,11 @@ def credential_path(
         if credentials_dir
         else [directory / FOLDER / name]
     )
-    if not credentials_dir and os.access(SERVICE_CREDENTIALS / name, os.F_OK) and _is_of_service(directory):
+    if (
+        not credentials_dir
+        and os.access(SERVICE_CREDENTIALS / name, os.F_OK)
+        and _is_service_directory(directory)
+    ):
         return SERVICE_CREDENTIALS / name
     existing = next((candidate for candidate in candidates if os.access(candidate, os.F_OK)), None)
     if existing is None and own is not None and os.access(own / name, os.F_OK):
@@ -58,7 +62,7 @@ def credential_path(
     return existing or candidates[-1]
 
 
-def _is_of_service(directory: Path) -> bool:
+def _is_service_directory(directory: Path) -> bool:
     """Return whether the installed service runs the configuration in this directory."""
     for unit in SERVICE_UNITS:
         try:
@@ -74,7 +78,7 @@ def is_credential_name(name: str) -> bool:
     return _NAME.fullmatch(name) is not None
 
 
-def where_it_comes_from(name: str, directory: Path, environ: Mapping[str, str] = os.environ) -> str:
+def missing_credential_hint(name: str, directory: Path, environ: Mapping[str, str] = os.environ) -> str:
     """Return a hint on how to provide a missing credential."""
     file = directory / FOLDER / name
     if environ.get("CREDENTIALS_DIRECTORY"):

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.core.point import Point, of_device
+from gateway.core.point import Point, with_device
 
 if TYPE_CHECKING:
     from gateway.config.tag import Tag
@@ -17,71 +17,71 @@ if TYPE_CHECKING:
 class TemplateTags:
     """The tags of a template, by name. Their points are not yet bound to a device."""
 
-    __slots__ = ("_parts", "specs")
+    __slots__ = ("_subsets", "specs")
 
     def __init__(self, specs: dict[str, TagSpec]) -> None:
         """`specs` may include device-specific tags, whose points already name the device."""
         self.specs: Final = specs
-        self._parts: Final[dict[Callable[[Tag], bool], TemplateTags]] = {}
+        self._subsets: Final[dict[Callable[[Tag], bool], TemplateTags]] = {}
 
-    def part(self, predicate: Callable[[Tag], bool]) -> TemplateTags:
+    def subset(self, predicate: Callable[[Tag], bool]) -> TemplateTags:
         """Return the tags whose model satisfies the predicate. The result is cached for all devices."""
-        subset = self._parts.get(predicate)
+        subset = self._subsets.get(predicate)
         if subset is None:
             specs = {name: spec for name, spec in self.specs.items() if predicate(spec.model)}
             subset = self if len(specs) == len(self.specs) else TemplateTags(specs)
-            self._parts[predicate] = subset
+            self._subsets[predicate] = subset
         return subset
 
 
 class DeviceTags(Mapping[str, "TagSpec"]):
     """Immutable mapping of the tags of a device that uses a template. Each spec is created on access."""
 
-    __slots__ = ("device", "of_template")
+    __slots__ = ("device", "template_tags")
 
     def __init__(self, device: str, of_template: TemplateTags) -> None:
         self.device: Final = device
-        self.of_template: Final = of_template
+        self.template_tags: Final = of_template
 
     def __getitem__(self, name: str) -> TagSpec:
-        return self._own(self.of_template.specs[name])
+        return self._bind_to_device(self.template_tags.specs[name])
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self.of_template.specs)
+        return iter(self.template_tags.specs)
 
     def __len__(self) -> int:
-        return len(self.of_template.specs)
+        return len(self.template_tags.specs)
 
     def __contains__(self, name: object) -> bool:
-        return name in self.of_template.specs
+        return name in self.template_tags.specs
 
     def __eq__(self, other: object) -> bool:
         if isinstance(other, DeviceTags) and other.device == self.device:
-            return self.of_template.specs == other.of_template.specs or dict(self) == dict(other)
+            return self.template_tags.specs == other.template_tags.specs or dict(self) == dict(other)
         return isinstance(other, Mapping) and dict(self) == dict(other)
 
     def __hash__(self) -> int:
         return hash((self.device, *self))
 
-    def _own(self, spec: TagSpec) -> TagSpec:
+    def _bind_to_device(self, spec: TagSpec) -> TagSpec:
         if spec.point.device:
             return spec
-        return msgspec.structs.replace(spec, point=of_device(spec.point, self.device))
+        return msgspec.structs.replace(spec, point=with_device(spec.point, self.device))
 
 
 def declared_points(tags: Mapping[str, TagSpec]) -> Iterator[Point]:
     """Return the points of a device. Points that come from a template have no device name."""
-    specs = tags.of_template.specs if isinstance(tags, DeviceTags) else tags
+    specs = tags.template_tags.specs if isinstance(tags, DeviceTags) else tags
     return (spec.point for spec in specs.values())
 
 
-def tags_with(tags: Mapping[str, TagSpec], predicate: Callable[[Tag], bool]) -> Mapping[str, TagSpec]:
+def filter_tags(tags: Mapping[str, TagSpec], predicate: Callable[[Tag], bool]) -> Mapping[str, TagSpec]:
     """Return the tags whose model satisfies the predicate, or `tags` itself if all do.
 
     Pass the same function object each time, because results are cached per template and function.
     """
     if isinstance(tags, DeviceTags):
-        part = tags.of_template.part(predicate)
-        return tags if part is tags.of_template else DeviceTags(tags.device, part)
+        part = tags.template_tags.subset(predicate)
+        return tags if part is tags.template_tags else DeviceTags(tags.device, part)
     subset = {name: spec for name, spec in tags.items() if predicate(spec.model)}
     return tags if len(subset) == len(tags) else subset

@@ -45,7 +45,7 @@ class DeviceTexts(msgspec.Struct, frozen=True, kw_only=True):
     scans: frozenset[str] = frozenset()  # names of the defined scan classes
 
 
-class UnreadMapping(Mapping):
+class LazyMapping(Mapping):
     """A mapping that is parsed on first access."""
 
     __slots__ = ("_read",)
@@ -80,7 +80,7 @@ def device_file(root: Mapping, digest: bytes) -> DeviceFile | None:
     return DeviceFile(digest, outline, tuple(tags))
 
 
-def unparsed(file: DeviceFile, path: Path, data: bytes) -> Mapping:
+def lazy_tree(file: DeviceFile, path: Path, data: bytes) -> Mapping:
     """Rebuild a file's tree from its outline, with tags that are parsed on first access.
 
     `data` is the file's content.
@@ -108,7 +108,7 @@ def unparsed(file: DeviceFile, path: Path, data: bytes) -> Mapping:
         device_outline = devices.items[name]
         assert isinstance(device_outline, Mapping)
         device = devices.items[name] = without(device_outline)
-        device.put(TAGS, key_place, UnreadMapping(position, partial(tags_of, name)))
+        device.put(TAGS, key_place, LazyMapping(position, partial(tags_of, name)))
     root = Mapping(file.root.place)
     root.put(SECTION, file.root.places[SECTION], devices)
     return root

@@ -13,20 +13,20 @@ from collections.abc import Mapping as MappingOf
 from functools import partial
 from typing import Any, Final
 
+from gateway.config.device_cache import DeviceCache
 from gateway.config.device_tags import DeviceTags, TemplateTags
-from gateway.config.device_texts import UnreadMapping
-from gateway.config.faults import Collector, Found, locate, validate
-from gateway.config.found_tags import FoundTags
+from gateway.config.device_texts import LazyMapping
+from gateway.config.discovered_tags import DiscoveredTags
+from gateway.config.faults import Collector, ErrorEntry, locate, validate
 from gateway.config.kinds import Kinds
-from gateway.config.known_devices import KnownDevices
-from gateway.config.links import LinkOfDevice, Links, names_files, with_files
+from gateway.config.links import DeviceLink, Links, has_file_fields, resolve_file_paths
 from gateway.config.maps import Maps, unknown_template
 from gateway.config.models import Device
 from gateway.config.repeat import array_fault, expand_tags
-from gateway.config.scalars import choice, did_you_mean, shown
+from gateway.config.scalars import choice, did_you_mean, format_value
 from gateway.config.site import DeviceSpec, ScanClass, TagSpec
 from gateway.config.tag import Tag
-from gateway.config.tree import FilePosition, Key, Mapping, Node, is_null, merged, plain, without
+from gateway.config.tree import FilePosition, Key, Mapping, Node, is_null, merge_nodes, to_python, without
 from gateway.config.values import NAME_EXPECTED, is_name
 from gateway.config.virtual import VirtualDevice, VirtualTag, as_virtual, keys_of
 from gateway.core.point import DESCRIPTION, Point
@@ -35,7 +35,7 @@ MERGED_KEYS: Final = ("use", "defaults", "tags")
 WITHOUT_LINK: Final = ""
 """Driver name for devices that have no link because all their tags are calculated."""
 # holds a reference to the node, because its id is the cache key
-_Checked = tuple[Tag | None, list[Found], Node]
+_Checked = tuple[Tag | None, list[ErrorEntry], Node]
 
 
 class Devices:
@@ -54,21 +54,23 @@ class Devices:
         maps: Maps,
         attributes: MappingOf[str, str],
         faults: Collector,
-        known: KnownDevices,
-        found: FoundTags,
+        known: DeviceCache,
+        found: DiscoveredTags,
     ) -> None:
         """`attributes` are the site-wide attributes."""
         self._site_attributes = attributes
         self._known = known
-        self._found = found
+        self._discovered = found
         self._kinds = kinds
         self._links = links
         self._scans = scans
         self._maps = maps
-        self._faults = faults
+        self._errors = faults
         self._section = _mapping(root.items.get("devices"))
         self._used: set[str] = set()
-        self._as_before: set[Key] = set()  # devices whose tags were reused from the previous configuration
+        self._reused_devices: set[Key] = (
+            set()
+        )  # devices whose tags were reused from the previous configuration
         self._has_all_tags = True
         self._template_tags: dict[str, dict[Key, tuple[FilePosition, Node]]] = {}
         # template name → tags shared by devices that override none of them
@@ -77,15 +79,17 @@ class Devices:
         self._shared: dict[tuple[str, int], TemplateTags] = {}
         self._specs_of_templates: dict[tuple[str, str, int], TagSpec] = {}
         self._checked: dict[tuple[str, int], _Checked] = {}
-        self._of_defaults: set[int] = set()  # ids of nodes under `defaults`; the tree keeps the nodes alive
+        self._default_node_ids: set[int] = (
+            set()
+        )  # ids of nodes under `defaults`; the tree keeps the nodes alive
         self._driver_keys: dict[str, frozenset[str]] = {}
-        self._keys_said: dict[frozenset[str], set[str]] = {}
+        self._shared_key_sets: dict[frozenset[str], set[str]] = {}
         self.specs: dict[str, DeviceSpec] = {}
         self.effective = Mapping(self._section.place)
         templates = _mapping(root.items.get("templates"))
         for name, node in templates.items.items():
             if isinstance(node, Mapping):
-                known.note_template(str(name), node)
+                known.record_template(str(name), node)
                 self._expand(node)
                 self._template(str(name), templates.places[name], node)
             else:
@@ -98,15 +102,15 @@ class Devices:
         for name, node in self._section.items.items():
             position = self._section.places[name]
             if not is_name(name):
-                self._faults.add((position, f"{shown(name)} as the name of a device", NAME_EXPECTED))
+                self._errors.add((position, f"{format_value(name)} as the name of a device", NAME_EXPECTED))
             elif not isinstance(node, Mapping):
-                self._faults.add((node.place, shown(plain(node)), "a mapping: link, unit, tags …"))
+                self._errors.add((node.place, format_value(to_python(node)), "a mapping: link, unit, tags …"))
             else:
                 self._device(str(name), position, node)
-        self._warn_of_twins()
-        for template, node in self._faults.templates.items():
+        self._warn_duplicate_units()
+        for template, node in self._errors.templates.items():
             if template not in self._used:
-                self._faults.warn(
+                self._errors.warn(
                     (
                         node.place,
                         f"template {template}, which no device uses",
@@ -116,19 +120,19 @@ class Devices:
         return self.specs
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether every declared device and tag was built, in which case a pattern that matches nothing is an
         error.
         """
         return self._has_all_tags and len(self.specs) == len(self._section.items)
 
-    def tags_written(self, names: Iterable[str]) -> Iterator[str]:
+    def declared_tags(self, names: Iterable[str]) -> Iterator[str]:
         """Yield `device/tag` for each tag that the files declare for the named devices."""
         for name in names:
             tags = _mapping(_mapping(self.effective.items[name]).items.get("tags"))
             yield from (f"{name}/{tag}" for tag in tags.items)
 
-    def is_written(self, pattern: str) -> bool:
+    def is_declared(self, pattern: str) -> bool:
         """Return whether the files declare a tag, valid or not, that matches a `device/tag` pattern with `*`
         wildcards.
         """
@@ -148,7 +152,7 @@ class Devices:
         names = set(self._site_attributes)
         seen = set[int]()  # ids of tag mappings already visited; devices can share those of a template
         for device, node in self.effective.items.items():
-            if device in self._as_before and (spec := self.specs.get(str(device))) is not None:
+            if device in self._reused_devices and (spec := self.specs.get(str(device))) is not None:
                 names.update(*(tag.model.attributes for tag in spec.tags.values() if tag.model.attributes))
                 continue
             tags = _mapping(_mapping(node).items.get("tags")).items
@@ -161,7 +165,7 @@ class Devices:
                 names.update(key for key in attributes if isinstance(key, str))
         return names
 
-    def _warn_of_twins(self) -> None:
+    def _warn_duplicate_units(self) -> None:
         """Warn about devices with the same unit number on the same link, which is allowed but probably a
         mistake.
         """
@@ -172,19 +176,19 @@ class Devices:
             if station and first != spec.name:
                 problem = f"duplicate unit {station} on link {spec.link} in device {spec.name}"
                 position = self._section.places[spec.name]
-                self._faults.warn((position, problem, f"one device per unit (first: device {first})"))
+                self._errors.warn((position, problem, f"one device per unit (first: device {first})"))
 
     def _template(self, name: str, position: FilePosition, node: Mapping) -> None:
-        self._faults.templates[name] = node
+        self._errors.templates[name] = node
         if "use" in node.items:
-            self._faults.add((node.places["use"], "use in a template", "no use: templates cannot be nested"))
+            self._errors.add((node.places["use"], "use in a template", "no use: templates cannot be nested"))
         defaults = self._part(node, "defaults")
         tags = self._part(node, "tags")
         self._template_tags[name] = {}
         if not tags.items and "tags" not in node.items:
-            self._faults.warn((position, f"template {name} without tags", "tags:"))
+            self._errors.warn((position, f"template {name} without tags", "tags:"))
         for tag, child in tags.items.items():
-            self._template_tags[name][tag] = tags.places[tag], _over(defaults, child)
+            self._template_tags[name][tag] = tags.places[tag], _apply_defaults(defaults, child)
 
     def _part(self, node: Mapping, key: str) -> Mapping:
         """Return the node's `defaults` or `tags` mapping, or an empty mapping if it is missing or is not a
@@ -194,27 +198,27 @@ class Devices:
         if child is None or is_null(child):
             return Mapping(node.place)
         if not isinstance(child, Mapping):
-            self._faults.add((child.place, shown(plain(child)), f"a mapping of {key}"))
+            self._errors.add((child.place, format_value(to_python(child)), f"a mapping of {key}"))
         if key == "defaults":
-            self._of_defaults.update(map(id, _mapping(child).items.values()))
+            self._default_node_ids.update(map(id, _mapping(child).items.values()))
         return _mapping(child)
 
     def _expand(self, node: Mapping) -> None:
         errors = expand_tags(node)
         for error in errors:
-            self._faults.add(error)
+            self._errors.add(error)
         self._has_all_tags &= not errors
 
     def _device(self, name: str, position: FilePosition, node: Mapping) -> None:
         template = self._template_of(node)
         settings = without(node, *MERGED_KEYS)
         if template is not None:
-            settings = merged(without(self._faults.templates[template], *MERGED_KEYS), settings)
+            settings = merge_nodes(without(self._errors.templates[template], *MERGED_KEYS), settings)
         previous = self._known.find(name, node, template)
-        tags: Mapping = UnreadMapping(node.place, partial(self._tags, node, template))
+        tags: Mapping = LazyMapping(node.place, partial(self._tags, node, template))
         if previous is None:
             tags = self._tags(node, template)
-            self._known.note(name, node)
+            self._known.record(name, node)
         effective = without(settings)
         effective.put("tags", node.places.get("tags", position), tags)
         self.effective.put(name, position, effective)
@@ -224,31 +228,31 @@ class Devices:
             return
         if (
             template is not None
-            and (mismatch := self._maps.fault_of_driver(template, link.driver)) is not None
+            and (mismatch := self._maps.driver_mismatch(template, link.driver)) is not None
         ):
-            self._faults.add((node.items["use"].place, *mismatch), device=name)
+            self._errors.add((node.items["use"].place, *mismatch), device=name)
             return
         model_type = self._kinds.drivers[link.driver].device if link.driver else VirtualDevice
-        model, errors = validate(model_type, settings, plain(settings), position)
+        model, errors = validate(model_type, settings, to_python(settings), position)
         for error in errors:
-            self._faults.add(self._hinted(error, link.driver), device=name)
+            self._errors.add(self._add_link_key_hint(error, link.driver), device=name)
         if previous is not None and previous.driver == link.driver:
             specs = previous.tags
-            self._as_before.add(name)
+            self._reused_devices.add(name)
         else:
             specs = self._tag_specs(name, link.driver, tags, template)
             self._has_all_tags &= len(specs) == len(tags.items)
-            if name in self._found.awaited:
+            if name in self._discovered.awaited:
                 expected = "a running gateway: it discovers them when the device first responds"
-                self._faults.warn(
+                self._errors.warn(
                     (position, f"device {name}, whose tags have not been discovered yet", expected)
                 )
             elif not tags.items:
-                self._faults.warn((position, f"device {name} without tags", "tags:, or use: with a template"))
+                self._errors.warn((position, f"device {name} without tags", "tags:, or use: with a template"))
         if model is None or errors or not link.is_sound:
             return
-        if names_files(model_type):
-            model = with_files(model, settings, position, self._faults)
+        if has_file_fields(model_type):
+            model = resolve_file_paths(model, settings, position, self._errors)
         self.specs[name] = DeviceSpec(
             name=name,
             link=link.name,
@@ -258,24 +262,24 @@ class Devices:
             template=template,
             attributes=self._attributes_of(model, link.name, template),
             path=("devices", name),
-            found=self._found.names.get(name, frozenset()),
-            found_in=self._found.files.get(name, ""),
+            found=self._discovered.names.get(name, frozenset()),
+            found_in=self._discovered.files.get(name, ""),
         )
 
     def _link_of(
         self, name: str, position: FilePosition, settings: Mapping, tags: Mapping, before: DeviceSpec | None
-    ) -> LinkOfDevice | None:
+    ) -> DeviceLink | None:
         """Return the link of a device. A device whose tags are all calculated needs no link."""
         is_linked = "link" in settings.items or "host" in settings.items
         if not is_linked and before is not None and before.driver == WITHOUT_LINK:
-            return LinkOfDevice("", WITHOUT_LINK, is_sound=True)
+            return DeviceLink("", WITHOUT_LINK, is_sound=True)
         if not is_linked and tags.items:
-            keys = self._keys_of(WITHOUT_LINK)
-            if all(as_virtual(tag, self._of_defaults, driver_keys=keys) for tag in tags.items.values()):
-                return LinkOfDevice("", WITHOUT_LINK, is_sound=True)
+            keys = self._allowed_tag_keys(WITHOUT_LINK)
+            if all(as_virtual(tag, self._default_node_ids, driver_keys=keys) for tag in tags.items.values()):
+                return DeviceLink("", WITHOUT_LINK, is_sound=True)
         return self._links.of_device(name, position, settings)
 
-    def _keys_of(self, driver: str) -> frozenset[str]:
+    def _allowed_tag_keys(self, driver: str) -> frozenset[str]:
         """Return the keys allowed in the tags of a driver, or of any driver for a device without a link."""
         if driver not in self._driver_keys:
             drivers = self._kinds.drivers
@@ -293,11 +297,11 @@ class Devices:
         use = node.items.get("use")
         if use is None or is_null(use):
             return None
-        value = plain(use)
+        value = to_python(use)
         if isinstance(value, str) and value in self._template_tags:
             self._used.add(value)
             return value
-        self._faults.add((use.place, *unknown_template(value, self._template_tags, self._maps)))
+        self._errors.add((use.place, *unknown_template(value, self._template_tags, self._maps)))
         return None
 
     def _tags(self, node: Mapping, template: str | None) -> Mapping:
@@ -317,21 +321,21 @@ class Devices:
                 self._unchanged[template] = tags
             tags.items, tags.places = self._unchanged[template].items, self._unchanged[template].places
             return tags
-        raw = _mapping(_mapping(self._faults.templates.get(template or "")).items.get("tags"))
-        base_defaults = _mapping(_mapping(self._faults.templates.get(template or "")).items.get("defaults"))
-        all_defaults = merged(base_defaults, defaults)
+        raw = _mapping(_mapping(self._errors.templates.get(template or "")).items.get("tags"))
+        base_defaults = _mapping(_mapping(self._errors.templates.get(template or "")).items.get("defaults"))
+        all_defaults = merge_nodes(base_defaults, defaults)
         for tag, (position, child) in of_template.items():
             if defaults.items:
-                child = _over(all_defaults, raw.items[tag])
+                child = _apply_defaults(all_defaults, raw.items[tag])
             tags.put(tag, position, child)
         for key, child in device_tags.items.items():
             below = tags.items.get(key)
             if is_null(child) and below is not None:
                 del tags.items[key], tags.places[key]
             elif isinstance(below, Mapping) and isinstance(child, Mapping):
-                tags.items[key] = merged(below, child)
+                tags.items[key] = merge_nodes(below, child)
             else:
-                tags.put(key, device_tags.places[key], _over(all_defaults, child))
+                tags.put(key, device_tags.places[key], _apply_defaults(all_defaults, child))
         return tags
 
     def _tag_specs(
@@ -350,8 +354,8 @@ class Devices:
         for key, node in tags.items.items():
             position = tags.places[key]
             if not is_name(key):
-                self._faults.add(
-                    (position, f"{shown(key)} as the name of a tag", NAME_EXPECTED), device=device
+                self._errors.add(
+                    (position, f"{format_value(key)} as the name of a tag", NAME_EXPECTED), device=device
                 )
                 is_valid = False
                 continue
@@ -360,7 +364,7 @@ class Devices:
                 if template is not None and error[1].startswith("no '") and key not in of_template:
                     hint = did_you_mean(str(key), map(str, of_template))
                     error = (error[0], f"{error[1]} in tag '{key}'", f"{error[2]}{hint}")
-                self._faults.add(error, device=device)
+                self._errors.add(error, device=device)
             is_valid = is_valid and not errors
             if model is None:
                 continue
@@ -390,29 +394,29 @@ class Devices:
         """
         if (cached := self._checked.get((driver, id(node)))) is not None:
             return cached
-        virtual = as_virtual(node, self._of_defaults, driver_keys=self._keys_of(driver))
+        virtual = as_virtual(node, self._default_node_ids, driver_keys=self._allowed_tag_keys(driver))
         model: Tag | None
         if virtual is not None:
-            model, errors = validate(VirtualTag, virtual, plain(virtual), position)
+            model, errors = validate(VirtualTag, virtual, to_python(virtual), position)
         elif (error := array_fault(self._kinds.drivers[driver].tag, node)) is not None:
             model, errors = None, [error]
         else:
-            model, errors = validate(self._kinds.drivers[driver].tag, node, plain(node), position)
+            model, errors = validate(self._kinds.drivers[driver].tag, node, to_python(node), position)
         if model is not None and model.scan and model.scan not in self._scans:
             errors.append(self._no_scan_class(model.scan, locate(node, ("scan",), position)))
         # share identical key sets to save memory: even 100,000 tags have few distinct ones
         if model is not None:
             keys = frozenset(model.model_fields_set)
-            shared_keys = self._keys_said.setdefault(keys, model.model_fields_set)
+            shared_keys = self._shared_key_sets.setdefault(keys, model.model_fields_set)
             object.__setattr__(model, "__pydantic_fields_set__", shared_keys)
         checked = None if errors else model, errors, node
         self._checked[driver, id(node)] = checked
         return checked
 
-    def _no_scan_class(self, name: str, position: FilePosition) -> Found:
+    def _no_scan_class(self, name: str, position: FilePosition) -> ErrorEntry:
         return position, f"no scan class '{name}'", choice(name, self._scans)
 
-    def _hinted(self, error: Found, driver: str) -> Found:
+    def _add_link_key_hint(self, error: ErrorEntry, driver: str) -> ErrorEntry:
         """If the error is about a link key used in a device, add a hint on where the key belongs."""
         position, problem, _ = error
         if driver not in self._kinds.drivers:
@@ -436,8 +440,8 @@ def _mapping(node: Node | None) -> Mapping:
     )
 
 
-def _over(defaults: Mapping, tag: Node) -> Node:
-    return merged(defaults, tag) if isinstance(tag, Mapping) and defaults.items else tag
+def _apply_defaults(defaults: Mapping, tag: Node) -> Node:
+    return merge_nodes(defaults, tag) if isinstance(tag, Mapping) and defaults.items else tag
 
 
 def _attributes(model: Device, link: str, template: str | None) -> dict[str, str]:

@@ -12,7 +12,7 @@ from gateway.config.documents import DocumentMap
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
 from gateway.config.patients import PatientsSection
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Size, fault
 
 ANY_FILE: Final = "file"
@@ -28,7 +28,7 @@ def _texts(value: object) -> tuple[str, ...]:
         return (value,)
     if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return tuple(value)
-    raise fault(shown(value), "a string, or a list of strings (quote a number to make it a string)")
+    raise fault(format_value(value), "a string, or a list of strings (quote a number to make it a string)")
 
 
 Texts = Annotated[
@@ -50,7 +50,7 @@ class ProbeTarget(NamedTuple):
     folder: str = ""
 
 
-class EndOfRoutes(Model):
+class RouteEndpoint(Model):
     """Base class of document sources and destinations."""
 
     def files(self) -> tuple[str, ...]:
@@ -69,7 +69,7 @@ class EndOfRoutes(Model):
         return None
 
 
-class SourceModel(EndOfRoutes):
+class SourceModel(RouteEndpoint):
     """Settings common to the document sources of all drivers."""
 
     driver: str = Field(description="The driver of the source.")
@@ -86,7 +86,7 @@ class SourceModel(EndOfRoutes):
     )
 
 
-class DestinationModel(EndOfRoutes):
+class DestinationModel(RouteEndpoint):
     """Settings common to the document destinations of all drivers."""
 
     driver: str = Field(description="The driver of the destination.")
@@ -106,7 +106,7 @@ class DestinationModel(EndOfRoutes):
         "delivery continues) or hold (the queue is paused until an operator releases it).",
     )
 
-    def wanted(self) -> Mapping[str, tuple[str, ...]]:
+    def required_fields(self) -> Mapping[str, tuple[str, ...]]:
         """Return a filter of field path → patterns, like a route's `where`.
 
         The destination receives only matching documents, regardless of the routes.
@@ -123,7 +123,7 @@ class DestinationModel(EndOfRoutes):
         """Return the number of documents delivered concurrently. Above 1, they may arrive out of order."""
         return 1
 
-    def order_places(self) -> Iterable[tuple[tuple[str, ...], str]]:
+    def order_field_paths(self) -> Iterable[tuple[tuple[str, ...], str]]:
         """Return (configuration path, document field path) for each field that is looked up in orders."""
         return ()
 
@@ -150,15 +150,15 @@ class DocumentRoute(Model):
     )
 
 
-EndModel = TypeVar("EndModel", bound=EndOfRoutes)
+EndpointModel = TypeVar("EndpointModel", bound=RouteEndpoint)
 
 
-class EndSpec(msgspec.Struct, Generic[EndModel], frozen=True, kw_only=True):
+class EndpointSpec(msgspec.Struct, Generic[EndpointModel], frozen=True, kw_only=True):
     """One source or destination."""
 
     name: str
     driver: str
-    model: EndModel
+    model: EndpointModel
     files: tuple[str, ...] = ()  # digests of the content of the files that it uses
 
 
@@ -167,8 +167,8 @@ class DocumentsSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     keep_ns: int
     max_bytes: int
-    sources: dict[str, EndSpec[SourceModel]]
-    destinations: dict[str, EndSpec[DestinationModel]]
+    sources: dict[str, EndpointSpec[SourceModel]]
+    destinations: dict[str, EndpointSpec[DestinationModel]]
     routes: tuple[DocumentRoute, ...]
     maps: dict[str, DocumentMap] = {}  # the maps that routes refer to, by name
     gateway: str = ""  # gateway name, which maps can include in their output

@@ -11,33 +11,33 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from pydantic import Field, PlainValidator
 
-from gateway.config.cases import MessageOf, messages_of
+from gateway.config.bounded_read import read_bounded
+from gateway.config.cases import CaseMessage, parse_messages
 from gateway.config.faults import Collector, validate
 from gateway.config.maps import Source, read_sections
 from gateway.config.model import Model, Name
 from gateway.config.reader import read
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.shapes import Shared, SharedFiles
-from gateway.config.tree import FilePosition, Mapping, place_of, plain
+from gateway.config.tree import FilePosition, Mapping, position_of, to_python
 from gateway.config.tree import Sequence as List
 from gateway.config.values import fault
-from gateway.config.whole_file import read_whole
 from gateway.core.errors import ConfigError, PathPart, Problem
 
 SECTIONS: Final = ("map", "use", "tables", "shapes", "ignored", "read", "write", "cases")
 
-Wanted = tuple[str, ...]
+Patterns = tuple[str, ...]
 
 
-def _wanted(value: object) -> Wanted:
+def _parse_patterns(value: object) -> Patterns:
     if isinstance(value, str):
         return (value,)
     if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return tuple(value)
-    raise fault(shown(value), "a string, or a list of strings")
+    raise fault(format_value(value), "a string, or a list of strings")
 
 
-When = dict[str, Annotated[Any, PlainValidator(_wanted)]]
+When = dict[str, Annotated[Any, PlainValidator(_parse_patterns)]]
 
 
 class About(Model):
@@ -48,7 +48,7 @@ class About(Model):
     notes: list[str] = Field(default_factory=list, description="Notes for users of the map.")
 
 
-class FieldOf(Model):
+class InputField(Model):
     """A field to extract from a document. The short form is just its path."""
 
     at: str | None = Field(
@@ -59,7 +59,7 @@ class FieldOf(Model):
         description="Instead of `at`: a body that produces one value. It can use the fields defined "
         "above it.",
     )
-    unless: Annotated[Any, PlainValidator(_wanted)] = Field(
+    unless: Annotated[Any, PlainValidator(_parse_patterns)] = Field(
         (), description="Fields defined above this one. If any of them exists, this field is absent."
     )
     form: Literal["text", "number", "time"] = Field(
@@ -75,7 +75,7 @@ class FieldOf(Model):
     )
 
 
-class SetOf(Model):
+class OutputValue(Model):
     """The value to set at one path of the output. The short form is just its text."""
 
     text: str | int | bool = Field(description="A string with {fields}, or a literal value.")
@@ -84,16 +84,18 @@ class SetOf(Model):
     )
 
 
-def _field(value: object) -> FieldOf:
-    return FieldOf.model_validate(value if isinstance(value, dict) else {"at": value})
+def _field(value: object) -> InputField:
+    return InputField.model_validate(value if isinstance(value, dict) else {"at": value})
 
 
-def _sets(value: object) -> list[SetOf]:
+def _sets(value: object) -> list[OutputValue]:
     several = value if isinstance(value, list) else [value]
-    return [SetOf.model_validate(item if isinstance(item, dict) else {"text": item}) for item in several]
+    return [
+        OutputValue.model_validate(item if isinstance(item, dict) else {"text": item}) for item in several
+    ]
 
 
-class PatientOf(Model):
+class PatientLookup(Model):
     """How to identify the patient: the one assigned to the device at the time of the values."""
 
     device: Name = Field(description="The field that contains the device name.")
@@ -121,7 +123,7 @@ class Read(Model):
         description="Name → field path, or {at, body, as, values, when, unless}. A body does not need "
         "any fields.",
     )
-    patient: PatientOf | None = Field(
+    patient: PatientLookup | None = Field(
         None,
         description="Adds fields of the patient assigned to the device at that time: patient_number, "
         "patient_authority, patient_authority_id, patient_authority_type, patient_family, patient_given, "
@@ -151,10 +153,10 @@ class Write(Model):
             yield Problem(("body",), "both set and body", "only one of them")
 
 
-def _given(value: object) -> Any:
+def _parse_input_document(value: object) -> Any:
     if isinstance(value, str | dict) or (isinstance(value, list) and all(isinstance(v, str) for v in value)):
         return value
-    raise fault(shown(value), "a document: its text, a list of its lines, or an object")
+    raise fault(format_value(value), "a document: its text, a list of its lines, or an object")
 
 
 class DocumentCase(Model):
@@ -173,10 +175,10 @@ class DocumentCase(Model):
     patient: dict[str, str] = Field(
         default_factory=dict, description="The patient assigned to the device: {number: 4711, family: Doe …}."
     )
-    given: Annotated[Any, PlainValidator(_given)] = Field(
+    given: Annotated[Any, PlainValidator(_parse_input_document)] = Field(
         description="The input document: a string, a list of its lines, or an object."
     )
-    expect: Annotated[Any, PlainValidator(messages_of)] = Field(None, description="Topic → payload.")
+    expect: Annotated[Any, PlainValidator(parse_messages)] = Field(None, description="Topic → payload.")
     refused: str | None = Field(
         None, min_length=1, description="Text that the reason for rejecting the document must contain."
     )
@@ -197,25 +199,25 @@ class DocumentMap(msgspec.Struct, frozen=True):
     root: Mapping | None
     shared: Shared = Shared()  # shapes and tables, including those from the files in `use`
 
-    def located(self, problems: Iterable[Problem]) -> list[str]:
+    def format_problems(self, problems: Iterable[Problem]) -> list[str]:
         """Format problems as messages with file positions. Their paths are relative to the map's root."""
         assert self.root is not None, "the source text of this map was discarded"
         return [
-            f"{self._place(problem.path)}: found {problem.found}, expected {problem.expected}"
+            f"{self._file_position(problem.path)}: found {problem.found}, expected {problem.expected}"
             for problem in problems
         ]
 
-    def _place(self, path: tuple[PathPart, ...]) -> FilePosition:
+    def _file_position(self, path: tuple[PathPart, ...]) -> FilePosition:
         """Return the file position of a field path. A shape may be defined in another file."""
         root = self.shared.roots.get(str(path[1])) if path[0] == "shapes" else None
-        return place_of(root or self.root, path)  # type: ignore[arg-type]  # `located` has checked that root is set
+        return position_of(root or self.root, path)  # type: ignore[arg-type]  # `format_problems` has checked that root is set
 
     def without_text(self) -> DocumentMap:
         """Return a copy without the test cases and the YAML tree, for a running gateway to keep."""
         return msgspec.structs.replace(self, cases=(), root=None, shared=self.shared.without_text())
 
     @property
-    def messages(self) -> list[MessageOf]:
+    def messages(self) -> list[CaseMessage]:
         """All messages that the test cases expect."""
         return [message for case, _ in self.cases for message in case.expect or ()]
 
@@ -223,7 +225,7 @@ class DocumentMap(msgspec.Struct, frozen=True):
 def is_document_map(path: Path) -> bool:
     """Return whether the file is a document map rather than a device map."""
     try:
-        node, _errors = read(read_whole(path), str(path))
+        node, _errors = read(read_bounded(path), str(path))
     except OSError:  # the error is reported when the file is loaded
         return False
     return isinstance(node, Mapping) and "read" in node.items
@@ -239,7 +241,7 @@ def load_document_map(path: Path) -> DocumentMap:
 
 
 def read_document_map(
-    path: Path, errors: Collector, read_file: Callable[[Path], bytes] = read_whole
+    path: Path, errors: Collector, read_file: Callable[[Path], bytes] = read_bounded
 ) -> DocumentMap | None:
     """Read a document map from a file and report errors to the collector.
 
@@ -250,27 +252,31 @@ def read_document_map(
         return None
     about = _section(About, node, ("map",), errors)
     reads = _section(Read, node, ("read",), errors)
-    writes = [_section(Write, node, ("write", number), errors) for number in _numbers(node, "write", errors)]
-    cases = [(_section(DocumentCase, node, ("cases", n), errors), n) for n in _numbers(node, "cases", errors)]
-    shared = SharedFiles(read_file).of(node, path, errors)
+    writes = [
+        _section(Write, node, ("write", number), errors) for number in _list_indexes(node, "write", errors)
+    ]
+    cases = [
+        (_section(DocumentCase, node, ("cases", n), errors), n) for n in _list_indexes(node, "cases", errors)
+    ]
+    shared = SharedFiles(read_file).definitions(node, path, errors)
     if about is None or reads is None:
         return None
     if not reads.fields and not all(write is None or write.body is not None for write in writes):
         errors.add(
-            (place_of(node, ("read",)), "no fields", "fields: {NAME: PATH}, or a body in each `write`")
+            (position_of(node, ("read",)), "no fields", "fields: {NAME: PATH}, or a body in each `write`")
         )
     return DocumentMap(
         path=path,
         about=about,
         read=reads,
         write=tuple(write for write in writes if write is not None),
-        cases=tuple((case, place_of(node, ("cases", n))) for case, n in cases if case is not None),
+        cases=tuple((case, position_of(node, ("cases", n))) for case, n in cases if case is not None),
         root=node,
         shared=shared,
     )
 
 
-def _numbers(node: Mapping, key: str, errors: Collector) -> range:
+def _list_indexes(node: Mapping, key: str, errors: Collector) -> range:
     items = node.items.get(key)
     if not isinstance(items, List) or not items.items:
         position = node.place if items is None else items.place
@@ -286,7 +292,7 @@ def _section(model: type[Any], root: Mapping, path: tuple[PathPart, ...], errors
         if node is None:
             errors.add((root.place, f"no '{part}'", f"{part}: {{…}}"))
             return None
-    section, section_errors = validate(model, node, plain(node), place_of(root, path))
+    section, section_errors = validate(model, node, to_python(node), position_of(root, path))
     for error in section_errors:
         errors.add(error)
     return None if section_errors else section

@@ -14,11 +14,11 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.scalars import BadScalar, resolve
+from gateway.config.scalars import ScalarError, resolve
 from gateway.config.tree import FilePosition
 
 _PLAIN: Final = re.compile(r"[A-Za-z][\w./%-]*(?: [\w./%-]+)*", re.ASCII)
-_BOOLS_ELSEWHERE: Final = frozenset({"on", "off", "yes", "no", "y", "n"})  # YAML 1.1 reads these as booleans
+_YAML_1_1_BOOLS: Final = frozenset({"on", "off", "yes", "no", "y", "n"})  # YAML 1.1 reads these as booleans
 _COMMENT_MAX: Final = 100  # characters
 
 
@@ -76,7 +76,7 @@ class Draft(msgspec.Struct):
 def site_text(draft: Draft, *, gateway: str) -> str:
     """Render the draft as a site's main file, with links, scan classes and devices."""
     lines = [
-        f"# Imported from {comment_of(draft.source)}. Review it, then run `gateway check`.",
+        f"# Imported from {format_comment(draft.source)}. Review it, then run `gateway check`.",
         "version: 1",
     ]
     lines += [f"gateway: {{name: {scalar(gateway)}}}", ""]
@@ -101,7 +101,7 @@ def map_text(draft: Draft, template: DraftDevice, *, driver: str) -> str:
     }
     lines = [
         (
-            f"# Imported from {comment_of(draft.source)}. Save it in maps/, then reference it with "
+            f"# Imported from {format_comment(draft.source)}. Save it in maps/, then reference it with "
             f"`use: {template.name}`."
         )
     ]
@@ -112,7 +112,7 @@ def map_text(draft: Draft, template: DraftDevice, *, driver: str) -> str:
 
 
 def _device(device: DraftDevice) -> Iterable[str]:
-    yield f"  {scalar(device.name)}:" + (f"  # {comment_of(device.comment)}" if device.comment else "")
+    yield f"  {scalar(device.name)}:" + (f"  # {format_comment(device.comment)}" if device.comment else "")
     for key, value in device.keys.items():
         yield f"    {key}: {flow(value)}"
     yield "    tags:"
@@ -125,7 +125,7 @@ def tag_lines(tags: Iterable[DraftTag], *, indent: int) -> Iterable[str]:
     width = min(max((len(scalar(tag.name)) for tag in listed), default=0) + 1, 32)
     for tag in listed:
         name = f"{scalar(tag.name)}:"
-        notes = [comment_of(tag.comment), f"guessed: {', '.join(tag.guessed)}" if tag.guessed else ""]
+        notes = [format_comment(tag.comment), f"guessed: {', '.join(tag.guessed)}" if tag.guessed else ""]
         comment = f"  # {'; '.join(filter(None, notes))}" if any(notes) else ""
         yield f"{' ' * indent}{name:<{width}} {flow(tag.keys)}{comment}"
 
@@ -146,17 +146,17 @@ def scalar(value: object) -> str:
     if isinstance(value, int | float):
         return repr(value)
     text = str(value)
-    if _PLAIN.fullmatch(text) and text.lower() not in _BOOLS_ELSEWHERE:
+    if _PLAIN.fullmatch(text) and text.lower() not in _YAML_1_1_BOOLS:
         try:
             if resolve(text) == text:
                 return text
-        except BadScalar:
+        except ScalarError:
             pass
     quoted = json.dumps(text, ensure_ascii=False)
     return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in quoted)
 
 
-def comment_of(text: str) -> str:
+def format_comment(text: str) -> str:
     """Convert text to a single printable line of limited length, for use as a YAML comment."""
     line = " ".join("".join(char if char.isprintable() else " " for char in text).split())
     return line if len(line) <= _COMMENT_MAX else line[: _COMMENT_MAX - 1] + "…"

@@ -12,10 +12,10 @@ from gateway.config.faults import Collector, validate
 from gateway.config.kinds import Kinds, ServerModels
 from gateway.config.links import Links
 from gateway.config.models import Exposed
-from gateway.config.repeat import shifted
-from gateway.config.scalars import choice, shown
+from gateway.config.repeat import shift_node
+from gateway.config.scalars import choice, format_value
 from gateway.config.site import DeviceSpec, ExposedPoint, ExposeRule, Path_
-from gateway.config.tree import FilePosition, Mapping, Node, Sequence, is_null, plain, without
+from gateway.config.tree import FilePosition, Mapping, Node, Sequence, is_null, to_python, without
 from gateway.core.pattern import glob
 from gateway.core.point import Point, ValueType
 
@@ -43,15 +43,17 @@ class Exposures:
         self._links = links
         self._kinds = kinds
         self._calculated = calculated
-        self._is_written = is_written
-        self._faults = faults
+        self._is_declared = is_written
+        self._errors = faults
 
     def build(self, section: Node | None) -> tuple[ExposeRule, ...]:
         """Return the rules for the valid entries."""
         if section is None or is_null(section):
             return ()
         if not isinstance(section, Sequence):
-            self._faults.add((section.place, shown(plain(section)), "a list of {link: …, points: {…}}"))
+            self._errors.add(
+                (section.place, format_value(to_python(section)), "a list of {link: …, points: {…}}")
+            )
             return ()
         rules = (self.rule(index, node, path=("expose", index)) for index, node in enumerate(section.items))
         return tuple(rule for rule in rules if rule is not None)
@@ -76,19 +78,19 @@ class Exposures:
         For a generated entry, such as from a bridge, the paths refer to the original configuration.
         """
         if not isinstance(node, Mapping):
-            self._faults.add((node.place, shown(plain(node)), "a mapping: link, points …"))
+            self._errors.add((node.place, format_value(to_python(node)), "a mapping: link, points …"))
             return None
         models = self._models(node)
         if models is None:
             return None
         settings = without(node, "points")
-        model, errors = validate(models.exposure, settings, plain(settings), node.place)
+        model, errors = validate(models.exposure, settings, to_python(settings), node.place)
         for error in errors:
-            self._faults.add(error)
+            self._errors.add(error)
         points = node.items.get("points")
         if not isinstance(points, Mapping) or not points.items:
             position = node.place if points is None else points.place
-            self._faults.add((position, "no points", "points: {device/tag: {at: …}}"))
+            self._errors.add((position, "no points", "points: {device/tag: {at: …}}"))
             return None
         exposed: list[ExposedPoint] = []
         for key, child in points.items.items():
@@ -96,11 +98,13 @@ class Exposures:
             matched = list(self._points(key, points.places[key], child, models, own_path))
             supported_points = self._without_structures(matched, points.places[key])
             calculated = [
-                self._calculated_of(exposed_point, expr_path or own_path)
+                self._with_calculated_point(exposed_point, expr_path or own_path)
                 for exposed_point in supported_points
             ]
             server = "" if model is None else model.server  # without a model, the result is discarded below
-            exposed.extend(self._tallied(exposed_point, server, own_path) for exposed_point in calculated)
+            exposed.extend(
+                self._with_resettable_counter(exposed_point, server, own_path) for exposed_point in calculated
+            )
         if model is None or errors:
             return None
         return ExposeRule(index=index, link=model.link, model=model, points=tuple(exposed), path=path)
@@ -117,10 +121,10 @@ class Exposures:
         ]
         if matched and not supported:
             name = f"{matched[0].point.name}, which is an array or a structure"
-            self._faults.add((position, name, "a number, a bool or a string"))
+            self._errors.add((position, name, "a number, a bool or a string"))
         return supported
 
-    def _calculated_of(self, exposed_point: ExposedPoint, path: Path_) -> ExposedPoint:
+    def _with_calculated_point(self, exposed_point: ExposedPoint, path: Path_) -> ExposedPoint:
         """Return the entry with its point replaced by the calculated point, if it has an `expr`."""
         expr, result = exposed_point.model.expr, exposed_point.model.result
         if expr is None:
@@ -128,32 +132,32 @@ class Exposures:
         point = self._calculated.point(exposed_point.point, expr, result=result, deadband=0, path=path)
         return msgspec.structs.replace(exposed_point, device=point.device, declared=point)
 
-    def _tallied(self, exposed_point: ExposedPoint, server: str, path: Path_) -> ExposedPoint:
+    def _with_resettable_counter(self, exposed_point: ExposedPoint, server: str, path: Path_) -> ExposedPoint:
         """Return the entry with its point replaced by a resettable counter, if clients may clear it."""
         if not exposed_point.model.is_clearable or exposed_point.declared.type is not ValueType.INT:
             return exposed_point  # the server reports an unsuitable type
-        point = self._calculated.tally(exposed_point.point, server, path)
+        point = self._calculated.resettable_counter(exposed_point.point, server, path)
         return msgspec.structs.replace(exposed_point, device=point.device, declared=point)
 
     def _models(self, node: Mapping) -> ServerModels | None:
         link = node.items.get("link")
         servers = [name for name, spec in self._links.specs.items() if spec.is_server]
         if link is None:
-            self._faults.add(
+            self._errors.add(
                 (node.place, "no 'link'", f"link: {choice('', servers)}" if servers else "link:")
             )
             return None
-        spec = self._links.specs.get(str(plain(link)))
-        if self._links.has_faults(str(plain(link))):
+        spec = self._links.specs.get(str(to_python(link)))
+        if self._links.is_invalid(str(to_python(link))):
             return None
         if spec is None or not spec.is_server:
             problem = (
-                f"no server link {shown(plain(link))}"
+                f"no server link {format_value(to_python(link))}"
                 if spec is None
                 else f"link {spec.name}, which is not a server"
             )
-            expected = choice(plain(link), servers) if servers else "a link with role: server"
-            self._faults.add((link.place, problem, expected))
+            expected = choice(to_python(link), servers) if servers else "a link with role: server"
+            self._errors.add((link.place, problem, expected))
             return None
         return self._kinds.drivers[spec.driver].server
 
@@ -167,37 +171,40 @@ class Exposures:
     ) -> Iterator[ExposedPoint]:
         device, slash, tag = str(key).partition("/")
         if not isinstance(key, str) or not slash or "/" in tag:
-            self._faults.add((position, shown(key), "device/tag, or a pattern such as 'pump-*/speed'"))
+            self._errors.add((position, format_value(key), "device/tag, or a pattern such as 'pump-*/speed'"))
             return
         if not isinstance(node, Mapping):
-            self._faults.add((node.place, shown(plain(node)), "a mapping: at, type …"))
+            self._errors.add((node.place, format_value(to_python(node)), "a mapping: at, type …"))
             return
         matched = list(self._matching(device, tag))
-        if not matched and not self._is_written(key):
-            found_text = f"{shown(key)}, which no tag matches"
-            self._faults.unmatched((position, found_text, "an existing device/tag"), device=device)
+        if not matched and not self._is_declared(key):
+            found_text = f"{format_value(key)}, which no tag matches"
+            self._errors.report_unmatched((position, found_text, "an existing device/tag"), device=device)
         stride = node.items.get("stride")
-        by = plain(stride) if stride is not None else 0
+        by = to_python(stride) if stride is not None else 0
         model: Exposed | None = None
         for number, (owner, point) in enumerate(matched):
             if model is None or by:  # without a stride, all points share one model
                 member = node
                 if number and isinstance(by, int):
-                    member = _moved(node, number * by)
+                    member = _shift_addresses(node, number * by)
                     at = node.items.get("at")
-                    last = None if at is None else plain(member.items["at"])
-                    if at is not None and (error := models.point.array_fault(plain(at), last)) is not None:
-                        found_text = f"{shown(last)} for {owner}/{point.tag}, {error[0]}"
-                        self._faults.add((at.place, found_text, f"fewer points, or {error[1]}"))
+                    last = None if at is None else to_python(member.items["at"])
+                    if (
+                        at is not None
+                        and (error := models.point.array_fault(to_python(at), last)) is not None
+                    ):
+                        found_text = f"{format_value(last)} for {owner}/{point.tag}, {error[0]}"
+                        self._errors.add((at.place, found_text, f"fewer points, or {error[1]}"))
                         return
-                model, errors = validate(models.point, member, plain(member), position)
+                model, errors = validate(models.point, member, to_python(member), position)
                 for point_error in errors:
-                    self._faults.add(point_error)
+                    self._errors.add(point_error)
                 if model is None or errors:
                     return  # the remaining points would have the same error
             if model.write and not point.writable:
                 write_position = node.places.get("write", position)
-                self._faults.add(
+                self._errors.add(
                     (
                         write_position,
                         f"write for {owner}/{point.tag}, which is read-only",
@@ -217,8 +224,8 @@ class Exposures:
                 )
 
 
-def _moved(node: Mapping, by: int) -> Mapping:
+def _shift_addresses(node: Mapping, by: int) -> Mapping:
     member = Mapping(node.place)
     for name, child in node.items.items():
-        member.put(name, node.places[name], shifted(child, by) if name in SHIFTED else child)
+        member.put(name, node.places[name], shift_node(child, by) if name in SHIFTED else child)
     return member

@@ -15,7 +15,7 @@ from gateway.config.features import (
     features,
 )
 from gateway.config.model import Model
-from gateway.config.packages import PluginFault, loaded
+from gateway.config.packages import PluginError, load_guarded
 from gateway.core.feature import Section
 from gateway.shipped_features import SECTION_ORDER, SHIPPED_FEATURES
 
@@ -28,11 +28,11 @@ class DeclaredSection(msgspec.Struct, frozen=True):
     declared: Section
 
     def model(self) -> type[Model]:
-        """Import the section's model. Raises `PluginFault`."""
+        """Import the section's model. Raises `PluginError`."""
         label = f"feature {self.feature.name}"
-        model = loaded(label, lambda: self.feature.load(self.declared.model))
+        model = load_guarded(label, lambda: self.feature.load(self.declared.model))
         if not (isinstance(model, type) and issubclass(model, Model)):
-            raise PluginFault(f"{label} has {model!r} as the model of '{self.key}', expected a Model")
+            raise PluginError(f"{label} has {model!r} as the model of '{self.key}', expected a Model")
         return model
 
 
@@ -55,7 +55,7 @@ class TopLevelKeys(msgspec.Struct, frozen=True, kw_only=True):
     broken_packages: tuple[str, ...]  # errors of unusable third-party features, whose keys are unknown
 
     @property
-    def known(self) -> tuple[str, ...]:
+    def all_keys(self) -> tuple[str, ...]:
         """All keys, in the order in which messages list them."""
         return (*self.single, *HOST_NAMED, *self.listed, *self.unusable)
 
@@ -83,7 +83,7 @@ def section_models() -> tuple[list[tuple[DeclaredSection, type[Model]]], dict[st
     for key, section in declared_sections().items():
         try:
             models.append((section, section.model()))
-        except PluginFault as error:
+        except PluginError as error:
             unusable[key] = str(error)
     return models, unusable
 
@@ -100,12 +100,12 @@ def is_shipped(feature: InstalledFeature) -> bool:
     return feature.package in SHIPPED_FEATURES
 
 
-def failure_of(feature: InstalledFeature, error: Exception) -> str:
+def describe_failure(feature: InstalledFeature, error: Exception) -> str:
     """Describe an exception that a feature's code raised."""
     return f"feature {feature.name} failed: {type(error).__name__}: {error}"
 
 
-def left_out_words(key: str, reason: str) -> tuple[str, str]:
+def describe_skipped_section(key: str, reason: str) -> tuple[str, str]:
     """Return the (found, expected) texts for a section that is skipped."""
     return (
         f"section '{key}', which cannot be used: {reason}",

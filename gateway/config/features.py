@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
+from gateway.config.packages import PluginError, load_guarded, load_plugin, package_name
 from gateway.core.feature import CONTRACT, Feature
 from gateway.shipped_features import SHIPPED_FEATURES
 
@@ -58,7 +58,7 @@ def features() -> Features:
         try:
             feature = load()
             _check_sections(name, feature, keys)
-        except PluginFault as error:
+        except PluginError as error:
             unusable[name] = str(error)
             if _owner_of(name, keys) is None:  # its sections are unknown, but most have the feature's name
                 keys.setdefault(name, (name,))
@@ -74,18 +74,18 @@ def features() -> Features:
 
 
 def _check_sections(name: str, feature: Feature, keys: Mapping[str, tuple[str, ...]]) -> None:
-    """Raise `PluginFault` if a section is declared incorrectly.
+    """Raise `PluginError` if a section is declared incorrectly.
 
     `keys` maps each feature seen so far to its sections.
     """
     for key, section in feature.sections.items():
         if (owner := _owner_of(key, keys)) not in {None, name}:
-            raise PluginFault(f"feature {name} declares the section '{key}', which belongs to {owner}")
+            raise PluginError(f"feature {name} declares the section '{key}', which belongs to {owner}")
         if section.list_of and not section.read:
-            raise PluginFault(f"feature {name} declares the list '{key}' without `read`")
+            raise PluginError(f"feature {name} declares the list '{key}' without `read`")
     for service in feature.services:
         if service.section and service.section not in feature.sections:
-            raise PluginFault(
+            raise PluginError(
                 f"feature {name} declares the service '{service.name}' for the section '{service.section}', "
                 "which is not one of its sections"
             )
@@ -109,7 +109,7 @@ def _sources() -> Iterator[tuple[str, str, Callable[[], Feature]]]:
     for entry in sorted(entry_points(group=ENTRY_POINTS), key=lambda entry: entry.name):
         label = f"feature {entry.name} of {package_name(entry)}"
         if entry.name in names:
-            yield label, "", partial(_refuse_duplicate, label)
+            yield label, "", partial(_reject_duplicate, label)
             continue
         names.add(entry.name)
         package = entry.module.rpartition(".")[0]
@@ -118,22 +118,22 @@ def _sources() -> Iterator[tuple[str, str, Callable[[], Feature]]]:
 
 def _load_installed(label: str, entry: EntryPoint) -> Feature:
     """Load the feature of another package, and validate the types of its fields."""
-    feature = loaded_plugin(label, entry.load, Feature, CONTRACT)
+    feature = load_plugin(label, entry.load, Feature, CONTRACT)
     try:
         return msgspec.convert(msgspec.to_builtins(feature), Feature)
     except (msgspec.ValidationError, TypeError) as error:
-        raise PluginFault(f"{label} has an invalid declaration: {error}") from error
+        raise PluginError(f"{label} has an invalid declaration: {error}") from error
 
 
 def _load_shipped(package: str) -> Feature:
     label, module = f"feature {_name_of(package)}", f"{package}.feature"
-    if loaded(label, lambda: find_spec(package) and find_spec(module)) is None:
-        raise PluginFault(f"{label} is not installed: {package.replace('.', '/')} is missing")
-    return loaded_plugin(label, lambda: import_module(module).FEATURE, Feature, CONTRACT)
+    if load_guarded(label, lambda: find_spec(package) and find_spec(module)) is None:
+        raise PluginError(f"{label} is not installed: {package.replace('.', '/')} is missing")
+    return load_plugin(label, lambda: import_module(module).FEATURE, Feature, CONTRACT)
 
 
-def _refuse_duplicate(label: str) -> Feature:
-    raise PluginFault(f"{label} has the same name as another feature")
+def _reject_duplicate(label: str) -> Feature:
+    raise PluginError(f"{label} has the same name as another feature")
 
 
 def _in_order(candidates: Mapping[str, InstalledFeature]) -> dict[str, InstalledFeature]:

@@ -9,7 +9,7 @@ from gateway.config.faults import Collector, unknown_key_expected
 from gateway.config.feature_sections import TopLevelKeys, top_level_keys
 from gateway.config.features import HOST_NAMED
 from gateway.config.reader import read
-from gateway.config.scalars import clip, shown
+from gateway.config.scalars import clip, format_value
 from gateway.config.secret_marks import LEFT_OUT
 from gateway.config.sources import Sources
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null
@@ -17,7 +17,7 @@ from gateway.core.errors import ConfigError
 
 MAIN_FILE: Final = "gateway.yaml"
 FILES_MAX: Final = 1000
-_WILD: Final = frozenset("*?[")
+_GLOB_CHARACTERS: Final = frozenset("*?[")
 
 
 def main_file(path: Path) -> Path:
@@ -40,40 +40,40 @@ def read_files(
         raise ConfigError(
             f"{path}: found no readable file ({error.strerror}), expected a configuration"
         ) from error
-    files.take(path, data)
+    files.add_file(path, data)
     return files.root
 
 
 class _Files:
     def __init__(self, errors: Collector, paths_read: list[Path], sources: Sources) -> None:
-        self._faults = errors
+        self._errors = errors
         self._sources = sources
-        self._taken = paths_read
+        self._paths_read = paths_read
         self._seen: set[Path] = set()
         self._keys: TopLevelKeys = top_level_keys()
         self.root = Mapping(FilePosition("", 1, 1))
 
-    def take(self, path: Path, data: bytes) -> None:
+    def add_file(self, path: Path, data: bytes) -> None:
         """Merge one file into the tree, then the files that it includes."""
         self._seen.add(_identity(path))
-        self._taken.append(path)
-        cached = self._sources.unchanged(path, data)
+        self._paths_read.append(path)
+        cached = self._sources.cached_tree(path, data)
         node, parse_errors = read(data, str(path)) if cached is None else (cached, [])
-        self._faults.read(parse_errors)
+        self._errors.read(parse_errors)
         if not self._seen - {_identity(path)}:
             self.root.place = FilePosition(str(path), 1, 1)
         if node is None and parse_errors:
-            self._faults.is_readable = False
+            self._errors.is_readable = False
             return
         if not isinstance(node, Mapping):
             problem = "an empty file" if node is None or is_null(node) else _shape(node)
             position = FilePosition(str(path), 1, 1) if node is None else node.place
-            self._faults.unreadable((position, problem, f"sections: {', '.join(self._keys.known)}"))
+            self._errors.unreadable((position, problem, f"sections: {', '.join(self._keys.all_keys)}"))
             return
         if LEFT_OUT.encode() in data:
-            _warn_of_left_out(node, self._faults)
+            _warn_omitted_secrets(node, self._errors)
         if cached is None:
-            refuse_variables(node, self._faults)
+            reject_variables(node, self._errors)
             if not parse_errors:
                 self._sources.remember(path, node)
         for key, child in node.items.items():
@@ -87,39 +87,41 @@ class _Files:
         if key in self._keys.unusable:  # the structure of an unusable feature's section is unknown
             self._collection(key, position, node)
         elif key in self._keys.single:
-            self._once(self.root, key, position, node, key)
+            self._put_unique(self.root, key, position, node, key)
         elif key in HOST_NAMED:
             if isinstance(node, Mapping):
                 section = self._collection(key, position, Mapping(node.place))
                 assert isinstance(section, Mapping)
                 for name, child in node.items.items():
-                    self._once(section, name, node.places[name], child, f"{key}.{name}")
+                    self._put_unique(section, name, node.places[name], child, f"{key}.{name}")
             elif not is_null(node):
-                self._faults.add((node.place, _shape(node), "a mapping of names"))
+                self._errors.add((node.place, _shape(node), "a mapping of names"))
         elif key in self._keys.listed:
             if isinstance(node, Sequence):
                 section = self._collection(key, position, Sequence(node.place))
                 assert isinstance(section, Sequence)
                 section.items.extend(node.items)
             elif not is_null(node):
-                self._faults.add((node.place, _shape(node), "a list of rules (- …)"))
+                self._errors.add((node.place, _shape(node), "a list of rules (- …)"))
         else:
-            expected = unknown_key_expected(key, self._keys.known)
+            expected = unknown_key_expected(key, self._keys.all_keys)
             if self._keys.broken_packages:
                 expected += (
                     f"; it may belong to a feature that is broken: {'; '.join(self._keys.broken_packages)}"
                 )
-            self._faults.add((position, f"unknown section '{clip(key)}'", expected))
+            self._errors.add((position, f"unknown section '{clip(key)}'", expected))
 
     def _collection(self, key: str, position: FilePosition, empty: Node) -> Node:
         if key not in self.root.items:
             self.root.put(key, position, empty)
         return self.root.items[key]
 
-    def _once(self, section: Mapping, key: str | int, position: FilePosition, node: Node, name: str) -> None:
+    def _put_unique(
+        self, section: Mapping, key: str | int, position: FilePosition, node: Node, name: str
+    ) -> None:
         if key in section.items:
             first = section.places[key]
-            self._faults.add((position, f"duplicate {clip(name)}", f"only one (first: {first})"))
+            self._errors.add((position, f"duplicate {clip(name)}", f"only one (first: {first})"))
         else:
             section.put(key, position, node)
 
@@ -132,12 +134,12 @@ class _Files:
                 and item.value
                 and "\0" not in item.value
             ):
-                self._include_one(item.value, item.place, directory)
+                self._include_pattern(item.value, item.place, directory)
             else:
-                self._faults.add((item.place, _shape(item), "a list of files, such as [devices/*.yaml]"))
+                self._errors.add((item.place, _shape(item), "a list of files, such as [devices/*.yaml]"))
 
-    def _include_one(self, pattern: str, position: FilePosition, directory: Path) -> None:
-        if _WILD & set(pattern):
+    def _include_pattern(self, pattern: str, position: FilePosition, directory: Path) -> None:
+        if _GLOB_CHARACTERS & set(pattern):
             paths = self._glob(pattern, position, directory)
         else:
             paths = [directory / pattern]
@@ -145,45 +147,45 @@ class _Files:
             if _identity(path) in self._seen:
                 continue
             if len(self._seen) >= FILES_MAX:
-                self._faults.add((position, f"more than {FILES_MAX} files", "fewer, larger files"))
+                self._errors.add((position, f"more than {FILES_MAX} files", "fewer, larger files"))
                 return
             try:
                 data = self._sources.read(path)
             except OSError as error:
-                self._faults.unreadable(
+                self._errors.unreadable(
                     (
                         position,
-                        f"{shown(pattern)}, which cannot be read ({error.strerror})",
+                        f"{format_value(pattern)}, which cannot be read ({error.strerror})",
                         "a readable file",
                     )
                 )
                 self._seen.add(_identity(path))
                 continue
-            self.take(path, data)
+            self.add_file(path, data)
 
     def _glob(self, pattern: str, position: FilePosition, directory: Path) -> list[Path]:
         try:
             paths = self._sources.matches(directory, pattern)
         except (ValueError, NotImplementedError, OSError) as error:
-            self._faults.add(
-                (position, shown(pattern), f"a pattern such as devices/*.yaml ({clip(str(error))})")
+            self._errors.add(
+                (position, format_value(pattern), f"a pattern such as devices/*.yaml ({clip(str(error))})")
             )
             return []
         if not paths:
-            self._faults.warn(
-                (position, f"{shown(pattern)}, which no file matches", "a pattern that matches files")
+            self._errors.warn(
+                (position, f"{format_value(pattern)}, which no file matches", "a pattern that matches files")
             )
         return paths
 
 
-def refuse_variables(node: Node, errors: Collector) -> None:
+def reject_variables(node: Node, errors: Collector) -> None:
     """Report an error for each string that contains `${…}`. Variable substitution is not supported."""
     if isinstance(node, Mapping):
         for child in node.items.values():
-            refuse_variables(child, errors)
+            reject_variables(child, errors)
     elif isinstance(node, Sequence):
         for child in node.items:
-            refuse_variables(child, errors)
+            reject_variables(child, errors)
     elif isinstance(node.value, str) and "${" in node.value:
         errors.add(
             (
@@ -192,20 +194,20 @@ def refuse_variables(node: Node, errors: Collector) -> None:
                 "the value itself; put a secret in a file and reference it with a key such as password_file",
             )
         )
-        errors.silence(node.place)
+        errors.suppress(node.place)
 
 
-def _warn_of_left_out(node: Node, errors: Collector) -> None:
+def _warn_omitted_secrets(node: Node, errors: Collector) -> None:
     if not isinstance(node, Scalar):
         for child in node.items.values() if isinstance(node, Mapping) else node.items:
-            _warn_of_left_out(child, errors)
+            _warn_omitted_secrets(child, errors)
     elif isinstance(node.value, str) and LEFT_OUT in node.value:
         errors.warn((node.place, f"{LEFT_OUT}, from a backup without secrets", "the secret: enter it again"))
 
 
 def _shape(node: Node) -> str:
     if isinstance(node, Scalar):
-        return shown(node.value)
+        return format_value(node.value)
     return "a mapping" if isinstance(node, Mapping) else "a list"
 
 

@@ -25,7 +25,7 @@ from gateway.config.reader import DEPTH_MAX
 from gateway.config.secret_entries import TEMPLATE, entries_in_text, is_secret_entry
 from gateway.config.secret_fields import SECRET_NAME, Shape, fields_of, marked_keys, root_shape
 from gateway.config.secret_marks import LEFT_OUT, Secret, SecretEntries, SecretInUrl, SecretMark
-from gateway.config.yaml_spans import Branch, Leaf, Parsed, comments_of, parse
+from gateway.config.yaml_spans import Branch, Leaf, Parsed, extract_comments, parse
 
 _DRIVER: Final = re.compile(r"""driver["']?\s*:\s*["']?([\w.-]+)""")
 _NO_TEXT: Final = frozenset({"", "~", "null", "Null", "NULL"})
@@ -62,7 +62,7 @@ def find_secrets(text: str, kinds: Kinds) -> list[InlineSecret]:
         spans += [*_by_patterns(text, root), *web_paths(text)]
         spans += _by_patterns(text.replace("#", " "), root)
     elif "#" in text:
-        comments = comments_of(text, parsed.leaves)
+        comments = extract_comments(text, parsed.leaves)
         spans += [span for span in _by_patterns(comments, root) if not _PROSE.fullmatch(text, *span)]
         spans += _commented_webhooks(text, comments, parsed)
     return _merge([*_in_tree(text, parsed, root), *(InlineSecret(*span) for span in spans)])
@@ -87,7 +87,7 @@ def replace_secrets(text: str, secrets: Iterable[InlineSecret], instead: Callabl
 
 
 def _in_tree(text: str, parsed: Parsed, root: Shape) -> list[InlineSecret]:
-    search = _Search(text, root)
+    search = _SecretSearch(text, root)
     for document in parsed.documents:
         search.visit(document, root, ())
     return search.found
@@ -127,7 +127,7 @@ def _merge(secrets: list[InlineSecret]) -> list[InlineSecret]:
     ]
 
 
-class _Search:
+class _SecretSearch:
     """Walks a tree and its shape together."""
 
     def __init__(self, text: str, root: Shape) -> None:
@@ -164,7 +164,7 @@ class _Search:
             self.visit(item, child, (*path, name))
 
     @cached_property
-    def _marked(self) -> dict[str, Shape]:
+    def _marked_shapes(self) -> dict[str, Shape]:
         """The shapes for misplaced keys, by the names of the marked fields."""
         shapes: dict[str, Shape] = {}
         for path, mark in marked_keys(self._root):
@@ -178,16 +178,16 @@ class _Search:
         """Return the shape of the value of a key, which may be misplaced or misspelled."""
         child = shape.child(name)
         if child is not None:
-            is_misplaced = _has_webhooks(path) and child is shape.entries and not _fits(item, child)
-            return self._marked.get(name, child) if is_misplaced else child
-        if name.lower() in self._marked:
-            return self._marked[name.lower()]
+            is_misplaced = _has_webhooks(path) and child is shape.entries and not _matches_shape(item, child)
+            return self._marked_shapes.get(name, child) if is_misplaced else child
+        if name.lower() in self._marked_shapes:
+            return self._marked_shapes[name.lower()]
         if SECRET_NAME.fullmatch(name) and (isinstance(item, Leaf) or not item.is_mapping):
             return _BY_NAME
         if _has_webhooks(path):
             keys = [key for model in shape.models for key in fields_of(model)]
             for closest_key in get_close_matches(name.lower(), keys, n=1, cutoff=0.8):
-                return self._marked.get(closest_key, _UNKNOWN)
+                return self._marked_shapes.get(closest_key, _UNKNOWN)
         return _UNKNOWN
 
     def _leaf(self, leaf: Leaf, shape: Shape, path: tuple[str, ...]) -> None:
@@ -202,7 +202,7 @@ class _Search:
             is_whole = not mark.is_public(name, leaf.value)
         else:
             is_whole = shape is _IN_SECRET_ENTRY and not TEMPLATE.fullmatch(leaf.value)
-        spans, in_value = list(_parts(raw, shape)), list(_parts(leaf.value, shape))
+        spans, in_value = list(_embedded_spans(raw, shape)), list(_embedded_spans(leaf.value, shape))
         if isinstance(mark, SecretEntries):
             differs = [raw[slice(*span)] for span in spans] != [leaf.value[slice(*span)] for span in in_value]
         else:
@@ -225,7 +225,7 @@ def _has_webhooks(path: tuple[str, ...]) -> bool:
     return path[0] in installed.unusable_sections or any(item and item.has_webhooks for item in sections)
 
 
-def _fits(node: Leaf | Branch, shape: Shape) -> bool:
+def _matches_shape(node: Leaf | Branch, shape: Shape) -> bool:
     """Return whether a node could be an instance of one of the models of `shape`."""
     if not shape.models:
         return True
@@ -233,7 +233,7 @@ def _fits(node: Leaf | Branch, shape: Shape) -> bool:
     return any(isinstance(key, Leaf) and shape.child(key.value) is not None for key in keys)
 
 
-def _parts(text: str, shape: Shape) -> Iterator[Span]:
+def _embedded_spans(text: str, shape: Shape) -> Iterator[Span]:
     """Yield the spans of secrets embedded in a scalar that is not itself a secret."""
     yield from url_secrets(text, every_parameter=isinstance(shape.mark, SecretInUrl))
     if isinstance(shape.mark, SecretInUrl) and (login := _BARE_LOGIN.match(text)):

@@ -29,14 +29,14 @@ LIBRARIES: Final[Libraries] = {  # the libraries of drivers are listed in driver
 }
 
 
-def lacking(module: str, *, package: str, extra: str) -> tuple[str, str] | None:
+def missing_library(module: str, *, package: str, extra: str) -> tuple[str, str] | None:
     """Return (found, expected) texts if the module is not installed, otherwise None. Does not import it."""
     if importlib.util.find_spec(module) is not None:
         return None
-    return f"no package {package}", f"the extra {extra}: {how_to_install(extra)}"
+    return f"no package {package}", f"the extra {extra}: {install_instructions(extra)}"
 
 
-def what_to_install(module: str | None, among: Libraries = LIBRARIES) -> str | None:
+def missing_library_message(module: str | None, among: Libraries = LIBRARIES) -> str | None:
     """Return the result of `lacking` as one sentence, or None if the library is installed or no extra
     provides it.
     """
@@ -44,11 +44,11 @@ def what_to_install(module: str | None, among: Libraries = LIBRARIES) -> str | N
     if library not in among:
         return None
     package, extra = among[library]
-    missing = lacking(library, package=package, extra=extra)
+    missing = missing_library(library, package=package, extra=extra)
     return None if missing is None else f"found {missing[0]}, expected {missing[1]}"
 
 
-def how_to_install(*extras: str) -> str:
+def install_instructions(*extras: str) -> str:
     """Return instructions for adding these extras to this installation of the gateway."""
     names = ",".join(extras)
     # dpkg would not know files that pip added, and a release would not start with them.

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import msgspec
 
+from gateway.config.bounded_read import read_regular
 from gateway.config.faults import Collector
-from gateway.config.feature_sections import declared_sections, failure_of, is_shipped
+from gateway.config.feature_sections import declared_sections, describe_failure, is_shipped
 from gateway.config.files import main_file, read_files
 from gateway.config.kinds import Kinds
 from gateway.config.maps import Maps
@@ -16,7 +17,6 @@ from gateway.config.secret_fields import marked_keys, root_shape
 from gateway.config.secrets_in_errors import hide_in_errors
 from gateway.config.tree import Mapping, Node, Scalar, Sequence, walk
 from gateway.config.values import FileRef
-from gateway.config.whole_file import read_regular
 from gateway.core.errors import ConfigError, PathPart
 
 
@@ -58,7 +58,7 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
         gateway=_text(root, ("gateway", "name")) or "",
         journal_directory=_text(root, ("journal", "directory")),
         files=tuple(paths_read),
-        named=tuple(_named(root, (), file_keys(kinds, [*kinds.drivers, *kinds.documents]))),
+        named=tuple(_referenced_files(root, (), file_keys(kinds, [*kinds.drivers, *kinds.documents]))),
         maps=tuple(paths_read[config_file_count:]),
         kinds=kinds,
     )
@@ -72,7 +72,9 @@ def _maps_of_features(root: Mapping, directory: Path, kinds: Kinds) -> Iterator[
             except Exception as error:
                 if is_shipped(section.feature):
                     raise
-                problem = f"section '{key}', whose files are unknown: {failure_of(section.feature, error)}"
+                problem = (
+                    f"section '{key}', whose files are unknown: {describe_failure(section.feature, error)}"
+                )
                 raise ConfigError(
                     f"{root.places[key]}: found {problem}, expected a working feature"
                 ) from error
@@ -87,7 +89,7 @@ def file_keys(kinds: Kinds, drivers: Iterable[str]) -> dict[str, bool]:
     return keys
 
 
-def _named(node: Node, path: tuple[PathPart, ...], keys: dict[str, bool]) -> Iterator[NamedFile]:
+def _referenced_files(node: Node, path: tuple[PathPart, ...], keys: dict[str, bool]) -> Iterator[NamedFile]:
     if isinstance(node, Mapping):
         for key, child in node.items.items():
             if key in keys and isinstance(child, Scalar | Sequence):
@@ -98,10 +100,10 @@ def _named(node: Node, path: tuple[PathPart, ...], keys: dict[str, bool]) -> Ite
                         file = (Path(item.place.file).parent / name).absolute()
                         yield NamedFile(path=file, key=key_path, is_secret=is_secret)
             else:
-                yield from _named(child, (*path, key), keys)
+                yield from _referenced_files(child, (*path, key), keys)
     elif isinstance(node, Sequence):
         for index, child in enumerate(node.items):
-            yield from _named(child, (*path, index), keys)
+            yield from _referenced_files(child, (*path, index), keys)
 
 
 def _text(root: Mapping, path: tuple[str, ...]) -> str | None:

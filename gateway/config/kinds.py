@@ -47,7 +47,7 @@ class DocumentModels(msgspec.Struct, frozen=True, kw_only=True):
     destination: type[DestinationModel] | None = None
 
 
-class DriverEnds(msgspec.Struct, frozen=True):
+class DriverEndpoints(msgspec.Struct, frozen=True):
     """Marks a field of a section as a mapping from names to the drivers' sources or destinations."""
 
     end: Literal["source", "destination"]
@@ -58,13 +58,13 @@ class DriverEnds(msgspec.Struct, frozen=True):
         return [model for model in models if model is not None]
 
 
-def driver_ends(model: type[Model]) -> dict[str, DriverEnds]:
+def driver_endpoint_fields(model: type[Model]) -> dict[str, DriverEndpoints]:
     """Return the fields of a section whose entries are validated by driver models, by key."""
     return {
         field.alias or name: mark
         for name, field in model.model_fields.items()
         for mark in field.metadata
-        if isinstance(mark, DriverEnds)
+        if isinstance(mark, DriverEndpoints)
     }
 
 

@@ -10,7 +10,7 @@ from collections.abc import Set as AbstractSet
 
 import msgspec
 
-from gateway.config.device_tags import tags_with
+from gateway.config.device_tags import filter_tags
 from gateway.config.faults import Collector
 from gateway.config.site import DeviceSpec
 from gateway.config.virtual import is_calculated
@@ -35,16 +35,16 @@ def leave_out_calculated(
     if not lost:
         return
     remaining = {
-        f"{device}/{tag.name}": (device, tag, _needs(device, tag.model.expr or ""))
+        f"{device}/{tag.name}": (device, tag, _references_pattern(device, tag.model.expr or ""))
         for device, spec in devices.items()
-        for tag in tags_with(spec.tags, is_calculated).values()
+        for tag in filter_tags(spec.tags, is_calculated).values()
     }
     removed: dict[str, set[str]] = {}
     while dependants := [tag for tag, (_, _, needs) in remaining.items() if any(map(needs.fullmatch, lost))]:
         for tag in dependants:
             device, spec, _ = remaining.pop(tag)
             removed.setdefault(device, set()).add(spec.name)
-            position = errors.place_of(spec.path)
+            position = errors.position_of(spec.path)
             expected = f"{needed}: this tag is skipped"
             errors.leave_out((position, f"{tag}, which is calculated from {reason}", expected))
             lost.add(tag)
@@ -53,26 +53,26 @@ def leave_out_calculated(
         devices[device] = msgspec.structs.replace(devices[device], tags=tags)
 
 
-def leave_out_unfound(devices: MutableMapping[str, DeviceSpec], errors: Collector) -> None:
+def leave_out_undiscovered(devices: MutableMapping[str, DeviceSpec], errors: Collector) -> None:
     """Remove the calculated tags that refer to tags not (yet) discovered on a device that uses discovery."""
-    if errors.growing:
+    if errors.discovering_devices:
         lost = {
             reference
             for spec in devices.values()
-            for tag in tags_with(spec.tags, is_calculated).values()
+            for tag in filter_tags(spec.tags, is_calculated).values()
             for reference in _WORD.findall(tag.model.expr or "")
-            if _is_unfound(reference, errors.growing, devices)
+            if _is_undiscovered(reference, errors.discovering_devices, devices)
         }  # fmt: skip
         reason = "tags that have not been discovered yet"
         leave_out_calculated(devices, lost, errors, reason=reason, needed="those tags")
 
 
-def _is_unfound(reference: str, growing: AbstractSet[str], devices: Mapping[str, DeviceSpec]) -> bool:
+def _is_undiscovered(reference: str, growing: AbstractSet[str], devices: Mapping[str, DeviceSpec]) -> bool:
     device, _, tag = reference.partition("/")
     return device in growing and device in devices and not any(map(glob(tag).fullmatch, devices[device].tags))
 
 
-def _needs(device: str, expr: str) -> re.Pattern[str]:
+def _references_pattern(device: str, expr: str) -> re.Pattern[str]:
     """Return a regex that matches each tag an expression refers to: device/tag, a `*` pattern, or a tag of
     its own device.
     """

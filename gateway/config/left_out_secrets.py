@@ -17,7 +17,9 @@ from gateway.config.readable_parts import readable_parts
 from gateway.config.secret_marks import LEFT_OUT
 from gateway.config.yaml_spans import parse
 
-_Place = tuple[str, str, int]  # identifies a secret: its key, the surrounding text, and an occurrence number
+_Location = tuple[
+    str, str, int
+]  # identifies a secret: its key, the surrounding text, and an occurrence number
 _UNDECODED: Final = "surrogateescape"  # keeps bytes that are not UTF-8
 
 
@@ -30,7 +32,7 @@ def leave_out(data: bytes, kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
     return hidden.encode(errors=_UNDECODED), _keys(text, secrets)
 
 
-def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
+def restore_secrets(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
     """Return the file with its placeholders replaced by secrets, and the keys that are still missing.
 
     `current` holds the files of the configuration that `data` replaces; the first file that has a key wins. A
@@ -39,7 +41,7 @@ def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes
     """
     if LEFT_OUT.encode() not in data:
         return data, ()
-    known_secrets: dict[_Place, str] = {}
+    known_secrets: dict[_Location, str] = {}
     for file in current:
         text = file.decode(errors=_UNDECODED)
         if LEFT_OUT not in text and leave_out(file, kinds)[0] == data:
@@ -49,7 +51,7 @@ def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes
     return _fill(data.decode(errors=_UNDECODED), known_secrets, kinds)
 
 
-def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:
+def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Location, str]]:
     """Yield the secrets of a file that may have syntax errors.
 
     The first one for a location is the most reliable.
@@ -57,7 +59,7 @@ def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:
     for part in readable_parts(text):
         is_whole = parse(part).is_whole
         secrets = find_secrets(part, kinds) if is_whole else find_parsed_secrets(part, kinds)
-        for location, secret in _places(part, secrets).items():
+        for location, secret in _by_location(part, secrets).items():
             raw = part[secret.start : secret.end]
             # After a missing quote or a wrong indentation, a scalar swallows the next lines.
             is_damaged = part != text or not is_whole
@@ -65,10 +67,10 @@ def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:
                 yield location, _portable(part, secret)
 
 
-def _fill(text: str, known_secrets: dict[_Place, str], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
+def _fill(text: str, known_secrets: dict[_Location, str], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
     placeholders = {
         location: secret
-        for location, secret in _places(text, find_secrets(text, kinds)).items()
+        for location, secret in _by_location(text, find_secrets(text, kinds)).items()
         if LEFT_OUT in text[secret.start : secret.end]
     }
     locations = iter(placeholders)
@@ -95,12 +97,12 @@ def _line(text: str, secret: InlineSecret) -> int:
     return text.count("\n", 0, secret.start) + 1
 
 
-def _places(text: str, secrets: list[InlineSecret]) -> dict[_Place, InlineSecret]:
+def _by_location(text: str, secrets: list[InlineSecret]) -> dict[_Location, InlineSecret]:
     """Return the secrets keyed by a location that is stable across placeholder substitution and unrelated
     edits.
     """
     counts: Counter[tuple[str, str]] = Counter()
-    by_location: dict[_Place, InlineSecret] = {}
+    by_location: dict[_Location, InlineSecret] = {}
     for index, secret in enumerate(secrets):
         around = ""
         if secret.value is None:

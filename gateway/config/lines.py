@@ -10,10 +10,10 @@ from typing import Annotated, Final, Literal, TypeAlias
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.model import Model
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, duration_text, fault
 from gateway.core.errors import Problem
-from gateway.core.line import SerialLine
+from gateway.core.serial_line import SerialLine
 
 BAUD_MIN: Final = 50
 BAUD_MAX: Final = 4_000_000  # the highest baud rate constant in Linux's termbits.h
@@ -32,20 +32,20 @@ def serial_line(value: object) -> SerialLine:
         return value
     match = _LINE.fullmatch(value) if isinstance(value, str) else None
     if match is None:
-        raise fault(shown(value), LINE_EXPECTED)
+        raise fault(format_value(value), LINE_EXPECTED)
     baud = int(match[1])
     if not BAUD_MIN <= baud <= BAUD_MAX:
-        raise fault(f"{baud} baud in {shown(value)}", f"a baud rate from {BAUD_MIN} to {BAUD_MAX}")
+        raise fault(f"{baud} baud in {format_value(value)}", f"a baud rate from {BAUD_MIN} to {BAUD_MAX}")
     return SerialLine(baud, int(match[2]), match[3], int(match[4]))
 
 
 def _port(value: object) -> str:
     if isinstance(value, str) and value.startswith("/") and "\0" not in value:
         return value
-    raise fault(shown(value), PORT_EXPECTED)
+    raise fault(format_value(value), PORT_EXPECTED)
 
 
-def wire_of(port: str) -> str:
+def canonical_port(port: str) -> str:
     """Return a canonical name for a serial port, resolving symbolic links.
 
     On a machine without the port, links cannot be resolved, so two names for one port are detected only when

@@ -12,20 +12,20 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
-from gateway.config.credentials import credential_name, credential_path, where_it_comes_from
-from gateway.config.faults import Collector, Found, locate, validate
+from gateway.config.credentials import credential_name, credential_path, missing_credential_hint
+from gateway.config.faults import Collector, ErrorEntry, locate, validate
 from gateway.config.kinds import Kinds
 from gateway.config.model import Model
 from gateway.config.models import ServerLink
-from gateway.config.scalars import choice, one_of, shown
+from gateway.config.scalars import choice, format_choices, format_value
 from gateway.config.site import LinkSpec, UplinkSpec
-from gateway.config.tree import FilePosition, Mapping, Node, plain
+from gateway.config.tree import FilePosition, Mapping, Node, to_python
 from gateway.config.values import NAME_EXPECTED, FileRef, is_name
 
 ModelT = TypeVar("ModelT", bound=Model)
 
 
-class LinkOfDevice(NamedTuple):
+class DeviceLink(NamedTuple):
     """The link that a device uses. `is_sound` is False if the link's own configuration is invalid."""
 
     name: str
@@ -39,7 +39,7 @@ class Links:
     def __init__(self, *, section: Node | None, kinds: Kinds, faults: Collector) -> None:
         self.section = section
         self._kinds = kinds
-        self._faults = faults
+        self._errors = faults
         self._drivers: dict[str, str] = {}  # link → driver, including invalid links
         # connection or port → file position of the link that uses it
         self._owners: dict[str, FilePosition] = {}
@@ -50,13 +50,13 @@ class Links:
             for name, node in section.items.items():
                 self._link(name, section.places[name], node)
 
-    def has_faults(self, name: str) -> bool:
+    def is_invalid(self, name: str) -> bool:
         """Return whether a link is declared but invalid. Its errors are reported separately."""
         return name in self._drivers and name not in self.specs
 
     def _link(self, name: str | int, position: FilePosition, node: Node) -> None:
         if not is_name(name):
-            self._faults.add((position, f"{shown(name)} as the name of a link", NAME_EXPECTED))
+            self._errors.add((position, f"{format_value(name)} as the name of a link", NAME_EXPECTED))
             return
         self._drivers[str(name)] = ""
         if self._is_unusable(node):
@@ -68,42 +68,45 @@ class Links:
             position,
             "driver",
             known=kinds.drivers,
-            faults=self._faults,
+            faults=self._errors,
             of_documents=kinds.documents,
         )
         if driver is None:
             return
         self._drivers[str(name)] = driver
-        model, model_errors = validate(self._model_of(driver, node), node, plain(node), position)
+        model, model_errors = validate(self._model_of(driver, node), node, to_python(node), position)
         for model_error in model_errors:
-            self._faults.add(model_error)
+            self._errors.add(model_error)
         if model is None:
             return
         if isinstance(model, ServerLink) and model.attributes:
             key_position = locate(node, ("attributes",), position)
-            self._faults.add(
+            self._errors.add(
                 (key_position, "attributes on a server link", "attributes only on links that have devices")
             )
         if (missing := model.lacks()) is not None:
             model_errors, expected = missing
             expected += "; this link and its devices are skipped"
-            self._faults.leave_out((locate(node, ("driver",), position), model_errors, expected))
+            self._errors.leave_out((locate(node, ("driver",), position), model_errors, expected))
             self._unusable.add(str(name))
             return
-        model = with_files(model, node, position, self._faults)
+        model = resolve_file_paths(model, node, position, self._errors)
         spec = LinkSpec(name=str(name), driver=driver, model=model, path=("links", str(name)))
         key_position = locate(node, (model.wire_key(),), position)
-        if self._own(spec, key_position, advice="one link per connection or port") and not model_errors:
+        if (
+            self._claim_connection(spec, key_position, advice="one link per connection or port")
+            and not model_errors
+        ):
             self.specs[spec.name] = spec
 
     def _is_unusable(self, node: Node) -> bool:
         """Return whether the link's driver exists but is unusable, and warn if so. Other links still run."""
         kind = node.items.get("driver") if isinstance(node, Mapping) else None
-        name = None if kind is None else plain(kind)
+        name = None if kind is None else to_python(kind)
         if kind is None or not isinstance(name, str) or name not in self._kinds.unusable:
             return False
         problem = f"driver '{name}', which cannot be used: {self._kinds.unusable[name]}"
-        self._faults.leave_out(
+        self._errors.leave_out(
             (kind.place, problem, "a driver that loads: this link and its devices are skipped")
         )
         return True
@@ -111,34 +114,34 @@ class Links:
     def _model_of(self, driver: str, node: Node) -> type[Model]:
         models = self._kinds.drivers[driver]
         role = node.items.get("role") if isinstance(node, Mapping) else None
-        if models.server is not None and role is not None and plain(role) == models.server.role:
+        if models.server is not None and role is not None and to_python(role) == models.server.role:
             return models.server.link
         return models.link
 
-    def _own(self, spec: LinkSpec, position: FilePosition, *, advice: str) -> bool:
+    def _claim_connection(self, spec: LinkSpec, position: FilePosition, *, advice: str) -> bool:
         wire = spec.model.wire()
         if wire is None:
             return True
         first = self._owners.setdefault(wire, position)
         if first != position:
-            self._faults.add((position, f"a second link that uses {wire}", f"{advice} (first: {first})"))
+            self._errors.add((position, f"a second link that uses {wire}", f"{advice} (first: {first})"))
         return first == position
 
-    def of_device(self, name: str, position: FilePosition, node: Mapping) -> LinkOfDevice | None:
+    def of_device(self, name: str, position: FilePosition, node: Mapping) -> DeviceLink | None:
         """Return a device's link: the one that it names, or an implicit one created from its `host`."""
         link, host = node.items.get("link"), node.items.get("host")
         if link is not None and host is not None:
-            self._faults.add(
+            self._errors.add(
                 (node.places["host"], "both host and link", "only one of them: a link has its own host"),
                 device=name,
             )
             return None
         if link is not None:
-            return self._named(plain(link), link.place, name)
+            return self._resolve_name(to_python(link), link.place, name)
         if host is not None:
             return self._implicit(name, node, host)
-        link_choices = one_of(self._drivers)
-        self._faults.add(
+        link_choices = format_choices(self._drivers)
+        self._errors.add(
             (
                 position,
                 f"neither link nor host in device {name}",
@@ -150,10 +153,12 @@ class Links:
         )
         return None
 
-    def _named(self, link: object, position: FilePosition, device: str) -> LinkOfDevice | None:
+    def _resolve_name(self, link: object, position: FilePosition, device: str) -> DeviceLink | None:
         if not isinstance(link, str) or link not in self._drivers:
-            self._faults.add((position, f"no link {shown(link)}", choice(link, self._drivers)), device=device)
-            return LinkOfDevice("", self._kinds.implicit_driver, is_sound=False)
+            self._errors.add(
+                (position, f"no link {format_value(link)}", choice(link, self._drivers)), device=device
+            )
+            return DeviceLink("", self._kinds.implicit_driver, is_sound=False)
         if link in self._unusable:
             self.left_out.add(device)
         driver = self._drivers[link]
@@ -162,32 +167,34 @@ class Links:
             servers = {name for name, spec in self.specs.items() if spec.is_server}
             clients = [name for name in self._drivers if name not in servers]
             problem = f"the link {link}, which is a server and has no devices"
-            self._faults.add((position, problem, one_of(clients)), device=device)
-            return LinkOfDevice(link, driver, is_sound=False)
-        return LinkOfDevice(link, driver, is_sound=spec is not None) if driver else None
+            self._errors.add((position, problem, format_choices(clients)), device=device)
+            return DeviceLink(link, driver, is_sound=False)
+        return DeviceLink(link, driver, is_sound=spec is not None) if driver else None
 
-    def _implicit(self, device: str, node: Mapping, host: Node) -> LinkOfDevice:
+    def _implicit(self, device: str, node: Mapping, host: Node) -> DeviceLink:
         driver = self._kinds.implicit_driver
-        link = LinkOfDevice(device, driver, is_sound=False)
+        link = DeviceLink(device, driver, is_sound=False)
         if driver in self._kinds.unusable:
             problem = f"host, which needs driver '{driver}': {self._kinds.unusable[driver]}"
-            self._faults.leave_out((host.place, problem, "a driver that loads: this device is skipped"))
+            self._errors.leave_out((host.place, problem, "a driver that loads: this device is skipped"))
             self.left_out.add(device)
             return link
         if device in self._drivers:
             problem = f"host in device {device}, but a link named {device} exists"
-            self._faults.add(
+            self._errors.add(
                 (node.places["host"], problem, f"link: {device}, or another name"), device=device
             )
             return link
         model_type = self._kinds.drivers[driver].link
-        model, errors = validate(model_type, node, model_type.implicit(driver, plain(host)), host.place)
+        model, errors = validate(model_type, node, model_type.implicit(driver, to_python(host)), host.place)
         for _, problem, expected in errors:
-            self._faults.add((host.place, problem, expected), device=device)
+            self._errors.add((host.place, problem, expected), device=device)
         if model is None:
             return link
         spec = LinkSpec(name=device, driver=driver, model=model, path=("devices", device))
-        if not self._own(spec, host.place, advice="one link under links: that these devices share"):
+        if not self._claim_connection(
+            spec, host.place, advice="one link under links: that these devices share"
+        ):
             return link
         self.specs[device] = spec
         return link._replace(is_sound=True)
@@ -208,23 +215,25 @@ def kind_of(
     `of_documents` are the document drivers, which belong in another section.
     """
     if not isinstance(node, Mapping):
-        faults.add((node.place, shown(plain(node)), f"a mapping with {key}: {one_of(known)}"))
+        faults.add(
+            (node.place, format_value(to_python(node)), f"a mapping with {key}: {format_choices(known)}")
+        )
         return None
     kind = node.items.get(key)
     if kind is None:
-        faults.add((position, f"no '{key}'", f"{key}: {one_of(known)}"))
+        faults.add((position, f"no '{key}'", f"{key}: {format_choices(known)}"))
         return None
-    value = plain(kind)
+    value = to_python(kind)
     if isinstance(value, str) and value in known:
         return value
     if isinstance(value, str) and of_documents is not None and value in of_documents:
-        expected = f"{one_of(known)}; {value} is a driver for document sources and destinations"
+        expected = f"{format_choices(known)}; {value} is a driver for document sources and destinations"
         faults.add((kind.place, f"{key} '{value}' in a link", expected))
     else:
         faults.add(
             (
                 kind.place,
-                f"unknown {key} {shown(value).removeprefix('the number ')}",
+                f"unknown {key} {format_value(value).removeprefix('the number ')}",
                 choice(value, known),
             )
         )
@@ -240,7 +249,7 @@ def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict
     for name, node in section.items.items():
         position = section.places[name]
         if not is_name(name):
-            errors.add((position, f"{shown(name)} as the name of an uplink", NAME_EXPECTED))
+            errors.add((position, f"{format_value(name)} as the name of an uplink", NAME_EXPECTED))
             continue
         names.append(str(name))
         if _is_unusable(node, kinds, errors):
@@ -248,11 +257,11 @@ def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict
         kind = kind_of(node, position, "kind", known=kinds.uplinks, faults=errors)
         if kind is None:
             continue
-        model, model_errors = validate(kinds.uplinks[kind], node, plain(node), position)
+        model, model_errors = validate(kinds.uplinks[kind], node, to_python(node), position)
         for model_error in model_errors:
             errors.add(model_error)
         if model is not None:
-            model = with_files(model, node, position, errors)
+            model = resolve_file_paths(model, node, position, errors)
         if model is not None and not model_errors:
             specs[str(name)] = UplinkSpec(name=str(name), kind=kind, model=model, path=("uplinks", str(name)))
     return specs, names
@@ -261,7 +270,7 @@ def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict
 def _is_unusable(node: Node, kinds: Kinds, errors: Collector) -> bool:
     """Return whether the uplink's kind exists but is unusable, and warn if so. Other uplinks still run."""
     kind = node.items.get("kind") if isinstance(node, Mapping) else None
-    name = None if kind is None else plain(kind)
+    name = None if kind is None else to_python(kind)
     if kind is None or not isinstance(name, str) or name not in kinds.unusable_uplinks:
         return False
     problem = f"kind '{name}', which cannot be used: {kinds.unusable_uplinks[name]}"
@@ -269,7 +278,7 @@ def _is_unusable(node: Node, kinds: Kinds, errors: Collector) -> bool:
     return True
 
 
-def with_files(model: ModelT, node: Node, position: FilePosition, errors: Collector) -> ModelT:
+def resolve_file_paths(model: ModelT, node: Node, position: FilePosition, errors: Collector) -> ModelT:
     """Return the model with absolute file paths.
 
     Each path is resolved relative to the file that contains it.
@@ -300,7 +309,7 @@ def named_files(model: Model) -> Iterator[tuple[str, FileRef]]:
 
 
 @cache
-def names_files(model: type[Model]) -> bool:
+def has_file_fields(model: type[Model]) -> bool:
     """Return whether a model has file path fields.
 
     Cached, because there are many devices and most have none.
@@ -314,8 +323,8 @@ def _absolute(value: str, reference: FileRef, position: FilePosition, errors: Co
         path, expected = Path(position.file).parent / value, "the path of a file"
     else:
         config_dir = Path(errors.root.place.file).parent.absolute()
-        path = credential_path(credential, config_dir, own=errors.own_secrets)
-        expected = where_it_comes_from(credential, config_dir)
+        path = credential_path(credential, config_dir, own=errors.console_secrets_dir)
+        expected = missing_credential_hint(credential, config_dir)
     _check_file(value, path, reference, position, errors, expected=expected)
     return str(path.absolute())
 
@@ -338,16 +347,20 @@ def _metadata(field: Any) -> list[Any]:
 def _check_file(
     value: str, path: Path, reference: FileRef, position: FilePosition, errors: Collector, *, expected: str
 ) -> None:
-    file_error: Found | None = None
+    file_error: ErrorEntry | None = None
     try:
         mode = path.stat().st_mode
         if not stat.S_ISREG(mode):
-            file_error = position, f"{shown(value)}, which is not a regular file", expected
+            file_error = position, f"{format_value(value)}, which is not a regular file", expected
         elif not os.access(path, os.R_OK):
-            file_error = position, f"{shown(value)}, which cannot be read", "a file that this user can read"
+            file_error = (
+                position,
+                f"{format_value(value)}, which cannot be read",
+                "a file that this user can read",
+            )
         elif reference.secret and mode & stat.S_IROTH:
-            errors.warn((position, f"the world-readable secret {shown(value)}", f"chmod o-rwx {path}"))
+            errors.warn((position, f"the world-readable secret {format_value(value)}", f"chmod o-rwx {path}"))
     except OSError as error:
-        file_error = position, f"{shown(value)}, which cannot be read ({error.strerror})", expected
+        file_error = position, f"{format_value(value)}, which cannot be read ({error.strerror})", expected
     if file_error is not None:
         errors.add(file_error)

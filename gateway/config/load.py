@@ -17,28 +17,28 @@ from gateway.config.bridges import Bridges
 from gateway.config.calculated import Calculated
 from gateway.config.callers import callers
 from gateway.config.credentials import FOLDER
-from gateway.config.device_tags import tags_with
+from gateway.config.device_cache import DeviceCache
+from gateway.config.device_tags import filter_tags
 from gateway.config.device_texts import DeviceTexts
 from gateway.config.devices import Devices
+from gateway.config.discovered_tags import DiscoveredTags
 from gateway.config.exposures import Exposures
 from gateway.config.faults import Collector
 from gateway.config.files import MAIN_FILE, main_file, read_files
-from gateway.config.found_tags import FoundTags
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import Kinds
-from gateway.config.known_devices import KnownDevices
-from gateway.config.left_out import leave_out_calculated, leave_out_unfound
+from gateway.config.left_out import leave_out_calculated, leave_out_undiscovered
 from gateway.config.links import Links, uplinks
 from gateway.config.maps import Maps
 from gateway.config.models import GatewaySection, HttpSection
-from gateway.config.read_features import commands_with_leader, leave_out_tag_keys, read_sections
+from gateway.config.read_features import leave_out_tag_keys, read_sections, runnable_command_rules
 from gateway.config.reading import HostSections
 from gateway.config.rules import Rules
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.sections import read_console, read_scans, read_section
 from gateway.config.site import Site
 from gateway.config.sources import Sources
-from gateway.config.tree import Mapping, place_of, plain, without
+from gateway.config.tree import Mapping, position_of, to_python, without
 from gateway.config.version import version_of
 from gateway.config.virtual import is_over_time
 from gateway.core.errors import ConfigError, Problem
@@ -92,13 +92,15 @@ def check(path: Path, kinds: Kinds, *, before: Site | None = None) -> Report:
     except ConfigError as error:
         return Report((f"{error} (a file, or a directory with {MAIN_FILE})",), ())
     collector.root = root
-    collector.own_secrets = None if kinds.state is None else kinds.state(file.parent) / FOLDER
+    collector.console_secrets_dir = None if kinds.state is None else kinds.state(file.parent) / FOLDER
     maps = Maps.of_site(file, kinds.maps, sources)
     if collector.is_readable:
         maps.use(root, collector)
     if not collector.is_readable:
         return Report(_errors(collector, sources, kinds), tuple(collector.warnings()))
-    discovered = FoundTags(None if kinds.state is None else kinds.state(file.parent), kinds.tried, sources)
+    discovered = DiscoveredTags(
+        None if kinds.state is None else kinds.state(file.parent), kinds.tried, sources
+    )
     discovered.add_to(root, collector)
     site = _assemble(file, root, kinds, maps, discovered, collector, sources, before)
     errors = _errors(collector, sources, kinds)
@@ -119,7 +121,7 @@ def _assemble(
     root: Mapping,
     kinds: Kinds,
     maps: Maps,
-    discovered: FoundTags,
+    discovered: DiscoveredTags,
     collector: Collector,
     sources: Sources,
     before: Site | None,
@@ -131,7 +133,7 @@ def _assemble(
     console = read_console(root, collector)
     scans = read_scans(root, collector)
     links = Links(section=root.items.get("links"), kinds=kinds, faults=collector)
-    known_devices = KnownDevices(
+    known_devices = DeviceCache(
         DeviceTexts() if before is None else before.texts, {} if before is None else before.devices, scans
     )
     devices = Devices(
@@ -146,8 +148,8 @@ def _assemble(
         found=discovered,
     )
     specs = devices.build()
-    leave_out_calculated(specs, devices.tags_written(links.left_out), collector)
-    leave_out_unfound(specs, collector)
+    leave_out_calculated(specs, devices.declared_tags(links.left_out), collector)
+    leave_out_undiscovered(specs, collector)
     uplink_specs, uplink_names = uplinks(root.items.get("uplinks"), kinds, collector)
     names = {"gateway": gateway.name} if gateway is not None else {"gateway": "gateway", "site": "site"}
     if gateway is not None and gateway.site is not None:
@@ -157,7 +159,7 @@ def _assemble(
         devices=specs,
         uplinks=uplink_specs,
         uplink_names=uplink_names,
-        is_whole=devices.is_whole,
+        is_whole=devices.is_complete,
         attributes=devices.attribute_names(),
         faults=collector,
     )
@@ -167,17 +169,17 @@ def _assemble(
     )
     commands = rules.commands(root.items.get("commands"))
     calculated = Calculated(specs)
-    has_windows = any(tags_with(spec.tags, is_over_time) for spec in specs.values())
+    has_windows = any(filter_tags(spec.tags, is_over_time) for spec in specs.values())
     if has_windows:
-        from gateway.config.windows import add_moments  # imported only for sites with time windows
+        from gateway.config.windows import add_instantaneous_tags  # imported only for sites with time windows
 
-        add_moments(specs, calculated)
+        add_instantaneous_tags(specs, calculated)
     exposures = Exposures(
         devices=specs,
         links=links,
         kinds=kinds,
         calculated=calculated,
-        is_written=devices.is_written,
+        is_written=devices.is_declared,
         faults=collector,
     )
     expose = exposures.build(root.items.get("expose"))
@@ -186,7 +188,7 @@ def _assemble(
         links=links,
         exposures=exposures,
         calculated=calculated,
-        is_written=devices.is_written,
+        is_written=devices.is_declared,
         faults=collector,
     )
     bridge, server_bridges = bridges.build(root.items.get("bridge"))
@@ -207,7 +209,7 @@ def _assemble(
     locator = _Locator(root, devices.effective, collector.templates)
     already_left_out = len(collector.left_out)
     sections, unusable = read_sections(host)
-    commands = commands_with_leader(host, sections, unusable)
+    commands = runnable_command_rules(host, sections, unusable)
     leave_out_tag_keys(specs, locator.root, collector)
     if gateway is None or http is None or journal is None or console is None or collector:
         return None
@@ -257,7 +259,9 @@ class _Locator:
         for problem in problems:
             is_device = problem.path[:1] == ("devices",) and len(problem.path) > 1
             device = str(problem.path[1]) if is_device else None
-            collector.add((place_of(self.root, problem.path), problem.found, problem.expected), device=device)
+            collector.add(
+                (position_of(self.root, problem.path), problem.found, problem.expected), device=device
+            )
         return collector.errors()
 
 
@@ -265,11 +269,11 @@ def _version(root: Mapping, collector: Collector) -> None:
     node = root.items.get("version")
     if node is None:
         collector.add((root.place, "no 'version'", f"version: {FORMAT_VERSION}"))
-    elif plain(node) is True or plain(node) != FORMAT_VERSION:
+    elif to_python(node) is True or to_python(node) != FORMAT_VERSION:
         collector.add(
             (
                 node.place,
-                f"version {shown(plain(node)).removeprefix('the number ')}",
+                f"version {format_value(to_python(node)).removeprefix('the number ')}",
                 f"version: {FORMAT_VERSION}",
             )
         )

@@ -14,20 +14,20 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from pydantic import Field, PlainValidator
 
+from gateway.config.bounded_read import read_bounded
 from gateway.config.faults import Collector, unknown_key_expected, validate
-from gateway.config.files import refuse_variables
+from gateway.config.files import reject_variables
 from gateway.config.model import Model, Name
 from gateway.config.reader import read
-from gateway.config.scalars import choice, did_you_mean, one_of, shown
+from gateway.config.scalars import choice, did_you_mean, format_choices, format_value
 from gateway.config.sources import Sources
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, is_null, plain
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, is_null, to_python
 from gateway.config.tree import Sequence as List
 from gateway.config.values import fault, is_name
-from gateway.config.whole_file import read_whole
 from gateway.core.errors import ConfigError, Problem
 from gateway.core.point import Value
 
-OWN_DIRECTORY: Final = "maps"
+SITE_MAPS_DIRECTORY: Final = "maps"
 """Directory of a site's own maps, next to its gateway.yaml."""
 FLEET_DIRECTORY: Final = "fleet-maps"
 """Directory next to gateway.yaml for maps sent by the fleet.
@@ -36,9 +36,9 @@ It has one symbolic link to a folder of maps for each name under which they were
 """
 INSTALLED: Final = "translation_maps"
 SECTIONS: Final = ("map", "template", "cases")
-_NEAR_MAX: Final = 3  # maximum names suggested in an error message
+_SUGGESTIONS_MAX: Final = 3  # maximum names suggested in an error message
 
-Given = bytes | tuple[int, ...]
+RawData = bytes | tuple[int, ...]
 """Raw device data in a test case: bytes, or numbers at consecutive addresses."""
 
 
@@ -93,23 +93,25 @@ class Expected(Model):
     quality: str = Field("good", description="The quality as displayed, such as bad/invalid.")
 
 
-class CommandOf(Model):
+class CaseCommand(Model):
     """A command to a tag."""
 
     tag: Name = Field(description="The tag to write.")
     value: int | float | str | bool = Field(description="The value, in the tag's unit.")
 
 
-def given_data(value: object) -> Given:
+def parse_raw_data(value: object) -> RawData:
     """Parse the device data of a test case: hexadecimal bytes, or a list of 16-bit numbers."""
     if isinstance(value, str):
         try:
             return bytes.fromhex(value)
         except ValueError:
-            raise fault(shown(value), "bytes in hexadecimal, such as '4366 3334'") from None
+            raise fault(format_value(value), "bytes in hexadecimal, such as '4366 3334'") from None
     if isinstance(value, list) and value and all(type(item) is int and 0 <= item <= 0xFFFF for item in value):
         return tuple(value)
-    raise fault(shown(value), "bytes in hexadecimal, such as '4366 3334', or a list of numbers 0 to 65535")
+    raise fault(
+        format_value(value), "bytes in hexadecimal, such as '4366 3334', or a list of numbers 0 to 65535"
+    )
 
 
 def expected_value(value: object) -> Expected:
@@ -120,9 +122,9 @@ def expected_value(value: object) -> Expected:
 
 
 def _frame(value: object) -> bytes:
-    if isinstance(value, str) and isinstance(frame := given_data(value), bytes) and frame:
+    if isinstance(value, str) and isinstance(frame := parse_raw_data(value), bytes) and frame:
         return frame
-    raise fault(shown(value), "bytes in hexadecimal, such as '06 138C 1F40'")
+    raise fault(format_value(value), "bytes in hexadecimal, such as '06 138C 1F40'")
 
 
 Frame = Annotated[Any, PlainValidator(_frame)]
@@ -140,13 +142,13 @@ class Case(Model):
     source: str | None = Field(
         None, max_length=256, description="The reference, and the location in it, that the numbers come from."
     )
-    given: dict[str | int, Annotated[Any, PlainValidator(given_data)]] = Field(
+    given: dict[str | int, Annotated[Any, PlainValidator(parse_raw_data)]] = Field(
         default_factory=dict, description="Address → raw data of the device at that address."
     )
     expect: dict[Name, Annotated[Any, PlainValidator(expected_value)]] = Field(
         default_factory=dict, description="Tag → expected value, or {value, quality}."
     )
-    command: CommandOf | None = Field(None, description="A command, instead of `expect`.")
+    command: CaseCommand | None = Field(None, description="A command, instead of `expect`.")
     sent: list[Frame] = Field(
         default_factory=list, description="The expected requests that execute the command, without framing."
     )
@@ -179,7 +181,7 @@ class MapFile(msgspec.Struct, frozen=True):
     cases: tuple[tuple[Case, FilePosition], ...]
 
 
-class CaseFault(msgspec.Struct, frozen=True):
+class CaseMismatch(msgspec.Struct, frozen=True):
     """A mismatch between the actual and the expected result of a test case."""
 
     place: FilePosition
@@ -215,25 +217,29 @@ class Maps:
         `fleet` contains folders of maps, searched after the first directory.
         """
         self._directories = directories
-        self._places = [(directory, "") for directory in directories]  # (directory, glob pattern prefix)
+        self._search_paths = [
+            (directory, "") for directory in directories
+        ]  # (directory, glob pattern prefix)
         if fleet is not None:
-            self._places.insert(1, (fleet, "*/"))
+            self._search_paths.insert(1, (fleet, "*/"))
         self._sources = Sources() if sources is None else sources
         self._paths: dict[str, Path] | None = None
-        self.taken: dict[str, MapFile] = {}
+        self.loaded_maps: dict[str, MapFile] = {}
 
     @classmethod
     def of_site(cls, main_file: Path, installed: Sequence[Path], sources: Sources | None = None) -> Maps:
         """Return the maps available to the site with this main file."""
         config_dir = main_file.parent
-        return cls((config_dir / OWN_DIRECTORY, *installed), sources, fleet=config_dir / FLEET_DIRECTORY)
+        return cls(
+            (config_dir / SITE_MAPS_DIRECTORY, *installed), sources, fleet=config_dir / FLEET_DIRECTORY
+        )
 
     @property
     def paths(self) -> dict[str, Path]:
         """Map name → file, sorted by name. The first directory that has a name wins."""
         if self._paths is None:
             paths: dict[str, Path] = {}
-            for directory, start in self._places:
+            for directory, start in self._search_paths:
                 patterns = (f"{start}*.yaml", f"{start}*/*.yaml")
                 for path in sorted(
                     path for pattern in patterns for path in self._sources.matches(directory, pattern)
@@ -243,7 +249,7 @@ class Maps:
             self._paths = dict(sorted(paths.items()))
         return self._paths
 
-    def near(self, name: object) -> str:
+    def suggest(self, name: object) -> str:
         """Return a hint with similar map names, such as ` — did you mean 'eastron-sdm630'?`, or an empty
         string.
         """
@@ -251,8 +257,12 @@ class Maps:
 
         text = name.lower() if isinstance(name, str) else ""
         names = [map_name for map_name in self.paths if text and text in map_name]
-        names += [n for n in difflib.get_close_matches(text, list(self.paths), _NEAR_MAX) if n not in names]
-        suggestions = one_of([f"'{map_name}'" for map_name in names[:_NEAR_MAX]]) if names else ""
+        names += [
+            n for n in difflib.get_close_matches(text, list(self.paths), _SUGGESTIONS_MAX) if n not in names
+        ]
+        suggestions = (
+            format_choices([f"'{map_name}'" for map_name in names[:_SUGGESTIONS_MAX]]) if names else ""
+        )
         return f" — did you mean {suggestions}?" if suggestions else ""
 
     def use(self, root: Mapping, errors: Collector) -> list[Path]:
@@ -263,7 +273,7 @@ class Maps:
         templates = root.items.get("templates")
         all_templates = templates if isinstance(templates, Mapping) else Mapping(root.place)
         site_files: list[Path] = []
-        for name, position in _used(root).items():
+        for name, position in _used_maps(root).items():
             path = self.paths.get(name)
             if path is None:
                 continue
@@ -286,18 +296,18 @@ class Maps:
             if "templates" not in root.items:
                 root.put("templates", position, all_templates)
             all_templates.put(name, map_file.place, map_file.template)
-            self.taken[name] = map_file
+            self.loaded_maps[name] = map_file
         return site_files
 
-    def fault_of_driver(self, name: str, driver: str) -> tuple[str, str] | None:
+    def driver_mismatch(self, name: str, driver: str) -> tuple[str, str] | None:
         """Return (found, expected) texts if the named map is for a different driver, otherwise None."""
-        map_file = self.taken.get(name)
+        map_file = self.loaded_maps.get(name)
         if map_file is None or map_file.about.driver == driver:
             return None
         return f"the map {name}, which is for {map_file.about.driver}", f"a map or template for {driver}"
 
 
-def _used(root: Mapping) -> dict[str, FilePosition]:
+def _used_maps(root: Mapping) -> dict[str, FilePosition]:
     names: dict[str, FilePosition] = {}
     devices = root.items.get("devices")
     for device in devices.items.values() if isinstance(devices, Mapping) else ():
@@ -322,7 +332,7 @@ def read_sections(
     errors: Collector,
     *,
     what: str,
-    read_file: Callable[[Path], bytes] = read_whole,
+    read_file: Callable[[Path], bytes] = read_bounded,
 ) -> Mapping | None:
     """Read a standalone YAML file with the given top-level sections.
 
@@ -342,7 +352,7 @@ def read_sections(
         if node is not None or not parse_errors:
             errors.add((start, f"no {what.removeprefix('a ')}", f"sections: {', '.join(sections)}"))
         return None
-    refuse_variables(node, errors)
+    reject_variables(node, errors)
     for key in node.items:
         if key not in sections:
             expected = unknown_key_expected(str(key), sections)
@@ -356,7 +366,7 @@ def read_map(path: Path, errors: Collector, sources: Sources | None = None) -> M
     Return None if the map is unusable.
     """
     start = FilePosition(str(path), 1, 1)
-    read_file = read_whole if sources is None else sources.read
+    read_file = read_bounded if sources is None else sources.read
     node = read_sections(path, SECTIONS, errors, what="a map", read_file=read_file)
     if node is None:
         return None
@@ -378,7 +388,7 @@ def _about(node: Mapping, start: FilePosition, errors: Collector) -> MapSection 
         errors.add((start, "no 'map'", "map: {driver, maker, model, sources, checked}"))
         return None
     about: MapSection | None
-    about, model_errors = validate(MapSection, section, plain(section), node.places["map"])
+    about, model_errors = validate(MapSection, section, to_python(section), node.places["map"])
     for error in model_errors:
         errors.add(error)
     return None if model_errors else about
@@ -388,10 +398,10 @@ def _cases(node: Node | None, errors: Collector) -> Iterable[tuple[Case, FilePos
     if node is None or is_null(node):
         return
     if not isinstance(node, List):
-        errors.add((node.place, shown(plain(node)), "a list of cases (- name: …)"))
+        errors.add((node.place, format_value(to_python(node)), "a list of cases (- name: …)"))
         return
     for item in node.items:
-        case, model_errors = validate(Case, item, plain(item), item.place)
+        case, model_errors = validate(Case, item, to_python(item), item.place)
         for error in model_errors:
             errors.add(error)
         if case is not None and not model_errors:
@@ -400,12 +410,12 @@ def _cases(node: Node | None, errors: Collector) -> Iterable[tuple[Case, FilePos
 
 def unknown_template(name: object, templates: Iterable[str], maps: Maps) -> tuple[str, str]:
     """Return the (found, expected) texts for a `use:` that names no template or map."""
-    inline_templates = [template for template in templates if template not in maps.taken]
+    inline_templates = [template for template in templates if template not in maps.loaded_maps]
     if not maps.paths:
-        return f"no template {shown(name)}", choice(name, inline_templates)
-    listed = f"{one_of(inline_templates)}, or a map" if inline_templates else "the name of a map"
+        return f"no template {format_value(name)}", choice(name, inline_templates)
+    listed = f"{format_choices(inline_templates)}, or a map" if inline_templates else "the name of a map"
     hint = did_you_mean(name, inline_templates) if isinstance(name, str) else ""
     return (
-        f"no template or map {shown(name)}",
-        f"{listed} (`gateway maps` lists them){hint or maps.near(name)}",
+        f"no template or map {format_value(name)}",
+        f"{listed} (`gateway maps` lists them){hint or maps.suggest(name)}",
     )

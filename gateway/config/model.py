@@ -7,7 +7,7 @@ from typing import Annotated, Final, TypeVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import NAME, NAME_SIZE_MAX, fault
 from gateway.core.errors import Problem
 
@@ -23,20 +23,20 @@ PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "link", "template", "
 """
 
 
-def _of_users_own(name: str) -> str:
+def _validate_attribute_name(name: str) -> str:
     if name in PLACEHOLDERS:
         raise fault(f"the attribute '{name}'", f"a custom name other than {', '.join(PLACEHOLDERS)}")
     return name
 
 
-def _for_topics(text: str) -> str:
+def _validate_topic_text(text: str) -> str:
     if any(character in text for character in "+#\0"):
-        raise fault(shown(text), "text that is valid in a topic, without + and #")
+        raise fault(format_value(text), "text that is valid in a topic, without + and #")
     return text
 
 
-TopicText = Annotated[str, Field(min_length=1, max_length=128), AfterValidator(_for_topics)]
-Attributes = dict[Annotated[Name, AfterValidator(_of_users_own)], TopicText]
+TopicText = Annotated[str, Field(min_length=1, max_length=128), AfterValidator(_validate_topic_text)]
+Attributes = dict[Annotated[Name, AfterValidator(_validate_attribute_name)], TopicText]
 """User-defined attributes.
 
 A site's attributes apply to its links, devices and tags; the most specific level wins.

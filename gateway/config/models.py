@@ -11,7 +11,7 @@ from pydantic import BeforeValidator, Field
 from gateway.config.alarms import DeviceAlarm
 from gateway.config.model import Attributes, Model, Name, TopicText, defaults
 from gateway.config.publish import Binary, Buffer, Patterns, Report
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.slow_lines import Budget
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
 from gateway.core.errors import Problem
@@ -22,10 +22,10 @@ def _zone_name(value: object) -> str:
     try:
         ZoneInfo(text)
     except (OSError, ValueError):  # ZoneInfoNotFoundError is a KeyError
-        raise fault(shown(value), "a time zone such as Europe/Berlin") from None
+        raise fault(format_value(value), "a time zone such as Europe/Berlin") from None
     except KeyError:
         raise fault(
-            shown(value), "a time zone that is installed on this machine, such as Europe/Berlin"
+            format_value(value), "a time zone that is installed on this machine, such as Europe/Berlin"
         ) from None
     return text
 
@@ -174,7 +174,7 @@ class ServerLink(Link):
     Events are retained as long as `journal: history` retains values.
     """
 
-    def open_to_anybody(self) -> HostPort | None:
+    def unauthenticated_address(self) -> HostPort | None:
         """Return the listen address if any client can connect without authentication, otherwise None."""
         return None
 
@@ -182,7 +182,7 @@ class ServerLink(Link):
 class EventServerLink(ServerLink):
     """Settings common to server links whose protocol has events that no client may miss.
 
-    Each of `takers()` has its own position in the journal, like a publish rule: see
+    Each of `consumers()` has its own position in the journal, like a publish rule: see
     `gateway.pipeline.plan.subscriptions`.
     """
 
@@ -193,15 +193,15 @@ class EventServerLink(ServerLink):
         default_factory=defaults(Buffer), description="Buffering of events while clients are disconnected."
     )
 
-    def takers(self) -> tuple[str, ...]:
+    def consumers(self) -> tuple[str, ...]:
         """Return the names of the event consumers (client groups or masters), each of which receives every
         event once.
         """
         return ()
 
     # used by subclasses
-    def tells(self, group: str, exposure: Exposure, exposed: Exposed, note: str = "") -> bool:  # noqa: ARG002
-        """Return whether a consumer from `takers()` receives a point's events, or its events of the kind
+    def delivers_to(self, group: str, exposure: Exposure, exposed: Exposed, note: str = "") -> bool:  # noqa: ARG002
+        """Return whether a consumer from `consumers()` receives a point's events, or its events of the kind
         `note` if given.
         """
         return True

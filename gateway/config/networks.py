@@ -7,7 +7,7 @@ from typing import Annotated, Final, TypeAlias
 
 from pydantic import PlainValidator, WithJsonSchema
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import fault
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -22,7 +22,7 @@ def read_network(value: object) -> Network:
         return ipaddress.ip_network(value if isinstance(value, str) else "")
     except ValueError as error:
         hint = " (host bits are set)" if "host bits" in str(error) else ""
-        raise fault(f"{shown(value)}{hint}", _EXPECTED) from None
+        raise fault(f"{format_value(value)}{hint}", _EXPECTED) from None
 
 
 NetworkField = Annotated[Network, PlainValidator(read_network), WithJsonSchema({"type": "string"})]

@@ -11,7 +11,7 @@ from gateway.core.errors import GatewayError
 T = TypeVar("T")
 
 
-class PluginFault(GatewayError):
+class PluginError(GatewayError):
     """A driver or uplink cannot be used. The message gives its package and the reason."""
 
 
@@ -35,23 +35,23 @@ def package_name(package: EntryPoint) -> str:
     )
 
 
-def loaded(label: str, load: Callable[[], T]) -> T:
-    """Call `load()` and convert any failure to `PluginFault`. `label` names the plug-in in the message."""
+def load_guarded(label: str, load: Callable[[], T]) -> T:
+    """Call `load()` and convert any failure to `PluginError`. `label` names the plug-in in the message."""
     try:
         return load()
     except (Exception, SystemExit) as error:
-        raise PluginFault(f"{label} failed to load: {type(error).__name__}: {error}") from error
+        raise PluginError(f"{label} failed to load: {type(error).__name__}: {error}") from error
 
 
-def loaded_plugin(label: str, load: Callable[[], object], expected: type[PluginT], contract: int) -> PluginT:
+def load_plugin(label: str, load: Callable[[], object], expected: type[PluginT], contract: int) -> PluginT:
     """Load a plug-in like `loaded`, and check its type and contract version."""
-    plugin, name = loaded(label, load), expected.__name__
+    plugin, name = load_guarded(label, load), expected.__name__
     if not isinstance(plugin, expected):
         article = "an" if name[0] in "AEIOU" else "a"
-        raise PluginFault(f"{label} has {type(plugin).__name__} as its plugin, expected {article} {name}")
+        raise PluginError(f"{label} has {type(plugin).__name__} as its plugin, expected {article} {name}")
     if plugin.contract != contract:
         kind = name.removesuffix("Plugin").lower()
-        raise PluginFault(
+        raise PluginError(
             f"{label} is for version {plugin.contract} of the {kind} contract, expected {contract}: install "
             "a version that is compatible with this gateway"
         )

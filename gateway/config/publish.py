@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from gateway.config.model import Model, Name, TopicText, defaults
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.slow_lines import OnSlowLine, SlowReport
 from gateway.config.values import Duration, Percent, Size, Text, fault
 from gateway.core.errors import Problem
@@ -19,7 +19,7 @@ def _pattern_list(value: object) -> list[object]:
         return [value]
     if isinstance(value, list) and value:
         return value
-    raise fault(shown(value), "a pattern such as 'pump-*/speed', or a list of patterns")
+    raise fault(format_value(value), "a pattern such as 'pump-*/speed', or a list of patterns")
 
 
 Patterns = Annotated[
@@ -54,7 +54,7 @@ Binary = Literal[
 
 _OBJECTS: Final = ("json", "msgpack", "cbor")
 _SENML: Final = ("senml", "senml-cbor")
-_OF_FORMATS: Final = {
+_FORMAT_KEYS: Final = {
     "measurement": ("influx",),
     "tags": ("influx",),
     "base_name": _SENML,
@@ -268,7 +268,7 @@ class Publish(Model):
     )
 
     @property
-    def tells_device(self) -> bool:
+    def identifies_device(self) -> bool:
         """Whether each message identifies its device, so that devices may share a topic."""
         if self.format == "influx":
             return "{device}" in self.measurement or "device" in self.tags.values()
@@ -320,9 +320,9 @@ class Publish(Model):
         if not self.topic:
             return
         has_tag = "{tag}" in self.topic
-        for key, formats in _OF_FORMATS.items():
+        for key, formats in _FORMAT_KEYS.items():
             if key in self.model_fields_set and self.format not in formats:
-                expected = f"format: {one_of(formats)}, or no {key}"
+                expected = f"format: {format_choices(formats)}, or no {key}"
                 yield Problem((key,), f"{key} with format: {self.format}", expected)
         if self.format == "template" and not self.template:
             yield Problem(

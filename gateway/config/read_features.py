@@ -10,19 +10,19 @@ from gateway.config.faults import Collector, locate
 from gateway.config.feature_sections import (
     DeclaredSection,
     declared_sections,
-    failure_of,
+    describe_failure,
+    describe_skipped_section,
     is_shipped,
-    left_out_words,
 )
 from gateway.config.features import features
 from gateway.config.model import Model
-from gateway.config.packages import PluginFault, loaded
+from gateway.config.packages import PluginError, load_guarded
 from gateway.config.reading import HostSections, Reading
 from gateway.config.site import CommandRule, DeviceSpec, Path_
 from gateway.config.site_section import SiteSection
 from gateway.config.tree import Mapping as MappingNode
-from gateway.config.tree import place_of
-from gateway.core.figures import counted
+from gateway.config.tree import position_of
+from gateway.core.formatting import format_count
 from gateway.shipped_features import TAG_KEYS
 
 _log = logging.getLogger("gateway.config")
@@ -37,10 +37,10 @@ def read_sections(host: HostSections) -> tuple[dict[str, SiteSection], dict[str,
         if key in configured:
             try:
                 sections[key] = _read(section, Reading(key, host, sections))
-            except PluginFault as error:
+            except PluginError as error:
                 left_out[key] = str(error)
     for key, reason in left_out.items():
-        host.faults.leave_out((host.root.places[key], *left_out_words(key, reason)))
+        host.faults.leave_out((host.root.places[key], *describe_skipped_section(key, reason)))
     return sections, left_out
 
 
@@ -48,7 +48,7 @@ def _read(section: DeclaredSection, reading: Reading) -> SiteSection:
     feature, reference = section.feature, section.declared.read
     read: Callable[[Reading], object]
     if reference:
-        read = loaded(f"feature {feature.name}", lambda: feature.load(reference))
+        read = load_guarded(f"feature {feature.name}", lambda: feature.load(reference))
     else:
         read = partial(_read_model, section.model())
     try:
@@ -57,7 +57,7 @@ def _read(section: DeclaredSection, reading: Reading) -> SiteSection:
         if is_shipped(feature):
             raise
         _log.debug("a feature cannot read its section", extra={"feature": feature.name}, exc_info=True)
-        raise PluginFault(failure_of(feature, error)) from error
+        raise PluginError(describe_failure(feature, error)) from error
     return reading.result
 
 
@@ -66,7 +66,7 @@ def _read_model(model: type[Model], reading: Reading) -> Model | None:
     return None if section is None else reading.with_files(section, reading.node)
 
 
-def commands_with_leader(
+def runnable_command_rules(
     host: HostSections, sections: Mapping[str, SiteSection], left_out: Mapping[str, str]
 ) -> tuple[CommandRule, ...]:
     """Return the rules of `commands` that can run: `when: leading` needs a section that elects a leader."""
@@ -92,9 +92,9 @@ def leave_out_tag_keys(devices: Mapping[str, DeviceSpec], root: MappingNode, err
     for key, feature in TAG_KEYS.items():
         reason = features().unusable.get(feature)
         if reason is not None and (paths := list(_paths_with(key, devices))):
-            problem = f"'{key}' in {counted(len(paths), 'place')}, which cannot be used: {reason}"
+            problem = f"'{key}' in {format_count(len(paths), 'place')}, which cannot be used: {reason}"
             expected = f"a working feature: '{key}' is ignored on all tags and devices"
-            errors.leave_out((place_of(root, (*paths[0], key)), problem, expected))
+            errors.leave_out((position_of(root, (*paths[0], key)), problem, expected))
 
 
 def _paths_with(key: str, devices: Mapping[str, DeviceSpec]) -> Iterator[Path_]:

@@ -9,7 +9,7 @@ from typing import Final
 from gateway.config.yaml_spans import Branch, Leaf, parse
 
 _SECTION: Final = re.compile(r"""^(?=["']?\w)""", re.MULTILINE)
-_REPAIRED_LINES: Final = 300  # a repair parses the section once for each of its lines
+_REPAIR_LINES_MAX: Final = 300  # a repair parses the section once for each of its lines
 
 
 def readable_parts(text: str) -> Iterator[str]:
@@ -24,7 +24,7 @@ def readable_parts(text: str) -> Iterator[str]:
     for section in filter(None, _SECTION.split(text)):
         yield section
         lines = section.splitlines(keepends=True)
-        if len(lines) <= _REPAIRED_LINES and not parse(section).is_whole:
+        if len(lines) <= _REPAIR_LINES_MAX and not parse(section).is_whole:
             copies = ("".join(lines[:index] + lines[index + 1 :]) for index in range(1, len(lines)))
             if repaired := next((copy for copy in copies if parse(copy).is_whole), ""):
                 yield repaired

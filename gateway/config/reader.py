@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 import yaml
 
-from gateway.config.scalars import BadScalar, clip, resolve, shown
-from gateway.config.syntax import mistake_of
+from gateway.config.scalars import ScalarError, clip, format_value, resolve
+from gateway.config.syntax import describe_yaml_error
 from gateway.config.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence
 
 # Limit (Configuration): Size of one YAML file.
@@ -24,10 +24,10 @@ FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 DEPTH_MAX: Final = 32  # a tag's `write.on.op` is at depth 8
 # Limit (Configuration): Errors reported while one YAML file is parsed.
 # Beyond: Parsing stops.
-FAULTS_MAX: Final = 200  # per file; with more errors it is probably not a configuration file
+ERRORS_MAX: Final = 200  # per file; with more errors it is probably not a configuration file
 
 
-class Fault(msgspec.Struct, frozen=True):
+class PositionedError(msgspec.Struct, frozen=True):
     """A configuration error at one file position."""
 
     place: FilePosition
@@ -44,32 +44,35 @@ _UNKNOWN: Final = object()
 _ENDS: Final = (yaml.MappingEndEvent, yaml.SequenceEndEvent)
 
 
-class _Stop(Exception):
+class _AbortParsingError(Exception):
     """Raised to abort parsing after an unrecoverable error."""
 
 
-def read(data: bytes, file: str) -> tuple[Node | None, list[Fault]]:
+def read(data: bytes, file: str) -> tuple[Node | None, list[PositionedError]]:
     """Parse a file and return its tree and errors.
 
     The tree is None if the file cannot be parsed to the end.
     """
     start = FilePosition(file, 1, 1)
     if len(data) > FILE_BYTES_MAX:
-        return None, [Fault(start, f"{len(data)} bytes", f"at most {FILE_BYTES_MAX}")]
+        return None, [PositionedError(start, f"{len(data)} bytes", f"at most {FILE_BYTES_MAX}")]
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         before = data[: error.start].decode("utf-8", "replace")
         position = FilePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
-        return None, [Fault(position, f"the byte 0x{data[error.start]:02x}", "text in UTF-8")]
+        return None, [PositionedError(position, f"the byte 0x{data[error.start]:02x}", "text in UTF-8")]
     reader = _Reader(text, file)
     try:
         reader.document()
-    except _Stop:
+    except _AbortParsingError:
         return None, reader.faults
     except yaml.YAMLError as error:
-        line, column, problem, expected = mistake_of(error, text)
-        return None, [*reader.faults, Fault(FilePosition(file, line + 1, column + 1), problem, expected)]
+        line, column, problem, expected = describe_yaml_error(error, text)
+        return None, [
+            *reader.faults,
+            PositionedError(FilePosition(file, line + 1, column + 1), problem, expected),
+        ]
     return reader.root, reader.faults
 
 
@@ -82,15 +85,15 @@ class _Reader:
             tuple[Key | None, FilePosition] | None
         ] = []  # for each open collection, the key that awaits its value
         # cache of resolved plain scalars, which files repeat very often
-        self._known: dict[str, Atom | object] = {}
+        self._scalar_cache: dict[str, Atom | object] = {}
         self._line = 0
         self.root: Node | None = None
-        self.faults: list[Fault] = []
+        self.faults: list[PositionedError] = []
 
-    def _fault(self, position: FilePosition, found: str, expected: str) -> None:
-        self.faults.append(Fault(position, found, expected))
-        if len(self.faults) >= FAULTS_MAX:
-            raise _Stop
+    def _add_error(self, position: FilePosition, found: str, expected: str) -> None:
+        self.faults.append(PositionedError(position, found, expected))
+        if len(self.faults) >= ERRORS_MAX:
+            raise _AbortParsingError
 
     def document(self) -> None:
         """Build nodes from the parser events, using an explicit stack to avoid recursion."""
@@ -109,18 +112,18 @@ class _Reader:
             elif isinstance(event, yaml.DocumentEndEvent):
                 ended = True
             elif isinstance(event, yaml.DocumentStartEvent) and ended:
-                self._fault(self._place(event), "a second document (---)", "one document per file")
-                raise _Stop
+                self._add_error(self._position(event), "a second document (---)", "one document per file")
+                raise _AbortParsingError
 
     def _scalar(self, event: Any) -> None:
-        position = self._place(event)
+        position = self._position(event)
         tag = event.tag
         if tag is not None or event.anchor is not None:
-            self._refuse_extras(event, position)
+            self._reject_anchor_and_tag(event, position)
         value: Atom = event.value
         if not event.style and tag != "!":  # plain: neither quoted nor block text
-            cached = self._known.get(event.value, _UNKNOWN)
-            value = self._plain(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]  # _UNKNOWN was excluded
+            cached = self._scalar_cache.get(event.value, _UNKNOWN)
+            value = self._plain_scalar(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]  # _UNKNOWN was excluded
         parent = self._stack[-1] if self._stack else None
         if type(parent) is not Mapping:
             self._attach(Scalar(value, position))
@@ -133,63 +136,65 @@ class _Reader:
                 parent.items[key] = Scalar(value, position)
                 parent.places[key] = key_position
 
-    def _plain(self, text: str, position: FilePosition) -> Atom:
+    def _plain_scalar(self, text: str, position: FilePosition) -> Atom:
         try:
-            value = self._known[text] = resolve(text)
-        except BadScalar as bad:
-            self._fault(position, bad.found, bad.expected)
+            value = self._scalar_cache[text] = resolve(text)
+        except ScalarError as bad:
+            self._add_error(position, bad.found, bad.expected)
             return text
         return value
 
     def _alias(self, event: Any) -> None:
-        position = self._place(event)
-        self._fault(
+        position = self._position(event)
+        self._add_error(
             position,
             f"an alias (*) '{clip(event.anchor)}'",
             "the value itself; use a template for identical devices",
         )
-        if self._wants_key():
+        if self._expects_key():
             self._keys[-1] = (None, position)
         else:
             self._attach(Scalar(None, position))
 
     def _collection(self, event: Any) -> None:
-        position = self._place(event)
-        self._refuse_extras(event, position)
+        position = self._position(event)
+        self._reject_anchor_and_tag(event, position)
         if len(self._stack) >= DEPTH_MAX:
-            self._fault(position, f"more than {DEPTH_MAX} nesting levels", "less nesting")
-            raise _Stop
-        if self._wants_key():
-            self._fault(position, "a list or mapping as a key", "a name")
+            self._add_error(position, f"more than {DEPTH_MAX} nesting levels", "less nesting")
+            raise _AbortParsingError
+        if self._expects_key():
+            self._add_error(position, "a list or mapping as a key", "a name")
         self._stack.append(
             Mapping(position) if isinstance(event, yaml.MappingStartEvent) else Sequence(position)
         )
         self._keys.append(None)
 
-    def _refuse_extras(self, event: Any, position: FilePosition) -> None:
+    def _reject_anchor_and_tag(self, event: Any, position: FilePosition) -> None:
         if event.anchor is not None:
             problem = f"an anchor (&) '{clip(event.anchor)}'"
-            self._fault(position, problem, "the value itself; use a template for identical devices")
+            self._add_error(position, problem, "the value itself; use a template for identical devices")
         if event.tag is not None and event.tag != "!":
-            self._fault(
+            self._add_error(
                 position, f"the YAML tag '{clip(event.tag)}'", "a plain value; use quotes to make it a string"
             )
 
-    def _wants_key(self) -> bool:
+    def _expects_key(self) -> bool:
         return bool(self._keys) and self._keys[-1] is None and isinstance(self._stack[-1], Mapping)
 
     def _key(self, key: Atom, position: FilePosition, mapping: Mapping) -> Key | None:
         """Return the key, or report an error and return None if it is invalid. Its value is then dropped."""
         if isinstance(key, bool) or not isinstance(key, str | int):
-            self._fault(
-                position, f"{shown(key)} as a key", "a name or an integer; use quotes to make it a string"
+            self._add_error(
+                position,
+                f"{format_value(key)} as a key",
+                "a name or an integer; use quotes to make it a string",
             )
             return None
         if key == "<<":
-            self._fault(position, "a merge key (<<)", "a template: use: NAME")
+            self._add_error(position, "a merge key (<<)", "a template: use: NAME")
             return None
         if key in mapping.items:
-            self._fault(
+            self._add_error(
                 position,
                 f"the duplicate key '{clip(str(key))}'",
                 f"each key only once (first: {mapping.places[key]})",
@@ -211,7 +216,7 @@ class _Reader:
                 parent.items[key] = node
                 parent.places[key] = position
 
-    def _place(self, event: Any) -> FilePosition:
+    def _position(self, event: Any) -> FilePosition:
         mark = event.start_mark
         line = mark.line + 1
         if line == self._line:

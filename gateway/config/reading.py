@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.config.faults import Collector, locate, validate
 from gateway.config.kinds import Kinds
-from gateway.config.links import named_files, with_files
+from gateway.config.links import named_files, resolve_file_paths
 from gateway.config.model import Model
 from gateway.config.models import GatewaySection
 from gateway.config.selection import Selection
@@ -19,7 +19,7 @@ from gateway.config.site_section import SiteSection
 from gateway.config.sources import Sources
 from gateway.config.topics import Topics
 from gateway.config.tree import Mapping as MappingNode
-from gateway.config.tree import Node, Sequence, is_null, plain
+from gateway.config.tree import Node, Sequence, is_null, to_python
 from gateway.core.errors import PathPart
 
 ModelT = TypeVar("ModelT", bound=Model)
@@ -58,17 +58,17 @@ class Reading:
 
     def model(self, model: type[ModelT]) -> ModelT | None:
         """Validate the section. If it has errors, report them and return None."""
-        return self._validated(model, self.node, is_entry=False)
+        return self._validate_node(model, self.node, is_entry=False)
 
     def entries(self, model: type[ModelT]) -> Iterator[tuple[int, Node, ModelT]]:
         """Validate a section that is a list. Yield the index, node and model of each valid entry."""
         for index, node in enumerate(self.node.items if isinstance(self.node, Sequence) else ()):
-            if (entry := self._validated(model, node, is_entry=True)) is not None:
+            if (entry := self._validate_node(model, node, is_entry=True)) is not None:
                 yield index, node, entry
 
-    def _validated(self, model: type[ModelT], node: Node, *, is_entry: bool) -> ModelT | None:
+    def _validate_node(self, model: type[ModelT], node: Node, *, is_entry: bool) -> ModelT | None:
         result: ModelT | None
-        result, errors = validate(model, node, plain(node), node.place if is_entry else self.place)
+        result, errors = validate(model, node, to_python(node), node.place if is_entry else self.place)
         for error in errors:
             self.faults.add(error)
         return None if errors else result
@@ -94,14 +94,14 @@ class Reading:
 
         `owner` names the model in warnings about certificates. It defaults to the section's key.
         """
-        model = with_files(model, node, self.place, self.faults)
+        model = resolve_file_paths(model, node, self.place, self.faults)
         for path, reference in named_files(model):
             self.result.files.append(path)
             if not reference.secret:
                 self.result.certificates.append((owner or self.key, path))
         return model
 
-    def own_topic(self, uplink: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
+    def reserve_topic(self, uplink: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
         """Reserve a topic as `Topics.reserve` does, and mark its uplink as used."""
         self.result.uplinks.add(uplink)
         return self.host.topics.reserve(uplink, text, node, purpose=purpose, owner=owner)

@@ -12,9 +12,9 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from gateway.config.faults import Found
-from gateway.config.scalars import choice, shown
-from gateway.config.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence, plain, without
+from gateway.config.faults import ErrorEntry
+from gateway.config.scalars import choice, format_value
+from gateway.config.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence, to_python, without
 
 if TYPE_CHECKING:
     from gateway.config.tag import Tag
@@ -55,7 +55,7 @@ class MemberAddress(Scalar, gc=False):
     last: Atom
 
 
-def array_fault(tag: type[Tag], node: Node) -> Found | None:
+def array_fault(tag: type[Tag], node: Node) -> ErrorEntry | None:
     """Return the driver's error about the address range of a tag's array, or None.
 
     It is the same for every member.
@@ -65,18 +65,18 @@ def array_fault(tag: type[Tag], node: Node) -> Found | None:
         return None
     return (
         at.place,
-        f"{shown(at.last)} as the last member, which is {error[0]}",
+        f"{format_value(at.last)} as the last member, which is {error[0]}",
         f"fewer members, or {error[1]}",
     )
 
 
-def expand_tags(owner: Mapping) -> list[Found]:
+def expand_tags(owner: Mapping) -> list[ErrorEntry]:
     """Replace the arrays in `owner`'s tags with their members.
 
     Skip invalid arrays and return their errors.
     """
     tags = owner.items.get("tags")
-    errors: list[Found] = []
+    errors: list[ErrorEntry] = []
     if not isinstance(tags, Mapping) or not any(_has_repeat(node) for node in tags.items.values()):
         return errors
     expanded = Mapping(tags.place)
@@ -85,7 +85,9 @@ def expand_tags(owner: Mapping) -> list[Found]:
         if not isinstance(node, Mapping) or not _has_repeat(node):
             expanded.put(key, position, node)
             continue
-        array_errors = list(_faults(key, position, node)) or list(_clashes(str(key), node, tags, expanded))
+        array_errors = list(_repeat_errors(key, position, node)) or list(
+            _name_conflicts(str(key), node, tags, expanded)
+        )
         if array_errors:
             errors += array_errors
         else:
@@ -99,7 +101,7 @@ def _has_repeat(node: Node) -> bool:
 
 
 def _expand(name: str, position: FilePosition, node: Mapping, *, into: Mapping) -> None:
-    repeat = plain(node.items["repeat"])
+    repeat = to_python(node.items["repeat"])
     first, over = repeat.get("first", 1), repeat.get("over", "at")
     rest = without(node, "repeat")
     by = (repeat["count"] - 1) * repeat["stride"]
@@ -107,19 +109,19 @@ def _expand(name: str, position: FilePosition, node: Mapping, *, into: Mapping) 
         number = str(first + index)
         member = Mapping(node.place)
         for key, child in rest.items.items():
-            of_member = _named(child, number)
+            of_member = _substitute_number(child, number)
             if key == over:
-                of_member = shifted(of_member, index * repeat["stride"])
+                of_member = shift_node(of_member, index * repeat["stride"])
                 if key == "at" and isinstance(of_member, Scalar):
-                    ends = plain(child), plain(shifted(child, by))
+                    ends = to_python(child), to_python(shift_node(child, by))
                     of_member = MemberAddress(of_member.value, of_member.place, *ends)
             member.put(key, node.places[key], of_member)
         into.put(name.replace(NUMBER, number), position, member)
 
 
-def _clashes(name: str, node: Mapping, tags: Mapping, expanded: Mapping) -> Iterator[Found]:
+def _name_conflicts(name: str, node: Mapping, tags: Mapping, expanded: Mapping) -> Iterator[ErrorEntry]:
     """Yield an error for the first array member whose name is already in use."""
-    repeat = plain(node.items["repeat"])
+    repeat = to_python(node.items["repeat"])
     for index in range(repeat["count"]):
         member = name.replace(NUMBER, str(repeat.get("first", 1) + index))
         if member in tags.items or member in expanded.items:
@@ -131,20 +133,20 @@ def _clashes(name: str, node: Mapping, tags: Mapping, expanded: Mapping) -> Iter
             return
 
 
-def _named(node: Node, number: str) -> Node:
+def _substitute_number(node: Node, number: str) -> Node:
     if isinstance(node, Scalar):
         if isinstance(node.value, str) and NUMBER in node.value:
             return Scalar(node.value.replace(NUMBER, number), node.place)
         return node
     if isinstance(node, Sequence):
-        return Sequence(node.place, [_named(child, number) for child in node.items])
+        return Sequence(node.place, [_substitute_number(child, number) for child in node.items])
     copy = Mapping(node.place)
     for key, child in node.items.items():
-        copy.put(key, node.places[key], _named(child, number))
+        copy.put(key, node.places[key], _substitute_number(child, number))
     return copy
 
 
-def shifted(node: Node, by: int) -> Node:
+def shift_node(node: Node, by: int) -> Node:
     """Return the node with `by` added to its integer value, or to the number in its address string."""
     if not isinstance(node, Scalar):
         return node
@@ -161,37 +163,37 @@ def _sum(text: str, by: int) -> str:
     return f"{int(text) + by:0{len(text)}d}"
 
 
-def _faults(key: Key, position: FilePosition, tag: Mapping) -> Iterator[Found]:
+def _repeat_errors(key: Key, position: FilePosition, tag: Mapping) -> Iterator[ErrorEntry]:
     node = tag.items["repeat"]
     if not isinstance(node, Mapping):
-        yield node.place, shown(plain(node)), "{count: 3, stride: 2}"
+        yield node.place, format_value(to_python(node)), "{count: 3, stride: 2}"
         return
     for name in node.items:
         if name not in _KEYS:
             yield node.places[name], f"unknown key '{name}' in repeat", choice(name, _KEYS)
     for name, low, high, is_required in _NUMBERS:
         child = node.items.get(name)
-        value = None if child is None else plain(child)
+        value = None if child is None else to_python(child)
         if child is None and is_required:
             yield node.place, f"repeat without '{name}'", f"{name}: {low} to {high}"
         elif child is not None and (type(value) is not int or not low <= value <= high):
-            yield child.place, shown(value), f"an integer from {low} to {high}"
+            yield child.place, format_value(value), f"an integer from {low} to {high}"
     over_node = node.items.get("over")
-    over = "at" if over_node is None else plain(over_node)
+    over = "at" if over_node is None else to_python(over_node)
     if over_node is not None and over not in ("at", "bit"):
-        yield over_node.place, shown(over), "at or bit"
+        yield over_node.place, format_value(over), "at or bit"
     elif over not in tag.items:
         yield position, f"repeat without '{over}'", f"{over}: with the value for the first member"
     elif _is_without_number(tag.items[over]):
         yield (
             tag.items[over].place,
-            shown(plain(tag.items[over])),
+            format_value(to_python(tag.items[over])),
             "a value that contains a number for repeat to increment",
         )
     if not isinstance(key, str) or NUMBER not in key:
         yield (
             position,
-            f"repeat on the tag {shown(key)}",
+            f"repeat on the tag {format_value(key)}",
             f"{NUMBER} in its name, so that each member has a unique name: {key}{NUMBER}",
         )
 

@@ -9,7 +9,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-def reused(new: Mapping[K, V], before: Mapping[K, V]) -> dict[K, V]:
+def reuse_equal(new: Mapping[K, V], before: Mapping[K, V]) -> dict[K, V]:
     """Return a copy of `new` that uses the key and value objects of `before` wherever they are equal.
 
     Keys are reused too, because one surviving string among a million freed ones keeps a whole memory block

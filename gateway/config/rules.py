@@ -13,16 +13,16 @@ from gateway.config.journal import HistorySection
 from gateway.config.model import PLACEHOLDERS
 from gateway.config.models import Commands
 from gateway.config.publish import Publish
-from gateway.config.scalars import choice, one_of
+from gateway.config.scalars import choice, format_choices
 from gateway.config.selection import Selection, attributes_of
 from gateway.config.site import CommandRule, DeviceSpec, PublishRule, UplinkSpec
-from gateway.config.topics import Topics, Use
-from gateway.config.tree import FilePosition, Mapping, Node, Sequence, plain
+from gateway.config.topics import Topics, TopicUse
+from gateway.config.tree import FilePosition, Mapping, Node, Sequence, to_python
 from gateway.core.errors import PathPart
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes
 # a topic of up to this many characters always fits when encoded as UTF-8
-_SHORT: Final = TOPIC_BYTES_MAX // 4
+_SAFE_TOPIC_LENGTH: Final = TOPIC_BYTES_MAX // 4
 
 
 class Rules:
@@ -45,7 +45,7 @@ class Rules:
         """
         self._names = names
         self._uplinks = uplinks
-        self._faults = faults
+        self._errors = faults
         self._attributes = sorted(attributes - set(PLACEHOLDERS))
         self.selection: Final = Selection(
             names=names, devices=devices, attributes=self._attributes, is_whole=is_whole, faults=faults
@@ -68,11 +68,11 @@ class Rules:
         for uplink in self._uplinks.values():
             self.topics.claim_status(uplink)
         for index, node in enumerate(section.items if isinstance(section, Sequence) else ()):
-            model, errors = validate(Publish, node, plain(node), node.place)
+            model, errors = validate(Publish, node, to_python(node), node.place)
             for error in errors:
-                self._faults.add(error)
+                self._errors.add(error)
             position = locate(node, ("topic",), node.place)
-            if model is None or not self._common(node, model, keys=("topic",)) or errors:
+            if model is None or not self._check_common(node, model, keys=("topic",)) or errors:
                 continue
             uplink = self._uplinks[model.uplink]
             rule = PublishRule(
@@ -84,10 +84,10 @@ class Rules:
             )
             if model.home_assistant and not getattr(uplink.model, "status", True):
                 expected = "a status topic, which tells Home Assistant that the gateway is online"
-                self._fault(node, ("home_assistant",), "home_assistant with status: false", expected)
+                self._add_error(node, ("home_assistant",), "home_assistant with status: false", expected)
             self._check_traffic(node, model, uplink)
             if model.topic:
-                for use, topic in self._rendered(model, model.topic, position, "publish"):
+                for use, topic in self._render_topics(model, model.topic, position, "publish"):
                     self.topics.claim(uplink, topic, use)
             else:
                 self._claim_metrics(model, locate(node, ("match",), node.place))
@@ -98,10 +98,10 @@ class Rules:
         """Validate the `commands` section and return its valid rules. Call this after `publish`."""
         rules: list[CommandRule] = []
         for index, node in enumerate(section.items if isinstance(section, Sequence) else ()):
-            model, errors = validate(Commands, node, plain(node), node.place)
+            model, errors = validate(Commands, node, to_python(node), node.place)
             for error in errors:
-                self._faults.add(error)
-            if model is None or not self._common(node, model, keys=("topic", "reply")) or errors:
+                self._errors.add(error)
+            if model is None or not self._check_common(node, model, keys=("topic", "reply")) or errors:
                 continue
             uplink = self._uplinks[model.uplink]
             self.topics.count_subscription(uplink, model.topic, node.place)
@@ -110,7 +110,7 @@ class Rules:
                 if not text:
                     continue
                 position = locate(node, (key,), node.place)
-                for use, topic in self._rendered(model, text, position, purpose):
+                for use, topic in self._render_topics(model, text, position, purpose):
                     self.topics.claim(uplink, topic, use)
             self.selection.check_writable(node, model.match, model.where)
             rules.append(CommandRule(index=index, uplink=model.uplink, model=model, path=("commands", index)))
@@ -125,19 +125,19 @@ class Rules:
         if model is not None and isinstance(node, Mapping) and "match" in node.items:
             self.selection.check(node, model.match)
 
-    def _common(self, node: Node, model: Publish | Commands, *, keys: Iterable[str]) -> bool:
+    def _check_common(self, node: Node, model: Publish | Commands, *, keys: Iterable[str]) -> bool:
         """Validate a rule's uplink, patterns and placeholders. Return whether its topics can be checked."""
         is_valid = self.selection.check(node, model.match)
         is_valid = is_valid and self.selection.check_where(node, model.match, model.where)
         self.selection.check_rename(node, model.rename)
-        is_valid = self._keys_fit(node, model) and is_valid
+        is_valid = self._check_keys(node, model) and is_valid
         for key in keys:
             text = getattr(model, key)
             if text:
                 is_valid &= self.topics.check(text, locate(node, (key,), node.place))
         return self.topics.uplink(model.uplink, node) is not None and is_valid
 
-    def _keys_fit(self, node: Node, model: Publish | Commands) -> bool:
+    def _check_keys(self, node: Node, model: Publish | Commands) -> bool:
         """Return whether the rule has the keys that its uplink requires, and none that the uplink does not
         allow.
         """
@@ -146,15 +146,15 @@ class Rules:
         keys = None if uplink is None else uplink.model.rule_keys(section)
         if uplink is None or keys is None:
             if not model.topic:
-                self._faults.add((node.place, *missing_key(type(model), ("topic",))))
+                self._errors.add((node.place, *missing_key(type(model), ("topic",))))
             return bool(model.topic)
         for key in sorted(model.model_fields_set - keys):
             problem = f"{key} with an uplink of kind {uplink.kind}"
-            self._fault(node, (key,), problem, f"no {key}: the protocol defines the message format")
+            self._add_error(node, (key,), problem, f"no {key}: the protocol defines the message format")
         for name in model.rename if "rename" in keys else ():
             if name != "tag":
                 problem = f"rename of {name} with an uplink of kind {uplink.kind}"
-                self._fault(node, ("rename", name), problem, "only {tag: {…}}")
+                self._add_error(node, ("rename", name), problem, "only {tag: {…}}")
         return model.model_fields_set <= keys
 
     def _check_traffic(self, node: Node, model: Publish, uplink: UplinkSpec) -> None:
@@ -162,10 +162,10 @@ class Rules:
         if model.traffic is not None and model.traffic not in shares:
             problem = f"no class '{model.traffic}' in the traffic setting of the uplink '{uplink.name}'"
             expected = choice(model.traffic, shares) if shares else f"traffic: {{{model.traffic}: 80%}} there"
-            self._fault(node, ("traffic",), problem, expected)
+            self._add_error(node, ("traffic",), problem, expected)
         elif model.traffic is None and sum(shares.values()) >= 100:
-            expected = f"traffic: {one_of(shares)}, or shares below 100%"
-            self._fault(
+            expected = f"traffic: {format_choices(shares)}, or shares below 100%"
+            self._add_error(
                 node,
                 (),
                 f"no traffic class, although the classes of '{uplink.name}' add up to 100%",
@@ -184,20 +184,20 @@ class Rules:
                 if (first, owner) != (position, tag) and (first, position) not in self._clashes:
                     self._clashes.add((first, position))
                     expected = f"each metric only once per uplink (first: {first})"
-                    self._faults.add(
+                    self._errors.add(
                         (position, f"duplicate metric {device.name}/{name} for '{rule.uplink}'", expected)
                     )
 
-    def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
-        self._faults.add((locate(node, path, node.place), found, expected))
+    def _add_error(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
+        self._errors.add((locate(node, path, node.place), found, expected))
 
-    def _rendered(
+    def _render_topics(
         self, rule: Publish | Commands, text: str, position: FilePosition, purpose: str
-    ) -> Iterator[tuple[Use, str]]:
+    ) -> Iterator[tuple[TopicUse, str]]:
         """Yield each topic that a rule produces, with the point or device that uses it."""
         parts = re.split(r"\{([^{}]*)\}", text)
         per_tag = "tag" in parts[1::2]
-        tells_device = isinstance(rule, Publish) and rule.tells_device
+        tells_device = isinstance(rule, Publish) and rule.identifies_device
         missing: set[str] = set()
         for device, tags in self.selection.matching(rule.match, rule.where):
             base = {**self._names, "device": device.name}
@@ -211,8 +211,8 @@ class Rules:
                     owner = f"{tag} of several devices" if per_tag else "several devices"
                 if around_tag is not None and not spec.model.attributes:
                     topic = tag.join(around_tag)
-                    if len(topic) <= _SHORT:
-                        yield Use(position, purpose, owner), topic
+                    if len(topic) <= _SAFE_TOPIC_LENGTH:
+                        yield TopicUse(position, purpose, owner), topic
                         continue
                 values = {**attributes_of(device, spec), **base, "tag": tag}
                 for name, table in rule.rename.items():
@@ -222,18 +222,18 @@ class Rules:
                     for name in absent:
                         if name not in missing:
                             problem = f"{{{name}}}, which device {device.name} does not have"
-                            self._faults.add(
+                            self._errors.add(
                                 (position, problem, f"attributes: {{{name}: …}} in every matching device")
                             )
                         missing.add(name)
                     continue
                 topic = "".join(values[part] if index % 2 else part for index, part in enumerate(parts))
                 if len(topic.encode()) > TOPIC_BYTES_MAX:
-                    self._faults.add(
+                    self._errors.add(
                         (position, f"a topic of {len(topic.encode())} bytes", f"at most {TOPIC_BYTES_MAX}")
                     )
                     return
-                yield Use(position, purpose, owner), topic
+                yield TopicUse(position, purpose, owner), topic
 
 
 def _around_tag(parts: list[str], values: dict[str, str]) -> list[str] | None:

@@ -19,10 +19,10 @@ _FLOAT: Final = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?
 _SPECIAL: Final = re.compile(r"([-+]?\.(inf|Inf|INF))|\.(nan|NaN|NAN)")
 _LEADING_ZERO: Final = re.compile(r"[-+]?0[0-9]")
 _USER_INFO: Final = re.compile(r"(://)[^/@\s]*@")
-_FIRST: Final = frozenset("-+.0123456789")
+_NUMBER_START: Final = frozenset("-+.0123456789")
 
 
-class BadScalar(ValueError):
+class ScalarError(ValueError):
     """A plain scalar is ambiguous or invalid. `found` and `expected` describe the error."""
 
     def __init__(self, found: str, expected: str) -> None:
@@ -34,29 +34,29 @@ class BadScalar(ValueError):
 def resolve(text: str) -> Atom:
     """Return the value of a plain (unquoted) scalar.
 
-    `no`, `on` and `1:20` remain strings. Raises `BadScalar`.
+    `no`, `on` and `1:20` remain strings. Raises `ScalarError`.
     """
     if text in _NULLS:
         return None
-    if text[0] not in _FIRST:
+    if text[0] not in _NUMBER_START:
         return _BOOLS.get(text, text)
     if _FLOAT.fullmatch(text) is None:
         if _HEX.fullmatch(text) or _OCTAL.fullmatch(text):
-            return int(_short(text), 0)
+            return int(_check_length(text), 0)
         if _SPECIAL.fullmatch(text):
             return float(text.lower().replace(".", ""))
         return text
     if _LEADING_ZERO.match(text):
-        raise BadScalar(
+        raise ScalarError(
             f"a number with a leading zero, {clip(text)}",
             f"{text.lstrip('+-0') or '0'} for the number or '{clip(text)}' in quotes for the text",
         )
-    return int(_short(text)) if _INT.fullmatch(text) else float(_short(text))
+    return int(_check_length(text)) if _INT.fullmatch(text) else float(_check_length(text))
 
 
-def _short(text: str) -> str:
+def _check_length(text: str) -> str:
     if len(text) > NUMBER_CHARACTERS_MAX:
-        raise BadScalar(f"a number of {len(text)} characters", f"at most {NUMBER_CHARACTERS_MAX}")
+        raise ScalarError(f"a number of {len(text)} characters", f"at most {NUMBER_CHARACTERS_MAX}")
     return text
 
 
@@ -67,7 +67,7 @@ def clip(text: str, limit: int = 60) -> str:
     return text if len(text) <= limit else text[: limit - 1] + "…"
 
 
-def shown(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a value for the "found …" part of an error message."""
     match value:
         case None:
@@ -85,7 +85,7 @@ def shown(value: object) -> str:
     return f"a {type(value).__name__}"
 
 
-def near(name: str, candidates: Iterable[str]) -> str | None:
+def closest_match(name: str, candidates: Iterable[str]) -> str | None:
     """Return the candidate closest to a possibly misspelled name, or None if none is similar."""
     import difflib
 
@@ -93,7 +93,7 @@ def near(name: str, candidates: Iterable[str]) -> str | None:
     return close[0] if close else None
 
 
-def one_of(names: Iterable[str], limit: int = 32) -> str:
+def format_choices(names: Iterable[str], limit: int = 32) -> str:
     """Format names as `a, b or c`, truncating long lists. An empty list gives `none, as none is defined`."""
     listed = list(names)
     if not listed:
@@ -107,7 +107,7 @@ def one_of(names: Iterable[str], limit: int = 32) -> str:
 
 def did_you_mean(name: str, candidates: Iterable[str]) -> str:
     """Return a hint such as ` — did you mean 'host'?`, or an empty string."""
-    suggestion = near(name, candidates)
+    suggestion = closest_match(name, candidates)
     return f" — did you mean '{suggestion}'?" if suggestion else ""
 
 
@@ -115,4 +115,4 @@ def choice(value: object, candidates: Iterable[str]) -> str:
     """Return the "expected" text for an unknown name: `a, b or c — did you mean 'a'?`"""
     names = list(candidates)
     hint = did_you_mean(value, names) if isinstance(value, str) and len(names) > 1 else ""
-    return one_of(names) + hint
+    return format_choices(names) + hint

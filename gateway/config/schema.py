@@ -17,13 +17,13 @@ from gateway.config.bridges import DeviceBridge, ServerBridge
 from gateway.config.console import ConsoleSection
 from gateway.config.feature_sections import (
     DeclaredSection,
-    failure_of,
+    describe_failure,
     in_order,
     is_shipped,
     section_models,
 )
 from gateway.config.journal import JournalSection
-from gateway.config.kinds import DriverModels, Kinds, ServerModels, driver_ends
+from gateway.config.kinds import DriverModels, Kinds, ServerModels, driver_endpoint_fields
 from gateway.config.model import Model
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
 from gateway.config.publish import Publish
@@ -36,7 +36,7 @@ DIALECT: Final = GenerateJsonSchema.schema_dialect  # https://json-schema.org/dr
 # more permissive than NAME, because editors interpret \w differently
 _NAME_PATTERN: Final = r"^[^\s/+#{}]{1,128}$"
 _TAG_NAME_PATTERN: Final = r"^([^\s/+#{}]|\{n\}){1,128}$"
-_OF_BRIDGE: Final = ("link", "at", "expr", "result")  # keys that a bridge specifies in other ways
+_BRIDGE_EXCLUDED_KEYS: Final = ("link", "at", "expr", "result")  # keys that a bridge specifies in other ways
 _REFERENCE: Final = "#/$defs/"
 
 
@@ -50,7 +50,7 @@ def schema(kinds: Kinds) -> Schema:
     }
     sections, unusable = section_models()
     shipped = [model for section, model in sections if is_shipped(section.feature)]
-    ends = [mark for _, model in sections for mark in driver_ends(model).values()]
+    ends = [mark for _, model in sections for mark in driver_endpoint_fields(model).values()]
     named["end"] = [model for mark in ends for model in mark.models(kinds.documents.values())]
     served = [models.server for models in kinds.drivers.values() if models.server is not None]
     named["exposure"] = [model for server in served for model in (server.exposure, server.point)]
@@ -125,17 +125,17 @@ def _feature_section(
             )
         # the schema states the reason and still includes all other sections
         except Exception as error:  # noqa: BLE001
-            return _left_out(failure_of(section.feature, error))
+            return _left_out(describe_failure(section.feature, error))
         inner = model_schema.pop("$defs", {})
         definitions |= {prefix + key: _tidy(value) for key, value in {name: model_schema, **inner}.items()}
         name = prefix + name
-    for key, mark in driver_ends(model).items():
+    for key, mark in driver_endpoint_fields(model).items():
         fields = definitions[name]["properties"]
-        fields[key] = _named(
+        fields[key] = _mapping_schema(
             fields[key].get("description", ""), _any([*mark.models(kinds.documents.values())])
         )
     reference = {"$ref": _REFERENCE + name}
-    return _listed(section.declared.list_of, reference) if section.declared.list_of else reference
+    return _list_schema(section.declared.list_of, reference) if section.declared.list_of else reference
 
 
 def _left_out(reason: str) -> Schema:
@@ -158,15 +158,15 @@ def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_k
     }
     return {
         **{key: single[key] for key in in_order(single)},
-        "links": _named("Connections and serial ports.", _any(named["link"])),
-        "scan": _named("Scan classes: how often tags are read.", {"$ref": f"{_REFERENCE}scan"}),
-        "templates": _named(
+        "links": _mapping_schema("Connections and serial ports.", _any(named["link"])),
+        "scan": _mapping_schema("Scan classes: how often tags are read.", {"$ref": f"{_REFERENCE}scan"}),
+        "templates": _mapping_schema(
             "Settings and tags shared by identical devices.", {"$ref": f"{_REFERENCE}template"}
         ),
-        "devices": _named("Devices and their tags.", {"$ref": f"{_REFERENCE}device"}),
-        "uplinks": _named("Brokers that receive values and send commands.", _any(named["uplink"])),
-        "publish": _listed("Which tags go to which topics. Every matching rule applies.", _ref(Publish)),
-        "commands": _listed("Topics for commands and for their responses.", _ref(Commands)),
+        "devices": _mapping_schema("Devices and their tags.", {"$ref": f"{_REFERENCE}device"}),
+        "uplinks": _mapping_schema("Brokers that receive values and send commands.", _any(named["uplink"])),
+        "publish": _list_schema("Which tags go to which topics. Every matching rule applies.", _ref(Publish)),
+        "commands": _list_schema("Topics for commands and for their responses.", _ref(Commands)),
         **listed_keys,
         "expose": {
             "description": "Which points other systems can read, and at which addresses.",
@@ -192,7 +192,7 @@ def _any(models: list[type[Model]]) -> Schema:
     return _ref(models[0]) if len(models) == 1 else {"oneOf": [_ref(model) for model in models]}
 
 
-def _named(description: str, item: Schema) -> Schema:
+def _mapping_schema(description: str, item: Schema) -> Schema:
     return {
         "description": description,
         "type": ["object", "null"],
@@ -201,7 +201,7 @@ def _named(description: str, item: Schema) -> Schema:
     }
 
 
-def _listed(description: str, item: Schema) -> Schema:
+def _list_schema(description: str, item: Schema) -> Schema:
     return {"description": description, "type": ["array", "null"], "items": item}
 
 
@@ -235,9 +235,13 @@ def _bridge(definitions: Schema, models: ServerModels) -> Schema:
         "type": "object",
         "properties": {
             "point": {"type": "string", "description": "Server link and address: `hmi/hr:10`."},
-            **{key: field_schema for key, field_schema in properties.items() if key not in _OF_BRIDGE},
+            **{
+                key: field_schema
+                for key, field_schema in properties.items()
+                if key not in _BRIDGE_EXCLUDED_KEYS
+            },
         },
-        "required": ["point", *(key for key in required if key not in _OF_BRIDGE)],
+        "required": ["point", *(key for key in required if key not in _BRIDGE_EXCLUDED_KEYS)],
         "additionalProperties": False,
     }
     result["required"] = [*result.get("required", ()), "to"]

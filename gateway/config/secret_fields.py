@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from gateway.config.console import ConsoleSection
 from gateway.config.feature_sections import section_models
 from gateway.config.journal import JournalSection
-from gateway.config.kinds import DocumentModels, Kinds, driver_ends
+from gateway.config.kinds import DocumentModels, Kinds, driver_endpoint_fields
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
 from gateway.config.publish import Publish
 from gateway.config.secret_marks import NotSecret, Secret, SecretMark
@@ -145,7 +145,10 @@ def _feature_shapes(drivers: list[DocumentModels]) -> dict[str, Shape]:
     models, unusable = section_models()
     shapes = dict.fromkeys(unusable, Shape(mark=Secret()))
     for section, model in models:
-        ends = {key: Shape(entries=_any_of(mark.models(drivers))) for key, mark in driver_ends(model).items()}
+        ends = {
+            key: Shape(entries=_any_of(mark.models(drivers)))
+            for key, mark in driver_endpoint_fields(model).items()
+        }
         shape = Shape(models=(model,), keys=ends)
         shapes[section.key] = Shape(entries=shape) if section.declared.list_of else shape
     return shapes

@@ -16,8 +16,10 @@ from gateway.config.scalars import clip
 _ERROR: Final = re.compile(r"((.*?):(\d+):\d+: found )(.*?)(, expected .*)", re.DOTALL)
 # not masked, because masking the key name would reveal a secret equal to it
 _ONLY_THE_KEY: Final = re.compile(r"the secret '[\w.-]+' in the YAML")
-_DISTINCT: Final = 16  # characters; a shorter secret could match a word in the "expected" text by chance
-_CUT_MIN: Final = 4
+_DISTINCT_LENGTH_MIN: Final = (
+    16  # characters; a shorter secret could match a word in the "expected" text by chance
+)
+_TRUNCATED_LENGTH_MIN: Final = 4
 
 
 def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: Kinds) -> tuple[str, ...]:
@@ -49,16 +51,16 @@ def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: 
             return prefix + replace_spans(found_text, web_paths(found_text), lambda _: STARS) + expected
         for value in [value for lines, value in secrets if value and int(line) in lines]:
             for quoted in (value, clip(value, len(value) + len(STARS))):
-                found_text = _without(found_text, quoted)
-                expected = _without(expected, quoted) if len(quoted) >= _DISTINCT else expected
+                found_text = _mask(found_text, quoted)
+                expected = _mask(expected, quoted) if len(quoted) >= _DISTINCT_LENGTH_MIN else expected
         return prefix + found_text + expected
 
     return tuple(map(hidden, errors))
 
 
-def _without(text: str, secret: str) -> str:
+def _mask(text: str, secret: str) -> str:
     """Mask the secret in `text`, even where `clip` has truncated it."""
     text = re.sub(rf"(?<!\w){re.escape(secret)}(?!\w)", STARS, text)
-    for size in range(min(len(secret), len(text)), _CUT_MIN - 1, -1) if "…" in text else ():
+    for size in range(min(len(secret), len(text)), _TRUNCATED_LENGTH_MIN - 1, -1) if "…" in text else ():
         text = text.replace(f"{secret[:size]}…", STARS)
     return text

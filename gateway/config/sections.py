@@ -6,12 +6,12 @@ from typing import Any, Final
 
 from gateway.config.console import ConsoleSection
 from gateway.config.faults import Collector, validate
-from gateway.config.links import with_files
+from gateway.config.links import resolve_file_paths
 from gateway.config.model import Model
 from gateway.config.models import GatewaySection, ScanSection
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.site import CONTINUOUS, ScanClass
-from gateway.config.tree import FilePosition, Mapping, Sequence, is_null, plain
+from gateway.config.tree import FilePosition, Mapping, Sequence, is_null, to_python
 from gateway.config.values import NAME_EXPECTED, is_name
 
 DEFAULT_SCAN: Final = ScanClass(name="normal", every_ns=1_000_000_000)
@@ -26,7 +26,7 @@ def read_section(model: type[Model], key: str, root: Mapping, errors: Collector)
         if model is GatewaySection:
             errors.add((node.place, "no 'gateway'", "gateway: {name: NAME, site: SITE}"))
             return None
-    result, model_errors = validate(model, node, plain(node), root.places.get(key, root.place))
+    result, model_errors = validate(model, node, to_python(node), root.places.get(key, root.place))
     for error in model_errors:
         errors.add(error)
     return None if model_errors else result
@@ -39,7 +39,7 @@ def read_console(root: Mapping, errors: Collector) -> ConsoleSection | None:
         return console
     node = root.items["console"]
     assert isinstance(node, Mapping)
-    openid = with_files(console.openid, node.items["openid"], node.places["openid"], errors)
+    openid = resolve_file_paths(console.openid, node.items["openid"], node.places["openid"], errors)
     return console.model_copy(update={"openid": openid})
 
 
@@ -51,9 +51,9 @@ def read_scans(root: Mapping, errors: Collector) -> dict[str, ScanClass]:
         for name, node in section.items.items():
             position: FilePosition = section.places[name]
             if not is_name(name):
-                errors.add((position, f"{shown(name)} as the name of a scan class", NAME_EXPECTED))
+                errors.add((position, f"{format_value(name)} as the name of a scan class", NAME_EXPECTED))
                 continue
-            value = plain(node)
+            value = to_python(node)
             if value == "continuous":
                 scans[str(name)] = ScanClass(name=str(name), every_ns=CONTINUOUS)
                 continue
@@ -67,7 +67,7 @@ def read_scans(root: Mapping, errors: Collector) -> dict[str, ScanClass]:
                     (
                         error_position,
                         found_text,
-                        f"{expected}, or continuous" if found_text == shown(value) else expected,
+                        f"{expected}, or continuous" if found_text == format_value(value) else expected,
                     )
                 )
             every_ns = model.every_ns if model is not None else DEFAULT_SCAN.every_ns

@@ -7,14 +7,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from gateway.config.faults import Collector, locate
 from gateway.config.model import PLACEHOLDERS
-from gateway.config.scalars import choice, did_you_mean, one_of, shown
+from gateway.config.scalars import choice, did_you_mean, format_choices, format_value
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.config.tree import Node
 from gateway.core.errors import PathPart
 from gateway.core.pattern import ANY, EXCLUDE, Where, glob
 
 NAMES = ("device", "tag")  # the names that `match` selects by
-OF_GATEWAY = ("site", "gateway")
+GATEWAY_PLACEHOLDERS = ("site", "gateway")
 
 
 class Selection:
@@ -36,8 +36,8 @@ class Selection:
         self._names = names
         self._devices = devices
         self._attributes = attributes
-        self._is_whole = is_whole
-        self._faults = faults
+        self._is_complete = is_whole
+        self._errors = faults
         self._values: dict[str, set[str]] = {}
 
     def matching(
@@ -59,7 +59,7 @@ class Selection:
                 for tag, spec in device.tags.items()
                 if any(pattern.fullmatch(tag) for pattern in includes)
                 and not any(pattern.fullmatch(tag) for pattern in drops)
-                and (not conditions or conditions.takes(attributes_of(device, spec)))
+                and (not conditions or conditions.matches(attributes_of(device, spec)))
             ]
             if tags:
                 yield device, tags
@@ -70,17 +70,19 @@ class Selection:
         for position, pattern in enumerate(patterns):
             device, slash, tag = pattern.removeprefix(EXCLUDE).partition("/")
             if not slash or not device or not tag or "/" in tag:
-                self._fault(node, ("match", position), shown(pattern), "device/tag, such as 'pump-*/speed'")
+                self._add_error(
+                    node, ("match", position), format_value(pattern), "device/tag, such as 'pump-*/speed'"
+                )
                 is_valid = False
-            elif self._is_whole and not any(True for _ in self.matching((pattern.removeprefix(EXCLUDE),))):
+            elif self._is_complete and not any(True for _ in self.matching((pattern.removeprefix(EXCLUDE),))):
                 near = device not in self._devices and "*" not in device
                 hint = did_you_mean(device, self._devices) if near else ""
-                problem = f"{shown(pattern)}, which no tag matches"
-                self._unmatched(
+                problem = f"{format_value(pattern)}, which no tag matches"
+                self._report_unmatched(
                     node, ("match", position), problem, f"a pattern that matches a tag{hint}", device=device
                 )
         if is_valid and all(pattern.startswith(EXCLUDE) for pattern in patterns):
-            self._fault(
+            self._add_error(
                 node, ("match",), "only exclusion patterns", "at least one inclusion pattern, such as '*/*'"
             )
             is_valid = False
@@ -91,27 +93,27 @@ class Selection:
     ) -> bool:
         """Validate the `where` conditions, report any errors, and return whether a tag satisfies them."""
         valid_names = [
-            name for name in (*PLACEHOLDERS, *self._attributes) if name not in (*NAMES, *OF_GATEWAY)
+            name for name in (*PLACEHOLDERS, *self._attributes) if name not in (*NAMES, *GATEWAY_PLACEHOLDERS)
         ]
         is_valid = True
         for name, texts in where.items():
             if name not in valid_names:
-                problem = f"the attribute {shown(name)}"
-                self._fault(node, ("where", name), problem, choice(name, valid_names))
+                problem = f"the attribute {format_value(name)}"
+                self._add_error(node, ("where", name), problem, choice(name, valid_names))
                 is_valid = False
                 continue
-            for position, text in enumerate(texts if self._is_whole else ()):
+            for position, text in enumerate(texts if self._is_complete else ()):
                 pattern, values = glob(text.removeprefix(EXCLUDE)), self._values_of(name)
                 if not any(pattern.fullmatch(value) for value in values):
-                    problem = f"{shown(text)}, which no {name} matches"
-                    if self._unmatched(node, ("where", name, position), problem, choice(text, values)):
+                    problem = f"{format_value(text)}, which no {name} matches"
+                    if self._report_unmatched(node, ("where", name, position), problem, choice(text, values)):
                         is_valid = False
-        if where and is_valid and self._is_whole and not any(True for _ in self.matching(patterns, where)):
+        if where and is_valid and self._is_complete and not any(True for _ in self.matching(patterns, where)):
             problem, expected = (
                 "conditions that no tag selected by match meets",
                 "conditions that at least one tag meets",
             )
-            if self._unmatched(node, ("where",), problem, expected):
+            if self._report_unmatched(node, ("where",), problem, expected):
                 is_valid = False
         return is_valid
 
@@ -124,32 +126,32 @@ class Selection:
             matches = matches or bool(tags)
             if any(device.tags[tag].point.writable for tag in tags):
                 return
-        if self._is_whole and matches:
-            problem = f"{listed(patterns)}, which no writable tag matches"
-            self._unmatched(node, ("match",), problem, "a pattern that matches a tag with write:")
+        if self._is_complete and matches:
+            problem = f"{format_patterns(patterns)}, which no writable tag matches"
+            self._report_unmatched(node, ("match",), problem, "a pattern that matches a tag with write:")
 
     def check_rename(self, node: Node, tables: Mapping[str, Mapping[str, str]]) -> None:
         """Report names in `rename` that do not exist, and new names that are invalid."""
         valid_names = [*PLACEHOLDERS, *self._attributes]
         for name, table in tables.items():
             if name not in valid_names:
-                self._fault(
+                self._add_error(
                     node,
                     ("rename", name),
-                    f"rename of the unknown attribute {shown(name)}",
+                    f"rename of the unknown attribute {format_value(name)}",
                     choice(name, valid_names),
                 )
                 continue
             for old, new in table.items():
                 values = self._values_of(name)
-                if self._is_whole and old not in values:
-                    problem = f"the {name} {shown(old)}, which does not exist"
-                    self._unmatched(node, ("rename", name, old), problem, choice(old, values))
+                if self._is_complete and old not in values:
+                    problem = f"the {name} {format_value(old)}, which does not exist"
+                    self._report_unmatched(node, ("rename", name, old), problem, choice(old, values))
                 elif name in NAMES and "/" in new:
-                    self._fault(node, ("rename", name, old), shown(new), f"a {name} without /")
-                elif name == "device" and (same := _called_alike(values, table, old)):
-                    problem = f"{shown(new)}, which is also the name of {same[0]}"
-                    self._fault(node, ("rename", name, old), problem, "a unique name for each device")
+                    self._add_error(node, ("rename", name, old), format_value(new), f"a {name} without /")
+                elif name == "device" and (same := _name_collisions(values, table, old)):
+                    problem = f"{format_value(new)}, which is also the name of {same[0]}"
+                    self._add_error(node, ("rename", name, old), problem, "a unique name for each device")
 
     def _values_of(self, name: str) -> set[str]:
         """Return all values that a placeholder or attribute has in this configuration."""
@@ -166,17 +168,17 @@ class Selection:
             }
         return self._values[name]
 
-    def _unmatched(
+    def _report_unmatched(
         self, node: Node, path: tuple[PathPart, ...], found: str, expected: str, *, device: str = "*"
     ) -> bool:
-        """Report a pattern that matches nothing, as `Collector.unmatched` does."""
-        return self._faults.unmatched((locate(node, path, node.place), found, expected), device=device)
+        """Report a pattern that matches nothing, as `Collector.report_unmatched` does."""
+        return self._errors.report_unmatched((locate(node, path, node.place), found, expected), device=device)
 
-    def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
-        self._faults.add((locate(node, path, node.place), found, expected))
+    def _add_error(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
+        self._errors.add((locate(node, path, node.place), found, expected))
 
 
-def _called_alike(names: Iterable[str], table: Mapping[str, str], original: str) -> list[str]:
+def _name_collisions(names: Iterable[str], table: Mapping[str, str], original: str) -> list[str]:
     """Return the other names that, after renaming, collide with the new name of the given one."""
     return sorted(name for name in names if name != original and table.get(name, name) == table[original])
 
@@ -186,9 +188,9 @@ def attributes_of(device: DeviceSpec, tag: TagSpec) -> dict[str, str]:
     return {**device.attributes, "scan": tag.model.scan, **tag.model.attributes}
 
 
-def listed(patterns: Iterable[str]) -> str:
+def format_patterns(patterns: Iterable[str]) -> str:
     """Format patterns for an error message."""
-    return one_of(map(shown, patterns))
+    return format_choices(map(format_value, patterns))
 
 
 def _split(pattern: str) -> tuple[re.Pattern[str], re.Pattern[str]]:

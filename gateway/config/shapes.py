@@ -11,14 +11,14 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.config.bounded_read import read_bounded
 from gateway.config.faults import Collector
-from gateway.config.ignored import IgnoredPlaces, read_ignored
+from gateway.config.ignored import IgnoredFields, read_ignored
 from gateway.config.maps import installed_maps, read_sections
-from gateway.config.scalars import choice, shown
-from gateway.config.tree import FilePosition, Scalar, place_of, plain
+from gateway.config.scalars import choice, format_value
+from gateway.config.tree import FilePosition, Scalar, position_of, to_python
 from gateway.config.tree import Mapping as Tree
 from gateway.config.tree import Sequence as List
-from gateway.config.whole_file import read_whole
 
 DIRECTORY: Final = "shapes"
 SECTIONS: Final = ("map", "use", "tables", "shapes", "ignored")
@@ -32,9 +32,9 @@ class Shared(msgspec.Struct, frozen=True):
     tables: Mapping[str, Mapping[str, Any]] = {}
     files: tuple[Path, ...] = ()  # the files that they come from, excluding the map itself
     roots: Mapping[str, Tree] = {}  # shape name → YAML tree of the file that defines it
-    ignored: tuple[IgnoredPlaces, ...] = ()
+    ignored: tuple[IgnoredFields, ...] = ()
 
-    def over(self, other: Shared) -> Shared:
+    def merged_over(self, other: Shared) -> Shared:
         """Return the union with `other`. This object takes precedence for names that are in both."""
         return Shared(
             {**other.shapes, **self.shapes},
@@ -52,38 +52,40 @@ class Shared(msgspec.Struct, frozen=True):
 class SharedFiles:
     """Finds and reads the shape files that maps use."""
 
-    def __init__(self, read_file: Callable[[Path], bytes] = read_whole) -> None:
+    def __init__(self, read_file: Callable[[Path], bytes] = read_bounded) -> None:
         self._installed: Final = [directory / "documents" for directory in installed_maps()]
         self._read_file: Final = read_file
 
-    def of(self, root: Tree, path: Path, errors: Collector) -> Shared:
+    def definitions(self, root: Tree, path: Path, errors: Collector) -> Shared:
         """Return the definitions in a map or shape file, merged with those of the files that it uses."""
-        return self._of(root, path, errors, depth=0)
+        return self._merge_definitions(root, path, errors, depth=0)
 
-    def _of(self, root: Tree, path: Path, errors: Collector, *, depth: int) -> Shared:
+    def _merge_definitions(self, root: Tree, path: Path, errors: Collector, *, depth: int) -> Shared:
         shapes = _objects(root, "shapes", errors)
         shared = Shared(
             shapes, _tables(root, errors), (), dict.fromkeys(shapes, root), read_ignored(root, errors)
         )
-        for name, position in _used(root, errors):
-            available = self._known(path)
+        for name, position in _used_files(root, errors):
+            available = self._available_files(path)
             if name not in available or depth == _DEPTH_MAX:
                 expected = (
                     choice(name, available)
                     if name not in available
                     else f"at most {_DEPTH_MAX} levels of nested use"
                 )
-                errors.add((position, f"no shape file {shown(name)}", expected))
+                errors.add((position, f"no shape file {format_value(name)}", expected))
                 continue
             used = read_sections(
                 available[name], SECTIONS, errors, what="a shape file", read_file=self._read_file
             )
             if used is not None:
-                inner = self._of(used, available[name], errors, depth=depth + 1)
-                shared = shared.over(msgspec.structs.replace(inner, files=(available[name], *inner.files)))
+                inner = self._merge_definitions(used, available[name], errors, depth=depth + 1)
+                shared = shared.merged_over(
+                    msgspec.structs.replace(inner, files=(available[name], *inner.files))
+                )
         return shared
 
-    def _known(self, path: Path) -> dict[str, Path]:
+    def _available_files(self, path: Path) -> dict[str, Path]:
         """Return the available shape files by name.
 
         Those in the `shapes` folder next to or containing `path` take precedence.
@@ -100,13 +102,15 @@ class SharedFiles:
         return files
 
 
-def _used(root: Tree, errors: Collector) -> Iterator[tuple[str, FilePosition]]:
+def _used_files(root: Tree, errors: Collector) -> Iterator[tuple[str, FilePosition]]:
     node = root.items.get("use")
     for item in [] if node is None else node.items if isinstance(node, List) else [node]:
         if isinstance(item, Scalar) and isinstance(item.value, str):
             yield item.value, item.place
         else:
-            errors.add((item.place, shown(plain(item)), "the name of a shape file, or a list of names"))
+            errors.add(
+                (item.place, format_value(to_python(item)), "the name of a shape file, or a list of names")
+            )
 
 
 def _objects(root: Tree, section: str, errors: Collector) -> Mapping[str, Any]:
@@ -114,9 +118,9 @@ def _objects(root: Tree, section: str, errors: Collector) -> Mapping[str, Any]:
     if node is None:
         return {}
     if not isinstance(node, Tree):
-        errors.add((node.place, shown(plain(node)), f"{section}: {{NAME: …}}"))
+        errors.add((node.place, format_value(to_python(node)), f"{section}: {{NAME: …}}"))
         return {}
-    return {str(name): plain(child) for name, child in node.items.items()}
+    return {str(name): to_python(child) for name, child in node.items.items()}
 
 
 def _tables(root: Tree, errors: Collector) -> Mapping[str, Mapping[str, Any]]:
@@ -127,6 +131,8 @@ def _tables(root: Tree, errors: Collector) -> Mapping[str, Mapping[str, Any]]:
         elif isinstance(table, list):
             tables[name] = {str(code): str(code) for code in table}
         else:
-            position = place_of(root, ("tables", name))
-            errors.add((position, shown(table), "a mapping of code → output value, or a list of codes"))
+            position = position_of(root, ("tables", name))
+            errors.add(
+                (position, format_value(table), "a mapping of code → output value, or a list of codes")
+            )
     return tables

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from gateway.config.console import ConsoleSection
-from gateway.config.device_tags import tags_with
+from gateway.config.device_tags import filter_tags
 from gateway.config.device_texts import DeviceTexts
 from gateway.config.journal import JournalSection
 from gateway.config.models import (
@@ -25,14 +25,14 @@ from gateway.config.models import (
     Uplink,
 )
 from gateway.config.publish import Publish
-from gateway.config.reuse import reused
+from gateway.config.reuse import reuse_equal
 from gateway.config.site_section import EventRule, HoldsText, SiteSection
 from gateway.config.sources import Sources
 from gateway.config.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
 from gateway.config.values import HostPort
 from gateway.config.virtual import is_read
 from gateway.core.errors import InvariantError, PathPart, Problem
-from gateway.core.point import Point, of_device
+from gateway.core.point import Point, with_device
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0
@@ -78,12 +78,12 @@ class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     template: str | None
     attributes: dict[str, str]
     path: Path_
-    found: frozenset[str] = frozenset()  # names of the tags that the driver discovered: see `found_tags`
+    found: frozenset[str] = frozenset()  # names of the tags that the driver discovered: see `discovered_tags`
     found_in: str = ""  # the file that stores the discovered tags
 
     def as_read(self) -> DeviceSpec:
         """Return the device with only the tags that its driver reads, excluding virtual tags."""
-        read = tags_with(self.tags, is_read)
+        read = filter_tags(self.tags, is_read)
         return self if read is self.tags else msgspec.structs.replace(self, tags=read)
 
 
@@ -145,7 +145,7 @@ class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def point(self) -> Point:
         """The point bound to its device, created on access."""
-        return of_device(self.declared, self.device)
+        return with_device(self.declared, self.device)
 
 
 class ExposeRule(msgspec.Struct, frozen=True, kw_only=True):
@@ -258,7 +258,9 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     def beside(self, before: Site) -> Site:
         """Return an equal site that reuses the unchanged device objects of `before`, to save memory."""
         return msgspec.structs.replace(
-            self, devices=reused(self.devices, before.devices), sources=self.sources.beside(before.sources)
+            self,
+            devices=reuse_equal(self.devices, before.devices),
+            sources=self.sources.beside(before.sources),
         )
 
     def without_text(self) -> Site:
@@ -266,7 +268,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
         It can no longer report file positions.
         """
-        site = msgspec.structs.replace(self, locate=_no_lines)
+        site = msgspec.structs.replace(self, locate=_locate_unavailable)
         for key, spec in self.specs.items():
             if isinstance(spec, HoldsText):
                 site = site.with_spec(key, spec.without_text())
@@ -280,5 +282,5 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         return self.locate(problems)
 
 
-def _no_lines(_problems: Iterable[Problem]) -> list[str]:
+def _locate_unavailable(_problems: Iterable[Problem]) -> list[str]:
     raise InvariantError("the source text of this configuration was discarded")

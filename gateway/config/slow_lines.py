@@ -11,7 +11,7 @@ from pydantic import Field, GetCoreSchemaHandler, GetJsonSchemaHandler
 from pydantic_core import CoreSchema, core_schema
 
 from gateway.config.model import Model, Name
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Duration, Percent, Size, fault
 from gateway.core.errors import Problem
 
@@ -50,7 +50,9 @@ class _OrWait(msgspec.Struct, frozen=True):
             if value == "wait":
                 return value
             if not isinstance(value, dict | SlowReport):
-                raise fault(shown(value), "wait, or {min: 1m}: the minimum interval between reports of a tag")
+                raise fault(
+                    format_value(value), "wait, or {min: 1m}: the minimum interval between reports of a tag"
+                )
             return validate(value)
 
         return core_schema.no_info_wrap_validator_function(parse, report)
@@ -70,7 +72,7 @@ class DayHours(msgspec.Struct, frozen=True):
     begin: int
     end: int
 
-    def has(self, minute: int) -> bool:
+    def contains(self, minute: int) -> bool:
         """Return whether a minute of the day is within the window."""
         if self.begin < self.end:
             return self.begin <= minute < self.end
@@ -83,10 +85,10 @@ class DayHours(msgspec.Struct, frozen=True):
                 return value
             match = _HOURS.fullmatch(value) if isinstance(value, str) else None
             if match is None or int(match[3]) * 60 + int(match[4]) > 24 * 60:
-                raise fault(shown(value), "a daily time window, such as 22:00-06:00")
+                raise fault(format_value(value), "a daily time window, such as 22:00-06:00")
             hours = cls(int(match[1]) * 60 + int(match[2]), int(match[3]) * 60 + int(match[4]))
             if hours.begin == hours.end:
-                raise fault(shown(value), "a time window whose end differs from its start")
+                raise fault(format_value(value), "a time window whose end differs from its start")
             return hours
 
         return core_schema.no_info_plain_validator_function(parse)

@@ -11,26 +11,26 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from gateway.config.device_texts import DeviceFile, device_file, unparsed
-from gateway.config.reuse import reused
+from gateway.config.bounded_read import read_bounded, read_regular
+from gateway.config.device_texts import DeviceFile, device_file, lazy_tree
+from gateway.config.reuse import reuse_equal
 from gateway.config.tree import Mapping
-from gateway.config.whole_file import read_regular, read_whole
 
-NONE_INSTEAD: Final[MappingOf[Path, bytes | None]] = MappingProxyType({})
+NO_OVERRIDES: Final[MappingOf[Path, bytes | None]] = MappingProxyType({})
 
 
 class Sources:
     """Reads configuration files, recording each file's digest and each glob pattern's matches."""
 
     def __init__(
-        self, before: Sources | None = None, instead: MappingOf[Path, bytes | None] = NONE_INSTEAD
+        self, before: Sources | None = None, instead: MappingOf[Path, bytes | None] = NO_OVERRIDES
     ) -> None:
         """`before` holds the sources of the running configuration, whose unchanged files need not be parsed
         again.
 
         `instead` overrides file contents by absolute path. None treats a file as deleted.
         """
-        self._instead: Final = {_normal(path): (path, data) for path, data in instead.items()}
+        self._overrides: Final = {_normalise(path): (path, data) for path, data in instead.items()}
         self._known: MappingOf[Path, DeviceFile] = {} if before is None else before.device_files
         self.device_files: dict[Path, DeviceFile] = {}
         self._files: dict[Path, bytes | None] = {}  # path → digest, or None if the file could not be read
@@ -42,25 +42,25 @@ class Sources:
         return self._files
 
     def read(self, path: Path, *, may_be_pipe: bool = False) -> bytes:
-        """Read a file with `read_regular`, or with `read_whole` if `may_be_pipe` is set, and record its
+        """Read a file with `read_regular`, or with `read_bounded` if `may_be_pipe` is set, and record its
         digest.
         """
         self._files[path] = None
-        instead = self._instead.get(_normal(path)) if self._instead else None
-        read = read_whole if may_be_pipe else read_regular
+        instead = self._overrides.get(_normalise(path)) if self._overrides else None
+        read = read_bounded if may_be_pipe else read_regular
         data = read(path) if instead is None else instead[1]
         if data is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
         self._files[path] = hashlib.sha256(data).digest()
         return data
 
-    def unchanged(self, path: Path, data: bytes) -> Mapping | None:
+    def cached_tree(self, path: Path, data: bytes) -> Mapping | None:
         """Return the cached tree of a file that was just read if its content is unchanged, otherwise None."""
         cached = self._known.get(path)
         if cached is None or cached.digest != self._files[path]:
             return None
         self.device_files[path] = cached
-        return unparsed(cached, path, data)
+        return lazy_tree(cached, path, data)
 
     def remember(self, path: Path, root: Mapping) -> None:
         """Cache the tree of a file that parsed without errors, for `unchanged`."""
@@ -75,12 +75,12 @@ class Sources:
         """
         self._patterns[directory, pattern] = None
         paths = _files(directory, pattern)
-        if self._instead:
+        if self._overrides:
             pattern_parts = _parts(directory / pattern)
-            paths = [path for path in paths if _normal(path) not in self._instead]
+            paths = [path for path in paths if _normalise(path) not in self._overrides]
             paths += [
                 path
-                for path, data in self._instead.values()
+                for path, data in self._overrides.values()
                 if data is not None and _is_match(_parts(path), pattern_parts)
             ]
             paths.sort()
@@ -90,12 +90,12 @@ class Sources:
     def beside(self, before: Sources) -> Sources:
         """Return a copy that reuses the equal objects of `before`, to save memory."""
         sources = Sources()
-        sources._files = reused(self._files, before._files)
-        sources._patterns = reused(self._patterns, before._patterns)
+        sources._files = reuse_equal(self._files, before._files)
+        sources._patterns = reuse_equal(self._patterns, before._patterns)
         sources.device_files = self.device_files
         return sources
 
-    def say_the_same(self) -> bool:
+    def is_unchanged(self) -> bool:
         """Return whether all files and pattern matches are unchanged.
 
         Return False if anything cannot be read.
@@ -115,14 +115,14 @@ def _files(directory: Path, pattern: str) -> list[Path]:
     return sorted(path for path in directory.glob(pattern) if path.is_file())
 
 
-def _normal(path: Path) -> str:
+def _normalise(path: Path) -> str:
     """Return the normalised absolute path of a file that may not exist yet."""
     # pathlib cannot normalise without resolving symbolic links
     return os.path.normpath(os.path.abspath(path))  # noqa: PTH100
 
 
 def _parts(path: Path) -> tuple[str, ...]:
-    return Path(_normal(path)).parts
+    return Path(_normalise(path)).parts
 
 
 def _is_match(parts: tuple[str, ...], pattern: tuple[str, ...]) -> bool:

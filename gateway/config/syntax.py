@@ -10,10 +10,10 @@ import yaml
 from gateway.config.scalars import clip
 
 _OPEN_BRACE: Final = re.compile(r""":\s+(\{[^{}"',:]*\}(?:[^\s,{}]|\{[^{}]*\})+)""")  # topic: {device}/{tag}
-_FIRST_OF_NONE: Final = frozenset("*%@`")  # a string that starts with one of these must be quoted
+_RESERVED_FIRST_CHARACTERS: Final = frozenset("*%@`")  # a string that starts with one of these must be quoted
 
 
-class Mistake(NamedTuple):
+class YamlSyntaxProblem(NamedTuple):
     """A YAML syntax error. Line and column are zero-based and count characters."""
 
     line: int
@@ -22,7 +22,7 @@ class Mistake(NamedTuple):
     expected: str
 
 
-def mistake_of(error: yaml.YAMLError, text: str) -> Mistake:
+def describe_yaml_error(error: yaml.YAMLError, text: str) -> YamlSyntaxProblem:
     """Describe a YAML error, at the position where the parser stopped or where the offending construct
     starts.
     """
@@ -31,39 +31,45 @@ def mistake_of(error: yaml.YAMLError, text: str) -> Mistake:
         position = getattr(error, "position", 0) or 0
         before = text[:position]
         column = position - before.rfind("\n") - 1
-        return Mistake(before.count("\n"), column, "a control character", "printable text")
+        return YamlSyntaxProblem(before.count("\n"), column, "a control character", "printable text")
     lines = text.splitlines()
-    line = _at(lines, mark.line)
+    line = _line_at(lines, mark.line)
     if "\t" in line[: len(line) - len(line.lstrip())]:
-        return Mistake(mark.line, mark.column, "a tab in the indentation", "spaces")
+        return YamlSyntaxProblem(mark.line, mark.column, "a tab in the indentation", "spaces")
     problem = str(getattr(error, "problem", None) or "text that is not YAML")
     context = str(getattr(error, "context", None) or "")
     context_mark = getattr(error, "context_mark", None)
     mistake = (
         None
         if context_mark is None
-        else _begun(problem, context, context_mark, mark, _at(lines, context_mark.line))
+        else _unterminated_problem(problem, context, context_mark, mark, _line_at(lines, context_mark.line))
     )
-    mistake = mistake or _stopped(problem, context, mark, line)
+    mistake = mistake or _problem_at_mark(problem, context, mark, line)
     more = f", {clip(context)}" if context else ""
-    return mistake or Mistake(mark.line, mark.column, f"invalid YAML ({clip(problem)})", f"YAML 1.2{more}")
+    return mistake or YamlSyntaxProblem(
+        mark.line, mark.column, f"invalid YAML ({clip(problem)})", f"YAML 1.2{more}"
+    )
 
 
-def _begun(problem: str, context: str, context_mark: Any, mark: Any, line: str) -> Mistake | None:
+def _unterminated_problem(
+    problem: str, context: str, context_mark: Any, mark: Any, line: str
+) -> YamlSyntaxProblem | None:
     """Describe an error caused by an unterminated construct that starts earlier, or return None."""
     rest = line[context_mark.column :]
     if "quoted scalar" in context:
-        return Mistake(
+        return YamlSyntaxProblem(
             context_mark.line,
             context_mark.column,
             "an unterminated quoted string",
             f"a closing {rest[:1]}",
         )
     if "expected ':'" in problem:
-        return Mistake(context_mark.line, context_mark.column, f"'{clip(rest.strip())}' alone", "KEY: VALUE")
+        return YamlSyntaxProblem(
+            context_mark.line, context_mark.column, f"'{clip(rest.strip())}' alone", "KEY: VALUE"
+        )
     if rest[:1] in {"{", "["} and context_mark.line != mark.line:
         expected = "a comma or }" if rest[0] == "{" else "a comma or ]"
-        return Mistake(
+        return YamlSyntaxProblem(
             context_mark.line,
             context_mark.column,
             f"{rest[0]} that is still unclosed at line {mark.line + 1}",
@@ -72,22 +78,24 @@ def _begun(problem: str, context: str, context_mark: Any, mark: Any, line: str) 
     return None
 
 
-def _stopped(problem: str, context: str, mark: Any, line: str) -> Mistake | None:
+def _problem_at_mark(problem: str, context: str, mark: Any, line: str) -> YamlSyntaxProblem | None:
     """Describe an error at the position where the parser stopped, or return None."""
     braces = _OPEN_BRACE.search(line)
     if braces is not None and braces.end(1) > mark.column:
         excerpt = clip(braces[1])
-        return Mistake(mark.line, braces.start(1), f"{excerpt} without quotes", f'"{excerpt}"')
+        return YamlSyntaxProblem(mark.line, braces.start(1), f"{excerpt} without quotes", f'"{excerpt}"')
     column = mark.column - 1 if line[mark.column - 1 : mark.column] == "*" else mark.column
-    if line[column : column + 1] in _FIRST_OF_NONE and column < len(line):
-        return Mistake(mark.line, column, f"a string that starts with {line[column]}", "quotes around it")
+    if line[column : column + 1] in _RESERVED_FIRST_CHARACTERS and column < len(line):
+        return YamlSyntaxProblem(
+            mark.line, column, f"a string that starts with {line[column]}", "quotes around it"
+        )
     if "block" in context and problem.startswith("did not find expected") and not line[: mark.column].strip():
         found_text = f"a line that starts in column {mark.column + 1}"
-        return Mistake(
+        return YamlSyntaxProblem(
             mark.line, mark.column, found_text, "the same indentation as the other entries of its block"
         )
     return None
 
 
-def _at(lines: list[str], number: int) -> str:
+def _line_at(lines: list[str], number: int) -> str:
     return lines[number] if number < len(lines) else ""

@@ -9,10 +9,10 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.alarms import TagAlarm
 from gateway.config.model import Attributes, Model, Name
-from gateway.config.scalars import one_of, shown
+from gateway.config.scalars import format_choices, format_value
 from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.errors import Problem
-from gateway.core.figures import exact
+from gateway.core.formatting import exact
 from gateway.core.point import Priority, ValueType
 
 
@@ -23,7 +23,7 @@ def _number_pair(value: object) -> tuple[float, float]:
         if low < high and abs(low) != float("inf") and abs(high) != float("inf"):
             return low, high
         raise fault(f"[{numbers[0]}, {numbers[1]}]", "[low, high] with low below high")
-    raise fault(shown(value), "two numbers, [low, high]")
+    raise fault(format_value(value), "two numbers, [low, high]")
 
 
 _PAIR_SCHEMA = {"type": "array", "items": {"type": "number"}, "minItems": 2, "maxItems": 2}
@@ -39,20 +39,22 @@ class OutOfRange(NamedTuple):
     above: str
 
 
-_BEYOND: Final = ("uncertain", "good", "bad")
-_SAME_BEYOND: Final = {quality: OutOfRange(quality, quality) for quality in _BEYOND}
+_OUT_OF_RANGE_QUALITIES: Final = ("uncertain", "good", "bad")
+_SYMMETRIC_OUT_OF_RANGE: Final = {
+    quality: OutOfRange(quality, quality) for quality in _OUT_OF_RANGE_QUALITIES
+}
 
 
 def _out_of_range(value: object) -> OutOfRange:
     if isinstance(value, OutOfRange):
         return value
-    if isinstance(value, str) and value in _SAME_BEYOND:
-        return _SAME_BEYOND[value]
+    if isinstance(value, str) and value in _SYMMETRIC_OUT_OF_RANGE:
+        return _SYMMETRIC_OUT_OF_RANGE[value]
     if isinstance(value, dict) and value and set(value) <= {"below", "above"}:
         below, above = value.get("below", "uncertain"), value.get("above", "uncertain")
-        if below in _BEYOND and above in _BEYOND:
+        if below in _OUT_OF_RANGE_QUALITIES and above in _OUT_OF_RANGE_QUALITIES:
             return OutOfRange(below, above)
-    raise fault(shown(value), f"{one_of(_BEYOND)}, or {{below: …, above: …}}")
+    raise fault(format_value(value), f"{format_choices(_OUT_OF_RANGE_QUALITIES)}, or {{below: …, above: …}}")
 
 
 OutOfRangeField = Annotated[
@@ -61,10 +63,13 @@ OutOfRangeField = Annotated[
     WithJsonSchema(
         {
             "anyOf": [
-                {"enum": list(_BEYOND)},
+                {"enum": list(_OUT_OF_RANGE_QUALITIES)},
                 {
                     "type": "object",
-                    "properties": {"below": {"enum": list(_BEYOND)}, "above": {"enum": list(_BEYOND)}},
+                    "properties": {
+                        "below": {"enum": list(_OUT_OF_RANGE_QUALITIES)},
+                        "above": {"enum": list(_OUT_OF_RANGE_QUALITIES)},
+                    },
                     "additionalProperties": False,
                 },
             ]
@@ -276,7 +281,7 @@ class Tag(Model):
                 ("enum",), f"enum on a {value_type.value} tag", "an integer tag without scale, or a bool tag"
             )
         if self.alarm is not None:
-            alarm_problems = self.alarm.problems_with(
+            alarm_problems = self.alarm.validate_for_type(
                 value_type, value_range=self.range, labels=self.labels.values(), flags=self.flags.values()
             )
             yield from (

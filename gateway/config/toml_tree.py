@@ -17,7 +17,7 @@ from gateway.core.errors import ConfigError
 
 _TABLE: Final = re.compile(r"\s*(\[\[?)\s*([\w.\-\"' ]+?)\s*\]\]?\s*(?:#.*)?$")
 _KEY: Final = re.compile(r"\s*([\w-]+|\"[^\"]*\"|'[^']*')\s*=")
-_PIECE: Final = re.compile(r"\"\"\"|'''|\"(?:[^\"\\\n]|\\.)*\"|'[^'\n]*'|#[^\n]*|[\[\]{}]|\n")
+_TOKEN: Final = re.compile(r"\"\"\"|'''|\"(?:[^\"\\\n]|\\.)*\"|'[^'\n]*'|#[^\n]*|[\[\]{}]|\n")
 _LINE: Final = re.compile(r"line (\d+), column (\d+)")
 
 Path = tuple[str | int, ...]
@@ -39,7 +39,7 @@ def read_toml(data: bytes, file: str) -> Mapping:
         line_column = f"{match[1]}:{match[2]}" if match else "1:1"
         reason = _LINE.sub("", str(error)).replace("(at )", "").strip()
         raise ConfigError(f"{file}:{line_column}: found invalid TOML ({reason}), expected TOML 1.0") from None
-    positions = dict(_places(text, file))
+    positions = dict(_positions(text, file))
     root = _tree(value, (), positions, FilePosition(file, 1, 1))
     assert isinstance(root, Mapping)
     return root
@@ -62,7 +62,7 @@ def _tree(value: Any, path: Path, positions: dict[Path, FilePosition], around: F
     return Scalar(value if isinstance(value, str | int | float | bool) else str(value), position)
 
 
-def _places(text: str, file: str) -> Iterator[tuple[Path, FilePosition]]:
+def _positions(text: str, file: str) -> Iterator[tuple[Path, FilePosition]]:
     table: Path = ()
     counts: dict[Path, int] = {}
     lines = text.split("\n")
@@ -100,7 +100,7 @@ def _items(
     depth = table_count = 0
     quote = ""
     while True:
-        for match in _PIECE.finditer(lines[number], column):
+        for match in _TOKEN.finditer(lines[number], column):
             lexeme = match[0]
             if lexeme in ('"""', "'''"):
                 quote = "" if quote == lexeme else quote or lexeme

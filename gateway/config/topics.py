@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from gateway.config.faults import Collector, locate
-from gateway.config.scalars import choice, clip, did_you_mean, one_of, shown
+from gateway.config.scalars import choice, clip, did_you_mean, format_choices, format_value
 from gateway.config.site import UplinkSpec
 from gateway.config.tree import FilePosition, Node
 
@@ -15,12 +15,12 @@ CLOUD_TOPICS: Final = ("$aws/", "$iothub/")
 """Topic prefixes of AWS IoT Core and Azure IoT Hub, to which publishing is allowed although they start with
 $.
 """
-_PIECE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
+_BRACES: Final = re.compile(r"\{([^{}]*)\}|([{}])")
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 _NOT_IN_TOPICS: Final = re.compile(r"[+#/\0]")
 
 
-class Use(NamedTuple):
+class TopicUse(NamedTuple):
     """One use of a topic: its file position, its purpose, and the point or device that uses it."""
 
     place: FilePosition
@@ -47,11 +47,13 @@ class Topics:
         self.uplink_names: Final = uplink_names
         """The names of all uplinks."""
         self._placeholders: Final = placeholders
-        self._faults: Final = faults
-        self._topics: Final[dict[tuple[str, str], Use]] = {}  # by broker and topic
+        self._errors: Final = faults
+        self._topics: Final[dict[tuple[str, str], TopicUse]] = {}  # by broker and topic
         self._brokers: Final[dict[str, str]] = {}  # by uplink
         self._clashes: Final[set[tuple[FilePosition, FilePosition]]] = set()
-        self._limited: Final[set[FilePosition]] = set()  # positions of topics that their broker rejects
+        self._rejected_by_broker: Final[set[FilePosition]] = (
+            set()
+        )  # positions of topics that their broker rejects
         self._subscribed: Final[dict[str, set[str]]] = {}  # uplink → subscribed topic templates
 
     def uplink(self, name: str, node: Node) -> UplinkSpec | None:
@@ -61,12 +63,12 @@ class Topics:
         """
         if name not in self.uplink_names:
             position = locate(node, ("uplink",), node.place)
-            self._faults.add((position, f"no uplink '{clip(name)}'", choice(name, self.uplink_names)))
+            self._errors.add((position, f"no uplink '{clip(name)}'", choice(name, self.uplink_names)))
         return self.uplinks.get(name)
 
-    def of_gateway(self, text: str) -> str:
+    def render_gateway_topic(self, text: str) -> str:
         """Return the topic with {gateway} and {site} filled in."""
-        return topic_of(text, {"site": "", **self.names})
+        return render_topic(text, {"site": "", **self.names})
 
     def reserve(self, name: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
         """Validate a node's `uplink` and `topic` keys and claim the topic.
@@ -76,22 +78,22 @@ class Topics:
         position, uplink = locate(node, ("topic",), node.place), self.uplink(name, node)
         if uplink is not None and not uplink.model.takes_documents:
             problem = f"an uplink of kind {uplink.kind}, which does not support {purpose}"
-            self._faults.add(
+            self._errors.add(
                 (locate(node, ("uplink",), node.place), problem, "an uplink that has topics, such as mqtt")
             )
         if not self.check(text, position, known=("site", "gateway")) or uplink is None:
             return ""
-        topic = self.of_gateway(text)
-        self.claim(uplink, topic, Use(position, purpose, owner))
+        topic = self.render_gateway_topic(text)
+        self.claim(uplink, topic, TopicUse(position, purpose, owner))
         return topic
 
     def claim_status(self, uplink: UplinkSpec) -> None:
         """Check and claim an uplink's own topics."""
         for key, text in uplink.model.topics():
-            position = self._faults.place_of((*uplink.path, key))
+            position = self._errors.position_of((*uplink.path, key))
             if self.check_fixed(text, position):
-                topic = _PIECE.sub(lambda piece: self.names.get(piece[1], ""), text)
-                self.claim(uplink, topic, Use(position, "status", uplink.name))
+                topic = _BRACES.sub(lambda piece: self.names.get(piece[1], ""), text)
+                self.claim(uplink, topic, TopicUse(position, "status", uplink.name))
 
     def count_subscription(self, uplink: UplinkSpec, text: str, position: FilePosition) -> None:
         """Count a subscription to a topic template, and report the first that exceeds the broker's limit."""
@@ -100,7 +102,7 @@ class Topics:
             return
         topics.add(text)
         if uplink.model.subscriptions_max == len(topics) - 1:
-            report = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
+            report = self._errors.add if uplink.model.are_limits_sure else self._errors.warn
             expected = f"at most {uplink.model.subscriptions_max} for the broker of '{uplink.name}'"
             report((position, f"{len(topics)} rules that subscribe", expected))
 
@@ -111,47 +113,53 @@ class Topics:
         """
         known = known or self._placeholders
         is_valid = True
-        for match in _PIECE.finditer(text):
+        for match in _BRACES.finditer(text):
             name = match[1]
             if match[2]:
-                self._faults.add((position, f"an unmatched '{match[2]}' in {shown(text)}", "{name}"))
+                self._errors.add((position, f"an unmatched '{match[2]}' in {format_value(text)}", "{name}"))
             elif name in {"site", "gateway"} and name not in self.names:
-                self._faults.add(
-                    (position, f"{{{name}}} in {shown(text)}", f"gateway: {{{name}: …}} in the main file")
+                self._errors.add(
+                    (
+                        position,
+                        f"{{{name}}} in {format_value(text)}",
+                        f"gateway: {{{name}: …}} in the main file",
+                    )
                 )
             elif name not in known:
-                listed = one_of([f"{{{placeholder}}}" for placeholder in known])
+                listed = format_choices([f"{{{placeholder}}}" for placeholder in known])
                 hint = did_you_mean(name, known)
-                self._faults.add((position, f"unknown placeholder {{{clip(name)}}}", f"{listed}{hint}"))
+                self._errors.add((position, f"unknown placeholder {{{clip(name)}}}", f"{listed}{hint}"))
             else:
                 continue
             is_valid = False
-        if error := _fault_of_topic(_PIECE.sub("x", text)):
-            self._faults.add((position, f"{error} in {shown(text)}", "a valid topic for publishing"))
+        if error := _topic_error(_BRACES.sub("x", text)):
+            self._errors.add((position, f"{error} in {format_value(text)}", "a valid topic for publishing"))
             is_valid = False
         return is_valid
 
     def check_fixed(self, text: str, position: FilePosition) -> bool:
         """Return whether a topic is valid and has no placeholder but {gateway} and {site}."""
-        for match in _PIECE.finditer(text):
+        for match in _BRACES.finditer(text):
             if match[1] not in self.names:
-                listed = one_of([f"{{{name}}}" for name in self.names])
-                self._faults.add((position, f"'{clip(match[0])}' in {shown(text)}", f"only {listed}"))
+                listed = format_choices([f"{{{name}}}" for name in self.names])
+                self._errors.add((position, f"'{clip(match[0])}' in {format_value(text)}", f"only {listed}"))
                 return False
-        if error := _fault_of_topic(_PIECE.sub("x", text)):
-            self._faults.add((position, f"{error} in {shown(text)}", "a valid topic for publishing"))
+        if error := _topic_error(_BRACES.sub("x", text)):
+            self._errors.add((position, f"{error} in {format_value(text)}", "a valid topic for publishing"))
             return False
         return True
 
-    def claim(self, uplink: UplinkSpec, topic: str, use: Use) -> None:
+    def claim(self, uplink: UplinkSpec, topic: str, use: TopicUse) -> None:
         """Record a use of a topic.
 
         If it conflicts with another use on that broker, report one example per pair.
         """
-        problem = None if use.place in self._limited else uplink.model.topic_problem(topic, use.purpose)
+        problem = (
+            None if use.place in self._rejected_by_broker else uplink.model.topic_problem(topic, use.purpose)
+        )
         if problem is not None:
-            self._limited.add(use.place)
-            report = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
+            self._rejected_by_broker.add(use.place)
+            report = self._errors.add if uplink.model.are_limits_sure else self._errors.warn
             report((use.place, *problem))
         if uplink.name not in self._brokers:
             self._brokers[uplink.name] = uplink.model.broker() or uplink.name
@@ -172,10 +180,10 @@ class Topics:
             expected = f"another topic: it is already the topic of {first.owner} ({first.purpose})"
         if first.place != use.place:
             expected += f" (first: {first.place})"
-        self._faults.add((use.place, found_text, expected))
+        self._errors.add((use.place, found_text, expected))
 
 
-def topic_of(text: str, names: Mapping[str, str]) -> str:
+def render_topic(text: str, names: Mapping[str, str]) -> str:
     """Return a topic with its placeholders filled in.
 
     A level that consists of an empty placeholder is omitted.
@@ -188,7 +196,7 @@ def topic_of(text: str, names: Mapping[str, str]) -> str:
     return "/".join(levels)
 
 
-def _fault_of_topic(text: str) -> str:
+def _topic_error(text: str) -> str:
     if "" in text.split("/")[1:-1] or text in {"", "/"}:  # a leading or trailing slash is common, and allowed
         return "an empty level"
     for character in "+#":

@@ -65,13 +65,13 @@ def is_null(node: Node) -> bool:
     return isinstance(node, Scalar) and node.value is None
 
 
-def plain(node: Node) -> Any:
+def to_python(node: Node) -> Any:
     """Convert a node to dicts, lists and scalars without positions, for validation by a model."""
     if isinstance(node, Scalar):
         return node.value
     if isinstance(node, Mapping):
-        return {key: plain(child) for key, child in node.items.items()}
-    return [plain(child) for child in node.items]
+        return {key: to_python(child) for key, child in node.items.items()}
+    return [to_python(child) for child in node.items]
 
 
 def without(node: Mapping, *keys: Key) -> Mapping:
@@ -83,7 +83,7 @@ def without(node: Mapping, *keys: Key) -> Mapping:
     return rest
 
 
-def merged(base: Mapping, over: Mapping) -> Mapping:
+def merge_nodes(base: Mapping, over: Mapping) -> Mapping:
     """Merge `over` into a copy of `base`, leaf by leaf. Every leaf keeps its file position.
 
     Mappings are merged and all other values are replaced. `null` removes the base's entry. A key that exists
@@ -99,7 +99,7 @@ def merged(base: Mapping, over: Mapping) -> Mapping:
         elif is_null(child):
             del result.items[key], result.places[key]
         elif isinstance(below, Mapping) and isinstance(child, Mapping):
-            result.items[key] = merged(below, child)
+            result.items[key] = merge_nodes(below, child)
         else:
             result.items[key] = child
     return result
@@ -119,7 +119,7 @@ def walk(node: Node, path: Iterable[PathPart]) -> Iterator[Node]:
         node = child
 
 
-def place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
+def position_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
     """Return the file position for a path: that of its value or, if it is missing, of the nearest key above
     it.
     """
@@ -135,10 +135,10 @@ def place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
     return node.place if isinstance(node, Scalar | Sequence) and path else position
 
 
-def key_place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
+def key_position_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
     """Return the file position of the last key of a path."""
     *above, last = path
     node = [root, *walk(root, above)][-1]
     if isinstance(node, Mapping) and last in node.places:
         return node.places[last]
-    return place_of(root, path)
+    return position_of(root, path)

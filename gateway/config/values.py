@@ -16,7 +16,7 @@ from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler, StringConstrain
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from gateway.config.credentials import credential_name
-from gateway.config.scalars import clip, shown
+from gateway.config.scalars import clip, format_value
 from gateway.config.secret_marks import KEYWORD
 
 NANOSECONDS: Final = {
@@ -50,7 +50,7 @@ def fault(found: str, expected: str) -> PydanticCustomError:
     )
 
 
-def _scaled(integer_part: str, fraction: str | None, factor: int) -> int:
+def _scale_decimal(integer_part: str, fraction: str | None, factor: int) -> int:
     fraction = fraction or ""
     return int(integer_part + fraction) * factor // int(10 ** len(fraction))
 
@@ -61,8 +61,8 @@ def duration_ns(text: object) -> int:
     Raises a validation error.
     """
     if isinstance(text, str) and (match := _DURATION.fullmatch(text)):
-        return _scaled(match[1], match[2], NANOSECONDS[match[3]])
-    raise fault(shown(text), "a duration with its unit, such as 200ms, 1s, 5m, 1h or 7d")
+        return _scale_decimal(match[1], match[2], NANOSECONDS[match[3]])
+    raise fault(format_value(text), "a duration with its unit, such as 200ms, 1s, 5m, 1h or 7d")
 
 
 def duration_text(duration_ns: int) -> str:
@@ -76,8 +76,8 @@ def duration_text(duration_ns: int) -> str:
 def size_bytes(text: object) -> int:
     """Parse a size such as `500MB` or `2GB` (powers of ten) into bytes. Raises a validation error."""
     if isinstance(text, str) and (match := _SIZE.fullmatch(text)):
-        return _scaled(match[1], match[2], BYTES[match[3]])
-    raise fault(shown(text), "a size with its unit, such as 500kB, 200MB or 2GB")
+        return _scale_decimal(match[1], match[2], BYTES[match[3]])
+    raise fault(format_value(text), "a size with its unit, such as 500kB, 200MB or 2GB")
 
 
 class Duration(msgspec.Struct, frozen=True):
@@ -92,7 +92,7 @@ class Duration(msgspec.Struct, frozen=True):
         def parse(value: object) -> int:
             found_ns = duration_ns(value)
             if not low_ns <= found_ns <= high_ns:
-                raise fault(shown(value), f"a duration from {self.low} to {self.high}")
+                raise fault(format_value(value), f"a duration from {self.low} to {self.high}")
             return found_ns
 
         return core_schema.no_info_plain_validator_function(parse)
@@ -115,7 +115,7 @@ class Size(msgspec.Struct, frozen=True):
         def parse(value: object) -> int:
             size = size_bytes(value)
             if not low <= size <= high:
-                raise fault(shown(value), f"a size from {self.low} to {self.high}")
+                raise fault(format_value(value), f"a size from {self.low} to {self.high}")
             return size
 
         return core_schema.no_info_plain_validator_function(parse)
@@ -133,7 +133,7 @@ class Percent(msgspec.Struct, frozen=True):
         def parse(value: object) -> float:
             if isinstance(value, str) and (match := _PERCENT.fullmatch(value)) and float(match[1]) <= 100:
                 return float(match[1])
-            raise fault(shown(value), "a percentage from 0% to 100%, such as 30%")
+            raise fault(format_value(value), "a percentage from 0% to 100%, such as 30%")
 
         return core_schema.no_info_plain_validator_function(parse)
 
@@ -159,7 +159,7 @@ class Deadband(msgspec.Struct, frozen=True):
             if isinstance(value, str) and (match := _PERCENT.fullmatch(value)) and float(match[1]) <= 100:
                 return cls(percent=float(match[1]))
             raise fault(
-                shown(value),
+                format_value(value),
                 "a non-negative number in the tag's unit, or a percentage of its range such as 2%",
             )
 
@@ -191,15 +191,15 @@ def host_port(value: object, default_port: int | None) -> HostPort:
     port_hint = " and a port" if default_port is None else f" and, unless it is {default_port}, a port"
     expected = f"a host{port_hint}, such as 10.0.0.5:502 or [2001:db8::5]:502"
     if not isinstance(value, str):
-        raise fault(shown(value), expected)
+        raise fault(format_value(value), expected)
     text, port = value, default_port
     if value.startswith("["):
         text, bracket, rest = value[1:].partition("]")
         if not bracket or (rest and not rest.startswith(":")):
-            raise fault(shown(value), expected)
+            raise fault(format_value(value), expected)
         port_text = rest[1:] if rest else None
     elif value.count(":") > 1:
-        raise fault(shown(value), "an IPv6 address in brackets, such as [2001:db8::5]:502")
+        raise fault(format_value(value), "an IPv6 address in brackets, such as [2001:db8::5]:502")
     else:
         text, colon, after = value.partition(":")
         port_text = after if colon else None
@@ -207,10 +207,10 @@ def host_port(value: object, default_port: int | None) -> HostPort:
         if not (
             port_text.isascii() and port_text.isdigit() and len(port_text) <= 5 and int(port_text) <= 65535
         ):
-            raise fault(f"the port '{clip(port_text)}' in {shown(value)}", "a port from 1 to 65535")
+            raise fault(f"the port '{clip(port_text)}' in {format_value(value)}", "a port from 1 to 65535")
         port = int(port_text)
     if port is None or not _is_host(text, bracketed=value.startswith("[")):
-        raise fault(shown(value), expected)
+        raise fault(format_value(value), expected)
     return HostPort(text.lower(), port)
 
 
@@ -253,11 +253,11 @@ def url(value: object, ports: dict[str, int]) -> tuple[str, HostPort]:
     """
     schemes = " or ".join(f"{scheme}://HOST:PORT" for scheme in ports)
     if not isinstance(value, str):
-        raise fault(shown(value), schemes)
+        raise fault(format_value(value), schemes)
     try:
         parts: SplitResult = urlsplit(value)
     except ValueError:
-        raise fault(shown(value), schemes) from None
+        raise fault(format_value(value), schemes) from None
     if "@" in parts.netloc:
         raise fault("a user name or password in the URL", "the separate keys username: and password_file:")
     if (
@@ -269,7 +269,7 @@ def url(value: object, ports: dict[str, int]) -> tuple[str, HostPort]:
             f"{parts.scheme}://{parts.netloc}/".lower(),
         )
     ):
-        raise fault(shown(value), schemes)
+        raise fault(format_value(value), schemes)
     return parts.scheme, host_port(parts.netloc, ports[parts.scheme])
 
 
@@ -287,9 +287,13 @@ class FileRef(msgspec.Struct, frozen=True):
         def parse(value: object) -> str:
             if isinstance(value, str) and value and "\0" not in value:
                 if credential_name(value) == "":
-                    raise fault(shown(value), "credential:NAME, with letters, digits and . _ - in NAME")
+                    raise fault(
+                        format_value(value), "credential:NAME, with letters, digits and . _ - in NAME"
+                    )
                 return value
-            raise fault("a value that is not a path" if self.secret else shown(value), "the path of a file")
+            raise fault(
+                "a value that is not a path" if self.secret else format_value(value), "the path of a file"
+            )
 
         return core_schema.no_info_plain_validator_function(parse)
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from gateway.config.tree import Key, Mapping, Node, plain
+from gateway.config.tree import Key, Mapping, Node, to_python
 
 
 def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> str:
@@ -20,7 +20,7 @@ def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> st
     for key, node in sorted(root.items.items(), key=lambda item: str(item[0])):
         digest.update(_canonical(key))
         if not isinstance(node, Mapping):
-            digest.update(_canonical(plain(node)))
+            digest.update(_canonical(to_python(node)))
             continue
         for name in sorted(node.items, key=lambda name: (str(name), type(name).__name__)):
             cached = device_entry(name) if key == "devices" else None
@@ -30,7 +30,7 @@ def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> st
 
 def entry(name: Key, node: Node) -> bytes:
     """Return the canonical bytes that one entry of a section contributes to the version."""
-    return _canonical({name: plain(node)})
+    return _canonical({name: to_python(node)})
 
 
 def _canonical(value: Any) -> bytes:

@@ -18,7 +18,7 @@ from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
 # Matches an expression that is a single call of a function with a boolean result
-_TRUE_OR_FALSE: Final = re.compile(r"\s*(?:all|any|vote)\([^()]*(?:\([^()]*\)[^()]*)*\)\s*")
+_BOOLEAN_CALL: Final = re.compile(r"\s*(?:all|any|vote)\([^()]*(?:\([^()]*\)[^()]*)*\)\s*")
 
 
 class VirtualTag(Tag):
@@ -83,7 +83,7 @@ class VirtualTag(Tag):
         if self.result is not None:
             return ValueType(self.result)
         is_stuck = self.is_window and self.expr.lstrip().startswith("stuck")
-        return ValueType.BOOL if is_stuck or _TRUE_OR_FALSE.fullmatch(self.expr) else ValueType.FLOAT
+        return ValueType.BOOL if is_stuck or _BOOLEAN_CALL.fullmatch(self.expr) else ValueType.FLOAT
 
     @property
     def is_window(self) -> bool:
@@ -117,7 +117,7 @@ def is_over_time(model: Tag) -> bool:
     return isinstance(model, VirtualTag) and model.is_window
 
 
-def is_of_each_moment(model: Tag) -> bool:
+def is_instantaneous(model: Tag) -> bool:
     """Return whether a tag is calculated from the current values of other tags, without a time window."""
     return isinstance(model, VirtualTag) and not model.is_window
 
@@ -133,7 +133,7 @@ class VirtualDevice(Device):
             )
 
 
-_OF_ONE_TAG: Final = frozenset({"scan", "write"})
+_DRIVER_ONLY_DEFAULTS: Final = frozenset({"scan", "write"})
 """Keys in `defaults` that apply only to tags read by a driver. Virtual tags do not inherit them."""
 
 
@@ -153,7 +153,7 @@ def as_virtual(node: Node, defaults: AbstractSet[int], *, driver_keys: frozenset
     """
     if not isinstance(node, Mapping) or "expr" not in node.items:
         return None
-    of_device = (driver_keys - VIRTUAL_KEYS) | _OF_ONE_TAG
+    of_device = (driver_keys - VIRTUAL_KEYS) | _DRIVER_ONLY_DEFAULTS
     explicit_keys = {key for key, child in node.items.items() if id(child) not in defaults}
     if explicit_keys & (driver_keys - VIRTUAL_KEYS):
         return None

@@ -6,14 +6,14 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import duration_ns, duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem
-from gateway.core.time_spans import CALENDAR_UNITS, DAY_S, OVER_NUMBERS, OVER_TRUTH, Every
+from gateway.core.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS, DAY_S, NUMERIC_FUNCTIONS, Every
 
 _CALL: Final = re.compile(r"\s*([a-z]+)\s*\((.*)\)\s*", re.DOTALL)
-_OTHERS: Final = ("scan", "start", "tolerance", "result", "learn")
+_DISALLOWED_KEYS: Final = ("scan", "start", "tolerance", "result", "learn")
 _EVERY: Final = "a duration that divides a day evenly, such as 15m or 1h, or day, week, month or year"
 _ARGUMENTS: Final = {
     "percentile": "percentile(level, 95), with a number from 0 to 100",
@@ -56,7 +56,7 @@ class Call(NamedTuple):
     argument: float = 0.0
 
 
-def every_of(text: str, offset_ns: int | None = None) -> Every:
+def parse_every(text: str, offset_ns: int | None = None) -> Every:
     """Parse `every` and `offset`. Raises ValueError."""
     offset_s = (offset_ns or 0) // NS_PER_S
     if text in CALENDAR_UNITS:
@@ -68,13 +68,13 @@ def every_of(text: str, offset_ns: int | None = None) -> Every:
     return Every("step", step_s, offset_s) if step_s < DAY_S else Every("day", offset_s=offset_s)
 
 
-def call_of(expr: str) -> Call | None:
+def parse_call(expr: str) -> Call | None:
     """Parse an expression that is exactly one call of a time window function.
 
     Return None for anything else.
     """
     match = _CALL.fullmatch(expr)
-    if match is None or match[1] not in {*OVER_NUMBERS, *OVER_TRUTH}:
+    if match is None or match[1] not in {*NUMERIC_FUNCTIONS, *BOOLEAN_FUNCTIONS}:
         return None
     function, inside, depth, comma = match[1], match[2], 0, None
     for index, character in enumerate(inside):
@@ -110,7 +110,7 @@ def window_problems(tag: WindowKeys) -> Iterable[Problem]:
         yield Problem(
             ("so_far",), "so_far with over", "every, or no so_far: a sliding window always ends now"
         )
-    for key in _OTHERS:
+    for key in _DISALLOWED_KEYS:
         if key in tag.model_fields_set:
             yield Problem((key,), f"{key} on a time window tag", f"no {key}")
     if tag.every is not None:
@@ -119,18 +119,18 @@ def window_problems(tag: WindowKeys) -> Iterable[Problem]:
         yield Problem(("late",), f"late with {span_keys[0]}", "every, or no late")
     elif tag.offset is not None:
         yield Problem(("offset",), f"offset with {span_keys[0]}", "every, or no offset")
-    call = call_of(tag.expr)
+    call = parse_call(tag.expr)
     if call is None or (call.function == "percentile" and not 0 <= call.argument <= PERCENT_MAX):
-        yield Problem(("expr",), shown(tag.expr), _call_expected(tag.expr))
+        yield Problem(("expr",), format_value(tag.expr), _call_expected(tag.expr))
 
 
 def _every_problems(tag: WindowKeys, every: str) -> Iterable[Problem]:
     try:
-        spans = every_of(every)
+        spans = parse_every(every)
     except ValueError:
-        yield Problem(("every",), shown(every), _EVERY)
+        yield Problem(("every",), format_value(every), _EVERY)
         return
-    length_ns, limit_ns = spans.about_s * NS_PER_S, spans.offset_limit_s * NS_PER_S
+    length_ns, limit_ns = spans.nominal_s * NS_PER_S, spans.offset_limit_s * NS_PER_S
     if tag.offset is not None and (tag.offset % NS_PER_S or tag.offset >= limit_ns):
         yield Problem(
             ("offset",), duration_text(tag.offset), f"whole seconds, less than {duration_text(limit_ns)}"
@@ -145,4 +145,6 @@ def _call_expected(expr: str) -> str:
     if function in _ARGUMENTS:
         return _ARGUMENTS[function]
     hint = "; use total or delta instead of sum" if function == "sum" else ""
-    return f"a single time window function, one of {', '.join((*OVER_NUMBERS, *OVER_TRUTH))}{hint}"
+    return (
+        f"a single time window function, one of {', '.join((*NUMERIC_FUNCTIONS, *BOOLEAN_FUNCTIONS))}{hint}"
+    )

@@ -28,7 +28,9 @@ def yaml_files(config_dir: Path, state: Path) -> Iterator[Path]:
         folders[:] = (
             []
             if is_deep
-            else sorted(folder for folder in folders if _is_open(current_dir / folder, config_dir, state_dir))
+            else sorted(
+                folder for folder in folders if _is_searchable(current_dir / folder, config_dir, state_dir)
+            )
         )
         for name in sorted(files):
             path = current_dir / name
@@ -36,11 +38,11 @@ def yaml_files(config_dir: Path, state: Path) -> Iterator[Path]:
                 yield path
 
 
-def _is_open(folder: Path, config_dir: Path, state: Path) -> bool:
+def _is_searchable(folder: Path, config_dir: Path, state: Path) -> bool:
     return not folder.name.startswith(".") and folder != config_dir / FOLDER and folder.absolute() != state
 
 
-def fault_of_name(name: str) -> str:
+def file_name_error(name: str) -> str:
     """Return why a file name is invalid, or "" if it is valid.
 
     `name` is relative to the configuration directory.

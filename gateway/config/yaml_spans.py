@@ -87,7 +87,7 @@ def parse(text: str) -> Parsed:
     return Parsed(stack[0].items, leaves, True)
 
 
-def comments_of(text: str, leaves: list[Leaf]) -> str:
+def extract_comments(text: str, leaves: list[Leaf]) -> str:
     """Return `text` with only the text of its comments, at the same offsets. The rest is filler."""
     parts: list[str] = []
     position = 0

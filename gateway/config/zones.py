@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Final
 from zoneinfo import ZoneInfo
 
-OF_MACHINE: Final = Path("/etc/localtime")
+LOCALTIME_PATH: Final = Path("/etc/localtime")
 
 
-def zone_of(name: str | None) -> tzinfo:
+def load_zone(name: str | None) -> tzinfo:
     """Return the named time zone, or else the machine's zone, falling back to UTC. Blocks on file I/O."""
     if name is not None:
         return ZoneInfo(name)
     try:
-        with OF_MACHINE.open("rb") as file:
+        with LOCALTIME_PATH.open("rb") as file:
             return ZoneInfo.from_file(file)
     except (OSError, ValueError):
         return UTC

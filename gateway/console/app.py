@@ -17,35 +17,55 @@ from starlette.routing import BaseRoute, Route, WebSocketRoute
 from starlette.types import ASGIApp
 from starlette.websockets import WebSocket
 
-from gateway.api.management.attention import ChangeSubscription
-from gateway.api.management.gateway_link import ANSWER_S, BACKUP_S, GatewayGone, GatewayLink
-from gateway.api.management.openapi import merged
+from gateway.api.management.change_subscription import ChangeSubscription
+from gateway.api.management.gateway_link import (
+    BACKUP_TIMEOUT_S,
+    RESPONSE_TIMEOUT_S,
+    GatewayLink,
+    GatewayUnavailableError,
+)
+from gateway.api.management.openapi import merge_routes
 from gateway.api.management.tag_image import TagImage
-from gateway.api.management.wire import NEXT, AlarmTally, Catalogue, Changes, Reply, Settings, Tags
-from gateway.api.request import Refused
-from gateway.api.server_tls import NoCertificate, ServerTls
+from gateway.api.management.wire import (
+    NEXT_CHUNK_HEADER,
+    AlarmCounts,
+    Catalogue,
+    Changes,
+    Reply,
+    Settings,
+    Tags,
+)
+from gateway.api.request import ApiError
+from gateway.api.server_tls import NoCertificateError, ServerTls
 from gateway.api.web_connection import connected_ns
-from gateway.console.answers import problem, response_of
 from gateway.console.certificate_pages import CertificatePages
 from gateway.console.frame import Frame
 from gateway.console.history_csv import history_csv
 from gateway.console.live import LiveTabs
-from gateway.console.login_pages import LoginPages, to_login
-from gateway.console.middleware import around
-from gateway.console.own_routes import OWN_ROUTES
+from gateway.console.local_routes import OWN_ROUTES
+from gateway.console.login_pages import LoginPages, redirect_to_login
+from gateway.console.middleware import with_middleware
 from gateway.console.page import Page, PageRequest
 from gateway.console.page_list import all_parts
 from gateway.console.proxies import Proxies
 from gateway.console.request_bodies import RequestBodies
+from gateway.console.responses import problem_response, to_http_response
 from gateway.console.static_files import StaticFiles
 from gateway.console.tag_routes import TagRoutes
-from gateway.console.visitors import Visitors, api_path, check_csrf, is_own_page, peer_of, proxy_user_of
+from gateway.console.visitors import (
+    Visitors,
+    api_path,
+    check_csrf,
+    client_address,
+    is_same_origin,
+    proxy_user_of,
+)
 
-LOOK_AT_SESSION_S: Final = 5.0
+SESSION_CHECK_INTERVAL_S: Final = 5.0
 LOGGED_OUT: Final = 1008  # RFC 6455 §7.4.1, policy violation: the page prompts for the password
 RESTART_S: Final = 30.0
-DECISIONS: Final = frozenset({"config/confirm", "config/rollback"})
-CHANGING: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
+CONFIRMATION_PATHS: Final = frozenset({"config/confirm", "config/rollback"})
+MUTATING_METHODS: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 
 
 class ConsoleApp:
@@ -56,7 +76,11 @@ class ConsoleApp:
         self.image: Final = TagImage()
         self.tabs: Final = LiveTabs(self.image)
         self.gateway: Final = GatewayLink(
-            socket, tags=self._others, changed=self._changed, alarms=self._counted, lost=self._lost
+            socket,
+            tags=self._on_catalogue,
+            changed=self._on_changes,
+            alarms=self._on_alarm_counts,
+            lost=self._on_disconnect,
         )
         self._tls: Final = tls
         self.listens_since_ns = 0  # when the console started listening on its current address
@@ -79,21 +103,22 @@ class ConsoleApp:
             *CertificatePages(tls, self.gateway, self.visitors).routes(),
             Route("/api/v1/{path:path}", self._api, methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
             *(Route(page.path, self._page(page)) for page in self._parts.routed),
-            Route("/{path:path}", self._nothing),
+            Route("/{path:path}", self._not_found),
         )
         error_handlers = dict.fromkeys(
-            (Refused, GatewayGone, ClientDisconnect, HTTPException, Exception), self._refuse
+            (ApiError, GatewayUnavailableError, ClientDisconnect, HTTPException, Exception),
+            self._handle_error,
         )
-        self.asgi: Final[ASGIApp] = around(
+        self.asgi: Final[ASGIApp] = with_middleware(
             Starlette(routes=self.routes, exception_handlers=error_handlers),
             self._proxies,
-            refuse=self._refuse,
+            refuse=self._handle_error,
             has_own_certificate=lambda: tls.info is not None and tls.info.is_own,
         )
 
-    def use(self, settings: Settings) -> None:
+    def apply_settings(self, settings: Settings) -> None:
         """Apply new settings from the configuration."""
-        self._proxies.use(settings)
+        self._proxies.apply_settings(settings)
         self._frame.notice, self._frame.openid_label = settings.notice, settings.openid_label
         self._frame.has_documents = settings.has_documents
         self._frame.sections = settings.sections
@@ -101,21 +126,21 @@ class ConsoleApp:
 
     # Callbacks for the gateway connection
 
-    def _others(self, tags: Tags) -> None:
-        self.image.use(msgspec.json.decode(tags.body, type=Catalogue))
+    def _on_catalogue(self, tags: Tags) -> None:
+        self.image.set_catalogue(msgspec.json.decode(tags.body, type=Catalogue))
 
-    def _changed(self, changes: Changes) -> None:
-        self.image.take(changes)
-        self.attention.came()
-        self.tabs.tell()
+    def _on_changes(self, changes: Changes) -> None:
+        self.image.apply(changes)
+        self.attention.on_values()
+        self.tabs.notify()
 
-    def _counted(self, counts: AlarmTally) -> None:
+    def _on_alarm_counts(self, counts: AlarmCounts) -> None:
         self.tabs.alarms = counts
 
-    def _lost(self) -> None:
+    def _on_disconnect(self) -> None:
         self.image.is_live = False
-        self.tabs.gone = self.gateway.reason
-        self.tabs.tell()
+        self.tabs.disconnect_reason = self.gateway.reason
+        self.tabs.notify()
 
     # Pages
 
@@ -123,10 +148,10 @@ class ConsoleApp:
         async def show(request: Request) -> Response:
             visitor = await self.visitors.find(request)
             if visitor is None:
-                return to_login(request)
+                return redirect_to_login(request)
             if not visitor.may(page.role):
-                raise Refused(403, f"this page requires the role {page.role} or higher")
-            await self.attention.look()
+                raise ApiError(403, f"this page requires the role {page.role} or higher")
+            await self.attention.ensure_live()
             page_request = PageRequest(
                 request=request,
                 visitor=visitor,
@@ -134,7 +159,7 @@ class ConsoleApp:
                 image=self.image,
                 panels=self._parts.panels,
             )
-            return self._frame.fill(
+            return self._frame.render(
                 request,
                 page.template,
                 await page.show(page_request),
@@ -145,21 +170,21 @@ class ConsoleApp:
 
         return show
 
-    async def _refuse(self, request: Request, error: Exception) -> Response:
+    async def _handle_error(self, request: Request, error: Exception) -> Response:
         """Handle an error from any route: render an error page for browsers, or problem details for API
         clients.
         """
-        rejection = _refused_by(request, error)
+        rejection = _to_api_error(request, error)
         accept = request.headers.get("accept", "")
         is_page = "text/html" in accept or (
             request.method in {"GET", "HEAD"} and not accept.startswith("application/json")
         )
         if is_page and "/api/v1/" not in request.url.path:
-            return self._frame.refusal(request, rejection)
-        return problem(rejection)
+            return self._frame.error_page(request, rejection)
+        return problem_response(rejection)
 
-    async def _nothing(self, request: Request) -> Response:
-        raise Refused(404, f"there is no page {request.url.path:.200}")
+    async def _not_found(self, request: Request) -> Response:
+        raise ApiError(404, f"there is no page {request.url.path:.200}")
 
     # API for programs and page scripts
 
@@ -170,112 +195,112 @@ class ConsoleApp:
                 await self.gateway.connected.wait()
 
     async def _api(self, request: Request) -> Response:
-        if request.path_params["path"] in DECISIONS and self.gateway.was_lost_within(RESTART_S):
+        if request.path_params["path"] in CONFIRMATION_PATHS and self.gateway.was_lost_within(RESTART_S):
             await self._await_gateway()
         visitor = await self.visitors.find(request)
-        if request.method in CHANGING:
+        if request.method in MUTATING_METHODS:
             check_csrf(request, visitor)
         path = request.path_params["path"]
         if path == "history.csv" and request.method == "GET":
             if visitor is None:
-                raise Refused(401, "log in first")
-            await self.attention.look()  # the catalogue has the plant's time zone
+                raise ApiError(401, "log in first")
+            await self.attention.ensure_live()  # the catalogue has the plant's time zone
             page_request = PageRequest(
                 request=request, visitor=visitor, gateway=self.gateway, image=self.image
             )
             return await history_csv(page_request)
         if self._tags.serves(path):
-            await self.attention.look()
+            await self.attention.ensure_live()
             return await self._tags.serve(request, visitor)
         async with self._bodies.hold(request, is_logged_in=visitor is not None) as body:
-            reply = await self.gateway.ask(
+            reply = await self.gateway.request(
                 request.method,
                 api_path(request),
                 query=request.url.query,
                 credential=self.visitors.credential(request)[0],
                 proxy_user=proxy_user_of(request),
-                peer=peer_of(request),
+                peer=client_address(request),
                 body=body,
                 content_type=request.headers.get("content-type", ""),
                 if_match=request.headers.get("if-match", ""),
-                within_s=BACKUP_S if path.startswith("restore") else ANSWER_S,
+                within_s=BACKUP_TIMEOUT_S if path.startswith("restore") else RESPONSE_TIMEOUT_S,
                 connected_ns=since if (since := connected_ns(request.scope)) > self.listens_since_ns else 0,
             )
         if path == "reset" and reply.code == 202 and self._tls.info is not None:
-            with contextlib.suppress(NoCertificate):  # a new certificate is generated at the next start
-                await self._tls.remove_own()
+            with contextlib.suppress(NoCertificateError):  # a new certificate is generated at the next start
+                await self._tls.remove_custom()
         if path == "openapi.json" and reply.code == 200:
-            document = merged(reply.body, (*self._tags.routes, *OWN_ROUTES))
+            document = merge_routes(reply.body, (*self._tags.routes, *OWN_ROUTES))
             return Response(document, media_type="application/json")
-        if NEXT in dict(reply.headers):
-            return self._whole(request, reply)
-        return response_of(reply, accepted=request.headers.get("accept-encoding", ""))
+        if NEXT_CHUNK_HEADER in dict(reply.headers):
+            return self._stream_file(request, reply)
+        return to_http_response(reply, accepted=request.headers.get("accept-encoding", ""))
 
-    def _whole(self, request: Request, first: Reply) -> Response:
+    def _stream_file(self, request: Request, first: Reply) -> Response:
         """Stream a file from the gateway, requesting one chunk at a time as the browser consumes them."""
 
         async def chunks() -> AsyncIterator[bytes]:
             reply = first
             yield reply.body
-            while offset := dict(reply.headers).get(NEXT):
-                reply = await self.gateway.ask(
+            while offset := dict(reply.headers).get(NEXT_CHUNK_HEADER):
+                reply = await self.gateway.request(
                     "GET",
                     api_path(request),
                     query=f"from={offset}",
                     credential=self.visitors.credential(request)[0],
                     proxy_user=proxy_user_of(request),
-                    peer=peer_of(request),
+                    peer=client_address(request),
                 )
                 if reply.code != 200:
-                    raise GatewayGone(
+                    raise GatewayUnavailableError(
                         "the rest of the file is no longer available"
                     )  # abort the response, so that it does not look complete
                 yield reply.body
 
-        headers = {name: text for name, text in first.headers if name != NEXT}
+        headers = {name: text for name, text in first.headers if name != NEXT_CHUNK_HEADER}
         return StreamingResponse(chunks(), 200, headers, first.content_type)
 
     async def _live(self, tab: WebSocket) -> None:
         try:
-            visitor = await self.visitors.find(tab) if is_own_page(tab) else None
-        except GatewayGone:
+            visitor = await self.visitors.find(tab) if is_same_origin(tab) else None
+        except GatewayUnavailableError:
             await tab.close(1013)
             return
         if visitor is None:
             await tab.accept()  # a browser only receives the close code on an accepted connection
             await tab.close(LOGGED_OUT)
             return
-        await self.attention.look()
-        watch = asyncio.create_task(self._watch(tab))
+        await self.attention.ensure_live()
+        watch = asyncio.create_task(self._watch_session(tab))
         try:
             await self.tabs.serve(tab)
         finally:
             watch.cancel()
 
-    async def _watch(self, tab: WebSocket) -> None:
+    async def _watch_session(self, tab: WebSocket) -> None:
         """Close the WebSocket when its session ends or is locked."""
         while True:
-            await asyncio.sleep(LOOK_AT_SESSION_S)
+            await asyncio.sleep(SESSION_CHECK_INTERVAL_S)
             try:
                 if await self.visitors.find(tab) is None:
                     await tab.close(LOGGED_OUT)
                     return
-            except GatewayGone:
+            except GatewayUnavailableError:
                 pass  # the page already shows that the gateway is unreachable
             except RuntimeError:  # the WebSocket was closed at the same moment
                 return
 
 
-def _refused_by(request: Request, error: Exception) -> Refused:
-    if isinstance(error, Refused):
+def _to_api_error(request: Request, error: Exception) -> ApiError:
+    if isinstance(error, ApiError):
         return error
-    if isinstance(error, GatewayGone):
-        return Refused(503, str(error))
+    if isinstance(error, GatewayUnavailableError):
+        return ApiError(503, str(error))
     if isinstance(error, ClientDisconnect):
-        return Refused(400, "the connection closed before the request was complete")
+        return ApiError(400, "the connection closed before the request was complete")
     # raised by Starlette for a newline in the path or an unsupported method
     if isinstance(error, HTTPException):
         headers = tuple((error.headers or {}).items())
-        return Refused(error.status_code, f"no route for {request.method} on this path", headers=headers)
+        return ApiError(error.status_code, f"no route for {request.method} on this path", headers=headers)
     # the web server logs the exception
-    return Refused(500, "internal error: see the console's log for details")
+    return ApiError(500, "internal error: see the console's log for details")

@@ -13,11 +13,11 @@ from starlette.routing import Route
 
 from gateway.api.certificates import CertificateInfo
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.request import Refused
-from gateway.api.server_tls import NoCertificate, ServerTls
-from gateway.console.answers import response_of
+from gateway.api.request import ApiError
+from gateway.api.server_tls import NoCertificateError, ServerTls
 from gateway.console.request_bodies import read_body
-from gateway.console.visitors import Visitors, check_csrf, peer_of, proxy_user_of
+from gateway.console.responses import to_http_response
+from gateway.console.visitors import Visitors, check_csrf, client_address, proxy_user_of
 
 BYTES_MAX: Final = 1 << 18
 
@@ -41,7 +41,7 @@ class CertificatePages:
         """Return the routes. They must precede the catch-all route that forwards to the gateway."""
         return (
             Route("/authority.pem", self._authority),
-            Route("/api/v1/certificate", self._answer, methods=["GET", "PUT", "DELETE"]),
+            Route("/api/v1/certificate", self._handle_certificate, methods=["GET", "PUT", "DELETE"]),
         )
 
     async def _authority(self, _request: Request) -> Response:
@@ -54,44 +54,46 @@ class CertificatePages:
         headers = {"Content-Disposition": 'attachment; filename="edge-gateway.crt"'}
         return Response(data, 200, headers, "application/x-x509-ca-cert")
 
-    async def _answer(self, request: Request) -> Response:
+    async def _handle_certificate(self, request: Request) -> Response:
         visitor = await self._visitors.find(request)
         if visitor is None:
-            raise Refused(401, "log in, or send the header `Authorization: Bearer TOKEN`")
+            raise ApiError(401, "log in, or send the header `Authorization: Bearer TOKEN`")
         if request.method == "GET":
-            return _told(self._tls.info)
+            return _info_response(self._tls.info)
         check_csrf(request, visitor)
         if not visitor.may("administrator"):
-            raise Refused(403, f"{visitor.name} has the role {visitor.role}", expected="administrator")
+            raise ApiError(403, f"{visitor.name} has the role {visitor.role}", expected="administrator")
         if self._tls.info is None:
-            raise Refused(409, "TLS is disabled for this console", expected="console: {listen: …, tls: auto}")
-        upload = _upload(await read_body(request, BYTES_MAX)) if request.method == "PUT" else None
-        authorisation = await self._gateway.ask(
+            raise ApiError(
+                409, "TLS is disabled for this console", expected="console: {listen: …, tls: auto}"
+            )
+        upload = _parse_upload(await read_body(request, BYTES_MAX)) if request.method == "PUT" else None
+        authorisation = await self._gateway.request(
             request.method,
             "/certificate",
             credential=visitor.credential,
             proxy_user=proxy_user_of(request),
-            peer=peer_of(request),
+            peer=client_address(request),
         )
         if authorisation.code >= 400:
-            return response_of(authorisation)
+            return to_http_response(authorisation)
         try:
             if upload is None:
-                response = _told(await self._tls.remove_own())
+                response = _info_response(await self._tls.remove_custom())
                 # cancel the HSTS policy that was sent with the custom certificate
                 response.headers["Strict-Transport-Security"] = "max-age=0"
                 return response
-            return _told(await self._tls.install(upload.certificate.encode(), upload.key.encode()))
-        except NoCertificate as error:
-            raise Refused(400, str(error), field="certificate") from error
+            return _info_response(await self._tls.install(upload.certificate.encode(), upload.key.encode()))
+        except NoCertificateError as error:
+            raise ApiError(400, str(error), field="certificate") from error
 
 
-def _told(info: CertificateInfo | None) -> Response:
+def _info_response(info: CertificateInfo | None) -> Response:
     return Response(msgspec.json.encode(info), 200, media_type="application/json")
 
 
-def _upload(body: bytes) -> Upload:
+def _parse_upload(body: bytes) -> Upload:
     try:
         return msgspec.json.decode(body, type=Upload)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Refused(400, str(error)) from error
+        raise ApiError(400, str(error)) from error

@@ -16,15 +16,15 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from gateway.api.management.tag_image import TagImage, shown
-from gateway.api.request import Refused
-from gateway.console.answers import COMPRESSED_ABOVE
+from gateway.api.management.tag_image import TagImage, format_value
+from gateway.api.request import ApiError
 from gateway.console.page import FAILED_PANEL, FilledPanel
 from gateway.console.parts import Parts
 from gateway.console.policy import content_policy
+from gateway.console.responses import COMPRESSED_ABOVE
 from gateway.console.static_files import StaticFiles
 from gateway.console.visitors import Visitor
-from gateway.core.figures import exact
+from gateway.core.formatting import exact
 
 _log = logging.getLogger("gateway.console")
 
@@ -64,11 +64,11 @@ class Frame:
             lstrip_blocks=True,
         )
         self._templates.filters["time"] = self._time
-        self._templates.filters["shown"] = lambda value, tag: shown(replace(tag, decimals=None), value)
+        self._templates.filters["shown"] = lambda value, tag: format_value(replace(tag, decimals=None), value)
         self._templates.filters["exact"] = exact
         self._templates.globals["render"] = _render_panel
 
-    def fill(
+    def render(
         self,
         request: Request,
         template: str,
@@ -120,11 +120,11 @@ class Frame:
             fields["Content-Security-Policy"] = content_policy(style_nonce=nonce)
         return Response(body, code, fields, "text/html; charset=utf-8")
 
-    def refusal(self, request: Request, error: Refused) -> Response:
+    def error_page(self, request: Request, error: ApiError) -> Response:
         """Render the error page for a rejected request."""
         code = error.problem.status
         context = {"code": code, "reason": error.problem.detail}
-        return self.fill(request, "refused.html", context, code=code, headers=error.headers)
+        return self.render(request, "refused.html", context, code=code, headers=error.headers)
 
     def _time(self, moment: int | str | None) -> Markup:
         """Format a time in the plant's time zone, with its offset.

@@ -16,8 +16,8 @@ from zoneinfo import ZoneInfo
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from gateway.console.answers import response_of
 from gateway.console.page import PageRequest
+from gateway.console.responses import to_http_response
 from gateway.pipeline.plan.spreadsheet import csv_cell
 
 ROWS: Final = 5000  # rows per request to the gateway
@@ -28,9 +28,9 @@ _BOM: Final = "\ufeff"  # without it, Excel decodes characters such as °C incor
 
 async def history_csv(request: PageRequest) -> Response:
     """Stream the result of a `/history/rows` query as CSV. Errors from that route are passed on."""
-    first = await request.ask("GET", "/history/rows", query=_query(request, ""))
+    first = await request.call_api("GET", "/history/rows", query=_query(request, ""))
     if first.code != 200:
-        return response_of(first)
+        return to_http_response(first)
     catalogue = request.image.catalogue
     zone = ZoneInfo("UTC" if catalogue is None else catalogue.time_zone)
     headers = {"Content-Disposition": 'attachment; filename="history.csv"', "Cache-Control": "no-store"}
@@ -50,7 +50,7 @@ async def _lines(request: PageRequest, page: dict[str, Any], zone: ZoneInfo) -> 
         if page["after"] is None:
             return
         more = {"after": page["after"], "from": page["from"], "to": page["to"]}
-        reply = await request.ask("GET", "/history/rows", query=_query(request, **more))
+        reply = await request.call_api("GET", "/history/rows", query=_query(request, **more))
         if reply.code != 200:
             reason = msgspec.json.decode(reply.body).get("detail", "")
             yield f"# export incomplete: {reason}\r\n"

@@ -12,8 +12,8 @@ import msgspec
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from gateway.api.management.tag_image import TagImage
-from gateway.api.management.wire import AlarmTally, PlainValue
-from gateway.api.questions import about
+from gateway.api.management.wire import AlarmCounts, PlainValue
+from gateway.api.query_types import about
 
 TABS_MAX: Final = 500
 NUMBERS_MAX: Final = 100_000
@@ -71,24 +71,24 @@ class _Tab:
     """The subscription and send state of one connected browser tab."""
 
     def __init__(self, wanted: TabSubscription) -> None:
-        self.wanted = wanted
+        self.subscription = wanted
         self.seen = 0  # number of the last update that was sent
         self.is_due = True  # an update is waiting to be sent
-        self.has_taken = True  # the previous message is acknowledged, or needs no acknowledgement
-        self.stirred: Final = asyncio.Event()
-        self.stirred.set()
+        self.has_acknowledged = True  # the previous message is acknowledged, or needs no acknowledgement
+        self.wakeup: Final = asyncio.Event()
+        self.wakeup.set()
 
-    def stir(self) -> None:
+    def wake(self) -> None:
         """Mark an update as due and wake the sender."""
         self.is_due = True
-        self.stirred.set()
+        self.wakeup.set()
 
-    def hear(self, message: TabSubscription | Literal["seen"]) -> None:
+    def on_message(self, message: TabSubscription | Literal["seen"]) -> None:
         """Handle a message from the tab: a new subscription or an acknowledgement."""
-        self.has_taken = True
+        self.has_acknowledged = True
         if isinstance(message, TabSubscription):
-            self.wanted, self.seen, self.is_due = message, 0, True
-        self.stirred.set()
+            self.subscription, self.seen, self.is_due = message, 0, True
+        self.wakeup.set()
 
 
 class LiveTabs:
@@ -97,16 +97,16 @@ class LiveTabs:
     def __init__(self, image: TagImage) -> None:
         self._image: Final = image
         self._tabs: Final[set[_Tab]] = set()
-        self._known: dict[tuple[int, frozenset[int] | None], str] = {}
-        self.alarms = AlarmTally(0, 0, 0, 0)
+        self._encoded: dict[tuple[int, frozenset[int] | None], str] = {}
+        self.alarms = AlarmCounts(0, 0, 0, 0)
         self.count = 0
-        self.gone = ""
+        self.disconnect_reason = ""
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Notify all tabs that there is an update, even if only the time has changed."""
-        self._known.clear()
+        self._encoded.clear()
         for tab in self._tabs:
-            tab.stir()
+            tab.wake()
 
     async def serve(self, socket: WebSocket) -> None:
         """Serve one WebSocket until it is closed."""
@@ -116,17 +116,20 @@ class LiveTabs:
         await socket.accept()
         self.count += 1
         try:
-            await self._talk(socket)
+            await self._run_connection(socket)
         except (WebSocketDisconnect, RuntimeError):  # RuntimeError if the socket closed during a send
             pass
         finally:
             self.count -= 1
 
-    async def _talk(self, socket: WebSocket) -> None:
-        message = await _heard(socket)
+    async def _run_connection(self, socket: WebSocket) -> None:
+        message = await _receive(socket)
         tab = _Tab(message if isinstance(message, TabSubscription) else TabSubscription(0))
         self._tabs.add(tab)
-        tasks = {asyncio.ensure_future(self._tell(socket, tab)), asyncio.ensure_future(_hear(socket, tab))}
+        tasks = {
+            asyncio.ensure_future(self._send_loop(socket, tab)),
+            asyncio.ensure_future(_receive_loop(socket, tab)),
+        }
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -137,32 +140,34 @@ class LiveTabs:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _tell(self, socket: WebSocket, tab: _Tab) -> None:
+    async def _send_loop(self, socket: WebSocket, tab: _Tab) -> None:
         """Send the latest values whenever an update is due and the previous one has been acknowledged."""
         while True:
-            await tab.stirred.wait()
-            tab.stirred.clear()
-            if not (tab.is_due and tab.has_taken):
+            await tab.wakeup.wait()
+            tab.wakeup.clear()
+            if not (tab.is_due and tab.has_acknowledged):
                 continue
-            subscription, seen = tab.wanted, tab.seen
+            subscription, seen = tab.subscription, tab.seen
             numbers = None if subscription.tags is None else frozenset(subscription.tags)
             if self._image.catalogue is not None and subscription.catalogue != self._image.catalogue.number:
                 numbers = frozenset()
-            tab.is_due, tab.has_taken, tab.seen = False, not subscription.confirms, self._image.change
+            tab.is_due, tab.has_acknowledged, tab.seen = False, not subscription.confirms, self._image.change
             await socket.send_text(self._message(seen, numbers))
 
     def _message(self, seen: int, numbers: frozenset[int] | None) -> str:
         key = seen, numbers
-        encoded = self._known.get(key)
+        encoded = self._encoded.get(key)
         if encoded is None:
-            encoded = self._known[key] = self._told(seen, numbers)
+            encoded = self._encoded[key] = self._encode_update(seen, numbers)
         return encoded
 
-    def _told(self, seen: int, numbers: frozenset[int] | None) -> str:
+    def _encode_update(self, seen: int, numbers: frozenset[int] | None) -> str:
         image = self._image
         number = 0 if image.catalogue is None else image.catalogue.number
         if not image.is_live:
-            return msgspec.json.encode(TabUpdate(t=0, c=number, gone=self.gone or "no response yet")).decode()
+            return msgspec.json.encode(
+                TabUpdate(t=0, c=number, gone=self.disconnect_reason or "no response yet")
+            ).decode()
         values, qualities, ages = image.since(seen, numbers)
         counts = self.alarms
         update = TabUpdate(
@@ -173,17 +178,17 @@ class LiveTabs:
             v=values,
             q=qualities,
             s=ages,
-            r=image.silences(seen, numbers),
+            r=image.stale_groups(seen, numbers),
         )
         return msgspec.json.encode(update).decode()
 
 
-async def _hear(socket: WebSocket, tab: _Tab) -> None:
+async def _receive_loop(socket: WebSocket, tab: _Tab) -> None:
     while True:
-        tab.hear(await _heard(socket))
+        tab.on_message(await _receive(socket))
 
 
-async def _heard(socket: WebSocket) -> TabSubscription | Literal["seen"]:
+async def _receive(socket: WebSocket) -> TabSubscription | Literal["seen"]:
     text = await socket.receive_text()
     try:
         message = msgspec.json.decode(text, type=TabSubscription | Literal["seen"])

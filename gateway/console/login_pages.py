@@ -11,21 +11,21 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from gateway.api.management.gateway_link import GatewayGone, GatewayLink
+from gateway.api.management.gateway_link import GatewayLink, GatewayUnavailableError
 from gateway.api.management.wire import Reply
-from gateway.api.request import Refused
-from gateway.console.answers import response_of
+from gateway.api.request import ApiError
 from gateway.console.frame import Frame
-from gateway.console.page import later_of
-from gateway.console.visitors import Visitors, is_own_page, peer_of
+from gateway.console.page import retry_after_headers
+from gateway.console.responses import to_http_response
+from gateway.console.visitors import Visitors, client_address, is_same_origin
 
-RETURN: Final = "openid-return"  # must match `gateway.api.management.openid`
-_STATE: Final = "gateway-openid"  # cookie that proves that the returning browser started the login
+OPENID_RETURN_PATH: Final = "openid-return"  # must match `gateway.api.management.openid`
+_STATE_COOKIE: Final = "gateway-openid"  # cookie that proves that the returning browser started the login
 _STATE_S: Final = 600
 FORM_BYTES_MAX: Final = 20_000
-DEVICE: Final = "gateway-device"  # cookie that identifies a browser from which the user has logged in
+DEVICE_COOKIE: Final = "gateway-device"  # cookie that identifies a browser from which the user has logged in
 _DEVICE_S: Final = 400 * 86_400  # the longest cookie lifetime that browsers accept
-_ELSEWHERE: Final = "cross-site form submission rejected"
+_CROSS_SITE_MESSAGE: Final = "cross-site form submission rejected"
 
 
 class LoginPages:
@@ -48,7 +48,7 @@ class LoginPages:
             Route("/login", self._login, methods=["GET", "POST"]),
             Route("/first-login", self._first_login, methods=["POST"]),
             Route("/openid-login", self._to_provider),
-            Route(f"/{RETURN}", self._from_provider),
+            Route(f"/{OPENID_RETURN_PATH}", self._from_provider),
             Route("/display", self._display, methods=["GET", "POST"]),
             Route("/logout", self._logout, methods=["POST"]),
         )
@@ -56,57 +56,63 @@ class LoginPages:
     async def _login(self, request: Request) -> Response:
         if request.method == "GET":
             if _wants_json(request):
-                return await self._who(request)
+                return await self._current_user(request)
             params = request.query_params
-            return await self._ask(request, {name: params.get(name, "") for name in ("to", "as")})
+            return await self._render_form(request, {name: params.get(name, "") for name in ("to", "as")})
         fields = await self._fields(request)
         body = {"name": fields.get("name", ""), "password": fields.get("password", "")}
-        return await self._enter(request, "/session", body, fields)
+        return await self._submit_login(request, "/session", body, fields)
 
     async def _first_login(self, request: Request) -> Response:
         fields = await self._fields(request)
         if fields.get("password") != fields.get("again"):
-            return await self._ask(request, fields, Refused(400, "the passwords do not match"))
+            return await self._render_form(request, fields, ApiError(400, "the passwords do not match"))
         body = {name: fields.get(name, "") for name in ("code", "name", "password")}
-        return await self._enter(request, "/first-administrator", body, fields)
+        return await self._submit_login(request, "/first-administrator", body, fields)
 
-    async def _enter(
+    async def _submit_login(
         self, request: Request, path: str, body: dict[str, str], fields: dict[str, str]
     ) -> Response:
-        device = request.cookies.get(DEVICE, "")
+        device = request.cookies.get(DEVICE_COOKIE, "")
         payload = body | {"agent": request.headers.get("user-agent", ""), "device": device}
         credential, _ = self._visitors.credential(request)
         try:
-            reply = await self._gateway.ask(
-                "POST", path, peer=peer_of(request), credential=credential, body=msgspec.json.encode(payload)
+            reply = await self._gateway.request(
+                "POST",
+                path,
+                peer=client_address(request),
+                credential=credential,
+                body=msgspec.json.encode(payload),
             )
-        except GatewayGone as error:
+        except GatewayUnavailableError as error:
             if _wants_json(request):
                 raise
-            return await self._ask(request, fields, Refused(503, str(error)))
+            return await self._render_form(request, fields, ApiError(503, str(error)))
         if reply.code != 200:
             if _wants_json(request):
-                return response_of(reply)
-            return await self._ask(request, fields, _refused(reply))
-        self._visitors.forget(credential)
+                return to_http_response(reply)
+            return await self._render_form(request, fields, _error_from_reply(reply))
+        self._visitors.evict(credential)
         session = msgspec.json.decode(reply.body, type=dict[str, Any])
         response = (
-            _known(session["name"], self._visitors.csrf(session["secret"]))
+            _user_response(session["name"], self._visitors.csrf(session["secret"]))
             if _wants_json(request)
-            else RedirectResponse("./" + _inside(fields.get("to", "")), 303)
+            else RedirectResponse("./" + _local_target(fields.get("to", "")), 303)
         )
         self._set_cookie(request, response, self._visitors.cookie, session["secret"])
-        self._set_cookie(request, response, DEVICE, session["device"], max_age=_DEVICE_S)
+        self._set_cookie(request, response, DEVICE_COOKIE, session["device"], max_age=_DEVICE_S)
         return response
 
-    async def _who(self, request: Request) -> Response:
+    async def _current_user(self, request: Request) -> Response:
         """Return the logged-in user, so that a page can detect a login from another tab."""
         visitor = await self._visitors.find(request)
         if visitor is None:
-            raise Refused(401, "not logged in")
-        return _known(visitor.name, visitor.csrf)
+            raise ApiError(401, "not logged in")
+        return _user_response(visitor.name, visitor.csrf)
 
-    async def _ask(self, request: Request, fields: dict[str, str], error: Refused | None = None) -> Response:
+    async def _render_form(
+        self, request: Request, fields: dict[str, str], error: ApiError | None = None
+    ) -> Response:
         """Render the login form, or the setup form if there is no administrator yet and no user login was
         requested.
 
@@ -114,14 +120,14 @@ class LoginPages:
         """
         has_administrator, has_users = True, True
         try:
-            entry = await self._gateway.ask("GET", "/entry", peer=peer_of(request))
+            entry = await self._gateway.request("GET", "/entry", peer=client_address(request))
             if entry.code == 200:
                 entry_state = msgspec.json.decode(entry.body)
                 has_administrator, has_users = entry_state["has_administrator"], entry_state["has_users"]
             else:
-                error = error or _refused(entry)
-        except GatewayGone as unreachable:
-            error = error or Refused(503, str(unreachable))
+                error = error or _error_from_reply(entry)
+        except GatewayUnavailableError as unreachable:
+            error = error or ApiError(503, str(unreachable))
         context = {
             "reason": "" if error is None else error.problem.detail,
             "name": fields.get("name", ""),
@@ -133,9 +139,9 @@ class LoginPages:
         is_first = not has_administrator and fields.get("as") != "user"
         template = "first_login.html" if is_first else "login.html"
         if error is None:
-            return self._frame.fill(request, template, context)
+            return self._frame.render(request, template, context)
         code, headers = error.problem.status, error.headers
-        return self._frame.fill(request, template, context, code=code, headers=headers)
+        return self._frame.render(request, template, context, code=code, headers=headers)
 
     # OpenID Connect
 
@@ -144,38 +150,40 @@ class LoginPages:
 
         This is reached by a link, because the content policy forbids cross-site forms.
         """
-        reply = await self._gateway.ask("POST", "/openid/begin", peer=peer_of(request))
+        reply = await self._gateway.request("POST", "/openid/begin", peer=client_address(request))
         if reply.code != 200:
-            return await self._ask(request, {}, _refused(reply))
+            return await self._render_form(request, {}, _error_from_reply(reply))
         login = msgspec.json.decode(reply.body, type=dict[str, str])
         response = RedirectResponse(login["address"], 303)
         # SameSite=Lax, because the cookie must be sent when the provider redirects the browser back.
-        self._set_cookie(request, response, _STATE, login["state"], max_age=_STATE_S, samesite="lax")
+        self._set_cookie(request, response, _STATE_COOKIE, login["state"], max_age=_STATE_S, samesite="lax")
         return response
 
     async def _from_provider(self, request: Request) -> Response:
         params = request.query_params
         if error := params.get("error_description") or params.get("error"):
-            return await self._ask(
-                request, {}, Refused(403, f"the identity provider reported an error: {error}")
+            return await self._render_form(
+                request, {}, ApiError(403, f"the identity provider reported an error: {error}")
             )
         state = params.get("state", "")
-        if not state or not hmac.compare_digest(state.encode(), request.cookies.get(_STATE, "").encode()):
+        if not state or not hmac.compare_digest(
+            state.encode(), request.cookies.get(_STATE_COOKIE, "").encode()
+        ):
             reason = "this login has expired or was started in another browser: try again"
-            return await self._ask(request, {}, Refused(403, reason))
+            return await self._render_form(request, {}, ApiError(403, reason))
         payload = {
             "code": params.get("code", ""),
             "state": state,
             "agent": request.headers.get("user-agent", ""),
         }
-        reply = await self._gateway.ask(
-            "POST", "/openid/finish", peer=peer_of(request), body=msgspec.json.encode(payload)
+        reply = await self._gateway.request(
+            "POST", "/openid/finish", peer=client_address(request), body=msgspec.json.encode(payload)
         )
         if reply.code != 200:
-            return await self._ask(request, {}, _refused(reply))
+            return await self._render_form(request, {}, _error_from_reply(reply))
         session = msgspec.json.decode(reply.body, type=dict[str, Any])
         # A redirect would still count as a cross-site request, so the browser would not send the new cookie.
-        response = self._frame.fill(request, "entered.html", {"name": session["name"]})
+        response = self._frame.render(request, "entered.html", {"name": session["name"]})
         self._set_cookie(request, response, self._visitors.cookie, session["secret"])
         return response
 
@@ -187,25 +195,25 @@ class LoginPages:
         Its token is in the URL fragment, which browsers do not send, so a script posts it.
         """
         if request.method == "GET":
-            return self._frame.fill(request, "display.html", {}, scripts=("display.js",))
+            return self._frame.render(request, "display.html", {}, scripts=("display.js",))
         fields = await self._fields(request)
         token = fields.get("token", "")
-        reply = await self._gateway.ask("GET", "/session", credential=token, peer=peer_of(request))
+        reply = await self._gateway.request("GET", "/session", credential=token, peer=client_address(request))
         if reply.code != 200:
-            return response_of(reply)
+            return to_http_response(reply)
         if msgspec.json.decode(reply.body)["kind"] not in {"display", "guest"}:
-            raise Refused(403, "found an API token, expected a display token")
+            raise ApiError(403, "found an API token, expected a display token")
         response = Response(status_code=204)
         self._set_cookie(request, response, self._visitors.cookie, token)
         return response
 
     async def _logout(self, request: Request) -> Response:
         credential, has_cookie = self._visitors.credential(request)
-        if has_cookie and not is_own_page(request):
-            raise Refused(403, _ELSEWHERE)
+        if has_cookie and not is_same_origin(request):
+            raise ApiError(403, _CROSS_SITE_MESSAGE)
         # Fail if the gateway is unreachable: deleting only the cookie would leave the session valid.
-        await self._gateway.ask("DELETE", "/session", credential=credential, peer=peer_of(request))
-        self._visitors.forget(credential)
+        await self._gateway.request("DELETE", "/session", credential=credential, peer=client_address(request))
+        self._visitors.evict(credential)
         response = RedirectResponse("login", 303)
         response.delete_cookie(self._visitors.cookie, path="")
         return response
@@ -214,17 +222,17 @@ class LoginPages:
 
     async def _fields(self, request: Request) -> dict[str, str]:
         """Parse a submitted form. Reject it unless it comes from one of this console's pages."""
-        if not is_own_page(request):
-            raise Refused(403, _ELSEWHERE)
+        if not is_same_origin(request):
+            raise ApiError(403, _CROSS_SITE_MESSAGE)
         body = b""
         async for part in request.stream():
             body += part
             if len(body) > FORM_BYTES_MAX:
-                raise Refused(413, "this form is too large", expected=f"at most {FORM_BYTES_MAX} bytes")
+                raise ApiError(413, "this form is too large", expected=f"at most {FORM_BYTES_MAX} bytes")
         try:
             parsed = parse_qs(body.decode(errors="replace"), keep_blank_values=True, max_num_fields=10)
         except ValueError:
-            raise Refused(400, "too many form fields") from None
+            raise ApiError(400, "too many form fields") from None
         return {name: texts[-1] for name, texts in parsed.items()}
 
     def _set_cookie(
@@ -248,7 +256,7 @@ class LoginPages:
         )
 
 
-def to_login(request: Request) -> Response:
+def redirect_to_login(request: Request) -> Response:
     """Return a redirect to the login page that leads back to the requested page afterwards."""
     path = quote(request.scope["path"].removeprefix(request.scope.get("root_path", "")).lstrip("/"))
     if request.headers.get("hx-request"):  # an htmx fragment: the page itself prompts for the password
@@ -258,7 +266,7 @@ def to_login(request: Request) -> Response:
     return RedirectResponse(f"{login}?to={quote(to, safe='')}" if to else login, 303)
 
 
-def _inside(to: str) -> str:
+def _local_target(to: str) -> str:
     """Sanitise a redirect target.
 
     The caller prefixes it with `./`, so that it cannot lead to another site.
@@ -270,10 +278,12 @@ def _wants_json(request: Request) -> bool:
     return request.headers.get("accept", "").startswith("application/json")
 
 
-def _known(name: str, csrf: str) -> Response:
+def _user_response(name: str, csrf: str) -> Response:
     return Response(msgspec.json.encode({"name": name, "csrf": csrf}), media_type="application/json")
 
 
-def _refused(reply: Reply) -> Refused:
+def _error_from_reply(reply: Reply) -> ApiError:
     details: dict[str, Any] = msgspec.json.decode(reply.body)
-    return Refused(reply.code, str(details.get("detail") or details["title"]), headers=later_of(reply))
+    return ApiError(
+        reply.code, str(details.get("detail") or details["title"]), headers=retry_after_headers(reply)
+    )

@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.console.policy import content_policy
 from gateway.console.proxies import Proxies
 from gateway.console.request_rate import PER_S, RequestRate
@@ -21,7 +21,7 @@ _HEADERS: Final = (
     (b"referrer-policy", b"same-origin"),
     (b"cross-origin-opener-policy", b"same-origin"),
 )
-_ONLY_TLS: Final = (b"strict-transport-security", b"max-age=86400")
+_HSTS_HEADER: Final = (b"strict-transport-security", b"max-age=86400")
 """The HSTS header.
 
 It is sent only with a custom certificate: with a self-generated one, it would stop users from bypassing the
@@ -29,7 +29,7 @@ browser's warning.
 """
 
 
-def around(
+def with_middleware(
     app: ASGIApp,
     proxies: Proxies,
     *,
@@ -44,14 +44,14 @@ def around(
             if message["type"] == "http.response.start":
                 present: list[Any] = list(message["headers"])
                 names = {name for name, _ in present}
-                more = (*_HEADERS, _ONLY_TLS) if has_own_certificate() else _HEADERS
+                more = (*_HEADERS, _HSTS_HEADER) if has_own_certificate() else _HEADERS
                 message["headers"] = [*present, *(header for header in more if header[0] not in names)]
             await send(message)
 
         proxies.apply(scope)
         peer = (scope.get("client") or ("", 0))[0]
-        if scope["type"] == "http" and not rate.takes(peer, time.monotonic()):
-            error = Refused(429, f"rate limit exceeded: more than {PER_S:g} requests per second from {peer}")
+        if scope["type"] == "http" and not rate.allow(peer, time.monotonic()):
+            error = ApiError(429, f"rate limit exceeded: more than {PER_S:g} requests per second from {peer}")
             response = await refuse(Request(scope, receive), error)
             await response(scope, receive, send_more)
             return

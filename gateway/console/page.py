@@ -12,15 +12,15 @@ import msgspec
 from starlette.requests import Request
 
 from gateway.aio.cancellation import is_cancelling
-from gateway.api.management.gateway_link import GatewayGone, GatewayLink
+from gateway.api.management.gateway_link import GatewayLink, GatewayUnavailableError
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Reply
-from gateway.api.request import Refused
-from gateway.console.visitors import Visitor, peer_of
+from gateway.api.request import ApiError
+from gateway.console.visitors import Visitor, client_address
 
 _log = logging.getLogger("gateway.console")
 
-GLANCE_S: Final = 1.5  # maximum age of a cached response that pages share
+SHARED_RESPONSE_TTL_S: Final = 1.5  # maximum age of a cached response that pages share
 # Limit (Console): Time for a feature to fill a panel, or to decide whether the System page lists its page.
 # Beyond: The page is shown without that part, and the error is logged.
 PART_TIMEOUT_S: Final = 20.0
@@ -79,25 +79,25 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
             _log.exception("cannot decide whether to list a page", extra={"page": page.path})
             return False
 
-    async def ask(self, method: str, path: str, *, query: str = "", body: bytes = b"") -> Reply:
+    async def call_api(self, method: str, path: str, *, query: str = "", body: bytes = b"") -> Reply:
         """Send an API request to the gateway with this visitor's credentials, and return the reply."""
-        return await self.gateway.ask(
+        return await self.gateway.request(
             method,
             path,
             query=query,
             credential=self.visitor.credential,
             proxy_user=self.visitor.proxy_user,
-            peer=peer_of(self.request),
+            peer=client_address(self.request),
             body=body,
         )
 
     async def read(self, path: str, *, query: str = "") -> Any:
-        """GET an API route and return the decoded JSON. Raises `Refused` if the request is rejected."""
-        reply = await self.ask("GET", path, query=query)
+        """GET an API route and return the decoded JSON. Raises `ApiError` if the request is rejected."""
+        reply = await self.call_api("GET", path, query=query)
         decoded = msgspec.json.decode(reply.body)
         if reply.code >= 400:
             reason = decoded.get("detail") or decoded.get("title", "")
-            raise Refused(reply.code, reason, headers=later_of(reply))
+            raise ApiError(reply.code, reason, headers=retry_after_headers(reply))
         return decoded
 
     async def glance(self, path: str) -> Any:
@@ -106,11 +106,11 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
         Use it only for responses that are the same for everyone.
         """
         cached, now = self.gateway.glances.get(path), time.monotonic()
-        if cached is None or now - cached[0] > GLANCE_S:
+        if cached is None or now - cached[0] > SHARED_RESPONSE_TTL_S:
             cached = self.gateway.glances[path] = now, asyncio.ensure_future(self.read(path))
         try:
             return await asyncio.shield(cached[1])
-        except (GatewayGone, Refused):
+        except (GatewayUnavailableError, ApiError):
             self.gateway.glances.pop(path, None)
             raise
 
@@ -168,11 +168,11 @@ def _ends_request(error: BaseException) -> bool:
     """Return whether an error in one part of a page concerns the whole request."""
     if isinstance(error, asyncio.CancelledError):
         return is_cancelling()
-    return isinstance(error, GatewayGone) or (
-        isinstance(error, Refused) and error.problem.status in _PAGE_ERRORS
+    return isinstance(error, GatewayUnavailableError) or (
+        isinstance(error, ApiError) and error.problem.status in _PAGE_ERRORS
     )
 
 
-def later_of(reply: Reply) -> tuple[tuple[str, str], ...]:
+def retry_after_headers(reply: Reply) -> tuple[tuple[str, str], ...]:
     """Return the Retry-After header of a reply, if it has one."""
     return tuple([header for header in reply.headers if header[0] == "Retry-After"])

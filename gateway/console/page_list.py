@@ -9,10 +9,10 @@ from functools import cache
 from typing import Any, Final
 
 from gateway.console.page import Page, PageRequest, SystemEntry
+from gateway.console.pages.accounts import show_account, show_users
 from gateway.console.pages.configuration import show_configuration
 from gateway.console.pages.link import show_link
 from gateway.console.pages.overview import show_overview
-from gateway.console.pages.people import show_users, show_you
 from gateway.console.pages.system import (
     show_about,
     show_audit,
@@ -128,5 +128,5 @@ _PAGES: Final = (
         order=90,
         scripts=("forms.js",),
     ),
-    Page(path="/you", template="you.html", show=show_you, scripts=("forms.js",)),
+    Page(path="/you", template="you.html", show=show_account, scripts=("forms.js",)),
 )

@@ -12,7 +12,7 @@ import msgspec
 from starlette.routing import compile_path
 
 from gateway.config.features import InstalledFeature, features
-from gateway.config.packages import PluginFault, loaded
+from gateway.config.packages import PluginError, load_guarded
 from gateway.console.page import Page, Panel, Slot, SystemEntry
 from gateway.core.role import Role
 
@@ -46,10 +46,10 @@ def collect(own_pages: Iterable[Page]) -> Parts:
             new_pages = [part for part in parts if isinstance(part, Page)]
             names = set(_names(new_pages, directory))
             if clashes := names & used_names:
-                raise PluginFault(
+                raise PluginError(
                     f"feature {feature.name} defines {min(clashes)}, which already exists in the console"
                 )
-        except PluginFault as error:
+        except PluginError as error:
             _log.error("cannot load the pages of a feature", extra={"reason": str(error)})
             errors.append(str(error))
             continue
@@ -70,15 +70,17 @@ def collect(own_pages: Iterable[Page]) -> Parts:
 
 def _load(feature: InstalledFeature) -> tuple[list[object], Path]:
     owner = f"feature {feature.name}"
-    parts = loaded(owner, lambda: [part for name in feature.declared.pages for part in feature.load(name)])
+    parts = load_guarded(
+        owner, lambda: [part for name in feature.declared.pages for part in feature.load(name)]
+    )
     for part in parts:
         if not isinstance(part, Page | Panel):
-            raise PluginFault(f"{owner} has {type(part).__name__} among its pages, expected a Page or Panel")
+            raise PluginError(f"{owner} has {type(part).__name__} among its pages, expected a Page or Panel")
         try:
             _validate(part)
         except ValueError as error:
             description = f"page {part.path!r}" if isinstance(part, Page) else f"panel {part.template!r}"
-            raise PluginFault(f"{owner} has an invalid {description}: {error}") from error
+            raise PluginError(f"{owner} has an invalid {description}: {error}") from error
     return parts, Path(next(iter(import_module(feature.package).__path__)))
 
 

@@ -23,7 +23,7 @@ class Proxies:
         self._trusted: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...] = ()
         self._user_header = ""
 
-    def use(self, settings: Settings) -> None:
+    def apply_settings(self, settings: Settings) -> None:
         """Apply the proxy settings from the configuration."""
         self._trusted = tuple([ipaddress.ip_network(address) for address in settings.proxy_addresses])
         self._user_header = settings.proxy_user_header

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from starlette.requests import ClientDisconnect, Request
 
-from gateway.api.request import NESTED_TOO_DEEPLY, Refused
+from gateway.api.request import NESTED_TOO_DEEPLY, ApiError
 from gateway.console.visitors import api_path
 
 # Limit (Console): Body of an API request without a login.
@@ -56,7 +56,7 @@ class RequestBodies:
 
     @contextlib.asynccontextmanager
     async def hold(self, request: Request, *, is_logged_in: bool) -> AsyncIterator[bytes]:
-        """Read the body and count it against the budget until the block ends. Raises `Refused`."""
+        """Read the body and count it against the budget until the block ends. Raises `ApiError`."""
         if not is_logged_in:
             yield await _read_anonymous(request)
             return
@@ -89,7 +89,7 @@ def _largest_can_finish(sizes: dict[object, int]) -> bool:
 async def read_body(
     request: Request, bytes_max: int, reserve: Callable[[int], Awaitable[None]] | None = None
 ) -> bytes:
-    """Return the body. Raises `Refused` as soon as it exceeds `bytes_max` or stalls.
+    """Return the body. Raises `ApiError` as soon as it exceeds `bytes_max` or stalls.
 
     `reserve` is awaited with the new size before the body grows.
     """
@@ -100,7 +100,7 @@ async def read_body(
             async with asyncio.timeout(PAUSE_S):
                 part = await anext(stream, None)
         except TimeoutError:
-            raise Refused(408, f"timed out reading the request body: no data for {PAUSE_S:g} s") from None
+            raise ApiError(408, f"timed out reading the request body: no data for {PAUSE_S:g} s") from None
         if part is None:
             return bytes(body)
         _check_size(len(body) + len(part), bytes_max)
@@ -116,11 +116,11 @@ async def _read_anonymous(request: Request) -> bytes:
         await _check_nesting(request)
     try:
         return await read_body(request, ANONYMOUS_BYTES_MAX)
-    except Refused as error:
+    except ApiError as error:
         if error.problem.status != 413 or is_open:
             raise
     # A page whose session has expired needs 401 to ask for the password and send the body again.
-    raise Refused(401, "log in, or send the header `Authorization: Bearer TOKEN`")
+    raise ApiError(401, "log in, or send the header `Authorization: Bearer TOKEN`")
 
 
 async def _check_nesting(request: Request) -> None:
@@ -137,7 +137,7 @@ async def _check_nesting(request: Request) -> None:
         with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
             msgspec.json.decode(start, type=msgspec.Raw)
     except RecursionError:
-        raise Refused(400, NESTED_TOO_DEEPLY) from None
+        raise ApiError(400, NESTED_TOO_DEEPLY) from None
 
 
 def _declared_size(request: Request) -> int:
@@ -147,6 +147,6 @@ def _declared_size(request: Request) -> int:
 
 def _check_size(size: int, bytes_max: int) -> None:
     if size > bytes_max:
-        raise Refused(
+        raise ApiError(
             413, f"found a request body of more than {bytes_max} bytes", expected=f"at most {bytes_max}"
         )

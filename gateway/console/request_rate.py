@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.api.management.attempts import network_of
+from gateway.api.management.attempts import rate_limit_key
 from gateway.core.clock import NS_PER_S
 from gateway.core.token_bucket import TokenBucket
 
 PER_S: Final = 200.0
-AT_ONCE: Final = 2000.0  # burst size after an idle period
+BURST: Final = 2000.0  # burst size after an idle period
 ADDRESSES_MAX: Final = 1000  # beyond this, the least recently used address is evicted
 
 
@@ -19,10 +19,10 @@ class RequestRate:
     def __init__(self) -> None:
         self._buckets: Final[dict[str, TokenBucket]] = {}  # least recently used first
 
-    def takes(self, peer: str, now_s: float) -> bool:
+    def allow(self, peer: str, now_s: float) -> bool:
         """Count a request from `peer` and return whether it is within the limit."""
-        address = network_of(peer)
-        bucket = self._buckets.pop(address, None) or TokenBucket(per_s=PER_S, capacity=AT_ONCE)
+        address = rate_limit_key(peer)
+        bucket = self._buckets.pop(address, None) or TokenBucket(per_s=PER_S, capacity=BURST)
         if len(self._buckets) >= ADDRESSES_MAX:
             del self._buckets[next(iter(self._buckets))]
         self._buckets[address] = bucket

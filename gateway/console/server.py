@@ -18,7 +18,7 @@ from gateway.aio.memory import keep_blocks
 from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
 from gateway.api.management.wire import ConsoleState, Settings
-from gateway.api.server_tls import NoCertificate, ServerTls
+from gateway.api.server_tls import NoCertificateError, ServerTls
 from gateway.api.web_server import BACKLOG, WebLimits, WebServer
 from gateway.console.app import ConsoleApp
 from gateway.core.errors import GatewayError
@@ -29,9 +29,11 @@ _log = logging.getLogger("gateway.console")
 # Beyond: An idle connection is closed, preferably one without a login. If all are busy, the new one is
 # refused.
 CONNECTIONS_MAX: Final = 768
-FIRST_S: Final = 3.0  # time to wait for the gateway's settings at startup before using the saved ones
+SETTINGS_TIMEOUT_S: Final = (
+    3.0  # time to wait for the gateway's settings at startup before using the saved ones
+)
 RETRY_S: Final = 2.0  # delay before retrying after a failure to listen
-LOOK_EVERY_S: Final = 24 * 3600.0  # interval between certificate renewal checks
+RENEWAL_INTERVAL_S: Final = 24 * 3600.0  # interval between certificate renewal checks
 DEFAULT: Final = Settings(listen="127.0.0.1:8081", has_tls=False)
 _FILE: Final = "settings.json"
 # Each TLS connection has a buffer of 256 KiB. From the heap, it would reuse resident pages that an earlier
@@ -56,8 +58,8 @@ class ConsoleServer:
         self._changed: Final = asyncio.Event()
         self._server: WebServer | None = None
         self._url = ""  # the URL on which the console is listening
-        self._fault = ""  # the error, if the console cannot listen
-        self._tls.changed = self._tell
+        self._listen_error = ""  # the error, if the console cannot listen
+        self._tls.changed = self._report_state
 
     async def run(self) -> int:
         """Serve until SIGINT or SIGTERM, then return 0.
@@ -67,13 +69,13 @@ class ConsoleServer:
         keep_blocks(_KEPT_BLOCK_BYTES)
         on_stop_signal(self._stop)
         link = self._app.gateway
-        link.told = self._told
+        link.on_settings = self._on_settings
         tasks = [asyncio.create_task(link.run()), asyncio.create_task(self._renew())]
         try:
-            await wait_at_most(FIRST_S, self._changed)
+            await wait_at_most(SETTINGS_TIMEOUT_S, self._changed)
             while not self._is_stopping:
                 self._changed.clear()
-                await self._serve(self._settings or self._remembered())
+                await self._serve(self._settings or self._load_settings())
         finally:
             for task in tasks:
                 task.cancel()
@@ -85,13 +87,13 @@ class ConsoleServer:
         if self._server is not None:
             self._server.stop()
 
-    def _told(self, settings: Settings) -> None:
+    def _on_settings(self, settings: Settings) -> None:
         """Apply settings from the gateway, and restart the listener if its settings have changed."""
         before, self._settings = self._settings, settings
-        self._app.use(settings)
-        listener_changed = before is None or _place(before) != _place(settings)
+        self._app.apply_settings(settings)
+        listener_changed = before is None or _listener_settings(before) != _listener_settings(settings)
         if listener_changed:
-            self._remember(settings)
+            self._save_settings(settings)
             # the connections that are open now belong to the old listener
             self._app.listens_since_ns = sys.maxsize
             self._changed.set()
@@ -109,7 +111,7 @@ class ConsoleServer:
             )
             await self._await_retry(f"cannot listen on {self._listen or settings.listen}: {reason}")
             return
-        self._fault = ""
+        self._listen_error = ""
         if settings.has_tls:
             await self._tls.prepare(settings.names)
         server = WebServer(
@@ -117,7 +119,7 @@ class ConsoleServer:
             WebLimits(connections=CONNECTIONS_MAX, requests=CONNECTIONS_MAX),
             log=_log,
             tls=self._tls.context if settings.has_tls else None,
-            load_changed=self._tell,
+            load_changed=self._report_state,
             ws="websockets-sansio",
             ws_max_size=1 << 20,
         )
@@ -128,7 +130,7 @@ class ConsoleServer:
         self._app.listens_since_ns = time.monotonic_ns()
         self._url = _url(listener, has_tls=settings.has_tls)
         _log.info("console listens", extra={"address": self._url})
-        self._tell()
+        self._report_state()
         if self._changed.is_set():
             listener.close()
             return
@@ -141,13 +143,13 @@ class ConsoleServer:
             raise GatewayError(
                 f"the console {message}; choose another address with `console: listen` or --listen"
             )
-        if message != self._fault:
+        if message != self._listen_error:
             _log.error("the console cannot listen", extra={"reason": message})
-        self._fault, self._server = message, None
-        self._tell()
+        self._listen_error, self._server = message, None
+        self._report_state()
         await wait_at_most(RETRY_S, self._changed)
 
-    def _tell(self) -> None:
+    def _report_state(self) -> None:
         """Report the console's state to the gateway, which warns about an expiring certificate or a full
         listener.
         """
@@ -155,24 +157,24 @@ class ConsoleServer:
         if self._url:
             load = None if self._server is None else self._server.load()
             ends_ms = 0 if info is None else info.ends_ms
-            self._app.gateway.tell(ConsoleState(self._url, ends_ms, load, self._fault))
+            self._app.gateway.report_state(ConsoleState(self._url, ends_ms, load, self._listen_error))
 
     async def _renew(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(RENEWAL_INTERVAL_S)
             if self._settings is not None and self._settings.has_tls:
                 try:
                     await self._tls.prepare(self._settings.names)
-                except (NoCertificate, OSError) as error:
+                except (NoCertificateError, OSError) as error:
                     _log.error("cannot renew the certificate", extra={"reason": str(error)})
 
-    def _remembered(self) -> Settings:
+    def _load_settings(self) -> Settings:
         try:
             return msgspec.json.decode((self._files / _FILE).read_bytes(), type=Settings)
         except (OSError, msgspec.MsgspecError):
             return DEFAULT
 
-    def _remember(self, settings: Settings) -> None:
+    def _save_settings(self, settings: Settings) -> None:
         """Save the settings for a later start while the gateway is unreachable."""
         try:
             self._files.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -181,7 +183,7 @@ class ConsoleServer:
             _log.warning("cannot save the console's settings", extra={"reason": str(error)})
 
 
-def _place(settings: Settings) -> tuple[object, ...]:
+def _listener_settings(settings: Settings) -> tuple[object, ...]:
     return settings.listen, settings.has_tls, settings.names, settings.proxy_addresses
 
 

@@ -16,7 +16,7 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-_FOR_EVER: Final = "public, max-age=31536000, immutable"
+_CACHE_FOREVER: Final = "public, max-age=31536000, immutable"
 
 
 class _File(msgspec.Struct, frozen=True):
@@ -51,7 +51,7 @@ class StaticFiles:
         file = self._files.get(request.path_params["name"])
         if file is None:
             return Response("file not found", 404, media_type="text/plain")
-        headers = {"Cache-Control": _FOR_EVER, "Vary": "Accept-Encoding"}
+        headers = {"Cache-Control": _CACHE_FOREVER, "Vary": "Accept-Encoding"}
         if "gzip" in request.headers.get("accept-encoding", ""):
             return Response(file.compressed, 200, {**headers, "Content-Encoding": "gzip"}, file.kind)
         return Response(file.plain, 200, headers, file.kind)

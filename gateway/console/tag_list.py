@@ -43,13 +43,13 @@ def find_tags(image: TagImage, query: TagQuery) -> TagPage:
     if query == TagQuery(first=query.first, limit=query.limit):
         return TagPage(rows=list(image.rows(query.first, query.limit)), count=len(image))
     terms = query.find.lower().split()
-    rows = [row for row in image.rows() if _fits(row, query, terms)]
+    rows = [row for row in image.rows() if _matches(row, query, terms)]
     if query.sort:
         rows.sort(key=_KEYS[query.sort])
     return TagPage(rows=rows[query.first : query.first + query.limit], count=len(rows))
 
 
-def _fits(row: Row, query: TagQuery, terms: list[str]) -> bool:
+def _matches(row: Row, query: TagQuery, terms: list[str]) -> bool:
     if query.only == "faults" and not row.quality:
         return False
     if query.only == "writable" and not row.tag.writable:

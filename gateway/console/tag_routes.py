@@ -13,7 +13,8 @@ from starlette.responses import Response
 
 from gateway.api.management.router import Router
 from gateway.api.management.tag_image import Row, TagImage
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, json_response
+from gateway.api.request import Response as Answer
 from gateway.api.route import Route
 from gateway.console.live import TabSubscription, TabUpdate
 from gateway.console.tag_list import TagQuery, find_tags
@@ -76,7 +77,7 @@ class TagRoutes:
                 method="GET",
                 path="/live",
                 role=Role.VIEWER,
-                handle=self._want_socket,
+                handle=self._require_upgrade,
                 summary="Open a WebSocket that sends tag changes every second.",
                 messages=(TabSubscription, TabUpdate),
             ),
@@ -96,13 +97,13 @@ class TagRoutes:
             path=api_path(request),
             query=request.url.query,
         )
-        response = await self._router.answer(api_request)
+        response = await self._router.respond(api_request)
         return Response(response.body, response.code, dict(response.headers), response.content_type)
 
     async def _list(self, request: Request) -> Answer:
-        self._judge()
+        self._require_live()
         page = find_tags(self._image, request.fields(TagQuery))
-        return answer(
+        return json_response(
             TagList(
                 now=self._image.now_ms,
                 count=page.count,
@@ -112,22 +113,22 @@ class TagRoutes:
         )
 
     async def _show(self, request: Request) -> Answer:
-        self._judge()
+        self._require_live()
         name = "{device}/{tag}".format_map(request.variables)
         row = self._image.find(name)
         if row is None:
-            raise Refused(404, f"there is no tag {name}")
-        return answer(view_of(row))
+            raise ApiError(404, f"there is no tag {name}")
+        return json_response(view_of(row))
 
-    async def _want_socket(self, _request: Request) -> Answer:
+    async def _require_upgrade(self, _request: Request) -> Answer:
         """Reject a plain HTTP request to `/live` with 426. `gateway.console.live` serves the WebSocket."""
         headers = (("Upgrade", "websocket"), ("Connection", "Upgrade"))
-        raise Refused(426, "expected a WebSocket, such as wss://GATEWAY:8443/api/v1/live", headers=headers)
+        raise ApiError(426, "expected a WebSocket, such as wss://GATEWAY:8443/api/v1/live", headers=headers)
 
-    def _judge(self) -> None:
+    def _require_live(self) -> None:
         """Fail with 503 unless values are live, so that a stale value is never served as a current one."""
         if not self._image.is_live:
-            raise Refused(503, "no live values from the gateway", headers=(("Retry-After", "2"),))
+            raise ApiError(503, "no live values from the gateway", headers=(("Retry-After", "2"),))
 
 
 def view_of(row: Row) -> TagView:

@@ -12,12 +12,12 @@ import msgspec
 from starlette.requests import HTTPConnection
 
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.api.web_connection import mark_authenticated
 from gateway.core.role import Role
 
-AGE_S: Final = 2.0  # how long the gateway's validation of a credential is cached
-KNOWN_MAX: Final = 1000
+CACHE_TTL_S: Final = 2.0  # how long the gateway's validation of a credential is cached
+CACHE_ENTRIES_MAX: Final = 1000
 
 
 class Visitor(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,11 +55,13 @@ class Visitors:
     def __init__(self, gateway: GatewayLink, *, cookie: str) -> None:
         self._gateway: Final = gateway
         self.cookie: Final = cookie
-        self._known: Final[dict[tuple[str, str], tuple[float, Visitor | None]]] = {}
+        self._cache: Final[dict[tuple[str, str], tuple[float, Visitor | None]]] = {}
         self._secret: Final = secrets.token_bytes(32)
 
     async def find(self, connection: HTTPConnection) -> Visitor | None:
-        """Return the authenticated visitor, or None if the client is not logged in. Raises `GatewayGone`."""
+        """Return the authenticated visitor, or None if the client is not logged in. Raises
+        `GatewayUnavailableError`.
+        """
         visitor = await self._look_up(connection)
         if visitor is not None:
             mark_authenticated(connection.scope)
@@ -71,11 +73,11 @@ class Visitors:
         if not credential and not proxy_user:
             return None
         now = time.monotonic()
-        cached = self._known.get((credential, proxy_user))
-        if cached is not None and now - cached[0] < AGE_S:
+        cached = self._cache.get((credential, proxy_user))
+        if cached is not None and now - cached[0] < CACHE_TTL_S:
             return cached[1]
-        reply = await self._gateway.ask(
-            "GET", "/session", credential=credential, proxy_user=proxy_user, peer=peer_of(connection)
+        reply = await self._gateway.request(
+            "GET", "/session", credential=credential, proxy_user=proxy_user, peer=client_address(connection)
         )
         visitor = None
         if reply.code == 200:
@@ -90,9 +92,9 @@ class Visitors:
                 has_cookie=has_cookie,
                 csrf=self.csrf(credential, proxy_user),
             )
-        if len(self._known) >= KNOWN_MAX:
-            self._known.clear()
-        self._known[credential, proxy_user] = now, visitor
+        if len(self._cache) >= CACHE_ENTRIES_MAX:
+            self._cache.clear()
+        self._cache[credential, proxy_user] = now, visitor
         return visitor
 
     def credential(self, connection: HTTPConnection) -> tuple[str, bool]:
@@ -102,9 +104,9 @@ class Visitors:
             return token.strip(), False
         return connection.cookies.get(self.cookie, ""), True
 
-    def forget(self, credential: str) -> None:
+    def evict(self, credential: str) -> None:
         """Remove a credential from the cache, for example after a logout."""
-        self._known.pop((credential, ""), None)
+        self._cache.pop((credential, ""), None)
 
     def csrf(self, credential: str, proxy_user: str = "") -> str:
         """Return the visitor's CSRF token. The token of a session stays valid when the console restarts."""
@@ -114,14 +116,14 @@ class Visitors:
 
 def check_csrf(request: HTTPConnection, visitor: Visitor | None) -> None:
     """Reject a modifying request that comes from another site or lacks the CSRF token."""
-    if not is_own_page(request):
-        raise Refused(403, "cross-site request rejected")
+    if not is_same_origin(request):
+        raise ApiError(403, "cross-site request rejected")
     if visitor is not None and visitor.has_cookie and request.headers.get("x-csrf-token", "") != visitor.csrf:
         reason = "the X-CSRF-Token header is missing or invalid"
-        raise Refused(403, reason, field="X-CSRF-Token")
+        raise ApiError(403, reason, field="X-CSRF-Token")
 
 
-def peer_of(connection: HTTPConnection) -> str:
+def client_address(connection: HTTPConnection) -> str:
     """Return the client's IP address, or an empty string if it is unknown."""
     return "" if connection.client is None else connection.client.host
 
@@ -138,7 +140,7 @@ def proxy_user_of(connection: HTTPConnection) -> str:
     return str(connection.scope.get("proxy_user", ""))
 
 
-def is_own_page(connection: HTTPConnection) -> bool:
+def is_same_origin(connection: HTTPConnection) -> bool:
     """Return whether the request's headers show that it comes from a page of this console, or from no page at
     all.
     """

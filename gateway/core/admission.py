@@ -104,7 +104,7 @@ class ConnectionTable(Generic[ConnectionT]):
         self._full: Final = full
         self._refresh: Final = refresh
         self._entries: Final[dict[ConnectionT, _Entry]] = {}
-        self._held: Final[Counter[str]] = Counter()
+        self._connections_by_host: Final[Counter[str]] = Counter()
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -123,15 +123,15 @@ class ConnectionTable(Generic[ConnectionT]):
     def admit(self, connection: ConnectionT, host: str, now_ns: int) -> Decision[ConnectionT]:
         """Add a new connection from `host`, unless the returned decision rejects it."""
         decision: Decision[ConnectionT] = Decision()
-        if 0 < self.peer_connections_max <= self._held[host]:
-            decision = self._make_room_at_peer(host, now_ns)
+        if 0 < self.peer_connections_max <= self._connections_by_host[host]:
+            decision = self._free_slot_of_host(host, now_ns)
         elif len(self._entries) >= self.connections_max:
-            decision = self._make_room(host, now_ns)
+            decision = self._free_slot(host, now_ns)
         if decision.refusal:
             self.refused += 1
         else:
             self._entries[connection] = _Entry(host, now_ns)
-            self._held[host] += 1
+            self._connections_by_host[host] += 1
         return decision
 
     def update(self, connection: ConnectionT, phase: Phase, now_ns: int, received_bytes: int = 0) -> None:
@@ -156,7 +156,7 @@ class ConnectionTable(Generic[ConnectionT]):
         evicted = None
         if self.is_over_limit and len(self._established()) >= self.connections_max:
             self._refresh()
-            evicted = self._evict(self._choose(self._established(), now_ns, entry.host))
+            evicted = self._evict(self._choose_to_evict(self._established(), now_ns, entry.host))
         entry.is_valid = True
         entry.active_ns = now_ns
         return evicted
@@ -168,9 +168,9 @@ class ConnectionTable(Generic[ConnectionT]):
             self._refresh()
         while self.is_over_limit:
             established = self._established()
-            chosen = self._choose(self._unproven(now_ns - FIRST_REQUEST_NS), now_ns)
+            chosen = self._choose_to_evict(self._unvalidated(now_ns - FIRST_REQUEST_NS), now_ns)
             if chosen is None and len(established) > self.connections_max:
-                chosen = self._choose(established, now_ns)
+                chosen = self._choose_to_evict(established, now_ns)
             if chosen is None:
                 break
             self._evict(chosen)
@@ -181,38 +181,38 @@ class ConnectionTable(Generic[ConnectionT]):
         """Remove a closed connection from the table."""
         entry = self._entries.pop(connection, None)
         if entry is not None:
-            self._held[entry.host] -= 1
-            if not self._held[entry.host]:
-                del self._held[entry.host]
+            self._connections_by_host[entry.host] -= 1
+            if not self._connections_by_host[entry.host]:
+                del self._connections_by_host[entry.host]
 
     def load(self) -> ListenerLoad:
         """Return the connection count and limit, for the health model."""
         turned_away = self.refused + self.evicted
         return ListenerLoad(connections=len(self), limit=self.connections_max, turned_away=turned_away)
 
-    def _make_room(self, host: str, now_ns: int) -> Decision[ConnectionT]:
+    def _free_slot(self, host: str, now_ns: int) -> Decision[ConnectionT]:
         self._refresh()
-        chosen = self._choose(self._unproven(self._evictable_before_ns(now_ns)), now_ns, host)
+        chosen = self._choose_to_evict(self._unvalidated(self._evictable_before_ns(now_ns)), now_ns, host)
         grace_ns = FIRST_REQUEST_NS if self.is_over_limit else _JUST_OPENED_NS
         if (
             (chosen is None or now_ns - self._entries[chosen].opened_ns < grace_ns)
             and self._full is EvictionPolicy.DROP_IDLE
             and len(self._entries) < self.connections_max + self.reserve_max
-            and self._choose(self._established(), now_ns) is not None
+            and self._choose_to_evict(self._established(), now_ns) is not None
         ):
             return Decision()
         if chosen is not None:
             return Decision(evicted=self._evict(chosen))
         return Decision(refusal=f"the limit is {self.connections_max}")
 
-    def _make_room_at_peer(self, host: str, now_ns: int) -> Decision[ConnectionT]:
+    def _free_slot_of_host(self, host: str, now_ns: int) -> Decision[ConnectionT]:
         """Replace one of the host's own connections; other hosts are not affected."""
         self._refresh()
-        groups = [self._unproven(self._evictable_before_ns(now_ns))]
+        groups = [self._unvalidated(self._evictable_before_ns(now_ns))]
         if self._full is EvictionPolicy.DROP_IDLE:
             groups.append(self._established())
         for group in groups:
-            chosen = self._choose(
+            chosen = self._choose_to_evict(
                 [connection for connection in group if self._entries[connection].host == host], now_ns
             )
             if chosen is not None:
@@ -222,7 +222,7 @@ class ConnectionTable(Generic[ConnectionT]):
     def _evictable_before_ns(self, now_ns: int) -> int:
         return now_ns - FIRST_REQUEST_NS if self._full is EvictionPolicy.REFUSE else now_ns
 
-    def _unproven(self, opened_by_ns: int) -> list[ConnectionT]:
+    def _unvalidated(self, opened_by_ns: int) -> list[ConnectionT]:
         entries = self._entries.items()
         return [
             connection
@@ -233,7 +233,9 @@ class ConnectionTable(Generic[ConnectionT]):
     def _established(self) -> list[ConnectionT]:
         return [connection for connection, entry in self._entries.items() if entry.is_valid]
 
-    def _choose(self, among: list[ConnectionT], now_ns: int, new_host: str = "") -> ConnectionT | None:
+    def _choose_to_evict(
+        self, among: list[ConnectionT], now_ns: int, new_host: str = ""
+    ) -> ConnectionT | None:
         """Return the longest idle connection of the peer with the most connections in `among`, counting the
         new one.
         """

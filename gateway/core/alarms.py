@@ -12,21 +12,21 @@ from typing import Final, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
 
-from gateway.core.point import INNER
+from gateway.core.point import INTERNAL_PREFIX
 from gateway.core.quality import GOOD, Quality
 
 AlarmValue: TypeAlias = bool | int | float | str | None
 
 SILENT: Final = "silent"
 """Condition of a device or tag that has had no value for some time."""
-GONE: Final = "the configuration has it no longer"  # the comment of an alarm that was removed
+REMOVED_COMMENT: Final = "the configuration has it no longer"  # the comment of an alarm that was removed
 FLOOD: Final = "flood"
 """Alarm condition of the gateway while alarms arrive faster than operators can handle them."""
 SILENCED: Final = frozenset({"shelved", "out-of-service"})
 """States of alarms that an operator has silenced."""
 
 
-EVENTS: Final = f"{INNER}alarms"
+EVENTS: Final = f"{INTERNAL_PREFIX}alarms"
 """The internal device name under which alarm changes are stored in the journal."""
 
 
@@ -125,14 +125,14 @@ class AlarmState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, 
         return self.is_active or self.is_latched or not self.is_acknowledged
 
     @property
-    def is_silenced_by_people(self) -> bool:
+    def is_silenced_by_operator(self) -> bool:
         """Whether an operator shelved the alarm or took it out of service."""
         return self.is_out_of_service or self.shelved_until_ns is not None
 
     @property
     def is_silenced(self) -> bool:
         """Whether the alarm is shelved, out of service or suppressed."""
-        return self.is_silenced_by_people or self.is_suppressed
+        return self.is_silenced_by_operator or self.is_suppressed
 
 
 @runtime_checkable

@@ -9,7 +9,7 @@ _DOUBLINGS_MAX: Final = 64  # enough to exceed any limit without overflowing a f
 Delay = TypeVar("Delay", int, float)
 
 
-class PlainBackoff:
+class BasicBackoff:
     """The delays of one retry loop, in seconds. `gateway.aio.backoff.Backoff` adds jitter."""
 
     __slots__ = ("_first_s", "_limit_s", "next_s")

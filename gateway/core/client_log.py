@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, TypeVar
 
 from gateway.core.clock import NS_PER_S
-from gateway.core.components import Entrance
+from gateway.core.components import ListenerAccess
 
 RECENT_NS: Final = 600 * NS_PER_S  # a client may reconnect for each request
 _HOSTS_REMEMBERED: Final = 256  # in addition to the connected hosts
@@ -27,24 +27,24 @@ class ClientLog:
         self._served: Final[dict[str, tuple[str, int]]] = {}  # the address it connected to, and when
         self._refused: Final[dict[str, str]] = {}
 
-    def served(self, client: str, dialled: str, now_ns: int) -> None:
+    def record_served(self, client: str, dialled: str, now_ns: int) -> None:
         """Record that a host has sent a valid request to our address `dialled`."""
         self._refused.pop(client, None)
         _remember(self._served, client, (dialled, now_ns))
 
-    def refused(self, client: str, reason: str) -> None:
+    def record_rejection(self, client: str, reason: str) -> None:
         """Record a failed attempt. It is ignored if the host has ever been served."""
         if client and client not in self._served:
             _remember(self._refused, client, reason)
 
-    def entrance(self, connected: Mapping[str, str], now_ns: int) -> Entrance:
+    def entrance(self, connected: Mapping[str, str], now_ns: int) -> ListenerAccess:
         """Return the current state. `connected` maps each connected host to the address it connected to."""
         recent = {
             client: dialled
             for client, (dialled, served_ns) in self._served.items()
             if now_ns - served_ns <= RECENT_NS
         }
-        return Entrance(
+        return ListenerAccess(
             host=self._host,
             port=self._port,
             medium=self._medium,

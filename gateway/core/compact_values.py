@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from gateway.core.point import Value
 
-FEWEST: Final = 16  # minimum number of values; the memoryview itself costs as much as ten floats
+VALUES_MIN: Final = 16  # minimum number of values; the memoryview itself costs as much as ten floats
 
 
 def compact(values: Sequence[Value]) -> Sequence[Value]:
@@ -17,12 +17,12 @@ def compact(values: Sequence[Value]) -> Sequence[Value]:
 
     Consecutive calls with the same values share one result.
     """
-    if len(values) < FEWEST or set(map(type, values)) != {float}:
+    if len(values) < VALUES_MIN or set(map(type, values)) != {float}:
         return values
     floats: Sequence[Any] = values
-    return _shared(array("d", floats).tobytes())
+    return _float_view(array("d", floats).tobytes())
 
 
 @lru_cache(maxsize=1)
-def _shared(floats: bytes) -> Sequence[float]:
+def _float_view(floats: bytes) -> Sequence[float]:
     return memoryview(floats).cast("d")

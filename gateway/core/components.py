@@ -47,12 +47,12 @@ class ComponentState(enum.StrEnum):
     DOWN = "down"  # does none of its work
 
     @property
-    def is_finding(self) -> bool:
+    def is_problem(self) -> bool:
         """Whether an operator has to act."""
         return self in {ComponentState.DEGRADED, ComponentState.DOWN}
 
 
-class Entrance(msgspec.Struct, frozen=True, kw_only=True):
+class ListenerAccess(msgspec.Struct, frozen=True, kw_only=True):
     """A listener's address and its clients. See `gateway.core.client_log`."""
 
     host: str
@@ -72,7 +72,7 @@ class ListenerLoad(msgspec.Struct, frozen=True, kw_only=True):
     connections: int
     limit: int
     turned_away: int = 0  # total of connections rejected or evicted for lack of room
-    entrance: Entrance | None = None
+    entrance: ListenerAccess | None = None
 
 
 class Component(msgspec.Struct, frozen=True, kw_only=True):

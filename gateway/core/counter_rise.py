@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from gateway.core.counter_steps import (
     BURST_FACTOR,
-    counted,
+    estimate_increase,
     has_leap,
     is_drop,
     is_leap,
@@ -40,25 +40,25 @@ class Rise(NamedTuple):
     trough: Any = None
 
 
-def _of_one(value: Any) -> tuple[Any, ...]:
+def _initial_state(value: Any) -> tuple[Any, ...]:
     return value, value, 0, False, None, None, True, (), None, None
 
 
-def rise_of(values: Sequence[Any], _times: object, _recorded: object) -> tuple[Any, ...]:
+def rise_state(values: Sequence[Any], _times: object, _recorded: object) -> tuple[Any, ...]:
     """Return the state of consecutive readings."""
     first, last = values[0], values[-1]
     if all(map(le, values, values[1:])):
         if first == last:
-            return _of_one(first)
+            return _initial_state(first)
         if not has_leap(values):
             previous = values[-2] if values[-2] != last else values[values.index(last) - 1]
             index = 1 if values[1] != first else values.count(first)
             bursts = _bursts(values, index)
             return first, last, last - first, False, values[index], previous, True, bursts, None, None
-    state = _of_one(first)
+    state = _initial_state(first)
     for value in values:
         if value != state[1]:
-            state = rise_joined(state, _of_one(value))
+            state = join_rise(state, _initial_state(value))
     return state
 
 
@@ -76,7 +76,7 @@ def _bursts(values: Sequence[Any], start: int) -> tuple[Step, ...]:
     return bursts
 
 
-def rise_joined(older: Any, newer: Any) -> tuple[Any, ...]:
+def join_rise(older: Any, newer: Any) -> tuple[Any, ...]:
     """Return the state of two periods that follow each other."""
     first, left, rise, is_doubtful, second, previous, has_value, bursts, peak, trough = older
     (right, last, later_rise, is_later_doubtful, later_second, later_previous, has_later_value,
@@ -95,7 +95,7 @@ def rise_joined(older: Any, newer: Any) -> tuple[Any, ...]:
             is_plausible = not is_leap(left, right)
             rise += right - left if is_plausible else 0
         else:
-            peak, trough, step = left, right, counted(left, right)
+            peak, trough, step = left, right, estimate_increase(left, right)
             rise += step
             # A reset at the very start of the span loses nothing.
             is_plausible = not (is_drop(left, right) and (has_value or right or step))
@@ -106,14 +106,20 @@ def rise_joined(older: Any, newer: Any) -> tuple[Any, ...]:
         if before is None or after is None or before < middle < after or before > middle > after:
             continue
         if is_outlier(before, middle, after):
-            rise += after - before - counted(before, middle) - counted(middle, after)
+            rise += after - before - estimate_increase(before, middle) - estimate_increase(middle, after)
             is_doubtful = True
     for low, after in steps:
         if peak is None:
             if low > first and after > low + BURST_FACTOR * (low - first):
                 bursts = (*bursts, (low, after))
         elif low > trough and is_recovery(peak, trough, low, after):
-            rise += after - peak - counted(peak, trough) - (low - trough) - counted(low, after)
+            rise += (
+                after
+                - peak
+                - estimate_increase(peak, trough)
+                - (low - trough)
+                - estimate_increase(low, after)
+            )
             is_doubtful = True
     if later_previous is not None:
         previous = later_previous
@@ -123,7 +129,7 @@ def rise_joined(older: Any, newer: Any) -> tuple[Any, ...]:
     return first, last, rise, is_doubtful, second, previous, has_value, bursts, peak, trough
 
 
-def rise_carried(state: Any, is_stale: bool) -> tuple[Any, ...]:  # noqa: FBT001 - see `Function.carry`
+def carry_rise(state: Any, is_stale: bool) -> tuple[Any, ...]:  # noqa: FBT001 - see `Function.carry`
     """Return the state with which the next span starts: the level of the counter, and no rise."""
     old = Rise(*state)
     return old.last, old.last, 0, is_stale, None, old.previous, False, (), old.peak, old.trough

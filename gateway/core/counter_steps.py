@@ -64,7 +64,7 @@ def has_leap(values: Sequence[Any]) -> bool:
     return any(map(is_leap, values, values[1:]))
 
 
-def counted(before: Any, after: Any) -> Any:
+def estimate_increase(before: Any, after: Any) -> Any:
     """Return the best estimate of what was counted between two consecutive readings."""
     if after > before:
         return 0 if is_leap(before, after) else after - before

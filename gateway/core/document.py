@@ -21,11 +21,11 @@ DOCUMENT_BYTES_MAX: Final = 16 << 20
 ATTACHED_BYTES_MAX: Final = 64 << 20
 
 
-class DocumentTooLarge(ValueError):
+class DocumentTooLargeError(ValueError):
     """A document exceeds a limit on its size or on the number of its parts."""
 
 
-class NotSeveral(Exception):
+class SingleDocumentError(Exception):
     """Raised by `StreamingKind.split_chunks` when the file turns out to be a single document."""
 
 
@@ -92,7 +92,7 @@ class StreamingKind(Protocol):
     def split_chunks(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the documents that `DocumentKind.split` would return, if there are several.
 
-        For other files, yield at most one or raise `NotSeveral`. May raise `DocumentTooLarge`.
+        For other files, yield at most one or raise `SingleDocumentError`. May raise `DocumentTooLargeError`.
         """
         ...
 
@@ -102,7 +102,7 @@ class IndexedKind(Protocol):
     """A `DocumentKind` with fields that are always stored alongside the document, for queries."""
 
     @property
-    def indexed(self) -> Sequence[str]:
+    def indexed_paths(self) -> Sequence[str]:
         """The paths of the indexed fields."""
         ...
 
@@ -127,7 +127,7 @@ class NodeKind(Protocol):
     for `DocumentKind`.
     """
 
-    def nodes_of(self, data: bytes, each: str) -> Sequence[Any]:
+    def parse_nodes(self, data: bytes, each: str) -> Sequence[Any]:
         """Return a node for each result of `DocumentKind.parts`, in the same order."""
         ...
 

@@ -123,7 +123,7 @@ class DocumentArchive(Protocol):
     Its methods block and may be called from any thread.
     """
 
-    def archived(self, *, after: str) -> Iterator[ArchivedDocument]:
+    def read_archive(self, *, after: str) -> Iterator[ArchivedDocument]:
         """Yield the documents of this type newer than `after` (all if empty), oldest first.
 
         Raises `StorageError`.
@@ -137,7 +137,7 @@ class DocumentArchive(Protocol):
         """
         ...
 
-    def searched(self, places: Sequence[str], *, by: str) -> None:
+    def record_search(self, places: Sequence[str], *, by: str) -> None:
         """Record in the audit log that `by` searched these fields."""
         ...
 
@@ -146,7 +146,7 @@ class DocumentArchive(Protocol):
 class AccessAudit(Protocol):
     """A `DocumentIntake` that records each access in the audit log before data is disclosed."""
 
-    async def accessed(
+    async def record_access(
         self, did: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
     ) -> None:
         """Persist an audit record of an access. On `StorageError`, the data must not be disclosed.
@@ -199,7 +199,7 @@ class CountingTransport(Protocol):
 
 
 @runtime_checkable
-class RefusingSource(Protocol):
+class RejectingSource(Protocol):
     """A `DocumentSource` that rejects documents itself, before they reach its intake."""
 
     @property
@@ -209,10 +209,10 @@ class RefusingSource(Protocol):
 
 
 @runtime_checkable
-class KeepsRefusals(Protocol):
+class RejectionStoringDestination(Protocol):
     """A `DocumentDestination` that stores the remote system's responses to rejected documents."""
 
-    def refusals(self, document: str) -> Sequence[str]:
+    def rejections(self, document: str) -> Sequence[str]:
         """Return the rejection messages for a document id.
 
         They may quote the document, so they need the same access rights.
@@ -244,7 +244,7 @@ OrderKeys: TypeAlias = frozenset[Hashable]
 
 
 @runtime_checkable
-class OrdersDocuments(Protocol):
+class OrderedDestination(Protocol):
     """A `DocumentDestination` that gets several documents at once, some of which must stay in order."""
 
     async def order_keys(self, document: OutgoingDocument) -> OrderKeys:
@@ -257,10 +257,10 @@ class OrdersDocuments(Protocol):
 
 
 @runtime_checkable
-class LooksIntoDocuments(Protocol):
+class ParsingDestination(Protocol):
     """A `DocumentDestination` that parses the documents it sends."""
 
-    def read_with(self, types: Mapping[str, DocumentKind]) -> None:
+    def set_parsers(self, types: Mapping[str, DocumentKind]) -> None:
         """Set the parser for each document type. Called once, before `send`."""
         ...
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol, runtime_checkable
 _ANY_STEPS: Final = "**"
 _STEP: Final = r"(\d+\.\.\d+|[\w*]+)(?:\[(\d+)(\.\.)?\])?"
 _STEPS: Final = re.compile(_STEP, re.ASCII)
-_PLACE: Final = re.compile(rf"{_STEP}(?:[-.]{_STEP})*", re.ASCII)
+_FIELD_PATH: Final = re.compile(rf"{_STEP}(?:[-.]{_STEP})*", re.ASCII)
 
 
 class Step(NamedTuple):
@@ -56,7 +56,7 @@ class _StepPattern(NamedTuple):
         return step.name == self.name or ("*" in self.name and fnmatchcase(step.name, self.name))
 
 
-class PlacePattern:
+class FieldPathPattern:
     """A pattern that matches a field path and everything below it.
 
     A step without an index matches every repetition, `[2]` one, and `[2..]` that one and all later ones.
@@ -65,7 +65,7 @@ class PlacePattern:
 
     def __init__(self, text: str) -> None:
         """Parse a pattern. Raises ValueError if it is invalid."""
-        if not _PLACE.fullmatch(text):
+        if not _FIELD_PATH.fullmatch(text):
             raise ValueError("a field path such as PID-19, PV1-20..35, NK1-2[2..] or Patient.photo")
         self._steps: Final = [
             _StepPattern(name, _numbers(name), int(position) if position else None, bool(later))

@@ -28,7 +28,7 @@ if TYPE_CHECKING:  # for annotations only
     from pathlib import Path
 
     from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, Site
-    from gateway.core.history import Page, Question
+    from gateway.core.history import HistoryQuery, Page
     from gateway.core.snapshot import Snapshot
 
 DeviceState: TypeAlias = Literal["ok", "degraded", "demoted", "unknown"]
@@ -83,7 +83,7 @@ class LinkReport(msgspec.Struct, frozen=True, kw_only=True):
 
 @runtime_checkable
 class LinkDriver(CommandTarget, Protocol):
-    """Reads the devices of one link. It can also be a `JudgingTarget` and a `SelectTarget`."""
+    """Reads the devices of one link. It can also be a `ValidatingTarget` and a `SelectTarget`."""
 
     @property
     def frames(self) -> FrameLog | None:
@@ -132,7 +132,7 @@ class CompiledLink(Protocol):
 
 
 @runtime_checkable
-class DoubtfulLink(Protocol):
+class LinkWithWarnings(Protocol):
     """A compiled link that works despite errors in the files that it references."""
 
     @property
@@ -270,7 +270,7 @@ class AdaptingServer(Protocol):
 class KeepsFiles(Protocol):
     """A driver or a server that keeps files of its own, such as certificates."""
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Set the gateway's state directory. Called once, before `run`."""
         ...
 
@@ -278,8 +278,8 @@ class KeepsFiles(Protocol):
 class PastValues(Protocol):
     """Runs queries on the history stored in the journal."""
 
-    def ask(
-        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+    def query(
+        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
         """Run a query in the background and call exactly one of `done` and `failed`, unless it is cancelled.
 
@@ -298,17 +298,17 @@ class ReadsHistory(Protocol):
         ...
 
 
-TakeTags: TypeAlias = "Callable[[str, Sequence[tuple[str, dict[str, Any]]]], None]"
+DiscoveredTagsCallback: TypeAlias = "Callable[[str, Sequence[tuple[str, dict[str, Any]]]], None]"
 """Callback `take_tags(device, tags)` that receives all discovered tags, each as a name and its configuration
 keys.
 """
 
 
 @runtime_checkable
-class TagFindingDriver(Protocol):
+class TagDiscoveryDriver(Protocol):
     """A driver that discovers the tags of devices whose configuration has `match`."""
 
-    def report_tags_to(self, take_tags: TakeTags) -> None:
+    def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that adds discovered tags to the configuration. Called once, before `run`."""
         ...
 
@@ -333,7 +333,7 @@ class ConditionalDriver(Protocol):
 
 
 @runtime_checkable
-class AskableDriver(Protocol):
+class OnDemandDriver(Protocol):
     """A driver that can poll a device immediately, outside its schedule."""
 
     def read_now(self, device: str) -> None:

@@ -21,7 +21,7 @@ class Problem(msgspec.Struct, frozen=True):
         return f"{'.'.join(map(str, self.path))}: found {self.found}, expected {self.expected}"
 
 
-def found_and_expected(error: ValueError) -> tuple[str, str]:
+def split_found_expected(error: ValueError) -> tuple[str, str]:
     """Split a "found …, expected …" message into its two parts.
 
     Any other message is returned as the first part.

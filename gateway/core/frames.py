@@ -12,10 +12,10 @@ import msgspec
 # Beyond: The oldest are dropped and counted.
 FRAMES_MAX: Final = 1000  # per link; the response counts the older frames that were dropped
 WATCH_MAX_NS: Final = 600_000_000_000  # longest capture time that one request can set
-AT_ONCE_MAX: Final = 200  # frames described in one call, which takes some milliseconds
+FRAMES_PER_READ_MAX: Final = 200  # frames described in one call, which takes some milliseconds
 
-Way: TypeAlias = Literal["sent", "received", "fault"]
-Words: TypeAlias = Callable[..., tuple[str, str]]
+FrameDirection: TypeAlias = Literal["sent", "received", "fault"]
+FrameFormatter: TypeAlias = Callable[..., tuple[str, str]]
 """A function that turns a direction and the arguments of `FrameLog.add` into (hex digits, description)."""
 
 
@@ -24,25 +24,27 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
 
     number: int
     at_ns: int
-    way: Way
+    way: FrameDirection
     hex: str
     text: str
 
 
 class FrameLog:
-    """A ring buffer of frames. `add` only stores a tuple; `read` formats at most `AT_ONCE_MAX` frames."""
+    """A ring buffer of frames. `add` only stores a tuple; `read` formats at most `FRAMES_PER_READ_MAX`
+    frames.
+    """
 
-    def __init__(self, formatter: Words) -> None:
+    def __init__(self, formatter: FrameFormatter) -> None:
         self.until_ns = 0  # monotonic time at which capturing ends; 0 while it is off
-        self._words: Final = formatter
-        self._ring: Final[deque[tuple[int, int, Way, tuple[Any, ...]]]] = deque(maxlen=FRAMES_MAX)
+        self._formatter: Final = formatter
+        self._ring: Final[deque[tuple[int, int, FrameDirection, tuple[Any, ...]]]] = deque(maxlen=FRAMES_MAX)
         self.last = 0  # number of the newest frame
 
     def watch(self, now_ns: int, for_ns: int) -> None:
         """Capture frames for `for_ns`, at most 10 minutes; 0 stops capturing."""
         self.until_ns = now_ns + min(for_ns, WATCH_MAX_NS) if for_ns else 0
 
-    def add(self, now_ns: int, direction: Way, *details: Any) -> None:
+    def add(self, now_ns: int, direction: FrameDirection, *details: Any) -> None:
         """Store a frame if capturing is on.
 
         The extra arguments are later passed unchanged to the formatter.
@@ -59,9 +61,9 @@ class FrameLog:
         frames: list[Frame] = []
         for number, at_ns, direction, details in self._ring:
             if number > since:
-                digits, text = self._words(direction, *details)
+                digits, text = self._formatter(direction, *details)
                 frames.append(Frame(number=number, at_ns=at_ns, way=direction, hex=digits, text=text))
-                if len(frames) == AT_ONCE_MAX:
+                if len(frames) == FRAMES_PER_READ_MAX:
                     break
         return frames, max(0, first - 1 - since)
 

@@ -6,12 +6,12 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 from gateway.core.validation import Finding
 
 _PRINTED: Final = re.compile(r"\[([0-9A-Fa-f]+)\]\s*$")  # at the end of a line of `gateway frames --hex`
-_BETWEEN: Final = re.compile(r"0x|[\s:,;-]+", re.IGNORECASE)
-_FAULT: Final = re.compile(
+_SEPARATORS: Final = re.compile(r"0x|[\s:,;-]+", re.IGNORECASE)
+_ERROR_MESSAGE: Final = re.compile(
     r"(?:(?P<place>[^:]{1,60}): )?found (?P<found>.+?), expected (?P<expected>.+)", re.DOTALL
 )
 _CHARACTERS_SHOWN: Final = 40
@@ -31,21 +31,21 @@ def hex_lines(data: bytes) -> Iterator[HexLine | Finding]:
         if not text:
             continue
         printed = _PRINTED.search(text)
-        digits = printed[1] if printed else _BETWEEN.sub("", text)
+        digits = printed[1] if printed else _SEPARATORS.sub("", text)
         try:
             yield HexLine(number, bytes.fromhex(digits))
         except ValueError:
-            excerpt = repr(shortened(text, _CHARACTERS_SHOWN))
+            excerpt = repr(truncate(text, _CHARACTERS_SHOWN))
             yield Finding(
                 line=number, found=excerpt, expected="octets as hexadecimal digits, such as 68 04 07"
             )
 
 
-def fault(line: int, message: str) -> Finding:
+def finding_from_error(line: int, message: str) -> Finding:
     """Convert a decoder's error message, such as `ASDU: found 3 octets, expected 6 at
     least`, to a `Finding`.
     """
-    match = _FAULT.fullmatch(message)
+    match = _ERROR_MESSAGE.fullmatch(message)
     if match is None:
         return Finding(line=line, found=message, expected="a frame that conforms to the standard")
     return Finding(line=line, place=match["place"] or "", found=match["found"], expected=match["expected"])

@@ -13,7 +13,7 @@ from gateway.core.samples import Gap, Sample
 from gateway.core.time_functions import FunctionCall, State
 from gateway.core.time_spans import Every
 
-Wanted: TypeAlias = Callable[[str, str], bool]
+PointPredicate: TypeAlias = Callable[[str, str], bool]
 """A predicate that selects points by (device, tag)."""
 
 
@@ -43,13 +43,13 @@ class Bucket(msgspec.Struct, frozen=True, kw_only=True):
     has_nan: bool = False  # whether NaN held for a part of the good time
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
     """A history query for the wall clock range [from_ns, to_ns).
 
     With `every_ns`, it returns aggregates per interval.
     """
 
-    wanted: Wanted
+    wanted: PointPredicate
     from_ns: int
     to_ns: int
     every_ns: int | None = None

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 SLICE_BYTES: Final = 64 << 10
-WHOLE_BYTES_MAX: Final = 512 << 10  # a text of this size is decoded in one call
+SINGLE_CALL_BYTES_MAX: Final = 512 << 10  # a text of this size is decoded in one call
 _RUN_LEVELS: Final = 16  # a more deeply nested item is split like a large one
 # Atomic groups instead of possessive quantifiers on groups, which match wrongly in early 3.11 releases.
 _CHARACTERS: Final = rb'(?>(?:[^"\\]++|\\.)*)'
@@ -25,7 +25,7 @@ def decode_in_slices(data: bytes, decode: Callable[[bytes], Any]) -> Any:
 
     Call it on a thread. The syntax check, which is several times faster, and each string take one call.
     """
-    if len(data) <= WHOLE_BYTES_MAX:
+    if len(data) <= SINGLE_CALL_BYTES_MAX:
         return decode(data)
     msgspec.json.decode(data, type=msgspec.Raw)
     return _Walker(data, decode).value()
@@ -67,7 +67,7 @@ class _Walker:
         if opening == b'"':
             return self._string()
         if opening not in {b"[", b"{"}:
-            return self._decode(self._take(self._scalar))
+            return self._decode(self._consume(self._scalar))
         self._at += 1
         closing = b"]" if opening == b"[" else b"}"
         result: Any = [] if opening == b"[" else {}
@@ -85,15 +85,15 @@ class _Walker:
         start = self._at
         self._at += 1
         while not self._data.startswith(b'"', self._at):
-            self._take(self._characters, self._at + SLICE_BYTES + 1)  # an escape has two bytes
+            self._consume(self._characters, self._at + SLICE_BYTES + 1)  # an escape has two bytes
         self._at += 1
         return self._decode(self._data[start : self._at])
 
     def _peek(self) -> bytes:
-        self._take(self._separators)
+        self._consume(self._separators)
         return self._data[self._at : self._at + 1]
 
-    def _take(self, pattern: re.Pattern[bytes], end: int = 0) -> bytes:
+    def _consume(self, pattern: re.Pattern[bytes], end: int = 0) -> bytes:
         match = pattern.match(self._data, self._at, end or len(self._data))
         assert match is not None  # the syntax is valid
         self._at = match.end()

@@ -11,7 +11,7 @@ from gateway.core import quality as q
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-BEYOND: Final = MappingProxyType(
+OUT_OF_RANGE_QUALITIES: Final = MappingProxyType(
     {"good": q.GOOD, "uncertain": q.UNCERTAIN | q.OUT_OF_RANGE, "bad": q.BAD | q.OUT_OF_RANGE}
 )
 """Maps the `out_of_range` setting to the quality of a value outside the range."""
@@ -26,7 +26,7 @@ class Limit(msgspec.Struct, frozen=True):
     above: Quality
 
 
-def judged(value: Value, quality: Quality, limit: Limit | None) -> tuple[Value, Quality]:
+def apply_limit(value: Value, quality: Quality, limit: Limit | None) -> tuple[Value, Quality]:
     """Check a value against its range and return the resulting value and quality."""
     if limit is None or not isinstance(value, int | float) or limit.low <= value <= limit.high:
         return value, quality

@@ -25,7 +25,7 @@ class OrderedStep(NamedTuple):
 
 
 @runtime_checkable
-class TellsOrders(Protocol):
+class OrderKind(Protocol):
     """A `DocumentKind` with messages about orders."""
 
     def orders(self, data: bytes) -> Sequence[OrderedStep]:

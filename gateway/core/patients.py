@@ -74,7 +74,7 @@ class Admission(NamedTuple):
 
 
 @runtime_checkable
-class TellsAdmissions(Protocol):
+class AdmissionKind(Protocol):
     """A `DocumentKind` with messages about admissions, transfers and discharges."""
 
     @property

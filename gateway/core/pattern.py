@@ -24,26 +24,28 @@ class Where:
     An attribute with only `!` patterns matches every other value, and points that do not have it.
     """
 
-    __slots__ = ("_wanted",)
+    __slots__ = ("_conditions",)
 
     def __init__(self, wanted: Iterable[tuple[str, Iterable[str]]]) -> None:
-        self._wanted = [(name, *_sorted(patterns)) for name, patterns in wanted]
+        self._conditions = [(name, *_compile_patterns(patterns)) for name, patterns in wanted]
 
     def __bool__(self) -> bool:
-        return bool(self._wanted)
+        return bool(self._conditions)
 
-    def takes(self, attributes: Mapping[str, str]) -> bool:
+    def matches(self, attributes: Mapping[str, str]) -> bool:
         """Return whether a point with these attributes is selected."""
-        return all(_takes(attributes.get(name), include, exclude) for name, include, exclude in self._wanted)
+        return all(
+            _matches(attributes.get(name), include, exclude) for name, include, exclude in self._conditions
+        )
 
 
-def _sorted(patterns: Iterable[str]) -> tuple[list[re.Pattern[str]], list[re.Pattern[str]]]:
+def _compile_patterns(patterns: Iterable[str]) -> tuple[list[re.Pattern[str]], list[re.Pattern[str]]]:
     texts = tuple(patterns)
     include = [glob(text) for text in texts if not text.startswith(EXCLUDE)]
     return include, [glob(text[1:]) for text in texts if text.startswith(EXCLUDE)]
 
 
-def _takes(value: str | None, include: list[re.Pattern[str]], exclude: list[re.Pattern[str]]) -> bool:
+def _matches(value: str | None, include: list[re.Pattern[str]], exclude: list[re.Pattern[str]]) -> bool:
     if value is None:
         return not include
     is_in = not include or any(pattern.fullmatch(value) for pattern in include)

@@ -38,9 +38,9 @@ import msgspec
 from gateway.core.document import DocumentKind
 from gateway.core.document_transport import MakeDestination, MakeSource
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
+from gateway.core.explain_steps import Explainer
 from gateway.core.point import Value
-from gateway.core.validation import OwnRules, Validate
-from gateway.core.way import Explainer
+from gateway.core.validation import CustomValidator, Validate
 
 if TYPE_CHECKING:  # needed only for annotations
     from pathlib import Path
@@ -49,7 +49,7 @@ if TYPE_CHECKING:  # needed only for annotations
 
     from gateway.config.draft import Draft
     from gateway.config.kinds import DocumentModels, DriverModels
-    from gateway.config.maps import Given, Reading
+    from gateway.config.maps import RawData, Reading
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""
@@ -71,12 +71,12 @@ class CaseCodec(Protocol):
         """The configuration keys of a device on this link, besides `link`."""
         ...
 
-    def read_case(self, parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
+    def read_case(self, parts: CompiledLink, given: Mapping[str | int, RawData]) -> Reading:
         """Decode the given bytes and return (value, quality) for each tag that they cover."""
         ...
 
     def write_case(
-        self, parts: CompiledLink, tag: str, value: Value, given: Mapping[str | int, Given]
+        self, parts: CompiledLink, tag: str, value: Value, given: Mapping[str | int, RawData]
     ) -> tuple[bytes, ...]:
         """Return the frames that would be sent to write a tag."""
         ...
@@ -198,7 +198,7 @@ class DriverPlugin:
         """
         return None
 
-    def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> OwnRules:  # noqa: ARG002
+    def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> CustomValidator:  # noqa: ARG002
         """Return a validator that also uses custom definitions: `gateway validate --package PATH --profile
         URL`.
 

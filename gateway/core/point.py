@@ -14,7 +14,7 @@ Value: TypeAlias = "Scalar | list[Value] | dict[str, Value]"
 """The value of a point. It is `None` exactly if the quality is bad."""
 
 
-INNER: Final = "bridge:"
+INTERNAL_PREFIX: Final = "bridge:"
 """Prefix of internal devices, whose points only a bridge or a server has. Users' names have no colon."""
 
 
@@ -96,10 +96,10 @@ class TemplatePoints(Sequence[Point]):
     def __getitem__(self, index: int | slice) -> Point | tuple[Point, ...]:
         if isinstance(index, slice):
             return tuple(TemplatePoints(self._device, self.of_template[index]))
-        return of_device(self.of_template[index], self._device)
+        return with_device(self.of_template[index], self._device)
 
     def __iter__(self) -> Iterator[Point]:
-        return (of_device(point, self._device) for point in self.of_template)
+        return (with_device(point, self._device) for point in self.of_template)
 
     def __eq__(self, other: object) -> bool:
         if isinstance(other, TemplatePoints) and other._device == self._device:
@@ -110,7 +110,7 @@ class TemplatePoints(Sequence[Point]):
         return hash(tuple(self))
 
 
-def of_device(point: Point, device: str) -> Point:
+def with_device(point: Point, device: str) -> Point:
     """Return a template's point with the device name filled in."""
     return point if point.device else msgspec.structs.replace(point, device=device)
 
@@ -159,7 +159,7 @@ class Layout:
     @property
     def is_inner(self) -> bool:
         """Whether the layout is internal to a bridge or a server. Rules do not match it."""
-        return self.device.startswith(INNER)
+        return self.device.startswith(INTERNAL_PREFIX)
 
     def __len__(self) -> int:
         return len(self.points)

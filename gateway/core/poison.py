@@ -15,7 +15,7 @@ from gateway.core.errors import InvariantError
 _OWN_PACKAGES: Final = ("gateway.", "drivers.")
 
 
-class PoisonInput(ValueError):
+class PoisonInputError(ValueError):
     """Processing an item failed unexpectedly. The message contains nothing of the item."""
 
 
@@ -24,7 +24,7 @@ def failure_reason(error: BaseException) -> str:
 
     The exception's own message is left out, because it may quote the input and thus patient data.
     """
-    if isinstance(error, PoisonInput):
+    if isinstance(error, PoisonInputError):
         return str(error)
     location, frame = "", error.__traceback__
     while frame is not None:
@@ -36,7 +36,7 @@ def failure_reason(error: BaseException) -> str:
 
 
 class isolated:  # noqa: N801 - used like a function, as `contextlib.suppress` is
-    """Context manager that raises `PoisonInput` instead of any exception that is not `expected`.
+    """Context manager that raises `PoisonInputError` instead of any exception that is not `expected`.
 
     List as `expected` what the caller handles itself, above all failures of the disk or the network, which
     are not the item's fault. `InvariantError` and cancellation always propagate.
@@ -54,4 +54,4 @@ class isolated:  # noqa: N801 - used like a function, as `contextlib.suppress` i
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if isinstance(error, Exception) and not isinstance(error, (InvariantError, *self._expected)):
-            raise PoisonInput(failure_reason(error)) from None
+            raise PoisonInputError(failure_reason(error)) from None

@@ -110,7 +110,7 @@ class AutomaticCommands(Protocol):
 
 
 @runtime_checkable
-class Leading(Protocol):
+class LeaderElection(Protocol):
     """A service that decides which of several gateways executes commands with `when: leading`."""
 
     async def leads(self) -> bool:
@@ -122,7 +122,7 @@ class Leading(Protocol):
 class CommandListener(Protocol):
     """A service that receives the results of all commands, from any source."""
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Handle the final result of a command that was executed or rejected, from any source."""
         ...
 
@@ -139,7 +139,7 @@ class CommandTarget(Protocol):
 
 
 @runtime_checkable
-class JudgingTarget(Protocol):
+class ValidatingTarget(Protocol):
     """A driver that can validate a value without contacting the device."""
 
     def value_objection(self, command: Command) -> str:
@@ -179,7 +179,7 @@ class SelectTarget(Protocol):
         ...
 
 
-class Frozen(msgspec.Struct, frozen=True, kw_only=True):
+class FrozenCounter(msgspec.Struct, frozen=True, kw_only=True):
     """A frozen counter: what it had counted since it was last cleared."""
 
     value: int | None  # None if it was unknown
@@ -191,17 +191,17 @@ class Frozen(msgspec.Struct, frozen=True, kw_only=True):
 class ServerEventLog(Protocol):
     """Stores what servers report besides values: notes and frozen counters. Both survive restarts."""
 
-    def note(self, batch: Batch) -> Receipt:
+    def record(self, batch: Batch) -> Receipt:
         """Store events that are not values of tags, until the server's clients have them."""
         ...
 
-    def frozen(self, point: str) -> Frozen | None:
+    def frozen(self, point: str) -> FrozenCounter | None:
         """Return the last frozen value of a resettable counter (device/tag), or None if it was
         never frozen.
         """
         ...
 
-    async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:
+    async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, FrozenCounter]:
         """Freeze clearable counters. With `clear` they start again from 0, except those without a value.
 
         The result is on disk when this returns. If it raises `StorageError`, nothing was changed.
@@ -217,6 +217,6 @@ class LogsEvents(Protocol):
         """Set the log in which these events are stored. Called before `run`."""
         ...
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Handle the final result of a command that was executed or rejected, from any source."""
         ...

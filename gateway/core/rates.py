@@ -19,7 +19,7 @@ class Rates:
         """Store the current counters. `now_ns` is monotonic time."""
         self._samples.append((now_ns, counts))
 
-    def of(self, name: str) -> float:
+    def per_second(self, name: str) -> float:
         """Return a counter's rate per second, or 0 until there are two samples."""
         if len(self._samples) < 2:
             return 0.0

@@ -17,7 +17,7 @@ import msgspec
 
 PATH_CHARACTERS_MAX: Final = 512
 
-Seen: TypeAlias = Mapping[str, int]
+VersionVector: TypeAlias = Mapping[str, int]
 """A version vector: for each site, the number up to which all changes are known or superseded."""
 
 
@@ -29,7 +29,7 @@ class Change(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     value: Any = None
     is_removed: bool = False
 
-    def is_in(self, seen: Seen) -> bool:
+    def is_covered_by(self, seen: VersionVector) -> bool:
         """Return whether the version vector `seen` covers this change."""
         return self.number <= seen.get(self.site, 0)
 
@@ -38,12 +38,12 @@ Changes: TypeAlias = tuple[Change, ...]
 """The current changes of one path, newest last. More than one means that sites changed it concurrently."""
 
 
-class News(msgspec.Struct, frozen=True, kw_only=True):
+class ReplicaUpdate(msgspec.Struct, frozen=True, kw_only=True):
     """An update from one replica to another. It may be duplicated, delayed or lost."""
 
     sender: str
-    seen: Seen  # the sender's version vector
-    after: Seen = {}  # the version vector that the receiver is assumed to have
+    seen: VersionVector  # the sender's version vector
+    after: VersionVector = {}  # the version vector that the receiver is assumed to have
     # all current changes of each path; empty if the update only reports `seen`
     paths: Mapping[str, Changes] = {}
     upto: int | None = None  # changes with higher numbers follow in later updates; None if this is the last
@@ -70,17 +70,22 @@ class Replica:
         self._seen: Final = dict(state.seen)
         self._paths: Final = dict(state.paths)
         # per site, the number up to which tombstones were discarded
-        self._forgotten: Final = dict(state.forgotten)
-        self.began: int | None = None  # number of the first local change since the replica was restored
+        self._discarded_upto: Final = dict(state.forgotten)
+        self.first_local_number: int | None = (
+            None  # number of the first local change since the replica was restored
+        )
 
     def state(self) -> State:
         """Return a copy of the state, for persisting."""
         return State(
-            site=self.site, seen=dict(self._seen), paths=dict(self._paths), forgotten=dict(self._forgotten)
+            site=self.site,
+            seen=dict(self._seen),
+            paths=dict(self._paths),
+            forgotten=dict(self._discarded_upto),
         )
 
     @property
-    def seen(self) -> Seen:
+    def seen(self) -> VersionVector:
         """A copy of this replica's version vector."""
         return dict(self._seen)
 
@@ -118,18 +123,18 @@ class Replica:
             if path not in adds or change.site == site
         ]
         replaced += [change.number for path in set(above) for change in self.changes(path)]
-        last = max([self._seen.get(site, 0), *replaced, *self._forgotten.values()])
+        last = max([self._seen.get(site, 0), *replaced, *self._discarded_upto.values()])
         number = self._seen[site] = max(last + 1, now_ms)
-        if self.began is None and site == self.site:
-            self.began = number
+        if self.first_local_number is None and site == self.site:
+            self.first_local_number = number
         new = {path: Change(site, number, value) for path, value in values.items()}
         new |= {path: Change(site, number, is_removed=True) for path in removed}
         for path, change in new.items():
             others = [other for other in self.changes(path) if other.site != site] if path in adds else []
-            self._paths[path] = _ordered([*others, change])
+            self._paths[path] = _sort_changes([*others, change])
         return number
 
-    def news_for(self, seen: Seen, *, paths_max: int | None = None) -> News:
+    def update_for(self, seen: VersionVector, *, paths_max: int | None = None) -> ReplicaUpdate:
         """Return the update for a peer with the version vector `seen`.
 
         Its `paths` is empty if the peer is up to date.
@@ -137,8 +142,10 @@ class Replica:
         The oldest changes come first. Those beyond about `paths_max` paths follow once the peer has seen this
         update.
         """
-        if seen and any(seen.get(site, 0) < number for site, number in self._forgotten.items()):
-            return News(sender=self.site, seen=self.seen, paths=dict(self._paths), is_everything=True)
+        if seen and any(seen.get(site, 0) < number for site, number in self._discarded_upto.items()):
+            return ReplicaUpdate(
+                sender=self.site, seen=self.seen, paths=dict(self._paths), is_everything=True
+            )
         new = {
             path: changes
             for path, changes in self._paths.items()
@@ -148,33 +155,37 @@ class Replica:
         upto = None
         if paths_max is not None and len(new) > paths_max:
             upto, new = _oldest(new, seen, paths_max)
-        return News(sender=self.site, seen=self.seen, after=dict(seen), paths=new, upto=upto)
+        return ReplicaUpdate(sender=self.site, seen=self.seen, after=dict(seen), paths=new, upto=upto)
 
-    def misses(self, update: News) -> bool:
+    def lacks_changes_for(self, update: ReplicaUpdate) -> bool:
         """Return whether the update depends on changes that this replica lacks, so that it must be resent."""
         return any(number > self._seen.get(site, 0) for site, number in update.after.items())
 
-    def merge(self, update: News) -> frozenset[str]:
+    def merge(self, update: ReplicaUpdate) -> frozenset[str]:
         """Merge an update and return the changed paths.
 
         The update is ignored if earlier changes are missing.
         """
-        if self.misses(update) or not (update.paths or update.is_everything):
+        if self.lacks_changes_for(update) or not (update.paths or update.is_everything):
             return frozenset()
         changed = set()
         for path, remote_changes in update.paths.items():
             before = self.changes(path)
             retained = [
-                change for change in before if change in remote_changes or not change.is_in(update.seen)
+                change
+                for change in before
+                if change in remote_changes or not change.is_covered_by(update.seen)
             ]
             new = [
-                change for change in remote_changes if change not in before and not change.is_in(self._seen)
+                change
+                for change in remote_changes
+                if change not in before and not change.is_covered_by(self._seen)
             ]
             # a tombstone already discarded here still conflicts with the peer's new change
             if new and not before:
                 new = [change for change in remote_changes if change in new or change.is_removed]
             if new or len(retained) < len(before):
-                self._paths[path] = _ordered([*retained, *new])
+                self._paths[path] = _sort_changes([*retained, *new])
                 changed.add(path)
         if update.is_everything:
             changed |= self._drop_missing(update)
@@ -195,16 +206,16 @@ class Replica:
             return msgspec.structs.replace(change, site=site) if is_new else change
 
         state = self.state()
-        paths = {path: _ordered(map(renamed, changes)) for path, changes in state.paths.items()}
+        paths = {path: _sort_changes(map(renamed, changes)) for path, changes in state.paths.items()}
         seen = {**state.seen, self.site: since, site: state.seen.get(self.site, 0)}
         replica = Replica(msgspec.structs.replace(state, site=site, seen=seen, paths=paths))
-        replica.began = since + 1
+        replica.first_local_number = since + 1
         return replica
 
-    def _drop_missing(self, update: News) -> set[str]:
+    def _drop_missing(self, update: ReplicaUpdate) -> set[str]:
         changed_paths = set()
         for path, changes in list(self._paths.items()):
-            new = [change for change in changes if not change.is_in(update.seen)]
+            new = [change for change in changes if not change.is_covered_by(update.seen)]
             if path in update.paths or len(new) == len(changes):
                 continue
             retained = (
@@ -217,25 +228,27 @@ class Replica:
                     self._paths[path] = retained
         return changed_paths
 
-    def forget_removed(self, others: Iterable[Seen]) -> None:
+    def discard_tombstones(self, others: Iterable[VersionVector]) -> None:
         """Discard the tombstones of removed paths that all other replicas have seen."""
         others = tuple(others)
         for path, changes in list(self._paths.items()):
-            if all(change.is_removed and all(map(change.is_in, others)) for change in changes):
+            if all(change.is_removed and all(map(change.is_covered_by, others)) for change in changes):
                 del self._paths[path]
                 for change in changes:
-                    self._forgotten[change.site] = max(change.number, self._forgotten.get(change.site, 0))
+                    self._discarded_upto[change.site] = max(
+                        change.number, self._discarded_upto.get(change.site, 0)
+                    )
 
 
-def _ordered(changes: Iterable[Change]) -> Changes:
+def _sort_changes(changes: Iterable[Change]) -> Changes:
     """Sort changes in an order that is identical on every replica."""
     return tuple(sorted(changes, key=lambda change: (change.number, change.site)))
 
 
-def _oldest(new: Mapping[str, Changes], seen: Seen, count: int) -> tuple[int, dict[str, Changes]]:
+def _oldest(new: Mapping[str, Changes], seen: VersionVector, count: int) -> tuple[int, dict[str, Changes]]:
     """Return the number up to which a partial update is complete, and its roughly `count` oldest paths."""
     first = {
-        path: min([change.number for change in changes if not change.is_in(seen)])
+        path: min([change.number for change in changes if not change.is_covered_by(seen)])
         for path, changes in new.items()
     }
     upto = sorted(first.values())[count - 1]

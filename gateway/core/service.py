@@ -97,7 +97,7 @@ class KeepsBacklog(Protocol):
         """
         ...
 
-    def takes_over(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
+    def backlog_to_migrate(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
         """Return the entries of an earlier journal's backlog that `start` will move here. May block."""
         ...
 

@@ -64,7 +64,7 @@ class Snapshot:
 
     def __init__(self, layout: Layout) -> None:
         self.layout = layout
-        self._values: Sequence[Value] = _nothing(len(layout))
+        self._values: Sequence[Value] = _empty_values(len(layout))
         self._quality: Quality | tuple[Quality, ...] = q.BAD | q.NOT_YET_READ
         self._source_ns: int | tuple[int | None, ...] | None = None
         self._received_ns: int | list[int] = 0
@@ -200,7 +200,7 @@ class Snapshot:
 
 
 @lru_cache(maxsize=64)
-def _nothing(count: int) -> tuple[Value, ...]:
+def _empty_values(count: int) -> tuple[Value, ...]:
     """Return a shared tuple of `count` Nones: the values of a layout that has not been read yet."""
     return (None,) * count
 

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from gateway.core.counter_rise import Rise, is_rise_doubtful, rise_carried, rise_joined, rise_of, rise_result
+from gateway.core.counter_rise import Rise, carry_rise, is_rise_doubtful, join_rise, rise_result, rise_state
 
 State: TypeAlias = tuple[Any, ...] | None
 """The intermediate state of an aggregate function; None if there were no values."""
@@ -25,7 +25,7 @@ HOUR_S: Final = 3600.0
 YEAR_H: Final = 8760.0  # the maximum result of `until`, in hours
 # significant digits to which `percentile` rounds values; fewer if there are many distinct ones
 DIGITS, FEWER_DIGITS = 4, 3
-DIFFERENT_MAX: Final = 1000
+DISTINCT_VALUES_MAX: Final = 1000
 EXACT_UP_TO: Final = 100  # maximum cancellation factor in a sum, which costs two of its 16 digits
 FLOAT_EXACT_BELOW: Final = 1 << 52  # larger whole numbers are subtracted before they become floats
 
@@ -143,7 +143,7 @@ class FunctionCall(NamedTuple):
     argument: float = 0.0
 
     @classmethod
-    def of(cls, text: str) -> FunctionCall:
+    def parse(cls, text: str) -> FunctionCall:
         """Parse a text such as `mean` or `percentile(95)`. Raises ValueError."""
         name, bracket, rest = text.strip().partition("(")
         if name not in FUNCTIONS or bool(bracket) is not rest.endswith(")"):
@@ -157,14 +157,14 @@ class FunctionCall(NamedTuple):
         return f"{self.name}({self.argument:g})" if self.argument or self.name in NEEDS_NUMBER else self.name
 
 
-def joined(function: Function, older: State, newer: State) -> State:
+def join_states(function: Function, older: State, newer: State) -> State:
     """Merge the states of two adjacent periods, either of which may be None."""
     if older is None or newer is None:
         return newer if older is None else older
     return function.join(older, newer)
 
 
-def carried(function: Function, state: State, *, is_stale: bool) -> State:
+def carry_state(function: Function, state: State, *, is_stale: bool) -> State:
     """Return the state with which the span after `state` starts; None for most functions."""
     return None if state is None or function.carry is None else function.carry(state, is_stale)
 
@@ -174,20 +174,20 @@ def is_doubtful(function: Function, state: State) -> bool:
     return state is not None and function.is_doubtful is not None and function.is_doubtful(state)
 
 
-def upgraded(function: Function, state: State) -> State:
+def upgrade_state(function: Function, state: State) -> State:
     """Return a stored state in the current format."""
     return state if state is None or function.upgrade is None else function.upgrade(state)
 
 
-def _weighted(values: Sequence[Any], times: Times, _recorded: object) -> State:
+def _weighted_state(values: Sequence[Any], times: Times, _recorded: object) -> State:
     return times.area(values), times.total
 
 
-def _added(older: Any, newer: Any) -> State:
+def _add_states(older: Any, newer: Any) -> State:
     return older[0] + newer[0], older[1] + newer[1]
 
 
-def _even(value: float) -> float:
+def _round_off_error(value: float) -> float:
     """Round to 12 significant digits to remove floating-point error, so that the mean of 50 and 50 is not
     above 50.
     """
@@ -196,14 +196,14 @@ def _even(value: float) -> float:
 
 def _quotient(state: Any, _argument: float) -> float | None:
     area, seconds = state
-    return _even(area / seconds) if seconds else None
+    return _round_off_error(area / seconds) if seconds else None
 
 
 def _hours(state: Any, _argument: float) -> float:
-    return _even(state[0] / HOUR_S)
+    return _round_off_error(state[0] / HOUR_S)
 
 
-def _spread_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
+def _spread_state(values: Sequence[Any], times: Times, _recorded: object) -> State:
     """Return the state (seconds, mean, sum of squared deviations), which stays accurate for large values."""
     total, shift = times.total, values[0]
     if not total:
@@ -222,10 +222,10 @@ def _spread_joined(older: Any, newer: Any) -> State:
 
 
 def _deviation(state: Any, _argument: float) -> float:
-    return _even(math.sqrt(state[2] / state[0]))
+    return _round_off_error(math.sqrt(state[2] / state[0]))
 
 
-def _starts_of(values: Sequence[Any], _times: object, _recorded: object) -> State:
+def _starts_state(values: Sequence[Any], _times: object, _recorded: object) -> State:
     """Return the state (first, last, starts, whether the span had a value, whether `first` is from before an
     outage).
     """
@@ -238,7 +238,7 @@ def _starts_joined(older: Any, newer: Any) -> State:
     return older[0], newer[1], starts, older[3] or newer[3], older[4] or newer[4]
 
 
-def _first_of(values: Sequence[Any], times: Times, recorded: Sequence[Any]) -> State:
+def _first_state(values: Sequence[Any], times: Times, recorded: Sequence[Any]) -> State:
     """Return the state (first value read, value held).
 
     The second is the result for a span in which no value was read.
@@ -250,11 +250,11 @@ def _first_joined(older: Any, newer: Any) -> State:
     return newer[0] if older[0] is None else older[0], newer[1] if older[1] is None else older[1]
 
 
-def _only(state: Any, _argument: float) -> float | None:
+def _single_result(state: Any, _argument: float) -> float | None:
     return None if state[0] is None else float(state[0])
 
 
-def _range_of(values: Sequence[Any], _times: object, _recorded: object) -> State:
+def _range_state(values: Sequence[Any], _times: object, _recorded: object) -> State:
     return min(values), max(values)
 
 
@@ -262,32 +262,32 @@ def _range_joined(older: Any, newer: Any) -> State:
     return min(older[0], newer[0]), max(older[1], newer[1])
 
 
-def _is_still(state: Any, most: float) -> bool:
+def _is_stuck(state: Any, most: float) -> bool:
     return bool(state[1] - state[0] <= most)
 
 
 # Percentiles: the total duration of each distinct value, after rounding
 
 
-def _held_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
+def _durations_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
     durations: dict[Any, float] = {}
     for value, length in zip(values, times.seconds, strict=True):
         if length:
             durations[value] = durations.get(value, 0.0) + length
-    return _rounded(durations.items(), DIGITS) if durations else None
+    return _round_durations(durations.items(), DIGITS) if durations else None
 
 
-def _held_joined(older: Any, newer: Any) -> State:
-    return _rounded((*older[1], *newer[1]), min(older[0], newer[0]))
+def _durations_joined(older: Any, newer: Any) -> State:
+    return _round_durations((*older[1], *newer[1]), min(older[0], newer[0]))
 
 
-def _rounded(durations: Iterable[tuple[Any, float]], digits: int) -> State:
+def _round_durations(durations: Iterable[tuple[Any, float]], digits: int) -> State:
     together: dict[float, float] = {}
     for value, length in durations:
         key = float(f"{value:.{digits}g}")
         together[key] = together.get(key, 0.0) + length
-    if len(together) > DIFFERENT_MAX and digits > FEWER_DIGITS:
-        return _rounded(together.items(), FEWER_DIGITS)
+    if len(together) > DISTINCT_VALUES_MAX and digits > FEWER_DIGITS:
+        return _round_durations(together.items(), FEWER_DIGITS)
     return digits, tuple(together.items())
 
 
@@ -305,7 +305,7 @@ def _percentile(state: Any, percent: float) -> float:
 # Trend: the least-squares line through the values over time
 
 
-def _trend_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
+def _trend_state(values: Sequence[Any], times: Times, _recorded: object) -> State:
     """Return the state (seconds, mean time, mean value, squares of time, time-value products, start, end)."""
     total = times.total
     if not total:
@@ -338,7 +338,7 @@ def _trend_joined(older: Any, newer: Any) -> State:
 
 
 def _slope(state: Any, _argument: float) -> float:
-    return _even(state[4] / state[3] * HOUR_S)
+    return _round_off_error(state[4] / state[3] * HOUR_S)
 
 
 def _until(state: Any, limit: float) -> float:
@@ -351,41 +351,41 @@ def _until(state: Any, limit: float) -> float:
     if min(first, last) <= limit <= max(first, last):
         return 0.0
     left = (limit - last) / rise / HOUR_S if rise else YEAR_H
-    return _even(left) if 0 <= left < YEAR_H else YEAR_H
+    return _round_off_error(left) if 0 <= left < YEAR_H else YEAR_H
 
 
-_MEAN: Final = (_weighted, _added)
-_TREND: Final = (_trend_of, _trend_joined)
+_MEAN: Final = (_weighted_state, _add_states)
+_TREND: Final = (_trend_state, _trend_joined)
 FUNCTIONS: Final = {
     "mean": Function(*_MEAN, _quotient, is_part=True),
-    "min": Function(lambda values, _t, _r: (min(values),), lambda a, b: (min(a[0], b[0]),), _only),
-    "max": Function(lambda values, _t, _r: (max(values),), lambda a, b: (max(a[0], b[0]),), _only),
-    "std": Function(_spread_of, _spread_joined, _deviation),
+    "min": Function(lambda values, _t, _r: (min(values),), lambda a, b: (min(a[0], b[0]),), _single_result),
+    "max": Function(lambda values, _t, _r: (max(values),), lambda a, b: (max(a[0], b[0]),), _single_result),
+    "std": Function(_spread_state, _spread_joined, _deviation),
     "count": Function(
         lambda _v, _t, recorded: (len(recorded),),
         lambda a, b: (a[0] + b[0],),
-        _only,
+        _single_result,
         takes_anything=True,
     ),
     "first": Function(
-        _first_of,
+        _first_state,
         _first_joined,
-        lambda state, argument: _only(state[1:] if state[0] is None else state, argument),
+        lambda state, argument: _single_result(state[1:] if state[0] is None else state, argument),
         is_ordered=True,
         upgrade=lambda state: (*state, None)[:2],
     ),
     "last": Function(
         lambda values, times, recorded: (values[-1] if recorded or times.total else None,),
         lambda a, b: a if b[0] is None else b,
-        _only,
+        _single_result,
         is_ordered=True,
     ),
     "delta": Function(
-        rise_of,
-        rise_joined,
+        rise_state,
+        join_rise,
         rise_result,
         is_ordered=True,
-        carry=rise_carried,
+        carry=carry_rise,
         is_doubtful=is_rise_doubtful,
         upgrade=lambda state: tuple(Rise(*state)),
     ),
@@ -393,7 +393,7 @@ FUNCTIONS: Final = {
     "hours": Function(*_MEAN, _hours, is_part=True),
     "share": Function(*_MEAN, _quotient, is_part=True),
     "starts": Function(
-        _starts_of,
+        _starts_state,
         _starts_joined,
         lambda state, _argument: float(state[2]) if state[3] else None,
         is_ordered=True,
@@ -401,8 +401,8 @@ FUNCTIONS: Final = {
         is_doubtful=lambda state: bool(state[4]),
         upgrade=lambda state: (*state, True, False)[:5],
     ),
-    "percentile": Function(_held_of, _held_joined, _percentile),
+    "percentile": Function(_durations_of, _durations_joined, _percentile),
     "slope": Function(*_TREND, _slope, needs_begins=True),
     "until": Function(*_TREND, _until, needs_begins=True),
-    "stuck": Function(_range_of, _range_joined, _is_still),
+    "stuck": Function(_range_state, _range_joined, _is_stuck),
 }

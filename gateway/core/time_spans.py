@@ -12,11 +12,11 @@ from gateway.core.clock import NS_PER_S
 
 HOUR_S: Final = 3600
 DAY_S: Final = 86_400
-OVER_NUMBERS: Final = (
+NUMERIC_FUNCTIONS: Final = (
     "mean", "min", "max", "std", "count", "first", "last", "delta", "total", "percentile", "slope", "until",
     "stuck",
 )  # fmt: skip
-OVER_TRUTH: Final = ("hours", "share", "starts")
+BOOLEAN_FUNCTIONS: Final = ("hours", "share", "starts")
 """The names of the aggregate functions for numeric and for Boolean values."""
 Unit: TypeAlias = Literal["step", "day", "week", "month", "year"]
 CALENDAR_UNITS: Final[dict[str, Unit]] = {"day": "day", "week": "week", "month": "month", "year": "year"}
@@ -39,14 +39,14 @@ class Every(msgspec.Struct, frozen=True):
     offset_s: int = 0  # from midnight, Monday, the first of the month or 1 January to the first boundary
 
     @property
-    def about_s(self) -> int:
+    def nominal_s(self) -> int:
         """The usual length of one span."""
         return self.step_s if self.unit == "step" else _DAYS[self.unit] * DAY_S
 
     @property
     def offset_limit_s(self) -> int:
         """The exclusive upper limit for `offset_s`."""
-        return _SHORTEST_MONTH_S if self.unit == "month" else max(DAY_S, self.about_s)
+        return _SHORTEST_MONTH_S if self.unit == "month" else max(DAY_S, self.nominal_s)
 
     def bounds_ns(self, wall_ns: int, zone: tzinfo) -> tuple[int, int]:
         """Return the start and the end of the span that contains a time."""
@@ -66,7 +66,7 @@ class Every(msgspec.Struct, frozen=True):
         if self.unit in _MONTHS:
             number = (local.year * 12 + local.month - 1) // _MONTHS[self.unit]
         else:
-            number = (local - self._origin) // timedelta(seconds=self.about_s)
+            number = (local - self._origin) // timedelta(seconds=self.nominal_s)
         while self.start_ns(number + 1, zone) <= wall_ns:  # in the repeated hour
             number += 1
         return number
@@ -77,7 +77,7 @@ class Every(msgspec.Struct, frozen=True):
             year, month = divmod(number * _MONTHS[self.unit], 12)
             local = _EPOCH.replace(year=year, month=month + 1)
         else:
-            local = self._origin + timedelta(seconds=number * self.about_s)
+            local = self._origin + timedelta(seconds=number * self.nominal_s)
         return _resolve(local + timedelta(seconds=self.offset_s), zone) * NS_PER_S
 
     @property

@@ -14,7 +14,7 @@ SLOWEST_BYTES_PER_S: Final = 50  # slower than a 1,200 baud serial line
 # Limit (Devices): Time by which a file, image or buffer of a board, or a file that `gateway probe` reads
 # from an outstation, may fall behind 50 bytes per second.
 # Beyond: The transfer fails.
-BEHIND_S_MAX: Final = 300
+LAG_S_MAX: Final = 300
 
 
 def transfer_ns(size_bytes: int) -> int:
@@ -24,7 +24,7 @@ def transfer_ns(size_bytes: int) -> int:
 
 def check_progress(size_bytes: int, *, elapsed_s: float) -> None:
     """Raise `RemoteProtocolError` if an unfinished transfer is too far behind the slowest accepted rate."""
-    if elapsed_s > BEHIND_S_MAX + size_bytes / SLOWEST_BYTES_PER_S:
+    if elapsed_s > LAG_S_MAX + size_bytes / SLOWEST_BYTES_PER_S:
         raise RemoteProtocolError(
             f"transfer too slow: {size_bytes} bytes after {elapsed_s:.0f} s, expected at "
             f"least {SLOWEST_BYTES_PER_S} bytes per second"

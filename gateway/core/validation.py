@@ -33,7 +33,7 @@ Validate: TypeAlias = Callable[[bytes], Verdict]
 """A function that validates a file's content. It never raises, and its findings may quote the content."""
 
 
-class OwnRules(NamedTuple):
+class CustomValidator(NamedTuple):
     """A validator that applies user-supplied definitions in addition to the standard's."""
 
     validate: Validate

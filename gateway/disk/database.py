@@ -11,7 +11,7 @@ from typing import Final
 
 from gateway.core.errors import StorageError, StorageFull
 
-WAIT_S: Final = 10.0  # busy timeout while another process writes to the same file
+BUSY_TIMEOUT_S: Final = 10.0  # busy timeout while another process writes to the same file
 _FULL: Final = frozenset({sqlite3.SQLITE_FULL})
 
 
@@ -26,7 +26,7 @@ def open_database(
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, mode))
-    database = sqlite3.connect(path, timeout=WAIT_S, check_same_thread=False, isolation_level=None)
+    database = sqlite3.connect(path, timeout=BUSY_TIMEOUT_S, check_same_thread=False, isolation_level=None)
     try:
         database.execute("PRAGMA journal_mode=WAL")
         database.execute(f"PRAGMA synchronous={'FULL' if survives_power_cuts else 'NORMAL'}")
@@ -50,7 +50,7 @@ def open_scratch_database(tables: str, *, cache_kb: int) -> sqlite3.Connection:
 
 
 @contextmanager
-def change(database: sqlite3.Connection) -> Iterator[sqlite3.Connection]:
+def transaction(database: sqlite3.Connection) -> Iterator[sqlite3.Connection]:
     """Run the block in a transaction, which is rolled back on any exception."""
     database.execute("BEGIN IMMEDIATE")
     try:
@@ -63,7 +63,7 @@ def change(database: sqlite3.Connection) -> Iterator[sqlite3.Connection]:
 
 
 @contextmanager
-def storage_faults(location: object) -> Iterator[None]:
+def storage_errors(location: object) -> Iterator[None]:
     """Convert SQLite and OS errors to `StorageError`. `location` names the file in the message."""
     try:
         yield

@@ -60,7 +60,7 @@ def _mount_of(path: Path, mountinfo: str) -> _Mount | None:
         columns, named = fields.split(" "), tail.split(" ")
         if len(columns) < 5 or len(named) < 2:
             continue
-        mount = _Mount(Path(_plain(columns[4])), columns[2], _plain(named[1]))
+        mount = _Mount(Path(_unescape(columns[4])), columns[2], _unescape(named[1]))
         if path.is_relative_to(mount.place) and (
             deepest is None or len(mount.place.parts) >= len(deepest.place.parts)
         ):
@@ -68,7 +68,7 @@ def _mount_of(path: Path, mountinfo: str) -> _Mount | None:
     return deepest
 
 
-def _plain(text: str) -> str:
+def _unescape(text: str) -> str:
     return _ESCAPED.sub(lambda code: chr(int(code[1], 8)), text)
 
 

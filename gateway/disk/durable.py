@@ -1,6 +1,7 @@
 """Durable writes to real files, for callers that stream or that control how a file is opened.
 
-For contents that fit in memory, use `gateway.disk.whole.replace_file`. Everything here blocks and raises
+For contents that fit in memory, use `gateway.disk.atomic_file.replace_file`. Everything here blocks and
+raises
 `OSError`.
 """
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 _log = logging.getLogger("gateway.files")
 
@@ -18,13 +18,13 @@ def read_or_log(path: Path, size_max: int) -> bytes | None:
     Log the reason and return None if it is unreadable or exceeds `size_max`. Blocks.
     """
     try:
-        return read_whole(path, size_max)
+        return read_bounded(path, size_max)
     except OSError as error:
         _log.warning("cannot read file", extra={"path": str(path), "reason": error.strerror})
         return None
 
 
-def write_whole(folder: Path, name: str, data: bytes, folder_max: int) -> bool:
+def write_atomic(folder: Path, name: str, data: bytes, folder_max: int) -> bool:
     """Replace a file in `folder` durably. Blocks.
 
     Log the reason and return False if that fails or the folder's total size would exceed `folder_max`.

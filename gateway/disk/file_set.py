@@ -16,11 +16,13 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile, give_to_owner, replace_file
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile, give_to_owner, replace_file
 
-BY_HAND: Final = ".by-hand"  # suffix of the copy that preserves a manual edit made before a rollback
-ON_TRIAL: Final = "on_trial"  # a key of `Change.about`: a running gateway observes the change
+MANUAL_EDIT_SUFFIX: Final = (
+    ".by-hand"  # suffix of the copy that preserves a manual edit made before a rollback
+)
+PENDING_CONFIRMATION: Final = "on_trial"  # a key of `Change.about`: a running gateway observes the change
 _FILE_MODE: Final = 0o644
 _SECRET_MODE: Final = 0o600
 
@@ -51,7 +53,7 @@ class FileSet:
     def __init__(self, filesystem: FileSystem, record: Path) -> None:
         """Use the file `record` to store the rollback information."""
         self._filesystem: Final = filesystem
-        self._record: Final = WholeFile(filesystem, record)
+        self._record: Final = AtomicFile(filesystem, record)
 
     def pending(self) -> Change | None:
         """Return the unconfirmed change, or None if there is none."""
@@ -89,17 +91,17 @@ class FileSet:
         try:
             self._filesystem.make_directory(self._record.path.parent)
         except OSError as error:
-            raise _not_written(self._record.path, error) from error
+            raise _write_error(self._record.path, error) from error
         self._record.write(msgspec.msgpack.encode(change))
         try:
             for file in change.files:
                 self._put(base_dir / file.name, file.after, is_secret=file.is_secret)
         except StorageError:
-            self.put_back()
+            self.roll_back()
             raise
         return change
 
-    def keep(self) -> None:
+    def confirm(self) -> None:
         """Confirm the pending change by removing its rollback record."""
         path = self._record.path
         try:
@@ -108,9 +110,9 @@ class FileSet:
         except FileNotFoundError:
             pass
         except OSError as error:
-            raise _not_written(path, error) from error
+            raise _write_error(path, error) from error
 
-    def put_back(self) -> tuple[str, ...]:
+    def roll_back(self) -> tuple[str, ...]:
         """Roll back the pending change.
 
         Return the names of the copies that preserve manual edits made since.
@@ -124,12 +126,12 @@ class FileSet:
         for file in change.files if base_dir.is_dir() else ():
             now = _read(base_dir / file.name)
             if now is not None and now not in (file.before, file.after) and not file.is_secret:
-                other = _free_name(base_dir / f"{file.name}{BY_HAND}")
+                other = _free_name(base_dir / f"{file.name}{MANUAL_EDIT_SUFFIX}")
                 self._put(other, now)
                 saved_edits.append(other.relative_to(base_dir).as_posix())
             if now != file.before:
                 self._put(base_dir / file.name, file.before, is_secret=file.is_secret)
-        self.keep()
+        self.confirm()
         return tuple(saved_edits)
 
     def _put(self, path: Path, data: bytes | None, *, is_secret: bool = False) -> None:
@@ -151,7 +153,7 @@ class FileSet:
             elif os.geteuid() == 0:
                 os.chown(path, old_stat.st_uid, old_stat.st_gid, follow_symlinks=False)
         except OSError as error:
-            raise _not_written(path, error) from error
+            raise _write_error(path, error) from error
 
 
 def _read(path: Path) -> bytes | None:
@@ -171,5 +173,5 @@ def _free_name(path: Path) -> Path:
     return free
 
 
-def _not_written(path: Path, error: OSError) -> StorageError:
+def _write_error(path: Path, error: OSError) -> StorageError:
     return StorageError(f"{path}: cannot be written: {error.strerror or error}")

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from gateway.core.errors import StorageError
 
-NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+DISK_FULL_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 """The errno values for a full disk. They cause backpressure instead of a failure."""
 _NO_RESERVE: Final = frozenset({errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS})
 

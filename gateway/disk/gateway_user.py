@@ -19,7 +19,7 @@ class GatewayUser(msgspec.Struct, frozen=True):
     groups: tuple[int, ...] = ()
 
     @classmethod
-    def of(cls, state: Path) -> GatewayUser:
+    def from_state_dir(cls, state: Path) -> GatewayUser:
         """Return the owner of the state directory. Raises `OSError`."""
         owner = state.stat()
         try:
@@ -29,14 +29,14 @@ class GatewayUser(msgspec.Struct, frozen=True):
         return cls(owner.st_uid, owner.st_gid, tuple(groups))
 
     @property
-    def is_another(self) -> bool:
+    def needs_switch(self) -> bool:
         """Whether this process runs as root while the gateway's user is not root."""
         return os.geteuid() == 0 and self.uid != 0
 
     @contextlib.contextmanager
     def acting(self) -> Iterator[None]:
         """Switch from root to this user's effective ids within the block. Affects all threads."""
-        if not self.is_another:
+        if not self.needs_switch:
             yield
             return
         group, groups = os.getegid(), os.getgroups()

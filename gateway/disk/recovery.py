@@ -16,7 +16,7 @@ from gateway.disk.segment import (
     Scanner,
     Segment,
     encode_header,
-    format_of,
+    format_version,
     parse_cover,
     parse_name,
     read_footer,
@@ -30,7 +30,7 @@ Visit: TypeAlias = Callable[[Segment, Entry], None]
 """Callback that receives, in order, each record of a segment that had to be scanned."""
 
 
-class Cut(msgspec.Struct, frozen=True):
+class Truncation(msgspec.Struct, frozen=True):
     """A torn log tail that was truncated. It was being written at a power loss and was never acknowledged."""
 
     segment: str
@@ -53,7 +53,7 @@ class Recovered(msgspec.Struct, kw_only=True):
     """
 
     segments: list[Segment]
-    cuts: list[Cut]
+    cuts: list[Truncation]
     holes: list[Damage]
     damage: list[Damage]
     index_max: int  # highest segment index seen, 0 if there is none
@@ -93,7 +93,7 @@ def recover(filesystem: FileSystem, directory: Path, visit: Visit) -> Recovered:
     return recovered
 
 
-def superseded(names: Iterable[str]) -> list[str]:
+def superseded_segments(names: Iterable[str]) -> list[str]:
     """Return the segment files that a rewritten segment has replaced."""
     covers = {name: cover for name in names if (cover := parse_cover(name))}
     rewritten = [cover for cover in covers.values() if cover.generation]
@@ -109,7 +109,7 @@ def superseded(names: Iterable[str]) -> list[str]:
 def _finish_rewriting(filesystem: FileSystem, directory: Path) -> list[str]:
     """Delete partial and superseded files left by an interrupted rewrite, and return the remaining names."""
     names = filesystem.listdir(directory)
-    stale = superseded(names) + [name for name in names if name.endswith(UNFINISHED)]
+    stale = superseded_segments(names) + [name for name in names if name.endswith(UNFINISHED)]
     for name in stale:
         filesystem.unlink(directory / name)
     if stale:
@@ -138,7 +138,7 @@ def _read(
     after = before if header is None else header
     segment = Segment(path=path, index=index, salt=salt, after=after, last=after)
     if header is not None:
-        segment.format = format_of(head)
+        segment.format = format_version(head)
     damage, write_at = scan(file, segment, visit)
     if header is None and is_tail and write_at == HEADER_BYTES < segment.size:
         # No later write exists, so power was lost during the segment's first write.
@@ -150,7 +150,7 @@ def _read(
     segment.sealed = not is_tail or header is None
     if header is None:
         if is_tail and segment.size <= HEADER_BYTES:
-            recovered.cuts.append(Cut(path.name, 0, segment.size, after))
+            recovered.cuts.append(Truncation(path.name, 0, segment.size, after))
             filesystem.unlink(path)
             filesystem.sync_directory(path.parent)
             return None
@@ -160,7 +160,7 @@ def _read(
         torn = damage.pop()
         file.truncate(torn.offset)
         file.fdatasync()
-        recovered.cuts.append(Cut(path.name, torn.offset, torn.length, torn.after))
+        recovered.cuts.append(Truncation(path.name, torn.offset, torn.length, torn.after))
         segment.size = segment.committed = segment.planned = torn.offset
     if is_tail and header is not None and segment.format > 1:  # format 1 does not mark the start of a write
         # A gap too short for a void record is left in place and reported as damage.

@@ -132,7 +132,7 @@ def _flush(file: File, segment: Segment, waiting: list[bytes], size: int, at: in
     planned = segment.planned - size
     packed = packer.pack(waiting, segment.salt)
     for data, plain_bytes in packed:
-        segment.note_packed(planned, at)
+        segment.record_packed_offset(planned, at)
         planned += plain_bytes
         at += len(data)
     file.append(b"".join(data for data, _ in packed))

@@ -15,8 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from gateway.config.bounded_read import use_opener
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.config.whole_file import opening_with
 from gateway.disk.gateway_user import GatewayUser
 
 DENIED: Final = (
@@ -35,21 +35,19 @@ class RootReads:
 
     def __init__(self, state: Path, config: Path | None = None) -> None:
         """`config` is the configuration directory or main file. Raises `OSError`."""
-        self.user: Final = GatewayUser.of(state) if state.exists() else GatewayUser(0, 0)
+        self.user: Final = GatewayUser.from_state_dir(state) if state.exists() else GatewayUser(0, 0)
         self.denied: Final[dict[Path, None]] = {}  # in the order of the attempts
-        self._homes: Final = [_normal(state), _PACKAGE]
+        self._base_dirs: Final = [_normal(state), _PACKAGE]
         self._credentials: Path | None = None
         if config is not None:
             config_dir = _normal(config if config.is_dir() else config.parent)
-            self._homes.append(config_dir)
+            self._base_dirs.append(config_dir)
             self._credentials = config_dir / CREDENTIALS
 
     @contextmanager
-    def applied(self, *, with_credentials: bool = False) -> Iterator[None]:
-        """Make the functions of `gateway.config.whole_file` use `open`."""
-        with opening_with(
-            lambda path, flags: self.open(Path(path), flags, with_credentials=with_credentials)
-        ):
+    def activate(self, *, with_credentials: bool = False) -> Iterator[None]:
+        """Make the functions of `gateway.config.bounded_read` use `open`."""
+        with use_opener(lambda path, flags: self.open(Path(path), flags, with_credentials=with_credentials)):
             yield
 
     def entries(self, directory: Path) -> list[Path]:
@@ -69,11 +67,11 @@ class RootReads:
             with self.user.acting():
                 return os.open(path, flags)
         except PermissionError:
-            if not self.user.is_another:
+            if not self.user.needs_switch:
                 raise
         absolute = _normal(path)
         base_dir = min(
-            (base_dir for base_dir in self._homes if absolute.is_relative_to(base_dir)), default=None
+            (base_dir for base_dir in self._base_dirs if absolute.is_relative_to(base_dir)), default=None
         )
         is_credential = self._credentials is not None and absolute.is_relative_to(self._credentials)
         descriptor = None
@@ -104,7 +102,7 @@ def _open_below(base_dir: Path, names: list[str], flags: int) -> int | None:
             if stat.S_ISLNK(status.st_mode):
                 target, links = Path(os.readlink("", dir_fd=entry)), links + 1
                 # A user who can write the folder can move a relative link, which changes its target.
-                is_fixed = target.is_absolute() or is_roots(folder)
+                is_fixed = target.is_absolute() or is_root_controlled(folder)
                 if status.st_uid != 0 or not is_fixed or links > LINKS_MAX:
                     return None
                 names[:0] = target.parts
@@ -121,13 +119,13 @@ def _open_below(base_dir: Path, names: list[str], flags: int) -> int | None:
 def _open_file(folder: int, name: str, flags: int) -> int | None:
     """Open a file in `folder`. Return None if it is a hard link that another user may have created."""
     descriptor = os.open(name, flags | os.O_NOFOLLOW, dir_fd=folder)
-    if os.fstat(descriptor).st_nlink > 1 and not is_roots(folder) and not _protects_hard_links():
+    if os.fstat(descriptor).st_nlink > 1 and not is_root_controlled(folder) and not _protects_hard_links():
         os.close(descriptor)
         return None
     return descriptor
 
 
-def is_roots(folder: int) -> bool:
+def is_root_controlled(folder: int) -> bool:
     """Return whether only root can change the entries of a directory."""
     status = os.fstat(folder)
     return status.st_uid == 0 and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)

@@ -55,7 +55,7 @@ class SecretFile(msgspec.Struct, frozen=True):
         return fnmatchcase(last, patterns[-1]) or fnmatchcase(last, f"{patterns[-1]}.*")
 
 
-_OWN: Final = (
+_BUILT_IN: Final = (
     SecretFile("users.json", "user passwords"),
     SecretFile(TOKENS, "API tokens"),
     SecretFile("credentials", "credentials set in the console"),
@@ -73,7 +73,11 @@ def declared_secrets(of_drivers: Mapping[str, str]) -> tuple[SecretFile, ...]:
 
     `of_drivers` maps each driver's path patterns to their reasons.
     """
-    return (*_OWN, *_of_features(), *(SecretFile(pattern, reason) for pattern, reason in of_drivers.items()))
+    return (
+        *_BUILT_IN,
+        *_of_features(),
+        *(SecretFile(pattern, reason) for pattern, reason in of_drivers.items()),
+    )
 
 
 def _of_features() -> Iterator[SecretFile]:

@@ -81,7 +81,7 @@ class Segment(msgspec.Struct, kw_only=True):
         index = bisect_right(packed, planned, key=lambda known: known[0])
         return packed[index - 1][1] if index else planned
 
-    def note_packed(self, planned: int, physical: int) -> None:
+    def record_packed_offset(self, planned: int, physical: int) -> None:
         """Record the uncompressed and file offsets at which a write starts, unless the previous entry is
         close.
         """
@@ -154,7 +154,7 @@ def read_header(data: bytes, path: Path) -> Position | None:
     return epoch, seq
 
 
-def format_of(data: bytes) -> int:
+def format_version(data: bytes) -> int:
     """Return the format version from a valid header."""
     return int(_HEADER.unpack_from(data)[1])
 
@@ -229,20 +229,20 @@ class Scanner:
         if available <= 0:
             return []
         data = self._file.pread(min(max(size, record.OVERHEAD_BYTES), available), self.offset)
-        records = self._take(record.entries(data, 0, self._salt, self.offset), size)
+        records = self._collect_entries(record.entries(data, 0, self._salt, self.offset), size)
         if records is not None:
             return records
         claimed = record.length_at(data, 0)
         if claimed is not None and len(data) < claimed <= available:
             data = self._file.pread(claimed, self.offset)
         entry = record.entry_at(data, 0, self._salt, self.offset)
-        records = self._take([] if entry is None else [entry], size)
+        records = self._collect_entries([] if entry is None else [entry], size)
         if records is None:
             self._resynchronise(limit)
             return []
         return records
 
-    def _take(self, entries: Iterable[Entry], size: int) -> list[Entry] | None:
+    def _collect_entries(self, entries: Iterable[Entry], size: int) -> list[Entry] | None:
         """Collect entries, unpacking blocks, and advance the offset. Return None if there are none.
 
         Stops after `size` uncompressed bytes or before an invalid block.

@@ -23,12 +23,12 @@ def batches(values: Iterable[T]) -> Iterator[list[T]]:
         yield batch
 
 
-def marks(values: Sequence[object]) -> str:
+def placeholders(values: Sequence[object]) -> str:
     """Return a placeholder for each value, separated by commas."""
     return ",".join("?" * len(values))
 
 
-def padded(values: list[T]) -> list[T]:
+def pad_values(values: list[T]) -> list[T]:
     """Return the values for an `IN` clause, with the last one repeated up to a power of two."""
     return values + values[-1:] * ((1 << (len(values) - 1).bit_length()) - len(values))
 
@@ -38,6 +38,6 @@ def insert_rows(database: sqlite3.Connection, insert: str, rows: Sequence[Sequen
     at = 0
     while at < len(rows):
         count = min(BATCH_ROWS, 1 << ((len(rows) - at).bit_length() - 1))
-        values = ",".join([f"({marks(rows[0])})"] * count)
+        values = ",".join([f"({placeholders(rows[0])})"] * count)
         database.execute(f"{insert} VALUES {values}", [*chain.from_iterable(rows[at : at + count])])
         at += count

@@ -26,9 +26,9 @@ SESSIONS: Final = "sessions.json"  # login sessions of the console
 FIRST_CODE: Final = "first-code.json"  # code for the first administrator's login
 TOKENS: Final = "tokens.json"  # access tokens of programs and displays
 LOCK: Final = "lock"  # held by the running gateway or by a restore in progress
-INTENT: Final = "restore.json"  # exists while a restore moves files into place
+RESTORE_INTENT: Final = "restore.json"  # exists while a restore moves files into place
 STAGED: Final = ".restoring"  # suffix of files staged by a restore
-ASIDE: Final = ".before-"  # suffix, followed by a timestamp, of files that a restore replaced
+REPLACED_SUFFIX: Final = ".before-"  # suffix, followed by a timestamp, of files that a restore replaced
 AUDIT_RESERVE: Final = "audit-reserve"  # reserved space for the document audit on a full disk
 JOURNAL: Final = "journal"
 RENAMED_UPLINKS: Final = "renamed-uplinks"  # maps renamed rules to the rules whose backlog they inherit
@@ -51,7 +51,7 @@ def state_directory() -> Path:
     return Path(os.environ.get("STATE_DIRECTORY", "state").split(":")[0])
 
 
-def usual_state(config: Path) -> Path:
+def default_state_dir(config: Path) -> Path:
     """Return the default state directory for `config`: the installed service's, or `state_directory()`."""
     if "STATE_DIRECTORY" not in os.environ and config.absolute() == INSTALLED_CONFIG:
         return INSTALLED_STATE
@@ -95,7 +95,7 @@ def storage_files(socket: Path) -> Path:
     return Path(state_dir) if state_dir else socket.with_name(STORAGE_FILES)
 
 
-def storage_home(state: Path) -> Path:
+def storage_dir(state: Path) -> Path:
     """Return the same directory as `storage_files`, given the gateway's state directory."""
     return INSTALLED_STORAGE if is_installed(state) else state / STORAGE_FILES
 
@@ -105,17 +105,17 @@ def configuration_change(state: Path) -> Path:
     return state / CONFIGURATION / "change"
 
 
-def journal_home(state: Path, configured: str | None) -> Path:
+def journal_parent_dir(state: Path, configured: str | None) -> Path:
     """Return the parent of the journal directory."""
     return state if configured is None else Path(configured)
 
 
 def is_backed_up(name: str) -> bool:
     """Return whether a state directory entry is included in backups. Fleet membership is not."""
-    return is_ours(name) and name not in {FLEET_AGENT, FLEET_PROGRAMS, FLEET_UPDATES}
+    return is_gateway_data(name) and name not in {FLEET_AGENT, FLEET_PROGRAMS, FLEET_UPDATES}
 
 
-def is_ours(name: str) -> bool:
+def is_gateway_data(name: str) -> bool:
     """Return whether a state directory entry is gateway data, as opposed to a lock, socket or restore
     leftover.
     """
@@ -130,7 +130,7 @@ def is_ours(name: str) -> bool:
             STORAGE_FILES,
             SESSIONS,
             FIRST_CODE,
-            INTENT,
+            RESTORE_INTENT,
             RESTORE_RESULT,
             RESET_REQUEST,
             AUDIT_RESERVE,
@@ -138,5 +138,5 @@ def is_ours(name: str) -> bool:
             DOCUMENT_ROUTING,
         }
         and STAGED not in name
-        and ASIDE not in name
+        and REPLACED_SUFFIX not in name
     )

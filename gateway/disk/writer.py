@@ -18,7 +18,7 @@ import msgspec
 
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.block import Compression, Packer
-from gateway.disk.filesystem import NO_ROOM, File, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 from gateway.disk.record import Position, position_of
 from gateway.disk.segment import Segment, encode_footer
 
@@ -125,8 +125,8 @@ class Writer:
         self.commits_ns = 0  # total duration of all commits
         self.bytes_put = 0
         self.bytes_durable = 0
-        self._asked = 0  # number of liveness checks requested of the thread
-        self._answered = 0
+        self._checks_requested = 0  # number of liveness checks requested of the thread
+        self._checks_completed = 0
         self._is_pausing = False  # the thread is waiting for the commit interval, not for the disk
         self.bytes_written = 0  # bytes on disk, after compression
         self.on_saving: Callable[[PackingGain], None] | None = None  # called on the owner's thread
@@ -135,8 +135,8 @@ class Writer:
         self._filesystem = filesystem
         self._interval_ns = settings.commit_interval_ms * 1_000_000
         self._waits_for_flush = settings.waits_for_flush
-        self._waits_for_turn = settings.waits_for_turn
-        self._saved_of: Segment | None = None  # the segment to which `_saved_bytes` refers
+        self._waits_for_iteration = settings.waits_for_turn
+        self._saved_segment: Segment | None = None  # the segment to which `_saved_bytes` refers
         self._saved_bytes = 0
         self._packer = Packer(settings.compression)
         self._reserve_bytes = settings.reserve_bytes
@@ -150,12 +150,12 @@ class Writer:
         self._finished: deque[Group] = deque()
         self._due: deque[Callable[[], None]] = deque()
         self._deletions: deque[tuple[Path, Callable[[], None] | None]] = deque()
-        self._errands: deque[Callable[[], None]] = deque()
+        self._jobs: deque[Callable[[], None]] = deque()
         self._is_unlinked = False  # an unlink is not yet synced, so a power cut may undo it
         # Held while the thread is idle; the owner releases it to wake the thread. An `Event` would cost a
         # dozen calls on each side for every write.
-        self._rest = threading.Lock()
-        self._rest.acquire()
+        self._idle_lock = threading.Lock()
+        self._idle_lock.acquire()
         self._urgent = threading.Event()
         self._is_closing = False
         self._thread: threading.Thread | None = None
@@ -201,7 +201,7 @@ class Writer:
         group.size += size
         group.last = last
         self.bytes_put += size
-        if is_first and self._waits_for_turn:
+        if is_first and self._waits_for_iteration:
             self._notify(self._wake)
         elif is_first and not self._waits_for_flush:
             self._wake()
@@ -219,7 +219,7 @@ class Writer:
 
     def run_soon(self, job: Callable[[], None]) -> None:
         """Schedule a file operation on the writer thread. It must not raise."""
-        self._errands.append(job)
+        self._jobs.append(job)
         self._wake()
 
     def flush(self) -> None:
@@ -230,28 +230,28 @@ class Writer:
         self._wake()
 
     def _wake(self) -> None:
-        if self._rest.locked():
-            self._rest.release()
+        if self._idle_lock.locked():
+            self._idle_lock.release()
 
-    def ask(self) -> None:
+    def request_liveness_check(self) -> None:
         """Request a liveness check.
 
         The thread responds after it has processed, or tried to process, its queue.
 
         A thread that is only waiting for the commit interval counts as having responded.
         """
-        self._asked += 1
+        self._checks_requested += 1
         if self._is_pausing:
-            self._answered = self._asked
+            self._checks_completed = self._checks_requested
         self._wake()
 
     @property
-    def is_silent(self) -> bool:
+    def is_unresponsive(self) -> bool:
         """Whether a liveness check is unanswered.
 
         False after a permanent failure, which is reported separately.
         """
-        return self._answered < self._asked and self.failure is None
+        return self._checks_completed < self._checks_requested and self.failure is None
 
     def collect(self) -> None:
         """Mark the groups that became durable as committed, then run their callbacks."""
@@ -283,7 +283,7 @@ class Writer:
         self.collect()
         if self._file is not None:
             if self.failure is None:
-                self._give_back()
+                self._release_preallocated()
             self._file.close()
         state, self.state = self.state, State.CLOSED
         if self.failure is not None:
@@ -306,14 +306,14 @@ class Writer:
         if self.failure is not None:  # after a failed sync, the data on disk cannot be trusted
             return False
         try:
-            while self._errands:
-                self._errands.popleft()()
+            while self._jobs:
+                self._jobs.popleft()()
             self._delete()
             if self._current is not None:  # retry the group that a full disk interrupted
-                self._commit_whole(self._current)
-            group = self._take()
+                self._commit_and_notify(self._current)
+            group = self._pop_group()
             if group is not None:
-                self._commit_whole(group)
+                self._commit_and_notify(group)
         except StorageFull as error:
             if self.state is not State.FULL:
                 self.state = State.FULL
@@ -341,25 +341,25 @@ class Writer:
         is_done = True
         while self.failure is None:
             if is_done:
-                self._rest.acquire()
+                self._idle_lock.acquire()
             pause_ns = last_ns + self._interval_ns - time.monotonic_ns()
             if last_ns and pause_ns > 0:
                 self._is_pausing = True
-                self._answered = self._asked
+                self._checks_completed = self._checks_requested
                 self._urgent.wait(pause_ns / 1e9)
                 self._is_pausing = False
             self._urgent.clear()
             is_last = self._is_closing
             last_ns = time.monotonic_ns()
-            check_number = self._asked
+            check_number = self._checks_requested
             is_done = self.step()
-            self._answered = check_number
+            self._checks_completed = check_number
             if is_last:
                 return
             if not is_done:
                 self._urgent.wait(self._retry_s)
 
-    def _take(self) -> Group | None:
+    def _pop_group(self) -> Group | None:
         with self._lock:
             group = self._waiting
             if not group.items:
@@ -382,7 +382,7 @@ class Writer:
             self._deletions.popleft()
             self._is_unlinked = True
 
-    def _commit_whole(self, group: Group) -> None:
+    def _commit_and_notify(self, group: Group) -> None:
         self._current = group
         self._commit(group)
         self._current = None
@@ -424,17 +424,17 @@ class Writer:
         saved = 0
         for data, size in packed:
             if saved or segment.packed or size != len(data):
-                segment.note_packed(self._planned(segment) + saved + at, at)
+                segment.record_packed_offset(self._compression_savings(segment) + saved + at, at)
             saved += size - len(data)
             at += len(data)
         if saved:
             self._saved_bytes += saved
             group.savings.append(PackingGain(segment, position_of(parts[-1]), saved))
 
-    def _planned(self, segment: Segment) -> int:
+    def _compression_savings(self, segment: Segment) -> int:
         """Return the bytes saved by compression so far: the difference between planned and file offsets."""
-        if self._saved_of is not segment:
-            self._saved_of, self._saved_bytes = segment, 0
+        if self._saved_segment is not segment:
+            self._saved_segment, self._saved_bytes = segment, 0
         return self._saved_bytes
 
     def _seal(self, group: Group, roll: Roll) -> None:
@@ -445,7 +445,7 @@ class Writer:
                 footer_note = roll.settled(old)
                 footer = encode_footer(old, footer_note)
                 old.note = footer_note
-            self._give_back()  # the footer must be at the very end of the file
+            self._release_preallocated()  # the footer must be at the very end of the file
             self._write(footer, reserve_bytes=0)
             old.sealed = True
             if len(footer) != len(roll.footer):
@@ -474,7 +474,7 @@ class Writer:
             if not is_preallocated:
                 file.append(data)
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
             if file is not None:
                 self._undo(segment, file, is_new=is_new)
@@ -500,7 +500,7 @@ class Writer:
             file.truncate(segment.committed)
         self._reserved = 0
 
-    def _give_back(self) -> None:
+    def _release_preallocated(self) -> None:
         """Truncate the unused preallocated space from the segment file."""
         if self._reserved and self._file is not None and self._segment is not None:
             self._file.truncate(self._segment.committed)

@@ -14,24 +14,24 @@ import msgspec
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.parts import management
 from gateway.api.ports import Ports
-from gateway.api.request import Answer, Refused, Request
+from gateway.api.request import ApiError, Request, Response
 from gateway.api.route import Route
 from gateway.core.role import Role
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.diagnostics import FileContent, FileKind, FileView
 from gateway.fleet.errors import FleetError
-from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
 from gateway.fleet.locations import Locations
 from gateway.fleet.server.token_views import EnrolmentTokenView, NewEnrolmentToken
 from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter
 
-Words: TypeAlias = Annotated[str, msgspec.Meta(max_length=500)]
+ShortText: TypeAlias = Annotated[str, msgspec.Meta(max_length=500)]
 
 
 class FleetReason(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The reason for an action. It is recorded in the audit log and shown with the roll-out."""
 
-    why: Words = ""
+    why: ShortText = ""
 
 
 class Resumption(FleetReason, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -47,9 +47,9 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     name.
     """
 
-    code: Words
-    group: Words
-    name: Words = ""
+    code: ShortText
+    group: ShortText
+    name: ShortText = ""
     replace: bool = False
 
 
@@ -62,12 +62,12 @@ class FileOrder(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 class StickImport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request to import updates. `folder` is the folder of one of the `sticks` in `GET /updates`."""
 
-    folder: Words
+    folder: ShortText
 
 
 def routes(ports: Ports) -> tuple[Route, ...]:
     """Return the fleet's routes under `/api/v1`."""
-    return FleetRoutes(Locations.of(ports.state), management(ports).audit).routes()
+    return FleetRoutes(Locations.from_state_dir(ports.state), management(ports).audit).routes()
 
 
 class FleetRoutes:
@@ -108,7 +108,7 @@ class FleetRoutes:
                 method="GET",
                 path="/fleet/audit",
                 role=Role.ENGINEER,
-                handle=lambda request: self._server.ask(request, "audit"),
+                handle=lambda request: self._server.forward(request, "audit"),
                 summary="List the users' actions on the fleet and the fleet server's decisions, "
                 "oldest first.",
                 gives=tuple[AuditLine, ...],
@@ -117,7 +117,7 @@ class FleetRoutes:
                 method="POST",
                 path=f"{rollout}/stop",
                 role=Role.OPERATOR,
-                handle=lambda request: self._steer(request, "stop", FleetReason),
+                handle=lambda request: self._control_rollout(request, "stop", FleetReason),
                 summary="Stop a roll-out. No more gateways start, and those in progress finish their update.",
                 body=FleetReason,
             ),
@@ -125,7 +125,7 @@ class FleetRoutes:
                 method="POST",
                 path=f"{rollout}/resume",
                 role=Role.ENGINEER,
-                handle=lambda request: self._steer(request, "resume", Resumption),
+                handle=lambda request: self._control_rollout(request, "resume", Resumption),
                 summary="Resume a stopped roll-out. Its failure count is reset.",
                 body=Resumption,
             ),
@@ -133,7 +133,7 @@ class FleetRoutes:
                 method="POST",
                 path=f"{rollout}/return",
                 role=Role.ENGINEER,
-                handle=lambda request: self._steer(request, "return", FleetReason),
+                handle=lambda request: self._control_rollout(request, "return", FleetReason),
                 summary="Roll the gateways of a roll-out back to their previous version.",
                 body=FleetReason,
             ),
@@ -157,7 +157,7 @@ class FleetRoutes:
                 method="GET",
                 path="/fleet/tokens",
                 role=Role.ADMINISTRATOR,
-                handle=lambda request: self._server.ask(request, "tokens"),
+                handle=lambda request: self._server.forward(request, "tokens"),
                 summary="List the enrolment tokens, without their secrets.",
                 gives=tuple[EnrolmentTokenView, ...],
             ),
@@ -190,7 +190,7 @@ class FleetRoutes:
                 method="GET",
                 path="/fleet/files",
                 role=Role.ADMINISTRATOR,
-                handle=lambda request: self._server.ask(request, "files"),
+                handle=lambda request: self._server.forward(request, "files"),
                 summary="List the requested logs and support files, newest first.",
                 gives=tuple[FileView, ...],
             ),
@@ -205,7 +205,7 @@ class FleetRoutes:
                 method="GET",
                 path="/updates",
                 role=Role.VIEWER,
-                handle=lambda request: self._agent.ask(request, "status"),
+                handle=lambda request: self._agent.forward(request, "status"),
                 summary="Show what this gateway runs and which updates are pending.",
                 gives=AgentView,
             ),
@@ -234,22 +234,22 @@ class FleetRoutes:
             ),
         )
 
-    async def _fleet(self, request: Request) -> Answer:
+    async def _fleet(self, request: Request) -> Response:
         gateway_filter = request.fields(GatewayFilter)
         arguments = {
             "find": gateway_filter.find,
             "attention": str(gateway_filter.attention),
             "limit": str(gateway_filter.limit),
         }
-        return await self._server.ask(request, "status", arguments)
+        return await self._server.forward(request, "status", arguments)
 
-    async def _steer(self, request: Request, action: str, body: type[FleetReason]) -> Answer:
+    async def _control_rollout(self, request: Request, action: str, body: type[FleetReason]) -> Response:
         parsed, number = request.json(body), request.variables["number"]
         retry = "yes" if isinstance(parsed, Resumption) and parsed.retry else "no"
         arguments = {"rollout": number, "why": parsed.why, "retry": retry}
         return await self._change(request, self._server, action, f"roll-out {number}", arguments)
 
-    async def _admit(self, request: Request) -> Answer:
+    async def _admit(self, request: Request) -> Response:
         admission = request.json(Admission)
         replace = "yes" if admission.replace else "no"
         arguments = {
@@ -260,64 +260,70 @@ class FleetRoutes:
         }
         return await self._change(request, self._server, "admit", f"group {admission.group}", arguments)
 
-    async def _create_token(self, request: Request) -> Answer:
+    async def _create_token(self, request: Request) -> Response:
         new = request.json(NewEnrolmentToken)
         arguments = {field: str(value) for field, value in msgspec.structs.asdict(new).items()}
-        created = await self._audited(request, self._server, "token-create", f"group {new.group}", arguments)
-        return Answer(201, created.body)
+        created = await self._audit_and_forward(
+            request, self._server, "token-create", f"group {new.group}", arguments
+        )
+        return Response(201, created.body)
 
-    async def _revoke_token(self, request: Request) -> Answer:
+    async def _revoke_token(self, request: Request) -> Response:
         identifier = request.variables["id"]
         about = f"token {identifier[:20]}"  # never a whole token that was passed by mistake
         return await self._change(request, self._server, "token-revoke", about, {"id": identifier})
 
-    async def _request_file(self, request: Request) -> Answer:
+    async def _request_file(self, request: Request) -> Response:
         name, kind = request.variables["name"], request.json(FileOrder).kind
         arguments = {"gateway": name, "kind": kind}
-        return await self._audited(request, self._server, "request-file", f"{kind} of {name}", arguments)
+        return await self._audit_and_forward(
+            request, self._server, "request-file", f"{kind} of {name}", arguments
+        )
 
-    async def _download(self, request: Request) -> Answer:
+    async def _download(self, request: Request) -> Response:
         key = request.variables["id"]
-        response = await self._audited(request, self._server, "download", f"file {key}", {"id": key})
+        response = await self._audit_and_forward(
+            request, self._server, "download", f"file {key}", {"id": key}
+        )
         file = msgspec.json.decode(response.body, type=FileContent)
         headers = (("Content-Disposition", f'attachment; filename="{file.file_name}"'),)
-        return Answer(200, file.data, "application/octet-stream", headers)
+        return Response(200, file.data, "application/octet-stream", headers)
 
-    async def _shut_out(self, request: Request) -> Answer:
+    async def _shut_out(self, request: Request) -> Response:
         name = request.variables["name"]
         arguments = {"gateway": name, "why": request.json(FleetReason).why}
         return await self._change(request, self._server, "shut-out", name, arguments)
 
-    async def _import(self, request: Request) -> Answer:
+    async def _import(self, request: Request) -> Response:
         """Import updates from a connected USB stick.
 
         API users cannot make the agent read an arbitrary folder.
         """
         folder = request.json(StickImport).folder
-        view = msgspec.json.decode((await self._agent.ask(request, "status")).body, type=AgentView)
+        view = msgspec.json.decode((await self._agent.forward(request, "status")).body, type=AgentView)
         if folder not in {stick.folder for stick in view.sticks}:
-            raise Refused(404, f"folder: found {folder!r}, expected the folder of a connected USB stick")
+            raise ApiError(404, f"folder: found {folder!r}, expected the folder of a connected USB stick")
         return await self._change(request, self._agent, "import", folder, {"folder": folder})
 
-    async def _install(self, request: Request) -> Answer:
+    async def _install(self, request: Request) -> Response:
         number = request.variables["number"]
         return await self._change(request, self._agent, "install", f"roll-out {number}", {"rollout": number})
 
     async def _change(
         self, request: Request, process: _Process, action: str, target: str, arguments: Mapping[str, str]
-    ) -> Answer:
-        await self._audited(request, process, action, target, arguments)
-        return Answer(204, b"")
+    ) -> Response:
+        await self._audit_and_forward(request, process, action, target, arguments)
+        return Response(204, b"")
 
-    async def _audited(
+    async def _audit_and_forward(
         self, request: Request, process: _Process, action: str, target: str, arguments: Mapping[str, str]
-    ) -> Answer:
+    ) -> Response:
         caller, audit_action = request.caller, f"fleet-{action}"
         await self._log.change(caller, audit_action, target)
         try:
-            return await process.ask(request, action, arguments)
-        except Refused as error:
-            await self._log.note(caller.issuer, caller.peer, audit_action, whom=target, why_not=str(error))
+            return await process.forward(request, action, arguments)
+        except ApiError as error:
+            await self._log.record(caller.issuer, caller.peer, audit_action, whom=target, why_not=str(error))
             raise
 
 
@@ -329,14 +335,16 @@ class _Process(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     not_configured: str
 
-    async def ask(self, request: Request, action: str, arguments: Mapping[str, str] | None = None) -> Answer:
-        """Forward a request to the process and return its response. Raises `Refused`."""
-        forwarded = Question(action=action, by=request.caller.issuer, arguments=dict(arguments or {}))
+    async def forward(
+        self, request: Request, action: str, arguments: Mapping[str, str] | None = None
+    ) -> Response:
+        """Forward a request to the process and return its response. Raises `ApiError`."""
+        forwarded = LocalRequest(action=action, by=request.caller.issuer, arguments=dict(arguments or {}))
         try:
-            return Answer(200, bytes(await ask(self.socket, forwarded, msgspec.Raw)))
-        except NotRunning as error:
+            return Response(200, bytes(await send_request(self.socket, forwarded, msgspec.Raw)))
+        except NotRunningError as error:
             if not self.settings.exists():
-                raise Refused(404, self.not_configured) from None
-            raise Refused(503, f"{self.name} does not respond: {error}") from None
+                raise ApiError(404, self.not_configured) from None
+            raise ApiError(503, f"{self.name} does not respond: {error}") from None
         except FleetError as error:
-            raise Refused(409, str(error)) from None
+            raise ApiError(409, str(error)) from None

@@ -6,8 +6,8 @@ from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
-from gateway.core.figures import counted, duration, first_few, size
-from gateway.disk.room import FREE_BYTES_MIN
+from gateway.core.formatting import duration, first_few, format_count, size
+from gateway.disk.free_space import FREE_BYTES_MIN
 
 LINES_MAX: Final = 10  # maximum number of findings, and of differences, in one report
 LINE_CHARACTERS_MAX: Final = 300
@@ -51,7 +51,7 @@ class Condition(msgspec.Struct, frozen=True, kw_only=True):
             problems[self.health] = f"{self.health}: {first_few(self.findings, 2)}"
         if self.bad_tags and (self.uptime_s or 0) >= STARTUP_S:
             verb = "is" if self.bad_tags == 1 else "are"
-            problems["tags"] = f"{self.bad_tags} of {counted(self.tags or 0, 'tag')} {verb} bad"
+            problems["tags"] = f"{self.bad_tags} of {format_count(self.tags or 0, 'tag')} {verb} bad"
         if self.backlog_age_s is not None and self.backlog_age_s >= BACKLOG_AGE_S_MAX:
             problems["backlog"] = f"the oldest undelivered data is {duration(self.backlog_age_s)} old"
         if self.free_bytes is not None and self.free_bytes < FREE_BYTES_MIN:

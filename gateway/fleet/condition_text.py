@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.figures import counted, duration, size
+from gateway.core.formatting import duration, format_count, size
 from gateway.fleet.condition import Condition
 
 UNKNOWN: Final = "unknown"
@@ -41,5 +41,7 @@ def _backlog(condition: Condition) -> str:
         return UNKNOWN
     if not condition.backlog:
         return "none"
-    amount = size(condition.backlog_bytes) if condition.backlog_bytes else counted(condition.backlog, "item")
+    amount = (
+        size(condition.backlog_bytes) if condition.backlog_bytes else format_count(condition.backlog, "item")
+    )
     return amount if condition.backlog_age_s is None else f"{amount}, {duration(condition.backlog_age_s)}"

@@ -14,7 +14,7 @@ from pydantic import Field
 
 from gateway.cluster.config import ClusterSection
 from gateway.config.faults import locate
-from gateway.config.links import with_files
+from gateway.config.links import resolve_file_paths
 from gateway.config.model import Model, Name
 from gateway.config.models import GatewaySection
 from gateway.config.reading import Reading
@@ -206,7 +206,7 @@ def read_fleet(reading: Reading) -> FleetSpec | None:
     update: dict[str, object] = {}
     reserved_topics: dict[tuple[str, str], MessageTopic] = {}
     if section.notify is not None:
-        update["notify"] = _news(section.notify, node.items["notify"], reading, reserved_topics)
+        update["notify"] = _reserve_topic(section.notify, node.items["notify"], reading, reserved_topics)
         if (uplink := topics.uplinks.get(section.notify.uplink)) is not None:
             position = locate(node, ("notify", "topic"), node.place)
             topics.count_subscription(uplink, section.notify.topic, position)
@@ -216,14 +216,14 @@ def read_fleet(reading: Reading) -> FleetSpec | None:
     if section.cheap is None and not is_null(reading.host.root.items[reading.key]):
         update["cheap"] = _budget_hours(section.line, topics)
     if section.proxy is not None:
-        update["proxy"] = with_files(section.proxy, node.items["proxy"], node.places["proxy"], errors)
+        update["proxy"] = resolve_file_paths(section.proxy, node.items["proxy"], node.places["proxy"], errors)
     if section.server is not None:
-        update["server"] = _server(section.server, node.items["server"], reading, reserved_topics)
+        update["server"] = _resolve_server(section.server, node.items["server"], reading, reserved_topics)
     cluster = reading.section(ClusterSection)
     return FleetSpec(section=section.model_copy(update=update), gateway=gateway, cluster=cluster)
 
 
-def _news(
+def _reserve_topic(
     model: MessageTopic, node: Node, reading: Reading, reserved: dict[tuple[str, str], MessageTopic]
 ) -> MessageTopic:
     """Reserve a notification topic only once, because the fleet server's gateway may subscribe to its own
@@ -231,7 +231,7 @@ def _news(
     """
     key = model.uplink, model.topic
     if key not in reserved:
-        topic = reading.own_topic(*key, node, purpose="notifications", owner="fleet")
+        topic = reading.reserve_topic(*key, node, purpose="notifications", owner="fleet")
         reserved[key] = model.model_copy(update={"topic": topic})
     return reserved[key]
 
@@ -246,7 +246,7 @@ def _budget_hours(line: str | None, topics: Topics) -> DayHours | None:
     return None
 
 
-def _server(
+def _resolve_server(
     server: FleetServer, node: Node, reading: Reading, reserved_topics: dict[tuple[str, str], MessageTopic]
 ) -> FleetServer:
     assert isinstance(node, Mapping)
@@ -254,11 +254,11 @@ def _server(
     base_dir = Path(node.items["repository"].place.file).parent
     update: dict[str, object] = {"repository": str((base_dir / server.repository).absolute())}
     if server.notify is not None:
-        update["notify"] = _news(server.notify, node.items["notify"], reading, reserved_topics)
+        update["notify"] = _reserve_topic(server.notify, node.items["notify"], reading, reserved_topics)
     webhooks = node.items.get("webhooks")
     if isinstance(webhooks, Sequence):
         update["webhooks"] = [
-            with_files(webhook, item, item.place, errors)
+            resolve_file_paths(webhook, item, item.place, errors)
             for webhook, item in zip(server.webhooks, webhooks.items, strict=True)
         ]
-    return with_files(server, node, node.place, errors).model_copy(update=update)
+    return resolve_file_paths(server, node, node.place, errors).model_copy(update=update)

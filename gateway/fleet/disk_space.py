@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Final
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.room import check_room
+from gateway.disk.free_space import check_free_space
 
 SMALL_UPDATE_BYTES: Final = 1_000_000
 SMALL_UPDATE_RESERVE_BYTES: Final = 4 << 20
 
 
-def check_room_for_update(directory: Path, size_bytes: int) -> None:
+def check_space_for_update(directory: Path, size_bytes: int) -> None:
     """Raise `StorageFull` if too little would stay free, or `OSError`.
 
     A small update may use the reserve for measured values: it may be the configuration that frees space.
@@ -20,4 +20,4 @@ def check_room_for_update(directory: Path, size_bytes: int) -> None:
     filesystem = RealFileSystem()
     is_small = size_bytes <= SMALL_UPDATE_BYTES
     if not is_small or filesystem.free_bytes(directory) - size_bytes < SMALL_UPDATE_RESERVE_BYTES:
-        check_room(filesystem, directory, size_bytes)
+        check_free_space(filesystem, directory, size_bytes)

@@ -9,17 +9,17 @@ class FleetError(GatewayError):
     """A fleet operation failed. The message says what went wrong and how to fix it."""
 
 
-class VersionExists(FleetError):
+class VersionExistsError(FleetError):
     """The repository already has a version with this name and number."""
 
 
-class UpdateRefused(FleetError):
+class UpdateRejectedError(FleetError):
     """An update is not properly signed, is incomplete, or does not suit this gateway. Nothing was changed."""
 
 
-class SourceUnavailable(FleetError):
+class SourceUnavailableError(FleetError):
     """The server, a neighbour or the USB stick is currently unavailable. A retry may succeed."""
 
 
-class NotPublished(SourceUnavailable):
+class NotPublishedError(SourceUnavailableError):
     """The source is reachable, but does not have the requested file."""

@@ -12,7 +12,7 @@ from gateway.fleet.config import FleetSpec
 from gateway.fleet.locations import Locations
 
 # state of a system image on probation; contains no site data
-_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})
+_IMAGE_FILES: Final = frozenset({"formats.env", "rauc.json"})
 
 
 def lacking(site: Site) -> Iterator[str]:
@@ -28,11 +28,11 @@ def reset(state: Path) -> Iterator[Path]:
 
     Releases are kept.
     """
-    locations = Locations.of(state)
+    locations = Locations.from_state_dir(state)
     yield locations.identity
     if locations.updates.is_dir():
-        yield from sorted(path for path in locations.updates.iterdir() if path.name not in _OF_THE_IMAGE)
-    yield from (locations.agent, locations.firmware, locations.unpacked)
+        yield from sorted(path for path in locations.updates.iterdir() if path.name not in _IMAGE_FILES)
+    yield from (locations.agent, locations.firmware, locations.unpacked_dir)
     if locations.store.is_dir():
         from gateway.fleet.content.store import FileStore
         from gateway.fleet.releases.releases import Releases

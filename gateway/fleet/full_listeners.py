@@ -18,7 +18,7 @@ class FullListeners:
     def __init__(self) -> None:
         # Warnings by listener. The text has no current count, because each change to it triggers a report to
         # the server.
-        self.troubles: Final[dict[str, str]] = {}
+        self.warnings: Final[dict[str, str]] = {}
         self._fullness: Final[defaultdict[str, Fullness]] = defaultdict(Fullness)
 
     def observe(self, name: str, load: ListenerLoad, now_ns: int) -> None:
@@ -26,11 +26,11 @@ class FullListeners:
         fullness = self._fullness[name]
         fullness.observe(load, now_ns)
         reason = fullness.reason(load, now_ns)
-        if reason and name not in self.troubles:
-            self.troubles[name] = (
+        if reason and name not in self.warnings:
+            self.warnings[name] = (
                 f"{name}: the listener is or was recently full (limit: {load.limit} connections)"
             )
             _log.warning("listener is full", extra={"listener": name, "reason": reason})
-        elif not reason and name in self.troubles:
-            del self.troubles[name]
+        elif not reason and name in self.warnings:
+            del self.warnings[name]
             _log.info("listener is no longer full", extra={"listener": name})

@@ -17,12 +17,12 @@ from gateway.api.handlers import (
     not_served,
 )
 from gateway.api.ports import Configuration, Devices, Ports
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.config.site import Site
 from gateway.core.command import Outcome
-from gateway.core.figures import rfc3339
 from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
+from gateway.core.formatting import rfc3339
 from gateway.core.quality import LEVEL_MASK
 from gateway.core.role import Role
 from gateway.fleet.update_api import (
@@ -49,14 +49,14 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         route(
             method="GET",
             path="/updates/configuration",
-            handle=lambda _: answer(_loaded_configuration(ports.site())),
+            handle=lambda _: json_response(_loaded_configuration(ports.site())),
             summary="Return the files of the running configuration.",
             gives=LoadedConfiguration,
         ),
         route(
             method="GET",
             path="/updates/log",
-            handle=lambda _: answer(_log_lines()),
+            handle=lambda _: json_response(_log_lines()),
             summary="Return the log lines in memory, oldest first.",
             gives=list[str],
         ),
@@ -78,12 +78,12 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     )
 
 
-def _explain(request: Request) -> Refused:
+def _explain(request: Request) -> ApiError:
     if not request.path.startswith(PATH):
         return not_served(request)
     if request.listener is not Listener.SOCKET:
-        return Refused(403, "the installer must connect through the socket `control` in the state directory")
-    return Refused(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
+        return ApiError(403, "the installer must connect through the socket `control` in the state directory")
+    return ApiError(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
 
 
 class InstallerRequests:
@@ -96,28 +96,28 @@ class InstallerRequests:
         self._launch: Final = ports.supervisor.launch
         self._restart: Final = ports.host(Configuration).restart
         self._commanded: Final[set[str]] = set()  # devices whose command has no result yet
-        self._refusals: Final[dict[str, str]] = {}  # by device: why the last command was rejected
+        self._rejections: Final[dict[str, str]] = {}  # by device: why the last command was rejected
 
-    def restart(self, _request: Request) -> Answer:
+    def restart(self, _request: Request) -> Response:
         """Restart after the response is sent."""
         asyncio.get_running_loop().call_soon(self._restart)
-        return answer({})
+        return json_response({})
 
-    def firmware(self, request: Request) -> Answer:
+    def firmware(self, request: Request) -> Response:
         """Return the state of a board's firmware. With PUT, first start an update."""
         fields = dict(parse_qsl(request.query))
         device = fields.get("device", "")
         driver: object = self._links.driver_of(device)
         tag = self._firmware_tag(device)
         if not isinstance(driver, FirmwareDriver) or not tag:
-            raise Refused(
+            raise ApiError(
                 404, f"found the device {device!r}, expected a board that supports firmware updates"
             )
         if request.method == "PUT" and device not in self._commanded:
             self._commanded.add(device)
-            self._refusals.pop(device, None)
+            self._rejections.pop(device, None)
             self._launch("firmware", self._command(device, tag, fields.get("version", "")))
-        return answer(self._state(device, tag, driver.firmware_state()))
+        return json_response(self._state(device, tag, driver.firmware_state()))
 
     def _firmware_tag(self, device: str) -> str:
         links = self._links.compiled_links()
@@ -127,7 +127,7 @@ class InstallerRequests:
     def _state(self, device: str, tag: str, driver_state: FirmwareState) -> FirmwareState:
         # the driver reports the update's result, regardless of the command's outcome
         if driver_state.is_busy:
-            self._refusals.pop(device, None)
+            self._rejections.pop(device, None)
         else:
             self._links.read_now(device)  # the tag may be in a slow scan class
         reading = self._read(device, tag)
@@ -136,7 +136,7 @@ class InstallerRequests:
             driver_state,
             version=str(reading.value) if reading is not None and is_good else "",
             is_busy=driver_state.is_busy or device in self._commanded,
-            fault=self._refusals.get(device, driver_state.fault),
+            fault=self._rejections.get(device, driver_state.fault),
         )
 
     async def _command(self, device: str, tag: str, version: str) -> None:
@@ -149,7 +149,7 @@ class InstallerRequests:
         try:
             result = await self._commands.execute(command, issuer=ISSUER)
             if result.outcome in {Outcome.REJECTED, Outcome.EXPIRED}:
-                self._refusals[device] = result.reason
+                self._rejections[device] = result.reason
         finally:
             self._commanded.discard(device)
 

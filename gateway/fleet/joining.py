@@ -18,15 +18,15 @@ from typing import Final
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.installer.record import RecordFile
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN
-from gateway.fleet.trust.verify import begin_trust, require_tuf
+from gateway.fleet.trust.verify import require_tuf, reset_trust
 
 # These files are in `Locations.updates`, which only root can write, because a token selects the root of
 # trust.
@@ -98,7 +98,7 @@ def keys_for_joining(locations: Locations) -> GatewayKeys:
         decryption, encryption_key = make_decryption_key()
     else:
         signing, encryption_key = _read_signing_key(locations), existing.encryption_key
-        with _explained("cannot read the gateway's key"):
+        with _as_fleet_error("cannot read the gateway's key"):
             decryption = locations.decryption_key.read_bytes()
     return GatewayKeys(
         private_signing_key=signing,
@@ -115,7 +115,10 @@ def enrolment_files(locations: Locations) -> tuple[Path, Path]:
 
 def read_authority(locations: Locations) -> bytes:
     """Return the PEM certificate of a paired gateway's certificate authority. Raises `FleetError`."""
-    with _explained("cannot read the fleet's CA certificate"), GatewayUser.of(locations.state).acting():
+    with (
+        _as_fleet_error("cannot read the fleet's CA certificate"),
+        GatewayUser.from_state_dir(locations.state).acting(),
+    ):
         return locations.authority.read_bytes()
 
 
@@ -141,12 +144,14 @@ def join(
     keys = keys or keys_for_joining(locations)
     identity = msgspec.structs.replace(identity, encryption_key=keys.encryption_key)
     check_can_join(locations)
-    Releases(locations).begin()  # so that the first update is a delta, and only verified code runs
-    with _explained("cannot join the fleet"):
-        is_new = not _only_moves(locations, identity, root)
+    Releases(
+        locations
+    ).ensure_first_release()  # so that the first update is a delta, and only verified code runs
+    with _as_fleet_error("cannot join the fleet"):
+        is_new = not _is_only_server_change(locations, identity, root)
         if is_new:
-            _forget_fleet(locations)
-        with GatewayUser.of(locations.state).acting():
+            _delete_fleet_state(locations)
+        with GatewayUser.from_state_dir(locations.state).acting():
             _write(locations.signing_key, keys.private_signing_key, 0o600)
             for path, data in ((locations.authority, authority), (locations.certificate, certificate)):
                 if data:
@@ -155,7 +160,7 @@ def join(
                     path.unlink(missing_ok=True)
         if is_new:
             _write(locations.decryption_key, keys.private_decryption_key, 0o600)
-            begin_trust(locations.trust, root)
+            reset_trust(locations.trust, root)
         _write(locations.identity, msgspec.json.encode(identity), 0o644)
         (locations.updates / ENROLMENT_KEYS).unlink(missing_ok=True)
     return _member(identity, keys.signing_key)
@@ -163,13 +168,13 @@ def join(
 
 def check_can_join(locations: Locations) -> None:
     """Create the folders that joining writes to. Raises `FleetError` if this user lacks the permission."""
-    with _explained("cannot join the fleet"):
+    with _as_fleet_error("cannot join the fleet"):
         if not locations.state.is_dir():
             raise FleetError(
                 f"found no folder {locations.state}, expected the gateway's state directory: start the "
                 "gateway once, or specify the directory with --state"
             )
-        with GatewayUser.of(locations.state).acting():
+        with GatewayUser.from_state_dir(locations.state).acting():
             locations.agent.mkdir(exist_ok=True, mode=0o700)
         locations.updates.mkdir(parents=True, exist_ok=True)
         locations.updates.chmod(0o755)
@@ -177,21 +182,24 @@ def check_can_join(locations: Locations) -> None:
 
 def leave(locations: Locations) -> None:
     """Leave the fleet and delete the gateway's keys. Installed updates are kept. Raises `FleetError`."""
-    with _explained("cannot leave the fleet"):
-        _forget_fleet(locations)
+    with _as_fleet_error("cannot leave the fleet"):
+        _delete_fleet_state(locations)
         for path in (locations.decryption_key, *enrolment_files(locations)):
             path.unlink(missing_ok=True)
-        with GatewayUser.of(locations.state).acting():
+        with GatewayUser.from_state_dir(locations.state).acting():
             locations.signing_key.unlink(missing_ok=True)
 
 
 def write_certificate(locations: Locations, certificate: bytes) -> None:
     """Store a renewed certificate. Raises `FleetError`."""
-    with _explained("cannot store the new certificate"), GatewayUser.of(locations.state).acting():
+    with (
+        _as_fleet_error("cannot store the new certificate"),
+        GatewayUser.from_state_dir(locations.state).acting(),
+    ):
         _write(locations.certificate, certificate, 0o600)
 
 
-def _only_moves(locations: Locations, identity: Identity, root: bytes) -> bool:
+def _is_only_server_change(locations: Locations, identity: Identity, root: bytes) -> bool:
     """Return whether only the server's address changes.
 
     The gateway then keeps what it has verified and installed.
@@ -204,13 +212,13 @@ def _only_moves(locations: Locations, identity: Identity, root: bytes) -> bool:
     )
 
 
-def _forget_fleet(locations: Locations) -> None:
-    RecordFile(RealFileSystem(), locations).forget_rollouts()
+def _delete_fleet_state(locations: Locations) -> None:
+    RecordFile(RealFileSystem(), locations).clear_rollouts()
     if locations.identity.exists():
         locations.identity.unlink()
         RealFileSystem().sync_directory(locations.updates)
     _remove_folder(locations.trust)
-    with GatewayUser.of(locations.state).acting():
+    with GatewayUser.from_state_dir(locations.state).acting():
         for path in (locations.authority, locations.certificate, locations.request, locations.agent_memory):
             path.unlink(missing_ok=True)
         _remove_folder(locations.inbox)
@@ -227,7 +235,10 @@ def _member(identity: Identity, signing_key: str) -> Member:
 
 
 def _read_signing_key(locations: Locations) -> bytes:
-    with _explained("cannot read the gateway's key"), GatewayUser.of(locations.state).acting():
+    with (
+        _as_fleet_error("cannot read the gateway's key"),
+        GatewayUser.from_state_dir(locations.state).acting(),
+    ):
         return locations.signing_key.read_bytes()
 
 
@@ -253,7 +264,7 @@ def _remove_folder(path: Path) -> None:
 
 
 @contextlib.contextmanager
-def _explained(context: str) -> Iterator[None]:
+def _as_fleet_error(context: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

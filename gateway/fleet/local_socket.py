@@ -15,21 +15,21 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from gateway.aio.control_socket import address_of, open_control_socket
+from gateway.aio.control_socket import open_control_socket, socket_address
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 
 _log = logging.getLogger("gateway.fleet")
 
-QUESTION_BYTES_MAX: Final = 1_000_000
-ANSWER_BYTES_MAX: Final = 64_000_000
-ANSWER_S: Final = 30.0
+REQUEST_BYTES_MAX: Final = 1_000_000
+RESPONSE_BYTES_MAX: Final = 64_000_000
+TIMEOUT_S: Final = 30.0
 
 T = TypeVar("T")
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class LocalRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request on a local socket. `by` is the requesting user, for the audit log."""
 
     action: str
@@ -43,16 +43,16 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
         return self.arguments[name]
 
 
-class _Answer(msgspec.Struct, frozen=True, kw_only=True):
+class _Response(msgspec.Struct, frozen=True, kw_only=True):
     result: msgspec.Raw = msgspec.Raw(b"null")
     refusal: str = ""
 
 
-class NotRunning(FleetError):
+class NotRunningError(FleetError):
     """No process responds on the socket."""
 
 
-Action: TypeAlias = Callable[[Question], Awaitable[object]]
+Action: TypeAlias = Callable[[LocalRequest], Awaitable[object]]
 """A request handler.
 
 It returns a value that msgspec can encode; a `GatewayError` is sent back as the error.
@@ -65,15 +65,15 @@ async def serve(path: Path, actions: Mapping[str, Action]) -> asyncio.Server:
     async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer):
             try:
-                async with asyncio.timeout(ANSWER_S):
-                    request = msgspec.json.decode(await reader.readline(), type=Question)
-                writer.write(msgspec.json.encode(await _answer(request, actions)) + b"\n")
+                async with asyncio.timeout(TIMEOUT_S):
+                    request = msgspec.json.decode(await reader.readline(), type=LocalRequest)
+                writer.write(msgspec.json.encode(await _dispatch(request, actions)) + b"\n")
                 await writer.drain()
             except (OSError, ValueError, msgspec.DecodeError) as error:
                 _log.warning("local request dropped", extra={"reason": str(error) or "timed out"})
 
     def accept() -> asyncio.Protocol:
-        return asyncio.StreamReaderProtocol(asyncio.StreamReader(limit=QUESTION_BYTES_MAX), handle_connection)
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(limit=REQUEST_BYTES_MAX), handle_connection)
 
     return await open_control_socket(accept, path, backlog=32)
 
@@ -86,39 +86,46 @@ def _unknown_action(action: str) -> str:
     return f"found the action {action!r}, expected one of "
 
 
-async def _answer(request: Question, actions: Mapping[str, Action]) -> _Answer:
+async def _dispatch(request: LocalRequest, actions: Mapping[str, Action]) -> _Response:
     action = actions.get(request.action)
     if action is None:
-        return _Answer(refusal=_unknown_action(request.action) + ", ".join(actions))
+        return _Response(refusal=_unknown_action(request.action) + ", ".join(actions))
     try:
-        return _Answer(result=msgspec.Raw(msgspec.json.encode(await action(request))))
+        return _Response(result=msgspec.Raw(msgspec.json.encode(await action(request))))
     except GatewayError as error:
-        return _Answer(refusal=str(error))
+        return _Response(refusal=str(error))
 
 
-async def ask(path: Path, request: Question, result: type[T], *, within_s: float = ANSWER_S) -> T:
+async def send_request(
+    path: Path, request: LocalRequest, result: type[T], *, within_s: float = TIMEOUT_S
+) -> T:
     """Send a request to a local socket and return the decoded result.
 
-    Raises `NotRunning` if there is no response, and `FleetError` with the reason if the request is rejected.
+    Raises `NotRunningError` if there is no response, and `FleetError` with the reason if the request is
+    rejected.
     """
     try:
         async with asyncio.timeout(within_s):
-            with address_of(path) as address:
-                reader, writer = await asyncio.open_unix_connection(address, limit=ANSWER_BYTES_MAX)
+            with socket_address(path) as address:
+                reader, writer = await asyncio.open_unix_connection(address, limit=RESPONSE_BYTES_MAX)
             with contextlib.closing(writer):
                 writer.write(msgspec.json.encode(request) + b"\n")
                 line = await reader.readline()
     except TimeoutError:
-        raise NotRunning(f"{path}: no response within {within_s:g} s") from None
+        raise NotRunningError(f"{path}: no response within {within_s:g} s") from None
     except PermissionError:
         raise FleetError(f"{path}: permission denied; try again with sudo") from None
     except OSError as error:
-        raise NotRunning(f"{path}: {error.strerror or error}") from error
+        raise NotRunningError(f"{path}: {error.strerror or error}") from error
     if not line.endswith(b"\n"):
-        raise NotRunning(f"{path}: connection closed without a response")
-    response = msgspec.json.decode(line, type=_Answer)
+        raise NotRunningError(f"{path}: connection closed without a response")
+    response = msgspec.json.decode(line, type=_Response)
     if response.refusal.startswith(_unknown_action(request.action)):
-        process = "fleet server" if path == Locations.of(path.parent.parent).server_socket else "fleet agent"
+        process = (
+            "fleet server"
+            if path == Locations.from_state_dir(path.parent.parent).server_socket
+            else "fleet agent"
+        )
         raise FleetError(
             f"the {process} runs an older release without this function ({request.action}): "
             f"update the {process}, or restart it if the update is installed"

@@ -34,7 +34,7 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
     configuration: Path = INSTALLED_CONFIG
 
     @classmethod
-    def of(cls, state: Path, configuration: Path | None = None) -> Locations:
+    def from_state_dir(cls, state: Path, configuration: Path | None = None) -> Locations:
         """Return the locations for a state directory.
 
         Unless it is the installed service's, everything is inside it.
@@ -61,7 +61,7 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
         return self.programs / "store"
 
     @property
-    def unpacked(self) -> Path:
+    def unpacked_dir(self) -> Path:
         """The directory of unpacked maps and firmware: one folder per tree, with links into `store`."""
         return self.programs / "unpacked"
 

@@ -26,7 +26,7 @@ class Piece(msgspec.Struct, frozen=True):
     size_bytes: Count
 
     @classmethod
-    def of(cls, data: bytes) -> Piece:
+    def from_bytes(cls, data: bytes) -> Piece:
         """Return the piece that describes `data`."""
         return cls(hashlib.sha256(data).hexdigest(), len(data))
 

@@ -7,9 +7,9 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, SystemEntry
-from gateway.core.figures import duration, size
+from gateway.core.formatting import duration, size
 from gateway.fleet.token_pages import show_fleet_tokens
 
 GATEWAYS_SHOWN: Final = 100
@@ -71,7 +71,7 @@ async def _read(page_request: PageRequest, path: str, query: str = "") -> tuple[
     """Return a route's result and an empty string, or None and why the server or agent is unavailable."""
     try:
         return await page_request.read(path, query=query), ""
-    except Refused as rejection:
+    except ApiError as rejection:
         if rejection.problem.status not in {404, 409, 503}:
             raise
         return None, rejection.problem.detail
@@ -82,7 +82,9 @@ async def _is_in_fleet(request: PageRequest) -> bool:
 
 
 async def _is_fleet_server(request: PageRequest) -> bool:
-    return await _is_in_fleet(request) and (await request.ask("GET", "/fleet", query="limit=0")).code != 404
+    return (
+        await _is_in_fleet(request) and (await request.call_api("GET", "/fleet", query="limit=0")).code != 404
+    )
 
 
 PAGES: Final = (

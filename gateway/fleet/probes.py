@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from gateway.change.component_settings import ComponentSettings, digest_of, file_marks, probed
+from gateway.change.component_settings import ComponentSettings, digest_of, file_signatures, probed_settings
 from gateway.change.snapshot import PATH
 from gateway.config.document_models import ProbeTarget
 from gateway.config.site import Site
@@ -25,7 +25,7 @@ def paths(site: Site, state: Path, clock: Clock) -> Iterator[tuple[str, Componen
 
     The proxy has a probe of its own, so that a wrong one is noticed while the fleet server is down.
     """
-    locations = Locations.of(state)
+    locations = Locations.from_state_dir(state)
     if not locations.identity.exists():
         return
     from gateway.fleet.config import FleetSpec  # imported lazily: only needed in a fleet
@@ -34,20 +34,20 @@ def paths(site: Site, state: Path, clock: Clock) -> Iterator[tuple[str, Componen
     section = None if spec is None else spec.section
     proxy = None if section is None else section.proxy
     own_server = None if section is None or section.server is None else section.server.listen
-    digest = digest_of(own_server, proxy and (dict(proxy), file_marks(proxy.password_file)))
+    digest = digest_of(own_server, proxy and (dict(proxy), file_signatures(proxy.password_file)))
     yield (
         FLEET_SERVER,
         ComponentSettings(digest, "", digest, partial(_check_fleet_server, site, locations, clock)),
     )
     if proxy is not None:
-        yield FLEET_PROXY, probed("", "", ProbeTarget(proxy.address.host, proxy.address.port))
+        yield FLEET_PROXY, probed_settings("", "", ProbeTarget(proxy.address.host, proxy.address.port))
 
 
 def _check_fleet_server(site: Site, locations: Locations, clock: Clock) -> None:
     """Request the repository's timestamp in the same way as the agent would with this configuration."""
     from gateway.fleet.agent.upstream import Upstream
     from gateway.fleet.config import FleetSpec
-    from gateway.fleet.errors import NotPublished
+    from gateway.fleet.errors import NotPublishedError
     from gateway.fleet.joining import read_identity
     from gateway.fleet.service import agent_settings
     from gateway.fleet.settings import FleetSettings
@@ -61,7 +61,7 @@ def _check_fleet_server(site: Site, locations: Locations, clock: Clock) -> None:
     with contextlib.closing(Upstream(locations, identity, settings, clock)) as upstream:
         try:
             upstream.read(TIMESTAMP_PATH, TIMESTAMP_BYTES_MAX)
-        except NotPublished:
+        except NotPublishedError:
             if not identity.url.startswith(
                 "https:"
             ):  # without TLS, any web server may have sent the response

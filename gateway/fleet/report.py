@@ -31,7 +31,7 @@ Phase: TypeAlias = Literal[
     "failed",  # rolled back automatically
     "returned",  # rolled back at an operator's request
 ]
-UNDER_WAY: Final[frozenset[Phase]] = frozenset({"installing", "watching"})
+IN_PROGRESS: Final[frozenset[Phase]] = frozenset({"installing", "watching"})
 FAILURES: Final[frozenset[Phase]] = frozenset({"refused", "failed"})
 
 
@@ -94,7 +94,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return 2 * self.ask_s + 60 if self.ask_s else None
 
 
-def has_news(last: Report | None, report: Report) -> bool:
+def has_changed(last: Report | None, report: Report) -> bool:
     """Return whether a report differs from the last one in more than dates, byte counts and the condition."""
 
     def essentials(full: Report) -> Report:
@@ -133,7 +133,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     upload: tuple[FileRequest, ...] = ()  # logs and support files that an administrator has requested
 
 
-def lasting_part(report: Report) -> tuple[Report, frozenset[str] | None]:
+def persistent_part(report: Report) -> tuple[Report, frozenset[str] | None]:
     """Return the part of a report that the server must persist when it changes: no dates and no counters."""
     updates = tuple([replace(update, fetched_bytes=0) for update in report.updates])
     bare = replace(report, written_ms=0, serial=0, updates=updates, condition=None, run="")

@@ -23,13 +23,13 @@ from gateway.core.errors import LinkError
 from gateway.core.metrics import Family, Sample
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import replace_file
-from gateway.fleet import news
+from gateway.fleet import announcer
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.config import FleetProxy, FleetShare, FleetSpec, FleetWebhook
 from gateway.fleet.errors import FleetError
-from gateway.fleet.local_socket import Question, ask
+from gateway.fleet.local_socket import LocalRequest, send_request
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Phase
 from gateway.fleet.server import server_view
@@ -43,13 +43,15 @@ from gateway.fleet.settings import (
     ShareSettings,
     WebhookSettings,
 )
-from gateway.fleet.store_socket import StoreOffer
+from gateway.fleet.store_socket import StoreSocketServer
 from gateway.pipeline.flow.uplink import CommandMessage
 
 _log = logging.getLogger("gateway.fleet")
 
-LOOK_S: Final = 10.0  # interval between status requests to the agent
-ABSENT_NS_MAX: Final = 60 * NS_PER_S  # time allowed for the agent to start, including after an update
+POLL_INTERVAL_S: Final = 10.0  # interval between status requests to the agent
+AGENT_START_TIMEOUT_NS: Final = (
+    60 * NS_PER_S
+)  # time allowed for the agent to start, including after an update
 PAUSE_S: Final = 1.0  # minimum interval between notifications, in both directions
 RETRY_S: Final = 5.0  # retry delay if the fleet server or the uplink is unavailable
 _TASKS: Final = ("fleet agent", "fleet news", "fleet server")
@@ -76,19 +78,21 @@ class FleetService(Service[FleetSpec]):
         `publish(uplink, topic, payload)` works like `UplinkMessages.publish`. `member()` returns the service
         `cluster`.
         """
-        self._locations: Final = Locations.of(state)
+        self._locations: Final = Locations.from_state_dir(state)
         self._filesystem: Final = filesystem
         self._clock: Final = clock
         self._supervisor: Final = supervisor
         self._run_in_thread: Final = run_in_thread
         self._publish: Final = publish
-        self._store: Final = StoreOffer(self._locations.server_store, member)
+        self._store: Final = StoreSocketServer(self._locations.server_store, member)
         self._spec: FleetSpec
         self._notified: Final = asyncio.Event()
         self._server_warnings: tuple[str, ...] = ()
         self._view: AgentView | None = None
-        self._absence = ""  # why the agent does not respond; also empty if the gateway has not joined a fleet
-        self._answered_ns = clock.monotonic_ns()
+        self._agent_error = (
+            ""  # why the agent does not respond; also empty if the gateway has not joined a fleet
+        )
+        self._last_response_ns = clock.monotonic_ns()
 
     async def start(self, section: FleetSpec) -> None:
         """Write the settings and start monitoring the agent.
@@ -117,7 +121,7 @@ class FleetService(Service[FleetSpec]):
             self._supervisor.spawn(_TASKS[2], self._watch_server)
         if server is not None and server.notify is not None:
             self._supervisor.spawn(
-                _TASKS[1], partial(self._publish_news, server.notify.uplink, server.notify.topic)
+                _TASKS[1], partial(self._publish_notifications, server.notify.uplink, server.notify.topic)
             )
         return True
 
@@ -130,8 +134,8 @@ class FleetService(Service[FleetSpec]):
         for name in _TASKS:
             await self._supervisor.stop(name)
 
-    def hear(self, message: CommandMessage) -> None:
-        """Handle an MQTT notification; see `ReceivesMessages.hear`.
+    def on_message(self, message: CommandMessage) -> None:
+        """Handle an MQTT notification; see `ReceivesMessages.on_message`.
 
         It is only a hint, so its content is ignored.
         """
@@ -156,36 +160,38 @@ class FleetService(Service[FleetSpec]):
             action = "notified" if self._notified.is_set() else "status"
             self._notified.clear()
             try:
-                self._view = await ask(self._locations.agent_socket, Question(action=action), AgentView)
+                self._view = await send_request(
+                    self._locations.agent_socket, LocalRequest(action=action), AgentView
+                )
             except FleetError as error:
-                self._view, self._absence = None, str(error) if self._locations.identity.exists() else ""
+                self._view, self._agent_error = None, str(error) if self._locations.identity.exists() else ""
             else:
-                self._absence, self._answered_ns = "", self._clock.monotonic_ns()
+                self._agent_error, self._last_response_ns = "", self._clock.monotonic_ns()
             await asyncio.sleep(PAUSE_S)
             try:
-                async with asyncio.timeout(LOOK_S - PAUSE_S):
+                async with asyncio.timeout(POLL_INTERVAL_S - PAUSE_S):
                     await self._notified.wait()
             except TimeoutError:
                 continue
 
     async def _watch_server(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_S)  # the server starts only after its settings are written
+            await asyncio.sleep(POLL_INTERVAL_S)  # the server starts only after its settings are written
             try:
-                view = await ask(
-                    self._locations.server_socket, Question(action=server_view.ACTION), ServerView
+                view = await send_request(
+                    self._locations.server_socket, LocalRequest(action=server_view.ACTION), ServerView
                 )
             except FleetError as error:
                 self._server_warnings = (f"the fleet server is not running: {error}",)
             else:
                 self._server_warnings = tuple(f"fleet server: {warning}" for warning in view.troubles)
 
-    async def _publish_news(self, uplink: str, topic: str) -> None:
+    async def _publish_notifications(self, uplink: str, topic: str) -> None:
         seen = ""
         while True:
             try:
-                request = Question(action=news.ACTION, arguments={"seen": seen})
-                mark = await ask(self._locations.server_socket, request, str)
+                request = LocalRequest(action=announcer.ACTION, arguments={"seen": seen})
+                mark = await send_request(self._locations.server_socket, request, str)
                 if mark not in {seen, ""}:
                     rejection = await self._publish(
                         uplink, topic.encode(), msgspec.json.encode({"news": mark})
@@ -212,8 +218,8 @@ class FleetService(Service[FleetSpec]):
     def _agent_warnings(self) -> Iterable[str]:
         if self._view is not None:
             return self._view.warnings(self._clock.wall_ns() // 1_000_000)
-        if self._absence and self._clock.monotonic_ns() - self._answered_ns > ABSENT_NS_MAX:
-            return (f"the fleet agent is not running, so no updates are received: {self._absence}",)
+        if self._agent_error and self._clock.monotonic_ns() - self._last_response_ns > AGENT_START_TIMEOUT_NS:
+            return (f"the fleet agent is not running, so no updates are received: {self._agent_error}",)
         return ()
 
     def status(self) -> AgentView:

@@ -7,7 +7,7 @@ import stat
 from pathlib import Path
 from typing import Final, Protocol
 
-from gateway.fleet.errors import NotPublished, SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import NotPublishedError, SourceUnavailableError, UpdateRejectedError
 
 
 class Source(Protocol):
@@ -16,7 +16,8 @@ class Source(Protocol):
     def read(self, path: str, bytes_max: int) -> bytes:
         """Return the whole file at a path in the repository. This call blocks.
 
-        Raises `NotPublished` or `SourceUnavailable`. Raises `UpdateRefused` if the file is longer than
+        Raises `NotPublishedError` or `SourceUnavailableError`. Raises `UpdateRejectedError` if the file is
+        longer than
         `bytes_max`.
         """
         ...
@@ -37,14 +38,14 @@ class FolderSource:
             with open(self.open_file(path), "rb") as file:
                 status = os.fstat(file.fileno())
                 if not stat.S_ISREG(status.st_mode):
-                    raise UpdateRefused(f"{self.folder / path}: not a regular file")
+                    raise UpdateRejectedError(f"{self.folder / path}: not a regular file")
                 data = file.read(min(status.st_size, bytes_max) + 1)
         except FileNotFoundError:
-            raise NotPublished(f"{self.folder} has no file {path}") from None
+            raise NotPublishedError(f"{self.folder} has no file {path}") from None
         except OSError as error:
-            raise SourceUnavailable(f"cannot read {self.folder / path}: {error.strerror}") from error
+            raise SourceUnavailableError(f"cannot read {self.folder / path}: {error.strerror}") from error
         if len(data) > bytes_max:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"{self.folder / path}: found more than {bytes_max:,} bytes, expected at most that size"
             )
         return data
@@ -52,11 +53,11 @@ class FolderSource:
     def open_file(self, path: str) -> int:
         """Open a path without following links, and return the descriptor, which need not be a regular file's.
 
-        Raises `OSError` or `UpdateRefused`.
+        Raises `OSError` or `UpdateRejectedError`.
         """
         *folders, name = parts = path.split("/")
         if any(part in {"", ".", ".."} or "\0" in part for part in parts):
-            raise UpdateRefused(f"found the path {path!r}, expected one inside the repository")
+            raise UpdateRejectedError(f"found the path {path!r}, expected one inside the repository")
         parent = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY)
         try:
             for folder in folders:

@@ -15,7 +15,7 @@ from gateway.cluster.store_member import StoreMember
 BACKLOG: Final = 4
 
 
-class StoreOffer:
+class StoreSocketServer:
     """The listener on the store socket. `open` and `close` are idempotent."""
 
     def __init__(self, socket: Path, member: Callable[[], StoreMember | None]) -> None:

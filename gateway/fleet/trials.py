@@ -12,12 +12,12 @@ from gateway.fleet.locations import Locations
 
 def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
     """Yield each attempt, and whether it was rolled back."""
-    path = Locations.of(state).installer_status
+    path = Locations.from_state_dir(state).installer_status
     if not path.exists():
         return
     # imported lazily: only needed in a fleet
     from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
-    from gateway.fleet.report import UNDER_WAY
+    from gateway.fleet.report import IN_PROGRESS
 
     status = msgspec.json.decode(path.read_bytes(), type=InstallerStatus)
     installed_rollouts = {installed.rollout for installed in status.installed}
@@ -26,7 +26,7 @@ def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
         if update.rollout in installed_rollouts:
             continue
         name = f"rollout {update.rollout} attempt {update.attempt}"
-        if update.phase in UNDER_WAY:
+        if update.phase in IN_PROGRESS:
             yield name, update.reason.startswith(ROLLING_BACK)
         elif update.phase in {"failed", "retrying"}:
             yield name, True

@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 from gateway.fleet.locations import Locations
 
 VALID_MS: Final = 24 * 3_600_000  # the agent may have to fetch the update first

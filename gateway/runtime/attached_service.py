@@ -26,7 +26,7 @@ from gateway.core.service import HEALTHY, Part, Service, ServiceHealth
 from gateway.pipeline.flow.hub import Subscriber
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.status.levels import families_of
+from gateway.pipeline.status.levels import queue_metric_families
 
 _log = logging.getLogger("gateway.services")
 
@@ -74,7 +74,7 @@ class AttachedService(Part):
         self.kind: Final = kind
         self.service: Service[Any] | None = None  # None if it cannot be created
         self.is_running = False
-        self._fault = ""  # why the service is not running, or not with the latest configuration
+        self._error = ""  # why the service is not running, or not with the latest configuration
         # the section in use; not stored for a `FlowService`, which detects changes itself
         self._section: Any = None
         self._is_connected = False  # whether a `FlowService` is connected to the hub
@@ -84,7 +84,7 @@ class AttachedService(Part):
         except Exception as error:
             if kind.is_vital:
                 raise
-            self._fault = f"not running: {self._report('could not be created', error)}"
+            self._error = f"not running: {self._report('could not be created', error)}"
         service: object = self.service
         self._listener: Final = service if isinstance(service, CommandListener) else None
 
@@ -106,7 +106,7 @@ class AttachedService(Part):
             if not self.kind.installed_feature:
                 raise
             self._is_connected = False
-            self._fault = f"not receiving values: {self._report('cannot subscribe to values', error)}"
+            self._error = f"not receiving values: {self._report('cannot subscribe to values', error)}"
             return ()
         self._is_connected = True
         return subscriptions
@@ -116,16 +116,16 @@ class AttachedService(Part):
         if self.service is None:
             return
         if self._lacks_values(section):
-            self._fault = self._fault or "not running: it starts with the next configuration change"
+            self._error = self._error or "not running: it starts with the next configuration change"
             return
         try:
             await self._call(self.service.start(_unless_failed(section)))
         except Exception as error:
             if self.kind.is_vital:
                 raise
-            self._fault = f"not running: {self._report('cannot start', error)}"
+            self._error = f"not running: {self._report('cannot start', error)}"
         else:
-            self._runs_with(section)
+            self._mark_running(section)
 
     async def release(self, section: Any) -> int:
         """Let a `FlowService` stop the parts that the new section changes, and return their number."""
@@ -141,7 +141,7 @@ class AttachedService(Part):
 
     def is_outdated(self, section: Any, *, has_new_files: bool) -> bool:
         """Return whether the running service needs a `reload`."""
-        return bool(self._fault) or section != self._section or (has_new_files and self.kind.reads_files)
+        return bool(self._error) or section != self._section or (has_new_files and self.kind.reads_files)
 
     async def reload(self, section: Any) -> bool:
         """Apply a new section, and return False if some of it needs a restart."""
@@ -153,42 +153,42 @@ class AttachedService(Part):
         # the service keeps its old configuration, and the others still reload
         except Exception as error:  # noqa: BLE001
             reason = self._report("failed to apply its new configuration", error)
-            self._fault = (
+            self._error = (
                 "still running with its previous configuration, because the new one could not be "
                 f"applied: {reason}"
             )
             return True
         if is_complete:
-            self._runs_with(section)
+            self._mark_running(section)
         return is_complete
 
     async def stop(self) -> None:
         """Stop the service. The caller has cleared `is_running`."""
         assert self.service is not None
         try:
-            await _contained(self.service.stop(), STOP_S)
+            await _call_guarded(self.service.stop(), STOP_S)
         except Exception as error:  # noqa: BLE001 - the other services must still stop cleanly
             self._report("did not stop cleanly", error)
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Pass a command's result on, if the service is a `CommandListener`."""
         listener = self._listener
         if listener is None or not self.is_running:
             return
         if self.kind.installed_feature:
-            self.ask("command handler", lambda: listener.commanded(command, result), None)
+            self.call_guarded("command handler", lambda: listener.on_command_result(command, result), None)
         else:
-            listener.commanded(command, result)
+            listener.on_command_result(command, result)
 
     def _lacks_values(self, section: Any) -> bool:
         is_usable = not isinstance(section, Exception)
         return is_usable and isinstance(self.service, FlowService) and not self._is_connected
 
     async def _call(self, call: Coroutine[Any, Any, T]) -> T:
-        return await _contained(call, INSTALLED_START_S if self.kind.installed_feature else None)
+        return await _call_guarded(call, INSTALLED_START_S if self.kind.installed_feature else None)
 
-    def _runs_with(self, section: Any) -> None:
-        self.is_running, self._fault = True, ""
+    def _mark_running(self, section: Any) -> None:
+        self.is_running, self._error = True, ""
         self._section = None if isinstance(self.service, FlowService) else section
 
     # Implementation of `Part`
@@ -197,17 +197,19 @@ class AttachedService(Part):
         """Return the service's own health, combined with the errors that the gateway has recorded for it."""
         service = self.service
         if service is None or not self.is_running:
-            return ServiceHealth(reasons=(self._fault,)) if self._fault else HEALTHY
-        health = self.ask("health", lambda: self._checked(service.health(), ServiceHealth), HEALTHY)
+            return ServiceHealth(reasons=(self._error,)) if self._error else HEALTHY
+        health = self.call_guarded(
+            "health", lambda: self._check_type(service.health(), ServiceHealth), HEALTHY
+        )
         failures = [f"{operation} call failed: {reason}" for operation, reason in self._failures.items()]
-        errors = [*([self._fault] if self._fault else []), *failures]
+        errors = [*([self._error] if self._error else []), *failures]
         if health.names_itself:
             errors = [f"{self.kind.name}: {error}" for error in errors]
         return msgspec.structs.replace(health, warnings=(*errors, *health.warnings))
 
     def components(self) -> Iterable[Component]:
         """Return the components of the service while it runs."""
-        if not self.is_running and not self._fault:
+        if not self.is_running and not self._error:
             return (
                 Component(kind=ComponentKind.SERVICE, name=self.kind.name, state=ComponentState.STARTING),
             )
@@ -222,14 +224,18 @@ class AttachedService(Part):
             return None
         # a value that cannot be encoded would break the whole `/v1/status` response
         if self.kind.installed_feature:
-            return self.ask("status", lambda: msgspec.to_builtins(service.status(), str_keys=True), None)
-        return self.ask("status", service.status, None)
+            return self.call_guarded(
+                "status", lambda: msgspec.to_builtins(service.status(), str_keys=True), None
+            )
+        return self.call_guarded("status", service.status, None)
 
     def summary(self) -> str:
         """Return the service's status summary, or "" if it is unavailable."""
         service = self.service
         return (
-            "" if service is None else self.ask("summary", lambda: self._checked(service.summary(), str), "")
+            ""
+            if service is None
+            else self.call_guarded("summary", lambda: self._check_type(service.summary(), str), "")
         )
 
     def levels(self) -> Iterable[Level]:
@@ -243,7 +249,7 @@ class AttachedService(Part):
     def each_second(self) -> None:
         """Run the service's once-per-second update if the service is running."""
         if self.service is not None and self.is_running:
-            self.ask("rates", self.service.each_second, None)
+            self.call_guarded("rates", self.service.each_second, None)
 
     def frames_of(self, link: str) -> FrameLog | None:
         """Return the frame log of a link if the service is a `FrameSource`, otherwise None."""
@@ -252,7 +258,7 @@ class AttachedService(Part):
 
     # Failures
 
-    def ask(self, operation: str, call: Callable[[], T], fallback: T) -> T:
+    def call_guarded(self, operation: str, call: Callable[[], T], fallback: T) -> T:
         """Return `call()`, or `fallback` if it raises. The error is a warning until a call succeeds."""
         try:
             result = call()
@@ -262,16 +268,18 @@ class AttachedService(Part):
             reason = f"{type(error).__name__}: {error}"
             if self._failures.get(operation) != reason:
                 self._failures[operation] = reason
-                _log.error("service call failed", extra=self._facts(), exc_info=error)
+                _log.error("service call failed", extra=self._log_fields(), exc_info=error)
             return fallback
         if self._failures:
             self._failures.pop(operation, None)
         return result
 
     def _all(self, operation: str, call: Callable[[], Iterable[T]], expected: type[T]) -> tuple[T, ...]:
-        return self.ask(operation, lambda: tuple([self._checked(item, expected) for item in call()]), ())
+        return self.call_guarded(
+            operation, lambda: tuple([self._check_type(item, expected) for item in call()]), ()
+        )
 
-    def _checked(self, value: T, expected: type[T]) -> T:
+    def _check_type(self, value: T, expected: type[T]) -> T:
         """Return the value.
 
         Values from third-party packages are validated first, so that they cannot break a response.
@@ -283,7 +291,7 @@ class AttachedService(Part):
         if isinstance(value, Family):
             check_family(value)
         elif isinstance(value, Level):
-            for family in families_of([value]):
+            for family in queue_metric_families([value]):
                 check_family(family)
         else:
             msgspec.convert(msgspec.to_builtins(value), expected)
@@ -297,7 +305,7 @@ class AttachedService(Part):
         reason = str(error) if is_known and str(error) else f"{type(error).__name__}: {error}".rstrip(": ")
         _log.error(
             f"service {failure}",
-            extra={**self._facts(), "reason": reason},
+            extra={**self._log_fields(), "reason": reason},
             exc_info=None if is_known else error,
         )
         return f"feature {self.kind.installed_feature}: {reason}" if self.kind.installed_feature else reason
@@ -308,12 +316,12 @@ class AttachedService(Part):
         """
         return isinstance(error, InvariantError) and not self.kind.installed_feature
 
-    def _facts(self) -> dict[str, str]:
+    def _log_fields(self) -> dict[str, str]:
         feature = self.kind.installed_feature
         return {"service": self.kind.name, **({"feature": feature} if feature else {})}
 
 
-async def _contained(call: Coroutine[Any, Any, T], timeout_s: float | None) -> T:
+async def _call_guarded(call: Coroutine[Any, Any, T], timeout_s: float | None) -> T:
     """Await a call into a service with a timeout, converting every kind of failure to an `Exception`."""
     deadline = asyncio.timeout(timeout_s)
     final_deadline = asyncio.timeout(None if timeout_s is None else timeout_s + CLEANUP_S)
@@ -340,7 +348,7 @@ class _GuardedSubscriber:
         self._service: Final = service
 
     def offer(self, batch: Batch, stream: str) -> None:
-        self._service.ask("value handler", lambda: self._subscriber.offer(batch, stream), None)
+        self._service.call_guarded("value handler", lambda: self._subscriber.offer(batch, stream), None)
 
 
 def _unless_failed(section: Any) -> Any:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from gateway.aio.threads import Worker
 from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import GatewaySnapshot, Probing
-from gateway.disk.state_directory import journal_home
+from gateway.disk.state_directory import journal_parent_dir
 
 if TYPE_CHECKING:
     from gateway.change.transaction import Transaction
@@ -32,7 +32,7 @@ class Changes:
 
     async def snapshot(self, probing: Probing) -> GatewaySnapshot:
         """Return the gateway's current state."""
-        return await self._snapshots.take(probing)
+        return await self._snapshots.capture(probing)
 
     @cached_property
     def _snapshots(self) -> Snapshots:
@@ -43,9 +43,9 @@ class Changes:
     @cached_property
     def transaction(self) -> Transaction:
         """The only transaction of this gateway."""
-        from gateway.api.management.configuration_kept import record_kept
+        from gateway.api.management.configuration_confirmed import record_confirmed
         from gateway.change.transaction import Transaction, TransactionPorts
-        from gateway.change.trial_record import TrialRecord
+        from gateway.change.transaction_record import TransactionRecord
 
         ports = self._ports
         configuration = ports.host(Configuration)
@@ -53,7 +53,7 @@ class Changes:
         return Transaction(
             TransactionPorts(
                 home=config_dir,
-                record=TrialRecord(filesystem, state),
+                record=TransactionRecord(filesystem, state),
                 clock=ports.clock,
                 worker=self._changing,
                 launch=ports.supervisor.launch,
@@ -62,10 +62,10 @@ class Changes:
                 restart_pending=configuration.restart_pending,
                 restart=configuration.restart,
                 kept=partial(
-                    record_kept, filesystem=filesystem, home=config_dir, state=state, clock=ports.clock
+                    record_confirmed, filesystem=filesystem, home=config_dir, state=state, clock=ports.clock
                 ),
                 is_journal_moved=lambda: (
-                    journal_home(state, ports.site().journal.directory).resolve()
+                    journal_parent_dir(state, ports.site().journal.directory).resolve()
                     != configuration.journal.parent.resolve()
                 ),
             )

@@ -12,9 +12,9 @@ from gateway.config.files import main_file
 from gateway.config.load import load
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult, RunningSite, dry_run_config
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.trial import RunningSite, TrialResult, try_out
-from gateway.pipeline.plan.trial_apart import TAGS_MIN, try_out_apart
+from gateway.pipeline.plan.trial_apart import TAGS_MIN, dry_run_in_subprocess
 from gateway.runtime.links import Links
 
 TAG_BYTES: Final = 100  # approximate size of a tag in a file
@@ -26,7 +26,7 @@ class ActiveConfiguration:
     def __init__(self, compiled: Compiled) -> None:
         self.compiled = compiled
         self.site = compiled.site  # during a reload, replaced before `compiled`
-        self.own_layouts = compiled.own_layouts
+        self.own_layouts = compiled.internal_layouts
 
 
 class ConfigLoader:
@@ -53,13 +53,15 @@ class ConfigLoader:
         compiled.site = compiled.site.without_text()
         return compiled
 
-    async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
+    async def dry_run(self, files: Mapping[str, bytes | None]) -> ConfigDryRunResult:
         """Validate the configuration with `files` in place of those on disk, without applying it."""
         config_dir = main_file(self._path).parent
         instead = {config_dir / name: data for name, data in files.items()}
         size = sum(len(data) for data in files.values() if data is not None)
         if max(len(self._hub.image), size // TAG_BYTES) > TAGS_MIN:
-            return (await try_out_apart(self._path, instead, state=self._state)).below(config_dir)
+            return (await dry_run_in_subprocess(self._path, instead, state=self._state)).relative_to(
+                config_dir
+            )
         running = RunningSite(
             compiled=self._active.compiled,
             site=self._active.site,
@@ -67,6 +69,6 @@ class ConfigLoader:
             layouts=self._active.own_layouts,
         )
         tried = await self._worker.run(
-            partial(try_out, self._path, instead, state=self._state, running=running)
+            partial(dry_run_config, self._path, instead, state=self._state, running=running)
         )
-        return tried.below(config_dir)
+        return tried.relative_to(config_dir)

@@ -19,14 +19,14 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.service import Part
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import RENAMED_UPLINKS
-from gateway.disk.whole import WholeFile
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.interventions import InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
-from gateway.pipeline.delivery.counters import CounterKeeper
+from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.renamed import RenamedStreams
 from gateway.pipeline.delivery.server_event_log import ServerEventLog
@@ -90,7 +90,7 @@ class Core:
             run_in_thread=run_in_thread,
             offline_reason=self.links.offline_reason,
         )
-        gatekeeper.told = told
+        gatekeeper.on_result = told
         self._alarm: Final = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline
         )
@@ -110,9 +110,9 @@ class Core:
             journal=store.journal,
             hub=self.hub,
             reading=reading,
-            least_buffer_bytes=store.least_buffer_bytes,
+            least_buffer_bytes=store.min_buffer_bytes,
             spool=store.spool,
-            renamed=RenamedStreams(WholeFile(store.filesystem, state / RENAMED_UPLINKS), reading),
+            renamed=RenamedStreams(AtomicFile(store.filesystem, state / RENAMED_UPLINKS), reading),
             fail=fail,
         )
         self.commands: Final = CommandDispatcher(
@@ -136,8 +136,8 @@ class Core:
             launch=launch,
         )
         self.overrides.open()
-        gatekeeper.inhibition = self.overrides.objection
-        make_counter_store = partial(CounterKeeper, clock=clock, run_in_thread=run_in_thread, launch=launch)
+        gatekeeper.inhibition = self.overrides.rejection_reason
+        make_counter_store = partial(CounterStore, clock=clock, run_in_thread=run_in_thread, launch=launch)
         self._counters: Final = make_counter_store(CounterFile(filesystem, state))
         self._spans: Final = make_counter_store(CounterFile(filesystem, state, SPANS))
         self.windows: TimeWindows | None = None
@@ -159,27 +159,27 @@ class Core:
         `connect(compiled)` returns the subscriptions of the services.
         """
         site, layouts = compiled.site, compiled.layouts
-        self.deliveries.set_site(site, compiled.journaled)
+        self.deliveries.set_site(site, compiled.journal_layouts)
         streams: list[Subscription] = [
             *self.deliveries.streams(),
             *((stream, ()) for stream in compiled.history),
             *connect(compiled),
         ]
         self.links.use(compiled)
-        self.hub.calculate(compiled.expressions.blocks)
+        self.hub.set_expressions(compiled.expressions.blocks)
         self.hub.connect(streams, Image(layouts))
         policies = self.links.time_policies()
         self.hub.source_times.configure(policies, self.hub.image)
         self.hub.staleness = Staleness(stale_after(site, filter(self.hub.image.has, policies)))
         counts, self._counts = self._counts, ()
-        self.hub.derive(compiled.virtual, counts)
+        self.hub.set_calculated_tags(compiled.virtual, counts)
         stopped_ns, self._stopped_ns = self._stopped_ns, 0
         self.windows = self._windows(compiled, counts, stopped_ns)
-        self.hub.watch(self.windows)
-        self.hub.tally(self.server_events.tallies(compiled.tallies))
-        self.overrides.show()
+        self.hub.set_windows(self.windows)
+        self.hub.set_resettable_counters(self.server_events.resettable_counters(compiled.tallies))
+        self.overrides.apply_to_hub()
         self.commands.set_rules(site, layouts, compiled.writables)
-        self.hub.pace.leaves_room = bool(site.commands)
+        self.hub.pace.expects_commands = bool(site.commands)
 
     def _windows(self, compiled: Compiled, counts: Iterable[Count], stopped_ns: int) -> TimeWindows | None:
         if compiled.windows is None:
@@ -201,8 +201,8 @@ class Core:
             windows.adopt(self.windows, now_ns)
         return windows
 
-    def _counts_of_spans(self) -> Iterable[Count]:
-        return () if self.windows is None else self.windows.counts(self._clock.monotonic_ns)
+    def _window_states(self) -> Iterable[Count]:
+        return () if self.windows is None else self.windows.states_to_save(self._clock.monotonic_ns)
 
     @property
     def parts(self) -> Mapping[str, Part]:
@@ -228,21 +228,21 @@ class Core:
         self.overrides.expire()
         self._counters.maintain(self.hub.counts)
         if self.windows is not None:
-            self._spans.save_soon(self.windows.take_finished_ns())
-        self._spans.maintain(self._counts_of_spans)
+            self._spans.save_soon(self.windows.pop_finished_ns())
+        self._spans.maintain(self._window_states)
         self.server_events.maintain()
 
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""
         await self.links.stop(timeout_s=LINKS_STOP_S)
         await self._counters.close(self.hub.counts)
-        await self._spans.close(self._counts_of_spans)
+        await self._spans.close(self._window_states)
         await self.server_events.save()
         self._store.flush()
 
-    def is_settled(self) -> bool:
+    def is_drained(self) -> bool:
         """Return whether all commands and journal commits have completed. Used during shutdown."""
-        return not self.commands.under_way and not self._store.waiting_lanes()
+        return not self.commands.in_flight and not self._store.uncommitted_lanes()
 
     def _on_deadline(self, now_ns: int) -> None:
         try:

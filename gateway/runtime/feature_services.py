@@ -14,18 +14,18 @@ from gateway.core.feature import ServiceEntry, Stage
 from gateway.core.service import Service
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.views.source import Status
-from gateway.runtime import left_behind
+from gateway.runtime import orphaned_backlog
 from gateway.runtime.attached_service import ServiceKind
 from gateway.shipped_features import SHIPPED_FEATURES
 
-_OWN_PARTS: Final = ("deliveries", "surroundings", "process", restart_state.NAME, left_behind.NAME)
+_BUILTIN_PARTS: Final = ("deliveries", "surroundings", "process", restart_state.NAME, orphaned_backlog.NAME)
 
 
 def feature_services(*, taken: Iterable[str]) -> Mapping[Stage, list[ServiceKind]]:
     """Return the services of all features by stage. `taken` has the names of the gateway's own services."""
     stages: dict[Stage, list[ServiceKind]] = {stage: [] for stage in Stage}
-    names = {*taken, *_OWN_PARTS, *Status.__struct_fields__}
-    names.update(entry.name for feature in _shipped() for entry in feature.declared.services)
+    names = {*taken, *_BUILTIN_PARTS, *Status.__struct_fields__}
+    names.update(entry.name for feature in _builtin_features() for entry in feature.declared.services)
     for feature in features().usable:
         package = "" if feature.package in SHIPPED_FEATURES else feature.name
         for entry in feature.declared.services:
@@ -34,7 +34,7 @@ def feature_services(*, taken: Iterable[str]) -> Mapping[Stage, list[ServiceKind
             kind = ServiceKind(
                 name=f"{entry.name} of feature {feature.name}" if is_clash else entry.name,
                 section=partial(_settings, feature, entry),
-                make=partial(_refuse, entry) if is_clash else partial(_create, feature, entry),
+                make=partial(_reject_name_clash, entry) if is_clash else partial(_create, feature, entry),
                 outlives_links=entry.stage is Stage.BEFORE_LINKS,
                 comes_at_start=entry.needs_restart,
                 reads_files=entry.reads_files,
@@ -45,7 +45,7 @@ def feature_services(*, taken: Iterable[str]) -> Mapping[Stage, list[ServiceKind
     return stages
 
 
-def _shipped() -> list[InstalledFeature]:
+def _builtin_features() -> list[InstalledFeature]:
     return [feature for feature in features().usable if feature.package in SHIPPED_FEATURES]
 
 
@@ -66,5 +66,5 @@ def _create(feature: InstalledFeature, entry: ServiceEntry, ports: Ports) -> Ser
     return service
 
 
-def _refuse(entry: ServiceEntry, _ports: Ports) -> Service[Any]:
+def _reject_name_clash(entry: ServiceEntry, _ports: Ports) -> Service[Any]:
     raise GatewayError(f"the name '{entry.name}' is already used by another part of the gateway")

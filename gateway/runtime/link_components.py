@@ -10,7 +10,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad
 from gateway.core.driver import DeviceReport, EventFeed, LinkReport, LinkState
-from gateway.core.figures import first_few
+from gateway.core.formatting import first_few
 
 DEVICES_NAMED_MAX: Final = 3
 EVENTS_STALL_NS: Final = 300 * NS_PER_S  # a master may poll for events only every few minutes

@@ -16,18 +16,18 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component
 from gateway.core.driver import (
-    AskableDriver,
     CompiledLink,
     ConditionalDriver,
+    DiscoveredTagsCallback,
     KeepsFiles,
     LinkDriver,
     LinkReport,
+    OnDemandDriver,
     PastValues,
     ReadsHistory,
-    TagFindingDriver,
-    TakeTags,
+    TagDiscoveryDriver,
 )
-from gateway.core.figures import first_few, rfc3339
+from gateway.core.formatting import first_few, rfc3339
 from gateway.core.frames import FrameLog
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
@@ -63,7 +63,7 @@ class Links(Part):
         self._supervisor: Final = supervisor
         self._clock: Final = clock
         self._history: PastValues | None = None
-        self._take_tags: TakeTags | None = None
+        self._on_discovered_tags: DiscoveredTagsCallback | None = None
         self._find_reading: Callable[[str, str], Reading | None] = _no_reading
         self._image: Callable[[], Image] = partial(Image, ())
         self._clock_warnings: Callable[[], Mapping[str, list[str]]] = dict
@@ -88,9 +88,9 @@ class Links(Part):
         """
         self._history = history
 
-    def report_tags_to(self, take_tags: TakeTags) -> None:
+    def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that receives the tags that drivers discover. Called before `start`."""
-        self._take_tags = take_tags
+        self._on_discovered_tags = take_tags
 
     def find_readings_with(self, find: Callable[[str, str], Reading | None]) -> None:
         """Set the function with which drivers read the tags of other devices. Called before `start`."""
@@ -123,7 +123,7 @@ class Links(Part):
         """Ask the drivers that support tag discovery to run it again."""
         for link in self._running.values():
             driver: object = link.driver
-            if isinstance(driver, TagFindingDriver):
+            if isinstance(driver, TagDiscoveryDriver):
                 driver.find_tags()
 
     def start(self, sink: Sink, alarms: ReportedAlarms | None = None) -> None:
@@ -135,14 +135,14 @@ class Links(Part):
         for name, parts in self._compiled.links.items():
             if name not in self._running:
                 spec = site.links[name]
-                driver = self._made(spec, parts, sink)
+                driver = self._create_driver(spec, parts, sink)
                 if alarms is not None and isinstance(driver, FaultReportingDriver):
                     driver.report_faults_to(alarms)
                 link = self._running[name] = Link(spec, fingerprint(site, name), parts, driver)
                 self._supervisor.spawn(link.task, driver.run)
             self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
 
-    def _made(self, spec: LinkSpec, parts: CompiledLink, sink: Sink) -> LinkDriver:
+    def _create_driver(self, spec: LinkSpec, parts: CompiledLink, sink: Sink) -> LinkDriver:
         try:
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
         # one failing driver must not stop the others; the traceback is logged
@@ -151,11 +151,11 @@ class Links(Part):
             return FailedDriver(spec.model.peer(), f"the driver failed: {type(error).__name__}: {error}")
         if isinstance(driver, LinkDriver):
             if isinstance(driver, KeepsFiles):
-                driver.store_in(self._state)
+                driver.set_state_dir(self._state)
             if isinstance(driver, ReadsHistory) and self._history is not None:
                 driver.recall_from(self._history)
-            if isinstance(driver, TagFindingDriver) and self._take_tags is not None:
-                driver.report_tags_to(self._take_tags)
+            if isinstance(driver, TagDiscoveryDriver) and self._on_discovered_tags is not None:
+                driver.report_tags_to(self._on_discovered_tags)
             if isinstance(driver, ConditionalDriver):
                 driver.find_values_with(self._find_value)
             return driver
@@ -220,7 +220,7 @@ class Links(Part):
         if link is None:
             return "its link is not running"
         driver: object = link.driver
-        if not isinstance(driver, AskableDriver):
+        if not isinstance(driver, OnDemandDriver):
             return f"{link.spec.driver} devices send unsolicited reports and cannot be read on demand"
         driver.read_now(device)
         return ""
@@ -249,17 +249,20 @@ class Links(Part):
         """Sample the links' counters to calculate rates."""
         now_ns, counts = self._clock.monotonic_ns(), dict[str, int]()
         for name, link in self._running.items():
-            requests, points, busy_ns = self._reports.show(link.driver, link.spec, now_ns, _counts)
+            requests, points, busy_ns = self._reports.convert_report(link.driver, link.spec, now_ns, _counts)
             counts |= {f"{name} requests": requests, f"{name} points": points, f"{name} busy": busy_ns}
         self._rates.sample(now_ns, counts)
 
     def status(self) -> tuple[LinkStatus, ...]:
         """Return the status of each link."""
-        now_ns, clocks = self._clock.monotonic_ns(), self._clocks()
+        now_ns, clocks = self._clock.monotonic_ns(), self._clock_warning_texts()
         return tuple(
             [
-                self._reports.show(
-                    link.driver, link.spec, now_ns, partial(self._shown, name, link, clocks.get(name, ""))
+                self._reports.convert_report(
+                    link.driver,
+                    link.spec,
+                    now_ns,
+                    partial(self._link_status, name, link, clocks.get(name, "")),
                 )
                 for name, link in self._running.items()
             ]
@@ -267,16 +270,16 @@ class Links(Part):
 
     def components(self) -> Iterator[Component]:
         """Yield one component for each link."""
-        now_ns, clocks = self._clock.monotonic_ns(), self._clocks()
+        now_ns, clocks = self._clock.monotonic_ns(), self._clock_warning_texts()
         for name, link in self._running.items():
             convert = partial(self._component, link, clocks.get(name, ""))
-            yield self._reports.show(link.driver, link.spec, now_ns, convert)
+            yield self._reports.convert_report(link.driver, link.spec, now_ns, convert)
 
     def _component(self, link: Link, clock_warning: str, report: LinkReport) -> Component:
         report = self._effective(link, report)
         return link_component(link.spec.name, report, task=link.task, clock_warning=clock_warning)
 
-    def _clocks(self) -> dict[str, str]:
+    def _clock_warning_texts(self) -> dict[str, str]:
         return {name: first_few(texts, CLOCKS_SHOWN_MAX) for name, texts in self._clock_warnings().items()}
 
     def levels(self) -> Iterator[Level]:
@@ -288,7 +291,7 @@ class Links(Part):
         """Return a summary of how many links are up."""
         now_ns = self._clock.monotonic_ns()
         up = [
-            self._reports.show(link.driver, link.spec, now_ns, partial(self._effective, link)).is_up
+            self._reports.convert_report(link.driver, link.spec, now_ns, partial(self._effective, link)).is_up
             for link in self._running.values()
         ]
         return f"links {sum(up)} of {len(up)} up"
@@ -302,7 +305,10 @@ class Links(Part):
             kind="counter",
             samples=tuple(
                 [
-                    Sample(self._reports.show(link.driver, link.spec, now_ns, _paused), (("link", name),))
+                    Sample(
+                        self._reports.convert_report(link.driver, link.spec, now_ns, _paused_scans),
+                        (("link", name),),
+                    )
                     for name, link in self._running.items()
                 ]
             ),
@@ -313,7 +319,7 @@ class Links(Part):
         layouts = filter(image.has, link.parts.layouts)
         return effective_report(report, (image.snapshot(layout).quality for layout in layouts))
 
-    def _shown(self, name: str, link: Link, clock_warning: str, report: LinkReport) -> LinkStatus:
+    def _link_status(self, name: str, link: Link, clock_warning: str, report: LinkReport) -> LinkStatus:
         report = self._effective(link, report)
         counts, state = report.wire, report.state.value
         return LinkStatus(
@@ -324,15 +330,15 @@ class Links(Part):
             since=rfc3339(self._times.since_ns(name, state, self._clock.wall_ns())),
             reason=report.reason,
             requests_total=counts.requests,
-            requests_per_s=self._rates.of(f"{name} requests"),
-            points_per_s=self._rates.of(f"{name} points"),
+            requests_per_s=self._rates.per_second(f"{name} requests"),
+            points_per_s=self._rates.per_second(f"{name} points"),
             errors_total=counts.errors,
             timeouts_total=counts.timeouts,
             late_replies_total=counts.late,
             mismatched_replies_total=counts.mismatched,
             check_errors_total=counts.check_errors,
             exceptions_total=dict(counts.refusals),
-            utilisation_percent=round(min(100.0, self._rates.of(f"{name} busy") / 1e7), 1),
+            utilisation_percent=round(min(100.0, self._rates.per_second(f"{name} busy") / 1e7), 1),
             reconnects_total=max(0, report.connects - 1),
             received_bytes_total=report.bytes_received,
             sent_bytes_total=report.bytes_sent,
@@ -349,7 +355,7 @@ def _no_reading(_device: str, _tag: str) -> None:
 
 
 def is_up(report: LinkReport) -> bool:
-    """Return whether a report's link is up. Used as a callback for `Reports.show`."""
+    """Return whether a report's link is up. Used as a callback for `Reports.convert_report`."""
     return report.is_up
 
 
@@ -357,7 +363,7 @@ def _counts(report: LinkReport) -> tuple[int, int, int]:
     return report.wire.requests, report.points_read, report.wire.busy_ns
 
 
-def _paused(report: LinkReport) -> int:
+def _paused_scans(report: LinkReport) -> int:
     return report.paused_scans
 
 

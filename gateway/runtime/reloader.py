@@ -8,16 +8,16 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from gateway.aio.heap import growing
-from gateway.aio.memory import give_back
+from gateway.aio.heap import full_collections_disabled
+from gateway.aio.memory import trim_heap
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
 from gateway.core.alarms import ReportedAlarms
 from gateway.core.errors import ConfigError
-from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, says_the_same
-from gateway.pipeline.plan.trial import changed_at_start, start_settings
+from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, is_unchanged_on_disk
+from gateway.pipeline.plan.config_dry_run import sections_needing_restart, start_settings
 from gateway.pipeline.status.status import Status
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.core import Core
@@ -93,13 +93,13 @@ class Reloader:
         try:
             while True:
                 requested = self.requested
-                if await self._worker.run(partial(says_the_same, self._active.compiled)):
-                    await self._unchanged()
+                if await self._worker.run(partial(is_unchanged_on_disk, self._active.compiled)):
+                    await self._handle_unchanged()
                 else:
-                    with growing():
+                    with full_collections_disabled():
                         await self._reload_config()
                         self._on_loaded()  # by now, nothing refers to the old configuration
-                    await self._worker.run(give_back)
+                    await self._worker.run(trim_heap)
                 if self.requested == requested:  # otherwise another reload was requested in the meantime
                     break
             self._core.links.find_tags()
@@ -125,7 +125,7 @@ class Reloader:
         is_same = site.version == self._active.site.version and not has_new_files
         if is_same and have_same_uplinks(compiled.uplinks, self._active.compiled.uplinks):
             self._active.compiled.sources = compiled.sources
-            await self._unchanged()
+            await self._handle_unchanged()
             return
         self._status.refused = ()
         stopped = await self._core.links.stop_changed(compiled)
@@ -133,13 +133,13 @@ class Reloader:
         ended = await self._services.release(compiled)
         for layout, display in zip(compiled.layouts, compiled.shown, strict=True):  # no await from here …
             layout.show_as(display)
-        self._store.set_config(site.version, compiled.journaled)
+        self._store.set_config(site.version, compiled.journal_layouts)
         self._apply(compiled)  # … to the hub's new connections
         self._core.links.start(
             self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)
         )
         services = await self._services.reload(compiled, has_new_files=has_new_files)
-        later = (*changed_at_start(self._started_with, site), *services)
+        later = (*sections_needing_restart(self._started_with, site), *services)
         self._restart_state.pending = later = tuple(dict.fromkeys(later))
         self._restart_state.fallback = ""
         self._on_applied()
@@ -149,12 +149,12 @@ class Reloader:
                 "version": site.version,
                 "links_restarted": len(stopped) + ended.get("servers", 0),
                 "uplinks_restarted": ended.get("uplinks", 0),
-                "rules_leaving": len(self._core.deliveries.leaving_rules()),
+                "rules_leaving": len(self._core.deliveries.draining_rules()),
                 "at_next_start": ", ".join(later) or "nothing",
             },
         )
 
-    async def _unchanged(self) -> None:
+    async def _handle_unchanged(self) -> None:
         self._status.refused = ()
-        await self._services.start_failed(self._active.compiled)
+        await self._services.retry_failed(self._active.compiled)
         _log.info("configuration unchanged", extra={"version": self._active.site.version})

@@ -23,24 +23,24 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.service import KeepsBacklog, Part
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_directory import BACKLOG_AT_STOP
-from gateway.disk.whole import WholeFile
 from gateway.pipeline.commands.audit import Audit
-from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, CommandDispatcher
+from gateway.pipeline.commands.dispatcher import IN_FLIGHT_WITH_REJECTED_MAX, CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.plan.compiled import Compiled, compile_site, says_the_same
+from gateway.pipeline.plan.compiled import Compiled, compile_site, is_unchanged_on_disk
 from gateway.pipeline.status.health import ClockAndCertificates
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
 from gateway.pipeline.status.status import Status
-from gateway.runtime import left_behind
+from gateway.runtime import orphaned_backlog
 from gateway.runtime.changes import Changes
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.core import Core
-from gateway.runtime.found_tags import FoundTagsWriter
+from gateway.runtime.discovered_tags import DiscoveredTagsWriter
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
 from gateway.runtime.service_list import service_kinds
@@ -125,13 +125,13 @@ class Gateway:
             live_only=self._on_live_only,
         )
         del site
-        self._store.open(self.compiled.journaled)
+        self._store.open(self.compiled.journal_layouts)
         audit = Audit(self._store.filesystem, self._state / "audit")
         try:
             with self._crashes.collecting():
                 await self._serve(audit)
         except BaseExceptionGroup as group:
-            self._broken(group)
+            self._on_invariant_error(group)
         finally:
             await self._close(audit)
         _log.info("stopped", extra={"exit": self._exit_code})
@@ -147,7 +147,7 @@ class Gateway:
         """Wire up, run and stop the components that need an open journal."""
         loop = asyncio.get_running_loop()
         self._wire(self.compiled, audit)
-        self._store.report_orphans(self._core.deliveries.leaving_rules())
+        self._store.report_orphans(self._core.deliveries.draining_rules())
         on_stop_signal(self.stop)
         loop.add_signal_handler(signal.SIGHUP, self._reloader.request)
         failure: GatewayError | None = None
@@ -178,7 +178,7 @@ class Gateway:
         self.links.start(self.hub, self._ports.service(ReportedAlarms))
         # started first, because a service may be slow to start
         self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)
-        self._supervisor.spawn(WATCHDOG_TASK, self._heart().run)
+        self._supervisor.spawn(WATCHDOG_TASK, self._create_watchdog().run)
         await self.services.start(self.compiled, outlives_links=False)
         self.services.remove_leftovers(self.compiled)
         self._loaded()
@@ -200,7 +200,7 @@ class Gateway:
                 self._changes.transaction.resume(self._startup.trial)
         self._reloader.enable()
 
-    def _broken(self, group: BaseExceptionGroup[BaseException]) -> None:
+    def _on_invariant_error(self, group: BaseExceptionGroup[BaseException]) -> None:
         """Log an `InvariantError` and set exit code 1.
 
         Re-raise the group if it contains any other exception.
@@ -226,10 +226,10 @@ class Gateway:
             state=self._state,
             fail=self._fail,
             leads=self.services.leads,
-            told=self.services.commanded,
+            told=self.services.on_command_result,
         )
         self.hub, self.dispatcher, self.links = core.hub, core.commands, core.links
-        self._surroundings = ClockAndCertificates(
+        self._clock_and_certificates = ClockAndCertificates(
             lambda: self.site, clock=self._clock, read_files=self._read_files
         )
         self._process = Process(threads=self._thread_levels, crashes=self._crashes.totals, links=self.links)
@@ -275,7 +275,7 @@ class Gateway:
             _host=host,
             _find=self.services.find,
         )
-        uplinks = Uplinks(ports, committed=self._store.committed, is_settled=core.is_settled)
+        uplinks = Uplinks(ports, committed=self._store.committed, is_settled=core.is_drained)
         host[UplinkMessages] = host[Uplinks] = uplinks
         self._changes = Changes(
             ports,
@@ -284,8 +284,8 @@ class Gateway:
             is_settled=lambda: self._is_started and not self._reloader.requested,
         )
         self.services.make(compiled, is_start=True)
-        self._left_behind = left_behind.LeftBehind(
-            WholeFile(self._store.filesystem, self._state / BACKLOG_AT_STOP),
+        self._left_behind = orphaned_backlog.AbandonedBacklog(
+            AtomicFile(self._store.filesystem, self._state / BACKLOG_AT_STOP),
             self._store.directory,
             ports.services(KeepsBacklog, running_only=False),
         )
@@ -296,23 +296,23 @@ class Gateway:
         core, store = self._core, self._store
         history = HistoryService(store.journal, clock=self._clock)
         core.links.recall_from(history)
-        tags_writer = FoundTagsWriter(
+        tags_writer = DiscoveredTagsWriter(
             self._state,
             filesystem=store.filesystem,
             clock=self._clock,
             launch=self._supervisor.launch,
             run_in_thread=self._loading.run,
-            is_as_loaded=lambda: says_the_same(self.compiled),
+            is_as_loaded=lambda: is_unchanged_on_disk(self.compiled),
             try_out=loader.load,
             reload=self._reloader.request,
         )
-        core.links.report_tags_to(tags_writer.take)
+        core.links.report_tags_to(tags_writer.submit)
         configuration = Configuration(
             directory=site.directory,
             main_file=main_file(self._config),
             journal=store.directory,
             compiled=lambda: self._active.compiled,
-            try_out=loader.try_out,
+            try_out=loader.dry_run,
             reload=self._reloader.reload,
             restart=self._restart,
             restart_pending=lambda: self._restart_state.pending,
@@ -337,13 +337,13 @@ class Gateway:
     def _parts(self) -> Mapping[str, Part]:
         """Return all components that report status, by name."""
         others: dict[str, Part] = {
-            "surroundings": self._surroundings,
+            "surroundings": self._clock_and_certificates,
             "process": self._process,
         }
         if self._restart_state.has_findings:
             others[restart_state.NAME] = self._restart_state
         if self._left_behind.elsewhere:
-            others[left_behind.NAME] = self._left_behind
+            others[orphaned_backlog.NAME] = self._left_behind
         return {**self._core.parts, **self.services.parts, **others}
 
     def _apply(self, compiled: Compiled) -> None:
@@ -351,12 +351,12 @@ class Gateway:
         self._active.site = compiled.site
         self._core.apply(compiled, self.services.connect)
         self._active.compiled = compiled
-        self._active.own_layouts = compiled.own_layouts
+        self._active.own_layouts = compiled.internal_layouts
         self.status.set_site(compiled.site)
 
     def _on_reloaded(self) -> None:
         self.services.remove_leftovers(self.compiled)
-        self._surroundings.look_at_certificates()
+        self._clock_and_certificates.check_certificates()
 
     def _on_live_only(self) -> None:
         self._core.deliveries.disk_failed()
@@ -383,9 +383,11 @@ class Gateway:
 
     # Maintenance and shutdown
 
-    def _heart(self) -> Watchdog:
+    def _create_watchdog(self) -> Watchdog:
         journal = self._store.journal
-        return Watchdog(ask=journal.ask, silent=journal.silent, status=self.status.line, limit_s=watchdog_s())
+        return Watchdog(
+            ask=journal.ping, silent=journal.unresponsive_lanes, status=self.status.line, limit_s=watchdog_s()
+        )
 
     async def _maintain(self) -> None:
         while True:
@@ -419,6 +421,6 @@ class Gateway:
         """Return the queue depth of each worker thread, with its expected maximum."""
         return (
             self._reading.level(self._core.deliveries.count),
-            self._auditing.level(REFUSED_AT_ONCE_MAX),
+            self._auditing.level(IN_FLIGHT_WITH_REJECTED_MAX),
             self._loading.level(4),  # a reload, discovered tags, and requests from a cloud and from users
         )

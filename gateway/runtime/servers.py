@@ -32,12 +32,12 @@ from gateway.core.driver import (
 )
 from gateway.core.frames import FrameLog
 from gateway.core.ports import LogsEvents, ServerEventLog
-from gateway.pipeline.bridges.bridged_commands import BridgedCommandService, RefusingService
+from gateway.pipeline.bridges.bridged_commands import BridgedCommandService, RejectionAuditingService
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.subscriptions import taker_name
+from gateway.pipeline.plan.subscriptions import consumer_name
 from gateway.pipeline.status.reports import Reports
 from gateway.pipeline.views.source import LimitStatus, ServerStatus
 from gateway.runtime.failed_driver import FailedServer
@@ -62,9 +62,9 @@ class Server(msgspec.Struct):
         return f"server {self.parts.link.name}"
 
     @property
-    def takers(self) -> dict[str, EventFeed]:
-        """The event feed of each client group, keyed by its `taker_name`."""
-        return {taker_name(self.parts.link.name, group): feed for group, feed in self.driver.feeds.items()}
+    def feeds_by_consumer(self) -> dict[str, EventFeed]:
+        """The event feed of each client group, keyed by its `consumer_name`."""
+        return {consumer_name(self.parts.link.name, group): feed for group, feed in self.driver.feeds.items()}
 
 
 class Servers(FlowService[Compiled]):
@@ -75,7 +75,7 @@ class Servers(FlowService[Compiled]):
         *,
         supervisor: Supervisor,
         clock: Clock,
-        commands: RefusingService,
+        commands: RejectionAuditingService,
         deliveries: Deliveries,
         event_log: ServerEventLog,
         image: Callable[[], Image],
@@ -121,12 +121,12 @@ class Servers(FlowService[Compiled]):
         for name, parts in section.servers.items():
             server = self._running.get(name)
             if server is None:
-                driver = self._made(parts)
+                driver = self._create_server(parts)
                 self._running[name] = Server(parts, driver)
                 if isinstance(driver, LogsEvents):
                     driver.use_event_log(self._event_log)
                 if isinstance(driver, KeepsFiles):
-                    driver.store_in(self._state)
+                    driver.set_state_dir(self._state)
                 if isinstance(driver, ReadsHistory):
                     driver.recall_from(self._history)
                 if isinstance(driver, ReadsDevices):
@@ -138,20 +138,20 @@ class Servers(FlowService[Compiled]):
             if server is not None and isinstance(running_server.driver, AdaptingServer):
                 running_server.driver.adapt(parts)
             running_server.driver.bind(snapshot)
-            self._show_alarms(running_server)
-            for consumer, feed in running_server.takers.items():
+            self._attach_alarms(running_server)
+            for consumer, feed in running_server.feeds_by_consumer.items():
                 feed.connect(self._deliveries.lanes_of(consumer))
                 self._deliveries.attach(consumer, feed.wake)
             if server is None:
                 self._supervisor.spawn(running_server.task, running_server.driver.run)
 
-    def _show_alarms(self, server: Server) -> None:
+    def _attach_alarms(self, server: Server) -> None:
         alarms = self._alarms()
         if alarms is not None and alarms is not server.alarms and isinstance(server.driver, AlarmServer):
             server.driver.serve_alarms(alarms)
             server.alarms = alarms
 
-    def _made(self, parts: CompiledServer) -> PointServer:
+    def _create_server(self, parts: CompiledServer) -> PointServer:
         try:
             return parts.make_server(
                 command_service=self._commands, launch=self._supervisor.launch, clock=self._clock
@@ -172,7 +172,7 @@ class Servers(FlowService[Compiled]):
         for name in changed:
             server = self._running.pop(name)
             await self._supervisor.stop(server.task)
-            for consumer in server.takers:
+            for consumer in server.feeds_by_consumer:
                 self._deliveries.detach(consumer)
         return len(changed)
 
@@ -186,11 +186,11 @@ class Servers(FlowService[Compiled]):
         tasks = [server.task for server in self._running.values()]
         await asyncio.gather(*[self._supervisor.stop(task, timeout_s=STOP_S) for task in tasks])
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Pass a command's result to the servers that report it to their clients as an event."""
         for server in self._running.values():
             if isinstance(server.driver, LogsEvents):
-                server.driver.commanded(command, result)
+                server.driver.on_command_result(command, result)
 
     # Status reporting
 
@@ -204,8 +204,8 @@ class Servers(FlowService[Compiled]):
         now_ns = self._clock.monotonic_ns()
         return tuple(
             [
-                self._reports.show(
-                    server.driver, server.parts.link, now_ns, partial(self._shown, name, server)
+                self._reports.convert_report(
+                    server.driver, server.parts.link, now_ns, partial(self._server_status, name, server)
                 )
                 for name, server in self._running.items()
             ]
@@ -220,23 +220,26 @@ class Servers(FlowService[Compiled]):
             convert = partial(
                 server_component, name, task=server.task, levels=levels, feeds=driver.feeds.values()
             )
-            yield self._reports.show(driver, spec, now_ns, convert)
+            yield self._reports.convert_report(driver, spec, now_ns, convert)
 
     def summary(self) -> str:
         """Return a summary of how many servers are up, or "" if there are none."""
         now_ns = self._clock.monotonic_ns()
         running = self._running.values()
-        up = [self._reports.show(server.driver, server.parts.link, now_ns, is_up) for server in running]
+        up = [
+            self._reports.convert_report(server.driver, server.parts.link, now_ns, is_up)
+            for server in running
+        ]
         return f"servers {sum(up)} of {len(up)} up" if up else ""
 
     def levels(self) -> Iterator[Level]:
         """Yield the queue depths and limits of all servers and their event feeds."""
         for server in self._running.values():
             yield from self._reports.levels(server.driver, server.parts.link)
-            for consumer in server.takers:
-                yield from self._deliveries.levels_of(consumer)
+            for consumer in server.feeds_by_consumer:
+                yield from self._deliveries.queue_levels(consumer)
 
-    def _shown(self, name: str, server: Server, report: LinkReport) -> ServerStatus:
+    def _server_status(self, name: str, server: Server, report: LinkReport) -> ServerStatus:
         driver = server.driver
         levels = self._reports.levels(driver, server.parts.link)
         clients = next((level for level in levels if level.bound is CONNECTIONS), None)

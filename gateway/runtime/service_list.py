@@ -48,9 +48,9 @@ def _servers(ports: Ports) -> Service[Any]:
 
 
 def _windows(ports: Ports) -> Service[Any]:
-    from gateway.pipeline.windows.filling import WindowFilling
+    from gateway.pipeline.windows.backfill import WindowBackfill
 
-    return WindowFilling(lambda: ports.host(Core).windows, ports.host(HistoryService))
+    return WindowBackfill(lambda: ports.host(Core).windows, ports.host(HistoryService))
 
 
 _FIRST: Final = (

@@ -11,7 +11,7 @@ from gateway.api.http_service import StatusPage
 from gateway.api.ports import Ports
 from gateway.core.abilities import implements
 from gateway.core.command import Command, CommandResult
-from gateway.core.ports import Leading
+from gateway.core.ports import LeaderElection
 from gateway.core.service import KeepsBacklog, Part, Service
 from gateway.pipeline.flow.service import Subscription
 from gateway.pipeline.plan.compiled import Compiled
@@ -71,12 +71,14 @@ class Services:
     def connect(self, compiled: Compiled) -> list[Subscription]:
         """Return the hub subscriptions of all services for this configuration."""
         return [
-            entry for attached, section in self._configured(compiled) for entry in attached.connect(section)
+            entry
+            for attached, section in self._configured_services(compiled)
+            for entry in attached.connect(section)
         ]
 
     async def start(self, compiled: Compiled, *, outlives_links: bool) -> None:
         """Start one group of services, in order. Raises only if a vital one fails."""
-        for attached, section in self._configured(compiled):
+        for attached, section in self._configured_services(compiled):
             if attached.kind.outlives_links is outlives_links and not attached.is_running:
                 await self._start(attached, section)
 
@@ -105,7 +107,7 @@ class Services:
             for kind in self._kinds
             if kind.comes_at_start and (kind.section_of(compiled) is None) is (kind.name in self._attached)
         ]
-        for attached, section in self._configured(compiled):
+        for attached, section in self._configured_services(compiled):
             if not attached.is_running:
                 await self._start(attached, section)
             elif attached.is_outdated(section, has_new_files=has_new_files):
@@ -114,10 +116,10 @@ class Services:
                 await asyncio.sleep(0)  # lets other tasks run: with many tags this takes a while
         return later
 
-    async def start_failed(self, compiled: Compiled) -> None:
+    async def retry_failed(self, compiled: Compiled) -> None:
         """Retry the services that did not start, because the cause may have been removed."""
         self.make(compiled)
-        for attached, section in self._configured(compiled):
+        for attached, section in self._configured_services(compiled):
             if not attached.is_running:
                 await self._start(attached, section)
 
@@ -143,7 +145,7 @@ class Services:
                     facts = {"service": kind.name, "reason": str(error)}
                     _log.warning("cannot delete the files of a service that was removed", extra=facts)
 
-    def _configured(self, compiled: Compiled) -> Iterator[tuple[AttachedService, Any]]:
+    def _configured_services(self, compiled: Compiled) -> Iterator[tuple[AttachedService, Any]]:
         for attached in list(self._attached.values()):
             if (section := attached.kind.section_of(compiled)) is not None:
                 yield attached, section
@@ -162,23 +164,23 @@ class Services:
 
     async def leads(self) -> bool:
         """Return whether this gateway is the leader, and so executes leader-only commands."""
-        return any([await service.leads() for service in self.find(Leading)])
+        return any([await service.leads() for service in self.find(LeaderElection)])
 
     def url(self) -> str:
         """Return the address of the status page, or an empty string."""
         return next((service.url for service in self.running() if isinstance(service, StatusPage)), "")
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Pass the result of a command, from any source, to the services that listen."""
         for attached in self._attached.values():
-            attached.commanded(command, result)
+            attached.on_command_result(command, result)
 
     def backlog(self) -> list[str]:
         """Describe the undelivered data that services keep in the journal's directory."""
         entries: list[str] = []
         for attached in self._attached.values():
             if attached.is_running and implements(attached.service, KeepsBacklog):
-                entries += attached.ask("backlog", attached.service.backlog, ())
+                entries += attached.call_guarded("backlog", attached.service.backlog, ())
         return entries
 
 

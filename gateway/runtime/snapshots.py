@@ -47,7 +47,7 @@ class Snapshots:
         self._run_in_thread: Final = run_in_thread
         self._probes: Final = Probes(ports.clock, ports.supervisor.launch)
 
-    async def take(self, probing: Probing) -> GatewaySnapshot:
+    async def capture(self, probing: Probing) -> GatewaySnapshot:
         """Return the gateway's current state."""
         site, was_settled = self._site(), self._is_settled()
         settings = await self._run_in_thread(partial(component_settings, site, self._state, self._clock))

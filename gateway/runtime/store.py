@@ -25,7 +25,7 @@ from gateway.disk.state_directory import LOCK
 from gateway.disk.writer import State
 from gateway.pipeline.flow.spool import Spool
 from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.journal.lane import Streamed
+from gateway.pipeline.journal.lane import StreamBatch
 from gateway.pipeline.journal.levels import levels as journal_levels
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, segment_bytes
@@ -40,7 +40,7 @@ LOW_MEMORY_BYTES: Final = 64 << 20
 CURSOR_SAVE_MS: Final = 1500  # over a second, so that the commits of one-second scans also save the cursors
 
 
-class _NotKept:
+class _UnstoredReceipt:
     """Receipt for a batch that could not be written to disk. It is never committed."""
 
     def is_committed(self) -> bool:
@@ -75,10 +75,10 @@ class Store(Part):
         self._is_live_only_allowed = site.journal.on_failure == "live_only"
         self._fail = fail
         self._live_only = live_only
-        self._has_told = False
+        self._failure_reported = False
         self._was_blocked = False
-        self._told_orphans: set[tuple[str, str]] = set()  # (lane, rule)
-        self.not_kept = 0  # batches delivered live without being stored, after a disk failure
+        self._reported_orphans: set[tuple[str, str]] = set()  # (lane, rule)
+        self.unstored_batches = 0  # batches delivered live without being stored, after a disk failure
         self._settings = _settings(site)
         history = site.journal.history
         spills = any(is_spilling(buffer) for buffer in buffers_of(site))
@@ -97,7 +97,7 @@ class Store(Part):
             config_version=site.version,
             notify=notify,
             clock=clock,
-            on_failure=self._failed,
+            on_failure=self._handle_failure,
             settings=self._settings,
             first_epoch=max(1, clock.wall_ns() // 1_000_000_000),
             history_keep_ns=0 if history is None else history.keep_ns,
@@ -105,7 +105,7 @@ class Store(Part):
         )
 
     @property
-    def least_buffer_bytes(self) -> int:
+    def min_buffer_bytes(self) -> int:
         """The smallest buffer limit possible in this run.
 
         Smaller limits need a restart, which creates smaller segments.
@@ -152,20 +152,20 @@ class Store(Part):
             if not cursor.is_configured and cursor.name not in delivered
         }
         for (lane, name), lag_bytes in orphans.items():
-            if lag_bytes and (lane, name) not in self._told_orphans:
+            if lag_bytes and (lane, name) not in self._reported_orphans:
                 _log.warning(
                     "the journal contains values of a rule that is no longer configured; they are kept "
                     "within its previous limits and are delivered if the rule is restored",
                     extra={"rule": name, "lane": lane, "bytes": lag_bytes},
                 )
-        self._told_orphans = set(orphans)
+        self._reported_orphans = set(orphans)
 
     def set_config(self, version: str, layouts: Sequence[Layout]) -> None:
         """Register the layouts and set the configuration version for subsequent records."""
         self.journal.register(layouts)
         self.journal.set_config_version(version)
 
-    def append(self, batches: Sequence[Streamed], *, lane: Priority) -> Receipt:
+    def append(self, batches: Sequence[StreamBatch], *, lane: Priority) -> Receipt:
         """Append batches like `Journal.append_all`, handling disk failures and holding spill-lane batches in
         memory.
         """
@@ -188,15 +188,15 @@ class Store(Part):
             self.spool.spill_late()
         self.journal.flush()
 
-    def _append(self, batches: Sequence[Streamed], lane: Priority) -> Receipt:
+    def _append(self, batches: Sequence[StreamBatch], lane: Priority) -> Receipt:
         try:
             return self.journal.append_all(batches, lane=lane)
         except StorageError as error:
-            self._failed(error)
-            self.not_kept += len(batches)
-            return _NotKept()
+            self._handle_failure(error)
+            self.unstored_batches += len(batches)
+            return _UnstoredReceipt()
 
-    def waiting_lanes(self) -> list[Priority]:
+    def uncommitted_lanes(self) -> list[Priority]:
         """Return the lanes that have uncommitted records from this run."""
         journal = self.journal
         return [
@@ -210,7 +210,7 @@ class Store(Part):
 
         For rules with `durability: spill`, records acknowledged by the peer count as committed.
         """
-        positions = [self.journal.committed(lane) for lane in self.waiting_lanes()]
+        positions = [self.journal.committed(lane) for lane in self.uncommitted_lanes()]
         if self.spool is not None and len(self.spool):
             positions.append(self.spool.low())
         if positions:
@@ -225,11 +225,11 @@ class Store(Part):
     def maintain(self) -> None:
         """Enforce limits, save cursors and log changes of the disk's state. Called once per second."""
         if self.spool is not None:
-            self._spill_in_time(self.spool)
+            self._spill_if_needed(self.spool)
         self.journal.maintain()
         failure = self.journal.failure
         if failure is not None:
-            self._failed(failure)
+            self._handle_failure(failure)
             return  # blocked lanes are a result of the failure, which is already reported
         is_blocked = self.journal.is_blocked()
         if is_blocked != self._was_blocked:
@@ -249,7 +249,7 @@ class Store(Part):
                     "reading resumed: space is available again", extra={"directory": str(self.directory)}
                 )
 
-    def _spill_in_time(self, spool: Spool) -> None:
+    def _spill_if_needed(self, spool: Spool) -> None:
         spool.spill_late()
         available = available_bytes()
         is_short = available is not None and available < LOW_MEMORY_BYTES
@@ -281,7 +281,7 @@ class Store(Part):
     def components(self) -> tuple[Component, ...]:
         """Return the journal. It stalls when one lane commits nothing, even if the others do."""
         reason = "".join(self.health().reasons)
-        lanes = self.waiting_lanes()
+        lanes = self.uncommitted_lanes()
         position = min([self.journal.committed(lane) for lane in lanes]) if lanes else self.committed()
         journal = Component(
             kind=ComponentKind.JOURNAL,
@@ -339,7 +339,7 @@ class Store(Part):
             name="gateway_journal_not_kept_batches_total",
             help="Batches delivered live without being stored, because of a disk failure.",
             kind="counter",
-            samples=(Sample(self.not_kept),),
+            samples=(Sample(self.unstored_batches),),
         )
 
     def close(self) -> None:
@@ -352,10 +352,10 @@ class Store(Part):
             if self._lock is not None:
                 self._lock.close()
 
-    def _failed(self, error: StorageError) -> None:
-        if self._has_told:
+    def _handle_failure(self, error: StorageError) -> None:
+        if self._failure_reported:
             return
-        self._has_told = True
+        self._failure_reported = True
         if self._is_live_only_allowed:
             _log.error(
                 "disk failure: values are delivered live and are no longer stored",

@@ -13,9 +13,11 @@ from typing import Final
 
 _log = logging.getLogger("gateway.systemd")
 
-BEATS_MIN: Final = 4  # minimum number of journal liveness checks per watchdog timeout
+HEARTBEATS_MIN: Final = 4  # minimum number of journal liveness checks per watchdog timeout
 START_S: Final = 300.0  # same as `TimeoutStartSec` in the unit file
-BEAT_S: Final = 5.0  # maximum heartbeat interval, and so the maximum age of the text in `systemctl status`
+HEARTBEAT_INTERVAL_S: Final = (
+    5.0  # maximum heartbeat interval, and so the maximum age of the text in `systemctl status`
+)
 
 
 def notify_systemd(message: str, *, may_wait: bool = True) -> None:
@@ -33,7 +35,7 @@ def notify_systemd(message: str, *, may_wait: bool = True) -> None:
         sender.sendto(message.encode(), address)
 
 
-def _notify_at_once(message: str) -> None:
+def _notify_nonblocking(message: str) -> None:
     notify_systemd(message, may_wait=False)
 
 
@@ -69,28 +71,32 @@ class Watchdog:
         silent: Callable[[], Sequence[str]],
         status: Callable[[], str],
         limit_s: float | None,
-        notify: Callable[[str], None] = _notify_at_once,
+        notify: Callable[[str], None] = _notify_nonblocking,
     ) -> None:
         """`limit_s` is the result of `watchdog_s`. If it is None, only the status line is sent."""
-        self._ask = ask
-        self._silent = silent
+        self._ping_writers = ask
+        self._unresponsive_writers = silent
         self._status = status
         self._limit_s = limit_s
         self._notify = notify
-        self._said = ""
+        self._last_status = ""
         self._missed = 0  # consecutive missed heartbeats
 
     async def run(self) -> None:
         """Send heartbeats until cancelled."""
-        every_s = BEAT_S if self._limit_s is None else min(BEAT_S, self._limit_s / BEATS_MIN)
-        self._beat(every_s)
+        every_s = (
+            HEARTBEAT_INTERVAL_S
+            if self._limit_s is None
+            else min(HEARTBEAT_INTERVAL_S, self._limit_s / HEARTBEATS_MIN)
+        )
+        self._heartbeat(every_s)
         while True:
-            self._ask()
+            self._ping_writers()
             await asyncio.sleep(every_s)
-            self._beat(every_s)
+            self._heartbeat(every_s)
 
-    def _beat(self, every_s: float) -> None:
-        unresponsive = self._silent()
+    def _heartbeat(self, every_s: float) -> None:
+        unresponsive = self._unresponsive_writers()
         if unresponsive:
             self._missed += 1
             facts = {"lanes": ", ".join(unresponsive), "silent_s": round(self._missed * every_s, 1)}
@@ -111,7 +117,7 @@ class Watchdog:
         lines = []
         if self._limit_s is not None and not unresponsive:
             lines.append("WATCHDOG=1")
-        if status_line != self._said:
+        if status_line != self._last_status:
             lines.append(f"STATUS={status_line}")
         if lines:
             try:
@@ -119,4 +125,4 @@ class Watchdog:
             except BlockingIOError:  # never delay values for systemd; the next heartbeat retries
                 _log.debug("the systemd notification socket is full")
             else:
-                self._said = status_line
+                self._last_status = status_line

@@ -7,33 +7,33 @@ from typing import Final
 
 from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.driver import LinkState
-from gateway.core.figures import duration
-from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
+from gateway.core.formatting import duration
+from gateway.pipeline.delivery.rejected import ORPHAN_ADVICE, RejectedMessages
 from gateway.pipeline.flow.uplink import UplinkReport
 
-SILENT_NS_MAX: Final = 30_000_000_000  # time allowed to connect or to receive an acknowledgement
+STALL_TIMEOUT_NS: Final = 30_000_000_000  # time allowed to connect or to receive an acknowledgement
 
 
-def why_silent(report: UplinkReport, silent_ns: int) -> str:
+def stall_reason_of(report: UplinkReport, silent_ns: int) -> str:
     """Return why an uplink has delivered nothing for too long, or an empty string."""
     if report.refusal:
         return f"is rejected: {report.refusal}"
-    if silent_ns < SILENT_NS_MAX:
+    if silent_ns < STALL_TIMEOUT_NS:
         return ""
     if report.state is not LinkState.UP:
         return f"has been disconnected for {duration(silent_ns / 1e9)}: {report.error or 'no answer'}"
     return f"has received no acknowledgement for {duration(silent_ns / 1e9)}"
 
 
-def assess(report: UplinkReport, silent_ns: int, store: RefusedMessages) -> tuple[ComponentState, str]:
+def assess(report: UplinkReport, silent_ns: int, store: RejectedMessages) -> tuple[ComponentState, str]:
     """Return the state of an uplink and the reason for it.
 
     A brief reconnection does not count as a problem.
     """
-    if stall_reason := why_silent(report, silent_ns):
+    if stall_reason := stall_reason_of(report, silent_ns):
         return (ComponentState.DEGRADED if report.is_up else ComponentState.DOWN), stall_reason
     if findings := "; ".join(
-        filter(None, (_describe_refused(store), _describe_damage(store), report.restrictions))
+        filter(None, (_describe_rejected(store), _describe_damage(store), report.restrictions))
     ):
         return ComponentState.DEGRADED, findings
     if not report.is_up:
@@ -41,14 +41,14 @@ def assess(report: UplinkReport, silent_ns: int, store: RefusedMessages) -> tupl
     return ComponentState.OK, report.remark
 
 
-def pending_work(batches: int, store: RefusedMessages) -> tuple[int, str]:
+def pending_work(batches: int, store: RejectedMessages) -> tuple[int, str]:
     """Return the amount and unit of an uplink's pending work: its backlog and its rejected messages."""
     if not (messages := store.messages):
         return batches, "batches"
     return batches + messages, "batches and messages" if batches else "messages"
 
 
-def orphaned_components(stores: Mapping[str, RefusedMessages]) -> Iterator[Component]:
+def orphaned_components(stores: Mapping[str, RejectedMessages]) -> Iterator[Component]:
     """Yield a degraded component for each removed uplink whose store of rejected messages is not empty or has
     an error.
     """
@@ -70,7 +70,7 @@ def orphaned_components(stores: Mapping[str, RefusedMessages]) -> Iterator[Compo
             )
 
 
-def _describe_damage(store: RefusedMessages) -> str:
+def _describe_damage(store: RejectedMessages) -> str:
     if not (files := store.contents.damaged):
         return ""
     return (
@@ -79,7 +79,7 @@ def _describe_damage(store: RefusedMessages) -> str:
     )
 
 
-def _describe_refused(store: RefusedMessages) -> str:
+def _describe_rejected(store: RejectedMessages) -> str:
     if store.error:
         return f"cannot store rejected messages: {store.error}"
     rejected_topics = [topic for topic in store.topics.values() if not topic.is_open]

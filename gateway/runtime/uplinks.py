@@ -20,17 +20,17 @@ from gateway.core.bounded import Level
 from gateway.core.components import JOURNAL_NAME, Component, ComponentKind, ComponentState, component_id
 from gateway.core.document_transport import UplinkIntakes
 from gateway.core.errors import LinkError, StorageError
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
-from gateway.pipeline.commands.beside_commands import BesideCommands
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.commands.topic_diverter import TopicDiverter
 from gateway.pipeline.delivery.budgets import Budgets
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.delivery.line_watch import line_view
-from gateway.pipeline.delivery.refused_stores import RefusedStores
+from gateway.pipeline.delivery.network_link_monitor import line_view
+from gateway.pipeline.delivery.rejected_stores import RejectedStores
 from gateway.pipeline.delivery.sending_policy import SendingPolicy
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.outbox import Position
@@ -46,19 +46,19 @@ from gateway.pipeline.flow.uplink import (
 )
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.uplink_plugins import is_shipped
-from gateway.pipeline.views.lines import LineList
+from gateway.pipeline.views.network_links import LineList
 from gateway.pipeline.views.source import UplinkStatus
-from gateway.runtime.foreign_uplinks import FailedUplink, GuardedUplink
-from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, why_silent
+from gateway.runtime.third_party_uplinks import FailedUplink, GuardedUplink
+from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, stall_reason_of
 
 if TYPE_CHECKING:  # imported lazily, because it is rarely needed
-    from gateway.pipeline.delivery.refused_requests import RefusedRequests
+    from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler
 
 _log = logging.getLogger("gateway.uplink")
 
 DRAIN_S: Final = 1.8  # time allowed at shutdown for peers to acknowledge messages in flight
 STOP_S: Final = 1.2  # stop timeout of each uplink, after draining
-LOOK_S: Final = 0.01  # polling interval while draining
+POLL_INTERVAL_S: Final = 0.01  # polling interval while draining
 
 
 class RunningUplink(msgspec.Struct):
@@ -76,7 +76,7 @@ class RunningUplink(msgspec.Struct):
         """The name of the uplink's supervisor task."""
         return f"uplink {self.spec.name}"
 
-    def silent_ns(self, report: UplinkReport, now_ns: int) -> int:
+    def stalled_ns(self, report: UplinkReport, now_ns: int) -> int:
         """Record the progress in `report`, and return how long the uplink has had pending work without
         delivering anything.
         """
@@ -112,7 +112,7 @@ class Uplinks(FlowService[Compiled]):
         self._count = 0
         self._rates: Final = Rates()
         self._times: Final = StateTimes()
-        self._refused: Final = RefusedStores(
+        self._refused: Final = RejectedStores(
             clock=clock,
             hub=hub,
             deliveries=deliveries,
@@ -150,18 +150,18 @@ class Uplinks(FlowService[Compiled]):
             if running is None:
                 parts = section.uplinks[name]
                 self._count += 1
-                uplink = self._made(spec, parts, topics.on(name))
+                uplink = self._create_uplink(spec, parts, topics.on(name))
                 running = self._running[name] = RunningUplink(spec, parts, uplink, self._count)
                 running.delivered_ns = self._clock.monotonic_ns()
-                running.uplink.connect(self._feed(name, layouts))
+                running.uplink.connect(self._build_feed(name, layouts))
                 self._supervisor.spawn(running.task, running.uplink.run)
             else:
-                running.uplink.connect(self._feed(name, layouts))
+                running.uplink.connect(self._build_feed(name, layouts))
                 self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
             self._deliveries.attach(name, running.uplink.wake)
             self._refused.attach(name, running.uplink.wake)
-            self._policy.look(name, running.uplink.report())
-        self._policy.reloaded()
+            self._policy.update(name, running.uplink.report())
+        self._policy.on_reload()
 
     async def release(self, section: Compiled) -> int:
         """Stop the uplinks that the new configuration removes or changes, and return their number."""
@@ -189,7 +189,7 @@ class Uplinks(FlowService[Compiled]):
         deadline_s = clock_s() + DRAIN_S
         # the condition depends on many components
         while clock_s() < deadline_s and not (self._are_drained() and self._is_settled()):  # noqa: ASYNC110
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         await self._policy.budgets.save()
         tasks = [running.task for running in self._running.values()]
         await asyncio.gather(*[self._supervisor.stop(task, timeout_s=STOP_S) for task in tasks])
@@ -227,12 +227,14 @@ class Uplinks(FlowService[Compiled]):
         for name, running in self._running.items():
             boxes = [box for box in chain.from_iterable(self._deliveries.lanes_of(name)) if not box.is_paused]
             if running.uplink.report().is_up and not (
-                running.uplink.is_idle and not any(box.window or box.is_behind for box in boxes)
+                running.uplink.is_idle and not any(box.window or box.has_backlog for box in boxes)
             ):
                 return False
         return True
 
-    def _made(self, spec: UplinkSpec, parts: CompiledUplink, topics: Sequence[UplinkTopics]) -> Uplink:
+    def _create_uplink(
+        self, spec: UplinkSpec, parts: CompiledUplink, topics: Sequence[UplinkTopics]
+    ) -> Uplink:
         name = spec.name
         ports = UplinkPorts(
             clock=self._clock,
@@ -240,12 +242,12 @@ class Uplinks(FlowService[Compiled]):
             run_in_thread=self._ports.run_in_thread,
             filesystem=self._ports.filesystem,
             state=self._ports.state,
-            commands=self._commands_with(topics),
+            commands=self._command_service(topics),
             image=lambda: self._hub.image,
             position=lambda: self._hub.position,
-            status=partial(self._birth, name),
+            status=partial(self._birth_status, name),
             caught_up=partial(self._deliveries.caught_up, name),
-            tell_again=partial(self._deliveries.tell_home_assistant, name),
+            tell_again=partial(self._deliveries.republish_for_home_assistant, name),
             accept_document=partial(self._accept_document, name),
             refused=self._refused.by_uplink[name],
         )
@@ -259,7 +261,7 @@ class Uplinks(FlowService[Compiled]):
             _log.exception("cannot create uplink", extra={"uplink": name, "kind": spec.kind})
             return FailedUplink(f"uplink kind {spec.kind} failed: {type(error).__name__}: {error}")
 
-    def _commands_with(self, topics: Sequence[UplinkTopics]) -> UplinkCommands:
+    def _command_service(self, topics: Sequence[UplinkTopics]) -> UplinkCommands:
         """Return the command service of one uplink, which passes these topics on to features."""
         commands: UplinkCommands = self._ports.host(CommandDispatcher)
         for entry in topics:
@@ -273,24 +275,24 @@ class Uplinks(FlowService[Compiled]):
                 self._topic_errors = (*self._topic_errors, reason)
             else:
                 filters = list(entry.filters.items())
-                commands = BesideCommands(commands, receive, entry.topics or entry.filters, filters)
+                commands = TopicDiverter(commands, receive, entry.topics or entry.filters, filters)
         return commands
 
-    def _feed(self, name: str, layouts: Sequence[Layout]) -> UplinkFeed:
+    def _build_feed(self, name: str, layouts: Sequence[Layout]) -> UplinkFeed:
         deliveries = self._deliveries
         return UplinkFeed(
             lanes=deliveries.lanes_of(name),
             routes=deliveries.routes,
-            streams=[(delivery.stream, delivery.kept.rule) for delivery in deliveries.of(name)],
+            streams=[(delivery.stream, delivery.kept.rule) for delivery in deliveries.for_consumer(name)],
             site=self._site,
             layouts=layouts,
         )
 
-    def _birth(self, name: str) -> Mapping[str, Any]:
+    def _birth_status(self, name: str) -> Mapping[str, Any]:
         """Return the status data that receivers need to reconcile: the gateway's identity and its committed
         and delivered positions.
         """
-        delivered = self._deliveries.delivered(name)
+        delivered = self._deliveries.delivered_position(name)
         if (oldest := self._refused.by_uplink[name].contents.oldest) is not None:
             delivered = min(delivered, (oldest[0], oldest[1] - 1))
         return {
@@ -309,9 +311,9 @@ class Uplinks(FlowService[Compiled]):
         now_ns, counts = self._clock.monotonic_ns(), dict[str, int]()
         for name, running in self._running.items():
             report = running.uplink.report()
-            self._policy.look(name, report)
+            self._policy.update(name, report)
             counts[name] = report.acknowledged
-            running.silent_ns(report, now_ns)
+            running.stalled_ns(report, now_ns)
         self._rates.sample(now_ns, counts)
         self._policy.budgets.each_second()
         for store in self._refused.by_uplink.values():
@@ -321,7 +323,7 @@ class Uplinks(FlowService[Compiled]):
         """Return warnings about stalled uplinks, whose values are queued on disk, and about budgets and topic
         errors.
         """
-        warnings = (*dict.fromkeys(self._silence_warnings().values()), *self._budget_warnings().values())
+        warnings = (*dict.fromkeys(self._stall_warnings().values()), *self._budget_warnings().values())
         return ServiceHealth(warnings=(*warnings, *self._topic_errors), names_itself=True)
 
     def components(self) -> Iterator[Component]:
@@ -329,12 +331,12 @@ class Uplinks(FlowService[Compiled]):
         have stored messages.
         """
         now_ns = self._clock.monotonic_ns()
-        stalls, budgets = self._silence_warnings(), self._budget_warnings()
+        stalls, budgets = self._stall_warnings(), self._budget_warnings()
         for name, running in self._running.items():
             report, store = running.uplink.report(), self._refused.by_uplink[name]
-            state, reason = assess(report, running.silent_ns(report, now_ns), store)
+            state, reason = assess(report, running.stalled_ns(report, now_ns), store)
             message = stalls.get(name, "")
-            if name in budgets and not state.is_finding:
+            if name in budgets and not state.is_problem:
                 state, message = ComponentState.DEGRADED, budgets[name]
                 reason = message.removeprefix(f"uplink {name} ")
             outboxes = chain.from_iterable(self._deliveries.lanes_of(name))
@@ -358,7 +360,7 @@ class Uplinks(FlowService[Compiled]):
     def _budget_warnings(self) -> dict[str, str]:
         return {warning.split()[1]: warning for warning in self._policy.budgets.warnings()}  # "uplink NAME …"
 
-    def _silence_warnings(self) -> dict[str, str]:
+    def _stall_warnings(self) -> dict[str, str]:
         """Return a warning for each stalled uplink.
 
         If all uplinks are stalled, they share one combined warning.
@@ -368,7 +370,7 @@ class Uplinks(FlowService[Compiled]):
         warnings = {
             name: f"uplink {name} {reason}"
             for name, report in reports.items()
-            if (reason := why_silent(report, self._running[name].silent_ns(report, now_ns)))
+            if (reason := stall_reason_of(report, self._running[name].stalled_ns(report, now_ns)))
         }
         if len(warnings) < len(self._running):
             return warnings
@@ -378,7 +380,7 @@ class Uplinks(FlowService[Compiled]):
 
     def status(self) -> tuple[UplinkStatus, ...]:
         """Return the status of each uplink."""
-        return tuple([self._shown(name, running) for name, running in self._running.items()])
+        return tuple([self._status_of(name, running) for name, running in self._running.items()])
 
     def summary(self) -> str:
         """Return a summary of how many uplinks are up."""
@@ -391,7 +393,7 @@ class Uplinks(FlowService[Compiled]):
             for level in running.uplink.levels():
                 yield level.of(name)
             yield self._refused.by_uplink[name].level().of(name)
-            yield from self._deliveries.levels_of(name)
+            yield from self._deliveries.queue_levels(name)
 
     def metrics(self) -> Iterable[Family]:
         """Yield the metric for unexpected acknowledgements from brokers."""
@@ -409,7 +411,7 @@ class Uplinks(FlowService[Compiled]):
 
     # For `/v1/uplinks`
 
-    def refused_requests(self) -> RefusedRequests:
+    def rejected_message_handler(self) -> RejectedRequestHandler:
         """Return the handler for API requests about rejected messages."""
         return self._refused.requests()
 
@@ -421,7 +423,7 @@ class Uplinks(FlowService[Compiled]):
                 [
                     line_view(
                         name,
-                        policy.line(name),
+                        policy.link_monitor(name),
                         budget=policy.budgets.status(name),
                         sends_less=policy.reason(name),
                     )
@@ -430,15 +432,15 @@ class Uplinks(FlowService[Compiled]):
             )
         )
 
-    def _shown(self, name: str, running: RunningUplink) -> UplinkStatus:
+    def _status_of(self, name: str, running: RunningUplink) -> UplinkStatus:
         report = running.uplink.report()
         cursors = self._deliveries.cursors(name)
         outboxes = list(chain.from_iterable(self._deliveries.lanes_of(name)))
-        is_behind = any(outbox.is_behind for outbox in outboxes)
+        is_behind = any(outbox.has_backlog for outbox in outboxes)
         ages_ns = [cursor.oldest_age_ns for cursor in cursors] if is_behind else []
         if ages_ns:
             ages_ns.append(self._deliveries.earlier_age_ns(name, self._clock.wall_ns()))
-        state, line = report.state.value, self._policy.line(name)
+        state, line = report.state.value, self._policy.link_monitor(name)
         return UplinkStatus(
             name=name,
             kind=running.spec.kind,
@@ -454,21 +456,21 @@ class Uplinks(FlowService[Compiled]):
             published_total=report.published,
             acknowledged_total=report.acknowledged,
             own_acknowledged_total=report.own_acknowledged,
-            messages_per_s=self._rates.of(name),
+            messages_per_s=self._rates.per_second(name),
             quarantined_total=report.quarantined,
             dropped_total=sum(cursor.dropped_records for cursor in cursors)
-            + sum(outbox.unkept for outbox in outboxes)
+            + sum(outbox.unstored for outbox in outboxes)
             + self._refused.by_uplink[name].contents.dropped,
             thinned_values_total=sum(cursor.thinned_values for cursor in cursors)
-            + sum(outbox.left_out_values for outbox in outboxes),
+            + sum(outbox.downsampled_values for outbox in outboxes),
             reconnects_total=max(0, report.connects - 1),
             received_bytes_total=report.bytes_received,
             sent_bytes_total=report.bytes_sent,
             line=line.state.value,
-            line_bytes_per_s=round(line.carries, 1) or None,
-            line_at_least=line.carries > 0 and not line.is_exact,
-            need_bytes_per_s=round(line.need, 1),
+            line_bytes_per_s=round(line.throughput, 1) or None,
+            line_at_least=line.throughput > 0 and not line.is_exact,
+            need_bytes_per_s=round(line.demand, 1),
             budget=self._policy.budgets.status(name),
             sends_less=self._policy.reason(name),
-            spared_values_total=self._policy.spared(name),
+            spared_values_total=self._policy.dropped_values(name),
         )

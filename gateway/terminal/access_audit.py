@@ -15,7 +15,7 @@ from gateway.core.errors import GatewayError
 
 
 @contextmanager
-def written_down(state: Path, action: str, target: str) -> Iterator[None]:
+def audited(state: Path, action: str, target: str) -> Iterator[None]:
     """Write an audit record before the enclosed change, and another if it fails.
 
     If the record cannot be written, the change is not made.
@@ -29,12 +29,14 @@ def written_down(state: Path, action: str, target: str) -> Iterator[None]:
 
 
 def _write(state: Path, action: str, target: str, why_not: str = "") -> None:
-    from gateway.disk.audit.access import TERMINAL, AccessAudit, AccessLine
+    from gateway.disk.audit.access import TERMINAL, AccessAudit, AccessRecord
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.translate.payload import rfc3339
 
     now_ns = time.time_ns()
-    line = AccessLine(time=rfc3339(now_ns) or str(now_ns), by=who(), did=action, whom=target, why_not=why_not)
+    line = AccessRecord(
+        time=rfc3339(now_ns) or str(now_ns), by=audit_user(), did=action, whom=target, why_not=why_not
+    )
     with audit_directory(state, TERMINAL) as directory:
         audit = AccessAudit(RealFileSystem(), directory, stem=TERMINAL)
         try:
@@ -51,7 +53,7 @@ def audit_directory(state: Path, stem: str) -> Iterator[Path]:
     enclosed block.
     """
     from gateway.api.users.store import locked
-    from gateway.disk.whole import give_to_owner
+    from gateway.disk.atomic_file import give_to_owner
 
     directory = state / "audit"
     try:
@@ -65,7 +67,7 @@ def audit_directory(state: Path, stem: str) -> Iterator[Path]:
         raise GatewayError(f"{error}; actions that cannot be audited are not performed") from error
 
 
-def who() -> str:
+def audit_user() -> str:
     """Return the audit name of the user who ran the command, even under sudo: `terminal:anna`."""
     try:
         return f"terminal:{os.environ.get('SUDO_USER') or getpass.getuser()}"

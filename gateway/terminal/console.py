@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from rich import console
 from rich.segment import Segment
 
-from gateway.terminal.text import plain
+from gateway.terminal.text import strip_control_characters
 
 
 class Console(console.Console):
@@ -21,4 +21,4 @@ class Console(console.Console):
             if segment.control or segment.text.isprintable():
                 yield segment
             else:
-                yield Segment(plain(segment.text), segment.style)
+                yield Segment(strip_control_characters(segment.text), segment.style)

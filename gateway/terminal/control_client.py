@@ -14,18 +14,18 @@ from gateway.aio.control_socket import SOCKET
 from gateway.aio.http.blocking import REQUEST_ERRORS, describe
 from gateway.api.request import ErrorBody
 from gateway.core.errors import GatewayError
-from gateway.terminal.http_client import SocketConnection, usual_state
+from gateway.terminal.http_client import SocketConnection, default_state_dir
 
-ANSWER_TIMEOUT_S: Final = 30.0  # a worn SD card can be slow
+RESPONSE_TIMEOUT_S: Final = 30.0  # a worn SD card can be slow
 _TARGET_BYTES_MAX: Final = 4096  # limit for the query in the request line; longer queries go in the body
 _FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
-class NoGateway(GatewayError):
+class NoGatewayError(GatewayError):
     """No gateway responds on the control socket."""
 
 
-class Refused(GatewayError):
+class ControlRequestError(GatewayError):
     """The gateway rejected the request. `code` is the HTTP status code."""
 
     def __init__(self, code: int, reason: str) -> None:
@@ -45,10 +45,10 @@ def call(
     """Send a request to the gateway with this state directory and return the response body.
 
     `missing` is the error message for a 404 response, which means that the service is not configured. Raises
-    `NoGateway`, `Refused` or `GatewayError`.
+    `NoGatewayError`, `ControlRequestError` or `GatewayError`.
     """
-    path = (state or usual_state()) / SOCKET
-    connection = SocketConnection(path, timeout_s=timeout_s or ANSWER_TIMEOUT_S)
+    path = (state or default_state_dir()) / SOCKET
+    connection = SocketConnection(path, timeout_s=timeout_s or RESPONSE_TIMEOUT_S)
     try:
         query = urlencode(fields, doseq=True)
         if len(query) > _TARGET_BYTES_MAX:
@@ -59,7 +59,7 @@ def call(
         raise GatewayError(f"{path}: permission denied, it belongs to another user: try sudo") from error
     except REQUEST_ERRORS as error:
         reason = describe(error)
-        raise NoGateway(
+        raise NoGatewayError(
             f"{path}: no gateway is responding ({reason}): specify its state directory with --state"
         ) from error
     finally:
@@ -67,5 +67,5 @@ def call(
     if missing and response.status == HTTPStatus.NOT_FOUND:
         raise GatewayError(missing)
     if response.status != 200:
-        raise Refused(response.status, msgspec.json.decode(response.body, type=ErrorBody).error)
+        raise ControlRequestError(response.status, msgspec.json.decode(response.body, type=ErrorBody).error)
     return response.body

@@ -16,7 +16,7 @@ from gateway.core.errors import GatewayError
 STEM: Final = "documents-terminal"  # name stem of the audit files, which are next to the gateway's
 
 
-class TerminalDocuments:
+class TerminalDocumentAudit:
     """The document audit writer for one command. Its records contain no patient data."""
 
     def __init__(self, state: Path | None) -> None:
@@ -26,10 +26,10 @@ class TerminalDocuments:
 
         On a machine without a gateway, nothing is audited and a notice is printed. Raises `GatewayError`.
         """
-        from gateway.terminal.http_client import usual_state
+        from gateway.terminal.http_client import default_state_dir
         from gateway.terminal.text import echo
 
-        directory = state or usual_state()
+        directory = state or default_state_dir()
         self._state: Final = directory if directory.is_dir() else None
         if self._state is None and state is not None:
             raise GatewayError(f"{state}: does not exist, expected the state directory of a gateway")
@@ -59,14 +59,14 @@ class TerminalDocuments:
         """
         if self._state is None:
             return
-        from gateway.core.figures import rfc3339
+        from gateway.core.formatting import rfc3339
         from gateway.disk.audit.series import Series
         from gateway.disk.filesystem import RealFileSystem
-        from gateway.terminal.access_audit import audit_directory, who
+        from gateway.terminal.access_audit import audit_directory, audit_user
 
         fields = {
             "time": rfc3339(time.time_ns()),
-            "by": who(),
+            "by": audit_user(),
             "did": action,
             "destination": destination,
             "ids": ids,

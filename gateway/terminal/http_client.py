@@ -9,23 +9,23 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.aio.control_socket import SOCKET, address_of
+from gateway.aio.control_socket import SOCKET, socket_address
 from gateway.aio.http.blocking import BoundedHttp
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import INSTALLED_STATE, state_directory
 from gateway.terminal.default_url import DEFAULT_URL
 
-LOOK_S: Final = 0.5
+PROBE_TIMEOUT_S: Final = 0.5
 # Limit (Command line): One response of a running gateway to a command.
 # Beyond: The command fails and names the limit.
 RESPONSE_BYTES_MAX: Final = 256_000_000  # enough for a million tags
 # Limit (Command line): Slowest transfer between a command and a running gateway.
 # Beyond: The command fails once the transfer lags by its timeout, which is 2 s to 40 s (1 h for files).
 BYTES_PER_S_MIN: Final = 1000
-_BY_SOCKET: Final = "unix:"
+_UNIX_SCHEME: Final = "unix:"
 
 
-class NotAGateway(GatewayError):
+class NotAGatewayError(GatewayError):
     """The address is invalid, or the server that responds there is not a gateway."""
 
 
@@ -42,46 +42,46 @@ class SocketConnection(BoundedHttp):
         """Connect to the Unix domain socket."""
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.sock.settimeout(self.timeout)
-        with address_of(self._path) as address:
+        with socket_address(self._path) as address:
             self.sock.connect(address)
 
 
 def open_connection(url: str, *, timeout_s: float) -> tuple[BoundedHttp, str]:
     """Return a connection that opens on its first request, and the normalised address.
 
-    Raises `NotAGateway` if `url` is neither an HTTP address nor `unix:` followed by a socket path.
+    Raises `NotAGatewayError` if `url` is neither an HTTP address nor `unix:` followed by a socket path.
     """
-    if url.startswith(_BY_SOCKET):
-        return SocketConnection(Path(url.removeprefix(_BY_SOCKET)), timeout_s=timeout_s), url
+    if url.startswith(_UNIX_SCHEME):
+        return SocketConnection(Path(url.removeprefix(_UNIX_SCHEME)), timeout_s=timeout_s), url
     try:
         parts = urlsplit(url if "//" in url else f"//{url}", scheme="http")
         host, port = parts.hostname, parts.port
     except ValueError:  # invalid port or IPv6 address
         host, port = None, None
     if not host or parts.scheme != "http":
-        raise NotAGateway(f"found {url!r}, expected an address such as {DEFAULT_URL}")
+        raise NotAGatewayError(f"found {url!r}, expected an address such as {DEFAULT_URL}")
     connection = BoundedHttp(
         host, port or 80, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX, bytes_per_s_min=BYTES_PER_S_MIN
     )
     return connection, f"http://{parts.netloc}"
 
 
-def usual_state() -> Path:
+def default_state_dir() -> Path:
     """Return the state directory of the gateway in this directory, or else that of the installed gateway."""
     local_state = state_directory()
     return local_state if (local_state / SOCKET).exists() or not INSTALLED_STATE.exists() else INSTALLED_STATE
 
 
-def running_here() -> str | None:
+def local_gateway_url() -> str | None:
     """Return the `unix:` address of the local or installed gateway, or None if its socket is
     not reachable.
     """
-    path = usual_state() / SOCKET
-    connection = SocketConnection(path, timeout_s=LOOK_S)
+    path = default_state_dir() / SOCKET
+    connection = SocketConnection(path, timeout_s=PROBE_TIMEOUT_S)
     try:
         connection.connect()
     except OSError:  # no gateway is running, or it belongs to another user
         return None
     finally:
         connection.close()
-    return f"{_BY_SOCKET}{path.absolute()}"
+    return f"{_UNIX_SCHEME}{path.absolute()}"

@@ -9,7 +9,7 @@ from typing import Any, Final
 import click
 
 
-class Read(click.ParamType):  # type: ignore[type-arg]  # only generic in its type stubs
+class ParsedType(click.ParamType):  # type: ignore[type-arg]  # only generic in its type stubs
     """An option type whose value is parsed by a function."""
 
     def __init__(self, name: str, read: Callable[[str], Any]) -> None:
@@ -28,13 +28,13 @@ class Read(click.ParamType):  # type: ignore[type-arg]  # only generic in its ty
             self.fail(error.message(), param, ctx)
 
 
-def _read_duration(text: str) -> int:
+def _parse_duration(text: str) -> int:
     from gateway.config.values import duration_ns
 
     return duration_ns(text)
 
 
-def address(port: int) -> Read:
+def address(port: int) -> ParsedType:
     """Return an option type for `HOST:PORT`, with `port` as the default port."""
 
     def read(text: str) -> Any:
@@ -42,14 +42,14 @@ def address(port: int) -> Read:
 
         return host_port(text, port)
 
-    return Read("HOST:PORT", read)
+    return ParsedType("HOST:PORT", read)
 
 
-DURATION: Final = Read("DURATION", _read_duration)
+DURATION: Final = ParsedType("DURATION", _parse_duration)
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
 
 
-class PlaceOption(click.Option):
+class AddressOption(click.Option):
     """An option that specifies a device's address, for tools that can also use a link from a
     configuration.
     """

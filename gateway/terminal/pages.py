@@ -11,7 +11,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from gateway.core.figures import count, duration, rate
+from gateway.core.formatting import count, duration, rate
 from gateway.pipeline.views.source import LinkStatus, Status
 from gateway.terminal.hooks import Page, Row
 from gateway.terminal.table import UNICODE, Glyphs, ascii_text
@@ -26,23 +26,23 @@ class PageView:
         self._glyphs: Final = glyphs
         self._now: Final = now
         self._page: Page | None = None
-        self._heard = now()
-        self._fault = ""
+        self._updated_at = now()
+        self._error = ""
         self._printed: Page | None = None
 
     def update(self, page: Page) -> None:
         """Store a page that was just received from the gateway."""
-        self._page, self._heard, self._fault = page, self._now(), ""
+        self._page, self._updated_at, self._error = page, self._now(), ""
 
-    def lose(self, error: str) -> None:
+    def mark_stale(self, error: str) -> None:
         """Record that the gateway is not responding, so that the page is shown as stale."""
-        self._fault = error
+        self._error = error
 
     def plain_lines(self, *, limit: int) -> list[str]:
         """Return the page as plain lines for logs, or no lines if it has not changed."""
         page = self._page
-        if self._fault or page is None:
-            return [self._fault or "waiting for the gateway"]
+        if self._error or page is None:
+            return [self._error or "waiting for the gateway"]
         if self._printed is not None and self._printed.rows == page.rows:
             return []
         self._printed = page
@@ -54,18 +54,18 @@ class PageView:
         return lines if self._glyphs.is_unicode else [ascii_text(line) for line in lines]
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        picture = self._picture(options.height or console.size.height)
+        picture = self._render(options.height or console.size.height)
         for segment in console.render(picture, options):
             yield segment if self._glyphs.is_unicode else Segment(ascii_text(segment.text), *segment[1:])
 
-    def _picture(self, height: int) -> Group:
+    def _render(self, height: int) -> Group:
         page = self._page
         if page is None:
-            return Group(Text(self._fault or "waiting for the gateway", style="dim"))
+            return Group(Text(self._error or "waiting for the gateway", style="dim"))
         head = Text(page.head, style="bold", no_wrap=True, overflow="ellipsis")
-        if self._fault:
-            silent_for = duration(self._now() - self._heard)
-            head = Text(f"NO RESPONSE for {silent_for}: {self._fault}", style="bold red", no_wrap=True)
+        if self._error:
+            silent_for = duration(self._now() - self._updated_at)
+            head = Text(f"NO RESPONSE for {silent_for}: {self._error}", style="bold red", no_wrap=True)
         if not page.rows:
             return Group(head, Text(), Text(page.nothing, style="dim"))
         rows_max = max(height - 4, 1)
@@ -75,7 +75,7 @@ class PageView:
             is_last = number == len(page.columns) - 1
             table.add_column(title, no_wrap=True, overflow="ellipsis", ratio=1 if is_last else None)
         for row in visible_rows:
-            style = "dim" if self._fault else _STYLES[row.level]
+            style = "dim" if self._error else _STYLES[row.level]
             table.add_row(*(Text(cell) for cell in row.cells), style=style)
         if len(visible_rows) < len(page.rows):
             more = Text(f"{self._glyphs.more} {len(page.rows) - len(visible_rows)} more", style="dim")
@@ -86,8 +86,8 @@ class PageView:
 def links_page(status: Status) -> Page:
     """Build the page that lists each link with its devices, followed by the server links."""
     columns = ("link", "state", "requests/s", "values/s", "busy", "timeouts", "errors", "")
-    links = sorted(status.links, key=_is_well)
-    rows = [row for link in links for row in _link(link)]
+    links = sorted(status.links, key=_is_healthy)
+    rows = [row for link in links for row in _link_rows(link)]
     for server in sorted(status.servers, key=lambda server: server.state == "up"):
         clients = f"{server.address}  {count(server.connections)} clients  {count(server.points)} points"
         details = f"{clients}  {server.reason}".rstrip()
@@ -98,7 +98,7 @@ def links_page(status: Status) -> Page:
     return Page(head, columns, tuple(rows), "no links are configured")
 
 
-def _is_well(link: LinkStatus) -> bool:
+def _is_healthy(link: LinkStatus) -> bool:
     return (
         link.state == "up"
         and not link.warning
@@ -106,7 +106,7 @@ def _is_well(link: LinkStatus) -> bool:
     )
 
 
-def _link(link: LinkStatus) -> Sequence[Row]:
+def _link_rows(link: LinkStatus) -> Sequence[Row]:
     details = f"{link.peer}  {link.reason or link.warning}".rstrip()
     figures = (
         rate(link.requests_per_s),

@@ -13,17 +13,17 @@ import click
 from gateway.core.errors import GatewayError
 
 
-def ask_password(user: str, *, is_new: bool = False) -> str:
+def prompt_password(user: str, *, is_new: bool = False) -> str:
     """Prompt for a user's password. If `is_new` is true, it must be entered twice."""
-    return _ask(f"Password for {user}", is_new=is_new)
+    return _prompt(f"Password for {user}", is_new=is_new)
 
 
-def ask_passphrase(file: Path, *, is_new: bool = False) -> str:
+def prompt_passphrase(file: Path, *, is_new: bool = False) -> str:
     """Prompt for the passphrase of an encrypted file. If `is_new` is true, it must be entered twice."""
-    return _ask(f"Passphrase for {file}", is_new=is_new)
+    return _prompt(f"Passphrase for {file}", is_new=is_new)
 
 
-def _ask(prompt: str, *, is_new: bool) -> str:
+def _prompt(prompt: str, *, is_new: bool) -> str:
     if sys.stdin.isatty():
         return str(click.prompt(prompt, hide_input=True, confirmation_prompt=is_new))
     return sys.stdin.readline().rstrip("\r\n")

@@ -17,7 +17,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from gateway.core.figures import count, duration, rate, size
+from gateway.core.formatting import count, duration, rate, size
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.source import (
     LinkStatus,
@@ -33,8 +33,8 @@ CHANGE_SHOWN_NS: Final = 700_000_000
 STALE_AGE_S: Final = 10.0  # older values are highlighted; tags of slow scans can be older and still be fine
 DECIMALS_MAX: Final = 3
 WIDE_COLUMNS: Final = 114  # minimum width for two columns of points side by side
-DESCRIBED_COLUMNS: Final = 72  # minimum width for showing tag descriptions
-ROOMY_LINES: Final = 16  # minimum height for blank separator lines
+DESCRIPTION_COLUMNS_MIN: Final = 72  # minimum width for showing tag descriptions
+SPACIOUS_LINES_MIN: Final = 16  # minimum height for blank separator lines
 EVENTS_MAX: Final = 3
 NOTICE_SHOWN_S: Final = 300.0  # ongoing problems remain visible in the link, uplink and health lines
 _MORE_COLUMNS: Final[tuple[tuple[str, int, JustifyMethod], ...]] = (
@@ -68,7 +68,7 @@ def glyphs_for(console: Console) -> Glyphs:
     return UNICODE if console.encoding.lower().startswith("utf") else ASCII
 
 
-class _Memory(msgspec.Struct):
+class _PointState(msgspec.Struct):
     """The display state of one point: its last value, number of decimals and change mark."""
 
     shown: object
@@ -82,30 +82,30 @@ class TableView:
 
     def __init__(self, *, glyphs: Glyphs = UNICODE) -> None:
         self._glyphs = glyphs
-        self._memory: dict[str, _Memory] = {}
+        self._point_states: dict[str, _PointState] = {}
         self._points: Sequence[PointView] = ()
         self._status: Status | None = None
         self._now_ns = 0
-        self._heard_ns = 0
-        self._fault = ""
+        self._updated_ns = 0
+        self._error = ""
         self._events: list[Text] = []
         self._keys: list[str] = []  # key of each entry in `_events`
-        self._said: list[str] = []  # events most recently printed as plain lines
+        self._printed_events: list[str] = []  # events most recently printed as plain lines
         self._printed: dict[str, int] = {}  # change counter of each point when it was last printed
 
     def update(self, *, points: Points, status: Status, now_ns: int) -> None:
         """Store the points and status that were just received from the gateway."""
         self._points, self._status = points.points, status
-        self._now_ns = self._heard_ns = now_ns
-        self._fault = ""
+        self._now_ns = self._updated_ns = now_ns
+        self._error = ""
         for point in points.points:
             self._remember(point, now_ns)
 
-    def lose(self, error: str, *, now_ns: int) -> None:
+    def mark_stale(self, error: str, *, now_ns: int) -> None:
         """Record that the gateway is not responding, so that everything is shown as stale."""
-        self._fault, self._now_ns = error, now_ns
+        self._error, self._now_ns = error, now_ns
 
-    def note(self, event: str, *, style: str = "", key: str = "") -> None:
+    def add_event(self, event: str, *, style: str = "", key: str = "") -> None:
         """Add an event line at the bottom, keeping only the last few.
 
         It replaces an earlier line with the same `key`.
@@ -122,9 +122,9 @@ class TableView:
 
     def _remember(self, point: PointView, now_ns: int) -> None:
         current = (point.value, point.text, point.quality)
-        memory = self._memory.get(point.name)
+        memory = self._point_states.get(point.name)
         if memory is None:
-            memory = self._memory[point.name] = _Memory(shown=current)
+            memory = self._point_states[point.name] = _PointState(shown=current)
         elif memory.shown != current:
             before = memory.shown[0] if isinstance(memory.shown, tuple) else None
             memory.mark = self._direction(before, point)
@@ -146,8 +146,8 @@ class TableView:
         """Return plain lines for logs: a status line, then each point whose value or quality changed since
         the last call.
         """
-        if self._fault or self._status is None:
-            return [self._fault or "waiting for the first values"]
+        if self._error or self._status is None:
+            return [self._error or "waiting for the first values"]
         status = self._status
         links = [f"{link.name} {link.state}" for link in status.links]
         links += [f"{server.name} {server.state} clients {server.connections}" for server in status.servers]
@@ -161,7 +161,7 @@ class TableView:
             lines.append("  " + " ".join(filter(None, parts)))
         if len(fresh) > limit:
             lines.append(f"  {self._glyphs.more} {len(fresh) - limit} more changed")
-        events = [f"override: {override.said()}" for override in status.interventions]
+        events = [f"override: {override.describe()}" for override in status.interventions]
         peers: tuple[LinkStatus | ServerStatus | UplinkStatus, ...] = (
             *status.links,
             *status.servers,
@@ -169,30 +169,30 @@ class TableView:
         )
         events += [f"{peer.name}: {peer.reason}" for peer in peers if peer.state != "up" and peer.reason]
         events += [event.plain for event in self._events]
-        lines += [f"  {event}" for event in events if event not in self._said]
-        self._said = events
+        lines += [f"  {event}" for event in events if event not in self._printed_events]
+        self._printed_events = events
         return lines if self._glyphs.is_unicode else [ascii_text(line) for line in lines]
 
     # Rendering
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         height = options.height or console.size.height
-        for segment in console.render(self.picture(width=options.max_width, height=height), options):
+        for segment in console.render(self.render(width=options.max_width, height=height), options):
             yield segment if self._glyphs.is_unicode else Segment(ascii_text(segment.text), *segment[1:])
 
-    def picture(self, *, width: int, height: int) -> RenderableType:
+    def render(self, *, width: int, height: int) -> RenderableType:
         """Render the view into `width` by `height` cells. Rows that do not fit are counted, not scrolled."""
         if self._status is None:
-            return Text(self._fault or f"waiting for the first values {self._glyphs.more}", style="dim")
-        is_spacious = height >= ROOMY_LINES
-        head = self._head(self._status, width)
-        foot = self._foot(self._status, width=width, lines_max=max(height - (9 if is_spacious else 5), 1))
+            return Text(self._error or f"waiting for the first values {self._glyphs.more}", style="dim")
+        is_spacious = height >= SPACIOUS_LINES_MIN
+        head = self._header(self._status, width)
+        foot = self._footer(self._status, width=width, lines_max=max(height - (9 if is_spacious else 5), 1))
         blanks = [Text()] if is_spacious else []
         # 2 lines for the title and the table header
         rows_max = max(height - len(foot) - 2 - 2 * len(blanks), 1)
         return Group(head, *blanks, self._body(width, rows_max), *blanks, *foot)
 
-    def _head(self, status: Status, width: int) -> Text:
+    def _header(self, status: Status, width: int) -> Text:
         counts = status.points
         head = Text(no_wrap=True, overflow="ellipsis")
         head.append(f" {status.gateway} ", style="bold reverse")
@@ -205,10 +205,10 @@ class TableView:
         ):
             if number:
                 head.append(f" {number} {level}", style=style)
-        if self._fault:
-            silent_s = (self._now_ns - self._heard_ns) / 1e9
+        if self._error:
+            silent_s = (self._now_ns - self._updated_ns) / 1e9
             head = Text(
-                f" {status.gateway}  NO RESPONSE for {duration(silent_s)}: {self._fault}", style="bold red"
+                f" {status.gateway}  NO RESPONSE for {duration(silent_s)}: {self._error}", style="bold red"
             )
             head.no_wrap, head.overflow = True, "ellipsis"
         head.truncate(width)
@@ -226,7 +226,7 @@ class TableView:
             visible, hidden = list(points), list[PointView]()
         else:
             rows_max = max(rows_max - 1, 1)  # reserve a line for the count of hidden points
-            visible, hidden = _most_telling(points, rows_max * columns)
+            visible, hidden = _select_visible(points, rows_max * columns)
         per_column = -(-len(visible) // columns)
         tables = [self._table(part, width // columns) for part in _chunks(visible, per_column)]
         side_by_side: RenderableType = tables[0]
@@ -236,9 +236,9 @@ class TableView:
             side_by_side = grid
         if not hidden:
             return side_by_side
-        return Group(side_by_side, self._more(hidden))
+        return Group(side_by_side, self._hidden_summary(hidden))
 
-    def _more(self, hidden: Sequence[PointView]) -> Text:
+    def _hidden_summary(self, hidden: Sequence[PointView]) -> Text:
         bad = sum(not point.quality.startswith("good") for point in hidden)
         rest = f", {bad} of them not good" if bad else ", all good"
         text = f" {self._glyphs.more} {len(hidden)} more{rest}"
@@ -255,7 +255,7 @@ class TableView:
         table.add_column("value", no_wrap=True, min_width=min(11, width // 2))
         for title, min_width, justify in _MORE_COLUMNS[: column_count - 2]:
             table.add_column(title, no_wrap=True, overflow="ellipsis", min_width=min_width, justify=justify)
-        is_described = width >= DESCRIBED_COLUMNS and any(point.description for point in points)
+        is_described = width >= DESCRIPTION_COLUMNS_MIN and any(point.description for point in points)
         if is_described:
             table.add_column("description", no_wrap=True, overflow="ellipsis", min_width=10)
         texts = [self._value(point) for point in points]
@@ -279,14 +279,14 @@ class TableView:
         if isinstance(value, bool):
             return "on" if value else "off"
         if isinstance(value, float):
-            return f"{value:.{self._memory[point.name].decimals}f}"
+            return f"{value:.{self._point_states[point.name].decimals}f}"
         if isinstance(value, list | dict):
             return msgspec.json.encode(value).decode()
         return str(value)
 
     def _cell(self, point: PointView, text: str, before_point: int) -> Text:
         """Return a value cell, aligned at the decimal point and briefly marked after a change."""
-        memory = self._memory[point.name]
+        memory = self._point_states[point.name]
         is_number = _is_number(point, text)
         indent = before_point - _width_before_point(text) if is_number else 0
         is_fresh = self._now_ns - memory.marked_ns < CHANGE_SHOWN_NS
@@ -294,13 +294,13 @@ class TableView:
         if text == self._glyphs.dash:
             style = "red"
             indent = max(before_point - 1, 0)
-        if self._fault:
+        if self._error:
             style = "dim"
-        mark = memory.mark if is_fresh and not self._fault else " "
+        mark = memory.mark if is_fresh and not self._error else " "
         return Text.assemble((mark, "cyan"), " ", " " * indent, (text, style))
 
     def _quality(self, point: PointView) -> Text:
-        if self._fault:
+        if self._error:
             return Text("no response", style="red")  # the current quality is unknown
         level, _, reason = point.quality.partition("/")
         if level == "good":
@@ -310,10 +310,10 @@ class TableView:
     def _age(self, point: PointView) -> Text:
         if point.age_s is None:
             return Text(self._glyphs.dash, style="dim")
-        age_s = point.age_s + (self._now_ns - self._heard_ns) / 1e9
+        age_s = point.age_s + (self._now_ns - self._updated_ns) / 1e9
         return Text(duration(age_s), style="yellow" if age_s > STALE_AGE_S else "dim")
 
-    def _foot(self, status: Status, *, width: int, lines_max: int) -> list[Text]:
+    def _footer(self, status: Status, *, width: int, lines_max: int) -> list[Text]:
         connections = [(link.state == "up", self._link(link)) for link in status.links]
         connections += [(server.state == "up", self._server(server)) for server in status.servers]
         connections += [(uplink.state == "up", self._uplink(uplink)) for uplink in status.uplinks]
@@ -338,10 +338,10 @@ class TableView:
             for line in added
             if isinstance(line, NoticeLine)
         ]
-        notices = [*alerts, *_held(status), *notices]
+        notices = [*alerts, *_override_lines(status), *notices]
         events = self._events[-(EVENTS_MAX if lines_max > EVENTS_MAX + 3 else 1) :]
         available_lines = max(lines_max - len(notices) - len(events) - 1, 2)
-        lines = self._fitting(connections, available_lines)
+        lines = self._fit_connections(connections, available_lines)
         lines += [self._journal(status), *notices][: max(lines_max - len(lines) - len(events), 0)]
         lines += [_line("event" if index == 0 else "", event) for index, event in enumerate(events)]
         lines = lines[:lines_max]
@@ -350,7 +350,7 @@ class TableView:
             line.truncate(width, overflow="ellipsis")
         return lines
 
-    def _fitting(self, connections: list[tuple[bool, Text]], available_lines: int) -> list[Text]:
+    def _fit_connections(self, connections: list[tuple[bool, Text]], available_lines: int) -> list[Text]:
         """Return as many connection lines as fit.
 
         If some must be hidden, those that are not up come first.
@@ -468,13 +468,13 @@ def _other_warnings(status: Status) -> list[str]:
     return [warning for warning in status.health.warnings if not warning.startswith(shown_prefixes)]
 
 
-def _held(status: Status) -> list[Text]:
+def _override_lines(status: Status) -> list[Text]:
     """Return a line that describes the newest manual override and counts the others."""
     if not status.interventions:
         return []
     others = len(status.interventions) - 1
     more = f"  and {others} more: gateway release" if others else ""
-    return [_line("held", Text(f"{status.interventions[-1].said()}{more}", style="yellow"))]
+    return [_line("held", Text(f"{status.interventions[-1].describe()}{more}", style="yellow"))]
 
 
 def _feature_lines(status: Status) -> list[NoticeLine | ConnectionLine]:
@@ -520,7 +520,7 @@ def _decimals(value: float) -> int:
     return max(len(text.partition(".")[2]), 1)
 
 
-def _most_telling(points: Sequence[PointView], capacity: int) -> tuple[list[PointView], list[PointView]]:
+def _select_visible(points: Sequence[PointView], capacity: int) -> tuple[list[PointView], list[PointView]]:
     """Split points into (visible, hidden), preferring points whose quality is not good.
 
     The order is preserved.

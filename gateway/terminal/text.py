@@ -19,22 +19,22 @@ They can start escape sequences that set colours or titles, or inject keystrokes
 """
 
 
-def plain(text: str) -> str:
+def strip_control_characters(text: str) -> str:
     """Remove control characters from the text. The rest of an escape sequence remains visible."""
     return _CONTROLS.sub("", text)
 
 
 def echo(message: object = "", *, err: bool = False, nl: bool = True) -> None:
     """Print untrusted text like `click.echo`, with control characters removed."""
-    click.echo(plain(str(message)), err=err, nl=nl)
+    click.echo(strip_control_characters(str(message)), err=err, nl=nl)
 
 
 def write_out(text: str) -> None:
     """Print a command's result: unchanged to a pipe or file, and without control characters to a terminal."""
-    click.echo(plain(text) if sys.stdout.isatty() else text)
+    click.echo(strip_control_characters(text) if sys.stdout.isatty() else text)
 
 
-def tell_done(lines: Iterable[str], rejections: Collection[str]) -> None:
+def print_results(lines: Iterable[str], rejections: Collection[str]) -> None:
     """Print the result lines to stdout and the rejections to stderr.
 
     Exit with 1 if there are any rejections.

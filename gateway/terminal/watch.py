@@ -17,12 +17,12 @@ from gateway.terminal.console import Console
 from gateway.terminal.default_url import DEFAULT_URL
 from gateway.terminal.gateway_client import GatewayClient
 from gateway.terminal.hooks import PageReader, watch_pages
-from gateway.terminal.http_client import NotAGateway
+from gateway.terminal.http_client import NotAGatewayError
 from gateway.terminal.pages import PageView, links_page
 from gateway.terminal.table import Glyphs, TableView, glyphs_for
 
-LOOK_S: Final = 0.25
-PAGE_LOOK_S: Final = 1.0
+POLL_INTERVAL_S: Final = 0.25
+PAGE_POLL_INTERVAL_S: Final = 1.0
 POINTS_PER_S_MAX: Final = 4000  # limits the load on the gateway: 10,000 points are polled every 2.5 s
 PLAIN_INTERVAL_S: Final = 5.0
 PLAIN_LINES_MAX: Final = 40
@@ -103,7 +103,7 @@ def refresh(view: TableView, client: GatewayClient) -> int:
     try:
         points, status = client.points(), client.status()
     except LinkError as error:
-        view.lose(str(error), now_ns=time.monotonic_ns())
+        view.mark_stale(str(error), now_ns=time.monotonic_ns())
         return 0
     view.update(points=points, status=status, now_ns=time.monotonic_ns())
     return len(points.points)
@@ -114,7 +114,7 @@ def refresh_page(view: PageView, client: GatewayClient, read: PageReader) -> Non
     try:
         view.update(read(client, client.status()))
     except LinkError as error:
-        view.lose(str(error))
+        view.mark_stale(str(error))
 
 
 def watch(
@@ -126,7 +126,8 @@ def watch(
 ) -> int:
     """Show the gateway at `url` until Ctrl-C, SIGTERM, or for `for_s` seconds. Return the exit code.
 
-    Raises `LinkError` with a hint if nothing is listening there, and `NotAGateway` if the server is not a
+    Raises `LinkError` with a hint if nothing is listening there, and `NotAGatewayError` if the server is not
+    a
     gateway.
     """
     console = console or Console()
@@ -139,7 +140,7 @@ def watch(
             "address of its configuration. To watch another address, use `gateway watch --url "
             "http://HOST:PORT`"
         ) from error
-    except NotAGateway:
+    except NotAGatewayError:
         client.close()
         raise
     view, poll = _view_of(page, client, glyphs_for(console))
@@ -167,8 +168,8 @@ def _view_of(page: str, client: GatewayClient, glyphs: Glyphs) -> tuple[View, Ca
 
         def poll_page() -> float:
             refresh_page(view, client, read)
-            return PAGE_LOOK_S
+            return PAGE_POLL_INTERVAL_S
 
         return view, poll_page
     table = TableView(glyphs=glyphs)
-    return table, lambda: max(LOOK_S, refresh(table, client) / POINTS_PER_S_MAX)
+    return table, lambda: max(POLL_INTERVAL_S, refresh(table, client) / POINTS_PER_S_MAX)

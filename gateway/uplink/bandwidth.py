@@ -18,12 +18,12 @@ import msgspec
 
 from gateway.core.clock import NS_PER_S
 
-LOOK_BACK_NS: Final = 3 * NS_PER_S  # length of the averaging window, as summed time between acknowledgements
-LOOK_BACK_NS_MIN: Final = NS_PER_S // 2  # a shorter window gives no estimate
+WINDOW_NS: Final = 3 * NS_PER_S  # length of the averaging window, as summed time between acknowledgements
+WINDOW_NS_MIN: Final = NS_PER_S // 2  # a shorter window gives no estimate
 SPAN_NS: Final = 5 * NS_PER_S  # measurement period on a link that is in constant use but not saturated
-AT_LEAST_NS: Final = 60 * NS_PER_S  # how long a lower bound stays valid
-FASTER: Final = 1.25  # a rate this many times the estimate discards the old samples
-_TOGETHER_NS: Final = 2_000_000  # data sent within this time counts as one block
+LOWER_BOUND_VALID_NS: Final = 60 * NS_PER_S  # how long a lower bound stays valid
+RESET_FACTOR: Final = 1.25  # a rate this many times the estimate discards the old samples
+_SAME_BLOCK_NS: Final = 2_000_000  # data sent within this time counts as one block
 _GROUP_NS: Final = 20_000_000  # acknowledgements within this time of the first belong to one burst
 _STEP_NS: Final = 20_000_000  # minimum interval between stored samples
 _BLOCKS_MAX: Final = 1_024
@@ -66,7 +66,7 @@ class _Window:
             sums[-1] = now
         else:
             sums.append(now)
-        while now[0] - sums[1][0] >= LOOK_BACK_NS:
+        while now[0] - sums[1][0] >= WINDOW_NS:
             sums.popleft()
 
     def clear(self) -> None:
@@ -74,8 +74,8 @@ class _Window:
         self._sums.append((0, 0))
 
     @property
-    def says_something(self) -> bool:
-        return self._sums[-1][0] - self._sums[0][0] >= LOOK_BACK_NS_MIN
+    def has_estimate(self) -> bool:
+        return self._sums[-1][0] - self._sums[0][0] >= WINDOW_NS_MIN
 
     @property
     def bytes_per_s(self) -> float:
@@ -91,7 +91,7 @@ class BandwidthEstimate:
 
     def __init__(self) -> None:
         self.latency_ns = 0  # latency of the idle link
-        self.full_ns = 0  # total time the link was saturated, over all connections
+        self.saturated_ns = 0  # total time the link was saturated, over all connections
         self._blocks: Final[deque[_Block]] = deque()
         self._messages = 0  # unacknowledged messages in `_blocks`
         self._sent = self._read = 0  # bytes
@@ -99,34 +99,34 @@ class BandwidthEstimate:
         self._is_busy = False  # whether data has been queued since `_read_ns`
         self._busy_since_ns = 0
         self._busy: Final = _Window()  # samples taken while the link was never idle
-        self._held_up: Final = _Window()  # samples taken while the receiver's in-flight limit blocked sending
-        self._is_held_up = False
+        self._blocked: Final = _Window()  # samples taken while the receiver's in-flight limit blocked sending
+        self._is_blocked = False
         self._span = self._next_span = _Span(0, 0)
-        self._least = 0.0  # lower bound in bytes per second
-        self._least_ns = 0  # when the lower bound was measured
+        self._lower_bound = 0.0  # lower bound in bytes per second
+        self._lower_bound_ns = 0  # when the lower bound was measured
 
-    def begin(self, latency_ns: int) -> None:
+    def reset(self, latency_ns: int) -> None:
         """Reset the estimate for a new connection, which may use a different network link."""
         self.latency_ns = latency_ns
         self._blocks.clear()
         self._messages = self._sent = self._read = 0
-        self._is_busy = self._is_held_up = False
+        self._is_busy = self._is_blocked = False
         self._busy.clear()
-        self._held_up.clear()
-        self._least = 0.0
+        self._blocked.clear()
+        self._lower_bound = 0.0
 
     def now(self) -> Bandwidth:
         """Return the current bandwidth estimate."""
-        for window in (self._held_up, self._busy):
-            if window.says_something:
+        for window in (self._blocked, self._busy):
+            if window.has_estimate:
                 return Bandwidth(window.bytes_per_s, is_exact=True)
-        return Bandwidth(self._least)
+        return Bandwidth(self._lower_bound)
 
-    def held_up(self, *, is_so: bool) -> None:
+    def set_blocked(self, *, is_so: bool) -> None:
         """Record whether the receiver's in-flight limit is blocking sending."""
         if not is_so:
-            self._held_up.clear()
-        self._is_held_up = is_so
+            self._blocked.clear()
+        self._is_blocked = is_so
 
     def sent(self, size_bytes: int, messages: int, now_ns: int) -> None:
         """Record sent bytes. `messages` is the number of acknowledgements expected for them."""
@@ -134,14 +134,14 @@ class BandwidthEstimate:
         self._messages += messages
         if not self._blocks:
             self._span = self._next_span = _Span(now_ns, offset)
-        elif now_ns - self._blocks[-1].at_ns < _TOGETHER_NS or len(self._blocks) >= _BLOCKS_MAX:
+        elif now_ns - self._blocks[-1].at_ns < _SAME_BLOCK_NS or len(self._blocks) >= _BLOCKS_MAX:
             last = self._blocks[-1]
             last.end += size_bytes
             last.messages += messages
             return
         self._blocks.append(_Block(now_ns, offset, self._sent, messages))
 
-    def acknowledged(self, in_flight: int, now_ns: int) -> None:
+    def on_acknowledged(self, in_flight: int, now_ns: int) -> None:
         """Record acknowledgements, given the number of messages still in flight.
 
         Acknowledgements arrive in order (MQTT 5.0 §4.6).
@@ -157,7 +157,7 @@ class BandwidthEstimate:
                 break
             acked -= block.messages
             upto = self._drop_first()
-        self._has_read(upto, now_ns)
+        self._record_read(upto, now_ns)
 
     def read(self, upto: int, now_ns: int) -> None:
         """Record that a round trip showed that the peer has read `upto` bytes of this connection."""
@@ -165,41 +165,41 @@ class BandwidthEstimate:
             self._drop_first()
         if self._blocks:
             self._blocks[0].begin = max(self._blocks[0].begin, upto)
-        self._has_read(upto, now_ns)
+        self._record_read(upto, now_ns)
 
     def _drop_first(self) -> int:
         block = self._blocks.popleft()
         self._messages -= block.messages
         return block.end
 
-    def _has_read(self, upto: int, now_ns: int) -> None:
+    def _record_read(self, upto: int, now_ns: int) -> None:
         size_bytes = upto - self._read
         if size_bytes <= 0:
             return
         took_ns, was_busy = now_ns - self._read_ns, self._is_busy
         if was_busy and now_ns - self._busy_since_ns >= _GROUP_NS:
             self._busy.add(took_ns, size_bytes)
-        if self._is_held_up:
-            self._held_up.add(took_ns, size_bytes)
-        if was_busy or self._is_held_up:
-            self.full_ns += took_ns
+        if self._is_blocked:
+            self._blocked.add(took_ns, size_bytes)
+        if was_busy or self._is_blocked:
+            self.saturated_ns += took_ns
         self._read, self._read_ns = upto, now_ns
         self._is_busy = bool(self._blocks) and self._blocks[0].at_ns + self.latency_ns <= now_ns
         if not was_busy:
             self._busy_since_ns = now_ns
         span = self._span
         if not self._blocks:
-            self._carried(span, now_ns)
+            self._update_lower_bound(span, now_ns)
         elif now_ns - span.at_ns >= SPAN_NS:
-            self._carried(span, now_ns)
+            self._update_lower_bound(span, now_ns)
             self._span, self._next_span = self._next_span, _Span(now_ns, self._sent)
         elif self._next_span is span and now_ns - span.at_ns >= SPAN_NS // 2:
             self._next_span = _Span(now_ns, self._sent)
 
-    def _carried(self, span: _Span, now_ns: int) -> None:
+    def _update_lower_bound(self, span: _Span, now_ns: int) -> None:
         """Update the lower bound from the bytes that were both sent and read during `span`."""
         rate = max(0, self._read - span.sent) * NS_PER_S / max(1, now_ns - span.at_ns)
-        if rate >= self._least or now_ns - self._least_ns > AT_LEAST_NS:
-            self._least, self._least_ns = rate, now_ns
-        if rate > FASTER * self._busy.bytes_per_s:
+        if rate >= self._lower_bound or now_ns - self._lower_bound_ns > LOWER_BOUND_VALID_NS:
+            self._lower_bound, self._lower_bound_ns = rate, now_ns
+        if rate > RESET_FACTOR * self._busy.bytes_per_s:
             self._busy.clear()

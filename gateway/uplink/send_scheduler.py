@@ -23,11 +23,11 @@ class SendScheduler:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_due = False
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Bind the scheduler to the running event loop."""
         self._loop = asyncio.get_running_loop()
 
-    def ask(self) -> None:
+    def schedule(self) -> None:
         """Schedule a send, unless one is already scheduled."""
         if not self._is_due and self._loop is not None:
             self._is_due = True
@@ -39,7 +39,7 @@ class SendScheduler:
         self.guard(self._send)
         self.guard(self._endpoint.flush)
 
-    def alarm(self, clock: Clock, fire: Callable[[int], None]) -> DeadlineTimer:
+    def create_timer(self, clock: Clock, fire: Callable[[int], None]) -> DeadlineTimer:
         """Create a timer whose errors end the uplink. Call it after `begin`."""
         assert self._loop is not None
         return DeadlineTimer(

@@ -104,7 +104,7 @@ class Wire(asyncio.Transport):
         """Deliver data after a delay."""
         self._loop.call_later(delay_s, self._arrive, data)
 
-    def take(self) -> None:
+    def unstall(self) -> None:
         """Let the peer read all buffered data."""
         self.is_stalled = False
         data, self._waiting = bytes(self._waiting), bytearray()

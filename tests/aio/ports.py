@@ -35,13 +35,13 @@ class Port:
                 os.close(fd)
         self.far = self._near = -1
 
-    def heard(self) -> bytes:
+    def receive(self) -> bytes:
         """Return the data written to the port since the last call."""
         try:
             return os.read(self.far, 65536)
         except BlockingIOError:
             return b""
 
-    def say(self, data: bytes) -> None:
+    def send(self, data: bytes) -> None:
         """Send data to the code under test."""
         assert os.write(self.far, data) == len(data)

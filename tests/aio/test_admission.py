@@ -13,7 +13,7 @@ from tests.declared_limits import reaches
 S = 1_000_000_000
 
 
-def filled(*names: str, is_valid: bool = True, **options) -> ConnectionTable[str]:
+def full_table(*names: str, is_valid: bool = True, **options) -> ConnectionTable[str]:
     """Return a full table. The first letter of a name is its host; earlier names have been idle longer."""
     table: ConnectionTable[str] = ConnectionTable(len(names), **options)
     for now_ns, name in enumerate(names):
@@ -24,18 +24,18 @@ def filled(*names: str, is_valid: bool = True, **options) -> ConnectionTable[str
 
 
 def test_connection_without_a_request_is_evicted_before_an_older_valid_one() -> None:
-    table = filled("a1", "b1", is_valid=False)
+    table = full_table("a1", "b1", is_valid=False)
     table.validate("a1", 0)
     assert table.admit("c1", "c", 5 * S).evicted == "b1"
 
 
 def test_a_scanner_evicts_its_own_connections_first() -> None:
-    table = filled("a1", "s1", is_valid=False)
+    table = full_table("a1", "s1", is_valid=False)
     assert [table.admit(f"s{n + 1}", "s", S).evicted for n in (1, 2)] == ["s1", "s2"]
 
 
 def test_only_a_valid_request_evicts_the_idlest_connection_of_the_largest_peer() -> None:
-    table = filled("a1", "b1", "b2", "b3")
+    table = full_table("a1", "b1", "b2", "b3")
     table.update("b1", Phase.IDLE, S)
     assert table.admit("c1", "c", 2 * S) == Decision()
     assert table.validate("c1", 2 * S) == "b2"
@@ -49,7 +49,7 @@ def test_clients_that_connect_together_replace_idle_connections(
     phase: Phase, hosts: int, apart_ns: int
 ) -> None:
     old = [f"a{number}" for number in range(16)]
-    table, now_ns = filled(*old), 60 * S
+    table, now_ns = full_table(*old), 60 * S
     new = [f"b{number}" for number in range(16)]
     for name in new:
         now_ns += apart_ns
@@ -62,7 +62,7 @@ def test_clients_that_connect_together_replace_idle_connections(
 
 @reaches("gateway.core.admission.RESERVE_MAX")
 def test_the_reserve_of_a_large_server_is_capped() -> None:
-    table = filled(*(f"a{number}" for number in range(40)))
+    table = full_table(*(f"a{number}" for number in range(40)))
     assert table.admit("client", "c", S) == Decision()
     for number in range(2 * RESERVE_MAX):
         table.admit(f"s{number}", "s", S)
@@ -72,7 +72,7 @@ def test_the_reserve_of_a_large_server_is_capped() -> None:
 
 @reaches("gateway.core.admission.FIRST_REQUEST_NS")
 def test_scanner_stays_in_the_reserve_until_it_times_out() -> None:
-    table = filled("a1", "a2")
+    table = full_table("a1", "a2")
     for number in range(100):
         assert not table.admit(f"s{number}", "s", S).refusal
     assert len(table) == 2 + 8
@@ -82,7 +82,7 @@ def test_scanner_stays_in_the_reserve_until_it_times_out() -> None:
 
 
 def test_refuse_policy_keeps_valid_connections_and_gives_new_ones_time() -> None:
-    table = filled("a1", "b1", is_valid=False, full=EvictionPolicy.REFUSE)
+    table = full_table("a1", "b1", is_valid=False, full=EvictionPolicy.REFUSE)
     table.validate("a1", 0)
     assert table.admit("c1", "c", 9 * S).refusal
     assert table.admit("c2", "c", 11 * S).evicted == "b1"
@@ -96,7 +96,7 @@ def test_refuse_policy_keeps_valid_connections_and_gives_new_ones_time() -> None
 def test_a_slow_request_is_protected_and_a_trickle_is_not(
     is_valid: bool, allowed_s: int, bytes_per_s: int
 ) -> None:
-    table = filled("a1", is_valid=is_valid)
+    table = full_table("a1", is_valid=is_valid)
     for second in range(allowed_s + 2):
         table.update("a1", Phase.RECEIVING, second * S, bytes_per_s)
         is_refused = bool(table.admit("b1", "b", second * S + S // 2).refusal)

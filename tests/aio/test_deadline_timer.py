@@ -67,14 +67,14 @@ def test_early_wake_ups_do_not_cause_a_busy_wait(
 ) -> None:
     """uvloop's timers fire a fraction of a millisecond early."""
     checks = 0
-    original = DeadlineTimer._look
+    original = DeadlineTimer._on_timer
 
     def counted(alarm: DeadlineTimer) -> None:
         nonlocal checks
         checks += 1
         original(alarm)
 
-    monkeypatch.setattr(DeadlineTimer, "_look", counted)
+    monkeypatch.setattr(DeadlineTimer, "_on_timer", counted)
 
     async def main() -> None:
         clock, loop = SystemClock(), asyncio.get_running_loop()

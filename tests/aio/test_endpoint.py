@@ -19,22 +19,22 @@ from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.loop import loop_factory
 from gateway.aio.tcp import TcpOpener
 from tests.aio.memory import LoopClock, Network, until
-from tests.aio.talk import Listener
-from tests.patience import patience, within
+from tests.aio.scripted_session import RecordingOwner
+from tests.timeouts import scaled_timeout, within
 from tests.virtual_time import now_ns, run
 
 S = 1_000_000_000
 Task: TypeAlias = asyncio.Task[None]
 
 
-def kept(
-    script: Callable[[Endpoint, Listener, Network, Task], Awaitable[None]],
+def run_endpoint(
+    script: Callable[[Endpoint, RecordingOwner, Network, Task], Awaitable[None]],
     *,
     network: Network | None = None,
     rng: random.Random | None = None,
-) -> Listener:
+) -> RecordingOwner:
     """Run a script against a reconnecting endpoint in virtual time, then cancel it if the script has not."""
-    owner = Listener()
+    owner = RecordingOwner()
 
     async def main() -> None:
         world = network or Network()
@@ -46,7 +46,7 @@ def kept(
             open_timeout_s=5,
             backoff=Backoff(first_s=1, limit_s=30, rng=rng or random.Random(1)),
         )
-        task = asyncio.get_running_loop().create_task(endpoint.keep(owner))
+        task = asyncio.get_running_loop().create_task(endpoint.keep_connected(owner))
         await script(endpoint, owner, world, task)
         task.cancel()
         await asyncio.wait([task])
@@ -61,10 +61,12 @@ def test_backoff_grows_with_jitter_up_to_the_cap() -> None:
     network = Network()
     network.is_listening = False
 
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(300)
 
-    assert kept(script, network=network).told == []
+    assert run_endpoint(script, network=network).events == []
     at = network.attempts_ns
     waits = [(later - sooner) / S for sooner, later in pairwise(at)]
     for attempt, wait in enumerate(waits):
@@ -75,7 +77,9 @@ def test_backoff_grows_with_jitter_up_to_the_cap() -> None:
 
 
 def test_backoff_resets_only_after_a_stable_connection() -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         for _ in range(8):  # the peer accepts and closes immediately
             await until(lambda: bool(world.wires) and world.wire.is_open)
             world.wire.close_by_peer()
@@ -88,14 +92,16 @@ def test_backoff_resets_only_after_a_stable_connection() -> None:
         await asyncio.sleep(2)
         assert world.attempts_ns[-1] - lost_ns <= S
 
-    kept(script)
+    run_endpoint(script)
 
 
 def test_unanswered_connection_attempt_times_out() -> None:
     network = Network()
     network.is_reachable = False
 
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(1)
         assert (endpoint.state, endpoint.last_error) == (LinkState.CONNECTING, "")
         await asyncio.sleep(4.01)
@@ -104,13 +110,15 @@ def test_unanswered_connection_attempt_times_out() -> None:
         await asyncio.sleep(2)
         assert endpoint.state is LinkState.UP
 
-    kept(script, network=network)
+    run_endpoint(script, network=network)
 
 
 def test_long_outage_logs_each_reason_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
 
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(10)
         world.is_listening = False
         world.wire.reset()
@@ -119,7 +127,7 @@ def test_long_outage_logs_each_reason_once(caplog: pytest.LogCaptureFixture) -> 
         world.is_listening = True
         await asyncio.sleep(60)
 
-    kept(script)
+    run_endpoint(script)
     lines = [(record.levelname, record.message) for record in caplog.records]
     assert lines == [
         ("INFO", "link is up"),
@@ -130,13 +138,15 @@ def test_long_outage_logs_each_reason_once(caplog: pytest.LogCaptureFixture) -> 
 
 
 def test_link_dropped_by_the_owner_reconnects() -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(1)
         endpoint.drop("broker is silent")
         await asyncio.sleep(2)
-        assert owner.told == ["up", ("down", "broker is silent"), "up"]
+        assert owner.events == ["up", ("down", "broker is silent"), "up"]
 
-    kept(script)
+    run_endpoint(script)
 
 
 @pytest.mark.parametrize("when_s", [0.0, 0.5, 5.2, 7.0], ids=["start", "connecting", "waiting", "again"])
@@ -144,7 +154,9 @@ def test_cancel_while_disconnected_returns_immediately(when_s: float) -> None:
     network = Network()
     network.is_reachable = False
 
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(when_s)
         before = now_ns()
         task.cancel()
@@ -152,48 +164,56 @@ def test_cancel_while_disconnected_returns_immediately(when_s: float) -> None:
         assert task.cancelled()
         assert now_ns() == before
 
-    assert kept(script, network=network).told == []
+    assert run_endpoint(script, network=network).events == []
 
 
 @pytest.mark.parametrize("turns", range(6))
 def test_cancel_at_any_step_of_connecting_leaves_no_open_link(turns: int) -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         for _ in range(turns):
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.wait([task])
         await asyncio.sleep(1)
-        assert owner.told.count("up") == len([event for event in owner.told if event[0] == "down"])
+        assert owner.events.count("up") == len([event for event in owner.events if event[0] == "down"])
 
-    kept(script)
+    run_endpoint(script)
 
 
 def test_cancel_while_connected_sends_final_data_and_closes() -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(1)
         task.cancel()
         await asyncio.wait([task])
         assert world.wire.sent == [b"bye"]
-        assert owner.told == ["up", "closing", ("down", "stopping")]
+        assert owner.events == ["up", "closing", ("down", "stopping")]
 
-    kept(script)
+    run_endpoint(script)
 
 
 def test_cancel_with_a_stalled_peer_returns_within_a_second() -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(1)
         world.wire.is_stalled = True
         before = now_ns()
         task.cancel()
         await asyncio.wait([task])
         assert now_ns() - before <= S
-        assert owner.told[-1] == ("down", "stopping")
+        assert owner.events[-1] == ("down", "stopping")
 
-    kept(script)
+    run_endpoint(script)
 
 
 def test_owner_exception_propagates() -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         def react(event: object) -> None:
             if event == b"in":
                 raise ZeroDivisionError
@@ -204,7 +224,7 @@ def test_owner_exception_propagates() -> None:
         await asyncio.wait([task], timeout=10)
         assert isinstance(task.exception(), ZeroDivisionError)
 
-    assert kept(script).told[-1][0] == "down"
+    assert run_endpoint(script).events[-1][0] == "down"
 
 
 @pytest.mark.parametrize("is_up", [True, False])
@@ -212,7 +232,9 @@ def test_owner_timer_exception_propagates(is_up: bool) -> None:
     network = Network()
     network.is_listening = is_up
 
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(0.1)
         endpoint.fail(ZeroDivisionError("timer"))
         endpoint.fail(ValueError("second"))
@@ -220,18 +242,20 @@ def test_owner_timer_exception_propagates(is_up: bool) -> None:
         assert isinstance(task.exception(), ZeroDivisionError)
         endpoint.fail(ValueError("the endpoint has stopped"))
 
-    kept(script, network=network)
+    run_endpoint(script, network=network)
 
 
 def test_cancellation_takes_precedence_over_an_error() -> None:
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         await asyncio.sleep(1)
         endpoint.fail(ZeroDivisionError("timer"))
         task.cancel()
         await asyncio.wait([task])
         assert task.cancelled()
 
-    kept(script)
+    run_endpoint(script)
 
 
 @pytest.mark.parametrize("when", list(Reopen))
@@ -240,7 +264,9 @@ def test_expected_disconnect_reopens_without_log_or_backoff(
 ) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
 
-    async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
+    async def script(
+        endpoint: Endpoint, owner: RecordingOwner, world: Network, task: asyncio.Task[None]
+    ) -> None:
         owner.react = lambda what: endpoint.reopen(when) if what[0] == "down" else None
         await asyncio.sleep(1)
         for count in range(2, 5):
@@ -262,7 +288,7 @@ def test_expected_disconnect_reopens_without_log_or_backoff(
         assert endpoint.state is LinkState.DOWN
         assert endpoint.last_error == "connection refused: nothing is listening on that port"
 
-    kept(script)
+    run_endpoint(script)
 
 
 # --- real sockets -------------------------------------------------------------------------------------------
@@ -274,23 +300,23 @@ def test_nothing_is_left_open_on_real_sockets(
     turns: int, factory: Callable[[], asyncio.AbstractEventLoop]
 ) -> None:
     """No socket leaks, wherever the task is cancelled between its start and an established link."""
-    owner = Listener()
+    owner = RecordingOwner()
 
     async def main() -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             endpoint = Endpoint("l", TcpOpener("127.0.0.1", listener.getsockname()[1]), clock=SystemClock())
-            task = asyncio.get_running_loop().create_task(endpoint.keep(owner))
+            task = asyncio.get_running_loop().create_task(endpoint.keep_connected(owner))
             for _ in range(turns):
                 await asyncio.sleep(0)
             task.cancel()
-            await asyncio.wait([task], timeout=patience(5))
+            await asyncio.wait([task], timeout=scaled_timeout(5))
             assert task.done()
             await asyncio.sleep(0)
 
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(main())
     gc.collect()  # a socket left open would be a ResourceWarning here, and warnings are errors
-    assert owner.told.count("up") == len([event for event in owner.told if event[0] == "down"])
+    assert owner.events.count("up") == len([event for event in owner.events if event[0] == "down"])
 
 
 @pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()], ids=["asyncio", "fastest"])
@@ -298,10 +324,10 @@ def test_keepalive_and_user_timeout_are_set(factory: Callable[[], asyncio.Abstra
     async def main() -> tuple[int, int]:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             up = asyncio.Event()
-            owner = Listener()
+            owner = RecordingOwner()
             owner.react = lambda what: up.set() if what == "up" else None
             endpoint = Endpoint("l", TcpOpener("127.0.0.1", listener.getsockname()[1]), clock=SystemClock())
-            task = asyncio.get_running_loop().create_task(endpoint.keep(owner))
+            task = asyncio.get_running_loop().create_task(endpoint.keep_connected(owner))
             await within(5, up.wait())
             assert endpoint._pump is not None
             assert endpoint._pump._transport is not None
@@ -321,14 +347,14 @@ def test_keepalive_and_user_timeout_are_set(factory: Callable[[], asyncio.Abstra
 def test_reason_is_available_in_the_link_down_callback() -> None:
     reasons: list[str] = []
 
-    async def script(endpoint: Endpoint, owner: Listener, network: Network, _task: Task) -> None:
+    async def script(endpoint: Endpoint, owner: RecordingOwner, network: Network, _task: Task) -> None:
         owner.react = lambda what: reasons.append(endpoint.reason_down) if what[0] == "down" else None
         assert endpoint.reason_down == "the link is not open yet"
-        await until(lambda: "up" in owner.told)
+        await until(lambda: "up" in owner.events)
         network.wire.reset()
         await until(lambda: bool(reasons))
 
-    kept(script)
+    run_endpoint(script)
     assert reasons[0] == "connection reset by peer"
 
 
@@ -337,7 +363,7 @@ def test_real_refused_connection_has_a_readable_error() -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             port = listener.getsockname()[1]
         endpoint = Endpoint("l", TcpOpener("127.0.0.1", port), clock=SystemClock())
-        task = asyncio.get_running_loop().create_task(endpoint.keep(Listener()))
+        task = asyncio.get_running_loop().create_task(endpoint.keep_connected(RecordingOwner()))
         await until(lambda: bool(endpoint.last_error))
         task.cancel()
         await asyncio.wait([task])

@@ -14,13 +14,13 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.aio.bounded_smtp import BoundedSmtp
-from gateway.aio.exchange import Exchange, ResponseTooLarge
+from gateway.aio.exchange import Exchange, ResponseTooLargeError
 from gateway.aio.http.blocking import BoundedHttp
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from tests.certificates import Authority
 from tests.declared_limits import reaches
 from tests.misbehaving_server import Script, endless, serving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -71,20 +71,20 @@ def test_a_trickling_tls_handshake_ends_at_the_deadline() -> None:
     ],
 )
 def test_an_endless_response_ends_at_the_cap(head: bytes, piece: bytes) -> None:
-    with pytest.raises(ResponseTooLarge, match="1,000 bytes"):
-        fetch(endless(head, piece * 1000), timeout_s=patience(10))
+    with pytest.raises(ResponseTooLargeError, match="1,000 bytes"):
+        fetch(endless(head, piece * 1000), timeout_s=scaled_timeout(10))
 
 
 def test_a_negative_chunk_size_does_not_lift_the_cap() -> None:
-    with pytest.raises((ResponseTooLarge, http.client.IncompleteRead)):
-        fetch(endless(CHUNKED + b"-1\r\n", bytes(10_000)), timeout_s=patience(10))
+    with pytest.raises((ResponseTooLargeError, http.client.IncompleteRead)):
+        fetch(endless(CHUNKED + b"-1\r\n", bytes(10_000)), timeout_s=scaled_timeout(10))
 
 
 def test_a_body_of_exactly_the_cap_is_accepted_and_a_truncated_one_is_not() -> None:
     head = OK + b"Content-Length: 1000\r\n\r\n"
-    assert fetch(once(head + bytes(1000)), timeout_s=patience(10)) == bytes(1000)
+    assert fetch(once(head + bytes(1000)), timeout_s=scaled_timeout(10)) == bytes(1000)
     with pytest.raises(http.client.IncompleteRead):
-        fetch(once(head + bytes(999)), timeout_s=patience(10))
+        fetch(once(head + bytes(999)), timeout_s=scaled_timeout(10))
 
 
 def test_https_verifies_the_server(tmp_path: Path) -> None:
@@ -96,9 +96,12 @@ def test_https_verifies_the_server(tmp_path: Path) -> None:
         with server.wrap_socket(peer, server_side=True) as secure:
             once(OK + b"Content-Length: 2\r\n\r\nok")(secure)
 
-    assert fetch(script, timeout_s=patience(10), context=trusting(file=str(authority.file))) == b"ok"
+    assert (
+        fetch(script, timeout_s=scaled_timeout(10), context=verifying_context(file=str(authority.file)))
+        == b"ok"
+    )
     with pytest.raises(ssl.SSLCertVerificationError):
-        fetch(script, timeout_s=patience(10), context=trusting(file=str(other.file)))
+        fetch(script, timeout_s=scaled_timeout(10), context=verifying_context(file=str(other.file)))
 
 
 def test_send_to_a_peer_that_does_not_read_times_out() -> None:
@@ -142,4 +145,4 @@ def test_a_trickling_mail_server_ends_at_the_deadline() -> None:
 def test_an_endless_smtp_reply_ends_at_the_cap() -> None:
     script = endless(b"", b"220-" + b"x" * 8000 + b"\r\n", reads_first=False)
     with serving(script) as port, pytest.raises(smtplib.SMTPServerDisconnected, match="1,048,576 bytes"):
-        BoundedSmtp("127.0.0.1", port, timeout_s=patience(10))
+        BoundedSmtp("127.0.0.1", port, timeout_s=scaled_timeout(10))

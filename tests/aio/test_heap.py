@@ -8,10 +8,10 @@ import sys
 
 from gateway.aio.heap import YOUNG_MAX
 
-ALONE = """
+SCRIPT = """
 import gc, json, weakref
 from gateway.aio.heap import LongLived
-settle = LongLived().settle
+settle = LongLived().freeze
 
 class Node:
     def __init__(self):
@@ -42,7 +42,7 @@ print(json.dumps(found))
 
 def test_long_lived_objects_stay_frozen_until_a_large_reload() -> None:
     """Runs in a subprocess, because freezing affects all objects of a process."""
-    done = subprocess.run([sys.executable, "-c", ALONE], capture_output=True, text=True, check=False)
+    done = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout) == {
         "walked through": False,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.aio.http.server_session import BadRequest, Event, ServerSession
+from gateway.aio.http.server_session import BadRequestError, Event, ServerSession
 
 GET = b"GET /a HTTP/1.1\r\nHost: a\r\n"
 POST = b"POST /b HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n"
@@ -31,7 +31,7 @@ def test_a_pipelined_request_waits_for_the_previous_response() -> None:
 def test_only_the_response_to_head_omits_the_body() -> None:
     session, _ = session_with(b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\nnonsense\r\n\r\n")
     assert session.respond(200, SIZED, b"ok").endswith(b"Content-Length: 2\r\n\r\n")
-    with pytest.raises(BadRequest):
+    with pytest.raises(BadRequestError):
         session.next_event()
     assert session.respond(400, SIZED, b"no").endswith(b"Connection: close\r\n\r\nno")
 
@@ -59,7 +59,7 @@ def test_last_response_has_connection_close(received: bytes, is_last: bool) -> N
 )
 def test_only_a_strict_session_rejects_what_h11_tolerates(field: bytes, status: int) -> None:
     assert session_with(GET + field + b"\r\n")[1] == [Event.HEAD, Event.END]
-    with pytest.raises(BadRequest) as raised:
+    with pytest.raises(BadRequestError) as raised:
         session_with(GET + field + b"\r\n", strict=True)
     assert raised.value.status == status
 

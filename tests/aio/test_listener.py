@@ -17,25 +17,25 @@ import pytest
 
 from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Refusal
+from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, RejectionReason
 from gateway.aio.loop import loop_factory
 from gateway.aio.pump import Owner
-from gateway.aio.tls import TlsFault, TlsFiles, client_context, server_context
+from gateway.aio.tls import TlsFileError, TlsFiles, client_context, server_context
 from gateway.core.clock import Clock
 from gateway.core.errors import InvariantError
 from tests.aio.memory import until
-from tests.aio.talk import Listener as Told
-from tests.aio.talk import Talk
+from tests.aio.scripted_session import RecordingOwner as Told
+from tests.aio.scripted_session import ScriptedSession
 from tests.certificates import Authority
-from tests.hand_clock import HandClock
-from tests.patience import patience
+from tests.manual_clock import ManualClock
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 Factory = Callable[[], asyncio.AbstractEventLoop]
 
 
-class Answering(Talk):
+class EchoSession(ScriptedSession):
     """A session that echoes all data."""
 
     def receive(self, data: bytes, now_ns: int, source: Any = None) -> list[Any]:
@@ -44,7 +44,7 @@ class Answering(Talk):
         return events
 
 
-class Hall:
+class ConnectionRig:
     """Creates an owner for each accepted connection, and keeps track of the test's clients."""
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class Hall:
         self.refuse = ""
         self._callers: list[asyncio.StreamWriter] = []
 
-    async def call(
+    async def connect(
         self, listener: Listener, **options: Any
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect a client. It is closed at the end if the script has not closed it."""
@@ -63,7 +63,7 @@ class Hall:
         self._callers.append(writer)
         return reader, writer
 
-    async def leave(self) -> None:
+    async def close_clients(self) -> None:
         for writer in self._callers:
             writer.close()
             with contextlib.suppress(OSError, ssl.SSLError):
@@ -73,12 +73,12 @@ class Hall:
         self.connections.append(connection)
         if self.refuse:
             return self.refuse
-        self.owners.append(Told(Answering()))
+        self.owners.append(Told(EchoSession()))
         return self.owners[-1]
 
 
-def served(
-    script: Callable[[Listener, Hall], Awaitable[None]],
+def run_listener(
+    script: Callable[[Listener, ConnectionRig], Awaitable[None]],
     *,
     factory: Factory = asyncio.new_event_loop,
     host: str = "127.0.0.1",
@@ -86,9 +86,9 @@ def served(
     tls: ssl.SSLContext | None = None,
     limits: Limits | None = None,
     clock: Clock | None = None,
-) -> tuple[Listener, Hall]:
+) -> tuple[Listener, ConnectionRig]:
     """Run a script against a listener."""
-    hall, clock = Hall(), clock or SystemClock()
+    hall, clock = ConnectionRig(), clock or SystemClock()
 
     async def main() -> Listener:
         listener = Listener(
@@ -97,10 +97,10 @@ def served(
         task = asyncio.get_running_loop().create_task(listener.serve())
         await until(lambda: listener.bound is not None)
         try:
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 await script(listener, hall)
         finally:
-            await hall.leave()
+            await hall.close_clients()
             task.cancel()
             await asyncio.wait([task])
         assert task.cancelled()
@@ -111,7 +111,7 @@ def served(
         return runner.run(main()), hall
 
 
-async def ended(reader: asyncio.StreamReader) -> bool:
+async def is_closed(reader: asyncio.StreamReader) -> bool:
     """Return whether the peer has closed or reset the connection."""
     try:
         return await reader.read(100) == b""
@@ -122,8 +122,8 @@ async def ended(reader: asyncio.StreamReader) -> bool:
 @LOOPS
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 def test_each_connection_has_its_own_session(factory: Factory, host: str) -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
-        lines = [await hall.call(listener) for _ in range(3)]
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
+        lines = [await hall.connect(listener) for _ in range(3)]
         for number, (reader, writer) in enumerate(lines):
             writer.write(b"%d" % number)
             assert await reader.read(100) == b"%d" % number
@@ -131,9 +131,9 @@ def test_each_connection_has_its_own_session(factory: Factory, host: str) -> Non
         lines[0][1].close()
         await until(lambda: len(listener.connections) == 2)
 
-    listener, hall = served(script, factory=factory, host=host)
-    assert [owner.told[:2] for owner in hall.owners] == [["up", b"0"], ["up", b"1"], ["up", b"2"]]
-    assert hall.owners[0].told[2:] == [("down", "closed by peer")]
+    listener, hall = run_listener(script, factory=factory, host=host)
+    assert [owner.events[:2] for owner in hall.owners] == [["up", b"0"], ["up", b"1"], ["up", b"2"]]
+    assert hall.owners[0].events[2:] == [("down", "closed by peer")]
     assert (listener.accepted, set(listener.refused.values())) == (3, {0})
 
 
@@ -145,18 +145,18 @@ def test_protocol_error_or_internal_error_closes_only_that_connection(
         if event == b"fault":
             raise ZeroDivisionError
 
-    async def script(listener: Listener, hall: Hall) -> None:
-        lines = [await hall.call(listener) for _ in range(3)]
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
+        lines = [await hall.connect(listener) for _ in range(3)]
         await until(lambda: len(hall.owners) == 3)
         hall.owners[1].react = fail
         lines[0][1].write(b"GARBAGE")
         lines[1][1].write(b"fault")
-        assert await ended(lines[0][0])
-        assert await ended(lines[1][0])
+        assert await is_closed(lines[0][0])
+        assert await is_closed(lines[1][0])
         lines[2][1].write(b"fine")
         assert await lines[2][0].read(100) == b"fine"
 
-    listener, _hall = served(script, factory=factory)
+    listener, _hall = run_listener(script, factory=factory)
     assert listener.crashes == 1
     (error_record,) = [record for record in caplog.records if record.levelno == logging.ERROR]
     assert error_record.exc_info is not None
@@ -167,45 +167,45 @@ def test_protocol_error_or_internal_error_closes_only_that_connection(
 def test_excess_connections_are_rejected_and_logged_once(
     factory: Factory, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
-        first, second = await hall.call(listener), await hall.call(listener)
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
+        first, second = await hall.connect(listener), await hall.connect(listener)
         await until(lambda: len(listener.connections) == 2)
         for _ in range(3):
-            reader, writer = await hall.call(listener)
-            assert await ended(reader)
+            reader, writer = await hall.connect(listener)
+            assert await is_closed(reader)
             writer.close()
         first[1].write(b"still here")
         assert await first[0].read(100) == b"still here"
         first[1].close()
         await until(lambda: len(listener.connections) == 1)
-        third = await hall.call(listener)
+        third = await hall.connect(listener)
         third[1].write(b"room again")
         assert await third[0].read(100) == b"room again"
         second[1].close()
         third[1].close()
 
-    listener, _hall = served(script, factory=factory, limits=Limits(connections_max=2))
-    assert listener.refused[Refusal.FULL] == 3
+    listener, _hall = run_listener(script, factory=factory, limits=Limits(connections_max=2))
+    assert listener.refused[RejectionReason.FULL] == 3
     (warning,) = [record for record in caplog.records if record.levelno == logging.WARNING]
     assert warning.__dict__["reason"] == "too many connections: the limit is 2"
 
 
 def test_drop_idle_policy_evicts_the_longest_idle_connection() -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
         lines = []
         for number in range(2):
-            lines.append(await hall.call(listener))
+            lines.append(await hall.connect(listener))
             await until(lambda number=number: len(listener.connections) == number + 1)
         await asyncio.sleep(0.002)
         lines[0][1].write(b"x")
         assert await lines[0][0].read(1) == b"x"
-        lines.append(await hall.call(listener))
-        assert await ended(lines[1][0])
+        lines.append(await hall.connect(listener))
+        assert await is_closed(lines[1][0])
         lines[2][1].write(b"y")
         assert await lines[2][0].read(1) == b"y"
 
-    _listener, hall = served(script, limits=Limits(connections_max=2, full=EvictionPolicy.DROP_IDLE))
-    assert hall.owners[1].told[-1] == ("down", "closed to free a slot: it was idle longest")
+    _listener, hall = run_listener(script, limits=Limits(connections_max=2, full=EvictionPolicy.DROP_IDLE))
+    assert hall.owners[1].events[-1] == ("down", "closed to free a slot: it was idle longest")
 
 
 @pytest.mark.parametrize(
@@ -213,45 +213,45 @@ def test_drop_idle_policy_evicts_the_longest_idle_connection() -> None:
 )
 @pytest.mark.parametrize("host", ["127.0.0.1", "::"])
 def test_only_allowed_networks_can_connect(allow: str, is_in: bool, host: str) -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
-        reader, writer = await hall.call(listener)
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
+        reader, writer = await hall.connect(listener)
         writer.write(b"me")
-        assert await ended(reader) is not is_in
+        assert await is_closed(reader) is not is_in
         writer.close()
 
-    listener, hall = served(script, host=host, limits=Limits(allow=(ipaddress.ip_network(allow),)))
-    assert listener.refused[Refusal.NOT_ALLOWED] == (not is_in)
+    listener, hall = run_listener(script, host=host, limits=Limits(allow=(ipaddress.ip_network(allow),)))
+    assert listener.refused[RejectionReason.NOT_ALLOWED] == (not is_in)
     assert [connection.peer.host for connection in hall.connections] == (["127.0.0.1"] if is_in else [])
 
 
 def test_connection_rejected_by_the_protocol_is_closed() -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
         hall.refuse = "a master is already connected"
-        reader, writer = await hall.call(listener)
-        assert await ended(reader)
+        reader, writer = await hall.connect(listener)
+        assert await is_closed(reader)
         writer.close()
 
-    listener, _hall = served(script)
-    assert listener.refused[Refusal.OWNER] == 1
+    listener, _hall = run_listener(script)
+    assert listener.refused[RejectionReason.OWNER] == 1
     assert listener.accepted == 0
 
 
 @LOOPS
 def test_idle_client_is_disconnected_and_active_client_is_not(factory: Factory) -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
-        idle, speaks = await hall.call(listener), await hall.call(listener)
-        closed = asyncio.get_running_loop().create_task(ended(idle[0]))
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
+        idle, speaks = await hall.connect(listener), await hall.connect(listener)
+        closed = asyncio.get_running_loop().create_task(is_closed(idle[0]))
         while not closed.done():
             speaks[1].write(b".")
             await speaks[0].read(1)
-            clock.go_on(0.01)
+            clock.advance(0.01)
             await asyncio.sleep(0.01)
         assert len(listener.connections) == 1
         idle[1].close()
         speaks[1].close()
 
-    clock = HandClock()
-    listener, _hall = served(script, factory=factory, limits=Limits(idle_ns=200_000_000), clock=clock)
+    clock = ManualClock()
+    listener, _hall = run_listener(script, factory=factory, limits=Limits(idle_ns=200_000_000), clock=clock)
     assert listener.idle == 1
 
 
@@ -259,7 +259,7 @@ def test_bind_is_retried_until_the_address_is_free(caplog: pytest.LogCaptureFixt
     async def main() -> None:
         other = socket.create_server(("127.0.0.1", 0))
         listener = Listener(
-            "l", "127.0.0.1", other.getsockname()[1], accept=Hall().accept, clock=SystemClock(),
+            "l", "127.0.0.1", other.getsockname()[1], accept=ConnectionRig().accept, clock=SystemClock(),
             backoff=Backoff(first_s=0.005, limit_s=0.01),
         )  # fmt: skip
         task = asyncio.get_running_loop().create_task(listener.serve())
@@ -283,7 +283,7 @@ def test_bind_is_retried_until_the_address_is_free(caplog: pytest.LogCaptureFixt
 def test_each_udp_sender_has_its_own_session_until_it_is_idle(
     factory: Factory,
 ) -> None:
-    async def script(listener: Listener, hall: Hall) -> None:
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
         assert listener.bound is not None
         with (
             socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as first,
@@ -310,14 +310,14 @@ def test_each_udp_sender_has_its_own_session_until_it_is_idle(
             assert len(listener.connections) == 2
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as third:
                 third.sendto(b"3", listener.bound)
-                await until(lambda: listener.refused[Refusal.FULL] == 1)
-            await until(lambda: clock.go_on(0.05) or not listener.connections)
+                await until(lambda: listener.refused[RejectionReason.FULL] == 1)
+            await until(lambda: clock.advance(0.05) or not listener.connections)
             second.send(b"again")
             await until(lambda: len(hall.owners) == 3)
 
-    clock, limits = HandClock(), Limits(connections_max=2, idle_ns=200_000_000)
-    listener, hall = served(script, factory=factory, over=Medium.UDP, limits=limits, clock=clock)
-    assert [owner.told[:3] for owner in hall.owners[:2]] == [
+    clock, limits = ManualClock(), Limits(connections_max=2, idle_ns=200_000_000)
+    listener, hall = run_listener(script, factory=factory, over=Medium.UDP, limits=limits, clock=clock)
+    assert [owner.events[:3] for owner in hall.owners[:2]] == [
         ["up", b"1a", b"1b"],
         ["up", b"2", ("down", "idle timeout: no data received for 0.2 s")],
     ]
@@ -337,26 +337,26 @@ def test_tls_client_certificate_is_required_and_exposed(factory: Factory, tmp_pa
     authority = Authority(tmp_path, "site")
     server_files, client_files = files(authority, "us"), files(authority, "them")
 
-    async def script(listener: Listener, hall: Hall) -> None:
-        reader, writer = await hall.call(listener, ssl=client_context(client_files))
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
+        reader, writer = await hall.connect(listener, ssl=client_context(client_files))
         writer.write(b"hello")
         assert await reader.read(100) == b"hello"
         writer.close()
         anonymous = client_context(TlsFiles(ca=authority.file))
         try:
-            reader, writer = await hall.call(listener, ssl=anonymous)
+            reader, writer = await hall.connect(listener, ssl=anonymous)
             writer.write(b"let me in")
-            assert await ended(reader)
+            assert await is_closed(reader)
             writer.close()
         except (ssl.SSLError, ConnectionError):
             pass  # with TLS 1.2 the handshake itself fails
-        reader, writer = await hall.call(listener)  # no TLS at all
+        reader, writer = await hall.connect(listener)  # no TLS at all
         writer.write(b"GET / HTTP/1.0\r\n\r\n")
-        await ended(reader)
+        await is_closed(reader)
         writer.close()
-        await until(lambda: listener.refused[Refusal.HANDSHAKE] == 2)
+        await until(lambda: listener.refused[RejectionReason.HANDSHAKE] == 2)
 
-    _listener, hall = served(script, factory=factory, over=Medium.TLS, tls=server_context(server_files))
+    _listener, hall = run_listener(script, factory=factory, over=Medium.TLS, tls=server_context(server_files))
     (connection,) = hall.connections
     assert connection.peer.certificate is not None
     assert client_files.cert is not None
@@ -369,7 +369,7 @@ def test_openssl_client_connects_with_tls_12_and_13(tmp_path: Path, version: str
     authority = Authority(tmp_path, "site")
     server_files, client_files = files(authority, "us"), files(authority, "them")
 
-    async def script(listener: Listener, hall: Hall) -> None:
+    async def script(listener: Listener, hall: ConnectionRig) -> None:
         assert listener.bound is not None
         process = await asyncio.create_subprocess_exec(
             require("openssl"), "s_client", "-connect", f"127.0.0.1:{listener.bound[1]}", version, "-quiet",
@@ -385,7 +385,7 @@ def test_openssl_client_connects_with_tls_12_and_13(tmp_path: Path, version: str
         process.kill()
         await process.wait()
 
-    served(script, over=Medium.TLS, tls=server_context(server_files))
+    run_listener(script, over=Medium.TLS, tls=server_context(server_files))
 
 
 def test_tls_requires_version_12_and_a_certificate(tmp_path: Path) -> None:
@@ -406,7 +406,7 @@ def test_unusable_tls_files_are_reported_by_key(tmp_path: Path) -> None:
         (TlsFiles(ca=good.ca, cert=good.cert, key_file=other.key_file), "cert"),
         (TlsFiles(cert=good.cert, key_file=good.key_file), "ca"),
     ):
-        with pytest.raises(TlsFault) as caught:
+        with pytest.raises(TlsFileError) as caught:
             server_context(invalid)
         assert caught.value.key == key
     assert good.digest() == files_digest(good)
@@ -425,4 +425,4 @@ def files_digest(of: TlsFiles) -> str:
 
 def test_tls_listener_without_a_context_raises_invariant_error() -> None:
     with pytest.raises(InvariantError):
-        Listener("l", "::", 0, accept=Hall().accept, clock=SystemClock(), over=Medium.TLS)
+        Listener("l", "::", 0, accept=ConnectionRig().accept, clock=SystemClock(), over=Medium.TLS)

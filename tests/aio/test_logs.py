@@ -19,7 +19,7 @@ import pytest
 
 from gateway.aio.journald import JournalHandler
 from gateway.aio.logs import TerminalLines, log_levels, set_up_logs
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class Terminal(io.StringIO):
@@ -180,10 +180,10 @@ class Stuck(io.StringIO):
 
     def __init__(self) -> None:
         super().__init__()
-        self.goes_on = threading.Event()
+        self.resumed = threading.Event()
 
     def write(self, text: str) -> int:
-        self.goes_on.wait(patience(10))
+        self.resumed.wait(scaled_timeout(10))
         return super().write(text)
 
 
@@ -201,7 +201,7 @@ def test_blocked_stream_does_not_block_and_drops_are_reported(
     assert 0 < level.lost < 20
     root.handlers[0].flush()  # times out
     monkeypatch.setattr("gateway.aio.log_writer.DRAIN_S", 10)
-    stream.goes_on.set()
+    stream.resumed.set()
     root.handlers[0].flush()
     root.warning("last")
     root.handlers[0].flush()

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.dns_lookup import Lookup
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.loop import loop_factory
-from gateway.aio.names import Lookup
 from gateway.aio.tcp import TcpOpener
 from tests.aio.memory import until
-from tests.aio.talk import Listener
-from tests.patience import patience
+from tests.aio.scripted_session import RecordingOwner
+from tests.timeouts import scaled_timeout
 
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 
@@ -26,15 +26,15 @@ class NameServer:
     """A fake `socket.getaddrinfo`. Names that end in `.slow` wait for `gate`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.asked: list[str] = []
+        self.queries: list[str] = []
         self.gate = threading.Event()
         self._real = socket.getaddrinfo
-        monkeypatch.setattr(socket, "getaddrinfo", self._answer)
+        monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
 
-    def _answer(self, host: str, port: int, *more: Any, **named: Any) -> Any:
-        self.asked.append(host)
+    def _resolve(self, host: str, port: int, *more: Any, **named: Any) -> Any:
+        self.queries.append(host)
         if host.endswith(".slow"):
-            self.gate.wait(patience(8))
+            self.gate.wait(scaled_timeout(8))
             return self._real("127.0.0.1", port, *more, **named)
         if host.endswith(".none"):
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
@@ -64,9 +64,9 @@ def test_hanging_lookups_block_neither_other_links_nor_shutdown(
                 for number in range(12)
             ]
             healthy = Endpoint("f", TcpOpener("localhost", port), clock=SystemClock())
-            owner = Listener()
-            tasks = [loop.create_task(endpoint.keep(Listener())) for endpoint in stuck]
-            tasks.append(loop.create_task(healthy.keep(owner)))
+            owner = RecordingOwner()
+            tasks = [loop.create_task(endpoint.keep_connected(RecordingOwner())) for endpoint in stuck]
+            tasks.append(loop.create_task(healthy.keep_connected(owner)))
             await until(
                 lambda: healthy.state.value == "up" and all(endpoint.last_error for endpoint in stuck)
             )
@@ -88,16 +88,16 @@ def test_late_lookup_result_is_used_by_the_next_attempt(names: NameServer) -> No
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.02):
                 await lookup.addresses()
-        under_way = [lookup.is_under_way]
+        under_way = [lookup.is_in_progress]
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.02):
                 await lookup.addresses()
-        assert names.asked == ["plc.slow"]  # one lookup thread for all attempts
+        assert names.queries == ["plc.slow"]  # one lookup thread for all attempts
         names.gate.set()
         assert await lookup.addresses() == ["127.0.0.1"]
-        under_way.append(lookup.is_under_way)
+        under_way.append(lookup.is_in_progress)
         assert await lookup.addresses() == ["127.0.0.1"]
-        assert names.asked == ["plc.slow"] * 2
+        assert names.queries == ["plc.slow"] * 2
         assert under_way == [True, False]
 
     asyncio.run(main())
@@ -107,7 +107,7 @@ def test_ip_addresses_skip_the_lookup_and_invalid_names_raise(names: NameServer)
     async def main() -> None:
         for address in ("127.0.0.1", "::1", "fe80::1%lo"):
             assert await Lookup(address, 502).addresses() == [address]
-        assert names.asked == []
+        assert names.queries == []
         with pytest.raises(socket.gaierror):
             await Lookup("plc.none", 502).addresses()
         with pytest.raises(OSError, match="is not a valid host name"):
@@ -126,7 +126,7 @@ def test_second_address_is_tried_and_unknown_name_is_reported(
             port = listener.getsockname()[1]
             two = Endpoint("t", TcpOpener("plc.two", port), clock=SystemClock())
             none = Endpoint("n", TcpOpener("plc.none", port), clock=SystemClock())
-            tasks = [loop.create_task(endpoint.keep(Listener())) for endpoint in (two, none)]
+            tasks = [loop.create_task(endpoint.keep_connected(RecordingOwner())) for endpoint in (two, none)]
             await until(lambda: two.state.value == "up" and bool(none.last_error))
             for task in tasks:
                 task.cancel()
@@ -137,4 +137,4 @@ def test_second_address_is_tried_and_unknown_name_is_reported(
         address, reason = runner.run(main())
     assert address.startswith("plc.two:")
     assert reason == "cannot resolve the host name: Name or service not known"
-    assert set(names.asked) == {"plc.two", "plc.none"}
+    assert set(names.queries) == {"plc.two", "plc.none"}

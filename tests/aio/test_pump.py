@@ -10,15 +10,15 @@ import pytest
 
 from gateway.aio.pump import Pump, Traffic
 from tests.aio.memory import LoopClock, Wire
-from tests.aio.talk import Listener
+from tests.aio.scripted_session import RecordingOwner
 from tests.virtual_time import now_ns, run
 
 S = 1_000_000_000
 
 
-def pumped(script: Callable[[Pump, Listener, Wire], Awaitable[None]]) -> Listener:
+def run_pump(script: Callable[[Pump, RecordingOwner, Wire], Awaitable[None]]) -> RecordingOwner:
     """Run a script against a connected pump in virtual time."""
-    owner = Listener()
+    owner = RecordingOwner()
 
     async def main() -> None:
         pump = Pump(owner, clock=LoopClock(), loop=asyncio.get_running_loop(), traffic=Traffic())
@@ -30,78 +30,78 @@ def pumped(script: Callable[[Pump, Listener, Wire], Awaitable[None]]) -> Listene
     return owner
 
 
-async def turn() -> None:
+async def run_ready_callbacks() -> None:
     for _ in range(4):
         await asyncio.sleep(0)
 
 
 def test_wakes_in_one_iteration_are_coalesced_into_one_write(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         turns: list[int] = []
         to_send = owner.session.to_send
         monkeypatch.setattr(owner.session, "to_send", lambda at_ns: turns.append(at_ns) or to_send(at_ns))
         for number in range(5):
             owner.session.out.append(bytes([number]))
             pump.wake()
-        await turn()
+        await run_ready_callbacks()
         assert wire.sent == [bytes(range(5))]
         assert len(turns) == 1
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_data_queued_by_an_event_is_sent_in_the_same_iteration() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         owner.react = lambda what: owner.session.out.append(b"more") if what == b"in" else None
         pump.data_received(b"in")
         assert wire.sent == [b"more"]
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_owner_gets_link_down_before_pending_requests_fail() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         owner.session.on_loss = ["failed 1", "failed 2"]
         wire.reset()
         assert await pump.lost == "connection reset by peer"
 
-    assert pumped(script).told == ["up", ("down", "connection reset by peer"), "failed 1", "failed 2"]
+    assert run_pump(script).events == ["up", ("down", "connection reset by peer"), "failed 1", "failed 2"]
 
 
 def test_writing_pauses_while_the_peer_is_stalled_and_then_resumes() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x" * 300_000)
         pump.wake()
-        await turn()
+        await run_ready_callbacks()
         owner.session.out.append(b"later")
         pump.wake()
-        await turn()
+        await run_ready_callbacks()
         assert owner.session.out == [b"later"]
         assert wire.get_write_buffer_size() == 300_000
-        wire.take()
+        wire.unstall()
         assert wire.sent == [b"x" * 300_000, b"later"]
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_deadlines_fire_while_the_peer_is_stalled() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x" * 300_000)
         pump.wake()
-        await turn()
+        await run_ready_callbacks()
         for _ in range(2):
             owner.session.deadline = now_ns() + S
             pump.wake()
             await asyncio.sleep(2)
         assert len(owner.session.fired) == 2
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_a_deadline_that_moves_fires_once_and_on_time() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         start = now_ns()
         for second in range(5):
             owner.session.deadline = start + (second + 3) * S
@@ -112,11 +112,11 @@ def test_a_deadline_that_moves_fires_once_and_on_time() -> None:
         await asyncio.sleep(10)
         assert owner.session.fired == [start + 6 * S]
 
-    assert "deadline" in pumped(script).told
+    assert "deadline" in run_pump(script).events
 
 
 def test_sent_is_called_only_when_the_buffer_has_drained() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         await asyncio.sleep(1)
         assert owner.session.drained == 0  # nothing was sent
         wire.is_stalled = True
@@ -124,64 +124,64 @@ def test_sent_is_called_only_when_the_buffer_has_drained() -> None:
         pump.wake()
         await asyncio.sleep(1)
         assert owner.session.drained == 0
-        wire.take()
+        wire.unstall()
         await asyncio.sleep(1)
         assert owner.session.drained == 1
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_garbage_drops_the_link_with_its_reason_and_is_counted() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         pump.data_received(b"GARBAGE")
         assert await pump.lost == "found garbage, expected sense"
         assert (pump._traffic.protocol_errors, pump.error) == (1, None)
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_close_sends_final_data_and_waits_for_link_down() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         await pump.close("stopping", timeout_s=1)
         assert wire.sent == [b"bye"]
         assert wire.closed_by == "close"
-        assert owner.told == ["up", "closing", ("down", "stopping")]
+        assert owner.events == ["up", "closing", ("down", "stopping")]
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_close_times_out_if_the_peer_is_stalled() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x")
         pump.wake()
-        await turn()
+        await run_ready_callbacks()
         before = now_ns()
         await pump.close("stopping", timeout_s=1)
         assert now_ns() - before == S
         assert wire.closed_by == "abort"
-        assert owner.told[-1] == ("down", "stopping")
+        assert owner.events[-1] == ("down", "stopping")
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_cancelled_close_aborts_the_transport() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x")
         pump.wake()
-        await turn()
+        await run_ready_callbacks()
         closing = asyncio.ensure_future(pump.close("stopping", timeout_s=60))
         await asyncio.sleep(1)
         closing.cancel()
         await asyncio.wait([closing])
         assert wire.closed_by == "abort"
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_owner_is_not_notified_of_a_link_abandoned_before_it_opens() -> None:
-    owner = Listener()
+    owner = RecordingOwner()
 
     async def main() -> None:
         pump = Pump(owner, clock=LoopClock(), loop=asyncio.get_running_loop(), traffic=Traffic())
@@ -192,10 +192,10 @@ def test_owner_is_not_notified_of_a_link_abandoned_before_it_opens() -> None:
         assert wire.closed_by == "abort"
 
     run(main())
-    assert owner.told == []
+    assert owner.events == []
 
 
-def boom(at: Any) -> Callable[[Any], None]:
+def raise_on(at: Any) -> Callable[[Any], None]:
     def react(event: Any) -> None:
         if event == at:
             raise ZeroDivisionError(f"at {at}")
@@ -205,8 +205,8 @@ def boom(at: Any) -> Callable[[Any], None]:
 
 @pytest.mark.parametrize("at", ["up", b"in", "deadline"])
 def test_owner_exception_closes_the_link_and_is_stored(at: Any) -> None:
-    owner = Listener()
-    owner.react = boom(at)
+    owner = RecordingOwner()
+    owner.react = raise_on(at)
 
     async def main() -> None:
         pump = Pump(owner, clock=LoopClock(), loop=asyncio.get_running_loop(), traffic=Traffic())
@@ -221,12 +221,12 @@ def test_owner_exception_closes_the_link_and_is_stored(at: Any) -> None:
         assert wire.closed_by == "abort"
 
     run(main())
-    assert owner.told[-1][0] == "down"
+    assert owner.events[-1][0] == "down"
 
 
 @pytest.mark.parametrize("verb", ["to_send", "sent"])
 def test_session_exception_closes_the_link_and_is_stored(verb: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         def fails(_now_ns: int) -> list[Any]:
             raise ZeroDivisionError(verb)
 
@@ -236,38 +236,38 @@ def test_session_exception_closes_the_link_and_is_stored(verb: str, monkeypatch:
         await pump.lost
         assert isinstance(pump.error, ZeroDivisionError)
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_exception_in_link_down_still_fails_pending_requests() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         owner.session.on_loss = ["failed"]
-        owner.react = boom(("down", "connection reset by peer"))
+        owner.react = raise_on(("down", "connection reset by peer"))
         wire.reset()
         await pump.lost
         assert isinstance(pump.error, ZeroDivisionError)
-        assert owner.told[-1] == "failed"
+        assert owner.events[-1] == "failed"
 
-    pumped(script)
+    run_pump(script)
 
 
 def test_gather_combines_chunks_into_one_receive() -> None:
-    async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
+    async def script(pump: Pump, owner: RecordingOwner, wire: Wire) -> None:
         for number in range(10):
             wire.feed_later(bytes([number]), 0.0001 * number)
         pump.gather(0.002)
         pump.gather(0.002)  # already gathering
         await asyncio.sleep(0.0019)
-        assert owner.told == ["up"]
+        assert owner.events == ["up"]
         await asyncio.sleep(0.001)
-        assert owner.told == ["up", bytes(range(10))]
+        assert owner.events == ["up", bytes(range(10))]
         wire.feed(b"next")
-        await turn()
-        assert owner.told[2:] == [b"next"]
+        await run_ready_callbacks()
+        assert owner.events[2:] == [b"next"]
         pump.gather(0.002)
         wire.reset()
         await asyncio.sleep(0.01)
         assert pump.lost.done()
         pump.gather(0.002)  # the link is already closed
 
-    pumped(script)
+    run_pump(script)

@@ -24,7 +24,7 @@ class Driver:
 
     def __init__(self, *, can: int = 0xFFFF, delay_max_ms: int = 1000, state: bytes = bytes(32)) -> None:
         self.state = state
-        self.asked: list[bytes] = []
+        self.requests: list[bytes] = []
         self._can = can
         self._delay_max_ms = delay_max_ms
 
@@ -32,7 +32,7 @@ class Driver:
         assert fd == 7
         assert len(argument) == 32
         if request == TIOCSRS485:
-            self.asked.append(argument)
+            self.requests.append(argument)
             flags, before_ms, after_ms = struct.unpack("=III", argument[:12])
             limit = self._delay_max_ms
             delays = struct.pack("=II", min(before_ms, limit), min(after_ms, limit))
@@ -54,14 +54,14 @@ def test_flags_match_the_kernel_header() -> None:
     driver = Driver()
     rs485.apply(7, Rs485(delay_before_ms=2, delay_after_ms=3), ioctl=driver.ioctl)
     flags = bit["SER_RS485_ENABLED"] | bit["SER_RS485_RTS_ON_SEND"]
-    assert driver.asked == [struct.pack("=8I", flags, 2, 3, 0, 0, 0, 0, 0)]
+    assert driver.requests == [struct.pack("=8I", flags, 2, 3, 0, 0, 0, 0, 0)]
 
     settings = Rs485(rts_on_send=False, receive_during_send=True, terminate=True)
     driver = Driver()
     rs485.apply(7, settings, ioctl=driver.ioctl)
     flags = bit["SER_RS485_ENABLED"] | bit["SER_RS485_RTS_AFTER_SEND"]
     flags |= bit["SER_RS485_RX_DURING_TX"] | bit["SER_RS485_TERMINATE_BUS"]
-    assert driver.asked == [struct.pack("=8I", flags, 0, 0, 0, 0, 0, 0, 0)]
+    assert driver.requests == [struct.pack("=8I", flags, 0, 0, 0, 0, 0, 0, 0)]
 
 
 def test_ioctl_numbers_match_the_kernel_header() -> None:
@@ -78,7 +78,7 @@ def test_unrelated_settings_are_preserved() -> None:
     other = 1 << 6
     driver = Driver(state=struct.pack("=8I", other, 9, 9, 5, 0, 0, 0, 0))
     rs485.apply(7, Rs485(), ioctl=driver.ioctl)
-    assert driver.asked == [struct.pack("=8I", 0b11 | other, 0, 0, 5, 0, 0, 0, 0)]
+    assert driver.requests == [struct.pack("=8I", 0b11 | other, 0, 0, 5, 0, 0, 0, 0)]
 
 
 def test_settings_ignored_by_the_driver_are_reported() -> None:

@@ -25,11 +25,11 @@ from gateway.aio.endpoint import Endpoint, LinkState
 from gateway.aio.loop import loop_factory
 from gateway.aio.serial import SerialOpener, explain
 from gateway.aio.serial_transport import SerialTransport
-from gateway.core.line import SerialLine
+from gateway.core.serial_line import SerialLine
 from tests.aio.memory import LoopClock, until
 from tests.aio.ports import Port
-from tests.aio.talk import Listener, Talk
-from tests.patience import patience
+from tests.aio.scripted_session import RecordingOwner, ScriptedSession
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
@@ -50,21 +50,21 @@ def endpoint(path: Path | str, line: SerialLine = LINE, *, open_timeout_s: float
         "rs485a",
         SerialOpener(str(path), line, clock=clock),
         clock=clock,
-        open_timeout_s=open_timeout_s or patience(5),
+        open_timeout_s=open_timeout_s or scaled_timeout(5),
         backoff=Backoff(first_s=0.01, limit_s=0.05),
     )
 
 
-def kept(
+def run_endpoint(
     script: Callable[[], Awaitable[None]],
     link: Endpoint,
-    owner: Listener,
+    owner: RecordingOwner,
     factory: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop,
 ) -> None:
     async def main() -> None:
-        task = asyncio.get_running_loop().create_task(link.keep(owner))
+        task = asyncio.get_running_loop().create_task(link.keep_connected(owner))
         try:
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 await script()
         finally:
             task.cancel()
@@ -80,7 +80,7 @@ def kept(
 def test_all_byte_values_pass_in_both_directions(
     factory: Callable[[], asyncio.AbstractEventLoop], port: Port
 ) -> None:
-    owner, link = Listener(), endpoint(port.path)
+    owner, link = RecordingOwner(), endpoint(port.path)
     every = bytes(range(256)) * 3  # XON, XOFF, NUL, CR, LF, DEL and 0xFF get no special treatment
     received = bytearray()
 
@@ -88,15 +88,17 @@ def test_all_byte_values_pass_in_both_directions(
         await until(lambda: link.state is LinkState.UP)
         owner.session.out.append(every)
         link.wake()
-        await until(lambda: received.extend(port.heard()) or len(received) >= len(every))
-        port.say(every)
-        await until(lambda: sum(len(event) for event in owner.told if isinstance(event, bytes)) >= len(every))
+        await until(lambda: received.extend(port.receive()) or len(received) >= len(every))
+        port.send(every)
+        await until(
+            lambda: sum(len(event) for event in owner.events if isinstance(event, bytes)) >= len(every)
+        )
 
-    kept(script, link, owner, factory)
+    run_endpoint(script, link, owner, factory)
     assert bytes(received) == every
-    assert b"".join(event for event in owner.told if isinstance(event, bytes)) == every
-    assert owner.told[0] == "up"
-    assert owner.told[-2:] == ["closing", ("down", "stopping")]
+    assert b"".join(event for event in owner.events if isinstance(event, bytes)) == every
+    assert owner.events[0] == "up"
+    assert owner.events[-2:] == ["closing", ("down", "stopping")]
     assert (link.traffic.bytes_sent, link.traffic.bytes_received) == (len(every) + len(b"bye"), len(every))
 
 
@@ -105,7 +107,7 @@ def test_unplugging_and_replugging_are_each_logged_once(
     factory: Callable[[], asyncio.AbstractEventLoop], port: Port, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
-    owner, link = Listener(), endpoint(port.path)
+    owner, link = RecordingOwner(), endpoint(port.path)
 
     async def script() -> None:
         await until(lambda: link.state is LinkState.UP)
@@ -113,11 +115,11 @@ def test_unplugging_and_replugging_are_each_logged_once(
         await until(lambda: "no such port" in link.last_error)  # several attempts later
         port.plug()
         await until(lambda: link.state is LinkState.UP)
-        port.say(b"here again")
-        await until(lambda: b"here again" in owner.told)
+        port.send(b"here again")
+        await until(lambda: b"here again" in owner.events)
 
-    kept(script, link, owner, factory)
-    lost, restored = owner.told[1], owner.told[2]
+    run_endpoint(script, link, owner, factory)
+    lost, restored = owner.events[1], owner.events[2]
     assert lost[0] == "down"
     assert lost[1].startswith("port disconnected: the adapter was unplugged")
     assert restored == "up"
@@ -131,15 +133,15 @@ def test_unplugging_and_replugging_are_each_logged_once(
 def test_hanging_open_times_out_without_blocking_the_loop(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gate, real, opened = threading.Event(), port_module._opened, []
+    gate, real, opened = threading.Event(), port_module._open_exclusive, []
 
     def slow(path: str, line: SerialLine) -> serial.Serial:
-        assert gate.wait(patience(10))
+        assert gate.wait(scaled_timeout(10))
         opened.append(real(path, line))
         return opened[-1]
 
-    monkeypatch.setattr(port_module, "_opened", slow)
-    owner, link = Listener(), endpoint(port.path, open_timeout_s=0.05)
+    monkeypatch.setattr(port_module, "_open_exclusive", slow)
+    owner, link = RecordingOwner(), endpoint(port.path, open_timeout_s=0.05)
 
     async def script() -> None:
         turns = 0
@@ -156,50 +158,50 @@ def test_hanging_open_times_out_without_blocking_the_loop(
         await script()
         assert threading.active_count() < 10  # one call at a time
 
-    kept(after, link, owner)
-    assert owner.told == []
+    run_endpoint(after, link, owner)
+    assert owner.events == []
     assert not opened
     (opening,) = [thread for thread in threading.enumerate() if thread.name == f"open {port.path}"]
     gate.set()  # the loop is closed, so nothing waits for the result
-    opening.join(patience(10))  # otherwise it may lock the next test's pseudo-terminal of the same name
+    opening.join(scaled_timeout(10))  # otherwise it may lock the next test's pseudo-terminal of the same name
     opened[0].close()
 
 
 def test_port_that_opens_late_is_used_by_the_next_attempt(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gate, real, calls = threading.Event(), port_module._opened, []
+    gate, real, calls = threading.Event(), port_module._open_exclusive, []
 
     def slow(path: str, line: SerialLine) -> serial.Serial:
         calls.append(path)
-        assert gate.wait(patience(10))
+        assert gate.wait(scaled_timeout(10))
         return real(path, line)
 
-    monkeypatch.setattr(port_module, "_opened", slow)
-    owner, link = Listener(), endpoint(port.path, open_timeout_s=0.03)
+    monkeypatch.setattr(port_module, "_open_exclusive", slow)
+    owner, link = RecordingOwner(), endpoint(port.path, open_timeout_s=0.03)
 
     async def script() -> None:
         await until(lambda: bool(link.last_error))
         gate.set()
         await until(lambda: link.state is LinkState.UP)
 
-    kept(script, link, owner)
+    run_endpoint(script, link, owner)
     assert len(calls) == 1
 
 
 def test_port_that_opens_after_cancellation_is_closed(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
-    gate, real, opened = threading.Event(), port_module._opened, []
+    gate, real, opened = threading.Event(), port_module._open_exclusive, []
 
     def slow(path: str, line: SerialLine) -> serial.Serial:
-        assert gate.wait(patience(10))
+        assert gate.wait(scaled_timeout(10))
         opened.append(real(path, line))
         return opened[-1]
 
-    monkeypatch.setattr(port_module, "_opened", slow)
+    monkeypatch.setattr(port_module, "_open_exclusive", slow)
 
     async def main() -> None:
         link = endpoint(port.path, open_timeout_s=0.02)
-        task = asyncio.get_running_loop().create_task(link.keep(Listener()))
+        task = asyncio.get_running_loop().create_task(link.keep_connected(RecordingOwner()))
         await until(lambda: bool(link.last_error))
         task.cancel()
         await asyncio.wait([task])
@@ -214,7 +216,7 @@ def test_stalled_port_is_dropped_without_blocking(
     factory: Callable[[], asyncio.AbstractEventLoop], port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.aio.serial_transport.STALL_NS", S // 20)
-    owner, link = Listener(), endpoint(port.path, SerialLine(4_000_000))
+    owner, link = RecordingOwner(), endpoint(port.path, SerialLine(4_000_000))
 
     async def script() -> None:
         await until(lambda: link.state is LinkState.UP)
@@ -222,24 +224,24 @@ def test_stalled_port_is_dropped_without_blocking(
         link.wake()
         await until(lambda: link.traffic.losses == 1)
 
-    kept(script, link, owner, factory)
-    _down, reason = next(event for event in owner.told if isinstance(event, tuple))
+    run_endpoint(script, link, owner, factory)
+    _down, reason = next(event for event in owner.events if isinstance(event, tuple))
     assert reason.startswith("the port is stalled: ")
     assert "are still unsent 0.05 s after they were due" in reason
     assert owner.session.drained == 0
 
 
 def test_second_link_to_the_same_port_is_rejected(port: Port) -> None:
-    owner, link, other = Listener(), endpoint(port.path), endpoint(os.path.realpath(port.path))
+    owner, link, other = RecordingOwner(), endpoint(port.path), endpoint(os.path.realpath(port.path))
 
     async def script() -> None:
         await until(lambda: link.state is LinkState.UP)
-        task = asyncio.get_running_loop().create_task(other.keep(Listener()))
+        task = asyncio.get_running_loop().create_task(other.keep_connected(RecordingOwner()))
         await until(lambda: bool(other.last_error))
         task.cancel()
         await asyncio.wait([task])
 
-    kept(script, link, owner)
+    run_endpoint(script, link, owner)
     expected = "the port is in use by this gateway: another link uses the same port under a different name"
     assert other.last_error == expected
 
@@ -247,13 +249,13 @@ def test_second_link_to_the_same_port_is_rejected(port: Port) -> None:
 def test_new_link_waits_until_the_previous_one_has_closed_the_port(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real = port_module._closed
+    real = port_module._flush_and_close
 
     def slow(open_port: serial.Serial) -> None:
         time.sleep(0.05)  # a slow driver
         real(open_port)
 
-    monkeypatch.setattr(port_module, "_closed", slow)
+    monkeypatch.setattr(port_module, "_flush_and_close", slow)
     for _ in range(3):
         link = endpoint(port.path)
 
@@ -261,7 +263,7 @@ def test_new_link_waits_until_the_previous_one_has_closed_the_port(
             await until(lambda: link.state is LinkState.UP or bool(link.last_error))
             assert link.last_error == ""
 
-        kept(script, link, Listener())
+        run_endpoint(script, link, RecordingOwner())
 
 
 def test_non_standard_baud_rate_is_set(port: Port) -> None:
@@ -276,7 +278,7 @@ def test_non_standard_baud_rate_is_set(port: Port) -> None:
             os.close(fd)
             assert attributes[-2:] == (250_000, 250_000)
 
-    kept(script, link, Listener())
+    run_endpoint(script, link, RecordingOwner())
 
 
 def test_settings_rejected_by_the_driver_are_reported(port: Port) -> None:
@@ -285,7 +287,7 @@ def test_settings_rejected_by_the_driver_are_reported(port: Port) -> None:
     async def script() -> None:
         await until(lambda: bool(link.last_error))
 
-    kept(script, link, Listener())
+    run_endpoint(script, link, RecordingOwner())
     assert link.last_error in {  # the C library also checks, but only if nothing else changed
         "the port does not support 19200-8E1: its driver set 19200-8N1",
         "the port does not support 19200-8E1: its driver rejects these settings",
@@ -295,9 +297,9 @@ def test_settings_rejected_by_the_driver_are_reported(port: Port) -> None:
 # Error messages
 
 
-def opening(path: str, line: SerialLine = LINE) -> str:
+def open_error(path: str, line: SerialLine = LINE) -> str:
     with pytest.raises((OSError, ValueError, termios.error)) as caught:
-        port_module._opened(path, line)
+        port_module._open_exclusive(path, line)
     return explain(caught.value, path, line)
 
 
@@ -306,13 +308,13 @@ def test_missing_port_error_lists_the_available_ports(
 ) -> None:
     missing = str(tmp_path / "ttyUSB0")
     monkeypatch.setattr(port_module, "BY_ID", tmp_path / "by-id")
-    assert opening(missing) == (
+    assert open_error(missing) == (
         f"no such port: {missing} ({tmp_path}/by-id is empty: no USB adapter is plugged in)"
     )
     (tmp_path / "by-id").mkdir()
     for number in range(10):
         (tmp_path / "by-id" / f"usb-FTDI_{number}").touch()
-    message = opening(missing)
+    message = open_error(missing)
     assert f"available: {tmp_path}/by-id/usb-FTDI_0, " in message
     assert message.endswith("usb-FTDI_7 and 2 more)")
 
@@ -320,7 +322,7 @@ def test_missing_port_error_lists_the_available_ports(
 def test_file_that_is_not_a_serial_port_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for path in (str(tmp_path / "file"), "/dev/null", str(tmp_path)):
-        assert opening(path) == f"{path} is not a serial port"
+        assert open_error(path) == f"{path} is not a serial port"
 
 
 @pytest.mark.parametrize(
@@ -391,7 +393,7 @@ def test_each_parity_is_read_back_as_set() -> None:
             port.fd = 99
             port._reconfigure_port(force_update=True)
         port.fd = None
-        assert port_module._line_of(flags[-1], 9600) == SerialLine(9600, 7, parity, 2)
+        assert port_module._decode_line_settings(flags[-1], 9600) == SerialLine(9600, 7, parity, 2)
 
 
 # Transmission time
@@ -419,7 +421,7 @@ def test_drained_when_kernel_buffer_is_empty_and_transmission_time_has_passed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
-        clock, talk = LoopClock(), Talk()
+        clock, talk = LoopClock(), ScriptedSession()
         wire = Wire(monkeypatch)
         line = SerialLine(9600, 8, "E", 1)
         transport = SerialTransport(
@@ -448,7 +450,7 @@ def test_drained_when_kernel_buffer_is_empty_and_transmission_time_has_passed(
 
 def test_opening_does_not_wait_for_modem_lines_and_reading_does_not_block(port: Port) -> None:
     before = time.monotonic()
-    opened = port_module._opened(str(port.path), LINE)
+    opened = port_module._open_exclusive(str(port.path), LINE)
     try:
         attributes = termios.tcgetattr(opened.fileno())
         assert attributes[2] & termios.CLOCAL
@@ -457,7 +459,7 @@ def test_opening_does_not_wait_for_modem_lines_and_reading_does_not_block(port: 
             os.read(opened.fileno(), 1)
     finally:
         opened.close()
-    assert time.monotonic() - before < patience(2)
+    assert time.monotonic() - before < scaled_timeout(2)
 
 
 # Mounts its own devpts, opens the pseudo-terminal with the given name, and holds it until stdin closes.
@@ -484,4 +486,4 @@ def test_same_named_pseudo_terminal_in_a_container_is_not_the_holder() -> None:
         subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other,
     ):
         assert other.stdout.readline() == b"open\n"
-        assert str(other.pid) not in port_module._by_whom(name)
+        assert str(other.pid) not in port_module._describe_holder(name)

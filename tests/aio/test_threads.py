@@ -9,16 +9,16 @@ from typing import Any
 
 import pytest
 
-from gateway.aio.eager import begun
+from gateway.aio.eager import start_eagerly
 from gateway.aio.threads import Worker
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def run(main: Callable[[Worker], Coroutine[Any, Any, object]]) -> object:
     async def with_worker() -> object:
         worker = Worker("test")
         try:
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 return await main(worker)
         finally:
             worker.close()
@@ -96,7 +96,7 @@ def test_eager_coroutine_starts_immediately_and_finishes_in_its_task() -> None:
             await asyncio.sleep(0)
             order.append(f"{name} ends")
 
-        rest = begun(work("a"))
+        rest = start_eagerly(work("a"))
         assert order == ["a begins"]
         for _ in range(100):  # the result arrives before a task awaits it
             await asyncio.sleep(0.001)
@@ -128,11 +128,11 @@ def test_eager_coroutine_can_fail_finish_or_be_cancelled() -> None:
                 raise
 
         with pytest.raises(ValueError, match="at once"):
-            await asyncio.create_task(begun(fails()))
+            await asyncio.create_task(start_eagerly(fails()))
         with pytest.raises(ZeroDivisionError):
-            await asyncio.create_task(begun(fails_later()))
-        await asyncio.create_task(begun(ends()))
-        task = asyncio.create_task(begun(waits()))
+            await asyncio.create_task(start_eagerly(fails_later()))
+        await asyncio.create_task(start_eagerly(ends()))
+        task = asyncio.create_task(start_eagerly(waits()))
         await asyncio.sleep(0)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):

@@ -12,7 +12,7 @@ import pytest
 from gateway.aio.ordered_parsing import INLINE_BYTES_MAX, OrderedParser
 from gateway.aio.pump import Pump, Traffic
 from tests.aio.memory import LoopClock, Wire
-from tests.aio.talk import Listener
+from tests.aio.scripted_session import RecordingOwner
 from tests.virtual_time import run
 
 DATA = random.Random(1).randbytes(256 << 10)
@@ -39,19 +39,19 @@ class PausableWire(Wire):
 @pytest.mark.parametrize("ends_at_once", [False, True])
 def test_large_read_is_spread_over_several_iterations(ends_at_once: bool) -> None:
     async def main() -> None:
-        owner = Listener()
+        owner = RecordingOwner()
         pump = Pump(owner, clock=SlowClock(), loop=asyncio.get_running_loop(), traffic=Traffic())
         wire = PausableWire(pump, lambda _wire, _data: None)
         pump.connection_made(wire)
         pump.data_received(DATA)
-        assert 0 < len(b"".join(owner.told[1:])) < len(DATA) // 8
+        assert 0 < len(b"".join(owner.events[1:])) < len(DATA) // 8
         pump.data_received(b"decrypted")
         if ends_at_once:
             pump.eof_received()
         else:
             wire.feed(b"later")
         await asyncio.sleep(1)
-        assert b"".join(owner.told[1:]) == DATA + b"decrypted" + (b"" if ends_at_once else b"later")
+        assert b"".join(owner.events[1:]) == DATA + b"decrypted" + (b"" if ends_at_once else b"later")
 
     run(main())
 

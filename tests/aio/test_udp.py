@@ -16,7 +16,7 @@ from gateway.aio.endpoint import Endpoint, LinkState, RestoredWhen
 from gateway.aio.loop import loop_factory
 from gateway.aio.udp import UdpOpener
 from tests.aio.memory import until
-from tests.aio.talk import Listener
+from tests.aio.scripted_session import RecordingOwner
 
 LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
 
@@ -28,7 +28,7 @@ def peer(host: str = "127.0.0.1") -> socket.socket:
     return near
 
 
-async def next_of(remote: socket.socket) -> tuple[bytes, Any]:
+async def next_datagram(remote: socket.socket) -> tuple[bytes, Any]:
     """Receive the next datagram by polling, because uvloop has no `sock_recvfrom`."""
     while True:
         try:
@@ -47,29 +47,29 @@ def endpoint(host: str, port: int) -> Endpoint:
 def test_each_item_is_a_datagram_and_other_senders_are_ignored(
     factory: Callable[[], asyncio.AbstractEventLoop], host: str
 ) -> None:
-    owner = Listener()
+    owner = RecordingOwner()
 
     async def main() -> None:
         with peer(host) as remote, peer(host) as other_sender:
             link = endpoint(host, remote.getsockname()[1])
-            task = asyncio.get_running_loop().create_task(link.keep(owner))
+            task = asyncio.get_running_loop().create_task(link.keep_connected(owner))
             await until(lambda: link.state is LinkState.UP)
             owner.session.out += [b"one", b"", b"three"]
             link.wake()
-            datagrams = [await next_of(remote) for _ in range(3)]
+            datagrams = [await next_datagram(remote) for _ in range(3)]
             assert [data for data, _ in datagrams] == [b"one", b"", b"three"]
             near = datagrams[0][1]
             other_sender.sendto(b"STRANGER", near)
             remote.sendto(b"first", near)
             remote.sendto(b"second", near)
-            await until(lambda: b"second" in owner.told)
+            await until(lambda: b"second" in owner.events)
             task.cancel()
             await asyncio.wait([task])
             assert link.traffic.bytes_sent == len(b"onethree") + len(b"bye")
 
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(main())
-    assert owner.told == ["up", b"first", b"second", "closing", ("down", "stopping")]
+    assert owner.events == ["up", b"first", b"second", "closing", ("down", "stopping")]
 
 
 @LOOPS
@@ -77,22 +77,22 @@ def test_unreachable_port_is_logged_once_and_recovers_on_the_first_datagram(
     factory: Callable[[], asyncio.AbstractEventLoop], caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
-    owner = Listener()
+    owner = RecordingOwner()
 
     async def main() -> None:
         with peer() as remote:
             address = remote.getsockname()
         link = endpoint("127.0.0.1", address[1])
         owner.react = lambda what: owner.session.out.append(b"hello") if what == "up" else None
-        task = asyncio.get_running_loop().create_task(link.keep(owner))
+        task = asyncio.get_running_loop().create_task(link.keep_connected(owner))
         await until(lambda: link.traffic.losses >= 3)
         assert link.last_error == "port unreachable: nothing is listening on that port"
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as remote:
             remote.bind(address)
             remote.setblocking(False)
-            _, near = await next_of(remote)
+            _, near = await next_datagram(remote)
             remote.sendto(b"here", near)
-            await until(lambda: b"here" in owner.told)
+            await until(lambda: b"here" in owner.events)
             task.cancel()
             await asyncio.wait([task])
 

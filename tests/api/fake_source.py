@@ -23,7 +23,7 @@ from gateway.pipeline.views.source import (
     Status,
     UplinkStatus,
 )
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 TIME = "2026-05-01T12:00:00.123Z"
 
@@ -160,7 +160,7 @@ class FakeSource:
         self.asked_since.append(since)
 
         def make() -> Points:
-            self.points_may_be_made.wait(patience(10))
+            self.points_may_be_made.wait(scaled_timeout(10))
             if self.fault is not None:
                 raise self.fault
             changed = [point for point in self.point_list if point.changed > since or since == 0]

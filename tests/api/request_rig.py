@@ -6,12 +6,12 @@ import asyncio
 from typing import Any
 
 from gateway.api.http import HttpServer
-from gateway.api.request import Listener, answer
+from gateway.api.request import Listener, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
 
 
-async def talk(server: HttpServer, data: bytes, *, chunk: int | None = None, eof: bool = True) -> bytes:
+async def send_raw(server: HttpServer, data: bytes, *, chunk: int | None = None, eof: bool = True) -> bytes:
     """Send raw bytes and return everything received until the server closes the connection."""
     reader, writer = await asyncio.open_connection(*server.address)
     step = chunk or max(len(data), 1)
@@ -31,4 +31,6 @@ def get(path: str, *, host: str = "localhost", method: str = "GET", more: str = 
 
 def route(path: str = "/hello", **fields: Any) -> Route:
     defaults = {"method": "GET", "role": Role.VIEWER, "served": Listener.V1, "summary": "Hello."}
-    return Route(**{**defaults, "path": path, "handle": lambda request: answer(request.variables), **fields})
+    return Route(
+        **{**defaults, "path": path, "handle": lambda request: json_response(request.variables), **fields}
+    )

@@ -11,13 +11,13 @@ import pytest
 from gateway.api import http_connection
 from gateway.api.http_connection import CONNECTIONS_MAX
 from gateway.api.management.router import Router
-from gateway.api.request import Answer, Caller, Listener, Request
+from gateway.api.request import Caller, Listener, Request, Response
 from gateway.api.route_table import FeatureRoutes
 from gateway.core.role import Role
 from tests.api.fake_source import FakeSource
-from tests.api.request_rig import get, route, talk
-from tests.api.v1_rig import ask, http_server, router_of, send
-from tests.patience import patience
+from tests.api.request_rig import get, route, send_raw
+from tests.api.v1_rig import http_server, make_router, send, send_sync
+from tests.timeouts import scaled_timeout
 
 
 def exits(_request: Request) -> None:
@@ -56,54 +56,54 @@ def test_a_route_that_exits_or_returns_none_gives_500(
 ) -> None:
     routes = [route(handle=handle, served=listener)]
 
-    async def main() -> Answer:
-        async with asyncio.timeout(patience(5)):
+    async def main() -> Response:
+        async with asyncio.timeout(scaled_timeout(5)):
             if listener is Listener.NETWORK:
-                return await send(router_of(routes), "GET", "/v1/hello")
+                return await send(make_router(routes), "GET", "/v1/hello")
             request = Request(caller=Caller(role=Role.VIEWER), method="GET", path="/hello")
-            return await Router(routes).answer(request)
+            return await Router(routes).respond(request)
 
     assert asyncio.run(main()).code == 500
     assert caplog.messages == ["request failed"]
 
 
 def test_an_exit_while_routes_are_loaded_gives_500() -> None:
-    router = router_of([], [FeatureRoutes("hello", ("/v1/hello",), lambda: sys.exit(3))])
-    assert ask(router, "GET", "/v1/hello").code == 500
+    router = make_router([], [FeatureRoutes("hello", ("/v1/hello",), lambda: sys.exit(3))])
+    assert send_sync(router, "GET", "/v1/hello").code == 500
 
 
 @pytest.mark.parametrize("is_coroutine", [True, False])
 def test_a_hanging_route_loses_its_slot_and_is_not_cancelled(
     *, is_coroutine: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    futures: list[asyncio.Future[Answer]] = []
+    futures: list[asyncio.Future[Response]] = []
 
-    def hang(_request: Request) -> asyncio.Future[Answer]:
+    def hang(_request: Request) -> asyncio.Future[Response]:
         futures.append(asyncio.Future())
         return futures[-1]
 
-    async def hang_in_task(request: Request) -> Answer:
+    async def hang_in_task(request: Request) -> Response:
         return await hang(request)
 
     async def main() -> None:
         server = http_server(FakeSource(), [route(handle=hang_in_task if is_coroutine else hang)])
         await server.start()
         try:
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 monkeypatch.setattr(http_connection, "HALF_CLOSED_GRACE_S", 3600)
                 clients = [
-                    asyncio.create_task(talk(server, get("/v1/hello"))) for _ in range(CONNECTIONS_MAX)
+                    asyncio.create_task(send_raw(server, get("/v1/hello"))) for _ in range(CONNECTIONS_MAX)
                 ]
                 while len(futures) < CONNECTIONS_MAX:  # noqa: ASYNC110 - there is no event for it
                     await asyncio.sleep(0.01)
-                assert (await talk(server, b"", eof=False)).startswith(b"HTTP/1.1 503")
+                assert (await send_raw(server, b"", eof=False)).startswith(b"HTTP/1.1 503")
 
                 monkeypatch.setattr(http_connection, "HALF_CLOSED_GRACE_S", 0)
-                assert (await talk(server, get("/v1/points"))).startswith(b"HTTP/1.1 200")
+                assert (await send_raw(server, get("/v1/points"))).startswith(b"HTTP/1.1 200")
                 assert not any(future.cancelled() for future in futures)
 
                 for future in futures:
-                    future.set_result(Answer(200, b"late"))
+                    future.set_result(Response(200, b"late"))
                 responses = await asyncio.gather(*clients)
                 assert sum(response.endswith(b"late") for response in responses) == CONNECTIONS_MAX - 1
         finally:

@@ -20,16 +20,16 @@ from gateway.aio.threads import Worker
 from gateway.api import http, http_connection
 from gateway.api.http import HttpServer
 from gateway.api.http_connection import HttpConnection
-from gateway.api.request import Answer, Listener
+from gateway.api.request import Listener, Response
 from gateway.api.v1_router import Pending, V1Router
 from gateway.core.admission import ConnectionTable
 from gateway.pipeline.views.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
-from tests.api.request_rig import get, talk
-from tests.api.v1_rig import ask, http_server, status_router
+from tests.api.request_rig import get, send_raw
+from tests.api.v1_rig import http_server, send_sync, status_router
 from tests.api.web_rig import _Wire
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 Scenario = Callable[[HttpServer, FakeSource], Awaitable[None]]
 
@@ -42,7 +42,7 @@ def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEven
         server = http_server(source)
         await server.start()
         try:
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 await scenario(server, source)
         finally:
             await server.close()
@@ -52,7 +52,7 @@ def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEven
 
 
 def test_client_that_does_not_read_does_not_block_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(V1Router, "answer", lambda *_args, **_more: Answer(200, bytes(32 << 20)))
+    monkeypatch.setattr(V1Router, "respond", lambda *_args, **_more: Response(200, bytes(32 << 20)))
     monkeypatch.setattr(http, "CLOSE_TIMEOUT_S", 0.05)
     aborted: list[object] = []
     monkeypatch.setattr(
@@ -106,10 +106,10 @@ def parse(data: bytes, *methods: bytes) -> list[tuple[int, dict[bytes, bytes], b
 
 def test_healthz_returns_200_or_503_with_reasons() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
-        code, _, body = parse(await talk(server, get("/healthz")))[0]
+        code, _, body = parse(await send_raw(server, get("/healthz")))[0]
         assert (code, json.loads(body)) == (200, {"ok": True, "reasons": [], "warnings": []})
         source.is_ok = False
-        code, _, body = parse(await talk(server, get("/healthz")))[0]
+        code, _, body = parse(await send_raw(server, get("/healthz")))[0]
         assert (code, json.loads(body)) == (
             503,
             {"ok": False, "reasons": ["journal: cannot write"], "warnings": []},
@@ -120,10 +120,10 @@ def test_healthz_returns_200_or_503_with_reasons() -> None:
 
 def test_status_and_points_round_trip_through_json() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
-        code, headers, body = parse(await talk(server, get("/v1/status")))[0]
+        code, headers, body = parse(await send_raw(server, get("/v1/status")))[0]
         assert (code, headers[b"content-type"]) == (200, b"application/json")
         assert msgspec.json.decode(body, type=Status) == source.status_now
-        _, _, body = parse(await talk(server, get("/v1/points")))[0]
+        _, _, body = parse(await send_raw(server, get("/v1/points")))[0]
         assert msgspec.json.decode(body, type=Points).points == source.point_list
 
     serve(scenario)
@@ -132,7 +132,7 @@ def test_status_and_points_round_trip_through_json() -> None:
 def test_points_since_returns_only_changed_points() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.point_list = [point("a/x", 1, changed=4), point("a/y", 2, changed=5)]
-        _, _, body = parse(await talk(server, get("/v1/points?since=4")))[0]
+        _, _, body = parse(await send_raw(server, get("/v1/points?since=4")))[0]
         assert [view.name for view in msgspec.json.decode(body, type=Points).points] == ["a/y"]
         assert source.asked_since == [4]
 
@@ -165,7 +165,7 @@ def test_points_since_returns_only_changed_points() -> None:
 def test_bad_requests_get_a_reason(request_bytes: bytes, code: int, words: str) -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         method = request_bytes.split(b" ")[0] if request_bytes[:1] == b"D" else b"GET"
-        status, headers, body = parse(await talk(server, request_bytes), method)[0]
+        status, headers, body = parse(await send_raw(server, request_bytes), method)[0]
         assert status == code
         assert headers[b"content-type"] == b"application/json"
         assert words in json.loads(body)["error"]
@@ -175,7 +175,7 @@ def test_bad_requests_get_a_reason(request_bytes: bytes, code: int, words: str) 
 
 def test_request_arriving_byte_by_byte_gets_a_response() -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
-        assert parse(await talk(server, get("/healthz"), chunk=1))[0][0] == 200
+        assert parse(await send_raw(server, get("/healthz"), chunk=1))[0][0] == 200
 
     serve(scenario)
 
@@ -184,7 +184,7 @@ def test_pipelined_requests_are_answered_in_order_on_one_connection() -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         paths = ["/healthz", "/v1/points?since=1", "/nothing", "/v1/points?since=2", "/healthz"]
         sent = b"".join(get(path) for path in paths)
-        responses = parse(await talk(server, sent), *[b"GET"] * len(paths))
+        responses = parse(await send_raw(server, sent), *[b"GET"] * len(paths))
         assert [code for code, _, _ in responses] == [200, 200, 404, 200, 200]
         assert b"ok" in responses[4][2]
 
@@ -193,7 +193,7 @@ def test_pipelined_requests_are_answered_in_order_on_one_connection() -> None:
 
 def test_head_has_the_headers_and_no_body() -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
-        code, headers, body = parse(await talk(server, get("/healthz", method="HEAD")), b"HEAD")[0]
+        code, headers, body = parse(await send_raw(server, get("/healthz", method="HEAD")), b"HEAD")[0]
         assert (code, headers[b"content-length"], body) == (200, b"38", b"")
 
     serve(scenario)
@@ -204,7 +204,7 @@ def test_head_has_the_headers_and_no_body() -> None:
 )
 def test_local_host_names_are_accepted(host: str) -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
-        assert parse(await talk(server, get("/healthz", host=host)))[0][0] == 200
+        assert parse(await send_raw(server, get("/healthz", host=host)))[0][0] == 200
 
     serve(scenario)
 
@@ -242,8 +242,8 @@ def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_connection, "IDLE_TIMEOUT_S", 0.1)
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
-        assert await talk(server, b"", eof=False) == b""
-        response = await talk(server, get("/healthz"), eof=False)
+        assert await send_raw(server, b"", eof=False) == b""
+        response = await send_raw(server, get("/healthz"), eof=False)
         assert parse(response)[0][0] == 200, "answered first, then closed for idleness"
 
     serve(scenario)
@@ -255,11 +255,11 @@ def test_idle_connections_are_evicted_for_new_requests() -> None:
         for reader, writer in reversed(pairs):  # the last one has been idle for the longest
             writer.write(get("/healthz"))
             assert b"200" in await reader.readline()
-        assert parse(await talk(server, get("/healthz")))[0][0] == 200
+        assert parse(await send_raw(server, get("/healthz")))[0][0] == 200
         assert await pairs[-1][0].read()
         assert pairs[-1][0].at_eof(), "it was closed"
         assert not pairs[0][0].at_eof()
-        assert server.refused_total == 0
+        assert server.rejected_total == 0
         for _, writer in pairs:
             writer.close()
 
@@ -285,7 +285,7 @@ def test_a_scanner_does_not_displace_a_client_that_keeps_its_connection() -> Non
 def test_excess_connection_gets_503_when_all_connections_are_busy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(V1Router, "answer", lambda *_args, **_more: Pending(is_brief=True))
+    monkeypatch.setattr(V1Router, "respond", lambda *_args, **_more: Pending(is_brief=True))
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         pairs = [await asyncio.open_connection(*server.address) for _ in range(http.CONNECTIONS_MAX)]
@@ -293,9 +293,9 @@ def test_excess_connection_gets_503_when_all_connections_are_busy(
             writer.write(get("/v1/history"))
         await until(lambda: len(server._connections) == http.CONNECTIONS_MAX)
         await until(lambda: not any(connection.is_idle for connection in server._connections))
-        code, headers, _ = parse(await talk(server, b"", eof=False))[0]
+        code, headers, _ = parse(await send_raw(server, b"", eof=False))[0]
         assert (code, headers[b"retry-after"]) == (503, b"1")
-        assert server.refused_total == 1
+        assert server.rejected_total == 1
         for _, writer in pairs:
             writer.close()
 
@@ -326,10 +326,10 @@ def test_error_in_one_route_is_logged_and_others_still_work(caplog: pytest.LogCa
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.fault = KeyError("links")
         with caplog.at_level(logging.ERROR, logger="gateway.api"):
-            code, _, body = parse(await talk(server, get("/v1/status")))[0]
+            code, _, body = parse(await send_raw(server, get("/v1/status")))[0]
         assert (code, "/v1/status failed" in json.loads(body)["error"]) == (500, True)
         assert "KeyError: 'links'" in caplog.text
-        assert parse(await talk(server, get("/healthz")))[0][0] == 200
+        assert parse(await send_raw(server, get("/healthz")))[0][0] == 200
 
     serve(scenario)
 
@@ -354,12 +354,12 @@ def test_server_runs_on_uvloop() -> None:
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         sent = get("/healthz") + get("/v1/status")
-        assert [code for code, _, _ in parse(await talk(server, sent), b"GET", b"GET")] == [200, 200]
+        assert [code for code, _, _ in parse(await send_raw(server, sent), b"GET", b"GET")] == [200, 200]
 
     serve(scenario, loop_factory=uvloop.new_event_loop)
 
 
-PIECES = [b"GET ", b"/healthz", b" HTTP/1.1", b"\r\n", b"Host: ", b"localhost", b":", b"\x00"]
+FRAGMENTS = [b"GET ", b"/healthz", b" HTTP/1.1", b"\r\n", b"Host: ", b"localhost", b":", b"\x00"]
 
 
 @settings(max_examples=150, deadline=None)
@@ -419,7 +419,7 @@ def test_slow_request_blocks_only_its_own_connection() -> None:
         source.points_may_be_made.clear()
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(get("/v1/points") + get("/healthz"))  # with a second request pipelined after it
-        ((code, _, _),) = parse(await talk(server, get("/healthz", more="Connection: close\r\n")))
+        ((code, _, _),) = parse(await send_raw(server, get("/healthz", more="Connection: close\r\n")))
         assert code == 200, "other connections are served in the meantime"
         assert len(source.asked_since) == 1
         writer.write_eof()  # the responses are still sent
@@ -441,7 +441,7 @@ def test_client_that_aborts_a_slow_request_leaks_nothing() -> None:
         writer.transport.abort()
         source.points_may_be_made.set()
         await until(lambda: not server._connections)
-        ((code, _, _),) = parse(await talk(server, get("/v1/points", more="Connection: close\r\n")))
+        ((code, _, _),) = parse(await send_raw(server, get("/v1/points", more="Connection: close\r\n")))
         assert code == 200
 
     serve(scenario)
@@ -450,7 +450,7 @@ def test_client_that_aborts_a_slow_request_leaks_nothing() -> None:
 def test_error_in_a_slow_request_gives_500() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.fault = KeyError("points")
-        ((code, _, body),) = parse(await talk(server, get("/v1/points", more="Connection: close\r\n")))
+        ((code, _, body),) = parse(await send_raw(server, get("/v1/points", more="Connection: close\r\n")))
         assert code == 500
         assert b"/v1/points failed" in body
 
@@ -464,8 +464,10 @@ def test_fake_status_counts_all_points() -> None:
 # --- frames of a link ---------------------------------------------------------------------------------------
 
 
-def asked(source: FakeSource, method: bytes, target: str, *, is_local: bool = True) -> tuple[int, object]:
-    response = ask(
+def request_json(
+    source: FakeSource, method: bytes, target: str, *, is_local: bool = True
+) -> tuple[int, object]:
+    response = send_sync(
         status_router(source, Worker("http")),
         method.decode(),
         target,
@@ -476,15 +478,15 @@ def asked(source: FakeSource, method: bytes, target: str, *, is_local: bool = Tr
 
 def test_link_frames_are_captured_and_read() -> None:
     source = FakeSource()
-    assert asked(source, b"PUT", "/v1/links/plc/frames?for=90s")[1]["watched_s"] == 90.0  # type: ignore[index]  # a JSON object
+    assert request_json(source, b"PUT", "/v1/links/plc/frames?for=90s")[1]["watched_s"] == 90.0  # type: ignore[index]  # a JSON object
     assert source.watched == {"plc": 90 * 10**9}
-    code, body = asked(source, b"GET", "/v1/links/plc/frames?since=2")
+    code, body = request_json(source, b"GET", "/v1/links/plc/frames?since=2")
     assert code == 200
     assert isinstance(body, dict)
     assert [frame["text"] for frame in body["frames"]] == ["frame 3"]
-    asked(source, b"PUT", "/v1/links/plc/frames")
+    request_json(source, b"PUT", "/v1/links/plc/frames")
     assert source.watched == {"plc": 60 * 10**9}, "a minute, unless told"
-    asked(source, b"PUT", "/v1/links/plc/frames?for=0s")
+    request_json(source, b"PUT", "/v1/links/plc/frames?for=0s")
     assert source.watched == {"plc": 0}
 
 
@@ -504,7 +506,7 @@ def test_link_frames_are_captured_and_read() -> None:
     ],
 )
 def test_invalid_frame_requests_are_rejected(method: bytes, target: str, code: int, words: str) -> None:
-    status, body = asked(FakeSource(), method, target)
+    status, body = request_json(FakeSource(), method, target)
     assert status == code
     assert isinstance(body, dict)
     assert words in body["error"]
@@ -513,7 +515,7 @@ def test_invalid_frame_requests_are_rejected(method: bytes, target: str, code: i
 def test_frames_are_served_only_on_loopback() -> None:
     source = FakeSource()
     for method in (b"GET", b"PUT"):
-        code, _ = asked(source, method, "/v1/links/plc/frames", is_local=False)
+        code, _ = request_json(source, method, "/v1/links/plc/frames", is_local=False)
         assert code == 403
     assert source.watched == {"plc": 0}
 
@@ -521,7 +523,7 @@ def test_frames_are_served_only_on_loopback() -> None:
 def test_frames_over_a_connection() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         data = get("/v1/links/plc/frames?for=1s", method="PUT") + get("/v1/links/plc/frames?since=1")
-        responses = parse(await talk(server, data), b"PUT", b"GET")
+        responses = parse(await send_raw(server, data), b"PUT", b"GET")
         assert [code for code, _, _ in responses] == [200, 200]
         assert len(json.loads(responses[1][2])["frames"]) == 2
 

@@ -5,21 +5,21 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from gateway.api.http_commands import FORBIDDEN_WRITTEN_MAX, WAIT_S, WAITING_MAX, HttpCommands
+from gateway.api.http_commands import FORBIDDEN_AUDITED_MAX, RESULT_TIMEOUT_S, WAITING_MAX, HttpCommands
 from gateway.core.command import CommandResult, Outcome
 from gateway.pipeline.commands.callers import Callers, ParsedRequest
 from gateway.pipeline.translate.command import ParsedCommand
 from tests.declared_limits import reaches
 from tests.virtual_time import run
 
-SAID = ParsedCommand(device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=None)
+COMMAND = ParsedCommand(device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=None)
 ACCEPTED = CommandResult(id="a", outcome=Outcome.ACCEPTED)
 VERIFIED = CommandResult(id="a", outcome=Outcome.VERIFIED)
 
 
 class _Callers(Callers):
-    def understood(self, *_: object) -> ParsedRequest:
-        return ParsedRequest(SAID)
+    def parse_request(self, *_: object) -> ParsedRequest:
+        return ParsedRequest(COMMAND)
 
 
 class _Service:
@@ -30,10 +30,10 @@ class _Service:
         self.times = accepts_after_s, ends_after_s
         self.written = self.unwritten = 0
 
-    async def refuse(self, *_: object, **__: object) -> None:
+    async def reject(self, *_: object, **__: object) -> None:
         self.written += 1
 
-    def flooded(self) -> None:
+    def count_flood_rejection(self) -> None:
         self.unwritten += 1
 
     async def execute(
@@ -56,7 +56,7 @@ class _Clock:
         return self.now_ns
 
 
-def answers(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float, int | None, Outcome]]:
+def send_commands(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float, int | None, Outcome]]:
     """Send `count` concurrent commands and return the delay, status code and outcome of each response."""
     results: list[tuple[float, int | None, Outcome]] = []
 
@@ -81,25 +81,25 @@ def answers(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float,
 
 
 def test_response_waits_for_the_result() -> None:
-    assert answers(1, accepts_s=1, ends_s=3) == [(3, None, Outcome.VERIFIED)]
+    assert send_commands(1, accepts_s=1, ends_s=3) == [(3, None, Outcome.VERIFIED)]
 
 
 def test_slow_command_gets_one_202_response() -> None:
-    assert answers(1, accepts_s=1, ends_s=100) == [(WAIT_S, 202, Outcome.ACCEPTED)]
+    assert send_commands(1, accepts_s=1, ends_s=100) == [(RESULT_TIMEOUT_S, 202, Outcome.ACCEPTED)]
 
 
 def test_no_response_before_the_command_is_on_disk() -> None:
-    assert answers(1, accepts_s=50, ends_s=100) == [(50, 202, Outcome.ACCEPTED)]
+    assert send_commands(1, accepts_s=50, ends_s=100) == [(50, 202, Outcome.ACCEPTED)]
 
 
 @reaches("gateway.api.http_commands.WAITING_MAX")
 def test_waiting_requests_are_limited() -> None:
-    results = answers(WAITING_MAX + 2, accepts_s=1, ends_s=3)
+    results = send_commands(WAITING_MAX + 2, accepts_s=1, ends_s=3)
     assert results[:2] == [(1, 202, Outcome.ACCEPTED)] * 2
     assert results[2:] == [(3, None, Outcome.VERIFIED)] * WAITING_MAX
 
 
-@reaches("gateway.api.http_commands.FORBIDDEN_WRITTEN_MAX")
+@reaches("gateway.api.http_commands.FORBIDDEN_AUDITED_MAX")
 def test_unauthenticated_flood_causes_limited_disk_writes() -> None:
     service, clock, responded = _Service(0, 0), _Clock(), []
 
@@ -110,10 +110,10 @@ def test_unauthenticated_flood_causes_limited_disk_writes() -> None:
         )
         for _ in range(2):
             clock.now_ns += 61 * 10**9
-            for _ in range(FORBIDDEN_WRITTEN_MAX + 5):
-                requests.forbid("d/t", "10.0.0.5", done=lambda: responded.append(1))
+            for _ in range(FORBIDDEN_AUDITED_MAX + 5):
+                requests.audit_unauthorised("d/t", "10.0.0.5", done=lambda: responded.append(1))
         await asyncio.gather(*tasks)
 
     run(main())
-    assert (service.written, service.unwritten) == (2 * FORBIDDEN_WRITTEN_MAX, 10)
-    assert len(responded) == 2 * FORBIDDEN_WRITTEN_MAX + 10
+    assert (service.written, service.unwritten) == (2 * FORBIDDEN_AUDITED_MAX, 10)
+    assert len(responded) == 2 * FORBIDDEN_AUDITED_MAX + 10

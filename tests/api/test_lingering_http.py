@@ -17,7 +17,7 @@ from gateway.api.certificates import AUTHORITY
 from gateway.api.server_tls import ServerTls
 from tests.api.web_rig import LOOPS, Site, run, serving, warnings
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PART = bytes(1 << 16)
 HEAD = b"POST /watch HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 999999999\r\n\r\n"
@@ -28,13 +28,13 @@ def upload(port: int, tls: ssl.SSLContext | None, *, is_chunked: bool) -> int:
     upload is complete.
     """
     client = (
-        http.client.HTTPConnection("127.0.0.1", port, timeout=patience(10))
+        http.client.HTTPConnection("127.0.0.1", port, timeout=scaled_timeout(10))
         if tls is None
-        else http.client.HTTPSConnection("127.0.0.1", port, timeout=patience(10), context=tls)
+        else http.client.HTTPSConnection("127.0.0.1", port, timeout=scaled_timeout(10), context=tls)
     )
 
     def parts() -> Any:
-        select.select([client.sock], [], [], patience(10))
+        select.select([client.sock], [], [], scaled_timeout(10))
         yield from [PART] * 64
 
     headers = {"Connection": "close"} | ({} if is_chunked else {"Content-Length": str(64 * len(PART))})
@@ -84,7 +84,7 @@ def test_an_early_response_reaches_the_client_over_tls(loop: Any, tmp_path: Path
 @pytest.mark.parametrize("limit", ["bytes", "silence", "time", "stop"])
 def test_discarding_is_bounded(limit: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lingering_http, "DISCARDED_BYTES_MAX", len(PART) - 1)
-    monkeypatch.setattr(web_connection, "REQUEST_S", 0.05 if limit == "time" else 3600)
+    monkeypatch.setattr(web_connection, "REQUEST_TIMEOUT_S", 0.05 if limit == "time" else 3600)
 
     async def scenario() -> None:
         async with serving(4) as site:

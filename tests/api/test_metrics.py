@@ -7,7 +7,7 @@ import re
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
-from gateway.api.metrics import Exposition, families_of
+from gateway.api.metrics import Exposition, metric_families
 from gateway.cluster.metrics import cluster_families
 from gateway.pipeline.views.source import BudgetStatus, ClusterView, JournalStatus, MemberView
 from tests.api.fake_source import FakeSource, plant_status
@@ -102,7 +102,7 @@ def test_names_follow_conventions_and_no_tag_is_a_label() -> None:
         "state",
         "outcome",
     }
-    families = list(families_of(plant_status()))
+    families = list(metric_families(plant_status()))
     assert len({family.name for family in families}) == len(families)
     for family in families:
         assert re.fullmatch(r"gateway_[a-z0-9_]+", family.name), family.name
@@ -144,4 +144,4 @@ def test_cluster_metrics_exist_only_with_a_cluster() -> None:
     assert samples["gateway_cluster_up"] == samples["gateway_cluster_leader_known"] == 1
     assert samples["gateway_cluster_leader"] == 0
     assert samples["gateway_cluster_behind_entries"] == 2
-    assert "gateway_cluster_up" not in {family.name for family in families_of(plant_status())}
+    assert "gateway_cluster_up" not in {family.name for family in metric_families(plant_status())}

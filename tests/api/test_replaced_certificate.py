@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.api.server_tls import ServerTls
 
 
@@ -32,7 +32,9 @@ def test_rsa_certificate_replaces_a_generated_one_with_another_key_type(tmp_path
         async with server:
             await tls.install(certificate, secret)
             _, writer = await asyncio.open_connection(
-                *server.sockets[0].getsockname(), ssl=trusting(pem=certificate), server_hostname="localhost"
+                *server.sockets[0].getsockname(),
+                ssl=verifying_context(pem=certificate),
+                server_hostname="localhost",
             )
             offered = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
             writer.close()

@@ -19,19 +19,19 @@ from gateway.aio.clock import SystemClock
 from gateway.api.http_service import HttpService
 from gateway.api.management import resources
 from gateway.api.management.service import ManagementService
-from gateway.api.management.wire import Ask
-from gateway.api.request import Listener, answer
+from gateway.api.management.wire import WireRequest
+from gateway.api.request import Listener, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.api.route_table import API, V1, FeatureRoutes, feature_routes, full_path
 from gateway.config.load import load
-from gateway.console.own_routes import OWN_ROUTES
+from gateway.console.local_routes import OWN_ROUTES
 from gateway.console.request_bodies import OPEN_ROUTES
 from gateway.console.tag_routes import TagRoutes
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from gateway.shipped_features import SHIPPED_FEATURES
 from tests.api.roles import RIGHTS, TABLE
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 SITE = """
 version: 1
@@ -56,7 +56,7 @@ async def running(folder: Path) -> AsyncIterator[tuple[Gateway, Any, Any]]:
     gateway = Gateway(config, state=folder / "state", clock=SystemClock())
     task = asyncio.create_task(gateway.run(load(config, kinds())))
     try:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             while not (gateway._is_started or task.done()):  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.005)
         [http], [management] = (gateway.services.find(kind) for kind in (HttpService, ManagementService))
@@ -66,7 +66,7 @@ async def running(folder: Path) -> AsyncIterator[tuple[Gateway, Any, Any]]:
         await task
 
 
-def lines_of(routes: Iterable[Route], root: str) -> set[str]:
+def format_routes(routes: Iterable[Route], root: str) -> set[str]:
     lines = set()
     for route in routes:
         role = "anybody" if route.role is None else route.role.word
@@ -81,13 +81,13 @@ def test_routes_match_the_role_table(tmp_path: Path) -> None:
 
     async def main() -> set[str]:
         async with running(tmp_path) as (_, http, management):
-            tables = {V1: http._table, API: management._loaded().router.table}
-            lines = {line for root, table in tables.items() for line in lines_of(table.routes(), root)}
-            assert [table.faults for table in tables.values()] == [[], []]
+            tables = {V1: http._table, API: management._get_resources().router.table}
+            lines = {line for root, table in tables.items() for line in format_routes(table.routes(), root)}
+            assert [table.errors for table in tables.values()] == [[], []]
             return lines
 
     of_console = (*OWN_ROUTES, *TagRoutes(None).routes)  # type: ignore[arg-type]  # no request is sent
-    lines = sorted(asyncio.run(main()) | lines_of(of_console, API), key=lambda line: line.split()[1::-1])
+    lines = sorted(asyncio.run(main()) | format_routes(of_console, API), key=lambda line: line.split()[1::-1])
     print("\n".join(lines))
     assert lines == TABLE.read_text().splitlines()
 
@@ -109,7 +109,7 @@ def test_third_party_routes_are_described_and_errors_become_warnings(
                 method="GET",
                 path=path,
                 role=ANYBODY,
-                handle=lambda _: answer(Greeting("hi")),
+                handle=lambda _: json_response(Greeting("hi")),
                 summary="Hi.",
                 gives=gives,
             )
@@ -130,7 +130,7 @@ def test_third_party_routes_are_described_and_errors_become_warnings(
 
     async def main() -> None:
         async with running(tmp_path) as (gateway, _, management):
-            body = (await management.answer(Ask(1, "GET", "/openapi.json"))).body
+            body = (await management.respond(WireRequest(1, "GET", "/openapi.json"))).body
             paths, models = json.loads(body)["paths"], json.loads(body)["components"]["schemas"].keys()
             assert models >= RELEASED_MODELS
             assert set(re.findall(r'"#/components/schemas/([^"]+)"', body.decode())) <= models
@@ -143,7 +143,7 @@ def test_third_party_routes_are_described_and_errors_become_warnings(
                 "/users": 401,
                 "/alarms": 401,
             }.items():
-                assert (await management.answer(Ask(1, "GET", path))).code == code, path
+                assert (await management.respond(WireRequest(1, "GET", path))).code == code, path
             assert [
                 text.removeprefix("management: ")
                 for text in gateway.status.health().warnings
@@ -194,7 +194,7 @@ def test_monitoring_imports_neither_features_nor_the_management_api(tmp_path: Pa
     config = tmp_path / "gateway.yaml"
     config.write_text(SITE)
     output = subprocess.check_output(
-        [sys.executable, "-c", MONITORING, config], text=True, timeout=patience(60)
+        [sys.executable, "-c", MONITORING, config], text=True, timeout=scaled_timeout(60)
     )
     by_monitoring, by_shadow, everything = map(str.split, output.splitlines())
     assert not [

@@ -18,7 +18,7 @@ from tests.api.web_rig import LOOPS, Link, run, serving, warnings
 from tests.declared_limits import reaches
 
 
-async def closed(link: Link) -> None:
+async def wait_closed(link: Link) -> None:
     with contextlib.suppress(ConnectionError):
         await link[0].read()
 
@@ -27,13 +27,13 @@ async def closed(link: Link) -> None:
 def test_idle_connections_are_evicted_and_streams_stay_open(
     loop: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(web_server, "REPORT_S", 0)
+    monkeypatch.setattr(web_server, "REPORT_INTERVAL_S", 0)
 
     async def scenario() -> None:
         async with serving(6) as site, connect(f"ws://127.0.0.1:{site.port}/live", proxy=None) as tab:
             _, watch = await site.get("/watch")
             idle = [await site.open(b"GET / HT" * (number % 2)) for number in range(30)]
-            await closed(idle[25])
+            await wait_closed(idle[25])
             await site.reported.wait()
             load = site.server.load()
             assert (load.connections, load.limit, load.turned_away) == (6, 6, 26)
@@ -61,9 +61,9 @@ def test_connections_count_before_the_tls_handshake(
         }
         async with serving(4, tls.context) as site:
             for _ in range(5):
-                await closed(await site.open(b"GET / HTTP/1.1\r\n\r\n"))
+                await wait_closed(await site.open(b"GET / HTTP/1.1\r\n\r\n"))
             idle = [await site.open() for _ in range(10)]
-            await closed(idle[5])
+            await wait_closed(idle[5])
             assert (await site.get(**secure))[0] == b"200"
             async with connect(f"wss://127.0.0.1:{site.port}/live", proxy=None, **secure) as tab:
                 await tab.send("hello")
@@ -91,20 +91,20 @@ def test_a_scanner_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
         async with serving(8) as site:
             for probe in (b"\x16\x03\x01\x02\x00\r\n\r\n", b"SSH-2.0\r\n\r\n", chunked) * 5:
-                await closed(await site.open(probe))
+                await wait_closed(await site.open(probe))
 
     run(scenario)
     assert warnings(caplog) == ["Invalid HTTP request received"]
 
 
-@reaches("gateway.api.web_connection.REQUEST_S")
+@reaches("gateway.api.web_connection.REQUEST_TIMEOUT_S")
 def test_a_request_that_never_ends_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         async with serving(8) as site:
             _, watch = await site.get("/watch")
-            monkeypatch.setattr(web_connection, "REQUEST_S", 0.02)
+            monkeypatch.setattr(web_connection, "REQUEST_TIMEOUT_S", 0.02)
             for data in (b"", b"GET / HT", b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nx"):
-                await closed(await site.open(data))
+                await wait_closed(await site.open(data))
             site.ended.set()
             await watch.readuntil(b"last")
 
@@ -120,7 +120,7 @@ def test_only_a_few_anonymous_connections_may_fill_buffers(monkeypatch: pytest.M
         async with serving(50) as site:
             await site.open()
             large = [await site.open(b"GET /" + b"x" * 200) for _ in range(3)]
-            waiting = [asyncio.create_task(closed(link)) for link in large]
+            waiting = [asyncio.create_task(wait_closed(link)) for link in large]
             await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             assert site.server.load().connections == 3
 

@@ -13,7 +13,7 @@ from gateway.api.http import HttpServer
 from gateway.api.http_frames import frame_routes
 from gateway.api.monitoring import StatusResource, history_routes
 from gateway.api.ports import Ports
-from gateway.api.request import Answer, Caller, Listener, Request
+from gateway.api.request import Caller, Listener, Request, Response
 from gateway.api.route import Fallback, Route
 from gateway.api.route_table import V1, FeatureRoutes, RouteTable
 from gateway.api.v1_router import V1Router
@@ -29,7 +29,7 @@ def _launch(_name: str, work: Coroutine[Any, Any, None]) -> None:
     task.add_done_callback(_TASKS.discard)
 
 
-def ports_with(*services: object, host: Mapping[object, object] | None = None, **fields: Any) -> Ports:
+def make_ports(*services: object, host: Mapping[object, object] | None = None, **fields: Any) -> Ports:
     """Return ports that find `services` by their protocols. The fields that are not given are None."""
 
     def find(interface: Any, **_: object) -> list[object]:
@@ -39,13 +39,13 @@ def ports_with(*services: object, host: Mapping[object, object] | None = None, *
     return Ports(**defaults | fields | {"_host": host or {}, "_find": find})
 
 
-def router_of(routes: Routes, of_features: Iterable[FeatureRoutes] = ()) -> V1Router:
+def make_router(routes: Routes, of_features: Iterable[FeatureRoutes] = ()) -> V1Router:
     return V1Router(RouteTable(V1, routes, of_features), _launch)
 
 
 def status_router(source: Any, worker: Worker, more: Routes = ()) -> V1Router:
     """Return a router with the routes of a `StatusSource`."""
-    return router_of([*StatusResource(source, worker).routes(), *frame_routes(source), *more])
+    return make_router([*StatusResource(source, worker).routes(), *frame_routes(source), *more])
 
 
 def http_server(
@@ -62,25 +62,25 @@ def http_server(
 
 def send(
     router: V1Router, method: str, target: str, *, who: str = "", listener: Listener = Listener.NETWORK
-) -> asyncio.Future[Answer]:
+) -> asyncio.Future[Response]:
     """Start a request: on the control socket if there is a user `who`, else on `listener`."""
     path, _, query = target.partition("?")
     listener = Listener.SOCKET if who else listener
-    response = router.answer(
+    response = router.respond(
         Request(caller=Caller(name=who), method=method, path=path, listener=listener, query=query)
     )
-    future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
-    if isinstance(response, Answer):
+    future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
+    if isinstance(response, Response):
         future.set_result(response)
     else:
         response.then(future.set_result)
     return future
 
 
-def ask(router: V1Router, method: str, target: str, **sender: Any) -> Answer:
+def send_sync(router: V1Router, method: str, target: str, **sender: Any) -> Response:
     """Like `send`, but for use outside an event loop."""
 
-    async def main() -> Answer:
+    async def main() -> Response:
         return await send(router, method, target, **sender)
 
     return asyncio.run(main())

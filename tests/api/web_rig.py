@@ -20,7 +20,7 @@ from starlette.websockets import WebSocket
 
 from gateway.api.web_connection import mark_authenticated
 from gateway.api.web_server import WebLimits, WebServer
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class _Wire:
@@ -119,7 +119,7 @@ async def serving(connections: int, tls: ssl.SSLContext | None = None) -> AsyncI
 
 def run(scenario: Callable[[], Awaitable[None]], loop: Any = uvloop.new_event_loop) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             await scenario()
 
     with asyncio.Runner(loop_factory=loop) as runner:

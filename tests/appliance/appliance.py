@@ -47,7 +47,7 @@ max_queued_messages 0
 STATUS: Final = "import urllib.request as r; print(r.urlopen('http://127.0.0.1/v1/status').read().decode())"
 
 
-class Table:
+class CheckTable:
     """Runs checks and prints one line for each as it finishes."""
 
     def __init__(self) -> None:
@@ -79,7 +79,7 @@ class Appliance:
 
     # The environment
 
-    def surround(self) -> None:
+    def start_environment(self) -> None:
         """Start the plant, the broker and a subscriber with a persistent session."""
         run, root = self.machine.run, self.machine.root
         shutil.copy(HERE / "plant.py", root / "srv/plant.py")
@@ -102,7 +102,7 @@ class Appliance:
         secret.write_text(f"{PASSWORD}\n")
         secret.chmod(0o600)
 
-    def heard(self) -> list[dict[str, Any]]:
+    def received(self) -> list[dict[str, Any]]:
         """Return all messages that the subscriber has received."""
         path = self.machine.root / "srv/heard"
         text = path.read_text() if path.exists() else ""
@@ -120,7 +120,7 @@ class Appliance:
         show = self.machine.show
         return int(show("MainPID")) if show("ActiveState") in {"active", "reloading"} else 0
 
-    def is_up(self, gateway: str) -> None:
+    def wait_until_up(self, gateway: str) -> None:
         """Wait until `service status` reports that the link and the uplink are up."""
         until(
             lambda: self.machine.run(gateway, "service", "status", check=False).startswith(
@@ -130,15 +130,15 @@ class Appliance:
             within_s=WAIT_S,
         )
 
-    def is_well(self, gateway: str) -> None:
-        """Like `is_up`, but also require that there are no warnings."""
-        self.is_up(gateway)
+    def wait_until_healthy(self, gateway: str) -> None:
+        """Like `wait_until_up`, but also require that there are no warnings."""
+        self.wait_until_up(gateway)
         self.machine.run(gateway, "service", "status")
 
-    def flows(self) -> bool:
+    def wait_for_values(self) -> bool:
         """Wait until three more values have arrived."""
-        before = len(self.heard())
-        until(lambda: len(self.heard()) > before + 2, "values at the subscriber", within_s=WAIT_S)
+        before = len(self.received())
+        until(lambda: len(self.received()) > before + 2, "values at the subscriber", within_s=WAIT_S)
         return True
 
     def committed(self) -> tuple[int, int]:
@@ -146,12 +146,12 @@ class Appliance:
         journal = until(self.status, "the gateway responds", within_s=WAIT_S)["journal"]
         return journal["committed_epoch"], journal["committed_seq"]
 
-    def comes_back(self, before: int) -> int:
+    def wait_for_restart(self, before: int) -> int:
         """Wait for the service to restart, and return its new process ID."""
         until(lambda: self.pid() not in {0, before}, "it runs again", within_s=WAIT_S)
         return self.pid()
 
-    def watchdog_bit(self, since: str) -> bool:
+    def watchdog_fired(self, since: str) -> bool:
         """Return whether systemd's watchdog has killed the service since `since`."""
         return "Watchdog timeout" in self.machine.log("--since", since)
 
@@ -165,7 +165,7 @@ class Appliance:
         return self.machine.run("date", "+%Y-%m-%d %H:%M:%S").strip()
 
 
-def judge(messages: list[dict[str, Any]], killed_at: list[tuple[int, int]]) -> str:
+def verify_delivery(messages: list[dict[str, Any]], killed_at: list[tuple[int, int]]) -> str:
     """Assert that no value was lost, invented or repeated under another sequence number. Return a summary."""
     epochs: dict[int, dict[int, int]] = {}
     for message in messages:

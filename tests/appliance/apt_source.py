@@ -12,7 +12,7 @@ from typing import Final
 
 from tests.appliance.appliance import WAIT_S
 from tests.appliance.machine import SUITE, Machine, until
-from tests.packages.building import ROOT, build, the
+from tests.packages.building import ROOT, build, only_match
 
 KEY: Final = "packages@example.org"
 OTHER_KEY: Final = "stranger@example.org"
@@ -49,8 +49,8 @@ class AptSource:
         self._folder: Final = machine.root / "srv/apt"
         self._index: Final = self._folder / "dists" / SUITE
         build(work, "--fast", "--repository", str(self._folder), "--key", KEY)
-        self._built: Final = the(work, "*.deb")
-        self._package: Final = the(self._folder / "pool" / SUITE, "*.deb")
+        self._built: Final = only_match(work, "*.deb")
+        self._package: Final = only_match(self._folder / "pool" / SUITE, "*.deb")
 
     def is_accepted(self) -> str:
         root, run = self._machine.root, self._machine.run
@@ -64,7 +64,7 @@ class AptSource:
         assert "E:" not in output, output
         return f"{run('apt-get', '--version').splitlines()[0]} has no warning"
 
-    def refuses_changes(self) -> str:
+    def rejects_changes(self) -> str:
         for file, expected in (
             (self._package, "Hash Sum mismatch"),
             (
@@ -79,12 +79,12 @@ class AptSource:
             )
             file.write_bytes(changed if changed != original else original[:-1] + bytes([original[-1] ^ 1]))
             try:
-                self._is_refused(expected)
+                self._assert_rejected(expected)
             finally:
                 file.write_bytes(original)
         self._sign(OTHER_KEY).check_returncode()
         try:
-            self._is_refused("is not signed")
+            self._assert_rejected("is not signed")
         finally:
             self._sign(KEY).check_returncode()
         return "a changed package, list or index, and another key"
@@ -113,7 +113,7 @@ class AptSource:
         self._machine.run("find", "/var/lib/apt/lists", "-type", "f", "-delete")
         return self._machine.run("apt-get", "update", "-oAcquire::Retries=0", check=False)
 
-    def _is_refused(self, expected: str) -> None:
+    def _assert_rejected(self, expected: str) -> None:
         install = ("apt-get", "-y", "--no-install-recommends", "install", "edge-gateway")
         output = self._update() + self._machine.run(*install, check=False)
         assert expected in output, output

@@ -22,12 +22,12 @@ def upgrades_with_an_encrypted_secret(appliance: Appliance) -> str:
     try:
         run("systemctl", "daemon-reload")
         run("systemctl", "restart", "edge-gateway")
-        appliance.flows()
+        appliance.wait_for_values()
         before = appliance.pid()
         output = run("dpkg", "-i", "/srv/2.deb")
         assert appliance.pid() not in {0, before}, output
-        appliance.flows()
-        appliance.is_up("gateway")
+        appliance.wait_for_values()
+        appliance.wait_until_up("gateway")
     finally:
         drop_in.unlink()
         appliance.configure()

@@ -9,14 +9,14 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from tests.appliance.appliance import Table
+from tests.appliance.appliance import CheckTable
 from tests.appliance.apt_source import AptSource, signing_keys
 from tests.appliance.machine import Machine, cached_root
-from tests.packages.demos import runs_the_demo, runs_the_plant
+from tests.packages.demos import run_demo, run_plant_demo
 
 
 def main() -> int:
-    table = Table()
+    table = CheckTable()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-first-run-") as work, signing_keys():
         machine = Machine(cached_root()[0], Path(work))
         source = AptSource(machine, Path(work))
@@ -24,13 +24,13 @@ def main() -> int:
         try:
             machine.boot()
             table.check("apt accepts the repository", source.is_accepted)
-            table.check("apt refuses a modified one", source.refuses_changes)
+            table.check("apt refuses a modified one", source.rejects_changes)
             table.check("a version is never replaced", source.keeps_a_version)
             table.check("the package installs", source.installs)
-            table.check("the demo, beside the service", partial(runs_the_demo, gateway))
-            table.check("the plant", partial(runs_the_plant, gateway))
+            table.check("the demo, beside the service", partial(run_demo, gateway))
+            table.check("the plant", partial(run_plant_demo, gateway))
         finally:
-            machine.end()
+            machine.shut_down()
     print(f"test-appliance, first run: {'FAILED' if table.failed else 'passed'}")
     return 1 if table.failed else 0
 

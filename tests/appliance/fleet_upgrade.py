@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from gateway.fleet.releases.building import describe_release
-from tests.appliance.appliance import WAIT_S, Table
+from tests.appliance.appliance import WAIT_S, CheckTable
 from tests.appliance.machine import until
 from tests.appliance.member import UNITS
 from tests.appliance.released import released_package
@@ -28,14 +28,18 @@ def update_to(site: Site, version: str, *, has_features: bool) -> str:
     site.outcome(site.publish(version, watch_s=10), "kept")
     site.runs(version)
     for unit in ("edge-gateway-console", *UNITS[:2]):
-        until(lambda unit=unit: site.release_of(unit) == site.linked(), f"{unit} follows", within_s=WAIT_S)
+        until(
+            lambda unit=unit: site.release_of(unit) == site.linked_release(),
+            f"{unit} follows",
+            within_s=WAIT_S,
+        )
     current = site.machine.root / "opt/edge-gateway/current"
     assert any(current.glob("lib/*/site-packages/gateway/features")) is has_features
     return f"{version} is kept, and all units run it"
 
 
 def main(package: str) -> int:
-    old_package, table = released_package(RELEASE, "--extras", "storage,fleet"), Table()
+    old_package, table = released_package(RELEASE, "--extras", "storage,fleet"), CheckTable()
     with running_site(old_package) as site:
         old, new = add_package(site, old_package), add_package(site, Path(package))
         for label, step in {

@@ -73,7 +73,7 @@ class FullSite(FleetMember):
     def install(self, package: Path) -> str:
         shutil.copy(package, self.machine.root / "srv/1.deb")
         shutil.copy(HERE / "console_client.py", self.machine.root / "srv")
-        self.surround()
+        self.start_environment()
         self.machine.apt("install", "/srv/1.deb")
         return self.machine.run("gateway", "--version").strip()
 
@@ -117,12 +117,12 @@ class FullSite(FleetMember):
         run("install", "-d", "-o", "edge-gateway", "/var/lib/edge-gateway/out")
         self.gateway("cluster", "init", "/etc/edge-gateway")
         run("systemctl", "restart", "edge-gateway")
-        self.flows()
+        self.wait_for_values()
         until(lambda: not run("python3", "-c", FETCH_AUTHORITY, check=False), "TLS", within_s=WAIT_S)
         self.wait_for_console()
         return "device, uplink, history, alarms, documents, console with TLS, storage, fleet server"
 
-    def is_used_by_people(self) -> str:
+    def is_used_by_operators(self) -> str:
         self.machine.run("sh", "-c", f"echo '{USER_PASSWORD}' | gateway user add anna --role administrator")
         session = self.log_in("anna")
         program = {"name": "audit", "role": "administrator", "reads_documents": True}
@@ -154,7 +154,7 @@ class FullSite(FleetMember):
     def writes_to_the_store(self) -> None:
         self.machine.run("/opt/edge-gateway/bin/python", "-c", PROGRAM, self.application_secret)
 
-    def keeps_a_fleet(self) -> str:
+    def manages_a_fleet(self) -> str:
         self.wait_for("No gateways are waiting", "fleet", "admit")
         create = f"gateway fleet token create --group plants --url {SERVER} 2>/dev/null"
         self.machine.run("sh", "-c", f"umask 077; {create} >/srv/token; mkdir {MEMBER}")

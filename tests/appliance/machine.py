@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
-from tests.patience import Limit
+from tests.timeouts import Deadline
 
 T = TypeVar("T")
 
@@ -27,7 +27,7 @@ PACKAGES: Final = (
 )
 BOOT_S: Final = 60.0
 COMMAND_S: Final = 300.0  # long enough for dpkg on a shared machine
-LOOK_S: Final = 0.1
+POLL_S: Final = 0.1
 PROGRAMS: Final = {
     "debootstrap": "debootstrap",
     "systemd-nspawn": "systemd-container",
@@ -49,13 +49,13 @@ def until(true: Callable[[], T], description: str, *, within_s: float) -> T:
 
     On timeout, raise `AssertionError` with `description`.
     """
-    limit = Limit(within_s)
+    limit = Deadline(within_s)
     while True:
         if result := true():
             return result
-        if limit.passed():
+        if limit.has_expired():
             raise AssertionError(f"not within {within_s:g} s: {description}")
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
 
 
 def cache_directory() -> Path:
@@ -212,7 +212,7 @@ class Machine:
         """Whether the machine is running. False after it has requested a reboot."""
         return self._nspawn is not None and self._nspawn.poll() is None
 
-    def end(self) -> None:
+    def shut_down(self) -> None:
         """Shut the machine down, whatever its state."""
         if self._disk is not None:
             self.thaw()

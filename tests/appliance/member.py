@@ -20,7 +20,7 @@ fleet:
 """
 UNITS: Final = ("edge-gateway-agent", "edge-gateway-fleet-server", "edge-gateway-installer")
 HOME: Final = "opt/edge-gateway"
-ENDS: Final = {"kept", "refused", "failed", "returned", "retrying"}
+FINAL_PHASES: Final = {"kept", "refused", "failed", "returned", "retrying"}
 UPDATE_S: Final = 150.0  # the installer waits 90 s for a release that does not start
 
 
@@ -32,7 +32,7 @@ class FleetMember(Appliance):
         """The fleet repository. It is written from outside, as if copied from an engineer's machine."""
         return SignedRepository(self.machine.root / "srv/repository")
 
-    def linked(self, link: str = "current") -> str:
+    def linked_release(self, link: str = "current") -> str:
         """Return the release to which a symbolic link points."""
         return (self.machine.root / HOME / link).readlink().name
 
@@ -44,7 +44,7 @@ class FleetMember(Appliance):
         )
         return match[1] if match else ""
 
-    def update_of(self, rollout: int) -> dict[str, Any]:
+    def update_status(self, rollout: int) -> dict[str, Any]:
         """Return the installer's status of a roll-out, or an empty dict if it has none yet."""
         path = self.machine.root / "var/lib/edge-gateway-updates/status.json"
         updates = json.loads(path.read_text())["updates"] if path.exists() else []
@@ -52,8 +52,12 @@ class FleetMember(Appliance):
 
     def outcome(self, rollout: int, expected: str) -> str:
         """Wait for a roll-out to end in the `expected` phase, and return its reason."""
-        until(lambda: self.update_of(rollout).get("phase") in ENDS, "the update ends", within_s=UPDATE_S)
-        update = self.update_of(rollout)
+        until(
+            lambda: self.update_status(rollout).get("phase") in FINAL_PHASES,
+            "the update ends",
+            within_s=UPDATE_S,
+        )
+        update = self.update_status(rollout)
         assert update["phase"] == expected, update
         return str(update.get("reason", ""))
 
@@ -83,10 +87,10 @@ class FleetMember(Appliance):
         run("gateway", "fleet", "admit", code[1], "--group", "plants")
         until(lambda: show("ActiveState", "pair") != "active", "the end of pairing", within_s=2 * WAIT_S)
         assert "has joined the fleet as gw1" in output_file.read_text(), output_file.read_text()
-        assert self.linked() == self.linked("last-good")
-        return f"the package's files are release {self.linked()[:12]}"
+        assert self.linked_release() == self.linked_release("last-good")
+        return f"the package's files are release {self.linked_release()[:12]}"
 
-    def takes_maps(self) -> str:
+    def installs_maps(self) -> str:
         shipped = Path(__file__).parents[2] / "translation_maps/can/cia406-encoder.yaml"
         files = {shipped.name: shipped.read_bytes()}
         rollout = self.repository.roll_out("maps", "encoders", "1", files, policy=Policy(watch_s=1))
@@ -102,7 +106,7 @@ class FleetMember(Appliance):
     def runs_only_signed_code(self) -> str:
         run = self.machine.run
         added = (
-            next((self.machine.root / HOME / "releases" / self.linked()).glob("lib/*/site-packages"))
+            next((self.machine.root / HOME / "releases" / self.linked_release()).glob("lib/*/site-packages"))
             / "sitecustomize.py"
         )
         added.write_text("print('other code')\n")
@@ -123,5 +127,5 @@ class FleetMember(Appliance):
         finally:
             added.unlink()
         run("gateway", "fleet", "release", "forbid-unsigned")
-        assert self.release_of() == self.linked()
+        assert self.release_of() == self.linked_release()
         return "an added file stops it, until an administrator allows it; log and status say so"

@@ -14,9 +14,9 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
-from tests.appliance.appliance import PASSWORD, WAIT_S, Appliance, Table, judge
+from tests.appliance.appliance import PASSWORD, WAIT_S, Appliance, CheckTable, verify_delivery
 from tests.appliance.machine import Machine, cache_directory, cached_root, until
-from tests.appliance.run import left
+from tests.appliance.run import leftovers
 
 ROOT: Final = Path(__file__).parents[2]
 RELEASED: Final = "d5359e1"
@@ -91,7 +91,7 @@ class Versions(Appliance):
         self.commands: list[str] = []
 
     def released_runs(self) -> str:
-        self.surround()
+        self.start_environment()
         self.machine.run("systemd-run", "--unit=more", "-pRestart=always", "-pRestartSec=200ms",
                          "-pStartLimitIntervalSec=0", "-pStandardOutput=append:/srv/more",
                          "-pStandardError=journal", "mosquitto_sub", *LOGIN, "-i", "more", "-c", "-v",
@@ -99,17 +99,17 @@ class Versions(Appliance):
         self.machine.apt("install", "/srv/old.deb")
         self.configure(OLD_CONFIG)
         self.machine.run("systemctl", "restart", "edge-gateway")
-        self.flows()
+        self.wait_for_values()
         self.machine.run("gateway", "inhibit", "pump/run", "--why", "valve 7 is open")
-        self.takes_commands()
+        self.executes_commands()
         return f"version {self.status()['version']}, with history, a command and an inhibited control"
 
     def upgrades(self) -> str:
-        fact = self.change_to("/srv/new.deb")
+        fact = self.install_version("/srv/new.deb")
         assert self.machine.show("ActiveState", "edge-gateway-console") == "active"
         return fact
 
-    def uses_what_is_new(self) -> str:
+    def uses_new_features(self) -> str:
         """Use the new features, leaving an alarm, aggregates and a document queued."""
         run = self.machine.run
         run("systemctl", "stop", "mosquitto")
@@ -126,10 +126,10 @@ class Versions(Appliance):
         until(lambda: len(self.history("pump/peak")) > 2, "aggregates", within_s=WAIT_S)
         return "an alarm, aggregates and a document are queued; a user exists"
 
-    def goes_back(self) -> str:
+    def downgrades(self) -> str:
         peaks = self.history("pump/peak")
         self.configure(OLD_CONFIG)
-        fact = self.change_to("/srv/old.deb")
+        fact = self.install_version("/srv/old.deb")
         units = self.machine.run("systemctl", "list-units", "--all", "--no-legend", "edge-gateway-*")
         left = [line for line in units.splitlines() if "not-found inactive dead" not in line]
         assert not left, units  # systemd may still list a unit that was removed
@@ -139,18 +139,20 @@ class Versions(Appliance):
         assert expected != peaks, "no aggregate was partial"
         actual = self.history("pump/peak")[: len(peaks)]
         assert actual == expected, f"the history shows {actual}, expected {expected}"
-        delivered = {(message["n"], message["v"], message["q"]) for message in self.more("more/pump/peak")}
+        delivered = {
+            (message["n"], message["v"], message["q"]) for message in self.messages_on("more/pump/peak")
+        }
         lost = {(row["n"], row["value"], row["quality"]) for row in expected} - delivered
         assert not lost, f"{lost} are not among {delivered}"
-        assert self.more("more/alarm") == [], "the release has sent an alarm"
+        assert self.messages_on("more/alarm") == [], "the release has sent an alarm"
         assert "a rule that is no longer configured" in self.machine.log(), (
             "the queued alarm is not mentioned in the log"
         )
         return f"{fact}; {len(peaks)} aggregates delivered"
 
-    def returns(self) -> str:
+    def upgrades_again(self) -> str:
         returned = self.status()["time"]
-        fact = self.change_to("/srv/new.deb")
+        fact = self.install_version("/srv/new.deb")
         self.configure(NEW_CONFIG)
         self.machine.run("systemctl", "restart", "edge-gateway")
         assert self.machine.show("ActiveState", "edge-gateway-console") == "active"
@@ -158,24 +160,24 @@ class Versions(Appliance):
         self.machine.run("gateway", "documents", "release", "lab")
         delivered = until(lambda: [*self.state.glob("out/*.txt")], "the document", within_s=WAIT_S)
         assert [file.read_text() for file in delivered] == ["a report"]
-        alarms = until(lambda: self.more("more/alarm"), "the alarm at the broker", within_s=WAIT_S)
+        alarms = until(lambda: self.messages_on("more/alarm"), "the alarm at the broker", within_s=WAIT_S)
         assert alarms[0]["name"] == "pump/level:high"
         assert alarms[0]["changed"] < returned, "the queued message was not delivered"
         return f"{fact}; user, document and alarm are there"
 
     def loses_nothing(self) -> str:
         self.killed_at.append(self.committed())
-        self.flows()
+        self.wait_for_values()
         last = self.killed_at[-1]
-        until(lambda: any((m["e"], m["n"]) >= last for m in self.heard()), "the end", within_s=WAIT_S)
-        return judge(self.heard(), self.killed_at)
+        until(lambda: any((m["e"], m["n"]) >= last for m in self.received()), "the end", within_s=WAIT_S)
+        return verify_delivery(self.received(), self.killed_at)
 
     def purges(self) -> str:
         self.machine.apt("purge", "edge-gateway")
-        assert left(self.machine) == "", left(self.machine)
+        assert leftovers(self.machine) == "", leftovers(self.machine)
         return "nothing is left of either version"
 
-    def change_to(self, package: str) -> str:
+    def install_version(self, package: str) -> str:
         """Install a package over the running version, as the manual describes, and compare the state before
         and after.
         """
@@ -199,26 +201,26 @@ class Versions(Appliance):
         assert "valve 7 is open" in run("gateway", "release"), "the control is no longer inhibited"
         run("systemctl", "start", "mosquitto")
         until(lambda: self.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
-        self.takes_commands()
+        self.executes_commands()
         now = self.audit()
         assert all(now[name].startswith(lines) for name, lines in audit.items()), "the audit has changed"
         return f"to {after['version']}: {waiting} waiting values, {len(history)} in the history, audit kept"
 
-    def takes_commands(self) -> None:
+    def executes_commands(self) -> None:
         """Check that a new command is executed, and that earlier ones get a response without being sent
         again.
         """
-        self.is_well("gateway")
+        self.wait_until_healthy("gateway")
         self.commands.append(f"command-{len(self.commands)}")
         for name in self.commands:
-            seen = len(self.more("more/done/pump/sp"))
+            seen = len(self.messages_on("more/done/pump/sp"))
             self.machine.run(
                 "mosquitto_pub", *LOGIN, "-t", "do/pump/sp", "-m", json.dumps({"id": name, "v": 7})
             )
             until(
                 lambda seen=seen, name=name: any(
                     message["id"] == name and message["outcome"] in {"sent", "verified"}
-                    for message in self.more("more/done/pump/sp")[seen:]
+                    for message in self.messages_on("more/done/pump/sp")[seen:]
                 ),
                 f"the answer to {name}",
                 within_s=WAIT_S,
@@ -237,7 +239,7 @@ class Versions(Appliance):
     def audit(self) -> dict[str, str]:
         return {file.name: file.read_text() for file in sorted(self.state.glob("audit/*.jsonl"))}
 
-    def more(self, topic: str) -> list[dict[str, Any]]:
+    def messages_on(self, topic: str) -> list[dict[str, Any]]:
         """Return the messages received on a topic under `more/`."""
         lines = [line.split(" ", 1) for line in (self.machine.root / "srv/more").read_text().split("\n")[:-1]]
         return [json.loads(payload) for name, payload in lines if name == topic]
@@ -245,7 +247,7 @@ class Versions(Appliance):
 
 def main(package: str) -> int:
     """Run the checks. `package` is the current version."""
-    old, table = released_package(RELEASED), Table()
+    old, table = released_package(RELEASED), CheckTable()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-released-") as work:
         machine = Machine(cached_root()[0], Path(work))
         shutil.copy(old, machine.root / "srv/old.deb")
@@ -256,9 +258,9 @@ def main(package: str) -> int:
             for label, step in {
                 f"the package of {RELEASED}": versions.released_runs,
                 "upgrade": versions.upgrades,
-                "new features": versions.uses_what_is_new,
-                "back": versions.goes_back,
-                "upgrade again": versions.returns,
+                "new features": versions.uses_new_features,
+                "back": versions.downgrades,
+                "upgrade again": versions.upgrades_again,
                 "all of this lost nothing": versions.loses_nothing,
                 "purge": versions.purges,
             }.items():
@@ -267,7 +269,7 @@ def main(package: str) -> int:
                     print(machine.log("-n", "40", unit="edge-gateway*"))
                     break
         finally:
-            machine.end()
+            machine.shut_down()
     print(f"test-appliance, from {RELEASED}: {'FAILED' if table.failed else 'passed'}")
     return 1 if table.failed else 0
 

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.cli.service_install import RESET_UNIT
-from tests.appliance.appliance import PASSWORD, WAIT_S, Table, judge
+from tests.appliance.appliance import PASSWORD, WAIT_S, CheckTable, verify_delivery
 from tests.appliance.full_site import MEMBER, FullSite
 from tests.appliance.machine import Machine, cached_root, until
 from tests.appliance.read_only import read_only_options, runs_read_only
-from tests.appliance.user_view import View, differences, flatten, look
+from tests.appliance.user_view import View, capture_view, differences, flatten
 
 PASSPHRASE: Final = ("--passphrase-file", "/srv/passphrase")
 # Files that outlive the machine: the backup, the browser's trust, the engineer's repository, another gateway.
@@ -37,7 +37,7 @@ class Replacement:
     def backs_up(self) -> str:
         old = self.old
         self.period = [time.strftime("%FT%TZ", time.gmtime(time.time() - ago_s)) for ago_s in (600, 2)]
-        self.view = look(old, *self.period)
+        self.view = capture_view(old, *self.period)
         self.committed = old.committed()
         old.machine.run("sh", "-c", "umask 077; echo 'a long passphrase for a test' >/srv/passphrase")
         output = old.gateway(
@@ -63,13 +63,13 @@ class Replacement:
         new.wait_for_console()
         return "the console has a certificate that the old authority signed"
 
-    def looks_the_same(self) -> str:
+    def check_same_view(self) -> str:
         self.new.wait_for("well-3", "fleet", "status")
         self.new.wait_for("42", "cluster", "get", "recipe")
         printed: list[str] = []
 
         def is_same() -> bool:
-            changes = differences(self.view, look(self.new, *self.period))
+            changes = differences(self.view, capture_view(self.new, *self.period))
             if changes != printed:  # print now, because the timeout takes minutes on a busy machine
                 print(*(f"         not yet equal: {line}" for line in changes), sep="\n", flush=True)
                 printed[:] = changes
@@ -99,14 +99,14 @@ class Replacement:
         new.machine.run("systemctl", "start", "mosquitto")
 
         def values() -> list[dict[str, Any]]:
-            return [message for message in self.old.heard() + new.heard() if message["e"] == epoch]
+            return [message for message in self.old.received() + new.received() if message["e"] == epoch]
 
         until(lambda: max(value["n"] for value in values()) >= seq, "the backlog", within_s=WAIT_S)
-        until(lambda: any(value["e"] > epoch for value in new.heard()), "new values", within_s=WAIT_S)
+        until(lambda: any(value["e"] > epoch for value in new.received()), "new values", within_s=WAIT_S)
         new.gateway("documents", "release", "lab")
         out = new.machine.root / "var/lib/edge-gateway/out"
         until(lambda: len(list(out.glob("[!.]*"))) == 2, "both documents", within_s=WAIT_S)
-        return f"{judge(values(), [self.committed])}; both documents"
+        return f"{verify_delivery(values(), [self.committed])}; both documents"
 
     def keeps_the_fleet(self) -> str:
         new, run, began_ms = self.new, self.new.machine.run, time.time() * 1000
@@ -153,47 +153,47 @@ class Replacement:
 
 
 @contextlib.contextmanager
-def booted(site: FullSite, *options: str) -> Iterator[None]:
+def booted_spare(site: FullSite, *options: str) -> Iterator[None]:
     (site.machine.root / "etc/hostname").write_text("spare\n")
     try:
         site.machine.boot("--private-network", *options)
         yield
     finally:
-        site.machine.end()
+        site.machine.shut_down()
 
 
 def main(package: str) -> int:
-    table = Table()
+    table = CheckTable()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-replacement-") as work:
         folders = [Path(work, name) for name in ("old", "new")]
         for folder in folders:
             folder.mkdir()
         old, new = (FullSite(Machine(cached_root()[0], folder)) for folder in folders)
         steps = Replacement(old, new)
-        with booted(old):
+        with booted_spare(old):
             table.check("the original installs", partial(old.install, Path(package)))
             table.check("everything is configured", old.configures_everything)
-            table.check("people use it", old.is_used_by_people)
+            table.check("people use it", old.is_used_by_operators)
             table.check("programs use it", old.is_used_by_programs)
-            table.check("it keeps a fleet", old.keeps_a_fleet)
+            table.check("it keeps a fleet", old.manages_a_fleet)
             table.check("the broker is away", old.gets_a_backlog)
             table.check("backup", steps.backs_up)
             log = old.machine.log("-n", "60", unit="edge-gateway*")
         if not table.failed:
-            with booted(new):
+            with booted_spare(new):
                 # takes the UID that the service user had on the original
                 new.machine.run("useradd", "--system", "other")
                 table.check("the replacement installs", partial(new.install, Path(package)))
                 table.check("restore", steps.restores)
-                table.check("users see the same", steps.looks_the_same)
+                table.check("users see the same", steps.check_same_view)
                 table.check("the backlog keeps its age", steps.keeps_the_age)
                 table.check("everyone can log in", steps.admits_everyone)
                 table.check("what waited is delivered", steps.delivers)
                 table.check("the fleet goes on", steps.keeps_the_fleet)
                 log = new.machine.log("-n", "60", unit="edge-gateway*")
-            with booted(new, *read_only_options(new)):
+            with booted_spare(new, *read_only_options(new)):
                 table.check("on a read-only system", partial(runs_read_only, new))
-            with booted(new):
+            with booted_spare(new):
                 table.check("a factory reset", steps.resets)
     print(
         f"{log}test-appliance, replacement: FAILED" if table.failed else "test-appliance, replacement: passed"

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from tests.appliance.appliance import CONFIG, PASSWORD, WAIT_S, Table, judge
+from tests.appliance.appliance import CONFIG, PASSWORD, WAIT_S, CheckTable, verify_delivery
 from tests.appliance.encrypted_secret import upgrades_with_an_encrypted_secret
 from tests.appliance.machine import Machine, cached_root, until
 from tests.appliance.member import FleetMember
@@ -73,7 +73,7 @@ with grpc.insecure_channel("127.0.0.1:7410") as channel:
 """
 
 
-class Life(FleetMember):
+class Lifecycle(FleetMember):
     """The checks, in lifecycle order. Each returns a summary of the evidence."""
 
     def installs(self) -> str:
@@ -85,7 +85,7 @@ class Life(FleetMember):
         )
         return self.machine.show("StatusText") or "active, enabled, harmless as it comes"
 
-    def follows_its_own_texts(self) -> str:
+    def sample_configuration_is_accurate(self) -> str:
         text = (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text()
         pages = re.findall(r"(/usr/share/doc/\S+)", text)
         for page in pages:
@@ -180,7 +180,7 @@ class Life(FleetMember):
         drop_in.write_text(f"[Service]\nWatchdogSec={WATCHDOG_S}s\n")
         self.machine.run("systemctl", "daemon-reload")
         self.machine.run("systemctl", "restart", "edge-gateway")
-        self.flows()
+        self.wait_for_values()
         return f"port 80, password as a credential, {self.machine.show('StatusText')}"
 
     def keeps_secrets(self) -> str:
@@ -216,7 +216,7 @@ class Life(FleetMember):
             assert "cannot" in output_text, f"{command}: {output_text or 'done'}"
         self.configure()
         self.machine.run("systemctl", "reload", "edge-gateway")
-        self.flows()
+        self.wait_for_values()
         return "through the console, confirmed; its service can write nothing else in /etc, and no secret"
 
     def logs(self) -> str:
@@ -236,20 +236,20 @@ class Life(FleetMember):
         before, epoch = self.pid(), self.status()["epoch"]
         self.killed_at.append(self.committed())
         self.machine.run("kill", "-KILL", str(before))
-        self.comes_back(before)
+        self.wait_for_restart(before)
         after = until(self.status, "the gateway responds", within_s=WAIT_S)["epoch"]
         assert after == epoch + 1, f"epoch {epoch}, then {after}"
-        self.flows()
+        self.wait_for_values()
         return f"epoch {epoch} + 1, {self.machine.show('NRestarts')} restart"
 
     def survives_a_blocked_loop(self) -> str:
         before, since = self.pid(), self.now()
         self.killed_at.append(self.committed())
         self.machine.run("kill", "-STOP", str(before))
-        self.comes_back(before)
-        assert self.watchdog_bit(since), self.machine.log("--since", since)
+        self.wait_for_restart(before)
+        assert self.watchdog_fired(since), self.machine.log("--since", since)
         assert "Fatal Python error: Aborted" in self.machine.log("--since", since), "no trace of the threads"
-        self.flows()
+        self.wait_for_values()
         return "the watchdog bit, the log shows where it stood"
 
     def survives_a_hanging_disk(self) -> str:
@@ -257,12 +257,12 @@ class Life(FleetMember):
         self.killed_at.append(self.committed())
         self.machine.freeze()
         try:
-            until(lambda: self.watchdog_bit(since), "the watchdog bites", within_s=WAIT_S)
+            until(lambda: self.watchdog_fired(since), "the watchdog bites", within_s=WAIT_S)
         finally:
             self.machine.thaw()
         assert "the journal is not responding: disk I/O is hanging" in self.machine.log("--since", since)
-        self.comes_back(before)
-        self.flows()
+        self.wait_for_restart(before)
+        self.wait_for_values()
         return "said which lane, the watchdog bit, it went on once the disk did"
 
     def upgrades(self) -> str:
@@ -281,11 +281,11 @@ class Life(FleetMember):
         )
         self.machine.run("systemctl", "start", "mosquitto")
         until(lambda: self.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
-        self.flows()
+        self.wait_for_values()
         return f"{waiting} waiting values delivered, 1 restart, configuration kept"
 
-    def refuses_nonsense(self) -> str:
-        before, release = self.pid(), self.linked()
+    def rejects_invalid_configuration(self) -> str:
+        before, release = self.pid(), self.linked_release()
         self.configure(CONFIG + "pumps: {}\n")
         output = self.machine.run("sh", "-c", "systemctl reload edge-gateway 2>&1; echo exit $?")
         assert output.endswith("exit 1\n"), output
@@ -302,7 +302,7 @@ class Life(FleetMember):
         assert "the version before goes on running" in output, output
         output = self.machine.run("gateway", "service", "status", check=False)
         assert "the previous version is still running" in output, output
-        assert self.linked() != release, "the package did not become the current release"
+        assert self.linked_release() != release, "the package did not become the current release"
         assert self.pid() == before, "an update must not stop what runs over a configuration it refuses"
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
         until(lambda: self.machine.show("ActiveState") == "failed", "it is down for good", within_s=WAIT_S)
@@ -314,8 +314,8 @@ class Life(FleetMember):
         assert "the configuration is invalid" in output, output
         self.configure()
         self.machine.run("systemctl", "start", "edge-gateway")
-        self.flows()
-        self.is_well("gateway")
+        self.wait_for_values()
+        self.wait_until_healthy("gateway")
         return "reload and update keep what runs; a start ends with 78, once"
 
     def loses_nothing(self) -> str:
@@ -323,8 +323,10 @@ class Life(FleetMember):
         self.killed_at.append(self.committed())
         self.machine.run("systemctl", "stop", "edge-gateway")
         epoch, seq = self.killed_at[-1]
-        until(lambda: any((m["e"], m["n"]) >= (epoch, seq) for m in self.heard()), "the end", within_s=WAIT_S)
-        return judge(self.heard(), self.killed_at)
+        until(
+            lambda: any((m["e"], m["n"]) >= (epoch, seq) for m in self.received()), "the end", within_s=WAIT_S
+        )
+        return verify_delivery(self.received(), self.killed_at)
 
     def removes(self) -> str:
         self.machine.run("cp", "-al", "/opt/edge-gateway", "/srv/gateway")
@@ -346,7 +348,7 @@ class Life(FleetMember):
         if self.machine.has_disk:
             self.machine.run("umount", "/var/lib/edge-gateway")
         self.machine.run("dpkg", "--purge", "edge-gateway")
-        assert left(self.machine) == "", left(self.machine)
+        assert leftovers(self.machine) == "", leftovers(self.machine)
         return "no file, no user, no group"
 
     def serves_from_a_venv(self) -> str:
@@ -358,30 +360,30 @@ class Life(FleetMember):
         (site / "credentials").chmod(0o700)
         output_text = self.machine.run(gateway, "service", "install", "/srv/site", "--dry-run")
         assert "nothing was changed" in output_text, output_text
-        assert left(self.machine) == "", "the dry run changed something"
+        assert leftovers(self.machine) == "", "the dry run changed something"
         self.machine.run(gateway, "service", "install", "/srv/site")
-        self.flows()
-        self.is_well(gateway)
+        self.wait_for_values()
+        self.wait_until_healthy(gateway)
         self.machine.run(gateway, "service", "uninstall")
         assert self.machine.run("ls", "/var/lib/edge-gateway/journal").strip(), (
             "the values go with --purge only"
         )
         self.machine.run(gateway, "service", "install", "/srv/site")
         self.machine.run(gateway, "service", "uninstall", "--purge")
-        assert left(self.machine) == "", left(self.machine)
+        assert leftovers(self.machine) == "", leftovers(self.machine)
         return "service install, status, uninstall, --purge"
 
 
-def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
+def check_all(machine: Machine, table: CheckTable, packages: list[Path]) -> None:
     """Run the checks in lifecycle order."""
-    life = Life(machine)
+    life = Lifecycle(machine)
     for number, package in enumerate(packages, 1):
         shutil.copy(package, machine.root / f"srv/{number}.deb")
-    life.surround()
+    life.start_environment()
     table.check("the package installs and starts", life.installs)
     if table.failed:
         return
-    table.check("its own texts", life.follows_its_own_texts)
+    table.check("its own texts", life.sample_configuration_is_accurate)
     table.check("hardened", life.is_hardened)
     table.check("the web console", life.serves_pages)
     table.check("the storage platform", life.serves_programs)
@@ -401,25 +403,25 @@ def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
     if len(packages) == 1:
         table.check("all of this lost nothing", life.loses_nothing)
     else:
-        check_later_life(life, table)
+        check_upgrade_to_purge(life, table)
     if table.failed:
         print(machine.log("-n", "80", unit="edge-gateway*"))
 
 
-def check_later_life(life: Life, table: Table) -> None:
+def check_upgrade_to_purge(life: Lifecycle, table: CheckTable) -> None:
     """Run the checks from the first upgrade to the purge."""
     table.check("upgrade with a backlog", life.upgrades)
     table.check("an encrypted secret, upgraded", partial(upgrades_with_an_encrypted_secret, life))
     table.check("pairing with a fleet", life.pairs)
-    table.check("an update from the fleet", life.takes_maps)
-    table.check("a wrong configuration", life.refuses_nonsense)
+    table.check("an update from the fleet", life.installs_maps)
+    table.check("a wrong configuration", life.rejects_invalid_configuration)
     table.check("all of this lost nothing", life.loses_nothing)
     table.check("remove", life.removes)
     table.check("purge", life.purges)
     table.check("a service from a venv", life.serves_from_a_venv)
 
 
-def left(machine: Machine) -> str:
+def leftovers(machine: Machine) -> str:
     """Return the gateway's files, users and groups that remain on the machine."""
     files = machine.run(
         "find", "/", "-xdev", "(", "-path", "/srv", "-o", "-path", "/proc", "-o", "-path", "/sys", ")",
@@ -436,7 +438,7 @@ def main(packages: list[str]) -> int:
     started = time.monotonic()
     root, build_s = cached_root()
     print(f"  root {root}" + (f" made in {build_s:.0f} s" if build_s else " (cached)"), flush=True)
-    table = Table()
+    table = CheckTable()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-appliance-") as work:
         machine = Machine(root, Path(work))
         try:
@@ -444,7 +446,7 @@ def main(packages: list[str]) -> int:
             machine.boot(disk_at="/var/lib/edge-gateway")
             check_all(machine, table, [Path(package) for package in packages])
         finally:
-            machine.end()
+            machine.shut_down()
     seconds = time.monotonic() - started
     verdict = f"FAILED: {', '.join(table.failed)}" if table.failed else "passed"
     unchecked = f", not checked: {', '.join(table.unchecked)}" if table.unchecked else ""

@@ -89,7 +89,7 @@ class SealedImages:
 
     def boot(self) -> str:
         """Boot the primary slot, or the other one if it is marked bad. Return the slot's name."""
-        self.machine.end()
+        self.machine.shut_down()
         slot = (self.folder / "primary").read_text().strip()
         if (self.folder / f"{slot}.state").read_text().strip() == "bad":
             slot = "A" if slot == "B" else "B"
@@ -113,7 +113,7 @@ class SealedImages:
         self.set_up()
         assert (self.boot(), self.mark()) == ("A", "A good")
         assert not self.is_limited()
-        self.site.flows()
+        self.site.wait_for_values()
         assert "succeeded" in (output := self.install()), output
         assert (self.folder / "B.img").read_text() == "the new image\n"
         assert self.boot() == "B"
@@ -123,7 +123,7 @@ class SealedImages:
         assert self.mark() == "B good"
         return "marked good after the watch; no other image is written meanwhile"
 
-    def gives_up_a_bad_image(self) -> str:
+    def rolls_back_a_bad_image(self) -> str:
         until(
             lambda: self.machine.show("ActiveState", "edge-gateway-rauc") == "inactive",
             "its end",
@@ -135,5 +135,5 @@ class SealedImages:
         until(lambda: not self.machine.is_on, "it requests a reboot", within_s=WAIT_S)
         (self.machine.root / "etc/systemd/system/edge-gateway.service").unlink()
         assert (self.boot(), self.mark()) == ("B", "B good")
-        self.site.flows()
+        self.site.wait_for_values()
         return "marked bad, and the machine restarts into the slot of before"

@@ -43,8 +43,8 @@ class Site(FleetMember):
         self.package: Final = package
         self.options = [f"--network-namespace-path={network}"]
 
-    def heard(self) -> list[dict[str, Any]]:
-        """Like `Appliance.heard`, with the time of reception in seconds added as `at`."""
+    def received(self) -> list[dict[str, Any]]:
+        """Like `Appliance.received`, with the time of reception in seconds added as `at`."""
         lines = (self.work / "heard").read_text().split("\n")[:-1]
         return [
             json.loads(payload) | {"at": float(at)} for at, payload in (line.split(" ", 1) for line in lines)
@@ -55,7 +55,7 @@ class Site(FleetMember):
         self.machine.apt("install", "/srv/1.deb")
         self.configure()
         self.machine.run("systemctl", "restart", "edge-gateway")
-        self.flows()
+        self.wait_for_values()
         return "values flow"
 
     def cut_power(self) -> None:
@@ -121,12 +121,12 @@ class Site(FleetMember):
         values.
         """
         assert (self.version(), self.version("last-good")) == (version, version)
-        until(lambda: self.release_of() == self.linked(), f"version {version} runs", within_s=WAIT_S)
-        self.flows()
+        until(lambda: self.release_of() == self.linked_release(), f"version {version} runs", within_s=WAIT_S)
+        self.wait_for_values()
 
-    def standstill_s(self, since: int) -> float:
+    def longest_gap_s(self, since: int) -> float:
         """Return the longest gap between values at the subscriber, from message number `since` onwards."""
-        times = [message["at"] for message in self.heard()[since - 1 :] if message["q"] == "good"]
+        times = [message["at"] for message in self.received()[since - 1 :] if message["q"] == "good"]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
 
@@ -192,7 +192,7 @@ def running_site(package: Path) -> Iterator[Site]:
         _mount(work)
         stack.callback(subprocess.run, ["umount", work / "root"], check=False)
         machine = Machine(root, work)
-        stack.callback(machine.end)
+        stack.callback(machine.shut_down)
         (machine.root / "etc/systemd/system/mosquitto.service").symlink_to("/dev/null")
         site = Site(machine, work, network, package)
         site.power_on()

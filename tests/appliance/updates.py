@@ -11,14 +11,14 @@ from typing import Final
 
 from gateway.fleet.releases.building import describe_driver
 from gateway.fleet.rollout import Policy
-from tests.appliance.appliance import WAIT_S, Table, judge
+from tests.appliance.appliance import WAIT_S, CheckTable, verify_delivery
 from tests.appliance.machine import until
 from tests.appliance.member import HOME, UNITS, UPDATE_S
-from tests.appliance.run import left
+from tests.appliance.run import leftovers
 from tests.appliance.sealed import SealedImages
 from tests.appliance.site import Site, running_site
 from tests.fleet.releases.packages import write_wheel
-from tests.patience import Limit
+from tests.timeouts import Deadline
 
 CRASHES: Final = "sys.exit('this release crashes')"  # this also crashes its installer and its agent
 HANGS: Final = "import time\nwhile 'run' in sys.argv: time.sleep(1)"
@@ -28,7 +28,7 @@ from gateway.uplink.mqtt.value_sender import ValueSender
 assert ValueSender._send_values
 ValueSender._send_values = lambda *_: None
 """
-LOOK_S: Final = 0.0005  # some steps take a few milliseconds
+POLL_S: Final = 0.0005  # some steps take a few milliseconds
 
 
 class Updates:
@@ -49,22 +49,24 @@ class Updates:
         return f"{alone:.0f} MB with the package alone, {self.megabytes():.0f} MB with its release"
 
     def updates(self) -> str:
-        site, first = self.site, self.site.linked()
+        site, first = self.site, self.site.linked_release()
         site.add_release("2")
         site.outcome(site.publish("2"), "kept")
         site.runs("2")
         for unit in ("edge-gateway-console", *UNITS[:2]):
             until(
-                lambda unit=unit: site.release_of(unit) == site.linked(), f"{unit} follows", within_s=WAIT_S
+                lambda unit=unit: site.release_of(unit) == site.linked_release(),
+                f"{unit} follows",
+                within_s=WAIT_S,
             )
-        assert site.linked("previous") == first
+        assert site.linked_release("previous") == first
         for command in ("/usr/bin/gateway", "/opt/edge-gateway/bin/gateway"):
             assert self.machine.run(command, "fleet", "release", "status").startswith("release   2 (")
         chunks = (self.machine.root / "var/lib/edge-gateway/fleet/inbox/pieces").glob("*/*")
         assert sum(chunk.stat().st_size for chunk in chunks) < 100_000, "it fetched more than a delta"
         return f"all units follow; {self.megabytes():.0f} MB with two releases"
 
-    def takes_a_driver(self) -> str:
+    def installs_a_driver(self) -> str:
         wheel = write_wheel(self.site.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "print('sensors')\n"})
         folder, version, needs, _ = describe_driver(wheel, self.site.work)
         rollout = self.site.repository.roll_out(
@@ -85,11 +87,11 @@ class Updates:
         site.runs(good)
         return reason
 
-    def returns_with_the_journal(self) -> str:
-        site, before = self.site, len(self.site.heard())
+    def rolls_back_with_the_journal(self) -> str:
+        site, before = self.site, len(self.site.received())
         reason = self.fails("5", "is not delivering values", before=DELIVERS_NOTHING, newer_log=True)
         until(lambda: site.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
-        late = [message for message in site.heard()[before:] if message["at"] - message["t"] / 1000 > 10]
+        late = [message for message in site.received()[before:] if message["at"] - message["t"] / 1000 > 10]
         assert len(late) > 100, f"only {len(late)} values of the release on probation arrived"
         return f"{reason}; the old release delivered {len(late)} values that the new one wrote"
 
@@ -103,10 +105,10 @@ class Updates:
 
     def cut(self, label: str, is_reached: Callable[[], object]) -> str:
         """Cut the power as soon as `is_reached` is true, then boot."""
-        limit = Limit(UPDATE_S)
+        limit = Deadline(UPDATE_S)
         while not is_reached():
-            assert not limit.passed(), f"the step for the power cut was never reached: {label}"
-            time.sleep(LOOK_S)
+            assert not limit.has_expired(), f"the step for the power cut was never reached: {label}"
+            time.sleep(POLL_S)
         self.site.cut_power()
         step = self.step()
         self.site.power_on()
@@ -131,30 +133,36 @@ class Updates:
         self.has_driver()
         return ", ".join(cuts)
 
-    def survives_cuts_on_trial(self) -> str:
-        site, good = self.site, self.site.linked()
+    def survives_cuts_on_probation(self) -> str:
+        site, good = self.site, self.site.linked_release()
         rollout = site.publish("2", watch_s=10)
-        cuts = [self.cut("switched", lambda: site.linked() != good)]
+        cuts = [self.cut("switched", lambda: site.linked_release() != good)]
         until(
-            lambda: site.pid() and site.release_of() == site.linked() != good,
+            lambda: site.pid() and site.release_of() == site.linked_release() != good,
             "the probation",
             within_s=WAIT_S,
         )
         assert site.release_of("edge-gateway-installer") == good, "the installer is not the last good one"
-        cuts.append(self.cut("keeping", lambda: self.step() == "keep" or site.linked("last-good") != good))
+        cuts.append(
+            self.cut("keeping", lambda: self.step() == "keep" or site.linked_release("last-good") != good)
+        )
         site.outcome(rollout, "kept")
         site.runs("2")
         rollout = site.publish("6", watch_s=10)
-        until(lambda: site.update_of(rollout).get("phase") == "watching", "the watch", within_s=UPDATE_S)
-        until(lambda: site.pid() and site.release_of() == site.linked(), "the probation", within_s=WAIT_S)
-        site.flows()
+        until(lambda: site.update_status(rollout).get("phase") == "watching", "the watch", within_s=UPDATE_S)
+        until(
+            lambda: site.pid() and site.release_of() == site.linked_release(),
+            "the probation",
+            within_s=WAIT_S,
+        )
+        site.wait_for_values()
         site.killed_at.append(site.committed())
         cuts.append(self.cut("watching", lambda: True))
         site.outcome(rollout, "kept")
         site.runs("6")
         return ", ".join(cuts)
 
-    def survives_cuts_on_the_way_back(self) -> str:
+    def survives_cuts_during_rollback(self) -> str:
         site, good = self.site, self.site.version()
         rollout = site.publish("3")
         cuts = [
@@ -165,7 +173,7 @@ class Updates:
         site.runs(good)
         return ", ".join(cuts)
 
-    def returns_without_the_installer(self) -> str:
+    def rolls_back_without_the_installer(self) -> str:
         site, good = self.site, self.site.version()
         rollout, masked = site.publish("3"), self.machine.root / f"etc/systemd/system/{UNITS[2]}.service"
         until(lambda: site.version() == "3", "the switch", within_s=UPDATE_S)
@@ -180,7 +188,7 @@ class Updates:
         self.machine.run("systemctl", "start", UNITS[2], f"{UNITS[2]}.path")
         return site.outcome(rollout, "failed")
 
-    def refuses_an_altered_file(self) -> str:
+    def rejects_an_altered_file(self) -> str:
         module = next((self.home / "current").glob("lib/*/site-packages/gateway/cli/__pycache__/main.*"))
         with module.open("ab") as file:  # modified in place, so it affects the package and all releases
             file.write(b"\0")
@@ -190,13 +198,13 @@ class Updates:
         assert f"{module.name} was altered" in log, log
         return "exit 77, and the log names the file"
 
-    def takes_the_package(self) -> str:
+    def reinstalls_the_package(self) -> str:
         site = self.site
         site.machine.apt("install", "--reinstall", "/srv/1.deb")
         version = self.machine.run("dpkg-query", "-W", "-f=${Version}", "edge-gateway")
         site.runs(version)
         self.has_driver()
-        site.is_up("gateway")  # it correctly keeps warning about the failed roll-out
+        site.wait_until_up("gateway")  # it correctly keeps warning about the failed roll-out
         until(
             # exits with 1 for the same reason
             lambda: version in self.machine.run("gateway", "fleet", "status", check=False),
@@ -208,38 +216,38 @@ class Updates:
     def loses_nothing(self) -> str:
         site = self.site
         site.killed_at.append(last := site.committed())
-        until(lambda: any((m["e"], m["n"]) >= last for m in site.heard()), "the end", within_s=WAIT_S)
-        return judge(site.heard(), site.killed_at)
+        until(lambda: any((m["e"], m["n"]) >= last for m in site.received()), "the end", within_s=WAIT_S)
+        return verify_delivery(site.received(), site.killed_at)
 
     def purges(self) -> str:
         self.site.machine.apt("purge", "edge-gateway")
-        assert left(self.machine) == "", left(self.machine)
+        assert leftovers(self.machine) == "", leftovers(self.machine)
         return "no release, no store, no identity"
 
 
 def main(package: str, *only: str) -> int:
     """Run the checks. After pairing, run only those whose label contains a word in `only` (default: all)."""
-    started, table = time.monotonic(), Table()
+    started, table = time.monotonic(), CheckTable()
     with running_site(Path(package)) as site:
         updates, sealed = Updates(site), SealedImages(site)
         checks = {
             "only signed code runs": site.runs_only_signed_code,
             "a new release": updates.updates,
-            "a driver": updates.takes_a_driver,
+            "a driver": updates.installs_a_driver,
             "a release that crashes": lambda: updates.fails("3", "started 3 times", before=CRASHES),
             "a release that hangs": lambda: updates.fails("4", "is not running", before=HANGS),
             "a release whose agent crashes": lambda: updates.fails(
                 "4.1", "no further update", before=HAS_NO_AGENT
             ),
-            "a release that delivers nothing": updates.returns_with_the_journal,
+            "a release that delivers nothing": updates.rolls_back_with_the_journal,
             "power cuts while it prepares": updates.survives_cuts_while_it_prepares,
-            "power cuts on trial": updates.survives_cuts_on_trial,
-            "power cuts during the rollback": updates.survives_cuts_on_the_way_back,
-            "the launcher returns by itself": updates.returns_without_the_installer,
-            "an altered file": updates.refuses_an_altered_file,
-            "the package over releases": updates.takes_the_package,
+            "power cuts on trial": updates.survives_cuts_on_probation,
+            "power cuts during the rollback": updates.survives_cuts_during_rollback,
+            "the launcher returns by itself": updates.rolls_back_without_the_installer,
+            "an altered file": updates.rejects_an_altered_file,
+            "the package over releases": updates.reinstalls_the_package,
             "RAUC: a good image": sealed.keeps_a_good_image,
-            "RAUC: a bad image": sealed.gives_up_a_bad_image,
+            "RAUC: a bad image": sealed.rolls_back_a_bad_image,
             "all of this lost nothing": updates.loses_nothing,
             "purge": updates.purges,
         }

@@ -56,7 +56,7 @@ FIELDS_MIN: Final = 1000  # fewer would mean that a pattern above hides too much
 View = dict[str, Any]
 
 
-def look(site: FullSite, start: str, end: str) -> View:
+def capture_view(site: FullSite, start: str, end: str) -> View:
     """Return everything that a user can see. `start` and `end` limit the history that is included."""
     routes = [route.removeprefix("GET ") for route in RIGHTS if route.startswith("GET ") and "{" not in route]
     paths = {

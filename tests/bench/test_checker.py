@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from bench.checker import Checker, packets
-from bench.formula import MODULUS, Mode, place_of, registers_of, version_at, version_of
+from bench.formula import MODULUS, Mode, position_of, registers_of, version_at, version_of
 
 TAGS = [f"r{number:03d}" for number in range(100)]
 
@@ -39,7 +39,7 @@ def test_each_read_has_distinct_values_that_identify_it(mode: Mode) -> None:
         assert changed == [column for column in range(100) if mode is Mode.ALL or column % 10 == read % 10]
         version = read if mode is Mode.ALL else version_of(read, 4)
         residue = 0 if mode is Mode.ALL else 4
-        position = place_of(version, unit=3, residue=residue)
+        position = position_of(version, unit=3, residue=residue)
         assert version_at(position, unit=3, residue=residue) == version % MODULUS
 
 

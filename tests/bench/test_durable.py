@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from bench import journal
-from bench.report import judge, table
+from bench.report import evaluate_goals, table
 from bench.rows import Figures
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 
 
 @pytest.mark.long
@@ -40,15 +40,15 @@ def test_generated_backlog_is_a_valid_journal(tmp_path: Path) -> None:
     config = write_site(tmp_path / "site", spec, modbus_ports=[1502], mqtt_port=1883)
     count, epoch = journal.fill(config, tmp_path / "state", size_bytes=10_000)
     filesystem = RealFileSystem()
-    views = look(journal_directory(tmp_path / "state"), filesystem)
+    views = inspect_journal(journal_directory(tmp_path / "state"), filesystem)
     records = [record for view in views for record in view.records(filesystem)]
     assert [record.position for record in records] == [(epoch, seq) for seq in range(1, count + 1)]
-    assert all(journal.is_true(record.batch.values) for record in records)
+    assert all(journal.is_valid_read(record.batch.values) for record in records)
 
 
 def test_report_includes_the_text_lines_of_a_row() -> None:
     row = Figures(row="journal", extra={"ratio 20": 1.2}, lines=["one", "two"])
-    goals = judge({"journal": row})
+    goals = evaluate_goals({"journal": row})
     assert [goal.is_met for goal in goals if goal.name.startswith("journal")] == [True]
     text = table({"journal": row}, goals, failed={}, machine="here")
     assert "journal: one\njournal: two\n" in text

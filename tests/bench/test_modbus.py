@@ -69,9 +69,12 @@ def test_bytes_that_a_framer_loses_are_counted() -> None:
     figures = Figures(row="rtu framer")
     frame = 5, bytes.fromhex("03 02 0001")
     line = rtu.encode(*frame)
-    assert modbus._framed(figures, line + b"\xff\xff" + line, [frame, frame], rtu.Hears.RESPONSES) > 0
+    assert (
+        modbus._measure_framer(figures, line + b"\xff\xff" + line, [frame, frame], rtu.FrameKinds.RESPONSES)
+        > 0
+    )
     assert figures.wrong == 0
-    modbus._framed(figures, line, [frame, frame], rtu.Hears.RESPONSES)
+    modbus._measure_framer(figures, line, [frame, frame], rtu.FrameKinds.RESPONSES)
     assert figures.wrong == 1
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from bench.formula import WRITABLE_AT, Mode, registers_of
 from bench.rig import Plant, Programs, build, plant
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @pytest.fixture(scope="module", params=["c", "python"])
@@ -38,7 +38,7 @@ def running(
         yield load, request.param
 
 
-def ask(link: socket.socket, *pdus: bytes, unit: int = 3) -> list[bytes]:
+def exchange(link: socket.socket, *pdus: bytes, unit: int = 3) -> list[bytes]:
     """Send requests in one segment (MBAP, Modbus Messaging on TCP/IP §3.1.3) and return the reply PDUs in
     order.
     """
@@ -63,8 +63,8 @@ def values(reply: bytes) -> list[int]:
 @pytest.mark.long
 def test_each_read_follows_the_formula(running: tuple[Plant, Mode]) -> None:
     load, mode = running
-    with socket.create_connection(("127.0.0.1", load.ports[1]), timeout=patience(5)) as link:
-        replies = ask(link, *[read(0, 100)] * 30, read(0, 100, function=4), read(7, 2))
+    with socket.create_connection(("127.0.0.1", load.ports[1]), timeout=scaled_timeout(5)) as link:
+        replies = exchange(link, *[read(0, 100)] * 30, read(0, 100, function=4), read(7, 2))
     expected = [registers_of(number, unit=3, count=100, mode=mode) for number in range(1, 32)]
     assert [values(reply) for reply in replies] == [*expected, expected[-1][7:9]]
     counted = load.counters()
@@ -76,10 +76,10 @@ def test_each_read_follows_the_formula(running: tuple[Plant, Mode]) -> None:
 
 def test_writes_are_stored_and_logged(running: tuple[Plant, Mode]) -> None:
     load, _ = running
-    with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=patience(5)) as link:
+    with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=scaled_timeout(5)) as link:
         single = struct.pack(">BHH", 6, WRITABLE_AT, 4711)
         many = struct.pack(">BHHBHH", 16, WRITABLE_AT + 1, 2, 4, 1, 2)
-        assert ask(link, single, many, read(WRITABLE_AT, 3)) == [
+        assert exchange(link, single, many, read(WRITABLE_AT, 3)) == [
             single, many[:5], bytes.fromhex("03 06 1267 0001 0002"),
         ]  # fmt: skip
     log = list(struct.iter_unpack("<HHHHQ", load.writes_log.read_bytes()))
@@ -90,16 +90,16 @@ def test_writes_are_stored_and_logged(running: tuple[Plant, Mode]) -> None:
 
 def test_invalid_requests_get_exception_responses(running: tuple[Plant, Mode]) -> None:
     load, _ = running
-    with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=patience(5)) as link:
-        assert ask(link, read(99, 2), struct.pack(">BHH", 6, 0, 1), b"\x01\0\0\0\1", read(0, 0)) == [
+    with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=scaled_timeout(5)) as link:
+        assert exchange(link, read(99, 2), struct.pack(">BHH", 6, 0, 1), b"\x01\0\0\0\1", read(0, 0)) == [
             b"\x83\x02", b"\x86\x02", b"\x81\x01", b"\x83\x03",
         ]  # fmt: skip
-        assert ask(link, read(0, 1), unit=6) == [b"\x83\x0b"]
+        assert exchange(link, read(0, 1), unit=6) == [b"\x83\x0b"]
 
 
 def test_request_arriving_byte_by_byte_is_handled(running: tuple[Plant, Mode]) -> None:
     load, mode = running
-    with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=patience(5)) as link:
+    with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=scaled_timeout(5)) as link:
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for byte in struct.pack(">HHHB", 9, 0, 6, 1) + read(0, 4):
             link.sendall(bytes((byte,)))

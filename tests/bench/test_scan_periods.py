@@ -21,4 +21,4 @@ def test_one_late_scan_in_ten_shows_in_p95_and_not_in_p50(tmp_path: Path):
     busy = scan_periods(log, [Span(0, 500_000_000), Span(600_000_000, 11_000_000_000)])
     assert even == (100.0, 100.0)
     assert busy == (100.0, 150.0)
-    assert busy.beside(even) == {"period p50 x": 1.0, "period p95 x": pytest.approx(1.5)}
+    assert busy.ratios_to(even) == {"period p50 x": 1.0, "period p95 x": pytest.approx(1.5)}

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from gateway.change.startup import prepare_start
-from gateway.change.trial_record import TrialState
+from gateway.change.transaction_record import TransactionState
 from tests.aio.memory import LoopClock
-from tests.change.stand_in import StandIn
+from tests.change.fake_gateway import FakeGateway
 
 OLD, NEW = b"version: 1\n", b"version: 1\n# new\n"
 
@@ -19,7 +19,7 @@ class Clock(LoopClock):
         return 1_700_000_000_000_000_000
 
 
-class Gateway(StandIn):
+class Gateway(FakeGateway):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder / "config", folder / "state", Clock())
         self.main = self.home / "gateway.yaml"
@@ -27,10 +27,10 @@ class Gateway(StandIn):
             self.home.mkdir()
             self.main.write_bytes(OLD)
 
-    async def begin(self, by: str = "erik", **options: Any) -> None:
+    async def start_change(self, by: str = "erik", **options: Any) -> None:
         await self.transaction.begin({"gateway.yaml": NEW}, by=by, why="a try", **options)
 
-    async def restart_on_trial(self) -> tuple[Gateway, TrialState]:
+    async def restart_with_pending_change(self) -> tuple[Gateway, TransactionState]:
         """Wait for the restart, and return the next process and the pending change before startup has
         succeeded.
         """
@@ -45,6 +45,6 @@ class Gateway(StandIn):
         """Return "open", "kept", or the reason for the rollback."""
         if self.transaction.is_open:
             return "open"
-        reverted = self.transaction.reverted()
+        reverted = self.transaction.last_rollback()
         assert self.main.read_bytes() == (NEW if reverted is None else OLD)
         return "kept" if reverted is None else reverted.why

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import mosquitto
 from tests.system.life_rig import site as plant_site
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 Config = dict[str, Any]
 
@@ -37,7 +37,7 @@ class Change(NamedTuple):
     fault: str
     edits: dict[str, Any]  # dotted path → new value, or a function of the site; None removes the key
 
-    def applied(self, site: Site) -> Config:
+    def apply_to(self, site: Site) -> Config:
         """Return the site's configuration with this change."""
         config = copy.deepcopy(site.config)
         for path, value in self.edits.items():
@@ -52,15 +52,15 @@ class Change(NamedTuple):
         return config
 
 
-def unused(_site: object = None) -> str:
+def unused_address(_site: object = None) -> str:
     return f"127.0.0.1:{free_port()}"
 
 
-def taken(site: Site) -> str:
+def address_in_use(site: Site) -> str:
     return site.config["documents"]["destinations"]["lab"]["host"]
 
 
-def same(path: str, **changes: Any) -> Callable[[Site], Any]:
+def copy_of(path: str, **changes: Any) -> Callable[[Site], Any]:
     def find(site: Site) -> Any:
         section = site.config
         for key in path.split("."):
@@ -75,28 +75,30 @@ def meter(host: str) -> Config:
 
 
 def dead_meter(_site: Site) -> Config:
-    return meter(unused())
+    return meter(unused_address())
 
 
 LAB = "documents.destinations.lab"
 WARD = "documents.sources.ward"
 CHANGES = (
-    Change("link", "not good: press/", {"links.press.host": unused}),
+    Change("link", "not good: press/", {"links.press.host": unused_address}),
     Change("device", "not good: press/", {"devices.press.unit": 9}),
     Change("renamed device", "not good: main/power", {"devices.meter": None, "devices.main": dead_meter}),
     Change(
-        "uplink", "uplink broker is not connected", {"uplinks.broker.url": lambda _: f"mqtt://{unused()}"}
+        "uplink",
+        "uplink broker is not connected",
+        {"uplinks.broker.url": lambda _: f"mqtt://{unused_address()}"},
     ),
-    Change("server", "server scada is down", {"links.scada.listen": taken}),
+    Change("server", "server scada is down", {"links.scada.listen": address_in_use}),
     Change("allow of a server", "server scada locks out 127.0.0.1", {"links.scada.allow": ["127.0.0.9"]}),
-    Change("port of a server", "server scada locks out 127.0.0.1", {"links.scada.listen": unused}),
+    Change("port of a server", "server scada locks out 127.0.0.1", {"links.scada.listen": unused_address}),
     Change("source", "source ward is down", {f"{WARD}.listen": lambda site: site.mail}),
     Change("allow of a source", "source ward locks out 127.0.0.1", {f"{WARD}.allow": ["127.0.0.9"]}),
-    Change("idle destination", "destination lab cannot be reached", {f"{LAB}.host": unused}),
+    Change("idle destination", "destination lab cannot be reached", {f"{LAB}.host": unused_address}),
     Change(
         "renamed destination",
         "destination lis cannot be reached",
-        {LAB: None, "documents.destinations.lis": same(LAB, host=unused)},
+        {LAB: None, "documents.destinations.lis": copy_of(LAB, host=unused_address)},
     ),
     Change(
         "folder", "destination files cannot be reached", {"documents.destinations.files.path": "/no/such"}
@@ -104,20 +106,22 @@ CHANGES = (
     Change(
         "webhook",
         "recipient pager cannot be reached",
-        {"notify.to.pager.webhook": lambda _: f"http://{unused()}/page"},
+        {"notify.to.pager.webhook": lambda _: f"http://{unused_address()}/page"},
     ),
-    Change("mail server", "recipient anna cannot be reached", {"notify.server.server": unused}),
-    Change("console", "server console is down", {"console.listen": taken}),
-    Change("proxy", "path to the fleet", {"fleet.proxy.address": unused}),
+    Change("mail server", "recipient anna cannot be reached", {"notify.server.server": unused_address}),
+    Change("console", "server console is down", {"console.listen": address_in_use}),
+    Change("proxy", "path to the fleet", {"fleet.proxy.address": unused_address}),
     Change("proxy that is none", "path to the fleet server", {"fleet.proxy.address": lambda site: site.mail}),
     Change("new device that is not wired", "", {"devices.spare": dead_meter}),
-    Change("device that was dead before", "", {"devices.broken.host": unused}),
-    Change("renamed dead device", "", {"devices.broken": None, "devices.old": same("devices.broken")}),
-    Change("renamed good device", "", {"devices.meter": None, "devices.main": same("devices.meter")}),
+    Change("device that was dead before", "", {"devices.broken.host": unused_address}),
+    Change("renamed dead device", "", {"devices.broken": None, "devices.old": copy_of("devices.broken")}),
+    Change("renamed good device", "", {"devices.meter": None, "devices.main": copy_of("devices.meter")}),
     Change("allow that admits the idle client", "", {f"{WARD}.allow": ["127.0.0.0/8"]}),
     Change("timeout of a destination", "", {f"{LAB}.timeout": "7s"}),
     Change(
-        "new recipient that is unreachable", "", {"notify.to.spare.webhook": lambda _: f"http://{unused()}/"}
+        "new recipient that is unreachable",
+        "",
+        {"notify.to.spare.webhook": lambda _: f"http://{unused_address()}/"},
     ),
     Change(
         "removals",
@@ -183,7 +187,7 @@ class Site(contextlib.ExitStack):
             "role": "server",
             "listen": f"127.0.0.1:{self._scada}",
         }
-        config["devices"] |= {"meter": meter(f"localhost:{plant.port}"), "broken": meter(unused())}
+        config["devices"] |= {"meter": meter(f"localhost:{plant.port}"), "broken": meter(unused_address())}
         config["expose"] = [
             {"link": "scada", "unit": 1, "points": {"press/r2": {"at": "hr:0", "type": "uint16"}}}
         ]
@@ -198,7 +202,7 @@ class Site(contextlib.ExitStack):
             "server": {"server": self.mail, "tls": "off", "from": "gw@plant.example"},
             "to": {"pager": {"webhook": f"{self.url}/page"}, "anna": {"mail": ["anna@plant.example"]}},
         }
-        config["console"] = {"listen": unused(), "tls": "off"}
+        config["console"] = {"listen": unused_address(), "tls": "off"}
         config["fleet"] = {"ask": "1h"}
 
     def start_console(self, gateway: Gateway) -> None:
@@ -224,7 +228,7 @@ class Site(contextlib.ExitStack):
             (self._scada, struct.pack(">HHHBBHH", 1, 0, 6, 1, 3, 0, 1)),
             (self._ward, order),
         ):
-            with socket.create_connection(("127.0.0.1", port), patience(5)) as client:
+            with socket.create_connection(("127.0.0.1", port), scaled_timeout(5)) as client:
                 client.sendall(request)
                 assert client.recv(4096)
         queues = lambda: gateway.status()["services"]["documents"]["destinations"]  # noqa: E731

@@ -11,7 +11,7 @@ import pytest
 
 from gateway.change.backlog import JournalBacklog
 from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot, Probing, UplinkSnapshot
-from gateway.change.transaction import ReloadRefused, Transaction
+from gateway.change.transaction import ReloadRejectedError, Transaction
 from tests.change.gateway_rig import Gateway
 from tests.virtual_time import run
 
@@ -34,7 +34,7 @@ def test_reason_names_the_backlog(uplink: UplinkSnapshot, destination: Component
     now = GatewaySnapshot(
         pid=1, started="", configuration="", uplinks={"cloud": uplink}, components=components
     )
-    reason = JournalBacklog(now).why
+    reason = JournalBacklog(now).rejection_reason
     assert named in reason if named else not reason
 
 
@@ -50,8 +50,8 @@ def test_moving_a_journal_with_a_backlog_is_rejected(tmp_path: Path) -> None:
         gateway.pending = ("journal",)
         ports = msgspec.structs.replace(gateway.transaction._ports, is_journal_moved=lambda: True)
         gateway.transaction = Transaction(ports)
-        with pytest.raises(ReloadRefused, match="3 batches for uplink cloud"):
-            await gateway.begin(restart_for=["journal"])
+        with pytest.raises(ReloadRejectedError, match="3 batches for uplink cloud"):
+            await gateway.start_change(restart_for=["journal"])
         assert "would abandon" in gateway.outcome()
         assert not gateway.restarts
 
@@ -73,8 +73,8 @@ def test_a_document_in_flight_is_awaited(tmp_path: Path, busy_snapshots: int, ou
         gateway.pending = ("journal",)
         ports = msgspec.structs.replace(gateway.transaction._ports, is_journal_moved=lambda: True)
         gateway.transaction = Transaction(ports)
-        with contextlib.suppress(ReloadRefused):
-            await gateway.begin(restart_for=["journal"])
+        with contextlib.suppress(ReloadRejectedError):
+            await gateway.start_change(restart_for=["journal"])
         assert outcome in gateway.outcome()
 
     run(main())
@@ -91,8 +91,8 @@ def test_rollback_restart_waits_for_documents_in_flight(tmp_path: Path) -> None:
     async def main() -> None:
         first = Gateway(tmp_path)
         first.pending = ("journal",)
-        await first.begin(restart_for=["journal"])
-        _, pending = await first.restart_on_trial()
+        await first.start_change(restart_for=["journal"])
+        _, pending = await first.restart_with_pending_change()
         gateway = Sending(tmp_path)
         gateway.pending = ("journal",)
         gateway.transaction.resume(pending)

@@ -20,14 +20,14 @@ from gateway.fleet.locations import Locations
 from tests.change.table import CHANGES, Change, Site
 from tests.client.simulate.simulator import gateway as command
 from tests.console.api_client import PASSWORD, ApiClient
-from tests.console.console_process import PEOPLE, Console, config
+from tests.console.console_process import USERS, Console, config
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience, slowness
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout, slowness
 
 pytestmark = [pytest.mark.long, pytest.mark.interop]
 
@@ -66,7 +66,9 @@ def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     with Site(tmp_path, plant) as site:
         gateway = make_gateway(site.config)
         JoinedSite(
-            Locations.of(gateway.state, gateway.config_dir), SignedRepository(site.repository), url=site.url
+            Locations.from_state_dir(gateway.state, gateway.config_dir),
+            SignedRepository(site.repository),
+            url=site.url,
         )
         UserStore(gateway.state).add("anna", Role.ADMINISTRATOR, PASSWORD)
         gateway.start()
@@ -75,7 +77,11 @@ def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
         api = ApiClient(SimpleNamespace(url=f"http://{site.config['console']['listen']}"), "anna")
         before = gateway.status()["config_version"]
 
-        apply(api, change.applied(site), confirm_s=round(6 * slowness() if change.fault else patience(30)))
+        apply(
+            api,
+            change.apply_to(site),
+            confirm_s=round(6 * slowness() if change.fault else scaled_timeout(30)),
+        )
         if "console.listen" not in change.edits:
             assert api("POST", "config/confirm", {}).code == 202  # immediately, before any link has failed
 
@@ -113,7 +119,7 @@ def running(plant: Plant, make_gateway: Any, tmp_path: Path) -> Iterator[Running
         environment = {"NOTIFY_SOCKET": f"@{address}", "WATCHDOG_USEC": "200000000"}
         site = Running(make_gateway(configuration, env=environment), configuration, notifications)
         for name in ("erik", "otto"):
-            UserStore(site.gateway.state).add(name, PEOPLE[name], PASSWORD)
+            UserStore(site.gateway.state).add(name, USERS[name], PASSWORD)
         site.gateway.start()
         site.console.start()
         until(lambda: site.gateway.status()["points"]["good"], "good tags")
@@ -187,7 +193,7 @@ def test_deliberate_loss_can_be_confirmed_and_is_audited(running: Running) -> No
 
 def page(running: Running, path: str) -> str:
     opener = build_opener(HTTPCookieProcessor(running.console.client("otto").cookies))
-    with opener.open(f"{running.console.url}/{path}", timeout=patience(30)) as response:
+    with opener.open(f"{running.console.url}/{path}", timeout=scaled_timeout(30)) as response:
         return str(response.read().decode())
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from gateway.change.trial import Trial, Verdict
+from gateway.change.evaluation import ChangeEvaluation, Verdict
 from gateway.fleet.installer import steps
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
@@ -23,19 +23,19 @@ from tests.system.plant import Plant
 pytestmark = [pytest.mark.long, pytest.mark.interop]
 
 
-def hurry(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
+def speed_up_probation(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
     """Speed up the clock of the first probation while it reports the expected error."""
 
-    class HurriedTrial(Trial):
+    class HurriedTrial(ChangeEvaluation):
         skipped_s = 0
 
-        def see(self, now_s: float, *seen: Any) -> Verdict:
-            monkeypatch.setattr(steps, "Trial", Trial)
-            verdict = super().see(now_s + self.skipped_s, *seen)
-            self.skipped_s += 45 if change.fault and change.fault in verdict.fault else 0
+        def evaluate(self, now_s: float, *seen: Any) -> Verdict:
+            monkeypatch.setattr(steps, "ChangeEvaluation", ChangeEvaluation)
+            verdict = super().evaluate(now_s + self.skipped_s, *seen)
+            self.skipped_s += 45 if change.fault and change.fault in verdict.reason else 0
             return verdict
 
-    monkeypatch.setattr(steps, "Trial", HurriedTrial)
+    monkeypatch.setattr(steps, "ChangeEvaluation", HurriedTrial)
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
@@ -46,10 +46,10 @@ def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    hurry(change, monkeypatch)
+    speed_up_probation(change, monkeypatch)
     with Site(tmp_path, plant) as site:
         gateway = make_gateway(site.config)
-        locations = Locations.of(gateway.state, gateway.config_dir)
+        locations = Locations.from_state_dir(gateway.state, gateway.config_dir)
         fleet = JoinedSite(locations, SignedRepository(site.repository), url=site.url)
         gateway.start()
         if "console.listen" in change.edits:
@@ -57,9 +57,9 @@ def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
         site.use(gateway)
         before = gateway.status()["config_version"]
 
-        files = {"gateway.yaml": json.dumps(change.applied(site))}
+        files = {"gateway.yaml": json.dumps(change.apply_to(site))}
         number = fleet.offer("configuration", "plant", "2", files, Policy(watch_s=1))
-        Installer(Machine.of(locations)).run()
+        Installer(Machine.from_locations(locations)).run()
 
         update = fleet.update(number)
         assert update.phase == ("failed" if change.fault else "kept"), update.reason

@@ -3,22 +3,22 @@
 import pytest
 
 from gateway.change.baseline import Baseline
+from gateway.change.evaluation import ChangeEvaluation, Outcome, Verdict
 from gateway.change.snapshot import GatewaySnapshot, UplinkSnapshot
-from gateway.change.trial import Outcome, Trial, Verdict
 
 
-def look(second: int, **fields: object) -> GatewaySnapshot:
+def snapshot_at(second: int, **fields: object) -> GatewaySnapshot:
     uplinks = {"broker": UplinkSnapshot(acknowledged=second + 1, is_sending=True)}
     usual = {"tags": frozenset("abc"), "good": frozenset("ab"), "has_changes": True, "uplinks": uplinks}
     usual["cluster_trouble"] = ""
     return GatewaySnapshot(pid=1, started="", configuration="", **usual | fields)
 
 
-def watched(changes: dict[range, dict[str, object]]) -> tuple[int, Verdict]:
-    trial = Trial(Baseline.of(look(0)), healthy_s=600, patience_s=300, now_s=0)
+def run_probation(changes: dict[range, dict[str, object]]) -> tuple[int, Verdict]:
+    trial = ChangeEvaluation(Baseline.from_snapshot(snapshot_at(0)), healthy_s=600, patience_s=300, now_s=0)
     for second in range(1, 2000):
         fields = next((fields for span, fields in changes.items() if second in span), {})
-        if (verdict := trial.see(second, look(second, **fields))).outcome is not Outcome.WAITING:
+        if (verdict := trial.evaluate(second, snapshot_at(second, **fields))).outcome is not Outcome.WAITING:
             return second, verdict
     raise AssertionError("no verdict was reached")
 
@@ -56,5 +56,5 @@ STUCK = {"uplinks": {"broker": UplinkSnapshot(acknowledged=100)}}
 def test_probation_accumulates_healthy_time(
     changes: dict[range, dict[str, object]], end_s: int, fault: str
 ) -> None:
-    second, verdict = watched(changes)
-    assert (second, verdict.fault[: len(fault) or None]) == (end_s, fault)
+    second, verdict = run_probation(changes)
+    assert (second, verdict.reason[: len(fault) or None]) == (end_s, fault)

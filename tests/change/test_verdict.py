@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from gateway.change.baseline import Baseline
+from gateway.change.evaluation import ChangeEvaluation, Outcome, Verdict
 from gateway.change.snapshot import (
     CONSOLE,
     ComponentSnapshot,
@@ -15,9 +16,8 @@ from gateway.change.snapshot import (
     GatewaySnapshot,
     Reach,
 )
-from gateway.change.trial import Outcome, Trial, Verdict
 from gateway.core.client_log import RECENT_NS, ClientLog
-from gateway.core.components import Entrance
+from gateway.core.components import ListenerAccess
 from gateway.fleet.installer.earlier_release import EarlierStatus, earlier_snapshot
 from gateway.fleet.probes import FLEET_PROXY, FLEET_SERVER
 
@@ -36,27 +36,29 @@ def snapshot(components: dict[str, Any] | None = None, good: str = "", bad: str 
     )
 
 
-def start(before: GatewaySnapshot) -> Trial:
-    stored = msgspec.json.decode(msgspec.json.encode(Baseline.of(before)), type=Baseline)
-    return Trial(stored, healthy_s=0, patience_s=120, now_s=0)
+def start(before: GatewaySnapshot) -> ChangeEvaluation:
+    stored = msgspec.json.decode(msgspec.json.encode(Baseline.from_snapshot(before)), type=Baseline)
+    return ChangeEvaluation(stored, healthy_s=0, patience_s=120, now_s=0)
 
 
-def judged(before: GatewaySnapshot, after: GatewaySnapshot) -> Verdict:
-    verdict = start(before).see(120, after)
+def verdict_for(before: GatewaySnapshot, after: GatewaySnapshot) -> Verdict:
+    verdict = start(before).evaluate(120, after)
     assert verdict.outcome is (Outcome.ROLL_BACK if verdict.reasons else Outcome.KEEP)
     return verdict
 
 
-def part(state: str = "ok", settings: str = "old", **more: Any) -> ComponentSnapshot:
+def component(state: str = "ok", settings: str = "old", **more: Any) -> ComponentSnapshot:
     return ComponentSnapshot(state=state, settings=settings, **more)
 
 
 def peer(reach: Reach, settings: str = "old", **more: Any) -> ComponentSnapshot:
-    return part(settings=settings, reach=reach, **more)
+    return component(settings=settings, reach=reach, **more)
 
 
 def server(settings: str = "new", **entrance: Any) -> ComponentSnapshot:
-    return part(settings=settings, entrance=Entrance(**{"host": "0.0.0.0", "port": 502, **entrance}))
+    return component(
+        settings=settings, entrance=ListenerAccess(**{"host": "0.0.0.0", "port": 502, **entrance})
+    )
 
 
 @pytest.mark.parametrize(
@@ -75,7 +77,7 @@ def server(settings: str = "new", **entrance: Any) -> ComponentSnapshot:
 )
 def test_good_tags_replaced_by_bad_ones_are_a_loss(good: str, bad: str, subjects: tuple[str, ...]) -> None:
     before = snapshot(good="door/open meter/u meter/i", bad="dead/x")
-    assert judged(before, snapshot(good=good, bad=bad)).subjects == subjects
+    assert verdict_for(before, snapshot(good=good, bad=bad)).subjects == subjects
 
 
 REACHED, FAILED = peer(Reach.REACHED), peer(Reach.FAILED)
@@ -92,23 +94,35 @@ LAB, PAGER = "destination/lab", "recipient/pager"
         ({LAB: FAILED}, {LAB: peer(Reach.FAILED, pending=1, reason="refused")}, ""),
         ({LAB: REACHED}, {"destination/lis": LOST}, "destination lis cannot be reached"),
         ({LAB: REACHED}, {LAB: REACHED, "destination/new": LOST}, ""),
-        ({LAB: part(driver="a")}, {LAB: part("down", "")}, ""),  # removed, with documents still queued
-        ({LAB: part(driver="a")}, {"destination/new": part("down", driver="b")}, ""),
-        ({LAB: part()}, {LAB: part(pending=1, reason="no ACK")}, "destination lab is failing: no ACK"),
         (
-            {LAB: part()},
-            {LAB: part("degraded", "new", reason="3 dead-lettered")},
+            {LAB: component(driver="a")},
+            {LAB: component("down", "")},
+            "",
+        ),  # removed, with documents still queued
+        ({LAB: component(driver="a")}, {"destination/new": component("down", driver="b")}, ""),
+        (
+            {LAB: component()},
+            {LAB: component(pending=1, reason="no ACK")},
+            "destination lab is failing: no ACK",
+        ),
+        (
+            {LAB: component()},
+            {LAB: component("degraded", "new", reason="3 dead-lettered")},
             "destination lab is degraded",
         ),
-        ({LAB: part()}, {LAB: part("degraded")}, ""),
-        ({LAB: part()}, {LAB: part("standby", "new")}, ""),
+        ({LAB: component()}, {LAB: component("degraded")}, ""),
+        ({LAB: component()}, {LAB: component("standby", "new")}, ""),
         ({PAGER: REACHED}, {PAGER: LOST}, "recipient pager cannot be reached"),
-        ({"link/plc": part()}, {"link/plc": part("degraded", "new")}, ""),  # degraded by a new device
-        ({"link/plc": part("degraded")}, {"link/plc": part("down", "new")}, "link plc is down"),
-        ({"uplink/a": part()}, {"uplink/a": part("starting", "new")}, "uplink a is starting"),
-        ({"index/a": part()}, {"index/a": part("down")}, "index a is down"),
-        ({}, {"task/a": part("degraded")}, "task a is crashing"),
-        ({CONSOLE: part()}, {}, "the console is not running"),
+        (
+            {"link/plc": component()},
+            {"link/plc": component("degraded", "new")},
+            "",
+        ),  # degraded by a new device
+        ({"link/plc": component("degraded")}, {"link/plc": component("down", "new")}, "link plc is down"),
+        ({"uplink/a": component()}, {"uplink/a": component("starting", "new")}, "uplink a is starting"),
+        ({"index/a": component()}, {"index/a": component("down")}, "index a is down"),
+        ({}, {"task/a": component("degraded")}, "task a is crashing"),
+        ({CONSOLE: component()}, {}, "the console is not running"),
         ({FLEET_SERVER: REACHED}, {FLEET_SERVER: FAILED}, ""),
         ({FLEET_SERVER: REACHED}, {FLEET_SERVER: LOST}, "path to the fleet server fails"),
         ({FLEET_SERVER: FAILED}, {FLEET_SERVER: LOST, FLEET_PROXY: REACHED}, ""),
@@ -122,7 +136,7 @@ LAB, PAGER = "destination/lab", "recipient/pager"
     ],
 )
 def test_component_that_worked_before_must_still_work(before: Any, after: Any, fault: str) -> None:
-    assert judged(snapshot(before), snapshot(after)).fault[: len(fault) or None] == fault
+    assert verdict_for(snapshot(before), snapshot(after)).reason[: len(fault) or None] == fault
 
 
 @pytest.mark.parametrize(
@@ -143,15 +157,15 @@ def test_component_that_worked_before_must_still_work(before: Any, after: Any, f
 @pytest.mark.parametrize("name", ["server/hmi", "server/renamed"])
 def test_client_must_not_be_locked_out(name: str, after: ComponentSnapshot, obstacle: str) -> None:
     before = snapshot({"server/hmi": server("old", clients={SCADA: "10.0.0.1"})})
-    reason = judged(before, snapshot({name: after})).fault
+    reason = verdict_for(before, snapshot({name: after})).reason
     assert obstacle in reason if obstacle else not reason
 
 
 def test_client_log_expires_entries_and_is_bounded() -> None:
     log = ClientLog("::", 502, medium="tcp")
-    log.served(SCADA, "10.0.0.1", 0)
+    log.record_served(SCADA, "10.0.0.1", 0)
     for host in (SCADA, *(f"10.1.{number // 256}.{number % 256}" for number in range(1000))):
-        log.refused(host, "no")
+        log.record_rejection(host, "no")
     assert log.entrance({}, RECENT_NS).clients == {SCADA: "10.0.0.1"}
     assert not log.entrance({}, RECENT_NS + 1).clients
     assert len(log.entrance({}, 0).refused) == 256
@@ -161,13 +175,13 @@ def test_client_log_expires_entries_and_is_bounded() -> None:
     "trying",
     [
         snapshot({LAB: peer(Reach.PENDING, "new")}),
-        snapshot({"link/new": part("starting")}),
-        snapshot({"link/new": part()}, devices={"a": DeviceSnapshot(link="new", state="unknown")}),
+        snapshot({"link/new": component("starting")}),
+        snapshot({"link/new": component()}, devices={"a": DeviceSnapshot(link="new", state="unknown")}),
     ],
 )
 def test_first_attempts_are_awaited_for_a_limited_time(trying: GatewaySnapshot) -> None:
     trial = start(snapshot({LAB: REACHED}))
-    verdicts = [trial.see(second, trying) for second in (0, 59, 60)]
+    verdicts = [trial.evaluate(second, trying) for second in (0, 59, 60)]
     assert [verdict.outcome for verdict in verdicts] == [Outcome.WAITING, Outcome.WAITING, Outcome.KEEP]
     assert len(verdicts[0].awaited) == 1
 
@@ -176,29 +190,29 @@ def test_first_attempts_are_awaited_for_a_limited_time(trying: GatewaySnapshot) 
 def test_a_destination_must_get_its_usual_share(delivered: int, is_lost: bool) -> None:
     def after(accepted: int, settings: str = "new") -> GatewaySnapshot:
         return snapshot(
-            {"source/ward": part(progress=accepted), LAB: part("ok", settings, progress=delivered)}
+            {"source/ward": component(progress=accepted), LAB: component("ok", settings, progress=delivered)}
         )
 
     trial = start(after(1000, "old"))
-    assert not trial.see(1, after(1000)).fault
-    assert bool(trial.see(2, after(1020)).fault) == is_lost
+    assert not trial.evaluate(1, after(1000)).reason
+    assert bool(trial.evaluate(2, after(1020)).reason) == is_lost
 
 
 @pytest.mark.parametrize("subject", ["link plc", "device a"])
 def test_operator_can_accept_a_loss(subject: str) -> None:
     devices = {"a": DeviceSnapshot(link="plc", state="ok")}
-    trial = start(snapshot({"link/plc": part()}, good="a/x", devices=devices))
-    after = snapshot({"link/plc": part("down")}, bad="a/x", devices=devices)
-    assert trial.see(1, after).subjects == ("device a", "link plc")
+    trial = start(snapshot({"link/plc": component()}, good="a/x", devices=devices))
+    after = snapshot({"link/plc": component("down")}, bad="a/x", devices=devices)
+    assert trial.evaluate(1, after).subjects == ("device a", "link plc")
     trial.waive([subject])
-    assert trial.see(2, after).outcome is Outcome.KEEP
+    assert trial.evaluate(2, after).outcome is Outcome.KEEP
 
 
 def test_baseline_of_an_earlier_release_is_evaluated_by_its_fields() -> None:
     baseline = msgspec.json.decode(b'{"run": "1 x", "good": ["a/x"], "is_well": true}', type=Baseline)
-    trial = Trial(baseline, healthy_s=0, patience_s=90, now_s=0)
-    assert trial.see(1, snapshot(bad="a/x")).fault.startswith("0 tags are good, down from 1")
-    assert trial.see(2, snapshot({LAB: part("down")}, good="a/x")).outcome is Outcome.KEEP
+    trial = ChangeEvaluation(baseline, healthy_s=0, patience_s=90, now_s=0)
+    assert trial.evaluate(1, snapshot(bad="a/x")).reason.startswith("0 tags are good, down from 1")
+    assert trial.evaluate(2, snapshot({LAB: component("down")}, good="a/x")).outcome is Outcome.KEEP
 
 
 def test_documents_of_an_earlier_release_are_evaluated_by_its_status() -> None:
@@ -212,14 +226,14 @@ def test_documents_of_an_earlier_release_are_evaluated_by_its_status() -> None:
         return earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
 
     before, after = earlier(reason="", waiting=0), earlier(reason="connection refused", waiting=2)
-    assert judged(before, after).fault == "destination lab is failing: connection refused"
+    assert verdict_for(before, after).reason == "destination lab is failing: connection refused"
 
 
 def test_a_release_that_does_not_report_its_console_is_kept() -> None:
     status = {"started": "", "config_version": "", "changes_per_s": 0, "uplinks": [], "cluster": None}
     status |= {"health": {"reasons": []}}
     after = earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
-    assert judged(snapshot({CONSOLE: part()}), after).outcome is Outcome.KEEP
+    assert verdict_for(snapshot({CONSOLE: component()}), after).outcome is Outcome.KEEP
 
 
 @pytest.mark.parametrize(
@@ -230,10 +244,10 @@ def test_a_changed_route_of_a_busy_destination_waits_for_a_document(
     is_busy: bool, arrived: int, delivered: int, outcome: str
 ) -> None:
     def counted(source: int, lab: int, settings: str) -> GatewaySnapshot:
-        destination = part(settings=settings, progress=lab, is_busy=is_busy)
-        return snapshot({"source/ward": part(progress=source), LAB: destination})
+        destination = component(settings=settings, progress=lab, is_busy=is_busy)
+        return snapshot({"source/ward": component(progress=source), LAB: destination})
 
     trial = start(counted(50, 50, "old"))
-    trial.see(1, counted(50, 50, "new"))
-    verdict = trial.see(2, counted(50 + arrived, 50 + delivered, "new"))
+    trial.evaluate(1, counted(50, 50, "new"))
+    verdict = trial.evaluate(2, counted(50 + arrived, 50 + delivered, "new"))
     assert ("worse" if verdict.reasons else verdict.outcome) == outcome

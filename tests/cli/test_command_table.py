@@ -7,11 +7,11 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.command_table import OWN_COMMANDS
+from gateway.cli.command_table import BUILTIN_COMMANDS
 from gateway.cli.main import cli
 from gateway.config.features import features
-from gateway.config.packages import PluginFault
-from gateway.disk.state_directory import INTENT, RESTORE_REQUEST
+from gateway.config.packages import PluginError
+from gateway.disk.state_directory import RESTORE_INTENT, RESTORE_REQUEST
 from gateway.shipped_features import SHIPPED_COMMANDS
 from tests.feature_packages import ROOT, on_path, project_without, write_package
 
@@ -70,7 +70,7 @@ def test_help_lists_every_command_under_a_heading_with_its_full_summary():
 def test_the_list_has_the_commands_of_every_shipped_feature():
     declared = {feature.name: feature.declared for feature in features().usable}
     assert {name: tuple(feature.commands) for name, feature in declared.items()} == SHIPPED_COMMANDS
-    assert tuple(declared["backup"].before_start) == (INTENT, RESTORE_REQUEST)
+    assert tuple(declared["backup"].before_start) == (RESTORE_INTENT, RESTORE_REQUEST)
 
 
 def test_third_party_command_is_listed_and_runs(tmp_path, monkeypatch):
@@ -110,7 +110,7 @@ def test_command_that_fails_to_load_names_its_feature(tmp_path, source, reason):
     with install(tmp_path, ["hello"], source):
         assert help_sections()["Not available"] == f"hello {message}"
         error = invoke("hello", "--any", "thing").exception
-        assert (type(error), str(error)) == (PluginFault, message)
+        assert (type(error), str(error)) == (PluginError, message)
 
 
 def test_a_hook_adds_to_a_command_and_one_that_raises_is_reported(tmp_path):
@@ -139,7 +139,7 @@ def imported_by(code):
 
 def test_run_imports_no_other_command():
     modules = imported_by("cli.commands['run']")
-    others = {f"gateway.cli.{command.reference.partition(':')[0]}" for command in OWN_COMMANDS.values()}
+    others = {f"gateway.cli.{command.reference.partition(':')[0]}" for command in BUILTIN_COMMANDS.values()}
     assert modules & others == {"gateway.cli.run"}
     assert not [name for name in modules if name.startswith(("gateway.features", "gateway.cluster"))]
 

@@ -11,7 +11,7 @@ from gateway.cli.main import cli
 from gateway.config.draft import Draft, DraftDevice, DraftTag
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.plugin import DriverPlugin, ImportFormat
-from tests.plugins import installed
+from tests.plugins import install_drivers
 
 
 def command(text: str) -> click.Command:
@@ -71,7 +71,7 @@ FOO, BROKEN, OLD = Foo(), Broken(), DriverPlugin()
 
 @pytest.fixture(autouse=True)
 def packages() -> Iterator[None]:
-    with installed(foo=f"{__name__}:FOO", bar=f"{__name__}:BROKEN", old=f"{__name__}:OLD"):
+    with install_drivers(foo=f"{__name__}:FOO", bar=f"{__name__}:BROKEN", old=f"{__name__}:OLD"):
         yield
 
 

@@ -9,11 +9,11 @@ from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.pdu import Table
 from gateway.cli import frames as showing
 from gateway.cli.frames import show_frames
-from gateway.pipeline.status.wires import READ_EVERY_NS, Wires
+from gateway.pipeline.status.frame_capture import READ_EVERY_NS, FrameCapture
 from gateway.pipeline.views.source import Frames
-from gateway.terminal.http_client import NotAGateway
+from gateway.terminal.http_client import NotAGatewayError
 from tests.api.fake_source import FakeSource
-from tests.terminal.table_rig import served
+from tests.terminal.table_rig import serve_http
 
 S = 1_000_000_000
 READ = pdu.read(Table.HOLDING_REGISTERS, start=5, count=1)
@@ -22,10 +22,10 @@ READ = pdu.read(Table.HOLDING_REGISTERS, start=5, count=1)
 def test_frames_are_printed_as_they_arrive(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(showing, "LOOK_S", 0.02)
+    monkeypatch.setattr(showing, "POLL_INTERVAL_S", 0.02)
     source = FakeSource()
-    monkeypatch.setattr(source, "watch_frames", lambda link, for_ns: watched(source, link, for_ns))
-    with served(source) as url:
+    monkeypatch.setattr(source, "watch_frames", lambda link, for_ns: fake_watch_frames(source, link, for_ns))
+    with serve_http(source) as url:
         assert show_frames("plc", for_s=0.1, with_hex=True, url=url) == 0
     assert capsys.readouterr().out.splitlines() == [
         "12:00:00.123Z > frame 2  [01 07]",
@@ -34,7 +34,7 @@ def test_frames_are_printed_as_they_arrive(
     assert source.watched == {"plc": 0}, "it is ended behind it"
 
 
-def watched(source: FakeSource, link: str, for_ns: int) -> Frames:
+def fake_watch_frames(source: FakeSource, link: str, for_ns: int) -> Frames:
     """Fake `watch_frames` so that frames from before the start are not shown."""
     source.watched[link] = for_ns
     return Frames(link=link, watched_s=for_ns / 1e9, last=1, missed=0, frames=[])
@@ -42,13 +42,13 @@ def watched(source: FakeSource, link: str, for_ns: int) -> Frames:
 
 def test_unknown_link_is_reported() -> None:
     with (
-        served(FakeSource()) as url,
-        pytest.raises(NotAGateway, match="no link 'plc9' with frames; /v1/status lists all links"),
+        serve_http(FakeSource()) as url,
+        pytest.raises(NotAGatewayError, match="no link 'plc9' with frames; /v1/status lists all links"),
     ):
         show_frames("plc9", for_s=1, with_hex=False, url=url)
 
 
-class Hands:
+class FakeClock:
     """A clock that the test sets manually."""
 
     def __init__(self) -> None:
@@ -62,8 +62,8 @@ class Hands:
 
 
 def test_link_captures_frames_for_the_requested_time() -> None:
-    session, clock = ClientSession(), Hands()
-    wires = Wires({"plc": session.frames}.get, clock=clock)  # type: ignore[arg-type]  # a partial fake
+    session, clock = ClientSession(), FakeClock()
+    wires = FrameCapture({"plc": session.frames}.get, clock=clock)  # type: ignore[arg-type]  # a partial fake
 
     def exchange(number: int) -> None:
         session.request(7, READ, token=0, timeout_ns=S, now_ns=clock.now_ns)

@@ -12,7 +12,7 @@ import pytest
 from gateway.cli.service_install import (
     PACKAGED_UNIT,
     UNIT_FILE,
-    Answer,
+    CommandOutput,
     HostSystem,
     execute,
     install_steps,
@@ -20,7 +20,7 @@ from gateway.cli.service_install import (
     uninstall_steps,
     unit_text,
 )
-from gateway.cli.service_status import look
+from gateway.cli.service_status import service_report
 from gateway.core.errors import GatewayError
 
 PROGRAM = Path("/srv/gateway/bin/gateway")
@@ -36,7 +36,7 @@ class Machine:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.ran: list[str] = []
-        self.refuses = ""
+        self.failing_command = ""
         self.shows = ""
         self.others: dict[str, str] = {}  # what `systemctl show` prints for other units
         for directory in ("run/systemd/system", "srv/site", "srv/gateway/bin"):
@@ -47,13 +47,17 @@ class Machine:
         (root / "srv/gateway/bin/gateway").write_text("")
         (root / "srv/gateway/bin/gateway").chmod(0o755)
 
-    def run(self, *command: str) -> Answer:
+    def run(self, *command: str) -> CommandOutput:
         self.ran.append(" ".join(command))
         if command[:2] == ("systemctl", "show"):
-            return Answer(
+            return CommandOutput(
                 0, self.shows if command[2] == "edge-gateway.service" else self.others.get(command[2], "")
             )
-        return Answer(1, "no") if self.refuses and self.refuses in self.ran[-1] else Answer(0, "")
+        return (
+            CommandOutput(1, "no")
+            if self.failing_command and self.failing_command in self.ran[-1]
+            else CommandOutput(0, "")
+        )
 
     @property
     def host(self) -> HostSystem:
@@ -104,7 +108,7 @@ def test_dry_run_prints_the_steps_and_changes_nothing(machine: Machine) -> None:
 
 
 def test_failing_step_is_named_and_stops_the_install(machine: Machine) -> None:
-    machine.refuses = "daemon-reload"
+    machine.failing_command = "daemon-reload"
     with pytest.raises(GatewayError, match="reload the systemd units: `systemctl daemon-reload` failed: no"):
         execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
     assert not any("restart" in command for command in machine.ran)
@@ -188,7 +192,7 @@ def test_status_reports_the_problem_and_a_remedy(
     machine: Machine, changed: dict[str, str], found: str, do: str
 ) -> None:
     machine.shows = "\n".join(f"{name}={value}" for name, value in (RUNS | changed).items())
-    report = look(machine.host)
+    report = service_report(machine.host)
     assert len(report.findings) == (1 if found else 0)
     assert not found or (found in report.findings[0].found and do in report.findings[0].do)
 
@@ -200,16 +204,16 @@ def running(machine: Machine) -> Machine:
 
 
 def test_status_shows_a_fleet_server_that_is_not_a_member(running: Machine) -> None:
-    assert "fleet" not in "".join(look(running.host).lines)
+    assert "fleet" not in "".join(service_report(running.host).lines)
     running.others["edge-gateway-fleet-server.service"] = "ActiveState=active"
-    assert look(running.host).lines[-1] == "  fleet     running: fleet server"
+    assert service_report(running.host).lines[-1] == "  fleet     running: fleet server"
 
 
 @pytest.mark.parametrize("name", ["console", "storage", "agent", "fleet-server", "installer", "enrol"])
 @pytest.mark.parametrize("state", ["ActiveState=failed", "SubState=auto-restart"])
 def test_status_names_every_unit_that_fails(running: Machine, name: str, state: str) -> None:
     running.others[f"edge-gateway-{name}.service"] = state
-    (finding,) = look(running.host).findings
+    (finding,) = service_report(running.host).findings
     assert finding.found == f"the {name.replace('-', ' ')} is failing"
 
 
@@ -219,6 +223,6 @@ def test_status_reports_the_previous_version_until_the_gateway_restarts(running:
     (runtime / "console").touch()
     os.utime(runtime / "outdated", (200, 200))
     os.utime(runtime / "console", (100, 100))
-    assert "the previous version is still running" in look(running.host).findings[0].found
+    assert "the previous version is still running" in service_report(running.host).findings[0].found
     os.utime(runtime / "console", (300, 300))
-    assert look(running.host).findings == ()
+    assert service_report(running.host).findings == ()

@@ -9,9 +9,9 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config.known_secrets import hide_known
+from gateway.config.secret_redaction import mask_known_secrets
 from tests.dead_port import dead_port
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 SITE = """
 version: 1
@@ -23,7 +23,7 @@ uplinks:
 
 
 def test_bundle_has_diagnostics_and_no_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.cli.support.COMMAND_TIMEOUT_S", patience(10))
+    monkeypatch.setattr("gateway.cli.support.COMMAND_TIMEOUT_S", scaled_timeout(10))
     (tmp_path / "gateway.yaml").write_text(SITE)
     (tmp_path / "devices.yaml").write_text(
         "devices: {pump: {host: 127.0.0.1, unit: 1, tags: {a: {at: 1}}}}\n"
@@ -59,4 +59,4 @@ def test_bundle_has_diagnostics_and_no_secrets(tmp_path: Path, monkeypatch: pyte
     ],
 )
 def test_secrets_are_masked(text: str, left: str) -> None:
-    assert hide_known(text.encode()).decode() == left
+    assert mask_known_secrets(text.encode()).decode() == left

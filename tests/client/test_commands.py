@@ -14,7 +14,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Cause
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.ports import CommandTarget, JudgingTarget, SelectTarget
+from gateway.core.ports import CommandTarget, SelectTarget, ValidatingTarget
 from tests.aio.memory import LoopClock
 from tests.virtual_time import now_ns, run
 
@@ -63,10 +63,10 @@ class Device(DeviceCommands[Target, int]):
         if target != "read back":
             return None
         return ReadBack(
-            watches=self.batcher.watches, column=0, expected=value, within_ns=4 * S, ask=self._say
+            watches=self.batcher.watches, column=0, expected=value, within_ns=4 * S, ask=self._read
         )
 
-    def _say(self) -> None:
+    def _read(self) -> None:
         self.done.append(("read",))
         self.report(self.shows)
 
@@ -80,7 +80,7 @@ class Device(DeviceCommands[Target, int]):
 Executor = CommandExecutor[Target, int]
 
 
-def driven(script: Callable[[Executor, Device], Awaitable[None]], *, at_once: int = 2) -> None:
+def run_script(script: Callable[[Executor, Device], Awaitable[None]], *, at_once: int = 2) -> None:
     async def main() -> None:
         device = Device()
         executor = CommandExecutor(
@@ -101,20 +101,20 @@ def command(
     )  # fmt: skip
 
 
-def nothing() -> None:
+def noop() -> None:
     """A callback that does nothing."""
 
 
 def test_executor_implements_the_driver_protocols() -> None:
     async def script(executor: Executor, _device: Device) -> None:
-        assert isinstance(executor, JudgingTarget)
+        assert isinstance(executor, ValidatingTarget)
         assert isinstance(executor, SelectTarget)
         target: CommandTarget = executor
-        assert (await target.execute(command("a"), nothing)).outcome is Outcome.SENT
+        assert (await target.execute(command("a"), noop)).outcome is Outcome.SENT
         assert executor.value_objection(command("a", "x")) == "found text"
         assert not executor.value_objection(command("nothing", "x"))
 
-    driven(script)
+    run_script(script)
 
 
 @pytest.mark.parametrize(
@@ -127,35 +127,35 @@ def test_executor_implements_the_driver_protocols() -> None:
 def test_invalid_command_is_never_sent(tag: str, value: Value, reason: str, cause: RefusalCause) -> None:
     async def script(executor: Executor, device: Device) -> None:
         for result in (
-            await executor.execute(command(tag, value), nothing),
+            await executor.execute(command(tag, value), noop),
             await executor.select(command(tag, value)),
         ):
             assert (result.outcome, result.reason, result.cause) == (Outcome.REJECTED, reason, cause)
         assert not device.done
 
-    driven(script)
+    run_script(script)
 
 
 def test_a_point_is_selected_and_then_operated() -> None:
     async def script(executor: Executor, device: Device) -> None:
-        assert (await executor.execute(command("s"), nothing)).outcome is Outcome.SENT
+        assert (await executor.execute(command("s"), noop)).outcome is Outcome.SENT
         assert device.done == [("select", 1.0), ("operate", 1.0, 1)]
         device.refusal = "busy"
-        rejected = await executor.execute(command("s"), nothing)
+        rejected = await executor.execute(command("s"), noop)
         assert (rejected.outcome, rejected.reason) == (Outcome.REJECTED, "select failed: busy")
         assert len(device.done) == 2, "nothing is operated behind a selection that failed"
 
-    driven(script)
+    run_script(script)
 
 
 def test_remote_selection_is_valid_once_and_only_for_its_value() -> None:
     async def script(executor: Executor, device: Device) -> None:
         assert (await executor.select(command("s", name="one"))).outcome is Outcome.ACCEPTED
-        assert (await executor.execute(command("s", selection="one"), nothing)).outcome is Outcome.SENT
+        assert (await executor.execute(command("s", selection="one"), noop)).outcome is Outcome.SENT
         assert device.done == [("select", 1.0), ("operate", 1.0, 1)]
         await executor.select(command("s", name="two"))
         for late in (command("s", selection="one"), command("s", 2.0, selection="two")):
-            rejected = await executor.execute(late, nothing)
+            rejected = await executor.execute(late, noop)
             assert rejected.cause is RefusalCause.NOT_SELECTED
             assert rejected.reason == "the device no longer has this selection"
         await executor.select(command("s", name="three"))
@@ -163,9 +163,9 @@ def test_remote_selection_is_valid_once_and_only_for_its_value() -> None:
         await executor.cancel("three")
         assert device.done[-1] == ("forget", 4)
         await executor.select(command("a", name="four"))
-        assert (await executor.execute(command("a", selection="four"), nothing)).outcome is Outcome.SENT
+        assert (await executor.execute(command("a", selection="four"), noop)).outcome is Outcome.SENT
 
-    driven(script)
+    run_script(script)
 
 
 def test_oldest_selection_is_discarded_at_the_limit() -> None:
@@ -178,25 +178,25 @@ def test_oldest_selection_is_discarded_at_the_limit() -> None:
         executor.forget_selections()
         assert executor.levels()[1].depth == 0
 
-    driven(script)
+    run_script(script)
 
 
 def test_command_over_the_limit_waits_or_is_rejected() -> None:
     async def script(executor: Executor, _device: Device) -> None:
         loop = asyncio.get_running_loop()
-        first = loop.create_task(executor.execute(command("s"), nothing))
+        first = loop.create_task(executor.execute(command("s"), noop))
         await asyncio.sleep(0.5)
-        rejected = await executor.execute(command("s"), nothing)
+        rejected = await executor.execute(command("s"), noop)
         assert (rejected.outcome, rejected.cause) == (Outcome.REJECTED, RefusalCause.BUSY)
-        late = await executor.execute(command("a", within_s=1), nothing)
+        late = await executor.execute(command("a", within_s=1), noop)
         assert late.outcome is Outcome.EXPIRED
         assert late.reason.endswith("expected at most 1 (set at_once on the device)")
-        assert (await executor.execute(command("a"), nothing)).outcome is Outcome.SENT
+        assert (await executor.execute(command("a"), noop)).outcome is Outcome.SENT
         assert (await first).outcome is Outcome.SENT
         commands, _ = executor.levels()
         assert (commands.depth, commands.limit, commands.lost) == (0, 1, 1)
 
-    driven(script, at_once=1)
+    run_script(script, at_once=1)
 
 
 def test_command_is_verified_by_read_back() -> None:
@@ -207,16 +207,16 @@ def test_command_is_verified_by_read_back() -> None:
         result = await executor.execute(command("r", 42.1), lambda: sent.append(now_ns()))
         assert (result.outcome, result.value, len(sent)) == (Outcome.VERIFIED, device.shows, 1)
         device.shows = 7.0
-        result = await executor.execute(command("r", 43.0), nothing)
+        result = await executor.execute(command("r", 43.0), noop)
         assert result.outcome is Outcome.UNKNOWN
         assert result.reason == "confirmed by the device, but 43.0 was not read back in time"
         assert device.done.count(("read",)) == 3
-        task = asyncio.get_running_loop().create_task(executor.execute(command("r", 44.0), nothing))
+        task = asyncio.get_running_loop().create_task(executor.execute(command("r", 44.0), noop))
         await asyncio.sleep(0.5)
         device.report(44.0)  # before the device confirms
         assert (await task).outcome is Outcome.VERIFIED
         device.refusal = "no"
-        assert (await executor.execute(command("r", 44.0), nothing)).reason == "no"
+        assert (await executor.execute(command("r", 44.0), noop)).reason == "no"
         assert not device.batcher.watches, "no watch is left"
 
-    driven(script)
+    run_script(script)

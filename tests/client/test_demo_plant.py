@@ -13,11 +13,11 @@ from hypothesis import strategies as st
 from gateway.client.plant import AMBIENT_C, Boiler, BoilerState, Meter, Plant, Tank
 
 
-def silence(_sigma: float) -> float:
+def no_noise(_sigma: float) -> float:
     return 0.0
 
 
-def noise_of(seed: int):  # type: ignore[no-untyped-def]  # a closure over one generator
+def make_noise(seed: int):  # type: ignore[no-untyped-def]  # a closure over one generator
     source = random.Random(seed)
     return lambda sigma: source.gauss(0.0, sigma)
 
@@ -44,7 +44,7 @@ def numbers(part: Boiler | Tank | Meter) -> list[float]:
 def test_values_stay_finite_and_bounded_for_any_inputs(
     seed: int, moves: list[tuple[float, float, bool, bool, float]]
 ) -> None:
-    plant, noise = Plant(), noise_of(seed)
+    plant, noise = Plant(), make_noise(seed)
     for setpoint, valve, pump, circulation, seconds in moves:
         plant.boiler.setpoint_c, plant.boiler.pump = setpoint, circulation
         plant.tank.valve, plant.tank.pump_enabled = valve, pump
@@ -74,7 +74,7 @@ def test_water_warms_exactly_when_more_heat_goes_in_than_out(
     boiler._modulate(0.01)
     balance_kw = boiler.heat_kw - boiler.loss_kw
     before = boiler.water_c
-    boiler.step(0.05, silence)
+    boiler.step(0.05, no_noise)
     assert boiler.loss_kw >= 0.0
     assert boiler.heat_kw >= 0.0
     if abs(balance_kw) > 5.0:  # the burner's ramp changes it by less than this in one step
@@ -85,7 +85,7 @@ def test_net_energy_matches_the_temperature_change() -> None:
     boiler = Boiler(setpoint_c=75.0)
     initial_c, into_kj = boiler.water_c, 0.0
     for _ in range(1200):
-        boiler.step(0.05, silence)
+        boiler.step(0.05, no_noise)
         # A step uses the flame after its own modulation, and the loss before the temperature changed.
         into_kj += (boiler.heat_kw - _loss_before(boiler)) * 0.05
     assert into_kj == pytest.approx((boiler.water_c - initial_c) * Boiler.HEAT_KJ_PER_K, rel=0.01)
@@ -99,12 +99,12 @@ def _loss_before(boiler: Boiler) -> float:
 
 def test_the_boiler_reaches_a_new_setpoint_and_holds_it() -> None:
     plant = Plant()
-    plant.step(60.0, noise_of(1))
+    plant.step(60.0, make_noise(1))
     plant.boiler.setpoint_c = 75.0
     before = plant.boiler.water_c
-    plant.step(10.0, noise_of(2))
+    plant.step(10.0, make_noise(2))
     assert plant.boiler.water_c > before + 1.0, "a viewer must see it move within seconds"
-    plant.step(240.0, noise_of(3))
+    plant.step(240.0, make_noise(3))
     assert plant.boiler.water_c == pytest.approx(75.0, abs=1.0)
 
 
@@ -112,7 +112,7 @@ def test_a_boiler_below_its_setpoint_purges_before_it_ignites() -> None:
     boiler = Boiler(water_c=40.0, setpoint_c=60.0, state=BoilerState.STANDBY, burner=0.0)
     seen = [boiler.state]
     for _ in range(200):
-        boiler.step(0.05, silence)
+        boiler.step(0.05, no_noise)
         if boiler.state is not seen[-1]:
             seen.append(boiler.state)
     assert seen == [BoilerState.STANDBY, BoilerState.PURGE, BoilerState.IGNITION, BoilerState.HEATING]
@@ -120,7 +120,7 @@ def test_a_boiler_below_its_setpoint_purges_before_it_ignites() -> None:
 
 def test_overheated_water_trips_the_limiter_and_the_flame_goes_out() -> None:
     boiler = Boiler(water_c=Boiler.LIMIT_C + 1, setpoint_c=90.0)
-    boiler.step(0.05, silence)
+    boiler.step(0.05, no_noise)
     assert boiler.state is BoilerState.FAULT
     assert boiler.heat_kw == 0.0
 
@@ -130,7 +130,7 @@ def test_the_level_follows_the_flows(level: float, stem: float, pump: bool) -> N
     tank = Tank(level_m=level, stem=stem, valve=stem, pump_running=pump, pump_enabled=pump)
     balance = tank.inflow_m3h - tank.outflow_m3h
     running = tank.pump_running
-    tank.step(0.05, silence)
+    tank.step(0.05, no_noise)
     if tank.pump_running == running and abs(balance) > 0.1 and 0.01 < level < 1.99:
         assert (tank.level_m > level) == (balance > 0.0)
 
@@ -139,7 +139,7 @@ def test_the_pump_starts_high_stops_low_and_counts_its_hours() -> None:
     tank = Tank(level_m=0.9, valve=0.5, stem=0.5)
     initial_s, levels, was = tank.pump_s, list[tuple[bool, float]](), tank.pump_running
     for _ in range(40_000):
-        tank.step(0.05, silence)
+        tank.step(0.05, no_noise)
         if tank.pump_running != was:
             was = tank.pump_running
             levels.append((was, tank.level))
@@ -155,25 +155,25 @@ def test_the_pump_starts_high_stops_low_and_counts_its_hours() -> None:
 def test_meter_shows_the_pump_inrush() -> None:
     plant = Plant()
     plant.tank.level_m, plant.tank.valve = 1.29, 1.0
-    plant.step(0.05, silence)
+    plant.step(0.05, no_noise)
     calm_kw, calm_v = plant.meter.p_kw, plant.meter.volts[0]
     while not plant.tank.pump_running:
-        plant.step(0.05, silence)
+        plant.step(0.05, no_noise)
         calm_kw, calm_v = min(calm_kw, plant.meter.p_kw), plant.meter.volts[0]
     inrush_kw = plant.meter.p_kw
-    plant.step(0.3, silence)
+    plant.step(0.3, no_noise)
     assert plant.meter.volts[0] < calm_v - 0.3
-    plant.step(5.0, silence)
+    plant.step(5.0, no_noise)
     assert inrush_kw > plant.meter.p_kw > calm_kw + 1.0
     before = plant.meter.energy_kwh
-    plant.step(3600.0, silence)
+    plant.step(3600.0, no_noise)
     assert before + 1.0 < plant.meter.energy_kwh < before + 6.0
 
 
 @pytest.mark.long
 def test_values_stay_plausible_for_three_hours_without_input() -> None:
     plant = Plant()
-    plant.step(3 * 3600.0, noise_of(11))
+    plant.step(3 * 3600.0, make_noise(11))
     assert plant.boiler.water_c == pytest.approx(plant.boiler.setpoint_c, abs=1.5)
     assert 0.3 < plant.tank.level < 0.75
     assert plant.boiler.state is BoilerState.HEATING
@@ -181,6 +181,6 @@ def test_values_stay_plausible_for_three_hours_without_input() -> None:
 
 def test_the_same_seed_gives_the_same_plant() -> None:
     first, other = Plant(), Plant()
-    first.step(100.0, noise_of(7))
-    other.step(100.0, noise_of(7))
+    first.step(100.0, make_noise(7))
+    other.step(100.0, make_noise(7))
     assert first == other

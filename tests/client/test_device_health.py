@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from gateway.client.device_health import REFUSED_WAIT_NS, SILENT_SHARE, DeviceHealth, SharedLine
+from gateway.client.device_health import (
+    UNREACHABLE_RETRY_NS,
+    UNRESPONSIVE_SHARE,
+    DeviceHealth,
+    SharedLinkState,
+)
 from gateway.config.models import Demote
 
 S = 10**9
@@ -34,20 +39,20 @@ def test_concurrent_requests_count_as_one_failure() -> None:
 
 
 def test_unresponsive_devices_get_a_limited_share_of_the_line() -> None:
-    line = SharedLine()
+    line = SharedLinkState()
     devices = [DeviceHealth(name, demote=DEMOTE, line=line, silence_ns=2 * S) for name in "abc"]
     for device in devices:
         device.demote(0)
     assert [device.asked_again_ns for device in devices] == [
-        count * SILENT_SHARE * 2 * S for count in (1, 2, 3)
+        count * UNRESPONSIVE_SHARE * 2 * S for count in (1, 2, 3)
     ]
     devices[0].demote(0, took_ns=S // 100)
-    assert devices[0].asked_again_ns == REFUSED_WAIT_NS, "somebody on the way says so at once"
+    assert devices[0].asked_again_ns == UNREACHABLE_RETRY_NS, "somebody on the way says so at once"
 
 
 def test_device_that_never_responded_while_others_do_is_absent() -> None:
     for drops_absent in (True, False):
-        line = SharedLine(drops_absent=drops_absent)
+        line = SharedLinkState(drops_absent=drops_absent)
         present, absent = (DeviceHealth(name, demote=DEMOTE, line=line) for name in "ab")
         assert not absent.failed("no answer", 0), "nobody has answered yet"
         present.answered()

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from gateway.client.event_batcher import EventBatcher
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.core.limit import BEYOND, Limit
+from gateway.core.limit import OUT_OF_RANGE_QUALITIES, Limit
 from gateway.core.point import Layout, Point, Value, ValueType
 
 POINTS = [Point(device="d", tag=f"t{column}", type=ValueType.FLOAT) for column in range(3)]
@@ -27,17 +27,17 @@ def done(batcher: EventBatcher) -> list[Batch]:
     return batcher.batches(received_ns=1, monotonic_ns=2)
 
 
-def begin(batcher: EventBatcher, cause: Cause) -> None:
+def start_batch(batcher: EventBatcher, cause: Cause) -> None:
     batcher.begin(cause, received_ns=1, monotonic_ns=2)
 
 
 def test_consecutive_events_with_the_same_cause_form_one_batch() -> None:
     batcher = EventBatcher(LAYOUT)
-    begin(batcher, Cause.EVENT)
+    start_batch(batcher, Cause.EVENT)
     add(batcher, [0, 1], [1.0, 2.0])
-    begin(batcher, Cause.EVENT)
+    start_batch(batcher, Cause.EVENT)
     add(batcher, [0], [3.0])
-    begin(batcher, Cause.INTEGRITY)
+    start_batch(batcher, Cause.INTEGRITY)
     add(batcher, [2], [4.0])
     events, read = done(batcher)
     assert (events.cause, events.columns, events.values) == (Cause.EVENT, (0, 1, 0), (1.0, 2.0, 3.0))
@@ -49,7 +49,7 @@ def test_consecutive_events_with_the_same_cause_form_one_batch() -> None:
 
 def test_marked_points_keep_their_value_unless_they_have_none() -> None:
     batcher = EventBatcher(LAYOUT)
-    begin(batcher, Cause.EVENT)
+    start_batch(batcher, Cause.EVENT)
     add(batcher, [0, 1], [1.0, 2.0], native=5)
     batcher.mark([0, 2], q.UNCERTAIN | q.STALE)
     batcher.mark([1, 2], LOST)
@@ -65,9 +65,9 @@ def test_marked_points_keep_their_value_unless_they_have_none() -> None:
 
 
 def test_only_changes_beyond_the_deadband_are_reported() -> None:
-    high = Limit(0, 10, BEYOND["uncertain"], BEYOND["uncertain"])
+    high = Limit(0, 10, OUT_OF_RANGE_QUALITIES["uncertain"], OUT_OF_RANGE_QUALITIES["uncertain"])
     batcher = EventBatcher(LAYOUT, deadbands=(0.0, 0.5, 0.0), limits={2: high})
-    begin(batcher, Cause.CYCLIC)
+    start_batch(batcher, Cause.CYCLIC)
     assert batcher.is_news(1, 1.0, q.GOOD)
     add(batcher, [0, 1, 2], [1.0, 1.0, 99.0])
     assert [batcher.is_news(column, 1.0, q.GOOD) for column in (0, 1)] == [False, False]
@@ -88,7 +88,7 @@ def test_lost_device_keeps_only_its_lasting_values() -> None:
         notified.append((value, quality))
 
     assert batcher.watches.watch(0, on_value)
-    begin(batcher, Cause.EVENT)
+    start_batch(batcher, Cause.EVENT)
     add(batcher, [0, 1], [1.0, 2.0])
     done(batcher)
     lost = batcher.lost(received_ns=1, monotonic_ns=2)
@@ -103,9 +103,9 @@ def test_history_values_neither_notify_watches_nor_become_the_last_value() -> No
     batcher = EventBatcher(LAYOUT)
     notified: list[Value] = []
     assert batcher.watches.watch(0, lambda value, _quality: notified.append(value))
-    begin(batcher, Cause.EVENT)
+    start_batch(batcher, Cause.EVENT)
     add(batcher, [0], [1])
-    begin(batcher, Cause.HISTORY)
+    start_batch(batcher, Cause.HISTORY)
     add(batcher, [0], [5])
     assert [batch.values for batch in done(batcher)] == [(1,), (5,)]
     assert notified == [1]

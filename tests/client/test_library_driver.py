@@ -26,7 +26,7 @@ from gateway.core.driver import LinkDriver, LinkReport, LinkState
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.ports import Sink
 from tests.aio.memory import LoopClock, until
-from tests.client.shown import Shown
+from tests.client.recording_sink import RecordingSink
 from tests.virtual_time import now_ns, run
 
 S = 10**9
@@ -44,14 +44,14 @@ class Plant:
 
     def __init__(self) -> None:
         self.values: dict[str, float] = {"level": 4.0, "valve": 0.0}
-        self.is_there = True
+        self.is_reachable = True
         self.is_slow = False
         self.clients: set[Client] = set()
         self.reads = 0
 
     def cut(self) -> None:
         """Simulate an unplugged cable."""
-        self.is_there = False
+        self.is_reachable = False
         for client in self.clients:
             client.changes.put_nowait(None)
 
@@ -64,12 +64,12 @@ class Client:
         self.changes: asyncio.Queue[tuple[str, float] | None] = asyncio.Queue()
 
     async def read(self, name: str) -> float:
-        await self._answer()
+        await self._round_trip()
         self.plant.reads += 1
         return self.plant.values[name]
 
     async def write(self, name: str, value: float) -> None:
-        await self._answer()
+        await self._round_trip()
         self.plant.values[name] = value
 
     async def subscribe(self) -> AsyncIterator[tuple[str, float]]:
@@ -77,9 +77,9 @@ class Client:
             yield change
         raise ValveError("connection reset")
 
-    async def _answer(self) -> None:
+    async def _round_trip(self) -> None:
         await asyncio.sleep(0.01)
-        if not self.plant.is_there:
+        if not self.plant.is_reachable:
             raise ValveError("no answer")
 
 
@@ -87,7 +87,7 @@ class Client:
 async def connected(plant: Plant) -> AsyncIterator[Client]:
     if plant.is_slow:
         await asyncio.sleep(3600)
-    if not plant.is_there:
+    if not plant.is_reachable:
         raise ConnectionRefusedError(111, "refused")
     client = Client(plant)
     plant.clients.add(client)
@@ -95,7 +95,7 @@ async def connected(plant: Plant) -> AsyncIterator[Client]:
         yield client
     finally:
         plant.clients.discard(client)
-        if not plant.is_there:
+        if not plant.is_reachable:
             await asyncio.sleep(3600)  # closing hangs, because the peer is gone
 
 
@@ -180,12 +180,12 @@ def layout(tag: str) -> Layout:
     return Layout(device="d", scan="", points=[Point(device="d", tag=tag, type=ValueType.FLOAT)])
 
 
-Script = Callable[[ValveDriver, Plant, Shown], Awaitable[None]]
+Script = Callable[[ValveDriver, Plant, RecordingSink], Awaitable[None]]
 
 
-def driven(script: Script) -> None:
+def run_script(script: Script) -> None:
     async def main() -> None:
-        plant, sink = Plant(), Shown()
+        plant, sink = Plant(), RecordingSink()
         driver = ValveDriver(plant, layout("level"), layout("valve"), sink=sink, clock=LoopClock())
         assert isinstance(driver, LinkDriver)
         task = asyncio.get_running_loop().create_task(driver.run())
@@ -202,7 +202,7 @@ GOOD: Mapping[str, tuple[Value, str]] = {"d/level": (4.0, "good"), "d/valve": (0
 
 
 def test_values_are_polled_subscribed_and_written() -> None:
-    async def script(driver: ValveDriver, plant: Plant, shown: Shown) -> None:
+    async def script(driver: ValveDriver, plant: Plant, shown: RecordingSink) -> None:
         await until(lambda: shown.points == GOOD)
         (client,) = plant.clients
         client.changes.put_nowait(("valve", 0.5))
@@ -220,33 +220,33 @@ def test_values_are_polled_subscribed_and_written() -> None:
         assert (report.state, report.reason, report.connects) == (LinkState.UP, "", 1)
         assert [device.state for device in report.devices] == ["ok"]
 
-    driven(script)
+    run_script(script)
 
 
 def test_lost_connection_is_reported_once_and_reopened(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
 
-    async def script(driver: ValveDriver, plant: Plant, shown: Shown) -> None:
+    async def script(driver: ValveDriver, plant: Plant, shown: RecordingSink) -> None:
         await until(lambda: shown.points == GOOD)
         plant.cut()
         await asyncio.sleep(60 + CLOSE_TIMEOUT_S)
         assert {text for _value, text in shown.points.values()} == {"bad/comm-lost"}
-        assert [len(shown.of(tag)) for tag in ("level", "valve")] == [2, 2], "told once"
+        assert [len(shown.for_tag(tag)) for tag in ("level", "valve")] == [2, 2], "told once"
         assert "refused" in driver.offline_reason("d")
         report = driver.report(now_ns())
         assert report.state is not LinkState.UP
         assert [device.state for device in report.devices] == ["demoted"]
-        plant.is_there = True
+        plant.is_reachable = True
         await until(lambda: shown.points == GOOD)
         assert driver.report(now_ns()).connects == 2
 
-    driven(script)
+    run_script(script)
     logged = [record.message for record in caplog.records]
     assert logged == ["link is up", "link is down, reconnecting", "link is up again"]
 
 
 def test_dropped_connection_and_connect_timeout_are_reported() -> None:
-    async def script(driver: ValveDriver, plant: Plant, shown: Shown) -> None:
+    async def script(driver: ValveDriver, plant: Plant, shown: RecordingSink) -> None:
         await until(lambda: shown.points == GOOD)
         plant.is_slow = True
         driver.connection.drop("the device stopped responding")
@@ -255,7 +255,7 @@ def test_dropped_connection_and_connect_timeout_are_reported() -> None:
         await asyncio.sleep(10)
         assert driver.offline_reason("d") == "no connection within 5 s"
 
-    driven(script)
+    run_script(script)
 
 
 def test_shutdown_is_not_reported_as_a_loss() -> None:

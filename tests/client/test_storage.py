@@ -9,12 +9,12 @@ from collections.abc import Sequence
 
 import pytest
 
+from gateway.client.backpressure_buffer import STORAGE_CHECK_NS, HeldBack
 from gateway.client.commit_acknowledger import CommitAcknowledger
 from gateway.client.event_batcher import EventBatcher
-from gateway.client.held_back import LOOK_NS, HeldBack
 from gateway.client.lost_values import LostValues
 from gateway.core.point import Layout, Point, ValueType
-from tests.client.shown import Paper, Shown
+from tests.client.recording_sink import FakeReceipt, RecordingSink
 
 S = 10**9
 
@@ -33,7 +33,7 @@ class Clock:
 def test_only_committed_batches_are_acknowledged_in_order() -> None:
     acknowledged: list[Sequence[int]] = []
     acknowledger: CommitAcknowledger[int] = CommitAcknowledger(acknowledged.append)
-    first, second, third = Paper(), Paper(), Paper()
+    first, second, third = FakeReceipt(), FakeReceipt(), FakeReceipt()
     acknowledger.enter(1, [first, second])
     acknowledger.enter(2, [third])
     acknowledger.enter(3, [])
@@ -45,7 +45,7 @@ def test_only_committed_batches_are_acknowledged_in_order() -> None:
     assert acknowledged == [[1, 2, 3]]
     acknowledger.enter(4, [second])
     assert acknowledged == [[1, 2, 3], [4]], "it was on disk already"
-    last = Paper()
+    last = FakeReceipt()
     acknowledger.enter(5, [last])
     acknowledger.is_closed = True
     last.commit()
@@ -54,19 +54,19 @@ def test_only_committed_batches_are_acknowledged_in_order() -> None:
 
 def test_events_are_buffered_in_order_while_storage_is_blocked(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
-    sink = Shown()
+    sink = RecordingSink()
     buffer: HeldBack[int] = HeldBack("line", sink, most=3)
     assert not buffer.must_wait()
     sink.blocked = True
     assert buffer.must_wait()
     assert buffer.add([1, 2], 0)
     assert not buffer.add([3, 4, 5], 10)
-    assert (len(buffer), buffer.dropped, buffer.deadline_ns) == (3, 2, LOOK_NS)
+    assert (len(buffer), buffer.dropped, buffer.deadline_ns) == (3, 2, STORAGE_CHECK_NS)
     sink.blocked = False
     assert buffer.must_wait(), "buffered items go first"
-    assert not buffer.is_due(LOOK_NS - 1)
-    assert buffer.is_due(LOOK_NS)
-    assert not buffer.is_due(LOOK_NS), "once"
+    assert not buffer.is_due(STORAGE_CHECK_NS - 1)
+    assert buffer.is_due(STORAGE_CHECK_NS)
+    assert not buffer.is_due(STORAGE_CHECK_NS), "once"
     buffer.keep(lambda item: item != 2)
     assert buffer.take() == [1, 3]
     assert not buffer.must_wait()
@@ -81,7 +81,7 @@ def test_events_are_buffered_in_order_while_storage_is_blocked(caplog: pytest.Lo
 
 
 def test_loss_is_reported_once_and_only_if_nothing_was_received() -> None:
-    sink = Shown()
+    sink = RecordingSink()
     lost = LostValues(sink, Clock())
     alive, dead = (
         EventBatcher(Layout(device=name, scan="", points=[Point(device=name, tag="t", type=ValueType.INT)]))
@@ -95,9 +95,9 @@ def test_loss_is_reported_once_and_only_if_nothing_was_received() -> None:
     assert not lost.on_deadline(S)
     sink.blocked = True
     assert not lost.on_deadline(2 * S)
-    assert lost.deadline_ns == 2 * S + LOOK_NS
+    assert lost.deadline_ns == 2 * S + STORAGE_CHECK_NS
     sink.blocked = False
-    assert lost.on_deadline(2 * S + LOOK_NS)
+    assert lost.on_deadline(2 * S + STORAGE_CHECK_NS)
     assert sink.points == {"gone/t": (None, "bad/comm-lost")}
     assert lost.deadline_ns is None
     lost.expect(dead, 4 * S)

@@ -6,8 +6,8 @@ import logging
 
 import pytest
 
-from gateway.client.not_understood import LINES_MAX, SPAN_NS, NotUnderstood
-from gateway.client.ranges import ranges_in_words, ranges_of
+from gateway.client.parse_error_log import LINES_MAX, SPAN_NS, NotUnderstood
+from gateway.client.ranges import format_ranges, ranges_of
 from gateway.client.timetable import Timetable
 from gateway.client.unmapped_points import NAMED_MAX, UnmappedPoints
 
@@ -88,8 +88,8 @@ def test_unparsable_frames_do_not_flood_the_log(caplog: pytest.LogCaptureFixture
 
 def test_addresses_are_formatted_as_ranges() -> None:
     assert [*ranges_of([3, 1, 2, 9])] == [(1, 3), (9, 9)]
-    assert ranges_in_words({7, 1001, 1002}) == "7, 1001-1002"
-    assert ranges_in_words(range(0, 100, 2)).endswith("38 and 30 more")
+    assert format_ranges({7, 1001, 1002}) == "7, 1001-1002"
+    assert format_ranges(range(0, 100, 2)).endswith("38 and 30 more")
 
 
 def test_unmapped_points_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:

@@ -25,7 +25,7 @@ def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     }
     sections |= {"storage": {"listen": "127.0.0.1:0"}, "journal": {"history": {"match": "*/*"}}}
     members = Members(tmp_path_factory.mktemp("site"), 1, site=sections)
-    members.begin()
+    members.start_all()
     storage = Storage(members.gateways[1])
     storage.start()
     yield storage

@@ -29,7 +29,7 @@ class Site:
         self.members = Members(
             folder, 3, site=lambda number: {"storage": {"listen": f"127.0.0.1:{ports[number]}", **storage}}
         )
-        self.members.begin()
+        self.members.start_all()
         self.platforms = {number: Storage(self.members.gateways[number]) for number in ports}
         for platform in self.platforms.values():
             platform.start()
@@ -45,7 +45,7 @@ class Site:
         self.members.leader()
         self.platforms[number].start()
 
-    def hold(self, number: int, *, how: signal.Signals) -> None:
+    def send_signal(self, number: int, *, how: signal.Signals) -> None:
         """Send SIGSTOP or SIGCONT to a gateway and its platform."""
         for process in (self.members.gateways[number].process, self.platforms[number].process):
             assert process is not None
@@ -83,9 +83,9 @@ def run_conformance(site: Site, runner: Sequence[str | Path], output: Path) -> N
             await_cases(3)
             site.start(number)
         else:
-            site.hold(number, how=signal.SIGSTOP)
+            site.send_signal(number, how=signal.SIGSTOP)
             await_cases(3)
-            site.hold(number, how=signal.SIGCONT)
+            site.send_signal(number, how=signal.SIGCONT)
     outcomes = results(output.read_text())
     assert not [outcome for outcome in outcomes if outcome["fault"]], output.read_text()
     assert process.returncode == 0, output.read_text()

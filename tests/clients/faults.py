@@ -15,15 +15,15 @@ from typing import Any, Final
 from tests.clients.programs import environment
 from tests.clients.sdk_rig import CONFORMANCE, credentials
 from tests.cluster.storage.storage_process import Storage
-from tests.matrix.line import Line
+from tests.matrix.fault_proxy import FaultProxy
 from tests.matrix.rows import Fault
-from tests.patience import patience, slowness
 from tests.system.waiting import Background
+from tests.timeouts import scaled_timeout, slowness
 
 FAULTS: Final = CONFORMANCE / "faults.json"
 
 
-class SlowLine(Line):
+class SlowLine(FaultProxy):
     """A proxy that can limit the bytes per second in each direction."""
 
     bytes_per_s = 0.0  # 0 means no limit
@@ -51,7 +51,7 @@ def run_cases(command: Sequence[str | Path], cases: Path, inject: Callable[[dict
     ) as process:
         assert process.stdin is not None
         assert process.stdout is not None
-        watchdog = threading.Timer(patience(180), process.kill)
+        watchdog = threading.Timer(scaled_timeout(180), process.kill)
         watchdog.start()
         try:
             since_s = time.monotonic()

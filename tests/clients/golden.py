@@ -71,21 +71,23 @@ MESSAGES: Final[list[tuple[str, str, str, dict[str, Any]]]] = [
 ]  # fmt: skip
 
 
-def module_of(name: str) -> Any:
+def import_generated(name: str) -> Any:
     """Import a generated module of the Python SDK."""
     return importlib.import_module(f"edge_gateway.generated.{name}_pb2")
 
 
-def plain(message: Message) -> Any:
+def to_builtins(message: Message) -> Any:
     """Convert a message to the plain values that a schema-less MessagePack library works with."""
     fields: dict[int, Any] = {}
     for field, value in message.ListFields():
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
-            fields[field.number] = {key: plain(value[key]) for key in sorted(value)}
+            fields[field.number] = {key: to_builtins(value[key]) for key in sorted(value)}
         elif field.is_repeated:
-            fields[field.number] = [plain(item) if isinstance(item, Message) else item for item in value]
+            fields[field.number] = [
+                to_builtins(item) if isinstance(item, Message) else item for item in value
+            ]
         else:
-            fields[field.number] = plain(value) if isinstance(value, Message) else value
+            fields[field.number] = to_builtins(value) if isinstance(value, Message) else value
     code = EXTENSIONS.get(message.DESCRIPTOR.name)
     return fields if code is None else msgpack.ExtType(code, msgpack.packb(fields))
 
@@ -94,8 +96,8 @@ def main() -> None:
     """Write proto/golden/messages.json."""
     entries = []
     for name, module, kind, fields in MESSAGES:
-        message = json_format.ParseDict(fields, getattr(module_of(module), kind)())
-        packed = plain(message)
+        message = json_format.ParseDict(fields, getattr(import_generated(module), kind)())
+        packed = to_builtins(message)
         entry = {
             "name": name,
             "type": f"edgegateway.v1.{kind}",

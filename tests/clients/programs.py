@@ -13,9 +13,9 @@ from typing import Final
 import pytest
 
 from tests.cluster.storage.storage_process import Storage
-from tests.patience import patience
 from tests.peers import in_ci
 from tests.system.waiting import ROOT
+from tests.timeouts import scaled_timeout
 
 CLIENTS: Final = ROOT / "clients"
 
@@ -42,7 +42,7 @@ def run(*command: str | Path, cwd: Path | None = None, within_s: float = 60) -> 
         cwd=cwd,
         capture_output=True,
         text=True,
-        timeout=patience(within_s),
+        timeout=scaled_timeout(within_s),
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

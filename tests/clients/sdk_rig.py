@@ -17,7 +17,7 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_UNKNOWN
 from tests.clients.programs import CLIENTS, build, cargo, node
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.storage_process import Storage
 
 CONFORMANCE: Final = CLIENTS / "conformance"
@@ -58,7 +58,7 @@ def results(output: str) -> list[dict[str, Any]]:
 MIB = 1 << 20
 
 
-class Losing(LocalJudge):
+class ResponseDropper(LocalAuthorizer):
     """Drops responses: `lose["Write"] = {1}` drops the first response to a Write.
 
     `answers` counts the responses.
@@ -67,20 +67,20 @@ class Losing(LocalJudge):
     def __init__(self) -> None:
         super().__init__()
         self.lose: dict[str, set[int]] = {}
-        self.answers: Counter[str] = Counter()
+        self.responses: Counter[str] = Counter()
         self.reason = REASON_UNKNOWN
-        self.takes_s = 0.0  # delay before the caller gets the error
+        self.delay_s = 0.0  # delay before the caller gets the error
 
     def readmit(self, method: str, request: Any, application: object, response: Any) -> float:
         name = method.rpartition("/")[2]
-        self.answers[name] += 1
-        if self.answers[name] in self.lose.get(name, ()):
-            time.sleep(self.takes_s)
+        self.responses[name] += 1
+        if self.responses[name] in self.lose.get(name, ()):
+            time.sleep(self.delay_s)
             raise Failure(self.reason, "the answer was lost")
         return 0.0
 
 
-def client_of(*members: Any, **options: Any) -> eg.AsyncClient:
+def make_client(*members: Any, **options: Any) -> eg.AsyncClient:
     return eg.AsyncClient(*[f"127.0.0.1:{member.port}" for member in members], **options)
 
 

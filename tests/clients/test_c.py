@@ -38,7 +38,7 @@ def test_header_declares_exactly_the_exported_symbols(library: Path) -> None:
     assert declared == set(re.findall(r"\bT (eg_\w+)", symbols))
 
 
-def compiled(source: Path, library: Path, folder: Path) -> Path:
+def compile_program(source: Path, library: Path, folder: Path) -> Path:
     """Compile a C program as the README describes."""
     flags: list[str | Path] = [
         "-Wall",
@@ -56,7 +56,7 @@ def compiled(source: Path, library: Path, folder: Path) -> Path:
 
 def test_first_readme_example_runs(storage: Storage, library: Path, tmp_path: Path) -> None:
     (tmp_path / "first.c").write_text(first_code("c", storage))
-    output = run(compiled(tmp_path / "first.c", library, tmp_path))
+    output = run(compile_program(tmp_path / "first.c", library, tmp_path))
     assert json.loads(output)["value"] == "speed=42"
 
 
@@ -70,7 +70,7 @@ def test_readme_lists_every_call(storage: Storage, library: Path) -> None:
 
 
 def test_the_example_runs(storage: Storage, library: Path, tmp_path: Path) -> None:
-    example = compiled(FOLDER / "example.c", library, tmp_path)
+    example = compile_program(FOLDER / "example.c", library, tmp_path)
     name, secret = storage.credentials()
     options = {"addresses": [storage.address], "application": name, "secret": secret}
     value, listed, missing = run(example, json.dumps(options)).splitlines()
@@ -83,7 +83,7 @@ def test_the_example_runs(storage: Storage, library: Path, tmp_path: Path) -> No
 
 def test_closed_connection_does_not_kill_the_program(library: Path, tmp_path: Path) -> None:
     """SIGPIPE would kill it."""
-    example = compiled(FOLDER / "example.c", library, tmp_path)
+    example = compile_program(FOLDER / "example.c", library, tmp_path)
     with socketserver.TCPServer(("127.0.0.1", 0), socketserver.BaseRequestHandler) as closing:
         threading.Thread(target=closing.serve_forever).start()
         address = f"127.0.0.1:{closing.server_address[1]}"

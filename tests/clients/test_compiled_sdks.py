@@ -12,11 +12,11 @@ from edge_gateway.generated.storage_service_pb2 import RevokeLeasesRequest
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import go_program, run, rust_program
-from tests.clients.sdk_rig import Losing, client_of
+from tests.clients.sdk_rig import ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 from tests.dead_port import dead_port
-from tests.patience import slowness, within
+from tests.timeouts import slowness, within
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
@@ -212,7 +212,7 @@ async def test_a_watch_that_only_opens_times_out(
 async def test_a_watch_after_a_list_reports_what_changed_between_pages(
     program: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class Stalling(Losing):
+    class Stalling(ResponseDropper):
         """Fails the second page until the test has written."""
 
         is_written = False
@@ -225,7 +225,7 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
 
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
     stalled, stalling = asyncio.Event(), Stalling()
-    async with members(tmp_path, judge=stalling) as (member,), client_of(member) as client:
+    async with members(tmp_path, judge=stalling) as (member,), make_client(member) as client:
         for key in ("a/1", "a/2"):
             await client.write(key, "old")
         running = asyncio.create_task(output(program, "list", member.port))
@@ -237,7 +237,7 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
 
 @in_loop
 async def test_holder_is_notified_when_its_lease_is_revoked(program: Path, tmp_path: Path) -> None:
-    async with members(tmp_path) as (member,), client_of(member) as client, client.watch("lock") as changes:
+    async with members(tmp_path) as (member,), make_client(member) as client, client.watch("lock") as changes:
         running = asyncio.create_task(output(program, "lease", member.port))
         entry = (await within(30, anext(changes))).entry
         assert entry is not None

@@ -55,14 +55,14 @@ def test_short_leases_keep_their_keys_while_a_gateway_is_frozen(site: Site, froz
         leases = {f"here/{seconds}": stack.enter_context(client.lease(seconds)) for seconds in (3, 5)}
         for key, lease in leases.items():
             client.write(key, "", lease=lease.id)
-        site.hold(number, how=signal.SIGSTOP)
+        site.send_signal(number, how=signal.SIGSTOP)
         try:
             time.sleep(12)
             assert [entry.key for entry in client.list("here/")] == [*leases]
             for lease in leases.values():
                 lease.check()
         finally:
-            site.hold(number, how=signal.SIGCONT)
+            site.send_signal(number, how=signal.SIGCONT)
 
 
 def test_javascript_preserves_the_lease_ids_of_each_engine(site: Site, tmp_path: Path) -> None:

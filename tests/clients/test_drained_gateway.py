@@ -7,21 +7,21 @@ from contextlib import aclosing, asynccontextmanager
 
 import edge_gateway as eg
 
-from gateway.cluster.storage.drain import Drain, DrainingJudge
+from gateway.cluster.storage.drain import Drain, DrainingAuthoriser
 from gateway.cluster.storage.server import RpcServer
 from tests.clients.programs import CLIENTS, node, run
 from tests.cluster.storage.applications.application_rig import in_loop
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.serving import serving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @asynccontextmanager
 async def two_gateways():
     """Yield the first gateway's address and a coroutine function that drains it."""
     drain = Drain()
-    async with serving(DrainingJudge(LocalJudge(), drain)) as first:
-        second = RpcServer([first.service], judge=LocalJudge())
+    async with serving(DrainingAuthoriser(LocalAuthorizer(), drain)) as first:
+        second = RpcServer([first.service], judge=LocalAuthorizer())
         port = await second.start("127.0.0.1:0")
 
         async def written(count: int) -> None:
@@ -33,9 +33,9 @@ async def two_gateways():
 
         async def leave() -> None:
             await written(2)  # the program is connected
-            drain.begin([f"127.0.0.1:{port}"])
+            drain.start([f"127.0.0.1:{port}"])
             await written(3)  # one write may have been in flight
-            await first.server.stop(patience(10))
+            await first.server.stop(scaled_timeout(10))
 
         try:
             yield f"127.0.0.1:{first.port}", leave

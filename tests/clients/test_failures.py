@@ -22,17 +22,17 @@ from edge_gateway.gateways import Gateway, address_of
 
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import CLIENTS, node, run
-from tests.clients.sdk_rig import MIB, Losing, client_of
+from tests.clients.sdk_rig import MIB, ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 from tests.dead_port import dead_port
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @in_loop
 async def test_write_with_a_lost_response_is_applied_once(tmp_path: Path) -> None:
-    dropper = Losing()
-    async with members(tmp_path, judge=dropper) as (member,), client_of(member) as client:
+    dropper = ResponseDropper()
+    async with members(tmp_path, judge=dropper) as (member,), make_client(member) as client:
         dropper.lose = {"Write": {1}, "Transact": {1}, "Commit": {1}, "Delete": {1}}
         async with client.watch("") as changes:
             await client.write("a", "1", if_revision=0)
@@ -42,15 +42,15 @@ async def test_write_with_a_lost_response_is_applied_once(tmp_path: Path) -> Non
             await client.write("end", "")
             received = [(await anext(changes)).key for _ in range(5)]
         assert received == ["a", "a", "o", "a", "end"]
-        assert {name: dropper.answers[name] for name in dropper.lose} == {
+        assert {name: dropper.responses[name] for name in dropper.lose} == {
             "Write": 3, "Transact": 2, "Commit": 2, "Delete": 2
         }  # fmt: skip
 
 
 @in_loop
 async def test_concurrent_writes_are_batched_and_get_individual_results(tmp_path: Path) -> None:
-    dropper = Losing()
-    async with members(tmp_path, judge=dropper) as (member,), client_of(member) as client:
+    dropper = ResponseDropper()
+    async with members(tmp_path, judge=dropper) as (member,), make_client(member) as client:
         await client.write("0", "there")
         dropper.lose = {"WriteEach": {1}}
         writes = [client.write(str(number), "x" * 10_000, if_revision=0) for number in range(150)]
@@ -60,12 +60,12 @@ async def test_concurrent_writes_are_batched_and_get_individual_results(tmp_path
         assert (type(rejected), rejected.field) == (eg.Invalid, "write.value")
         assert len({*revisions}) == 149  # each has its own revision
         assert all(isinstance(revision, int) for revision in revisions)
-        assert dropper.answers["Write"] + dropper.answers["WriteEach"] < 10
+        assert dropper.responses["Write"] + dropper.responses["WriteEach"] < 10
 
 
 @in_loop
 async def test_cancelled_write_does_not_block_others(tmp_path: Path) -> None:
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         await client.write("a", "1")
         cancelled, *others = [asyncio.create_task(client.write(key, "2")) for key in "abc"]
         await asyncio.sleep(0)
@@ -77,8 +77,8 @@ async def test_cancelled_write_does_not_block_others(tmp_path: Path) -> None:
 
 @in_loop
 async def test_write_without_any_response_raises_unknown(tmp_path: Path) -> None:
-    dropper = Losing()
-    async with members(tmp_path, judge=dropper) as (member,), client_of(member, timeout_s=3) as client:
+    dropper = ResponseDropper()
+    async with members(tmp_path, judge=dropper) as (member,), make_client(member, timeout_s=3) as client:
         await client.write("a", "1")
         dropper.lose = {"Write": set(range(1000)), "Read": set(range(1000))}
         with pytest.raises(eg.Unknown, match="the answer was lost"):
@@ -86,7 +86,7 @@ async def test_write_without_any_response_raises_unknown(tmp_path: Path) -> None
         with pytest.raises(eg.Unavailable):
             await client.read("a")
         # the last attempt also waits for its rejection
-        dropper.reason, dropper.takes_s = REASON_UNAVAILABLE, 0.15
+        dropper.reason, dropper.delay_s = REASON_UNAVAILABLE, 0.15
         with pytest.raises(eg.Unavailable, match="no gateway responded within 3 s"):
             await client.write("a", "3")
 
@@ -106,12 +106,12 @@ async def test_unreachable_gateway_raises_unavailable_or_is_skipped(tmp_path: Pa
 
 @in_loop
 async def test_interrupted_uploads_and_downloads_resume(tmp_path: Path) -> None:
-    dropper, content = Losing(), random.Random(7).randbytes(5 * MIB + 3)
-    async with members(tmp_path, 2, judge=dropper) as gateways, client_of(*gateways) as client:
+    dropper, content = ResponseDropper(), random.Random(7).randbytes(5 * MIB + 3)
+    async with members(tmp_path, 2, judge=dropper) as gateways, make_client(*gateways) as client:
         dropper.lose = {"PutChunks": {2, 5}, "Download": {3, 7}}
         (tmp_path / "source").write_bytes(content)
         entry = await client.upload("o", tmp_path / "source", content_type="image/png")
-        assert dropper.answers["PutChunks"] == 6 + 2  # one chunk is resent for each interruption
+        assert dropper.responses["PutChunks"] == 6 + 2  # one chunk is resent for each interruption
         await client.download("o", tmp_path / "copy")
         assert (tmp_path / "copy").read_bytes() == content
         assert entry.content_type == "image/png"
@@ -128,20 +128,20 @@ def test_upload_leaves_a_stalled_gateway(tmp_path: Path, monkeypatch: pytest.Mon
 
     @in_loop
     async def check() -> None:
-        async with members(tmp_path, 2) as gateways, client_of(*gateways, timeout_s=1) as client:
+        async with members(tmp_path, 2) as gateways, make_client(*gateways, timeout_s=1) as client:
             store_chunk, calls = gateways[0].objects.replicas.keep, 0
 
             async def stall(digest: bytes, data: bytes) -> None:
                 nonlocal calls
                 calls += 1
                 if calls == 1:
-                    await asyncio.sleep(patience(60))
+                    await asyncio.sleep(scaled_timeout(60))
                 await store_chunk(digest, data)
 
             monkeypatch.setattr(gateways[0].objects.replicas, "keep", stall)
 
             async def content() -> Any:
-                monkeypatch.setattr(client.calls, "timeout_s", patience(30))  # for the commit only
+                monkeypatch.setattr(client.calls, "timeout_s", scaled_timeout(30))  # for the commit only
                 yield bytes(3 * MIB)
 
             assert (await client.upload("o", content())).size == 3 * MIB
@@ -175,14 +175,14 @@ async def test_a_long_wait_ends_when_the_gateway_is_frozen(monkeypatch: pytest.M
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         gateway = Gateway(f"127.0.0.1:{frozen.getsockname()[1]}", None)
         with pytest.raises(eg.Unknown, match="did not respond to a new connection"):
-            async with liveness.waiting_for(gateway, patience(30)):
+            async with liveness.waiting_for(gateway, scaled_timeout(30)):
                 await asyncio.Event().wait()
 
 
 @in_loop
 async def test_an_open_file_keeps_its_version(tmp_path: Path) -> None:
     content = random.Random(8).randbytes(2 * MIB + 100)
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         await client.upload("o", content)
         file = await client.open("o")
         assert await file.read(10) == content[:10]
@@ -202,8 +202,8 @@ async def test_an_open_file_keeps_its_version(tmp_path: Path) -> None:
 async def test_watch_resumes_on_another_gateway(tmp_path: Path) -> None:
     async with (
         members(tmp_path, 2) as gateways,
-        client_of(*gateways) as client,
-        client_of(gateways[1]) as writer,
+        make_client(*gateways) as client,
+        make_client(gateways[1]) as writer,
     ):
         async with client.watch("a/") as changes:
             await writer.write("a/1", "")
@@ -223,16 +223,16 @@ async def test_watch_resumes_on_another_gateway(tmp_path: Path) -> None:
 @in_loop
 async def test_watch_leaves_a_stalled_gateway(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watches, "SILENCE_S", 1.0)
-    monkeypatch.setattr("gateway.cluster.storage.copy.WORD_S", 0.1)
+    monkeypatch.setattr("gateway.cluster.storage.copy.HEARTBEAT_S", 0.1)
 
     async def stall(*_: object, **__: object) -> Any:
-        await asyncio.sleep(patience(60))
+        await asyncio.sleep(scaled_timeout(60))
         yield
 
     async with (
         members(tmp_path, 2) as gateways,
-        client_of(*gateways) as client,
-        client_of(gateways[1]) as writer,
+        make_client(*gateways) as client,
+        make_client(gateways[1]) as writer,
     ):
         monkeypatch.setattr(gateways[0].copy, "subscribe", stall)
         async with client.watch("a/") as changes:
@@ -246,8 +246,8 @@ async def test_revision_split_into_parts_is_delivered_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
-    dropper = Losing()
-    async with members(tmp_path, judge=dropper) as (member,), client_of(member) as client:
+    dropper = ResponseDropper()
+    async with members(tmp_path, judge=dropper) as (member,), make_client(member) as client:
         dropper.lose = {"Watch": {3}}  # the second part
         async with client.watch("a/") as changes:
             revision = await client.write_many([eg.Write(f"a/{number}", "") for number in range(3)])
@@ -257,12 +257,12 @@ async def test_revision_split_into_parts_is_delivered_once(
             ]
             await client.delete("a/1")
             assert (await anext(changes)).entry is None
-            assert dropper.answers["Watch"] >= 8
+            assert dropper.responses["Watch"] >= 8
 
 
 @in_loop
 async def test_watch_from_a_compacted_revision_raises(tmp_path: Path) -> None:
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         revision = await client.write("a/1", "")
         await client.write("a/2", "")
         member.copy.oldest = revision + 1  # as after many changes
@@ -273,7 +273,7 @@ async def test_watch_from_a_compacted_revision_raises(tmp_path: Path) -> None:
 
 @in_loop
 async def test_a_lease_lasts_as_long_as_its_block(tmp_path: Path) -> None:
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         async with client.lease(60) as lease:
             await client.write("here", "", lease=lease.id)
             lease.check()
@@ -309,7 +309,7 @@ async def test_javascript_sdk_recovers_from_lost_responses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
-    dropper, source = Losing(), tmp_path / "source"
+    dropper, source = ResponseDropper(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     async with members(tmp_path, 2, judge=dropper) as gateways:
         dropper.lose = {"Write": {1}, "Transact": {1}, "Commit": {1}, "Delete": {1}}
@@ -324,8 +324,8 @@ async def test_javascript_sdk_recovers_from_lost_responses(
         assert json.loads(output) == {
             "held": True, "isSame": True, "wasThere": True, "heard": ["a", "a", "b", "o", "a"]
         }  # fmt: skip
-        assert dropper.answers["PutChunks"] == 4 + 2
-        assert dropper.answers["Write"] == 2
+        assert dropper.responses["PutChunks"] == 4 + 2
+        assert dropper.responses["Write"] == 2
 
 
 @pytest.mark.parametrize(

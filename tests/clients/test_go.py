@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.programs import CLIENTS, build, go_program, run
-from tests.clients.sdk_rig import MIB, Losing
+from tests.clients.sdk_rig import MIB, ResponseDropper
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 from tests.system.waiting import ROOT
@@ -81,7 +81,7 @@ async def test_each_write_is_applied_once_and_streams_resume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
-    dropper, source = Losing(), tmp_path / "source"
+    dropper, source = ResponseDropper(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(go_program, PROGRAM, tmp_path)
     async with members(tmp_path, 2, judge=dropper) as gateways:
@@ -96,5 +96,5 @@ async def test_each_write_is_applied_once_and_streams_resume(
             "held": True, "isSame": True, "wasThere": True, "heard": ["a", "a", "b", "o", "a"],
             "closed": True, "late": "unavailable",
         }  # fmt: skip
-        assert dropper.answers["PutChunks"] == 4 + 2
-        assert dropper.answers["Write"] == 2
+        assert dropper.responses["PutChunks"] == 4 + 2
+        assert dropper.responses["Write"] == 2

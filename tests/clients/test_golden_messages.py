@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster.storage.http import message_pack as gateway
-from tests.clients.golden import FILE, MESSAGES, module_of, plain
+from tests.clients.golden import FILE, MESSAGES, import_generated, to_builtins
 
 GOLDEN = json.loads(FILE.read_text())
-KINDS = {f"edgegateway.v1.{kind}": getattr(module_of(module), kind) for _, module, kind, _ in MESSAGES}
+KINDS = {f"edgegateway.v1.{kind}": getattr(import_generated(module), kind) for _, module, kind, _ in MESSAGES}
 
 
 @pytest.mark.parametrize("golden", GOLDEN, ids=[golden["name"] for golden in GOLDEN])
@@ -26,7 +26,7 @@ def test_all_codecs_read_and_write_the_same_bytes(golden: Any) -> None:
     assert kind.FromString(bytes.fromhex(golden["protobuf"])) == message
     assert message_pack.decode(data, kind) == gateway.decode(data, kind.DESCRIPTOR) == message
     assert message_pack.encode(message) == gateway.encode(message) == data
-    assert msgpack.unpackb(data, strict_map_key=False) == plain(message)
+    assert msgpack.unpackb(data, strict_map_key=False) == to_builtins(message)
     if also := golden.get("also"):
         assert message_pack.decode(bytes.fromhex(also), kind) == message
 

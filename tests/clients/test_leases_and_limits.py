@@ -16,11 +16,11 @@ from edge_gateway.generated.storage_service_pb2 import RevokeLeasesRequest
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import CLIENTS, node, run
-from tests.clients.sdk_rig import Losing, client_of
+from tests.clients.sdk_rig import ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members, until
 from tests.dead_port import dead_port
-from tests.patience import within
+from tests.timeouts import within
 
 
 class LeaseClock:
@@ -41,7 +41,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> LeaseClock:
 @in_loop
 async def test_lease_loss_is_detected_by_the_clock_and_is_final(tmp_path: Path, clock: LeaseClock) -> None:
     lost: asyncio.Queue[eg.NotFound] = asyncio.Queue()
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         async with client.lease(1000, on_lost=lost.put) as lease:
             await client.write("lock", "", lease=lease.id)
             clock.now_s = 899
@@ -59,7 +59,7 @@ async def test_lease_loss_is_detected_by_the_clock_and_is_final(tmp_path: Path, 
 async def test_the_deadline_counts_from_when_a_renewal_was_sent(
     tmp_path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    class Slow(Losing):
+    class Slow(ResponseDropper):
         def readmit(self, method: str, request: Any, application: object, response: Any) -> float:
             if method.endswith("/RenewLeases"):
                 clock.now_s = 951  # the response takes 1 s
@@ -69,7 +69,7 @@ async def test_the_deadline_counts_from_when_a_renewal_was_sent(
     monkeypatch.setattr("edge_gateway.gateways.Gateways.prefer", lambda *_: renewed.set())
     async with (
         members(tmp_path, judge=Slow()) as (member,),
-        client_of(member) as client,
+        make_client(member) as client,
         client.lease(1000) as lease,
     ):
         clock.now_s = 950  # past the deadline, but `check` has not been called
@@ -86,7 +86,7 @@ async def test_a_lease_is_lost_when_it_is_revoked_or_the_client_closes(
     tmp_path: Path, clock: LeaseClock
 ) -> None:
     lost: list[eg.NotFound] = []
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         async with client.lease(1000, on_lost=lost.append) as lease:
             await client.calls.read("StorageService/RevokeLeases", RevokeLeasesRequest(leases=[lease.id]))
             clock.now_s = 250
@@ -105,7 +105,7 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         revision = await client.write_many([eg.Write("a/1", "old"), eg.Write("a/2", "old")])
         read = client.calls.read
 
@@ -126,7 +126,7 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
 
 @in_loop
 async def test_a_download_that_only_gets_the_entry_times_out(tmp_path: Path) -> None:
-    async with members(tmp_path) as (member,), client_of(member) as client:
+    async with members(tmp_path) as (member,), make_client(member) as client:
         await client.upload("o", b"content")
         for path in member.chunk_files():
             path.unlink()
@@ -145,7 +145,7 @@ async def test_a_watch_that_only_opens_times_out(tmp_path: Path, monkeypatch: py
             await anext(changes)
 
     monkeypatch.setattr(watches, "HEARTBEAT_S", 0.0)
-    async with members(tmp_path) as (member,), client_of(member, timeout_s=0.2) as client:
+    async with members(tmp_path) as (member,), make_client(member, timeout_s=0.2) as client:
         monkeypatch.setattr(member.copy, "subscribe", without_store)
         with pytest.raises(eg.Unavailable, match=r"within 0\.2 s"):
             await within(5, first_change())
@@ -174,7 +174,7 @@ async def test_the_timeout_covers_a_login(monkeypatch: pytest.MonkeyPatch) -> No
         await server.stop(None)
 
 
-REFUSED = [
+REJECTED_FIELDS = [
     "write.value",
     "writes[1].value",
     "then[0].write.value",
@@ -200,7 +200,7 @@ async def test_python_rejects_invalid_requests_without_a_gateway() -> None:
             return_exceptions=True,
         )
     assert [(isinstance(error, eg.Invalid), error.field) for error in errors] == [
-        (True, name) for name in REFUSED
+        (True, name) for name in REJECTED_FIELDS
     ]
     assert "store larger data as an object" in str(errors[0])
 
@@ -237,5 +237,6 @@ console.log(JSON.stringify(results.map(({ reason }) => reason instanceof Invalid
 def test_javascript_keeps_integers_exact_and_rejects_the_same_requests() -> None:
     program = IN_JAVASCRIPT.replace("LIB", (CLIENTS / "javascript/lib").as_uri())
     assert (
-        json.loads(run(node(), "--input-type=module", "-e", program, f"127.0.0.1:{dead_port()}")) == REFUSED
+        json.loads(run(node(), "--input-type=module", "-e", program, f"127.0.0.1:{dead_port()}"))
+        == REJECTED_FIELDS
     )

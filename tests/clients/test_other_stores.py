@@ -31,7 +31,7 @@ class StoreSite(Site):
     def start(self, number: int) -> None:
         self._servers.start(number - 1)
 
-    def hold(self, number: int, *, how: signal.Signals) -> None:
+    def send_signal(self, number: int, *, how: signal.Signals) -> None:
         (self._servers.stand_still if how is signal.SIGSTOP else self._servers.go_on)(number - 1)
 
     def stop(self) -> None:

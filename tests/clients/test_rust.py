@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.programs import cargo, run, rust_program
-from tests.clients.sdk_rig import MIB, Losing
+from tests.clients.sdk_rig import MIB, ResponseDropper
 from tests.clients.writers import Writer
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
@@ -53,7 +53,7 @@ async def test_each_write_is_applied_once_and_streams_resume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
-    dropper, source = Losing(), tmp_path / "source"
+    dropper, source = ResponseDropper(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(rust_program, PROGRAM, tmp_path)
     async with members(tmp_path, 2, judge=dropper) as gateways:
@@ -67,8 +67,8 @@ async def test_each_write_is_applied_once_and_streams_resume(
         assert json.loads(await asyncio.to_thread(run, program, *arguments)) == {
             "held": True, "is_same": True, "was_there": True, "heard": ["a", "a", "b", "o", "a"]
         }  # fmt: skip
-        assert dropper.answers["PutChunks"] == 4 + 2
-        assert dropper.answers["Write"] == 2
+        assert dropper.responses["PutChunks"] == 4 + 2
+        assert dropper.responses["Write"] == 2
 
 
 @in_loop

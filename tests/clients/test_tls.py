@@ -20,9 +20,9 @@ from tests.certificates import Authority
 from tests.clients.programs import CLIENTS, node
 from tests.clients.writers import Writer
 from tests.cluster.storage.applications.application_rig import in_loop
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PROGRAM = """
 import { Client } from "SDK";
@@ -54,7 +54,7 @@ async def python(address: str, authority: Path) -> str:
         return "written"
 
 
-def compiled(language: str, folder: Path) -> Any:
+def compile_program(language: str, folder: Path) -> Any:
     """Compile a Go or Rust program, and return a write function like those above."""
     writer = Writer(language, folder / language)
 
@@ -75,7 +75,7 @@ def compiled(language: str, folder: Path) -> Any:
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("language", ["go", "rust"])
 def test_compiled_clients_verify_the_gateway_certificate(language: str, tmp_path: Path) -> None:
-    test_client_verifies_the_gateway_certificate(compiled(language, tmp_path), tmp_path)
+    test_client_verifies_the_gateway_certificate(compile_program(language, tmp_path), tmp_path)
 
 
 @pytest.mark.parametrize("write", [python, javascript])
@@ -89,9 +89,9 @@ def test_client_verifies_the_gateway_certificate(write: Any, tmp_path: Path) -> 
         engine = StoreEngine()
         copy = StoreCopy(engine)
         following = asyncio.create_task(copy.run())
-        server = RpcServer([StorageService(engine, copy, clock=SystemClock())], judge=LocalJudge())
+        server = RpcServer([StorageService(engine, copy, clock=SystemClock())], judge=LocalAuthorizer())
         address = f"127.0.0.1:{await server.start('127.0.0.1:0', credentials)}"
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             while (result := await write(address, authority.file)) != "written":  # 1 s may be too short here
                 assert "certificate" not in result.lower()
             while "certificate" not in (result := await write(address, other.file)).lower():

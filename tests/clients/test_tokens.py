@@ -15,10 +15,10 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.cluster.storage.applications.administration import Administration
 from gateway.cluster.storage.applications.application_service import ApplicationService
+from gateway.cluster.storage.applications.authoriser import ApplicationAuthoriser
 from gateway.cluster.storage.applications.directory import Directory
-from gateway.cluster.storage.applications.feed import follow
+from gateway.cluster.storage.applications.feed import sync_directory
 from gateway.cluster.storage.applications.issuer import TokenIssuer
-from gateway.cluster.storage.applications.judge import ApplicationJudge
 from gateway.cluster.storage.applications.signing import SigningKeys
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.server import RpcServer
@@ -27,7 +27,7 @@ from tests.clients.writers import Writer
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class ShiftedClock(SystemClock):
@@ -46,19 +46,23 @@ async def site() -> AsyncIterator[SimpleNamespace]:
     """
     engine, directory, clock = StoreEngine(), Directory(), ShiftedClock()
     copy = StoreCopy(engine)
-    tasks = [asyncio.create_task(copy.run()), asyncio.create_task(follow(copy, directory))]
+    tasks = [asyncio.create_task(copy.run()), asyncio.create_task(sync_directory(copy, directory))]
     issuer = TokenIssuer(
-        directory, SigningKeys(engine, clock, published=directory.take), engine, clock, audience="plant"
+        directory,
+        SigningKeys(engine, clock, published=directory.apply_change),
+        engine,
+        clock,
+        audience="plant",
     )
     server = RpcServer(
         [StorageService(engine, copy, clock=clock)],
-        judge=ApplicationJudge(directory, clock, audience="plant"),
+        judge=ApplicationAuthoriser(directory, clock, audience="plant"),
         open_services=[ApplicationService(issuer)],
     )
     rig = SimpleNamespace(administration=Administration(engine, directory, clock), clock=clock)
 
     async def admin_request(*arguments: Any) -> Any:
-        response = await Member.ask(rig, *arguments)
+        response = await Member.request(rig, *arguments)
         await copy.catch_up()
         return response
 
@@ -66,7 +70,7 @@ async def site() -> AsyncIterator[SimpleNamespace]:
     rig.add = lambda *what, **more: Member.add(rig, *what, **more)
     rig.address = f"127.0.0.1:{await server.start('127.0.0.1:0')}"
     try:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             yield rig
     finally:
         await server.stop()

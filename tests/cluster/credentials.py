@@ -16,7 +16,7 @@ from gateway.cluster.algorithms.raft import RaftAlgorithm
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import Members
-from gateway.cluster.incoming import Identity, client_name_of, contexts, name_of
+from gateway.cluster.incoming import Identity, client_name_of, contexts, member_dns_name
 from gateway.cluster.keyring import Keyring, Secret, read_public
 from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
@@ -25,7 +25,7 @@ from gateway.cluster.wire.frames import Frame, FrameReader, encode_frame
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 HOST = "127.0.0.1"
 NAME = "plant"
@@ -52,9 +52,9 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 
 @asynccontextmanager
-async def a_member(folder: Path, certificates: Certificates) -> AsyncIterator[ClusterMember]:
+async def running_member(folder: Path, certificates: Certificates) -> AsyncIterator[ClusterMember]:
     """Run member 1 as the only voter. It also has the address of a member 2, which is not running."""
-    client, server = contexts(certificates.files(name_of(NAME, 1)))
+    client, server = contexts(certificates.files(member_dns_name(NAME, 1)))
     addresses = {1: MemberAddress(HOST, 0), 2: MemberAddress(HOST, free_port())}
     member = ClusterMember(
         folder,
@@ -76,7 +76,7 @@ async def a_member(folder: Path, certificates: Certificates) -> AsyncIterator[Cl
         await asyncio.gather(running, return_exceptions=True)
 
 
-class Caller:
+class RawClient:
     """A raw client that can send arbitrary frames."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -84,13 +84,13 @@ class Caller:
         self._frames = FrameReader()
 
     @classmethod
-    async def call(cls, member: ClusterMember, tls: ssl.SSLContext | None) -> Caller:
+    async def connect(cls, member: ClusterMember, tls: ssl.SSLContext | None) -> RawClient:
         bound = member.incoming.listener.bound
         assert bound is not None
-        name = None if tls is None else name_of(NAME, 1)
+        name = None if tls is None else member_dns_name(NAME, 1)
         return cls(*await asyncio.open_connection(*bound, ssl=tls, server_hostname=name))
 
-    async def say(self, *frames: Frame | bytes) -> list[Frame]:
+    async def exchange(self, *frames: Frame | bytes) -> list[Frame]:
         """Send frames and return the frames of the first response."""
         data = b"".join(frame if isinstance(frame, bytes) else encode_frame(frame) for frame in frames)
         self._writer.write(data)
@@ -100,7 +100,7 @@ class Caller:
         self._writer.close()
 
 
-def client_of(
+def make_client(
     member: ClusterMember,
     certificates: Certificates,
     name: str = "",
@@ -112,7 +112,9 @@ def client_of(
     assert bound is not None
     tls = contexts(certificates.files(name or client_name_of(NAME)))[0]
     addresses = {1: MemberAddress(*bound), **(others or {})}
-    return ClusterClient(NAME, addresses, clock=SystemClock(), tls=tls, patience_s=patience_s or patience(1))
+    return ClusterClient(
+        NAME, addresses, clock=SystemClock(), tls=tls, patience_s=patience_s or scaled_timeout(1)
+    )
 
 
 SECRETS = {name: Secret.make(name) for name in ("member-1", "member-2", "member-3", "client-recipes")}

@@ -19,7 +19,7 @@ async def put(members: Members, key: bytes, value: bytes) -> None:
         await client.put(key, value)
 
 
-class Line:
+class TcpProxy:
     """A TCP proxy to a member, which can be rate-limited or cut."""
 
     def __init__(self, host: str, port: int) -> None:
@@ -63,7 +63,7 @@ class Line:
             connection.close()
 
     def cut(self) -> None:
-        """Drop all connections and refuse new ones until `mend` is called."""
+        """Drop all connections and refuse new ones until `restore` is called."""
         self.is_cut = True
         for connection in self._open:
             try:
@@ -72,7 +72,7 @@ class Line:
                 pass
         self._open.clear()
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         """Accept connections again."""
         self.is_cut = False
 
@@ -82,7 +82,7 @@ class Line:
         self.cut()
 
 
-def outside(members: Members, folder: Path, lines: dict[int, Line], **section: Any) -> Gateway:
+def cache_gateway(members: Members, folder: Path, lines: dict[int, TcpProxy], **section: Any) -> Gateway:
     gateway = Gateway(folder)
     cert, key = members.client_files.cert, members.client_files.key_file
     for name, path in (("ca.pem", members.authority.file), ("own.pem", cert), ("own.key", key)):

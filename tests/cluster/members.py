@@ -16,17 +16,17 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
 from gateway.cluster.api import PATH
 from gateway.cluster.client import ClusterClient
-from gateway.cluster.embedded.begin import begin
-from gateway.cluster.incoming import client_name_of, contexts, name_of
+from gateway.cluster.embedded.initialise import initialise_member
+from gateway.cluster.incoming import client_name_of, contexts, member_dns_name
 from gateway.cluster.peers import MemberAddress
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
 from gateway.terminal.control_client import call
 from tests.certificates import Authority
 from tests.client.simulate.simulator import gateway as say
-from tests.patience import Limit, patience
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import Deadline, scaled_timeout
 
 NAME: Final = "plant"
 
@@ -55,7 +55,7 @@ class Members:
         self.folder: Final = folder
         self.authority: Final = Authority(folder, "ca")
         self.numbers: Final = tuple(range(1, count + 1))
-        self.places: Final = {
+        self.addresses: Final = {
             number: MemberAddress((hosts or {}).get(number, LOOPBACK), free_port()) for number in self.numbers
         }
         self.gateways: Final[dict[int, Gateway]] = {}
@@ -73,7 +73,7 @@ class Members:
 
     def add(self, number: int) -> Gateway:
         """Create a member's gateway and write its certificates and configuration."""
-        self.places.setdefault(number, MemberAddress(LOOPBACK, free_port()))
+        self.addresses.setdefault(number, MemberAddress(LOOPBACK, free_port()))
         gateway = self.gateways[number] = Gateway(self.folder / f"gw{number}")
         for name, path in (("ca.pem", self.authority.file), *self._issue(number)):
             target = gateway.config_dir / name
@@ -83,13 +83,13 @@ class Members:
         return gateway
 
     def _issue(self, number: int) -> tuple[tuple[str, Path], ...]:
-        cert, key = self.authority.issue(f"gw{number}", dns=name_of(NAME, number))
+        cert, key = self.authority.issue(f"gw{number}", dns=member_dns_name(NAME, number))
         return ("own.pem", cert), ("own.key", key)
 
     def configure(self, number: int, **section: Any) -> None:
         """Write a member's gateway.yaml, listing all current members."""
-        own_address = self.places[number]
-        members = {other: self._ways(number, other) or address for other, address in self.places.items()}
+        own_address = self.addresses[number]
+        members = {other: self._ways(number, other) or address for other, address in self.addresses.items()}
         self.gateways[number].configure({
             "version": 1,
             "gateway": {"name": f"gw{number}", "site": NAME},
@@ -114,18 +114,18 @@ class Members:
         Reads and writes are retried, because a member rejects them just after starting and during an
         election.
         """
-        limit = Limit(10)
+        limit = Deadline(10)
         while True:
             done = say("cluster", *arguments, "--state", str(self.gateways[number].state))
             if (
                 arguments[0] not in {"put", "get"}
                 or "there is no leader" not in done.stderr
-                or limit.passed()
+                or limit.has_expired()
             ):
                 return done.stdout + done.stderr
             time.sleep(0.1)
 
-    def begin(self, init: Callable[..., str] | None = None) -> None:
+    def start_all(self, init: Callable[..., str] | None = None) -> None:
         """Initialise and start all members.
 
         Only the first is initialised by the command; a direct call is faster.
@@ -138,7 +138,7 @@ class Members:
         assert "starts with" in output or "begins with" in output, output  # `init` may run an older release
         for number in others:
             gateway = self.gateways[number]
-            output = begin(gateway.config_dir, gateway.state, is_joining=False)
+            output = initialise_member(gateway.config_dir, gateway.state, is_joining=False)
             assert "starts with" in output, output
         for number in self.numbers:
             self.launch(number)
@@ -146,7 +146,7 @@ class Members:
             self.gateways[number].await_log("gateway runs")
         self.leader()
 
-    def lead(self, number: int) -> None:
+    def make_leader(self, number: int) -> None:
         """Make a member the leader.
 
         Retry if another one wins an election first, as can happen on a busy machine.
@@ -203,8 +203,8 @@ class Members:
 
     def client(self, *numbers: int, **options: Any) -> ClusterClient:
         """Return a client for the given members, or for all."""
-        addresses = {number: self.places[number] for number in numbers or self.numbers}
-        options.setdefault("patience_s", patience(30))
+        addresses = {number: self.addresses[number] for number in numbers or self.numbers}
+        options.setdefault("patience_s", scaled_timeout(30))
         return ClusterClient(NAME, addresses, clock=SystemClock(), tls=self.tls(), **options)
 
     def stop(self) -> None:

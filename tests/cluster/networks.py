@@ -33,26 +33,26 @@ class Network:
         """Return a member's IP address."""
         return f"{SUBNET}.{number}"
 
-    def before(self, number: int) -> tuple[str, ...]:
+    def command_prefix(self, number: int) -> tuple[str, ...]:
         """Return the prefix that runs a command in a member's namespace."""
         return ("ip", "netns", "exec", self.name(number))
 
     def open(self) -> None:
         """Create the namespaces. Raises `OSError` without the necessary privileges."""
         hub = ("ip", "-n", self._hub)
-        _do("ip", "netns", "add", self._hub)
-        _do(*hub, "link", "add", "switch", "type", "bridge")
-        _do(*hub, "addr", "add", f"{SUBNET}.254/24", "dev", "switch")
+        _run("ip", "netns", "add", self._hub)
+        _run(*hub, "link", "add", "switch", "type", "bridge")
+        _run(*hub, "addr", "add", f"{SUBNET}.254/24", "dev", "switch")
         for link in ("lo", "switch"):
-            _do(*hub, "link", "set", link, "up")
+            _run(*hub, "link", "set", link, "up")
         for number in self.numbers:
             name = self.name(number)
-            _do("ip", "netns", "add", name)
-            _do(*hub, "link", "add", f"to{number}", "type", "veth", "peer", "name", "net", "netns", name)
-            _do(*hub, "link", "set", f"to{number}", "master", "switch", "up")
-            _do("ip", "-n", name, "addr", "add", f"{self.host(number)}/24", "dev", "net")
+            _run("ip", "netns", "add", name)
+            _run(*hub, "link", "add", f"to{number}", "type", "veth", "peer", "name", "net", "netns", name)
+            _run(*hub, "link", "set", f"to{number}", "master", "switch", "up")
+            _run("ip", "-n", name, "addr", "add", f"{self.host(number)}/24", "dev", "net")
             for link in ("lo", "net"):
-                _do("ip", "-n", name, "link", "set", link, "up")
+                _run("ip", "-n", name, "link", "set", link, "up")
 
     def enter(self, background: Background) -> None:
         """Move the background loop's thread into the switch's namespace, for all sockets that it opens
@@ -70,28 +70,38 @@ class Network:
 
         background.do(move)
 
-    def deafen(self, number: int, *to: int) -> None:
+    def drop_from(self, number: int, *to: int) -> None:
         """Drop all packets that member `number` receives from the members `to`."""
         for other in to:
-            _do(*self.before(number), "iptables", "-w", "-A", "INPUT", "-s", self.host(other), "-j", "DROP")
+            _run(
+                *self.command_prefix(number),
+                "iptables",
+                "-w",
+                "-A",
+                "INPUT",
+                "-s",
+                self.host(other),
+                "-j",
+                "DROP",
+            )
 
-    def part(self, group: Iterable[int]) -> None:
+    def partition(self, group: Iterable[int]) -> None:
         """Partition the network between these members and the others."""
         group = set(group)
         for member in group:
             for other in set(self.numbers) - group:
-                self.deafen(member, other)
-                self.deafen(other, member)
+                self.drop_from(member, other)
+                self.drop_from(other, member)
 
     def lose(self, number: int, share: float) -> None:
         """Randomly drop this share of a member's incoming packets."""
         rule = ("-m", "statistic", "--mode", "random", "--probability", str(share))
-        _do(*self.before(number), "iptables", "-w", "-A", "INPUT", "-i", "net", *rule, "-j", "DROP")
+        _run(*self.command_prefix(number), "iptables", "-w", "-A", "INPUT", "-i", "net", *rule, "-j", "DROP")
 
     def heal(self) -> None:
         """Remove all rules that drop packets."""
         for number in self.numbers:
-            _do(*self.before(number), "iptables", "-w", "-F", "INPUT")
+            _run(*self.command_prefix(number), "iptables", "-w", "-F", "INPUT")
 
     def close(self) -> None:
         """Delete the namespaces."""
@@ -99,7 +109,7 @@ class Network:
             subprocess.run(["ip", "netns", "del", name], capture_output=True, check=False)
 
 
-def _do(*command: str) -> None:
+def _run(*command: str) -> None:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from gateway.cluster.queries import look_back
+from gateway.cluster.queries import read_changes
 from gateway.cluster.store import Store
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Operation, Put, Request, Transaction
 from gateway.cluster.wire.frames import Reply
-from gateway.cluster.wire.watch import Course, Update
+from gateway.cluster.wire.watch import Update, WatchCursor
 
 KEYS = st.sampled_from((b"a", b"b", b"c", b"d"))
 VALUES = st.sampled_from((b"", b"1", b"2"))
@@ -57,10 +57,10 @@ ALL = (b"", end_of(b""))
 
 def apply(store: Store, *operations: Operation) -> None:
     for operation in operations:
-        store.apply(store.applied + 1, Request(0, operation))
+        store.apply(store.applied_index + 1, Request(0, operation))
 
 
-def hear(store: Store, course: Course) -> list[Update]:
+def poll_updates(store: Store, course: WatchCursor) -> list[Update]:
     """Send one watch request to the store and return the updates."""
-    outcome, changes = look_back(store, course.question())
-    return course.take(Reply(0, outcome, changes=changes))
+    outcome, changes = read_changes(store, course.next_request())
+    return course.advance(Reply(0, outcome, changes=changes))

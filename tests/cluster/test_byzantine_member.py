@@ -10,7 +10,7 @@ import pytest
 
 from gateway.cluster import byzantine_member as doubts_module
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
-from gateway.cluster.byzantine_member import REPLY_NS, ByzantineMember, Told, replay
+from gateway.cluster.byzantine_member import REPLY_TIMEOUT_NS, ByzantineMember, CommandResult, replay
 from gateway.cluster.consensus.pbft import messages as pbft
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record, Replied
@@ -29,14 +29,14 @@ from gateway.cluster.wire.commands import (
     Revoke,
     encode_request,
 )
-from gateway.cluster.wire.frames import Held, Look
+from gateway.cluster.wire.frames import KeyValue, RangeRequest
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
-from tests.cluster.consensus.council import CLIENT, Council
+from tests.cluster.consensus.pbft_group import CLIENT, PbftGroup
 from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.liars import ToyKeys
 from tests.simulation.machine import MS
-from tests.simulation.schedules import ask, leading
+from tests.simulation.schedules import leading, send_request
 from tests.simulation.world import GROUP
 
 
@@ -46,7 +46,7 @@ class Setup:
     def __init__(self) -> None:
         self.store = Store()
         self.finished: dict[int, Outcome] = {}
-        self.core = Council().cores[2]
+        self.core = PbftGroup().cores[2]
         self.doubts = ByzantineMember(2, self.core, self.finished.__setitem__)
         self.index = 0
 
@@ -55,11 +55,11 @@ class Setup:
         batch = pbft.Batch(time_ms, (pbft.Request(client, self.index, (command,)),))
         self.doubts.apply(Record(Kind.BATCH, self.index, 0, pbft.ENCODER.encode(batch)), self.store)
 
-    def told(self) -> Told:
+    def last_response(self) -> CommandResult:
         """Return the client's response to the last entry."""
-        response = self.core._reached.clients.answer_to(CLIENT, self.index)
+        response = self.core._progress.clients.cached_reply(CLIENT, self.index)
         assert response is not None
-        return msgspec.msgpack.decode(response, type=Told)
+        return msgspec.msgpack.decode(response, type=CommandResult)
 
 
 @pytest.mark.parametrize(
@@ -75,8 +75,8 @@ def test_invalid_operation_changes_nothing_whatever_its_sender(command: bytes) -
     setup = Setup()
     setup.apply(3, command)
     setup.apply(CLIENT, command)
-    assert (setup.store.applied, setup.store.revision, len(setup.store)) == (2, 0, 0)
-    assert setup.told().outcome.error
+    assert (setup.store.applied_index, setup.store.revision, len(setup.store)) == (2, 0, 0)
+    assert setup.last_response().outcome.error
 
 
 def test_store_replayed_from_disk_matches_the_members_store() -> None:
@@ -142,15 +142,15 @@ def test_only_a_renewal_extends_a_lease() -> None:
 def test_client_can_read_a_key() -> None:
     setup = Setup()
     setup.apply(CLIENT, pbft.ENCODER.encode(Put(b"k", b"1")))
-    assert setup.told() == Told(Outcome(1, count=1))
-    setup.apply(CLIENT, pbft.ENCODER.encode(Look(b"k")))
-    assert setup.told() == Told(Outcome(1, count=1), (Held(b"k", b"1", 1),))
+    assert setup.last_response() == CommandResult(Outcome(1, count=1))
+    setup.apply(CLIENT, pbft.ENCODER.encode(RangeRequest(b"k")))
+    assert setup.last_response() == CommandResult(Outcome(1, count=1), (KeyValue(b"k", b"1", 1),))
 
 
 def test_signed_request_gets_exactly_one_response_or_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doubts_module, "WAITING_MAX", 2)
     setup, responses = Setup(), []
-    council = Council()
+    council = PbftGroup()
 
     def submit(timestamp: int, *, now_ns: int = 0) -> None:
         request = pbft.ENCODER.encode(council.request(b"x", timestamp=timestamp))
@@ -168,10 +168,10 @@ def test_signed_request_gets_exactly_one_response_or_error(monkeypatch: pytest.M
     assert responses[3:] == ["too many waiting clients: the limit is 2"]
     reply = pbft.Reply(0, CLIENT, 1, 2, b"done")
     for _ in range(2):
-        setup.doubts.replied(Replied(reply))
+        setup.doubts.on_reply(Replied(reply))
     assert responses[4:] == [pbft.ENCODER.encode(reply)]
     for late_ns, count in ((9, 0), (10, 1), (10, 1)):
-        setup.doubts.expire(REPLY_NS + late_ns)
+        setup.doubts.expire(REPLY_TIMEOUT_NS + late_ns)
         assert responses[5:] == ["request timed out"] * count
 
 
@@ -202,7 +202,7 @@ def test_member_with_a_corrupt_log_reports_what_to_do(tmp_path: Path) -> None:
         node().open(0)
 
 
-class OneLies(DoubtingWorld):
+class FaultySnapshotWorld(DoubtingWorld):
     """A world in which the first member to send a snapshot part sends only false parts, or none."""
 
     liar: NodeId = 0
@@ -223,13 +223,13 @@ class OneLies(DoubtingWorld):
 @pytest.mark.parametrize(("is_mute", "within_ms"), [(False, 100), (True, 2500)])
 def test_member_that_gets_a_false_snapshot_immediately_asks_another(*, is_mute: bool, within_ms: int) -> None:
     """If it gets nothing, it asks another member after a short timeout."""
-    world = OneLies(1, nodes=4, liars=0)
+    world = FaultySnapshotWorld(1, nodes=4, liars=0)
     world.is_mute = is_mute
     world.run(5000 * MS, until=world.leader)
     machine = next(candidate for candidate in world.machines.values() if candidate is not leading(world))
     machine.crash()
     for number in range(40):
-        ask(world, Put(b"%d" % number, b"x" * 100))
+        send_request(world, Put(b"%d" % number, b"x" * 100))
     machine.start()
     node = machine.node
     assert node is not None

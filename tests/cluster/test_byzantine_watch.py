@@ -11,7 +11,7 @@ from gateway.cluster import byzantine_watch
 from gateway.cluster.byzantine_watch import ByzantineWatch
 from gateway.cluster.link import Link
 from gateway.cluster.quorum_reader import QuorumReader
-from gateway.cluster.vouching import vouched
+from gateway.cluster.vouching import authenticate_reply
 from gateway.cluster.wire.changes import Change
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.frames import Reply, Vouch
@@ -30,13 +30,13 @@ class Liar:
 
     def __init__(self, reply: Reply, *, is_signed: bool = True) -> None:
         self._reply, self._is_signed = reply, is_signed
-        self.asked = 0
+        self.requests = 0
 
-    async def ask(self, make: Any) -> Reply:
+    async def request(self, make: Any) -> Reply:
         request = make(0).what
         assert isinstance(request, Vouch)
-        self.asked += 1
-        return vouched(request, self._reply, ToyKeys(1, {})) if self._is_signed else self._reply
+        self.requests += 1
+        return authenticate_reply(request, self._reply, ToyKeys(1, {})) if self._is_signed else self._reply
 
 
 @pytest.mark.parametrize(
@@ -54,20 +54,20 @@ class Liar:
 def test_misbehaving_member_is_reported_and_retried(
     liar: Liar, trouble: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(byzantine_watch, "BEGUN_BYTES_MAX", 100)
+    monkeypatch.setattr(byzantine_watch, "REVISION_BYTES_MAX", 100)
 
     async def go() -> None:
         reader = QuorumReader((1, 2, 3, 4), *ALL, after=0, faults=1)
         watch = ByzantineWatch(
             reader,
             ToyKeys(CLIENT, {}),
-            question=lambda follow: Vouch(follow, CLIENT, liar.asked),
+            question=lambda follow: Vouch(follow, CLIENT, liar.requests),
             connect=cast("Any", None),
         )
-        errors = [await watch._ask(1, cast("Link", liar)) for _ in range(8)]
+        errors = [await watch._poll(1, cast("Link", liar)) for _ in range(8)]
         assert trouble in errors
-        assert reader.course(1).begun_bytes <= 100
-        assert reader.believe() == []
+        assert reader.course(1).partial_bytes <= 100
+        assert reader.pop_confirmed() == []
 
     run(go())
 
@@ -82,12 +82,12 @@ def test_member_with_instant_empty_responses_is_rate_limited() -> None:
         watch = ByzantineWatch(
             QuorumReader((1, 2, 3, 4), *ALL, after=0, faults=1),
             ToyKeys(CLIENT, {}),
-            question=lambda follow: Vouch(follow, CLIENT, liar.asked),
+            question=lambda follow: Vouch(follow, CLIENT, liar.requests),
             connect=connect,
         )
         listening = asyncio.ensure_future(watch.listen(1))
         await asyncio.sleep(10)
         listening.cancel()
-        assert liar.asked <= 201
+        assert liar.requests <= 201
 
     run(go())

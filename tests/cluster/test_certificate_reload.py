@@ -12,13 +12,13 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
 from gateway.cluster.client import ClusterClient
-from gateway.cluster.incoming import client_name_of, contexts, name_of
+from gateway.cluster.incoming import client_name_of, contexts, member_dns_name
 from gateway.core.errors import GatewayError
 from tests.certificates import Authority
 from tests.cluster.members import NAME, Members
-from tests.patience import patience
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.long, pytest.mark.kills]
 
@@ -36,18 +36,20 @@ def client_tls(trusted, issuer):
     return contexts(TlsFiles(ca=trusted.file, cert=cert, key_file=key))[0]
 
 
-def served(members, authority):
+def served_certificate(members, authority):
     """Return the certificate that member 1 presents."""
     with (
-        socket.create_connection((LOOPBACK, members.places[1].port), patience(5)) as raw,
-        client_tls(authority, authority).wrap_socket(raw, server_hostname=name_of(NAME, 1)) as connection,
+        socket.create_connection((LOOPBACK, members.addresses[1].port), scaled_timeout(5)) as raw,
+        client_tls(authority, authority).wrap_socket(
+            raw, server_hostname=member_dns_name(NAME, 1)
+        ) as connection,
     ):
         return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True))
 
 
 async def read(members, tls, timeout_s):
     async with ClusterClient(
-        NAME, members.places, clock=SystemClock(), tls=tls, patience_s=timeout_s
+        NAME, members.addresses, clock=SystemClock(), tls=tls, patience_s=timeout_s
     ) as client:
         return (await client.get(b"key")).value
 
@@ -58,7 +60,7 @@ def start(tmp_path):
 
     def start(count):
         started.append(Members(tmp_path, count))
-        started[0].begin()
+        started[0].start_all()
         return started[0]
 
     yield start
@@ -71,12 +73,12 @@ def test_a_member_listens_and_connects_with_renewed_files(start, tmp_path):
     members = start(2)
     first, second = members.gateways.values()
     authority = Authority(tmp_path, "renewed")
-    certificate = install(first, authority, name_of(NAME, 1))
+    certificate = install(first, authority, member_dns_name(NAME, 1))
     assert "at_next_start=nothing" in first.reload()
-    assert served(members, authority) == certificate
+    assert served_certificate(members, authority) == certificate
 
     second.kill()
-    install(second, authority, name_of(NAME, 2))
+    install(second, authority, member_dns_name(NAME, 2))
     second.start()
 
     def is_written():
@@ -84,7 +86,7 @@ def test_a_member_listens_and_connects_with_renewed_files(start, tmp_path):
         return members.cluster(1, "get", "key").startswith("42")
 
     until(is_written, "a write, which needs both members")
-    assert asyncio.run(read(members, client_tls(authority, authority), patience(20))) == b"42"
+    assert asyncio.run(read(members, client_tls(authority, authority), scaled_timeout(20))) == b"42"
     with pytest.raises(GatewayError):  # the removed CA is no longer trusted
         asyncio.run(read(members, client_tls(authority, members.authority), 1))
 
@@ -92,17 +94,17 @@ def test_a_member_listens_and_connects_with_renewed_files(start, tmp_path):
 def test_unusable_files_are_reported_and_the_old_certificate_stays(start):
     members = start(1)
     gateway = members.gateways[1]
-    old = served(members, members.authority)
-    cert, key = members.authority.issue("renewed", dns=name_of(NAME, 1))
+    old = served_certificate(members, members.authority)
+    cert, key = members.authority.issue("renewed", dns=member_dns_name(NAME, 1))
     shutil.copy(cert, gateway.config_dir / "own.pem")
     gateway.reload()
     assert "are not a valid pair" in str(gateway.status())
-    assert served(members, members.authority) == old
+    assert served_certificate(members, members.authority) == old
 
     shutil.copy(key, gateway.config_dir / "own.key")
     members.configure(1, heartbeat="50ms")  # a pending restart does not delay the renewal
     assert "at_next_start=cluster" in gateway.reload()
-    assert served(members, members.authority) == cert.read_text()
+    assert served_certificate(members, members.authority) == cert.read_text()
 
 
 def test_a_cache_connects_with_renewed_files(start, tmp_path):
@@ -111,7 +113,7 @@ def test_a_cache_connects_with_renewed_files(start, tmp_path):
     install(outside, Authority(tmp_path, "unknown"), client_name_of(NAME))
     (outside.config_dir / "gateway.yaml").write_text(
         "version: 1\ngateway: {name: outside, site: plant}\nhttp: {listen: '127.0.0.1:0'}\n"
-        f"cache: {{cluster: {NAME}, members: {{1: '{LOOPBACK}:{members.places[1].port}'}},"
+        f"cache: {{cluster: {NAME}, members: {{1: '{LOOPBACK}:{members.addresses[1].port}'}},"
         " ca: ca.pem, cert: own.pem, key_file: own.key}\n"
     )
     try:

@@ -7,7 +7,7 @@ from pathlib import Path
 from gateway.cluster import channels as module
 from gateway.cluster.channels import Channel, Elected, Replicated
 from gateway.cluster.wire.commands import Outcome, Put
-from tests.cluster.credentials import Certificates, a_member, certificates
+from tests.cluster.credentials import Certificates, certificates, running_member
 from tests.declared_limits import reaches
 from tests.virtual_time import run
 
@@ -21,8 +21,8 @@ def test_slow_subscriber_loses_the_oldest_events_and_is_notified() -> None:
         slow, quick = channel.open(), channel.open()
         for number in range(module.WAITING_MAX + 2):
             channel.put(number)
-            assert await quick.take() == number
-        assert (slow.missed, quick.missed, await slow.take()) == (2, 0, 2)
+            assert await quick.next_event() == number
+        assert (slow.missed, quick.missed, await slow.next_event()) == (2, 0, 2)
         assert (channel.level().depth, channel.level().lost) == (module.WAITING_MAX - 1, 2)
         channel.close(slow)
         assert channel.level().lost == 2
@@ -35,15 +35,15 @@ def test_member_publishes_elections_and_committed_changes(tmp_path: Path, certif
     import asyncio
 
     async def go() -> None:
-        async with a_member(tmp_path, certificates) as member:
+        async with running_member(tmp_path, certificates) as member:
             assert member.channels.elect.last == Elected(1, leader=1, term=1, is_us=True)
             subscription = member.channels.replicate.open()
             group_member = member.node.members[1]
             responses: list[object] = []
             now_ns = member._clock.monotonic_ns()
-            group_member.ask(Put(b"recipe", b"42"), responses.append, now_ns, until_ns=now_ns + 10**10)
+            group_member.submit(Put(b"recipe", b"42"), responses.append, now_ns, until_ns=now_ns + 10**10)
             member.wake()
-            event = await subscription.take()
+            event = await subscription.next_event()
             assert isinstance(event, Replicated)
             assert [
                 (change.key, change.revision, change.item and change.item.value) for change in event.changes

@@ -18,7 +18,7 @@ def test_values_of_all_sizes_and_restore_from_a_disk_snapshot(tmp_path: Path) ->
     members = Members(tmp_path, 1)
     file, snapshot = tmp_path / "value", tmp_path / "store.snapshot"
     try:
-        members.begin()
+        members.start_all()
         for size in (0, 8_200, VALUE_BYTES_MAX):
             file.write_text("é" * (size // 2))
             assert "put is done" in members.cluster(1, "put", "recipe/1", "--file", str(file))

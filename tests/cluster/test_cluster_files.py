@@ -20,9 +20,9 @@ from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from tests.api.fake_source import FakeSource
-from tests.api.v1_rig import http_server, ports_with
+from tests.api.v1_rig import http_server, make_ports
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 DATA = bytes(range(256)) * 20_000
 Scenario = Callable[["Store", asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
@@ -52,22 +52,22 @@ class Store(ClusterSource):
     async def add(self, reference: FileReference) -> None:
         assert self.contents.size(reference.digest) == reference.size
 
-    async def have(self, reference: FileReference) -> None:
+    async def ensure_local(self, reference: FileReference) -> None:
         if self.contents.size(reference.digest) is None:
             raise StorageError("it is nowhere")
 
-    async def make_room(self) -> None:
+    async def evict(self) -> None:
         """Do nothing: there is always enough space."""
 
 
-def served(folder: Path, scenario: Scenario) -> None:
+def run_scenario(folder: Path, scenario: Scenario) -> None:
     async def main() -> None:
         store, socket = Store(folder), folder / "control"
-        server = http_server(FakeSource(), routes(ports_with(store)), control=socket)
+        server = http_server(FakeSource(), routes(make_ports(store)), control=socket)
         await server.start()
         reader, writer = await asyncio.open_unix_connection(str(socket), limit=1 << 16)
         try:
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 await scenario(store, reader, writer)
         finally:
             writer.close()
@@ -82,7 +82,7 @@ def head(method: str, key: str, *fields: str) -> bytes:
     return "\r\n".join([*lines, "", ""]).encode()
 
 
-async def answer(reader: asyncio.StreamReader) -> tuple[int, dict[str, str], bytes]:
+async def read_response(reader: asyncio.StreamReader) -> tuple[int, dict[str, str], bytes]:
     lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
     fields = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines[1:] if line)}
     return int(lines[0].split()[1]), fields, await reader.readexactly(int(fields["content-length"]))
@@ -99,25 +99,25 @@ def test_file_is_uploaded_and_downloaded_on_one_connection(tmp_path: Path) -> No
             writer.write(
                 head("PUT", "a%2Fb", "Content-Type: image/png", f"Content-Length: {len(DATA)}") + DATA
             )
-            code, _, body = await answer(reader)
+            code, _, body = await read_response(reader)
             assert (code, json.loads(body)["done"]) == (200, "put is done")
             writer.write(head("GET", "a%2Fb"))
             await asyncio.sleep(0.02)  # a slow reader blocks nothing and gets all the data
-            code, fields, body = await answer(reader)
+            code, fields, body = await read_response(reader)
             assert (code, fields["content-type"], body == DATA) == (200, "image/png", True)
             assert fields["etag"] == f'"{hashlib.sha256(DATA).hexdigest()}"'
         writer.write(head("HEAD", "a%2Fb"))
         assert f"content-length: {len(DATA)}" in (await reader.readuntil(b"\r\n\r\n")).decode().lower()
         writer.write(head("GET", "text") + head("GET", "none"))
-        assert (await answer(reader))[2] == b"42"
-        assert (await answer(reader))[0] == 404
+        assert (await read_response(reader))[2] == b"42"
+        assert (await read_response(reader))[0] == 404
         writer.write(head("PUT", "empty", "Content-Length: 0") + head("GET", "empty") * 2)
-        assert [(await answer(reader))[2] for _ in range(3)][1:] == [b"", b""]
+        assert [(await read_response(reader))[2] for _ in range(3)][1:] == [b"", b""]
         store.contents.remove(hashlib.sha256(DATA).hexdigest())
         writer.write(head("GET", "a%2Fb"))
-        assert (await answer(reader))[0] == 503
+        assert (await read_response(reader))[0] == 503
 
-    served(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 def test_chunked_body_is_accepted(tmp_path: Path) -> None:
@@ -126,13 +126,13 @@ def test_chunked_body_is_accepted(tmp_path: Path) -> None:
         for part in (b"ab", b"\x00\xff"):
             writer.write(b"2\r\n" + part + b"\r\n")
         writer.write(b"0\r\n\r\n")
-        assert (await answer(reader))[0] == 200
+        assert (await read_response(reader))[0] == 200
         reference = FileReference.of(store.keys["x"].encode())
         assert reference is not None
         assert store.contents.read(reference.digest, 0, 9) == b"ab\x00\xff"
         assert reference.content_type == "application/octet-stream"
 
-    served(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -148,11 +148,11 @@ def test_invalid_upload_is_rejected_before_its_body_is_sent(
 ) -> None:
     async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(head("PUT", key, "Expect: 100-continue", *fields))
-        status, _, body = await answer(reader)
+        status, _, body = await read_response(reader)
         assert (status, why in json.loads(body)["error"]) == (code, True), body
         assert list(store.keys) == ["text"]
 
-    served(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 @reaches("gateway.cluster.wire.files.FILE_BYTES_MAX")
@@ -164,7 +164,7 @@ def test_oversized_or_interrupted_upload_leaves_no_files(
     async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(head("PUT", "x", "Transfer-Encoding: chunked"))
         writer.write(b"7d0\r\n" + bytes(2000) + b"\r\n0\r\n\r\n")
-        code, _, body = await answer(reader)
+        code, _, body = await read_response(reader)
         assert (code, "found 2000 bytes" in body.decode()) == (400, True)
         writer.write(head("PUT", "x", "Content-Length: 900") + bytes(500))
         await until(lambda: bool(list(tmp_path.glob("files/*.new"))))
@@ -172,7 +172,7 @@ def test_oversized_or_interrupted_upload_leaves_no_files(
         await until(lambda: not list(tmp_path.glob("files/*")))
         assert list(store.keys) == ["text"]
 
-    served(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
 
 
 def test_rejected_upload_without_a_body_gets_one_response(
@@ -180,8 +180,8 @@ def test_rejected_upload_without_a_body_gets_one_response(
 ) -> None:
     async def scenario(_store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(head("PUT", "", "Content-Length: 0"))
-        assert (await answer(reader))[0] == 400
+        assert (await read_response(reader))[0] == 400
         assert await reader.read() == b""
 
-    served(tmp_path, scenario)
+    run_scenario(tmp_path, scenario)
     assert not [record for record in caplog.records if record.exc_info]

@@ -13,39 +13,39 @@ from gateway.cluster.wire.commands import VALUE_BYTES_MAX, Outcome, Put
 from gateway.cluster.wire.frames import (
     FRAME_BYTES_MAX,
     VERSION,
-    Ask,
     Asks,
+    ClientHello,
+    ClientRequest,
     Frame,
     FrameReader,
-    Greeting,
     Hello,
     Messages,
     Part,
     Replies,
     Reply,
-    Taken,
+    SnapshotAck,
     Vouch,
     Welcome,
     encode_frame,
 )
 from gateway.cluster.wire.sessions import (
-    ASKS_MAX,
     HELLO_BYTES_MAX,
     PART_BYTES,
+    PENDING_REQUESTS_MAX,
     QUEUE_BYTES_MAX,
     REPLIES_BYTES_MAX,
-    SILENCE_NS_MAX,
     SNAPSHOT_BYTES_MAX,
+    TIMEOUT_NS,
     Accepted,
-    Answered,
-    Asked,
     Received,
     Receiver,
     Rejected,
+    RepliesReceived,
+    RequestsReceived,
     Sender,
+    SnapshotAcknowledged,
     SnapshotReceived,
     SnapshotSender,
-    SnapshotTaken,
 )
 from gateway.core.errors import RemoteProtocolError
 from tests.declared_limits import reaches
@@ -56,27 +56,29 @@ FRAMES: tuple[Frame, ...] = (
     Welcome("no"),
     Messages(((1, b"a"), (7, b""))),
     Part(b"xyz"),
-    Taken(),
-    Greeting(VERSION, "plant"),
-    Asks((Ask(5, Put(b"k", b"v"), 3, 2, 1),)),
+    SnapshotAck(),
+    ClientHello(VERSION, "plant"),
+    Asks((ClientRequest(5, Put(b"k", b"v"), 3, 2, 1),)),
     Replies((Reply(5, Outcome(9)), Reply(6, None, "no", is_unknown=True))),
-    Asks((Ask(7, Follow(b"a", b"b", 3)), Ask(8, Vouch(Follow(b"a", b"", 0), 1 << 60, 5)))),
+    Asks(
+        (ClientRequest(7, Follow(b"a", b"b", 3)), ClientRequest(8, Vouch(Follow(b"a", b"", 0), 1 << 60, 5)))
+    ),
     Replies((Reply(7, Outcome(5), changes=(Change(4, b"a", Item(b"v", 4, 4)), Change(5, b"a", None))),)),
 )
 
 
-def welcome(_: Hello | Greeting) -> str:
+def welcome(_: Hello | ClientHello) -> str:
     return ""
 
 
-def greeted(hello: Hello | Greeting = HELLO) -> Receiver:
+def receiver_after_hello(hello: Hello | ClientHello = HELLO) -> Receiver:
     receiver = Receiver(welcome, 0)
     receiver.receive(encode_frame(hello), 0)
     receiver.to_send(0)
     return receiver
 
 
-def frames_of(data: list[bytes]) -> list[Frame]:
+def parse_frames(data: list[bytes]) -> list[Frame]:
     return FrameReader().read(b"".join(data))
 
 
@@ -93,7 +95,12 @@ def test_frames_are_parsed_however_the_stream_is_split(step: int) -> None:
 
 @given(st.binary(max_size=200))
 def test_arbitrary_bytes_parse_or_raise_a_protocol_error(data: bytes) -> None:
-    for make in (FrameReader(), Receiver(welcome, 0), greeted(), greeted(Greeting(VERSION, "plant"))):
+    for make in (
+        FrameReader(),
+        Receiver(welcome, 0),
+        receiver_after_hello(),
+        receiver_after_hello(ClientHello(VERSION, "plant")),
+    ):
         try:
             make.read(data) if isinstance(make, FrameReader) else make.receive(data, 0)
         except RemoteProtocolError:
@@ -112,14 +119,14 @@ def test_length_above_the_limit_is_rejected_before_the_body_arrives() -> None:
 def test_member_sends_hello_then_messages_of_all_groups_in_one_frame() -> None:
     sender = Sender(HELLO)
     sender.connect()
-    assert frames_of(sender.to_send(0)) == [HELLO]
+    assert parse_frames(sender.to_send(0)) == [HELLO]
     assert not sender.post(1, b"too early")
     assert sender.receive(encode_frame(Welcome("", 3)), 0) == [Accepted(3)]
     assert sender.post(1, b"a")
     assert sender.post(2, b"b")
     (data,) = sender.to_send(0)
-    assert frames_of([data]) == [Messages(((1, b"a"), (2, b"b")))]
-    assert greeted().receive(data, 0) == [Received(2, ((1, b"a"), (2, b"b")))]
+    assert parse_frames([data]) == [Messages(((1, b"a"), (2, b"b")))]
+    assert receiver_after_hello().receive(data, 0) == [Received(2, ((1, b"a"), (2, b"b")))]
     assert sender.dropped == 1
 
 
@@ -144,7 +151,9 @@ def test_rejected_peer_gets_the_reason_and_is_disconnected_on_its_next_frame() -
 def test_other_protocol_version_is_rejected_with_both_versions() -> None:
     receiver = Receiver(welcome, 0)
     receiver.receive(encode_frame(msgspec.structs.replace(HELLO, version=2)), 0)
-    assert frames_of(receiver.to_send(0)) == [Welcome("found version 2 of the members' protocol, expected 1")]
+    assert parse_frames(receiver.to_send(0)) == [
+        Welcome("found version 2 of the members' protocol, expected 1")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -157,13 +166,13 @@ def test_other_protocol_version_is_rejected_with_both_versions() -> None:
         # more than the announced size
         (msgspec.structs.replace(HELLO, size=2), Part(b"xyz"), "parts of a snapshot"),
         (msgspec.structs.replace(HELLO, size=2), Part(b""), "parts of a snapshot"),
-        (Greeting(VERSION, "plant"), Messages(()), "client requests"),
+        (ClientHello(VERSION, "plant"), Messages(()), "client requests"),
     ],
 )
 def test_unexpected_frame_ends_the_connection(
-    before: Hello | Greeting | None, frame: Frame, expected: str
+    before: Hello | ClientHello | None, frame: Frame, expected: str
 ) -> None:
-    receiver = Receiver(welcome, 0) if before is None else greeted(before)
+    receiver = Receiver(welcome, 0) if before is None else receiver_after_hello(before)
     with pytest.raises(RemoteProtocolError, match=f"expected {expected}"):
         receiver.receive(encode_frame(frame), 0)
 
@@ -175,10 +184,10 @@ def test_frame_size_before_the_hello_is_limited() -> None:
 
 def test_peer_that_sends_no_hello_is_disconnected() -> None:
     receiver = Receiver(welcome, 5)
-    assert receiver.deadline_ns() == 5 + SILENCE_NS_MAX
+    assert receiver.deadline_ns() == 5 + TIMEOUT_NS
     with pytest.raises(RemoteProtocolError, match="found nothing for 10 s, expected a hello"):
-        receiver.on_deadline(5 + SILENCE_NS_MAX)
-    assert greeted().deadline_ns() is None
+        receiver.on_deadline(5 + TIMEOUT_NS)
+    assert receiver_after_hello().deadline_ns() is None
 
 
 # Snapshots
@@ -196,19 +205,19 @@ def test_snapshot_is_sent_in_parts_and_acknowledged_once_durable() -> None:
         for chunk in receiver.to_send(now_ns):
             events += sender.receive(chunk, now_ns)
     assert events == [Accepted(), SnapshotReceived(2, 1, 4, data)]
-    receiver.taken()
-    assert sender.receive(b"".join(receiver.to_send(9)), 9) == [SnapshotTaken()]
+    receiver.acknowledge_snapshot()
+    assert sender.receive(b"".join(receiver.to_send(9)), 9) == [SnapshotAcknowledged()]
 
 
 def test_stalled_or_oversized_snapshot_is_aborted() -> None:
     hello = msgspec.structs.replace(HELLO, size=100)
-    receiver = greeted(hello)
+    receiver = receiver_after_hello(hello)
     receiver.receive(encode_frame(Part(b"x")), 7)
     with pytest.raises(RemoteProtocolError, match="expected more of the snapshot"):
-        receiver.on_deadline(7 + SILENCE_NS_MAX)
+        receiver.on_deadline(7 + TIMEOUT_NS)
     large = Receiver(welcome, 0)
     large.receive(encode_frame(msgspec.structs.replace(HELLO, size=SNAPSHOT_BYTES_MAX + 1)), 0)
-    (reply,) = frames_of(large.to_send(0))
+    (reply,) = parse_frames(large.to_send(0))
     assert isinstance(reply, Welcome)
     assert "expected at most" in reply.refusal
 
@@ -221,33 +230,35 @@ def test_client_requests_and_responses_are_batched_in_one_frame_each() -> None:
     client.connect()
     receiver.receive(b"".join(client.to_send(0)), 0)
     assert client.receive(b"".join(receiver.to_send(0)), 0) == [Accepted(3)]
-    requests = tuple(Ask(number, Put(b"k", b"v")) for number in (1, 2))
+    requests = tuple(ClientRequest(number, Put(b"k", b"v")) for number in (1, 2))
     for request in requests:
-        client.ask(request)
+        client.send_request(request)
     (data,) = client.to_send(0)
-    assert receiver.receive(data, 0) == [Asked(requests)]
+    assert receiver.receive(data, 0) == [RequestsReceived(requests)]
     replies = tuple(Reply(number, Outcome(number)) for number in (2, 1))
     for reply in replies:
         receiver.reply(reply)
     (data,) = receiver.to_send(0)
-    assert client.receive(data, 0) == [Answered(replies)]
+    assert client.receive(data, 0) == [RepliesReceived(replies)]
     with pytest.raises(RemoteProtocolError, match="found welcome, expected answers"):
         client.receive(encode_frame(Welcome()), 0)
 
 
-@reaches("gateway.cluster.wire.sessions.ASKS_MAX")
+@reaches("gateway.cluster.wire.sessions.PENDING_REQUESTS_MAX")
 def test_client_that_does_not_read_its_responses_is_disconnected() -> None:
-    receiver = greeted(Greeting(VERSION, "plant"))
-    requests = encode_frame(Asks(tuple(Ask(number, Put(b"k", b"v")) for number in range(ASKS_MAX))))
+    receiver = receiver_after_hello(ClientHello(VERSION, "plant"))
+    requests = encode_frame(
+        Asks(tuple(ClientRequest(number, Put(b"k", b"v")) for number in range(PENDING_REQUESTS_MAX)))
+    )
     receiver.receive(requests, 0)
-    for number in range(ASKS_MAX):
+    for number in range(PENDING_REQUESTS_MAX):
         receiver.reply(Reply(number, None))
     with pytest.raises(RemoteProtocolError, match="pending requests, expected at most"):
         receiver.receive(requests, 0)
 
 
 def test_responses_too_large_for_one_frame_are_split() -> None:
-    client, receiver = ClientSession("plant"), greeted(Greeting(VERSION, "plant"))
+    client, receiver = ClientSession("plant"), receiver_after_hello(ClientHello(VERSION, "plant"))
     client.receive(encode_frame(Welcome()), 0)
     count = FRAME_BYTES_MAX // VALUE_BYTES_MAX + 1
     item = Item(bytes(VALUE_BYTES_MAX), 1, 1)
@@ -255,11 +266,13 @@ def test_responses_too_large_for_one_frame_are_split() -> None:
     for reply in replies:
         receiver.reply(reply)
     events = client.receive(b"".join(receiver.to_send(0)), 0)
-    assert [reply for event in events if isinstance(event, Answered) for reply in event.replies] == replies
+    assert [
+        reply for event in events if isinstance(event, RepliesReceived) for reply in event.replies
+    ] == replies
 
 
 def test_unread_responses_are_bounded() -> None:
-    receiver, client = greeted(Greeting(VERSION, "plant")), ClientSession("plant")
+    receiver, client = receiver_after_hello(ClientHello(VERSION, "plant")), ClientSession("plant")
     client.receive(encode_frame(Welcome()), 0)
     item, count = Item(bytes(VALUE_BYTES_MAX), 1, 1), REPLIES_BYTES_MAX // VALUE_BYTES_MAX
     for number in range(count + 1):
@@ -268,7 +281,7 @@ def test_unread_responses_are_bounded() -> None:
     replies = [
         reply
         for event in client.receive(b"".join(receiver.to_send(0)), 0)
-        if isinstance(event, Answered)
+        if isinstance(event, RepliesReceived)
         for reply in event.replies
     ]
     assert all(reply.changes for reply in replies[:count])

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.fault_injection import RECOVERY_S, FaultInjector
 from tests.cluster.member_rig import put
 from tests.cluster.members import Members
 from tests.cluster.networks import network
-from tests.cluster.troubles import BACK_S, Troubled
-from tests.cluster.users import Users
+from tests.cluster.workload import Workload
 from tests.system.process import no_tracebacks
 from tests.system.waiting import Background, until
 
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(240)]
 def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
     tmp_path: Path, background: Background
 ) -> None:
-    site = Troubled(tmp_path, background, seed=1)
+    site = FaultInjector(tmp_path, background, seed=1)
     try:
         site.run(30)
         report = site.end()
@@ -40,30 +40,30 @@ def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
 def test_five_members_survive_partitions_and_packet_loss(tmp_path: Path, background: Background) -> None:
     with network(range(1, 6)) as net:
         members = Members(
-            tmp_path, 5, hosts={number: net.host(number) for number in net.numbers}, before=net.before
+            tmp_path, 5, hosts={number: net.host(number) for number in net.numbers}, before=net.command_prefix
         )
         try:
-            members.begin()
+            members.start_all()
             net.enter(background)
-            users = Users(background, members.client, seed=2)
-            users.await_progress(within_s=BACK_S)
+            users = Workload(background, members.client, seed=2)
+            users.await_progress(within_s=RECOVERY_S)
 
             leader = members.leader()
             other = next(number for number in net.numbers if number != leader)
-            net.part({leader, other})
+            net.partition({leader, other})
             until(lambda: new_leader(members) not in {None, leader, other}, "another leader among the three")
-            users.await_progress(within_s=BACK_S)
+            users.await_progress(within_s=RECOVERY_S)
             net.heal()
 
             leader = members.leader()
-            net.deafen(leader, *(number for number in net.numbers if number != leader))
+            net.drop_from(leader, *(number for number in net.numbers if number != leader))
             until(lambda: new_leader(members) not in {None, leader}, "a leader that hears the others")
-            users.await_progress(within_s=BACK_S)
+            users.await_progress(within_s=RECOVERY_S)
             net.heal()
 
             for number in net.numbers:
                 net.lose(number, 0.05)
-            users.await_progress(within_s=BACK_S)
+            users.await_progress(within_s=RECOVERY_S)
             net.heal()
 
             users.end()
@@ -89,24 +89,24 @@ def test_leader_with_a_full_disk_steps_down_and_later_catches_up(
     try:
         members.gateways[1].state.mkdir()
         (members.gateways[1].state / "cluster").symlink_to(small_disk)
-        members.begin()
-        members.lead(1)
-        users = Users(background, members.client, seed=3)
-        users.await_progress(within_s=BACK_S)
+        members.start_all()
+        members.make_leader(1)
+        users = Workload(background, members.client, seed=3)
+        users.await_progress(within_s=RECOVERY_S)
         fill(small_disk)
         for _ in range(3):  # more than the log has preallocated
             asyncio.run(put(members, b"large", bytes(500_000)))
         until(lambda: members.leader() != 1, "another member leads")
-        users.await_progress(within_s=BACK_S)
+        users.await_progress(within_s=RECOVERY_S)
         (small_disk / "ballast").unlink()
-        until(lambda: applied(members, 1) >= applied(members, 2) > 0, "member 1 caught up")
+        until(lambda: applied_index(members, 1) >= applied_index(members, 2) > 0, "member 1 caught up")
         users.end()
         assert not users.faults, users.faults
     finally:
         members.stop()
 
 
-def applied(members: Members, number: int) -> int:
+def applied_index(members: Members, number: int) -> int:
     """Return the index of the last entry that a member has applied."""
     return int(members.view(number).get("applied", 0))
 

@@ -10,7 +10,7 @@ import pytest
 from gateway.cluster.contents import Contents
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError, StorageError
-from gateway.disk import room as module
+from gateway.disk import free_space as module
 from gateway.disk.filesystem import RealFileSystem
 
 DATA = b"recipe" * 1000
@@ -23,12 +23,12 @@ def test_partial_file_resumes_after_a_restart(tmp_path: Path) -> None:
     part.add(DATA[:2500])
     part.close()
     contents = Contents(tmp_path / "files", RealFileSystem())
-    assert (contents.begin(), contents.come(DIGEST)) == ({}, 2500)
+    assert (contents.scan(), contents.partial_size(DIGEST)) == ({}, 2500)
     part = contents.part(REFERENCE)
     part.add(DATA[part.size :])
     assert part.keep(DIGEST) == DIGEST
     assert contents.read(DIGEST, 5990, 100) == DATA[5990:]
-    assert list(contents.begin()) == [DIGEST]
+    assert list(contents.scan()) == [DIGEST]
 
 
 def test_corrupted_content_is_discarded(tmp_path: Path) -> None:
@@ -47,7 +47,7 @@ def test_leftovers_of_an_earlier_run_are_removed_but_active_uploads_are_not(tmp_
     contents = Contents(tmp_path, RealFileSystem())
     new = contents.new()
     new.add(DATA)
-    contents.begin()
+    contents.scan()
     assert new.keep() == DIGEST
     assert [path.name for path in tmp_path.iterdir()] == [DIGEST]
 

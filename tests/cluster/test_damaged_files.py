@@ -19,8 +19,8 @@ from gateway.cluster.file_exchange import FileExchange
 from gateway.cluster.link import open_link
 from gateway.cluster.wire.files import FileReference
 from gateway.disk.filesystem import RealFileSystem
-from tests.cluster.one_process import NAME, Together
-from tests.patience import patience
+from tests.cluster.in_process_cluster import NAME, InProcessCluster
+from tests.timeouts import scaled_timeout
 
 DATA = random.Random(1).randbytes(2 * BLOCK_BYTES + 100)
 FILE = FileReference(hashlib.sha256(DATA).hexdigest(), len(DATA))
@@ -52,15 +52,15 @@ def test_damaged_bytes_are_never_returned(tmp_path, damage, was_read):
 @asynccontextmanager
 async def cluster_with_file(folder, count):
     """Yield the members, which all have the file, and a client of member 1 with a very long timeout."""
-    async with asyncio.timeout(patience(60)), Together(folder, count=count) as members:
+    async with asyncio.timeout(scaled_timeout(60)), InProcessCluster(folder, count=count) as members:
         members.start()
-        await members.led()
-        client = ClusterClient(NAME, {1: members.places[1]}, clock=SystemClock(), patience_s=3600)
+        await members.wait_for_leader()
+        client = ClusterClient(NAME, {1: members.addresses[1]}, clock=SystemClock(), patience_s=3600)
         try:
             assert await client.keep_file(FILE, 0, DATA) is None
-            await members.put(await members.led(), "manual", FILE.line())
+            await members.put(await members.wait_for_leader(), "manual", FILE.line())
             for member in members.running.values():
-                await member.files.have(FILE)
+                await member.files.ensure_local(FILE)
             yield members, client
         finally:
             await client.close()
@@ -98,7 +98,7 @@ def test_a_damaged_file_is_replaced_from_another_member(tmp_path):
             files = members.running[1].files
             assert "a damaged file was found" in str(files.warnings())
             files.contents.path(FILE.digest).write_bytes(DATA[:9])
-            await files.have(FILE)  # as `gateway cluster get` does
+            await files.ensure_local(FILE)  # as `gateway cluster get` does
             assert files.contents.path(FILE.digest).read_bytes() == DATA
 
     asyncio.run(scenario())
@@ -111,13 +111,13 @@ def test_a_damaged_copy_in_a_cache_is_fetched_again_and_a_wrong_size_is_an_error
             contents = Contents(tmp_path / "copies", RealFileSystem())
 
             def link(node):
-                return open_link(NAME, node, places=members.places, clock=clock, tls=None)
+                return open_link(NAME, node, places=members.addresses, clock=clock, tls=None)
 
             exchange = FileExchange(contents, lambda: [1], link, worker=worker, clock=clock)
             copies = FileCopies(contents, exchange, bytes_max=lambda: 10**6, worker=worker, beside=None)
-            await copies.have(FILE)
+            await copies.ensure_local(FILE)
             contents.path(FILE.digest).write_bytes(FLIPPED)
-            await copies.have(FILE)
+            await copies.ensure_local(FILE)
             copies.close()
             assert [path.read_bytes() for path in contents.directory.iterdir()] == [DATA]
             with pytest.raises(NoAnswer, match="is shorter than"):

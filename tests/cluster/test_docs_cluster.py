@@ -13,7 +13,7 @@ from gateway.cluster.config import ClusterSection
 from gateway.cluster.incoming import client_name_of
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
-from tests.cluster.credentials import Certificates, a_member, certificates, client_of
+from tests.cluster.credentials import Certificates, certificates, make_client, running_member
 
 __all__ = ["certificates"]
 TEXT = (Path(__file__).parents[2] / "docs" / "cluster.md").read_text()
@@ -72,7 +72,7 @@ def test_example_programs_run(tmp_path: Path, certificates: Certificates) -> Non
         return namespace[head.partition("(")[0]]
 
     async def go() -> None:
-        async with a_member(tmp_path, certificates) as member:
+        async with running_member(tmp_path, certificates) as member:
             bound = member.incoming.listener.bound
             assert bound is not None
             text = program.replace('"10.0.0.11", 7400', f'"{bound[0]}", {bound[1]}')
@@ -81,7 +81,7 @@ def test_example_programs_run(tmp_path: Path, certificates: Certificates) -> Non
             assert item.value == b"42"
             assert revision == item.revision
 
-            async with client_of(member, certificates, patience_s=20.0) as client:
+            async with make_client(member, certificates, patience_s=20.0) as client:
                 await client.put(b"recipe/1", b"a")
                 follow = define("follow(client)", watching + "    if copy == expected:\n        return copy")
                 following = asyncio.ensure_future(follow(client))

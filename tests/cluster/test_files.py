@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.member_rig import Line, outside
+from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import ROOT, until
@@ -26,7 +26,9 @@ def content(seed: int, size: int = MEGABYTES << 20) -> bytes:
     return random.Random(seed).randbytes(size)
 
 
-def ask(gateway: Gateway, *arguments: str, within_s: float = 120) -> subprocess.CompletedProcess[bytes]:
+def cluster_command(
+    gateway: Gateway, *arguments: str, within_s: float = 120
+) -> subprocess.CompletedProcess[bytes]:
     command = [sys.executable, "-m", "gateway.cli.main", "cluster", *arguments, "--state", str(gateway.state)]
     return subprocess.run(command, cwd=ROOT, capture_output=True, timeout=within_s, check=False)
 
@@ -40,7 +42,7 @@ def peak_kb(gateway: Gateway) -> int:
 def members(tmp_path: Path) -> Iterator[Members]:
     members = Members(tmp_path / "members")
     try:
-        members.begin()
+        members.start_all()
         yield members
     finally:
         members.stop()
@@ -48,13 +50,13 @@ def members(tmp_path: Path) -> Iterator[Members]:
 
 
 def put(gateway: Gateway, file: Path, *arguments: str) -> str:
-    done = ask(gateway, "put", KEY, "--file", str(file), *arguments)
+    done = cluster_command(gateway, "put", KEY, "--file", str(file), *arguments)
     assert not done.returncode, done.stderr
     return done.stdout.decode()
 
 
-def got(gateway: Gateway) -> str:
-    done = ask(gateway, "get", KEY)
+def stored_digest(gateway: Gateway) -> str:
+    done = cluster_command(gateway, "get", KEY)
     assert not done.returncode, done.stderr
     return hashlib.sha256(done.stdout).hexdigest()
 
@@ -67,11 +69,14 @@ def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_pat
     assert "put is done, revision" in put(gateways[1], file)
     out = tmp_path / "out.pdf"
     for gateway in gateways.values():
-        assert f"{len(first)} bytes" in ask(gateway, "get", KEY, "--output", str(out)).stdout.decode()
+        assert (
+            f"{len(first)} bytes"
+            in cluster_command(gateway, "get", KEY, "--output", str(out)).stdout.decode()
+        )
         assert out.read_bytes() == first
     for number, gateway in gateways.items():
         assert peak_kb(gateway) - before[number] < 12_000, "a file is not held in memory"
-    assert b"application/pdf" in ask(gateways[2], "get", "manual/*").stdout
+    assert b"application/pdf" in cluster_command(gateways[2], "get", "manual/*").stdout
 
     # Kill a member during the next upload: each member has one complete file, and later the new one.
     file.write_bytes(second)
@@ -85,18 +90,18 @@ def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_pat
     assert putting.wait(60)
     gateways[1].running.wait()
     either = {hashlib.sha256(data).hexdigest() for data in (first, second)}
-    assert got(gateways[2]) in either
+    assert stored_digest(gateways[2]) in either
     members.launch(1)
     gateways[1].await_log("gateway runs")
     members.leader()
     put(gateways[1], file)
-    assert {got(gateway) for gateway in gateways.values()} == {hashlib.sha256(second).hexdigest()}
+    assert {stored_digest(gateway) for gateway in gateways.values()} == {hashlib.sha256(second).hexdigest()}
     assert not list(folder.glob("*.new"))
 
 
 def test_cache_gateway_writes_and_reads_over_an_interrupted_link(members: Members, tmp_path: Path) -> None:
-    lines = {number: Line(address.host, address.port) for number, address in members.places.items()}
-    gateway = outside(members, tmp_path / "outside", lines, write="back", max="100MB", pin=["manual/*"])
+    lines = {number: TcpProxy(address.host, address.port) for number, address in members.addresses.items()}
+    gateway = cache_gateway(members, tmp_path / "outside", lines, write="back", max="100MB", pin=["manual/*"])
     file, data = tmp_path / "press.pdf", content(3, 8 << 20)
     file.write_bytes(data)
     try:
@@ -104,14 +109,14 @@ def test_cache_gateway_writes_and_reads_over_an_interrupted_link(members: Member
         for line in lines.values():
             line.cut()
         assert "queued on disk for the store" in put(gateway, file)
-        assert got(gateway) == hashlib.sha256(data).hexdigest()  # no member has it yet
+        assert stored_digest(gateway) == hashlib.sha256(data).hexdigest()  # no member has it yet
         gateway.running.send_signal(signal.SIGKILL)
         gateway.running.wait()
         gateway.start()
         passed = sum([line.passed for line in lines.values()])
         for line in lines.values():
             line.bytes_a_second = 4 << 20
-            line.mend()
+            line.restore()
 
         def transferred() -> int:
             return sum([line.passed for line in lines.values()]) - passed
@@ -119,8 +124,12 @@ def test_cache_gateway_writes_and_reads_over_an_interrupted_link(members: Member
         until(lambda: transferred() > len(data) // 3, "a part has gone")
         for line in lines.values():
             line.cut()
-            line.mend()
-        until(lambda: ask(members.gateways[3], "get", KEY).stdout == data, "members have it", within_s=60)
+            line.restore()
+        until(
+            lambda: cluster_command(members.gateways[3], "get", KEY).stdout == data,
+            "members have it",
+            within_s=60,
+        )
         assert transferred() < 1.5 * len(data), "it went on where it was"
 
         # the other direction: pinned keys are fetched automatically and retained
@@ -130,7 +139,7 @@ def test_cache_gateway_writes_and_reads_over_an_interrupted_link(members: Member
         until((gateway.state / "cache-files" / digest).exists, "it is here", within_s=60)
         for line in lines.values():
             line.cut()
-        assert got(gateway) == digest
+        assert stored_digest(gateway) == digest
     finally:
         gateway.kill()
         for line in lines.values():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.cluster.guards import guard_of, guard_of_prefix
+from gateway.cluster.guards import guard_key, guard_of_prefix
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Request, Revoke, Transaction
 
@@ -16,9 +16,9 @@ class Log:
         self.store = Store()
 
     def __call__(self, operation):
-        return self.store.apply(self.store.applied + 1, Request(0, operation))
+        return self.store.apply(self.store.applied_index + 1, Request(0, operation))
 
-    def again(self) -> None:
+    def reload(self) -> None:
         """Reload the store from its snapshot, as a restarted member does."""
         self.store = Store.decode(self.store.encode())
 
@@ -28,7 +28,7 @@ def log():
     log = Log()
     log(Put(b"recipes/1", b"a"))
     log(Put(b"recipes/2", b"a"))
-    log(Put(guard_of(b"recipes/1"), b"promised to north"))
+    log(Put(guard_key(b"recipes/1"), b"promised to north"))
     return log
 
 
@@ -38,7 +38,7 @@ OTHERS = [
     Delete(b"recipes/", b"recipes0"),
     Transaction((), (Put(b"free", b""), Put(b"recipes/1", b"b"))),
     Transaction((Check(b"free", revision=9),), (), (Put(b"recipes/1", b"b"),)),
-    Transaction((Check(guard_of(b"recipes/2"), revision=0),), (Put(b"recipes/1", b"b"),)),
+    Transaction((Check(guard_key(b"recipes/2"), revision=0),), (Put(b"recipes/1", b"b"),)),
 ]
 
 
@@ -51,12 +51,12 @@ def test_guarded_key_cannot_be_changed(log, operation) -> None:
         assert not outcome.is_done
         assert log.store.revision == before
         assert log.store.get(b"free") is None
-        log.again()
+        log.reload()
     assert log(Put(b"recipes/2", b"b")).is_done  # other keys are not affected
 
 
 def test_transaction_that_checks_the_guard_can_change_the_key(log) -> None:
-    guard = guard_of(b"recipes/1")
+    guard = guard_key(b"recipes/1")
     check = Check(guard, revision=log.store.get(guard).changed)
     assert not log(Transaction((Check(guard, revision=1),), (Put(b"recipes/1", b"b"),))).is_done
     assert log(Transaction((check,), (Put(b"recipes/1", b"b"), Delete(guard)))).is_done
@@ -65,7 +65,7 @@ def test_transaction_that_checks_the_guard_can_change_the_key(log) -> None:
 
 
 def test_a_prefix_is_guarded_too(log) -> None:
-    log(Delete(guard_of(b"recipes/1")))
+    log(Delete(guard_key(b"recipes/1")))
     log(Put(guard_of_prefix(b"recipes/"), b"south leads"))
     assert log(Put(b"recipes/9", b"")).error == "recipes/9 is locked: south leads"
     assert log(Delete(b"a", b"z")).error == "a is locked: south leads"
@@ -80,9 +80,9 @@ def test_a_prefix_is_guarded_too(log) -> None:
 def test_a_locked_key_outlasts_its_lease(log) -> None:
     lease = log(Grant(1000)).revision
     log(Put(b"leased", b"", lease))
-    log(Put(guard_of(b"leased"), b"promised to north"))
+    log(Put(guard_key(b"leased"), b"promised to north"))
     assert log(Revoke(lease, 0)).error
     assert log.store.get(b"leased") is not None
-    log(Delete(guard_of(b"leased")))
+    log(Delete(guard_key(b"leased")))
     assert log(Revoke(lease, 0)).is_done, "the revocation is retried"
     assert log.store.get(b"leased") is None

@@ -21,7 +21,7 @@ from gateway.core.decoding import DECODE_ERRORS
 NUMBERS = (0, 127, 128, 256, 1 << 16, 1 << 32, (1 << 63) - 1)
 
 
-def decoded(chunks: object) -> dict[bytes, Item]:
+def decode_chunks(chunks: object) -> dict[bytes, Item]:
     return msgspec.msgpack.decode(b"".join(chunks), type=dict[bytes, Item])
 
 
@@ -30,7 +30,7 @@ def decoded(chunks: object) -> dict[bytes, Item]:
 def test_map_behaves_like_a_sorted_dict(
     kind: type[ItemMap], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, limit in (("LEAF_KEYS", 4), ("LEAF_BYTES", 600), ("CACHE_BYTES", 4000), ("_PIECE_BYTES", 500)):
+    for name, limit in (("LEAF_KEYS", 4), ("LEAF_BYTES", 600), ("CACHE_BYTES", 4000), ("_CHUNK_BYTES", 500)):
         monkeypatch.setattr(item_map, name, limit)
     chance, items, model = random.Random(seed), kind(), dict[bytes, Item]()
     keys = [
@@ -76,7 +76,7 @@ def test_copies_and_encodings_are_unaffected_by_later_changes() -> None:
     for number in range(200):
         items.remove(b"%d" % number)
     items.put(b"new", Item(b"v", 3, 3))
-    assert dict(copy) == decoded(chunks) == before
+    assert dict(copy) == decode_chunks(chunks) == before
 
 
 def test_an_entry_takes_little_more_memory_than_its_encoding(monkeypatch: pytest.MonkeyPatch) -> None:

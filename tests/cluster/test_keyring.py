@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster.embedded.keys import make_key
-from gateway.cluster.keyring import Keyring, Secret, number_of, read_public, read_secret
+from gateway.cluster.keyring import Keyring, Secret, read_public, read_secret, sender_id
 from gateway.core.errors import ConfigError, GatewayError
 from tests.cluster.credentials import PUBLIC, SECRETS, rings
 
@@ -29,9 +29,9 @@ def test_every_key_ring_can_verify_a_signature(tmp_path: Path) -> None:
     keys = rings(tmp_path)
     signature = keys["client-recipes"].sign(b"text")
     for ring in keys.values():
-        assert ring.is_signature(number_of("client-recipes"), b"text", signature)
+        assert ring.is_signature(sender_id("client-recipes"), b"text", signature)
         assert not ring.is_signature(1, b"text", signature)
-        assert not ring.is_signature(number_of("client-recipes"), b"texT", signature)
+        assert not ring.is_signature(sender_id("client-recipes"), b"texT", signature)
         assert not ring.is_signature(77, b"text", signature)
 
 
@@ -88,7 +88,7 @@ def test_new_keys_are_learned_but_existing_ones_are_never_replaced(tmp_path: Pat
     assert not first.is_code(4, b"text", fourth.code(1, b"text"))
     with pytest.raises(KeyError):
         first.code(4, b"text")
-    first.learn(read_public(path))
+    first.add_public_keys(read_public(path))
     assert first.is_code(4, b"text", fourth.code(1, b"text"))
     assert first.is_signature(4, b"text", fourth.sign(b"text"))
     assert first.is_signature(2, b"text", rings(tmp_path)["member-2"].sign(b"text")), (

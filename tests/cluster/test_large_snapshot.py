@@ -7,29 +7,29 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.memory_check import begin_runs
+from gateway.cluster.state_loss import create_runs_file
 from gateway.cluster.wire.sessions import PART_BYTES
 from gateway.disk.filesystem import RealFileSystem
-from tests.cluster.one_process import GROUP, Together
-from tests.cluster.restore_rig import join_again, restore, run_cluster, until_led, until_out
+from tests.cluster.in_process_cluster import GROUP, InProcessCluster
+from tests.cluster.restore_rig import rejoin, restore, run_cluster, until_led, until_out
 
 LARGE = {f"large/{number}": str(number) * (PART_BYTES // 2) for number in range(8)}
 LONG = [pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab")]
 
 
-async def has_large_keys(members: Together, number: int) -> bool:
+async def has_large_keys(members: InProcessCluster, number: int) -> bool:
     return all([await members.get(number, key) == value for key, value in LARGE.items()])
 
 
 @pytest.mark.parametrize("algorithm", ["raft", *LONG])
 def test_a_second_member_joins_a_restored_one(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
-        async with Together(tmp_path, algorithm, count=2) as members:
+        async with InProcessCluster(tmp_path, algorithm, count=2) as members:
             restore(members, 1, voters=(1,), more=LARGE)
             members.start(1)
             await until_led(members, 1)
-            members.home(2).mkdir()
-            begin_runs(RealFileSystem(), members.home(2), origin=None)
+            members.state_dir(2).mkdir()
+            create_runs_file(RealFileSystem(), members.state_dir(2), origin=None)
             members.start(2, is_joining=True)
             await until_led(members, 1, 2)
             assert await has_large_keys(members, 2)
@@ -42,14 +42,14 @@ def test_a_second_member_joins_a_restored_one(tmp_path: Path, algorithm: str) ->
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
 def test_an_old_member_joins_a_restored_majority(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
-        async with Together(tmp_path, algorithm) as members:
+        async with InProcessCluster(tmp_path, algorithm) as members:
             await run_cluster(members)
             await members.stop(1, 2)
             restore(members, 1, 2, more=LARGE)
             members.start(1, 2)
             await until_out(members, 3)
             await until_led(members, 1, 2)
-            await join_again(members, 3)
+            await rejoin(members, 3)
             assert await has_large_keys(members, 3)
             await members.stop(1)
             await members.put(3, "recipe", "it votes")
@@ -61,7 +61,7 @@ def test_an_old_member_joins_a_restored_majority(tmp_path: Path, algorithm: str)
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
 def test_member_that_was_offline_catches_up(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
-        async with Together(tmp_path, algorithm) as members:
+        async with InProcessCluster(tmp_path, algorithm) as members:
             await run_cluster(members)
             await members.stop(3)
             for key, value in LARGE.items():
@@ -73,8 +73,8 @@ def test_member_that_was_offline_catches_up(tmp_path: Path, algorithm: str) -> N
                 await members.until(saved.is_set, "the snapshot is saved")
             await members.stop(1, 2)  # after a restart, the log starts after the snapshot
             members.start()
-            await members.led()
+            await members.wait_for_leader()
             assert await has_large_keys(members, 3)
-            assert any(members.home(3).rglob("*.snapshot"))
+            assert any(members.state_dir(3).rglob("*.snapshot"))
 
     asyncio.run(run())

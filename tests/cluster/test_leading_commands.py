@@ -29,7 +29,7 @@ def test_command_is_executed_once_across_leader_changes(tmp_path: Path, backgrou
         members = Members(tmp_path / "members", site=site(plant, broker.port))
         station = PahoListener(broker.port, "plant/+/+/ack", name="station")
         try:
-            members.begin()
+            members.start_all()
             for gateway in members.gateways.values():
                 gateway.await_connected()
             for number in (1, 2):
@@ -55,7 +55,7 @@ def test_leadership_is_transferred_in_the_console(tmp_path: Path) -> None:
     """A faster test without a cluster is in tests/console/test_system_pages.py."""
     members = Members(tmp_path)
     try:
-        members.begin()
+        members.start_all()
         hand_over(members)
     finally:
         members.stop()
@@ -72,7 +72,7 @@ def hand_over(members: Members) -> None:
     console = Console(members.gateways[leader])
     UserStore(console.gateway.state).add("anna", Role.ADMINISTRATOR, PASSWORD)
     console.start()
-    members.lead(leader)  # in case leadership has changed meanwhile
+    members.make_leader(leader)  # in case leadership has changed meanwhile
     try:
         with sync_playwright() as playwright:
             chromium = playwright.chromium

@@ -16,7 +16,7 @@ from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Operation, Outcome, Put, Renew, Request, Revoke
 from gateway.core.errors import GatewayError
 from tests.aio.memory import LoopClock
-from tests.cluster.credentials import NAME, Certificates, a_member, certificates, client_of
+from tests.cluster.credentials import NAME, Certificates, certificates, make_client, running_member
 from tests.system.waiting import ROOT
 from tests.virtual_time import run
 
@@ -28,15 +28,15 @@ class Setup:
 
     def __init__(self) -> None:
         self.store = Store()
-        self.asked: list[Operation] = []
+        self.operations: list[Operation] = []
         self.is_reached = True
 
     async def change(self, operation: Operation) -> Outcome:
-        self.asked.append(operation)
+        self.operations.append(operation)
         if not self.is_reached:
             await asyncio.sleep(30)
             raise NoAnswer("no response within 30 s")
-        outcome = self.store.apply(self.store.applied + 1, Request(0, operation))
+        outcome = self.store.apply(self.store.applied_index + 1, Request(0, operation))
         if outcome.error:
             raise GatewayError(outcome.error)
         return outcome
@@ -49,8 +49,8 @@ def test_lease_is_renewed_inside_its_block_and_revoked_on_exit() -> None:
             await setup.change(Put(b"k", b"v", lease.number))
             await asyncio.sleep(100)
             assert lease.is_held
-        assert setup.asked.count(Renew(lease.number)) == 33
-        assert setup.asked[-1] == Revoke(lease.number)
+        assert setup.operations.count(Renew(lease.number)) == 33
+        assert setup.operations[-1] == Revoke(lease.number)
         assert setup.store.get(b"k") is None
 
     run(go())
@@ -70,7 +70,7 @@ def test_disconnected_client_stops_considering_its_lease_held() -> None:
             await setup.change(Revoke(lease.number, renewals=0))
             await asyncio.sleep(40)
             assert lease.ended == f"there is no lease {lease.number}"
-        assert setup.asked[-1] == Renew(lease.number)
+        assert setup.operations[-1] == Renew(lease.number)
 
     run(go())
 
@@ -103,7 +103,10 @@ def test_key_is_deleted_when_its_client_is_killed(tmp_path: Path, certificates: 
     files = certificates.files(client_name_of(NAME))
 
     async def go() -> None:
-        async with a_member(tmp_path, certificates) as member, client_of(member, certificates) as client:
+        async with (
+            running_member(tmp_path, certificates) as member,
+            make_client(member, certificates) as client,
+        ):
             bound = member.incoming.listener.bound
             assert bound is not None
             arguments = (NAME, *bound, files.ca, files.cert, files.key_file)

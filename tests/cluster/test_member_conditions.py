@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from gateway.cluster.condition import spare_of
+from gateway.cluster.condition import failures_tolerated
 from gateway.cluster.consensus.strategy import Members
 from gateway.disk.filesystem import File, RealFileSystem
-from tests.cluster.one_process import GROUP, Together
+from tests.cluster.in_process_cluster import GROUP, InProcessCluster
 
 
 class _SlowFile:
@@ -29,16 +29,16 @@ class _SlowFile:
 
 
 class HangingDisk(RealFileSystem):
-    """A file system that blocks without an error between `hang` and `go_on`."""
+    """A file system that blocks without an error between `hang` and `resume`."""
 
     def __init__(self) -> None:
         self._goes = threading.Event()
-        self.go_on()
+        self.resume()
 
     def hang(self) -> None:
         self._goes.clear()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         self._goes.set()
 
     def create(self, path: Path) -> File:
@@ -54,10 +54,10 @@ class HangingDisk(RealFileSystem):
 def test_leader_with_a_hanging_disk_steps_down(tmp_path: Path, algorithm: str) -> None:
     async def go() -> None:
         disks = {number: HangingDisk() for number in range(1, 5)}
-        async with Together(tmp_path, algorithm) as members:
+        async with InProcessCluster(tmp_path, algorithm) as members:
             members.filesystems.update(disks)
             members.start()
-            leader = await members.led()
+            leader = await members.wait_for_leader()
             other = next(number for number in members.numbers if number != leader)
             await members.put(other, "recipe", "1")
             disks[leader].hang()
@@ -68,31 +68,31 @@ def test_leader_with_a_hanging_disk_steps_down(tmp_path: Path, algorithm: str) -
                     await members.until(lambda: strategy.audit().leader not in {0, leader}, "another leads")
                 now = members.running[leader]._clock.monotonic_ns
                 await members.until(
-                    lambda: "its disk has not responded" in now_trouble(members, leader, now()), "said"
+                    lambda: "its disk has not responded" in current_error(members, leader, now()), "said"
                 )
             finally:
-                disks[leader].go_on()
-            await members.until(lambda: not now_trouble(members, leader, now()), "it is well again")
+                disks[leader].resume()
+            await members.until(lambda: not current_error(members, leader, now()), "it is well again")
             assert await members.get(leader, "recipe") == "2"
 
     asyncio.run(go())
 
 
-def now_trouble(members: Together, number: int, now_ns: int) -> str:
-    return members.running[number].standing.trouble(now_ns)
+def current_error(members: InProcessCluster, number: int, now_ns: int) -> str:
+    return members.running[number].health.local_error(now_ns)
 
 
 @pytest.mark.long
 def test_only_running_members_count_as_spare(tmp_path: Path) -> None:
     async def go() -> None:
-        async with Together(tmp_path) as members:
+        async with InProcessCluster(tmp_path) as members:
             members.start()
-            leader = await members.led()
+            leader = await members.wait_for_leader()
             stopped, other = (number for number in members.numbers if number != leader)
 
             def spare(number: int) -> int:
                 member = members.running[number]
-                return member.standing.spare(member._clock.monotonic_ns())
+                return member.health.spare(member._clock.monotonic_ns())
 
             await members.until(lambda: spare(leader) == spare(other) == 1, "all members are online")
             await members.stop(stopped)
@@ -119,4 +119,4 @@ def test_only_running_members_count_as_spare(tmp_path: Path) -> None:
 def test_number_of_tolerated_failures(
     members: Members, able: set[int], is_doubting: bool, spare: int
 ) -> None:
-    assert spare_of(members, able, is_doubting=is_doubting) == spare
+    assert failures_tolerated(members, able, is_doubting=is_doubting) == spare

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(120)]  # 
 def test_a_write_survives_the_death_of_the_leader(tmp_path: Path, algorithm: str) -> None:
     members = Members(tmp_path, algorithm=algorithm, heartbeat="100ms", election="600ms")
     try:
-        members.begin()
+        members.start_all()
         first = members.leader()
         other = next(number for number in members.numbers if number != first)
         assert "done" in members.cluster(other, "put", "recipe", "42")
@@ -37,7 +37,7 @@ def test_a_write_survives_the_death_of_the_leader(tmp_path: Path, algorithm: str
 def test_write_rejected_without_a_leader_can_be_retried(tmp_path: Path) -> None:
     members = Members(tmp_path, algorithm="paxos")
     try:
-        members.begin()
+        members.start_all()
         for number in (2, 3):
             members.hold(number)
         until(lambda: not members.view(1).get("leader"), "there is no leader")
@@ -54,7 +54,7 @@ def test_store_migrates_to_another_algorithm_through_a_snapshot(tmp_path: Path) 
     gateway, file = members.gateways[1], tmp_path / "store.snapshot"
     config = str(gateway.config_dir)
     try:
-        members.begin()
+        members.start_all()
         assert "done" in members.cluster(1, "put", "recipe", "42")
         for algorithm in ("paxos", "zab"):
             assert "bytes" in members.cluster(1, "snapshot", str(file))

@@ -9,16 +9,16 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.cluster.keyring import number_of
+from gateway.cluster.keyring import sender_id
 from gateway.cluster.quorum_reader import QuorumReader
 from gateway.cluster.store import Store
-from gateway.cluster.vouching import is_vouched, vouched
+from gateway.cluster.vouching import authenticate_reply, is_authentic_reply
 from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Outcome, Transaction
 from gateway.cluster.wire.frames import Reply, Vouch
-from gateway.cluster.wire.watch import Course, Update
+from gateway.cluster.wire.watch import Update, WatchCursor
 from tests.cluster.credentials import rings
-from tests.cluster.store_model import ALL, CHANGES, apply, hear
+from tests.cluster.store_model import ALL, CHANGES, apply, poll_updates
 
 LIES = st.one_of(
     st.builds(Update, st.integers(1, 12), st.just(())),
@@ -43,7 +43,7 @@ def test_only_true_updates_are_accepted_with_one_liar_of_four(
     for count in range(1, len(changes) + 1):
         stores.append(Store())
         apply(stores[-1], *(Transaction((), operations) for operations in changes[:count]))
-    truth = [update for update in hear(stores[-1], Course(*ALL, after=0)) if update.changes]
+    truth = [update for update in poll_updates(stores[-1], WatchCursor(*ALL, after=0)) if update.changes]
     reader = QuorumReader((1, 2, 3, 4), *ALL, after=0, faults=1)
     believed: list[Update] = []
     for step, (node, count) in enumerate(turns + [(node, 10) for node in (1, 2, 3)] * len(changes)):
@@ -52,10 +52,10 @@ def test_only_true_updates_are_accepted_with_one_liar_of_four(
         if node == 4:
             lie = lies[step % len(lies)]
             reader.course(4).after = max(reader.course(4).after, lie.revision)
-            reader.hear(4, [lie])
+            reader.add_updates(4, [lie])
         else:
-            reader.hear(node, hear(stores[min(count, len(changes))], reader.course(node)))
-        believed += reader.believe()
+            reader.add_updates(node, poll_updates(stores[min(count, len(changes))], reader.course(node)))
+        believed += reader.pop_confirmed()
     assert [update for update in believed if update.changes] == truth
     revisions = [update.revision for update in believed]
     assert revisions == sorted(set(revisions))
@@ -66,7 +66,7 @@ def test_members_with_short_history_are_outvoted_by_those_with_more() -> None:
     reader = QuorumReader((1, 2, 3, 4), *ALL, after=4, faults=1)
     reported = []
     for node, oldest in ((4, 90), (1, 30), (2, 20)):
-        reader.forget(node, oldest=oldest)
+        reader.reset_member(node, oldest=oldest)
         reported.append(reader.oldest())
     assert reported == [0, 0, 20]
 
@@ -74,14 +74,16 @@ def test_members_with_short_history_are_outvoted_by_those_with_more() -> None:
 def test_response_is_authenticated_for_one_client_and_one_request(tmp_path: Path) -> None:
     keys = rings(tmp_path)
     client = keys["client-recipes"]
-    request = Vouch(Follow(b"k", b"", 0), number_of("client-recipes"), 7)
-    reply = vouched(request, Reply(3, Outcome(5), changes=(Change(4, b"k", None),)), keys["member-1"])
-    assert is_vouched(request, reply, 1, client)
-    assert not is_vouched(request, reply, 2, client)
-    assert not is_vouched(msgspec.structs.replace(request, timestamp=8), reply, 1, client)
-    assert not is_vouched(request, msgspec.structs.replace(reply, outcome=Outcome(9)), 1, client)
-    unknown_client = msgspec.structs.replace(request, client=number_of("client-others"))
+    request = Vouch(Follow(b"k", b"", 0), sender_id("client-recipes"), 7)
+    reply = authenticate_reply(
+        request, Reply(3, Outcome(5), changes=(Change(4, b"k", None),)), keys["member-1"]
+    )
+    assert is_authentic_reply(request, reply, 1, client)
+    assert not is_authentic_reply(request, reply, 2, client)
+    assert not is_authentic_reply(msgspec.structs.replace(request, timestamp=8), reply, 1, client)
+    assert not is_authentic_reply(request, msgspec.structs.replace(reply, outcome=Outcome(9)), 1, client)
+    unknown_client = msgspec.structs.replace(request, client=sender_id("client-others"))
     assert (
-        vouched(unknown_client, reply, keys["member-1"]).reason
+        authenticate_reply(unknown_client, reply, keys["member-1"]).reason
         == "this member has no public key for this client"
     )

@@ -10,11 +10,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.cluster.memory_check import MemoryCheck, begin_runs
+from gateway.cluster.state_loss import StateLossCheck, create_runs_file
 from gateway.cluster.wire.frames import VERSION, Hello
 from gateway.disk.filesystem import RealFileSystem
-from tests.cluster.one_process import Together
-from tests.cluster.restore_rig import join_again, restore, run_cluster, until_led, until_out
+from tests.cluster.in_process_cluster import InProcessCluster
+from tests.cluster.restore_rig import rejoin, restore, run_cluster, until_led, until_out
 
 ALGORITHMS = ["raft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab", "pbft"))]
 
@@ -25,7 +25,7 @@ def test_a_restored_majority_forms_the_cluster_and_the_old_member_can_join(
     tmp_path: Path, algorithm: str, is_second_restore: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def run() -> None:
-        async with Together(tmp_path, algorithm) as members:
+        async with InProcessCluster(tmp_path, algorithm) as members:
             *restored, old = members.numbers
             if is_second_restore:
                 restore(members, *members.numbers)
@@ -39,7 +39,7 @@ def test_a_restored_majority_forms_the_cluster_and_the_old_member_can_join(
             await members.put(2, "recipe", "after")
             assert "this gateway is out of the cluster" in caplog.text
 
-            await join_again(members, old)
+            await rejoin(members, old)
             assert await members.get(old, "recipe") == "after"
             await members.stop(1)
             await members.put(old, "recipe", "it votes")
@@ -51,7 +51,7 @@ def test_a_restored_majority_forms_the_cluster_and_the_old_member_can_join(
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_one_restored_member_is_out_until_the_others_are_restored_too(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
-        async with Together(tmp_path, algorithm) as members:
+        async with InProcessCluster(tmp_path, algorithm) as members:
             await run_cluster(members)
             await members.stop(1)
             restore(members, 1)
@@ -74,11 +74,11 @@ def test_one_restored_member_is_out_until_the_others_are_restored_too(tmp_path: 
 @pytest.mark.long
 def test_an_old_member_that_the_new_configuration_omits_learns_that_it_is_out(tmp_path: Path) -> None:
     async def run() -> None:
-        async with Together(tmp_path) as members:
+        async with InProcessCluster(tmp_path) as members:
             await run_cluster(members)
             await members.stop(1, 2)
             restore(members, 1, 2, voters=(1, 2))
-            del members.places[3]
+            del members.addresses[3]
             members.start(1, 2)
             await until_out(members, 3)
             await until_led(members, 1, 2)
@@ -89,14 +89,14 @@ def test_an_old_member_that_the_new_configuration_omits_learns_that_it_is_out(tm
 @pytest.mark.long
 def test_one_of_two_old_members_joins_while_the_other_still_runs(tmp_path: Path) -> None:
     async def run() -> None:
-        async with Together(tmp_path, count=5) as members:
+        async with InProcessCluster(tmp_path, count=5) as members:
             await run_cluster(members)
             await members.stop(1, 2, 3)
             restore(members, 1, 2, 3)
             members.start(1, 2, 3)
             await until_out(members, 4)
             await until_out(members, 5)
-            await join_again(members, 4)
+            await rejoin(members, 4)
             assert await members.get(4, "recipe") == "saved"
 
     asyncio.run(run())
@@ -106,13 +106,13 @@ def test_one_of_two_old_members_joins_while_the_other_still_runs(tmp_path: Path)
 def test_restored_copies_at_other_addresses_do_not_oust_a_healthy_cluster(tmp_path: Path) -> None:
     async def run() -> None:
         (tmp_path / "lab").mkdir()
-        async with Together(tmp_path) as members, Together(tmp_path / "lab") as lab:
+        async with InProcessCluster(tmp_path) as members, InProcessCluster(tmp_path / "lab") as lab:
             await run_cluster(members)
-            lab.places[3] = members.places[3]
+            lab.addresses[3] = members.addresses[3]
             restore(lab, 1, 2)
             lab.start(1, 2)
             await lab.until(
-                lambda: all(3 in copy.peers.refusals() for copy in lab.running.values()), "refused"
+                lambda: all(3 in copy.peers.rejections() for copy in lab.running.values()), "refused"
             )
             await members.put(3, "other", "the cluster continues")
             assert await members.get(3, "recipe") == "newer"
@@ -120,11 +120,11 @@ def test_restored_copies_at_other_addresses_do_not_oust_a_healthy_cluster(tmp_pa
     asyncio.run(run())
 
 
-def started(folder: Path, run: int, *, origin: str | None = "") -> MemoryCheck:
+def start_run(folder: Path, run: int, *, origin: str | None = "") -> StateLossCheck:
     folder.mkdir(exist_ok=True)
-    begin_runs(RealFileSystem(), folder, origin=origin)
-    memory = MemoryCheck(RealFileSystem(), folder)
-    memory.begin(0, run)
+    create_runs_file(RealFileSystem(), folder, origin=origin)
+    memory = StateLossCheck(RealFileSystem(), folder)
+    memory.record_run(0, run)
     return memory
 
 
@@ -132,26 +132,29 @@ HELLO = Hello(VERSION, "plant", 3, 1)
 
 
 def test_copy_that_only_sends_a_hello_is_not_recorded(tmp_path: Path) -> None:
-    away = started(tmp_path / "away", 1)
+    away = start_run(tmp_path / "away", 1)
     original, copy = (
-        started(tmp_path / "original", 2).greet(HELLO),
-        started(tmp_path / "copy", 3).greet(HELLO),
+        start_run(tmp_path / "original", 2).complete_hello(HELLO),
+        start_run(tmp_path / "copy", 3).complete_hello(HELLO),
     )
-    assert not away.judge(copy)
-    assert not away.judge(original)
-    assert away.hear(original, 5)
-    assert not away.hear(copy, 5)
-    assert away.judge(copy)
+    assert not away.check_peer(copy)
+    assert not away.check_peer(original)
+    assert away.record_log_length(original, 5)
+    assert not away.record_log_length(copy, 5)
+    assert away.check_peer(copy)
 
 
 def test_a_member_stays_in_its_restored_cluster_after_a_rollback(tmp_path: Path) -> None:
-    local, other = started(tmp_path / "1", 1, origin="file"), started(tmp_path / "3", 2, origin="file")
-    hello = other.greet(HELLO)
-    assert local.hear(hello, 0)
+    local, other = start_run(tmp_path / "1", 1, origin="file"), start_run(tmp_path / "3", 2, origin="file")
+    hello = other.complete_hello(HELLO)
+    assert local.record_log_length(hello, 0)
     for origin in (None, ""):  # the older release, then this one with the file that the older one wrote
-        assert not local.judge_origin(msgspec.structs.replace(hello, origin=origin, restore=0))
+        assert not local.check_origin(msgspec.structs.replace(hello, origin=origin, restore=0))
 
 
 def test_members_restored_from_different_files_reject_each_other(tmp_path: Path) -> None:
-    local, other = started(tmp_path / "1", 1, origin="monday"), started(tmp_path / "3", 2, origin="friday")
-    assert "another cluster" in local.judge_origin(other.greet(HELLO))
+    local, other = (
+        start_run(tmp_path / "1", 1, origin="monday"),
+        start_run(tmp_path / "3", 2, origin="friday"),
+    )
+    assert "another cluster" in local.check_origin(other.complete_hello(HELLO))

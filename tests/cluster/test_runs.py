@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.memory_check import MemoryCheck, MemoryLost
+from gateway.cluster.state_loss import StateLossCheck, StateLostError
 from gateway.cluster.wire.frames import VERSION, Hello
-from gateway.cluster.wire.runs import RUNS_MAX, Run, Seen, what_is_forgotten
+from gateway.cluster.wire.runs import RUNS_MAX, Run, Seen, describe_lost_state
 from gateway.disk.filesystem import RealFileSystem
 
 TWO = (Run(1, 11, 0), Run(2, 22, 50))
@@ -34,29 +34,29 @@ TWO = (Run(1, 11, 0), Run(2, 22, 50))
     ],
 )
 def test_lost_state_is_detected(seen: Seen | None, runs: tuple[Run, ...], records: int, lacks: str) -> None:
-    reason = what_is_forgotten(seen, runs, records)
+    reason = describe_lost_state(seen, runs, records)
     assert reason.startswith(lacks)
     assert bool(reason) == bool(lacks)
 
 
-def started(folder: Path, records: int, run: int) -> MemoryCheck:
+def start_run(folder: Path, records: int, run: int) -> StateLossCheck:
     folder.mkdir(exist_ok=True)
-    memory = MemoryCheck(RealFileSystem(), folder)
-    memory.begin(records, run)
+    memory = StateLossCheck(RealFileSystem(), folder)
+    memory.record_run(records, run)
     return memory
 
 
 def test_member_is_recognised_after_many_starts(tmp_path: Path) -> None:
-    other = started(tmp_path / "other", 0, 1)
+    other = start_run(tmp_path / "other", 0, 1)
     hello = Hello(VERSION, "plant", 1, 2)
     for start in range(1, 3 * RUNS_MAX):
-        local = started(tmp_path / "own", start, 1000 + start)
-        assert not other.judge(local.greet(hello))
+        local = start_run(tmp_path / "own", start, 1000 + start)
+        assert not other.check_peer(local.complete_hello(hello))
         assert local.is_new is False
-    assert len(local.greet(hello).runs) == RUNS_MAX
+    assert len(local.complete_hello(hello).runs) == RUNS_MAX
 
 
 def test_truncated_log_is_detected_without_other_members(tmp_path: Path) -> None:
-    started(tmp_path / "own", 10, 1)
-    with pytest.raises(MemoryLost, match="found 9 records, expected 10 or more"):
-        started(tmp_path / "own", 9, 2)
+    start_run(tmp_path / "own", 10, 1)
+    with pytest.raises(StateLostError, match="found 9 records, expected 10 or more"):
+        start_run(tmp_path / "own", 9, 2)

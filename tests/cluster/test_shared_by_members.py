@@ -19,7 +19,7 @@ from tests.system.waiting import Background, until
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]
 
 
-def shared(plant: Plant, port: int) -> dict[str, Any]:
+def shared_config(plant: Plant, port: int) -> dict[str, Any]:
     sections = site(plant, port)
     del sections["commands"]
     sections["journal"] = {"unsynchronised": "trust"}
@@ -37,10 +37,10 @@ def test_one_member_writes_and_all_have_the_documents(tmp_path: Path, background
     plant.setpoints[1, 100] = 50
     plant.start()
     with mosquitto(tmp_path) as broker:
-        members = Members(tmp_path / "members", site=shared(plant, broker.port))
+        members = Members(tmp_path / "members", site=shared_config(plant, broker.port))
         cloud = Cloud(broker)
         try:
-            members.begin()
+            members.start_all()
             until(lambda: cloud.talk().reported == {"sp": 50}, "what the device shows", within_s=60)
             for desired in (80, 90):
                 cloud.shadow.want({"sp": desired})

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster import store as store_module
-from gateway.cluster.store import ANSWERS_MAX, Store
+from gateway.cluster.store import CACHED_RESULTS_MAX, Store
 from gateway.cluster.wire.commands import (
     KEY_BYTES_MAX,
     OPERATIONS_MAX,
@@ -28,7 +28,7 @@ from gateway.cluster.wire.commands import (
     Transaction,
     decode_request,
     encode_request,
-    problem_of,
+    operation_error,
 )
 from gateway.core.decoding import DECODE_ERRORS
 from tests.cluster.store_model import CHANGES, DELETES, KEYS, PUTS, VALUES, Model
@@ -58,7 +58,7 @@ def test_store_matches_the_model(operations: list[Operation], watched: int) -> N
     reported = [(change.revision, change.key, change.item and change.item.value) for change in changes]
     assert reported == [change for change in model.changes if change[0] > watched]
     decoded = Store.decode(store.encode())
-    assert (decoded.digest(), decoded.applied) == (store.digest(), len(operations))
+    assert (decoded.digest(), decoded.applied_index) == (store.digest(), len(operations))
     assert decoded.range(b"", b"", limit=100) == items
 
 
@@ -103,7 +103,7 @@ def test_revoking_a_lease_deletes_only_its_keys(puts: list[tuple[int, bytes]], e
 
 
 def apply(store: Store, operation: Operation, **more: Any) -> Outcome:
-    return store.apply(store.applied + 1, Request(0, operation, **more))
+    return store.apply(store.applied_index + 1, Request(0, operation, **more))
 
 
 def test_lease_renewed_in_the_meantime_does_not_expire() -> None:
@@ -153,13 +153,13 @@ def test_closed_or_evicted_session_cannot_write(monkeypatch: pytest.MonkeyPatch)
 def test_client_that_acknowledges_no_responses_is_blocked() -> None:
     store = Store()
     session = apply(store, Open()).revision
-    for serial in range(1, ANSWERS_MAX + 1):
+    for serial in range(1, CACHED_RESULTS_MAX + 1):
         assert apply(store, Put(b"k", b""), session=session, serial=serial).is_done
     assert (
         "too many unacknowledged responses"
-        in apply(store, Put(b"k", b""), session=session, serial=ANSWERS_MAX + 1).error
+        in apply(store, Put(b"k", b""), session=session, serial=CACHED_RESULTS_MAX + 1).error
     )
-    assert apply(store, Put(b"k", b""), session=session, serial=ANSWERS_MAX + 1, settled=1).is_done
+    assert apply(store, Put(b"k", b""), session=session, serial=CACHED_RESULTS_MAX + 1, settled=1).is_done
 
 
 @reaches("gateway.cluster.store.CHANGES_MAX")
@@ -200,8 +200,8 @@ def test_arbitrary_bytes_decode_to_a_request_or_are_rejected(data: bytes) -> Non
     ],
 )
 def test_invalid_operation_is_detected_before_it_is_proposed(operation: Operation, problem: str) -> None:
-    assert problem_of(operation).startswith(f"found {problem}" if problem else "")
-    assert bool(problem) == bool(problem_of(operation))
+    assert operation_error(operation).startswith(f"found {problem}" if problem else "")
+    assert bool(problem) == bool(operation_error(operation))
 
 
 def test_change_history_is_limited_in_bytes() -> None:

@@ -8,23 +8,23 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.cluster.embedded.birth import Birth
 from gateway.cluster.embedded.from_disk import save_from_disk
+from gateway.cluster.embedded.member_record import MemberRecord
 from gateway.cluster.snapshots import decode_snapshot
 from gateway.cluster.store import Store
 from gateway.core.errors import GatewayError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import WholeFile
-from tests.cluster.one_process import NAME, Together
+from tests.cluster.in_process_cluster import NAME, InProcessCluster
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_store_is_recovered_from_one_disk(tmp_path: Path, algorithm: str) -> None:
     async def go() -> int:
-        async with Together(tmp_path, algorithm) as members:
+        async with InProcessCluster(tmp_path, algorithm) as members:
             members.start()
-            leader = await members.led()
+            leader = await members.wait_for_leader()
             for number in range(20):
                 await members.put(leader, f"recipe/{number % 7}", str(number))
             return leader
@@ -33,8 +33,8 @@ def test_store_is_recovered_from_one_disk(tmp_path: Path, algorithm: str) -> Non
     state = tmp_path / "state"
     state.mkdir()
     (tmp_path / f"m{left}").rename(state / "cluster")
-    birth = Birth(NAME, left, (1, 2, 3, 4) if algorithm == "pbft" else (1, 2, 3), algorithm=algorithm)
-    WholeFile(RealFileSystem(), state / "cluster" / "member").write(msgspec.json.encode(birth))
+    birth = MemberRecord(NAME, left, (1, 2, 3, 4) if algorithm == "pbft" else (1, 2, 3), algorithm=algorithm)
+    AtomicFile(RealFileSystem(), state / "cluster" / "member").write(msgspec.json.encode(birth))
 
     assert "7 keys at revision 20" in save_from_disk(tmp_path / "snapshot", state)
     store = Store.decode(decode_snapshot((tmp_path / "snapshot").read_bytes())[1])

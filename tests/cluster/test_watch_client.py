@@ -16,17 +16,17 @@ from gateway.cluster import store as store_module
 from gateway.cluster import watch as watch_module
 from gateway.cluster import watchers
 from gateway.cluster.client import ClusterClient, NoAnswer
-from gateway.cluster.incoming import client_name_of, contexts, name_of
+from gateway.cluster.incoming import client_name_of, contexts, member_dns_name
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.wire.changes import Follow, end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
-from gateway.cluster.wire.frames import VERSION, Ask, Asks, Greeting, Welcome, encode_frame
+from gateway.cluster.wire.frames import VERSION, Asks, ClientHello, ClientRequest, Welcome, encode_frame
 from gateway.cluster.wire.watch import Compacted, Update
-from tests.cluster.credentials import NAME, Caller, Certificates, a_member, certificates, client_of
+from tests.cluster.credentials import NAME, Certificates, RawClient, certificates, make_client, running_member
 
 __all__ = ["certificates"]
 RECIPES = b"recipe/"
-PATIENCE_S = 20.0  # on a busy machine
+TIMEOUT_S = 20.0  # on a busy machine
 
 
 def values(update: Update) -> dict[bytes, bytes | None]:
@@ -43,10 +43,10 @@ def test_client_cancelled_while_opening_leaves_no_connection(
         raise asyncio.CancelledError
 
     async def go() -> None:
-        async with a_member(tmp_path, certificates) as member:
+        async with running_member(tmp_path, certificates) as member:
             monkeypatch.setattr(link_module.Link, "ask", cancel)
             with pytest.raises(asyncio.CancelledError):
-                async with client_of(member, certificates, patience_s=PATIENCE_S):
+                async with make_client(member, certificates, patience_s=TIMEOUT_S):
                     pytest.fail("the client opened")
             assert [link.is_lost for link in links] == [True]
 
@@ -56,12 +56,12 @@ def test_client_cancelled_while_opening_leaves_no_connection(
 def test_slow_reader_misses_nothing_and_an_idle_range_gets_heartbeats(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watchers, "WORD_NS", 10_000_000)
+    monkeypatch.setattr(watchers, "IDLE_TIMEOUT_NS", 10_000_000)
 
     async def go() -> None:
         async with (
-            a_member(tmp_path, certificates) as member,
-            client_of(member, certificates, patience_s=PATIENCE_S) as client,
+            running_member(tmp_path, certificates) as member,
+            make_client(member, certificates, patience_s=TIMEOUT_S) as client,
             aclosing(client.watch(RECIPES, end_of(RECIPES))) as watch,
         ):
             quiet = await anext(watch)
@@ -90,8 +90,8 @@ def test_compacted_revision_error_names_the_oldest_available_one(
 
     async def go() -> None:
         async with (
-            a_member(tmp_path, certificates) as member,
-            client_of(member, certificates, patience_s=PATIENCE_S) as client,
+            running_member(tmp_path, certificates) as member,
+            make_client(member, certificates, patience_s=TIMEOUT_S) as client,
         ):
             for number in range(5):
                 last = await client.put(b"k", b"%d" % number)
@@ -106,8 +106,8 @@ def test_compacted_revision_error_names_the_oldest_available_one(
 
 def test_watch_of_a_stopped_member_raises(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
-        async with a_member(tmp_path, certificates) as member:
-            client = client_of(member, certificates)
+        async with running_member(tmp_path, certificates) as member:
+            client = make_client(member, certificates)
             revision = (await client.look(b"")).revision
         with pytest.raises(NoAnswer, match=f"after revision {revision}: member 1: connection refused"):
             await anext(client.watch(b"k", from_revision=revision + 1))
@@ -118,7 +118,7 @@ def test_watch_of_a_stopped_member_raises(tmp_path: Path, certificates: Certific
 def test_watch_leaves_an_unresponsive_member_for_another(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch_module, "SILENCE_S", 0.2)
+    monkeypatch.setattr(watch_module, "WATCH_TIMEOUT_S", 0.2)
     called: list[str] = []
 
     async def welcome_then_hang(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -129,15 +129,15 @@ def test_watch_leaves_an_unresponsive_member_for_another(
                 pass
 
     async def go() -> None:
-        tls = contexts(certificates.files(name_of(NAME, 2)))[1]
+        tls = contexts(certificates.files(member_dns_name(NAME, 2)))[1]
         async with (
-            a_member(tmp_path, certificates) as member,
+            running_member(tmp_path, certificates) as member,
             await asyncio.start_server(welcome_then_hang, "127.0.0.1", 0, ssl=tls) as mute,
-            client_of(
+            make_client(
                 member,
                 certificates,
                 others={2: MemberAddress(*mute.sockets[0].getsockname())},
-                patience_s=PATIENCE_S,
+                patience_s=TIMEOUT_S,
             ) as client,
         ):
             last = await client.put(b"k", b"1")
@@ -152,11 +152,11 @@ def test_frozen_member_does_not_block_a_write(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its machine keeps the connection open, but the process does not respond."""
-    monkeypatch.setattr(link_module, "SILENCE_NS", 200_000_000)
+    monkeypatch.setattr(link_module, "RESPONSE_TIMEOUT_NS", 200_000_000)
 
     async def go() -> None:
-        tls = contexts(certificates.files(name_of(NAME, 2)))[1]
-        async with a_member(tmp_path, certificates) as member:
+        tls = contexts(certificates.files(member_dns_name(NAME, 2)))[1]
+        async with running_member(tmp_path, certificates) as member:
             bound = member.incoming.listener.bound
             assert bound is not None
             addresses = {
@@ -174,7 +174,7 @@ def test_frozen_member_does_not_block_a_write(
             mute = await asyncio.start_server(welcome_then_hang, "127.0.0.1", 0, ssl=tls)
             addresses[2] = MemberAddress(*mute.sockets[0].getsockname())
             files = contexts(certificates.files(client_name_of(NAME)))[0]
-            client = ClusterClient(NAME, addresses, clock=SystemClock(), tls=files, patience_s=PATIENCE_S)
+            client = ClusterClient(NAME, addresses, clock=SystemClock(), tls=files, patience_s=TIMEOUT_S)
             async with mute, client:
                 await client.put(b"k", b"1")
                 assert addresses[1] == MemberAddress(*bound)
@@ -185,16 +185,18 @@ def test_frozen_member_does_not_block_a_write(
 def test_client_that_does_not_read_does_not_block_others(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
         async with (
-            a_member(tmp_path, certificates) as member,
-            client_of(member, certificates, patience_s=PATIENCE_S) as client,
+            running_member(tmp_path, certificates) as member,
+            make_client(member, certificates, patience_s=TIMEOUT_S) as client,
         ):
-            caller = await Caller.call(member, contexts(certificates.files(client_name_of(NAME)))[0])
+            caller = await RawClient.connect(member, contexts(certificates.files(client_name_of(NAME)))[0])
             with closing(caller):
-                assert await caller.say(Greeting(VERSION, NAME)) == [Welcome("", 1)]
+                assert await caller.exchange(ClientHello(VERSION, NAME)) == [Welcome("", 1)]
                 for number in range(30):
                     await client.put(b"k", bytes(100_000))
                     requests = Asks(
-                        tuple(Ask(10 * number + offset, Follow(b"k", b"", 0)) for offset in range(10))
+                        tuple(
+                            ClientRequest(10 * number + offset, Follow(b"k", b"", 0)) for offset in range(10)
+                        )
                     )
                     caller._writer.write(encode_frame(requests))  # the responses total hundreds of megabytes
                 last = await client.put(b"k", b"last")

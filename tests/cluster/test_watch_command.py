@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster.api import ChangeView
-from gateway.cluster.cli.watch import line
+from gateway.cluster.cli.watch import format_change
 from tests.cluster.member_rig import put
 from tests.cluster.members import Members
-from tests.patience import patience
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ from tests.system.waiting import ROOT, until
     ],
 )
 def test_change_is_formatted_as_one_line(change: ChangeView, said: str) -> None:
-    assert line(change) == said
+    assert format_change(change) == said
 
 
 @pytest.mark.kills
@@ -42,7 +42,7 @@ def test_every_change_is_printed_once_although_the_gateway_is_killed(tmp_path: P
         return [(change["key"], change["value"]) for change in changes]
 
     try:
-        members.begin()
+        members.start_all()
         asyncio.run(put(members, b"recipe/1", b"a"))
         asyncio.run(put(members, b"other", b"b"))
         command = (sys.executable, "-m", "gateway.cli.main", "cluster", "watch", "recipe/*", "--from", "1")
@@ -70,7 +70,7 @@ def test_every_change_is_printed_once_although_the_gateway_is_killed(tmp_path: P
                     assert f"key recipe/1 {reason}" in members.cluster(1, action, "recipe/1")
                 assert "no key begins with recipe/1" in members.cluster(1, "get", "recipe/1*")
                 watching.terminate()
-                assert watching.wait(patience(20)) == 0
+                assert watching.wait(scaled_timeout(20)) == 0
             finally:
                 watching.kill()
     finally:

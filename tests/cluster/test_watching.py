@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from gateway.cluster import queries
 from gateway.cluster import store as store_module
 from gateway.cluster.store import Store
-from gateway.cluster.watchers import WATCHERS_MAX, WORD_NS, Watchers
+from gateway.cluster.watchers import IDLE_TIMEOUT_NS, WATCHERS_MAX, Watchers
 from gateway.cluster.wire.changes import Change, Follow, Item, end_of
 from gateway.cluster.wire.commands import (
     KEY_BYTES_MAX,
@@ -23,9 +23,9 @@ from gateway.cluster.wire.commands import (
     Transaction,
 )
 from gateway.cluster.wire.frames import Reply
-from gateway.cluster.wire.watch import Compacted, Course, Update
+from gateway.cluster.wire.watch import Compacted, Update, WatchCursor
 from gateway.core.errors import RemoteProtocolError
-from tests.cluster.store_model import ALL, CHANGES, Model, apply, hear
+from tests.cluster.store_model import ALL, CHANGES, Model, apply, poll_updates
 from tests.declared_limits import reaches
 
 
@@ -37,7 +37,7 @@ def short(update: Update) -> tuple[int, dict[bytes, bytes | None]]:
 
 
 def test_transaction_and_lease_expiry_are_each_one_update() -> None:
-    store, course = Store(), Course(*ALL, after=0)
+    store, course = Store(), WatchCursor(*ALL, after=0)
     apply(
         store,
         Grant(1000),
@@ -46,12 +46,12 @@ def test_transaction_and_lease_expiry_are_each_one_update() -> None:
         Delete(b"none"),
         Revoke(1, renewals=0),
     )
-    assert list(map(short, hear(store, course))) == [
+    assert list(map(short, poll_updates(store, course))) == [
         (2, {b"a": b"1", b"b": b"2"}),
         (3, {b"c": b"3"}),
         (4, {b"a": None, b"b": None}),
     ]
-    assert hear(store, course) == [Update(4)]
+    assert poll_updates(store, course) == [Update(4)]
 
 
 @given(
@@ -72,14 +72,14 @@ def test_revisions_arrive_once_complete_and_in_order_from_lagging_members(
         model.apply(Transaction((), operations))
     follow = Follow(*keys, 0)
     expected = [change for change in model.changes if follow.concerns(change[1])]
-    course = Course(*keys, after=0)
+    course = WatchCursor(*keys, after=0)
     updates: list[Update] = []
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(queries, "FOUND_BYTES_MAX", 33 * found_max)
+        patch.setattr(queries, "RESULT_BYTES_MAX", 33 * found_max)
         for back in behind:
-            updates += hear(stores[max(0, len(changes) - back)], course)
+            updates += poll_updates(stores[max(0, len(changes) - back)], course)
         while course.after < stores[-1].revision:
-            updates += hear(stores[-1], course)
+            updates += poll_updates(stores[-1], course)
     actual = [
         (change.revision, change.key, change.item and change.item.value)
         for update in updates
@@ -97,8 +97,11 @@ def test_compacted_revision_error_names_the_oldest_available_one(monkeypatch: py
     with pytest.raises(
         Compacted, match="revision 2 has been compacted: the oldest available revision is 3"
     ) as raised:
-        hear(store, Course(b"k", b"", after=1))
-    assert [update.revision for update in hear(store, Course(b"k", b"", after=raised.value.oldest - 1))] == [
+        poll_updates(store, WatchCursor(b"k", b"", after=1))
+    assert [
+        update.revision
+        for update in poll_updates(store, WatchCursor(b"k", b"", after=raised.value.oldest - 1))
+    ] == [
         3,
         4,
         5,
@@ -109,7 +112,7 @@ def test_revision_larger_than_the_history_limit_is_complete(monkeypatch: pytest.
     monkeypatch.setattr(store_module, "CHANGES_MAX", 3)
     store = Store()
     apply(store, *(Put(b"%d" % number, b"") for number in range(5)), Delete(b"0", b"9"))
-    (update,) = hear(store, Course(*ALL, after=5))
+    (update,) = poll_updates(store, WatchCursor(*ALL, after=5))
     assert short(update) == (6, dict.fromkeys((b"0", b"1", b"2", b"3", b"4")))
 
 
@@ -126,7 +129,7 @@ def test_revision_larger_than_the_history_limit_is_complete(monkeypatch: pytest.
 )
 def test_inconsistent_response_is_rejected(changes: tuple[Change, ...], found: str) -> None:
     with pytest.raises(RemoteProtocolError, match=found):
-        Course(b"k", b"", after=5).take(Reply(0, Outcome(9), changes=changes))
+        WatchCursor(b"k", b"", after=5).advance(Reply(0, Outcome(9), changes=changes))
 
 
 @pytest.mark.parametrize(
@@ -144,52 +147,52 @@ class Setup:
 
     def __init__(self) -> None:
         self.store, self.watchers = Store(), Watchers()
-        self.heard: list[Reply] = []
+        self.replies: list[Reply] = []
 
-    def follow(self, id_: int, key: bytes, *, after: int = 0, now_ns: int = 0) -> None:
-        self.watchers.add(id_, Follow(key, b"", after), self.heard.append, self.store, now_ns)
+    def watch(self, id_: int, key: bytes, *, after: int = 0, now_ns: int = 0) -> None:
+        self.watchers.add(id_, Follow(key, b"", after), self.replies.append, self.store, now_ns)
 
-    def tell(self, now_ns: int, trouble: str = "") -> list[Reply]:
-        self.watchers.tell(self.store, now_ns, lambda: trouble)
-        replies = self.heard.copy()
-        self.heard.clear()
+    def poll(self, now_ns: int, trouble: str = "") -> list[Reply]:
+        self.watchers.notify(self.store, now_ns, lambda: trouble)
+        replies = self.replies.copy()
+        self.replies.clear()
         return replies
 
 
 def test_watcher_gets_changes_to_its_keys_or_a_heartbeat() -> None:
     setup = Setup()
-    setup.follow(1, b"a")
-    setup.follow(2, b"b", now_ns=5)
-    setup.follow(3, b"b", after=7, now_ns=6)  # this member is lagging
-    assert setup.tell(6) == []
+    setup.watch(1, b"a")
+    setup.watch(2, b"b", now_ns=5)
+    setup.watch(3, b"b", after=7, now_ns=6)  # this member is lagging
+    assert setup.poll(6) == []
     apply(setup.store, Put(b"b", b"1"))
-    assert setup.tell(7) == [Reply(2, Outcome(1, count=1), changes=(Change(1, b"b", Item(b"1", 1, 1)),))]
-    assert setup.watchers.deadline_ns() == WORD_NS
-    assert setup.tell(WORD_NS) == [Reply(1, Outcome(1))]
-    assert setup.tell(WORD_NS + 6, "no leader") == [Reply(3, None, "no leader")]
+    assert setup.poll(7) == [Reply(2, Outcome(1, count=1), changes=(Change(1, b"b", Item(b"1", 1, 1)),))]
+    assert setup.watchers.deadline_ns() == IDLE_TIMEOUT_NS
+    assert setup.poll(IDLE_TIMEOUT_NS) == [Reply(1, Outcome(1))]
+    assert setup.poll(IDLE_TIMEOUT_NS + 6, "no leader") == [Reply(3, None, "no leader")]
     assert setup.watchers.deadline_ns() is None
-    setup.follow(4, b"a", after=1)
-    setup.watchers.give_up("stopping")
-    assert setup.tell(2 * WORD_NS) == [Reply(4, None, "stopping")]
+    setup.watch(4, b"a", after=1)
+    setup.watchers.fail_all("stopping")
+    assert setup.poll(2 * IDLE_TIMEOUT_NS) == [Reply(4, None, "stopping")]
 
 
 @reaches("gateway.cluster.watchers.WATCHERS_MAX")
 def test_watchers_over_the_limit_are_rejected_and_existing_ones_stay() -> None:
     setup = Setup()
     for number in range(WATCHERS_MAX + 1):
-        setup.follow(number, b"k")
-    assert setup.heard == [Reply(WATCHERS_MAX, None, f"too many watches: the limit is {WATCHERS_MAX}")]
+        setup.watch(number, b"k")
+    assert setup.replies == [Reply(WATCHERS_MAX, None, f"too many watches: the limit is {WATCHERS_MAX}")]
     level = setup.watchers.level()
     assert (level.depth, level.limit, level.lost) == (WATCHERS_MAX, WATCHERS_MAX, 1)
     apply(setup.store, Put(b"k", b"1"))
-    assert len(setup.tell(0)) == WATCHERS_MAX + 1
+    assert len(setup.poll(0)) == WATCHERS_MAX + 1
 
 
 def test_store_from_a_snapshot_reports_that_it_has_no_history() -> None:
     setup = Setup()
-    setup.follow(1, b"a")
+    setup.watch(1, b"a")
     apply(setup.store, Put(b"b", b"1"))
     setup.store = Store.decode(setup.store.encode())
-    (reply,) = setup.tell(1)
+    (reply,) = setup.poll(1)
     assert reply.outcome is not None
     assert (reply.outcome.revision, reply.outcome.is_done) == (2, False)

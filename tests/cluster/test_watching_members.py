@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster.client import ClusterClient
-from gateway.cluster.incoming import name_of
+from gateway.cluster.incoming import member_dns_name
 from gateway.cluster.wire.changes import Follow, end_of
-from gateway.cluster.wire.frames import VERSION, Ask, Asks, Greeting, encode_frame
-from tests.cluster.doubters import Doubters
+from gateway.cluster.wire.frames import VERSION, Asks, ClientHello, ClientRequest, encode_frame
 from tests.cluster.members import NAME, Members
+from tests.cluster.pbft_members import PbftMembers
 from tests.system.process import no_tracebacks
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
@@ -28,9 +28,11 @@ SEEN = 100  # writes before each fault and after the last
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: Path, algorithm: str) -> None:
     times = {"heartbeat": "100ms", "election": "600ms"}
-    members = Doubters(tmp_path) if algorithm == "pbft" else Members(tmp_path, algorithm=algorithm, **times)
+    members = (
+        PbftMembers(tmp_path) if algorithm == "pbft" else Members(tmp_path, algorithm=algorithm, **times)
+    )
     try:
-        members.begin()
+        members.start_all()
         written, seen = asyncio.run(watch(members))
     finally:
         members.stop()
@@ -39,17 +41,17 @@ def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: P
     no_tracebacks(members.gateways.values())
 
 
-async def ask_and_not_listen(members: Members, number: int) -> None:
+async def request_without_reading(members: Members, number: int) -> None:
     """Request the full history 30 times every 10 ms without reading, until disconnected or cancelled."""
-    address, name = members.places[number], name_of(NAME, number)
+    address, name = members.addresses[number], member_dns_name(NAME, number)
     _, writer = await asyncio.open_connection(
         address.host, address.port, ssl=members.tls(), server_hostname=name, limit=1
     )
     follow = Follow(PREFIX, end_of(PREFIX), 0)
     with closing(writer), suppress(OSError):
-        writer.write(encode_frame(Greeting(VERSION, NAME)))
+        writer.write(encode_frame(ClientHello(VERSION, NAME)))
         while not writer.is_closing():
-            writer.write(encode_frame(Asks(tuple(Ask(number, follow) for number in range(30)))))
+            writer.write(encode_frame(Asks(tuple(ClientRequest(number, follow) for number in range(30)))))
             await asyncio.sleep(0.01)
 
 
@@ -67,7 +69,7 @@ async def watch(members: Members) -> tuple[list[tuple[int, bytes]], list[tuple[i
     async with members.client() as writer, members.client() as watcher:
         updates = watcher.watch(PREFIX, end_of(PREFIX), from_revision=1)
         async with aclosing(updates), asyncio.TaskGroup() as group:
-            deaf = [group.create_task(ask_and_not_listen(members, number)) for number in members.numbers]
+            deaf = [group.create_task(request_without_reading(members, number)) for number in members.numbers]
             writing = group.create_task(write(writer))
             killed = 0
             async for update in updates:

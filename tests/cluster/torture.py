@@ -12,7 +12,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.cluster.troubles import Troubled
+from tests.cluster.fault_injection import FaultInjector
 from tests.system.process import no_tracebacks
 from tests.system.waiting import Background
 
@@ -31,7 +31,7 @@ def main() -> int:
     seed = random.SystemRandom().randrange(10**6) if options.seed is None else options.seed
     folder = Path(tempfile.mkdtemp(prefix="gateway-torture-cluster-"))
     background = Background()
-    site = Troubled(folder, background, seed=seed, algorithm=options.algorithm)
+    site = FaultInjector(folder, background, seed=seed, algorithm=options.algorithm)
     is_good = False
     try:
         site.run(options.minutes * 60)

@@ -21,7 +21,7 @@ from drivers.fhir.config import FhirDestination, FhirSource
 from drivers.folder.config import FolderDestination, FolderSource
 from drivers.hl7.config import Hl7Destination, Hl7Source
 from drivers.iec104.config import ClockSync, Counters, Iec104Device, Interrogation
-from drivers.iec104.link import Agreement, AsduSizes, Iec104Link
+from drivers.iec104.link import AsduSizes, Iec104Link, ProtocolParameters
 from drivers.iec104.server_link import Iec104Exposed, Iec104Exposure, Iec104ServerLink
 from drivers.iec104.tag import Iec104Tag, Iec104Write
 from drivers.modbus.coding import Coding
@@ -78,7 +78,7 @@ from tests.config.key_table import key_table
 ROOT = Path(__file__).parents[2]
 SHARED = (
     DestinationModel, SourceModel, Link, Device, Tag, Write, Exposure, Exposed, EventServerLink, BrokerUplink,
-    Wiring, Agreement, Coding, AlarmCondition,
+    Wiring, ProtocolParameters, Coding, AlarmCondition,
 )  # fmt: skip
 DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs" / "configuration.md": (
@@ -116,7 +116,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "drivers" / "dicom" / "README.md": (DicomSource, DicomDestination, FetchKeys, WorklistKeys),
     ROOT / "drivers" / "hl7" / "README.md": (Hl7Source, Hl7Destination),
     ROOT / "drivers" / "iec104" / "README.md": (
-        Agreement, AsduSizes, Iec104Link, Iec104Device, Interrogation, Counters, ClockSync,
+        ProtocolParameters, AsduSizes, Iec104Link, Iec104Device, Interrogation, Counters, ClockSync,
         Iec104Tag, Iec104Write, Iec104ServerLink, Iec104Exposure, Iec104Exposed,
     ),
     ROOT / "drivers" / "opcua" / "README.md": (

@@ -15,7 +15,7 @@ SITES = sorted(path for path in CONFIGS.glob("**/*.yaml") if path.parent.name !=
 
 
 @cache
-def whole_schema() -> dict[str, Any]:
+def full_schema() -> dict[str, Any]:
     return schema(kinds())
 
 

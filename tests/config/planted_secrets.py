@@ -61,7 +61,7 @@ def schema_fields() -> tuple[SchemaField, ...]:
     return tuple(walk(full_schema, (), ()))
 
 
-def planted() -> tuple[dict[str, Any], dict[str, str]]:
+def config_with_secrets() -> tuple[dict[str, Any], dict[str, str]]:
     """Return the content of gateway.yaml and the secret files that it names. It is not a valid site."""
     tree: dict[str, Any] = {"version": 1, "gateway": {"name": "gw"}}
     files: dict[str, str] = {}

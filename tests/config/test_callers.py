@@ -8,7 +8,7 @@ import pytest
 
 from gateway.config.callers import token_digest
 from gateway.config.load import check
-from gateway.pipeline.plan.open_doors import open_doors
+from gateway.pipeline.plan.security_warnings import security_warnings
 from tests.config.kinds import kinds
 
 TOKEN = "3f1c" * 8
@@ -83,7 +83,7 @@ def test_tokens_over_unencrypted_http_are_a_security_finding(tmp_path: Path) -> 
     def doors(listen: str) -> list[str]:
         report = check(site(tmp_path, "hmi: {token_file: hmi.token}", listen=listen), kinds())
         assert report.site is not None
-        return [finding.found for finding in open_doors(report.site)]
+        return [finding.found for finding in security_warnings(report.site)]
 
     assert doors("127.0.0.1:8080") == []
     assert any("tokens can be intercepted" in text for text in doors("0.0.0.0:8080"))

@@ -30,10 +30,10 @@ def test_each_case_reports_exactly_the_expected_errors(case: str) -> None:
 def test_many_errors_are_found_in_one_run() -> None:
     report = check(CASES / "many-at-once", kinds())
     assert len(report.errors) >= 10
-    assert list(report.errors) == sorted(report.errors, key=_place)
+    assert list(report.errors) == sorted(report.errors, key=_position)
 
 
-def _place(line: str) -> tuple[str, int, int]:
+def _position(line: str) -> tuple[str, int, int]:
     file, row, column, _ = line.split(":", 3)
     return file, int(row), int(column)
 

@@ -35,14 +35,14 @@ def site(directory: Path, text: str = SITE) -> Site:
     return load(directory, kinds())
 
 
-def shared(device: DeviceSpec) -> object:
+def template_tags(device: DeviceSpec) -> object:
     assert isinstance(device.tags, DeviceTags)
-    return device.tags.of_template
+    return device.tags.template_tags
 
 
 def test_each_device_has_the_tags_of_its_template_under_its_own_name(tmp_path: Path) -> None:
     devices = site(tmp_path).devices
-    assert shared(devices["a"]) is shared(devices["b"])
+    assert template_tags(devices["a"]) is template_tags(devices["b"])
     for name in ("a", "b"):
         tags = devices[name].tags
         assert [(tag, spec.point.name) for tag, spec in tags.items()] == [

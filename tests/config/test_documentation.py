@@ -13,7 +13,7 @@ from tests.config.kinds import kinds
 
 DOCUMENT = ROOT / "docs" / "configuration.md"
 BLOCK = re.compile(r"^```(\w+)([^\n]*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
-AROUND = {  # sections that an example may omit
+DEFAULT_SECTIONS = {  # sections that an example may omit
     "version": "version: 1\ngateway: {name: gw1, site: north}\n",
     "links": "links: {plc1: {driver: modbus, host: 10.0.0.99}}\n",
     "uplinks": 'uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}\n',
@@ -35,9 +35,13 @@ def test_every_example_is_valid(number: int, tmp_path: Path) -> None:
     sections = set(re.findall(r"^(\w+):", text, re.MULTILINE))
     assert sections
     is_whole = "version" in sections
-    around = "" if is_whole else "".join(section for key, section in AROUND.items() if key not in sections)
+    around = (
+        ""
+        if is_whole
+        else "".join(section for key, section in DEFAULT_SECTIONS.items() if key not in sections)
+    )
     if "links" in sections:
-        around = around.replace(AROUND["devices"], "")  # the example does not define its link
+        around = around.replace(DEFAULT_SECTIONS["devices"], "")  # the example does not define its link
     for name in info.removeprefix("files:").split():
         (tmp_path / name).write_text(f"{name:x<32}")
         (tmp_path / name).chmod(0o600)

@@ -10,12 +10,12 @@ from gateway.config.features import features
 from gateway.config.inline_secrets import find_secrets
 from gateway.config.inventory import read_inventory
 from gateway.config.load import ConfigErrors, check, load
-from gateway.config.packages import PluginFault
+from gateway.config.packages import PluginError
 from gateway.config.schema import schema
-from gateway.pipeline.plan.compiled import compile_site, says_the_same
+from gateway.pipeline.plan.compiled import compile_site, is_unchanged_on_disk
 from gateway.pipeline.plan.dead_ends import dead_ends
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.signal_list import HEADS, signal_list
+from gateway.pipeline.plan.signal_list import HEADINGS, signal_list
 from tests.config.kinds import kinds as few_kinds
 from tests.config.loading import HEAD, errors, written
 from tests.feature_packages import on_path, write_package
@@ -56,7 +56,7 @@ devices:
 
 
 @contextmanager
-def greeting(folder, section="'config:HttpSection'", parts="", feature=None):
+def load_greeting_feature(folder, section="'config:HttpSection'", parts="", feature=None):
     declared = f"FEATURE = Feature(contract=1, sections={{'greeting': Section({section})}}, {parts})"
     text = f"from gateway.core.feature import Feature, Section\n{feature or declared}\n"
     write_package(folder / "packages", "greeting", {"feature.py": text, "config.py": MODELS})
@@ -73,7 +73,7 @@ def without(monkeypatch):
 
         def load_others(package):
             if package.endswith(name):
-                raise PluginFault(f"feature {name} is not installed")
+                raise PluginError(f"feature {name} is not installed")
             return load_shipped(package)
 
         monkeypatch.setattr(finder, "_load_shipped", load_others)
@@ -91,13 +91,13 @@ def test_a_section_is_validated_compiled_and_watched(tmp_path):
     written(tmp_path, "first", "seal.txt").chmod(0o600)
     text = f"{HEAD}greeting: {{text: hi, phrase: sesame, seal: seal.txt}}\n"
     written(tmp_path, text)
-    with greeting(tmp_path, parts="compile='config:PLANNER'"):
+    with load_greeting_feature(tmp_path, parts="compile='config:PLANNER'"):
         compiled = compile_site(load(tmp_path, few_kinds()))
         assert compiled.site.specs["greeting"].seal == str(tmp_path / "seal.txt")
         assert compiled.plan(list) == ["hi"]
-        assert says_the_same(compiled)
+        assert is_unchanged_on_disk(compiled)
         written(tmp_path, "second", "seal.txt")
-        assert not says_the_same(compiled)
+        assert not is_unchanged_on_disk(compiled)
         assert secrets_in(text) == ["sesame"]
         [named] = read_inventory(tmp_path, few_kinds()).named
         assert (named.key, named.is_secret) == ("greeting.seal", True)
@@ -105,14 +105,14 @@ def test_a_section_is_validated_compiled_and_watched(tmp_path):
 
 def test_a_site_without_the_section_does_not_load_its_code(tmp_path):
     written(tmp_path, HEAD)
-    with greeting(tmp_path, "'nowhere:Model'", "compile='nowhere:PLANNER'"):
+    with load_greeting_feature(tmp_path, "'nowhere:Model'", "compile='nowhere:PLANNER'"):
         site = compile_site(load(tmp_path, few_kinds())).site
     assert (site.specs, site.left_out) == ({}, ())
 
 
 def test_errors_have_their_position_and_the_section_is_a_known_key(tmp_path):
     written(tmp_path, f"{HEAD}greeting:\n  text: 5\ngreting: {{}}\n")
-    with greeting(tmp_path):
+    with load_greeting_feature(tmp_path):
         wrong_type, unknown = errors(tmp_path, check(tmp_path, few_kinds()))
     assert wrong_type.startswith("gateway.yaml:4:9: found the number 5, expected text")
     assert unknown.startswith("gateway.yaml:5:1: found unknown section 'greting'")
@@ -122,7 +122,7 @@ def test_errors_have_their_position_and_the_section_is_a_known_key(tmp_path):
 def test_planner_can_reject_a_site(tmp_path):
     written(tmp_path, f"{HEAD}greeting:\n")
     with (
-        greeting(tmp_path, parts="compile='config:REFUSING'"),
+        load_greeting_feature(tmp_path, parts="compile='config:REFUSING'"),
         pytest.raises(ConfigErrors, match="no greeting"),
     ):
         compile_site(load(tmp_path, few_kinds()))
@@ -131,14 +131,16 @@ def test_planner_can_reject_a_site(tmp_path):
 def test_included_files_extend_a_list(tmp_path):
     written(tmp_path, f"{HEAD}greeting: [{{text: a}}]\ninclude: more.yaml\n")
     written(tmp_path, "greeting: [{text: b}]\n", "more.yaml")
-    with greeting(tmp_path, "'config:HttpSection', read='config:read_all', list_of='Greetings.'"):
+    with load_greeting_feature(
+        tmp_path, "'config:HttpSection', read='config:read_all', list_of='Greetings.'"
+    ):
         assert load(tmp_path, few_kinds()).section(tuple) == ("a", "b")
 
 
 @pytest.mark.long
 def test_schema_includes_the_section_despite_a_model_name_clash(tmp_path):
     before = schema(few_kinds())
-    with greeting(tmp_path):
+    with load_greeting_feature(tmp_path):
         after = schema(few_kinds())
     assert after["properties"].pop("greeting") == {"$ref": "#/$defs/greeting.HttpSection"}
     assert list(after["$defs"].pop("greeting.HttpSection")["properties"]) == ["text", "phrase", "seal"]
@@ -164,7 +166,7 @@ def test_schema_includes_the_section_despite_a_model_name_clash(tmp_path):
 def test_section_of_a_failing_feature_is_skipped(tmp_path, caplog, declared, reason):
     text = f"{HEAD}greeting: {{phrase: sesame}}\n"
     written(tmp_path, text)
-    with greeting(tmp_path, **declared):
+    with load_greeting_feature(tmp_path, **declared):
         report = check(tmp_path, few_kinds())
         compiled = compile_site(load(tmp_path, few_kinds()))
         warnings = [*report.warnings, *report.site.located(dead_ends(compiled))]
@@ -179,10 +181,10 @@ def test_section_of_a_failing_feature_is_skipped(tmp_path, caplog, declared, rea
 
 def test_a_feature_whose_reports_fail_is_named_and_still_runs(tmp_path, caplog):
     written(tmp_path, f"{HEAD}greeting:\n")
-    with greeting(tmp_path, parts="compile='config:BAD_REPORTS'"):
+    with load_greeting_feature(tmp_path, parts="compile='config:BAD_REPORTS'"):
         compiled = compile_site(load(tmp_path, few_kinds()))
         [warning] = compiled.site.located(dead_ends(compiled))
-        assert signal_list(compiled.site).heads == HEADS
+        assert signal_list(compiled.site).heads == HEADINGS
     assert "feature greeting failed: KeyError: 'lost'" in warning
     assert "feature greeting failed: KeyError: 'lost'" in caplog.text
     assert "greeting" in compiled.site.specs

@@ -31,7 +31,7 @@ scan: {slow: 60s, daily: 1d, fast: 200ms}
 """
 
 
-def loaded(directory: Path, text: str) -> Site:
+def load_text(directory: Path, text: str) -> Site:
     written(directory, text)
     return load(directory, kinds())
 
@@ -61,7 +61,7 @@ def test_loading_a_directory_equals_loading_its_main_file() -> None:
 
 
 def test_a_tag_is_merged_leaf_by_leaf(tmp_path: Path) -> None:
-    site = loaded(
+    site = load_text(
         tmp_path,
         HEAD + LINK + TEMPLATE + "devices:\n"
         "  a: {link: plc1, unit: 1, use: acme-pump, demote: {retry: 5s}, defaults: {scan: fast},\n"
@@ -88,14 +88,14 @@ def test_a_tag_is_merged_leaf_by_leaf(tmp_path: Path) -> None:
 
 def test_device_default_does_not_override_a_template_tag_setting(tmp_path: Path) -> None:
     device = "devices: {a: {link: plc1, unit: 1, use: acme-pump, defaults: {scan: fast}}}\n"
-    site = loaded(tmp_path, HEAD + LINK + TEMPLATE + device)
+    site = load_text(tmp_path, HEAD + LINK + TEMPLATE + device)
     assert tag_of(site, "a", "hours").scan == "daily"
     assert tag_of(site, "a", "speed").scan == "fast"
 
 
 def test_null_removes_a_template_setting(tmp_path: Path) -> None:
     device = "devices: {a: {link: plc1, unit: 1, use: acme-pump, tags: {mode: {write: null, scan: ~}}}}\n"
-    site = loaded(tmp_path, HEAD + LINK + TEMPLATE + device)
+    site = load_text(tmp_path, HEAD + LINK + TEMPLATE + device)
     assert not site.devices["a"].tags["mode"].point.writable
     assert tag_of(site, "a", "mode").scan == "normal"
 
@@ -104,18 +104,18 @@ def test_equal_devices_share_their_models(tmp_path: Path) -> None:
     devices = "devices:\n" + "".join(
         f"  d{n}: {{link: plc1, unit: {n}, use: acme-pump}}\n" for n in range(1, 50)
     )
-    site = loaded(tmp_path, HEAD + LINK + TEMPLATE + devices)
+    site = load_text(tmp_path, HEAD + LINK + TEMPLATE + devices)
     assert len({id(device.tags["speed"].model) for device in site.devices.values()}) == 1
 
 
 def test_device_with_a_host_gets_an_implicit_link(tmp_path: Path) -> None:
-    site = loaded(tmp_path, HEAD + 'devices: {p: {host: "[FE80::1]", unit: 1, tags: {x: {at: "co:0"}}}}\n')
+    site = load_text(tmp_path, HEAD + 'devices: {p: {host: "[FE80::1]", unit: 1, tags: {x: {at: "co:0"}}}}\n')
     assert site.devices["p"].link == "p"
     assert site.links["p"].model.wire() == "tcp [fe80::1]:502"
 
 
 def test_scan_classes(tmp_path: Path) -> None:
-    site = loaded(
+    site = load_text(
         tmp_path, HEAD + "scan: {fast: 200ms, flat: continuous, slow: {every: 1.5s, spread: true}}\n"
     )
     assert {name: scan.every_ns for name, scan in site.scans.items()} == {
@@ -126,7 +126,7 @@ def test_scan_classes(tmp_path: Path) -> None:
 
 def test_version_depends_only_on_the_content(tmp_path: Path) -> None:
     device = "devices: {a: {link: plc1, unit: 1, use: acme-pump}}\n"
-    first = loaded(tmp_path / "1", HEAD + LINK + TEMPLATE + device)
+    first = load_text(tmp_path / "1", HEAD + LINK + TEMPLATE + device)
     written(tmp_path / "2", LINK, "more/links.yaml")
     written(tmp_path / "2", TEMPLATE, "more/templates.yaml")
     other = (
@@ -135,15 +135,15 @@ def test_version_depends_only_on_the_content(tmp_path: Path) -> None:
         "version: 1\ninclude: more/*.yaml\n"
     )
     written(tmp_path / "2", other)
-    second = loaded(tmp_path / "2", other)
+    second = load_text(tmp_path / "2", other)
     assert first.version == second.version
-    third = loaded(tmp_path / "3", HEAD + LINK + TEMPLATE + device.replace("unit: 1", "unit: 2"))
+    third = load_text(tmp_path / "3", HEAD + LINK + TEMPLATE + device.replace("unit: 1", "unit: 2"))
     assert third.version != first.version
-    fourth = loaded(tmp_path / "4", HEAD.replace("north", "'1'"))
-    fifth = loaded(tmp_path / "5", HEAD.replace("north", '"1"'))
+    fourth = load_text(tmp_path / "4", HEAD.replace("north", "'1'"))
+    fifth = load_text(tmp_path / "5", HEAD.replace("north", '"1"'))
     assert fourth.version == fifth.version
     number, text = (
-        loaded(tmp_path / key, HEAD + f"scan: {{a: {{every: 1s, spread: {key}}}}}")
+        load_text(tmp_path / key, HEAD + f"scan: {{a: {{every: 1s, spread: {key}}}}}")
         for key in ("true", "false")
     )
     assert number.version != text.version
@@ -151,11 +151,11 @@ def test_version_depends_only_on_the_content(tmp_path: Path) -> None:
 
 def test_equal_text_gives_equal_specs(tmp_path: Path) -> None:
     text = HEAD + LINK + TEMPLATE + "devices: {a: {link: plc1, unit: 1, use: acme-pump}}\n"
-    first, two = loaded(tmp_path / "1", text), loaded(tmp_path / "1", text)
+    first, two = load_text(tmp_path / "1", text), load_text(tmp_path / "1", text)
     assert first.links == two.links
     assert first.devices == two.devices
     assert first.publish == two.publish
-    assert first.devices["a"] != loaded(tmp_path / "2", text.replace("unit: 1", "unit: 2")).devices["a"]
+    assert first.devices["a"] != load_text(tmp_path / "2", text.replace("unit: 1", "unit: 2")).devices["a"]
 
 
 def test_duplicate_in_an_included_file_is_reported_with_both_positions(tmp_path: Path) -> None:
@@ -239,7 +239,7 @@ def test_problems_from_other_packages_are_reported_once_at_their_source(tmp_path
     devices = "devices:\n" + "".join(
         f"  d{n}: {{link: plc1, unit: {n}, use: acme-pump}}\n" for n in range(1, 6)
     )
-    site = loaded(tmp_path, HEAD + LINK + TEMPLATE + devices)
+    site = load_text(tmp_path, HEAD + LINK + TEMPLATE + devices)
     problems = [Problem(("devices", f"d{n}", "tags", "speed", "at"), "a", "b") for n in range(1, 6)]
     problems.append(Problem(("devices", "d2", "unit"), "c", "d"))
     problems.append(Problem(("links", "plc1", "timeout"), "e", "f"))
@@ -270,12 +270,12 @@ def test_ten_thousand_tags_load(tmp_path: Path) -> None:
     lines.append(
         "uplinks: {m: {kind: mqtt, url: 'mqtt://b'}}\npublish: [{uplink: m, topic: 'p/{device}/{tag}'}]\n"
     )
-    site = loaded(tmp_path, "".join(lines))
+    site = load_text(tmp_path, "".join(lines))
     assert sum(len(device.tags) for device in site.devices.values()) == 10_000
 
 
 def test_attributes_are_inherited_and_the_nearest_wins(tmp_path: Path) -> None:
-    site = loaded(
+    site = load_text(
         tmp_path,
         "version: 1\ngateway: {name: gw1, attributes: {owner: water, hall: none, group: all}}\n"
         "links: {plc1: {driver: modbus, host: 10.0.0.11, attributes: {hall: h1, line: L1}}}\n"

@@ -114,22 +114,22 @@ def examples(page: Path) -> list[str]:
     ]
 
 
-def completed(text: str, lines: list[str]) -> str:
+def add_missing_keys(text: str, lines: list[str]) -> str:
     """Return the text followed by those of `lines` whose key it lacks."""
     missing = [line for line in lines if f"\n{line.partition(':')[0]}:" not in f"\n{text}"]
     return text + "".join(f"{line}\n" for line in missing)
 
 
-def whole(page: str, text: str) -> str:
+def complete_configuration(page: str, text: str) -> str:
     """Return a complete configuration that contains this example."""
     if within := WITHIN.get((page, text.partition(":")[0].strip())):
         above, depth = within
         text = above + textwrap.indent(textwrap.dedent(text), " " * depth)
     if text.startswith("sites:"):
-        text = completed(text, SITES)
+        text = add_missing_keys(text, SITES)
     if page == "docs/tags.md":
         text += PLCS
-    return completed(text, ["version: 1", "gateway: {name: gw1, site: north}", *AROUND.get(page, [])])
+    return add_missing_keys(text, ["version: 1", "gateway: {name: gw1, site: north}", *AROUND.get(page, [])])
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def whole(page: str, text: str) -> str:
 def test_the_example_is_accepted(
     page: str, text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    text = whole(page, text)
+    text = complete_configuration(page, text)
     for name in FILE.findall(text) + re.findall(r"credential:([\w-]+)", text):
         (tmp_path / name).write_text(f"{name:x<32}")
         (tmp_path / name).chmod(0o600)

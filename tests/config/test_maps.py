@@ -33,7 +33,7 @@ devices:
 """
 
 
-def made(directory: Path, *, own: str = "", installed: str = MAP, site: str = SITE) -> Kinds:
+def write_site(directory: Path, *, own: str = "", installed: str = MAP, site: str = SITE) -> Kinds:
     """Write a site with its own map and an installed map, and return the `Kinds` that finds the latter."""
     (directory / "site" / "maps").mkdir(parents=True)
     (directory / "installed" / "modbus").mkdir(parents=True)
@@ -46,7 +46,7 @@ def made(directory: Path, *, own: str = "", installed: str = MAP, site: str = SI
 
 
 def test_map_is_used_like_a_template(tmp_path: Path) -> None:
-    table = made(tmp_path)
+    table = write_site(tmp_path)
     report = check(tmp_path / "site", table)
     assert (report.errors, report.warnings) == ((), ())
     assert report.site is not None
@@ -60,7 +60,7 @@ def test_map_is_used_like_a_template(tmp_path: Path) -> None:
 
 
 def test_sites_own_map_takes_precedence(tmp_path: Path) -> None:
-    table = made(tmp_path, own=MAP.replace("unit: W", "unit: MW"))
+    table = write_site(tmp_path, own=MAP.replace("unit: W", "unit: MW"))
     site = load(tmp_path / "site", table)
     assert site.devices["m1"].tags["power-l1"].point.unit == "MW"
     assert read_inventory(tmp_path / "site", table).files == (
@@ -70,14 +70,14 @@ def test_sites_own_map_takes_precedence(tmp_path: Path) -> None:
 
 
 def test_installed_map_is_not_part_of_a_backup(tmp_path: Path) -> None:
-    table = made(tmp_path)
+    table = write_site(tmp_path)
     assert read_inventory(tmp_path / "site", table).files == (tmp_path / "site" / "gateway.yaml",)
 
 
 def test_site_template_shadows_a_map_with_a_warning(tmp_path: Path) -> None:
     tags = '{limit: {at: "hr:1", type: uint16}, power-l1: {at: "hr:2", type: int16}}'
     template = f"templates: {{acme-m1: {{tags: {tags}}}}}"
-    table = made(tmp_path, site=f"{SITE}{template}\n")
+    table = write_site(tmp_path, site=f"{SITE}{template}\n")
     report = check(tmp_path / "site", table)
     assert report.errors == ()
     (warning,) = report.warnings
@@ -91,7 +91,7 @@ def test_site_template_shadows_a_map_with_a_warning(tmp_path: Path) -> None:
 
 
 def test_configuration_version_includes_its_maps(tmp_path: Path) -> None:
-    table = made(tmp_path)
+    table = write_site(tmp_path)
     file = tmp_path / "installed" / "modbus" / "acme-m1.yaml"
     versions = []
     for text in (
@@ -110,7 +110,7 @@ def test_configuration_version_includes_its_maps(tmp_path: Path) -> None:
 
 
 def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:
-    table = made(tmp_path, installed=MAP.replace("  tags:", "\ttags:"))
+    table = write_site(tmp_path, installed=MAP.replace("  tags:", "\ttags:"))
     (error,) = check(tmp_path / "site", table).errors
     assert error.startswith(f"{tmp_path}/installed/modbus/acme-m1.yaml:5:1: found a tab in the indentation")
 
@@ -150,9 +150,9 @@ def test_similar_map_names_are_suggested(tmp_path: Path) -> None:
     for name in ("eastron-sdm630", "eastron-sdm120", "keba-p30"):
         (tmp_path / f"{name}.yaml").touch()
     maps = Maps((tmp_path,))
-    assert maps.near("sdm630") == " — did you mean 'eastron-sdm630'?"
-    assert maps.near("Eastron-SDM63") == " — did you mean 'eastron-sdm630' or 'eastron-sdm120'?"
-    assert (maps.near("wago"), maps.near(7)) == ("", "")
+    assert maps.suggest("sdm630") == " — did you mean 'eastron-sdm630'?"
+    assert maps.suggest("Eastron-SDM63") == " — did you mean 'eastron-sdm630' or 'eastron-sdm120'?"
+    assert (maps.suggest("wago"), maps.suggest(7)) == ("", "")
 
 
 def test_comparison_with_the_expected_value() -> None:

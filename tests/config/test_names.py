@@ -10,7 +10,7 @@ from gateway.config.values import NAME_SIZE_MAX, is_name
 from tests.declared_limits import reaches
 
 
-def is_taken(value: object) -> bool:
+def is_accepted(value: object) -> bool:
     """Return whether a `Name` field accepts the value."""
     try:
         TypeAdapter(Name).validate_python(value)
@@ -30,4 +30,4 @@ def is_taken(value: object) -> bool:
 )  # fmt: skip
 def test_name_rules_are_the_same_for_keys_and_values(value: str, is_one: bool) -> None:
     assert is_name(value) is is_one
-    assert is_taken(value) is is_one
+    assert is_accepted(value) is is_one

@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.config.load import check
-from gateway.config.reader import DEPTH_MAX, FAULTS_MAX, FILE_BYTES_MAX, read
-from gateway.config.scalars import BadScalar, clip, resolve
-from gateway.config.tree import Mapping, Scalar, place_of, plain
+from gateway.config.reader import DEPTH_MAX, ERRORS_MAX, FILE_BYTES_MAX, read
+from gateway.config.scalars import ScalarError, clip, resolve
+from gateway.config.tree import Mapping, Scalar, position_of, to_python
 from tests.config.kinds import kinds
 from tests.declared_limits import reaches
 
@@ -48,13 +48,13 @@ def test_nan_is_a_float() -> None:
 
 @pytest.mark.parametrize("text", ["007", "00", "-01", "00.5", "010e2", "+08"])
 def test_leading_zeros_are_rejected(text: str) -> None:
-    with pytest.raises(BadScalar, match="leading zero"):
+    with pytest.raises(ScalarError, match="leading zero"):
         resolve(text)
 
 
 def test_overlong_number_is_rejected() -> None:
     for text in ("9" * 5000, "0x" + "f" * 5000, "1." + "0" * 5000):
-        with pytest.raises(BadScalar, match="characters"):
+        with pytest.raises(ScalarError, match="characters"):
             resolve(text)
 
 
@@ -84,11 +84,11 @@ def test_every_key_and_value_has_a_position() -> None:
     node, errors = read("a: 1\nb:\n  - x\n  - {c: 'd', é: [1, 2]}\n".encode(), "f.yaml")
     assert not errors
     assert isinstance(node, Mapping)
-    assert plain(node) == {"a": 1, "b": ["x", {"c": "d", "é": [1, 2]}]}
-    assert str(place_of(node, ("a",))) == "f.yaml:1:4"
-    assert str(place_of(node, ("b", 1, "c"))) == "f.yaml:4:9"
-    assert str(place_of(node, ("b", 1, "é", 1))) == "f.yaml:4:21"
-    assert str(place_of(node, ("b", 1, "missing"))) == "f.yaml:4:5"
+    assert to_python(node) == {"a": 1, "b": ["x", {"c": "d", "é": [1, 2]}]}
+    assert str(position_of(node, ("a",))) == "f.yaml:1:4"
+    assert str(position_of(node, ("b", 1, "c"))) == "f.yaml:4:9"
+    assert str(position_of(node, ("b", 1, "é", 1))) == "f.yaml:4:21"
+    assert str(position_of(node, ("b", 1, "missing"))) == "f.yaml:4:5"
 
 
 def test_both_parsers_of_pyyaml_give_the_same_tree(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -101,25 +101,25 @@ def test_both_parsers_of_pyyaml_give_the_same_tree(monkeypatch: pytest.MonkeyPat
         slow, slow_faults = read(path.read_bytes(), "f")
         assert (node is None) == (slow is None), path
         if node is not None and slow is not None:
-            assert plain(node) == plain(slow), path
-            assert _places(node) == _places(slow), path
+            assert to_python(node) == to_python(slow), path
+            assert _positions(node) == _positions(slow), path
             assert errors == slow_faults, path
 
 
-def _places(node: object) -> list[str]:
+def _positions(node: object) -> list[str]:
     if isinstance(node, Scalar):
         return [str(node.place)]
     if isinstance(node, Mapping):
         key_positions = [str(position) for position in node.places.values()]
-        return key_positions + [position for child in node.items.values() for position in _places(child)]
-    return [position for child in node.items for position in _places(child)]  # type: ignore[attr-defined]  # a Sequence
+        return key_positions + [position for child in node.items.values() for position in _positions(child)]
+    return [position for child in node.items for position in _positions(child)]  # type: ignore[attr-defined]  # a Sequence
 
 
 def test_byte_order_mark_and_windows_line_endings_are_accepted() -> None:
     node, errors = read(b"\xef\xbb\xbfa: 1\r\nb: 2\r\n", "f")
     assert not errors
     assert node is not None
-    assert plain(node) == {"a": 1, "b": 2}
+    assert to_python(node) == {"a": 1, "b": 2}
 
 
 def test_invalid_utf8_is_reported_with_its_position() -> None:
@@ -129,7 +129,7 @@ def test_invalid_utf8_is_reported_with_its_position() -> None:
 
 
 @reaches("gateway.config.reader.FILE_BYTES_MAX")
-@reaches("gateway.config.reader.FAULTS_MAX")
+@reaches("gateway.config.reader.ERRORS_MAX")
 @reaches("gateway.config.reader.DEPTH_MAX")
 def test_depth_size_and_error_count_are_limited() -> None:
     node, errors = read(b"[" * (DEPTH_MAX + 1), "f")
@@ -138,9 +138,9 @@ def test_depth_size_and_error_count_are_limited() -> None:
     node, errors = read(b" " * (FILE_BYTES_MAX + 1), "f")
     assert node is None
     assert "bytes" in str(errors[0])
-    node, errors = read(b"- 01\n" * (FAULTS_MAX + 5), "f")
+    node, errors = read(b"- 01\n" * (ERRORS_MAX + 5), "f")
     assert node is None
-    assert len(errors) == FAULTS_MAX
+    assert len(errors) == ERRORS_MAX
 
 
 def test_messages_carry_no_control_characters_and_no_passwords() -> None:
@@ -169,7 +169,7 @@ VALUES = st.recursive(
 LINE = re.compile(r"[^:]+:[0-9]+:[0-9]+: found .+, expected .+", re.DOTALL)
 
 
-def is_line(text: str) -> bool:
+def is_error_line(text: str) -> bool:
     """Return whether the text has the form `file:line:column: found …, expected …`."""
     return LINE.fullmatch(text) is not None
 
@@ -178,9 +178,9 @@ def is_line(text: str) -> bool:
 @settings(max_examples=300, deadline=None)
 def test_any_bytes_give_a_tree_or_errors(data: bytes) -> None:
     node, errors = read(data, "f")
-    assert all(is_line(str(error)) for error in errors)
+    assert all(is_error_line(str(error)) for error in errors)
     if node is not None:
-        plain(node)
+        to_python(node)
 
 
 @given(st.dictionaries(SECTIONS, VALUES, max_size=8))
@@ -192,4 +192,4 @@ def test_any_tree_gives_a_site_or_errors(
     path.write_text(yaml.safe_dump({"version": 1, "gateway": {"name": "g"}, **data}, allow_unicode=True))
     report = check(path, kinds())
     assert (report.site is None) == bool(report.errors)
-    assert all(is_line(line) for line in (*report.errors, *report.warnings))
+    assert all(is_error_line(line) for line in (*report.errors, *report.warnings))

@@ -8,7 +8,7 @@ import pytest
 
 from drivers.modbus.tag import ModbusTag
 from gateway.config.load import ConfigErrors, load
-from gateway.config.repeat import shifted
+from gateway.config.repeat import shift_node
 from gateway.config.site import Site
 from gateway.config.tree import FilePosition, Scalar
 from tests.config.kinds import kinds
@@ -38,14 +38,14 @@ devices:
 """
 
 
-def site_of(text: str, folder: Path) -> Site:
+def load_site(text: str, folder: Path) -> Site:
     path = folder / "gateway.yaml"
     path.write_text(text)
     return load(path, kinds())
 
 
 def test_array_equals_writing_each_member(tmp_path: Path) -> None:
-    tags = site_of(SITE, tmp_path).devices["m1"].tags
+    tags = load_site(SITE, tmp_path).devices["m1"].tags
     expanded = {}
     for name, spec in tags.items():
         assert isinstance(spec.model, ModbusTag)
@@ -104,12 +104,12 @@ def test_array_member_cannot_replace_a_tag_or_leave_its_table(
 ) -> None:
     text = BARE % ("\n      ".join(tags), "")
     if not found:
-        assert len(site_of(text, tmp_path).devices["d"].tags) == sum(
+        assert len(load_site(text, tmp_path).devices["d"].tags) == sum(
             3 if "count: 3" in line else 2 for line in tags
         )
         return
     with pytest.raises(ConfigErrors) as errors:
-        site_of(text, tmp_path)
+        load_site(text, tmp_path)
     assert found in str(errors.value)
 
 
@@ -130,17 +130,17 @@ expose: [{link: centre, common_address: 1, points: {d/p*: {at: 39999, type: floa
 
 def test_addresses_without_tables_continue_across_ranges(tmp_path: Path) -> None:
     """Only a driver knows what its addresses mean."""
-    site = site_of(NUMBERED, tmp_path)
+    site = load_site(NUMBERED, tmp_path)
     assert [getattr(tag.model, "at", 0) for tag in site.devices["d"].tags.values()] == [19999, 20000, 20001]
     assert [getattr(point.model, "at", 0) for point in site.expose[0].points] == [39999, 40000, 40001]
 
 
 def test_points_of_a_pattern_stay_in_their_table(tmp_path: Path) -> None:
     expose = "expose: [{link: hmi, unit: 1, points: {d/p*: {at: %s, type: uint16, stride: 2}}}]"
-    (rule,) = site_of(BARE % (ARRAY, expose % 40001), tmp_path).expose
+    (rule,) = load_site(BARE % (ARRAY, expose % 40001), tmp_path).expose
     assert [str(point.model.at) for point in rule.points] == ["hr:0", "hr:2", "hr:4"]  # type: ignore[attr-defined]  # of Modbus
     with pytest.raises(ConfigErrors, match="40001 for d/p2, in another table"):
-        site_of(BARE % (ARRAY, expose % 39999), tmp_path)
+        load_site(BARE % (ARRAY, expose % 39999), tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -153,4 +153,4 @@ def test_points_of_a_pattern_stay_in_their_table(tmp_path: Path) -> None:
     ],
 )
 def test_stride_shifts_the_start_bit_or_address(at: str, next_at: str) -> None:
-    assert shifted(Scalar(at, FilePosition("f", 1, 1)), 16) == Scalar(next_at, FilePosition("f", 1, 1))
+    assert shift_node(Scalar(at, FilePosition("f", 1, 1)), 16) == Scalar(next_at, FilePosition("f", 1, 1))

@@ -11,9 +11,9 @@ import pytest
 
 from gateway.config.reader import read
 from gateway.config.schema import schema, schema_text
-from gateway.config.tree import plain
+from gateway.config.tree import to_python
 from tests.config.kinds import kinds
-from tests.config.loading import CONFIGS, SITES, whole_schema
+from tests.config.loading import CONFIGS, SITES, full_schema
 
 CASES = Path(__file__).parents[1] / "cases" / "config"
 
@@ -44,7 +44,7 @@ def _properties(definition: Any) -> list[tuple[str, Any]]:
 
 @pytest.mark.parametrize("path", SITES, ids=lambda path: path.name)
 def test_examples_are_valid(path: Path) -> None:
-    assert faults_of(path) == []
+    assert schema_errors(path) == []
 
 
 @pytest.mark.parametrize(
@@ -59,14 +59,14 @@ def test_examples_are_valid(path: Path) -> None:
     ],
 )
 def test_invalid_files_fail_validation(case: str) -> None:
-    assert faults_of(CASES / case / "gateway.yaml")
+    assert schema_errors(CASES / case / "gateway.yaml")
 
 
-def faults_of(path: Path) -> list[str]:
+def schema_errors(path: Path) -> list[str]:
     node, _ = read(path.read_bytes(), path.name)
     assert node is not None
-    document = json.loads(json.dumps(plain(node)))  # as an editor sees it, with string keys
-    root = whole_schema()
+    document = json.loads(json.dumps(to_python(node)))  # as an editor sees it, with string keys
+    root = full_schema()
     return list(_Validator(root).faults(document, root, "$"))
 
 

@@ -14,7 +14,7 @@ from pydantic import Field
 
 from gateway.config.inline_secrets import find_secrets, replace_secrets
 from gateway.config.kinds import DriverModels
-from gateway.config.left_out_secrets import leave_out, put_back
+from gateway.config.left_out_secrets import leave_out, restore_secrets
 from gateway.config.load import check
 from gateway.config.models import Device, Link
 from gateway.config.secret_fields import marked_keys, root_shape
@@ -115,7 +115,7 @@ def test_secret_is_hidden_and_restored(text: str, tmp_path: Path) -> None:
     saved, keys = leave_out(text.encode(), KINDS)
     assert keys
     assert b"s3cret" not in saved
-    assert put_back(saved, [text.encode()], KINDS) == (text.encode(), ())
+    assert restore_secrets(saved, [text.encode()], KINDS) == (text.encode(), ())
     (tmp_path / "gateway.yaml").write_text(text if text[0] == "\ufeff" else HEAD + text)
     assert "s3cret" not in str(check(tmp_path, KINDS).errors)
 
@@ -143,8 +143,8 @@ def test_secrets_are_restored_by_key_and_missing_ones_are_named(tmp_path: Path) 
     now = "notify:\n  to:\n    a:\n      webhook: >-\n        https://h/new,1\n"
     saved, keys = leave_out(old.encode(), KINDS)
     assert keys == ("notify.to.a.webhook", "notify.to.b.webhook")
-    assert put_back(saved, (), KINDS) == (saved, keys)
-    restored, missing = put_back(saved, [now.encode()], KINDS)
+    assert restore_secrets(saved, (), KINDS) == (saved, keys)
+    restored, missing = restore_secrets(saved, [now.encode()], KINDS)
     assert missing == ("notify.to.b.webhook",)
     (tmp_path / "gateway.yaml").write_bytes(restored)
     report = check(tmp_path, KINDS)
@@ -155,8 +155,8 @@ def test_secrets_are_restored_by_key_and_missing_ones_are_named(tmp_path: Path) 
 
 def test_password_is_not_restored_into_the_url_of_another_host() -> None:
     saved, keys = leave_out(b"a: {url: https://gw:old@first/, b: 1}\n", KINDS)
-    assert put_back(saved, [b"a: {url: https://gw:new@second/}\n"], KINDS) == (saved, keys)
-    assert put_back(saved, [b"a: {url: https://gw:new@first/}\n"], KINDS) == (
+    assert restore_secrets(saved, [b"a: {url: https://gw:new@second/}\n"], KINDS) == (saved, keys)
+    assert restore_secrets(saved, [b"a: {url: https://gw:new@first/}\n"], KINDS) == (
         b"a: {url: https://gw:new@first/, b: 1}\n",
         (),
     )

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.config import whole_file
+from gateway.config import bounded_read
 
 HEAD = "version: 1\ngateway: {name: gw1}\n"
 
@@ -49,15 +49,15 @@ def test_pipe_as_the_main_file_is_rejected(tmp_path: Path) -> None:
 
 
 def test_only_a_pipe_with_a_writer_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(whole_file, "WRITER_WAIT_S", 0.01)
+    monkeypatch.setattr(bounded_read, "WRITER_WAIT_S", 0.01)
     os.mkfifo(pipe := tmp_path / "pipe")
-    assert whole_file.digest_of_file(str(pipe)) == ""
+    assert bounded_read.digest_of_file(str(pipe)) == ""
     with pytest.raises(OSError, match="without a writer"):
-        whole_file.read_whole(pipe)
+        bounded_read.read_bounded(pipe)
     reading, writing = os.pipe()
     os.write(writing, b"text")
     os.close(writing)
     try:
-        assert whole_file.read_whole(Path(f"/dev/fd/{reading}")) == b"text"
+        assert bounded_read.read_bounded(Path(f"/dev/fd/{reading}")) == b"text"
     finally:
         os.close(reading)

@@ -22,7 +22,7 @@ class Bus(Adapter):
 
     async def start(self, stack):
         self.writer = None
-        self.cable = await Cable.to(await listen(stack, self.serve), stack)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
         stack.callback(asyncio.create_task(self.repeat()).cancel)
 

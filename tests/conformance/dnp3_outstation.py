@@ -7,8 +7,8 @@ from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Cable,
 from drivers.dnp3.wire.channel import Channel
 from drivers.dnp3.wire.terms import Flag, Indications, Status
 from gateway.core.command import Outcome
-from tests.drivers.dnp3.far import CONTROLS, Outstation
 from tests.drivers.dnp3.plant import ONLINE, Plant, point_event
+from tests.drivers.dnp3.remote_end import CONTROLS, Outstation
 
 INPUTS = [LEVEL, "nan", "infinity", "last_date", "first_date", FLOW]  # a missing FLOW shortens the table
 OUTPUTS = [SETPOINT, NEIGHBOUR]
@@ -27,7 +27,7 @@ class Dnp3Outstation(Adapter):
         self.writer = None
         self.is_flow_offline = False
         self.requests = self.clock_offset_s = 0
-        self.cable = await Cable.to(await listen(stack, self.serve), stack)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
 
     def link(self):
@@ -67,7 +67,7 @@ class Dnp3Outstation(Adapter):
         if self.is_flow_offline:
             self.set_value(FLOW, self.inputs[1][-1])
         self.is_silent = self.is_flow_missing = self.is_flow_offline = self.refuses_reads = False
-        self.station.judge = lambda _request: Status.SUCCESS
+        self.station.control_status = lambda _request: Status.SUCCESS
         self.executes_writes, self.confirms_writes = True, True
         self.cable.repair()
 
@@ -96,7 +96,7 @@ class Dnp3Outstation(Adapter):
 
     def write_faults(self):
         def arm(status, *, executes, confirms=True):
-            self.station.judge = lambda _request: status
+            self.station.control_status = lambda _request: status
             self.executes_writes, self.confirms_writes = executes, confirms
 
         return [
@@ -125,7 +125,7 @@ class Dnp3Outstation(Adapter):
 
     async def serve(self, reader, writer):
         self.channel.lost(self.clock.monotonic_ns())
-        self.channel.connected(self.clock.monotonic_ns())
+        self.channel.on_connect(self.clock.monotonic_ns())
         self.writer = writer
         while (data := await reader.read(4096)) and self.writer is writer:
             if self.is_silent:
@@ -133,7 +133,7 @@ class Dnp3Outstation(Adapter):
             self.requests += 1
             now_ns = self.clock.monotonic_ns()
             for _, event in self.channel.on_deadline(now_ns) + self.channel.receive(data, now_ns):
-                self.station.take(event)
+                self.station.handle_event(event)
                 if getattr(event, "function", None) in CONTROLS:
                     self.execute(event.objects)
             frames = self.channel.to_send(now_ns)

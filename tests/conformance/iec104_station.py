@@ -51,7 +51,7 @@ class Iec104Station(Adapter):
         self.requests = self.clock_offset_s = 0
         self.is_flow_invalid = False
         stack.callback(asyncio.create_task(self.send_periodically()).cancel)
-        self.cable = await Cable.to(await listen(stack, self.serve), stack)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
 
     def link(self):

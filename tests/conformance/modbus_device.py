@@ -29,7 +29,7 @@ class ModbusDevice(Adapter):
         self.memory = bytearray(1024)
         self.memory[50:62] = struct.pack(">6H", 2020, 1, 1, 0, 0, 0)
         self.requests = 0
-        self.cable = await Cable.to(await listen(stack, self.serve), stack)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
 
     def link(self):

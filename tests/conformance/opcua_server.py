@@ -71,7 +71,7 @@ class OpcUaServer(Adapter):
             self.set_value(tag, 0)
         for tag, (_, ordinary, extreme, _) in EXTREMES.items():
             self.store(tag, Variant(extreme.type, ordinary))
-        self.cable = await Cable.to(await listen(stack, self.serve), stack)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
 
     def link(self):

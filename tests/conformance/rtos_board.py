@@ -9,7 +9,7 @@ from driver_conformance import FLOW, LEVEL, NEIGHBOUR, SETPOINT, Adapter, Extrem
 from firmware_bridge import standard
 from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
-from firmware_bridge.wire.message import ANSWER, read_message, write_message
+from firmware_bridge.wire.message import RESPONSE, read_message, write_message
 from gateway.core.command import Outcome
 
 EXTREMES = {"nan": math.nan, "above_double": 2**53 + 1, "smallest": -(2**63) + 1}
@@ -92,7 +92,7 @@ class RtosBoard(Adapter, asyncio.DatagramProtocol):
     def respond(self, data):
         request = read_message(data)
         if (request.group, request.command) != (standard.STATISTICS, 0):
-            return self.board.answer(data, (self.clock.monotonic_ns() - self.started_ns) // 1000)
+            return self.board.handle(data, (self.clock.monotonic_ns() - self.started_ns) // 1000)
         if self.is_flow_silent:
             return None
         body = (
@@ -101,5 +101,5 @@ class RtosBoard(Adapter, asyncio.DatagramProtocol):
             else {"name": "pipe", "fields": {FLOW: self.numbers[FLOW]}}
         )
         return write_message(
-            request._replace(operation=request.operation + ANSWER, body=body), version=data[0] >> 3 & 3
+            request._replace(operation=request.operation + RESPONSE, body=body), version=data[0] >> 3 & 3
         )

@@ -27,7 +27,7 @@ class S7Controller(Adapter):
         self.blocks = {1: bytearray(64), 2: bytearray(8)}
         self.blocks[1][24] = self.blocks[1][34] = 8
         self.requests = 0
-        self.cable = await Cable.to(await listen(stack, self.serve), stack)
+        self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
 
     def link(self):

@@ -15,7 +15,7 @@ from tests.conformance.opcua_server import OpcUaServer
 from tests.conformance.rtos_board import RtosBoard
 from tests.conformance.s7_controller import S7Controller
 from tests.conformance.virtual import check_in_virtual_time
-from tests.plugins import installed
+from tests.plugins import install_drivers
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples/driver-hwmon"
@@ -37,7 +37,7 @@ SUBJECTS = {  # adapter, folder with quality.yaml, section
 def example_driver():
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(EXAMPLE)
-        with installed(hwmon="driver_hwmon.plugin:PLUGIN"):
+        with install_drivers(hwmon="driver_hwmon.plugin:PLUGIN"):
             yield
 
 

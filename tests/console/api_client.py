@@ -11,7 +11,7 @@ from urllib.request import HTTPCookieProcessor, Request, build_opener
 
 import msgspec
 
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PASSWORD: Final = "long enough 1"  # shared by all test users
 
@@ -22,7 +22,7 @@ class _Site(Protocol):
     url: str
 
 
-class Said(NamedTuple):
+class ApiResponse(NamedTuple):
     """An HTTP response."""
 
     code: int
@@ -52,19 +52,19 @@ class ApiClient:
         assert match is not None, page
         self._csrf = match[1]
 
-    def __call__(self, method: str, path: str, content: object = None) -> Said:
+    def __call__(self, method: str, path: str, content: object = None) -> ApiResponse:
         """Send a request. `path` is relative to `/api/v1/`. Content of type bytes is sent unchanged."""
         body = content if isinstance(content, bytes | None) else msgspec.json.encode(content)
         headers = {"X-CSRF-Token": self._csrf, "Content-Type": "application/json"}
         return self._send(Request(f"{self._url}/api/v1/{path}", body, headers, method=method))
 
-    def page(self, path: str) -> Said:
+    def page(self, path: str) -> ApiResponse:
         """Get a page; `path` starts with a slash."""
         return self._send(Request(f"{self._url}{path}"))
 
-    def _send(self, request: Request) -> Said:
+    def _send(self, request: Request) -> ApiResponse:
         try:
-            with self._opener.open(request, timeout=patience(30)) as response:
-                return Said(response.status, response.read())
+            with self._opener.open(request, timeout=scaled_timeout(30)) as response:
+                return ApiResponse(response.status, response.read())
         except HTTPError as error:
-            return Said(error.code, error.read())
+            return ApiResponse(error.code, error.read())

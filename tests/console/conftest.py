@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
+from tests.console.complete_site import start_complete_site
 from tests.console.console_process import CHROMIUM_ARGUMENTS, Console, start_site
-from tests.console.whole_site import start_whole_site
-from tests.patience import patience
 from tests.peers import require
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT, Background, until
+from tests.timeouts import scaled_timeout
 
 
 @pytest.fixture(scope="package")
@@ -36,7 +36,7 @@ def whole_site(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
     It is slow to start, so tests must leave it unchanged.
     """
-    site = start_whole_site(tmp_path_factory.mktemp("whole"), plant)
+    site = start_complete_site(tmp_path_factory.mktemp("whole"), plant)
     yield site
     site.kill()
     site.gateway.kill()
@@ -88,7 +88,9 @@ def open_page(chromium: Any, console: Console) -> Iterator[Callable[..., Any]]:
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on(
             "request",
-            lambda request: errors.append(request.url) if not _is_own(request.url, console.url) else None,
+            lambda request: (
+                errors.append(request.url) if not _is_console_url(request.url, console.url) else None
+            ),
         )
         page.goto(path or "./")
         return page
@@ -127,9 +129,9 @@ def below(console: Console, tmp_path: Path) -> Iterator[str]:
     until((tmp_path / "pid").exists, "nginx")
     yield f"http://127.0.0.1:{port}/plant/gw1/"
     process.terminate()
-    assert process.wait(patience(10)) == 0
+    assert process.wait(scaled_timeout(10)) == 0
     reservation.close()
 
 
-def _is_own(url: str, console: str) -> bool:
+def _is_console_url(url: str, console: str) -> bool:
     return url.startswith((console, "data:", console.replace("http", "ws")))

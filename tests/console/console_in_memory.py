@@ -12,11 +12,9 @@ import msgspec
 
 from gateway.api.management.wire import (
     VERSION,
-    Ask,
     Catalogue,
     ChangedGroup,
     Changes,
-    Follow,
     FrameReader,
     GroupInfo,
     Message,
@@ -24,16 +22,18 @@ from gateway.api.management.wire import (
     Settings,
     TagInfo,
     Tags,
+    TagSubscription,
     Welcome,
-    frame_of,
+    WireRequest,
+    encode_frame,
 )
 from gateway.api.request import PROBLEM
 from gateway.api.server_tls import ServerTls
 from gateway.console.app import ConsoleApp
-from tests.console.asking import Said
+from tests.console.http_requests import HttpResponse
 
 Answer = tuple[int, object]
-PEOPLE: Final = {"of-vera": ("vera", "viewer"), "of-anna": ("anna", "administrator")}
+USERS: Final = {"of-vera": ("vera", "viewer"), "of-anna": ("anna", "administrator")}
 
 
 class Gateway(asyncio.Transport):
@@ -41,7 +41,7 @@ class Gateway(asyncio.Transport):
 
     def __init__(
         self,
-        answer: Callable[[Ask], Answer] = lambda _: (200, {}),
+        answer: Callable[[WireRequest], Answer] = lambda _: (200, {}),
         headers: tuple[tuple[str, str], ...] = (),
         tags: tuple[TagInfo, ...] = (TagInfo(name="0"),),
     ) -> None:
@@ -51,25 +51,25 @@ class Gateway(asyncio.Transport):
         `tags` are the tags of the device `oven`.
         """
         super().__init__()
-        self.asks: Final[list[Ask]] = []
-        self.is_followed = False
+        self.requests: Final[list[WireRequest]] = []
+        self.is_subscribed = False
         self._answer: Final = answer
         self._headers: Final = headers
         self._tags: Final = tags
         self._reader: Final = FrameReader()
         self._link: Any = None
 
-    def meet(self, app: ConsoleApp, **settings: Any) -> None:
+    def connect_console(self, app: ConsoleApp, **settings: Any) -> None:
         """Connect to the console `app` and apply the console configuration `settings`."""
         self._link = app.gateway
         self._link.connection_made(self)
-        self.say(Welcome(VERSION, "gw1"))
-        app.use(Settings(**{"listen": "127.0.0.1:0", "has_tls": False, **settings}))
+        self.send_message(Welcome(VERSION, "gw1"))
+        app.apply_settings(Settings(**{"listen": "127.0.0.1:0", "has_tls": False, **settings}))
 
-    def say(self, message: Message) -> None:
-        self._link.data_received(frame_of(message))
+    def send_message(self, message: Message) -> None:
+        self._link.data_received(encode_frame(message))
 
-    def _begin(self) -> None:
+    def _send_catalogue(self) -> None:
         catalogue = Catalogue(
             number=7,
             gateway="gw1",
@@ -78,35 +78,35 @@ class Gateway(asyncio.Transport):
             time_zone="UTC",
             groups=(GroupInfo(device="oven", tags=self._tags),),
         )
-        self.say(Tags(catalogue.number, msgspec.json.encode(catalogue)))
+        self.send_message(Tags(catalogue.number, msgspec.json.encode(catalogue)))
         self.change(*[1] * len(self._tags))
 
     def change(self, *values: Any, now_ms: int = 1_700_000_000_000) -> None:
         """Send new tag values to the console."""
         group = ChangedGroup(number=0, read_ms=now_ms, columns=None, values=list(values), quality=0)
-        self.say(Changes(7, now_ms, is_synchronised=True, groups=[group]))
+        self.send_message(Changes(7, now_ms, is_synchronised=True, groups=[group]))
 
     def write(self, data: Any) -> None:
         for message in self._reader.receive(data):
-            if isinstance(message, Follow):
-                self.is_followed = message.is_wanted
+            if isinstance(message, TagSubscription):
+                self.is_subscribed = message.is_wanted
                 if message.is_wanted:
-                    asyncio.get_running_loop().call_soon(self._begin)
-            if isinstance(message, Ask):
-                self.asks.append(message)
-                code, body = self._said(message)
+                    asyncio.get_running_loop().call_soon(self._send_catalogue)
+            if isinstance(message, WireRequest):
+                self.requests.append(message)
+                code, body = self._response_for(message)
                 kind = PROBLEM if code >= 400 else "application/json"
                 reply = Reply(message.number, code, msgspec.json.encode(body), kind, self._headers)
-                asyncio.get_running_loop().call_soon(self.say, reply)
+                asyncio.get_running_loop().call_soon(self.send_message, reply)
 
-    def _said(self, request: Ask) -> Answer:
+    def _response_for(self, request: WireRequest) -> Answer:
         if request.path == "/entry":
             return 200, {"has_administrator": True, "has_users": True}
         if (request.method, request.path) != ("GET", "/session"):
             return self._answer(request)
-        if request.credential not in PEOPLE:
+        if request.credential not in USERS:
             return 401, {"title": "Authentication required"}
-        name, role = PEOPLE[request.credential]
+        name, role = USERS[request.credential]
         return 200, {"name": name, "role": role, "kind": "session", "reads_documents": False}
 
 
@@ -140,9 +140,9 @@ def _scope(kind: str, path: str, headers: Headers, client: str) -> dict[str, Any
     }
 
 
-async def ask(
+async def send_request(
     app: ConsoleApp, method: str, path: str, body: bytes = b"", *, client: str = "10.0.0.9", **headers: Any
-) -> Said:
+) -> HttpResponse:
     """Send a request to the application. `path` starts with a slash."""
     messages: list[Any] = []
     left = [{"type": "http.request", "body": body, "more_body": False}]
@@ -159,51 +159,51 @@ async def ask(
     await app.asgi(scope, receive, send)
     start, *parts = messages
     names = {name.decode().lower(): text.decode() for name, text in start["headers"]}
-    return Said(start["status"], names, b"".join(part.get("body", b"") for part in parts))
+    return HttpResponse(start["status"], names, b"".join(part.get("body", b"") for part in parts))
 
 
 class Tab:
     """The browser's end of a WebSocket. It stops reading while `is_slow` is set."""
 
     def __init__(self, app: ConsoleApp, path: str = "/live", **headers: Any) -> None:
-        self.heard: Final[list[Any]] = []
+        self.received: Final[list[Any]] = []
         self.closed = 0
-        self._from: Final[asyncio.Queue[Any]] = asyncio.Queue()
-        self._takes: Final = asyncio.Event()
-        self._takes.set()
-        self._from.put_nowait({"type": "websocket.connect"})
+        self._to_console: Final[asyncio.Queue[Any]] = asyncio.Queue()
+        self._can_receive: Final = asyncio.Event()
+        self._can_receive.set()
+        self._to_console.put_nowait({"type": "websocket.connect"})
         scope = {**_scope("websocket", path, headers, "10.0.0.9"), "subprotocols": []}
-        self._task: Final = asyncio.ensure_future(app.asgi(scope, self._from.get, self._send))
+        self._task: Final = asyncio.ensure_future(app.asgi(scope, self._to_console.get, self._send))
 
     @property
     def is_slow(self) -> bool:
-        return not self._takes.is_set()
+        return not self._can_receive.is_set()
 
     @is_slow.setter
     def is_slow(self, is_slow: bool) -> None:
         if is_slow:
-            self._takes.clear()
+            self._can_receive.clear()
         else:
-            self._takes.set()
+            self._can_receive.set()
 
-    def say(self, content: object) -> None:
+    def send_json(self, content: object) -> None:
         text = msgspec.json.encode(content).decode()
-        self._from.put_nowait({"type": "websocket.receive", "text": text})
+        self._to_console.put_nowait({"type": "websocket.receive", "text": text})
 
     async def close(self) -> None:
-        self._from.put_nowait({"type": "websocket.disconnect", "code": 1001})
+        self._to_console.put_nowait({"type": "websocket.disconnect", "code": 1001})
         await self._task
 
     async def _send(self, message: Any) -> None:
         if message["type"] == "websocket.send":
-            self.heard.append(msgspec.json.decode(message["text"]))
-            await self._takes.wait()
+            self.received.append(msgspec.json.decode(message["text"]))
+            await self._can_receive.wait()
         elif message["type"] == "websocket.close":
             self.closed = message["code"]
-            self._from.put_nowait({"type": "websocket.disconnect", "code": self.closed})
+            self._to_console.put_nowait({"type": "websocket.disconnect", "code": self.closed})
 
 
-async def settle(turns: int = 20) -> None:
+async def run_loop_iterations(turns: int = 20) -> None:
     """Run the event loop for `turns` iterations, so that pending messages are delivered."""
     for _ in range(turns):
         await asyncio.sleep(0)

@@ -13,16 +13,16 @@ from typing import Any, Final
 
 from gateway.api.users.store import Role, UserStore
 from tests.console.api_client import PASSWORD, ApiClient
-from tests.patience import patience
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, STOP_S, until
+from tests.timeouts import scaled_timeout
 
 CHROMIUM_ARGUMENTS: Final = (
     *("--no-sandbox", "--disable-gpu", "--no-first-run"),
     "--disable-background-networking",  # otherwise Chromium checks each password with an online service
 )
-PEOPLE: Final = {
+USERS: Final = {
     "vera": Role.VIEWER,
     "otto": Role.OPERATOR,
     "erik": Role.ENGINEER,
@@ -94,7 +94,7 @@ class Console:
         """Send SIGTERM and return the exit code, which should be 0."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(patience(STOP_S + 10))
+        code = self.process.wait(scaled_timeout(STOP_S + 10))
         self.process = None
         return code
 
@@ -136,7 +136,7 @@ def start_site(
     change(site_config)
     gateway = Gateway(folder, site_config, env={"PYTHONPATH": python_path})
     users = UserStore(gateway.state)
-    for name, role in PEOPLE.items():
+    for name, role in USERS.items():
         users.add(name, role, PASSWORD)
     gateway.start()
     console = Console(gateway)

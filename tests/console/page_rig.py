@@ -8,8 +8,8 @@ import urllib.request
 from typing import Any, Final
 
 from tests.console.console_process import PASSWORD, Console
-from tests.patience import patience
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 SCRIPT: Final = ROOT / "tests/console/peer/node_modules/axe-core/axe.min.js"
 FIND: Final = """async (rules) => {
@@ -18,7 +18,7 @@ FIND: Final = """async (rules) => {
     (fault) => `${location.pathname}: ${fault.help}: ${fault.nodes[0].html.slice(0, 200)}`);
 }"""
 
-WITHIN_MS = patience(20) * 1000
+WITHIN_MS = scaled_timeout(20) * 1000
 
 
 class Client:
@@ -27,21 +27,21 @@ class Client:
     def __init__(self, console: Console, name: str) -> None:
         self.url = console.url
         self.secret = ""
-        self.secret = self.ask("POST", "session", {"name": name, "password": PASSWORD})["secret"]
+        self.secret = self.request("POST", "session", {"name": name, "password": PASSWORD})["secret"]
 
     def load(self, method: str, path: str, body: object = None) -> bytes:
         data = body if isinstance(body, bytes) or body is None else json.dumps(body).encode()
         request = urllib.request.Request(f"{self.url}/api/v1/{path}", data, method=method)
         if self.secret:
             request.add_header("Authorization", f"Bearer {self.secret}")
-        with urllib.request.urlopen(request, timeout=patience(30)) as reply:
+        with urllib.request.urlopen(request, timeout=scaled_timeout(30)) as reply:
             return reply.read()
 
-    def ask(self, method: str, path: str, body: object = None) -> Any:
+    def request(self, method: str, path: str, body: object = None) -> Any:
         return json.loads(self.load(method, path, body) or b"null")
 
-    def finished(self, job: str) -> Any:
+    def wait_for_job(self, job: str) -> Any:
         return until(
-            lambda: status if (status := self.ask("GET", f"jobs/{job}"))["state"] != "running" else None,
+            lambda: status if (status := self.request("GET", f"jobs/{job}"))["state"] != "running" else None,
             "the job",
         )

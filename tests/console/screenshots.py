@@ -19,7 +19,7 @@ from gateway.api.users.store import Role, UserStore
 from gateway.console.page_list import all_parts
 from gateway.fleet.locations import Locations
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD
-from tests.fleet.busy_fleet import busy_agent, served, served_at, troubled_fleet
+from tests.fleet.busy_fleet import busy_agent, fleet_with_problems, serve_actions, served_at
 from tests.peers import PEERS
 from tests.system.waiting import ROOT, until
 
@@ -65,13 +65,13 @@ def main(all_pages: Path | None) -> int:
             UserStore(socket.parent).add("anna", Role.ADMINISTRATOR, PASSWORD)
             print(f"gathering values for {DATA_S} s", file=sys.stderr)
             time.sleep(DATA_S)
-            agent = served(Locations.of(socket.parent).agent_socket, busy_agent())
-            with sync_playwright() as playwright, served_at(socket.parent, troubled_fleet()), agent:
+            agent = serve_actions(Locations.from_state_dir(socket.parent).agent_socket, busy_agent())
+            with sync_playwright() as playwright, served_at(socket.parent, fleet_with_problems()), agent:
                 program = PEERS["chromium"].find()
                 browser = playwright.chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)
-                sizes = [take(browser, match[1], *picture) for picture in PICTURES]
+                sizes = [take_screenshot(browser, match[1], *picture) for picture in PICTURES]
                 if all_pages is not None:
-                    take_all(browser, match[1], all_pages)
+                    take_all_screenshots(browser, match[1], all_pages)
                 browser.close()
         finally:
             demo.terminate()
@@ -98,7 +98,7 @@ def show(page: Any, path: str) -> None:
     page.wait_for_selector("[aria-busy]", state="detached")
 
 
-def take_all(browser: Any, url: str, folder: Path) -> None:
+def take_all_screenshots(browser: Any, url: str, folder: Path) -> None:
     """Save a full-length PNG screenshot of every page in `folder`."""
     page = log_in(browser, url, WIDE)
     for console_page in all_parts().pages:
@@ -108,7 +108,7 @@ def take_all(browser: Any, url: str, folder: Path) -> None:
             page.screenshot(path=folder / f"{path.replace('/', '-') or 'overview'}.png", full_page=True)
 
 
-def take(browser: Any, url: str, name: str, path: str, size: dict[str, int], click: str) -> int:
+def take_screenshot(browser: Any, url: str, name: str, path: str, size: dict[str, int], click: str) -> int:
     """Save one screenshot and return its size in bytes."""
     page = log_in(browser, url, size)
     show(page, path)

@@ -7,10 +7,10 @@ import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from gateway.api.management.wire import Ask
+from gateway.api.management.wire import WireRequest
 from gateway.features.alarms.history_routes import AlarmChangeView, AlarmHistoryView
 from gateway.features.alarms.payloads import AlarmList, AlarmView
-from tests.console.console_in_memory import Answer, Gateway, ask, console
+from tests.console.console_in_memory import Answer, Gateway, console, send_request
 from tests.virtual_time import run
 
 NOW = datetime.fromtimestamp(1_700_000_000, UTC)  # the time of the in-memory gateway
@@ -26,7 +26,7 @@ def alarm(name: str, *, hours: float) -> AlarmView:
     )  # fmt: skip
 
 
-def came(*, minutes: float) -> AlarmChangeView:
+def raised(*, minutes: float) -> AlarmChangeView:
     at = NOW - timedelta(minutes=minutes)
     return AlarmChangeView(
         time_ms=int(at.timestamp() * 1000), name="pump/speed:high", active=True, priority="high", text="fast",
@@ -34,11 +34,11 @@ def came(*, minutes: float) -> AlarmChangeView:
     )  # fmt: skip
 
 
-def answers(request: Ask) -> Answer:
+def respond(request: WireRequest) -> Answer:
     if request.path == "/alarms":
         return 200, AlarmList(alarms=(alarm("pump/old:high", hours=25), alarm("pump/new:high", hours=23)))
     if request.path == "/alarms/history":
-        changes = tuple(came(minutes=minutes) for minutes in (1, 9, 11, 12, 13))
+        changes = tuple(raised(minutes=minutes) for minutes in (1, 9, 11, 12, 13))
         return 200, AlarmHistoryView(
             hours=24, count=5, most_in_ten_minutes=4, last_ten_minutes=2, frequent=(), changes=changes
         )
@@ -46,9 +46,9 @@ def answers(request: Ask) -> Answer:
 
 
 async def page(folder: Path, path: str) -> str:
-    app, gateway = console(folder), Gateway(answers)
-    gateway.meet(app)
-    response = await ask(app, "GET", path, **VERA)
+    app, gateway = console(folder), Gateway(respond)
+    gateway.connect_console(app)
+    response = await send_request(app, "GET", path, **VERA)
     assert response.code == 200, response.body
     await asyncio.sleep(0)
     return re.sub(r"\s+", " ", re.sub(r"<[^>]+>", " ", response.body.decode()))

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.console.console_process import Console
-from tests.patience import patience
 from tests.system.plant import Plant
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 COUNT_TONES = """
@@ -28,7 +28,7 @@ def console(whole_site: Console) -> Console:
 def test_alarm_is_raised_acknowledged_shelved_and_cleared(
     open_page: Callable[..., Any], plant: Plant, console: Console
 ) -> None:
-    limit_ms = patience(15) * 1000
+    limit_ms = scaled_timeout(15) * 1000
     page = open_page("otto", "alarms")
     page.add_init_script(COUNT_TONES)
     page.clock.install()
@@ -82,7 +82,7 @@ def test_viewer_sees_alarms_but_has_no_actions(open_page: Callable[..., Any], pl
     plant.setpoints[1, 100] = 180
     try:
         page = open_page("vera", "alarms")
-        page.locator(".alarm").wait_for(timeout=patience(15) * 1000)
+        page.locator(".alarm").wait_for(timeout=scaled_timeout(15) * 1000)
         assert page.locator("main .alarm button").count() == 0
         page.goto("tags/oven/sp")
         assert page.locator("#people .notice.bad", has_text="above 150").count() == 1

@@ -10,18 +10,18 @@ from pathlib import Path
 import pytest
 
 from tests.api.roles import RIGHTS
-from tests.console.asking import ask
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
+from tests.console.http_requests import send_request
 from tests.console.page_rig import Client
-from tests.patience import patience
 from tests.peers import require
 from tests.system.plant import Plant
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
 # Schemathesis would delete its own token and restart the gateway. Other tests cover both operations.
-ENDS_THE_RUN = ("deleteTokensName", "postRestart")
+EXCLUDED_OPERATIONS = ("deleteTokensName", "postRestart")
 CHECKS = "not_a_server_error,response_schema_conformance,content_type_conformance,status_code_conformance"
 
 
@@ -40,22 +40,22 @@ def test_responses_match_description_for_any_request(console: Console, tmp_path:
     """The coverage phase sends about 2,300 boundary requests, and the fuzzing phase sends random ones."""
     require("schemathesis")
     client = Client(console, "anna")
-    paths = client.ask("GET", "openapi.json")["paths"]
+    paths = client.request("GET", "openapi.json")["paths"]
     described = {f"{method.upper()} {path}" for path, operations in paths.items() for method in operations}
     assert described == {line.replace(" ", " /api/v1").replace("*}", "}") for line in RIGHTS}
     # With a token, Schemathesis has no session to end. It cannot restore either: that needs the gateway's
     # name.
-    token = client.ask("POST", "tokens", {"name": phase, "role": "administrator"})["token"]
+    token = client.request("POST", "tokens", {"name": phase, "role": "administrator"})["token"]
     done = subprocess.run(
         [
             str(Path(sys.executable).with_name("st")), "run", f"{console.url}/api/v1/openapi.json",
             "--url", console.url, "--header", f"Authorization: Bearer {token}", "--checks", CHECKS,
             "--phases", phase, "--max-examples", "10", "--seed", "1", "--no-color",
-            "--request-timeout", str(patience(10)), "--continue-on-failure",
-            *[argument for name in ENDS_THE_RUN for argument in ("--exclude-operation-id", name)],
+            "--request-timeout", str(scaled_timeout(10)), "--continue-on-failure",
+            *[argument for name in EXCLUDED_OPERATIONS for argument in ("--exclude-operation-id", name)],
         ],
-        cwd=tmp_path, capture_output=True, text=True, timeout=patience(120), check=False,
+        cwd=tmp_path, capture_output=True, text=True, timeout=scaled_timeout(120), check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout[-8000:]
-    status = ask(console.url, "GET", "api/v1/status", token=token)
+    status = send_request(console.url, "GET", "api/v1/status", token=token)
     assert (status.code, status.json["health"]["ok"]) == (200, True)

@@ -14,11 +14,11 @@ from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRe
 from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
-from tests.console.console_process import PASSWORD, PEOPLE, Console
+from tests.console.console_process import PASSWORD, USERS, Console
 from tests.console.page_rig import FIND, SCRIPT
-from tests.patience import patience
 from tests.peers import require
 from tests.system.process import no_tracebacks
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 @pytest.fixture(scope="module")
 def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     members = Members(tmp_path_factory.mktemp("site"), 1, site={"storage": {"listen": "127.0.0.1:0"}})
-    members.begin()
+    members.start_all()
     storage = Storage(members.gateways[1])
     storage.start()
     yield storage
@@ -39,7 +39,7 @@ def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
 def console(storage: Storage) -> Iterator[Console]:
     users = UserStore(storage.gateway.state)
     for name in ("vera", "anna"):
-        users.add(name, PEOPLE[name], PASSWORD)
+        users.add(name, USERS[name], PASSWORD)
     started_console = Console(storage.gateway)
     started_console.start()
     yield started_console
@@ -72,7 +72,7 @@ def test_application_is_added_edited_and_revoked(
     with grpc.insecure_channel(storage.address) as channel:
         stub = ApplicationServiceStub(channel)
         request = GetTokenRequest(id="mes", secret=match[1])
-        assert stub.GetToken(request, timeout=patience(10)).token
+        assert stub.GetToken(request, timeout=scaled_timeout(10)).token
         page.click("dialog[open] >> text=Done")
         row = page.locator("tr", has_text="mes")
         row.wait_for()
@@ -93,7 +93,7 @@ def test_application_is_added_edited_and_revoked(
         page.click("dialog[open] button.main")
         page.wait_for_selector("tr >> text=revoked")
         with pytest.raises(grpc.RpcError):
-            stub.GetToken(request, timeout=patience(10))
+            stub.GetToken(request, timeout=scaled_timeout(10))
     lines = [line for line in storage.gateway.audit("access") if "application" in line["did"]]
     actions = [line["did"] for line in lines if "why_not" not in line]
     assert actions == ["add-application", "add-application", "change-application", "revoke-application"]

@@ -12,7 +12,7 @@ import pytest
 
 from gateway.api import certificates
 from gateway.api.management.wire import ConsoleState, Settings
-from gateway.console.server import LOOK_EVERY_S, ConsoleServer
+from gateway.console.server import RENEWAL_INTERVAL_S, ConsoleServer
 from tests.virtual_time import run
 
 DAY_MS = 86_400_000
@@ -24,35 +24,35 @@ def test_expiring_certificate_is_renewed_while_console_runs(
     async def main() -> None:
         server = ConsoleServer(tmp_path / "no-gateway", files=tmp_path)
         reported: list[ConsoleState] = []
-        monkeypatch.setattr(server._app.gateway, "tell", reported.append)
+        monkeypatch.setattr(server._app.gateway, "report_state", reported.append)
 
         # avoids a subprocess, which would not follow virtual time
         async def run_in_process(_operation: str, _data: bytes = b"") -> Any:
             return certificates.prepare(tmp_path, ["gw1.plant.example"])
 
-        monkeypatch.setattr(server._tls, "_ask", run_in_process)
+        monkeypatch.setattr(server._tls, "_run_helper", run_in_process)
         server._settings = Settings(listen="0.0.0.0:8443", has_tls=True)
         server._url = "https://gw1:8443"
         with monkeypatch.context() as young:
-            young.setattr(certificates, "LIFE", certificates.RENEW_BEFORE - datetime.timedelta(hours=1))
+            young.setattr(certificates, "VALIDITY", certificates.RENEW_BEFORE - datetime.timedelta(hours=1))
             before = await server._tls.prepare([])
         authority = server._tls.authority()
         renewing = asyncio.ensure_future(server._renew())
-        await asyncio.sleep(LOOK_EVERY_S + 1)
+        await asyncio.sleep(RENEWAL_INTERVAL_S + 1)
         after = server._tls.info
         assert after is not None
         assert after.ends_ms > before.ends_ms + 300 * DAY_MS
         assert server._tls.authority() == authority  # browsers that trust the authority keep working
-        assert shown(server._tls.context, authority or b"") == after.ends_ms
+        assert served_certificate_expiry_ms(server._tls.context, authority or b"") == after.ends_ms
         assert [state.certificate_ends_ms for state in reported] == [before.ends_ms, after.ends_ms]
-        await asyncio.sleep(5 * LOOK_EVERY_S)
+        await asyncio.sleep(5 * RENEWAL_INTERVAL_S)
         assert server._tls.info == after  # not renewed again every day
         renewing.cancel()
 
     run(main())
 
 
-def shown(server: ssl.SSLContext, authority: bytes) -> int:
+def served_certificate_expiry_ms(server: ssl.SSLContext, authority: bytes) -> int:
     """Return the expiry time in ms of the certificate served to a browser that trusts `authority`."""
     context = ssl.create_default_context(cadata=authority.decode())
     to_server, to_browser = ssl.MemoryBIO(), ssl.MemoryBIO()

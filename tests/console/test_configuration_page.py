@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from tests.console.api_client import ApiClient
-from tests.console.asking import ask, log_in
 from tests.console.console_process import PASSWORD, Console, start_site
-from tests.patience import patience
+from tests.console.http_requests import log_in, send_request
 from tests.system.plant import Plant
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -69,7 +69,7 @@ def open_oven(page: Any) -> Any:
     return page
 
 
-def type_behind(page: Any, line: str, text: str) -> None:
+def type_after(page: Any, line: str, text: str) -> None:
     page.locator(".cm-line", has_text=line).click()
     page.keyboard.press("End")
     page.keyboard.type(text)
@@ -80,30 +80,30 @@ def apply(page: Any) -> None:
     page.click("dialog button:text-is('Apply')")
 
 
-def waiting_ms(seconds: float) -> float:
-    return patience(seconds) * 1000
+def timeout_ms(seconds: float) -> float:
+    return scaled_timeout(seconds) * 1000
 
 
 @pytest.mark.long
 def test_error_is_shown_at_its_line(open_page: Callable[..., Any], oven: Path) -> None:
     page = open_oven(open_page("erik", "configuration"))
-    type_behind(page, "unit: 1", "\nlnk: plc")
-    error = page.wait_for_selector("#faults button", timeout=waiting_ms(15))
+    type_after(page, "unit: 1", "\nlnk: plc")
+    error = page.wait_for_selector("#faults button", timeout=timeout_ms(15))
     assert error.text_content().startswith("devices/oven.yaml:5:5: found unknown key 'lnk'")
     assert page.locator(".cm-lintRange-error").text_content() == "lnk"
     page.click("#undo-file")
-    page.wait_for_selector("#verdict:has-text('No errors')", timeout=waiting_ms(15))
+    page.wait_for_selector("#verdict:has-text('No errors')", timeout=timeout_ms(15))
     for line, typed, offered, expected in (
         ("unit: 1", "\ndem", "demote", "demote: "),
         ("count:", "\nr3: {at: 'hr:3', scan: n", "normal", "scan: normal"),  # defined in another file
         ("count:", "\nr2: {at: 'hr:2', type: uint1", "uint16", "r2: {at: 'hr:2', type: uint16}"),
         ("count:", "\n<script>alert(1)</script>: {at: 'hr:2'}", "", "<script>alert(1)</script>"),
     ):
-        type_behind(page, line, typed)
+        type_after(page, line, typed)
         if offered:
-            page.click(f".cm-tooltip-autocomplete li:has-text('{offered}')", timeout=waiting_ms(15))
+            page.click(f".cm-tooltip-autocomplete li:has-text('{offered}')", timeout=timeout_ms(15))
         assert page.locator(".cm-line", has_text=expected).count() == 1
-    page.wait_for_selector("#faults button:has-text('<script>alert(1)</script>')", timeout=waiting_ms(15))
+    page.wait_for_selector("#faults button:has-text('<script>alert(1)</script>')", timeout=timeout_ms(15))
     page.click("#undo-file")
     assert oven.read_text() == OVEN
 
@@ -115,7 +115,7 @@ def test_draft_survives_closed_tab_logout_and_manual_edit(
     page = open_oven(open_page("erik", "configuration", viewport={"width": 390, "height": 800}))
     assert page.evaluate("document.documentElement.scrollWidth") == 390
     with page.expect_response("**/config/draft"):
-        type_behind(page, "unit: 1", "0")
+        type_after(page, "unit: 1", "0")
     page.context.close()
     assert console.client("erik")("DELETE", "session").code == 204
     oven.write_text(by_hand := f"{OVEN}# by hand\n")
@@ -136,16 +136,16 @@ def test_confirmed_change_is_kept_with_its_comments(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration"))
-    type_behind(page, "count:", "\nr2: {at: 'hr:2', type: uint16}  # new")
+    type_after(page, "count:", "\nr2: {at: 'hr:2', type: uint16}  # new")
     page.click("#review")
-    page.wait_for_selector("dialog li:has-text('1 tag added')", timeout=waiting_ms(15))
+    page.wait_for_selector("dialog li:has-text('1 tag added')", timeout=timeout_ms(15))
     assert page.locator("dialog ins", has_text="# new").count() == 1
     page.click("dialog button:text-is('Apply')")
-    page.click("button:text-is('Confirm')", timeout=waiting_ms(15))
-    page.wait_for_selector("#revisions td:has-text('erik')", timeout=waiting_ms(15))
+    page.click("button:text-is('Confirm')", timeout=timeout_ms(15))
+    page.wait_for_selector("#revisions td:has-text('erik')", timeout=timeout_ms(15))
     assert oven.read_text() == OVEN + "      r2: {at: 'hr:2', type: uint16}  # new\n"
     tags = open_page("vera", "tags")
-    tags.wait_for_selector("text=r2", timeout=waiting_ms(15))
+    tags.wait_for_selector("text=r2", timeout=timeout_ms(15))
 
 
 @pytest.mark.long
@@ -162,7 +162,7 @@ def test_editor_reports_read_only_configuration(open_page: Callable[..., Any]) -
 
 def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
     headers = {"Authorization": f"Bearer {log_in(console.url, 'erik', PASSWORD)}"}
-    old = http.client.HTTPConnection(console.url.removeprefix("http://"), timeout=patience(10))
+    old = http.client.HTTPConnection(console.url.removeprefix("http://"), timeout=scaled_timeout(10))
 
     def send(method: str, path: str, body: object = None) -> Any:
         old.request(method, f"/api/v1/config{path}", json.dumps(body), headers)
@@ -172,7 +172,7 @@ def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
     send("GET", "")
     files = {"files": {"devices/oven.yaml": OVEN + "# new\n"}}
     digest = send("GET", "/files/devices/oven.yaml")[1]["digest"]
-    other = ask(
+    other = send_request(
         console.url,
         "POST",
         "api/v1/config/apply",
@@ -195,17 +195,17 @@ def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     oven.write_text(OVEN)
     second = open_oven(open_page("erik", "configuration"))
     first = open_oven(open_page("anna", "configuration"))
-    type_behind(second, "unit: 1", "  # the first")
-    type_behind(second, "uint32", "  # of Erik")
-    type_behind(first, "uint32", "  # of Anna")
-    type_behind(first, "devices:", "  # all of them")
+    type_after(second, "unit: 1", "  # the first")
+    type_after(second, "uint32", "  # of Erik")
+    type_after(first, "uint32", "  # of Anna")
+    type_after(first, "devices:", "  # all of them")
     apply(first)
-    first.click("button:text-is('Confirm')", timeout=waiting_ms(15))
+    first.click("button:text-is('Confirm')", timeout=timeout_ms(15))
     until(lambda: "# of Anna" in oven.read_text(), "her version")
-    first.wait_for_selector("#revisions td:has-text('anna')", timeout=waiting_ms(15))
+    first.wait_for_selector("#revisions td:has-text('anna')", timeout=timeout_ms(15))
 
     apply(second)  # 409
-    second.click("button:has-text('Compare versions')", timeout=waiting_ms(15))
+    second.click("button:has-text('Compare versions')", timeout=timeout_ms(15))
     second.wait_for_selector(
         "dialog p:has-text('anna changed this file too. One conflict needs your choice')"
     )
@@ -219,11 +219,11 @@ def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     second.click("dialog .conflict label:has-text('Theirs')")
     use.click()
     apply(second)
-    second.click("button:text-is('Confirm')", timeout=waiting_ms(15))
+    second.click("button:text-is('Confirm')", timeout=timeout_ms(15))
     expected = OVEN.replace("devices:", "devices:  # all of them").replace("unit: 1", "unit: 1  # the first")
     until(lambda: oven.read_text() == expected.replace("uint32}", "uint32}  # of Anna"), "both versions")
     second.wait_for_selector(
-        "#notices:not(:has-text('pending confirmation'))", state="attached", timeout=waiting_ms(15)
+        "#notices:not(:has-text('pending confirmation'))", state="attached", timeout=timeout_ms(15)
     )
 
 
@@ -232,9 +232,9 @@ def test_unconfirmed_change_rolls_back_after_connection_loss(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration"))
-    type_behind(page, "unit: 1", "0")
+    type_after(page, "unit: 1", "0")
     page.click("#review")
-    option = page.wait_for_selector("dialog [name=within] option", state="attached", timeout=waiting_ms(15))
+    option = page.wait_for_selector("dialog [name=within] option", state="attached", timeout=timeout_ms(15))
     option.evaluate("option => { option.value = '5'; }")
     page.click("dialog button:text-is('Apply')")
     until(lambda: "unit: 10" in oven.read_text(), "the new configuration")
@@ -248,9 +248,9 @@ def test_killed_gateway_starts_with_previous_configuration(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration"))
-    type_behind(page, "unit: 1", "0")
+    type_after(page, "unit: 1", "0")
     apply(page)
-    page.wait_for_selector("text=is pending confirmation", timeout=waiting_ms(15))
+    page.wait_for_selector("text=is pending confirmation", timeout=timeout_ms(15))
     console.gateway.kill()
     assert "unit: 10" in oven.read_text()
     console.gateway.start()
@@ -268,15 +268,15 @@ def test_discovered_devices_open_in_editor(
     plant.counts[2] = 0  # a second unit is connected
     ApiClient(console, "erik")("DELETE", "config/draft")
     page = open_page("erik", "links/plc")
-    page.click("#find", timeout=waiting_ms(30))
+    page.click("#find", timeout=timeout_ms(30))
     page.fill("#discovery [name=units]", "1-2")
     page.click("#discovery summary")
     page.fill("#discovery [name=range]", "hr:0-7")
     page.click("#discovery .main")
-    page.click("#discovery a:has-text('Open in editor')", timeout=waiting_ms(30))
-    page.wait_for_selector(".cm-line:has-text('unit: 2')", timeout=waiting_ms(15))
+    page.click("#discovery a:has-text('Open in editor')", timeout=timeout_ms(30))
+    page.wait_for_selector(".cm-line:has-text('unit: 2')", timeout=timeout_ms(15))
     page.wait_for_selector("#notices :text('unit-1 is oven')")
-    page.wait_for_selector("#verdict:has-text('No errors')", timeout=waiting_ms(15))
+    page.wait_for_selector("#verdict:has-text('No errors')", timeout=timeout_ms(15))
     page.wait_for_selector("#files [aria-current]:has-text('devices/plc.yaml')")
     assert list(oven.parent.iterdir()) == [oven]  # nothing is applied automatically
     with page.expect_response("**/config/draft"):
@@ -364,11 +364,11 @@ def test_pasted_registers_and_documents_are_translated(open_page: Callable[..., 
     page.fill("#tag [name=data]", "1 2")
     page.check("#tag [name=decimal]")
     page.click("#tag .main")
-    page.wait_for_selector("#result .large:has-text('65538')", timeout=waiting_ms(15))
+    page.wait_for_selector("#result .large:has-text('65538')", timeout=timeout_ms(15))
     page.click("#way-registers")
     page.select_option("[name=by]", "map:eastron-sdm630")
     page.fill("[name=given]", "ir:0: 4366 3334")
     page.click("#registers .main")
-    page.wait_for_selector("#result tr:has-text('voltage-l1'):has-text('230.2')", timeout=waiting_ms(15))
+    page.wait_for_selector("#result tr:has-text('voltage-l1'):has-text('230.2')", timeout=timeout_ms(15))
     page.click("[data-map=eastron-sdm630] button")
-    page.wait_for_selector("[data-map=eastron-sdm630]:has-text('all 4 passed')", timeout=waiting_ms(15))
+    page.wait_for_selector("[data-map=eastron-sdm630]:has-text('all 4 passed')", timeout=timeout_ms(15))

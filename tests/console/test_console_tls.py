@@ -13,8 +13,8 @@ import pytest
 
 from gateway.api.certificates import prepare
 from tests.console.console_process import PASSWORD, Console, start_site
-from tests.patience import patience
 from tests.system.plant import Plant
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -35,7 +35,7 @@ def secure(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[C
     site.gateway.kill()
 
 
-def ask(
+def send_request(
     console: Console,
     method: str,
     path: str,
@@ -48,7 +48,7 @@ def ask(
     trusted = authority or console.gateway.state / "console-files/authority.pem"
     context = ssl.create_default_context(cafile=str(trusted))
     link = http.client.HTTPSConnection("localhost", int(console.url.rpartition(":")[2]), context=context)
-    link.timeout = patience(10)
+    link.timeout = scaled_timeout(10)
     try:
         link.request(method, path, None if body is None else json.dumps(body), fields)
         reply = link.getresponse()
@@ -58,12 +58,12 @@ def ask(
 
 
 def test_client_that_trusts_the_authority_gets_pages(secure: Console) -> None:
-    code, body, fields = ask(secure, "GET", "/login")
+    code, body, fields = send_request(secure, "GET", "/login")
     assert code == 200
     assert b"Authorised use only" in body
     assert "strict-transport-security" not in {name.lower() for name in fields}  # HSTS would lock users out
     assert (
-        ask(secure, "GET", "/authority.pem")[1]
+        send_request(secure, "GET", "/authority.pem")[1]
         == (secure.gateway.state / "console-files/authority.pem").read_bytes()
     )
     assert secure.gateway.status()["services"]["management"] == [secure.url]
@@ -71,17 +71,17 @@ def test_client_that_trusts_the_authority_gets_pages(secure: Console) -> None:
 
 def test_custom_certificate_applies_immediately_and_can_be_removed(secure: Console, tmp_path: Path) -> None:
     other = prepare(tmp_path, ["localhost"])  # any certificate that this console did not generate
-    token = json.loads(ask(secure, "POST", "/api/v1/session", {"name": "anna", "password": PASSWORD})[1])[
-        "secret"
-    ]
+    token = json.loads(
+        send_request(secure, "POST", "/api/v1/session", {"name": "anna", "password": PASSWORD})[1]
+    )["secret"]
     bearer = {"Authorization": f"Bearer {token}"}
     upload = {"certificate": Path(other.file).read_text(), "key": Path(other.key_file).read_text()}
     mismatched = {**upload, "key": (secure.gateway.state / "console-files/server.key").read_text()}
-    code, body, _ = ask(secure, "PUT", "/api/v1/certificate", mismatched, **bearer)
+    code, body, _ = send_request(secure, "PUT", "/api/v1/certificate", mismatched, **bearer)
     assert (code, json.loads(body)["detail"]) == (400, "the key does not match the certificate")
-    assert ask(secure, "PUT", "/api/v1/certificate", upload)[0] == 401
+    assert send_request(secure, "PUT", "/api/v1/certificate", upload)[0] == 401
 
-    code, body, _ = ask(secure, "PUT", "/api/v1/certificate", upload, **bearer)
+    code, body, _ = send_request(secure, "PUT", "/api/v1/certificate", upload, **bearer)
     assert (code, json.loads(body)["is_own"]) == (200, True)
     written = [
         record["by"] for record in secure.gateway.audit("access") if record["did"] == "replace-certificate"
@@ -89,16 +89,16 @@ def test_custom_certificate_applies_immediately_and_can_be_removed(secure: Conso
     # the audit record precedes the change, so the rejected upload has one too
     assert written == ["user:anna"] * 2
     with pytest.raises(ssl.SSLCertVerificationError):
-        ask(secure, "GET", "/login")
-    code, _, fields = ask(secure, "GET", "/login", authority=tmp_path / "authority.pem")
+        send_request(secure, "GET", "/login")
+    code, _, fields = send_request(secure, "GET", "/login", authority=tmp_path / "authority.pem")
     assert (code, fields["strict-transport-security"]) == (200, "max-age=86400")
 
-    code, _, fields = ask(
+    code, _, fields = send_request(
         secure, "DELETE", "/api/v1/certificate", authority=tmp_path / "authority.pem", **bearer
     )
     # otherwise browsers would keep enforcing HSTS
     assert (code, fields["strict-transport-security"]) == (200, "max-age=0")
-    assert ask(secure, "GET", "/login")[0] == 200
+    assert send_request(secure, "GET", "/login")[0] == 200
 
 
 @pytest.mark.long
@@ -115,15 +115,15 @@ def test_an_administrator_replaces_the_certificate_on_its_page(
     page.click("button.main")
     page.wait_for_selector("#clock")
     page.goto("system/certificate")
-    page.wait_for_selector("#names:has-text('gw1.plant.example')", timeout=patience(10) * 1000)
+    page.wait_for_selector("#names:has-text('gw1.plant.example')", timeout=scaled_timeout(10) * 1000)
     page.set_input_files("[name=certificate]", other.file)
     page.set_input_files("[name=key]", other.file)  # not a key file
     page.click("#upload .main")
-    page.wait_for_selector("#result.bad:has-text('private key')", timeout=patience(10) * 1000)
+    page.wait_for_selector("#result.bad:has-text('private key')", timeout=scaled_timeout(10) * 1000)
     page.set_input_files("[name=certificate]", other.file)
     page.set_input_files("[name=key]", other.key_file)
     page.click("#upload .main")
-    page.wait_for_selector(f"#sha256:has-text('{other.sha256}')", timeout=patience(10) * 1000)
+    page.wait_for_selector(f"#sha256:has-text('{other.sha256}')", timeout=scaled_timeout(10) * 1000)
     page.click("#remove")
-    page.wait_for_selector("#names:has-text('gw1.plant.example')", timeout=patience(10) * 1000)
+    page.wait_for_selector("#names:has-text('gw1.plant.example')", timeout=scaled_timeout(10) * 1000)
     context.close()

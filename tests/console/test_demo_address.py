@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.patience import patience
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 SET = """async (value) => {
@@ -36,10 +36,10 @@ def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_pa
         context = chromium.new_context()
         page = context.new_page()
         page.goto(address)
-        page.wait_for_selector("#overview", timeout=patience(15) * 1000)
+        page.wait_for_selector("#overview", timeout=scaled_timeout(15) * 1000)
         assert "#" not in page.url
         page.goto(f"{page.url}tags/boiler/setpoint")
-        page.wait_for_selector("#now.good", timeout=patience(15) * 1000)
+        page.wait_for_selector("#now.good", timeout=scaled_timeout(15) * 1000)
         page.click("[data-opens=write]")
         page.fill("#write [name=value]", "66")
         assert page.is_enabled("#write button.main")
@@ -48,4 +48,4 @@ def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_pa
         context.close()
     finally:
         demo.terminate()
-        assert demo.wait(patience(20)) is not None
+        assert demo.wait(scaled_timeout(20)) is not None

@@ -14,12 +14,12 @@ import pytest
 
 from tests.console import console_in_memory as in_memory
 from tests.console.console_process import Console
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = patience(15) * 1000
+WITHIN_MS = scaled_timeout(15) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -90,8 +90,10 @@ def test_buttons_stop_and_remove_jobs(open_page: Callable[..., Any], tmp_path: P
 
     async def render() -> bytes:
         app, gateway = in_memory.console(tmp_path), in_memory.Gateway(lambda _: (200, {"jobs": jobs}))
-        gateway.meet(app)
-        return (await in_memory.ask(app, "GET", "/system/jobs", cookie="gateway-session=of-anna")).body
+        gateway.connect_console(app)
+        return (
+            await in_memory.send_request(app, "GET", "/system/jobs", cookie="gateway-session=of-anna")
+        ).body
 
     with ThreadPoolExecutor() as pool:  # the browser uses this thread's event loop
         html, requests = pool.submit(lambda: run(render())).result(), list[tuple[str, str]]()

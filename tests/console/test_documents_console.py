@@ -13,13 +13,13 @@ from gateway.api.users.store import UserStore
 from gateway.core.document import DOCUMENT_BYTES_MAX
 from tests.api.roles import FOR_READERS
 from tests.console.api_client import ApiClient
-from tests.console.asking import ask
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
-from tests.patience import patience
+from tests.console.http_requests import send_request
 from tests.system.document_rig import drop
 from tests.system.plant import Plant
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -60,7 +60,7 @@ def ids(console: Console) -> dict[str, str]:
     }
 
 
-def may_look(console: Console, name: str, *, is_allowed: bool = True) -> None:
+def allow_reading(console: Console, name: str, *, is_allowed: bool = True) -> None:
     response = ApiClient(console, "anna")("PATCH", f"users/{name}", {"reads_documents": is_allowed})
     assert response.json["reads_documents"] is is_allowed
 
@@ -94,7 +94,7 @@ def test_reading_needs_separate_permission_and_is_audited(console: Console) -> N
             assert response.code == 403
             assert "a separate permission" in response.json["detail"]
             assert not PLANTED.search(response.body)
-    may_look(console, "vera")
+    allow_reading(console, "vera")
     vera = ApiClient(console, "vera")
     response = vera("GET", f"{document_path}/content")
     fields = {
@@ -117,16 +117,16 @@ def test_reading_needs_separate_permission_and_is_audited(console: Console) -> N
     assert ("show", "otto", "failed") in events
     assert events[-2:] == [("show", "vera", "done")] * 2
     assert not PLANTED.search(history.body)
-    may_look(console, "vera", is_allowed=False)
+    allow_reading(console, "vera", is_allowed=False)
     assert vera("GET", f"{document_path}/content").code == 403
 
 
 def test_content_search_needs_read_permission(console: Console) -> None:
     vera = ApiClient(console, "vera")
     search = {"where": {"PID-3": NUMBER}, "source": ["ward"]}
-    may_look(console, "vera", is_allowed=False)
+    allow_reading(console, "vera", is_allowed=False)
     assert vera("POST", "documents/search", search).code == 403
-    may_look(console, "vera")
+    allow_reading(console, "vera")
     assert len(vera("POST", "documents/search", search).json["documents"]) == 3
     assert vera("POST", "documents/search", {**search, "where": {"PID-3": "4711"}}).json["documents"] == []
     invalid = vera("POST", "documents/search", {"where": {"a place": "4711"}})
@@ -166,7 +166,7 @@ def test_token_needs_permission_to_read_documents(console: Console) -> None:
     for reads, code in ((False, 403), (True, 200)):
         new = {"name": f"program {reads}", "reads_documents": reads}
         token = anna("POST", "tokens", new).json["token"]
-        response = ask(console.url, "GET", path, token=token)
+        response = send_request(console.url, "GET", path, token=token)
         assert response.code == code
     assert response.headers["cache-control"] == "no-store"
     display = {"name": "wall", "opens_pages": True, "reads_documents": True}
@@ -177,11 +177,11 @@ def test_token_needs_permission_to_read_documents(console: Console) -> None:
 def test_browser_finds_and_reads_document_without_retaining_data(
     console: Console, open_page: Callable[..., Any]
 ) -> None:
-    UserStore(console.gateway.state).let_read_documents("otto", is_allowed=False)
+    UserStore(console.gateway.state).set_reads_documents("otto", is_allowed=False)
     page = open_page("otto", "documents")
     urls: list[str] = []
     page.on("request", lambda request: urls.append(request.url))
-    wait = {"timeout": patience(10) * 1000}
+    wait = {"timeout": scaled_timeout(10) * 1000}
     page.locator("#found tr", has_text="ADT^A01 C2").wait_for(**wait)
     page.select_option("[name=source]", "fhir")
     page.wait_for_function("() => document.querySelectorAll('#found tbody tr').length === 1", **wait)
@@ -189,7 +189,7 @@ def test_browser_finds_and_reads_document_without_retaining_data(
     page.locator("#inside", has_text="a separate permission").wait_for(**wait)
     assert page.locator("#look").count() == 0
 
-    UserStore(console.gateway.state).let_read_documents("otto", is_allowed=True)
+    UserStore(console.gateway.state).set_reads_documents("otto", is_allowed=True)
 
     def has_the_right() -> bool:  # the console caches session details for two seconds
         page.goto(f"{console.url}/documents")
@@ -224,7 +224,7 @@ def test_engineer_discards_dead_lettered_documents_on_page(
     row = page.locator("#queues tr.bad", has_text="cannot deliver")
     row.locator("text=Discard 1").click()
     page.locator("dialog[open]", has_text="1 dead-lettered").locator("button.main").click()
-    page.wait_for_selector("text=Discard 1", state="detached", timeout=patience(10) * 1000)
+    page.wait_for_selector("text=Discard 1", state="detached", timeout=scaled_timeout(10) * 1000)
     away = next(
         queue for queue in otto("GET", "documents/queues").json["destinations"] if queue["name"] == "away"
     )
@@ -241,7 +241,7 @@ def test_image_of_any_size_can_be_downloaded(console: Console) -> None:
         return document if document["size_bytes"] == len(data) else {}
 
     identity = until(newest, "the picture")["id"]
-    may_look(console, "vera")
+    allow_reading(console, "vera")
     assert vera("GET", f"documents/{identity}/original").body == data
 
 

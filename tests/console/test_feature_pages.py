@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from gateway.console.page_list import all_parts
-from tests.console.console_in_memory import Gateway, ask, console
+from tests.console.console_in_memory import Gateway, console, send_request
 from tests.declared_limits import reaches
 from tests.feature_packages import on_path, write_package
 
@@ -40,7 +40,7 @@ STATUS = {
 
 
 @contextmanager
-def installed(folder, files):
+def installed_feature(folder, files):
     write_package(folder, "note", FILES | files)
     all_parts.cache_clear()
     try:
@@ -53,15 +53,15 @@ def installed(folder, files):
 def get(folder, path, **settings):
     async def main():
         app = console(folder)
-        Gateway(lambda _: (200, STATUS)).meet(app, **settings)
-        response = await ask(app, "GET", path, cookie="gateway-session=of-anna")
+        Gateway(lambda _: (200, STATUS)).connect_console(app, **settings)
+        response = await send_request(app, "GET", path, cookie="gateway-session=of-anna")
         return response.code, response.body.decode()
 
     return asyncio.run(main())
 
 
 def test_a_feature_adds_a_page_a_panel_and_a_script(tmp_path):
-    with installed(tmp_path, {}):
+    with installed_feature(tmp_path, {}):
         assert "page &lt;b&gt;" in get(tmp_path, "/note")[1]
         assert "panel &lt;b&gt; of oven/0" in get(tmp_path, "/tags/oven/0")[1]
         assert get(tmp_path, "/static/0/note.js") == (200, "// note")
@@ -85,7 +85,7 @@ def test_a_feature_adds_a_page_a_panel_and_a_script(tmp_path):
     ],
 )
 def test_unusable_pages_are_reported_and_skipped(tmp_path, files, reason):
-    with installed(tmp_path, files):
+    with installed_feature(tmp_path, files):
         assert get(tmp_path, "/note")[0] == 404
         assert reason in get(tmp_path, "/system")[1]
 
@@ -94,7 +94,7 @@ def test_unusable_pages_are_reported_and_skipped(tmp_path, files, reason):
     "files", [{"pages.py": PAGES % ("1 / 0", "/note")}, {"templates/note_panel.html": "{{ undefined }}"}]
 )
 def test_failing_panel_does_not_break_page(tmp_path, files, caplog):
-    with installed(tmp_path, files):
+    with installed_feature(tmp_path, files):
         code, page = get(tmp_path, "/tags/oven/0")
     assert code == 200
     assert "The feature note failed to show this panel." in page
@@ -131,7 +131,7 @@ PAGES = ({part},)
     ],
 )
 def test_invalid_declaration_is_reported_and_skipped(tmp_path, part, reason):
-    with installed(tmp_path, declaring(part)):
+    with installed_feature(tmp_path, declaring(part)):
         assert get(tmp_path, "/note")[0] == 404
         code, page = get(tmp_path, "/system")
     assert code == 200
@@ -146,7 +146,7 @@ FAILURES = ["1 / 0", "raise asyncio.CancelledError", "raise SystemExit", "await 
 @pytest.mark.parametrize("body", [*FAILURES, "return None", "return {'text': 'x', 'headline': 1}"])
 def test_a_page_is_shown_without_a_panel_that_fails_or_hangs(tmp_path, monkeypatch, body):
     monkeypatch.setattr("gateway.console.page.PART_TIMEOUT_S", 0.3)
-    with installed(tmp_path, declaring("panel()", body)):
+    with installed_feature(tmp_path, declaring("panel()", body)):
         code, page = get(tmp_path, "/tags/oven/0")
     assert code == 200
     assert "The feature note failed" in page
@@ -155,7 +155,7 @@ def test_a_page_is_shown_without_a_panel_that_fails_or_hangs(tmp_path, monkeypat
 @pytest.mark.parametrize("body", FAILURES)
 def test_the_system_page_omits_an_entry_whose_condition_fails(tmp_path, monkeypatch, caplog, body):
     monkeypatch.setattr("gateway.console.page.PART_TIMEOUT_S", 0.3)
-    with installed(tmp_path, declaring("page(system=SystemEntry('Note', 'all notes', show))", body)):
+    with installed_feature(tmp_path, declaring("page(system=SystemEntry('Note', 'all notes', show))", body)):
         code, page = get(tmp_path, "/system")
     assert code == 200
     assert "versions and licences" in page
@@ -164,7 +164,7 @@ def test_the_system_page_omits_an_entry_whose_condition_fails(tmp_path, monkeypa
 
 
 def test_a_path_parameter_does_not_shadow_other_pages(tmp_path):
-    with installed(tmp_path, declaring("page(path='/{name}', order=-1)")):
+    with installed_feature(tmp_path, declaring("page(path='/{name}', order=-1)")):
         assert "page x" in get(tmp_path, "/other")[1]
         assert "<h1>System</h1>" in get(tmp_path, "/system")[1]
         paths = [page.path for page in all_parts().routed]

@@ -7,10 +7,10 @@ import hashlib
 import pytest
 
 from gateway.fleet.diagnostics import Chunk
+from tests.console.complete_site import ODD
 from tests.console.page_rig import FIND, SCRIPT
-from tests.console.whole_site import ODD
-from tests.fleet.busy_fleet import busy_fleet, served_at, troubled_fleet
-from tests.fleet.coordinated_fleet import at_once
+from tests.fleet.busy_fleet import busy_fleet, fleet_with_problems, served_at
+from tests.fleet.coordinated_fleet import run_sync
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
@@ -69,14 +69,14 @@ def test_page_updates_automatically_and_viewer_has_no_actions(open_page, fleet):
     page = open_page("vera", "system/fleet?find=pump-001")
     assert page.locator("main button[data-opens]").count() == 0
     page.wait_for_selector("#clock:has-text(':')")
-    fleet.says("pump-001", "failed", number=2, reason="it hangs")
+    fleet.report_phase("pump-001", "failed", number=2, reason="it hangs")
     page.wait_for_selector("#gateways >> text=it hangs")
     assert "Stopped" in page.locator("[aria-label='Roll-out 2']").inner_text()
 
 
 @pytest.mark.long
 def test_conditions_are_shown_and_an_administrator_downloads_a_log(open_page, console):
-    fleet = troubled_fleet()
+    fleet = fleet_with_problems()
     with served_at(console.gateway.state, fleet):
         page = open_page("anna", "system/fleet")
         rows = page.locator(".gateways tbody tr")
@@ -88,7 +88,7 @@ def test_conditions_are_shown_and_an_administrator_downloads_a_log(open_page, co
         page.wait_for_selector(".files >> text=waiting for its next report")
         [file] = console.client("anna")("GET", "fleet/files").json
         chunk = Chunk(id=file["id"], data=b"log", total_bytes=3, sha256=hashlib.sha256(b"log").hexdigest())
-        at_once(fleet.files.receive("pump-02", chunk))
+        run_sync(fleet.files.receive("pump-02", chunk))
         with page.expect_download() as download:
             page.click(".files >> text=Download")
         assert download.value.path().read_bytes() == b"log"

@@ -19,14 +19,14 @@ pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
 class _Server(RunningServer):
-    def ask(self, *arguments, **keywords):
+    def send_request(self, *arguments, **keywords):
         with ThreadPoolExecutor(1) as pool:  # the browser's event loop runs in this thread
-            return pool.submit(super().ask, *arguments, **keywords).result()
+            return pool.submit(super().send_request, *arguments, **keywords).result()
 
 
 @pytest.fixture
 def server(console, tmp_path):
-    socket = Locations.of(console.gateway.state).server_socket
+    socket = Locations.from_state_dir(console.gateway.state).server_socket
     socket.parent.mkdir(exist_ok=True)
     with closing(_Server(tmp_path)) as running:
         socket.symlink_to(running.locations.server_socket)
@@ -71,7 +71,7 @@ def test_an_administrator_creates_and_revokes_a_token(open_page, console, server
 
 def test_an_administrator_replaces_a_gateway(console, server):
     server.pair("pump-7")
-    pairing = server.begin_pairing("spare")
+    pairing = server.start_pairing("spare")
     admission = {"code": str(pairing.code), "group": "plants", "name": "pump-7"}
     api = console.client("anna")
     assert api("POST", "fleet/gateways", admission).code == 409

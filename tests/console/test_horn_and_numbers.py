@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.console.asking import ask, log_in
 from tests.console.console_process import PASSWORD, Console, start_site
+from tests.console.http_requests import log_in, send_request
 from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 from tests.system.waiting import until
@@ -69,7 +69,7 @@ def with_sound(open_page: Callable[..., Any], path: str, script: str = "") -> An
     return page
 
 
-def hear(page: Any, pitch: int, times: int = 1) -> None:
+def wait_for_tone(page: Any, pitch: int, times: int = 1) -> None:
     until(lambda: page.evaluate("pitches").count(pitch) >= times, f"a tone of {pitch} Hz", within_s=30)
 
 
@@ -79,7 +79,7 @@ def test_history_csv_is_in_the_plants_zone_before_any_page_was_opened(console: C
     token = log_in(console.url, "vera", PASSWORD)
 
     def rows() -> list[bytes]:
-        response = ask(console.url, "GET", "api/v1/history.csv?tag=oven/sp&from=-1m", token=token)
+        response = send_request(console.url, "GET", "api/v1/history.csv?tag=oven/sp&from=-1m", token=token)
         assert response.code == 200, response
         return response.body.splitlines()[1:]
 
@@ -92,7 +92,7 @@ def test_the_horn_sounds_and_repeats_in_a_background_tab(
     page = with_sound(open_page, "tags", IN_BACKGROUND)
     assert page.evaluate("pitches") == []
     raise_alarm()
-    hear(page, 880, times=2)
+    wait_for_tone(page, 880, times=2)
     assert page.title().startswith("(1) Tags")
 
 
@@ -105,7 +105,7 @@ def test_low_tone_signals_end_of_session(open_page: Callable[..., Any], console:
     console.client("vera")("DELETE", "session")
     page.wait_for_selector("dialog.locked")
     page.clock.fast_forward(31_000)
-    hear(page, 330)
+    wait_for_tone(page, 330)
     page.wait_for_selector("dialog.locked >> text=New alarms cannot sound")
 
 

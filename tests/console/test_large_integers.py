@@ -5,11 +5,11 @@ import struct
 import pytest
 
 from tests.console.console_process import start_site
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = patience(15) * 1000
+WITHIN_MS = scaled_timeout(15) * 1000
 
 
 @pytest.fixture(scope="module")

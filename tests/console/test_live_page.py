@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from tests.console.complete_site import ARABIC, LONG, OFFSET, set_temperature
 from tests.console.console_process import Console
-from tests.console.whole_site import ARABIC, LONG, OFFSET, set_temperature
-from tests.patience import patience
 from tests.system.plant import Plant
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -29,7 +29,7 @@ def test_values_update_automatically(open_page: Callable[..., Any]) -> None:
     page.wait_for_function(
         "([row, before]) => Number(row.querySelector('.value').textContent) > before",
         arg=[page.locator("[data-name='oven/count']").element_handle(), before],
-        timeout=patience(10) * 1000,
+        timeout=scaled_timeout(10) * 1000,
     )
     assert not page.locator("#not-live").is_visible()
 
@@ -42,11 +42,11 @@ def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     assert console.process is not None
     console.process.send_signal(signal.SIGSTOP)
     try:
-        page.wait_for_selector("body.not-live", timeout=4000 + patience(1) * 1000)
+        page.wait_for_selector("body.not-live", timeout=4000 + scaled_timeout(1) * 1000)
         assert "No data from the console" in page.locator("#not-live").text_content()
     finally:
         console.process.send_signal(signal.SIGCONT)
-    page.wait_for_selector("body:not(.not-live)", timeout=patience(10) * 1000)
+    page.wait_for_selector("body:not(.not-live)", timeout=scaled_timeout(10) * 1000)
 
 
 @pytest.mark.long
@@ -57,7 +57,7 @@ def test_displayed_precision_follows_deadband(open_page: Callable[..., Any], pla
     set_temperature(plant, 22.04)
     try:
         page.wait_for_selector(
-            "[data-name='oven/temperature'] .value:text-is('22.0')", timeout=patience(10) * 1000
+            "[data-name='oven/temperature'] .value:text-is('22.0')", timeout=scaled_timeout(10) * 1000
         )
     finally:
         set_temperature(plant, 21.46)
@@ -72,7 +72,7 @@ def test_times_are_shown_in_plant_browser_or_utc_zone(open_page: Callable[..., A
         if zone != "plant":
             with page.expect_navigation():
                 page.select_option("#zone", zone)
-        page.wait_for_selector(f"#clock:has-text('{offset}')", timeout=patience(10) * 1000)
+        page.wait_for_selector(f"#clock:has-text('{offset}')", timeout=scaled_timeout(10) * 1000)
         text = since.inner_text()
         assert text.endswith(offset)
         moments.add(datetime.fromisoformat(text).timestamp())
@@ -86,7 +86,7 @@ def test_long_and_right_to_left_names_fit_page(open_page: Callable[..., Any]) ->
     assert page.evaluate(wide) == 0
     for name in (LONG, ARABIC):
         page.click(f"[data-name='oven/{name}'] a")
-        page.wait_for_selector("#now.good", timeout=patience(10) * 1000)
+        page.wait_for_selector("#now.good", timeout=scaled_timeout(10) * 1000)
         assert page.inner_text("h1") == name
         assert page.evaluate(wide) == 0
         page.go_back()

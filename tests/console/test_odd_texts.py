@@ -8,8 +8,8 @@ from urllib.parse import quote, unquote
 
 import pytest
 
-from gateway.api.management.wire import Ask, TagInfo
-from tests.console.console_in_memory import Answer, Gateway, ask, console
+from gateway.api.management.wire import TagInfo, WireRequest
+from tests.console.console_in_memory import Answer, Gateway, console, send_request
 from tests.virtual_time import run
 
 VERA = {"cookie": "gateway-session=of-vera"}
@@ -23,7 +23,7 @@ TEXTS = (
 )
 
 
-def said(request: Ask) -> Answer:
+def respond(request: WireRequest) -> Answer:
     """Respond to the requests that a tag's page makes."""
     return 200, {
         "/alarms": {"alarms": []},
@@ -38,15 +38,17 @@ def test_name_is_shown_verbatim_and_links_to_its_page(tmp_path: Path, text: str)
     async def main() -> None:
         app = console(tmp_path)
         tag = TagInfo(name=text, unit=text, description=text, labels={"1": text}, type="int")
-        Gateway(said, tags=(tag,)).meet(app)
-        result = (await ask(app, "GET", f"/api/v1/tags?find={quote(text)}", **VERA)).json
+        Gateway(respond, tags=(tag,)).connect_console(app)
+        result = (await send_request(app, "GET", f"/api/v1/tags?find={quote(text)}", **VERA)).json
         assert [(row["name"], row["unit"], row["text"]) for row in result["tags"]] == [
             (f"oven/{text}", text, text)
         ]
         quoted = quote(text, safe="")
-        assert (await ask(app, "GET", f"/api/v1/tags/oven/{quoted}", **VERA)).json["description"] == text
+        assert (await send_request(app, "GET", f"/api/v1/tags/oven/{quoted}", **VERA)).json[
+            "description"
+        ] == text
         for path in ("/tags", f"/tags/oven/{quoted}", f"/trends?tag=oven/{quoted}"):
-            page = await ask(app, "GET", path, **VERA)
+            page = await send_request(app, "GET", path, **VERA)
             assert page.code == 200, path
             body = page.body.decode()
             assert text in html.unescape(body), path
@@ -60,10 +62,10 @@ def test_name_is_shown_verbatim_and_links_to_its_page(tmp_path: Path, text: str)
 def test_name_in_url_reaches_gateway_unchanged(tmp_path: Path, text: str) -> None:
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway()
-        gateway.meet(app)
+        gateway.connect_console(app)
         bearer = {"authorization": "Bearer of-anna"}
-        await ask(app, "DELETE", f"/api/v1/users/{quote(text, safe='')}", **bearer)
-        users, name = gateway.asks[-1].path.removeprefix("/").split("/")  # as the gateway's router does
+        await send_request(app, "DELETE", f"/api/v1/users/{quote(text, safe='')}", **bearer)
+        users, name = gateway.requests[-1].path.removeprefix("/").split("/")  # as the gateway's router does
         assert (users, unquote(name)) == ("users", text)
 
     run(main())

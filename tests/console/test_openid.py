@@ -14,9 +14,9 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.console.console_process import Console, start_site
-from tests.patience import patience
 from tests.peers import require
 from tests.system.plant import Plant
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.filterwarnings("ignore")]  # the provider's warnings
 
@@ -67,7 +67,7 @@ class Browser:
         """Return the final URL and the response body."""
         body = None if form is None else urllib.parse.urlencode(form).encode()
         try:
-            with self._open(url, body, timeout=patience(20)) as reply:
+            with self._open(url, body, timeout=scaled_timeout(20)) as reply:
                 return reply.url, reply.read().decode()
         except urllib.error.HTTPError as error:
             with error:
@@ -86,7 +86,7 @@ def admit(provider: str, name: str, groups: list[str]) -> None:
     request = urllib.request.Request(
         f"{provider}/users/{name}", body, {"Content-Type": "application/json"}, method="PUT"
     )
-    urllib.request.urlopen(request, timeout=patience(10)).close()
+    urllib.request.urlopen(request, timeout=scaled_timeout(10)).close()
 
 
 def test_group_member_logs_in_with_role_of_group(console: Console, provider: str) -> None:

@@ -10,11 +10,11 @@ import msgspec
 import pytest
 
 from tests.console.console_process import Console
-from tests.patience import patience
 from tests.system.plant import Plant
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = patience(15) * 1000
+WITHIN_MS = scaled_timeout(15) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,7 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-def set_to(page: Any, text: str) -> None:
+def type_new_value(page: Any, text: str) -> None:
     """Open the write dialog and type `text`, using only the keyboard."""
     page.press("[data-opens=write]", "Enter")
     page.keyboard.type(text)
@@ -34,7 +34,7 @@ def test_a_set_point_is_confirmed_in_a_dialog_and_verified(
     page = open_page("otto", "tags/oven/sp")
     page.wait_for_selector("#now.good")
     before = len(plant.writes)
-    set_to(page, "250")
+    type_new_value(page, "250")
     assert page.is_disabled("#write button.main")  # above its limit
     page.fill("#write [name=value]", "120")
     assert "→ 120 °C" in page.inner_text("#write .says")
@@ -65,7 +65,7 @@ def test_dialog_reports_concurrent_write_by_another_user(
 ) -> None:
     page = open_page("otto", "tags/oven/sp")
     page.wait_for_selector("#now.good")
-    set_to(page, "90")
+    type_new_value(page, "90")
     console.client("erik")("POST", "commands/oven/sp", {"value": 33})
     page.wait_for_selector("#write .meanwhile:has-text('to 33 °C')", timeout=WITHIN_MS)
     assert page.input_value("#write [name=value]") == "90"
@@ -96,7 +96,7 @@ def test_typed_input_survives_configuration_change(
 ) -> None:
     page = open_page("otto", "tags/oven/sp")
     page.wait_for_selector("#now.good")
-    set_to(page, "42")
+    type_new_value(page, "42")
     file = console.gateway.config_dir / "gateway.yaml"
     before = file.read_text()
     file.write_text(before.replace('"tags": {', '"tags": {"first": {"at": "hr:104", "type": "uint16"},', 1))

@@ -12,12 +12,12 @@ import yaml
 from websockets.sync.client import connect
 
 from tests.console.api_client import ApiClient
-from tests.console.asking import ask, log_in
+from tests.console.complete_site import OFFSET
 from tests.console.console_process import PASSWORD, Console
-from tests.console.whole_site import OFFSET
-from tests.patience import patience
+from tests.console.http_requests import log_in, send_request
 from tests.system.plant import Plant
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -56,13 +56,13 @@ def test_client_subscribes_to_values_as_api_description_specifies(console: Conso
         in described["components"]["schemas"][received]["properties"]["v"]["description"]
     )
     token = anna("POST", "tokens", {"name": "follower"}).json["token"]
-    assert ask(console.url, "GET", "api/v1/live", token=token).code == 426
-    tags = ask(console.url, "GET", "api/v1/tags?find=oven/count", token=token).json
+    assert send_request(console.url, "GET", "api/v1/live", token=token).code == 426
+    tags = send_request(console.url, "GET", "api/v1/tags?find=oven/count", token=token).json
     [tag] = tags["tags"]
     address = f"{console.url.replace('http', 'ws')}/api/v1/live"
     with connect(address, additional_headers={"Authorization": f"Bearer {token}"}) as socket:
         socket.send(json.dumps({"catalogue": tags["catalogue"], "tags": [tag["number"]]}))
-        messages = (json.loads(socket.recv(patience(10))) for _ in range(100))
+        messages = (json.loads(socket.recv(scaled_timeout(10))) for _ in range(100))
         first, second = islice((message["v"] for message in messages if message.get("v")), 2)
     assert first[0] == second[0] == tag["number"]
     assert tag["value"] <= first[1] < second[1]
@@ -100,18 +100,19 @@ def test_metrics_are_available_for_prometheus_and_as_json(console: Console) -> N
     )
     [job] = yaml.safe_load(example)["scrape_configs"]
     assert job["authorization"].get("type", "Bearer") == "Bearer"  # the default of Prometheus
-    text = ask(console.url, "GET", job["metrics_path"].removeprefix("/"), token=token)
+    text = send_request(console.url, "GET", job["metrics_path"].removeprefix("/"), token=token)
     assert text.headers["content-type"].startswith("text/plain")
     assert b'gateway_link_state{link="plc",state="up"} 1.0' in text.body
     metrics = {
-        metric["name"]: metric for metric in ask(console.url, "GET", "api/v1/metrics.json", token=token).json
+        metric["name"]: metric
+        for metric in send_request(console.url, "GET", "api/v1/metrics.json", token=token).json
     }
     samples = {
         tuple(sample["labels"].values()): sample["value"]
         for sample in metrics["gateway_link_state"]["samples"]
     }
     assert samples["plc", "up"] == 1
-    assert ask(console.url, "GET", "api/v1/metrics").code == 401
+    assert send_request(console.url, "GET", "api/v1/metrics").code == 401
 
 
 def test_command_is_executed_once_and_records_its_issuer(otto: ApiClient, plant: Plant) -> None:
@@ -178,7 +179,7 @@ def test_pages_show_log_and_audit_records(otto: ApiClient, console: Console) -> 
 
     def cells(path: str) -> list[str]:
         """Return the cells of the newest row."""
-        body = ask(console.url, "GET", path, token=secret).body.decode()
+        body = send_request(console.url, "GET", path, token=secret).body.decode()
         first = body.partition("<tbody>")[2].partition("</tr>")[0]
         return [re.sub("<.*?>", "", cell) for cell in re.findall(r"<t[dh].*?>(.*?)</t[dh]>", first)]
 
@@ -192,7 +193,7 @@ def test_overview_shows_system_resources_and_about_page_shows_versions(console: 
     secret = log_in(console.url, "vera", PASSWORD)
 
     def figures(path: str) -> dict[str, str]:
-        body = ask(console.url, "GET", path, token=secret).body.decode()
+        body = send_request(console.url, "GET", path, token=secret).body.decode()
         pairs = re.findall(r"<dt>(.*?)</dt><dd[^>]*>(.*?)</dd>", body)
         return {re.sub("<.*?>", "", name): re.sub("<.*?>", "", text) for name, text in pairs}
 

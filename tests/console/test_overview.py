@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from gateway.pipeline.views.source import ComponentStatus
-from tests.console.console_in_memory import Gateway, ask, console
+from tests.console.console_in_memory import Gateway, console, send_request
 
 MACHINE = {
     "busy_percent": 1,
@@ -54,8 +54,8 @@ def page_text(folder: Path, path: str = "/", *, alarms: Any = (), warnings: Any 
 
     async def load() -> str:
         app = console(folder)
-        Gateway(lambda request: (200, responses[request.path])).meet(app)
-        response = await ask(app, "GET", path, authorization="Bearer of-vera")
+        Gateway(lambda request: (200, responses[request.path])).connect_console(app)
+        response = await send_request(app, "GET", path, authorization="Bearer of-vera")
         assert response.code == 200
         return response.body.decode()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.console.console_in_memory import Gateway, ask, console
+from tests.console.console_in_memory import Gateway, console, send_request
 from tests.virtual_time import run
 
 ANNA = {"cookie": "gateway-session=of-anna"}
@@ -18,8 +18,8 @@ def policy(folder: Path, path: str) -> tuple[dict[str, str], str]:
 
     async def main() -> tuple[dict[str, str], str]:
         app, gateway = console(folder), Gateway()
-        gateway.meet(app)
-        response = await ask(app, "GET", path, **ANNA)
+        gateway.connect_console(app)
+        response = await send_request(app, "GET", path, **ANNA)
         rules = dict(
             rule.split(maxsplit=1) for rule in response.headers["content-security-policy"].split("; ")
         )

@@ -10,12 +10,12 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from tests.console.console_process import Console
-from tests.patience import patience
 from tests.system.plant import Plant
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = patience(20) * 1000
+WITHIN_MS = scaled_timeout(20) * 1000
 
 
 @pytest.fixture(scope="module")
@@ -94,12 +94,12 @@ def test_unresponsive_device_is_bad_on_every_page_until_read_again(
     assert all(series["low"][index] <= series["high"][index] for index in good)
     assert history["step"] * len(series["low"]) >= history["to"] - history["from"]
     page.goto(f"{console.url}/trends?tag=oven/count&span=60000")
-    seen = at_the_pointer(page, 0)
+    seen = legend_at_cursor(page, 0)
     numeric = [index for index, text in enumerate(seen) if re.match(r"\d", text)]
     assert "no good value" in seen[numeric[0] : numeric[-1]], seen
 
 
-def at_the_pointer(page: Any, tag: int) -> list[str]:
+def legend_at_cursor(page: Any, tag: int) -> list[str]:
     """Return the legend's texts for a tag as the cursor moves across the chart."""
     page.wait_for_selector("#trend:not([aria-busy]) .u-over", timeout=WITHIN_MS)
     box, seen = page.locator("#trend .u-over").bounding_box(), []
@@ -112,8 +112,8 @@ def at_the_pointer(page: Any, tag: int) -> list[str]:
 @pytest.mark.long
 def test_trend_of_several_tags_is_zoomed_and_panned(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "trends?tag=oven/count&tag=oven/temperature&span=600000")
-    assert any(re.match(r"\d", text) for text in at_the_pointer(page, 0))
-    assert "21.5" in at_the_pointer(page, 1)
+    assert any(re.match(r"\d", text) for text in legend_at_cursor(page, 0))
+    assert "21.5" in legend_at_cursor(page, 1)
 
     def after(act: Callable[[], object]) -> tuple[float, float | None]:
         """Call `act` and return the time range in the page's URL: its span, and its end or None for now."""

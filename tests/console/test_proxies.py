@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.console.console_in_memory import Gateway, ask, console
+from tests.console.console_in_memory import Gateway, console, send_request
 from tests.virtual_time import run
 
 PROXY = {"proxy_addresses": ("10.0.0.5", "10.1.0.0/24"), "proxy_user_header": "X-Remote-User"}
@@ -30,10 +30,10 @@ def test_user_header_is_accepted_only_from_configured_proxy(
 ) -> None:
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway()
-        gateway.meet(app, **PROXY)
-        await ask(app, "GET", "/api/v1/status", client=peer, **headers)
-        assert gateway.asks
-        assert {request.proxy_user for request in gateway.asks} == {user}
+        gateway.connect_console(app, **PROXY)
+        await send_request(app, "GET", "/api/v1/status", client=peer, **headers)
+        assert gateway.requests
+        assert {request.proxy_user for request in gateway.requests} == {user}
 
     run(main())
 
@@ -41,9 +41,11 @@ def test_user_header_is_accepted_only_from_configured_proxy(
 def test_the_audit_gets_the_address_of_the_browser_behind_a_proxy(tmp_path: Path) -> None:
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway()
-        gateway.meet(app, **PROXY)
+        gateway.connect_console(app, **PROXY)
         for peer in ("10.0.0.5", "127.0.0.1", "10.0.0.6"):
-            await ask(app, "GET", "/api/v1/status", client=peer, X_Forwarded_For="1.2.3.4, 192.168.7.7")
-        assert [request.peer for request in gateway.asks] == ["192.168.7.7", "192.168.7.7", "10.0.0.6"]
+            await send_request(
+                app, "GET", "/api/v1/status", client=peer, X_Forwarded_For="1.2.3.4, 192.168.7.7"
+            )
+        assert [request.peer for request in gateway.requests] == ["192.168.7.7", "192.168.7.7", "10.0.0.6"]
 
     run(main())

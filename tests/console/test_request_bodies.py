@@ -10,10 +10,10 @@ import pytest
 from starlette.requests import Request
 
 from gateway.api import request as api
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.console import request_bodies
 from gateway.console.request_bodies import ANONYMOUS_BYTES_MAX, BODY_BYTES_MAX, RequestBodies, read_body
-from tests.console.console_in_memory import Gateway, ask, console, settle
+from tests.console.console_in_memory import Gateway, console, run_loop_iterations, send_request
 from tests.declared_limits import reaches
 
 
@@ -36,17 +36,19 @@ def test_the_size_of_a_body_depends_on_the_login(
 ) -> None:
     async def scenario() -> None:
         app, gateway = console(tmp_path), Gateway()
-        gateway.meet(app)
-        response = await ask(app, "POST", f"/api/v1/{path}", bytes(size), authorization=f"Bearer {token}")
+        gateway.connect_console(app)
+        response = await send_request(
+            app, "POST", f"/api/v1/{path}", bytes(size), authorization=f"Bearer {token}"
+        )
         assert response.code == code
-        assert [len(request.body) for request in gateway.asks if request.method == "POST"] == [size] * (
+        assert [len(request.body) for request in gateway.requests if request.method == "POST"] == [size] * (
             code == 200
         )
 
     asyncio.run(scenario())
 
 
-def stalled(length: int) -> Request:
+def stalled_request(length: int) -> Request:
     """Return a request whose body never arrives."""
 
     async def receive() -> Any:
@@ -70,7 +72,7 @@ class Upload:
 
     async def send(self, size: int, *, is_last: bool = False) -> None:
         self._messages.put_nowait({"type": "http.request", "body": bytes(size), "more_body": not is_last})
-        await settle()
+        await run_loop_iterations()
 
 
 @pytest.mark.parametrize("length", [None, BODY_BYTES_MAX])
@@ -105,7 +107,7 @@ def test_a_full_budget_delays_large_bodies_without_a_deadlock(is_cancelled: bool
         assert small.size.result() == request_bodies.SMALL_BYTES_MAX
         if is_cancelled:
             largest.size.cancel()
-            await settle()
+            await run_loop_iterations()
         else:
             await largest.send(4 << 20, is_last=True)
             assert largest.size.result() == BODY_BYTES_MAX
@@ -117,8 +119,8 @@ def test_a_full_budget_delays_large_bodies_without_a_deadlock(is_cancelled: bool
 @reaches("gateway.console.request_bodies.PAUSE_S")
 def test_a_body_that_stalls_gets_408(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_bodies, "PAUSE_S", 0.001)
-    with pytest.raises(Refused) as raised:
-        asyncio.run(read_body(stalled(5), 100))
+    with pytest.raises(ApiError) as raised:
+        asyncio.run(read_body(stalled_request(5), 100))
     assert raised.value.problem.status == 408
 
 
@@ -128,9 +130,9 @@ def test_a_body_that_stalls_gets_408(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_nesting_is_reported_before_size(tmp_path: Path, start: bytes, unit: bytes, code: int) -> None:
     async def scenario() -> None:
         app, body = console(tmp_path), start + unit * 1_000_000
-        Gateway().meet(app)
+        Gateway().connect_console(app)
         headers: dict[str, Any] = {"content_length": str(len(body))}
-        response = await ask(app, "POST", "/api/v1/session", body, **headers)
+        response = await send_request(app, "POST", "/api/v1/session", body, **headers)
         assert (response.code, b"nested too deeply" in response.body) == (code, code == 400)
 
     asyncio.run(scenario())
@@ -139,6 +141,6 @@ def test_nesting_is_reported_before_size(tmp_path: Path, start: bytes, unit: byt
 def test_deeply_nested_json_gets_400() -> None:
     body = b'{"x":' + b"[" * 1_000_000
     request = api.Request(caller=api.Caller(), method="POST", path="/session", body=body)
-    with pytest.raises(Refused) as raised:
+    with pytest.raises(ApiError) as raised:
         request.json(dict[str, Any])
     assert raised.value.problem.status == 400

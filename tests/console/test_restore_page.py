@@ -12,7 +12,7 @@ from gateway.api.users.store import UserStore
 from gateway.core.role import Role
 from tests.console.console_process import Console
 from tests.console.page_rig import Client
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
@@ -22,7 +22,7 @@ def test_user_who_regains_access_is_listed(
 ) -> None:
     users, anna = UserStore(console.gateway.state), Client(console, "anna")
     users.add("fired", Role.VIEWER)
-    job = anna.finished(anna.ask("POST", "backup", {"passphrase": "a long secret"})["id"])
+    job = anna.wait_for_job(anna.request("POST", "backup", {"passphrase": "a long secret"})["id"])
     file = tmp_path / job["result"]
     file.write_bytes(anna.load("GET", f"jobs/{job['id']}/result"))
     users.remove("fired")
@@ -32,8 +32,8 @@ def test_user_who_regains_access_is_listed(
     page.set_input_files("[name=file]", file)
     page.fill("#restore [name=passphrase]", "a long secret")
     page.click("#restore button")
-    page.locator("#warnings", has_text="from the backup: fired.").wait_for(timeout=patience(30) * 1000)
+    page.locator("#warnings", has_text="from the backup: fired.").wait_for(timeout=scaled_timeout(30) * 1000)
     page.fill("#confirm [name=gateway]", "gw1")
     page.click("#confirm button")
-    page.locator("#notes", has_text="from the backup: fired.").wait_for(timeout=patience(60) * 1000)
+    page.locator("#notes", has_text="from the backup: fired.").wait_for(timeout=scaled_timeout(60) * 1000)
     assert {"fired", "hired"} <= users.read().keys()

@@ -10,10 +10,10 @@ import msgspec
 import pytest
 
 from tests.console.console_process import Console
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
-WITHIN_MS = patience(15) * 1000
+WITHIN_MS = scaled_timeout(15) * 1000
 NIGHT_MS = 8 * 3_600_000
 SLEEPS = "const now = Date.now; window.slept = 0; Date.now = () => now() + window.slept;"
 """As in Chromium on Linux and macOS, the clock advances during sleep but `performance.now()` does not."""

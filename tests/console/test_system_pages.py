@@ -15,9 +15,9 @@ import pytest
 from tests.console import console_in_memory as in_memory
 from tests.console.console_process import Console
 from tests.console.page_rig import Client
-from tests.patience import patience
 from tests.system.plant import Plant
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
@@ -25,10 +25,10 @@ pytestmark = pytest.mark.interop
 
 def test_api_returns_log_and_audit_records(console: Console, plant: Plant) -> None:
     anna = Client(console, "anna")
-    anna.ask("POST", "commands/oven/sp", {"value": 42})
-    lines = anna.ask("GET", "logs?find=gateway+runs")["lines"]
+    anna.request("POST", "commands/oven/sp", {"value": 42})
+    lines = anna.request("GET", "logs?find=gateway+runs")["lines"]
     assert [line["level"] for line in lines] == ["info"]
-    record = anna.ask("GET", "audit?find=anna+oven/sp")["deeds"][0]
+    record = anna.request("GET", "audit?find=anna+oven/sp")["deeds"][0]
     assert (record["by"], record["about"], record["value"], record["did"]) == (
         "anna",
         "oven/sp",
@@ -38,7 +38,7 @@ def test_api_returns_log_and_audit_records(console: Console, plant: Plant) -> No
     table = anna.load("GET", "audit.csv?find=oven/sp").decode().splitlines()
     assert table[0] == "time,series,by,did,about,value,why"
     with pytest.raises(urllib.error.HTTPError, match="403"):
-        Client(console, "otto").ask("GET", "audit")
+        Client(console, "otto").request("GET", "audit")
 
 
 @pytest.mark.long
@@ -46,7 +46,7 @@ def test_backup_is_downloaded_inspected_and_restored_in_browser(
     console: Console, plant: Plant, open_page: Callable[..., Any], tmp_path: Path
 ) -> None:
     anna = Client(console, "anna")
-    job = anna.finished(anna.ask("POST", "backup", {"passphrase": "a long secret"})["id"])
+    job = anna.wait_for_job(anna.request("POST", "backup", {"passphrase": "a long secret"})["id"])
     assert job["state"] == "done", job["lines"]
     file = tmp_path / job["result"]
     file.write_bytes(anna.load("GET", f"jobs/{job['id']}/result"))
@@ -61,10 +61,10 @@ def test_backup_is_downloaded_inspected_and_restored_in_browser(
     page.set_input_files("[name=file]", file)
     page.fill("#restore [name=passphrase]", "wrong secret")
     page.click("#restore button")
-    page.locator("#result.bad", has_text="passphrase").wait_for(timeout=patience(20) * 1000)
+    page.locator("#result.bad", has_text="passphrase").wait_for(timeout=scaled_timeout(20) * 1000)
     page.fill("#restore [name=passphrase]", "a long secret")
     page.click("#restore button")
-    page.locator("#contents", has_text="Backup of gw1").wait_for(timeout=patience(20) * 1000)
+    page.locator("#contents", has_text="Backup of gw1").wait_for(timeout=scaled_timeout(20) * 1000)
     page.fill("#confirm [name=gateway]", "gw1")
     page.click("#confirm button")
     until(lambda: "backup restored" in console.gateway.log, "a restored gateway")
@@ -72,13 +72,15 @@ def test_backup_is_downloaded_inspected_and_restored_in_browser(
     until(lambda: console.gateway.log.count("gateway runs") == 2, "its second start")
     assert (config_dir / "gateway.yaml").read_text() == written
     port = console.gateway.log.rpartition("HTTP service listens")[2].split("127.0.0.1:")[1].split()[0]
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}/v1/status", timeout=patience(10)) as reply:
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/v1/status", timeout=scaled_timeout(10)) as reply:
         status = json.load(reply)
     assert status["site"] == "hall"
     assert status["epoch"] > epoch
-    page.wait_for_selector("body:not(.not-live)", timeout=patience(30) * 1000)
-    page.locator("#result", has_text="Restored: gw1 has been restored").wait_for(timeout=patience(30) * 1000)
-    [restored] = [job for job in anna.ask("GET", "jobs")["jobs"] if job["what"] == "restore"]
+    page.wait_for_selector("body:not(.not-live)", timeout=scaled_timeout(30) * 1000)
+    page.locator("#result", has_text="Restored: gw1 has been restored").wait_for(
+        timeout=scaled_timeout(30) * 1000
+    )
+    [restored] = [job for job in anna.request("GET", "jobs")["jobs"] if job["what"] == "restore"]
     assert (restored["state"], restored["by"]) == ("done", "anna")
     assert not list(console.gateway.state.rglob("uploaded.backup"))  # the upload is deleted after use
 
@@ -107,9 +109,9 @@ def test_button_transfers_cluster_leadership(open_page: Callable[..., Any], tmp_
 
     async def render() -> bytes:
         app, gateway = in_memory.console(tmp_path), in_memory.Gateway(lambda _: (200, {"cluster": cluster}))
-        gateway.meet(app)
+        gateway.connect_console(app)
         cookie = "gateway-session=of-anna"
-        return (await in_memory.ask(app, "GET", "/system/cluster", cookie=cookie)).body
+        return (await in_memory.send_request(app, "GET", "/system/cluster", cookie=cookie)).body
 
     def handle(route: Any) -> None:
         requests.append(route.request.post_data_json)
@@ -138,10 +140,12 @@ def test_factory_reset_needs_gateway_name_and_shows_next_steps(
     page = open_page("anna", "system/backup")
     page.fill("#reset [name=gateway]", "gw2")
     page.click("#reset button")
-    page.locator("#result.bad", has_text="name to confirm").wait_for(timeout=patience(10) * 1000)
+    page.locator("#result.bad", has_text="name to confirm").wait_for(timeout=scaled_timeout(10) * 1000)
     page.route("**/api/v1/reset", lambda route: route.fulfill(status=202, json={}))
     page.route("**/api/v1/entry", lambda route: route.fulfill(json={"has_administrator": False}))
     page.fill("#reset [name=gateway]", "gw1")
     page.click("#reset button")
-    page.locator("#reset-done", has_text="sudo gateway console code").wait_for(timeout=patience(10) * 1000)
-    page.wait_for_url("**/login", timeout=patience(20) * 1000)
+    page.locator("#reset-done", has_text="sudo gateway console code").wait_for(
+        timeout=scaled_timeout(10) * 1000
+    )
+    page.wait_for_url("**/login", timeout=scaled_timeout(20) * 1000)

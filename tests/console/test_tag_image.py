@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from gateway.api.management.recent_values import EVERY_MS
+from gateway.api.management.recent_values import SAMPLE_INTERVAL_MS
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, TagInfo
 from gateway.console.live import LiveTabs
@@ -17,9 +17,9 @@ from gateway.core.quality import BAD, COMM_LOST, REASON_NAMES
 NOW_MS = 1_798_000_000_000
 
 
-def image_of(*groups: GroupInfo) -> TagImage:
+def make_image(*groups: GroupInfo) -> TagImage:
     image = TagImage()
-    image.use(
+    image.set_catalogue(
         Catalogue(number=7, gateway="gw", site="hall", version="1", time_zone="Europe/Berlin", groups=groups)
     )
     return image
@@ -34,17 +34,17 @@ def group(device: str, count: int, every_s: float | None = 1.0) -> GroupInfo:
     )
 
 
-def tell(image: TagImage, now_ms: int, *groups: ChangedGroup) -> None:
-    image.take(Changes(7, now_ms, True, list(groups)))
+def apply_changes(image: TagImage, now_ms: int, *groups: ChangedGroup) -> None:
+    image.apply(Changes(7, now_ms, True, list(groups)))
 
 
 def test_a_changed_tag_costs_a_browser_24_bytes_at_most() -> None:
-    image = image_of(*(group(f"device-{number}", 100) for number in range(100)))
+    image = make_image(*(group(f"device-{number}", 100) for number in range(100)))
     values = [56.78900146484375 + column for column in range(100)]  # float32 values, as devices report them
     times = [NOW_MS - 250] * 100
     for now_ms in (NOW_MS, NOW_MS + 1000):
         changed = [ChangedGroup(number, now_ms, None, values, 0, times) for number in range(100)]
-        tell(image, now_ms, *changed)
+        apply_changes(image, now_ms, *changed)
     message = LiveTabs(image)._message(image.change - 1, None)
     decoded = msgspec.json.decode(message)
     assert len(decoded["v"]) == 2 * 10_000
@@ -53,34 +53,34 @@ def test_a_changed_tag_costs_a_browser_24_bytes_at_most() -> None:
 
 
 def test_only_changes_since_last_update_are_sent() -> None:
-    image = image_of(group("pump", 3))
-    tell(image, NOW_MS, ChangedGroup(0, NOW_MS, None, [1, 2, 3], 0))
+    image = make_image(group("pump", 3))
+    apply_changes(image, NOW_MS, ChangedGroup(0, NOW_MS, None, [1, 2, 3], 0))
     seen = image.change
-    tell(image, NOW_MS + 1000, ChangedGroup(0, NOW_MS + 1000, [1], [5], BAD | COMM_LOST))
+    apply_changes(image, NOW_MS + 1000, ChangedGroup(0, NOW_MS + 1000, [1], [5], BAD | COMM_LOST))
     assert image.since(seen, None) == ([1, 5], [1, BAD | COMM_LOST], [])
     assert image.since(seen, frozenset({0})) == ([], [], [])
     assert image.since(0, frozenset({0, 1}))[0] == [0, 1, 1, 5]
 
 
 def test_silent_group_is_reported_once_and_again_when_it_resumes() -> None:
-    image = image_of(group("pump", 1), group("fan", 1))
-    tell(image, NOW_MS, *(ChangedGroup(number, NOW_MS, None, [1], 0) for number in range(2)))
+    image = make_image(group("pump", 1), group("fan", 1))
+    apply_changes(image, NOW_MS, *(ChangedGroup(number, NOW_MS, None, [1], 0) for number in range(2)))
     first = image.change
-    tell(image, NOW_MS + 5000, ChangedGroup(1, NOW_MS + 5000, [], [], 0))
+    apply_changes(image, NOW_MS + 5000, ChangedGroup(1, NOW_MS + 5000, [], [], 0))
     while_silent = image.change
-    assert image.silences(first, None) == [0, 5000]
-    tell(image, NOW_MS + 6000, ChangedGroup(1, NOW_MS + 6000, [], [], 0))
-    assert image.silences(while_silent, None) == []  # the browser keeps counting on its own
-    assert image.silences(0, None) == [0, 6000]  # a browser that has just connected
+    assert image.stale_groups(first, None) == [0, 5000]
+    apply_changes(image, NOW_MS + 6000, ChangedGroup(1, NOW_MS + 6000, [], [], 0))
+    assert image.stale_groups(while_silent, None) == []  # the browser keeps counting on its own
+    assert image.stale_groups(0, None) == [0, 6000]  # a browser that has just connected
     before = image.change
-    tell(image, NOW_MS + 7000, ChangedGroup(0, NOW_MS + 7000, [], [], 0))
-    assert image.silences(before, None) == [0, 0]
+    apply_changes(image, NOW_MS + 7000, ChangedGroup(0, NOW_MS + 7000, [], [], 0))
+    assert image.stale_groups(before, None) == [0, 0]
 
 
 def test_lists_are_filtered_and_sorted_worst_first() -> None:
-    image = image_of(group("pump", 3), group("fan", 2))
-    tell(image, NOW_MS, ChangedGroup(0, NOW_MS, None, [1, 2, None], [0, 0, BAD | COMM_LOST]))
-    tell(image, NOW_MS, ChangedGroup(1, NOW_MS, None, [1, 2], 0))
+    image = make_image(group("pump", 3), group("fan", 2))
+    apply_changes(image, NOW_MS, ChangedGroup(0, NOW_MS, None, [1, 2, None], [0, 0, BAD | COMM_LOST]))
+    apply_changes(image, NOW_MS, ChangedGroup(1, NOW_MS, None, [1, 2], 0))
 
     def names(**query: object) -> list[str]:
         return [row.name for row in find_tags(image, TagQuery(**query)).rows]
@@ -92,10 +92,14 @@ def test_lists_are_filtered_and_sorted_worst_first() -> None:
 
 
 def test_sparklines_have_gap_where_no_values_were_received() -> None:
-    image = image_of(group("pump", 1))
-    for now_ms, value in ((NOW_MS, 1.5), (NOW_MS + EVERY_MS, 2.5), (NOW_MS + 4 * EVERY_MS, 3.5)):
-        tell(image, now_ms, ChangedGroup(0, now_ms, None, [value], 0))
-    assert image.recent.of(0) == "1.5,2.5,,,3.5"
+    image = make_image(group("pump", 1))
+    for now_ms, value in (
+        (NOW_MS, 1.5),
+        (NOW_MS + SAMPLE_INTERVAL_MS, 2.5),
+        (NOW_MS + 4 * SAMPLE_INTERVAL_MS, 3.5),
+    ):
+        apply_changes(image, now_ms, ChangedGroup(0, now_ms, None, [value], 0))
+    assert image.recent.samples_of(0) == "1.5,2.5,,,3.5"
 
 
 def test_pages_know_every_quality_reason() -> None:

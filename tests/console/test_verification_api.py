@@ -6,7 +6,7 @@ import pytest
 
 from gateway.api.users.store import UserStore
 from tests.cluster.storage.sites.site_processes import RealSites
-from tests.console.console_process import PASSWORD, PEOPLE, Console
+from tests.console.console_process import PASSWORD, USERS, Console
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
@@ -27,7 +27,7 @@ def sites(tmp_path_factory):
 def console(sites):
     console = Console(sites["north"].members.gateways[1])
     users = UserStore(console.gateway.state)
-    for name, role in PEOPLE.items():
+    for name, role in USERS.items():
         users.add(name, role, PASSWORD)
     try:
         console.start()

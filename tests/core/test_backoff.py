@@ -5,11 +5,11 @@ from __future__ import annotations
 import random
 
 from gateway.aio.backoff import Backoff
-from gateway.core.backoff import PlainBackoff, backoff_delay
+from gateway.core.backoff import BasicBackoff, backoff_delay
 
 
 def test_delays_double_up_to_the_limit_and_start_again_after_a_reset() -> None:
-    backoff = PlainBackoff(first_s=1, limit_s=5)
+    backoff = BasicBackoff(first_s=1, limit_s=5)
     assert [backoff.wait_s() for _ in range(5)] == [1, 2, 4, 5, 5]
     backoff.reset()
     assert backoff.wait_s() == 1

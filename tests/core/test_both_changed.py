@@ -8,7 +8,7 @@ from typing import Any, get_args
 
 import pytest
 
-from gateway.core.both_changed import BothChanged, read, write
+from gateway.core.conflict_resolution import BothChanged, read, write
 from gateway.core.replica import Replica, State
 
 MANUAL = (Path(__file__).parents[2] / "docs" / "shadow.md").read_text()
@@ -16,14 +16,16 @@ TABLE = MANUAL.split("## Both sides changed it")[1].split("## ")[0]
 PATH = "desired/sp"
 
 
-def both(rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any) -> tuple[Any, tuple[Any, ...]]:
+def resolve_conflict(
+    rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any
+) -> tuple[Any, tuple[Any, ...]]:
     """Change a value on both sides, merge, and return the value and choices on which both agree."""
     gateway, cloud = Replica(State(site="gw/1")), Replica(State(site="cloud"))
     write(gateway, PATH, before, rule, 1_000)
-    cloud.merge(gateway.news_for(cloud.seen))
+    cloud.merge(gateway.update_for(cloud.seen))
     write(gateway, PATH, by_gateway, rule, 2_000)
     write(cloud, PATH, by_cloud, rule, 62_000)
-    updates = gateway.news_for(cloud.seen), cloud.news_for(gateway.seen)
+    updates = gateway.update_for(cloud.seen), cloud.update_for(gateway.seen)
     cloud.merge(updates[0])
     gateway.merge(updates[1])
     results = []
@@ -49,7 +51,7 @@ def test_behaviour_matches_table_in_manual(rule: BothChanged, said: str, expecte
     """aws-greengrass-shadow-manager#121: its manual did not say which change wins."""
     [line] = [line for line in TABLE.splitlines() if re.match(rf"\| .*`{rule}`", line)]
     assert said in line
-    assert both(rule, 50, 70, 80) == expected
+    assert resolve_conflict(rule, 50, 70, 80) == expected
 
 
 def test_manual_has_every_rule() -> None:
@@ -61,26 +63,26 @@ def test_fields_are_merged_individually() -> None:
     by_gateway = {**before, "speed": 2, "heat": {"low": 1, "high": 3}}
     by_cloud = {"speed": 1, "heat": {"low": 0, "high": 2}, "new": []}
     expected = {"speed": 2, "heat": {"low": 0, "high": 3}, "new": []}
-    assert both("fields", before, by_gateway, by_cloud) == (expected, ())
+    assert resolve_conflict("fields", before, by_gateway, by_cloud) == (expected, ())
 
 
 def test_lists_are_merged_as_sets() -> None:
-    assert both("set", ["a", "b"], ["b", "c"], ["a", "b", "d/e"]) == (["b", "c", "d/e"], ())
-    assert both("set", ["a"], [], ["a"]) == ([], ())
+    assert resolve_conflict("set", ["a", "b"], ["b", "c"], ["a", "b", "d/e"]) == (["b", "c", "d/e"], ())
+    assert resolve_conflict("set", ["a"], [], ["a"]) == ([], ())
 
 
 def test_delete_versus_change_is_resolved_by_rule() -> None:
-    assert both("newest", 50, 70, None) == (None, ())
-    assert both("gateway", 50, 70, None) == (70, ())
-    assert both("ask", 50, None, 50) == (None, (None, 50))
+    assert resolve_conflict("newest", 50, 70, None) == (None, ())
+    assert resolve_conflict("gateway", 50, 70, None) == (70, ())
+    assert resolve_conflict("ask", 50, None, 50) == (None, (None, 50))
 
 
 def test_causally_later_change_wins_regardless_of_clocks() -> None:
     gateway, cloud = Replica(State(site="gw/1")), Replica(State(site="cloud"))
     write(gateway, PATH, 70, "gateway", 9_000_000)
-    cloud.merge(gateway.news_for(cloud.seen))
+    cloud.merge(gateway.update_for(cloud.seen))
     write(cloud, PATH, 80, "gateway", 1_000)  # the cloud's clock lags, and the rule prefers the gateway
-    gateway.merge(cloud.news_for(gateway.seen))
+    gateway.merge(cloud.update_for(gateway.seen))
     resolved = read(gateway, PATH, "gateway")
     assert resolved is not None
     assert resolved.value == 80

@@ -7,7 +7,7 @@ import random
 import threading
 from pathlib import Path
 
-PIECES_BYTES = (512, 512, 64)  # sizes of an atomic write; on some disks it is smaller than advertised
+SECTOR_SIZES = (512, 512, 64)  # sizes of an atomic write; on some disks it is smaller than advertised
 
 
 class Crash(BaseException):
@@ -32,7 +32,7 @@ class Inode:
         # random sectors were persisted; the others hold zeros or old data
         size = chance.choice([len(synced), len(now)])
         old, new = synced.ljust(size, b"\0")[:size], now.ljust(size, b"\0")[:size]
-        sector_bytes = chance.choice(PIECES_BYTES)
+        sector_bytes = chance.choice(SECTOR_SIZES)
         start = chance.randrange(sector_bytes)  # a file's pages need not be aligned with the writes
         offsets = [0, *range(start or sector_bytes, size, sector_bytes)]
         ends = [*offsets[1:], size]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.errors import StorageError, StorageFull
-from gateway.disk.database import change, open_database, storage_faults
+from gateway.disk.database import open_database, storage_errors, transaction
 
 TABLES = "CREATE TABLE IF NOT EXISTS texts (text TEXT)"
 
@@ -16,16 +16,16 @@ def test_change_is_atomic_on_full_disk(tmp_path: Path) -> None:
     file = tmp_path / "folder" / "texts"
     database = open_database(file, TABLES)
     assert file.stat().st_mode & 0o777 == 0o600
-    with change(database):
+    with transaction(database):
         database.execute("INSERT INTO texts VALUES ('first')")
     database.execute("PRAGMA max_page_count = 4")
     with (
         pytest.raises(StorageFull, match="texts: database or disk is full"),
-        storage_faults(file),
-        change(database),
+        storage_errors(file),
+        transaction(database),
     ):
         database.executemany("INSERT INTO texts VALUES (?)", [("x" * 4000,)] * 10)
-    with change(database):
+    with transaction(database):
         database.execute("INSERT INTO texts VALUES ('last')")
     database.close()
     reopened = open_database(file, TABLES)
@@ -36,5 +36,5 @@ def test_change_is_atomic_on_full_disk(tmp_path: Path) -> None:
 def test_error_names_file_that_is_not_a_database(tmp_path: Path) -> None:
     file = tmp_path / "texts"
     file.write_bytes(b"no database at all" * 100)
-    with pytest.raises(StorageError, match="texts: file is not a database"), storage_faults(file):
+    with pytest.raises(StorageError, match="texts: file is not a database"), storage_errors(file):
         open_database(file, TABLES)

@@ -41,7 +41,7 @@ class Machine:
         self.mounts.append(f"36 25 {number} / {escaped} rw,noatime shared:1 - {kind} {source} rw")
         (self.root / "proc/self/mountinfo").write_text("\n".join(self.mounts) + "\n")
 
-    def found(self, directory: Path | None = None) -> str:
+    def find_unencrypted(self, directory: Path | None = None) -> str:
         return unencrypted_device(directory or self.root / "data/state", root=self.root)
 
 
@@ -57,41 +57,41 @@ def machine(tmp_path: Path) -> Machine:
 
 
 def test_unencrypted_partition_is_reported(machine: Machine) -> None:
-    assert machine.found() == "/dev/sda2"
-    assert machine.found(machine.root / "data/not/there/yet") == "/dev/sda2"
+    assert machine.find_unencrypted() == "/dev/sda2"
+    assert machine.find_unencrypted(machine.root / "data/not/there/yet") == "/dev/sda2"
     machine.mount("8:16", machine.root / "data", "/dev/root")
-    assert machine.found() == "/dev/sdb", "the deepest mount counts, and its real name"
+    assert machine.find_unencrypted() == "/dev/sdb", "the deepest mount counts, and its real name"
 
 
 def test_luks_is_detected_below_lvm_partitions_and_raid(machine: Machine) -> None:
     data = machine.root / "data"
     machine.mount("254:0", data, "/dev/mapper/luks")
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""
     machine.disk("dm-1", "254:1", uuid="LVM-kQ3x", on=("dm-0",))
     machine.mount("254:1", data, "/dev/mapper/vg-data")
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""
     machine.disk("dm-2", "254:2", uuid="part1-CRYPT-LUKS1-77aa", on=("dm-0",))
     machine.mount("254:2", data, "/dev/mapper/luks1")
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""
     machine.disk("md0", "9:0", on=("dm-0",))
     machine.disk("md0p1", "259:0", of="md0")
     machine.mount("259:0", data, "/dev/md0p1")
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""
 
 
 def test_one_unencrypted_disk_among_several_is_reported(machine: Machine) -> None:
     machine.disk("dm-1", "254:1", uuid="LVM-kQ3x", on=("dm-0", "sdb"))
     (machine.root / "dev/mapper/vg-data").touch()
     machine.mount("254:1", machine.root / "data", "/dev/mapper/vg-data")
-    assert machine.found() == "/dev/mapper/vg-data"
+    assert machine.find_unencrypted() == "/dev/mapper/vg-data"
 
 
 def test_btrfs_is_found_by_its_device(machine: Machine) -> None:
     (machine.root / "dev/mapper/luks").symlink_to(machine.root / "dev/dm-0")
     machine.mount("0:31", machine.root / "data", "/dev/mapper/luks", "btrfs")
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""
     machine.mount("0:32", machine.root / "data", "/dev/sdb", "btrfs")
-    assert machine.found() == "/dev/sdb"
+    assert machine.find_unencrypted() == "/dev/sdb"
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_storage_that_cannot_be_inspected_is_not_reported(
     machine: Machine, number: str, source: str, kind: str
 ) -> None:
     machine.mount(number, machine.root / "data", source, kind)
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""
 
 
 def test_nothing_is_reported_without_proc_and_sys(tmp_path: Path) -> None:
@@ -123,4 +123,4 @@ def test_directory_encrypted_by_file_system_is_not_reported(
         return (0x80800).to_bytes(4, "little") + bytes(4)
 
     monkeypatch.setattr(fcntl, "ioctl", flags)
-    assert machine.found() == ""
+    assert machine.find_unencrypted() == ""

@@ -37,15 +37,15 @@ def test_a_power_cut_leaves_the_old_set_or_the_new_one(tmp_path: Path, at: int) 
     is_committed = False
     try:
         dying.replace(config_dir, AFTER)
-        dying.keep()
+        dying.confirm()
         is_committed = True
     except PowerCut:
         pass
     restarted = FileSet(DyingFileSystem(at), record)
     try:
-        restarted.put_back()  # the next start, which may be interrupted too
+        restarted.roll_back()  # the next start, which may be interrupted too
     except PowerCut:
-        FileSet(RealFileSystem(), record).put_back()
+        FileSet(RealFileSystem(), record).roll_back()
     assert files(config_dir) == (AFTER if is_committed else BEFORE)
     assert is_committed == (at > 11)
 
@@ -56,7 +56,7 @@ def test_concurrent_manual_edit_is_saved_on_rollback(tmp_path: Path) -> None:
     changed.replace(config_dir, AFTER)
     (config_dir / "gateway.yaml").write_bytes(b"version: 3\n")
     (config_dir / "other.yaml").write_bytes(b"mine\n")
-    assert changed.put_back() == ("gateway.yaml.by-hand",)
+    assert changed.roll_back() == ("gateway.yaml.by-hand",)
     assert files(config_dir) == BEFORE
     assert (config_dir / "gateway.yaml.by-hand").read_bytes() == b"version: 3\n"
     assert (config_dir / "other.yaml").read_bytes() == b"mine\n"

@@ -23,7 +23,7 @@ from gateway.disk.recovery import Recovered
 from gateway.disk.segment import FORMAT, HEADER_BYTES, Scanner
 from gateway.disk.writer import Group, LogSettings, State
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 HERE = Path("/log")
 SMALL = LogSettings(segment_bytes=400, commit_interval_ms=0, full_retry_ms=1)
@@ -44,7 +44,7 @@ def make(
     )
 
 
-def opened(filesystem: FileSystem, **more: object) -> tuple[Log, list[Entry], Recovered]:
+def open_log(filesystem: FileSystem, **more: object) -> tuple[Log, list[Entry], Recovered]:
     log, seen = make(filesystem, **more), []  # type: ignore[arg-type, var-annotated]  # test double
     recovered = log.open(lambda _, entry: seen.append(entry))
     return log, seen, recovered
@@ -56,9 +56,9 @@ def add(log: Log, seq: int, body: bytes | None = None) -> Group:
     return log.append(1, (1, seq), 9, seq, body if body is not None else b"body %d" % seq)
 
 
-def filled(count: int, *, settings: LogSettings = SMALL) -> FaultyFileSystem:
+def filled_disk(count: int, *, settings: LogSettings = SMALL) -> FaultyFileSystem:
     disk = FaultyFileSystem()
-    log, _, _ = opened(disk, settings=settings)
+    log, _, _ = open_log(disk, settings=settings)
     for seq in range(1, count + 1):
         add(log, seq)
         log.writer.step()
@@ -87,8 +87,8 @@ def seqs(entries: list[Entry]) -> list[int]:
 
 
 def test_records_are_read_in_order_across_segments() -> None:
-    disk = filled(40)
-    log, seen, recovered = opened(disk)
+    disk = filled_disk(40)
+    log, seen, recovered = open_log(disk)
     assert len(recovered.segments) > 4
     assert not recovered.cuts
     assert not recovered.damage
@@ -99,9 +99,9 @@ def test_records_are_read_in_order_across_segments() -> None:
 
 
 def test_a_sealed_segment_is_opened_by_one_read_at_its_end() -> None:
-    disk = filled(2000)
+    disk = filled_disk(2000)
     disk.reads = disk.bytes_read = 0
-    _log, seen, recovered = opened(disk)
+    _log, seen, recovered = open_log(disk)
     assert len(recovered.segments) > 200
     assert len(seen) < 12
     assert disk.reads <= len(recovered.segments) + 3
@@ -110,27 +110,27 @@ def test_a_sealed_segment_is_opened_by_one_read_at_its_end() -> None:
 
 
 def test_reopened_log_appends_to_same_segment() -> None:
-    disk = filled(3)
-    log, _, _ = opened(disk)
+    disk = filled_disk(3)
+    log, _, _ = open_log(disk)
     add(log, 4)
     log.close()
-    log, _, recovered = opened(disk)
+    log, _, recovered = open_log(disk)
     assert len(recovered.segments) == 1
     assert seqs(read_all(disk, log)[0]) == [1, 2, 3, 4]
 
 
 def test_truncation_at_any_byte_keeps_all_earlier_complete_records() -> None:
-    disk = filled(12)
+    disk = filled_disk(12)
     tail = max(disk.entries)
     original = bytes(disk.entries[tail].content)
-    before = list(read_all(disk, opened(disk)[0])[0])
-    in_tail = list(opened(disk)[1])
+    before = list(read_all(disk, open_log(disk)[0])[0])
+    in_tail = list(open_log(disk)[1])
     others = len(before) - len(in_tail)
     assert others
     assert len(in_tail) > 3
     for size in range(len(original) + 1):
         disk.entries[tail] = Inode(original[:size])
-        log, _, recovered = opened(disk)
+        log, _, recovered = open_log(disk)
         surviving = others + sum(entry.end <= size for entry in in_tail)
         entries, damage = read_all(disk, log)
         assert seqs(entries) == list(range(1, surviving + 1)), size
@@ -154,13 +154,13 @@ def flips(original: bytes) -> list[bytes]:
 
 
 def test_flipped_bit_in_tail_loses_only_its_record() -> None:
-    disk = filled(4, settings=LogSettings())
+    disk = filled_disk(4, settings=LogSettings())
     path = max(disk.entries)
     original = bytes(disk.entries[path].content)
-    _, originals, _ = opened(disk)
+    _, originals, _ = open_log(disk)
     for bit, content in enumerate(flips(original)):
         disk.entries[path].content = bytearray(content)
-        log, _, recovered = opened(disk)
+        log, _, recovered = open_log(disk)
         entries, _ = read_all(disk, log)
         hit = [entry.position[1] for entry in originals if entry.offset <= bit // 8 < entry.end]
         expected = [seq for seq in (1, 2, 3, 4) if seq not in hit]
@@ -172,14 +172,14 @@ def test_flipped_bit_in_tail_loses_only_its_record() -> None:
 
 
 def test_flipped_bit_in_sealed_segment_loses_only_its_record() -> None:
-    disk = filled(12)
+    disk = filled_disk(12)
     path = min(disk.entries)
     original = bytes(disk.entries[path].content)
-    originals = list(read_all(disk, opened(disk)[0])[0])
-    count = opened(disk)[2].segments[0].records
+    originals = list(read_all(disk, open_log(disk)[0])[0])
+    count = open_log(disk)[2].segments[0].records
     for bit, content in enumerate(flips(original)):
         disk.entries[path].content = bytearray(content)
-        log, _, _ = opened(disk)
+        log, _, _ = open_log(disk)
         entries, damage = read_all(disk, log)
         hit = [e.position[1] for e in originals[:count] if e.offset <= bit // 8 < e.end]
         assert seqs(entries) == [seq for seq in range(1, 13) if seq not in hit], bit
@@ -193,10 +193,10 @@ def test_flipped_bit_in_sealed_segment_loses_only_its_record() -> None:
 @settings(deadline=None)
 @given(at=st.integers(0, 900), junk=st.binary(max_size=200), length=st.integers(0, 300))
 def test_junk_never_yields_a_record_or_unexpected_error(at: int, junk: bytes, length: int) -> None:
-    disk = filled(12, settings=LogSettings())
+    disk = filled_disk(12, settings=LogSettings())
     inode = disk.entries[max(disk.entries)]
     inode.content[at : at + length] = junk
-    log, _seen, _ = opened(disk)
+    log, _seen, _ = open_log(disk)
     numbers = seqs(read_all(disk, log)[0])
     assert numbers == sorted(set(numbers))
     assert all(seq in numbers for seq in range(1, 13) if HEADER_BYTES + seq * (OVERHEAD_BYTES + 7) <= at)
@@ -204,17 +204,17 @@ def test_junk_never_yields_a_record_or_unexpected_error(at: int, junk: bytes, le
 
 
 def test_record_from_another_segment_is_rejected() -> None:
-    disk = filled(1)
+    disk = filled_disk(1)
     path = max(disk.entries)
     disk.entries[path].content += encode(1, (1, 2), 9, 2, b"body 2", salt=5)
-    _, seen, recovered = opened(disk)
+    _, seen, recovered = open_log(disk)
     assert seqs(seen) == [1]
     assert recovered.cuts[0].after == (1, 1)
 
 
 def test_record_embedded_in_damaged_record_is_ignored() -> None:
     disk = FaultyFileSystem()
-    log, _, _ = opened(disk)
+    log, _, _ = open_log(disk)
     add(log, 1)
     add(log, 2)
     salt = log.segments()[0].salt
@@ -223,7 +223,7 @@ def test_record_embedded_in_damaged_record_is_ignored() -> None:
     log.close()
     content = disk.entries[max(disk.entries)].content
     content[content.find(b"body 2") + 6 + 4] ^= 1  # in the header of record 3
-    log, _, recovered = opened(disk)
+    log, _, recovered = open_log(disk)
     assert seqs(read_all(disk, log)[0]) == [1, 2, 4]
     assert (recovered.holes[0].after, recovered.holes[0].before) == ((1, 2), (1, 4))
 
@@ -231,7 +231,7 @@ def test_record_embedded_in_damaged_record_is_ignored() -> None:
 @pytest.mark.parametrize("length", [1, OVERHEAD_BYTES - 1, OVERHEAD_BYTES, OVERHEAD_BYTES + 1])
 def test_hole_in_last_write_loses_no_later_records(length: int) -> None:
     disk = FaultyFileSystem()
-    log, _, _ = opened(disk)
+    log, _, _ = open_log(disk)
     add(log, 1)
     end_of_first = log.segments()[0].size
     add(log, 2)
@@ -239,7 +239,7 @@ def test_hole_in_last_write_loses_no_later_records(length: int) -> None:
     (inode,) = disk.entries.values()
     inode.content[end_of_first:end_of_first] = b"?" * length
     for _ in range(2):
-        log, seen, recovered = opened(disk)
+        log, seen, recovered = open_log(disk)
         assert seqs(seen) == [1, 2]
         assert len(recovered.holes) + len(recovered.damage) <= 1
     assert seqs(read_all(disk, log)[0]) == [1, 2]
@@ -247,7 +247,7 @@ def test_hole_in_last_write_loses_no_later_records(length: int) -> None:
 
 def test_full_disk_keeps_pending_records_and_resumes_when_space_is_free() -> None:
     disk = FaultyFileSystem()
-    log, _, _ = opened(disk)
+    log, _, _ = open_log(disk)
     receipts = [add(log, seq) for seq in range(1, 4)]
     assert log.writer.step()
     disk.room = 20
@@ -266,13 +266,13 @@ def test_full_disk_keeps_pending_records_and_resumes_when_space_is_free() -> Non
     assert log.writer.state is State.RUNNING
     assert all(receipt.is_committed() for receipt in receipts)
     log.close()
-    assert seqs(read_all(disk, opened(disk)[0])[0]) == [1, 2, 3, 4, 5]
+    assert seqs(read_all(disk, open_log(disk)[0])[0]) == [1, 2, 3, 4, 5]
 
 
 def test_disk_full_at_any_offset_loses_nothing_across_segments() -> None:
     for free_bytes in range(0, 1600, 7):
         disk = FaultyFileSystem()
-        log, _, _ = opened(disk)
+        log, _, _ = open_log(disk)
         disk.room = free_bytes
         for seq in range(1, 21):
             add(log, seq)
@@ -281,19 +281,19 @@ def test_disk_full_at_any_offset_loses_nothing_across_segments() -> None:
         log.writer.step()
         durable = seqs(read_all(disk, log)[0])
         assert durable == list(range(1, len(durable) + 1))
-        reopened = opened(disk.after_crash(free_bytes))[0]  # power lost while full
+        reopened = open_log(disk.after_crash(free_bytes))[0]  # power lost while full
         assert reopened.end[1] >= log.writer.committed[1]
         disk.room = None
         assert log.writer.step()
         log.close()
-        log, _, recovered = opened(disk)
+        log, _, recovered = open_log(disk)
         assert seqs(read_all(disk, log)[0]) == list(range(1, 21))
         assert not recovered.cuts
 
 
 def test_closing_on_full_disk_reports_unwritten_data() -> None:
     disk = FaultyFileSystem()
-    log, _, _ = opened(disk)
+    log, _, _ = open_log(disk)
     disk.room = 10
     add(log, 1)
     with pytest.raises(StorageFull, match="no space left for the last"):
@@ -303,7 +303,7 @@ def test_closing_on_full_disk_reports_unwritten_data() -> None:
 @pytest.mark.parametrize("what", ["sync_error", "write_error"])
 def test_failed_sync_or_write_stops_log_permanently(what: str) -> None:
     disk = FaultyFileSystem()
-    log, _, _ = opened(disk)
+    log, _, _ = open_log(disk)
     failures: list[StorageError] = []
     log.writer.on_failure = failures.append
     first = add(log, 1)
@@ -321,12 +321,12 @@ def test_failed_sync_or_write_stops_log_permanently(what: str) -> None:
     assert log.writer.state is State.FAILED
     with pytest.raises(StorageError):
         log.close()
-    after, _, _ = opened(disk.after_crash(1))
+    after, _, _ = open_log(disk.after_crash(1))
     assert after.end >= (1, 1)
 
 
 def test_positions_must_increase_and_bodies_must_fit() -> None:
-    log, _, _ = opened(FaultyFileSystem())
+    log, _, _ = open_log(FaultyFileSystem())
     with pytest.raises(InvariantError):
         log.append(1, (1, 1), 9, 0, b"no segment yet")
     add(log, 5)
@@ -340,17 +340,17 @@ def test_positions_must_increase_and_bodies_must_fit() -> None:
 
 def test_newer_format_is_rejected_and_left_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.disk.segment.version_to_write", lambda _: FORMAT + 1)
-    disk = filled(1)
+    disk = filled_disk(1)
     monkeypatch.undo()
     content = bytes(disk.entries[max(disk.entries)].content)
     with pytest.raises(StorageError, match=f"log format {FORMAT + 1}, this version reads 1 to {FORMAT}"):
-        opened(disk)
+        open_log(disk)
     assert bytes(disk.entries[max(disk.entries)].content) == content
 
 
 def test_the_first_segments_can_be_deleted_but_never_the_active_one() -> None:
-    disk = filled(40)
-    log, _, _ = opened(disk)
+    disk = filled_disk(40)
+    log, _, _ = open_log(disk)
     while len(log.segments()) > 1:
         log.delete_first()
     with pytest.raises(InvariantError):
@@ -361,13 +361,15 @@ def test_the_first_segments_can_be_deleted_but_never_the_active_one() -> None:
 
 def drain(calls: queue.Queue[Callable[[], None]], until: Callable[[], bool]) -> None:
     while not until():
-        calls.get(timeout=patience(10))()
+        calls.get(timeout=scaled_timeout(10))()
 
 
 def test_many_records_share_one_sync_with_real_thread_and_disk(tmp_path: Path) -> None:
     calls: queue.Queue[Callable[[], None]] = queue.Queue()
     settings = LogSettings(commit_interval_ms=5)
-    log, _, _ = opened(RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings, notify=calls.put)
+    log, _, _ = open_log(
+        RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings, notify=calls.put
+    )
     log.start()
     committed: list[int] = []
     receipts = []
@@ -380,7 +382,7 @@ def test_many_records_share_one_sync_with_real_thread_and_disk(tmp_path: Path) -
     assert log.writer.commits < 100
     log.close()
     log.close()
-    reopened, _, _ = opened(RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings)
+    reopened, _, _ = open_log(RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings)
     assert seqs(read_all(RealFileSystem(), reopened)[0]) == list(range(1, 1001))
     reopened.close()
 
@@ -388,7 +390,7 @@ def test_many_records_share_one_sync_with_real_thread_and_disk(tmp_path: Path) -
 def test_records_of_one_loop_iteration_share_one_sync_without_interval(tmp_path: Path) -> None:
     calls: queue.Queue[Callable[[], None]] = queue.Queue()
     settings = LogSettings(commit_interval_ms=0, waits_for_turn=True)
-    log, _, _ = opened(RealFileSystem(), directory=tmp_path, settings=settings, notify=calls.put)
+    log, _, _ = open_log(RealFileSystem(), directory=tmp_path, settings=settings, notify=calls.put)
     log.start()
     for first in (1, 101, 201):
         receipts = [add(log, first)]
@@ -412,7 +414,7 @@ def test_preallocated_space_is_not_reported_as_damage_after_power_cut() -> None:
         disk.room = 900
         disk.crash_at = step
         try:
-            log, _, _ = opened(disk, settings=ahead)
+            log, _, _ = open_log(disk, settings=ahead)
             for seq in range(1, 16):
                 add(log, seq)
                 if log.writer.step():
@@ -421,7 +423,7 @@ def test_preallocated_space_is_not_reported_as_damage_after_power_cut() -> None:
         except Crash:
             pass
         disk = disk.after_crash(step)
-        log, _, recovered = opened(disk, settings=ahead)
+        log, _, recovered = open_log(disk, settings=ahead)
         assert recovered.damage == [], step
         entries, damage = read_all(disk, log)
         assert damage == [], step
@@ -439,14 +441,14 @@ def test_real_disk_preallocates_space_if_supported(
     if error:
         monkeypatch.setattr(os, "posix_fallocate", refuse)
     ahead = LogSettings(segment_bytes=10_000, commit_interval_ms=0, reserve_bytes=4096)
-    log, _, _ = opened(RealFileSystem(), directory=tmp_path, settings=ahead)
+    log, _, _ = open_log(RealFileSystem(), directory=tmp_path, settings=ahead)
     for seq in range(1, 101):
         add(log, seq)
         log.writer.step()
     sizes = [segment.path.stat().st_size for segment in log.segments()]
     if not error:
         assert sizes[-1] > log.segments()[-1].committed
-    reopened, _, recovered = opened(RealFileSystem(), directory=tmp_path, settings=ahead)  # as after a kill
+    reopened, _, recovered = open_log(RealFileSystem(), directory=tmp_path, settings=ahead)  # as after a kill
     assert recovered.damage == []
     assert seqs(read_all(RealFileSystem(), reopened)[0]) == list(range(1, 101))
     add(reopened, 101)
@@ -458,7 +460,7 @@ def test_real_disk_preallocates_space_if_supported(
 
 def test_failing_callback_does_not_prevent_other_callbacks() -> None:
     calls: list[Callable[[], None]] = []
-    log, _, _ = opened(FaultyFileSystem(), notify=calls.append)
+    log, _, _ = open_log(FaultyFileSystem(), notify=calls.append)
     receipt = add(log, 1)
     called: list[str] = []
     receipt.on_commit(lambda: 1 / 0)  # type: ignore[arg-type, return-value]  # test double
@@ -472,7 +474,7 @@ def test_failing_callback_does_not_prevent_other_callbacks() -> None:
 
 def test_writer_thread_recovers_from_full_disk() -> None:
     disk, calls = FaultyFileSystem(), queue.Queue()  # type: ignore[var-annotated]  # test double
-    log, _, _ = opened(disk, notify=calls.put)
+    log, _, _ = open_log(disk, notify=calls.put)
     disk.room = 10
     log.start()
     receipt = add(log, 1)

@@ -14,8 +14,8 @@ import pytest
 
 from gateway.cli.support import write_support
 from gateway.core.errors import GatewayError
+from gateway.disk.atomic_file import give_to_owner
 from gateway.disk.root_reads import DENIED, RootReads
-from gateway.disk.whole import give_to_owner
 from gateway.features.backup.restore import verify
 from gateway.features.backup.save import save
 from gateway.fleet.errors import FleetError
@@ -117,7 +117,7 @@ def test_support_archive_reports_denied_linked_file(top: Path, monkeypatch: pyte
 
 
 def test_mount_stick_does_not_follow_a_link(top: Path) -> None:
-    locations = Locations.of(top / "state")
+    locations = Locations.from_state_dir(top / "state")
     locations.agent.mkdir()
     (top / "private/settings.json").write_text('{"stick": "never"}')
     link(locations.settings, top / "private/settings.json")

@@ -17,7 +17,7 @@ from drivers.can.wire.j1939.receiving import Receiver
 from drivers.can.wire.j1939.sending import NotSent, Sender
 from drivers.dnp3.tools import probe
 from drivers.dnp3.wire import master
-from drivers.dnp3.wire.events import Answered, Failed
+from drivers.dnp3.wire.events import Failed, ResponseComplete
 from drivers.dnp3.wire.file_transfer import Download
 from drivers.dnp3.wire.terms import Function
 from drivers.iec104.inquiry import Inquiries, interrogation
@@ -34,18 +34,18 @@ from tests.virtual_time import run
 S = 1_000_000_000
 
 
-def read_fragments(count: int, *, gap_ns: int) -> tuple[Answered | Failed, int]:
+def read_fragments(count: int, *, gap_ns: int) -> tuple[ResponseComplete | Failed, int]:
     """Return the result and end time of a DNP3 read whose response has `count` fragments."""
     session = master.MasterSession()
-    session.connected(0)
-    session.ask(master.Request(function=Function.READ), token="read")
+    session.on_connect(0)
+    session.submit(master.Request(function=Function.READ), token="read")
     session.to_send(0)
     for number in range(count):
         now_ns = (number + 1) * gap_ns
         control = number % 16 | (0 if number else 0x80) | (0x40 if number == count - 1 else 0)
         events = session.on_deadline(now_ns) if now_ns >= (session.deadline_ns() or 0) else []
         for event in events + session.receive(bytes((control, 0x81, 0, 0)), now_ns):
-            if isinstance(event, Answered | Failed):
+            if isinstance(event, ResponseComplete | Failed):
                 assert not session.is_busy
                 return event, now_ns
     raise AssertionError("the request did not end")
@@ -53,26 +53,26 @@ def read_fragments(count: int, *, gap_ns: int) -> tuple[Answered | Failed, int]:
 
 @reaches("drivers.dnp3.wire.master.RESPONSE_TIMEOUTS_MAX")
 def test_dnp3_fragments_that_trickle_end_at_the_deadline() -> None:
-    assert isinstance(read_fragments(149, gap_ns=4 * S)[0], Answered)
+    assert isinstance(read_fragments(149, gap_ns=4 * S)[0], ResponseComplete)
     reason = "the response is still incomplete after 600 s"
     assert read_fragments(1000, gap_ns=4 * S) == (Failed("read", sent=True, reason=reason), 600 * S)
 
 
 @reaches("drivers.dnp3.wire.master.FRAGMENTS_MAX")
 def test_dnp3_fragments_are_capped() -> None:
-    assert isinstance(read_fragments(master.FRAGMENTS_MAX, gap_ns=1)[0], Answered)
+    assert isinstance(read_fragments(master.FRAGMENTS_MAX, gap_ns=1)[0], ResponseComplete)
     assert isinstance(read_fragments(master.FRAGMENTS_MAX + 1, gap_ns=1)[0], Failed)
 
 
 def test_stalled_dnp3_file_transfer_is_aborted() -> None:
     class Stalled(Download):
-        def take(self, answered: Answered) -> master.Request:
-            return self.begin()
+        def handle_response(self, answered: ResponseComplete) -> master.Request:
+            return self.start()
 
     async def ask(_request: object) -> object:
         await asyncio.sleep(4)
         assert asyncio.get_running_loop().time() < end_s[0]
-        return SimpleNamespace(refusal=0)
+        return SimpleNamespace(error_text=0)
 
     async def scene() -> None:
         end_s.append(asyncio.get_running_loop().time() + 310)
@@ -80,7 +80,7 @@ def test_stalled_dnp3_file_transfer_is_aborted() -> None:
 
     lines: list[str] = []
     end_s: list[float] = []
-    session: Any = SimpleNamespace(client=SimpleNamespace(ask=ask), echo=lines.append)
+    session: Any = SimpleNamespace(client=SimpleNamespace(enqueue=ask), echo=lines.append)
     run(scene())
     assert "too slow" in lines[0]
 
@@ -94,10 +94,10 @@ def test_an_iec104_interrogation_with_endless_values_ends() -> None:
         ended=lambda _, fault: errors.append(fault),
         timeout_ns=60 * S,
     )
-    inquiries.ask(interrogation(), 0)
+    inquiries.enqueue(interrogation(), 0)
     for second in range(0, 1201, 30):
         assert not errors
-        inquiries.heard(second * S)
+        inquiries.on_values(second * S)
         inquiries.on_deadline(second * S)
     assert errors == ["timed out waiting for termination"]
 
@@ -112,7 +112,7 @@ def probe_responses(cause: int) -> int:
         async def station() -> None:
             for _ in range(1000):
                 await asyncio.sleep(2)
-                client._heard.put_nowait(Asdu(TypeId.M_SP_NA_1, cause, 1))
+                client._received.put_nowait(Asdu(TypeId.M_SP_NA_1, cause, 1))
 
         task = asyncio.create_task(station())
         try:
@@ -134,7 +134,7 @@ def read_segments(count: int, part: bytes, *, gap_ns: int) -> SdoResult:
     """Return the result of an SDO read whose value has `count` segments."""
     client = SdoClient(timeout_ns=S)
     client.read(0x1008, 0, 0)
-    client.receive(sdo_frames.with_index(sdo_frames.READ_BEGUN, 0x1008, 0), 0)
+    client.receive(sdo_frames.with_index(sdo_frames.READ_RESPONSE, 0x1008, 0), 0)
     for number in range(count):
         toggle, now_ns = sdo_frames.TOGGLE * (number % 2), number * gap_ns
         segment = sdo_frames.segment(part, toggle=toggle, is_last=number == count - 1)
@@ -170,7 +170,7 @@ def test_a_j1939_receiver_cannot_keep_a_transfer_open(packets: int) -> None:
 def test_a_j1939_sender_cannot_keep_a_transfer_open_with_offsets() -> None:
     receiver = Receiver([])
     receiver.address = 1
-    receiver.announced(
+    receiver.on_announcement(
         Control(kind=Kind.REQUEST_TO_SEND, pgn=0xEF00, size=2000, packets=16), 2, 1, 0, is_extended=True
     )
     for second in range(101):
@@ -191,10 +191,10 @@ def board(respond: Callable[[Any], dict[str, object]]) -> Any:
     async def buffer_bytes() -> int:
         return 256
 
-    return SimpleNamespace(ask=ask, buffer_bytes=buffer_bytes)
+    return SimpleNamespace(enqueue=ask, buffer_bytes=buffer_bytes)
 
 
-@reaches("gateway.core.transfer_time.BEHIND_S_MAX")
+@reaches("gateway.core.transfer_time.LAG_S_MAX")
 def test_board_transfer_that_trickles_or_rewinds_is_aborted() -> None:
     def trickle(_body: object) -> dict[str, object]:
         return {"data": b"x", "len": 100_000}
@@ -216,7 +216,7 @@ def test_board_on_slow_connection_delivers_large_buffer() -> None:
 @reaches("firmware_bridge.files.FILE_BYTES_MAX", "firmware_bridge.agent_client.BUFFER_BYTES_MAX")
 def test_the_files_and_buffers_of_a_board_are_capped() -> None:
     huge = board(lambda _: {"data": b"x", "len": 1 << 30})
-    with pytest.raises(files.FileFault, match="the limit is"):
+    with pytest.raises(files.FileTransferError, match="the limit is"):
         run(files.read_file(huge, "log"))
     with pytest.raises(RemoteProtocolError, match="expected at most"):
         run(agent_client.AgentClient(huge).read_buffer(1))

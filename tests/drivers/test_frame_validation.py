@@ -16,7 +16,7 @@ CLASS_0 = bytes.fromhex("c0 01 3c 01 06")  # a read request
 START_DT, MEASURED = "68 04 07 00 00 00", "68 12 00 00 00 00 0d 01 03 00 01 00 15 05 00 00 00 45 44 00"
 
 
-def told(verdict: Verdict) -> list[str]:
+def format_findings(verdict: Verdict) -> list[str]:
     return [
         f"{finding.line} {finding.place}: found {finding.found}, expected {finding.expected}"
         for finding in verdict.findings
@@ -55,7 +55,7 @@ def test_single_frame_is_described() -> None:
     ],
 )
 def test_iec104_errors_are_reported(frame: str, expected: str) -> None:
-    findings = told(validate_iec104(frame.encode()))
+    findings = format_findings(validate_iec104(frame.encode()))
     assert len(findings) == 1, findings
     assert findings[0].startswith(expected)
 
@@ -71,7 +71,7 @@ def test_dnp3_frames_sent_by_gateway_are_valid() -> None:
     long = CLASS_0[:2] + CLASS_0[2:] * 200  # several frames
     text = "\n".join(frame.hex(" ") for frame in (*lines(CLASS_0), *lines(long)))
     verdict = validate_dnp3(text.encode())
-    assert (told(verdict), verdict.summary) == ([], "4 frames")
+    assert (format_findings(verdict), verdict.summary) == ([], "4 frames")
     assert "master 10 to 1" in validate_dnp3(lines(CLASS_0)[0].hex().encode()).summary
 
 
@@ -83,7 +83,7 @@ def test_any_changed_dnp3_octet_is_detected(at: int, change: int) -> None:
 
 
 def test_error_within_dnp3_fragment_is_reported() -> None:
-    findings = told(validate_dnp3(lines(CLASS_0[:-1])[0].hex().encode()))
+    findings = format_findings(validate_dnp3(lines(CLASS_0[:-1])[0].hex().encode()))
     assert len(findings) == 1, findings
 
 

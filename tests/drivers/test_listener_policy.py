@@ -15,18 +15,18 @@ import pytest
 
 from drivers.dicom.associations import Associations
 from drivers.dnp3.wire.link import DIR, PRM, Frame, encode
-from drivers.fhir.server import caller, http_session
+from drivers.fhir.server import client_connection, http_session
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
 from drivers.opcua.wire.security import SecurityMode
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Listener
 from gateway.aio.loop import loop_factory
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.cluster.incoming import Identity, IncomingConnections
 from gateway.cluster.storage.sites.wire import line_session
 from gateway.cluster.storage.sites.wire.frames import VERSION, Hello
-from gateway.cluster.wire.frames import Greeting, encode_frame
+from gateway.cluster.wire.frames import ClientHello, encode_frame
 from gateway.config.load import load
 from gateway.core.admission import FIRST_REQUEST_NS, RESERVE_FACTOR
 from gateway.core.errors import RemoteProtocolError
@@ -38,8 +38,8 @@ from tests.declared_limits import reaches
 from tests.drivers.fhir.server.fhir_callers import serving
 from tests.drivers.opcua.running_server import CONNECTIONS_MAX, USER, running, url_of
 from tests.drivers.opcua.served import Commands
-from tests.hand_clock import HandClock
-from tests.patience import patience
+from tests.manual_clock import ManualClock
+from tests.timeouts import scaled_timeout
 
 SCANNER = "127.0.0.2"
 SITE = """
@@ -116,16 +116,16 @@ async def read(sock: socket.socket) -> bytes:
         return b""
 
 
-async def ask(sock: socket.socket, request: bytes) -> bytes:
+async def exchange(sock: socket.socket, request: bytes) -> bytes:
     sock.send(request)
     return await read(sock)
 
 
 @asynccontextmanager
-async def started(work: Any, listener: Callable[[], Listener | None]) -> AsyncIterator[Peers]:
+async def running_listener(work: Any, listener: Callable[[], Listener | None]) -> AsyncIterator[Peers]:
     task = asyncio.create_task(work)
     try:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             await until(lambda: listener() is not None and listener().bound is not None)
             with Peers(listener()) as peers:
                 yield peers
@@ -134,10 +134,10 @@ async def started(work: Any, listener: Callable[[], Listener | None]) -> AsyncIt
         await asyncio.wait([task])
 
 
-def mllp(intake: Intake | None = None, clock: HandClock | None = None, **keys: object) -> Any:
+def mllp(intake: Intake | None = None, clock: ManualClock | None = None, **keys: object) -> Any:
     model = Hl7Source.model_validate({"driver": "hl7", "listen": "127.0.0.1:0", "connections": 2, **keys})
     source = Hl7Receiver(model, clock)
-    return started(source.run(intake or Intake()), lambda: source.listener)
+    return running_listener(source.run(intake or Intake()), lambda: source.listener)
 
 
 def server_of(protocol: str, folder: Path) -> Any:
@@ -148,7 +148,7 @@ def server_of(protocol: str, folder: Path) -> Any:
     server = site.servers["scada"].make_server(command_service=Commands(), launch=None, clock=SystemClock())
     server.bind(Image(site.layouts).snapshot)
     assert server.report(0).listener.limit == 2
-    return started(server.listener.serve(), lambda: server.listener)
+    return running_listener(server.listener.serve(), lambda: server.listener)
 
 
 def valid(listener: Listener) -> int:
@@ -162,12 +162,12 @@ def test_a_scanner_neither_locks_out_nor_displaces_a_quiet_client(protocol: str,
         async with server_of(protocol, tmp_path) as peers:
             await peers.scan(10)
             client = await peers.connect()
-            assert await ask(client, REQUESTS[protocol])
+            assert await exchange(client, REQUESTS[protocol])
             await until(lambda: valid(peers.listener) == 1)
             await peers.scan(20)
             assert valid(peers.listener) == 1
             assert peers.listener.load().connections <= 2 + 2 * RESERVE_FACTOR
-            assert await ask(client, REQUESTS[protocol])
+            assert await exchange(client, REQUESTS[protocol])
 
     asyncio.run(main())
 
@@ -180,12 +180,12 @@ def test_a_new_client_replaces_the_longest_idle_one_with_its_first_request(
         async with server_of(protocol, tmp_path) as peers:
             first, second = await peers.connect(), await peers.connect()
             for sock in (first, second, first):
-                assert await ask(sock, REQUESTS[protocol])
+                assert await exchange(sock, REQUESTS[protocol])
             await peers.scan(10)
             assert valid(peers.listener) == 2
-            assert await ask(await peers.connect(), REQUESTS[protocol])
+            assert await exchange(await peers.connect(), REQUESTS[protocol])
             assert await read(second) == b""
-            assert await ask(first, REQUESTS[protocol])
+            assert await exchange(first, REQUESTS[protocol])
 
     asyncio.run(main())
 
@@ -196,11 +196,11 @@ def test_a_control_centre_that_reconnects_replaces_only_its_own_connection(tmp_p
     async def main() -> None:
         async with server_of("iec104", tmp_path) as peers:
             standby = await peers.connect()
-            assert await ask(standby, REQUESTS["iec104"])
+            assert await exchange(standby, REQUESTS["iec104"])
             for _ in range(2):
-                assert await ask(await peers.connect(), start)
+                assert await exchange(await peers.connect(), start)
             assert peers.listener.load().turned_away == 0
-            assert await ask(standby, REQUESTS["iec104"])
+            assert await exchange(standby, REQUESTS["iec104"])
 
     asyncio.run(main())
 
@@ -225,15 +225,15 @@ def test_idle_connection_above_limit_times_out(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr("gateway.aio.listener._RESERVE_CHECK_S", 0.01)
 
     async def main() -> None:
-        clock = HandClock()
+        clock = ManualClock()
         async with mllp(clock=clock, connections=1) as peers:
             sender = await peers.connect()
-            assert await ask(sender, REQUESTS["hl7"])
+            assert await exchange(sender, REQUESTS["hl7"])
             idle = await peers.connect(SCANNER)
             await until(lambda: peers.listener.load().connections == 2)
             clock.now_ns += FIRST_REQUEST_NS
             assert await read(idle) == b""
-            assert await ask(sender, REQUESTS["hl7"])
+            assert await exchange(sender, REQUESTS["hl7"])
 
     asyncio.run(main())
 
@@ -243,7 +243,7 @@ def test_a_scanner_at_mllp_is_logged_once_per_reason(caplog: pytest.LogCaptureFi
         async with mllp() as peers:
             for number in range(20):
                 for probe in (b"\x16\x03\x01\x02\x00", b"x" * (5000 + number)):
-                    assert await ask(await peers.connect(SCANNER), probe) == b""
+                    assert await exchange(await peers.connect(SCANNER), probe) == b""
             await peers.scan(20)
 
     asyncio.run(main())
@@ -254,10 +254,10 @@ def test_opcua_channels_without_session_are_evicted(tmp_path: Path) -> None:
     asyncua = pytest.importorskip("asyncua")
 
     async def main() -> None:
-        clock = HandClock()
+        clock = ManualClock()
         clock.now_ns = SystemClock().wall_ns()
         async with running(tmp_path, modes=[SecurityMode.NONE], clock=clock) as server:
-            quiet = asyncua.Client(url_of(server), timeout=patience(20), watchdog_intervall=3600)
+            quiet = asyncua.Client(url_of(server), timeout=scaled_timeout(20), watchdog_intervall=3600)
             quiet.set_user(USER[0])
             quiet.set_password(USER[1])
             await quiet.connect()
@@ -268,7 +268,7 @@ def test_opcua_channels_without_session_are_evicted(tmp_path: Path) -> None:
                 await channel.open_secure_channel()
             assert valid(server.listener) == 1
             clock.now_ns += FIRST_REQUEST_NS
-            async with asyncua.Client(url_of(server), timeout=patience(20)):
+            async with asyncua.Client(url_of(server), timeout=scaled_timeout(20)):
                 assert valid(server.listener) == 2
             await quiet.disconnect()
             for channel in channels:
@@ -286,10 +286,10 @@ def test_idle_connections_do_not_lock_clients_out_of_cluster() -> None:
         incoming = IncomingConnections(
             Identity("plant", 1), "127.0.0.1", 0, household=Member(), memory=None, clock=SystemClock()
         )
-        async with started(incoming.listener.serve(), lambda: incoming.listener) as peers:
+        async with running_listener(incoming.listener.serve(), lambda: incoming.listener) as peers:
             for _ in range(3):  # each batch is smaller than the socket's backlog
                 await peers.scan(97)
-            assert await ask(await peers.connect(), encode_frame(Greeting(1, "plant")))
+            assert await exchange(await peers.connect(), encode_frame(ClientHello(1, "plant")))
             assert (incoming.clients, valid(incoming.listener)) == (1, 1)
 
     asyncio.run(main())
@@ -299,7 +299,7 @@ def test_idle_connections_do_not_lock_clients_out_of_cluster() -> None:
 def test_a_site_that_is_not_accepted_cannot_send_much() -> None:
     remote, local = line_session.LineSession(), line_session.LineSession()
     local.is_accepted = False
-    remote.greet(Hello(VERSION, "x" * 200_000, "south", "line"))
+    remote.send_hello(Hello(VERSION, "x" * 200_000, "south", "line"))
 
     def send_all() -> None:
         for _ in range(100):
@@ -316,13 +316,13 @@ def test_idle_dicom_caller_is_evicted_but_association_is_not() -> None:
     near, remote = socket.socketpair()
     with near, remote, socket.socket() as unused:
         assert table.admit(1, unused, "modality", 0)
-        assert table.heard(1, 0)
+        assert table.request_received(1, 0)
         assert table.admit(2, near, SCANNER, 0)
         assert not table.admit(3, unused, "other", 0)
         assert table.admit(4, unused, "other", second_ns)
         assert remote.recv(1) == b""
-        assert not table.heard(2, second_ns)
-        assert table.heard(4, second_ns)
+        assert not table.request_received(2, second_ns)
+        assert table.request_received(4, second_ns)
         assert not table.admit(5, unused, "third", 1000 * second_ns)
 
 
@@ -335,7 +335,7 @@ def test_fhir_server_evicts_connections_that_never_start_tls(tmp_path: Path, fac
                 await until(lambda: peers.listener.load().connections == 1)
                 await peers.scan(10)
                 assert await read(oldest) == b""
-                assert (await site.ask("GET", "metadata")).status == 200
+                assert (await site.request("GET", "metadata")).status == 200
 
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(main())
@@ -347,9 +347,9 @@ def test_fhir_server_evicts_connections_that_never_start_tls(tmp_path: Path, fac
 def test_the_fhir_server_names_its_limits(tmp_path: Path) -> None:
     async def main() -> None:
         async with serving(tmp_path, write=["Patient"]) as site:
-            response = await site.ask("POST", "Patient", b"x" * 20_000_000)
+            response = await site.request("POST", "Patient", b"x" * 20_000_000)
             assert (response.status, b"at most 4194304 bytes (4 MiB)" in response.body) == (413, True)
-            response = await site.ask("GET", "Patient", Padding="x" * 600_000)
+            response = await site.request("GET", "Patient", Padding="x" * 600_000)
             assert (response.status, b"at most 32768 bytes" in response.body) == (431, True)
 
     asyncio.run(main())
@@ -359,26 +359,28 @@ def test_the_fhir_server_names_its_limits(tmp_path: Path) -> None:
 def test_a_long_fhir_body_is_read_only_with_a_valid_token(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(caller, "LINGER_S", 0.05)
+    monkeypatch.setattr(client_connection, "LINGER_S", 0.05)
     head = b"POST /fhir/Patient HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer a.b.c\r\nContent-Length: 4000000"
 
     async def main() -> None:
         async with serving(tmp_path, write=["Patient"]) as site:
-            reader, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=trusting(file=site.ca))
+            reader, writer = await asyncio.open_connection(
+                "127.0.0.1", site.port, ssl=verifying_context(file=site.ca)
+            )
             writer.write(head + b"\r\n\r\n" + b" " * (http_session.UNCHECKED_BYTES_MAX + 1))
             assert (await reader.read()).startswith(b"HTTP/1.1 401")
             writer.close()
             body = json.dumps({"resourceType": "Patient"}).encode() + b" " * 1_000_000
-            assert (await site.ask("POST", "Patient", body)).status == 201
+            assert (await site.request("POST", "Patient", body)).status == 201
 
     asyncio.run(main())
 
 
-@reaches("drivers.fhir.server.http_session.WHOLE_NS")
+@reaches("drivers.fhir.server.http_session.REQUEST_TIMEOUT_NS")
 def test_more_bytes_do_not_extend_the_time_for_a_fhir_request() -> None:
     session = http_session.ServerSession()
     session.receive(b"GET /", 0)
-    session.receive(b"f", http_session.WHOLE_NS - 1)
-    assert session.deadline_ns() == http_session.WHOLE_NS
+    session.receive(b"f", http_session.REQUEST_TIMEOUT_NS - 1)
+    assert session.deadline_ns() == http_session.REQUEST_TIMEOUT_NS
     with pytest.raises(RemoteProtocolError, match="within 30 s"):
-        session.on_deadline(http_session.WHOLE_NS)
+        session.on_deadline(http_session.REQUEST_TIMEOUT_NS)

@@ -10,15 +10,15 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.features.demo.mqtt_client import MqttClient
-from gateway.pipeline.commands.dispatcher import UNDER_WAY
+from gateway.pipeline.commands.dispatcher import IN_FLIGHT
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.dead_port import dead_port
 from tests.examples.hwmon_site import SITE, site
-from tests.patience import patience
 from tests.peers import mosquitto
-from tests.plugins import installed
+from tests.plugins import install_drivers
+from tests.timeouts import scaled_timeout
 
 __all__ = ["site"]  # fixtures
 
@@ -29,15 +29,15 @@ EXAMPLE = ROOT / "examples/driver-hwmon"
 @pytest.mark.interop
 def test_sensors_are_read_and_published(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(EXAMPLE))
-    with installed(hwmon="driver_hwmon.plugin:PLUGIN"), mosquitto(site) as broker:
+    with install_drivers(hwmon="driver_hwmon.plugin:PLUGIN"), mosquitto(site) as broker:
         (site / "gateway.yaml").write_text(SITE % (site / "sys", broker.port))
         client = MqttClient(host=broker.host, port=broker.port, client_id="reader")
-        client.connect(timeout_s=patience(5))
-        client.subscribe("cabinet/#", timeout_s=patience(5))
+        client.connect(timeout_s=scaled_timeout(5))
+        client.subscribe("cabinet/#", timeout_s=scaled_timeout(5))
         asyncio.run(_run(site))
         published = {
             message.topic: msgspec.json.decode(message.payload)
-            for message in client.messages(wait_s=patience(1))
+            for message in client.messages(wait_s=scaled_timeout(1))
         }
         client.close()
     assert (published["cabinet/cpu"]["v"], published["cabinet/cpu"]["q"]) == (45.5, "good")
@@ -72,14 +72,14 @@ def test_driver_that_cannot_be_created_does_not_stop_other_links(
     text = (site / "gateway.yaml").read_text()
     text = text.replace("\nlinks: {", f'\nlinks: {{plc: {{driver: modbus, host: "127.0.0.1:{port}"}}, ')
     (site / "gateway.yaml").write_text(text)
-    with installed(hwmon="driver_hwmon.plugin:PLUGIN"):
+    with install_drivers(hwmon="driver_hwmon.plugin:PLUGIN"):
         from driver_hwmon.driver import HwmonDriver
 
         monkeypatch.delattr(HwmonDriver, lacking)
         asyncio.run(main())
 
 
-class _Strange:
+class _BrokenReport:
     """An unexpected report from a driver: reading its state raises an error."""
 
     @property
@@ -95,9 +95,9 @@ class _Strange:
             lambda _self, _now_ns: 1 / 0,
             "the driver failed to report its status: ZeroDivisionError: ",
         ),
-        ("report", lambda _self, _now_ns: _Strange(), "the driver failed to report its status: "),
+        ("report", lambda _self, _now_ns: _BrokenReport(), "the driver failed to report its status: "),
         ("levels", lambda _self: 1 / 0, ""),
-        ("levels", lambda _self: (UNDER_WAY.at(1, 2),), ""),
+        ("levels", lambda _self: (IN_FLIGHT.at(1, 2),), ""),
     ],
 )
 def test_failing_driver_report_does_not_break_status_or_metrics(
@@ -126,7 +126,7 @@ def test_failing_driver_report_does_not_break_status_or_metrics(
     text = (site / "gateway.yaml").read_text()
     text = text.replace("\nlinks: {", f'\nlinks: {{plc: {{driver: modbus, host: "127.0.0.1:{port}"}}, ')
     (site / "gateway.yaml").write_text(text)
-    with installed(hwmon="driver_hwmon.plugin:PLUGIN"):
+    with install_drivers(hwmon="driver_hwmon.plugin:PLUGIN"):
         from driver_hwmon.driver import HwmonDriver
 
         monkeypatch.setattr(HwmonDriver, asked, answer)

@@ -5,28 +5,28 @@ from __future__ import annotations
 import random
 
 from examples.shadow import Shadow
-from gateway.core.replica import News, State
-from gateway.features.shadows.messages import decode, encode_news
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.core.replica import ReplicaUpdate, State
+from gateway.features.shadows.messages import decode, encode_update
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 from tests.seeds import seeds
 
 
-class Line:
+class LossyConnection:
     """A lossy connection between the gateway and the example shadow."""
 
     def __init__(self, dice: random.Random) -> None:
         self.dice = dice
         self.now_ms = 1_000
-        self.gateway = OtherSide(SavedSide(State(site="gw/1")), new_site=lambda: f"gw/{dice.random()}")
+        self.gateway = PeerSync(SavedSide(State(site="gw/1")), new_site=lambda: f"gw/{dice.random()}")
         self.cloud = Shadow("cloud", now_ms=lambda: self.now_ms)
 
     def from_gateway(self, *, is_lost: bool = False) -> bool:
-        update = self.gateway.next_news()
+        update = self.gateway.next_update()
         if update is None:
             return False
         self.gateway.sent(update)
         if not is_lost:
-            self.cloud.hear(encode_news(update))
+            self.cloud.hear(encode_update(update))
         return True
 
     def from_cloud(self, *, is_lost: bool = False) -> bool:
@@ -35,8 +35,8 @@ class Line:
             return False
         if not is_lost:
             update = decode(message.encode())
-            assert isinstance(update, News)
-            self.gateway.hear(update)
+            assert isinstance(update, ReplicaUpdate)
+            self.gateway.receive(update)
         return True
 
     def step(self) -> None:
@@ -58,10 +58,10 @@ class Line:
 
 @seeds(100, of=1_000)
 def test_both_sides_converge_after_any_message_loss(seed: int) -> None:
-    line = Line(random.Random(seed))
+    line = LossyConnection(random.Random(seed))
     for _ in range(line.dice.choice([3, 30])):
         line.step()
-    line.gateway.connected()
+    line.gateway.on_connected()
     line.cloud.greet()
     count = 0
     while line.from_gateway() | line.from_cloud():

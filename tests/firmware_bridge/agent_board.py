@@ -9,9 +9,9 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 AGENT = ROOT / "firmware_bridge" / "agent"
 SOURCES = [
@@ -62,7 +62,7 @@ def running_board(program, folder, *arguments):
         assert board.poll() is None, log.read_text()
     finally:
         board.kill()
-        board.wait(patience(10))
+        board.wait(scaled_timeout(10))
 
 
 __all__ = ["KEY", "LOOPBACK", "boiler_board", "built", "running_board"]

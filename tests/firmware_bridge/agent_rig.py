@@ -14,7 +14,7 @@ from firmware_bridge.board import Board
 from gateway.aio.clock import SystemClock
 from gateway.aio.udp import UdpOpener
 from tests.firmware_bridge.agent_board import KEY, LOOPBACK, boiler_board
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @asynccontextmanager
@@ -24,14 +24,14 @@ async def client(port, key=KEY, **options):
     connection_task = asyncio.create_task(board.keep(up=is_open.set))
     await is_open.wait()
     try:
-        async with asyncio.timeout(patience(30)):
+        async with asyncio.timeout(scaled_timeout(30)):
             yield board, AgentClient(board, key=key and bytes.fromhex(key), **options)
     finally:
         connection_task.cancel()
         await asyncio.wait([connection_task])
 
 
-def asked(work, folder, key=KEY):
+def run_with_agent(work, folder, key=KEY):
     async def main(port):
         async with client(port) as (board, agent):
             await work(board, agent)
@@ -40,13 +40,13 @@ def asked(work, folder, key=KEY):
         asyncio.run(main(port))
 
 
-def call(*args):
+def run_imgtool(*args):
     done = CliRunner().invoke(imgtool, [str(arg) for arg in args])
     assert done.exit_code == 0, done.output
 
 
 @cache
-def made(kind):
+def signed_image(kind):
     """Return a signed image and the vendor's public key."""
     with TemporaryDirectory() as name:
         folder = Path(name)
@@ -54,9 +54,9 @@ def made(kind):
             folder / file_name for file_name in ("key.pem", "in.bin", "out.bin", "public.pem")
         )
         program.write_bytes(bytes(range(256)) * 8)
-        call("keygen", "--key", key, "--type", kind)
-        call("getpub", "--key", key, "--encoding", "pem", "--output", public)
+        run_imgtool("keygen", "--key", key, "--type", kind)
+        run_imgtool("getpub", "--key", key, "--encoding", "pem", "--output", public)
         maker = ("--vid", "acme.com", "--cid", "boiler")
         size = ("--header-size", 32, "--pad-header", "--slot-size", 65_536)
-        call("sign", "--key", key, "--version", "1.4.0+7", *maker, *size, program, image)
+        run_imgtool("sign", "--key", key, "--version", "1.4.0+7", *maker, *size, program, image)
         return image.read_bytes(), public.read_bytes()

@@ -11,9 +11,9 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.tcp import TcpOpener
 from gateway.features.demo.ports import free_port
 from tests.firmware_bridge.agent_board import AGENT, SOURCES
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.waiting import ROOT
+from tests.timeouts import scaled_timeout
 
 HERE = ROOT / "tests" / "firmware_bridge" / "board"
 TARGET = [
@@ -41,7 +41,7 @@ def build(folder, *options):
 
 
 @contextmanager
-def started(program, *options):
+def running_board(program, *options):
     port = free_port()
     serial = f"socket,id=serial,host={LOOPBACK},port={port},server=on,wait=off"
     machine = [require("qemu-system-arm"), "-machine", "mps2-an385", "-nographic", "-monitor", "none"]
@@ -53,7 +53,7 @@ def started(program, *options):
         yield port
     finally:
         board.kill()
-        board.wait(patience(10))
+        board.wait(scaled_timeout(10))
 
 
 @asynccontextmanager
@@ -62,7 +62,7 @@ async def client(port):
     is_open = asyncio.Event()
     connection_task = asyncio.create_task(board.keep(up=is_open.set))
     try:
-        async with asyncio.timeout(patience(60)):
+        async with asyncio.timeout(scaled_timeout(60)):
             await is_open.wait()
             yield AgentClient(board)
     finally:
@@ -83,7 +83,7 @@ async def missed_deadlines(folder, *, questions=100):
         assert now.runs > before.runs + questions
         return now.missed - before.missed
 
-    with started(build(folder, "-DWITHOUT_FAULTS"), "-icount", "shift=5,sleep=on") as port:
+    with running_board(build(folder, "-DWITHOUT_FAULTS"), "-icount", "shift=5,sleep=on") as port:
         async with client(port) as agent:
             return await missed(agent, is_asked=False), await missed(agent, is_asked=True)
 

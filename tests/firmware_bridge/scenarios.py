@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from firmware_bridge import standard
-from firmware_bridge.agent_client import BoardRestarted
-from firmware_bridge.board import BoardRefusal
+from firmware_bridge.agent_client import BoardRestartedError
+from firmware_bridge.board import BoardRejectedError
 from gateway.core.errors import GatewayError
 
 
@@ -16,11 +16,11 @@ async def until(poll, condition):
     return result
 
 
-def of_control(tasks):
+def control_task(tasks):
     return next(task for task in tasks if task.name == "control")
 
 
-async def its_declarations_are_read(board, agent):
+async def declarations_can_be_read(board, agent):
     about = await agent.about()
     assert (about.name, about.signed, about.watchdog) == ("boiler 1.4", True, 500)
     assert {task.name for task in await agent.tasks()} >= {"agent", "control"}
@@ -31,13 +31,13 @@ async def its_declarations_are_read(board, agent):
     assert [lock.name for lock in await agent.locks()] == ["bus"]
     assert await standard.longest_message(board) == 512
     ran = await until(agent.jobs, lambda jobs: jobs[0].runs)
-    assert ran[0].task == of_control(await agent.tasks()).number
+    assert ran[0].task == control_task(await agent.tasks()).number
     assert ran[1].task is None
     timer = (await agent.timers())[0]
     assert 0 <= timer.left_ms <= timer.period_ms
 
 
-async def only_what_changed_is_told_and_a_new_start_is_noticed(board, agent):
+async def only_changes_are_reported_and_a_restart_is_detected(board, agent):
     first = await agent.values(0)
     values = {point.number: point.value for point in first.values}
     assert (values[1], values[3]) == (60.0, None)
@@ -45,7 +45,7 @@ async def only_what_changed_is_told_and_a_new_start_is_noticed(board, agent):
     later = await agent.values(first.cursor)
     assert {point.number for point in later.values} <= {0, 1, 2}
     assert {point.value for point in later.values if point.number == 1} == {72.5}
-    with pytest.raises(BoardRefusal, match="access denied"):
+    with pytest.raises(BoardRejectedError, match="access denied"):
         await standard.reset(board)
     await agent.open_service(5000)
     await standard.reset(board)
@@ -56,13 +56,13 @@ async def only_what_changed_is_told_and_a_new_start_is_noticed(board, agent):
         except GatewayError:
             await asyncio.sleep(0.05)
     assert restarted.start != first.start
-    with pytest.raises(BoardRestarted):  # its points may have been renumbered
+    with pytest.raises(BoardRestartedError):  # its points may have been renumbered
         await agent.set_point(1, 44)
     await agent.set_point(1, 44)
     assert (await agent.about()).uptime < 30_000
 
 
-async def only_what_the_firmware_allows_is_done(_board, agent):
+async def firmware_permissions_are_enforced(_board, agent):
     for change, message in (
         (agent.set_point(1, 300), "rejects this value"),
         (agent.set_point(1, True), "rejects this value"),
@@ -74,41 +74,41 @@ async def only_what_the_firmware_allows_is_done(_board, agent):
         (agent.control("mask", 1, for_ms=1000), "no such entry"),
         (agent.control("suspend", 2, for_ms=10**7), "an invalid parameter"),
     ):
-        with pytest.raises(BoardRefusal, match=message):
+        with pytest.raises(BoardRejectedError, match=message):
             await change
     await agent.start_job(1)
     await until(agent.jobs, lambda jobs: jobs[1].runs == 1)
 
 
-async def a_priority_returns_with_the_end_of_its_lease(_board, agent):
-    task = of_control(await agent.tasks())
+async def priority_is_restored_when_its_lease_expires(_board, agent):
+    task = control_task(await agent.tasks())
     await agent.control("priority", task.number, for_ms=3000, value=1)
-    assert of_control(await agent.tasks()).priority == 1
-    await until(agent.tasks, lambda tasks: of_control(tasks).priority == task.priority)
+    assert control_task(await agent.tasks()).priority == 1
+    await until(agent.tasks, lambda tasks: control_task(tasks).priority == task.priority)
     events, *_ = await agent.events(0)
     assert "lease ended" in {event.kind for event in events}
 
 
-async def a_recipe_is_handed_over_in_a_buffer(_board, agent):
+async def recipe_is_passed_in_a_buffer(_board, agent):
     recipe = b"setpoint 71.5" + b" " * 900  # more than fits in one message
     handle = await agent.fill_buffer(recipe, for_ms=60_000)
     assert await agent.read_buffer(handle) == recipe
     (number,) = [point.number for point in await agent.points() if point.name == "recipe"]
-    with pytest.raises(BoardRefusal, match="rejects this value"):
+    with pytest.raises(BoardRejectedError, match="rejects this value"):
         await agent.set_point(number, handle + 1)
     await agent.set_point(number, handle)
     values = {point.number: point.value for point in (await agent.values(0)).values}
     assert values[1] == 71.5
     await agent.free_buffer(handle)
-    with pytest.raises(BoardRefusal, match="no such entry"):
+    with pytest.raises(BoardRejectedError, match="no such entry"):
         await agent.read_buffer(handle)
     assert (await agent.log(0)).lines[0].text == "started"
 
 
 SCENARIOS = [
-    its_declarations_are_read,
-    only_what_changed_is_told_and_a_new_start_is_noticed,
-    only_what_the_firmware_allows_is_done,
-    a_priority_returns_with_the_end_of_its_lease,
-    a_recipe_is_handed_over_in_a_buffer,
+    declarations_can_be_read,
+    only_changes_are_reported_and_a_restart_is_detected,
+    firmware_permissions_are_enforced,
+    priority_is_restored_when_its_lease_expires,
+    recipe_is_passed_in_a_buffer,
 ]

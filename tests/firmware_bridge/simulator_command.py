@@ -5,9 +5,9 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
-from tests.patience import patience
 from tests.peers import LOOPBACK
 from tests.system.waiting import ROOT
+from tests.timeouts import scaled_timeout
 
 
 @contextmanager
@@ -22,4 +22,4 @@ def simulated_board(*args):
         yield board, int(re.search(r":(\d+), UDP", ready_line)[1])
     finally:
         board.kill()
-        board.communicate(timeout=patience(10))
+        board.communicate(timeout=scaled_timeout(10))

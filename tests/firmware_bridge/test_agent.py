@@ -7,20 +7,20 @@ import socket
 
 import pytest
 
-from firmware_bridge.board import BoardRefusal
+from firmware_bridge.board import BoardRejectedError
 from firmware_bridge.wire.message import Message, read_message, write_message
 from gateway.core.errors import GatewayError
 from tests.firmware_bridge.agent_board import LOOPBACK, boiler_board
-from tests.firmware_bridge.agent_rig import asked, client
+from tests.firmware_bridge.agent_rig import client, run_with_agent
 from tests.firmware_bridge.scenarios import SCENARIOS
-from tests.patience import Limit, patience
+from tests.timeouts import Deadline, scaled_timeout
 
 pytestmark = pytest.mark.interop
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 def test_agent_passes_the_board_scenarios(scenario, tmp_path):
-    asked(scenario, tmp_path)
+    run_with_agent(scenario, tmp_path)
 
 
 def test_changes_need_the_key_and_replays_have_no_effect(tmp_path):
@@ -28,25 +28,25 @@ def test_changes_need_the_key_and_replays_have_no_effect(tmp_path):
 
     async def main(port):
         async with client(port, key="11" * 32) as (_, agent):
-            with pytest.raises(BoardRefusal, match="access denied"):
+            with pytest.raises(BoardRejectedError, match="access denied"):
                 await agent.set_point(1, 50)
         async with client(port, key=None) as (_, agent):
             with pytest.raises(GatewayError, match="no key_file"):
                 await agent.set_point(1, 50)
         async with client(port) as (board, agent):
             await agent.set_point(1, 50)
-            recorded = board.session._sent_as
+            recorded = board.session._encoded
             await agent.set_point(1, 51)
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
-                other.settimeout(patience(5))
+                other.settimeout(scaled_timeout(5))
                 other.connect((LOOPBACK, port))
                 other.send(recorded)
                 assert read_message(other.recv(600)).body == {"rc": 256}
-                changed = bytearray(board.session._sent_as)
+                changed = bytearray(board.session._encoded)
                 changed[changed.index(b"value") + 8] ^= 1
                 other.send(changed)
                 assert read_message(other.recv(600)).body == {"rc": 11}
-                other.send(board.session._sent_as)
+                other.send(board.session._encoded)
                 assert read_message(other.recv(600)).body == {}
             values = {point.number: point.value for point in (await agent.values(0)).values}
             assert values[1] == 51
@@ -92,9 +92,9 @@ def test_agent_survives_corrupted_messages(tmp_path):
         other.settimeout(0.2)
         last = write_message(Message(0, 0, 0, 77, {"d": "still there"}), version=1)
         responses = []
-        limit = Limit(20)
+        limit = Deadline(20)
         while {"r": "still there"} not in responses:  # datagrams sent too fast are dropped
-            assert not limit.passed()
+            assert not limit.has_expired()
             other.send(last)
             with contextlib.suppress(TimeoutError):
                 responses.append(read_message(other.recv(600)).body)

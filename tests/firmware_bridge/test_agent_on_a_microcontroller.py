@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from firmware_bridge.board import BoardRefusal
-from tests.firmware_bridge.emulated_board import agent_size, build, client, missed_deadlines, started
+from firmware_bridge.board import BoardRejectedError
+from tests.firmware_bridge.emulated_board import agent_size, build, client, missed_deadlines, running_board
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
@@ -41,14 +41,14 @@ def test_timing_problems_are_reported_and_controls_expire(tmp_path):
             assert await pulses() == still
             while await pulses() == still:
                 pass  # until the lease expires
-            with pytest.raises(BoardRefusal, match="access denied"):
+            with pytest.raises(BoardRejectedError, match="access denied"):
                 await agent.control("mask", 0, for_ms=1000)
-            with pytest.raises(BoardRefusal, match="access denied"):
+            with pytest.raises(BoardRejectedError, match="access denied"):
                 await agent.control("suspend", 1, for_ms=1000)
             await agent.set_point(1, 900)
             assert {value.number: value.value for value in (await agent.values(0)).values}[1] == 900
 
-    with started(build(tmp_path)) as port:
+    with running_board(build(tmp_path)) as port:
         asyncio.run(inspect(port))
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from drivers.rtos.address import read_address
+from drivers.rtos.address import parse_address
 from drivers.rtos.figures import FigureReader
 from drivers.rtos.firmware import Firmware
 from drivers.rtos.points import BoardPoints
@@ -125,7 +125,7 @@ def test_too_many_tasks_are_reported_with_the_remedy(program, tmp_path):
         reader = FigureReader(
             board, agent, Firmware("b", board, agent, clock), BoardPoints(agent, clock), str
         )
-        addresses = [read_address(at) for at in ("task:control.stack_free", "heap:main.free")]
+        addresses = [parse_address(at) for at in ("task:control.stack_free", "heap:main.free")]
         await agent.set_point(WORKERS, 12)
         with pytest.raises(TooManyTasksError):
             await agent.tasks()

@@ -11,7 +11,7 @@ PAGES = {
 
 
 class BoardWithManyHeaps:
-    async def ask(self, _group, _command, body):
+    async def request(self, _group, _command, body):
         return PAGES[body["from"]]
 
 

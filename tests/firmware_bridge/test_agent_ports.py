@@ -9,9 +9,9 @@ import subprocess
 import pytest
 
 from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT
-from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import ROOT
+from tests.timeouts import scaled_timeout
 
 DECLARATIONS = ROOT / "tests" / "firmware_bridge" / "declarations"
 
@@ -34,5 +34,5 @@ def test_port_compiles_and_runs_on_a_stand_in(system, tmp_path):
     sources = [headers / "standin.c", *(AGENT / "ports" / system).glob("*.c"), *SOURCES]
     program = tmp_path / system
     subprocess.run([require("gcc"), *STRICT, *options, *checks, "-o", program, *sources], check=True)
-    done = subprocess.run([program], capture_output=True, text=True, timeout=patience(20), check=False)
+    done = subprocess.run([program], capture_output=True, text=True, timeout=scaled_timeout(20), check=False)
     assert not done.returncode, done.stderr

@@ -8,25 +8,25 @@ import pytest
 
 from drivers.rtos.tools import actions
 from firmware_bridge import files, images, standard
-from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import BoardRefusal, NoAnswer, OutcomeUnknown
+from firmware_bridge.agent_client import AgentClient, NoAgentError
+from firmware_bridge.board import BoardRejectedError, NoResponseError, OutcomeUnknownError
 from firmware_bridge.interface import Job, Lock, Task
 from firmware_bridge.mcuboot import read_image
 from firmware_bridge.simulation.board import TRIAL_MS, SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
-from firmware_bridge.simulation.kernel import Give, InterruptPlan, Kernel, Run, Take, TaskPlan
+from firmware_bridge.simulation.kernel import Acquire, Give, InterruptPlan, Kernel, Run, TaskPlan
 from firmware_bridge.timing import worst_cases
 from firmware_bridge.update import (
+    FirmwareUpdateError,
     Update,
-    UpdateFailed,
     allow_changes,
-    can_return,
-    look_at_slots,
-    read_trial_warning,
+    can_roll_back,
+    read_protected_slots,
+    read_rollback_warning,
 )
 from gateway.core.errors import GatewayError
-from tests.firmware_bridge.board_rig import KEY, asked, client, simulated
-from tests.firmware_bridge.damaged_answers import damaged_answers
+from tests.firmware_bridge.board_rig import KEY, client, run_with_board, simulated_board
+from tests.firmware_bridge.damaged_responses import damaged_responses
 from tests.firmware_bridge.image_files import image_file
 from tests.firmware_bridge.scenarios import SCENARIOS
 from tests.virtual_time import run
@@ -34,23 +34,23 @@ from tests.virtual_time import run
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 def test_simulated_board_passes_the_board_scenarios(scenario):
-    asked(scenario)
+    run_with_board(scenario)
 
 
 def test_changes_need_the_key():
     async def work(_board, agent):
-        with pytest.raises(BoardRefusal, match="access denied"):
+        with pytest.raises(BoardRejectedError, match="access denied"):
             await agent.set_point(1, 50)
 
     async def main():
-        async with client(simulated(), key=bytes(32)) as (board, agent):
+        async with client(simulated_board(), key=bytes(32)) as (board, agent):
             await work(board, agent)
 
     run(main())
 
 
 def jobs_after(fault, seconds=10):
-    board = simulated()
+    board = simulated_board()
     if fault:
         board.set_fault(fault, is_there=True)
     board.advance(seconds * 1_000_000)
@@ -86,17 +86,17 @@ def test_hanging_job_triggers_the_watchdog_once():
     async def inspect(_board, agent):
         assert (await agent.about()).reset == "watchdog"
 
-    asked(inspect, board)
+    run_with_board(inspect, board)
 
 
 def test_unresponsive_board_times_out():
     async def work(board, _agent):
-        with pytest.raises(NoAnswer):
+        with pytest.raises(NoResponseError):
             await standard.read_tasks(board)
 
-    board = simulated()
+    board = simulated_board()
     board.set_fault("silent", is_there=True)
-    asked(work, board)
+    run_with_board(work, board)
 
 
 def image(*version):
@@ -126,39 +126,45 @@ def test_healthy_firmware_is_confirmed_and_unhealthy_firmware_rolls_back():
         await update(board, image(2, 0, 1)).run()
         (active, other) = await images.read_slots(board)
         assert (active.version, active.is_confirmed, other.version) == ("2.0.1", True, "1.4.0")
-        with pytest.raises(UpdateFailed, match=r"version 2\.0\.1 is running again: no room"):
+        with pytest.raises(FirmwareUpdateError, match=r"version 2\.0\.1 is running again: no room"):
             await update(board, image(3, 0, 0), health="no room on the stack").run()
         assert (await images.read_slots(board))[0].version == "2.0.1"
         await standard.reset(board)
         await asyncio.sleep(1)
         assert (await images.read_slots(board))[0].version == "2.0.1"
 
-    asked(work, key=None)
+    run_with_board(work, key=None)
 
 
 def test_board_with_a_key_accepts_firmware_only_with_that_key():
     async def work(board, agent):
-        with pytest.raises(BoardRefusal, match="access denied"):
+        with pytest.raises(BoardRejectedError, match="access denied"):
             await images.upload(board, image(2, 0, 1))
-        assert (await look_at_slots(board, agent))[0].version == "1.4.0"
-        with pytest.raises(BoardRefusal, match="access denied"):  # access was granted for that request only
+        assert (await read_protected_slots(board, agent))[0].version == "1.4.0"
+        with pytest.raises(
+            BoardRejectedError, match="access denied"
+        ):  # access was granted for that request only
             await images.read_slots(board)
         await update(board, image(2, 0, 1), key=KEY).run()
         assert (await images.read_slots(board))[0].version == "2.0.1"
 
-    asked(work)
+    run_with_board(work)
 
 
 def test_firmware_that_hangs_is_rolled_back():
     async def work(board, _agent):
         new = update(board, image(2, 0, 0))
-        new._tell = lambda text: text.endswith("on probation") and simulation.set_fault("hang", is_there=True)
-        with pytest.raises(UpdateFailed, match=r"version 2\.0\.0 failed: version 1\.4\.0 is running again"):
+        new._on_event = lambda text: (
+            text.endswith("on probation") and simulation.set_fault("hang", is_there=True)
+        )
+        with pytest.raises(
+            FirmwareUpdateError, match=r"version 2\.0\.0 failed: version 1\.4\.0 is running again"
+        ):
             await new.run()
         assert (await images.read_slots(board))[0].is_confirmed
 
-    simulation = simulated(None)
-    asked(work, simulation, key=None)
+    simulation = simulated_board(None)
+    run_with_board(work, simulation, key=None)
 
 
 def test_an_image_that_did_not_run_is_not_confirmed():
@@ -168,12 +174,12 @@ def test_an_image_that_did_not_run_is_not_confirmed():
             await actions.confirm(board)
         assert not (await images.read_slots(board))[1].is_confirmed
 
-    asked(work, key=None)
+    run_with_board(work, key=None)
 
 
 def test_corrupted_responses_raise_only_gateway_errors():
     """`script/torture --boards 1000000` runs more iterations."""
-    assert damaged_answers(4000, seed=7) > 1000
+    assert damaged_responses(4000, seed=7) > 1000
 
 
 class Counting:
@@ -194,7 +200,7 @@ def test_no_write_is_duplicated_when_a_fifth_of_messages_is_lost():
     chance, application = random.Random(3), Counting()
     firmware = Firmware(name="any", points=(PointPlan(name="a", is_writable=True),))
     simulation = SimulatedBoard(firmware, lambda: application, random_bytes=chance.randbytes)
-    respond = simulation.answer
+    respond = simulation.handle
 
     def lossy(request, now_us):
         if chance.random() < 0.1:
@@ -202,23 +208,23 @@ def test_no_write_is_duplicated_when_a_fifth_of_messages_is_lost():
         reply = respond(request, now_us)
         return None if chance.random() < 0.1 else reply
 
-    simulation.answer = lossy
+    simulation.handle = lossy
 
     async def work(board, agent):
         for number in range(200):
-            with contextlib.suppress(OutcomeUnknown, NoAnswer):  # four losses in a row
+            with contextlib.suppress(OutcomeUnknownError, NoResponseError):  # four losses in a row
                 await agent.set_point(0, number)
         assert board.session.timeouts > 50
 
-    asked(work, simulation, key=None)
+    run_with_board(work, simulation, key=None)
     assert application.written == sorted(set(application.written))
     assert len(application.written) > 190
 
 
 def test_upload_chunks_shrink_to_fit_a_small_buffer():
-    simulation, longest = simulated(None), []
-    respond = simulation.answer
-    simulation.answer = lambda request, now_us: (
+    simulation, longest = simulated_board(None), []
+    respond = simulation.handle
+    simulation.handle = lambda request, now_us: (
         respond(request, now_us) if len(request) <= 128 else longest.append(len(request))
     )
 
@@ -227,7 +233,7 @@ def test_upload_chunks_shrink_to_fit_a_small_buffer():
         await images.upload(board, new)
         assert (await images.read_slots(board))[1].hash == new.hash
 
-    asked(work, simulation, key=None)
+    run_with_board(work, simulation, key=None)
     assert len(longest) < 10, "it learns how much arrives"
 
 
@@ -242,7 +248,7 @@ def test_unconfirmed_image_rolls_back_automatically():
         await asyncio.sleep(TRIAL_MS / 1000)
         assert (await images.read_slots(board))[0].version == "1.4.0"
 
-    asked(work, key=None)
+    run_with_board(work, key=None)
 
 
 def test_interrupted_upload_resumes():
@@ -258,7 +264,7 @@ def test_interrupted_upload_resumes():
         assert offsets[0] > 1000
         assert (await images.read_slots(board))[1].hash == new.hash
 
-    asked(work, key=None)
+    run_with_board(work, key=None)
 
 
 class BoardWithMode:
@@ -267,23 +273,23 @@ class BoardWithMode:
     def __init__(self, mode):
         self.mode = mode
 
-    async def ask(self, _group, _command, _body):
+    async def request(self, _group, _command, _body):
         return {"mode": self.mode}
 
     async def about(self):
-        raise NoAgent("none")
+        raise NoAgentError("none")
 
 
 def test_rollback_support_is_detected_before_an_update():
     """Zephyr, "MCUboot mode": the swap modes and direct XIP with revert can restore the previous image."""
-    can_revert = [asyncio.run(can_return(BoardWithMode(mode))) for mode in range(10)]
+    can_revert = [asyncio.run(can_roll_back(BoardWithMode(mode))) for mode in range(10)]
     assert [mode for mode, is_so in enumerate(can_revert) if is_so] == [1, 3, 5, 9]
-    assert "restart it manually" in asyncio.run(read_trial_warning(BoardWithMode(1)))
+    assert "restart it manually" in asyncio.run(read_rollback_warning(BoardWithMode(1)))
 
     async def inspect(_board, agent):
-        assert await read_trial_warning(agent) == ""
+        assert await read_rollback_warning(agent) == ""
 
-    asked(inspect)
+    run_with_board(inspect)
 
 
 def test_upload_restarts_after_the_slot_was_erased():
@@ -297,7 +303,7 @@ def test_upload_restarts_after_the_slot_was_erased():
         assert offsets[0] < 512
         assert len(await images.read_slots(board)) == 2
 
-    asked(work, key=None)
+    run_with_board(work, key=None)
 
 
 def test_files_and_settings():
@@ -307,15 +313,15 @@ def test_files_and_settings():
         assert await files.read_file(board, "/log/a") == data
         await files.write_file(board, "/log/a", b"")
         assert await files.read_file(board, "/log/a") == b""
-        with pytest.raises(BoardRefusal, match="no such file"):
+        with pytest.raises(BoardRejectedError, match="no such file"):
             await files.read_file(board, "/log/b")
         await files.write_setting(board, "boiler/limit", b"90")
         assert await files.read_setting(board, "boiler/limit") == b"90"
         await files.delete_setting(board, "boiler/limit")
-        with pytest.raises(BoardRefusal, match="no such setting"):
+        with pytest.raises(BoardRejectedError, match="no such setting"):
             await files.read_setting(board, "boiler/limit")
 
-    asked(work, key=None)
+    run_with_board(work, key=None)
 
 
 def kernel(*tasks, interrupts=()):
@@ -338,7 +344,7 @@ def test_calculated_worst_case_bounds_the_observed_response_time():
     chance, finite = random.Random(5), 0
 
     def plan(number):
-        steps = (Run(chance.randrange(1, 900)), Take(0), Run(chance.randrange(1, 400)), Give(0))
+        steps = (Run(chance.randrange(1, 900)), Acquire(0), Run(chance.randrange(1, 400)), Give(0))
         period_us = chance.randrange(5, 50) * 1000
         return TaskPlan(
             name=f"t{number}",
@@ -358,7 +364,7 @@ def test_calculated_worst_case_bounds_the_observed_response_time():
         async def inspect(_board, agent, results=results):
             results.append(worst_cases(await agent.jobs(), await agent.tasks(), await agent.locks()))
 
-        asked(inspect, board, key=None)
+        run_with_board(inspect, board, key=None)
         for task in board.kernel.jobs:
             worst_us = results[0][task.plan.name].worst_us
             finite += worst_us is not None

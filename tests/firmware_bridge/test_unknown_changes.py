@@ -4,22 +4,22 @@ import asyncio
 
 import pytest
 
-from firmware_bridge.agent_client import ABOUT, OPEN, AgentClient, BoardRestarted
-from firmware_bridge.board import BoardRefusal, OutcomeUnknown
+from firmware_bridge.agent_client import ABOUT, OPEN, AgentClient, BoardRestartedError
+from firmware_bridge.board import BoardRejectedError, OutcomeUnknownError
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
 from firmware_bridge.wire.session import Request
-from tests.firmware_bridge.board_rig import ABOUT_IT, ForgetfulBoard
+from tests.firmware_bridge.board_rig import ABOUT_RESPONSE, ForgetfulBoard
 from tests.virtual_time import run
 
 
 @pytest.mark.parametrize(
     ("code", "times_sent", "starts_anew", "error"),
     [
-        (SESSION_OVER, 2, False, OutcomeUnknown),
-        (SESSION_OVER, 2, True, OutcomeUnknown),
-        (ACCESS_DENIED, 2, True, OutcomeUnknown),
-        (SESSION_OVER, 1, True, BoardRestarted),
-        (ACCESS_DENIED, 1, False, BoardRefusal),
+        (SESSION_OVER, 2, False, OutcomeUnknownError),
+        (SESSION_OVER, 2, True, OutcomeUnknownError),
+        (ACCESS_DENIED, 2, True, OutcomeUnknownError),
+        (SESSION_OVER, 1, True, BoardRestartedError),
+        (ACCESS_DENIED, 1, False, BoardRejectedError),
     ],
 )
 def test_failed_change_is_reported_and_not_repeated(code, times_sent, starts_anew, error):
@@ -44,14 +44,14 @@ class LockedBoard:
         self.until_s = asyncio.get_running_loop().time() + for_s
         self.numbers = []
 
-    async def ask(self, _group, command, body=None, **_options):
+    async def request(self, _group, command, body=None, **_options):
         if command == ABOUT:
-            return {**ABOUT_IT, "nonce": "1", "sessions": 0}
+            return {**ABOUT_RESPONSE, "nonce": "1", "sessions": 0}
         if command == OPEN:
             return {"session": 7}
         self.numbers.append(body["number"])
         if asyncio.get_running_loop().time() < self.until_s:
-            raise BoardRefusal(Request(group=100, command=command, error=(BUSY, None), times_sent=1))
+            raise BoardRejectedError(Request(group=100, command=command, error=(BUSY, None), times_sent=1))
         return {}
 
 
@@ -64,7 +64,7 @@ def test_suspend_is_retried_until_the_task_releases_its_lock():
         assert board.numbers == [*range(1, len(board.numbers) + 1)]
         assert len(board.numbers) > 1
         for within_s in (None, 1.0):
-            with pytest.raises(BoardRefusal, match="busy"):
+            with pytest.raises(BoardRejectedError, match="busy"):
                 await AgentClient(LockedBoard(60)).control("suspend", 2, for_ms=1000, within_s=within_s)
 
     run(main())

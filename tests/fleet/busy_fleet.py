@@ -38,7 +38,7 @@ def live_report(gateway, condition=HEALTHY, **fields):
     return replace(report, **{"run": "first", **fields})
 
 
-def troubled_fleet():
+def fleet_with_problems():
     """Return a fleet of 36 pumping stations, of which the first few have one problem each."""
     names = [f"pump-{number:02}" for number in range(1, 37)]
     fleet = CoordinatedFleet(names, rollout(1, kind="configuration", name="site", version="7"))
@@ -141,7 +141,7 @@ def busy_agent():
 
 
 @contextlib.contextmanager
-def served(path, actions):
+def serve_actions(path, actions):
     """Serve `actions` on the Unix socket at `path`."""
     path.parent.mkdir(parents=True, exist_ok=True)
     background = Background()
@@ -156,4 +156,6 @@ def served(path, actions):
 
 def served_at(state, fleet):
     fleet.files = RequestedFiles(fleet.coordinator, fleet.clock)
-    return served(Locations.of(state).server_socket, fleet.coordinator.actions() | fleet.files.actions())
+    return serve_actions(
+        Locations.from_state_dir(state).server_socket, fleet.coordinator.actions() | fleet.files.actions()
+    )

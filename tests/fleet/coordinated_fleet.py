@@ -6,7 +6,7 @@ import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.fleet.identity import Member
-from gateway.fleet.local_socket import Question
+from gateway.fleet.local_socket import LocalRequest
 from gateway.fleet.report import ClusterPresence, Report, Update
 from gateway.fleet.rollout import GroupPlan, Policy, Rollout
 from gateway.fleet.server.coordinator import Coordinator
@@ -38,10 +38,10 @@ class MemoryStore:
 class SteppedClock:
     def __init__(self):
         self.now_s = 0
-        self.set_by_s = 0
+        self.wall_offset_s = 0
 
     def wall_ns(self):
-        return (START_MS + (self.now_s + self.set_by_s) * 1000) * 1_000_000
+        return (START_MS + (self.now_s + self.wall_offset_s) * 1000) * 1_000_000
 
     def monotonic_ns(self):
         return self.now_s * 10**9
@@ -63,7 +63,7 @@ def rollout(number=1, *, kind="maps", name="meters", version="1.4", **policy):
     )
 
 
-def at_once(coroutine):
+def run_sync(coroutine):
     """Run a coroutine that never suspends, and return its result."""
     try:
         coroutine.send(None)
@@ -84,7 +84,7 @@ class CoordinatedFleet:
 
     def restart(self):
         self.coordinator = Coordinator(self.store, self.clock, self._notify, self.events.append)
-        at_once(self.coordinator.load())
+        run_sync(self.coordinator.load())
         if self.plans:
             self._set_plans()
 
@@ -93,7 +93,7 @@ class CoordinatedFleet:
 
     def admit(self, gateway, group="plants", key="key"):
         member = Member(gateway=gateway, group=group, signing_key=key, encryption_key="", admitted_by="ines")
-        at_once(self.coordinator.admit(member))
+        run_sync(self.coordinator.admit(member))
 
     def publish(self, *rollouts, group="plants", moves=None):
         self.plans = {**self.plans, group: GroupPlan(group=group, rollouts=rollouts, moves=moves or {})}
@@ -101,16 +101,18 @@ class CoordinatedFleet:
 
     def _set_plans(self):
         expires_ms = START_MS + 90 * 86_400_000
-        at_once(
+        run_sync(
             self.coordinator.set_plans(
                 publication=7, expires_ms=expires_ms, plans=self.plans, awaiting=self.awaiting
             )
         )
 
     def check_in(self, report, *, by_stick=False):
-        return at_once(self.coordinator.check_in(report.gateway, report, by_stick=by_stick))
+        return run_sync(self.coordinator.check_in(report.gateway, report, by_stick=by_stick))
 
-    def says(self, gateway, phase, *, number=1, attempt=None, reason="", cluster=None, away=(), **more):
+    def report_phase(
+        self, gateway, phase, *, number=1, attempt=None, reason="", cluster=None, away=(), **more
+    ):
         if attempt is None:
             attempt = 0 if phase in {"fetching", "waiting", "ready"} else 1
         update = Update(rollout=number, phase=phase, attempt=attempt, reason=reason)
@@ -119,16 +121,16 @@ class CoordinatedFleet:
         return self.check_in(msgspec.structs.replace(report, **more))
 
     def may_start(self, gateway, **more):
-        return bool(self.says(gateway, "ready", **more).start)
+        return bool(self.report_phase(gateway, "ready", **more).start)
 
     def wait(self, seconds):
-        at_once(self.coordinator.each_second())
+        run_sync(self.coordinator.each_second())
         self.clock.now_s += seconds
-        at_once(self.coordinator.each_second())
+        run_sync(self.coordinator.each_second())
 
-    def ask(self, action, **arguments):
-        request = Question(action=action, by="vera", arguments=arguments)
-        return at_once(self.coordinator.actions()[action](request))
+    def send_request(self, action, **arguments):
+        request = LocalRequest(action=action, by="vera", arguments=arguments)
+        return run_sync(self.coordinator.actions()[action](request))
 
     def rollout(self, number=1):
         return next(rollout for rollout in self.coordinator.view().rollouts if rollout.number == number)
@@ -136,5 +138,5 @@ class CoordinatedFleet:
     def gateway(self, name):
         return next(gateway for gateway in self.coordinator.view().gateways if gateway.gateway == name)
 
-    def waits_for(self, name):
+    def waiting_reason(self, name):
         return self.gateway(name).updates[0].reason

@@ -29,10 +29,10 @@ from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.configurations import pack_configuration
 from gateway.fleet.trust.verified import Verified
-from gateway.fleet.trust.verify import begin_trust, verify
+from gateway.fleet.trust.verify import reset_trust, verify
 
 Files = Mapping[str, bytes | str]
-AT_ONCE = Policy()
+IMMEDIATE_POLICY = Policy()
 
 
 def no_secret(file: Path) -> str:
@@ -46,12 +46,12 @@ class SignedRepository:
     """
 
     def __init__(self, folder: Path, *, now_ms: int | None = None) -> None:
-        self._place_at(folder)
+        self._set_folder(folder)
         self.now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
         roles.create_repository(folder, self.keys, now_ms=self.now_ms)
         self.root = (folder / "metadata/1.root.json").read_bytes()
 
-    def _place_at(self, folder: Path) -> None:
+    def _set_folder(self, folder: Path) -> None:
         self.folder = folder
         self.keys = folder.with_name(f"{folder.name}-keys")
         self.approver_keys = folder.with_name(f"{folder.name}-approver")
@@ -63,7 +63,7 @@ class SignedRepository:
         This is faster than creating a new one.
         """
         other = copy.copy(self)
-        other._place_at(folder)
+        other._set_folder(folder)
         shutil.copytree(self.folder, other.folder)
         shutil.copytree(self.keys, other.keys)
         return other
@@ -131,7 +131,7 @@ class SignedRepository:
         version: str,
         *,
         to: str | Sequence[str] = "plants",
-        policy: Policy = AT_ONCE,
+        policy: Policy = IMMEDIATE_POLICY,
     ) -> Rollout:
         """Publish a version to the groups in `to`, creating any that do not exist."""
         groups = [to] if isinstance(to, str) else to
@@ -149,7 +149,7 @@ class SignedRepository:
         files: Path | Files,
         *,
         to: str | Sequence[str] = "plants",
-        policy: Policy = AT_ONCE,
+        policy: Policy = IMMEDIATE_POLICY,
         **fields: Any,
     ) -> Rollout:
         """Add a version and publish it."""
@@ -183,10 +183,12 @@ class SignedRepository:
         with self.editing() as editor:
             roles.renew(editor, names)
 
-    def verified(self, group: str = "plants", *, machine: str = "x86_64", python: str = "3.11") -> Verified:
+    def verified_offers(
+        self, group: str = "plants", *, machine: str = "x86_64", python: str = "3.11"
+    ) -> Verified:
         """Return the verified offers for a gateway that has just joined `group`."""
         with tempfile.TemporaryDirectory() as trust:
-            begin_trust(Path(trust), self.root)
+            reset_trust(Path(trust), self.root)
             return verify(
                 self.source, Path(trust), group=group, machine=machine, python=python, now_ms=self.now_ms
             )

@@ -7,11 +7,11 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from gateway.fleet.agent.asking import CONDITION_S, CONDITIONS_IN_A_ROW, AskingTimes
+from gateway.fleet.agent.poll_schedule import CONDITION_S, CONDITIONS_IN_A_ROW, PollSchedule
 from gateway.fleet.condition import Condition
-from gateway.fleet.report import NO_DISK_SPACE, Update, has_news
+from gateway.fleet.report import NO_DISK_SPACE, Update, has_changed
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
-from tests.fleet.busy_fleet import HEALTHY, live_report, served_at, troubled_fleet
+from tests.fleet.busy_fleet import HEALTHY, fleet_with_problems, live_report, served_at
 from tests.fleet.command_rig import run
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 
@@ -22,7 +22,7 @@ def fleet():
 
 
 def test_each_problem_is_a_reason_for_attention():
-    view = troubled_fleet().coordinator.view()
+    view = fleet_with_problems().coordinator.view()
     assert {gateway.gateway: gateway.attention for gateway in view.gateways if gateway.needs_attention} == {
         "pump-01": ("no report for 55 min",),
         "pump-02": ("the gateway is not running",),
@@ -39,7 +39,7 @@ def test_each_problem_is_a_reason_for_attention():
 
 
 def test_the_command_shows_conditions_and_marks_old_and_unknown_ones(tmp_path):
-    with served_at(tmp_path, troubled_fleet()):
+    with served_at(tmp_path, fleet_with_problems()):
         lines = [" ".join(line.split()) for line in run(tmp_path, "status", "--all").output.splitlines()]
         gateways = json.loads(run(tmp_path, "status", "not running", "--json").output)["gateways"]
     assert "pump-01 plants 55 min ago was ok 48 of 48 none 5.2 GB none" in lines
@@ -83,7 +83,7 @@ def test_counters_cause_neither_a_report_nor_a_write(fleet):
     fleet.check_in(report(0))
     writes = fleet.store.writes
     for number in range(1, 20):
-        assert not has_news(report(number - 1), report(number))
+        assert not has_changed(report(number - 1), report(number))
         fleet.check_in(report(number))
     assert (fleet.store.writes, fleet.gateway("pump").condition.backlog) == (writes, 19)
     fleet.check_in(live_report("pump"))
@@ -91,12 +91,12 @@ def test_counters_cause_neither_a_report_nor_a_write(fleet):
 
 
 def test_a_flapping_condition_is_reported_at_a_limited_rate():
-    times, reports = AskingTimes(0, 86_400, 0, lambda _low, high: high), []
+    times, reports = PollSchedule(0, 86_400, 0, lambda _low, high: high), []
     for now_s in range(0, 7200, 60):
         times.condition_changed(now_s)
         if times.due_s <= now_s:
-            times.begin(now_s)
-            times.answered(now_s)
+            times.start_poll(now_s)
+            times.succeeded(now_s)
             reports.append(now_s)
     assert reports[:3] == [0, 60, 120]
     assert 7200 / CONDITION_S <= len(reports) <= 7200 / CONDITION_S + CONDITIONS_IN_A_ROW
@@ -118,7 +118,7 @@ def test_only_agents_that_run_at_the_same_time_are_clones(fleet, runs, pause_s, 
         fleet.wait(pause_s)
         fleet.check_in(live_report("pump", run=letter.strip("-")))
     assert bool(fleet.gateway("pump").clones) is is_clone
-    assert sum("has a clone" in line.did for line in fleet.ask("audit")) == is_clone
+    assert sum("has a clone" in line.did for line in fleet.send_request("audit")) == is_clone
 
 
 @pytest.mark.parametrize("survivor", "AB")

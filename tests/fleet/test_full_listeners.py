@@ -15,7 +15,7 @@ from gateway.fleet.agent import sharing
 from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.server.https import Limits
 from gateway.fleet.settings import Address, ShareSettings
-from tests.fleet.agent.support import paired
+from tests.fleet.agent.support import paired_gateway
 from tests.fleet.server.servers import RunningServer
 from tests.system.waiting import LOOPBACK, until
 
@@ -24,11 +24,11 @@ def test_full_listener_is_logged_once_and_the_warning_clears(caplog: pytest.LogC
     listeners, load = FullListeners(), ListenerLoad(connections=0, limit=8, turned_away=1)
     for now_ns in (0, TURNED_AWAY_NS - 1):
         listeners.observe("share", load, now_ns)
-        assert listeners.troubles == {
+        assert listeners.warnings == {
             "share": "share: the listener is or was recently full (limit: 8 connections)"
         }
     listeners.observe("share", load, TURNED_AWAY_NS)
-    assert not listeners.troubles
+    assert not listeners.warnings
     assert caplog.messages.count("listener is full") == 1
 
 
@@ -44,12 +44,12 @@ def test_server_reports_a_full_listener(tmp_path: Path) -> None:
 def test_agent_reports_a_full_listener(tmp_path: Path) -> None:
     port = free_port()
     with closing(RunningServer(tmp_path)) as server, ExitStack() as links:
-        gateway = paired(server, "pump-7", share=ShareSettings(listen=Address(LOOPBACK, port)))
+        gateway = paired_gateway(server, "pump-7", share=ShareSettings(listen=Address(LOOPBACK, port)))
         links.enter_context(gateway.running())
         for _ in range(sharing.CONNECTIONS_MAX + 20):
             links.enter_context(socket.create_connection((LOOPBACK, port)))
         until(
-            lambda: "share: the listener is or was recently full" in str(gateway.ask().warnings(0)),
+            lambda: "share: the listener is or was recently full" in str(gateway.send_request().warnings(0)),
             "the agent reports it",
         )
         assert "listener is full" in gateway.log

@@ -11,7 +11,7 @@ from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server import coordinator
 from gateway.fleet.server.progress import stage_size
 from tests.declared_limits import reaches
-from tests.fleet.coordinated_fleet import CoordinatedFleet, at_once, rollout
+from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout, run_sync
 
 TEN = [f"gw{number}" for number in range(10)]
 
@@ -31,13 +31,13 @@ def test_size_of_a_stage(stage, gateways, size):
 def test_next_stage_starts_after_the_first_succeeds_and_the_pause_ends():
     fleet = CoordinatedFleet(TEN, rollout(stages=("2", "50%"), pause_s=3000))
     assert starters(fleet) == ["gw0", "gw1"]
-    assert fleet.waits_for("gw5") == "waiting for the next stage"
-    fleet.says("gw0", "kept")
-    fleet.says("gw1", "watching")
+    assert fleet.waiting_reason("gw5") == "waiting for the next stage"
+    fleet.report_phase("gw0", "kept")
+    fleet.report_phase("gw1", "watching")
     fleet.wait(3000)
     assert starters(fleet, TEN[2:]) == []
     assert fleet.rollout().reason == "waiting for 1 more gateway to keep it"
-    fleet.says("gw1", "kept")
+    fleet.report_phase("gw1", "kept")
     fleet.wait(2400)
     assert (fleet.rollout().state, fleet.rollout().reason) == ("pausing", "the next stage starts in 10 min")
     assert starters(fleet, TEN[2:]) == []
@@ -46,11 +46,11 @@ def test_next_stage_starts_after_the_first_succeeds_and_the_pause_ends():
     assert fleet.notifications == 1
     assert starters(fleet, TEN[2:]) == ["gw2", "gw3", "gw4"]
     for gateway in TEN[2:5]:
-        fleet.says(gateway, "kept")
+        fleet.report_phase(gateway, "kept")
     fleet.wait(3000)
     assert starters(fleet, TEN[5:]) == TEN[5:]
     for gateway in TEN[5:]:
-        fleet.says(gateway, "kept")
+        fleet.report_phase(gateway, "kept")
     fleet.wait(1)
     assert (fleet.rollout().state, fleet.rollout().kept) == ("finished", 10)
     assert [(event.event, event.reason) for event in fleet.events] == [("finished", "10 kept it, 0 failed")]
@@ -59,11 +59,11 @@ def test_next_stage_starts_after_the_first_succeeds_and_the_pause_ends():
 def test_wall_clock_jump_neither_ends_a_pause_nor_fails_a_gateway():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",), pause_s=3600))
     assert starters(fleet) == ["gw0"]
-    fleet.clock.set_by_s += 86_400
+    fleet.clock.wall_offset_s += 86_400
     fleet.wait(1)
-    fleet.says("gw0", "kept")
+    fleet.report_phase("gw0", "kept")
     fleet.wait(1)
-    fleet.clock.set_by_s += 86_400
+    fleet.clock.wall_offset_s += 86_400
     fleet.wait(1)
     assert fleet.rollout().state == "pausing"
 
@@ -71,7 +71,7 @@ def test_wall_clock_jump_neither_ends_a_pause_nor_fails_a_gateway():
 def test_stage_smaller_than_the_previous_one_adds_no_second_pause():
     fleet = CoordinatedFleet(TEN, rollout(stages=("2", "10%", "all"), pause_s=60))
     for gateway in starters(fleet):
-        fleet.says(gateway, "kept")
+        fleet.report_phase(gateway, "kept")
     fleet.wait(60)
     assert starters(fleet, TEN[2:]) == TEN[2:]
 
@@ -79,7 +79,7 @@ def test_stage_smaller_than_the_previous_one_adds_no_second_pause():
 def test_failed_gateway_does_not_count_towards_its_stage():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1", "all"), failures_max=2))
     assert starters(fleet) == ["gw0"]
-    fleet.says("gw0", "failed", reason="12 tags fewer are good")
+    fleet.report_phase("gw0", "failed", reason="12 tags fewer are good")
     fleet.wait(60)
     assert starters(fleet, TEN[1:]) == ["gw1"]
     assert fleet.rollout().stage == 1
@@ -88,9 +88,9 @@ def test_failed_gateway_does_not_count_towards_its_stage():
 def test_exceeding_the_failure_limit_stops_the_rollout_with_a_reason():
     fleet = CoordinatedFleet(TEN, rollout(stages=("3",), failures_max=1))
     assert starters(fleet) == TEN[:3]
-    fleet.says("gw0", "refused", reason="gateway.yaml:7:3: found the map acme, expected a known one")
+    fleet.report_phase("gw0", "refused", reason="gateway.yaml:7:3: found the map acme, expected a known one")
     assert fleet.rollout().state == "running"
-    fleet.says("gw1", "failed", reason="no value reaches the broker")
+    fleet.report_phase("gw1", "failed", reason="no value reaches the broker")
     assert starters(fleet, TEN[2:]) == []  # not even gw2, whose permit was lost in transit
     view = fleet.rollout()
     assert (view.state, view.reason) == (
@@ -99,14 +99,14 @@ def test_exceeding_the_failure_limit_stops_the_rollout_with_a_reason():
     )
     assert [failure.gateway for failure in view.failures] == ["gw0", "gw1"]
     assert [(event.event, event.reason) for event in fleet.events] == [("stopped", view.reason)]
-    assert fleet.waits_for("gw5") == "the roll-out is stopped"
+    assert fleet.waiting_reason("gw5") == "the roll-out is stopped"
 
 
 def test_gateway_that_stops_reporting_stops_the_rollout():
     """eclipse-hawkbit/hawkbit#693"""
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",), silent_s=3600))
     assert starters(fleet) == ["gw0"]
-    fleet.says("gw0", "installing")
+    fleet.report_phase("gw0", "installing")
     fleet.wait(3600)
     assert fleet.rollout().state == "running"
     fleet.wait(1)
@@ -128,7 +128,7 @@ def test_success_during_a_server_outage_counts_once_reported():
 def test_gateway_that_reports_but_makes_no_progress_fails():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",), silent_s=600, watch_s=600))
     for _ in range(13):
-        fleet.says("gw0", "ready")
+        fleet.report_phase("gw0", "ready")
         fleet.wait(100)
     assert not fleet.may_start("gw0")
     assert fleet.rollout().reason == "gw0 failed: still ready after 20 min"
@@ -138,7 +138,7 @@ def test_gateway_that_reports_but_makes_no_progress_fails():
 def test_not_reporting_before_its_turn_is_not_a_failure():
     fleet = CoordinatedFleet(TEN[:2], rollout())
     assert fleet.may_start("gw0")
-    fleet.says("gw0", "kept")
+    fleet.report_phase("gw0", "kept")
     fleet.wait(86_400)
     assert (fleet.rollout().state, fleet.rollout().waiting) == ("running", 1)
     assert fleet.gateway("gw1").is_silent
@@ -149,9 +149,9 @@ def test_not_reporting_before_its_turn_is_not_a_failure():
 def test_gateway_that_defers_frees_its_slot_and_starts_later(phase):
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
-    fleet.says("gw0", phase)
+    fleet.report_phase("gw0", phase)
     assert starters(fleet, TEN[1:]) == ["gw1"]
-    fleet.says("gw1", "kept")
+    fleet.report_phase("gw1", "kept")
     fleet.wait(1)
     assert fleet.may_start("gw0")
     assert fleet.rollout().failed == 0
@@ -160,40 +160,40 @@ def test_gateway_that_defers_frees_its_slot_and_starts_later(phase):
 def test_resume_ignores_earlier_failures_but_not_later_ones():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
-    fleet.says("gw0", "failed")
-    fleet.ask("resume", rollout="1", why="its meter was unplugged")
-    assert fleet.says("gw0", "failed").start == ()
+    fleet.report_phase("gw0", "failed")
+    fleet.send_request("resume", rollout="1", why="its meter was unplugged")
+    assert fleet.report_phase("gw0", "failed").start == ()
     assert starters(fleet, TEN[1:]) == ["gw1"]
-    fleet.says("gw1", "failed")
+    fleet.report_phase("gw1", "failed")
     assert fleet.rollout().state == "stopped"
 
 
 def test_resume_with_retry_gives_failed_gateways_a_second_attempt():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
-    fleet.says("gw0", "failed", attempt=1)
-    fleet.ask("resume", rollout="1", retry="yes")
+    fleet.report_phase("gw0", "failed", attempt=1)
+    fleet.send_request("resume", rollout="1", retry="yes")
     for _ in range(2):  # the gateway reports the first attempt until the second has started
-        assert fleet.says("gw0", "failed", attempt=1).start == (Permit(rollout=1, attempt=2),)
+        assert fleet.report_phase("gw0", "failed", attempt=1).start == (Permit(rollout=1, attempt=2),)
     assert fleet.rollout().state == "running"
-    fleet.says("gw0", "failed", attempt=2)
+    fleet.report_phase("gw0", "failed", attempt=2)
     assert fleet.rollout().state == "stopped"
 
 
 def test_cluster_members_update_one_at_a_time_and_only_if_all_are_online():
     fleet = CoordinatedFleet(TEN[:3], rollout())
     assert starters(fleet, TEN[:3], cluster="north") == ["gw0"]
-    assert fleet.waits_for("gw1") == "gw0 of its cluster is being updated"
-    fleet.says("gw0", "kept", cluster="north")
+    assert fleet.waiting_reason("gw1") == "gw0 of its cluster is being updated"
+    fleet.report_phase("gw0", "kept", cluster="north")
     assert not fleet.may_start("gw1", cluster="north", away=(1,))
-    assert fleet.waits_for("gw1") == "member 1 of its cluster is offline"
+    assert fleet.waiting_reason("gw1") == "member 1 of its cluster is offline"
     assert starters(fleet, TEN[1:3], cluster="north") == ["gw1"]
 
 
 def test_member_still_installing_a_replaced_rollout_blocks_its_cluster():
     fleet = CoordinatedFleet(TEN[:2], rollout(1))
     assert fleet.may_start("gw0", cluster="north")
-    fleet.says("gw0", "watching", cluster="north")
+    fleet.report_phase("gw0", "watching", cluster="north")
     fleet.publish(rollout(2, version="1.5"))
     assert not fleet.may_start("gw1", number=2, cluster="north")
     assert (fleet.rollout(1).state, fleet.rollout(1).under_way) == ("replaced", 1)
@@ -203,23 +203,27 @@ def test_member_still_installing_a_replaced_rollout_blocks_its_cluster():
 def test_gateway_gets_one_update_at_a_time_with_the_release_first():
     fleet = CoordinatedFleet(["gw0"], rollout(1), rollout(2, kind="release", name="gateway"))
     ready = (Update(rollout=1, phase="ready"), Update(rollout=2, phase="ready"))
-    assert fleet.says("gw0", "ready", updates=ready).start == (Permit(rollout=2),)
+    assert fleet.report_phase("gw0", "ready", updates=ready).start == (Permit(rollout=2),)
 
 
 def test_rollback_covers_updated_gateways_and_cluster_members_one_by_one():
     fleet = CoordinatedFleet(TEN[:4], rollout())
     for gateway in TEN[:3]:
-        fleet.says(gateway, "kept", cluster="north")
-    fleet.ask("return", rollout="#1", why="wrong scale")
-    assert [fleet.says(gateway, "kept", cluster="north").go_back for gateway in TEN[:3]] == [(1,), (), ()]
-    assert fleet.waits_for("gw2") == "gw0 of its cluster rolls back first"
+        fleet.report_phase(gateway, "kept", cluster="north")
+    fleet.send_request("return", rollout="#1", why="wrong scale")
+    assert [fleet.report_phase(gateway, "kept", cluster="north").go_back for gateway in TEN[:3]] == [
+        (1,),
+        (),
+        (),
+    ]
+    assert fleet.waiting_reason("gw2") == "gw0 of its cluster rolls back first"
     assert not fleet.may_start("gw3")
     for gateway in TEN[:3]:
-        assert fleet.says(gateway, "kept", cluster="north").go_back == (1,)
-        fleet.says(gateway, "returned", cluster="north")
+        assert fleet.report_phase(gateway, "kept", cluster="north").go_back == (1,)
+        fleet.report_phase(gateway, "returned", cluster="north")
     fleet.wait(1)
     assert (fleet.rollout().state, fleet.rollout().reason) == ("returned", "by vera: wrong scale")
-    assert [line.did for line in fleet.ask("audit")][-2:] == [
+    assert [line.did for line in fleet.send_request("audit")][-2:] == [
         "rolled back roll-out 1 (maps meters 1.4): wrong scale",
         "ended roll-out 1 (maps meters 1.4): all gateways were rolled back",
     ]
@@ -239,16 +243,16 @@ def test_rollback_covers_updated_gateways_and_cluster_members_one_by_one():
 def test_invalid_actions_are_rejected_with_a_reason(action, arguments, refusal):
     fleet = CoordinatedFleet(TEN, rollout(may_return=False))
     with pytest.raises(FleetError, match=refusal):
-        fleet.ask(action, **arguments)
+        fleet.send_request(action, **arguments)
     assert fleet.rollout().state == "running"
 
 
 def test_blocked_gateway_gets_nothing_and_is_not_waited_for():
     fleet = CoordinatedFleet(TEN[:2], rollout(stages=("1",)))
     assert starters(fleet, TEN[:2]) == ["gw0"]
-    fleet.ask("shut-out", gateway="gw0", why="stolen")
+    fleet.send_request("shut-out", gateway="gw0", why="stolen")
     with pytest.raises(FleetError, match="shut out"):
-        fleet.says("gw0", "kept")
+        fleet.report_phase("gw0", "kept")
     assert fleet.may_start("gw1")
     assert fleet.rollout().gateways == 1
 
@@ -257,8 +261,8 @@ def test_gateway_cannot_report_for_another_gateway_or_group():
     fleet = CoordinatedFleet(TEN, rollout())
     fleet.admit("ward", "hospital")
     with pytest.raises(FleetError, match="found a report from gw1, expected one from gw0"):
-        at_once(fleet.coordinator.check_in("gw0", Report(gateway="gw1", group="plants")))
-    fleet.says("ward", "failed")
+        run_sync(fleet.coordinator.check_in("gw0", Report(gateway="gw1", group="plants")))
+    fleet.report_phase("ward", "failed")
     assert fleet.rollout().state == "running"
     assert "was never moved there" in fleet.gateway("ward").trouble
     fleet.publish(group="hospital", moves={"ward": "plants"})
@@ -293,17 +297,17 @@ def test_stick_report_during_an_update_does_not_time_out():
 def test_restarted_server_resumes_the_rollout():
     fleet = CoordinatedFleet(TEN, rollout(stages=("2",), failures_max=1))
     assert starters(fleet) == ["gw0", "gw1"]
-    fleet.says("gw0", "failed", reason="it hangs")
-    before, audit = fleet.coordinator.view(), fleet.ask("audit")
+    fleet.report_phase("gw0", "failed", reason="it hangs")
+    before, audit = fleet.coordinator.view(), fleet.send_request("audit")
     fleet.restart()
-    assert (fleet.coordinator.view(), fleet.ask("audit")) == (before, audit)
+    assert (fleet.coordinator.view(), fleet.send_request("audit")) == (before, audit)
     assert starters(fleet, TEN[2:]) == ["gw2"]
 
 
 def test_unsaved_stop_is_derived_from_the_saved_failure_after_a_restart():
     fleet = CoordinatedFleet(TEN, rollout())
     running = fleet.store.records["rollouts/1"]
-    fleet.says("gw0", "failed")
+    fleet.report_phase("gw0", "failed")
     fleet.store.records["rollouts/1"] = running
     fleet.restart()
     assert starters(fleet, TEN[1:]) == []
@@ -314,7 +318,7 @@ def test_permit_is_not_granted_until_it_is_stored():
     fleet.store.is_failing = True
     for _ in range(2):
         with pytest.raises(StorageError):
-            fleet.says("gw0", "ready")
+            fleet.report_phase("gw0", "ready")
     fleet.store.is_failing = False
     assert fleet.may_start("gw0")
     fleet.restart()
@@ -323,19 +327,19 @@ def test_permit_is_not_granted_until_it_is_stored():
 
 def test_unchanged_report_is_not_written():
     fleet = CoordinatedFleet(TEN, rollout())
-    fleet.says("gw0", "fetching", serial=1)
+    fleet.report_phase("gw0", "fetching", serial=1)
     writes = fleet.store.writes
     fleet.wait(900)
-    fleet.says("gw0", "fetching", serial=2, written_ms=5)
+    fleet.report_phase("gw0", "fetching", serial=2, written_ms=5)
     assert fleet.store.writes == writes
 
 
 def test_neighbours_are_sharing_gateways_of_the_same_site():
     fleet = CoordinatedFleet(TEN, rollout())
     for number, site in enumerate(["north", "north", "south", "north"]):
-        fleet.says(f"gw{number}", "fetching", site=site, shares_at=f"http://gw{number}")
-    fleet.ask("shut-out", gateway="gw3")
-    assert fleet.says("gw4", "fetching", site="north").neighbours == ("http://gw0", "http://gw1")
+        fleet.report_phase(f"gw{number}", "fetching", site=site, shares_at=f"http://gw{number}")
+    fleet.send_request("shut-out", gateway="gw3")
+    assert fleet.report_phase("gw4", "fetching", site="north").neighbours == ("http://gw0", "http://gw1")
 
 
 def test_rollouts_awaiting_approval_are_shown():
@@ -352,6 +356,6 @@ def test_store_size_is_bounded_over_many_rollouts(monkeypatch):
     sizes = []
     for number in range(1, 121):
         fleet.publish(rollout(number))
-        fleet.says("gw0", "kept", number=number)
+        fleet.report_phase("gw0", "kept", number=number)
         sizes.append(len(fleet.store.records))
     assert sizes[60] == sizes[-1]

@@ -42,13 +42,13 @@ class SimulatedGateway:
             return "watching"
         return "failed" if self.kind == "failing" else "kept"
 
-    def is_gone(self):
+    def is_offline(self):
         return self.kind == "off" or (self.kind == "vanishing" and self.began_s is not None)
 
 
 class Simulation:
     def __init__(self, seed, *, failures_max, is_broken=False, gateways=GATEWAYS):
-        self.chance = rng = random.Random(seed)
+        self.rng = rng = random.Random(seed)
         kinds = [KINDS[number % 4] if number < gateways // 10 else "good" for number in range(gateways)]
         rng.shuffle(kinds)
         self.clusters = {}
@@ -64,13 +64,13 @@ class Simulation:
             [gateway.name for gateway in self.gateways], rollout(stages=("5", "10%", "all"), **policy)
         )
         self.failures_max = failures_max
-        self.begun = []
-        self.told_failed = set()
+        self.started = []
+        self.reported_failed = set()
         self.restarts_s = sorted(rng.randrange(12_000) for _ in range(2))
         self.started_s = 0
 
     def run(self, until_s):
-        due = [(self.chance.randrange(ASK_S), number) for number in range(len(self.gateways))]
+        due = [(self.rng.randrange(ASK_S), number) for number in range(len(self.gateways))]
         heapq.heapify(due)
         clock = self.fleet.clock
         while due and due[0][0] < until_s:
@@ -82,7 +82,7 @@ class Simulation:
                 self.started_s = clock.now_s
                 self.fleet.restart()
             gateway = self.gateways[number]
-            if not gateway.is_gone() and (wait_s := self.check_in(gateway, clock.now_s)):
+            if not gateway.is_offline() and (wait_s := self.check_in(gateway, clock.now_s)):
                 heapq.heappush(due, (now_s + wait_s, number))
         self.fleet.wait(until_s - clock.now_s)
         return self.fleet.rollout()
@@ -90,7 +90,7 @@ class Simulation:
     def check_in(self, gateway, now_s):
         phase = gateway.phase(now_s)
         members = self.clusters.get(gateway.cluster, ())
-        away = tuple(number for number, member in enumerate(members) if member.is_gone())
+        away = tuple(number for number, member in enumerate(members) if member.is_offline())
         reason = "no value reaches the broker" * (phase == "failed")
         orders = self.fleet.check_in(
             Report(
@@ -103,23 +103,23 @@ class Simulation:
             )
         )
         if phase == "failed":
-            self.told_failed.add(gateway.name)
-        if orders.start and self.chance.random() > 0.05:
-            self.judge_start(gateway, members, now_s)
+            self.reported_failed.add(gateway.name)
+        if orders.start and self.rng.random() > 0.05:
+            self.check_start(gateway, members, now_s)
             gateway.began_s = now_s
-            self.begun.append(gateway)
+            self.started.append(gateway)
         return 0 if phase in {"kept", "failed"} else max(600, orders.ask_again_s or ASK_S)
 
-    def judge_start(self, gateway, members, now_s):
+    def check_start(self, gateway, members, now_s):
         assert gateway.began_s is None
         overdue = sum(
             other.kind == "vanishing" and now_s - max(other.began_s, self.started_s) > SILENT_S + 1
-            for other in self.begun
+            for other in self.started
         )
-        assert len(self.told_failed) + overdue <= self.failures_max, "it goes on after too many failures"
-        assert not any(member.is_gone() for member in members), "a member begins while another is away"
+        assert len(self.reported_failed) + overdue <= self.failures_max, "it goes on after too many failures"
+        assert not any(member.is_offline() for member in members), "a member begins while another is away"
         assert not any(member.phase(now_s) == "watching" for member in members), "two members at once"
-        healthy = [other for other in self.begun if other.kind in {"good", "slow"}]
+        healthy = [other for other in self.started if other.kind in {"good", "slow"}]
         if len(healthy) in STAGES:
             succeeded_s = max(other.began_s + other.takes_s for other in healthy)
             assert now_s >= succeeded_s + PAUSE_S, "a stage begins before the one before it has proved itself"
@@ -131,7 +131,7 @@ def test_broken_update_reaches_only_a_few_gateways(seed):
     view = simulation.run(2 * 3600)
     assert (view.state, view.stage, view.kept) == ("stopped", 1, 0)
     assert "(3 failures, 2 allowed): no value reaches the broker" in view.reason
-    assert 5 <= len(simulation.begun) <= 5 + 2
+    assert 5 <= len(simulation.started) <= 5 + 2
 
 
 @seeds(1, of=30)
@@ -142,7 +142,7 @@ def test_rollout_stops_when_failures_exceed_the_limit(seed):
     kinds = {gateway.name: gateway.kind for gateway in simulation.gateways}
     assert {kinds[failure.gateway] for failure in view.failures} <= {"failing", "vanishing"}
     assert view.reason.split()[0] in {
-        gateway.name for gateway in simulation.begun if gateway.kind in {"failing", "vanishing"}
+        gateway.name for gateway in simulation.started if gateway.kind in {"failing", "vanishing"}
     }
 
 
@@ -150,21 +150,21 @@ def test_rollout_stops_when_failures_exceed_the_limit(seed):
 def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
     simulation = Simulation(seed, failures_max=50)
     view = simulation.run(20 * 3600)
-    started = Counter(gateway.kind for gateway in simulation.begun)
+    started = Counter(gateway.kind for gateway in simulation.started)
     assert (view.kept, view.failed) == (
         started["good"] + started["slow"],
         started["failing"] + started["vanishing"],
     )
     assert (view.state, view.under_way) == ("running", 0)
     left = [gateway for gateway in simulation.gateways if gateway.began_s is None and gateway.kind != "off"]
-    assert all(any(other.is_gone() for other in simulation.clusters[gateway.cluster]) for gateway in left)
+    assert all(any(other.is_offline() for other in simulation.clusters[gateway.cluster]) for gateway in left)
     assert view.kept > 850
 
 
 @pytest.mark.parametrize(
     ("owner", "name", "mutant", "law"),
     [
-        (RolloutProgress, "has_room", lambda *_: True, "a stage begins before"),
+        (RolloutProgress, "has_capacity", lambda *_: True, "a stage begins before"),
         (RolloutProgress, "_stop_at_too_many_failures", lambda *_: None, "after too many failures"),
         (FleetState, "obstacle", lambda *_: "", "two members at once|while another is away"),
     ],

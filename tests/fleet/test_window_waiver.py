@@ -15,7 +15,7 @@ from gateway.fleet.locations import Locations
 
 @pytest.fixture
 def locations(tmp_path: Path) -> Locations:
-    locations = Locations.of(tmp_path)
+    locations = Locations.from_state_dir(tmp_path)
     locations.updates.mkdir()
     return locations
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
 
-from drivers.folder.source import REFUSED
-from gateway.aio.patient_thread import PatientThread
+from drivers.folder.source import REJECTED_DIR
+from gateway.aio.detached_worker import DetachedWorker
 from tests.matrix import peers
-from tests.matrix.line import GARBAGE
+from tests.matrix.fault_proxy import GARBAGE
 from tests.matrix.plant import Plant
 from tests.matrix.rows import Fault
 
@@ -21,7 +21,7 @@ SLOW_DISK_S: Final = 0.5  # for each access
 
 
 @contextlib.contextmanager
-def slow_disk(thread: PatientThread, fault: Fault) -> Iterator[None]:
+def slow_disk(thread: DetachedWorker, fault: Fault) -> Iterator[None]:
     """Make work on `thread` hang until the end of the block, or run slowly."""
     run, repaired = thread.run, asyncio.Event()
 
@@ -52,7 +52,7 @@ class _Writer(peers.Peer):
             (self.path / control_id).write_bytes(peers.hl7(control_id)[1:-2])
             written.add(control_id)
             await asyncio.sleep(5)
-            self.refused.update(path.name for path in self.path.glob(f"{REFUSED}/*"))
+            self.refused.update(path.name for path in self.path.glob(f"{REJECTED_DIR}/*"))
             self.items.update(written - {path.name for path in self.path.rglob("*")})
 
 
@@ -82,7 +82,7 @@ class FolderPlant(Plant):
             repairs.callback(self._mount.symlink_to, self._writer.path)
         elif fault is Fault.POISON:
             (self._writer.path / peers.POISON).write_bytes(GARBAGE)
-            repairs.callback(self._check_refused, component)
+            repairs.callback(self._check_rejected, component)
         elif fault is Fault.RAISES:
             await super()._block(component, fault, repairs)
         else:

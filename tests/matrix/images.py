@@ -19,7 +19,7 @@ from pynetdicom import build_context
 
 from drivers.dicom.documents import DicomDocuments
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.process import STOP_S, DicomProcess
+from drivers.dicom.process import STOP_TIMEOUT_S, DicomProcess
 from drivers.dicom.tools.peer import Peer as Association
 from drivers.dicom.tools.simulation import scan
 from drivers.dicom.wire.terms import PATIENT_ROOT_FIND
@@ -29,7 +29,7 @@ from tests.matrix.documents import slow_disk
 from tests.matrix.plant import Plant, is_poison, raising
 from tests.matrix.rows import Fault
 from tests.system.waiting import LOOPBACK
-from tests.torture.plant_surroundings import _at_the_real_pace
+from tests.torture.plant_surroundings import _in_real_time
 
 EVERY_S: Final = 15
 
@@ -99,11 +99,11 @@ class ImagePlant(Plant):
 
     async def _start_peers(self, stack: contextlib.AsyncExitStack) -> None:
         await super()._start_peers(stack)
-        stack.enter_context(patch.object(DicomProcess, "start", _at_the_real_pace(DicomProcess.start)))
+        stack.enter_context(patch.object(DicomProcess, "start", _in_real_time(DicomProcess.start)))
         stack.enter_context(
-            patch.object(DicomProcess, "_end", staticmethod(_at_the_real_pace(DicomProcess._end)))
+            patch.object(DicomProcess, "_end", staticmethod(_in_real_time(DicomProcess._end)))
         )
-        stack.push_async_callback(asyncio.sleep, STOP_S + 1)  # the process ends after the gateway
+        stack.push_async_callback(asyncio.sleep, STOP_TIMEOUT_S + 1)  # the process ends after the gateway
 
     async def _block(self, component: str, fault: Fault, repairs: contextlib.AsyncExitStack) -> None:
         receiver = self._source("ct")
@@ -111,7 +111,7 @@ class ImagePlant(Plant):
         if fault is Fault.RAISES:
             self._peers["source/ct"].is_next_poison = True
             if component == "source/ct":
-                repairs.callback(self._check_refused, component)
+                repairs.callback(self._check_rejected, component)
                 repairs.enter_context(raising(DicomDocuments, "look", lambda _kind, data: is_poison(data)))
             else:
                 repairs.callback(self._restart, "source/ct")
@@ -131,8 +131,8 @@ class ImagePlant(Plant):
         self._crash(component)
         asyncio.get_running_loop().call_later(0.1, self._crashing.clear)
 
-    def accepted(self) -> dict[str, set[str]]:
-        return super().accepted() | {"index/ct": set(self._peers["source/ct"].items)}
+    def expected_items(self) -> dict[str, set[str]]:
+        return super().expected_items() | {"index/ct": set(self._peers["source/ct"].items)}
 
 
 def _has_poison(_index: ObjectIndex, documents: Any) -> bool:

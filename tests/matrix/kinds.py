@@ -68,7 +68,7 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
 """The row for each driver, kind of uplink, notification channel and service."""
 
 REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
-    "drivers/dicom/index_keeper.py": ("index/ct",),
+    "drivers/dicom/index_updater.py": ("index/ct",),
     "gateway/api/http_service.py": ("service/http",),
     "gateway/api/management/service.py": (_NO_PLANT,),  # the console's listener
     "gateway/features/alarms/notifications/recipient.py": ("recipient/pager",),

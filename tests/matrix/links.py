@@ -17,10 +17,10 @@ from gateway.features.demo.ports import free_port
 from gateway.features.demo.whole_plant.simulators import simulators_of
 from gateway.pipeline.plan.kinds import kinds
 from tests.matrix import peers
-from tests.matrix.line import DatagramLine, Line
+from tests.matrix.fault_proxy import DatagramFaultProxy, FaultProxy
 from tests.matrix.plant import Plant
 from tests.system.waiting import LOOPBACK
-from tests.torture.plant_surroundings import _at_the_real_pace, _open_bus
+from tests.torture.plant_surroundings import _in_real_time, _open_bus
 
 STEP_NS: Final = 10**9
 _DEVICES: Final[dict[str, tuple[dict[str, Any], dict[str, Any]]]] = {
@@ -54,13 +54,13 @@ class _Levels(peers.Subscriber):
         super().__init__()
         self._device: Final = device
 
-    def take(self, topic: str, payload: bytes) -> None:
-        super().take(topic, payload)
+    def on_message(self, topic: str, payload: bytes) -> None:
+        super().on_message(topic, payload)
         if topic == "plant/machine/level" and (fields := json.loads(payload))["q"] == "good":
             self._device.items.add(f"{fields['t']} {fields['v']}")
 
 
-class _Witness:
+class _NullWitness:
     def shows(self, *_args: object, **_options: object) -> None:
         """Do nothing: only the soak test compares the values."""
 
@@ -76,8 +76,8 @@ class LinkPlant(Plant):
         super().__init__(folder, servers={"uplink/scada": _Levels(device)})
         self._driver: Final = driver
         self._port: Final = free_port()
-        self._line: Final = (DatagramLine if driver == "rtos" else Line)(self._port)
-        self._peers[key], self._lines[key] = device, self._line
+        self._line: Final = (DatagramFaultProxy if driver == "rtos" else FaultProxy)(self._port)
+        self._peers[key], self._proxies[key] = device, self._line
 
     def _config(self) -> dict[str, Any]:
         config = super()._config()
@@ -97,22 +97,22 @@ class LinkPlant(Plant):
         path.write_text(json.dumps(head | _sections(self._driver, self._port)))
         site = load(path, kinds())
         simulated = SimulatedSite(
-            site=site, clock=self._clock, witness=_Witness(), directory=path.parent,
+            site=site, clock=self._clock, witness=_NullWitness(), directory=path.parent,
             step_ns=STEP_NS, message_every_ns=STEP_NS, image_every_ns=STEP_NS,
         )  # fmt: skip
         simulator = asyncio.create_task(simulators_of(site)[self._driver](simulated))
         stack.push_async_callback(asyncio.wait, [simulator])
         stack.callback(simulator.cancel)
         stack.enter_context(patch("drivers.can.driver.open_bus", partial(_open_bus, self._clock)))
-        for name in ("connect", "_ask"):
-            stack.enter_context(patch.object(S7Client, name, self._paced(getattr(S7Client, name))))
+        for name in ("connect", "_request"):
+            stack.enter_context(patch.object(S7Client, name, self._in_real_time(getattr(S7Client, name))))
         await asyncio.sleep(1)  # until it listens
 
-    def _paced(self, method: Any) -> Any:
+    def _in_real_time(self, method: Any) -> Any:
         """Wrap `method` to run in real time unless the link is blocked, because the simulated S7 controller
         uses threads.
         """
-        paced = _at_the_real_pace(method)
+        paced = _in_real_time(method)
 
         def call(*args: Any, **options: Any) -> Any:
             chosen = method if self._line.fault else paced

@@ -20,7 +20,7 @@ POISON: Final = "poisoned"  # the id of the well-formed document whose processin
 END: Final = b"\x1c\r"
 READ_REQUEST: Final = struct.pack(">HHHBBHH", 1, 0, 6, 1, 4, 0, 1)  # input register 0 of unit 1
 HTTP_REQUEST: Final = b"GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
-_ENDED: Final = (OSError, EOFError, asyncio.LimitOverrunError)
+_DISCONNECT_ERRORS: Final = (OSError, EOFError, asyncio.LimitOverrunError)
 
 
 @contextlib.asynccontextmanager
@@ -63,14 +63,14 @@ class Peer:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle a connection from the gateway."""
-        with contextlib.closing(writer), contextlib.suppress(*_ENDED, asyncio.CancelledError):
+        with contextlib.closing(writer), contextlib.suppress(*_DISCONNECT_ERRORS, asyncio.CancelledError):
             while True:
                 await self.exchange(reader, writer)
 
     async def call(self, port: int) -> None:
         """Send a request to the gateway every two seconds, and reconnect after a failure."""
         while True:
-            with contextlib.suppress(*_ENDED):
+            with contextlib.suppress(*_DISCONNECT_ERRORS):
                 async with connection(port) as (reader, writer):
                     while True:
                         async with asyncio.timeout(10):
@@ -153,9 +153,9 @@ class Subscriber(Peer):
     """Records the counts that a broker receives."""
 
     async def listen(self, port: int) -> asyncio.Server:
-        return await asyncio.get_running_loop().create_server(lambda: Broker(self.take), LOOPBACK, port)
+        return await asyncio.get_running_loop().create_server(lambda: Broker(self.on_message), LOOPBACK, port)
 
-    def take(self, topic: str, payload: bytes) -> None:
+    def on_message(self, topic: str, payload: bytes) -> None:
         """Handle a message of the topic `plant/DEVICE/TAG`."""
         _, device, tag = topic.split("/")
         if tag == "count":

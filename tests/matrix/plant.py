@@ -20,7 +20,7 @@ from click.testing import CliRunner
 from drivers.hl7.connection import ReceiverConnection
 from drivers.hl7.documents import Hl7Documents
 from gateway.aio.clock import SystemClock
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.supervisor import Supervisor
 from gateway.cli.main import cli
 from gateway.config.load import load
@@ -31,14 +31,14 @@ from gateway.features.demo.ports import free_port
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.matrix import peers
-from tests.matrix.line import GARBAGE, Line, trickle
+from tests.matrix.fault_proxy import GARBAGE, FaultProxy, trickle
 from tests.matrix.rows import Fault
 from tests.system.waiting import LOOPBACK
 from tests.torture.plant_surroundings import (
     FailingNetwork,
     VirtualClock,
-    _at_the_real_pace,
     _document_journal,
+    _in_real_time,
 )
 from tests.torture.virtual import LoopJournal, LoopWorker, SmallDisk, in_the_loop
 
@@ -123,8 +123,8 @@ class Plant:
         }
         self._peers: Final = self._servers | self._clients
         self._ports: Final = {key: free_port() for key in self._peers}
-        self._lines: Final = {key: Line(self._ports[key]) for key in self._servers}
-        self._servers["link/boilers"].is_reachable = lambda: self._lines["link/boilers"].fault is None
+        self._proxies: Final = {key: FaultProxy(self._ports[key]) for key in self._servers}
+        self._servers["link/boilers"].is_reachable = lambda: self._proxies["link/boilers"].fault is None
         self._tasks: Final[dict[str, asyncio.Task[Any]]] = {}
         self._crashing: Final[set[str]] = set()
         self._journal_fault: Fault | None = None
@@ -132,7 +132,7 @@ class Plant:
 
     def _addresses(self) -> dict[str, str]:
         """Return the address that each component listens on or connects to."""
-        ports = self._ports | {key: line.port for key, line in self._lines.items()}
+        ports = self._ports | {key: line.port for key, line in self._proxies.items()}
         return {key: f"{LOOPBACK}:{port}" for key, port in ports.items()}
 
     def _config(self) -> dict[str, Any]:
@@ -202,7 +202,7 @@ class Plant:
         config = self._folder / "gateway.yaml"
         config.write_text(json.dumps(self._config()))
         async with contextlib.AsyncExitStack() as stack:
-            stack.enter_context(self._patched())
+            stack.enter_context(self._apply_patches())
             await self._start_peers(stack)
             self.gateway = Gateway(config, state=self._folder / "state", clock=self._clock)
             task = asyncio.create_task(self.gateway.run(load(config, kinds())))
@@ -223,12 +223,12 @@ class Plant:
     async def _start_peers(self, stack: contextlib.AsyncExitStack) -> None:
         for key, peer in self._servers.items():
             stack.callback((await peer.listen(self._ports[key])).close)
-        for line in self._lines.values():
+        for line in self._proxies.values():
             await line.repair()
             stack.push_async_callback(line.close)
 
     @contextlib.contextmanager
-    def _patched(self) -> Iterator[None]:
+    def _apply_patches(self) -> Iterator[None]:
         spawn, commit = Supervisor.spawn, LoopJournal._commit
 
         def spawn_crashable(supervisor: Supervisor, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -250,9 +250,9 @@ class Plant:
             patch("gateway.features.documents.store.Journal", _document_journal),
             patch("gateway.features.documents.transfer_audit.Worker", LoopWorker),
             patch("gateway.features.alarms.notifications.service.Worker", LoopWorker),
-            patch.object(delivery, "_in_thread", _at_the_real_pace(delivery._in_thread)),
+            patch.object(delivery, "_in_thread", _in_real_time(delivery._in_thread)),
             patch.multiple(SystemClock, wall_ns=self._clock.wall_ns, monotonic_ns=self._clock.monotonic_ns),
-            patch.object(PatientThread, "run", LoopWorker.run),
+            patch.object(DetachedWorker, "run", LoopWorker.run),
             patch.object(Supervisor, "spawn", spawn_crashable),
             patch.object(LoopJournal, "_commit", commit_late),
         ):
@@ -274,7 +274,7 @@ class Plant:
     # Faults
 
     @contextlib.asynccontextmanager
-    async def blocked(self, component: str, fault: Fault) -> AsyncIterator[None]:
+    async def inject_fault(self, component: str, fault: Fault) -> AsyncIterator[None]:
         """Apply the fault, and repair it at the end of the block."""
         async with contextlib.AsyncExitStack() as repairs:
             if fault is Fault.CRASH:
@@ -287,9 +287,9 @@ class Plant:
     async def _block(self, component: str, fault: Fault, repairs: contextlib.AsyncExitStack) -> None:
         if fault is Fault.RAISES:
             self._poison(component, repairs)
-        elif component in self._lines:
-            repairs.push_async_callback(self._lines[component].repair)
-            await self._lines[component].block(fault)
+        elif component in self._proxies:
+            repairs.push_async_callback(self._proxies[component].repair)
+            await self._proxies[component].block(fault)
         elif component == "journal/values":
             repairs.callback(self._set_journal_fault, None)
             self._set_journal_fault(fault)
@@ -299,13 +299,13 @@ class Plant:
     def _poison(self, component: str, repairs: contextlib.AsyncExitStack) -> None:
         """Send one HL7 message on which the component raises. The repair simulates a software update."""
         if component.startswith("source/"):
-            repairs.callback(self._check_refused, component)
+            repairs.callback(self._check_rejected, component)
             repairs.enter_context(raising(Hl7Documents, "look", lambda _kind, data: is_poison(data)))
             self._peers[component].is_next_poison = True
             return
 
         def is_affected(connection: Any, document: OutgoingDocument) -> bool:
-            is_blocked = connection._model.host.port == self._lines[component].port
+            is_blocked = connection._model.host.port == self._proxies[component].port
             return is_blocked and is_poison(b"".join(document.chunks()))
 
         repairs.push_async_callback(self._retry, component.partition("/")[2])
@@ -316,7 +316,7 @@ class Plant:
         """Return the driver's object of a source."""
         return dict(self.gateway.status.model._parts())["documents"].service._sources[name].transport
 
-    def _check_refused(self, source: str) -> None:
+    def _check_rejected(self, source: str) -> None:
         assert self._peers[source].refused == {peers.POISON}
 
     async def _retry(self, destination: str) -> None:
@@ -368,7 +368,7 @@ class Plant:
         """Return how many distinct items each peer has exchanged with the gateway."""
         return {key: len(peer.items) for key, peer in self._peers.items()}
 
-    def accepted(self) -> dict[str, set[str]]:
+    def expected_items(self) -> dict[str, set[str]]:
         """Return the items that each receiver must get, from the records of the devices and senders."""
         items = {key: peer.items for key, peer in self._peers.items()}
         raised = range(1, min(peers.ALARMS + 1, self._servers["link/meters"].count // peers.ALARM_EVERY))

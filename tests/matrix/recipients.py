@@ -46,23 +46,23 @@ class _AlarmBroker(peers.Subscriber):
     async def listen(self, port: int) -> asyncio.Server:
         return await asyncio.get_running_loop().create_server(lambda: _Connection(self), LOOPBACK, port)
 
-    def take(self, topic: str, payload: bytes) -> None:
+    def on_message(self, topic: str, payload: bytes) -> None:
         if topic == TOPIC:
             self._board.items.update(re.findall(r"step_\d+", payload.decode()))
         else:
-            super().take(topic, payload)
+            super().on_message(topic, payload)
 
 
 class _Connection(Broker):
     def __init__(self, broker: _AlarmBroker) -> None:
-        super().__init__(broker.take)
+        super().__init__(broker.on_message)
         self._broker: Final = broker
 
-    def _answer(self, first: int, body: bytes) -> bytes:
+    def _response(self, first: int, body: bytes) -> bytes:
         if self._broker.is_forbidden and first >> 4 == 3 and body[2:].startswith(TOPIC.encode()):
             packet_id = body[2 + len(TOPIC) :][:2]
             return b"\x40\x03" + packet_id + b"\x87"  # PUBACK, "Not authorized"
-        return super()._answer(first, body)
+        return super()._response(first, body)
 
 
 class RecipientPlant(Plant):

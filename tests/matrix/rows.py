@@ -166,11 +166,11 @@ WITNESSES: Final[Mapping[str, str]] = {
 """Components that stay healthy while their sibling, which has the row, is blocked."""
 
 _EMPTY: Final = Skipped("it stands for a part that has no components in this plant")
-_NO_LINE: Final = Skipped("the other members reach it directly, on a port that it chooses")
+_NO_PROXY: Final = Skipped("the other members reach it directly, on a port that it chooses")
 
 CLUSTER: Final[Mapping[str, Row]] = {
     "member/3": row(others=Named(15)),
-    "replica/objects of member 3": row(hang=Named(45), crash=Named(45), others=_NO_LINE),
+    "replica/objects of member 3": row(hang=Named(45), crash=Named(45), others=_NO_PROXY),
 }
 """Three gateways with their storage processes, in real time: `stores.py`."""
 

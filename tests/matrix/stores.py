@@ -22,16 +22,16 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.certificates import Authority
 from tests.client.simulate.simulator import gateway as command
-from tests.cluster.member_rig import outside
+from tests.cluster.member_rig import cache_gateway
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.cluster.storage.storage_process import Metadata, Storage
-from tests.matrix.line import Line
+from tests.matrix.fault_proxy import FaultProxy
 from tests.matrix.rows import Fault
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until
+from tests.timeouts import scaled_timeout
 
 OBJECT_BYTES: Final = 100_000
 
@@ -52,13 +52,13 @@ class Stores:
         stack.enter_context(patch.object(Authority, "_sign", lambda *a, **k: sign(*a, **k | {"days": 365})))
         self._background: Final = Background()
         stack.callback(self._background.close)
-        self._lines: Final[list[Line]] = []
+        self._proxies: Final[list[FaultProxy]] = []
         self._numbers: Final = itertools.count()
         self._keys: Final[list[str]] = []
 
-    def _line(self, target: int) -> int:
-        line = Line(target, is_symmetric=True)
-        self._lines.append(line)
+    def _add_proxy(self, target: int) -> int:
+        line = FaultProxy(target, is_symmetric=True)
+        self._proxies.append(line)
         self._background.call(line.repair())
         self._stack.callback(lambda: self._background.call(line.close()))
         return line.port
@@ -101,18 +101,18 @@ class Stores:
             with grpc.insecure_channel(self.far.address) as channel:
                 request = m.QueryRequest(page_size=1000)
                 stub = StorageServiceStub(channel)
-                entries = stub.Query(request, timeout=patience(10), metadata=self._token()).entries
+                entries = stub.Query(request, timeout=scaled_timeout(10), metadata=self._token()).entries
         except grpc.RpcError as error:
             return [f"all: {error.code()}"]
         stored_keys = {entry.address.key for entry in entries}
         return [key for key in self._keys if key not in stored_keys]
 
     @contextlib.contextmanager
-    def _lines_blocked(self, fault: Fault) -> Iterator[None]:
-        for line in self._lines:
+    def _proxies_blocked(self, fault: Fault) -> Iterator[None]:
+        for line in self._proxies:
             self._background.call(line.block(fault))
         yield
-        for line in self._lines:
+        for line in self._proxies:
             self._background.call(line.repair())
 
 
@@ -140,12 +140,12 @@ class Cluster(Stores):
             folder, ways=lambda *pair: routes.get(pair), site={"storage": {"listen": f"{LOOPBACK}:0"}}
         )
         for source, target in ((1, 3), (2, 3), (3, 1), (3, 2)):
-            routes[source, target] = MemberAddress(LOOPBACK, self._line(members.places[target].port))
+            routes[source, target] = MemberAddress(LOOPBACK, self._add_proxy(members.addresses[target].port))
         for number in members.numbers:
             members.configure(number)
         stack.callback(members.stop)
-        members.begin()
-        members.lead(1)
+        members.start_all()
+        members.make_leader(1)
         storages = [Storage(gateway) for gateway in members.gateways.values()]
         for storage in storages:
             stack.callback(storage.kill)
@@ -158,7 +158,7 @@ class Cluster(Stores):
         key, content = f"objects/{len(self._objects)}", Content(len(self._objects), OBJECT_BYTES)
 
         async def upload() -> None:
-            async with asyncio.timeout(patience(30)):
+            async with asyncio.timeout(scaled_timeout(30)):
                 await Uploader([self.near.address], self.near.metadata).upload(key, content)
 
         asyncio.run(upload())
@@ -176,7 +176,7 @@ class Cluster(Stores):
         ]
 
     @contextlib.contextmanager
-    def blocked(self, component: str, fault: Fault) -> Iterator[None]:
+    def inject_fault(self, component: str, fault: Fault) -> Iterator[None]:
         """Apply the fault, and repair it at the end of the block."""
         if component.startswith("replica/"):
             with _process_blocked(self.far, fault):
@@ -187,7 +187,7 @@ class Cluster(Stores):
                 yield
                 self.far.gateway.start()
         else:
-            with self._lines_blocked(fault):
+            with self._proxies_blocked(fault):
                 yield
 
 
@@ -199,7 +199,7 @@ class Sites(Stores):
         sites = RealSites(
             folder,
             rules=[{"match": "recipes/*", "at": ["north", "south"]}],
-            ways=lambda _source, _target, port: f"{LOOPBACK}:{self._line(port)}",
+            ways=lambda _source, _target, port: f"{LOOPBACK}:{self._add_proxy(port)}",
         )
         stack.push(sites)
         sites.start()
@@ -214,12 +214,12 @@ class Sites(Stores):
         )
 
     @contextlib.contextmanager
-    def blocked(self, component: str, fault: Fault) -> Iterator[None]:
+    def inject_fault(self, component: str, fault: Fault) -> Iterator[None]:
         """Apply the fault, and repair it at the end of the block."""
         if component.startswith("index/"):
             self.far = self.near  # its index is the one that has to catch up
             (path,) = self.near.gateway.state.rglob("labels.sqlite")
-            with contextlib.closing(sqlite3.connect(path, timeout=patience(10))) as database:
+            with contextlib.closing(sqlite3.connect(path, timeout=scaled_timeout(10))) as database:
                 database.execute("BEGIN IMMEDIATE")  # the open file fails ...
                 path.unlink()
                 path.mkdir()  # ... and no new one can be created
@@ -232,7 +232,7 @@ class Sites(Stores):
             with _process_blocked(self.far, fault):
                 yield
         else:
-            with self._lines_blocked(fault):
+            with self._proxies_blocked(fault):
                 yield
 
 
@@ -245,9 +245,11 @@ class Cache(Stores):
         super().__init__(stack)
         self.members = Members(folder, count=1)
         stack.callback(self.members.stop)
-        self.members.begin()
-        self._line(self.members.places[1].port)
-        self._outside: Final = outside(self.members, folder / "outside", {1: self._lines[0]}, write="back")
+        self.members.start_all()
+        self._add_proxy(self.members.addresses[1].port)
+        self._outside: Final = cache_gateway(
+            self.members, folder / "outside", {1: self._proxies[0]}, write="back"
+        )
         stack.callback(self._outside.kill)
         self._outside.start()
 
@@ -271,6 +273,6 @@ class Cache(Stores):
 
         return asyncio.run(absent())
 
-    def blocked(self, _component: str, fault: Fault) -> contextlib.AbstractContextManager[None]:
+    def inject_fault(self, _component: str, fault: Fault) -> contextlib.AbstractContextManager[None]:
         """Apply the fault, and repair it at the end of the block."""
-        return self._lines_blocked(fault)
+        return self._proxies_blocked(fault)

@@ -26,7 +26,7 @@ DRIVER_PARTS = {
 
 
 def test_each_driver_service_and_notification_channel_has_a_row() -> None:
-    channels = Recipient.model_construct(mail=["a"], webhook="b", mqtt="c").ways
+    channels = Recipient.model_construct(mail=["a"], webhook="b", mqtt="c").channels
     variants = {
         *(f"{kind} {driver}" for kind, part in DRIVER_PARTS.items() for driver in drivers_with(part)),
         *(f"uplink {kind}" for kind in UplinkModels()),

@@ -54,14 +54,14 @@ def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
         async with plant.running():
             await asyncio.sleep(WARM_UP_S)
             assert (plant.findings(), without_row(plant.components())) == ({}, [])
-            async with plant.blocked(component, fault):
+            async with plant.inject_fault(component, fault):
                 await watch(plant, within_s, allowed=allowed, required=set())
                 before = plant.progress()
                 await watch(plant, 1, allowed=allowed, required=named)
                 await watch(plant, HOLD_S - 1, allowed=allowed, required=named if is_steady else set())
                 assert {key for key, count in plant.progress().items() if count == before[key]} <= stopped
                 assert await status_command(plant) == (len(named), named)
-            accepted, before = plant.accepted(), plant.progress()
+            accepted, before = plant.expected_items(), plant.progress()
             for _ in range(RECOVERY_S):
                 await watch(plant, 1, allowed=allowed, required=set())
                 idle = [key for key, count in plant.progress().items() if count == before[key]]

@@ -41,7 +41,7 @@ def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
             lambda: not (plant.findings() or plant.missing()), lambda: f"{plant.findings()} {plant.missing()}"
         )
         assert without_row(item["id"] for item in plant.components()) == []
-        with plant.blocked(component, fault):
+        with plant.inject_fault(component, fault):
             until(write_and_check, f"{component} is named", within_s=outcome.within_s)
             for _ in range(HOLD_WRITES):
                 assert write_and_check()

@@ -14,7 +14,7 @@ from packaging.requirements import Requirement
 from drivers.kinds import DRIVER_LIBRARIES
 from gateway.cli.main import main
 from gateway.config import installing
-from gateway.config.installing import how_to_install, what_to_install
+from gateway.config.installing import install_instructions, missing_library_message
 
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -76,19 +76,21 @@ def test_command_names_the_extra_that_it_needs(module, words, gateway, monkeypat
     monkeypatch.delitem(sys.modules, "drivers.dicom.tools.conformance", raising=False)
     uninstall(monkeypatch, module)
     package, extra = LIBRARIES[module]
-    advice = f"found no package {package}, expected the extra {extra}: {how_to_install(extra)}"
+    advice = f"found no package {package}, expected the extra {extra}: {install_instructions(extra)}"
     assert gateway(*words.split()) == (1, f"gateway: {advice}\n")
 
 
 @pytest.mark.parametrize("module", ["can.no_such_part", "no_such_module", None])
 def test_other_missing_modules_are_not_blamed_on_an_extra(module):
-    assert what_to_install(module, LIBRARIES) is None
+    assert missing_library_message(module, LIBRARIES) is None
 
 
 def test_debian_installation_gets_no_pip_advice(tmp_path, monkeypatch):
     (tmp_path / "launcher.py").touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
-    assert how_to_install("s7", "can").startswith("install a Debian package that was built with s7,can ")
+    assert install_instructions("s7", "can").startswith(
+        "install a Debian package that was built with s7,can "
+    )
 
 
 def test_library_table_matches_pyproject():

@@ -16,8 +16,8 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.packages.building import ROOT, the
-from tests.packages.demos import runs_the_demo, runs_the_plant
+from tests.packages.building import ROOT, only_match
+from tests.packages.demos import run_demo, run_plant_demo
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -52,17 +52,17 @@ class Environment:
 
 def test_wheel_runs_demo_and_runs_plant_after_installing_suggested_extras(python_files, tmp_path):
     environment = Environment(tmp_path)
-    environment.install(str(the(python_files, "*.whl")))
-    runs_the_demo(environment.gateway)
+    environment.install(str(only_match(python_files, "*.whl")))
+    run_demo(environment.gateway)
     error_output = environment.gateway("demo", "plant", code=1)
     advice = re.search(r": pip (--python .+)", error_output)
     assert advice, error_output
     environment.pip(*shlex.split(advice[1]))
-    runs_the_plant(environment.gateway)
+    run_plant_demo(environment.gateway)
 
 
 def test_the_sdist_has_nothing_that_git_ignores(python_files):
-    with tarfile.open(the(python_files, "*.tar.gz")) as sdist:
+    with tarfile.open(only_match(python_files, "*.tar.gz")) as sdist:
         names = "\n".join(name.partition("/")[2] for name in sdist.getnames())
     command = ["git", "-C", ROOT, "check-ignore", "--stdin"]
     result = subprocess.run(command, input=names, capture_output=True, text=True, check=False)
@@ -71,9 +71,9 @@ def test_the_sdist_has_nothing_that_git_ignores(python_files):
 
 def test_sdist_runs_both_demos(python_files, tmp_path):
     environment = Environment(tmp_path)
-    environment.install(f"{the(python_files, '*.tar.gz')}[all]")
-    runs_the_demo(environment.gateway)
-    runs_the_plant(environment.gateway)
+    environment.install(f"{only_match(python_files, '*.tar.gz')}[all]")
+    run_demo(environment.gateway)
+    run_plant_demo(environment.gateway)
 
 
 def test_install_from_git_runs_both_demos(tmp_path):
@@ -81,5 +81,5 @@ def test_install_from_git_runs_both_demos(tmp_path):
     environment.install(
         f"edge-gateway[all] @ git+file://localhost{quote(str(ROOT))}"
     )  # older versions of pip require a host
-    runs_the_demo(environment.gateway)
-    runs_the_plant(environment.gateway)
+    run_demo(environment.gateway)
+    run_plant_demo(environment.gateway)

@@ -21,7 +21,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.packages.building import ROOT, build, the
+from tests.packages.building import ROOT, build, only_match
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
 Json = dict[str, Any]
@@ -39,33 +39,33 @@ def debian_files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def unpacked(debian_files: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     root = tmp_path_factory.mktemp("root")
-    subprocess.run(["dpkg-deb", "--extract", the(debian_files, "*.deb"), root], check=True)
+    subprocess.run(["dpkg-deb", "--extract", only_match(debian_files, "*.deb"), root], check=True)
     return root
 
 
 @pytest.fixture(scope="module")
 def modules(unpacked: Path) -> Path:
-    return the(unpacked, "opt/edge-gateway/lib/*/site-packages")
+    return only_match(unpacked, "opt/edge-gateway/lib/*/site-packages")
 
 
 def sbom_in(folder: Path) -> Json:
-    return json.loads(the(folder, "*.cdx.json").read_text())
+    return json.loads(only_match(folder, "*.cdx.json").read_text())
 
 
-def within(component: Json) -> Iterator[Json]:
+def nested_components(component: Json) -> Iterator[Json]:
     for inner in component.get("components", ()):
         yield inner
-        yield from within(inner)
+        yield from nested_components(inner)
 
 
-def of_kind(sbom: Json, kind: str) -> dict[str, Json]:
+def components_of_kind(sbom: Json, kind: str) -> dict[str, Json]:
     """Return the components whose purl type is `kind`, by name."""
     return {entry["name"]: entry for entry in sbom["components"] if entry["purl"].startswith(f"pkg:{kind}/")}
 
 
 def listed_files(sbom: Json) -> dict[str, str]:
     """Return the SHA-256 of each listed file, by name."""
-    everything = [*within(sbom), *within(sbom["metadata"]["component"])]
+    everything = [*nested_components(sbom), *nested_components(sbom["metadata"]["component"])]
     return {entry["name"]: entry["hashes"][0]["content"] for entry in everything if entry["type"] == "file"}
 
 
@@ -79,14 +79,18 @@ def test_sbom_is_valid_and_contains_no_url_or_build_path(files: str, request: py
     from cyclonedx.validation.json import JsonStrictValidator
     from packageurl import PackageURL
 
-    text = the(request.getfixturevalue(files), "*.cdx.json").read_text()
+    text = only_match(request.getfixturevalue(files), "*.cdx.json").read_text()
     validator = JsonStrictValidator(SchemaVersion.V1_6)
     assert validator.validate_str(text) is None
     assert validator.validate_str(text.replace('"SHA-256"', '"SHA-257"')) is not None
     assert "://" not in text
     assert str(ROOT) not in text
     sbom = json.loads(text)
-    parts = [entry for entry in (sbom["metadata"]["component"], *within(sbom)) if entry["type"] != "file"]
+    parts = [
+        entry
+        for entry in (sbom["metadata"]["component"], *nested_components(sbom))
+        if entry["type"] != "file"
+    ]
     assert [entry["purl"] for entry in parts] == [
         str(PackageURL.from_string(entry["purl"])) for entry in parts
     ]
@@ -97,14 +101,14 @@ def test_sbom_is_valid_and_contains_no_url_or_build_path(files: str, request: py
 
 
 def test_sbom_inside_the_package_equals_the_standalone_file(debian_files, unpacked, modules) -> None:
-    standalone = the(debian_files, "*.cdx.json").read_bytes()
+    standalone = only_match(debian_files, "*.cdx.json").read_bytes()
     assert (unpacked / "usr/share/doc/edge-gateway/edge-gateway.cdx.json").read_bytes() == standalone
     assert (modules / "edge-gateway.cdx.json").read_bytes() == standalone
 
 
 def test_every_file_of_the_package_belongs_to_a_listed_library(debian_files, modules) -> None:
     sbom = sbom_in(debian_files)
-    listed = {name: entry["version"] for name, entry in of_kind(sbom, "pypi").items()}
+    listed = {name: entry["version"] for name, entry in components_of_kind(sbom, "pypi").items()}
     installed = [*distributions(path=[str(modules)])]
     assert {canonicalize_name(dist.name): dist.version for dist in installed} == listed | {
         "edge-gateway": sbom["metadata"]["component"]["version"]
@@ -136,7 +140,7 @@ def test_package_contains_exactly_the_dependencies_of_its_extras(debian_files, m
 
 
 def test_listed_hashes_match_the_wheels_in_the_package(debian_files, modules, tmp_path) -> None:
-    libraries = of_kind(sbom_in(debian_files), "pypi")
+    libraries = components_of_kind(sbom_in(debian_files), "pypi")
     lock = (ROOT / "locks/package.txt").read_text()
     for name, entry in libraries.items():
         lines = re.search(rf"(?m)^{name}=={re.escape(entry['version'])} .*\n(?: .*\n)+", lock)[0]
@@ -148,7 +152,7 @@ def test_listed_hashes_match_the_wheels_in_the_package(debian_files, modules, tm
     )
     fetch = ["download", "--quiet", "--no-deps", "--only-binary=:all:", "-r", "wanted"]
     subprocess.run([sys.executable, "-m", "pip", *fetch], cwd=tmp_path, check=True)
-    with zipfile.ZipFile(the(tmp_path, "*.whl")) as wheel:
+    with zipfile.ZipFile(only_match(tmp_path, "*.whl")) as wheel:
         (compiled,) = (name for name in wheel.namelist() if name.endswith(".so"))
         assert (modules / compiled).read_bytes() == wheel.read(compiled)
 
@@ -156,7 +160,10 @@ def test_listed_hashes_match_the_wheels_in_the_package(debian_files, modules, tm
 def test_listed_openssl_version_matches_the_bundled_library(debian_files, modules) -> None:
     script = "from cryptography.hazmat.backends.openssl import backend; print(backend.openssl_version_text())"
     output = subprocess.check_output([sys.executable, "-BSc", script], cwd=modules, text=True)
-    inner = {entry["name"]: entry for entry in within(of_kind(sbom_in(debian_files), "pypi")["cryptography"])}
+    inner = {
+        entry["name"]: entry
+        for entry in nested_components(components_of_kind(sbom_in(debian_files), "pypi")["cryptography"])
+    }
     assert output.split()[:2] == ["OpenSSL", inner["openssl"]["version"]]
 
 
@@ -165,8 +172,8 @@ def test_listed_vendored_code_matches_the_shipped_files(debian_files, python_fil
     files = listed_files(sbom)
     assert files == listed_files(sbom_in(python_files))
     with (
-        zipfile.ZipFile(the(python_files, "*.whl")) as wheel,
-        tarfile.open(the(python_files, "*.tar.gz")) as sdist,
+        zipfile.ZipFile(only_match(python_files, "*.whl")) as wheel,
+        tarfile.open(only_match(python_files, "*.tar.gz")) as sdist,
     ):
         top = sdist.getnames()[0].partition("/")[0]
         for name, digest in files.items():
@@ -180,7 +187,7 @@ def test_listed_vendored_code_matches_the_shipped_files(debian_files, python_fil
     assert third_party
     assert set(third_party) <= set(files)
 
-    scripts = of_kind(sbom, "npm")
+    scripts = components_of_kind(sbom, "npm")
     fhir = scripts.pop("@medplum/definitions")
     notices = (modules / "gateway/console/static/vendor/licences.txt").read_text()
     assert set(re.findall(r"(?m)^(\S+) (\S+) \((.+)\)\n-+$", notices)) == {
@@ -190,15 +197,18 @@ def test_listed_vendored_code_matches_the_shipped_files(debian_files, python_fil
         (ROOT / "script/fhir-definitions").read_text()
     )
     for data in (entry for entry in sbom["components"] if entry["type"] == "data"):
-        assert any(data["version"].encode() in (modules / file["name"]).read_bytes() for file in within(data))
+        assert any(
+            data["version"].encode() in (modules / file["name"]).read_bytes()
+            for file in nested_components(data)
+        )
 
 
 def test_wheel_sbom_lists_every_requirement(python_files) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    with zipfile.ZipFile(the(python_files, "*.whl")) as wheel:
+    with zipfile.ZipFile(only_match(python_files, "*.whl")) as wheel:
         metadata = wheel.read(f"edge_gateway-{project['version']}.dist-info/METADATA").decode()
     needs = [Requirement(need) for need in re.findall(r"(?m)^Requires-Dist: (.+)", metadata)]
-    listed = of_kind(sbom_in(python_files), "pypi")
+    listed = components_of_kind(sbom_in(python_files), "pypi")
     assert set(listed) == {canonicalize_name(need.name) for need in needs}
     assert {name for name, entry in listed.items() if entry["scope"] == "required"} == {
         canonicalize_name(need.name) for need in needs if "extra" not in str(need.marker)

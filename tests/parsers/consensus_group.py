@@ -18,7 +18,7 @@ from gateway.cluster.consensus.pbft.settings import Settings as PbftSettings
 from gateway.cluster.consensus.raft.settings import Settings as RaftSettings
 from gateway.cluster.consensus.strategy import Members, Transfer
 from gateway.core.decoding import DECODE_ERRORS
-from tests.parsers.entry import edited, pieces
+from tests.parsers.entry import edit_scalars, split_chunks
 from tests.simulation.algorithms import paxos, zab
 from tests.simulation.liars import ToyKeys
 
@@ -101,12 +101,12 @@ class Group:
     def _execute(self, node: int) -> None:
         core = self.cores[node]
         while (ready := core.ready(self.now_ns)) is not None:
-            core.persisted(ready.id)
+            core.on_persisted(ready.id)
             for envelope in (*ready.send, *ready.send_durable):
                 if envelope.to in self.cores:
                     self.waiting.append((node, envelope.to, envelope.message))
             if ready.committed:
-                core.applied(ready.committed[-1].index)
+                core.on_applied(ready.committed[-1].index)
 
 
 def consensus(name: str, data: bytes, *, is_edit: bool = False) -> None:
@@ -119,7 +119,9 @@ def consensus(name: str, data: bytes, *, is_edit: bool = False) -> None:
     body = original.body if name == "pbft" else group.encode(original)
     for keys in group.keys.values():
         keys.liar = sender
-    for chunk in [edited(body, edits) for edits in pieces(data[1:])] if is_edit else pieces(data[1:]):
+    for chunk in (
+        [edit_scalars(body, edits) for edits in split_chunks(data[1:])] if is_edit else split_chunks(data[1:])
+    ):
         sealed = group.encode(Sealed(chunk, group.keys[sender].code(to, chunk))) if name == "pbft" else chunk
         try:
             message = group.decode(sealed)

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 SEPARATOR = b"\xfe~\xfe"
-PIECES_MAX = 64
+CHUNKS_MAX = 64
 STEP_NS = 10_000_000
 EXTREMES = (-1, 1 << 31, 1 << 32, (1 << 63) - 1, (1 << 64) - 1)
 
@@ -54,17 +54,17 @@ def feed(entries: Sequence[Entry], data: bytes) -> None:
             entry.parse(data[1:])
 
 
-def pieces(data: bytes) -> list[bytes]:
+def split_chunks(data: bytes) -> list[bytes]:
     """Split an input into reads or frames. The fuzzer moves the boundaries by moving `SEPARATOR`."""
-    return [chunk for chunk in data.split(SEPARATOR, PIECES_MAX) if chunk]
+    return [chunk for chunk in data.split(SEPARATOR, CHUNKS_MAX) if chunk]
 
 
-def joined(parts: Iterable[bytes]) -> bytes:
+def join_chunks(parts: Iterable[bytes]) -> bytes:
     """Build the input that `pieces` splits into `parts`."""
     return SEPARATOR.join(parts)
 
 
-def edited(message: bytes, edits: bytes) -> bytes:
+def edit_scalars(message: bytes, edits: bytes) -> bytes:
     """Change scalars of a MessagePack array. Each pair of bytes selects a scalar and its new value.
 
     Unlike most changes to the bytes of a message, this gives one that can be decoded.

@@ -12,19 +12,19 @@ from typing import Any
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.session import read_answer
-from drivers.opcua.client.values import shown
-from drivers.opcua.describe import message_words
-from drivers.opcua.wire.binary import BROKEN, read_data_value, write_data_value
+from drivers.opcua.client.session import decode_response
+from drivers.opcua.client.values import to_tag_value
+from drivers.opcua.describe import describe_message
+from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.values import BuiltInType, DataValue, ExtensionObject, NodeId, Variant
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.point import ValueType
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.attached import AttachedServer
-from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, filled, values_of
+from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, random_structure, values_of
 from tests.drivers.opcua.served import SITE, ServedSite
-from tests.parsers.entry import joined, pieces, raising_logged_errors
+from tests.parsers.entry import join_chunks, raising_logged_errors, split_chunks
 
 OWN_SUBSCRIPTION = 1  # in a request: replaced by the ID of the session's subscription
 
@@ -43,7 +43,7 @@ def _make_server(folder: Path, *, launch: Any, clock: Any, **_: Any) -> Any:
     site.commands.seen.clear()
     server = site.parts.make_server(command_service=site.commands, launch=launch, clock=clock)
     server.bind(site.image.snapshot)
-    server.store_in(folder)
+    server.set_state_dir(folder)
     alarms = AlarmList(AlarmState(source="press-1/temp", condition="high"), now_ns=clock.wall_ns)
     alarms.change(ALARM, is_active=True)
     server.serve_alarms(alarms)
@@ -56,17 +56,19 @@ def services(data: bytes) -> None:
         server = AttachedServer(Path(folder), make=_make_server)
         client = server.connect()
         assert not isinstance(client.log_in(), int)
-        subscription_id = client.ask(
+        subscription_id = client.send_request(
             structures.CreateSubscriptionRequest(publishing_enabled=True)
         ).subscription_id
-        for chunk in pieces(data):
-            message_words("received", chunk, "client", "")
-            client.say(client.client.ask_raw(_in_session(chunk, client.client.token, subscription_id)))
-        client.say(client.client.ask(structures.PublishRequest()))
+        for chunk in split_chunks(data):
+            describe_message("received", chunk, "client", "")
+            client.exchange(
+                client.client.encode_raw_request(_in_session(chunk, client.client.token, subscription_id))
+            )
+        client.exchange(client.client.encode_request(structures.PublishRequest()))
         if server.tasks:
             server.finish()
         server.pass_time(0.5)
-        client.heard()
+        client.receive_messages()
         client.leave()
         server.server._point_services.close()
 
@@ -89,7 +91,7 @@ def service_seeds() -> list[bytes]:
     """Return every request of a session, and monitored items with each kind of filter."""
     dice = random.Random(1)
     names = [*SESSION_REQUESTS, *["CreateMonitoredItemsRequest", "HistoryReadRequest", "CallRequest"] * 4]
-    requests: list[Any] = [filled(name, dice) for name in names]
+    requests: list[Any] = [random_structure(name, dice) for name in names]
     for extension in values_of("ExtensionObject", 0)[1:4]:
         is_event = isinstance(extension, structures.EventFilter)
         node, attribute = (NodeId(0, 2253), 12) if is_event else (NodeId(1, "press-1/temp"), 13)
@@ -103,19 +105,19 @@ def service_seeds() -> list[bytes]:
         if hasattr(request, "subscription_id"):
             request.subscription_id = OWN_SUBSCRIPTION
     bodies = [structures.encode(request) for request in requests]
-    return [joined(bodies[start : start + 3]) for start in range(0, len(bodies), 3)]
+    return [join_chunks(bodies[start : start + 3]) for start in range(0, len(bodies), 3)]
 
 
 def _convert(value: DataValue) -> None:
     for kind in ValueType:
-        shown(kind, value)
+        to_tag_value(kind, value)
 
 
 def data_value(data: bytes) -> None:
     """Convert a value for each type of tag."""
     try:
         value, _ = read_data_value(data, 0, 0)
-    except BROKEN:
+    except CODEC_ERRORS:
         return
     _convert(value)
 
@@ -142,7 +144,7 @@ def response(data: bytes) -> None:
     """Read a response to Read, Publish or HistoryRead, and convert each value in it."""
     for request in (ua.ReadRequest, ua.PublishRequest, ua.HistoryReadRequest):
         with contextlib.suppress(LinkError, RemoteProtocolError, ua.UaStatusCodeError):
-            _convert_within(read_answer(object.__new__(request), data))
+            _convert_within(decode_response(object.__new__(request), data))
 
 
 def _convert_within(part: Any) -> None:

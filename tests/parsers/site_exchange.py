@@ -14,15 +14,15 @@ from typing import Any
 import msgspec
 
 from gateway.cluster.rule_guards import RuleGuards
-from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.config import SiteRule
-from gateway.cluster.storage.sites.ports import SiteRefused, SiteRequest, SiteSilent
+from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteRequest, SiteUnreachableError
 from gateway.cluster.wire.commands import Put
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.plant import Plant
-from tests.parsers.entry import edited
+from tests.parsers.entry import edit_scalars
 from tests.virtual_time import run
 
 SITES = ["north", "south"]
@@ -34,10 +34,10 @@ RULES = [
 AFTER_S = 0.3  # virtual time for the consequences of an input
 
 
-async def _ask(send: Any, site: str, request: SiteRequest, **options: Any) -> Any:
+async def _send_request(send: Any, site: str, request: SiteRequest, **options: Any) -> Any:
     """Reject an unknown site, as the real site connections do."""
     if site not in SITES:
-        raise SiteSilent(f"unknown site {site}", may_have_happened=False)
+        raise SiteUnreachableError(f"unknown site {site}", may_have_happened=False)
     return await send(site, request, **options)
 
 
@@ -50,10 +50,10 @@ class _Exchange:
         self._errors: list[BaseException] = []
 
     async def run(self) -> None:
-        async with Plant(1, partial(parts_with, RULES), names=SITES) as plant:
+        async with Plant(1, partial(make_agent_parts, RULES), names=SITES) as plant:
             for site in plant.sites.values():
-                site.hear = partial(self._hear, site.hear)  # type: ignore[method-assign]  # every message passes here
-                site.ask = partial(_ask, site.ask)  # type: ignore[method-assign]  # an input can name any site
+                site.handle_request = partial(self._handle_request, site.handle_request)  # type: ignore[method-assign]  # every message passes here
+                site.request = partial(_send_request, site.request)  # type: ignore[method-assign]  # an input can name any site
             writing = asyncio.create_task(self._write(plant))
             await self._is_over.wait()
             await asyncio.sleep(AFTER_S)
@@ -68,7 +68,9 @@ class _Exchange:
         try:
             await asyncio.sleep(1)
             south, names = plant["south"], map(str, itertools.count()).__next__
-            engine = AskingEngine(south.engine, south.copy, guards=RuleGuards(RULES, "south"), new_name=names)
+            engine = AgentRoutingEngine(
+                south.engine, south.copy, guards=RuleGuards(RULES, "south"), new_name=names
+            )
             for key in (b"any/1", b"both/1", b"led/1"):
                 with contextlib.suppress(GatewayError):
                     await engine.change(Put(key, b"value"))
@@ -76,25 +78,27 @@ class _Exchange:
         finally:
             self._is_over.set()
 
-    async def _hear(self, handle: Any, sender: str, request: SiteRequest) -> Any:
+    async def _handle_request(self, handle: Any, sender: str, request: SiteRequest) -> Any:
         try:
-            return self._pass(await handle(sender, self._pass(request)))
+            return self._intercept(await handle(sender, self._intercept(request)))
         except GatewayError:
             raise
         except Exception as error:
             self._errors.append(error)
             raise
 
-    def _pass(self, message: Any) -> Any:
+    def _intercept(self, message: Any) -> Any:
         self.messages.append(message)
         if not self._data or self._data[0] != len(self.messages) - 1:
             return message
         self._is_over.set()
-        body = edited(msgspec.msgpack.encode(message), self._data[1:]) if self._is_edit else self._data[1:]
+        body = (
+            edit_scalars(msgspec.msgpack.encode(message), self._data[1:]) if self._is_edit else self._data[1:]
+        )
         try:
             return msgspec.msgpack.decode(body, type=type(message))
         except DECODE_ERRORS as error:
-            raise SiteRefused(str(error)) from error
+            raise SiteRejectedError(str(error)) from error
 
 
 def exchange(data: bytes, *, is_edit: bool = False) -> list[msgspec.Struct]:

@@ -15,26 +15,26 @@ from drivers.dnp3.wire import fragment, objects
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
-from drivers.dnp3.wire.reading import Reading
+from drivers.dnp3.wire.reading import ReadResponseBuilder
 from drivers.dnp3.wire.terms import Function, Indications, Qualifier
 from drivers.fhir.server.http_session import Response, ServerSession
 from drivers.fhir.xml.reading import read_xml
 from drivers.iec104.wire.asdu import Codec
-from drivers.iec104.wire.files import Fetch
+from drivers.iec104.wire.files import FileReceiver
 from gateway.api.management import wire as management
 from gateway.cluster.consensus.paxos.slots import Slots
 from gateway.cluster.consensus.strategy import Kind, Record
-from gateway.cluster.storage.applications.tokens import WrongToken
+from gateway.cluster.storage.applications.tokens import InvalidTokenError
 from gateway.cluster.wire import frames
 from gateway.core.errors import RemoteProtocolError
-from gateway.fleet.errors import SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
 from gateway.uplink.sparkplug.wire.commands import read_commands
 from gateway.uplink.sparkplug.wire.payload import Metric, Payload, encode_payload
-from tests.drivers.dnp3.outstation_rig import served
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_rig import run_with_server
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.drivers.dnp3.plant import Plant
 from tests.parsers.consensus_group import Group
-from tests.parsers.entry import joined
+from tests.parsers.entry import join_chunks
 from tests.parsers.targets import dicom, dnp3, fhir, fleet, hl7, http, payloads, sparkplug
 
 
@@ -45,20 +45,20 @@ def test_a_cluster_frame_with_invalid_utf8_is_a_protocol_error() -> None:
 
 
 def test_a_management_frame_with_invalid_utf8_is_a_protocol_error() -> None:
-    frame = management.frame_of(management.Ask(number=1, method="GET", path="/"))
+    frame = management.encode_frame(management.WireRequest(number=1, method="GET", path="/"))
     with pytest.raises(RemoteProtocolError):
         list(management.FrameReader().receive(frame.replace(b"GET", b"\xffET")))
 
 
 def test_signed_claims_with_invalid_utf8_are_an_invalid_token() -> None:
-    with pytest.raises(WrongToken, match="missing or invalid claims"):
-        payloads.signed_token(joined([b'{"alg":"EdDSA","typ":"JWT","kid":"k1"}', b'{"iss":"\xff"}']))
+    with pytest.raises(InvalidTokenError, match="missing or invalid claims"):
+        payloads.signed_token(join_chunks([b'{"alg":"EdDSA","typ":"JWT","kid":"k1"}', b'{"iss":"\xff"}']))
 
 
 def test_a_write_of_all_indications_is_a_parameter_error() -> None:
     """The qualifier 0x06 (all points) has no values."""
     session = dnp3.outstation(is_secure=False)
-    session.connected(0)
+    session.on_connect(0)
     session.to_send(0)
     session.receive(bytes.fromhex("c302 500106"), 0)
     (response,) = session.to_send(0)
@@ -75,29 +75,29 @@ def test_a_damaged_deflated_data_set_is_a_value_error() -> None:
 def test_a_file_request_without_an_object_gets_no_response() -> None:
     server = FileServer({}, read=None, fragment_size=2048)
     request_objects = objects.decode(bytes.fromhex("46000701"), Function.OPEN_FILE)
-    assert asyncio.run(server.answer(Function.OPEN_FILE, request_objects)) is None
+    assert asyncio.run(server.respond(Function.OPEN_FILE, request_objects)) is None
 
 
 @pytest.mark.parametrize("type_id", [120, 121, 123])
 def test_a_file_transfer_ignores_an_asdu_without_objects(type_id: int) -> None:
-    fetch = Fetch(common_address=1, address=1, name=0)
-    fetch.begin()
-    assert fetch.take(Codec().decode(bytes((type_id, 0, 13, 0, 1, 0)))) == []
+    fetch = FileReceiver(common_address=1, address=1, name=0)
+    fetch.start()
+    assert fetch.handle(Codec().decode(bytes((type_id, 0, 13, 0, 1, 0)))) == []
 
 
 def test_the_fhir_server_ignores_bytes_after_its_last_response() -> None:
     session = ServerSession()
     assert len(session.receive(b"GET /metadata HTTP/1.0\r\n\r\n", 0)) == 1
-    session.answer(Response(status=200))
+    session.respond(Response(status=200))
     assert session.receive(b"more", 0) == []
 
 
 def test_a_time_write_without_a_time_object_is_rejected(tmp_path: Path) -> None:
-    async def work(_site: OutstationSite, centre: Centre) -> None:
+    async def work(_site: OutstationSite, centre: ControlCentre) -> None:
         no_time = objects.decode(bytes.fromhex("32010700"), Function.WRITE)
-        assert (await centre.ask(Request(function=Function.WRITE, objects=tuple(no_time)))).refusal
+        assert (await centre.request(Request(function=Function.WRITE, objects=tuple(no_time)))).rejection
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_a_null_command_of_an_unknown_datatype_is_rejected() -> None:
@@ -126,11 +126,11 @@ def test_dnp3_objects_with_fewer_columns_than_fields_are_described() -> None:
 
 def test_deeply_nested_json_from_a_fleet_server_is_rejected() -> None:
     nested = b"[" * 4000 + b"]" * 4000
-    with pytest.raises(SourceUnavailable):
+    with pytest.raises(SourceUnavailableError):
         fleet.orders(b'{"unknown":%s}' % nested)
-    with pytest.raises(UpdateRefused):
+    with pytest.raises(UpdateRejectedError):
         fleet.recipe(b'{"unknown":%s}' % nested)
-    with pytest.raises(UpdateRefused):
+    with pytest.raises(UpdateRejectedError):
         fleet.tree.Tree.from_listing(b'[["a","",0,false,"b",%s]]' % nested)
 
 
@@ -170,4 +170,4 @@ def test_an_empty_narrative_does_not_include_the_next_tag(attribute: str) -> Non
 @pytest.mark.parametrize("group", [30, 121])
 def test_a_dnp3_read_with_a_count_of_zero_is_a_parameter_error(group: int) -> None:
     request = Objects(group=group, variation=1, qualifier=Qualifier.COUNT_8, indexes=range(0))
-    assert Reading([request], Plant()).refusal == Indications.PARAMETER_ERROR
+    assert ReadResponseBuilder([request], Plant()).error_bits == Indications.PARAMETER_ERROR

@@ -8,7 +8,7 @@ from typing import Any
 from gateway.aio.listener import CONNECTIONS
 from gateway.api.management.wire import ObjectState, SiteLag, SitesState, SiteState, StorageState
 from gateway.cluster.embedded.status import member_components, member_health
-from gateway.cluster.storage.components import SiteProgress, member_away, storage_components
+from gateway.cluster.storage.components import SiteProgress, member_unreachable_warning, storage_components
 from gateway.core.components import ListenerLoad
 from gateway.core.driver import DeviceReport, LinkReport, LinkState
 from gateway.core.service import ServiceHealth
@@ -84,7 +84,7 @@ def test_a_missing_majority_is_blamed_on_the_unreachable_members() -> None:
 def test_a_replica_is_not_blamed_for_its_member() -> None:
     state = StorageState(objects=ObjectState(members_away=("2", "3")))
     plant = Plant(*storage_components(state, cluster(3), SiteProgress()), name="storage")
-    plant.texts = ServiceHealth(warnings=(member_away("2"), member_away("3")))
+    plant.texts = ServiceHealth(warnings=(member_unreachable_warning("2"), member_unreachable_warning("3")))
     assert plant.after(0) == {"replica/objects of member 2": "down"}
     assert len(plant.last.warnings) == 2
 

@@ -13,7 +13,7 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.delivery.deliveries import corrected_rules
 from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.presentation import as_now
+from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import stream_name
 
@@ -45,7 +45,7 @@ def site(folder: Path, *changes: tuple[str, str]) -> Site:
     return load(folder, kinds())
 
 
-def after(folder: Path, *changes: tuple[str, str]) -> dict[str, str]:
+def corrected_topics(folder: Path, *changes: tuple[str, str]) -> dict[str, str]:
     """Return the new topic of each corrected rule, by old topic."""
     before = {stream_name(rule): rule for rule in site(folder).publish}
     corrected = corrected_rules(before, site(folder, *changes))
@@ -53,18 +53,25 @@ def after(folder: Path, *changes: tuple[str, str]) -> dict[str, str]:
 
 
 def test_a_rule_with_another_topic_is_the_same_rule(tmp_path: Path) -> None:
-    assert after(tmp_path) == {}
-    assert after(tmp_path, ("a/{hall}/{tag}", "c/{tag}")) == {"a/{hall}/{tag}": "c/{tag}"}
-    corrected = after(tmp_path, ("a/{hall}/{tag}", "c/{tag}"), ("b/{device}", "d"))
+    assert corrected_topics(tmp_path) == {}
+    assert corrected_topics(tmp_path, ("a/{hall}/{tag}", "c/{tag}")) == {"a/{hall}/{tag}": "c/{tag}"}
+    corrected = corrected_topics(tmp_path, ("a/{hall}/{tag}", "c/{tag}"), ("b/{device}", "d"))
     assert corrected == {"a/{hall}/{tag}": "c/{tag}", "b/{device}": "d"}
 
 
 def test_removed_rule_or_rule_for_other_tags_is_not_a_correction(tmp_path: Path) -> None:
     removed_rule = '  - {match: "*/flow", uplink: cloud, topic: "b/{device}"}\n'
-    assert after(tmp_path, (removed_rule, "")) == {}
-    assert after(tmp_path, ('"*/flow", uplink: cloud, topic: "b', '"*/mode", uplink: cloud, topic: "c')) == {}
+    assert corrected_topics(tmp_path, (removed_rule, "")) == {}
     assert (
-        after(tmp_path, (removed_rule, removed_rule.replace("b/", "c/") + removed_rule.replace("b/", "d/")))
+        corrected_topics(
+            tmp_path, ('"*/flow", uplink: cloud, topic: "b', '"*/mode", uplink: cloud, topic: "c')
+        )
+        == {}
+    )
+    assert (
+        corrected_topics(
+            tmp_path, (removed_rule, removed_rule.replace("b/", "c/") + removed_rule.replace("b/", "d/"))
+        )
         == {}
     )
 
@@ -102,15 +109,15 @@ def test_backlog_is_published_with_the_current_labels_and_attributes(tmp_path: P
     now = site(tmp_path, ("{1: old}", "{1: new}"), ("hall: h1", "hall: h2"))
     (route,) = RuleCompiler(now).routes(stream_name(now.publish[0]), layout)
     assert route.messages(batch) == [(b"a/h2/mode", b'{"x":"new"}')]
-    layout.show_as(as_now(layout, now))
+    layout.show_as(with_current_labels(layout, now))
     assert (layout.points[0].labels, layout.attributes["hall"]) == (((1, "new"),), "h2")
-    assert as_now(layout, now) is layout
+    assert with_current_labels(layout, now) is layout
 
 
 def test_old_values_keep_their_labels_if_the_tag_type_changed(tmp_path: Path) -> None:
     (layout,) = compile_site(site(tmp_path)).layouts
     now = site(tmp_path, ("type: uint16, enum: {1: old}", "bit: 0, enum: {1: open}"))
-    assert as_now(layout, now).points[0].labels == ((1, "old"),)
+    assert with_current_labels(layout, now).points[0].labels == ((1, "old"),)
 
 
 def test_values_stay_on_the_old_topic_if_the_new_one_needs_a_missing_attribute(tmp_path: Path) -> None:

@@ -31,7 +31,7 @@ expose:
 """
 
 
-async def started(directory: Path) -> tuple[Gateway, asyncio.Task[int]]:
+async def start_gateway(directory: Path) -> tuple[Gateway, asyncio.Task[int]]:
     config = directory / "gateway.yaml"
     config.write_text(SITE % dead_port())
     gateway = Gateway(config, state=directory / "state", clock=SystemClock())
@@ -53,7 +53,7 @@ def test_server_that_cannot_be_created_is_down_and_the_other_keeps_serving(
     monkeypatch.setattr(ServerParts, "make_server", fail)
 
     async def main() -> None:
-        gateway, task = await started(tmp_path)
+        gateway, task = await start_gateway(tmp_path)
         await until(
             lambda: {server.name: server.state for server in gateway.status.status().servers}["scada"] == "up"
         )
@@ -72,7 +72,7 @@ def test_command_gets_a_result_even_if_its_driver_raises(tmp_path: Path, asked: 
         raise OSError("the library is gone")
 
     async def main() -> None:
-        gateway, task = await started(tmp_path)
+        gateway, task = await start_gateway(tmp_path)
         setattr(gateway.links.running["plc"].driver, asked, fail)
         result = await gateway.dispatcher.command("d", "level", 5, issuer="test")
         assert result.outcome is Outcome.REJECTED

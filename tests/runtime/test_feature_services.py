@@ -88,11 +88,11 @@ def running(
     service = SERVICE % ("FlowService" if "connect" in change else "Service") + change
     files = {"feature.py": FEATURE % (name, settings, probes), "config.py": CONFIG, "service.py": service}
     write_package(folder / "packages", "tally", files)
-    return started(folder)
+    return start_gateway(folder)
 
 
 @asynccontextmanager
-async def started(folder: Path) -> AsyncIterator[Gateway]:
+async def start_gateway(folder: Path) -> AsyncIterator[Gateway]:
     config = folder / "gateway.yaml"
     config.write_text(SITE + SECTION)
     with on_path(folder / "packages"):
@@ -130,7 +130,7 @@ def test_an_installed_service_is_shown_found_reloaded_and_removed(tmp_path: Path
             assert b"tally_count 3.0" in Exposition(gateway.status).write("")[0]
 
             acknowledged: list[bool] = []
-            commands = ports.host(Uplinks)._commands_with(FeatureTopics(gateway.site).on("cloud"))
+            commands = ports.host(Uplinks)._command_service(FeatureTopics(gateway.site).on("cloud"))
             assert commands.filters("cloud") == [("tally/add", 1)]
             message = CommandMessage(
                 uplink="cloud", topic="tally/add", payload=b"", arrival=Arrival(),
@@ -165,7 +165,7 @@ Counter.takes_over = Counter.stop = topics = probes = fail
         async with running(tmp_path, change, probes="service:probes") as gateway:
             status = gateway.status
             status.each_second()
-            gateway.services.commanded(None, None)
+            gateway.services.on_command_result(None, None)
             assert status.line()
             assert msgspec.json.encode(status.status())
             assert b"tally count" not in Exposition(status).write("")[0]
@@ -237,7 +237,7 @@ def test_a_feature_whose_planner_fails_does_not_run(tmp_path: Path) -> None:
     write_package(tmp_path / "packages", "tally", files | {"plan.py": planner})
 
     async def main() -> None:
-        async with started(tmp_path) as gateway:
+        async with start_gateway(tmp_path) as gateway:
             for start in (7, 8):
                 assert not gateway.status.status().services
                 assert any("ZeroDivisionError" in text for text in gateway.status.health().warnings)
@@ -253,7 +253,7 @@ def test_features_that_do_not_load_are_warnings(tmp_path: Path) -> None:
     )
 
     async def main() -> None:
-        async with started(tmp_path) as gateway:
+        async with start_gateway(tmp_path) as gateway:
             health = gateway.status.health()
             assert health.ok
             section, unused = [text for text in health.warnings if "feature " in text]

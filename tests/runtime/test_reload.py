@@ -17,7 +17,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import config_loader, runtime
 from tests.aio.memory import until
 from tests.dead_port import dead_port
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 CONFIG = """
 version: 1
@@ -35,7 +35,7 @@ def test_event_loop_keeps_running_while_a_configuration_is_read(
 
     def slow(path: Path, known_kinds: object, *, before: Site) -> Site:
         started.set()
-        assert gate.wait(patience(8))
+        assert gate.wait(scaled_timeout(8))
         return load(path, known_kinds, before=before)  # type: ignore[arg-type]  # as it was called
 
     async def main() -> tuple[str, int]:

@@ -35,23 +35,23 @@ class Echo(Service[str]):
 
     def __init__(self) -> None:
         self.log: list[str] = []
-        self.trouble: dict[str, Exception] = {}  # by section
-        self.said = ServiceHealth()
-        self.is_silent = False
+        self.errors: dict[str, Exception] = {}  # by section
+        self.reported_health = ServiceHealth()
+        self.is_status_broken = False
         self.gate = asyncio.Event()  # start and stop wait for this event
         self.gate.set()
 
-    def _take(self, verb: str, section: str) -> None:
+    def _record(self, verb: str, section: str) -> None:
         self.log.append(f"{verb} {section}")
-        if section in self.trouble:
-            raise self.trouble[section]
+        if section in self.errors:
+            raise self.errors[section]
 
     async def start(self, section: str) -> None:
         await self.gate.wait()
-        self._take("start", section)
+        self._record("start", section)
 
     async def reload(self, section: str) -> bool:
-        self._take("reload", section)
+        self._record("reload", section)
         return section != "later"
 
     async def stop(self) -> None:
@@ -59,10 +59,10 @@ class Echo(Service[str]):
         await self.gate.wait()
 
     def health(self) -> ServiceHealth:
-        return self.said
+        return self.reported_health
 
     def status(self) -> object:
-        if self.is_silent:
+        if self.is_status_broken:
             raise KeyError("log")
         return {"log": len(self.log)}
 
@@ -75,7 +75,7 @@ class Site:
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.echo = Echo()
-        self.made = 0
+        self.created = 0
         self.config = directory / "gateway.yaml"
         self.name("one")
         kind = ServiceKind(name="echo", section=self._section, make=self._make)
@@ -89,7 +89,7 @@ class Site:
         return None if compiled.site.name == "without" else compiled.site.name
 
     def _make(self, _ports: object) -> Service[Any]:
-        self.made += 1
+        self.created += 1
         return self.echo
 
     async def __aenter__(self) -> Self:
@@ -121,14 +121,14 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
             assert gateway.status.status().services == {"echo": {"log": 1}}
             assert "gateway_echo_things" in {family.name for family in gateway.status.families()}
             assert list(gateway.services.find(Echo)) == [site.echo]
-            site.echo.said = ServiceHealth(reasons=("is tired",), warnings=("yawns",))
+            site.echo.reported_health = ServiceHealth(reasons=("is tired",), warnings=("yawns",))
             health = gateway.status.health()
             assert (health.ok, health.reasons, health.warnings) == (
                 False,
                 ("echo: is tired",),
                 ("echo: yawns",),
             )
-            site.echo.said = ServiceHealth()
+            site.echo.reported_health = ServiceHealth()
             await site.reload("two")
             await site.reload("two", site="another")
             assert gateway.site.site == "another"
@@ -139,7 +139,7 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
             assert not gateway.services.find(Echo)
             await site.reload("three")
             assert site.echo.log[3:] == ["start three"]
-            assert site.made == 2
+            assert site.created == 2
         assert site.echo.log[4:] == ["stop"]
 
     asyncio.run(main())
@@ -148,7 +148,7 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
 def test_service_that_cannot_start_is_reported_and_started_by_a_later_reload(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
-    site.echo.trouble["one"] = GatewayError("/dev/echo: no such device")
+    site.echo.errors["one"] = GatewayError("/dev/echo: no such device")
 
     async def main() -> None:
         async with site:
@@ -160,7 +160,7 @@ def test_service_that_cannot_start_is_reported_and_started_by_a_later_reload(
             (line,) = [record for record in caplog.records if record.message == "service cannot start"]
             assert vars(line)["service"] == "echo"
             assert vars(line)["reason"] == "/dev/echo: no such device"
-            site.echo.trouble.clear()
+            site.echo.errors.clear()
             await site.reload("one")  # the same configuration: the cause of the failure was external
             assert health().ok
             assert site.echo.log == ["start one", "start one"]
@@ -169,7 +169,7 @@ def test_service_that_cannot_start_is_reported_and_started_by_a_later_reload(
 
 
 def test_service_that_cannot_reload_keeps_running_with_a_warning(site: Site) -> None:
-    site.echo.trouble["two"] = ValueError("too loud")
+    site.echo.errors["two"] = ValueError("too loud")
 
     async def main() -> None:
         async with site:
@@ -250,11 +250,11 @@ def test_service_whose_status_raises_does_not_hide_the_others(site: Site) -> Non
     async def main() -> None:
         async with site:
             status = site.gateway.status
-            site.echo.is_silent = True
+            site.echo.is_status_broken = True
             report = status.status()
             assert (report.gateway, report.services) == ("one", msgspec.UNSET)
             assert status.health().warnings == ("echo: status call failed: KeyError: 'log'",)
-            site.echo.is_silent = False
+            site.echo.is_status_broken = False
             assert status.status().services == {"echo": {"log": 1}}
             assert status.health().warnings == ()
 
@@ -312,7 +312,7 @@ def test_flow_service_starts_together_with_the_hub(site: Site, monkeypatch: pyte
 def test_a_call_that_ignores_cancellation_still_times_out(
     method: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    for name in ("STOP_S", "INSTALLED_START_S", "CLEANUP_S"):
+    for name in ("STOP_TIMEOUT_S", "INSTALLED_START_S", "CLEANUP_S"):
         monkeypatch.setattr(f"gateway.runtime.attached_service.{name}", 0.02)
     events = []
 

@@ -15,7 +15,7 @@ from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.core.point import Layout, Priority
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.subscriptions import stream_name
@@ -60,7 +60,7 @@ class Run:
 
     def on_disk(self) -> list[object]:
         filesystem = RealFileSystem()
-        views = look(journal_directory(self.state), filesystem)
+        views = inspect_journal(journal_directory(self.state), filesystem)
         return [record.batch.values[0] for view in views for record in view.records(filesystem)]
 
 
@@ -81,9 +81,9 @@ def test_values_that_are_only_in_memory_are_not_reported_as_committed(run: Run) 
     store, epoch = run.store, run.store.epoch
     assert store.spool is not None
     assert store.committed() == (epoch, 0)
-    store.spool.acknowledged((epoch, 2))
+    store.spool.on_acknowledged((epoch, 2))
     assert store.committed() == (epoch, 0)
-    store.spool.acknowledged((epoch, 1))
+    store.spool.on_acknowledged((epoch, 1))
     assert store.committed() == (epoch, 2)
     store.close()
     assert run.on_disk() == [3]

@@ -16,9 +16,9 @@ import pytest
 from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.log import Log
 from gateway.disk.writer import LogSettings, State
-from gateway.runtime.systemd import BEATS_MIN, Watchdog, notify_systemd, watchdog_s
+from gateway.runtime.systemd import HEARTBEATS_MIN, Watchdog, notify_systemd, watchdog_s
 from tests.disk.faulty import FaultyFileSystem
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 LIMIT_S = 60.0
@@ -28,27 +28,27 @@ class Journal:
     """A fake journal that responds unless `hangs` is set."""
 
     def __init__(self) -> None:
-        self.asked = 0
+        self.probes = 0
         self.hangs: list[str] = []
 
-    def ask(self) -> None:
-        self.asked += 1
+    def ping(self) -> None:
+        self.probes += 1
 
-    def silent(self) -> list[str]:
+    def unresponsive_lanes(self) -> list[str]:
         return self.hangs
 
 
-def heart(journal: Journal, messages: list[str], *, limit_s: float | None = LIMIT_S) -> Watchdog:
+def make_watchdog(journal: Journal, messages: list[str], *, limit_s: float | None = LIMIT_S) -> Watchdog:
     return Watchdog(
-        ask=journal.ask,
-        silent=journal.silent,
+        ask=journal.ping,
+        silent=journal.unresponsive_lanes,
         status=lambda: "all is well",
         limit_s=limit_s,
         notify=messages.append,
     )
 
 
-def beats(messages: list[str]) -> int:
+def count_heartbeats(messages: list[str]) -> int:
     return sum("WATCHDOG=1" in message.splitlines() for message in messages)
 
 
@@ -56,12 +56,12 @@ def test_watchdog_is_notified_often_enough_while_the_journal_responds() -> None:
     journal, messages = Journal(), list[str]()
 
     async def main() -> None:
-        task = asyncio.create_task(heart(journal, messages).run())
+        task = asyncio.create_task(make_watchdog(journal, messages).run())
         await asyncio.sleep(10 * LIMIT_S + 1)
         task.cancel()
 
     run(main())
-    assert beats(messages) == journal.asked > 10 * BEATS_MIN
+    assert count_heartbeats(messages) == journal.probes > 10 * HEARTBEATS_MIN
     assert messages[0] == "WATCHDOG=1\nSTATUS=all is well"
     assert set(messages[1:]) == {"WATCHDOG=1"}, "words that did not change are not said again"
 
@@ -70,15 +70,15 @@ def test_hanging_journal_stops_the_heartbeat_and_is_reported(caplog: pytest.LogC
     journal, messages = Journal(), list[str]()
 
     async def main() -> None:
-        task = asyncio.create_task(heart(journal, messages).run())
+        task = asyncio.create_task(make_watchdog(journal, messages).run())
         await asyncio.sleep(LIMIT_S)
-        before = beats(messages)
+        before = count_heartbeats(messages)
         journal.hangs = ["normal"]
         await asyncio.sleep(2 * LIMIT_S)
-        assert beats(messages) == before > BEATS_MIN
+        assert count_heartbeats(messages) == before > HEARTBEATS_MIN
         journal.hangs = []
         await asyncio.sleep(LIMIT_S)
-        assert beats(messages) > before + BEATS_MIN
+        assert count_heartbeats(messages) > before + HEARTBEATS_MIN
         task.cancel()
 
     with caplog.at_level(logging.INFO):
@@ -96,7 +96,7 @@ def test_without_a_watchdog_only_the_status_is_sent() -> None:
     journal, messages = Journal(), list[str]()
 
     async def main() -> None:
-        task = asyncio.create_task(heart(journal, messages, limit_s=None).run())
+        task = asyncio.create_task(make_watchdog(journal, messages, limit_s=None).run())
         await asyncio.sleep(100)
         task.cancel()
 
@@ -128,7 +128,9 @@ def test_full_notify_socket_does_not_block(tmp_path: Path, monkeypatch: pytest.M
     queue_length = int(Path("/proc/sys/net/unix/max_dgram_qlen").read_text())
 
     async def main() -> None:
-        watchdog = Watchdog(ask=journal.ask, silent=journal.silent, status=lambda: status[-1], limit_s=4)
+        watchdog = Watchdog(
+            ask=journal.ping, silent=journal.unresponsive_lanes, status=lambda: status[-1], limit_s=4
+        )
         task = asyncio.create_task(watchdog.run())
         await asyncio.sleep(queue_length + 5.5)
         status.append("second")
@@ -155,8 +157,8 @@ class HangingDisk(RealFileSystem):
 
     def __init__(self) -> None:
         super().__init__()
-        self.let_go = threading.Event()
-        self.let_go.set()
+        self.released = threading.Event()
+        self.released.set()
 
     def create(self, path: Path) -> File:
         return HangingFile(super().create(path), self)
@@ -167,7 +169,7 @@ class HangingFile:
         self._file, self._disk = file, disk
 
     def fdatasync(self) -> None:
-        assert self._disk.let_go.wait(patience(20))
+        assert self._disk.released.wait(scaled_timeout(20))
         self._file.fdatasync()
 
     def __getattr__(self, name: str) -> object:
@@ -199,16 +201,16 @@ def test_writer_responds_when_idle_but_not_while_its_disk_hangs(tmp_path: Path) 
     disk = HangingDisk()
     log = log_on(disk, tmp_path)
     writer = log.writer
-    assert not writer.is_silent, "no probe has been sent"
-    writer.ask()
-    assert eventually(lambda: not writer.is_silent)
-    disk.let_go.clear()
+    assert not writer.is_unresponsive, "no probe has been sent"
+    writer.request_liveness_check()
+    assert eventually(lambda: not writer.is_unresponsive)
+    disk.released.clear()
     log.append(1, (1, 1), 9, 0, b"value")
     writer.flush()
-    writer.ask()
-    assert not eventually(lambda: not writer.is_silent, within_s=0.05)
-    disk.let_go.set()
-    assert eventually(lambda: not writer.is_silent)
+    writer.request_liveness_check()
+    assert not eventually(lambda: not writer.is_unresponsive, within_s=0.05)
+    disk.released.set()
+    assert eventually(lambda: not writer.is_unresponsive)
     log.close()
 
 
@@ -219,11 +221,11 @@ def test_writer_on_a_full_or_failed_disk_is_not_reported_as_hanging() -> None:
     disk.room = 0
     log.append(1, (1, 1), 9, 0, b"value")
     assert eventually(lambda: log.writer.state is State.FULL)
-    log.writer.ask()
-    assert eventually(lambda: not log.writer.is_silent)
+    log.writer.request_liveness_check()
+    assert eventually(lambda: not log.writer.is_unresponsive)
     disk.room = None
     disk.sync_error = errno.EIO
     log.append(1, (1, 2), 9, 0, b"value")
     assert eventually(lambda: log.writer.failure is not None)
-    log.writer.ask()
-    assert not log.writer.is_silent
+    log.writer.request_liveness_check()
+    assert not log.writer.is_unresponsive

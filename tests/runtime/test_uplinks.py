@@ -19,7 +19,7 @@ from gateway.runtime.uplinks import RunningUplink, Uplinks
 S = 1_000_000_000
 
 
-class Far:
+class FakeUplink:
     """A fake uplink that is connected and acknowledges everything."""
 
     def __init__(self) -> None:
@@ -42,10 +42,10 @@ class Site:
 
     def __init__(self) -> None:
         self.now_ns = 0
-        self.far = {"one": Far(), "two": Far()}
+        self.fakes = {"one": FakeUplink(), "two": FakeUplink()}
         host = {
-            Deliveries: SimpleNamespace(lanes_of=lambda _name: [[]], of=lambda _name: []),
-            Hub: SimpleNamespace(take_spared=lambda _streams: 0),
+            Deliveries: SimpleNamespace(lanes_of=lambda _name: [[]], for_consumer=lambda _name: []),
+            Hub: SimpleNamespace(take_throttled_count=lambda _streams: 0),
         }
         none: Any = None
         ports: Any = SimpleNamespace(
@@ -58,7 +58,7 @@ class Site:
             service=lambda *_, **__: None,
         )
         self.uplinks = Uplinks(ports, committed=none, is_settled=none)
-        for name, uplink in self.far.items():
+        for name, uplink in self.fakes.items():
             self.uplinks._running[name] = RunningUplink(none, none, uplink)  # type: ignore[arg-type]  # a fake
 
     def after(self, seconds: int) -> tuple[str, ...]:
@@ -78,7 +78,7 @@ def site() -> Site:
 
 def test_an_uplink_that_delivers_nothing_is_reported_with_its_reason(site: Site) -> None:
     assert site.after(60) == ()
-    first, two = site.far.values()
+    first, two = site.fakes.values()
     first.is_connected = False
     assert site.after(20) == (), "it may take a moment"
     assert site.after(20) == ("uplink one has been disconnected for 40 s: connection refused",)
@@ -93,9 +93,9 @@ def test_an_uplink_that_delivers_nothing_is_reported_with_its_reason(site: Site)
 
 
 def test_broker_that_acknowledges_nothing_is_reported(site: Site) -> None:
-    site.far["two"].is_idle = False
+    site.fakes["two"].is_idle = False
     for _ in range(5):
-        site.far["two"].acknowledged += 1
+        site.fakes["two"].acknowledged += 1
         assert site.after(20) == (), "slow, but it moves"
     assert site.after(31) == ("uplink two has received no acknowledgement for 50 s",)
 
@@ -109,7 +109,7 @@ def test_alarm_messages_are_sent_even_if_the_data_budget_is_used_up(
         async def publish(_topic: bytes, payload: bytes) -> None:
             sent.append(payload)
 
-        monkeypatch.setattr(Far, "publish_document", staticmethod(publish), raising=False)
+        monkeypatch.setattr(FakeUplink, "publish_document", staticmethod(publish), raising=False)
         monkeypatch.setattr(site.uplinks._policy, "is_used_up", lambda _uplink: True)
         monkeypatch.setattr(site.uplinks._policy, "reason", lambda _uplink: "the data budget is used up")
         with pytest.raises(LinkError, match="data budget"):

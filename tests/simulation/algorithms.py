@@ -10,18 +10,18 @@ from gateway.cluster.algorithms.paxos import PaxosAlgorithm
 from gateway.cluster.algorithms.zab import ZabAlgorithm
 from gateway.cluster.consensus.paxos.settings import Settings as PaxosSettings
 from gateway.cluster.consensus.zab.settings import Settings as ZabSettings
-from tests.cluster.consensus.laws import Laws, RaftLaws
-from tests.cluster.consensus.laws_of_paxos import WINDOW, PaxosLaws
-from tests.cluster.consensus.laws_of_pbft import PbftLaws
-from tests.cluster.consensus.laws_of_zab import COUNTER_MAX, ZabLaws
+from tests.cluster.consensus.invariants import Invariants, RaftInvariants
+from tests.cluster.consensus.paxos_invariants import WINDOW, PaxosInvariants
+from tests.cluster.consensus.pbft_invariants import PbftInvariants
+from tests.cluster.consensus.zab_invariants import COUNTER_MAX, ZabInvariants
 
 _MS: Final = 1_000_000
 
-LAWS: dict[str, Callable[[str], Laws]] = {
-    "raft": RaftLaws,
-    "paxos": PaxosLaws,
-    "pbft": PbftLaws,
-    "zab": ZabLaws,
+LAWS: dict[str, Callable[[str], Invariants]] = {
+    "raft": RaftInvariants,
+    "paxos": PaxosInvariants,
+    "pbft": PbftInvariants,
+    "zab": ZabInvariants,
 }
 """Invariant checkers by algorithm name."""
 

@@ -13,7 +13,7 @@ import msgspec
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.consensus import quorum
 from gateway.cluster.log import GroupId
-from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.simulation import doubting
 from tests.simulation.algorithms import paxos, zab
 from tests.simulation.clients import Client
@@ -97,7 +97,7 @@ def run_options(seed: int, options: Options, *, algorithm: str, steps: int) -> R
     heal(world, clients)
     verdicts = history.check()
     if Verdict.VIOLATION in verdicts.values():
-        raise Broken(f"seed {seed}: no order of calls explains what clients saw: {verdicts}")
+        raise InvariantViolationError(f"seed {seed}: no order of calls explains what clients saw: {verdicts}")
     return Report(
         seed=seed,
         steps=steps,
@@ -134,14 +134,14 @@ def heal(world: World, clients: list[Client]) -> None:
     world.run(1500 * MS)  # let clients receive their last responses
     for client in clients:
         client.is_stopped = True
-    before = settle(world)
+    before = run_until_converged(world)
     for machine in world.machines.values():
         machine.crash()
-    for group, applied in settle(world).items():
+    for group, applied in run_until_converged(world).items():
         assert applied >= before[group], f"seed {world.seed}: group {group} forgot something"
 
 
-def settle(world: World) -> dict[GroupId, int]:
+def run_until_converged(world: World) -> dict[GroupId, int]:
     """Run until all members agree, and return the applied index of each group."""
     until_ns = world.now_ns + SECONDS_TO_HEAL * 1000 * MS
     while True:
@@ -150,7 +150,7 @@ def settle(world: World) -> dict[GroupId, int]:
             remove(world)
         world.run(500 * MS)
         switch_off_removed(world)
-        results = {group: agreed(world, group) for group in world.groups}
+        results = {group: agreed_index(world, group) for group in world.groups}
         problems = [problem for problem in results.values() if isinstance(problem, str)]
         if not problems:
             return {group: applied for group, applied in results.items() if isinstance(applied, int)}
@@ -166,7 +166,7 @@ def switch_on_all(world: World) -> None:
             machine.start()
 
 
-def agreed(world: World, group: GroupId) -> int | str:
+def agreed_index(world: World, group: GroupId) -> int | str:
     """Return the applied index that all members share, or the reason why they differ."""
     leader = world.leader(group)
     if leader is None:
@@ -177,7 +177,7 @@ def agreed(world: World, group: GroupId) -> int | str:
         return f"the leader of group {group} has not decided everything: {leading}"
     states = set()
     audits = []
-    for number in sorted(quorum.everybody(members)):
+    for number in sorted(quorum.all_members(members)):
         machine = world.machines[number]
         if machine.lost:  # its acknowledged state is lost, and there may be no quorum left to remove it
             continue
@@ -185,7 +185,7 @@ def agreed(world: World, group: GroupId) -> int | str:
             return f"member {number} does not start"
         member = machine.node.members[group]
         audits.append(member.strategy.audit())
-        states.add((member.store.applied, "" if number in members.witnesses else member.store.digest()))
+        states.add((member.store.applied_index, "" if number in members.witnesses else member.store.digest()))
     if len(states) > 1 + bool(members.witnesses) or len({applied for applied, _ in states}) > 1:
         return f"members of group {group} do not catch up: {audits}"
-    return leader.store.applied
+    return leader.store.applied_index

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeAlias
 
-from gateway.cluster.requests import Answer, Refusal, Unknown
+from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.wire.commands import Check, Open, Outcome, Put, Transaction
-from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.simulation.history import Call, History
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import World
@@ -66,15 +66,15 @@ class Client:
             machine = world.chance.choice(running)
             machine.do(partial(do, machine, attempt))
             machine.wake()
-        world.after(PATIENCE_NS, lambda: self._again(do, attempt))
+        world.after(PATIENCE_NS, lambda: self._retry(do, attempt))
 
-    def _again(self, do: Do, attempt: int) -> None:
+    def _retry(self, do: Do, attempt: int) -> None:
         if attempt == self._turn and not self.is_stopped:
             self._attempt(do)
 
     def _later(self, do: Do, attempt: int) -> None:
         """Retry a rejected request after a short delay."""
-        self.world.after(self.world.chance.randrange(20 * MS, 200 * MS), lambda: self._again(do, attempt))
+        self.world.after(self.world.chance.randrange(20 * MS, 200 * MS), lambda: self._retry(do, attempt))
 
     def _rest(self) -> None:
         self._turn += 1
@@ -83,7 +83,7 @@ class Client:
     # Requests
 
     def _open(self, machine: Machine, attempt: int) -> None:
-        def on_response(response: Answer) -> None:
+        def on_response(response: RequestResult) -> None:
             if attempt == self._turn:
                 if isinstance(response, Outcome):
                     self.session = response.revision
@@ -93,17 +93,17 @@ class Client:
 
         now_ns = machine.now_ns()
         assert machine.node is not None
-        machine.node.members[self.group].ask(Open(), on_response, now_ns, until_ns=now_ns + PATIENCE_NS)
+        machine.node.members[self.group].submit(Open(), on_response, now_ns, until_ns=now_ns + PATIENCE_NS)
 
     def _write(self, call: Call, machine: Machine, attempt: int) -> None:
-        def on_response(response: Answer) -> None:
-            if attempt != self._turn or isinstance(response, Unknown):
+        def on_response(response: RequestResult) -> None:
+            if attempt != self._turn or isinstance(response, UnknownOutcome):
                 return
-            if isinstance(response, Refusal):
+            if isinstance(response, Rejection):
                 self._later(partial(self._write, call), attempt)
                 return
             if response.error or response.revision < self._revision:
-                raise Broken(
+                raise InvariantViolationError(
                     f"seed {self.world.seed}: client {self.number} is told {response}"
                     f" after revision {self._revision}"
                 )
@@ -120,7 +120,7 @@ class Client:
             checks = (Check(call.key, revision=0) if missing else Check(call.key, value=call.expected),)
         now_ns = machine.now_ns()
         assert machine.node is not None
-        machine.node.members[self.group].ask(
+        machine.node.members[self.group].submit(
             Transaction(checks, (put,)), on_response, now_ns, until_ns=now_ns + PATIENCE_NS,
             session=self.session, serial=self.serial, settled=self.serial - 1,
         )  # fmt: skip
@@ -129,7 +129,7 @@ class Client:
         assert machine.node is not None
         member = machine.node.members[self.group]
 
-        def on_response(problem: Refusal | Unknown | None) -> None:
+        def on_response(problem: Rejection | UnknownOutcome | None) -> None:
             if attempt != self._turn:
                 return
             if problem is not None:

@@ -161,15 +161,15 @@ def _changes(node: ast.AST) -> Iterator[Change]:
 
 def _of_condition(node: ast.If | ast.IfExp | ast.While) -> Iterator[Change]:
     if not isinstance(node, ast.While):  # the loop would never end
-        yield lambda old: _with(old, test=ast.Constant(value=True))
-    yield lambda old: _with(old, test=ast.Constant(value=False))
+        yield lambda old: _set_fields(old, test=ast.Constant(value=True))
+    yield lambda old: _set_fields(old, test=ast.Constant(value=False))
 
 
-def _of_answer(node: ast.Return) -> Iterator[Change]:
+def _mutate_return(node: ast.Return) -> Iterator[Change]:
     """Replace a returned condition with `False` and with `True`."""
     if isinstance(node.value, ast.Compare | ast.BoolOp):
-        yield lambda old: _with(old, value=ast.Constant(value=False))
-        yield lambda old: _with(old, value=ast.Constant(value=True))
+        yield lambda old: _set_fields(old, value=ast.Constant(value=False))
+        yield lambda old: _set_fields(old, value=ast.Constant(value=True))
 
 
 def _of_alternatives(node: ast.BoolOp) -> Iterator[Change]:
@@ -179,12 +179,12 @@ def _of_alternatives(node: ast.BoolOp) -> Iterator[Change]:
 
 def _of_comparison(node: ast.Compare) -> Iterator[Change]:
     if len(node.ops) > 1:
-        yield lambda old: _with(old, ops=old.ops[:-1], comparators=old.comparators[:-1])
-        yield lambda old: _with(
+        yield lambda old: _set_fields(old, ops=old.ops[:-1], comparators=old.comparators[:-1])
+        yield lambda old: _set_fields(
             old, left=old.comparators[0], ops=old.ops[1:], comparators=old.comparators[1:]
         )
     elif type(node.ops[0]) in NEAR:
-        yield lambda old: _with(old, ops=[NEAR[type(old.ops[0])]()])
+        yield lambda old: _set_fields(old, ops=[NEAR[type(old.ops[0])]()])
 
 
 def _of_sum(node: ast.BinOp) -> Iterator[Change]:
@@ -225,7 +225,7 @@ def _of_collection(node: ast.SetComp | ast.GeneratorExp | ast.ListComp) -> Itera
 
 CHANGES: Final[dict[Any, Callable[[Any], Iterator[Change]]]] = {
     ast.If | ast.IfExp | ast.While: _of_condition,
-    ast.Return: _of_answer,
+    ast.Return: _mutate_return,
     ast.BoolOp: _of_alternatives,
     ast.Compare: _of_comparison,
     ast.BinOp: _of_sum,
@@ -235,7 +235,7 @@ CHANGES: Final[dict[Any, Callable[[Any], Iterator[Change]]]] = {
 }
 
 
-def _with(node: Any, **fields: Any) -> Any:
+def _set_fields(node: Any, **fields: Any) -> Any:
     for name, value in fields.items():
         setattr(node, name, value)
     return node
@@ -243,7 +243,7 @@ def _with(node: Any, **fields: Any) -> Any:
 
 def _without(node: ast.BoolOp, index: int) -> ast.AST:
     left = [value for number, value in enumerate(node.values) if number != index]
-    return left[0] if len(left) == 1 else _with(node, values=left)
+    return left[0] if len(left) == 1 else _set_fields(node, values=left)
 
 
 def _with_argument(node: ast.Call, index: int) -> ast.AST:

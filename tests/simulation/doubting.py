@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from gateway.cluster.algorithm import Fold
+from gateway.cluster.algorithm import LogReplay
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
 from gateway.cluster.consensus.pbft import sizes
 from gateway.cluster.consensus.pbft.pbft import Pbft
@@ -18,12 +18,12 @@ from gateway.cluster.consensus.pbft.views import era_of
 from gateway.cluster.consensus.strategy import Audit, NodeId
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
-from gateway.cluster.member_io import OurMessage
+from gateway.cluster.member_io import MemberMessage
 from gateway.cluster.parts import GotPart, Outline
-from gateway.cluster.requests import Answer
+from gateway.cluster.requests import RequestResult
 from gateway.cluster.wire.commands import Outcome, Put
-from tests.cluster.consensus.laws import Broken
-from tests.cluster.consensus.laws_of_pbft import WINDOW, PbftLaws
+from tests.cluster.consensus.invariants import InvariantViolationError
+from tests.cluster.consensus.pbft_invariants import WINDOW, PbftInvariants
 from tests.simulation import faults
 from tests.simulation.clients import Client
 from tests.simulation.history import History, Verdict
@@ -51,7 +51,7 @@ class Toy(PbftAlgorithm):
         self.new_keys: Callable[[NodeId], ToyKeys] = lambda node: ToyKeys(node, self.made)
         super().__init__(settings, self.new_keys(0), wall_ms=lambda: 0)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Pbft:
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> Pbft:
         assert isinstance(fold, Saved)
         wall_ms = lambda: self.clock(node)  # noqa: E731
         return Pbft(node, fold, self.settings, self.new_keys(node), wall_ms=wall_ms, now_ns=now_ns)
@@ -66,9 +66,9 @@ class DoubtingWorld(World):
         super().__init__(seed, algorithm=toy, options=Options(nodes=nodes))
         toy.clock = lambda node: 1_000_000 + self.now_ns // MS + 100 * node
         laws = self.laws[GROUP]
-        assert isinstance(laws, PbftLaws)
+        assert isinstance(laws, PbftInvariants)
         laws.made = toy.made
-        laws.is_said = lambda sender, to, told: toy.new_keys(to).is_code(sender, told.body, told.code)
+        laws.is_authentic = lambda sender, to, told: toy.new_keys(to).is_code(sender, told.body, told.code)
         for number in self.chance.sample(sorted(self.machines), liars):
             others = tuple(other for other in self.machines if other != number)
             self.liars[number] = Liar(number, others, toy.new_keys(number), self.chance)
@@ -76,7 +76,7 @@ class DoubtingWorld(World):
 
     def post(self, sender: NodeId, to: NodeId, group: GroupId, message: Any) -> None:
         liar = self.liars.get(sender)
-        if liar is None or isinstance(message, OurMessage):
+        if liar is None or isinstance(message, MemberMessage):
             outgoing = liar.falsify(message) if liar and isinstance(message, Outline | GotPart) else message
             super().post(sender, to, group, outgoing)
             return
@@ -85,7 +85,7 @@ class DoubtingWorld(World):
 
     def _deliver(self, sender: NodeId, to: NodeId, group: GroupId, message: Any) -> None:
         if to in self.liars:
-            self.liars[to].hear(sender, message)
+            self.liars[to].on_message(sender, message)
         super()._deliver(sender, to, group, message)
 
     def watch(self, machine: Machine, group: GroupId, member: Member) -> None:
@@ -125,7 +125,7 @@ class Report(msgspec.Struct):
 def run_seed(seed: int, *, steps: int = STEPS) -> Report:
     """Run one seed. Raise `AssertionError` on a violation."""
     nodes = {0: 7, 1: 5, 2: 6}.get(seed % 8, 4)
-    liars = 0 if seed % 5 == 4 else sizes.faults_of(nodes)
+    liars = 0 if seed % 5 == 4 else sizes.max_faulty_of(nodes)
     return run_world(DoubtingWorld(seed, nodes=nodes, liars=liars), steps=steps)
 
 
@@ -146,7 +146,9 @@ def remove(world: DoubtingWorld) -> None:
     voters = world.voters()
     liars = sum(voter in world.liars for voter in voters)
     leaving = [voter for voter in voters if world.machines[voter].is_leaving]
-    able = [voter for voter in voters if liars - (voter in world.liars) <= sizes.faults_of(len(voters) - 1)]
+    able = [
+        voter for voter in voters if liars - (voter in world.liars) <= sizes.max_faulty_of(len(voters) - 1)
+    ]
     if len(voters) == sizes.MEMBERS_MIN or not (leaving or able):
         return
     leaves = (leaving or [world.chance.choice(able)])[0]
@@ -201,7 +203,9 @@ def run_world(world: DoubtingWorld, *, steps: int) -> Report:
     heal(world, clients)
     verdicts = history.check()
     if Verdict.VIOLATION in verdicts.values():
-        raise Broken(f"seed {world.seed}: no order of calls explains what clients saw: {verdicts}")
+        raise InvariantViolationError(
+            f"seed {world.seed}: no order of calls explains what clients saw: {verdicts}"
+        )
     lies: Counter[str] = Counter()
     for liar in world.liars.values():
         lies.update(liar.told)
@@ -214,7 +218,7 @@ def run_world(world: DoubtingWorld, *, steps: int) -> Report:
         views=sum(len(laws.leaders) for laws in world.laws.values()),
         faults=dict(happened),
         lies=dict(lies),
-        changes=max(era_of(believed(machine).term) for machine in world.honest()),
+        changes=max(era_of(audit_of(machine).term) for machine in world.honest()),
         unknown_keys=sum(verdict is Verdict.UNKNOWN for verdict in verdicts.values()),
     )
 
@@ -233,49 +237,51 @@ def heal(world: DoubtingWorld, clients: list[Client]) -> None:
     world.run(1500 * MS)
     for client in clients:
         client.is_stopped = True
-    settle(world)
+    check_convergence(world)
     for machine in world.machines.values():
         machine.crash()
         if machine.number not in world.liars:
             machine.start()
-    settle(world)
-    views = {believed(machine).term for machine in world.honest()}
-    settle(world)
-    if len(views | {believed(machine).term for machine in world.honest()}) > 1:
+    check_convergence(world)
+    views = {audit_of(machine).term for machine in world.honest()}
+    check_convergence(world)
+    if len(views | {audit_of(machine).term for machine in world.honest()}) > 1:
         audits = [world_audit(machine) for machine in world.machines.values()]
-        raise Broken(
+        raise InvariantViolationError(
             f"seed {world.seed}: without the liars every vote is needed, and some are missing: {audits}"
         )
 
 
-def settle(world: DoubtingWorld) -> None:
+def check_convergence(world: DoubtingWorld) -> None:
     """Execute a request on each honest member, then check that all have the same state."""
-    responses: dict[NodeId, Answer] = {}
+    responses: dict[NodeId, RequestResult] = {}
     until_ns = world.now_ns + SECONDS_TO_HEAL * 1000 * MS
     for machine in world.honest():
-        ask(machine, responses)
+        request_with_retry(machine, responses)
     world.run(SECONDS_TO_HEAL * 1000 * MS, until=lambda: len(responses) == len(world.honest()))
     audits = [world_audit(machine) for machine in world.machines.values()]
     if len(responses) < len(world.honest()):
-        raise Broken(f"seed {world.seed}: nothing gets done after all faults: {responses} {audits}")
+        raise InvariantViolationError(
+            f"seed {world.seed}: nothing gets done after all faults: {responses} {audits}"
+        )
     world.run(max(0, until_ns - world.now_ns), until=lambda: len(states(world)) == 1)
     if len(states(world)) > 1:
-        raise Broken(f"seed {world.seed}: honest members do not catch up: {audits}")
+        raise InvariantViolationError(f"seed {world.seed}: honest members do not catch up: {audits}")
 
 
-def ask(machine: Machine, responses: dict[NodeId, Answer]) -> None:
+def request_with_retry(machine: Machine, responses: dict[NodeId, RequestResult]) -> None:
     """Retry a request until it succeeds. Its outcome is unknown if the member receives it in a snapshot."""
 
-    def on_response(response: Answer) -> None:
+    def on_response(response: RequestResult) -> None:
         if isinstance(response, Outcome):
             responses[machine.number] = response
         else:
-            machine.soon(MS, lambda: ask(machine, responses))
+            machine.soon(MS, lambda: request_with_retry(machine, responses))
 
     def do() -> None:
         assert machine.node is not None
         now_ns = machine.now_ns()
-        machine.node.members[GROUP].ask(
+        machine.node.members[GROUP].submit(
             Put(b"probe", b"%d" % machine.number),
             on_response,
             now_ns,
@@ -290,7 +296,7 @@ def world_audit(machine: Machine) -> Audit | None:
     return None if machine.node is None else machine.node.members[GROUP].strategy.audit()
 
 
-def believed(machine: Machine) -> Audit:
+def audit_of(machine: Machine) -> Audit:
     audit = world_audit(machine)
     assert audit is not None, f"member {machine.number} does not run"
     return audit
@@ -301,5 +307,5 @@ def states(world: DoubtingWorld) -> set[tuple[int, str]]:
     for machine in world.honest():
         assert machine.node is not None, f"member {machine.number} does not run"
         store = machine.node.members[GROUP].store
-        member_states.add((store.applied, store.digest()))
+        member_states.add((store.applied_index, store.digest()))
     return member_states

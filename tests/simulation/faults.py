@@ -113,11 +113,11 @@ def snapshot(world: World) -> None:
     machine = some_machine(world)
     if machine.node is not None:
         member = machine.node.members[GROUP]
-        if member.store.applied:
+        if member.store.applied_index:
             machine.do(member.take_snapshot)
 
 
-def ask_leader(world: World, group: GroupId, change: Members | Transfer) -> None:
+def request_from_leader(world: World, group: GroupId, change: Members | Transfer) -> None:
     """Request a membership change or leadership transfer, as an operator would."""
     leader = world.leader(group)
     if leader is None:
@@ -133,7 +133,7 @@ def ask_leader(world: World, group: GroupId, change: Members | Transfer) -> None
 
 def transfer(world: World) -> None:
     group = world.chance.choice(sorted(world.groups))
-    ask_leader(world, group, Transfer(world.chance.choice(sorted(world.machines))))
+    request_from_leader(world, group, Transfer(world.chance.choice(sorted(world.machines))))
 
 
 def add(world: World) -> None:
@@ -154,7 +154,7 @@ def remove(world: World) -> None:
         if lost or (spare and len(members.voters) > len(world.groups[group].voters)):
             leaves = world.chance.choice(lost or spare)
             world.machines[leaves].is_leaving = True
-            ask_leader(world, group, without(members, leaves))
+            request_from_leader(world, group, without(members, leaves))
 
 
 def without(members: Members, node: NodeId) -> Members:
@@ -172,7 +172,8 @@ def switch_off_removed(world: World) -> None:
     for machine in world.machines.values():
         memberships = [laws.members for laws in world.laws.values()]
         if machine.is_leaving and all(
-            members is not None and machine.number not in quorum.everybody(members) for members in memberships
+            members is not None and machine.number not in quorum.all_members(members)
+            for members in memberships
         ):
             machine.is_gone = True
             machine.kill()

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.keys import sign_message
 from gateway.cluster.consensus.pbft.messages import (
     DECODER,
     ENCODER,
@@ -23,9 +23,9 @@ from gateway.cluster.consensus.pbft.messages import (
     Commit,
     Done,
     GotBatch,
+    MembershipVote,
     Message,
     NewView,
-    Opinion,
     Prepare,
     PrePrepare,
     Request,
@@ -96,7 +96,7 @@ class Liar:
         self._batches: dict[bytes, bytes] = {}
         self._mood = 0
 
-    def hear(self, sender: NodeId, message: Any) -> None:
+    def on_message(self, sender: NodeId, message: Any) -> None:
         """Record some received messages for later replay."""
         if isinstance(message, Sealed) and self.chance.random() < 0.2:
             self._heard = [*self._heard[-REMEMBERED:], (sender, message)]
@@ -107,28 +107,28 @@ class Liar:
         if chance.random() < 0.01:
             self._mood = chance.randrange(4)
         if self._mood == 1 and chance.random() < 0.5:
-            self._note("withholds")
+            self._count_lie("withholds")
             return
         if self._heard and chance.random() < 0.05:
-            self._note("replays")
+            self._count_lie("replays")
             yield chance.choice(self._heard)
         decoded = DECODER.decode(message.body)
         for lie in self._twist(to, decoded) if self._mood else (decoded,):
             yield self.node, self._seal(to, lie)
         if chance.random() < 0.05:
-            self._note("forges")
+            self._count_lie("forges")
             other = chance.choice([node for node in self.others if node != to])
-            body = ENCODER.encode(self._forged(decoded))
+            body = ENCODER.encode(self._forge(decoded))
             yield other, Sealed(body, self.keys.forge(other, to, body))
 
     def _seal(self, to: NodeId, message: Message) -> Sealed:
         body = ENCODER.encode(message)
         return Sealed(body, self.keys.code(to, body))
 
-    def _note(self, kind: str) -> None:
+    def _count_lie(self, kind: str) -> None:
         self.told[kind] = self.told.get(kind, 0) + 1
 
-    def _forged(self, like: Message) -> Message:
+    def _forge(self, like: Message) -> Message:
         """Return a message that would help the liar if it were attributed to another member."""
         if isinstance(like, Prepare | Commit | PrePrepare) and (
             twin := self._twins.get((like.view, like.slot))
@@ -139,27 +139,27 @@ class Liar:
 
     def _twist(self, to: NodeId, message: Message) -> tuple[Message, ...]:
         if isinstance(message, Request) and message.client == self.node and self.chance.random() < 0.2:
-            self._note("would have others removed")
-            opinions = tuple(Opinion(other, self.chance.random() < 0.2) for other in self.others)
-            return (signed(msgspec.structs.replace(message, opinions=opinions), self.keys),)
+            self._count_lie("would have others removed")
+            opinions = tuple(MembershipVote(other, self.chance.random() < 0.2) for other in self.others)
+            return (sign_message(msgspec.structs.replace(message, opinions=opinions), self.keys),)
         if isinstance(message, PrePrepare):
             proposal = self._equivocate(to, message)
             if self.chance.random() < 0.05:
-                self._note("jumps")
+                self._count_lie("jumps")
                 return (msgspec.structs.replace(proposal, slot=proposal.slot + 1000), proposal)
             # as if it were one more backup
             return (proposal, Prepare(proposal.view, proposal.slot, proposal.digest))
         if isinstance(message, Prepare | Commit):
             return (self._vote(to, message),)
         if isinstance(message, ViewChange):
-            return (self._forget(message),)
+            return (self._misreport_prepared(message),)
         if isinstance(message, NewView):
             return (self._misbegin(message),)
         if isinstance(message, Checkpoint) and self.chance.random() < 0.5:
-            self._note("another state")
-            return (signed(msgspec.structs.replace(message, digest=digest_of(b"lie")), self.keys),)
+            self._count_lie("another state")
+            return (sign_message(msgspec.structs.replace(message, digest=digest_of(b"lie")), self.keys),)
         if isinstance(message, Done) and self.chance.random() < 0.5:
-            self._note("did something else")
+            self._count_lie("did something else")
             return (Done(message.slot, self.chance.choice((NULL, *self._batches))),)
         if isinstance(message, GotBatch):
             return (GotBatch(message.slot, message.batch[:-1]),)
@@ -176,7 +176,7 @@ class Liar:
             if self.chance.random() < 0.3:
                 requests = (*requests, self._impersonate())
             if self._asked and self.chance.random() < 0.3:
-                self._note("asks again")
+                self._count_lie("asks again")
                 requests = (*requests, self.chance.choice(self._asked))
             self._asked = [*self._asked[-REMEMBERED:], *batch.requests]
             twin = ENCODER.encode(Batch(batch.time_ms + 1, requests))
@@ -187,15 +187,15 @@ class Liar:
         digest, recipients = self._twins[key]
         if to not in recipients:
             return message
-        self._note("equivocates")
+        self._count_lie("equivocates")
         return PrePrepare(message.view, message.slot, digest, self._batches[digest])
 
     def _impersonate(self) -> Request:
         """Forge a request from another member."""
         victim = self.chance.choice(self.others)
         command = encode_request(Wanted(0, Put(b"1/a", b"forged")))
-        self._note("impersonates")
-        forged = signed(Request(victim, self.chance.randrange(1 << 40), (command,)), self.keys)
+        self._count_lie("impersonates")
+        forged = sign_message(Request(victim, self.chance.randrange(1 << 40), (command,)), self.keys)
         self.keys.made[self.node].discard(ENCODER.encode(msgspec.structs.replace(forged, signature=b"")))
         return forged
 
@@ -205,33 +205,33 @@ class Liar:
         if twin is not None and to in twin[1]:
             return msgspec.structs.replace(message, digest=twin[0])
         if self.chance.random() < 0.1:
-            self._note("votes for nothing")
+            self._count_lie("votes for nothing")
             return msgspec.structs.replace(message, digest=self.chance.choice((NULL, digest_of(b"lie"))))
         return message
 
-    def _forget(self, message: ViewChange) -> ViewChange:
+    def _misreport_prepared(self, message: ViewChange) -> ViewChange:
         """Claim that nothing was prepared, or that another batch was prepared later."""
-        self._note("lies in a view-change")
+        self._count_lie("lies in a view-change")
         if self.chance.random() < 0.5:
-            return signed(msgspec.structs.replace(message, prepared=(), seen=()), self.keys)
+            return sign_message(msgspec.structs.replace(message, prepared=(), seen=()), self.keys)
         claims = []
         for claim in message.prepared:
             twin = self._twins.get((claim.view, claim.slot), (NULL, frozenset()))
             claims.append(Claim(claim.slot, message.view - 1, twin[0]))
         lie = msgspec.structs.replace(message, prepared=tuple(claims), seen=tuple(claims))
-        return signed(lie, self.keys)
+        return sign_message(lie, self.keys)
 
     def _misbegin(self, message: NewView) -> NewView:
         """Return a new-view message that omits the decided batches."""
-        self._note("lies in a new-view")
+        self._count_lie("lies in a new-view")
         chosen = tuple(NULL for _ in message.chosen)
-        return signed(msgspec.structs.replace(message, chosen=chosen), self.keys)
+        return sign_message(msgspec.structs.replace(message, chosen=chosen), self.keys)
 
     def falsify(self, message: Outline | GotPart) -> Outline | GotPart:
         """Falsify the outline or a part of a state transfer."""
         if self.chance.random() < 0.5:
             return message
-        self._note("lies about the state")
+        self._count_lie("lies about the state")
         if isinstance(message, Outline):
             return Outline(message.index, (*message.digests[:-1], digest_of(b"lie")))
         return GotPart(message.index, message.number, message.data[::-1])

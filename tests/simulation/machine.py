@@ -9,14 +9,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from gateway.cluster.algorithm import Algorithm, Fold
+from gateway.cluster.algorithm import Algorithm, LogReplay
 from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
 from gateway.cluster.log import GroupId, MemberLog
 from gateway.cluster.member_io import SnapshotPolicy
 from gateway.cluster.node import GroupSpec, Node
 from gateway.cluster.snapshots import NewSnapshot, Snapshots, decode_snapshot
 from gateway.core.errors import RemoteProtocolError, StorageError
-from tests.cluster.consensus.laws import Laws, Watched
+from tests.cluster.consensus.invariants import CheckedStrategy, Invariants
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ SNAPSHOT_PATIENCE_NS = 3000 * MS  # idle timeout of a snapshot connection
 
 
 class Machine:
-    """Implements `Hands`."""
+    """Implements `FakeClock`."""
 
     def __init__(self, world: World, number: NodeId, *, is_joining: bool = False) -> None:
         self.world, self.number = world, number
@@ -201,7 +201,7 @@ class Machine:
         log = MemberLog(
             HOME / "log", filesystem=disk, notify=lambda _: None, wall_ns=lambda: 0, carry=lambda: ()
         )
-        book = self.world.laws[group].new_book()
+        book = self.world.laws[group].new_log_model()
         log.open(lambda found: book.add(found.record) if found.group == group else None)
         return book.has(index, term)
 
@@ -279,18 +279,20 @@ class Machine:
 class _Watching:
     """An `Algorithm` wrapper that checks invariants."""
 
-    def __init__(self, algorithm: Algorithm, node: NodeId, laws: Laws) -> None:
+    def __init__(self, algorithm: Algorithm, node: NodeId, laws: Invariants) -> None:
         self._algorithm, self._node, self._laws = algorithm, node, laws
         self.name = algorithm.name
 
-    def fold(self, members: Members) -> Fold:
-        self._laws.forget(self._node)
+    def fold(self, members: Members) -> LogReplay:
+        self._laws.on_replay_start(self._node)
         return _WatchedFold(self._algorithm.fold(members), self._node, self._laws)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Any:
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> Any:
         assert isinstance(fold, _WatchedFold)
-        self._laws.began(node, fold.snapshot)
-        return Watched(self._algorithm.start(node, fold.fold, seed=seed, now_ns=now_ns), node, self._laws)
+        self._laws.on_started(node, fold.snapshot)
+        return CheckedStrategy(
+            self._algorithm.start(node, fold.fold, seed=seed, now_ns=now_ns), node, self._laws
+        )
 
     def quarantine(self, promise: Record | None) -> Record | None:
         return self._algorithm.quarantine(promise)
@@ -303,14 +305,14 @@ class _Watching:
 
 
 class _WatchedFold:
-    def __init__(self, fold: Fold, node: NodeId, laws: Laws) -> None:
+    def __init__(self, fold: LogReplay, node: NodeId, laws: Invariants) -> None:
         self.fold, self._node, self._laws = fold, node, laws
         self.snapshot: Snapshot | None = None
 
     def add(self, record: Record) -> None:
         self.fold.add(record)
-        self._laws.found(self._node, record)
+        self._laws.on_record_replayed(self._node, record)
 
-    def settle(self, snapshot: Snapshot) -> None:
-        self.fold.settle(snapshot)
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
+        self.fold.apply_snapshot(snapshot)
         self.snapshot = snapshot

@@ -97,11 +97,11 @@ class Trials:
         gc.collect()
         gc.freeze()
         until = time.monotonic() + self._seconds
-        running: dict[int, _Trial] = {}
+        running: dict[int, _MutantRun] = {}
         for mutant in self._mutants:
             if time.monotonic() > until:
                 break
-            trial = _Trial(self, mutant, self._tests_for(mutant))
+            trial = _MutantRun(self, mutant, self._tests_for(mutant))
             running[trial.process] = trial
             if len(running) >= self._jobs:
                 self._finish(running)
@@ -110,7 +110,7 @@ class Trials:
         self._reach_file.write_bytes(msgspec.json.encode(self._reach))
         return True
 
-    def _finish(self, running: dict[int, _Trial]) -> None:
+    def _finish(self, running: dict[int, _MutantRun]) -> None:
         process, status, usage = os.wait3(0)
         trial = running.pop(process)
         tried = trial.result(status, usage.ru_utime + usage.ru_stime)
@@ -170,13 +170,13 @@ class Trials:
             print(f"simulate: measures what {len(pending)} tests reach", flush=True)
         self._reach = cached
         for number, item in enumerate(pending, 1):
-            cached[item.nodeid] = self._reach_of(item)
+            cached[item.nodeid] = self._measure_coverage(item)
             if number % 20 == 0 or number == len(pending):
                 self._reach_file.write_bytes(msgspec.json.encode(cached))
 
-    def _reach_of(self, item: pytest.Item) -> Reach:
+    def _measure_coverage(self, item: pytest.Item) -> Reach:
         """Measure a test's coverage in a child process."""
-        result = _ask_fork(lambda: _lines_of(item, self._root, self._paths))
+        result = _run_in_fork(lambda: _lines_of(item, self._root, self._paths))
         if result is None:
             raise pytest.UsageError(f"{item.nodeid} fails without any mutant: run it first")
         seconds, ran = result
@@ -205,7 +205,7 @@ class Trials:
     def _change(self, mutant: CodeMutant) -> None:
         """Replace the code of the file's functions with the mutated code."""
         changed = compile(build(self._root, mutant), str(self._root / mutant.path), "exec", dont_inherit=True)
-        codes = {(code.co_qualname, code.co_firstlineno): code for code in _codes_in(changed)}
+        codes = {(code.co_qualname, code.co_firstlineno): code for code in _nested_code_objects(changed)}
         for key, functions in self._functions[mutant.path].items():
             for function in functions:
                 code = codes[key]
@@ -214,7 +214,7 @@ class Trials:
                 function.__code__ = code
 
 
-class _Trial:
+class _MutantRun:
     """One mutant in a process of its own."""
 
     def __init__(self, trials: Trials, mutant: CodeMutant, items: list[pytest.Item]) -> None:
@@ -259,7 +259,7 @@ def _fork(call: Callable[[], object]) -> int:
         os._exit(code)
 
 
-def _ask_fork(call: Callable[[], object]) -> Any:
+def _run_in_fork(call: Callable[[], object]) -> Any:
     """Run `call` in a child process and return its result, or None if it fails."""
     reading, writing = os.pipe()
 
@@ -307,11 +307,11 @@ def _functions_by_file(
     return functions
 
 
-def _codes_in(code: CodeType) -> Iterator[CodeType]:
+def _nested_code_objects(code: CodeType) -> Iterator[CodeType]:
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             yield constant
-            yield from _codes_in(constant)
+            yield from _nested_code_objects(constant)
 
 
 def _without_seed(test: str) -> str:

@@ -1,6 +1,7 @@
 """Hand-written mutants of Raft members, which check that the simulator detects real bugs.
 
-Each replaces one decision in the production code. Only the invariants (`tests.cluster.consensus.laws`) and
+Each replaces one decision in the production code. Only the invariants (`tests.cluster.consensus.invariants`)
+and
 the client histories may detect it.
 """
 
@@ -34,7 +35,7 @@ def commits_an_older_term_by_counting(patch: Patch) -> None:
 
     def decide(self: Leadership) -> None:
         core = self._core
-        index = quorum.reached(core.log.members, self._match_of)
+        index = quorum.quorum_value(core.log.members, self._match_index)
         if index > core.log.committed:
             core.log.committed = index
             self._finish_change()
@@ -52,25 +53,25 @@ def truncates_without_a_conflict(patch: Patch) -> None:
                 self.truncate(fresh[0].index)
             self.append(tuple(fresh))
 
-    patch.setattr(ReplicatedLog, "take", take)
+    patch.setattr(ReplicatedLog, "merge", take)
 
 
-def answers_before_its_vote_is_durable(patch: Patch) -> None:
+def responds_before_vote_is_durable(patch: Patch) -> None:
     """Figure 2: updated on stable storage before responding to RPCs."""
-    promise = Agenda.promise
+    promise = Agenda.send_when_durable
 
     def hasty(self: Agenda[Any], to: NodeId, message: Any) -> None:
-        (self.say if isinstance(message, Voted) else lambda *args: promise(self, *args))(to, message)
+        (self.send if isinstance(message, Voted) else lambda *args: promise(self, *args))(to, message)
 
-    patch.setattr(Agenda, "promise", hasty)
+    patch.setattr(Agenda, "send_when_durable", hasty)
 
 
-def answers_before_entries_are_durable(patch: Patch) -> None:
+def responds_before_entries_are_durable(patch: Patch) -> None:
     """The same for entries."""
-    patch.setattr(Agenda, "promise", lambda self, to, message: self.say(to, message))
+    patch.setattr(Agenda, "send_when_durable", lambda self, to, message: self.send(to, message))
 
 
-def commits_beyond_what_was_verified(patch: Patch) -> None:
+def commits_unverified_entries(patch: Patch) -> None:
     """Figure 2: min(leaderCommit, index of last new entry)."""
     on_append = Raft._on_append
 
@@ -83,13 +84,13 @@ def commits_beyond_what_was_verified(patch: Patch) -> None:
     patch.setitem(Raft._HANDLERS, Append, careless)
 
 
-def confirms_what_was_written_over(patch: Patch) -> None:
+def confirms_overwritten_entries(patch: Patch) -> None:
     """Completion of an old write says nothing about the entries that replaced it."""
 
     def forget(self: ReplicatedLog, index: int) -> None:
         self.durable = min(self.durable, index - 1)
 
-    patch.setattr(ReplicatedLog, "_forget_from", forget)
+    patch.setattr(ReplicatedLog, "_mark_not_durable_from", forget)
 
 
 def counts_a_vote_twice(patch: Patch) -> None:
@@ -110,9 +111,9 @@ def reads_before_it_decided_anything(patch: Patch) -> None:
     patch.setattr(Leadership, "_has_decided", lambda self: True)
 
 
-def holds_a_lease_that_nobody_keeps(patch: Patch) -> None:
+def grants_votes_during_lease(patch: Patch) -> None:
     """Lease reads require followers to reject votes while they are in contact with a leader."""
-    patch.setattr(Raft, "_hears_leader", lambda self, now_ns: False)
+    patch.setattr(Raft, "_has_live_leader", lambda self, now_ns: False)
 
 
 def keeps_its_lease_after_handing_over(patch: Patch) -> None:
@@ -135,7 +136,7 @@ def keeps_members_that_were_written_over(patch: Patch) -> None:
 def forgets_sessions_in_snapshots(patch: Patch) -> None:
     """A request that completed before a snapshot would be executed again after it."""
 
-    encode_pieces = Store.encode_pieces
+    encode_pieces = Store.encode_chunks
 
     def encode(self: Store) -> Iterator[bytes]:
         sessions = self._state.sessions
@@ -146,17 +147,17 @@ def forgets_sessions_in_snapshots(patch: Patch) -> None:
         self._state.sessions = sessions
         return chunks
 
-    patch.setattr(Store, "encode_pieces", encode)
+    patch.setattr(Store, "encode_chunks", encode)
 
 
 def believes_a_single_voter_at_once(patch: Patch) -> None:
     """Even with a quorum of one, an entry only counts once it is durable."""
-    match_of = Leadership._match_of
+    match_of = Leadership._match_index
 
     def hasty(self: Leadership, node: NodeId) -> int:
         return self._core.log.view.last if node == self._core.id else match_of(self, node)
 
-    patch.setattr(Leadership, "_match_of", hasty)
+    patch.setattr(Leadership, "_match_index", hasty)
 
 
 def installs_an_older_snapshot(patch: Patch) -> None:
@@ -165,13 +166,13 @@ def installs_an_older_snapshot(patch: Patch) -> None:
     def received(self: Raft, sender: NodeId, snapshot: Snapshot, term: int, now_ns: int) -> None:
         core = self._core
         if term >= core.term:
-            self._follow(term, sender, now_ns)
+            self._become_follower(term, sender, now_ns)
             core.log.replace(snapshot)
 
     patch.setattr(Raft, "snapshot_received", received)
 
 
-def names_a_snapshot_apart_from_its_state(patch: Patch) -> None:
+def uses_stale_snapshot_index(patch: Patch) -> None:
     """If a snapshot's index is lower than its state, an entry is applied twice."""
     snapshot_at = Raft.snapshot_at
     patch.setattr(Raft, "snapshot_at", lambda self, index: snapshot_at(self, max(1, index - 1)))
@@ -182,12 +183,12 @@ def does_not_sync_directories(patch: Patch) -> None:
     patch.setattr(FaultyFileSystem, "sync_directory", lambda self, directory: None)
 
 
-def trusts_what_a_killed_program_wrote(patch: Patch) -> None:
+def trusts_unsynced_data_after_kill(patch: Patch) -> None:
     """Data that is readable after a kill may still be lost in a power cut."""
     patch.setattr(MemberLog, "_make_durable", lambda self: None)
 
 
-def ends_leases_by_its_own_clock(patch: Patch) -> None:
+def expires_leases_by_local_clock(patch: Patch) -> None:
     """Every member must end a lease at the same entry."""
     tick = Member.tick
 
@@ -206,20 +207,20 @@ def changes_members_before_the_last_change_is_decided(patch: Patch) -> None:
     """Dissertation, 4.3. Joint sets need no entry of the leader's own term besides; ours waits for both."""
 
     def change(self: Leadership, requested: Members) -> str:
-        self._enter(msgspec.structs.replace(requested, outgoing=self._core.log.members.voters))
+        self._append_membership(msgspec.structs.replace(requested, outgoing=self._core.log.members.voters))
         return ""
 
     patch.setattr(Leadership, "change", change)
 
 
-def votes_again_before_its_log_is_whole(patch: Patch) -> None:
+def votes_before_log_is_complete(patch: Patch) -> None:
     """Having one committed entry of this term does not imply having all entries acknowledged earlier."""
 
     def check(self: Raft, message: Append) -> None:
         if self._core.log.view.term_of(self._core.log.committed) == self._core.term:
-            self._core.heal()
+            self._core.end_quarantine()
 
-    patch.setattr(Raft, "_look_whole", check)
+    patch.setattr(Raft, "_check_log_complete", check)
 
 
 def votes_in_a_newer_term_while_a_leader_counts_on_it(patch: Patch) -> None:
@@ -227,9 +228,9 @@ def votes_in_a_newer_term_while_a_leader_counts_on_it(patch: Patch) -> None:
     on_vote = Raft._on_vote
 
     def free(self: Raft, sender: NodeId, vote: Vote, now_ns: int) -> None:
-        last_contact_ns, self._heard_ns = self._heard_ns, -(1 << 60)
+        last_contact_ns, self._leader_contact_ns = self._leader_contact_ns, -(1 << 60)
         on_vote(self, sender, vote, now_ns)
-        self._heard_ns = last_contact_ns
+        self._leader_contact_ns = last_contact_ns
 
     patch.setitem(Raft._HANDLERS, Vote, free)
 
@@ -245,25 +246,25 @@ class Mutant(NamedTuple):
 MUTANTS = (
     Mutant(commits_an_older_term_by_counting, "an-older-term-is-not-counted"),
     Mutant(truncates_without_a_conflict, "a-late-message-shortens-no-log"),
-    Mutant(answers_before_its_vote_is_durable, "a-vote-is-on-disk-before-it-is-given"),
+    Mutant(responds_before_vote_is_durable, "a-vote-is-on-disk-before-it-is-given"),
     Mutant(
-        answers_before_entries_are_durable, "entries-are-on-disk-before-they-count", is_found_by_chance=True
+        responds_before_entries_are_durable, "entries-are-on-disk-before-they-count", is_found_by_chance=True
     ),
-    Mutant(commits_beyond_what_was_verified, "only-what-was-compared-is-decided"),
-    Mutant(confirms_what_was_written_over, "a-late-disk-confirms-nothing-that-was-written-over"),
+    Mutant(commits_unverified_entries, "only-what-was-compared-is-decided"),
+    Mutant(confirms_overwritten_entries, "a-late-disk-confirms-nothing-that-was-written-over"),
     Mutant(counts_a_vote_twice, "a-vote-that-comes-twice-is-one"),
     Mutant(reads_before_it_decided_anything, "a-new-leader-reads-once-it-has-decided-something"),
-    Mutant(holds_a_lease_that_nobody_keeps, "a-lease-is-kept-by-followers"),
+    Mutant(grants_votes_during_lease, "a-lease-is-kept-by-followers"),
     Mutant(keeps_its_lease_after_handing_over, "a-lease-ends-with-the-order-to-take-over"),
     Mutant(votes_in_a_newer_term_while_a_leader_counts_on_it, "a-lease-is-kept-in-a-newer-term-too"),
     Mutant(changes_members_before_the_last_change_is_decided, "one-change-of-members-at-a-time"),
     Mutant(keeps_members_that_were_written_over, "members-that-were-written-over-do-not-hold"),
     Mutant(believes_a_single_voter_at_once, "a-single-voter-waits-for-its-disk", is_found_by_chance=True),
     Mutant(installs_an_older_snapshot, "an-older-snapshot-changes-nothing"),
-    Mutant(votes_again_before_its_log_is_whole, "a-member-that-lost-entries-votes-once-it-has-all"),
-    Mutant(forgets_sessions_in_snapshots, schedules.asks_again_after_a_snapshot),
-    Mutant(names_a_snapshot_apart_from_its_state, schedules.starts_from_a_snapshot),
+    Mutant(votes_before_log_is_complete, "a-member-that-lost-entries-votes-once-it-has-all"),
+    Mutant(forgets_sessions_in_snapshots, schedules.retries_after_snapshot),
+    Mutant(uses_stale_snapshot_index, schedules.starts_from_a_snapshot),
     Mutant(does_not_sync_directories, schedules.writes_and_loses_power, is_found_by_chance=True),
-    Mutant(trusts_what_a_killed_program_wrote, schedules.is_killed_between_write_and_sync),
-    Mutant(ends_leases_by_its_own_clock, schedules.lets_a_lease_run_out),
+    Mutant(trusts_unsynced_data_after_kill, schedules.is_killed_between_write_and_sync),
+    Mutant(expires_leases_by_local_clock, schedules.lets_a_lease_run_out),
 )

@@ -24,13 +24,13 @@ from tests.simulation.mutants import Mutant
 Patch = pytest.MonkeyPatch
 
 
-def _says_at_once(patch: Patch, kind: type) -> None:
-    promise = Agenda.promise
+def _send_before_durable(patch: Patch, kind: type) -> None:
+    promise = Agenda.send_when_durable
 
     def hasty(self: Agenda[Any], to: NodeId, message: Any) -> None:
-        (self.say if isinstance(message, kind) else lambda *args: promise(self, *args))(to, message)
+        (self.send if isinstance(message, kind) else lambda *args: promise(self, *args))(to, message)
 
-    patch.setattr(Agenda, "promise", hasty)
+    patch.setattr(Agenda, "send_when_durable", hasty)
 
 
 # Paxos
@@ -38,18 +38,18 @@ def _says_at_once(patch: Patch, kind: type) -> None:
 
 def promises_before_it_is_durable(patch: Patch) -> None:
     """2.5: an acceptor records its intended response in stable storage before actually sending it."""
-    _says_at_once(patch, paxos.Promise)
+    _send_before_durable(patch, paxos.Promise)
 
 
-def goes_on_with_a_lower_proposal(patch: Patch) -> None:
+def continues_with_lower_proposal(patch: Patch) -> None:
     """P2c."""
 
     def find(self: Proposer, record: Record) -> None:
-        existing = self._found.get(record.index)
+        existing = self._recovered.get(record.index)
         if existing is None or record.term < existing.term:
-            self._found[record.index] = record
+            self._recovered[record.index] = record
 
-    patch.setattr(Proposer, "_find", find)
+    patch.setattr(Proposer, "_keep_highest", find)
 
 
 def applies_past_a_gap(patch: Patch) -> None:
@@ -59,12 +59,12 @@ def applies_past_a_gap(patch: Patch) -> None:
         self._slots.committed = max(self._slots.committed, min(message.committed, self._slots.last))
 
     def take_committed(self: MultiPaxos) -> tuple[Record, ...]:
-        records = [self._slots.get(slot) for slot in range(self._handed + 1, self._slots.committed + 1)]
-        self._handed = self._slots.committed
+        records = [self._slots.get(slot) for slot in range(self._delivered + 1, self._slots.committed + 1)]
+        self._delivered = self._slots.committed
         return tuple(record for record in records if record is not None)
 
     patch.setattr(MultiPaxos, "_learn", learn)
-    patch.setattr(MultiPaxos, "_take_committed", take_committed)
+    patch.setattr(MultiPaxos, "_pop_committed", take_committed)
 
 
 def changes_members_at_once(patch: Patch) -> None:
@@ -78,10 +78,10 @@ def changes_members_at_once(patch: Patch) -> None:
 
 def uses_a_ballot_before_it_is_durable(patch: Patch) -> None:
     """2.5: a proposer remembers in stable storage the highest-numbered proposal it has tried to issue."""
-    _says_at_once(patch, paxos.Prepare)
+    _send_before_durable(patch, paxos.Prepare)
 
 
-def lets_an_acceptor_forget(patch: Patch) -> None:
+def loses_acceptor_state(patch: Patch) -> None:
     """2.5: stable storage, preserved during failures."""
     patch.setattr(PaxosAlgorithm, "quarantine", lambda self, promise: promise)
 
@@ -91,12 +91,12 @@ def lets_an_acceptor_forget(patch: Patch) -> None:
 
 def acknowledges_newleader_before_it_is_durable(patch: Patch) -> None:
     """Step f.2.1: a follower accepts the history, and acknowledges after that."""
-    _says_at_once(patch, zab.Ack)
+    _send_before_durable(patch, zab.Ack)
 
 
-def leaves_out_what_was_proposed_meanwhile(patch: Patch) -> None:
+def omits_proposals_during_sync(patch: Patch) -> None:
     """A follower is assumed to be in sync as soon as its ACK-E arrives."""
-    acknowledged = Primary.acknowledged
+    acknowledged = Primary.on_ack_epoch
 
     def hasty(self: Primary, sender: NodeId, ack: zab.AckEpoch, now_ns: int) -> None:
         acknowledged(self, sender, ack, now_ns)
@@ -104,10 +104,10 @@ def leaves_out_what_was_proposed_meanwhile(patch: Patch) -> None:
             follower, last = self._followers[sender], self._log_state.view.last
             follower.next, follower.match = last + 1, last
 
-    patch.setattr(Primary, "acknowledged", hasty)
+    patch.setattr(Primary, "on_ack_epoch", hasty)
 
 
-def cuts_a_history_one_too_late(patch: Patch) -> None:
+def truncates_history_off_by_one(patch: Patch) -> None:
     """TRUNC to the first transaction that differs, not to the last that is equal."""
 
     def take(self: ReplicatedLog, entries: Sequence[Record]) -> None:
@@ -122,18 +122,18 @@ def cuts_a_history_one_too_late(patch: Patch) -> None:
                 self.append(entries[position:])
             return
 
-    patch.setattr(ReplicatedLog, "take", take)
+    patch.setattr(ReplicatedLog, "merge", take)
 
 
-def keeps_what_a_snapshot_replaced(patch: Patch) -> None:
+def keeps_log_replaced_by_snapshot(patch: Patch) -> None:
     """After an interrupted SNAP, the old log is still present and must be discarded."""
-    settle = RecoveredLog.settle
+    settle = RecoveredLog.apply_snapshot
 
     def keep(self: RecoveredLog, snapshot: Snapshot) -> None:
         settle(self, snapshot)
-        self.is_void = False
+        self.is_superseded = False
 
-    patch.setattr(RecoveredLog, "settle", keep)
+    patch.setattr(RecoveredLog, "apply_snapshot", keep)
 
 
 def counts_beyond_its_epoch(patch: Patch) -> None:
@@ -148,28 +148,28 @@ def counts_an_epoch_without_its_history(patch: Patch) -> None:
         before(self, now_ns)
         election = self._election
         if election is not None:
-            vote = msgspec.structs.replace(election._own, epoch=self._accepted)
-            election._own = vote  # type: ignore[misc]  # that is the mutation
-            election._change(vote)
+            vote = msgspec.structs.replace(election._initial_vote, epoch=self._accepted)
+            election._initial_vote = vote  # type: ignore[misc]  # that is the mutation
+            election._change_vote(vote)
 
-    before = Zab._look
-    patch.setattr(Zab, "_look", look)
-    patch.setattr(Primary, "_knows_more", lambda self, ack: False)
+    before = Zab._start_election
+    patch.setattr(Zab, "_start_election", look)
+    patch.setattr(Primary, "_has_newer_history", lambda self, ack: False)
 
 
 OF_PAXOS = (
     Mutant(promises_before_it_is_durable, "paxos-a-promise-is-on-disk-before-it-is-given"),
-    Mutant(goes_on_with_a_lower_proposal, "paxos-the-highest-proposal-goes-on"),
+    Mutant(continues_with_lower_proposal, "paxos-the-highest-proposal-goes-on"),
     Mutant(applies_past_a_gap, "paxos-nobody-passes-over-a-gap"),
     Mutant(changes_members_at_once, "paxos-new-members-hold-a-window-later"),
     Mutant(uses_a_ballot_before_it_is_durable, "paxos-a-ballot-is-never-used-twice"),
-    Mutant(lets_an_acceptor_forget, "paxos-who-lost-his-disk-is-somebody-else"),
+    Mutant(loses_acceptor_state, "paxos-who-lost-his-disk-is-somebody-else"),
 )
 OF_ZAB = (
     Mutant(acknowledges_newleader_before_it_is_durable, "zab-newleader-is-acknowledged-once-it-is-on-disk"),
-    Mutant(leaves_out_what_was_proposed_meanwhile, "zab-what-was-proposed-meanwhile-is-sent-too"),
-    Mutant(cuts_a_history_one_too_late, "zab-a-history-is-cut-where-it-differs"),
-    Mutant(keeps_what_a_snapshot_replaced, "zab-a-snapshot-ends-the-history-before-it"),
+    Mutant(omits_proposals_during_sync, "zab-what-was-proposed-meanwhile-is-sent-too"),
+    Mutant(truncates_history_off_by_one, "zab-a-history-is-cut-where-it-differs"),
+    Mutant(keeps_log_replaced_by_snapshot, "zab-a-snapshot-ends-the-history-before-it"),
     Mutant(counts_beyond_its_epoch, "zab-an-epoch-ends-before-its-numbers-do"),
     Mutant(counts_an_epoch_without_its_history, "zab-an-epoch-counts-with-its-history"),
 )

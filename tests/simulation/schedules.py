@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from gateway.cluster.requests import Answer
+from gateway.cluster.requests import RequestResult
 from gateway.cluster.wire.commands import Check, Grant, Open, Operation, Outcome, Put, Transaction
-from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.simulation.history import Call, Verdict, check_key
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import GROUP, World
@@ -25,16 +25,16 @@ def leading(world: World) -> Machine:
     return world.machines[leader.node]
 
 
-def ask(world: World, operation: Operation, *, session: int = 0, serial: int = 0) -> Outcome:
+def send_request(world: World, operation: Operation, *, session: int = 0, serial: int = 0) -> Outcome:
     """Send a request to the leader and wait for the response."""
     machine = leading(world)
-    responses: list[Answer] = []
+    responses: list[RequestResult] = []
 
     def do() -> None:
         assert machine.node is not None
         now_ns = machine.now_ns()
         member = machine.node.members[GROUP]
-        member.ask(
+        member.submit(
             operation, responses.append, now_ns, until_ns=now_ns + 2000 * MS, session=session, serial=serial
         )
 
@@ -62,39 +62,41 @@ def lose_power(world: World) -> None:
     world.run(500 * MS)
 
 
-def asks_again_after_a_snapshot() -> None:
+def retries_after_snapshot() -> None:
     """A client retries a request after all members have restarted from a snapshot."""
     world = quiet("asked again")
-    session = ask(world, Open()).revision
+    session = send_request(world, Open()).revision
     create = Transaction((Check(b"k", revision=0),), (Put(b"k", b"1"),))
     start_ns = world.now_ns
-    ask(world, create, session=session, serial=1)
+    send_request(world, create, session=session, serial=1)
     take_snapshots(world)
     lose_power(world)
-    response = ask(world, create, session=session, serial=1)
+    response = send_request(world, create, session=session, serial=1)
     call = Call(1, b"k", start_ns, world.now_ns, b"1", is_conditional=True, is_done=response.is_done)
     if check_key([call]) is not Verdict.OK:
-        raise Broken(f"nobody else writes the key, and a client hears that it was there: {response}")
+        raise InvariantViolationError(
+            f"nobody else writes the key, and a client hears that it was there: {response}"
+        )
 
 
 def starts_from_a_snapshot() -> None:
     """One member restarts from a snapshot and must stay in sync with the others."""
     world = quiet("from a snapshot")
     for number in range(5):
-        ask(world, Put(b"k", b"%d" % number))
+        send_request(world, Put(b"k", b"%d" % number))
     take_snapshots(world)
     follower = next(machine for machine in world.machines.values() if machine is not leading(world))
     follower.crash()
     follower.start()
-    ask(world, Put(b"k", b"last"))
+    send_request(world, Put(b"k", b"last"))
     world.run(500 * MS)
 
 
 def writes_and_loses_power() -> None:
     world = quiet("power")
-    ask(world, Put(b"k", b"1"))
+    send_request(world, Put(b"k", b"1"))
     lose_power(world)
-    ask(world, Put(b"k", b"2"))
+    send_request(world, Put(b"k", b"2"))
 
 
 def is_killed_between_write_and_sync() -> None:
@@ -104,7 +106,7 @@ def is_killed_between_write_and_sync() -> None:
     for machine in world.machines.values():
         machine.disk.can_reserve = False
     for number in range(10):
-        ask(world, Put(b"k", b"%d" % number))
+        send_request(world, Put(b"k", b"%d" % number))
     world.run(500 * MS)
     leader = leading(world).number
     follower, deaf = (machine for machine in world.machines.values() if machine.number != leader)
@@ -116,7 +118,9 @@ def is_killed_between_write_and_sync() -> None:
     def put() -> None:
         assert machine.node is not None
         now_ns = machine.now_ns()
-        machine.node.members[GROUP].ask(Put(b"k", b"2"), lambda _: None, now_ns, until_ns=now_ns + 2000 * MS)
+        machine.node.members[GROUP].submit(
+            Put(b"k", b"2"), lambda _: None, now_ns, until_ns=now_ns + 2000 * MS
+        )
 
     machine.do(put)
     world.run(200 * MS, until=lambda: follower.node is None)
@@ -127,16 +131,16 @@ def is_killed_between_write_and_sync() -> None:
 def lets_a_lease_run_out() -> None:
     """The key of an expired lease is deleted at the same entry on every member."""
     world = quiet("lease")
-    lease = ask(world, Grant(300)).revision
-    ask(world, Put(b"k", b"1", lease=lease))
+    lease = send_request(world, Grant(300)).revision
+    send_request(world, Put(b"k", b"1", lease=lease))
     for number in range(10):
         world.run(50 * MS)
-        ask(world, Put(b"other", b"%d" % number))
+        send_request(world, Put(b"other", b"%d" % number))
     world.run(500 * MS)
 
 
 SCHEDULES = (
-    asks_again_after_a_snapshot,
+    retries_after_snapshot,
     starts_from_a_snapshot,
     writes_and_loses_power,
     is_killed_between_write_and_sync,

@@ -65,12 +65,12 @@ def test_only_tests_that_cover_a_mutant_are_selected(root: Path) -> None:
     assert [source.is_reached(candidate, reach) for candidate in (first, later)] == [True, False]
     moved = PROGRAM.replace("class", "\n\nclass")
     (root / "acceptor.py").write_text(moved)
-    assert is_asked(root, reach) == [True, False]
+    assert mutants_reached(root, reach) == [True, False]
     (root / "acceptor.py").write_text(moved.replace("info", "debug"))  # its line numbers may have changed
-    assert is_asked(root, reach) == [True, True]
+    assert mutants_reached(root, reach) == [True, True]
 
 
-def is_asked(root: Path, reach: Reach) -> list[bool]:
+def mutants_reached(root: Path, reach: Reach) -> list[bool]:
     source = Source(root, ["acceptor.py"])
     names = ("ballot < self.promised -> ballot <= self.promised", "self.promised = ballot -> pass")
     return [source.is_reached(mutant(root, f"Acceptor.promise: {name}"), reach) for name in names]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.cluster.consensus.stage import run
 from tests.simulation.campaign import run_seed
 from tests.simulation.mutants import MUTANTS, Mutant
@@ -50,10 +50,10 @@ def test_a_wrong_decision_is_noticed(
     mutant: Mutant, monkeypatch: pytest.MonkeyPatch, caught: list[str]
 ) -> None:
     mutant.patch(monkeypatch)
-    with pytest.raises(Broken) as excinfo:
+    with pytest.raises(InvariantViolationError) as excinfo:
         play(mutant.schedule)
     caught.append(f"{mutant.patch.__name__}: {excinfo.value}")
     if mutant.is_found_by_chance:
-        with pytest.raises(Broken) as excinfo:
+        with pytest.raises(InvariantViolationError) as excinfo:
             run_seeds()
         caught.append(f"    and by chance: {excinfo.value}")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.errors import InvariantError
-from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.invariants import InvariantViolationError
 from tests.cluster.consensus.stage import run
 from tests.simulation.mutants import Mutant
 from tests.simulation.mutants_of_paxos_and_zab import OF_PAXOS, OF_ZAB
@@ -19,6 +19,8 @@ TRANSCRIPTS = Path(__file__).parents[1] / "cluster" / "consensus" / "transcripts
 def test_paxos_and_zab_mutants_are_detected(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant.patch(monkeypatch)
     assert isinstance(mutant.schedule, str)
-    with pytest.raises((Broken, InvariantError)) as excinfo:  # the latter if a member cannot read its log
+    with pytest.raises(
+        (InvariantViolationError, InvariantError)
+    ) as excinfo:  # the latter if a member cannot read its log
         run((TRANSCRIPTS / f"{mutant.schedule}.txt").read_text(), mutant.schedule)
     print(f"{mutant.patch.__name__}: {excinfo.value}")

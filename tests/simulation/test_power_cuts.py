@@ -9,7 +9,7 @@ import pytest
 
 from gateway.cluster import log as member_log
 from gateway.cluster.consensus.strategy import Kind, Record
-from gateway.cluster.log import Found, MemberLog
+from gateway.cluster.log import MemberLog, RecoveredRecord
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 HERE = Path("/log")
@@ -21,7 +21,7 @@ class Life:
     """One run of a member's log. Command numbers continue across runs."""
 
     def __init__(self, disk: FaultyFileSystem) -> None:
-        self.found: list[Found] = []
+        self.found: list[RecoveredRecord] = []
         self.log = MemberLog(
             HERE,
             filesystem=disk,

@@ -13,20 +13,20 @@ from gateway.cluster.consensus.strategy import (
     Audit,
     Envelope,
     Kind,
-    Led,
+    LeaderChanged,
     Members,
     Read,
     Ready,
     Record,
-    Refused,
+    RequestRejected,
     Snapshot,
     Transfer,
     WantsSnapshot,
 )
 from gateway.cluster.log import MemberLog
-from gateway.cluster.member import JOIN_ENTRIES, JOIN_EVERY_NS, LOOK_NS, Member
+from gateway.cluster.member import JOIN_ENTRIES, JOIN_EVERY_NS, POLL_INTERVAL_NS, Member
 from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
-from gateway.cluster.requests import Refusal
+from gateway.cluster.requests import Rejection
 from gateway.cluster.snapshots import NewSnapshot, encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Grant, Outcome, Put, Request, encode_request
@@ -34,7 +34,7 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.simulation.campaign import ALGORITHMS
 from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.machine import HOME, MS, Machine
-from tests.simulation.schedules import ask, leading, quiet
+from tests.simulation.schedules import leading, quiet, send_request
 from tests.simulation.world import GROUP, Options, World
 
 WORD = Envelope(2, "I promise")
@@ -55,7 +55,7 @@ class Script:
     def ready(self, _: int) -> Ready | None:
         return self.wanted.popleft() if self.wanted else None
 
-    def persisted(self, ready_id: int) -> None:
+    def on_persisted(self, ready_id: int) -> None:
         self.durable.append(ready_id)
 
     def deadline_ns(self) -> int | None:
@@ -73,7 +73,7 @@ class Script:
     def reconfigure(self, change: Any, id: int, now_ns: int) -> None:  # noqa: A002 - the protocol's
         self.told.append(change)
 
-    def applied(self, upto: int) -> None:
+    def on_applied(self, upto: int) -> None:
         """Do nothing."""
 
     def compact(self, upto: int) -> None:
@@ -150,7 +150,11 @@ def test_pending_request_does_not_delay_the_algorithm_deadline() -> None:
     responses: list[object] = []
     setup.member.read(responses.append, 0, until_ns=500 * MS)
     setup.member.tick(0)
-    for due_ns, expected in ((None, LOOK_NS), (LOOK_NS // 2, LOOK_NS // 2), (2 * LOOK_NS, LOOK_NS)):
+    for due_ns, expected in (
+        (None, POLL_INTERVAL_NS),
+        (POLL_INTERVAL_NS // 2, POLL_INTERVAL_NS // 2),
+        (2 * POLL_INTERVAL_NS, POLL_INTERVAL_NS),
+    ):
         setup.script.due_ns = due_ns
         assert setup.member.deadline_ns() == expected
     setup.want(1, writes=False, reads=(Read(1, 0),))
@@ -192,13 +196,13 @@ def test_learner_is_promoted_once_nearly_caught_up() -> None:
 
 
 def test_request_rejected_for_full_queue_is_not_executed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(requests_module, "ASKED_MAX", 0)
+    monkeypatch.setattr(requests_module, "PENDING_MAX", 0)
     setup = Setup()
     responses: list[Any] = []
-    setup.member.ask(Put(b"k", b"1"), responses.append, 0, until_ns=MS)
+    setup.member.submit(Put(b"k", b"1"), responses.append, 0, until_ns=MS)
     setup.member.read(responses.append, 0, until_ns=MS)
     setup.member.change(Transfer(2), responses.append, 0, until_ns=MS)
-    assert responses == [Refusal("too many pending requests: the limit is 0")] * 3
+    assert responses == [Rejection("too many pending requests: the limit is 0")] * 3
     assert setup.script.told == []
 
 
@@ -206,7 +210,7 @@ def test_forwarding_member_receives_the_rejection_reason() -> None:
     setup = Setup()
     setup.member.receive(2, Forward(encode_request(Request(7, Put(b"k", b"1")))), 0)
     (local_id,) = setup.script.told
-    setup.want(1, writes=False, events=(Refused(local_id, "not now", 0),))
+    setup.want(1, writes=False, events=(RequestRejected(local_id, "not now", 0),))
     assert setup.sent == [Forwarded(7, None, "not now")]
 
 
@@ -231,9 +235,9 @@ def test_pending_requests_fail_only_when_the_leader_changes() -> None:
     setup.member.on_event = events.append
     for leader, term, count in ((1, 1, 0), (1, 2, 0), (2, 3, 1)):
         setup.script.leader = leader
-        setup.want(term, writes=False, events=(Led(leader, term),))
+        setup.want(term, writes=False, events=(LeaderChanged(leader, term),))
         if term == 1:
-            setup.member.ask(Put(b"k", b"1"), responses.append, 0, until_ns=MS)
+            setup.member.submit(Put(b"k", b"1"), responses.append, 0, until_ns=MS)
         assert len(responses) == count
     assert len(events) == 3
 
@@ -255,7 +259,7 @@ def test_received_snapshot_replaces_state_if_algorithm_accepts_it() -> None:
             if is_accepted:
                 setup.script.wanted.append(Ready(1, snapshot=snapshot))
             setup.member.pump(0)
-            assert setup.member.store.applied == 5 * is_accepted
+            assert setup.member.store.applied_index == 5 * is_accepted
             assert not setup.member._received, "it may be large"
         assert len(setup.member.store) == keys
         assert len(acks) == 2
@@ -310,8 +314,8 @@ def test_leader_change_resets_lease_ttl() -> None:
     world = quiet("lease")
     first = leading(world)
     second = next(machine for machine in world.machines.values() if machine is not first)
-    lease = ask(world, Grant(3000)).revision
-    ask(world, Put(b"k", b"1", lease=lease))
+    lease = send_request(world, Grant(3000)).revision
+    send_request(world, Put(b"k", b"1", lease=lease))
     world.run(1500 * MS)
     hand_over(first, second)
     hand_over(second, first)
@@ -333,7 +337,7 @@ def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
     save, saved = machine.save_snapshot, []
     machine.save_snapshot = lambda *given: (saved.append(True), save(*given))  # type: ignore[method-assign]  # stood in for
     for number in range(90):
-        ask(world, Put(b"k", b"%d" % number + b"x" * 500))
+        send_request(world, Put(b"k", b"%d" % number + b"x" * 500))
     world.run(500 * MS)
     for cluster_machine in world.machines.values():
         assert cluster_machine.node is not None
@@ -346,7 +350,7 @@ def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
 
 def test_snapshot_left_by_killed_process_is_synced_before_use() -> None:
     world = quiet("killed")
-    ask(world, Put(b"k", b"1"))
+    send_request(world, Put(b"k", b"1"))
     machine = leading(world)
     assert machine.node is not None
     machine.do(machine.node.members[GROUP].take_snapshot)

@@ -8,10 +8,10 @@ import pytest
 
 from gateway.cluster import store as store_module
 from gateway.cluster.member import Member
-from gateway.cluster.queries import look_back
+from gateway.cluster.queries import read_changes
 from gateway.cluster.wire.changes import Change, end_of
 from gateway.cluster.wire.frames import Reply
-from gateway.cluster.wire.watch import Compacted, Course
+from gateway.cluster.wire.watch import Compacted, WatchCursor
 from tests.simulation.campaign import ALGORITHMS, heal, options_of
 from tests.simulation.clients import Client
 from tests.simulation.faults import FAULTS
@@ -66,28 +66,28 @@ class Watcher:
         self._pause_ns = (60 if number else 3000) * MS  # watcher 0 is slow
         self.seen = 0
         self.gaps = 0
-        self._begin(0)
-        self._ask()
+        self._start(0)
+        self._poll()
 
-    def _begin(self, after: int) -> None:
-        self._course = Course(b"", end_of(b""), after=after)
+    def _start(self, after: int) -> None:
+        self._course = WatchCursor(b"", end_of(b""), after=after)
         self._told = after
 
-    def _ask(self) -> None:
-        self._world.after(self._chance.randrange(1, self._pause_ns), self._ask)
+    def _poll(self) -> None:
+        self._world.after(self._chance.randrange(1, self._pause_ns), self._poll)
         running = [machine.node for machine in self._world.machines.values() if machine.node is not None]
         if not running:
             return
         member = self._chance.choice(running).members[GROUP]
         if member.node in member.strategy.audit().members.witnesses:
             return
-        outcome, changes = look_back(member.store, self._course.question())
+        outcome, changes = read_changes(member.store, self._course.next_request())
         try:
-            updates = self._course.take(Reply(0, outcome, changes=changes))
+            updates = self._course.advance(Reply(0, outcome, changes=changes))
         except Compacted as error:
             self.gaps += 1
             if self._chance.random() < 0.2:  # otherwise try another member, which may have more history
-                self._begin(error.oldest - 1)
+                self._start(error.oldest - 1)
             return
         for update in updates:
             expected = [

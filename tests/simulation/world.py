@@ -19,8 +19,8 @@ from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import Event, Healed, Members, NodeId
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
-from gateway.cluster.member_io import OurMessage
-from tests.cluster.consensus.laws import Laws, has_quorum
+from gateway.cluster.member_io import MemberMessage
+from tests.cluster.consensus.invariants import Invariants, has_quorum
 from tests.simulation.algorithms import LAWS
 from tests.simulation.machine import MS, Machine
 
@@ -73,9 +73,9 @@ class World:
         voters = tuple(range(1, self.options.nodes + 1))
         members = Members(voters, witnesses=voters[len(voters) - self.options.witnesses :])
         self.groups = dict.fromkeys(range(GROUP, GROUP + self.options.groups), members)
-        self.laws: dict[GroupId, Laws] = {}
+        self.laws: dict[GroupId, Invariants] = {}
         for group in self.groups:
-            self.laws[group] = LAWS.get(self.algorithm.name, Laws)(f"seed {seed}: group {group}")
+            self.laws[group] = LAWS.get(self.algorithm.name, Invariants)(f"seed {seed}: group {group}")
             self.laws[group].on_decided = self._looking_at_disks(group)
         self.machines = {number: Machine(self, number) for number in voters}
         for machine in self.machines.values():
@@ -107,7 +107,7 @@ class World:
         return (sender, to) not in self.cut and self.chance.random() >= self.options.loss
 
     def post(self, sender: NodeId, to: NodeId, group: GroupId, message: Any) -> None:
-        if not isinstance(message, OurMessage):
+        if not isinstance(message, MemberMessage):
             self.laws[group].sent(sender, to, message)
             message = self.algorithm.decode(self.algorithm.encode(message))
         if self.catch(sender, to, message):
@@ -144,7 +144,7 @@ class World:
             if machine.number not in member.strategy.audit().members.witnesses:
                 digest = member.store.digest()
                 if self.truth.setdefault((group, index), digest) != digest:
-                    raise self.laws[group].broken(
+                    raise self.laws[group].violation(
                         f"member {machine.number} has another state after entry {index}"
                     )
 
@@ -167,7 +167,7 @@ class World:
                 if machine.was_spoiled or machine.has_durably(group, index, term)
             }
             if not has_quorum(members, holders):
-                raise self.laws[group].broken(
+                raise self.laws[group].violation(
                     f"entry {index} is decided, and durable only on {sorted(holders)}"
                 )
 

@@ -10,8 +10,8 @@ import threading
 from pathlib import Path
 from typing import Any, Final
 
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 PEER: Final = Path(__file__).parents[1] / "drivers" / "iec104" / "c104_peer.py"
 
@@ -36,7 +36,7 @@ class Peer104:
         for line in self._process.stdout:
             self.said.append(json.loads(line))
 
-    def tell(self, command: str) -> None:
+    def send_command(self, command: str) -> None:
         """Send a command."""
         assert self._process.stdin is not None
         self._process.stdin.write(f"{command}\n".encode())
@@ -49,7 +49,7 @@ class Peer104:
         for pipe in (self._process.stdin, self._process.stdout):
             if pipe is not None:
                 pipe.close()
-        self._listening.join(patience(5))
+        self._listening.join(scaled_timeout(5))
 
 
 class StationOf104(Peer104):
@@ -72,7 +72,7 @@ class ControlCentre(Peer104):
     def order(self, command: str) -> bool:
         """Send a command and return whether it succeeded."""
         start = len(self.said)
-        self.tell(command)
+        self.send_command(command)
         results: list[dict[str, Any]] = []
 
         def is_done() -> bool:

@@ -24,7 +24,7 @@ class Dnp3Master(Peer104):
     def order(self, command: str) -> dict[str, Any]:
         """Send a command and return its result."""
         start = len(self.said)
-        self.tell(command)
+        self.send_command(command)
 
         def results() -> list[dict[str, Any]]:
             return [event for event in self.said[start:] if event.get("done") == command]

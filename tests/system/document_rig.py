@@ -13,10 +13,10 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from tests.client.simulate.simulator import gateway as say
-from tests.patience import patience
 from tests.planted_patients import NUMBER
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT
+from tests.timeouts import scaled_timeout
 
 PATIENT = "DOE^JANE"
 
@@ -55,7 +55,7 @@ def drop(folder: Path, name: str, data: bytes) -> None:
     (folder / f".{name}").rename(folder / name)
 
 
-def arrived(folder: Path) -> Counter[bytes]:
+def count_delivered_files(folder: Path) -> Counter[bytes]:
     """Count the complete files by content."""
     return Counter(path.read_bytes() for path in folder.iterdir() if path.name[0] != ".")
 
@@ -73,7 +73,7 @@ FAMILY, GIVEN, BIRTH, STREET = "Quimbleford", "Ottoline", "19310407", "Larkspur"
 PLANTED = re.compile("|".join((FAMILY, GIVEN, NUMBER, BIRTH, STREET)).encode(), re.IGNORECASE)
 
 
-def printed(*args: str | Path) -> bytes:
+def command_output(*args: str | Path) -> bytes:
     """Return the output of a command."""
     done = CliRunner().invoke(cli, [*map(str, args)])
     assert done.exit_code == 0, (done.output, done.exception)
@@ -84,7 +84,7 @@ def printed_by_process(*args: str | Path) -> bytes:
     """Return the output of a command that must run in its own process."""
     done = subprocess.run(
         [sys.executable, "-m", "gateway.cli.main", *map(str, args)],
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False, cwd=ROOT, timeout=patience(60),
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False, cwd=ROOT, timeout=scaled_timeout(60),
     )  # fmt: skip
     assert done.returncode == 0, done.stdout
     return done.stdout

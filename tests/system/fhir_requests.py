@@ -9,12 +9,14 @@ from pathlib import Path
 from typing import Any
 
 from tests.drivers.fhir.server.fhir_callers import token
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
-def ask(port: int, ca: Path, method: str, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
+def send_request(
+    port: int, ca: Path, method: str, path: str, body: object = None, **headers: str
+) -> tuple[int, Any]:
     link = http.client.HTTPSConnection(
-        "127.0.0.1", port, context=ssl.create_default_context(cafile=ca), timeout=patience(10)
+        "127.0.0.1", port, context=ssl.create_default_context(cafile=ca), timeout=scaled_timeout(10)
     )
     fields = {"Authorization": f"Bearer {token('system/*.*')}", "Content-Type": "application/fhir+json"}
     fields |= {name.replace("_", "-"): value for name, value in headers.items()}

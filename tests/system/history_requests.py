@@ -8,7 +8,7 @@ from urllib.parse import quote
 from tests.system.process import Gateway
 
 
-def ask(gateway: Gateway, **params: object) -> list[dict[str, Any]]:
+def query_history(gateway: Gateway, **params: object) -> list[dict[str, Any]]:
     """Return the rows of all pages."""
     rows: list[dict[str, Any]] = []
     while True:

@@ -21,11 +21,11 @@ from gateway.uplink.mqtt.wire.events import Connected, Event, Message
 from gateway.uplink.mqtt.wire.packets import Subscription
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import SESSION_NEVER_EXPIRES, Settings
-from tests.patience import patience
 from tests.system.waiting import LOOPBACK, READY_S, Background, until
+from tests.timeouts import scaled_timeout
 
 
-class Heard(NamedTuple):
+class ReceivedMessage(NamedTuple):
     """A received message."""
 
     topic: str
@@ -42,19 +42,19 @@ class Listener:
     """Records received messages in order, so that tests can wait for them."""
 
     def __init__(self) -> None:
-        self.heard: Final[list[Heard]] = []
+        self.heard: Final[list[ReceivedMessage]] = []
 
-    def on(self, topic: str) -> list[Heard]:
+    def on(self, topic: str) -> list[ReceivedMessage]:
         """Return the messages received on a topic so far."""
         return [message for message in tuple(self.heard) if message.topic == topic]
 
     def wait_for(
-        self, predicate: Callable[[Heard], Any], description: str, *, within_s: float = READY_S
-    ) -> Heard:
+        self, predicate: Callable[[ReceivedMessage], Any], description: str, *, within_s: float = READY_S
+    ) -> ReceivedMessage:
         """Return the first matching message, waiting for it if necessary."""
         start = 0
 
-        def find_match() -> Heard | None:
+        def find_match() -> ReceivedMessage | None:
             nonlocal start
             while start < len(self.heard):
                 start += 1
@@ -109,14 +109,14 @@ class PahoListener(Listener):
 
     def await_subscription(self) -> None:
         """Wait for the broker to acknowledge the subscription made since `subscribed.clear()`."""
-        assert self.subscribed.wait(patience(READY_S)), "the broker does not take the subscription"
+        assert self.subscribed.wait(scaled_timeout(READY_S)), "the broker does not take the subscription"
 
     def _on_connect(self, *_: object) -> None:
         if self._filters:
             self.client.subscribe(self._filters)
 
     def _on_message(self, _client: object, _data: object, message: paho.MQTTMessage) -> None:
-        self.heard.append(Heard(message.topic, message.payload, message.retain))
+        self.heard.append(ReceivedMessage(message.topic, message.payload, message.retain))
 
     def publish(
         self,
@@ -134,7 +134,7 @@ class PahoListener(Listener):
             properties = Properties(PacketTypes.PUBLISH)
             properties.MessageExpiryInterval = expiry_s
         sent = self.client.publish(topic, data, qos=qos, retain=retain, properties=properties)
-        sent.wait_for_publish(patience(READY_S))
+        sent.wait_for_publish(scaled_timeout(READY_S))
         assert sent.is_published(), f"the broker does not take a message to {topic}"
 
     def close(self) -> None:
@@ -157,13 +157,13 @@ class WireListener(Listener):
         self._endpoint = Endpoint(
             name, TcpOpener(LOOPBACK, port), clock=self._clock, backoff=Backoff(first_s=0.02, limit_s=0.1)
         )
-        self._running = background.launch(self._endpoint.keep(self))
+        self._running = background.launch(self._endpoint.keep_connected(self))
         background.at_end.append(self.close)
         self.await_subscription()
 
     def await_subscription(self) -> None:
         """Wait for the subscription, like `PahoListener.await_subscription`."""
-        assert self.subscribed.wait(patience(READY_S)), "the broker does not take the subscription"
+        assert self.subscribed.wait(scaled_timeout(READY_S)), "the broker does not take the subscription"
 
     def link_up(self) -> None:
         self.session.connect(self._clock.monotonic_ns())
@@ -174,7 +174,7 @@ class WireListener(Listener):
                 subscriptions = [Subscription(filter=topic_filter, qos=1) for topic_filter in self._filters]
                 self.session.subscribe(subscriptions, self._clock.monotonic_ns())
             elif isinstance(event, Message):
-                self.heard.append(Heard(event.topic, event.payload, event.retain))
+                self.heard.append(ReceivedMessage(event.topic, event.payload, event.retain))
                 self.session.acknowledge(event)
             elif type(event).__name__ == "Subscribed":
                 self.subscribed.set()

@@ -42,7 +42,7 @@ class LossyProxy:
         try:
             server_reader, back = await asyncio.open_connection("127.0.0.1", self._port)
             ends.append(back)
-            responses = asyncio.create_task(self._answer(server_reader, writer))
+            responses = asyncio.create_task(self._relay_responses(server_reader, writer))
             while data := await reader.read(1 << 16):
                 back.write(data)
             await responses
@@ -53,7 +53,9 @@ class LossyProxy:
                 end.transport.abort()
             self._tasks.discard(task)
 
-    async def _answer(self, server_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _relay_responses(
+        self, server_reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         while data := await server_reader.read(1 << 16):
             if self._chance.random() < self.lost:
                 self.cuts += 1

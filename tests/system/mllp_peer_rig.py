@@ -11,7 +11,7 @@ from typing import Any, TypeAlias
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import RECEIVERS, SENDERS, PeerProgram, peer_program
-from tests.drivers.opcua.broken_cable import Cable, cable_to
+from tests.drivers.opcua.broken_cable import Cable, proxy_to
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 
@@ -47,7 +47,7 @@ def ids(sender: PeerProgram) -> list[str]:
     return [f"{sender.library}{number}" for number in range(MESSAGES)]
 
 
-def answers(senders: list[PeerProgram]) -> int:
+def count_acks(senders: list[PeerProgram]) -> int:
     """Count the senders' acknowledgements. Fail if one does not match the message in flight."""
     count = 0
     for sender in senders:
@@ -59,7 +59,7 @@ def answers(senders: list[PeerProgram]) -> int:
     return count
 
 
-def arrived(receiver: PeerProgram, sender: PeerProgram) -> list[str]:
+def received_messages(receiver: PeerProgram, sender: PeerProgram) -> list[str]:
     """Return the sender's messages in order of first arrival, without duplicates."""
     sent_ids = set(ids(sender))
     return [control_id for control_id in dict.fromkeys(receiver.lines) if control_id in sent_ids]
@@ -79,7 +79,7 @@ def exchange(
     """
 
     def cable(port: int) -> Cable:
-        laid = cable_to(port)
+        laid = proxy_to(port)
         background.at_end.append(lambda: background.call(laid.__aexit__(None, None, None)))
         return background.call(laid.__aenter__())
 
@@ -105,12 +105,16 @@ def exchange(
         ]
         total = MESSAGES * len(senders)
         if disturb is not None:
-            disturb(gateway, [to_gateway, *to_receivers.values()], lambda: answers(senders), total)
-        until(lambda: answers(senders) == total, "an answer to each message", within_s=30)
+            disturb(gateway, [to_gateway, *to_receivers.values()], lambda: count_acks(senders), total)
+        until(lambda: count_acks(senders) == total, "an answer to each message", within_s=30)
         for receiver in receivers:
             for sender in senders:
                 description = f"everything from {sender.library} at {receiver.library}, in order"
-                until(lambda to=receiver, by=sender: arrived(to, by) == ids(by), description, within_s=30)
+                until(
+                    lambda to=receiver, by=sender: received_messages(to, by) == ids(by),
+                    description,
+                    within_s=30,
+                )
         assert gateway.stop()[0] == 0
         assert "DOE" not in gateway.logs()
 

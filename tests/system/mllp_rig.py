@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import Background
+from tests.timeouts import scaled_timeout
 
 
 def message(number: int, *, size: int = 0, kind: str = "ORM^O01") -> bytes:
@@ -79,7 +79,7 @@ class Sender:
         try:
             if self.client is None:
                 self.client = MLLPClient("127.0.0.1", self.port)
-            self.client.socket.settimeout(patience(within_s))
+            self.client.socket.settimeout(scaled_timeout(within_s))
             response = self.client.send_message(data)
         except OSError:
             response = b""
@@ -102,7 +102,7 @@ def sending(port: int) -> Iterator[Sender]:
 
 def exchange(port: int, data: bytes, *, answers: int = 1) -> bytes:
     """Send raw bytes and read until the gateway closes the connection or has sent `answers` responses."""
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as sock:
+    with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as sock:
         try:
             sock.sendall(data)
             received = b""

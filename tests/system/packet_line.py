@@ -63,7 +63,7 @@ class PacketLine:
             now_s = time.monotonic()
             self._pass_on(now_s)
             if is_readable:
-                self._take(os.read(self._device, _PACKET_BYTES_MAX), now_s)
+                self._handle_packet(os.read(self._device, _PACKET_BYTES_MAX), now_s)
 
     def _sent_s(self) -> float:
         return self._free_s + len(self._queue[0]) / self.bytes_per_s
@@ -80,7 +80,7 @@ class PacketLine:
             while direction and direction[0][0] <= now_s:
                 os.write(self._device, direction.popleft()[1])
 
-    def _take(self, packet: bytes, now_s: float) -> None:
+    def _handle_packet(self, packet: bytes, now_s: float) -> None:
         if packet[0] >> 4 != 4 or packet[9] != _TCP:  # RFC 791 §3.1
             return
         (to_port,) = struct.unpack_from(">H", packet, 4 * (packet[0] & 15) + 2)
@@ -95,7 +95,7 @@ class PacketLine:
 
 
 @contextmanager
-def own_network() -> Iterator[int]:
+def enter_network_namespace() -> Iterator[int]:
     """Move this thread and its future children to a network namespace with only `lo` and a TUN device.
 
     Yield the device. Raise `OSError` without root privileges.

@@ -24,7 +24,7 @@ It is generous because a late response leaves a gap in the count.
 SETPOINTS: Final = 100  # first writable register
 
 
-def derived(unit: int, count: int, column: int) -> int:
+def register_value(unit: int, count: int, column: int) -> int:
     """Return the value of register `column` at `count`.
 
     It is easy to verify and unlikely to match by chance.
@@ -100,7 +100,11 @@ class Plant:
         if start == 0 and not self.is_frozen:
             self.counts[unit] += 1
         now = self.counts[unit]
-        row = [now >> 16, now & 0xFFFF, *(derived(unit, now, column) for column in range(2, start + count))]
+        row = [
+            now >> 16,
+            now & 0xFFFF,
+            *(register_value(unit, now, column) for column in range(2, start + count)),
+        ]
         return struct.pack(f">{count}H", *row[start : start + count])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
@@ -176,7 +180,7 @@ def wrong_values(device: str, values: dict[str, int], *, unit: int, served: int)
     if not 0 < count <= served:
         return f"{device}: count {count}, the plant served 1 to {served}"
     for column in range(2, 2 + VALUES):
-        actual, expected = values[f"r{column}"], derived(unit, count, column)
+        actual, expected = values[f"r{column}"], register_value(unit, count, column)
         if actual != expected:
             return f"{device}: r{column} {actual} at count {count}, expected {expected}"
     return ""

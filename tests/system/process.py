@@ -19,16 +19,16 @@ import msgspec
 
 from gateway.core.batch import Batch
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.inspection import journal_directory, look
-from tests.patience import Limit, patience, slowness
-from tests.planted_patients import no_patients
+from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
+from tests.planted_patients import assert_no_patient_data
 from tests.system.waiting import READY_S, ROOT, STOP_S, until
+from tests.timeouts import Deadline, scaled_timeout, slowness
 
 _NOT_INHERITED: Final = {"JOURNAL_STREAM", "NOTIFY_SOCKET", "STATE_DIRECTORY", "COVERAGE_PROCESS_START"}
 _RELOADED: Final = re.compile(r"configuration applied|the previous one stays active|configuration unchanged")
 
 
-class Answer(NamedTuple):
+class HttpResponse(NamedTuple):
     """An HTTP response."""
 
     code: int
@@ -99,7 +99,7 @@ class Gateway:
             self.process.kill()
             self.process.wait()
             self.process = None
-            self._look_for_patients()
+            self._check_log_for_patient_data()
 
     def stop(self, number: signal.Signals = signal.SIGTERM, *, within_s: float = STOP_S) -> tuple[int, float]:
         """Send a signal, and return the exit code and the seconds that stopping took."""
@@ -108,32 +108,32 @@ class Gateway:
             with suppress(OSError, http.client.HTTPException):  # it may already be stopping
                 self.get("/v1/status")
                 self.get("/metrics")
-        start, limit, slowest = time.monotonic(), Limit(within_s + 10), 1.0
+        start, limit, slowest = time.monotonic(), Deadline(within_s + 10), 1.0
         process.send_signal(number)
         while (code := process.poll()) is None:
             with suppress(subprocess.TimeoutExpired):
                 process.wait(within_s / 10)
                 continue
             slowest = max(slowest, slowness())
-            if limit.passed():
+            if limit.has_expired():
                 self.kill()
                 raise AssertionError(f"still runs long after {number.name}\n{self.log}")
         self.process = None
         took_s = time.monotonic() - start
-        self._look_for_patients()
+        self._check_log_for_patient_data()
         assert took_s <= within_s * slowest, f"took {took_s:.1f} s to stop, {within_s:g} promised\n{self.log}"
         return code, took_s
 
     def wait(self, *, within_s: float = READY_S) -> int:
         """Wait for the gateway to exit and return its exit code."""
-        code = self.running.wait(patience(within_s))
+        code = self.running.wait(scaled_timeout(within_s))
         self.process = None
-        self._look_for_patients()
+        self._check_log_for_patient_data()
         return code
 
-    def _look_for_patients(self) -> None:
+    def _check_log_for_patient_data(self) -> None:
         """Check the last run's log for patient data."""
-        no_patients(self.log_path.read_bytes(), f"the log of {self.folder}")
+        assert_no_patient_data(self.log_path.read_bytes(), f"the log of {self.folder}")
 
     def reload(self) -> str:
         """Send SIGHUP and return the resulting log output."""
@@ -183,16 +183,16 @@ class Gateway:
         assert match is not None, f"no HTTP service\n{self.log}"
         return match[1], int(match[2])
 
-    def get(self, path: str) -> Answer:
+    def get(self, path: str) -> HttpResponse:
         """Send a GET request to the HTTP service."""
-        link = http.client.HTTPConnection(*self.http, timeout=patience(READY_S))
+        link = http.client.HTTPConnection(*self.http, timeout=scaled_timeout(READY_S))
         try:
             link.request("GET", path)
             reply = link.getresponse()
-            response = Answer(reply.status, reply.read())
+            response = HttpResponse(reply.status, reply.read())
         finally:
             link.close()
-        no_patients(response.body, path)
+        assert_no_patient_data(response.body, path)
         return response
 
     def status(self) -> Any:
@@ -252,7 +252,7 @@ def dump_journal(state: Path) -> list[Stored]:
     """
     filesystem = RealFileSystem()
     records: list[Stored] = []
-    for view in look(journal_directory(state), filesystem):
+    for view in inspect_journal(journal_directory(state), filesystem):
         records += [
             Stored(*record.position, record.stream, record.batch) for record in view.records(filesystem)
         ]

@@ -23,7 +23,7 @@ class Line:
         self._socat = subprocess.Popen([require("socat"), *ends])
         until(lambda: self.near.exists() and self.far.exists(), "the line is there")
 
-    def open_far(self) -> Any:
+    def open_remote_end(self) -> Any:
         """Open the far end without making it the controlling terminal, so that closing the line sends no
         SIGHUP.
         """

@@ -11,14 +11,14 @@ import pytest
 
 from tests.client.simulate.simulator import gateway as say
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.patience import patience, within
 from tests.peers import mosquitto, require
 from tests.system.can_site import site as can_site
 from tests.system.command_site import site
-from tests.system.listeners import Heard, PahoListener
+from tests.system.listeners import PahoListener, ReceivedMessage
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout, within
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -53,7 +53,7 @@ def test_alarms_survive_kill_device_loss_and_reload(
         def listed() -> dict[str, Any]:
             return {entry["name"]: entry for entry in gateway.get("/v1/alarms").json["alarms"]}
 
-        def await_state(topic: str, state: str) -> Heard:
+        def await_state(topic: str, state: str) -> ReceivedMessage:
             return pager.wait_for(
                 lambda received: (received.topic, received.json["state"]) == (topic, state),
                 f"{topic} {state}",
@@ -108,7 +108,7 @@ def test_alarms_can_be_acknowledged_over_mqtt(
             ).json
 
         def seen(state: str, after: int = 0) -> int:
-            def is_it(received: Heard) -> bool:
+            def is_it(received: ReceivedMessage) -> bool:
                 return received.json.get("state") == state and received.json["sequence"] > after
 
             return int(operator.wait_for(is_it, state).json["sequence"])
@@ -190,7 +190,7 @@ def test_opc_ua_client_acknowledges_an_alarm(plant: Plant, make_gateway: Callabl
         return event
 
     async def acknowledge() -> None:
-        async with Client(f"opc.tcp://127.0.0.1:{port}", timeout=patience(4)) as client:
+        async with Client(f"opc.tcp://127.0.0.1:{port}", timeout=scaled_timeout(4)) as client:
             subscription = await client.create_subscription(50, Handler())
             await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
             plant.setpoints[1, 100] = 95

@@ -13,12 +13,12 @@ import pytest
 
 from bench.formula import Mode
 from bench.rig import build, plant
-from tests.patience import patience, slowness
 from tests.peers import in_ci, mosquitto, require
 from tests.system.listeners import PahoListener
-from tests.system.packet_line import FAR, NEAR, PacketLine, own_network, running
+from tests.system.packet_line import FAR, NEAR, PacketLine, enter_network_namespace, running
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout, slowness
 
 LTE, EDGE = 2_500_000, 15_000  # bytes a second
 MODEM_BYTES = 64_000  # four seconds at the slow rate
@@ -64,7 +64,7 @@ def line() -> Iterator[PacketLine]:
     require("ip")
     with ExitStack() as stack:
         try:
-            device = stack.enter_context(own_network())
+            device = stack.enter_context(enter_network_namespace())
         except OSError as error:
             if in_ci() and os.geteuid() == 0:
                 raise
@@ -131,7 +131,7 @@ def test_alarms_on_dedicated_connection_only_wait_for_the_modem(tmp_path: Path, 
                 is_full = fill(gateway, line)
                 waits_s = fall(line, listener)
                 print(f"with the values {waits_s['cloud']:.1f} s, by themselves {waits_s['urgent']:.1f} s")
-                assert waits_s["urgent"] < TRIPS_MAX * MODEM_BYTES / EDGE + patience(2)
+                assert waits_s["urgent"] < TRIPS_MAX * MODEM_BYTES / EDGE + scaled_timeout(2)
                 if (
                     waits_s["cloud"] > 3 * waits_s["urgent"] or not is_full
                 ):  # an unsaturated link allows no comparison

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.patience import patience
 from tests.peers import mosquitto, require
 from tests.system.delivery_rig import account, check_against, site
 from tests.system.listeners import PahoListener
@@ -18,6 +17,7 @@ from tests.system.plant import Plant
 from tests.system.process import Gateway, dump_journal
 from tests.system.waiting import ROOT, Background, until
 from tests.system.wire import Wire
+from tests.timeouts import scaled_timeout
 
 UNITS = 8
 COMMITTED_MIN = 400
@@ -27,7 +27,7 @@ def command(*args: str | Path) -> str:
     """Run `gateway …` and return its output."""
     done = subprocess.run(
         [sys.executable, "-m", "gateway.cli.main", *map(str, args)],
-        capture_output=True, text=True, check=False, cwd=ROOT, timeout=patience(60),
+        capture_output=True, text=True, check=False, cwd=ROOT, timeout=scaled_timeout(60),
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

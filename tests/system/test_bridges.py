@@ -12,11 +12,11 @@ from pymodbus.client import ModbusTcpClient
 from drivers.modbus.wire.pdu import Table
 from tests.client.simulate.simulator import gateway as say
 from tests.client.simulate.simulator import simulator
-from tests.patience import patience
 from tests.peers import LOOPBACK
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, Background, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -74,7 +74,7 @@ def bridge_of(gateway: Gateway) -> Any:
     return bridge
 
 
-def shown(board: Plant) -> float:
+def board_speed(board: Plant) -> float:
     """Return the speed on the board, in Hz."""
     data = board.read_registers(1, TABLE, 100, 2)
     assert isinstance(data, bytes)
@@ -95,9 +95,9 @@ def test_bridge_forwards_values_and_routes_commands_back(
     gateway = make_gateway(site(plant, board))
     gateway.start()
     plant._write(1, 100, 1500)
-    until(lambda: shown(board) == 25.0, "1500 rpm is 25 Hz on the board")
+    until(lambda: board_speed(board) == 25.0, "1500 rpm is 25 Hz on the board")
     until(lambda: board.setpoints.get((1, 10_000)) == 1, "and it is good")
-    client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+    client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
     assert client.connect()
 
     def speed() -> float:
@@ -111,7 +111,7 @@ def test_bridge_forwards_values_and_routes_commands_back(
     assert plant.read_registers(1, TABLE, 100, 1) == struct.pack(">H", 3000), (
         "turned around: 50 Hz are 3000 rpm"
     )
-    until(lambda: speed() == 50.0 == shown(board), "and it shows everywhere")
+    until(lambda: speed() == 50.0 == board_speed(board), "and it shows everywhere")
     client.close()
 
     def sent() -> list[Any]:
@@ -128,7 +128,7 @@ def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
     gateway = make_gateway(site(plant, board))
     gateway.start()
     plant._write(1, 100, 600)
-    until(lambda: shown(board) == 10.0, "10 Hz")
+    until(lambda: board_speed(board) == 10.0, "10 Hz")
     until(lambda: bridge_of(gateway)["states"] == {"sent": 2}, "nothing is on its way")
     board.stop()
     until(lambda: gateway.link("board")["state"] != "up", "the board is gone")
@@ -145,13 +145,13 @@ def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
     assert gateway.metric("gateway_bridge_waiting_values") == 1
     writes = len(board.writes)
     board.start()
-    until(lambda: shown(board) == 40.0, "the newest")
+    until(lambda: board_speed(board) == 40.0, "the newest")
     assert [value for _unit, register, value in board.writes[writes:] if register == 100] == [0x4220], (
         "and it alone"
     )
     plant.stop()
     until(lambda: board.setpoints.get((1, 10_000)) == 0, "the board is told that the speed is not known")
-    assert shown(board) == 40.0, "and keeps what it had"
+    assert board_speed(board) == 40.0, "and keeps what it had"
 
 
 @pytest.mark.long
@@ -162,9 +162,9 @@ def test_reload_writes_only_for_new_bridges(
     gateway = make_gateway(config)
     gateway.start()
     plant._write(1, 100, 600)
-    until(lambda: shown(board) == 10.0 and board.setpoints.get((1, 10_000)) == 1, "10 Hz, and good")
+    until(lambda: board_speed(board) == 10.0 and board.setpoints.get((1, 10_000)) == 1, "10 Hz, and good")
     writes = len(board.writes)
-    client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+    client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
     assert client.connect()
     accepted = gateway.server()
     config["links"]["more"] = {**config["links"]["board"], "socket": 2}
@@ -176,7 +176,7 @@ def test_reload_writes_only_for_new_bridges(
     until(lambda: board.setpoints.get((1, 110)) == 600, "the new bridge writes at once")
     assert [(register, value) for _unit, register, value in board.writes[writes:]] == [(110, 600)]
     plant._write(1, 100, 1200)
-    until(lambda: shown(board) == 20.0 and board.setpoints.get((1, 110)) == 1200, "both go on")
+    until(lambda: board_speed(board) == 20.0 and board.setpoints.get((1, 110)) == 1200, "both go on")
     assert not client.read_holding_registers(10, count=2, device_id=1).isError()
     now = gateway.server()
     assert (now["address"], now["connections"]) == (accepted["address"], 1), (
@@ -199,10 +199,10 @@ def test_example_configuration_runs(make_gateway: Callable[..., Gateway]) -> Non
         gateway = make_gateway()
         (gateway.config_dir / "gateway.yaml").write_text(text)
         gateway.start()
-        assert controllers.tell("set pump-1/speed 1500").startswith("pump-1/speed = 1500")
+        assert controllers.send("set pump-1/speed 1500").startswith("pump-1/speed = 1500")
         until(lambda: gateway.points()["show-1/speed"]["value"] == 25.0, "25 Hz on the display")
         until(lambda: gateway.points()["show-1/ok"]["value"] is True, "and that it is good")
-        client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+        client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
         assert client.connect()
         written = client.write_registers(
             100, list(struct.unpack(">2H", struct.pack(">f", 40.0))), device_id=1
@@ -221,13 +221,13 @@ def test_substituted_value_is_bridged_also_after_restart(
     gateway = make_gateway(config)
     gateway.start()
     plant._write(1, 100, 600)
-    until(lambda: shown(board) == 10.0, "10 Hz")
+    until(lambda: board_speed(board) == 10.0, "10 Hz")
     say("substitute", "pump-1/speed", "1800", "--state", str(gateway.state), "--by", "anna")
-    until(lambda: shown(board) == 30.0, "30 Hz, as anna says")
+    until(lambda: board_speed(board) == 30.0, "30 Hz, as anna says")
     gateway.stop()
     board._write(1, 100, 0)
     gateway.start()
-    until(lambda: shown(board) == 30.0, "and again")
+    until(lambda: board_speed(board) == 30.0, "and again")
 
 
 def test_lost_write_is_retried_after_target_shows_old_value(
@@ -236,10 +236,10 @@ def test_lost_write_is_retried_after_target_shows_old_value(
     gateway = make_gateway(site(plant, board, timeout="300ms"))
     gateway.start()
     plant._write(1, 100, 600)
-    until(lambda: shown(board) == 10.0, "10 Hz")
+    until(lambda: board_speed(board) == 10.0, "10 Hz")
     board.is_silent = True
     plant._write(1, 100, 1200)
     until(lambda: bridge_of(gateway)["trouble"], "no answer")
     board.is_silent = False
-    until(lambda: shown(board) == 20.0, "20 Hz, although the pump's speed did not change again")
+    until(lambda: board_speed(board) == 20.0, "20 Hz, although the pump's speed did not change again")
     until(lambda: not bridge_of(gateway)["trouble"], "and nothing is wrong any more")

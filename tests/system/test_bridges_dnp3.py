@@ -101,17 +101,19 @@ def test_a_bay_a_plc_and_a_control_room_share_values_and_controls(
         data = plant.read_registers(1, HR, 102, 2)
         assert isinstance(data, bytes)
         assert struct.unpack(">f", data) == (2.25,), "room → PLC"
-        outstation.tell("set analog 1 3 9 0")  # online, remote forced; it sends integers without a timestamp
+        outstation.send_command(
+            "set analog 1 3 9 0"
+        )  # online, remote forced; it sends integers without a timestamp
         (event,) = until(lambda: [entry for entry in events(master, 5) if entry["is_"] == 3], "bay → room")
         assert event["flags"] == 9, "as the bay has them"
-        outstation.tell("set analog 1 4 1 0")
+        outstation.send_command("set analog 1 4 1 0")
         until(lambda: plant.setpoints.get((1, 110)) == 0x4080, "bay → PLC")
-        controls_of_the_room(gateway, outstation, master)
+        check_forwarded_controls(gateway, outstation, master)
     finally:
         master.close()
 
 
-def controls_of_the_room(gateway: Gateway, outstation: Peer104, master: Dnp3Master) -> None:
+def check_forwarded_controls(gateway: Gateway, outstation: Peer104, master: Dnp3Master) -> None:
     """Check that a select is confirmed only after the bay's, and that the bay's rejections are passed on."""
     assert master.order("sbo crob 2 3")["points"] == [[2, "SUCCESS", "SUCCESS"]]
 

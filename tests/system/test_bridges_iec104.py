@@ -12,12 +12,12 @@ from pymodbus.client import ModbusTcpClient
 
 from drivers.modbus.wire.pdu import Table
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import LOOPBACK
 from tests.system.control_centre import ControlCentre, StationOf104
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -113,7 +113,7 @@ def test_a_substation_a_plc_and_a_control_room_share_values_and_commands(
     gateway = make_gateway(site(plant, port))
     gateway.start()
     centre = ControlCentre(gateway.server_port("room"))
-    hmi = ModbusTcpClient(LOOPBACK, port=gateway.server_port("hmi"), timeout=patience(5))
+    hmi = ModbusTcpClient(LOOPBACK, port=gateway.server_port("hmi"), timeout=scaled_timeout(5))
     try:
         assert centre.order("unmute")
         assert hmi.connect()
@@ -154,13 +154,13 @@ def from_a_plc(plant: Plant, station: StationOf104, centre: ControlCentre) -> No
 def from_a_substation(plant: Plant, station: StationOf104, centre: ControlCentre) -> None:
     """Check that events keep the station's timestamp and flags, and that registers only get good values."""
     start = len(centre.values(200))
-    station.tell("spontaneous")
+    station.send_command("spontaneous")
     (event, *_) = until(lambda: centre.values(200)[start:], "an event")
     assert (event["quality"], event["recorded_at"]) == (INVALID | SUBSTITUTED, WHEN)
     until(lambda: plant.setpoints.get((1, 112)) == 2, "the register beside it says that it is bad")
     assert (1, 110) not in plant.setpoints, "nothing was written that is no value"
-    station.tell("good")
-    station.tell("spontaneous")
+    station.send_command("good")
+    station.send_command("spontaneous")
     (event,) = until(
         lambda: [value for value in centre.values(200) if value["actual"] == 3.5], "3.5 in the room"
     )

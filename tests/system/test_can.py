@@ -17,13 +17,13 @@ from typing import Any
 import pytest
 
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.patience import patience
 from tests.peers import mosquitto
 from tests.system.can_site import site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway, dump_journal
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 SHARED = ROOT.parent / "shared" / "can"
 LAST = {"coolant": 85, "fuel-temperature": 41, "hours": 219.2, "point5": 1566.5}
@@ -67,7 +67,7 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
             "can", "replay", SHARED / "logs" / f"tractor.{ending}", peer_end, *ADAPTER, "--speed", 60
         )
         done = subprocess.run(
-            replay, check=True, capture_output=True, text=True, cwd=ROOT, timeout=patience(30)
+            replay, check=True, capture_output=True, text=True, cwd=ROOT, timeout=scaled_timeout(30)
         )
         assert "1800 frames sent" in done.stdout
         until(lambda: gateway.link("truck")["counters"]["frames received"] == 1800, "all frames")

@@ -14,7 +14,7 @@ import pytest
 
 from tests.peers import Broker, mosquitto, require
 from tests.system.command_site import WRITABLE, await_values, site
-from tests.system.listeners import Heard, PahoListener
+from tests.system.listeners import PahoListener, ReceivedMessage
 from tests.system.plant import Plant
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import Background, until
@@ -38,7 +38,7 @@ class Rig(NamedTuple):
         for tag, payload in commands:
             self.station.client.publish(f"plant/{self.device}/{tag}/set", msgspec.json.encode(payload), qos=1)
 
-    def answers(self, tag: str, identity: str, *, prefix: str = "plant") -> list[Any]:
+    def replies_to(self, tag: str, identity: str, *, prefix: str = "plant") -> list[Any]:
         """Return the replies to a command ID so far."""
         replies = [message.json for message in self.station.on(f"{prefix}/{self.device}/{tag}/ack")]
         return [reply for reply in replies if reply["id"] == identity]
@@ -48,7 +48,7 @@ class Rig(NamedTuple):
 
         def find_reply() -> Any:
             replies = [
-                reply for reply in self.answers(tag, identity, prefix=prefix) if reply["outcome"] in FINAL
+                reply for reply in self.replies_to(tag, identity, prefix=prefix) if reply["outcome"] in FINAL
             ]
             return replies[count - 1] if len(replies) >= count else None
 
@@ -58,16 +58,18 @@ class Rig(NamedTuple):
         """Wait for the "verified" reply, after which the next command to the tag is not queued."""
 
         def is_verified() -> bool:
-            return any(reply["outcome"] == "verified" for reply in self.answers(tag, identity, prefix=prefix))
+            return any(
+                reply["outcome"] == "verified" for reply in self.replies_to(tag, identity, prefix=prefix)
+            )
 
         until(is_verified, f"{identity} verified")
-        assert self.audited(identity) == ["accepted", "verified"]
+        assert self.audited_outcomes(identity) == ["accepted", "verified"]
 
     def written(self, register: int) -> list[int]:
         """Return the values written to a register."""
         return [value for _unit, number, value in self.plant.writes if number == register]
 
-    def audited(self, identity: str, stem: str = "commands") -> list[str]:
+    def audited_outcomes(self, identity: str, stem: str = "commands") -> list[str]:
         """Return the audited outcomes of a command ID."""
         return [line["outcome"] for line in self.gateway.audit(stem) if line["id"] == identity]
 
@@ -109,14 +111,14 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 def test_a_good_command_is_accepted_sent_and_verified(rig: Rig) -> None:
     rig.send("sp", {"id": "good-1", "v": 1234})
     reply = rig.final("sp", "good-1")
-    until(lambda: len(rig.answers("sp", "good-1")) == 3, "three replies")
-    assert [answer["outcome"] for answer in rig.answers("sp", "good-1")] == [
+    until(lambda: len(rig.replies_to("sp", "good-1")) == 3, "three replies")
+    assert [answer["outcome"] for answer in rig.replies_to("sp", "good-1")] == [
         "accepted",
         "sent",
         "verified",
     ], reply
     assert rig.written(100)[-1:] == [1234]
-    assert rig.audited("good-1") == ["accepted", "verified"]
+    assert rig.audited_outcomes("good-1") == ["accepted", "verified"]
     until(lambda: rig.gateway.points()["d1/sp"]["value"] == 1234, "the value to be read")
 
 
@@ -139,7 +141,7 @@ def test_calculated_tag_is_inverted_validated_and_read_back_in_its_unit(rig: Rig
     reply = rig.final("hz", "hz-1")
     rig.await_verified("hz", "hz-1")
     assert rig.written(106)[-1:] == [245]
-    until(lambda: ("verified", 20.5) in [(r["outcome"], r.get("v")) for r in rig.answers("hz", "hz-1")],
+    until(lambda: ("verified", 20.5) in [(r["outcome"], r.get("v")) for r in rig.replies_to("hz", "hz-1")],
           f"the value read back, after {reply}")  # fmt: skip
     until(lambda: rig.gateway.points()["d1/hz"]["value"] == 20.5, "the value to be read")
     rig.send("hz", {"id": "hz-2", "v": 50.5})
@@ -170,7 +172,10 @@ def test_invalid_command_is_rejected_with_a_reason(
     assert reply["outcome"] == "rejected"
     assert reason in reply["reason"], reply
     assert len(rig.plant.writes) == before
-    until(lambda: "rejected" in rig.audited(identity, "refused") + rig.audited(identity), "an audit line")
+    until(
+        lambda: "rejected" in rig.audited_outcomes(identity, "refused") + rig.audited_outcomes(identity),
+        "an audit line",
+    )
 
 
 def test_an_unknown_tag_is_rejected_on_its_own_topic(rig: Rig) -> None:
@@ -248,15 +253,15 @@ def test_age_is_verified_if_the_rule_requires_it(rig: Rig) -> None:
 
 def test_duplicate_id_gets_the_same_reply_and_is_not_executed(rig: Rig) -> None:
     rig.send("sp", {"id": "once", "v": 500})
-    until(lambda: len(rig.answers("sp", "once")) == 3, "three replies")
-    assert rig.audited("once") == ["accepted", "verified"]
+    until(lambda: len(rig.replies_to("sp", "once")) == 3, "three replies")
+    assert rig.audited_outcomes("once") == ["accepted", "verified"]
     before = len(rig.plant.writes)
-    reply_count = len(rig.answers("sp", "once"))
+    reply_count = len(rig.replies_to("sp", "once"))
     rig.send("sp", {"id": "once", "v": 500})
-    until(lambda: len(rig.answers("sp", "once")) > reply_count, "the answer again")
-    assert rig.answers("sp", "once")[-1]["outcome"] == "verified"
+    until(lambda: len(rig.replies_to("sp", "once")) > reply_count, "the answer again")
+    assert rig.replies_to("sp", "once")[-1]["outcome"] == "verified"
     rig.send("sp", {"id": "once", "v": 600})
-    until(lambda: "was already used" in rig.answers("sp", "once")[-1].get("reason", ""), "a refusal")
+    until(lambda: "was already used" in rig.replies_to("sp", "once")[-1].get("reason", ""), "a refusal")
     assert len(rig.plant.writes) == before
 
 
@@ -272,7 +277,7 @@ def test_device_exception_is_rejected_and_timeout_is_unknown(rig: Rig) -> None:
     assert rig.final("plain", "silent")["outcome"] == "unknown"
     assert len(rig.written(101)) == before + 1, "a command is never tried twice"
     rig.plant.is_silent_on_write = False
-    assert rig.audited("silent") == ["accepted", "unknown"]
+    assert rig.audited_outcomes("silent") == ["accepted", "unknown"]
 
 
 def test_rapid_set_points_are_queued_in_order_and_switch_is_busy(rig: Rig) -> None:
@@ -289,7 +294,9 @@ def test_rapid_set_points_are_queued_in_order_and_switch_is_busy(rig: Rig) -> No
     assert rig.final("plain", "quick-13")["outcome"] == "unknown"
     assert rig.written(101)[before:] == [11, 12, 13]
     rig.plant.is_silent_on_write = False
-    assert rig.audited("quick-13") == ["accepted", "accepted", "unknown"], "waiting, sent, unanswered"
+    assert rig.audited_outcomes("quick-13") == ["accepted", "accepted", "unknown"], (
+        "waiting, sent, unanswered"
+    )
 
 
 def test_a_command_while_its_link_is_down_is_rejected(rig: Rig) -> None:
@@ -348,8 +355,8 @@ def test_retained_and_queued_commands_are_not_executed_at_startup(own: Callable[
     rig.send("sp", {"id": "now", "v": 14})
     rig.await_verified("sp", "now")
     assert rig.written(100) == [14]
-    assert not rig.answers("sp", "kept")
-    assert not rig.answers("sp", "away")
+    assert not rig.replies_to("sp", "kept")
+    assert not rig.replies_to("sp", "away")
 
 
 @pytest.mark.long
@@ -380,16 +387,16 @@ def test_command_interrupted_by_kill_is_unknown_and_not_repeated(
     rig.send("plain", {"id": "interrupted", "v": 42})
     until(lambda: rig.written(101) == [42], "the write at the plant")
     rig.gateway.kill()
-    assert rig.audited("interrupted") == ["accepted"]
+    assert rig.audited_outcomes("interrupted") == ["accepted"]
     rig.plant.is_silent_on_write = False
     rig.gateway.start()
     await_values(rig.gateway)
     rig.send("plain", {"id": "interrupted", "v": 42})
-    reply: Heard | Any = rig.final("plain", "interrupted")
+    reply: ReceivedMessage | Any = rig.final("plain", "interrupted")
     assert reply["outcome"] == "unknown"
     assert "when the gateway stopped" in reply["reason"]
     assert rig.written(101) == [42]
-    assert rig.audited("interrupted") == ["accepted", "unknown"]
+    assert rig.audited_outcomes("interrupted") == ["accepted", "unknown"]
 
 
 @pytest.mark.long
@@ -401,5 +408,5 @@ def test_stop_during_a_command_replies_and_exits_promptly(own: Callable[..., Rig
     rig.send("plain", {"id": "stopped", "v": 43})
     until(lambda: rig.written(101) == [43], "the write at the plant")
     assert rig.gateway.stop()[0] == 0
-    assert rig.audited("stopped") == ["accepted", "unknown"]
+    assert rig.audited_outcomes("stopped") == ["accepted", "unknown"]
     assert rig.final("plain", "stopped")["outcome"] == "unknown"

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
-from tests.patience import patience
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import READY_S, Background, until
+from tests.timeouts import scaled_timeout
 
 HMI = "3f1c" * 8
 RECIPES = "a07b" * 8
@@ -67,7 +67,7 @@ class Rig(NamedTuple):
     plant: Plant
     gateway: Gateway
 
-    def ask(
+    def send_request(
         self, method: str, path: str, body: object = None, *, token: str | None = HMI, **fields: str
     ) -> Reply:
         """Send a request. Bytes are sent unchanged, and other bodies as JSON."""
@@ -77,7 +77,7 @@ class Rig(NamedTuple):
         if method == "POST":
             header = {"Content-Type": "application/json", **header}
         data = body if isinstance(body, bytes | None) else json.dumps(body).encode()
-        link = http.client.HTTPConnection(*self.gateway.http, timeout=patience(READY_S))
+        link = http.client.HTTPConnection(*self.gateway.http, timeout=scaled_timeout(READY_S))
         try:
             link.request(method, path, data, header)
             response = link.getresponse()
@@ -99,7 +99,7 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
     background = Background()
     plant = Plant(background)
     plant.start()
-    gateway = made(tmp_path_factory.mktemp("http"), site(plant.port, commands=CALLERS))
+    gateway = create_gateway(tmp_path_factory.mktemp("http"), site(plant.port, commands=CALLERS))
     try:
         gateway.start()
         until(lambda: gateway.points()["d1/sp"]["quality"] == "good", "the device to be read")
@@ -110,7 +110,7 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
     no_tracebacks([gateway])
 
 
-def made(folder: Path, config: dict[str, Any]) -> Gateway:
+def create_gateway(folder: Path, config: dict[str, Any]) -> Gateway:
     """Create a gateway with token files in its configuration directory."""
     gateway = Gateway(folder, config)
     for name, token in (("hmi", HMI), ("recipes", RECIPES)):
@@ -124,7 +124,7 @@ pytestmark = pytest.mark.kills
 
 
 def test_response_is_sent_after_read_back(rig: Rig) -> None:
-    code, body, _ = rig.ask("POST", SP, {"id": "a-17", "v": 1500})
+    code, body, _ = rig.send_request("POST", SP, {"id": "a-17", "v": 1500})
     assert (code, body["id"], body["outcome"], body["v"]) == (200, "a-17", "verified", 1500)
     assert rig.written(100)[-1:] == [1500]
     lines = [line for line in rig.gateway.audit() if line["id"] == "a-17"]
@@ -133,23 +133,25 @@ def test_response_is_sent_after_read_back(rig: Rig) -> None:
 
 
 def test_bare_value_is_accepted_as_a_command(rig: Rig) -> None:
-    code, body, _ = rig.ask("POST", "/v1/commands/d1/pump", True)
+    code, body, _ = rig.send_request("POST", "/v1/commands/d1/pump", True)
     assert (code, body["outcome"]) == (200, "sent")
     assert rig.written(10_000)[-1:] == [1]
-    response = rig.ask("GET", f"/v1/commands?id={body['id']}")
+    response = rig.send_request("GET", f"/v1/commands?id={body['id']}")
     assert (response.code, response.said["outcome"]) == (200, "sent")
 
 
 def test_duplicate_id_gets_the_same_response_and_is_not_executed(rig: Rig) -> None:
-    first = rig.ask("POST", SP, {"id": "once", "v": 7})
+    first = rig.send_request("POST", SP, {"id": "once", "v": 7})
     before = len(rig.plant.writes)
-    repeated = rig.ask("POST", SP, {"id": "once", "v": 7})
+    repeated = rig.send_request("POST", SP, {"id": "once", "v": 7})
     assert (first.code, repeated.code, repeated.said["outcome"]) == (200, 200, "verified")
     assert len(rig.plant.writes) == before
-    other = rig.ask("POST", SP, {"id": "once", "v": 8})
+    other = rig.send_request("POST", SP, {"id": "once", "v": 8})
     assert (other.code, other.said["outcome"]) == (409, "rejected")
     assert "already used" in other.said["reason"]
-    assert rig.ask("GET", "/v1/commands?id=once", token=RECIPES).code == 404  # IDs are scoped to the caller
+    assert (
+        rig.send_request("GET", "/v1/commands?id=once", token=RECIPES).code == 404
+    )  # IDs are scoped to the caller
 
 
 @pytest.mark.parametrize(
@@ -176,7 +178,7 @@ def test_invalid_command_is_rejected_with_a_reason(
     rig: Rig, path: str, body: object, code: int, reason: str
 ) -> None:
     before = len(rig.plant.writes)
-    response = rig.ask("POST", f"/v1/commands/{path}", body)
+    response = rig.send_request("POST", f"/v1/commands/{path}", body)
     assert response.code == code, response
     assert response.said["outcome"] in {"rejected", "expired"}
     assert reason in response.said["reason"]
@@ -184,12 +186,12 @@ def test_invalid_command_is_rejected_with_a_reason(
 
 
 def test_ttl_needs_no_issue_time_over_http(rig: Rig) -> None:
-    assert rig.ask("POST", SP, {"v": 9, "ttl": 5}).said["outcome"] == "verified"
+    assert rig.send_request("POST", SP, {"v": 9, "ttl": 5}).said["outcome"] == "verified"
 
 
 def test_caller_may_only_write_matching_tags(rig: Rig) -> None:
-    assert rig.ask("POST", "/v1/commands/d1/plain", 1, token=RECIPES).code == 200
-    response = rig.ask("POST", SP, 1, token=RECIPES)
+    assert rig.send_request("POST", "/v1/commands/d1/plain", 1, token=RECIPES).code == 200
+    response = rig.send_request("POST", SP, 1, token=RECIPES)
     assert (response.code, response.said["outcome"]) == (403, "rejected")
     assert "recipes is not allowed to write d1/sp" in response.said["reason"]
 
@@ -197,7 +199,7 @@ def test_caller_may_only_write_matching_tags(rig: Rig) -> None:
 @pytest.mark.parametrize("token", [None, "", "x" * 32, HMI[:-1], f"{HMI} {HMI}", "\u00e9" * 20])
 def test_invalid_token_is_rejected_and_audited(rig: Rig, token: str | None) -> None:
     before = len(rig.plant.writes)
-    response = rig.ask("POST", SP, 1, token=token)
+    response = rig.send_request("POST", SP, 1, token=token)
     assert response.code == 401
     assert response.header["www-authenticate"].startswith("Bearer")
     assert len(rig.plant.writes) == before
@@ -207,7 +209,7 @@ def test_invalid_token_is_rejected_and_audited(rig: Rig, token: str | None) -> N
         "d1/sp",
         "no valid token, from 127.0.0.1",
     )
-    assert rig.ask("GET", "/v1/commands?id=a-17", token=token).code == 401
+    assert rig.send_request("GET", "/v1/commands?id=a-17", token=token).code == 401
 
 
 @pytest.mark.parametrize(
@@ -224,7 +226,7 @@ def test_invalid_token_is_rejected_and_audited(rig: Rig, token: str | None) -> N
 )
 def test_cross_origin_commands_are_rejected(rig: Rig, fields: dict[str, str], code: int) -> None:
     before = len(rig.plant.writes)
-    assert rig.ask("POST", SP, 1, **fields).code == code
+    assert rig.send_request("POST", SP, 1, **fields).code == code
     assert len(rig.plant.writes) == before
 
 
@@ -235,27 +237,27 @@ def test_same_origin_command_is_accepted(rig: Rig) -> None:
         "Sec_Fetch_Site": "same-origin",
         "Content_Type": "Application/JSON; charset=utf-8",
     }
-    assert rig.ask("POST", SP, 3, **fields).code == 200
+    assert rig.send_request("POST", SP, 3, **fields).code == 200
 
 
 def test_other_methods_and_queries_are_rejected(rig: Rig) -> None:
-    assert rig.ask("GET", SP).code == 405
-    assert rig.ask("PUT", SP, 1).header["allow"] == "POST"
-    assert rig.ask("POST", "/v1/commands", 1).code == 405
-    assert rig.ask("POST", f"{SP}?v=1", 1).code == 400
-    assert rig.ask("GET", "/v1/commands").code == 400
-    assert rig.ask("GET", "/v1/commands?id=never").code == 404
+    assert rig.send_request("GET", SP).code == 405
+    assert rig.send_request("PUT", SP, 1).header["allow"] == "POST"
+    assert rig.send_request("POST", "/v1/commands", 1).code == 405
+    assert rig.send_request("POST", f"{SP}?v=1", 1).code == 400
+    assert rig.send_request("GET", "/v1/commands").code == 400
+    assert rig.send_request("GET", "/v1/commands?id=never").code == 404
 
 
 def test_oversized_body_gets_a_readable_413(rig: Rig) -> None:
-    response = rig.ask("POST", SP, b"1" * 900_000)
+    response = rig.send_request("POST", SP, b"1" * 900_000)
     assert response.code == 413
     assert "65536" in response.said["error"]
 
 
 def test_expect_100_continue_is_supported(rig: Rig) -> None:
     """curl uses it for large bodies."""
-    with socket.create_connection(rig.gateway.http, timeout=patience(READY_S)) as link:
+    with socket.create_connection(rig.gateway.http, timeout=scaled_timeout(READY_S)) as link:
         link.sendall(
             f"POST {SP} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {HMI}\r\nConnection: close\r\n"
             "Content-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n".encode()
@@ -275,7 +277,7 @@ HEAD = (
 
 def talk(rig: Rig, data: bytes) -> bytes:
     """Send the data, half-close the connection, and read to the end."""
-    with socket.create_connection(rig.gateway.http, timeout=patience(READY_S)) as link:
+    with socket.create_connection(rig.gateway.http, timeout=scaled_timeout(READY_S)) as link:
         link.sendall(data)
         link.shutdown(socket.SHUT_WR)
         return b"".join(iter(lambda: link.recv(10_000), b""))
@@ -304,7 +306,7 @@ def test_truncated_command_is_not_executed(rig: Rig) -> None:
 def test_device_timeout_gives_unknown_outcome(rig: Rig) -> None:
     rig.plant.is_silent_on_write = True
     try:
-        response = rig.ask("POST", "/v1/commands/hasty/plain", {"id": "silent", "v": 44})
+        response = rig.send_request("POST", "/v1/commands/hasty/plain", {"id": "silent", "v": 44})
     finally:
         rig.plant.is_silent_on_write = False
     assert (response.code, response.said["outcome"]) == (504, "unknown")
@@ -314,25 +316,25 @@ def test_commands_are_disabled_until_callers_are_configured(tmp_path: Path) -> N
     background = Background()
     plant = Plant(background)
     plant.start()
-    gateway = made(tmp_path, site(plant.port))
+    gateway = create_gateway(tmp_path, site(plant.port))
     rig = Rig(plant, gateway)
     try:
         gateway.start()
         until(lambda: gateway.points()["d1/sp"]["quality"] == "good", "the device to be read")
-        response = rig.ask("POST", SP, 1)
+        response = rig.send_request("POST", SP, 1)
         assert (response.code, not plant.writes) == (404, True)
         assert "http: commands" in response.said["error"]
 
         gateway.configure(site(plant.port, commands=CALLERS))  # a reload enables the callers …
         gateway.reload()
-        assert rig.ask("POST", SP, 1).code == 200
+        assert rig.send_request("POST", SP, 1).code == 200
         (gateway.config_dir / "hmi.token").write_text("0" * 32)  # … applies a changed token …
         gateway.reload()
-        assert rig.ask("POST", SP, 2).code == 401
-        assert rig.ask("POST", SP, {"id": "kept", "v": 2}, token="0" * 32).code == 200
+        assert rig.send_request("POST", SP, 2).code == 401
+        assert rig.send_request("POST", SP, {"id": "kept", "v": 2}, token="0" * 32).code == 200
         gateway.kill()  # … and a command's outcome survives a power cut
         gateway.start()
-        response = rig.ask("GET", "/v1/commands?id=kept", token="0" * 32)
+        response = rig.send_request("GET", "/v1/commands?id=kept", token="0" * 32)
         assert (response.said["outcome"], response.said["v"]) == ("verified", 2)
     finally:
         gateway.kill()

@@ -15,11 +15,11 @@ from typing import Any
 import pytest
 
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.planted_patients import NUMBER
-from tests.system.document_rig import FAMILY, GIVEN, PLANTED, drop, printed, printed_by_process
+from tests.system.document_rig import FAMILY, GIVEN, PLANTED, command_output, drop, printed_by_process
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, ROOT, until
+from tests.timeouts import scaled_timeout
 
 NAME = f"{FAMILY}^{GIVEN}"
 PEER = (sys.executable, "-m", "tests.drivers.dicom.talkative")
@@ -98,7 +98,7 @@ def test_fetch_procedure_steps_and_viewing_leak_no_patient_data(
         )
         modality = subprocess.run(
             [*PEER, "modality", NAME, NUMBER, str(port)],
-            stdout=subprocess.PIPE, check=True, cwd=ROOT, timeout=patience(60),
+            stdout=subprocess.PIPE, check=True, cwd=ROOT, timeout=scaled_timeout(60),
         )  # fmt: skip
         assert modality.stdout.split(b"\n")[:5] == [
             b"create 0000", b"create 0111", b"set 0000", b"set 0106", b"get FE00",
@@ -107,7 +107,7 @@ def test_fetch_procedure_steps_and_viewing_leak_no_patient_data(
 
         state = ("--state", gateway.state)
         outputs = {path: gateway.get(path).body for path in ("/metrics", "/v1/status", "/v1/documents/list")}
-        listed = json.loads(printed("documents", "list", "--json", *state).splitlines()[0])
+        listed = json.loads(command_output("documents", "list", "--json", *state).splitlines()[0])
         document = printed_by_process("documents", "show", listed["id"], "--why", "a question", *state)
         assert NUMBER.encode() in document, "it is asked for, and by who may know"
         fetch = ("dicom", "fetch", f"{LOOPBACK}:{archive}", "ARCHIVE", f"PatientID={NUMBER}")

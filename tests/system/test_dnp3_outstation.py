@@ -150,7 +150,7 @@ def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway,
 @pytest.mark.long
 def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, client = master
-    client.tell("deadband 0 2")
+    client.send_command("deadband 0 2")
     until(lambda: [entry for entry in client.said if entry.get("done") == "deadband"], "it is written")
     assert [entry["summary"] for entry in client.said if entry.get("done") == "deadband"] == ["SUCCESS"]
     for word, value in {0x4080: 4.0, 0x40C0: 6.0, 0x40E0: 7.0, 0x4120: 10.0}.items():
@@ -167,7 +167,7 @@ def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Maste
 
     def assign(command: str) -> None:
         before = len(client.said)
-        client.tell(f"assign {command}")
+        client.send_command(f"assign {command}")
         until(
             lambda: [entry for entry in client.said[before:] if entry.get("task") == "USER_TASK"],
             "it is assigned",
@@ -190,7 +190,7 @@ def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Maste
 @pytest.mark.long
 def test_opendnp3_freeze_produces_an_event(master: tuple[Gateway, Dnp3Master]) -> None:
     _gateway, client = master
-    client.tell("freeze ImmediateFreeze")
+    client.send_command("freeze ImmediateFreeze")
     until(lambda: client.values("FrozenCounter", 0, is_event=True) == [77], "the freeze is an event")
 
 
@@ -199,7 +199,7 @@ def test_opendnp3_clears_a_counter_without_changing_the_device(
     plant: Plant, master: tuple[Gateway, Dnp3Master]
 ) -> None:
     gateway, client = master
-    client.tell("freeze FreezeAndClear")
+    client.send_command("freeze FreezeAndClear")
     until(lambda: client.values("FrozenCounter", 0, is_event=True) == [77], "what was counted")
     until(lambda: client.values("Counter", 0, is_event=True)[-1] == 0, "it counts from 0")
     plant.setpoints[1, 106] = 80
@@ -211,7 +211,7 @@ def test_opendnp3_clears_a_counter_without_changing_the_device(
     until(lambda: gateway.points()["d1/energy"]["quality"] == "good", "it is read again")
     until(lambda: client.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up anew")
     before = len(client.said)
-    client.tell("scan")
+    client.send_command("scan")
 
     def static() -> list[int]:
         counters = [entry for entry in list(client.said)[before:] if entry.get("value") == "Counter"]

@@ -13,7 +13,7 @@ import pytest
 
 from tests.peers import mosquitto, require
 from tests.system import document_rig
-from tests.system.document_rig import arrived, command, drop
+from tests.system.document_rig import command, count_delivered_files, drop
 from tests.system.listeners import PahoListener
 from tests.system.process import Gateway
 from tests.system.waiting import until
@@ -82,15 +82,19 @@ def test_each_result_arrives_exactly_once_despite_kills(
         for _ in range(12):
             drop(tmp_path / "in", f"{count}.hl7", report(count))
             count += 1
-        target = len(arrived(tmp_path / "lab")) + chance.randrange(1, 10 * RESULTS)  # fewer than will arrive
+        target = len(count_delivered_files(tmp_path / "lab")) + chance.randrange(
+            1, 10 * RESULTS
+        )  # fewer than will arrive
         gateway.start()
-        until(lambda wanted=target: len(arrived(tmp_path / "lab")) >= wanted, "some deliveries")
+        until(lambda wanted=target: len(count_delivered_files(tmp_path / "lab")) >= wanted, "some deliveries")
         gateway.kill()
     gateway.start()
-    until(lambda: len(arrived(tmp_path / "lab")) == count * RESULTS, "all results")
-    until(lambda: len(arrived(tmp_path / "archive")) == count, "all reports")
-    assert arrived(tmp_path / "lab") == sum((results_of(number) for number in range(count)), Counter())
-    assert arrived(tmp_path / "archive") == Counter(report(number) for number in range(count))
+    until(lambda: len(count_delivered_files(tmp_path / "lab")) == count * RESULTS, "all results")
+    until(lambda: len(count_delivered_files(tmp_path / "archive")) == count, "all reports")
+    assert count_delivered_files(tmp_path / "lab") == sum(
+        (results_of(number) for number in range(count)), Counter()
+    )
+    assert count_delivered_files(tmp_path / "archive") == Counter(report(number) for number in range(count))
     assert gateway.stop()[0] == 0
     assert "DOE" not in gateway.logs()
 
@@ -105,8 +109,8 @@ def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
     drop(tmp_path / "in", "1.hl7", report(1, status="P"))
     drop(tmp_path / "in", "2.hl7", report(2))
     drop(tmp_path / "in", "3.hl7", report(3).replace(b"ORU^R01", b"ADT^A01"))  # the map does not apply to it
-    until(lambda: len(arrived(tmp_path / "archive")) == 3, "all in the archive")
-    until(lambda: arrived(tmp_path / "lab") == results_of(2), "the good one")
+    until(lambda: len(count_delivered_files(tmp_path / "archive")) == 3, "all in the archive")
+    until(lambda: count_delivered_files(tmp_path / "lab") == results_of(2), "the good one")
 
     def outcomes() -> list[dict[str, Any]]:
         return [json.loads(line)["outcomes"] for line in command(gateway, "list", "--json").splitlines()]
@@ -132,10 +136,10 @@ def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
     assert "configuration applied" in gateway.reload()
     command(gateway, "retry", "lab")
     expected = results_of(1, status="preliminary") + results_of(2)
-    until(lambda: arrived(tmp_path / "lab") == expected, "the one that was put aside")
+    until(lambda: count_delivered_files(tmp_path / "lab") == expected, "the one that was put aside")
 
     command(gateway, "replay", "lab", "--where", "MSH-10=C2")  # translated again, under new file names
-    until(lambda: arrived(tmp_path / "lab") == expected + results_of(2), "it again")
+    until(lambda: count_delivered_files(tmp_path / "lab") == expected + results_of(2), "it again")
     # the complete document is never sent to a destination for results
     command(gateway, "replay", "lab", "--where", "MSH-10=C3")
     until(
@@ -144,7 +148,7 @@ def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
         ),
         "a refusal",
     )
-    assert arrived(tmp_path / "lab") == expected + results_of(2)
+    assert count_delivered_files(tmp_path / "lab") == expected + results_of(2)
 
     write_map(gateway, more=", P: preliminary, [")
     assert "results.yaml:" in gateway.reload()
@@ -175,28 +179,28 @@ def test_map_output_survives_broker_outage_and_gateway_kill(
             gateway.start()
             gateway.await_connected("cloud")
             drop(tmp_path / "in", "0.hl7", report(0))
-            until(lambda: heard(listener) == messages_of(0), "the first report")
+            until(lambda: count_received(listener) == messages_of(0), "the first report")
             until(lambda: queue(gateway, "cloud")["waiting"] == 0, "its acknowledgement")
 
             broker.stop()
             for number in (1, 2, 3):
                 drop(tmp_path / "in", f"{number}.hl7", report(number))
-            until(lambda: len(arrived(tmp_path / "archive")) == 4, "all in the archive")
+            until(lambda: len(count_delivered_files(tmp_path / "archive")) == 4, "all in the archive")
             until(lambda: queue(gateway, "cloud")["state"] == "waiting", "a reason")
             assert queue(gateway, "cloud")["waiting"] == 3
             gateway.kill()
             gateway.start()
             broker.start()
             expected = messages_of(0, 1, 2, 3)
-            until(lambda: heard(listener).keys() == expected.keys(), "the others")
+            until(lambda: count_received(listener).keys() == expected.keys(), "the others")
             until(lambda: queue(gateway, "cloud")["waiting"] == 0, "an empty queue")
             # The kill may lose the last acknowledgements on disk; only those messages are resent.
-            assert (heard(listener) - expected).keys() <= messages_of(0).keys()
+            assert (count_received(listener) - expected).keys() <= messages_of(0).keys()
         finally:
             listener.close()
 
 
-def heard(listener: PahoListener) -> Counter[tuple[str, bytes]]:
+def count_received(listener: PahoListener) -> Counter[tuple[str, bytes]]:
     """Count the messages received so far."""
     return Counter((message.topic, message.payload) for message in tuple(listener.heard))
 

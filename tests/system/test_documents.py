@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from tests.system.document_rig import PATIENT, arrived, command, drop, message, site
+from tests.system.document_rig import PATIENT, command, count_delivered_files, drop, message, site
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 
@@ -34,14 +34,16 @@ def test_each_file_arrives_once_at_both_destinations_despite_kills(
         for number in range(len(sent), len(sent) + 30):
             sent.append(message("ORM^O01", number, 5_000_000 if number % 17 == 3 else chance.randrange(500)))
             drop(tmp_path / "in", f"{number}.hl7", sent[-1])
-        target = len(arrived(tmp_path / "lab")) + chance.randrange(1, 25)  # fewer than will arrive
+        target = len(count_delivered_files(tmp_path / "lab")) + chance.randrange(
+            1, 25
+        )  # fewer than will arrive
         gateway.start()
-        until(lambda wanted=target: len(arrived(tmp_path / "lab")) >= wanted, "some deliveries")
+        until(lambda wanted=target: len(count_delivered_files(tmp_path / "lab")) >= wanted, "some deliveries")
         gateway.kill()
     gateway.start()
     for name in ("lab", "archive"):
-        until(lambda name=name: len(arrived(tmp_path / name)) == len(sent), f"all in {name}")
-        assert arrived(tmp_path / name) == Counter(sent)
+        until(lambda name=name: len(count_delivered_files(tmp_path / name)) == len(sent), f"all in {name}")
+        assert count_delivered_files(tmp_path / name) == Counter(sent)
     until(lambda: not [path for path in (tmp_path / "in").rglob("*") if path.is_file()], "an empty folder")
     assert gateway.stop()[0] == 0
     assert "DOE" not in gateway.logs()
@@ -58,7 +60,7 @@ def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     for number in range(4):
         drop(tmp_path / "in", f"{PATIENT}-{number}.hl7", message("ORM^O01", number))
     drop(tmp_path / "in", "adt.hl7", message("ADT^A01", 9))
-    until(lambda: len(arrived(tmp_path / "archive")) == 5, "all in the archive")
+    until(lambda: len(count_delivered_files(tmp_path / "archive")) == 5, "all in the archive")
 
     def queues_now() -> dict[str, Any]:
         return {queue["name"]: queue for queue in gateway.status()["services"]["documents"]["destinations"]}
@@ -107,16 +109,18 @@ def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     subprocess.run([*program, "restore", str(backup), *args], check=True, cwd=ROOT, capture_output=True)
     other.start()
     assert "held" in command(other, "status")
-    assert not arrived(tmp_path / "lab")
+    assert not count_delivered_files(tmp_path / "lab")
     command(other, "release", "lab")
-    until(lambda: len(arrived(tmp_path / "lab")) == 3, "what waited")
+    until(lambda: len(count_delivered_files(tmp_path / "lab")) == 3, "what waited")
     assert "1 document requeued for lab" in command(other, "retry", "lab")
-    until(lambda: len(arrived(tmp_path / "lab")) == 4, "what was put aside")
-    assert arrived(tmp_path / "lab") == Counter(message("ORM^O01", number) for number in range(4))
+    until(lambda: len(count_delivered_files(tmp_path / "lab")) == 4, "what was put aside")
+    assert count_delivered_files(tmp_path / "lab") == Counter(
+        message("ORM^O01", number) for number in range(4)
+    )
     assert "2 documents requeued for lab" in command(
         other, "replay", "lab", "--from", "-1h", "--where", "MSH-10=C1", "--where", "MSH-10=C2"
     )
-    until(lambda: arrived(tmp_path / "lab")[message("ORM^O01", 2)] == 2, "a replay")
+    until(lambda: count_delivered_files(tmp_path / "lab")[message("ORM^O01", 2)] == 2, "a replay")
 
     def last() -> list[tuple[Any, ...]]:
         lines = other.audit("documents")[-2:]
@@ -137,16 +141,16 @@ def test_reload_adds_changes_and_removes_document_routing(
     gateway.configure(config)
     gateway.reload()
     drop(tmp_path / "in", "1.hl7", message("ORM^O01", 1))
-    until(lambda: arrived(tmp_path / "lab"), "a document after the first reload")
+    until(lambda: count_delivered_files(tmp_path / "lab"), "a document after the first reload")
     config["documents"]["routes"][1]["where"] = {"MSH-10": "C3"}
     config["documents"]["keep"] = "1d"
     gateway.configure(config)
     gateway.reload()
     drop(tmp_path / "in", "2.hl7", message("ORM^O01", 2))
     drop(tmp_path / "in", "3.hl7", message("ADT^A01", 3))
-    until(lambda: len(arrived(tmp_path / "archive")) == 3, "the archive has all")
-    until(lambda: len(arrived(tmp_path / "lab")) == 2, "the new route")
-    assert arrived(tmp_path / "lab") == Counter([message("ORM^O01", 1), message("ADT^A01", 3)])
+    until(lambda: len(count_delivered_files(tmp_path / "archive")) == 3, "the archive has all")
+    until(lambda: len(count_delivered_files(tmp_path / "lab")) == 2, "the new route")
+    assert count_delivered_files(tmp_path / "lab") == Counter([message("ORM^O01", 1), message("ADT^A01", 3)])
     del config["documents"]
     gateway.configure(config)
     gateway.reload()

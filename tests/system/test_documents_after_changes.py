@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.change.trial_record import TrialRecord, TrialState
+from gateway.change.transaction_record import TransactionRecord, TransactionState
 from gateway.disk.filesystem import RealFileSystem
-from tests.system.document_rig import arrived, drop, message, site
+from tests.system.document_rig import count_delivered_files, drop, message, site
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
@@ -33,20 +33,20 @@ def test_restored_configuration_delivers_documents_received_before_rollback(
         tried["documents"]["routes"][1]["where"] = {"MSH-10": "none"}
     else:
         tried["documents"]["destinations"]["lab"]["path"] = str(tmp_path / "missing")
-    record = TrialRecord(RealFileSystem(), gateway.state)
-    trial = TrialState(by="erik", why="", files=(), applied_ms=7, confirm_s=3600, baseline=b"{}")
+    record = TransactionRecord(RealFileSystem(), gateway.state)
+    trial = TransactionState(by="erik", why="", files=(), applied_ms=7, confirm_s=3600, baseline=b"{}")
     record.files.replace(gateway.config_dir, {"gateway.yaml": json.dumps(tried).encode()}, trial.about())
     record.save_restart(trial)
     gateway.start()
     order, admission = message("ORM^O01", 1), message("ADT^A01", 2)
     drop(tmp_path / "in", "1.hl7", order)
     drop(tmp_path / "in", "2.hl7", admission)
-    until(lambda: len(arrived(tmp_path / "archive")) == 2, "both in the archive")
+    until(lambda: len(count_delivered_files(tmp_path / "archive")) == 2, "both in the archive")
     until(lambda: not any((tmp_path / "in").glob("*.hl7")), "an empty folder")
     gateway.stop()
     gateway.start()  # rolls back
-    until(lambda: arrived(tmp_path / "lab"), "the order")
+    until(lambda: count_delivered_files(tmp_path / "lab"), "the order")
     assert "no longer the journal" not in str(gateway.get("/healthz").json)
     gateway.stop()
-    assert arrived(tmp_path / "lab") == Counter([order])
-    assert arrived(tmp_path / "archive") == Counter([order, admission])
+    assert count_delivered_files(tmp_path / "lab") == Counter([order])
+    assert count_delivered_files(tmp_path / "archive") == Counter([order, admission])

@@ -14,7 +14,7 @@ from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
 from tests.dead_port import dead_port
 from tests.system.life_rig import site
-from tests.system.plant import Plant, derived
+from tests.system.plant import Plant, register_value
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
@@ -37,7 +37,7 @@ def test_explain_traces_a_value_and_a_command_in_a_running_gateway(
     gateway.start()
     until(lambda: gateway.points()["d1/lamp"]["quality"] == "good", "values")
     plant.is_frozen = True
-    expected = derived(1, plant.counts[1], 2)
+    expected = register_value(1, plant.counts[1], 2)
     until(lambda: gateway.points()["d1/r2"]["value"] == expected, "the frozen value")
 
     def explain(**params: str) -> Any:
@@ -64,7 +64,7 @@ def test_explain_traces_a_value_and_a_command_in_a_running_gateway(
     assert CliRunner().invoke(cli, by_hand).exit_code == 0
     substituted = explain(tag="d1/r3")
     assert (substituted["value"], substituted["quality"]) == (5, "uncertain/substituted")
-    assert substituted["steps"][1]["value"] == derived(1, plant.counts[1], 3), (
+    assert substituted["steps"][1]["value"] == register_value(1, plant.counts[1], 3), (
         "what the device says is shown too"
     )
     assert "sensor is out" in next(

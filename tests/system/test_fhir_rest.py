@@ -17,12 +17,12 @@ from typing import Any
 import pytest
 
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import require
 from tests.system.document_rig import command
 from tests.system.lossy_proxy import LossyProxy
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
+from tests.timeouts import scaled_timeout
 
 HAPI = Path(__file__).parents[1] / "drivers" / "fhir" / "rest" / "hapi_peer"
 RESOURCES = 10
@@ -62,7 +62,7 @@ def drop(folder: Path, number: int) -> None:
 
 def observations(url: str) -> list[str]:
     """Return the code text of each Observation on the server."""
-    with urllib.request.urlopen(f"{url}/Observation?_count=1000", timeout=patience(10)) as response:
+    with urllib.request.urlopen(f"{url}/Observation?_count=1000", timeout=scaled_timeout(10)) as response:
         bundle = json.load(response)
     return sorted(entry["resource"]["code"]["text"] for entry in bundle.get("entry", ()))
 
@@ -134,10 +134,10 @@ def hapi_server(folder: Path) -> Iterator[str]:
     if shutil.which("mvn") is None or shutil.which("javac") is None:
         pytest.skip("Maven or a JDK is missing")
     copy = ["mvn", "-q", "-B", "-f", HAPI, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/lib"]
-    subprocess.run(copy, check=True, timeout=patience(240))
+    subprocess.run(copy, check=True, timeout=scaled_timeout(240))
     path, port, log_path = f"{folder}/lib/*:{folder}", free_port(), folder / "hapi.txt"
     compile_ = ["javac", "-cp", path, "-d", folder, HAPI / "HapiServer.java"]
-    subprocess.run(compile_, check=True, timeout=patience(60))
+    subprocess.run(compile_, check=True, timeout=scaled_timeout(60))
     with log_path.open("wb") as output:
         server = subprocess.Popen(["java", "-cp", path, "HapiServer", str(port)], stdout=output, cwd=folder)
     try:

@@ -8,13 +8,13 @@ from collections.abc import Callable
 from typing import Any
 
 from gateway.config.reader import read
-from gateway.config.tree import plain
+from gateway.config.tree import to_python
 from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE, serving
-from tests.patience import patience
 from tests.system.hospital.server import MemoryServer
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, Background, until
+from tests.timeouts import scaled_timeout
 
 REPORT = (
     "MSH|^~\\&|LAB||GW||20260131080000||ORU^R01|{id}|P|2.5.1\r"
@@ -30,10 +30,10 @@ def example() -> Any:
     node, errors = read(block.encode(), "documents.md")
     assert node is not None
     assert not errors
-    return plain(node)
+    return to_python(node)
 
 
-def tell(connection: socket.socket, message: str) -> bytes:
+def send_mllp(connection: socket.socket, message: str) -> bytes:
     """Send a message over MLLP and return the response."""
     connection.sendall(b"\x0b" + message.encode() + b"\x1c\r")
     response = b""
@@ -46,7 +46,7 @@ def test_results_reach_the_server_and_a_correction_changes_them(
     make_gateway: Callable[..., Gateway], background: Background
 ) -> None:
     chart = MemoryServer()
-    servers = serving(chart.answer)
+    servers = serving(chart.respond)
     server = background.call(servers.__aenter__())
 
     def transactions() -> list[bytes]:
@@ -58,9 +58,9 @@ def test_results_reach_the_server_and_a_correction_changes_them(
     config["documents"]["destinations"]["ehr"]["url"] = f"http://127.0.0.1:{server.port}{BASE}"
     gateway = make_gateway(config)
     gateway.start()
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as lab:
+    with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as lab:
         for id_, value, status in (("1", "10.10", "F"), ("2", "4.1", "C")):
-            assert b"MSA|AA|" in tell(lab, REPORT.format(id=id_, value=value, status=status))
+            assert b"MSA|AA|" in send_mllp(lab, REPORT.format(id=id_, value=value, status=status))
     until(lambda: len(transactions()) == 2 and not waiting(gateway), "both reports")
     assert b'"value":10.10,' in transactions()[0]
     stored = {resource["resourceType"]: resource for resource in chart.read().values()}

@@ -21,7 +21,7 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.dead_port import dead_port
 from tests.drivers.fhir.server.fhir_callers import source_keys
-from tests.system.fhir_requests import ask
+from tests.system.fhir_requests import send_request
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
@@ -103,7 +103,9 @@ def test_acknowledged_resources_are_served_and_forwarded_once(
         result = {"resourceType": "Observation", "status": "final", "code": code, "identifier": [identifier]}
         condition = f"identifier=urn:lab%7C{number}"
         try:
-            status, _ = ask(port, tmp_path / "ca.pem", "POST", "Observation", result, If_None_Exist=condition)
+            status, _ = send_request(
+                port, tmp_path / "ca.pem", "POST", "Observation", result, If_None_Exist=condition
+            )
         except (OSError, http.client.HTTPException):
             return None
         return status if status in {200, 201} else None
@@ -118,8 +120,8 @@ def test_acknowledged_resources_are_served_and_forwarded_once(
             gateway.start()
         until(lambda index=number: write(index), f"an answer to {number}")
     for query in HELD:  # these must survive the kills too
-        until(lambda path=query: ask(port, tmp_path / "ca.pem", "GET", path)[1]["total"], query)
-    _, bundle = ask(port, tmp_path / "ca.pem", "GET", "Observation?code=urn:lab%7C&_count=100")
+        until(lambda path=query: send_request(port, tmp_path / "ca.pem", "GET", path)[1]["total"], query)
+    _, bundle = send_request(port, tmp_path / "ca.pem", "GET", "Observation?code=urn:lab%7C&_count=100")
     texts = Counter(entry["resource"]["code"]["text"] for entry in bundle["entry"])
     assert texts == {f"K{number}": 1 for number in range(WRITES)}
     until(lambda: len(list(out.iterdir())) >= WRITES, "every document")

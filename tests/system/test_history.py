@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from tests.client.simulate.simulator import gateway as say
-from tests.patience import patience
-from tests.system.history_requests import ask
+from tests.system.history_requests import query_history
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 
@@ -53,7 +53,7 @@ def test_history_survives_a_kill_and_shows_the_downtime_as_a_gap(
     gateway = make_gateway(config(plant))
     gateway.start()
     tag = f"pump/{next(iter(counting_tags('fast')))}"
-    before = until(lambda: rows if len(rows := ask(gateway, tag=tag)) >= 25 else None, "25 values")
+    before = until(lambda: rows if len(rows := query_history(gateway, tag=tag)) >= 25 else None, "25 values")
     gateway.kill()
     at_most = plant.counts[1]
 
@@ -65,7 +65,8 @@ def test_history_survives_a_kill_and_shows_the_downtime_as_a_gap(
 
     gateway.start()
     after = until(
-        lambda: rows if len(rows := ask(gateway, tag=tag, limit=10)) >= len(offline) + 20 else None, "20 more"
+        lambda: rows if len(rows := query_history(gateway, tag=tag, limit=10)) >= len(offline) + 20 else None,
+        "20 more",
     )
     assert after[: len(offline)] == offline
     gaps = [row for row in after if row["kind"] == "gap"]
@@ -76,9 +77,11 @@ def test_history_survives_a_kill_and_shows_the_downtime_as_a_gap(
     assert offline[-1]["time"] <= gaps[0]["from"] < gaps[0]["to"] <= after[gap_index + 1]["time"]
     assert {row["quality"] for row in after if row["kind"] == "value"} == {"good"}
 
-    [span] = ask(gateway, tag=tag, every="1d", **{"from": gaps[0]["from"], "to": gaps[0]["to"]})
+    [span] = query_history(gateway, tag=tag, every="1d", **{"from": gaps[0]["from"], "to": gaps[0]["to"]})
     assert span["good"] < 0.1  # values are not carried across the gap
-    values = [row for row in ask(gateway, tag="pump/*", every="500ms", **{"from": "-1m"}) if row["count"]]
+    values = [
+        row for row in query_history(gateway, tag="pump/*", every="500ms", **{"from": "-1m"}) if row["count"]
+    ]
     assert len({row["name"] for row in values}) == len(counting_tags("fast"))
 
     url = "--url=http://{}:{}".format(*gateway.http)
@@ -124,12 +127,12 @@ def test_commands_find_the_local_gateway_and_report_unknown_tags(
 ) -> None:
     gateway = make_gateway(config(plant))
     gateway.start()
-    until(lambda: ask(gateway, tag="pump/*"), "something to be recorded")
+    until(lambda: query_history(gateway, tag="pump/*"), "something to be recorded")
 
     def tool(*args: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [sys.executable, "-m", "gateway.cli.main", *args],
-            capture_output=True, text=True, check=False, cwd=gateway.folder, timeout=patience(30),
+            capture_output=True, text=True, check=False, cwd=gateway.folder, timeout=scaled_timeout(30),
             env={"PATH": "/usr/bin", "PYTHONPATH": str(ROOT)},
         )  # fmt: skip
 

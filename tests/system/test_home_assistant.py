@@ -117,26 +117,26 @@ def test_unretained_values_are_resent_when_home_assistant_starts(
         assert gateway.stop()[0] == 0
 
 
-class Home(LinePeer):
+class HomeAssistantProcess(LinePeer):
     """A real Home Assistant with its MQTT integration, controlled through `home.py`."""
 
     def press(self, service: str, entity: str, **data: Any) -> None:
         """Call a service on an entity, as a user would."""
         domain = entity.partition(".")[0]
-        self.ask(f"call {domain} {service} {json.dumps({'entity_id': entity, **data})}")
+        self.send_request(f"call {domain} {service} {json.dumps({'entity_id': entity, **data})}")
 
     def shows(self, **expected: str) -> bool:
         """Return whether the tags have these states."""
-        named = {entity.partition(".")[2]: state for entity, state in self.ask("states").items()}
+        named = {entity.partition(".")[2]: state for entity, state in self.send_request("states").items()}
         return {name[3:]: state for name, state in named.items() if name.startswith("d1_")} == expected
 
 
 @contextmanager
-def home_assistant(folder: Path, port: int) -> Iterator[Home]:
+def home_assistant(folder: Path, port: int) -> Iterator[HomeAssistantProcess]:
     """Start Home Assistant. It responds once it has subscribed at the broker."""
     program = [require("homeassistant"), str(Path(__file__).parent / "home_assistant/home.py")]
     folder.mkdir()
-    with line_peer(Home, [*program, str(folder), str(port)]) as assistant:
+    with line_peer(HomeAssistantProcess, [*program, str(folder), str(port)]) as assistant:
         yield assistant
 
 
@@ -152,7 +152,7 @@ def test_real_home_assistant_shows_and_sets_values(
         text = yaml.safe_dump(site(plant, broker.port, *TAGS))  # JSON does not allow numeric keys
         (gateway.config_dir / "gateway.yaml").write_text(text)
         gateway.start()
-        assert assistant.ask("log") == [], "it is up"
+        assert assistant.send_request("log") == [], "it is up"
         seen = {
             "temp": "20.5", "pump": "off", "level": "3", "alarm": "off", "mode": "auto", "shown": "auto",
             "text": "high", "energy": "500",
@@ -170,4 +170,4 @@ def test_real_home_assistant_shows_and_sets_values(
         until(lambda: assistant.shows(**lost), "the device to be lost")
         assert gateway.stop()[0] == 0
         until(lambda: assistant.shows(**dict.fromkeys(seen, "unavailable")), "the gateway to be gone")
-        assert assistant.ask("log") == []
+        assert assistant.send_request("log") == []

@@ -15,13 +15,13 @@ import pytest
 from drivers.iec104.wire.terms import TypeId
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.control_centre import ControlCentre
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, counts_on_disk
 from tests.system.remote_peers import STATION
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
 
@@ -191,7 +191,7 @@ def test_tls_requires_a_trusted_client_certificate(
         if credentials is not None:
             context.load_cert_chain(*credentials)
         with (
-            socket.create_connection((LOOPBACK, gateway.server_port()), timeout=patience(10)) as sock,
+            socket.create_connection((LOOPBACK, gateway.server_port()), timeout=scaled_timeout(10)) as sock,
             context.wrap_socket(sock, server_hostname="localhost") as secured,
         ):
             try:

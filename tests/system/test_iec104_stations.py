@@ -16,7 +16,7 @@ from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.batch import Cause as Why
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 from tests.peers import LOOPBACK
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
@@ -39,7 +39,7 @@ class Connection(asyncio.Protocol):
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
-        self._session.connected(time.monotonic_ns())
+        self._session.on_connect(time.monotonic_ns())
 
     def data_received(self, data: bytes) -> None:
         for event in self._session.receive(data, time.monotonic_ns()):
@@ -79,7 +79,7 @@ def events(state: Path) -> list[int]:
     filesystem = RealFileSystem()
     return [
         value
-        for view in look(journal_directory(state), filesystem)
+        for view in inspect_journal(journal_directory(state), filesystem)
         for record in view.records(filesystem)
         if record.batch.cause is Why.EVENT
         for value in record.batch.values

@@ -13,16 +13,16 @@ from pymodbus.client import ModbusTcpClient
 
 from gateway.features.demo.ports import free_port
 from tests.client.simulate.simulator import gateway as say
-from tests.patience import patience
 from tests.peers import LOOPBACK, mosquitto, require
 from tests.system.command_site import await_values, site
 from tests.system.control_centre import ControlCentre
-from tests.system.history_requests import ask
+from tests.system.history_requests import query_history
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.remote_peers import STATION
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -191,7 +191,7 @@ def test_history_and_servers_flag_substituted_values(
     gateway = make_gateway(site_config)
     gateway.start()
     await_values_of(gateway, "hall/twice")
-    hmi = ModbusTcpClient(LOOPBACK, port=gateway.server_port("hmi"), timeout=patience(5))
+    hmi = ModbusTcpClient(LOOPBACK, port=gateway.server_port("hmi"), timeout=scaled_timeout(5))
     centre = ControlCentre(gateway.server_port("scada"))
     assert hmi.connect()
     until(lambda: centre.order("unmute"), "c104 is connected, and started")
@@ -216,6 +216,6 @@ def test_history_and_servers_flag_substituted_values(
     hmi.close()
     centre.close()
 
-    rows = ask(gateway, tag="hall/twice")
+    rows = query_history(gateway, tag="hall/twice")
     recorded = [(row["value"], row["quality"]) for row in rows if row["kind"] == "value"]
     assert recorded == [(14, "good"), (3000, "uncertain/substituted"), (14, "good")]

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from tests.dead_port import dead_port
-from tests.patience import patience
 from tests.peers import mosquitto, require
 from tests.system.life_rig import STATUS, counts_of, new_plant, site
 from tests.system.listeners import PahoListener
@@ -18,6 +17,7 @@ from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until
 from tests.system.wire import Wire
+from tests.timeouts import scaled_timeout
 
 # Stopping
 
@@ -45,7 +45,7 @@ def test_stop_under_load_drains_and_publishes_offline_status(
         assert len(status["committed"]) == 2
         code, took_s = gateway.stop(number)
         assert code == 0
-        assert took_s < patience(1)
+        assert took_s < scaled_timeout(1)
         offline = listener.wait_for(
             lambda message: message.topic == STATUS and message.json["state"] == "offline", "goodbye"
         ).json
@@ -219,7 +219,7 @@ def test_systemd_readiness_and_watchdog_notifications(
     """With a 1 s watchdog, a process suspended by SIGSTOP sends no keep-alives."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(tmp_path / "notify"))
-        systemd.settimeout(patience(20))
+        systemd.settimeout(scaled_timeout(20))
         env = {"NOTIFY_SOCKET": str(tmp_path / "notify"), "WATCHDOG_USEC": "1000000"}
         gateway = make_gateway(site({"d1": plant}, dead_port()), env=env)
         gateway.start()
@@ -238,7 +238,7 @@ def test_systemd_readiness_and_watchdog_notifications(
         process.send_signal(signal.SIGABRT)
         process.send_signal(signal.SIGCONT)
         # Other threads keep running during the dump, which can crash the process early.
-        assert process.wait(patience(20)) in {-signal.SIGABRT, -signal.SIGSEGV}
+        assert process.wait(scaled_timeout(20)) in {-signal.SIGABRT, -signal.SIGSEGV}
         assert "Fatal Python error: Aborted" in gateway.log
 
 

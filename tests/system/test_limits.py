@@ -15,10 +15,10 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.limits import DOCUMENT
-from tests.patience import patience
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, READY_S, ROOT, STOP_S, until
+from tests.timeouts import scaled_timeout
 
 
 def site(plant: Plant, http: int = 0) -> dict[str, object]:
@@ -115,7 +115,7 @@ def test_every_limit_is_in_the_metrics(plant: Plant, make_gateway: Callable[...,
     )
     gateway.start()
     until(lambda: gateway.status()["journal"]["committed_seq"], "a commit")
-    expected = {*documented(), "gateway_can_received_frames"}  # the latter only exists for an open bus
+    expected = {*documented_limits(), "gateway_can_received_frames"}  # the latter only exists for an open bus
 
     def missing() -> set[str]:
         return expected - names_in(gateway.get("/metrics").body.decode())
@@ -130,7 +130,7 @@ def test_every_limit_is_in_the_metrics(plant: Plant, make_gateway: Callable[...,
     assert re.search(r'^gateway_journal_backlog_bytes\{lane="normal",rule="broker plant/', text, re.MULTILINE)
 
 
-def documented() -> set[str]:
+def documented_limits() -> set[str]:
     """Return the metric names of all limits in docs/metrics.md, which another test compares with the code."""
     rows = re.findall(r"(?m)^\| `(\w+)`, `…_limit_(\w+)`.*?\| (?:`…_(\w+)`)? ?\|$", DOCUMENT.read_text())
     assert len(rows) > 40
@@ -168,7 +168,7 @@ def test_unread_log_does_not_block_the_gateway(plant: Plant, make_gateway: Calla
         served = plant.counts[1]
         until(lambda: plant.counts[1] > served + 20, "reading to go on")
         process.send_signal(signal.SIGTERM)
-        assert process.wait(patience(STOP_S)) == 0
+        assert process.wait(scaled_timeout(STOP_S)) == 0
     finally:
         process.kill()
         process.wait()
@@ -178,7 +178,7 @@ def test_unread_log_does_not_block_the_gateway(plant: Plant, make_gateway: Calla
 
 def healthy(port: int) -> bool:
     try:
-        with urlopen(f"http://{LOOPBACK}:{port}/healthz", timeout=patience(READY_S)) as reply:
+        with urlopen(f"http://{LOOPBACK}:{port}/healthz", timeout=scaled_timeout(READY_S)) as reply:
             return bool(reply.status == 200)
     except OSError:
         return False

@@ -12,10 +12,10 @@ from collections.abc import Callable
 import pytest
 
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.system.mllp_rig import Laboratory, exchange, message, sending, site
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
+from tests.timeouts import scaled_timeout
 
 
 @pytest.mark.interop
@@ -84,7 +84,7 @@ def test_batch_interrupted_by_stop_arrives_complete_when_resent(
     batch = b"\x0bBHS|^~\\&\r" + b"".join(map(message, range(count))) + b"BTS|300\r\x1c\r"
     gateway.start()
     until(lambda: gateway.log.count("listening"), "the source")
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as sock:
+    with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as sock:
         sock.sendall(batch)
         until(lambda: lab.messages, "the first message at the laboratory")
         assert gateway.stop()[0] == 0
@@ -107,7 +107,7 @@ def test_invalid_input_is_rejected_without_affecting_other_connections(
     gateway.start()
     good = b"\x0b" + message(1) + b"\x1c\r"
     until(lambda: gateway.log.count("listening"), "the source")
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as other:
+    with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as other:
         assert b"MSA|AR|" in exchange(port, b"\x0bhello, DOE^JANE\x1c\r")
         assert b"MSH^1^9" in exchange(port, good.replace(b"ORM^O01", b"QBP^Q22"))
         assert exchange(port, b"\x0b" + b"x" * 2_100_000) == b""

@@ -18,7 +18,7 @@ def test_a_restart_does_not_repeat_committed_messages(
     background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     async def commit(caller: Caller, data: bytes) -> None:
-        caller.answer(data, "CA")
+        caller.acknowledge(data, "CA")
 
     def send(data: bytes) -> None:
         until(lambda: gateway.log.count("listening"), "the source")

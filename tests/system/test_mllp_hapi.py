@@ -12,11 +12,11 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import peer_program
-from tests.patience import patience
 from tests.system.mllp_peer_rig import bad_lines_and_kills, exchange
 from tests.system.mllp_rig import site
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
+from tests.timeouts import scaled_timeout
 
 PEER = Path(__file__).parents[1] / "drivers" / "hl7" / "hapi_peer"
 SENDERS = ("hapi", "hapi-enhanced")
@@ -31,9 +31,9 @@ def classes(tmp_path_factory: pytest.TempPathFactory) -> Path:
         pytest.skip("Maven or a JDK is missing")
     folder = tmp_path_factory.mktemp("hapi")
     fetch = ["mvn", "-q", "-B", "-f", PEER, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/lib"]
-    subprocess.run(fetch, check=True, timeout=patience(120))
+    subprocess.run(fetch, check=True, timeout=scaled_timeout(120))
     compiler = ["javac", "-cp", f"{folder}/lib/*", "-d", folder, PEER / "HapiPeer.java"]
-    subprocess.run(compiler, check=True, timeout=patience(60))
+    subprocess.run(compiler, check=True, timeout=scaled_timeout(60))
     return folder
 
 

@@ -11,28 +11,28 @@ import pytest
 from click.testing import CliRunner
 
 from drivers.hl7.documents import KIND
-from drivers.hl7.wire.answers import ACCEPTED, codes_for
+from drivers.hl7.wire.acks import ACCEPTED, ack_codes
 from drivers.hl7.wire.header import read_header
 from gateway.cli.main import cli
 from gateway.features.demo.ports import free_port
-from tests.drivers.hl7.input_rig import FOLDER, listed
+from tests.drivers.hl7.input_rig import FOLDER, read_index
 from tests.drivers.hl7.receivers import Caller, receiving
-from tests.patience import patience
 from tests.peers import require
 from tests.system.mllp_rig import message, site
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
+from tests.timeouts import scaled_timeout
 
 END = b"\x1c\r"
 
 
-def framed(data: bytes) -> bytes:
+def mllp_frame(data: bytes) -> bytes:
     return b"\x0b" + data + END
 
 
-def ask(link: socket.socket, data: bytes, response_count: int) -> list[bytes]:
+def send_message(link: socket.socket, data: bytes, response_count: int) -> list[bytes]:
     """Send a message and return the responses."""
-    link.sendall(framed(data))
+    link.sendall(mllp_frame(data))
     received = b""
     while received.count(END) < response_count:
         more = link.recv(65_536)
@@ -41,19 +41,19 @@ def ask(link: socket.socket, data: bytes, response_count: int) -> list[bytes]:
     return [frame + END for frame in received.split(END)[:-1]]
 
 
-def dissected(folder: Path, frames: list[bytes]) -> list[list[str]]:
+def dissect(folder: Path, frames: list[bytes]) -> list[list[str]]:
     """Return Wireshark's summary, fields and malformation flags for each frame."""
     capture = folder / "traffic.pcap"
     packets = "".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames)
     subprocess.run(
         [require("text2pcap"), "-q", "-D", "-T", "2575,40000", "-", str(capture)],
-        input=packets.encode(), check=True, capture_output=True, timeout=patience(30),
+        input=packets.encode(), check=True, capture_output=True, timeout=scaled_timeout(30),
     )  # fmt: skip
     columns = ("_ws.col.Info", "hl7.field", "hl7.malformed", "_ws.malformed", "_ws.expert.message")
     done = subprocess.run(
         [require("tshark"), "-r", str(capture), "-d", "tcp.port==2575,hl7", "-T", "fields",
          *(word for column in columns for word in ("-e", column))],
-        check=True, capture_output=True, timeout=patience(60),
+        check=True, capture_output=True, timeout=scaled_timeout(60),
     )  # fmt: skip
     return [line.split("\t") for line in done.stdout.decode(errors="replace").splitlines()]
 
@@ -65,7 +65,7 @@ def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     """Uses all shared messages, if available, and some that are rejected."""
     messages = [message(1), message(2).replace(b"\r", b"\n"), b"\xef\xbb\xbf" + message(3), message(4)[:-1]]
     messages.append(message(7, kind="ADT^A40^ADT_A39") + b"MRG|815\r")  # merges are passed on
-    messages += [(FOLDER / row["file"]).read_bytes() for row in listed()]
+    messages += [(FOLDER / row["file"]).read_bytes() for row in read_index()]
     self_merge = message(6, kind="ADT^A40") + b"PID|||815\rMRG|815\r"
     rejected = [
         (b"hello", b"AR"),
@@ -76,7 +76,7 @@ def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     ]
 
     async def accept(caller: Caller, data: bytes) -> None:
-        caller.answer(data)
+        caller.acknowledge(data)
 
     opened = receiving(accept)
     lab = background.call(opened.__aenter__())
@@ -86,14 +86,14 @@ def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     gateway.start()
     until(lambda: gateway.log.count("listening"), "the source")
     responses: list[bytes] = []
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as sender:
+    with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as sender:
         for raw in messages:
-            codes = codes_for(read_header(raw), ACCEPTED)
-            acks = ask(sender, raw, len(codes))
+            codes = ack_codes(read_header(raw), ACCEPTED)
+            acks = send_message(sender, raw, len(codes))
             assert [response.split(b"\rMSA|")[1][:2].decode() for response in acks] == list(codes)
             responses += acks
         for raw, code in rejected:
-            (response,) = ask(sender, raw, 1)
+            (response,) = send_message(sender, raw, 1)
             assert b"\rMSA|" + code in response
             responses.append(response)
     until(lambda: len(lab.messages) == len(messages), "all messages at the laboratory")
@@ -106,8 +106,8 @@ def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     generated = KIND.write(["MSH-9.1", "MSH-9.2", "PID-3", "PID-5.1", "PID-5.2", "OBX-5"])(
         ["ORU", "R01", "42", "Doe|x", "Jane", "1.50"]
     )
-    sent = [*responses, *map(framed, lab.messages), framed(generated)]
-    dissection = dissected(tmp_path, sent)
+    sent = [*responses, *map(mllp_frame, lab.messages), mllp_frame(generated)]
+    dissection = dissect(tmp_path, sent)
     assert len(dissection) == len(sent)
     for raw, (event, _fields, *malformed) in zip(sent, dissection, strict=True):
         header = read_header(raw[1:])

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from gateway.core.batch import Cause
-from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.node_server import node_server
 from tests.peers import LOOPBACK, require
 from tests.system.process import Gateway, dump_journal
@@ -97,7 +97,7 @@ def test_history_backfill_completes_despite_a_kill(
         async with AsyncExitStack() as stack:
             server = await stack.enter_async_context(AsyncExitStack())
             cable = await stack.enter_async_context(
-                cable_to(await server.enter_async_context(node_server(tmp_path)))
+                proxy_to(await server.enter_async_context(node_server(tmp_path)))
             )
             gateway = make_gateway(site(int(cable.url.rpartition(":")[2])))
             await asyncio.to_thread(gateway.start)

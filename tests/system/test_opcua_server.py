@@ -14,13 +14,13 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from drivers.opcua.application_certificate import make_certificate
 from drivers.opcua.certificates import CertificateFolder
-from drivers.opcua.own_certificate import make_certificate
-from tests.patience import patience, within
 from tests.peers import LOOPBACK, require
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout, within
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -51,7 +51,7 @@ def site(plant: Plant) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def ask(gateway: Gateway, action: Callable[[Any], Any]) -> Any:
+def with_client(gateway: Gateway, action: Callable[[Any], Any]) -> Any:
     """Connect an asyncua client and return the result of awaiting the given function with it."""
     from asyncua import Client
 
@@ -62,7 +62,7 @@ def ask(gateway: Gateway, action: Callable[[Any], Any]) -> Any:
     assert all(server["counters"].values())
 
     async def connected() -> Any:
-        async with Client(f"opc.tcp://{LOOPBACK}:{port}/", timeout=patience(4)) as client:
+        async with Client(f"opc.tcp://{LOOPBACK}:{port}/", timeout=scaled_timeout(4)) as client:
             server = await asyncio.to_thread(gateway.server)
             assert (server["connections"], server["connections_limit"]) == (1, 64)
             return await action(client)
@@ -70,13 +70,13 @@ def ask(gateway: Gateway, action: Callable[[Any], Any]) -> Any:
     return asyncio.run(connected())
 
 
-def happened(gateway: Gateway, node: str = SERVER) -> list[tuple[str, str, int]]:
+def past_events(gateway: Gateway, node: str = SERVER) -> list[tuple[str, str, int]]:
     """Return the source, text and severity of all past events."""
 
     async def read(client: Any) -> list[Any]:
         return await client.get_node(node).read_event_history(datetime.now(UTC) - timedelta(hours=1))
 
-    return [(event.SourceName, event.Message.Text, event.Severity) for event in ask(gateway, read)]
+    return [(event.SourceName, event.Message.Text, event.Severity) for event in with_client(gateway, read)]
 
 
 def ending_certificate(folder: Path) -> CertificateFolder:
@@ -117,7 +117,7 @@ def test_client_writes_and_reads_event_history_across_a_restart(
         with pytest.raises(ua.UaStatusCodeError, match="BadOutOfRange"):
             await node.write_value(ua.Variant(91, ua.VariantType.Int64))
 
-    ask(gateway, write)
+    with_client(gateway, write)
     until(lambda: gateway.points()["d1/sp"]["value"] == 80, "what was written is read")
     plant.stop()
     until(lambda: gateway.points()["d1/level"]["quality"] != "good", "the plant is gone")
@@ -125,17 +125,17 @@ def test_client_writes_and_reads_event_history_across_a_restart(
     until(lambda: gateway.points()["d1/level"]["quality"] == "good", "the plant is back")
     expected = [("d1", "d1 is not responding", 900), ("d1", "d1 is responding again", 100)]
     until(
-        lambda: [event for event in happened(gateway) if event[0] == "d1"][-2:] == expected,
+        lambda: [event for event in past_events(gateway) if event[0] == "d1"][-2:] == expected,
         "both are recorded",
     )
-    assert ("d1/sp", "d1/sp above 70", 500) in happened(gateway)
+    assert ("d1/sp", "d1/sp above 70", 500) in past_events(gateway)
     gateway.stop()
     certificates.retire()  # as `gateway opcua renew` does
     gateway.start()
     until(
         lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
     )
-    assert expected[0] in happened(gateway, "ns=1;s=d1")
+    assert expected[0] in past_events(gateway, "ns=1;s=d1")
     assert state_of(gateway, "link mes:certificate ends") == "cleared"
 
 
@@ -175,6 +175,6 @@ def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
             (event.SourceName, event.Severity, getattr(event, "AckedState/Id")) for event in (raised, seen)
         ]
 
-    assert ask(gateway, work) == [("d1/sp", 500, False), ("d1/sp", 500, True)]
+    assert with_client(gateway, work) == [("d1/sp", 500, False), ("d1/sp", 500, True)]
     (alarm,) = gateway.get("/v1/alarms").json["alarms"]
     assert (alarm["name"], alarm["state"], alarm["comment"]) == ("d1/sp:high", "acknowledged", "on my way")

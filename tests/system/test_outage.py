@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from tests.patience import patience
 from tests.peers import Broker, mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.outage_site import site
@@ -22,6 +21,7 @@ from tests.system.plant import Plant, wrong_values
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 from tests.system.wire import Wire
+from tests.timeouts import scaled_timeout
 
 
 def rows(listener: PahoListener, topic: str) -> list[Any]:
@@ -404,7 +404,7 @@ def test_rejected_credentials_are_logged_once_and_nothing_is_lost(
         )
         with_password.write_text(text)
         os.kill(broker.pid, signal.SIGHUP)
-        until(lambda: not lets_in(broker), "the broker to ask for a password")
+        until(lambda: not accepts_anonymous(broker), "the broker to ask for a password")
         config = site(plant, broker.port)
         config["uplinks"]["broker"] |= {"username": "gw", "password_file": "password"}
         gateway = make_gateway(config)
@@ -431,10 +431,10 @@ def test_rejected_credentials_are_logged_once_and_nothing_is_lost(
         assert [row["v"]["count"] for row in received] == list(range(1, len(received) + 1))
 
 
-def lets_in(broker: Broker) -> bool:
+def accepts_anonymous(broker: Broker) -> bool:
     """Return whether the broker accepts a client without a password."""
     import socket
 
-    with socket.create_connection((broker.host, broker.port), timeout=patience(2)) as link:
+    with socket.create_connection((broker.host, broker.port), timeout=scaled_timeout(2)) as link:
         link.sendall(bytes.fromhex("10 11 0004 4d515454 04 02 003c 0005") + b"peer2")
         return link.recv(4) == bytes.fromhex("20 02 00 00")

@@ -17,7 +17,16 @@ from pydicom.uid import ExplicitVRLittleEndian
 
 from gateway.features.demo.ports import free_port
 from tests.planted_patients import NUMBER
-from tests.system.document_rig import BIRTH, FAMILY, GIVEN, PLANTED, STREET, drop, printed, printed_by_process
+from tests.system.document_rig import (
+    BIRTH,
+    FAMILY,
+    GIVEN,
+    PLANTED,
+    STREET,
+    command_output,
+    drop,
+    printed_by_process,
+)
 from tests.system.mllp_rig import exchange
 from tests.system.plant import Plant
 from tests.system.process import Gateway
@@ -31,7 +40,7 @@ def message(number: int, kind: str, more: str = "", *, character_set: str = "") 
     return (head + PID + more).encode()
 
 
-def framed(data: bytes) -> bytes:
+def mllp_frame(data: bytes) -> bytes:
     return b"\x0b" + data + b"\x1c\r"
 
 
@@ -49,7 +58,7 @@ async def talkative_laboratory(reader: asyncio.StreamReader, writer: asyncio.Str
             f"MSH|^~\\&|{patient}|{patient}|||||ACK|1|P|2.5\rMSA|AE|{control_id.decode()}|{patient}\r"
             f"ERR|{patient}|PID^1^{NUMBER}|204^{patient} unknown|E|{patient}|{patient}|{patient}|{patient}\r"
         )
-        writer.write(framed(response.encode()))
+        writer.write(mllp_frame(response.encode()))
 
 
 def site(folder: Path, plant: Plant, his_port: int, lab: int, scans: int) -> dict[str, Any]:
@@ -125,7 +134,7 @@ def image() -> bytes:
 def plant_by_mllp(port: int) -> None:
     """Send accepted messages, and messages that are rejected for each possible reason."""
     admission = message(1, "ADT^A01", "PV1||I|ICU^3^A\r")
-    assert b"MSA|AA|C1" in exchange(port, framed(admission))
+    assert b"MSA|AA|C1" in exchange(port, mllp_frame(admission))
     for number, (data, code) in enumerate(
         [
             (message(2, "ORM^O01"), b"AA"),
@@ -143,7 +152,7 @@ def plant_by_mllp(port: int) -> None:
             (message(9, "ORM^O01", "PID|\xfc\r").replace(b"\xc3", b""), b"AA"),
         ]
     ):
-        assert b"MSA|" + code in exchange(port, framed(data)), number
+        assert b"MSA|" + code in exchange(port, mllp_frame(data)), number
     assert exchange(port, b"\x0b" + PID.encode() * 20_000) == b""
     assert exchange(port, PID.encode() * 1000) == b""
 
@@ -184,8 +193,8 @@ def test_no_gateway_output_contains_patient_data(
     (tmp_path / "scans" / os.fsdecode(f"{FAMILY}-\xfc.pdf".encode("latin-1"))).write_bytes(b"%PDF")
 
     state = ("--state", gateway.state)
-    assert NUMBER.encode() in printed("patients", *state), "it is asked for, and by who may know"
-    printed("patients", "confirm", "monitor-3", *state)
+    assert NUMBER.encode() in command_output("patients", *state), "it is asked for, and by who may know"
+    command_output("patients", "confirm", "monitor-3", *state)
 
     def queues() -> dict[str, Any]:
         return {queue["name"]: queue for queue in gateway.status()["services"]["documents"]["destinations"]}
@@ -196,7 +205,7 @@ def test_no_gateway_output_contains_patient_data(
     until(lambda: queues()["archive"]["delivered_total"], "delivered files")
 
     def trail() -> bytes:
-        return printed("documents", "log", *state, "--limit", 10_000)
+        return command_output("documents", "log", *state, "--limit", 10_000)
 
     until(lambda: re.search(rb" delivered +archive ", trail()), "the audit of it")
     until(lambda: re.search(rb" search +ct +searched ", trail()), "the audit of a search")
@@ -230,9 +239,9 @@ def test_no_gateway_output_contains_patient_data(
         ("check", gateway.config_dir),
         ("support", tmp_path / "support.zip", *config, *url),
     ):
-        outputs[" ".join(map(str, args[:3]))] = printed(*args)
+        outputs[" ".join(map(str, args[:3]))] = command_output(*args)
     outputs["backup"] = printed_by_process("backup", tmp_path / "backup", *config, *state)
-    outputs["backup --list"] = printed("backup", "--list", tmp_path / "backup")
+    outputs["backup --list"] = command_output("backup", "--list", tmp_path / "backup")
     with zipfile.ZipFile(tmp_path / "support.zip") as archive:
         outputs |= {f"support: {member}": archive.read(member) for member in archive.namelist()}
     assert gateway.stop()[0] == 0

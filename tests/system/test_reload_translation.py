@@ -15,7 +15,7 @@ import pytest
 
 from tests.peers import mosquitto, require
 from tests.system.life_rig import counts_of, site
-from tests.system.listeners import Heard, PahoListener
+from tests.system.listeners import PahoListener, ReceivedMessage
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
@@ -63,7 +63,7 @@ def back(gateway: Gateway, wire: Wire) -> None:
     until(lambda: gateway.uplink()["backlog"] < 10, "the backlog to go")
 
 
-def late(listener: PahoListener, topic: str) -> list[Heard]:
+def late(listener: PahoListener, topic: str) -> list[ReceivedMessage]:
     """Return the messages that were delivered from the backlog."""
     return [message for message in listener.on(topic) if message.json.get("h")]
 

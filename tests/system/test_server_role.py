@@ -12,11 +12,11 @@ import pytest
 from pymodbus.client import ModbusTcpClient
 
 from drivers.modbus.wire.pdu import Table
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -72,7 +72,7 @@ def served(plant: Plant, make_gateway: Callable[..., Gateway]) -> Iterator[tuple
     until(
         lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
     )
-    client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+    client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
     assert client.connect()
     yield gateway, client
     client.close()
@@ -186,7 +186,8 @@ def test_many_clients_and_pipelined_requests(plant: Plant, served: tuple[Gateway
     gateway, _client = served
     request = bytes.fromhex("0001 0000 0006 07 03 0000 0002".replace(" ", ""))
     plugs = [
-        socket.create_connection((LOOPBACK, gateway.server_port()), timeout=patience(5)) for _ in range(63)
+        socket.create_connection((LOOPBACK, gateway.server_port()), timeout=scaled_timeout(5))
+        for _ in range(63)
     ]
     try:
         first = plugs[0]
@@ -220,7 +221,7 @@ def test_a_reload_keeps_the_server_unless_it_changed(
     config["expose"][0]["points"]["d1/more"] = {"at": "hr:30", "type": "uint16"}
     gateway.configure(config)
     gateway.reload()
-    fresh = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+    fresh = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
     assert fresh.connect()
     plant._write(1, 106, 99)
     until(lambda: registers(fresh, 30, 1) == [99], "the new point shows")
@@ -243,7 +244,7 @@ def test_unrelated_reload_keeps_clients_and_moved_device_is_still_served(
     device["link"] = "second"
     gateway.configure(config)
     gateway.reload()
-    fresh = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+    fresh = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
     assert fresh.connect()
     plant._write(1, 104, 3333)
     until(lambda: registers(fresh, 0, 2) == [3333, 0], "read over the other link")
@@ -266,7 +267,7 @@ def test_exposing_a_removed_tag_fails_the_reload_and_server_continues(
     del config["expose"][0]["points"]["d1/locked"]
     gateway.configure(config)
     gateway.reload()
-    fresh = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
+    fresh = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=scaled_timeout(5))
     assert fresh.connect()
     until(lambda: registers(fresh, 20, 1) == 2, "nothing is there any more")
     fresh.close()

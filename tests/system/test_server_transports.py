@@ -17,12 +17,12 @@ from drivers.modbus.wire import ascii as ascii_
 from drivers.modbus.wire import rtu
 from drivers.modbus.wire.pdu import Table
 from tests.certificates import Authority
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.remote_peers import Line
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
@@ -95,7 +95,7 @@ class Served:
         context.check_hostname = False
         context.load_cert_chain(certificate, key)
         client = ModbusTlsClient(
-            LOOPBACK, port=self.gateway.server_port("tls"), sslctx=context, timeout=patience(5)
+            LOOPBACK, port=self.gateway.server_port("tls"), sslctx=context, timeout=scaled_timeout(5)
         )
         assert client.connect()
         return client
@@ -160,7 +160,7 @@ def test_tls_roles_get_only_their_configured_access(plant: Plant, served: Served
 @pytest.mark.long
 def test_idle_udp_client_is_evicted_for_a_new_one(plant: Plant, served: Served) -> None:
     for value in range(900, 905):  # the limit is two, and UDP clients never disconnect
-        client = ModbusUdpClient(LOOPBACK, port=served.gateway.server_port("udp"), timeout=patience(5))
+        client = ModbusUdpClient(LOOPBACK, port=served.gateway.server_port("udp"), timeout=scaled_timeout(5))
         assert client.connect()
         reads_and_writes(plant, client, value)
         client.close()
@@ -171,7 +171,10 @@ def test_idle_udp_client_is_evicted_for_a_new_one(plant: Plant, served: Served) 
 @pytest.mark.long
 def test_rtu_over_tcp(plant: Plant, served: Served) -> None:
     client = ModbusTcpClient(
-        LOOPBACK, port=served.gateway.server_port("rtu_over_tcp"), framer=FramerType.RTU, timeout=patience(5)
+        LOOPBACK,
+        port=served.gateway.server_port("rtu_over_tcp"),
+        framer=FramerType.RTU,
+        timeout=scaled_timeout(5),
     )
     assert client.connect()
     reads_and_writes(plant, client, 77)
@@ -184,7 +187,7 @@ def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> No
     line = served.lines[mode]
     framer = FramerType.ASCII if mode == "ascii" else FramerType.RTU
     client = ModbusSerialClient(
-        str(line.far), baudrate=115_200, timeout=patience(2), retries=0, framer=framer
+        str(line.far), baudrate=115_200, timeout=scaled_timeout(2), retries=0, framer=framer
     )
     assert client.connect()
     reads_and_writes(plant, client, 321)
@@ -199,17 +202,17 @@ def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> No
 def test_master_can_change_the_ascii_delimiter(served: Served) -> None:
     change = ascii_.encode(UNIT, bytes.fromhex("08 0003 2300"))  # to "#", clause 6.8.1
     unknown = ascii_.encode(UNIT, bytes.fromhex("63"))
-    with served.lines["ascii"].open_far() as wire:
+    with served.lines["ascii"].open_remote_end() as wire:
         wire.write(change)
-        assert _line_of(wire) == change
+        assert _read_line(wire) == change
         wire.write(unknown.replace(b"\n", b"#"))
-        assert _line_of(wire) == ascii_.encode(UNIT, b"\xe3\x01")
+        assert _read_line(wire) == ascii_.encode(UNIT, b"\xe3\x01")
 
 
-def _line_of(wire: Any) -> bytes:
+def _read_line(wire: Any) -> bytes:
     received = b""
     while not received.endswith(b"\n"):
-        assert select.select([wire], [], [], patience(5))[0], f"heard only {received!r}"
+        assert select.select([wire], [], [], scaled_timeout(5))[0], f"heard only {received!r}"
         received += wire.read(64)
     return received
 
@@ -220,11 +223,11 @@ def test_a_slave_among_others_answers_only_for_itself(plant: Plant, served: Serv
     line = served.lines["rtu"]
     common = [require("mbpoll"), "-m", "rtu", "-b", "115200", "-P", "none", "-0", "-1", "-q", "-t", "4"]
     other = rtu.encode(9, bytes.fromhex("03 02 1234"))
-    with line.open_far() as wire:
+    with line.open_remote_end() as wire:
         wire.write(rtu.encode(9, bytes.fromhex("03 0000 0001")))
         wire.write(other)
     plant._write(1, 104, 4711)
-    client = ModbusSerialClient(str(line.far), baudrate=115_200, timeout=patience(2), retries=0)
+    client = ModbusSerialClient(str(line.far), baudrate=115_200, timeout=scaled_timeout(2), retries=0)
     assert client.connect()
     until(lambda: read(client) == [4711], "the level")
     client.close()

@@ -17,10 +17,10 @@ from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
 from gateway.features.demo.ports import free_port
 from tests.client.simulate.simulator import simulator
-from tests.patience import patience
 from tests.system.dnp3_master import Dnp3Master
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 SITE = """
 version: 1
@@ -54,7 +54,7 @@ def test_opendnp3_receives_changes_and_sends_controls(tmp_path: Path) -> None:
             until(lambda: True in master.values("BinaryOutputStatus", 1), "the breaker is closed")
             assert master.values("Counter", 0)
             assert master.values("OctetString", 0)
-            reply = running.tell("set bay1/voltage 99.5")
+            reply = running.send("set bay1/voltage 99.5")
             assert reply == "bay1/voltage = 99.5, until `release bay1/voltage`"
             until(lambda: master.values("Analog", 0)[-1] == 99.5, "as it is held")
         finally:
@@ -82,9 +82,9 @@ def test_probe_exits_on_broken_pipe(tmp_path: Path) -> None:
         link = Dnp3Link.model_validate({"driver": "dnp3", "host": f"127.0.0.1:{port}"})
         async with (
             OneShotClient(link, 10, clock=SystemClock(), tell=on_received) as client,
-            asyncio.timeout(patience(30)),
+            asyncio.timeout(scaled_timeout(30)),
         ):
-            await client.ask(requests.integrity())
+            await client.request(requests.integrity())
 
     with (
         simulator(str(tmp_path), "--listen", "127.0.0.1:0", protocol="dnp3") as running,

@@ -59,7 +59,7 @@ def site(tmp_path: Path) -> Path:
 
 
 @contextmanager
-def started(gateway: Gateway) -> Iterator[None]:
+def running_gateway(gateway: Gateway) -> Iterator[None]:
     """Run the gateway and stop it before the simulator, so that it never connects to a released port."""
     try:
         gateway.start()
@@ -86,19 +86,19 @@ def test_gateway_reads_machine_simulated_from_its_configuration(
         }
 
     arguments = (str(site), "--every", "50ms")
-    with simulator(*arguments, protocol="opcua", folder=tmp_path) as running, started(gateway):
+    with simulator(*arguments, protocol="opcua", folder=tmp_path) as running, running_gateway(gateway):
         until(lambda: len(values()) == 12, "all values are good")
         seen = values()
         assert 18 <= seen["press/temp"] <= 65, "as of a unit °C"
         assert (seen["press/name"], seen["press/state"]) == ("SIM-name", 0)
         until(lambda: values()["press/temp"] != seen["press/temp"], "it moves")
-        assert running.tell("set press/temp warm") == "found 'warm', expected a number, true or false"
-        assert running.tell("set press/temp 99.5") == "press/temp = 99.5, until `release press/temp`"
+        assert running.send("set press/temp warm") == "found 'warm', expected a number, true or false"
+        assert running.send("set press/temp 99.5") == "press/temp = 99.5, until `release press/temp`"
         until(lambda: values()["press/temp"] == 99.5, "as it is held")
         assert values()["press/other"] != 99.5, "whatever its node is called"
-        assert "expected" in running.tell("set press/clock 1"), "the server's own time"
-        assert "expected press/sp" in running.tell("set press/sp_shown 1"), "both have one node"
-    with simulator(str(site), protocol="opcua", folder=tmp_path), started(gateway):
+        assert "expected" in running.send("set press/clock 1"), "the server's own time"
+        assert "expected press/sp" in running.send("set press/sp_shown 1"), "both have one node"
+    with simulator(str(site), protocol="opcua", folder=tmp_path), running_gateway(gateway):
         until(lambda: len(values()) == 12, "it has the certificate that the gateway trusts")
 
 

@@ -12,7 +12,7 @@ import pytest
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.costs import link_costs
-from gateway.pipeline.plan.data import data_of
+from gateway.pipeline.plan.data_volume import estimate_data_rates
 from gateway.pipeline.plan.kinds import kinds
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
@@ -141,7 +141,7 @@ def test_plan_predicts_the_data_usage(
         config["uplinks"]["broker"] |= {"budget": {"month": "1GB"}, "status": False}
         gateway = make_gateway(config)
         compiled = compile_site(load(gateway.config_dir, kinds()))
-        (planned,) = data_of(compiled, link_costs(compiled), share=1.0)
+        (planned,) = estimate_data_rates(compiled, link_costs(compiled), share=1.0)
         gateway.start()
         gateway.await_connected()
         until(lambda: gateway.uplink()["acknowledged_total"] > 40, "some messages")

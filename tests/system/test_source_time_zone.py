@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.system.document_rig import arrived, command, drop, site
+from tests.system.document_rig import command, count_delivered_files, drop, site
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
@@ -35,9 +35,9 @@ def test_source_time_zone_is_applied_and_missing_one_is_reported(
     drop(tmp_path / "in", "1.hl7", REPORT % 1)
     drop(tmp_path / "berlin", "2.hl7", REPORT % 2)
     gateway.start()
-    until(lambda: len(arrived(tmp_path / "lab")) == 2, "both results")
+    until(lambda: len(count_delivered_files(tmp_path / "lab")) == 2, "both results")
 
-    times = {json.loads(data)["time"] for data in arrived(tmp_path / "lab")}
+    times = {json.loads(data)["time"] for data in count_delivered_files(tmp_path / "lab")}
     assert times == {"2026-07-31T06:00", "2026-07-31T06:00+02:00"}
     warned = [line.split()[0] for line in command(gateway, "status").splitlines() if "`time_zone`" in line]
     assert warned == ["ward"]

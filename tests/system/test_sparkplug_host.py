@@ -24,7 +24,11 @@ class PrimaryHost(LinePeer):
 
     def values(self, metric: str) -> list[Any]:
         """Return a metric's values from device births and data, in order."""
-        return [metrics[metric] for _, device, metrics in self.ask("heard") if device and metric in metrics]
+        return [
+            metrics[metric]
+            for _, device, metrics in self.send_request("heard")
+            if device and metric in metrics
+        ]
 
 
 @contextmanager
@@ -48,7 +52,7 @@ def test_a_host_whose_will_is_older_than_its_birth_misses_nothing(
         gateway.start()
         with primary_host(broker.port) as host:
             until(lambda: len(host.values("count")) > 20, "data")
-            host.ask("set gw d1 sp 1234")
+            host.send_request("set gw d1 sp 1234")
             until(lambda: 1234 in host.values("sp"), "what was set")
             before = host.values("count")[-1]
         gateway.await_log("in case the host is offline")

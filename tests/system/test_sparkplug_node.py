@@ -13,7 +13,6 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.client.simulate.simulator import simulator
-from tests.patience import slowness
 from tests.peers import Broker, mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import VALUES, Plant, wrong_values
@@ -21,6 +20,7 @@ from tests.system.process import Gateway, dump_journal
 from tests.system.sparkplug_site import site
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
 from tests.system.wire import Wire, seeded_cuts
+from tests.timeouts import slowness
 from tests.uplink.sparkplug.node_peer import NodePeer, node_peer
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
@@ -47,7 +47,7 @@ class Host:
         start, self._fed = self._fed, len(self.mqtt.heard)
         for topic, payload, _ in self.mqtt.heard[start : self._fed]:
             if not topic.startswith("spBv1.0/STATE/"):
-                self.said.append(self._program.ask(f"{topic} {payload.hex()}"))
+                self.said.append(self._program.send_request(f"{topic} {payload.hex()}"))
         return self.said
 
     def kinds(self, since: int = 0, *, without: str = "") -> list[str]:
@@ -83,7 +83,7 @@ class Host:
 
 
 @contextmanager
-def followed(folder: Path) -> Iterator[tuple[Broker, Host]]:
+def broker_with_host(folder: Path) -> Iterator[tuple[Broker, Host]]:
     """Run a broker with a connected host."""
     require("paho")
     with (
@@ -98,7 +98,7 @@ def followed(folder: Path) -> Iterator[tuple[Broker, Host]]:
             host.mqtt.close()
 
 
-def told(host: Host, device: str) -> dict[int, dict[str, Any]]:
+def received_rows(host: Host, device: str) -> dict[int, dict[str, Any]]:
     """Return a device's data rows by count, checking that duplicates are identical."""
     rows: dict[int, dict[str, Any]] = {}
     for message in host.follow():
@@ -115,7 +115,7 @@ def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
 ) -> None:
     plant = Plant(background, units=50)
     plant.start()
-    with followed(tmp_path) as (broker, host):
+    with broker_with_host(tmp_path) as (broker, host):
         config = site(plant, broker.port)
         config["scan"]["fast"] = f"{slowness():.1f}s"  # a slow machine may not keep up
         tags = {f"r{n}": {"at": f"hr:{n}", "type": "uint16", "scan": "fast"} for n in range(200)}
@@ -153,7 +153,7 @@ def test_cuts_and_kills_lose_nothing_that_was_committed(
     chance = random.Random(3)
     plant = Plant(background, units=8)
     plant.start()
-    with followed(tmp_path) as (broker, host):
+    with broker_with_host(tmp_path) as (broker, host):
         wire = Wire(background, broker.port)
         wire.cut_after = seeded_cuts(5, low=3_000, high=30_000)
         wire.start()
@@ -174,7 +174,7 @@ def test_cuts_and_kills_lose_nothing_that_was_committed(
         assert host.faults == []
         records = [record for record in dump_journal(gateway.state) if record.batch.quality == 0]
         assert len(records) > 300
-        counts = {unit: told(host, f"d{unit}") for unit in plant.counts}
+        counts = {unit: received_rows(host, f"d{unit}") for unit in plant.counts}
         missing = [
             (record.batch.layout.device, record.batch.values[0])
             for record in records
@@ -193,7 +193,7 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
 ) -> None:
     plant = Plant(background, units=2)
     plant.start()
-    with followed(tmp_path) as (broker, host):
+    with broker_with_host(tmp_path) as (broker, host):
         gateway = make_gateway(site(plant, broker.port, primary_host="scada", version="3.1.1"))
         gateway.start()
         until(lambda: "scada" in gateway.uplink()["reason"], "the reason in the status")
@@ -237,7 +237,7 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
         kinds = host.kinds(without="NDATA")  # the node's own metrics are sent once a minute
         assert kinds == [*["NBIRTH", "DBIRTH", "DDATA"] * 3, "NDEATH"]
         assert host.data("d1")[0]["values"][0]["historical"]
-        counts = sorted(told(host, "d1"))
+        counts = sorted(received_rows(host, "d1"))
         assert counts == list(range(counts[0], counts[-1] + 1))
 
 
@@ -245,7 +245,7 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
 def test_node_selects_the_broker_with_the_primary_host(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
-    with mosquitto(tmp_path / "first", BROKER) as empty, followed(tmp_path) as (broker, host):
+    with mosquitto(tmp_path / "first", BROKER) as empty, broker_with_host(tmp_path) as (broker, host):
         host.mqtt.publish(STATE, {"online": True, "timestamp": 5}, retain=True)
         others = [f"mqtt://{LOOPBACK}:{port}" for port in (empty.port, broker.port)]
         config = site(plant, free_port(), primary_host="scada", more_brokers=others)
@@ -264,7 +264,7 @@ def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
 ) -> None:
     plant = Plant(background, units=1)
     plant.start()
-    with followed(tmp_path) as (broker, host):
+    with broker_with_host(tmp_path) as (broker, host):
         config = site(plant, broker.port)
         tags = config["devices"]["d1"]["tags"]
         tags["valve"] = {"at": "hr:100", "type": "uint16", "write": {"max": 10}}
@@ -311,7 +311,7 @@ def test_example_configuration_runs_and_accepts_a_command(
     """Only the ports are changed."""
     example = (ROOT / "configs/sparkplug/gateway.yaml").read_text()
     with (
-        followed(tmp_path) as (broker, host),
+        broker_with_host(tmp_path) as (broker, host),
         simulator("--map", str(ROOT / "configs/sparkplug"), "--listen", f"{LOOPBACK}:0") as plant,
     ):
         gateway = make_gateway()

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from tests.examples.hwmon_site import site
-from tests.patience import patience
 from tests.system.waiting import ROOT
+from tests.timeouts import scaled_timeout
 
 __all__ = ["site"]
 pytestmark = [pytest.mark.kills, pytest.mark.long]
@@ -30,12 +30,12 @@ def homes(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
     built = tmp_path_factory.mktemp("wheels")
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
     build = [*pip, "wheel", "--no-deps", "--no-build-isolation", "--no-index", "--wheel-dir", str(built)]
-    subprocess.run([*build, str(ROOT), str(DRIVER)], check=True, timeout=patience(240))
+    subprocess.run([*build, str(ROOT), str(DRIVER)], check=True, timeout=scaled_timeout(240))
 
     def install(pattern: str) -> Path:
         (wheel,), target = built.glob(pattern), tmp_path_factory.mktemp("home")
         args = ["install", "--no-deps", "--no-index", "--no-compile", "--target", str(target), str(wheel)]
-        subprocess.run([*pip, *args], check=True, timeout=patience(120))
+        subprocess.run([*pip, *args], check=True, timeout=scaled_timeout(120))
         return target
 
     return install("edge_gateway-*.whl"), install("edge_driver_hwmon-*.whl")
@@ -56,7 +56,7 @@ def gateway(homes: tuple[Path, Path], tmp_path: Path) -> Callable[..., subproces
         program = f"import sys; sys.path[:0] = {path!r}; from gateway.cli.main import main; main()"
         return subprocess.run(
             [sys.executable, "-c", program, *args],
-            capture_output=True, text=True, check=False, cwd=tmp_path, timeout=patience(60),
+            capture_output=True, text=True, check=False, cwd=tmp_path, timeout=scaled_timeout(60),
             env={key: value for key, value in os.environ.items() if key != "PYTHONPATH"},
         )  # fmt: skip
 
@@ -83,7 +83,7 @@ def test_the_examples_run(home: Path) -> None:
         input="",
         capture_output=True,
         text=True,
-        timeout=patience(30),
+        timeout=scaled_timeout(30),
         check=False,
     )
     assert done.returncode == 0, done.stderr

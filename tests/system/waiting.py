@@ -10,29 +10,29 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from tests.patience import Limit, patience
+from tests.timeouts import Deadline, scaled_timeout
 
 ROOT: Final = Path(__file__).parents[2]
 LOOPBACK: Final = "127.0.0.1"
 READY_S: Final = 20.0  # timeout for startup
 STOP_S: Final = 5.0  # guaranteed shutdown time after SIGTERM
-LOOK_S: Final = 0.01  # initial interval for polling another process
-LOOK_MAX_S: Final = 0.05  # `until` backs off to this, as polling loads both processes
+POLL_S: Final = 0.01  # initial interval for polling another process
+POLL_MAX_S: Final = 0.05  # `until` backs off to this, as polling loads both processes
 T = TypeVar("T")
 
 
 def until(true: Callable[[], T], description: str | Callable[[], str], *, within_s: float = READY_S) -> T:
     """Poll `true` and return its first truthy result. On timeout, fail with `description`."""
-    limit, pause_s = Limit(within_s), LOOK_S
+    limit, pause_s = Deadline(within_s), POLL_S
     while True:
         result = true()
         if result:
             return result
-        if limit.passed():
+        if limit.has_expired():
             missing = description if isinstance(description, str) else description()
             raise AssertionError(f"not within {within_s:g} s of an idle machine: {missing}")
         time.sleep(pause_s)
-        pause_s = min(pause_s * 1.1, LOOK_MAX_S)
+        pause_s = min(pause_s * 1.1, POLL_MAX_S)
 
 
 class Background:
@@ -46,7 +46,7 @@ class Background:
 
     def call(self, work: Coroutine[Any, Any, T], *, within_s: float = READY_S) -> T:
         """Run the coroutine on the background loop and return its result."""
-        return asyncio.run_coroutine_threadsafe(work, self.loop).result(patience(within_s))
+        return asyncio.run_coroutine_threadsafe(work, self.loop).result(scaled_timeout(within_s))
 
     def launch(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start the coroutine on the background loop without waiting for it."""
@@ -75,5 +75,5 @@ class Background:
 
         self.call(cancel_all())
         self.loop.call_soon_threadsafe(self.loop.stop)
-        self._thread.join(patience(READY_S))
+        self._thread.join(scaled_timeout(READY_S))
         self.loop.close()

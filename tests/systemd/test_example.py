@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "gateway/features/backup/as_delivered.yaml").read_text()
 
 
-def said(folder: Path, text: str) -> str:
+def check_output(folder: Path, text: str) -> str:
     (folder / "gateway.yaml").write_text(text)
     result = CliRunner().invoke(cli, ["check", str(folder)])
     assert result.exit_code == 0, result.output
@@ -21,13 +21,13 @@ def said(folder: Path, text: str) -> str:
 
 
 def test_shipped_configuration_is_valid_and_empty(tmp_path: Path) -> None:
-    assert "no errors: nothing is configured yet" in said(tmp_path, TEXT)
+    assert "no errors: nothing is configured yet" in check_output(tmp_path, TEXT)
 
 
 def test_uncommented_example_is_valid(tmp_path: Path) -> None:
     head, example = TEXT.split("\n# links:\n")
     text = f"{head}\nlinks:\n" + re.sub(r"(?m)^# ?", "", example)
-    assert "no errors: 2 links, 2 devices" in said(tmp_path, text)
+    assert "no errors: 2 links, 2 devices" in check_output(tmp_path, text)
 
 
 def test_manual_pages_referenced_by_the_package_exist() -> None:

@@ -11,8 +11,8 @@ import pytest
 
 from gateway.api.management.service import CONSOLE_USER, STORAGE_USER
 from gateway.fleet.locations import Locations
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 SYSTEMD = Path(__file__).parents[2] / "systemd"
 UNIT = SYSTEMD / "edge-gateway.service"
@@ -22,7 +22,7 @@ EXPOSURE_MAX = 2.0
 def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
     program = require("systemd-analyze")
     return subprocess.run(
-        [program, *arguments], capture_output=True, text=True, timeout=patience(60), check=False
+        [program, *arguments], capture_output=True, text=True, timeout=scaled_timeout(60), check=False
     )
 
 
@@ -33,7 +33,7 @@ def exposure(unit: Path) -> float:
     return float(level[1])
 
 
-def here(tmp_path: Path, text: str) -> Path:
+def local_unit(tmp_path: Path, text: str) -> Path:
     """Write a copy of the unit, under the same name, that starts a program which exists on this machine."""
     unit = tmp_path / UNIT.name
     unit.write_text(re.sub(r"/opt/edge-gateway/(bin|libexec)/\w+", f"{sys.executable} -m gateway", text))
@@ -43,16 +43,16 @@ def here(tmp_path: Path, text: str) -> Path:
 @pytest.mark.interop
 def test_exposure_level_is_within_the_limit(tmp_path: Path) -> None:
     assert exposure(UNIT) <= EXPOSURE_MAX
-    weak = here(tmp_path, UNIT.read_text().replace("ProtectSystem=strict", "ProtectSystem=no"))
+    weak = local_unit(tmp_path, UNIT.read_text().replace("ProtectSystem=strict", "ProtectSystem=no"))
     assert exposure(weak) > EXPOSURE_MAX, "the figure does not follow what the file says"
 
 
 @pytest.mark.interop
 def test_unit_passes_systemd_verify(tmp_path: Path) -> None:
-    good = analyze("verify", "--man=no", str(here(tmp_path, UNIT.read_text())))
+    good = analyze("verify", "--man=no", str(local_unit(tmp_path, UNIT.read_text())))
     assert (good.returncode, good.stdout, good.stderr) == (0, "", "")
     bad = analyze(
-        "verify", "--man=no", str(here(tmp_path, UNIT.read_text().replace("PrivateTmp", "PrivateTemp")))
+        "verify", "--man=no", str(local_unit(tmp_path, UNIT.read_text().replace("PrivateTmp", "PrivateTemp")))
     )
     assert "PrivateTemp" in bad.stderr
 
@@ -67,20 +67,20 @@ def test_can_interface_unit_passes_systemd_verify(tmp_path: Path) -> None:
     assert "no-such-program" in analyze("verify", "--man=no", str(unit)).stderr
 
 
-BESIDE = {"edge-gateway-console.service": CONSOLE_USER, "edge-gateway-storage.service": STORAGE_USER}
+COMPANION_UNITS = {"edge-gateway-console.service": CONSOLE_USER, "edge-gateway-storage.service": STORAGE_USER}
 
 
 @pytest.mark.interop
-@pytest.mark.parametrize("unit", BESIDE)
+@pytest.mark.parametrize("unit", COMPANION_UNITS)
 def test_exposure_level_of_companion_services_is_within_the_limit(unit: str) -> None:
     assert exposure(SYSTEMD / unit) <= EXPOSURE_MAX
 
 
-@pytest.mark.parametrize("unit", BESIDE)
+@pytest.mark.parametrize("unit", COMPANION_UNITS)
 def test_companion_services_have_their_own_user_and_cannot_read_gateway_files(unit: str) -> None:
     text = (SYSTEMD / unit).read_text()
-    assert f"\nUser={BESIDE[unit]}\n" in text
-    assert f"\nUser={BESIDE[unit]}\n" not in UNIT.read_text()
+    assert f"\nUser={COMPANION_UNITS[unit]}\n" in text
+    assert f"\nUser={COMPANION_UNITS[unit]}\n" not in UNIT.read_text()
     hidden = re.search(r"^InaccessiblePaths=(.*)$", text, re.MULTILINE)
     assert hidden is not None
     assert set(hidden[1].split()) == {"-/etc/edge-gateway", "-/var/lib/edge-gateway"}

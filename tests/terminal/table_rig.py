@@ -14,7 +14,7 @@ from gateway.pipeline.views.source import Points, PointView, Status
 from gateway.terminal.table import TableView
 from tests.api.fake_source import FakeSource, plant_points, plant_status
 from tests.api.v1_rig import http_server
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def draw(view: TableView, *, width: int = 80, height: int = 24, has_colour: bool = False) -> str:
@@ -31,7 +31,9 @@ def draw(view: TableView, *, width: int = 80, height: int = 24, has_colour: bool
     return console.export_text(styles=has_colour)
 
 
-def fed(points: list[PointView] | None = None, status: Status | None = None, *, now_ns: int = 0) -> TableView:
+def populated_view(
+    points: list[PointView] | None = None, status: Status | None = None, *, now_ns: int = 0
+) -> TableView:
     view = TableView()
     feed(view, points, status, now_ns=now_ns)
     return view
@@ -47,7 +49,7 @@ def feed(
 
 
 @contextlib.contextmanager
-def served(source: FakeSource) -> Iterator[str]:
+def serve_http(source: FakeSource) -> Iterator[str]:
     """Run an HTTP service on a free port, and yield its URL."""
     ready, stop = threading.Event(), asyncio.Event()
     shared: dict[str, object] = {}
@@ -62,9 +64,9 @@ def served(source: FakeSource) -> Iterator[str]:
 
     thread = threading.Thread(target=lambda: asyncio.run(main()))
     thread.start()
-    assert ready.wait(patience(10))
+    assert ready.wait(scaled_timeout(10))
     try:
         yield str(shared["url"])
     finally:
         shared["loop"].call_soon_threadsafe(stop.set)  # type: ignore[attr-defined]  # a loop
-        thread.join(patience(10))
+        thread.join(scaled_timeout(10))

@@ -15,7 +15,7 @@ from gateway.terminal.pages import PageView, links_page
 from gateway.terminal.table import ASCII
 from gateway.terminal.watch import watch
 from tests.api.fake_source import FakeSource, plant_status
-from tests.terminal.table_rig import served
+from tests.terminal.table_rig import serve_http
 
 
 def draw(view: PageView, *, width: int = 100, height: int = 20) -> list[str]:
@@ -96,7 +96,7 @@ def test_page_is_marked_stale_when_the_gateway_stops_responding() -> None:
     view = PageView(now=lambda: now[0])
     view.update(links_page(with_links("up")))
     now[0] = 112.0
-    view.lose("refused")
+    view.mark_stale("refused")
     assert draw(view)[0] == "NO RESPONSE for 12 s: refused"
 
 
@@ -110,7 +110,7 @@ def test_plain_output_repeats_a_page_only_when_it_changes() -> None:
 
 
 def test_pages_of_a_gateway_without_alarms_and_cluster() -> None:
-    with served(FakeSource()) as url:
+    with serve_http(FakeSource()) as url:
         for page, expected in (
             ("links", "links up"),
             ("alarms", "no alarms"),

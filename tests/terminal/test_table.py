@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from gateway.core.figures import count, duration, rate, size
+from gateway.core.formatting import count, duration, rate, size
 from gateway.features.alarms.payloads import AlarmCounts
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.interventions import InterventionView
@@ -23,7 +23,7 @@ from gateway.pipeline.views.source import (
 )
 from gateway.terminal.table import ASCII, TableView, glyphs_for
 from tests.api.fake_source import plant_points, plant_status, point
-from tests.terminal.table_rig import draw, fed, feed
+from tests.terminal.table_rig import draw, feed, populated_view
 
 SECOND_NS = 1_000_000_000
 
@@ -61,7 +61,7 @@ PICTURE_80_BY_26 = """\
 
 
 def test_full_table_matches_the_snapshot() -> None:
-    assert lines_of(draw(fed(), height=26)) == PICTURE_80_BY_26.split("\n")
+    assert lines_of(draw(populated_view(), height=26)) == PICTURE_80_BY_26.split("\n")
 
 
 SIZES = list(itertools.product([20, 40, 80, 120, 200], [5, 10, 24, 40]))
@@ -75,9 +75,9 @@ def test_table_fits_any_terminal(width: int, height: int, copies: int) -> None:
         for copy in range(copies)
         for original in plant_points()
     ]
-    view = fed(points)
+    view = populated_view(points)
     for event in range(5):
-        view.note(f"event {event} " + "x" * 200)
+        view.add_event(f"event {event} " + "x" * 200)
     lines = lines_of(draw(view, width=width, height=height))
     assert max(len(line) for line in lines) <= width
     if height >= 10:  # a smaller screen just crops the table
@@ -85,24 +85,26 @@ def test_table_fits_any_terminal(width: int, height: int, copies: int) -> None:
 
 
 def test_rows_that_do_not_fit_are_counted_and_those_not_good_are_shown() -> None:
-    text = draw(fed(), height=18)
+    text = draw(populated_view(), height=18)
     assert "… 8 more, all good" in text
     for name in ("tank/inflow", "tank/outflow", "meter/frequency"):
         assert name in text
     points = [point(f"dead/{index}", None, quality="bad/comm-lost") for index in range(50)]
-    assert "of them not good" in draw(fed(points), height=24)
+    assert "of them not good" in draw(populated_view(points), height=24)
 
 
 def test_wide_terminal_uses_two_columns_before_hiding_rows() -> None:
     points = [point(f"pump-{index:02}/speed", float(index), unit="rpm") for index in range(28)]
-    text = draw(fed(points), width=120, height=24)
+    text = draw(populated_view(points), width=120, height=24)
     assert "more" not in text
     assert "pump-00/speed" in lines_of(text)[3]
     assert any("pump-27/speed" in line and "pump-1" in line for line in lines_of(text))
 
 
 def test_changed_values_are_marked_briefly_even_without_colour() -> None:
-    view = fed([point("a/x", 1.5), point("a/y", True), point("a/z", 3, text="on hold"), point("a/s", 7)])
+    view = populated_view(
+        [point("a/x", 1.5), point("a/y", True), point("a/z", 3, text="on hold"), point("a/s", 7)]
+    )
     assert not set("▲▼◆") & set(draw(view))
     after = [point("a/x", 1.4), point("a/y", False), point("a/z", 4, text="go"), point("a/s", 7)]
     feed(view, after, now_ns=SECOND_NS)
@@ -116,7 +118,7 @@ def test_changed_values_are_marked_briefly_even_without_colour() -> None:
 
 
 def test_bad_value_is_a_red_dash_with_its_reason_and_never_the_old_value() -> None:
-    view = fed([point("a/x", 77.7)])
+    view = populated_view([point("a/x", 77.7)])
     feed(view, [point("a/x", 77.7, quality="bad/comm-lost")], now_ns=SECOND_NS)
     text = draw(view)
     assert "77.7" not in text
@@ -127,7 +129,9 @@ def test_bad_value_is_a_red_dash_with_its_reason_and_never_the_old_value() -> No
 
 
 def test_decimal_places_are_stable_and_hide_float32_noise() -> None:
-    view = fed([point("a/x", 1.5820000171661377), point("a/y", 230.8699951171875), point("a/z", 65.0)])
+    view = populated_view(
+        [point("a/x", 1.5820000171661377), point("a/y", 230.8699951171875), point("a/z", 65.0)]
+    )
     feed(view, [point("a/x", 1.5), point("a/y", 231.0), point("a/z", 65.25)], now_ns=SECOND_NS)
     text = draw(view)
     assert "1.500" in text
@@ -136,14 +140,14 @@ def test_decimal_places_are_stable_and_hide_float32_noise() -> None:
 
 
 def test_decimal_points_are_aligned() -> None:
-    lines = [line for line in lines_of(draw(fed(), height=40)) if "/" in line and " good " in line]
+    lines = [line for line in lines_of(draw(populated_view(), height=40)) if "/" in line and " good " in line]
     columns = {line.index(".", 18) for line in lines if line[18:30].count(".") == 1}
     assert len(columns) == 1
 
 
 def test_values_are_marked_stale_when_the_gateway_stops_responding() -> None:
-    view = fed()
-    view.lose("http://127.0.0.1:8080/v1/points: Connection refused", now_ns=30 * SECOND_NS)
+    view = populated_view()
+    view.mark_stale("http://127.0.0.1:8080/v1/points: Connection refused", now_ns=30 * SECOND_NS)
     text = draw(view, height=26)
     assert "NO RESPONSE for 30 s" in text
     assert " good " not in text.split("\n", 1)[1]
@@ -166,7 +170,7 @@ def test_links_that_are_down_come_first_when_space_is_short() -> None:
             devices=(DeviceStatus(name="p1", state="demoted", reason="no response 3 times"),),
         ),
     )
-    text = draw(fed(status=plant_status(links=links)), width=100)
+    text = draw(populated_view(status=plant_status(links=links)), width=100)
     assert "dead down 10.0.0.99:502  connection refused" in text
     assert "p1 demoted no response 3 times" in text
     assert "more links and uplinks" in text
@@ -183,7 +187,7 @@ def test_uplink_that_is_down_shows_its_backlog_and_its_age() -> None:
         backlog_age_s=7300.0,
         quarantined_total=2,
     )
-    text = draw(fed(status=plant_status(uplinks=(uplink,))), width=120)
+    text = draw(populated_view(status=plant_status(uplinks=(uplink,))), width=120)
     assert "cloud connecting broker:8883  host unreachable  backlog 12.3 k for 2.0 h  2 quarantined" in text
 
 
@@ -195,7 +199,7 @@ def test_server_shows_its_clients_or_why_it_is_down() -> None:
     down = ServerStatus(
         name="bus", driver="modbus", address="/dev/ttyS9", state="down", reason="no such port"
     )
-    text = draw(fed(status=plant_status(servers=(up, down))), width=120)
+    text = draw(populated_view(status=plant_status(servers=(up, down))), width=120)
     expected = (
         "hmi up 0.0.0.0:502  clients 3/64  12 points  7 requests  5 rejected requests  2 rejected clients"
     )
@@ -210,7 +214,7 @@ def test_bridge_shows_which_target_is_failing() -> None:
     failing = BridgeStatus(
         name="a-*/x → c-*/x", targets=2, states={"sent": 1, "waiting": 1}, trouble="c-2/x: no response"
     )
-    text = draw(fed(status=plant_status(bridges=(healthy, failing))), width=120)
+    text = draw(populated_view(status=plant_status(bridges=(healthy, failing))), width=120)
     assert "a/x → b/x up 1 target  5 written" in text
     assert "a-*/x → c-*/x down 2 targets  c-2/x: no response  0 written" in text
 
@@ -227,11 +231,11 @@ def test_cluster_shows_its_leader_and_failure_tolerance() -> None:
         survives=1,
         members=(member, away, member),
     )
-    text = draw(fed(status=plant_status(cluster=healthy)), width=120)
+    text = draw(populated_view(status=plant_status(cluster=healthy)), width=120)
     assert "north up 2 of 3 members reachable  member 1 leads  1200 keys" in text
     assert "no member may fail" not in text
     lost = msgspec.structs.replace(healthy, leader=None, state="trial", survives=0)
-    text = draw(fed(status=plant_status(cluster=lost)), width=120)
+    text = draw(populated_view(status=plant_status(cluster=lost)), width=120)
     assert "north down 2 of 3 members reachable  no leader  no member may fail" in text
 
 
@@ -242,28 +246,28 @@ def test_operator_interventions_are_shown() -> None:
         )
         for tag in ("level", "temp")
     )
-    view = fed(status=msgspec.structs.replace(plant_status(), interventions=interventions))
+    view = populated_view(status=msgspec.structs.replace(plant_status(), interventions=interventions))
     text = draw(view, width=130)
     assert " held    boiler/temp substituted as 81.5 by anna since 12:00: probe is out  and 1 more" in text
     expected = "  override: boiler/level substituted as 81.5 by anna since 12:00: probe is out"
     assert expected in view.plain_lines(limit=3)
     assert expected not in view.plain_lines(limit=3)
-    assert " held " not in draw(fed())
+    assert " held " not in draw(populated_view())
 
 
 def test_unacknowledged_alarms_are_counted() -> None:
     for counts in ({"active": 2, "unacknowledged": 1}, AlarmCounts(active=2, unacknowledged=1)):
-        view = fed(status=msgspec.structs.replace(plant_status(), services={"alarms": counts}))
+        view = populated_view(status=msgspec.structs.replace(plant_status(), services={"alarms": counts}))
         assert " alarms  2 active, 1 unacknowledged: gateway alarms" in draw(view)
-    quiet = fed(status=msgspec.structs.replace(plant_status(), services={"alarms": {"active": 0}}))
+    quiet = populated_view(status=msgspec.structs.replace(plant_status(), services={"alarms": {"active": 0}}))
     assert " alarms " not in draw(quiet)
 
 
 def test_events_with_a_key_replace_each_other() -> None:
-    view = fed()
-    view.note("first")
-    view.note("writing", key="w")
-    view.note("verified", key="w")
+    view = populated_view()
+    view.add_event("first")
+    view.add_event("writing", key="w")
+    view.add_event("verified", key="w")
     text = draw(view)
     assert "writing" not in text
     assert "first" in text
@@ -271,10 +275,10 @@ def test_events_with_a_key_replace_each_other() -> None:
 
 
 def test_plain_lines_show_each_change_once() -> None:
-    view = fed(
+    view = populated_view(
         [point("a/x", 1.5, unit="bar", changed=1), point("a/y", None, quality="bad/comm-lost", changed=1)]
     )
-    view.note("hello")
+    view.add_event("hello")
     first = view.plain_lines(limit=10)
     assert first[0].endswith("14/17 points good, plc up, local up backlog 3")
     assert first[1:] == ["  a/x 1.5 bar good", "  a/y — bad/comm-lost", "  hello"]
@@ -285,7 +289,7 @@ def test_plain_lines_show_each_change_once() -> None:
 
 def test_plain_lines_show_once_why_a_link_is_down() -> None:
     link = LinkStatus(name="plc", driver="modbus", peer="a:502", state="down", reason="connection refused")
-    view = fed([], plant_status(links=(link,)))
+    view = populated_view([], plant_status(links=(link,)))
     assert view.plain_lines(limit=10)[1:] == ["  plc: connection refused"]
     assert len(view.plain_lines(limit=10)) == 1
 
@@ -295,7 +299,7 @@ def test_table_shows_waiting_before_the_first_response() -> None:
 
 
 def test_empty_point_list_is_reported() -> None:
-    assert "no points are configured" in draw(fed([]))
+    assert "no points are configured" in draw(populated_view([]))
 
 
 def test_terminal_without_unicode_gets_ascii_glyphs() -> None:
@@ -330,5 +334,5 @@ def test_human_readable_numbers(function, argument, text) -> None:  # type: igno
 
 def test_descriptions_are_shown_if_they_fit() -> None:
     points = [msgspec.structs.replace(plant_points()[0], description="Opening of the burner's valve")]
-    assert "Opening of the burner's valve" in draw(fed(points), width=100)
-    assert "Opening" not in draw(fed(points), width=60)
+    assert "Opening of the burner's valve" in draw(populated_view(points), width=100)
+    assert "Opening" not in draw(populated_view(points), width=60)

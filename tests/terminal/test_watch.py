@@ -13,18 +13,18 @@ from rich.console import Console
 from gateway.core.errors import LinkError
 from gateway.terminal import watch as watching
 from gateway.terminal.gateway_client import GatewayClient
-from gateway.terminal.http_client import NotAGateway
+from gateway.terminal.http_client import NotAGatewayError
 from gateway.terminal.table import TableView
 from gateway.terminal.watch import interrupted_by_sigterm, refresh, watch
 from tests.api.fake_source import FakeSource, point
-from tests.patience import patience
-from tests.terminal.table_rig import served
+from tests.terminal.table_rig import serve_http
+from tests.timeouts import scaled_timeout
 
 
 def test_client_reads_points_status_and_health_over_one_connection() -> None:
     source = FakeSource()
     source.is_ok = False
-    with served(source) as url:
+    with serve_http(source) as url:
         client = GatewayClient(url)
         assert client.points().points == source.point_list
         assert client.points(since=5).points == []
@@ -46,15 +46,15 @@ def test_refused_connection_is_reported_with_advice() -> None:
 def test_server_that_is_not_a_gateway_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(
-            target=_answer_once, args=(server, b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi")
+            target=_respond_once, args=(server, b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi")
         )
         thread.start()
-        with pytest.raises(NotAGateway, match="not from a gateway"):
+        with pytest.raises(NotAGatewayError, match="not from a gateway"):
             watch(f"http://127.0.0.1:{server.getsockname()[1]}")
-        thread.join(patience(5))
+        thread.join(scaled_timeout(5))
 
 
-def _answer_once(server: socket.socket, response: bytes) -> None:
+def _respond_once(server: socket.socket, response: bytes) -> None:
     connection, _ = server.accept()
     with connection:
         connection.recv(4096)
@@ -66,7 +66,7 @@ def _answer_once(server: socket.socket, response: bytes) -> None:
     ["ftp://127.0.0.1", "https://127.0.0.1:1", "http://", "///x", "127.0.0.1:99999", "h:x", "http://[1"],
 )
 def test_invalid_address_is_rejected(url: str) -> None:
-    with pytest.raises(NotAGateway, match="expected an address such as"):
+    with pytest.raises(NotAGatewayError, match="expected an address such as"):
         GatewayClient(url)
 
 
@@ -78,7 +78,7 @@ def test_watch_prints_plain_lines_without_a_terminal() -> None:
     source = FakeSource()
     source.point_list = [point("a/x", 1.5, unit="bar", changed=1)]
     console = Console(file=io.StringIO(), width=80)
-    with served(source) as url:
+    with serve_http(source) as url:
         assert watch(url, console=console, for_s=0.3) == 0
     text = console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
     assert "  a/x 1.5 bar good\n" in text
@@ -93,7 +93,7 @@ def test_watch_restores_the_terminal_on_exit(monkeypatch: pytest.MonkeyPatch) ->
         raise KeyboardInterrupt
 
     monkeypatch.setattr(watching.time, "sleep", interrupt)
-    with served(FakeSource()) as url:
+    with serve_http(FakeSource()) as url:
         assert watch(url, console=console) == 0
     text = console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
     assert "\x1b[?1049h" in text
@@ -103,7 +103,7 @@ def test_watch_restores_the_terminal_on_exit(monkeypatch: pytest.MonkeyPatch) ->
 
 def test_lost_gateway_is_shown_in_the_view() -> None:
     source, view = FakeSource(), TableView()
-    with served(source) as url:
+    with serve_http(source) as url:
         client = GatewayClient(url)
         assert refresh(view, client) == len(source.point_list)
     assert refresh(view, client) == 0

@@ -14,12 +14,12 @@ from pathlib import Path
 
 from gateway.config.values import duration_ns
 from tests.firmware_bridge.damage import damaged_messages
-from tests.firmware_bridge.damaged_answers import damaged_answers
+from tests.firmware_bridge.damaged_responses import damaged_responses
 from tests.peers import mosquitto
 from tests.system.waiting import ROOT, Background
 from tests.torture.kills import BROKER, Campaign
 from tests.torture.plant_soak import soak_plant
-from tests.torture.soak import Soaked, soak
+from tests.torture.soak import SoakResult, soak
 
 LONG_FORM_KILLS = 100  # from this many kills on, every kill point must be hit
 
@@ -50,7 +50,7 @@ def kills(count: int, *, seed: int, for_s: float | None, keep: bool) -> int:
     return 0 if is_good else 1
 
 
-def soaks(campaign: Callable[..., Soaked], length: float, *, seed: int) -> int:
+def soaks(campaign: Callable[..., SoakResult], length: float, *, seed: int) -> int:
     """Run a soak of months or days in virtual time. Return 1 if resources grew or data was lost."""
     soaked = campaign(
         length, seed=seed, say=lambda line: print(f"torture: {line}", file=sys.stderr, flush=True)
@@ -74,7 +74,7 @@ def boards(count: int, *, seed: int) -> int:
     """
     try:
         print(f"boards: {damaged_messages(count, seed=seed)}, seed {seed}", flush=True)
-        print(f"client: {damaged_answers(count, seed=seed)} of {count} answers understood, seed {seed}")
+        print(f"client: {damaged_responses(count, seed=seed)} of {count} answers understood, seed {seed}")
     except AssertionError as error:
         print(f"torture: seed {seed}: {error}", file=sys.stderr)
         return 1

@@ -22,7 +22,7 @@ import msgspec
 
 from gateway.core.point import Priority
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.inspection import look
+from gateway.pipeline.journal.inspection import inspect_journal
 from gateway.pipeline.journal.reader import Record
 from tests.peers import Broker
 from tests.system.listeners import PahoListener
@@ -30,8 +30,8 @@ from tests.system.plant import Plant, counting_tags, wrong_values
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import Background, until
 from tests.system.wire import Wire
-from tests.torture.judge import GATEWAY, Judge
 from tests.torture.marks import Mark, Marks
+from tests.torture.verifier import GATEWAY, Verifier
 
 DEVICES: Final = 12
 SEGMENT_BYTES: Final = 32 << 10  # several rotations per second
@@ -129,15 +129,15 @@ class Campaign:
         self._marks = Marks.create(self._marks_path)
         self._plant = Plant(background, units=DEVICES)
         self._plant.start()
-        self._judge = Judge(broker.port, self._plant)
-        background.at_end.append(self._judge.close)
+        self._verifier = Verifier(broker.port, self._plant)
+        background.at_end.append(self._verifier.close)
         self._wire = Wire(background, broker.port)
         self._wire.start()
         program = ("-m", "tests.torture.marked_gateway", str(self._marks_path), str(SEGMENT_BYTES))
         self._gateway = Gateway(folder / "gateway", site(self._plant, self._wire.port), program=program)
         self._required: dict[int, int] = {}  # epoch → highest committed sequence number
         self._owed: set[tuple[int, int]] = set()  # found on disk, committed or not
-        self._spoilt: dict[str, int] = {}  # segment → offset from which unsynced bytes may be corrupt
+        self._corrupted: dict[str, int] = {}  # segment → offset from which unsynced bytes may be corrupt
         self._fences = 0
 
     def run(self, *, kills: int, until_s: float | None = None, say: bool = False) -> Report:
@@ -146,7 +146,7 @@ class Campaign:
         self._save_session()
         try:
             while report.kills < kills and (until_s is None or time.monotonic() < until_s):
-                self._live_and_die()
+                self._run_and_kill()
                 if say:
                     print(f"torture: {report.line()}", file=sys.stderr, flush=True)
             self._finish()
@@ -158,23 +158,25 @@ class Campaign:
 
     # One run of the gateway
 
-    def _live_and_die(self) -> None:
+    def _run_and_kill(self) -> None:
         chance, gateway = self._chance, self._gateway
         self._marks.close()
         self._marks = Marks.create(self._marks_path)
         if chance.random() < 0.1:  # kill it during recovery
             gateway.launch()
             time.sleep(chance.uniform(0.0, 1.0))
-            self._strike(is_aimed=False)
+            self._kill(is_aimed=False)
             return
         gateway.start()
-        before = self._judge.delivered
-        until(lambda: self._judge.delivered > before + 20, "values at the judge", within_s=DRAIN_S)
+        before = self._verifier.delivered
+        until(lambda: self._verifier.delivered > before + 20, "values at the judge", within_s=DRAIN_S)
         for _ in range(chance.choice((0, 1, 1, 2))):
-            chance.choice((self._cut, self._cut, self._stay_away, self._hold, self._restart_broker))()
+            chance.choice(
+                (self._cut, self._cut, self._refuse_connections, self._hold, self._restart_broker)
+            )()
         time.sleep(chance.uniform(0.0, 0.6))
         is_aimed = bool(chance.getrandbits(1)) and self._aim(AIMS[self.report.aimed % len(AIMS)])
-        self._strike(is_aimed=is_aimed)
+        self._kill(is_aimed=is_aimed)
         self._wire.release()
 
     def _aim(self, point: Point) -> bool:
@@ -183,7 +185,7 @@ class Campaign:
         is_there = {
             Point.ROTATION: lambda: marks.is_rolling(LANE),
             Point.WRITING: lambda: marks.is_writing(LANE) and not marks.is_rolling(LANE),
-            Point.OWED: lambda: marks.is_owed(LANE) and not marks.is_writing(LANE),
+            Point.OWED: lambda: marks.has_unacknowledged(LANE) and not marks.is_writing(LANE),
         }[point]
         while time.monotonic() < give_up:
             for _ in range(50):
@@ -192,7 +194,7 @@ class Campaign:
             time.sleep(0)
         return False
 
-    def _strike(self, *, is_aimed: bool) -> None:
+    def _kill(self, *, is_aimed: bool) -> None:
         """Send SIGKILL, then record what was committed and what is on disk."""
         report, process = self.report, self._gateway.running
         os.kill(process.pid, signal.SIGKILL)
@@ -202,13 +204,13 @@ class Campaign:
         self._gateway.process = None
         report.kills += 1
         report.aimed += is_aimed
-        report.points[self._struck()] += 1
-        self._require(*self._marks.place(LANE, Mark.COMMITTED_EPOCH))
+        report.points[self._kill_point()] += 1
+        self._require(*self._marks.position(LANE, Mark.COMMITTED_EPOCH))
         if self._chance.getrandbits(1):
             report.torn += sum([self._tear(lane) for lane in Priority])
         self._read_disk()
 
-    def _struck(self) -> Point:
+    def _kill_point(self) -> Point:
         marks = self._marks
         if marks.is_rolling(LANE) and marks.get(LANE, Mark.COMMITTED_SEQ):
             return Point.ROTATION
@@ -216,7 +218,7 @@ class Campaign:
             return Point.STARTING
         if marks.is_writing(LANE):
             return Point.WRITING
-        return Point.OWED if marks.is_owed(LANE) else Point.IDLE
+        return Point.OWED if marks.has_unacknowledged(LANE) else Point.IDLE
 
     def _tear(self, lane: Priority) -> bool:
         """Simulate a power cut: truncate or corrupt unsynced data, or drop an unsynced file.
@@ -242,7 +244,7 @@ class Campaign:
                 spoilt = chance.randint(synced, new_size - 1)
                 file.seek(spoilt)
                 file.write(chance.randbytes(min(512, new_size - spoilt)))
-                self._spoilt[files[0].name] = synced
+                self._corrupted[files[0].name] = synced
         return True
 
     def _require(self, epoch: int, seq: int) -> None:
@@ -257,7 +259,7 @@ class Campaign:
         filesystem = RealFileSystem()
         if not (self._gateway.state / "journal" / LANE.name.lower()).is_dir():
             return  # killed before it created the journal
-        for view in look(self._gateway.state / "journal", filesystem):
+        for view in inspect_journal(self._gateway.state / "journal", filesystem):
             previous = (0, 0)
             for record in view.records(filesystem):
                 epoch, seq = record.position
@@ -269,7 +271,7 @@ class Campaign:
             errors += [
                 f"journal: {damage}"
                 for damage in view.damage
-                if damage.offset < self._spoilt.get(damage.segment, sys.maxsize)
+                if damage.offset < self._corrupted.get(damage.segment, sys.maxsize)
             ]
 
     def _check(self, record: Record) -> None:
@@ -289,7 +291,7 @@ class Campaign:
         self.report.cuts += 1
         time.sleep(self._chance.uniform(0.0, 0.2))
 
-    def _stay_away(self) -> None:
+    def _refuse_connections(self) -> None:
         """Refuse connections for a while. The backlog then drains, or is still there at the kill."""
         self._wire.stop()
         self.report.cuts += 1
@@ -324,10 +326,10 @@ class Campaign:
     def _save_session(self) -> None:
         """Persist the subscriber's session, which the broker writes to disk on a clean stop."""
         for _ in range(2):
-            self._judge.subscribed.clear()
+            self._verifier.subscribed.clear()
             self._broker.stop()
             self._broker.start()
-            until(self._judge.subscribed.is_set, "the judge to subscribe again")
+            until(self._verifier.subscribed.is_set, "the judge to subscribe again")
 
     def _fence(self) -> None:
         """Wait until the subscriber has everything that the broker accepted before this call."""
@@ -335,7 +337,7 @@ class Campaign:
         marker = PahoListener(self._broker.port, name="marker", clean=True)
         try:
             marker.publish("fence", {"number": self._fences})
-            self._judge.wait_for(
+            self._verifier.wait_for(
                 lambda message: message.json["number"] == self._fences,
                 f"fence {self._fences}",
                 within_s=DRAIN_S,
@@ -345,7 +347,7 @@ class Campaign:
 
     def _finish(self) -> None:
         """Run the gateway a last time to deliver the backlog of all runs, then stop it cleanly and verify."""
-        gateway, report, verifier = self._gateway, self.report, self._judge
+        gateway, report, verifier = self._gateway, self.report, self._verifier
         gateway.start()
         gateway.await_connected()
         self._plant.stop()
@@ -353,7 +355,7 @@ class Campaign:
         uplink = gateway.uplink()
         if uplink["dropped_total"] or uplink["quarantined_total"]:
             report.faults.append(f"dropped or quarantined: {uplink}")
-        self._require(*self._marks.place(LANE, Mark.COMMITTED_EPOCH))
+        self._require(*self._marks.position(LANE, Mark.COMMITTED_EPOCH))
         code, _took_s = gateway.stop()
         if code:
             report.faults.append(f"exit {code} at the end\n{gateway.log}")
@@ -369,7 +371,9 @@ class Campaign:
         report.duplicates = verifier.duplicates
         if missing:
             report.faults.append(f"never arrived: {missing[:5]} … {missing[-5:]}")
-        report.faults += verifier.said
+        report.faults += verifier.error_texts
         error_count = sum(verifier.faults.values())
-        if error_count > len(verifier.said):
-            report.faults.append(f"and {error_count - len(verifier.said)} more: {dict(verifier.faults)}")
+        if error_count > len(verifier.error_texts):
+            report.faults.append(
+                f"and {error_count - len(verifier.error_texts)} more: {dict(verifier.faults)}"
+            )

@@ -24,26 +24,26 @@ from tests.torture.marks import Mark, Marks, as_filesystem
 LANE = Priority.NORMAL  # the lane that the torture configurations write to
 
 
-def note_commits(marks: Marks) -> None:
+def record_commits(marks: Marks) -> None:
     """Record each group commit that is reported to the journal's owner."""
     commit = Group.commit
 
     def recording(group: Group) -> object:
-        if group.last[1] and group.last > marks.place(LANE, Mark.COMMITTED_EPOCH):
-            marks.set_place(LANE, Mark.COMMITTED_EPOCH, group.last)
+        if group.last[1] and group.last > marks.position(LANE, Mark.COMMITTED_EPOCH):
+            marks.set_position(LANE, Mark.COMMITTED_EPOCH, group.last)
         return commit(group)
 
     Group.commit = recording  # type: ignore[method-assign,assignment]  # deliberate patch
 
 
-def note_acknowledgements(marks: Marks) -> None:
+def record_acknowledgements(marks: Marks) -> None:
     """Record each movement of a cursor."""
     acknowledge = Cursor.acknowledge
 
     def recording(cursor: Cursor, after: Position, upto: Position) -> None:
         acknowledge(cursor, after, upto)
-        if cursor.low > marks.place(LANE, Mark.ACKNOWLEDGED_EPOCH):
-            marks.set_place(LANE, Mark.ACKNOWLEDGED_EPOCH, cursor.low)
+        if cursor.low > marks.position(LANE, Mark.ACKNOWLEDGED_EPOCH):
+            marks.set_position(LANE, Mark.ACKNOWLEDGED_EPOCH, cursor.low)
 
     Cursor.acknowledge = recording  # type: ignore[method-assign]  # deliberate patch
 
@@ -52,8 +52,8 @@ def main() -> None:
     """Run the gateway command that follows the first two arguments."""
     path, segment_bytes, *args = sys.argv[1:]
     marks = Marks(Path(path))
-    note_commits(marks)
-    note_acknowledgements(marks)
+    record_commits(marks)
+    record_acknowledgements(marks)
     store.RealFileSystem = partial(as_filesystem, marks)  # type: ignore[misc,assignment]  # patched
     store.JournalSettings = partial(JournalSettings, segment_bytes=int(segment_bytes))  # type: ignore[misc,assignment]  # as above
     sys.argv = ["gateway", *args]

@@ -65,11 +65,11 @@ class Marks:
         """Increment a mark."""
         self.set(lane, mark, self.get(lane, mark) + 1)
 
-    def place(self, lane: Priority, epoch: Mark) -> tuple[int, int]:
+    def position(self, lane: Priority, epoch: Mark) -> tuple[int, int]:
         """Return (epoch, seq) from the mark `epoch` and the mark after it."""
         return self.get(lane, epoch), self.get(lane, Mark(epoch + 1))
 
-    def set_place(self, lane: Priority, epoch: Mark, position: tuple[int, int]) -> None:
+    def set_position(self, lane: Priority, epoch: Mark, position: tuple[int, int]) -> None:
         """Set a position. For a new epoch, seq is reset first, so a reader never sees too high a position."""
         if self.get(lane, epoch) != position[0]:
             self.set(lane, Mark(epoch + 1), 0)
@@ -84,10 +84,10 @@ class Marks:
         """Return whether a segment rotation is in progress."""
         return self.get(lane, Mark.ROLL_BEGUN) != self.get(lane, Mark.ROLL_DONE)
 
-    def is_owed(self, lane: Priority) -> bool:
+    def has_unacknowledged(self, lane: Priority) -> bool:
         """Return whether committed data has not yet been acknowledged by the broker."""
-        committed = self.place(lane, Mark.COMMITTED_EPOCH)
-        return committed[1] > 0 and committed > self.place(lane, Mark.ACKNOWLEDGED_EPOCH)
+        committed = self.position(lane, Mark.COMMITTED_EPOCH)
+        return committed[1] > 0 and committed > self.position(lane, Mark.ACKNOWLEDGED_EPOCH)
 
     def close(self) -> None:
         """Unmap the file."""
@@ -145,16 +145,16 @@ class MarkingFileSystem:
         if not self._marks.is_rolling(lane):
             self._marks.count(lane, Mark.ROLL_BEGUN)
         self._marks.set(lane, Mark.NAME_SYNCED, 0)
-        return self._marked(path, lane, self._real.create(path))
+        return self._wrap_file(path, lane, self._real.create(path))
 
     def open(self, path: Path) -> File:
         lane = _lane_of(path)
         if lane is None:
             return self._real.open(path)
         self._marks.set(lane, Mark.NAME_SYNCED, 1)
-        return self._marked(path, lane, self._real.open(path))
+        return self._wrap_file(path, lane, self._real.open(path))
 
-    def _marked(self, path: Path, lane: Priority, inner: File) -> File:
+    def _wrap_file(self, path: Path, lane: Priority, inner: File) -> File:
         size = inner.size()
         self._marks.set(lane, Mark.SEGMENT_SYNCED, size)
         self._marks.set(lane, Mark.SEGMENT_BYTES, size)

@@ -34,7 +34,7 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.torture.plant_surroundings import Broker, FailingNetwork, VirtualClock, stand_ins
-from tests.torture.soak import HOUR_NS, WARM_UP, Sample, Soaked, growth, least_of
+from tests.torture.soak import HOUR_NS, WARM_UP, Sample, SoakResult, growth, minimum_counts
 from tests.torture.virtual import SmallDisk
 from tests.virtual_time import Outside, run
 
@@ -55,7 +55,7 @@ ARCHIVE: Final = "dicom archive"
 Outage = Callable[[float], Awaitable[None]]
 
 
-class _Complaints(logging.Handler):
+class _WarningCollector(logging.Handler):
     """Collects the latest warnings and errors of links, the journal and services."""
 
     def __init__(self) -> None:
@@ -93,11 +93,11 @@ class PlantSoak:
         self._alarm_records = 0
         self._outages: Counter[str] = Counter()
         self._faults: list[str] = []
-        self._complaints = _Complaints()
+        self._warnings = _WarningCollector()
 
-    def run(self, *, cycles: int, say: Callable[[str], None] = lambda _line: None) -> Soaked:
+    def run(self, *, cycles: int, say: Callable[[str], None] = lambda _line: None) -> SoakResult:
         """Run `cycles` cycles of outages and recovery. Use `growth` to check the result for leaks."""
-        original = Hub.note
+        original = Hub.put_server_event
 
         def count_alarm_record(hub: Hub, batch: Any) -> Any:
             self._alarm_records += 1
@@ -105,22 +105,22 @@ class PlantSoak:
 
         with ExitStack() as stack:
             stack.enter_context(stand_ins(self._disk, self._clock))
-            stack.enter_context(patch.object(Hub, "note", count_alarm_record))
-            logging.getLogger("gateway").addHandler(self._complaints)
-            stack.callback(logging.getLogger("gateway").removeHandler, self._complaints)
+            stack.enter_context(patch.object(Hub, "put_server_event", count_alarm_record))
+            logging.getLogger("gateway").addHandler(self._warnings)
+            stack.callback(logging.getLogger("gateway").removeHandler, self._warnings)
             limit_ns = round((cycles + 1) * self._cycle_s * 1e9)
             samples = run(self._main(cycles, say), limit_ns=limit_ns, outside=Outside.LOOPBACK)
         checker = self.checker
         for title in ("values", "bridged", "alarms", "items"):
             say(f"{title}: {getattr(checker, title)}")
-        return Soaked(
+        return SoakResult(
             seed=self._seed,
             hours=cycles * self._cycle_s / 3600,
             samples=samples,
             values=checker.values.right,
             duplicates=checker.values.repeated,
             outages=dict(self._outages),
-            faults=self._faults + checker.faults,
+            faults=self._faults + checker.errors,
         )
 
     async def _main(self, cycles: int, log: Callable[[str], None]) -> list[Sample]:
@@ -129,7 +129,7 @@ class PlantSoak:
         loop.add_signal_handler = lambda *_args: None
         self._network = FailingNetwork()
         self._broker_port = dict(self._site.uplinks["broker"].model)["url"].address.port
-        broker = await loop.create_server(lambda: Broker(self.checker.take), HOST, self._broker_port)
+        broker = await loop.create_server(lambda: Broker(self.checker.on_message), HOST, self._broker_port)
         async with broker, asyncio.TaskGroup() as self._group:
             for name in (*simulators_of(self._site), ARCHIVE):
                 self._start_simulator(name)
@@ -137,7 +137,7 @@ class PlantSoak:
             for cycle in range(cycles):
                 await self._cycle(may_restart=cycle < WARM_UP)  # a later restart would hide leaks
                 samples.append(await self._sample((cycle + 1) * self._cycle_s / 3600))
-                log(f"{samples[-1].line()}; {len(self._faults + self.checker.faults)} faults")
+                log(f"{samples[-1].line()}; {len(self._faults + self.checker.errors)} faults")
             await self._stop_gateway()
             for task in self._simulators.values():
                 task.cancel()
@@ -189,7 +189,7 @@ class PlantSoak:
         monitors = site.section(DocumentsSpec).sources["monitors"].model.listen.port
         ports |= {"broker": self._broker_port, "records": records, "monitors": monitors}
         peers: list[dict[str, Outage]] = [
-            {"line cut": partial(network.refuse, port), "line silent": partial(network.silence, port)}
+            {"line cut": partial(network.refuse, port), "line silent": partial(network.block_responses, port)}
             for port in ports.values()
         ]
         peers += [
@@ -205,14 +205,14 @@ class PlantSoak:
         peers.append(gateway_outages | ({"restart": self._restart} if may_restart else {}))
         archive = {"simulator off": partial(self._simulator_off, ARCHIVE)}  # long, because images are rare
         await asyncio.gather(
-            self._one_after_the_other(archive, self._cycle_s), *map(self._one_after_the_other, peers)
+            self._run_in_sequence(archive, self._cycle_s), *map(self._run_in_sequence, peers)
         )
         await asyncio.sleep(QUIET_S / 2)
-        self._complaints.lines.clear()
+        self._warnings.lines.clear()
         await asyncio.sleep(QUIET_S / 2)
-        self._faults += [f"logged without an outage: {line}" for line in self._complaints.lines]
+        self._faults += [f"logged without an outage: {line}" for line in self._warnings.lines]
 
-    async def _one_after_the_other(self, outages: dict[str, Outage], longest_s: float = OUTAGE_S_MAX) -> None:
+    async def _run_in_sequence(self, outages: dict[str, Outage], longest_s: float = OUTAGE_S_MAX) -> None:
         share_s = (self._cycle_s - QUIET_S) / len(outages)
         for name in self._chance.sample(list(outages), len(outages)):
             for_s = min(share_s / 2, longest_s) * self._chance.uniform(0.05, 1)
@@ -270,7 +270,7 @@ class PlantSoak:
             self._faults.append(f"hour {hour}: {health.reasons}")
         if any(gateway._supervisor.crashes.values()):
             self._faults.append(f"hour {hour}: crashed: {gateway._supervisor.crashes}")
-        return Sample(hour, await least_of(self._count))
+        return Sample(hour, await minimum_counts(self._count))
 
     def _count(self) -> dict[str, int]:
         loop: Any = asyncio.get_running_loop()
@@ -289,7 +289,7 @@ class PlantSoak:
         return counts
 
 
-def soak_plant(days: float, *, seed: int, say: Callable[[str], None]) -> Soaked:
+def soak_plant(days: float, *, seed: int, say: Callable[[str], None]) -> SoakResult:
     """Run one cycle per day, or shorter cycles if there would be too few to detect growth."""
     cycles = max(WARM_UP + 3, round(days))
     with tempfile.TemporaryDirectory(prefix="gateway-soak-") as folder:

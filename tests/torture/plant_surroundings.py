@@ -21,12 +21,12 @@ from unittest.mock import patch
 from urllib.parse import urlsplit
 
 from drivers.can.bus.adapter_readers import parse_line
-from drivers.can.bus.interface import BusReport, TakeFrames
+from drivers.can.bus.interface import BusReport, FramesCallback
 from drivers.can.models import CanLink
 from drivers.dicom.process import DicomProcess
 from drivers.s7.client import S7Client
 from gateway.aio.clock import SystemClock
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from tests.torture.virtual import LoopJournal, LoopWorker, SmallDisk, in_the_loop, packet_size, varint_size
@@ -48,11 +48,11 @@ HOUSEKEEPING: Final = frozenset({
 })  # fmt: skip
 """Loops that poll about once a second. At that rate they would take nine tenths of the run time."""
 HOUSEKEEPING_TIMERS: Final = (
-    "drivers.can.j1939.bus.RENEWED_NS",
-    "drivers.iec104.server.LOOK_NS",
-    "gateway.pipeline.flow.virtual.LOOK_EVERY_NS",
-    "gateway.uplink.mqtt.uplink.LOOK_EVERY_NS",
-    "gateway.pipeline.windows.engine.LOOK_NS",
+    "drivers.can.j1939.bus.RENEW_INTERVAL_NS",
+    "drivers.iec104.server.SELECTION_CHECK_NS",
+    "gateway.pipeline.flow.virtual.STALE_CHECK_NS",
+    "gateway.uplink.mqtt.uplink.CHECK_INTERVAL_NS",
+    "gateway.pipeline.windows.engine.CLOCK_CHECK_NS",
 )
 _sleep: Final = asyncio.sleep
 
@@ -90,12 +90,12 @@ class Broker(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         data, responses = self._early + data, []
         while (size := packet_size(data[:5])) is not None and size <= len(data):
-            responses.append(self._answer(data[0], data[1 + varint_size(data) : size]))
+            responses.append(self._response(data[0], data[1 + varint_size(data) : size]))
             data = data[size:]
         self._early = data
         self._write(b"".join(responses))
 
-    def _answer(self, first: int, body: bytes) -> bytes:
+    def _response(self, first: int, body: bytes) -> bytes:
         """Return the response to CONNECT, SUBSCRIBE, PINGREQ or PUBLISH (MQTT 5.0 §2.1.2)."""
         if first >> 4 != 3:
             return {1: b"\x20\x03\0\0\0", 8: b"\x90\x04" + body[:2] + b"\0\x01", 12: b"\xd0\0"}.get(
@@ -144,20 +144,20 @@ class FailingNetwork:
         await asyncio.sleep(for_s)
         self._refusing.discard(port)
 
-    async def silence(self, port: int, for_s: float) -> None:
+    async def block_responses(self, port: int, for_s: float) -> None:
         """Block responses and new connections for `for_s` seconds. Sent data still arrives."""
         self._silent.add(port)
-        for transport in self._to(port):
+        for transport in self._connections_to(port):
             transport.pause_reading()
         await asyncio.sleep(for_s)
         self._silent.discard(port)
         self._cut(port)
 
     def _cut(self, port: int) -> None:
-        for transport in self._to(port):
+        for transport in self._connections_to(port):
             transport.abort()
 
-    def _to(self, port: int) -> list[Any]:
+    def _connections_to(self, port: int) -> list[Any]:
         return [
             transport
             for transport, its_port in self._open.items()
@@ -171,7 +171,7 @@ class _LoopBus:
     def __init__(self, reader: asyncio.StreamReader, clock: Clock) -> None:
         self._reader, self._clock = reader, clock
 
-    async def receive(self, on_frames: TakeFrames) -> None:
+    async def receive(self, on_frames: FramesCallback) -> None:
         try:
             while True:
                 line = await self._reader.readuntil(b"\r")
@@ -197,7 +197,7 @@ async def _open_bus(clock: Clock, model: CanLink, *_: object, **__: object) -> A
         yield _LoopBus(reader, clock)
 
 
-def _at_the_real_pace(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+def _in_real_time(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
     async def paced(*args: Any, **options: Any) -> Any:
         loop: Any = asyncio.get_running_loop()
         loop.jobs_in_threads += 1
@@ -222,7 +222,7 @@ def _document_journal(*args: Any, writing: object, **options: Any) -> LoopJourna
 @contextlib.contextmanager
 def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
     """Patch journals and workers to do their work in the event loop, on this disk."""
-    real = ((DicomProcess, "start"), (DicomProcess, "ask"), (S7Client, "connect"), (S7Client, "_ask"))
+    real = ((DicomProcess, "start"), (DicomProcess, "request"), (S7Client, "connect"), (S7Client, "_request"))
     with contextlib.ExitStack() as stack:
         for change in (
             in_the_loop(disk),
@@ -235,8 +235,8 @@ def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
             *(patch(name, round(HOUSEKEEPING_S * 1e9)) for name in HOUSEKEEPING_TIMERS),
             patch("drivers.opcua.client.session.SESSION_TIMEOUT_MS", 240_000),  # shorter than a scan
             patch.multiple(SystemClock, wall_ns=clock.wall_ns, monotonic_ns=clock.monotonic_ns),
-            patch.object(PatientThread, "run", LoopWorker.run),
-            *(patch.object(owner, name, _at_the_real_pace(getattr(owner, name))) for owner, name in real),
+            patch.object(DetachedWorker, "run", LoopWorker.run),
+            *(patch.object(owner, name, _in_real_time(getattr(owner, name))) for owner, name in real),
         ):
             stack.enter_context(change)
         yield

@@ -30,8 +30,8 @@ SLACK: Final = {"objects": 300, "blocks": 1500, "journal_bytes": 200_000, "audit
 SLACK_OTHERS: Final = 2
 SHOWN: Final = ("objects", "blocks", "tasks", "timers", "open files", "journal_bytes")
 QUIET_S: Final = 300  # for deliveries to catch up
-LOOKS: Final = 3  # measurements per sample
-LOOKS_APART_S: Final = 1.7  # no scan period is a multiple of this
+MEASUREMENTS: Final = 3  # measurements per sample
+MEASUREMENT_INTERVAL_S: Final = 1.7  # no scan period is a multiple of this
 
 
 class Sample(msgspec.Struct, frozen=True):
@@ -47,7 +47,7 @@ class Sample(msgspec.Struct, frozen=True):
         return f"day {self.hour / 24:.1f}: {named}, in {len(others)} queues {sum(others)}"
 
 
-class Soaked(msgspec.Struct, kw_only=True):
+class SoakResult(msgspec.Struct, kw_only=True):
     """The statistics and errors of a soak."""
 
     seed: int
@@ -89,14 +89,14 @@ def growth(samples: list[Sample]) -> list[str]:
     return leaks
 
 
-async def least_of(count: Callable[[], dict[str, int]]) -> dict[str, int]:
+async def minimum_counts(count: Callable[[], dict[str, int]]) -> dict[str, int]:
     """Return the minimum of each count over a few measurements.
 
     A single measurement may coincide with a scan, which has its own timers and buffers.
     """
     least = count()
-    for _ in range(LOOKS - 1):
-        await asyncio.sleep(LOOKS_APART_S)
+    for _ in range(MEASUREMENTS - 1):
+        await asyncio.sleep(MEASUREMENT_INTERVAL_S)
         least = {name: min(now, least.get(name, now)) for name, now in count().items()}
     return least
 
@@ -113,7 +113,7 @@ class Soak:
         self._faults: list[str] = []
         self._is_extended = False
 
-    def run(self, *, cycles: int, say: Callable[[str], None] = lambda _line: None) -> Soaked:
+    def run(self, *, cycles: int, say: Callable[[str], None] = lambda _line: None) -> SoakResult:
         """Run `cycles` cycles of outages and recovery. The samples are in chronological order."""
         samples: list[Sample] = []
 
@@ -125,11 +125,11 @@ class Soak:
                     say(samples[-1].line())
 
         run(main(), limit_ns=round((cycles + 1) * self._cycle_hours * HOUR_NS))
-        deduplicator = self.site.subscriber.known
+        deduplicator = self.site.subscriber.deduplicator
         known_gaps = deduplicator.gaps(GATEWAY)
         if known_gaps:
             self._faults.append(f"lost: {known_gaps[:5]}")
-        return Soaked(
+        return SoakResult(
             seed=self._seed,
             hours=cycles * self._cycle_hours,
             samples=samples,
@@ -145,7 +145,8 @@ class Soak:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + self._cycle_hours * 3600
         kinds = (
-            self._broker_away, self._broker_silent, self._broker_cuts, self._device_silent, self._plant_away,
+            self._broker_away, self._broker_unresponsive, self._broker_cuts, self._device_unresponsive,
+            self._plant_away,
             self._disk_full, self._clock_steps, self._reload,
         )  # fmt: skip
         order = list(kinds)
@@ -153,11 +154,11 @@ class Soak:
         share_s = (self._cycle_hours * 3600 - QUIET_S) / len(order)
         for outage in order:
             until_s = loop.time() + share_s
-            await self._once(outage, share_s * self._chance.uniform(0.2, 0.6))
+            await self._run_outage(outage, share_s * self._chance.uniform(0.2, 0.6))
             await asyncio.sleep(max(0.0, until_s - loop.time()))
         await asyncio.sleep(max(0.0, end_s - loop.time()))
 
-    async def _once(self, outage: Callable[[float], Awaitable[None]], for_s: float) -> None:
+    async def _run_outage(self, outage: Callable[[float], Awaitable[None]], for_s: float) -> None:
         name = outage.__name__.removeprefix("_").replace("_", " ")
         self._outages[name] = self._outages.get(name, 0) + 1
         await outage(for_s)
@@ -169,7 +170,7 @@ class Soak:
         await asyncio.sleep(for_s)
         network.is_listening = True
 
-    async def _broker_silent(self, for_s: float) -> None:
+    async def _broker_unresponsive(self, for_s: float) -> None:
         """Leave the connections half open until the keep-alive notices, and let new ones time out."""
         network = self.site.subscriber.network
         network.is_reachable = False
@@ -184,7 +185,7 @@ class Soak:
             _reset(self.site.subscriber.network)
             await asyncio.sleep(for_s / 10)
 
-    async def _device_silent(self, for_s: float) -> None:
+    async def _device_unresponsive(self, for_s: float) -> None:
         self.site.plant.silent.add(1)
         await asyncio.sleep(for_s)
         self.site.plant.silent.clear()
@@ -241,7 +242,7 @@ class Soak:
         if any(crashes.values()):
             self._faults.append(f"hour {hour}: crashed: {crashes}")
         del status, uplink
-        return Sample(hour, await least_of(self._count))
+        return Sample(hour, await minimum_counts(self._count))
 
     def _count(self) -> dict[str, int]:
         site, gateway = self.site, self.site.gateway
@@ -274,7 +275,7 @@ def _reset(network: Network) -> None:
             wire.reset()
 
 
-def soak(months: float, *, seed: int, say: Callable[[str], None]) -> Soaked:
+def soak(months: float, *, seed: int, say: Callable[[str], None]) -> SoakResult:
     """Run one cycle per day, with devices scanned every 10 s."""
     parent = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # no syncs, so tmpfs will do
     with tempfile.TemporaryDirectory(prefix="gateway-soak-", dir=parent) as folder:

@@ -87,4 +87,4 @@ def test_wall_clock_step_affects_no_connection_backlog_or_scan_timing(
     dated = {"gateway-dated"} if is_marked and is_away else set()
     assert {row["ts"] for row in before} == {"gateway"} | dated
     assert {row["ts"] for row in after} == ({"gateway-unsynchronised"} if is_marked else {"gateway"})
-    assert not subscriber.known.gaps("gw")
+    assert not subscriber.deduplicator.gaps("gw")

@@ -25,7 +25,7 @@ from gateway.aio.threads import Worker
 from gateway.config.load import load
 from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.writer import Group
-from gateway.pipeline.journal.journal import Journal, Recovery, Writing
+from gateway.pipeline.journal.journal import Journal, Recovery, WriteMode
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import LoopClock, Network, Wire
@@ -59,16 +59,16 @@ class SmallDisk(RealFileSystem):
         self.is_full = False
 
     def create(self, path: Path) -> File:
-        return _NoRoom(super().create(path), self)
+        return _FillableFile(super().create(path), self)
 
     def open(self, path: Path) -> File:
-        return _NoRoom(super().open(path), self)
+        return _FillableFile(super().open(path), self)
 
     def sync_directory(self, directory: Path) -> None:
         """Do nothing: there are no power cuts."""
 
 
-class _NoRoom:
+class _FillableFile:
     def __init__(self, inner: File, disk: SmallDisk) -> None:
         self._inner, self._disk = inner, disk
 
@@ -88,7 +88,7 @@ class LoopJournal(Journal):
     """A journal that writes in the event loop, one commit interval after an append."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        super().__init__(*args, **options, writing=Writing.CALLER)
+        super().__init__(*args, **options, writing=WriteMode.CALLER)
         self._commit_s = options["settings"].commit_interval_ms / 1000
         self._retry_s = options["settings"].full_retry_ms / 1000
         self._commit_timer: asyncio.TimerHandle | None = None
@@ -111,7 +111,7 @@ class LoopJournal(Journal):
         if any(lane.log.waiting_bytes() for lane in self._each_lane):
             self._commit_soon(self._commit_s)
 
-    def ask(self) -> None:
+    def ping(self) -> None:
         """Do nothing: the loop that would send the request is also the writer."""
 
     def close(self) -> None:
@@ -153,7 +153,7 @@ class Subscriber:
 
     def __init__(self, plant: CountingPlc) -> None:
         self.network = Network(self._on_data)
-        self.known = Deduplicator(one_message=True)
+        self.deduplicator = Deduplicator(one_message=True)
         self.connects = 0
         self.values = 0
         self.statuses: list[dict[str, Any]] = []  # the most recent ones
@@ -190,10 +190,10 @@ class Subscriber:
 
     def _message(self, topic: str, payload: dict[str, Any], *, is_retained: bool) -> None:
         if not topic.startswith("plant/"):
-            self.known.status(GATEWAY, payload, is_retained=is_retained)
+            self.deduplicator.status(GATEWAY, payload, is_retained=is_retained)
             self.statuses[:] = [*self.statuses[-3:], payload]
             return
-        if not self.known.accept(GATEWAY, topic, payload["e"], payload["n"], payload.get("p", 0)):
+        if not self.deduplicator.accept(GATEWAY, topic, payload["e"], payload["n"], payload.get("p", 0)):
             return
         self.values += 1
         if "count" in payload["v"] and payload["v"]["count"] is not None:
@@ -240,7 +240,7 @@ def packet_size(data: bytes) -> int | None:
     return 1 + size + sum((data[1 + n] & 0x7F) << 7 * n for n in range(size))
 
 
-class _Nobody:
+class _NullServer:
     """A stand-in for the result of `create_server` that never accepts a connection."""
 
     def __init__(self) -> None:
@@ -329,10 +329,10 @@ class VirtualSite:
 
         async def create_null_server(
             *_args: object, sock: socket.socket | None = None, **_more: object
-        ) -> _Nobody:
+        ) -> _NullServer:
             if sock is not None:
                 sock.close()
-            return _Nobody()
+            return _NullServer()
 
         stand_ins: dict[str, Any] = {
             "create_connection": connect,

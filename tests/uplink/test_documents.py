@@ -10,12 +10,12 @@ import pytest
 
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.uplink import Route
-from gateway.uplink.documents.uplink import TOLD_AFTER, DocumentsWriter
+from gateway.uplink.documents.uplink import WARN_AFTER_FAILURES, DocumentsWriter
 from tests.uplink.mqtt.flow_rig import FakeOutbox
 from tests.virtual_time import run
 
 
-@pytest.mark.parametrize(("refused", "warnings"), [(1, 0), (TOLD_AFTER + 2, 1)])
+@pytest.mark.parametrize(("refused", "warnings"), [(1, 0), (WARN_AFTER_FAILURES + 2, 1)])
 def test_brief_unavailability_is_not_logged_and_a_long_one_is_logged_once(
     refused: int, warnings: int, caplog: pytest.LogCaptureFixture
 ) -> None:

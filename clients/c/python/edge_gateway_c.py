@@ -57,13 +57,13 @@ class Client:
         encoded = (name.encode(), json.dumps(arguments).encode())
         status = self._library.eg_call(self._client, *encoded, ctypes.byref(response), ctypes.byref(error))
         self._check(status, error)
-        return self._taken(response)
+        return self._parse_and_free(response)
 
     def _check(self, status: int, error: ctypes.c_void_p) -> None:
         if status:
-            raise Error(status, **self._taken(error))
+            raise Error(status, **self._parse_and_free(error))
 
-    def _taken(self, text: ctypes.c_void_p) -> Any:
+    def _parse_and_free(self, text: ctypes.c_void_p) -> Any:
         try:
             return json.loads(ctypes.string_at(text.value or 0))
         finally:

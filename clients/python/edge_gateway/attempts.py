@@ -55,7 +55,7 @@ class Attempts:
         self._end_s = time.monotonic() + self._within_s + self._work_s + idle_s
         self._failures, self._has_new_token = 0, False
         if not is_slow:
-            self._silences = 0
+            self._timeout_count = 0
 
     @property
     def left_s(self) -> float:
@@ -69,7 +69,7 @@ class Attempts:
         It doubles after each timeout, because the network link may be slow.
         """
         self._is_transfer = False
-        return self._limited(first_s * 2**self._silences, self._work_s)
+        return self._limited(first_s * 2**self._timeout_count, self._work_s)
 
     def transfer_s(self) -> float:
         """Return the timeout for a large message, whose progress gRPC does not report.
@@ -115,8 +115,8 @@ class Attempts:
             return
         if not isinstance(error, Unavailable | Unknown) or error.field == "identity.session":
             raise error
-        if isinstance(error, Silent) and self._silences < SILENCES_MAX:
-            self._silences += 1
+        if isinstance(error, Silent) and self._timeout_count < SILENCES_MAX:
+            self._timeout_count += 1
         if isinstance(error, Silent) and self._is_transfer and self._transfer_s < TRANSFER_MAX_S:
             self._transfer_s = min(2 * self._transfer_s, TRANSFER_MAX_S)
             self.succeeded(is_slow=True)  # the next gateway gets twice the time

@@ -31,7 +31,7 @@ class Calls:
         self._opening: Final = asyncio.Lock()
         self._session = ""
         self._serial = 0
-        self._unanswered: Final[dict[int, None]] = {}
+        self._in_flight: Final[dict[int, None]] = {}
 
     async def read(self, name: str, request: Any, *, began_s: float | None = None) -> Any:
         """Send an idempotent request and return the response. Raises `EdgeGatewayError`.
@@ -39,7 +39,7 @@ class Calls:
         `began_s` is the `time.monotonic()` from which the timeout counts; the default is now.
         """
         check_request(request)
-        return await self._ask(name, request, Attempts(self.gateways, self.timeout_s, began_s=began_s))
+        return await self._request(name, request, Attempts(self.gateways, self.timeout_s, began_s=began_s))
 
     async def change(
         self, name: str, request: Any, *, work_s: float = 0.0, began_s: float | None = None
@@ -54,12 +54,12 @@ class Calls:
             session = self._session or await self._open(began_s)
             self._serial += 1
             serial = self._serial
-            self._unanswered[serial] = None
-            completed_serial = next(iter(self._unanswered)) - 1
+            self._in_flight[serial] = None
+            completed_serial = next(iter(self._in_flight)) - 1
             request.identity.CopyFrom(WriteIdentity(session=session, serial=serial, settled=completed_serial))
             attempts = Attempts(self.gateways, self.timeout_s, is_change=True, work_s=work_s, began_s=began_s)
             try:
-                return await self._ask(name, request, attempts)
+                return await self._request(name, request, attempts)
             except EdgeGatewayError as error:
                 if error.field != "identity.session":
                     raise
@@ -68,7 +68,7 @@ class Calls:
                 if attempts.may_have_happened:
                     raise Unknown(str(error), field=error.field) from None
             finally:
-                del self._unanswered[serial]
+                del self._in_flight[serial]
 
     async def command(self, request: CommandRequest, within_s: float) -> Any:
         """Send a command without retrying it: only the gateway that received it knows whether it was
@@ -96,7 +96,7 @@ class Calls:
                 self._session = opened.session
             return self._session
 
-    async def _ask(self, name: str, request: Any, attempts: Attempts) -> Any:
+    async def _request(self, name: str, request: Any, attempts: Attempts) -> Any:
         while True:
             gateway, metadata = await attempts.begin()
             try:

@@ -68,7 +68,7 @@ class Gateway:
             async with asyncio.timeout(within_s):
                 while state is not grpc.ChannelConnectivity.READY:
                     if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
-                        raise Unavailable(f"{self.address} cannot be reached: {await self._trouble()}")
+                        raise Unavailable(f"{self.address} cannot be reached: {await self._connect_error()}")
                     await channel.wait_for_state_change(state)
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:
@@ -90,7 +90,7 @@ class Gateway:
             await second.close(None)
         return False
 
-    async def _trouble(self) -> str:
+    async def _connect_error(self) -> str:
         """Return why the gateway is unreachable, such as a wrong certificate. gRPC reports this only for a
         failed call.
         """
@@ -242,12 +242,12 @@ def _roots_of(authority: Path) -> bytes:
 
 def _credentials(address: str, roots: bytes | None) -> grpc.ChannelCredentials | None:
     """Return the TLS credentials, or None for a gateway on this machine if no authority was given."""
-    if roots is None and _is_here(address):
+    if roots is None and _is_loopback(address):
         return None
     return grpc.ssl_channel_credentials(roots)
 
 
-def _is_here(address: str) -> bool:
+def _is_loopback(address: str) -> bool:
     host = address.rpartition(":")[0].strip("[]")
     try:
         return host == "localhost" or ipaddress.ip_address(host).is_loopback

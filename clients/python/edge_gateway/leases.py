@@ -71,7 +71,7 @@ class AsyncLease:
             pass
         self._lost, self._tries = "", 0
         self._due_s = self._sent_s + RENEW_AFTER * self._seconds
-        self._renewing = asyncio.create_task(self._keep())
+        self._renewing = asyncio.create_task(self._keep_alive())
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -123,7 +123,7 @@ class AsyncLease:
     def _error(self) -> NotFound:
         return NotFound(f"lease {self.id} {self._lost}", field="lease", found=str(self.id))
 
-    async def _keep(self) -> None:
+    async def _keep_alive(self) -> None:
         """Start renewals when they are due.
 
         Earlier ones keep running, because the network link may be slow.

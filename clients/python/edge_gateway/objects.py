@@ -237,14 +237,14 @@ class AsyncObjectFile:
         self.size: Final = len(entry.value or b"") if entry.size is None else entry.size
         self._calls: Final = calls
         self._at = 0
-        self._held = entry.value or b""  # read-ahead buffer
-        self._held_at = 0
+        self._buffer = entry.value or b""  # read-ahead buffer
+        self._buffer_offset = 0
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._held = b""
+        self._buffer = b""
 
     def tell(self) -> int:
         """Return the current position."""
@@ -264,10 +264,10 @@ class AsyncObjectFile:
         size = left if size < 0 else min(size, left)
         if not size:
             return b""
-        start = self._at - self._held_at
-        if not 0 <= start <= start + size <= len(self._held):
-            self._held, self._held_at, start = await self._fetch(size), self._at, 0
-        data = self._held[start : start + size]
+        start = self._at - self._buffer_offset
+        if not 0 <= start <= start + size <= len(self._buffer):
+            self._buffer, self._buffer_offset, start = await self._fetch(size), self._at, 0
+        data = self._buffer[start : start + size]
         self._at += len(data)
         return data
 

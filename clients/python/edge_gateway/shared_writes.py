@@ -20,7 +20,7 @@ Metadata: TypeAlias = tuple[tuple[str, str], ...]
 
 
 @dataclass(eq=False, slots=True)
-class _Waiting:
+class _PendingWrite:
     request: WriteRequest
     size: int
     metadata: Metadata
@@ -38,7 +38,7 @@ class SharedWrites:
     def __init__(self, call: Callable[[str], Any]) -> None:
         """Initialise the batcher. `call` returns the callable for an RPC method, like `Gateway.call`."""
         self._call: Final = call
-        self._waiting: Final[deque[_Waiting]] = deque()
+        self._waiting: Final[deque[_PendingWrite]] = deque()
         self._calls: Final[set[asyncio.Task[None]]] = set()
         self._timer: asyncio.Handle | None = None
 
@@ -46,7 +46,7 @@ class SharedWrites:
         """Queue a write and return its response. Raises `EdgeGatewayError`."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[WriteResponse] = loop.create_future()
-        self._waiting.append(_Waiting(request, request.ByteSize(), metadata, timeout_s, future))
+        self._waiting.append(_PendingWrite(request, request.ByteSize(), metadata, timeout_s, future))
         if self._timer is None:
             if not self._calls:  # batch only the writes of this event loop iteration
                 self._timer = loop.call_soon(self._send)
@@ -66,7 +66,7 @@ class SharedWrites:
                 if group[0].size + size > BYTES_MAX:
                     break
                 group.append(self._waiting.popleft())
-            task = asyncio.create_task(self._ask(group))
+            task = asyncio.create_task(self._send_batch(group))
             self._calls.add(task)
             task.add_done_callback(self._ended)
 
@@ -75,7 +75,7 @@ class SharedWrites:
         if self._waiting:
             self._send()
 
-    async def _ask(self, group: list[_Waiting]) -> None:
+    async def _send_batch(self, group: list[_PendingWrite]) -> None:
         timeout_s = max(pending.timeout_s for pending in group)
         loop = asyncio.get_running_loop()
         timers = [
@@ -86,7 +86,9 @@ class SharedWrites:
         try:
             if len(group) == 1:
                 call = self._call("StorageService/Write")
-                _answer(group[0], await call(group[0].request, metadata=group[0].metadata, timeout=timeout_s))
+                _resolve(
+                    group[0], await call(group[0].request, metadata=group[0].metadata, timeout=timeout_s)
+                )
                 return
             request = WriteEachRequest(writes=[pending.request for pending in group])
             call = self._call("StorageService/WriteEach")
@@ -95,7 +97,7 @@ class SharedWrites:
                 if result.HasField("error"):
                     pending.fail(error_of_status(result.error))
                 else:
-                    _answer(pending, WriteResponse(revision=result.revision))
+                    _resolve(pending, WriteResponse(revision=result.revision))
         except grpc.aio.AioRpcError as failed:
             for pending in group:
                 pending.fail(error_of(failed))
@@ -106,10 +108,10 @@ class SharedWrites:
                 pending.answer.cancel()
 
 
-def _answer(waiting: _Waiting, response: WriteResponse) -> None:
+def _resolve(waiting: _PendingWrite, response: WriteResponse) -> None:
     if not waiting.answer.done():
         waiting.answer.set_result(response)
 
 
-def _expire(waiting: _Waiting) -> None:
+def _expire(waiting: _PendingWrite) -> None:
     waiting.fail(Silent(f"no response within {waiting.timeout_s:.1f} s"))

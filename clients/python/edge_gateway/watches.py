@@ -73,11 +73,11 @@ class AsyncWatch:
             self._request.from_revision = from_revision
         self._responses: AsyncGenerator[schema.WatchResponse, None] | None = None
         self._waiting: Final[deque[Change]] = deque()
-        self._heard = self.revision
+        self._received_revision = self.revision
 
     async def __aenter__(self) -> Self:
-        await self._hear()
-        self.revision = self._heard
+        await self._receive()
+        self.revision = self._received_revision
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -92,24 +92,24 @@ class AsyncWatch:
         if self._responses is None:
             raise RuntimeError("open the watch first: `async with client.watch(…) as changes`")
         while not self._waiting:
-            self.revision = self._heard
-            await self._hear()
+            self.revision = self._received_revision
+            await self._receive()
         return self._waiting.popleft()
 
-    async def _hear(self) -> None:
+    async def _receive(self) -> None:
         if self._responses is None:
-            self._responses = self._follow()
+            self._responses = self._stream_responses()
         try:
             response = await anext(self._responses)
         except EdgeGatewayError:
-            self._responses = self._follow()
+            self._responses = self._stream_responses()
             raise
-        self._heard = response.revision
+        self._received_revision = response.revision
         for change in response.changes:
             entry = None if change.is_deleted else entry_of(change.entry)
             self._waiting.append(Change(change.entry.address.key, response.revision, entry))
 
-    async def _follow(self) -> AsyncGenerator[schema.WatchResponse, None]:
+    async def _stream_responses(self) -> AsyncGenerator[schema.WatchResponse, None]:
         attempts = Attempts(self._gateways, self._within_s)
         # A gateway that has lost the store opens a watch and then fails it, so reopening does not always
         # count as progress.

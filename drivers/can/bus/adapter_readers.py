@@ -52,7 +52,7 @@ _KINDS: Final = {  # a line's first letter → (identifier digits, flags)
     b"b": (3, FD | BIT_RATE_SWITCH),
     b"B": (8, FD | BIT_RATE_SWITCH | EXTENDED),
 }
-_ANSWER: Final = re.compile(rb"\a*(?:[zZ]|[vVN][0-9A-Za-z]*|F[0-9A-Fa-f]{2})?")  # replies to commands
+_REPLY: Final = re.compile(rb"\a*(?:[zZ]|[vVN][0-9A-Za-z]*|F[0-9A-Fa-f]{2})?")  # replies to commands
 _DATAGRAM_BYTES: Final = 1024  # a CAN FD frame takes 300 bytes, including its channel name
 
 
@@ -66,7 +66,7 @@ class FrameReader(Protocol):
         ...
 
 
-def reader_of(interface: str, bus: can.BusABC) -> FrameReader:
+def select_reader(interface: str, bus: can.BusABC) -> FrameReader:
     """Return the fastest reader for this kind of adapter."""
     port = getattr(bus, "serialPortOrig", None)
     return SerialReader(port) if interface == SERIAL and port is not None else MessageReader(bus)
@@ -93,7 +93,7 @@ class MessageReader:
             if not message.is_error_frame:
                 messages.append(message)
             elif message.arbitration_id & BUS_OFF:
-                raise _left_the_bus()
+                raise _bus_off_error()
         else:
             if not messages:
                 raise LinkError("the adapter delivers only corrupt frames")
@@ -138,7 +138,7 @@ class SerialReader:
             frame = parse_line(line, now_ns)
             if frame is not None:
                 frames.append(frame)
-            elif not _ANSWER.fullmatch(line):
+            elif not _REPLY.fullmatch(line):
                 self.unreadable += 1
             elif line[-1:] in {b"z", b"Z"} and line[-2:-1] in {b"", b"\a"}:
                 self.accepted += 1
@@ -201,7 +201,7 @@ class DatagramReader:
                     continue
                 if datagram.is_error_frame:
                     if datagram.arbitration_id & BUS_OFF:
-                        raise _left_the_bus()
+                        raise _bus_off_error()
                     continue
                 identifier = _identifier(datagram)
                 if identifier < 0:
@@ -227,5 +227,5 @@ def _identifier(message: can.Message | _Datagram) -> int:
     return number
 
 
-def _left_the_bus() -> LinkError:
+def _bus_off_error() -> LinkError:
     return LinkError("bus-off: the adapter left the bus after too many errors")

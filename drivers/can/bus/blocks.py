@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from drivers.can.bus.interface import GATHER_S, TakeFrames
+from drivers.can.bus.interface import GATHER_S, FramesCallback
 from drivers.can.wire.frame import Frame
 
 
@@ -30,23 +30,23 @@ class FrameBlocks:
         self._wait: Final = wait
         self._loop: Final = asyncio.get_running_loop()
         self._ended: Final[asyncio.Future[None]] = self._loop.create_future()
-        self._take: TakeFrames = _nobody
+        self._on_frames: FramesCallback = _not_running
         self._is_urgent = False
         self._gathering: asyncio.TimerHandle | None = None
 
-    async def run(self, on_frames: TakeFrames) -> None:
+    async def run(self, on_frames: FramesCallback) -> None:
         """Deliver frames until cancelled.
 
         Raises the error passed to `fail`, and any raised by `read` or `on_frames`.
         """
-        self._take = on_frames
+        self._on_frames = on_frames
         try:
             self._wait()
             await self._ended
         finally:
             self._ended.cancel()
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Read and deliver the available frames, then schedule the next read."""
         self._gathering = None
         if self._ended.done():
@@ -54,15 +54,15 @@ class FrameBlocks:
         try:
             frames = self._read()
             if frames:
-                self._take(frames)
+                self._on_frames(frames)
             if frames and self._gather_s and not self._is_urgent:
-                self._gathering = self._loop.call_later(self._gather_s, self.look)
+                self._gathering = self._loop.call_later(self._gather_s, self.poll)
             else:
                 self._wait()
         except Exception as error:  # noqa: BLE001 - re-raised by `run`
             self.fail(error)
 
-    def hurry(self, *, is_urgent: bool) -> None:
+    def set_urgent(self, *, is_urgent: bool) -> None:
         """Switch between reading each frame as soon as it arrives and batching frames."""
         self._is_urgent = is_urgent
         if is_urgent and self._gathering is not None and not self._ended.done():
@@ -87,11 +87,11 @@ def socket_blocks(
 
     def wake() -> None:
         loop.remove_reader(opened)
-        blocks.look()
+        blocks.poll()
 
     blocks = FrameBlocks(read, lambda: loop.add_reader(opened, wake), gather_s=gather_s)
     return blocks
 
 
-def _nobody(_frames: Sequence[Frame]) -> None:
+def _not_running(_frames: Sequence[Frame]) -> None:
     raise AssertionError("`run` must be called first")

@@ -27,7 +27,7 @@ class _PendingFrame:
     def __init__(self) -> None:
         self._loop: Final = asyncio.get_running_loop()
         self._is_busy = False
-        self._doubt = ""  # why the last frame is unconfirmed, once the adapter is idle
+        self._unconfirmed_reason = ""  # why the last frame is unconfirmed, once the adapter is idle
         self._result: asyncio.Future[str] | None = None
         self._on_idle: Callable[[], None] | None = None
 
@@ -50,7 +50,7 @@ class _PendingFrame:
             self._result = result
             self._watch()
         else:
-            result.set_result(self._doubt)
+            result.set_result(self._unconfirmed_reason)
         return result
 
     def close(self) -> None:
@@ -63,7 +63,7 @@ class _PendingFrame:
         """Start any monitoring that is needed only while a caller waits. Subclasses override this."""
 
     def _finish(self, error: str) -> None:
-        self._is_busy, self._doubt = False, error
+        self._is_busy, self._unconfirmed_reason = False, error
         result, on_idle = self._result, self._on_idle
         self._result = self._on_idle = None
         if result is not None:
@@ -105,7 +105,7 @@ class EchoConfirmations(_PendingFrame):
         self._is_busy, self._frame, self._state = True, (identifier, data), None
         self._sent_s, self._dropped_before = self._loop.time(), self._dropped()
 
-    def echoed(self, identifier: int, data: bytes) -> None:
+    def on_echo(self, identifier: int, data: bytes) -> None:
         """Handle the echo of a frame, which may be an older one."""
         if self._is_busy and (identifier, data) == self._frame:
             self._finish("")

@@ -26,8 +26,8 @@ _FLAGS_AT, _HEADER_WORDS = 12, _HEADER.size // 4  # in four-byte words
 # Ancillary data, in this order: a timestamp in seconds and ns, then the drop count if there were any drops.
 _ANCILLARY: Final = struct.Struct("=16xqq32x")
 _DROPPED: Final = struct.Struct("=48xI12x")
-_AT_ONCE: Final = int(socket.MSG_DONTWAIT)
-_AGAIN: Final = frozenset({errno.EAGAIN, errno.EINTR})
+_DONT_WAIT: Final = int(socket.MSG_DONTWAIT)
+_RETRY_ERRNOS: Final = frozenset({errno.EAGAIN, errno.EINTR})
 
 _receive: Final = ctypes.CDLL(None, use_errno=True).recvmmsg
 _receive.argtypes = (ctypes.c_int, ctypes.c_void_p, ctypes.c_uint, ctypes.c_int, ctypes.c_void_p)
@@ -70,14 +70,14 @@ class DatagramReceiver:
         Raises OSError.
         """
         ctypes.memmove(self._headers_at, self._fresh, len(self._fresh))
-        count: int = _receive(self._socket.fileno(), self._headers_at, BLOCK, _AT_ONCE, None)
+        count: int = _receive(self._socket.fileno(), self._headers_at, BLOCK, _DONT_WAIT, None)
         if count > 0:
             last = _DROPPED.unpack_from(self._ancillary, (count - 1) * _DROPPED.size)[0]
             self.dropped = max(self.dropped, last)  # the count is present only after a drop
         if count >= 0:
             return count
         error_number = ctypes.get_errno()
-        if error_number in _AGAIN:
+        if error_number in _RETRY_ERRNOS:
             return 0
         raise OSError(error_number, os.strerror(error_number))
 

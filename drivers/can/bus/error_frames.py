@@ -8,7 +8,7 @@ TX_TIMEOUT: Final = 0x001
 CONTROLLER: Final = 0x004
 BUS_OFF: Final = 0x040
 RESTARTED: Final = 0x100
-WANTED: Final = TX_TIMEOUT | CONTROLLER | BUS_OFF | RESTARTED
+ERROR_MASK: Final = TX_TIMEOUT | CONTROLLER | BUS_OFF | RESTARTED
 """The error classes to subscribe to.
 
 Individual bus errors are excluded, as they could outnumber all messages.
@@ -23,7 +23,7 @@ _CONTROLLER: Final = (
 _CLASSES: Final = ((TX_TIMEOUT, "transmit timeouts"), (RESTARTED, "restarts after bus-off"))
 
 
-def events_in(identifier: int, data: bytes) -> list[str]:
+def decode_error_events(identifier: int, data: bytes) -> list[str]:
     """Return the counter names of the events in an error frame. `identifier` contains the error classes."""
     events = [name for bit, name in _CLASSES if identifier & bit]
     if identifier & CONTROLLER and len(data) > 1:

@@ -14,10 +14,10 @@ from gateway.core.errors import GatewayError
 
 # How long frames are batched on a busy bus. It carries 4,000 per second, and waking for each costs too much.
 GATHER_S: Final = 0.01  # if values are sampled anyway
-ANSWERS_S: Final = 0.005  # if each request waits for the previous response
+REQUEST_GATHER_S: Final = 0.005  # if each request waits for the previous response
 QUICK_S: Final = 0.001  # if some values are needed immediately
 
-TakeFrames: TypeAlias = Callable[[Sequence[Frame]], None]
+FramesCallback: TypeAlias = Callable[[Sequence[Frame]], None]
 """A callback that receives all frames since the last call, in order."""
 
 
@@ -38,7 +38,7 @@ class BusReport(msgspec.Struct, frozen=True, kw_only=True):
 class Bus(Protocol):
     """An open bus. All calls come from the event loop, and none blocks."""
 
-    async def receive(self, on_frames: TakeFrames) -> None:
+    async def receive(self, on_frames: FramesCallback) -> None:
         """Deliver received frames until cancelled. Raises `LinkError` if the bus fails."""
         ...
 

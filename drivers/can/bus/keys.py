@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 from pydantic import BeforeValidator, PlainValidator, WithJsonSchema
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import FileRef, fault
 
 BIT_RATE_MIN: Final = 1000
@@ -52,7 +52,7 @@ def _bit_rate(value: object) -> int:
         rate = round(float(match[1]) * _FACTORS[match[2]])
     if BIT_RATE_MIN <= rate <= BIT_RATE_MAX:
         return rate
-    raise fault(shown(value), "a bit rate in bit/s, such as 250000 or 250k")
+    raise fault(format_value(value), "a bit rate in bit/s, such as 250000 or 250k")
 
 
 def _channel(value: object) -> str:
@@ -60,7 +60,7 @@ def _channel(value: object) -> str:
     text = str(value) if isinstance(value, int) and not isinstance(value, bool) else value
     if isinstance(text, str) and 0 < len(text.strip()) <= 200:
         return text.strip()
-    raise fault(shown(value), "the name of an interface such as can0, or of an adapter")
+    raise fault(format_value(value), "the name of an interface such as can0, or of an adapter")
 
 
 def _as_list(value: object) -> object:

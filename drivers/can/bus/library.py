@@ -16,10 +16,10 @@ from contextlib import asynccontextmanager
 from queue import Empty, Full, Queue
 from typing import TYPE_CHECKING, Any, Final
 
-from drivers.can.bus.adapter_readers import MULTICAST, DatagramReader, SerialReader, reader_of
+from drivers.can.bus.adapter_readers import MULTICAST, DatagramReader, SerialReader, select_reader
 from drivers.can.bus.blocks import FrameBlocks, socket_blocks
 from drivers.can.bus.confirmations import WriteConfirmations
-from drivers.can.bus.interface import GATHER_S, BusReport, TakeFrames
+from drivers.can.bus.interface import GATHER_S, BusReport, FramesCallback
 from drivers.can.wire.frame import (
     BIT_RATE_SWITCH,
     EXTENDED,
@@ -35,10 +35,10 @@ from gateway.core.errors import LinkError
 if TYPE_CHECKING:  # python-can is imported only if a link needs it
     import can
 
-WAIT_S: Final = 0.5  # read timeout, after which the thread checks whether it should exit
-SILENCE_S: Final = 10.0  # an adapter is reopened after this long without a frame, as it may have hung
+READ_TIMEOUT_S: Final = 0.5  # read timeout, after which the thread checks whether it should exit
+IDLE_TIMEOUT_S: Final = 10.0  # an adapter is reopened after this long without a frame, as it may have hung
 UNSENT_MAX: Final = 64  # frames queued for the adapter
-UNTAKEN_MAX: Final = 50_000  # frames queued for the event loop: over ten seconds of a full bus
+RECEIVED_MAX: Final = 50_000  # frames queued for the event loop: over ten seconds of a full bus
 SEND_TIMEOUT_S: Final = 1.0
 ECHO_S: Final = 1.0  # how long the echo of a sent frame may take to arrive
 SOFTWARE: Final = frozenset({"socketcand", MULTICAST, "virtual"})
@@ -76,7 +76,7 @@ async def open_library_bus(
         opening.add_done_callback(_close_late)
         raise
     except Exception as error:
-        raise LinkError(_in_words(error)) from error
+        raise LinkError(_describe_error(error)) from error
     opened = LibraryBus(bus, interface, gather_s)
     try:
         yield opened
@@ -107,7 +107,7 @@ class LibraryBus:
         self._bus: Final = bus
         self._interface: Final = interface
         self._loop: Final = asyncio.get_running_loop()
-        self._adapter: Final = reader_of(interface, bus)
+        self._adapter: Final = select_reader(interface, bus)
         replies = self._adapter if isinstance(self._adapter, SerialReader) else None
         self.confirmations: Final = WriteConfirmations(replies)
         self._datagrams: Final = DatagramReader(bus.fileno()) if interface == MULTICAST else None
@@ -116,7 +116,7 @@ class LibraryBus:
             if self._datagrams is None
             else socket_blocks(self._datagrams.socket, self._read_datagrams, gather_s=gather_s)
         )
-        self._arrived: deque[Frame] = deque(maxlen=UNTAKEN_MAX)
+        self._arrived: deque[Frame] = deque(maxlen=RECEIVED_MAX)
         self._arrivals = 0  # total frames, counted by the reader thread
         self._taken = 0  # total frames, counted by the event loop
         self._is_awaited = False  # the event loop must be woken for the next frame
@@ -126,7 +126,7 @@ class LibraryBus:
         self._reader: threading.Thread | None = None
         self._writer: threading.Thread | None = None
 
-    async def receive(self, on_frames: TakeFrames) -> None:
+    async def receive(self, on_frames: FramesCallback) -> None:
         """Deliver received frames until cancelled."""
         if self._datagrams is None:
             self._reader = self._start(self._read, "reads")
@@ -152,14 +152,14 @@ class LibraryBus:
     def levels(self) -> tuple[Level, ...]:
         """Return the depths of the receive and send queues."""
         return (
-            RECEIVED.at(len(self._arrived), UNTAKEN_MAX, self._dropped()),
+            RECEIVED.at(len(self._arrived), RECEIVED_MAX, self._dropped_count()),
             GIVEN.at(self._unsent.qsize(), UNSENT_MAX),
         )
 
     def report(self) -> BusReport:
         """Return the counters of dropped and corrupt frames."""
         counters = {
-            "frames dropped by the gateway": self._dropped(),
+            "frames dropped by the gateway": self._dropped_count(),
             "damaged frames": (self._datagrams or self._adapter).unreadable,
         }
         if self._datagrams is not None:
@@ -185,13 +185,13 @@ class LibraryBus:
     def _shut_down(self) -> None:
         for thread in (self._writer, self._reader):
             if thread is not None:
-                thread.join(2 * WAIT_S)
+                thread.join(2 * READ_TIMEOUT_S)
         port = getattr(self._bus, "serialPortOrig", None)
         connection = getattr(port, "_socket", None)  # only for socket:// URLs
         try:
             self._bus.shutdown()
         except Exception as error:  # noqa: BLE001 - the adapter may be unplugged
-            _log.debug("adapter did not close cleanly", extra={"reason": _in_words(error)})
+            _log.debug("adapter did not close cleanly", extra={"reason": _describe_error(error)})
             if port is not None:  # slcan leaves the port open in that case
                 port.close()
         if connection is not None:  # pyserial does not close a socket that the peer has reset
@@ -201,33 +201,33 @@ class LibraryBus:
 
     def _start(self, work: Callable[[], None], activity: str) -> threading.Thread:
         name = f"can {activity} {self._bus.channel_info}"
-        thread = threading.Thread(target=self._watched, args=(work,), name=name, daemon=True)
+        thread = threading.Thread(target=self._run_guarded, args=(work,), name=name, daemon=True)
         thread.start()
         return thread
 
-    def _watched(self, work: Callable[[], None]) -> None:
+    def _run_guarded(self, work: Callable[[], None]) -> None:
         try:
             work()
         except Exception as error:  # noqa: BLE001 - adapters raise any type; this ends the link
             if not self._is_closed:
-                self._call(self._blocks.fail, LinkError(_in_words(error)))
+                self._call(self._blocks.fail, LinkError(_describe_error(error)))
 
     def _read(self) -> None:
         silent_since: float | None = None
         while not self._is_closed:
-            frames = self._adapter.read(WAIT_S)
+            frames = self._adapter.read(READ_TIMEOUT_S)
             if not frames:
                 now = time.monotonic()
                 silent_since = silent_since or now
-                if self._arrivals and self._interface not in SOFTWARE and now - silent_since > SILENCE_S:
-                    raise LinkError(f"no frame received for {SILENCE_S:g} s: reopening the adapter")
+                if self._arrivals and self._interface not in SOFTWARE and now - silent_since > IDLE_TIMEOUT_S:
+                    raise LinkError(f"no frame received for {IDLE_TIMEOUT_S:g} s: reopening the adapter")
                 continue
             silent_since = None
             self._arrivals += len(frames)
             self._arrived.extend(frames)
             if self._is_awaited:
                 self._is_awaited = False
-                self._call(self._blocks.look)
+                self._call(self._blocks.poll)
             time.sleep(self._gather_s)  # the adapter buffers frames, and waking for each one costs more
 
     def _write(self) -> None:
@@ -243,14 +243,14 @@ class LibraryBus:
 
     # In the event loop
 
-    def _dropped(self) -> int:
+    def _dropped_count(self) -> int:
         return max(0, self._arrivals - self._taken - len(self._arrived))
 
     def _wait(self) -> None:
         self._is_awaited = True
         if self._arrived:  # frames arrived since the last read
             self._is_awaited = False
-            self._loop.call_soon(self._blocks.look)
+            self._loop.call_soon(self._blocks.poll)
 
     def _read_all(self) -> list[Frame]:
         arrived = self._arrived
@@ -263,7 +263,7 @@ class LibraryBus:
         try:
             frames = self._datagrams.read()
         except OSError as error:
-            raise LinkError(_in_words(error)) from error
+            raise LinkError(_describe_error(error)) from error
         return self._without_echoes(frames) if self._echoes else frames
 
     def _without_echoes(self, frames: list[Frame]) -> list[Frame]:
@@ -275,7 +275,7 @@ class LibraryBus:
         return from_others
 
 
-def _in_words(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     """Return a message for an error, preferring the underlying OS error: `/dev/ttyACM0:
     Permission denied`.
     """

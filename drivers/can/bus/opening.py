@@ -30,7 +30,7 @@ async def open_bus(
     """
     if model.interface == SOCKETCAN:
         state = network_interface.read_interface(model.channel)
-        problem = interface_fault(model, state)
+        problem = interface_problem(model, state)
         if problem:
             raise LinkError(problem)
         try:
@@ -84,7 +84,7 @@ def _differs(actual: int, configured: int | None) -> bool:
     return bool(actual) and configured is not None and abs(actual - configured) >= actual * RATE_TOLERANCE
 
 
-def interface_fault(model: CanLink, state: InterfaceState) -> str:
+def interface_problem(model: CanLink, state: InterfaceState) -> str:
     """Return how the interface differs from the link's settings, with the command that fixes it, or an empty
     string.
     """

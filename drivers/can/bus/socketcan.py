@@ -15,8 +15,8 @@ from typing import Any, Final, TypeAlias
 from drivers.can.bus.blocks import socket_blocks
 from drivers.can.bus.confirmations import EchoConfirmations
 from drivers.can.bus.datagrams import BLOCK, DatagramReceiver
-from drivers.can.bus.error_frames import BUS_OFF, WANTED, events_in
-from drivers.can.bus.interface import GATHER_S, BusReport, TakeFrames
+from drivers.can.bus.error_frames import BUS_OFF, ERROR_MASK, decode_error_events
+from drivers.can.bus.interface import GATHER_S, BusReport, FramesCallback
 from drivers.can.bus.network_interface import InterfaceState, TransmitState
 from drivers.can.wire.frame import (
     BIT_RATE_SWITCH,
@@ -53,7 +53,7 @@ def make_socket(interface: str, *, is_fd: bool, filters: Sequence[tuple[int, int
         if filters is not None:
             _set_filters(raw_socket, filters)
         raw_socket.setsockopt(_SOL_CAN_RAW, _OWN_FRAMES, 1)
-        raw_socket.setsockopt(_SOL_CAN_RAW, _ERROR_FILTER, WANTED)
+        raw_socket.setsockopt(_SOL_CAN_RAW, _ERROR_FILTER, ERROR_MASK)
         raw_socket.setsockopt(_SOL_CAN_RAW, _FD_FRAMES, int(is_fd))
         raw_socket.bind((interface,))
     except BaseException:
@@ -121,7 +121,7 @@ class SocketBus:
         """
         self._is_silent: Final = is_silent
         self._socket: Final = opened
-        self._look: Final = read_state
+        self._read_state: Final = read_state
         self._loop: Final = asyncio.get_running_loop()
         self._blocks: Final = socket_blocks(opened, self._read, gather_s=gather_s)
         self._layout: Final = _FD_FRAME if is_fd else _FRAME
@@ -135,10 +135,10 @@ class SocketBus:
             self.confirmations = EchoConfirmations(
                 inspect=inspect,
                 dropped=lambda: self._receiver.dropped,
-                hurry=lambda is_urgent: self._blocks.hurry(is_urgent=is_urgent),
+                hurry=lambda is_urgent: self._blocks.set_urgent(is_urgent=is_urgent),
             )
 
-    async def receive(self, on_frames: TakeFrames) -> None:
+    async def receive(self, on_frames: FramesCallback) -> None:
         """Deliver received frames until cancelled."""
         await self._blocks.run(on_frames)
 
@@ -165,7 +165,7 @@ class SocketBus:
 
     def report(self) -> BusReport:
         """Return the controller's state, error counters and traffic."""
-        state = self._look()
+        state = self._read_state()
         dropped = self._receiver.dropped
         counters = {"frames dropped by Linux": dropped, **self._events}
         if state is None:
@@ -212,14 +212,14 @@ class SocketBus:
             for _ in range(BLOCKS_MAX):
                 count = self._receiver.receive()
                 if count:
-                    self._take_block(count, frames)
+                    self._parse_block(count, frames)
                 if count < BLOCK:
                     break
         except OSError as error:
-            raise LinkError(_in_words(error)) from error
+            raise LinkError(_describe_error(error)) from error
         return frames
 
-    def _take_block(self, count: int, frames: list[Frame]) -> None:
+    def _parse_block(self, count: int, frames: list[Frame]) -> None:
         receiver, layout = self._receiver, self._layout
         unpacked = layout.iter_unpack(receiver.data[: count * layout.size])
         rows: Iterable[_Row] = zip(unpacked, receiver.times(count), receiver.lengths(count), strict=True)
@@ -229,7 +229,7 @@ class SocketBus:
             if identifier & _NO_DATA:
                 length = 0  # in a remote frame, this is the requested length
                 if identifier & ERROR:
-                    self._take_error(identifier, data)
+                    self._handle_error_frame(identifier, data)
                     continue
             if size == _FD_FRAME.size:
                 identifier |= FD | sum(
@@ -242,12 +242,12 @@ class SocketBus:
         for row, its_flags in zip(rows, flags, strict=True):
             if its_flags & _IS_ECHO:
                 identifier, length, _, data = row[0]
-                self.confirmations.echoed(identifier, data[:length])
+                self.confirmations.on_echo(identifier, data[:length])
             else:
                 yield row
 
-    def _take_error(self, identifier: int, data: bytes) -> None:
-        self._events.update(events_in(identifier, data))
+    def _handle_error_frame(self, identifier: int, data: bytes) -> None:
+        self._events.update(decode_error_events(identifier, data))
         if identifier & BUS_OFF:
             raise LinkError("bus-off: the controller left the bus after too many errors")
 
@@ -262,7 +262,7 @@ def pack_frame(frame: Frame) -> bytes:
     return _FD_FRAME.pack(identifier & (ERROR | 0xC000_0000 | EXTENDED_MASK), length, flags, data)
 
 
-def _in_words(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     if error.errno == errno.ENETDOWN:
         return "the interface went down"
     if error.errno in {errno.ENODEV, errno.ENXIO}:

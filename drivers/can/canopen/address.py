@@ -13,7 +13,7 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from drivers.can.wire.canopen.data_types import DATA_TYPES
-from gateway.config.scalars import choice, shown
+from gateway.config.scalars import choice, format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 
@@ -105,20 +105,24 @@ def parse(text: str) -> CanopenAddress | None:
     if text in _EMERGENCY:
         return Emergency(_EMERGENCY[text])
     if text.startswith("emcy:"):
-        raise fault(shown(text), choice(text, _EMERGENCY))
+        raise fault(format_value(text), choice(text, _EMERGENCY))
     if text.startswith("eds:"):
         name = text.removeprefix("eds:").strip()
         if not name:
-            raise fault(shown(text), "the name of an object in the EDS, such as eds:Statusword")
+            raise fault(format_value(text), "the name of an object in the EDS, such as eds:Statusword")
         return NamedObject(name)
     match = _OBJECT.fullmatch(text)
     if match is None:
         return None
     index, subindex, data_type = int(match["index"], 16), match["sub"].strip(), (match["type"] or "").strip()
     if not 0 < index <= 0xFFFF:
-        raise fault(f"the index 0x{match['index']} in {shown(text)}", "an index from 0x0001 to 0xFFFF")
+        raise fault(f"the index 0x{match['index']} in {format_value(text)}", "an index from 0x0001 to 0xFFFF")
     if not _SUBINDEX.fullmatch(subindex) or int(subindex, 0 if subindex[:2] in {"0x", "0X"} else 10) > 255:
-        raise fault(f"the subindex {shown(subindex)} in {shown(text)}", "a subindex from 0 to 255")
+        raise fault(
+            f"the subindex {format_value(subindex)} in {format_value(text)}", "a subindex from 0 to 255"
+        )
     if match["type"] is not None and data_type not in DATA_TYPES:
-        raise fault(f"the data type {shown(data_type)} in {shown(text)}", choice(data_type, DATA_TYPES))
+        raise fault(
+            f"the data type {format_value(data_type)} in {format_value(text)}", choice(data_type, DATA_TYPES)
+        )
     return ObjectAddress(index, int(subindex, 16 if subindex[:2] in {"0x", "0X"} else 10), data_type)

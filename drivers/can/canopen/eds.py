@@ -12,10 +12,10 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.canopen.ini import Section, decode_text, number_of, read_sections
+from drivers.can.canopen.ini import Section, decode_text, parse_number, read_sections
 from drivers.can.wire.canopen.data_types import BY_CODE, DataType
+from gateway.config.bounded_read import read_bounded
 from gateway.config.scalars import clip, did_you_mean
-from gateway.config.whole_file import read_whole
 
 BYTES_MAX: Final = 32_000_000
 _OBJECT: Final = re.compile(r"(?:0x)?([0-9a-f]{4})(?:\s*sub\s*([0-9a-f]{1,2}))?", re.IGNORECASE)
@@ -73,7 +73,7 @@ class EdsObject(msgspec.Struct, frozen=True, kw_only=True):
         if self.data_type is None or self.data_type.kind not in {"int", "uint"}:
             return None
         lowest, highest = self.data_type.limits
-        declared = number_of(self.low), number_of(self.high)
+        declared = parse_number(self.low), parse_number(self.high)
         low, high = (
             limit - (1 << self.data_type.bits) if limit and limit > highest else limit for limit in declared
         )
@@ -97,8 +97,8 @@ class DataSheet:
         self._by_full_name: dict[str, list[EdsObject]] = {}
         self._by_name: dict[str, list[EdsObject]] = {}
         for entry in self.objects.values():
-            self._by_full_name.setdefault(_folded(entry.full_name), []).append(entry)
-            self._by_name.setdefault(_folded(entry.name), []).append(entry)
+            self._by_full_name.setdefault(_normalize_name(entry.full_name), []).append(entry)
+            self._by_name.setdefault(_normalize_name(entry.name), []).append(entry)
 
     def text(self, section: str, key: str) -> str:
         """Return the text of any entry, such as `("DeviceInfo", "VendorName")`, or an empty string if it is
@@ -110,19 +110,21 @@ class DataSheet:
     @property
     def node(self) -> int | None:
         """The node id that a DCF is for, or None."""
-        return number_of(self.text("DeviceComissioning", "NodeID"))
+        return parse_number(self.text("DeviceComissioning", "NodeID"))
 
     def number(self, index: int, subindex: int, node: int) -> int | None:
         """Return an object's value as a number, or None if the file has none."""
         entry = self.objects.get((index, subindex))
-        return None if entry is None else number_of(entry.value, node)
+        return None if entry is None else parse_number(entry.value, node)
 
-    def named(self, name: str) -> EdsObject:
+    def find_by_name(self, name: str) -> EdsObject:
         """Return the object with this name, which may be prefixed with its record's name.
 
         Raises `EdsError`.
         """
-        matches = self._by_full_name.get(_folded(name)) or self._by_name.get(_folded(name), [])
+        matches = self._by_full_name.get(_normalize_name(name)) or self._by_name.get(
+            _normalize_name(name), []
+        )
         if len(matches) == 1:
             return matches[0]
         if not matches:
@@ -144,13 +146,13 @@ def read_data_sheet(data: bytes, file: str) -> DataSheet:
 def load_data_sheet(path: Path) -> DataSheet:
     """Read and parse an EDS or DCF file. Raises `EdsError`, including when the file cannot be read."""
     try:
-        data = read_whole(path, BYTES_MAX)
+        data = read_bounded(path, BYTES_MAX)
     except OSError as error:
         raise EdsError(path.name, f"a file that cannot be read ({error.strerror})", "an EDS or DCF") from None
     return read_data_sheet(data, path.name)
 
 
-def _folded(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return " ".join(name.lower().split())
 
 
@@ -165,9 +167,9 @@ def _objects(sections: dict[str, Section]) -> Iterator[EdsObject]:
             group = sections.get(match[1].lower())
             name = "" if group is None else group.text("parametername")
             yield _object(section, index, int(match[2], 16), group=name)
-        elif count := number_of(section.text("compactsubobj")):
+        elif count := parse_number(section.text("compactsubobj")):
             yield from _compact(section, index, min(count, 254), sections)
-        elif match[1].lower() not in with_parts and number_of(section.text("objecttype")) not in _GROUPS:
+        elif match[1].lower() not in with_parts and parse_number(section.text("objecttype")) not in _GROUPS:
             yield _object(section, index, 0)
 
 
@@ -178,14 +180,14 @@ def _object(section: Section, index: int, subindex: int, *, group: str = "") -> 
         subindex=subindex,
         name=section.text("parametername") or f"0x{index:04X}/{subindex}",
         group=group,
-        data_type=BY_CODE.get(number_of(type_text) or 0),
+        data_type=BY_CODE.get(parse_number(type_text) or 0),
         type_text=type_text,
         access=section.text("accesstype").lower(),
         value=section.text("parametervalue") or section.text("defaultvalue"),
         low=section.text("lowlimit"),
         high=section.text("highlimit"),
         unit=section.text("unit"),
-        is_mappable=bool(number_of(section.text("pdomapping"))),
+        is_mappable=bool(parse_number(section.text("pdomapping"))),
         line=section.line_of("datatype"),
     )
 

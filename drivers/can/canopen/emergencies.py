@@ -10,7 +10,7 @@ from drivers.can.protocol import Readings
 from drivers.can.wire.canopen.emergency import (
     EmergencyMessage,
     describe_code,
-    emergency_of,
+    parse_emergency,
     register_bit,
 )
 from drivers.can.wire.frame import Frame
@@ -41,26 +41,26 @@ class Emergencies:
 
     def receive(self, frame: Frame) -> None:
         """Handle an emergency frame."""
-        message = emergency_of(frame[1])
+        message = parse_emergency(frame[1])
         if message is None:
             return
         if self._columns:
             self._readings.event(self._columns, self._values(message), q.GOOD, frame[2])
-        self._note(message)
+        self._update_faults(message)
 
-    def found(self, message: EmergencyMessage, time_ns: int) -> None:
+    def set_polled_fault(self, message: EmergencyMessage, time_ns: int) -> None:
         """Replace the active faults with one that was read from the node, so that earlier faults are known
         too.
         """
         if self._columns:
-            self._readings.take(self._columns, self._values(message), q.GOOD, time_ns)
+            self._readings.accept(self._columns, self._values(message), q.GOOD, time_ns)
         self._faults.clear()
-        self._note(message)
+        self._update_faults(message)
 
     def _values(self, message: EmergencyMessage) -> list[Value]:
         return [getattr(message, part) for part in self._parts]
 
-    def _note(self, message: EmergencyMessage) -> None:
+    def _update_faults(self, message: EmergencyMessage) -> None:
         if message.is_reset:
             still_active = {
                 code: fault

@@ -71,7 +71,7 @@ def read_sections(text: str) -> dict[str, Section]:
     return sections
 
 
-def number_of(text: str, node: int | None = None) -> int | None:
+def parse_number(text: str, node: int | None = None) -> int | None:
     """Parse a number such as `0x1F`, `31`, `031` (31), `$NODEID+0x180` or `0x180 + $nodeid ; COB-ID`.
 
     Return None if the text is not a number, or if it uses `$NODEID` and `node` is not given.

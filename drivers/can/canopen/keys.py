@@ -11,7 +11,7 @@ from gateway.config.model import Model
 from gateway.config.values import Duration, FileRef
 from gateway.core.errors import Problem
 
-_OF_NODES: Final = {
+_NODE_ONLY_KEYS: Final = {
     "eds": "eds",
     "heartbeat_ns": "heartbeat",
     "sdo_timeout_ns": "sdo_timeout",
@@ -63,7 +63,7 @@ class CanopenKeys(Model):
     def canopen_problems(self) -> Iterable[Problem]:
         """Yield the errors in the CANopen keys, for the device's `problems`."""
         if self.node is None:
-            for name, key in _OF_NODES.items():
+            for name, key in _NODE_ONLY_KEYS.items():
                 if name in self.model_fields_set:
                     yield Problem((key,), f"{key} on a device without node", "node: with the node id")
         elif self.pdo == "eds" and self.eds is None:

@@ -9,7 +9,7 @@ import msgspec
 
 from drivers.can.canopen.node import Node
 from drivers.can.canopen.plan import NodePlan
-from drivers.can.canopen.writing import objection, write
+from drivers.can.canopen.writing import rejection_reason, write
 from drivers.can.protocol import NEVER_NS, ProtocolHost, Receive
 from drivers.can.wire.canopen import network
 from drivers.can.wire.frame import Frame
@@ -23,27 +23,27 @@ class CanopenNodes:
 
     def __init__(self, plans: Sequence[NodePlan], host: ProtocolHost) -> None:
         self._host: Final = host
-        self._nodes: Final = {plan.device: Node(plan, self._host_of(plan.device)) for plan in plans}
+        self._nodes: Final = {plan.device: Node(plan, self._make_host(plan.device)) for plan in plans}
         self._due_ns: Final = dict.fromkeys(self._nodes, NEVER_NS)  # cached `deadline_ns` of each node
         self._tags: Final = {plan.device: {tag.name: tag for tag in plan.objects} for plan in plans}
 
     def receiver(self, identifier: int) -> Receive | None:
         """Return the handler for NMT commands, or that of the node that uses this identifier."""
         if identifier == network.NMT:
-            return self._commanded
+            return self._receive_nmt
         receivers = (node.receiver(identifier) for node in self._nodes.values())
         return next((receive for receive in receivers if receive is not None), None)
 
-    def needs_each(self, identifier: int) -> bool:
+    def needs_every_frame(self, identifier: int) -> bool:
         """Return whether every frame matters, which is true for all but PDOs and heartbeats."""
         kind = identifier & ~network.NODE_MAX
-        return kind in {network.NMT, network.SDO_ANSWER, network.SDO_REQUEST, network.EMERGENCY}
+        return kind in {network.NMT, network.SDO_RESPONSE, network.SDO_REQUEST, network.EMERGENCY}
 
-    def opened(self, now_ns: int) -> None:
+    def on_open(self, now_ns: int) -> None:
         """Start all nodes after the bus has opened."""
         for name, node in self._nodes.items():
-            node.opened(now_ns)
-            self._look(name)
+            node.on_open(now_ns)
+            self._update_deadline(name)
 
     def lost(self) -> None:
         """Stop all nodes because the bus is down."""
@@ -60,11 +60,11 @@ class CanopenNodes:
         """Run the timers of the nodes whose deadline has passed."""
         for name in [name for name, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             self._nodes[name].on_deadline(now_ns)
-            self._look(name)
+            self._update_deadline(name)
 
-    def objection(self, device: str, tag: str, value: Value) -> str:
+    def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         """Return why a value cannot be written to a tag, or an empty string."""
-        return objection(self._tags[device].get(tag), value)
+        return rejection_reason(self._tags[device].get(tag), value)
 
     async def write(self, command: Command) -> CommandResult | None:
         """Execute a write command on its node. See `BusProtocol.write`."""
@@ -89,20 +89,20 @@ class CanopenNodes:
         """Return no counters."""
         return {}
 
-    def _commanded(self, frame: Frame) -> None:
+    def _receive_nmt(self, frame: Frame) -> None:
         if len(frame[1]) >= 2:
             for node in self._nodes.values():
-                node.commanded(frame[1])
+                node.on_nmt_command(frame[1])
 
-    def _host_of(self, device: str) -> ProtocolHost:
+    def _make_host(self, device: str) -> ProtocolHost:
         """Return a host for one node that updates its cached deadline before it notifies the driver."""
 
         def changed() -> None:
-            self._look(device)
+            self._update_deadline(device)
             self._host.deadline_changed()
 
         return msgspec.structs.replace(self._host, deadline_changed=changed)
 
-    def _look(self, device: str) -> None:
+    def _update_deadline(self, device: str) -> None:
         due_ns = self._nodes[device].deadline_ns()
         self._due_ns[device] = NEVER_NS if due_ns is None else due_ns

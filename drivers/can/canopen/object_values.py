@@ -23,10 +23,10 @@ class ObjectValues:
         `unreadable(tag, reason)` is called when a tag's error changes, with "" when it clears.
         """
         self._unreadable: Final = unreadable
-        self._troubles: dict[int, str] = {}  # last error by column
+        self._errors: dict[int, str] = {}  # last error by column
         self.last: Final[dict[int, bytes]] = {}  # last raw data by column
 
-    def value_of(self, tag: ObjectTag, result: SdoResult) -> tuple[Value, Quality]:
+    def decode_value(self, tag: ObjectTag, result: SdoResult) -> tuple[Value, Quality]:
         """Return the value and quality of a tag for an SDO result."""
         value: Value = None
         quality, reason = q.GOOD, result.reason
@@ -37,14 +37,14 @@ class ObjectValues:
             data = result.data if result.has_size else result.data[: tag.data_type.size or None]
             self.last[tag.column] = data
             try:
-                value = tag.value_of(data)
+                value = tag.decode_value(data)
             except ValueError as error:
                 quality, reason = q.BAD | q.CONFIG_FAULT, f"found {error}"
             if isinstance(value, float) and not math.isfinite(value):
                 value, quality = None, q.BAD | q.INVALID  # this is how a node reports that it has no value
             elif tag.type is ValueType.FLOAT and isinstance(value, int) and float(value) != value:
                 quality = q.UNCERTAIN | q.OVERFLOW  # consumers of a float tag will round it
-        if reason != self._troubles.get(tag.column, ""):
-            self._troubles[tag.column] = reason
+        if reason != self._errors.get(tag.column, ""):
+            self._errors[tag.column] = reason
             self._unreadable(tag.name, f"{tag}: {reason}" if reason else "")
         return value, quality

@@ -27,7 +27,7 @@ SENT_MAPPING: Final = 0x1A00
 RECEIVED: Final = 0x1400
 RECEIVED_MAPPING: Final = 0x1600
 PDOS_MAX: Final = 64
-_ALWAYS: Final = 4  # size of the predefined connection set, in which there may be gaps
+_PREDEFINED_PDOS: Final = 4  # size of the predefined connection set, in which there may be gaps
 _ENTRIES_MAX: Final = 64  # per PDO, if each is a single bit
 _DUMMY_LAST: Final = 0x1F  # last index of the data types that are mapped as padding
 _DISABLED: Final = 1 << 31
@@ -67,7 +67,7 @@ def find_pdos(first: int, mapping: int) -> Search:
     for number in range(PDOS_MAX):
         identifier = yield first + number, 1
         if identifier is None:
-            if number >= _ALWAYS:
+            if number >= _PREDEFINED_PDOS:
                 break
             continue
         if identifier & _DISABLED:
@@ -95,12 +95,12 @@ def pdos_of_sheet(sheet: DataSheet, node: int, first: int, mapping: int) -> list
         key = next(search)
         while True:
             value = sheet.number(*key, node)
-            key = search.send(_left_out(sheet, key, first, mapping, node) if value is None else value)
+            key = search.send(_default_value(sheet, key, first, mapping, node) if value is None else value)
     except StopIteration as end:
         return [_with_timing(pdo, sheet, node, first + pdo.number - 1) for pdo in end.value]
 
 
-def _left_out(sheet: DataSheet, key: ObjectKey, first: int, mapping: int, node: int) -> int | None:
+def _default_value(sheet: DataSheet, key: ObjectKey, first: int, mapping: int, node: int) -> int | None:
     """Return the default for a value that a data sheet may omit: the predefined identifier or the entry
     count.
     """
@@ -111,7 +111,7 @@ def _left_out(sheet: DataSheet, key: ObjectKey, first: int, mapping: int, node: 
         return next(missing, _ENTRIES_MAX) if subindex == 0 else None
     number = index - first
     is_there = key in sheet.objects or (mapping + number, 1) in sheet.objects
-    return _PREDEFINED[first] + 0x100 * number + node if is_there and number < _ALWAYS else None
+    return _PREDEFINED[first] + 0x100 * number + node if is_there and number < _PREDEFINED_PDOS else None
 
 
 def _with_timing(pdo: Pdo, sheet: DataSheet, node: int, index: int) -> Pdo:
@@ -133,20 +133,20 @@ class PdoSearch:
         if with_received:
             self._searches.append((find_pdos(RECEIVED, RECEIVED_MAPPING), self.received))
         # the next object to read; None when finished
-        self.place: ObjectKey | None = next(self._searches[0][0])
+        self.next_object: ObjectKey | None = next(self._searches[0][0])
 
-    def answer(self, value: int | None) -> None:
+    def handle_value(self, value: int | None) -> None:
         """Continue with the value of the object at `place`, which is None if the node does not have it."""
         search, pdos = self._searches[0]
         try:
-            self.place = search.send(value)
+            self.next_object = search.send(value)
         except StopIteration as end:
             pdos += end.value
             del self._searches[0]
-            self.place = next(self._searches[0][0]) if self._searches else None
+            self.next_object = next(self._searches[0][0]) if self._searches else None
 
 
-def message_of(
+def pdo_to_message(
     pdo: Pdo, types: Callable[[ObjectKey], DataType | None]
 ) -> tuple[Message, Mapping[ObjectKey, str]]:
     """Convert a PDO into a database message, and return it with its signal names by object.

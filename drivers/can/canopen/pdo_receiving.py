@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
 
-from drivers.can.canopen.pdo import Pdo, message_of
+from drivers.can.canopen.pdo import Pdo, pdo_to_message
 from drivers.can.canopen.plan import ObjectTag
 from drivers.can.missing import UNKNOWN_CYCLE_NS, MissingMessages, Timing, WatchedMessage
 from drivers.can.protocol import Readings, Receive
@@ -43,17 +43,17 @@ class ReceivedPdos:
         self._tags: Final = tuple(tags)
         self._readings: Final = readings
         self._clock: Final = clock
-        self._of_column: dict[int, _Received] = {}
+        self._by_column: dict[int, _Received] = {}
         self._by_identifier: dict[int, _Received] = {}
         self.is_ignored = False  # set while the node is offline
 
     def use(self, pdos: Iterable[Pdo]) -> None:
         """Set the PDOs that the node sends from now on."""
         types: dict[tuple[int, int], DataType] = {tag.place: tag.data_type for tag in self._tags}
-        self._of_column, self._by_identifier = {}, {}
+        self._by_column, self._by_identifier = {}, {}
         for pdo in pdos:
-            message, names = message_of(pdo, types.get)
-            tags = [tag for tag in self._tags if tag.place in names and tag.column not in self._of_column]
+            message, names = pdo_to_message(pdo, types.get)
+            tags = [tag for tag in self._tags if tag.place in names and tag.column not in self._by_column]
             if not tags:
                 continue
             kinds = [
@@ -62,7 +62,7 @@ class ReceivedPdos:
             decode = compile_decoder(message, [names[tag.place] for tag in tags], kinds)
             received = _Received(pdo, decode, [tag.column for tag in tags])
             self._by_identifier[pdo.identifier] = received
-            self._of_column.update(dict.fromkeys(received.columns, received))
+            self._by_column.update(dict.fromkeys(received.columns, received))
 
     def watch(self, device: str, missing: MissingMessages) -> None:
         """Watch the current PDOs, so that they are reported when they stop.
@@ -81,18 +81,18 @@ class ReceivedPdos:
 
     def has(self, tag: ObjectTag) -> bool:
         """Return whether a PDO carries this tag."""
-        return tag.column in self._of_column
+        return tag.column in self._by_column
 
     def is_fresh(self, tag: ObjectTag, period_ns: int, now_ns: int) -> bool:
         """Return whether a PDO delivered this tag within the last two periods, so that it need
         not be polled.
         """
-        received = self._of_column.get(tag.column)
+        received = self._by_column.get(tag.column)
         return received is not None and now_ns - received.last_ns < max(2 * period_ns, FRESH_NS)
 
     def last(self, tag: ObjectTag) -> Value:
         """Return a tag's value from the last PDO, or None if none has arrived."""
-        received = self._of_column.get(tag.column)
+        received = self._by_column.get(tag.column)
         if received is None or not received.values:
             return None
         return received.values[received.columns.index(tag.column)]
@@ -104,15 +104,15 @@ class ReceivedPdos:
         for received in self._by_identifier.values():
             is_periodic = received.pdo.is_cyclic or (received.watched and received.watched.is_periodic)
             if not is_periodic and received.last_ns != _NEVER_NS:
-                self._readings.take(received.columns, received.values, received.quality, received.time_ns)
+                self._readings.accept(received.columns, received.values, received.quality, received.time_ns)
 
     def end(self, quality: Quality) -> None:
         """Set the quality of all PDO values, because the node has stopped sending PDOs."""
-        self.forget()
+        self.invalidate()
         for received in self._by_identifier.values():
             self._readings.mark(received.columns, quality)
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Discard the last PDOs, because changes may be missed from now on."""
         for received in self._by_identifier.values():
             received.last_ns = _NEVER_NS
@@ -127,4 +127,4 @@ class ReceivedPdos:
             received.watched.data = data
         received.values, received.quality = received.decode(data)
         received.last_ns = self._clock.monotonic_ns()
-        self._readings.take(received.columns, received.values, received.quality, frame[2])
+        self._readings.accept(received.columns, received.values, received.quality, frame[2])

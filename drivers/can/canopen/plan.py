@@ -32,7 +32,7 @@ class ObjectTag(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the object has integer values that a float would round."""
         return self.data_type.kind in {"int", "uint"} and self.data_type.bits > _FLOAT_BITS
 
-    def value_of(self, data: bytes) -> Value:
+    def decode_value(self, data: bytes) -> Value:
         """Decode the tag's value from SDO data. Raises ValueError if the data does not match its type."""
         value = self.data_type.decode(data)
         return int(value) if isinstance(value, bool) and self.type is not ValueType.BOOL else value

@@ -9,8 +9,8 @@ from drivers.can.canopen.plan import ObjectTag
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-AT_ONCE_NS: Final = 1_000_000  # pause between the scans of a continuous class
-NOTHING_NS: Final = 100_000_000  # the same pause if PDOs delivered all of its values
+CONTINUOUS_PAUSE_NS: Final = 1_000_000  # pause between the scans of a continuous class
+IDLE_PAUSE_NS: Final = 100_000_000  # the same pause if PDOs delivered all of its values
 
 
 class PolledClass:
@@ -20,7 +20,7 @@ class PolledClass:
         self.tags: Final = tuple(tags)
         self.period_ns: Final = period_ns
         self.due_ns = 0
-        self.is_asked = False  # an immediate read was requested, so older PDO values do not count
+        self.is_forced = False  # an immediate read was requested, so older PDO values do not count
         self.position: int | None = None  # index of the next tag; None between scans
         self.columns: list[int] = []
         self.values: list[Value] = []
@@ -37,8 +37,8 @@ class PolledClass:
         if self.period_ns:
             self.due_ns = max(self.due_ns + self.period_ns, now_ns)
         else:
-            self.due_ns = now_ns + (AT_ONCE_NS if self.columns else NOTHING_NS)
-        self.position, self.is_asked = None, False
+            self.due_ns = now_ns + (CONTINUOUS_PAUSE_NS if self.columns else IDLE_PAUSE_NS)
+        self.position, self.is_forced = None, False
         self.columns, self.values, self.quality = [], [], []
 
 
@@ -59,10 +59,10 @@ class Polling:
         """
         self._classes: Final = tuple(classes)
         self._is_fresh: Final = is_fresh
-        self._hand_over: Final = hand_over
+        self._on_scan: Final = hand_over
         self._current: PolledClass | None = None
 
-    def begin(self, now_ns: int) -> None:
+    def start(self, now_ns: int) -> None:
         """Make all scan classes due now."""
         self._current = None
         for scan in self._classes:
@@ -71,9 +71,9 @@ class Polling:
 
     def read_now(self, now_ns: int) -> None:
         """Make all scan classes due now, including tags that a PDO delivered a while ago."""
-        self.begin(now_ns)
+        self.start(now_ns)
         for scan in self._classes:
-            scan.is_asked = True
+            scan.is_forced = True
 
     def deadline_ns(self) -> int | None:
         """Return when the next scan is due, or None if there is nothing to read."""
@@ -92,15 +92,15 @@ class Polling:
             assert current.position is not None
             while current.position < len(current.tags):
                 tag = current.tags[current.position]
-                if not self._is_fresh(tag, 0 if current.is_asked else current.period_ns, now_ns):
+                if not self._is_fresh(tag, 0 if current.is_forced else current.period_ns, now_ns):
                     return tag
                 current.position += 1
             if current.columns:
-                self._hand_over(current)
+                self._on_scan(current)
             current.end(now_ns)
             self._current = None
 
-    def taken(self, value: Value, quality: Quality) -> None:
+    def record(self, value: Value, quality: Quality) -> None:
         """Record the value of the tag that `next_tag` returned."""
         current = self._current
         if current is not None and current.position is not None:

@@ -10,7 +10,7 @@ import msgspec
 
 from drivers.can.canopen.address import Emergency, EmergencyPart, NamedObject, NodeState, ObjectAddress
 from drivers.can.canopen.eds import DataSheet, EdsError, EdsObject, load_data_sheet
-from drivers.can.canopen.ini import number_of
+from drivers.can.canopen.ini import parse_number
 from drivers.can.canopen.keys import CanopenKeys
 from drivers.can.canopen.pdo import (
     RECEIVED,
@@ -18,7 +18,7 @@ from drivers.can.canopen.pdo import (
     SENT,
     SENT_MAPPING,
     Pdo,
-    message_of,
+    pdo_to_message,
     pdos_of_sheet,
 )
 from drivers.can.canopen.plan import NodePlan, ObjectTag
@@ -58,7 +58,7 @@ class CanopenParts(msgspec.Struct, frozen=True):
         for plan in self.plans:
             if plan.sent is None:  # its PDO identifiers are not known until they are read from the node
                 return [(0, EXTENDED)]
-            bases = (network.EMERGENCY, network.SDO_ANSWER, network.SDO_REQUEST, network.HEARTBEAT)
+            bases = (network.EMERGENCY, network.SDO_RESPONSE, network.SDO_REQUEST, network.HEARTBEAT)
             filters += [(base + plan.number, _EXACT) for base in bases]
             filters += [(pdo.identifier, _EXACT) for pdo in plan.sent]
         return filters
@@ -133,13 +133,13 @@ class _NodeCompiler:
                 and address.value_type() is not tag.model.value_type()
             ):
                 expected = f"no type: it is a {address.value_type().value}"
-                self._fault(tag, "type", f"type {tag.model.type} for {address}", expected)
+                self._add_problem(tag, "type", f"type {tag.model.type} for {address}", expected)
             if isinstance(address, NodeState):
                 states[tag.name] = column
             elif isinstance(address, Emergency):
                 emergencies.append((column, address.part))
                 if tag.model.write is not None:
-                    self._fault(tag, "write", "write on an emergency message", "no write")
+                    self._add_problem(tag, "write", "write on an emergency message", "no write")
             elif isinstance(address, ObjectAddress | NamedObject):
                 object_tag = self._object(tag, column, address)
                 objects += [] if object_tag is None else [object_tag]
@@ -149,7 +149,7 @@ class _NodeCompiler:
         if self._is_listening:
             for entry in objects:
                 if entry.column not in pdo_columns:
-                    self._fault(
+                    self._add_problem(
                         tags[entry.column],
                         "at",
                         f"{entry}, which is not in any PDO of the data sheet, on a listen-only link",
@@ -172,9 +172,9 @@ class _NodeCompiler:
         )
 
     def _vendor(self) -> int:
-        return 0 if self._sheet is None else number_of(self._sheet.text("DeviceInfo", "VendorNumber")) or 0
+        return 0 if self._sheet is None else parse_number(self._sheet.text("DeviceInfo", "VendorNumber")) or 0
 
-    def _fault(self, tag: TagSpec, key: str, actual: str, expected: str) -> None:
+    def _add_problem(self, tag: TagSpec, key: str, actual: str, expected: str) -> None:
         self.problems.append(Problem((*tag.path, key), actual, expected))
 
     def _load(self, file: str) -> bool:
@@ -194,12 +194,14 @@ class _NodeCompiler:
         described: EdsObject | None = None
         if isinstance(address, NamedObject):
             if self._sheet is None:
-                self._fault(tag, "at", f"{address} on a device without eds", "eds: with the node's file")
+                self._add_problem(
+                    tag, "at", f"{address} on a device without eds", "eds: with the node's file"
+                )
                 return None
             try:
-                described = self._sheet.named(address.name)
+                described = self._sheet.find_by_name(address.name)
             except EdsError as error:
-                self._fault(tag, "at", error.found, error.expected)
+                self._add_problem(tag, "at", error.found, error.expected)
                 return None
             key = described.index, described.subindex
         else:
@@ -213,11 +215,13 @@ class _NodeCompiler:
         if (type_ not in _NUMBERS) if required_type is None else (type_ is not required_type):
             description = "a number" if required_type is None else f"a {required_type.value}"
             expected = "type: float, int or bool" if required_type is None else f"type: {required_type.value}"
-            self._fault(tag, "type", f"type {type_.value} for {address}, which is {description}", expected)
+            self._add_problem(
+                tag, "type", f"type {type_.value} for {address}, which is {description}", expected
+            )
             return None
         if tag.model.write is not None and described is not None and not described.is_writable:
             line = f"{self._sheet.file}:{described.line}" if self._sheet is not None else ""
-            self._fault(tag, "write", f"write on {address}, which is read-only ({line})", "no write")
+            self._add_problem(tag, "write", f"write on {address}, which is read-only ({line})", "no write")
         return ObjectTag(
             name=tag.name,
             column=column,
@@ -237,15 +241,17 @@ class _NodeCompiler:
             return described.data_type
         if described is not None and self._sheet is not None:
             actual = f"{self._sheet.file}:{described.line}: DataType={described.type_text}"
-            self._fault(tag, "at", actual, f"a CiA 301 type, or an explicit type such as {described}:uint16")
+            self._add_problem(
+                tag, "at", actual, f"a CiA 301 type, or an explicit type such as {described}:uint16"
+            )
         elif self._sheet is not None:
             actual = f"{address}, which is not in {self._sheet.file}"
-            self._fault(
+            self._add_problem(
                 tag, "at", actual, f"an object in that file, or an explicit type such as {address}:uint16"
             )
         else:
             expected = f"{address}:uint16, or eds: on the device"
-            self._fault(tag, "at", f"{address} without its data type", expected)
+            self._add_problem(tag, "at", f"{address} without its data type", expected)
         return None
 
     def _pdos(self, keys: CanopenKeys) -> tuple[tuple[Pdo, ...] | None, tuple[Pdo, ...] | None]:
@@ -268,7 +274,7 @@ class _NodeCompiler:
             return
         for pdo in pdos:
             other = pdo.identifier & network.NODE_MAX
-            if network.PDO_FIRST < pdo.identifier < network.SDO_ANSWER and other not in {0, node}:
+            if network.PDO_FIRST < pdo.identifier < network.SDO_RESPONSE and other not in {0, node}:
                 actual = (
                     f"{sheet.file} with the PDO identifier 0x{pdo.identifier:03X}, which belongs to "
                     f"node {other}"
@@ -281,5 +287,5 @@ class _NodeCompiler:
 def _in_pdos(pdos: Sequence[Pdo], objects: Sequence[ObjectTag]) -> set[int]:
     """Return the columns of the objects that these PDOs carry."""
     types = {entry.place: entry.data_type for entry in objects}
-    keys = {key for pdo in pdos for key in message_of(pdo, types.get)[1]}
+    keys = {key for pdo in pdos for key in pdo_to_message(pdo, types.get)[1]}
     return {entry.column for entry in objects if entry.place in keys}

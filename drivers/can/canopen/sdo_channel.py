@@ -10,9 +10,9 @@ import msgspec
 from drivers.can.canopen.pdo import ObjectKey
 from drivers.can.wire.canopen.sdo_client import SdoClient, SdoResult
 
-SEND_AGAIN_NS: Final = 10_000_000  # retry delay when the transmit queue is full
+SEND_RETRY_NS: Final = 10_000_000  # retry delay when the transmit queue is full
 
-Done: TypeAlias = Callable[[SdoResult, int], None]
+DoneCallback: TypeAlias = Callable[[SdoResult, int], None]
 """A callback that receives the result, and the wall-clock time of its last frame or 0 if there was none."""
 
 
@@ -24,7 +24,7 @@ class Transfer(msgspec.Struct, frozen=True):
     """A request to read or write one object."""
 
     place: ObjectKey
-    done: Done
+    done: DoneCallback
     value: bytes | None = None  # the data to write, or None to read
     latest_ns: int = 1 << 62  # monotonic deadline for starting the transfer
     expired: Callable[[], None] = _nothing  # called instead of `done` if it never started
@@ -51,7 +51,7 @@ class SdoChannel:
         self._current: Transfer | None = None
         self._waiting: Transfer | None = None  # waiting for space in the transmit queue
         self._unsent: list[bytes] = []
-        self._again_ns: int | None = None
+        self._retry_at_ns: int | None = None
 
     @property
     def is_idle(self) -> bool:
@@ -60,7 +60,9 @@ class SdoChannel:
 
     def deadline_ns(self) -> int | None:
         """Return when `on_deadline` must next be called, or None."""
-        times = [time_ns for time_ns in (self._client.deadline_ns(), self._again_ns) if time_ns is not None]
+        times = [
+            time_ns for time_ns in (self._client.deadline_ns(), self._retry_at_ns) if time_ns is not None
+        ]
         return min(times, default=None)
 
     def receive(self, data: bytes, *, time_ns: int, now_ns: int) -> None:
@@ -75,10 +77,10 @@ class SdoChannel:
 
     def work(self, now_ns: int) -> None:
         """Send any pending frames, and start the next transfer if the channel is idle."""
-        self._again_ns = None
+        self._retry_at_ns = None
         self._unsent += self._client.to_send()
         if self._unsent and not self._send(self._unsent):
-            self._again_ns = now_ns + SEND_AGAIN_NS
+            self._retry_at_ns = now_ns + SEND_RETRY_NS
             return
         self._unsent = []
         while self._current is None:
@@ -87,17 +89,17 @@ class SdoChannel:
                 return
             if now_ns > transfer.latest_ns:
                 transfer.expired()
-            elif not self._begin(transfer, now_ns):
-                self._waiting, self._again_ns = transfer, now_ns + SEND_AGAIN_NS
+            elif not self._start_transfer(transfer, now_ns):
+                self._waiting, self._retry_at_ns = transfer, now_ns + SEND_RETRY_NS
                 return
 
     def close(self) -> None:
         """Cancel the current transfer without a result, because the bus is down."""
         self._client.cancel()
-        self._current = self._waiting = self._again_ns = None
+        self._current = self._waiting = self._retry_at_ns = None
         self._unsent = []
 
-    def _begin(self, transfer: Transfer, now_ns: int) -> bool:
+    def _start_transfer(self, transfer: Transfer, now_ns: int) -> bool:
         """Start a transfer. Return False if the transmit queue is full and nothing was sent."""
         if transfer.value is None:
             self._client.read(*transfer.place, now_ns)

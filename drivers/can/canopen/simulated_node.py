@@ -17,7 +17,7 @@ from drivers.can.wire.canopen import network
 from drivers.can.wire.canopen.abort_codes import AbortCode
 from drivers.can.wire.canopen.data_types import DATA_TYPES, DataType
 from drivers.can.wire.canopen.network import NmtCommand, State
-from drivers.can.wire.canopen.sdo_server import SdoAbort, SdoServer
+from drivers.can.wire.canopen.sdo_server import SdoAbortError, SdoServer
 from drivers.can.wire.frame import Frame
 
 SimulatedValue: TypeAlias = bool | int | float | str | bytes
@@ -102,12 +102,12 @@ class SimulatedNode:
             return self._command(data[0], now_ns)
         if identifier == network.SDO_REQUEST + self.number and self.state is not State.STOPPED:
             response = self._server.receive(data)
-            responses = [] if response is None else [(network.SDO_ANSWER + self.number, response, 0)]
+            responses = [] if response is None else [(network.SDO_RESPONSE + self.number, response, 0)]
             return responses + self._changes()
         if self.state is State.OPERATIONAL:
             for pdo, keys in enumerate(self._received):
                 if identifier == 0x200 + 0x100 * pdo + self.number:
-                    self._take(keys, data)
+                    self._apply_pdo(keys, data)
                     return self._changes()
         return []
 
@@ -155,16 +155,16 @@ class SimulatedNode:
     def _write(self, index: int, subindex: int, data: bytes) -> None:
         entry = self._find(index, subindex)
         if not entry.is_writable:
-            raise SdoAbort(AbortCode.READ_ONLY)
+            raise SdoAbortError(AbortCode.READ_ONLY)
         if entry.data_type.size and len(data) != entry.data_type.size:
-            raise SdoAbort(AbortCode.LENGTH)
+            raise SdoAbortError(AbortCode.LENGTH)
         entry.value = entry.data_type.decode(data)
 
     def _find(self, index: int, subindex: int) -> SimulatedObject:
         entry = self.objects.get((index, subindex))
         if entry is None:
             is_known = any(key[0] == index for key in self.objects)
-            raise SdoAbort(AbortCode.NO_SUBINDEX if is_known else AbortCode.NO_OBJECT)
+            raise SdoAbortError(AbortCode.NO_SUBINDEX if is_known else AbortCode.NO_OBJECT)
         return entry
 
     def _describe(
@@ -190,7 +190,7 @@ class SimulatedNode:
                 frames.append((0x180 + 0x100 * pdo + self.number, data, 0))
         return frames
 
-    def _take(self, keys: tuple[ObjectKey, ...], data: bytes) -> None:
+    def _apply_pdo(self, keys: tuple[ObjectKey, ...], data: bytes) -> None:
         start = 0
         for key in keys:
             size = self.objects[key].data_type.size
@@ -232,11 +232,11 @@ def simulated_drive(number: int, *, heartbeat_ms: int = 500) -> SimulatedNode:
         sent=[(STATUS_WORD, VELOCITY), (POSITION,)],
         received=[(CONTROL_WORD, TARGET_VELOCITY)],
         heartbeat_ms=heartbeat_ms,
-        move=_turn,
+        move=_simulate_motion,
     )
 
 
-def _turn(drive: SimulatedNode, now_ns: int) -> None:
+def _simulate_motion(drive: SimulatedNode, now_ns: int) -> None:
     is_on = int(drive[CONTROL_WORD]) & 0xF == 0xF
     drive[STATUS_WORD] = 0x0237 if is_on else 0x0250  # operation enabled; switch on disabled
     target = int(drive[TARGET_VELOCITY]) if is_on else 0

@@ -11,7 +11,7 @@ from drivers.can.canopen.pdo import ObjectKey, Pdo
 from drivers.can.canopen.plan import ObjectTag
 from drivers.can.canopen.sdo_channel import Transfer
 from drivers.can.protocol import Sender
-from drivers.can.wire.canopen.abort_codes import UNWRITTEN
+from drivers.can.wire.canopen.abort_codes import WRITE_REJECTED
 from drivers.can.wire.canopen.network import NMT, NmtCommand, State, nmt_data
 from drivers.can.wire.canopen.sdo_client import SdoResult
 from gateway.config.scalars import choice
@@ -30,7 +30,7 @@ NMT_COMMANDS: Final = {
 }
 
 
-class Refusal(Exception):
+class WriteRejectedError(Exception):
     """The write was rejected, and nothing was written."""
 
     def __init__(self, reason: str, cause: RefusalCause, *, is_passing: bool = False) -> None:
@@ -39,7 +39,7 @@ class Refusal(Exception):
         self.is_passing: Final = is_passing
 
 
-def objection(tag: ObjectTag | None, value: Value) -> str:
+def rejection_reason(tag: ObjectTag | None, value: Value) -> str:
     """Return why a value cannot be written, or an empty string.
 
     A `tag` of None means the node's NMT state.
@@ -64,28 +64,30 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
         if tag is None:
             data = nmt_data(NMT_COMMANDS[str(command.value)], node.plan.number)
             await sender.send((NMT, data, 0), deadline_ns=command.deadline_monotonic_ns)
-            node.commanded(data)
+            node.on_nmt_command(data)
             return None
-        if node.is_gone or node.state is State.STOPPED:
-            reason = "is not responding" if node.is_gone else "is stopped"
-            raise Refusal(f"node {node.plan.number} {reason}", RefusalCause.OFFLINE, is_passing=True)
+        if node.is_offline or node.state is State.STOPPED:
+            reason = "is not responding" if node.is_offline else "is stopped"
+            raise WriteRejectedError(
+                f"node {node.plan.number} {reason}", RefusalCause.OFFLINE, is_passing=True
+            )
         data = tag.data_type.encode(command.value)
-        pdo = _pdo_with(node.received, tag.place) if node.plan.keys.write_by == "pdo" else None
+        pdo = _find_pdo(node.received, tag.place) if node.plan.keys.write_by == "pdo" else None
         if pdo is None:
             result = await _transfer(node, tag.place, data, command)
             if result.is_silent:
                 return command.result(Outcome.UNKNOWN, f"node {node.plan.number} did not confirm the write")
-            if result.abort and not (result.is_refused and result.abort in UNWRITTEN):
+            if result.abort and not (result.is_refused and result.abort in WRITE_REJECTED):
                 node.refresh(tag)
                 return command.result(
                     Outcome.UNKNOWN, f"{tag}: {result.reason}; the node may have accepted the value"
                 )
             if result.abort:
-                raise Refusal(f"{tag}: {result.reason}", RefusalCause.DEVICE)
+                raise WriteRejectedError(f"{tag}: {result.reason}", RefusalCause.DEVICE)
         else:
-            frame = (pdo.identifier, await _filled(node, pdo, tag.place, data, command), 0)
+            frame = (pdo.identifier, await _build_pdo_data(node, pdo, tag.place, data, command), 0)
             await sender.send(frame, deadline_ns=command.deadline_monotonic_ns)
-    except Refusal as rejection:
+    except WriteRejectedError as rejection:
         return command.result(
             Outcome.REJECTED, str(rejection), cause=rejection.cause, is_passing=rejection.is_passing
         )
@@ -97,18 +99,18 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
     return None
 
 
-def _pdo_with(pdos: tuple[Pdo, ...], key: ObjectKey) -> Pdo | None:
+def _find_pdo(pdos: tuple[Pdo, ...], key: ObjectKey) -> Pdo | None:
     return next((pdo for pdo in pdos if key in [mapped.place for mapped in pdo.objects]), None)
 
 
-async def _filled(node: Node, pdo: Pdo, key: ObjectKey, data: bytes, command: Command) -> bytes:
+async def _build_pdo_data(node: Node, pdo: Pdo, key: ObjectKey, data: bytes, command: Command) -> bytes:
     """Return PDO data with a new value for one object.
 
     The other objects keep their values, read from the node.
     """
     if node.state not in {None, State.OPERATIONAL}:
         reason = f"node {node.plan.number} accepts PDOs only while it is operational"
-        raise Refusal(reason, RefusalCause.OFFLINE, is_passing=True)
+        raise WriteRejectedError(reason, RefusalCause.OFFLINE, is_passing=True)
     bits = 0
     for mapped in pdo.objects:
         if mapped.place != key:
@@ -116,7 +118,7 @@ async def _filled(node: Node, pdo: Pdo, key: ObjectKey, data: bytes, command: Co
             if result.abort:
                 other = f"0x{mapped.place[0]:04X}/{mapped.place[1]}"
                 reason = f"{other} is in the same PDO, and its value cannot be read: {result.reason}"
-                raise Refusal(reason, RefusalCause.DEVICE)
+                raise WriteRejectedError(reason, RefusalCause.DEVICE)
         value = int.from_bytes(data if mapped.place == key else result.data, "little")
         bits |= (value & (1 << mapped.length) - 1) << mapped.start
     return bits.to_bytes(pdo.length, "little")
@@ -133,7 +135,7 @@ async def _transfer(node: Node, key: ObjectKey, value: bytes | None, command: Co
     node.request(Transfer(key, on_done, value, latest_ns, partial(on_done, None)))
     result = await completed
     if result is None:
-        raise Refusal(
+        raise WriteRejectedError(
             "the request to the node could not be sent in time", RefusalCause.OFFLINE, is_passing=True
         )
     return result

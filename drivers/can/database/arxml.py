@@ -15,7 +15,7 @@ from cantools.database.can.formats.arxml.ecu_extract_loader import EcuExtractLoa
 from cantools.database.can.formats.arxml.system_loader import SystemLoader
 
 
-class ArxmlFault(NamedTuple):
+class ArxmlProblem(NamedTuple):
     """An error in an ARXML file.
 
     `message` names the skipped message. It is empty if only senders, receivers or similar details were
@@ -26,7 +26,7 @@ class ArxmlFault(NamedTuple):
     error: Exception
 
 
-def load_arxml(text: str) -> tuple[list[Any], list[ArxmlFault]]:
+def load_arxml(text: str) -> tuple[list[Any], list[ArxmlProblem]]:
     """Return the cantools messages and the errors found while loading.
 
     Exceptions from cantools' parsers propagate.
@@ -38,7 +38,7 @@ def load_arxml(text: str) -> tuple[list[Any], list[ArxmlFault]]:
 
 class _System(SystemLoader):
     def __init__(self, root: Any) -> None:
-        self.faults: Final[list[ArxmlFault]] = []
+        self.faults: Final[list[ArxmlProblem]] = []
         super().__init__(root, strict=False)
 
     def _load_messages(self, package_list: Any) -> list[Any]:
@@ -51,7 +51,7 @@ class _System(SystemLoader):
         except Exception as error:  # noqa: BLE001 - cantools can raise any exception
             frame = self._text(can_frame_triggering, "FRAME-REF").rpartition("/")[2]
             name = frame or self._text(can_frame_triggering, "SHORT-NAME") or "?"
-            self.faults.append(ArxmlFault(name, error))
+            self.faults.append(ArxmlProblem(name, error))
             return None
 
     # These steps visit the parts of all messages again, including the skipped ones.
@@ -67,7 +67,7 @@ class _System(SystemLoader):
             load(package_list, messages)
         except Exception as error:  # noqa: BLE001 - cantools can raise any exception
             if not self.faults:
-                self.faults.append(ArxmlFault("", error))
+                self.faults.append(ArxmlProblem("", error))
 
     def _text(self, element: Any, tag: str) -> str:
         return (element.findtext(f"{{{self.xml_namespace}}}{tag}") or "").strip()
@@ -75,7 +75,7 @@ class _System(SystemLoader):
 
 class _Extract(EcuExtractLoader):
     def __init__(self, root: Any) -> None:
-        self.faults: Final[list[ArxmlFault]] = []
+        self.faults: Final[list[ArxmlProblem]] = []
         super().__init__(root, strict=False)
 
     def load_message(self, com_i_pdu: Any) -> Any:
@@ -83,5 +83,5 @@ class _Extract(EcuExtractLoader):
             return super().load_message(com_i_pdu)  # type: ignore[no-untyped-call]  # cantools is untyped
         except Exception as error:  # noqa: BLE001 - cantools can raise any exception
             name = next((child.text for child in com_i_pdu if child.tag.endswith("}SHORT-NAME")), None)
-            self.faults.append(ArxmlFault(name or "?", error))
+            self.faults.append(ArxmlProblem(name or "?", error))
             return None

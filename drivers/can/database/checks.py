@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.database.model import DatabaseFault, Message, Selection, Signal
+from drivers.can.database.model import DatabaseProblem, Message, Selection, Signal
 from drivers.can.database.overlaps import UsedBits
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK
 
@@ -18,7 +18,9 @@ FLOAT_LENGTHS: Final = (16, 32, 64)
 BITS_MAX: Final = 8 * 1785  # longest message of the J1939-21 transport protocol
 
 
-def checked(message: Message, locations: Mapping[str, str]) -> tuple[Message | None, list[DatabaseFault]]:
+def validate_message(
+    message: Message, locations: Mapping[str, str]
+) -> tuple[Message | None, list[DatabaseProblem]]:
     """Return the message without its invalid signals, and all problems found.
 
     The message is None if its identifier is invalid. `locations` maps each signal name to its location in the
@@ -27,7 +29,7 @@ def checked(message: Message, locations: Mapping[str, str]) -> tuple[Message | N
     identifier = message.identifier
     most = EXTENDED_MASK if identifier & EXTENDED else STANDARD_MASK
     if not 0 <= identifier & ~EXTENDED <= most:
-        problem = DatabaseFault(
+        problem = DatabaseProblem(
             message.place,
             f"the identifier {identifier & ~EXTENDED:#x} of {message.name}",
             f"an identifier up to {most:#x}"
@@ -35,23 +37,23 @@ def checked(message: Message, locations: Mapping[str, str]) -> tuple[Message | N
             message.name,
         )
         return None, [problem]
-    problems: list[DatabaseFault] = []
+    problems: list[DatabaseProblem] = []
     valid: dict[str, Signal] = {}
     for signal in message.signals:
-        if signal.name in valid and (merged := _merged(valid[signal.name], signal)) is not None:
+        if signal.name in valid and (merged := _merge_signals(valid[signal.name], signal)) is not None:
             valid[signal.name] = merged
             continue
-        error = _wrong(signal, valid)
+        error = _signal_error(signal, valid)
         if error is None:
             valid[signal.name] = signal
         else:
-            problems.append(DatabaseFault(locations[signal.name], *error, f"{message.name}.{signal.name}"))
-    problems += _without_multiplexer(message, valid, locations)
-    problems += _told(message, tuple(valid.values()), locations)
+            problems.append(DatabaseProblem(locations[signal.name], *error, f"{message.name}.{signal.name}"))
+    problems += _drop_without_multiplexer(message, valid, locations)
+    problems += _warnings(message, tuple(valid.values()), locations)
     return msgspec.structs.replace(message, signals=tuple(valid.values())), problems
 
 
-def _merged(signal: Signal, other: Signal) -> Signal | None:
+def _merge_signals(signal: Signal, other: Signal) -> Signal | None:
     """Merge two definitions of a signal that differ only in their multiplexer values, or return None.
 
     Some files repeat a signal for each multiplexer value that selects it.
@@ -65,7 +67,7 @@ def _merged(signal: Signal, other: Signal) -> Signal | None:
     return msgspec.structs.replace(signal, selection=selection)
 
 
-def _wrong(signal: Signal, others: dict[str, Signal]) -> tuple[str, str] | None:
+def _signal_error(signal: Signal, others: dict[str, Signal]) -> tuple[str, str] | None:
     if signal.start + signal.length > BITS_MAX:
         found = f"{signal.name} of {signal.length} bits from bit {signal.start}"
         return found, f"a signal that ends within {BITS_MAX} bits, the maximum message length"
@@ -80,9 +82,9 @@ def _wrong(signal: Signal, others: dict[str, Signal]) -> tuple[str, str] | None:
     return None
 
 
-def _without_multiplexer(
+def _drop_without_multiplexer(
     message: Message, valid: dict[str, Signal], locations: Mapping[str, str]
-) -> list[DatabaseFault]:
+) -> list[DatabaseProblem]:
     """Remove signals whose multiplexer is missing, a float or circular, and return a problem for each."""
     problems = []
     for name, signal in list(valid.items()):
@@ -92,7 +94,7 @@ def _without_multiplexer(
             if multiplexer is None or multiplexer.name in seen or multiplexer.is_float:
                 found = f"{name}, multiplexed by {above.selection.multiplexer or 'nothing'}"
                 expected = "another signal of the message as its multiplexer"
-                problems.append(DatabaseFault(locations[name], found, expected, f"{message.name}.{name}"))
+                problems.append(DatabaseProblem(locations[name], found, expected, f"{message.name}.{name}"))
                 break
             above = multiplexer
             seen.add(above.name)
@@ -101,7 +103,9 @@ def _without_multiplexer(
     return problems
 
 
-def _told(message: Message, signals: tuple[Signal, ...], locations: Mapping[str, str]) -> list[DatabaseFault]:
+def _warnings(
+    message: Message, signals: tuple[Signal, ...], locations: Mapping[str, str]
+) -> list[DatabaseProblem]:
     """Return warnings for signals that exceed the message length or overlap. These signals stay usable."""
     problems = []
     used = UsedBits()
@@ -112,14 +116,14 @@ def _told(message: Message, signals: tuple[Signal, ...], locations: Mapping[str,
                 f"a signal within the {message.length} bytes of {message.name}; it is missing from "
                 "shorter frames"
             )
-            problems.append(DatabaseFault(locations[signal.name], found, expected, is_warning=True))
-        if (other := used.add(signal, bits_of(signal))) is not None:
+            problems.append(DatabaseProblem(locations[signal.name], found, expected, is_warning=True))
+        if (other := used.add(signal, bit_mask(signal))) is not None:
             found = f"{signal.name}, whose bits overlap {other.name}"
-            problems.append(DatabaseFault(locations[signal.name], found, "no overlap", is_warning=True))
+            problems.append(DatabaseProblem(locations[signal.name], found, "no overlap", is_warning=True))
     return problems
 
 
-def bits_of(signal: Signal) -> int:
+def bit_mask(signal: Signal) -> int:
     """Return the signal's bits as a mask, where bit 0 is the least significant bit of the first byte."""
     if not signal.is_big_endian:
         return (1 << signal.length) - 1 << signal.start

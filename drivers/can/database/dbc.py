@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.database.checks import checked
+from drivers.can.database.checks import validate_message
 from drivers.can.database.dbc_attributes import Attributes
-from drivers.can.database.model import Database, DatabaseFault, Message, Selection, Signal
+from drivers.can.database.model import Database, DatabaseProblem, Message, Selection, Signal
 from drivers.can.database.text import Lines
 from drivers.can.wire.frame import EXTENDED
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 
-FAULTS_MAX: Final = 200
+PROBLEMS_MAX: Final = 200
 STATEMENT_MAX: Final = 100_000  # in characters; enough for a value table with thousands of names
 
 _NUMBER: Final = r"[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?"
@@ -76,9 +76,9 @@ _UNUSED: Final = frozenset(
 )
 _NO_NODES: Final = frozenset({"", "Vector__XXX", "XXX"})
 _NO_MESSAGE: Final = "VECTOR__INDEPENDENT_SIG_MSG"  # pseudo-message for signals that belong to no message
-_WHOLE_MAX: Final = 1 << 53
+_EXACT_INT_MAX: Final = 1 << 53
 
-_Place = tuple[int, str]  # (message ID as written in the file, short name of the signal)
+_SignalKey = tuple[int, str]  # (message ID as written in the file, short name of the signal)
 
 
 class _Draft(msgspec.Struct):
@@ -104,13 +104,13 @@ class _Reader:
         self._text: Final = text
         self._file: Final = file
         self._lines: Final = Lines(text)
-        self._faults: Final[list[DatabaseFault]] = []
+        self._problems: Final[list[DatabaseProblem]] = []
         self._drafts: Final[list[_Draft]] = []
         self._attributes: Final = Attributes()
-        self._comments: Final[dict[_Place, str]] = {}
-        self._labels: Final[dict[_Place, tuple[int, tuple[tuple[int, str], ...]]]] = {}
-        self._floats: Final[set[_Place]] = set()
-        self._selections: Final[dict[_Place, tuple[str, tuple[range, ...]]]] = {}
+        self._comments: Final[dict[_SignalKey, str]] = {}
+        self._labels: Final[dict[_SignalKey, tuple[int, tuple[tuple[int, str], ...]]]] = {}
+        self._floats: Final[set[_SignalKey]] = set()
+        self._selections: Final[dict[_SignalKey, tuple[str, tuple[range, ...]]]] = {}
         self._senders: Final[dict[int, list[str]]] = {}
         self._read: Final[dict[str, Callable[[str, int], bool]]] = {
             "BA_": lambda text, _: self._attributes.value(text),
@@ -119,7 +119,7 @@ class _Reader:
             "CM_": self._comment,
             "VAL_": self._values,
             "SIG_VALTYPE_": self._float,
-            "SG_MUL_VAL_": self._multiplexed,
+            "SG_MUL_VAL_": self._parse_multiplexing,
             "BO_TX_BU_": self._sender,
         }
 
@@ -127,24 +127,26 @@ class _Reader:
         at = 0
         while (blank := _BLANK.match(self._text, at)) and blank.end() < len(self._text):
             at = blank.end()
-            if len(self._faults) >= FAULTS_MAX:
-                self._fault(
-                    at, f"{FAULTS_MAX} errors before this line", "a DBC file; the rest is skipped", about=""
+            if len(self._problems) >= PROBLEMS_MAX:
+                self._add_problem(
+                    at, f"{PROBLEMS_MAX} errors before this line", "a DBC file; the rest is skipped", about=""
                 )
                 break
             at = self._statement(at)
         messages = [message for draft in self._drafts for message in self._message(draft)]
         for key, (offset, _) in self._labels.items():
-            self._fault(
+            self._add_problem(
                 offset, f"a value table for the unknown signal {key[1]}", "a defined signal", about=""
             )
         return Database(
-            messages, sorted(self._faults, key=lambda problem: int(problem.place.rpartition(":")[2]))
+            messages, sorted(self._problems, key=lambda problem: int(problem.place.rpartition(":")[2]))
         )
 
-    def _fault(self, at: int, found: str, expected: str, *, about: str, is_warning: bool = False) -> None:
+    def _add_problem(
+        self, at: int, found: str, expected: str, *, about: str, is_warning: bool = False
+    ) -> None:
         location = f"{self._file}:{self._lines.number(at)}"
-        self._faults.append(DatabaseFault(location, found, expected, about, is_warning or not about))
+        self._problems.append(DatabaseProblem(location, found, expected, about, is_warning or not about))
 
     # Statements
 
@@ -168,10 +170,12 @@ class _Reader:
         if statement is None:
             end = self._line_end(at)
             if keyword == "CM_" or keyword not in _UNUSED:
-                self._fault(at, shown(self._text[at:end]), "a DBC statement", about="")
+                self._add_problem(at, format_value(self._text[at:end]), "a DBC statement", about="")
             return end
         if keyword in self._read and not self._read[keyword](statement[0], at):
-            self._fault(at, shown(" ".join(statement[0].split())), f"a valid {keyword} statement", about="")
+            self._add_problem(
+                at, format_value(" ".join(statement[0].split())), f"a valid {keyword} statement", about=""
+            )
         return statement.end()
 
     def _line_end(self, at: int) -> int:
@@ -186,7 +190,9 @@ class _Reader:
             # placeholder, so that the following signals are discarded
             self._drafts.append(_Draft(-1, "", 0, "", at, []))
             expected = "BO_ NUMBER NAME: LENGTH SENDER"
-            self._fault(at, shown(self._text[at:end]), expected, about=names[0].rstrip(":") if names else "?")
+            self._add_problem(
+                at, format_value(self._text[at:end]), expected, about=names[0].rstrip(":") if names else "?"
+            )
             return end
         number, name, length, sender = matched.groups()
         self._drafts.append(_Draft(int(number), name, int(length), sender or "", at, []))
@@ -207,20 +213,20 @@ class _Reader:
             name = self._text[at:end].replace(":", " ").split()[1:2]
             about = f"{draft.name if draft else '?'}.{name[0] if name else '?'}"
             expected = 'SG_ NAME : START|LENGTH@ORDER SIGN (SCALE,OFFSET) [MIN|MAX] "UNIT" RECEIVER'
-            self._fault(at, shown(self._text[at:end]), expected, about=about)
+            self._add_problem(at, format_value(self._text[at:end]), expected, about=about)
         return end
 
     def _comment(self, text: str, _at: int) -> bool:
         if matched := _COMMENT.match(text):
             message, number, signal, comment = matched.groups()
-            self._comments[int(message or number), signal or ""] = _unescaped(comment)
+            self._comments[int(message or number), signal or ""] = _unescape(comment)
         return True  # other comments, such as those on nodes, are ignored
 
     def _values(self, text: str, at: int) -> bool:
         matched = _VALUES.match(text)
         if matched is None:
             return re.match(r"VAL_\s+[^\d\s]", text) is not None  # value table of an environment variable
-        pairs = tuple((int(float(pair[1])), _unescaped(pair[2])) for pair in _VALUE.finditer(matched[3]))
+        pairs = tuple((int(float(pair[1])), _unescape(pair[2])) for pair in _VALUE.finditer(matched[3]))
         if pairs:
             self._labels[int(matched[1]), matched[2]] = at, pairs
         return True
@@ -231,7 +237,7 @@ class _Reader:
             self._floats.add((int(matched[1]), matched[2]))
         return matched is not None
 
-    def _multiplexed(self, text: str, _at: int) -> bool:
+    def _parse_multiplexing(self, text: str, _at: int) -> bool:
         matched = _MULTIPLEXED.match(text)
         if matched is None:
             return False
@@ -286,8 +292,8 @@ class _Reader:
             comment=self._comments.get((number, ""), ""),
             place=f"{self._file}:{self._lines.number(draft.at)}",
         )
-        validated, problems = checked(message, locations)
-        self._faults.extend(problems)
+        validated, problems = validate_message(message, locations)
+        self._problems.extend(problems)
         if validated is not None:
             yield validated
 
@@ -308,7 +314,7 @@ class _Reader:
             is_float=key in self._floats,
             scale=_number(matched["scale"]),
             offset=_number(matched["offset"]),
-            unit=_unescaped(matched["unit"]),
+            unit=_unescape(matched["unit"]),
             low=None if low == high == 0 else low,
             high=None if low == high == 0 else high,
             labels=self._labels.pop(key, (0, ()))[1],
@@ -335,14 +341,14 @@ class _Reader:
         else:
             return
         location = f"{self._file}:{self._lines.number(line.start())}"
-        self._faults.append(
-            DatabaseFault(location, found, expected, about, is_warning=True, guess="multiplexer")
+        self._problems.append(
+            DatabaseProblem(location, found, expected, about, is_warning=True, guess="multiplexer")
         )
 
     def _long_name(self, number: int, name: str) -> str:
         return self._attributes.text("SystemSignalLongSymbol", number, name) or name
 
-    def _selection(self, draft: _Draft, key: _Place, mark: str) -> Selection | None:
+    def _selection(self, draft: _Draft, key: _SignalKey, mark: str) -> Selection | None:
         if key in self._selections:
             multiplexer, ranges = self._selections[key]
             return Selection(self._long_name(draft.number, multiplexer), ranges)
@@ -358,8 +364,8 @@ def _number(text: str) -> int | float:
     if text.lstrip("-").isdigit():
         return int(text)
     number = float(text)
-    return int(number) if abs(number) < _WHOLE_MAX and number.is_integer() else number
+    return int(number) if abs(number) < _EXACT_INT_MAX and number.is_integer() else number
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
     return text.replace('\\"', '"')

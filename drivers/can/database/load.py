@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from drivers.can.database.dbc import read_dbc
-from drivers.can.database.model import Database, DatabaseFault, Message
+from drivers.can.database.model import Database, DatabaseProblem, Message
 from drivers.can.database.text import decode_text
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.core.errors import ConfigError
 
 FORMATS: Final = ("dbc", "kcd", "sym", "arxml")
@@ -26,7 +26,7 @@ def load_databases(files: Iterable[Path]) -> Database:
     Raises `ConfigError` if a file cannot be read or is in none of the supported formats.
     """
     messages: list[Message] = []
-    problems: list[DatabaseFault] = []
+    problems: list[DatabaseProblem] = []
     for file in files:
         try:
             data = Path(file).read_bytes()
@@ -35,17 +35,17 @@ def load_databases(files: Iterable[Path]) -> Database:
         database = read_database(data, Path(file).name)
         messages += database.messages
         problems += database.problems
-    return Database(messages, [*problems, *_repeated(messages)])
+    return Database(messages, [*problems, *_duplicate_names(messages)])
 
 
-def _repeated(messages: Iterable[Message]) -> Iterator[DatabaseFault]:
+def _duplicate_names(messages: Iterable[Message]) -> Iterator[DatabaseProblem]:
     """Yield a warning for each message whose name is already used by an earlier one."""
     first: dict[str, Message] = {}
     for message in messages:
         other = first.setdefault(message.name, message)
         if other is not message:
             found = f"a second message {message.name} (the first is at {other.place})"
-            yield DatabaseFault(
+            yield DatabaseProblem(
                 message.place, found, "unique names; the first message is used", is_warning=True
             )
 
@@ -59,12 +59,12 @@ def read_database(data: bytes, file: str) -> Database:
     if kind == "dbc":
         database = read_dbc(text, file)
     else:
-        from drivers.can.database.other_formats import read_other
+        from drivers.can.database.other_formats import read_with_cantools
 
-        database = read_other(text, file, kind)
+        database = read_with_cantools(text, file, kind)
     if not database.messages and not _STATEMENT.search(text):
         first, _, _ = text[:200].strip().partition("\n")
-        raise ConfigError(f"{file}: found {shown(first)}, expected a CAN database")
+        raise ConfigError(f"{file}: found {format_value(first)}, expected a CAN database")
     return database
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.wire.frame import EXTENDED_MASK, named
+from drivers.can.wire.frame import EXTENDED_MASK, format_identifier
 from gateway.core.point import ValueType
 
 PDU2_FIRST: Final = 240  # J1939-21, 5.1.2: messages with this PDU format or higher have no destination
@@ -107,10 +107,10 @@ class Message(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def __str__(self) -> str:
         if self.is_partial:
             return self.name
-        return f"{self.name} ({f'PGN {self.pgn}' if self.is_j1939 else named(self.identifier)})"
+        return f"{self.name} ({f'PGN {self.pgn}' if self.is_j1939 else format_identifier(self.identifier)})"
 
 
-class DatabaseFault(msgspec.Struct, frozen=True):
+class DatabaseProblem(msgspec.Struct, frozen=True):
     """A problem in a database file. If `is_warning` is set, the database remains fully usable."""
 
     place: str  # location, such as `engine.dbc:12`, or just the file name
@@ -127,7 +127,7 @@ class DatabaseFault(msgspec.Struct, frozen=True):
 class Database:
     """The messages of one or more files. If two share a name or identifier, the first is used."""
 
-    def __init__(self, messages: Iterable[Message] = (), problems: Iterable[DatabaseFault] = ()) -> None:
+    def __init__(self, messages: Iterable[Message] = (), problems: Iterable[DatabaseProblem] = ()) -> None:
         self.messages: Final = tuple(messages)
         self.problems: Final = tuple(problems)
         self.by_name: Final[dict[str, Message]] = {}

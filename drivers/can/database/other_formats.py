@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import cantools.database
 
-from drivers.can.database.checks import checked
-from drivers.can.database.model import Database, DatabaseFault, Message, Selection, Signal
+from drivers.can.database.checks import validate_message
+from drivers.can.database.model import Database, DatabaseProblem, Message, Selection, Signal
 from drivers.can.database.sym import as_version_6
 from drivers.can.database.text import Lines
 from drivers.can.wire.frame import EXTENDED
@@ -30,28 +30,30 @@ _NAMES: Final = {
     "arxml": re.compile(r"<SHORT-NAME>([^<]*)</SHORT-NAME>"),
 }
 _LINE: Final = re.compile(r"\bline (\d+)")
-_WRONG: Final = re.compile(r"'([^']+)'$|: (/\S+)$")  # the offending value at the end of an ARXML error
+_OFFENDING_VALUE: Final = re.compile(
+    r"'([^']+)'$|: (/\S+)$"
+)  # the offending value at the end of an ARXML error
 
 logging.getLogger("cantools").setLevel(logging.ERROR)  # we report duplicate messages ourselves
 
 
-def read_other(text: str, file: str, kind: str) -> Database:
+def read_with_cantools(text: str, file: str, kind: str) -> Database:
     """Parse a KCD, SYM or ARXML file. Raises `ConfigError` if nothing in it can be parsed."""
     text = text.replace("\N{NO-BREAK SPACE}", " ")
     if kind == "sym":
         text = as_version_6(text)
     lines = Lines(text)
-    problems: list[DatabaseFault] = []
+    problems: list[DatabaseProblem] = []
     try:
         parsed = _read(text, kind)
-    except _Refused as file_error:
+    except _CantoolsError as file_error:
         parsed = []
         for name, at, part in _parts(text, kind):
-            if isinstance(part, _Refused):
+            if isinstance(part, _CantoolsError):
                 location = f"{file}:{part.line or lines.number(at)}"
                 expected = "a message that cantools can parse" if name else "references to existing elements"
                 description = f"{name}: {part}" if name else str(part)
-                problems.append(DatabaseFault(location, description, expected, name, is_warning=not name))
+                problems.append(DatabaseProblem(location, description, expected, name, is_warning=not name))
             else:
                 parsed += part
         if not parsed:
@@ -61,7 +63,7 @@ def read_other(text: str, file: str, kind: str) -> Database:
     messages = []
     for source in parsed:
         location = f"{file}:{line_numbers[source.name]}" if source.name in line_numbers else file
-        message, message_problems = checked(
+        message, message_problems = validate_message(
             _message(source, location), {signal.name: location for signal in source.signals}
         )
         problems += message_problems
@@ -70,7 +72,7 @@ def read_other(text: str, file: str, kind: str) -> Database:
     return Database(messages, problems)
 
 
-class _Refused(Exception):
+class _CantoolsError(Exception):
     """cantools rejected the text. `line` is 0 if its error gives no line number."""
 
     def __init__(self, error: Exception) -> None:
@@ -84,38 +86,38 @@ def _read(text: str, kind: str) -> list[Any]:
     try:
         database: Any = cantools.database.load_string(text, kind, strict=False)
     except Exception as error:  # noqa: BLE001 - cantools can raise any exception
-        raise _Refused(error) from None
-    return [unpacked for message in database.messages for unpacked in _unpacked(message)]
+        raise _CantoolsError(error) from None
+    return [unpacked for message in database.messages for unpacked in _skip_container(message)]
 
 
-def _parts(text: str, kind: str) -> Iterator[tuple[str, int, list[Any] | _Refused]]:
+def _parts(text: str, kind: str) -> Iterator[tuple[str, int, list[Any] | _CantoolsError]]:
     """Parse a rejected file message by message. Yield the name, the offset, and the messages or the error."""
     if kind == "arxml":
         yield from _parts_of_arxml(text)
         return
-    for name, at, alone in _alone(text, kind):
+    for name, at, alone in _isolate_messages(text, kind):
         try:
             yield name, at, _read(alone, kind)
-        except _Refused as error:
+        except _CantoolsError as error:
             yield name, at, error
 
 
-def _parts_of_arxml(text: str) -> Iterator[tuple[str, int, list[Any] | _Refused]]:
+def _parts_of_arxml(text: str) -> Iterator[tuple[str, int, list[Any] | _CantoolsError]]:
     from drivers.can.database.arxml import load_arxml
 
     try:
         messages, problems = load_arxml(text)
     except Exception:  # noqa: BLE001 - `_read` has already reported the error
         return
-    yield "", 0, [unpacked for message in messages for unpacked in _unpacked(message)]
+    yield "", 0, [unpacked for message in messages for unpacked in _skip_container(message)]
     for name, error in problems:
-        offending = _WRONG.search(str(error))
+        offending = _OFFENDING_VALUE.search(str(error))
         offsets = [text.find(f">{offending[1] or offending[2]}<")] if offending else []
         offsets += [text.find(f"/{name}</FRAME-REF>"), text.find(f"<SHORT-NAME>{name}<"), 0]
-        yield name, next(offset for offset in offsets if offset >= 0), _Refused(error)
+        yield name, next(offset for offset in offsets if offset >= 0), _CantoolsError(error)
 
 
-def _unpacked(message: Any) -> Iterable[Any]:
+def _skip_container(message: Any) -> Iterable[Any]:
     """Return the message, or nothing if it is an AUTOSAR container.
 
     The messages in a container have no fixed position in the frame, so they are skipped.
@@ -123,7 +125,7 @@ def _unpacked(message: Any) -> Iterable[Any]:
     return () if message.is_container else (message,)
 
 
-def _alone(text: str, kind: str) -> Iterator[tuple[str, int, str]]:
+def _isolate_messages(text: str, kind: str) -> Iterator[tuple[str, int, str]]:
     """Yield each message's name, offset, and a copy of the text with only that message and the same line
     numbers.
     """
@@ -173,8 +175,8 @@ def _signal(source: Any) -> Signal:
         is_big_endian=source.byte_order == "big_endian",
         is_signed=source.is_signed,
         is_float=source.is_float,
-        scale=_whole(source.scale),
-        offset=_whole(source.offset),
+        scale=_int_if_integral(source.scale),
+        offset=_int_if_integral(source.offset),
         unit=source.unit or "",
         low=source.minimum,
         high=source.maximum,
@@ -188,7 +190,7 @@ def _signal(source: Any) -> Signal:
     )
 
 
-def _whole(number: float) -> int | float:
+def _int_if_integral(number: float) -> int | float:
     return int(number) if float(number).is_integer() else number
 
 

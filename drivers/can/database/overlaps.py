@@ -32,7 +32,7 @@ class _Group:
         if not self.bits & new.bits:
             return None
         overlapping = (member for member in self.members if member.bits & new.bits)
-        return next((member for member in overlapping if _are_together(member.signal, new.signal)), None)
+        return next((member for member in overlapping if _can_share_frame(member.signal, new.signal)), None)
 
 
 class UsedBits:
@@ -61,7 +61,7 @@ class UsedBits:
         return min(overlaps, key=lambda overlap: overlap.number).signal if overlaps else None
 
 
-def _are_together(signal: Signal, other: Signal) -> bool:
+def _can_share_frame(signal: Signal, other: Signal) -> bool:
     """Return whether one frame can contain both signals.
 
     Signals of different multiplexers are assumed not to share a frame.

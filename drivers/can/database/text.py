@@ -6,7 +6,7 @@ import re
 from bisect import bisect_left
 from typing import Final
 
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (b"\xff\xfe\x00\x00", "utf-32"),
     (b"\x00\x00\xfe\xff", "utf-32"),
     (b"\xff\xfe", "utf-16"),
@@ -20,18 +20,18 @@ def decode_text(data: bytes) -> str:
 
     Line endings are converted to line feeds.
     """
-    for mark, name in _MARKS:
+    for mark, name in _BYTE_ORDER_MARKS:
         if data.startswith(mark):
-            return _lines(data.decode(name, errors="replace"))
+            return _normalise_newlines(data.decode(name, errors="replace"))
     if data[1::2].count(0) * 3 > len(data) > 8:  # UTF-16 without a BOM: every second byte is 0
-        return _lines(data.decode("utf-16-le", errors="replace"))
+        return _normalise_newlines(data.decode("utf-16-le", errors="replace"))
     try:
-        return _lines(data.decode())
+        return _normalise_newlines(data.decode())
     except UnicodeDecodeError:
-        return _lines(data.decode("cp1252", errors="replace"))
+        return _normalise_newlines(data.decode("cp1252", errors="replace"))
 
 
-def _lines(text: str) -> str:
+def _normalise_newlines(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\x00\x1a")
 
 

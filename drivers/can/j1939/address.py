@@ -11,7 +11,7 @@ from typing import Final, Literal, TypeAlias, get_args
 
 import msgspec
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 
@@ -122,7 +122,9 @@ def parse(text: str) -> Address | None:
 def _parameter(text: str, lower: str) -> ParameterAddress:
     matched = _SPN.fullmatch(lower)
     if matched is None or int(matched[1]) > SPN_MAX:
-        raise fault(shown(text), f"spn: followed by a parameter number up to {SPN_MAX}, such as spn:100")
+        raise fault(
+            format_value(text), f"spn: followed by a parameter number up to {SPN_MAX}, such as spn:100"
+        )
     return ParameterAddress(int(matched[1]))
 
 
@@ -137,4 +139,4 @@ def _faults(text: str, lower: str) -> FaultAddress:
         if lower == f"{message}:{part}":
             return FaultAddress(message, part)
     parts = ", ".join(f"{message}:{part}" for part in _FAULT_PARTS)
-    raise fault(shown(text), f"{message} for all faults, {message}:SPN/FMI for one, or {parts}")
+    raise fault(format_value(text), f"{message} for all faults, {message}:SPN/FMI for one, or {parts}")

@@ -9,12 +9,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from drivers.can.j1939.commands import Commands
+from drivers.can.j1939.device import J1939Device
 from drivers.can.j1939.plans import DevicePlan
 from drivers.can.j1939.requests import Requests, parse_acknowledgement
-from drivers.can.j1939.station import J1939Device
 from drivers.can.missing import MissingMessages
-from drivers.can.protocol import NEVER_NS, ProtocolHost, Receive, one_receiver
-from drivers.can.signals.reading import RENEWED_NS, MessageReader
+from drivers.can.protocol import NEVER_NS, ProtocolHost, Receive, combine_receivers
+from drivers.can.signals.reading import RENEW_INTERVAL_NS, MessageReader
 from drivers.can.wire.frame import ERROR, EXTENDED, REMOTE, Frame
 from drivers.can.wire.j1939 import transport
 from drivers.can.wire.j1939.address_claim import AddressClaim
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from gateway.core.alarms import Fault
 
 UNSENT_MAX: Final = 4096
-AGAIN_NS: Final = 10_000_000  # retry delay when the transmit queue of the bus is full
+RETRY_NS: Final = 10_000_000  # retry delay when the transmit queue of the bus is full
 
 RECEIVING: Final = Bound(
     noun="can_j1939_receiving",
@@ -63,7 +63,7 @@ SENDING: Final = Bound(
     beyond="further frames are dropped, and their request or transfer fails",
     labels=("link",),
 )
-_EACH: Final = frozenset({*transport.PGNS, ADDRESS_CLAIMED, REQUEST, ACKNOWLEDGEMENT, DM1, DM2})
+_EVERY_FRAME_PGNS: Final = frozenset({*transport.PGNS, ADDRESS_CLAIMED, REQUEST, ACKNOWLEDGEMENT, DM1, DM2})
 
 
 class J1939Bus:
@@ -79,30 +79,30 @@ class J1939Bus:
         self._nodes: Final = NodeTable()
         self._transport: Final = transport.Transport()
         self._missing: Final = MissingMessages(self._device_changed)
-        self._requests: Final = Requests(self._ask)
+        self._requests: Final = Requests(self._send_request)
         self._unsent: list[Frame] = []
         self._dropped = 0
-        self._again_ns: int | None = None  # when to retry sending the unsent frames
-        self._told_ns: int | None = None  # the deadline last reported to the driver
-        self._is_twin_told = False
-        self._stations: Final = {
+        self._retry_ns: int | None = None  # when to retry sending the unsent frames
+        self._reported_deadline_ns: int | None = None  # the deadline last reported to the driver
+        self._is_duplicate_name_logged = False
+        self._devices: Final = {
             name: J1939Device(
                 plan,
                 host.readings[name],
                 missing=self._missing,
                 requests=self._requests,
                 report=partial(_report, host, name),
-                identified=partial(_identified, host, name),
+                identified=partial(_report_identity, host, name),
             )
             for name, plan in plans.items()
         }
         self._commands: Final = Commands(
-            self._stations.values(),
+            self._devices.values(),
             transport=self._transport,
             requests=self._requests,
             sender=host.sender,
             clock=host.clock,
-            put=self._put,
+            put=self._send_frames,
         )
         self._renewed_ns = NEVER_NS  # when unchanged messages are next processed again
 
@@ -115,99 +115,101 @@ class J1939Bus:
         header = split(identifier)
         receive = self._receiver(header)
         if header.pgn != ADDRESS_CLAIMED and self._nodes.is_watched(header.source):
-            return partial(self._hear, header.source, receive)
+            return partial(self._on_watched_frame, header.source, receive)
         return receive
 
-    def needs_each(self, identifier: int) -> bool:
+    def needs_every_frame(self, identifier: int) -> bool:
         """Return whether every frame with this identifier is needed, not only the latest."""
         pgn = split(identifier).pgn
-        return pgn in _EACH or any(station.needs_each(pgn) for station in self._stations.values())
+        return pgn in _EVERY_FRAME_PGNS or any(station.needs_each(pgn) for station in self._devices.values())
 
     def _receiver(self, header: Header) -> Receive | None:
         pgn, source = header.pgn, header.source
         if pgn == ADDRESS_CLAIMED:
-            return partial(self._claimed, source)
+            return partial(self._on_address_claim, source)
         if pgn == REQUEST:
-            return None if self._claim is None else partial(self._requested, header)
+            return None if self._claim is None else partial(self._on_request, header)
         if source == self._transport.sender.address:
             return None  # echo of the gateway's own frame
         if pgn in transport.PGNS:
-            return partial(self._transported, header)
+            return partial(self._on_transport_frame, header)
         if pgn == ACKNOWLEDGEMENT:
-            return partial(self._acknowledged, header)
-        return one_receiver(self._wanting(pgn, source, header.destination))
+            return partial(self._on_acknowledgement, header)
+        return combine_receivers(self._receivers_for(pgn, source, header.destination))
 
-    def _wanting(self, pgn: int, source: int, destination: int, *, is_whole: bool = False) -> list[Receive]:
+    def _receivers_for(
+        self, pgn: int, source: int, destination: int, *, is_whole: bool = False
+    ) -> list[Receive]:
         return [
             receive
-            for station in self._stations.values()
+            for station in self._devices.values()
             if station.address == source
             for receive in station.receivers(pgn, destination, is_whole=is_whole)
         ]
 
-    def _transported(self, header: Header, frame: Frame) -> None:
+    def _on_transport_frame(self, header: Header, frame: Frame) -> None:
         now_ns = self._host.clock.monotonic_ns()
         events = self._transport.receive(header, frame[1], now_ns, frame[2])
         for event in events:
             if isinstance(event, Message):
-                self._take_long(event, now_ns)
+                self._on_long_message(event, now_ns)
             else:
                 self._commands.finish(event)
         if events or self._transport.has_frames or header.pgn not in transport.DATA:
-            self._put(())  # most data packets change no deadline and need no response
+            self._send_frames(())  # most data packets change no deadline and need no response
 
-    def _take_long(self, message: Message, now_ns: int) -> None:
+    def _on_long_message(self, message: Message, now_ns: int) -> None:
         if message.pgn == COMMANDED_ADDRESS and self._claim is not None and len(message.data) == 9:
             name, address = int.from_bytes(message.data[:8], "little"), message.data[8]
-            self._claim.commanded(name, address, now_ns)
+            self._claim.on_commanded_address(name, address, now_ns)
             self._address_changed(now_ns)
         destination = message.destination if has_destination(message.pgn) else GLOBAL
-        for receive in self._wanting(message.pgn, message.source, destination, is_whole=True):
+        for receive in self._receivers_for(message.pgn, message.source, destination, is_whole=True):
             receive((join(message.pgn, source=message.source), message.data, message.received_ns))
 
     # Nodes
 
-    def _claimed(self, source: int, frame: Frame) -> None:
+    def _on_address_claim(self, source: int, frame: Frame) -> None:
         if len(frame[1]) < 8:
             return
         name, now_ns = int.from_bytes(frame[1][:8], "little"), self._host.clock.monotonic_ns()
         if self._claim is not None:
-            self._claim.claimed(source, name, self._nodes.names, now_ns)
+            self._claim.on_claim(source, name, self._nodes.names, now_ns)
             self._address_changed(now_ns)
             if name == self._claim.name:
-                self._look_for_twin()
+                self._warn_of_duplicate_name()
                 return
-        if self._nodes.claimed(source, name, now_ns):
+        if self._nodes.record_claim(source, name, now_ns):
             self._nodes_changed(frame[2])
 
-    def _look_for_twin(self) -> None:
+    def _warn_of_duplicate_name(self) -> None:
         assert self._claim is not None
-        if self._claim.has_twin and not self._is_twin_told:
-            self._is_twin_told = True
+        if self._claim.has_duplicate_name and not self._is_duplicate_name_logged:
+            self._is_duplicate_name_logged = True
             self._host.log.warning(
                 "another node uses the gateway's NAME: set a different `name` for the link",
                 extra={"link": self._link, "name": name_text(self._claim.name)},
             )
 
-    def _hear(self, source: int, receive: Receive | None, frame: Frame) -> None:
+    def _on_watched_frame(self, source: int, receive: Receive | None, frame: Frame) -> None:
         """Handle a frame from an address that its node has left, or from one of two nodes with
         the same NAME.
         """
-        if self._nodes.heard(source, self._host.clock.monotonic_ns()):
+        if self._nodes.record_frame(source, self._host.clock.monotonic_ns()):
             self._nodes_changed(frame[2])
         elif receive is not None:
             receive(frame)
 
     def _nodes_changed(self, time_ns: int) -> None:
-        for name, station in self._stations.items():
+        for name, station in self._devices.items():
             before = station.address
             if station.locate(self._nodes):
-                self._moved(name, station, before)
-            station.show_node(self._nodes, time_ns)
+                self._on_device_address_change(name, station, before)
+            station.publish_node(self._nodes, time_ns)
         self._host.forget_receivers()
-        self._put(())
+        self._send_frames(())
 
-    def _moved(self, name: str, station: J1939Device, before: int | None) -> None:
+    def _on_device_address_change(self, name: str, station: J1939Device, before: int | None) -> None:
         if station.address is None:
             self._host.log.warning("device not found", extra={"device": name, "reason": station.reason})
             self._host.readings[name].mark(station.plan.columns, q.BAD | q.COMM_LOST)
@@ -216,7 +218,7 @@ class J1939Bus:
         fields = {"device": name, "address": address_text(station.address)}
         if before is None:
             self._host.log.info("device found", extra=fields)
-            self._ask_who_it_is(station)
+            self._refresh_device(station)
         else:
             self._host.log.info("device address changed", extra={**fields, "before": address_text(before)})
 
@@ -224,45 +226,45 @@ class J1939Bus:
         """Update a device's state when all its messages have stopped (`reason` is set) or one
         arrives again.
         """
-        station = self._stations[name]
+        station = self._devices[name]
         if reason:
             self._missing.suspend(name)
             self._host.readings[name].mark(station.plan.columns, q.BAD | q.COMM_LOST)
         else:
-            self._ask_who_it_is(station)
+            self._refresh_device(station)
         self._host.state(name, reason and (station.reason or reason))
 
-    def _ask_who_it_is(self, station: J1939Device) -> None:
+    def _refresh_device(self, station: J1939Device) -> None:
         """Publish the node's NAME and address and repeat all requests, after the device has appeared or
         returned.
         """
-        station.show_node(self._nodes, self._host.clock.wall_ns())
-        self._requests.ask_anew(station.polls, self._host.clock.monotonic_ns())
+        station.publish_node(self._nodes, self._host.clock.wall_ns())
+        self._requests.poll_now(station.polls, self._host.clock.monotonic_ns())
 
     def read_now(self, device: str, now_ns: int) -> None:
         """Request the device's polled messages now. Its other messages arrive unsolicited."""
-        if device in self._stations:
-            self._requests.ask_anew(self._stations[device].polls, now_ns)
+        if device in self._devices:
+            self._requests.poll_now(self._devices[device].polls, now_ns)
 
-    def _requested(self, header: Header, frame: Frame) -> None:
+    def _on_request(self, header: Header, frame: Frame) -> None:
         assert self._claim is not None
         own_address, pgn = self._claim.address, pgn_from(frame[1])
         if header.destination not in (GLOBAL, own_address) or len(frame[1]) < 3:
             return
         if pgn == ADDRESS_CLAIMED:
-            self._claim.requested(header.source, self._host.clock.monotonic_ns())
-            self._put(())
+            self._claim.on_request(header.source, self._host.clock.monotonic_ns())
+            self._send_frames(())
         elif own_address is not None and header.destination == own_address and header.source != own_address:
             nack = bytes((1, 0xFF, 0xFF, 0xFF, header.source)) + pgn_bytes(pgn)
-            self._put([(join(ACKNOWLEDGEMENT, source=own_address), nack, 0)])
+            self._send_frames([(join(ACKNOWLEDGEMENT, source=own_address), nack, 0)])
 
-    def _acknowledged(self, header: Header, frame: Frame) -> None:
+    def _on_acknowledgement(self, header: Header, frame: Frame) -> None:
         acknowledgement, own_address = parse_acknowledgement(frame[1]), self._transport.sender.address
         if acknowledgement is None or own_address is None:
             return
         # other nodes also send requests
         if header.destination == own_address or acknowledgement.asked_by in (own_address, GLOBAL):
-            self._requests.acknowledged(header.source, acknowledgement, self._host.clock.monotonic_ns())
+            self._requests.on_acknowledgement(header.source, acknowledgement, self._host.clock.monotonic_ns())
 
     def _address_changed(self, now_ns: int) -> None:
         """Pass the gateway's address to the transport and the requests if it has changed."""
@@ -276,7 +278,7 @@ class J1939Bus:
         if address is not None:
             fields = {"link": self._link, "address": address_text(address)}
             self._host.log.info("the gateway claimed an address on the bus", extra=fields)
-            self._requests.begin(now_ns)
+            self._requests.start(now_ns)
         elif self._claim.conflict:
             fields = {"link": self._link, "reason": self._claim.conflict}
             self._host.log.warning("the gateway has no address on the bus", extra=fields)
@@ -284,17 +286,17 @@ class J1939Bus:
 
     # Bus state and deadlines
 
-    def opened(self, now_ns: int) -> None:
+    def on_open(self, now_ns: int) -> None:
         """Start monitoring messages and claim an address after the bus has opened."""
-        self._missing.opened(now_ns)
-        self._renewed_ns = now_ns + RENEWED_NS
-        for name, station in self._stations.items():
+        self._missing.on_open(now_ns)
+        self._renewed_ns = now_ns + RENEW_INTERVAL_NS
+        for name, station in self._devices.items():
             station.locate(self._nodes)
             if station.address is None:
                 self._host.state(name, station.reason)
         if self._claim is not None:
-            self._claim.opened(now_ns)
-        self._put(())
+            self._claim.on_open(now_ns)
+        self._send_frames(())
 
     def lost(self) -> None:
         """Reset all state and fail the transfers in progress after the bus was lost."""
@@ -302,9 +304,9 @@ class J1939Bus:
         self._nodes.clear()
         self._requests.end()
         for reader in self._readers():
-            reader.forget()
+            reader.reset()
         self._unsent.clear()
-        self._again_ns = self._told_ns = None
+        self._retry_ns = self._reported_deadline_ns = None
         if self._claim is not None:
             self._claim.lost()
         for outcome in [*self._transport.lost(), *self._transport.set_address(None)]:
@@ -319,7 +321,7 @@ class J1939Bus:
             self._requests.deadline_ns(),
             self._commands.deadline_ns(),
             self._nodes.deadline_ns(),
-            self._again_ns,
+            self._retry_ns,
             None if self._claim is None else self._claim.deadline_ns(),
         ]
         return min((time for time in times if time is not None), default=None)
@@ -327,7 +329,7 @@ class J1939Bus:
     def on_deadline(self, now_ns: int) -> None:
         """Run all timers that are due."""
         if self._renewed_ns <= now_ns:
-            self._renewed_ns = now_ns + RENEWED_NS
+            self._renewed_ns = now_ns + RENEW_INTERVAL_NS
             for reader in self._readers():
                 reader.renew()
         self._missing.on_deadline(now_ns)
@@ -340,20 +342,20 @@ class J1939Bus:
             self._address_changed(now_ns)
         self._requests.on_deadline(now_ns)
         self._commands.on_deadline(now_ns)
-        if self._again_ns is not None and now_ns >= self._again_ns:
-            self._again_ns = None
-        self._put(())
-        self._told_ns = self.deadline_ns()
+        if self._retry_ns is not None and now_ns >= self._retry_ns:
+            self._retry_ns = None
+        self._send_frames(())
+        self._reported_deadline_ns = self.deadline_ns()
 
     def _readers(self) -> list[MessageReader]:
-        return [reader for station in self._stations.values() for reader in station.readers]
+        return [reader for station in self._devices.values() for reader in station.readers]
 
-    def _ask(self, pgn: int, address: int) -> None:
+    def _send_request(self, pgn: int, address: int) -> None:
         own_address = self._transport.sender.address
         if own_address is not None:
-            self._put([(join(REQUEST, source=own_address, destination=address), pgn_bytes(pgn), 0)])
+            self._send_frames([(join(REQUEST, source=own_address, destination=address), pgn_bytes(pgn), 0)])
 
-    def _put(self, frames: Sequence[Frame]) -> None:
+    def _send_frames(self, frames: Sequence[Frame]) -> None:
         """Send `frames` and any pending address claim and transport frames, and report an earlier deadline to
         the driver.
         """
@@ -362,48 +364,48 @@ class J1939Bus:
         free = UNSENT_MAX - len(self._unsent)
         self._unsent += new[:free]
         self._dropped += max(0, len(new) - free)
-        if self._unsent and self._again_ns is None:
+        if self._unsent and self._retry_ns is None:
             if self._host.sender.send_soon(self._unsent):
                 self._unsent.clear()
             else:
-                self._again_ns = self._host.clock.monotonic_ns() + AGAIN_NS
+                self._retry_ns = self._host.clock.monotonic_ns() + RETRY_NS
         due_ns = self.deadline_ns()
-        if due_ns is not None and (self._told_ns is None or due_ns < self._told_ns):
-            self._told_ns = due_ns
+        if due_ns is not None and (self._reported_deadline_ns is None or due_ns < self._reported_deadline_ns):
+            self._reported_deadline_ns = due_ns
             self._host.deadline_changed()
 
     # Commands and status
 
-    def objection(self, device: str, tag: str, value: Value) -> str:
+    def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         """Return why the value cannot be written to the tag, or an empty string if it can."""
-        return self._commands.objection(device, tag, value)
+        return self._commands.rejection_reason(device, tag, value)
 
     async def write(self, command: Command) -> CommandResult | None:
         """Execute a write command. Return None on success, otherwise the failure."""
-        station, reason = self._stations[command.device], ""
+        station, reason = self._devices[command.device], ""
         if self._claim is not None and self._claim.address is None:
             reason = self._claim.conflict or "the gateway has not claimed an address on the bus yet"
         result = await self._commands.execute(command, station.address, reason or station.reason)
-        self._put(())
+        self._send_frames(())
         return result
 
     def last_message(self, device: str, tag: str) -> bytes | None:
         """Return the raw data of the last message received for the tag, or None."""
-        return self._stations[device].last_message(tag)
+        return self._devices[device].last_message(tag)
 
     def levels(self) -> tuple[Level, ...]:
         """Return the queue depths for receiving and sending."""
         receiver = self._transport.receiver
         return (
-            RECEIVING.at(len(receiver), receiver.most, receiver.counts.refused),
+            RECEIVING.at(len(receiver), receiver.capacity, receiver.counts.refused),
             SENDING.at(len(self._unsent), UNSENT_MAX, self._dropped),
         )
 
     def counters(self) -> dict[str, int]:
         """Return the diagnostic counters of the bus."""
         counts = self._transport.receiver.counts
-        malformed = sum(tags.malformed for station in self._stations.values() for tags in station.fault_tags)
-        fast = [packets.assembler for station in self._stations.values() for packets in station.fast_packets]
+        malformed = sum(tags.malformed for station in self._devices.values() for tags in station.fault_tags)
+        fast = [packets.assembler for station in self._devices.values() for packets in station.fast_packets]
         return {
             "nodes": len(self._nodes.names),
             "long messages": counts.received,
@@ -418,5 +420,5 @@ def _report(host: ProtocolHost, device: str, faults: Collection[Fault]) -> None:
     host.faults(device, faults, "")
 
 
-def _identified(host: ProtocolHost, device: str, identity: Mapping[str, str]) -> None:
+def _report_identity(host: ProtocolHost, device: str, identity: Mapping[str, str]) -> None:
     host.identified(device, identity, "")

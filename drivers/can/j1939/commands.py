@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from drivers.can.j1939.address import ClearAddress
-from drivers.can.j1939.requests import ANSWER_NS, Requests
-from drivers.can.j1939.station import J1939Device
+from drivers.can.j1939.device import J1939Device
+from drivers.can.j1939.requests import RESPONSE_TIMEOUT_NS, Requests
 from drivers.can.protocol import NEVER_NS, Sender
 from drivers.can.signals.encoding import encode
 from drivers.can.signals.plan import MessagePlan
@@ -53,7 +53,7 @@ class Commands:
         self._requests: Final = requests
         self._sender: Final = sender
         self._clock: Final = clock
-        self._put: Final = put
+        self._send_frames: Final = put
         self._outcomes: Final[dict[int, asyncio.Future[Outcome]]] = {}
         self._targets: Final[list[_Target]] = []
         self._writable: Final[dict[tuple[str, str], tuple[_Target, WritableSignal]]] = {}
@@ -73,7 +73,7 @@ class Commands:
                 for tag, writable in plan.writable.items():
                     self._writable[name, tag] = target, writable
 
-    def objection(self, device: str, tag: str, value: Value) -> str:
+    def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         """Return why the value cannot be written to the tag, or an empty string if it can."""
         if (device, tag) in self._clears:
             return (
@@ -93,15 +93,15 @@ class Commands:
         rejected with `reason`.
         """
         if not self._has_address() or address is None:
-            return _refused(command, reason)
+            return _rejected_as_offline(command, reason)
         key, clock = (command.device, command.tag), self._clock
         if key in self._clears:
             return await self._clear(command, self._clears[key], address)
         target, writable = self._writable[key]
         sender = target.sender
-        async with sender.turn:
+        async with sender.lock:
             if not self._has_address():
-                return _refused(command, "the gateway has lost its address on the bus")
+                return _rejected_as_offline(command, "the gateway has lost its address on the bus")
             try:
                 data = sender.compose(
                     writable, command.value, now_ns=clock.monotonic_ns(), wall_ns=clock.wall_ns()
@@ -115,7 +115,7 @@ class Commands:
             if failure is None:
                 sender.written(writable, frame, clock.monotonic_ns())
             elif failure.outcome is results.Outcome.UNKNOWN:
-                sender.unconfirmed(writable, clock.wall_ns())
+                sender.mark_unconfirmed(writable, clock.wall_ns())
         return failure
 
     def _has_address(self) -> bool:
@@ -136,7 +136,7 @@ class Commands:
         """Resend the cyclic messages that are due."""
         for target in self._targets:
             if target.sender.next_ns <= now_ns:
-                for data in target.sender.repeated(now_ns, self._clock.wall_ns()):
+                for data in target.sender.data_to_resend(now_ns, self._clock.wall_ns()):
                     self._repeat(target, data)
 
     def _repeat(self, target: _Target, data: bytes) -> None:
@@ -148,10 +148,10 @@ class Commands:
             return  # the data would be stale by the time it is sent
         frame = self._frame(target, data, address)
         if is_long:
-            self._begin(frame)
+            self._start_transfer(frame)
         elif not self._sender.send_soon([frame]):  # no retry: it could be sent after the set-point expires
             return
-        target.sender.again(frame)
+        target.sender.record_repeated(frame)
 
     def _frame(self, target: _Target, data: bytes, address: int) -> Frame:
         """Build a frame with the gateway as source and, if the PGN has a destination, the device as
@@ -167,7 +167,7 @@ class Commands:
         try:
             await self._sender.send(frame, deadline_ns=command.deadline_monotonic_ns)
         except LinkError as error:
-            return _refused(command, str(error))
+            return _rejected_as_offline(command, str(error))
         except TimeoutError as error:
             return command.result(results.Outcome.EXPIRED, str(error), is_passing=True)
         return None
@@ -175,7 +175,7 @@ class Commands:
     async def _send_long(self, command: Command, frame: Frame) -> CommandResult | None:
         started_ns = self._clock.monotonic_ns()
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
-        number, outcomes = self._begin(frame)
+        number, outcomes = self._start_transfer(frame)
         self._outcomes[number] = future
         for outcome in outcomes:
             self.finish(outcome)
@@ -194,17 +194,19 @@ class Commands:
             await self._sender.flush(since_ns=started_ns)
         return None
 
-    def _begin(self, frame: Frame) -> tuple[int, list[Outcome]]:
+    def _start_transfer(self, frame: Frame) -> tuple[int, list[Outcome]]:
         header, now_ns = split(frame[0]), self._clock.monotonic_ns()
         transfer = self._transport.send(header.pgn, frame[1], destination=header.destination, now_ns=now_ns)
-        self._put(())
+        self._send_frames(())
         return transfer
 
     async def _clear(
         self, command: Command, clear_address: ClearAddress, address: int
     ) -> CommandResult | None:
         try:
-            rejection = await self._requests.have_done(CLEARS[clear_address.message], address, ANSWER_NS)
+            rejection = await self._requests.request_acknowledged(
+                CLEARS[clear_address.message], address, RESPONSE_TIMEOUT_NS
+            )
         except ValueError as error:
             return command.result(results.Outcome.REJECTED, str(error), cause=RefusalCause.BUSY)
         if rejection is None:
@@ -230,5 +232,5 @@ def _destination(pgn: int, address: int) -> int:
     return address if has_destination(pgn) else GLOBAL
 
 
-def _refused(command: Command, reason: str) -> CommandResult:
+def _rejected_as_offline(command: Command, reason: str) -> CommandResult:
     return command.result(results.Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)

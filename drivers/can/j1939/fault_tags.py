@@ -23,7 +23,7 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 
 _SEVERE: Final = frozenset({0, 1})  # FMI values marked "most severe"
-_SLIGHT: Final = frozenset({15, 17})  # FMI values marked "least severe"
+_LEAST_SEVERE: Final = frozenset({15, 17})  # FMI values marked "least severe"
 
 Report = Callable[[Collection[Fault]], None]
 
@@ -72,10 +72,10 @@ class FaultTags:
         (self._without_faults if report.codes else self._with_faults).suspend()
         (self._with_faults if report.codes else self._without_faults).data = data
         before, self._last = self._last, report
-        values, quality = self._shown(report)
-        old = None if before is None else self._shown(before)[0]
+        values, quality = self._tag_values(report)
+        old = None if before is None else self._tag_values(before)[0]
         is_new = [old is None or value != old[index] for index, value in enumerate(values)]
-        for is_event, publish in ((True, self._readings.event), (False, self._readings.take)):
+        for is_event, publish in ((True, self._readings.event), (False, self._readings.accept)):
             indexes = [index for index, changed in enumerate(is_new) if changed is is_event]
             if indexes:
                 columns = [self._state[index][0] for index in indexes]
@@ -85,17 +85,19 @@ class FaultTags:
                     [quality[index] for index in indexes],
                     time_ns,
                 )
-        self._tell_changes(before.codes if before else (), report.codes, time_ns)
+        self._publish_changes(before.codes if before else (), report.codes, time_ns)
         # report every time: the alarms may have dropped the device in the meantime
         if self._report is not None:
             is_stop = report.lamps["red_stop"] not in (None, "off")
             self._report([_fault(code, is_stop=is_stop, of=len(report.codes)) for code in report.codes])
 
-    def _shown(self, report: FaultReport) -> tuple[list[Value], list[Quality]]:
+    def _tag_values(self, report: FaultReport) -> tuple[list[Value], list[Quality]]:
         values = [_value(address, report) for _column, address in self._state]
         return values, [q.BAD | q.INVALID if value is None else q.GOOD for value in values]
 
-    def _tell_changes(self, before: Sequence[TroubleCode], now: Sequence[TroubleCode], time_ns: int) -> None:
+    def _publish_changes(
+        self, before: Sequence[TroubleCode], now: Sequence[TroubleCode], time_ns: int
+    ) -> None:
         if not self._changes:
             return
         old, new = {code.key: code for code in before}, {code.key: code for code in now}
@@ -146,7 +148,7 @@ def _fault(code: TroubleCode, *, is_stop: bool, of: int) -> Fault:
     elif code.fmi in _SEVERE:
         priority = AlarmPriority.HIGH
     else:
-        priority = AlarmPriority.LOW if code.fmi in _SLIGHT else AlarmPriority.MEDIUM
+        priority = AlarmPriority.LOW if code.fmi in _LEAST_SEVERE else AlarmPriority.MEDIUM
     return Fault(
         code=f"spn {code.spn} fmi {code.fmi}", text=fault_text(code), priority=priority, value=code.count
     )

@@ -28,7 +28,7 @@ REPORTED_AS: Final[dict[IdentityPart, str]] = {
 _COMPONENT: Final[tuple[IdentityPart, ...]] = ("make", "model", "serial", "unit")
 
 
-def parts_of(pgn: int, data: bytes) -> dict[IdentityPart, str]:
+def parse_identification(pgn: int, data: bytes) -> dict[IdentityPart, str]:
     """Parse an identification message into its parts, omitting empty ones."""
     if pgn == SOFTWARE:  # the first byte is the number of fields
         fields = [field for field in _fields(data[1:]) if field]

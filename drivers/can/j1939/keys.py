@@ -11,7 +11,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 from drivers.can.wire.j1939.identifier import ADDRESS_MAX, GLOBAL
 from drivers.can.wire.j1939.name import FIELDS, FUNCTIONS, NAME_MAX, NamePattern, compose
 from gateway.config.model import Model
-from gateway.config.scalars import choice, shown
+from gateway.config.scalars import choice, format_value
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 
@@ -27,7 +27,7 @@ _EXPECTED: Final = (
 def _address(value: object) -> int:
     number = _number(value)
     if number is None or not 0 <= number <= ADDRESS_MAX:
-        raise fault(shown(value), f"an address from 0 to 0x{ADDRESS_MAX:02X}")
+        raise fault(format_value(value), f"an address from 0 to 0x{ADDRESS_MAX:02X}")
     return number
 
 
@@ -48,7 +48,7 @@ def _name(value: object) -> int:
         return _fields(value).value
     number = _number(value)
     if number is None or not 0 <= number <= NAME_MAX:
-        raise fault(shown(value), "a 64-bit NAME such as 0x80001C0000000001, or its fields")
+        raise fault(format_value(value), "a 64-bit NAME such as 0x80001C0000000001, or its fields")
     return number
 
 
@@ -62,7 +62,7 @@ def _pattern(value: object) -> NamePattern:
         return NamePattern(number)
     matched = _AT.fullmatch(value.strip()) if isinstance(value, str) else None
     if matched is None:
-        raise fault(shown(value), _EXPECTED)
+        raise fault(format_value(value), _EXPECTED)
     mask = compose(function=0xFF)
     return NamePattern(compose(function=_function(matched["function"])), mask, _address(matched["address"]))
 
@@ -71,7 +71,7 @@ def _function(text: str) -> int:
     """Return the function code for a name such as `engine`."""
     function = re.sub("[ _]+", "-", text.strip().lower())
     if function not in FUNCTIONS:
-        raise fault(f"the function {shown(function)}", choice(function, FUNCTIONS))
+        raise fault(f"the function {format_value(function)}", choice(function, FUNCTIONS))
     return FUNCTIONS[function]
 
 
@@ -79,13 +79,13 @@ def _fields(value: dict[object, object]) -> NamePattern:
     name = mask = 0
     for key, field_value in value.items():
         if key not in FIELDS:
-            raise fault(f"the field {shown(key)}", choice(str(key), FIELDS))
+            raise fault(f"the field {format_value(key)}", choice(str(key), FIELDS))
         field, highest = str(key), (1 << FIELDS[str(key)][1]) - 1
         number = int(field_value) if isinstance(field_value, bool) else _number(field_value)
         if number is None and field == "function" and isinstance(field_value, str):
             number = _function(field_value)
         if number is None or not 0 <= number <= highest:
-            raise fault(f"{key}: {shown(field_value)}", f"a number from 0 to {highest}")
+            raise fault(f"{key}: {format_value(field_value)}", f"a number from 0 to {highest}")
         name |= compose(**{field: number})
         mask |= compose(**{field: highest})
     return NamePattern(name, mask)

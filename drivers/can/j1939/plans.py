@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.can.database.checks import bits_of
+from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Database, Message
 from drivers.can.j1939.address import ClearAddress, FaultAddress, IdentityAddress, ParameterAddress
 from drivers.can.j1939.destinations import destination_of, destinations_of_others
@@ -26,7 +26,7 @@ from gateway.core.errors import Problem
 
 REQUEST_NS: Final = 60_000_000_000
 """The default polling interval for messages that a device sends only on request."""
-SHORTEST_USUAL_NS: Final = 1_500_000_000
+DEFAULT_CYCLE_MIN_NS: Final = 1_500_000_000
 """The minimum cycle time assumed for common messages.
 
 Many devices and gateways are slower than the standard's rates in the table.
@@ -36,7 +36,7 @@ Many devices and gateways are slower than the standard's rates in the table.
 FRAME_BYTES: Final = 8
 """The length of every frame. Unused bytes are "not available" (J1939-71 §5.1.4)."""
 
-_Other: TypeAlias = FaultAddress | IdentityAddress | ClearAddress
+_NonSignalAddress: TypeAlias = FaultAddress | IdentityAddress | ClearAddress
 
 
 class DevicePlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,18 +63,18 @@ def plan_devices(
     merged = _with_common(database, _fields(devices))
     problems: list[Problem] = []
     readable: list[ProtocolDevice] = []
-    others: list[dict[int, _Other]] = []
+    others: list[dict[int, _NonSignalAddress]] = []
     for device in devices:
         signals: list[int] = []
-        other: dict[int, _Other] = {}
+        other: dict[int, _NonSignalAddress] = {}
         for column in device.columns:
             tag = device.spec.tags[device.layout.points[column].tag]
             model = _model(tag)
-            problem = _objection(model, merged, has_address=has_address) or _short(model, database)
+            problem = _tag_error(model, merged, has_address=has_address) or _identifier_error(model, database)
             if problem is not None:
                 key, found, expected = problem
                 problems.append(Problem((*tag.path, key), found, expected))
-            elif isinstance(model.at.place, _Other):
+            elif isinstance(model.at.place, _NonSignalAddress):
                 other[column] = model.at.place
             else:
                 signals.append(column)
@@ -91,7 +91,10 @@ def plan_devices(
 
 
 def _device_plan(
-    device: ProtocolDevice, others: Mapping[int, _Other], messages: Sequence[MessagePlan], database: Database
+    device: ProtocolDevice,
+    others: Mapping[int, _NonSignalAddress],
+    messages: Sequence[MessagePlan],
+    database: Database,
 ) -> DevicePlan:
     assert isinstance(device.spec.model, CanDevice)
     tags = [point.tag for point in device.layout.points]
@@ -140,7 +143,7 @@ def _model(tag: TagSpec) -> CanTag:
     return tag.model
 
 
-def _objection(model: CanTag, database: Database, *, has_address: bool) -> tuple[str, str, str] | None:
+def _tag_error(model: CanTag, database: Database, *, has_address: bool) -> tuple[str, str, str] | None:
     """Return (key, found, expected) if the tag's configuration is invalid, otherwise None."""
     address, is_written = model.at.place, model.write is not None
     if is_written and isinstance(address, FaultAddress | IdentityAddress):
@@ -164,7 +167,7 @@ def _objection(model: CanTag, database: Database, *, has_address: bool) -> tuple
     return None
 
 
-def _short(model: CanTag, database: Database) -> tuple[str, str, str] | None:
+def _identifier_error(model: CanTag, database: Database) -> tuple[str, str, str] | None:
     """Return (key, found, expected) if the tag's database message has an 11-bit identifier,
     otherwise None.
     """
@@ -179,7 +182,7 @@ def _short(model: CanTag, database: Database) -> tuple[str, str, str] | None:
 def _signal_of(address: object, database: Database) -> NamedSignal | BitField:
     if isinstance(address, ParameterAddress):
         signal = _parameter(address, database)
-        assert signal is not None  # checked by `_objection`
+        assert signal is not None  # checked by `_tag_error`
         return signal
     assert isinstance(address, NamedSignal | BitField)  # other address types have no signal
     return address
@@ -202,7 +205,7 @@ def _with_common(database: Database, fields: Sequence[BitField]) -> Database:
     address implies it.
     """
     messages = [
-        msgspec.structs.replace(source, is_j1939=True, cycle_ns=source.cycle_ns or _usual_ns(source))
+        msgspec.structs.replace(source, is_j1939=True, cycle_ns=source.cycle_ns or _default_cycle_ns(source))
         for source in database.messages
         if source.identifier & EXTENDED
     ]
@@ -213,7 +216,7 @@ def _with_common(database: Database, fields: Sequence[BitField]) -> Database:
             messages[index] = _with_signals_of(common, messages[index])
             continue
         name = common.name if common.name not in database.by_name else f"PGN{common.pgn}"
-        messages.append(msgspec.structs.replace(common, name=name, cycle_ns=_usual_ns(common)))
+        messages.append(msgspec.structs.replace(common, name=name, cycle_ns=_default_cycle_ns(common)))
     ends: dict[int, int] = {}
     for field in fields:
         ends[field.identifier] = max(ends.get(field.identifier, FRAME_BYTES), field.signal.end)
@@ -229,22 +232,22 @@ def _with_common(database: Database, fields: Sequence[BitField]) -> Database:
 def _with_signals_of(common: Message, message: Message) -> Message:
     """Complete a user's message from the built-in one: add missing SPNs, and signals for unused bits."""
     spns = {signal.spn for signal in message.signals}
-    missing_spns = {bits_of(signal): signal.spn for signal in common.signals if signal.spn not in spns}
+    missing_spns = {bit_mask(signal): signal.spn for signal in common.signals if signal.spn not in spns}
     signals = [
-        msgspec.structs.replace(signal, spn=missing_spns.get(bits_of(signal)))
+        msgspec.structs.replace(signal, spn=missing_spns.get(bit_mask(signal)))
         if signal.spn is None
         else signal
         for signal in message.signals
     ]
-    used = functools.reduce(operator.or_, map(bits_of, signals), 0)
+    used = functools.reduce(operator.or_, map(bit_mask, signals), 0)
     signals += [
         signal
         for signal in common.signals
-        if not bits_of(signal) & used and signal.name not in message.by_name
+        if not bit_mask(signal) & used and signal.name not in message.by_name
     ]
     return msgspec.structs.replace(message, signals=tuple(signals))
 
 
-def _usual_ns(message: Message) -> int:
+def _default_cycle_ns(message: Message) -> int:
     common = common_parameters().by_pgn.get(message.pgn)
-    return 0 if common is None or not common.cycle_ns else max(5 * common.cycle_ns, SHORTEST_USUAL_NS)
+    return 0 if common is None or not common.cycle_ns else max(5 * common.cycle_ns, DEFAULT_CYCLE_MIN_NS)

@@ -7,7 +7,7 @@ from typing import Final
 
 from drivers.can.database.model import Database
 from drivers.can.j1939.bus import J1939Bus
-from drivers.can.j1939.own_name import own_name
+from drivers.can.j1939.default_name import default_name
 from drivers.can.j1939.plans import plan_devices
 from drivers.can.models import CanLink
 from drivers.can.protocol import ProtocolDevice, ProtocolHost
@@ -32,8 +32,8 @@ from gateway.core.errors import Problem
 
 FILTERS_MAX: Final = 256
 """The maximum number of frame filters; with more, all frames are received. Linux allows 512 per socket."""
-_OF_DEVICES: Final = (*transport.PGNS, DM1, DM2, SOFTWARE, COMPONENT, VEHICLE)
-_OF_NODES: Final = (*transport.PGNS, REQUEST, ACKNOWLEDGEMENT)
+_DEVICE_PGNS: Final = (*transport.PGNS, DM1, DM2, SOFTWARE, COMPONENT, VEHICLE)
+_NODE_PGNS: Final = (*transport.PGNS, REQUEST, ACKNOWLEDGEMENT)
 
 
 class CompiledJ1939:
@@ -73,18 +73,18 @@ class CompiledJ1939:
         """Return the (identifier, mask) filters for the required frames, or None to receive all frames."""
         required: set[tuple[int, int | None]] = {
             (ADDRESS_CLAIMED, None),
-            *((pgn, None) for pgn in _OF_NODES if self.address is not None),
+            *((pgn, None) for pgn in _NODE_PGNS if self.address is not None),
         }
         for plan in self.plans.values():
             source = plan.model.source
             required |= {(message.message.pgn, source) for message in plan.messages}
-            required |= {(pgn, source) for pgn in _OF_DEVICES}
+            required |= {(pgn, source) for pgn in _DEVICE_PGNS}
         filters = [_filter(pgn, source) for pgn, source in required]
         return filters if len(filters) <= FILTERS_MAX else None
 
     def make(self, host: ProtocolHost) -> J1939Bus:
         """Create the `J1939Bus` that runs this configuration."""
-        name = own_name(self.link.name) if self.name is None else self.name
+        name = default_name(self.link.name) if self.name is None else self.name
         claim = None if self.address is None else AddressClaim(name, self.address)
         return J1939Bus(self.link.name, self.plans, claim, host)
 

@@ -13,11 +13,11 @@ import msgspec
 from drivers.can.wire.j1939.control import T3_NS
 from drivers.can.wire.j1939.identifier import pgn_from
 
-ANSWER_NS: Final = T3_NS
+RESPONSE_TIMEOUT_NS: Final = T3_NS
 GAP_NS: Final = 50_000_000  # minimum interval between two requests
-LATER: Final = 10  # factor on the polling interval after a device rejects a request
+BACKOFF_FACTOR: Final = 10  # factor on the polling interval after a device rejects a request
 
-_ANSWERS: Final = {
+_REJECTION_REASONS: Final = {
     0: "",
     1: "the device does not support this request",
     2: "the device denied access",
@@ -38,9 +38,9 @@ def parse_acknowledgement(data: bytes) -> Acknowledgement | None:
 
     Return None if it is too short or has an unknown control byte.
     """
-    if len(data) < 8 or data[0] not in _ANSWERS:
+    if len(data) < 8 or data[0] not in _REJECTION_REASONS:
         return None
-    return Acknowledgement(pgn_from(data[5:8]), _ANSWERS[data[0]], data[4])
+    return Acknowledgement(pgn_from(data[5:8]), _REJECTION_REASONS[data[0]], data[4])
 
 
 class Poll(msgspec.Struct, kw_only=True, eq=False):
@@ -55,13 +55,13 @@ class Poll(msgspec.Struct, kw_only=True, eq=False):
     is_requested: bool = False  # the next message is the response to a request
     due_ns: int = 0
 
-    def received(self) -> None:
+    def mark_received(self) -> None:
         """Record that the message arrived. A response to a request does not count as unsolicited."""
         self.heard = self.heard or self.is_once or not self.is_requested
         self.is_requested = False
 
 
-def _due_of(poll: Poll) -> int:
+def _due_time(poll: Poll) -> int:
     return poll.due_ns
 
 
@@ -70,7 +70,7 @@ class Requests:
 
     def __init__(self, send_request: Callable[[int, int], None]) -> None:
         self.refused = 0
-        self._ask: Final = send_request
+        self._send_request: Final = send_request
         self._polls: Final[list[Poll]] = []
         self._waiting: Final[dict[tuple[int, int], asyncio.Future[str | None]]] = {}  # by (PGN, address)
         self._next_ns: int | None = None
@@ -79,18 +79,18 @@ class Requests:
         """Add a message to poll."""
         self._polls.append(poll)
 
-    def begin(self, now_ns: int) -> None:
+    def start(self, now_ns: int) -> None:
         """Start polling. Called when the gateway has claimed an address."""
         for number, poll in enumerate(self._polls):
             poll.heard, poll.due_ns = False, now_ns + number * GAP_NS
-        self._plan()
+        self._schedule()
 
-    def ask_anew(self, polls: Collection[Poll], now_ns: int) -> None:
+    def poll_now(self, polls: Collection[Poll], now_ns: int) -> None:
         """Schedule these polls immediately, even if their messages were already received."""
         for poll in polls:
             poll.heard, poll.due_ns = False, now_ns
         if self._next_ns is not None:
-            self._plan()
+            self._schedule()
 
     def end(self) -> None:
         """Stop polling and end pending requests.
@@ -110,17 +110,17 @@ class Requests:
         """Send at most one request that is due."""
         if self._next_ns is None or now_ns < self._next_ns:
             return
-        for poll in sorted([poll for poll in self._polls if poll.due_ns <= now_ns], key=_due_of):
+        for poll in sorted([poll for poll in self._polls if poll.due_ns <= now_ns], key=_due_time):
             poll.due_ns = max(poll.due_ns + poll.every_ns, now_ns + poll.every_ns // 2)
             was_received, poll.heard = poll.heard, poll.is_once and poll.heard
             address = poll.address()
             if not was_received and address is not None:
                 poll.is_requested = True
-                self._ask(poll.pgn, address)
+                self._send_request(poll.pgn, address)
                 break
-        self._plan(now_ns + GAP_NS)
+        self._schedule(now_ns + GAP_NS)
 
-    def acknowledged(self, source: int, acknowledgement: Acknowledgement, now_ns: int) -> None:
+    def on_acknowledgement(self, source: int, acknowledgement: Acknowledgement, now_ns: int) -> None:
         """Handle a positive or negative acknowledgement from the device at `source`."""
         waiting = self._waiting.get((acknowledgement.pgn, source))
         if waiting is not None:
@@ -132,10 +132,10 @@ class Requests:
         for poll in self._polls:
             if poll.pgn == acknowledgement.pgn and poll.address() == source:
                 self.refused += 1
-                poll.due_ns = now_ns + LATER * poll.every_ns
+                poll.due_ns = now_ns + BACKOFF_FACTOR * poll.every_ns
                 poll.refused()
 
-    async def have_done(self, pgn: int, address: int, timeout_ns: int) -> str | None:
+    async def request_acknowledged(self, pgn: int, address: int, timeout_ns: int) -> str | None:
         """Send a request and wait for the device's acknowledgement.
 
         Return "" if it is positive, the reason if it is negative, or None if none arrives. Raises
@@ -146,7 +146,7 @@ class Requests:
         future: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
         self._waiting[pgn, address] = future
         try:
-            self._ask(pgn, address)
+            self._send_request(pgn, address)
             async with asyncio.timeout(timeout_ns / 1e9):
                 return await future
         except TimeoutError:
@@ -154,6 +154,6 @@ class Requests:
         finally:
             del self._waiting[pgn, address]
 
-    def _plan(self, earliest_ns: int = 0) -> None:
+    def _schedule(self, earliest_ns: int = 0) -> None:
         next_ns = min((poll.due_ns for poll in self._polls), default=None)
         self._next_ns = None if next_ns is None else max(next_ns, earliest_ns)

@@ -14,7 +14,7 @@ from drivers.can.recording.recorded import (
     ReaderNotes,
     Recorded,
     channel_number,
-    identifier_of,
+    make_identifier,
     wall_ns,
 )
 from drivers.can.wire.frame import (
@@ -36,10 +36,10 @@ _CLASSIC: Final = re.compile(
     r"\s*(\d+)[.,](\d+)\s+(\d+)\s+([0-9A-Fa-f]+)([xX]?)\s+([RrTt])[Xx]\s+[dD]\s+([0-9A-Fa-f]+)\s*(.*)"
 )
 _EVENT: Final = re.compile(r"\s*(\d+)[.,](\d+)\s+(.*)")
-_NUMBER_BEHIND: Final = re.compile(r"\bID\s*=\s*(\d+)([xX]?)")
+_TRAILING_ID: Final = re.compile(r"\bID\s*=\s*(\d+)([xX]?)")
 _DATE: Final = re.compile(r"\s*(date|begin\s+triggerblock)\s+(.*)", re.IGNORECASE)
 _BASE: Final = re.compile(r"\s*base\s+(hex|dec)(?:\s+timestamps\s+(absolute|relative))?", re.IGNORECASE)
-_CLOSE_S: Final = 2
+_TOLERANCE_S: Final = 2
 
 
 class _Start:
@@ -53,7 +53,7 @@ class _Start:
         self._head_ns: int = 0
         self._block_ns: int = 0
 
-    def say(self, keyword: str, text: str) -> None:
+    def set_date(self, keyword: str, text: str) -> None:
         """Record the date in a `date` header line or a `Begin Triggerblock` line."""
         date = parse_date(text)
         ns = 0 if date is None else wall_ns(date.replace(tzinfo=self._zone))
@@ -62,7 +62,7 @@ class _Start:
         else:
             self._block_ns = ns
 
-    def of_first(self, offset_ns: int) -> int:
+    def start_ns(self, offset_ns: int) -> int:
         """Return the start of the measurement, given the time offset of a block's first event.
 
         A block's date is its trigger time, which may be long after the start. Converters, however, put the
@@ -70,7 +70,7 @@ class _Start:
         """
         head_ns, block_ns = self._head_ns, self._block_ns
         start_ns = head_ns or block_ns
-        if head_ns and block_ns and abs(head_ns + offset_ns - block_ns) > _CLOSE_S * 1_000_000_000:
+        if head_ns and block_ns and abs(head_ns + offset_ns - block_ns) > _TOLERANCE_S * 1_000_000_000:
             start_ns = block_ns
         if start_ns:
             self._notes.uses_zone = True
@@ -91,7 +91,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
             seconds, fraction, rest = event.groups()
         else:
             if (date := _DATE.match(line)) is not None:
-                start.say(date[1], date[2])
+                start.set_date(date[1], date[2])
                 start_ns = None
             elif (base_line := _BASE.match(line)) is not None:
                 base = 10 if base_line[1].lower() == "dec" else 16
@@ -101,7 +101,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
         if is_relative:
             time_ns = previous_ns = previous_ns + time_ns
         if start_ns is None:
-            start_ns = start.of_first(time_ns)
+            start_ns = start.start_ns(time_ns)
         try:
             if classic is None:
                 recorded = _event(rest.split(), rest, base, start_ns + time_ns)
@@ -133,7 +133,7 @@ def _event(tokens: Sequence[str], rest: str, base: int, time_ns: int) -> Recorde
     if len(tokens) < 2:
         return None
     if tokens[0].upper() == "CANFD":
-        return _flexible(tokens[1:], base, time_ns)
+        return _fd_frame(tokens[1:], base, time_ns)
     if not tokens[0].isdecimal():
         return None
     channel, name = tokens[0], tokens[1]
@@ -153,7 +153,7 @@ def _event(tokens: Sequence[str], rest: str, base: int, time_ns: int) -> Recorde
     return Recorded((identifier, _data(tokens[5 : 5 + length], length, base), time_ns), channel, is_sent)
 
 
-def _flexible(tokens: Sequence[str], base: int, time_ns: int) -> Recorded | None:
+def _fd_frame(tokens: Sequence[str], base: int, time_ns: int) -> Recorded | None:
     """Parse the fields after `CANFD`: `1 Rx 123x [name] BRS ESI DLC LENGTH DATA… DURATION LENGTH FLAGS …`."""
     channel, direction, identifier, *rest = tokens
     is_sent = direction.lower() == "tx"
@@ -183,12 +183,12 @@ def _identifier(text: str, rest: str, base: int) -> int:
     """
     is_extended = text[-1] in "xX"
     try:
-        return identifier_of(int(text[:-1] if is_extended else text, base), is_extended=is_extended)
+        return make_identifier(int(text[:-1] if is_extended else text, base), is_extended=is_extended)
     except ValueError:
-        named = _NUMBER_BEHIND.search(rest)
+        named = _TRAILING_ID.search(rest)
         if named is None:
             raise
-    return identifier_of(int(named[1]), is_extended=bool(named[2]))
+    return make_identifier(int(named[1]), is_extended=bool(named[2]))
 
 
 class AscWriter:
@@ -205,7 +205,7 @@ class AscWriter:
         """Write one frame."""
         (identifier, data, time_ns), channel, is_sent = recorded
         if self._start_ns is None:
-            self._start_ns = self._begin(time_ns)
+            self._start_ns = self._write_header(time_ns)
         seconds, rest = divmod(max(time_ns - self._start_ns, 0), 1_000_000_000)
         number = channel_number(channel)
         direction = "Tx" if is_sent else "Rx"
@@ -228,7 +228,7 @@ class AscWriter:
             text = f"{number}  {id_text:<15} {direction}   d {len(data)} {data.hex(' ').upper()}"
         self._file.write(f"{seconds:>4}.{rest // 1000:06d} {text.rstrip()}\n")
 
-    def _begin(self, time_ns: int) -> int:
+    def _write_header(self, time_ns: int) -> int:
         """Write the header with the time of the first frame.
 
         Return that time, rounded down to milliseconds.

@@ -40,8 +40,8 @@ _OBJECT_HEAD: Final = struct.Struct("<4sHHLL")  # signature, header size, header
 _OBJECT_TIME: Final = struct.Struct("<LHHq")  # time unit, …, time since the start
 _CONTAINER: Final = struct.Struct("<H6xL4x")  # compression method, uncompressed size
 _CLASSIC: Final = struct.Struct("<HBBL8s")  # channel, flags, length, identifier, data
-_FLEXIBLE: Final = struct.Struct("<HBBLLBBB5x")  # as above, then FD flags and length
-_FLEXIBLE_64: Final = struct.Struct("<BBBBLLLLLLLHBBL")
+_FD_MESSAGE: Final = struct.Struct("<HBBLLBBB5x")  # as above, then FD flags and length
+_FD_MESSAGE_64: Final = struct.Struct("<BBBBLLLLLLLHBBL")
 
 _LOG_CONTAINER: Final = 10
 _CAN_MESSAGE: Final = frozenset({1, 86})
@@ -59,7 +59,7 @@ _IS_REMOTE: Final = 0x80
 _OBJECT_BYTES_MAX: Final = 1 << 20  # a CAN frame needs 200 bytes; other objects may be images
 _CONTAINER_BYTES_MAX: Final = 64 << 20  # typically 128 KiB
 _FLUSH_BYTES: Final = 128 << 10
-_PIECE_BYTES: Final = 64 << 10
+_CHUNK_BYTES: Final = 64 << 10
 
 
 def read(file: BinaryIO, notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
@@ -123,9 +123,9 @@ def _inflate(packed: bytes, notes: ReaderNotes) -> bytes:
     inflater = zlib.decompressobj()
     content = b""
     try:
-        for start in range(0, len(packed), _PIECE_BYTES):
+        for start in range(0, len(packed), _CHUNK_BYTES):
             remaining = _CONTAINER_BYTES_MAX + 1 - len(content)
-            content += inflater.decompress(packed[start : start + _PIECE_BYTES], remaining)
+            content += inflater.decompress(packed[start : start + _CHUNK_BYTES], remaining)
             if len(content) > _CONTAINER_BYTES_MAX:
                 notes.skip("container", "an oversized container", f"at most {_CONTAINER_BYTES_MAX} bytes")
                 return b""
@@ -149,20 +149,20 @@ def _frame(data: bytes, at: int, head_size: int, size: int, kind: int, start_ns:
     if kind in _CAN_ERROR:
         return Recorded((ERROR, b"", time_ns), str(int.from_bytes(data[body : body + 2], "little")))
     if kind == _CAN_FD_MESSAGE:
-        channel, flags, _, identifier, _, _, fd_flags, length = _FLEXIBLE.unpack_from(data, body)
-        identifier = identifier & _IDENTIFIER | _flexible_flags(fd_flags & 1, fd_flags & 2, fd_flags & 4)
+        channel, flags, _, identifier, _, _, fd_flags, length = _FD_MESSAGE.unpack_from(data, body)
+        identifier = identifier & _IDENTIFIER | _fd_flags(fd_flags & 1, fd_flags & 2, fd_flags & 4)
         if flags & _IS_REMOTE:
             identifier |= REMOTE
-        start, is_sent = body + _FLEXIBLE.size, flags & _IS_SENT
+        start, is_sent = body + _FD_MESSAGE.size, flags & _IS_SENT
     elif kind == _CAN_FD_MESSAGE_64:
-        channel, _, length, _, identifier, _, fd_flags, *_, is_sent, extra, _ = _FLEXIBLE_64.unpack_from(
+        channel, _, length, _, identifier, _, fd_flags, *_, is_sent, extra, _ = _FD_MESSAGE_64.unpack_from(
             data, body
         )
-        fd = _flexible_flags(fd_flags & 1 << 12, fd_flags & 1 << 13, fd_flags & 1 << 14)
+        fd = _fd_flags(fd_flags & 1 << 12, fd_flags & 1 << 13, fd_flags & 1 << 14)
         identifier = identifier & _IDENTIFIER | fd
         if fd_flags & 1 << 4:
             identifier |= REMOTE
-        start = body + _FLEXIBLE_64.size
+        start = body + _FD_MESSAGE_64.size
         # The object may hold fewer bytes than the frame had; the missing ones are 0.
         size = extra or size
     else:
@@ -174,7 +174,7 @@ def _frame(data: bytes, at: int, head_size: int, size: int, kind: int, start_ns:
     return Recorded((identifier, content, time_ns), str(channel), bool(is_sent))
 
 
-def _flexible_flags(is_fd: int, is_switched: int, is_passive: int) -> int:
+def _fd_flags(is_fd: int, is_switched: int, is_passive: int) -> int:
     if not is_fd:
         return 0
     return FD | (BIT_RATE_SWITCH if is_switched else 0) | (ERROR_STATE if is_passive else 0)
@@ -202,8 +202,8 @@ class BlfWriter:
         self._start_ns: int | None = None
         self._last_ns: int = 0
         self._objects: list[bytes] = []
-        self._waiting_bytes: int = 0
-        self._plain_bytes: int = _HEAD_BYTES
+        self._buffered_bytes: int = 0
+        self._uncompressed_bytes: int = _HEAD_BYTES
         self._count: int = 0
         self._write_head()
 
@@ -221,7 +221,7 @@ class BlfWriter:
         elif identifier & FD:
             fd_flags = 1 | 2 * bool(identifier & BIT_RATE_SWITCH) | 4 * bool(identifier & ERROR_STATE)
             code = LENGTH_CODES[len(data)]
-            head = _FLEXIBLE.pack(number, flags, code, can_id, 0, 0, fd_flags, FD_LENGTHS[code])
+            head = _FD_MESSAGE.pack(number, flags, code, can_id, 0, 0, fd_flags, FD_LENGTHS[code])
             kind, body = _CAN_FD_MESSAGE, head + data.ljust(64, b"\0")
         else:
             kind, body = 1, _CLASSIC.pack(number, flags, len(data), can_id, data)
@@ -233,14 +233,14 @@ class BlfWriter:
             bytes(len(body) % 4),
         )
         self._count += 1
-        self._waiting_bytes += head_size + len(body) + len(body) % 4
-        if self._waiting_bytes >= _FLUSH_BYTES:
+        self._buffered_bytes += head_size + len(body) + len(body) % 4
+        if self._buffered_bytes >= _FLUSH_BYTES:
             self._write_container()
 
     def _write_container(self) -> None:
         content = b"".join(self._objects)
         self._objects.clear()
-        self._waiting_bytes = 0
+        self._buffered_bytes = 0
         if not content:
             return
         packed = zlib.compress(content, 6)
@@ -251,7 +251,7 @@ class BlfWriter:
             + packed
             + bytes(size % 4)
         )
-        self._plain_bytes += _OBJECT_HEAD.size + _CONTAINER.size + len(content)
+        self._uncompressed_bytes += _OBJECT_HEAD.size + _CONTAINER.size + len(content)
 
     def _write_head(self) -> None:
         end = self._file.seek(0, 2)
@@ -261,7 +261,7 @@ class BlfWriter:
             _HEAD_BYTES,
             *(5, 0, 0, 0, 2, 6, 8, 1),
             max(end, _HEAD_BYTES),
-            self._plain_bytes,
+            self._uncompressed_bytes,
             self._count,
             0,
             *self._fields(self._start_ns or 0),

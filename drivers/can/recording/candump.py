@@ -39,7 +39,7 @@ _PRINTED: Final = re.compile(
 )
 _HEX_BYTES: Final = re.compile(r"(?:[0-9A-Fa-f]{2}(?:\s+|$))*")
 
-_KEPT_OF_IDENTIFIER: Final = EXTENDED_MASK | ERROR
+_IDENTIFIER_MASK: Final = EXTENDED_MASK | ERROR
 _BUS_ERROR: Final = 0x80  # CAN_ERR_BUSERROR of linux/can/error.h
 
 
@@ -52,7 +52,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
         if matched is None:
             if not line.isspace():
                 try:
-                    recorded = _seldom(line, notes, zone)
+                    recorded = _parse_uncommon(line, notes, zone)
                 except ValueError:  # invalid timestamp
                     recorded = None
                 if recorded is None:
@@ -63,7 +63,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
         seconds, fraction, channel, digits, fd_flags, data, _, direction = matched.groups()
         identifier = int(digits, 16)
         if len(digits) > 3:
-            identifier = identifier & _KEPT_OF_IDENTIFIER
+            identifier = identifier & _IDENTIFIER_MASK
             if not identifier & ERROR:
                 identifier |= EXTENDED
         if fd_flags:
@@ -78,7 +78,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
         yield Recorded((identifier, content, time_ns), channel, direction in {"T", "t"})
 
 
-def _seldom(line: str, notes: ReaderNotes, zone: datetime.tzinfo) -> Recorded | None:
+def _parse_uncommon(line: str, notes: ReaderNotes, zone: datetime.tzinfo) -> Recorded | None:
     """Parse the less common lines: remote frames and the human-readable format.
 
     Return None for anything else.
@@ -108,7 +108,7 @@ def _seldom(line: str, notes: ReaderNotes, zone: datetime.tzinfo) -> Recorded | 
 def _identifier(digits: str) -> int:
     identifier = int(digits, 16)
     if identifier & ERROR and len(digits) > 3:
-        return identifier & _KEPT_OF_IDENTIFIER
+        return identifier & _IDENTIFIER_MASK
     return identifier & EXTENDED_MASK | EXTENDED if len(digits) > 3 else identifier & STANDARD_MASK
 
 
@@ -139,7 +139,7 @@ class CandumpWriter:
         if identifier & ERROR and not identifier & EXTENDED_MASK:
             identifier |= _BUS_ERROR  # other tools read an error with no class as a data frame
         if identifier & (EXTENDED | ERROR):
-            id_text = f"{identifier & _KEPT_OF_IDENTIFIER:08X}"
+            id_text = f"{identifier & _IDENTIFIER_MASK:08X}"
         else:
             id_text = f"{identifier & STANDARD_MASK:03X}"
         if identifier & REMOTE:

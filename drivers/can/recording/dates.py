@@ -34,7 +34,7 @@ def parse_date(text: str) -> datetime.datetime | None:
 
     A fraction of one or two digits is read as milliseconds, because python-can writes 84 ms as `.84`.
     """
-    text = _readable(text)
+    text = _fix_encoding(text)
     time = _TIME.search(text)
     if time is None:
         return None
@@ -83,7 +83,7 @@ def _month(token: str) -> int | None:
     return next((_MONTH_BY_NAME[token[:size]] for size in lengths if token[:size] in _MONTH_BY_NAME), None)
 
 
-def _readable(text: str) -> str:
+def _fix_encoding(text: str) -> str:
     """Decode surrogate-escaped bytes as Latin-1 if they are not valid UTF-8, as in `Mär`."""
     try:
         return text.encode("utf-8", "surrogateescape").decode()

@@ -29,7 +29,7 @@ _TEXTS: Final[tuple[tuple[str, Callable[[str], object], _ReadText], ...]] = (
 _HEAD_BYTES: Final = 4096
 _LINE_CHARACTERS_MAX: Final = 4096  # a 64-byte frame with all optional fields needs 400
 _GZIP: Final = b"\x1f\x8b"
-_LINES_LOOKED_AT: Final = 50
+_DETECTION_LINES: Final = 50
 
 
 def zone_named(name: str | None) -> datetime.tzinfo:
@@ -81,10 +81,10 @@ class Recording:
             self.format: str = "blf"
             self._frames: FrameReader = blf.read(file, self.notes, zone)
             return
-        encoding, head_text = _decoded(head)
+        encoding, head_text = _decode_head(head)
         errors = "replace" if encoding == "utf-16" else "surrogateescape"
         self._file = text = io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=None)
-        lines = [line for line in head_text.splitlines() if line.strip()][:_LINES_LOOKED_AT]
+        lines = [line for line in head_text.splitlines() if line.strip()][:_DETECTION_LINES]
         for name, looks_like, read in _TEXTS:
             if any(map(looks_like, lines)):
                 self.format = name
@@ -119,7 +119,7 @@ def _open(path: Path) -> tuple[BinaryIO, bytes]:
     return file, head
 
 
-def _decoded(head: bytes) -> tuple[str, str]:
+def _decode_head(head: bytes) -> tuple[str, str]:
     """Return the encoding and the decoded start of the file.
 
     Frames are ASCII. Bytes that are not valid UTF-8 occur only in dates and names.

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, Protocol
 
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, FD_LENGTHS, STANDARD_MASK, Frame
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 
-NAMED_MAX: Final = 5
+EXAMPLES_MAX: Final = 5
 _TEXT_MAX: Final = 60
 
 
@@ -36,8 +36,8 @@ class ReaderNotes:
     def skip(self, line: int | str, found: str, expected: str) -> None:
         """Count an unreadable entry, and keep a description of the first few."""
         self.unreadable += 1
-        if len(self.examples) < NAMED_MAX:
-            text = shortened(found, _TEXT_MAX)
+        if len(self.examples) < EXAMPLES_MAX:
+            text = truncate(found, _TEXT_MAX)
             self.examples.append(f"{self.file}:{line}: found {text!r}, expected {expected}")
 
 
@@ -65,7 +65,7 @@ LENGTH_CODES: Final = tuple(
 """The data length code (DLC) for each data length in bytes."""
 
 
-def identifier_of(number: int, *, is_extended: bool) -> int:
+def make_identifier(number: int, *, is_extended: bool) -> int:
     """Return the identifier, with the `EXTENDED` flag if needed. Raises ValueError if it is out of range."""
     if number > (EXTENDED_MASK if is_extended else STANDARD_MASK):
         raise ValueError(number)

@@ -20,7 +20,7 @@ from drivers.can.recording.recorded import (
     ReaderNotes,
     Recorded,
     channel_number,
-    identifier_of,
+    make_identifier,
     wall_ns,
 )
 from drivers.can.wire.frame import (
@@ -38,7 +38,7 @@ from drivers.can.wire.frame import (
 LOOKS_LIKE: Final = re.compile(r"\s*;(\$FILEVERSION|\$STARTTIME|#{10}|---)|\s*\d+\)\s+\d+", re.IGNORECASE)
 
 _START: Final = re.compile(r"\s*;\s*\$STARTTIME\s*=\s*(\d{1,6}(?:[.,]\d*)?)\s*$", re.IGNORECASE)
-_START_WORDS: Final = re.compile(r"\s*;\s*Start time:\s*(.+)", re.IGNORECASE)
+_START_TEXT: Final = re.compile(r"\s*;\s*Start time:\s*(.+)", re.IGNORECASE)
 _VERSION: Final = re.compile(r"\s*;\s*\$FILEVERSION\s*=\s*([\d.]+)", re.IGNORECASE)
 _COLUMNS: Final = re.compile(r"\s*;\s*\$COLUMNS\s*=\s*([\w,]+)", re.IGNORECASE)
 
@@ -80,7 +80,7 @@ class _Columns(msgspec.Struct, frozen=True):
     has_length_code: bool
 
     @classmethod
-    def of(cls, letters: str) -> _Columns:
+    def from_letters(cls, letters: str) -> _Columns:
         """Build the indexes from column letters. Raises ValueError if a mandatory column is missing."""
         return cls(
             offset=letters.index("O"),
@@ -96,17 +96,17 @@ class _Columns(msgspec.Struct, frozen=True):
 
 def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
     """Yield the frames in file order, skipping status lines and error counters."""
-    start_ns, columns = 0, _Columns.of(_FIXED_COLUMNS["1.0"])
+    start_ns, columns = 0, _Columns.from_letters(_FIXED_COLUMNS["1.0"])
     for number, line in enumerate(lines, 1):
         tokens = line.split()
         if not tokens:
             continue
         if tokens[0].startswith(";"):
             if (version := _VERSION.match(line)) is not None:
-                columns = _Columns.of(_FIXED_COLUMNS.get(version[1], _FIXED_COLUMNS["2.0"]))
+                columns = _Columns.from_letters(_FIXED_COLUMNS.get(version[1], _FIXED_COLUMNS["2.0"]))
             elif (declared := _COLUMNS.match(line)) is not None:
                 try:
-                    columns = _Columns.of(declared[1].replace(",", ""))
+                    columns = _Columns.from_letters(declared[1].replace(",", ""))
                 except ValueError:
                     notes.skip(number, line.strip(), "at least the columns O, I, L and D")
             elif not start_ns:
@@ -132,7 +132,7 @@ def _start(line: str, zone: datetime.tzinfo) -> int:
         seconds, rest_ns = divmod(local_ns, 1_000_000_000)
         local = datetime.datetime(1970, 1, 1, tzinfo=zone) + datetime.timedelta(seconds=seconds)
         return wall_ns(local) + rest_ns
-    if (start_text := _START_WORDS.match(line)) is not None and (
+    if (start_text := _START_TEXT.match(line)) is not None and (
         date := parse_date(start_text[1])
     ) is not None:
         return wall_ns(date.replace(tzinfo=zone))
@@ -167,7 +167,7 @@ def _frame(tokens: Sequence[str], columns: _Columns, start_ns: int) -> Recorded 
     content = b"" if flags & REMOTE else bytes.fromhex("".join(data))
     if not flags & REMOTE and len(content) != length:
         raise ValueError(length)
-    identifier = identifier_of(int(digits, 16), is_extended=len(digits) > 4) | flags
+    identifier = make_identifier(int(digits, 16), is_extended=len(digits) > 4) | flags
     channel = tokens[columns.bus] if columns.bus >= 0 else "1"
     return Recorded((identifier, content, time_ns), channel, direction == "tx")
 
@@ -185,7 +185,7 @@ class TrcWriter:
         """Write one frame. Error frames are skipped because this format has no identifier for them."""
         (identifier, data, time_ns), channel, is_sent = recorded
         if self._start_ns is None:
-            self._start_ns = self._begin(time_ns)
+            self._start_ns = self._write_header(time_ns)
         if identifier & ERROR:
             return
         self._count += 1
@@ -201,7 +201,7 @@ class TrcWriter:
             + "\r\n"
         )
 
-    def _begin(self, time_ns: int) -> int:
+    def _write_header(self, time_ns: int) -> int:
         start_ns = time_ns // 1000 * 1000
         moment = datetime.datetime.fromtimestamp(start_ns // 1_000_000_000, self._zone)
         local = moment.replace(tzinfo=datetime.UTC) - _DAYS_FROM

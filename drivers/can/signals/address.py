@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from drivers.can.database.checks import BITS_MAX, FLOAT_LENGTHS
 from drivers.can.database.model import Selection, Signal
-from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK, named
-from gateway.config.scalars import shown
+from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK, format_identifier
+from gateway.config.scalars import format_value
 from gateway.config.values import fault
 
 # long names may contain any character
@@ -60,7 +60,7 @@ class BitField(msgspec.Struct, frozen=True):
     multiplexers: tuple[Signal, ...] = ()  # the multiplexers that select it, if any
 
     def __str__(self) -> str:
-        message = f"pgn:{self.identifier}" if self.is_pgn else named(self.identifier)
+        message = f"pgn:{self.identifier}" if self.is_pgn else format_identifier(self.identifier)
         return f"{message}:{self.signal.name}"
 
 
@@ -75,7 +75,7 @@ def parse(text: str) -> SignalAddress | None:
     if match := _BITS.fullmatch(text):
         return _bit_field(text, match)
     if _BEGINS_AS_BITS.match(text):
-        raise fault(shown(text), _EXPECTED)
+        raise fault(format_value(text), _EXPECTED)
     return None
 
 
@@ -99,14 +99,14 @@ def parse_identifier(text: str) -> int | None:
 
 def _bit_field(text: str, match: re.Match[str]) -> BitField:
     if match["pgn"] is None:
-        return BitField(_identifier(match), False, *_in_page(match))
+        return BitField(_identifier(match), False, *_with_multiplexers(match))
     number = int(match["number"], 0)
     if number > _PGN_MAX or match["long"]:
-        raise fault(shown(text), f"a PGN from 0 to {_PGN_MAX}")
-    return BitField(number, True, *_in_page(match))
+        raise fault(format_value(text), f"a PGN from 0 to {_PGN_MAX}")
+    return BitField(number, True, *_with_multiplexers(match))
 
 
-def _in_page(match: re.Match[str]) -> tuple[Signal, tuple[Signal, ...]]:
+def _with_multiplexers(match: re.Match[str]) -> tuple[Signal, tuple[Signal, ...]]:
     """Return the signal and its multiplexers. Each name is prefixed with the multiplexers that select it."""
     multiplexers: list[Signal] = []
     selection, prefix = None, ""
@@ -114,7 +114,7 @@ def _in_page(match: re.Match[str]) -> tuple[Signal, tuple[Signal, ...]]:
         bits, _, value = page.partition("=")
         multiplexer = parse_bits(bits)
         if multiplexer is None or multiplexer.is_float or multiplexer.scale != 1 or multiplexer.offset:
-            raise fault(shown(page), "an unscaled integer bit field and its value, such as 0|8@1+=2")
+            raise fault(format_value(page), "an unscaled integer bit field and its value, such as 0|8@1+=2")
         multiplexer = replace(
             multiplexer, name=prefix + multiplexer.name, selection=selection, is_multiplexer=True
         )
@@ -138,7 +138,7 @@ def _ranges(text: str) -> tuple[range, ...]:
         match = _RANGE.fullmatch(part)
         span = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
         if not span:
-            raise fault(shown(text), "multiplexer values such as 2 or 1-3,7")
+            raise fault(format_value(text), "multiplexer values such as 2 or 1-3,7")
         ranges.append(span)
     return tuple(ranges)
 
@@ -152,7 +152,7 @@ def _identifier(match: re.Match[str]) -> int:
     number = int(digits, 16 if digits.startswith("0x") else 10)
     if match["long"] or number > STANDARD_MASK or (digits.startswith("0x") and len(digits) > _SHORT):
         if number > EXTENDED_MASK:
-            raise fault(shown(match["number"]), f"a 29-bit identifier up to 0x{EXTENDED_MASK:X}")
+            raise fault(format_value(match["number"]), f"a 29-bit identifier up to 0x{EXTENDED_MASK:X}")
         number |= EXTENDED
     return number
 
@@ -161,7 +161,7 @@ def _signal(match: re.Match[str]) -> Signal:
     start, length = int(match["start"]), int(match["length"])
     kind = match["sign"].lower()
     if not length or start + length > BITS_MAX:
-        raise fault(shown(match[0]), f"a length of at least 1 bit, ending within {BITS_MAX} bits")
+        raise fault(format_value(match[0]), f"a length of at least 1 bit, ending within {BITS_MAX} bits")
     if kind == "f" and length not in FLOAT_LENGTHS:
         raise fault(f"a floating-point number of {length} bits", "16, 32 or 64 bits")
     scale, offset = _number(match["scale"] or "1"), _number(match["offset"] or "0")
@@ -184,5 +184,5 @@ def _number(text: str) -> int | float:
     try:
         number = float(text)
     except ValueError:
-        raise fault(shown(text), "a number such as 0.125") from None
+        raise fault(format_value(text), "a number such as 0.125") from None
     return int(number) if number.is_integer() and abs(number) < 1 << 53 else number

@@ -15,12 +15,12 @@ from typing import Final, TypeAlias
 from drivers.can.database.model import Message, Signal
 from drivers.can.signals.expressions import SignalSource
 from drivers.can.signals.multiplexing import Multiplexing, multiplexers_above
-from drivers.can.signals.reserved import NOT_AVAILABLE, SENDER_ERROR, reserved_of
+from drivers.can.signals.reserved import NOT_AVAILABLE, SENDER_ERROR, reserved_ranges
 from drivers.can.signals.unpacking import unpacker, unpackings
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import BAD, NO_SUCH_ADDRESS, NOT_YET_READ, Quality
 
-__all__ = ["ELSEWHERE", "NOT_AVAILABLE", "SENDER_ERROR", "TOO_SHORT", "Decoder", "compile_decoder"]
+__all__ = ["NOT_AVAILABLE", "NOT_SELECTED", "SENDER_ERROR", "TOO_SHORT", "Decoder", "compile_decoder"]
 
 Decoder: TypeAlias = Callable[[bytes], tuple[Sequence[Value], Sequence[Quality] | Quality]]
 """A function that decodes frame data into values (None if bad) and their qualities (0 if all are good).
@@ -28,7 +28,7 @@ Decoder: TypeAlias = Callable[[bytes], tuple[Sequence[Value], Sequence[Quality] 
 It never raises.
 """
 
-ELSEWHERE: Final = BAD | NOT_YET_READ
+NOT_SELECTED: Final = BAD | NOT_YET_READ
 """The quality of a signal that the frame's multiplexer value does not select.
 
 Its last value remains valid.
@@ -63,7 +63,7 @@ def compile_decoder(
         if len(present) == count:
             return values, quality
         all_values: list[Value] = [None] * count
-        qualities: list[Quality] = [ELSEWHERE] * count
+        qualities: list[Quality] = [NOT_SELECTED] * count
         for index, column in enumerate(present):
             all_values[column] = values[index]
             qualities[column] = quality if isinstance(quality, int) else quality[index]
@@ -83,7 +83,7 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
             number,
             signal,
             size,
-            reserved_of(signal, is_j1939=message.is_j1939, kind=kind, pgn=message.pgn),
+            reserved_ranges(signal, is_j1939=message.is_j1939, kind=kind, pgn=message.pgn),
             kind,
             given=f"r{number}" if number in unpacked else "",
         )
@@ -101,9 +101,9 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
         lines += ["    except error:", "        return resized(data)"]
     else:
         lines += [f"    if len(data) != {size}:", "        return resized(data)"]
-    if any(source.needs_whole and not source.signal.is_big_endian for source in sources):
+    if any(source.needs_frame_int and not source.signal.is_big_endian for source in sources):
         lines.append("    w = whole(data, 'little')")
-    if any(source.needs_whole and source.signal.is_big_endian for source in sources):
+    if any(source.needs_frame_int and source.signal.is_big_endian for source in sources):
         lines.append("    b = whole(data, 'big')")
     checks = [source for source in sources if source.good]
     lines += [f"    r{source.number} = {source.raw}" for source in checks if source.number not in unpacked]
@@ -116,7 +116,7 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
             lines.append(f"    if {source.good}:")
             lines.append(f"        v{number} = {source.value}; q{number} = 0")
             lines.append("    else:")
-            lines.append(f"        v{number} = {source.doubtful}; q{number} = {source.bad}")
+            lines.append(f"        v{number} = {source.fallback}; q{number} = {source.bad}")
         values = _tuple([f"v{source.number}" if source.good else source.value for source in sources])
         qualities = _tuple([f"q{source.number}" if source.good else "0" for source in sources])
         lines.append(f"    return {values}, {qualities}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from drivers.can.database.checks import bits_of
+from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Signal
 
 _OTHER: Final = "\N{MIDDLE DOT}"
@@ -13,7 +13,7 @@ _HEAD: Final = "byte  7 6 5 4 3 2 1 0"
 
 def draw_bits(signal: Signal, data: bytes) -> str:
     """Draw one line for each byte that the signal occupies, showing its bits and dots for all others."""
-    mask = bits_of(signal)
+    mask = bit_mask(signal)
     lines = [_HEAD]
     for number, octet in enumerate(data):
         signal_bits = mask >> 8 * number & 0xFF

@@ -17,8 +17,8 @@ from typing import Final, Literal
 from drivers.can.database.model import Message, Signal
 from drivers.can.signals.expressions import FLOAT_CODES
 from drivers.can.signals.multiplexing import multiplexers_above, raw_number
-from drivers.can.signals.reserved import reserved_of
-from gateway.config.scalars import one_of, shown
+from drivers.can.signals.reserved import reserved_ranges
+from gateway.config.scalars import format_choices, format_value
 from gateway.core.point import Value, ValueType
 
 _UNUSED_J1939: Final = b"\xff"  # SAE J1939-71, 5.1.4: unused bits are sent as "not available"
@@ -36,7 +36,7 @@ def compose(
 
     Raises ValueError with a user-facing message, also if a value does not fit.
     """
-    raws = {name: raw_of(message, name, value) for name, value in values.items()}
+    raws = {name: to_raw_value(message, name, value) for name, value in values.items()}
     return compose_raw(message, raws, () if last is None else (last, *earlier), made_later=made_later)
 
 
@@ -73,12 +73,12 @@ def compose_raw(
         if signal.name in values or signal.name in made_later or not is_present(message, signal, data):
             continue
         if signal.name in lapsed:
-            put_raw(signal, _start(message, signal, has_lapsed=True), data)
+            put_raw(signal, _start_value(message, signal, has_lapsed=True), data)
         elif last is None or not is_present(message, signal, last):
             previous = next(
                 (raw_bits(signal, frame) for frame in frames if is_present(message, signal, frame)), None
             )
-            put_raw(signal, _start(message, signal) if previous is None else previous, data)
+            put_raw(signal, _start_value(message, signal) if previous is None else previous, data)
         if signal.is_multiplexer:
             _put_all(message, values, raws, data)
     _put_all(message, values, raws, data)  # repeated because signals may overlap
@@ -126,7 +126,7 @@ def _select(
             seen = kept.get(multiplexer.name, seen)
             raws[multiplexer.name] = seen if seen is not None and seen in selection else selection.first
         elif requested not in selection:
-            allowed = one_of(
+            allowed = format_choices(
                 str(span.start) if len(span) == 1 else f"{span[0]} to {span[-1]}" for span in selection.ranges
             )
             found = f"{multiplexer.name} = {requested} with {below.name}"
@@ -136,7 +136,7 @@ def _select(
         below = multiplexer
 
 
-def raw_of(message: Message, name: str, value: Value) -> int:
+def to_raw_value(message: Message, name: str, value: Value) -> int:
     """Return the raw value for the named signal. See `encode`."""
     return encode(message, message.by_name[name], value)
 
@@ -151,11 +151,12 @@ def encode(message: Message, signal: Signal, value: Value) -> int:
         labelled = next((raw for raw, text in signal.labels if text == value), None)
         if labelled is None:
             raise ValueError(
-                f"found {shown(value)} for {name}, expected {one_of(text for _, text in signal.labels)}"
+                f"found {format_value(value)} for {name}, "
+                f"expected {format_choices(text for _, text in signal.labels)}"
             )
         return labelled
     if not isinstance(value, bool | int | float) or not math.isfinite(value):
-        raise ValueError(f"found {shown(value)} for {name}, expected a number")
+        raise ValueError(f"found {format_value(value)} for {name}, expected a number")
     if not any(raw * signal.scale + signal.offset == value for raw, _ in signal.labels):
         _check_range(signal, value)  # a labelled value may be outside the range
     if signal.is_float:
@@ -177,7 +178,7 @@ def encode(message: Message, signal: Signal, value: Value) -> int:
         raise ValueError(
             f"found {value:g} for {name}, expected {ends[0]:g} to {ends[1]:g}, the range of its bits"
         )
-    reserved = reserved_of(signal, is_j1939=message.is_j1939, kind=ValueType.INT, pgn=message.pgn)
+    reserved = reserved_ranges(signal, is_j1939=message.is_j1939, kind=ValueType.INT, pgn=message.pgn)
     if any(raw in span for span, _ in reserved):
         raise ValueError(
             f"found {value:g} for {name}, expected another value: this one is reserved to mean no valid value"
@@ -203,10 +204,10 @@ def _check_range(signal: Signal, value: float) -> None:
 def can_be_unavailable(message: Message, signal: Signal) -> bool:
     """Return whether setting all bits of a J1939 signal means "not available", which receivers ignore."""
     raw = -1 if signal.is_signed else (1 << signal.length) - 1
-    return any(raw in span for span, _ in reserved_of(signal, is_j1939=True, pgn=message.pgn))
+    return any(raw in span for span, _ in reserved_ranges(signal, is_j1939=True, pgn=message.pgn))
 
 
-def _start(message: Message, signal: Signal, *, has_lapsed: bool = False) -> int:
+def _start_value(message: Message, signal: Signal, *, has_lapsed: bool = False) -> int:
     start = signal.start_value
     if message.is_j1939 and (start is None or can_be_unavailable(message, signal)):
         return (1 << signal.length) - 1

@@ -18,7 +18,7 @@ from gateway.core.quality import BAD, OVERFLOW, UNCERTAIN, Quality
 
 FLOAT_CODES: Final = {16: "e", 32: "f", 64: "d"}
 _EXACT_BITS: Final = 63  # up to this width, integer division is faster than float multiplication
-_FLOAT_WHOLE_MAX: Final = 1 << 53  # floats represent all integers up to this exactly
+_FLOAT_EXACT_INT_MAX: Final = 1 << 53  # floats represent all integers up to this exactly
 _INT_MIN, _INT_MAX = -(1 << 63), (1 << 64) - 1  # range that the journal and payloads support
 TOO_WIDE: Final = BAD | OVERFLOW
 """The quality of a value that needs more than 64 bits."""
@@ -28,7 +28,7 @@ INEXACT: Final = UNCERTAIN | OVERFLOW
 
 def exceeds_float(signal: Signal) -> bool:
     """Return whether a signal has integer values that a float would round."""
-    return signal.type is ValueType.INT and max(map(abs, _extremes(signal))) > _FLOAT_WHOLE_MAX
+    return signal.type is ValueType.INT and max(map(abs, _extremes(signal))) > _FLOAT_EXACT_INT_MAX
 
 
 def _extremes(signal: Signal) -> list[int | float]:
@@ -48,16 +48,18 @@ class SignalSource:
         self.number: Final = number
         self.signal: Final = signal
         self.names: Final[dict[str, object]] = {}  # globals that the generated code calls
-        self.needs_whole: Final = not given and self._within() is None  # needs the frame as one integer
+        self.needs_frame_int: Final = (
+            not given and self._byte_position() is None
+        )  # needs the frame as one integer
         self.raw: Final = given or self._raw(size)
         self.good, self.bad = self._checks(reserved, given)
-        self.doubtful = "None"  # expression for the value if the quality is not good
+        self.fallback = "None"  # expression for the value if the quality is not good
         if kind in {ValueType.INT, ValueType.FLOAT} and exceeds_float(signal):
             self._check_width(given or f"r{number}", kind)
         is_named = bool(self.good or given)
         self.value: Final = self._value((given or f"r{number}") if is_named else f"({self.raw})", kind)
 
-    def _within(self) -> tuple[int, int] | None:
+    def _byte_position(self) -> tuple[int, int] | None:
         """Return (byte index, shift) if the signal lies within one byte, otherwise None."""
         signal = self.signal
         first = signal.start
@@ -68,7 +70,7 @@ class SignalSource:
     def _raw(self, size: int) -> str:
         signal = self.signal
         mask = (1 << signal.length) - 1
-        within = self._within()
+        within = self._byte_position()
         if within is not None:
             index, shift = within
             text = f"data[{index}]" + (f" >> {shift}" if shift else "")
@@ -96,9 +98,9 @@ class SignalSource:
             return f"{raw} - {raw} == 0.0", str(NOT_AVAILABLE)
         if not reserved:
             return "", ""
-        self.names[f"judge{self.number}"] = _judge(reserved)
+        self.names[f"judge{self.number}"] = _quality_lookup(reserved)
         highest = (1 << self.signal.length - self.signal.is_signed) - 1
-        spans = _joined([span for span, _ in reserved])
+        spans = _merge_spans([span for span, _ in reserved])
         if len(spans) == 1 and spans[0].stop > highest:
             return f"{raw} < {spans[0].start}", f"judge{self.number}({raw})"
         listed = [f"not {span.start} <= {raw} < {span.stop}" for span in spans]
@@ -110,7 +112,7 @@ class SignalSource:
         if not all(_INT_MIN <= extreme <= _INT_MAX for extreme in _extremes(self.signal)):
             self._require(f"{_INT_MIN} <= {value} <= {_INT_MAX}", TOO_WIDE)
         if kind is ValueType.FLOAT:
-            self.doubtful = f"({value} if {self.good} else None)" if self.good else value
+            self.fallback = f"({value} if {self.good} else None)" if self.good else value
             self._require(f"float({value}) == {value}", INEXACT)
 
     def _require(self, condition: str, otherwise: Quality) -> None:
@@ -142,7 +144,7 @@ class SignalSource:
         return f"float({text})" if kind is ValueType.FLOAT and not is_long else text
 
 
-def _joined(spans: list[range]) -> list[range]:
+def _merge_spans(spans: list[range]) -> list[range]:
     joined: list[range] = []
     for current in sorted(spans, key=lambda span: span.start):
         if joined and current.start <= joined[-1].stop:
@@ -152,7 +154,7 @@ def _joined(spans: list[range]) -> list[range]:
     return joined
 
 
-def _judge(reserved: Reserved) -> Callable[[int], Quality]:
+def _quality_lookup(reserved: Reserved) -> Callable[[int], Quality]:
     def quality_of(raw: int) -> Quality:
         return next(quality for span, quality in reserved if raw in span)
 

@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.model import Model
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import Text, fault
 from gateway.core.errors import Problem
 
@@ -26,7 +26,7 @@ def _data_id(value: object) -> DataId:
         and all(isinstance(item, int) and not isinstance(item, bool) and 0 <= item <= 0xFF for item in value)
     ):
         return tuple(value)
-    raise fault(shown(value), f"a number up to 0xFFFF, or a list of {DATA_IDS} numbers up to 0xFF")
+    raise fault(format_value(value), f"a number up to 0xFFFF, or a list of {DATA_IDS} numbers up to 0xFF")
 
 
 _DATA_ID_SCHEMA: Final = {

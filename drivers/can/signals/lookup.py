@@ -10,7 +10,7 @@ import msgspec
 from drivers.can.database.model import Database, Message, Signal
 from drivers.can.signals.address import BitField, NamedSignal, SignalAddress
 from drivers.can.wire.frame import EXTENDED
-from gateway.config.scalars import near, one_of
+from gateway.config.scalars import closest_match, format_choices
 from gateway.core.point import ValueType
 
 _PGN_LOW: Final = 8  # the PGN is shifted past the 8-bit source address
@@ -23,7 +23,7 @@ def with_bits(database: Database, fields: Iterable[BitField]) -> Database:
     """
     added: dict[int, list[BitField]] = {}
     for field in dict.fromkeys(fields):
-        message = _message_of(database, field)
+        message = _find_message(database, field)
         key = message.identifier if message else _identifier(field)
         added.setdefault(key, []).append(field)
     if not added:
@@ -31,13 +31,13 @@ def with_bits(database: Database, fields: Iterable[BitField]) -> Database:
     messages = []
     for message in database.messages:
         extra = added.pop(message.identifier, None)
-        messages.append(message if extra is None else _extended(message, extra))
+        messages.append(message if extra is None else _add_fields(message, extra))
     for identifier, message_fields in added.items():
         name = str(message_fields[0]).partition(":" + message_fields[0].signal.name)[0]
         partial = Message(
             name=name, identifier=identifier, length=0, is_j1939=message_fields[0].is_pgn, is_partial=True
         )
-        messages.append(_extended(partial, message_fields))
+        messages.append(_add_fields(partial, message_fields))
     return Database(messages, database.problems)
 
 
@@ -47,7 +47,7 @@ def find_signal(database: Database, address: SignalAddress) -> tuple[Message, Si
     Bit fields must already have been added to `database` by `with_bits`.
     """
     if isinstance(address, BitField):
-        message = _message_of(database, address)
+        message = _find_message(database, address)
         assert message is not None  # added by `with_bits`
         return message, message.by_name[address.signal.name]
     message = message_named(database, address.message)
@@ -87,7 +87,7 @@ def named_signal(database: Database, address: NamedSignal) -> Signal | None:
     return None if message is None else signal_named(message, address.signal)
 
 
-def unfit(signal: Signal, kind: ValueType) -> tuple[str, str] | None:
+def type_mismatch(signal: Signal, kind: ValueType) -> tuple[str, str] | None:
     """Return (found, expected) if a tag of this type cannot represent the signal, otherwise None."""
     is_integer = signal.type is ValueType.INT
     is_octets = signal.length % 8 == 0 and is_integer
@@ -117,12 +117,12 @@ def _missing(
     names = {candidate.lower(): candidate for candidate in choices}
     if not names:
         return found, "a database on the link that defines it"
-    closest = near(short_name or name, names)
+    closest = closest_match(short_name or name, names)
     hint = f" — did you mean '{names[closest]}'?" if closest and len(names) > 1 else ""
-    return found, one_of(names.values()) + hint
+    return found, format_choices(names.values()) + hint
 
 
-def _message_of(database: Database, field: BitField) -> Message | None:
+def _find_message(database: Database, field: BitField) -> Message | None:
     if field.is_pgn:
         return database.by_pgn.get(field.identifier)
     return database.by_identifier.get(field.identifier)
@@ -132,7 +132,7 @@ def _identifier(field: BitField) -> int:
     return field.identifier << _PGN_LOW | 0xFE | EXTENDED if field.is_pgn else field.identifier
 
 
-def _extended(message: Message, fields: Iterable[BitField]) -> Message:
+def _add_fields(message: Message, fields: Iterable[BitField]) -> Message:
     signals = dict(message.by_name)
     for field in fields:
         for signal in (*field.multiplexers, field.signal):

@@ -88,8 +88,8 @@ class Multiplexing:
         )
         self._multiplexers: Final = tuple(message.by_name[name] for name in names)
         self._size: Final = max([multiplexer.end for multiplexer in self._multiplexers], default=0)
-        self._wanted: Final = _PageIndex(self._signals)
-        self._found: dict[object, PresentSignals] = {}
+        self._index: Final = _PageIndex(self._signals)
+        self._cache: dict[object, PresentSignals] = {}
 
     def present(self, data: bytes) -> PresentSignals:
         """Return the signals in this frame.
@@ -97,11 +97,11 @@ class Multiplexing:
         A signal counts as present if the frame is too short for its multiplexer.
         """
         key = self.key(data)
-        result = self._found.get(key)
+        result = self._cache.get(key)
         if result is None:
-            if len(self._found) >= _KEYS_MAX:
-                self._found.clear()
-            result = self._found[key] = self._work_out(data)
+            if len(self._cache) >= _KEYS_MAX:
+                self._cache.clear()
+            result = self._cache[key] = self._compute_present(data)
         return result
 
     def key(self, data: bytes) -> object:
@@ -112,8 +112,8 @@ class Multiplexing:
             return raw_number(self._multiplexers[0], data)
         return tuple([raw_number(multiplexer, data) for multiplexer in self._multiplexers])
 
-    def _work_out(self, data: bytes) -> PresentSignals:
-        candidates = self._wanted.candidates(self._multiplexers, data)
+    def _compute_present(self, data: bytes) -> PresentSignals:
+        candidates = self._index.candidates(self._multiplexers, data)
         columns = [column for column in candidates if self._is_present(self._signals[column], data)]
         return PresentSignals(
             tuple(columns), any(self._is_unknown(multiplexer, data) for multiplexer in self._multiplexers)

@@ -16,7 +16,7 @@ from drivers.can.protocol import ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal, parse_bits, parse_identifier
 from drivers.can.signals.framing import is_diagnostic, uses_fast_packets
 from drivers.can.signals.keys import MessageKeys
-from drivers.can.signals.lookup import find_signal, message_named, signal_named, unfit, with_bits
+from drivers.can.signals.lookup import find_signal, message_named, signal_named, type_mismatch, with_bits
 from drivers.can.signals.protection import NIBBLE_PROFILES, Protection
 from drivers.can.signals.reading import TagSignal
 from drivers.can.signals.sending import Repetition, WritableSignal
@@ -56,7 +56,7 @@ class MessagePlan(msgspec.Struct, frozen=True, kw_only=True):
     other_destinations: frozenset[int] = frozenset()  # J1939: destinations of other messages
 
 
-def place_of(tag: TagSpec) -> NamedSignal | BitField:
+def signal_address(tag: TagSpec) -> NamedSignal | BitField:
     """Return the signal address of a raw CAN tag."""
     address = _model(tag).at.place
     assert isinstance(address, NamedSignal | BitField)  # other address types belong to other protocols
@@ -66,7 +66,7 @@ def place_of(tag: TagSpec) -> NamedSignal | BitField:
 def plan_messages(
     devices: Sequence[ProtocolDevice],
     database: Database,
-    find: Callable[[TagSpec], NamedSignal | BitField] = place_of,
+    find: Callable[[TagSpec], NamedSignal | BitField] = signal_address,
 ) -> tuple[list[MessagePlan], list[Problem]]:
     """Return a plan for each message of each device, and a problem for each invalid tag, which is skipped.
 
@@ -86,7 +86,7 @@ def plan_messages(
                 continue
             message, signal = resolved
             assert isinstance(signal, Signal)  # guaranteed by `find_signal`
-            mismatch = unfit(signal, model.value_type())
+            mismatch = type_mismatch(signal, model.value_type())
             if mismatch is not None:
                 problems.append(Problem((*tag.path, "type"), *mismatch))
                 continue
@@ -183,7 +183,7 @@ def _protections(
                 problems.append(Problem((*path, key), f"the signal '{text}'", expected))
             signals[key] = signal
         checksum = signals["checksum"]
-        error = None if checksum is None else _checksum_fault(checksum, keys)
+        error = None if checksum is None else _checksum_error(checksum, keys)
         if checksum is not None and error:
             text = f"{keys.checksum} of {checksum.length} bits from bit {checksum.start}"
             problems.append(Problem((*path, "checksum"), text, error))
@@ -204,7 +204,7 @@ def _message_of_key(database: Database, key: str) -> Message | None:
     )
 
 
-def _checksum_fault(checksum: Signal, keys: MessageKeys) -> str:
+def _checksum_error(checksum: Signal, keys: MessageKeys) -> str:
     """Return what the profile expects if the checksum signal does not fit it, otherwise an empty string."""
     if keys.profile in NIBBLE_PROFILES:
         return "" if checksum.length == _NIBBLE else f"4 bits with profile: {keys.profile}"

@@ -52,19 +52,23 @@ class Protection:
         self._message: Final = message
         self._counter: Final = counter
         self._nibble: Final = checksum if keys.profile in NIBBLE_PROFILES else None
-        self._place: Final = -1 if checksum is None else checksum.end - 1
+        self._checksum_index: Final = -1 if checksum is None else checksum.end - 1
         self._size: Final = max(
             [signal.end for signal in (counter, checksum) if signal is not None], default=0
         )
         self._profile: Final = keys.profile
         self._data_id: Final = keys.data_id
         self._mode: Final = keys.data_id_mode
-        self._most: Final = 14 if keys.profile == _E2E_1 else (1 << counter.length) - 1 if counter else 0
-        self._most_sent: Final = min(self._most, _TSC1_COUNTER_MAX) if keys.profile == _TSC1 else self._most
+        self._counter_max: Final = (
+            14 if keys.profile == _E2E_1 else (1 << counter.length) - 1 if counter else 0
+        )
+        self._sent_counter_max: Final = (
+            min(self._counter_max, _TSC1_COUNTER_MAX) if keys.profile == _TSC1 else self._counter_max
+        )
         self._last: int | None = None  # counter of the last frame received
         self._sent: int | None = None
 
-    def fault_of(self, data: bytes, identifier: int = 0) -> Fault:
+    def check_frame(self, data: bytes, identifier: int = 0) -> Fault:
         """Return why the frame must be dropped, or "" if it is valid. Call once for each frame, in order.
 
         The counter must follow that of the previous frame. After a gap, the first frame is therefore dropped
@@ -75,14 +79,16 @@ class Protection:
         if self._nibble is not None:
             if self._sum(self._nibble, data, identifier) != raw_number(self._nibble, data):
                 return "checksum"
-        elif self._place >= 0 and self._checksum(data) != data[self._place]:
+        elif self._checksum_index >= 0 and self._checksum(data) != data[self._checksum_index]:
             return "checksum"
         if self._counter is None:
             return ""
         last, counter = self._last, raw_number(self._counter, data)
         self._last = counter
-        is_next = last is None or counter == last + 1 or (counter == 0 and last >= self._most_sent - _SLACK)
-        return "" if is_next and counter <= self._most else "counter"
+        is_next = (
+            last is None or counter == last + 1 or (counter == 0 and last >= self._sent_counter_max - _SLACK)
+        )
+        return "" if is_next and counter <= self._counter_max else "counter"
 
     def restart(self) -> None:
         """Accept any counter value in the next frame. Called after reception was interrupted."""
@@ -96,12 +102,12 @@ class Protection:
         frame = bytearray(data)
         if self._counter is not None:
             before = raw_number(self._counter, data) if self._sent is None else self._sent
-            self._sent = 0 if before >= self._most_sent else before + 1
+            self._sent = 0 if before >= self._sent_counter_max else before + 1
             put_raw(self._counter, self._sent, frame)
         if self._nibble is not None:
             put_raw(self._nibble, self._sum(self._nibble, bytes(frame), identifier), frame)
-        elif self._place >= 0:
-            frame[self._place] = self._checksum(bytes(frame))
+        elif self._checksum_index >= 0:
+            frame[self._checksum_index] = self._checksum(bytes(frame))
         return bytes(frame)
 
     def _sum(self, checksum: Signal, data: bytes, identifier: int) -> int:
@@ -117,18 +123,18 @@ class Protection:
         return (total >> 4) + total & 15
 
     def _checksum(self, data: bytes) -> int:
-        rest = data[: self._place] + data[self._place + 1 :]
+        rest = data[: self._checksum_index] + data[self._checksum_index + 1 :]
         data_id = self._data_id
         if self._profile == _E2E_1:
             assert isinstance(data_id, int)  # validated by `MessageKeys`
-            return crc8(self._identity(data_id, data) + rest, start=0, final=0)
+            return crc8(self._data_id_bytes(data_id, data) + rest, start=0, final=0)
         if self._profile == _E2E_2:
             assert isinstance(data_id, tuple)  # validated by `MessageKeys`
             assert self._counter is not None  # validated by `MessageKeys`
             return crc8(rest + bytes((data_id[raw_number(self._counter, data) & 15],)), _H2F)
         return crc8(rest + _octets(data_id))
 
-    def _identity(self, data_id: int, data: bytes) -> bytes:
+    def _data_id_bytes(self, data_id: int, data: bytes) -> bytes:
         """Return the data ID bytes that AUTOSAR E2E profile 1 includes in the checksum."""
         low, high = data_id & 0xFF, data_id >> 8
         match self._mode:

@@ -10,12 +10,12 @@ import msgspec
 from drivers.can.database.model import Database, Signal
 from drivers.can.missing import MissingMessages
 from drivers.can.models import CanLink
-from drivers.can.protocol import NEVER_NS, ProtocolDevice, ProtocolHost, Receive, one_receiver
+from drivers.can.protocol import NEVER_NS, ProtocolDevice, ProtocolHost, Receive, combine_receivers
 from drivers.can.signals.address import BitField
 from drivers.can.signals.encoding import encode, is_present
 from drivers.can.signals.framing import DiagnosticResponses, FastPackets, is_diagnostic
-from drivers.can.signals.plan import MessagePlan, place_of, plan_messages
-from drivers.can.signals.reading import RENEWED_NS, MessageReader
+from drivers.can.signals.plan import MessagePlan, plan_messages, signal_address
+from drivers.can.signals.reading import RENEW_INTERVAL_NS, MessageReader
 from drivers.can.signals.sending import MessageSender, WritableSignal
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, REMOTE, STANDARD_MASK
 from gateway.config.site import LinkSpec
@@ -54,16 +54,16 @@ def compile_protocol(link: LinkSpec, devices: Sequence[ProtocolDevice], database
     messages, problems = plan_messages(devices, database)
     assert isinstance(link.model, CanLink)
     if not link.model.fd:
-        problems += _beyond_frames(devices)
+        problems += _oversized_bit_fields(devices)
     return SignalsLink(tuple(messages), tuple(problems))
 
 
-def _beyond_frames(devices: Sequence[ProtocolDevice]) -> Iterator[Problem]:
+def _oversized_bit_fields(devices: Sequence[ProtocolDevice]) -> Iterator[Problem]:
     """Yield a problem for each bit field that does not fit in a classic CAN frame."""
     for device in devices:
         for column in device.columns:
             tag = device.spec.tags[device.layout.points[column].tag]
-            address = place_of(tag)
+            address = signal_address(tag)
             if isinstance(address, BitField) and address.signal.end > BYTES_MAX:
                 found = f"bits in byte {address.signal.end - 1}, counting from 0"
                 yield Problem((*tag.path, "at"), found, f"bytes 0 to {BYTES_MAX - 1}, or `fd: true`")
@@ -83,7 +83,7 @@ class SignalsProtocol:
         self._receivers: Final[dict[int, list[Receive]]] = {}
         self._framed: Final[set[int]] = set()  # identifiers whose frames are reassembled or filtered first
         self._renewed_ns = NEVER_NS
-        self._shown: Final[dict[tuple[str, str], tuple[MessageReader, Signal]]] = {}
+        self._signal_by_tag: Final[dict[tuple[str, str], tuple[MessageReader, Signal]]] = {}
         self._senders: Final[list[MessageSender]] = []
         self._writable: Final[dict[tuple[str, str], tuple[MessageSender, WritableSignal]]] = {}
         for plan in plans:
@@ -101,7 +101,7 @@ class SignalsProtocol:
             protection=None if plan.protection is None else plan.protection.make(plan.message),
         )
         for tag, signal in plan.signals.items():
-            self._shown[plan.device, tag] = reader, signal
+            self._signal_by_tag[plan.device, tag] = reader, signal
         receive = reader.receive
         if plan.is_fast_packet:
             receive = FastPackets(receive).receive
@@ -125,24 +125,24 @@ class SignalsProtocol:
 
     def receiver(self, identifier: int) -> Receive | None:
         """Return the callback for frames with this identifier, or None to ignore them."""
-        return one_receiver(self._receivers.get(identifier, ()))
+        return combine_receivers(self._receivers.get(identifier, ()))
 
-    def needs_each(self, identifier: int) -> bool:
+    def needs_every_frame(self, identifier: int) -> bool:
         """Return whether every frame with this identifier is needed, not only the latest."""
         readers = self._readers.get(identifier, ())
         return identifier in self._framed or any(reader.needs_each for reader in readers)
 
-    def opened(self, now_ns: int) -> None:
+    def on_open(self, now_ns: int) -> None:
         """Start monitoring messages after the bus has opened."""
-        self._missing.opened(now_ns)
-        self._renewed_ns = now_ns + RENEWED_NS
+        self._missing.on_open(now_ns)
+        self._renewed_ns = now_ns + RENEW_INTERVAL_NS
 
     def lost(self) -> None:
         """Reset the readers and stop monitoring after the bus was lost."""
         self._missing.lost()
         for readers in self._readers.values():
             for reader in readers:
-                reader.forget()
+                reader.reset()
 
     # Deadlines
 
@@ -155,7 +155,7 @@ class SignalsProtocol:
     def on_deadline(self, now_ns: int) -> None:
         """Check for missing messages and resend the cyclic frames that are due."""
         if self._renewed_ns <= now_ns:
-            self._renewed_ns = now_ns + RENEWED_NS
+            self._renewed_ns = now_ns + RENEW_INTERVAL_NS
             for readers in self._readers.values():
                 for reader in readers:
                     reader.renew()
@@ -163,14 +163,14 @@ class SignalsProtocol:
         for sender in self._senders:
             if sender.next_ns <= now_ns:
                 wall_ns = self._host.clock.wall_ns()
-                for data in sender.repeated(now_ns, wall_ns):
+                for data in sender.data_to_resend(now_ns, wall_ns):
                     frame = sender.frame(data, wall_ns)
                     if self._host.sender.send_soon([frame]):
-                        sender.again(frame)
+                        sender.record_repeated(frame)
 
     # Commands
 
-    def objection(self, device: str, tag: str, value: Value) -> str:
+    def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         """Return why the value cannot be written to the tag, or an empty string if it can."""
         sender, writable = self._writable[device, tag]
         try:
@@ -183,7 +183,7 @@ class SignalsProtocol:
         """Execute a write command. Return None on success, otherwise the failure."""
         clock = self._host.clock
         sender, writable = self._writable[command.device, command.tag]
-        async with sender.turn:
+        async with sender.lock:
             try:
                 data = sender.compose(
                     writable, command.value, now_ns=clock.monotonic_ns(), wall_ns=clock.wall_ns()
@@ -206,7 +206,7 @@ class SignalsProtocol:
 
     def last_message(self, device: str, tag: str) -> bytes | None:
         """Return the data of the last frame that contained the tag's signal, or None."""
-        reader, signal = self._shown[device, tag]
+        reader, signal = self._signal_by_tag[device, tag]
         frames = [frame for frame in reader.last_frames() if is_present(reader.message, signal, frame[1])]
         return max(frames, key=lambda frame: frame[2])[1] if frames else None
 

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.database.checks import bits_of
+from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Message, Selection, Signal
 from drivers.can.missing import MissingMessages, Timing, WatchedMessage
 from drivers.can.page_interval import ASSUMED_PAGES
@@ -24,7 +24,7 @@ from gateway.client.cycle_estimate import TICK_NS
 from gateway.core.point import ValueType
 from gateway.core.quality import STALE, UNCERTAIN
 
-RENEWED_NS: Final = TICK_NS
+RENEW_INTERVAL_NS: Final = TICK_NS
 """The interval at which `renew` must be called, immediately before `MissingMessages.on_deadline`."""
 PARTS_MAX: Final = 1024  # maximum number of multiplexer combinations whose last frame is kept
 
@@ -100,15 +100,15 @@ class MessageReader:
         self._multiplexing: Final = Multiplexing(message, [tag.signal for tag in tags])
         self._shared: Final = _shared_bits(message, [tag.signal for tag in tags])
         self._shared_last = -1
-        self._whole: Final = (
+        self._single_part: Final = (
             None
             if any(tag.signal.selection for tag in tags)
-            else self._make(tuple(range(len(tags))), is_unknown=False)
+            else self._make_part(tuple(range(len(tags))), is_unknown=False)
         )
         # the latest frame is not enough
-        self.needs_each: Final = self._whole is None or protection is not None
-        self._forget_plain: Callable[[], None] = _nothing  # resets the cache of `_plain_receiver`
-        self.receive: Final[Receive] = self._receive if self.needs_each else self._plain_receiver()
+        self.needs_each: Final = self._single_part is None or protection is not None
+        self._reset_fast_receiver: Callable[[], None] = _noop  # resets the cache of `_fast_receiver`
+        self.receive: Final[Receive] = self._receive if self.needs_each else self._fast_receiver()
 
     def _watch_any_page(self, device: str, missing: MissingMessages, timing: Timing) -> list[WatchedMessage]:
         """Monitor a multiplexed message as a whole, so that rare pages go stale as soon as
@@ -127,22 +127,22 @@ class MessageReader:
         """Process the next frame even if its data is unchanged, so that the message is not
         reported missing.
         """
-        self._forget_plain()
+        self._reset_fast_receiver()
         for part in self._parts.values():
             part.last = None
-        if self._whole is not None:
-            self._whole.last = None
+        if self._single_part is not None:
+            self._single_part.last = None
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard all cached frames and the counter state after the bus was down."""
         self.renew()
         self._parts.clear()
-        if self._whole is not None:
-            self._whole.frame = None
+        if self._single_part is not None:
+            self._single_part.frame = None
         if self._protection is not None:
             self._protection.restart()
 
-    def show(self, frame: Frame, signals: Collection[str]) -> None:
+    def publish_sent(self, frame: Frame, signals: Collection[str]) -> None:
         """Publish these signals from a frame that the gateway has sent.
 
         Its other signals are not published.
@@ -156,9 +156,9 @@ class MessageReader:
                 self._sent[name] = [tag.column for tag in tags], decode
             columns, decode = self._sent[name]
             self._watched[self.message.by_name[name].selection].sent(columns)
-            self._readings.take(columns, *decode(frame[1]), frame[2])
+            self._readings.accept(columns, *decode(frame[1]), frame[2])
 
-    def outdate(self, signal: str) -> None:
+    def mark_stale(self, signal: str) -> None:
         """Mark a signal as stale when the gateway stops sending it, unless the device has sent it since."""
         watched = self._watched[self.message.by_name[signal].selection]
         columns = [tag.column for tag in self._tags if tag.signal.name == signal]
@@ -177,14 +177,14 @@ class MessageReader:
 
     def last_frames(self) -> list[Frame]:
         """Return the last frame for each combination of multiplexer values."""
-        parts = [self._whole] if self._whole is not None else self._parts.values()
+        parts = [self._single_part] if self._single_part is not None else self._parts.values()
         return [part.frame for part in parts if part.frame is not None]
 
-    def _plain_receiver(self) -> Receive:
+    def _fast_receiver(self) -> Receive:
         """Return the fast-path callback for the common case: a message without multiplexers or protection."""
-        part = self._whole
+        part = self._single_part
         assert part is not None  # None only for multiplexed messages
-        decode, columns, publish = part.decode, part.columns, self._readings.take
+        decode, columns, publish = part.decode, part.columns, self._readings.accept
         (watched,) = part.watched
         last: bytes | None = None
 
@@ -202,40 +202,40 @@ class MessageReader:
             nonlocal last
             last = None
 
-        self._forget_plain = reset
+        self._reset_fast_receiver = reset
         return receive
 
     def _receive(self, frame: Frame) -> None:
         data = frame[1]
         if self._protection is not None:
-            reason = self._protection.fault_of(data, frame[0])
+            reason = self._protection.check_frame(data, frame[0])
             if reason:
                 self.dropped[reason] += 1
                 return
-        part = self._whole or self._part_of(data)
+        part = self._single_part or self._select_part(data)
         if data == part.last:
             return
         part.last, part.frame = data, frame
         for watched in part.watched:
             watched.data = data
         values, quality = part.decode(data)
-        self._readings.take(part.columns, values, quality, frame[2])
+        self._readings.accept(part.columns, values, quality, frame[2])
 
-    def _part_of(self, data: bytes) -> _Part:
+    def _select_part(self, data: bytes) -> _Part:
         key = self._multiplexing.key(data)
         part = self._parts.get(key)
         if part is None:
             if len(self._parts) >= PARTS_MAX:  # a sender is using arbitrary multiplexer values
                 self._parts.clear()
             present = self._multiplexing.present(data)
-            part = self._parts[key] = self._make(present.columns, is_unknown=present.is_unknown)
+            part = self._parts[key] = self._make_part(present.columns, is_unknown=present.is_unknown)
         self.unknown_multiplexers += part.is_unknown
         shared = int.from_bytes(data, "little") & self._shared
         if shared != self._shared_last:  # signals shared with another part have changed
             self._shared_last, part.last = shared, None
         return part
 
-    def _make(self, chosen: tuple[int, ...], *, is_unknown: bool) -> _Part:
+    def _make_part(self, chosen: tuple[int, ...], *, is_unknown: bool) -> _Part:
         tags = [self._tags[index] for index in chosen]
         decode = self._decoders.get(chosen)  # many multiplexer values may select the same signals
         if decode is None:
@@ -247,7 +247,7 @@ class MessageReader:
         return _Part([tag.column for tag in tags], decode, watched + self._any_page, is_unknown=is_unknown)
 
 
-def _nothing() -> None:
+def _noop() -> None:
     """Do nothing. Placeholder for readers without a fast path."""
 
 
@@ -278,5 +278,5 @@ def _shared_bits(message: Message, signals: Sequence[Signal]) -> int:
     for signal in signals:
         ranges = () if signal.selection is None else signal.selection.ranges
         if len(multiplexers) > 1 or sum(span.stop - span.start for span in ranges) != 1:
-            bits |= bits_of(signal)
+            bits |= bit_mask(signal)
     return bits

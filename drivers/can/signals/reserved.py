@@ -34,7 +34,9 @@ _SHORT_BITS: Final = 4  # J1939 parameters up to this length are discrete states
 _NMEA: Final = range(0x1F000, 0x1FF00)  # PGNs that NMEA 2000 defines
 
 
-def reserved_of(signal: Signal, *, is_j1939: bool, kind: ValueType | None = None, pgn: int = 0) -> Reserved:
+def reserved_ranges(
+    signal: Signal, *, is_j1939: bool, kind: ValueType | None = None, pgn: int = 0
+) -> Reserved:
     """Return the raw ranges reserved by `invalid`, the value table and the standard. The first match applies.
 
     A label in the value table reserves a value only if it cannot be a measurement or state: it is outside the
@@ -83,7 +85,7 @@ def _is_no_value(signal: Signal, raw: int, text: str, kind: ValueType | None) ->
         return True
     if not _is_beyond_range(signal, raw):
         return False
-    return not (_is_state(text) and (kind is ValueType.STRING or _names_its_range(signal)))
+    return not (_is_state(text) and (kind is ValueType.STRING or _is_mostly_labelled(signal)))
 
 
 def _is_beyond_range(signal: Signal, raw: int) -> bool:
@@ -94,7 +96,7 @@ def _is_beyond_range(signal: Signal, raw: int) -> bool:
     return low is not None and high is not None and low < high and not low - slack <= scaled <= high + slack
 
 
-def _names_its_range(signal: Signal) -> bool:
+def _is_mostly_labelled(signal: Signal) -> bool:
     """Return whether at least half of the values in the signal's range have labels, which
     makes them states.
     """

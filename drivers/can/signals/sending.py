@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from drivers.can.bus.interface import UnconfirmedFrameError
-from drivers.can.database.checks import bits_of
+from drivers.can.database.checks import bit_mask
 from drivers.can.database.model import Message, Signal
 from drivers.can.protocol import NEVER_NS
 from drivers.can.signals.encoding import can_be_unavailable, compose_raw, encode, is_present, raw_bits
@@ -22,7 +22,7 @@ from gateway.core.clock import Clock
 from gateway.core.point import Value
 
 CLASSIC_MAX: Final = 8  # data bytes in a classic CAN frame
-COMPANION_NS: Final = 10_000_000_000
+ONE_SHOT_HOLD_NS: Final = 10_000_000_000
 """J1939: how long a value that was written once is included in one-shot commands for other signals of its
 message.
 """
@@ -63,13 +63,15 @@ class MessageSender:
 
     def __init__(self, message: Message, reader: MessageReader, protection: Protection | None) -> None:
         self.message: Final = message
-        self.turn: Final = asyncio.Lock()  # each frame must include the previous command's value
+        self.lock: Final = asyncio.Lock()  # each frame must include the previous command's value
         self.next_ns = NEVER_NS  # monotonic time of the next repetition
         self._reader: Final = reader
         self._protection: Final = protection
         self._set_points: Final[dict[str, _SetPoint]] = {}  # by signal name, newest last
-        self._lapsed: Final[dict[str, int]] = {}  # wall-clock time at which each signal's set-point ended
-        self._doubtful: Final[set[str]] = set()  # signals whose last command has an unknown outcome
+        self._expired: Final[dict[str, int]] = {}  # wall-clock time at which each signal's set-point ended
+        self._unconfirmed_signals: Final[set[str]] = (
+            set()
+        )  # signals whose last command has an unknown outcome
         self._is_sending = False
         self._repeated: list[bytes] | None = None  # cached data of the repeated frames
 
@@ -81,7 +83,7 @@ class MessageSender:
             name
             for name, point in self._set_points.items()
             if is_single
-            and now_ns - point.sent_ns > COMPANION_NS
+            and now_ns - point.sent_ns > ONE_SHOT_HOLD_NS
             and not point.signal.is_multiplexer
             and can_be_unavailable(self.message, point.signal)
         ]
@@ -103,20 +105,20 @@ class MessageSender:
         """Record that the frame of a command was sent."""
         signal, data, repetition = writable.signal, frame[1], writable.repetition
         for other in self._set_points.values():  # signals may overlap
-            if bits_of(other.signal) & bits_of(signal) and is_present(self.message, other.signal, data):
+            if bit_mask(other.signal) & bit_mask(signal) and is_present(self.message, other.signal, data):
                 other.raw = raw_bits(other.signal, data)
         for multiplexer in multiplexers_above(self.message, signal):
-            self._keep(_SetPoint(signal=multiplexer, raw=raw_number(multiplexer, data), wall_ns=frame[2]))
+            self._store(_SetPoint(signal=multiplexer, raw=raw_number(multiplexer, data), wall_ns=frame[2]))
         point = _SetPoint(signal=signal, raw=raw_bits(signal, data), wall_ns=frame[2])
         point.sent_ns, point.is_shown = now_ns, writable.is_shown
         if repetition is not None:
             point.every_ns, point.until_ns = repetition.every_ns, now_ns + repetition.for_ns
-        self._keep(point)
+        self._store(point)
         if repetition is not None:
             self.next_ns = now_ns + self._interval_ns()
         self._reader.renew()  # another sender's next frame overrides this value even if it is unchanged
         if writable.is_shown:
-            self._reader.show(frame, [signal.name])
+            self._reader.publish_sent(frame, [signal.name])
 
     @contextmanager
     def sending(self, writable: WritableSignal, clock: Clock) -> Iterator[None]:
@@ -127,20 +129,20 @@ class MessageSender:
         try:
             yield
         except UnconfirmedFrameError:
-            self.unconfirmed(writable, clock.wall_ns())
+            self.mark_unconfirmed(writable, clock.wall_ns())
             raise
         finally:
             self._is_sending = False
 
-    def unconfirmed(self, writable: WritableSignal, wall_ns: int) -> None:
+    def mark_unconfirmed(self, writable: WritableSignal, wall_ns: int) -> None:
         """Record that a command may or may not have arrived, so that the signal's value is unknown."""
         self._end(writable.signal, wall_ns)
-        self._doubtful.add(writable.signal.name)
+        self._unconfirmed_signals.add(writable.signal.name)
 
-    def repeated(self, now_ns: int, wall_ns: int) -> list[bytes]:
+    def data_to_resend(self, now_ns: int, wall_ns: int) -> list[bytes]:
         """Return the data to resend, one frame per multiplexer value and without expired values."""
         self._expire(now_ns, wall_ns)
-        if self._repeated is None or self._received():
+        if self._repeated is None or self._received_frames():
             self._repeated = self._compose_repeated(wall_ns)
         every_ns = self._interval_ns()
         if every_ns:
@@ -149,24 +151,24 @@ class MessageSender:
             self.next_ns = NEVER_NS
         return [] if self._is_sending else self._repeated
 
-    def again(self, frame: Frame) -> None:
+    def record_repeated(self, frame: Frame) -> None:
         """Record that a repeated frame was queued."""
         names = [
             name
             for name, point in self._set_points.items()
             if point.is_shown and is_present(self.message, point.signal, frame[1])
         ]
-        self._reader.show(frame, names)
+        self._reader.publish_sent(frame, names)
 
     def _interval_ns(self) -> int:
         return min([point.every_ns for point in self._set_points.values() if point.every_ns], default=0)
 
-    def _keep(self, point: _SetPoint) -> None:
+    def _store(self, point: _SetPoint) -> None:
         name = point.signal.name
         self._set_points.pop(name, None)
         self._set_points[name] = point
-        self._lapsed.pop(name, None)
-        self._doubtful.discard(name)
+        self._expired.pop(name, None)
+        self._unconfirmed_signals.discard(name)
         self._repeated = None
 
     def _expire(self, now_ns: int, wall_ns: int) -> None:
@@ -175,13 +177,13 @@ class MessageSender:
 
     def _end(self, signal: Signal, wall_ns: int) -> None:
         """Drop a set-point and any others that overlap it."""
-        self._lapsed[signal.name], self._repeated = wall_ns, None
+        self._expired[signal.name], self._repeated = wall_ns, None
         for name, point in [*self._set_points.items()]:
-            if point.signal.selection == signal.selection and bits_of(point.signal) & bits_of(signal):
+            if point.signal.selection == signal.selection and bit_mask(point.signal) & bit_mask(signal):
                 del self._set_points[name]
-                self._lapsed[name] = wall_ns
+                self._expired[name] = wall_ns
                 if point.is_shown:
-                    self._reader.outdate(name)
+                    self._reader.mark_stale(name)
 
     def _compose_repeated(self, wall_ns: int) -> list[bytes]:
         frames: list[bytes] = []
@@ -193,7 +195,7 @@ class MessageSender:
                     self._end(point.signal, wall_ns)
         return frames
 
-    def _received(self) -> list[Frame]:
+    def _received_frames(self) -> list[Frame]:
         """Return the frames received from another sender, newest first.
 
         On J1939 there are none: a frame with the same PGN comes from the device itself and is a status, not
@@ -201,10 +203,10 @@ class MessageSender:
         """
         if self.message.is_j1939:
             return []
-        return sorted(self._reader.last_frames(), key=_time_of, reverse=True)
+        return sorted(self._reader.last_frames(), key=_frame_time, reverse=True)
 
     def _data(self, name: str, raw: int, omitted: Collection[str] = ()) -> bytes:
-        message, received = self.message, self._received()
+        message, received = self.message, self._received_frames()
         current: dict[str, int] = {}
         lapsed: set[str] = set()
         for signal in message.signals:
@@ -212,7 +214,7 @@ class MessageSender:
             point = None if signal.name in omitted else self._set_points.get(signal.name)
             if point is not None and (point.every_ns or point.wall_ns >= seen_ns):
                 current[signal.name] = point.raw
-            elif self._lapsed.get(signal.name, -2) >= seen_ns or (
+            elif self._expired.get(signal.name, -2) >= seen_ns or (
                 seen_ns >= 0 and self._reader.is_overdue(signal)
             ):
                 lapsed.add(signal.name)
@@ -221,7 +223,7 @@ class MessageSender:
         data = compose_raw(
             message, {name: raw}, frames, kept=current, lapsed=lapsed, made_later=protection_signals
         )
-        for other in (lapsed & self._doubtful) - {name}:
+        for other in (lapsed & self._unconfirmed_signals) - {name}:
             if not message.is_j1939 and is_present(message, message.by_name[other], data):
                 raise ValueError(
                     f"found {other} in {message}, whose last command has an unknown outcome, expected a new "
@@ -230,7 +232,7 @@ class MessageSender:
         return data
 
 
-def _time_of(frame: Frame) -> int:
+def _frame_time(frame: Frame) -> int:
     return frame[2]
 
 

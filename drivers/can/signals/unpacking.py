@@ -10,7 +10,7 @@ import msgspec
 
 from drivers.can.database.model import Signal
 
-_WHOLE: Final = {8: "B", 16: "H", 32: "I", 64: "Q"}
+_INTEGERS: Final = {8: "B", 16: "H", 32: "I", 64: "Q"}
 _FLOATS: Final = {16: "e", 32: "f", 64: "d"}
 _OCTET: Final = 8
 
@@ -45,7 +45,7 @@ def _first_octet(signal: Signal) -> int | None:
     """Return the index of the signal's first byte, or None if it is not byte-aligned with a size that
     `struct` supports.
     """
-    if signal.length not in _WHOLE or signal.start & 7 != (7 if signal.is_big_endian else 0):
+    if signal.length not in _INTEGERS or signal.start & 7 != (7 if signal.is_big_endian else 0):
         return None
     return signal.start >> 3
 
@@ -59,7 +59,7 @@ def _unpacking(
         first = signal.start >> 3
         if first < end:
             continue  # overlaps the previous signal
-        code = _FLOATS[signal.length] if signal.is_float else _WHOLE[signal.length]
+        code = _FLOATS[signal.length] if signal.is_float else _INTEGERS[signal.length]
         text += "x" * (first - end) + (code.lower() if signal.is_signed else code)
         end = first + signal.length // 8
         included.append(number)

@@ -10,7 +10,7 @@ from typing import Final
 
 import click
 
-from drivers.can.bus.interface import Bus, BusReport, TakeFrames
+from drivers.can.bus.interface import Bus, BusReport, FramesCallback
 from drivers.can.bus.keys import SOCKETCAN
 from drivers.can.bus.network_interface import read_interface
 from drivers.can.bus.opening import open_bus
@@ -21,7 +21,7 @@ from gateway.client.probe.links import link_of_options
 from gateway.core.errors import GatewayError
 from gateway.terminal.control_options import Command
 
-FULL_WAIT_S: Final = 0.002
+QUEUE_FULL_RETRY_S: Final = 0.002
 _VIRTUAL: Final = frozenset({"virtual", "udp_multicast"})
 """The python-can interfaces that only connect processes."""
 _VIRTUAL_INTERFACES: Final = frozenset({"vcan", "vxcan"})
@@ -53,7 +53,7 @@ def bus_options(command: Command) -> Command:
     return command
 
 
-def bus_of(
+def build_link(
     channel: str,
     *,
     interface: str | None,
@@ -102,7 +102,7 @@ def is_virtual(link: CanLink) -> bool:
     return read_interface(link.channel).kind in _VIRTUAL_INTERFACES
 
 
-def allow_sending(link: CanLink, *, is_meant: bool) -> None:
+def check_may_send(link: CanLink, *, is_meant: bool) -> None:
     """Raise `GatewayError` if the bus is real or does not exist, unless `is_meant` (--transmit) is set."""
     if not is_meant and not is_virtual(link):
         raise GatewayError(
@@ -112,7 +112,7 @@ def allow_sending(link: CanLink, *, is_meant: bool) -> None:
 
 
 @asynccontextmanager
-async def listening(link: CanLink, on_frames: TakeFrames) -> AsyncIterator[Bus]:
+async def listening(link: CanLink, on_frames: FramesCallback) -> AsyncIterator[Bus]:
     """Open the bus and pass received frames to `on_frames`. A bus failure ends the block with `LinkError`."""
     async with open_bus(link, None) as bus:
         try:
@@ -128,7 +128,7 @@ async def listening(link: CanLink, on_frames: TakeFrames) -> AsyncIterator[Bus]:
 async def send(bus: Bus, frame: Frame) -> None:
     """Send a frame, waiting for space in the transmit queue. Raises `LinkError`."""
     while not bus.send(frame):  # noqa: ASYNC110 - the kernel does not signal free space
-        await asyncio.sleep(FULL_WAIT_S)
+        await asyncio.sleep(QUEUE_FULL_RETRY_S)
 
 
 def lost_frames(report: BusReport) -> int:
@@ -136,7 +136,7 @@ def lost_frames(report: BusReport) -> int:
     return sum(count for name, count in report.counters.items() if name.startswith("frames dropped"))
 
 
-async def until_told(work: Awaitable[None], *, for_s: float | None) -> None:
+async def run_until_stopped(work: Awaitable[None], *, for_s: float | None) -> None:
     """Await `work` until it finishes, Ctrl-C or SIGTERM arrives, or `for_s` seconds have passed."""
     task = asyncio.ensure_future(work)
     on_stop_signal(task.cancel)

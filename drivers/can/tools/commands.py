@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import click
 
-from drivers.can.tools.bus import bus_of, bus_options
-from gateway.terminal.options import DURATION, Read
+from drivers.can.tools.bus import build_link, bus_options
+from gateway.terminal.options import DURATION, ParsedType
 
 _FILE: Final = click.Path(path_type=Path, dir_okay=False)
 _DATABASE: Final = click.option(
@@ -39,7 +39,7 @@ def _zone(text: str) -> datetime.tzinfo:
 
 _ZONE: Final = click.option(
     "--zone",
-    type=Read("ZONE", _zone),
+    type=ParsedType("ZONE", _zone),
     default="",
     metavar="ZONE",
     help="Time zone of asc, blf and trc files, which do not store one: Europe/Berlin, UTC, +02:00. Default: "
@@ -92,19 +92,19 @@ def sniff(
     decoded without a database.
     """
     from drivers.can.recording.open import FORMATS
-    from drivers.can.tools.sniff import database_of, sniff_recording
+    from drivers.can.tools.sniff import load_database_files, sniff_recording
     from drivers.can.tools.sniff import sniff as show
     from drivers.can.tools.traffic import Traffic
     from gateway.aio.loop import run as run_loop
 
-    merged = database_of(database, is_j1939=j1939)
+    merged = load_database_files(database, is_j1939=j1939)
     is_j1939 = j1939 or merged.is_j1939
     if is_j1939 and not j1939:
-        merged = database_of(database, is_j1939=True)
+        merged = load_database_files(database, is_j1939=True)
     traffic = Traffic(merged, by_pgn=is_j1939, only=only)
     if Path(channel).is_file() or Path(channel).suffix.removeprefix(".") in FORMATS:
         raise SystemExit(sniff_recording(Path(channel), traffic))
-    link = bus_of(channel, **bus)
+    link = build_link(channel, **bus)
     raise SystemExit(run_loop(show(link, traffic, for_s=_seconds(for_ns))))
 
 
@@ -123,7 +123,7 @@ def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int |
     from drivers.can.tools.record import record as write
     from gateway.aio.loop import run as run_loop
 
-    link = bus_of(channel, **bus)
+    link = build_link(channel, **bus)
     now = datetime.datetime.now().astimezone()
     name = "".join(letter if letter.isalnum() else "-" for letter in channel).strip("-")
     path = file or Path(f"{name}-{now:%Y%m%d-%H%M%S}.log")
@@ -160,18 +160,18 @@ def replay(
     gateway can replay truck.blf vcan0
     gateway can replay truck.asc vcan0 --speed 10
     """
-    from drivers.can.tools.bus import allow_sending
+    from drivers.can.tools.bus import check_may_send
     from drivers.can.tools.replay import Replay
     from drivers.can.tools.replay import replay as send
     from gateway.aio.loop import run as run_loop
 
-    link = bus_of(channel, **bus)
-    allow_sending(link, is_meant=transmit)
-    player = Replay(file, zone=zone, speed=_speed(speed), channel=recorded)
+    link = build_link(channel, **bus)
+    check_may_send(link, is_meant=transmit)
+    player = Replay(file, zone=zone, speed=_parse_speed(speed), channel=recorded)
     raise SystemExit(run_loop(send(link, player, for_s=_seconds(for_ns))))
 
 
-def _speed(text: str) -> float | None:
+def _parse_speed(text: str) -> float | None:
     if text.lower() == "max":
         return None
     try:
@@ -189,7 +189,7 @@ def _speed(text: str) -> float | None:
 @_ZONE
 @click.option(
     "--to-zone",
-    type=Read("ZONE", _zone),
+    type=ParsedType("ZONE", _zone),
     metavar="ZONE",
     help="Time zone of NEW_FILE. Default: same as --zone.",
 )
@@ -234,12 +234,12 @@ def simulate(
     fault 110 0     report a fault: SPN and FMI
     clear           clear all faults
     """
-    from drivers.can.tools.bus import allow_sending
+    from drivers.can.tools.bus import check_may_send
     from drivers.can.tools.simulate import simulate as run
     from gateway.aio.loop import run as run_loop
 
-    link = bus_of(channel, **bus)
-    allow_sending(link, is_meant=transmit)
+    link = build_link(channel, **bus)
+    check_may_send(link, is_meant=transmit)
     raise SystemExit(run_loop(run(link, nodes=nodes, seed=seed, for_s=_seconds(for_ns))))
 
 
@@ -267,4 +267,4 @@ def probe(
     from drivers.can.tools.probe import probe as look
     from gateway.aio.loop import run as run_loop
 
-    raise SystemExit(run_loop(look(bus_of(channel, **bus), is_asking=ask, for_s=for_ns / 1e9)))
+    raise SystemExit(run_loop(look(build_link(channel, **bus), is_asking=ask, for_s=for_ns / 1e9)))

@@ -19,7 +19,7 @@ from drivers.can.wire.j1939.transport import Transport
 from drivers.can.wire.j1939.trouble_codes import TroubleCode, encode
 
 FAULTS_EVERY_NS: Final = 1_000_000_000  # J1939-73 §5.7.1: DM1 is sent every second and on change
-_NOT_KNOWN: Final = 1  # J1939-21 §5.4.4: negative acknowledgement
+_NACK: Final = 1  # J1939-21 §5.4.4: negative acknowledgement
 
 Measure: TypeAlias = Callable[[], Mapping[str, float]]
 """A function that returns the current values of a message's signals."""
@@ -57,7 +57,7 @@ class ControlUnit:
         self.faults: Final[dict[tuple[int, int], TroubleCode]] = {}
         self._cyclic: Final = [Cyclic(message, measure) for message, measure in cyclic]
         self._texts: Final = dict(texts)
-        self._hear: Final = hear
+        self._on_message: Final = hear
         self._claim: Final = AddressClaim(name, address)
         self._nodes: Final = NodeTable()
         self._transport: Final = Transport()
@@ -71,7 +71,7 @@ class ControlUnit:
 
     def start(self, now_ns: int) -> list[Frame]:
         """Power the unit on and return its address claim frames."""
-        self._claim.opened(now_ns)
+        self._claim.on_open(now_ns)
         return self._claim.to_send()
 
     def report(self, spn: int, fmi: int) -> None:
@@ -93,16 +93,16 @@ class ControlUnit:
             return []
         header = split(identifier)
         if header.pgn == pgns.ADDRESS_CLAIMED and len(data) == 8:
-            self._claimed(header.source, int.from_bytes(data, "little"), now_ns)
+            self._on_address_claim(header.source, int.from_bytes(data, "little"), now_ns)
         elif header.source == self.address:
             return []  # echo of this unit's own frame
         elif header.destination in (self.address, GLOBAL):
             if header.pgn in TRANSPORT_PGNS:
                 self._transport.receive(header, data, now_ns, now_ns)
             elif header.pgn == pgns.REQUEST and len(data) >= 3:
-                self._requested(header, pgn_from(data), now_ns)
-            elif self._hear is not None and header.destination == self.address:
-                self._hear(header.pgn, data, now_ns)
+                self._on_request(header, pgn_from(data), now_ns)
+            elif self._on_message is not None and header.destination == self.address:
+                self._on_message(header.pgn, data, now_ns)
         return self._to_send()
 
     def deadline_ns(self) -> int:
@@ -133,14 +133,14 @@ class ControlUnit:
 
     # Helpers
 
-    def _claimed(self, source: int, name: int, now_ns: int) -> None:
-        self._nodes.claimed(source, name, now_ns)
-        self._claim.claimed(source, name, self._nodes.names, now_ns)
+    def _on_address_claim(self, source: int, name: int, now_ns: int) -> None:
+        self._nodes.record_claim(source, name, now_ns)
+        self._claim.on_claim(source, name, self._nodes.names, now_ns)
         self._transport.set_address(self.address)
 
-    def _requested(self, header: Header, pgn: int, now_ns: int) -> None:
+    def _on_request(self, header: Header, pgn: int, now_ns: int) -> None:
         if pgn == pgns.ADDRESS_CLAIMED:
-            self._claim.requested(header.source, now_ns)
+            self._claim.on_request(header.source, now_ns)
             return
         to = header.source if header.destination != GLOBAL else GLOBAL
         requested = next((cyclic for cyclic in self._cyclic if cyclic.message.pgn == pgn), None)
@@ -154,7 +154,7 @@ class ControlUnit:
         elif pgn in self._texts:
             self._transport.send(pgn, self._texts[pgn].encode("latin-1"), destination=to, now_ns=now_ns)
         elif header.destination != GLOBAL:
-            self._acknowledge(pgn, header, code=_NOT_KNOWN, now_ns=now_ns)
+            self._acknowledge(pgn, header, code=_NACK, now_ns=now_ns)
 
     def _acknowledge(self, pgn: int, header: Header, *, code: int, now_ns: int) -> None:
         data = bytes((code, 0xFF, 0xFF, 0xFF, header.source)) + pgn_bytes(pgn)

@@ -92,7 +92,7 @@ class _Importer:
             for group in groups:
                 is_split = len(groups) > 1 and group.source is not None
                 base_name = f"{sender}_{group.source:02X}" if is_split else sender
-                name = _unused(base_name, self.draft.templates)
+                name = _unique_name(base_name, self.draft.templates)
                 if is_split:
                     text = (
                         f"{sender} has several source addresses: the map {name} is for 0x{group.source:02X}"
@@ -120,7 +120,7 @@ class _Importer:
                 inherited = [self._guesses.get(f"{message.name}.{above.name}") for above in deciding]
                 guessed = tuple(dict.fromkeys([*message_guesses, *signal_guesses, *filter(None, inherited)]))
                 tag = _name(signal.name)
-                tag = _unused(f"{_name(message.name)}.{tag}" if counts[tag] > 1 else tag, template.tags)
+                tag = _unique_name(f"{_name(message.name)}.{tag}" if counts[tag] > 1 else tag, template.tags)
                 template.tags[tag] = DraftTag(tag, keys | message_keys, comment=str(message), guessed=guessed)
         return template
 
@@ -130,7 +130,7 @@ class _Importer:
         guesses: dict[str, str] = {}
         if message.is_j1939:
             assert group.source is not None  # `_by_source` assigns one to every J1939 message
-            if _source_of(message) is None:
+            if _source_address(message) is None:
                 reason = f"its identifier has the placeholder 0x{message.identifier & 0xFF:02X}"
                 guesses["source address"] = f"0x{group.source:02X}, because {reason}; check `source`"
             destination = destination_of(message, self._database.messages, group.source)
@@ -152,7 +152,7 @@ class _Importer:
         )
 
 
-def _source_of(message: Message) -> int | None:
+def _source_address(message: Message) -> int | None:
     """Return the source address in a J1939 identifier, or None for the null and global addresses."""
     source = message.identifier & 0xFF
     return source if source < NULL else None
@@ -163,19 +163,19 @@ def _by_source(messages: Sequence[Message]) -> list[_Group]:
 
     Messages without a source address go to the sender's first address, or to 0 (the engine) if there is none.
     """
-    sources = [_source_of(message) for message in messages if message.is_j1939]
+    sources = [_source_address(message) for message in messages if message.is_j1939]
     if not sources:
         return [_Group(None, list(messages))]
     default = next((source for source in sources if source is not None), 0)
     groups: dict[int, _Group] = {}
     for message in messages:
-        message_source = _source_of(message) if message.is_j1939 else None
+        message_source = _source_address(message) if message.is_j1939 else None
         source = default if message_source is None else message_source
         groups.setdefault(source, _Group(source, [])).messages.append(message)
     return list(groups.values())
 
 
-def _unused(name: str, used: Container[str]) -> str:
+def _unique_name(name: str, used: Container[str]) -> str:
     candidates = (name if number == 1 else f"{name}_{number}" for number in count(1))
     return next(candidate for candidate in candidates if candidate not in used)
 

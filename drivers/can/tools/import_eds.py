@@ -12,7 +12,7 @@ from typing import Any, Final
 import click
 
 from drivers.can.canopen.eds import DataSheet, EdsError, EdsObject, read_data_sheet
-from drivers.can.canopen.ini import number_of
+from drivers.can.canopen.ini import parse_number
 from drivers.can.wire.canopen.data_types import DataType
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
 from gateway.config.scalars import clip
@@ -141,7 +141,7 @@ def _limits(obj: EdsObject, data_type: DataType) -> dict[str, float] | None:
     if not texts or data_type.kind not in _NUMBERS:
         return {}
     if data_type.kind != "float":
-        if obj.limits is None or any(number_of(text) is None for text in texts.values()):
+        if obj.limits is None or any(parse_number(text) is None for text in texts.values()):
             return None
         return {"min": obj.limits[0], "max": obj.limits[1]}
     limits = {key: number for key, text in texts.items() if (number := _float(text)) is not None}

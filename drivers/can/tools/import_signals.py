@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from drivers.can.database.model import Message, Signal
 from drivers.can.signals.address import format_ranges
 from drivers.can.signals.multiplexing import multiplexers_above
-from drivers.can.signals.reserved import Reserved, hidden_states, reserved_of
-from drivers.can.wire.frame import named
+from drivers.can.signals.reserved import Reserved, hidden_states, reserved_ranges
+from drivers.can.wire.frame import format_identifier
 from gateway.config.scalars import clip
 from gateway.config.values import duration_text
 from gateway.core.point import ValueType
@@ -38,7 +38,7 @@ def signal_keys(message: Message, signal: Signal) -> tuple[dict[str, Any], dict[
     if signal.unit.strip():
         keys["unit"] = " ".join(signal.unit.split())[:UNIT_MAX]
     kind = ValueType(keys.get("type", "float"))
-    reserve = partial(reserved_of, is_j1939=message.is_j1939, kind=kind, pgn=message.pgn)
+    reserve = partial(reserved_ranges, is_j1939=message.is_j1939, kind=kind, pgn=message.pgn)
     reserved = reserve(signal)
     states = tuple(
         (raw, " ".join(text.split())[:LABEL_MAX])
@@ -99,7 +99,7 @@ def address_of(message: Message, signal: Signal) -> str:
         pages = f"{_bits(multiplexer)}={format_ranges(below.selection.ranges)}:{pages}"
         below = multiplexer
     scaled = "" if signal.scale == 1 and not signal.offset else f" ({signal.scale!r},{signal.offset!r})"
-    message_id = f"pgn:{message.pgn}" if message.is_j1939 else named(message.identifier)
+    message_id = f"pgn:{message.pgn}" if message.is_j1939 else format_identifier(message.identifier)
     return f"{message_id}:{pages}{_bits(signal)}{scaled}"
 
 

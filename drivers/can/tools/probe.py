@@ -12,22 +12,22 @@ import msgspec
 from drivers.can.bus.interface import Bus, BusReport
 from drivers.can.j1939.parameters import common_parameters
 from drivers.can.models import CanLink
-from drivers.can.tools.bus import listening, send, until_told
-from drivers.can.tools.traffic import Traffic, place_of
+from drivers.can.tools.bus import listening, run_until_stopped, send
+from drivers.can.tools.traffic import Traffic, identifier_texts
 from drivers.can.wire.canopen import network
-from drivers.can.wire.canopen.network import State, state_of
+from drivers.can.wire.canopen.network import State, parse_state
 from drivers.can.wire.canopen.sdo_client import SdoClient
 from drivers.can.wire.frame import EXTENDED, FD, REMOTE, STANDARD_MASK, Frame
 from drivers.can.wire.j1939 import identifier as pgns
 from drivers.can.wire.j1939 import name as node_name
 from drivers.can.wire.j1939.identifier import ADDRESS_MAX, NULL, address_text, join, pgn_bytes, split
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
-from gateway.core.figures import counted, rate
+from gateway.core.formatting import format_count, rate
 from gateway.terminal.text import echo
 
-ANSWER_S: Final = 1.0
+RESPONSE_WAIT_S: Final = 1.0
 SDO_TIMEOUT_NS: Final = 500_000_000
-_NAMED_MAX: Final = 6
+_LISTED_MAX: Final = 6
 _DEVICE_TYPE, _DEVICE_NAME = (0x1000, 0), (0x1008, 0)
 _PROFILES: Final = {
     401: "input and output",
@@ -36,7 +36,7 @@ _PROFILES: Final = {
     406: "encoder",
     418: "battery",
 }
-_OF_THE_PROTOCOL: Final = {*TRANSPORT_PGNS, pgns.ADDRESS_CLAIMED, pgns.REQUEST, pgns.ACKNOWLEDGEMENT}
+_PROTOCOL_PGNS: Final = {*TRANSPORT_PGNS, pgns.ADDRESS_CLAIMED, pgns.REQUEST, pgns.ACKNOWLEDGEMENT}
 _FUNCTIONS: Final = {number: function for function, number in node_name.FUNCTIONS.items()}
 
 
@@ -56,38 +56,38 @@ class Listener:
         self.nodes: Final[dict[int, CanopenNode]] = {}  # by node ID
         self.bus: BusReport = BusReport()
         self._sdo: SdoClient | None = None
-        self._asked: int = 0
+        self._sdo_node: int = 0
 
-    def take(self, frames: Sequence[Frame]) -> None:
-        """Record received frames. Implements `TakeFrames`."""
-        self.traffic.take(frames)
+    def record(self, frames: Sequence[Frame]) -> None:
+        """Record received frames. Implements `FramesCallback`."""
+        self.traffic.record(frames)
         for identifier, data, _ in frames:
             if identifier & EXTENDED:
                 header = split(identifier)
                 if header.pgn == pgns.ADDRESS_CLAIMED and len(data) == 8 and header.source <= ADDRESS_MAX:
                     self.names[header.source] = int.from_bytes(data, "little")
             elif not identifier & (REMOTE | FD):
-                self._take_canopen(identifier & STANDARD_MASK, data)
+                self._on_canopen_frame(identifier & STANDARD_MASK, data)
 
-    def _take_canopen(self, identifier: int, data: bytes) -> None:
+    def _on_canopen_frame(self, identifier: int, data: bytes) -> None:
         number = identifier & network.NODE_MAX
-        if identifier - number == network.HEARTBEAT and number and (state := state_of(data)) is not None:
+        if identifier - number == network.HEARTBEAT and number and (state := parse_state(data)) is not None:
             self.nodes.setdefault(number, CanopenNode(state)).state = state
-        elif self._sdo is not None and identifier == network.SDO_ANSWER + self._asked:
+        elif self._sdo is not None and identifier == network.SDO_RESPONSE + self._sdo_node:
             result = self._sdo.receive(data, time.monotonic_ns())
             if result is not None and not result.abort:
                 self.nodes[number].answers[result.index, result.subindex] = result.data
 
-    async def ask(self, bus: Bus) -> None:
+    async def request_identities(self, bus: Bus) -> None:
         """Request the J1939 address claims and each CANopen node's type and name. Raises `LinkError`."""
         await send(bus, (join(pgns.REQUEST, source=NULL), pgn_bytes(pgns.ADDRESS_CLAIMED), 0))
-        await asyncio.sleep(ANSWER_S)
+        await asyncio.sleep(RESPONSE_WAIT_S)
         for number in sorted(self.nodes):
             for entry in (_DEVICE_TYPE, _DEVICE_NAME):
                 await self._read(bus, number, entry)
 
     async def _read(self, bus: Bus, number: int, entry: tuple[int, int]) -> None:
-        self._sdo, self._asked = SdoClient(timeout_ns=SDO_TIMEOUT_NS), number
+        self._sdo, self._sdo_node = SdoClient(timeout_ns=SDO_TIMEOUT_NS), number
         self._sdo.read(*entry, time.monotonic_ns())
         while self._sdo.is_busy:
             for data in self._sdo.to_send():
@@ -131,23 +131,23 @@ class Listener:
             if (
                 row.identifier & EXTENDED
                 and header.source <= ADDRESS_MAX
-                and header.pgn not in _OF_THE_PROTOCOL
+                and header.pgn not in _PROTOCOL_PGNS
             ):
                 sends.setdefault(header.source, []).append(
-                    row.name or place_of(row.identifier, by_pgn=True)[0]
+                    row.name or identifier_texts(row.identifier, by_pgn=True)[0]
                 )
-        yield f"J1939: {counted(len(sends), 'control unit')}"
+        yield f"J1939: {format_count(len(sends), 'control unit')}"
         for address, messages in sorted(sends.items()):
             name = self.names.get(address)
             description = "NAME unknown" if name is None else describe_name(name)
-            more = f" and {len(messages) - _NAMED_MAX} more" if len(messages) > _NAMED_MAX else ""
-            sent = f"; sends {', '.join(messages[:_NAMED_MAX])}{more}" if messages else ""
+            more = f" and {len(messages) - _LISTED_MAX} more" if len(messages) > _LISTED_MAX else ""
+            sent = f"; sends {', '.join(messages[:_LISTED_MAX])}{more}" if messages else ""
             yield f"  {address_text(address)}  {description}{sent}"
 
     def _canopen_nodes(self) -> Iterator[str]:
         if not self.nodes:
             return
-        yield f"CANopen: {counted(len(self.nodes), 'node')}"
+        yield f"CANopen: {format_count(len(self.nodes), 'node')}"
         for number, node in sorted(self.nodes.items()):
             details = [node.state.word]
             if (name := node.answers.get(_DEVICE_NAME)) is not None:
@@ -172,17 +172,17 @@ async def probe(link: CanLink, *, is_asking: bool, for_s: float) -> int:
     """Listen to the bus, print the nodes found and return the exit code. Raises `LinkError`."""
     listener = Listener()
     started_s = time.monotonic()
-    await until_told(_listen(link, listener, is_asking=is_asking, for_s=for_s), for_s=None)
+    await run_until_stopped(_listen(link, listener, is_asking=is_asking, for_s=for_s), for_s=None)
     for line in listener.report(time.monotonic() - started_s):
         echo(line)
     return 0 if listener.traffic.frames else 1
 
 
 async def _listen(link: CanLink, listener: Listener, *, is_asking: bool, for_s: float) -> None:
-    async with listening(link, listener.take) as bus:
+    async with listening(link, listener.record) as bus:
         echo(f"listening to {link.peer()} for {for_s:g} s")
         await asyncio.sleep(for_s)
         if is_asking:
-            await listener.ask(bus)
+            await listener.request_identities(bus)
         report = bus.report()
         listener.bus = msgspec.structs.replace(report, bitrate=report.bitrate or link.bitrate or 0)

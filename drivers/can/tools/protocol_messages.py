@@ -12,7 +12,7 @@ from drivers.can.wire.j1939 import trouble_codes
 Texts = Callable[[bytes], Iterator[tuple[str, str]]]
 
 
-def _asked_for(data: bytes) -> Iterator[tuple[str, str]]:
+def _referenced_pgn(data: bytes) -> Iterator[tuple[str, str]]:
     yield "PGN", str(pgns.pgn_from(data))
 
 
@@ -39,12 +39,12 @@ def _text(data: bytes) -> Iterator[tuple[str, str]]:
 
 
 MESSAGES: Final[dict[int, tuple[str, Texts]]] = {
-    pgns.REQUEST: ("Request", _asked_for),
-    pgns.ACKNOWLEDGEMENT: ("Acknowledgement", lambda data: _asked_for(data[5:])),
+    pgns.REQUEST: ("Request", _referenced_pgn),
+    pgns.ACKNOWLEDGEMENT: ("Acknowledgement", lambda data: _referenced_pgn(data[5:])),
     pgns.ADDRESS_CLAIMED: ("Address claimed", _name),
-    pgns.TRANSPORT_CONTROL: ("TP.CM", lambda data: _asked_for(data[5:])),
+    pgns.TRANSPORT_CONTROL: ("TP.CM", lambda data: _referenced_pgn(data[5:])),
     pgns.TRANSPORT_DATA: ("TP.DT", lambda _: iter(())),
-    pgns.EXTENDED_CONTROL: ("ETP.CM", lambda data: _asked_for(data[5:])),
+    pgns.EXTENDED_CONTROL: ("ETP.CM", lambda data: _referenced_pgn(data[5:])),
     pgns.EXTENDED_DATA: ("ETP.DT", lambda _: iter(())),
     pgns.DM1: ("DM1", _faults),
     pgns.DM2: ("DM2", _faults),

@@ -12,10 +12,10 @@ from typing import Final
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording, open_writer
 from drivers.can.recording.recorded import ReaderNotes, Recorded, Writer
-from drivers.can.tools.bus import listening, lost_frames, until_told
+from drivers.can.tools.bus import listening, lost_frames, run_until_stopped
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import GatewayError
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.disk.durable import sync_file
 from gateway.terminal.text import echo
 
@@ -27,7 +27,7 @@ async def record(link: CanLink, path: Path, *, zone: datetime.tzinfo, for_s: flo
     local = "" if path.suffix.lower() == ".log" else zone_text(zone, datetime.datetime.now(zone))
     recorder = _Recorder(open_writer(path, zone), path, link.channel, local)
     try:
-        await until_told(recorder.run(link, for_s), for_s=for_s)
+        await run_until_stopped(recorder.run(link, for_s), for_s=for_s)
     finally:
         recorder.finish()
     return 0
@@ -42,12 +42,12 @@ class _Recorder:
         self._channel: Final = channel.rpartition("/")[2]
         self._times: Final = f", times in {zone}" if zone else ""
         self._failure: OSError | None = None
-        self._began_s: float | None = None  # None until the bus is open
+        self._started_s: float | None = None  # None until the bus is open
 
     async def run(self, link: CanLink, for_s: float | None) -> None:
         """Record until cancelled. Raises `LinkError`, or `GatewayError` if writing fails."""
-        async with listening(link, self._take) as bus:
-            self._began_s = time.monotonic()
+        async with listening(link, self._on_frames) as bus:
+            self._started_s = time.monotonic()
             end = "" if for_s is None else f" or {for_s:g} s"
             echo(f"recording {link.peer()} to {self._path}{self._times}, until Ctrl-C{end}")
             while self._failure is None:
@@ -56,7 +56,7 @@ class _Recorder:
                 self.lost = lost_frames(bus.report())
         raise GatewayError(f"{self._path}: {self._failure.strerror or self._failure}")
 
-    def _take(self, frames: Sequence[Frame]) -> None:
+    def _on_frames(self, frames: Sequence[Frame]) -> None:
         if self._failure is not None:
             return
         write, channel = self._writer.write, self._channel
@@ -82,10 +82,10 @@ class _Recorder:
         except OSError as error:
             if self._failure is None:
                 raise GatewayError(f"{self._path}: {error.strerror or error}") from error
-        if self._began_s is None:
+        if self._started_s is None:
             self._path.unlink()
             return
-        elapsed = duration(time.monotonic() - self._began_s)
+        elapsed = duration(time.monotonic() - self._started_s)
         lost = f"; {self.lost} frames were lost before they could be read" if self.lost else ""
         echo(f"{self._path}: {self.count} frames in {elapsed}{lost}")
 
@@ -113,11 +113,11 @@ def convert(source: Path, target: Path, *, zone: datetime.tzinfo, to_zone: datet
         echo(f"{source} has local times without a time zone: assuming {zone_text(zone, now)}, see --zone")
     if not notes.has_date:
         echo(f"{source} has no start time: its timestamps begin at 0")
-    say_unreadable(notes)
+    print_unreadable(notes)
     return 0
 
 
-def say_unreadable(notes: ReaderNotes) -> None:
+def print_unreadable(notes: ReaderNotes) -> None:
     """Print the unreadable entries of a file to standard error."""
     for line in notes.examples:
         echo(line, err=True)

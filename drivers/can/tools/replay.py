@@ -11,17 +11,17 @@ from typing import Final
 
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording
-from drivers.can.tools.bus import listening, send, until_told
-from drivers.can.tools.record import say_unreadable, zone_text
+from drivers.can.tools.bus import listening, run_until_stopped, send
+from drivers.can.tools.record import print_unreadable, zone_text
 from drivers.can.wire.frame import ERROR, Frame
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.terminal.text import echo
 
-_AT_ONCE_MAX: Final = 64
+_BATCH_MAX: Final = 64
 """The number of frames sent at full speed before yielding to the event loop."""
 _LATE_NS: Final = 1_000_000_000
-_GIVEN_S: Final = 0.02
-_LEAVE_S: Final = 0.1  # wait for the last frame: adapters do not confirm transmission
+_DRAIN_POLL_S: Final = 0.02
+_LINGER_S: Final = 0.1  # wait for the last frame: adapters do not confirm transmission
 
 
 class Replay:
@@ -44,30 +44,30 @@ class Replay:
 
     async def run(self, link: CanLink) -> None:
         """Send all frames. Raises `GatewayError` or `LinkError`."""
-        async with listening(link, _ignored) as bus:
+        async with listening(link, _discard_frames) as bus:
             started_ns, first_ns = time.monotonic_ns(), 0
             for frame in self._frames():
                 if not self.sent:
                     first_ns = frame[2]
-                    self._say_start(link, first_ns)
+                    self._print_start(link, first_ns)
                 if self._speed is not None:
                     await self._wait(started_ns + int((frame[2] - first_ns) / self._speed))
-                elif not self.sent % _AT_ONCE_MAX:
+                elif not self.sent % _BATCH_MAX:
                     await asyncio.sleep(0)
                 await send(bus, frame)
                 self.sent += 1
             while any(level.depth for level in bus.levels()):  # noqa: ASYNC110 - no event to await
-                await asyncio.sleep(_GIVEN_S)
-            await asyncio.sleep(_LEAVE_S)
+                await asyncio.sleep(_DRAIN_POLL_S)
+            await asyncio.sleep(_LINGER_S)
 
-    def say_end(self, elapsed_s: float) -> None:
+    def print_summary(self, elapsed_s: float) -> None:
         """Print a summary of the replay."""
         echo(f"{self._recording.notes.file}: {self.sent} frames sent in {duration(elapsed_s)}")
         if self.late_ns > _LATE_NS:
             echo(f"the bus is too slow: some frames were {duration(self.late_ns / 1e9)} late")
         for channel, count in self.left_out.items():
             echo(f"{count} frames of channel {channel} were skipped: use --channel {channel} to replay them")
-        say_unreadable(self._recording.notes)
+        print_unreadable(self._recording.notes)
 
     def _frames(self) -> Iterator[Frame]:
         for frame, channel, _ in self._recording:
@@ -85,7 +85,7 @@ class Replay:
         elif -ahead_ns > self.late_ns:
             self.late_ns = -ahead_ns
 
-    def _say_start(self, link: CanLink, first_ns: int) -> None:
+    def _print_start(self, link: CanLink, first_ns: int) -> None:
         notes = self._recording.notes
         since = ""
         if notes.has_date:
@@ -102,11 +102,11 @@ async def replay(link: CanLink, player: Replay, *, for_s: float | None) -> int:
     """
     started_s = time.monotonic()
     try:
-        await until_told(player.run(link), for_s=for_s)
+        await run_until_stopped(player.run(link), for_s=for_s)
     finally:
-        player.say_end(time.monotonic() - started_s)
+        player.print_summary(time.monotonic() - started_s)
     return 0
 
 
-def _ignored(_frames: Sequence[Frame]) -> None:
+def _discard_frames(_frames: Sequence[Frame]) -> None:
     """Discard received frames. The bus is read only to detect failures."""

@@ -9,14 +9,14 @@ from typing import Final, Protocol
 
 from drivers.can.bus.interface import Bus
 from drivers.can.models import CanLink
-from drivers.can.tools.bus import listening, until_told
+from drivers.can.tools.bus import listening, run_until_stopped
 from drivers.can.tools.control_unit import ControlUnit
 from drivers.can.tools.simulated_truck import Truck
 from drivers.can.wire.frame import Frame
-from gateway.aio.lines_in import on_lines
-from gateway.client.simulate.screen import say
+from gateway.aio.stdin_lines import on_lines
+from gateway.client.simulate.screen import print_line
 
-MOVE_S: Final = 0.02
+STEP_S: Final = 0.02
 HELP: Final = "fault SPN FMI · clear · quit"
 
 
@@ -45,7 +45,7 @@ class Simulation:
 
     async def run(self, link: CanLink, ready: Callable[[], None]) -> None:
         """Run until cancelled. Raises `LinkError`."""
-        async with listening(link, self._take) as self._bus:
+        async with listening(link, self._on_frames) as self._bus:
             started_ns = time.monotonic_ns()
             for device in self._devices:
                 self._send(device.start(started_ns))
@@ -57,9 +57,9 @@ class Simulation:
                     if now_ns >= device.deadline_ns():
                         self._send(device.on_deadline(now_ns))
                 next_ns = min(device.deadline_ns() for device in self._devices)
-                await asyncio.sleep(min(max(next_ns - time.monotonic_ns(), 0) / 1e9, MOVE_S))
+                await asyncio.sleep(min(max(next_ns - time.monotonic_ns(), 0) / 1e9, STEP_S))
 
-    def _take(self, frames: Sequence[Frame]) -> None:
+    def _on_frames(self, frames: Sequence[Frame]) -> None:
         now_ns = time.monotonic_ns()
         for frame in frames:
             for device in self._devices:
@@ -87,12 +87,14 @@ async def simulate(link: CanLink, *, nodes: Sequence[int], seed: int, for_s: flo
         drives = [simulated_drive(node) for node in nodes]
     simulation = Simulation([*truck.units, *drives], truck.move)
     names = ", ".join([*(unit.title for unit in truck.units), *(f"CANopen drive {node}" for node in nodes)])
-    work = asyncio.ensure_future(simulation.run(link, lambda: say(f"simulating on {link.peer()}: {names}")))
+    work = asyncio.ensure_future(
+        simulation.run(link, lambda: print_line(f"simulating on {link.peer()}: {names}"))
+    )
     on_lines(lambda line: execute(line, truck.engine, work.cancel))
-    await until_told(work, for_s=for_s)
-    say(f"{simulation.sent} frames sent")
+    await run_until_stopped(work, for_s=for_s)
+    print_line(f"{simulation.sent} frames sent")
     if simulation.not_sent:
-        say(f"{simulation.not_sent} frames dropped: transmit queue full")
+        print_line(f"{simulation.not_sent} frames dropped: transmit queue full")
     return 0
 
 
@@ -103,13 +105,13 @@ def execute(line: str, engine: ControlUnit, stop: Callable[[], object]) -> None:
             stop()
         case ["clear"]:
             engine.clear()
-            say("all faults cleared")
+            print_line("all faults cleared")
         case ["fault", spn, fmi] if (
             spn.isdecimal() and fmi.isdecimal() and int(spn) < 1 << 19 and int(fmi) < 32
         ):
             engine.report(int(spn), int(fmi))
-            say(f"the engine reports SPN {spn} FMI {fmi}")
+            print_line(f"the engine reports SPN {spn} FMI {fmi}")
         case []:
             pass
         case _:
-            say(f"found {line!r}, expected {HELP}")
+            print_line(f"found {line!r}, expected {HELP}")

@@ -17,14 +17,14 @@ from drivers.can.signals.encoding import compose
 from drivers.can.wire.frame import EXTENDED_MASK
 from drivers.can.wire.j1939.identifier import join
 from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulated_values import Motion, ValueLimits, motion_of
+from gateway.client.simulated_values import ValueGenerator, ValueLimits, generator_for
 from gateway.config.site import DeviceSpec
 
 
 class _Parameter(NamedTuple):
     tag: str
     signal: Signal
-    motion: Motion
+    motion: ValueGenerator
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
@@ -71,7 +71,7 @@ def _messages(device: DeviceSpec) -> dict[Message, list[_Parameter]]:
     for tag in device.tags.values():
         if isinstance(tag.model, CanTag) and isinstance(address := tag.model.at.place, ParameterAddress):
             message, signal = common_parameters().by_spn[address.spn]
-            motion = motion_of(tag.point, ValueLimits(), seed=0, start_ns=0)
+            motion = generator_for(tag.point, ValueLimits(), seed=0, start_ns=0)
             parameters[message].append(_Parameter(tag.point.name, signal, motion))
     return parameters
 

@@ -27,7 +27,7 @@ water-in-fuel sensor voltage high.
 
 SPEED_CONTROL: Final = 0x000000
 """The PGN of TSC1, which sets the engine speed: control mode in bits 0 and 1, speed from bit 8."""
-_IS_SPEED: Final = 1  # speed control mode
+_SPEED_MODE: Final = 1  # speed control mode
 _CONTROL_FOR_NS: Final = 5_000_000_000  # after this, the engine returns to its duty cycle
 _GEAR_RPM: Final = 1200.0
 
@@ -41,7 +41,7 @@ class Truck:
         self._hours: float = 1234.5
         self._fuel_l: float = 18_650.0
         self._speed_rpm: float = IDLE_RPM
-        self._wanted: tuple[float, int] | None = None  # commanded speed and its expiry time
+        self._commanded_speed: tuple[float, int] | None = None  # commanded speed and its expiry time
         self._next_fault_s: float = FAULT_EVERY_S / 2
         self._fault_ends_s: float = math.inf
         messages = common_parameters().by_name
@@ -53,8 +53,8 @@ class Truck:
                 "EnginePercentLoadAtCurrentSpeed": self._load(),
             },
             "ET1": lambda: {
-                "EngineCoolantTemperature": self._warmth(),
-                "EngineOilTemperature1": self._warmth() + 8,
+                "EngineCoolantTemperature": self._temperature(),
+                "EngineOilTemperature1": self._temperature() + 8,
             },
             "EFL_P1": lambda: {"EngineOilPressure": self._speed_rpm / 6.5, "EngineOilLevel": 92.0},
             "LFE1": lambda: {"EngineFuelRate": self._fuel_rate()},
@@ -69,7 +69,7 @@ class Truck:
                 "TransmissionCurrentGear": self._gear(),
             },
             "TRF1": lambda: {
-                "TransmissionOilTemperature": self._warmth() - 6,
+                "TransmissionOilTemperature": self._temperature() - 6,
                 "TransmissionOilPressure": 1600,
             },
         }
@@ -79,7 +79,7 @@ class Truck:
             address=ENGINE,
             cyclic=[(messages[name], measure) for name, measure in engine.items()],
             texts={**texts, COMPONENT: "EDGEGATEWAY*ENGINE*0001**"},
-            hear=self._commanded,
+            hear=self._on_command,
         )
         self.transmission: Final = ControlUnit(
             "transmission",
@@ -98,9 +98,9 @@ class Truck:
         """Advance the model to `now_ns`, the monotonic time since the start."""
         now_s = now_ns / 1e9
         passed_s, self._now_s = now_s - self._now_s, now_s
-        if self._wanted is not None and now_ns > self._wanted[1]:
-            self._wanted = None
-        target_rpm = self._wanted[0] if self._wanted else self._own_speed()
+        if self._commanded_speed is not None and now_ns > self._commanded_speed[1]:
+            self._commanded_speed = None
+        target_rpm = self._commanded_speed[0] if self._commanded_speed else self._duty_cycle_speed()
         self._speed_rpm += (target_rpm - self._speed_rpm) * min(passed_s * 2, 1)
         self._hours += passed_s / 3600
         self._fuel_l += self._fuel_rate() * passed_s / 3600
@@ -111,18 +111,18 @@ class Truck:
             self.engine.clear()
             self._fault_ends_s = math.inf
 
-    def _commanded(self, pgn: int, data: bytes, now_ns: int) -> None:
+    def _on_command(self, pgn: int, data: bytes, now_ns: int) -> None:
         if pgn != SPEED_CONTROL or len(data) < 3:
             return
-        if data[0] & 3 == _IS_SPEED:
+        if data[0] & 3 == _SPEED_MODE:
             speed = int.from_bytes(data[1:3], "little") * 0.125
-            self._wanted = (min(max(speed, IDLE_RPM), RATED_RPM), now_ns + _CONTROL_FOR_NS)
+            self._commanded_speed = (min(max(speed, IDLE_RPM), RATED_RPM), now_ns + _CONTROL_FOR_NS)
         else:
-            self._wanted = None
+            self._commanded_speed = None
 
     # Measurements
 
-    def _own_speed(self) -> float:
+    def _duty_cycle_speed(self) -> float:
         work = math.sin(2 * math.pi * self._now_s / WORK_CYCLE_S - math.pi / 2) / 2 + 0.5
         return IDLE_RPM + (RATED_RPM - IDLE_RPM) * work
 
@@ -139,7 +139,7 @@ class Truck:
     def _pedal(self) -> float:
         return 100 * (self._speed_rpm - IDLE_RPM) / (RATED_RPM - IDLE_RPM)
 
-    def _warmth(self) -> float:
+    def _temperature(self) -> float:
         return 85 - 45 * math.exp(-self._now_s / 300)
 
     def _fuel_rate(self) -> float:

@@ -14,9 +14,9 @@ from rich.live import Live
 from drivers.can.database.model import Database
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording
-from drivers.can.tools.bus import listening, lost_frames, until_told
-from drivers.can.tools.record import say_unreadable
-from drivers.can.tools.traffic import Traffic, place_of
+from drivers.can.tools.bus import listening, lost_frames, run_until_stopped
+from drivers.can.tools.record import print_unreadable
+from drivers.can.tools.traffic import Traffic, identifier_texts
 from drivers.can.tools.traffic_table import TrafficTable
 from gateway.terminal.console import Console
 from gateway.terminal.text import echo
@@ -25,7 +25,7 @@ DRAW_S: Final = 0.25
 _ALL_LINES: Final = 100_000
 
 
-def database_of(files: Sequence[Path], *, is_j1939: bool) -> Database:
+def load_database_files(files: Sequence[Path], *, is_j1939: bool) -> Database:
     """Load these database files, adding the built-in messages for J1939. Raises `ConfigError`."""
     from drivers.can.database.load import load_databases
     from drivers.can.j1939.parameters import common_parameters
@@ -44,9 +44,9 @@ async def sniff(link: CanLink, traffic: Traffic, *, for_s: float | None) -> int:
     table = _table(traffic, link.peer(), console)
     if _is_live(console):
         with Live(console=console, screen=True, auto_refresh=False, vertical_overflow="crop") as live:
-            await until_told(_run(link, traffic, table, live), for_s=for_s)
+            await run_until_stopped(_run(link, traffic, table, live), for_s=for_s)
     else:
-        await until_told(_run(link, traffic, table, None), for_s=for_s)
+        await run_until_stopped(_run(link, traffic, table, None), for_s=for_s)
     _show_all(traffic, table, console)
     return 0
 
@@ -58,20 +58,20 @@ def sniff_recording(path: Path, traffic: Traffic) -> int:
     table = _table(traffic, path.name, console)
     last_ns = 0
     for recorded in recording:
-        traffic.take((recorded.frame,))
+        traffic.record((recorded.frame,))
         if not last_ns:
             table.tick(recorded.frame[2])
         last_ns = recorded.frame[2]
     table.tick(last_ns)
     _show_all(traffic, table, console)
-    say_unreadable(recording.notes)
+    print_unreadable(recording.notes)
     return 0
 
 
 def _table(traffic: Traffic, title: str, console: Console) -> TrafficTable:
     table = TrafficTable(traffic, title=title)
     if not console.encoding.lower().startswith("utf"):
-        table.for_ascii()
+        table.use_ascii()
     return table
 
 
@@ -86,7 +86,7 @@ def _show_all(traffic: Traffic, table: TrafficTable, console: Console) -> None:
     if traffic.frames and not traffic.rows:
         echo(f"none of the {traffic.frames} frames matches --only", err=True)
     if not _is_live(console):
-        for text in plain_lines(traffic):
+        for text in tab_separated_lines(traffic):
             echo(text)
         return
     for line in table.lines(width=console.width, height=_ALL_LINES):
@@ -94,7 +94,7 @@ def _show_all(traffic: Traffic, table: TrafficTable, console: Console) -> None:
 
 
 async def _run(link: CanLink, traffic: Traffic, table: TrafficTable, live: Live | None) -> None:
-    async with listening(link, traffic.take) as bus:
+    async with listening(link, traffic.record) as bus:
         while True:
             report = bus.report()
             table.warning, table.lost = report.warning, lost_frames(report)
@@ -105,12 +105,12 @@ async def _run(link: CanLink, traffic: Traffic, table: TrafficTable, live: Live 
             await asyncio.sleep(DRAW_S)
 
 
-def plain_lines(traffic: Traffic) -> list[str]:
+def tab_separated_lines(traffic: Traffic) -> list[str]:
     """Return a tab-separated line for each message, with its count, rate and latest data."""
     titles = ("identifier", "from", "message", "frames", "per_s", "data", "values")
     lines = ["\t".join(titles)]
     for row in traffic.sorted_rows():
-        label, source = place_of(row.identifier, by_pgn=traffic.by_pgn)
+        label, source = identifier_texts(row.identifier, by_pgn=traffic.by_pgn)
         per_s = f"{1e9 / row.interval_ns:.3g}" if row.interval_ns > 0 else ""
         values = ", ".join(f"{name} {value}" for name, value in row.values(row.data))
         lines.append(

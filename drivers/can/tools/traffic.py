@@ -12,7 +12,7 @@ from drivers.can.database.model import Database, Message
 from drivers.can.routing import EXTENDED_BITS, STANDARD_BITS, STUFFING
 from drivers.can.signals.decoding import compile_decoder
 from drivers.can.tools.protocol_messages import MESSAGES
-from drivers.can.wire.frame import ERROR, EXTENDED, MESSAGE_MASK, REMOTE, Frame, named
+from drivers.can.wire.frame import ERROR, EXTENDED, MESSAGE_MASK, REMOTE, Frame, format_identifier
 from drivers.can.wire.j1939.identifier import GLOBAL, address_text, join, split
 from drivers.can.wire.j1939.receiving import Message as LongMessage
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
@@ -42,7 +42,7 @@ class Row(msgspec.Struct):
     interval_ns: float = 0.0  # smoothed
     changed_ns: list[int] = msgspec.field(default_factory=list)  # time of each byte's last change; 0 if never
 
-    def take(self, data: bytes, time_ns: int) -> None:
+    def record(self, data: bytes, time_ns: int) -> None:
         """Record a frame of this message."""
         self.count += 1
         if self.count == 1:
@@ -63,7 +63,7 @@ class Row(msgspec.Struct):
             if index >= len(before) or before[index] != byte:
                 changed[index] = time_ns
 
-    def is_gone(self, now_ns: int) -> bool:
+    def has_stopped(self, now_ns: int) -> bool:
         """Return whether the message was periodic and has stopped."""
         return self.count > 1 and now_ns - self.last_ns > GONE_AFTER * self.interval_ns + 1_000_000_000
 
@@ -88,7 +88,7 @@ class Traffic:
         self._by_identifier: Final[dict[int, Row | None]] = {}
         self._transport: Final = Transport()  # has no address, so it only listens
 
-    def take(self, frames: Iterable[Frame]) -> None:
+    def record(self, frames: Iterable[Frame]) -> None:
         """Record frames, which must be in order of arrival."""
         rows = self._by_identifier
         for identifier, data, time_ns in frames:
@@ -100,16 +100,16 @@ class Traffic:
             if row is self:
                 row = self._row(key)
             if isinstance(row, Row):
-                row.take(data, time_ns)
+                row.record(data, time_ns)
             if self.by_pgn and split(key).pgn in TRANSPORT_PGNS:
-                self._take_packet(key, data, time_ns)
+                self._on_transport_packet(key, data, time_ns)
 
     def bits(self) -> int:
         """Estimate the total number of bits that the frames took on the wire."""
         overhead = self.extended * EXTENDED_BITS + (self.frames - self.extended) * STANDARD_BITS
         return int(STUFFING * (overhead + 8 * self.octets))
 
-    def _take_packet(self, identifier: int, data: bytes, time_ns: int) -> None:
+    def _on_transport_packet(self, identifier: int, data: bytes, time_ns: int) -> None:
         """Handle a transport protocol packet. The reassembled message gets its own row."""
         if self._transport.deadline_ns() is not None:
             self._transport.on_deadline(time_ns)
@@ -118,7 +118,7 @@ class Traffic:
                 key = join(message.pgn, source=message.source, destination=message.destination)
                 row = self._by_identifier.get(key) or self._row(key)
                 if row is not None:
-                    row.take(message.data, time_ns)
+                    row.record(message.data, time_ns)
 
     def sorted_rows(self) -> list[Row]:
         """Return the rows sorted by identifier, or by source and PGN on J1939."""
@@ -137,15 +137,15 @@ class Traffic:
         shared = _j1939_key(key) if is_j1939 else key
         row = self.rows.get(shared)
         if row is None:
-            name, values = self._described(key, is_j1939=is_j1939)
-            if not self._is_wanted(key, name):
+            name, values = self._describe(key, is_j1939=is_j1939)
+            if not self._matches_filter(key, name):
                 self._by_identifier[key] = None
                 return None
             row = self.rows[shared] = Row(key, name, values)
         self._by_identifier[key] = row
         return row
 
-    def _described(self, key: int, *, is_j1939: bool) -> tuple[str, Callable[[bytes], Decoded]]:
+    def _describe(self, key: int, *, is_j1939: bool) -> tuple[str, Callable[[bytes], Decoded]]:
         """Return a message's name and the function that formats its values."""
         if is_j1939:
             pgn = split(key).pgn
@@ -155,14 +155,14 @@ class Traffic:
         else:
             message = self._database.by_identifier.get(key & ~REMOTE)
         if message is None:
-            return "", _nothing
-        return message.name, _nothing if key & REMOTE else value_texts(message)
+            return "", _no_values
+        return message.name, _no_values if key & REMOTE else value_texts(message)
 
-    def _is_wanted(self, key: int, name: str) -> bool:
+    def _matches_filter(self, key: int, name: str) -> bool:
         if not self._only:
             return True
         header = split(key)
-        texts = [named(key).lower(), name.lower()]
+        texts = [format_identifier(key).lower(), name.lower()]
         if self.by_pgn and key & EXTENDED:
             texts += [f"pgn:{header.pgn}", f"@{address_text(header.source).lower()}"]
         return any(fnmatchcase(text, pattern) for text in texts for pattern in self._only)
@@ -174,18 +174,18 @@ def _j1939_key(identifier: int) -> int:
     return header.source << 32 | header.pgn << 8 | header.destination
 
 
-def place_of(identifier: int, *, by_pgn: bool) -> tuple[str, str]:
+def identifier_texts(identifier: int, *, by_pgn: bool) -> tuple[str, str]:
     """Return the display texts for a message's identifier or PGN and, on J1939, its source
     and destination.
     """
     if not by_pgn or not identifier & EXTENDED:
-        return named(identifier), ""
+        return format_identifier(identifier), ""
     header = split(identifier)
     to = "" if header.destination == GLOBAL else f" → {header.destination:02X}"
     return f"{header.pgn} ({header.pgn:04X})", f"{header.source:02X}{to}"
 
 
-def _nothing(_data: bytes) -> Decoded:
+def _no_values(_data: bytes) -> Decoded:
     return iter(())
 
 

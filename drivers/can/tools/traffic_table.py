@@ -8,15 +8,15 @@ from typing import Final
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
-from drivers.can.tools.traffic import Row, Traffic, place_of
-from gateway.core.figures import count, duration, rate
+from drivers.can.tools.traffic import Row, Traffic, identifier_texts
+from gateway.core.formatting import count, duration, rate
 
 CHANGE_SHOWN_NS: Final = 700_000_000
 DATA_BYTES_SHOWN: Final = 8  # longer messages are truncated
 _VALUES_MIN: Final = 24  # values are omitted if fewer columns are left
 
 _CHANGED: Final = "bold bright_cyan"
-_STILL: Final = "dim"
+_UNCHANGED: Final = "dim"
 
 
 class TrafficTable:
@@ -46,7 +46,7 @@ class TrafficTable:
                 self._bits_rate = (self._traffic.bits() - bits) * 1e9 / (now_ns - then_ns)
             self._counted = (now_ns, self._traffic.frames, self._traffic.bits())
 
-    def for_ascii(self) -> None:
+    def use_ascii(self) -> None:
         """Use only ASCII characters, for terminals without Unicode."""
         self._dots, self._arrow = "~", ">"
 
@@ -61,7 +61,7 @@ class TrafficTable:
         rows = self._traffic.sorted_rows()
         if not rows:
             waiting = Text(f" no frames received yet{self._dots}", style="dim")
-            return [_cut(self._head(), width), Text(), waiting][:height]
+            return [_truncate(self._head(), width), Text(), waiting][:height]
         available = max(height - 3, 1)  # reserved for the header, column titles and overflow note
         visible = rows[:available]
         cells = [self._cells(row) for row in visible]
@@ -71,18 +71,21 @@ class TrafficTable:
         left = width - sum(column_width + 2 for column_width in widths if column_width) - 1
         values = [self._values(row, left) if left >= _VALUES_MIN else [Text()] for row in visible]
         lines = [
-            _cut(self._head(), width),
+            _truncate(self._head(), width),
             self._line([Text(title, style="dim") for title in titles], widths),
         ]
         lines[1].append("values" if any(len(value_lines[0]) for value_lines in values) else "", style="dim")
         for row, more, allowed in zip(
-            cells, values, _shares([len(value_lines) for value_lines in values], available), strict=True
+            cells,
+            values,
+            _allocate_lines([len(value_lines) for value_lines in values], available),
+            strict=True,
         ):
             lines += self._block(row, widths, more, allowed)
         if len(rows) > len(visible):
             hidden = f" {self._dots} {len(rows) - len(visible)} more: enlarge the window or use --only"
             lines.append(Text(hidden, style="dim"))
-        return [_cut(line, width) for line in lines[:height]]
+        return [_truncate(line, width) for line in lines[:height]]
 
     def _head(self) -> Text:
         traffic = self._traffic
@@ -104,8 +107,8 @@ class TrafficTable:
         return head
 
     def _cells(self, row: Row) -> list[Text]:
-        label, source = place_of(row.identifier, by_pgn=self._traffic.by_pgn)
-        is_gone = row.is_gone(self.now_ns)
+        label, source = identifier_texts(row.identifier, by_pgn=self._traffic.by_pgn)
+        is_gone = row.has_stopped(self.now_ns)
         if is_gone:
             speed = Text(f"{duration((self.now_ns - row.last_ns) / 1e9)} ago", style="yellow")
         else:
@@ -122,12 +125,12 @@ class TrafficTable:
         text = Text()
         for index, byte in enumerate(row.data[:DATA_BYTES_SHOWN]):
             changed_ns = row.changed_ns[index]
-            style = _STILL if not changed_ns else ""
+            style = _UNCHANGED if not changed_ns else ""
             if changed_ns and self.now_ns - changed_ns < CHANGE_SHOWN_NS:
                 style = _CHANGED
             text.append(f"{byte:02X}", style=style).append(" ")
         if len(row.data) > DATA_BYTES_SHOWN:
-            text.append(f"{self._dots} {len(row.data)} bytes", style=_STILL)
+            text.append(f"{self._dots} {len(row.data)} bytes", style=_UNCHANGED)
         text.rstrip()
         return text
 
@@ -172,7 +175,7 @@ def _per_second(interval_ns: float) -> str:
     return rate(per_s) if per_s >= 0.1 else f"{per_s:.2f}"
 
 
-def _shares(needed: Sequence[int], available: int) -> list[int]:
+def _allocate_lines(needed: Sequence[int], available: int) -> list[int]:
     """Distribute the available lines among the rows, shortening the longest rows first."""
     most = max(needed)
     while most > 1 and sum(min(line_count, most) for line_count in needed) > available:
@@ -180,7 +183,7 @@ def _shares(needed: Sequence[int], available: int) -> list[int]:
     return [min(line_count, most) for line_count in needed]
 
 
-def _cut(line: Text, width: int) -> Text:
+def _truncate(line: Text, width: int) -> Text:
     line.no_wrap, line.overflow = True, "ellipsis"
     line.truncate(width, overflow="ellipsis")
     return line

@@ -27,7 +27,7 @@ MESSAGE_MASK: Final = EXTENDED | REMOTE | ERROR | EXTENDED_MASK
 """The identifier bits that distinguish messages. The CAN FD flags are not among them."""
 
 
-def named(identifier: int) -> str:
+def format_identifier(identifier: int) -> str:
     """Format an identifier for display: `0x123`, or `0x00000123x` if it is extended."""
     if identifier & EXTENDED:
         return f"0x{identifier & EXTENDED_MASK:08X}x"

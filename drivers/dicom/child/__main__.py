@@ -24,7 +24,7 @@ def main() -> None:
     settings, _ = first
     logging.disable()  # the libraries would log the content of objects
     warnings.simplefilter("ignore")
-    threading.excepthook = name_error
+    threading.excepthook = report_thread_error
     tempfile.tempdir = settings["folder"]  # pynetdicom writes incoming objects here
     from pynetdicom import _config
 
@@ -38,20 +38,20 @@ def main() -> None:
     receiving = Receiving(channel, settings) if settings["role"] == "receive" else None
     work: Callable[[Message], Message] | None = None
     if settings["role"] == "send":
-        work = Sending(settings, channel.tell).send
+        work = Sending(settings, channel.notify).send
     elif settings["role"] == "fetch":
         work = FetchRequests(channel, settings).fetch
-    channel.tell({"tell": "ready"})
+    channel.notify({"tell": "ready"})
     while (received := channel.read()) is not None:
         message, sockets = received
         if receiving is not None:
-            receiving.take(socket.socket(fileno=sockets[0]), message)
+            receiving.serve_connection(socket.socket(fileno=sockets[0]), message)
         elif work is not None:
-            threading.Thread(target=answer, args=(channel, work, message), daemon=True).start()
+            threading.Thread(target=handle_request, args=(channel, work, message), daemon=True).start()
     os._exit(0)  # association threads may be blocked on unresponsive peers
 
 
-def name_error(failed: threading.ExceptHookArgs) -> None:
+def report_thread_error(failed: threading.ExceptHookArgs) -> None:
     """Report the type and location of a thread's exception, but not its message, which may
     quote an object.
     """
@@ -62,7 +62,7 @@ def name_error(failed: threading.ExceptHookArgs) -> None:
     sys.stderr.write(f"DICOM process: {failed.exc_type.__name__}{location}\n")
 
 
-def answer(channel: Channel, work: Callable[[Message], Message], message: Message) -> None:
+def handle_request(channel: Channel, work: Callable[[Message], Message], message: Message) -> None:
     """Run `work` on a request and send the result or error back to the gateway."""
     try:
         response = work(message)
@@ -70,7 +70,7 @@ def answer(channel: Channel, work: Callable[[Message], Message], message: Messag
         response = {"error": f"the DICOM process failed: {type(error).__name__}"}
         if not isinstance(error, OSError) or error.errno is None:  # pydicom raises OSError without an errno
             response["poison"] = failure_reason(error)
-    channel.tell({"answers": message["number"], **response})
+    channel.notify({"answers": message["number"], **response})
 
 
 if __name__ == "__main__":

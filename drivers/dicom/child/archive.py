@@ -14,7 +14,7 @@ from pynetdicom.association import Association
 from pynetdicom.dimse_primitives import C_MOVE
 from pynetdicom.presentation import build_context
 
-from drivers.dicom.child.associating import SENDS_AT_ONCE, tls_arguments
+from drivers.dicom.child.associating import NO_DELAY_HANDLER, tls_arguments
 from drivers.dicom.child.callers import caller_of
 from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.conversion import write_converted
@@ -24,7 +24,7 @@ from drivers.dicom.index import KEYS, LEVELS, ObjectIndex, missing
 from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import (
     CANCELLED,
-    DOES_NOT_FIT,
+    DOES_NOT_MATCH_CLASS,
     NOT_AUTHORISED,
     PATIENT_ROOT_FIND,
     PATIENT_ROOT_GET,
@@ -76,10 +76,10 @@ class Archive:
             yield NOT_AUTHORISED, None
             return
         if level not in LEVELS:
-            yield DOES_NOT_FIT, None
+            yield DOES_NOT_MATCH_CLASS, None
             return
         keys = _keys(query)
-        self._channel.tell(
+        self._channel.notify(
             {"tell": "search", "by": str(caller_of(event)), "places": [*filter(keys.get, keys)]}
         )
         with self._open_index() as index:
@@ -87,7 +87,7 @@ class Archive:
                 if event.is_cancelled:
                     yield CANCELLED, None
                     return
-                yield PENDING, _answer(query, {**entry, **_counts(index, query, entry)}, self._title)
+                yield PENDING, _find_response(query, {**entry, **_counts(index, query, entry)}, self._title)
 
     def _open_index(self) -> contextlib.closing[ObjectIndex]:
         """Open the index for one request, because the gateway may replace a corrupt file and C-STORE does not
@@ -118,7 +118,7 @@ class Archive:
             yield 1
             yield documents, None
             return
-        _send_files(event.assoc)
+        _accept_stored_objects(event.assoc)
         yield len(documents)
         yield from self._objects(event, documents)
 
@@ -129,7 +129,7 @@ class Archive:
         query = event.identifier
         level, keys = str(query.get("QueryRetrieveLevel", "")), _keys(query)
         if level not in LEVELS or missing(keys, level):
-            return DOES_NOT_FIT
+            return DOES_NOT_MATCH_CLASS
         with self._open_index() as index:
             return index.documents(keys)
 
@@ -152,7 +152,7 @@ class Archive:
             if event.is_cancelled:
                 yield CANCELLED, None
                 return
-            response = self._channel.ask({"ask": "fetch", "document": document, "by": by})
+            response = self._channel.request({"ask": "fetch", "document": document, "by": by})
             if "path" not in response:
                 yield PENDING, instance  # type: ignore[misc]  # counts as failed; continue with the next
                 continue
@@ -191,13 +191,13 @@ class ArchiveAE(WaitingAE):
     def associate(self, addr: Any, port: int, *args: Any, **kwargs: Any) -> Association:
         """Open an association with TLS if configured, TCP_NODELAY and `StoredObject` support."""
         kwargs["tls_args"] = tls_arguments(self._tls, str(addr))
-        kwargs["evt_handlers"] = [SENDS_AT_ONCE, *(kwargs.get("evt_handlers") or ())]
+        kwargs["evt_handlers"] = [NO_DELAY_HANDLER, *(kwargs.get("evt_handlers") or ())]
         association = super().associate(addr, port, *args, **kwargs)
-        _send_files(association)
+        _accept_stored_objects(association)
         return association
 
 
-def _send_files(association: Association) -> None:
+def _accept_stored_objects(association: Association) -> None:
     """Patch the association's `send_c_store` to accept a `StoredObject`."""
     send: Callable[..., Dataset] = type(association).send_c_store.__get__(association)
 
@@ -234,7 +234,7 @@ def _texts(value: Any) -> list[str]:
     )
 
 
-def _answer(query: Dataset, entry: Any, title: str) -> Dataset:
+def _find_response(query: Dataset, entry: Any, title: str) -> Dataset:
     """Build a C-FIND response with those requested attributes that are known."""
     response = Dataset()
     for element in query:

@@ -13,7 +13,7 @@ from pynetdicom.association import Association
 from gateway.aio.tls import TlsFiles, client_context
 
 
-def send_at_once(connection: socket.socket) -> None:
+def set_no_delay(connection: socket.socket) -> None:
     """Set TCP_NODELAY.
 
     Otherwise each short message can be delayed by 40 ms until the previous one is acknowledged.
@@ -21,18 +21,18 @@ def send_at_once(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
-def _connected(event: evt.Event) -> None:
+def _on_connect(event: evt.Event) -> None:
     transport: Any = event.assoc.dul.socket
-    send_at_once(transport.socket)
+    set_no_delay(transport.socket)
     transport.socket.settimeout(event.assoc.network_timeout)  # else a stalled peer blocks forever
 
 
-SENDS_AT_ONCE: Final[tuple[Any, Any]] = (evt.EVT_CONN_OPEN, _connected)
+NO_DELAY_HANDLER: Final[tuple[Any, Any]] = (evt.EVT_CONN_OPEN, _on_connect)
 """An entry for the `evt_handlers` of an outgoing association that sets TCP_NODELAY and the socket timeout."""
 
 
 def tls_arguments(files: Mapping[str, str | None] | None, host: str) -> tuple[Any, str] | None:
-    """Return the `tls_args` for `AE.associate`, or None without TLS. Raises `TlsFault`.
+    """Return the `tls_args` for `AE.associate`, or None without TLS. Raises `TlsFileError`.
 
     `files` has the keys ca, cert and key_file.
     """
@@ -46,7 +46,7 @@ def tls_files(files: Mapping[str, str | None]) -> TlsFiles:
     return TlsFiles(**{key: Path(name) if name else None for key, name in files.items()})
 
 
-def refusal(association: Association, calling: str, title: str, *, with_tls: bool = False) -> str:
+def association_failure(association: Association, calling: str, title: str, *, with_tls: bool = False) -> str:
     """Return why an association was not established, with a hint on what to check."""
     response = association.acceptor.primitive
     if not association.is_rejected or response is None:

@@ -20,17 +20,17 @@ from pynetdicom.association import Association
 from pynetdicom.pdu_primitives import A_ASSOCIATE
 from pynetdicom.transport import AddressInformation, AssociationSocket
 
-from drivers.dicom.child.associating import send_at_once
+from drivers.dicom.child.associating import set_no_delay
 from drivers.dicom.child.waiting import WaitingSocket, WaitingUpperLayer
 from drivers.dicom.rights import Caller
 from drivers.dicom.wire.association import Rejection
 
-THREADS_S: Final = 1.0  # idle time before an association's threads exit
-LOOK_S: Final = 1.0  # interval for checking idle timeouts
+THREAD_IDLE_S: Final = 1.0  # idle time before an association's threads exit
+POLL_S: Final = 1.0  # interval for checking idle timeouts
 ESTABLISHED: Final = "Sta6"  # PS3.8, 9.2.1
 
 
-class IdleAssociation(Exception):
+class AssociationIdleError(Exception):
     """Raised in an association's thread when it is idle and may exit."""
 
 
@@ -71,12 +71,12 @@ class RestartableUpperLayer(WaitingUpperLayer):
         return self._thread is not None and self._thread.is_alive()
 
     def idle_timer_expired(self) -> bool:
-        """Raise `IdleAssociation` if the idle timer has expired.
+        """Raise `AssociationIdleError` if the idle timer has expired.
 
         The association's thread calls this when it has no work.
         """
         if super().idle_timer_expired():
-            raise IdleAssociation
+            raise AssociationIdleError
         return False
 
     def send_pdu(self, primitive: Any) -> None:
@@ -122,8 +122,8 @@ class CallerAssociation(Association):
         self.is_one_too_many = False  # if set, the request is rejected
         self.names: Final = _names_in_certificate(caller)
         self.dul = RestartableUpperLayer(self)
-        self.network_timeout = THREADS_S
-        send_at_once(caller)
+        self.network_timeout = THREAD_IDLE_S
+        set_no_delay(caller)
         self.set_socket(WaitingSocket(self, client_socket=caller))
         acceptor = self.acceptor
         acceptor.ae_title = ae.ae_title
@@ -183,7 +183,7 @@ class CallerAssociation(Association):
             while self.is_established and not is_idle:
                 try:
                     self._run_reactor()
-                except IdleAssociation:
+                except AssociationIdleError:
                     is_idle = self._pause()
         finally:
             if not is_idle:
@@ -216,7 +216,7 @@ class IdleAssociations:
     def add(self, association: CallerAssociation) -> None:
         """Start watching an association whose threads have exited."""
         with self._lock:
-            self._until[association] = time.monotonic() + self._timeout_s - THREADS_S
+            self._until[association] = time.monotonic() + self._timeout_s - THREAD_IDLE_S
             self._selector.register(_socket_of(association), selectors.EVENT_READ, association)
 
     def remove(self, association: CallerAssociation) -> bool:
@@ -232,7 +232,7 @@ class IdleAssociations:
 
     def _wait(self) -> None:
         while True:
-            for key, _ in self._selector.select(LOOK_S):
+            for key, _ in self._selector.select(POLL_S):
                 if self.remove(key.data):
                     key.data.resume()
             now = time.monotonic()

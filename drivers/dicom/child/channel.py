@@ -30,19 +30,19 @@ class Channel:
         self._waiting: Final[dict[int, tuple[threading.Event, Message]]] = {}
         self._sending: Final = threading.Lock()
 
-    def tell(self, message: Message) -> None:
+    def notify(self, message: Message) -> None:
         """Send a message that needs no response. Raises `OSError` if the gateway has closed the channel."""
         with self._sending:
             self._socket.send(encode(message))
 
-    def ask(self, message: Message) -> Message:
+    def request(self, message: Message) -> Message:
         """Send a request and block until the response arrives.
 
         Raises `OSError` if the gateway has closed the channel.
         """
         number, event, response = next(self._numbers), threading.Event(), dict[str, Any]()
         self._waiting[number] = event, response
-        self.tell({**message, "number": number})
+        self.notify({**message, "number": number})
         event.wait()
         if not response:
             raise ConnectionError("the gateway closed the channel")

@@ -14,7 +14,7 @@ from pydicom.tag import BaseTag
 from pydicom.uid import UID, ExplicitVRBigEndian, ExplicitVRLittleEndian, ImplicitVRLittleEndian
 from pynetdicom.dsutils import split_dataset
 
-from drivers.dicom.child.deidentification import deidentify, reason_to_refuse
+from drivers.dicom.child.deidentification import deidentify, rejection_reason
 from drivers.dicom.child.pseudonyms import Pseudonyms
 
 DEFLATED: Final = "1.2.840.10008.1.2.1.99"
@@ -25,7 +25,7 @@ CHUNK_BYTES: Final = 1 << 18
 UNDEFINED: Final = 0xFFFFFFFF
 ITEM: Final = (0xFFFE, 0xE000)
 END_OF_ITEMS: Final = (0xFFFE, 0xE0DD)
-CUT_OFF: Final = "it is truncated in the middle of an attribute"
+TRUNCATED: Final = "it is truncated in the middle of an attribute"
 
 
 class CannotDeidentifyError(Exception):
@@ -44,7 +44,7 @@ class Encoding(NamedTuple):
         return "<" if self.is_little else ">"
 
     @classmethod
-    def of(cls, syntax: str) -> Encoding:
+    def from_syntax(cls, syntax: str) -> Encoding:
         """Return the encoding of a transfer syntax (PS3.5, annex A)."""
         return cls(syntax == ImplicitVRLittleEndian, syntax != ExplicitVRBigEndian)
 
@@ -81,9 +81,9 @@ def write_clean_copy(source: Path, target: Path, pseudonyms: Pseudonyms) -> None
 
 
 def _copy(file: BinaryIO, out: BinaryIO, syntax: UID, pseudonyms: Pseudonyms) -> None:
-    encoding = Encoding.of(syntax)
+    encoding = Encoding.from_syntax(syntax)
     data_set, pixels = _read_attributes(file, encoding)
-    reason = reason_to_refuse(data_set)
+    reason = rejection_reason(data_set)
     if reason is not None:
         raise CannotDeidentifyError(reason)
     deidentify(data_set, pseudonyms)
@@ -129,7 +129,7 @@ def _read_attributes(file: BinaryIO, encoding: Encoding) -> tuple[Dataset, bool]
     if not is_at_pixels and end != size:  # pydicom only warns about truncated data
         file.seek(size - 8)
         if struct.unpack(f"{encoding.order}HHI", file.read(8)) != (*END_OF_ITEMS, 0):
-            raise CannotDeidentifyError(CUT_OFF)
+            raise CannotDeidentifyError(TRUNCATED)
     return data_set, is_at_pixels
 
 
@@ -144,7 +144,7 @@ def _copy_pixels(file: BinaryIO, out: BinaryIO, encoding: Encoding) -> None:
     while True:  # fragments: PS3.5, A.4
         header = file.read(8)
         if len(header) < 8:
-            raise CannotDeidentifyError(CUT_OFF)
+            raise CannotDeidentifyError(TRUNCATED)
         group, element, length = struct.unpack("<HHI", header)
         out.write(header)
         if (group, element) == END_OF_ITEMS:
@@ -158,7 +158,7 @@ def _copy_bytes(file: BinaryIO, out: BinaryIO, length: int) -> None:
     while length:
         chunk = file.read(min(length, CHUNK_BYTES))
         if not chunk:
-            raise CannotDeidentifyError(CUT_OFF)
+            raise CannotDeidentifyError(TRUNCATED)
         out.write(chunk)
         length -= len(chunk)
 
@@ -171,7 +171,7 @@ def _inflate(source: Path, start: int, target: Path) -> None:
         while not inflater.eof:
             chunk = inflater.unconsumed_tail or file.read(CHUNK_BYTES)
             if not chunk:
-                raise CannotDeidentifyError(CUT_OFF)
+                raise CannotDeidentifyError(TRUNCATED)
             try:
                 data = inflater.decompress(chunk, 16 * CHUNK_BYTES)
             except zlib.error:

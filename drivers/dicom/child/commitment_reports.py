@@ -24,10 +24,10 @@ from drivers.dicom.wire.terms import COMMITMENT, NOT_AUTHORISED
 
 NO_SUCH_OBJECT: Final = 0x0112
 ALL, SOME_FAILED = 1, 2  # event type IDs of reports
-ANSWER_S: Final = 0.2  # delay so that the N-ACTION response is sent first
-LOOK_S: Final = 0.5
-LOOK_MAX_S: Final = 60.0  # maximum poll interval for long-pending requests
-AGAIN_S: Final = 10.0
+REPORT_DELAY_S: Final = 0.2  # delay so that the N-ACTION response is sent first
+POLL_S: Final = 0.5
+POLL_MAX_S: Final = 60.0  # maximum poll interval for long-pending requests
+RETRY_S: Final = 10.0
 
 
 class _Request:
@@ -41,10 +41,10 @@ class _Request:
             str(item.ReferencedSOPInstanceUID): item for item in request.ReferencedSOPSequence
         }
         self.missing = list(self.items)
-        self.began: Final = time.monotonic()
-        self.until: Final = self.began + within_s
-        self.look_at = self.began + ANSWER_S
-        self.give_up_at: Final = self.until + within_s
+        self.started: Final = time.monotonic()
+        self.until: Final = self.started + within_s
+        self.poll_at = self.started + REPORT_DELAY_S
+        self.discard_at: Final = self.until + within_s
 
     def report(self) -> Dataset:
         """Build the report, listing the instances that no archive has committed to as failed."""
@@ -75,9 +75,9 @@ class CommitmentReports:
         self._pending: Final = pending
         self._lock: Final = threading.Lock()
         self._requests: Final[set[_Request]] = set()
-        self._is_looking = False
+        self._is_polling = False
 
-    def asked(self, event: evt.Event) -> tuple[int, None]:
+    def handle_request(self, event: evt.Event) -> tuple[int, None]:
         """Accept an N-ACTION commitment request. The report is sent later."""
         caller = caller_of(event)
         if not self._rights.may_send(caller):
@@ -87,45 +87,45 @@ class CommitmentReports:
         with self._lock:
             self._requests.add(request)
             self._pending(len(self._requests))
-            if not self._is_looking:
-                self._is_looking = True
-                threading.Thread(target=self._look, daemon=True).start()
+            if not self._is_polling:
+                self._is_polling = True
+                threading.Thread(target=self._poll, daemon=True).start()
         return 0, None
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Poll the database of committed objects while requests are pending."""
         committed = CommittedObjects(self._folder)
         try:
             while True:
                 with self._lock:
-                    self._is_looking = bool(self._requests)
+                    self._is_polling = bool(self._requests)
                     requests = list(self._requests)
                 if not requests:
                     return
                 now = time.monotonic()
-                for request in (candidate for candidate in requests if candidate.look_at <= now):
-                    request.look_at = now + min(max(LOOK_S, (now - request.began) / 10), LOOK_MAX_S)
+                for request in (candidate for candidate in requests if candidate.poll_at <= now):
+                    request.poll_at = now + min(max(POLL_S, (now - request.started) / 10), POLL_MAX_S)
                     try:
                         request.missing = committed.missing(request.missing)
                     except sqlite3.Error:
                         continue  # unconfirmed objects are eventually reported as failed
                     if not request.missing or now >= request.until:
-                        request.look_at = float("inf")
+                        request.poll_at = float("inf")
                         threading.Thread(target=self._report, args=(request,), daemon=True).start()
-                time.sleep(LOOK_S)
+                time.sleep(POLL_S)
         finally:
             committed.close()
 
     def _report(self, request: _Request) -> None:
         """Send a request's report, and retry later if the modality is unreachable."""
-        if self._tell(request) or time.monotonic() >= request.give_up_at:
+        if self._send_report(request) or time.monotonic() >= request.discard_at:
             with self._lock:
                 self._requests.discard(request)
                 self._pending(len(self._requests))
         else:
-            request.look_at = time.monotonic() + AGAIN_S
+            request.poll_at = time.monotonic() + RETRY_S
 
-    def _tell(self, request: _Request) -> bool:
+    def _send_report(self, request: _Request) -> bool:
         report, association = request.report(), request.association
         kind = SOME_FAILED if request.missing else ALL
         if association.is_established:

@@ -15,7 +15,7 @@ INSTANCE: Final = "1.2.840.10008.1.20.1.1"
 PROCESSING_FAILURE: Final = 0x0110
 
 
-def ask_to_commit(association: Association, transaction: str, sop_class: str, instance: str) -> Message:
+def request_commitment(association: Association, transaction: str, sop_class: str, instance: str) -> Message:
     """Send a storage commitment request and return the outcome.
 
     The report arrives later; see `read_report`.

@@ -21,13 +21,13 @@ from pydicom.uid import UID
 from pydicom.valuerep import EXPLICIT_VR_LENGTH_32, STANDARD_VR
 from pynetdicom.dsutils import split_dataset
 
-from drivers.dicom.child.clean_copy import CHUNK_BYTES, CUT_OFF, INFLATED_BYTES_MAX, UNDEFINED, Encoding
+from drivers.dicom.child.clean_copy import CHUNK_BYTES, INFLATED_BYTES_MAX, TRUNCATED, UNDEFINED, Encoding
 from drivers.dicom.wire.dataset import DEFLATED, IMPLICIT, MAGIC, PREAMBLE_BYTES
 
 NESTED_MAX: Final = 64
 _ITEM, _ITEM_END, _SEQUENCE_END = 0xFFFE_E000, 0xFFFE_E00D, 0xFFFE_E0DD
 _BITS_ALLOCATED, _PIXEL_REPRESENTATION, _PIXEL_DATA = 0x0028_0100, 0x0028_0103, 0x7FE0_0010
-_WORDS: Final = {  # the `array` type code of the units whose bytes are swapped (PS3.5, 7.3)
+_SWAP_TYPE_CODES: Final = {  # the `array` type code of the units whose bytes are swapped (PS3.5, 7.3)
     **dict.fromkeys(("AT", "OW", "SS", "US"), "H"),
     **dict.fromkeys(("FL", "OF", "OL", "SL", "UL"), "I"),
     **dict.fromkeys(("FD", "OD", "OV", "SV", "UV"), "Q"),
@@ -55,7 +55,9 @@ def write_converted(source: Path, target: Path, syntax: str) -> None:
         reader = _Reader(
             _inflate(file) if original == DEFLATED else iter(lambda: file.read(CHUNK_BYTES), b"")
         )
-        chunks = _data_set(reader, _Scope(Encoding.of(original), is_target_implicit=syntax == IMPLICIT), None)
+        chunks = _data_set(
+            reader, _Scope(Encoding.from_syntax(original), is_target_implicit=syntax == IMPLICIT), None
+        )
         out.write(bytes(PREAMBLE_BYTES) + MAGIC + header.getvalue())
         out.writelines(_deflate(chunks) if syntax == DEFLATED else chunks)
 
@@ -88,13 +90,13 @@ class _Reader:
         data = b""
         while missing := count - len(data):
             if not self.has_more():
-                raise ConversionError(CUT_OFF)
+                raise ConversionError(TRUNCATED)
             data += self._buffer[:missing]
             self._buffer = self._buffer[missing:]
         self.position += count
         return data
 
-    def end_of(self, length: int) -> int | None:
+    def end_offset(self, length: int) -> int | None:
         return None if length == UNDEFINED else self.position + length
 
     def is_before(self, end: int | None) -> bool:
@@ -116,8 +118,8 @@ def _data_set(reader: _Reader, scope: _Scope, end: int | None) -> Iterator[bytes
             yield _header(tag, vr, UNDEFINED, is_implicit=scope.is_target_implicit)
             inner = replace(scope, depth=scope.depth + 1)
             if vr == "UN":  # its content is always implicit VR little endian (PS3.5, 6.2.2)
-                inner.source, inner.is_target_implicit = Encoding.of(IMPLICIT), True
-            yield from _items(reader, inner, reader.end_of(length))
+                inner.source, inner.is_target_implicit = Encoding.from_syntax(IMPLICIT), True
+            yield from _items(reader, inner, reader.end_offset(length))
         elif length == UNDEFINED:
             raise ConversionError(f"{_name(tag)} has undefined length, expected an uncompressed value")
         elif tag & 0xFFFF == 0 and length == 4:  # a group length, which would be wrong afterwards
@@ -137,13 +139,13 @@ def _items(reader: _Reader, scope: _Scope, end: int | None) -> Iterator[bytes]:
         if tag != _ITEM:
             raise ConversionError("a sequence contains something other than items")
         yield _header(_ITEM, "", UNDEFINED, is_implicit=True)
-        yield from _data_set(reader, replace(scope), reader.end_of(length))
+        yield from _data_set(reader, replace(scope), reader.end_offset(length))
         yield _header(_ITEM_END, "", 0, is_implicit=True)
     yield _header(_SEQUENCE_END, "", 0, is_implicit=True)
 
 
 def _value(reader: _Reader, scope: _Scope, tag: int, vr: str, length: int) -> Iterator[bytes]:
-    code = None if scope.source.is_little else _WORDS.get(vr)
+    code = None if scope.source.is_little else _SWAP_TYPE_CODES.get(vr)
     if code and length % array(code).itemsize:
         raise ConversionError(f"the length of {_name(tag)} is not valid for {vr}")
     if code and tag == _PIXEL_DATA and scope.bits_allocated > 16:
@@ -223,7 +225,7 @@ def _inflate(file: BinaryIO) -> Iterator[bytes]:
         if data:
             yield data
         elif not chunk and not inflater.eof:
-            raise ConversionError(CUT_OFF)
+            raise ConversionError(TRUNCATED)
 
 
 def _deflate(chunks: Iterator[bytes]) -> Iterator[bytes]:

@@ -21,7 +21,7 @@ from drivers.dicom.child.pseudonyms import Pseudonyms
 
 TABLE: Final = Path(__file__).with_name("confidentiality.tsv")
 METHOD: Final = "PS3.15 Basic Application Level Confidentiality Profile"
-GO, EMPTY, DUMMY, UID, WITHIN, KEEP = "X", "Z", "D", "U", "X/Z/U*", "K"
+REMOVE, EMPTY, DUMMY, UID, WITHIN, KEEP = "X", "Z", "D", "U", "X/Z/U*", "K"
 STRICTEST: Final = {"X/Z": EMPTY, "X/D": DUMMY, "Z/D": DUMMY, "X/Z/D": DUMMY}
 """For each combined action, the choice that is valid for every SOP class, whether or not it requires the
 attribute.
@@ -54,7 +54,7 @@ BURNED_IN: Final = {
 """The SOP class UID prefixes whose pixel data usually shows the patient's name."""
 
 
-def reason_to_refuse(data_set: Dataset) -> str | None:
+def rejection_reason(data_set: Dataset) -> str | None:
     """Return why an object cannot be de-identified through its attributes, or None.
 
     The text has no patient data.
@@ -82,10 +82,10 @@ def reason_to_refuse(data_set: Dataset) -> str | None:
 
 def deidentify(data_set: Dataset, pseudonyms: Pseudonyms) -> None:
     """De-identify a data set in place. Blocks."""
-    patient = pseudonyms.patient(
+    patient = pseudonyms.for_patient(
         str(data_set.get("IssuerOfPatientID") or "").strip(), str(data_set.get("PatientID") or "").strip()
     )
-    _Cleaning(pseudonyms, frozenset(_patient_words(data_set))).clean(data_set, is_dummy=False)
+    _Cleaner(pseudonyms, frozenset(_patient_terms(data_set))).clean(data_set, is_dummy=False)
     # archives merge objects without an ID into one patient
     data_set.PatientID = data_set.PatientName = patient
     data_set.PatientIdentityRemoved = "YES"
@@ -97,12 +97,12 @@ def deidentify(data_set: Dataset, pseudonyms: Pseudonyms) -> None:
     data_set.DeidentificationMethodCodeSequence = Sequence([code])
 
 
-class _Cleaning:
+class _Cleaner:
     """Applies the de-identification rules to one object."""
 
     def __init__(self, pseudonyms: Pseudonyms, patient_terms: frozenset[bytes]) -> None:
         self._pseudonyms: Final = pseudonyms
-        self._patient_words: Final = patient_terms
+        self._patient_terms: Final = patient_terms
 
     def clean(self, data_set: Dataset, *, is_dummy: bool) -> None:
         """Clean a data set in place.
@@ -111,11 +111,11 @@ class _Cleaning:
         """
         for tag in list(data_set.keys()):
             element = data_set.get_item(tag)
-            vr = _vr(element) if _is_known(tag) else ""
-            action = _action(tag, vr) if vr else GO
-            if action == KEEP and vr in TEXTS and (is_dummy or self._names_patient(element, vr)):
+            vr = _vr(element) if _may_keep(tag) else ""
+            action = _action(tag, vr) if vr else REMOVE
+            if action == KEEP and vr in TEXTS and (is_dummy or self._mentions_patient(element, vr)):
                 action = DUMMY if is_dummy else EMPTY
-            if action == GO:
+            if action == REMOVE:
                 del data_set[tag]
             elif vr == "SQ":
                 self._clean_sequence(data_set, tag, action, is_dummy=is_dummy)
@@ -137,12 +137,12 @@ class _Cleaning:
         for item in items:
             self.clean(item, is_dummy=is_dummy or action == DUMMY)
 
-    def _names_patient(self, element: DataElement | RawDataElement, vr: str) -> bool:
+    def _mentions_patient(self, element: DataElement | RawDataElement, vr: str) -> bool:
         if vr not in SHORT_TEXTS or not element.value:
             return False
         value = element.value
         text = (value if isinstance(value, bytes) else str(value).encode()).lower()
-        return any(term in text for term in self._patient_words)
+        return any(term in text for term in self._patient_terms)
 
 
 @cache
@@ -165,7 +165,7 @@ def _action(tag: BaseTag, vr: str) -> str:
     return EMPTY if vr in EMPTIED else KEEP
 
 
-def _is_known(tag: BaseTag) -> bool:
+def _may_keep(tag: BaseTag) -> bool:
     """Return whether an attribute may be kept at all.
 
     Private tags and retired groups such as curves and overlays may not.
@@ -178,7 +178,7 @@ def _vr(element: DataElement | RawDataElement) -> str:
     return dictionary_VR(element.tag) if vr in (None, "UN") else str(vr)
 
 
-def _patient_words(data_set: Dataset) -> Iterator[bytes]:
+def _patient_terms(data_set: Dataset) -> Iterator[bytes]:
     """Yield the parts of the patient's names and IDs, in lower case and as encoded in the object."""
     for tag in PATIENT_NAMES:
         value = data_set.get_item(tag).value if tag in data_set else None

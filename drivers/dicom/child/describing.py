@@ -17,7 +17,7 @@ from pydicom.dataset import Dataset
 
 from drivers.dicom.child.chinese import handle_gb2312_escapes
 from gateway.core.document import ShownField, ShownPart
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 
 NICE: Final = 10
 TEXT_MAX: Final = 2000  # characters per value
@@ -53,7 +53,7 @@ def _fields(data_set: Dataset, prefix: str, depth: int = 0) -> Iterator[ShownFie
 def _text(value: Any) -> str:
     items = value if isinstance(value, list | tuple) or hasattr(value, "append") else [value]
     text = "\\".join("" if item is None else str(item) for item in items)
-    return shortened(text, TEXT_MAX)
+    return truncate(text, TEXT_MAX)
 
 
 if __name__ == "__main__":

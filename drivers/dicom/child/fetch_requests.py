@@ -52,7 +52,7 @@ class FetchRequests:
         sent = failed = 0
         try:
             studies = find_studies(self._ae, self._archive, searched)
-            selected = [candidate for candidate in studies if self._is_wanted(candidate, keys)]
+            selected = [candidate for candidate in studies if self._should_fetch(candidate, keys)]
             for study in selected[: self._studies_max]:
                 uids = {"StudyInstanceUID": str(study.StudyInstanceUID)}
                 progress = fetch(self._ae, self._archive, uids, to=self._move_to or self._store)
@@ -61,7 +61,7 @@ class FetchRequests:
             return {"error": str(error)}
         return {"sent": sent, "failed": failed}
 
-    def _is_wanted(self, study: Dataset, keys: Mapping[str, str]) -> bool:
+    def _should_fetch(self, study: Dataset, keys: Mapping[str, str]) -> bool:
         """Return whether a study has a configured modality and is not that of another patient with the same
         ID.
         """
@@ -82,7 +82,7 @@ class FetchRequests:
         acceptor = event.assoc.acceptor
         by = f"{acceptor.ae_title} at {acceptor.address}, on request"
         try:
-            response = self._channel.ask({"ask": "store", "path": str(path), "by": by})
+            response = self._channel.request({"ask": "store", "path": str(path), "by": by})
         except OSError:
             return OUT_OF_RESOURCES
         finally:

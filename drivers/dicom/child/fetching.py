@@ -16,10 +16,10 @@ from pynetdicom import AE, StoragePresentationContexts, build_role, evt
 from pynetdicom.association import Association
 from pynetdicom.presentation import PresentationContext, build_context
 
-from drivers.dicom.child.associating import SENDS_AT_ONCE, refusal
+from drivers.dicom.child.associating import NO_DELAY_HANDLER, association_failure
 from drivers.dicom.wire.terms import (
     CANCELLED,
-    MORE_FOLLOWS,
+    PENDING_STATUSES,
     STUDY_ROOT_FIND,
     STUDY_ROOT_GET,
     STUDY_ROOT_MOVE,
@@ -27,7 +27,7 @@ from drivers.dicom.wire.terms import (
 
 LEVELS: Final = {"SOPInstanceUID": "IMAGE", "SeriesInstanceUID": "SERIES", "StudyInstanceUID": "STUDY"}
 """The retrieve level for each unique key, most specific first."""
-ASKED: Final = (
+RETURN_KEYS: Final = (
     "StudyInstanceUID", "StudyDate", "StudyTime", "StudyDescription", "ModalitiesInStudy",
     "PatientID", "IssuerOfPatientID", "PatientBirthDate",
 )  # fmt: skip
@@ -79,12 +79,12 @@ def find_studies(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[Data
     """Return all matching studies, newest first. Raises `FetchError`."""
     query = Dataset()
     query.QueryRetrieveLevel = "STUDY"
-    for name in dict.fromkeys((*ASKED, *keys)):
+    for name in dict.fromkeys((*RETURN_KEYS, *keys)):
         setattr(query, name, keys.get(name, ""))
-    with _associated(ae, archive, [build_context(STUDY_ROOT_FIND)]) as association:
+    with _open_association(ae, archive, [build_context(STUDY_ROOT_FIND)]) as association:
         studies = []
         for status, study in _find(association, query, STUDIES_MAX):
-            if status.get("Status") in MORE_FOLLOWS and study is not None:
+            if status.get("Status") in PENDING_STATUSES and study is not None:
                 studies.append(study)
             else:
                 _check(status)
@@ -96,7 +96,7 @@ def find_studies(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[Data
 def _find(association: Association, query: Dataset, matches_max: int) -> Iterator[tuple[Dataset, Any]]:
     """Yield the responses to a C-FIND. Raises `FetchError` after `matches_max` matches."""
     for count, (status, match) in enumerate(association.send_c_find(query, STUDY_ROOT_FIND), start=1):
-        if count > matches_max and status.get("Status") in MORE_FOLLOWS:
+        if count > matches_max and status.get("Status") in PENDING_STATUSES:
             association.abort()
             raise FetchError(f"it returned more than {matches_max:,} matches: narrow the search")
         yield status, match
@@ -121,19 +121,21 @@ def fetch(
         if keys.get(name):
             setattr(query, name, keys[name])
     if isinstance(to, str):
-        with _associated(ae, archive, [build_context(STUDY_ROOT_MOVE)]) as association:
+        with _open_association(ae, archive, [build_context(STUDY_ROOT_MOVE)]) as association:
             try:
-                return _follow(
+                return _track_retrieval(
                     association, association.send_c_move(query, to, STUDY_ROOT_MOVE), STUDY_ROOT_MOVE, proceed
                 )
             except FetchError as error:
                 raise FetchError(f"{error}: check that it knows {to} and its address") from None
-    classes = _classes(ae, archive, keys)
-    with _associated(ae, archive, [build_context(STUDY_ROOT_GET), *classes], to) as association:
-        return _follow(association, association.send_c_get(query, STUDY_ROOT_GET), STUDY_ROOT_GET, proceed)
+    classes = _storage_contexts(ae, archive, keys)
+    with _open_association(ae, archive, [build_context(STUDY_ROOT_GET), *classes], to) as association:
+        return _track_retrieval(
+            association, association.send_c_get(query, STUDY_ROOT_GET), STUDY_ROOT_GET, proceed
+        )
 
 
-def _follow(
+def _track_retrieval(
     association: Association, responses: Iterator[tuple[Dataset, Any]], model: str, proceed: Proceed
 ) -> Progress:
     progress, is_cancelled = Progress(0, 0, 0), False
@@ -147,7 +149,7 @@ def _follow(
             progress = Progress(count[0] + count[1], count[2], count[3])
         if progress.sent + progress.failed > finished:
             finished, finished_s = progress.sent + progress.failed, time.monotonic()
-        if status.get("Status") not in MORE_FOLLOWS:
+        if status.get("Status") not in PENDING_STATUSES:
             if not progress.failed:  # partial failures are reported as a count, not as an error
                 _check(status)
         elif time.monotonic() - finished_s > STALLED_S_MAX:
@@ -159,7 +161,7 @@ def _follow(
     return progress
 
 
-def _classes(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[PresentationContext]:
+def _storage_contexts(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[PresentationContext]:
     """Return the storage contexts to propose for a C-GET.
 
     If the SOP classes are known, each transfer syntax gets its own context so that nothing has to be
@@ -170,9 +172,9 @@ def _classes(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[Presenta
     for name in LEVELS:
         setattr(query, name, keys.get(name, ""))
     sop_classes: dict[str, None] = {}
-    with _associated(ae, archive, [build_context(STUDY_ROOT_FIND)]) as association:
+    with _open_association(ae, archive, [build_context(STUDY_ROOT_FIND)]) as association:
         for status, image in _find(association, query, _IMAGES_MAX):
-            if status.get("Status") in MORE_FOLLOWS and image is not None and image.get("SOPClassUID"):
+            if status.get("Status") in PENDING_STATUSES and image is not None and image.get("SOPClassUID"):
                 sop_classes[str(image.SOPClassUID)] = None
     uncompressed: list[str | UID] = [ExplicitVRLittleEndian, ImplicitVRLittleEndian]
     if not sop_classes:
@@ -187,7 +189,7 @@ def _classes(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[Presenta
 
 
 @contextmanager
-def _associated(
+def _open_association(
     ae: AE,
     archive: Archive,
     contexts: list[PresentationContext],
@@ -200,11 +202,13 @@ def _associated(
         contexts=contexts,
         ae_title=archive.title,
         ext_neg=[build_role(sop_class, scp_role=True) for sop_class in roles],
-        evt_handlers=[SENDS_AT_ONCE, *([(evt.EVT_C_STORE, store)] if store is not None else [])],
+        evt_handlers=[NO_DELAY_HANDLER, *([(evt.EVT_C_STORE, store)] if store is not None else [])],
         tls_args=archive.tls,
     )
     if not association.is_established:
-        raise FetchError(refusal(association, ae.ae_title, archive.title, with_tls=archive.tls is not None))
+        raise FetchError(
+            association_failure(association, ae.ae_title, archive.title, with_tls=archive.tls is not None)
+        )
     try:
         if not any(
             context.abstract_syntax == contexts[0].abstract_syntax

@@ -24,24 +24,24 @@ DUPLICATE: Final = 0x0111
 NO_SUCH_INSTANCE: Final = 0x0112
 MISSING_ATTRIBUTE: Final = 0x0120
 OUT_OF_RESOURCES: Final = 0x0213
-NO_LONGER: Final = 0xA710  # PS3.4, F.7.2.2: a finished step may no longer be updated
-BEGUN: Final = "IN PROGRESS"
+NO_LONGER_UPDATABLE: Final = 0xA710  # PS3.4, F.7.2.2: a finished step may no longer be updated
+IN_PROGRESS: Final = "IN PROGRESS"
 STATES: Final = {"COMPLETED": COMPLETED, "DISCONTINUED": DISCONTINUED}
 
-PassOn: TypeAlias = Callable[[evt.Event, str, Dataset], bool]
+ForwardStep: TypeAlias = Callable[[evt.Event, str, Dataset], bool]
 
 
 class PerformedSteps:
     """Handles N-CREATE and N-SET. Each request is written to disk before it is confirmed."""
 
-    def __init__(self, worklist: Worklist, rights: Rights, pass_on: PassOn) -> None:
+    def __init__(self, worklist: Worklist, rights: Rights, pass_on: ForwardStep) -> None:
         """`pass_on` queues a step for any destination that receives steps.
 
         It returns False if there is no space.
         """
         self._worklist: Final = worklist
         self._rights: Final = rights
-        self._pass_on: Final = pass_on
+        self._forward: Final = pass_on
 
     def serve(self, ae: AE) -> list[Any]:
         """Add the MPPS context to `ae` and return its event handlers."""
@@ -49,13 +49,13 @@ class PerformedSteps:
         return [(evt.EVT_N_CREATE, self._create), (evt.EVT_N_SET, self._set)]
 
     def _create(self, event: evt.Event) -> tuple[int, Dataset | None]:
-        if not self._rights.may_work(caller_of(event)):
+        if not self._rights.may_use_worklist(caller_of(event)):
             return NOT_AUTHORISED, None
         request: Any = event.request
         instance, attributes = request.AffectedSOPInstanceUID, event.attribute_list
         if not instance or "PerformedProcedureStepStatus" not in attributes:
             return MISSING_ATTRIBUTE, None
-        if attributes.PerformedProcedureStepStatus != BEGUN:
+        if attributes.PerformedProcedureStepStatus != IN_PROGRESS:
             return INVALID_VALUE, None
         if SCHEDULED not in attributes:
             setattr(attributes, SCHEDULED, [])
@@ -66,20 +66,20 @@ class PerformedSteps:
         try:
             if self._worklist.state_of(str(instance)) is not None:
                 return DUPLICATE, None
-            if not self._pass_on(event, str(instance), attributes):
+            if not self._forward(event, str(instance), attributes):
                 return OUT_OF_RESOURCES, None
-            self._worklist.begin(str(instance), steps, keep_s=KEEP_S)
+            self._worklist.mark_started(str(instance), steps, keep_s=KEEP_S)
         except sqlite3.Error:
             return PROCESSING_FAILURE, None
         return SUCCESS, None
 
     def _set(self, event: evt.Event) -> tuple[int | Dataset, Dataset | None]:
-        if not self._rights.may_work(caller_of(event)):
+        if not self._rights.may_use_worklist(caller_of(event)):
             return NOT_AUTHORISED, None
         request: Any = event.request
         instance, attributes = str(request.RequestedSOPInstanceUID), event.modification_list
-        status = str(attributes.get("PerformedProcedureStepStatus") or BEGUN)
-        if status != BEGUN and status not in STATES:
+        status = str(attributes.get("PerformedProcedureStepStatus") or IN_PROGRESS)
+        if status != IN_PROGRESS and status not in STATES:
             return INVALID_VALUE, None
         try:
             state = self._worklist.state_of(instance)
@@ -87,10 +87,10 @@ class PerformedSteps:
                 return NO_SUCH_INSTANCE, None
             if state in ENDED:
                 failure = Dataset()
-                failure.Status, failure.ErrorID = PROCESSING_FAILURE, NO_LONGER
+                failure.Status, failure.ErrorID = PROCESSING_FAILURE, NO_LONGER_UPDATABLE
                 failure.ErrorComment = "Performed Procedure Step Object may no longer be updated"
                 return failure, None
-            if not self._pass_on(event, instance, attributes):
+            if not self._forward(event, instance, attributes):
                 return OUT_OF_RESOURCES, None
             if status in STATES:
                 self._worklist.finish(instance, STATES[status])

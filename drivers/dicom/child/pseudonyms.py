@@ -25,7 +25,7 @@ class Pseudonyms:
 
     def __init__(self, folder: Path) -> None:
         """Load or create the key. Blocks. Raises `OSError`, or `ValueError` if the key file is corrupt."""
-        self._key: Final = _key_in(folder)
+        self._key: Final = _load_or_create_key(folder)
 
     def uid(self, uid: str) -> str:
         """Return a valid pseudonymous UID. Empty UIDs and those defined by the standard are unchanged."""
@@ -36,7 +36,7 @@ class Pseudonyms:
         number = number & ~(0xF << 76) & ~(0b11 << 62) | 8 << 76 | 0b10 << 62
         return f"{UUID_ROOT}{number}"
 
-    def patient(self, issuer: str, patient_id: str) -> str:
+    def for_patient(self, issuer: str, patient_id: str) -> str:
         """Return the pseudonym for a patient ID, or an empty string if the ID is empty."""
         return self._digest("patient", issuer, patient_id).hex()[:16].upper() if patient_id else ""
 
@@ -44,7 +44,7 @@ class Pseudonyms:
         return hmac.digest(self._key, "\0".join(parts).encode(), hashlib.sha256)
 
 
-def _key_in(folder: Path) -> bytes:
+def _load_or_create_key(folder: Path) -> bytes:
     path = folder / KEY_FILE
     if not path.exists():
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -28,7 +28,7 @@ from drivers.dicom.rights import Rights
 from drivers.dicom.wire.dataset import read
 from drivers.dicom.wire.terms import (
     COMMITMENT,
-    DOES_NOT_FIT,
+    DOES_NOT_MATCH_CLASS,
     NOT_AUTHORISED,
     OUT_OF_RESOURCES,
     SUCCESS,
@@ -67,11 +67,11 @@ class Receiving:
         ae.add_supported_context(VERIFICATION)
         handlers: list[Any] = [(evt.EVT_C_STORE, self._store)]
         ae.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)  # for reports from archives
-        handlers.append((evt.EVT_N_EVENT_REPORT, self._reported))
+        handlers.append((evt.EVT_N_EVENT_REPORT, self._on_commitment_report))
         self._reports: Final = CommitmentReports(
-            ae, self._rights, settings, lambda count: channel.tell({"tell": "pending", "count": count})
+            ae, self._rights, settings, lambda count: channel.notify({"tell": "pending", "count": count})
         )
-        handlers.append((evt.EVT_N_ACTION, self._reports.asked))
+        handlers.append((evt.EVT_N_ACTION, self._reports.handle_request))
         searches: dict[str, Any] = {}  # C-FIND handler by SOP class
         if settings["index"]:
             archive = Archive(channel, settings, self._rights)
@@ -79,7 +79,7 @@ class Receiving:
             searches |= dict.fromkeys(FIND, archive.find)
         if settings["worklist"]:
             worklist = Worklist(Path(settings["state"]))
-            handlers += PerformedSteps(worklist, self._rights, self._pass_on).serve(ae)
+            handlers += PerformedSteps(worklist, self._rights, self._forward_step).serve(ae)
             ae.add_supported_context(WORKLIST)
             searches[WORKLIST] = WorklistSearch(worklist, self._rights, channel).find
         if searches:
@@ -89,7 +89,7 @@ class Receiving:
         self._timeout_s: Final[float] = settings["timeout_s"]
         self._idle: Final = IdleAssociations(self._timeout_s)
 
-    def take(self, caller: socket.socket, message: Message) -> None:
+    def serve_connection(self, caller: socket.socket, message: Message) -> None:
         """Start serving a connection that the gateway has accepted."""
         address = (message["host"], message["port"])
         self._callers[address] = message["caller"]
@@ -113,7 +113,7 @@ class Receiving:
             encrypted = tls.wrap_socket(caller, server_side=True)
         except OSError as error:
             caller.close()
-            self._gone(address, f"TLS: {error}")
+            self._on_disconnected(address, f"TLS: {error}")
         else:
             self._serve(encrypted, address, is_one_too_many=is_one_too_many)
 
@@ -121,7 +121,7 @@ class Receiving:
         self, caller: socket.socket, address: tuple[str, int], *, is_one_too_many: bool = False
     ) -> None:
         caller.settimeout(self._timeout_s)  # applies within a PDU
-        ended = partial(self._gone, address, "")
+        ended = partial(self._on_disconnected, address, "")
         association = CallerAssociation(self._ae, caller, address, self._handlers, self._idle, ended)
         association.is_one_too_many = is_one_too_many
         association.start()
@@ -136,25 +136,27 @@ class Receiving:
             return NOT_AUTHORISED
         request: Any = event.request
         if failure := request._dataset_file.failure:  # noqa: SLF001 - our `IncomingFile`
-            self._channel.tell({"tell": "unwritable", "reason": failure})
+            self._channel.notify({"tell": "unwritable", "reason": failure})
             return OUT_OF_RESOURCES
         stated = str(request.AffectedSOPClassUID), str(request.AffectedSOPInstanceUID)
         if _identity(path) != stated:
             path.unlink(missing_ok=True)
-            return DOES_NOT_FIT
-        return self._hand_in("store", path, event)
+            return DOES_NOT_MATCH_CLASS
+        return self._submit("store", path, event)
 
-    def _hand_in(self, operation: str, path: Path, event: evt.Event) -> int:
+    def _submit(self, operation: str, path: Path, event: evt.Event) -> int:
         """Pass a file to the gateway for storage and return the resulting status."""
         try:
-            response = self._channel.ask({"ask": operation, "path": str(path), "by": str(caller_of(event))})
+            response = self._channel.request(
+                {"ask": operation, "path": str(path), "by": str(caller_of(event))}
+            )
         except OSError:
             return OUT_OF_RESOURCES
         finally:
             path.unlink(missing_ok=True)
         return int(response["status"])
 
-    def _pass_on(self, event: evt.Event, instance: str, attributes: Dataset) -> bool:
+    def _forward_step(self, event: evt.Event, instance: str, attributes: Dataset) -> bool:
         """Pass a performed procedure step to the gateway for its destinations.
 
         Return whether that succeeded.
@@ -165,14 +167,14 @@ class Receiving:
         except OSError:
             path.unlink(missing_ok=True)
             return False
-        return self._hand_in("step", path, event) == SUCCESS
+        return self._submit("step", path, event) == SUCCESS
 
-    def _reported(self, event: evt.Event) -> tuple[int, None]:
+    def _on_commitment_report(self, event: evt.Event) -> tuple[int, None]:
         """Forward an archive's storage commitment report to the gateway."""
-        self._channel.tell({"tell": "report", **read_report(event)})
+        self._channel.notify({"tell": "report", **read_report(event)})
         return 0, None
 
-    def _gone(self, address: tuple[str, int], reason: str) -> None:
+    def _on_disconnected(self, address: tuple[str, int], reason: str) -> None:
         caller = self._callers.pop(address, None)
         if not self._callers:  # with no callers, remaining files are from aborted transfers
             with contextlib.suppress(OSError):  # the next C-STORE reports what is wrong with the folder
@@ -180,7 +182,7 @@ class Receiving:
                     path.unlink(missing_ok=True)
         if caller is not None:
             with contextlib.suppress(OSError):
-                self._channel.tell({"tell": "gone", "caller": caller, "reason": reason})
+                self._channel.notify({"tell": "gone", "caller": caller, "reason": reason})
 
 
 def _identity(path: Path) -> tuple[str, str]:

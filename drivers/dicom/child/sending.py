@@ -16,10 +16,10 @@ from pynetdicom.association import Association
 from pynetdicom.dsutils import split_dataset
 from pynetdicom.presentation import build_context
 
-from drivers.dicom.child.associating import SENDS_AT_ONCE, refusal, tls_arguments
+from drivers.dicom.child.associating import NO_DELAY_HANDLER, association_failure, tls_arguments
 from drivers.dicom.child.channel import Message
 from drivers.dicom.child.clean_copy import DEFLATED, CannotDeidentifyError, write_clean_copy
-from drivers.dicom.child.commitments import ask_to_commit, read_report
+from drivers.dicom.child.commitments import read_report, request_commitment
 from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, Context, choose_syntax, proposals
 from drivers.dicom.child.pseudonyms import Pseudonyms
@@ -35,13 +35,13 @@ class Sending:
 
     def __init__(self, settings: Message, notify: Callable[[Message], None]) -> None:
         """`notify` is called with the archive's storage commitment reports."""
-        self._tell: Final = notify
+        self._notify: Final = notify
         _config.STORE_SEND_CHUNKED_DATASET = True
         self._settings: Final = settings
         self._ae: Final = WaitingAE(ae_title=settings["calling"])
         self._ae.network_timeout = self._ae.dimse_timeout = self._ae.acse_timeout = settings["timeout_s"]
         self._ae.connection_timeout = settings["timeout_s"]
-        self._wanted: list[Context] = []  # proposed for recent objects, newest first
+        self._proposed: list[Context] = []  # proposed for recent objects, newest first
         self._association: Association | None = None
         self._lock: Final = threading.Lock()
         self._idle: threading.Timer | None = None
@@ -84,7 +84,7 @@ class Sending:
             return {"refused": f"found no DICOM file ({type(error).__name__}), expected its meta information"}
         if not all(0 < len(uid) <= 64 and uid.isascii() for uid in (*kind, instance)):
             return {"refused": "its class, instance or transfer syntax is not a UID of 1 to 64 characters"}
-        association, reason = self._associated(kind)
+        association, reason = self._get_association(kind)
         if association is None:
             return {"error": reason}
         syntax = choose_syntax(association, kind)
@@ -97,13 +97,13 @@ class Sending:
             started_s = time.monotonic()
             result = self._store(association, path, kind, instance, message)
             if "unanswered" in result:
-                result = self._explain_no_answer(result["unanswered"], time.monotonic() - started_s)
+                result = self._explain_no_response(result["unanswered"], time.monotonic() - started_s)
             return {**result, "is_step": True} if kind.sop_class == PROCEDURE_STEP else result
         if not may_convert:
             return {"error": "the archive changed its transfer syntaxes during the conversion"}
         return self._send_converted(path, syntax, message)
 
-    def _explain_no_answer(self, request: str, waited_s: float) -> Message:
+    def _explain_no_response(self, request: str, waited_s: float) -> Message:
         """Classify a missing response by the elapsed time, because the library reports timeouts and aborts
         alike.
         """
@@ -131,7 +131,7 @@ class Sending:
     ) -> Message:
         try:
             if kind.syntax == DEFLATED:
-                _make_even(path)
+                _pad_to_even_length(path)
         except OSError as error:
             return {"unprepared": f"{path.parent}: {error.strerror}"}
         try:
@@ -156,32 +156,32 @@ class Sending:
         transaction = message["transaction"]
         if not transaction or (stored and stored >> 12 != WARNING):
             return {"status": stored}
-        return ask_to_commit(association, transaction, kind.sop_class, instance)
+        return request_commitment(association, transaction, kind.sop_class, instance)
 
-    def _reported(self, event: evt.Event) -> tuple[int, None]:
+    def _on_commitment_report(self, event: evt.Event) -> tuple[int, None]:
         """Forward a storage commitment report that arrives on the request's association."""
-        self._tell({"tell": "report", **read_report(event)})
+        self._notify({"tell": "report", **read_report(event)})
         return 0, None
 
-    def _associated(self, kind: tuple[str, str]) -> tuple[Association | None, str]:
+    def _get_association(self, kind: tuple[str, str]) -> tuple[Association | None, str]:
         """Return an association that has negotiated a class and syntax, or the reason why there is none.
 
         If the archive has rejected every context, the association is already closed.
         """
         association, needed = self._association, proposals(Context(*kind))
-        if association is not None and association.is_established and {*needed} <= {*self._wanted}:
+        if association is not None and association.is_established and {*needed} <= {*self._proposed}:
             return association, ""
         if association is not None and association.is_established:
             association.release()
-        self._wanted = list(dict.fromkeys((*needed, *self._wanted)))[: CONTEXTS_MAX - 2]
+        self._proposed = list(dict.fromkeys((*needed, *self._proposed)))[: CONTEXTS_MAX - 2]
         settings = self._settings
         # Some archives reject the whole association unless they support at least one context.
         more = [build_context(VERIFICATION), *([build_context(COMMITMENT)] if settings["commit"] else [])]
-        handlers: Any = [SENDS_AT_ONCE, (evt.EVT_N_EVENT_REPORT, self._reported)]
+        handlers: Any = [NO_DELAY_HANDLER, (evt.EVT_N_EVENT_REPORT, self._on_commitment_report)]
         opened: Association = self._ae.associate(
             settings["host"],
             settings["port"],
-            contexts=[build_context(sop_class, syntax) for sop_class, syntax in self._wanted] + more,
+            contexts=[build_context(sop_class, syntax) for sop_class, syntax in self._proposed] + more,
             evt_handlers=handlers,
             ae_title=settings["called"],
             tls_args=tls_arguments(settings["tls"], settings["host"]),
@@ -193,7 +193,7 @@ class Sending:
         if opened.rejected_contexts and not opened.accepted_contexts:
             return opened, ""
         with_tls = settings["tls"] is not None
-        return None, refusal(opened, settings["calling"], settings["called"], with_tls=with_tls)
+        return None, association_failure(opened, settings["calling"], settings["called"], with_tls=with_tls)
 
     def _release(self) -> None:
         with self._lock:
@@ -202,7 +202,7 @@ class Sending:
             self._association = None
 
 
-def _make_even(path: Path) -> None:
+def _pad_to_even_length(path: Path) -> None:
     """Pad deflated data to an even length (PS3.5, A.5), or archives drop the connection. Raises `OSError`.
 
     The file may be a hard link to the stored object, so it is replaced by a padded copy.

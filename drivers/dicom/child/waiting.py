@@ -62,22 +62,22 @@ class Checkpoint(threading.Event):
 
     def __init__(self) -> None:
         super().__init__()
-        self._news: Final = threading.Event()
+        self._has_work: Final = threading.Event()
 
-    def tell(self) -> None:
+    def wake(self) -> None:
         """Wake the association's thread because there is work to do."""
-        if not self._news.is_set():
-            self._news.set()
+        if not self._has_work.is_set():
+            self._has_work.set()
 
     def set(self) -> None:
         """Let the association's thread continue."""
         super().set()
-        self._news.set()
+        self._has_work.set()
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait briefly for work, then wait for the event as usual."""
-        self._news.wait(WAIT_S)
-        self._news.clear()
+        self._has_work.wait(WAIT_S)
+        self._has_work.clear()
         return super().wait(timeout)
 
 
@@ -251,11 +251,11 @@ class WaitingUpperLayer(DULServiceProvider):
     def kill_dul(self) -> None:
         """Stop the provider and wake the association's thread."""
         super().kill_dul()
-        self._checkpoint.tell()
+        self._checkpoint.wake()
 
     def _is_transport_event(self) -> bool:
         if not (self.to_user_queue.empty() and self.assoc.dimse.msg_queue.empty()):
-            self._checkpoint.tell()
+            self._checkpoint.wake()
         return super()._is_transport_event()
 
 

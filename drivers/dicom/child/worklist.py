@@ -21,7 +21,7 @@ from drivers.dicom.wire.terms import CANCELLED, NOT_AUTHORISED, PENDING
 from drivers.dicom.worklist.attributes import ATTRIBUTES, STATE, STEP_ATTRIBUTES, Form
 from drivers.dicom.worklist.match import is_match
 from drivers.dicom.worklist.store import ENDED, Worklist
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 
 UNABLE_TO_PROCESS: Final = 0xC000  # PS3.4, K.4.1.1.4
 STEPS: Final = "ScheduledProcedureStepSequence"
@@ -46,14 +46,14 @@ class WorklistSearch:
 
     def find(self, event: evt.Event) -> Iterator[tuple[int, Dataset | None]]:
         """Yield the responses to one C-FIND request."""
-        if not self._rights.may_work(caller_of(event)):
+        if not self._rights.may_use_worklist(caller_of(event)):
             yield NOT_AUTHORISED, None
             return
         query = event.identifier
         items = query.get(STEPS) or [Dataset()]
         keys, step_keys = _keys(query, ATTRIBUTES), _keys(items[0], IN_STEP)
         station = step_keys.get(STATION, "")
-        self._channel.tell({"tell": "search", "by": str(caller_of(event)), "places": [*keys, *step_keys]})
+        self._channel.notify({"tell": "search", "by": str(caller_of(event)), "places": [*keys, *step_keys]})
         has_responded, skipped, failure = False, 0, ""
         for entry in self._worklist.entries():
             if event.is_cancelled:
@@ -69,15 +69,15 @@ class WorklistSearch:
                 with isolated():
                     if not all(is_match(name, text, entry.get(name, "")) for name, text in criteria.items()):
                         continue
-                    response = _answer(query, items[0], entry)
+                    response = _build_response(query, items[0], entry)
                     _check_encoding(response, event.context.transfer_syntax)
-            except PoisonInput as error:
+            except PoisonInputError as error:
                 skipped, failure = skipped + 1, str(error)
                 continue
             has_responded = True
             yield PENDING, response
         # A count of 0 clears the warning about this caller's previous query.
-        self._channel.tell(
+        self._channel.notify(
             {"tell": "skipped", "by": str(caller_of(event)), "count": skipped, "reason": failure}
         )
         if skipped and not has_responded:  # success would claim that nothing matches
@@ -104,11 +104,11 @@ def _text(value: Any) -> str:
     return "\\".join(map(str, value)) if hasattr(value, "append") else str(value)
 
 
-def _answer(query: Dataset, item: Dataset, entry: Mapping[str, Any]) -> Dataset:
+def _build_response(query: Dataset, item: Dataset, entry: Mapping[str, Any]) -> Dataset:
     """Build the response with the requested attributes. Unknown ones are left empty."""
-    response = _filled(query, entry)
+    response = _fill_response(query, entry)
     if STEPS in query:
-        step = _filled(item, entry)
+        step = _fill_response(item, entry)
         if not len(item):  # an empty item requests all attributes
             for name in IN_STEP:
                 _set(step, name, entry.get(name, ""))
@@ -118,7 +118,7 @@ def _answer(query: Dataset, item: Dataset, entry: Mapping[str, Any]) -> Dataset:
     return response
 
 
-def _filled(query: Dataset, entry: Mapping[str, Any]) -> Dataset:
+def _fill_response(query: Dataset, entry: Mapping[str, Any]) -> Dataset:
     response = Dataset()
     for element in query:
         if element.keyword in entry:

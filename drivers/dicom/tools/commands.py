@@ -11,7 +11,7 @@ from drivers.dicom.config import PORT
 from gateway.aio.tls import TlsFiles
 from gateway.terminal.options import DURATION, FILE, address
 
-TITLES = "Calling AE title, as configured at the peer."
+CALLING_HELP = "Calling AE title, as configured at the peer."
 
 
 def tls_options(command: Any) -> Any:
@@ -50,7 +50,7 @@ def _tls(ca: Path | None, cert: Path | None, key_file: Path | None) -> TlsFiles 
 @click.command()
 @click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
 @click.argument("title")
-@click.option("--calling", default="GATEWAY", help=TITLES)
+@click.option("--calling", default="GATEWAY", help=CALLING_HELP)
 @click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Response timeout.")
 @tls_options
 @STATE
@@ -88,16 +88,16 @@ def probe(
     peer = Peer(host, title, calling, timeout_ns / 1e9, _tls(ca, cert, key_file))
     if keys:
         from drivers.dicom.tools.search import search_peer
-        from gateway.terminal.document_audit import TerminalDocuments
+        from gateway.terminal.document_audit import TerminalDocumentAudit
 
-        raise SystemExit(search_peer(peer, keys, TerminalDocuments(state), level=level))
+        raise SystemExit(search_peer(peer, keys, TerminalDocumentAudit(state), level=level))
     raise SystemExit(probe_peer(peer))
 
 
 @click.command()
 @click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
 @click.argument("title")
-@click.option("--calling", default="CT1", help=TITLES)
+@click.option("--calling", default="CT1", help=CALLING_HELP)
 @tls_options
 @STATE
 @click.option("--every", "every_ns", type=DURATION, default="5s", help="Interval between images.")
@@ -134,9 +134,9 @@ def simulate(
     peer = Peer(host, title, calling, tls=_tls(ca, cert, key_file))
     if file is not None:
         from drivers.dicom.tools.simulation import label_of
-        from gateway.terminal.document_audit import TerminalDocuments
+        from gateway.terminal.document_audit import TerminalDocumentAudit
 
-        TerminalDocuments(state).write("send", destination=str(host), label=label_of(file))
+        TerminalDocumentAudit(state).write("send", destination=str(host), label=label_of(file))
     send_images(peer, every_s=every_ns / 1e9, patient=patient, images=images, file=file)
 
 
@@ -166,7 +166,7 @@ def conformance() -> None:
     type=click.Path(path_type=Path, exists=True, file_okay=False, writable=True),
     help="Folder for the images (C-GET).",
 )
-@click.option("--calling", default="GATEWAY", help=TITLES)
+@click.option("--calling", default="GATEWAY", help=CALLING_HELP)
 @click.option("--timeout", "timeout_ns", type=DURATION, default="60s", help="Response timeout.")
 @tls_options
 @STATE
@@ -194,8 +194,8 @@ def fetch(
         raise click.UsageError("found neither or both of --to and --into, expected exactly one")
     from drivers.dicom.tools.fetch import fetch_studies
     from drivers.dicom.tools.peer import Peer
-    from gateway.terminal.document_audit import TerminalDocuments
+    from gateway.terminal.document_audit import TerminalDocumentAudit
 
     peer = Peer(host, title, calling, timeout_ns / 1e9, _tls(ca, cert, key_file))
     to = into if into is not None else str(move_to)
-    raise SystemExit(fetch_studies(peer, keys, TerminalDocuments(state), to=to))
+    raise SystemExit(fetch_studies(peer, keys, TerminalDocumentAudit(state), to=to))

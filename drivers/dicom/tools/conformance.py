@@ -84,8 +84,8 @@ def statement() -> str:
     quality: Mapping[str, Any] = yaml.safe_load(QUALITY.read_text())
     roles = {
         service.name: (
-            _stated(quality["as a caller"], service.caller),
-            _stated(quality["as a server"], service.server),
+            _is_claimed_text(quality["as a caller"], service.caller),
+            _is_claimed_text(quality["as a server"], service.server),
         )
         for service in SERVICES
     }
@@ -125,7 +125,7 @@ def statement() -> str:
     )
 
 
-def _stated(quality: Mapping[str, Any], entry: str) -> str:
+def _is_claimed_text(quality: Mapping[str, Any], entry: str) -> str:
     """Return "yes" if the `quality.yaml` entry is done, otherwise "no".
 
     Raises KeyError for an unknown entry.

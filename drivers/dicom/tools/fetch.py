@@ -17,11 +17,11 @@ from drivers.dicom.child.incoming_file import use_incoming_files
 from drivers.dicom.tools.peer import Peer
 from drivers.dicom.tools.search import read_keys
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
-from gateway.terminal.document_audit import TerminalDocuments
+from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.text import echo
 
 
-def fetch_studies(peer: Peer, keys: tuple[str, ...], audit: TerminalDocuments, *, to: str | Path) -> int:
+def fetch_studies(peer: Peer, keys: tuple[str, ...], audit: TerminalDocumentAudit, *, to: str | Path) -> int:
     """Fetch studies to an AE title or a folder. Return the exit code, which is 1 if any object is missing.
 
     Raises `GatewayError`.
@@ -47,7 +47,7 @@ def fetch_studies(peer: Peer, keys: tuple[str, ...], audit: TerminalDocuments, *
             if stopped.is_set():
                 break
             progress = _fetch(ae, archive, study, to, stopped)
-            echo(_shown(study, progress))
+            echo(_summary(study, progress))
             missing += progress.failed + progress.left
     except FetchError as error:
         echo(f"{peer.place}: {error}")
@@ -68,12 +68,12 @@ def _fetch(
     with tempfile.TemporaryDirectory(dir=to, prefix=".") as folder:
         tempfile.tempdir = folder  # the library writes incoming objects here
         try:
-            return fetch(ae, archive, study, to=_storing(to), proceed=proceed)
+            return fetch(ae, archive, study, to=_store_handler(to), proceed=proceed)
         finally:
             tempfile.tempdir = None
 
 
-def _storing(folder: Path) -> Callable[[evt.Event], int]:
+def _store_handler(folder: Path) -> Callable[[evt.Event], int]:
     def store(event: evt.Event) -> int:
         path: Any = event.dataset_path
         if not path.stat().st_size:
@@ -90,7 +90,7 @@ def _storing(folder: Path) -> Callable[[evt.Event], int]:
     return store
 
 
-def _shown(study: dict[str, str], progress: Progress) -> str:
+def _summary(study: dict[str, str], progress: Progress) -> str:
     counts = (("not sent", progress.failed), ("skipped", progress.left))
     more = "".join(f", {count} {label}" for label, count in counts if count)
     return f"{study.get('StudyInstanceUID', '')}: {progress.sent} sent{more}"

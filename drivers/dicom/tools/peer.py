@@ -10,7 +10,7 @@ from pynetdicom import AE
 from pynetdicom.association import Association
 from pynetdicom.presentation import PresentationContext
 
-from drivers.dicom.child.associating import SENDS_AT_ONCE, refusal
+from drivers.dicom.child.associating import NO_DELAY_HANDLER, association_failure
 from drivers.dicom.child.waiting import WaitingAE
 from gateway.aio.tls import TlsFiles, client_context
 from gateway.config.values import HostPort
@@ -28,7 +28,7 @@ class Peer(NamedTuple):
     say: Callable[[str], None] = echo
 
     def context(self) -> tuple[ssl.SSLContext, str] | None:
-        """Return the `tls_args` for `AE.associate`. Raises `TlsFault`."""
+        """Return the `tls_args` for `AE.associate`. Raises `TlsFileError`."""
         return None if self.tls is None else (client_context(self.tls), self.place.host)
 
     def entity(self) -> AE:
@@ -44,11 +44,11 @@ class Peer(NamedTuple):
             self.place.port,
             contexts=list(contexts),
             ae_title=self.title,
-            evt_handlers=[SENDS_AT_ONCE],
+            evt_handlers=[NO_DELAY_HANDLER],
             tls_args=self.context(),
         )
         if association.is_established:
             return association
-        reason = refusal(association, self.calling, self.title, with_tls=self.tls is not None)
+        reason = association_failure(association, self.calling, self.title, with_tls=self.tls is not None)
         self.say(f"{self.place}: {reason}")
         return None

@@ -11,14 +11,14 @@ from pynetdicom.presentation import build_context
 
 from drivers.dicom.tools.peer import Peer
 from drivers.dicom.tools.probe import SERVICES
-from drivers.dicom.wire.terms import MORE_FOLLOWS, PATIENT_ROOT_FIND
+from drivers.dicom.wire.terms import PATIENT_ROOT_FIND, PENDING_STATUSES
 from gateway.core.errors import GatewayError
-from gateway.terminal.document_audit import TerminalDocuments
+from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.text import echo
 
 SHOWN_MAX: Final = 200
 PATIENT: Final = ("PatientID", "PatientName", "PatientBirthDate")
-ASKED: Final = {
+RETURN_KEYS: Final = {
     "patient": PATIENT,
     "study": (*PATIENT[:2], "StudyDate", "StudyDescription", "ModalitiesInStudy", "StudyInstanceUID"),
     "series": ("StudyInstanceUID", "SeriesInstanceUID", "SeriesNumber", "Modality", "SeriesDescription"),
@@ -29,7 +29,7 @@ ASKED: Final = {
 STEP: Final = ("Modality", "ScheduledStationAETitle", "ScheduledProcedureStepStartDate")
 
 
-def search_peer(peer: Peer, keys: Iterable[str], audit: TerminalDocuments, *, level: str) -> int:
+def search_peer(peer: Peer, keys: Iterable[str], audit: TerminalDocumentAudit, *, level: str) -> int:
     """Run a query and return the exit code, which is 1 if it fails. Raises `GatewayError`."""
     service = {"patient": PATIENT_ROOT_FIND, "worklist": SERVICES["worklist"]}.get(level, SERVICES["C-FIND"])
     criteria = read_keys(keys)
@@ -45,10 +45,10 @@ def search_peer(peer: Peer, keys: Iterable[str], audit: TerminalDocuments, *, le
         matches, status = 0, None
         for response, result in association.send_c_find(request, service):
             status = response.get("Status")
-            if status in MORE_FOLLOWS and result is not None:
+            if status in PENDING_STATUSES and result is not None:
                 matches += 1
                 if matches <= SHOWN_MAX:
-                    echo("  ".join(_shown(result, level)))
+                    echo("  ".join(_columns(result, level)))
                 elif matches == SHOWN_MAX + 1:
                     association.send_c_cancel(1, query_model=service)
     finally:
@@ -86,13 +86,13 @@ def _request(level: str, keys: dict[str, str]) -> Dataset:
         request.ScheduledProcedureStepSequence = [step]
     else:
         request.QueryRetrieveLevel = level.upper()
-    for keyword in dict.fromkeys((*ASKED[level], *keys)):
+    for keyword in dict.fromkeys((*RETURN_KEYS[level], *keys)):
         setattr(request, keyword, keys.get(keyword, ""))
     return request
 
 
-def _shown(result: Dataset, level: str) -> Iterable[str]:
-    for keyword in ASKED[level]:
+def _columns(result: Dataset, level: str) -> Iterable[str]:
+    for keyword in RETURN_KEYS[level]:
         yield str(result.get(keyword, "") or "-")
     for step in result.get("ScheduledProcedureStepSequence") or []:
         yield from (str(step.get(keyword, "") or "-") for keyword in STEP)

@@ -65,16 +65,18 @@ ATTRIBUTES: Final = {
     keyword: Attribute(int(tag, 16), vr)
     for keyword, tag, vr in (line.split() for line in _TABLE.strip().splitlines())
 }
-_PLACE: Final = re.compile(r"(?:\(([0-9A-Fa-f]{4}),([0-9A-Fa-f]{4})\)|([A-Za-z]\w*))(?:\[([1-9]\d{0,3})\])?")
+_ATTRIBUTE_PATH: Final = re.compile(
+    r"(?:\(([0-9A-Fa-f]{4}),([0-9A-Fa-f]{4})\)|([A-Za-z]\w*))(?:\[([1-9]\d{0,3})\])?"
+)
 
 
-def parse_place(text: str) -> tuple[Attribute, int]:
+def parse_attribute_path(text: str) -> tuple[Attribute, int]:
     """Parse a path such as `Modality`, `(0010,0020)` or `ImageType[2]` into an attribute and a 1-based value
     index.
 
     Raises ValueError with a user-facing message.
     """
-    matched = _PLACE.fullmatch(text)
+    matched = _ATTRIBUTE_PATH.fullmatch(text)
     number = int(matched[4] or 1) if matched else 1
     if matched and matched[1]:
         tag = int(matched[1] + matched[2], 16)

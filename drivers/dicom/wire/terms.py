@@ -24,7 +24,7 @@ Steps are not images and are not stored with them.
 SUCCESS: Final = 0x0000
 NOT_AUTHORISED: Final = 0x0124
 OUT_OF_RESOURCES: Final = 0xA700
-DOES_NOT_FIT: Final = 0xA900  # data set or identifier does not match the SOP class
+DOES_NOT_MATCH_CLASS: Final = 0xA900  # data set or identifier does not match the SOP class
 CANCELLED: Final = 0xFE00
 PENDING: Final = 0xFF00
-MORE_FOLLOWS: Final = (PENDING, 0xFF01)  # 0xFF01: some requested keys are not supported
+PENDING_STATUSES: Final = (PENDING, 0xFF01)  # 0xFF01: some requested keys are not supported

@@ -75,5 +75,5 @@ STEP_ATTRIBUTES: Final[Mapping[str, Attribute]] = {
 PATIENT: Final = ("PatientName", "PatientID", "IssuerOfPatientID", "PatientBirthDate", "PatientSex")
 """The attributes that patient update and merge messages change."""
 KNOWN: Final = {**ATTRIBUTES, **STEP_ATTRIBUTES}
-NEEDED: Final = ("PatientName", "PatientID", "Modality", START, PROCEDURE, STEP)
+REQUIRED: Final = ("PatientName", "PatientID", "Modality", START, PROCEDURE, STEP)
 """The attributes that an entry must have for a modality to use it."""

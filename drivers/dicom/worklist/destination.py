@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Final
 
 from drivers.dicom.config import WorklistKeys
-from drivers.dicom.worklist.orders import Entry, EntryReader, merged
+from drivers.dicom.worklist.orders import Entry, EntryReader, merge_steps
 from drivers.dicom.worklist.store import Message, Worklist
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.core.document import DocumentKind
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
-from gateway.core.orders import OrderControl, TellsOrders
-from gateway.core.patients import Event, TellsAdmissions
+from gateway.core.orders import OrderControl, OrderKind
+from gateway.core.patients import AdmissionKind, Event
 
 
 class WorklistDestination:
@@ -28,23 +28,23 @@ class WorklistDestination:
         self._types: Mapping[str, DocumentKind] = {}
         self._readers: Final[dict[str, EntryReader]] = {}
         self._worklist: Worklist | None = None
-        self._thread: Final = PatientThread("documents-worklist")
+        self._thread: Final = DetachedWorker("documents-worklist")
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Set the state directory that holds the worklist."""
         self._state = state
 
-    def read_with(self, types: Mapping[str, DocumentKind]) -> None:
-        """Set the document types used to parse orders. See `LooksIntoDocuments.read_with`."""
+    def set_parsers(self, types: Mapping[str, DocumentKind]) -> None:
+        """Set the document types used to parse orders. See `ParsingDestination.set_parsers`."""
         self._types = types
 
     async def send(self, document: OutgoingDocument) -> str | None:
         """Apply a document's orders and patient updates to the worklist. Other documents are ignored."""
         kind: object = self._types.get(document.document.type)
-        if not isinstance(kind, TellsOrders):
+        if not isinstance(kind, OrderKind):
             return None
         try:
-            await self._thread.run(lambda: self._take(document, kind))
+            await self._thread.run(lambda: self._apply(document, kind))
         except ValueError as error:
             return str(error)
         except (sqlite3.Error, OSError) as error:
@@ -57,7 +57,7 @@ class WorklistDestination:
         if self._worklist is not None:
             self._worklist.close()
 
-    def _take(self, document: OutgoingDocument, kind: TellsOrders) -> None:
+    def _apply(self, document: OutgoingDocument, kind: OrderKind) -> None:
         type_ = document.document.type
         reader = self._readers.get(type_)
         if reader is None:
@@ -65,12 +65,14 @@ class WorklistDestination:
         entered: dict[str, tuple[OrderControl, list[Entry]]] = {}
         data = b"".join(document.chunks())
         position, keep_s = _position(document.id), self._keys.keep_ns / 1e9
-        if isinstance(kind, TellsAdmissions):
+        if isinstance(kind, AdmissionKind):
             for admission in kind.admissions(data):
                 if admission.event in {Event.CHANGES, Event.IS_MERGED}:
-                    patient = reader.patient(admission.part)
+                    patient = reader.read_patient(admission.part)
                     number = patient["PatientID"] if admission.old is None else admission.old.number
-                    self._opened().rename(Message(f"patient {number}", position, keep_s), number, patient)
+                    self._get_worklist().rename(
+                        Message(f"patient {number}", position, keep_s), number, patient
+                    )
         for step in kind.orders(data):
             _, entries = entered.setdefault(step.order, (step.control, []))
             if step.control in {OrderControl.ENTER, OrderControl.CHANGE}:
@@ -78,11 +80,13 @@ class WorklistDestination:
         for order, (control, entries) in entered.items():
             message = Message(order, position, keep_s)
             if entries:
-                self._opened().enter(message, merged(entries), is_new=control is OrderControl.ENTER)
+                self._get_worklist().enter(
+                    message, merge_steps(entries), is_new=control is OrderControl.ENTER
+                )
             else:
-                self._opened().end(message, is_completed=control is OrderControl.COMPLETE)
+                self._get_worklist().end(message, is_completed=control is OrderControl.COMPLETE)
 
-    def _opened(self) -> Worklist:
+    def _get_worklist(self) -> Worklist:
         if self._worklist is None:
             self._worklist = Worklist(self._state)
         return self._worklist

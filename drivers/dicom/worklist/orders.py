@@ -9,8 +9,8 @@ from typing import Any, Final, TypeAlias
 from drivers.dicom.worklist.attributes import (
     DESCRIPTION,
     KNOWN,
-    NEEDED,
     PATIENT,
+    REQUIRED,
     START,
     START_TIME,
     STEP,
@@ -35,13 +35,13 @@ class EntryReader:
     def __init__(self, kind: DocumentKind, places: Mapping[str, Sequence[str]]) -> None:
         self._kind: Final = kind
         self._selects: Final[dict[str, Select]] = {}
-        self._places: Final = {name: places.get(name, attribute.places) for name, attribute in KNOWN.items()}
+        self._paths: Final = {name: places.get(name, attribute.places) for name, attribute in KNOWN.items()}
         self._readers: Final[Mapping[Form, Callable[[Any, str], Any]]] = {
             Form.IDENTIFIER: self._identifier,
-            Form.TEXT: lambda part, place: _cleaned(self._text(part, place))[:TEXT_CHARACTERS_MAX],
+            Form.TEXT: lambda part, place: _clean_text(self._text(part, place))[:TEXT_CHARACTERS_MAX],
             Form.NAME: self._name,
             Form.MOMENT: self._moment,
-            Form.SEVERAL: self._several,
+            Form.SEVERAL: self._repeated,
             Form.CODE: self._code,
             Form.SEX: lambda part, place: SEXES.get(self._text(part, place), ""),
             Form.PRIORITY: lambda part, place: PRIORITIES.get(self._text(part, place)[:1], ""),
@@ -53,19 +53,19 @@ class EntryReader:
         Raises ValueError if a required attribute is missing. The message is for users and does not quote the
         order.
         """
-        entry = self._attributes(part, self._places)
+        entry = self._attributes(part, self._paths)
         start = entry[START]
         entry[START], entry[START_TIME] = start[:8], start[8:]
         return entry
 
-    def patient(self, part: Any) -> Entry:
+    def read_patient(self, part: Any) -> Entry:
         """Return only the patient attributes. Raises ValueError as `read` does."""
         return self._attributes(part, PATIENT, needed=("PatientID",))
 
-    def _attributes(self, part: Any, names: Iterable[str], *, needed: Sequence[str] = NEEDED) -> Entry:
+    def _attributes(self, part: Any, names: Iterable[str], *, needed: Sequence[str] = REQUIRED) -> Entry:
         entry: Entry = {}
         for name in names:
-            paths = self._places[name]
+            paths = self._paths[name]
             read = self._readers[KNOWN[name].form]
             try:
                 value = next(filter(None, (read(part, path) for path in paths)), None)
@@ -99,7 +99,7 @@ class EntryReader:
             raise ValueError(f"found a backslash or control character at {path}, expected an identifier")
         return text
 
-    def _several(self, part: Any, path: str) -> str:
+    def _repeated(self, part: Any, path: str) -> str:
         if "[" in path:
             return self._identifier(part, path)
         field, dot, component = path.partition(".")
@@ -124,7 +124,7 @@ class EntryReader:
 
     def _person(self, part: Any, path: str) -> str:
         family, given_name, middle, suffix, prefix = (
-            _IN_NAMES.sub(" ", self._text(part, _behind(path, number))) for number in range(5)
+            _IN_NAMES.sub(" ", self._text(part, _component_after(path, number))) for number in range(5)
         )
         return "^".join((family, given_name, middle, prefix, suffix)).rstrip("^")
 
@@ -147,11 +147,13 @@ class EntryReader:
 
     def _code(self, part: Any, path: str) -> list[tuple[str, ...]]:
         """Read a code if its value, meaning and scheme are all present. A missing scheme is never guessed."""
-        code, meaning, scheme = (_cleaned(self._text(part, _behind(path, number))) for number in range(3))
+        code, meaning, scheme = (
+            _clean_text(self._text(part, _component_after(path, number))) for number in range(3)
+        )
         return [(code, scheme, meaning[:TEXT_CHARACTERS_MAX])] if code and meaning and scheme else []
 
 
-def merged(entries: Sequence[Entry]) -> list[Entry]:
+def merge_steps(entries: Sequence[Entry]) -> list[Entry]:
     """Merge entries that share a step ID, since IHE sends one OBR segment per protocol.
 
     Raises ValueError with a user-facing message.
@@ -173,11 +175,11 @@ def merged(entries: Sequence[Entry]) -> list[Entry]:
     return list(steps.values())
 
 
-def _behind(path: str, number: int) -> str:
+def _component_after(path: str, number: int) -> str:
     """Return the path of the component or subcomponent that is `number` positions after this one."""
     front, dot, last = path.rpartition(".")
     return f"{front}.{int(last) + number}" if dot else f"{path}.{1 + number}"
 
 
-def _cleaned(text: str) -> str:
+def _clean_text(text: str) -> str:
     return _UNWANTED.sub(" ", text).strip()

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from drivers.dicom.worklist.attributes import PROCEDURE, START, START_TIME, STATE, STEP, STUDY
-from gateway.disk.database import change, open_database
+from gateway.disk.database import open_database, transaction
 
 FILE: Final = "dicom/worklist"  # in the state directory
 REMEMBERED_S: Final = 90 * 86400.0  # how long a cancelled order is remembered
@@ -66,7 +66,7 @@ class Worklist:
             existing = database.execute(
                 'SELECT step, study, patient, state, attributes FROM steps WHERE "order" = ?', (order,)
             ).fetchall()
-            patient = _patient(entries[0])
+            patient = _patient_key(entries[0])
             if is_new and any(row[2] != patient for row in existing):
                 raise ValueError(
                     "found an order number that belongs to another patient, expected a new number, or XO "
@@ -81,7 +81,8 @@ class Worklist:
                 database.execute(
                     "INSERT OR IGNORE INTO steps VALUES (?, ?, ?, ?, ?, ?, ?)",
                     (order, entry[STEP], study, patient, states.get(entry[STEP], SCHEDULED),
-                     int(max(time.time(), _start_s(entry)) + keep_s), json.dumps({**entry, STUDY: study})),
+                     int(max(time.time(), _end_of_day_s(entry)) + keep_s),
+                     json.dumps({**entry, STUDY: study})),
                 )  # fmt: skip
 
     def end(self, message: Message, *, is_completed: bool) -> None:
@@ -96,7 +97,7 @@ class Worklist:
 
     def rename(self, message: Message, number: str, patient: Mapping[str, Any]) -> None:
         """Update the patient attributes of all entries that have the patient ID `number`."""
-        before = _patient({**patient, "PatientID": number})
+        before = _patient_key({**patient, "PatientID": number})
         with self._change() as database:
             if not _is_latest(database, message):
                 return
@@ -106,7 +107,7 @@ class Worklist:
             for order, step, attributes in rows:
                 database.execute(
                     'UPDATE steps SET patient = ?, attributes = ? WHERE "order" = ? AND step = ?',
-                    (_patient(patient), json.dumps({**json.loads(attributes), **patient}), order, step),
+                    (_patient_key(patient), json.dumps({**json.loads(attributes), **patient}), order, step),
                 )
 
     # Queries and updates from modalities
@@ -128,7 +129,7 @@ class Worklist:
             ).fetchone()
         return None if row is None else str(row[0])
 
-    def begin(self, instance: str, steps: Sequence[tuple[str, str]], *, keep_s: float) -> bool:
+    def mark_started(self, instance: str, steps: Sequence[tuple[str, str]], *, keep_s: float) -> bool:
         """Record that a modality has started these (study, scheduled step) pairs.
 
         Return False for a duplicate.
@@ -137,7 +138,7 @@ class Worklist:
             row = (instance, STARTED, int(time.time() + keep_s), json.dumps(steps))
             if not database.execute("INSERT OR IGNORE INTO performed VALUES (?, ?, ?, ?)", row).rowcount:
                 return False
-            _move(database, steps, STARTED)
+            _set_state(database, steps, STARTED)
         return True
 
     def finish(self, instance: str, state: str) -> None:
@@ -145,11 +146,11 @@ class Worklist:
         with self._change() as database:
             row = database.execute("SELECT steps FROM performed WHERE instance = ?", (instance,)).fetchone()
             database.execute("UPDATE performed SET state = ? WHERE instance = ?", (state, instance))
-            _move(database, json.loads(row[0]), state)
+            _set_state(database, json.loads(row[0]), state)
 
     @contextmanager
     def _change(self) -> Iterator[sqlite3.Connection]:
-        with self._lock, change(self._database) as database:
+        with self._lock, transaction(self._database) as database:
             now = (time.time(),)
             for table in ("steps", "orders", "performed"):
                 database.execute(f"DELETE FROM {table} WHERE until <= ?", now)  # noqa: S608 - ours
@@ -169,17 +170,17 @@ def _is_latest(database: sqlite3.Connection, message: Message) -> bool:
     return True
 
 
-def _move(database: sqlite3.Connection, steps: Sequence[Sequence[str]], state: str) -> None:
+def _set_state(database: sqlite3.Connection, steps: Sequence[Sequence[str]], state: str) -> None:
     for study, step in steps:  # an empty step ID means the whole study
         condition = "study = ? AND step = ?" if step else "study = ? AND step <> ?"
         # ours
         database.execute(f"UPDATE steps SET state = ? WHERE {condition}", (state, study, step))  # noqa: S608
 
 
-def _patient(entry: Mapping[str, Any]) -> str:
+def _patient_key(entry: Mapping[str, Any]) -> str:
     return f"{entry['PatientID']}^{entry.get('IssuerOfPatientID', '')}"
 
 
-def _start_s(entry: Mapping[str, Any]) -> float:
+def _end_of_day_s(entry: Mapping[str, Any]) -> float:
     """Return the end of the entry's scheduled day in local time, as a Unix timestamp."""
     return time.mktime(time.strptime(entry[START], "%Y%m%d")) + 86400

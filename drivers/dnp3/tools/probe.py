@@ -15,21 +15,28 @@ from pydantic_core import PydanticCustomError
 
 from drivers.dnp3.assemble import OPERATIONS, SIZES, TRIP_CLOSE
 from drivers.dnp3.config import parse_span
-from drivers.dnp3.control import REFUSALS, Output, Relay, control_of
+from drivers.dnp3.control import STATUS_FAILURES, Output, Relay, build_control
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.one_shot_client import OneShotClient
-from drivers.dnp3.place import FAMILY_OF, parse_place
+from drivers.dnp3.point_address import FAMILY_OF, parse_point_address
 from drivers.dnp3.reading import read_values
-from drivers.dnp3.refusals import indications_meaning
+from drivers.dnp3.rejections import describe_errors
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.attributes import ALL
 from drivers.dnp3.wire.controls import statuses
-from drivers.dnp3.wire.describe import describe_fragment, describe_objects, indication_words, time_words
-from drivers.dnp3.wire.events import Answered, Received
-from drivers.dnp3.wire.file_transfer import FILE_SIZE_MAX, Download, Upload, answer, delete, status_of
+from drivers.dnp3.wire.describe import describe_fragment, describe_indications, describe_objects, format_time
+from drivers.dnp3.wire.events import Received, ResponseComplete
+from drivers.dnp3.wire.file_transfer import (
+    FILE_SIZE_MAX,
+    Download,
+    Upload,
+    delete,
+    response_object,
+    status_of,
+)
 from drivers.dnp3.wire.files import FileStatus, entries
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.master import Request
@@ -37,8 +44,8 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Status
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import is_meant, shown
-from gateway.config.whole_file import read_whole
+from gateway.client.probe.links import confirm_request, format_value
+from gateway.config.bounded_read import read_bounded
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from gateway.core.quality import describe
@@ -70,18 +77,18 @@ class ProbeSession:
         self.client: Final = client
         self.echo: Final = echo
 
-    async def ask(self, request: Request) -> Answered | None:
+    async def request(self, request: Request) -> ResponseComplete | None:
         """Send a request, and print it and the response with any internal indications."""
         now_ns = SystemClock().monotonic_ns()
         objects = request.objects if request.late is None else request.late(now_ns)
         sent = fragments.encode(Fragment(request.function, 0, codec.encode(objects)))
         self.echo(f"> {describe_fragment(sent).replace(' 0', '', 1)}")
-        response = await self.client.ask(request)
+        response = await self.client.request(request)
         if response is None:
             self.echo("  sent; no response expected")
             return None
-        done = f"rejected: {indications_meaning(response.refusal)}" if response.refusal else "done"
-        indications = indication_words(response.indications & ~response.refusal)
+        done = f"rejected: {describe_errors(response.rejection)}" if response.rejection else "done"
+        indications = describe_indications(response.indications & ~response.rejection)
         self.echo(f"< {done}{indications and f'; it says {indications}'}")
         for header in response.objects:
             self.echo(f"  {describe_objects(header)}")
@@ -104,7 +111,9 @@ def probe(
     action = ACTIONS[options.action]
     work = action.plan(options)
     typed = " ".join((options.action, *options.arguments))
-    if action.changes and not is_meant(f"outstation {remote} at {link.peer()}: {typed}", is_sure=is_sure):
+    if action.changes and not confirm_request(
+        f"outstation {remote} at {link.peer()}: {typed}", is_sure=is_sure
+    ):
         return 1
 
     async def run() -> int:
@@ -144,10 +153,12 @@ def value_lines(objects: Objects) -> Iterator[str]:
     read, times = read_values(family, objects), objects.times_ms()
     for row, index in enumerate(objects.indexes):
         quality = read.quality if isinstance(read.quality, int) else read.quality[row]
-        timestamp = f"  {time_words(times[row])}" if times is not None else ""
+        timestamp = f"  {format_time(times[row])}" if times is not None else ""
         kind = f"g{objects.group}v{objects.variation}{' event' if objects.group == family.events else ''}"
         address = f"{family.key}:{index}"
-        yield f"  {address:>10}  {shown(read.values[row]):>14}  {describe(quality):<24}{kind}{timestamp}"
+        yield (
+            f"  {address:>10}  {format_value(read.values[row]):>14}  {describe(quality):<24}{kind}{timestamp}"
+        )
 
 
 # --- actions ------------------------------------------------------------------------------------------------
@@ -167,13 +178,13 @@ class Action(msgspec.Struct, frozen=True):
     takes_events: bool = False  # events are confirmed, or the outstation would not send the rest
 
 
-def _one(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Work]:
+def _single_request(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Work]:
     def plan(options: ProbeOptions) -> Work:
         request = make(options)
 
         async def work(session: ProbeSession) -> bool:
-            response = await session.ask(request)
-            return response is None or not response.refusal
+            response = await session.request(request)
+            return response is None or not response.rejection
 
         return work
 
@@ -181,7 +192,7 @@ def _one(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Wo
 
 
 def _integrity(options: ProbeOptions) -> Request:
-    _count(options, 0, "no arguments")
+    _require_arguments(options, 0, "no arguments")
     return requests.integrity()
 
 
@@ -192,7 +203,7 @@ def _events(options: ProbeOptions) -> Request:
 
 
 def _read(options: ProbeOptions) -> Request:
-    _count(options, 1, "POINTS, such as ai:0-15")
+    _require_arguments(options, 1, "POINTS, such as ai:0-15")
     try:
         span = parse_span(options.arguments[0])
     except PydanticCustomError as error:
@@ -201,17 +212,17 @@ def _read(options: ProbeOptions) -> Request:
 
 
 def _attributes(options: ProbeOptions) -> Request:
-    _count(options, 0, "no arguments")
+    _require_arguments(options, 0, "no arguments")
     return requests.read(codec.span(0, 0, 0, ALL))
 
 
 def _data_sets(options: ProbeOptions) -> Request:
-    _count(options, 0, "no arguments")
-    return requests.read(*(codec.everything(group) for group in (85, 86, 87)))
+    _require_arguments(options, 0, "no arguments")
+    return requests.read(*(codec.all_points(group) for group in (85, 86, 87)))
 
 
 def _freeze(options: ProbeOptions) -> Request:
-    _count(options, 0, "no arguments")
+    _require_arguments(options, 0, "no arguments")
     return requests.freeze(clear=options.clears)
 
 
@@ -222,9 +233,9 @@ def _restart(options: ProbeOptions) -> Request:
 
 
 def _control(options: ProbeOptions) -> Work:
-    _count(options, 2, "POINT and VALUE, such as bo:2 on")
+    _require_arguments(options, 2, "POINT and VALUE, such as bo:2 on")
     try:
-        address = parse_place(options.arguments[0])
+        address = parse_point_address(options.arguments[0])
     except PydanticCustomError as error:
         raise click.UsageError(f"POINT: {error.message()}") from None
     if not address.family.command:
@@ -245,36 +256,36 @@ def _control(options: ProbeOptions) -> Work:
         else Output(index=address.index, variation=SIZES[options.size])
     )
     try:
-        control = control_of(output, value)
+        control = build_control(output, value)
     except ValueError as error:
         raise click.UsageError(f"VALUE: {error}") from None
 
     async def work(session: ProbeSession) -> bool:
         if not options.selects:
-            return _judge(session, control, await session.ask(requests.direct_operate(control)))
-        selected = await session.ask(requests.select(control))
-        if selected is None or not _judge(session, control, selected):
+            return _report_control(session, control, await session.request(requests.direct_operate(control)))
+        selected = await session.request(requests.select(control))
+        if selected is None or not _report_control(session, control, selected):
             return False
         operated = requests.operate(control, selection=selected.token)
-        return _judge(session, control, await session.ask(operated))
+        return _report_control(session, control, await session.request(operated))
 
     return work
 
 
-def _judge(session: ProbeSession, control: Objects, response: Answered | None) -> bool:
-    if response is not None and response.refusal:
+def _report_control(session: ProbeSession, control: Objects, response: ResponseComplete | None) -> bool:
+    if response is not None and response.rejection:
         return False  # the reason has already been printed
     echoed = None if response is None else statuses([control], response.objects)
     if echoed is None:
         session.echo("  the response does not echo the request: the result is unknown")
         return False
     if echoed[0] is not Status.SUCCESS:
-        session.echo(f"  failed: {REFUSALS[echoed[0]][1]}")
+        session.echo(f"  failed: {STATUS_FAILURES[echoed[0]][1]}")
     return echoed[0] is Status.SUCCESS
 
 
 def _time(options: ProbeOptions) -> Work:
-    _count(options, 0, "no arguments")
+    _require_arguments(options, 0, "no arguments")
     clock = SystemClock()
     if not clock.is_synchronised():
         raise click.UsageError(
@@ -282,12 +293,12 @@ def _time(options: ProbeOptions) -> Work:
         )
 
     async def work(session: ProbeSession) -> bool:
-        recorded = await session.ask(requests.record_time())
-        if recorded is None or recorded.refusal:
+        recorded = await session.request(requests.record_time())
+        if recorded is None or recorded.rejection:
             return False
         sent_ns = clock.wall_ns() - clock.monotonic_ns() + recorded.sent_ns
-        written = await session.ask(requests.write_recorded_time(time_ms(sent_ns)))
-        return written is not None and not written.refusal
+        written = await session.request(requests.write_recorded_time(time_ms(sent_ns)))
+        return written is not None and not written.rejection
 
     return work
 
@@ -296,15 +307,15 @@ def _time(options: ProbeOptions) -> Work:
 
 
 async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
-    request: Request | None = transfer.begin()
+    request: Request | None = transfer.start()
     rejection = ""
     now_s = asyncio.get_running_loop().time
     started_s = now_s()
     while request is not None:
-        response = await session.client.ask(request)
-        request = None if response is None else transfer.take(response)
-        if response is not None and response.refusal:
-            rejection = rejection or f"rejected: {indications_meaning(response.refusal)}"
+        response = await session.client.request(request)
+        request = None if response is None else transfer.handle_response(response)
+        if response is not None and response.rejection:
+            rejection = rejection or f"rejected: {describe_errors(response.rejection)}"
         if request is not None and isinstance(transfer, Download):  # an upload has a fixed number of blocks
             try:
                 check_progress(transfer.size, elapsed_s=now_s() - started_s)
@@ -317,7 +328,7 @@ async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
 
 
 def _file(options: ProbeOptions) -> Work:
-    _count(options, 1, "NAME")
+    _require_arguments(options, 1, "NAME")
     name = options.arguments[0]
     out = options.file or Path(Path(name.replace("\\", "/")).name or "file")
 
@@ -342,44 +353,44 @@ def _directory(options: ProbeOptions) -> Work:
             return False
         for entry in entries(download.data):
             kind = "directory" if entry.is_directory else f"{entry.size} octets"
-            session.echo(f"  {entry.name:<32}  {kind:>16}  {time_words(entry.created_ms)}")
+            session.echo(f"  {entry.name:<32}  {kind:>16}  {format_time(entry.created_ms)}")
         return True
 
     return work
 
 
 def _send_file(options: ProbeOptions) -> Work:
-    _count(options, 1, "NAME, with --file for its content")
+    _require_arguments(options, 1, "NAME, with --file for its content")
     if options.file is None:
         raise click.UsageError("send-file: found no --file, expected the file to send")
     try:
-        upload = Upload(options.arguments[0], read_whole(options.file, FILE_SIZE_MAX))
+        upload = Upload(options.arguments[0], read_bounded(options.file, FILE_SIZE_MAX))
     except OSError as error:
         raise click.UsageError(f"--file: cannot read {options.file}: {error.strerror}") from None
     return lambda session: _transfer(session, upload)
 
 
 def _delete_file(options: ProbeOptions) -> Work:
-    _count(options, 1, "NAME")
+    _require_arguments(options, 1, "NAME")
 
     async def work(session: ProbeSession) -> bool:
-        response = await session.ask(delete(options.arguments[0]))
-        return response is not None and status_of(answer(response)) is FileStatus.SUCCESS
+        response = await session.request(delete(options.arguments[0]))
+        return response is not None and status_of(response_object(response)) is FileStatus.SUCCESS
 
     return work
 
 
 ACTIONS: Final[Mapping[str, Action]] = MappingProxyType(
     {
-        "integrity": Action(_one(_integrity), takes_events=True),
-        "events": Action(_one(_events), takes_events=True),
-        "read": Action(_one(_read)),
-        "attributes": Action(_one(_attributes)),
-        "data-sets": Action(_one(_data_sets)),
+        "integrity": Action(_single_request(_integrity), takes_events=True),
+        "events": Action(_single_request(_events), takes_events=True),
+        "read": Action(_single_request(_read)),
+        "attributes": Action(_single_request(_attributes)),
+        "data-sets": Action(_single_request(_data_sets)),
         "control": Action(_control, changes=True),
         "time": Action(_time, changes=True),
-        "freeze": Action(_one(_freeze), changes=True),
-        "restart": Action(_one(_restart), changes=True),
+        "freeze": Action(_single_request(_freeze), changes=True),
+        "restart": Action(_single_request(_restart), changes=True),
         "directory": Action(_directory),
         "file": Action(_file),
         "send-file": Action(_send_file, changes=True),
@@ -388,7 +399,7 @@ ACTIONS: Final[Mapping[str, Action]] = MappingProxyType(
 )
 
 
-def _count(options: ProbeOptions, expected: int, description: str) -> None:
+def _require_arguments(options: ProbeOptions, expected: int, description: str) -> None:
     if len(options.arguments) != expected:
         found = " ".join(options.arguments) or "nothing"
         raise click.UsageError(f"{options.action}: found {found} after it, expected {description}")

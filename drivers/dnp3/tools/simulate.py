@@ -7,16 +7,16 @@ from typing import Final
 
 import msgspec
 
-from drivers.dnp3.answering import Policy
 from drivers.dnp3.config import Dnp3Device
 from drivers.dnp3.database import StaticData
-from drivers.dnp3.exposed import default_class, favourite
+from drivers.dnp3.exposed import default_class, default_variation
 from drivers.dnp3.freezing import Freezer
 from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.notes import OutstationEvents
+from drivers.dnp3.outstation_events import OutstationEvents
 from drivers.dnp3.peer import Master, OutstationState
+from drivers.dnp3.request_handler import Policy
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.server import Dnp3Server
-from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.transport import link_settings
 from drivers.dnp3.wire.channel import ChannelSettings
@@ -24,21 +24,27 @@ from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from gateway.aio.listener import EvictionPolicy, Limits, Listener
-from gateway.client.simulate.moving import MovingValues
+from gateway.client.simulate.simulated_server import SimulatedValues
 from gateway.client.simulate.site import SimulatedSite
 from gateway.client.simulate.stations import serve_stations
-from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
+from gateway.client.simulated_values import (
+    ValueGenerator,
+    ValueLimits,
+    ValueShape,
+    generator_for,
+    integer_limits,
+)
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
 
-_ROOMS: Final = {  # value limits by point type; others are floats
+_VALUE_LIMITS: Final = {  # value limits by point type; others are floats
     "bi": ValueLimits(shape=ValueShape.SWITCH),
     "bo": ValueLimits(shape=ValueShape.SWITCH),
-    "dbi": whole(16),
-    "ctr": whole(32),
-    "fctr": whole(32),
+    "dbi": integer_limits(16),
+    "ctr": integer_limits(32),
+    "fctr": integer_limits(32),
     "os": ValueLimits(shape=ValueShape.TEXT, characters=8),
 }
 _STATES: Final = ((1, "off"), (2, "on"))
@@ -46,7 +52,7 @@ _STATES: Final = ((1, "off"), (2, "on"))
 
 def make(
     site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
-) -> tuple[Dnp3Server, MovingValues, str]:
+) -> tuple[Dnp3Server, SimulatedValues, str]:
     """Create the server for one link's outstations.
 
     Return it, its simulated values and a list of their addresses.
@@ -59,10 +65,10 @@ def make(
         layouts[device.name]: [_motion(device, point, seed, clock) for point in layouts[device.name].points]
         for device in devices
     }
-    values = MovingValues(motions, clock=clock, every_ns=every_ns)
+    values = SimulatedValues(motions, clock=clock, every_ns=every_ns)
     data = {
         device.name: StaticData(
-            _shown(device, layouts[device.name]),
+            _served_points(device, layouts[device.name]),
             stale_ns={},
             says={247: device.name, 252: "simulated"},
             now_ns=clock.monotonic_ns,
@@ -102,11 +108,11 @@ def _master(
     data: StaticData,
     layout: Layout,
     server: Dnp3Server,
-    values: MovingValues,
+    values: SimulatedValues,
     remote: int,
 ) -> Master:
     """Create the `Master` through which one simulated outstation serves the gateway's link."""
-    points = _shown(device, layout)
+    points = _served_points(device, layout)
     policy = Policy(takes_clock=True, takes_restart=True)
     notes = OutstationEvents((), server=device.name, offline_reason=values.offline_reason, clock=server.clock)
     station = OutstationState(
@@ -136,7 +142,7 @@ def _layout(device: DeviceSpec) -> Layout:
     return Layout(device=device.name, scan="", points=points, attributes=device.attributes)
 
 
-def _shown(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
+def _served_points(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
     """Return a served point for each tag, at the address from which the gateway reads it."""
     by_address: dict[tuple[str, int], ServedPoint] = {}
     for column, point in enumerate(layout.points):
@@ -148,8 +154,8 @@ def _shown(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
             column=column,
             family=family,
             index=index,
-            variation=favourite(family.static, point.type),
-            event_variation=favourite(family.events, point.type),
+            variation=default_variation(family.static, point.type),
+            event_variation=default_variation(family.events, point.type),
             event_class=tag.event_class or default_class(family),
             is_writable=bool(family.command),
             takes_pulse=True,
@@ -158,7 +164,7 @@ def _shown(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
     return tuple(by_address.values())
 
 
-def _motion(device: DeviceSpec, point: Point, seed: int, clock: Clock) -> Motion:
+def _motion(device: DeviceSpec, point: Point, seed: int, clock: Clock) -> ValueGenerator:
     """Return simulated values that suit the point's type, unit and name.
 
     Writable points stay constant until written.
@@ -166,7 +172,9 @@ def _motion(device: DeviceSpec, point: Point, seed: int, clock: Clock) -> Motion
     family = _tag(device, point).at.family
     if family.key == "dbi":
         point = msgspec.structs.replace(point, labels=_STATES)
-    return motion_of(point, _ROOMS.get(family.key, ValueLimits()), seed=seed, start_ns=clock.wall_ns())
+    return generator_for(
+        point, _VALUE_LIMITS.get(family.key, ValueLimits()), seed=seed, start_ns=clock.wall_ns()
+    )
 
 
 def _device(spec: DeviceSpec) -> Dnp3Device:

@@ -18,9 +18,9 @@ from drivers.dnp3.wire.terms import Function, Qualifier
 from gateway.core.errors import RemoteProtocolError
 
 SEQUENCES: Final = 1 << 32  # modulus of challenge sequence numbers
-_SPEAKER: Final = struct.Struct("<BBBBIH")  # object header with count 1, then sequence and user
+_AGGRESSIVE_REQUEST: Final = struct.Struct("<BBBBIH")  # object header with count 1, then sequence and user
 _PROOF: Final = struct.Struct("<BBBBH")  # object header with count 1, then the size
-_SPEAKER_HEADER: Final = (security.GROUP, 3, Qualifier.COUNT_8, 1)
+_AGGRESSIVE_REQUEST_HEADER: Final = (security.GROUP, 3, Qualifier.COUNT_8, 1)
 _PROOF_HEADER: Final = (security.GROUP, 9, Qualifier.SIZED, 1)
 _CHALLENGE_HEADER: Final = bytes((security.GROUP, 1, Qualifier.SIZED, 1))
 
@@ -51,40 +51,40 @@ class Prover(NamedTuple):
 
 def is_aggressive(octets: bytes) -> bool:
     """Return whether a fragment starts with an aggressive mode object. The rest is not checked."""
-    return octets[_header_size(octets) :][:2] == bytes(_SPEAKER_HEADER[:2])
+    return octets[_header_size(octets) :][:2] == bytes(_AGGRESSIVE_REQUEST_HEADER[:2])
 
 
-def close_fragment(octets: bytes, sequence: int, speaker: Prover) -> bytes:
+def add_mac(octets: bytes, sequence: int, speaker: Prover) -> bytes:
     """Add the aggressive mode objects and MAC to a fragment.
 
     Raises RemoteProtocolError for an unknown MAC algorithm.
     """
     start = _header_size(octets)
-    size = security.proof_size(speaker.mac)
+    size = security.mac_size(speaker.mac)
     covered = b"".join(
         (
-            octets[:start], _SPEAKER.pack(*_SPEAKER_HEADER, sequence, speaker.user),
+            octets[:start], _AGGRESSIVE_REQUEST.pack(*_AGGRESSIVE_REQUEST_HEADER, sequence, speaker.user),
             octets[start:], _PROOF.pack(*_PROOF_HEADER, size),
         )
     )  # fmt: skip
-    return covered + security.prove(speaker.mac, speaker.key, speaker.challenge, covered)
+    return covered + security.compute_mac(speaker.mac, speaker.key, speaker.challenge, covered)
 
 
-def open_fragment(octets: bytes, mac: int) -> ProvenFragment | None:
+def split_mac(octets: bytes, mac: int) -> ProvenFragment | None:
     """Split an aggressive mode fragment into its parts without verifying it.
 
     Return None if it is malformed or its MAC has the wrong size for this algorithm.
     """
-    start, size = _header_size(octets), security.proof_size(mac)
+    start, size = _header_size(octets), security.mac_size(mac)
     stop = len(octets) - size  # end of the covered data
-    if stop - _PROOF.size < start + _SPEAKER.size:
+    if stop - _PROOF.size < start + _AGGRESSIVE_REQUEST.size:
         return None
-    *first, sequence, user = _SPEAKER.unpack_from(octets, start)
-    if tuple(first) != _SPEAKER_HEADER:
+    *first, sequence, user = _AGGRESSIVE_REQUEST.unpack_from(octets, start)
+    if tuple(first) != _AGGRESSIVE_REQUEST_HEADER:
         return None
     if octets[stop - _PROOF.size : stop] != _PROOF.pack(*_PROOF_HEADER, size):
         return None
-    inner = octets[:start] + octets[start + _SPEAKER.size : stop - _PROOF.size]
+    inner = octets[:start] + octets[start + _AGGRESSIVE_REQUEST.size : stop - _PROOF.size]
     return ProvenFragment(sequence, user, inner, octets[:stop], octets[stop:])
 
 
@@ -123,33 +123,33 @@ class AggressiveMode:
 
     def __init__(self, *, is_wanted: bool) -> None:
         self.is_wanted = is_wanted  # also False if the outstation does not support it
-        self.speaker: Prover | None = None  # from the last challenge replied to
+        self.prover: Prover | None = None  # from the last challenge replied to
         self.number = 0  # sequence number of the last MAC
         self.asked = -1  # sequence of the last challenged request
-        self.is_believed = False
+        self.is_accepted = False
         self.plain = b""  # the last request without its MAC, if it had one
 
-    def begin(self, sequence: int, number: int, speaker: Prover) -> None:
+    def start(self, sequence: int, number: int, speaker: Prover) -> None:
         """Record that a challenge has been replied to."""
-        self.speaker, self.number, self.asked, self.is_believed = speaker, number, sequence, False
+        self.prover, self.number, self.asked, self.is_accepted = speaker, number, sequence, False
 
     def end(self) -> None:
         """Reset after losing the keys, the link or the outstation's trust.
 
         The next request must be challenged.
         """
-        self.speaker, self.asked, self.is_believed = None, -1, False
+        self.prover, self.asked, self.is_accepted = None, -1, False
 
     def seal(self, octets: bytes) -> bytes:
         """Return the request with its MAC if aggressive mode is active, the request is critical and the
         result fits.
         """
         self.plain, self.asked = b"", -1
-        speaker = self.speaker if self.is_wanted and self.is_believed else None
+        speaker = self.prover if self.is_wanted and self.is_accepted else None
         if speaker is None or octets[1] in security.OPTIONAL:
             return octets
         number = (self.number + 1) % SEQUENCES
-        sealed = close_fragment(octets, number, speaker)
+        sealed = add_mac(octets, number, speaker)
         if len(sealed) > FRAGMENT_SIZE_MAX:
             return octets
         self.number, self.plain = number, octets

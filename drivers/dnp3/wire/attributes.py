@@ -63,7 +63,7 @@ def attribute(variation: int, value: Value) -> Objects:
     return Objects(0, variation, Qualifier.RANGE_8, range(1), ((int(kind),), (octets,)))
 
 
-def value_of(kind: int, octets: bytes) -> Value:
+def decode_value(kind: int, octets: bytes) -> Value:
     """Decode an attribute value. Return the raw octets for other data types or an invalid length."""
     if kind in (Kind.TEXT, Kind.UNICODE):
         return octets.decode("utf-16-le" if kind == Kind.UNICODE else "utf-8", errors="replace")

@@ -54,7 +54,7 @@ class KeyState(enum.IntEnum):
     AUTHENTICATION_FAILED = 4
 
 
-class Refusal(enum.IntEnum):
+class AuthErrorCode(enum.IntEnum):
     """The error code in an authentication error message."""
 
     AUTHENTICATION_FAILED = 1
@@ -141,8 +141,8 @@ class Proof(NamedTuple):
     proof: bytes
 
 
-class Fault(NamedTuple):
-    """An authentication error (g120v7). `reason` is a `Refusal` code."""
+class AuthErrorMessage(NamedTuple):
+    """An authentication error (g120v7). `reason` is a `AuthErrorCode` code."""
 
     sequence: int
     user: int
@@ -152,14 +152,15 @@ class Fault(NamedTuple):
     text: bytes = b""
 
 
-Object: TypeAlias = Challenge | Reply | KeyStatus | KeyChange | Fault | Proof | update_keys.Object
+Object: TypeAlias = Challenge | Reply | KeyStatus | KeyChange | AuthErrorMessage | Proof | update_keys.Object
 VARIATIONS: Final[dict[type[Object], int]] = {
-    Challenge: 1, Reply: 2, KeyStatus: 5, KeyChange: 6, Fault: 7, Proof: 9, **update_keys.VARIATIONS
+    Challenge: 1, Reply: 2, KeyStatus: 5, KeyChange: 6, AuthErrorMessage: 7, Proof: 9,
+    **update_keys.VARIATIONS
 }  # fmt: skip
 _CHALLENGE: Final = struct.Struct("<IHBB")
 _REPLY: Final = struct.Struct("<IH")
 _KEY_STATUS: Final = struct.Struct("<IHBBBH")
-_FAULT: Final = struct.Struct("<IHHB6s")
+_ERROR_MESSAGE: Final = struct.Struct("<IHHB6s")
 _HASHES: Final = MappingProxyType(
     {
         Mac.SHA1_10: (hashlib.sha1, 10),
@@ -170,10 +171,10 @@ _HASHES: Final = MappingProxyType(
 )
 
 
-def objects_of(obj: Object) -> Objects:
+def wrap_object(obj: Object) -> Objects:
     """Wrap an authentication object for a fragment. Raises LocalProtocolError if a number is out of range."""
     try:
-        return codec.sized(GROUP, VARIATIONS[type(obj)], encode(obj))
+        return codec.sized_objects(GROUP, VARIATIONS[type(obj)], encode(obj))
     except (struct.error, OverflowError) as error:
         raise LocalProtocolError(f"authentication object: {error}: {obj!r:.200}") from error
 
@@ -190,9 +191,9 @@ def encode(obj: Object) -> bytes:
         return _REPLY.pack(obj.sequence, obj.user) + obj.wrapped
     if isinstance(obj, Proof):
         return obj.proof
-    if not isinstance(obj, Fault):
+    if not isinstance(obj, AuthErrorMessage):
         return update_keys.encode(obj)
-    return _FAULT.pack(*obj[:4], obj.at_ms.to_bytes(6, "little")) + obj.text
+    return _ERROR_MESSAGE.pack(*obj[:4], obj.at_ms.to_bytes(6, "little")) + obj.text
 
 
 def decode(variation: int, octets: bytes) -> Object:
@@ -216,8 +217,10 @@ def decode(variation: int, octets: bytes) -> Object:
                 raise RemoteProtocolError(f"g120v5: found {len(octets)} octets, expected at least {stop}")
             return KeyStatus._make((*head, octets[_KEY_STATUS.size : stop], octets[stop:]))
         if variation == 7:
-            *head, at = _FAULT.unpack_from(octets)
-            return Fault._make((*head, int.from_bytes(at, "little"), octets[_FAULT.size :]))
+            *head, at = _ERROR_MESSAGE.unpack_from(octets)
+            return AuthErrorMessage._make(
+                (*head, int.from_bytes(at, "little"), octets[_ERROR_MESSAGE.size :])
+            )
         sequence, user = _REPLY.unpack_from(octets)
     except struct.error:
         raise RemoteProtocolError(f"g120v{variation}: found only {len(octets)} octets") from None
@@ -230,11 +233,11 @@ def only_object(fragment: Fragment) -> Object | int | None:
 
     Return None for any other message, well-formed or not.
     """
-    decoded = objects_in(fragment)
+    decoded = extract_objects(fragment)
     return decoded[0] if len(decoded) == 1 else None
 
 
-def objects_in(fragment: Fragment) -> list[Object | int]:
+def extract_objects(fragment: Fragment) -> list[Object | int]:
     """Return all objects of an authentication message like `only_object`, or an empty list if it contains
     anything else.
     """
@@ -252,13 +255,13 @@ def objects_in(fragment: Fragment) -> list[Object | int]:
     return decoded
 
 
-def refusal_words(obj: Object | int | None) -> str:
+def describe_auth_failure(obj: Object | int | None) -> str:
     """Describe why a request failed, given the authentication object received instead of its response."""
     if isinstance(obj, Challenge):
         return "the outstation requires Secure Authentication, but there are no session keys"
-    if not isinstance(obj, Fault):
+    if not isinstance(obj, AuthErrorMessage):
         return "the outstation responded with an unreadable authentication message"
-    name = next((code.name.lower().replace("_", " ") for code in Refusal if code == obj.reason), "")
+    name = next((code.name.lower().replace("_", " ") for code in AuthErrorCode if code == obj.reason), "")
     return f"the outstation rejected it: {name or f'reason {obj.reason}'}"
 
 
@@ -296,22 +299,22 @@ def wrap_number(update_key: bytes) -> int:
     return UPDATE_KEY_SIZES.index(len(update_key)) + 1
 
 
-def proof_size(mac: int) -> int:
+def mac_size(mac: int) -> int:
     """Return the size of a MAC in octets. Raises RemoteProtocolError for an unknown algorithm."""
     if mac not in _HASHES:
         raise RemoteProtocolError(f"found the MAC algorithm {mac}, expected {sorted(_HASHES)}")
     return _HASHES[Mac(mac)][1]
 
 
-def prove(mac: int, key: bytes, *messages: bytes) -> bytes:
+def compute_mac(mac: int, key: bytes, *messages: bytes) -> bytes:
     """Compute the MAC of the concatenated messages. Raises RemoteProtocolError for an unknown algorithm."""
-    size = proof_size(mac)
+    size = mac_size(mac)
     return hmac.new(key, b"".join(messages), _HASHES[Mac(mac)][0]).digest()[:size]
 
 
-def is_proven(mac: int, key: bytes, proof: bytes, *messages: bytes) -> bool:
+def is_valid_mac(mac: int, key: bytes, proof: bytes, *messages: bytes) -> bool:
     """Return whether a MAC is valid, comparing in constant time."""
-    return hmac.compare_digest(prove(mac, key, *messages), proof)
+    return hmac.compare_digest(compute_mac(mac, key, *messages), proof)
 
 
 def pack_keys(keys: SessionKeys, status: bytes) -> bytes:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from drivers.dnp3.wire.describe import channel_words
+from drivers.dnp3.wire.describe import describe_log_entry
 from drivers.dnp3.wire.events import Event, Unreachable
 from drivers.dnp3.wire.link import DIR, PRM, Deframer, Frame, encode
 from drivers.dnp3.wire.link_layer import LinkLayer, LinkSettings
@@ -23,7 +23,7 @@ from gateway.core.session import Address
 STATIONS_MAX: Final = 1000  # on one channel
 
 Session: TypeAlias = MasterSession | OutstationSession
-Stranger: TypeAlias = Callable[[int, int], Session | None]
+SessionFactory: TypeAlias = Callable[[int, int], Session | None]
 """A callback that returns the session for an unknown (local address, remote address) pair, or None to ignore
 it.
 """
@@ -77,34 +77,37 @@ class Channel:
     def __init__(
         self,
         settings: ChannelSettings | None = None,
-        stranger: Stranger | None = None,
+        stranger: SessionFactory | None = None,
         *,
         frames: FrameLog | None = None,
     ) -> None:
-        """`frames` is a log to share between channels. It must be created with `describe.channel_words`."""
+        """`frames` is a log to share between channels.
+
+        It must be created with `describe.describe_log_entry`.
+        """
         self.settings: Final = settings or ChannelSettings()
-        self.frames: Final = frames or FrameLog(channel_words)
+        self.frames: Final = frames or FrameLog(describe_log_entry)
         self.misdirected = 0  # total valid frames for unknown address pairs
         self.addressed = 0  # total valid frames for joined sessions
-        self._stranger: Final = stranger
+        self._session_for_unknown: Final = stranger
         self._stations: dict[
             tuple[bool, int, int], _Station
         ] = {}  # by (is master, local, remote); at most STATIONS_MAX
         self._deframer = Deframer()
         self._calls: list[bytes] = []  # at most one per `call`
         self._is_up = False
-        self._turn: _Station | None = None  # the station with a request in flight on a shared line
-        self._heard_ns = 0
+        self._active_station: _Station | None = None  # the station with a request in flight on a shared line
+        self._last_received_ns = 0
 
     @property
-    def heard_ns(self) -> int:
+    def last_received_ns(self) -> int:
         """The time at which octets were last received, or at which the connection opened."""
-        return self._heard_ns
+        return self._last_received_ns
 
     @property
     def is_receiving(self) -> bool:
         """Whether a frame has been partly received."""
-        return self._deframer.is_inside
+        return self._deframer.has_partial_frame
 
     # --- stations ------------------------------------------------------------------------------------------
 
@@ -125,8 +128,8 @@ class Channel:
             raise LocalProtocolError(f"addresses {local} and {remote}: already in use, or too many stations")
         layer = LinkLayer(link or self.settings.link, from_master=is_master, local=local, remote=remote)
         if self._is_up:
-            session.connected(now_ns)
-            layer.connected(now_ns)
+            session.on_connect(now_ns)
+            layer.on_connect(now_ns)
         self._stations[key] = _Station(session, layer, self.settings.fragment_size_max)
 
     def leave(self, session: Session, now_ns: int) -> list[StationEvent]:
@@ -134,8 +137,8 @@ class Channel:
         for key, station in list(self._stations.items()):
             if station.session is session:
                 del self._stations[key]
-                if self._turn is station:
-                    self._turn = None
+                if self._active_station is station:
+                    self._active_station = None
                 return [StationEvent(session, event) for event in session.lost(now_ns)] if self._is_up else []
         return []
 
@@ -150,14 +153,14 @@ class Channel:
 
     # --- Session interface ---------------------------------------------------------------------------------
 
-    def connected(self, now_ns: int) -> None:
+    def on_connect(self, now_ns: int) -> None:
         """Start all stations after the connection has opened."""
         self._is_up = True
         self._deframer = Deframer()
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         for station in self._stations.values():
-            station.session.connected(now_ns)
-            station.layer.connected(now_ns)
+            station.session.on_connect(now_ns)
+            station.layer.on_connect(now_ns)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[StationEvent]:  # noqa: ARG002
         """Process received octets, skipping noise.
@@ -165,9 +168,9 @@ class Channel:
         Raises RemoteProtocolError after too much noise without a frame.
         """
         frames: list[Frame] = []
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         self._deframer.feed(data, frames)
-        events = self._take(frames, now_ns)
+        events = self._dispatch_frames(frames, now_ns)
         noise, limit = self._deframer.noise_since_frame, self.settings.noise_max
         if limit and noise > limit:
             raise RemoteProtocolError(f"found {noise} octets without a link frame, expected DNP3")
@@ -177,18 +180,18 @@ class Channel:
         """Return the frames to send now."""
         if not self._is_up:
             return []
-        if self._turn is not None and not _is_busy(self._turn.session):
-            key = next(key for key, candidate in self._stations.items() if candidate is self._turn)
+        if self._active_station is not None and not _is_busy(self._active_station.session):
+            key = next(key for key, candidate in self._stations.items() if candidate is self._active_station)
             self._stations[key] = self._stations.pop(key)  # round robin: the others go first next time
-            self._turn = None
+            self._active_station = None
         out, self._calls = self._calls, []
         for station in self._stations.values():
             session = station.session
             if isinstance(session, MasterSession):
-                may_ask = not self.settings.is_shared or self._turn in (None, station)
+                may_ask = not self.settings.is_shared or self._active_station in (None, station)
                 fragments = session.to_send(now_ns, may_ask=may_ask)
                 if self.settings.is_shared and session.is_busy:
-                    self._turn = station
+                    self._active_station = station
             else:
                 fragments = session.to_send(now_ns)
             for fragment in fragments:
@@ -211,7 +214,7 @@ class Channel:
         if not self._is_up:
             return []
         self._is_up = False
-        self._turn = None
+        self._active_station = None
         return [
             StationEvent(candidate.session, event)
             for candidate in self._stations.values()
@@ -222,7 +225,11 @@ class Channel:
         """Return the earliest deadline of any station or of an incomplete frame."""
         if not self._is_up:
             return None
-        deadlines = [self._heard_ns + int(self.settings.gap_s * NS_PER_S)] if self._deframer.is_inside else []
+        deadlines = (
+            [self._last_received_ns + int(self.settings.gap_s * NS_PER_S)]
+            if self._deframer.has_partial_frame
+            else []
+        )
         layers = [layer for station in self._stations.values() for layer in (station.session, station.layer)]
         due = [layer.deadline_ns() for layer in layers]
         return min([*deadlines, *(due_ns for due_ns in due if due_ns is not None)], default=None)
@@ -232,10 +239,12 @@ class Channel:
         if not self._is_up:
             return []
         events: list[StationEvent] = []
-        if self._deframer.is_inside and now_ns >= self._heard_ns + int(self.settings.gap_s * NS_PER_S):
+        if self._deframer.has_partial_frame and now_ns >= self._last_received_ns + int(
+            self.settings.gap_s * NS_PER_S
+        ):
             frames: list[Frame] = []
-            self._deframer.give_up(frames)
-            events += self._take(frames, now_ns)
+            self._deframer.discard_partial(frames)
+            events += self._dispatch_frames(frames, now_ns)
         for station in list(self._stations.values()):
             due_ns = station.session.deadline_ns()
             if due_ns is not None and now_ns >= due_ns:
@@ -250,7 +259,7 @@ class Channel:
 
     # --- helpers -----------------------------------------------------------------------------------------
 
-    def _take(self, frames: list[Frame], now_ns: int) -> list[StationEvent]:
+    def _dispatch_frames(self, frames: list[Frame], now_ns: int) -> list[StationEvent]:
         events: list[StationEvent] = []
         for frame in frames:
             if self.frames.until_ns:
@@ -262,7 +271,9 @@ class Channel:
                     if station.layer.remote == frame.source and isinstance(
                         station.session, OutstationSession
                     ):
-                        self._carry(station, station.broadcasts.feed(frame.data), broadcast, now_ns, events)
+                        self._deliver_fragment(
+                            station, station.broadcasts.feed(frame.data), broadcast, now_ns, events
+                        )
                 continue
             target = self._find(frame, now_ns, from_master=from_master)
             if target is None:
@@ -271,7 +282,7 @@ class Channel:
             self.addressed += 1
             segment = target.layer.receive(frame, now_ns)
             if segment:
-                self._carry(target, target.reassembler.feed(segment), None, now_ns, events)
+                self._deliver_fragment(target, target.reassembler.feed(segment), None, now_ns, events)
             if target.layer.failure:
                 events.append(StationEvent(target.session, Unreachable(target.layer.failure)))
                 target.layer.failure = ""
@@ -290,14 +301,18 @@ class Channel:
             )
         key = (not from_master, local, frame.source)
         station = self._stations.get(key)
-        if station is None and self._stranger is not None and max(local, frame.source) <= ADDRESS_MAX:
-            session = self._stranger(local, frame.source)
+        if (
+            station is None
+            and self._session_for_unknown is not None
+            and max(local, frame.source) <= ADDRESS_MAX
+        ):
+            session = self._session_for_unknown(local, frame.source)
             if session is not None and isinstance(session, MasterSession) != from_master:
                 self.join(session, local=local, remote=frame.source, now_ns=now_ns)
                 station = self._stations[key]
         return station
 
-    def _carry(
+    def _deliver_fragment(
         self,
         station: _Station,
         fragment: bytes | None,

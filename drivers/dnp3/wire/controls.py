@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.dnp3.wire.objects import Objects, indexed
+from drivers.dnp3.wire.objects import Objects, indexed_objects
 from drivers.dnp3.wire.terms import (
     OPERATION_MASK,
     TRIP_CLOSE_SHIFT,
@@ -39,7 +39,7 @@ def crob(
     `count` is 0 to 255, and times are up to 2³² - 1 ms.
     """
     code = control_code(operation, trip_close=trip_close, clear=clear)
-    return indexed(12, 1, (index,), (code,), (count,), (on_ms,), (off_ms,), (Status.SUCCESS,))
+    return indexed_objects(12, 1, (index,), (code,), (count,), (on_ms,), (off_ms,), (Status.SUCCESS,))
 
 
 def analog_output(index: int, value: float, variation: int = ANALOG_FLOAT) -> Objects:
@@ -47,7 +47,7 @@ def analog_output(index: int, value: float, variation: int = ANALOG_FLOAT) -> Ob
 
     Variations 1 to 4 are int32, int16, float and double.
     """
-    return indexed(41, variation, (index,), (value,), (Status.SUCCESS,))
+    return indexed_objects(41, variation, (index,), (value,), (Status.SUCCESS,))
 
 
 def is_on(code: int) -> bool:

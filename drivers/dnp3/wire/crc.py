@@ -24,7 +24,7 @@ HEADER_SIZE: Final = 8  # octets before the header's checksum
 BLOCK_SIZE: Final = 16
 STRIDE: Final = BLOCK_SIZE + 2
 
-_FEW: Final = 250  # up to this many octets, the two-octet method is as fast
+_STEPWISE_MAX: Final = 250  # up to this many octets, the two-octet method is as fast
 _POLYNOMIAL: Final = 0xA6BC
 _INVERTED: Final = 0xFFFF
 _HEADER: Final = struct.Struct("<4H").unpack_from
@@ -39,7 +39,7 @@ def _remainder(octet: int) -> int:
 
 
 @cache
-def _pairs() -> array[int]:
+def _pair_table() -> array[int]:
     """Return the two-octet lookup table. It is built on first use because it costs 128 KB and about 10 ms."""
     last = [_remainder(octet) for octet in range(256)]
     first = [last[crc & 0xFF] ^ crc >> 8 for crc in last]  # for an octet followed by another
@@ -48,7 +48,7 @@ def _pairs() -> array[int]:
 
 def header_crc(data: bytes, at: int) -> int:
     """Return the CRC of the eight octets at offset `at`."""
-    p = _pairs()
+    p = _pair_table()
     a, b, c, d = _HEADER(data, at)
     crc: int = p[p[p[p[a] ^ b] ^ c] ^ d]
     return crc ^ _INVERTED
@@ -56,9 +56,9 @@ def header_crc(data: bytes, at: int) -> int:
 
 def with_crcs(segments: Sequence[bytes]) -> list[bytes]:
     """Return each segment with a CRC inserted after every 16 octets and at the end."""
-    if sum(map(len, segments)) <= _FEW:
-        return [_with_few(segment) for segment in segments]
-    data = b"".join([_padded(segment, BLOCK_SIZE) for segment in segments])
+    if sum(map(len, segments)) <= _STEPWISE_MAX:
+        return [_with_crcs_stepwise(segment) for segment in segments]
+    data = b"".join([_pad(segment, BLOCK_SIZE) for segment in segments])
     out = bytearray(len(data) // BLOCK_SIZE * STRIDE)
     for at in range(BLOCK_SIZE):
         out[at::STRIDE] = data[at::BLOCK_SIZE]
@@ -77,8 +77,8 @@ def with_crcs(segments: Sequence[bytes]) -> list[bytes]:
 
 def are_blocks_good(data: bytes) -> bool:
     """Return whether every block in `data`, which includes the CRCs as on the wire, is valid."""
-    data = _padded(data, STRIDE)
-    p = _pairs()
+    data = _pad(data, STRIDE)
+    p = _pair_table()
     good = _residue()
     for a, b, c, d, e, f, g, h, crc in _CHECKED.iter_unpack(data):
         if p[p[p[p[p[p[p[p[p[a] ^ b] ^ c] ^ d] ^ e] ^ f] ^ g] ^ h] ^ crc] != good:
@@ -89,19 +89,19 @@ def are_blocks_good(data: bytes) -> bool:
 @cache
 def _residue() -> int:
     """Return the remainder that any valid block with its CRC produces."""
-    return _pairs()[_INVERTED]
+    return _pair_table()[_INVERTED]
 
 
-def _padded(data: bytes, size: int) -> bytes:
+def _pad(data: bytes, size: int) -> bytes:
     """Pad the last block to full size with leading zeros."""
     short = len(data) % size
     return data if not short else b"".join((data[:-short], bytes(size - short), data[-short:]))
 
 
-def _with_few(data: bytes) -> bytes:
-    p = _pairs()
+def _with_crcs_stepwise(data: bytes) -> bytes:
+    p = _pair_table()
     parts: list[bytes] = []
-    for at, (a, b, c, d, e, f, g, h) in enumerate(_BLOCK.iter_unpack(_padded(data, BLOCK_SIZE))):
+    for at, (a, b, c, d, e, f, g, h) in enumerate(_BLOCK.iter_unpack(_pad(data, BLOCK_SIZE))):
         crc = p[p[p[p[p[p[p[p[a] ^ b] ^ c] ^ d] ^ e] ^ f] ^ g] ^ h] ^ _INVERTED
         parts += (data[at * BLOCK_SIZE : (at + 1) * BLOCK_SIZE], crc.to_bytes(2, "little"))
     return b"".join(parts)

@@ -13,7 +13,7 @@ from typing import Any, Final
 from drivers.dnp3.wire import attributes, authentication, data_sets, files
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
-from drivers.dnp3.wire.authentication import Fault, KeyState, Mac, Refusal
+from drivers.dnp3.wire.authentication import AuthErrorCode, AuthErrorMessage, KeyState, Mac
 from drivers.dnp3.wire.files import FileStatus, Mode
 from drivers.dnp3.wire.layouts import ATTRIBUTES, CLASSES
 from drivers.dnp3.wire.link import DIR, FCB, FCV, PRM, Deframer, Frame
@@ -78,7 +78,7 @@ _UPPER: Final[Mapping[int, Mapping[int, str]]] = MappingProxyType(
 )
 
 
-def channel_words(direction: str, frame: Frame | bytes | None, fragment: bytes) -> tuple[str, str]:
+def describe_log_entry(direction: str, frame: Frame | bytes | None, fragment: bytes) -> tuple[str, str]:
     """Return the hex octets and description of a link frame or application fragment, for the frame log."""
     del direction  # the frame already shows its direction
     if isinstance(frame, bytes):
@@ -125,7 +125,7 @@ def describe_fragment(octets: bytes) -> str:
     ):  # fmt: skip
         text += f" {mark}" if is_set else ""
     if fragment.indications:
-        text += f", {indication_words(fragment.indications)}"
+        text += f", {describe_indications(fragment.indications)}"
     try:
         headers, problem = codec.decode(fragment.objects, fragment.function), ""
     except ObjectsError as error:
@@ -134,7 +134,7 @@ def describe_fragment(octets: bytes) -> str:
     return f"{text}: {' | '.join(parts)}" if parts else text
 
 
-def indication_words(indications: Indications) -> str:
+def describe_indications(indications: Indications) -> str:
     """Return the names of the indications that are set, such as `NEED_TIME DEVICE_RESTART`."""
     return " ".join(indication.name or "" for indication in Indications if indications & indication)
 
@@ -161,7 +161,7 @@ def describe_objects(objects: Objects) -> str:
     return f"{head}: {'; '.join(rows)}{f'; {more} more' if more > 0 else ''}"
 
 
-def flag_words(group: int, flags: int) -> str:
+def describe_flags(group: int, flags: int) -> str:
     """Describe a flags octet, such as `online` or `offline COMM_LOST`, without the state bits."""
     parts = ["online" if flags & Flag.ONLINE else "offline"]
     parts += [
@@ -173,7 +173,7 @@ def flag_words(group: int, flags: int) -> str:
     return " ".join(parts)
 
 
-def time_words(ms: int) -> str:
+def format_time(ms: int) -> str:
     """Format a time such as `2026-03-04 05:06:07.890 UTC`, or as a number if it is out of range."""
     try:
         moment = datetime.datetime.fromtimestamp(ms // 1000, datetime.UTC)
@@ -208,7 +208,7 @@ def _points(objects: Objects) -> str:
 
 def _value(group: int, variation: int, field: str, value: Any) -> str:
     if field == "flags":
-        return _state(group, value) + flag_words(group, value)
+        return _state(group, value) + describe_flags(group, value)
     if field == "status":
         state = f"{'on' if value & STATE else 'off'} " if group == 13 else ""
         return state + _name(Status, value & ~STATE)
@@ -220,7 +220,7 @@ def _value(group: int, variation: int, field: str, value: Any) -> str:
         return _fields(group, variation, value)
     if field == "delay":
         return f"{value} {'s' if (group, variation) == (52, 1) else 'ms'}"
-    return _WORDS.get(field, str)(value)
+    return _FORMATTERS.get(field, str)(value)
 
 
 def _state(group: int, flags: int) -> str:
@@ -231,7 +231,7 @@ def _state(group: int, flags: int) -> str:
 
 def _attribute(objects: Objects) -> str:
     text = f"g0v{objects.variation} {attributes.NAMES.get(objects.variation, 'attribute')}"
-    values = [attributes.value_of(*row) for row in zip(*objects.columns, strict=True)]
+    values = [attributes.decode_value(*row) for row in zip(*objects.columns, strict=True)]
     texts = [_octets(value) if isinstance(value, bytes) else str(value) for value in values]
     return f"{text}: {', '.join(texts)}" if texts else text
 
@@ -246,7 +246,7 @@ def _fields(group: int, variation: int, octets: bytes) -> str:
         if name in _KINDS:
             parts.append(_name(_KINDS[name], value))
         elif name == "reason":
-            parts += [_name(Refusal, value)] if isinstance(decoded, Fault) else []
+            parts += [_name(AuthErrorCode, value)] if isinstance(decoded, AuthErrorMessage) else []
         elif name == "password":
             parts.append("password …")
         elif isinstance(value, bytes):
@@ -272,10 +272,10 @@ def _control(code: int) -> str:
     return text + (" clear" if code & CLEAR else "") + (" queue" if code & QUEUE else "")
 
 
-_WORDS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
+_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
     {
         "value": lambda value: f"{value:.7g}" if isinstance(value, float) else str(value),
-        "time": time_words,
+        "time": format_time,
         "octets": _octets,
         "code": _control,
         "count": lambda count: f"{count} times",

@@ -13,7 +13,7 @@ import msgspec
 from drivers.dnp3.wire import layouts
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.layouts import LAYOUTS, OCTETS_BY_VARIATION
-from drivers.dnp3.wire.points import ANALOG_COMMAND_EVENT, columns, with_room
+from drivers.dnp3.wire.points import ANALOG_COMMAND_EVENT, columns, variation_for_value
 from drivers.dnp3.wire.terms import Indications
 from gateway.core.errors import LocalProtocolError
 
@@ -73,7 +73,7 @@ class _BufferedEvents:
     Events before `start` are finished. Those from there to `told` are in the response that awaits a CONFIRM.
     """
 
-    __slots__ = ("event_class", "events", "number", "since_ns", "size", "start", "told")
+    __slots__ = ("event_class", "events", "number", "reported", "since_ns", "size", "start")
 
     def __init__(self, number: int, event_class: int, since_ns: int, events: Events) -> None:
         self.number = number
@@ -81,7 +81,7 @@ class _BufferedEvents:
         self.since_ns = since_ns
         self.events = events
         self.size = len(events.points)
-        self.start = self.told = 0
+        self.start = self.reported = 0
 
 
 class EventBuffer:
@@ -104,13 +104,13 @@ class EventBuffer:
         self.lost = 0  # total number of dropped events
         self.refill: Callable[[], None] = lambda: None
         self.elsewhere: set[int] = set()  # classes for which the owner has further events
-        self._kept: Final[dict[int, dict[int, _BufferedEvents]]] = {
+        self._entries: Final[dict[int, dict[int, _BufferedEvents]]] = {
             event_class: {} for event_class in CLASSES
         }  # oldest first
         self._count: Final = dict.fromkeys(CLASSES, 0)  # number of events by class
         self._number = 0
         self._reported: list[_BufferedEvents] = []  # entries in the response that awaits a CONFIRM
-        self._overflown: set[int] = set()  # classes that have overflowed and are still full
+        self._overflowed: set[int] = set()  # classes that have overflowed and are still full
         self._latest: dict[tuple[int, int], int] = {}  # entry number by (group, point), for `replace`
 
     def add(self, event_class: int, events: Iterable[Events], now_ns: int) -> list[object]:
@@ -118,7 +118,7 @@ class EventBuffer:
 
         Check `capacity` first to avoid losses. Raises LocalProtocolError for any other class.
         """
-        entries = self._kept.get(event_class)
+        entries = self._entries.get(event_class)
         if entries is None:
             raise LocalProtocolError(f"event of class {event_class}: expected 1, 2 or 3")
         for group_events in events:
@@ -137,10 +137,10 @@ class EventBuffer:
             oldest = next(iter(entries.values()))
             count = min(excess, oldest.size - oldest.start)
             oldest.start += count
-            oldest.told = max(oldest.told, oldest.start)
+            oldest.reported = max(oldest.reported, oldest.start)
             self._count[event_class] -= count
             self.lost += count
-            self._overflown.add(event_class)
+            self._overflowed.add(event_class)
             if oldest.start == oldest.size:
                 dropped.append(entries.pop(oldest.number).events.token)
         return dropped
@@ -154,7 +154,7 @@ class EventBuffer:
         older = self._latest.get(key)
         superseded = []
         if older is not None and all(entry.number != older for entry in self._reported):
-            previous = self._kept[event_class].pop(older, None)
+            previous = self._entries[event_class].pop(older, None)
             if previous is not None:
                 self._count[event_class] -= 1
                 superseded = [previous.events.token]
@@ -162,11 +162,11 @@ class EventBuffer:
         self._latest[key] = self._number
         return superseded + dropped
 
-    def note_loss(self, event_class: int) -> None:
+    def record_loss(self, event_class: int) -> None:
         """Record that the owner has lost events of this class, so that the next response indicates an
         overflow.
         """
-        self._overflown.add(event_class)
+        self._overflowed.add(event_class)
 
     def capacity(self, event_class: int) -> int:
         """Return how many more events of this class fit in the buffer."""
@@ -174,15 +174,15 @@ class EventBuffer:
 
     def waiting(self, classes: Iterable[int]) -> int:
         """Return the number of events of these classes that are not yet in a response."""
-        return sum(self._count[event_class] - self._told(event_class) for event_class in classes)
+        return sum(self._count[event_class] - self._reported_count(event_class) for event_class in classes)
 
     def oldest_ns(self, classes: Iterable[int]) -> int | None:
         """Return when the oldest event of these classes was buffered, or None."""
         return min(
             (
-                next(iter(self._kept[event_class].values())).since_ns
+                next(iter(self._entries[event_class].values())).since_ns
                 for event_class in classes
-                if self._kept[event_class]
+                if self._entries[event_class]
             ),
             default=None,
         )
@@ -191,9 +191,9 @@ class EventBuffer:
         """Return the indications for classes with unreported events and for overflow."""
         result = Indications(0)
         for event_class in CLASSES:
-            if self._count[event_class] > self._told(event_class) or event_class in self.elsewhere:
+            if self._count[event_class] > self._reported_count(event_class) or event_class in self.elsewhere:
                 result |= HAS_EVENTS[event_class]
-        return result | Indications.EVENTS_LOST if self._overflown else result
+        return result | Indications.EVENTS_LOST if self._overflowed else result
 
     def report(self, choices: list[Choice], free: int) -> tuple[list[bytes], bool]:
         """Encode the selected events, oldest first, and return the octets and whether all events fitted.
@@ -210,14 +210,14 @@ class EventBuffer:
                 events = buffered.events
                 event_kind = (events.group, variation := choice.variation or events.variation)
                 is_relative = event_kind in layouts.RELATIVE
-                while buffered.told < buffered.size and choice.left != 0:
-                    left = buffered.size - buffered.told
+                while buffered.reported < buffered.size and choice.left != 0:
+                    left = buffered.size - buffered.reported
                     if events.group == ANALOG_COMMAND_EVENT:  # the variation depends on each value's size
                         event_kind, left = (
-                            (events.group, with_room(variation, events.values[buffered.told])),
+                            (events.group, variation_for_value(variation, events.values[buffered.reported])),
                             1,
                         )
-                    first_ms = events.times_ms[buffered.told]
+                    first_ms = events.times_ms[buffered.reported]
                     is_other_clock = is_relative and events.is_synchronized is not is_synchronized
                     if event_kind != kind or is_other_clock or (is_relative and not low <= first_ms <= high):
                         _write(run, kind, out)
@@ -232,14 +232,14 @@ class EventBuffer:
                         return out, False
                     if choice.left is not None:
                         count = min(count, choice.left)
-                    part = events.part(buffered.told, buffered.told + count)
+                    part = events.part(buffered.reported, buffered.reported + count)
                     if is_relative:
                         is_near = [low <= time_ms <= high for time_ms in part.times_ms]
                         count = count if all(is_near) else is_near.index(False)
                         part = part.part(0, count)
                     run.append(part)
                     free -= count * size
-                    self._take(buffered, count, choice)
+                    self._mark_reported(buffered, count, choice)
             _write(run, kind, out)
             choices.pop(0)
         return out, True
@@ -251,50 +251,56 @@ class EventBuffer:
         """
         tokens = []
         for buffered in self._reported:
-            count = buffered.told - buffered.start
-            buffered.start = buffered.told
+            count = buffered.reported - buffered.start
+            buffered.start = buffered.reported
             self._count[buffered.event_class] -= count
             if count and buffered.start == buffered.size:
-                tokens.append(self._kept[buffered.event_class].pop(buffered.number).events.token)
+                tokens.append(self._entries[buffered.event_class].pop(buffered.number).events.token)
         self._reported.clear()
-        self._overflown = {event_class for event_class in self._overflown if self.capacity(event_class) <= 0}
+        self._overflowed = {
+            event_class for event_class in self._overflowed if self.capacity(event_class) <= 0
+        }
         return tokens
 
-    def forget(self) -> list[object]:
+    def requeue_unconfirmed(self) -> list[object]:
         """Keep the reported events for the next response, because they were not confirmed.
 
         Return their tokens.
         """
         tokens = [buffered.events.token for buffered in self._reported]
         for buffered in self._reported:
-            buffered.told = buffered.start
+            buffered.reported = buffered.start
         self._reported.clear()
         return tokens
 
-    def _told(self, event_class: int) -> int:
+    def _reported_count(self, event_class: int) -> int:
         """Return the number of a class's events in the response that awaits a CONFIRM."""
-        return sum(entry.told - entry.start for entry in self._reported if entry.event_class == event_class)
+        return sum(
+            entry.reported - entry.start for entry in self._reported if entry.event_class == event_class
+        )
 
-    def _take(self, buffered: _BufferedEvents, count: int, choice: Choice) -> None:
+    def _mark_reported(self, buffered: _BufferedEvents, count: int, choice: Choice) -> None:
         """Mark `count` events of an entry as included in the response."""
-        if buffered.told == buffered.start:
+        if buffered.reported == buffered.start:
             self._reported.append(buffered)
-        buffered.told += count
+        buffered.reported += count
         if choice.left is not None:
             choice.left -= count
 
     def _chosen(self, choice: Choice) -> Iterator[_BufferedEvents]:
         queues = [
-            self._kept[event_class].values() for event_class in choice.classes if self._kept[event_class]
+            self._entries[event_class].values()
+            for event_class in choice.classes
+            if self._entries[event_class]
         ]
-        for entry in queues[0] if len(queues) == 1 else heapq.merge(*queues, key=_since):
+        for entry in queues[0] if len(queues) == 1 else heapq.merge(*queues, key=_event_order):
             if choice.left == 0:
                 return
-            if entry.told < entry.size and choice.group in (0, entry.events.group):
+            if entry.reported < entry.size and choice.group in (0, entry.events.group):
                 yield entry
 
 
-def _since(buffered: _BufferedEvents) -> tuple[int, int]:
+def _event_order(buffered: _BufferedEvents) -> tuple[int, int]:
     """Return a sort key by event time, because classes refilled from elsewhere may be buffered
     out of order.
     """
@@ -315,7 +321,7 @@ def _write(run: list[Events], kind: tuple[int, int], out: list[bytes]) -> None:
         fields: list[Sequence[Any]] = [flags, [time_ms - common for time_ms in times]]
     else:
         fields = columns(*kind, flags, values, times)
-    out.append(codec.encode_one(codec.indexed(*kind, points, *fields)))
+    out.append(codec.encode_one(codec.indexed_objects(*kind, points, *fields)))
 
 
 @cache

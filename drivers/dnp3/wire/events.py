@@ -7,7 +7,7 @@ from typing import TypeAlias
 import msgspec
 
 from drivers.dnp3.wire.objects import Objects
-from drivers.dnp3.wire.terms import REFUSED, Indications, Status
+from drivers.dnp3.wire.terms import REQUEST_ERRORS, Indications, Status
 from drivers.dnp3.wire.update_keys import Credential
 
 # --- master events ------------------------------------------------------------------------------------------
@@ -45,7 +45,7 @@ class Unreadable(msgspec.Struct, frozen=True):
     indexes: range | tuple[int, ...] | None = None
 
 
-class Answered(msgspec.Struct, frozen=True, gc=False):
+class ResponseComplete(msgspec.Struct, frozen=True, gc=False):
     """The outstation has sent the complete response to a request.
 
     `objects` are the response's objects, unless they were delivered as `Received`. `sent_ns` and
@@ -59,9 +59,9 @@ class Answered(msgspec.Struct, frozen=True, gc=False):
     received_ns: int
 
     @property
-    def refusal(self) -> Indications:
+    def rejection(self) -> Indications:
         """The indications that mean the request was rejected in whole or in part."""
-        return self.indications & REFUSED
+        return self.indications & REQUEST_ERRORS
 
 
 class Failed(msgspec.Struct, frozen=True):
@@ -81,7 +81,7 @@ class Sent(msgspec.Struct, frozen=True):
     token: object
 
 
-class Indicated(msgspec.Struct, frozen=True):
+class IndicationsChanged(msgspec.Struct, frozen=True):
     """The outstation's internal indications have changed, for example to restart, need time or overflow."""
 
     indications: Indications
@@ -102,7 +102,7 @@ class AcknowledgementDue(msgspec.Struct, frozen=True):
 # --- outstation events --------------------------------------------------------------------------------------
 
 
-class Asked(msgspec.Struct, frozen=True):
+class RequestReceived(msgspec.Struct, frozen=True):
     """A request that the owner must handle by calling `answer` with this `number`, now or later.
 
     `wants_answer` is False for broadcasts and unacknowledged functions. For an OPERATE, `selection` is the
@@ -157,7 +157,8 @@ class Unauthenticated(msgspec.Struct, frozen=True):
 class KeysChanged(msgspec.Struct, frozen=True):
     """A user's update keys have changed. The owner must store them durably.
 
-    If `is_awaited` is set, it must then call `keys_kept` with this event. Until then, the new key is neither
+    If `is_awaited` is set, it must then call `on_keys_stored` with this event. Until then, the new key is
+    neither
     announced nor used.
     """
 
@@ -174,7 +175,7 @@ class Unreachable(msgspec.Struct, frozen=True):
 
 Link: TypeAlias = Unreachable | Unauthenticated | KeysChanged
 MasterEvent: TypeAlias = (
-    Received | Unreadable | Answered | Failed | Sent | Indicated | AcknowledgementDue | Link
+    Received | Unreadable | ResponseComplete | Failed | Sent | IndicationsChanged | AcknowledgementDue | Link
 )
-OutstationEvent: TypeAlias = Asked | Declined | Deselected | Confirmed | Unconfirmed | Link
+OutstationEvent: TypeAlias = RequestReceived | Declined | Deselected | Confirmed | Unconfirmed | Link
 Event: TypeAlias = MasterEvent | OutstationEvent

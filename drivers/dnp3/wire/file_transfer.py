@@ -6,7 +6,7 @@ from typing import Final
 
 from drivers.dnp3.wire import files
 from drivers.dnp3.wire import objects as codec
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.files import Block, BlockState, Command, Credentials, Entry, FileStatus, Mode, State
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.terms import Function
@@ -41,18 +41,18 @@ class Download:
         """The data read so far. For a directory, parse it with `files.entries`."""
         return b"".join(self._blocks)
 
-    def begin(self) -> Request:
+    def start(self) -> Request:
         """Return the request that opens the file."""
         return request(Function.OPEN_FILE, self._command)
 
-    def take(self, response: Answered) -> Request | None:
+    def handle_response(self, response: ResponseComplete) -> Request | None:
         """Return the next request, or None when finished, with the result in `status`.
 
         An opened file is always closed.
         """
         if self._is_closing:
             return None
-        obj = answer(response)
+        obj = response_object(response)
         if self._handle is None:
             if not isinstance(obj, State) or obj.status != FileStatus.SUCCESS:
                 self.status = status_of(obj)
@@ -100,16 +100,16 @@ class Upload:
         self._number = 0
         self._is_closing = False
 
-    def begin(self) -> Request:
+    def start(self) -> Request:
         """Return the request that opens the file for writing."""
         return request(Function.OPEN_FILE, self._command)
 
-    def take(self, response: Answered) -> Request | None:
+    def handle_response(self, response: ResponseComplete) -> Request | None:
         """Return the next request, or None when finished, with the result in `status`.
 
         An opened file is always closed.
         """
-        obj = answer(response)
+        obj = response_object(response)
         if self._is_closing:
             if self.status is FileStatus.SUCCESS:
                 self.status = status_of(obj)
@@ -146,7 +146,7 @@ class Upload:
 def request(function: Function, obj: files.Object) -> Request:
     """Build a request with one object of group 70."""
     return Request(
-        function=function, objects=(codec.sized(70, files.VARIATIONS[type(obj)], files.encode(obj)),)
+        function=function, objects=(codec.sized_objects(70, files.VARIATIONS[type(obj)], files.encode(obj)),)
     )
 
 
@@ -173,7 +173,7 @@ def authenticate(user: str, password: str) -> Request:
     return request(Function.AUTHENTICATE_FILE, Credentials(user, password))
 
 
-def answer(response: Answered) -> files.Object | None:
+def response_object(response: ResponseComplete) -> files.Object | None:
     """Return the single group 70 object of a response, or None if it has no readable one."""
     for header in response.objects:
         if header.group == 70 and header.columns and len(header.columns[0]) == 1:

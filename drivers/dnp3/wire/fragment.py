@@ -79,7 +79,7 @@ def decode(octets: bytes) -> Fragment:
     )  # fmt: skip
 
 
-def cut_header(octets: bytes) -> Fragment | None:
+def partial_header(octets: bytes) -> Fragment | None:
     """Return the control octet and function of a truncated header that `decode` rejects, or None."""
     if len(octets) < REQUEST_HEADER_SIZE:
         return None

@@ -10,12 +10,12 @@ from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.aggressive import SEQUENCES
 from drivers.dnp3.wire.authentication import (
+    AuthErrorCode,
+    AuthErrorMessage,
     Cipher,
-    Fault,
     KeyChange,
     KeyState,
     KeyStatus,
-    Refusal,
     SessionKeys,
     Statistic,
 )
@@ -28,7 +28,7 @@ from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from drivers.dnp3.wire.reading import Database
 from drivers.dnp3.wire.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Flag, Function, Indications
-from drivers.dnp3.wire.update_key_receiver import Offer, UpdateKeyReceiver
+from drivers.dnp3.wire.update_key_receiver import UpdateKeyReceiver, VerifiedKey
 from drivers.dnp3.wire.update_keys import (
     FOREVER,
     KEYS_MAX,
@@ -45,10 +45,10 @@ from gateway.core.errors import LocalProtocolError
 _DAY_MS: Final = 86_400_000
 STATISTICS: Final = 121  # object group of the security statistics
 _COUNTER: Final = 1 << 32
-_THIS_ONE: Final = 0  # association ID that means the current association
+_CURRENT_ASSOCIATION: Final = 0  # association ID that means the current association
 
 
-class _Agreed(NamedTuple):
+class _ActiveKeys(NamedTuple):
     keys: SessionKeys
     until_ns: int
 
@@ -56,14 +56,14 @@ class _Agreed(NamedTuple):
 class _User:
     def __init__(self, credential: Credential) -> None:
         self.credential = credential
-        self.asked = 0  # key status requests since the last session key change
-        self.agreed: _Agreed | None = None
+        self.status_requests = 0  # key status requests since the last session key change
+        self.agreed: _ActiveKeys | None = None
         self.uses = 0
-        self.has_answered = False  # replied to a challenge with these keys on this connection
+        self.has_replied = False  # replied to a challenge with these keys on this connection
 
 
 class _Offered(NamedTuple):
-    offer: Offer
+    offer: VerifiedKey
     credential: Credential
     number: int
     sequence: int
@@ -86,8 +86,8 @@ class _WithStatistics:
         values = [value % _COUNTER for value in self._statistics[first : last + 1]]
         if not values:
             return Indications.PARAMETER_ERROR
-        flags, associations = [int(Flag.ONLINE)] * len(values), [_THIS_ONE] * len(values)
-        return [codec.ranged(STATISTICS, 1, first, flags, associations, values)]
+        flags, associations = [int(Flag.ONLINE)] * len(values), [_CURRENT_ASSOCIATION] * len(values)
+        return [codec.range_objects(STATISTICS, 1, first, flags, associations, values)]
 
 
 class KeyedOutstationSession(OutstationSession):
@@ -118,7 +118,7 @@ class KeyedOutstationSession(OutstationSession):
         for credential in users.values():
             for key in credential.keys:
                 security.wrap_number(key)  # raises for an invalid key size
-        self.demands: Final = security_settings or SecuritySettings()
+        self.security_settings: Final = security_settings or SecuritySettings()
         self._cipher: Final = cipher
         self._utc_ms: Final = utc_ms
         self._users: Final = {number: _User(credential) for number, credential in users.items()}
@@ -134,10 +134,10 @@ class KeyedOutstationSession(OutstationSession):
         """Return the status of a user's session keys. Raises KeyError for an unknown user."""
         state = self._users[user]
         is_good = state.agreed is not None and now_ns < state.agreed.until_ns
-        is_good = is_good and not self._is_over(state, now_ns)
-        return KeyState.OK if is_good and state.uses < self.demands.keys_uses else KeyState.NOT_SET
+        is_good = is_good and not self._is_expired(state, now_ns)
+        return KeyState.OK if is_good and state.uses < self.security_settings.keys_uses else KeyState.NOT_SET
 
-    def keys_kept(self, changed: KeysChanged, now_ns: int, *, is_kept: bool = True) -> None:
+    def on_keys_stored(self, changed: KeysChanged, now_ns: int, *, is_kept: bool = True) -> None:
         """Complete an update key change once the awaited `KeysChanged` has been stored, or reject it if
         storing failed.
         """
@@ -147,24 +147,26 @@ class KeyedOutstationSession(OutstationSession):
         self._offered = None
         if not is_kept:
             self._count(Statistic.FAILED_UPDATE_KEY_CHANGES)
-            self._refuse(offered.sequence, offered.number, user, Refusal.KEY_CHANGE_NOT_PERMITTED, now_ns)
+            self._send_error(
+                offered.sequence, offered.number, user, AuthErrorCode.KEY_CHANGE_NOT_PERMITTED, now_ns
+            )
             return
         self._count(Statistic.UPDATE_KEY_CHANGES)
         self._users[user].credential = offered.credential
         if offered.is_awaited:
-            self._users[user].agreed, self._users[user].asked = None, 0
-            self._say(offered.sequence, offered.offer.confirmation)
+            self._users[user].agreed, self._users[user].status_requests = None, 0
+            self._queue_response(offered.sequence, offered.offer.confirmation)
 
     def lost(self, now_ns: int) -> list[Event]:
         """Reset the authentication exchanges after the connection was lost."""
         self._messages.clear()
         self._status = None
         if self._key_receiver is not None:
-            self._key_receiver.forget()
+            self._key_receiver.abort()
         if self._offered is not None:
             self._offered = self._offered._replace(is_awaited=False)
         for user in self._users.values():
-            user.has_answered = False
+            user.has_replied = False
         return super().lost(now_ns)
 
     # --- helpers --------------------------------------------------------------------------------------------
@@ -172,46 +174,46 @@ class KeyedOutstationSession(OutstationSession):
     def _count(self, statistic: Statistic) -> None:
         self.statistics[statistic] += 1
 
-    def _say(self, sequence: int, obj: security.Object) -> bytes:
+    def _queue_response(self, sequence: int, obj: security.Object) -> bytes:
         message = fragments.encode(
             Fragment(
                 Function.AUTHENTICATION_RESPONSE,
                 sequence,
-                codec.encode_one(security.objects_of(obj)),
+                codec.encode_one(security.wrap_object(obj)),
                 self._indications(),
             )
         )
         self._messages.append(message)
         return message
 
-    def _refuse(self, sequence: int, number: int, user: int, reason: Refusal, now_ns: int) -> None:
+    def _send_error(self, sequence: int, number: int, user: int, reason: AuthErrorCode, now_ns: int) -> None:
         self._count(Statistic.ERRORS_SENT)
-        self._say(sequence, Fault(number, user, 0, reason, self._utc_ms(now_ns)))
+        self._queue_response(sequence, AuthErrorMessage(number, user, 0, reason, self._utc_ms(now_ns)))
 
-    def _is_proof(self, number: int, proof: bytes, now_ns: int, *messages: bytes) -> bool:
+    def _verify_mac(self, number: int, proof: bytes, now_ns: int, *messages: bytes) -> bool:
         """Return whether the MAC authenticates these messages with the user's valid session keys."""
         user = self._users.get(number)
         if user is None or user.agreed is None or self.key_state(number, now_ns) is not KeyState.OK:
             return False
-        if not security.is_proven(self.demands.mac, user.agreed.keys.control, proof, *messages):
+        if not security.is_valid_mac(self.security_settings.mac, user.agreed.keys.control, proof, *messages):
             return False
         user.uses += 1
         self._count(Statistic.AUTHENTICATED)
         return True
 
-    def _tell_status(self, user: int, sequence: int, state: KeyState, proof: bytes = b"") -> None:
+    def _send_key_status(self, user: int, sequence: int, state: KeyState, proof: bytes = b"") -> None:
         """Send a key status.
 
         If the user has two update keys, alternate between them, since their key wraps may differ.
         """
         self._statuses = (self._statuses + 1) % SEQUENCES
-        data = self._cipher.random(self.demands.challenge_size)
+        data = self._cipher.random(self.security_settings.challenge_size)
         keys = self._users[user].credential.keys
-        wrap = security.wrap_number(keys[self._users[user].asked % len(keys)])
-        self._users[user].asked += not proof
-        status = KeyStatus(self._statuses, user, wrap, state, self.demands.mac, data)
+        wrap = security.wrap_number(keys[self._users[user].status_requests % len(keys)])
+        self._users[user].status_requests += not proof
+        status = KeyStatus(self._statuses, user, wrap, state, self.security_settings.mac, data)
         self._status = (status, security.encode(status))  # the master quotes it without the MAC
-        self._say(sequence, status._replace(proof=proof))
+        self._queue_response(sequence, status._replace(proof=proof))
 
     def _change_keys(
         self, change: KeyChange, sequence: int, octets: bytes, now_ns: int, events: list[Event]
@@ -221,21 +223,23 @@ class KeyedOutstationSession(OutstationSession):
         keys = None
         if user is not None and last_status is not None and last_status[0].user == change.user:
             keys = self._unwrap(change, user, last_status[1], events)
-        if user is None or keys is None or self._is_over(user, now_ns):
+        if user is None or keys is None or self._is_expired(user, now_ns):
             self._count(Statistic.FAILED_SESSION_KEY_CHANGES)
             events.append(
                 Unauthenticated(f"session keys of user {change.user}: the update key does not match")
             )
-            self._refuse(sequence, change.sequence, change.user, Refusal.AUTHENTICATION_FAILED, now_ns)
+            self._send_error(
+                sequence, change.sequence, change.user, AuthErrorCode.AUTHENTICATION_FAILED, now_ns
+            )
             return
         self._count(Statistic.SESSION_KEY_CHANGES)
-        user.agreed = _Agreed(keys, now_ns + int(self.demands.keys_s * NS_PER_S))
-        user.uses = user.asked = 0
-        user.has_answered = False
+        user.agreed = _ActiveKeys(keys, now_ns + int(self.security_settings.keys_s * NS_PER_S))
+        user.uses = user.status_requests = 0
+        user.has_replied = False
         if self._offered is not None and self._offered.offer.user == change.user:
             self._offered = self._offered._replace(is_awaited=False)  # the master is no longer waiting
-        proof = security.prove(self.demands.mac, keys.monitor, octets)
-        self._tell_status(change.user, sequence, KeyState.OK, proof)
+        proof = security.compute_mac(self.security_settings.mac, keys.monitor, octets)
+        self._send_key_status(change.user, sequence, KeyState.OK, proof)
 
     def _unwrap(
         self, change: KeyChange, user: _User, status: bytes, events: list[Event]
@@ -253,7 +257,7 @@ class KeyedOutstationSession(OutstationSession):
                 return keys
         return None
 
-    def _is_over(self, user: _User, now_ns: int) -> bool:
+    def _is_expired(self, user: _User, now_ns: int) -> bool:
         return 0 < user.credential.until_ms <= self._utc_ms(now_ns)
 
     def _change_update_key(
@@ -263,7 +267,7 @@ class KeyedOutstationSession(OutstationSession):
         receiver, first = self._key_receiver, objects[0]
         number, reason = 0, None
         if receiver is None:
-            reason = Refusal.KEY_CHANGE_NOT_PERMITTED
+            reason = AuthErrorCode.KEY_CHANGE_NOT_PERMITTED
         elif isinstance(first, UserStatus) and len(objects) == 1:
             number, reason = first.sequence, receiver.certify(first)
             if reason is None:
@@ -272,15 +276,15 @@ class KeyedOutstationSession(OutstationSession):
                 )
         elif isinstance(first, KeyRequest) and len(objects) == 1:
             self._statuses = (self._statuses + 1) % SEQUENCES
-            reply = receiver.begin(first, self._statuses)
-            if isinstance(reply, Refusal):
+            reply = receiver.start(first, self._statuses)
+            if isinstance(reply, AuthErrorCode):
                 reason = reply
             else:
-                self._say(sequence, reply)
+                self._queue_response(sequence, reply)
         elif isinstance(first, NewKey) and len(objects) == 2 and isinstance(objects[1], Confirmation):
-            number, offer = first.sequence, receiver.take(first, objects[1])
+            number, offer = first.sequence, receiver.receive_key(first, objects[1])
             if offer is None:
-                reason = Refusal.AUTHENTICATION_FAILED
+                reason = AuthErrorCode.AUTHENTICATION_FAILED
                 self._count(Statistic.FAILED_UPDATE_KEY_CHANGES)
             else:
                 self._offer(offer, number, sequence, now_ns, events)
@@ -289,9 +293,11 @@ class KeyedOutstationSession(OutstationSession):
         if reason is not None:
             description = reason.name.lower().replace("_", " ")
             events.append(Unauthenticated(f"update key change rejected: {description}"))
-            self._refuse(sequence, number, 0, reason, now_ns)
+            self._send_error(sequence, number, 0, reason, now_ns)
 
-    def _offer(self, offer: Offer, number: int, sequence: int, now_ns: int, events: list[Event]) -> None:
+    def _offer(
+        self, offer: VerifiedKey, number: int, sequence: int, now_ns: int, events: list[Event]
+    ) -> None:
         user = self._users[offer.user]
         until_ms = 0 if offer.days == FOREVER else self._utc_ms(now_ns) + offer.days * _DAY_MS
         keys = (offer.key, *user.credential.keys)[:KEYS_MAX]

@@ -22,12 +22,12 @@ _ANALOGS: Final = ("flags value:i", "flags value:h")
 _FLOATS: Final = ("flags value:f", "flags value:d")
 
 
-def _timed(*lines: str) -> tuple[str, ...]:
+def _with_time(*lines: str) -> tuple[str, ...]:
     return tuple(f"{line} time" for line in lines)
 
 
-_EVENTS_OF_ANALOGS: Final = (*_ANALOGS, *_timed(*_ANALOGS), *_FLOATS, *_timed(*_FLOATS))
-_EVENTS_OF_COUNTERS: Final = (*_COUNTERS, *_COUNTERS, *_timed(*_COUNTERS, *_COUNTERS))
+_EVENTS_OF_ANALOGS: Final = (*_ANALOGS, *_with_time(*_ANALOGS), *_FLOATS, *_with_time(*_FLOATS))
+_EVENTS_OF_COUNTERS: Final = (*_COUNTERS, *_COUNTERS, *_with_time(*_COUNTERS, *_COUNTERS))
 _CROB: Final = "code:B count:B on_ms:I off_ms:I status"
 
 # The variations of each group, starting at 1. Empty if unused or encoded differently (`BITS`, octets).
@@ -43,12 +43,13 @@ _GROUPS: Final[dict[int, tuple[str, ...]]] = {
     13: ("status", "status time"),  # binary command event: the commanded state is bit 7
     20: (*_COUNTERS, *_COUNTERS, "value:I", "value:H", "value:I", "value:H"),  # counter; 3, 4, 7, 8: delta
     21: (
-        *_COUNTERS, *_COUNTERS, *_timed(*_COUNTERS, *_COUNTERS), "value:I", "value:H", "value:I", "value:H"
+        *_COUNTERS, *_COUNTERS, *_with_time(*_COUNTERS, *_COUNTERS), "value:I", "value:H", "value:I",
+        "value:H"
     ),  # frozen counter; 3, 4, 7, 8, 11, 12: delta
     22: _EVENTS_OF_COUNTERS,
     23: _EVENTS_OF_COUNTERS,
     30: (*_ANALOGS, "value:i", "value:h", *_FLOATS),  # analog input
-    31: (*_ANALOGS, *_timed(*_ANALOGS), "value:i", "value:h", *_FLOATS),  # frozen analog input
+    31: (*_ANALOGS, *_with_time(*_ANALOGS), "value:i", "value:h", *_FLOATS),  # frozen analog input
     32: _EVENTS_OF_ANALOGS,
     33: _EVENTS_OF_ANALOGS,
     34: ("value:H", "value:I", "value:f"),  # deadband of an analog input

@@ -80,11 +80,11 @@ class Deframer:
     def __init__(self) -> None:
         self._rest = b""  # shorter than FRAME_SIZE_MAX
         self.noise = 0  # total octets that belonged to no frame
-        self.spoiled = 0  # total frames with a valid header and a corrupt block
+        self.corrupt_frames = 0  # total frames with a valid header and a corrupt block
         self.noise_since_frame = 0  # octets since the last valid frame
 
     @property
-    def is_inside(self) -> bool:
+    def has_partial_frame(self) -> bool:
         """Whether the buffer may hold the start of an incomplete frame."""
         return bool(self._rest)
 
@@ -92,21 +92,21 @@ class Deframer:
         """Add received data, and append each completed frame to `frames`."""
         if self._rest:
             data = self._rest + data
-        at = self._cut(data, frames)
+        at = self._parse_frames(data, frames)
         self._rest = data[at:]
 
-    def give_up(self, frames: list[Frame]) -> None:
+    def discard_partial(self, frames: list[Frame]) -> None:
         """Abandon an incomplete frame after a timeout, appending any valid frames that follow its header."""
         while self._rest:
             data = self._rest
             self._skip(1)
-            self._rest = data[self._cut(data, frames, 1) :]
+            self._rest = data[self._parse_frames(data, frames, 1) :]
 
     def _skip(self, octets: int) -> None:
         self.noise += octets
         self.noise_since_frame += octets
 
-    def _cut(self, data: bytes, frames: list[Frame], at: int = 0) -> int:
+    def _parse_frames(self, data: bytes, frames: list[Frame], at: int = 0) -> int:
         """Parse frames from offset `at`, and return the offset of the first incomplete one."""
         end = len(data)
         while at < end:
@@ -129,7 +129,7 @@ class Deframer:
                 break
             blocks = data[at + HEADER_SIZE : stop]
             if size and not are_blocks_good(blocks):
-                self.spoiled += 1
+                self.corrupt_frames += 1
                 self._skip(HEADER_SIZE)  # octets were lost, so the next frame may start inside this one
                 at += HEADER_SIZE
                 continue

@@ -55,7 +55,7 @@ class LinkLayer:
         self.dropped = 0  # total segments that were never acknowledged or did not fit in the queue
         self.unexpected = 0  # total frames that matched no exchange
         self._direction: Final = DIR if from_master else 0
-        self._answers: deque[bytes] = deque(maxlen=SEGMENTS_MAX)
+        self._responses: deque[bytes] = deque(maxlen=SEGMENTS_MAX)
         self._waiting: deque[bytes] = deque()  # segments to send as confirmed data; at most SEGMENTS_MAX
         # (destination, segment) pairs; at most SEGMENTS_MAX
         self._unconfirmed: deque[tuple[int, bytes]] = deque()
@@ -63,23 +63,23 @@ class LinkLayer:
         self._awaited: Primary | None = None  # function of the sent frame that awaits a response
         self._due_ns = 0  # deadline for that response
         self._tries = 0
-        self._refusals = 0  # NACKs received for the current segment
+        self._nacks = 0  # NACKs received for the current segment
         self._repeat = False
         self._is_reset = False  # the peer knows our frame count bit
         self._count = FCB
         self._expected: int | None = None  # the peer's next frame count bit; None until it has sent a reset
-        self._ask_status = False
-        self._heard_ns = 0
+        self._status_due = False
+        self._last_received_ns = 0
 
-    def connected(self, now_ns: int) -> None:
+    def on_connect(self, now_ns: int) -> None:
         """Reset the link state after the connection has been established."""
         self.failure = ""
-        self._answers.clear()
+        self._responses.clear()
         self._waiting.clear()
         self._unconfirmed.clear()
         self._awaited = self._expected = None
-        self._is_reset = self._ask_status = self._repeat = False
-        self._heard_ns = now_ns
+        self._is_reset = self._status_due = self._repeat = False
+        self._last_received_ns = now_ns
 
     def send(self, fragment: bytes, destination: int | None = None) -> None:
         """Queue a fragment. Pass `destination` only for a broadcast, which is never confirmed."""
@@ -96,40 +96,40 @@ class LinkLayer:
 
     def receive(self, frame: Frame, now_ns: int) -> bytes | None:
         """Process a frame from the peer and return its segment, or None if it carries no new data."""
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         function = frame.function
         if not frame.control & PRM:
-            self._take_answer(function)
+            self._handle_response(function)
             return None
         if function == Primary.UNCONFIRMED_DATA:
             return frame.data
         if function == Primary.RESET_LINK:
             self._expected = FCB
-            self._answer(Secondary.ACK)
+            self._respond(Secondary.ACK)
         elif function == Primary.REQUEST_STATUS:
-            self._answer(Secondary.STATUS)
+            self._respond(Secondary.STATUS)
         elif function in (Primary.CONFIRMED_DATA, Primary.TEST_LINK):
             if self._expected is None or not frame.control & FCV:
                 self.unexpected += 1  # the peer resets the link once it runs out of retries
                 return None
-            self._answer(Secondary.ACK)
+            self._respond(Secondary.ACK)
             if frame.control & FCB == self._expected:
                 self._expected ^= FCB
                 return frame.data or None
         else:
             self.unexpected += 1
-            self._answer(Secondary.NOT_SUPPORTED)
+            self._respond(Secondary.NOT_SUPPORTED)
         return None
 
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the frames to send now, responses first."""
-        out = list(self._answers)
-        self._answers.clear()
+        out = list(self._responses)
+        self._responses.clear()
         control = PRM | Primary.UNCONFIRMED_DATA | self._direction
         for destination, waiting in groupby(self._unconfirmed, key=itemgetter(0)):
             out += link.encode_all(control, destination, self.local, [segment for _, segment in waiting])
         self._unconfirmed.clear()
-        if self._repeat or (self._awaited is None and (self._waiting or self._ask_status)):
+        if self._repeat or (self._awaited is None and (self._waiting or self._status_due)):
             out.append(self._next(now_ns))
         return out
 
@@ -137,8 +137,8 @@ class LinkLayer:
         """Return the time at which a response times out or the next keep-alive is due."""
         if self._awaited is not None:
             return self._due_ns
-        if self.settings.keep_alive_s and not self._ask_status:
-            return self._heard_ns + int(self.settings.keep_alive_s * NS_PER_S)
+        if self.settings.keep_alive_s and not self._status_due:
+            return self._last_received_ns + int(self.settings.keep_alive_s * NS_PER_S)
         return None
 
     def on_deadline(self, now_ns: int) -> None:
@@ -147,7 +147,7 @@ class LinkLayer:
         if deadline_ns is None or now_ns < deadline_ns:
             return
         if self._awaited is None:
-            self._ask_status = True
+            self._status_due = True
         elif self._tries <= self.settings.retries:
             self._repeat = True
             self._due_ns = now_ns + int(self.settings.timeout_s * NS_PER_S)
@@ -161,8 +161,8 @@ class LinkLayer:
     def _frame(self, control: int, data: bytes = b"") -> bytes:
         return link.encode(Frame(control | self._direction, self.remote, self.local, data))
 
-    def _answer(self, function: Secondary) -> None:
-        self._answers.append(self._frame(function))
+    def _respond(self, function: Secondary) -> None:
+        self._responses.append(self._frame(function))
 
     def _next(self, now_ns: int) -> bytes:
         """Return the next primary frame, either a new one or a retransmission."""
@@ -179,21 +179,21 @@ class LinkLayer:
             return self._frame(PRM | self._awaited | FCV | self._count, self._waiting[0])
         return self._frame(PRM | (self._awaited or 0))  # RESET_LINK is 0
 
-    def _take_answer(self, function: int) -> None:
+    def _handle_response(self, function: int) -> None:
         awaited = self._awaited
         if awaited is Primary.REQUEST_STATUS:
-            self._ask_status = False  # any response shows that the peer is alive
+            self._status_due = False  # any response shows that the peer is alive
         elif awaited is Primary.RESET_LINK and function == Secondary.ACK:
             self._is_reset, self._count = True, FCB
         elif awaited is Primary.CONFIRMED_DATA and function == Secondary.ACK:
             self._waiting.popleft()
             self._count ^= FCB
-            self._refusals = 0
+            self._nacks = 0
         elif awaited is Primary.CONFIRMED_DATA and function == Secondary.NACK:
             self._is_reset = False  # the peer restarted: reset the link, then resend this frame
-            self._refusals += 1
-            if self._refusals > self.settings.retries:
-                self._fail(f"data rejected {self._refusals} times")
+            self._nacks += 1
+            if self._nacks > self.settings.retries:
+                self._fail(f"data rejected {self._nacks} times")
                 return
         elif awaited is not None and function == Secondary.NOT_SUPPORTED:
             self._fail("link service not supported")
@@ -209,7 +209,7 @@ class LinkLayer:
         self.dropped += len(self._waiting)
         self._waiting.clear()
         self._awaited = None
-        self._refusals = 0
-        self._is_reset = self._ask_status = self._repeat = False
+        self._nacks = 0
+        self._is_reset = self._status_due = self._repeat = False
         # wait a full idle period before the next keep-alive
-        self._heard_ns = max(self._heard_ns, self._due_ns)
+        self._last_received_ns = max(self._last_received_ns, self._due_ns)

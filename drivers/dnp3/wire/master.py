@@ -14,22 +14,22 @@ import msgspec
 
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
-from drivers.dnp3.wire.authentication import only_object, refusal_words
+from drivers.dnp3.wire.authentication import describe_auth_failure, only_object
 from drivers.dnp3.wire.controls import are_all_accepted
 from drivers.dnp3.wire.events import (
     AcknowledgementDue,
-    Answered,
     Event,
     Failed,
-    Indicated,
+    IndicationsChanged,
     Received,
+    ResponseComplete,
     Sent,
     Unreadable,
 )
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX, SEQUENCE_MODULUS, Fragment
 from drivers.dnp3.wire.layouts import SIZED
 from drivers.dnp3.wire.objects import Objects, ObjectsError
-from drivers.dnp3.wire.terms import NO_ANSWER, REFUSED, Broadcast, Function, Indications
+from drivers.dnp3.wire.terms import NO_RESPONSE_FUNCTIONS, REQUEST_ERRORS, Broadcast, Function, Indications
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
@@ -42,7 +42,7 @@ RESPONSE_TIMEOUTS_MAX: Final = 120
 # Beyond: The request fails. Values that have arrived are kept.
 FRAGMENTS_MAX: Final = 10_000
 # these bits describe a request, not the outstation's state
-_OF_A_REQUEST: Final = REFUSED | Indications.BROADCAST
+_REQUEST_INDICATIONS: Final = REQUEST_ERRORS | Indications.BROADCAST
 _ANSWERED_BY_OBJECTS: Final = frozenset(
     {
         Function.READ, Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DELAY_MEASURE,
@@ -112,27 +112,27 @@ class Counters(msgspec.Struct, kw_only=True):
     timeouts: int = 0
 
 
-class Waiting(NamedTuple):
+class QueuedRequest(NamedTuple):
     request: Request
     token: object
     urgent: bool = False
 
 
-class _Asked:
+class _InFlightRequest:
     """The request in flight, awaiting its response."""
 
-    def __init__(self, waiting: Waiting, octets: bytes, sequence: int, now_ns: int) -> None:
+    def __init__(self, waiting: QueuedRequest, octets: bytes, sequence: int, now_ns: int) -> None:
         self.request: Final = waiting.request
         self.token: Final = waiting.token
         self.octets = octets  # the octets as sent, kept for retransmission
         self.expected = sequence  # sequence number of the next fragment
-        self.is_begun = False  # the first fragment has arrived
+        self.has_first_fragment = False  # the first fragment has arrived
         self.sent_ns = now_ns
         self.due_ns = 0  # deadline for the next fragment
         self.limit_ns = 0  # deadline for the whole response
         self.fragments = 0
         self.repeats = waiting.request.repeats
-        # Files also use READ, but their contents are not values: they are delivered in `Answered`
+        # Files also use READ, but their contents are not values: they are delivered in `ResponseComplete`
         sized = any(header.group in SIZED for header in waiting.request.objects)
         self.has_values: Final = waiting.request.function == Function.READ and not sized
 
@@ -151,7 +151,8 @@ class _Pending(NamedTuple):
 class MasterSession:
     """Master session that sends requests one at a time, in the order in which `ask` queued them.
 
-    Each request ends with an `Answered`, `Failed` or `Sent` event. The session outlives its connections:
+    Each request ends with an `ResponseComplete`, `Failed` or `Sent` event. The session outlives its
+    connections:
     `connected` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
     """
 
@@ -164,20 +165,20 @@ class MasterSession:
         self._response_ns: Final = int(self.settings.response_s * NS_PER_S)
         self._acknowledge_ns: Final = int(self.settings.acknowledge_s * NS_PER_S)
         self._on_receipt: Final = self.settings.acknowledgement is Acknowledgement.ON_RECEIPT
-        self._queue: deque[Waiting] = deque()  # at most requests_max
+        self._queue: deque[QueuedRequest] = deque()  # at most requests_max
         self._out: list[bytes] = []  # CONFIRMs: at most one for each response that came in
         self._events: list[Event] = []  # returned by the next call; bounded by the number of requests
-        self._asked: _Asked | None = None
+        self._in_flight: _InFlightRequest | None = None
         self._repeat = False
         self._sequence = 0
         self._selected: tuple[object, int] | None = None  # token and expiry time of the active SELECT
-        self._numbers = 0
+        self._last_number = 0
         self._pending: dict[bool, _Pending] = {}  # keyed by whether the response is unsolicited
         self._unsolicited = b""  # last unsolicited response, kept to detect duplicates
 
     # --- public methods -------------------------------------------------------------------------------------
 
-    def ask(self, request: Request, *, token: object, urgent: bool = False) -> None:
+    def submit(self, request: Request, *, token: object, urgent: bool = False) -> None:
         """Queue a request, ahead of the others if `urgent`. Raises LocalProtocolError if `capacity` is 0."""
         if not self.is_connected:
             raise LocalProtocolError("ask: not connected; requests cannot be queued without a connection")
@@ -186,7 +187,7 @@ class MasterSession:
                 f"ask: {self.settings.requests_max} requests are already queued; check capacity() first"
             )
         position = sum(queued.urgent for queued in self._queue) if urgent else len(self._queue)
-        self._queue.insert(position, Waiting(request, token, urgent))
+        self._queue.insert(position, QueuedRequest(request, token, urgent))
 
     def capacity(self) -> int:
         """Return how many more requests `ask` can queue now."""
@@ -209,20 +210,20 @@ class MasterSession:
         No CONFIRM is sent if later traffic has invalidated it; the outstation then reports the same events
         again. Raises LocalProtocolError for a number that was never issued.
         """
-        if not 0 < number <= self._numbers:
-            raise LocalProtocolError(f"acknowledge: found {number}, expected 1 to {self._numbers}")
+        if not 0 < number <= self._last_number:
+            raise LocalProtocolError(f"acknowledge: found {number}, expected 1 to {self._last_number}")
         for unsolicited, pending in self._pending.items():
             if pending.number == number:
                 del self._pending[unsolicited]
                 if not pending.void:
                     self._confirm(pending.sequence, unsolicited=unsolicited)
-                if self._asked is not None and not unsolicited:
+                if self._in_flight is not None and not unsolicited:
                     # the outstation sends the next fragment only after the CONFIRM
-                    self._asked.due_ns = now_ns + self._response_ns
-                    self._asked.limit_ns += now_ns - pending.since_ns
+                    self._in_flight.due_ns = now_ns + self._response_ns
+                    self._in_flight.limit_ns += now_ns - pending.since_ns
                 return
 
-    def settle(self, handled: Indications) -> None:
+    def mark_handled(self, handled: Indications) -> None:
         """Mark indications as handled, so that they are reported again if the outstation still sets them."""
         self.indications &= ~handled
         self.cleared &= ~handled
@@ -233,9 +234,9 @@ class MasterSession:
     def is_busy(self) -> bool:
         """Whether a response is outstanding, in which case no other master may use a shared line."""
         pending = self._pending.get(False)
-        return self._asked is not None or (pending is not None and not pending.told)
+        return self._in_flight is not None or (pending is not None and not pending.told)
 
-    def connected(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
+    def on_connect(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
         """Mark the session as connected. Raises LocalProtocolError if it is already connected."""
         if self.is_connected:
             raise LocalProtocolError("connected: the session is already connected")
@@ -246,12 +247,12 @@ class MasterSession:
 
         Invalid input never raises.
         """
-        events = self._take_events()
+        events = self._drain_events()
         try:
             fragment = fragments.decode(octets)
         except RemoteProtocolError as error:
             self.counters.malformed += 1
-            header = fragments.cut_header(octets)
+            header = fragments.partial_header(octets)
             is_unsolicited = header is not None and header.function == Function.UNSOLICITED_RESPONSE
             events.append(Unreadable(str(error), octets, has_values=is_unsolicited))
             if header is not None and is_unsolicited and header.confirm:
@@ -259,11 +260,11 @@ class MasterSession:
                 self._confirm(header.sequence, unsolicited=True)
             return events
         if fragment.function == Function.UNSOLICITED_RESPONSE:
-            self._take_unsolicited(fragment, octets, now_ns, events)
+            self._handle_unsolicited(fragment, octets, now_ns, events)
         elif fragment.function == Function.RESPONSE:
-            self._take_response(fragment, now_ns, events)
+            self._handle_response(fragment, now_ns, events)
         elif fragment.function == Function.AUTHENTICATION_RESPONSE:
-            self._take_refusal(fragment, events)
+            self._handle_authentication_response(fragment, events)
         else:
             self.counters.unexpected += 1
         return events
@@ -271,12 +272,12 @@ class MasterSession:
     def to_send(self, now_ns: int, *, may_ask: bool = True) -> list[bytes]:
         """Return the fragments to send now. A new request is included only if `may_ask` is true."""
         out, self._out = self._out, []
-        if self._repeat and self._asked is not None:
+        if self._repeat and self._in_flight is not None:
             self._repeat = False
-            self._asked.sent_ns = now_ns
-            self._asked.due_ns = now_ns + self._response_ns
-            out.append(self._asked.octets)
-        while may_ask and self._asked is None and self._may_ask(now_ns):
+            self._in_flight.sent_ns = now_ns
+            self._in_flight.due_ns = now_ns + self._response_ns
+            out.append(self._in_flight.octets)
+        while may_ask and self._in_flight is None and self._can_send_request(now_ns):
             waiting = self._next()
             if waiting is None:
                 break
@@ -287,14 +288,14 @@ class MasterSession:
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - same signature in all sessions
         """Handle the loss of the connection: fail all requests and discard pending CONFIRMs."""
-        events = self._take_events()
-        if self._asked is not None:
-            events.append(Failed(self._asked.token, sent=True, reason="connection lost"))
+        events = self._drain_events()
+        if self._in_flight is not None:
+            events.append(Failed(self._in_flight.token, sent=True, reason="connection lost"))
         events += [Failed(queued.token, sent=False, reason="connection lost") for queued in self._queue]
         self._queue.clear()
         self._out.clear()
         self._pending.clear()
-        self._asked = self._selected = None
+        self._in_flight = self._selected = None
         self._repeat = self.is_connected = False
         self._unsolicited = b""
         return events
@@ -306,25 +307,25 @@ class MasterSession:
         deadlines = [
             pending.since_ns + self._acknowledge_ns for pending in self._pending.values() if not pending.told
         ]
-        if self._asked is not None and False not in self._pending:
-            deadlines.append(min(self._asked.due_ns, self._asked.limit_ns))
+        if self._in_flight is not None and False not in self._pending:
+            deadlines.append(min(self._in_flight.due_ns, self._in_flight.limit_ns))
         if self._selected is not None:
             deadlines.append(self._selected[1])
         return min(deadlines, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
         """Handle expired deadlines and return the resulting events. Call `to_send` afterwards."""
-        events = self._take_events()
+        events = self._drain_events()
         for unsolicited, pending in list(self._pending.items()):
             waited_ns = now_ns - pending.since_ns
             if not pending.told and waited_ns >= self._acknowledge_ns:
                 self._pending[unsolicited] = pending._replace(told=True)
                 events.append(AcknowledgementDue(pending.number, waited_ns))
-                if not unsolicited and self._asked is not None:  # no further fragment will arrive
+                if not unsolicited and self._in_flight is not None:  # no further fragment will arrive
                     self._fail(
-                        self._asked, "the gateway did not acknowledge the received data in time", events
+                        self._in_flight, "the gateway did not acknowledge the received data in time", events
                     )
-        in_flight = self._asked
+        in_flight = self._in_flight
         if (
             in_flight is not None
             and False not in self._pending
@@ -337,11 +338,11 @@ class MasterSession:
 
     # --- requests -------------------------------------------------------------------------------------------
 
-    def _take_events(self) -> list[Event]:
+    def _drain_events(self) -> list[Event]:
         events, self._events = self._events, []
         return events
 
-    def _may_ask(self, now_ns: int) -> bool:
+    def _can_send_request(self, now_ns: int) -> bool:
         """Return whether a new request may be sent.
 
         The last response must be confirmed or its acknowledgement overdue, because a new request invalidates
@@ -350,7 +351,7 @@ class MasterSession:
         pending = self._pending.get(False)
         return pending is None or now_ns - pending.since_ns >= self._acknowledge_ns
 
-    def _next(self) -> Waiting | None:
+    def _next(self) -> QueuedRequest | None:
         """Dequeue the next request. While a SELECT is active, only its OPERATE is eligible."""
         if self._selected is None:
             return self._queue.popleft() if self._queue else None
@@ -360,7 +361,7 @@ class MasterSession:
                 return waiting
         return None
 
-    def _encode(self, waiting: Waiting, now_ns: int) -> bytes | None:
+    def _encode(self, waiting: QueuedRequest, now_ns: int) -> bytes | None:
         request = waiting.request
         if request.function == Function.OPERATE and self._selected is None:
             self._events.append(Failed(waiting.token, sent=False, reason="the selection is no longer active"))
@@ -371,67 +372,69 @@ class MasterSession:
             reason = f"found {len(octets)} octets, expected {FRAGMENT_SIZE_MAX} at most"
             self._events.append(Failed(waiting.token, sent=False, reason=reason))
             return None
-        octets = self._seal(octets)
+        octets = self._add_authentication(octets)
         self._pending.pop(False, None)  # a new request invalidates the CONFIRM of the last response
         self._selected = None
         self.counters.requests += 1
-        if request.function in NO_ANSWER:
-            self._step(self._sequence)
+        if request.function in NO_RESPONSE_FUNCTIONS:
+            self._advance_sequence(self._sequence)
             self._events.append(Sent(waiting.token))
             return octets
-        self._asked = _Asked(waiting, octets, self._sequence, now_ns)
-        self._asked.limit_ns = now_ns + RESPONSE_TIMEOUTS_MAX * self._response_ns
-        self._asked.due_ns = now_ns + self._response_ns
+        self._in_flight = _InFlightRequest(waiting, octets, self._sequence, now_ns)
+        self._in_flight.limit_ns = now_ns + RESPONSE_TIMEOUTS_MAX * self._response_ns
+        self._in_flight.due_ns = now_ns + self._response_ns
         return octets
 
-    def _seal(self, octets: bytes) -> bytes:
+    def _add_authentication(self, octets: bytes) -> bytes:
         """Return the octets to send for this request. A subclass may add authentication data."""
         return octets
 
-    def _step(self, sequence: int) -> None:
+    def _advance_sequence(self, sequence: int) -> None:
         self._sequence = (sequence + 1) % SEQUENCE_MODULUS
 
-    def _time_out(self, in_flight: _Asked, now_ns: int, events: list[Event]) -> None:
+    def _time_out(self, in_flight: _InFlightRequest, now_ns: int, events: list[Event]) -> None:
         self.counters.timeouts += 1
         if in_flight.limit_ns < in_flight.due_ns:
             limit_s = RESPONSE_TIMEOUTS_MAX * self.settings.response_s
             self._fail(in_flight, f"the response is still incomplete after {limit_s:g} s", events)
             return
-        if in_flight.repeats and not in_flight.is_begun:
+        if in_flight.repeats and not in_flight.has_first_fragment:
             in_flight.repeats -= 1
             self._repeat = True
             in_flight.due_ns = now_ns + self._response_ns
             return
-        missing = "next response fragment" if in_flight.is_begun else "response"
+        missing = "next response fragment" if in_flight.has_first_fragment else "response"
         self._fail(in_flight, f"no {missing} within {self.settings.response_s:g} s", events)
 
-    def _fail(self, in_flight: _Asked, reason: str, events: list[Event], *, sent: bool = True) -> None:
-        self._asked = None
-        self._step(in_flight.expected)
+    def _fail(
+        self, in_flight: _InFlightRequest, reason: str, events: list[Event], *, sent: bool = True
+    ) -> None:
+        self._in_flight = None
+        self._advance_sequence(in_flight.expected)
         events.append(Failed(in_flight.token, sent=sent, reason=reason))
 
     # --- responses ------------------------------------------------------------------------------------------
 
-    def _take_response(self, fragment: Fragment, now_ns: int, events: list[Event]) -> None:
-        in_flight = self._asked
+    def _handle_response(self, fragment: Fragment, now_ns: int, events: list[Event]) -> None:
+        in_flight = self._in_flight
         if (
             in_flight is None
             or fragment.sequence != in_flight.expected
-            or fragment.first == in_flight.is_begun
+            or fragment.first == in_flight.has_first_fragment
             or fragment.unsolicited
             or False in self._pending
         ):
             self.counters.unexpected += 1
             return
         self.counters.responses += 1
-        self._indicate(fragment.indications, events)
+        self._update_indications(fragment.indications, events)
         objects, unreadable = self._decode(fragment)
         decode_error = unreadable[0].reason if unreadable else ""
-        in_flight.is_begun = True
+        in_flight.has_first_fragment = True
         in_flight.expected = (fragment.sequence + 1) % SEQUENCE_MODULUS
         in_flight.due_ns = now_ns + self._response_ns
         if in_flight.has_values and (objects or decode_error):
-            number = self._due(fragment, now_ns, decode_error, unsolicited=False)
+            number = self._confirm_or_defer(fragment, now_ns, decode_error, unsolicited=False)
             events.append(
                 Received(
                     objects, number, in_flight.token, fault=decode_error, indications=fragment.indications
@@ -446,8 +449,8 @@ class MasterSession:
             if in_flight.fragments >= FRAGMENTS_MAX:
                 self._fail(in_flight, f"the response has more than {FRAGMENTS_MAX} fragments", events)
             return
-        self._asked = None
-        self._step(fragment.sequence)
+        self._in_flight = None
+        self._advance_sequence(fragment.sequence)
         has_result = bool(objects) or in_flight.request.function not in _ANSWERED_BY_OBJECTS
         if decode_error and not has_result and not in_flight.has_values:
             events.append(Failed(in_flight.token, sent=True, reason=f"malformed response: {decode_error}"))
@@ -456,25 +459,29 @@ class MasterSession:
             in_flight.request.objects, objects
         ):
             self._selected = (in_flight.token, now_ns + int(self.settings.select_s * NS_PER_S))
-        events.append(Answered(in_flight.token, fragment.indications, objects, in_flight.sent_ns, now_ns))
+        events.append(
+            ResponseComplete(in_flight.token, fragment.indications, objects, in_flight.sent_ns, now_ns)
+        )
 
-    def _take_refusal(self, fragment: Fragment, events: list[Event]) -> None:
+    def _handle_authentication_response(self, fragment: Fragment, events: list[Event]) -> None:
         """Fail the request in flight after the outstation sent an authentication challenge or error."""
-        in_flight = self._asked
-        if in_flight is None or fragment.sequence != in_flight.expected or in_flight.is_begun:
+        in_flight = self._in_flight
+        if in_flight is None or fragment.sequence != in_flight.expected or in_flight.has_first_fragment:
             self.counters.unexpected += 1
             return
         # if so, the first attempt may have been executed
         was_repeated = in_flight.repeats < in_flight.request.repeats
-        self._fail(in_flight, refusal_words(only_object(fragment)), events, sent=was_repeated)
+        self._fail(in_flight, describe_auth_failure(only_object(fragment)), events, sent=was_repeated)
 
-    def _take_unsolicited(self, fragment: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
+    def _handle_unsolicited(
+        self, fragment: Fragment, octets: bytes, now_ns: int, events: list[Event]
+    ) -> None:
         if self._is_repeated(fragment, octets):
             self.counters.repeated += 1
             if fragment.confirm and True not in self._pending:
                 self._confirm(fragment.sequence, unsolicited=True)  # the previous CONFIRM was lost
             return
-        self._indicate(fragment.indications, events)
+        self._update_indications(fragment.indications, events)
         pending = self._pending.get(True)
         if pending is not None:  # the outstation retains its events until the owner has caught up
             self.counters.unexpected += 1
@@ -488,7 +495,7 @@ class MasterSession:
             if fragment.confirm:
                 self._confirm(fragment.sequence, unsolicited=True)
             return
-        number = self._due(fragment, now_ns, decode_error, unsolicited=True)
+        number = self._confirm_or_defer(fragment, now_ns, decode_error, unsolicited=True)
         indications = fragment.indications
         events.append(
             Received(objects, number, unsolicited=True, fault=decode_error, indications=indications)
@@ -510,8 +517,8 @@ class MasterSession:
             return codec.decode(fragment.objects, fragment.function), []
         except ObjectsError as error:
             self.counters.malformed += 1
-            group, indexes = codec.named_points(error.rest)
-            in_flight = None if fragment.function == Function.UNSOLICITED_RESPONSE else self._asked
+            group, indexes = codec.parse_unreadable_header(error.rest)
+            in_flight = None if fragment.function == Function.UNSOLICITED_RESPONSE else self._in_flight
             unreadable = Unreadable(
                 str(error),
                 error.rest,
@@ -522,23 +529,25 @@ class MasterSession:
             )
             return error.read, [unreadable]
 
-    def _due(self, fragment: Fragment, now_ns: int, decode_error: str, *, unsolicited: bool) -> int:
+    def _confirm_or_defer(
+        self, fragment: Fragment, now_ns: int, decode_error: str, *, unsolicited: bool
+    ) -> int:
         """Return the number that the owner must acknowledge, or 0 if no acknowledgement is needed."""
         if not fragment.confirm:
             return 0
         if self._on_receipt and not decode_error:
             self._confirm(fragment.sequence, unsolicited=unsolicited)
             return 0
-        self._numbers += 1
-        self._pending[unsolicited] = _Pending(self._numbers, fragment.sequence, unsolicited, now_ns)
-        return self._numbers
+        self._last_number += 1
+        self._pending[unsolicited] = _Pending(self._last_number, fragment.sequence, unsolicited, now_ns)
+        return self._last_number
 
     def _confirm(self, sequence: int, *, unsolicited: bool) -> None:
         self._out.append(fragments.confirmation(sequence, unsolicited=unsolicited))
 
-    def _indicate(self, indications: Indications, events: list[Event]) -> None:
-        state = indications & ~_OF_A_REQUEST
+    def _update_indications(self, indications: Indications, events: list[Event]) -> None:
+        state = indications & ~_REQUEST_INDICATIONS
         self.cleared |= ~state
         if state != self.indications:
-            events.append(Indicated(state, self.indications))
+            events.append(IndicationsChanged(state, self.indications))
             self.indications = state

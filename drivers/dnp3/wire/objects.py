@@ -84,7 +84,7 @@ class Objects(msgspec.Struct, frozen=True, gc=False):
     @property
     def fields(self) -> tuple[str, ...]:
         """Names of the columns."""
-        return fields_of(self.group, self.variation)
+        return field_names(self.group, self.variation)
 
     def column(self, field: str) -> tuple[Any, ...]:
         """Return the values of one field. Raises KeyError if there is no such field."""
@@ -105,7 +105,7 @@ class Objects(msgspec.Struct, frozen=True, gc=False):
 
 
 @cache
-def fields_of(group: int, variation: int) -> tuple[str, ...]:
+def field_names(group: int, variation: int) -> tuple[str, ...]:
     """Return the column names of a variation, or an empty tuple if it is unknown.
 
     The names come from `LAYOUTS`, or are `state`, `octets`, or `kind` and `octets`.
@@ -123,7 +123,7 @@ def fields_of(group: int, variation: int) -> tuple[str, ...]:
 # --- headers without data -----------------------------------------------------------------------------------
 
 
-def everything(group: int, variation: int = 0) -> Objects:
+def all_points(group: int, variation: int = 0) -> Objects:
     """Return a header for all points of a group. Variation 0 lets the outstation choose."""
     return Objects(group, variation, Qualifier.ALL)
 
@@ -148,14 +148,14 @@ def at_most(group: int, count: int, variation: int = 0) -> Objects:
 # --- headers with data --------------------------------------------------------------------------------------
 
 
-def ranged(group: int, variation: int, start: int, *columns: Sequence[Any]) -> Objects:
+def range_objects(group: int, variation: int, start: int, *columns: Sequence[Any]) -> Objects:
     """Return objects with the values of consecutive points, given one column for each field."""
     indexes = range(start, start + len(columns[0]))
     qualifier = Qualifier.RANGE_8 if indexes.stop <= 0x100 else Qualifier.RANGE_16
     return Objects(group, variation, qualifier, indexes, tuple(map(tuple, columns)))
 
 
-def indexed(group: int, variation: int, indexes: Sequence[int], *columns: Sequence[Any]) -> Objects:
+def indexed_objects(group: int, variation: int, indexes: Sequence[int], *columns: Sequence[Any]) -> Objects:
     """Return index-prefixed objects for arbitrary points. A point may occur more than once."""
     small = max(indexes, default=0) <= 0xFF and len(indexes) <= 0xFF
     qualifier = Qualifier.INDEX_8 if small else Qualifier.INDEX_16
@@ -167,12 +167,12 @@ def single(group: int, variation: int, *values: Any) -> Objects:
     return Objects(group, variation, Qualifier.COUNT_8, range(1), tuple((value,) for value in values))
 
 
-def sized(group: int, variation: int, *octets: bytes) -> Objects:
+def sized_objects(group: int, variation: int, *octets: bytes) -> Objects:
     """Return size-prefixed objects, as used for files, data sets and authentication."""
     return Objects(group, variation, Qualifier.SIZED, range(len(octets)), (octets,))
 
 
-def named_points(rest: bytes) -> tuple[int, range | tuple[int, ...] | None]:
+def parse_unreadable_header(rest: bytes) -> tuple[int, range | tuple[int, ...] | None]:
     """Return the group and point indexes of an unreadable header, as far as they can be parsed.
 
     The group is -1 if there are no octets. The indexes are None if they cannot be determined.
@@ -208,21 +208,21 @@ class _Reader:
 
     def __init__(self, data: bytes) -> None:
         self.data: Final = data
-        self.at = 0
+        self.offset = 0
 
-    def take(self, size: int, label: str) -> bytes:
-        stop = self.at + size
+    def read(self, size: int, label: str) -> bytes:
+        stop = self.offset + size
         if stop > len(self.data):
             raise ObjectsError(
-                f"{label}: found {len(self.data) - self.at} octets, expected {size}",
+                f"{label}: found {len(self.data) - self.offset} octets, expected {size}",
                 Indications.PARAMETER_ERROR,
             )
-        octets = self.data[self.at : stop]
-        self.at = stop
+        octets = self.data[self.offset : stop]
+        self.offset = stop
         return octets
 
     def number(self, size: int, label: str) -> int:
-        return int.from_bytes(self.take(size, label), "little")
+        return int.from_bytes(self.read(size, label), "little")
 
 
 def decode(data: bytes, function: int) -> list[Objects]:
@@ -235,8 +235,8 @@ def decode(data: bytes, function: int) -> list[Objects]:
     common: CommonTime | None = None
     start = 0
     try:
-        while reader.at < len(data):
-            start = reader.at
+        while reader.offset < len(data):
+            start = reader.offset
             objects = _decode_one(reader, function, common)
             if objects.group == COMMON_TIME and objects.columns and objects.columns[0]:
                 common = CommonTime(objects.columns[0][-1], objects.variation == 1)
@@ -264,7 +264,7 @@ def encode_one(objects: Objects) -> bytes:
 
 
 def _decode_one(reader: _Reader, function: int, common: CommonTime | None) -> Objects:
-    group, variation, qualifier = reader.take(3, "object header")
+    group, variation, qualifier = reader.read(3, "object header")
     name = f"g{group}v{variation}"
     prefix, kind = qualifier >> 4, qualifier & 0x0F
     indexes: range | tuple[int, ...]
@@ -272,7 +272,7 @@ def _decode_one(reader: _Reader, function: int, common: CommonTime | None) -> Ob
         return Objects(group, variation, qualifier)
     if kind in _RANGES and not prefix:
         plan = _RANGES[kind]
-        start, stop = plan.unpack(reader.take(plan.size, name))
+        start, stop = plan.unpack(reader.read(plan.size, name))
         if stop < start:
             raise ObjectsError(f"{name}: invalid range {start} to {stop}", Indications.PARAMETER_ERROR)
         indexes = range(start, stop + 1)
@@ -283,10 +283,10 @@ def _decode_one(reader: _Reader, function: int, common: CommonTime | None) -> Ob
     else:
         raise ObjectsError(f"{name}: unsupported qualifier 0x{qualifier:02x}", Indications.PARAMETER_ERROR)
     index = _INDEXES[prefix]
-    if _stands_alone(group, variation, function):
+    if _is_header_only(group, variation, function):
         if index:
             plan = struct.Struct(f"<{index}")
-            listed = reader.take(len(indexes) * plan.size, name)
+            listed = reader.read(len(indexes) * plan.size, name)
             indexes = tuple(point for (point,) in plan.iter_unpack(listed))
         return Objects(group, variation, qualifier, indexes)
     layout = LAYOUTS.get((group, variation))
@@ -297,7 +297,7 @@ def _decode_one(reader: _Reader, function: int, common: CommonTime | None) -> Ob
     return _decode_others(reader, group, variation, qualifier, indexes, index)
 
 
-def _stands_alone(group: int, variation: int, function: int) -> bool:
+def _is_header_only(group: int, variation: int, function: int) -> bool:
     if group in (CLASSES, ATTRIBUTES):
         return group == CLASSES or function == Function.READ
     if not variation and group not in OCTETS_BY_VARIATION:
@@ -306,15 +306,15 @@ def _stands_alone(group: int, variation: int, function: int) -> bool:
 
 
 @cache
-def _plan(group: int, variation: int, index: str) -> struct.Struct:
+def _object_struct(group: int, variation: int, index: str) -> struct.Struct:
     return struct.Struct(f"<{index}{LAYOUTS[group, variation].format}")
 
 
 def _decode_fields(
     reader: _Reader, group: int, variation: int, index: str, count: int, name: str
 ) -> tuple[tuple[int, ...], tuple[tuple[Any, ...], ...]]:
-    plan = _plan(group, variation, index)
-    body = reader.take(count * plan.size, name)
+    plan = _object_struct(group, variation, index)
+    body = reader.read(count * plan.size, name)
     layout = LAYOUTS[group, variation]
     if not count:
         return (), ((),) * len(layout.fields)
@@ -336,29 +336,29 @@ def _decode_others(
     count = len(indexes)
     width = BITS.get((group, variation))
     if width is not None and not index:
-        packed = reader.take(-(-count * width // 8), name)
+        packed = reader.read(-(-count * width // 8), name)
         states = tuple(chain.from_iterable(map(_states(width).__getitem__, packed)))[:count]
         return Objects(group, variation, qualifier, indexes, (states,))
     if group in OCTETS_BY_VARIATION and variation:
         plan = struct.Struct(f"<{index}{variation}s")
-        columns = tuple(zip(*plan.iter_unpack(reader.take(count * plan.size, name)), strict=True))
+        columns = tuple(zip(*plan.iter_unpack(reader.read(count * plan.size, name)), strict=True))
         if index:
             listed, strings = columns or ((), ())
             return Objects(group, variation, qualifier, listed, (strings,))
         return Objects(group, variation, qualifier, indexes, columns or ((),))
     if group == ATTRIBUTES and not index:
         kinds, values = [], []
-        if count * 2 > len(reader.data) - reader.at:
+        if count * 2 > len(reader.data) - reader.offset:
             raise ObjectsError(f"{name}: not enough data for {count} attributes", Indications.PARAMETER_ERROR)
         for _ in indexes:
-            kind, length = reader.take(2, name)
+            kind, length = reader.read(2, name)
             kinds.append(kind)
-            values.append(reader.take(length, name))
+            values.append(reader.read(length, name))
         return Objects(group, variation, qualifier, indexes, (tuple(kinds), tuple(values)))
     if (group, variation) == PRIVATE:
         for _ in indexes:
-            reader.take(struct.calcsize(f"<{index}") + 6, name)
-            reader.take(reader.number(2, name), name)
+            reader.read(struct.calcsize(f"<{index}") + 6, name)
+            reader.read(reader.number(2, name), name)
         # private objects are skipped: their meaning is unknown
         return Objects(group, variation, qualifier, indexes)
     raise ObjectsError(f"{name} with qualifier 0x{qualifier:02x}: unknown object", Indications.OBJECT_UNKNOWN)
@@ -368,7 +368,7 @@ def _decode_sized(reader: _Reader, group: int, variation: int, qualifier: int, f
     name = f"g{group}v{variation}"
     width = _SIZES[qualifier >> 4]
     count = reader.number(1, name)
-    octets = tuple([reader.take(reader.number(width, name), name) for _ in range(count)])
+    octets = tuple([reader.read(reader.number(width, name), name) for _ in range(count)])
     if group not in SIZED and function >= Function.RESPONSE:
         # skip them; the following objects are still readable
         return Objects(group, variation, qualifier, range(count))
@@ -422,7 +422,7 @@ def _encode_body(objects: Objects) -> bytes:
             columns = (*columns[:at], tuple(low), tuple(high), *columns[at + 1 :])
         if index:
             columns = (tuple(objects.indexes), *columns)
-        pack = _plan(group, variation, index).pack
+        pack = _object_struct(group, variation, index).pack
         return b"".join([pack(*row) for row in zip(*columns, strict=True)])
     width = BITS.get((group, variation), 0)
     if width:

@@ -13,23 +13,23 @@ from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.controls import are_all_accepted, are_controls, with_statuses
 from drivers.dnp3.wire.event_buffer import CLASSES, Choice, EventBuffer
-from drivers.dnp3.wire.events import Asked, Confirmed, Declined, Deselected, Event, Unconfirmed
+from drivers.dnp3.wire.events import Confirmed, Declined, Deselected, Event, RequestReceived, Unconfirmed
 from drivers.dnp3.wire.fragment import RESPONSE_HEADER_SIZE, SEQUENCE_MODULUS, Fragment
 from drivers.dnp3.wire.layouts import CLASSES as CLASS_GROUP
 from drivers.dnp3.wire.layouts import SIZED
 from drivers.dnp3.wire.objects import Objects, ObjectsError
 from drivers.dnp3.wire.outstation_settings import OutstationCounters, OutstationSettings
-from drivers.dnp3.wire.reading import Database, Reading
+from drivers.dnp3.wire.reading import Database, ReadResponseBuilder
 from drivers.dnp3.wire.selection import Selection
-from drivers.dnp3.wire.terms import NO_ANSWER, Broadcast, Function, Indications, Status
+from drivers.dnp3.wire.terms import NO_RESPONSE_FUNCTIONS, Broadcast, Function, Indications, Status
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-_NOTHING: Final = Indications(0)
+_NO_INDICATIONS: Final = Indications(0)
 _CONTROLS: Final = frozenset(
     {Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DIRECT_OPERATE_NO_ACK}
 )
-_OF_THE_OWNER: Final = (
+_OWNER_INDICATIONS: Final = (
     Indications.NEED_TIME
     | Indications.LOCAL_CONTROL
     | Indications.DEVICE_TROUBLE
@@ -37,10 +37,10 @@ _OF_THE_OWNER: Final = (
 )
 _RESTART_BIT: Final = 7  # index in g80v1
 # responses queued for a master that does not read them; the oldest is obsolete and is dropped
-ANSWERS_MAX: Final = 32
+QUEUED_RESPONSES_MAX: Final = 32
 
 
-class _Awaited(NamedTuple):
+class _UnconfirmedResponse(NamedTuple):
     """A sent response that awaits its CONFIRM."""
 
     sequence: int
@@ -50,7 +50,7 @@ class _Awaited(NamedTuple):
     tries: int = 1
 
 
-class _Open(NamedTuple):
+class _PendingRequest(NamedTuple):
     """A request that the owner has not yet responded to."""
 
     number: int
@@ -61,7 +61,8 @@ class _Open(NamedTuple):
 class OutstationSession:
     """Outstation session that serves one master.
 
-    The owner adds events to `buffer`, responds to `Asked` events and sets `state`. The session outlives its
+    The owner adds events to `buffer`, responds to `RequestReceived` events and sets `state`. The session
+    outlives its
     connections: `connected` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
     The sessions of several masters may share one `Database`; each has its own events.
     """
@@ -79,24 +80,26 @@ class OutstationSession:
         self.enabled: set[int] = set()  # event classes for which the master enabled unsolicited responses
         self._database: Final = database
         self._confirm_ns: Final = int(self.settings.confirm_s * NS_PER_S)
-        self._room: Final = self.settings.fragment_size - RESPONSE_HEADER_SIZE  # octets available for objects
-        self._state = _NOTHING
+        self._objects_size_max: Final = (
+            self.settings.fragment_size - RESPONSE_HEADER_SIZE
+        )  # octets available for objects
+        self._state = _NO_INDICATIONS
         self._restarted = True
         self._broadcast: Broadcast | None = None  # broadcast to indicate in the next response
-        self._out: deque[bytes] = deque(maxlen=ANSWERS_MAX)
+        self._out: deque[bytes] = deque(maxlen=QUEUED_RESPONSES_MAX)
         self._last: tuple[bytes, bytes] = (b"", b"")  # the last request, and its response once sent
         self._read: tuple[int, list[Objects]] | None = None  # sequence number and objects of a pending READ
-        self._reading: Reading | None = None
-        self._solicited: _Awaited | None = None
-        self._unsolicited: _Awaited | None = None
+        self._reading: ReadResponseBuilder | None = None
+        self._solicited: _UnconfirmedResponse | None = None
+        self._unsolicited: _UnconfirmedResponse | None = None
         self._sequence = 0  # sequence number of unsolicited responses
         # the initial null unsolicited response was confirmed
-        self._is_introduced = not self.settings.unsolicited
-        self._quiet_ns = 0  # no unsolicited responses before this time
+        self._null_response_confirmed = not self.settings.unsolicited
+        self._quiet_until_ns = 0  # no unsolicited responses before this time
         # a READ deferred until an unsolicited response completes
         self._deferred: tuple[Fragment, bytes] | None = None
-        self._numbers = 0
-        self._open: _Open | None = None
+        self._last_number = 0
+        self._pending_request: _PendingRequest | None = None
         self._selection: Final = Selection()
         self._recorded_ns = 0
 
@@ -112,8 +115,8 @@ class OutstationSession:
 
     @state.setter
     def state(self, state: Indications) -> None:
-        if state & ~_OF_THE_OWNER:
-            raise LocalProtocolError(f"state: found {state!r}, expected {_OF_THE_OWNER!r} at most")
+        if state & ~_OWNER_INDICATIONS:
+            raise LocalProtocolError(f"state: found {state!r}, expected {_OWNER_INDICATIONS!r} at most")
         self._state = state
 
     def restart(self) -> None:
@@ -122,26 +125,33 @@ class OutstationSession:
         Buffered events are kept.
         """
         self._restarted = True
-        self._is_introduced = not self.settings.unsolicited
+        self._null_response_confirmed = not self.settings.unsolicited
         self.enabled.clear()
 
-    def answer(
-        self, number: int, now_ns: int, objects: Sequence[Objects] = (), error_bits: Indications = _NOTHING
+    def respond(
+        self,
+        number: int,
+        now_ns: int,
+        objects: Sequence[Objects] = (),
+        error_bits: Indications = _NO_INDICATIONS,
     ) -> bool:
-        """Respond to the request `Asked.number`. For controls, pass their echo from `controls.with_statuses`.
+        """Respond to the request `RequestReceived.number`. For controls, pass their echo from
+        `controls.with_statuses`.
 
         If the request changed `state`, set it first, because the response carries it. Return False if the
         master is no longer waiting because it sent another request or disconnected; the caller must then
         release anything that it selected elsewhere for a SELECT. Raises LocalProtocolError if the objects do
         not fit in a fragment.
         """
-        pending = self._open
+        pending = self._pending_request
         if pending is None or pending.number != number:
             return False
         octets = codec.encode(objects)
-        if len(octets) > self._room:
-            raise LocalProtocolError(f"answer: found {len(octets)} octets, expected {self._room} at most")
-        self._open = None
+        if len(octets) > self._objects_size_max:
+            raise LocalProtocolError(
+                f"answer: found {len(octets)} octets, expected {self._objects_size_max} at most"
+            )
+        self._pending_request = None
         request = pending.request
         if request.function == Function.SELECT and are_all_accepted(pending.objects, objects):
             until_ns = now_ns + int(self.settings.select_s * NS_PER_S)
@@ -153,7 +163,7 @@ class OutstationSession:
 
     # --- interface used by a channel ------------------------------------------------------------------------
 
-    def connected(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
+    def on_connect(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
         """Mark the session as connected.
 
         Raises LocalProtocolError if it already is: a master has one connection.
@@ -161,7 +171,7 @@ class OutstationSession:
         if self.is_connected:
             raise LocalProtocolError("connected: the session is already connected")
         self.is_connected = True
-        self._quiet_ns = 0
+        self._quiet_until_ns = 0
 
     def receive(self, octets: bytes, now_ns: int, broadcast: Broadcast | None = None) -> list[Event]:
         """Process a fragment from the master and return the resulting events. Invalid input never raises."""
@@ -172,7 +182,7 @@ class OutstationSession:
             self.counters.malformed += 1
             return events
         if request.function == Function.CONFIRM:
-            self._take_confirm(request, now_ns, events)
+            self._handle_confirm(request, now_ns, events)
         elif request.is_response or request.unsolicited or request.confirm:
             self.counters.unexpected += 1
         elif not (request.first and request.final):
@@ -180,11 +190,11 @@ class OutstationSession:
         elif broadcast is not None:
             self.counters.broadcasts += 1
             self._broadcast = broadcast
-            self._begin(request, now_ns, events, is_heard=True)
+            self._process_request(request, now_ns, events, is_heard=True)
         elif octets == self._last[0]:
-            self._take_repeated(request, octets, now_ns, events)
+            self._handle_duplicate(request, octets, now_ns, events)
         else:
-            self._take_new(request, octets, now_ns, events)
+            self._handle_new_request(request, octets, now_ns, events)
         return events
 
     def to_send(self, now_ns: int) -> list[bytes]:
@@ -195,8 +205,8 @@ class OutstationSession:
         if self._read is not None:
             (sequence, objects), self._read = self._read, None
             self.buffer.refill()
-            self._reading = Reading(objects, self._database)
-            self._respond_to_read(sequence, now_ns, self._reading.refusal, first=True)
+            self._reading = ReadResponseBuilder(objects, self._database)
+            self._respond_to_read(sequence, now_ns, self._reading.error_bits, first=True)
         if self._reading is None:
             self.buffer.refill()
         if self._unsolicited is None and self._solicited is None:
@@ -211,7 +221,7 @@ class OutstationSession:
         self._drop_solicited(events)
         self._drop_unsolicited(events)
         self._deselect(events)
-        self._open = self._deferred = None
+        self._pending_request = self._deferred = None
         self._out.clear()
         self._last = (b"", b"")
         self.is_connected = False
@@ -244,13 +254,13 @@ class OutstationSession:
                 self._out.append(waiting.octets)
             else:
                 self._drop_unsolicited(events)
-                self._quiet_ns = now_ns + int(self.settings.retry_s * NS_PER_S)
+                self._quiet_until_ns = now_ns + int(self.settings.retry_s * NS_PER_S)
                 self._resume(now_ns, events)
         return events
 
     # --- requests -------------------------------------------------------------------------------------------
 
-    def _take_repeated(self, request: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
+    def _handle_duplicate(self, request: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
         """Handle a duplicate request: the master either missed the response or is repeating a READ."""
         response = self._last[1]
         if request.function != Function.READ:
@@ -262,24 +272,26 @@ class OutstationSession:
             self._solicited = self._solicited._replace(due_ns=now_ns + self._confirm_ns)
             self._out.append(response)
         else:
-            self._take_new(request, octets, now_ns, events)
+            self._handle_new_request(request, octets, now_ns, events)
 
-    def _take_new(self, request: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
+    def _handle_new_request(self, request: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
         self.counters.requests += 1
-        self._open = self._deferred = None
+        self._pending_request = self._deferred = None
         self._drop_solicited(events)
         if request.function == Function.READ and self._unsolicited is not None:
             if self._unsolicited.has_events:  # the READ response must not duplicate those events
                 self._deferred = (request, octets)
                 return
             self._drop_unsolicited(events)
-            self._is_introduced = True  # the master evidently knows that the outstation is up
+            self._null_response_confirmed = True  # the master evidently knows that the outstation is up
         self._last = (octets, b"")
         if request.function != Function.OPERATE:
             self._deselect(events)
-        self._begin(request, now_ns, events, is_heard=request.function in NO_ANSWER)
+        self._process_request(request, now_ns, events, is_heard=request.function in NO_RESPONSE_FUNCTIONS)
 
-    def _begin(self, request: Fragment, now_ns: int, events: list[Event], *, is_heard: bool) -> None:
+    def _process_request(
+        self, request: Fragment, now_ns: int, events: list[Event], *, is_heard: bool
+    ) -> None:
         """Decode and execute a request. If `is_heard` is true, no response is sent."""
         error_bits: Indications | None
         try:
@@ -288,11 +300,11 @@ class OutstationSession:
             self.counters.malformed += 1
             error_bits = error.indication
         else:
-            error_bits = self._do(request, objects, now_ns, events, is_heard=is_heard)
+            error_bits = self._execute(request, objects, now_ns, events, is_heard=is_heard)
         if error_bits is not None and not is_heard:
             self._respond(request.sequence, now_ns, b"", error_bits)
 
-    def _do(
+    def _execute(
         self, request: Fragment, objects: list[Objects], now_ns: int, events: list[Event], *, is_heard: bool
     ) -> Indications | None:
         """Execute a request and return its error indications, which may be empty.
@@ -312,14 +324,14 @@ class OutstationSession:
             return None
         if function == Function.RECORD_CURRENT_TIME and not objects:
             self._recorded_ns = now_ns
-            return _NOTHING
+            return _NO_INDICATIONS
         if function == Function.WRITE:
             error_bits, objects = self._write_indications(objects)
             if not objects or error_bits:
                 return error_bits
-        return self._ask_owner(request, objects, now_ns, events, is_heard=is_heard)
+        return self._delegate_to_owner(request, objects, now_ns, events, is_heard=is_heard)
 
-    def _ask_owner(
+    def _delegate_to_owner(
         self, request: Fragment, objects: list[Objects], now_ns: int, events: list[Event], *, is_heard: bool
     ) -> Indications | None:
         function = request.function
@@ -327,7 +339,7 @@ class OutstationSession:
             return Indications.NO_FUNCTION
         if function in _CONTROLS and not are_controls(objects):
             return Indications.PARAMETER_ERROR
-        if function in _CONTROLS and not is_heard and len(request.objects) > self._room:
+        if function in _CONTROLS and not is_heard and len(request.objects) > self._objects_size_max:
             # do not execute a control whose echo does not fit in a response
             return Indications.PARAMETER_ERROR
         selection = 0
@@ -339,13 +351,17 @@ class OutstationSession:
                 events.append(Declined(objects, status))
                 self._respond(request.sequence, now_ns, codec.encode(with_statuses(objects, [status])))
                 return None
-        self._numbers += 1
+        self._last_number += 1
         if not is_heard:
-            self._open = _Open(self._numbers, request, objects)
+            self._pending_request = _PendingRequest(self._last_number, request, objects)
         recorded_ns = (
             self._recorded_ns if any((header.group, header.variation) == (50, 3) for header in objects) else 0
         )
-        events.append(Asked(self._numbers, function, objects, now_ns, not is_heard, selection, recorded_ns))
+        events.append(
+            RequestReceived(
+                self._last_number, function, objects, now_ns, not is_heard, selection, recorded_ns
+            )
+        )
         return None
 
     def _deselect(self, events: list[Event]) -> None:
@@ -358,7 +374,7 @@ class OutstationSession:
 
         Return error indications and the objects left for the owner.
         """
-        error_bits, rest = _NOTHING, []
+        error_bits, rest = _NO_INDICATIONS, []
         for header in objects:
             if (header.group, header.variation) != (80, 1):
                 rest.append(header)
@@ -378,12 +394,12 @@ class OutstationSession:
             return Indications.PARAMETER_ERROR
         if enable:
             self.enabled |= named
-            self._quiet_ns = 0
+            self._quiet_until_ns = 0
         else:
             self.enabled -= named
             if self._unsolicited is not None and self._unsolicited.has_events:
                 self._drop_unsolicited(events)
-        return _NOTHING
+        return _NO_INDICATIONS
 
     # --- responses ------------------------------------------------------------------------------------------
 
@@ -394,7 +410,7 @@ class OutstationSession:
         return indications | Indications.BROADCAST if self._broadcast is not None else indications
 
     def _respond(
-        self, sequence: int, now_ns: int, octets: bytes, error_bits: Indications = _NOTHING,
+        self, sequence: int, now_ns: int, octets: bytes, error_bits: Indications = _NO_INDICATIONS,
         *, first: bool = True, final: bool = True, has_events: bool = False,
     ) -> None:  # fmt: skip
         confirm = has_events or not final or self._broadcast is Broadcast.CONFIRM
@@ -405,16 +421,16 @@ class OutstationSession:
             Fragment(Function.RESPONSE, sequence, octets, indications, first, final, confirm)
         )
         if confirm:
-            self._solicited = _Awaited(sequence, response, now_ns + self._confirm_ns, has_events)
+            self._solicited = _UnconfirmedResponse(sequence, response, now_ns + self._confirm_ns, has_events)
         self._last = (self._last[0], response)
         self._out.append(response)
 
     def _respond_to_read(
-        self, sequence: int, now_ns: int, error_bits: Indications = _NOTHING, *, first: bool
+        self, sequence: int, now_ns: int, error_bits: Indications = _NO_INDICATIONS, *, first: bool
     ) -> None:
         if self._reading is None:
             return
-        filled = self._reading.fill(self.buffer, self._room)
+        filled = self._reading.fill(self.buffer, self._objects_size_max)
         if filled.is_final:
             self._reading = None
         self._respond(
@@ -422,7 +438,7 @@ class OutstationSession:
             first=first, final=filled.is_final, has_events=filled.has_events,
         )  # fmt: skip
 
-    def _take_confirm(self, confirm: Fragment, now_ns: int, events: list[Event]) -> None:
+    def _handle_confirm(self, confirm: Fragment, now_ns: int, events: list[Event]) -> None:
         waiting = self._unsolicited if confirm.unsolicited else self._solicited
         if waiting is None or waiting.sequence != confirm.sequence:
             self.counters.unexpected += 1
@@ -432,7 +448,7 @@ class OutstationSession:
         self._broadcast = None
         if confirm.unsolicited:
             self._unsolicited = None
-            self._is_introduced = True
+            self._null_response_confirmed = True
             self._resume(now_ns, events)
         else:
             self._solicited = None
@@ -444,12 +460,12 @@ class OutstationSession:
         Its events stay for the next response.
         """
         if self._solicited is not None and self._solicited.has_events:
-            events.append(Unconfirmed(unsolicited=False, tokens=self.buffer.forget()))
+            events.append(Unconfirmed(unsolicited=False, tokens=self.buffer.requeue_unconfirmed()))
         self._solicited = self._reading = self._read = None
 
     def _drop_unsolicited(self, events: list[Event]) -> None:
         if self._unsolicited is not None and self._unsolicited.has_events:
-            events.append(Unconfirmed(unsolicited=True, tokens=self.buffer.forget()))
+            events.append(Unconfirmed(unsolicited=True, tokens=self.buffer.requeue_unconfirmed()))
         self._unsolicited = None
 
     def _resume(self, now_ns: int, events: list[Event]) -> None:
@@ -459,7 +475,7 @@ class OutstationSession:
             self._deferred = None
             self._last = (octets, b"")
             self._deselect(events)
-            self._begin(request, now_ns, events, is_heard=False)
+            self._process_request(request, now_ns, events, is_heard=False)
 
     # --- unsolicited responses ------------------------------------------------------------------------------
 
@@ -467,30 +483,34 @@ class OutstationSession:
         """Return when the next unsolicited response is due, or None if there is nothing to report."""
         if not self.is_connected or not self.settings.unsolicited:
             return None
-        if not self._is_introduced:
-            return self._quiet_ns
+        if not self._null_response_confirmed:
+            return self._quiet_until_ns
         count = self.buffer.waiting(self.enabled) if self.enabled else 0
         if not count:
             return None
         if count >= self.settings.hold_count:
-            return self._quiet_ns
+            return self._quiet_until_ns
         oldest_ns = self.buffer.oldest_ns(self.enabled) or 0
-        return max(self._quiet_ns, oldest_ns + int(self.settings.hold_s * NS_PER_S))
+        return max(self._quiet_until_ns, oldest_ns + int(self.settings.hold_s * NS_PER_S))
 
     def _report(self, now_ns: int) -> None:
         due_ns = self._report_ns()
         if due_ns is None or now_ns < due_ns:
             return
         octets = b""
-        if self._is_introduced:
-            octets = b"".join(self.buffer.report([Choice(frozenset(self.enabled))], self._room)[0])
+        if self._null_response_confirmed:
+            octets = b"".join(
+                self.buffer.report([Choice(frozenset(self.enabled))], self._objects_size_max)[0]
+            )
         response = fragments.encode(
             Fragment(
                 Function.UNSOLICITED_RESPONSE, self._sequence, octets, self._indications(),
                 confirm=True, unsolicited=True,
             )
         )  # fmt: skip
-        self._unsolicited = _Awaited(self._sequence, response, now_ns + self._confirm_ns, bool(octets))
+        self._unsolicited = _UnconfirmedResponse(
+            self._sequence, response, now_ns + self._confirm_ns, bool(octets)
+        )
         self._sequence = (self._sequence + 1) % SEQUENCE_MODULUS
         self.counters.unsolicited += 1
         self._out.append(response)

@@ -11,7 +11,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from drivers.dnp3.wire.layouts import BITS, LAYOUTS
-from drivers.dnp3.wire.objects import Objects, ranged
+from drivers.dnp3.wire.objects import Objects, range_objects
 from drivers.dnp3.wire.terms import DOUBLE_SHIFT, Flag
 from gateway.core.errors import LocalProtocolError
 
@@ -29,7 +29,7 @@ _RANGES: Final = MappingProxyType(
         "d": (-_DOUBLE_MAX, _DOUBLE_MAX),
     }
 )
-_WHOLE: Final = frozenset("hi")
+_INTEGER_CODES: Final = frozenset("hi")
 _MASKS: Final = MappingProxyType({"H": 0xFFFF, "I": 0xFFFF_FFFF})  # for counters
 # Variation with flags that replaces a requested one without flags if a point is not simply online or its
 # value does not fit.
@@ -64,11 +64,11 @@ def static_objects(
         flagged = columns(group, promoted, flags, values, times_ms)
         nominal = ~_STATES.get(group, 0) & 0xFF
         if any(point_flags & nominal != Flag.ONLINE for point_flags in flagged[0]):
-            return ranged(group, promoted, start, *flagged)
-    return ranged(group, variation, start, *columns(group, variation, flags, values, times_ms))
+            return range_objects(group, promoted, start, *flagged)
+    return range_objects(group, variation, start, *columns(group, variation, flags, values, times_ms))
 
 
-def with_room(variation: int, value: float) -> int:
+def variation_for_value(variation: int, value: float) -> int:
     """Return this variation of group 43 if it can hold the value, otherwise a double-precision one.
 
     The group has no flag for a value that does not fit.
@@ -112,7 +112,7 @@ def _fit(
         mask = _MASKS[code]
         return [round(value) & mask for value in values], flags
     low, high = _RANGES[code]
-    is_integer = code in _WHOLE
+    is_integer = code in _INTEGER_CODES
     if values and low <= min(values) and max(values) <= high and not math.isnan(sum(values)):
         return list(map(round, values) if is_integer else values), flags
     fitted: list[Any] = []

@@ -46,14 +46,14 @@ class FragmentContents(NamedTuple):
     has_events: bool
 
 
-class Reading:
+class ReadResponseBuilder:
     """The data still to be sent in response to a READ.
 
     Static values are a snapshot from the time of the request.
     """
 
     def __init__(self, request: Sequence[Objects], database: Database) -> None:
-        self.refusal = Indications(0)
+        self.error_bits = Indications(0)
         self._choices: list[Choice] = []
         self._blocks: deque[Objects] = deque()  # bounded by the size of the database
         static: list[Objects] = []
@@ -67,15 +67,15 @@ class Reading:
         count = 0
         for header in static:
             if count > VALUES_MAX:
-                self.refusal |= Indications.PARAMETER_ERROR
+                self.error_bits |= Indications.PARAMETER_ERROR
                 break
             everything = header.qualifier == Qualifier.ALL or header.group == CLASS_GROUP
             if not everything and not header.indexes:  # a count of zero
-                self.refusal |= Indications.PARAMETER_ERROR
+                self.error_bits |= Indications.PARAMETER_ERROR
                 continue
             result = database.read(header.group, header.variation, None if everything else header.indexes)
             if isinstance(result, Indications):
-                self.refusal |= result
+                self.error_bits |= result
             else:
                 self._blocks += result
                 count += sum(len(block.indexes) for block in result)
@@ -97,7 +97,7 @@ class Reading:
 
     def _choose_class(self, header: Objects) -> None:
         if header.variation - 1 not in CLASSES:
-            self.refusal |= Indications.OBJECT_UNKNOWN
+            self.error_bits |= Indications.OBJECT_UNKNOWN
             return
         chosen = frozenset({header.variation - 1})
         limit = len(header.indexes) if header.qualifier & 0x0F in _COUNTS else None
@@ -115,7 +115,7 @@ class Reading:
         )
         limited = header.qualifier & 0x0F in _COUNTS
         if not is_known or not (limited or header.qualifier == Qualifier.ALL):
-            self.refusal |= Indications.PARAMETER_ERROR if is_known else Indications.OBJECT_UNKNOWN
+            self.error_bits |= Indications.PARAMETER_ERROR if is_known else Indications.OBJECT_UNKNOWN
             return
         variation = 0 if header.group in OCTETS_BY_VARIATION else header.variation
         left = len(header.indexes) if limited else None
@@ -124,7 +124,7 @@ class Reading:
     def _fill_block(self, space: int, out: list[bytes]) -> bool:
         """Append as much of the first block as fits to `out`, and return whether all of it did."""
         block = self._blocks[0]
-        count = _fitting(block, space)
+        count = _count_fitting(block, space)
         if count >= len(block.indexes):
             octets = codec.encode_one(block)
             if len(octets) > space:
@@ -133,12 +133,12 @@ class Reading:
             self._blocks.popleft()
             return True
         if count > 0:
-            out.append(codec.encode_one(_part(block, 0, count)))
-            self._blocks[0] = _part(block, count, len(block.indexes))
+            out.append(codec.encode_one(_slice_block(block, 0, count)))
+            self._blocks[0] = _slice_block(block, count, len(block.indexes))
         return False
 
 
-def _fitting(block: Objects, space: int) -> int:
+def _count_fitting(block: Objects, space: int) -> int:
     """Return how many objects of a block fit, or all of them if they have no fixed size."""
     space -= _HEADER_SIZE
     key = (block.group, block.variation)
@@ -152,6 +152,6 @@ def _fitting(block: Objects, space: int) -> int:
     return max(0, space) // (size + (0 if isinstance(block.indexes, range) else 2))
 
 
-def _part(block: Objects, start: int, stop: int) -> Objects:
+def _slice_block(block: Objects, start: int, stop: int) -> Objects:
     cut: tuple[tuple[Any, ...], ...] = tuple(column[start:stop] for column in block.columns)
     return msgspec.structs.replace(block, indexes=block.indexes[start:stop], columns=cut)

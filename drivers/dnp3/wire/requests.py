@@ -1,4 +1,4 @@
-"""Factory functions for the requests that a master passes to `MasterSession.ask`.
+"""Factory functions for the requests that a master passes to `MasterSession.submit`.
 
 The start-up sequence of a master is: `disable_unsolicited`, `clear_restart` if the outstation restarted,
 `integrity`, time synchronisation if the outstation needs it, and `enable_unsolicited`.
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from drivers.dnp3.wire import objects as codec
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects, event_class
 from drivers.dnp3.wire.terms import Function, Qualifier
@@ -29,7 +29,7 @@ def events(*classes: int) -> Request:
 
 
 def read(*objects: Objects) -> Request:
-    """Return a READ of any objects. See `objects.everything`, `span`, `at_most` and `event_class`."""
+    """Return a READ of any objects. See `objects.all_points`, `span`, `at_most` and `event_class`."""
     return Request(function=Function.READ, objects=objects)
 
 
@@ -60,7 +60,7 @@ def record_time() -> Request:
 def write_recorded_time(utc_ms: int) -> Request:
     """Return the second request of LAN time synchronisation.
 
-    `utc_ms` is the time at `Answered.sent_ns` of the first request, in ms since 1970.
+    `utc_ms` is the time at `ResponseComplete.sent_ns` of the first request, in ms since 1970.
     """
     return Request(function=Function.WRITE, objects=(codec.single(50, 3, utc_ms),))
 
@@ -70,7 +70,7 @@ def measure_delay() -> Request:
     return Request(function=Function.DELAY_MEASURE)
 
 
-def propagation_ms(response: Answered) -> int | None:
+def propagation_ms(response: ResponseComplete) -> int | None:
     """Return the one-way delay to the outstation, or None if the response to `measure_delay` has no delay
     object.
     """
@@ -133,7 +133,7 @@ def freeze(*points: Objects, clear: bool = False, acknowledged: bool = True) -> 
         (True, True): Function.FREEZE_CLEAR,
         (True, False): Function.FREEZE_CLEAR_NO_ACK,
     }
-    return Request(function=functions[clear, acknowledged], objects=points or (codec.everything(20),))
+    return Request(function=functions[clear, acknowledged], objects=points or (codec.all_points(20),))
 
 
 def cold_restart() -> Request:

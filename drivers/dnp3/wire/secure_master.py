@@ -10,25 +10,25 @@ from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.aggressive import AggressiveMode, Prover, is_aggressive
 from drivers.dnp3.wire.authentication import (
+    AuthErrorCode,
+    AuthErrorMessage,
     Challenge,
     Cipher,
-    Fault,
-    Refusal,
     Reply,
     SessionKeys,
 )
 from drivers.dnp3.wire.events import Event, Unauthenticated
-from drivers.dnp3.wire.examination import Examiner, ResponseKind, is_good
 from drivers.dnp3.wire.fragment import SEQUENCE_MODULUS, Fragment
 from drivers.dnp3.wire.key_master import KeyedMasterSession
-from drivers.dnp3.wire.master import MasterSettings, Waiting
-from drivers.dnp3.wire.terms import NO_ANSWER, Broadcast, Function
+from drivers.dnp3.wire.master import MasterSettings, QueuedRequest
+from drivers.dnp3.wire.response_challenge import ResponseChallenger, ResponseKind, is_authentic
+from drivers.dnp3.wire.terms import NO_RESPONSE_FUNCTIONS, Broadcast, Function
 from drivers.dnp3.wire.update_keys import Credential
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
 CHALLENGE_S: Final = 2.0  # how long a no-response request may still be challenged
-_HARMLESS_TWICE: Final = frozenset(
+_SAFE_TO_REPEAT: Final = frozenset(
     {
         Function.SELECT, Function.OPERATE, Function.WRITE, Function.ASSIGN_CLASS,
         Function.ENABLE_UNSOLICITED, Function.DISABLE_UNSOLICITED,
@@ -58,17 +58,17 @@ class SecureMasterSession(KeyedMasterSession):
         super().__init__(user, credential, cipher, settings)
         self._last_request = b""
         self._tries_left = -1  # retries that the request had left when it was authenticated
-        self._quiet_ns = 0  # a no-response request may still be challenged until this time
+        self._quiet_until_ns = 0  # a no-response request may still be challenged until this time
         self._aggressive_mode: Final = aggressive_mode
-        self._sealing = AggressiveMode(is_wanted=aggressive_mode)
-        self._examiner: Final = Examiner(proven, cipher.random)
+        self._aggressive_state = AggressiveMode(is_wanted=aggressive_mode)
+        self._verifier: Final = ResponseChallenger(proven, cipher.random)
         # responses whose CONFIRM must be authenticated, keyed by whether they are unsolicited
         self._confirms: dict[bool, aggressive.Request] = {}
 
     @property
     def is_busy(self) -> bool:
         """Whether a response, or the outstation's reply to a challenge, is outstanding."""
-        return bool(self._examiner.held) or super().is_busy
+        return bool(self._verifier.held) or super().is_busy
 
     def receive(self, octets: bytes, now_ns: int, broadcast: Broadcast | None = None) -> list[Event]:
         """Process a fragment from the outstation and return the resulting events."""
@@ -79,86 +79,94 @@ class SecureMasterSession(KeyedMasterSession):
         if fragment.function == Function.RESPONSE and self._exchange is not None:
             return super().receive(octets, now_ns, broadcast)
         if fragment.function in (Function.RESPONSE, Function.UNSOLICITED_RESPONSE):
-            return self._hear(fragment, octets, now_ns)
+            return self._authenticate_response(fragment, octets, now_ns)
         if fragment.function != Function.AUTHENTICATION_RESPONSE:
             return super().receive(octets, now_ns, broadcast)
         message = security.only_object(fragment)
-        ended = self._examiner.end(message, fragment.sequence) if isinstance(message, Reply | Fault) else None
+        ended = (
+            self._verifier.end(message, fragment.sequence)
+            if isinstance(message, Reply | AuthErrorMessage)
+            else None
+        )
         if ended is not None:
             unsolicited, challenged = ended
-            if isinstance(message, Reply) and is_good(challenged, message):
-                return self._take(challenged.octets, now_ns)
-            return self._doubt("the outstation failed to authenticate it", unsolicited=unsolicited)
+            if isinstance(message, Reply) and is_authentic(challenged, message):
+                return self._accept_response(challenged.octets, now_ns)
+            return self._reject_response("the outstation failed to authenticate it", unsolicited=unsolicited)
         if self._exchange is not None:
             return super().receive(octets, now_ns, broadcast)
-        if isinstance(message, Challenge) and self._prove(message, fragment, octets, now_ns):
-            return self._take_events()
-        if isinstance(message, Fault) and self._ask_plainly(message, fragment):
-            return self._take_events()
-        if isinstance(message, Fault) and message.reason == Refusal.AUTHENTICATION_FAILED:
+        if isinstance(message, Challenge) and self._reply_to_challenge(message, fragment, octets, now_ns):
+            return self._drain_events()
+        if isinstance(message, AuthErrorMessage) and self._resend_without_mac(message, fragment):
+            return self._drain_events()
+        if isinstance(message, AuthErrorMessage) and message.reason == AuthErrorCode.AUTHENTICATION_FAILED:
             self._want_keys()
         return super().receive(octets, now_ns, broadcast)  # the request failed
 
     def lost(self, now_ns: int) -> list[Event]:
         """Handle the loss of the connection and reset the authentication state."""
-        self._quiet_ns = 0
+        self._quiet_until_ns = 0
         self._last_request = b""
-        self._sealing = AggressiveMode(is_wanted=self._aggressive_mode)
-        self._examiner.held.clear()
+        self._aggressive_state = AggressiveMode(is_wanted=self._aggressive_mode)
+        self._verifier.held.clear()
         self._confirms.clear()
         return super().lost(now_ns)
 
     def deadline_ns(self) -> int | None:
         """Return the earliest deadline, including those for replies to challenges."""
-        due = [challenged.due_ns for challenged in self._examiner.held.values()]
-        due += [due_ns for due_ns in (self._quiet_ns or None, super().deadline_ns()) if due_ns is not None]
+        due = [challenged.due_ns for challenged in self._verifier.held.values()]
+        due += [
+            due_ns for due_ns in (self._quiet_until_ns or None, super().deadline_ns()) if due_ns is not None
+        ]
         return min(due, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
         """Handle expired deadlines and return the resulting events. Call `to_send` afterwards."""
         events: list[Event] = []
-        if self._quiet_ns and now_ns >= self._quiet_ns:
-            self._quiet_ns = 0
-        for unsolicited, challenged in list(self._examiner.held.items()):
+        if self._quiet_until_ns and now_ns >= self._quiet_until_ns:
+            self._quiet_until_ns = 0
+        for unsolicited, challenged in list(self._verifier.held.items()):
             if now_ns >= challenged.due_ns:
-                del self._examiner.held[unsolicited]
-                events += self._doubt(
+                del self._verifier.held[unsolicited]
+                events += self._reject_response(
                     "the outstation did not authenticate it in time", unsolicited=unsolicited
                 )
         return events + super().on_deadline(now_ns)
 
     # --- responses ------------------------------------------------------------------------------------------
 
-    def _hear(self, fragment: Fragment, octets: bytes, now_ns: int) -> list[Event]:
+    def _authenticate_response(self, fragment: Fragment, octets: bytes, now_ns: int) -> list[Event]:
         """Accept a response immediately, or challenge it and hold it until it is authenticated."""
         unsolicited = fragment.function == Function.UNSOLICITED_RESPONSE
-        if not unsolicited and fragment.sequence == self._sealing.asked:
-            self._sealing.is_believed = True
+        if not unsolicited and fragment.sequence == self._aggressive_state.asked:
+            self._aggressive_state.is_accepted = True
         if is_aggressive(octets):
-            without_mac = None if self._keys is None else self._examiner.open(octets, self._keys.monitor)
+            without_mac = None if self._keys is None else self._verifier.open(octets, self._keys.monitor)
             if without_mac is None and not unsolicited and not self._is_expected(fragment):
                 self.counters.unexpected += 1
-                return self._take_events()
+                return self._drain_events()
             if without_mac is None:
-                return self._doubt("it has no valid MAC", unsolicited=unsolicited)
-            return self._take(without_mac, now_ns)
-        if not self._is_doubted(fragment, octets, unsolicited=unsolicited):
-            return self._take(octets, now_ns)
-        challenged = self._examiner.held.get(unsolicited)
+                return self._reject_response("it has no valid MAC", unsolicited=unsolicited)
+            return self._accept_response(without_mac, now_ns)
+        if not self._needs_authentication(fragment, octets, unsolicited=unsolicited):
+            return self._accept_response(octets, now_ns)
+        challenged = self._verifier.held.get(unsolicited)
         if challenged is not None and challenged.octets == octets:
             self.counters.repeated += unsolicited
         elif self._keys is None:
-            return self._doubt("there are no session keys to authenticate it", unsolicited=unsolicited)
+            return self._reject_response(
+                "there are no session keys to authenticate it", unsolicited=unsolicited
+            )
         else:
             due_ns, key = now_ns + self._response_ns, self._keys.monitor
             self._out.append(
-                self._examiner.begin(octets, user=self.user, key=key, due_ns=due_ns, unsolicited=unsolicited)
+                self._verifier.start(octets, user=self.user, key=key, due_ns=due_ns, unsolicited=unsolicited)
             )
-            if self._asked is not None and not unsolicited:
-                self._asked.due_ns = due_ns
-        return self._take_events()
+            if self._in_flight is not None and not unsolicited:
+                self._in_flight.due_ns = due_ns
+        return self._drain_events()
 
-    def _take(self, octets: bytes, now_ns: int) -> list[Event]:
+    def _accept_response(self, octets: bytes, now_ns: int) -> list[Event]:
         """Accept a response. If it ends with a challenge, its CONFIRM must be authenticated."""
         embedded = aggressive.split_request(octets)
         if embedded is not None:
@@ -175,15 +183,15 @@ class SecureMasterSession(KeyedMasterSession):
         prover = Prover(self.user, self._keys.control, demand.challenge.mac, demand.octets)
         without_mac = fragments.confirmation(sequence, unsolicited=unsolicited)
         try:
-            self._out.append(aggressive.close_fragment(without_mac, number, prover))
+            self._out.append(aggressive.add_mac(without_mac, number, prover))
         except RemoteProtocolError:  # unknown MAC algorithm
             self._out.append(without_mac)
             return
-        self._sealing.speaker, self._sealing.number = prover, number
+        self._aggressive_state.prover, self._aggressive_state.number = prover, number
         self._count_use()
 
-    def _is_doubted(self, fragment: Fragment, octets: bytes, *, unsolicited: bool) -> bool:
-        required_kinds, in_flight = self._examiner.wanted, self._asked
+    def _needs_authentication(self, fragment: Fragment, octets: bytes, *, unsolicited: bool) -> bool:
+        required_kinds, in_flight = self._verifier.wanted, self._in_flight
         # a duplicate was already authenticated
         if not fragment.objects or self._is_repeated(fragment, octets):
             return False
@@ -196,91 +204,97 @@ class SecureMasterSession(KeyedMasterSession):
         ) in required_kinds
 
     def _is_expected(self, fragment: Fragment) -> bool:
-        return self._asked is not None and fragment.sequence == self._asked.expected
+        return self._in_flight is not None and fragment.sequence == self._in_flight.expected
 
-    def _doubt(self, reason: str, *, unsolicited: bool) -> list[Event]:
+    def _reject_response(self, reason: str, *, unsolicited: bool) -> list[Event]:
         """Reject an unauthenticated response. The outstation resends an unsolicited one."""
-        events = self._take_events()
+        events = self._drain_events()
         if unsolicited:
             self.counters.unexpected += 1
             events.append(Unauthenticated(f"unsolicited response rejected: {reason}"))
-        elif self._asked is not None:
-            self._fail(self._asked, f"response rejected: {reason}", events)
+        elif self._in_flight is not None:
+            self._fail(self._in_flight, f"response rejected: {reason}", events)
         return events
 
     # --- helpers --------------------------------------------------------------------------------------------
 
-    def _may_ask(self, now_ns: int) -> bool:
-        return not self._quiet_ns and super()._may_ask(now_ns)
+    def _can_send_request(self, now_ns: int) -> bool:
+        return not self._quiet_until_ns and super()._can_send_request(now_ns)
 
     def _use_keys(self, keys: SessionKeys) -> None:
         super()._use_keys(keys)
-        self._sealing.end()
+        self._aggressive_state.end()
 
-    def _encode(self, waiting: Waiting, now_ns: int) -> bytes | None:
+    def _encode(self, waiting: QueuedRequest, now_ns: int) -> bytes | None:
         octets = super()._encode(waiting, now_ns)
         if octets is not None:
             self._last_request = octets
             self._tries_left = -1
-            if waiting.request.function in NO_ANSWER and self._keys is not None and not self._sealing.plain:
-                self._quiet_ns = now_ns + int(CHALLENGE_S * NS_PER_S)
+            if (
+                waiting.request.function in NO_RESPONSE_FUNCTIONS
+                and self._keys is not None
+                and not self._aggressive_state.plain
+            ):
+                self._quiet_until_ns = now_ns + int(CHALLENGE_S * NS_PER_S)
         return octets
 
-    def _seal(self, octets: bytes) -> bytes:
-        sealed = self._sealing.seal(octets)
+    def _add_authentication(self, octets: bytes) -> bytes:
+        sealed = self._aggressive_state.seal(octets)
         if sealed is not octets:
             self._count_use()
         return sealed
 
-    def _ask_plainly(self, error: Fault, fragment: Fragment) -> bool:
+    def _resend_without_mac(self, error: AuthErrorMessage, fragment: Fragment) -> bool:
         """Resend a request without its MAC so that the outstation challenges it, and return whether it was
         resent.
 
         A request that may already have been executed is not resent, because a forged error message could
         otherwise execute it twice.
         """
-        in_flight, without_mac = self._asked, self._sealing.plain
-        self._sealing.end()
-        if error.reason == Refusal.NO_AGGRESSIVE_MODE:
-            self._sealing.is_wanted = False
+        in_flight, without_mac = self._in_flight, self._aggressive_state.plain
+        self._aggressive_state.end()
+        if error.reason == AuthErrorCode.NO_AGGRESSIVE_MODE:
+            self._aggressive_state.is_wanted = False
         if (
-            not without_mac or in_flight is None or in_flight.is_begun
+            not without_mac or in_flight is None or in_flight.has_first_fragment
             or fragment.sequence != in_flight.expected
             or in_flight.repeats < in_flight.request.repeats
-            or not (in_flight.request.repeats or in_flight.request.function in _HARMLESS_TWICE)
+            or not (in_flight.request.repeats or in_flight.request.function in _SAFE_TO_REPEAT)
         ):  # fmt: skip
             return False
-        self._sealing.plain = b""
+        self._aggressive_state.plain = b""
         in_flight.octets = self._last_request = without_mac
         self._tries_left = -1
         self._repeat = True
         return True
 
-    def _prove(self, challenge: Challenge, fragment: Fragment, octets: bytes, now_ns: int) -> bool:
+    def _reply_to_challenge(
+        self, challenge: Challenge, fragment: Fragment, octets: bytes, now_ns: int
+    ) -> bool:
         """Reply to a challenge to the last request. Return False if there is nothing to authenticate.
 
         Only one reply is sent per transmission, and only until the response arrives, so a replayed request is
         not authenticated.
         """
-        last, in_flight = self._last_request, self._asked
+        last, in_flight = self._last_request, self._in_flight
         if not last or fragment.sequence != last[0] % SEQUENCE_MODULUS or self._keys is None:
             return False
-        if not self._quiet_ns and (
-            in_flight is None or in_flight.is_begun or in_flight.repeats == self._tries_left
+        if not self._quiet_until_ns and (
+            in_flight is None or in_flight.has_first_fragment or in_flight.repeats == self._tries_left
         ):
             return False
         try:
-            proof = security.prove(challenge.mac, self._keys.control, octets, last)
+            proof = security.compute_mac(challenge.mac, self._keys.control, octets, last)
         except RemoteProtocolError:
             return False
-        reply = codec.encode_one(security.objects_of(Reply(challenge.sequence, self.user, proof)))
+        reply = codec.encode_one(security.wrap_object(Reply(challenge.sequence, self.user, proof)))
         self._out.append(
             fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, fragment.sequence, reply))
         )
-        self._quiet_ns = 0
+        self._quiet_until_ns = 0
         self._tries_left = -1 if in_flight is None else in_flight.repeats
         prover = Prover(self.user, self._keys.control, challenge.mac, octets)
-        self._sealing.begin(fragment.sequence, challenge.sequence, prover)
+        self._aggressive_state.start(fragment.sequence, challenge.sequence, prover)
         self._count_use()
         if in_flight is not None:
             in_flight.due_ns = now_ns + self._response_ns

@@ -21,22 +21,22 @@ class Selection:
     def __init__(self) -> None:
         self._selected: _Selected | None = None
         # expiry was reported; the selection is kept so that a late OPERATE gets TIMEOUT
-        self._is_late = False
+        self._is_expired = False
 
     def select(self, number: int, *, sequence: int, octets: bytes, until_ns: int) -> None:
         """Record a SELECT for which all points were accepted."""
         self._selected = _Selected(number, sequence, octets, until_ns)
-        self._is_late = False
+        self._is_expired = False
 
     def deadline_ns(self) -> int | None:
         """Return the deadline for the OPERATE, or None if no selection is active."""
-        return None if self._selected is None or self._is_late else self._selected.until_ns
+        return None if self._selected is None or self._is_expired else self._selected.until_ns
 
     def expire(self, now_ns: int) -> int:
         """Expire the selection if it has timed out and return its number; otherwise return 0."""
-        if self._selected is None or self._is_late or now_ns < self._selected.until_ns:
+        if self._selected is None or self._is_expired or now_ns < self._selected.until_ns:
             return 0
-        self._is_late = True
+        self._is_expired = True
         return self._selected.number
 
     def drop(self) -> int:
@@ -45,7 +45,7 @@ class Selection:
         Return its number, or 0 if there was none or its expiry was already reported.
         """
         selected, self._selected = self._selected, None
-        return 0 if selected is None or self._is_late else selected.number
+        return 0 if selected is None or self._is_expired else selected.number
 
     def operate(self, sequence: int, octets: bytes, now_ns: int) -> tuple[Status, int]:
         """Check that an OPERATE matches its SELECT: next sequence number, same octets, and in time.
@@ -56,7 +56,7 @@ class Selection:
         selected = self._selected
         if selected is None:
             return Status.NO_SELECT, 0
-        late = self._is_late or now_ns >= selected.until_ns
+        late = self._is_expired or now_ns >= selected.until_ns
         number = self.drop()
         if sequence != (selected.sequence + 1) % SEQUENCE_MODULUS or octets != selected.octets:
             return Status.NO_SELECT, number

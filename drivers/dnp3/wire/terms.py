@@ -88,7 +88,7 @@ class Function(enum.IntEnum):
 
 
 FUNCTIONS: Final = MappingProxyType({int(function): function for function in Function})
-NO_ANSWER: Final = frozenset(
+NO_RESPONSE_FUNCTIONS: Final = frozenset(
     {
         Function.CONFIRM, Function.DIRECT_OPERATE_NO_ACK, Function.FREEZE_NO_ACK,
         Function.FREEZE_CLEAR_NO_ACK,
@@ -121,7 +121,7 @@ class Indications(enum.IntFlag):
     RESERVED_2 = 1 << 15
 
 
-REFUSED: Final = (
+REQUEST_ERRORS: Final = (
     Indications.NO_FUNCTION
     | Indications.OBJECT_UNKNOWN
     | Indications.PARAMETER_ERROR

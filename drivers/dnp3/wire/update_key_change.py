@@ -45,13 +45,13 @@ class UpdateKeyChange:
         """Return the first message: the user's status, certified by the authority."""
         status = UserStatus(METHOD, Operation.CHANGE, self._sequence, SINGLE_USER, FOREVER, self._name)
         proof = update_keys.certify(self._authority.key, status)
-        return security.objects_of(status._replace(proof=proof))
+        return security.wrap_object(status._replace(proof=proof))
 
     def request(self) -> Objects:
         """Return the second message: the request to change the user's update key."""
-        return security.objects_of(KeyRequest(METHOD, self._name, self._challenge))
+        return security.wrap_object(KeyRequest(METHOD, self._name, self._challenge))
 
-    def meet(self, reply: KeyReply) -> None:
+    def record_reply(self, reply: KeyReply) -> None:
         """Record the user number, sequence number and challenge from the outstation's reply."""
         station, master_challenge = self._authority.outstation, self._challenge
         self._parties = Parties(
@@ -66,11 +66,11 @@ class UpdateKeyChange:
         wrapped = self._cipher.wrap(self._authority.key, packed)
         proof = update_keys.confirm(self.key, parties, is_master=True)
         change = NewKey(parties.sequence, parties.user, wrapped)
-        return security.objects_of(change), security.objects_of(Confirmation(proof))
+        return security.wrap_object(change), security.wrap_object(Confirmation(proof))
 
     def is_confirmed(self, confirmation: Confirmation) -> bool:
         """Return whether the outstation's confirmation proves that it has the new key."""
         assert self._parties is not None  # the outstation's reply has been recorded
-        return update_keys.is_proof(
+        return update_keys.is_valid_mac(
             confirmation.proof, update_keys.confirm(self.key, self._parties, is_master=False)
         )

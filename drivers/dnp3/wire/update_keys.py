@@ -105,7 +105,7 @@ class Confirmation(NamedTuple):
 
 
 Object: TypeAlias = UserStatus | KeyRequest | KeyReply | NewKey | Confirmation
-_SHAPES: Final = MappingProxyType(
+_LAYOUTS: Final = MappingProxyType(
     {
         10: (UserStatus, struct.Struct("<BBIHHHHH"), 3),
         11: (KeyRequest, struct.Struct("<BHH"), 2),
@@ -125,7 +125,7 @@ def encode(message: Object) -> bytes:
     """Encode one object. Raises struct.error if a number does not fit its field."""
     if isinstance(message, Confirmation):
         return message.proof
-    _kind, head, count = _SHAPES[VARIATIONS[type(message)]]
+    _kind, head, count = _LAYOUTS[VARIATIONS[type(message)]]
     numbers: tuple[Any, ...] = message[:-count]
     strings: tuple[Any, ...] = message[-count:]
     return head.pack(*numbers, *map(len, strings)) + b"".join(strings)
@@ -138,7 +138,7 @@ def decode(variation: int, octets: bytes) -> Object:
     """
     if variation == VARIATIONS[Confirmation]:
         return Confirmation(octets)
-    kind, head, count = _SHAPES[variation]
+    kind, head, count = _LAYOUTS[variation]
     if len(octets) < head.size:
         raise RemoteProtocolError(f"g120v{variation}: too short ({len(octets)} octets)")
     numbers = head.unpack_from(octets)
@@ -152,7 +152,7 @@ def decode(variation: int, octets: bytes) -> Object:
     for size in sizes:
         strings.append(octets[at : at + size])
         at += size
-    return kind._make((*numbers[:-count], *strings))  # type: ignore[no-any-return, attr-defined]  # `_SHAPES`
+    return kind._make((*numbers[:-count], *strings))  # type: ignore[no-any-return, attr-defined]  # `_LAYOUTS`
 
 
 # --- MACs ---------------------------------------------------------------------------------------------------
@@ -186,7 +186,7 @@ def confirm(key: bytes, parties: Parties, *, is_master: bool) -> bytes:
     return hmac.new(key, b"".join((*parts, numbers)), hashlib.sha256).digest()
 
 
-def is_proof(proof: bytes, expected: bytes) -> bool:
+def is_valid_mac(proof: bytes, expected: bytes) -> bool:
     """Return whether a full or truncated MAC matches the expected one, comparing in constant time."""
     return len(proof) in PROOF_SIZES and hmac.compare_digest(proof, expected[: len(proof)])
 

@@ -19,7 +19,7 @@ LANGUAGES: Final = "urn:ietf:bcp:47"
 COUNTRIES: Final = "urn:iso:std:iso:3166"
 CURRENCIES: Final = "urn:iso:std:iso:4217"
 UNITS: Final = "http://unitsofmeasure.org"
-LISTED: Final[Mapping[str, str]] = {
+PARTIAL_VALUE_SETS: Final[Mapping[str, str]] = {
     COUNTRIES: "http://hl7.org/fhir/ValueSet/iso3166-1-2",
     UNITS: "http://hl7.org/fhir/ValueSet/ucum-common",
 }
@@ -47,7 +47,7 @@ _CURRENCIES_NOW: Final = (
 _KNOWN_CURRENCIES: Final = frozenset(_CURRENCIES_NOW.split())
 
 
-def nobody_knows(_code: str) -> None:
+def undetermined(_code: str) -> None:
     """Return None (undetermined) for any code of an unavailable system."""
 
 
@@ -75,11 +75,11 @@ def _has_unit(code: str) -> bool | None:
     return True if read_unit(code) is not None else None
 
 
-BY_FORM: Final[Mapping[str, HasCode]] = {
+SYNTAX_CHECKS: Final[Mapping[str, HasCode]] = {
     MEDIA_TYPES: _has_media_type,
     LANGUAGES: _has_language,
     COUNTRIES: _has_country,
     CURRENCIES: _has_currency,
     UNITS: _has_unit,
 }
-"""For each system, the check for a code that is not in its `LISTED` value set."""
+"""For each system, the check for a code that is not in its `PARTIAL_VALUE_SETS` value set."""

@@ -14,10 +14,14 @@ _ELEMENT: Final = {
 }
 _VALUES: Final = ("fixed", "pattern", "minValue", "maxValue")
 _CODES: Final = {"resourceType", "url", "version", "name", "caseSensitive", "content", "supplements"}
-CHECKED_EVERYWHERE: Final = "ele-1"  # invariant of every element: it has a value or children
+UNIVERSAL_INVARIANT: Final = "ele-1"  # invariant of every element: it has a value or children
 MAX_VALUE_SET: Final = "http://hl7.org/fhir/StructureDefinition/elementdefinition-maxValueSet"
 _SNOMED: Final = "http://snomed.info/sct"
-LEFT_OUT: Final = {"property": "left out", "op": "in", "value": "the codes that the value set lists"}
+OMITTED_CODES_FILTER: Final = {
+    "property": "left out",
+    "op": "in",
+    "value": "the codes that the value set lists",
+}
 """Placeholder filter in a value set rule whose listed codes are omitted here. It cannot be evaluated."""
 
 
@@ -42,7 +46,7 @@ def _element(element: dict[str, Any]) -> dict[str, Any]:
     constraints = [
         {name: constraint[name] for name in ("key", "severity", "human", "expression") if name in constraint}
         for constraint in element.get("constraint", ())
-        if constraint["key"] != CHECKED_EVERYWHERE
+        if constraint["key"] != UNIVERSAL_INVARIANT
     ]
     if constraints:
         reduced["constraint"] = constraints
@@ -102,5 +106,5 @@ def _rule(rule: dict[str, Any]) -> dict[str, Any]:
     if "concept" in rule and rule.get("system") != _SNOMED:
         reduced["concept"] = [{"code": concept["code"]} for concept in rule["concept"]]
     elif "concept" in rule:
-        reduced["filter"] = [LEFT_OUT]
+        reduced["filter"] = [OMITTED_CODES_FILTER]
     return reduced

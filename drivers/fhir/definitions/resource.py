@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.large_json import WHOLE_BYTES_MAX, decode_in_slices
+from gateway.core.large_json import SINGLE_CALL_BYTES_MAX, decode_in_slices
 
 Resource: TypeAlias = dict[str, Any]
 
@@ -37,7 +37,7 @@ _TOKEN: Final = re.compile(
 _ESCAPED_NAME: Final = re.compile(rb"\\u00(?:22|3[aA])")
 
 
-class UnreadableResource(ValueError):
+class UnreadableResourceError(ValueError):
     """The data is not a readable resource.
 
     The error holds what was found, what was expected, and the location.
@@ -59,31 +59,31 @@ class UnreadableResource(ValueError):
 
 
 def read_json(data: bytes) -> Resource:
-    """Parse the JSON object in `data`. Raises `UnreadableResource`."""
+    """Parse the JSON object in `data`. Raises `UnreadableResourceError`."""
     if len(data) > BYTES_MAX:
-        raise UnreadableResource(f"{len(data)} bytes", f"at most {BYTES_MAX}")
+        raise UnreadableResourceError(f"{len(data)} bytes", f"at most {BYTES_MAX}")
     data = data.removeprefix(_BYTE_ORDER_MARK)
     try:
         resource = decode_in_slices(data, _decode)
     except RecursionError:
         raise _too_deep() from None
     except ArithmeticError:
-        raise UnreadableResource(
+        raise UnreadableResourceError(
             "a number with an excessively large exponent", "a number within the supported range"
         ) from None
     except (msgspec.DecodeError, ValueError):
-        raise _explained(data) from None
+        raise _explain_decode_error(data) from None
     if not isinstance(resource, dict):
-        raise UnreadableResource("JSON that is not an object", "an object with a resourceType")
+        raise UnreadableResourceError("JSON that is not an object", "an object with a resourceType")
     if data.count(b"{") + data.count(b"[") > _NESTING_MAX and _is_too_deep(resource):
         raise _too_deep()
-    if _may_repeat(data, resource):
-        _check_names(data, resource)
+    if _may_have_duplicate_keys(data, resource):
+        _check_duplicate_keys(data, resource)
     return resource
 
 
-def _too_deep() -> UnreadableResource:
-    return UnreadableResource("JSON with too many levels of nesting", f"at most {LEVELS_MAX}")
+def _too_deep() -> UnreadableResourceError:
+    return UnreadableResourceError("JSON with too many levels of nesting", f"at most {LEVELS_MAX}")
 
 
 def _is_too_deep(resource: Resource) -> bool:
@@ -116,42 +116,48 @@ def write_sorted(resource: Mapping[str, Any]) -> bytes:
     return _encode_sorted(resource)
 
 
-def _explained(data: bytes) -> UnreadableResource:
+def _explain_decode_error(data: bytes) -> UnreadableResourceError:
     """Return an error that explains why `data` is not valid JSON."""
     if data[:2] in {b"\xff\xfe", b"\xfe\xff"}:
-        return UnreadableResource("text in UTF-16", "UTF-8", line=1)
+        return UnreadableResourceError("text in UTF-16", "UTF-8", line=1)
     try:
         text = data.decode("utf-8")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        return UnreadableResource("a byte sequence that is not valid UTF-8", "a file in UTF-8", line=line)
+        return UnreadableResourceError(
+            "a byte sequence that is not valid UTF-8", "a file in UTF-8", line=line
+        )
     if not text.strip():
-        return UnreadableResource("an empty file", "a resource as JSON", line=1, place="column 1")
+        return UnreadableResourceError("an empty file", "a resource as JSON", line=1, place="column 1")
     try:
         json.loads(text, object_pairs_hook=lambda _pairs: None)  # the callback lets other threads run
     except json.JSONDecodeError as error:
         problem = f"invalid JSON ({error.msg})"
-        return UnreadableResource(
+        return UnreadableResourceError(
             problem, "a resource as JSON", line=error.lineno, place=f"column {error.colno}"
         )
     except (RecursionError, ValueError):
         pass
-    return UnreadableResource("unreadable JSON", "a resource as JSON")
+    return UnreadableResourceError("unreadable JSON", "a resource as JSON")
 
 
-def _may_repeat(data: bytes, resource: Resource) -> bool:
+def _may_have_duplicate_keys(data: bytes, resource: Resource) -> bool:
     """Return whether an object may have a duplicate key, of which the decoder silently keeps the last.
 
     Strings can look like keys, so false positives are possible, but false negatives are not.
     """
     if _ESCAPED_NAME.search(data) is not None:
         return True
-    names = len(_NAME.findall(data)) if len(data) <= WHOLE_BYTES_MAX else sum(1 for _ in _NAME.finditer(data))
+    names = (
+        len(_NAME.findall(data))
+        if len(data) <= SINGLE_CALL_BYTES_MAX
+        else sum(1 for _ in _NAME.finditer(data))
+    )
     return names != _encode(resource).count(b'":')
 
 
-def _check_names(data: bytes, resource: Resource) -> None:
-    """Raise `UnreadableResource` with the location of the first duplicate key, if there is one."""
+def _check_duplicate_keys(data: bytes, resource: Resource) -> None:
+    """Raise `UnreadableResourceError` with the location of the first duplicate key, if there is one."""
     text = data.decode()
     names: list[set[str]] = []  # keys seen in each open object; empty for an array
     steps: list[str | int] = []  # current key or index in each open container
@@ -174,7 +180,7 @@ def _check_names(data: bytes, resource: Resource) -> None:
                     f"[{segment}]" if isinstance(segment, int) else f".{segment}" for segment in steps
                 )
                 type_name = resource.get("resourceType")
-                raise UnreadableResource(
+                raise UnreadableResourceError(
                     f"{name!r} twice",
                     "each name once",
                     line=text.count("\n", 0, token.start()) + 1,

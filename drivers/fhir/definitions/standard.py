@@ -16,7 +16,7 @@ import msgspec
 
 FILE: Final = Path(__file__).with_name("r4.jsonl.zst")
 BLOCK_BYTES: Final = 128 * 1024  # uncompressed size: larger blocks compress better, smaller ones load faster
-_BLOCKS_KEPT: Final = 4
+_BLOCKS_CACHED: Final = 4
 _decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 
 
@@ -61,7 +61,7 @@ def read_standard(url: str) -> dict[str, Any] | None:
     line = _standard().lines.get(url)
     if line is None:
         return None
-    definition: dict[str, Any] = _decode(_unpacked(line.block)[line.start : line.start + line.size])
+    definition: dict[str, Any] = _decode(_decompress(line.block)[line.start : line.start + line.size])
     return definition
 
 
@@ -83,8 +83,8 @@ def _standard() -> _Standard:
     return _Standard(blocks, lines)
 
 
-@functools.lru_cache(maxsize=_BLOCKS_KEPT)
-def _unpacked(block: int) -> memoryview:
+@functools.lru_cache(maxsize=_BLOCKS_CACHED)
+def _decompress(block: int) -> memoryview:
     import zstandard
 
     return memoryview(zstandard.ZstdDecompressor().decompress(_standard().blocks[block]))

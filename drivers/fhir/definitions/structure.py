@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.fhir.definitions.reduction import CHECKED_EVERYWHERE, MAX_VALUE_SET
+from drivers.fhir.definitions.reduction import MAX_VALUE_SET, UNIVERSAL_INVARIANT
 
 _CHOICE: Final = "[x]"
 _FHIR_TYPE: Final = "http://hl7.org/fhir/StructureDefinition/structuredefinition-fhir-type"
@@ -101,7 +101,7 @@ class Element:
                 expression=constraint.get("expression", ""),
             )
             for constraint in definition.get("constraint", ())
-            if constraint["key"] != CHECKED_EVERYWHERE
+            if constraint["key"] != UNIVERSAL_INVARIANT
         )
         self.fixed: Final = _value(definition, "fixed")  # None: any value
         self.pattern: Final = _value(definition, "pattern")
@@ -181,9 +181,9 @@ def _tree(definitions: Sequence[Mapping[str, Any]], profile: str, base: Element 
             parent.children[element.name] = element
         del ancestors[level:]
         ancestors.append(element)
-    everything = list(_all(root))
+    everything = list(_walk(root))
     has_references = any(node.content_reference for node in everything)
-    sources = [*(_all(base) if base is not None and has_references else ()), *everything]
+    sources = [*(_walk(base) if base is not None and has_references else ()), *everything]
     # the first occurrence wins
     named = {name: node for node in reversed(sources) for name in (node.path, node.id)}
     for node in everything:
@@ -196,7 +196,7 @@ def _tree(definitions: Sequence[Mapping[str, Any]], profile: str, base: Element 
     return root
 
 
-def _all(element: Element) -> Iterator[Element]:
+def _walk(element: Element) -> Iterator[Element]:
     """Yield the element and each of its descendants once. Content references can make the tree cyclic."""
     waiting, seen = [element], set()
     for node in waiting:

@@ -7,7 +7,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from drivers.fhir.definitions.code_forms import BY_FORM, LISTED, MEDIA_TYPES, HasCode, nobody_knows
+from drivers.fhir.definitions.code_forms import (
+    MEDIA_TYPES,
+    PARTIAL_VALUE_SETS,
+    SYNTAX_CHECKS,
+    HasCode,
+    undetermined,
+)
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.patterns import is_full_match
@@ -50,11 +56,11 @@ class ValueSets:
     def __init__(self, definitions: Definitions) -> None:
         self._definitions: Final = definitions
         self._value_sets: Final[dict[str, ValueSet | None]] = {
-            _MEDIA_TYPES: ValueSet({}, {MEDIA_TYPES: BY_FORM[MEDIA_TYPES]})
+            _MEDIA_TYPES: ValueSet({}, {MEDIA_TYPES: SYNTAX_CHECKS[MEDIA_TYPES]})
         }
         self._systems: Final[dict[str, frozenset[str] | None]] = {}
         self._some_codes: Final[dict[str, frozenset[str]]] = {}
-        self._small_codes: Final[dict[str, frozenset[str]]] = {}
+        self._folded_codes: Final[dict[str, frozenset[str]]] = {}
         self._names: Final[dict[str, Mapping[str, Sequence[str]]]] = {}
 
     def find(self, canonical: str) -> ValueSet | None:
@@ -87,72 +93,72 @@ class ValueSets:
     def codes_of(self, system: str) -> frozenset[str] | None:
         """Return all codes of a code system, or None if the complete system is unavailable."""
         if system not in self._systems:
-            is_complete = self._content_of(system) == "complete"
+            is_complete = self._content_mode(system) == "complete"
             self._systems[system] = frozenset(self._concepts(system)) if is_complete else None
         return self._systems[system]
 
     def has_code(self, system: str, code: str) -> bool | None:
         """Return whether a code system contains a code, or None if that cannot be determined."""
-        if not self._is_here(system):
-            return BY_FORM.get(system, nobody_knows)(code)
+        if not self._is_available(system):
+            return SYNTAX_CHECKS.get(system, undetermined)(code)
         codes = self.codes_of(system)
         if codes is not None:
-            return code in codes or code.casefold() in self._in_any_case(system)
-        return code in self.some_codes_of(system) or BY_FORM.get(system, nobody_knows)(code)
+            return code in codes or code.casefold() in self._case_folded_codes(system)
+        return code in self.available_codes(system) or SYNTAX_CHECKS.get(system, undetermined)(code)
 
-    def some_codes_of(self, system: str) -> frozenset[str]:
+    def available_codes(self, system: str) -> frozenset[str]:
         """Return the codes of a system that are available, which may be only some of them."""
-        if not self._is_here(system):
+        if not self._is_available(system):
             return frozenset()
         if system not in self._some_codes:
-            is_part = self._content_of(system) in {"complete", "fragment", "example"}
+            is_part = self._content_mode(system) in {"complete", "fragment", "example"}
             codes = frozenset(self._concepts(system)) if is_part else frozenset()
-            listed = self.find(LISTED[system]) if system in LISTED else None
+            listed = self.find(PARTIAL_VALUE_SETS[system]) if system in PARTIAL_VALUE_SETS else None
             self._some_codes[system] = codes if listed is None else codes | listed.every_code
         return self._some_codes[system]
 
-    def names_of(self, system: str, code: str) -> Sequence[str]:
+    def display_names(self, system: str, code: str) -> Sequence[str]:
         """Return the display names of a code, or an empty sequence if they are unknown."""
         if system not in self._names:
             self._names[system] = {
-                code: _names_of(concept) for code, concept in self._concepts(system).items()
+                code: _concept_names(concept) for code, concept in self._concepts(system).items()
             }
         return self._names[system].get(code, ())
 
-    def code_called(self, system: str, name: str) -> str:
+    def code_for_display(self, system: str, name: str) -> str:
         """Return the code with this display name, such as M for Married, or an empty string if
         there is none.
         """
-        normalised = plain_name(name)
+        normalised = normalise_display(name)
         return next(
             (
                 code
                 for code in self._concepts(system)
-                if normalised in map(plain_name, self.names_of(system, code))
+                if normalised in map(normalise_display, self.display_names(system, code))
             ),
             "",
         )
 
-    def _in_any_case(self, system: str) -> frozenset[str]:
+    def _case_folded_codes(self, system: str) -> frozenset[str]:
         """Return the case-folded codes of a case-insensitive system, otherwise an empty set."""
-        if system not in self._small_codes:
+        if system not in self._folded_codes:
             is_same = (self._definitions.resource(system) or {}).get("caseSensitive") is False
             codes = (self.codes_of(system) or frozenset()) if is_same else ()
-            self._small_codes[system] = frozenset(map(str.casefold, codes))
-        return self._small_codes[system]
+            self._folded_codes[system] = frozenset(map(str.casefold, codes))
+        return self._folded_codes[system]
 
-    def _is_here(self, system: str) -> bool:
+    def _is_available(self, system: str) -> bool:
         """Return whether at least some codes of the system are available."""
-        return system in LISTED or self._definitions.has(system)
+        return system in PARTIAL_VALUE_SETS or self._definitions.has(system)
 
-    def _content_of(self, system: str) -> str:
+    def _content_mode(self, system: str) -> str:
         definition = self._definitions.resource(system)
         is_system = definition is not None and definition["resourceType"] == "CodeSystem"
         return str(definition.get("content", "")) if definition is not None and is_system else ""
 
     def _concepts(self, system: str) -> Mapping[str, Mapping[str, Any]]:
         definition = self._definitions.resource(system) or {}
-        return {concept["code"]: concept for concept in _below(definition.get("concept", ()))}
+        return {concept["code"]: concept for concept in _walk_concepts(definition.get("concept", ()))}
 
     def _find(self, canonical: str, depth: int) -> ValueSet | None:
         if canonical not in self._value_sets:
@@ -173,21 +179,21 @@ class ValueSets:
         """Build a value set from its rules, or from its precomputed expansion if the rules need unavailable
         systems.
         """
-        composed = self._composed(definition.get("compose"), depth)
+        composed = self._evaluate_compose(definition.get("compose"), depth)
         if composed is not None and not composed.unknown:
             return composed
-        return _expanded(definition.get("expansion")) or composed
+        return _from_expansion(definition.get("expansion")) or composed
 
-    def _composed(self, compose: Mapping[str, Any] | None, depth: int) -> ValueSet | None:
+    def _evaluate_compose(self, compose: Mapping[str, Any] | None, depth: int) -> ValueSet | None:
         if compose is None:
             return None
         included = [self._rule(rule, depth) for rule in compose.get("include", ())]
         excluded = [self._rule(rule, depth) for rule in compose.get("exclude", ())]
         if None in included or None in excluded:
             return None
-        all_included = _united(part for part in included if part is not None)
-        all_excluded = _united(part for part in excluded if part is not None)
-        return _without(all_included, all_excluded) if excluded else all_included
+        all_included = _union(part for part in included if part is not None)
+        all_excluded = _union(part for part in excluded if part is not None)
+        return _difference(all_included, all_excluded) if excluded else all_included
 
     def _rule(self, rule: Mapping[str, Any], depth: int) -> ValueSet | None:
         """Return the codes that an `include` or `exclude` rule selects. All its conditions must hold."""
@@ -198,7 +204,7 @@ class ValueSets:
             return None
         first, *others = [part for part in parts if part is not None]
         for part in others:
-            first = _common(first, part)
+            first = _intersection(first, part)
         return first
 
     def _of_system(self, rule: Mapping[str, Any]) -> ValueSet:
@@ -207,15 +213,15 @@ class ValueSets:
             return ValueSet({system: frozenset(concept["code"] for concept in rule["concept"])}, {})
         codes, filters = self.codes_of(system), rule.get("filter", ())
         for code_filter in filters:
-            matching = None if codes is None else self._filtered(system, code_filter)
+            matching = None if codes is None else self._filter_codes(system, code_filter)
             codes = None if matching is None or codes is None else codes & matching
         if codes is not None:
-            in_any_case = self._in_any_case(system) & frozenset(map(str.casefold, codes))
+            in_any_case = self._case_folded_codes(system) & frozenset(map(str.casefold, codes))
             others = {system: partial(_has_in_any_case, in_any_case)} if in_any_case else {}
             return ValueSet({system: codes}, others)
-        return ValueSet({}, {system: nobody_knows if filters else partial(self.has_code, system)})
+        return ValueSet({}, {system: undetermined if filters else partial(self.has_code, system)})
 
-    def _filtered(self, system: str, rule: Mapping[str, Any]) -> frozenset[str] | None:
+    def _filter_codes(self, system: str, rule: Mapping[str, Any]) -> frozenset[str] | None:
         """Return the codes that pass a filter, or None if it cannot be evaluated."""
         concepts = self._concepts(system)
         codes = frozenset(concepts)
@@ -239,7 +245,7 @@ class ValueSets:
         }.get(kind)
 
 
-def plain_name(name: str) -> str:
+def normalise_display(name: str) -> str:
     """Normalise the case and whitespace of a display name for comparison."""
     return " ".join(name.casefold().split())
 
@@ -257,7 +263,7 @@ def _any(results: Iterable[bool | None]) -> bool | None:
     return True if True in values else None if None in values else False
 
 
-def _below(concepts: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+def _walk_concepts(concepts: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     """Yield these concepts and all their descendants."""
     waiting = list(concepts)
     while waiting:
@@ -284,7 +290,7 @@ def _descendants(concepts: Mapping[str, Mapping[str, Any]], top: str) -> frozens
     return frozenset(descendants)
 
 
-def _names_of(concept: Mapping[str, Any]) -> Sequence[str]:
+def _concept_names(concept: Mapping[str, Any]) -> Sequence[str]:
     names = [
         concept.get("display"),
         *(designation.get("value") for designation in concept.get("designation", ())),
@@ -292,7 +298,7 @@ def _names_of(concept: Mapping[str, Any]) -> Sequence[str]:
     return tuple(name for name in names if isinstance(name, str))
 
 
-def _expanded(expansion: Mapping[str, Any] | None) -> ValueSet | None:
+def _from_expansion(expansion: Mapping[str, Any] | None) -> ValueSet | None:
     """Build a value set from a precomputed expansion, which may be only one page of it."""
     if expansion is None:
         return None
@@ -303,7 +309,7 @@ def _expanded(expansion: Mapping[str, Any] | None) -> ValueSet | None:
         if "code" in item and not item.get("abstract"):
             codes.setdefault(item.get("system", ""), set()).add(item["code"])
     is_complete = expansion.get("total", count) <= count and not expansion.get("extension")
-    return ValueSet(codes, {} if is_complete else dict.fromkeys(codes, nobody_knows))
+    return ValueSet(codes, {} if is_complete else dict.fromkeys(codes, undetermined))
 
 
 def _contains(expansion: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -314,7 +320,7 @@ def _contains(expansion: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
         waiting += item.get("contains", ())
 
 
-def _united(parts: Iterable[ValueSet]) -> ValueSet:
+def _union(parts: Iterable[ValueSet]) -> ValueSet:
     codes: dict[str, Collection[str]] = {}
     unknown: dict[str, HasCode] = {}
     for part in parts:
@@ -330,7 +336,7 @@ def _has_either(first: HasCode, other: HasCode, code: str) -> bool | None:
     return _any((first(code), other(code)))
 
 
-def _common(first: ValueSet, other: ValueSet) -> ValueSet:
+def _intersection(first: ValueSet, other: ValueSet) -> ValueSet:
     """Return the intersection of two value sets."""
     systems = (first.codes.keys() | first.unknown.keys()) & (other.codes.keys() | other.unknown.keys())
     open_systems = systems & (first.unknown.keys() | other.unknown.keys())
@@ -346,7 +352,7 @@ def _has_both(first: ValueSet, other: ValueSet, system: str, code: str) -> bool 
     return False if False in results else None if None in results else True
 
 
-def _without(included: ValueSet, excluded: ValueSet) -> ValueSet:
+def _difference(included: ValueSet, excluded: ValueSet) -> ValueSet:
     """Return the difference of two value sets."""
     open_systems = included.unknown.keys() | (excluded.unknown.keys() & included.codes.keys())
     codes = {

@@ -21,7 +21,7 @@ Truth: TypeAlias = Callable[[Items, Context], bool | None]
 Kinds: TypeAlias = frozenset[ValueType] | None
 """The possible types of a result; None means any type."""
 
-NOTHING: Final[Items] = ()
+EMPTY: Final[Items] = ()
 _TRUE: Final[Items] = (True,)
 _FALSE: Final[Items] = (False,)
 
@@ -39,12 +39,12 @@ def of_truth(truth: Truth) -> Compiled:
 
     def run(this: Items, context: Context) -> Items:
         result = truth(this, context)
-        return NOTHING if result is None else _TRUE if result else _FALSE
+        return EMPTY if result is None else _TRUE if result else _FALSE
 
     return Compiled(run, frozenset(), truth)
 
 
-def truth_of(compiled: Compiled) -> Truth:
+def as_predicate(compiled: Compiled) -> Truth:
     """Return a function that evaluates the expression as a Boolean ("Singleton Evaluation of
     Collections").
     """
@@ -83,7 +83,7 @@ def single(items: Items) -> Any:
     return system_value(items[0])
 
 
-class Numbered(tuple[Any, ...]):
+class IndexedItem(tuple[Any, ...]):
     """A `$this` that also carries its index in the input collection, for `$index`."""
 
     place: int
@@ -125,14 +125,14 @@ class Invocation:
         """Compile an argument that is evaluated on items of any type, such as its own earlier results."""
         return self._compile(self.arguments[number], None)
 
-    def outside(self, number: int) -> Compiled:
+    def at_call_site(self, number: int) -> Compiled:
         """Compile an argument that is evaluated once, in the context of the call site."""
         return self._compile(self.arguments[number], self._outer)
 
     def spread(self) -> Callable[[Items], Iterable[Items]]:
         """Return a function that wraps each item as `$this`, adding `$index` if an argument uses it."""
         if any(contains_variable(argument, "$index") for argument in self.arguments):
-            return lambda items: [Numbered(item, number) for number, item in enumerate(items)]
+            return lambda items: [IndexedItem(item, number) for number, item in enumerate(items)]
         return zip
 
     def type_name(self) -> str:

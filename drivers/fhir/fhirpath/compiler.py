@@ -6,7 +6,16 @@ import difflib
 from collections.abc import Iterable
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Invocation, Items, Kinds, Run, of_truth, single, truth_of
+from drivers.fhir.fhirpath.closures import (
+    Compiled,
+    Invocation,
+    Items,
+    Kinds,
+    Run,
+    as_predicate,
+    of_truth,
+    single,
+)
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import distinct, is_number
 from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError
@@ -15,12 +24,12 @@ from drivers.fhir.fhirpath.functions.type_tests import as_type, is_type
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
 from drivers.fhir.fhirpath.navigation import add_named
 from drivers.fhir.fhirpath.operators import (
-    calculated,
+    compile_arithmetic,
+    compile_comparison,
     compiled_logic,
     equals,
     equivalent,
     is_member,
-    ordered,
 )
 from drivers.fhir.fhirpath.quantity import UCUM, Quantity
 from drivers.fhir.fhirpath.syntax import (
@@ -42,7 +51,7 @@ _PREFIXES: Final = {
     "%vs-": "http://hl7.org/fhir/ValueSet/",
     "%ext-": "http://hl7.org/fhir/StructureDefinition/",
 }
-_FALSE_OF_NOTHING: Final = frozenset({"is", "startsWith", "endsWith", "contains", "matches"})
+_FALSE_IF_EMPTY: Final = frozenset({"is", "startsWith", "endsWith", "contains", "matches"})
 
 
 class Compiler:
@@ -52,7 +61,8 @@ class Compiler:
         """Create a compiler. Pass the list `unknown` to compile invariants.
 
         It collects a message for each undefined element, which then evaluates to `{}`. An invariant also
-        raises `Undecidable` instead of returning `{}` if precision or units make the result indeterminate.
+        raises `UndecidableError` instead of returning `{}` if precision or units make the result
+        indeterminate.
         """
         self._types: Final = types
         self._is_rule: Final = unknown is not None
@@ -60,12 +70,12 @@ class Compiler:
 
     def compile(self, node: Node, this: Kinds) -> Compiled:
         """Compile a node. `this` gives the possible types of `$this`. Raises `ExpressionError`."""
-        compiled = self._compiled(node, this)
+        compiled = self._compile_node(node, this)
         if isinstance(node, Literal | Variable) or not _is_constant(node):
             return compiled
-        return Compiled(_once(compiled.run), compiled.kinds)
+        return Compiled(_cache_per_resource(compiled.run), compiled.kinds)
 
-    def _compiled(self, node: Node, this: Kinds) -> Compiled:
+    def _compile_node(self, node: Node, this: Kinds) -> Compiled:
         if isinstance(node, Literal):
             result = () if node.value is None else (node.value,)
             return Compiled(lambda _items, _context: result, frozenset())
@@ -82,7 +92,7 @@ class Compiler:
             operand = self.compile(node.operand, this)
             if node.operator == "as":
                 return as_type(self._types, operand, node.type_name)
-            return self._asked("is", is_type(self._types, operand, node.type_name))
+            return self._false_if_empty("is", is_type(self._types, operand, node.type_name))
         if isinstance(node, Variable):
             return self._variable(node.name, this)
         return self._index(node, this) if isinstance(node, Index) else self._sign(node, this)
@@ -90,9 +100,9 @@ class Compiler:
     def _child(self, node: Child, this: Kinds) -> Compiled:
         name, types = node.name, self._types
         source = self._source(node.source, this)
-        run, kinds = source.run, _kinds_of(source.kinds, name)
+        run, kinds = source.run, _child_types(source.kinds, name)
         if kinds is not None and not kinds:
-            named = types.named(name) if node.source is None else None
+            named = types.find_by_name(name) if node.source is None else None
             if name in Quantity._fields and not source.kinds:
                 return _quantity_part(run, name)
             if named is not None and any(named.name in kind.names for kind in source.kinds or ()):
@@ -138,15 +148,15 @@ class Compiler:
         call = Invocation(
             node.name, source, node.arguments, types=self._types, compile_node=self.compile, outer=this
         )
-        return self._asked(node.name, function.build(call))
+        return self._false_if_empty(node.name, function.build(call))
 
-    def _asked(self, name: str, compiled: Compiled) -> Compiled:
+    def _false_if_empty(self, name: str, compiled: Compiled) -> Compiled:
         """In an invariant, make type and string tests false for an empty input, as ref-1, bdl-8 and ras-2
         assume.
         """
-        if not self._is_rule or name not in _FALSE_OF_NOTHING:
+        if not self._is_rule or name not in _FALSE_IF_EMPTY:
             return compiled
-        truth = truth_of(compiled)
+        truth = as_predicate(compiled)
         return of_truth(lambda items, context: truth(items, context) is True)
 
     def _operation(self, node: Operation, this: Kinds) -> Compiled:
@@ -159,12 +169,12 @@ class Compiler:
         if sign in {"~", "!~"}:
             return of_truth(equivalent(left.run, right.run, wanted=sign == "~"))
         if sign in {"<", ">", "<=", ">="}:
-            return of_truth(ordered(left.run, right.run, sign, is_strict=self._is_rule))
+            return of_truth(compile_comparison(left.run, right.run, sign, is_strict=self._is_rule))
         if sign == "in":
             return of_truth(is_member(left.run, right.run, is_constant=_is_constant(node.right)))
         if sign == "contains":
             return of_truth(is_member(right.run, left.run, is_constant=_is_constant(node.left)))
-        return calculated(left.run, right.run, sign)
+        return compile_arithmetic(left.run, right.run, sign)
 
     def _variable(self, name: str, this: Kinds) -> Compiled:
         if name == "$this":
@@ -174,10 +184,10 @@ class Compiler:
         if name == "$total":
             return Compiled(lambda _items, context: context.total)
         if name in {"%resource", "%rootResource"}:
-            return Compiled(_once(self._resource(is_root=name == "%rootResource")))
+            return Compiled(_cache_per_resource(self._resource(is_root=name == "%rootResource")))
         if name == "%context":
             return Compiled(lambda _items, context: context.start)
-        url = _url_of(name)
+        url = _constant_url(name)
         if url:
             return Compiled(lambda _items, _context: (url,), frozenset())
         if name.startswith("$"):
@@ -229,7 +239,7 @@ class Compiler:
         return Compiled(signed, frozenset())
 
 
-def _url_of(name: str) -> str:
+def _constant_url(name: str) -> str:
     """Return the URL for a constant such as `%ucum` or `%vs-name`, or an empty string for other variables."""
     result = _CONSTANTS.get(name, "")
     for prefix, url in _PREFIXES.items():
@@ -238,7 +248,7 @@ def _url_of(name: str) -> str:
     return result
 
 
-def _once(run: Run) -> Run:
+def _cache_per_resource(run: Run) -> Run:
     """Wrap an expression so that it is evaluated only once per resource."""
 
     def once(items: Items, context: Context) -> Items:
@@ -255,7 +265,7 @@ def _is_constant(node: Node | None) -> bool:
     if isinstance(node, Literal):
         return True
     if isinstance(node, Variable):
-        return node.name in {"%resource", "%rootResource"} or bool(_url_of(node.name))
+        return node.name in {"%resource", "%rootResource"} or bool(_constant_url(node.name))
     if isinstance(node, Call):
         function = FUNCTIONS.get(node.name)
         is_iterating = function is not None and function.is_iterating
@@ -299,7 +309,7 @@ def _union(operands: list[Compiled]) -> Compiled:
     )
 
 
-def _kinds_of(source: Kinds, name: str) -> Kinds:
+def _child_types(source: Kinds, name: str) -> Kinds:
     """Return the possible types of the child element `name`, or None if the source can have any type."""
     if source is None or any(kind.is_abstract for kind in source):
         return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.errors import Undecidable
+from drivers.fhir.fhirpath.errors import UndecidableError
 from drivers.fhir.fhirpath.temporal import Temporal
 
 # Limit (FHIR): Values that the FHIRPath invariants of one resource may visit.
@@ -57,7 +57,9 @@ class Context:
         self.steps_left = STEPS_MAX
 
     def spend(self, steps: int) -> None:
-        """Deduct steps from the evaluation budget. Raises `Undecidable` when it is exhausted."""
+        """Deduct steps from the evaluation budget. Raises `UndecidableError` when it is exhausted."""
         self.steps_left -= steps
         if self.steps_left < 0:
-            raise Undecidable(f"found more than {STEPS_MAX} evaluation steps, expected a smaller resource")
+            raise UndecidableError(
+                f"found more than {STEPS_MAX} evaluation steps, expected a smaller resource"
+            )

@@ -23,7 +23,7 @@ def is_number(value: Any) -> bool:
     return isinstance(value, _NUMBERS) and not isinstance(value, bool)
 
 
-def _matched(left: Any, right: Any) -> tuple[Any, Any]:
+def _coerce(left: Any, right: Any) -> tuple[Any, Any]:
     """Apply implicit conversions to two operands: a number to a Quantity, and a string to a date or time."""
     if isinstance(left, Quantity) and is_number(right):
         return left, Quantity(Decimal(right))
@@ -41,7 +41,7 @@ def are_equal(left: Any, right: Any) -> bool | None:
     left, right = system_value(left), system_value(right)
     if type(left) is type(right) is str:
         return bool(left == right)
-    left, right = _matched(left, right)
+    left, right = _coerce(left, right)
     if isinstance(left, Temporal) and isinstance(right, Temporal):
         if (left.kind == "Time") != (right.kind == "Time"):
             return False
@@ -74,7 +74,7 @@ def compare(left: Any, right: Any) -> int | None:
 
     Raises `EvaluationError` for types that cannot be compared.
     """
-    left, right = _matched(system_value(left), system_value(right))
+    left, right = _coerce(system_value(left), system_value(right))
     if left is None or right is None:
         return None
     if isinstance(left, Temporal) and isinstance(right, Temporal):
@@ -122,7 +122,7 @@ def distinct(items: Sequence[Any]) -> list[Any]:
 
 def are_equivalent(left: Any, right: Any) -> bool:
     """Evaluate `~` (equivalence) for two items."""
-    left, right = _matched(system_value(left), system_value(right))
+    left, right = _coerce(system_value(left), system_value(right))
     if isinstance(left, Temporal) and isinstance(right, Temporal):
         return (left.kind == "Time") == (right.kind == "Time") and left.compare(right) == 0
     if isinstance(left, Quantity) and isinstance(right, Quantity):
@@ -130,7 +130,7 @@ def are_equivalent(left: Any, right: Any) -> bool:
     if is_number(left) and is_number(right):
         digits = min(_decimals(left), _decimals(right))
         return bool(round(Decimal(left), digits) == round(Decimal(right), digits))
-    return bool(_loose_key(left) == _loose_key(right))
+    return bool(_equivalence_key(left) == _equivalence_key(right))
 
 
 def are_collections_equivalent(left: Sequence[Any], right: Sequence[Any]) -> bool:
@@ -153,7 +153,7 @@ def _decimals(value: Any) -> int:
     return max(0, -exponent) if isinstance(exponent, int) else 0
 
 
-def _loose_key(value: Any) -> Any:
+def _equivalence_key(value: Any) -> Any:
     """Return a key for equivalence, which ignores case and kinds of whitespace in strings, and order in
     lists.
     """
@@ -162,7 +162,7 @@ def _loose_key(value: Any) -> Any:
     if isinstance(value, str):
         return _BLANK.sub(" ", value.lower())
     if isinstance(value, dict):
-        return frozenset((name, _loose_key(child)) for name, child in value.items() if name != "id")
+        return frozenset((name, _equivalence_key(child)) for name, child in value.items() if name != "id")
     if isinstance(value, list):
-        return frozenset(Counter(_loose_key(item) for item in value).items())
+        return frozenset(Counter(_equivalence_key(item) for item in value).items())
     return ("boolean", value) if isinstance(value, bool) else value

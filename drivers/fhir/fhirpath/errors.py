@@ -7,13 +7,13 @@ class ExpressionError(ValueError):
     """The expression cannot be compiled because of a syntax error or an unknown function or name."""
 
 
-class Undecidable(Exception):
+class UndecidableError(Exception):
     """The result cannot be determined here, for example because a code system is missing or times differ in
     precision.
     """
 
 
-class EvaluationError(Undecidable):
+class EvaluationError(UndecidableError):
     """The expression cannot be evaluated for this value: it has the wrong type, or several items where one is
     required.
     """

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from drivers.fhir.definitions.definitions import Definitions
-from drivers.fhir.fhirpath.closures import Truth, truth_of
+from drivers.fhir.fhirpath.closures import Truth, as_predicate
 from drivers.fhir.fhirpath.compiler import Compiler
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import Undecidable
-from drivers.fhir.fhirpath.model import TypedValue, ValueType, types_of
+from drivers.fhir.fhirpath.errors import UndecidableError
+from drivers.fhir.fhirpath.model import TypedValue, ValueType, get_type_registry
 from drivers.fhir.fhirpath.parser import parse
 from drivers.fhir.fhirpath.syntax import contains_variable
 
@@ -33,7 +33,8 @@ class Invariant:
     def __call__(self, value: Any, context: Context, extras: Mapping[str, Any] | None = None) -> bool:
         """Return whether the value satisfies the invariant. An empty result `{}` counts as false.
 
-        `extras` holds the id and extensions of a primitive value. Raises `Undecidable` if the result cannot
+        `extras` holds the id and extensions of a primitive value. Raises `UndecidableError` if the result
+        cannot
         be determined, for example because codes are missing or a date is too imprecise.
         """
         this = (TypedValue(self._type, value, extras),)
@@ -42,7 +43,7 @@ class Invariant:
         try:
             return self._truth(this, context) is True
         except RecursionError:
-            raise Undecidable("the nesting is too deep for this expression") from None
+            raise UndecidableError("the nesting is too deep for this expression") from None
 
 
 def compile_invariant(definitions: Definitions, type_name: str, expression: str) -> Invariant:
@@ -50,14 +51,14 @@ def compile_invariant(definitions: Definitions, type_name: str, expression: str)
 
     Raises `ExpressionError`.
     """
-    types = types_of(definitions)
+    types = get_type_registry(definitions)
     type_ = types.at(type_name)
     node = parse(expression)
     unknown: list[str] = []
     compiled = Compiler(types, unknown=unknown).compile(node, frozenset({type_}))
     return Invariant(
         type_,
-        truth_of(compiled),
+        as_predicate(compiled),
         has_context=contains_variable(node, "%context"),
         flaw=unknown[0] if unknown else "",
     )

@@ -54,19 +54,19 @@ def tokens(expression: str) -> list[Token]:
     return result
 
 
-def unquoted(text: str) -> str:
+def unquote(text: str) -> str:
     """Strip the quotes and resolve escapes.
 
     The backslash of an unknown escape is ignored ("String Literals").
     """
     if "\\" not in text:
         return text[1:-1]
-    unescaped = _ESCAPE.sub(_unescaped, text[1:-1])
+    unescaped = _ESCAPE.sub(_unescape, text[1:-1])
     return unescaped.encode("utf-16", "surrogatepass").decode(
         "utf-16", "replace"
     )  # join escaped surrogate pairs into one character
 
 
-def _unescaped(match: re.Match[str]) -> str:
+def _unescape(match: re.Match[str]) -> str:
     escaped = match[1]
     return chr(int(escaped[1:], 16)) if len(escaped) > 1 else _ESCAPED.get(escaped, escaped)

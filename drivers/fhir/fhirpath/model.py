@@ -85,7 +85,7 @@ class ValueType:
             self._steps[name] = steps
         return steps
 
-    def names_of(self, name: str) -> frozenset[str]:
+    def json_keys(self, name: str) -> frozenset[str]:
         """Return all possible JSON keys of a child element, including the `_` keys for ids and extensions."""
         keys = self._names.get(name)
         if keys is None:
@@ -118,7 +118,7 @@ class Types:
         self._definitions: Final = definitions
         self._named: Final[dict[str, ValueType]] = {}
 
-    def named(self, name: str) -> ValueType | None:
+    def find_by_name(self, name: str) -> ValueType | None:
         """Return the type with this name, such as Patient, HumanName or string, or None if it is unknown."""
         cached = self._named.get(name)
         if cached is not None:
@@ -135,7 +135,7 @@ class Types:
         Raises `ExpressionError`.
         """
         first, *steps = path.split(".")
-        value_type = self.named(first)
+        value_type = self.find_by_name(first)
         for step in steps:
             kinds = value_type.step(step.removesuffix("[x]")) if value_type is not None else ()
             value_type = kinds[0].type if len(kinds) == 1 else None
@@ -175,7 +175,7 @@ class Types:
         }
 
     def _of_element(self, element: Element, code: str) -> ValueType:
-        named = self.named(code)
+        named = self.find_by_name(code)
         if named is None:
             raise ExpressionError(f"found the type {code!r} at {element.path}, expected a FHIR R4 type")
         if not element.children:
@@ -188,12 +188,12 @@ class Types:
         For a resource, this is the type that its `resourceType` names.
         """
         name = value.get("resourceType") if type_.is_resource else None
-        concrete = self.named(name) if isinstance(name, str) else None
+        concrete = self.find_by_name(name) if isinstance(name, str) else None
         return type_ if concrete is None else concrete
 
 
 @lru_cache(maxsize=4)
-def types_of(definitions: Definitions) -> Types:
+def get_type_registry(definitions: Definitions) -> Types:
     """Return the cached `Types` registry for these definitions."""
     return Types(definitions)
 
@@ -229,7 +229,7 @@ def _to_system(names: frozenset[str], *, is_primitive: bool) -> Callable[[Any], 
         return None
     if names & {"dateTime", "instant"}:
         return _date_time
-    return _time if names & {"date", "time"} else _plain
+    return _time if names & {"date", "time"} else _identity
 
 
 def _time(value: Any) -> Any:
@@ -244,7 +244,7 @@ def _date_time(value: Any) -> Any:
     return Temporal("DateTime", parsed.fields, parsed.zone_minutes)
 
 
-def _plain(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value
 
 

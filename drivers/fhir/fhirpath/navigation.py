@@ -8,8 +8,10 @@ from typing import Any, Final
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
 
-_FEW: Final = 4
-_NO_VALUES: Final = frozenset({dict, list, type(None)})  # Python types that cannot be a primitive value
+_DIRECT_LOOKUP_KEYS_MAX: Final = 4
+_NON_PRIMITIVE_TYPES: Final = frozenset(
+    {dict, list, type(None)}
+)  # Python types that cannot be a primitive value
 
 
 def add_elements(
@@ -27,26 +29,26 @@ def add_elements(
     raw_extras = content.get(f"_{key}")
     if raw_extras is None:
         items = value if type(value) is list else (value,)
-        result.extend([TypedValue(type_, item) for item in items if type(item) not in _NO_VALUES])
+        result.extend([TypedValue(type_, item) for item in items if type(item) not in _NON_PRIMITIVE_TYPES])
         return
     items = value if type(value) is list else (value,)
     extras = raw_extras if type(raw_extras) is list else [raw_extras]
     for number in range(max(len(items), len(extras))):
         item = items[number] if number < len(items) else None
         extra = extras[number] if number < len(extras) else None
-        if type(item) not in _NO_VALUES or (item is None and extra is not None):
+        if type(item) not in _NON_PRIMITIVE_TYPES or (item is None and extra is not None):
             result.append(TypedValue(type_, item, extra if type(extra) is dict else None))
 
 
 def add_named(types: Types, result: list[Any], item: TypedValue, name: str) -> None:
     """Append the child elements with this FHIRPath name to `result`."""
     steps, content = item.type.step(name), item.content
-    if len(steps) <= _FEW:
+    if len(steps) <= _DIRECT_LOOKUP_KEYS_MAX:
         for key, extras_key, type_ in steps:
             if key in content or extras_key in content:
                 add_elements(types, result, content, key, type_)
         return
-    present = item.type.names_of(name) & content.keys()  # value[x] of an Extension has 50 possible keys
+    present = item.type.json_keys(name) & content.keys()  # value[x] of an Extension has 50 possible keys
     for key in sorted({json_key.removeprefix("_") for json_key in present}) if present else ():
         add_elements(types, result, content, key, item.type.keys[key].type)
 

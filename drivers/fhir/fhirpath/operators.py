@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from decimal import Decimal, DivisionByZero, InvalidOperation, Overflow
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Items, Run, Truth, of_truth, single, truth_of
+from drivers.fhir.fhirpath.closures import Compiled, Items, Run, Truth, as_predicate, of_truth, single
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import (
     are_collections_equal,
@@ -16,15 +16,15 @@ from drivers.fhir.fhirpath.equality import (
     equality_key,
     is_number,
 )
-from drivers.fhir.fhirpath.errors import EvaluationError, Undecidable
+from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, DURATIONS, Quantity, in_unit, multiply
 from drivers.fhir.fhirpath.quantity import divide as divide_quantities
 from drivers.fhir.fhirpath.temporal import Temporal
 
-_OPEN: Final = "the precision or units of these values make their order indeterminate"
+_INDETERMINATE_ORDER: Final = "the precision or units of these values make their order indeterminate"
 
 
-def either(truths: list[Truth], *, decides: bool) -> Truth:
+def compile_and_or(truths: list[Truth], *, decides: bool) -> Truth:
     """Compile `or` if `decides` is True, or `and` if it is False.
 
     An undecidable operand raises only if no other operand determines the result.
@@ -32,11 +32,11 @@ def either(truths: list[Truth], *, decides: bool) -> Truth:
 
     def truth(this: Items, context: Context) -> bool | None:
         result: bool | None = not decides
-        undecidable: Undecidable | None = None
+        undecidable: UndecidableError | None = None
         for operand in truths:
             try:
                 value = operand(this, context)
-            except Undecidable as reason:
+            except UndecidableError as reason:
                 undecidable = reason
                 continue
             if value is decides:
@@ -50,7 +50,7 @@ def either(truths: list[Truth], *, decides: bool) -> Truth:
     return truth
 
 
-def negated(truth: Truth) -> Truth:
+def compile_not(truth: Truth) -> Truth:
     """Compile `truth.not()`."""
 
     def opposite(this: Items, context: Context) -> bool | None:
@@ -62,7 +62,7 @@ def negated(truth: Truth) -> Truth:
 
 def implies(left: Truth, right: Truth) -> Truth:
     """Compile `left implies right` as `left.not() or right`."""
-    return either([negated(left), right], decides=True)
+    return compile_and_or([compile_not(left), right], decides=True)
 
 
 def exclusive(left: Truth, right: Truth) -> Truth:
@@ -84,7 +84,7 @@ def equals(left: Run, right: Run, *, wanted: bool, is_strict: bool) -> Truth:
             return None
         result = are_collections_equal(lhs, rhs)
         if result is None and is_strict:
-            raise Undecidable(_OPEN)
+            raise UndecidableError(_INDETERMINATE_ORDER)
         return None if result is None else result is wanted
 
     return truth
@@ -97,7 +97,7 @@ def equivalent(left: Run, right: Run, *, wanted: bool) -> Truth:
     )
 
 
-def ordered(left: Run, right: Run, sign: str, *, is_strict: bool) -> Truth:
+def compile_comparison(left: Run, right: Run, sign: str, *, is_strict: bool) -> Truth:
     """Compile one of the comparisons `<`, `>`, `<=` and `>=`."""
     order = {"<": python.lt, ">": python.gt, "<=": python.le, ">=": python.ge}[sign]
 
@@ -111,7 +111,7 @@ def ordered(left: Run, right: Run, sign: str, *, is_strict: bool) -> Truth:
             )
         comparison = compare(lhs[0], rhs[0])
         if comparison is None and is_strict:
-            raise Undecidable(_OPEN)
+            raise UndecidableError(_INDETERMINATE_ORDER)
         return None if comparison is None else order(comparison, 0)
 
     return truth
@@ -151,7 +151,7 @@ def _concatenate(left: Any, right: Any) -> str:
 def add(left: Any, right: Any) -> Any:
     """Evaluate `left + right`."""
     if isinstance(left, Temporal) and isinstance(right, Quantity):
-        return _moved(left, right, 1)
+        return _shift_time(left, right, 1)
     if isinstance(left, Quantity) or isinstance(right, Quantity):
         lhs, rhs = _as_quantity(left), _as_quantity(right)
         other = in_unit(rhs, lhs.unit)
@@ -164,14 +164,14 @@ def add(left: Any, right: Any) -> Any:
 def subtract(left: Any, right: Any) -> Any:
     """Evaluate `left - right`."""
     if isinstance(left, Temporal) and isinstance(right, Quantity):
-        return _moved(left, right, -1)
+        return _shift_time(left, right, -1)
     if isinstance(left, Quantity) or isinstance(right, Quantity):
         rhs = _as_quantity(right)
         return add(left, Quantity(-rhs.value, rhs.unit))
     return _numbers(python.sub, left, right)
 
 
-def _moved(time: Temporal, by: Quantity, sign: int) -> Temporal | None:
+def _shift_time(time: Temporal, by: Quantity, sign: int) -> Temporal | None:
     unit = (
         by.unit if by.unit in CALENDAR_UNITS else None if by.unit in {"a", "mo"} else DURATIONS.get(by.unit)
     )
@@ -207,7 +207,7 @@ def _as_quantity(value: Any) -> Quantity:
     return value
 
 
-def _divide_whole(left: Any, right: Any) -> Any:
+def _integer_divide(left: Any, right: Any) -> Any:
     return _numbers(lambda lhs, rhs: int(Decimal(lhs) / Decimal(rhs)) if rhs else None, left, right)
 
 
@@ -224,11 +224,12 @@ def _numbers(calculate: Callable[[Any, Any], Any], left: Any, right: Any) -> Any
 
 
 _ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
-    "+": add, "-": subtract, "*": times, "/": divide, "div": _divide_whole, "mod": _modulo, "&": _concatenate,
+    "+": add, "-": subtract, "*": times, "/": divide, "div": _integer_divide, "mod": _modulo,
+    "&": _concatenate,
 }  # fmt: skip
 
 
-def calculated(left: Run, right: Run, sign: str) -> Compiled:
+def compile_arithmetic(left: Run, right: Run, sign: str) -> Compiled:
     """Compile an arithmetic operator. The result is `{}` if an operand is empty, except for `&`."""
     calculate = _ARITHMETIC[sign]
     accepts_empty = sign == "&"
@@ -248,7 +249,7 @@ def calculated(left: Run, right: Run, sign: str) -> Compiled:
 
 def compiled_logic(sign: str, operands: list[Compiled]) -> Compiled:
     """Compile `and`, `or`, `xor` or `implies`."""
-    truths = [truth_of(operand) for operand in operands]
+    truths = [as_predicate(operand) for operand in operands]
     if sign in {"and", "or"}:
-        return of_truth(either(truths, decides=sign == "or"))
+        return of_truth(compile_and_or(truths, decides=sign == "or"))
     return of_truth((implies if sign == "implies" else exclusive)(*truths))

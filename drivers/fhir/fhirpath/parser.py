@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from drivers.fhir.fhirpath.errors import ExpressionError
-from drivers.fhir.fhirpath.lexer import Token, tokens, unquoted
+from drivers.fhir.fhirpath.lexer import Token, tokens, unquote
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, Quantity
 from drivers.fhir.fhirpath.syntax import (
     Call,
@@ -41,7 +41,7 @@ _LEVELS: Final = (  # operators by precedence, lowest first
     {"*", "/", "div", "mod"},
 )
 _CHAINS: Final = frozenset({"and", "or", "|"})
-_STRENGTH: Final = {operator: level for level, operators in enumerate(_LEVELS) for operator in operators}
+_PRECEDENCE: Final = {operator: level for level, operators in enumerate(_LEVELS) for operator in operators}
 
 
 @lru_cache(maxsize=1024)
@@ -93,10 +93,10 @@ class _Parser:
 
     def operation(self, strength: int) -> Node:
         """Parse an operand and the operators that follow it whose precedence is at least `strength`."""
-        left = self._signed()
+        left = self._parse_unary()
         while True:
             operator = self._token.text
-            level = _STRENGTH.get(operator, -1)
+            level = _PRECEDENCE.get(operator, -1)
             if level < strength or self._token.kind not in {"symbol", "name"}:
                 return left
             self._next += 1
@@ -108,7 +108,7 @@ class _Parser:
             else:
                 left = Operation(operator, left, self.operation(level + 1))
 
-    def _nested(self, parse_inner: Callable[[], Node]) -> Node:
+    def _parse_nested(self, parse_inner: Callable[[], Node]) -> Node:
         self._open += 1
         if self._open > PARENTHESES_MAX:
             raise ExpressionError(f"parentheses are nested more than {PARENTHESES_MAX} deep")
@@ -128,13 +128,13 @@ class _Parser:
         if token.kind not in {"name", "quoted"}:
             raise self._error("a name")
         self._next += 1
-        return token.text if token.kind == "name" else unquoted(token.text)
+        return token.text if token.kind == "name" else unquote(token.text)
 
-    def _signed(self) -> Node:
+    def _parse_unary(self) -> Node:
         if self._has("-") or self._has("+"):
             operator = self._token.text
             self._next += 1
-            return Sign(operator, self._nested(self._signed))
+            return Sign(operator, self._parse_nested(self._parse_unary))
         return self._steps()
 
     def _steps(self) -> Node:
@@ -145,7 +145,7 @@ class _Parser:
                 node = self._invocation(node)
             elif self._has("["):
                 self._next += 1
-                node = Index(node, self._nested(lambda: self.operation(0)))
+                node = Index(node, self._parse_nested(lambda: self.operation(0)))
                 self.expect("]")
             else:
                 return node
@@ -161,7 +161,7 @@ class _Parser:
         while not self._has(")"):
             if arguments:
                 self.expect(",")
-            arguments.append(self._nested(lambda: self.operation(0)))
+            arguments.append(self._parse_nested(lambda: self.operation(0)))
         self._next += 1
         return Call(source, name, tuple(arguments))
 
@@ -173,21 +173,21 @@ class _Parser:
                 return Literal(token.text == "true")
             return self._invocation(None)
         if token.kind == "symbol":
-            return self._bracketed()
+            return self._parse_bracketed()
         if token.kind == "end":
             raise self._error("a name, a function or a value")
         self._next += 1
         if token.kind == "variable":
             name = token.text
-            return Variable(f"%{unquoted(name[1:])}" if name[1] in "'`" else name)
+            return Variable(f"%{unquote(name[1:])}" if name[1] in "'`" else name)
         if token.kind == "number":
             return Literal(self._number(token))
-        return Literal(unquoted(token.text) if token.kind == "text" else self._time(token))
+        return Literal(unquote(token.text) if token.kind == "text" else self._time(token))
 
-    def _bracketed(self) -> Node:
+    def _parse_bracketed(self) -> Node:
         if self._has("("):
             self._next += 1
-            node = self._nested(lambda: self.operation(0))
+            node = self._parse_nested(lambda: self.operation(0))
             self.expect(")")
             return node
         if self._has("{"):
@@ -201,7 +201,7 @@ class _Parser:
         unit = self._token
         if unit.kind == "text":
             self._next += 1
-            return Quantity(Decimal(digits), unquoted(unit.text))
+            return Quantity(Decimal(digits), unquote(unit.text))
         if unit.kind == "name" and unit.text in CALENDAR_UNITS:
             self._next += 1
             return Quantity(Decimal(digits), CALENDAR_UNITS[unit.text])

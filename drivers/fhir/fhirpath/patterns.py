@@ -9,7 +9,7 @@ from typing import Final
 
 from pydantic_core import SchemaError, SchemaValidator, core_schema
 
-from drivers.fhir.fhirpath.errors import EvaluationError, Undecidable
+from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
 
 STEPS_MAX: Final = 100_000_000
 """Maximum steps that Python's regex engine may need to replace matches: about one second."""
@@ -37,11 +37,11 @@ def is_full_match(text: str, pattern: str, flags: str = "") -> bool:
 def replace_matches(text: str, pattern: str, replacement: str) -> str:
     """Replace each match in `text` with `replacement`, in which `$1` refers to a group.
 
-    Raises `EvaluationError`, or `Undecidable` for a pattern that could take too long.
+    Raises `EvaluationError`, or `UndecidableError` for a pattern that could take too long.
     """
     _searcher(pattern)
     if _steps(pattern, len(text)) > STEPS_MAX:
-        raise Undecidable("found a pattern that could backtrack excessively, expected fewer repetitions")
+        raise UndecidableError("found a pattern that could backtrack excessively, expected fewer repetitions")
     groups = re.sub(r"\$(?:(\d+)|\{(\w+)\})", r"\\g<\1\2>", replacement.replace("\\", r"\\"))
     try:
         return re.sub(_with_classes(pattern), groups, text, flags=re.DOTALL)

@@ -21,7 +21,7 @@ DURATIONS: Final[Mapping[str, str]] = dict(
 A FHIR Quantity with such a code is a duration (FHIR R4, "Using FHIR types").
 """
 _UCUM_OF: Final = {unit: code for code, unit in DURATIONS.items()}
-_UNSTEADY: Final = frozenset({"year", "month"})  # calendar units without a fixed length
+_VARIABLE_LENGTH_UNITS: Final = frozenset({"year", "month"})  # calendar units without a fixed length
 
 
 class Quantity(NamedTuple):
@@ -57,12 +57,12 @@ def compare(left: Quantity, right: Quantity, *, is_loose: bool = False) -> int |
     lhs: Fraction | Decimal = left.value
     rhs: Fraction | Decimal = right.value
     if left.unit != right.unit:
-        if not is_loose and (left.unit in _UNSTEADY) != (right.unit in _UNSTEADY):
+        if not is_loose and (left.unit in _VARIABLE_LENGTH_UNITS) != (right.unit in _VARIABLE_LENGTH_UNITS):
             return None
         units = _unit(left.unit), _unit(right.unit)
         if units[0] is None or units[1] is None or units[0].dimensions != units[1].dimensions:
             return None
-        if left.unit in _UNSTEADY and right.unit in _UNSTEADY:
+        if left.unit in _VARIABLE_LENGTH_UNITS and right.unit in _VARIABLE_LENGTH_UNITS:
             lhs, rhs = (value * (12 if unit == "year" else 1) for value, unit in (left, right))
         else:
             lhs, rhs = units[0].in_base(lhs), units[1].in_base(rhs)
@@ -71,7 +71,7 @@ def compare(left: Quantity, right: Quantity, *, is_loose: bool = False) -> int |
 
 def quantity_key(quantity: Quantity) -> tuple[Any, ...]:
     """Return a hashable key that is equal for equal quantities."""
-    if quantity.unit in _UNSTEADY:
+    if quantity.unit in _VARIABLE_LENGTH_UNITS:
         return (quantity.value * (12 if quantity.unit == "year" else 1), "month")
     unit = _unit(quantity.unit)
     return (
@@ -81,14 +81,14 @@ def quantity_key(quantity: Quantity) -> tuple[Any, ...]:
 
 def multiply(left: Quantity, right: Quantity) -> Quantity:
     """Return the product of two quantities."""
-    return Quantity(left.value * right.value, _joined(left.unit, right.unit, "."))
+    return Quantity(left.value * right.value, _combine_units(left.unit, right.unit, "."))
 
 
 def divide(left: Quantity, right: Quantity) -> Quantity:
     """Return the quotient of two quantities. `right` must not be zero."""
     if left.unit == right.unit:
         return Quantity(left.value / right.value)
-    return Quantity(left.value / right.value, _joined(left.unit, right.unit, "/"))
+    return Quantity(left.value / right.value, _combine_units(left.unit, right.unit, "/"))
 
 
 def in_unit(quantity: Quantity, unit: str) -> Quantity | None:
@@ -102,7 +102,7 @@ def in_unit(quantity: Quantity, unit: str) -> Quantity | None:
     return Quantity(Decimal(value.numerator) / value.denominator, unit)
 
 
-def _joined(left: str, right: str, operator: str) -> str:
+def _combine_units(left: str, right: str, operator: str) -> str:
     if right == "1":
         return left
     if left == "1" and operator == ".":

@@ -117,11 +117,11 @@ def _atom(token: str) -> Unit:
     exponent = int(match[2] or 1) if match else 0
     if match is None or not match[1] or abs(exponent) > _EXPONENT_MAX:
         raise ExpressionError(f"found {token!r}, expected a unit")
-    return _times(Unit(Fraction(1)), _named(match[1]), exponent)
+    return _times(Unit(Fraction(1)), _lookup_unit(match[1]), exponent)
 
 
 @lru_cache(maxsize=512)
-def _named(name: str) -> Unit:
+def _lookup_unit(name: str) -> Unit:
     if name in _BASE or name == "[iU]":
         return Unit(Fraction(1), ((name, 1),))
     text = _OTHER.get(name) or _METRIC.get(name)
@@ -132,5 +132,5 @@ def _named(name: str) -> Unit:
     for length in (1, 2):
         prefix, rest = name[:length], name[length:]
         if prefix in _PREFIXES and (rest in _BASE or rest in _METRIC):
-            return _times(Unit(Fraction(10) ** _PREFIXES[prefix]), _named(rest), 1)
+            return _times(Unit(Fraction(10) ** _PREFIXES[prefix]), _lookup_unit(rest), 1)
     raise ExpressionError(f"found {name!r}, expected a unit")

@@ -3,5 +3,5 @@
 from __future__ import annotations
 
 
-class UnreadablePackage(ValueError):
+class UnreadablePackageError(ValueError):
     """A package, or a definition in it, cannot be used. The message names it and gives the reason."""

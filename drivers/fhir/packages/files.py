@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from drivers.fhir.definitions.resource import BYTES_MAX
-from drivers.fhir.packages.errors import UnreadablePackage
+from drivers.fhir.packages.errors import UnreadablePackageError
 
 # Limit (FHIR): Unpacked size of a package.
 # Beyond: The package is rejected.
@@ -24,48 +24,48 @@ UNPACKED_MAX: Final = 1024 * 1024 * 1024
 FILES_MAX: Final = 100_000
 _HEADER_MAX: Final = 1024 * 1024  # maximum size of a long name header, which tarfile reads in one piece
 _FOLDER: Final = "package"
-_ELSEWHERE: Final = re.compile(r"(?:^|[\\/])\.\.(?:[\\/]|$)|^[\\/]|^[A-Za-z]:")
+_ESCAPING_PATH: Final = re.compile(r"(?:^|[\\/])\.\.(?:[\\/]|$)|^[\\/]|^[A-Za-z]:")
 _EXAMPLES: Final = frozenset({"example", "examples", "node_modules"})
 _DEFINITIONS: Final = (".json", ".xml")
 
 
-def files_of(path: Path) -> Iterator[tuple[str, bytes]]:
-    """Yield the name and content of each definition file. Raises `UnreadablePackage`.
+def read_definition_files(path: Path) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and content of each definition file. Raises `UnreadablePackageError`.
 
     `path` is a .tgz or .zip, a folder, or a single definition. Examples are skipped. A folder or .zip that is
     not a package, such as a profiling project, may have its definitions in subfolders of any depth.
     """
     if path.is_dir():
-        yield from _of_folder(path)
+        yield from _read_folder(path)
         return
     try:
         with path.open("rb") as file:
             start = file.read(4)
             file.seek(0)
             if start[:2] == b"\x1f\x8b":
-                yield from _of_tar(file)
+                yield from _read_tar(file)
             elif start == b"PK\x03\x04":
-                yield from _of_zip(file)
+                yield from _read_zip(file)
             elif start.lstrip(b"\xef\xbb\xbf \t\r\n")[:1] in {b"{", b"<"}:
-                yield path.name, _whole(file, path.name)
+                yield path.name, _read_limited(file, path.name)
             else:
-                raise UnreadablePackage(
+                raise UnreadablePackageError(
                     "found an unknown file format, expected a .tgz package as published by npm and FHIR "
                     "registries"
                 )
     except (tarfile.TarError, zipfile.BadZipFile, zlib.error, gzip.BadGzipFile, EOFError) as error:
-        raise UnreadablePackage(f"corrupt archive: {error}") from None
+        raise UnreadablePackageError(f"corrupt archive: {error}") from None
     # raised by zipfile for a password or an unsupported compression method
     except (RuntimeError, NotImplementedError) as error:
-        raise UnreadablePackage(f"cannot read the archive: {error}") from None
+        raise UnreadablePackageError(f"cannot read the archive: {error}") from None
     except OSError as error:
-        raise UnreadablePackage(f"cannot read the file: {error.strerror}") from None
+        raise UnreadablePackageError(f"cannot read the file: {error.strerror}") from None
 
 
-def _whole(file: IO[bytes], name: str) -> bytes:
+def _read_limited(file: IO[bytes], name: str) -> bytes:
     content = file.read(BYTES_MAX + 1)
     if len(content) > BYTES_MAX:
-        raise UnreadablePackage(f"{name}: larger than {BYTES_MAX} bytes")
+        raise UnreadablePackageError(f"{name}: larger than {BYTES_MAX} bytes")
     return content
 
 
@@ -82,11 +82,11 @@ def _is_definition(name: str, *, is_loose: bool = False) -> bool:
 
 
 def _check_name(name: str) -> None:
-    if _ELSEWHERE.search(name):
-        raise UnreadablePackage(f"the file {name!r} has a path outside the package")
+    if _ESCAPING_PATH.search(name):
+        raise UnreadablePackageError(f"the file {name!r} has a path outside the package")
 
 
-def _of_folder(path: Path) -> Iterator[tuple[str, bytes]]:
+def _read_folder(path: Path) -> Iterator[tuple[str, bytes]]:
     folder = path / _FOLDER if (path / _FOLDER).is_dir() else path
     is_loose = folder.name != _FOLDER
     for count, file in enumerate(folder.rglob("*") if is_loose else sorted(folder.iterdir()), 1):
@@ -94,10 +94,10 @@ def _of_folder(path: Path) -> Iterator[tuple[str, bytes]]:
         name = file.relative_to(folder).as_posix()
         if _is_definition(name, is_loose=is_loose) and file.is_file():
             with file.open("rb") as opened:
-                yield name, _whole(opened, name)
+                yield name, _read_limited(opened, name)
 
 
-def _of_zip(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
+def _read_zip(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
     left = UNPACKED_MAX
     with zipfile.ZipFile(file) as archive:
         members = archive.infolist()
@@ -107,20 +107,20 @@ def _of_zip(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
             _check_name(member.filename)
             if not member.is_dir() and _is_definition(member.filename, is_loose=is_loose):
                 with archive.open(member) as opened:
-                    content = _whole(opened, member.filename)
+                    content = _read_limited(opened, member.filename)
                 left -= len(content)
                 if left < 0:
-                    raise _too_much()
+                    raise _too_large_error()
                 yield member.filename, content
 
 
 def _check_count(count: int) -> None:
     if count > FILES_MAX:
-        raise UnreadablePackage(f"the package has more than {FILES_MAX} files")
+        raise UnreadablePackageError(f"the package has more than {FILES_MAX} files")
 
 
-def _too_much() -> UnreadablePackage:
-    return UnreadablePackage(f"the unpacked package is larger than {UNPACKED_MAX} bytes")
+def _too_large_error() -> UnreadablePackageError:
+    return UnreadablePackageError(f"the unpacked package is larger than {UNPACKED_MAX} bytes")
 
 
 class _Unpacked(io.RawIOBase):
@@ -131,11 +131,11 @@ class _Unpacked(io.RawIOBase):
         self._left = UNPACKED_MAX
 
     def read(self, size: int = -1) -> bytes:
-        """Read decompressed bytes. Raises `UnreadablePackage` once the limit is exceeded."""
+        """Read decompressed bytes. Raises `UnreadablePackageError` once the limit is exceeded."""
         data = self._file.read(size)
         self._left -= len(data)
         if self._left < 0:
-            raise _too_much()
+            raise _too_large_error()
         return data
 
 
@@ -150,7 +150,9 @@ class _Member(tarfile.TarInfo):
         """
         member = super().frombuf(buf, encoding, errors)
         if member.type in _LONG_NAMES and member.size > _HEADER_MAX:
-            raise UnreadablePackage(f"the archive has a file name of {member.size} bytes, which is too long")
+            raise UnreadablePackageError(
+                f"the archive has a file name of {member.size} bytes, which is too long"
+            )
         return member
 
 
@@ -163,13 +165,13 @@ _LONG_NAMES: Final = {
 }
 
 
-def _of_tar(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
+def _read_tar(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
     with tarfile.open(fileobj=_Unpacked(file), mode="r|", tarinfo=_Member) as archive:
         for count, member in enumerate(archive, 1):
             _check_count(count)
             _check_name(member.name)
             if member.issym() or member.islnk():
-                raise UnreadablePackage(f"found the link {member.name!r}, expected only regular files")
+                raise UnreadablePackageError(f"found the link {member.name!r}, expected only regular files")
             opened = archive.extractfile(member) if _is_definition(member.name) else None
             if opened is not None:
-                yield member.name, _whole(opened, member.name)
+                yield member.name, _read_limited(opened, member.name)

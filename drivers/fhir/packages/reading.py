@@ -8,13 +8,13 @@ from typing import Any, Final, NamedTuple
 
 from drivers.fhir.definitions.definitions import Definitions, standard_definitions
 from drivers.fhir.definitions.reduction import reduce_code_system, reduce_structure
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
 from drivers.fhir.definitions.structure import Structure
-from drivers.fhir.packages.errors import UnreadablePackage
-from drivers.fhir.packages.files import files_of
+from drivers.fhir.packages.errors import UnreadablePackageError
+from drivers.fhir.packages.files import read_definition_files
 from drivers.fhir.packages.snapshots import SnapshotMaker
 from drivers.fhir.validation.files import standard_validator
-from drivers.fhir.validation.places import path_of
+from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.rules import SHAPES
 from drivers.fhir.xml.reading import read_xml
 
@@ -46,21 +46,21 @@ class UserDefinitions(NamedTuple):
 def read_package(path: Path) -> Package:
     """Read a .tgz or .zip, a folder, or a file with one definition or a Bundle of definitions.
 
-    Raises `UnreadablePackage`.
+    Raises `UnreadablePackageError`.
     """
     manifest: Mapping[str, Any] = {}
     definitions: list[Resource] = []
     try:
-        for name, content in files_of(path):
+        for name, content in read_definition_files(path):
             if name.removeprefix("./") in _MANIFESTS:
                 manifest = _read(name, content)
                 _check_version(manifest)
-            elif not _is_something_else(name, content):
-                definitions += _definitions_in(_read(name, content))
-    except UnreadablePackage as error:
-        raise UnreadablePackage(f"{path}: {error}") from None
+            elif not _is_non_resource(name, content):
+                definitions += _extract_definitions(_read(name, content))
+    except UnreadablePackageError as error:
+        raise UnreadablePackageError(f"{path}: {error}") from None
     if not definitions:
-        raise UnreadablePackage(f"{path}: no profiles, value sets or code systems found")
+        raise UnreadablePackageError(f"{path}: no profiles, value sets or code systems found")
     dependencies = manifest.get("dependencies")
     return Package(
         str(manifest.get("name", path.name)),
@@ -70,7 +70,7 @@ def read_package(path: Path) -> Package:
     )
 
 
-def _is_something_else(name: str, content: bytes) -> bool:
+def _is_non_resource(name: str, content: bytes) -> bool:
     """Return whether a file in a project's subfolder is not a resource, such as an editor's settings."""
     folder = name.removeprefix("./").rpartition("/")[0]
     marker = b"http://hl7.org/fhir" if name.endswith(".xml") else b'"resourceType"'
@@ -80,7 +80,7 @@ def _is_something_else(name: str, content: bytes) -> bool:
 def load_definitions(paths: Iterable[Path]) -> UserDefinitions:
     """Load the definitions of these packages. If two have the same URL, the later one wins.
 
-    Raises `UnreadablePackage` if a package cannot be read at all.
+    Raises `UnreadablePackageError` if a package cannot be read at all.
     """
     packages = [read_package(path) for path in paths]
     names = {package.name for package in packages}
@@ -96,8 +96,8 @@ def load_definitions(paths: Iterable[Path]) -> UserDefinitions:
     usable: list[Resource] = []
     for definition in by_url.values():
         try:
-            usable.append(_checked(definition, maker))
-        except UnreadablePackage as error:
+            usable.append(_prepare_definition(definition, maker))
+        except UnreadablePackageError as error:
             problems.append(str(error))
     problems += [
         f"the rules of {url} are not checked: no package contains it" for url in sorted(maker.missing)
@@ -105,7 +105,7 @@ def load_definitions(paths: Iterable[Path]) -> UserDefinitions:
     return UserDefinitions(Definitions(usable), problems)
 
 
-def _checked(definition: Resource, maker: SnapshotMaker) -> Resource:
+def _prepare_definition(definition: Resource, maker: SnapshotMaker) -> Resource:
     """Validate a StructureDefinition and generate its snapshot if it is missing.
 
     Return other definitions unchanged.
@@ -136,15 +136,17 @@ def _check_types(definition: Resource) -> None:
         used, failure = definition, error
     for issue in standard_validator().examine(used).faults:
         if issue.rule.startswith(SHAPES) and not issue.is_warning:
-            path = path_of(issue.steps).replace("snapshot", part, 1)
+            path = format_path(issue.steps).replace("snapshot", part, 1)
             detail = f"{path}: found {issue.found}, expected {issue.expected}"
-            raise UnreadablePackage(f"{definition['url']} is not a usable definition: {detail}")
+            raise UnreadablePackageError(f"{definition['url']} is not a usable definition: {detail}")
     if failure is not None:
         raise _unusable(definition, failure)
 
 
-def _unusable(definition: Resource, error: Exception) -> UnreadablePackage:
-    return UnreadablePackage(f"{definition['url']} is not a usable definition: missing or invalid {error}")
+def _unusable(definition: Resource, error: Exception) -> UnreadablePackageError:
+    return UnreadablePackageError(
+        f"{definition['url']} is not a usable definition: missing or invalid {error}"
+    )
 
 
 def _read(name: str, content: bytes) -> Resource:
@@ -152,9 +154,9 @@ def _read(name: str, content: bytes) -> Resource:
         if name.endswith(".xml"):
             return read_xml(content, standard_definitions()).resource
         return read_json(content)
-    except UnreadableResource as error:
+    except UnreadableResourceError as error:
         location = f"{name}, line {error.line}" if error.line else name
-        raise UnreadablePackage(f"{location}: {error}") from None
+        raise UnreadablePackageError(f"{location}: {error}") from None
 
 
 def _check_version(manifest: Mapping[str, Any]) -> None:
@@ -164,12 +166,12 @@ def _check_version(manifest: Mapping[str, Any]) -> None:
         and versions
         and not any(str(version).startswith(_VERSIONS) for version in versions)
     ):
-        raise UnreadablePackage(
+        raise UnreadablePackageError(
             f"found a package for FHIR {', '.join(map(str, versions))}, expected 4.0 (R4)"
         )
 
 
-def _definitions_in(resource: Resource) -> list[Resource]:
+def _extract_definitions(resource: Resource) -> list[Resource]:
     """Return the definitions in a resource or Bundle, reduced by removing their documentation."""
     kind = resource.get("resourceType")
     if kind == "Bundle":
@@ -183,7 +185,7 @@ def _definitions_in(resource: Resource) -> list[Resource]:
             definition
             for nested in inner
             if isinstance(nested, dict)
-            for definition in _definitions_in(nested)
+            for definition in _extract_definitions(nested)
         ]
     if kind not in {"StructureDefinition", "ValueSet", "CodeSystem"} or not isinstance(
         resource.get("url"), str

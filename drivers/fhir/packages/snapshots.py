@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.definitions.definitions import CORE
-from drivers.fhir.packages.errors import UnreadablePackage
+from drivers.fhir.packages.errors import UnreadablePackageError
 
 ELEMENTS_MAX: Final = 100_000
 _CHOICE: Final = "[x]"
@@ -23,13 +23,15 @@ Definition = Mapping[str, Any]
 class _Node:
     """An element with its children and slices."""
 
-    __slots__ = ("children", "definition", "is_short", "slices")
+    __slots__ = ("children", "definition", "slices", "uses_typed_names")
 
     def __init__(self, definition: Definition) -> None:
         self.definition: Final = dict(definition)
         self.children: dict[str, _Node] = {}
         self.slices: Final[dict[str, _Node]] = {}
-        self.is_short = False  # a choice element whose types were constrained by names such as valueQuantity
+        self.uses_typed_names = (
+            False  # a choice element whose types were constrained by names such as valueQuantity
+        )
 
 
 class SnapshotMaker:
@@ -39,16 +41,16 @@ class SnapshotMaker:
         """Create a generator. `find` looks up a StructureDefinition by its canonical URL."""
         self._find: Final = find
         self._trees: Final[dict[str, _Node]] = {}
-        self._under_way: Final[list[str]] = []
+        self._in_progress: Final[list[str]] = []
         self._elements = 0
         self.missing: Final[set[str]] = set()
         """Element profiles that no package contains. Such elements get the children of their base type."""
 
     def snapshot(self, definition: Definition) -> list[dict[str, Any]]:
-        """Return the snapshot elements of a StructureDefinition. Raises `UnreadablePackage`."""
+        """Return the snapshot elements of a StructureDefinition. Raises `UnreadablePackageError`."""
         self._elements = 0
-        root = self._derived(definition)
-        return list(_flattened(root, definition["type"].rpartition("/")[2]))
+        root = self._derive_tree(definition)
+        return list(_flatten(root, definition["type"].rpartition("/")[2]))
 
     def _tree(self, url: str) -> _Node:
         """Return the element tree of a definition, from its snapshot or else generated from its
@@ -59,31 +61,31 @@ class SnapshotMaker:
             return cached
         definition = self._find(url)
         if definition is None or definition.get("resourceType") != "StructureDefinition":
-            raise UnreadablePackage(f"no package contains the definition {url}")
+            raise UnreadablePackageError(f"no package contains the definition {url}")
         elements = definition.get("snapshot", {}).get("element")
-        self._trees[url] = tree = _grown(elements) if elements else self._derived(definition)
+        self._trees[url] = tree = _build_tree(elements) if elements else self._derive_tree(definition)
         return tree
 
-    def _derived(self, definition: Definition) -> _Node:
+    def _derive_tree(self, definition: Definition) -> _Node:
         """Return the tree of the base definition with the differential applied."""
         url = definition["url"]
-        if url in self._under_way:
-            raise UnreadablePackage(f"{url} derives from itself")
-        self._under_way.append(url)
+        if url in self._in_progress:
+            raise UnreadablePackageError(f"{url} derives from itself")
+        self._in_progress.append(url)
         try:
-            root = self._copied(self._tree(definition["baseDefinition"]))
+            root = self._copy(self._tree(definition["baseDefinition"]))
             before: list[tuple[str, str]] = []
             for change in definition.get("differential", {}).get("element", ()):
                 before = _steps(change, before)
                 self._change(root, before, change, is_new_type=definition.get("derivation") != "constraint")
         except (KeyError, TypeError, AttributeError) as error:
-            raise UnreadablePackage(
+            raise UnreadablePackageError(
                 f"{url} is not a usable definition: missing or invalid {error}"
             ) from error
-        except UnreadablePackage as error:
-            raise UnreadablePackage(f"{url}: {error}") from None
+        except UnreadablePackageError as error:
+            raise UnreadablePackageError(f"{url}: {error}") from None
         finally:
-            self._under_way.pop()
+            self._in_progress.pop()
         return root
 
     def _change(
@@ -91,7 +93,7 @@ class SnapshotMaker:
     ) -> None:
         node = root
         for number, (name, slice_name) in enumerate(steps):
-            children = self._opened(node, root)
+            children = self._expand_children(node, root)
             is_last = number == len(steps) - 1
             if name not in children and is_new_type and is_last:
                 children[name] = _Node({key: value for key, value in change.items() if key != "sliceName"})
@@ -101,16 +103,16 @@ class SnapshotMaker:
     def _child(self, parent: _Node, name: str, slice_name: str, path: str) -> _Node:
         child = parent.children.get(name)
         if child is None:
-            return self._of_type(parent, name, path)
+            return self._type_slice(parent, name, path)
         if not slice_name:
             return child
         if slice_name not in child.slices:
             if name in {"extension", "modifierExtension"}:
                 child.definition.setdefault("slicing", _BY_URL)
-            child.slices[slice_name] = self._sliced(child, slice_name)
+            child.slices[slice_name] = self._new_slice(child, slice_name)
         return child.slices[slice_name]
 
-    def _of_type(self, parent: _Node, name: str, path: str) -> _Node:
+    def _type_slice(self, parent: _Node, name: str, path: str) -> _Node:
         """Return the type slice of a choice element for a name such as `valueQuantity`, restricting the
         choice's types.
         """
@@ -126,27 +128,27 @@ class SnapshotMaker:
                 for element_type in types
                 if f"{stem}{element_type['code'][:1].upper()}{element_type['code'][1:]}" == name
             ]
-            if matching_types or choice.is_short:
-                new_slice = self._sliced(choice, name)
+            if matching_types or choice.uses_typed_names:
+                new_slice = self._new_slice(choice, name)
                 new_slice.definition["type"] = matching_types or [
                     {"code": _type_code(name.removeprefix(stem))}
                 ]
-                if "slicing" not in choice.definition or choice.is_short:
+                if "slicing" not in choice.definition or choice.uses_typed_names:
                     choice.definition["slicing"] = _BY_TYPE
-                    before = types if choice.is_short else []
+                    before = types if choice.uses_typed_names else []
                     choice.definition["type"] = [*before, *new_slice.definition["type"]]
-                    choice.is_short = True
+                    choice.uses_typed_names = True
                 choice.slices[name] = new_slice
                 return new_slice
-        raise UnreadablePackage(f"found {path}, expected an element of the base definition")
+        raise UnreadablePackageError(f"found {path}, expected an element of the base definition")
 
-    def _sliced(self, node: _Node, name: str) -> _Node:
-        new_slice = self._copied(node, with_slices=False)
+    def _new_slice(self, node: _Node, name: str) -> _Node:
+        new_slice = self._copy(node, with_slices=False)
         new_slice.definition.pop("slicing", None)
         new_slice.definition.update(sliceName=name, min=0)
         return new_slice
 
-    def _opened(self, node: _Node, root: _Node) -> dict[str, _Node]:
+    def _expand_children(self, node: _Node, root: _Node) -> dict[str, _Node]:
         """Return an element's children, expanding them from its type or content reference if necessary."""
         if node.children:
             return node.children
@@ -165,18 +167,18 @@ class SnapshotMaker:
             if len(profiles) == 1 and not is_available:
                 self.missing.add(profiles[0])
             source = self._tree(profiles[0] if is_available else CORE + only["code"])
-        node.children = {name: self._copied(child) for name, child in source.children.items()}
+        node.children = {name: self._copy(child) for name, child in source.children.items()}
         node.definition.pop("contentReference", None)
         return node.children
 
-    def _copied(self, node: _Node, *, with_slices: bool = True) -> _Node:
+    def _copy(self, node: _Node, *, with_slices: bool = True) -> _Node:
         self._elements += 1
         if self._elements > ELEMENTS_MAX:
-            raise UnreadablePackage(f"the snapshot has more than {ELEMENTS_MAX} elements")
+            raise UnreadablePackageError(f"the snapshot has more than {ELEMENTS_MAX} elements")
         clone = _Node(node.definition)
-        clone.children = {name: self._copied(child) for name, child in node.children.items()}
+        clone.children = {name: self._copy(child) for name, child in node.children.items()}
         if with_slices:
-            clone.slices.update((name, self._copied(slice_node)) for name, slice_node in node.slices.items())
+            clone.slices.update((name, self._copy(slice_node)) for name, slice_node in node.slices.items())
         return clone
 
 
@@ -223,14 +225,14 @@ def _merge(node: _Node, change: Definition) -> None:
         definition["constraint"] = [*inherited, *added.values()]
 
 
-def _grown(elements: Sequence[Definition]) -> _Node:
+def _build_tree(elements: Sequence[Definition]) -> _Node:
     """Build the element tree of a snapshot."""
     root = _Node(elements[0])
     ancestors = [root]
     for element in elements[1:]:
         names = element["path"].split(".")
         if len(names) < 2 or len(names) > len(ancestors) + 1:
-            raise UnreadablePackage(f"{element['path']} has no parent element")
+            raise UnreadablePackageError(f"{element['path']} has no parent element")
         parent, node = ancestors[len(names) - 2], _Node(element)
         if element.get("sliceName") and names[-1] in parent.children:
             parent.children[names[-1]].slices[element["sliceName"]] = node
@@ -240,12 +242,12 @@ def _grown(elements: Sequence[Definition]) -> _Node:
     return root
 
 
-def _flattened(node: _Node, path: str, identity: str = "") -> Iterator[dict[str, Any]]:
+def _flatten(node: _Node, path: str, identity: str = "") -> Iterator[dict[str, Any]]:
     """Yield the elements of a tree in snapshot order."""
     identity = identity or path
     yield {**node.definition, "id": identity, "path": path}
     for name, child in node.children.items():
         below = f"{identity}.{name}"
-        yield from _flattened(child, f"{path}.{name}", below)
+        yield from _flatten(child, f"{path}.{name}", below)
         for slice_name, slice_node in child.slices.items():
-            yield from _flattened(slice_node, f"{path}.{name}", f"{below}:{slice_name}")
+            yield from _flatten(slice_node, f"{path}.{name}", f"{below}:{slice_name}")

@@ -7,7 +7,7 @@ from urllib.parse import quote, urlsplit
 
 import msgspec
 
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import HostPort, fault, host_port
 
 PORTS: Final = {"http": 80, "https": 443}
@@ -38,15 +38,15 @@ def read_address(value: object) -> WebAddress:
     """
     expected = "a URL such as https://fhir.example/r4"
     if not isinstance(value, str):
-        raise fault(shown(value), expected)
+        raise fault(format_value(value), expected)
     try:
         parts = urlsplit(value.strip())
     except ValueError:
-        raise fault(shown(value), expected) from None
+        raise fault(format_value(value), expected) from None
     if "@" in parts.netloc:
         raise fault("a user name or password in the URL", "the credentials in `client` and `secret_file`")
     if parts.scheme not in PORTS or not parts.netloc or parts.query or parts.fragment:
-        raise fault(shown(value), expected)
+        raise fault(format_value(value), expected)
     path = parts.path.rstrip("/").removesuffix("/metadata").rstrip("/")
     return WebAddress(
         parts.scheme, host_port(parts.netloc, PORTS[parts.scheme]), quote(path, safe="/%:@~+,;=!$&'()*")

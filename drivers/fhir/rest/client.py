@@ -7,12 +7,12 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
 from drivers.fhir.rest.address import WebAddress, read_address
-from drivers.fhir.rest.answers import refusal_in
-from drivers.fhir.rest.http_client import client_for
+from drivers.fhir.rest.http_client import create_client
+from drivers.fhir.rest.responses import rejection_reason
 from drivers.fhir.rest.tokens import TokenSource
-from gateway.aio.http.async_client import NoResponse
+from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tls import TlsFiles
 from gateway.core.clock import Clock
@@ -21,11 +21,11 @@ from gateway.core.errors import LinkError, RemoteProtocolError
 JSON: Final = "application/fhir+json"
 # Limit (FHIR): One response of a FHIR server.
 # Beyond: The connection is closed. The document stays queued and is retried.
-ANSWER_BYTES_MAX: Final = 64 << 20
+RESPONSE_BYTES_MAX: Final = 64 << 20
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
-FRESH: Final = {"Cache-Control": "no-cache"}  # some servers cache search results for a minute
+NO_CACHE: Final = {"Cache-Control": "no-cache"}  # some servers cache search results for a minute
 # characters allowed in a URL; some servers fail to percent-encode the others
-_ADDRESS: Final = "%:/?#[]@!$&'()*+,;=|~"
+_URL_SAFE: Final = "%:/?#[]@!$&'()*+,;=|~"
 PAGES_MAX: Final = 10_000  # per search
 
 
@@ -46,9 +46,9 @@ class FhirClient:
         self._tokens: Final = tokens
         self._timeout_s: Final = timeout_s
         self._clock: Final = clock
-        self._http: Final = client_for(base, tls=tls, clock=clock, body_bytes_max=ANSWER_BYTES_MAX)
+        self._http: Final = create_client(base, tls=tls, clock=clock, body_bytes_max=RESPONSE_BYTES_MAX)
 
-    async def ask(
+    async def request(
         self, method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes = b""
     ) -> HttpResponse:
         """Send a request.
@@ -58,12 +58,12 @@ class FhirClient:
         If the server rejects the token, a new one is fetched and the request is retried once. Redirects are
         not followed, because their target must not receive the token or patient data.
         """
-        response = await self._ask(method, path, headers or {}, body)
+        response = await self._send(method, path, headers or {}, body)
         if response.status == 401 and self._tokens is not None:
-            self._tokens.forget()
-            response = await self._ask(method, path, headers or {}, body)
+            self._tokens.invalidate()
+            response = await self._send(method, path, headers or {}, body)
         if response.status in REDIRECTS:
-            target = _shown_place(response.headers.get("location", ""), path)
+            target = _sanitise_redirect(response.headers.get("location", ""), path)
             raise LinkError(f"{self.base} redirects to {target}: set `url` to the correct address")
         return response
 
@@ -73,16 +73,16 @@ class FhirClient:
         seen: set[str] = set()
         while path not in seen and len(seen) < PAGES_MAX:
             seen.add(path)
-            bundle = self._page(await self.ask("GET", path, FRESH))
-            for entry in _listed(bundle.get("entry")):
+            bundle = self._page(await self.request("GET", path, NO_CACHE))
+            for entry in _as_list(bundle.get("entry")):
                 resource = entry.get("resource") if isinstance(entry, dict) else None
                 if isinstance(resource, dict) and _mode(entry) != "outcome":
                     yield resource
-            links = [link for link in _listed(bundle.get("link")) if isinstance(link, dict)]
+            links = [link for link in _as_list(bundle.get("link")) if isinstance(link, dict)]
             following = [link.get("url") for link in links if link.get("relation") == "next"]
             if not following:
                 return
-            path = self._path_of(str(following[0]))
+            path = self._next_page_path(str(following[0]))
 
     def close(self) -> None:
         """Close the connection."""
@@ -92,12 +92,12 @@ class FhirClient:
 
     def _page(self, response: HttpResponse) -> Resource:
         """Parse one page of search results. Raises `LinkError` or `RemoteProtocolError`."""
-        rejection = refusal_in(response, now_s=self._clock.wall_ns() / 1e9)
+        rejection = rejection_reason(response, now_s=self._clock.wall_ns() / 1e9)
         if rejection is not None:
             raise LinkError(f"{self.base}: search rejected: {rejection}")
         try:
             bundle = read_json(response.body)
-        except UnreadableResource as error:
+        except UnreadableResourceError as error:
             raise RemoteProtocolError(
                 f"{self.base} returned an unreadable search response: {error}"
             ) from None
@@ -105,7 +105,7 @@ class FhirClient:
             raise RemoteProtocolError(f"{self.base} returned a search response that is not a Bundle")
         return bundle
 
-    async def _ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> HttpResponse:
+    async def _send(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> HttpResponse:
         fields = {"Host": self.base.authority, "Accept": JSON, "User-Agent": "edge-gateway", **headers}
         if body:
             fields.setdefault("Content-Type", f"{JSON}; charset=utf-8")
@@ -115,19 +115,19 @@ class FhirClient:
         target = f"{self.base.path}{separator}{path}" or "/"
         try:
             return await self._http.request(method, target, fields.items(), body, timeout_s=self._timeout_s)
-        except NoResponse as lost:
+        except NoResponseError as lost:
             if not lost.was_kept or method != "GET":
                 raise
         await asyncio.sleep(0)  # the server had closed an idle keep-alive connection, which is not an error
         return await self._http.request(method, target, fields.items(), body, timeout_s=self._timeout_s)
 
-    def _path_of(self, url: str) -> str:
+    def _next_page_path(self, url: str) -> str:
         """Return the relative path of the next page.
 
         It must be on the same server, because the token is sent there.
         """
         try:
-            parts = urlsplit(quote(url, safe=_ADDRESS))
+            parts = urlsplit(quote(url, safe=_URL_SAFE))
         except ValueError:
             raise RemoteProtocolError(f"{self.base} returned an invalid URL for the next page") from None
         query = f"?{parts.query}" if parts.query else ""
@@ -144,7 +144,7 @@ class FhirClient:
         return f"{parts.path.removeprefix(self.base.path).lstrip('/')}{query}"
 
 
-def _listed(value: object) -> list[Any]:
+def _as_list(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
@@ -153,7 +153,7 @@ def _mode(entry: Mapping[str, Any]) -> object:
     return search.get("mode") if isinstance(search, dict) else None
 
 
-def _shown_place(location: str, path: str) -> str:
+def _sanitise_redirect(location: str, path: str) -> str:
     """Return the base URL of a redirect target.
 
     The query and the requested path may be patient data and are removed.

@@ -12,45 +12,47 @@ import uuid
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from drivers.fhir.definitions.resource import ID, Resource, UnreadableResource, read_json, write_json
+from drivers.fhir.definitions.resource import ID, Resource, UnreadableResourceError, read_json, write_json
 from drivers.fhir.resource_types import RESOURCE_TYPES
-from drivers.fhir.rest.answers import refusal_in
 from drivers.fhir.rest.client import FhirClient
 from drivers.fhir.rest.recent_writes import RecentWrites
 from drivers.fhir.rest.remote_state import RemoteState
 from drivers.fhir.rest.resources import (
+    add_tracking_identifier,
     business_query,
     has_conditional_references,
-    is_found_by,
-    is_kept_by,
+    is_contained_in,
     is_same,
-    marked,
+    matches_query,
     token_query,
     version_of,
 )
+from drivers.fhir.rest.responses import rejection_reason
 from drivers.fhir.rest.transaction_updates import ConflictTimer, has_ambiguous_condition, remove_labels
 from drivers.fhir.studies import (
     OTHER_PATIENT,
     TYPE,
-    UIDS,
-    has_objects,
-    is_of_other_patient,
+    UID_SYSTEM,
+    belongs_to_other_patient,
+    is_study_with_series,
     lacks_objects_of,
+    merge_studies,
     study_uid,
     subject_at_server,
-    with_objects_of,
 )
 from drivers.fhir.updates.completion import complete, needs_completion
-from drivers.fhir.updates.server_state import UpdateRefused
-from gateway.aio.http.async_client import NoResponse
+from drivers.fhir.updates.server_state import UpdateRejectedError
+from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.http.async_client import NoResponseError
 from gateway.aio.http.client_session import HttpResponse
-from gateway.aio.patient_thread import PatientThread
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
-SETTLE_S: Final = 1.0  # delay for a server that may still be processing a request whose connection was lost
-BRIEF_BYTES_MAX: Final = 100_000  # larger resources are parsed in a worker thread
-ROUNDS_MAX: Final = 5  # attempts while another client keeps changing the same resource
+RESEND_DELAY_S: Final = (
+    1.0  # delay for a server that may still be processing a request whose connection was lost
+)
+INLINE_PARSE_BYTES_MAX: Final = 100_000  # larger resources are parsed in a worker thread
+CONFLICT_ATTEMPTS_MAX: Final = 5  # attempts while another client keeps changing the same resource
 CONFLICTS: Final = frozenset({409, 412})
 
 
@@ -76,7 +78,7 @@ class ResourceDelivery:
         replaces: bool,
         overwrites: bool,
         clock: Clock,
-        thread: PatientThread,
+        thread: DetachedWorker,
         recent: RecentWrites | None = None,
         conflicts: ConflictTimer | None = None,
     ) -> None:
@@ -92,18 +94,18 @@ class ResourceDelivery:
         self._replaces: Final = replaces
         self._overwrites: Final = overwrites
         self._clock: Final = clock
-        self.refused_with = b""  # body of the response that rejected the last resource
+        self.rejection_body = b""  # body of the response that rejected the last resource
 
     async def deliver(self, data: bytes, *, mark: uuid.UUID, may_be_there: bool) -> str | None:
         """Deliver a resource. `mark` must be the same each time that the document is sent."""
-        self.refused_with = b""
+        self.rejection_body = b""
         try:
-            if len(data) <= BRIEF_BYTES_MAX and data.startswith(b"{"):
+            if len(data) <= INLINE_PARSE_BYTES_MAX and data.startswith(b"{"):
                 resource, data = read_resource(data)
             else:  # parsing it, or loading the definitions for XML, must not block other connections
                 original = data
                 resource, data = await self._thread.run(lambda: read_resource(original))
-        except UnreadableResource as error:
+        except UnreadableResourceError as error:
             return str(error)
         type_ = resource.get("resourceType")
         if not isinstance(type_, str) or type_ not in RESOURCE_TYPES:
@@ -111,10 +113,10 @@ class ResourceDelivery:
         item = Item(resource, data, mark, may_be_there)
         try:
             return await self._deliver(type_, item)
-        except NoResponse as lost:
+        except NoResponseError as lost:
             if not lost.was_kept:
                 raise
-            await asyncio.sleep(SETTLE_S)
+            await asyncio.sleep(RESEND_DELAY_S)
             return await self._deliver(type_, item._replace(may_be_there=True))
 
     async def _deliver(self, type_: str, item: Item) -> str | None:
@@ -132,27 +134,27 @@ class ResourceDelivery:
         resource, data = item.resource, item.data
         query = business_query(resource)
         if query is None:
-            resource, query = marked(resource, item.mark)
+            resource, query = add_tracking_identifier(resource, item.mark)
             data = write_json(resource)
         if item.may_be_there:
-            matches = await self._found(type_, query)
+            matches = await self._search_by_identifier(type_, query)
             if matches:
                 return _difference(type_, resource, matches)
         response = await self._write("POST", type_, resource, data, {"If-None-Exist": query})
         if response.status == 412:
             return f"the server has several resources of type {type_} with the same identifier"
-        rejection = self._refusal(response)
+        rejection = self._check_response(response)
         if rejection is None and response.status == 200:  # a matching resource already existed
-            matches = await self._found(type_, query)
+            matches = await self._search_by_identifier(type_, query)
             return _difference(type_, resource, matches) if matches else None
         return rejection
 
-    async def _found(self, type_: str, query: str) -> list[Resource]:
+    async def _search_by_identifier(self, type_: str, query: str) -> list[Resource]:
         """Search for an identifier and return only the results that really have it."""
         return [
             dict(match)
             async for match in self._client.search(f"{type_}?{query}")
-            if is_found_by(match, query)
+            if matches_query(match, query)
         ]
 
     # Replacing a resource that may exist
@@ -162,17 +164,17 @@ class ResourceDelivery:
         if not isinstance(id_, str) and query is None:
             if not item.may_be_there:
                 return await self._create(type_, item)
-            resource, query = marked(resource, item.mark)
+            resource, query = add_tracking_identifier(resource, item.mark)
         if isinstance(id_, str) and not ID.fullmatch(id_):
             return (
                 f"found an invalid id, expected 1 to 64 letters, digits, dots and hyphens: check `{type_}.id`"
             )
         expected = version_of(resource)
-        for _ in range(ROUNDS_MAX):
+        for _ in range(CONFLICT_ATTEMPTS_MAX):
             if isinstance(id_, str):
                 stored = await RemoteState(self._client, self._clock).read(type_, id_)
             else:
-                matches = await self._found(type_, query or "")
+                matches = await self._search_by_identifier(type_, query or "")
                 if len(matches) > 1:
                     return f"the server has several resources of type {type_} with the same identifier"
                 stored = matches[0] if matches else None
@@ -182,7 +184,7 @@ class ResourceDelivery:
                 return None
             version = "" if stored is None else version_of(stored)
             if expected and stored is not None and expected != version and not self._overwrites:
-                if item.may_be_there and is_kept_by(resource, stored):
+                if item.may_be_there and is_contained_in(resource, stored):
                     return None  # it is our earlier write plus the server's additions
                 return "the resource has changed on the server in the meantime, and `conflict` is refuse"
             stored_id = id_ if stored is None else stored.get("id")
@@ -191,7 +193,7 @@ class ResourceDelivery:
             conditions = {"If-Match": f'W/"{version}"'} if version else {}
             response = await self._write("PUT", f"{type_}/{stored_id}", with_id, data, conditions)
             if response.status not in CONFLICTS:
-                return self._refusal(response)
+                return self._check_response(response)
             if not self._overwrites:
                 return "another client changed the resource at the same time, and `conflict` is refuse"
         raise LinkError("repeated version conflicts: another client keeps changing the same resource")
@@ -203,12 +205,12 @@ class ResourceDelivery:
     ) -> HttpResponse:
         """Send a create or update. A resource with conditional references is wrapped in a transaction."""
         if not has_conditional_references(resource):
-            return await self._client.ask(method, path, conditions, data)
+            return await self._client.request(method, path, conditions, data)
         names = {"If-None-Exist": "ifNoneExist", "If-Match": "ifMatch"}
         request = {"method": method, "url": path, **{names[key]: value for key, value in conditions.items()}}
         entry = {"fullUrl": f"urn:uuid:{uuid.uuid4()}", "resource": resource, "request": request}
         bundle = write_json({"resourceType": "Bundle", "type": "transaction", "entry": [entry]})
-        response = await self._client.ask("POST", "", {}, bundle)
+        response = await self._client.request("POST", "", {}, bundle)
         statuses = [status for status, _ in _entries(response)] if response.status == 200 else []
         return (
             HttpResponse(status=statuses[0], headers=response.headers, body=response.body)
@@ -220,13 +222,13 @@ class ResourceDelivery:
         """Complete a transaction from the server's state and send it; start again after a conflict."""
         previous: bytes | None = None
         rejection: str | None = None
-        for _ in range(ROUNDS_MAX):
+        for _ in range(CONFLICT_ATTEMPTS_MAX):
             server = RemoteState(self._client, self._clock, self._recent, rereads=previous is not None)
             try:
                 bundle, created, labels = await complete(
                     item.resource, server, now_s=self._clock.wall_ns() / 1e9
                 )
-            except UpdateRefused as error:
+            except UpdateRejectedError as error:
                 return str(error)
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
@@ -237,7 +239,7 @@ class ResourceDelivery:
                 if not await has_ambiguous_condition(bundle["entry"], server):
                     self._conflicts.retry_or_expire(item.mark, reason)
                 return reason
-            previous, self.refused_with = data, b""
+            previous, self.rejection_body = data, b""
             statuses: list[int] = []
             rejection = await self._send_bundle(item._replace(resource=bundle, data=data), statuses)
             is_conflict = not CONFLICTS.isdisjoint(statuses)
@@ -262,14 +264,14 @@ class ResourceDelivery:
             resource = entry.get("resource") if isinstance(entry, dict) else None
             if isinstance(request, dict) and isinstance(resource, dict) and request.get("method") == "POST":
                 if not request.get("ifNoneExist") and request.get("url") == resource.get("resourceType"):
-                    resource, query = marked(resource, uuid.uuid5(item.mark, str(number)))
+                    resource, query = add_tracking_identifier(resource, uuid.uuid5(item.mark, str(number)))
                     entry = {**entry, "resource": resource, "request": {**request, "ifNoneExist": query}}
                     conditional[number] = resource, query
-                elif has_objects(resource) and study_uid(resource):
-                    studies[number] = resource = with_objects_of(resource, {})
+                elif is_study_with_series(resource) and study_uid(resource):
+                    studies[number] = resource = merge_studies(resource, {})
                     entry = {**entry, "resource": resource}
             entries.append(entry)
-        stored = await self._there(item, conditional) if item.may_be_there else {}
+        stored = await self._find_stored(item, conditional) if item.may_be_there else {}
         # a transaction is atomic, so all of it is stored
         if stored and item.resource["type"] == "transaction":
             number, matches = next(iter(stored.items()))
@@ -281,8 +283,8 @@ class ResourceDelivery:
             left = item._replace(resource=bundle, data=write_json(bundle), may_be_there=False)
             return await self._send_bundle(left) if rest else None
         data = write_json({**item.resource, "entry": entries}) if conditional or studies else item.data
-        response = await self._client.ask("POST", "", {}, data)
-        rejection = self._refusal(response)
+        response = await self._client.request("POST", "", {}, data)
+        rejection = self._check_response(response)
         entry_results = _entries(response)
         if statuses is not None:
             statuses += [response.status] if rejection else [status for status, _ in entry_results]
@@ -293,7 +295,7 @@ class ResourceDelivery:
         rejected = [
             reason
             for status, outcome in entry_results
-            if (reason := self._refusal(HttpResponse(status=status, body=outcome)))
+            if (reason := self._check_response(HttpResponse(status=status, body=outcome)))
         ]
         if rejected:
             return f"{len(rejected)} of {len(entries)} entries: {rejected[0]}"
@@ -305,7 +307,7 @@ class ResourceDelivery:
                 return rejection
         return None
 
-    async def _there(
+    async def _find_stored(
         self, item: Item, conditional: dict[int, tuple[Resource, str]]
     ) -> dict[int, list[Resource]]:
         """Return the server's copies of the resources that a Bundle creates.
@@ -314,7 +316,7 @@ class ResourceDelivery:
         """
         stored: dict[int, list[Resource]] = {}
         for number, (resource, query) in conditional.items():
-            if matches := await self._found(str(resource["resourceType"]), query):
+            if matches := await self._search_by_identifier(str(resource["resourceType"]), query):
                 stored[number] = matches
             if item.resource["type"] == "transaction":
                 break
@@ -322,39 +324,39 @@ class ResourceDelivery:
 
     async def _add_objects(self, study: Resource, subject: str) -> str | None:
         """Add the missing series and instances to a study that the server already has."""
-        query = token_query("identifier", UIDS, study_uid(study))
-        for _ in range(ROUNDS_MAX):
-            matches = await self._found(TYPE, query)
+        query = token_query("identifier", UID_SYSTEM, study_uid(study))
+        for _ in range(CONFLICT_ATTEMPTS_MAX):
+            matches = await self._search_by_identifier(TYPE, query)
             if len(matches) > 1:
                 return f"the server has several resources of type {TYPE} with the same identifier"
             if not matches:
                 raise LinkError("the server reports that the study exists, but a search does not find it")
             stored = matches[0]
-            if is_of_other_patient(stored, subject):
+            if belongs_to_other_patient(stored, subject):
                 return OTHER_PATIENT
             if not lacks_objects_of(stored, study):
                 return None
-            data = await self._thread.run(partial(_grown, stored, study))
+            data = await self._thread.run(partial(_merged_study_json, stored, study))
             version = version_of(stored)
             conditions = {"If-Match": f'W/"{version}"'} if version else {}
-            response = await self._client.ask("PUT", f"{TYPE}/{stored.get('id')}", conditions, data)
+            response = await self._client.request("PUT", f"{TYPE}/{stored.get('id')}", conditions, data)
             if response.status not in CONFLICTS:
-                return self._refusal(response)
+                return self._check_response(response)
         raise LinkError("repeated version conflicts: another client keeps changing the study")
 
-    def _refusal(self, response: HttpResponse) -> str | None:
-        rejection = refusal_in(response, now_s=self._clock.wall_ns() / 1e9)
+    def _check_response(self, response: HttpResponse) -> str | None:
+        rejection = rejection_reason(response, now_s=self._clock.wall_ns() / 1e9)
         if rejection is not None:
-            self.refused_with = response.body
+            self.rejection_body = response.body
         return rejection
 
 
-def _grown(stored: Resource, study: Resource) -> bytes:
-    return write_json(with_objects_of(stored, study))
+def _merged_study_json(stored: Resource, study: Resource) -> bytes:
+    return write_json(merge_studies(stored, study))
 
 
 def read_resource(data: bytes) -> tuple[Resource, bytes]:
-    """Parse a resource and return it with the JSON to send. Raises `UnreadableResource`."""
+    """Parse a resource and return it with the JSON to send. Raises `UnreadableResourceError`."""
     if not data.startswith(b"{"):
         data = _as_json(data)
     return read_json(data), data
@@ -373,7 +375,7 @@ def _as_json(data: bytes) -> bytes:
 
 def _difference(type_: str, resource: Resource, matches: list[Resource]) -> str | None:
     """Return None if a stored match has the same content, otherwise the reason for rejecting the resource."""
-    if any(is_kept_by(resource, match) for match in matches):
+    if any(is_contained_in(resource, match) for match in matches):
         return None
     return f"the server has a different {type_} with the same identifier: set `write: update` to replace it"
 
@@ -382,7 +384,7 @@ def _entries(http_response: HttpResponse) -> list[tuple[int, bytes]]:
     """Return the (status, OperationOutcome) pair of each entry in the response to a Bundle."""
     try:
         bundle = read_json(http_response.body)
-    except UnreadableResource:
+    except UnreadableResourceError:
         return []
     results: list[tuple[int, bytes]] = []
     listed = bundle.get("entry")

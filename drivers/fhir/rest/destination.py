@@ -11,25 +11,25 @@ from typing import Final
 
 from drivers.fhir.config import FhirDestination as FhirDestinationModel
 from drivers.fhir.definitions.resource import BYTES_MAX
-from drivers.fhir.rest.answers import TryLater
 from drivers.fhir.rest.client import FhirClient
-from drivers.fhir.rest.delivery import BRIEF_BYTES_MAX, ResourceDelivery
-from drivers.fhir.rest.judging import ResourceJudge
+from drivers.fhir.rest.delivery import INLINE_PARSE_BYTES_MAX, ResourceDelivery
 from drivers.fhir.rest.order_keys import LinkedNumbers, targets_of
+from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.rest.recent_writes import RecentWrites
-from drivers.fhir.rest.refusals import RefusalFiles, over_lines
+from drivers.fhir.rest.rejections import RejectionFiles, pretty_print
+from drivers.fhir.rest.responses import RetryLaterError
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from drivers.fhir.rest.transaction_updates import ConflictTimer
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from gateway.aio.clock import SystemClock
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.client.link_keys import named_files
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import OrderKeys, OutgoingDocument
 from gateway.core.errors import LinkError
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 _log = logging.getLogger("gateway.documents")
 
@@ -39,21 +39,21 @@ PAUSE_S: Final = 5.0  # longest wait within one attempt; a longer pause is repor
 class FhirDestination:
     """Destination for a FHIR server.
 
-    Implements `DocumentDestination`, `CountingTransport`, `KeepsRefusals` and `KeepsFiles`.
+    Implements `DocumentDestination`, `CountingTransport`, `RejectionStoringDestination` and `KeepsFiles`.
 
-    The configured number of resources is in flight at once, in the order that `OrdersDocuments` describes.
+    The configured number of resources is in flight at once, in the order that `OrderedDestination` describes.
     """
 
     def __init__(self, model: DestinationModel, clock: Clock | None = None) -> None:
         assert isinstance(model, FhirDestinationModel)
         assert model.url is not None
         self._clock: Final = clock or SystemClock()
-        self._thread: Final = PatientThread("documents-fhir")  # parses large resources
-        self._gateway = uuid.uuid4()  # distinguishes this gateway's documents from those of other gateways
+        self._thread: Final = DetachedWorker("documents-fhir")  # parses large resources
+        self._gateway_id = uuid.uuid4()  # distinguishes this gateway's documents from those of other gateways
         self._not_before_ns = 0
         self._linked: Final = LinkedNumbers()
-        self._refusals: RefusalFiles | None = None
-        self._judge: Final = judge_of(model, self._thread)
+        self._refusals: RejectionFiles | None = None
+        self._validator: Final = make_validator(model, self._thread)
         tls = named_files(model)
         tokens = None
         if model.client is not None:
@@ -78,39 +78,42 @@ class FhirDestination:
             )
         self._studies: Final = StudyBatcher(self._deliver, self._thread.run)
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Load or create the gateway's identity, which survives restarts and moves to another machine.
 
-        See `KeepsFiles.store_in`.
+        See `KeepsFiles.set_state_dir`.
         """
-        self._refusals = RefusalFiles(state)
+        self._refusals = RejectionFiles(state)
         file = state / "fhir" / "identity"
         try:
-            self._gateway = uuid.UUID(file.read_text().strip())
+            self._gateway_id = uuid.UUID(file.read_text().strip())
         except (FileNotFoundError, ValueError):
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             replace_file(
-                RealFileSystem(), file, f"{self._gateway}\n".encode(), by_way_of=file.with_suffix(".new")
+                RealFileSystem(), file, f"{self._gateway_id}\n".encode(), by_way_of=file.with_suffix(".new")
             )
 
-    def refusals(self, document: str) -> Sequence[str]:
-        """Return the stored rejection responses for a document. See `KeepsRefusals.refusals`."""
-        return [] if self._refusals is None else list(map(over_lines, self._refusals.of(document)))
+    def rejections(self, document: str) -> Sequence[str]:
+        """Return the stored rejection responses for a document.
+
+        See `RejectionStoringDestination.rejections`.
+        """
+        return [] if self._refusals is None else list(map(pretty_print, self._refusals.read_for(document)))
 
     @property
     def counters(self) -> Mapping[str, int]:
         """The validation counters. See `CountingTransport.counters`."""
-        return {} if self._judge is None else self._judge.counters
+        return {} if self._validator is None else self._validator.counters
 
     async def order_keys(self, document: OutgoingDocument) -> OrderKeys:
         """Return the patients and resources that a merging transaction updates.
 
-        See `OrdersDocuments.order_keys`.
+        See `OrderedDestination.order_keys`.
         """
         if document.document.size_bytes > BYTES_MAX:
             return frozenset()
         data = document.document.data
-        if data is not None and len(data) <= BRIEF_BYTES_MAX and data.startswith(b"{"):
+        if data is not None and len(data) <= INLINE_PARSE_BYTES_MAX and data.startswith(b"{"):
             targets = targets_of(data)
         else:
             targets = await self._thread.run(lambda: targets_of(b"".join(document.chunks())))
@@ -125,10 +128,10 @@ class FhirDestination:
         if data is None:
             data = await self._thread.run(lambda: b"".join(document.chunks()))
         name = document.origin or document.id
-        if self._judge is not None:
-            invalid = await self._judge.judge(name, data)
+        if self._validator is not None:
+            invalid = await self._validator.check(name, data)
             if invalid is not None:
-                await self._keep(name, invalid.outcome)
+                await self._store_rejection(name, invalid.outcome)
                 return invalid.reason
         if (bundle := study_bundle(data)) is not None:
             return await self._studies.send(bundle, data, name)
@@ -138,17 +141,17 @@ class FhirDestination:
         """Deliver data over a free connection. `names` identifies the documents that it contains."""
         delivery = await self._free.get()
         try:
-            mark = uuid.uuid5(self._gateway, names[0])
+            mark = uuid.uuid5(self._gateway_id, names[0])
             rejection = await delivery.deliver(data, mark=mark, may_be_there=may_be_there)
             if rejection is not None and len(names) > 1:  # the batcher splits the batch and retries
                 return rejection
-            if rejection is not None and delivery.refused_with:
-                await self._keep(names[0], delivery.refused_with)
-            if self._judge is not None:
+            if rejection is not None and delivery.rejection_body:
+                await self._store_rejection(names[0], delivery.rejection_body)
+            if self._validator is not None:
                 for name in names:
-                    self._judge.is_done(name)
+                    self._validator.mark_done(name)
             return rejection
-        except TryLater as later:
+        except RetryLaterError as later:
             self._not_before_ns = self._clock.monotonic_ns() + int(later.wait_s * 1e9)
             raise
         finally:
@@ -165,12 +168,12 @@ class FhirDestination:
         if wait_s > 0:
             await asyncio.sleep(wait_s)
 
-    async def _keep(self, document: str, body: bytes) -> None:
+    async def _store_rejection(self, document: str, body: bytes) -> None:
         """Store the details of a rejection for `gateway fhir refusal`."""
         files = self._refusals
         if files is not None:
             try:
-                await self._thread.run(lambda: files.keep(document, body))
+                await self._thread.run(lambda: files.store(document, body))
             except OSError as error:  # the queue still has the short reason
                 _log.warning(
                     "cannot store the FHIR server's rejection response", extra={"reason": str(error)}
@@ -184,12 +187,12 @@ class FhirDestination:
             client.close()
 
 
-def judge_of(model: FhirDestinationModel, thread: PatientThread) -> ResourceJudge | None:
+def make_validator(model: FhirDestinationModel, thread: DetachedWorker) -> OutgoingValidator | None:
     """Return the validator for a destination, or None if resources are sent without validation."""
     if model.validation == "none":
         return None
     packages, refuses = [Path(package) for package in model.packages], model.validation == "refuse"
-    return ResourceJudge(packages, model.profiles, refuses=refuses, thread=thread)
+    return OutgoingValidator(packages, model.profiles, refuses=refuses, thread=thread)
 
 
 def credentials_of(model: FhirDestinationModel) -> Credentials:

@@ -11,9 +11,9 @@ def make_destination(model: DestinationModel) -> DocumentDestination:
     """Create the destination for a configuration model. See `MakeDestination`."""
     assert isinstance(model, FhirDestinationModel)
     if model.serve:
-        from drivers.fhir.server.keeping import KeepingDestination
+        from drivers.fhir.server.local_destination import LocalStoreDestination
 
-        return KeepingDestination()
+        return LocalStoreDestination()
     from drivers.fhir.rest.destination import FhirDestination
 
     return FhirDestination(model)

@@ -30,7 +30,7 @@ _CURVES: Final[Mapping[str, tuple[str, ec.EllipticCurve]]] = {
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 
 
-class TokenRefused(Exception):
+class InvalidTokenError(Exception):
     """A token is invalid. The message gives the reason and never quotes the token's content."""
 
 
@@ -86,7 +86,7 @@ class TokenVerifier:
         if not self._keys:
             raise ValueError("found no usable key, expected a JWK set with RSA or EC keys")
 
-    def knows(self, token: str) -> bool:
+    def has_key_for(self, token: str) -> bool:
         """Return False if the token names an unknown key ID, which suggests that the issuer has a new key."""
         try:
             kid = _parse_object(decode_base64url(token.partition(".")[0])).get("kid")
@@ -95,11 +95,11 @@ class TokenVerifier:
         return kid is None or any(key.kid == kid for key in self._keys)
 
     def verify(self, token: str, now_s: int) -> Mapping[str, Any]:
-        """Verify a token and return its claims. Raises `TokenRefused`."""
+        """Verify a token and return its claims. Raises `InvalidTokenError`."""
         try:
             claims = self._signed_claims(UnverifiedToken(token, characters_max=TOKEN_BYTES_MAX))
         except MalformedTokenError:
-            raise TokenRefused("it is not a signed token (JWT)") from None
+            raise InvalidTokenError("it is not a signed token (JWT)") from None
         self._check(claims, now_s)
         return claims
 
@@ -107,34 +107,34 @@ class TokenVerifier:
         header = _parse_object(token.header)
         algorithm, kid = header.get("alg"), header.get("kid")
         if algorithm not in ALGORITHMS or "crit" in header:
-            raise TokenRefused(f"its algorithm is not one of {', '.join(ALGORITHMS)}")
+            raise InvalidTokenError(f"its algorithm is not one of {', '.join(ALGORITHMS)}")
         signature = token.signature
         candidates = [key for key in self._keys if kid is None or key.kid == kid]
         if not any(_is_signed(key, algorithm, signature, token.signing_input) for key in candidates):
-            raise TokenRefused("its signature does not match any key of the issuer")
+            raise InvalidTokenError("its signature does not match any key of the issuer")
         return _parse_object(token.claims)
 
     def _check(self, claims: Mapping[str, Any], now_s: int) -> None:
         if claims.get("iss") != self._issuer:
-            raise TokenRefused("it comes from another issuer")
+            raise InvalidTokenError("it comes from another issuer")
         audience = claims.get("aud")
         if self._audience not in (audience if isinstance(audience, list) else [audience]):
-            raise TokenRefused("it is for another audience")
-        expires_s, not_before_s = _number_in(claims, "exp"), _number_in(claims, "nbf") or 0.0
+            raise InvalidTokenError("it is for another audience")
+        expires_s, not_before_s = _numeric_claim(claims, "exp"), _numeric_claim(claims, "nbf") or 0.0
         if expires_s is None:
-            raise TokenRefused("it has no expiry time")
+            raise InvalidTokenError("it has no expiry time")
         if now_s >= expires_s + LEEWAY_S:
-            raise TokenRefused("it has expired")
+            raise InvalidTokenError("it has expired")
         if now_s < not_before_s - LEEWAY_S:
-            raise TokenRefused("it is not valid yet")
+            raise InvalidTokenError("it is not valid yet")
 
 
-def _number_in(claims: Mapping[str, Any], name: str) -> float | None:
-    """Return a numeric claim, or None if it is missing. Raises `TokenRefused` for any other type."""
+def _numeric_claim(claims: Mapping[str, Any], name: str) -> float | None:
+    """Return a numeric claim, or None if it is missing. Raises `InvalidTokenError` for any other type."""
     value = claims.get(name)
     if value is None or (isinstance(value, int | float) and not isinstance(value, bool)):
         return value
-    raise TokenRefused(f"its {name} claim is not a timestamp")
+    raise InvalidTokenError(f"its {name} claim is not a timestamp")
 
 
 def _is_signed(public_key: _PublicKey, algorithm: str, signature: bytes, signed: bytes) -> bool:

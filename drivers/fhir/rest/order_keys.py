@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from drivers.fhir.definitions.resource import UnreadableResource
+from drivers.fhir.definitions.resource import UnreadableResourceError
 from drivers.fhir.rest.delivery import read_resource
 from drivers.fhir.rest.resources import token_query
 from drivers.fhir.updates.completion import needs_completion
-from drivers.fhir.updates.instructions import RELATION, Entry, instructions_of
+from drivers.fhir.updates.instructions import RELATION, Entry, update_instructions
 from drivers.fhir.updates.visits import condition_of
 
 NUMBERS_MAX: Final = 10_000
@@ -31,7 +31,7 @@ def targets_of(data: bytes) -> Targets:
         return Targets()
     try:
         bundle, _ = read_resource(data)
-    except UnreadableResource:  # the delivery reports it
+    except UnreadableResourceError:  # the delivery reports it
         return Targets()
     if not needs_completion(bundle):
         return Targets()
@@ -44,7 +44,7 @@ def _addresses(entry: Entry) -> Iterator[str]:
     resource, request = entry.get("resource"), entry.get("request")
     if not isinstance(resource, dict) or not isinstance(request, dict):
         return
-    if "merge" in instructions_of(entry):
+    if "merge" in update_instructions(entry):
         yield str(request.get("url"))
     if condition := condition_of(entry, "Patient"):
         yield f"Patient?{condition}"

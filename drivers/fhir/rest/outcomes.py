@@ -6,14 +6,14 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from drivers.fhir.definitions.resource import UnreadableResource, read_json
+from drivers.fhir.definitions.resource import UnreadableResourceError, read_json
 from drivers.fhir.validation.rules import issue_type
 from gateway.core.validation import Finding
 
 ISSUES_SHOWN: Final = 3
 ISSUES_MAX: Final = 100
 _CODE: Final = re.compile(r"[a-z][a-z-]{2,30}")  # a code from the issue-type value set
-_PLACE: Final = re.compile(r"[A-Za-z]\w{0,63}(?:\[\d{1,5}\]|\.[A-Za-z]\w{0,63}){0,20}", re.ASCII)
+_ELEMENT_PATH: Final = re.compile(r"[A-Za-z]\w{0,63}(?:\[\d{1,5}\]|\.[A-Za-z]\w{0,63}){0,20}", re.ASCII)
 _MESSAGE_CODE: Final = re.compile(r"[A-Z][A-Za-z]{2,}(?:[_-][A-Za-z]+){0,10}")  # such as MSG_LOCAL_FAIL
 
 
@@ -21,7 +21,7 @@ def read_outcome(body: bytes) -> Mapping[str, Any] | None:
     """Parse an OperationOutcome. Return None if the body is anything else."""
     try:
         resource = read_json(body)
-    except UnreadableResource:
+    except UnreadableResourceError:
         return None
     return resource if resource.get("resourceType") == "OperationOutcome" else None
 
@@ -52,7 +52,7 @@ def _issue_text(issue: Mapping[str, Any]) -> str:
         if isinstance(detail_code, str) and _MESSAGE_CODE.fullmatch(detail_code):
             parts.append(detail_code)
     paths = issue.get("expression") or issue.get("location")
-    if isinstance(paths, list) and paths and isinstance(paths[0], str) and _PLACE.fullmatch(paths[0]):
+    if isinstance(paths, list) and paths and isinstance(paths[0], str) and _ELEMENT_PATH.fullmatch(paths[0]):
         parts.append(f"at {paths[0]}")
     return " ".join(parts)
 
@@ -65,7 +65,7 @@ def outcome(code: str, text: str, *, place: str = "", severity: str = "error") -
     return {"resourceType": "OperationOutcome", "issue": [issue]}
 
 
-def outcome_of(findings: Iterable[Finding]) -> dict[str, Any]:
+def build_outcome(findings: Iterable[Finding]) -> dict[str, Any]:
     """Return an OperationOutcome for validator findings.
 
     Errors come first so that warnings cannot displace them.
@@ -76,11 +76,11 @@ def outcome_of(findings: Iterable[Finding]) -> dict[str, Any]:
             diagnostics = f"too many issues: only the first {ISSUES_MAX} are shown"
             issues.append({"severity": "information", "code": "too-long", "diagnostics": diagnostics})
             break
-        issues.append(_issue_of(finding))
+        issues.append(_finding_to_issue(finding))
     return {"resourceType": "OperationOutcome", "issue": issues}
 
 
-def _issue_of(finding: Finding) -> dict[str, Any]:
+def _finding_to_issue(finding: Finding) -> dict[str, Any]:
     """Convert a finding to an issue with its rule, its location as FHIRPath, and its line number."""
     found, expected = finding.found, finding.expected
     severity = "warning" if finding.is_warning else "error"

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
 
-from drivers.fhir.definitions.resource import ID, Resource, UnreadableResource, read_json
+from drivers.fhir.definitions.resource import ID, Resource, UnreadableResourceError, read_json
 from drivers.fhir.rest.resources import token_query
 
 RESOURCES_MAX: Final = 5_000
@@ -62,12 +62,12 @@ class RecentWrites:
         """Return the last write of `Type/id`, or None if it is not remembered."""
         return self._writes.get(path)
 
-    def having(self, type_: str, tokens: Iterable[str], subjects: Sequence[str]) -> list[str]:
+    def find_paths(self, type_: str, tokens: Iterable[str], subjects: Sequence[str]) -> list[str]:
         """Return the paths of resources with any of these `system|value`, and any of `subjects` if given."""
         paths = dict.fromkeys(path for token in tokens for path in self._paths.get(hash((type_, token)), ()))
         return [path for path in paths if not subjects or self._writes[path].subject in subjects]
 
-    def forget(self, path: str) -> None:
+    def discard(self, path: str) -> None:
         """Drop a resource, if it is remembered."""
         write = self._writes.pop(path, None)
         for key in write.keys if write else ():
@@ -76,12 +76,12 @@ class RecentWrites:
                 del self._paths[key]
 
     def _add(self, path: str, write: Write) -> None:
-        self.forget(path)
+        self.discard(path)
         self._writes[path] = write
         for key in write.keys:
             self._paths.setdefault(key, []).append(path)
         if len(self._writes) > RESOURCES_MAX:
-            self.forget(next(iter(self._writes)))
+            self.discard(next(iter(self._writes)))
 
 
 def search_tokens(resource: Mapping[str, Any]) -> set[str]:
@@ -101,7 +101,7 @@ def _keys(resource: Mapping[str, Any]) -> tuple[int, ...]:
 def _locations(response: bytes) -> list[str]:
     try:
         entries = read_json(response).get("entry")
-    except UnreadableResource:
+    except UnreadableResourceError:
         return []
     listed = entries if isinstance(entries, list) else ()
     return [str(_child(_child(entry, "response"), "location")) for entry in listed]

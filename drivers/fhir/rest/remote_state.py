@@ -6,11 +6,11 @@ import re
 from typing import Final
 from urllib.parse import parse_qs, quote, unquote
 
-from drivers.fhir.definitions.resource import ID, Resource, UnreadableResource, read_json
-from drivers.fhir.rest.answers import refusal_in
-from drivers.fhir.rest.client import FRESH, FhirClient
+from drivers.fhir.definitions.resource import ID, Resource, UnreadableResourceError, read_json
+from drivers.fhir.rest.client import NO_CACHE, FhirClient
 from drivers.fhir.rest.recent_writes import RecentWrites, search_tokens
-from drivers.fhir.rest.resources import is_found_by, version_of
+from drivers.fhir.rest.resources import matches_query, version_of
+from drivers.fhir.rest.responses import rejection_reason
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
@@ -43,15 +43,15 @@ class RemoteState:
         path = f"{type_}?{quote(query, safe='%=&+,')}"
         if path not in self._results:
             hits = [dict(hit) async for hit in self._client.search(path) if hit.get("resourceType") == type_]
-            self._results[path] = await self._refreshed(type_, query, hits)
+            self._results[path] = await self._apply_recent_writes(type_, query, hits)
         return self._results[path]
 
-    async def _refreshed(self, type_: str, query: str, hits: list[Resource]) -> list[Resource]:
+    async def _apply_recent_writes(self, type_: str, query: str, hits: list[Resource]) -> list[Resource]:
         """Return search results with outdated ones replaced, and with those that are not indexed yet."""
         parameters = parse_qs(query)
         tokens = _ALTERNATIVE.findall(parameters.get("identifier", [""])[0])
         subjects = _ALTERNATIVE.findall(parameters.get("subject", [""])[0])
-        missing = dict.fromkeys(self._recent.having(type_, tokens, subjects))
+        missing = dict.fromkeys(self._recent.find_paths(type_, tokens, subjects))
         results = []
         for hit in hits:
             path = f"{type_}/{hit.get('id')}"
@@ -63,7 +63,7 @@ class RemoteState:
             elif (current := await self._read_once(path)) is not None:
                 results.append(current)
                 if current == hit:  # the index has caught up
-                    self._recent.forget(path)
+                    self._recent.discard(path)
         for path in missing:
             current = await self._read_once(path)
             if current is not None and not search_tokens(current).isdisjoint(tokens):
@@ -74,7 +74,7 @@ class RemoteState:
         if path not in self._current:
             self._current[path] = current = await self.read(*path.split("/"))
             if current is None:
-                self._recent.forget(path)
+                self._recent.discard(path)
             else:
                 self._recent.record_read(path, current, version_of(current))
         return self._current[path]
@@ -89,17 +89,17 @@ class RemoteState:
         if token is None:
             return hits
         query = f"identifier={quote(unquote(token[1]), safe='')}"
-        return [hit for hit in hits if is_found_by(hit, query)]
+        return [hit for hit in hits if matches_query(hit, query)]
 
     async def read(self, type_: str, id_: str) -> Resource | None:
         """Read a resource by its id. Return None if it does not exist."""
-        response = await self._client.ask("GET", f"{type_}/{id_}", FRESH)
+        response = await self._client.request("GET", f"{type_}/{id_}", NO_CACHE)
         if response.status in {404, 410}:
             return None
-        rejection = refusal_in(response, now_s=self._clock.wall_ns() / 1e9)
+        rejection = rejection_reason(response, now_s=self._clock.wall_ns() / 1e9)
         if rejection is not None:
             raise LinkError(rejection)
         try:
             return read_json(response.body)
-        except UnreadableResource as error:
+        except UnreadableResourceError as error:
             raise LinkError(f"the server's response is not a resource: {error}") from None

@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 from drivers.fhir.definitions.resource import Resource
 
-UUIDS: Final = "urn:ietf:rfc:3986"  # the system of identifiers that are URIs
-MARKS: Final = "urn:edge-gateway:documents"  # the system of the gateway's tags
+URI_SYSTEM: Final = "urn:ietf:rfc:3986"  # the system of identifiers that are URIs
+TAG_SYSTEM: Final = "urn:edge-gateway:documents"  # the system of the gateway's tags
 _WITHOUT: Final = """
 AdverseEvent AuditEvent Binary Bundle CapabilityStatement CompartmentDefinition Composition ConceptMap
 GraphDefinition ImplementationGuide Linkage MedicationKnowledge MedicinalProductContraindication
@@ -27,10 +27,10 @@ WITHOUT_IDENTIFIERS: Final = frozenset(_WITHOUT.split())
 """Resource types that have no `identifier` list in R4."""
 
 _SPECIAL: Final = re.compile(r"([\\$,|])")
-_LEFT_OUT: Final = frozenset({"id", "meta", "text"})  # a server may rewrite these
-_OWN: Final = frozenset({"id", "meta"})
+_REWRITTEN_BY_SERVER: Final = frozenset({"id", "meta", "text"})  # a server may rewrite these
+_SERVER_MANAGED: Final = frozenset({"id", "meta"})
 _LABELS: Final = ("profile", "security", "tag")
-_BLANKS: Final = re.compile(r"\s+")
+_WHITESPACE: Final = re.compile(r"\s+")
 
 
 def business_query(resource: Resource) -> str | None:
@@ -45,26 +45,26 @@ def business_query(resource: Resource) -> str | None:
             system, value = identifier.get("system"), identifier.get("value")
             if isinstance(system, str) and isinstance(value, str) and system and value:
                 candidates.append((system, value))
-    candidates.sort(key=lambda pair: pair[0] != UUIDS)
+    candidates.sort(key=lambda pair: pair[0] != URI_SYSTEM)
     return token_query("identifier", *candidates[0]) if candidates else None
 
 
-def marked(resource: Resource, mark: uuid.UUID) -> tuple[Resource, str]:
+def add_tracking_identifier(resource: Resource, mark: uuid.UUID) -> tuple[Resource, str]:
     """Return the resource with an added identifier for finding it again, and the search query for that
     identifier.
 
     Types without identifiers get a tag instead.
     """
     if resource.get("resourceType") not in WITHOUT_IDENTIFIERS:
-        added = {"system": UUIDS, "value": mark.urn}
+        added = {"system": URI_SYSTEM, "value": mark.urn}
         listed = resource.get("identifier")
         identifiers = [*(listed if isinstance(listed, list) else ()), added]
-        return {**resource, "identifier": identifiers}, token_query("identifier", UUIDS, mark.urn)
+        return {**resource, "identifier": identifiers}, token_query("identifier", URI_SYSTEM, mark.urn)
     meta = resource.get("meta")
     meta = meta if isinstance(meta, dict) else {}
     listed = meta.get("tag")
-    tags = [*(listed if isinstance(listed, list) else ()), {"system": MARKS, "code": str(mark)}]
-    return {**resource, "meta": {**meta, "tag": tags}}, token_query("_tag", MARKS, str(mark))
+    tags = [*(listed if isinstance(listed, list) else ()), {"system": TAG_SYSTEM, "code": str(mark)}]
+    return {**resource, "meta": {**meta, "tag": tags}}, token_query("_tag", TAG_SYSTEM, str(mark))
 
 
 def token_query(name: str, system: str, value: str) -> str:
@@ -73,7 +73,7 @@ def token_query(name: str, system: str, value: str) -> str:
     return f"{name}={quote(f'{system}|{value}', safe='')}"
 
 
-def is_found_by(resource: Mapping[str, Any], query: str) -> bool:
+def matches_query(resource: Mapping[str, Any], query: str) -> bool:
     """Return whether a search result really matches the query.
 
     Some servers ignore parameters that they do not support.
@@ -120,11 +120,13 @@ def version_of(resource: Mapping[str, Any]) -> str:
     return version if isinstance(version, str) else ""
 
 
-def is_kept_by(sent: Resource, stored: Mapping[str, Any]) -> bool:
+def is_contained_in(sent: Resource, stored: Mapping[str, Any]) -> bool:
     """Return whether the server's resource contains all content of the sent one, apart from id, meta and
     text.
     """
-    return _is_within({name: value for name, value in sent.items() if name not in _LEFT_OUT}, stored)
+    return _is_within(
+        {name: value for name, value in sent.items() if name not in _REWRITTEN_BY_SERVER}, stored
+    )
 
 
 def is_same(sent: Resource, stored: Mapping[str, Any]) -> bool:
@@ -132,7 +134,8 @@ def is_same(sent: Resource, stored: Mapping[str, Any]) -> bool:
     no extra elements.
     """
     sent_content, stored_content = (
-        {name: value for name, value in resource.items() if name not in _OWN} for resource in (sent, stored)
+        {name: value for name, value in resource.items() if name not in _SERVER_MANAGED}
+        for resource in (sent, stored)
     )
     return _has_labels(sent.get("meta"), stored.get("meta")) and _is_within(
         sent_content, stored_content, is_exact=True
@@ -148,13 +151,13 @@ def _has_labels(sent: object, stored: object) -> bool:
         return True
     stored_meta = stored if isinstance(stored, dict) else {}
     return all(
-        any(_is_within(label, stored_label) for stored_label in _listed(stored_meta.get(name)))
+        any(_is_within(label, stored_label) for stored_label in _as_list(stored_meta.get(name)))
         for name in _LABELS
-        for label in _listed(sent.get(name))
+        for label in _as_list(sent.get(name))
     )
 
 
-def _listed(value: object) -> list[Any]:
+def _as_list(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
@@ -186,7 +189,7 @@ def _is_within(sent: object, stored: object, *, is_exact: bool = False) -> bool:
 
 def _is_same_text(sent: str, stored: object) -> bool:
     """Compare two narratives, ignoring whitespace, which servers reformat."""
-    return isinstance(stored, str) and _BLANKS.sub("", sent) == _BLANKS.sub("", stored)
+    return isinstance(stored, str) and _WHITESPACE.sub("", sent) == _WHITESPACE.sub("", stored)
 
 
 def _is_same_reference(sent: str, stored: object) -> bool:

@@ -17,18 +17,18 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from drivers.fhir.rest.address import WebAddress, read_address
-from drivers.fhir.rest.http_client import ask_once
+from drivers.fhir.rest.http_client import request_once
 from drivers.fhir.rest.jwt import read_private_key, sign
 from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tls import TlsFiles
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
 ASSERTION_S: Final = 240  # SMART: no more than five minutes in the future
-LIFE_S: Final = 300  # assumed lifetime of a token without `expires_in`
-EARLY: Final = 0.2  # fraction of a token's lifetime that remains when it is renewed
-EARLY_S_MAX: Final = 60.0
+DEFAULT_LIFETIME_S: Final = 300  # assumed lifetime of a token without `expires_in`
+RENEW_FRACTION: Final = 0.2  # fraction of a token's lifetime that remains when it is renewed
+RENEW_AHEAD_S_MAX: Final = 60.0
 _ASSERTION: Final = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 DISCOVERY: Final = ".well-known/smart-configuration"
 
@@ -68,13 +68,13 @@ class TokenSource:
             await self._fetch()
         return self._token
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Discard the cached token after the server has rejected it."""
         self._token = ""
 
     async def _fetch(self) -> None:
         credentials = self._credentials
-        address = credentials.token_url or await self._discovered()
+        address = credentials.token_url or await self._discover_endpoint()
         form = {"grant_type": "client_credentials", "scope": " ".join(credentials.scopes)}
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
         try:
@@ -82,7 +82,7 @@ class TokenSource:
                 form["client_assertion_type"] = _ASSERTION
                 form["client_assertion"] = self._assertion(str(address), credentials.signing_key)
             elif credentials.secret_file is not None:
-                secret = read_whole(credentials.secret_file, SECRET_BYTES_MAX).decode().strip()
+                secret = read_bounded(credentials.secret_file, SECRET_BYTES_MAX).decode().strip()
                 # RFC 6749, 2.3.1
                 user_pass = f"{quote(credentials.client, safe='')}:{quote(secret, safe='')}"
                 headers["Authorization"] = f"Basic {base64.b64encode(user_pass.encode()).decode()}"
@@ -92,23 +92,23 @@ class TokenSource:
             raise LinkError(f"{credentials.signing_key or credentials.secret_file}: {error}") from None
         started_ns = self._clock.monotonic_ns()
         body = urlencode(form).encode()
-        response = await ask_once("POST", address, headers, body, tls=self._tls, clock=self._clock)
+        response = await request_once("POST", address, headers, body, tls=self._tls, clock=self._clock)
         fields = _object(response)
         if response.status != 200:
-            raise LinkError(f"cannot get a token from {address.host}: {_refusal(response, fields)}")
-        token, life_s = fields.get("access_token"), fields.get("expires_in", LIFE_S)
+            raise LinkError(f"cannot get a token from {address.host}: {_describe_error(response, fields)}")
+        token, life_s = fields.get("access_token"), fields.get("expires_in", DEFAULT_LIFETIME_S)
         if not isinstance(token, str) or not token.isascii() or not token.isprintable() or " " in token:
             raise LinkError(f"cannot get a token from {address.host}: the response has no valid access_token")
         if str(fields.get("token_type", "")).lower() != "bearer":
             raise LinkError(f"{address.host} issued a token of another type, expected Bearer")
-        life_s = float(life_s) if str(life_s).replace(".", "", 1).isdigit() else LIFE_S
-        early_s = min(EARLY_S_MAX, EARLY * life_s)
+        life_s = float(life_s) if str(life_s).replace(".", "", 1).isdigit() else DEFAULT_LIFETIME_S
+        early_s = min(RENEW_AHEAD_S_MAX, RENEW_FRACTION * life_s)
         self._token, self._renew_ns = token, started_ns + int((life_s - early_s) * 1e9)
 
     def _assertion(self, audience: str, file: Path) -> str:
         """Return a signed client assertion for a single token request."""
         client, now_s = self._credentials.client, self._clock.wall_ns() // 1_000_000_000
-        key = read_private_key(read_whole(file, SECRET_BYTES_MAX))
+        key = read_private_key(read_bounded(file, SECRET_BYTES_MAX))
         claims = {
             "iss": client,
             "sub": client,
@@ -119,12 +119,12 @@ class TokenSource:
         }
         return sign(claims, key, kid=self._credentials.key_id)
 
-    async def _discovered(self) -> WebAddress:
+    async def _discover_endpoint(self) -> WebAddress:
         """Discover the token endpoint (SMART App Launch, "Conformance")."""
         base = self._base
         discovery_url = WebAddress(base.scheme, base.host, f"{base.path}/{DISCOVERY}")
         headers = {"Accept": "application/json"}
-        response = await ask_once("GET", discovery_url, headers, b"", tls=self._tls, clock=self._clock)
+        response = await request_once("GET", discovery_url, headers, b"", tls=self._tls, clock=self._clock)
         endpoint = _object(response).get("token_endpoint")
         if response.status != 200 or not isinstance(endpoint, str):
             raise LinkError(
@@ -148,7 +148,7 @@ def _object(response: HttpResponse) -> Mapping[str, Any]:
     return parsed if isinstance(parsed, dict) else {}
 
 
-def _refusal(response: HttpResponse, fields: Mapping[str, Any]) -> str:
+def _describe_error(response: HttpResponse, fields: Mapping[str, Any]) -> str:
     """Describe an OAuth error response (RFC 6749, 5.2), such as `401 Unauthorized, invalid_client: …`."""
     error, description = fields.get("error"), fields.get("error_description")
     more = ": ".join(

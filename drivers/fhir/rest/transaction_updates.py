@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from drivers.fhir.definitions.resource import Resource, write_json
-from drivers.fhir.rest.answers import LATER, refusal_in
 from drivers.fhir.rest.client import FhirClient
 from drivers.fhir.rest.remote_state import RemoteState
+from drivers.fhir.rest.responses import RETRY_STATUSES, rejection_reason
 from drivers.fhir.updates.metadata import security_labels
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -64,13 +64,13 @@ async def remove_labels(labels: Mapping[str, list[Resource]], client: FhirClient
             continue
         parameter = {"name": "meta", "valueMeta": {"security": left}}
         body = write_json({"resourceType": "Parameters", "parameter": [parameter]})
-        response = await client.ask("POST", f"{path}/$meta-delete", {}, body)
-        if response.status >= 300 and response.status not in LATER and response.status != 401:
+        response = await client.request("POST", f"{path}/$meta-delete", {}, body)
+        if response.status >= 300 and response.status not in RETRY_STATUSES and response.status != 401:
             return (
                 f"the update is stored, but the server keeps a security label of the {path.split('/')[0]}: "
                 f"it responded to $meta-delete with {response.status_text}"
             )
-        refusal_in(response, now_s=clock.wall_ns() / 1e9)  # raises if the request has to be retried
+        rejection_reason(response, now_s=clock.wall_ns() / 1e9)  # raises if the request has to be retried
     return None
 
 

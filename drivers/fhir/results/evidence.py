@@ -11,19 +11,19 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.groups import SPECIMEN, Group, Revision
 from drivers.fhir.results.identity import (
     KEY_AND_TIME,
-    essence_of,
+    comparable_value,
     has_time_of_day,
+    identifier_value,
     is_legacy,
     order_numbers,
     path_of,
     seconds_between,
     targets,
     time_of,
-    value_in,
 )
 from drivers.fhir.results.lateness import reported_at, sent_at
 from drivers.fhir.updates.event_times import EventTime, parse_event_time
-from drivers.fhir.updates.server_state import UpdateRefused
+from drivers.fhir.updates.server_state import UpdateRejectedError
 
 NEAR_S: Final = 12 * 3600  # times this close may belong to the same sample
 FAR_DAYS: Final = 7  # beyond this, a reused number is more likely than a corrected time
@@ -37,11 +37,13 @@ Version: TypeAlias = list[Resource]
 """The stored lines of one observation, or the stored copies of one report."""
 
 
-def versions_of(resources: Iterable[Resource]) -> list[Version]:
+def group_versions(resources: Iterable[Resource]) -> list[Version]:
     """Group stored resources by key and time."""
     versions: dict[str, Version] = {}
     for resource in resources:
-        versions.setdefault(value_in(resource, KEY_AND_TIME) or time_of(resource), []).append(resource)
+        versions.setdefault(identifier_value(resource, KEY_AND_TIME) or time_of(resource), []).append(
+            resource
+        )
     return list(versions.values())
 
 
@@ -51,20 +53,20 @@ def awaits_time(stored: Resource) -> bool:
     return is_unfinished and not time_of(stored)
 
 
-def results_of(reports: Iterable[Resource]) -> list[str]:
+def result_paths(reports: Iterable[Resource]) -> list[str]:
     """Return the paths of the results that reports list."""
     return [path for report in reports for path in targets(report, "result")]
 
 
-def distance_to(group: Group, version: Version) -> float | None:
+def time_distance(group: Group, version: Version) -> float | None:
     """Return the seconds between the group and a version, or None if one has no time."""
     return seconds_between(group.time, time_of(version[0]))
 
 
 def has_value(group: Group, stored: Resource) -> bool:
     """Return whether a stored line has one of the group's values, however a map formatted it."""
-    value = essence_of(stored)
-    return any(value == essence_of(entry["resource"], like=value) for entry in group.entries)
+    value = comparable_value(stored)
+    return any(value == comparable_value(entry["resource"], like=value) for entry in group.entries)
 
 
 def has_same_numbers(stored: Resource, resource: Resource) -> bool:
@@ -77,7 +79,7 @@ def belongs_to(version: Version, reports: Sequence[Resource]) -> bool:
     """Return whether a stored observation belongs to these reports, rather than to another use of their
     number.
     """
-    if not set(results_of(reports)).isdisjoint(map(path_of, version)):
+    if not set(result_paths(reports)).isdisjoint(map(path_of, version)):
         return True
     # A legacy report lists only the results of its last message.
     distance = seconds_between(time_of(version[0]), time_of(reports[0]))
@@ -93,12 +95,12 @@ def is_of_unknown_sample(group: Group) -> bool:
 
 def is_orphan(group: Group, version: Version) -> bool:
     """Return whether this is a legacy observation near in time. Its report may have been overwritten."""
-    distance = distance_to(group, version)
+    distance = time_distance(group, version)
     return is_legacy(version[0]) and distance is not None and distance < NEAR_S
 
 
 def choose(group: Group, versions: Sequence[Version], has_equal_value: Callable[[Version], bool]) -> Version:
-    """Return the version that a correction refers to, or raise `UpdateRefused` if the evidence
+    """Return the version that a correction refers to, or raise `UpdateRejectedError` if the evidence
     is ambiguous.
     """
     if len(versions) <= 1:
@@ -107,7 +109,7 @@ def choose(group: Group, versions: Sequence[Version], has_equal_value: Callable[
     ranked = sorted(
         (distance, index)
         for index, version in enumerate(versions)
-        if (distance := distance_to(group, version)) is not None
+        if (distance := time_distance(group, version)) is not None
     )
     if len(ranked) == len(versions) and ranked[0][0] * CLEARLY_NEARER < ranked[1][0]:
         distance, index = ranked[0]
@@ -115,7 +117,7 @@ def choose(group: Group, versions: Sequence[Version], has_equal_value: Callable[
             return versions[index]
     elif len(equal) == 1:
         return equal[0]
-    raise UpdateRefused(
+    raise UpdateRejectedError(
         f"found {len(versions)} earlier versions of a corrected {group.type_} with this patient, "
         f"order number and code at other times, expected one: {_SET_TIME}"
     )
@@ -126,17 +128,17 @@ def plausible(
 ) -> list[Version]:
     """Return the versions whose time the group may be correcting, excluding other uses of its number.
 
-    Raises `UpdateRefused` if the only remaining version with the same value is distant in time.
+    Raises `UpdateRejectedError` if the only remaining version with the same value is distant in time.
     """
     near = [
         version
         for version in versions
-        if (distance := distance_to(group, version) or 0) <= FAR_S
+        if (distance := time_distance(group, version) or 0) <= FAR_S
         if distance < NEAR_S or has_equal_value(version) or not _was_reported_before(group, version)
         if has_equal_value(version) or not _is_next_reading(group, version)
     ]
     if not near and any(map(has_equal_value, versions)):
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"found a {group.type_} with this patient, order number, code and value more than {FAR_DAYS} "
             f"days from a corrected one, which may be another use of the number: if it is not, {_SET_TIME}"
         )
@@ -177,7 +179,7 @@ def is_recent(group: Group, version: Version) -> bool:
 def _is_restamped(group: Group) -> bool:
     """Return whether a marked correction in the same report has changed its time too."""
     return any(
-        other.revision is Revision.CORRECTION and other.stored and distance_to(other, other.stored)
+        other.revision is Revision.CORRECTION and other.stored and time_distance(other, other.stored)
         for other in (group.report.observations if group.report else ())
         if other.key != group.key
     )
@@ -187,7 +189,7 @@ def moved_with_report(group: Group, versions: Sequence[Version]) -> list[Version
     """Return the versions of another time that an unmarked result of a corrected report replaces.
 
     It may be an additional point of a series, so it moves only together with its report or, with an
-    unchanged value, with a marked correction. Raises `UpdateRefused` if only the value suggests it.
+    unchanged value, with a marked correction. Raises `UpdateRejectedError` if only the value suggests it.
     """
     if not group.time or group.instruction("inherits-time"):
         return list(versions)
@@ -206,7 +208,7 @@ def moved_with_report(group: Group, versions: Sequence[Version]) -> list[Version
         or (group.time == report_time and time_of(version[0]) in former)
     ]
     if equal and not moved:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             "a corrected report has a result that is not marked as corrected, with the code and value of "
             f"a stored one at another time: unless it is an additional result, {_SET_TIME}"
         )

@@ -8,8 +8,8 @@ from enum import Enum
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.identity import KEY, KEY_AND_TIME, targets, time_of, value_in
-from drivers.fhir.updates.instructions import Entry, instructions_of
+from drivers.fhir.results.identity import KEY, KEY_AND_TIME, identifier_value, targets, time_of
+from drivers.fhir.updates.instructions import Entry, update_instructions
 
 OBSERVATION: Final = "Observation"
 REPORT: Final = "DiagnosticReport"
@@ -60,7 +60,7 @@ class Group:
     @property
     def key(self) -> str:
         """The identifier value that does not depend on the observation time."""
-        return value_in(self.resource, KEY)
+        return identifier_value(self.resource, KEY)
 
     @property
     def revision(self) -> Revision:
@@ -86,24 +86,26 @@ class Group:
 
     def is_at_time_of(self, stored: Resource) -> bool:
         """Return whether a stored resource has the group's key and time."""
-        return value_in(stored, KEY_AND_TIME) == value_in(self.resource, KEY_AND_TIME)
+        return identifier_value(stored, KEY_AND_TIME) == identifier_value(self.resource, KEY_AND_TIME)
 
     def instruction(self, name: str) -> list[str]:
         """Return the distinct values that the entries have for an instruction of the map."""
         return list(
-            dict.fromkeys(value for entry in self.entries for value in instructions_of(entry).get(name, ()))
+            dict.fromkeys(
+                value for entry in self.entries for value in update_instructions(entry).get(name, ())
+            )
         )
 
 
-def groups_of(entries: Sequence[Entry]) -> list[Group]:
+def group_entries(entries: Sequence[Entry]) -> list[Group]:
     """Group the entries that have the identifiers of results, and link each group to its report."""
     groups: dict[tuple[str, str, str], Group] = {}
     by_url: dict[object, Group] = {}
     for entry in entries:
         resource = entry.get("resource")
-        if not isinstance(resource, dict) or not instructions_of(entry):
+        if not isinstance(resource, dict) or not update_instructions(entry):
             continue
-        type_, key_and_time = resource.get("resourceType"), value_in(resource, KEY_AND_TIME)
+        type_, key_and_time = resource.get("resourceType"), identifier_value(resource, KEY_AND_TIME)
         if key_and_time and type_ in (OBSERVATION, REPORT, ORDER, SPECIMEN):
             subject = next(iter(targets(resource, "subject")), "")
             group = groups.setdefault((type_, subject, key_and_time), Group(type_, subject))

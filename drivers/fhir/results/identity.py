@@ -29,17 +29,17 @@ def objects(value: object) -> list[dict[str, Any]]:
     return [item for item in (value if isinstance(value, list) else [value]) if isinstance(item, dict)]
 
 
-def token_of(identifier: Mapping[str, Any]) -> Token:
+def identifier_token(identifier: Mapping[str, Any]) -> Token:
     """Return the system and value of an identifier."""
     return str(identifier.get("system", "")), str(identifier.get("value", ""))
 
 
-def tokens_of(resource: Mapping[str, Any]) -> list[Token]:
+def identifier_tokens(resource: Mapping[str, Any]) -> list[Token]:
     """Return all identifiers of a resource."""
-    return [token_of(identifier) for identifier in objects(resource.get("identifier"))]
+    return [identifier_token(identifier) for identifier in objects(resource.get("identifier"))]
 
 
-def value_in(resource: Mapping[str, Any], system: str) -> str:
+def identifier_value(resource: Mapping[str, Any], system: str) -> str:
     """Return the value of the first current identifier in `system`, or an empty string."""
     for identifier in objects(resource.get("identifier")):
         if identifier.get("system") == system and identifier.get("use") != "old":
@@ -50,7 +50,7 @@ def value_in(resource: Mapping[str, Any], system: str) -> str:
 def order_numbers(resource: Mapping[str, Any], *kinds: str) -> set[Token]:
     """Return the identifiers whose type is one of `kinds`, such as `PLAC` or `FILL`."""
     return {
-        token_of(identifier)
+        identifier_token(identifier)
         for identifier in objects(resource.get("identifier"))
         for type_ in objects(identifier.get("type"))
         if any(coding.get("code") in kinds for coding in objects(type_.get("coding")))
@@ -64,7 +64,7 @@ def is_derived(token: Token) -> bool:
 
 def is_legacy(resource: Mapping[str, Any]) -> bool:
     """Return whether the resource's identifier has the older form, without patient and time."""
-    return not value_in(resource, KEY_AND_TIME) and any(map(is_derived, tokens_of(resource)))
+    return not identifier_value(resource, KEY_AND_TIME) and any(map(is_derived, identifier_tokens(resource)))
 
 
 def legacy_token(text: str, line: int = 1) -> Token:
@@ -96,14 +96,14 @@ def path_of(resource: Mapping[str, Any]) -> str:
     return f"{resource.get('resourceType')}/{resource.get('id')}"
 
 
-def target_of(reference: Mapping[str, Any]) -> str:
+def reference_target(reference: Mapping[str, Any]) -> str:
     """Return the `Type/id` or URN that a Reference points to, without base URL and version."""
     return "/".join(str(reference.get("reference", "")).partition("/_history/")[0].split("/")[-2:])
 
 
 def targets(resource: Mapping[str, Any], element: str) -> list[str]:
     """Return the targets of the references in `element`."""
-    return [target for reference in objects(resource.get(element)) if (target := target_of(reference))]
+    return [target for reference in objects(resource.get(element)) if (target := reference_target(reference))]
 
 
 def time_of(resource: Mapping[str, Any]) -> str:
@@ -153,7 +153,7 @@ def observed_value(observation: Mapping[str, Any]) -> dict[str, Any]:
     return {**value, "extension": attachments} if attachments else value
 
 
-def essence_of(observation: Mapping[str, Any], *, like: object = None) -> object:
+def comparable_value(observation: Mapping[str, Any], *, like: object = None) -> object:
     """Return an Observation's value without units and display texts, for comparing it with a legacy one.
 
     Legacy texts lack their unit and legacy times their time of day. If the value is a text that adds only

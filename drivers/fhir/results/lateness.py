@@ -93,7 +93,7 @@ def lacks_original(stored: Resource) -> bool:
     return _times(stored).get(_NO_ORIGINAL) is not None
 
 
-def stamped(resource: Resource, group: Group, stored: Resource | None) -> Resource:
+def stamp_message_time(resource: Resource, group: Group, stored: Resource | None) -> Resource:
     """Return the new version of `stored` with the time of the group's message in `meta.source`."""
     time = sent_at(group)
     if time is None:

@@ -5,12 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.evidence import UNFINISHED, distance_to, has_value, is_live
+from drivers.fhir.results.evidence import UNFINISHED, has_value, is_live, time_distance
 from drivers.fhir.results.groups import OBSERVATION, Group, Revision
-from drivers.fhir.results.identity import TEXT, WITHDRAWN, has_time_of_day, is_legacy, time_of, value_in
+from drivers.fhir.results.identity import (
+    TEXT,
+    WITHDRAWN,
+    has_time_of_day,
+    identifier_value,
+    is_legacy,
+    time_of,
+)
 from drivers.fhir.results.lateness import written_at
 from drivers.fhir.updates.event_times import parse_event_time
-from drivers.fhir.updates.server_state import UpdateRefused
+from drivers.fhir.updates.server_state import UpdateRejectedError
 
 
 def at_same_time(group: Group, legacy: Sequence[Resource]) -> list[Resource]:
@@ -21,7 +28,7 @@ def at_same_time(group: Group, legacy: Sequence[Resource]) -> list[Resource]:
     same = [
         resource
         for resource in legacy
-        if time_of(resource) == group.time or distance_to(group, [resource]) == 0
+        if time_of(resource) == group.time or time_distance(group, [resource]) == 0
     ]
     if group.type_ == OBSERVATION and group.instruction("parent"):  # the lines may belong to several isolates
         if group.revision is Revision.CORRECTION:
@@ -62,12 +69,14 @@ def by_position(groups: Sequence[Group], lines: Sequence[Resource]) -> list[tupl
 
 
 def require_certainty(group: Group, candidates: Sequence[Resource]) -> None:
-    """Raise `UpdateRefused` if only the missing time of day could show whether the group replaces a line."""
+    """Raise `UpdateRejectedError` if only the missing time of day could show whether the group replaces a
+    line.
+    """
     if group.instruction("parent"):
         if group.revision is Revision.NONE:
             return
         if sum(map(is_legacy, candidates)) > len(group.entries):
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 "the server has several results of this patient, order number and code without their parent "
                 "result (OBR-26), so it is unknown which one this replaces: correct it on the server"
             )
@@ -80,7 +89,7 @@ def require_certainty(group: Group, candidates: Sequence[Resource]) -> None:
     else:
         is_in_doubt = _may_be_series(group, lines)
     if is_in_doubt:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             "the server has results of this patient, order number, code and day without a time of day, "
             "so it is unknown which one this replaces, if any: add their times on the server, then retry"
         )
@@ -111,12 +120,16 @@ def _has_only_date(group: Group, line: Resource) -> bool:
         is_legacy(line)
         and has_time_of_day(group.time)
         and not has_time_of_day(time_of(line))
-        and distance_to(group, [line]) == 0
+        and time_distance(group, [line]) == 0
     )
 
 
 def _may_be_series(group: Group, lines: Sequence[Resource]) -> bool:
     """Return whether lines of one day may be measurements at different times, and not one text."""
-    if len(lines) <= len(group.entries) or value_in(group.resource, TEXT) or not has_time_of_day(group.time):
+    if (
+        len(lines) <= len(group.entries)
+        or identifier_value(group.resource, TEXT)
+        or not has_time_of_day(group.time)
+    ):
         return False
     return not group.instruction("inherits-time") or all("valueQuantity" in line for line in lines)

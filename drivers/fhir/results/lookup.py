@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from drivers.fhir.definitions.resource import ID, Resource
 from drivers.fhir.rest.resources import token_query
-from drivers.fhir.results.identity import Token, legacy_token, objects, path_of, targets, tokens_of
+from drivers.fhir.results.identity import Token, identifier_tokens, legacy_token, objects, path_of, targets
 from drivers.fhir.updates.instructions import Entry
 from drivers.fhir.updates.server_state import ServerState
 
@@ -31,7 +31,7 @@ class ResultLookup:
         self._records: Final[dict[str, frozenset[str]]] = {}
 
     async def load(self, type_: str, tokens: Iterable[Token], *, subject: str = "") -> None:
-        """Fetch the resources that have any of these identifiers, for `having`.
+        """Fetch the resources that have any of these identifiers, for `with_identifiers`.
 
         `subject` is the fullUrl of a Patient entry. It keeps the response small if a number is used often.
         """
@@ -39,7 +39,7 @@ class ResultLookup:
         self._searched.update((type_, token, subject) for token in new)
         restriction = ""
         if subject and new:
-            if not (records := await self._records_of(subject)):
+            if not (records := await self._patient_record_paths(subject)):
                 return
             restriction = f"&subject={','.join(sorted(records))}"
         for start in range(0, len(new), TOKENS_PER_SEARCH):
@@ -47,7 +47,7 @@ class ResultLookup:
             for resource in await self._server.search(type_, f"identifier={','.join(values)}{restriction}"):
                 self._remember(resource)
 
-    def having(self, type_: str, *tokens: Token) -> list[Resource]:
+    def with_identifiers(self, type_: str, *tokens: Token) -> list[Resource]:
         """Return the loaded resources that have any of these identifiers."""
         matches: dict[str, Resource] = {}
         for token in tokens:
@@ -57,12 +57,12 @@ class ResultLookup:
     async def legacy_lines(self, type_: str, text: str) -> list[Resource]:
         """Return the resources of any patient whose legacy identifier derives from `text`, in line order."""
         await self.load(type_, [legacy_token(text)])
-        lines = self.having(type_, legacy_token(text))
+        lines = self.with_identifiers(type_, legacy_token(text))
         # A line loses its legacy identifier when it is replaced, so later lines can exist without the first.
         for start in count(2, TOKENS_PER_SEARCH):
             tokens = [legacy_token(text, line) for line in range(start, start + TOKENS_PER_SEARCH)]
             await self.load(type_, tokens)
-            if not (more := self.having(type_, *tokens)):
+            if not (more := self.with_identifiers(type_, *tokens)):
                 break
             lines += more
         return lines
@@ -76,7 +76,7 @@ class ResultLookup:
                 self._remember(resource)
         return self._by_path[path]
 
-    async def of_patient(self, subject: str, resources: Iterable[Resource]) -> list[Resource]:
+    async def filter_by_patient(self, subject: str, resources: Iterable[Resource]) -> list[Resource]:
         """Return the resources about the patient of the entry `subject`, or about a merged record.
 
         Without a `subject`, return those that have no patient either.
@@ -87,13 +87,13 @@ class ResultLookup:
         stored = next(iter(targets(resource, "subject")), "")
         if not subject or not stored:
             return subject == stored
-        records = await self._records_of(subject)
+        records = await self._patient_record_paths(subject)
         if stored in records:
             return True
         # The surviving record may have lost its link, so the other direction is followed too.
-        return bool(records) and not records.isdisjoint(await self._linked([stored]))
+        return bool(records) and not records.isdisjoint(await self._linked_records([stored]))
 
-    async def _records_of(self, subject: str) -> frozenset[str]:
+    async def _patient_record_paths(self, subject: str) -> frozenset[str]:
         """Return the paths of the stored patient for an entry, and of all records merged with it."""
         if subject not in self._records:
             entry = self._entries.get(subject, {})
@@ -102,10 +102,10 @@ class ResultLookup:
             patients = await self._server.matching("Patient", query) if query else []
             for patient in patients:
                 self._remember(patient)
-            self._records[subject] = await self._linked([path_of(patient) for patient in patients])
+            self._records[subject] = await self._linked_records([path_of(patient) for patient in patients])
         return self._records[subject]
 
-    async def _linked(self, paths: Sequence[str]) -> frozenset[str]:
+    async def _linked_records(self, paths: Sequence[str]) -> frozenset[str]:
         records, pending = set[str](), list(paths)
         while pending:
             path = pending.pop()
@@ -120,5 +120,5 @@ class ResultLookup:
     def _remember(self, resource: Resource) -> None:
         path = path_of(resource)
         self._by_path[path] = resource
-        for token in tokens_of(resource):
+        for token in identifier_tokens(resource):
             self._by_token.setdefault((str(resource.get("resourceType")), token), {})[path] = resource

@@ -14,7 +14,7 @@ from drivers.fhir.results.evidence import (
     awaits_time,
     belongs_to,
     choose,
-    distance_to,
+    group_versions,
     has_same_numbers,
     has_value,
     is_of_unknown_sample,
@@ -22,8 +22,8 @@ from drivers.fhir.results.evidence import (
     is_recent,
     moved_with_report,
     plausible,
-    results_of,
-    versions_of,
+    result_paths,
+    time_distance,
 )
 from drivers.fhir.results.groups import CORRECTIONS, OBSERVATION, ORDER, REPORT, SPECIMEN, Group, Revision
 from drivers.fhir.results.identity import (
@@ -33,13 +33,13 @@ from drivers.fhir.results.identity import (
     UNIQUE,
     first_coding,
     has_same_code,
+    identifier_value,
     is_legacy,
     legacy_token,
     order_numbers,
     path_of,
     targets,
     time_of,
-    value_in,
 )
 from drivers.fhir.results.lateness import is_corrected, is_older, is_overtaken, lacks_original, later_status
 from drivers.fhir.results.legacy import at_same_time, by_position, require_certainty, was_stored_before
@@ -47,13 +47,13 @@ from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.originals import (
     PANEL_RESULTS_MAX,
     earlier_in_report,
+    find_identical_version,
     finished_report,
     is_same_instant,
     may_finish,
-    repeated,
 )
 from drivers.fhir.results.texts import are_separate_findings
-from drivers.fhir.updates.server_state import UpdateRefused
+from drivers.fhir.updates.server_state import UpdateRejectedError
 
 _TEXT: Final = "<text>"  # placeholder in the instruction `legacy-pattern`
 
@@ -69,7 +69,7 @@ class Matcher:
         self._preceding: Final[set[Group]] = set()
 
     async def match(self, groups: Sequence[Group]) -> None:
-        """Match all groups. Raises `UpdateRefused` if the earlier version of a result is in doubt."""
+        """Match all groups. Raises `UpdateRejectedError` if the earlier version of a result is in doubt."""
         of_type = {
             type_: [group for group in groups if group.type_ == type_]
             for type_ in (OBSERVATION, REPORT, SPECIMEN, ORDER)
@@ -88,7 +88,7 @@ class Matcher:
         for group in (*of_type[REPORT], *of_type[OBSERVATION]):
             group.is_late = group.is_late or is_overtaken(group)
             if group.cancels_results and not group.is_late:
-                listed = [await self._lookup.read(path) for path in results_of(group.stored)]
+                listed = [await self._lookup.read(path) for path in result_paths(group.stored)]
                 group.cancelled = await self._available(group, filter(None, listed))
         for group in of_type[OBSERVATION]:
             group.later_status = later_status(group)
@@ -105,7 +105,7 @@ class Matcher:
         """Return the resources of the group's patient that no group has claimed."""
         unique = {path_of(resource): resource for resource in resources}
         unclaimed = [resource for path, resource in unique.items() if path not in self._claimed]
-        return await self._lookup.of_patient(group.subject, unclaimed)
+        return await self._lookup.filter_by_patient(group.subject, unclaimed)
 
     # The usual case: one search for each type of resource
 
@@ -113,25 +113,30 @@ class Matcher:
         lookup = self._lookup
         tokens = []
         for group in groups:
-            tokens += [(KEY_AND_TIME, value_in(group.resource, KEY_AND_TIME)), (KEY_AND_TIME, group.key)]
+            tokens += [
+                (KEY_AND_TIME, identifier_value(group.resource, KEY_AND_TIME)),
+                (KEY_AND_TIME, group.key),
+            ]
             tokens += map(legacy_token, group.instruction("legacy"))
             if group.instruction("unordered"):
                 tokens.append((KEY, group.key))
         await lookup.load(type_, tokens)
         for group in groups:
-            unique_tokens = [(UNIQUE, value_in(entry["resource"], UNIQUE)) for entry in group.entries]
-            self._claim(group, lookup.having(type_, *unique_tokens))
+            unique_tokens = [(UNIQUE, identifier_value(entry["resource"], UNIQUE)) for entry in group.entries]
+            self._claim(group, lookup.with_identifiers(type_, *unique_tokens))
         if type_ == OBSERVATION:
             await self._match_legacy_series(groups)
         shared: list[tuple[Group, list[Resource]]] = []
         for group in groups:
-            same = lookup.having(type_, (KEY_AND_TIME, value_in(group.resource, KEY_AND_TIME)))
+            same = lookup.with_identifiers(
+                type_, (KEY_AND_TIME, identifier_value(group.resource, KEY_AND_TIME))
+            )
             same = await self._available(group, same)
             self._claim(group, filter(group.is_at_time_of, same))
             if not group.stored:  # the remaining resources had this time before it was corrected
                 self._claim(group, (moved for moved in same if is_older(group, moved)))
                 group.is_late = bool(group.stored)
-            texts = [] if group in self._paired else self._known_texts(group)
+            texts = [] if group in self._paired else self._matched_legacy_texts(group)
             legacy = at_same_time(group, await self._legacy(group, texts))
             # Groups can share a legacy text. Each gets its own lines before any gets the surplus.
             self._claim(group, legacy[: len(group.entries)])
@@ -140,21 +145,23 @@ class Matcher:
             self._claim(group, legacy)
         for group in groups:
             if not group.stored:  # announced before its time was known
-                timeless = await self._available(group, lookup.having(type_, (KEY_AND_TIME, group.key)))
+                timeless = await self._available(
+                    group, lookup.with_identifiers(type_, (KEY_AND_TIME, group.key))
+                )
                 self._claim(group, (resource for resource in timeless if awaits_time(resource)))
             if not group.stored and group.revision is Revision.NONE and group.instruction("unordered"):
-                others = await self._available(group, lookup.having(type_, (KEY, group.key)))
-                self._claim(group, repeated(group, versions_of(others)))
+                others = await self._available(group, lookup.with_identifiers(type_, (KEY, group.key)))
+                self._claim(group, find_identical_version(group, group_versions(others)))
 
-    def _known_texts(self, group: Group) -> list[str]:
+    def _matched_legacy_texts(self, group: Group) -> list[str]:
         """Return the group's legacy texts for which the first search found a resource."""
         texts = group.instruction("legacy")
-        return [text for text in texts if self._lookup.having(group.type_, legacy_token(text))]
+        return [text for text in texts if self._lookup.with_identifiers(group.type_, legacy_token(text))]
 
     async def _match_legacy_series(self, groups: Sequence[Group]) -> None:
         series: dict[tuple[str, str], list[Group]] = {}
         for group in groups:
-            for text in () if group.stored else self._known_texts(group):
+            for text in () if group.stored else self._matched_legacy_texts(group):
                 series.setdefault((group.subject, text), []).append(group)
         for (_, text), points in series.items():
             if len(points) > 1:
@@ -179,13 +186,13 @@ class Matcher:
         await lookup.load(type_, [*keys, *numbers], subject=group.subject)
         numbered = [
             resource
-            for resource in lookup.having(type_, *numbers)
+            for resource in lookup.with_identifiers(type_, *numbers)
             if is_legacy(resource)
             and ("code" not in group.resource or has_same_code(resource, group.resource))
             if has_same_numbers(resource, group.resource)
         ]
-        current = await self._available(group, [*lookup.having(type_, *keys), *numbered])
-        texts = group.instruction("legacy") if type_ == OBSERVATION else self._known_texts(group)
+        current = await self._available(group, [*lookup.with_identifiers(type_, *keys), *numbered])
+        texts = group.instruction("legacy") if type_ == OBSERVATION else self._matched_legacy_texts(group)
         legacy = await self._legacy(group, texts)
         return list({path_of(resource): resource for resource in (*current, *legacy)}.values())
 
@@ -195,14 +202,14 @@ class Matcher:
         observations = report.observations
         revisions = {group.revision for group in (report, *observations)}
         matched = {path_of(resource) for group in observations for resource in group.stored}
-        versions = versions_of(await self._at_any_time(report, *report.instruction("alias")))
-        if listing := [version for version in versions if not matched.isdisjoint(results_of(version))]:
+        versions = group_versions(await self._at_any_time(report, *report.instruction("alias")))
+        if listing := [version for version in versions if not matched.isdisjoint(result_paths(version))]:
             self._claim(report, listing[0])
             return
         if any(is_older(report, version[0]) for version in versions):
             self._preceding.add(report)
         numbered = [version for version in versions if has_same_numbers(version[0], report.resource)]
-        same = [version for version in numbered if distance_to(report, version) == 0]
+        same = [version for version in numbered if time_distance(report, version) == 0]
         is_original = revisions == {Revision.NONE} and not matched and not report.cancels_results
         if is_original:  # the same report with another offset, or before it had a filler number
             repeats = [
@@ -211,7 +218,7 @@ class Matcher:
                 if is_same_instant(report, version) or not order_numbers(version[0], "FILL")
             ]
             self._claim(report, (version[0] for version in repeats))
-            numbered = [version for version in numbered if (distance_to(report, version) or 0) < NEAR_S]
+            numbered = [version for version in numbered if (time_distance(report, version) or 0) < NEAR_S]
             if same or len(numbered) != 1 or not may_finish(report, numbered[0]):
                 return
         elif not same and (matched or (report.time and revisions.isdisjoint(CORRECTIONS))):
@@ -224,7 +231,7 @@ class Matcher:
             equal |= {path_of(line) for line in lines if has_value(group, line)}
 
         def has_equal_value(version: Version) -> bool:
-            return not equal.isdisjoint(results_of(version))
+            return not equal.isdisjoint(result_paths(version))
 
         if is_original:
             self._claim(report, finished_report(report, numbered, has_equal_value))
@@ -249,14 +256,14 @@ class Matcher:
     async def _match_original(self, group: Group) -> None:
         """Match an observation that is not a revision, and has no stored version of its key and time."""
         earlier = group.earlier_reports
-        lines = await self._legacy(group, self._known_texts(group))
+        lines = await self._legacy(group, self._matched_legacy_texts(group))
         if not lines and any(map(is_legacy, earlier)):
-            lines = await self._renamed(group, earlier)
+            lines = await self._find_renamed_lines(group, earlier)
         lines = lines or await self._under_alias(group)
         self._claim(group, at_same_time(group, lines))
-        if not group.stored and group.report and 0 < len(results_of(earlier)) <= PANEL_RESULTS_MAX:
+        if not group.stored and group.report and 0 < len(result_paths(earlier)) <= PANEL_RESULTS_MAX:
             listed = [line for line in await self._at_any_time(group) if not is_legacy(line)]
-            versions = [version for version in versions_of(listed) if belongs_to(version, earlier)]
+            versions = [version for version in group_versions(listed) if belongs_to(version, earlier)]
             is_series = any(
                 observation.stored and observation.key == group.key
                 for observation in group.report.observations
@@ -268,10 +275,10 @@ class Matcher:
         if group.report not in self._preceding and not any(is_older(group, report) for report in earlier):
             return
         for line in await self._at_any_time(group):
-            is_near = (distance_to(group, [line]) or 0) <= FAR_S
+            is_near = (time_distance(group, [line]) or 0) <= FAR_S
             may_have_moved = is_near and (is_corrected(line) or not earlier)
             if may_have_moved and lacks_original(line) and is_older(group, line):
-                raise UpdateRefused(
+                raise UpdateRejectedError(
                     "found a newer correction with this patient, order number and code at another time, "
                     "whose original has not arrived: skip this message if it is that original, otherwise "
                     "have it sent again with a new MSH-7"
@@ -281,17 +288,17 @@ class Matcher:
         earlier = group.earlier_reports
         candidates = await self._at_any_time(group)
         if not any(map(is_legacy, candidates)):
-            candidates += await self._renamed(group, earlier)
+            candidates += await self._find_renamed_lines(group, earlier)
         if earlier and not any(belongs_to([line], earlier) for line in candidates):
             candidates += await self._under_alias(group)
         if group.revision is Revision.REPORT:
             candidates = [line for line in candidates if not was_stored_before(group, line)]
-        versions = versions_of(candidates)
+        versions = group_versions(candidates)
 
         def has_equal_value(version: Version) -> bool:
             return any(has_value(group, line) for line in version)
 
-        if same := [version for version in versions if distance_to(group, version) == 0]:
+        if same := [version for version in versions if time_distance(group, version) == 0]:
             versions = same
         else:
             if earlier:
@@ -313,7 +320,7 @@ class Matcher:
             return []
         tokens = [(KEY, key) for key in group.instruction("alias")]
         await self._lookup.load(OBSERVATION, tokens, subject=group.subject)
-        lines = await self._available(group, self._lookup.having(OBSERVATION, *tokens))
+        lines = await self._available(group, self._lookup.with_identifiers(OBSERVATION, *tokens))
         if any(map(is_legacy, earlier)):
             lines += await self._legacy(group, group.instruction("legacy-alias"))
         lines = [line for line in lines if belongs_to([line], earlier)]
@@ -321,11 +328,11 @@ class Matcher:
             return lines
         return [line for line in lines if line.get("status") in UNFINISHED]
 
-    async def _renamed(self, group: Group, reports: Sequence[Resource]) -> list[Resource]:
+    async def _find_renamed_lines(self, group: Group, reports: Sequence[Resource]) -> list[Resource]:
         """Return the legacy lines of an observation that were sent with another text for the code."""
         patterns = group.instruction("legacy-pattern")
         texts: list[str] = []
-        for path in results_of(reports) if patterns else ():
+        for path in result_paths(reports) if patterns else ():
             line = await self._lookup.read(path)
             if line is not None and is_legacy(line) and has_same_code(line, group.resource):
                 display = str(first_coding(line).get("display", ""))
@@ -337,18 +344,18 @@ class Matcher:
         earlier = group.earlier_reports
         if group.revision is Revision.NONE and not any(report.get("status") != "final" for report in earlier):
             return
-        token = TEXT, value_in(group.resource, TEXT)
+        token = TEXT, identifier_value(group.resource, TEXT)
         await self._lookup.load(OBSERVATION, [token], subject=group.subject)
-        lines = self._lookup.having(OBSERVATION, token)
+        lines = self._lookup.with_identifiers(OBSERVATION, token)
         if all(map(is_legacy, group.stored)):
-            listed = [await self._lookup.read(path) for path in results_of(earlier)]
+            listed = [await self._lookup.read(path) for path in result_paths(earlier)]
             legacy = [line for line in listed if line and is_legacy(line) and "valueString" in line]
             lines += [line for line in legacy if has_same_code(line, group.resource)]
         times = {time_of(resource) for resource in group.stored or [group.resource, *earlier]}
         lines = [line for line in await self._available(group, lines) if time_of(line) in times]
         if group.revision is Revision.NONE:
             lines = [line for line in lines if line.get("status") in UNFINISHED and not is_older(group, line)]
-        others = [await self._lookup.read(path) for path in results_of(earlier)] if lines else []
+        others = [await self._lookup.read(path) for path in result_paths(earlier)] if lines else []
         group.obsolete = [] if are_separate_findings(lines, [other for other in others if other]) else lines
         self._claimed.update(map(path_of, group.obsolete))
 
@@ -373,7 +380,7 @@ class Matcher:
             if is_legacy(resource) or (group.type_ == SPECIMEN and _has_new_filler_number(group)):
                 fits = order_numbers(resource, "PLAC", "FILL") == numbers
             else:
-                fits = value_in(resource, KEY) == group.key
+                fits = identifier_value(resource, KEY) == group.key
             if fits and resource.get("resourceType") == group.type_:
                 self._claim(group, [resource])
 

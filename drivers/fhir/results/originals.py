@@ -6,22 +6,22 @@ import uuid
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from drivers.fhir.results.evidence import NEAR_S, UNFINISHED, Version, distance_to
+from drivers.fhir.results.evidence import NEAR_S, UNFINISHED, Version, time_distance
 from drivers.fhir.results.groups import Group
 from drivers.fhir.results.identity import (
     KEY_AND_TIME,
     UNIQUE,
     has_time_of_day,
+    identifier_token,
+    identifier_value,
     is_legacy,
     objects,
     observed_value,
     time_of,
-    token_of,
-    value_in,
 )
 from drivers.fhir.results.lateness import reported_at
 from drivers.fhir.updates.event_times import parse_event_time
-from drivers.fhir.updates.instructions import Entry, instructions_of
+from drivers.fhir.updates.instructions import Entry, update_instructions
 
 ADJUSTED_S: Final = 30 * 60  # samples of a series are usually at least this far apart
 PANEL_RESULTS_MAX: Final = 200  # a longer report is a monitor's series, too large to read for each message
@@ -32,17 +32,19 @@ def as_separate_reading(entry: Entry) -> Entry:
 
     The map does not do this, because without lookups a correction could not find the reading again.
     """
-    sent = instructions_of(entry).get("reading")
-    if not sent or not value_in(entry.get("resource", {}), UNIQUE):
+    sent = update_instructions(entry).get("reading")
+    if not sent or not identifier_value(entry.get("resource", {}), UNIQUE):
         return entry
     resource, request = entry["resource"], entry["request"]
-    unique, shared = value_in(resource, UNIQUE), value_in(resource, KEY_AND_TIME)
+    unique, shared = identifier_value(resource, UNIQUE), identifier_value(resource, KEY_AND_TIME)
     new_unique, new_shared = (
         uuid.uuid5(uuid.NAMESPACE_OID, f"{value} {sent[0]}").urn for value in (unique, shared)
     )
     changes = {(UNIQUE, unique): new_unique, (KEY_AND_TIME, shared): new_shared}
     identifiers = [
-        {**identifier, "value": changes[token]} if (token := token_of(identifier)) in changes else identifier
+        {**identifier, "value": changes[token]}
+        if (token := identifier_token(identifier)) in changes
+        else identifier
         for identifier in objects(resource.get("identifier"))
     ]
     return {
@@ -52,7 +54,7 @@ def as_separate_reading(entry: Entry) -> Entry:
     }
 
 
-def repeated(group: Group, versions: Sequence[Version]) -> Version:
+def find_identical_version(group: Group, versions: Sequence[Version]) -> Version:
     """Return the version that has exactly the group's values, or an empty list."""
     values = [observed_value(entry["resource"]) for entry in group.entries]
     for version in versions:
@@ -74,12 +76,12 @@ def finished_report(
     reported, observed = reported_at(version[0]), parse_event_time(report.time)
     if not reported or not observed or reported.start_s < observed.start_s:  # a later sample
         return []
-    return version if (distance_to(report, version) or 0) < ADJUSTED_S or has_equal_value(version) else []
+    return version if (time_distance(report, version) or 0) < ADJUSTED_S or has_equal_value(version) else []
 
 
 def may_finish(report: Group, version: Version) -> bool:
     """Return whether a report is final and the stored version is unfinished and close in time."""
-    distance = distance_to(report, version)
+    distance = time_distance(report, version)
     is_near = distance is not None and distance < NEAR_S
     return is_near and report.resource.get("status") == "final" and version[0].get("status") in UNFINISHED
 
@@ -87,7 +89,9 @@ def may_finish(report: Group, version: Version) -> bool:
 def is_same_instant(group: Group, version: Version) -> bool:
     """Return whether a version has the group's time of day, possibly written with another offset."""
     times = group.time, time_of(version[0])
-    return not is_legacy(version[0]) and all(map(has_time_of_day, times)) and distance_to(group, version) == 0
+    return (
+        not is_legacy(version[0]) and all(map(has_time_of_day, times)) and time_distance(group, version) == 0
+    )
 
 
 def earlier_in_report(group: Group, versions: Sequence[Version], *, is_series: bool) -> Version:
@@ -97,7 +101,11 @@ def earlier_in_report(group: Group, versions: Sequence[Version], *, is_series: b
     """
     if same := [version for version in versions if is_same_instant(group, version)]:
         return same[0]
-    if not group.time and versions and (duplicate := repeated(group, [max(versions, key=_reported_s)])):
+    if (
+        not group.time
+        and versions
+        and (duplicate := find_identical_version(group, [max(versions, key=_reported_s)]))
+    ):
         return duplicate
     if len(versions) != 1 or any(line.get("status") not in UNFINISHED for line in versions[0]):
         return []

@@ -15,7 +15,7 @@ from drivers.fhir.results.groups import (
     REPORT,
     Group,
     Revision,
-    groups_of,
+    group_entries,
 )
 from drivers.fhir.results.identity import (
     KEY,
@@ -23,23 +23,23 @@ from drivers.fhir.results.identity import (
     TEXT,
     UNIQUE,
     WITHDRAWN,
+    identifier_token,
+    identifier_value,
     is_derived,
     objects,
     observed_value,
     path_of,
-    target_of,
+    reference_target,
     targets,
     time_of,
-    token_of,
-    value_in,
 )
-from drivers.fhir.results.lateness import is_overtaken_by, stamped
+from drivers.fhir.results.lateness import is_overtaken_by, stamp_message_time
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.matching import Matcher
 from drivers.fhir.results.originals import as_separate_reading
-from drivers.fhir.updates.instructions import Entry, instructions_of, without_instructions
-from drivers.fhir.updates.merging import merged
-from drivers.fhir.updates.server_state import ServerState, UpdateRefused
+from drivers.fhir.updates.instructions import Entry, update_instructions, without_instructions
+from drivers.fhir.updates.merging import merge_resource
+from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 
 _TIMES: Final = frozenset({"effectiveDateTime", "effectivePeriod"})
 
@@ -48,10 +48,11 @@ async def supersede(entries: list[Entry], server: ServerState) -> list[Entry]:
     """Return the entries with all results, reports, specimens and orders resolved against the server.
 
     An entry with an earlier version becomes a version-checked update of it. Entries are appended for the
-    stored lines that the new version no longer has. Raises `UpdateRefused` if a correction is ambiguous.
+    stored lines that the new version no longer has. Raises `UpdateRejectedError` if a correction is
+    ambiguous.
     """
     entries = [as_separate_reading(entry) for entry in entries]
-    groups = groups_of(entries)
+    groups = group_entries(entries)
     if not groups:
         return entries
     await Matcher(ResultLookup(server, entries)).match(groups)
@@ -81,14 +82,16 @@ class _Rewriter:
             self.replaced.update(dict.fromkeys(map(id, group.entries)))
             self._dropped.update(entry.get("fullUrl", "") for entry in group.entries)
             return
-        pairs, surplus = _paired(group)
+        pairs, surplus = _pair_with_stored(group)
         for entry, stored in pairs:
             self.replaced[id(entry)] = self._entry(group, entry, stored)
         if group.type_ == OBSERVATION and not _has_new_value(group):
             self._share_status(group, surplus)
         elif group.type_ == OBSERVATION:
             for line in surplus:
-                self._withdraw(group, line if _keeps_time(group, line) else _moved(line, group))
+                self._withdraw(
+                    group, line if _keeps_time(group, line) else _update_line_identifiers(line, group)
+                )
         elif group.type_ == ORDER and group.revision is Revision.STATUS:
             self._share_status(group, surplus)
         elif group.type_ == REPORT:  # the same report, filed under both of two merged patients
@@ -100,7 +103,7 @@ class _Rewriter:
             self._withdraw(group, line)
         for line in group.cancelled:
             if line.get("status") not in {WITHDRAWN, CANCELLED} and not is_overtaken_by(group, line):
-                self._add(group, line, _merged(line, {"status": CANCELLED}, {}))
+                self._add(group, line, _merge(line, {"status": CANCELLED}, {}))
 
     def _entry(self, group: Group, entry: Entry, stored: Resource | None) -> Entry:
         bare_entry, resource = without_instructions(entry), entry["resource"]
@@ -109,10 +112,10 @@ class _Rewriter:
         if group.later_status:
             resource = {**resource, "status": group.later_status}
         if stored is None:
-            return {**bare_entry, "resource": stamped(resource, group, None)}
+            return {**bare_entry, "resource": stamp_message_time(resource, group, None)}
         if entry["request"].get("method") == "POST":  # created only if it is missing
             condition = token_query(
-                "identifier", *next(filter(is_derived, map(token_of, stored["identifier"])))
+                "identifier", *next(filter(is_derived, map(identifier_token, stored["identifier"])))
             )
             return {**bare_entry, "request": {**entry["request"], "ifNoneExist": condition}}
         self._urls[path_of(stored)] = entry.get("fullUrl", path_of(stored))
@@ -131,22 +134,22 @@ class _Rewriter:
             }
         else:
             base = _with_former_time(base, group)
-        resource = _merged(base, resource, instructions_of(entry))
-        return {**bare_entry, **_update(stored, stamped(resource, group, stored))}
+        resource = _merge(base, resource, update_instructions(entry))
+        return {**bare_entry, **_update(stored, stamp_message_time(resource, group, stored))}
 
     def _results(self, group: Group, stored: Resource | None, resource: Resource) -> list[dict[str, Any]]:
         """Return the report's results: those that it had and still has, then the new ones."""
         results: dict[str, dict[str, Any]] = {}
         for report in group.stored if len(group.entries) == 1 else [stored or {}]:
             for reference in objects(report.get("result")):
-                path = target_of(reference)
+                path = reference_target(reference)
                 if path in self._urls:
                     results[self._urls[path]] = {**reference, "reference": self._urls[path]}
                 elif path not in self._dropped:
                     results[path or repr(reference)] = reference
         for reference in objects(resource.get("result")):
-            if target_of(reference) not in self._dropped:
-                results.setdefault(target_of(reference), reference)
+            if reference_target(reference) not in self._dropped:
+                results.setdefault(reference_target(reference), reference)
         return list(results.values())
 
     def _share_status(self, group: Group, others: Sequence[Resource]) -> None:
@@ -159,19 +162,19 @@ class _Rewriter:
             if _keeps_time(group, stored):
                 base, change = stored, {"status": named["status"]}
             else:
-                base, change = _moved(stored, group), named
-            defaults = {"default": instructions_of(entry).get("default", [])}
-            self._add(group, stored, _merged(base, change, defaults))
+                base, change = _update_line_identifiers(stored, group), named
+            defaults = {"default": update_instructions(entry).get("default", [])}
+            self._add(group, stored, _merge(base, change, defaults))
 
     def _withdraw(self, group: Group, stored: Resource) -> None:
         self._dropped.add(path_of(stored))
-        self._add(group, stored, _merged(stored, {"status": WITHDRAWN}, {}))
+        self._add(group, stored, _merge(stored, {"status": WITHDRAWN}, {}))
 
     def _add(self, group: Group, stored: Resource, resource: Resource) -> None:
-        self.added.append(_update(stored, stamped(resource, group, stored)))
+        self.added.append(_update(stored, stamp_message_time(resource, group, stored)))
 
 
-def _paired(group: Group) -> tuple[list[tuple[Entry, Resource | None]], list[Resource]]:
+def _pair_with_stored(group: Group) -> tuple[list[tuple[Entry, Resource | None]], list[Resource]]:
     """Pair each entry with the stored resource that has its identifier, or else with the next unpaired one.
 
     Return the pairs and the remaining stored resources.
@@ -179,9 +182,11 @@ def _paired(group: Group) -> tuple[list[tuple[Entry, Resource | None]], list[Res
     left = sorted(group.stored, key=lambda stored: stored.get("status") == WITHDRAWN)
     exact: dict[int, Resource] = {}
     for index, entry in enumerate(group.entries):
-        unique = value_in(entry["resource"], UNIQUE)
+        unique = identifier_value(entry["resource"], UNIQUE)
         if same := [
-            stored for stored in left if (UNIQUE, unique) in map(token_of, objects(stored.get("identifier")))
+            stored
+            for stored in left
+            if (UNIQUE, unique) in map(identifier_token, objects(stored.get("identifier")))
         ]:
             exact[index] = same[0]
             left.remove(same[0])
@@ -209,7 +214,7 @@ def _keeps_time(group: Group, stored: Resource) -> bool:
         return False
     if not group.time:
         return True
-    if group.is_at_time_of(stored) or time_of(stored) == group.time or not value_in(stored, KEY):
+    if group.is_at_time_of(stored) or time_of(stored) == group.time or not identifier_value(stored, KEY):
         return False
     # An empty OBX-14 leaves the time alone unless OBR-7, which stands in for it, has changed.
     reports = group.report.stored if group.report and group.instruction("inherits-time") else []
@@ -249,14 +254,15 @@ def _without_identity(resource: Resource) -> Resource:
     identifiers = [
         identifier
         for identifier in objects(resource.get("identifier"))
-        if identifier.get("system") not in {KEY, KEY_AND_TIME, TEXT} and not is_derived(token_of(identifier))
+        if identifier.get("system") not in {KEY, KEY_AND_TIME, TEXT}
+        and not is_derived(identifier_token(identifier))
     ]
     return _with_list(resource, "identifier", identifiers)
 
 
 def _with_former_time(stored: Resource, group: Group) -> Resource:
     """Remove the derived identifiers, but keep those of former times to recognise late messages."""
-    current = value_in(group.resource, KEY_AND_TIME)
+    current = identifier_value(group.resource, KEY_AND_TIME)
     is_repeated = group.type_ == OBSERVATION and group.revision is Revision.NONE and _repeats(group, stored)
     former = [
         {**identifier, "use": "old"}
@@ -272,7 +278,7 @@ def _repeats(group: Group, stored: Resource) -> bool:
     return bool(group.instruction("unordered")) and time_of(stored) == group.time
 
 
-def _moved(line: Resource, group: Group) -> Resource:
+def _update_line_identifiers(line: Resource, group: Group) -> Resource:
     """Return a stored line that the message does not repeat, updated with the identifiers for the group's
     time.
     """
@@ -295,13 +301,15 @@ def _with_list(resource: Resource, name: str, items: list[dict[str, Any]]) -> Re
     )
 
 
-def _merged(stored: Resource, resource: Resource, instructions: Mapping[str, list[str]]) -> Resource:
-    return merged(stored, resource, instructions, now_s=0)  # results have no event times to compare with it
+def _merge(stored: Resource, resource: Resource, instructions: Mapping[str, list[str]]) -> Resource:
+    return merge_resource(
+        stored, resource, instructions, now_s=0
+    )  # results have no event times to compare with it
 
 
 def _update(stored: Resource, resource: Resource) -> Entry:
     if not ID.fullmatch(str(stored.get("id", ""))):
-        raise UpdateRefused(f"the server returned a {stored.get('resourceType')} without a valid id")
+        raise UpdateRejectedError(f"the server returned a {stored.get('resourceType')} without a valid id")
     request = {"method": "PUT", "url": path_of(stored)}
     if version := version_of(stored):
         request["ifMatch"] = f'W/"{version}"'

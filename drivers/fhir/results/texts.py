@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.identity import TEXT, has_same_code, is_legacy, objects, value_in
+from drivers.fhir.results.identity import TEXT, has_same_code, identifier_value, is_legacy, objects
 
 _ISOLATE: Final = re.compile(r"organism|isolate|pathogen|identified", re.IGNORECASE)  # as in LOINC's names
 _SUB_ID: Final = {"text": "Observation sub-ID"}
@@ -35,7 +35,7 @@ def _names_isolate(line: Resource) -> bool:
 
 
 def _is_grouped_with(line: Resource, other: Resource) -> bool:
-    is_text = value_in(other, TEXT) or is_legacy(other) or has_same_code(line, other)
+    is_text = identifier_value(other, TEXT) or is_legacy(other) or has_same_code(line, other)
     return not is_text and _sub_id(line) == _sub_id(other) != ""
 
 

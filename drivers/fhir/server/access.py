@@ -11,23 +11,23 @@ from typing import Any, Final, NamedTuple
 
 from drivers.fhir.config import FhirSource, is_private
 from drivers.fhir.rest.address import WebAddress, read_address
-from drivers.fhir.rest.http_client import ask_once
-from drivers.fhir.rest.jwt import TokenRefused, TokenVerifier
+from drivers.fhir.rest.http_client import request_once
+from drivers.fhir.rest.jwt import InvalidTokenError, TokenVerifier
 from gateway.aio.tls import TlsFiles
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
 KEYS_BYTES_MAX: Final = 1 << 20
-FRESH_NS: Final = 3600 * 1_000_000_000  # how long an issuer's keys are cached
-PAUSE_NS: Final = 30 * 1_000_000_000  # minimum interval between requests to the issuer
+KEYS_TTL_NS: Final = 3600 * 1_000_000_000  # how long an issuer's keys are cached
+KEYS_RELOAD_INTERVAL_NS: Final = 30 * 1_000_000_000  # minimum interval between requests to the issuer
 READ: Final = "read"
 SEARCH: Final = "search"
 CREATE: Final = "create"
 UPDATE: Final = "update"
 _SCOPE: Final = re.compile(r"(?:system|user)/(\*|[A-Z][A-Za-z]+)\.(read|write|\*|c?r?u?d?s?)")
 _LETTERS: Final = {CREATE: "c", READ: "r", UPDATE: "u", SEARCH: "s"}
-_WORDS: Final = {"read": "rs", "write": "cud", "*": "cruds"}
+_V1_PERMISSIONS: Final = {"read": "rs", "write": "cud", "*": "cruds"}
 DISCOVERY: Final = (".well-known/openid-configuration", ".well-known/oauth-authorization-server")
 
 
@@ -59,7 +59,7 @@ def read_scopes(claims: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
     for text in claim.split() if isinstance(claim, str) else claim if isinstance(claim, list) else ():
         scope = _SCOPE.fullmatch(text) if isinstance(text, str) else None
         if scope is not None and scope[2]:
-            yield scope[1], _WORDS.get(scope[2], scope[2])
+            yield scope[1], _V1_PERMISSIONS.get(scope[2], scope[2])
 
 
 class AccessControl:
@@ -69,57 +69,57 @@ class AccessControl:
         self._model: Final = model
         self._clock: Final = clock
         self._verifier: TokenVerifier | None = None
-        self._asked_ns: int | None = None
-        self._asking: Final = asyncio.Lock()
-        self.trouble = ""  # why tokens cannot be verified; empty if they can
+        self._fetched_ns: int | None = None
+        self._fetch_lock: Final = asyncio.Lock()
+        self.last_error = ""  # why tokens cannot be verified; empty if they can
 
     async def client(self, authorization: str) -> Client:
         """Authenticate the client from its Authorization header.
 
-        Raises `TokenRefused`, or `LinkError` if no keys are available.
+        Raises `InvalidTokenError`, or `LinkError` if no keys are available.
         """
         scheme, _, token = authorization.partition(" ")
         if scheme.lower() != "bearer" or not token.strip():
-            raise TokenRefused("the request has none")
+            raise InvalidTokenError("the request has none")
         token = token.strip()
-        verifier = await self._keys_for(token)
+        verifier = await self._get_verifier(token)
         claims = verifier.verify(token, self._clock.wall_ns() // 1_000_000_000)
         names = (claims.get(key) for key in ("client_id", "azp", "sub"))
         name = next(
             (value for value in names if isinstance(value, str) and value and value.isprintable()), ""
         )
         if not name:
-            raise TokenRefused("it does not identify a client")
+            raise InvalidTokenError("it does not identify a client")
         return Client(name[:128], tuple(read_scopes(claims)))
 
-    async def _keys_for(self, token: str) -> TokenVerifier:
+    async def _get_verifier(self, token: str) -> TokenVerifier:
         """Return a verifier, reloading the keys if the token names an unknown one, because issuers rotate
         keys.
 
         While one request waits for the issuer, requests with known keys are not blocked.
         """
         verifier = self._verifier
-        if verifier is not None and self._asking.locked() and verifier.knows(token):
+        if verifier is not None and self._fetch_lock.locked() and verifier.has_key_for(token):
             return verifier
-        async with self._asking:
+        async with self._fetch_lock:
             verifier, now_ns = self._verifier, self._clock.monotonic_ns()
-            age_ns = now_ns - (self._asked_ns or 0)
-            is_fresh = verifier is not None and age_ns < FRESH_NS and verifier.knows(token)
-            if not is_fresh and (self._asked_ns is None or age_ns >= PAUSE_NS):
-                self._asked_ns = now_ns
+            age_ns = now_ns - (self._fetched_ns or 0)
+            is_fresh = verifier is not None and age_ns < KEYS_TTL_NS and verifier.has_key_for(token)
+            if not is_fresh and (self._fetched_ns is None or age_ns >= KEYS_RELOAD_INTERVAL_NS):
+                self._fetched_ns = now_ns
                 try:
-                    verifier = self._verifier = await self._loaded()
-                    self.trouble = ""
+                    verifier = self._verifier = await self._load_verifier()
+                    self.last_error = ""
                 except (LinkError, TimeoutError, ValueError, OSError) as error:
-                    self.trouble = f"cannot verify tokens: {error}"
+                    self.last_error = f"cannot verify tokens: {error}"
             if verifier is None:
-                raise LinkError(self.trouble)
+                raise LinkError(self.last_error)
             return verifier
 
-    async def _loaded(self) -> TokenVerifier:
+    async def _load_verifier(self) -> TokenVerifier:
         model = self._model
         if model.keys_file is not None:
-            key_set = json.loads(read_whole(Path(model.keys_file), KEYS_BYTES_MAX))
+            key_set = json.loads(read_bounded(Path(model.keys_file), KEYS_BYTES_MAX))
         else:
             issuer = read_address(model.issuer)
             key_set = await self._get(await self._keys_address(issuer))
@@ -146,7 +146,7 @@ class AccessControl:
     async def _get(self, address: WebAddress) -> dict[str, Any]:
         """Fetch a JSON object; a 404 gives an empty one. Raises `LinkError`, TimeoutError or ValueError."""
         ca = None if self._model.issuer_ca is None else Path(self._model.issuer_ca)
-        response = await ask_once(
+        response = await request_once(
             "GET", address, {"Accept": "application/json"}, b"", tls=TlsFiles(ca=ca), clock=self._clock
         )
         if response.status == 404:

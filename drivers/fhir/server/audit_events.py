@@ -12,8 +12,15 @@ from urllib.parse import parse_qsl, urlencode
 
 import msgspec
 
-from drivers.fhir.server.answers import bundle
-from drivers.fhir.server.queries import COUNT, COUNT_MAX, IGNORED, PAGE, page_text, read_page_text
+from drivers.fhir.server.queries import (
+    DEFAULT_PAGE_SIZE,
+    IGNORED,
+    PAGE,
+    PAGE_SIZE_MAX,
+    decode_cursor,
+    encode_cursor,
+)
+from drivers.fhir.server.responses import bundle
 from drivers.fhir.server.search_parameters import time_range
 from gateway.client.audit_files import audit_lines
 from gateway.pipeline.translate.payload import rfc3339
@@ -53,7 +60,7 @@ class AuditPage(NamedTuple):
     following: str
 
 
-class Span(NamedTuple):
+class AuditQuery(NamedTuple):
     """The requested time range and page. The times are strings in the format of the audit records."""
 
     since: str
@@ -78,12 +85,12 @@ def read_page(state: Path, text: str, now_ns: int) -> AuditPage:
     if len(records) > len(page_records) and page_records:
         last = page_records[-1][0]
         skip = sum(at == last for at, _ in page_records) + (span.behind if last == span.since else 0)
-        page = (PAGE, page_text([last, skip]))
+        page = (PAGE, encode_cursor([last, skip]))
         following = urlencode([*(pair for pair in pairs if pair[0] != PAGE), page])
     return AuditPage([audit_event(line) for _, line in page_records], urlencode(pairs), following)
 
 
-def _within(state: Path, span: Span) -> Iterator[tuple[str, bytes]]:
+def _within(state: Path, span: AuditQuery) -> Iterator[tuple[str, bytes]]:
     for at, line in audit_lines(state, span.since):
         if at >= span.until:
             return
@@ -91,11 +98,11 @@ def _within(state: Path, span: Span) -> Iterator[tuple[str, bytes]]:
             yield at, line
 
 
-def _span(pairs: list[tuple[str, str]]) -> Span:
-    since, until, count, skip = "0", "9", COUNT, 0
+def _span(pairs: list[tuple[str, str]]) -> AuditQuery:
+    since, until, count, skip = "0", "9", DEFAULT_PAGE_SIZE, 0
     for name, value in pairs:
         if name == "_count" and value.isascii() and value.isdigit():
-            count = min(int(value[:9]), COUNT_MAX)
+            count = min(int(value[:9]), PAGE_SIZE_MAX)
         elif name == PAGE:
             since, skip = _page(value)
         elif name == "date":
@@ -103,7 +110,7 @@ def _span(pairs: list[tuple[str, str]]) -> Span:
             since, until = max(since, low), min(until, high)
         else:
             raise ValueError(f"AuditEvent cannot be searched by {name}={value:.40}, expected date and _count")
-    return Span(since, until, count, skip)
+    return AuditQuery(since, until, count, skip)
 
 
 def _times(value: str) -> tuple[str, str]:
@@ -118,7 +125,7 @@ def _times(value: str) -> tuple[str, str]:
 
 
 def _page(value: str) -> tuple[str, int]:
-    last, skip = read_page_text(value, 2)
+    last, skip = decode_cursor(value, 2)
     if not isinstance(last, str) or type(skip) is not int or skip < 0:
         raise ValueError("_page: found an invalid value, expected the next link of the previous page")
     return last, skip

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from drivers.fhir.definitions.definitions import standard_definitions
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
 from drivers.fhir.server.http_session import Request
 
 JSON: Final = "application/fhir+json"
@@ -26,21 +26,21 @@ _NAMES: Final[Mapping[str, str]] = {
 }
 
 
-def wanted_format(request: Request, requested: str | None) -> str | None:
+def response_format(request: Request, requested: str | None) -> str | None:
     """Return the response format, or None if it is unsupported.
 
     `requested` is the _format parameter, which overrides Accept.
     """
     if requested is not None:
         # an unescaped plus sign was decoded as a space
-        return _NAMES.get(_plain(requested.replace(" ", "+")))
-    accepted = [_plain(media_type) for media_type in request.headers.get("accept", "").split(",")]
+        return _NAMES.get(_media_type(requested.replace(" ", "+")))
+    accepted = [_media_type(media_type) for media_type in request.headers.get("accept", "").split(",")]
     return next((_NAMES[media_type] for media_type in accepted if media_type in _NAMES), None)
 
 
 def read_body(request: Request) -> Resource:
-    """Parse the resource in the request body. Raises `UnreadableResource`."""
-    named = _plain(request.headers.get("content-type", ""))
+    """Parse the resource in the request body. Raises `UnreadableResourceError`."""
+    named = _media_type(request.headers.get("content-type", ""))
     format_ = _NAMES.get(named)
     if format_ == XML:
         from drivers.fhir.xml.reading import read_xml
@@ -48,10 +48,10 @@ def read_body(request: Request) -> Resource:
         parsed = read_xml(request.body, standard_definitions())
         if parsed.findings:
             first = parsed.findings[0]
-            raise UnreadableResource(first.found, first.expected, line=first.line, place=first.place)
+            raise UnreadableResourceError(first.found, first.expected, line=first.line, place=first.place)
         return parsed.resource
     if format_ is None:
-        raise UnreadableResource("another Content-Type", f"{JSON} or {XML}")
+        raise UnreadableResourceError("another Content-Type", f"{JSON} or {XML}")
     return read_json(request.body)
 
 
@@ -62,5 +62,5 @@ def in_xml(content: bytes) -> bytes:
     return write_xml(read_json(content), standard_definitions())
 
 
-def _plain(name: str) -> str:
+def _media_type(name: str) -> str:
     return name.partition(";")[0].strip().lower()

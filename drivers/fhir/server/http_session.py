@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.http import server_session
-from gateway.aio.http.server_session import BadRequest, Event, RequestHead
+from gateway.aio.http.server_session import BadRequestError, Event, RequestHead
 from gateway.core.errors import RemoteProtocolError
 
 # Limit (FHIR): Request line and header fields at the FHIR server.
@@ -23,7 +23,7 @@ BODY_BYTES_MAX: Final = 4 << 20
 UNCHECKED_BYTES_MAX: Final = 65_536
 # Limit (FHIR): Time from the first to the last byte of a request at the FHIR server.
 # Beyond: The connection is closed.
-WHOLE_NS: Final = 30_000_000_000
+REQUEST_TIMEOUT_NS: Final = 30_000_000_000
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,7 +37,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     is_partial: bool = False  # only the head, so that the token is checked before more of the body is read
 
     @property
-    def fault_text(self) -> str:
+    def error_text(self) -> str:
         """The explanation of `fault` for the client."""
         if self.fault == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
             limit = f"{BODY_BYTES_MAX} bytes ({BODY_BYTES_MAX / (1 << 20):g} MiB)"
@@ -75,9 +75,9 @@ class ServerSession:
         self._http: Final = server_session.ServerSession(header_bytes_max=HEADER_BYTES_MAX)
         self._to_send: list[bytes] = []
         self._head: RequestHead | None = None
-        self._ends_ns: int | None = None
+        self._request_deadline_ns: int | None = None
         self._is_waiting = False  # a request awaits its response
-        self._is_refused = False  # no more input is read
+        self._is_rejected = False  # no more input is read
 
     @property
     def is_over(self) -> bool:
@@ -87,20 +87,20 @@ class ServerSession:
     @property
     def is_receiving(self) -> bool:
         """Whether a request has been partly received."""
-        return self._ends_ns is not None
+        return self._request_deadline_ns is not None
 
     @property
-    def is_refused(self) -> bool:
+    def is_rejected(self) -> bool:
         """Whether a request was rejected and the rest of it is being discarded."""
-        return self._is_refused
+        return self._is_rejected
 
-    def refuse(self, response: Response) -> None:
+    def reject(self, response: Response) -> None:
         """Respond to a partial request and discard the rest of it."""
-        self._ends_ns, self._is_refused = None, True
+        self._request_deadline_ns, self._is_rejected = None, True
         self._head = None
-        self.answer(response)
+        self.respond(response)
 
-    def answer(self, response: Response) -> list[Request]:
+    def respond(self, response: Response) -> list[Request]:
         """Queue a response and return the next pipelined request, if there is one.
 
         The connection is closed after the response to a request that was not read completely.
@@ -118,7 +118,7 @@ class ServerSession:
 
     def receive(self, data: bytes, now_ns: int, source: object = None) -> list[Request]:  # noqa: ARG002 - API
         """Process received bytes and return the request that they complete, if any."""
-        if self._is_refused or self.is_over:
+        if self._is_rejected or self.is_over:
             return []  # the rest of an oversized request, or bytes after the last response
         self._http.receive(data)
         if self._is_waiting:
@@ -142,21 +142,23 @@ class ServerSession:
 
     def deadline_ns(self) -> int | None:
         """Return the deadline for the request that is being received."""
-        return self._ends_ns
+        return self._request_deadline_ns
 
     def on_deadline(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by the interface
         """Raise to close the connection, because a slow client occupies a slot that others need."""
-        raise RemoteProtocolError(f"the request was not complete within {WHOLE_NS // 1_000_000_000} s")
+        raise RemoteProtocolError(
+            f"the request was not complete within {REQUEST_TIMEOUT_NS // 1_000_000_000} s"
+        )
 
     # Helpers
 
     def _events(self, now_ns: int | None) -> list[Request]:
-        if now_ns is not None and self._ends_ns is None:
-            self._ends_ns = now_ns + WHOLE_NS
+        if now_ns is not None and self._request_deadline_ns is None:
+            self._request_deadline_ns = now_ns + REQUEST_TIMEOUT_NS
         while True:
             try:
                 event = self._http.next_event()
-            except BadRequest as error:
+            except BadRequestError as error:
                 method = "" if self._head is None else self._head.method
                 return self._complete(Request(method=method, target="", headers={}, fault=error.status))
             if event is Event.HEAD:
@@ -193,7 +195,7 @@ class ServerSession:
         )
 
     def _complete(self, request: Request) -> list[Request]:
-        self._ends_ns, self._is_waiting, self._is_refused = None, True, bool(request.fault)
+        self._request_deadline_ns, self._is_waiting, self._is_rejected = None, True, bool(request.fault)
         self._head = None
         self._http.take_body()  # release the body of a rejected request now
         return [request]

@@ -6,14 +6,14 @@ from typing import Final
 
 from drivers.fhir.definitions.resource import Resource, read_json
 from drivers.fhir.server.queries import read_query
-from drivers.fhir.server.store import ResourceStore, is_held
+from drivers.fhir.server.store import ResourceStore, is_stored_type
 from drivers.fhir.updates.completion import complete
 
 
 class LocalState:
     """`ServerState` for the local store.
 
-    Its methods never suspend, and raise `StorageError` or `WrongQuery`.
+    Its methods never suspend, and raise `StorageError` or `InvalidSearchError`.
     """
 
     def __init__(self, store: ResourceStore) -> None:
@@ -21,14 +21,14 @@ class LocalState:
 
     async def search(self, type_: str, query: str) -> list[Resource]:
         """Return all results of a search. See `ServerState.search`."""
-        return self._all(type_, query) if is_held(type_) else []
+        return self._all(type_, query) if is_stored_type(type_) else []
 
     async def matching(self, type_: str, condition: str) -> list[Resource]:
         """Return the newest resource that matches a condition, which is the one to update.
 
         See `ServerState.matching`.
         """
-        if not is_held(type_):
+        if not is_stored_type(type_):
             return []
         newest = read_query(type_, f"{condition}&_sort=-_lastUpdated&_count=1", is_lenient=False)
         return [read_json(resource.content) for resource in self._store.search(newest).resources]
@@ -51,7 +51,7 @@ class LocalState:
 def complete_locally(bundle: Resource, store: ResourceStore, *, now_s: float) -> Resource:
     """Return the completed transaction.
 
-    Call this on the store's thread. It may also raise `UpdateRefused`.
+    Call this on the store's thread. It may also raise `UpdateRejectedError`.
     """
     completion = complete(bundle, LocalState(store), now_s=now_s)
     try:

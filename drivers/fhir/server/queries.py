@@ -15,12 +15,12 @@ from drivers.fhir.server.search_parameters import (
     PARAMETERS,
     Kind,
     Parameter,
-    folded,
+    normalize_text,
     time_range,
 )
 
-COUNT: Final = 50
-COUNT_MAX: Final = 1000
+DEFAULT_PAGE_SIZE: Final = 50
+PAGE_SIZE_MAX: Final = 1000
 PARAMETERS_MAX: Final = 50
 VALUES_MAX: Final = 200  # comma-separated values in one parameter
 PAGE: Final = "_page"
@@ -50,7 +50,7 @@ _NUMBER: Final = re.compile(r"-?\d{1,12}(?:\.(\d{1,6}))?", re.ASCII)
 _PREFIX: Final = re.compile(r"([a-z]{2})(?=-?\d)")
 
 
-class WrongQuery(ValueError):
+class InvalidSearchError(ValueError):
     """A search is invalid or unsupported. The message is for the client, and `place` names the parameter."""
 
     def __init__(self, text: str, place: str) -> None:
@@ -100,7 +100,7 @@ class Query(NamedTuple):
         """Return the relative URL of the search, such as `Patient?name=doe`, or of a later page."""
         pairs = [pair for pair in self.used if pair[0] != PAGE]
         if cursor is not None:
-            pairs.append((PAGE, page_text(cursor)))
+            pairs.append((PAGE, encode_cursor(cursor)))
         return f"{self.type}?{urlencode(pairs)}" if pairs else self.type
 
     @property
@@ -118,21 +118,21 @@ class Query(NamedTuple):
 def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
     """Parse a search.
 
-    Raises `WrongQuery`. With `is_lenient`, which the client requests, unknown parameters are ignored.
+    Raises `InvalidSearchError`. With `is_lenient`, which the client requests, unknown parameters are ignored.
     """
     try:
         pairs = parse_qsl(text, keep_blank_values=False, max_num_fields=PARAMETERS_MAX, errors="strict")
     except ValueError:
-        raise WrongQuery(f"expected at most {PARAMETERS_MAX} parameters, in UTF-8", "") from None
+        raise InvalidSearchError(f"expected at most {PARAMETERS_MAX} parameters, in UTF-8", "") from None
     conditions: list[Condition] = []
     used: list[tuple[str, str]] = []
     ignored: list[str] = []
-    order, count, cursor, is_count_only = Order("", is_falling=False), COUNT, None, False
+    order, count, cursor, is_count_only = Order("", is_falling=False), DEFAULT_PAGE_SIZE, None, False
     for name, value in pairs:
         if name in IGNORED:
             continue
         if name == "_count":
-            count = _whole(name, value)
+            count = _parse_count(name, value)
             is_count_only |= count == 0
         elif name == "_summary" and value == "count":
             is_count_only = True
@@ -145,7 +145,7 @@ def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
             if condition is None:
                 if not is_lenient:
                     supported = ", ".join(sorted([*PARAMETERS[type_], "_id", "_lastUpdated"]))
-                    raise WrongQuery(
+                    raise InvalidSearchError(
                         f"{type_} cannot be searched by {name!r}, expected one of: {supported}", name
                     )
                 ignored.append(name)
@@ -156,7 +156,7 @@ def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
         type_,
         tuple(conditions),
         order,
-        min(count, COUNT_MAX),
+        min(count, PAGE_SIZE_MAX),
         cursor,
         is_count_only,
         tuple(used),
@@ -164,9 +164,9 @@ def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
     )
 
 
-def _whole(name: str, value: str) -> int:
+def _parse_count(name: str, value: str) -> int:
     if not (value.isascii() and value.isdigit() and len(value) < 10):
-        raise WrongQuery(f"found an invalid number, expected an integer such as {name}=50", name)
+        raise InvalidSearchError(f"found an invalid number, expected an integer such as {name}=50", name)
     return int(value)
 
 
@@ -180,19 +180,19 @@ def _order(type_: str, value: str) -> Order:
     sortable = [
         date_name for date_name, candidate in PARAMETERS[type_].items() if candidate.kind == Kind.DATE
     ]
-    raise WrongQuery(
+    raise InvalidSearchError(
         f"cannot sort by {name!r}, expected one of: {', '.join([*sortable, '_lastUpdated'])}", "_sort"
     )
 
 
-def page_text(position: Sequence[object]) -> str:
+def encode_cursor(position: Sequence[object]) -> str:
     """Encode the start of a page for the `_page` parameter of its link."""
     text = json.dumps(position, separators=(",", ":"))
     return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
-def read_page_text(text: str, size: int) -> Sequence[Any]:
-    """Decode the `size` values that `page_text` encoded. For invalid text, return None for each."""
+def decode_cursor(text: str, size: int) -> Sequence[Any]:
+    """Decode the `size` values that `encode_cursor` encoded. For invalid text, return None for each."""
     try:
         values = json.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
     except (ValueError, RecursionError):
@@ -201,13 +201,13 @@ def read_page_text(text: str, size: int) -> Sequence[Any]:
 
 
 def _cursor(value: str) -> Cursor:
-    until, number, key = read_page_text(value, 3)
-    if not (_is_stored(until) and _is_stored(number) and (key is None or _is_stored(key))):
-        raise WrongQuery("found an invalid page, expected the next link of the previous page", PAGE)
+    until, number, key = decode_cursor(value, 3)
+    if not (_is_int64(until) and _is_int64(number) and (key is None or _is_int64(key))):
+        raise InvalidSearchError("found an invalid page, expected the next link of the previous page", PAGE)
     return Cursor(until, number, key)
 
 
-def _is_stored(value: object) -> bool:
+def _is_int64(value: object) -> bool:
     """Return whether a value is an integer that fits in the database's 64 bits."""
     return type(value) is int and -(1 << 63) <= value < 1 << 63
 
@@ -218,15 +218,15 @@ def _condition(type_: str, name: str, value: str) -> Condition | None:
     if base_name == "_id":
         if modifier:
             raise _wrong_modifier(name, modifier)
-        ids = _pieces(value, ",")
-        if len(ids) > COUNT_MAX:
-            raise WrongQuery(f"found {len(ids)} values, expected at most {COUNT_MAX}", name)
-        return Condition(f"r.id IN ({_marks(ids)})", tuple(ids))
+        ids = _split_escaped(value, ",")
+        if len(ids) > PAGE_SIZE_MAX:
+            raise InvalidSearchError(f"found {len(ids)} values, expected at most {PAGE_SIZE_MAX}", name)
+        return Condition(f"r.id IN ({_placeholders(ids)})", tuple(ids))
     if base_name == "_lastUpdated":
-        return _any(name, value, lambda text: _moment(name, text, "r.updated_ns", "r.updated_ns + 1"))
+        return _any(name, value, lambda text: _date_condition(name, text, "r.updated_ns", "r.updated_ns + 1"))
     chain, dot, further = name.partition(".")
     if dot:
-        return _chained(type_, name, chain, further, value)
+        return _compile_chained_search(type_, name, chain, further, value)
     parameter = PARAMETERS[type_].get(base_name)
     if parameter is None:
         return None
@@ -236,7 +236,7 @@ def _condition(type_: str, name: str, value: str) -> Condition | None:
 def _on_index(name: str, base_name: str, parameter: Parameter, modifier: str, value: str) -> Condition:
     if modifier == "missing":
         if value not in {"true", "false"}:
-            raise WrongQuery("expected true or false", name)
+            raise InvalidSearchError("expected true or false", name)
         exists = "EXISTS (SELECT 1 FROM indexed i WHERE i.number = r.number AND i.name IN (?, ?))"
         return Condition(
             f"NOT {exists}" if value == "true" else exists, (base_name, f"{base_name}:identifier")
@@ -250,9 +250,9 @@ def _on_index(name: str, base_name: str, parameter: Parameter, modifier: str, va
         case Kind.STRING if modifier in {"", "exact", "contains"}:
             condition = _any(name, value, lambda text: _text(text, modifier))
         case Kind.URI if not modifier:
-            condition = _any(name, value, lambda text: Condition("i.value = ?", (_plain(text),)))
+            condition = _any(name, value, lambda text: Condition("i.value = ?", (_unescape(text),)))
         case Kind.DATE if not modifier:
-            condition = _any(name, value, lambda text: _moment(name, text, "i.low", "i.high"))
+            condition = _any(name, value, lambda text: _date_condition(name, text, "i.low", "i.high"))
         case Kind.QUANTITY if not modifier:
             condition = _any(name, value, lambda text: _quantity(name, text))
         case Kind.REFERENCE if not modifier or modifier in PARAMETERS:
@@ -263,15 +263,15 @@ def _on_index(name: str, base_name: str, parameter: Parameter, modifier: str, va
     return Condition(f"NOT {sql}" if is_not else sql, (base_name, *condition.values))
 
 
-def _wrong_modifier(name: str, modifier: str) -> WrongQuery:
-    return WrongQuery(f"the modifier :{modifier} is not supported", name)
+def _wrong_modifier(name: str, modifier: str) -> InvalidSearchError:
+    return InvalidSearchError(f"the modifier :{modifier} is not supported", name)
 
 
 def _any(name: str, value: str, read: Any) -> Condition:
     """Return a condition that matches any of the comma-separated values."""
-    alternatives = _pieces(value, ",")
+    alternatives = _split_escaped(value, ",")
     if len(alternatives) > VALUES_MAX:
-        raise WrongQuery(f"found {len(alternatives)} values, expected at most {VALUES_MAX}", name)
+        raise InvalidSearchError(f"found {len(alternatives)} values, expected at most {VALUES_MAX}", name)
     conditions: Sequence[Condition] = [read(alternative) for alternative in alternatives]
     return Condition(
         " OR ".join(f"({condition.sql})" for condition in conditions),
@@ -281,7 +281,7 @@ def _any(name: str, value: str, read: Any) -> Condition:
 
 def _token(text: str) -> Condition:
     """Compile a token search: `code`, `system|code`, `|code` (without a system) or `system|`."""
-    system, *code = _pieces(text, "|")
+    system, *code = _split_escaped(text, "|")
     if not code:
         return Condition("i.value = ?", (system,))
     if not code[0]:
@@ -291,19 +291,19 @@ def _token(text: str) -> Condition:
 
 def _text(text: str, modifier: str) -> Condition:
     if modifier == "exact":
-        return Condition("i.system = ?", (_plain(text),))
-    needle = folded(_plain(text))
+        return Condition("i.system = ?", (_unescape(text),))
+    needle = normalize_text(_unescape(text))
     if modifier == "contains":
         return Condition("instr(i.value, ?) > 0", (needle,))
     return Condition("substr(i.value, 1, ?) = ?", (len(needle), needle))
 
 
-def _moment(name: str, text: str, low: str, high: str) -> Condition:
+def _date_condition(name: str, text: str, low: str, high: str) -> Condition:
     prefix_match = _PREFIX.match(text)
     prefix = prefix_match[1] if prefix_match else "eq"
     range_ = time_range(text[2:] if prefix_match else text)
     if range_ is None or prefix not in _PREFIXES:
-        raise WrongQuery(
+        raise InvalidSearchError(
             "found an invalid time, expected one such as ge2026-05-01 or 2026-05-01T08:00:00Z", name
         )
     sql, indexes = _PREFIXES[prefix]
@@ -317,12 +317,12 @@ def _quantity(name: str, text: str) -> Condition:
 
     Without a prefix, the number matches to the precision with which it is written.
     """
-    number, *unit = _pieces(text, "|")
+    number, *unit = _split_escaped(text, "|")
     prefix_match = _PREFIX.match(number)
     prefix = prefix_match[1] if prefix_match else "eq"
     number_match = _NUMBER.fullmatch(number[2:] if prefix_match else number)
     if number_match is None or prefix not in _PREFIXES:
-        raise WrongQuery("found an invalid number, expected one such as gt5.4 or 5.4||mmol/L", name)
+        raise InvalidSearchError("found an invalid number, expected one such as gt5.4 or 5.4||mmol/L", name)
     value = int(Decimal(number_match[0]) * MILLION)
     low, high = value, value + 1
     if prefix in {"eq", "ne", "ap"}:
@@ -341,7 +341,7 @@ def _quantity(name: str, text: str) -> Condition:
 
 def _reference(text: str, target: str) -> Condition:
     """Compile a reference search: `Patient/1`, `1`, or the URL of a resource on another server."""
-    text = _plain(text)
+    text = _unescape(text)
     type_, slash, id_ = text.partition("/")
     if slash and ":" not in type_:
         return Condition("i.system = ? AND i.value = ?", (type_, id_))
@@ -350,7 +350,7 @@ def _reference(text: str, target: str) -> Condition:
     return Condition("i.value = ?", (text,))
 
 
-def _chained(type_: str, name: str, chain: str, further: str, value: str) -> Condition | None:
+def _compile_chained_search(type_: str, name: str, chain: str, further: str, value: str) -> Condition | None:
     """Compile a one-step chained search such as `patient.identifier=…`, following references by id or by
     identifier.
     """
@@ -360,7 +360,7 @@ def _chained(type_: str, name: str, chain: str, further: str, value: str) -> Con
         return None
     target = target or parameter.target
     if target not in PARAMETERS or "." in further:
-        raise WrongQuery(
+        raise InvalidSearchError(
             f"expected a one-step chain to a stored type, such as {base_name}:Patient.identifier", name
         )
     inner = _condition(target, further, value)
@@ -375,7 +375,7 @@ def _chained(type_: str, name: str, chain: str, further: str, value: str) -> Con
     return Condition(sql, values, looks_into=target)
 
 
-def _pieces(text: str, separator: str) -> list[str]:
+def _split_escaped(text: str, separator: str) -> list[str]:
     """Split at a separator unless a backslash escapes it, as is possible for comma, `|`, `$`
     and backslash.
     """
@@ -393,11 +393,11 @@ def _pieces(text: str, separator: str) -> list[str]:
     return [*parts, current]
 
 
-def _plain(text: str) -> str:
-    return _pieces(text, "\0")[0]
+def _unescape(text: str) -> str:
+    return _split_escaped(text, "\0")[0]
 
 
-def _marks(values: Sequence[object]) -> str:
+def _placeholders(values: Sequence[object]) -> str:
     return ", ".join("?" * len(values))
 
 

@@ -73,7 +73,7 @@ def _reference(path: str, target: str = "") -> Parameter:
     return Parameter(Kind.REFERENCE, (path,), target)
 
 
-def _patient(path: str) -> dict[str, Parameter]:
+def _patient_parameters(path: str) -> dict[str, Parameter]:
     return {
         "subject": _reference(path),
         "patient": _reference(path, "Patient"),
@@ -104,7 +104,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     },
     "DiagnosticReport": {
         **COMMON,
-        **_patient("subject"),
+        **_patient_parameters("subject"),
         "status": _token("status"),
         "category": _token("category"),
         "code": _token("code"),
@@ -119,7 +119,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     },
     "Encounter": {
         **COMMON,
-        **_patient("subject"),
+        **_patient_parameters("subject"),
         "status": _token("status"),
         "class": _token("class"),
         "type": _token("type"),
@@ -131,7 +131,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     },
     "ImagingStudy": {
         **COMMON,
-        **_patient("subject"),
+        **_patient_parameters("subject"),
         "status": _token("status"),
         "started": _date("started"),
         "modality": _token("modality", "series.modality"),
@@ -144,7 +144,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     },
     "Observation": {
         **COMMON,
-        **_patient("subject"),
+        **_patient_parameters("subject"),
         "status": _token("status"),
         "category": _token("category"),
         "code": _token("code"),
@@ -180,7 +180,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     },
     "ServiceRequest": {
         **COMMON,
-        **_patient("subject"),
+        **_patient_parameters("subject"),
         "status": _token("status"),
         "intent": _token("intent"),
         "priority": _token("priority"),
@@ -197,7 +197,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     },
     "Specimen": {
         **COMMON,
-        **_patient("subject"),
+        **_patient_parameters("subject"),
         "status": _token("status"),
         "type": _token("type"),
         "accession": _token("accessionIdentifier"),
@@ -209,7 +209,7 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
 """The search parameters of each resource type. The server stores only the types listed here."""
 
 
-def rows_of(resource: Mapping[str, Any]) -> Iterator[Row]:
+def index_rows(resource: Mapping[str, Any]) -> Iterator[Row]:
     """Yield the index rows of a resource of a supported type."""
     for name, parameter in PARAMETERS[resource["resourceType"]].items():
         for path in parameter.paths:
@@ -247,10 +247,10 @@ def _token_rows(name: str, value: Any) -> Iterator[Row]:
 def _string_rows(name: str, value: Any) -> Iterator[Row]:
     """Yield the row for a string. Its `system` column holds the original text, for :exact."""
     if isinstance(value, str):
-        yield Row(name, value[:TEXT_MAX], folded(value))
+        yield Row(name, value[:TEXT_MAX], normalize_text(value))
 
 
-def folded(text: str) -> str:
+def normalize_text(text: str) -> str:
     """Normalise a string for comparison by removing case and accents."""
     unaccented = "".join(
         char for char in unicodedata.normalize("NFKD", text) if not unicodedata.combining(char)

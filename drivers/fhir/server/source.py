@@ -15,14 +15,14 @@ from typing import Final, TypeVar
 from drivers.fhir.config import FhirSource
 from drivers.fhir.server.access import AccessControl
 from drivers.fhir.server.audit_events import AuditPage, read_page
-from drivers.fhir.server.caller import Caller
-from drivers.fhir.server.requests import FhirRequests, Judge
+from drivers.fhir.server.client_connection import ClientConnection
+from drivers.fhir.server.requests import FhirRequests, ResourceCheck
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.server.writes import ResourceWrites
 from gateway.aio.clock import SystemClock
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.listener import EvictionPolicy, Limits, Listener, Medium
-from gateway.aio.patient_thread import PatientThread
-from gateway.aio.tls import TlsFault, TlsFiles, server_context
+from gateway.aio.tls import TlsFileError, TlsFiles, server_context
 from gateway.config.document_models import SourceModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import DocumentIntake
@@ -32,8 +32,8 @@ _log = logging.getLogger("gateway.documents")
 T = TypeVar("T")
 
 RETRY_S: Final = 5.0
-LOOK_S: Final = 1.0
-CLEAN_S: Final = 60.0  # interval between removals of expired resources
+STATUS_INTERVAL_S: Final = 1.0
+CLEANUP_INTERVAL_S: Final = 60.0  # interval between removals of expired resources
 IDLE_NS: Final = 60 * 1_000_000_000
 FOLDER: Final = "fhir"  # subfolder of the state directory
 
@@ -47,23 +47,23 @@ class FhirServer:
         self.listener: Listener | None = None
         self._model: Final = model
         self._clock: Final = clock or SystemClock()
-        self._thread: Final = PatientThread("documents-fhir-server")
+        self._thread: Final = DetachedWorker("documents-fhir-server")
         self._state = Path("state")
 
-    def store_in(self, state: Path) -> None:
-        """Set the state directory. See `KeepsFiles.store_in`."""
+    def set_state_dir(self, state: Path) -> None:
+        """Set the state directory. See `KeepsFiles.set_state_dir`."""
         self._state = state
 
     async def run(self, intake: DocumentIntake) -> None:
         """Open the store and serve requests until cancelled. See `DocumentSource.run`."""
-        model, store = self._model, await self._patiently(self._opened)
+        model, store = self._model, await self._retry(self._open_store)
         try:
-            set_limits = partial(store.limit, keep_ns=model.keep_ns, size_max=model.max_bytes)
-            await self._patiently(lambda: self._thread.run(set_limits))
+            set_limits = partial(store.set_limits, keep_ns=model.keep_ns, size_max=model.max_bytes)
+            await self._retry(lambda: self._thread.run(set_limits))
             writes = ResourceWrites(store, thread=self._thread, intake=intake, clock=self._clock)
-            await self._patiently(writes.catch_up)
+            await self._retry(writes.catch_up)
             access = AccessControl(model, self._clock)
-            validate = await self._patiently(self._loaded_rules)
+            validate = await self._retry(self._load_validator)
             requests = FhirRequests(
                 model,
                 store=store,
@@ -81,7 +81,7 @@ class FhirServer:
                 try:
                     tls = server_context(files, takes_anybody=True)
                     break
-                except TlsFault as error:
+                except TlsFileError as error:
                     self.trouble = str(error)
                     await asyncio.sleep(RETRY_S)
             async with asyncio.TaskGroup() as tasks:
@@ -89,7 +89,7 @@ class FhirServer:
                     "fhir",
                     model.listen.host,
                     model.listen.port,
-                    accept=lambda connection: Caller(
+                    accept=lambda connection: ClientConnection(
                         connection, requests, tasks, self._bound, requests.check_token
                     ),
                     clock=self._clock,
@@ -115,7 +115,7 @@ class FhirServer:
 
     # Helpers
 
-    async def _patiently(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _retry(self, work: Callable[[], Awaitable[T]]) -> T:
         """Call `work` and return its result, retrying while the disk or a configured file causes an error."""
         while True:
             try:
@@ -124,17 +124,17 @@ class FhirServer:
                 self.trouble = str(error)
                 await asyncio.sleep(RETRY_S)
 
-    async def _opened(self) -> ResourceStore:
+    async def _open_store(self) -> ResourceStore:
         return await self._thread.run(lambda: ResourceStore(self._state / FOLDER))
 
-    async def _loaded_rules(self) -> Judge:
+    async def _load_validator(self) -> ResourceCheck:
         """Load the rules and return the validator for written resources."""
-        from drivers.fhir.validation.files import findings_of
-        from drivers.fhir.validation.own_rules import load_validator
+        from drivers.fhir.validation.custom_rules import load_validator
+        from drivers.fhir.validation.files import collect_findings
 
         packages, profiles = [Path(package) for package in self._model.packages], self._model.profiles
         validator = await self._thread.run(lambda: load_validator(packages, profiles))
-        return partial(findings_of, validator=validator)
+        return partial(collect_findings, validator=validator)
 
     def _audit_page(self, query: str) -> AuditPage:
         return read_page(self._state, query, self._clock.wall_ns())
@@ -154,15 +154,15 @@ class FhirServer:
             try:
                 await self._thread.run(partial(store.remove_old, now_ns))
                 await writes.catch_up()
-                requests.trouble = reason = ""
+                requests.last_error = reason = ""
             except StorageError as error:
-                requests.trouble = reason = str(error)
+                requests.last_error = reason = str(error)
             if reason and reason != before:
                 _log.warning("maintenance of the FHIR resource store failed", extra={"reason": reason})
-            await asyncio.sleep(CLEAN_S)
+            await asyncio.sleep(CLEANUP_INTERVAL_S)
 
     async def _watch(self, listener: Listener, access: AccessControl, requests: FhirRequests) -> None:
         """Keep the source's status updated with the reason why requests cannot be served."""
         while True:
-            self.trouble = listener.last_error or access.trouble or requests.trouble
-            await asyncio.sleep(LOOK_S)
+            self.trouble = listener.last_error or access.last_error or requests.last_error
+            await asyncio.sleep(STATUS_INTERVAL_S)

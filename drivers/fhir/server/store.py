@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple
 
 from drivers.fhir.definitions.resource import Resource, read_json, write_json, write_sorted
 from drivers.fhir.server.queries import Condition, Cursor, Order, Query
-from drivers.fhir.server.search_parameters import PARAMETERS, rows_of
-from gateway.disk.database import change, open_database, storage_faults
+from drivers.fhir.server.search_parameters import PARAMETERS, index_rows
+from gateway.disk.database import open_database, storage_errors, transaction
 from gateway.pipeline.translate.payload import rfc3339
 
 FILE: Final = "resources.sqlite"
@@ -24,7 +24,7 @@ KEEP_NS: Final = 30 * 86_400 * 1_000_000_000
 SIZE_MAX: Final = 1 << 30
 PAGE_BYTES_MAX: Final = 16 << 20  # per page of search results; a page always has at least one resource
 PRUNE_EVERY: Final = 500  # number of writes between prunings
-_LEFT_OUT: Final = frozenset({"versionId", "lastUpdated"})  # elements of meta that the store sets itself
+_SERVER_META: Final = frozenset({"versionId", "lastUpdated"})  # elements of meta that the store sets itself
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS resources (
   number INTEGER PRIMARY KEY AUTOINCREMENT, type TEXT NOT NULL, id TEXT NOT NULL, version INTEGER NOT NULL,
@@ -80,15 +80,15 @@ class ResourceStore:
     def __init__(self, folder: Path) -> None:
         """Open the store in `folder` of the state directory, creating the database file if it is missing."""
         self._path: Final = folder / FILE
-        self._come = 0
-        with storage_faults(self._path):
+        self._writes_since_prune = 0
+        with storage_errors(self._path):
             self._database: Final = open_database(self._path, _TABLES)
 
     def close(self) -> None:
         """Close the database."""
         self._database.close()
 
-    def limit(self, *, keep_ns: int, size_max: int) -> None:
+    def set_limits(self, *, keep_ns: int, size_max: int) -> None:
         """Set the retention time and the maximum total size of resources."""
         with self._change():
             self._database.execute("DELETE FROM limits")
@@ -98,7 +98,7 @@ class ResourceStore:
 
     def get(self, type_: str, id_: str) -> StoredResource | None:
         """Return a resource by type and id, or None if it does not exist."""
-        with storage_faults(self._path):
+        with storage_errors(self._path):
             row = self._database.execute(
                 "SELECT type, id, version, updated_ns, content FROM resources WHERE type = ? AND id = ?",
                 (type_, id_),
@@ -110,7 +110,7 @@ class ResourceStore:
 
         Paging stays consistent, because resources added meanwhile are excluded.
         """
-        with storage_faults(self._path):
+        with storage_errors(self._path):
             return self._search(query)
 
     def _search(self, query: Query) -> Page:
@@ -125,7 +125,7 @@ class ResourceStore:
         if query.is_count_wanted:
             return Page((), total, None)
         if cursor is not None:
-            conditions.append(_behind(order, cursor))
+            conditions.append(_after_cursor(order, cursor))
         key, direction = order.key or "r.number", "DESC" if order.is_falling else "ASC"
         rows = self._select(
             f"r.type, r.id, r.version, r.updated_ns, r.content, r.number, {key}",
@@ -174,13 +174,15 @@ class ResourceStore:
         """
         with self._change():
             results = [self._put(resource, now_ns) for resource in resources]
-            self._make_room(len(results), now_ns)
+            self._prune(len(results), now_ns)
         return results
 
     def _put(self, resource: Resource, now_ns: int) -> StoredResource:
         type_, id_ = resource["resourceType"], resource["id"]
         before = self.get(type_, id_)
-        if before is not None and content_of(read_json(before.content)) == content_of(resource):
+        if before is not None and comparable_content(read_json(before.content)) == comparable_content(
+            resource
+        ):
             return before
         version = 1 if before is None else before.version + 1
         versioned = _with_meta(resource, version, now_ns)
@@ -193,7 +195,7 @@ class ResourceStore:
         self._database.execute("DELETE FROM indexed WHERE number = ?", (number,))
         self._database.executemany(
             "INSERT INTO indexed VALUES (?, ?, ?, ?, ?, ?)",
-            ((number, *index_row) for index_row in dict.fromkeys(rows_of(versioned))),
+            ((number, *index_row) for index_row in dict.fromkeys(index_rows(versioned))),
         )
         return stored
 
@@ -215,14 +217,14 @@ class ResourceStore:
         """Return the retention time in ns and the maximum total size in bytes."""
         return self._database.execute("SELECT * FROM limits").fetchone() or (KEEP_NS, SIZE_MAX)
 
-    def _make_room(self, added: int, now_ns: int) -> None:
+    def _prune(self, added: int, now_ns: int) -> None:
         """After every `PRUNE_EVERY` writes, delete expired resources, then the oldest ones if the size limit
         is exceeded.
         """
-        self._come += added
-        if self._come < PRUNE_EVERY:
+        self._writes_since_prune += added
+        if self._writes_since_prune < PRUNE_EVERY:
             return
-        self._come = 0
+        self._writes_since_prune = 0
         self._remove_old(now_ns)
         _, size_max = self._limits()
         size = self._database.execute("SELECT coalesce(sum(size), 0) FROM resources").fetchone()[0]
@@ -238,7 +240,7 @@ class ResourceStore:
 
     # Pending writes from clients
 
-    def note(self, data: bytes, sender: str, *, trial: Resource | None = None) -> int:
+    def record_pending(self, data: bytes, sender: str, *, trial: Resource | None = None) -> int:
         """Record a pending write before it is forwarded, and return its number.
 
         `trial` is stored and rolled back first, so that any error is raised now rather than too late in
@@ -254,18 +256,18 @@ class ResourceStore:
             )
             return int(done.lastrowid or 0)
 
-    def noted(self) -> list[tuple[int, str, bytes]]:
+    def pending_writes(self) -> list[tuple[int, str, bytes]]:
         """Return (number, sender, resource) for each pending write that a crash interrupted."""
-        with storage_faults(self._path):
+        with storage_errors(self._path):
             return self._database.execute(
                 "SELECT number, sender, content FROM writes ORDER BY number"
             ).fetchall()
 
-    def settle(self, number: int, resource: Resource | None, now_ns: int) -> StoredResource | None:
+    def finish_pending(self, number: int, resource: Resource | None, now_ns: int) -> StoredResource | None:
         """Finish a pending write by storing its resource, or discard the write if `resource` is None."""
         with self._change():
             stored = None if resource is None else self._put(resource, now_ns)
-            self._make_room(1, now_ns)
+            self._prune(1, now_ns)
             self._database.execute("DELETE FROM writes WHERE number = ?", (number,))
         return stored
 
@@ -275,7 +277,7 @@ class ResourceStore:
         if self._database.in_transaction:
             yield
             return
-        with storage_faults(self._path), change(self._database):
+        with storage_errors(self._path), transaction(self._database):
             yield
 
 
@@ -289,12 +291,12 @@ def instant(time_ns: int) -> str:
     return rfc3339(time_ns // 1_000_000 * 1_000_000) or ""
 
 
-def is_held(type_: object) -> bool:
+def is_stored_type(type_: object) -> bool:
     """Return whether the server stores resources of this type."""
     return isinstance(type_, str) and type_ in PARAMETERS
 
 
-def _behind(order: Order, cursor: Cursor) -> Condition:
+def _after_cursor(order: Order, cursor: Cursor) -> Condition:
     sign = "<" if order.is_falling else ">"
     if not order.key:
         return Condition(f"r.number {sign} ?", (cursor.number,))
@@ -307,13 +309,13 @@ def _with_meta(resource: Resource, version: int, now_ns: int) -> Resource:
     return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), **server_meta}}
 
 
-def content_of(resource: Mapping[str, Any]) -> bytes:
+def comparable_content(resource: Mapping[str, Any]) -> bytes:
     """Return a resource's content for comparison, without the id, version and update time that
     a server adds.
     """
     meta = resource.get("meta")
     client_meta = (
-        {name: value for name, value in meta.items() if name not in _LEFT_OUT}
+        {name: value for name, value in meta.items() if name not in _SERVER_META}
         if isinstance(meta, dict)
         else {}
     )

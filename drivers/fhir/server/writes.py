@@ -15,19 +15,19 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from drivers.fhir.definitions.resource import Resource, read_json, write_json
-from drivers.fhir.server.keeping import own_query
+from drivers.fhir.server.local_destination import identity_query
 from drivers.fhir.server.queries import read_query
-from drivers.fhir.server.store import ResourceStore, StoredResource, content_of, instant, new_id
-from gateway.aio.patient_thread import PatientThread
+from drivers.fhir.server.store import ResourceStore, StoredResource, comparable_content, instant, new_id
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.core.clock import Clock
 from gateway.core.document_resending import ResendingIntake
 from gateway.core.document_transport import DocumentIntake
 from gateway.core.errors import StorageError, StorageFull
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 
 _log = logging.getLogger("gateway.documents")
 
-UNTOLD_MAX: Final = 1000
+UNCONFIRMED_CREATIONS_MAX: Final = 1000
 _CreationKey: TypeAlias = tuple[str, bytes]  # the client's name and a digest of the content
 
 
@@ -46,7 +46,7 @@ class ResourceWrites:
     """
 
     def __init__(
-        self, store: ResourceStore, *, thread: PatientThread, intake: DocumentIntake, clock: Clock
+        self, store: ResourceStore, *, thread: DetachedWorker, intake: DocumentIntake, clock: Clock
     ) -> None:
         """Create the write path. `thread` runs all access to the store."""
         self._store: Final = store
@@ -54,22 +54,22 @@ class ResourceWrites:
         self._intake: Final = intake
         self._clock: Final = clock
         self._lock: Final = asyncio.Lock()
-        self._is_behind = True  # there may be pending writes that are not served yet
-        self._untold: Final[
+        self._has_pending = True  # there may be pending writes that are not served yet
+        self._unconfirmed: Final[
             dict[_CreationKey, tuple[str, str]]
         ] = {}  # (type, id) of creations whose response has not reached the client
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
+    async def exclusive(self) -> AsyncIterator[None]:
         """Serialise writes, so that a checked condition still holds when the resource is written."""
         async with self._lock:
-            if self._is_behind:
+            if self._has_pending:
                 await self._catch_up()
             yield
 
     async def catch_up(self) -> None:
         """Finish any interrupted writes."""
-        async with self.turn():
+        async with self.exclusive():
             pass
 
     async def create(self, resource: Resource, *, by: str) -> Creation:
@@ -79,30 +79,30 @@ class ResourceWrites:
         May also raise `ValueError`, like `DocumentIntake.accept`.
         """
         key = await self._thread.run(partial(_creation_key, resource, by))
-        existing = await self._thread.run(partial(self._there, resource, self._untold.get(key)))
+        existing = await self._thread.run(partial(self._find_duplicate, resource, self._unconfirmed.get(key)))
         if existing is not None:
             await self.repeat(resource, existing, by=by)
         stored = existing or await self.write({**resource, "id": new_id()}, by=by)
         self._remember(key, stored)
-        return Creation(stored, existing is None, lambda: self._forget(key))
+        return Creation(stored, existing is None, lambda: self._discard(key))
 
     async def write(self, resource: Resource, *, by: str) -> StoredResource:
         """Write a resource that has an id. May also raise `ValueError`, like `DocumentIntake.accept`."""
         now_ns = self._clock.wall_ns()
-        resource = _stamped(resource, now_ns)
+        resource = _with_last_updated(resource, now_ns)
         data = write_json(resource)
         with isolated(StorageError):
-            number = await self._thread.run(partial(self._store.note, data, by, trial=resource))
-        self._is_behind = True  # stays set until the resource is stored, however this method exits
+            number = await self._thread.run(partial(self._store.record_pending, data, by, trial=resource))
+        self._has_pending = True  # stays set until the resource is stored, however this method exits
         try:
             await self._intake.accept(data, sender=by, is_repetition_possible=True)
         # it certainly did not become a document; after other errors that is unknown
         except (ValueError, StorageFull):
-            await self._thread.run(partial(self._store.settle, number, None, now_ns))
-            self._is_behind = False
+            await self._thread.run(partial(self._store.finish_pending, number, None, now_ns))
+            self._has_pending = False
             raise
-        stored = await self._thread.run(partial(self._store.settle, number, resource, now_ns))
-        self._is_behind = False
+        stored = await self._thread.run(partial(self._store.finish_pending, number, resource, now_ns))
+        self._has_pending = False
         assert stored is not None
         return stored
 
@@ -117,7 +117,7 @@ class ResourceWrites:
 
     async def _catch_up(self) -> None:
         """Replay the pending writes. The journal ignores documents that it already has."""
-        for number, sender, data in await self._thread.run(self._store.noted):
+        for number, sender, data in await self._thread.run(self._store.pending_writes):
             try:
                 with isolated(ValueError, StorageError):
                     await self._intake.accept(data, sender=sender, is_repetition_possible=True)
@@ -126,47 +126,52 @@ class ResourceWrites:
                 continue
             try:
                 with isolated(StorageError):
-                    await self._show(number, await self._thread.run(partial(read_json, data)), sender)
-            except PoisonInput as error:
+                    await self._publish(number, await self._thread.run(partial(read_json, data)), sender)
+            except PoisonInputError as error:
                 await self._drop(
                     number, "a FHIR resource is stored as a document, but cannot be served", error
                 )
-        self._is_behind = False
+        self._has_pending = False
 
-    async def _show(self, number: int, resource: Resource, sender: str) -> None:
-        stored = await self._thread.run(partial(self._store.settle, number, resource, self._clock.wall_ns()))
+    async def _publish(self, number: int, resource: Resource, sender: str) -> None:
+        stored = await self._thread.run(
+            partial(self._store.finish_pending, number, resource, self._clock.wall_ns())
+        )
         assert stored is not None
         self._remember(_creation_key(resource, sender), stored)
 
     async def _drop(self, number: int, message: str, error: ValueError) -> None:
-        await self._thread.run(partial(self._store.settle, number, None, self._clock.wall_ns()))
+        await self._thread.run(partial(self._store.finish_pending, number, None, self._clock.wall_ns()))
         _log.warning(message, extra={"reason": str(error)})
 
-    def _there(self, resource: Resource, unconfirmed: tuple[str, str] | None) -> StoredResource | None:
+    def _find_duplicate(
+        self, resource: Resource, unconfirmed: tuple[str, str] | None
+    ) -> StoredResource | None:
         """Return the stored resource that an earlier, identical create made, unless it has changed since.
 
         Runs in the worker thread.
         """
         candidates = [] if unconfirmed is None else [self._store.get(*unconfirmed)]
-        query = own_query(resource)
+        query = identity_query(resource)
         if query is not None:
             same = read_query(resource["resourceType"], f"{query}&_sort=-_lastUpdated", is_lenient=False)
             candidates += self._store.search(same).resources
-        content = content_of(resource)
+        content = comparable_content(resource)
         return next(
-            (item for item in candidates if item and content_of(read_json(item.content)) == content), None
+            (item for item in candidates if item and comparable_content(read_json(item.content)) == content),
+            None,
         )
 
     def _remember(self, key: _CreationKey, stored: StoredResource) -> None:
-        self._untold[key] = stored.type, stored.id
-        if len(self._untold) > UNTOLD_MAX:
-            del self._untold[next(iter(self._untold))]
+        self._unconfirmed[key] = stored.type, stored.id
+        if len(self._unconfirmed) > UNCONFIRMED_CREATIONS_MAX:
+            del self._unconfirmed[next(iter(self._unconfirmed))]
 
-    def _forget(self, key: _CreationKey) -> None:
-        self._untold.pop(key, None)
+    def _discard(self, key: _CreationKey) -> None:
+        self._unconfirmed.pop(key, None)
 
 
-def _stamped(resource: Resource, now_ns: int) -> Resource:
+def _with_last_updated(resource: Resource, now_ns: int) -> Resource:
     meta = resource.get("meta")
     return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), "lastUpdated": instant(now_ns)}}
 
@@ -178,11 +183,14 @@ def _earlier_documents(resource: Resource, current: StoredResource) -> set[bytes
     The server replaces the `versionId` of a request, so the document had that of this request, or none.
     """
     stored = read_json(current.content)
-    if content_of(stored) != content_of(resource):
+    if comparable_content(stored) != comparable_content(resource):
         return set()
     stored["meta"].pop("versionId", None)
-    return {write_json(stored), write_json(_stamped({**resource, "id": current.id}, current.updated_ns))}
+    return {
+        write_json(stored),
+        write_json(_with_last_updated({**resource, "id": current.id}, current.updated_ns)),
+    }
 
 
 def _creation_key(resource: Resource, by: str) -> _CreationKey:
-    return by.rpartition(" at ")[0], hashlib.sha256(content_of(resource)).digest()
+    return by.rpartition(" at ")[0], hashlib.sha256(comparable_content(resource)).digest()

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from gateway.terminal.options import DURATION, FILE, Read, address
+from gateway.terminal.options import DURATION, FILE, ParsedType, address
 
 
 def _address(text: str) -> Any:
@@ -16,7 +16,7 @@ def _address(text: str) -> Any:
     return read_address(text)
 
 
-ADDRESS = Read("URL", _address)
+ADDRESS = ParsedType("URL", _address)
 STATE = click.option(
     "--state", type=click.Path(path_type=Path, file_okay=False), help="State directory of the gateway."
 )
@@ -81,7 +81,7 @@ def probe(
     """
     from drivers.fhir.tools.probe import Prober, check_login
     from gateway.aio.loop import run
-    from gateway.terminal.document_audit import TerminalDocuments
+    from gateway.terminal.document_audit import TerminalDocumentAudit
 
     if what is not None and file is not None:
         raise click.UsageError(f"found {what!r} and --create, expected only one of them")
@@ -90,10 +90,10 @@ def probe(
     if file is not None:
         if not is_sure:
             click.confirm(f"Create the resource in {file} at {url}?", abort=True, err=True)
-        raise SystemExit(run(prober.create(file, TerminalDocuments(state))))
+        raise SystemExit(run(prober.create(file, TerminalDocumentAudit(state))))
     if what is None:
         raise SystemExit(run(prober.capabilities()))
-    raise SystemExit(run(prober.show(what, TerminalDocuments(state), limit=limit)))
+    raise SystemExit(run(prober.show(what, TerminalDocumentAudit(state), limit=limit)))
 
 
 @click.command()
@@ -149,10 +149,10 @@ def refusal(document: str, state: Path | None) -> None:
     This prints the server's OperationOutcome. ID comes from `gateway documents list --outcome refused`. The
     response may contain patient data, so viewing it is recorded in the audit log.
     """
-    from drivers.fhir.tools.reports import refusals
+    from drivers.fhir.tools.reports import rejections
     from gateway.terminal.text import write_out
 
-    for response in refusals(document, state):
+    for response in rejections(document, state):
         write_out(response)
 
 

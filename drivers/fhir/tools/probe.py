@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl
 import click
 import msgspec
 
-from drivers.fhir.definitions.resource import BYTES_MAX, ID, UnreadableResource, read_json, write_json
+from drivers.fhir.definitions.resource import BYTES_MAX, ID, UnreadableResourceError, read_json, write_json
 from drivers.fhir.documents import KIND
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.address import WebAddress
@@ -21,12 +21,12 @@ from drivers.fhir.rest.delivery import ResourceDelivery
 from drivers.fhir.rest.outcomes import read_outcome
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from gateway.aio.clock import SystemClock
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.http.client_session import HttpResponse
-from gateway.aio.patient_thread import PatientThread
 from gateway.aio.tls import TlsFiles
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
-from gateway.terminal.document_audit import TerminalDocuments
+from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.text import echo, table, write_out
 
 CHANGES: Final = ("create", "update", "delete")
@@ -81,10 +81,10 @@ class Prober:
     async def capabilities(self) -> int:
         """Print the server's capabilities. This changes nothing on the server."""
         with closing(self._client):
-            response = await self._client.ask("GET", "metadata")
+            response = await self._client.request("GET", "metadata")
         statement = _resource(response)
         if response.status != 200 or statement.get("resourceType") != "CapabilityStatement":
-            return _tell_refusal(response)
+            return _print_rejection(response)
         software = _dict(statement.get("software"))
         name = " ".join(str(software[key]) for key in ("name", "version") if software.get(key))
         version = str(statement.get("fhirVersion", "?"))
@@ -96,18 +96,18 @@ class Prober:
             echo(line)
         return 0
 
-    async def show(self, target: str, audit: TerminalDocuments, *, limit: int) -> int:
+    async def show(self, target: str, audit: TerminalDocumentAudit, *, limit: int) -> int:
         """Print a resource (`Patient/1`) or the results of a search (`Patient?name=doe`) as JSON."""
         with closing(self._client):
             path, _, query = target.partition("?")
             if "/" in path or path == "metadata":
-                response = await self._client.ask("GET", target)
+                response = await self._client.request("GET", target)
                 if response.status != 200:
-                    return _tell_refusal(response)
+                    return _print_rejection(response)
                 fetched = _resource(response)
                 if path != "metadata":
                     audit.write("read", destination=str(self._client.base), resources=[_name(fetched)])
-                write_out(_shown(fetched))
+                write_out(_format_resource(fetched))
                 return 0
             results: list[Mapping[str, Any]] = []
             async for resource in self._client.search(f"{path}?{query or f'_count={limit}'}"):
@@ -121,22 +121,22 @@ class Prober:
             "search", destination=str(self._client.base), resources=names, places=search_fields or ["_type"]
         )
         for resource in results:
-            write_out(_shown(resource))
+            write_out(_format_resource(resource))
         if not results:
             echo("no matching resources", err=True)
         return 0
 
-    async def create(self, file: Path, audit: TerminalDocuments) -> int:
+    async def create(self, file: Path, audit: TerminalDocumentAudit) -> int:
         """Create the resource in a file, in the same way as a destination does."""
         try:
-            data = read_whole(file, BYTES_MAX)
+            data = read_bounded(file, BYTES_MAX)
         except OSError as error:
             raise GatewayError(f"{file}: {error.strerror}") from None
         delivery = ResourceDelivery(
-            self._client, replaces=False, overwrites=False, clock=self._clock, thread=PatientThread("probe")
+            self._client, replaces=False, overwrites=False, clock=self._clock, thread=DetachedWorker("probe")
         )
         url = str(self._client.base)
-        audit.write("send", destination=url, label=_type_in(data))
+        audit.write("send", destination=url, label=_resource_type(data))
         with closing(self._client):
             rejection = await delivery.deliver(data, mark=uuid.uuid4(), may_be_there=False)
         if rejection:
@@ -159,7 +159,7 @@ def _types(statement: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
         yield str(resource.get("type")), ", ".join(interactions).replace("search-type", "search"), parameters
 
 
-def _tell_refusal(response: HttpResponse) -> int:
+def _print_rejection(response: HttpResponse) -> int:
     """Print an error response and return exit code 1.
 
     Its texts are included because they go to the user, not to a log.
@@ -175,11 +175,11 @@ def _tell_refusal(response: HttpResponse) -> int:
 def _resource(response: HttpResponse) -> dict[str, Any]:
     try:
         return read_json(response.body)
-    except UnreadableResource:
+    except UnreadableResourceError:
         return {}
 
 
-def _type_in(data: bytes) -> str:
+def _resource_type(data: bytes) -> str:
     """Return the type of a JSON resource, or an empty string if the data is not a resource."""
     try:
         return KIND.title(KIND.look(data))
@@ -197,7 +197,7 @@ def _name(resource: Mapping[str, Any]) -> str:
     return f"{type_}/{id_}" if isinstance(id_, str) and ID.fullmatch(id_) else type_
 
 
-def _shown(resource: Mapping[str, Any]) -> str:
+def _format_resource(resource: Mapping[str, Any]) -> str:
     """Format a resource as indented JSON, preserving all digits."""
     return msgspec.json.format(write_json(resource), indent=2).decode()
 

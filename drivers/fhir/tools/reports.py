@@ -9,53 +9,53 @@ from pathlib import Path
 import msgspec
 
 from drivers.fhir.rest.jwt import public_jwk, read_private_key
-from drivers.fhir.rest.refusals import RefusalFiles, over_lines
+from drivers.fhir.rest.rejections import RejectionFiles, pretty_print
 from drivers.fhir.server.audit_events import audit_event
 from gateway.client.audit_files import audit_lines
-from gateway.config.time_parsing import moment_ns
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.config.time_parsing import parse_time_ns
 from gateway.core.errors import GatewayError
 from gateway.pipeline.translate.payload import rfc3339
-from gateway.terminal.document_audit import TerminalDocuments
-from gateway.terminal.http_client import usual_state
+from gateway.terminal.document_audit import TerminalDocumentAudit
+from gateway.terminal.http_client import default_state_dir
 
 
 def key_set(file: Path, key_id: str) -> str:
     """Return the public key of a private key file as a JWK set. Raises `GatewayError`."""
     try:
-        key = read_private_key(read_whole(file, SECRET_BYTES_MAX))
+        key = read_private_key(read_bounded(file, SECRET_BYTES_MAX))
     except (OSError, ValueError) as error:
         raise GatewayError(f"{file}: {getattr(error, 'strerror', None) or error}") from None
-    return _over_lines({"keys": [public_jwk(key, kid=key_id)]})
+    return _pretty_json({"keys": [public_jwk(key, kid=key_id)]})
 
 
-def refusals(document: str, state: Path | None) -> Iterator[str]:
+def rejections(document: str, state: Path | None) -> Iterator[str]:
     """Yield the responses with which servers rejected a document. Raises `GatewayError`."""
-    directory = state or usual_state()
+    directory = state or default_state_dir()
     try:
-        responses = list(RefusalFiles(directory).of(document))
+        responses = list(RejectionFiles(directory).read_for(document))
     except PermissionError as error:
         raise GatewayError(f"{directory}: permission denied: try with sudo") from error
     if not responses:
         raise GatewayError(f"no FHIR rejection is stored for {document}; old ones are deleted")
-    TerminalDocuments(directory).write(
+    TerminalDocumentAudit(directory).write(
         "look", ids=[document], reason="viewing the server's rejection response"
     )
-    yield from map(over_lines, responses)
+    yield from map(pretty_print, responses)
 
 
 def audit_events(start: str, end: str | None, state: Path | None) -> Iterator[str]:
     """Yield the AuditEvents in a time range, each as one line of JSON. Raises `GatewayError`."""
     now_ns = time.time_ns()
     try:
-        since = rfc3339(moment_ns(start, now_ns)) or ""
-        until = "9" if end is None else rfc3339(moment_ns(end, now_ns)) or ""
+        since = rfc3339(parse_time_ns(start, now_ns)) or ""
+        until = "9" if end is None else rfc3339(parse_time_ns(end, now_ns)) or ""
     except ValueError as error:
         raise GatewayError(f"--from or --to: {error}") from None
-    for at, line in audit_lines(state or usual_state(), since):
+    for at, line in audit_lines(state or default_state_dir(), since):
         if since <= at < until:
             yield msgspec.json.encode(audit_event(line)).decode()
 
 
-def _over_lines(value: object) -> str:
+def _pretty_json(value: object) -> str:
     return msgspec.json.format(msgspec.json.encode(value), indent=2).decode()

@@ -8,7 +8,7 @@ from typing import Final
 
 from drivers.fhir.config import FhirDestination
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.server.caller import Caller
+from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.tools.simulation import SimulatedServer
 from gateway.aio.listener import Listener
 from gateway.client.simulate.site import SimulatedSite, Witness
@@ -33,18 +33,18 @@ def _listener(plant: SimulatedSite, name: str, host: HostPort, tasks: asyncio.Ta
         status=None,
         delay_s=0,
         say=lambda _line: None,
-        stored=partial(_tell, plant.witness, name),
+        stored=partial(_report_arrival, plant.witness, name),
         kept_max=KEPT_MAX,
     )
     return Listener(
         name,
         *address,
-        accept=lambda connection: Caller(connection, server, tasks, lambda: address),
+        accept=lambda connection: ClientConnection(connection, server, tasks, lambda: address),
         clock=plant.clock,
     )
 
 
-def _tell(witness: Witness, destination: str, resource: Resource) -> None:
+def _report_arrival(witness: Witness, destination: str, resource: Resource) -> None:
     if resource["resourceType"] == "Observation":
         item = f"{resource['code']['coding'][0]['code']} at {resource['effectiveDateTime']}"
         witness.arrived(destination, item, str(resource["valueQuantity"]["value"]))

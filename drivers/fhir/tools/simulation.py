@@ -10,11 +10,11 @@ from itertools import count
 from typing import Any, Final
 from urllib.parse import quote, unquote, urlsplit
 
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json, write_json
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json, write_json
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.outcomes import outcome
-from drivers.fhir.rest.resources import is_found_by, version_of
-from drivers.fhir.server.caller import Caller
+from drivers.fhir.rest.resources import matches_query, version_of
+from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.server.formats import JSON
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.transactions import with_references
@@ -43,8 +43,8 @@ class SimulatedServer:
 
         `status`, if not None, is returned for every write. `stored` is called with each stored resource.
         """
-        self._say: Final = say
-        self._stored: Final = stored
+        self._print: Final = say
+        self._on_stored: Final = stored
         self._kept_max: Final = kept_max
         self.kept: Final[dict[str, Resource]] = {}  # by Type/id
         self._status: Final = status
@@ -52,33 +52,35 @@ class SimulatedServer:
         self._ids: Final = count(1)
 
     # as the interface has it
-    async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:  # noqa: ARG002
+    async def handle(self, request: Request, host: str, bound: tuple[str, int]) -> Response:  # noqa: ARG002
         """Handle a request after the configured delay."""
         await asyncio.sleep(self._delay_s)
         parts = urlsplit(request.target)
         path = "/".join(parts.path.strip("/").split("/")[-2:])
         if request.method in {"GET", "HEAD"}:
-            return self._show(path, parts.query)
+            return self._handle_read(path, parts.query)
         try:
             is_bundle = not self._status and _is_bundle(read_json(request.body))
-            results = [(self._status, "")] if self._status else self._take(request, path.split("/"))
-        except _VersionConflict:
+            results = [(self._status, "")] if self._status else self._handle_write(request, path.split("/"))
+        except _VersionConflictError:
             is_bundle, results = False, [(412, "")]
-        except (UnreadableResource, AttributeError, KeyError, TypeError, ValueError):
+        except (UnreadableResourceError, AttributeError, KeyError, TypeError, ValueError):
             is_bundle, results = False, [(400, "")]
         status = 200 if is_bundle else results[0][0]
-        self._say(f"{request.method} {parts.path}, {len(request.body)} bytes: {status}")
+        self._print(f"{request.method} {parts.path}, {len(request.body)} bytes: {status}")
         if status >= 400:
-            return _answer(outcome("processing", "rejected by the simulator"), status)
+            return _json_response(outcome("processing", "rejected by the simulator"), status)
         if is_bundle:
             entries = [
                 {"response": {"status": f"{code} {HTTPStatus(code).phrase}", "location": location}}
                 for code, location in results
             ]
-            return _answer({"resourceType": "Bundle", "type": "transaction-response", "entry": entries}, 200)
+            return _json_response(
+                {"resourceType": "Bundle", "type": "transaction-response", "entry": entries}, 200
+            )
         return Response(status=status)
 
-    def _show(self, path: str, query: str) -> Response:
+    def _handle_read(self, path: str, query: str) -> Response:
         type_ = path.rpartition("/")[2]
         if type_ == "metadata":
             resources = [
@@ -89,24 +91,24 @@ class SimulatedServer:
                 "fhirVersion": "4.0.1",
                 "rest": [{"resource": resources}],
             }
-            return _answer(statement, 200)
+            return _json_response(statement, 200)
         if type_ in RESOURCE_TYPES:
-            entries = [{"resource": resource} for resource in self._found(type_, query)]
-            return _answer({"resourceType": "Bundle", "type": "searchset", "entry": entries}, 200)
+            entries = [{"resource": resource} for resource in self._search(type_, query)]
+            return _json_response({"resourceType": "Bundle", "type": "searchset", "entry": entries}, 200)
         resource = self.kept.get(path)
         return (
-            _answer(outcome("not-found", "resource not found"), 404)
+            _json_response(outcome("not-found", "resource not found"), 404)
             if resource is None
-            else _answer(resource, 200)
+            else _json_response(resource, 200)
         )
 
-    def _found(self, type_: str, query: str) -> Iterator[Resource]:
+    def _search(self, type_: str, query: str) -> Iterator[Resource]:
         pairs = [parameter.partition("=")[::2] for parameter in query.split("&")]
         for path, resource in list(self.kept.items()):
             if path.startswith(f"{type_}/") and all(_matches(resource, name, value) for name, value in pairs):
                 yield resource
 
-    def _take(self, request: Request, path: list[str]) -> list[tuple[int, str]]:
+    def _handle_write(self, request: Request, path: list[str]) -> list[tuple[int, str]]:
         """Store all resources of a request, or none. Return the status and the location of each."""
         resource = read_json(request.body)
         if _is_bundle(resource):
@@ -133,30 +135,30 @@ class SimulatedServer:
     def _target(self, entry_request: dict[str, Any], type_: str) -> tuple[str, bool]:
         """Return the location that a request addresses, and whether it writes there.
 
-        Raises `_VersionConflict`.
+        Raises `_VersionConflictError`.
         """
         url, _, query = entry_request["url"].partition("?")
         query = entry_request.get("ifNoneExist") or query
-        existing = next(self._found(type_, query), None) if query else None
+        existing = next(self._search(type_, query), None) if query else None
         id_ = url.partition("/")[2] or (str(next(self._ids)) if existing is None else existing["id"])
         location = f"{type_}/{id_}"
         if (
             entry_request.get("ifMatch")
             and entry_request["ifMatch"] != f'W/"{version_of(self.kept.get(location, {}))}"'
         ):
-            raise _VersionConflict
+            raise _VersionConflictError
         return location, existing is None or entry_request["method"] != "POST"
 
     def _write(self, location: str, resource: Resource) -> None:
         version = int(version_of(self.kept.get(location, {})) or 0) + 1
         meta = {**resource.get("meta", {}), "versionId": str(version)}
         self.kept[location] = {**resource, "id": location.partition("/")[2], "meta": meta}
-        self._stored(resource)
+        self._on_stored(resource)
         if len(self.kept) > self._kept_max:
             del self.kept[next(iter(self.kept))]
 
 
-class _VersionConflict(Exception):
+class _VersionConflictError(Exception):
     """`If-Match` names a different version than the stored one."""
 
 
@@ -165,7 +167,7 @@ def _matches(resource: Resource, name: str, value: str) -> bool:
     alternatives = _OR.split(unquote(value))
     if name in {"identifier", "_tag"}:
         return any(
-            is_found_by(resource, f"{name}={quote(alternative, safe='')}") for alternative in alternatives
+            matches_query(resource, f"{name}={quote(alternative, safe='')}") for alternative in alternatives
         )
     if name in {"subject", "patient"}:
         subject = resource.get("subject")
@@ -178,7 +180,7 @@ def _is_bundle(resource: Resource) -> bool:
     return resource.get("type") in {"transaction", "batch"}
 
 
-def _answer(resource: dict[str, Any], status: int) -> Response:
+def _json_response(resource: dict[str, Any], status: int) -> Response:
     return Response(status=status, body=write_json(resource), headers=[("Content-Type", JSON)])
 
 
@@ -193,7 +195,7 @@ async def simulate_server(
                 "fhir",
                 listen.host,
                 listen.port,
-                accept=lambda connection: Caller(
+                accept=lambda connection: ClientConnection(
                     connection, server, tasks, lambda: (listen.host, listen.port)
                 ),
                 clock=SystemClock(),

@@ -15,11 +15,16 @@ from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.superseding import supersede
 from drivers.fhir.transactions import with_references
-from drivers.fhir.updates.instructions import Entry, has_instructions, instructions_of, without_instructions
-from drivers.fhir.updates.merging import merged
+from drivers.fhir.updates.instructions import (
+    Entry,
+    has_instructions,
+    update_instructions,
+    without_instructions,
+)
+from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import removed_labels, with_stored_times
 from drivers.fhir.updates.patients import identify_patients
-from drivers.fhir.updates.server_state import ServerState, UpdateRefused
+from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.visits import separate_visits
 
 Step: TypeAlias = Callable[[list[Entry], ServerState], Awaitable[list[Entry]]]
@@ -50,17 +55,21 @@ def needs_completion(bundle: Mapping[str, Any]) -> bool:
 async def complete(bundle: Resource, server: ServerState, *, now_s: float) -> Completed:
     """Return the transaction completed for the server's current state.
 
-    Raise `UpdateRefused` if that is impossible.
+    Raise `UpdateRejectedError` if that is impossible.
     """
     entries: list[Entry] = bundle["entry"]
     for step in STEPS:
         entries = await step(entries, server)
-    stored = {number: await _stored(item, server) for number, item in enumerate(entries) if _is_merged(item)}
+    stored = {
+        number: await _fetch_stored(item, server) for number, item in enumerate(entries) if _is_merged(item)
+    }
     locations = {
         number: f"{current['resourceType']}/{current['id']}" for number, current in stored.items() if current
     }
     if len(set(locations.values())) < len(locations):
-        raise UpdateRefused("two entries address the same resource on the server, expected different ones")
+        raise UpdateRejectedError(
+            "two entries address the same resource on the server, expected different ones"
+        )
     addresses = {entries[number].get("fullUrl"): location for number, location in locations.items()}
     ready, created = [without_instructions(entry) for entry in entries], []
     labels: dict[str, list[Resource]] = {}
@@ -68,7 +77,7 @@ async def complete(bundle: Resource, server: ServerState, *, now_s: float) -> Co
         entry = ready[number]
         # so that references compare equal to stored ones
         incoming = with_references(entry["resource"], addresses)
-        resource = merged(existing, incoming, instructions_of(entries[number]), now_s=now_s)
+        resource = merge_resource(existing, incoming, update_instructions(entries[number]), now_s=now_s)
         request = dict(entry["request"])
         path, _, condition = request["url"].partition("?")
         if existing is not None:
@@ -90,7 +99,7 @@ async def complete(bundle: Resource, server: ServerState, *, now_s: float) -> Co
 def _is_merged(entry: Entry) -> bool:
     request = entry.get("request")
     return (
-        instructions_of(entry).get("merge") == ["true"]
+        update_instructions(entry).get("merge") == ["true"]
         and isinstance(entry.get("resource"), dict)
         and isinstance(request, dict)
         and request.get("method") == "PUT"
@@ -98,21 +107,25 @@ def _is_merged(entry: Entry) -> bool:
     )
 
 
-async def _stored(entry: Entry, server: ServerState) -> Resource | None:
+async def _fetch_stored(entry: Entry, server: ServerState) -> Resource | None:
     """Return the resource that an entry addresses, or None if the server does not have it."""
     path, _, condition = entry["request"]["url"].partition("?")
     type_, _, id_ = path.partition("/")
     is_address = not id_ if condition else ID.fullmatch(id_)
     if type_ not in RESOURCE_TYPES or type_ != entry["resource"].get("resourceType") or not is_address:
-        raise UpdateRefused("found an invalid `request.url` in an update, expected Type/id or Type?condition")
+        raise UpdateRejectedError(
+            "found an invalid `request.url` in an update, expected Type/id or Type?condition"
+        )
     if condition:
         matches = await server.matching(type_, condition)
     else:
         matches = [resource] if (resource := await server.read(type_, id_)) else []
     if len(matches) > 1:
-        raise UpdateRefused(f"the server has several resources of type {type_} with the same identifier")
+        raise UpdateRejectedError(
+            f"the server has several resources of type {type_} with the same identifier"
+        )
     if matches and (
         matches[0].get("resourceType") != type_ or not ID.fullmatch(str(matches[0].get("id", "")))
     ):
-        raise UpdateRefused(f"the server's response is not a {type_} with a valid id")
+        raise UpdateRejectedError(f"the server's response is not a {type_} with a valid id")
     return matches[0] if matches else None

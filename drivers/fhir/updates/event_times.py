@@ -82,10 +82,10 @@ class PartTimes:
         if isinstance(source, str) and source.startswith(PREFIX):
             for group in source.removeprefix(PREFIX).partition("#")[0].split(":"):  # HAPI adds a fragment
                 if match := _GROUP.fullmatch(group):
-                    time = EventTime(_decoded(match[1]), match[2] == "Z")
+                    time = EventTime(_decode_number(match[1]), match[2] == "Z")
                     self._times |= dict.fromkeys(re.findall("..", match[3]), time)
 
-    def forget_future(self, now_s: float) -> None:
+    def drop_future_times(self, now_s: float) -> None:
         """Drop future times from a wrong clock, which would block all updates until those
         times are reached.
         """
@@ -108,7 +108,7 @@ class PartTimes:
         for key, time in sorted(self._times.items()):
             by_time[time] += key
         groups = sorted(by_time.items())
-        while len(text := _written(groups)) > LENGTH_MAX:
+        while len(text := _format_source(groups)) > LENGTH_MAX:
             (oldest, keys), *groups = groups
             groups = [(groups[0][0], keys + groups[0][1]), *groups[1:]] if groups else [(oldest, keys[:-2])]
         return text
@@ -116,21 +116,21 @@ class PartTimes:
 
 def part_hash(part: str) -> str:
     """Return the two digits that stand for a part. Two parts with the same hash share their time."""
-    return _encoded(int.from_bytes(hashlib.sha256(part.encode(errors="replace")).digest()[:4]), 2)
+    return _encode_number(int.from_bytes(hashlib.sha256(part.encode(errors="replace")).digest()[:4]), 2)
 
 
-def _written(groups: list[tuple[EventTime, str]]) -> str:
+def _format_source(groups: list[tuple[EventTime, str]]) -> str:
     return PREFIX + ":".join(
-        f"{_encoded(time.start_s, 6)}{'Z' if time.has_zone else 'L'}{keys}" for time, keys in groups
+        f"{_encode_number(time.start_s, 6)}{'Z' if time.has_zone else 'L'}{keys}" for time, keys in groups
     )
 
 
-def _encoded(number: int, width: int) -> str:
+def _encode_number(number: int, width: int) -> str:
     base = len(_DIGITS)
     return "".join(_DIGITS[number // base**position % base] for position in reversed(range(width)))
 
 
-def _decoded(digits: str) -> int:
+def _decode_number(digits: str) -> int:
     return sum(
         _DIGITS.index(digit) * len(_DIGITS) ** position for position, digit in enumerate(reversed(digits))
     )

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 from urllib.parse import parse_qs, urlencode
 
-from gateway.pipeline.translate.steps import plain_text
+from gateway.pipeline.translate.steps import to_text
 
 KEY: Final = "update"
 RELATION: Final = "urn:edge-gateway:update"
@@ -25,38 +25,36 @@ def with_encoded_instructions(entry: Entry) -> Entry:
     instructions = entry.get(KEY)
     if not isinstance(instructions, dict):
         return entry
-    pairs = [
-        (name, plain_text(value)) for name, values in instructions.items() for value in _flattened(values)
-    ]
+    pairs = [(name, to_text(value)) for name, values in instructions.items() for value in _flatten(values)]
     link = {"relation": RELATION, "url": f"{RELATION}:{urlencode(pairs, safe=':/,')}"}
     rest = {name: value for name, value in entry.items() if name != KEY}
     return {**rest, "link": [*_links(entry), link]}
 
 
-def instructions_of(entry: object) -> dict[str, list[str]]:
+def update_instructions(entry: object) -> dict[str, list[str]]:
     """Return what the map wrote under `update`, each value as a list of strings."""
     for link in _links(entry):
-        if _is_ours(link):
+        if _is_instruction_link(link):
             return parse_qs(str(link.get("url")).removeprefix(f"{RELATION}:"))
     return {}
 
 
 def has_instructions(entry: object) -> bool:
     """Return whether the entry had the key `update`."""
-    return any(map(_is_ours, _links(entry)))
+    return any(map(_is_instruction_link, _links(entry)))
 
 
 def without_instructions(entry: Entry) -> Entry:
     """Return the entry as it is sent to a server."""
     if not has_instructions(entry):
         return entry
-    others = [link for link in _links(entry) if not _is_ours(link)]
+    others = [link for link in _links(entry) if not _is_instruction_link(link)]
     rest = {name: value for name, value in entry.items() if name != "link"}
     return {**rest, "link": others} if others else rest
 
 
-def _flattened(value: object) -> list[Any]:
-    return [leaf for item in value for leaf in _flattened(item)] if isinstance(value, list) else [value]
+def _flatten(value: object) -> list[Any]:
+    return [leaf for item in value for leaf in _flatten(item)] if isinstance(value, list) else [value]
 
 
 def _links(entry: object) -> list[Any]:
@@ -64,5 +62,5 @@ def _links(entry: object) -> list[Any]:
     return links if isinstance(links, list) else []
 
 
-def _is_ours(link: object) -> bool:
+def _is_instruction_link(link: object) -> bool:
     return isinstance(link, dict) and link.get("relation") == RELATION

@@ -12,14 +12,20 @@ from typing import Any, Final
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
 from drivers.fhir.updates.instructions import Instructions
-from drivers.fhir.updates.parts import Piece, content_key, part_of, pieces_of, resource_of
-from gateway.pipeline.translate.steps import plain_text
+from drivers.fhir.updates.parts import (
+    ResourceElement,
+    assemble_resource,
+    content_key,
+    part_name,
+    split_resource,
+)
+from gateway.pipeline.translate.steps import to_text
 
-_OF_THE_SERVER: Final = frozenset({"meta.versionId", "meta.lastUpdated"})
-_NOT_MERGED: Final = _OF_THE_SERVER | {"resourceType", "id"}
+_SERVER_MANAGED: Final = frozenset({"meta.versionId", "meta.lastUpdated"})
+_NOT_MERGED: Final = _SERVER_MANAGED | {"resourceType", "id"}
 
 
-def merged(
+def merge_resource(
     stored: Mapping[str, Any] | None, resource: Resource, instructions: Instructions, *, now_s: float
 ) -> Resource:
     """Return the stored resource with the message's `resource` merged into it. Neither is modified.
@@ -28,8 +34,8 @@ def merged(
     """
     base = stored or {"resourceType": resource.get("resourceType")}
     merge = _Merge(base, instructions, now_s)
-    incoming: dict[str, list[Piece]] = {}
-    for piece in pieces_of(resource):
+    incoming: dict[str, list[ResourceElement]] = {}
+    for piece in split_resource(resource):
         if piece.part not in _NOT_MERGED:
             incoming.setdefault(piece.part, []).append(piece)
     for name, values in _rules(instructions, "delete"):
@@ -44,24 +50,26 @@ class _Merge:
 
     def __init__(self, stored: Mapping[str, Any], instructions: Instructions, now_s: float) -> None:
         self._stored: Final = [
-            candidate for candidate in pieces_of(stored) if candidate.part not in _OF_THE_SERVER
+            candidate for candidate in split_resource(stored) if candidate.part not in _SERVER_MANAGED
         ]
         self._pieces = list(self._stored)
         self._instructions: Final = instructions
         self._time: Final[EventTime | None] = parse_event_time(instructions.get("time", [""])[0])
-        self._times: Final = PartTimes(next((candidate.value for candidate in self._of("meta.source")), None))
+        self._times: Final = PartTimes(
+            next((candidate.value for candidate in self._stored_pieces("meta.source")), None)
+        )
         if self._time is not None and not self._time.is_in_future(now_s):
-            self._times.forget_future(now_s)
+            self._times.drop_future_times(now_s)
         self._changed: Final[set[str]] = set()
 
     def delete(self, name: str, values: Sequence[str]) -> None:
         """Delete what a name selects. If `values` are given, delete it only if it has one of them."""
-        part = part_of(name)
+        part = part_name(name)
         selected = [piece for piece in self._pieces if piece.is_named_by(name)]
         if values:
-            selected = [candidate for candidate in selected if plain_text(candidate.value) in values]
+            selected = [candidate for candidate in selected if to_text(candidate.value) in values]
         outer, _, child = name.rpartition(".")
-        if ":" not in name and self._of(outer):  # a child of each item: `address.district`
+        if ":" not in name and self._stored_pieces(outer):  # a child of each item: `address.district`
             if not self._is_protected(outer):
                 pieces = (
                     _without_child(piece, child) if piece.part == outer else piece for piece in self._pieces
@@ -76,7 +84,7 @@ class _Merge:
         self._pieces = [piece for piece in self._pieces if not (piece.part in parts and piece in selected)]
         self._changed.update(parts - {candidate.part for candidate in selected if not _has_time(candidate)})
 
-    def put(self, part: str, pieces: Sequence[Piece]) -> None:
+    def put(self, part: str, pieces: Sequence[ResourceElement]) -> None:
         """Replace a part, unless the instructions or a newer event protect it."""
         if self._is_protected(part):
             return
@@ -85,7 +93,7 @@ class _Merge:
         if defaults and present and not any(_has_value(present, values) for values in defaults):
             return
         if present and part in self._instructions.get("amend", ()):
-            pieces = [_amended(present[0], pieces[0]), *present[1:]]
+            pieces = [_amend(present[0], pieces[0]), *present[1:]]
         keys = [content_key(piece) for piece in pieces if piece.is_item]
         is_replaced = [
             piece.part == part or (piece.is_item and content_key(piece) in keys) for piece in self._pieces
@@ -102,7 +110,7 @@ class _Merge:
 
     def result(self) -> Resource:
         """Return the merged resource, with the times of its parts."""
-        resource = resource_of(self._pieces)
+        resource = assemble_resource(self._pieces)
         if _is_replaced_patient(resource):
             resource["active"] = False
         if (
@@ -125,12 +133,12 @@ class _Merge:
             message_time is not None and stored_time is not None and stored_time.is_before(message_time)
         )
         return any(
-            name == part and _has_value(self._of(part), values)
+            name == part and _has_value(self._stored_pieces(part), values)
             for rule in (("keep",) if is_newer else ("keep", "keep-unless-newer"))
             for name, values in _rules(self._instructions, rule)
         )
 
-    def _of(self, part: str) -> list[Piece]:
+    def _stored_pieces(self, part: str) -> list[ResourceElement]:
         return [candidate for candidate in self._stored if candidate.part == part]
 
 
@@ -141,7 +149,7 @@ def _rules(instructions: Instructions, kind: str) -> Iterator[tuple[str, list[st
         yield name, values.split(",") if values else []
 
 
-def _has_time(piece: Piece) -> bool:
+def _has_time(piece: ResourceElement) -> bool:
     """Return whether a piece's event time is tracked.
 
     Set members are only added, so their order does not matter. Security labels are tracked because they can
@@ -150,11 +158,11 @@ def _has_time(piece: Piece) -> bool:
     return not piece.is_member or piece.path == ("meta", "security")
 
 
-def _has_value(pieces: Sequence[Piece], values: Sequence[str]) -> bool:
-    return any(plain_text(piece.value) in values for piece in pieces)
+def _has_value(pieces: Sequence[ResourceElement], values: Sequence[str]) -> bool:
+    return any(to_text(piece.value) in values for piece in pieces)
 
 
-def _without_child(piece: Piece, child: str) -> Piece:
+def _without_child(piece: ResourceElement, child: str) -> ResourceElement:
     def stripped(value: Any) -> Any:
         if isinstance(value, list):
             return [item for item in map(stripped, value) if item != {}]
@@ -165,7 +173,7 @@ def _without_child(piece: Piece, child: str) -> Piece:
     return piece._replace(value=stripped(piece.value))
 
 
-def _amended(stored: Piece, incoming: Piece) -> Piece:
+def _amend(stored: ResourceElement, incoming: ResourceElement) -> ResourceElement:
     """Return the stored object, or the first item of a stored list, updated with the children of the incoming
     one.
     """

@@ -22,12 +22,12 @@ _CHOICE: Final = re.compile(
 _FORMS_OF_VALUE: Final = frozenset({"component", "dataAbsentReason"})
 _ATTACHMENT: Final = "extension-Observation.valueAttachment"
 _NAMED_GROUP: Final = re.compile(r"group-([a-z-]+)\.[\w.-]+", re.ASCII)  # an item's id: `group-alias.1`
-_KEYS_OF_RECORDS: Final = frozenset({"", "MR", "MRT", "PI", "PT", "PN", "VN", "AN", "PLAC", "FILL"})
+_RECORD_IDENTIFIER_TYPES: Final = frozenset({"", "MR", "MRT", "PI", "PT", "PN", "VN", "AN", "PLAC", "FILL"})
 _MAIN_NAMES: Final = frozenset({"", "official", "usual", "temp", "anonymous"})
 _MEMBER: Final = "#"  # prefix for the group of an item that updates add but never replace
 
 
-class Piece(NamedTuple):
+class ResourceElement(NamedTuple):
     """One element of a resource, or one item of a grouped list."""
 
     part: str
@@ -45,20 +45,20 @@ class Piece(NamedTuple):
         return name == self.part or f"{'.'.join(self.path)}.".startswith(f"{name}.")
 
 
-def pieces_of(resource: Mapping[str, Any], parent: tuple[str, ...] = ()) -> Iterator[Piece]:
+def split_resource(resource: Mapping[str, Any], parent: tuple[str, ...] = ()) -> Iterator[ResourceElement]:
     """Yield the pieces of a resource in their order."""
     for key, value in resource.items():
         path = (*parent, key)
         if not parent and key in _NESTED and isinstance(value, dict):
-            yield from pieces_of(value, path)
+            yield from split_resource(value, path)
         elif key in _GROUPS and isinstance(value, list):
             for item in value:
-                yield Piece(_part_of_item(".".join(path), key, item), path, item, is_item=True)
+                yield ResourceElement(_part_of_item(".".join(path), key, item), path, item, is_item=True)
         else:
-            yield Piece(part_of(".".join(path)), path, value)
+            yield ResourceElement(part_name(".".join(path)), path, value)
 
 
-def part_of(name: str) -> str:
+def part_name(name: str) -> str:
     """Return the part that an element belongs to: `value` for `valueString`, `birthDate` for `_birthDate`."""
     if ":" in name:
         return name
@@ -68,7 +68,7 @@ def part_of(name: str) -> str:
     return parent + dot + (choice[1] if choice else "value" if key in _FORMS_OF_VALUE else key)
 
 
-def resource_of(pieces: Iterable[Piece]) -> Resource:
+def assemble_resource(pieces: Iterable[ResourceElement]) -> Resource:
     """Return the resource that consists of these pieces."""
     resource: Resource = {}
     for piece in pieces:
@@ -82,7 +82,7 @@ def resource_of(pieces: Iterable[Piece]) -> Resource:
     return resource
 
 
-def content_key(piece: Piece) -> object:
+def content_key(piece: ResourceElement) -> object:
     """Return a key that is equal for two items with the same content, whichever group they are in."""
     item = piece.value
     if not isinstance(item, dict):
@@ -115,7 +115,7 @@ def _identifier_group(item: object) -> str:
     A new passport number replaces the old one, but record numbers are only added.
     """
     type_, system = _text(item, "type", "coding", "code"), _text(item, "system")
-    if type_ in _KEYS_OF_RECORDS:
+    if type_ in _RECORD_IDENTIFIER_TYPES:
         return f"{_MEMBER}{system}|{_text(item, 'value')}"
     return f"{type_}|{system}" if system else type_
 

@@ -7,13 +7,13 @@ from urllib.parse import unquote
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.rest.resources import token_query
-from drivers.fhir.updates.instructions import Entry, instructions_of
-from drivers.fhir.updates.merging import merged
-from drivers.fhir.updates.parts import pieces_of, resource_of
+from drivers.fhir.updates.instructions import Entry, update_instructions
+from drivers.fhir.updates.merging import merge_resource
+from drivers.fhir.updates.parts import assemble_resource, split_resource
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.visits import condition_of
 
-_OF_THE_RECORD: Final = frozenset({"id", "active", "link", "text"})  # a new record does not inherit these
+_NOT_INHERITED: Final = frozenset({"id", "active", "link", "text"})  # a new record does not inherit these
 
 
 async def identify_patients(entries: list[Entry], server: ServerState) -> list[Entry]:
@@ -22,15 +22,15 @@ async def identify_patients(entries: list[Entry], server: ServerState) -> list[E
     changed: dict[int, Entry | None] = {}
     for entry in patients.values():
         retired = [patients[url] for url in _links(entry["resource"], "replaces") if url in patients]
-        if not retired and "numbers" not in instructions_of(entry):
+        if not retired and "numbers" not in update_instructions(entry):
             continue
-        addressed = await _addressed(
+        addressed = await _readdress_entry(
             entry, [condition_of(retired_entry, "Patient") for retired_entry in retired], server
         )
         stored = await server.matching("Patient", condition_of(addressed, "Patient"))
         for other in retired:
             prior = await server.matching("Patient", condition_of(other, "Patient"))
-            if len(prior) == 1 and not stored and "inherits" in instructions_of(entry):
+            if len(prior) == 1 and not stored and "inherits" in update_instructions(entry):
                 addressed = _inheriting(addressed, prior[0])
             elif len(prior) == len(stored) == 1 and prior[0].get("id") == stored[0].get("id"):
                 changed[id(other)] = None  # one record has both numbers, so there is nothing to merge
@@ -41,14 +41,14 @@ async def identify_patients(entries: list[Entry], server: ServerState) -> list[E
     return [result for entry in entries if (result := changed.get(id(entry), entry)) is not None]
 
 
-async def _addressed(entry: Entry, retired: list[str], server: ServerState) -> Entry:
+async def _readdress_entry(entry: Entry, retired: list[str], server: ServerState) -> Entry:
     """Return the entry without retired numbers, addressed by another of its numbers if the server knows only
     that one.
     """
     primary = condition_of(entry, "Patient")
     stored = await server.matching("Patient", primary)
     candidates: dict[str, str] = {}  # a condition for each record that may be this patient
-    for condition in instructions_of(entry).get("numbers", ()):
+    for condition in update_instructions(entry).get("numbers", ()):
         number = _identifier(entry["resource"], condition)
         if condition == primary or number is None or any(_identifier(record, condition) for record in stored):
             continue
@@ -84,13 +84,13 @@ def _names(patient: Resource) -> set[str]:
 
 def _inheriting(entry: Entry, prior: Resource) -> Entry:
     """Return the entry for a new record, plus the data from the retired record that the message lacks."""
-    inherited = resource_of(
+    inherited = assemble_resource(
         piece
-        for piece in pieces_of(prior)
-        if piece.path[0] not in _OF_THE_RECORD and not (piece.path[0] == "identifier" and piece.is_member)
+        for piece in split_resource(prior)
+        if piece.path[0] not in _NOT_INHERITED and not (piece.path[0] == "identifier" and piece.is_member)
     )
     inherited.get("meta", {}).pop("source", None)  # without event times, the current time does not matter
-    resource = merged(inherited, entry["resource"], instructions_of(entry), now_s=0)
+    resource = merge_resource(inherited, entry["resource"], update_instructions(entry), now_s=0)
     new_identifiers = _items(entry["resource"], "identifier")
     resource.get("identifier", []).sort(key=lambda identifier: identifier not in new_identifiers)
     return {**entry, "resource": resource}

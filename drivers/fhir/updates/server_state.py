@@ -7,7 +7,7 @@ from typing import Protocol
 from drivers.fhir.definitions.resource import Resource
 
 
-class UpdateRefused(Exception):
+class UpdateRejectedError(Exception):
     """The document cannot be applied and is dead-lettered. The message must not contain patient data."""
 
 

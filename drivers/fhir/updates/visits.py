@@ -10,11 +10,11 @@ import uuid
 from typing import Any, Final
 
 from drivers.fhir.definitions.resource import ID, Resource
-from drivers.fhir.rest.resources import UUIDS
-from drivers.fhir.updates.instructions import Entry, instructions_of
+from drivers.fhir.rest.resources import URI_SYSTEM
+from drivers.fhir.updates.instructions import Entry, update_instructions
 from drivers.fhir.updates.server_state import ServerState
 
-_CONDITION: Final = f"identifier={UUIDS}|"
+_CONDITION: Final = f"identifier={URI_SYSTEM}|"
 
 
 async def separate_visits(entries: list[Entry], server: ServerState) -> list[Entry]:
@@ -24,15 +24,15 @@ async def separate_visits(entries: list[Entry], server: ServerState) -> list[Ent
     for entry in entries:
         visit = condition_of(entry, "Encounter")
         patient = patients.get(_reference(entry["resource"].get("subject"))) if visit else None
-        is_fixed = patient and visit.startswith(_CONDITION) and "moves" not in instructions_of(entry)
-        if patient and is_fixed and await _is_of_other_patient(visit, patient, server):
-            separated.append(_renamed(entry, visit.removeprefix(_CONDITION), patient))
+        is_fixed = patient and visit.startswith(_CONDITION) and "moves" not in update_instructions(entry)
+        if patient and is_fixed and await _belongs_to_other_patient(visit, patient, server):
+            separated.append(_rename_entry(entry, visit.removeprefix(_CONDITION), patient))
         else:
             separated.append(entry)
     return separated
 
 
-async def _is_of_other_patient(visit: str, patient: str, server: ServerState) -> bool:
+async def _belongs_to_other_patient(visit: str, patient: str, server: ServerState) -> bool:
     visits = await server.matching("Encounter", visit)
     owner_id = _patient_id(visits[0].get("subject")) if len(visits) == 1 else ""
     if not owner_id:
@@ -63,7 +63,7 @@ async def _successors(patient: Resource, server: ServerState) -> set[str]:
     return ids
 
 
-def _renamed(entry: Entry, old: str, patient: str) -> Entry:
+def _rename_entry(entry: Entry, old: str, patient: str) -> Entry:
     new = uuid.uuid5(uuid.NAMESPACE_URL, f"{old} {patient}").urn
     identifiers = [
         {**identifier, "value": new}

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from drivers.fhir.definitions.code_forms import BY_FORM, UNITS
+from drivers.fhir.definitions.code_forms import SYNTAX_CHECKS, UNITS
 from drivers.fhir.definitions.structure import Binding
-from drivers.fhir.definitions.value_sets import ValueSet, ValueSets, plain_name
-from drivers.fhir.validation.examination import Examination, shown
+from drivers.fhir.definitions.value_sets import ValueSet, ValueSets, normalise_display
+from drivers.fhir.validation.examination import Examination, format_value
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import ElementPath
 
 _UNITS_MAX: Final = 1000  # valid units that are cached
 _UNIT_SIGNS: Final = str.maketrans({"\N{MICRO SIGN}": "u", "\N{GREEK SMALL LETTER MU}": "u", " ": None})
@@ -31,12 +31,12 @@ def binding_check(value_sets: ValueSets, binding: Binding, type_name: str) -> li
     if binding.strength in {"required", "extensible"}:
         rule = f"{binding.strength} binding {binding.value_set}"
         is_warning = binding.strength == "extensible"
-        checks.append(_check_of(value_sets, binding.value_set, type_name, rule, is_warning=is_warning))
+        checks.append(_build_check(value_sets, binding.value_set, type_name, rule, is_warning=is_warning))
         if binding.strength == "required" and type_name in {"CodeableConcept", "Coding"}:
             checks.append(partial(_check_has_code, rule))
     if binding.max_value_set:
         rule = f"maxValueSet {binding.max_value_set}"
-        checks.append(_check_of(value_sets, binding.max_value_set, type_name, rule, is_warning=False))
+        checks.append(_build_check(value_sets, binding.max_value_set, type_name, rule, is_warning=False))
     return checks
 
 
@@ -51,7 +51,9 @@ def _check_has_code(rule: str, value: Any, path: ElementPath, examination: Exami
     examination.report(path, "no code", "a code, because text alone is not sufficient here", rule=rule)
 
 
-def _check_of(value_sets: ValueSets, canonical: str, type_name: str, rule: str, *, is_warning: bool) -> Check:
+def _build_check(
+    value_sets: ValueSets, canonical: str, type_name: str, rule: str, *, is_warning: bool
+) -> Check:
     name = canonical.partition("|")[0].rpartition("/")[2]
     value_set = value_sets.find(canonical)
     if value_set is None:
@@ -71,10 +73,10 @@ def _check_of(value_sets: ValueSets, canonical: str, type_name: str, rule: str, 
             return
         is_member = value_set.contains(None, value)
         if is_member is None:
-            _not_known(value_sets, value_set.unknown, path, examination)
+            _report_unavailable(value_sets, value_set.unknown, path, examination)
         elif not is_member:
-            expected = _expected(value_set, name, value, examination)
-            examination.report(path, shown(value), expected, rule=rule, is_warning=is_warning)
+            expected = _describe_expected(value_set, name, value, examination)
+            examination.report(path, format_value(value), expected, rule=rule, is_warning=is_warning)
 
     return check
 
@@ -106,8 +108,8 @@ def _coded_check(
                     path, f"codes of {name}", "its rules need definitions that are not available"
                 )
             return
-        actual = " and ".join(_coding_shown(coding) for coding in codings)
-        expected = _expected(value_set, name, codings[0]["code"], examination)
+        actual = " and ".join(_format_coding(coding) for coding in codings)
+        expected = _describe_expected(value_set, name, codings[0]["code"], examination)
         examination.report(path, actual, expected, rule=rule, is_warning=is_warning)
 
     return check
@@ -125,18 +127,18 @@ def code_check(value_sets: ValueSets, *, is_warning: bool = False) -> Check:
             return
         has_code = value_sets.has_code(system, code)
         if has_code is None:
-            _not_known(value_sets, {system}, path, examination)
+            _report_unavailable(value_sets, {system}, path, examination)
         elif not has_code:
-            expected = f"a code from {system}{_code_meant(value_sets, system, code, examination)}"
+            expected = f"a code from {system}{_suggest_code(value_sets, system, code, examination)}"
             rule = f"codes of {system}"
-            examination.report((path, "code"), shown(code), expected, rule=rule, is_warning=is_warning)
+            examination.report((path, "code"), format_value(code), expected, rule=rule, is_warning=is_warning)
         elif "display" in value:
-            _check_name(value_sets, value, path, examination)
+            _check_display(value_sets, value, path, examination)
 
     return check
 
 
-def _code_meant(value_sets: ValueSets, system: str, code: str, examination: Examination) -> str:
+def _suggest_code(value_sets: ValueSets, system: str, code: str, examination: Examination) -> str:
     """Return a "did you mean" hint.
 
     Units get no fuzzy match, because a similar one can be off by a factor of a million.
@@ -144,11 +146,11 @@ def _code_meant(value_sets: ValueSets, system: str, code: str, examination: Exam
     if system == UNITS:
         unit = code.translate(_UNIT_SIGNS)
         return examination.hint(unit, [unit] if value_sets.has_code(UNITS, unit) else [])
-    called = partial(value_sets.code_called, system, code)
-    return examination.hint(code, value_sets.some_codes_of(system), called)
+    called = partial(value_sets.code_for_display, system, code)
+    return examination.hint(code, value_sets.available_codes(system), called)
 
 
-def _check_name(
+def _check_display(
     value_sets: ValueSets, coding: Mapping[str, Any], path: ElementPath, examination: Examination
 ) -> None:
     """Check that `display` matches the code, so that readers are not misled.
@@ -156,21 +158,21 @@ def _check_name(
     FHIR R4, "Data Types", "Coding".
     """
     system, code, name = coding["system"], coding["code"], coding["display"]
-    names = value_sets.names_of(system, code)
+    names = value_sets.display_names(system, code)
     if not names:
         examination.cannot_check((path, "display"), f"display names of {system}", "they are not available")
         return
-    if plain_name(name) in map(plain_name, names):
+    if normalise_display(name) in map(normalise_display, names):
         return
     language = examination.scope.resource.get("language")
     if isinstance(language, str) and language[:2] != "en":
-        subject = f"display names of {system} in the language {shown(language)}"
+        subject = f"display names of {system} in the language {format_value(language)}"
         examination.cannot_check(
             (path, "display"), subject, "only some are available in languages other than English"
         )
         return
-    expected, rule = f"{shown(names[0])}, the display name of {code}", f"display in {system}"
-    examination.report((path, "display"), shown(name), expected, rule=rule, is_warning=True)
+    expected, rule = f"{format_value(names[0])}, the display name of {code}", f"display in {system}"
+    examination.report((path, "display"), format_value(name), expected, rule=rule, is_warning=True)
 
 
 def check_system(
@@ -181,7 +183,7 @@ def check_system(
     if system is not None and ":" not in system:
         expected = "an absolute URI: http://… or urn:oid:…"
         rule = "definition of system"
-        examination.report((path, "system"), shown(system), expected, rule=rule, is_warning=is_warning)
+        examination.report((path, "system"), format_value(system), expected, rule=rule, is_warning=is_warning)
 
 
 def unit_check(value_sets: ValueSets) -> Check:
@@ -198,7 +200,9 @@ def unit_check(value_sets: ValueSets) -> Check:
             return
         has_code = value_sets.has_code(UNITS, code) if system == UNITS else False
         if has_code is None:
-            examination.cannot_check(path, f"unit {shown(code)}", "it is not one of the common UCUM units")
+            examination.cannot_check(
+                path, f"unit {format_value(code)}", "it is not one of the common UCUM units"
+            )
         elif not has_code:
             check_code(value, path, examination)
         elif len(valid_units) < _UNITS_MAX:
@@ -212,21 +216,25 @@ def codings_of(value: Mapping[str, Any], type_name: str) -> Sequence[Mapping[str
     return value.get("coding", ()) if type_name == "CodeableConcept" else (value,)
 
 
-def _coding_shown(coding: Mapping[str, Any]) -> str:
+def _format_coding(coding: Mapping[str, Any]) -> str:
     system = coding.get("system")
-    return f"{shown(coding['code'])} from {system}" if system else f"{shown(coding['code'])} without a system"
+    return (
+        f"{format_value(coding['code'])} from {system}"
+        if system
+        else f"{format_value(coding['code'])} without a system"
+    )
 
 
-def _not_known(
+def _report_unavailable(
     value_sets: ValueSets, systems: Iterable[str], path: ElementPath, examination: Examination
 ) -> None:
     for system in sorted(systems):
-        is_partly_here = system in BY_FORM or value_sets.some_codes_of(system)
+        is_partly_here = system in SYNTAX_CHECKS or value_sets.available_codes(system)
         reason = "only some of them are available" if is_partly_here else "this code system is not available"
         examination.cannot_check(path, f"codes of {system}", reason)
 
 
-def _expected(value_set: ValueSet, name: str, code: str, examination: Examination) -> str:
+def _describe_expected(value_set: ValueSet, name: str, code: str, examination: Examination) -> str:
     codes = value_set.every_code
     if len(codes) <= _CODES_SHOWN and not value_set.unknown:
         return f"one of {', '.join(sorted(codes))}"

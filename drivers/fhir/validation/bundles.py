@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from drivers.fhir.resource_types import RESOURCE_TYPES
-from drivers.fhir.validation.examination import Examination, shown
-from drivers.fhir.validation.places import ElementPath
+from drivers.fhir.validation.examination import Examination, format_value
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.rules import CONTAINED, FULL_URL, IN_BUNDLES
 from drivers.fhir.validation.scope import LITERAL
 
-REFERRED_TO: Final = "dom-3"
+CONTAINED_IS_REFERENCED: Final = "dom-3"
 """The invariant checked here in Python, because its expression scans the whole resource for each contained
 one.
 """
@@ -43,7 +43,9 @@ def check_entries(bundle: Mapping[str, Any], path: ElementPath, examination: Exa
         if not isinstance(url, str) or not isinstance(resource, dict):
             continue
         if ":" not in url:
-            examination.report(at, shown(url), "an absolute URL: https://… or urn:uuid:…", rule=FULL_URL)
+            examination.report(
+                at, format_value(url), "an absolute URL: https://… or urn:uuid:…", rule=FULL_URL
+            )
         address = LITERAL.fullmatch(url)
         if address is None or not address["base"]:
             continue
@@ -55,7 +57,7 @@ def check_entries(bundle: Mapping[str, Any], path: ElementPath, examination: Exa
         # only a warning, because official examples do this
         elif isinstance(id_, str) and url_id.partition("/")[0] != id_:
             expected = f"{id_}, the id of the resource"
-            examination.report(at, shown(url_id), expected, rule=FULL_URL, is_warning=True)
+            examination.report(at, format_value(url_id), expected, rule=FULL_URL, is_warning=True)
 
 
 def check_included(bundle: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
@@ -75,7 +77,10 @@ def check_included(bundle: Mapping[str, Any], path: ElementPath, examination: Ex
         for address, reference_path in _references(resource.get(name), at):
             if address[:1] != "#" and entries.find(address, url if isinstance(url, str) else "") is None:
                 examination.report(
-                    reference_path, shown(address), f"an entry of this {bundle['type']}", rule=IN_BUNDLES
+                    reference_path,
+                    format_value(address),
+                    f"an entry of this {bundle['type']}",
+                    rule=IN_BUNDLES,
                 )
 
 
@@ -110,10 +115,10 @@ def check_contained(resource: Mapping[str, Any], path: ElementPath, examination:
             continue
         elif id_ in seen:
             expected = "a unique id for each contained resource"
-            examination.report((at, "id"), f"{shown(id_)} twice", expected, rule=CONTAINED)
+            examination.report((at, "id"), f"{format_value(id_)} twice", expected, rule=CONTAINED)
         elif f"#{id_}" not in references and not (refers_back and "#" in _local_references(contained)):
             expected = f"a reference to #{id_}, or one from it to #"
-            examination.report(at, "no reference to this resource", expected, rule=REFERRED_TO)
+            examination.report(at, "no reference to this resource", expected, rule=CONTAINED_IS_REFERENCED)
         seen.add(id_)
 
 
@@ -133,7 +138,7 @@ def check_local_reference(reference: Mapping[str, Any], path: ElementPath, exami
     scope = examination.scope
     if scope.entries is not None and scope.resolve(address) is None:
         expected = "the fullUrl of an entry of this Bundle"
-        examination.report((path, "reference"), shown(address), expected, rule=IN_BUNDLES)
+        examination.report((path, "reference"), format_value(address), expected, rule=IN_BUNDLES)
 
 
 def _objects(values: Any) -> Iterator[tuple[int, Mapping[str, Any]]]:

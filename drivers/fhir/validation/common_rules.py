@@ -19,7 +19,7 @@ The types of its elements have already been checked.
 
 def _contains_once(resource: Mapping[str, Any], _scope: Scope) -> bool:
     return "contained" not in resource or not any(
-        "contained" in contained for contained in _contained(resource)
+        "contained" in contained for contained in _contained_resources(resource)
     )
 
 
@@ -31,13 +31,13 @@ def _contains_no_labels(resource: Mapping[str, Any], _scope: Scope) -> bool:
     return "contained" not in resource or not _has_meta(resource, {"security"})
 
 
-def _contained(resource: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+def _contained_resources(resource: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     return (contained for contained in resource["contained"] if isinstance(contained, dict))
 
 
 def _has_meta(resource: Mapping[str, Any], names: set[str]) -> bool:
     """Return whether the meta of any contained resource has one of these elements."""
-    metas = (contained.get("meta") for contained in _contained(resource))
+    metas = (contained.get("meta") for contained in _contained_resources(resource))
     return any(isinstance(meta, dict) and not names.isdisjoint(meta) for meta in metas)
 
 
@@ -46,7 +46,7 @@ def _has_narrative(resource: Mapping[str, Any], scope: Scope) -> bool:
     return "div" in resource.get("text", ()) or scope.container is not scope.resource
 
 
-def _leads_somewhere(reference: Mapping[str, Any], scope: Scope) -> bool:
+def _local_reference_resolves(reference: Mapping[str, Any], scope: Scope) -> bool:
     address = reference.get("reference")
     return address is None or address[:1] != "#" or address == "#" or address[1:] in scope.contained()
 
@@ -66,7 +66,7 @@ COMMON_RULES: Final[Mapping[str, Rule]] = {
     "contained.meta.security.empty()": _contains_no_labels,  # dom-5
     "text.`div`.exists()": _has_narrative,  # dom-6
     "reference.startsWith('#').not() or (reference.substring(1).trace('url') in "
-    "%rootResource.contained.id.trace('ids'))": _leads_somewhere,  # ref-1
+    "%rootResource.contained.id.trace('ids'))": _local_reference_resolves,  # ref-1
     "extension.exists() != value.exists()": _has_value_or_extensions,  # ext-1
     "code.empty() or system.exists()": _has_system_of_code,  # qty-3
 }
@@ -84,7 +84,7 @@ def _is_in_order(period: Mapping[str, Any]) -> bool:
     return len(start) == len(end) and start[19:] == end[19:] and start <= end
 
 
-SURELY_MET: Final[Mapping[str, Callable[[Mapping[str, Any]], bool]]] = {
+SHORTCUTS: Final[Mapping[str, Callable[[Mapping[str, Any]], bool]]] = {
     "start.hasValue().not() or end.hasValue().not() or (start <= end)": _is_in_order,  # per-1
 }
 """Shortcuts for invariants. If one returns False, the expression itself is evaluated."""

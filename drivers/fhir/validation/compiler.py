@@ -9,13 +9,14 @@ from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.structure import Constraint, Element, ElementType, Structure
 from drivers.fhir.definitions.value_sets import ValueSets
 from drivers.fhir.resource_types import RESOURCE_TYPES
-from drivers.fhir.validation.acceptance import accept_of
 from drivers.fhir.validation.bindings import binding_check, check_system, code_check, unit_check
-from drivers.fhir.validation.bundles import REFERRED_TO
-from drivers.fhir.validation.conformance import check_follows
-from drivers.fhir.validation.examination import Examination, shown
+from drivers.fhir.validation.bundles import CONTAINED_IS_REFERENCED
+from drivers.fhir.validation.conformance import check_conforms
+from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.extensions import extension_check
+from drivers.fhir.validation.fast_path import fast_check_for
 from drivers.fhir.validation.invariants import invariant_check
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.narrative import RULES as NARRATIVE_RULES
 from drivers.fhir.validation.narrative import check_narrative
 from drivers.fhir.validation.objects import (
@@ -25,14 +26,13 @@ from drivers.fhir.validation.objects import (
     Members,
     ObjectRules,
     all_of,
-    each,
-    needs_beside,
+    list_check,
+    required_extras_check,
 )
-from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.primitives import PRIMITIVES
 from drivers.fhir.validation.references import target_check
-from drivers.fhir.validation.rules import rule_of
-from drivers.fhir.validation.slicing import sliced
+from drivers.fhir.validation.rules import rule_name
+from drivers.fhir.validation.slicing import build_slicing_check
 from drivers.fhir.validation.values import (
     check_canonical,
     check_uri,
@@ -44,7 +44,7 @@ from drivers.fhir.validation.values import (
 
 QUANTITIES: Final = frozenset({"Quantity", "Age", "Count", "Distance", "Duration"})
 # invariants that are checked in Python instead of by their expressions
-_CHECKED_HERE: Final = NARRATIVE_RULES | {REFERRED_TO}
+_CHECKED_HERE: Final = NARRATIVE_RULES | {CONTAINED_IS_REFERENCED}
 _MORE_CHECKS: Final = {"xhtml": check_narrative, "uri": check_uri, "canonical": check_canonical}
 RESOURCES: Final = frozenset({"Resource", "DomainResource"})
 # unconstrained element for the ids and extensions of primitive values
@@ -122,13 +122,13 @@ class Compiler:
             keys = element.keys()
             for key, type_ in keys.items():
                 checks[key] = self._member(element, key, type_)
-                accept = accept_of(self.value_sets, element, type_.code)
+                accept = fast_check_for(self.value_sets, element, type_.code)
                 if accept is not None:
                     accepts[key] = accept
                 if type_.code in PRIMITIVES and not element.is_attribute:
-                    extras_check = self._beside(element)
+                    extras_check = self._extras_check(element)
                     checks[f"_{key}"] = (
-                        each(extras_check, "Element", _ANY_NUMBER, is_primitive=True)
+                        list_check(extras_check, "Element", _ANY_NUMBER, is_primitive=True)
                         if element.is_list
                         else extras_check
                     )
@@ -141,7 +141,7 @@ class Compiler:
                     if slice_.min:
                         choices.append(Choice(slice_, frozenset(slice_.keys()), is_required=True))
             else:
-                needed = _first_needed(element)
+                needed = _first_required(element)
                 if needed is not None:
                     required[element.name] = needed
         invariants = self._invariants(type_name, constraints)
@@ -153,7 +153,7 @@ class Compiler:
             invariants.append(unit_check(self.value_sets))
         return Members(checks, accepts, required, choices, invariants)
 
-    def _beside(self, element: Element) -> Check:
+    def _extras_check(self, element: Element) -> Check:
         """Return the check for the id and extensions of a primitive value. A profile may require some."""
         children = {name: child for name, child in element.children.items() if name != "value"}
         if not children:
@@ -165,14 +165,14 @@ class Compiler:
     def _member(self, element: Element, key: str, type_: ElementType) -> Check:
         if element.max == 0:
             return lambda _value, place, examination: examination.report(
-                place, key, f"no {key} in this profile", rule=rule_of(element, "max 0")
+                place, key, f"no {key} in this profile", rule=rule_name(element, "max 0")
             )
         check = self.value_check(element, type_)
         if not element.is_list:
             return check
         if element.slicing is not None and element.slices:
-            return sliced(self, element, check)
-        return each(check, type_.code, element, is_primitive=type_.code in PRIMITIVES)
+            return build_slicing_check(self, element, check)
+        return list_check(check, type_.code, element, is_primitive=type_.code in PRIMITIVES)
 
     def value_check(self, element: Element, type_: ElementType) -> Check:
         """Return the check for a single value of an element."""
@@ -193,9 +193,9 @@ class Compiler:
             needed = [
                 required
                 for child in element.children.values()
-                if (required := _first_needed(child)) is not None
+                if (required := _first_required(child)) is not None
             ]
-            checks += [needs_beside(required) for required in needed if required.name != "value"]
+            checks += [required_extras_check(required) for required in needed if required.name != "value"]
         if element.fixed is not None:
             checks.append(fixed_check(element))
         if element.pattern is not None:
@@ -248,7 +248,7 @@ class Compiler:
         self._extension_check(value, path, examination)
 
 
-def _first_needed(element: Element) -> Element | None:
+def _first_required(element: Element) -> Element | None:
     """Return the element if it is required, otherwise its first required slice, or None."""
     if element.min:
         return element
@@ -276,7 +276,7 @@ def _profile_check(type_: ElementType) -> Check:
     description, rule = f"a {type_.code}", f"type {type_.code}"
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
-        check_follows(value, type_.profiles, path, examination, found=description, rule=rule)
+        check_conforms(value, type_.profiles, path, examination, found=description, rule=rule)
 
     return check
 
@@ -291,7 +291,7 @@ def _resource_check(type_: ElementType) -> Check:
             and required_type is not None
             and value.get("resourceType") != required_type
         ):
-            actual, rule = shown(value.get("resourceType")), f"type {required_type}"
+            actual, rule = format_value(value.get("resourceType")), f"type {required_type}"
             examination.report((path, "resourceType"), actual, required_type, rule=rule)
             return
         examination.validator.check_resource(value, path, examination, only)
@@ -315,7 +315,7 @@ def _report_primitive(value: Any, path: ElementPath, name: str, examination: Exa
     if is_nothing:
         examination.report_shape(path, value, NO_VALUE, rule="ele-1")
     elif isinstance(value, str):
-        examination.report(path, shown(value), expected, rule=rule)
+        examination.report(path, format_value(value), expected, rule=rule)
     else:
         examination.report_shape(path, value, expected, rule=rule)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from drivers.fhir.validation.places import ElementPath, Steps
+from drivers.fhir.validation.locations import ElementPath, Steps
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.examination import Examination
@@ -22,53 +22,53 @@ class Conformance:
     """
 
     def __init__(self) -> None:
-        self._known: Final[dict[Key, bool | None]] = {}
-        self._meanwhile: Final[list[Key]] = []  # results cached since the outermost check started
-        self._under_way = 0
+        self._results: Final[dict[Key, bool | None]] = {}
+        self._provisional: Final[list[Key]] = []  # results cached since the outermost check started
+        self._depth = 0
         self._unchecked: Final[dict[tuple[str, str], tuple[Any, Steps]]] = {}  # as in `Examination`
 
-    def answer(self, key: Key, examine: Callable[[], bool]) -> bool | None:
+    def get_or_check(self, key: Key, examine: Callable[[], bool]) -> bool | None:
         """Return the cached result for `key`, calling `examine` on a miss.
 
         None means that it cannot be determined.
         """
-        if key in self._known:
-            return self._known[key]
-        self._known[key] = True
-        self._meanwhile.append(key)
-        self._under_way += 1
+        if key in self._results:
+            return self._results[key]
+        self._results[key] = True
+        self._provisional.append(key)
+        self._depth += 1
         result = None
         try:
             result = examine()
         except RecursionError:  # a long chain of resources that each refer to the next
             pass
         finally:
-            self._under_way -= 1
-            self._known[key] = result
-            if not self._under_way:
+            self._depth -= 1
+            self._results[key] = result
+            if not self._depth:
                 if result is not True:
-                    self._forget()
-                self._meanwhile.clear()
+                    self._discard_provisional()
+                self._provisional.clear()
         return result
 
-    def _forget(self) -> None:
-        for key in self._meanwhile:
-            if self._known[key] is not False:
-                del self._known[key]
+    def _discard_provisional(self) -> None:
+        for key in self._provisional:
+            if self._results[key] is not False:
+                del self._results[key]
 
     def remember_unchecked(self, value: Any, examination: Examination) -> None:
         """Record what could not be checked for a value that otherwise conforms to a profile."""
         for reason, item in examination.unchecked.items():
             self._unchecked.setdefault(reason, (value, item.steps))
 
-    def tell_unchecked(self, examination: Examination) -> None:
+    def report_unchecked(self, examination: Examination) -> None:
         """Report the recorded unchecked items at their paths, unless they were already reported."""
         waiting = {
             reason: item for reason, item in self._unchecked.items() if reason not in examination.unchecked
         }
         if not waiting:
             return
-        paths = _places_of({id(value) for value, _steps in waiting.values()}, examination.root)
+        paths = _paths_of({id(value) for value, _steps in waiting.values()}, examination.root)
         for (subject, cause), (value, steps) in waiting.items():
             path = paths[id(value)]
             for step in steps[1:]:
@@ -76,7 +76,7 @@ class Conformance:
             examination.cannot_check(path, subject, cause)
 
 
-def check_follows(
+def check_conforms(
     value: Any,
     profiles: Sequence[str],
     path: ElementPath,
@@ -100,7 +100,7 @@ def check_follows(
     examination.report(path, f"{found} that does not conform to the profile", expected, rule=rule)
 
 
-def _places_of(ids: Collection[int], root: Mapping[str, Any]) -> Mapping[int, ElementPath]:
+def _paths_of(ids: Collection[int], root: Mapping[str, Any]) -> Mapping[int, ElementPath]:
     """Return the paths of the values with these `id()` values."""
     paths: dict[int, ElementPath] = {}
     waiting: list[tuple[Any, ElementPath]] = [(root, (None, str(root.get("resourceType", ""))))]

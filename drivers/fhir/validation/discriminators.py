@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 from drivers.fhir.definitions.structure import Element, ElementType
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.references import resource_type_of
-from drivers.fhir.validation.values import is_pattern
+from drivers.fhir.validation.values import matches_pattern
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -61,7 +61,7 @@ class DiscriminatedElement(NamedTuple):
     patterns: tuple[Any, ...]
 
 
-def steps_of(path: str) -> list[Step]:
+def parse_discriminator_path(path: str) -> list[Step]:
     """Parse a discriminator's path. Raises `ValueError` for syntax that discriminators do not allow."""
     steps, at = [], 0
     while at < len(path):
@@ -75,10 +75,10 @@ def steps_of(path: str) -> list[Step]:
     return steps
 
 
-def match_of(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match:
+def build_predicate(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match:
     """Return the predicate for one discriminator of a slice."""
-    steps = steps_of(path)
-    spots = list(_spots(compiler, slice_, steps))
+    steps = parse_discriminator_path(path)
+    spots = list(_discriminated_elements(compiler, slice_, steps))
     if kind == "exists":
         return _exists(steps, is_wanted=all(spot.element is None or spot.element.max != 0 for spot in spots))
     if kind == "type":
@@ -88,19 +88,23 @@ def match_of(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match
     return _value(compiler, steps, spots)
 
 
-def _spots(compiler: Compiler, slice_: Element, steps: Sequence[Step]) -> Iterator[DiscriminatedElement]:
-    spots = [DiscriminatedElement(slice_, slice_.types, _own_patterns(slice_))]
+def _discriminated_elements(
+    compiler: Compiler, slice_: Element, steps: Sequence[Step]
+) -> Iterator[DiscriminatedElement]:
+    spots = [DiscriminatedElement(slice_, slice_.types, _declared_patterns(slice_))]
     for step in steps:
         if step.name != "$this":
-            spots = [below for spot in spots for below in _below(compiler, spot, step)]
+            spots = [below for spot in spots for below in _follow_step(compiler, spot, step)]
     return iter(spots)
 
 
-def _own_patterns(element: Element) -> tuple[Any, ...]:
+def _declared_patterns(element: Element) -> tuple[Any, ...]:
     return tuple(value for value in (element.fixed, element.pattern) if value is not None)
 
 
-def _below(compiler: Compiler, spot: DiscriminatedElement, step: Step) -> Iterator[DiscriminatedElement]:
+def _follow_step(
+    compiler: Compiler, spot: DiscriminatedElement, step: Step
+) -> Iterator[DiscriminatedElement]:
     if step.name == "resolve":
         profiles = tuple(url for type_ in spot.types for url in type_.target_profiles)
         for profile in profiles:
@@ -127,7 +131,7 @@ def _below(compiler: Compiler, spot: DiscriminatedElement, step: Step) -> Iterat
                 if step.argument and step.argument not in _extension_urls(option):
                     continue
                 has_match = True
-                yield DiscriminatedElement(option, option.types, (*patterns, *_own_patterns(option)))
+                yield DiscriminatedElement(option, option.types, (*patterns, *_declared_patterns(option)))
     if patterns and not has_match:
         yield DiscriminatedElement(None, (), patterns)
 
@@ -302,7 +306,7 @@ def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[Discrimina
     def match(value: Any, examination: Examination) -> bool | None:
         values = find(value, examination)
         if patterns:
-            return any(is_pattern(pattern, item) for item in values for pattern in patterns)
+            return any(matches_pattern(pattern, item) for item in values for pattern in patterns)
         if not sets:
             return None
         results = [compiler.value_sets.is_member(canonical, item) for item in values for canonical in sets]

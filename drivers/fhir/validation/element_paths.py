@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from drivers.fhir.fhirpath.model import Child, Types, ValueType
-from drivers.fhir.validation.places import Steps
+from drivers.fhir.validation.locations import Steps
 
 
 def node_path(resource: Mapping[str, Any], steps: Steps, types: Types) -> str:
@@ -20,14 +20,14 @@ def node_path(resource: Mapping[str, Any], steps: Steps, types: Types) -> str:
     """
     value: Any = resource
     path = result = str(steps[0])
-    type_ = types.named(path) if path.isalnum() else None
+    type_ = types.find_by_name(path) if path.isalnum() else None
     for step in steps[1:]:
         if isinstance(step, int):
             value = value[step] if isinstance(value, list) and step < len(value) else None
             path += f"[{step}]"
         else:
             child = None if type_ is None else type_.keys.get(step.removeprefix("_"))
-            if child is None or _is_one_of_two(value, step, child, type_):
+            if child is None or _is_ambiguous_choice(value, step, child, type_):
                 break
             type_ = child.type
             value = value.get(step) if isinstance(value, dict) else None
@@ -39,7 +39,7 @@ def node_path(resource: Mapping[str, Any], steps: Steps, types: Types) -> str:
     return result
 
 
-def _is_one_of_two(value: Any, key: str, child: Child, type_: ValueType | None) -> bool:
+def _is_ambiguous_choice(value: Any, key: str, child: Child, type_: ValueType | None) -> bool:
     """Return whether a choice element has values of two types, such as both valueString and valueQuantity."""
     if child.name == key or type_ is None or not isinstance(value, dict):
         return False

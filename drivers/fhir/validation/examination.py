@@ -10,8 +10,8 @@ from decimal import Decimal
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from drivers.fhir.validation.places import ElementPath, Steps, steps_of, value_at
-from gateway.core.figures import shortened
+from drivers.fhir.validation.locations import ElementPath, Steps, path_steps, value_at
+from gateway.core.formatting import truncate
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.conformance import Conformance
@@ -51,7 +51,7 @@ class Unchecked:
         self.count = 1
 
 
-class TooManyFaults(Exception):
+class TooManyFindingsError(Exception):
     """Raised to stop validation once enough errors have been found."""
 
 
@@ -60,15 +60,15 @@ class Examination:
 
     __slots__ = (
         "_hints",
-        "_said",
+        "_reported",
         "conformance",
         "faults",
-        "is_whole",
+        "is_complete",
         "levels",
         "repeated",
         "root",
         "scope",
-        "shape_faults",
+        "shape_errors",
         "unchecked",
         "validator",
     )
@@ -81,38 +81,38 @@ class Examination:
         self.conformance: Final = conformance  # conformance results for reference targets
         self.scope = scope  # scope of the resource that is currently being checked
         self.faults: Final[list[Fault]] = []
-        self.is_whole = True  # False if validation stopped because of too many errors
+        self.is_complete = True  # False if validation stopped because of too many errors
         self.levels = 0  # nesting depth of the current value
-        self.shape_faults = 0  # values with the wrong JSON type; no further checks run on them
+        self.shape_errors = 0  # values with the wrong JSON type; no further checks run on them
         self.unchecked: Final[dict[tuple[str, str], Unchecked]] = {}  # keyed by (subject, reason)
         # number of occurrences of each warning
         self.repeated: Final[Counter[tuple[str, str, str]]] = Counter()
         # paths and texts of `faults`, for deduplication
-        self._said: Final[set[tuple[Steps, str, str]]] = set()
+        self._reported: Final[set[tuple[Steps, str, str]]] = set()
         self._hints = 0
 
     def report(
         self, path: ElementPath, found: str, expected: str, *, rule: str = "", is_warning: bool = False
     ) -> None:
-        """Record a rule violation. Raises `TooManyFaults` after `FAULTS_MAX` of them."""
-        finding = Fault(steps_of(path), found, expected, rule, is_warning)
-        if finding[:3] in self._said:
+        """Record a rule violation. Raises `TooManyFindingsError` after `FAULTS_MAX` of them."""
+        finding = Fault(path_steps(path), found, expected, rule, is_warning)
+        if finding[:3] in self._reported:
             return  # two profiles can report the same violation
         if is_warning:
             self.repeated[finding[1:4]] += 1
             if self.repeated[finding[1:4]] > REPEATED_MAX:
                 return
         if len(self.faults) >= FAULTS_MAX:
-            raise TooManyFaults
-        self._said.add(finding[:3])
+            raise TooManyFindingsError
+        self._reported.add(finding[:3])
         self.faults.append(finding)
 
     def report_shape(self, path: ElementPath, value: Any, expected: str, *, rule: str) -> None:
         """Report that a value has the wrong JSON type."""
-        self.shape_faults += 1
+        self.shape_errors += 1
         if isinstance(value, list) and value and isinstance(path[1], str):
             rule = f"max 1 of {path[1]}"
-        self.report(path, shown(value), expected, rule=rule)
+        self.report(path, format_value(value), expected, rule=rule)
 
     def cannot_check(self, path: ElementPath, subject: str, cause: str) -> None:
         """Record that something could not be checked, and why."""
@@ -121,7 +121,7 @@ class Examination:
         if existing is not None:
             existing.count += 1
         else:
-            self.unchecked[reason] = Unchecked(steps_of(path))
+            self.unchecked[reason] = Unchecked(path_steps(path))
 
     def hint(self, word: str, candidates: Iterable[str], find: Callable[[], str] = str) -> str:
         """Return a "did you mean" suffix for a message, or an empty string if no candidate is similar."""
@@ -141,7 +141,7 @@ class Examination:
 
     def value_at(self, path: ElementPath | None) -> Any:
         """Return the value at a path in the resource."""
-        return self.root if path is None else value_at(self.root, steps_of(path)[1:])
+        return self.root if path is None else value_at(self.root, path_steps(path)[1:])
 
 
 class Probe(Examination):
@@ -160,7 +160,7 @@ class Probe(Examination):
     ) -> None:
         """Stop at the first error, and ignore warnings."""
         if not is_warning:
-            raise TooManyFaults
+            raise TooManyFindingsError
 
     def hint(self, word: str, candidates: Iterable[str], find: Callable[[], str] = str) -> str:  # noqa: ARG002
         """Return no hint, because a probe's messages are discarded."""
@@ -172,7 +172,7 @@ def listed_reason(reason: tuple[str, str], listed: Collection[tuple[str, str]]) 
     return reason if len(listed) < FAULTS_MAX or reason in listed else _MORE_UNCHECKED
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value for a message, shortening it if necessary."""
     if isinstance(value, dict):
         return "an object"
@@ -182,4 +182,4 @@ def shown(value: Any) -> str:
         text = repr(value[: _CHARACTERS_SHOWN + 1])
     else:
         text = str(value) if isinstance(value, Decimal) else json.dumps(value)
-    return shortened(text, _CHARACTERS_SHOWN)
+    return truncate(text, _CHARACTERS_SHOWN)

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.structure import Structure
-from drivers.fhir.fhirpath.errors import ExpressionError, Undecidable
+from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import Invariant, compile_invariant
-from drivers.fhir.fhirpath.model import TypedValue, types_of
+from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
 from drivers.fhir.validation.examination import Examination
-from drivers.fhir.validation.invariants import context_of
-from drivers.fhir.validation.places import ElementPath, steps_of
+from drivers.fhir.validation.invariants import get_context
+from drivers.fhir.validation.locations import ElementPath, path_steps
 from drivers.fhir.validation.scope import Scope
 
 if TYPE_CHECKING:
@@ -38,17 +38,17 @@ class Contexts:
         """Return whether an extension is allowed in the element at this path, or None if that cannot be
         determined.
         """
-        path = _path_of(holder, examination.scope)
+        path = _element_names(holder, examination.scope)
         if not structure.contexts or not path:
             return True
         kinds = {kind for kind, _expression in structure.contexts}
-        names = self._names_of(path)
+        names = self._context_names(path)
         if not names or any(kind == "element" and text in names for kind, text in structure.contexts):
             return True
         if "extension" in kinds:
             around = examination.value_at(holder)
             url = around.get("url") if isinstance(around, dict) else None
-            if any(kind == "extension" and url == _url_of(text) for kind, text in structure.contexts):
+            if any(kind == "extension" and url == _extension_url(text) for kind, text in structure.contexts):
                 return True
         return None if "fhirpath" in kinds else False
 
@@ -60,18 +60,18 @@ class Contexts:
         The reason is empty for a violation, and otherwise says why the invariant could not be evaluated.
         """
         for expression in structure.context_invariants:
-            value, path = examination.value_at(holder), ".".join(_path_of(holder, examination.scope))
+            value, path = examination.value_at(holder), ".".join(_element_names(holder, examination.scope))
             if not path or not isinstance(value, dict) or str(holder[1]).startswith("_"):
                 yield expression, "the extension's location is unknown"
                 continue
             try:
                 is_met = self._invariant(path, expression)
-                context = context_of(self._compiler, examination)
-                own_type = types_of(self._compiler.definitions).at("Extension")
+                context = get_context(self._compiler, examination)
+                own_type = get_type_registry(self._compiler.definitions).at("Extension")
                 context.variables["extension"] = (TypedValue(own_type, extension),)
                 if not is_met(value, context):
                     yield expression, ""
-            except (ExpressionError, Undecidable) as error:
+            except (ExpressionError, UndecidableError) as error:
                 yield expression, str(error)
 
     def _invariant(self, path: str, expression: str) -> Invariant:
@@ -84,7 +84,7 @@ class Contexts:
             self._invariants[path, expression] = invariant
         return invariant
 
-    def _names_of(self, path: tuple[str, ...]) -> frozenset[str]:
+    def _context_names(self, path: tuple[str, ...]) -> frozenset[str]:
         """Return the context names that match a path, or an empty set if they are unknown."""
         names = self._names.get(path)
         if names is None:
@@ -123,19 +123,19 @@ class Contexts:
         return names | {"Element"}  # definitions use Element to mean anywhere
 
 
-def _path_of(path: ElementPath, scope: Scope) -> tuple[str, ...]:
+def _element_names(path: ElementPath, scope: Scope) -> tuple[str, ...]:
     """Return the element names from the resource down, without indexes.
 
     Empty if an element is checked on its own.
     """
-    steps = steps_of(path)
+    steps = path_steps(path)
     if steps[0] == "":
         return ()
     below = (step.removeprefix("_") for step in steps[scope.levels :] if isinstance(step, str))
     return (str(scope.resource.get("resourceType")), *below)
 
 
-def _url_of(expression: str) -> str:
+def _extension_url(expression: str) -> str:
     """Return the extension URL of a context: `URL` itself, or `name` for the nested form `URL#name`."""
     url, _, name = expression.partition("#")
     return name or url

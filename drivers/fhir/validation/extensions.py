@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from drivers.fhir.definitions.definitions import CORE
 from drivers.fhir.definitions.structure import Structure
-from drivers.fhir.validation.examination import Examination, shown
+from drivers.fhir.validation.examination import Examination, format_value
 from drivers.fhir.validation.extension_contexts import Contexts
+from drivers.fhir.validation.locations import ElementPath, path_steps
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import ElementPath, steps_of
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -47,7 +47,7 @@ def extension_check(compiler: Compiler) -> Check:
         rules.check(value, path, examination)
         _check_nested(value, structure, path, examination)
         is_modifier = structure.root.is_modifier
-        if is_modifier is not (MODIFIER in steps_of(path)[-2:]):
+        if is_modifier is not (MODIFIER in path_steps(path)[-2:]):
             expected = MODIFIER if is_modifier else "extension"
             rule = f"isModifier of {url}"
             examination.report(path, f"{url} here", f"it as {expected}", rule=rule)
@@ -94,4 +94,4 @@ def _check_nested(value: Any, structure: Structure, path: ElementPath, examinati
             at = (((path, "extension"), index), "url")
             rule = f"closed slicing of Extension.extension in {structure.url}"
             is_warning = True  # an official example violates this rule
-            examination.report(at, shown(url), expected, rule=rule, is_warning=is_warning)
+            examination.report(at, format_value(url), expected, rule=rule, is_warning=is_warning)

@@ -10,11 +10,11 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json
-from drivers.fhir.fhirpath.model import types_of
+from drivers.fhir.definitions.resource import Resource, UnreadableResourceError, read_json
+from drivers.fhir.fhirpath.model import get_type_registry
 from drivers.fhir.validation.element_paths import node_path
 from drivers.fhir.validation.examination import FAULTS_MAX, REPEATED_MAX, Examination, listed_reason
-from drivers.fhir.validation.places import Steps, lines_of, path_of
+from drivers.fhir.validation.locations import Steps, find_line_numbers, format_path
 from drivers.fhir.validation.rules import JSON_FORM
 from drivers.fhir.validation.validator import Validator
 from gateway.core.validation import Finding, Verdict
@@ -38,23 +38,25 @@ def validate_file(data: bytes, validator: Validator) -> Verdict:
     """Validate a file with one resource, or with one per line. Stop after `FAULTS_MAX` findings."""
     findings = Findings()
     if is_xml(data):
-        return Verdict(summary=_judge_xml(data, validator, findings), findings=findings.sorted())
-    if not _has_lines(data):
-        summary = _judge(data, 0, validator, findings)
+        return Verdict(summary=_validate_xml(data, validator, findings), findings=findings.sorted())
+    if not _is_ndjson(data):
+        summary = _validate_json(data, 0, validator, findings)
         return Verdict(findings=findings.sorted(), summary=summary)
     count = 0
     for number, line in _lines(data):
-        _judge(line, number, validator, findings)
+        _validate_json(line, number, validator, findings)
         count += 1
-        if not findings.is_whole:
+        if not findings.is_complete:
             break
     return Verdict(findings=findings.sorted(), summary=f"{count} resources")
 
 
-def findings_of(resource: Resource, data: bytes, validator: Validator) -> tuple[Finding, ...]:
+def collect_findings(resource: Resource, data: bytes, validator: Validator) -> tuple[Finding, ...]:
     """Return the findings for a resource parsed from `data`, which is rescanned only for line numbers."""
     findings = Findings()
-    find_lines = partial(_xml_lines, data) if is_xml(data) else partial(lines_of, data.decode("utf-8-sig"))
+    find_lines = (
+        partial(_xml_lines, data) if is_xml(data) else partial(find_line_numbers, data.decode("utf-8-sig"))
+    )
     findings.add_all(validator.examine(resource), find_lines)
     return findings.sorted()
 
@@ -69,14 +71,14 @@ class Findings:
         # counts of the warnings that are in `_findings`
         self._repeated: Final[Counter[tuple[str, str, str]]] = Counter()
         self._warnings: Final[Counter[tuple[str, str, str]]] = Counter()  # counts of all warnings
-        self.is_whole = True  # False if there were too many findings and the rest was not checked
+        self.is_complete = True  # False if there were too many findings and the rest was not checked
 
     def add(self, finding: Finding) -> None:
         """Add a finding, unless the limit has been reached."""
         if len(self._findings) < FAULTS_MAX:
             self._findings.append(finding)
         else:
-            self.is_whole = False
+            self.is_complete = False
 
     def add_all(self, examination: Examination, find_lines: FindLines) -> None:
         """Add all findings from the examination of one resource."""
@@ -85,7 +87,7 @@ class Findings:
             return
         paths = {item.steps for item in examination.faults} | {item.steps for item in unchecked.values()}
         lines = find_lines(paths)
-        types = types_of(examination.validator.definitions)
+        types = get_type_registry(examination.validator.definitions)
         for item in examination.faults:
             if item.is_warning and self._repeated[item[1:4]] >= REPEATED_MAX:
                 continue
@@ -93,7 +95,7 @@ class Findings:
             self.add(
                 Finding(
                     line=lines[item.steps],
-                    place=path_of(item.steps),
+                    place=format_path(item.steps),
                     node=node_path(examination.root, item.steps, types),
                     found=item.found,
                     expected=item.expected,
@@ -109,14 +111,14 @@ class Findings:
             if reason not in self._unchecked:
                 self._unchecked[reason] = Finding(
                     line=lines[occurrence.steps],
-                    place=path_of(occurrence.steps),
+                    place=format_path(occurrence.steps),
                     node=node_path(examination.root, occurrence.steps, types),
                     found=reason[0],
                     expected=reason[1],
                     is_warning=True,
                     not_checked=True,
                 )
-        self.is_whole = self.is_whole and examination.is_whole
+        self.is_complete = self.is_complete and examination.is_complete
 
     def sorted(self) -> tuple[Finding, ...]:
         """Return all findings, sorted by line."""
@@ -131,13 +133,13 @@ class Findings:
             if count > REPEATED_MAX:
                 times = f"{actual} ({count} times, {REPEATED_MAX} of them shown)"
                 yield Finding(line=0, found=times, expected=expected, rule=rule, is_warning=True)
-        if not self.is_whole:
+        if not self.is_complete:
             last = max(finding.line for finding in self._findings)
             expected = f"at most {FAULTS_MAX}: the rest was not checked"
             yield Finding(line=last, found=f"more than {FAULTS_MAX} findings", expected=expected)
 
 
-def _has_lines(data: bytes) -> bool:
+def _is_ndjson(data: bytes) -> bool:
     """Return whether data is NDJSON: several lines, the first of which is a complete object."""
     lines = _lines(data)
     first = next(lines, (0, b""))[1]
@@ -157,11 +159,11 @@ def _lines(data: bytes) -> Iterator[tuple[int, bytes]]:
         start = end + 1
 
 
-def _judge(data: bytes, line: int, validator: Validator, findings: Findings) -> str:
+def _validate_json(data: bytes, line: int, validator: Validator, findings: Findings) -> str:
     """Validate one JSON resource and return its type. `line` is its line in an NDJSON file, or 0."""
     try:
         resource = read_json(data)
-    except UnreadableResource as error:
+    except UnreadableResourceError as error:
         at = line or error.line
         rule = "" if error.resource is None else JSON_FORM
         findings.add(
@@ -174,11 +176,11 @@ def _judge(data: bytes, line: int, validator: Validator, findings: Findings) -> 
     if line:
         findings.add_all(examination, lambda places: dict.fromkeys(places, line))
     else:
-        findings.add_all(examination, partial(lines_of, data.decode("utf-8-sig")))
-    return _name_of(resource)
+        findings.add_all(examination, partial(find_line_numbers, data.decode("utf-8-sig")))
+    return _resource_type(resource)
 
 
-def _name_of(resource: Resource) -> str:
+def _resource_type(resource: Resource) -> str:
     name = resource.get("resourceType")
     return name if isinstance(name, str) else NO_RESOURCE
 
@@ -189,19 +191,19 @@ def is_xml(data: bytes) -> bool:
     return start.startswith((b"<", b"\xff\xfe<\x00", b"\xfe\xff\x00<"))
 
 
-def _judge_xml(data: bytes, validator: Validator, findings: Findings) -> str:
+def _validate_xml(data: bytes, validator: Validator, findings: Findings) -> str:
     """Validate one XML resource and return its type."""
     from drivers.fhir.xml.reading import read_xml
 
     try:
         resource, xml_findings = read_xml(data, validator.definitions)
-    except UnreadableResource as error:
+    except UnreadableResourceError as error:
         findings.add(Finding(line=error.line, place=error.place, found=error.found, expected=error.expected))
         return NO_RESOURCE
     for finding in xml_findings:
         findings.add(finding)
     findings.add_all(validator.examine(resource), partial(_xml_lines, data))
-    return _name_of(resource)
+    return _resource_type(resource)
 
 
 def _xml_lines(data: bytes, paths: Collection[Steps]) -> Mapping[Steps, int]:

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from drivers.fhir.definitions.structure import Constraint
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import ExpressionError, Undecidable
+from drivers.fhir.fhirpath.errors import ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import compile_invariant
-from drivers.fhir.validation.common_rules import COMMON_RULES, SURELY_MET
+from drivers.fhir.validation.common_rules import COMMON_RULES, SHORTCUTS
 from drivers.fhir.validation.examination import Examination
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import ElementPath
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -24,7 +24,7 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
     """
     key, is_warning, human = constraint.key, constraint.is_warning, constraint.human
     if not constraint.expression:
-        return _unchecked(key, "it has no expression")
+        return _unsupported_check(key, "it has no expression")
     common = COMMON_RULES.get(constraint.expression)
     if common is not None:
 
@@ -36,18 +36,18 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
     try:
         is_met = compile_invariant(compiler.definitions, type_name, constraint.expression)
     except ExpressionError as error:
-        return _unchecked(key, _reason(str(error)))
+        return _unsupported_check(key, _reason(str(error)))
 
-    is_surely_met = SURELY_MET.get(constraint.expression)
+    is_surely_met = SHORTCUTS.get(constraint.expression)
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if is_surely_met is not None and is_surely_met(value):
             return
-        context = context_of(compiler, examination)
+        context = get_context(compiler, examination)
         try:
             if is_met(value, context):
                 return
-        except Undecidable as error:
+        except UndecidableError as error:
             examination.cannot_check(path, f"rule {key}", _reason(str(error)))
             return
         if is_met.flaw and is_warning:
@@ -59,7 +59,7 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
     return check
 
 
-def _unchecked(key: str, reason: str) -> Check:
+def _unsupported_check(key: str, reason: str) -> Check:
     def check_nothing(_value: Any, path: ElementPath, examination: Examination) -> None:
         examination.cannot_check(path, f"rule {key}", reason)
 
@@ -71,7 +71,7 @@ def _reason(text: str) -> str:
     return f"it cannot be evaluated: {text.removeprefix('found ')}"
 
 
-def context_of(compiler: Compiler, examination: Examination) -> Context:
+def get_context(compiler: Compiler, examination: Examination) -> Context:
     """Return the FHIRPath context of the current resource, creating it on first use."""
     scope = examination.scope
     if scope.context is None:

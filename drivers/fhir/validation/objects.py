@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.fhir.definitions.resource import LEVELS_MAX
 from drivers.fhir.definitions.structure import Element
-from drivers.fhir.validation.examination import Examination, shown
-from drivers.fhir.validation.places import ElementPath
-from drivers.fhir.validation.rules import rule_of
+from drivers.fhir.validation.examination import Examination, format_value
+from drivers.fhir.validation.locations import ElementPath
+from drivers.fhir.validation.rules import rule_name
 
 Check: TypeAlias = Callable[[Any, ElementPath, Examination], None]
 """A function that reports what is wrong with a value."""
@@ -62,7 +62,7 @@ class ObjectRules:
         members = self._members
         if members is None:
             members = self._members = self._compile()
-        errors_before = examination.shape_faults
+        errors_before = examination.shape_errors
         checks, accepts = members.checks, members.accepts
         for key, item in value.items():
             accept = accepts.get(key)
@@ -75,7 +75,7 @@ class ObjectRules:
                 check(item, (path, key), examination)
         for name, element in members.required.items():
             if name not in value and not _has_extension(value, name):
-                rule = rule_of(element, f"min {element.min}")
+                rule = rule_name(element, f"min {element.min}")
                 examination.report((path, name), "nothing", f"{name}, which {self.title} requires", rule=rule)
         for choice in members.choices:
             present = value.keys() & choice.keys
@@ -84,7 +84,7 @@ class ObjectRules:
         examination.levels -= 1
         if len(value) < 2 and (not value or "id" in value):
             _check_empty(value, path, examination)
-        if members.invariants and errors_before == examination.shape_faults:
+        if members.invariants and errors_before == examination.shape_errors:
             for invariant in members.invariants:
                 invariant(value, path, examination)
 
@@ -102,7 +102,7 @@ class ObjectRules:
         )
         type_name = self._type_name()
         expected = f"an element of {type_name}{examination.hint(key, others)}"
-        examination.report(path, shown(key), expected, rule=f"elements of {type_name}")
+        examination.report(path, format_value(key), expected, rule=f"elements of {type_name}")
 
     def _type_name(self) -> str:
         """Return the type's name without the profile, since a profile adds no elements."""
@@ -121,14 +121,14 @@ def _check_choice(
     element = choice.element
     if len(present) > 1:
         names = " and ".join(sorted(present))
-        rule = rule_of(element, "max 1")
+        rule = rule_name(element, "max 1")
         examination.report((path, sorted(present)[1]), names, f"one {element.name}[x]", rule=rule)
     elif choice.is_required and not any(_has_extension(value, key) for key in choice.keys):
-        expected, rule = f"one of {_some(sorted(choice.keys))}", rule_of(element, "min 1")
+        expected, rule = f"one of {_format_names(sorted(choice.keys))}", rule_name(element, "min 1")
         examination.report((path, f"{element.name}[x]"), "nothing", expected, rule=rule)
 
 
-def _some(names: Sequence[str]) -> str:
+def _format_names(names: Sequence[str]) -> str:
     return ", ".join(names) if len(names) <= 12 else f"{', '.join(names[:12])}, …"
 
 
@@ -150,16 +150,16 @@ def all_of(checks: Sequence[Check]) -> Check:
     first, *others = checks
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
-        errors_before = examination.shape_faults
+        errors_before = examination.shape_errors
         first(value, path, examination)
-        if errors_before == examination.shape_faults:
+        if errors_before == examination.shape_errors:
             for other in others:
                 other(value, path, examination)
 
     return check
 
 
-def each(check_item: Check, title: str, element: Element, *, is_primitive: bool = False) -> Check:
+def list_check(check_item: Check, title: str, element: Element, *, is_primitive: bool = False) -> Check:
     """Return the check for a list.
 
     A list of primitives may have null where its `_name` sibling has an entry.
@@ -171,7 +171,7 @@ def each(check_item: Check, title: str, element: Element, *, is_primitive: bool 
             return
         check_count(len(values), path, examination, element)
         for index, item in enumerate(values):
-            if item is not None or not is_primitive or not _is_beside(path, index, examination):
+            if item is not None or not is_primitive or not _sibling_has_entry(path, index, examination):
                 check_item(item, (path, index), examination)
 
     return check
@@ -185,7 +185,7 @@ def report_no_list(
     A repeatable element is always a JSON array, even if a profile allows only one item.
     """
     examination.report_shape(
-        path, value, f"a list: {title}", rule=rule_of(element, f"max {element.max or '*'}")
+        path, value, f"a list: {title}", rule=rule_name(element, f"max {element.max or '*'}")
     )
 
 
@@ -195,20 +195,20 @@ def check_count(count: int, path: ElementPath, examination: Examination, element
     if not count:
         examination.report(path, "an empty list", NO_VALUE, rule="ele-1")
     elif count < least:
-        examination.report(path, f"{count}", f"at least {least}", rule=rule_of(element, f"min {least}"))
+        examination.report(path, f"{count}", f"at least {least}", rule=rule_name(element, f"min {least}"))
     elif most is not None and count > most:
-        examination.report(path, f"{count}", f"at most {most}", rule=rule_of(element, f"max {most}"))
+        examination.report(path, f"{count}", f"at most {most}", rule=rule_name(element, f"max {most}"))
 
 
-def needs_beside(needed: Element) -> Check:
+def required_extras_check(needed: Element) -> Check:
     """Return a check that a primitive value has the extensions that its profile requires.
 
     Their content is checked elsewhere.
     """
 
     def check(_value: Any, path: ElementPath, examination: Examination) -> None:
-        if not _has_beside(path, examination):
-            rule = rule_of(needed, f"min {needed.min}")
+        if not _has_extras(path, examination):
+            rule = rule_name(needed, f"min {needed.min}")
             examination.report(
                 (path, needed.name), "nothing", f"{needed.name}, which the profile requires", rule=rule
             )
@@ -216,16 +216,16 @@ def needs_beside(needed: Element) -> Check:
     return check
 
 
-def _has_beside(path: ElementPath, examination: Examination) -> bool:
+def _has_extras(path: ElementPath, examination: Examination) -> bool:
     """Return whether a primitive value has an id or extensions in its `_name` sibling."""
     parent, step = path
     if isinstance(step, int):
-        return parent is not None and _is_beside(parent, step, examination)
+        return parent is not None and _sibling_has_entry(parent, step, examination)
     holder = examination.value_at(parent)
     return isinstance(holder, dict) and holder.get(f"_{step}") is not None
 
 
-def _is_beside(path: ElementPath, index: int, examination: Examination) -> bool:
+def _sibling_has_entry(path: ElementPath, index: int, examination: Examination) -> bool:
     """Return whether the sibling list (`_given` for `given`, and vice versa) has an entry at this index."""
     parent, name = path
     assert isinstance(name, str)

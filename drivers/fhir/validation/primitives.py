@@ -43,7 +43,7 @@ def _day(pattern: str) -> Callable[[Any], object]:
     return is_valid
 
 
-def _whole(low: int) -> Callable[[Any], bool]:
+def _integer(low: int) -> Callable[[Any], bool]:
     return lambda value: type(value) is int and low <= value < 2**31
 
 
@@ -78,13 +78,13 @@ PRIMITIVES: Final[Mapping[str, Primitive]] = {
         _day(rf"{_YEAR}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])T{_CLOCK}{_ZONE}"),
         "a timestamp with seconds and a time zone: 2026-01-31T08:05:00+01:00",
     ),
-    "integer": Primitive(_whole(-(2**31)), "an integer"),
+    "integer": Primitive(_integer(-(2**31)), "an integer"),
     "markdown": _STRING,
     "oid": Primitive(_text(r"urn:oid:[0-2](?:\.(?:0|[1-9]\d*))+"), "an OID such as urn:oid:1.2.840.10008"),
-    "positiveInt": Primitive(_whole(1), "a positive integer"),
+    "positiveInt": Primitive(_integer(1), "a positive integer"),
     "string": _STRING,
     "time": Primitive(_text(_CLOCK), "a time with seconds and without a time zone: 08:05:00"),
-    "unsignedInt": Primitive(_whole(0), "a non-negative integer"),
+    "unsignedInt": Primitive(_integer(0), "a non-negative integer"),
     "uri": _URI,
     "url": _URI,
     "uuid": Primitive(

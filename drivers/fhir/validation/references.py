@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, Final
 from drivers.fhir.definitions.structure import Element
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.bundles import check_local_reference
-from drivers.fhir.validation.conformance import check_follows
-from drivers.fhir.validation.examination import Examination, shown
+from drivers.fhir.validation.conformance import check_conforms
+from drivers.fhir.validation.examination import Examination, format_value
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import ElementPath
-from drivers.fhir.validation.rules import rule_of
+from drivers.fhir.validation.rules import rule_name
 from drivers.fhir.validation.scope import LITERAL, Scope
 
 if TYPE_CHECKING:
@@ -47,7 +47,9 @@ def _check_type(reference: Any, target_type: str, path: ElementPath, examination
     named = reference.get("type")
     if isinstance(named, str) and named.rpartition("/")[2] != target_type:
         rule = "definition of Reference.type"
-        examination.report((path, "type"), shown(named), f"{target_type}, to match the reference", rule=rule)
+        examination.report(
+            (path, "type"), format_value(named), f"{target_type}, to match the reference", rule=rule
+        )
 
 
 def _check_address(reference: Any, path: ElementPath, examination: Examination) -> None:
@@ -57,7 +59,7 @@ def _check_address(reference: Any, path: ElementPath, examination: Examination) 
     if match is not None and not match["base"] and match["type"] not in RESOURCE_TYPES:
         expected = f"the URL of a resource{examination.hint(match['type'], RESOURCE_TYPES)}"
         rule = "definition of Reference.reference"
-        examination.report((path, "reference"), shown(address), expected, rule=rule, is_warning=True)
+        examination.report((path, "reference"), format_value(address), expected, rule=rule, is_warning=True)
 
 
 def target_check(definitions: Definitions, element: Element, profiles: Sequence[str]) -> list[Check]:
@@ -81,10 +83,10 @@ def target_check(definitions: Definitions, element: Element, profiles: Sequence[
             _check_type(value, target_type, path, examination)
         if target_type is None or target_type in general:
             return
-        rule = rule_of(element, "targetProfile")
+        rule = rule_name(element, "targetProfile")
         if target_type not in types and not missing:
             is_warning = (element.path, target_type) in CONTRADICTIONS
-            actual = f"a reference to {shown(target_type)}"
+            actual = f"a reference to {format_value(target_type)}"
             examination.report(path, actual, expected, rule=rule, is_warning=is_warning)
             return
         target = examination.scope.resolve(value)
@@ -92,7 +94,9 @@ def target_check(definitions: Definitions, element: Element, profiles: Sequence[
             url for url, structure in structures.items() if structure is None or structure.type == target_type
         ]
         if target is not None:
-            check_follows(target, urls, path, examination, found=f"a reference to a {target_type}", rule=rule)
+            check_conforms(
+                target, urls, path, examination, found=f"a reference to a {target_type}", rule=rule
+            )
         elif missing:
             examination.cannot_check(path, f"conformance to {missing[0]}", "its definition is not available")
 

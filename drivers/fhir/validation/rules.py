@@ -42,7 +42,7 @@ _ISSUE_TYPES: Final[Mapping[str, str]] = {
 }
 
 
-def rule_of(element: Element, constraint: str) -> str:
+def rule_name(element: Element, constraint: str) -> str:
     """Return a rule name such as `min 1 of Patient.name`.
 
     A profile's rule ends with its URL: `… in http://…`.

@@ -45,7 +45,7 @@ class Entries:
         return target
 
 
-def entries_of(resource: Mapping[str, Any]) -> Entries | None:
+def index_entries(resource: Mapping[str, Any]) -> Entries | None:
     """Return the entry index of a Bundle, or None for any other resource."""
     return Entries(resource) if resource.get("resourceType") == "Bundle" else None
 
@@ -98,7 +98,7 @@ class Scope:
             return self.container if address == "#" else self.contained().get(address[1:])
         return None if self.entries is None else self.entries.find(address, self.url)
 
-    def of(self, value: Any) -> Scope:
+    def for_value(self, value: Any) -> Scope:
         """Return the scope of a referenced resource. An element has the scope of its resource."""
         if value is self.container:
             return Scope(value, entries=self.entries, url=self.url)
@@ -108,4 +108,4 @@ class Scope:
         if value is self.resource or (isinstance(id_, str) and self.contained().get(id_) is value):
             return Scope(value, outer=self if self._outer is None else self._outer)
         url = None if self.entries is None else self.entries.url_of(value)
-        return self if url is None else Scope(value, entries=entries_of(value) or self.entries, url=url)
+        return self if url is None else Scope(value, entries=index_entries(value) or self.entries, url=url)

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from drivers.fhir.definitions.structure import Element, Slicing
-from drivers.fhir.validation.discriminators import Match, TextMatch, has_text, match_of
+from drivers.fhir.validation.discriminators import Match, TextMatch, build_predicate, has_text
 from drivers.fhir.validation.examination import Examination
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check, all_of, check_count, report_no_list
-from drivers.fhir.validation.places import ElementPath
-from drivers.fhir.validation.rules import rule_of
+from drivers.fhir.validation.rules import rule_name
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -19,7 +19,7 @@ Items: TypeAlias = Sequence[tuple[int, Any]]
 """The items of a list, with their indexes."""
 
 
-def _cannot_say(_value: Any, _examination: Examination) -> None:
+def _undetermined(_value: Any, _examination: Examination) -> None:
     """Return None (undetermined), because only a human can assign items to slices without a discriminator."""
 
 
@@ -42,8 +42,8 @@ class Slice:
         """
         self.element: Final = element
         self.matches: Final[Sequence[Match]] = [
-            match_of(compiler, element, kind, path) for kind, path in slicing.discriminators
-        ] or [_cannot_say]
+            build_predicate(compiler, element, kind, path) for kind, path in slicing.discriminators
+        ] or [_undetermined]
         slice_check = compiler.value_check(element, element.types[0])
         self.check: Final = slice_check if general is None else all_of([slice_check, general])
         sliced_again = element.slicing is not None and element.slicing.discriminators
@@ -53,7 +53,7 @@ class Slice:
             else None
         )
 
-    def holds(self, value: Any, examination: Examination) -> bool | None:
+    def contains(self, value: Any, examination: Examination) -> bool | None:
         """Return whether an item belongs to this slice, or None if that cannot be determined."""
         result: bool | None = True
         for match in self.matches:
@@ -121,10 +121,10 @@ class SliceGroup:
                     check_rest(value, (path, index), examination)
                 if self._slicing.rules == "closed" and not undetermined_slices:
                     expected = f"one of {', '.join(member.element.slice_name for member in slices)}"
-                    rule = rule_of(self._element, "closed slicing")
+                    rule = rule_name(self._element, "closed slicing")
                     examination.report((path, index), "an item that matches no slice", expected, rule=rule)
             if position < last and (self._slicing.is_ordered or self._is_late(last)):
-                rule = rule_of(self._element, "ordered slicing")
+                rule = rule_name(self._element, "ordered slicing")
                 examination.report(
                     (path, index), "a slice out of order", "the order defined by the profile", rule=rule
                 )
@@ -133,7 +133,7 @@ class SliceGroup:
             examination.cannot_check(path, f"slice {name}", "its items cannot be identified")
         for member, slice_items in zip(slices, sorted_items, strict=True):
             if member.element.slice_name not in undetermined_slices:
-                _check_number(member.element, len(slice_items), path, examination)
+                _check_cardinality(member.element, len(slice_items), path, examination)
             if member.inner is not None and slice_items:
                 member.inner.check(slice_items, path, examination, None)
 
@@ -146,7 +146,7 @@ class SliceGroup:
                     return position
             return len(self._slices)
         for position, member in enumerate(self._slices):
-            holds = member.holds(value, examination)
+            holds = member.contains(value, examination)
             if holds:
                 return position
             if holds is None:
@@ -158,17 +158,17 @@ class SliceGroup:
         return self._slicing.rules == "openAtEnd" and last == len(self._slices)
 
 
-def _check_number(slice_: Element, count: int, path: ElementPath, examination: Examination) -> None:
+def _check_cardinality(slice_: Element, count: int, path: ElementPath, examination: Examination) -> None:
     actual = f"{count or 'nothing'} of slice {slice_.slice_name}"
     if count < slice_.min:
-        rule = rule_of(slice_, f"min {slice_.min}")
+        rule = rule_name(slice_, f"min {slice_.min}")
         examination.report(path, actual, f"at least {slice_.min}", rule=rule)
     elif slice_.max is not None and count > slice_.max:
-        rule = rule_of(slice_, f"max {slice_.max}")
+        rule = rule_name(slice_, f"max {slice_.max}")
         examination.report(path, actual, f"at most {slice_.max}", rule=rule)
 
 
-def sliced(compiler: Compiler, element: Element, check_item: Check) -> Check:
+def build_slicing_check(compiler: Compiler, element: Element, check_item: Check) -> Check:
     """Return the check for a sliced list. `check_item` is the check that every item must pass."""
     group: SliceGroup | None = None
 

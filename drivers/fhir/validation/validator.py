@@ -11,9 +11,9 @@ from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.bundles import check_contained, check_entries, check_included
 from drivers.fhir.validation.compiler import RESOURCES, Compiler
 from drivers.fhir.validation.conformance import Conformance
-from drivers.fhir.validation.examination import Examination, Probe, TooManyFaults, shown
-from drivers.fhir.validation.places import ElementPath, levels_of
-from drivers.fhir.validation.scope import Scope, entries_of
+from drivers.fhir.validation.examination import Examination, Probe, TooManyFindingsError, format_value
+from drivers.fhir.validation.locations import ElementPath, path_depth
+from drivers.fhir.validation.scope import Scope, index_entries
 
 
 class Validator:
@@ -42,9 +42,9 @@ class Validator:
             self.check_resource(resource, root, examination)
         except RecursionError:  # the caller's stack was already deep
             examination.report(root, "too many levels of nesting", f"at most {LEVELS_MAX}")
-        except TooManyFaults:
-            examination.is_whole = False
-        examination.conformance.tell_unchecked(examination)
+        except TooManyFindingsError:
+            examination.is_complete = False
+        examination.conformance.report_unchecked(examination)
         return examination
 
     def conforms(self, value: Any, profile: str, examination: Examination) -> bool | None:
@@ -60,15 +60,15 @@ class Validator:
             return False
 
         def examine() -> bool:
-            probe = Probe(value, self, examination.scope.of(value), conformance)
+            probe = Probe(value, self, examination.scope.for_value(value), conformance)
             try:
                 rules.check(value, (None, str(type_name)), probe)
-            except TooManyFaults:
+            except TooManyFindingsError:
                 return False
             conformance.remember_unchecked(value, probe)
             return True
 
-        return conformance.answer((id(value), profile), examine)
+        return conformance.get_or_check((id(value), profile), examine)
 
     def check_resource(
         self, value: Any, path: ElementPath, examination: Examination, profiles: Sequence[str] = ()
@@ -81,10 +81,10 @@ class Validator:
         if not isinstance(name, str) or name not in RESOURCE_TYPES:
             _report_type(name, path, examination)
             return
-        levels = levels_of(path)
+        levels = path_depth(path)
         outer = examination.scope
         examination.scope = _scope_of(value, path, levels, examination)
-        for url in self._profiles_of(value, name, path, examination, profiles) or (name,):
+        for url in self._applicable_profiles(value, name, path, examination, profiles) or (name,):
             rules = self._compiler.rules(url)
             assert rules is not None
             rules.check(value, path, examination)
@@ -95,7 +95,7 @@ class Validator:
             check_included(value, path, examination)
         examination.scope = outer
 
-    def _profiles_of(
+    def _applicable_profiles(
         self,
         resource: Mapping[str, Any],
         name: str,
@@ -135,20 +135,20 @@ def _scope_of(value: Mapping[str, Any], path: ElementPath, levels: int, examinat
     outer = examination.scope
     parent, step = path
     if parent is None:
-        return Scope(value, entries=entries_of(value))
+        return Scope(value, entries=index_entries(value))
     if isinstance(step, int) and parent[1] == "contained":
         return Scope(value, outer=outer, levels=levels)
     entry = examination.value_at(parent)
     url = entry.get("fullUrl") if isinstance(entry, dict) else None
-    entries = entries_of(value) or outer.entries
+    entries = index_entries(value) or outer.entries
     return Scope(value, entries=entries, url=url if isinstance(url, str) else "", levels=levels)
 
 
 def _report_type(name: Any, path: ElementPath, examination: Examination) -> None:
     if not isinstance(name, str):
-        actual = "nothing" if name is None else shown(name)
+        actual = "nothing" if name is None else format_value(name)
         expected = "the resource type, such as Patient"
         examination.report((path, "resourceType"), actual, expected, rule="type Resource")
         return
     expected = f"a FHIR R4 resource type{examination.hint(name, RESOURCE_TYPES)}"
-    examination.report((path, "resourceType"), shown(name), expected, rule="type Resource")
+    examination.report((path, "resourceType"), format_value(name), expected, rule="type Resource")

@@ -10,28 +10,28 @@ from drivers.fhir.fhirpath.equality import compare
 from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.quantity import from_element
 from drivers.fhir.fhirpath.temporal import Temporal
-from drivers.fhir.validation.examination import Examination, shown
+from drivers.fhir.validation.examination import Examination, format_value
+from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.primitives import PRIMITIVES
-from drivers.fhir.validation.rules import rule_of
-from gateway.core.figures import shortened
+from drivers.fhir.validation.rules import rule_name
+from gateway.core.formatting import truncate
 
 _URNS: Final = {"urn:uuid:": "uuid", "urn:oid:": "oid"}
 
 
-def is_pattern(pattern: Any, value: Any) -> bool:
+def matches_pattern(pattern: Any, value: Any) -> bool:
     """Return whether a value contains everything in the pattern.
 
     Each list item of the pattern may match any item of the value.
     """
     if isinstance(pattern, dict):
         return isinstance(value, dict) and all(
-            name in value and is_pattern(subpattern, value[name]) for name, subpattern in pattern.items()
+            name in value and matches_pattern(subpattern, value[name]) for name, subpattern in pattern.items()
         )
     if isinstance(pattern, list):
         return isinstance(value, list) and all(
-            any(is_pattern(subpattern, item) for item in value) for subpattern in pattern
+            any(matches_pattern(subpattern, item) for item in value) for subpattern in pattern
         )
     return type(value) is not bool and pattern == value if type(pattern) is not bool else pattern is value
 
@@ -39,11 +39,11 @@ def is_pattern(pattern: Any, value: Any) -> bool:
 def fixed_check(element: Element) -> Check:
     """Return a check that a value equals the element's fixed value."""
     fixed = element.fixed
-    expected = _written(fixed)
+    expected = _format_json(fixed)
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if value != fixed:
-            examination.report(path, _written(value), expected, rule=rule_of(element, "fixed value"))
+            examination.report(path, _format_json(value), expected, rule=rule_name(element, "fixed value"))
 
     return check
 
@@ -51,12 +51,12 @@ def fixed_check(element: Element) -> Check:
 def pattern_check(element: Element) -> Check:
     """Return a check that a value matches the element's pattern."""
     pattern = element.pattern
-    expected = _written(pattern)
+    expected = _format_json(pattern)
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
-        if not is_pattern(pattern, value):
-            rule = rule_of(element, "pattern")
-            examination.report(path, _written(value), f"at least {expected}", rule=rule)
+        if not matches_pattern(pattern, value):
+            rule = rule_name(element, "pattern")
+            examination.report(path, _format_json(value), f"at least {expected}", rule=rule)
 
     return check
 
@@ -66,7 +66,7 @@ def length_check(element: Element, most: int) -> Check:
 
     def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if len(value) > most:
-            rule = rule_of(element, f"maxLength {most}")
+            rule = rule_name(element, f"maxLength {most}")
             examination.report(path, f"{len(value)} characters", f"at most {most}", rule=rule)
 
     return check
@@ -75,7 +75,7 @@ def length_check(element: Element, most: int) -> Check:
 def range_check(element: Element) -> Check:
     """Return a check of the minimum and maximum of numbers, quantities, dates and times."""
     bounds = [
-        (rule_of(element, name), limit, sign, _comparable(limit))
+        (rule_name(element, name), limit, sign, _comparable(limit))
         for name, limit, sign in (("minValue", element.min_value, -1), ("maxValue", element.max_value, 1))
         if limit is not None
     ]
@@ -89,8 +89,8 @@ def range_check(element: Element) -> Check:
             if order is None:
                 examination.cannot_check(path, rule, "the units or precision prevent a comparison")
             elif order == sign:
-                expected = f"at least {_written(limit)}" if sign < 0 else f"at most {_written(limit)}"
-                examination.report(path, _written(value), expected, rule=rule)
+                expected = f"at least {_format_json(limit)}" if sign < 0 else f"at most {_format_json(limit)}"
+                examination.report(path, _format_json(value), expected, rule=rule)
 
     return check
 
@@ -102,15 +102,15 @@ def _comparable(value: Any) -> Any:
     return (Temporal.read(value) or value) if isinstance(value, str) else value
 
 
-def _written(value: Any) -> str:
+def _format_json(value: Any) -> str:
     """Format a value for a message.
 
     Objects are shown as JSON, because the difference would be hard to find otherwise.
     """
     if not isinstance(value, dict | list):
-        return shown(value)
+        return format_value(value)
     text = json.dumps(value, ensure_ascii=False, default=str)
-    return shortened(text, 200)
+    return truncate(text, 200)
 
 
 def check_uri(value: Any, path: ElementPath, examination: Examination) -> None:
@@ -122,7 +122,7 @@ def check_uri(value: Any, path: ElementPath, examination: Examination) -> None:
         for start, name in _URNS.items():
             if value.startswith(start) and not PRIMITIVES[name].is_valid(value):
                 expected, rule = PRIMITIVES[name].expected, f"type {name}"
-                examination.report(path, shown(value), expected, rule=rule, is_warning=True)
+                examination.report(path, format_value(value), expected, rule=rule, is_warning=True)
 
 
 def check_canonical(value: Any, path: ElementPath, examination: Examination) -> None:
@@ -132,4 +132,4 @@ def check_canonical(value: Any, path: ElementPath, examination: Examination) -> 
     """
     if ":" not in value and not value.startswith("#"):
         expected = "an absolute URL: http://…"
-        examination.report(path, shown(value), expected, rule="type canonical", is_warning=True)
+        examination.report(path, format_value(value), expected, rule="type canonical", is_warning=True)

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any, Final
 from xml.parsers import expat
 
-from drivers.fhir.validation.places import Steps
+from drivers.fhir.validation.locations import Steps
 from drivers.fhir.xml.reading import as_utf8
 
 
@@ -17,23 +17,23 @@ def find_lines(data: bytes, paths: Collection[Steps]) -> Mapping[Steps, int]:
 
     A missing element gets the line of its nearest ancestor. `data` must be XML that `read_xml` has accepted.
     """
-    root = _Wanted()
+    root = _PathNode()
     for steps in paths:
         current = root
         for part in _parts(steps):
-            current = current.below.setdefault(part, _Wanted())
+            current = current.below.setdefault(part, _PathNode())
     _Search(root).run(data)
     return {steps: _line(root, steps) for steps in paths}
 
 
-class _Wanted:
+class _PathNode:
     """An element on the path to one whose line is requested."""
 
     __slots__ = ("below", "count", "line")
 
     def __init__(self) -> None:
         self.line = 0  # 0 until the element is found
-        self.below: Final[dict[tuple[str, int], _Wanted]] = {}  # children by name and index
+        self.below: Final[dict[tuple[str, int], _PathNode]] = {}  # children by name and index
         self.count: Final[Counter[str]] = Counter()  # child elements seen so far, by name
 
 
@@ -44,7 +44,7 @@ def _parts(steps: Steps) -> Iterator[tuple[str, int]]:
             yield name.removeprefix("_"), number if isinstance(number, int) else 0
 
 
-def _line(root: _Wanted, steps: Steps) -> int:
+def _line(root: _PathNode, steps: Steps) -> int:
     current, line = root, root.line
     for part in _parts(steps):
         current = current.below[part]
@@ -55,9 +55,9 @@ def _line(root: _Wanted, steps: Steps) -> int:
 
 
 class _Search:
-    def __init__(self, root: _Wanted) -> None:
+    def __init__(self, root: _PathNode) -> None:
         self._root: Final = root
-        self._open: Final[list[_Wanted | None]] = []  # one entry per open tag
+        self._open: Final[list[_PathNode | None]] = []  # one entry per open tag
         self._parser: Final = expat.ParserCreate("utf-8", " ")
         self._parser.StartElementHandler = self._start
         self._parser.EndElementHandler = self._end

@@ -10,10 +10,10 @@ from xml.parsers import expat
 from xml.sax.saxutils import escape, quoteattr
 
 from drivers.fhir.definitions.definitions import Definitions
-from drivers.fhir.definitions.resource import BYTES_MAX, LEVELS_MAX, Resource, UnreadableResource
-from drivers.fhir.fhirpath.model import Child, Types, ValueType, types_of
+from drivers.fhir.definitions.resource import BYTES_MAX, LEVELS_MAX, Resource, UnreadableResourceError
+from drivers.fhir.fhirpath.model import Child, Types, ValueType, get_type_registry
 from drivers.fhir.validation.rules import XML_FORM
-from gateway.core.figures import shortened
+from gateway.core.formatting import truncate
 from gateway.core.validation import Finding
 
 NAMESPACE: Final = "http://hl7.org/fhir"
@@ -37,19 +37,19 @@ class XmlResource(NamedTuple):
 
 
 def read_xml(data: bytes, definitions: Definitions) -> XmlResource:
-    """Parse the XML resource in `data`. Raises `UnreadableResource`.
+    """Parse the XML resource in `data`. Raises `UnreadableResourceError`.
 
     Undefined elements are kept so that validation reports them. The narrative is preserved as written.
     """
     if len(data) > BYTES_MAX:
-        raise UnreadableResource(f"{len(data)} bytes", f"at most {BYTES_MAX}")
-    return _Reader(data, types_of(definitions)).read()
+        raise UnreadableResourceError(f"{len(data)} bytes", f"at most {BYTES_MAX}")
+    return _Reader(data, get_type_registry(definitions)).read()
 
 
 class _Frame:
     """An XML element that is still open."""
 
-    __slots__ = ("beside", "child", "content", "key", "order", "type", "value")
+    __slots__ = ("child", "content", "extras", "key", "order", "type", "value")
 
     def __init__(self, key: str, child: Child | None, type_: ValueType) -> None:
         self.key: Final = key
@@ -57,7 +57,7 @@ class _Frame:
         self.type = type_
         self.value: Any = None  # the value of a primitive element
         self.content: dict[str, Any] = {}
-        self.beside: dict[str, list[Any]] = {}  # ids and extensions of repeating primitive elements
+        self.extras: dict[str, list[Any]] = {}  # ids and extensions of repeating primitive elements
         self.order = -1  # position of the latest child in the definition order
 
 
@@ -76,7 +76,7 @@ class _Reader:
         self._narrative: list[str] | None = None
         self._parser: Final = expat.ParserCreate("utf-8", " ")
         self._parser.buffer_text = True
-        self._parser.StartDoctypeDeclHandler = self._refuse_doctype
+        self._parser.StartDoctypeDeclHandler = self._reject_doctype
         self._parser.StartElementHandler = self._start
         self._parser.EndElementHandler = self._end
         self._parser.CharacterDataHandler = self._text
@@ -89,15 +89,17 @@ class _Reader:
             problem = (
                 f"invalid XML ({expat.ErrorString(error.code)})" if self._data.strip() else "an empty file"
             )
-            raise UnreadableResource(
+            raise UnreadableResourceError(
                 problem, "a resource as XML", line=error.lineno, place=f"column {error.offset + 1}"
             ) from None
         return XmlResource(self._open[0].content, self._findings)
 
-    def _unreadable(self, found: str, expected: str) -> UnreadableResource:
-        return UnreadableResource(found, expected, line=self._parser.CurrentLineNumber, place=self._place())
+    def _unreadable(self, found: str, expected: str) -> UnreadableResourceError:
+        return UnreadableResourceError(
+            found, expected, line=self._parser.CurrentLineNumber, place=self._current_path()
+        )
 
-    def _place(self) -> str:
+    def _current_path(self) -> str:
         """Return the current position as a FHIRPath."""
         steps = [str(self._open[0].content.get("resourceType", ""))]
         for parent, frame in zip(self._open, self._open[1:], strict=False):
@@ -107,14 +109,14 @@ class _Reader:
             steps.append(f"{frame.key}[{number}]" if is_list else frame.key)
         return ".".join(steps)
 
-    def _find(self, found: str, expected: str) -> None:
+    def _add_finding(self, found: str, expected: str) -> None:
         if len(self._findings) < FINDINGS_MAX:
             line = self._parser.CurrentLineNumber
             self._findings.append(
-                Finding(line=line, place=self._place(), found=found, expected=expected, rule=XML_FORM)
+                Finding(line=line, place=self._current_path(), found=found, expected=expected, rule=XML_FORM)
             )
 
-    def _refuse_doctype(self, *_details: Any) -> None:
+    def _reject_doctype(self, *_details: Any) -> None:
         raise self._unreadable("a DOCTYPE, which could declare entities", "a resource without one")
 
     def _start(self, name: str, attributes: dict[str, str]) -> None:
@@ -128,13 +130,13 @@ class _Reader:
             self._start_narrative(attributes)
             return
         if namespace != NAMESPACE:
-            location = f"the namespace {_shown(namespace)}" if namespace else "no namespace"
+            location = f"the namespace {_quote(namespace)}" if namespace else "no namespace"
             raise self._unreadable(f"{tag} in {location}", f"{NAMESPACE}")
         if parent.type is self._any_resource and "resourceType" not in parent.content:
             parent.content["resourceType"] = tag
-            parent.type = self._types.named(tag) or _UNKNOWN
+            parent.type = self._types.find_by_name(tag) or _UNKNOWN
             self._is_element.append(False)
-            self._take_attributes(parent, attributes)
+            self._read_attributes(parent, attributes)
             return
         if len(self._open) > LEVELS_MAX:
             raise self._unreadable("too many levels of nesting", f"at most {LEVELS_MAX}")
@@ -143,31 +145,31 @@ class _Reader:
         frame = _Frame(tag, child, _UNKNOWN if child is None else child.type)
         self._open.append(frame)
         self._is_element.append(True)
-        self._take_attributes(frame, attributes)
+        self._read_attributes(frame, attributes)
 
     def _check_order(self, parent: _Frame, tag: str) -> None:
         order = next((number for number, key in enumerate(parent.type.keys) if key == tag), parent.order)
         if order < parent.order:
             before = list(parent.type.keys)[parent.order]
-            self._find(f"{tag} after {before}", f"{tag} before it")
+            self._add_finding(f"{tag} after {before}", f"{tag} before it")
         parent.order = max(order, parent.order)
 
-    def _take_attributes(self, frame: _Frame, attributes: Mapping[str, str]) -> None:
+    def _read_attributes(self, frame: _Frame, attributes: Mapping[str, str]) -> None:
         for name, value in attributes.items():
             child = frame.type.keys.get(name)
             if name == "value" and (frame.type.is_primitive or frame.type is _UNKNOWN):
-                frame.value = _typed(value, frame.type)
+                frame.value = _to_json_type(value, frame.type)
             elif (child is not None and child.is_attribute) or (name == "id" and frame.type is _UNKNOWN):
                 frame.content[name] = value
             elif not name.startswith(_SCHEMA_ATTRIBUTES):
-                self._find(f"the attribute {_shown(name.rpartition(' ')[2])}", "no such attribute")
+                self._add_finding(f"the attribute {_quote(name.rpartition(' ')[2])}", "no such attribute")
 
     def _text(self, text: str) -> None:
         if self._narrative_level:
             if self._narrative is not None:
                 self._narrative.append(escape(text))
         elif not text.isspace():
-            self._find(f"the text {_shown(text.strip())}", "elements with a value attribute")
+            self._add_finding(f"the text {_quote(text.strip())}", "elements with a value attribute")
 
     def _end(self, name: str) -> None:
         if self._narrative_level:
@@ -206,7 +208,7 @@ class _Reader:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """Convert XML to UTF-8, which the parser expects. Raises `UnreadableResource`."""
+    """Convert XML to UTF-8, which the parser expects. Raises `UnreadableResourceError`."""
     declared = _ENCODING.match(data)
     encoding = declared[1].decode().lower() if declared else "utf-8"
     if data[:2] in {b"\xff\xfe", b"\xfe\xff"}:
@@ -219,19 +221,19 @@ def as_utf8(data: bytes) -> bytes:
         return data.decode(encoding).encode()
     except (LookupError, UnicodeError):
         expected = "UTF-8, as FHIR specifies"
-        raise UnreadableResource(
-            f"data that cannot be decoded as {_shown(encoding)}", expected, line=1
+        raise UnreadableResourceError(
+            f"data that cannot be decoded as {_quote(encoding)}", expected, line=1
         ) from None
 
 
 def _finish(frame: _Frame) -> None:
     """Add the ids and extensions of repeating primitives as `_name` lists, as in JSON."""
-    for key, extras in frame.beside.items():
+    for key, extras in frame.extras.items():
         if any(extras):
             frame.content[f"_{key}"] = extras
             if all(value is None for value in frame.content[key]):
                 del frame.content[key]
-    frame.beside = {}
+    frame.extras = {}
 
 
 def _attach(parent: _Frame, frame: _Frame) -> None:
@@ -242,7 +244,7 @@ def _attach(parent: _Frame, frame: _Frame) -> None:
     if frame.child is not None and frame.child.is_list:
         content.setdefault(key, []).append(value)
         if is_primitive:
-            parent.beside.setdefault(key, []).append(frame.content or None)
+            parent.extras.setdefault(key, []).append(frame.content or None)
         return
     if key in content:  # build a list, so that validation reports the illegal repetition
         before = content[key]
@@ -257,7 +259,7 @@ def _attach(parent: _Frame, frame: _Frame) -> None:
         content[f"_{key}"] = frame.content
 
 
-def _typed(text: str, type_: ValueType) -> Any:
+def _to_json_type(text: str, type_: ValueType) -> Any:
     """Convert an attribute value to its JSON type. An invalid value stays a string."""
     if "boolean" in type_.names:
         return {"true": True, "false": False}.get(text, text)
@@ -268,5 +270,5 @@ def _typed(text: str, type_: ValueType) -> Any:
     return text
 
 
-def _shown(text: str) -> str:
-    return repr(shortened(text, _SHOWN_MAX))
+def _quote(text: str) -> str:
+    return repr(truncate(text, _SHOWN_MAX))

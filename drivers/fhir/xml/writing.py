@@ -10,15 +10,15 @@ from xml.sax.saxutils import escape
 
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import LEVELS_MAX
-from drivers.fhir.fhirpath.model import Child, Types, ValueType, types_of
-from drivers.fhir.fhirpath.narrative import well_formed_fault
+from drivers.fhir.fhirpath.model import Child, Types, ValueType, get_type_registry
+from drivers.fhir.fhirpath.narrative import well_formedness_error
 
 HEAD: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _ESCAPES: Final = {'"': "&quot;", "\t": "&#9;", "\n": "&#10;", "\r": "&#13;"}
 _UNWRITABLE: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
-class UnwritableResource(ValueError):
+class UnwritableResourceError(ValueError):
     """A resource has content that XML or its type does not allow.
 
     The message gives the path and the content.
@@ -28,9 +28,9 @@ class UnwritableResource(ValueError):
 def write_xml(resource: Mapping[str, Any], definitions: Definitions) -> bytes:
     """Serialise a resource as compact UTF-8 XML, with its elements in definition order.
 
-    Equal resources give equal bytes, and numbers keep all digits. Raises `UnwritableResource`.
+    Equal resources give equal bytes, and numbers keep all digits. Raises `UnwritableResourceError`.
     """
-    writer = _Writer(types_of(definitions))
+    writer = _Writer(get_type_registry(definitions))
     text = "".join(writer.resource(resource, "", ' xmlns="http://hl7.org/fhir"', 0))
     return f"{HEAD}{text}".encode()
 
@@ -42,9 +42,9 @@ class _Writer:
     def resource(self, resource: Any, path: str, namespace: str, level: int) -> Iterator[str]:
         """Yield the XML of a resource, including its own tag."""
         name = resource.get("resourceType") if isinstance(resource, dict) else None
-        type_ = self._types.named(name) if isinstance(name, str) else None
+        type_ = self._types.find_by_name(name) if isinstance(name, str) else None
         if type_ is None or not type_.is_resource or type_.is_abstract:
-            raise _unwritable(path or "resourceType", _shown(name), "a type such as Patient")
+            raise _unwritable(path or "resourceType", _format_value(name), "a type such as Patient")
         yield f"<{name}{namespace}"
         yield from self._content(resource, type_, path or type_.name, type_.name, level)
 
@@ -58,7 +58,7 @@ class _Writer:
         unknown = [name for name in value if name.removeprefix("_") not in children]
         if unknown and not (unknown == ["resourceType"] and type_.is_resource):
             name = next(name for name in unknown if name != "resourceType")
-            raise _unwritable(path, _shown(name), f"an element of {type_.path}")
+            raise _unwritable(path, _format_value(name), f"an element of {type_.path}")
         for name, child in children.items():
             if child.is_attribute and value.get(name) is not None:
                 yield f' {name}="{_attribute(value[name], f"{path}.{name}")}"'
@@ -79,8 +79,8 @@ class _Writer:
         self, content: Mapping[str, Any], name: str, child: Child, path: str, level: int
     ) -> Iterator[str]:
         """Yield the XML of all child elements with one name."""
-        values = _listed(content.get(name))
-        extras = _listed(content.get(f"_{name}"))
+        values = _as_sequence(content.get(name))
+        extras = _as_sequence(content.get(f"_{name}"))
         for number in range(max(len(values), len(extras))):
             value = values[number] if number < len(values) else None
             extra = extras[number] if number < len(extras) else None
@@ -88,7 +88,7 @@ class _Writer:
             if child.type.is_primitive:
                 yield from self._primitive(name, child.type, value, extra, item_path, level)
             elif not isinstance(value, dict):
-                raise _unwritable(item_path, _shown(value), "an object")
+                raise _unwritable(item_path, _format_value(value), "an object")
             elif child.type.is_resource:
                 yield f"<{name}>"
                 yield from self.resource(value, item_path, "", level + 1)
@@ -107,11 +107,11 @@ class _Writer:
         if value is not None:
             yield f' value="{_attribute(value, path)}"'
         if extra is not None and not isinstance(extra, dict):
-            raise _unwritable(path, _shown(extra), "an object with id and extensions")
+            raise _unwritable(path, _format_value(extra), "an object with id and extensions")
         yield from self._content(extra or {}, type_, path, name, level + 1)
 
 
-def _listed(value: Any) -> Sequence[Any]:
+def _as_sequence(value: Any) -> Sequence[Any]:
     return value if isinstance(value, list) else () if value is None else (value,)
 
 
@@ -124,7 +124,7 @@ def _attribute(value: Any, path: str) -> str:
     if isinstance(value, int):
         return str(value)
     if not isinstance(value, str):
-        raise _unwritable(path, _shown(value), "a string, a number, true or false")
+        raise _unwritable(path, _format_value(value), "a string, a number, true or false")
     if _UNWRITABLE.search(value):
         raise _unwritable(path, "a control character", "characters that are allowed in XML")
     return escape(value, _ESCAPES)
@@ -133,16 +133,18 @@ def _attribute(value: Any, path: str) -> str:
 def _narrative(value: Any, path: str) -> str:
     """Return the narrative unchanged, after checking that it is well-formed."""
     error = (
-        well_formed_fault(value) if isinstance(value, str) else f"found {_shown(value)}, expected a string"
+        well_formedness_error(value)
+        if isinstance(value, str)
+        else f"found {_format_value(value)}, expected a string"
     )
     if error:
-        raise UnwritableResource(f"{path}: {error}")
+        raise UnwritableResourceError(f"{path}: {error}")
     return str(value)
 
 
-def _unwritable(path: str, found: str, expected: str) -> UnwritableResource:
-    return UnwritableResource(f"{path}: found {found}, expected {expected}")
+def _unwritable(path: str, found: str, expected: str) -> UnwritableResourceError:
+    return UnwritableResourceError(f"{path}: found {found}, expected {expected}")
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     return repr(value) if isinstance(value, str) and len(value) < 40 else f"a {type(value).__name__}"

@@ -43,10 +43,10 @@ def probe(
     """
     from drivers.hl7.tools.probe import probe_receiver
     from gateway.aio.loop import run
-    from gateway.terminal.document_audit import TerminalDocuments
+    from gateway.terminal.document_audit import TerminalDocumentAudit
 
     tls = TlsFiles(ca=ca, cert=cert, key_file=key_file) if ca or cert else None
-    audit = None if file is None else TerminalDocuments(state)
+    audit = None if file is None else TerminalDocumentAudit(state)
     raise SystemExit(run(probe_receiver(host, file, audit, tls=tls, timeout_s=timeout_ns / 1e9)))
 
 

@@ -8,15 +8,15 @@ from pathlib import Path
 
 from drivers.hl7.client import MllpClient
 from drivers.hl7.exchange import Exchange
-from drivers.hl7.wire.answers import Answer
+from drivers.hl7.wire.acks import Ack
 from drivers.hl7.wire.batches import split
-from drivers.hl7.wire.message import as_sent
+from drivers.hl7.wire.message import prepare_for_sending
 from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
+from gateway.config.bounded_read import read_bounded
 from gateway.config.values import HostPort
-from gateway.config.whole_file import read_whole
 from gateway.core.errors import GatewayError
-from gateway.terminal.document_audit import TerminalDocuments
+from gateway.terminal.document_audit import TerminalDocumentAudit
 from gateway.terminal.text import echo
 
 FILE_BYTES_MAX = 200_000_000
@@ -25,7 +25,7 @@ FILE_BYTES_MAX = 200_000_000
 async def probe_receiver(
     host: HostPort,
     file: Path | None,
-    audit: TerminalDocuments | None,
+    audit: TerminalDocumentAudit | None,
     *,
     tls: TlsFiles | None,
     timeout_s: float,
@@ -37,8 +37,8 @@ async def probe_receiver(
     messages = [] if file is None else _read(file)
     exchange: Exchange | None = None
 
-    def on_ack(ack: Answer) -> None:
-        if exchange is None or not exchange.take(ack):
+    def on_ack(ack: Ack) -> None:
+        if exchange is None or not exchange.record_ack(ack):
             echo(f"ignored an acknowledgement of another message: {ack.code} {ack.control_id}")
         elif not exchange.outcome.done():
             echo(f"  {ack.code}: stored; the application acknowledgement follows later")
@@ -70,7 +70,7 @@ async def probe_receiver(
             ack = exchange.outcome.result()
             echo(f"  {ack.code}{ack.reason and f': {ack.reason}'}, {_ms(started)}")
             code = code or int(not ack.is_positive)
-        elif exchange.is_answered_always and not exchange.is_stored:
+        elif exchange.is_ack_required and not exchange.is_stored:
             reason = pump.lost.result() if pump.lost.done() else f"timed out after {timeout_s:g} s"
             echo(f"  no acknowledgement: {reason}")
             code = 1
@@ -80,10 +80,10 @@ async def probe_receiver(
 
 def _read(file: Path) -> list[bytes]:
     try:
-        data = read_whole(file, FILE_BYTES_MAX)
+        data = read_bounded(file, FILE_BYTES_MAX)
     except OSError as error:
         raise GatewayError(f"{file}: {error.strerror}") from None
-    messages = [as_sent(message) for message in split(data)]
+    messages = [prepare_for_sending(message) for message in split(data)]
     if not messages:
         raise GatewayError(f"{file}: found no HL7 message, expected one that starts with MSH")
     return messages

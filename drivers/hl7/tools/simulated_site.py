@@ -7,7 +7,7 @@ import contextlib
 from datetime import UTC, datetime
 
 from drivers.hl7.config import Hl7Source
-from drivers.hl7.tools.simulation import deliver, destination_at, measured, vital_signs
+from drivers.hl7.tools.simulation import deliver, destination_at, vital_signs, vital_signs_at
 from gateway.client.simulate.site import SimulatedSite
 from gateway.config.values import HostPort
 
@@ -27,7 +27,7 @@ async def _monitor(plant: SimulatedSite, source: str, address: HostPort) -> None
         while True:
             number, seconds = plant.clock.wall_ns() // 10**9, plant.second()
             at = datetime.fromtimestamp(number, UTC)
-            for code, value in measured(seconds).items():
+            for code, value in vital_signs_at(seconds).items():
                 plant.witness.sent(source, f"{code} at {at.isoformat()}", value)
             message = vital_signs(number, patient="SIM-1", at=at, seconds=seconds)
             await deliver(destination, number, message, say=lambda _line: None)

@@ -12,7 +12,7 @@ from typing import Final
 
 from drivers.hl7.config import Hl7Destination as DestinationModel
 from drivers.hl7.destination import Hl7Destination
-from drivers.hl7.wire.answers import Fault, codes_for, make_answer
+from drivers.hl7.wire.acks import ErrorDetail, ack_codes, make_ack
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import END, escape
 from drivers.hl7.wire.mllp import MllpSession
@@ -36,7 +36,7 @@ VITAL_SIGNS: Final = (  # LOINC code, name, UCUM unit, typical value, amplitude,
 )
 
 
-def measured(seconds: float) -> dict[str, str]:
+def vital_signs_at(seconds: float) -> dict[str, str]:
     """Return the formatted vital sign values at a time in seconds, by LOINC code."""
     values = {}
     for row, (code, _, _, usual, range_, digits) in enumerate(VITAL_SIGNS, 1):
@@ -53,7 +53,7 @@ def vital_signs(number: int, *, patient: str, at: datetime, seconds: float) -> b
         f"PID|||{escape(patient)}^^^SIMULATOR||SIMULATED^PATIENT",
         f"OBR|1|||VITALS^Vital signs^L|||{time}",
     ]
-    values = measured(seconds)
+    values = vital_signs_at(seconds)
     for row, (code, name, unit, *_) in enumerate(VITAL_SIGNS, 1):
         lines.append(f"OBX|{row}|NM|{code}^{name}^LN||{values[code]}|{unit}^^UCUM|||||F|||{time}")
     return "".join(line + END for line in lines).encode()
@@ -106,7 +106,7 @@ async def receive(listen: HostPort, *, answer: str, delay_s: float, for_s: float
             "hl7",
             listen.host,
             listen.port,
-            accept=lambda connection: _Receiving(connection, tasks, answer=answer, delay_s=delay_s),
+            accept=lambda connection: _SimulatedConnection(connection, tasks, answer=answer, delay_s=delay_s),
             clock=SystemClock(),
         )
         serving = tasks.create_task(listener.serve())
@@ -117,7 +117,7 @@ async def receive(listen: HostPort, *, answer: str, delay_s: float, for_s: float
             serving.cancel()
 
 
-class _Receiving:
+class _SimulatedConnection:
     """The `Owner` of one connection to the simulated receiver."""
 
     def __init__(
@@ -126,7 +126,7 @@ class _Receiving:
         self.session: Final = MllpSession(size_max=MESSAGE_BYTES_MAX)
         self._connection: Final = connection
         self._tasks: Final = tasks
-        self._answer: Final = answer
+        self._ack_code: Final = answer
         self._delay_s: Final = delay_s
         self._numbers: Final = count(1)
 
@@ -135,7 +135,7 @@ class _Receiving:
 
     def link_events(self, events: list[bytes]) -> None:
         for message in events:
-            self._tasks.create_task(self._take(message))
+            self._tasks.create_task(self._handle_message(message))
 
     def link_closing(self) -> None:
         """Do nothing, because MLLP has no closing handshake."""
@@ -143,19 +143,21 @@ class _Receiving:
     def link_down(self, reason: str) -> None:
         echo(f"{self._connection.peer} disconnected: {reason}")
 
-    async def _take(self, message: bytes) -> None:
+    async def _handle_message(self, message: bytes) -> None:
         try:
             header = read_header(message)
         except ValueError as error:
             echo(f"{len(message)} bytes: {error}")
             return
         await asyncio.sleep(self._delay_s)
-        codes = () if self._answer == "none" else codes_for(header, self._answer[1])
-        fault = None if self._answer in {"AA", "none"} else Fault("the simulator rejects every message")
+        codes = () if self._ack_code == "none" else ack_codes(header, self._ack_code[1])
+        fault = (
+            None if self._ack_code in {"AA", "none"} else ErrorDetail("the simulator rejects every message")
+        )
         for code in codes:
             time = datetime.now(UTC).strftime("%Y%m%d%H%M%S+0000")
             self.session.send(
-                make_answer(header, code, control_id=f"S{next(self._numbers)}", time=time, fault=fault)
+                make_ack(header, code, control_id=f"S{next(self._numbers)}", time=time, fault=fault)
             )
         self._connection.wake()
         sent_codes = " ".join(codes) or "no acknowledgement"

@@ -13,13 +13,13 @@ from typing import Final
 
 from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.header import read_header
-from drivers.hl7.wire.message import as_sent, named_codec
+from drivers.hl7.wire.message import named_codec, prepare_for_sending
 from gateway.aio.children import python_command
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
 
 FILE_BYTES_MAX: Final = 200_000_000
-WAIT_S: Final = 60.0  # an ordinary message takes 0.1 s
+TIMEOUT_S: Final = 60.0  # an ordinary message takes 0.1 s
 _MISSING: Final = "Error: Missing required child "
 _CHILD: Final = """\
 import sys, tempfile
@@ -40,14 +40,14 @@ def findings(file: Path) -> Iterator[str]:
     if importlib.util.find_spec("hl7apy") is None:
         raise GatewayError("this check needs the hl7apy package: pip install hl7apy")
     try:
-        messages = split(read_whole(file, FILE_BYTES_MAX))
+        messages = split(read_bounded(file, FILE_BYTES_MAX))
     except OSError as error:
         raise GatewayError(f"{file}: {error.strerror or error}") from None
     if not messages:
         raise GatewayError(f"{file}: found no HL7 message, expected one that starts with MSH")
     for number, message in enumerate(messages, 1):
         label = f"{file}: message {number}" if len(messages) > 1 else str(file)
-        missing = _missing(as_sent(message))
+        missing = _missing(prepare_for_sending(message))
         if missing is None:
             yield f"{label}: cannot check the structure: hl7apy cannot parse the message"
         elif not missing:
@@ -65,7 +65,7 @@ def _missing(message: bytes) -> list[str] | None:
             python_command("-c", _CHILD),
             input=text.encode(),
             capture_output=True,
-            timeout=WAIT_S,
+            timeout=TIMEOUT_S,
             check=False,
         )
     except subprocess.TimeoutExpired:

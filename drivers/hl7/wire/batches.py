@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from drivers.hl7.wire.blocks import BLOCK_BYTES, MARK, before_frame_end
-from gateway.core.document import ATTACHED_BYTES_MAX, DocumentTooLarge
+from drivers.hl7.wire.blocks import BLOCK_BYTES, BYTE_ORDER_MARK, before_frame_end
+from gateway.core.document import ATTACHED_BYTES_MAX, DocumentTooLargeError
 
 _HEADS: Final = (b"MSH", b"FHS", b"BHS", b"BTS", b"FTS")
 """The segments that begin or end a message, a file or a batch."""
 _HEAD_BYTES: Final = 4  # the segment name and the field separator
-_BEFORE_HEAD: Final = (b"\r", b"\n", b"\x0b", MARK)
+_BEFORE_HEAD: Final = (b"\r", b"\n", b"\x0b", BYTE_ORDER_MARK)
 
 
 def split(data: bytes) -> list[bytes]:
@@ -27,35 +27,38 @@ def each_message(data: bytes) -> Iterator[bytes]:
     start = None
     for head in _heads(data, 0):
         if start is not None:
-            yield _trimmed(data[start:head])
+            yield _strip_framing(data[start:head])
         start = head if data.startswith(b"MSH", head) else None
     if start is not None:
-        yield _trimmed(data[start:])
+        yield _strip_framing(data[start:])
 
 
 def split_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the messages of a file that is read in chunks. Raises `DocumentTooLarge` for a huge message."""
+    """Yield the messages of a file that is read in chunks.
+
+    Raises `DocumentTooLargeError` for a huge message.
+    """
     buffer, searched, is_message = bytearray(), 0, False
     for chunk in chunks:
         buffer += chunk
         start = 0
         for head in _heads(buffer, searched):
             if is_message:
-                yield _trimmed(bytes(buffer[start:head]))
+                yield _strip_framing(bytes(buffer[start:head]))
             start, is_message = head, buffer.startswith(b"MSH", head)
         del buffer[:start]
         searched = max(0, len(buffer) - _HEAD_BYTES + 1)
         if len(buffer) > ATTACHED_BYTES_MAX:
-            raise DocumentTooLarge(
+            raise DocumentTooLargeError(
                 f"found a message of more than {ATTACHED_BYTES_MAX} bytes, which is the limit for `split`"
             )
     if is_message:
-        yield _trimmed(bytes(buffer))
+        yield _strip_framing(bytes(buffer))
 
 
-def _trimmed(message: bytes) -> bytes:
+def _strip_framing(message: bytes) -> bytes:
     """Remove the end of an MLLP frame, and the byte order mark of the next message."""
-    return before_frame_end(message.removesuffix(MARK))
+    return before_frame_end(message.removesuffix(BYTE_ORDER_MARK))
 
 
 def _heads(data: bytes | bytearray, start: int) -> Iterator[int]:

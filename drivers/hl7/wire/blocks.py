@@ -12,7 +12,7 @@ from typing import Final
 
 BLOCK_BYTES: Final = 128 << 10
 FIELD_BYTES_SHOWN: Final = 65_536  # bytes kept of a long field when a message is read without its attachments
-MARK: Final = b"\xef\xbb\xbf"
+BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 """The byte order mark, which some files and some messages begin with."""
 _FRAME_END: Final = re.compile(rb"\x1c(?=[\r\n\x0b]|\Z)")  # anywhere else, this byte is part of a text
 
@@ -39,7 +39,7 @@ def before_frame_end(data: bytes) -> bytes:
     return data
 
 
-def with_one_end(data: bytes) -> bytes:
+def normalise_terminators(data: bytes) -> bytes:
     """Replace each LF that ends a segment with CR, in a message that has both.
 
     An LF that is not followed by a segment name and the field separator is part of a text and stays.

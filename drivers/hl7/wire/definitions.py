@@ -12,7 +12,7 @@ _VERSIONS: Final = "2.0 2.0D 2.1 2.2 2.3 2.3.1 2.3.2 2.4 2.5 2.5.1 2.6 2.7 2.7.1
 VERSIONS: Final = tuple(_VERSIONS.split())
 """The values of MSH-12.1 (table 0104)."""
 PROCESSING_IDS: Final = ("P", "T", "D")  # MSH-11.1, table 0103
-WHEN_TO_ANSWER: Final = ("AL", "NE", "ER", "SU")  # MSH-15 and MSH-16, table 0155
+ACK_CONDITIONS: Final = ("AL", "NE", "ER", "SU")  # MSH-15 and MSH-16, table 0155
 OTHER_CHARACTER_SETS: Final = (
     "CNS 11643-1992", "UNICODE UTF-16", "UNICODE UTF-32",
 )  # fmt: skip

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from drivers.hl7.wire.definitions import WHEN_TO_ANSWER
-from drivers.hl7.wire.message import DEFAULT, MARK, NULL, Delimiters, delimiters_of, unescape
+from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
+from drivers.hl7.wire.definitions import ACK_CONDITIONS
+from drivers.hl7.wire.message import DEFAULT, NULL, Delimiters, parse_delimiters, unescape
 
 # Limit (HL7): Bytes of `MSH` that are read to acknowledge a message.
 # Beyond: Later fields count as empty. The message is stored in full.
@@ -44,7 +45,7 @@ class MessageHeader(NamedTuple):
 
         Invalid values in MSH-15 and MSH-16 are ignored.
         """
-        return self.accept_answer in WHEN_TO_ANSWER or self.application_answer in WHEN_TO_ANSWER
+        return self.accept_answer in ACK_CONDITIONS or self.application_answer in ACK_CONDITIONS
 
     @property
     def event(self) -> str:
@@ -80,7 +81,7 @@ def read_header(message: bytes) -> MessageHeader:
 
     Raises ValueError with a message for the user if there is no valid MSH.
     """
-    message = message[:HEADER_BYTES_MAX].removeprefix(MARK)
+    message = message[:HEADER_BYTES_MAX].removeprefix(BYTE_ORDER_MARK)
     if message[:3] != b"MSH" or len(message) < 8:
         raise ValueError("found no MSH segment at the start, expected an HL7 v2 message")
     if (end := message.find(b"\r")) >= 0:
@@ -88,8 +89,10 @@ def read_header(message: bytes) -> MessageHeader:
     if (end := message.find(b"\n")) >= 0:
         message = message[:end]
     line = message.decode("latin-1")
-    delimiters = delimiters_of(f"{line}    "[:16])
-    return header_of([delimiters.field, *line.split(delimiters.field)], delimiters)  # MSH-1 is the separator
+    delimiters = parse_delimiters(f"{line}    "[:16])
+    return build_header(
+        [delimiters.field, *line.split(delimiters.field)], delimiters
+    )  # MSH-1 is the separator
 
 
 def salvage_header(message: bytes) -> MessageHeader | None:
@@ -97,17 +100,17 @@ def salvage_header(message: bytes) -> MessageHeader | None:
 
     Return None if there is no MSH segment with a usable field separator.
     """
-    match = _SALVAGEABLE.match(message[:HEADER_BYTES_MAX].removeprefix(MARK))
+    match = _SALVAGEABLE.match(message[:HEADER_BYTES_MAX].removeprefix(BYTE_ORDER_MARK))
     if match is None:
         return None
     line = match[0].decode("latin-1")
     field = line[3]
     if field in DEFAULT.encoding:
         return None
-    return header_of([field, *line.split(field)], DEFAULT._replace(field=field))
+    return build_header([field, *line.split(field)], DEFAULT._replace(field=field))
 
 
-def header_of(fields: Sequence[str], delimiters: Delimiters) -> MessageHeader:
+def build_header(fields: Sequence[str], delimiters: Delimiters) -> MessageHeader:
     """Build a header from the fields of an MSH segment, where `fields[3]` is MSH-3."""
     fields = [*fields, *_NONE[len(fields) :]]
     type_, _, rest = fields[9].partition(delimiters.component)

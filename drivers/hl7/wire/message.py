@@ -10,9 +10,14 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from drivers.hl7.wire.blocks import BLOCK_BYTES, before_frame_end, segment_blocks, with_one_end
-from drivers.hl7.wire.blocks import MARK as MARK  # noqa: PLC0414 - exported
-from gateway.core.document import DocumentTooLarge
+from drivers.hl7.wire.blocks import (
+    BLOCK_BYTES,
+    BYTE_ORDER_MARK,
+    before_frame_end,
+    normalise_terminators,
+    segment_blocks,
+)
+from gateway.core.document import DocumentTooLargeError
 
 # Limit (HL7): Segments in a message that a map or `where` reads.
 # Beyond: The source rejects it (`AE`) if `where` needs it, or if all its routes have a map.
@@ -53,8 +58,8 @@ _CODECS_BY_ALIAS: Final = {
 _HEADER: Final = re.compile(rb"[^\r\n]*")
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")  # a segment name
 _TO_ASCII: Final = b"\x1b(B"  # ISO 2022
-_BEFORE: Final = b"\x0b\r\n \t"
-_BEHIND: Final = b"\x1c\r\n"
+_LEADING_BYTES: Final = b"\x0b\r\n \t"
+_TRAILING_BYTES: Final = b"\x1c\r\n"
 _HEX: Final = re.compile(r"X((?:[0-9A-Fa-f]{2})+)")
 _SKIP: Final = re.compile(r"\.sp ?\+?(\d{0,2})")
 _SPACES: Final = re.compile(r"\.sk ?\+?(\d{0,2})")
@@ -146,11 +151,11 @@ def parse(data: bytes, *, is_lenient: bool = False) -> Message:
     byte order mark. With `is_lenient`, invalid bytes become replacement characters and any line counts as a
     segment, which is good enough for routing but not for translation.
     """
-    data = data.removeprefix(MARK).lstrip(_BEFORE).rstrip(_BEHIND)
+    data = data.removeprefix(BYTE_ORDER_MARK).lstrip(_LEADING_BYTES).rstrip(_TRAILING_BYTES)
     if data[:3] != b"MSH" or len(data) < 8:
         raise ValueError("found no MSH segment at the start, expected an HL7 v2 message")
-    delimiters = delimiters_of(data[:16].decode("latin-1").split("\n", 1)[0])
-    data = with_one_end(data)
+    delimiters = parse_delimiters(data[:16].decode("latin-1").split("\n", 1)[0])
+    data = normalise_terminators(data)
     end = b"\r" if b"\r" in data else b"\n"
     stop = data.find(end)
     header = (data if stop < 0 else data[:stop]).decode("latin-1").split(delimiters.field, 18)
@@ -174,7 +179,7 @@ def parse(data: bytes, *, is_lenient: bool = False) -> Message:
             )
             raise ValueError(f"found invalid bytes in segment {number}, expected {expected}") from None
         if len(lines) > SEGMENTS_MAX:
-            raise DocumentTooLarge(f"found more than {SEGMENTS_MAX} segments, which is the limit")
+            raise DocumentTooLargeError(f"found more than {SEGMENTS_MAX} segments, which is the limit")
     if not is_lenient:
         field = delimiters.field
         starts = {line[:4] for line in lines}
@@ -193,18 +198,18 @@ def _lines(text: str, end: str) -> list[str]:
     return [line.strip("\n") for line in text.split(end) if line and not line.isspace()]
 
 
-def as_sent(data: bytes) -> bytes:
+def prepare_for_sending(data: bytes) -> bytes:
     """Prepare a message from a file for sending: remove the byte order mark and framing, and end segments
     with CR.
 
     A message that is already in this form is returned byte for byte.
     """
-    data = data.removeprefix(MARK)
+    data = data.removeprefix(BYTE_ORDER_MARK)
     if data[:1] == b"\x0b":
         data = before_frame_end(data[1:])
     if b"\r" not in data:
         return data.replace(b"\n", b"\r")
-    data = with_one_end(data).replace(b"\r\n", b"\r")
+    data = normalise_terminators(data).replace(b"\r\n", b"\r")
     return data.rstrip(b"\n") + b"\r" if data.endswith(b"\n") else data
 
 
@@ -219,7 +224,7 @@ def with_character_set(message: bytes, delimiters: Delimiters, name: str) -> byt
     return field.join(fields) + rest
 
 
-def delimiters_of(start: str) -> Delimiters:
+def parse_delimiters(start: str) -> Delimiters:
     """Parse the delimiters from the start of a message. Raises ValueError with a message for the user."""
     if start.startswith(_USUAL):
         return DEFAULT
@@ -268,22 +273,22 @@ def unescape(text: str, delimiters: Delimiters, codec: str) -> str:
         code, is_closed = parts[at], at + 1 < len(parts)
         meaning = replacements.get(code) if is_closed else None
         if meaning is None and is_closed:
-            meaning = _meaning(code, codec, escape)
+            meaning = _resolve_sequence(code, codec, escape)
         if meaning is None:  # a lone escape character
             output += [escape, code]
             at += 1
         else:
-            switched = _switched(code, parts[at + 1])
+            switched = _decode_after_charset_switch(code, parts[at + 1])
             output += [meaning, parts[at + 1]] if switched is None else [switched]
             at += 2
-    return _with_own_line_ends("".join(output))
+    return _normalise_line_breaks("".join(output))
 
 
-def _with_own_line_ends(text: str) -> str:
+def _normalise_line_breaks(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text
 
 
-def _switched(code: str, text: str) -> str | None:
+def _decode_after_charset_switch(code: str, text: str) -> str | None:
     """Decode the text after a sequence that switches the character set.
 
     Return None if it is not such a known sequence.
@@ -298,9 +303,9 @@ def _switched(code: str, text: str) -> str | None:
     return None if "\x1b" in decoded else decoded
 
 
-def _meaning(code: str, codec: str, escape: str) -> str | None:
+def _resolve_sequence(code: str, codec: str, escape: str) -> str | None:
     if digits := _HEX.fullmatch(code):
-        decoded = _decoded(bytes.fromhex(digits[1]), codec)
+        decoded = _try_decode(bytes.fromhex(digits[1]), codec)
         if decoded is not None:
             return decoded
     if _INDENT.fullmatch(code):
@@ -312,7 +317,7 @@ def _meaning(code: str, codec: str, escape: str) -> str | None:
     return f"{escape}{code}{escape}" if _OTHER.fullmatch(code) else None
 
 
-def _decoded(data: bytes, codec: str) -> str | None:
+def _try_decode(data: bytes, codec: str) -> str | None:
     try:
         return data.decode(codec)
     except UnicodeDecodeError:
@@ -324,7 +329,7 @@ def escape(text: str, delimiters: Delimiters = DEFAULT) -> str:
 
     Line breaks become the .br sequence, and other control characters hexadecimal ones.
     """
-    text = _with_own_line_ends(text)
+    text = _normalise_line_breaks(text)
     if text == NULL:
         return f"{delimiters.escape}X2222{delimiters.escape}"  # two literal quotation marks, not a deletion
     table = _escape_table(delimiters)
@@ -362,7 +367,7 @@ def codec_by_name(name: str) -> str | None:
     return CHARACTER_SETS.get(name.strip()) or _CODECS_BY_ALIAS.get(re.sub(r"[\s_/-]", "", name.upper()))
 
 
-def codec_of(character_set: str) -> str:
+def lookup_codec(character_set: str) -> str:
     """Return the Python codec for an MSH-18 value. Raises ValueError if it is unknown."""
     codec = codec_by_name(character_set)
     if codec is None:

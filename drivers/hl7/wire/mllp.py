@@ -31,12 +31,12 @@ _UNFRAMED: Final = (
 They would otherwise wait for an acknowledgement forever.
 """
 _BETWEEN: Final = b"\x00\t\n\r \x1c"  # harmless bytes that may occur between messages
-_BEHIND_END: Final = b"\r\n\x0b"
+_AFTER_END: Final = b"\r\n\x0b"
 _FRAME_END: Final = re.compile(rb"\x1c(?=[\r\n\x0b]|\Z)")
 LARGE_BYTES: Final = 256 << 10  # from this size on, the growth of an unfinished message is reported
 
 
-def framed(message: bytes) -> bytes:
+def frame_message(message: bytes) -> bytes:
     """Return a message with its frame."""
     return START + message + _LAST_TWO
 
@@ -56,7 +56,7 @@ class MllpSession:
         self.noise_bytes = 0  # bytes received outside of messages
         self.unfinished = 0  # messages that were interrupted by the start of a new one
         self.is_broken = False  # the peer violated the protocol
-        self.is_read = True  # False while reading is paused, when a stall is not the peer's fault
+        self.is_reading = True  # False while reading is paused, when a stall is not the peer's fault
         self._size_max: Final = size_max
         self._buffer = bytearray()
         self._is_inside = False
@@ -67,7 +67,7 @@ class MllpSession:
         self._to_send: list[bytes] = []
 
     @property
-    def held_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """The buffered size of an incomplete message."""
         return len(self._buffer)
 
@@ -94,9 +94,9 @@ class MllpSession:
         self._buffer += data
         self._ends_ns = None
         messages: list[bytes] = []
-        while self._buffer and (self._is_inside or self._begin()):
+        while self._buffer and (self._is_inside or self._find_start()):
             end = self._buffer.find(END, self._searched)
-            if 0 <= end < len(self._buffer) - 1 and self._buffer[end + 1] not in _BEHIND_END:
+            if 0 <= end < len(self._buffer) - 1 and self._buffer[end + 1] not in _AFTER_END:
                 # that byte was a control character within the text
                 later = _FRAME_END.search(self._buffer, end)
                 end = -1 if later is None else later.start()
@@ -106,7 +106,7 @@ class MllpSession:
             if end + 1 == len(self._buffer):
                 self._searched, self._ends_ns = end, now_ns + LAST_BYTE_NS
                 break
-            messages.append(self._take(end))
+            messages.append(self._extract_message(end))
         if self._is_inside and len(self._buffer) > self._size_max:
             raise self._broken(f"a message of more than {self._size_max} bytes, which is the limit")
         self._stalls_ns = now_ns + STALL_NS if self._is_inside else None
@@ -143,10 +143,10 @@ class MllpSession:
         """Accept a message whose final CR was omitted, or raise for a stalled one."""
         if self._ends_ns is not None:
             self._ends_ns = self._stalls_ns = None
-            return [self._take(self._searched)]
+            return [self._extract_message(self._searched)]
         if self._stalls_ns is None:
             return []
-        if self.is_read:
+        if self.is_reading:
             raise self._broken(f"an incomplete message that stalled, {_FRAME}")
         self._stalls_ns = now_ns + STALL_NS
         return []
@@ -157,7 +157,7 @@ class MllpSession:
         self.is_broken = True
         return RemoteProtocolError(problem)
 
-    def _begin(self) -> bool:
+    def _find_start(self) -> bool:
         """Find the start of the next message.
 
         Raises `RemoteProtocolError` if the peer does not speak MLLP.
@@ -181,7 +181,7 @@ class MllpSession:
         self._is_inside, self._searched, self._noise = True, 0, 0
         return True
 
-    def _take(self, end: int) -> bytes:
+    def _extract_message(self, end: int) -> bytes:
         with memoryview(self._buffer) as view:  # copy only once, because the message may be large
             message = bytes(view[:end])
         del self._buffer[: end + 1]

@@ -24,7 +24,7 @@ def to_iso(text: str) -> str:
     Raises ValueError with a message for the user.
     """
     match = _DTM.fullmatch(text)
-    if match is None or not _is_sound(match[1], match.groups()[1:6]):
+    if match is None or not _is_valid_time(match[1], match.groups()[1:6]):
         raise ValueError("expected a time such as 20080815 or 20080815103000-0700")
     year, month, day, hour, minute, second, fraction, zone = match.groups()
     date = "-".join(filter(None, (year, month, day)))
@@ -41,14 +41,14 @@ def from_iso(text: str) -> str:
     Raises ValueError with a message for the user.
     """
     match = _ISO.fullmatch(text)
-    if match is None or not _is_sound(match[1], match.groups()[1:6]):
+    if match is None or not _is_valid_time(match[1], match.groups()[1:6]):
         raise ValueError("expected a time such as 2008-08-15 or 2008-08-15T10:30:00-07:00")
     *digits, fraction, zone = match.groups()
     offset = "+0000" if zone == "Z" else (zone or "").replace(":", "")
     return "".join(filter(None, digits)) + (fraction or "")[:5] + offset
 
 
-def _is_sound(year: str, numbers: tuple[str | None, ...]) -> bool:
+def _is_valid_time(year: str, numbers: tuple[str | None, ...]) -> bool:
     pairs = zip(numbers, _LIMITS, strict=True)
     if year == "0000" or not all(
         number is None or low <= int(number) <= high for number, (low, high) in pairs

@@ -41,7 +41,7 @@ def is_time(text: str) -> bool:
     return _TIME.fullmatch(text) is not None
 
 
-def is_moment(text: str) -> bool:
+def is_timestamp(text: str) -> bool:
     """Return whether text is a valid TS or DTM: YYYY[MM[DD[HH[MM[SS[.S[S[S[S]]]]]]]]][+/-ZZZZ]."""
     match = _MOMENT.fullmatch(text)
     return match is not None and is_date(match[1])
@@ -52,7 +52,7 @@ def is_count(text: str) -> bool:
     return text.isascii() and text.isdigit() and len(text) <= 4
 
 
-_MOMENT_TYPE: Final = ValueType(is_moment, "a time such as 20260131 or 20260131080500+0100")
+_MOMENT_TYPE: Final = ValueType(is_timestamp, "a time such as 20260131 or 20260131080500+0100")
 VALUE_TYPES: Final[Mapping[str, ValueType]] = {
     "NM": ValueType(is_number, "a number such as 4.1"),
     "DT": ValueType(is_date, "a date such as 20260131"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from gateway.client.simulate.command import station_command
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.terminal.options import FILE
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def probe(
     from drivers.iec104.link import Iec104Link
     from drivers.iec104.timestamps import Zone
     from drivers.iec104.tools.file_transfer import deliver, fetch
-    from drivers.iec104.tools.probe import ACTIONS, decode, question_of
+    from drivers.iec104.tools.probe import ACTIONS, build_request, decode
     from drivers.iec104.tools.probe import probe as ask
     from gateway.client.link_keys import open_tls
     from gateway.client.probe.links import link_of_config, link_of_options
@@ -166,7 +166,7 @@ def probe(
                 is_sure=is_sure,
             )
         )
-    request = question_of(
+    request = build_request(
         action,
         tuple(action_args),
         station=station,
@@ -182,12 +182,12 @@ def probe(
 
 
 def _span(start: str, end: str) -> tuple[int, int]:
-    from gateway.config.time_parsing import moment_ns
+    from gateway.config.time_parsing import parse_time_ns
 
     times_ns = []
     for option, text in (("--from", start), ("--to", end)):
         try:
-            times_ns.append(moment_ns(text, time.time_ns()))
+            times_ns.append(parse_time_ns(text, time.time_ns()))
         except ValueError as error:
             raise click.UsageError(f"{option}: {error}") from None
     if times_ns[0] >= times_ns[1]:
@@ -199,7 +199,7 @@ def _contents(path: Path) -> bytes:
     from drivers.iec104.wire.files import FILE_SIZE_MAX
 
     try:
-        return read_whole(path, FILE_SIZE_MAX)
+        return read_bounded(path, FILE_SIZE_MAX)
     except OSError as error:
         raise click.UsageError(f"send: cannot read {path}: {error.strerror}") from None
 

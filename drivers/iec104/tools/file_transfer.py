@@ -15,11 +15,11 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.describe import describe_asdu
 from drivers.iec104.wire.file_transfer import FileSender
-from drivers.iec104.wire.files import AcknowledgeQualifier, Fetch
+from drivers.iec104.wire.files import AcknowledgeQualifier, FileReceiver
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import is_meant
+from gateway.client.probe.links import confirm_request
 
 
 def fetch(
@@ -42,13 +42,13 @@ def fetch(
     """
     zone = Zone(link.time_zone)
     tags = None if span is None else (zone.write(span[0]), zone.write(span[1]))
-    transfer = Fetch(common_address=station, address=0, name=name)
+    transfer = FileReceiver(common_address=station, address=0, name=name)
 
     async def run() -> None:
         async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
-            client.send(transfer.begin(tags))
+            client.send(transfer.start(tags))
             async for asdu in client.responses(within_s, lambda: len(transfer.data)):
-                for response in transfer.take(asdu):
+                for response in transfer.handle(asdu):
                     client.send(response)
                 if transfer.is_done:
                     return
@@ -82,9 +82,9 @@ def deliver(
     Raises `LinkError` or `click.UsageError`.
     """
     description = f"station at {link.host}: file {name} of station {station}, {len(data)} octets"
-    if not is_meant(description, is_sure=is_sure):
+    if not confirm_request(description, is_sure=is_sure):
         return 1
-    offer = FileSender(data, segment_size=link.codec().segment_room())
+    offer = FileSender(data, segment_size=link.codec().segment_capacity())
     size = len(data).to_bytes(3, "little")
     ready = Asdu(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER, station, (0,), ((name,), (size,), (0,)))
 
@@ -92,11 +92,11 @@ def deliver(
         async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
             client.send(ready)
             async for asdu in client.responses(within_s, lambda: len(data)):
-                if asdu.type_id not in _OF_FILES or asdu.common_address != station:
+                if asdu.type_id not in _FILE_TYPES or asdu.common_address != station:
                     continue
                 if asdu.type_id not in _CALLS or asdu.negative:
                     return f"rejected: {describe_asdu(asdu)}"
-                for response in offer.take(asdu) or ():
+                for response in offer.handle(asdu) or ():
                     client.send(response)
                 if offer.is_done:
                     is_taken = asdu.type_id == TypeId.F_AF_NA_1 and asdu.column("afq")[:1] == (
@@ -111,4 +111,4 @@ def deliver(
 
 
 _CALLS: Final = frozenset({TypeId.F_SC_NA_1, TypeId.F_AF_NA_1})
-_OF_FILES: Final = _CALLS | {TypeId.F_FR_NA_1}
+_FILE_TYPES: Final = _CALLS | {TypeId.F_FR_NA_1}

@@ -22,13 +22,13 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire import elements as e
 from drivers.iec104.wire.apci import Framer
 from drivers.iec104.wire.asdu import Asdu, Codec
-from drivers.iec104.wire.describe import cause_words, describe_asdu, describe_frame, time_words
+from drivers.iec104.wire.describe import describe_asdu, describe_cause, describe_frame, describe_time_tag
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.files import LAST_ENTRY, Call
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause, TypeId
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
-from gateway.client.probe.links import is_meant, shown
+from gateway.client.probe.links import confirm_request, format_value
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from gateway.core.quality import describe
@@ -37,7 +37,7 @@ ACTIONS: Final = (
     "interrogate", "counters", "read", "command", "parameter", "clock", "test", "reset", "listen", "files",
     "file", "send",
 )  # fmt: skip
-_NEEDED: Final = {
+_ARGUMENT_COUNTS: Final = {
     "read": 1,
     "command": 2,
     "parameter": 2,
@@ -53,7 +53,7 @@ FREEZES: Final = {
 PARAMETERS: Final = ("P_ME_NA_1", "P_ME_NB_1", "P_ME_NC_1", "P_AC_NA_1")
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A probe request: the ASDUs to send, in order, and the response that completes it.
 
     It has no ASDUs when only listening.
@@ -77,7 +77,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
         return asdu.type_id == last.type_id and (asdu.negative or asdu.cause == self.last_cause)
 
 
-def question_of(
+def build_request(
     action: str,
     arguments: tuple[str, ...],
     *,
@@ -89,9 +89,9 @@ def question_of(
     pulse: str,
     kind: int = 1,
     freeze: str = "none",
-) -> Question:
+) -> ProbeRequest:
     """Build the request from the command-line arguments. Raises `click.UsageError`."""
-    needed = _NEEDED.get(action, 0)
+    needed = _ARGUMENT_COUNTS.get(action, 0)
     if len(arguments) != needed:
         expected = ("no arguments", "ADDRESS", "ADDRESS and VALUE")[needed]
         raise click.UsageError(
@@ -99,48 +99,48 @@ def question_of(
         )
     if action == "interrogate":
         octet = e.QOI_STATION + (group or 0)
-        return Question(
+        return ProbeRequest(
             asdus=(_asdu(TypeId.C_IC_NA_1, station, octet),), last_cause=Cause.ACTIVATION_TERMINATION
         )
     if action == "counters" and group is not None and group > COUNTER_GROUPS:
         raise click.UsageError(f"--group: found {group}, expected 1 to {COUNTER_GROUPS} for counters")
     if action == "counters" and freeze != "none":
         octet = e.counter_interrogation(group or e.QCC_GENERAL, FREEZES[freeze])
-        return Question(
+        return ProbeRequest(
             asdus=(_asdu(TypeId.C_CI_NA_1, station, octet),),
             last_cause=Cause.ACTIVATION_CONFIRMATION,
             changes=f"counters: {freeze.replace('_', ' and ')}",
         )
     if action == "counters":
         octet = e.counter_interrogation(group or e.QCC_GENERAL)
-        return Question(
+        return ProbeRequest(
             asdus=(_asdu(TypeId.C_CI_NA_1, station, octet),), last_cause=Cause.ACTIVATION_TERMINATION
         )
     if action == "read":
         asdu = Asdu(TypeId.C_RD_NA_1, Cause.REQUEST, station, (_address(arguments[0]),))
-        return Question(asdus=(asdu,))
+        return ProbeRequest(asdus=(asdu,))
     if action == "clock":
         now = zone.write(time.time_ns())
-        return Question(
+        return ProbeRequest(
             asdus=(_asdu(TypeId.C_CS_NA_1, station, now),),
             last_cause=Cause.ACTIVATION_CONFIRMATION,
-            changes=f"set its clock to {time_words(now)} ({zone.name})"
+            changes=f"set its clock to {describe_time_tag(now)} ({zone.name})"
             + ("" if SystemClock().is_synchronised() else ", although the local clock is not synchronised"),
         )
     if action == "test":
         asdu = _asdu(TypeId.C_TS_TA_1, station, 1, zone.write(time.time_ns()))
-        return Question(asdus=(asdu,), last_cause=Cause.ACTIVATION_CONFIRMATION)
+        return ProbeRequest(asdus=(asdu,), last_cause=Cause.ACTIVATION_CONFIRMATION)
     if action == "reset":
-        return Question(
+        return ProbeRequest(
             asdus=(_asdu(TypeId.C_RP_NA_1, station, 1),),
             last_cause=Cause.ACTIVATION_CONFIRMATION,
             changes="reset its process: the station restarts",
         )
     if action == "listen":
-        return Question(asdus=())
+        return ProbeRequest(asdus=())
     if action == "files":
         call = Asdu(TypeId.F_SC_NA_1, Cause.REQUEST, station, (0,), ((0,), (0,), (int(Call.DIRECTORY),)))
-        return Question(asdus=(call,))
+        return ProbeRequest(asdus=(call,))
     if action == "parameter":
         return _parameter(arguments, station=station, type_name=type_name, kind=kind)
     return _command(arguments, station=station, zone=zone, type_name=type_name, selects=selects, pulse=pulse)
@@ -149,7 +149,7 @@ def question_of(
 def probe(
     link: Iec104Link,
     tls: ssl.SSLContext | None,
-    request: Question,
+    request: ProbeRequest,
     *,
     within_s: float,
     is_sure: bool,
@@ -159,10 +159,10 @@ def probe(
 
     Return 0 on success and 1 on rejection or timeout. Raises `LinkError` or `click.UsageError`.
     """
-    if request.changes and not is_meant(f"station at {link.host}: {request.changes}", is_sure=is_sure):
+    if request.changes and not confirm_request(f"station at {link.host}: {request.changes}", is_sure=is_sure):
         return 1
     return run_loop(
-        _ask(
+        _run_request(
             OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo),
             request,
             within_s,
@@ -173,9 +173,9 @@ def probe(
     )
 
 
-async def _ask(
+async def _run_request(
     client: OneShotClient,
-    request: Question,
+    request: ProbeRequest,
     within_s: float,
     link: Iec104Link,
     echo: Callable[[str], None],
@@ -188,13 +188,13 @@ async def _ask(
         if is_sure and request.changes:
             echo(f"! {request.changes}")
         if not request.asdus:
-            async for asdu in client.heard(within_s):
+            async for asdu in client.receive(within_s):
                 _print(asdu, zone, echo)
             return 0
         for number, sent in enumerate(request.asdus, 1):
             echo(f"> {describe_asdu(sent)}")
             client.send(sent)
-            end = await _answer(client, request, number < len(request.asdus), within_s, zone, echo)
+            end = await _wait_for_response(client, request, number < len(request.asdus), within_s, zone, echo)
             if end is None:
                 echo(f"no response within {within_s:g} s")
                 return 1
@@ -203,9 +203,9 @@ async def _ask(
     return 0
 
 
-async def _answer(
+async def _wait_for_response(
     client: OneShotClient,
-    request: Question,
+    request: ProbeRequest,
     has_more: bool,  # noqa: FBT001 - an execution follows this selection
     within_s: float,
     zone: Zone,
@@ -236,16 +236,16 @@ def value_lines(asdu: Asdu, zone: Zone) -> Iterator[str]:
     for row, address in enumerate(asdu.addresses):
         quality = read.quality[row] if isinstance(read.quality, tuple) else read.quality
         octets = asdu.columns[-1][row] if has_time else b""
-        timestamp = f"  {time_words(octets)} {zone.name}" if has_time else ""
+        timestamp = f"  {describe_time_tag(octets)} {zone.name}" if has_time else ""
         yield (
-            f"  {address:>8}  {shown(read.values[row]):>14}  {describe(quality):<24}"
-            f"{TYPE_NAMES[asdu.type_id]} {cause_words(asdu.cause)}{timestamp}"
+            f"  {address:>8}  {format_value(read.values[row]):>14}  {describe(quality):<24}"
+            f"{TYPE_NAMES[asdu.type_id]} {describe_cause(asdu.cause)}{timestamp}"
         )
 
 
 def _command(
     arguments: tuple[str, ...], *, station: int, zone: Zone, type_name: str | None, selects: bool, pulse: str
-) -> Question:
+) -> ProbeRequest:
     kind = parse_type(type_name) if type_name is not None else None
     type_id = None if kind is None else kind.type_id if kind.is_command else kind.family.command
     if type_id is None:
@@ -272,14 +272,14 @@ def _command(
         )
         for step in steps
     )
-    return Question(
+    return ProbeRequest(
         asdus=asdus,
         last_cause=Cause.ACTIVATION_CONFIRMATION,
         changes=f"command {TYPE_NAMES[type_id]} {arguments[1]} to {target.address}",
     )
 
 
-def _parameter(arguments: tuple[str, ...], *, station: int, type_name: str | None, kind: int) -> Question:
+def _parameter(arguments: tuple[str, ...], *, station: int, type_name: str | None, kind: int) -> ProbeRequest:
     """Build a request that loads a parameter of a measured value, or activates it, in which case VALUE is the
     qualifier (QPA).
     """
@@ -304,7 +304,7 @@ def _parameter(arguments: tuple[str, ...], *, station: int, type_name: str | Non
         (_address(arguments[0]),),
         tuple((element,) for element in row),
     )
-    return Question(
+    return ProbeRequest(
         asdus=(asdu,),
         last_cause=Cause.ACTIVATION_CONFIRMATION,
         changes=f"load {type_name} {arguments[1]} for {arguments[0]}",

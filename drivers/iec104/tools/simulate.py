@@ -12,36 +12,42 @@ from drivers.iec104.config import Iec104Device
 from drivers.iec104.event_encoder import Objects
 from drivers.iec104.link import Iec104Link
 from drivers.iec104.requests import Policy, ServerState
-from drivers.iec104.served import ServedObject, ServedStation, event_type_of, plain_type_of
+from drivers.iec104.served import ServedObject, ServedStation, event_type_of, type_without_timestamp
 from drivers.iec104.server import Iec104Server
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.listener import Limits, Listener
-from gateway.client.simulate.moving import MovingValues
+from gateway.client.simulate.simulated_server import SimulatedValues
 from gateway.client.simulate.site import SimulatedSite
 from gateway.client.simulate.stations import serve_stations
-from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
+from gateway.client.simulated_values import (
+    ValueGenerator,
+    ValueLimits,
+    ValueShape,
+    generator_for,
+    integer_limits,
+)
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
 
 # the most recently started client receives the events
-ANYBODY: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))
+ANY_ADDRESS: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))
 SELECT_NS: Final = 30_000_000_000
 BACKGROUND_NS: Final = 600_000_000_000
-_ROOMS: Final = {  # value limits by family
+_LIMITS: Final = {  # value limits by family
     "single": ValueLimits(shape=ValueShape.SWITCH),
-    "double": whole(16),
-    "step": whole(16),
-    "bitstring": whole(32, is_signed=False),
+    "double": integer_limits(16),
+    "step": integer_limits(16),
+    "bitstring": integer_limits(32, is_signed=False),
     "normalized": ValueLimits(),
-    "scaled": whole(16),
+    "scaled": integer_limits(16),
     "float": ValueLimits(),
-    "counter": whole(32),
+    "counter": integer_limits(32),
 }
-_OTHER: Final = whole(8, is_signed=False)
+_DEFAULT_LIMITS: Final = integer_limits(8, is_signed=False)
 _SPANS: Final = {"step": (-20.0, 20.0), "normalized": (-0.9, 0.9)}
 _STATES: Final = ((1, "off"), (2, "on"))
 
@@ -52,21 +58,21 @@ class Simulated(msgspec.Struct, frozen=True, kw_only=True):
     common_address: int
     layout: Layout
     tags: tuple[Iec104Tag, ...]  # in the order of the layout's points
-    motions: tuple[Motion, ...]
+    motions: tuple[ValueGenerator, ...]
 
 
 def make(
     site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
-) -> tuple[Iec104Server, MovingValues, str]:
+) -> tuple[Iec104Server, SimulatedValues, str]:
     """Return the server for one link, its simulated values, and a list of its common addresses as text."""
     model = spec.model
     assert isinstance(model, Iec104Link)
-    stations = [_simulated(device, seed=seed, clock=clock) for device in site.devices_of(spec.name)]
-    values = MovingValues(
+    stations = [_build_station(device, seed=seed, clock=clock) for device in site.devices_of(spec.name)]
+    values = SimulatedValues(
         {station.layout: station.motions for station in stations}, clock=clock, every_ns=every_ns
     )
     codec, zone = model.codec(), Zone(model.time_zone)
-    served = {station.layout: _served(station) for station in stations}
+    served = {station.layout: _expose_tags(station) for station in stations}
     state = ServerState(
         stations={
             station.common_address: ServedStation(station.common_address, served[station.layout], codec)
@@ -83,7 +89,7 @@ def make(
     server = Iec104Server(
         name=spec.name,
         plant=state,
-        groups={"all": ANYBODY},
+        groups={"all": ANY_ADDRESS},
         objects_of=objects.__getitem__,
         settings=model.settings(Acknowledgement.ON_RECEIPT),
         codec=codec,
@@ -110,7 +116,7 @@ async def simulate_site(plant: SimulatedSite) -> None:
     await serve_stations(plant, "iec104", make, has_events=True)
 
 
-def _simulated(device: DeviceSpec, *, seed: int, clock: Clock) -> Simulated:
+def _build_station(device: DeviceSpec, *, seed: int, clock: Clock) -> Simulated:
     """Build a simulated station.
 
     Command-only tags are sorted first, so that a value at the same address takes precedence.
@@ -129,7 +135,7 @@ def _simulated(device: DeviceSpec, *, seed: int, clock: Clock) -> Simulated:
     )
 
 
-def _motion(point: Point, tag: Iec104Tag, *, seed: int, start_ns: int) -> Motion:
+def _motion(point: Point, tag: Iec104Tag, *, seed: int, start_ns: int) -> ValueGenerator:
     """Return a plausible motion for the point's type, unit and name.
 
     A writable point stays constant until it is written.
@@ -140,10 +146,10 @@ def _motion(point: Point, tag: Iec104Tag, *, seed: int, start_ns: int) -> Motion
     if family in _SPANS and point.low is None:
         low, high = _SPANS[family]
         point = msgspec.structs.replace(point, low=low, high=high)
-    return motion_of(point, _ROOMS.get(family, _OTHER), seed=seed, start_ns=start_ns)
+    return generator_for(point, _LIMITS.get(family, _DEFAULT_LIMITS), seed=seed, start_ns=start_ns)
 
 
-def _served(station: Simulated) -> tuple[ServedObject, ...]:
+def _expose_tags(station: Simulated) -> tuple[ServedObject, ...]:
     """Expose each tag, and its command, at the addresses that a gateway with this configuration uses."""
     objects = []
     for column, (point, tag) in enumerate(zip(station.layout.points, station.tags, strict=True)):
@@ -157,7 +163,7 @@ def _served(station: Simulated) -> tuple[ServedObject, ...]:
                 address=tag.at,
                 family=tag.type.family,
                 event_type=event_type_of(tag.type.family, type_id),
-                plain_type=plain_type_of(tag.type.family, type_id),
+                plain_type=type_without_timestamp(tag.type.family, type_id),
                 command_address=0 if write is None else write.at or tag.at,
             )
         )

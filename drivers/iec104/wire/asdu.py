@@ -200,7 +200,7 @@ class Codec:
         head = bytes((data[0], 1)) + data[2 : self.head_size]
         return self.decode(head + data[self.head_size :][: plan[0].size])
 
-    def named(self, outline: Asdu) -> Sequence[int]:
+    def apparent_addresses(self, outline: Asdu) -> Sequence[int]:
         """Return the apparent object addresses in `outline`, as far as its octets reach. Never raises."""
         body, size, count = outline.raw or b"", self._address_size, outline.count
         if len(body) < size or not count:
@@ -249,7 +249,7 @@ class Codec:
             )
         return data
 
-    def room(self, type_id: int, *, sequence: bool = False) -> int:
+    def capacity(self, type_id: int, *, sequence: bool = False) -> int:
         """Return how many objects of this type fit into one ASDU.
 
         Raises LocalProtocolError for a type without a layout.
@@ -261,7 +261,7 @@ class Codec:
         size = plan[1].size if sequence else plan[0].size
         return min(OBJECTS_MAX, space // size) if size else OBJECTS_MAX
 
-    def segment_room(self) -> int:
+    def segment_capacity(self) -> int:
         """Return how many octets of a file fit into one segment (F_SG_NA_1)."""
         return self.sizes.asdu - self.head_size - self._segment.size
 

@@ -22,10 +22,10 @@ OCTETS_SHOWN_MAX: Final = 64
 _SEGMENT_FIELDS: Final = ("nof", "nos", "segment")
 
 
-def frame_words(direction: str, frame: bytes, codec: Codec, note: str) -> tuple[str, str]:
+def describe_for_frame_log(direction: str, frame: bytes, codec: Codec, note: str) -> tuple[str, str]:
     """Return a frame's hex digits and description for the frame log.
 
-    `direction` is a `gateway.core.frames.Way`.
+    `direction` is a `gateway.core.frames.FrameDirection`.
     """
     if not frame:
         return "", note
@@ -46,7 +46,7 @@ def describe_frame(frame: bytes, codec: Codec) -> str:
     except RemoteProtocolError as error:
         return f"malformed: {error}"
     if decoded.function is not None:
-        return function_words(decoded.function)
+        return describe_function(decoded.function)
     if decoded.send < 0:
         return f"S, acknowledges {decoded.receive}"
     head = f"I {decoded.send}, acknowledges {decoded.receive}"
@@ -56,14 +56,14 @@ def describe_frame(frame: bytes, codec: Codec) -> str:
         return f"{head}, but malformed: {error}: {_octets(decoded.asdu)}"
 
 
-def function_words(function: Function) -> str:
+def describe_function(function: Function) -> str:
     """Describe a U frame function, for example `STARTDT act`."""
     return f"{function.name[:-4]} {function.name[-3:].lower()}"
 
 
 def describe_asdu(asdu: Asdu) -> str:
     """Describe an ASDU: its type, cause, flags, station and objects."""
-    head = f"{TYPE_NAMES.get(asdu.type_id, f'type {asdu.type_id}')} {cause_words(asdu.cause)}"
+    head = f"{TYPE_NAMES.get(asdu.type_id, f'type {asdu.type_id}')} {describe_cause(asdu.cause)}"
     head += ", negative" if asdu.negative else ""
     head += ", test" if asdu.test else ""
     head += f", originator {asdu.originator}" if asdu.originator else ""
@@ -74,7 +74,7 @@ def describe_asdu(asdu: Asdu) -> str:
     objects = []
     for number, address in enumerate(asdu.addresses[:OBJECTS_SHOWN_MAX]):
         field_texts = [
-            _WORDS[name](column[number]) for name, column in zip(fields, asdu.columns, strict=True)
+            _FORMATTERS[name](column[number]) for name, column in zip(fields, asdu.columns, strict=True)
         ]
         objects.append(" ".join([str(address), *filter(None, field_texts)]))
     more = len(asdu.addresses) - OBJECTS_SHOWN_MAX
@@ -82,12 +82,12 @@ def describe_asdu(asdu: Asdu) -> str:
     return f"{head}: {'; '.join(objects)}{tail}" if objects else f"{head}: no object"
 
 
-def cause_words(cause: int) -> str:
+def describe_cause(cause: int) -> str:
     """Describe a cause of transmission, for example `spontaneous` or `cause 55`."""
     return CAUSE_NAMES.get(cause, f"cause {cause}")
 
 
-def quality_words(octet: int) -> str:
+def describe_descriptor(octet: int) -> str:
     """Describe a quality descriptor as `good` or as the flags that are set, such as `IV NT`.
 
     OV and EI appear if the descriptor has them.
@@ -96,7 +96,7 @@ def quality_words(octet: int) -> str:
     return " ".join(flags) or "good"
 
 
-def time_words(octets: bytes) -> str:
+def describe_time_tag(octets: bytes) -> str:
     """Format a CP56Time2a or CP24Time2a as it is on the wire, for example `2008-09-13 16:34:49.834 IV SU`."""
     if len(octets) == 3:
         short = decode_cp24(octets)
@@ -126,7 +126,7 @@ def _octets(data: bytes) -> str:
     return excerpt + (f" … {len(data)} octets" if len(data) > OCTETS_SHOWN_MAX else "")
 
 
-def _named(kind: Any, value: int) -> str:
+def _enum_name(kind: Any, value: int) -> str:
     try:
         return str(kind(value).name).lower().replace("_", " ")
     except ValueError:
@@ -134,15 +134,15 @@ def _named(kind: Any, value: int) -> str:
 
 
 def _single(octet: int) -> str:
-    return f"{'on' if octet & elements.SPI else 'off'} {quality_words(octet & 0xF0)}"
+    return f"{'on' if octet & elements.SPI else 'off'} {describe_descriptor(octet & 0xF0)}"
 
 
 def _double(octet: int) -> str:
-    return f"{_named(DoublePoint, octet & elements.STATE_MASK)} {quality_words(octet & 0xF0)}"
+    return f"{_enum_name(DoublePoint, octet & elements.STATE_MASK)} {describe_descriptor(octet & 0xF0)}"
 
 
 def _protection(octet: int) -> str:
-    return f"{_named(DoublePoint, octet & elements.STATE_MASK)} {quality_words(octet & 0xF8)}"
+    return f"{_enum_name(DoublePoint, octet & elements.STATE_MASK)} {describe_descriptor(octet & 0xF8)}"
 
 
 def _step(octet: int) -> str:
@@ -159,9 +159,9 @@ def _command(states: Callable[[int], str]) -> Callable[[int], str]:
     def describe(octet: int) -> str:
         pulse = octet >> elements.QOC_SHIFT & elements.QOC_MASK
         selects = "select" if octet & elements.SELECT else "execute"
-        length = f", {_named(Pulse, pulse)} pulse" if pulse in (Pulse.SHORT, Pulse.LONG) else ""
+        length = f", {_enum_name(Pulse, pulse)} pulse" if pulse in (Pulse.SHORT, Pulse.LONG) else ""
         if not length and pulse:
-            length = f", {_named(Pulse, pulse)}" if pulse == Pulse.PERSISTENT else f", qualifier {pulse}"
+            length = f", {_enum_name(Pulse, pulse)}" if pulse == Pulse.PERSISTENT else f", qualifier {pulse}"
         return f"{selects} {states(octet & elements.STATE_MASK)}{length}"
 
     return describe
@@ -182,7 +182,7 @@ def _interrogation(octet: int) -> str:
 def _counters(octet: int) -> str:
     request = octet & elements.RQT_MASK
     which = "general" if request == elements.QCC_GENERAL else f"group {request}"
-    return f"{which} {_named(Freeze, octet >> elements.FREEZE_SHIFT)}"
+    return f"{which} {_enum_name(Freeze, octet >> elements.FREEZE_SHIFT)}"
 
 
 def _hexadecimal(digits: int) -> Callable[[int], str]:
@@ -198,7 +198,9 @@ def _action(verb: str, kind: Any) -> Callable[[int], str]:
 
     def describe(octet: int) -> str:
         error = octet >> 4
-        return f"{verb} {_named(kind, octet & ACTION_MASK)}" + (f", {_named(Fault, error)}" if error else "")
+        return f"{verb} {_enum_name(kind, octet & ACTION_MASK)}" + (
+            f", {_enum_name(Fault, error)}" if error else ""
+        )
 
     return describe
 
@@ -207,15 +209,15 @@ def _length(octets: bytes) -> str:
     return f"{int.from_bytes(octets, 'little')} octets"
 
 
-_WORDS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
+_FORMATTERS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
     {
         "siq": _single,
         "diq": _double,
         "vti": _step,
-        "qds": quality_words,
-        "qdp": lambda octet: quality_words(octet & 0xF8),
+        "qds": describe_descriptor,
+        "qdp": lambda octet: describe_descriptor(octet & 0xF8),
         "bsi": _hexadecimal(8),
-        "nva": lambda value: f"{elements.normalized(value):g}",
+        "nva": lambda value: f"{elements.nva_to_fraction(value):g}",
         "sva": str,
         "value": lambda value: f"{value:.7g}",
         "counter": str,
@@ -226,12 +228,12 @@ _WORDS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
         "spe": lambda octet: f"start events 0x{octet:02x}",
         "oci": lambda octet: f"output circuits 0x{octet:02x}",
         "elapsed": lambda value: f"{value} ms",
-        "time": time_words,
-        "start": lambda octets: f"from {time_words(octets)}",
-        "stop": lambda octets: f"to {time_words(octets)}",
+        "time": describe_time_tag,
+        "start": lambda octets: f"from {describe_time_tag(octets)}",
+        "stop": lambda octets: f"to {describe_time_tag(octets)}",
         "sco": _command(lambda state: "on" if state & 1 else "off"),
-        "dco": _command(lambda state: _named(DoublePoint, state)),
-        "rco": _command(lambda state: _named(Step, state)),
+        "dco": _command(lambda state: _enum_name(DoublePoint, state)),
+        "rco": _command(lambda state: _enum_name(Step, state)),
         "qos": _set_point,
         "coi": lambda octet: f"cause {octet & 0x7F}{' after a change of parameters' if octet & 0x80 else ''}",
         "qoi": _interrogation,

@@ -147,7 +147,7 @@ def vti(position: int, *, transient: bool = False) -> int:
     return position & 0x7F | (TRANSIENT if transient else 0)
 
 
-def normalized(nva: int) -> float:
+def nva_to_fraction(nva: int) -> float:
     """Convert an NVA to its exact fraction, -1 to 1 - 2**-15."""
     return nva / NORMALIZED_UNIT
 

@@ -1,6 +1,6 @@
 """The sending side of a file transfer, without I/O (IEC 60870-5-101 §7.4.11).
 
-It is the counterpart of `files.Fetch`.
+It is the counterpart of `files.FileReceiver`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def file_ready(request: Asdu, size: int | None) -> Asdu:
         ((size or 0).to_bytes(3, "little"),),
         (NOT_READY if size is None else 0,),
     )
-    return _answer(request, TypeId.F_FR_NA_1, columns)
+    return _response(request, TypeId.F_FR_NA_1, columns)
 
 
 def directory(request: Asdu, files: Sequence[tuple[int, int, bytes]], *, room: int) -> Iterator[Asdu]:
@@ -63,20 +63,20 @@ class FileSender:
     """
 
     def __init__(self, data: bytes, *, segment_size: int) -> None:
-        """`segment_size` is the number of file octets per ASDU, from `Codec.segment_room`."""
+        """`segment_size` is the number of file octets per ASDU, from `Codec.segment_capacity`."""
         self.is_done = False
         self._data: Final = data
         self._segment_size: Final = segment_size
         self._section = 1  # sections are numbered from 1
         self._sections: Final = max(1, -(-len(data) // SECTION_SIZE))
 
-    def take(self, request: Asdu) -> Iterator[Asdu] | None:
+    def handle(self, request: Asdu) -> Iterator[Asdu] | None:
         """Return the responses to F_SC_NA_1 or F_AF_NA_1, or None if the request is invalid now and must be
         rejected.
         """
         section, qualifier = request.columns[1][0], request.columns[2][0] & ACTION_MASK
         if request.type_id == TypeId.F_AF_NA_1:
-            return self._taken(request, qualifier)
+            return self._on_acknowledgement(request, qualifier)
         if qualifier == Call.FILE:
             return iter((self._ready(request),))
         if qualifier == Call.SECTION and section == self._section:
@@ -86,7 +86,7 @@ class FileSender:
             return iter((self._last(request, LastQualifier.FILE_DEACTIVATED, self._data),))
         return None
 
-    def _taken(self, request: Asdu, qualifier: int) -> Iterator[Asdu] | None:
+    def _on_acknowledgement(self, request: Asdu, qualifier: int) -> Iterator[Asdu] | None:
         if qualifier in {AcknowledgeQualifier.FILE, AcknowledgeQualifier.FILE_REFUSED}:
             self.is_done = True
             return iter(())
@@ -105,21 +105,21 @@ class FileSender:
 
     def _ready(self, request: Asdu) -> Asdu:
         size = len(self._octets()).to_bytes(3, "little")
-        return _answer(request, TypeId.F_SR_NA_1, (request.column("nof"), (self._section,), (size,), (0,)))
+        return _response(request, TypeId.F_SR_NA_1, (request.column("nof"), (self._section,), (size,), (0,)))
 
     def _segments(self, request: Asdu) -> Iterator[Asdu]:
         octets, name = self._octets(), request.column("nof")
         for at in range(0, len(octets), self._segment_size):
             segment = octets[at : at + self._segment_size]
-            yield _answer(request, TypeId.F_SG_NA_1, (name, (self._section,), (segment,)))
+            yield _response(request, TypeId.F_SG_NA_1, (name, (self._section,), (segment,)))
         yield self._last(request, LastQualifier.SECTION, octets)
 
     def _last(self, request: Asdu, qualifier: LastQualifier, octets: bytes) -> Asdu:
         columns = (request.column("nof"), (self._section,), (int(qualifier),), (checksum(octets),))
-        return _answer(request, TypeId.F_LS_NA_1, columns)
+        return _response(request, TypeId.F_LS_NA_1, columns)
 
 
-def _answer(request: Asdu, type_id: TypeId, columns: tuple[tuple[object, ...], ...]) -> Asdu:
+def _response(request: Asdu, type_id: TypeId, columns: tuple[tuple[object, ...], ...]) -> Asdu:
     return Asdu(
         type_id, Cause.FILE_TRANSFER, request.common_address, request.addresses, columns,
         originator=request.originator,

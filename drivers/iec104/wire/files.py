@@ -68,7 +68,7 @@ def checksum(data: bytes | bytearray) -> int:
     return sum(data) & 0xFF
 
 
-class Fetch:
+class FileReceiver:
     """Receives one file.
 
     Send the ASDUs that `begin` and `take` return; once `is_done` is set, `data` is the complete file.
@@ -89,7 +89,7 @@ class Fetch:
         self._length: int | None = None  # file length announced by the station
         self._section = bytearray()
 
-    def begin(self, span: tuple[bytes, bytes] | None = None) -> Asdu:
+    def start(self, span: tuple[bytes, bytes] | None = None) -> Asdu:
         """Return the ASDU that selects the file or, with `span`, queries an archive between two CP56Time2a
         (F_SC_NB_1).
         """
@@ -98,11 +98,11 @@ class Fetch:
         columns = ((self._name,), span[:1], span[1:])
         return Asdu(TypeId.F_SC_NB_1, Cause.FILE_TRANSFER, self._common_address, (self._address,), columns)
 
-    def refusal(self) -> Asdu:
+    def rejection(self) -> Asdu:
         """Return the ASDU that rejects the file."""
-        return self._taken(AcknowledgeQualifier.FILE_REFUSED, 0)
+        return self._acknowledgement(AcknowledgeQualifier.FILE_REFUSED, 0)
 
-    def take(self, asdu: Asdu) -> list[Asdu]:
+    def handle(self, asdu: Asdu) -> list[Asdu]:
         """Handle an ASDU and return the responses.
 
         Raises RemoteProtocolError if the station rejects the transfer or violates the protocol.
@@ -114,7 +114,7 @@ class Fetch:
                 "" if asdu.cause == Cause.FILE_TRANSFER else f": {CAUSE_NAMES.get(asdu.cause, asdu.cause)}"
             )
             raise RemoteProtocolError(f"file {self._name}: the station rejected the request{detail}")
-        if asdu.type_id not in _ANSWERS or not asdu.addresses or asdu.column("nof")[0] != self._name:
+        if asdu.type_id not in _RESPONSE_TYPES or not asdu.addresses or asdu.column("nof")[0] != self._name:
             return []
         if asdu.type_id == TypeId.F_FR_NA_1:
             if asdu.column("frq")[0] & NOT_READY:
@@ -143,7 +143,7 @@ class Fetch:
                 self.data += self._section
             self._section.clear()
             return [
-                self._taken(
+                self._acknowledgement(
                     AcknowledgeQualifier.SECTION if is_intact else AcknowledgeQualifier.SECTION_REFUSED,
                     section,
                 )
@@ -156,12 +156,12 @@ class Fetch:
                 f"expected {self._length} with {expected}"
             )
         self.is_done = True
-        return [self._taken(AcknowledgeQualifier.FILE, section)]
+        return [self._acknowledgement(AcknowledgeQualifier.FILE, section)]
 
     def _call(self, qualifier: Call, section: int) -> Asdu:
         return self._asdu(TypeId.F_SC_NA_1, section, qualifier)
 
-    def _taken(self, qualifier: AcknowledgeQualifier, section: int) -> Asdu:
+    def _acknowledgement(self, qualifier: AcknowledgeQualifier, section: int) -> Asdu:
         return self._asdu(TypeId.F_AF_NA_1, section, qualifier)
 
     def _asdu(self, type_id: TypeId, section: int, qualifier: int) -> Asdu:
@@ -170,4 +170,4 @@ class Fetch:
 
 
 _CALLS: Final = frozenset({TypeId.F_SC_NA_1, TypeId.F_SC_NB_1})
-_ANSWERS: Final = frozenset({TypeId.F_FR_NA_1, TypeId.F_SR_NA_1, TypeId.F_SG_NA_1, TypeId.F_LS_NA_1})
+_RESPONSE_TYPES: Final = frozenset({TypeId.F_FR_NA_1, TypeId.F_SR_NA_1, TypeId.F_SG_NA_1, TypeId.F_LS_NA_1})

@@ -11,7 +11,7 @@ import msgspec
 
 from drivers.iec104.wire import apci
 from drivers.iec104.wire.asdu import REPORTS, SQ, Asdu, Codec
-from drivers.iec104.wire.describe import frame_words
+from drivers.iec104.wire.describe import describe_for_frame_log
 from drivers.iec104.wire.events import (
     AcknowledgementDue,
     Confirmed,
@@ -58,7 +58,7 @@ class State(enum.Enum):
 
 # Checked for every frame. These are tuples because hashing an enum member costs more than three comparisons.
 _STOPPING: Final = (State.PENDING_UNCONFIRMED_STOPPED, State.PENDING_STOPPED, State.UNCONFIRMED_STOPPED)
-_AT_REST: Final = (State.DISCONNECTED, State.BROKEN)
+_INACTIVE: Final = (State.DISCONNECTED, State.BROKEN)
 
 
 class Counters(msgspec.Struct, kw_only=True):
@@ -105,7 +105,7 @@ class Session:
         self.settings: Final = settings or Settings()
         self.codec: Final = codec or Codec()
         self.counters: Final = Counters()
-        self.frames: Final = frames or FrameLog(frame_words)
+        self.frames: Final = frames or FrameLog(describe_for_frame_log)
         self._name: Final = name
         self._gathers: Final = gathers
         self._head_of: Final = itemgetter(slice(apci.APCI_SIZE, apci.APCI_SIZE + self.codec.head_size))
@@ -123,13 +123,13 @@ class Session:
         self._s_repeated = False  # send an S frame even if there is nothing new to acknowledge
         # awaited confirmations (at most 3) and when each wait started
         self._awaited: dict[Function, int] = {}
-        self._heard_ns = 0  # arrival time of the last frame
-        self._told_due = False  # whether AcknowledgementDue was emitted
+        self._last_received_ns = 0  # arrival time of the last frame
+        self._due_reported = False  # whether AcknowledgementDue was emitted
         self._withheld: list[Event] = []  # events that preceded invalid data in the same segment
 
     # --- operations ----------------------------------------------------------------------------------------
 
-    def connected(self, now_ns: int) -> None:
+    def on_connect(self, now_ns: int) -> None:
         """Start a connection with both sequence numbers at 0.
 
         Raises LocalProtocolError if `lost` has not ended the previous one.
@@ -139,7 +139,7 @@ class Session:
                 f"connected: found the session {self.state.value}, expected disconnected"
             )
         self.state = State.STOPPED
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
 
     def start(self) -> None:
         """Request data transfer (STARTDT act). `Started` or `NoResponse` follows.
@@ -166,7 +166,7 @@ class Session:
 
         `NoResponse` follows if the peer does not confirm it.
         """
-        if self.state not in _AT_REST and not self._is_testing():
+        if self.state not in _INACTIVE and not self._is_testing():
             self._due[Function.TESTFR_ACT] = None
 
     def capacity(self) -> int:
@@ -191,7 +191,7 @@ class Session:
         must not be delayed. Raises LocalProtocolError in that case, if the queue is full, or if the ASDU
         cannot be encoded.
         """
-        if self.state in _AT_REST:
+        if self.state in _INACTIVE:
             raise LocalProtocolError(f"send: found the session {self.state.value}, expected a connection")
         if self.role is Role.CONTROLLING and self.state is not State.STARTED:
             raise LocalProtocolError(f"send: found data transfer {self.state.value}, expected started")
@@ -214,27 +214,27 @@ class Session:
         """
         incoming = self._incoming
         incoming.acknowledge(number)
-        self._told_due = False
+        self._due_reported = False
         oldest_ns = incoming.oldest_ns()
-        pending = incoming.acknowledged - incoming.told
-        if pending and self.state not in _AT_REST:
+        pending = incoming.acknowledged - incoming.acknowledgement_sent
+        if pending and self.state not in _INACTIVE:
             late = oldest_ns is not None and now_ns - oldest_ns >= self._t2_ns
             if late or pending >= self.settings.w or self.state in _STOPPING:
                 self._s_due = True
         events: list[Event] = []
-        self._settle(events)
+        self._advance_stop(events)
         return events
 
-    def owes(self) -> bool:
+    def has_unsent_acknowledgement(self) -> bool:
         """Return whether acknowledgements are pending that have been neither sent nor scheduled."""
-        return self._incoming.acknowledged != self._incoming.told and not self._s_due
+        return self._incoming.acknowledged != self._incoming.acknowledgement_sent and not self._s_due
 
-    def hasten(self) -> None:
+    def flush_acknowledgement(self) -> None:
         """Send pending acknowledgements without waiting for w frames or t2.
 
         A peer with a smaller k may be blocked.
         """
-        self._s_due |= self.state not in _AT_REST and self.owes()
+        self._s_due |= self.state not in _INACTIVE and self.has_unsent_acknowledgement()
 
     # --- interface common to all sessions ------------------------------------------------------------------
 
@@ -246,7 +246,7 @@ class Session:
         The caller must then drop the connection and call `lost`, which first returns the events that preceded
         the violation.
         """
-        if self.state in _AT_REST:
+        if self.state in _INACTIVE:
             return []
         frames: list[bytes] = []
         events: list[Event] = []
@@ -256,13 +256,13 @@ class Session:
             finally:
                 if self._gathers and len(frames) > 1 and self.state is State.STARTED:
                     for _head, run in groupby(frames, self._head_of):
-                        self._take_run(list(run), now_ns, events)
+                        self._handle_run(list(run), now_ns, events)
                 else:
-                    self._take_each(frames, now_ns, events)
+                    self._handle_each(frames, now_ns, events)
         except RemoteProtocolError as error:
             self.counters.violations += 1
             if self.frames.until_ns:
-                self.frames.add(now_ns, "fault", b"", self.codec, self._noted(str(error)))
+                self.frames.add(now_ns, "fault", b"", self.codec, self._with_name(str(error)))
             self.state = State.BROKEN
             self._withheld += events
             raise
@@ -270,7 +270,7 @@ class Session:
 
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the frames to send now, oldest first."""
-        if self.state in _AT_REST:
+        if self.state in _INACTIVE:
             return []
         out: list[bytes] = []
         out += [self._u_frame(function, now_ns) for function in self._due]
@@ -278,12 +278,12 @@ class Session:
         outgoing, incoming = self._outgoing, self._incoming
         if self.state is State.STARTED:
             while outgoing.is_open():
-                number, asdu = outgoing.take(now_ns)
-                out.append(apci.i_frame(number, incoming.tell(), asdu))
+                number, asdu = outgoing.send_next(now_ns)
+                out.append(apci.i_frame(number, incoming.report_acknowledged(), asdu))
                 self.counters.i_sent += 1
         if self._s_due or self._s_repeated:
-            if incoming.acknowledged != incoming.told or self._s_repeated:
-                out.append(apci.s_frame(incoming.tell()))
+            if incoming.acknowledged != incoming.acknowledgement_sent or self._s_repeated:
+                out.append(apci.s_frame(incoming.report_acknowledged()))
                 self.counters.s_sent += 1
             self._s_due = self._s_repeated = False
         if self._stop_due is not None:
@@ -313,34 +313,38 @@ class Session:
         self._due.clear()
         self._awaited.clear()
         self._stop_due = None
-        self._s_due = self._s_repeated = self._told_due = False
+        self._s_due = self._s_repeated = self._due_reported = False
         self.state = State.DISCONNECTED
         return events
 
     def deadline_ns(self) -> int | None:
         """Return the earliest time at which t1, t2 or t3 expires."""
-        if self.state in _AT_REST:
+        if self.state in _INACTIVE:
             return None
         deadlines = [since + self._t1_ns for since in self._awaited.values()]
         if self._outgoing.in_flight:
             deadlines.append(self._outgoing.in_flight[0][1] + self._t1_ns)
         oldest_ns = self._incoming.oldest_ns()
-        if oldest_ns is not None and not self._s_due and not self._told_due:
+        if oldest_ns is not None and not self._s_due and not self._due_reported:
             deadlines.append(oldest_ns + self._t2_ns)
         if not self._is_testing():
-            deadlines.append(self._heard_ns + self._t3_ns)
+            deadlines.append(self._last_received_ns + self._t3_ns)
         return min(deadlines, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
         """Handle expired timers. Call `to_send` afterwards."""
-        if self.state in _AT_REST:
+        if self.state in _INACTIVE:
             return []
         overdue = self._overdue(now_ns)
         if overdue is not None:
             self.counters.no_response += 1
             if self.frames.until_ns:
                 self.frames.add(
-                    now_ns, "fault", b"", self.codec, self._noted(f"timed out waiting for {overdue.expected}")
+                    now_ns,
+                    "fault",
+                    b"",
+                    self.codec,
+                    self._with_name(f"timed out waiting for {overdue.expected}"),
                 )
             self.state = State.BROKEN
             return [overdue]
@@ -348,12 +352,12 @@ class Session:
         incoming = self._incoming
         oldest_ns = incoming.oldest_ns()
         if oldest_ns is not None and now_ns >= oldest_ns + self._t2_ns:
-            if incoming.acknowledged != incoming.told:
+            if incoming.acknowledged != incoming.acknowledgement_sent:
                 self._s_due = True
-            elif not self._told_due:
-                self._told_due = True
+            elif not self._due_reported:
+                self._due_reported = True
                 events.append(AcknowledgementDue(incoming.acknowledged + 1, now_ns - oldest_ns))
-        if not self._is_testing() and now_ns >= self._heard_ns + self._t3_ns:
+        if not self._is_testing() and now_ns >= self._last_received_ns + self._t3_ns:
             self._due[Function.TESTFR_ACT] = None
             # A station that has switched its data to another client still confirms test frames. An extra S
             # frame detects that: it is ignored if this connection is started, and causes a disconnect
@@ -363,7 +367,7 @@ class Session:
 
     # --- helpers -------------------------------------------------------------------------------------------
 
-    def _noted(self, text: str) -> str:
+    def _with_name(self, text: str) -> str:
         return f"{text} ({self._name})" if self._name else text
 
     def _require(self, verb: str, state: State) -> None:
@@ -394,13 +398,13 @@ class Session:
                 return NoResponse("acknowledgement of an I frame", now_ns - since_ns)
         return None
 
-    def _take_each(self, frames: list[bytes], now_ns: int, events: list[Event]) -> None:
+    def _handle_each(self, frames: list[bytes], now_ns: int, events: list[Event]) -> None:
         for frame in frames:
-            self._take(frame, now_ns, events)
+            self._handle_frame(frame, now_ns, events)
             if self.state in _STOPPING:
-                self._settle(events)
+                self._advance_stop(events)
 
-    def _take_run(self, frames: list[bytes], now_ns: int, events: list[Event]) -> None:
+    def _handle_run(self, frames: list[bytes], now_ns: int, events: list[Event]) -> None:
         """Process frames whose ASDUs share a header: together if they are consecutive reports, otherwise
         individually.
         """
@@ -409,26 +413,26 @@ class Session:
         if len(frames) > 1 and self.state is State.STARTED and not self.frames.until_ns:
             merged = apci.decode_run(frames, head_size)
         if merged is None or merged[2][0] not in REPORTS or merged[2][1] & SQ:
-            self._take_each(frames, now_ns, events)
+            self._handle_each(frames, now_ns, events)
             return
         send, receive, octets = merged
         count = len(frames)
         try:
             asdu = self.codec.decode(octets, heads=count)
-            number = incoming.take(send, now_ns, frames=count)
+            number = incoming.accept(send, now_ns, frames=count)
         except RemoteProtocolError:
-            self._take_each(frames, now_ns, events)  # one frame is invalid; this finds and reports it
+            self._handle_each(frames, now_ns, events)  # one frame is invalid; this finds and reports it
             return
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         self.counters.i_received += count
         self._confirm(receive, events)
         self._acknowledge_on_receipt(number)
         events.append(Received(asdu, number))
 
-    def _take(self, octets: bytes, now_ns: int, events: list[Event]) -> None:
+    def _handle_frame(self, octets: bytes, now_ns: int, events: list[Event]) -> None:
         if self.frames.until_ns:
             self.frames.add(now_ns, "received", octets, self.codec, self._name)
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         try:
             frame = apci.decode(octets)
         except RemoteProtocolError as error:  # safe to ignore: t1 still covers any outstanding response
@@ -437,7 +441,7 @@ class Session:
             return
         if frame.function is not None:
             self.counters.u_received += 1
-            self._take_control(frame.function, events)
+            self._handle_u_frame(frame.function, events)
             return
         is_data = frame.send >= 0
         if self.state is not State.STARTED:
@@ -447,7 +451,7 @@ class Session:
             self._confirm(frame.receive, events)
             return
         incoming = self._incoming
-        number = incoming.take(frame.send, now_ns)
+        number = incoming.accept(frame.send, now_ns)
         self.counters.i_received += 1
         self._confirm(frame.receive, events)
         self._acknowledge_on_receipt(number)
@@ -461,7 +465,7 @@ class Session:
         if self._on_receipt:
             incoming = self._incoming
             incoming.acknowledged = number
-            if number - incoming.told >= self.settings.w or self.state in _STOPPING:
+            if number - incoming.acknowledgement_sent >= self.settings.w or self.state in _STOPPING:
                 self._s_due = True
 
     def _check_state(self, *, is_data: bool) -> None:
@@ -481,7 +485,7 @@ class Session:
         if tokens:
             events.append(Confirmed(tokens))
 
-    def _take_control(self, function: Function, events: list[Event]) -> None:
+    def _handle_u_frame(self, function: Function, events: list[Event]) -> None:
         if function is Function.TESTFR_ACT:
             self._due[Function.TESTFR_CON] = None
         elif function in _CONFIRMATIONS.values():
@@ -491,7 +495,7 @@ class Session:
                 self.state = State.STARTED
                 events.append(Started())
             elif function is Function.STOPDT_CON:
-                self._settle(events)
+                self._advance_stop(events)
                 unconfirmed = bool(self._outgoing.in_flight)
                 self.state = State.UNCONFIRMED_STOPPED if unconfirmed else State.STOPPED
                 if not unconfirmed:
@@ -511,7 +515,7 @@ class Session:
         elif self.state is State.STOPPED:
             self._stop_due = Function.STOPDT_CON
 
-    def _settle(self, events: list[Event]) -> None:
+    def _advance_stop(self, events: list[Event]) -> None:
         """Leave a stopping state once all frames are acknowledged."""
         if self._outgoing.in_flight:
             return

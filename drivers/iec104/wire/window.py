@@ -28,7 +28,7 @@ class SendWindow:
         """Return whether a queued ASDU can be sent now."""
         return bool(self.waiting) and len(self.in_flight) < self._k
 
-    def take(self, now_ns: int) -> tuple[int, bytes]:
+    def send_next(self, now_ns: int) -> tuple[int, bytes]:
         """Move the next queued ASDU into flight and return its N(S) and octets."""
         token, asdu = self.waiting.popleft()
         self.in_flight.append((token, now_ns))
@@ -68,11 +68,11 @@ class ReceiveWindow:
     def __init__(self) -> None:
         self.received = 0
         self.acknowledged = 0
-        self.told = 0
+        self.acknowledgement_sent = 0
         # (count, arrival time) of frames not yet acknowledged to the peer
         self._arrivals: deque[tuple[int, int]] = deque()
 
-    def take(self, send: int, now_ns: int, *, frames: int = 1) -> int:
+    def accept(self, send: int, now_ns: int, *, frames: int = 1) -> int:
         """Check the peer's N(S) and return the frame's count.
 
         Raises RemoteProtocolError for a gap or a duplicate.
@@ -82,7 +82,7 @@ class ReceiveWindow:
         expected = self.received % SEQUENCE_MODULUS
         if send != expected:
             raise RemoteProtocolError(f"N(S): found {send}, expected {expected} (section 5.1)")
-        if self.received - self.told + frames > UNACKNOWLEDGED_MAX:
+        if self.received - self.acknowledgement_sent + frames > UNACKNOWLEDGED_MAX:
             raise RemoteProtocolError(
                 f"I frame: {UNACKNOWLEDGED_MAX} frames are already unacknowledged, expected no more"
             )
@@ -102,13 +102,13 @@ class ReceiveWindow:
             raise LocalProtocolError(f"acknowledge: found {number}, expected at most {self.received}")
         self.acknowledged = max(self.acknowledged, number)
 
-    def tell(self) -> int:
+    def report_acknowledged(self) -> int:
         """Return N(R) for an outgoing frame, and record the acknowledgement as sent."""
-        if self.told != self.acknowledged:
-            self.told = self.acknowledged
-            while self._arrivals and self._arrivals[0][0] <= self.told:
+        if self.acknowledgement_sent != self.acknowledged:
+            self.acknowledgement_sent = self.acknowledged
+            while self._arrivals and self._arrivals[0][0] <= self.acknowledgement_sent:
                 self._arrivals.popleft()
-        return self.told % SEQUENCE_MODULUS
+        return self.acknowledgement_sent % SEQUENCE_MODULUS
 
     def oldest_ns(self) -> int | None:
         """Return the arrival time of the oldest frame that has not been acknowledged to the peer."""
@@ -116,5 +116,5 @@ class ReceiveWindow:
 
     def lost(self) -> None:
         """Reset the window after the connection is lost."""
-        self.received = self.acknowledged = self.told = 0
+        self.received = self.acknowledged = self.acknowledgement_sent = 0
         self._arrivals.clear()

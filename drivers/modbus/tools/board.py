@@ -11,17 +11,17 @@ from rich.table import Table
 from rich.text import Text
 
 from drivers.modbus.tools.simulator.faults import Fault, Faults
-from drivers.modbus.wire.describe import exchange_words, request_words
-from drivers.modbus.wire.pdu import EXCEPTION_FLAG, meaning
-from gateway.core.figures import count, duration, rate
+from drivers.modbus.wire.describe import describe_exchange, describe_request
+from drivers.modbus.wire.pdu import EXCEPTION_FLAG, describe_exception
+from gateway.core.formatting import count, duration, rate
 
 LATEST_SHOWN: Final = 6  # number of recent exchanges and faults that are shown
-LATEST_ROUGH_MAX: Final = 2000  # maximum characters of one description
+DESCRIPTION_LENGTH_MAX: Final = 2000  # maximum characters of one description
 _UNITS_SHOWN_MAX: Final = 40
 _READS: Final = frozenset({1, 2, 3, 4})
 
 
-class Tally(msgspec.Struct):
+class UnitCounters(msgspec.Struct):
     """The request counters of one unit."""
 
     name: str
@@ -34,7 +34,7 @@ class Tally(msgspec.Struct):
     faults: int = 0
 
 
-class Latest(msgspec.Struct):
+class Activity(msgspec.Struct):
     """A recent exchange or injected fault. It is formatted only when it is drawn."""
 
     at_s: float
@@ -43,13 +43,16 @@ class Latest(msgspec.Struct):
     answer: bytes | None
     fault: str = ""
 
-    def words(self) -> str:
+    def describe(self) -> str:
         """Return a one-line description."""
         if self.fault:
             return f"fault on unit {self.unit}: {self.fault}"
         if self.answer is not None and self.answer[0] & EXCEPTION_FLAG and len(self.answer) == 2:
-            return f"unit {self.unit} {request_words(self.request)} → rejected: {meaning(self.answer[1])}"
-        return exchange_words(self.unit, self.request, self.answer)
+            return (
+                f"unit {self.unit} {describe_request(self.request)} → "
+                f"rejected: {describe_exception(self.answer[1])}"
+            )
+        return describe_exchange(self.unit, self.request, self.answer)
 
 
 class Board:
@@ -60,23 +63,25 @@ class Board:
 
     def __init__(self, addresses: dict[str, str], *, began_s: float) -> None:
         """`addresses` maps each link to its listening address, and is filled in as the links start."""
-        self.units: Final[dict[tuple[str, int], Tally]] = {}
-        self.latest: Final[deque[Latest]] = deque(maxlen=LATEST_SHOWN)
+        self.units: Final[dict[tuple[str, int], UnitCounters]] = {}
+        self.latest: Final[deque[Activity]] = deque(maxlen=LATEST_SHOWN)
         self.addresses: Final = addresses
         self.requests = 0
-        self.said = ""  # the last reply to a typed command
+        self.last_reply = ""  # the last reply to a typed command
         self._began_s: Final = began_s
         self._rate = 0.0
         self._rated = (began_s, 0)
 
     def add_unit(self, link: str, unit: int, name: str) -> None:
         """Register a simulated unit."""
-        self.units[link, unit] = Tally(name=name, link=link)
+        self.units[link, unit] = UnitCounters(name=name, link=link)
 
-    def seen(self, link: str, unit: int, request: bytes, response: bytes | None, *, at_s: float) -> None:
+    def record_exchange(
+        self, link: str, unit: int, request: bytes, response: bytes | None, *, at_s: float
+    ) -> None:
         """Record one request and its response."""
         self.requests += 1
-        self.latest.append(Latest(at_s, unit, request, response))
+        self.latest.append(Activity(at_s, unit, request, response))
         counters = self.units.get((link, unit))
         if counters is None:
             return
@@ -91,9 +96,9 @@ class Board:
         elif response[0] & EXCEPTION_FLAG:
             counters.refused += 1
 
-    def struck(self, link: str, fault: Fault, unit: int, *, at_s: float) -> None:
+    def record_fault(self, link: str, fault: Fault, unit: int, *, at_s: float) -> None:
         """Record one injected fault."""
-        self.latest.append(Latest(at_s, unit, b"", None, str(fault)))
+        self.latest.append(Activity(at_s, unit, b"", None, str(fault)))
         counters = self.units.get((link, unit))
         if counters is not None:
             counters.faults += 1
@@ -109,8 +114,8 @@ class Board:
         for (_link, unit), counters in list(self.units.items())[:_UNITS_SHOWN_MAX]:
             table.add_row(
                 f" {unit}", counters.name, self.addresses.get(counters.link, ""),
-                count(counters.reads), count(counters.writes), _or_nothing(counters.refused, "yellow"),
-                _or_nothing(counters.unanswered, "yellow"), _or_nothing(counters.faults, "red"),
+                count(counters.reads), count(counters.writes), _count_or_dash(counters.refused, "yellow"),
+                _count_or_dash(counters.unanswered, "yellow"), _count_or_dash(counters.faults, "red"),
             )  # fmt: skip
         parts: list[RenderableType] = [self._head(faults, now_s), Text(""), table]
         hidden = len(self.units) - _UNITS_SHOWN_MAX
@@ -120,16 +125,16 @@ class Board:
         if faults.rules:
             parts.append(Text(""))
             parts += [
-                Text(f" fault {rule.number}  {rule.fault}  injected {rule.struck}", style="red")
+                Text(f" fault {rule.number}  {rule.fault}  injected {rule.injected}", style="red")
                 for rule in faults.rules
             ]
         if typed is not None:
             parts += [
                 Text(""),
                 Text.assemble((" > ", "bold"), typed, ("▏", "dim")),
-                Text(f"   {self.said}", style="dim"),
+                Text(f"   {self.last_reply}", style="dim"),
             ]
-        return Group(*(part if isinstance(part, Table) else _one_line(part) for part in parts))
+        return Group(*(part if isinstance(part, Table) else _disable_wrap(part) for part in parts))
 
     def _head(self, faults: Faults, now_s: float) -> Text:
         since_s, before = self._rated
@@ -142,10 +147,10 @@ class Board:
             f"({rate(self._rate)}/s) · {count(faults.total)} faults",
         )
 
-    def _line(self, activity: Latest) -> Text:
+    def _line(self, activity: Activity) -> Text:
         at = f" {duration(max(0.0, activity.at_s - self._began_s)):>7}  "
         return Text.assemble(
-            (at, "dim"), (activity.words()[:LATEST_ROUGH_MAX], "red" if activity.fault else "")
+            (at, "dim"), (activity.describe()[:DESCRIPTION_LENGTH_MAX], "red" if activity.fault else "")
         )
 
     def summary(self, faults: Faults, *, now_s: float) -> str:
@@ -161,11 +166,11 @@ class Board:
         )
 
 
-def _or_nothing(number: int, style: str) -> Text:
+def _count_or_dash(number: int, style: str) -> Text:
     return Text(count(number) if number else "-", style=style if number else "dim")
 
 
-def _one_line(part: RenderableType) -> RenderableType:
+def _disable_wrap(part: RenderableType) -> RenderableType:
     if isinstance(part, Text):
         part.no_wrap = True
         part.overflow = "ellipsis"

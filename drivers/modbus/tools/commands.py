@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from gateway.terminal.options import DURATION, FILE, PlaceOption, Read, address
+from gateway.terminal.options import DURATION, FILE, AddressOption, ParsedType, address
 from gateway.terminal.text import echo
 
 _TRANSPORTS: Final = ("tcp", "tls", "udp", "rtu", "ascii", "rtu_over_tcp", "ascii_over_tcp")
@@ -20,7 +20,7 @@ def _read_line(text: str) -> Any:
     return serial_line(text)
 
 
-_LINE: Final = Read("LINE", _read_line)
+_LINE: Final = ParsedType("LINE", _read_line)
 _PORT: Final = 5020  # default port of the first simulated link
 
 
@@ -110,28 +110,28 @@ def simulate(directory: Path | None, map_file: Path | None, config: Path | None,
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _on_wire(command: F) -> F:
+def _link_options(command: F) -> F:
     """Add the options that specify a device's connection without a configuration."""
     for option in reversed(
         (
             click.option(
                 "--host",
-                cls=PlaceOption,
+                cls=AddressOption,
                 metavar="HOST[:PORT]",
                 help="Address of a device that is not configured: 10.0.0.12:502.",
             ),
             click.option(
-                "--port", cls=PlaceOption, metavar="PORT", help="A serial port, such as /dev/ttyUSB0."
+                "--port", cls=AddressOption, metavar="PORT", help="A serial port, such as /dev/ttyUSB0."
             ),
             click.option(
                 "--line",
-                cls=PlaceOption,
+                cls=AddressOption,
                 metavar="LINE",
                 help="Settings of the serial port, such as 19200-8E1.",
             ),
             click.option(
                 "--transport",
-                cls=PlaceOption,
+                cls=AddressOption,
                 type=click.Choice(_TRANSPORTS),
                 help="Default: tcp, or rtu with --port.",
             ),
@@ -155,23 +155,25 @@ _WIRE_OPTIONS: Final = ("host", "port", "line", "transport", "ca", "cert", "key"
 _WIRE_KEYS: Final = {"line": "serial", "key": "key_file"}
 
 
-def _wire(arguments: tuple[str, ...], options: dict[str, Any], rest: str) -> tuple[Any, tuple[str, ...]]:
+def _resolve_link(
+    arguments: tuple[str, ...], options: dict[str, Any], rest: str
+) -> tuple[Any, tuple[str, ...]]:
     """Return the link to use and the remaining arguments. The link options are removed from `options`."""
-    from drivers.modbus.tools.links import wire_of_config, wire_of_options
+    from drivers.modbus.tools.links import link_from_config, link_from_options
 
     link_options = {_WIRE_KEYS.get(key, key): options.pop(key) for key in _WIRE_OPTIONS}
     if any(value is not None for value in link_options.values()):
-        return wire_of_options(link_options), arguments
+        return link_from_options(link_options), arguments
     if len(arguments) < 2:
         raise click.UsageError(
             f"expected DIR LINK{rest} (a link of the configuration in DIR), or --host, or --port"
         )
-    return wire_of_config(arguments[0], arguments[1]), arguments[2:]
+    return link_from_config(arguments[0], arguments[1]), arguments[2:]
 
 
 @click.command()
 @click.argument("arguments", metavar="[DIR LINK] UNIT [ADDRESS]", nargs=-1)
-@_on_wire
+@_link_options
 @click.option(
     "--type", "kind", metavar="TYPE", help="Data type, as in a configuration: int16, float32, string …"
 )
@@ -200,19 +202,19 @@ def probe(arguments: tuple[str, ...], timeout_ns: int | None, is_sure: bool, **o
       gateway probe --host 10.0.0.12 1 40101 --count 2
       gateway probe --port /dev/ttyUSB0 --line 9600-8N1 3 --pdu 2b0e0100
     """
+    from drivers.modbus.tools.probe import build_request
     from drivers.modbus.tools.probe import probe as run_probe
-    from drivers.modbus.tools.probe import question_of
 
-    wire, rest = _wire(arguments, options, " UNIT [ADDRESS]")
+    wire, rest = _resolve_link(arguments, options, " UNIT [ADDRESS]")
     if not 1 <= len(rest) <= 2:
         raise click.UsageError(f"found {len(rest)} arguments after the link, expected UNIT [ADDRESS]")
-    request = question_of(rest[0], rest[1] if len(rest) == 2 else None, **options)
+    request = build_request(rest[0], rest[1] if len(rest) == 2 else None, **options)
     raise SystemExit(run_probe(wire, request, timeout_ns=timeout_ns, is_sure=is_sure))
 
 
 @click.command(short_help="Find responding units and their readable addresses.")
 @click.argument("arguments", metavar="[DIR LINK]", nargs=-1)
-@_on_wire
+@_link_options
 @click.option("--units", metavar="RANGES", help="Units to query, such as 1-32,100. Default: 1-247.")
 @click.option(
     "--range",
@@ -255,7 +257,7 @@ def scan(arguments: tuple[str, ...], **options: Any) -> None:
     """
     from drivers.modbus.tools.scan import scan as run_scan
 
-    wire, rest = _wire(arguments, options, "")
+    wire, rest = _resolve_link(arguments, options, "")
     if rest:
         raise click.UsageError(f"found {rest[0]!r} after the link, expected no more arguments")
     raise SystemExit(run_scan(wire, **options))

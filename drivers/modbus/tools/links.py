@@ -15,7 +15,7 @@ from gateway.client.probe.links import link_of_config, link_of_options
 from gateway.core.errors import LinkError
 
 
-class Wire(msgspec.Struct, frozen=True):
+class ToolLink(msgspec.Struct, frozen=True):
     """The link that a tool uses. `name` is its name in the configuration, or "device"."""
 
     name: str
@@ -32,19 +32,19 @@ class Wire(msgspec.Struct, frozen=True):
         return self.model.transport in SERIAL
 
 
-def wire_of_config(directory: str, name: str) -> Wire:
+def link_from_config(directory: str, name: str) -> ToolLink:
     """Load a Modbus link from the configuration in a directory. Raises `ConfigError`."""
-    return Wire(name, *link_of_config(directory, name, ModbusLink, open_tls, what="Modbus link"))
+    return ToolLink(name, *link_of_config(directory, name, ModbusLink, open_tls, what="Modbus link"))
 
 
-def wire_of_options(options: dict[str, Any]) -> Wire:
+def link_from_options(options: dict[str, Any]) -> ToolLink:
     """Build a link from options named like its YAML keys; None means unset. Raises `click.UsageError`."""
     if options.get("transport") is None and options.get("port") is not None:
         options = {**options, "transport": "rtu"}
-    return Wire("device", *link_of_options("modbus", options, ModbusLink, open_tls))
+    return ToolLink("device", *link_of_options("modbus", options, ModbusLink, open_tls))
 
 
-def explained(error: LinkError, wire: Wire) -> LinkError:
+def with_port_advice(error: LinkError, wire: ToolLink) -> LinkError:
     """Return `error`, with advice added if the serial port is in use, possibly by a running gateway."""
     if wire.is_serial and "in use" in str(error):
         return LinkError(

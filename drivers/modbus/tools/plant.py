@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.tools.simulator.faults import Faults
-from drivers.modbus.tools.simulator.serve import Place, Server
+from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.aio.clock import SystemClock
 from gateway.client.plant import Noise, Plant
@@ -59,7 +59,7 @@ def _text(text: str) -> list[int]:
     return list(struct.unpack(">4H", encoded))
 
 
-class Knob(msgspec.Struct, frozen=True):
+class WritableItem(msgspec.Struct, frozen=True):
     """A writable coil or holding register: its valid range and the function that applies a value."""
 
     low: int
@@ -70,13 +70,13 @@ class Knob(msgspec.Struct, frozen=True):
 class Unit:
     """One unit: four tables of integers and the writable items in them."""
 
-    def __init__(self, knobs: dict[tuple[Table, int], Knob]) -> None:
-        self._knobs: Final = knobs
+    def __init__(self, knobs: dict[tuple[Table, int], WritableItem]) -> None:
+        self._writable: Final = knobs
         self._cells: Final = {
             table: [0] * (BITS_PER_TABLE if table.has_bits else REGISTERS_PER_TABLE) for table in Table
         }
 
-    def show(self, table: Table, address: int, *values: int) -> None:
+    def store(self, table: Table, address: int, *values: int) -> None:
         """Store `values` in consecutive addresses from `address`."""
         self._cells[table][address : address + len(values)] = values
 
@@ -89,7 +89,7 @@ class Unit:
 
     def write(self, table: Table, start: int, values: Sequence[int]) -> ExceptionCode | None:
         """Apply all the values, or none of them and return an exception code."""
-        knobs = [self._knobs.get((table, start + offset)) for offset in range(len(values))]
+        knobs = [self._writable.get((table, start + offset)) for offset in range(len(values))]
         for knob, value in zip(knobs, values, strict=True):
             if knob is None:
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
@@ -98,7 +98,7 @@ class Unit:
         for knob, value in zip(knobs, values, strict=True):
             assert knob is not None
             knob.turn(value)
-        self.show(table, start, *values)
+        self.store(table, start, *values)
         return None
 
 
@@ -111,11 +111,13 @@ class PlantRegisters:
 
     def __init__(self, plant: Plant) -> None:
         self._plant: Final = plant
-        self._boiler: Final = Unit({(Table.HOLDING_REGISTERS, 0): Knob(300, 900, self._turn_setpoint)})
+        self._boiler: Final = Unit(
+            {(Table.HOLDING_REGISTERS, 0): WritableItem(300, 900, self._apply_setpoint)}
+        )
         self._tank: Final = Unit(
             {
-                (Table.COILS, 0): Knob(0, 1, self._turn_pump),
-                (Table.HOLDING_REGISTERS, 0): Knob(0, 1000, self._turn_valve),
+                (Table.COILS, 0): WritableItem(0, 1, self._apply_pump),
+                (Table.HOLDING_REGISTERS, 0): WritableItem(0, 1000, self._apply_valve),
             }
         )
         self._meter: Final = Unit({})
@@ -162,8 +164,8 @@ class PlantRegisters:
 
     def _measure_boiler(self, noise: Noise) -> None:
         boiler, unit = self._plant.boiler, self._boiler
-        unit.show(Table.DISCRETE_INPUTS, 0, int(boiler.flame))
-        unit.show(
+        unit.store(Table.DISCRETE_INPUTS, 0, int(boiler.flame))
+        unit.store(
             Table.INPUT_REGISTERS,
             0,
             round(boiler.burner * 1000),
@@ -172,45 +174,45 @@ class PlantRegisters:
             boiler.state.value,
         )
         status = int(boiler.pump) | int(boiler.low_water) << 3
-        unit.show(Table.HOLDING_REGISTERS, 0, int16(boiler.setpoint_c * 10), status)
+        unit.store(Table.HOLDING_REGISTERS, 0, int16(boiler.setpoint_c * 10), status)
 
     def _measure_tank(self, noise: Noise) -> None:
         tank, unit = self._plant.tank, self._tank
-        unit.show(Table.COILS, 0, int(tank.pump_enabled))
-        unit.show(Table.DISCRETE_INPUTS, 0, int(tank.pump_running), int(tank.high_level))
+        unit.store(Table.COILS, 0, int(tank.pump_enabled))
+        unit.store(Table.DISCRETE_INPUTS, 0, int(tank.pump_running), int(tank.high_level))
         level = min(max(tank.level + noise(0.0008), 0.0), 1.0)  # waves on the surface
-        unit.show(
+        unit.store(
             Table.INPUT_REGISTERS,
             0,
             round(level * LEVEL_RAW_MAX),
             *float_cdab(max(tank.inflow_m3h + noise(0.04), 0.0)),
             *float_cdab(max(tank.outflow_m3h + noise(0.04), 0.0)),
         )
-        unit.show(Table.INPUT_REGISTERS, 10, *bcd32(int(tank.pump_s / 3600)))
-        unit.show(Table.HOLDING_REGISTERS, 0, round(tank.valve * 1000))
+        unit.store(Table.INPUT_REGISTERS, 10, *bcd32(int(tank.pump_s / 3600)))
+        unit.store(Table.HOLDING_REGISTERS, 0, round(tank.valve * 1000))
 
     def _measure_meter(self, noise: Noise) -> None:
         meter, unit = self._plant.meter, self._meter
         values = [max(volt + noise(0.05), 0.0) for volt in meter.volts]
         values += [max(ampere + noise(0.02), 0.0) for ampere in meter.amps]
         values += [max(meter.p_kw + noise(0.008), 0.0), meter.q_kvar + noise(0.008)]
-        unit.show(
+        unit.store(
             Table.HOLDING_REGISTERS,
             0,
             *(register for value in values for register in float_cdab(value)),
             int16(meter.cos_phi * 1000),
             round(meter.frequency_hz * 100),
         )
-        unit.show(Table.HOLDING_REGISTERS, 20, *uint32_cdab(int(meter.energy_kwh * 100)))
-        unit.show(Table.HOLDING_REGISTERS, 30, *_text(SERIAL))
+        unit.store(Table.HOLDING_REGISTERS, 20, *uint32_cdab(int(meter.energy_kwh * 100)))
+        unit.store(Table.HOLDING_REGISTERS, 30, *_text(SERIAL))
 
-    def _turn_setpoint(self, raw: int) -> None:
+    def _apply_setpoint(self, raw: int) -> None:
         self._plant.boiler.setpoint_c = raw / 10
 
-    def _turn_pump(self, raw: int) -> None:
+    def _apply_pump(self, raw: int) -> None:
         self._plant.tank.pump_enabled = bool(raw)
 
-    def _turn_valve(self, raw: int) -> None:
+    def _apply_valve(self, raw: int) -> None:
         self._plant.tank.valve = raw / 1000
 
 
@@ -223,7 +225,7 @@ class PlantServer:
         self._server: Final = Server(
             "plant",
             self._registers,
-            Place(transport="tcp", host="127.0.0.1", port=port),
+            ServeAddress(transport="tcp", host="127.0.0.1", port=port),
             faults=Faults(now_ns=clock.monotonic_ns),
             clock=clock,
             connections_max=CONNECTIONS_MAX,

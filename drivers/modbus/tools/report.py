@@ -13,10 +13,10 @@ from drivers.modbus.address import Address
 from drivers.modbus.decode import compile_block
 from drivers.modbus.field import ORDERS, DataType, Field
 from drivers.modbus.one_shot_client import Exchange
-from drivers.modbus.tools.question import Span
-from drivers.modbus.wire.client import Answer, Lost, Mismatched, Refused, TimedOut
-from drivers.modbus.wire.describe import request_words, response_words
-from drivers.modbus.wire.pdu import meaning, response_head, unpack_bits
+from drivers.modbus.tools.probe_request import Span
+from drivers.modbus.wire.client import ExceptionResponse, Lost, Mismatched, Response, TimedOut
+from drivers.modbus.wire.describe import describe_request, describe_response
+from drivers.modbus.wire.pdu import describe_exception, response_head, unpack_bits
 
 _BYTES_PER_LINE: Final = 24
 _WIDE: Final = {
@@ -25,21 +25,21 @@ _WIDE: Final = {
 }
 
 
-def asked(request: bytes, exchange: Exchange) -> list[Text]:
+def request_lines(request: bytes, exchange: Exchange) -> list[Text]:
     """Return lines that describe the request and show the bytes sent."""
-    description = Text.assemble(("> ", "bold"), request_words(request))
+    description = Text.assemble(("> ", "bold"), describe_request(request))
     return [description, *(_hex(exchange.sent) or [Text("  not sent", style="dim")])]
 
 
-def answered(request: bytes, exchange: Exchange, *, timeout_ns: int) -> list[Text]:
+def response_lines(request: bytes, exchange: Exchange, *, timeout_ns: int) -> list[Text]:
     """Return lines that describe the outcome and show the bytes received."""
     elapsed = f"  {exchange.took_ns / 1e6:.1f} ms"
     event = exchange.event
     match event:
-        case Answer():
-            description, style = response_words(response_head(request)[0] + event.data, request), "green"
-        case Refused():
-            description, style = f"rejected: {meaning(event.code)}", "yellow"
+        case Response():
+            description, style = describe_response(response_head(request)[0] + event.data, request), "green"
+        case ExceptionResponse():
+            description, style = f"rejected: {describe_exception(event.code)}", "yellow"
         case TimedOut():
             description, style = f"no response within {timeout_ns / 1e6:g} ms", "red"
             elapsed = ""
@@ -54,7 +54,7 @@ def answered(request: bytes, exchange: Exchange, *, timeout_ns: int) -> list[Tex
             description, style = "broadcast: no response expected", "green"
     lines = [Text.assemble(("< ", "bold"), (description, style), (elapsed, "dim"))]
     if exchange.received:
-        if not isinstance(event, Answer | Refused):
+        if not isinstance(event, Response | ExceptionResponse):
             lines.append(Text("  bytes received:", style="dim"))
         lines += _hex(exchange.received)
     return lines
@@ -63,7 +63,7 @@ def answered(request: bytes, exchange: Exchange, *, timeout_ns: int) -> list[Tex
 def values(span: Span, data: bytes) -> Iterable[Table]:
     """Yield tables with the values of a response, decoded as the given type or as likely types."""
     if span.field is not None:
-        yield _typed(span, data)
+        yield _format_typed_values(span, data)
     elif span.at.table.has_bits:
         yield _bits(span, data)
     else:
@@ -81,7 +81,7 @@ def _table(*columns: str) -> Table:
     return table
 
 
-def _typed(span: Span, data: bytes) -> Table:
+def _format_typed_values(span: Span, data: bytes) -> Table:
     field = span.field
     assert field is not None
     kind = (
@@ -91,10 +91,10 @@ def _typed(span: Span, data: bytes) -> Table:
     )
     table = _table("address", "Modicon", "type", "raw", "value")
     size = field.count * 2
-    for number, value in enumerate(span.decoded(data)):
+    for number, value in enumerate(span.decode(data)):
         at = Address(span.at.table, span.at.offset + number * field.count)
         raw = "" if span.at.table.has_bits else data[number * size : (number + 1) * size].hex(" ", 2)
-        cell = Text("no value", style="red") if value is None else Text(_shown(value))
+        cell = Text("no value", style="red") if value is None else Text(_format_value(value))
         table.add_row(f"  {at}", at.modicon, kind, raw[:40], cell)
     return table
 
@@ -133,12 +133,12 @@ def _guesses(span: Span, data: bytes) -> Table:
             field = Field(type=kind, start=span.at.offset, order=order)
             decode = compile_block([field], table=span.at.table, start=span.at.offset, count=span.count)
             value = decode(data)[0][0]
-            cells.append("-" if value is None else _shown(value))
+            cells.append("-" if value is None else _format_value(value))
         table.add_row(f"  {kind.value}", *cells)
     return table
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, bool):
         return "on" if value else "off"
     return (

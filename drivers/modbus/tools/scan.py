@@ -14,25 +14,25 @@ from pydantic_core import PydanticCustomError
 from rich.status import Status
 
 from drivers.modbus.config import Span, read_span
-from drivers.modbus.link import LINES
+from drivers.modbus.link import SERIAL_FRAMING
 from drivers.modbus.one_shot_client import OneShotClient
-from drivers.modbus.tools.links import Wire, explained
+from drivers.modbus.tools.links import ToolLink, with_port_advice
 from drivers.modbus.tools.survey.draft import draft
-from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, UnitFound
+from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, UnitResult
 from drivers.modbus.wire.line import ADDRESS_MAX
 from drivers.modbus.wire.pdu import Table
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.terminal.console import Console
 
 TIMEOUT_NS: Final = 300_000_000
-SAY_EVERY_S: Final = 3.0
+PROGRESS_INTERVAL_S: Final = 3.0
 SERIAL_PAUSE_NS: Final = 20_000_000  # other devices may share the line
 _BITS: Final = 8  # bits per register when converting the step for bit tables
-_FAR: Final = 4  # step multiplier for the less likely ranges
-_NEAR: Final = (
+_COARSE_STEP_FACTOR: Final = 4  # step multiplier for the less likely ranges
+_LIKELY_RANGES: Final = (
     Span(Table.HOLDING_REGISTERS, 0, 999),
     Span(Table.INPUT_REGISTERS, 0, 999),
     Span(Table.COILS, 0, 1999),
@@ -40,7 +40,7 @@ _NEAR: Final = (
     Span(Table.HOLDING_REGISTERS, 40_000, 40_249),  # the usual SunSpec base address
 )
 """The ranges in which data is usually found. They are searched first, with the finest step."""
-_ELSEWHERE: Final = (
+_OTHER_RANGES: Final = (
     *(Span(Table.HOLDING_REGISTERS, 10_000 * number, 10_000 * number + 249) for number in (1, 2, 3, 5)),
     Span(Table.HOLDING_REGISTERS, 1000, 9999),
     Span(Table.INPUT_REGISTERS, 1000, 9999),
@@ -52,7 +52,7 @@ _UNITS: Final = re.compile(r"(\d{1,3})(?:-(\d{1,3}))?")
 
 
 def scan(
-    wire: Wire,
+    wire: ToolLink,
     *,
     units: str | None,
     ranges: Sequence[str],
@@ -67,12 +67,14 @@ def scan(
 
     Raises `LinkError`, `click.UsageError`, or `GatewayError` if `out` cannot be written.
     """
-    is_line = wire.model.transport in LINES
+    is_line = wire.model.transport in SERIAL_FRAMING
     unit_ids = _units(units) if units else list(range(1, ADDRESS_MAX + 1))
-    spans = [_wanted(_span(text), step) for text in ranges]
+    spans = [_search_range(_span(text), step) for text in ranges]
     if not spans:
-        spans = [_wanted(span, step) for span in _NEAR]
-        spans += [_wanted(span, step if step == 1 else step * _FAR) for span in _ELSEWHERE]
+        spans = [_search_range(span, step) for span in _LIKELY_RANGES]
+        spans += [
+            _search_range(span, step if step == 1 else step * _COARSE_STEP_FACTOR) for span in _OTHER_RANGES
+        ]
     limits = Limits(
         timeout_ns=timeout_ns or TIMEOUT_NS,
         requests_max=requests,
@@ -83,7 +85,7 @@ def scan(
     try:
         responding, notes = run_loop(_Scan(wire, limits, console).run(unit_ids, spans, is_line=is_line))
     except LinkError as error:
-        raise explained(error, wire) from None
+        raise with_port_advice(error, wire) from None
     created = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
     text = draft(wire.model, wire.name, responding, notes, made=created)
     if out is None:
@@ -98,25 +100,25 @@ def scan(
 
 
 class _Scan:
-    def __init__(self, wire: Wire, limits: Limits, console: Console) -> None:
+    def __init__(self, wire: ToolLink, limits: Limits, console: Console) -> None:
         self._wire: Final = wire
         self._limits: Final = limits
         self._console: Final = console
-        self._said = time.monotonic()
+        self._last_progress_s = time.monotonic()
 
     async def run(
         self, unit_ids: Sequence[int], spans: Sequence[SearchRange], *, is_line: bool
-    ) -> tuple[list[UnitFound], list[str]]:
+    ) -> tuple[list[UnitResult], list[str]]:
         client = self._wire.client()
         timeout_text = f"{self._limits.timeout_ns / 1e6:g} ms timeout for each"
-        self._say(f"{client.address}: querying {counted(len(unit_ids), 'unit')}, {timeout_text}")
+        self._print(f"{client.address}: querying {format_count(len(unit_ids), 'unit')}, {timeout_text}")
         async with client:
             if not self._console.is_terminal:
-                return await self._look(client, unit_ids, spans, None, is_line=is_line)
+                return await self._survey(client, unit_ids, spans, None, is_line=is_line)
             with self._console.status("…") as status:
-                return await self._look(client, unit_ids, spans, status, is_line=is_line)
+                return await self._survey(client, unit_ids, spans, status, is_line=is_line)
 
-    async def _look(
+    async def _survey(
         self,
         client: OneShotClient,
         unit_ids: Sequence[int],
@@ -124,50 +126,51 @@ class _Scan:
         status: Status | None,
         *,
         is_line: bool,
-    ) -> tuple[list[UnitFound], list[str]]:
-        report_progress = self._say_now_and_then if status is None else status.update
+    ) -> tuple[list[UnitResult], list[str]]:
+        report_progress = self._print_throttled if status is None else status.update
         survey = Survey(client, self._limits, clock=SystemClock(), tell=report_progress)
         responding = await survey.units(unit_ids, has_any=not is_line)
-        self._say(
+        self._print(
             f"{len(responding)} of them "
             f"responded{': ' if responding else ''}{', '.join(str(result.unit) for result in responding)}"
         )
         for unit in responding:
             await survey.identify(unit)
             await survey.tables(unit, spans)
-            self._say(_summary(unit))
+            self._print(_summary(unit))
         if len(responding) == 1 and not is_line:
             await survey.parallel(responding[0])
-            self._say(f"the device accepts {counted(responding[0].at_once, 'request')} at a time")
+            self._print(f"the device accepts {format_count(responding[0].at_once, 'request')} at a time")
         for note in survey.notes:
-            self._say(note)
+            self._print(note)
         return responding, survey.notes
 
-    def _say_now_and_then(self, text: str) -> None:
+    def _print_throttled(self, text: str) -> None:
         """Print progress at intervals, for output that is not a terminal."""
         now = time.monotonic()
-        if now - self._said >= SAY_EVERY_S:
-            self._said = now
-            self._say(text)
+        if now - self._last_progress_s >= PROGRESS_INTERVAL_S:
+            self._last_progress_s = now
+            self._print(text)
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         self._console.print(text, markup=False, soft_wrap=True)
 
 
-def _item_of(table: Table) -> str:
+def _item_name(table: Table) -> str:
     """Return the name of one item of a table, such as `coil` or `holding register`."""
     return table.name.lower().replace("_", " ").removesuffix("s")
 
 
-def _summary(unit: UnitFound) -> str:
+def _summary(unit: UnitResult) -> str:
     parts = [
-        counted(sum(address_range.size for address_range in table.ranges), _item_of(table.table))
+        format_count(sum(address_range.size for address_range in table.ranges), _item_name(table.table))
         for table in unit.tables
         if table.ranges
     ]
     name = " ".join(value for _key, value in unit.identity[:2])
     contents = ", ".join(parts) or "no readable addresses in the scanned ranges"
-    return f"unit {unit.unit}{f' ({name})' if name else ''}: {contents}; {counted(unit.requests, 'request')}"
+    requests = format_count(unit.requests, "request")
+    return f"unit {unit.unit}{f' ({name})' if name else ''}: {contents}; {requests}"
 
 
 def _units(text: str) -> list[int]:
@@ -181,7 +184,7 @@ def _units(text: str) -> list[int]:
     return list(unit_ids)
 
 
-def _wanted(span: Span, step: int) -> SearchRange:
+def _search_range(span: Span, step: int) -> SearchRange:
     return SearchRange(
         span.table, span.first, span.last, step * _BITS if span.table.has_bits and step > 1 else step
     )

@@ -13,15 +13,15 @@ import msgspec
 from drivers.modbus.link import SERIAL, ModbusLink, TransportName
 from drivers.modbus.tools.simulation import Simulated, simulate
 from drivers.modbus.tools.simulator.faults import MEANINGS, Fault, Kind, parse
-from drivers.modbus.tools.simulator.serve import Place
+from drivers.modbus.tools.simulator.serve import ServeAddress
 from drivers.modbus.tools.sources import load_map, modbus_links
 from gateway.aio.loop import run as run_loop
-from gateway.aio.tls import TlsFault, TlsFiles, server_context
-from gateway.client.simulate.near import near
+from gateway.aio.tls import TlsFileError, TlsFiles, server_context
+from gateway.client.simulate.local_address import local_address
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError
-from gateway.core.line import SerialLine
+from gateway.core.serial_line import SerialLine
 
 PORT: Final = 5020
 _LINE: Final = SerialLine(19_200, 8, "E", 1)
@@ -42,11 +42,11 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         """Whether a serial port or a pseudo-terminal was requested."""
         return self.is_pty or bool(self.serial)
 
-    def place(self, link: ModbusLink, number: int) -> Place:
+    def listen_address(self, link: ModbusLink, number: int) -> ServeAddress:
         """Return where to serve the link with index `number`: as configured, unless the
         options override it.
         """
-        transport = self.transport or _fitting(
+        transport = self.transport or _adapt_transport(
             link.transport, on_line=self.is_on_line, listens=self.listen is not None
         )
         line = self.line or link.serial or _LINE
@@ -55,21 +55,21 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
                 raise click.UsageError(
                     f"--listen cannot be used with --transport {transport}: use {transport}_over_tcp"
                 )
-            return Place(transport=transport, serial_port=self.serial, line=line)
+            return ServeAddress(transport=transport, serial_port=self.serial, line=line)
         if self.is_on_line:
             raise click.UsageError(
                 f"--serial or --pty cannot be used with --transport {transport}: use rtu or ascii"
             )
-        at = self.listen or near(link.host) or HostPort("127.0.0.1", PORT + number)
+        at = self.listen or local_address(link.host) or HostPort("127.0.0.1", PORT + number)
         port = at.port + number if self.listen is not None and at.port else at.port
         try:
             context = server_context(self.tls) if transport == "tls" else None
-        except TlsFault as error:
+        except TlsFileError as error:
             raise click.UsageError(f"--transport tls: {error}") from None
-        return Place(transport=transport, host=at.host, port=port, tls=context)
+        return ServeAddress(transport=transport, host=at.host, port=port, tls=context)
 
 
-def _fitting(transport: TransportName, *, on_line: bool, listens: bool) -> TransportName:
+def _adapt_transport(transport: TransportName, *, on_line: bool, listens: bool) -> TransportName:
     """Return the equivalent of a link's transport on a serial line or on a network."""
     if on_line and transport not in SERIAL:
         return "ascii" if transport == "ascii_over_tcp" else "rtu"
@@ -78,13 +78,15 @@ def _fitting(transport: TransportName, *, on_line: bool, listens: bool) -> Trans
     return transport
 
 
-def simulated(links: Sequence[tuple[LinkSpec, list[DeviceSpec]]], options: Options) -> list[Simulated]:
+def links_to_simulate(
+    links: Sequence[tuple[LinkSpec, list[DeviceSpec]]], options: Options
+) -> list[Simulated]:
     """Return the links to simulate and where each is served. Raises `click.UsageError` or `ConfigError`."""
     result: list[Simulated] = []
     networks = 0
     for spec, devices in links:
         assert isinstance(spec.model, ModbusLink)
-        endpoint = options.place(spec.model, networks)
+        endpoint = options.listen_address(spec.model, networks)
         networks += endpoint.is_network
         result.append(Simulated(name=spec.name, place=endpoint, devices=tuple(devices)))
     if options.serial and len(result) > 1:
@@ -123,7 +125,7 @@ def run_modbus(
         is_pty=is_pty,
         tls=TlsFiles(ca=ca, cert=cert, key_file=key),
     )
-    links = simulated(modbus_links(load_map(source), link), options)
+    links = links_to_simulate(modbus_links(load_map(source), link), options)
     rules = [read_fault(text) for text in faults]
     logging.getLogger("gateway").addHandler(logging.NullHandler())  # the dashboard shows everything relevant
     for_s = None if for_ns is None else for_ns / 1e9

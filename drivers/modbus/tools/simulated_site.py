@@ -7,7 +7,7 @@ import asyncio
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.scale import Scale
 from drivers.modbus.tools.simulator.faults import Faults
-from drivers.modbus.tools.simulator.serve import Place, Server
+from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.units import make_units
 from gateway.client.simulate.site import SimulatedSite
 from gateway.client.simulate.stations import address_of
@@ -33,12 +33,12 @@ def _server(plant: SimulatedSite, link: LinkSpec) -> Server:
         """
         registers = units.units[unit]
         for name, item in registers.items.items():
-            if item.moved < 0 and not item.is_held:
+            if item.updated_s < 0 and not item.is_held:
                 continue
             scale = item.field.scale
             resolution = abs(scale.numerator / scale.denominator) if isinstance(scale, Scale) else 0.0
-            plant.witness.shows(name, registers.shown(name), resolution=resolution)
+            plant.witness.shows(name, registers.current_value(name), resolution=resolution)
 
-    endpoint = Place(transport="tcp", host=address.host, port=address.port)
+    endpoint = ServeAddress(transport="tcp", host=address.host, port=address.port)
     faults = Faults((), seed=0, now_ns=clock.monotonic_ns)
     return Server(link.name, units, endpoint, faults=faults, clock=clock, seen=on_exchange)

@@ -10,14 +10,14 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.tools.board import Board
+from drivers.modbus.tools.interpreter import CommandInterpreter, Quit
 from drivers.modbus.tools.simulator.faults import Fault, Faults
-from drivers.modbus.tools.simulator.serve import Place, Server
+from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.units import Units, make_units
-from drivers.modbus.tools.words import Quit, Words
 from gateway.aio.clock import SystemClock
 from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
-from gateway.client.simulate.screen import say, show
+from gateway.client.simulate.screen import print_line, show
 from gateway.config.site import DeviceSpec
 from gateway.core.errors import GatewayError, LinkError
 from gateway.terminal.console import Console
@@ -29,7 +29,7 @@ class Simulated(msgspec.Struct, frozen=True, kw_only=True):
     """One link to simulate."""
 
     name: str
-    place: Place
+    place: ServeAddress
     devices: tuple[DeviceSpec, ...]
 
 
@@ -66,7 +66,9 @@ class _Run:
         self._began_ns: Final = self._clock.monotonic_ns()
         self._console: Final = console
         self._board: Final = Board({}, began_s=self._began_ns / 1e9)
-        self._faults: Final = Faults(faults, seed=seed, now_ns=self._clock.monotonic_ns, struck=self._struck)
+        self._faults: Final = Faults(
+            faults, seed=seed, now_ns=self._clock.monotonic_ns, struck=self._on_fault
+        )
         self._units: Final[list[Units]] = []
         self._servers: Final[list[Server]] = []
         self._stop: Final = asyncio.Event()
@@ -82,27 +84,27 @@ class _Run:
             self._servers.append(self._server(link, units))
             for unit, name in units.names.items():
                 self._board.add_unit(link.name, unit, name)
-        self._words: Final = Words(self._faults, self._units)
+        self._interpreter: Final = CommandInterpreter(self._faults, self._units)
 
     def _server(self, link: Simulated, units: Units) -> Server:
         def seen(unit: int, request: bytes, response: bytes | None) -> None:
-            self._board.seen(link.name, unit, request, response, at_s=time.monotonic())
+            self._board.record_exchange(link.name, unit, request, response, at_s=time.monotonic())
 
         return Server(link.name, units, link.place, faults=self._faults, clock=self._clock, seen=seen)
 
     def _second(self) -> float:
         return (self._clock.monotonic_ns() - self._began_ns) // STEP_NS * STEP_NS / 1e9
 
-    def _struck(self, link: str, fault: Fault, unit: int) -> None:
-        self._board.struck(link, fault, unit, at_s=time.monotonic())
+    def _on_fault(self, link: str, fault: Fault, unit: int) -> None:
+        self._board.record_fault(link, fault, unit, at_s=time.monotonic())
 
     async def run(self, for_s: float | None) -> int:
         on_stop_signal(self._stop.set)
         failure: GatewayError | None = None
         try:
             async with asyncio.TaskGroup() as group:
-                tasks = [await self._started(group, server) for server in self._servers]
-                tasks.append(group.create_task(show(self._draw, self._take, console=self._console)))
+                tasks = [await self._start_server(group, server) for server in self._servers]
+                tasks.append(group.create_task(show(self._draw, self._handle_line, console=self._console)))
                 await wait_at_most(for_s, self._stop)
                 for task in tasks:
                     task.cancel()
@@ -110,17 +112,17 @@ class _Run:
             failure = _first(errors)
         if failure is not None:  # raised here so that it is not wrapped in an exception group
             raise failure
-        say(self._board.summary(self._faults, now_s=time.monotonic()))
+        print_line(self._board.summary(self._faults, now_s=time.monotonic()))
         return 0
 
-    async def _started(self, group: asyncio.TaskGroup, server: Server) -> asyncio.Task[None]:
+    async def _start_server(self, group: asyncio.TaskGroup, server: Server) -> asyncio.Task[None]:
         is_ready = asyncio.Event()
 
         def ready() -> None:
             transport = server.place.transport
             self._board.addresses[server.name] = server.address
             units = ", ".join(map(str, sorted(server.units.units)))
-            say(f"listening on {transport} {server.address} for link {server.name}, units {units}")
+            print_line(f"listening on {transport} {server.address} for link {server.name}, units {units}")
             is_ready.set()
 
         task = group.create_task(server.serve(ready))
@@ -131,15 +133,15 @@ class _Run:
     def _draw(self, typed: str | None) -> object:
         return self._board.draw(self._faults, now_s=time.monotonic(), typed=typed)
 
-    def _take(self, line: str) -> None:
+    def _handle_line(self, line: str) -> None:
         try:
-            reply = self._words.execute(line)
+            reply = self._interpreter.execute(line)
         except Quit:
             self._stop.set()
             return
-        self._board.said = reply
+        self._board.last_reply = reply
         if reply and not self._console.is_terminal:
-            say(reply)
+            print_line(reply)
 
 
 def _first(errors: BaseExceptionGroup[GatewayError]) -> GatewayError:

@@ -6,14 +6,14 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from gateway.config.bounded_read import read_bounded
 from gateway.config.files import MAIN_FILE, main_file
 from gateway.config.load import load
-from gateway.config.maps import OWN_DIRECTORY, Maps, installed_maps
+from gateway.config.maps import SITE_MAPS_DIRECTORY, Maps, installed_maps
 from gateway.config.reader import read
 from gateway.config.scalars import choice
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.tree import Mapping
-from gateway.config.whole_file import read_whole
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 
@@ -29,17 +29,18 @@ def load_map(source: Path) -> Site:
     if not source.exists():
         maps = Maps(installed_maps())
         if str(source) in maps.paths:
-            return _of_templates([str(source)])
+            return _site_from_templates([str(source)])
         expected = (
-            f"a configuration, a device map or its name (`gateway maps` lists them){maps.near(str(source))}"
+            "a configuration, a device map or its name (`gateway maps` lists "
+            f"them){maps.suggest(str(source))}"
         )
         raise ConfigError(f"{source}: found no such file, expected {expected}")
     file = main_file(source)
     keys, templates = _outline(file)
     if "template" in keys and "map" in keys:
-        return _of_templates([file.stem], own_map=file)
+        return _site_from_templates([file.stem], own_map=file)
     if templates and "devices" not in keys:
-        return _of_templates(templates[:_UNITS_MAX], include=file)
+        return _site_from_templates(templates[:_UNITS_MAX], include=file)
     return load(source, kinds())
 
 
@@ -49,7 +50,7 @@ def _outline(file: Path) -> tuple[set[str], list[str]]:
     Both are empty if it cannot be read.
     """
     try:
-        node, _problems = read(read_whole(file), str(file))
+        node, _problems = read(read_bounded(file), str(file))
     except OSError:
         return set(), []
     if not isinstance(node, Mapping):
@@ -59,26 +60,28 @@ def _outline(file: Path) -> tuple[set[str], list[str]]:
     return {str(key) for key in node.items}, names
 
 
-def _of_templates(names: list[str], *, own_map: Path | None = None, include: Path | None = None) -> Site:
+def _site_from_templates(
+    names: list[str], *, own_map: Path | None = None, include: Path | None = None
+) -> Site:
     """Build a site with one device for each template."""
     lines = ["version: 1", "gateway: {name: simulator}"]
     if include is not None:
-        lines.append(f"include: [{_quoted(str(include.resolve()))}]")
+        lines.append(f"include: [{_quote(str(include.resolve()))}]")
     lines += ["links: {simulated: {driver: modbus, host: 127.0.0.1}}", "devices:"]
     lines += [
-        f"  {_quoted(name)}: {{link: simulated, unit: {unit}, use: {_quoted(name)}}}"
+        f"  {_quote(name)}: {{link: simulated, unit: {unit}, use: {_quote(name)}}}"
         for unit, name in enumerate(names, _UNIT_FIRST)
     ]
     with tempfile.TemporaryDirectory(prefix="gateway-simulate-") as folder:
         if own_map is not None:
-            Path(folder, OWN_DIRECTORY).mkdir()
-            Path(folder, OWN_DIRECTORY, own_map.name).symlink_to(own_map.resolve())
+            Path(folder, SITE_MAPS_DIRECTORY).mkdir()
+            Path(folder, SITE_MAPS_DIRECTORY, own_map.name).symlink_to(own_map.resolve())
         site_file = Path(folder, MAIN_FILE)
         site_file.write_text("\n".join(lines) + "\n")
         return load(site_file, kinds())
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 

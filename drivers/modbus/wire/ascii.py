@@ -54,11 +54,11 @@ class Framer:
         if lines:
             lines[0] = self._rest + lines[0]
             for line in lines:
-                self._take(line, frames)
+                self._parse_line(line, frames)
             self._rest = b""
-        self._hold(self._rest + rest)
+        self._buffer(self._rest + rest)
 
-    def silence(self, frames: list[Frame]) -> None:  # noqa: ARG002 - same signature as the RTU framer
+    def on_idle_timeout(self, frames: list[Frame]) -> None:  # noqa: ARG002 - same signature as the RTU framer
         """Discard the incomplete frame after the inter-character timeout."""
         self._drop(self._rest, 0)
         self._rest = b""
@@ -67,14 +67,14 @@ class Framer:
         """Discard buffered data after the connection has been replaced."""
         self._rest = b""
 
-    def _hold(self, rest: bytes) -> None:
+    def _buffer(self, rest: bytes) -> None:
         start = rest.rfind(b":")
         if start < 0 or len(rest) - start >= ADU_SIZE_MAX:  # no frame start, or too long for a valid frame
             start = len(rest)
         self._drop(rest[:start], 0)
         self._rest = rest[start:]
 
-    def _take(self, line: bytes, frames: list[Frame]) -> None:
+    def _parse_line(self, line: bytes, frames: list[Frame]) -> None:
         """Parse one line, given without its delimiter, and append it to `frames` if it is valid."""
         start = line.rfind(b":")
         if start >= 0 and line.endswith(b"\r") and len(line) - start < ADU_SIZE_MAX:

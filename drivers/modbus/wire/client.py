@@ -12,22 +12,22 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.modbus.wire import mbap
-from drivers.modbus.wire.describe import frame_words
+from drivers.modbus.wire.describe import describe_for_frame_log
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, response_head
-from drivers.modbus.wire.pdu_answer import fault_of
+from drivers.modbus.wire.pdu_response import response_error
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address
 
 IN_FLIGHT_MAX: Final = 16  # NumberMaxOfClientTransaction, §4.4.1.2: "from 1 to 16"
 QUARANTINE_MAX: Final = 4096  # identifiers of failed requests kept out of use on one connection
-REMEMBERED_MAX: Final = 1024  # size of the cache of expected responses; it is cleared when full
+EXPECTED_CACHE_MAX: Final = 1024  # size of the cache of expected responses; it is cleared when full
 _TRANSACTION_COUNT: Final = 0x10000
 _pack_header: Final = mbap.HEADER.pack
 _SHOWN_BYTES_MAX: Final = 16  # maximum bytes of a mismatched response quoted in an event
 
 
-class Answer(msgspec.Struct, frozen=True, gc=False):
+class Response(msgspec.Struct, frozen=True, gc=False):
     """A successful response. `data` is what follows the head given by `pdu.response_head`.
 
     For a read, this is the data after the function code and byte count. For a write it is empty. Otherwise it
@@ -39,7 +39,7 @@ class Answer(msgspec.Struct, frozen=True, gc=False):
     received_ns: int
 
 
-class Refused(msgspec.Struct, frozen=True, gc=False):
+class ExceptionResponse(msgspec.Struct, frozen=True, gc=False):
     """An exception response. `pdu.meaning(code)` describes the code."""
 
     token: object
@@ -81,7 +81,7 @@ class Broadcast(msgspec.Struct, frozen=True, gc=False):
     sent_ns: int
 
 
-Event: TypeAlias = Answer | Refused | Mismatched | TimedOut | Lost | Broadcast
+Event: TypeAlias = Response | ExceptionResponse | Mismatched | TimedOut | Lost | Broadcast
 
 
 class Counters(msgspec.Struct):
@@ -109,13 +109,13 @@ class Counters(msgspec.Struct):
         """Return the total busy time, including the current busy period."""
         return self.busy_ns + (now_ns - self.busy_since_ns if self.busy_since_ns else 0)
 
-    def rest(self, now_ns: int) -> None:
+    def end_busy_period(self, now_ns: int) -> None:
         """End the current busy period because no request is in flight."""
         self.busy_ns = self.busy_until(now_ns)
         self.busy_since_ns = 0
 
 
-class Expected(NamedTuple):
+class ExpectedResponse(NamedTuple):
     """The expected form of a successful response to one request."""
 
     unit: int
@@ -130,33 +130,35 @@ class Expected(NamedTuple):
         is_exception = len(pdu) == 2 and pdu[0] == self.head[0] | EXCEPTION_FLAG
         return is_exception or (pdu.startswith(self.head) and len(pdu) == (self.size or len(pdu)))
 
-    def judge(self, token: object, unit: int, pdu: bytes, now_ns: int, counters: Counters) -> Event:
-        """Validate a response, update `counters`, and return an `Answer`, `Refused` or `Mismatched` event."""
+    def validate(self, token: object, unit: int, pdu: bytes, now_ns: int, counters: Counters) -> Event:
+        """Validate a response, update `counters`, and return an `Response`, `ExceptionResponse` or
+        `Mismatched` event.
+        """
         expected_unit, head, size, request = self
         error = ""
         if unit == expected_unit:
             if len(pdu) == size and pdu.startswith(head):
                 counters.answers += 1
-                return Answer(token, pdu[len(head) :], now_ns)
+                return Response(token, pdu[len(head) :], now_ns)
             if len(pdu) == 2 and pdu[0] == head[0] | EXCEPTION_FLAG:
                 code = pdu[1]
                 counters.exceptions[code] = counters.exceptions.get(code, 0) + 1
-                return Refused(token, code, now_ns)
+                return ExceptionResponse(token, code, now_ns)
             if not size and pdu.startswith(head):
-                error = fault_of(request, len(head), pdu)
+                error = response_error(request, len(head), pdu)
                 if not error:
                     counters.answers += 1
-                    return Answer(token, pdu[len(head) :], now_ns)
+                    return Response(token, pdu[len(head) :], now_ns)
         counters.mismatched += 1
-        expected = error or f"unit {expected_unit}, {size or 'some'} bytes starting with {_shown(head)}"
-        actual = f"unit {unit}, {len(pdu)} bytes {_shown(pdu)}"
+        expected = error or f"unit {expected_unit}, {size or 'some'} bytes starting with {_hex_excerpt(head)}"
+        actual = f"unit {unit}, {len(pdu)} bytes {_hex_excerpt(pdu)}"
         return Mismatched(token, actual, expected, now_ns, is_misshapen=unit == expected_unit)
 
 
 class _Pending(msgspec.Struct, frozen=True, gc=False):
     token: object
     deadline_ns: int
-    expected: Expected
+    expected: ExpectedResponse
 
 
 class ClientSession:
@@ -182,7 +184,7 @@ class ClientSession:
         Lost datagrams time out, and retrying is up to the caller.
 
         `ignores_transaction` is for devices that do not echo the transaction identifier. It allows only one
-        request at a time; see also `is_doubtful`.
+        request at a time; see also `may_mismatch`.
         """
         if ignores_transaction and max_in_flight > 1:
             raise LocalProtocolError(
@@ -191,22 +193,24 @@ class ClientSession:
         if not 1 <= max_in_flight <= IN_FLIGHT_MAX:
             raise LocalProtocolError(f"max_in_flight: found {max_in_flight}, expected 1..{IN_FLIGHT_MAX}")
         self.counters: Final = Counters()
-        self.frames: Final = FrameLog(frame_words)
+        self.frames: Final = FrameLog(describe_for_frame_log)
         self.in_flight_max = max_in_flight  # 1 to IN_FLIGHT_MAX; may change at any time
         self._transaction = first_transaction % _TRANSACTION_COUNT
         self._has_datagrams: Final = has_datagrams
         self._framer = mbap.Framer()
         self._ignores_transaction: Final = ignores_transaction
-        self.is_doubtful = False  # a late response could be mistaken for a newer one; cleared by reconnecting
+        self.may_mismatch = (
+            False  # a late response could be mistaken for a newer one; cleared by reconnecting
+        )
         self._matched = -1  # the last transaction identifier that matched
         self._is_misnumbered = False  # whether responses with only a wrong identifier have arrived since then
-        self._found: dict[int, int] = {}  # request identifier → the wrong identifier in its response
+        self._wrong_ids: dict[int, int] = {}  # request identifier → the wrong identifier in its response
         self._pending: dict[int, _Pending] = {}  # at most `in_flight_max`, in the order of the requests
         # Identifiers of failed requests → whether the late response arrived; at most QUARANTINE_MAX, oldest
         # first
         self._quarantine: dict[int, bool] = {}
         # cache for repeated scan requests; at most REMEMBERED_MAX
-        self._expected: dict[tuple[int, bytes], Expected] = {}
+        self._expected: dict[tuple[int, bytes], ExpectedResponse] = {}
         self._out: list[bytes] = []  # at most `in_flight_max` frames
         self._withheld: list[Event] = []  # at most `in_flight_max`, see `receive`
 
@@ -234,8 +238,8 @@ class ClientSession:
             raise LocalProtocolError(f"unit: found {unit}, expected 0..255")
         expected = self._expected.get((unit, pdu))
         if expected is None:
-            expected = Expected(unit, *response_head(pdu), pdu)
-            if len(self._expected) >= REMEMBERED_MAX:
+            expected = ExpectedResponse(unit, *response_head(pdu), pdu)
+            if len(self._expected) >= EXPECTED_CACHE_MAX:
                 self._expected.clear()
             self._expected[unit, pdu] = expected
         transaction = self._transaction
@@ -288,9 +292,9 @@ class ClientSession:
         events, self._withheld = self._withheld, []
         events += [Lost(request.token, number not in unsent) for number, request in self._pending.items()]
         self._pending.clear()
-        self._found.clear()
-        self.is_doubtful = False
-        self.counters.rest(now_ns)
+        self._wrong_ids.clear()
+        self.may_mismatch = False
+        self.counters.end_busy_period(now_ns)
         self._quarantine.clear()
         self._out = []
         self._framer = mbap.Framer()
@@ -314,21 +318,21 @@ class ClientSession:
         for number in due:
             request = self._pending.pop(number)
             token, expected = request.token, request.expected
-            wrong_id = self._found.pop(number, None)
+            wrong_id = self._wrong_ids.pop(number, None)
             if wrong_id is None:
                 events.append(TimedOut(token, number not in unsent))
             else:
                 self.counters.mismatched += 1
                 events.append(Mismatched(token, f"transaction id {wrong_id}", _same_id(number), now_ns))
-            self.is_doubtful = self._ignores_transaction
-            self._forget(number)
+            self.may_mismatch = self._ignores_transaction
+            self._quarantine_id(number)
             if self.frames.until_ns:
                 self.frames.add(now_ns, "fault", expected.unit, expected.request, None, "response timed out")
         if not self._pending:
-            self.counters.rest(now_ns)
+            self.counters.end_busy_period(now_ns)
         self.counters.timeouts += len(due)
         if unsent:
-            self._out = [frame for frame in self._out if _transaction_of(frame) not in due]
+            self._out = [frame for frame in self._out if _transaction_id(frame) not in due]
         return events
 
     def _match(self, frames: list[mbap.Frame], now_ns: int) -> list[Event]:
@@ -339,15 +343,15 @@ class ClientSession:
                 number = next(iter(self._pending))
             request = self._pending.pop(number, None)
             if request is None:
-                self._note_number(number, unit, pdu)
+                self._record_unknown_id(number, unit, pdu)
                 counters.late += 1
                 if self.frames.until_ns:
                     self.frames.add(now_ns, "received", unit, pdu, b"", "late or unsolicited response")
                 continue
-            event = request.expected.judge(request.token, unit, pdu, now_ns, counters)
+            event = request.expected.validate(request.token, unit, pdu, now_ns, counters)
             if event.__class__ is Mismatched:
-                self._forget(number)
-                self.is_doubtful = self._ignores_transaction
+                self._quarantine_id(number)
+                self.may_mismatch = self._ignores_transaction
             self._matched = number
             self._is_misnumbered = False
             events.append(event)
@@ -359,7 +363,7 @@ class ClientSession:
             counters.busy_since_ns = 0
         return events
 
-    def _note_number(self, number: int, unit: int, pdu: bytes) -> None:
+    def _record_unknown_id(self, number: int, unit: int, pdu: bytes) -> None:
         """Record a response with an unknown identifier.
 
         Some devices send 0, the previous one or a constant.
@@ -382,16 +386,16 @@ class ClientSession:
             self._matched = -1
         if self._is_misnumbered or not (is_late or is_double):
             self._is_misnumbered = True
-            self._found[request_id] = number
+            self._wrong_ids[request_id] = number
 
-    def _forget(self, number: int) -> None:
+    def _quarantine_id(self, number: int) -> None:
         self._quarantine[number] = False
         if len(self._quarantine) > QUARANTINE_MAX:
             # Release the oldest. Identifiers increment, so it is not reused for at least 61,000 requests.
             del self._quarantine[next(iter(self._quarantine))]
 
     def _unsent(self) -> set[int]:
-        return {_transaction_of(frame) for frame in self._out}
+        return {_transaction_id(frame) for frame in self._out}
 
 
 def _same_id(number: int) -> str:
@@ -400,9 +404,9 @@ def _same_id(number: int) -> str:
     )
 
 
-def _transaction_of(frame: bytes) -> int:
+def _transaction_id(frame: bytes) -> int:
     return frame[0] << 8 | frame[1]
 
 
-def _shown(data: bytes) -> str:
+def _hex_excerpt(data: bytes) -> str:
     return data[:_SHOWN_BYTES_MAX].hex(" ") + ("…" if len(data) > _SHOWN_BYTES_MAX else "")

@@ -47,7 +47,7 @@ def crc16(data: bytes, start: int, size: int) -> int:
     return crc
 
 
-def after(crc: int) -> int:
+def after_zero_byte(crc: int) -> int:
     """Return the CRC after appending one zero byte to the data."""
     return crc >> 8 ^ _LAST[crc & 0xFF]
 

@@ -21,7 +21,7 @@ from drivers.modbus.wire.pdu import (
     WRITE_MULTIPLE,
     FunctionCode,
     Table,
-    meaning,
+    describe_exception,
     response_head,
     unpack_bits,
 )
@@ -34,9 +34,9 @@ from drivers.modbus.wire.pdu_files import (
     parse_write,
 )
 from drivers.modbus.wire.pdu_identity import OBJECT_NAMES, device_identification, server_id
-from drivers.modbus.wire.pdu_line import STATUS_BUSY, Diagnostic, event_counter, event_log, event_words
+from drivers.modbus.wire.pdu_line import STATUS_BUSY, Diagnostic, describe_event, event_counter, event_log
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 
 WORDS_SHOWN_MAX: Final = 32  # registers shown per frame; the rest are only counted
 BITS_SHOWN_MAX: Final = 64
@@ -47,7 +47,7 @@ _TABLES: Final = {table: table.name.lower().replace("_", " ") for table in Table
 _STREAMS: Final = {1: "basic", 2: "regular", 3: "extended", 4: "one object"}
 
 
-def request_words(pdu: bytes) -> str:
+def describe_request(pdu: bytes) -> str:
     """Describe a request, for example `read holding registers 100..109`."""
     if not pdu:
         return "nothing"
@@ -60,14 +60,14 @@ def request_words(pdu: bytes) -> str:
     return f"{_name(pdu[0])}: {_bytes(pdu[1:])}" if len(pdu) > 1 else _name(pdu[0])
 
 
-def response_words(pdu: bytes, request: bytes = b"") -> str:
+def describe_response(pdu: bytes, request: bytes = b"") -> str:
     """Describe a response, such as `10 registers 0001 0002 …`, or an exception. `request` adds detail."""
     if not pdu:
         return "nothing"
     if pdu[0] & EXCEPTION_FLAG:
         summary = f"{_name(pdu[0] & ~EXCEPTION_FLAG)} rejected"
         return (
-            f"{summary}: {meaning(pdu[1])}"
+            f"{summary}: {describe_exception(pdu[1])}"
             if len(pdu) == 2
             else f"{summary}, but malformed: {_bytes(pdu[1:])}"
         )
@@ -82,23 +82,25 @@ def response_words(pdu: bytes, request: bytes = b"") -> str:
     return f"{_name(pdu[0])}: {_bytes(pdu[1:])}" if len(pdu) > 1 else _name(pdu[0])
 
 
-def exchange_words(unit: int, request: bytes, response: bytes | None) -> str:
+def describe_exchange(unit: int, request: bytes, response: bytes | None) -> str:
     """Describe a request and its response, if any: `unit 1 read holding registers
     100..109 → 10 registers …`.
     """
-    response_text = "no response" if response is None else response_words(response, request)
-    return f"unit {unit} {request_words(request)} → {response_text}"
+    response_text = "no response" if response is None else describe_response(response, request)
+    return f"unit {unit} {describe_request(request)} → {response_text}"
 
 
-def frame_words(direction: str, unit: int, pdu: bytes, request: bytes | None, remark: str) -> tuple[str, str]:
+def describe_for_frame_log(
+    direction: str, unit: int, pdu: bytes, request: bytes | None, remark: str
+) -> tuple[str, str]:
     """Return a frame's hex dump and description for the frame log.
 
     `request` is None if the frame is a request.
     """
     digits = bytes((unit,)).hex() + " " + pdu.hex()
     if direction == "fault":
-        return digits if pdu else "", f"unit {unit} {request_words(pdu)}: {remark}" if pdu else remark
-    description = f" {request_words(pdu)}" if request is None else f": {response_words(pdu, request)}"
+        return digits if pdu else "", f"unit {unit} {describe_request(pdu)}: {remark}" if pdu else remark
+    description = f" {describe_request(pdu)}" if request is None else f": {describe_response(pdu, request)}"
     return digits, f"unit {unit}{description}" + (f" ({remark})" if remark else "")
 
 
@@ -122,7 +124,7 @@ def _span(start: int, count: int) -> str:
     return f"{start}" if count == 1 else f"{start}..{start + count - 1}" if count else f"{start}, none"
 
 
-def _words(data: bytes) -> str:
+def _format_registers(data: bytes) -> str:
     if len(data) % 2:
         raise ValueError("half a register")
     text = data[: 2 * WORDS_SHOWN_MAX].hex(" ", 2)
@@ -151,7 +153,7 @@ def _text(data: bytes) -> str:
     )
 
 
-def _exactly(pdu: bytes, size: int) -> None:
+def _require_size(pdu: bytes, size: int) -> None:
     if len(pdu) != size:
         raise ValueError("wrong length")
 
@@ -178,14 +180,14 @@ def _write_register(pdu: bytes) -> str:
 
 def _write_coils(pdu: bytes) -> str:
     _, start, count, size = WRITE_MULTIPLE.unpack_from(pdu)
-    _exactly(pdu, WRITE_MULTIPLE.size + size)
+    _require_size(pdu, WRITE_MULTIPLE.size + size)
     return f"write coils {_span(start, count)} = {_bits(pdu[WRITE_MULTIPLE.size :], count)}"
 
 
 def _write_registers(pdu: bytes) -> str:
     _, start, count, size = WRITE_MULTIPLE.unpack_from(pdu)
-    _exactly(pdu, WRITE_MULTIPLE.size + size)
-    return f"write registers {_span(start, count)} = {_words(pdu[WRITE_MULTIPLE.size :])}"
+    _require_size(pdu, WRITE_MULTIPLE.size + size)
+    return f"write registers {_span(start, count)} = {_format_registers(pdu[WRITE_MULTIPLE.size :])}"
 
 
 def _mask_write(pdu: bytes) -> str:
@@ -195,8 +197,10 @@ def _mask_write(pdu: bytes) -> str:
 
 def _read_write(pdu: bytes) -> str:
     _, start, count, write_start, write_count, size = READ_WRITE.unpack_from(pdu)
-    _exactly(pdu, READ_WRITE.size + size)
-    written = f"write registers {_span(write_start, write_count)} = {_words(pdu[READ_WRITE.size :])}"
+    _require_size(pdu, READ_WRITE.size + size)
+    written = (
+        f"write registers {_span(write_start, write_count)} = {_format_registers(pdu[READ_WRITE.size :])}"
+    )
     return f"{written}, then read {_span(start, count)}"
 
 
@@ -223,19 +227,19 @@ def _files(parts: tuple[FileSpan, ...] | tuple[FileRecord, ...] | int) -> str:
             texts.append(f"file {part.file} records {_span(part.record, part.registers)}")
         else:
             span = _span(part.record, len(part.data) // 2)
-            texts.append(f"file {part.file} records {span} = {_words(part.data)}")
+            texts.append(f"file {part.file} records {span} = {_format_registers(part.data)}")
     return ", ".join(texts)
 
 
 def _read_queue(pdu: bytes) -> str:
-    _exactly(pdu, 3)
+    _require_size(pdu, 3)
     return f"read FIFO queue {pdu[1] << 8 | pdu[2]}"
 
 
 def _identify(pdu: bytes) -> str:
     if pdu[1] != DEVICE_IDENTIFICATION:
         return f"encapsulated interface transport, MEI type {pdu[1]}: {_bytes(pdu[2:])}"
-    _exactly(pdu, 4)
+    _require_size(pdu, 4)
     stream = _STREAMS.get(pdu[2], f"code {pdu[2]}")
     return f"read device identification, {stream}, from object {pdu[3]}"
 
@@ -260,18 +264,18 @@ _REQUESTS: Final[dict[int, Callable[[bytes], str]]] = {
 
 
 def _registers(data: bytes) -> str:
-    return f"{counted(len(data) // 2, 'register')} {_words(data)}"
+    return f"{format_count(len(data) // 2, 'register')} {_format_registers(data)}"
 
 
-def _read_answer(pdu: bytes, request: bytes) -> str:
-    _exactly(pdu, 2 + pdu[1])
+def _read_response(pdu: bytes, request: bytes) -> str:
+    _require_size(pdu, 2 + pdu[1])
     if request and len(pdu) != response_head(request)[1]:
         raise ValueError("count differs from the request")
     data = pdu[2:]
     if pdu[0] > Table.DISCRETE_INPUTS:
         return _registers(data)
     count = request[3] << 8 | request[4] if request else 8 * len(data)
-    return f"{counted(count, 'bit')} {_bits(data, count)}"
+    return f"{format_count(count, 'bit')} {_bits(data, count)}"
 
 
 def _echo(pdu: bytes, request: bytes) -> str:
@@ -280,22 +284,22 @@ def _echo(pdu: bytes, request: bytes) -> str:
         if len(pdu) != size or not pdu.startswith(head):
             return (
                 "does not match the "
-                f"request: {request_words(pdu) if size == len(request) else _bytes(pdu[1:])}"
+                f"request: {describe_request(pdu) if size == len(request) else _bytes(pdu[1:])}"
             )
     return "done"
 
 
-def _where(pdu: bytes, request: bytes) -> str:
-    _exactly(pdu, 5)
+def _write_multiple_response(pdu: bytes, request: bytes) -> str:
+    _require_size(pdu, 5)
     return _echo(pdu, request) if request else f"done at {_span(*ADDRESS_AND_WORD.unpack(pdu)[1:])}"
 
 
 def _exception_status(pdu: bytes, _request: bytes) -> str:
-    _exactly(pdu, 2)
+    _require_size(pdu, 2)
     return f"exception status {pdu[1]:08b}"
 
 
-def _diagnosed(pdu: bytes, _request: bytes) -> str:
+def _describe_diagnostic_response(pdu: bytes, _request: bytes) -> str:
     data = f"{pdu[3] << 8 | pdu[4]}" if len(pdu) == 5 and pdu[1:3] != b"\0\0" else _bytes(pdu[3:])
     return f"{_diagnostic_name(pdu)}: {data}"
 
@@ -306,14 +310,14 @@ def _busy(status: int) -> str:
 
 def _counter(pdu: bytes, _request: bytes) -> str:
     status, events = event_counter(pdu[1:])
-    return f"{_busy(status)}, {counted(events, 'event')}"
+    return f"{_busy(status)}, {format_count(events, 'event')}"
 
 
 def _log(pdu: bytes, _request: bytes) -> str:
     status, events, messages, log = event_log(pdu[1:])
-    text = "; ".join(event_words(event) for event in log[:EVENTS_SHOWN_MAX])
+    text = "; ".join(describe_event(event) for event in log[:EVENTS_SHOWN_MAX])
     more = f"; … {len(log) - EVENTS_SHOWN_MAX} more" if len(log) > EVENTS_SHOWN_MAX else ""
-    counts = f"{_busy(status)}, {counted(events, 'event')}, {counted(messages, 'message')}"
+    counts = f"{_busy(status)}, {format_count(events, 'event')}, {format_count(messages, 'message')}"
     return f"{counts}, newest first: {text}{more}" if log else counts
 
 
@@ -325,8 +329,8 @@ def _server_id(pdu: bytes, _request: bytes) -> str:
     )
 
 
-def _file_answer(pdu: bytes, request: bytes) -> str:
-    _exactly(pdu, 2 + pdu[1])
+def _file_response(pdu: bytes, request: bytes) -> str:
+    _require_size(pdu, 2 + pdu[1])
     if not request:
         return f"file records: {_bytes(pdu[2:])}"
     return "; ".join(_registers(data) for data in file_records(request, pdu[2:]))
@@ -337,7 +341,7 @@ def _queue(pdu: bytes, _request: bytes) -> str:
     return f"queue of {_registers(data)}" if data else "an empty queue"
 
 
-def _identified(pdu: bytes, _request: bytes) -> str:
+def _describe_identity_response(pdu: bytes, _request: bytes) -> str:
     if pdu[1] != DEVICE_IDENTIFICATION:
         return f"encapsulated interface transport, MEI type {pdu[1]}: {_bytes(pdu[2:])}"
     parsed = device_identification(pdu[3:])
@@ -349,16 +353,16 @@ def _identified(pdu: bytes, _request: bytes) -> str:
 
 
 _RESPONSES: Final[dict[int, Callable[[bytes, bytes], str]]] = {
-    **dict.fromkeys((*Table, _F.READ_WRITE_MULTIPLE_REGISTERS), _read_answer),
+    **dict.fromkeys((*Table, _F.READ_WRITE_MULTIPLE_REGISTERS), _read_response),
     **dict.fromkeys((_F.WRITE_SINGLE_COIL, _F.WRITE_SINGLE_REGISTER), _echo),
     **dict.fromkeys((_F.WRITE_FILE_RECORD, _F.MASK_WRITE_REGISTER), _echo),
-    **dict.fromkeys((_F.WRITE_MULTIPLE_COILS, _F.WRITE_MULTIPLE_REGISTERS), _where),
+    **dict.fromkeys((_F.WRITE_MULTIPLE_COILS, _F.WRITE_MULTIPLE_REGISTERS), _write_multiple_response),
     _F.READ_EXCEPTION_STATUS: _exception_status,
-    _F.DIAGNOSTICS: _diagnosed,
+    _F.DIAGNOSTICS: _describe_diagnostic_response,
     _F.GET_COMM_EVENT_COUNTER: _counter,
     _F.GET_COMM_EVENT_LOG: _log,
     _F.REPORT_SERVER_ID: _server_id,
-    _F.READ_FILE_RECORD: _file_answer,
+    _F.READ_FILE_RECORD: _file_response,
     _F.READ_FIFO_QUEUE: _queue,
-    _F.ENCAPSULATED_INTERFACE_TRANSPORT: _identified,
+    _F.ENCAPSULATED_INTERFACE_TRANSPORT: _describe_identity_response,
 }

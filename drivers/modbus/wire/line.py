@@ -15,7 +15,7 @@ import msgspec
 from drivers.modbus.wire import ascii as ascii_
 from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters
-from drivers.modbus.wire.rtu import Frame, Hears
+from drivers.modbus.wire.rtu import Frame, FrameKinds
 
 ADDRESS_MAX: Final = 247  # highest slave address, §2.2; 248 to 255 are reserved
 BROADCAST: Final = 0  # address of all slaves, §2.2
@@ -23,9 +23,9 @@ TURNAROUND_NS: Final = 100_000_000  # after a broadcast, §2.4.1: "typically fro
 _RTU_CHARACTER_BITS: Final = 11  # §2.5.1
 _FAST_BAUD: Final = 19_200  # above this rate the inter-frame silence is fixed, §2.5.1.1
 _FAST_SILENCE_NS: Final = 1_750_000
-_ASCII_PATIENCE_NS: Final = 1_000_000_000  # inter-character timeout, §2.5.2.1
+_ASCII_CHARACTER_TIMEOUT_NS: Final = 1_000_000_000  # inter-character timeout, §2.5.2.1
 LATENCY_NS: Final = 20_000_000  # USB adapters deliver bytes every 16 ms, plus scheduling delay
-TCP_PATIENCE_NS: Final = 100_000_000  # timeout between two TCP segments of one frame
+TCP_SEGMENT_TIMEOUT_NS: Final = 100_000_000  # timeout between two TCP segments of one frame
 
 
 class Mode(enum.Enum):
@@ -74,13 +74,15 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
         return cls(
             character_ns=character_ns,
             silence_ns=silence_ns if is_rtu else 0,
-            patience_ns=silence_ns + latency_ns if is_rtu else max(_ASCII_PATIENCE_NS, latency_ns),
+            patience_ns=silence_ns + latency_ns if is_rtu else max(_ASCII_CHARACTER_TIMEOUT_NS, latency_ns),
             quiet_ns=silence_ns + latency_ns,
             turnaround_ns=turnaround_ns,
         )
 
     @classmethod
-    def over_tcp(cls, *, patience_ns: int = TCP_PATIENCE_NS, turnaround_ns: int = TURNAROUND_NS) -> Timing:
+    def over_tcp(
+        cls, *, patience_ns: int = TCP_SEGMENT_TIMEOUT_NS, turnaround_ns: int = TURNAROUND_NS
+    ) -> Timing:
         """Return the timing for a TCP-to-serial converter, which handles the inter-frame silence itself."""
         return cls(
             character_ns=0,
@@ -107,7 +109,7 @@ class Framer(Protocol):
         """Parse `data` and append the completed frames to `frames`."""
         ...
 
-    def silence(self, frames: list[Frame]) -> None:
+    def on_idle_timeout(self, frames: list[Frame]) -> None:
         """Flush the buffer after no data has arrived for `Timing.patience_ns`."""
         ...
 
@@ -116,7 +118,7 @@ class Framer(Protocol):
         ...
 
 
-def framer(mode: Mode, frame_kinds: Hears, counters: Counters, *, own: Iterable[int] = ()) -> Framer:
+def framer(mode: Mode, frame_kinds: FrameKinds, counters: Counters, *, own: Iterable[int] = ()) -> Framer:
     """Create the RTU or ASCII framer for a line."""
     return rtu.Framer(frame_kinds, counters, own=own) if mode is Mode.RTU else ascii_.Framer(counters)
 
@@ -165,9 +167,9 @@ class Echo:
                 self._is_expected = True
                 self._counters.echoes += 1
             return data[size:]
-        return self.held() + data
+        return self.flush() + data
 
-    def held(self) -> bytes:
+    def flush(self) -> bytes:
         """Stop waiting for the echo and return the buffered partial match."""
         buffered = self._awaited[: self._matched]
         if self._awaited and self._is_expected:

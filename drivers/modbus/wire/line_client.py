@@ -20,15 +20,15 @@ from drivers.modbus.wire.client import (
     Broadcast,
     Counters,
     Event,
-    Expected,
+    ExpectedResponse,
     Lost,
     Mismatched,
     TimedOut,
 )
-from drivers.modbus.wire.describe import frame_words
+from drivers.modbus.wire.describe import describe_for_frame_log
 from drivers.modbus.wire.line import BROADCAST, Echo, Framer, Mode, Timing, framer
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, response_head
-from drivers.modbus.wire.rtu import Frame, Hears
+from drivers.modbus.wire.rtu import Frame, FrameKinds
 from gateway.core.errors import LocalProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address
@@ -40,7 +40,7 @@ _PROBABLE_PDU_SIZE: Final = 64
 
 class _Pending(msgspec.Struct, gc=False):
     token: object
-    expected: Expected
+    expected: ExpectedResponse
     frame: bytes
     timeout_ns: int
     deadline_ns: int
@@ -55,29 +55,29 @@ class _Pending(msgspec.Struct, gc=False):
         return self.expected.unit == BROADCAST
 
 
-class _Owed(NamedTuple):
+class _OutstandingResponse(NamedTuple):
     """A response that timed out but may still arrive."""
 
-    expected: Expected
+    expected: ExpectedResponse
     until_ns: int
 
-    def looks_like(self, other: Expected) -> bool:
+    def is_confusable_with(self, other: ExpectedResponse) -> bool:
         """Return whether this response could be mistaken for the response to a different request."""
-        return self.expected.request != other.request and self.has_look_of(other)
+        return self.expected.request != other.request and self.has_same_shape(other)
 
-    def has_look_of(self, other: Expected) -> bool:
+    def has_same_shape(self, other: ExpectedResponse) -> bool:
         """Return whether this response has the same head and size as `other`."""
         return (self.expected.head, self.expected.size) == (other.head, other.size)
 
 
-def _fits(expected: Expected, pdu: bytes) -> bool:
+def _fits(expected: ExpectedResponse, pdu: bytes) -> bool:
     """Return whether `pdu` has the form of the expected response or of an exception response to it."""
     if len(pdu) == 2 and pdu[0] == expected.head[0] | EXCEPTION_FLAG:
         return True
     return pdu.startswith(expected.head) and len(pdu) == (expected.size or len(pdu))
 
 
-def _may_repeat(expected: Expected) -> bool:
+def _may_repeat(expected: ExpectedResponse) -> bool:
     """Return whether a valid response could be identical to the request."""
     request = expected.request
     return request.startswith(expected.head) and (expected.size or len(request)) == len(request)
@@ -87,23 +87,25 @@ class LineClientSession:
     """A client session for one serial line with any number of slaves. Same interface as `ClientSession`."""
 
     ignores_sent: Final = True
-    is_doubtful: Final = False  # always false: the session itself waits for outstanding responses
+    may_mismatch: Final = False  # always false: the session itself waits for outstanding responses
     in_flight_max: Final = 1
 
     def __init__(self, *, mode: Mode, timing: Timing, has_echo: bool = False) -> None:
         """`has_echo` means that the adapter echoes sent data; see `line.Echo`."""
         self.counters: Final = Counters()
-        self.frames: Final = FrameLog(frame_words)
+        self.frames: Final = FrameLog(describe_for_frame_log)
         self._mode: Final = mode
         self._timing: Final = timing
-        self._framer: Final[Framer] = framer(mode, Hears.RESPONSES, self.counters)
+        self._framer: Final[Framer] = framer(mode, FrameKinds.RESPONSES, self.counters)
         self._echo: Final = Echo(self.counters, is_expected=has_echo)
         self._pending: _Pending | None = None
-        self._owed: dict[int, _Owed] = {}  # outstanding late responses by unit address, so at most 256
+        self._outstanding: dict[
+            int, _OutstandingResponse
+        ] = {}  # outstanding late responses by unit address, so at most 256
         self._clear_ns = 0  # earliest time to send
-        self._heard_ns = 0
+        self._last_received_ns = 0
         self._is_draining = False  # waiting for the line to go idle after a timeout
-        self._is_ripe = False  # the caller has been notified that it can send
+        self._is_send_signalled = False  # the caller has been notified that it can send
 
     @property
     def in_flight(self) -> int:
@@ -128,13 +130,13 @@ class LineClientSession:
             raise LocalProtocolError("request: a request is already in flight; check capacity() first")
         if not 0 <= unit <= 0xFF:
             raise LocalProtocolError(f"unit: found {unit}, expected 0..255")
-        expected = Expected(unit, *response_head(pdu), pdu)
+        expected = ExpectedResponse(unit, *response_head(pdu), pdu)
         if unit == BROADCAST and pdu[0] not in _WRITES:
             raise LocalProtocolError(
                 f"function {pdu[0]} as a broadcast: expected a write, because no slave responds"
             )
-        outstanding = self._owed.get(unit)
-        if outstanding is not None and outstanding.looks_like(expected):
+        outstanding = self._outstanding.get(unit)
+        if outstanding is not None and outstanding.is_confusable_with(expected):
             self._clear_ns = max(self._clear_ns, outstanding.until_ns)
         self._pending = _Pending(
             token=token,
@@ -143,18 +145,18 @@ class LineClientSession:
             timeout_ns=timeout_ns,
             deadline_ns=max(now_ns, self._clear_ns) + timeout_ns,
         )
-        self._is_ripe = False
+        self._is_send_signalled = False
         self.counters.requests += 1
         self.counters.busy_since_ns = now_ns
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
         """Parse received data and match the response to the request. Invalid data is counted and skipped."""
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         rest_ns = self._timing.quiet_ns if self._is_draining else self._timing.silence_ns
         is_waiting = self._pending is not None and not self._pending.was_sent
         # A response proves that the request was fully sent, even if the port is faster than its baud rate.
         self._clear_ns = max(now_ns + rest_ns, self._clear_ns if is_waiting else 0)
-        self._is_ripe = False
+        self._is_send_signalled = False
         data = self._echo.strip(data)
         frames: list[Frame] = []
         if data:
@@ -171,7 +173,7 @@ class LineClientSession:
         pending = self._pending
         if pending is None or pending.was_sent or now_ns < self._clear_ns:
             return []
-        self._settle()  # data received before the request cannot be its response
+        self._flush_framer()  # data received before the request cannot be its response
         self._is_draining = False
         timing = self._timing
         pending.sent_ns = now_ns
@@ -203,8 +205,10 @@ class LineClientSession:
         """
         pending, self._pending = self._pending, None
         if pending is not None and pending.was_sent and not pending.is_broadcast:
-            self._owed[pending.expected.unit] = _Owed(pending.expected, now_ns + pending.timeout_ns)
-        self.counters.rest(now_ns)
+            self._outstanding[pending.expected.unit] = _OutstandingResponse(
+                pending.expected, now_ns + pending.timeout_ns
+            )
+        self.counters.end_busy_period(now_ns)
         self._framer.clear()
         self._echo.clear()
         self._clear_ns = 0
@@ -215,36 +219,38 @@ class LineClientSession:
         """Return the next deadline: the line becomes free, the request times out, or a
         partial frame expires.
         """
-        deadline_ns = self._heard_ns + self._timing.patience_ns if self._framer.buffered else None
+        deadline_ns = self._last_received_ns + self._timing.patience_ns if self._framer.buffered else None
         pending = self._pending
         if pending is None:
             return deadline_ns
         request_ns = pending.deadline_ns
-        if not pending.was_sent and not self._is_ripe:
+        if not pending.was_sent and not self._is_send_signalled:
             request_ns = min(request_ns, self._clear_ns)
         return request_ns if deadline_ns is None else min(request_ns, deadline_ns)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
         """Discard an expired partial frame and time out an expired request. Call `to_send` afterwards."""
         events: list[Event] = []
-        if self._framer.buffered and now_ns >= self._heard_ns + self._timing.patience_ns:
-            events = self._match(self._settle(), now_ns)
+        if self._framer.buffered and now_ns >= self._last_received_ns + self._timing.patience_ns:
+            events = self._match(self._flush_framer(), now_ns)
         pending = self._pending
         if pending is None:
             return events
         if not pending.was_sent and now_ns >= self._clear_ns:
-            self._is_ripe = True  # the caller sends now if it can; only the timeout remains to be scheduled
+            self._is_send_signalled = (
+                True  # the caller sends now if it can; only the timeout remains to be scheduled
+            )
         if now_ns < pending.deadline_ns:
             return events
         if pending.was_sent:  # the response may be buffered behind a partial frame
-            events += self._match(self._settle(), now_ns)
+            events += self._match(self._flush_framer(), now_ns)
         if self._pending is not None:
-            events.append(self._give_up(self._pending, now_ns))
+            events.append(self._expire(self._pending, now_ns))
         return events
 
-    def _give_up(self, pending: _Pending, now_ns: int) -> Event:
+    def _expire(self, pending: _Pending, now_ns: int) -> Event:
         self._pending = None
-        self.counters.rest(now_ns)
+        self.counters.end_busy_period(now_ns)
         if pending.is_broadcast and pending.was_sent:
             self.counters.broadcasts += 1
             return Broadcast(pending.token, pending.sent_ns)
@@ -253,7 +259,9 @@ class LineClientSession:
             remark = "response timed out" if pending.was_sent else "not sent: the line was never idle"
             self.frames.add(now_ns, "fault", pending.expected.unit, pending.expected.request, None, remark)
         if pending.was_sent:
-            self._owed[pending.expected.unit] = _Owed(pending.expected, now_ns + pending.timeout_ns)
+            self._outstanding[pending.expected.unit] = _OutstandingResponse(
+                pending.expected, now_ns + pending.timeout_ns
+            )
             self._drain(now_ns)
         return TimedOut(pending.token, pending.was_sent)
 
@@ -261,37 +269,37 @@ class LineClientSession:
         self._is_draining = True
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.quiet_ns)
 
-    def _settle(self) -> list[Frame]:
+    def _flush_framer(self) -> list[Frame]:
         """Discard the partial frame and return any complete frames buffered after it."""
         frames: list[Frame] = []
-        buffered = self._echo.held()
+        buffered = self._echo.flush()
         if buffered:
             self._framer.feed(buffered, frames)
-        self._framer.silence(frames)
+        self._framer.on_idle_timeout(frames)
         return frames
 
     def _match(self, frames: list[Frame], now_ns: int) -> list[Event]:
         events: list[Event] = []
         for unit, pdu in frames:
-            event = self._judge(unit, pdu, now_ns)
+            event = self._match_frame(unit, pdu, now_ns)
             if event is not None:
                 events.append(event)
         return events
 
-    def _judge(self, unit: int, pdu: bytes, now_ns: int) -> Event | None:
+    def _match_frame(self, unit: int, pdu: bytes, now_ns: int) -> Event | None:
         """Return the event for a received frame, or None if it is not a response to the pending request."""
-        pending, outstanding = self._pending, self._owed.get(unit)
+        pending, outstanding = self._pending, self._outstanding.get(unit)
         if pending is None or not pending.was_sent or pending.is_broadcast or unit != pending.expected.unit:
-            self._owed.pop(unit, None)
-            self._note_late(unit, pdu, now_ns)
+            self._outstanding.pop(unit, None)
+            self._record_late(unit, pdu, now_ns)
             return None
         if outstanding is not None and now_ns < outstanding.until_ns and not _fits(pending.expected, pdu):
-            del self._owed[unit]
-            self._note_late(unit, pdu, now_ns)
+            del self._outstanding[unit]
+            self._record_late(unit, pdu, now_ns)
             return None
-        event = pending.expected.judge(pending.token, unit, pdu, now_ns, self.counters)
+        event = pending.expected.validate(pending.token, unit, pdu, now_ns, self.counters)
         self._pending = None
-        self.counters.rest(now_ns)
+        self.counters.end_busy_period(now_ns)
         if self.frames.until_ns:
             remark = "" if event.__class__ is not Mismatched else "does not match the request"
             self.frames.add(now_ns, "received", unit, pdu, pending.expected.request, remark)
@@ -299,14 +307,14 @@ class LineClientSession:
             self._drain(now_ns)
         elif outstanding is not None:
             if now_ns >= outstanding.until_ns:
-                del self._owed[unit]
+                del self._outstanding[unit]
             # this may have been the late response, so expect another
-            elif outstanding.has_look_of(pending.expected):
+            elif outstanding.has_same_shape(pending.expected):
                 until_ns = max(outstanding.until_ns, pending.sent_ns + 2 * pending.timeout_ns)
-                self._owed[unit] = _Owed(pending.expected, until_ns)
+                self._outstanding[unit] = _OutstandingResponse(pending.expected, until_ns)
         return event
 
-    def _note_late(self, unit: int, pdu: bytes, now_ns: int) -> None:
+    def _record_late(self, unit: int, pdu: bytes, now_ns: int) -> None:
         self.counters.late += 1
         if self.frames.until_ns:
             self.frames.add(now_ns, "received", unit, pdu, b"", "late or unsolicited response")

@@ -25,7 +25,7 @@ from drivers.modbus.wire.pdu_line import (
     SENT,
     Diagnostic,
 )
-from drivers.modbus.wire.respond import Answers, Open, Reply
+from drivers.modbus.wire.respond import DeferredResponse, Reply, RequestHandler
 
 BROADCAST: Final = 0  # the broadcast address, Serial Line V1.02 §2.2
 _WORD: Final = 0xFFFF  # counters wrap around to 0 after this
@@ -58,7 +58,7 @@ class UnitState:
         self.events = 0
         self.diagnostic_register = 0
 
-    def note(self, event: int) -> None:
+    def log_event(self, event: int) -> None:
         """Add an event to the front of the log, dropping the oldest if it is full."""
         self.log = bytes((event,)) + self.log[: EVENTS_MAX - 1]
 
@@ -66,7 +66,9 @@ class UnitState:
 class LineServer:
     """Responds to serial line requests and keeps per-unit counters for functions 8, 11 and 12."""
 
-    def __init__(self, responder: Answers, *, set_delimiter: Callable[[int], None] | None = None) -> None:
+    def __init__(
+        self, responder: RequestHandler, *, set_delimiter: Callable[[int], None] | None = None
+    ) -> None:
         """`set_delimiter(character)` changes the ASCII frame delimiter. It is None on an RTU line."""
         self.model: Final = responder.model
         self.messages = 0  # frames with a valid checksum, for any unit
@@ -89,19 +91,19 @@ class LineServer:
         """Count a valid request or response that belongs to another slave."""
         self.messages += 1
 
-    def damaged(self) -> None:
+    def count_bad_frame(self) -> None:
         """Count a frame with a wrong CRC or LRC. Its address is unknown, so all units log it."""
         self.damaged_frames += 1
         for state in self._units.values():
-            state.note(RECEIVED | _COMMUNICATION_ERROR | _listening(state))
+            state.log_event(RECEIVED | _COMMUNICATION_ERROR | _listening(state))
 
     def overran(self) -> None:
         """Count a character overrun: data arrived faster than it was read."""
         self.overruns += 1
         for state in self._units.values():
-            state.note(RECEIVED | _CHARACTER_OVERRUN | _listening(state))
+            state.log_event(RECEIVED | _CHARACTER_OVERRUN | _listening(state))
 
-    def answer(self, unit: int, pdu: bytes) -> Reply | None:
+    def respond(self, unit: int, pdu: bytes) -> Reply | None:
         """Return the response to a frame, or None for another slave's unit, a broadcast
         or listen only mode.
         """
@@ -112,7 +114,7 @@ class LineServer:
         if not self.model.has_unit(unit):
             return None
         state = self.unit(unit)
-        state.note(RECEIVED | _listening(state))
+        state.log_event(RECEIVED | _listening(state))
         reply = self._serve(unit, state, pdu)
         self._count(state, pdu[0], reply)
         if pdu[0] == FunctionCode.DIAGNOSTICS:
@@ -125,17 +127,17 @@ class LineServer:
         served = [number for number in range(1, 248) if self.model.has_unit(number)]
         for number in served:
             state = self.unit(number)
-            state.note(RECEIVED | _BROADCAST_RECEIVED | _listening(state))
+            state.log_event(RECEIVED | _BROADCAST_RECEIVED | _listening(state))
             reply: Reply | None = None
             if pdu[0] == FunctionCode.DIAGNOSTICS:
                 reply = self._diagnose(state, pdu)
             elif not state.is_listening_only and self._responder.may_broadcast(pdu):
-                reply = self._responder.answer(number, pdu)
+                reply = self._responder.respond(number, pdu)
             if reply is not None:
                 state.processed = state.processed + 1 & _WORD
-                if isinstance(reply, Open) or not reply[0] & EXCEPTION_FLAG:
+                if isinstance(reply, DeferredResponse) or not reply[0] & EXCEPTION_FLAG:
                     state.events = state.events + 1 & _WORD
-            state.note(SENT | _listening(state))
+            state.log_event(SENT | _listening(state))
             if pdu[0] == FunctionCode.DIAGNOSTICS:
                 self._execute(state, pdu, reply)
 
@@ -147,25 +149,25 @@ class LineServer:
             return None
         if function in _FETCHES:
             return self._events(state, pdu)
-        return self._responder.answer(unit, pdu)
+        return self._responder.respond(unit, pdu)
 
     def _count(self, state: UnitState, function: int, reply: Reply | None) -> None:
         state.processed = state.processed + 1 & _WORD
         event = SENT | _listening(state)
         if reply is None:
             state.unanswered = state.unanswered + 1 & _WORD
-        elif not isinstance(reply, Open) and reply[0] & EXCEPTION_FLAG:
+        elif not isinstance(reply, DeferredResponse) and reply[0] & EXCEPTION_FLAG:
             state.exceptions = state.exceptions + 1 & _WORD
             state.naks = state.naks + (reply[1] == 7) & _WORD
             state.busy = state.busy + (reply[1] == ExceptionCode.SERVER_DEVICE_BUSY) & _WORD
             event |= _EXCEPTION_SENT.get(reply[1], 0)
         elif function not in _FETCHES:
             state.events = state.events + 1 & _WORD
-        state.note(event)
+        state.log_event(event)
 
     def _events(self, state: UnitState, pdu: bytes) -> bytes:
         if len(pdu) != 1:
-            return _refused(pdu)
+            return _illegal_data_value(pdu)
         status_and_events = bytes((0, 0)) + state.events.to_bytes(2, "big")
         if pdu[0] == FunctionCode.GET_COMM_EVENT_COUNTER:
             return pdu + status_and_events
@@ -189,8 +191,8 @@ class LineServer:
         if sub_function == Diagnostic.RETURN_QUERY_DATA and len(pdu) % 2:
             return pdu
         if len(pdu) != ADDRESS_AND_WORD.size or not _is_data_legal(sub_function, pdu[3], pdu[4]):
-            return None if is_restart and state.is_listening_only else _refused(pdu)
-        value = self._count_of(state, sub_function)
+            return None if is_restart and state.is_listening_only else _illegal_data_value(pdu)
+        value = self._diagnostic_counter(state, sub_function)
         if value is not None:
             return pdu[:3] + (value & _WORD).to_bytes(2, "big")
         return None if state.is_listening_only or sub_function == Diagnostic.FORCE_LISTEN_ONLY_MODE else pdu
@@ -208,12 +210,12 @@ class LineServer:
             state.is_listening_only = False
             if pdu[3] << 8 | pdu[4] == CLEAR_EVENT_LOG:
                 state.log = b""
-            state.note(RESTARTED)
+            state.log_event(RESTARTED)
         elif state.is_listening_only:
             return
         elif sub_function == Diagnostic.FORCE_LISTEN_ONLY_MODE:
             state.is_listening_only = True
-            state.note(ENTERED_LISTEN_ONLY)
+            state.log_event(ENTERED_LISTEN_ONLY)
         elif sub_function == Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER:
             state.clear(messages=self.messages, damaged=self.damaged_frames, overruns=self.overruns)
         elif sub_function == Diagnostic.CLEAR_OVERRUN_COUNTER_AND_FLAG:
@@ -221,7 +223,7 @@ class LineServer:
         elif sub_function == Diagnostic.CHANGE_ASCII_INPUT_DELIMITER and self.set_delimiter is not None:
             self.set_delimiter(pdu[3])
 
-    def _count_of(self, state: UnitState, sub_function: int) -> int | None:
+    def _diagnostic_counter(self, state: UnitState, sub_function: int) -> int | None:
         match sub_function:
             case Diagnostic.RETURN_DIAGNOSTIC_REGISTER:
                 return state.diagnostic_register
@@ -253,7 +255,7 @@ def _listening(state: UnitState) -> int:
     return _LISTENING_ONLY if state.is_listening_only else 0
 
 
-def _refused(pdu: bytes) -> bytes:
+def _illegal_data_value(pdu: bytes) -> bytes:
     return exception_response(pdu[0], ExceptionCode.ILLEGAL_DATA_VALUE)
 
 

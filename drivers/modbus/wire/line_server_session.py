@@ -18,9 +18,9 @@ from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.line import ADDRESS_MAX, BROADCAST, Echo, Framer, Mode, Timing, framer
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, PDU_SIZE_MAX, ExceptionCode
 from drivers.modbus.wire.pdu_size import request_size
-from drivers.modbus.wire.respond import Open, Reply
-from drivers.modbus.wire.rtu import Frame, Hears
-from drivers.modbus.wire.server import OPEN_MAX, QUEUED_BYTES_MAX, Indication
+from drivers.modbus.wire.respond import DeferredResponse, Reply
+from drivers.modbus.wire.rtu import Frame, FrameKinds
+from drivers.modbus.wire.server import DEFERRED_MAX, QUEUED_BYTES_MAX, Indication
 from gateway.core.errors import LocalProtocolError
 from gateway.core.session import Address
 
@@ -31,7 +31,7 @@ QUEUED_MAX: Final = QUEUED_BYTES_MAX // PDU_SIZE_MAX
 class Station(Protocol):
     """The request handler for all slaves that the gateway serves on a line."""
 
-    def answer(self, unit: int, pdu: bytes) -> Reply | None:
+    def respond(self, unit: int, pdu: bytes) -> Reply | None:
         """Return the response to a request for a served unit or for broadcast address 0, or None if it has
         none.
         """
@@ -41,7 +41,7 @@ class Station(Protocol):
         """Count a valid frame that belongs to another slave."""
         ...
 
-    def damaged(self) -> None:
+    def count_bad_frame(self) -> None:
         """Count a frame that is truncated or has a wrong checksum."""
         ...
 
@@ -82,13 +82,13 @@ class LineServerSession:
         self._mode: Final = mode
         self._timing: Final = timing
         local_units = (BROADCAST, *sorted(units))
-        self._framer: Final[Framer] = framer(mode, Hears.ALL, self.counters, own=local_units)
+        self._framer: Final[Framer] = framer(mode, FrameKinds.ALL, self.counters, own=local_units)
         self._framer.expect(bytes((unit,)) for unit in local_units[1:])
         self._echo: Final = Echo(self.counters, is_expected=has_echo)
         self._slots: deque[_Slot] = deque()  # at most QUEUED_MAX
         self._clear_ns = 0
-        self._heard_ns = 0
-        self._is_ripe = False
+        self._last_received_ns = 0
+        self._is_send_signalled = False
 
     @property
     def is_answering(self) -> bool:
@@ -97,11 +97,11 @@ class LineServerSession:
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Indication]:  # noqa: ARG002
         """Parse received data and handle requests for served units. Invalid data is counted and skipped."""
-        self._heard_ns = now_ns
+        self._last_received_ns = now_ns
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.silence_ns)
-        self._is_ripe = False
+        self._is_send_signalled = False
         data = self._echo.strip(data)
-        return self._take(data, is_silent=False) if data else []
+        return self._process(data, is_silent=False) if data else []
 
     def conclude(self, token: object, exception_code: ExceptionCode | None) -> bool:
         """Supply the result of a deferred write.
@@ -146,17 +146,17 @@ class LineServerSession:
 
     def deadline_ns(self) -> int | None:
         """Return when a response can be sent or a partial frame expires, or None."""
-        deadline_ns = self._heard_ns + self._timing.patience_ns if self._framer.buffered else None
-        if self._slots and self._slots[0].answer and not self._is_ripe:
+        deadline_ns = self._last_received_ns + self._timing.patience_ns if self._framer.buffered else None
+        if self._slots and self._slots[0].answer and not self._is_send_signalled:
             return self._clear_ns if deadline_ns is None else min(self._clear_ns, deadline_ns)
         return deadline_ns
 
     def on_deadline(self, now_ns: int) -> list[Indication]:
         """Flush an expired partial frame. Call `to_send` afterwards."""
-        self._is_ripe = now_ns >= self._clear_ns
-        if not self._framer.buffered or now_ns < self._heard_ns + self._timing.patience_ns:
+        self._is_send_signalled = now_ns >= self._clear_ns
+        if not self._framer.buffered or now_ns < self._last_received_ns + self._timing.patience_ns:
             return []
-        return self._take(self._echo.held(), is_silent=True)
+        return self._process(self._echo.flush(), is_silent=True)
 
     @property
     def has_echo(self) -> bool:
@@ -170,15 +170,15 @@ class LineServerSession:
         if isinstance(self._framer, ascii_.Framer):
             self._framer.delimiter = bytes((character,))
 
-    def _take(self, data: bytes, *, is_silent: bool) -> list[Indication]:
+    def _process(self, data: bytes, *, is_silent: bool) -> list[Indication]:
         frames: list[Frame] = []
         errors = self.counters.check_errors
         if data:
             self._framer.feed(data, frames)
         if is_silent:
-            self._framer.silence(frames)
+            self._framer.on_idle_timeout(frames)
         for _ in range(self.counters.check_errors - errors):
-            self._station.damaged()
+            self._station.count_bad_frame()
         indications: list[Indication] = []
         for unit, pdu in frames:
             # on a serial bus: a new frame arrived before the response was sent
@@ -189,7 +189,7 @@ class LineServerSession:
                 indications.append(self._serve(unit, pdu))
             elif unit == BROADCAST:
                 self.counters.broadcasts += 1
-                self._station.answer(BROADCAST, pdu)
+                self._station.respond(BROADCAST, pdu)
                 indications.append(Indication(BROADCAST, pdu[0], None))
             else:
                 self._station.overheard()
@@ -203,11 +203,13 @@ class LineServerSession:
         if len(self._slots) >= QUEUED_MAX:
             counters.late += 1
             return Indication(unit, pdu[0], ExceptionCode.SERVER_DEVICE_FAILURE)
-        if deferred_count >= OPEN_MAX:  # not "busy", which would invite the client to repeat the write later
+        if (
+            deferred_count >= DEFERRED_MAX
+        ):  # not "busy", which would invite the client to repeat the write later
             reply: Reply | None = bytes((pdu[0] | EXCEPTION_FLAG, ExceptionCode.SERVER_DEVICE_FAILURE))
         else:
-            reply = self._station.answer(unit, pdu)
-        if isinstance(reply, Open):
+            reply = self._station.respond(unit, pdu)
+        if isinstance(reply, DeferredResponse):
             self._slots.append(_Slot(unit, b"", reply.token, reply.conclude))
         elif reply:
             self._slots.append(_Slot(unit, reply))

@@ -13,7 +13,7 @@ from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.pdu_files import FileRecord
 
 
-class Later(NamedTuple):
+class DeferredWrite(NamedTuple):
     """A deferred write. The response is sent once its result is passed to `ServerSession.conclude`."""
 
     token: object
@@ -34,11 +34,13 @@ class DataModel(Protocol):
         """Read holding or input registers as count * 2 bytes, without side effects."""
         ...
 
-    def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
+    def write_bits(
+        self, unit: int, start: int, count: int, data: bytes
+    ) -> ExceptionCode | DeferredWrite | None:
         """Write coils atomically."""
         ...
 
-    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
+    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | DeferredWrite | None:
         """Write holding registers atomically."""
         ...
 

@@ -110,7 +110,7 @@ _MEANINGS: Final = {
 }
 
 
-def meaning(code: int) -> str:
+def describe_exception(code: int) -> str:
     """Describe an exception code, including its number. Non-standard codes are accepted too."""
     try:
         return f"exception {code} ({_MEANINGS[ExceptionCode(code)]})"
@@ -215,7 +215,7 @@ def response_head(request: bytes) -> tuple[bytes, int]:
 
     For a read, the head is the function code and byte count, and the data follows. For most writes it is the
     whole response, which echoes the request (clauses 6.5, 6.6, 6.15, 6.16) or its address range (clauses
-    6.11, 6.12). The size is 0 for variable-length responses, which `pdu_answer.fault_of` validates.
+    6.11, 6.12). The size is 0 for variable-length responses, which `pdu_response.response_error` validates.
     """
     function = request[0] if request else 0
     size = len(request)
@@ -245,7 +245,7 @@ _NONE: Final = (b"", 0)
 ECHOED_DIAGNOSTICS: Final = frozenset({0, 1, 3, 4, 10, 20})
 
 
-def _alone(response_size: int) -> Callable[[bytes], tuple[bytes, int]]:
+def _no_data_head(response_size: int) -> Callable[[bytes], tuple[bytes, int]]:
     """Return a response head builder for a function without request data: clauses 6.7, 6.9, 6.10, 6.13."""
     return lambda request: (request, response_size) if len(request) == 1 else _NONE
 
@@ -284,11 +284,11 @@ def _transport_head(request: bytes) -> tuple[bytes, int]:
 
 DEVICE_IDENTIFICATION: Final = 14  # MEI type, clause 6.21
 _OTHERS: Final[dict[int, Callable[[bytes], tuple[bytes, int]]]] = {
-    FunctionCode.READ_EXCEPTION_STATUS: _alone(2),
+    FunctionCode.READ_EXCEPTION_STATUS: _no_data_head(2),
     FunctionCode.DIAGNOSTICS: _diagnostics_head,
-    FunctionCode.GET_COMM_EVENT_COUNTER: _alone(5),
-    FunctionCode.GET_COMM_EVENT_LOG: _alone(0),
-    FunctionCode.REPORT_SERVER_ID: _alone(0),
+    FunctionCode.GET_COMM_EVENT_COUNTER: _no_data_head(5),
+    FunctionCode.GET_COMM_EVENT_LOG: _no_data_head(0),
+    FunctionCode.REPORT_SERVER_ID: _no_data_head(0),
     FunctionCode.READ_FILE_RECORD: _read_file_head,
     FunctionCode.WRITE_FILE_RECORD: _write_file_head,
     FunctionCode.READ_WRITE_MULTIPLE_REGISTERS: _read_write_head,

@@ -27,7 +27,7 @@ _MORE: Final = 0xFF
 _INDIVIDUAL_FLAG: Final = 0x80  # bit in the conformity level that indicates individual access
 _CONFORMITIES: Final = frozenset({0x01, 0x02, 0x03, 0x81, 0x82, 0x83})
 _HEAD_SIZE: Final = 7
-_ANSWER_HEAD_SIZE: Final = 4  # conformity level, more follows, next object id, number of objects
+_RESPONSE_HEAD_SIZE: Final = 4  # conformity level, more follows, next object id, number of objects
 
 
 class ReadDeviceId(enum.IntEnum):
@@ -93,9 +93,9 @@ def device_identification(data: bytes) -> Identification:
     Raises `RemoteProtocolError` if it is inconsistent. The object count may exceed the objects present,
     because the standard's own two-part example counts the objects of both parts.
     """
-    if len(data) < _ANSWER_HEAD_SIZE:
+    if len(data) < _RESPONSE_HEAD_SIZE:
         raise RemoteProtocolError(f"device identification: found {len(data)} bytes, expected 4 or more")
-    conformity, more, next_object, count = data[:_ANSWER_HEAD_SIZE]
+    conformity, more, next_object, count = data[:_RESPONSE_HEAD_SIZE]
     if conformity not in _CONFORMITIES:
         raise RemoteProtocolError(
             f"device identification: found conformity level 0x{conformity:02x}, expected 1..3 or 0x81..0x83"
@@ -103,7 +103,7 @@ def device_identification(data: bytes) -> Identification:
     if more not in {0, _MORE}:
         raise RemoteProtocolError(f"device identification: found more follows {more:02x}, expected 00 or ff")
     objects: list[tuple[int, bytes]] = []
-    at = _ANSWER_HEAD_SIZE
+    at = _RESPONSE_HEAD_SIZE
     while at < len(data):
         value = data[at + 2 : at + 2 + data[at + 1]] if at + 1 < len(data) else b""
         if at + 1 >= len(data) or len(value) != data[at + 1]:
@@ -131,8 +131,8 @@ class IdentityReader:
         """Return the next request, or None if all objects have been read."""
         return None if self._next is None else read_device_identification(self._code, self._next)
 
-    def take(self, data: bytes) -> None:
-        """Process a response (`Answer.data`).
+    def handle_response(self, data: bytes) -> None:
+        """Process a response (`Response.data`).
 
         Raises `RemoteProtocolError` if the object IDs do not advance.
         """
@@ -173,7 +173,7 @@ class Identity:
         highest = max(objects)
         self._level: Final = ReadDeviceId(1 if highest <= 2 else 2 if highest < 0x80 else 3)
 
-    def answer(self, pdu: bytes) -> bytes | ExceptionCode:
+    def respond(self, pdu: bytes) -> bytes | ExceptionCode:
         """Return the response to a 43/14 request, or an exception code: clause 6.21, figure 30."""
         if len(pdu) != 4 or not ReadDeviceId.BASIC <= pdu[2] <= ReadDeviceId.INDIVIDUAL:
             return ExceptionCode.ILLEGAL_DATA_VALUE
@@ -182,7 +182,7 @@ class Identity:
             value = self.objects.get(first)
             if value is None:
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
-            return self._packed(code, None, [(first, value)])
+            return self._pack_response(code, None, [(first, value)])
         last = _LAST[code]  # a request above the conformity level returns the available objects
         stream = [(key, value) for key, value in self.objects.items() if key <= last]
         if first not in {key for key, _ in stream}:
@@ -194,11 +194,11 @@ class Identity:
                 continue
             size += 2 + len(value)
             if size > PDU_SIZE_MAX:
-                return self._packed(code, key, chosen)
+                return self._pack_response(code, key, chosen)
             chosen.append((key, value))
-        return self._packed(code, None, chosen)
+        return self._pack_response(code, None, chosen)
 
-    def _packed(self, code: int, follows: int | None, objects: list[tuple[int, bytes]]) -> bytes:
+    def _pack_response(self, code: int, follows: int | None, objects: list[tuple[int, bytes]]) -> bytes:
         head = (
             FunctionCode.ENCAPSULATED_INTERFACE_TRANSPORT,
             DEVICE_IDENTIFICATION,

@@ -123,7 +123,7 @@ _SEND_BITS: Final[tuple[tuple[int, str], ...]] = (
 )
 
 
-def event_words(event: int) -> str:
+def describe_event(event: int) -> str:
     """Describe one byte of an event log: clause 6.10, "What the Event Bytes Contain"."""
     if event == 0:
         return "communication restarted"

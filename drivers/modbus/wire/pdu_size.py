@@ -10,7 +10,7 @@ from typing import Final
 
 from drivers.modbus.wire.pdu import DEVICE_IDENTIFICATION, EXCEPTION_FLAG, READ_WRITE, FunctionCode
 
-UNTOLD: Final = -1  # the length cannot be derived from the PDU: a custom function, or diagnostics 8/0
+UNKNOWN_SIZE: Final = -1  # the length cannot be derived from the PDU: a custom function, or diagnostics 8/0
 NEEDS_MORE: Final = 0  # more bytes are needed to determine the length
 
 _F = FunctionCode
@@ -56,7 +56,7 @@ _DEVICE_ID_HEAD_SIZE: Final = 7
 
 
 def request_size(data: bytes) -> int:
-    """Return the size of the request that starts with `data`, or `NEEDS_MORE` or `UNTOLD`."""
+    """Return the size of the request that starts with `data`, or `NEEDS_MORE` or `UNKNOWN_SIZE`."""
     if not data:
         return NEEDS_MORE
     function = data[0]
@@ -71,12 +71,12 @@ def request_size(data: bytes) -> int:
     if function == _F.ENCAPSULATED_INTERFACE_TRANSPORT:
         if len(data) < 2:
             return NEEDS_MORE
-        return _DEVICE_ID_REQUEST_SIZE if data[1] == DEVICE_IDENTIFICATION else UNTOLD
-    return UNTOLD
+        return _DEVICE_ID_REQUEST_SIZE if data[1] == DEVICE_IDENTIFICATION else UNKNOWN_SIZE
+    return UNKNOWN_SIZE
 
 
 def response_size(data: bytes) -> int:
-    """Return the size of the response that starts with `data`, or `NEEDS_MORE` or `UNTOLD`.
+    """Return the size of the response that starts with `data`, or `NEEDS_MORE` or `UNKNOWN_SIZE`.
 
     The size of a device identification is known only after all its object headers have arrived.
     """
@@ -96,20 +96,20 @@ def response_size(data: bytes) -> int:
         return 3 + (data[1] << 8 | data[2]) if len(data) > 2 else NEEDS_MORE
     if function == _F.ENCAPSULATED_INTERFACE_TRANSPORT:
         return _identification_size(data)
-    return UNTOLD
+    return UNKNOWN_SIZE
 
 
 def _diagnostics_size(data: bytes) -> int:
     if len(data) < 3:
         return NEEDS_MORE
-    return UNTOLD if data[1:3] == _RETURN_QUERY_DATA else 5
+    return UNKNOWN_SIZE if data[1:3] == _RETURN_QUERY_DATA else 5
 
 
 def _identification_size(data: bytes) -> int:
     if len(data) < 2:
         return NEEDS_MORE
     if data[1] != DEVICE_IDENTIFICATION:
-        return UNTOLD
+        return UNKNOWN_SIZE
     if len(data) < _DEVICE_ID_HEAD_SIZE:
         return NEEDS_MORE
     at = _DEVICE_ID_HEAD_SIZE

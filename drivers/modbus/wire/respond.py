@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
-from drivers.modbus.wire.model import DataModel, Files, Later, Queues
+from drivers.modbus.wire.model import DataModel, DeferredWrite, Files, Queues
 from drivers.modbus.wire.pdu import (
     ADDRESS_AND_WORD,
     ADDRESS_COUNT,
@@ -37,14 +37,14 @@ from drivers.modbus.wire.pdu_identity import Identity
 from gateway.core.errors import LocalProtocolError
 
 
-class Open(NamedTuple):
+class DeferredResponse(NamedTuple):
     """A response deferred until a write completes. `conclude(exception code or None)` builds it."""
 
     token: object
     conclude: Callable[[ExceptionCode | None], bytes]
 
 
-Reply: TypeAlias = bytes | Open
+Reply: TypeAlias = bytes | DeferredResponse
 Custom: TypeAlias = Callable[[int, bytes], bytes | ExceptionCode]
 """A custom function handler: (unit, request data) → response data of at most 252 bytes.
 
@@ -67,7 +67,7 @@ _BROADCAST: Final = frozenset(
 )
 
 
-class Answers(Protocol):
+class RequestHandler(Protocol):
     """The request handler of a server session: a `Responder` or a wrapper around one."""
 
     @property
@@ -75,7 +75,7 @@ class Answers(Protocol):
         """The data model that is served."""
         ...
 
-    def answer(self, unit: int, pdu: bytes) -> Reply | None:
+    def respond(self, unit: int, pdu: bytes) -> Reply | None:
         """Return the response to a request for a served unit, or None to send no response."""
         ...
 
@@ -138,7 +138,7 @@ class Responder:
                 raise LocalProtocolError(f"custom function: found {function}, expected 1..127")
             self._handlers[function] = partial(_custom, execute)
 
-    def answer(self, unit: int, pdu: bytes) -> Reply | None:
+    def respond(self, unit: int, pdu: bytes) -> Reply | None:
         """Return the response to a non-empty request for a served unit. The result is never None."""
         handler = self._handlers.get(pdu[0])
         return exception_response(pdu[0], 1) if handler is None else handler(unit, pdu)
@@ -162,7 +162,7 @@ class Responder:
         if start + count > ADDRESS_COUNT:
             return exception_response(function, _ADDRESS)
         data = self.model.read_bits(unit, _TABLES[function], start, count)
-        return _counted(function, data, (count + 7) >> 3)
+        return _byte_count_response(function, data, (count + 7) >> 3)
 
     def _read_registers(self, unit: int, pdu: bytes) -> bytes:
         if len(pdu) != 5:
@@ -172,7 +172,9 @@ class Responder:
             return exception_response(function, _VALUE)
         if start + count > ADDRESS_COUNT:
             return exception_response(function, _ADDRESS)
-        return _counted(function, self.model.read_registers(unit, _TABLES[function], start, count), 2 * count)
+        return _byte_count_response(
+            function, self.model.read_registers(unit, _TABLES[function], start, count), 2 * count
+        )
 
     # Writes
 
@@ -183,13 +185,13 @@ class Responder:
         if state not in {COIL_ON, COIL_OFF}:
             return exception_response(function, _VALUE)
         written = self.model.write_bits(unit, address, 1, b"\x01" if state else b"\x00")
-        return pdu if written is None else _not_yet(pdu, written)
+        return pdu if written is None else _deferred_or_exception(pdu, written)
 
     def _write_single_register(self, unit: int, pdu: bytes) -> Reply:
         if len(pdu) != 5:
             return exception_response(pdu[0], _VALUE)
         written = self.model.write_registers(unit, pdu[1] << 8 | pdu[2], pdu[3:])
-        return pdu if written is None else _not_yet(pdu, written)
+        return pdu if written is None else _deferred_or_exception(pdu, written)
 
     def _write_multiple_coils(self, unit: int, pdu: bytes) -> Reply:
         size = len(pdu) - WRITE_MULTIPLE.size
@@ -201,7 +203,7 @@ class Responder:
         if start + count > ADDRESS_COUNT:
             return exception_response(function, _ADDRESS)
         written = self.model.write_bits(unit, start, count, pdu[WRITE_MULTIPLE.size :])
-        return pdu[:5] if written is None else _not_yet(pdu[:5], written)
+        return pdu[:5] if written is None else _deferred_or_exception(pdu[:5], written)
 
     def _write_multiple_registers(self, unit: int, pdu: bytes) -> Reply:
         size = len(pdu) - WRITE_MULTIPLE.size
@@ -213,7 +215,7 @@ class Responder:
         if start + count > ADDRESS_COUNT:
             return exception_response(function, _ADDRESS)
         written = self.model.write_registers(unit, start, pdu[WRITE_MULTIPLE.size :])
-        return pdu[:5] if written is None else _not_yet(pdu[:5], written)
+        return pdu[:5] if written is None else _deferred_or_exception(pdu[:5], written)
 
     def _mask_write(self, unit: int, pdu: bytes) -> Reply:
         if len(pdu) != MASK_WRITE.size:
@@ -224,7 +226,7 @@ class Responder:
             return exception_response(function, content)
         result = (int.from_bytes(content, "big") & and_mask) | (or_mask & ~and_mask)
         written = self.model.write_registers(unit, address, result.to_bytes(2, "big"))
-        return pdu if written is None else _not_yet(pdu, written)
+        return pdu if written is None else _deferred_or_exception(pdu, written)
 
     def _read_write(self, unit: int, pdu: bytes) -> Reply:
         size = len(pdu) - READ_WRITE.size
@@ -252,10 +254,10 @@ class Responder:
         if exception_code is not None:
             return exception_response(function, exception_code)
         data = self.model.read_registers(unit, Table.HOLDING_REGISTERS, start, count)
-        return _counted(function, data, 2 * count)
+        return _byte_count_response(function, data, 2 * count)
 
 
-def _counted(function: int, data: bytes | ExceptionCode, size: int) -> bytes:
+def _byte_count_response(function: int, data: bytes | ExceptionCode, size: int) -> bytes:
     """Build a response of function code, byte count and data, or an exception response."""
     if isinstance(data, ExceptionCode):
         return exception_response(function, data)
@@ -264,19 +266,19 @@ def _counted(function: int, data: bytes | ExceptionCode, size: int) -> bytes:
     return bytes((function, size)) + data
 
 
-def _not_yet(echo: bytes, written: ExceptionCode | Later) -> Reply:
-    return _pending(echo[0], written, partial(_echoed, echo))
+def _deferred_or_exception(echo: bytes, written: ExceptionCode | DeferredWrite) -> Reply:
+    return _pending(echo[0], written, partial(_echo_response, echo))
 
 
 def _pending(
-    function: int, written: ExceptionCode | Later, conclude: Callable[[ExceptionCode | None], bytes]
+    function: int, written: ExceptionCode | DeferredWrite, conclude: Callable[[ExceptionCode | None], bytes]
 ) -> Reply:
-    if isinstance(written, Later):
-        return Open(written.token, conclude)
+    if isinstance(written, DeferredWrite):
+        return DeferredResponse(written.token, conclude)
     return exception_response(function, written)
 
 
-def _echoed(echo: bytes, exception_code: ExceptionCode | None) -> bytes:
+def _echo_response(echo: bytes, exception_code: ExceptionCode | None) -> bytes:
     return echo if exception_code is None else exception_response(echo[0], exception_code)
 
 
@@ -299,7 +301,7 @@ def _server_id(data: bytes, _unit: int, pdu: bytes) -> bytes:
 def _identify(identity: Identity, _unit: int, pdu: bytes) -> bytes:
     if len(pdu) < 2 or pdu[1] != DEVICE_IDENTIFICATION:
         return exception_response(pdu[0], ExceptionCode.ILLEGAL_FUNCTION)
-    response = identity.answer(pdu)
+    response = identity.respond(pdu)
     return exception_response(pdu[0], response) if isinstance(response, ExceptionCode) else response
 
 

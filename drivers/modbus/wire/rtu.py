@@ -18,7 +18,7 @@ from typing import Final
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.crc import crc16, with_crc
 from drivers.modbus.wire.pdu import PDU_SIZE_MAX, FunctionCode
-from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNTOLD, request_size, response_size
+from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNKNOWN_SIZE, request_size, response_size
 from drivers.modbus.wire.sieve import Sifted, sift
 
 ADU_SIZE_MAX: Final = 3 + PDU_SIZE_MAX  # 256 bytes, §2.5.1
@@ -34,7 +34,7 @@ Frame = tuple[int, bytes]
 """(address, PDU)"""
 
 
-class Hears(enum.Enum):
+class FrameKinds(enum.Enum):
     """The kinds of frames that a station receives on the line."""
 
     RESPONSES = "responses"  # a client, which does not receive its own requests
@@ -42,8 +42,8 @@ class Hears(enum.Enum):
 
 
 _SizeOf = Callable[[bytes], int]  # returns a PDU's size from its first bytes
-_ANSWERED: Final[tuple[_SizeOf, ...]] = (response_size,)
-_ASKED: Final[tuple[_SizeOf, ...]] = (request_size,)
+_RESPONSE_SIZES: Final[tuple[_SizeOf, ...]] = (response_size,)
+_REQUEST_SIZES: Final[tuple[_SizeOf, ...]] = (request_size,)
 _EITHER: Final[tuple[_SizeOf, ...]] = (request_size, response_size)
 
 
@@ -53,7 +53,7 @@ def encode(unit: int, pdu: bytes) -> bytes:
 
 
 @cache
-def _starts(frame_kinds: Hears) -> re.Pattern[bytes]:
+def _starts(frame_kinds: FrameKinds) -> re.Pattern[bytes]:
     """Return a regular expression for possible frame starts, used to skip noise quickly.
 
     It misses no valid frame except exception responses with non-standard codes of 32 or more. It is compiled
@@ -61,7 +61,7 @@ def _starts(frame_kinds: Hears) -> re.Pattern[bytes]:
     """
     more = rb"(?:%b|\Z)"
     exception_pattern = b"[\x81-\xff]" + more % rb"[\x01-\x1f]"
-    if frame_kinds is Hears.ALL:
+    if frame_kinds is FrameKinds.ALL:
         functions = b"[\x01-\x08\x0b\x0c\x0f-\x11\x14-\x18\x2b]|" + exception_pattern
         return re.compile(rb"(?s:.)" + more % (b"(?:" + functions + b")"))
     even = b"[" + b"".join(rb"\x%02x" % count for count in range(2, 251, 2)) + b"]"
@@ -91,17 +91,28 @@ class Framer:
     """
 
     __slots__ = (
-        "_awaited", "_awaited_size", "_counters", "_failed", "_is_in_step", "_is_sifting", "_match", "_rest",
-        "_search", "_sifted", "_sizes", "_starts", "_stop",
+        "_awaited",
+        "_awaited_size",
+        "_counters",
+        "_failed",
+        "_is_sifting",
+        "_is_synchronised",
+        "_match",
+        "_rest",
+        "_search",
+        "_sifted",
+        "_sizes",
+        "_starts",
+        "_stop",
     )  # fmt: skip
 
-    def __init__(self, frame_kinds: Hears, counters: Counters, *, own: Iterable[int] = ()) -> None:
+    def __init__(self, frame_kinds: FrameKinds, counters: Counters, *, own: Iterable[int] = ()) -> None:
         """`own` are the locally served addresses.
 
         Frames received with these addresses are always requests.
         """
-        sizes = dict.fromkeys(range(256), _EITHER if frame_kinds is Hears.ALL else _ANSWERED)
-        self._sizes: Final = tuple({**sizes, **dict.fromkeys(own, _ASKED)}.values())
+        sizes = dict.fromkeys(range(256), _EITHER if frame_kinds is FrameKinds.ALL else _RESPONSE_SIZES)
+        self._sizes: Final = tuple({**sizes, **dict.fromkeys(own, _REQUEST_SIZES)}.values())
         self._counters: Final = counters
         self._starts: Final = _starts(frame_kinds)
         self._search = self._starts.search
@@ -114,7 +125,7 @@ class Framer:
         self._stop = 0  # end of this pass: later positions are not examined until more data arrives
         # in noise, candidate positions come from `sift` instead of being tried individually
         self._is_sifting = False
-        self._is_in_step = True  # no noise since the last frame or silence
+        self._is_synchronised = True  # no noise since the last frame or silence
 
     @property
     def buffered(self) -> int:
@@ -140,23 +151,23 @@ class Framer:
         self._is_sifting &= len(data) >= SIFTED_SIZE_MIN
         self._scan(self._rest + data if self._rest else data, frames, is_silent=False)
 
-    def silence(self, frames: list[Frame]) -> None:
+    def on_idle_timeout(self, frames: list[Frame]) -> None:
         """Discard the partial frame after an idle timeout, and append any complete frames that follow it."""
         if self._rest:
             self._scan(self._rest, frames, is_silent=True)
-        self._is_in_step, self._is_sifting = True, False
+        self._is_synchronised, self._is_sifting = True, False
 
     def clear(self) -> None:
         """Discard buffered data after the connection has been replaced."""
         self._rest = b""
         self._failed = 0
-        self._is_in_step, self._is_sifting = True, False
+        self._is_synchronised, self._is_sifting = True, False
 
     def _scan(self, buffer: bytes, frames: list[Frame], *, is_silent: bool) -> None:
         counters = self._counters
         position, end, failures = 0, len(buffer), 0
         self._sifted, self._stop = _NOTHING_SIFTED, end
-        if not self._is_in_step:  # with more data, the buffered byte may turn out not to start a frame
+        if not self._is_synchronised:  # with more data, the buffered byte may turn out not to start a frame
             position = self._next(buffer, 0, is_silent=is_silent)
         while position < self._stop:
             size = self._size_at(buffer, position, end, is_silent=is_silent)
@@ -164,13 +175,13 @@ class Framer:
                 frames.append((buffer[position], buffer[position + 1 : position + size - 2]))
                 counters.frames += 1
                 position += size
-                self._is_in_step = True
+                self._is_synchronised = True
                 self._is_sifting = False
             elif size == _WAIT:
                 break
             else:
-                if self._is_in_step:
-                    self._is_in_step = False
+                if self._is_synchronised:
+                    self._is_synchronised = False
                     counters.check_errors += 1
                 counters.noise_bytes += 1
                 failures += 1
@@ -209,13 +220,13 @@ class Framer:
                 self._stop = max(position, opens)
                 return self._stop
             if candidate > opens:
-                candidate = self._first_open(buffer, max(position, opens), candidate)
+                candidate = self._first_incomplete(buffer, max(position, opens), candidate)
             if candidate < until and self._match(buffer, candidate):
                 return candidate
             position = candidate + (candidate < until)
         return end
 
-    def _first_open(self, buffer: bytes, position: int, stop: int) -> int:
+    def _first_incomplete(self, buffer: bytes, position: int, stop: int) -> int:
         """Return the first position from `position` that may start an incomplete frame, or `stop` if none
         does.
         """
@@ -255,22 +266,28 @@ class Framer:
         pdu = buffer[position + 1 : position + 1 + PDU_SIZE_MAX]
         sizes_of = self._sizes[buffer[position]]
         size = sizes_of[0](pdu)
-        size = size + OVERHEAD if 0 < size <= PDU_SIZE_MAX else self._told(size, buffer, position, available)
+        size = (
+            size + OVERHEAD
+            if 0 < size <= PDU_SIZE_MAX
+            else self._fallback_size(size, buffer, position, available)
+        )
         if len(sizes_of) == 1:
             return (size,)
         other = sizes_of[1](pdu)
         other = (
-            other + OVERHEAD if 0 < other <= PDU_SIZE_MAX else self._told(other, buffer, position, available)
+            other + OVERHEAD
+            if 0 < other <= PDU_SIZE_MAX
+            else self._fallback_size(other, buffer, position, available)
         )
         return (size, other) if size <= other else (other, size)
 
-    def _told(self, pdu_size: int, buffer: bytes, position: int, available: int) -> int:
+    def _fallback_size(self, pdu_size: int, buffer: bytes, position: int, available: int) -> int:
         """Return the frame size when the PDU gives no usable length: `_WAIT` if not yet known, `_NONE` if
         invalid.
         """
         if pdu_size == NEEDS_MORE:
             return _WAIT if available < ADU_SIZE_MAX else _NONE
-        if pdu_size != UNTOLD:
+        if pdu_size != UNKNOWN_SIZE:
             return _NONE
         if available <= ADU_SIZE_MAX and buffer.startswith(self._awaited, position):
             return self._awaited_size + OVERHEAD if self._awaited_size else _WAIT

@@ -13,7 +13,7 @@ import msgspec
 
 from drivers.modbus.wire import mbap
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, ExceptionCode, exception_response
-from drivers.modbus.wire.respond import Answers, Open
+from drivers.modbus.wire.respond import DeferredResponse, RequestHandler
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Address
 
@@ -22,7 +22,7 @@ from gateway.core.session import Address
 QUEUED_BYTES_MAX: Final = 256 * 1024
 # Limit (Listeners): Writes in progress on one connection to the Modbus server.
 # Beyond: Exception 4.
-OPEN_MAX: Final = 16  # pending writes per connection; more are rejected
+DEFERRED_MAX: Final = 16  # pending writes per connection; more are rejected
 
 
 class UnknownUnit(enum.Enum):
@@ -58,7 +58,7 @@ class ServerSession:
 
     def __init__(
         self,
-        responder: Answers,
+        responder: RequestHandler,
         *,
         unknown_unit: UnknownUnit = UnknownUnit.EXCEPTION,
         has_datagrams: bool = False,
@@ -71,14 +71,14 @@ class ServerSession:
         self._framer = mbap.Framer()
         self._out: list[bytes] = []
         self._queued = 0  # bytes in `_out`
-        self._open: dict[object, tuple[int, int, Callable[[ExceptionCode | None], bytes]]] = {}
+        self._deferred: dict[object, tuple[int, int, Callable[[ExceptionCode | None], bytes]]] = {}
         # requests that preceded invalid data in a segment; returned by `lost`
         self._withheld: list[Indication] = []
 
     @property
     def is_answering(self) -> bool:
         """Whether the result of a write is pending."""
-        return bool(self._open)
+        return bool(self._deferred)
 
     @property
     def is_receiving(self) -> bool:
@@ -106,7 +106,7 @@ class ServerSession:
 
     def conclude(self, token: object, exception_code: ExceptionCode | None) -> bool:
         """Queue the response to a deferred write. Return whether this connection was waiting for it."""
-        pending = self._open.pop(token, None)
+        pending = self._deferred.pop(token, None)
         if pending is None:
             return False
         transaction, unit, conclude = pending
@@ -127,7 +127,7 @@ class ServerSession:
         """Discard unsent responses and reset the session after the connection is lost."""
         events, self._withheld = self._withheld, []
         self._out = []
-        self._open.clear()
+        self._deferred.clear()
         self._queued = 0
         self._framer = mbap.Framer()
         return events
@@ -147,12 +147,14 @@ class ServerSession:
             if self._unknown_unit is UnknownUnit.EXCEPTION:
                 self._queue(transaction, unit, exception_response(function, code))
             return Indication(unit, function, code)
-        if len(self._open) >= OPEN_MAX and self._responder.may_write(pdu):
-            response: bytes | Open | None = exception_response(function, ExceptionCode.SERVER_DEVICE_FAILURE)
+        if len(self._deferred) >= DEFERRED_MAX and self._responder.may_write(pdu):
+            response: bytes | DeferredResponse | None = exception_response(
+                function, ExceptionCode.SERVER_DEVICE_FAILURE
+            )
         else:
-            response = self._responder.answer(unit, pdu)
-        if isinstance(response, Open):
-            self._open[response.token] = (transaction, unit, response.conclude)
+            response = self._responder.respond(unit, pdu)
+        if isinstance(response, DeferredResponse):
+            self._deferred[response.token] = (transaction, unit, response.conclude)
             return Indication(unit, function, None)
         if response is None:
             return Indication(unit, function, None)

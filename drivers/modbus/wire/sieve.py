@@ -15,11 +15,11 @@ from itertools import accumulate
 from operator import getitem, xor
 from typing import Final, NamedTuple
 
-from drivers.modbus.wire.crc import PRESET, after
+from drivers.modbus.wire.crc import PRESET, after_zero_byte
 
 _FRAME_SIZE_MAX: Final = 256  # MODBUS over Serial Line V1.02 §2.5.1
 # window size in bytes: 512 start positions plus the frames that start there
-_STRETCH: Final = 3 * _FRAME_SIZE_MAX
+_WINDOW_SIZE: Final = 3 * _FRAME_SIZE_MAX
 
 
 class Sifted(NamedTuple):
@@ -32,7 +32,7 @@ class Sifted(NamedTuple):
 def sift(data: bytes, start: int) -> Sifted:
     """Return the positions, within 768 bytes from `start`, at which a sequence with a valid CRC starts."""
     parts, presets = _tables()
-    end = min(start + _STRETCH, len(data))
+    end = min(start + _WINDOW_SIZE, len(data))
     sums = list(accumulate(map(getitem, parts, data[start:end]), xor, initial=0))
     ends = frozenset(sums)
     until = end if end == len(data) else end - _FRAME_SIZE_MAX
@@ -46,13 +46,13 @@ def _tables() -> tuple[tuple[array[int], ...], tuple[int, ...]]:
 
     The tables take about 10 ms to build and use 400 KB, so they are built when noise first occurs.
     """
-    bits = [after(1 << bit) for bit in range(8)]
+    bits = [after_zero_byte(1 << bit) for bit in range(8)]
     parts, presets = [], [PRESET]
-    for _ in range(_STRETCH):
+    for _ in range(_WINDOW_SIZE):
         low, high = _sums(bits[:4]), _sums(bits[4:])
         parts.append(array("H", [high_crc ^ other for high_crc in high for other in low]))
-        bits = list(map(after, bits))
-        presets.append(after(presets[-1]))
+        bits = list(map(after_zero_byte, bits))
+        presets.append(after_zero_byte(presets[-1]))
     return tuple(reversed(parts)), tuple(reversed(presets))
 
 

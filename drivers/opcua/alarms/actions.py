@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from drivers.opcua.alarms.condition import sequence_of
+from drivers.opcua.alarms.condition import event_sequence_number
 from drivers.opcua.methods.method import Argument
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType
@@ -23,7 +23,7 @@ _EVENT: Final = (
     Argument(name="Comment", type=BuiltInType.LOCALIZED_TEXT),
 )
 
-Act: TypeAlias = Callable[[Alarms, AlarmState, str, Sequence[Any]], Awaitable[StatusCode | str]]
+ActionHandler: TypeAlias = Callable[[Alarms, AlarmState, str, Sequence[Any]], Awaitable[StatusCode | str]]
 """An action handler: `(alarms, alarm, issuer, arguments)`.
 
 It returns a status code, or the alarm engine's rejection reason, which is "" on success.
@@ -37,7 +37,7 @@ class Action(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     name: str
-    act: Act
+    act: ActionHandler
     refused: StatusCode = StatusCode.BadInvalidState
     inputs: tuple[Argument, ...] = ()
     part: str = ""  # the alarm's child that has the method; empty for the alarm itself
@@ -45,7 +45,7 @@ class Action(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def _acknowledge(alarms: Alarms, state: AlarmState, by: str, values: Sequence[Any]) -> StatusCode | str:
-    sequence = sequence_of(state, values[0] or b"")
+    sequence = event_sequence_number(state, values[0] or b"")
     if sequence is None:
         return StatusCode.BadEventIdUnknown
     if state.is_acknowledged and not state.is_latched:
@@ -54,7 +54,7 @@ async def _acknowledge(alarms: Alarms, state: AlarmState, by: str, values: Seque
 
 
 async def _confirm(alarms: Alarms, state: AlarmState, by: str, values: Sequence[Any]) -> StatusCode | str:
-    sequence = sequence_of(state, values[0] or b"")
+    sequence = event_sequence_number(state, values[0] or b"")
     if sequence is None:
         return StatusCode.BadEventIdUnknown
     if state.is_confirmed:
@@ -63,7 +63,7 @@ async def _confirm(alarms: Alarms, state: AlarmState, by: str, values: Sequence[
 
 
 async def _comment(alarms: Alarms, state: AlarmState, by: str, values: Sequence[Any]) -> StatusCode | str:
-    if sequence_of(state, values[0] or b"") is None:
+    if event_sequence_number(state, values[0] or b"") is None:
         return StatusCode.BadEventIdUnknown
     return await alarms.comment(state.name, values[1].text or "", by=by)
 
@@ -88,13 +88,17 @@ async def _unshelve(alarms: Alarms, state: AlarmState, by: str, _values: Sequenc
     return await alarms.unshelve(state.name, by=by)
 
 
-async def _remove(alarms: Alarms, state: AlarmState, by: str, _values: Sequence[Any]) -> StatusCode | str:
+async def _remove_from_service(
+    alarms: Alarms, state: AlarmState, by: str, _values: Sequence[Any]
+) -> StatusCode | str:
     if state.is_out_of_service:
         return StatusCode.BadInvalidState
     return await alarms.take_out_of_service(state.name, by=by)
 
 
-async def _return(alarms: Alarms, state: AlarmState, by: str, _values: Sequence[Any]) -> StatusCode | str:
+async def _return_to_service(
+    alarms: Alarms, state: AlarmState, by: str, _values: Sequence[Any]
+) -> StatusCode | str:
     if not state.is_out_of_service:
         return StatusCode.BadInvalidState
     return await alarms.return_to_service(state.name, by=by)
@@ -118,8 +122,8 @@ ACTIONS: Final[Mapping[int, Action]] = {
     9029: Action(name="AddComment", act=_comment, inputs=_EVENT),
     9111: Action(name="Acknowledge", act=_acknowledge, inputs=_EVENT, refused=StatusCode.BadEventIdUnknown),
     9113: Action(name="Confirm", act=_confirm, inputs=_EVENT),
-    17869: Action(name="RemoveFromService", act=_remove, role=Role.ENGINEER),
-    17870: Action(name="PlaceInService", act=_return, role=Role.ENGINEER),
+    17869: Action(name="RemoveFromService", act=_remove_from_service, role=Role.ENGINEER),
+    17870: Action(name="PlaceInService", act=_return_to_service, role=Role.ENGINEER),
     2947: Action(name="Unshelve", act=_unshelve, part=SHELVING),
     2948: Action(name="OneShotShelve", act=_shelve_once, part=SHELVING),
     2949: Action(

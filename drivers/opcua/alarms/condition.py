@@ -6,8 +6,8 @@ import hashlib
 from typing import Final
 
 from drivers.opcua.events.event import Event, make_event
-from drivers.opcua.nodes.point_nodes import own
-from drivers.opcua.quality import status_of
+from drivers.opcua.nodes.point_nodes import gateway_node_id
+from drivers.opcua.quality import quality_to_status
 from drivers.opcua.wire.standard_ids import SERVER
 from drivers.opcua.wire.values import NULL_NODE_ID, NULL_VARIANT, BuiltInType, LocalizedText, NodeId, Variant
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmState
@@ -48,7 +48,7 @@ _TYPES: Final = dict.fromkeys(_LIMITS, LEVEL) | {
     SILENT: SYSTEM_OFF_NORMAL,
     FLOOD: SYSTEM_OFF_NORMAL,
 }
-_ID_PART: Final = 8  # bytes in each half of an EventId
+_ID_PART_SIZE: Final = 8  # bytes in each half of an EventId
 
 
 def condition_type(state: AlarmState) -> NodeId:
@@ -63,7 +63,7 @@ def device_of(state: AlarmState) -> str:
 
 def source_of(state: AlarmState) -> NodeId:
     """Return the alarm's source node: a tag, a device or the server."""
-    return SERVER if state.condition == FLOOD else own(state.source)
+    return SERVER if state.condition == FLOOD else gateway_node_id(state.source)
 
 
 def event_id(state: AlarmState) -> bytes:
@@ -71,21 +71,21 @@ def event_id(state: AlarmState) -> bytes:
 
     It stays the same across restarts and when it is resent.
     """
-    return state.sequence.to_bytes(_ID_PART, "big") + _digest(state.name)
+    return state.sequence.to_bytes(_ID_PART_SIZE, "big") + _digest(state.name)
 
 
-def sequence_of(state: AlarmState, id_: bytes) -> int | None:
+def event_sequence_number(state: AlarmState, id_: bytes) -> int | None:
     """Return the sequence number in an EventId, or None if it belongs to another alarm or
     precedes the onset.
     """
-    if len(id_) != 2 * _ID_PART or id_[_ID_PART:] != _digest(state.name):
+    if len(id_) != 2 * _ID_PART_SIZE or id_[_ID_PART_SIZE:] != _digest(state.name):
         return None
-    sequence = int.from_bytes(id_[:_ID_PART], "big")
+    sequence = int.from_bytes(id_[:_ID_PART_SIZE], "big")
     return sequence if state.onset_sequence <= sequence <= state.sequence else None
 
 
 def _digest(name: str) -> bytes:
-    return hashlib.blake2b(name.encode(), digest_size=_ID_PART).digest()
+    return hashlib.blake2b(name.encode(), digest_size=_ID_PART_SIZE).digest()
 
 
 def condition_event(state: AlarmState, now_ns: int) -> Event:
@@ -102,7 +102,7 @@ def condition_event(state: AlarmState, now_ns: int) -> Event:
         severity=severity,
         **_fields(state, severity, now_ns),
     )
-    return Event(event.type, event.origin, event.fields, condition=own(state.name))
+    return Event(event.type, event.origin, event.fields, condition=gateway_node_id(state.name))
 
 
 def _text(text: str | None) -> Variant:
@@ -129,7 +129,7 @@ _SUPPRESSED: Final = _two_state("SuppressedState", "Unsuppressed", "Suppressed")
 _OUT_OF_SERVICE: Final = _two_state("OutOfServiceState", "In Service", "Out of Service")
 _LATCHED: Final = _two_state("LatchedState", "Unlatched", "Latched")
 _NO_NODE: Final = Variant(BuiltInType.NODE_ID, NULL_NODE_ID)
-_ALIKE: Final = {  # fields that are the same for all alarms
+_COMMON_FIELDS: Final = {  # fields that are the same for all alarms
     **_two_state("EnabledState", "Disabled", "Enabled")[True],
     "BranchId": _NO_NODE,  # condition branches are not supported
     "ConditionSubClassId": Variant(BuiltInType.NODE_ID, []),
@@ -141,12 +141,12 @@ def _fields(state: AlarmState, severity: int, now_ns: int) -> dict[str, Variant]
     changed = Variant(BuiltInType.DATE_TIME, state.changed_ns or None)
     kind, class_name = _CLASSES.get(condition_type(state), _PROCESS_CLASS)
     fields = {
-        **_ALIKE,
+        **_COMMON_FIELDS,
         "ConditionClassId": Variant(BuiltInType.NODE_ID, kind),
         "ConditionClassName": _text(class_name),
         "ConditionName": Variant(BuiltInType.STRING, state.name.partition("/")[2] or state.name),
         "Retain": _BOOLEAN[state.is_retained],
-        "Quality": Variant(BuiltInType.STATUS_CODE, status_of(state.quality)),
+        "Quality": Variant(BuiltInType.STATUS_CODE, quality_to_status(state.quality)),
         "Quality/SourceTimestamp": Variant(BuiltInType.DATE_TIME, state.source_time_ns),
         "LastSeverity": Variant(BuiltInType.UINT16, severity),  # an alarm's priority never changes
         "LastSeverity/SourceTimestamp": changed,
@@ -156,7 +156,9 @@ def _fields(state: AlarmState, severity: int, now_ns: int) -> dict[str, Variant]
         **_ACKED[state.is_acknowledged],
         **_CONFIRMED[state.is_confirmed],
         **_ACTIVE[state.is_active],
-        "InputNode": Variant(BuiltInType.NODE_ID, own(state.source)) if "/" in state.source else _NO_NODE,
+        "InputNode": Variant(BuiltInType.NODE_ID, gateway_node_id(state.source))
+        if "/" in state.source
+        else _NO_NODE,
         "SuppressedOrShelved": _BOOLEAN[state.is_silenced],
         **_SUPPRESSED[state.is_suppressed],
         **_OUT_OF_SERVICE[state.is_out_of_service],

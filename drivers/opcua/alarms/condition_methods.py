@@ -15,8 +15,8 @@ from drivers.opcua.commanding import issuer_of
 from drivers.opcua.events.event_hub import EventHub
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.services import Session
-from drivers.opcua.subscriptions.refusing import Refused
-from drivers.opcua.subscriptions.subscribing import Subscribing
+from drivers.opcua.subscriptions.errors import SubscriptionError
+from drivers.opcua.subscriptions.subscribing import SubscriptionServices
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 from gateway.core.role import Role
@@ -36,7 +36,7 @@ class ConditionMethods:
         nodes: ConditionNodes,
         *,
         events: EventHub,
-        subscribing: Subscribing,
+        subscribing: SubscriptionServices,
         server: str,
     ) -> None:
         """`server` is the name of the link, which is recorded in the audit file."""
@@ -49,7 +49,7 @@ class ConditionMethods:
     def method(self, object_id: NodeId, number: int) -> Method | None:
         """Return the standard method `number` of an alarm, its ShelvingState or ConditionType, or None."""
         if object_id == CONDITION:
-            return self._refreshing(number)
+            return self._refresh_method(number)
         alarm_and_path = self._nodes.split(object_id.identifier) if object_id.namespace else None
         action = ACTIONS.get(number)
         if alarm_and_path is None or action is None or alarm_and_path[1] not in {"", action.part}:
@@ -59,7 +59,7 @@ class ConditionMethods:
             owner=alarm_and_path[0].name,
             inputs=action.inputs,
             role=action.role,
-            call=partial(self._act, alarm_and_path[0].name, action),
+            call=partial(self._run_action, alarm_and_path[0].name, action),
         )
 
     def of_device(self, device: str) -> Iterator[Method]:
@@ -85,7 +85,7 @@ class ConditionMethods:
                 call=partial(self._acknowledge_device, device),
             )
 
-    async def _act(self, name: str, action: Action, session: Session, values: Sequence[Any]) -> Result:
+    async def _run_action(self, name: str, action: Action, session: Session, values: Sequence[Any]) -> Result:
         state, alarms = self._conditions.find(name), self._conditions.alarms
         if state is None or alarms is None:
             return Result(StatusCode.BadNodeIdUnknown)
@@ -93,7 +93,7 @@ class ConditionMethods:
         if isinstance(outcome, StatusCode):
             return Result(outcome)
         if outcome:
-            self._log_refusal(name, session, outcome)
+            self._log_rejection(name, session, outcome)
         return Result(action.refused if outcome else StatusCode.Good)
 
     async def _acknowledge_device(self, device: str, session: Session, values: Sequence[Any]) -> Result:
@@ -117,17 +117,17 @@ class ConditionMethods:
                 sequence=state.sequence,
             )
             if rejection:
-                self._log_refusal(state.name, session, rejection)
+                self._log_rejection(state.name, session, rejection)
             count += not rejection
         return Result(outputs=[Variant(_NUMBER, count)])
 
-    def _log_refusal(self, name: str, session: Session, reason: str) -> None:
+    def _log_rejection(self, name: str, session: Session, reason: str) -> None:
         facts = {"link": self._server, "alarm": name, "client": session.client, "reason": reason}
         _log.info("alarm operation rejected", extra=facts)
 
     # Refresh
 
-    def _refreshing(self, number: int) -> Method | None:
+    def _refresh_method(self, number: int) -> Method | None:
         inputs = [Argument(name="SubscriptionId", type=_NUMBER)]
         if number == CONDITION_REFRESH_2:
             inputs.append(Argument(name="MonitoredItemId", type=_NUMBER))
@@ -144,6 +144,6 @@ class ConditionMethods:
         try:
             items = self._subscribing.event_items(session, *values)
             await self._events.refresh(items)
-        except Refused as error:
+        except SubscriptionError as error:
             return Result(error.status)
         return Result()

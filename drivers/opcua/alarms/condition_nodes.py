@@ -16,7 +16,7 @@ from drivers.opcua.alarms.actions import ACTIONS
 from drivers.opcua.alarms.condition import condition_type, device_of, source_of
 from drivers.opcua.alarms.conditions import Conditions
 from drivers.opcua.nodes.node import Node, NodeClass, Reference
-from drivers.opcua.nodes.point_nodes import NAMESPACE, own
+from drivers.opcua.nodes.point_nodes import NAMESPACE, gateway_node_id
 from drivers.opcua.nodes.standard import StandardNodes
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_PROPERTY, HAS_SUBTYPE, HAS_TYPE_DEFINITION
 from drivers.opcua.wire.values import NodeId, QualifiedName
@@ -51,7 +51,7 @@ class ConditionNodes:
         if alarm_and_path is None:
             return None
         state, path = alarm_and_path
-        node_id = own(f"{state.name}/{path}" if path else state.name)
+        node_id = gateway_node_id(f"{state.name}/{path}" if path else state.name)
         if not path:
             return Node(
                 node_id=node_id,
@@ -83,14 +83,16 @@ class ConditionNodes:
             declared = self._declaration(kind, path)
             if declared is None:
                 return
-            yield Reference(declared.type, False, own(f"{state.name}/{parent}" if parent else state.name))
+            yield Reference(
+                declared.type, False, gateway_node_id(f"{state.name}/{parent}" if parent else state.name)
+            )
             node = self._standard.find(declared.target.identifier)
             assert node is not None  # the condition type references this node
             kind = node.type_definition
         else:
             yield Reference(HAS_CONDITION, False, source_of(state))
             if device_of(state):
-                yield Reference(HAS_COMPONENT, False, own(state.device))
+                yield Reference(HAS_COMPONENT, False, gateway_node_id(state.device))
         yield Reference(HAS_TYPE_DEFINITION, True, kind)
         start = f"{path}/" if path else ""
         fields = self._conditions.event(state).fields
@@ -102,7 +104,7 @@ class ConditionNodes:
         for name in dict.fromkeys(names):
             declared = self._declaration(condition_type(state), start + name)
             if declared is not None:
-                yield Reference(declared.type, True, own(f"{state.name}/{start}{name}"))
+                yield Reference(declared.type, True, gateway_node_id(f"{state.name}/{start}{name}"))
         for number, action in ACTIONS.items():
             if action.part == path:
                 yield Reference(HAS_COMPONENT, True, NodeId(0, number))
@@ -113,19 +115,19 @@ class ConditionNodes:
         An empty name means the server.
         """
         for state in self._conditions.of_source(source) if source else self._conditions.of_device(source):
-            yield Reference(HAS_CONDITION, True, own(state.name))
+            yield Reference(HAS_CONDITION, True, gateway_node_id(state.name))
 
     def components_of(self, device: str) -> Iterator[Reference]:
         """Yield the HasComponent references from a device to its own alarms and those of its tags."""
         for state in self._conditions.of_device(device):
-            yield Reference(HAS_COMPONENT, True, own(state.name))
+            yield Reference(HAS_COMPONENT, True, gateway_node_id(state.name))
 
     def child(self, device: str, name: QualifiedName) -> Reference | None:
         """Return the reference from a device to the alarm with this browse name, or None."""
         label = name.name or ""
         for identifier in (f"{device}/{label}", f"{device}:{label}"):
             if name.namespace == NAMESPACE and self._conditions.find(identifier) is not None:
-                return Reference(HAS_COMPONENT, True, own(identifier))
+                return Reference(HAS_COMPONENT, True, gateway_node_id(identifier))
         return None
 
     def _find_declaration(self, kind: NodeId, path: str) -> Reference | None:
@@ -134,7 +136,7 @@ class ConditionNodes:
         while current_type is not None:
             declaration: Reference | None = Reference(0, True, current_type)
             for name in path.split("/"):
-                declaration = None if declaration is None else self._below(declaration.target, name)
+                declaration = None if declaration is None else self._find_child(declaration.target, name)
             if declaration is not None:
                 return declaration
             references = self._standard.references(current_type.identifier)
@@ -143,7 +145,7 @@ class ConditionNodes:
             )
         return None
 
-    def _below(self, node_id: NodeId, name: str) -> Reference | None:
+    def _find_child(self, node_id: NodeId, name: str) -> Reference | None:
         for reference in self._standard.references(node_id.identifier):
             if reference.is_forward and reference.type in _CHILDREN:
                 node = self._standard.find(reference.target.identifier)

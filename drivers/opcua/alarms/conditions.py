@@ -42,25 +42,25 @@ class Conditions:
     def find(self, name: str) -> AlarmState | None:
         """Return the alarm with this name, or None if it does not exist or is not exposed."""
         state = None if self.alarms is None else self.alarms.find(name)
-        return state if state is not None and self._is_shown(state) else None
+        return state if state is not None and self._is_exposed(state) else None
 
     def of_source(self, source: str) -> list[AlarmState]:
         """Return the alarms of a tag, or of a device itself, including those in the normal state."""
         names = dict.fromkeys(self._index.sources.get(source, ()))
         if "/" not in source:
-            names |= self._reported(source)
-        return self._found(name for name in names if name.startswith(f"{source}:"))
+            names |= self._current_alarm_names(source)
+        return self._find_all(name for name in names if name.startswith(f"{source}:"))
 
     def of_device(self, device: str) -> list[AlarmState]:
         """Return the alarms of a device and its tags, or those of the gateway if `device` is empty."""
         names = dict.fromkeys(self._index.devices.get(device, ()))
-        return self._found(names | self._reported(device))
+        return self._find_all(names | self._current_alarm_names(device))
 
     def has_alarms(self, device: str) -> bool:
         """Return whether a device or any of its tags has alarms."""
-        return device in self._index.devices or bool(self._reported(device))
+        return device in self._index.devices or bool(self._current_alarm_names(device))
 
-    def _reported(self, device: str) -> dict[str, None]:
+    def _current_alarm_names(self, device: str) -> dict[str, None]:
         """Return the names of a device's current alarms.
 
         Faults that it reports itself are not in the index.
@@ -68,7 +68,7 @@ class Conditions:
         current = () if self.alarms is None else self.alarms.current()
         return dict.fromkeys([state.name for state in current if state.source == device])
 
-    def _found(self, names: Iterable[str]) -> list[AlarmState]:
+    def _find_all(self, names: Iterable[str]) -> list[AlarmState]:
         return [state for name in names if (state := self.find(name)) is not None]
 
     @property
@@ -86,7 +86,7 @@ class Conditions:
         client's alarm list.
         """
         current = () if self.alarms is None else self.alarms.current()
-        return [state for state in current if state.is_retained and self._is_shown(state)]
+        return [state for state in current if state.is_retained and self._is_exposed(state)]
 
     def event(self, state: AlarmState) -> Event:
         """Return the event for an alarm's latest change."""
@@ -99,17 +99,17 @@ class Conditions:
         """
 
         def on_change(state: AlarmState) -> None:
-            if self._is_shown(state):
+            if self._is_exposed(state):
                 report(self.event(state))
 
         return (lambda: None) if self.alarms is None else self.alarms.subscribe(on_change)
 
-    def _is_shown(self, state: AlarmState) -> bool:
+    def _is_exposed(self, state: AlarmState) -> bool:
         """Return whether the alarm's source is exposed.
 
         An alarm reveals its tag's value, so others are hidden.
         """
         points = self._space.points.points
         if "/" in state.source:
-            return points.place(state.source) is not None
+            return points.locate(state.source) is not None
         return not device_of(state) or state.source in points.devices

@@ -12,7 +12,7 @@ from typing import Annotated, Final, NamedTuple
 from pydantic import PlainValidator, WithJsonSchema
 
 from drivers.opcua.wire.values import Identifier
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import fault
 
 EXPECTED: Final = "nsu=URI;s=NAME, ns=2;i=1234, i=2258, or a path such as /Press/Temperature"
@@ -105,11 +105,11 @@ def _address(value: object) -> NodeAddress:
     if isinstance(value, NodeAddress):
         return value
     if not isinstance(value, str):
-        raise fault(shown(value), EXPECTED)
+        raise fault(format_value(value), EXPECTED)
     try:
         return parse_address(value.strip())
     except ValueError as error:
-        raise fault(f"{shown(value)}: {error}", EXPECTED) from None
+        raise fault(f"{format_value(value)}: {error}", EXPECTED) from None
 
 
 AddressField = Annotated[

@@ -17,7 +17,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.pipeline.flow.report import deadband_of
@@ -54,7 +54,7 @@ class LinkParts(msgspec.Struct, frozen=True):
     def reports(self) -> str:
         """Return a one-line, human-readable summary of the points that the link receives."""
         points, count = sum(map(len, self.layouts)), len(self.devices)
-        devices = counted(count, "device")
+        devices = format_count(count, "device")
         return f"{points} points of {devices}, reported by the server through subscriptions"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> OpcUaClient:

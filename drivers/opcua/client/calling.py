@@ -8,31 +8,31 @@ from typing import Any, Final
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.encodable import variant_of
+from drivers.opcua.client.custom_types import StructureField
+from drivers.opcua.client.encodable import to_variant
 from drivers.opcua.client.items import Item, Method
 from drivers.opcua.client.library_values import library_variant
-from drivers.opcua.client.node_source import UnknownNode
+from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
 from drivers.opcua.client.outcomes import check_status, send
-from drivers.opcua.client.own_types import StructureField
 from drivers.opcua.client.session import ServerSession, library_id
 from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.client.values import field_shown
+from drivers.opcua.client.values import value_or_error
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_PROPERTY
 from drivers.opcua.wire.status_codes import BAD, name_of
 from drivers.opcua.wire.values import DataValue, ExtensionObject, NodeId
 from gateway.core import quality as q
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.point import Value
 
 
-class WrongCall(UnknownNode):
+class MethodMismatchError(UnknownNodeError):
     """The method exists but cannot be called as the tag is configured."""
 
     quality = q.BAD | q.CONFIG_FAULT
 
 
-class Caller:
+class MethodCaller:
     """Resolves and calls methods in one session."""
 
     def __init__(self, session: ServerSession, types: TypeFinder) -> None:
@@ -51,7 +51,7 @@ class Caller:
         else:
             owners = await self._session.browse(item.node, reference=HAS_COMPONENT, inverse=True)
             if len(owners) != 1:
-                raise WrongCall(
+                raise MethodMismatchError(
                     f"{len(owners)} objects have this method, expected one: address it by its path"
                 )
             owner = owners[0].node_id.node_id
@@ -59,8 +59,8 @@ class Caller:
         arguments = item.call.given
         if arguments is not None and len(arguments) != len(parameters):
             expected = ", ".join(map(str, parameters)) or "none"
-            raise WrongCall(
-                f"call has {counted(len(arguments), 'argument')}, but the method takes {expected}"
+            raise MethodMismatchError(
+                f"call has {format_count(len(arguments), 'argument')}, but the method takes {expected}"
             )
         return Method(owner, item.node, parameters)
 
@@ -79,11 +79,11 @@ class Caller:
 
     async def _argument(self, position: int, described: Any) -> StructureField:
         if not isinstance(described, structures.Argument):
-            raise WrongCall("cannot decode the server's description of the method's arguments")
+            raise MethodMismatchError("cannot decode the server's description of the method's arguments")
         try:
-            kind = await self._types.kind_of(described.data_type)
+            kind = await self._types.resolve_encoding(described.data_type)
         except ValueError as error:
-            raise WrongCall(str(error)) from None
+            raise MethodMismatchError(str(error)) from None
         return StructureField(described.name or str(position), kind, described.value_rank)
 
     def prepare(self, item: Item, value: Value) -> ua.CallMethodRequest:
@@ -94,11 +94,11 @@ class Caller:
         method, call = item.method, item.call
         assert method is not None
         assert call is not None
-        arguments = _all_of(method, value) if call.given is None else call.with_value(value)
+        arguments = _ordered_arguments(method, value) if call.given is None else call.with_value(value)
         sent = []
         for parameter, argument in zip(method.takes, arguments, strict=True):
             try:
-                variant = variant_of(
+                variant = to_variant(
                     parameter.kind, argument, is_array=parameter.rank >= 0, rank=parameter.rank
                 )
                 sent.append(library_variant(variant))
@@ -122,11 +122,11 @@ class Caller:
         ]
         check_status(result.status_code, argument_errors)
         await self._types.learn([DataValue(output) for output in result.output_arguments])
-        outputs = [field_shown(output, self._types.types) for output in result.output_arguments]
+        outputs = [value_or_error(output, self._types.types) for output in result.output_arguments]
         return outputs if len(outputs) > 1 else next(iter(outputs), None)
 
 
-def _all_of(method: Method, value: Value) -> Sequence[Value]:
+def _ordered_arguments(method: Method, value: Value) -> Sequence[Value]:
     """Return the arguments in order, from a list or from a dict keyed by name.
 
     Raises ValueError on a mismatch.
@@ -139,5 +139,5 @@ def _all_of(method: Method, value: Value) -> Sequence[Value]:
         return [value[name] for name in names]
     if not isinstance(value, list) or len(value) != len(names):
         count = len(value) if isinstance(value, list) else 1
-        raise ValueError(f"found {counted(count, 'argument')}, expected {expected}")
+        raise ValueError(f"found {format_count(count, 'argument')}, expected {expected}")
     return value

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Final
 
 from drivers.opcua.client.assemble import LinkParts
-from drivers.opcua.client.encodable import variant_of
+from drivers.opcua.client.encodable import to_variant
 from drivers.opcua.client.explain import read_steps
 from drivers.opcua.client.link import OpcUaTag
-from drivers.opcua.wire.binary import BROKEN, read_data_value, write_data_value
+from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.values import DataValue
-from gateway.config.maps import Given, Reading
+from gateway.config.maps import RawData, Reading
 from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 
@@ -21,7 +21,7 @@ DEVICE: Final[dict[str, object]] = {}
 """The settings that a device in that site needs in addition to its link."""
 
 
-def read_case(parts: CompiledLink, inputs: Mapping[str | int, Given]) -> Reading:
+def read_case(parts: CompiledLink, inputs: Mapping[str | int, RawData]) -> Reading:
     """Return the value and quality of each tag that has an input.
 
     Raises ValueError with a user-facing message.
@@ -41,7 +41,7 @@ def read_case(parts: CompiledLink, inputs: Mapping[str | int, Given]) -> Reading
 
 
 def write_case(
-    parts: CompiledLink, tag: str, value: Value, inputs: Mapping[str | int, Given]
+    parts: CompiledLink, tag: str, value: Value, inputs: Mapping[str | int, RawData]
 ) -> tuple[bytes, ...]:
     """Return the encoded DataValue that a command would write, in the type of the node's value in `inputs`.
 
@@ -58,16 +58,16 @@ def write_case(
         )
     try:
         current = read_data_value(_octets(data, model), 0, 0)[0].value
-    except BROKEN as error:
+    except CODEC_ERRORS as error:
         raise ValueError(f"found invalid data at {model.at} ({error}), expected a DataValue") from None
     if current is None:
         raise ValueError(f"found no value at {model.at}, expected a value to determine the type")
     octets: list[bytes] = []
-    write_data_value(DataValue(variant_of(current.type, value, is_array=current.is_array)), octets.append)
+    write_data_value(DataValue(to_variant(current.type, value, is_array=current.is_array)), octets.append)
     return (b"".join(octets),)
 
 
-def _octets(data: Given, model: OpcUaTag) -> bytes:
+def _octets(data: RawData, model: OpcUaTag) -> bytes:
     if isinstance(data, bytes):
         return data
     raise ValueError(f'found a list at {model.at}, expected bytes such as "01 0A 0000AC41"')

@@ -20,7 +20,7 @@ _HEADER: Final = struct.Struct("<3scI")  # Part 6, 7.1.2.2
 _INTERMEDIATE: Final = b"C"
 
 
-class OversizedResponse(ua.UaError):  # type: ignore[misc]  # asyncua has no types
+class OversizedResponseError(ua.UaError):  # type: ignore[misc]  # asyncua has no types
     """The server sent a chunk or response that exceeds the size limits."""
 
 
@@ -58,8 +58,8 @@ class ChunkGuard(asyncio.Protocol):
         buffer += data
         while len(buffer) >= _HEADER.size and not transport.is_closing():
             _, chunk_type, size = _HEADER.unpack_from(buffer)
-            if error := self._fault(size):
-                self._protocol._fail_all_pending(OversizedResponse(error))  # noqa: SLF001 - no API
+            if error := self._size_error(size):
+                self._protocol._fail_all_pending(OversizedResponseError(error))  # noqa: SLF001 - no API
                 transport.abort()
                 return
             if len(buffer) < size:
@@ -70,7 +70,7 @@ class ChunkGuard(asyncio.Protocol):
             del buffer[:size]
             self._protocol.data_received(chunk)
 
-    def _fault(self, size: int) -> str:
+    def _size_error(self, size: int) -> str:
         size_max = self._channel._limits.max_recv_buffer  # noqa: SLF001 - no public API
         if not _HEADER.size <= size <= size_max:
             return f"the server sent a chunk of {size:,} bytes, expected {_HEADER.size} to {size_max:,}"

@@ -17,12 +17,12 @@ from cryptography import x509
 
 from drivers.opcua.client.left_session import LeftSession
 from drivers.opcua.client.link import DEPRECATED_POLICIES, OpcUaLink
-from drivers.opcua.client.session import ServerSession, in_words, new_client
-from drivers.opcua.client.trust import ServerTrust, read_user
+from drivers.opcua.client.session import ServerSession, describe_error, new_client
+from drivers.opcua.client.trust import ServerTrust, load_user_certificate
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.errors import LinkError
 
-FAREWELL_S: Final = 1.0
+CLOSE_TIMEOUT_S: Final = 1.0
 _MODES: Final = {
     "sign_encrypt": ua.MessageSecurityMode.SignAndEncrypt,
     "sign": ua.MessageSecurityMode.Sign,
@@ -51,38 +51,38 @@ async def open_session(
     reasons: list[str] = []
     for url in (model.url, *model.standby):
         try:
-            async with asyncio.timeout(wait_s(model)):
+            async with asyncio.timeout(connect_timeout_s(model)):
                 client, is_reactivated = await _connect(url, model, trust, left)
             break
         except TimeoutError:
             reasons.append(f"{url}: no response within {model.timeout_ns / 1e9:g} s")
         except (OSError, LinkError, ua.UaError) as error:
-            reasons.append(f"{url}: {in_words(error)}")
+            reasons.append(f"{url}: {describe_error(error)}")
     else:
         raise LinkError("; ".join(reasons))
     session = ServerSession(client, url, model.timeout_ns / 1e9, is_reactivated=is_reactivated)
     try:
         yield session
     finally:
-        if not await _leave(client, is_silent=session.is_silent):
+        if not await _close_session(client, is_silent=session.is_unresponsive):
             left.keep(client)
 
 
 async def try_address(url: str, model: OpcUaLink, trust: ServerTrust) -> str:
     """Open a session at `url` and close it again. Return the error message, or an empty string on success."""
     try:
-        async with asyncio.timeout(wait_s(model)):
+        async with asyncio.timeout(connect_timeout_s(model)):
             client, _ = await _connect(url, model, trust, LeftSession())
     except TimeoutError:
         return f"no response within {model.timeout_ns / 1e9:g} s"
     except (OSError, LinkError, ua.UaError) as error:
         # The URL may lead to the same server, and the link may already hold the only session it allows.
-        return "" if getattr(error, "code", None) == StatusCode.BadTooManySessions else in_words(error)
-    await _leave(client, is_silent=False)
+        return "" if getattr(error, "code", None) == StatusCode.BadTooManySessions else describe_error(error)
+    await _close_session(client, is_silent=False)
     return ""
 
 
-def wait_s(model: OpcUaLink) -> float:
+def connect_timeout_s(model: OpcUaLink) -> float:
     """Return the timeout for connecting to one URL, which covers endpoint discovery and opening a session."""
     return 2 * model.timeout_ns / 1e9 + 1
 
@@ -93,14 +93,16 @@ async def _connect(url: str, model: OpcUaLink, trust: ServerTrust, left: LeftSes
     client = new_client(url, timeout_s)
     if model.security != "none":
         identity, own_certificate, client.application_uri = await asyncio.to_thread(trust.open_identity)
-        policy, server = await _agree(url, model, trust, timeout_s)
+        policy, server = await _negotiate_security(url, model, trust, timeout_s)
         client.security_policy = policy(server, own_certificate, identity.key, _MODES[model.security])
         client.uaclient.set_security(client.security_policy)
     password = certificate = None
     if model.password_file is not None:
         password = (await asyncio.to_thread(Path(model.password_file).read_text, "utf-8")).rstrip("\r\n")
     if model.cert is not None and model.key_file is not None:
-        certificate, key = await asyncio.to_thread(read_user, Path(model.cert), Path(model.key_file))
+        certificate, key = await asyncio.to_thread(
+            load_user_certificate, Path(model.cert), Path(model.key_file)
+        )
         client.user_private_key = key
     try:
         await client.connect_socket()
@@ -117,7 +119,7 @@ async def _connect(url: str, model: OpcUaLink, trust: ServerTrust, left: LeftSes
     return client, is_reactivated
 
 
-async def _agree(
+async def _negotiate_security(
     url: str, model: OpcUaLink, trust: ServerTrust, timeout_s: float
 ) -> tuple[Any, x509.Certificate]:
     """Return the security policy to use and the validated server certificate.
@@ -136,7 +138,10 @@ async def _agree(
             certificate = endpoints_by_policy[policy.URI].ServerCertificate
             return policy, await asyncio.to_thread(trust.check, certificate, url, model)
     offers = sorted(
-        {f"{_mode(endpoint.SecurityMode)} {_name(endpoint.SecurityPolicyUri)}" for endpoint in offered}
+        {
+            f"{_mode_name(endpoint.SecurityMode)} {_policy_name(endpoint.SecurityPolicyUri)}"
+            for endpoint in offered
+        }
     )
     requested = f"{model.security} {model.policy or ''}".strip()
     reason = f"the server does not offer {requested}; it offers {', '.join(offers) or 'nothing'}"
@@ -146,15 +151,15 @@ async def _agree(
     raise LinkError(reason)
 
 
-def _mode(mode: ua.MessageSecurityMode) -> str:
+def _mode_name(mode: ua.MessageSecurityMode) -> str:
     return next((name for name, candidate in _MODES.items() if candidate == mode), str(mode))
 
 
-def _name(policy_uri: str | None) -> str:
+def _policy_name(policy_uri: str | None) -> str:
     return (policy_uri or "").rpartition("#")[2].replace("_", "-")
 
 
-async def _leave(client: Client, *, is_silent: bool) -> bool:
+async def _close_session(client: Client, *, is_silent: bool) -> bool:
     """Close the session to free its slot on the server, and disconnect.
 
     Return whether the server confirmed.
@@ -163,7 +168,7 @@ async def _leave(client: Client, *, is_silent: bool) -> bool:
     try:
         if not is_silent and connection.protocol is not None and not connection.protocol.is_closed:
             with suppress(OSError, ua.UaError):
-                async with asyncio.timeout(FAREWELL_S):
+                async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await connection.close_session(True)
                     is_closed = True
                     await connection.close_secure_channel()

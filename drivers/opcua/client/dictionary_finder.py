@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from drivers.opcua.client.custom_types import StructureType
 from drivers.opcua.client.node_source import NodeSource, targets
-from drivers.opcua.client.own_types import StructureType
 from drivers.opcua.client.type_dictionary import (
     Dictionary,
     TypeName,

@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import msgspec
 from asyncua import ua
 
-from drivers.opcua.certificate_alarm import LOOK_EVERY_NS, CertificateAlarm
+from drivers.opcua.certificate_alarm import CHECK_INTERVAL_NS, CertificateAlarm
 from drivers.opcua.certificates import FOLDER
-from drivers.opcua.client.calling import Caller
-from drivers.opcua.client.connecting import open_session, try_address, wait_s
+from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.connecting import connect_timeout_s, open_session, try_address
 from drivers.opcua.client.findings import Findings
 from drivers.opcua.client.gap import GapReader
 from drivers.opcua.client.intake import Intake
@@ -28,14 +28,14 @@ from drivers.opcua.client.monitoring import Monitoring
 from drivers.opcua.client.outcomes import RejectedError, UnconfirmedError
 from drivers.opcua.client.revisions import Revisions
 from drivers.opcua.client.server_expiry import ServerExpiry
-from drivers.opcua.client.session import LOSSES, ServerSession, in_words
+from drivers.opcua.client.session import CONNECTION_ERRORS, ServerSession, describe_error
 from drivers.opcua.client.standby import StandbyCheck
 from drivers.opcua.client.tag_finder import TagFinder
 from drivers.opcua.client.trust import ServerTrust
 from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.client.unread_history import COMMIT_S, UnreadHistory
+from drivers.opcua.client.unread_history import COMMIT_TIMEOUT_S, UnreadHistory
 from drivers.opcua.client.writing import Writer
-from drivers.opcua.describe import message_words
+from drivers.opcua.describe import describe_message
 from drivers.opcua.wire.values import DataValue
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.connection import ClientConnection
@@ -46,9 +46,9 @@ from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
-from gateway.core.driver import LinkReport, LinkState, PastValues, TakeTags
+from gateway.core.driver import DiscoveredTagsCallback, LinkReport, LinkState, PastValues
 from gateway.core.errors import LinkError
-from gateway.core.frames import FrameLog, Way
+from gateway.core.frames import FrameDirection, FrameLog
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.ports import Sink
 from gateway.core.wire_counts import WireCounts
@@ -78,7 +78,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         `read_back_ns` is the read-back timeout of each tag whose writes are verified. The client fills in
         `findings` while it runs.
         """
-        self.frames: Final = FrameLog(message_words)  # messages are recorded unencrypted
+        self.frames: Final = FrameLog(describe_message)  # messages are recorded unencrypted
         self._name: Final = name
         self._model: Final = model
         self._stations: Final = tuple(stations)
@@ -92,16 +92,16 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self._certificate_alarm: Final = CertificateAlarm(name, "the server")
         self._expiry: Final = ServerExpiry(name, accepts_expired=model.expired_certificate == "accept")
         self._standby: Final = StandbyCheck(name, (model.url, *model.standby), self._try_address)
-        self._left: Final = LeftSession()
+        self._left_session: Final = LeftSession()
         self._revisions: Final = Revisions(name)
         self._monitored: Final = MonitoredItems(
             items, self._revisions, findings.polled, clock=clock, keep_alive_ns=model.keep_alive_ns
         )
         self._session: ServerSession | None = None
-        self._requests_before = 0  # requests made in earlier sessions
+        self._previous_requests = 0  # requests made in earlier sessions
         self._monitoring: Monitoring | None = None
         self._writer: Writer | None = None
-        self._caller: Caller | None = None
+        self._caller: MethodCaller | None = None
         self._tasks: Final[set[asyncio.Task[None]]] = set()
         self._intake: Final = Intake(name, sink, clock, self._count, findings.types)
         silence_ns = model.keep_alive_ns + model.timeout_ns
@@ -113,8 +113,8 @@ class OpcUaClient(DeviceCommands[Item, None]):
             model.peer(),
             self._connect,
             clock=clock,
-            losses=LOSSES,
-            open_timeout_s=(1 + len(model.standby)) * wait_s(model) + COMMIT_S + 1,
+            losses=CONNECTION_ERRORS,
+            open_timeout_s=(1 + len(model.standby)) * connect_timeout_s(model) + COMMIT_TIMEOUT_S + 1,
             backoff=backoff_of(model.reconnect),
         )
         commands: CommandExecutor[Item, None] = CommandExecutor(
@@ -131,17 +131,17 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self.written_value: Final = commands.written_value
         self.levels: Final[Callable[[], tuple[Level, ...]]] = commands.levels
 
-    def store_in(self, state: Path) -> None:
+    def set_state_dir(self, state: Path) -> None:
         """Keep the link's certificates and its record of unread history in the state directory."""
         folder = state / FOLDER / self._name
         self._trust = ServerTrust(folder, self._clock)
-        self._unread.store_in(folder)
+        self._unread.set_state_dir(folder)
 
     def recall_from(self, history: PastValues) -> None:
         """Set the gateway's history, from which the last recorded value of each tag is looked up."""
         self._unread.recall_from(history)
 
-    def report_tags_to(self, take_tags: TakeTags) -> None:
+    def report_tags_to(self, take_tags: DiscoveredTagsCallback) -> None:
         """Set the callback that receives discovered tags."""
         self._finder.take_tags = take_tags
 
@@ -151,19 +151,19 @@ class OpcUaClient(DeviceCommands[Item, None]):
 
     def find_tags(self) -> None:
         """Request a new tag discovery on the server."""
-        self._finder.ask()
+        self._finder.request_discovery()
 
     async def run(self) -> None:
         """Connect to the server and read from it, reconnecting as needed, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._reports.run())
             tasks.create_task(self._keep_connected())
-            tasks.create_task(self._look_at_certificate())
+            tasks.create_task(self._check_certificates_daily())
 
     def report(self, now_ns: int) -> LinkReport:
         """Return the status report of the link."""
         session = self._session
-        requests = self._requests_before + (0 if session is None else session.requests)
+        requests = self._previous_requests + (0 if session is None else session.requests)
         report = self._reports.report(self._connection, WireCounts(requests=requests))
         if report.is_up and (self._monitoring is None or not self._monitoring.is_flowing):
             reason = "waiting for the server's first notification"
@@ -184,13 +184,13 @@ class OpcUaClient(DeviceCommands[Item, None]):
         """Read all tags of a device now. If the link is down, reconnect without waiting for the backoff."""
         self._connection.hurry()
         if self._monitoring is not None:
-            self._ask([item for item in self._items if item.station.health.name == device])
+            self._schedule_read([item for item in self._items if item.station.health.name == device])
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all devices share one server
         """Return why the link is down, or an empty string if it is up."""
         return "" if self._connection.state is LinkState.UP else self._connection.reason_down
 
-    def last_of(self, device: str, tag: str) -> DataValue | None:
+    def last_data_value(self, device: str, tag: str) -> DataValue | None:
         """Return the last DataValue received for a tag, or None."""
         last_values = (
             item.last for item in self._items if (item.station.health.name, item.point.tag) == (device, tag)
@@ -200,33 +200,33 @@ class OpcUaClient(DeviceCommands[Item, None]):
     # Session handling
 
     async def _keep_connected(self) -> None:
-        await self._unread.begin()
-        await self._connection.keep(self._work, lost=self._on_disconnect)
+        await self._unread.start()
+        await self._connection.keep(self._run_session, lost=self._on_disconnect)
 
     @asynccontextmanager
     async def _connect(self) -> AsyncIterator[ServerSession]:
-        await self._unread.keep()
-        self._left.should_resume = self._monitored.can_resume
+        await self._unread.save_before_connect()
+        self._left_session.should_resume = self._monitored.can_resume
         async with AsyncExitStack() as stack:
-            opened = open_session(self._model, self._trust, self._left)
+            opened = open_session(self._model, self._trust, self._left_session)
             try:
                 session = await stack.enter_async_context(opened)
             except Exception as error:
-                self._lose(in_words(error))  # also if no connection was ever established
+                self._mark_offline(describe_error(error))  # also if no connection was ever established
                 raise
             finally:
                 self._check_certificates()
             yield session
 
-    async def _look_at_certificate(self) -> None:
+    async def _check_certificates_daily(self) -> None:
         """Check certificate expiry daily, because a session may last for years."""
         while True:
-            await asyncio.sleep(LOOK_EVERY_NS / 1e9)
+            await asyncio.sleep(CHECK_INTERVAL_NS / 1e9)
             self._check_certificates()
 
     def _check_certificates(self) -> None:
         now_ns = self._clock.wall_ns()
-        self._certificate_alarm.look(self._trust.ends_ns, now_ns)
+        self._certificate_alarm.check_expiry(self._trust.ends_ns, now_ns)
         self._expiry.check(self._trust.server_ends_ns, now_ns)
 
     async def _try_address(self, url: str) -> str:
@@ -234,15 +234,17 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self._check_certificates()
         return error
 
-    def _note(self, url: str, direction: Way, octets: Callable[[], bytes], error: str) -> None:
+    def _record_frame(
+        self, url: str, direction: FrameDirection, octets: Callable[[], bytes], error: str
+    ) -> None:
         """Record a message for `gateway frames` if a capture is active."""
         if self.frames.until_ns:
             self.frames.add(self._clock.monotonic_ns(), direction, octets(), urlsplit(url).netloc, error)
 
-    async def _work(self, session: ServerSession) -> None:
-        session.note = partial(self._note, session.url)
+    async def _run_session(self, session: ServerSession) -> None:
+        session.on_message = partial(self._record_frame, session.url)
         types = TypeFinder(session, self._findings.types)
-        writer, caller = Writer(session, types), Caller(session, types)
+        writer, caller = Writer(session, types), MethodCaller(session, types)
         monitoring = Monitoring(
             session,
             self._monitored,
@@ -261,36 +263,36 @@ class OpcUaClient(DeviceCommands[Item, None]):
                 tasks.create_task(session.keep_open())
                 for station in self._stations:
                     station.health.answered()
-                    station.show_faults()
+                    station.update_status()
                     self._reports.heard(station.batcher)
                 server_ns = await session.read_time()
                 monitoring.report_clock(server_ns)
-                await self._unread.recall(server_ns)
+                await self._unread.restore(server_ns)
                 await monitoring.open()
-                await self._unread.let_live(server_ns)
+                await self._unread.start_live(server_ns)
                 self._monitoring, self._writer, self._caller = monitoring, writer, caller
                 gap = GapReader(session, self._items, self._intake, monitoring, self._clock)
-                await gap.begin()
+                await gap.start()
                 tasks.create_task(gap.finish())
                 tasks.create_task(self._unread.run())
                 tasks.create_task(self._finder.run(session))
                 tasks.create_task(self._standby.run(session.url))
                 await monitoring.run()
         except* TimeoutError:
-            session.is_silent = True
+            session.is_unresponsive = True
             raise LinkError(f"no response within {session.timeout_s:g} s") from None
         finally:
             self._session = self._monitoring = self._writer = self._caller = None
-            self._requests_before += session.requests
-            self._intake.forget()
-            self._unread.lose()
+            self._previous_requests += session.requests
+            self._intake.reset()
+            self._unread.end_session()
 
     def _on_disconnect(self) -> None:
-        if not self._left.is_open:  # closing the session has deleted its subscriptions
+        if not self._left_session.is_open:  # closing the session has deleted its subscriptions
             self._monitored.abandon()
-        self._lose()
+        self._mark_offline()
 
-    def _lose(self, reason: str = "") -> None:
+    def _mark_offline(self, reason: str = "") -> None:
         now_ns = self._clock.monotonic_ns()
         for station in self._stations:
             self._reports.lose(station.batcher)
@@ -319,14 +321,14 @@ class OpcUaClient(DeviceCommands[Item, None]):
         except ValueError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
         except (OSError, LinkError, ua.UaError) as error:
-            return self._offline(command, in_words(error))
+            return self._offline(command, describe_error(error))
         try:
             await writer.write(node, prepared)
         except (RejectedError, UnconfirmedError, OSError, LinkError, ua.UaError) as error:
             return _failure(command, error)
         return None
 
-    async def _call(self, caller: Caller, command: Command, target: Item) -> CommandResult:
+    async def _call(self, caller: MethodCaller, command: Command, target: Item) -> CommandResult:
         """Call a tag's method. The command's result contains the method's output."""
         try:
             prepared = caller.prepare(target, command.value)
@@ -336,7 +338,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
             returned = await caller.call(target, prepared)
         except (RejectedError, UnconfirmedError, OSError, LinkError, ua.UaError) as error:
             return _failure(command, error)
-        self._intake.note_call(target, command.value)
+        self._intake.record_call(target, command.value)
         return command.result(Outcome.SENT, value=returned)
 
     def _offline(self, command: Command, reason: str) -> CommandResult:
@@ -370,10 +372,10 @@ class OpcUaClient(DeviceCommands[Item, None]):
             column=target.column,
             expected=value,
             within_ns=within_ns,
-            ask=lambda: self._ask([target]),
+            ask=lambda: self._schedule_read([target]),
         )
 
-    def _ask(self, items: Sequence[Item]) -> None:
+    def _schedule_read(self, items: Sequence[Item]) -> None:
         """Start a background task that reads these tags now."""
         monitoring = self._monitoring
         if monitoring is not None:
@@ -385,7 +387,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         try:
             await monitoring.read(items)
         except (OSError, LinkError, ua.UaError) as error:
-            self._connection.drop(in_words(error))
+            self._connection.drop(describe_error(error))
 
 
 def _failure(command: Command, error: Exception) -> CommandResult:
@@ -394,7 +396,7 @@ def _failure(command: Command, error: Exception) -> CommandResult:
         return command.result(Outcome.REJECTED, f"rejected by the server: {error}", cause=RefusalCause.DEVICE)
     if isinstance(error, UnconfirmedError):
         return command.result(Outcome.UNKNOWN, f"not confirmed by the server: {error}")
-    return command.result(Outcome.UNKNOWN, f"no response: {in_words(error)}")
+    return command.result(Outcome.UNKNOWN, f"no response: {describe_error(error)}")
 
 
 async def _nothing_is_polled(_layout: Layout) -> Reading:

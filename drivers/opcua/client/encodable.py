@@ -13,9 +13,9 @@ import uuid
 from typing import Any, Final
 
 from drivers.opcua.client.address import parse_address
+from drivers.opcua.client.custom_types import StructureType, write_structure
 from drivers.opcua.client.matrices import flatten, index_text, rank_of
-from drivers.opcua.client.own_types import StructureType, write_structure
-from drivers.opcua.client.values import NEVER_NS, REPLACEMENT, WHOLE
+from drivers.opcua.client.values import INTEGER_RANGES, NEVER_NS, REPLACEMENT
 from drivers.opcua.wire.binary import EPOCH_TICKS
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import (
@@ -29,7 +29,7 @@ from drivers.opcua.wire.values import (
 )
 from gateway.core.point import Value
 
-_FRACTIONS: Final = frozenset({BuiltInType.FLOAT, BuiltInType.DOUBLE})
+_FLOAT_TYPES: Final = frozenset({BuiltInType.FLOAT, BuiltInType.DOUBLE})
 _SINGLE_MAX: Final = 3.4028235e38  # the largest Float, rounded as tags display it
 _EXACT_FLOATS: Final = 2**53  # a float of this magnitude or more may be a rounded integer
 _NEVER_FROM_NS: Final = 253_402_300_799 * 10**9  # 9999-12-31T23:59:59Z
@@ -46,7 +46,7 @@ _FRACTION: Final = re.compile(r"\.(\d{1,9})")
 _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
-def variant_of(
+def to_variant(
     kind: BuiltInType | StructureType, value: Value, *, is_array: bool = False, rank: int = 0
 ) -> Variant:
     """Convert a command's value to a Variant. Raises ValueError, which says what the server accepts.
@@ -60,7 +60,7 @@ def variant_of(
         scalar = encodable(kind, value)
         return scalar if isinstance(scalar, Variant) else Variant(sent, scalar)
     if not isinstance(value, list):
-        raise ValueError(f"found {_found(value)}, but the server expects an array of {kind.name}")
+        raise ValueError(f"found {_describe_value(value)}, but the server expects an array of {kind.name}")
     if rank <= 0:  # the elements of an array of Variants may be arrays themselves
         rank = 1 if sent is BuiltInType.VARIANT else rank_of(value)
     elements, dimensions = flatten(value, rank)
@@ -81,14 +81,14 @@ def encodable(kind: BuiltInType | StructureType, value: Value) -> Any:
     if isinstance(kind, StructureType):
         return write_structure(kind, value, encodable)
     if kind is BuiltInType.VARIANT:
-        return _any(value)
+        return _infer_variant(value)
     if value is None and kind in _NULLABLE:
         return None
-    if kind in WHOLE:
-        return _whole(kind, value)
+    if kind in INTEGER_RANGES:
+        return _to_integer(kind, value)
     if kind is BuiltInType.BOOLEAN and (isinstance(value, bool) or value in (0, 1)):
         return bool(value)
-    if kind in _FRACTIONS and isinstance(value, int | float) and not isinstance(value, bool):
+    if kind in _FLOAT_TYPES and isinstance(value, int | float) and not isinstance(value, bool):
         if abs(value) > (_SINGLE_MAX if kind is BuiltInType.FLOAT else sys.float_info.max):
             raise ValueError(f"the value is out of range for the server's type {kind.name}")
         return float(value)
@@ -104,13 +104,13 @@ def encodable(kind: BuiltInType | StructureType, value: Value) -> Any:
             return _FROM_TEXT[kind](value)
         except (ValueError, KeyError, AttributeError, OverflowError):
             raise ValueError(f"found {value!r}, expected {_EXAMPLES[kind]}") from None
-    raise ValueError(f"cannot convert {_found(value)} to the server's type {kind.name}")
+    raise ValueError(f"cannot convert {_describe_value(value)} to the server's type {kind.name}")
 
 
-def _whole(kind: BuiltInType, value: Value) -> int:
+def _to_integer(kind: BuiltInType, value: Value) -> int:
     if not isinstance(value, int | float) or (isinstance(value, float) and not value.is_integer()):
-        raise ValueError(f"cannot convert {_found(value)} to the server's type {kind.name}")
-    low, high = WHOLE[kind]
+        raise ValueError(f"cannot convert {_describe_value(value)} to the server's type {kind.name}")
+    low, high = INTEGER_RANGES[kind]
     if not low <= value <= high:
         raise ValueError(f"the value is out of range for the server's type {kind.name}: {low} to {high}")
     if isinstance(value, float) and abs(value) >= _EXACT_FLOATS:
@@ -118,33 +118,35 @@ def _whole(kind: BuiltInType, value: Value) -> int:
     return int(value)
 
 
-def _any(value: Value) -> Variant:
+def _infer_variant(value: Value) -> Variant:
     """Return a Variant whose type is inferred from the value, for a node that accepts any type."""
     if value is None:
         return NULL_VARIANT
     if isinstance(value, list):
-        return _any_array(value)
+        return _infer_array(value)
     if isinstance(value, bool):
         return Variant(BuiltInType.BOOLEAN, value)
     if isinstance(value, int):
         kind = BuiltInType.INT64 if value < 1 << 63 else BuiltInType.UINT64
-        return Variant(kind, _whole(kind, value))
+        return Variant(kind, _to_integer(kind, value))
     if isinstance(value, float):
         return Variant(BuiltInType.DOUBLE, value)
     if isinstance(value, str):
         return Variant(BuiltInType.STRING, encodable(BuiltInType.STRING, value))
     if isinstance(value, bytes):
         return Variant(BuiltInType.BYTE_STRING, value)
-    raise ValueError(f"found {_found(value)}, but the server does not specify the type to write it as")
+    raise ValueError(
+        f"found {_describe_value(value)}, but the server does not specify the type to write it as"
+    )
 
 
-def _any_array(array: list[Value]) -> Variant:
+def _infer_array(array: list[Value]) -> Variant:
     """Return an array of a single type if that is lossless, otherwise an array of Variants."""
     try:
         elements, dimensions = flatten(array, rank_of(array))
     except ValueError:  # ragged: an array of arrays
         elements, dimensions = array, (len(array),)
-    parts = [_any(element) for element in elements]
+    parts = [_infer_variant(element) for element in elements]
     kinds, shape = {part.type for part in parts}, dimensions if len(dimensions) > 1 else None
     if not any(part.is_array for part in parts):
         if len(kinds) == 1 and BuiltInType.NULL not in kinds:
@@ -155,7 +157,7 @@ def _any_array(array: list[Value]) -> Variant:
     return Variant(BuiltInType.VARIANT, parts, shape)
 
 
-def _time(text: str) -> int:
+def _parse_time(text: str) -> int:
     """Parse an ISO 8601 time with nanosecond precision, which `datetime` lacks."""
     fraction = _FRACTION.search(text)
     moment = datetime.datetime.fromisoformat(_FRACTION.sub("", text))
@@ -168,14 +170,14 @@ def _time(text: str) -> int:
     return NEVER_NS if time_ns >= _NEVER_FROM_NS else time_ns
 
 
-def _node(text: str) -> NodeId:
+def _parse_node_id(text: str) -> NodeId:
     address = parse_address(text)
     if address.path or address.uri is not None:
         raise ValueError("not a NodeId with a namespace index")
     return NodeId(address.namespace, address.identifier)
 
 
-def _expanded_node(text: str) -> ExpandedNodeId:
+def _parse_expanded_node_id(text: str) -> ExpandedNodeId:
     address = parse_address(text)
     if address.path:
         raise ValueError("not a NodeId")
@@ -187,10 +189,10 @@ _FROM_TEXT: Final[dict[BuiltInType, Any]] = {
     BuiltInType.XML_ELEMENT: str,
     BuiltInType.LOCALIZED_TEXT: LocalizedText,
     BuiltInType.QUALIFIED_NAME: lambda text: QualifiedName(0, text),
-    BuiltInType.DATE_TIME: _time,
+    BuiltInType.DATE_TIME: _parse_time,
     BuiltInType.GUID: uuid.UUID,
-    BuiltInType.NODE_ID: _node,
-    BuiltInType.EXPANDED_NODE_ID: _expanded_node,
+    BuiltInType.NODE_ID: _parse_node_id,
+    BuiltInType.EXPANDED_NODE_ID: _parse_expanded_node_id,
     BuiltInType.STATUS_CODE: lambda text: int(StatusCode[text]),
 }
 _EXAMPLES: Final = {
@@ -202,7 +204,7 @@ _EXAMPLES: Final = {
 }
 
 
-def _found(value: Value) -> str:
+def _describe_value(value: Value) -> str:
     if isinstance(value, list):
         return "an array"
     return "an object" if isinstance(value, dict) else repr(value)

@@ -19,10 +19,10 @@ from gateway.core.errors import LinkError
 BASE_EVENT: Final = 2041
 CONDITION_TYPE: Final = 2782
 CONDITION_REFRESH: Final = 3875
-_ALWAYS: Final = ("EventId", "Time", "EventType")  # always selected, before the tag's own fields
+_STANDARD_FIELDS: Final = ("EventId", "Time", "EventType")  # always selected, before the tag's own fields
 _OVERFLOW: Final = NodeId(0, 3035)  # EventQueueOverflowEventType
 # RefreshStartEventType and RefreshEndEventType
-_AROUND: Final = frozenset({NodeId(0, 2787), NodeId(0, 2788)})
+_REFRESH_MARKERS: Final = frozenset({NodeId(0, 2787), NodeId(0, 2788)})
 
 
 def event_filter(item: Item, finder: NodeFinder) -> ua.EventFilter:
@@ -30,7 +30,7 @@ def event_filter(item: Item, finder: NodeFinder) -> ua.EventFilter:
 
     Raises UnknownNode if a field's namespace does not exist on the server.
     """
-    clauses = [_clause([ua.QualifiedName(name, 0)]) for name in _ALWAYS]
+    clauses = [_clause([ua.QualifiedName(name, 0)]) for name in _STANDARD_FIELDS]
     for field in item.events:
         namespace = field.namespace if field.uri is None else finder.namespace(field.uri)
         clauses.append(_clause([ua.QualifiedName(name, namespace) for name in field.path]))
@@ -43,7 +43,7 @@ def _clause(path: Sequence[ua.QualifiedName]) -> ua.SimpleAttributeOperand:
     )
 
 
-async def ask_for_conditions(session: ServerSession, subscription: int) -> None:
+async def request_condition_refresh(session: ServerSession, subscription: int) -> None:
     """Call ConditionRefresh to receive alarms that are already active (Part 9, 5.5.7).
 
     Duplicates are dropped later.
@@ -56,10 +56,10 @@ async def ask_for_conditions(session: ServerSession, subscription: int) -> None:
     )
     request.Parameters.MethodsToCall = [call]
     with suppress(ua.UaStatusCodeError):  # a server without alarms does not have this method
-        await session.ask(request)
+        await session.send(request)
 
 
-def events_of(events: Iterable[tuple[Item, Any]]) -> tuple[list[tuple[Item, DataValue]], int]:
+def convert_events(events: Iterable[tuple[Item, Any]]) -> tuple[list[tuple[Item, DataValue]], int]:
     """Return each event as a value with the event's time, and the number of queue overflow events.
 
     `events` contains pairs of a tag and an `EventFieldList` or `HistoryEventFieldList`.
@@ -67,14 +67,14 @@ def events_of(events: Iterable[tuple[Item, Any]]) -> tuple[list[tuple[Item, Data
     values: list[tuple[Item, DataValue]] = []
     overflows = 0
     for item, event in events:
-        if len(event.event_fields) != len(_ALWAYS) + len(item.events):
+        if len(event.event_fields) != len(_STANDARD_FIELDS) + len(item.events):
             raise LinkError(
                 f"an event has {len(event.event_fields)} fields, which does not match the requested fields"
             )
         identity, time, kind, *fields = event.event_fields
         if kind.value == _OVERFLOW:
             overflows += 1
-        if kind.value == _OVERFLOW or kind.value in _AROUND:
+        if kind.value == _OVERFLOW or kind.value in _REFRESH_MARKERS:
             continue
         value = Variant(BuiltInType.VARIANT, [identity, *fields])
         time_ns = time.value if time.type is BuiltInType.DATE_TIME and not time.is_array else None

@@ -1,4 +1,6 @@
-"""The client's steps for `gateway explain`: a tag's node and the server's value for it. See `core/way.py`."""
+"""The client's steps for `gateway explain`: a tag's node and the server's value for it. See
+`core/explain_steps.py`.
+"""
 
 from __future__ import annotations
 
@@ -7,18 +9,18 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from drivers.opcua.client.assemble import LinkParts
-from drivers.opcua.client.items import event_shown
+from drivers.opcua.client.items import event_to_tag_value
 from drivers.opcua.client.link import OpcUaTag
-from drivers.opcua.client.values import shown, time_text
-from drivers.opcua.wire.binary import BROKEN, read_data_value, write_data_value
+from drivers.opcua.client.values import time_text, to_tag_value
+from drivers.opcua.wire.binary import CODEC_ERRORS, read_data_value, write_data_value
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.client.link_keys import limits_of
 from gateway.core.driver import CompiledLink, LinkDriver
-from gateway.core.limit import judged
+from gateway.core.explain_steps import Read, Step, StepValue
+from gateway.core.limit import apply_limit
 from gateway.core.point import Value
 from gateway.core.quality import GOOD
-from gateway.core.way import Read, Shown, Step
 
 if TYPE_CHECKING:  # the driver module imports asyncua
     from drivers.opcua.client.driver import OpcUaClient
@@ -35,23 +37,23 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
     assert isinstance(model, OpcUaTag)
     try:
         data_value, at = read_data_value(data, 0, 0)
-    except BROKEN as error:
+    except CODEC_ERRORS as error:
         raise ValueError(f"found {data.hex(' ')}, expected a DataValue: {error}") from None
     if at != len(data):
         raise ValueError(f"found {len(data)} bytes, expected a single DataValue of {at} bytes")
     if model.events:
-        value, quality, reason = event_shown(model.events, data_value, parts.findings.types)
+        value, quality, reason = event_to_tag_value(model.events, data_value, parts.findings.types)
     elif model.call is not None and data_value.value is not None:  # see `Item.note_call`
         value, quality, reason = msgspec.json.decode(data_value.value.value), GOOD, ""
     else:
-        value, quality, reason = shown(model.value_type(), data_value, parts.findings.types)
+        value, quality, reason = to_tag_value(model.value_type(), data_value, parts.findings.types)
     kind, polled = _kind(model, data_value), parts.findings.polled.get(layout.points[layout.index[tag]].name)
     time = "" if data_value.source_time_ns is None else f", {time_text(data_value.source_time_ns)}"
     steps = [
         Step(name="node", how=str(model.at) + (f", polled: {polled}" if polled else "")),
-        Step(name=kind, how=reason or f"{name_of(data_value.status)}{time}", value=_plain(value)),
+        Step(name=kind, how=reason or f"{name_of(data_value.status)}{time}", value=_displayable(value)),
     ]
-    value, quality = judged(value, quality, limits_of(spec, layout).get(layout.index[tag]))
+    value, quality = apply_limit(value, quality, limits_of(spec, layout).get(layout.index[tag]))
     return Read(steps, value, quality)
 
 
@@ -59,7 +61,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
 def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001
     """Return the last DataValue received for a tag, encoded, or None."""
     client: OpcUaClient = driver  # type: ignore[assignment] # created by `LinkParts`
-    data = client.last_of(device, tag)
+    data = client.last_data_value(device, tag)
     if data is None:
         return None
     octets: list[bytes] = []
@@ -76,10 +78,10 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     spec = next(device_spec for device_spec, _ in parts.devices if device_spec.name == device).tags[tag]
     assert isinstance(spec.model, OpcUaTag)
     if spec.model.call is not None:
-        return [Step(name="call", how=f"{spec.model.at} {spec.model.call}", value=_plain(value))]
+        return [Step(name="call", how=f"{spec.model.at} {spec.model.call}", value=_displayable(value))]
     kind = None if data is None else read_data_value(data, 0, 0)[0].value
     type_text = "in the node's data type" if kind is None else f"as {kind.type.name.lower()}"
-    return [Step(name="write", how=f"{spec.model.at}, {type_text}", value=_plain(value))]
+    return [Step(name="write", how=f"{spec.model.at}, {type_text}", value=_displayable(value))]
 
 
 def _kind(model: OpcUaTag, data_value: DataValue) -> str:
@@ -93,5 +95,5 @@ def _kind(model: OpcUaTag, data_value: DataValue) -> str:
     return "structure" if is_structure else data_value.value.type.name.lower()
 
 
-def _plain(value: Value) -> Shown:
+def _displayable(value: Value) -> StepValue:
     return value.hex(" ") if isinstance(value, bytes) else value

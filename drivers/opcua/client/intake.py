@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from drivers.opcua.client.items import Device, Item, is_unreadable
-from drivers.opcua.client.span import Mark, after, mark_of
+from drivers.opcua.client.span import Mark, mark_of, values_after
 from drivers.opcua.client.values import OVERFLOW_BITS, Types
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
@@ -19,7 +19,7 @@ from gateway.client.device_clock import report_clock
 from gateway.core import quality as q
 from gateway.core.batch import Cause
 from gateway.core.clock import Clock
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.point import Value
 from gateway.core.ports import Receipt, Sink
 from gateway.core.quality import Quality
@@ -54,7 +54,7 @@ class Intake:
         self._ahead: Final[dict[Item, Mark]] = {}
         self._receipts: Final[deque[Receipt]] = deque(maxlen=RECEIPTS_MAX)
 
-    def take(
+    def accept(
         self,
         received: Iterable[tuple[Item, DataValue]],
         cause: Cause,
@@ -67,11 +67,11 @@ class Intake:
         the server is known to have a newer value than these.
         """
         if self._ahead and cause is Cause.EVENT:
-            received = self._catch_up([*received])
+            received = self._drop_duplicates([*received])
         if self._held and cause is not Cause.HISTORY:
-            received = self._join([*received])
+            received = self._merge_held([*received])
         if behind is not None:
-            received = self._take_superseded([*received], behind)
+            received = self._pass_on_superseded([*received], behind)
         self._pass_on(received, cause)
 
     def _pass_on(
@@ -81,7 +81,7 @@ class Intake:
             received, cause
         ).items():
             self._count(len(column_indices))
-            self._begin(station, cause)
+            self._start_batch(station, cause)
             station.batcher.add(
                 column_indices,
                 values=values,
@@ -100,14 +100,14 @@ class Intake:
         for item, data in received:
             _, status, time_ns, _ = data
             station = item.station
-            if item.events and not item.is_first(data):
+            if item.events and not item.is_new_event(data):
                 continue
             if time_ns is not None and not 0 < time_ns < TIME_MAX_NS:  # "never", or the year 1601
                 time_ns = None
             if is_live:
-                item.hear(data)
+                item.record_live(data)
             try:
-                value, quality, reason = item.shown(data, self._types)
+                value, quality, reason = item.to_tag_value(data, self._types)
             except Exception as error:  # noqa: BLE001 - one bad value must not take the link down
                 value, quality = None, q.BAD | q.INVALID
                 reason = f"the value cannot be converted: {type(error).__name__}: {error}"
@@ -117,9 +117,9 @@ class Intake:
                 if not station.batcher.is_news(item.column, value, quality):
                     continue  # a retry has failed again
             if reason or station.faults:
-                station.fault(item.point.tag, reason)
+                station.set_error(item.point.tag, reason)
                 faulty.add(station)
-            if (item.compares or not is_live) and not item.is_news(value, quality, cause):
+            if (item.filters_locally or not is_live) and not item.is_change(value, quality, cause):
                 continue
             if status and status & OVERFLOW_BITS == OVERFLOW_BITS:
                 overflows += 1
@@ -132,12 +132,12 @@ class Intake:
             columns[3].append(status)
             columns[4].append(time_ns)
         if overflows:
-            self.say_overflow(overflows)
+            self.record_overflow(overflows)
         for station in faulty:
-            station.say_faults()
+            station.log_errors()
         return rows
 
-    def _take_superseded(
+    def _pass_on_superseded(
         self, backlog: Sequence[tuple[Item, DataValue]], outdated: Container[Item]
     ) -> list[tuple[Item, DataValue]]:
         """Pass on superseded values as history, and return the rest, which are current."""
@@ -147,7 +147,7 @@ class Intake:
             if item.events or (index == last[item] and item not in outdated):
                 current.append((item, data))
             else:
-                item.hear(data)
+                item.record_live(data)
                 superseded.append((item, data))
         self._pass_on(superseded, Cause.HISTORY, is_late=True)
         return current
@@ -162,7 +162,7 @@ class Intake:
         """
         self._held[item] = data
 
-    def take_back(self, item: Item) -> DataValue | None:
+    def pop_held(self, item: Item) -> DataValue | None:
         """Remove and return the held value, or None if there is none because a live value has arrived."""
         return self._held.pop(item, None)
 
@@ -171,12 +171,12 @@ class Intake:
         held_value = self._held.get(item)
         return item.newest if held_value is None else mark_of(held_value)
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Reset at the end of a session. Held values are read again in the next session."""
         self._held.clear()
         self._ahead.clear()
 
-    def _join(self, received: Sequence[tuple[Item, DataValue]]) -> Iterable[tuple[Item, DataValue]]:
+    def _merge_held(self, received: Sequence[tuple[Item, DataValue]]) -> Iterable[tuple[Item, DataValue]]:
         """Merge live values with held history values, dropping duplicates.
 
         The current value always counts as live.
@@ -190,7 +190,7 @@ class Intake:
         overlapping: list[Item] = []
         for item, values in live_values.items():
             held_value = self._held.pop(item)
-            new = after(values, mark_of(held_value), is_known=False)
+            new = values_after(values, mark_of(held_value), is_known=False)
             if new:
                 late.append((item, held_value))
             else:
@@ -199,14 +199,14 @@ class Intake:
                 overlapping.append(item)
             joined += [(item, data) for data in new or [held_value]]
         if late:
-            self.take(late, Cause.HISTORY)
+            self.accept(late, Cause.HISTORY)
             for item, held_value in late:
-                item.note_time(held_value)
+                item.record_time(held_value)
         for item in overlapping:  # nothing is missing between the history and the live values
             item.gaps.pop()
         return joined
 
-    def _catch_up(self, received: Sequence[tuple[Item, DataValue]]) -> list[tuple[Item, DataValue]]:
+    def _drop_duplicates(self, received: Sequence[tuple[Item, DataValue]]) -> list[tuple[Item, DataValue]]:
         """Drop the notifications that the history has already delivered."""
         live_values: dict[Item, list[DataValue]] = {}
         for item, data in received:
@@ -214,31 +214,31 @@ class Intake:
                 live_values.setdefault(item, []).append(data)
         left = [pair for pair in received if pair[0] not in live_values]
         for item, values in live_values.items():
-            new = after(values, self._ahead[item], is_known=False)
+            new = values_after(values, self._ahead[item], is_known=False)
             if new:
                 del self._ahead[item]
             left += [(item, data) for data in new]
         return left
 
-    def note_call(self, item: Item, value: Value) -> None:
+    def record_call(self, item: Item, value: Value) -> None:
         """Publish the value with which a method was called as the value of its tag."""
         item.last = DataValue(Variant(BuiltInType.BYTE_STRING, msgspec.json.encode(value)))
-        self._begin(item.station, Cause.EVENT)
+        self._start_batch(item.station, Cause.EVENT)
         item.station.batcher.add(
             [item.column], values=[value], quality=[q.GOOD], native=[0], times=[None], doubts=[q.GOOD]
         )
         self._put(item.station)
 
-    def miss(self, items: Mapping[Item, Quality]) -> None:
+    def mark_unavailable(self, items: Mapping[Item, Quality]) -> None:
         """Set the quality of tags that cannot be read, or that are readable again but have no value yet."""
         for item, quality in items.items():
-            self._begin(item.station, Cause.INTEGRITY)
+            self._start_batch(item.station, Cause.INTEGRITY)
             item.station.batcher.mark([item.column], quality)
         for station in {item.station: None for item in items}:
             self._put(station)
-            station.say_faults()
+            station.log_errors()
 
-    def _begin(self, station: Device, cause: Cause) -> None:
+    def _start_batch(self, station: Device, cause: Cause) -> None:
         station.batcher.begin(
             cause, received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns()
         )
@@ -251,7 +251,7 @@ class Intake:
         while self._receipts and self._receipts[0].is_committed():
             self._receipts.popleft()
 
-    async def committed(self) -> None:
+    async def wait_committed(self) -> None:
         """Wait until everything that was passed on is on disk."""
         for receipt in [*self._receipts]:
             is_committed = asyncio.Event()
@@ -259,7 +259,7 @@ class Intake:
             self._sink.commit_soon()
             await is_committed.wait()
 
-    def say_overflow(self, count: int) -> None:
+    def record_overflow(self, count: int) -> None:
         """Count overflows of the server's queues, and log the first one."""
         if not self.overflows:
             advice = "a shorter scan period or a longer sampling interval"
@@ -273,5 +273,5 @@ class Intake:
         """Return a status warning if values were lost recently, otherwise an empty string."""
         if not self.overflows or now_ns - self._overflow_ns > WARN_NS:
             return ""
-        times = counted(self.overflows, "time")
+        times = format_count(self.overflows, "time")
         return f"the server's queues overflowed {times}: values were lost"

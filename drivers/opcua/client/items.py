@@ -8,10 +8,10 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from drivers.opcua.client.address import NodeAddress
-from drivers.opcua.client.own_types import StructureField
-from drivers.opcua.client.span import Mark, Span, after, mark_at, mark_of
+from drivers.opcua.client.custom_types import StructureField
+from drivers.opcua.client.span import Mark, Span, mark_at, mark_of, values_after
 from drivers.opcua.client.tag_keys import EventField, MethodArguments
-from drivers.opcua.client.values import TagValue, Types, event_value, shown
+from drivers.opcua.client.values import TagValue, Types, event_value, to_tag_value
 from drivers.opcua.wire.status_codes import CODE_MASK, StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.client.device_health import DeviceHealth
@@ -48,8 +48,8 @@ class Device:
         self.faults: dict[str, str] = {}  # by tag, why it cannot be read or converted
         self._changed: dict[str, str] = {}  # changes to `faults` that have not been logged yet
 
-    def fault(self, tag: str, reason: str) -> None:
-        """Set a tag's error, or clear it if `reason` is empty. `say_faults` logs the changes."""
+    def set_error(self, tag: str, reason: str) -> None:
+        """Set a tag's error, or clear it if `reason` is empty. `log_errors` logs the changes."""
         if self.faults.get(tag, "") == reason:
             return
         self._changed[tag] = reason
@@ -58,7 +58,7 @@ class Device:
         else:
             del self.faults[tag]
 
-    def say_faults(self) -> None:
+    def log_errors(self) -> None:
         """Log all changed tag errors in one line, because all tags can fail at once on a server that just
         started.
         """
@@ -72,9 +72,9 @@ class Device:
         if len(bad) < len(changed):
             good = {tag: "" for tag in changed if tag not in bad}
             _log.info("tags can be read again", extra={"device": device, "tags": tag_list(good)})
-        self.show_faults()
+        self.update_status()
 
-    def show_faults(self) -> None:
+    def update_status(self) -> None:
         """Show the tag errors as the device's status reason while the server is connected."""
         self.health.reason = tag_list(self.faults)
 
@@ -136,23 +136,25 @@ class Item:
         self.source_value: Any = None  # the last value with that timestamp
         self.gaps: Final[list[Span]] = []  # time spans that must still be read from the server's history
         self.seen: Final[dict[str, None]] = {}  # IDs of the most recent events
-        self.begin_session()
+        self.start_session()
 
-    def begin_session(self) -> None:
+    def start_session(self) -> None:
         """Reset the state that is specific to a session."""
         self.node: NodeId | None = None
         self.method: Method | None = None
-        self.past: Value = None  # the last value read from the history
-        self.compares = False  # filter changes locally: the tag is polled, or the server has no deadbands
-        self.begin_gap()
+        self.last_history_value: Value = None  # the last value read from the history
+        self.filters_locally = (
+            False  # filter changes locally: the tag is polled, or the server has no deadbands
+        )
+        self.start_gap()
 
-    def begin_gap(self) -> None:
+    def start_gap(self) -> None:
         """Record that values since the last one may be missing."""
-        if self.source_ns and not self.is_behind:
+        if self.source_ns and not self.awaits_live_value:
             self.gaps.append(Span(self.newest))
 
     @property
-    def is_behind(self) -> bool:
+    def awaits_live_value(self) -> bool:
         """Whether no live value has arrived since the last session ended."""
         return bool(self.gaps) and self.gaps[-1].end is None
 
@@ -161,19 +163,19 @@ class Item:
         """The mark of the last value that was passed on."""
         return mark_at(self.source_ns, self.source_value)
 
-    def hear(self, data: DataValue) -> None:
+    def record_live(self, data: DataValue) -> None:
         """Record a live value, which ends the open gap if there is one."""
         self.last = data
         # events are deduplicated by ID instead
         if self.gaps and not self.events and self.gaps[-1].end is None:
             newest = self.newest
-            if after([data], newest, is_known=False):  # values in between may be missing
+            if values_after([data], newest, is_known=False):  # values in between may be missing
                 self.gaps[-1].begin, self.gaps[-1].end = newest, mark_of(data)
             else:
                 self.gaps.pop()
-        self.note_time(data)
+        self.record_time(data)
 
-    def note_time(self, data: DataValue) -> None:
+    def record_time(self, data: DataValue) -> None:
         """Record the timestamp of a value that was passed on.
 
         Later values are delivered live or from the history.
@@ -183,14 +185,14 @@ class Item:
             self.source_ns = time_ns
             self.source_value = None if data.value is None else data.value.value
 
-    def is_news(self, value: Value, quality: Quality, cause: Cause) -> bool:
+    def is_change(self, value: Value, quality: Quality, cause: Cause) -> bool:
         """Return whether a value differs enough from the previous one.
 
         Usually the server has already filtered it.
         """
         if cause is not Cause.HISTORY:
-            return not self.compares or self.station.batcher.is_news(self.column, value, quality)
-        before = self.past
+            return not self.filters_locally or self.station.batcher.is_news(self.column, value, quality)
+        before = self.last_history_value
         if (
             self.deadband
             and isinstance(value, int | float)
@@ -198,10 +200,10 @@ class Item:
             and abs(value - before) <= self.deadband
         ):
             return False
-        self.past = value
+        self.last_history_value = value
         return True
 
-    def is_first(self, data: DataValue) -> bool:
+    def is_new_event(self, data: DataValue) -> bool:
         """Record an event's ID and return whether it is new."""
         identity = str(data.value.value[0].value) if data.value else ""
         if identity in self.seen:
@@ -211,14 +213,14 @@ class Item:
             del self.seen[next(iter(self.seen))]
         return True
 
-    def shown(self, data: DataValue, types: Types) -> TagValue:
+    def to_tag_value(self, data: DataValue, types: Types) -> TagValue:
         """Convert a DataValue to the tag's value, quality and error reason."""
         if self.events:
-            return event_shown(self.events, data, types)
-        return shown(self.kind, data, types)
+            return event_to_tag_value(self.events, data, types)
+        return to_tag_value(self.kind, data, types)
 
 
-def event_shown(fields: Sequence[EventField], data: DataValue, types: Types) -> TagValue:
+def event_to_tag_value(fields: Sequence[EventField], data: DataValue, types: Types) -> TagValue:
     """Convert an event value built by `event_items` to a tag value with its fields keyed by name."""
     assert data.value is not None
     _, *values = data.value.value

@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 from drivers.opcua.client.items import Item
 from drivers.opcua.client.span import Mark, Span, mark_at
 from drivers.opcua.client.unread_file import SavedMark, SavedTag, Unread
-from drivers.opcua.history.past_values import page_of
+from drivers.opcua.history.past_values import query_page
 from gateway.core.driver import PastValues
-from gateway.core.history import Question
+from gateway.core.history import HistoryQuery
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.historian import LIMIT_MAX
 
@@ -32,7 +32,7 @@ async def last_stop(history: PastValues, started_ns: int) -> int | None:
     return min(offs[-1].from_ns, offs[-1].to_ns) if offs else None
 
 
-async def recall(
+async def restore_last_values(
     items: Iterable[Item], history: PastValues, *, lost_ns: int, ahead_ns: int, silence_ns: int, is_new: bool
 ) -> None:
     """Set each tag's last timestamp to the one in the journal, if that is later.
@@ -70,7 +70,7 @@ async def read_since(items: Iterable[Item], history: PastValues, unread: Unread)
     return await _marks(history, by_name, from_ns=min(begins), to_ns=_LAST_NS, recorded_from_ns=recorded_ns)
 
 
-def go_on(items: Iterable[Item], unread: Unread, read: Marks | None) -> None:
+def restore_gaps(items: Iterable[Item], unread: Unread, read: Marks | None) -> None:
     """Restore each tag's missing spans from `unread`, minus the values in `read`, which is
     None if unknown.
     """
@@ -142,7 +142,7 @@ async def _rows(
     rows: list[object] = []
     after = ""
     while True:
-        query = Question(
+        query = HistoryQuery(
             wanted=is_selected,
             from_ns=from_ns,
             to_ns=to_ns,
@@ -150,7 +150,7 @@ async def _rows(
             after=after,
             recorded_from_ns=recorded_from_ns,
         )
-        page = await page_of(history, query)
+        page = await query_page(history, query)
         rows += page.rows
         after = page.after
         if not after:

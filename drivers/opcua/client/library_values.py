@@ -34,12 +34,16 @@ _DATE_TIME: Final = _RawDateTime()
 def library_variant(variant: Variant) -> ua.Variant:
     """Return an asyncua Variant that is encoded to the same bytes as `variant` is by the gateway's codec."""
     kind, value, dimensions = variant
-    sent = [_library(kind, element) for element in value] if variant.is_array else _library(kind, value)
+    sent = (
+        [_to_library_value(kind, element) for element in value]
+        if variant.is_array
+        else _to_library_value(kind, value)
+    )
     sent_kind = _DATE_TIME if kind is BuiltInType.DATE_TIME else ua.VariantType(int(kind))
     return ua.Variant(sent, sent_kind, None if dimensions is None else [*dimensions], variant.is_array)
 
 
-def _library(kind: BuiltInType, value: Any) -> Any:
+def _to_library_value(kind: BuiltInType, value: Any) -> Any:
     match value:
         case NodeId(namespace, identifier):
             return ua.NodeId(identifier, namespace)
@@ -50,7 +54,7 @@ def _library(kind: BuiltInType, value: Any) -> Any:
         case LocalizedText(text, locale):
             return ua.LocalizedText(text, locale)
         case ExtensionObject(type_id, body):
-            return ua.ExtensionObject(_library(BuiltInType.NODE_ID, type_id), body)
+            return ua.ExtensionObject(_to_library_value(BuiltInType.NODE_ID, type_id), body)
         case Variant():
             return library_variant(value)
     if kind is BuiltInType.DATE_TIME:

@@ -13,12 +13,12 @@ from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
 from gateway.config.certificate_keys import pair_problems
-from gateway.config.installing import lacking
+from gateway.config.installing import missing_library
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
 from gateway.config.publish import Patterns
 from gateway.config.reconnect import Reconnect
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault
@@ -28,7 +28,7 @@ from gateway.core.point import ValueType
 STANDBY_MAX: Final = 7
 DEPRECATED_POLICIES: Final = ("Basic256", "Basic128Rsa15")  # strongest first
 EVENT_FIELDS_MAX: Final = 100
-_NOT_OF_EVENTS: Final = {
+_KEYS_INVALID_FOR_EVENTS: Final = {
     "type": "an event is always a structure",
     "sampling_ns": "every event is reported",
     "write": "events cannot be written",
@@ -44,7 +44,7 @@ def _url(value: object) -> str:
     except ValueError:
         host, port = None, PORT
     if not host or parts.scheme != "opc.tcp":
-        raise fault(shown(value), _EXPECTED)
+        raise fault(format_value(value), _EXPECTED)
     if "@" in parts.netloc:
         raise fault(
             "a URL with a user name", f"{_EXPECTED}, with the credentials in username and password_file"
@@ -132,7 +132,7 @@ class OpcUaLink(Link):
         return "url"
 
     def lacks(self) -> tuple[str, str] | None:
-        return lacking("asyncua", package="asyncua", extra="opcua")
+        return missing_library("asyncua", package="asyncua", extra="opcua")
 
     def peer(self) -> str:
         return ", ".join((self.url, *self.standby))
@@ -193,7 +193,7 @@ class OpcUaDevice(Device):
                 PathGlob(text)
             except ValueError as error:
                 yield Problem(
-                    ("match", index), f"{shown(text)}: {error}", "a path such as /Press*/Temperature"
+                    ("match", index), f"{format_value(text)}: {error}", "a path such as /Press*/Temperature"
                 )
 
 
@@ -250,7 +250,7 @@ class OpcUaTag(Tag):
         if self.call is not None:
             yield from self._call_problems(self.call)
         if self.events:
-            for key, reason in _NOT_OF_EVENTS.items():
+            for key, reason in _KEYS_INVALID_FOR_EVENTS.items():
                 if key in self.model_fields_set and (key, self.type) != ("type", "structure"):
                     name = key.removesuffix("_ns")
                     yield Problem((name,), f"{name} together with events", f"no {name}: {reason}")

@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.calling import Caller
-from drivers.opcua.client.event_items import ask_for_conditions, event_filter
+from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.event_items import event_filter, request_condition_refresh
 from drivers.opcua.client.items import Item, is_unreadable
-from drivers.opcua.client.node_source import UnknownNode
+from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
 from drivers.opcua.client.revisions import Revisions
 from drivers.opcua.client.session import ServerSession, library_id
@@ -24,7 +24,7 @@ from drivers.opcua.client.subscriptions import (
     delete_subscriptions,
     reattach,
 )
-from drivers.opcua.quality import quality_of
+from drivers.opcua.quality import status_to_quality
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.values import NodeId
 from gateway.core import quality as q
@@ -33,14 +33,14 @@ from gateway.core.errors import LinkError
 from gateway.core.quality import Quality
 
 QUEUE_MIN, QUEUE_MAX = 10, 10_000  # samples that the server queues between two notifications
-FASTEST_NS: Final = 100_000_000  # shortest publishing and polling interval, used for continuous tags
+INTERVAL_MIN_NS: Final = 100_000_000  # shortest publishing and polling interval, used for continuous tags
 RETRY_NS: Final = 5_000_000_000  # first delay before a missing node is retried; it doubles each time
 RETRY_MAX_NS: Final = 30_000_000_000
 POLLED_RETRY_NS: Final = 300_000_000_000  # delay before retrying to monitor a polled tag on a full server
 START_TIME: Final = NodeId(0, 2257)
 READ_LIMIT: Final = NodeId(0, 11705)  # MaxNodesPerRead
 ITEM_LIMIT: Final = NodeId(0, 11714)  # MaxMonitoredItemsPerCall
-_NO_FILTER: Final = frozenset(
+_FILTER_REJECTED_STATUSES: Final = frozenset(
     {
         StatusCode.BadMonitoredItemFilterUnsupported,
         StatusCode.BadMonitoredItemFilterInvalid,
@@ -48,7 +48,7 @@ _NO_FILTER: Final = frozenset(
         StatusCode.BadDeadbandFilterInvalid,
     }
 )
-_NO_ROOM: Final = frozenset(
+_NO_CAPACITY_STATUSES: Final = frozenset(
     {
         StatusCode.BadTooManyMonitoredItems,
         StatusCode.BadTooManySubscriptions,
@@ -106,21 +106,21 @@ class MonitoredItems:
         self._changed: dict[Item, Quality] = {}  # tags whose new quality must be published
         self._namespaces: Sequence[str | None] = ()
         self._is_full = False
-        self._is_known = False  # False while a request that changes the server's state is in flight
+        self._is_state_known = False  # False while a request that changes the server's state is in flight
         self._item_limit = self._server_ns = self._started_ns = 0
 
     @property
     def can_resume(self) -> bool:
         """Whether there are subscriptions, and the client knows exactly which items they have."""
-        return self._is_known and bool(self.subscriptions)
+        return self._is_state_known and bool(self.subscriptions)
 
     def abandon(self) -> None:
         """Mark the subscriptions as not resumable."""
-        self._is_known = False
+        self._is_state_known = False
 
     async def open(self, session: ServerSession) -> None:
         """Reset to a state without subscriptions. `add` must then be called for all tags."""
-        self._is_known = False
+        self._is_state_known = False
         for table in (self.subscriptions, self._by_interval, self.monitored, self.polled, self.filters):
             table.clear()
         for state in (self._reasons, self._revisions, self._pending, self._retries, self._changed):
@@ -130,7 +130,7 @@ class MonitoredItems:
         if any(item.events for item in self.by_handle):
             self._server_ns = await session.read_time()
         for item in self.by_handle:
-            item.begin_session()
+            item.start_session()
 
     async def resume(self, session: ServerSession) -> bool:
         """Continue the subscriptions of the lost connection. Return False if that is not possible."""
@@ -150,7 +150,7 @@ class MonitoredItems:
         for subscription in self.subscriptions.values():
             subscription.is_resuming = True
         for item in self.by_handle:
-            item.begin_gap()
+            item.start_gap()
         return True
 
     def schedule_retry(self, item: Item) -> None:
@@ -180,14 +180,16 @@ class MonitoredItems:
         """
         return item in self.monitored and item.last is not None and not is_unreadable(item.last.status)
 
-    async def add(self, session: ServerSession, caller: Caller, items: Sequence[Item]) -> dict[Item, Quality]:
+    async def add(
+        self, session: ServerSession, caller: MethodCaller, items: Sequence[Item]
+    ) -> dict[Item, Quality]:
         """Look up the nodes of these tags and monitor them.
 
         Return the new quality of each tag for which it changed.
         """
         finder = await NodeFinder.open(session)
         self._namespaces = self._namespaces if self.monitored else finder.namespaces
-        self._is_known = self._is_full = False
+        self._is_state_known = self._is_full = False
         await self._delete(session, [item for item in items if item in self.monitored])
         by_interval: dict[int, list[Item]] = {}
         for item in items:
@@ -199,9 +201,9 @@ class MonitoredItems:
                     item.method = await caller.find(item, finder)
                     self._accept(item)
                     continue
-            except UnknownNode as error:
+            except UnknownNodeError as error:
                 item.node = None  # its previous NodeId may now identify a different node
-                self._miss(item, str(error), error.quality)
+                self._mark_missing(item, str(error), error.quality)
             else:
                 by_interval.setdefault(_interval_ns(item), []).append(item)
         for interval_ns, group in by_interval.items():
@@ -210,7 +212,7 @@ class MonitoredItems:
                 self._poll_instead(group, "the server cannot create a subscription")
             else:
                 await self._monitor(session, subscription, group)
-        self._is_known = True
+        self._is_state_known = True
         self._revisions.summarise()
         changed, self._changed = self._changed, {}
         return changed
@@ -222,7 +224,7 @@ class MonitoredItems:
                     session, interval_ns=interval_ns, keep_alive_ns=self._keep_alive_ns
                 )
             except ua.UaStatusCodeError as error:
-                if error.code not in _NO_ROOM:
+                if error.code not in _NO_CAPACITY_STATUSES:
                     raise
                 return None
             created.received_ns = self._clock.monotonic_ns()
@@ -233,21 +235,27 @@ class MonitoredItems:
         self, session: ServerSession, subscription: Subscription, items: Sequence[Item]
     ) -> None:
         results = dict(zip(items, await self._create(session, subscription, items), strict=True))
-        unfiltered = [item for item in items if results[item].status_code in _NO_FILTER and not item.events]
+        unfiltered = [
+            item
+            for item in items
+            if results[item].status_code in _FILTER_REJECTED_STATUSES and not item.events
+        ]
         for item in unfiltered:
-            item.compares = True
+            item.filters_locally = True
         results |= zip(unfiltered, await self._create(session, subscription, unfiltered), strict=True)
         for item, result in results.items():
             status = result.status_code
-            if status in _NO_ROOM:
+            if status in _NO_CAPACITY_STATUSES:
                 self._poll_instead([item], name_of(status))
             elif status & BAD:
-                quality = quality_of(status)
-                self._miss(item, name_of(status), UnknownNode.quality if quality & q.INVALID else quality)
+                quality = status_to_quality(status)
+                self._mark_missing(
+                    item, name_of(status), UnknownNodeError.quality if quality & q.INVALID else quality
+                )
             else:
                 self.monitored[item] = Monitored(subscription, result.monitored_item_id)
         if any(item.events and item in self.monitored for item in items):
-            await ask_for_conditions(session, subscription.id)
+            await request_condition_refresh(session, subscription.id)
 
     async def _create(
         self, session: ServerSession, subscription: Subscription, items: Sequence[Item]
@@ -264,7 +272,7 @@ class MonitoredItems:
             request.Parameters.TimestampsToReturn = ua.TimestampsToReturn.Source
             request.Parameters.ItemsToCreate = requested
             try:
-                results: list[Any] = (await session.ask(request)).results
+                results: list[Any] = (await session.send(request)).results
             except ua.UaStatusCodeError as error:
                 if error.code != StatusCode.BadTooManyMonitoredItems:
                     raise
@@ -282,7 +290,7 @@ class MonitoredItems:
                     )
             return results
 
-        return await session.ask_all("items", items, create, self._item_limit)
+        return await session.send_batched("items", items, create, self._item_limit)
 
     async def _delete(self, session: ServerSession, items: Iterable[Item]) -> None:
         """Delete monitored items whose nodes are gone: most servers never attach them to a new node."""
@@ -299,16 +307,16 @@ class MonitoredItems:
                 request: Any = ua.DeleteMonitoredItemsRequest()
                 request.Parameters.SubscriptionId = subscription_id
                 request.Parameters.MonitoredItemIds = list(part)
-                results: list[int] = (await session.ask(request)).results
+                results: list[int] = (await session.send(request)).results
                 return results
 
             with suppress(ua.UaStatusCodeError):  # the server may have deleted them with their nodes
-                await session.ask_all("items", item_ids, delete, self._item_limit)
+                await session.send_batched("items", item_ids, delete, self._item_limit)
 
-    def _miss(self, item: Item, reason: str, quality: Quality) -> None:
+    def _mark_missing(self, item: Item, reason: str, quality: Quality) -> None:
         self._stop_polling(item)
         self.schedule_retry(item)
-        item.station.fault(item.point.tag, f"{item.address}: {reason}")
+        item.station.set_error(item.point.tag, f"{item.address}: {reason}")
         self._changed[item] = quality
 
     def _accept(self, item: Item) -> None:
@@ -320,15 +328,15 @@ class MonitoredItems:
         if item.events and not item.source_ns:
             item.source_ns = self._server_ns  # missed events are backfilled from this time on
         if (item.events or item.method) and item.point.tag in item.station.faults:
-            item.station.fault(item.point.tag, "")  # for a variable, the first value clears the error
+            item.station.set_error(item.point.tag, "")  # for a variable, the first value clears the error
             self._changed[item] = q.BAD | q.NOT_YET_READ
 
     def _poll_instead(self, items: Iterable[Item], reason: str) -> None:
         for item in items:
             if item.events:
-                self._miss(item, f"cannot subscribe to events: {reason}", q.BAD | q.CONFIG_FAULT)
+                self._mark_missing(item, f"cannot subscribe to events: {reason}", q.BAD | q.CONFIG_FAULT)
                 continue
-            item.compares = True
+            item.filters_locally = True
             self.polled.setdefault(_interval_ns(item), {})[item] = None
             self._reasons[item.point.name] = reason
             self._retries[item] = _Retry(self._clock.monotonic_ns() + POLLED_RETRY_NS, POLLED_RETRY_NS)
@@ -340,7 +348,7 @@ class MonitoredItems:
 
 
 def _interval_ns(item: Item) -> int:
-    return max(item.period_ns, FASTEST_NS)
+    return max(item.period_ns, INTERVAL_MIN_NS)
 
 
 def _create_request(item: Item, handle: int, events: ua.EventFilter | None) -> Any:
@@ -354,7 +362,7 @@ def _create_request(item: Item, handle: int, events: ua.EventFilter | None) -> A
     settings.Filter = events
     if events is not None:
         settings.SamplingInterval, settings.QueueSize = 0.0, QUEUE_MAX
-    elif item.deadband and not item.compares:
+    elif item.deadband and not item.filters_locally:
         settings.Filter = ua.DataChangeFilter(
             Trigger=ua.DataChangeTrigger.StatusValue,
             DeadbandType=ua.DeadbandType.Absolute,

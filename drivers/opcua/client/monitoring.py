@@ -12,8 +12,8 @@ from typing import Any, Final, TypeAlias
 from asyncua import ua
 
 from drivers.opcua import structures
-from drivers.opcua.client.calling import Caller
-from drivers.opcua.client.event_items import ask_for_conditions, events_of
+from drivers.opcua.client.calling import MethodCaller
+from drivers.opcua.client.event_items import convert_events, request_condition_refresh
 from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
 from drivers.opcua.client.monitored_items import MonitoredItems
@@ -29,8 +29,8 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.point import ValueType
 
-LOOK_S: Final = 0.2
-CLOCK_NS: Final = 10_000_000_000  # interval between reads of the server's clock
+CHECK_INTERVAL_S: Final = 0.2
+CLOCK_READ_INTERVAL_NS: Final = 10_000_000_000  # interval between reads of the server's clock
 Samples: TypeAlias = Sequence[tuple[Item, DataValue]]
 _log = logging.getLogger("gateway.link")
 
@@ -44,7 +44,7 @@ class Monitoring:
         items: MonitoredItems,
         intake: Intake,
         types: TypeFinder,
-        caller: Caller,
+        caller: MethodCaller,
         *,
         clock: Clock,
         keep_alive_ns: int,
@@ -82,7 +82,7 @@ class Monitoring:
                 await self._add(missing)
             with_events = {at.subscription.id for item, at in self._items.monitored.items() if item.events}
             for subscription_id in with_events:
-                await ask_for_conditions(self._session, subscription_id)
+                await request_condition_refresh(self._session, subscription_id)
         else:
             await self._items.open(self._session)
             await self._add(self._items.by_handle)
@@ -94,7 +94,7 @@ class Monitoring:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._publisher.run())
                 tasks.create_task(self._probe())
-                tasks.create_task(self._try_missing())
+                tasks.create_task(self._retry_missing())
                 tasks.create_task(self._poll())
         except* SilentSubscriptionError:
             self._items.abandon()
@@ -104,20 +104,20 @@ class Monitoring:
         """Pass on the server's time, so that a large clock offset is reported."""
         self._intake.report_clock(self._devices, server_ns)
 
-    def filter_of(self, item: Item) -> ua.EventFilter:
+    def event_filter(self, item: Item) -> ua.EventFilter:
         """Return the event filter of an event tag."""
         return self._items.filters[item]
 
-    async def room(self) -> None:
+    async def wait_for_storage(self) -> None:
         """Wait until storage accepts values. The server queues new ones meanwhile."""
         while self._is_blocked():
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(CHECK_INTERVAL_S)
             self._publisher.reset_watchdog()
 
     async def read(self, items: Sequence[Item]) -> None:
         """Read these tags now, except those for which the server may still have older values queued."""
         monitored = self._items.monitored
-        await self._read([item for item in items if not item.is_behind or item not in monitored])
+        await self._read([item for item in items if not item.awaits_live_value or item not in monitored])
 
     # Notifications
 
@@ -132,7 +132,7 @@ class Monitoring:
             item: at.subscription for item, at in self._items.monitored.items() if at.subscription.is_resuming
         }
         unchanged = []
-        for item, data in await self._values_of([*resumed]):
+        for item, data in await self._read_values([*resumed]):
             subscription, last = resumed[item], item.last
             is_slow = subscription.keep_alive_ns > self._keep_alive_ns
             if last is not None and _is_same(data, last, ignore_time=is_slow):
@@ -147,16 +147,16 @@ class Monitoring:
     async def _consume(self, subscription: Subscription, response: Any, missed: list[Any | None]) -> None:
         """Pass on the samples of a Publish response and of the missed messages before it."""
         self._has_received = True
-        await self.room()
+        await self.wait_for_storage()
         samples: list[tuple[Item, DataValue]] = []
         reliable_from = 0  # index of the first sample after the last lost message
         for message in (*missed, response.notification_message):
             if message is None:
                 reliable_from = len(samples)
             else:
-                samples += self._samples_of(message)
+                samples += self._extract_samples(message)
         if lost := missed.count(None):
-            self._intake.say_overflow(lost)
+            self._intake.record_overflow(lost)
         if not subscription.is_resuming:
             if samples:
                 await self._pass_on(samples, Cause.EVENT)
@@ -171,19 +171,19 @@ class Monitoring:
             subscription.is_resuming = False
             subscription.unconfirmed.clear()
 
-    def _samples_of(self, message: Any) -> list[tuple[Item, DataValue]]:
+    def _extract_samples(self, message: Any) -> list[tuple[Item, DataValue]]:
         samples: list[tuple[Item, DataValue]] = []
         for part in message.notification_data:
             if isinstance(part, structures.DataChangeNotification):
                 changes = self._with_items(part.monitored_items)
                 samples += [(item, change.value) for item, change in changes if not item.events]
             elif isinstance(part, structures.EventNotificationList):
-                events, overflows = events_of(
+                events, overflows = convert_events(
                     pair for pair in self._with_items(part.events) if pair[0].events
                 )
                 samples += events
                 if overflows:
-                    self._intake.say_overflow(overflows)
+                    self._intake.record_overflow(overflows)
             elif isinstance(part, structures.StatusChangeNotification):
                 self._items.abandon()
                 raise LinkError(f"the server ended a subscription: {name_of(part.status)}")
@@ -202,9 +202,9 @@ class Monitoring:
         self, samples: Samples, cause: Cause, *, behind: Container[Item] | None = None
     ) -> None:
         await self.learn_types(samples)
-        await self.room()
+        await self.wait_for_storage()
         await self._before_live(samples)
-        self._intake.take(samples, cause, behind=behind)
+        self._intake.accept(samples, cause, behind=behind)
         while self._intake.unreadable:
             self._items.schedule_retry(self._intake.unreadable.pop())
 
@@ -234,11 +234,11 @@ class Monitoring:
         This also detects an unresponsive server if all scans are slow.
         """
         while True:
-            interval_ns = max(self._keep_alive_ns, CLOCK_NS if self._has_keep_alives() else 0)
+            interval_ns = max(self._keep_alive_ns, CLOCK_READ_INTERVAL_NS if self._has_keep_alives() else 0)
             await asyncio.sleep(interval_ns / 1e9)
             self.report_clock(await self._session.read_time())
 
-    async def _try_missing(self) -> None:
+    async def _retry_missing(self) -> None:
         """Retry missing nodes: a server may load its program late, or replace nodes in a download."""
         while True:
             if due := self._items.due():
@@ -248,8 +248,8 @@ class Monitoring:
     async def _add(self, items: Sequence[Item]) -> None:
         changed = await self._items.add(self._session, self._caller, items)
         self._publisher.wake()
-        await self.room()
-        self._intake.miss(changed)
+        await self.wait_for_storage()
+        self._intake.mark_unavailable(changed)
 
     # Polling
 
@@ -260,7 +260,7 @@ class Monitoring:
                 for period_ns in self._items.polled.keys() - started:
                     started.add(period_ns)
                     tasks.create_task(self._poll_at(period_ns))
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def _poll_at(self, period_ns: int) -> None:
         while True:
@@ -270,9 +270,9 @@ class Monitoring:
             await asyncio.sleep(max(0, left_ns) / 1e9)
 
     async def _read(self, items: Sequence[Item]) -> None:
-        await self._pass_on(await self._values_of(items), Cause.CYCLIC)
+        await self._pass_on(await self._read_values(items), Cause.CYCLIC)
 
-    async def _values_of(self, items: Sequence[Item]) -> Samples:
+    async def _read_values(self, items: Sequence[Item]) -> Samples:
         nodes = {item: item.node for item in items if item.node and not item.events and not item.call}
         values = await self._session.read([*nodes.values()], limit=self._items.read_limit)
         return list(zip(nodes, values, strict=True))

@@ -10,7 +10,7 @@ from gateway.core import quality as q
 from gateway.core.quality import Quality
 
 
-class UnknownNode(Exception):
+class UnknownNodeError(Exception):
     """The node does not currently exist on the server."""
 
     quality: Quality = q.BAD | q.NO_SUCH_ADDRESS  # the quality to give the node's tag
@@ -32,6 +32,6 @@ async def targets(source: NodeSource, node: NodeId, reference: int, *, inverse: 
     """Return the targets of a node's references of one type, or an empty list if the node is unknown."""
     try:
         references = await source.browse(node, reference=reference, inverse=inverse)
-    except UnknownNode:
+    except UnknownNodeError:
         return []
     return [description.node_id.node_id for description in references]

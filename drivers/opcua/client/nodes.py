@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from drivers.opcua.client.address import NodeAddress
-from drivers.opcua.client.node_source import NodeSource, UnknownNode
+from drivers.opcua.client.node_source import NodeSource, UnknownNodeError
 from drivers.opcua.wire.standard_ids import HIERARCHICAL, OBJECTS
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import NodeId
@@ -36,21 +36,21 @@ class NodeFinder:
     async def find(self, address: NodeAddress, root: NodeAddress | None = None) -> NodeId:
         """Return the NodeId for an address. A browse path starts at `root`. Raises UnknownNode."""
         if address.path:
-            return await self._follow(address.path, root)
+            return await self._resolve_path(address.path, root)
         namespace = address.namespace if address.uri is None else self.namespace(address.uri)
         return NodeId(namespace, address.identifier)
 
     async def find_parent(self, address: NodeAddress, root: NodeAddress | None) -> NodeId:
         """Return the parent of the node that a browse path leads to. Raises UnknownNode."""
-        return await self._follow(address.path[:-1], root)
+        return await self._resolve_path(address.path[:-1], root)
 
     def namespace(self, uri: str) -> int:
         """Return the index of a namespace URI in this session. Raises UnknownNode."""
         if uri not in self.namespaces:
-            raise UnknownNode(f"the server has no namespace {uri}")
+            raise UnknownNodeError(f"the server has no namespace {uri}")
         return self.namespaces.index(uri)
 
-    async def _follow(self, path: Sequence[str], root: NodeAddress | None) -> NodeId:
+    async def _resolve_path(self, path: Sequence[str], root: NodeAddress | None) -> NodeId:
         node = OBJECTS if root is None else await self.find(root)
         for name in path:
             if node not in self._children:
@@ -64,6 +64,6 @@ class NodeFinder:
             matches = self._children[node].get(name, [])
             if len(matches) != 1:
                 count = f"{len(matches)} nodes are" if matches else "no node is"
-                raise UnknownNode(f"{count} named {name} at this point in the path, expected one")
+                raise UnknownNodeError(f"{count} named {name} at this point in the path, expected one")
             (node,) = matches
         return node

@@ -103,7 +103,7 @@ async def send(session: ServerSession, request: Any) -> Any:
     A service fault is classified by `check_status`.
     """
     try:
-        return await session.ask_one(request)
+        return await session.send_one(request)
     except ua.UaStatusCodeError as error:
         check_status(error.code)
         raise

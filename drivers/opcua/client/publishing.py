@@ -94,7 +94,7 @@ class Publisher:
                 while len(outstanding) < min(self._limit, 1 + len(self._subscriptions)):
                     request: Any = ua.PublishRequest()
                     request.Parameters.SubscriptionAcknowledgements = self._acknowledgements
-                    task = asyncio.create_task(self._session.ask(request, timeout_s=0))
+                    task = asyncio.create_task(self._session.send(request, timeout_s=0))
                     task.add_done_callback(completed.put_nowait)
                     outstanding[task], self._acknowledgements = self._acknowledgements, []
                 task = await completed.get()
@@ -147,7 +147,7 @@ class Publisher:
         request.Parameters.SubscriptionId = subscription.id
         request.Parameters.RetransmitSequenceNumber = sequence
         try:
-            message = (await self._session.ask(request)).notification_message
+            message = (await self._session.send(request)).notification_message
         except ua.UaStatusCodeError:
             return None
         finally:
@@ -166,7 +166,7 @@ class Publisher:
                 break
             self._changed.clear()
             await wait_at_most(left_ns / 1e9, self._changed)
-        self._session.is_silent = True
+        self._session.is_unresponsive = True
         others_work = any(other.received_ns > _due_ns(first) for other in self._subscriptions.values())
         error = SilentSubscriptionError if others_work or first.is_resuming else LinkError
         silence_s = (first.keep_alive_ns + self._timeout_ns) / 1e9

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Mapping
 from typing import Final
 
-from drivers.opcua.certificate_alarm import CODE, SOON_NS
+from drivers.opcua.certificate_alarm import CODE, EXPIRY_WARNING_NS
 from gateway.core.alarms import Fault, ReportedAlarms, link_source
 
 PART: Final = "server certificate"
@@ -28,7 +28,9 @@ class ServerExpiry:
         if not ends_ns:  # no server has responded yet, so keep any alarm from the previous run
             return
         texts = [
-            _describe(url, end_ns, now_ns) for url, end_ns in ends_ns.items() if end_ns - now_ns < SOON_NS
+            _describe(url, end_ns, now_ns)
+            for url, end_ns in ends_ns.items()
+            if end_ns - now_ns < EXPIRY_WARNING_NS
         ]
         advice = f"renew it on the server, then run gateway opcua trust --link {self._link}"
         if not self._accepts_expired:

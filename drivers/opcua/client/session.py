@@ -14,9 +14,9 @@ from asyncua.ua.ua_binary import struct_to_binary
 
 from drivers.opcua import structures
 from drivers.opcua.client.chunk_guard import guard_chunks
-from drivers.opcua.client.node_source import UnknownNode
-from drivers.opcua.quality import quality_of
-from drivers.opcua.wire.binary import BROKEN
+from drivers.opcua.client.node_source import UnknownNodeError
+from drivers.opcua.quality import status_to_quality
+from drivers.opcua.wire.binary import CODEC_ERRORS
 from drivers.opcua.wire.standard_ids import HIERARCHICAL
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.values import DataValue, NodeId
@@ -25,13 +25,13 @@ from gateway.aio.ordered_parsing import OrderedParser
 from gateway.aio.pump import explain
 from gateway.core import quality as q
 from gateway.core.errors import LinkError, RemoteProtocolError
-from gateway.core.frames import Way
+from gateway.core.frames import FrameDirection
 
 # asyncua's `wait_for` raises a subclass of CancelledError, which `timeout` and `TaskGroup` in Python 3.11 do
 # not recognise.
 vars(ua_client)["wait_for"] = wait_for
 
-Note: TypeAlias = Callable[[Way, Callable[[], bytes], str], None]
+MessageCallback: TypeAlias = Callable[[FrameDirection, Callable[[], bytes], str], None]
 """A callback for each message: `(direction, get_bytes, error)`. The bytes are built only during a capture."""
 
 T = TypeVar("T")
@@ -45,8 +45,8 @@ TOKEN_LIFETIME_MS: Final = 3_600_000
 SESSION_TIMEOUT_MS: Final = 60_000
 SESSION_TIMEOUT_MS_MIN: Final = 1000  # lower bound for the server's revised timeout
 IDLE_SHARE: Final = 0.3  # fraction of the session timeout; a session is idle for at most twice this
-LOSSES: Final = (ua.UaError,)
-_TOO_MUCH: Final = frozenset(
+CONNECTION_ERRORS: Final = (ua.UaError,)
+_TOO_LARGE_STATUSES: Final = frozenset(
     {
         StatusCode.BadTooManyOperations,
         StatusCode.BadRequestTooLarge,
@@ -72,42 +72,42 @@ class ServerSession:
         subscriptions.
         """
         self.is_reactivated: Final = is_reactivated
-        self.note: Note = _note_nothing
+        self.on_message: MessageCallback = _ignore_message
         self.url: Final = url
         self.timeout_s: Final = timeout_s
         self.requests = 0
-        self.is_silent = False  # the server is unresponsive, so skip CloseSession
+        self.is_unresponsive = False  # the server is unresponsive, so skip CloseSession
         self._client: Final = client
         self._parser: Final = OrderedParser()
         self._batches: dict[str, int] = {}  # reduced batch size per kind of request, after one was too large
 
-    async def ask(self, request: Any, *, timeout_s: float | None = None) -> Any:
+    async def send(self, request: Any, *, timeout_s: float | None = None) -> Any:
         """Send an asyncua request and return the decoded response. A `timeout_s` of 0 means no timeout."""
         protocol = self._client.uaclient.protocol
         if protocol is None:
             raise LinkError("the server closed the connection")
         self.requests += 1
         # The library will have filled in the header by the next event loop iteration.
-        asyncio.get_running_loop().call_soon(self.note, "sent", partial(struct_to_binary, request), "")
+        asyncio.get_running_loop().call_soon(self.on_message, "sent", partial(struct_to_binary, request), "")
         try:
             data = await protocol.send_request(request, self.timeout_s if timeout_s is None else timeout_s)
-        except BROKEN as error:
+        except CODEC_ERRORS as error:
             raise LinkError(f"cannot decode the server's response: {error}") from error
         except (OSError, ua.UaError) as error:
-            self.note("fault", bytes, f"{type(request).__name__}: {in_words(error)}")
+            self.on_message("fault", bytes, f"{type(request).__name__}: {describe_error(error)}")
             raise
         body = bytes(data)
-        self.note("received", lambda: body, "")
-        return await self._parser.parse(lambda: read_answer(request, body), len(body))
+        self.on_message("received", lambda: body, "")
+        return await self._parser.parse(lambda: decode_response(request, body), len(body))
 
-    async def ask_one(self, request: Any) -> Any:
+    async def send_one(self, request: Any) -> Any:
         """Send a request with one operation and return its result."""
-        results = (await self.ask(request)).results
+        results = (await self.send(request)).results
         if len(results) != 1:
             raise LinkError(f"the server returned {len(results)} results for one operation")
         return results[0]
 
-    async def ask_all(
+    async def send_batched(
         self,
         kind: str,
         operations: Sequence[T],
@@ -125,7 +125,7 @@ class ServerSession:
             try:
                 batch_results = await send_batch(part)
             except ua.UaStatusCodeError as error:
-                if error.code not in _TOO_MUCH or len(part) == 1:
+                if error.code not in _TOO_LARGE_STATUSES or len(part) == 1:
                     raise
                 self._batches[kind] = len(part) // 2
                 continue
@@ -146,11 +146,11 @@ class ServerSession:
                 ua.ReadValueId(NodeId=library_id(node), AttributeId=ua.AttributeIds(attribute))
                 for node in part
             ]
-            response = await self.ask(request)
+            response = await self.send(request)
             results: Sequence[DataValue] = response.results
             return results
 
-        return await self.ask_all("read", nodes, send_batch, limit)
+        return await self.send_batched("read", nodes, send_batch, limit)
 
     async def read_numbers(self, nodes: Sequence[NodeId]) -> list[int]:
         """Read integer values such as limits or times, with 0 for each one that the server
@@ -170,11 +170,11 @@ class ServerSession:
     async def browse(self, node: NodeId, *, reference: int, inverse: bool = False) -> list[Any]:
         """Return a node's references of one type as `ReferenceDescription` objects. Raises UnknownNode."""
         request: Any = ua.BrowseRequest()
-        request.Parameters.NodesToBrowse = [_references(node, reference, inverse=inverse)]
-        result = await self.ask_one(request)
+        request.Parameters.NodesToBrowse = [_browse_description(node, reference, inverse=inverse)]
+        result = await self.send_one(request)
         if result.status_code >> 31:
-            error = UnknownNode(name_of(result.status_code))
-            if quality_of(result.status_code) & q.CONFIG_FAULT:  # the user may not browse it
+            error = UnknownNodeError(name_of(result.status_code))
+            if status_to_quality(result.status_code) & q.CONFIG_FAULT:  # the user may not browse it
                 error.quality = q.BAD | q.CONFIG_FAULT
             raise error
         references, seen = [*result.references], {b""}
@@ -188,18 +188,18 @@ class ServerSession:
         """Return the next BrowseResult for a continuation point."""
         request: Any = ua.BrowseNextRequest()
         request.Parameters.ContinuationPoints = [point]
-        return await self.ask_one(request)
+        return await self.send_one(request)
 
     async def browse_many(self, nodes: Sequence[NodeId]) -> list[Any]:
         """Browse the hierarchical references of several nodes, and return a BrowseResult for each."""
 
         async def send_batch(part: Sequence[NodeId]) -> Sequence[Any]:
             request: Any = ua.BrowseRequest()
-            request.Parameters.NodesToBrowse = [_references(node, HIERARCHICAL) for node in part]
-            results: Sequence[Any] = (await self.ask(request)).results
+            request.Parameters.NodesToBrowse = [_browse_description(node, HIERARCHICAL) for node in part]
+            results: Sequence[Any] = (await self.send(request)).results
             return results
 
-        return await self.ask_all("browse", nodes, send_batch, 0)
+        return await self.send_batched("browse", nodes, send_batch, 0)
 
     async def keep_open(self) -> None:
         """Send a request whenever the session is idle, so that the server does not close it.
@@ -233,11 +233,11 @@ def new_client(url: str, timeout_s: float) -> Client:
     return client
 
 
-def _note_nothing(_direction: Way, _octets: Callable[[], bytes], _error: str) -> None:
+def _ignore_message(_direction: FrameDirection, _octets: Callable[[], bytes], _error: str) -> None:
     """Do nothing. This is the default message callback."""
 
 
-def read_answer(request: Any, data: bytes) -> Any:
+def decode_response(request: Any, data: bytes) -> Any:
     """Decode the response to an asyncua request.
 
     Raises LinkError if it is malformed or of the wrong type, and `ua.UaStatusCodeError` if its service result
@@ -256,7 +256,7 @@ def read_answer(request: Any, data: bytes) -> Any:
     return response
 
 
-def _references(node: NodeId, reference: int, *, inverse: bool = False) -> ua.BrowseDescription:
+def _browse_description(node: NodeId, reference: int, *, inverse: bool = False) -> ua.BrowseDescription:
     return ua.BrowseDescription(
         NodeId=library_id(node),
         BrowseDirection=ua.BrowseDirection.Inverse if inverse else ua.BrowseDirection.Forward,
@@ -272,7 +272,7 @@ def library_id(node: NodeId) -> ua.NodeId:
     return ua.NodeId(node.identifier, node.namespace)
 
 
-def in_words(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return a short description of an error. A status code error is described by the code's name."""
     code = getattr(error, "code", None)
     return name_of(code) if isinstance(error, ua.UaStatusCodeError) and code else explain(error)

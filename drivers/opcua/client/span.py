@@ -33,7 +33,7 @@ def mark_of(data: DataValue) -> Mark:
     return mark_at(time_ns, None if data.value is None else data.value.value)
 
 
-def after(values: Sequence[DataValue], mark: Mark, *, is_known: bool) -> list[DataValue]:
+def values_after(values: Sequence[DataValue], mark: Mark, *, is_known: bool) -> list[DataValue]:
     """Return the values that follow `mark`. The input must be in order.
 
     If the mark is not among them, values with the same timestamp count as new unless `is_known` is true.
@@ -50,7 +50,7 @@ def after(values: Sequence[DataValue], mark: Mark, *, is_known: bool) -> list[Da
     ]
 
 
-def before(values: Sequence[DataValue], mark: Mark) -> list[DataValue]:
+def values_before(values: Sequence[DataValue], mark: Mark) -> list[DataValue]:
     """Return the values that precede `mark`. The input must be in order."""
     marks = [mark_of(data) for data in values]
     first = marks.index(mark) if mark in marks else len(values)
@@ -67,7 +67,7 @@ class Span:
     def __init__(self, start: Mark) -> None:
         self.begin = start  # advances as the history is read
         self.end: Mark | None = None  # None until a live value arrives
-        self.has_past = False  # whether any history value was found in the span
+        self.has_history = False  # whether any history value was found in the span
 
     def is_reached(self, values: Sequence[DataValue]) -> bool:
         """Return whether the values reach the end of the span, so that nothing before it is missing."""

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from gateway.core.backoff import PlainBackoff
+from gateway.core.backoff import BasicBackoff
 
 # first delay after a failure; it doubles, because failed logins can lock an account
 FIRST_RETRY_S: Final = 60.0
@@ -36,7 +36,7 @@ class StandbyCheck:
         """Test all URLs except `active_url` now and then periodically, until cancelled."""
         self._errors.pop(active_url, None)
         others = [url for url in self._urls if url != active_url]
-        backoff = PlainBackoff(first_s=FIRST_RETRY_S, limit_s=INTERVAL_S)
+        backoff = BasicBackoff(first_s=FIRST_RETRY_S, limit_s=INTERVAL_S)
         while others and len(self._urls) > 1:
             for url in others:
                 self._record(url, await self._try_address(url))

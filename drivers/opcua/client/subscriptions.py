@@ -81,7 +81,7 @@ async def create_subscription(
     parameters.RequestedMaxKeepAliveCount = keep_alive_count
     parameters.RequestedLifetimeCount = max(3 * keep_alive_count, round(LIFETIME_S * 1e9 / interval_ns))
     parameters.PublishingEnabled = True
-    response = await session.ask(request)
+    response = await session.send(request)
     interval_ms = response.revised_publishing_interval
     if not 0 < interval_ms < INTERVAL_MS_MAX:
         raise LinkError(f"the server returned an invalid publishing interval: {interval_ms:g} ms")
@@ -107,7 +107,7 @@ async def reattach(session: ServerSession, ids: Sequence[int]) -> bool:
         request.Parameters.SendInitialValues = False
     request.Parameters.SubscriptionIds = list(ids)
     try:
-        results = (await session.ask(request)).results
+        results = (await session.send(request)).results
     except ua.UaStatusCodeError:  # many small servers lack these services
         return False
     statuses = results if session.is_reactivated else [result.status_code for result in results]
@@ -119,4 +119,4 @@ async def delete_subscriptions(session: ServerSession, ids: Sequence[int]) -> No
     request: Any = ua.DeleteSubscriptionsRequest()
     request.Parameters.SubscriptionIds = list(ids)
     with suppress(ua.UaStatusCodeError):  # any that remain expire at the end of their lifetime
-        await session.ask(request)
+        await session.send(request)

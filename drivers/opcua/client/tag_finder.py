@@ -10,16 +10,16 @@ from typing import Any, Final
 from asyncua import ua
 
 from drivers.opcua.client.link import OpcUaDevice
-from drivers.opcua.client.node_source import UnknownNode
+from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
 from drivers.opcua.client.path_glob import PathGlob
-from drivers.opcua.client.session import ServerSession, in_words
-from drivers.opcua.client.variable_keys import address_text, ask_about, keys_of, name_of_path
+from drivers.opcua.client.session import ServerSession, describe_error
+from drivers.opcua.client.variable_keys import address_text, name_of_path, read_details, tag_config_keys
 from drivers.opcua.client.variables import browse_all
 from drivers.opcua.wire.standard_ids import OBJECTS
 from gateway.aio.waiting import wait_at_most
-from gateway.core.backoff import PlainBackoff
-from gateway.core.driver import TakeTags
+from gateway.core.backoff import BasicBackoff
+from gateway.core.driver import DiscoveredTagsCallback
 from gateway.core.errors import GatewayError
 
 TAGS_MAX: Final = 20_000  # per device
@@ -34,32 +34,32 @@ class TagFinder:
     def __init__(self, link: str, devices: Sequence[tuple[str, OpcUaDevice]]) -> None:
         self._link: Final = link
         self._devices: Final = [(name, model) for name, model in devices if model.match]
-        self._is_asked: Final = asyncio.Event()
-        self._faults: Final[dict[str, str]] = {}  # by device
-        self.take_tags: TakeTags | None = None
+        self._is_requested: Final = asyncio.Event()
+        self._errors: Final[dict[str, str]] = {}  # by device
+        self.take_tags: DiscoveredTagsCallback | None = None
 
     @property
     def warning(self) -> str:
         """A status warning that says why tag discovery failed for each affected device."""
-        return "; ".join(f"{device}: {message}" for device, message in self._faults.items())
+        return "; ".join(f"{device}: {message}" for device, message in self._errors.items())
 
-    def ask(self) -> None:
+    def request_discovery(self) -> None:
         """Request a new discovery."""
-        self._is_asked.set()
+        self._is_requested.set()
 
     async def run(self, session: ServerSession) -> None:
         """Discover tags now and again on each request.
 
         Failures are retried and do not affect the connection.
         """
-        backoff = PlainBackoff(first_s=RETRY_S, limit_s=RETRY_MAX_S)
+        backoff = BasicBackoff(first_s=RETRY_S, limit_s=RETRY_MAX_S)
         while self._devices and self.take_tags is not None:
-            self._is_asked.clear()
+            self._is_requested.clear()
             for device, model in self._devices:
                 try:
-                    tags = await _find(session, model)
-                except (GatewayError, UnknownNode, OSError, ua.UaError) as error:
-                    self._fail(device, in_words(error))
+                    tags = await _discover(session, model)
+                except (GatewayError, UnknownNodeError, OSError, ua.UaError) as error:
+                    self._fail(device, describe_error(error))
                 else:
                     if len(tags) > TAGS_MAX:
                         message = (
@@ -69,31 +69,31 @@ class TagFinder:
                     elif not tags:
                         self._fail(device, "no variable on the server matches the `match` patterns")
                     else:
-                        self._faults.pop(device, None)
+                        self._errors.pop(device, None)
                         self.take_tags(device, tags)
             # A server that has just started may not have loaded its program yet.
             retry_s = backoff.wait_s()
-            await wait_at_most(retry_s if self._faults else None, self._is_asked)
+            await wait_at_most(retry_s if self._errors else None, self._is_requested)
 
     def _fail(self, device: str, message: str) -> None:
-        if self._faults.get(device) != message:
-            self._faults[device] = message
+        if self._errors.get(device) != message:
+            self._errors[device] = message
             _log.warning(
                 "tag discovery failed", extra={"link": self._link, "device": device, "reason": message}
             )
 
 
-async def _find(session: ServerSession, model: OpcUaDevice) -> list[tuple[str, dict[str, Any]]]:
+async def _discover(session: ServerSession, model: OpcUaDevice) -> list[tuple[str, dict[str, Any]]]:
     """Return the proposed name and configuration keys of each tag that matches the device's patterns."""
     root = OBJECTS
     if model.root is not None:
         root = await (await NodeFinder.open(session)).find(model.root)
     variables = (await browse_all(session, PathGlob(*model.match), root=root)).variables
-    details = await ask_about(session, variables)
+    details = await read_details(session, variables)
     return [
         (
             name_of_path(variable.names),
-            {"at": address_text(variable.node, details.uris), **keys_of(variable, details)},
+            {"at": address_text(variable.node, details.uris), **tag_config_keys(variable, details)},
         )
         for variable in variables
     ]

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, NamedTuple
 from pydantic import PlainValidator, WithJsonSchema
 
 from drivers.opcua.client.address import parse_names, split_namespace
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.values import fault
 from gateway.core.point import Value
 
@@ -41,7 +41,7 @@ def _arguments(value: Any) -> MethodArguments:
     if value == VALUES:
         return MethodArguments(None)
     if not isinstance(value, list) or None in value:
-        raise fault(shown(value), _CALL)
+        raise fault(format_value(value), _CALL)
     return MethodArguments(tuple(value))
 
 
@@ -79,12 +79,12 @@ def _event_field(value: Any) -> EventField:
     if isinstance(value, EventField):
         return value
     if not isinstance(value, str):
-        raise fault(shown(value), _FIELD)
+        raise fault(format_value(value), _FIELD)
     try:
         uri, namespace, rest = split_namespace(value.strip())
         return EventField(uri, namespace, parse_names(f"/{rest}"))
     except ValueError as error:
-        raise fault(f"{shown(value)}: {error}", _FIELD) from None
+        raise fault(f"{format_value(value)}: {error}", _FIELD) from None
 
 
 EventFieldName = Annotated[

@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key
 
-from drivers.opcua.certificates import CertificateFolder, Identity, application_uris, first_of
+from drivers.opcua.certificates import CertificateFolder, Identity, application_uris, leaf_certificate
 from drivers.opcua.client.link import DEPRECATED_POLICIES, OpcUaLink
 from drivers.opcua.security_policies import KEY_BITS
 from drivers.opcua.wire.chunks import ChannelError
@@ -45,14 +45,14 @@ class ServerTrust:
         self.server_ends_ns: Mapping[str, int] = {}  # when the servers' certificates expire, by URL
         self._errors: Final[dict[str, str]] = {}  # why a server was last rejected, by URL
         # on a slow machine, key generation outlasts the connect timeout
-        self._making: Final = threading.Lock()
+        self._identity_lock: Final = threading.Lock()
 
     def open_identity(self) -> tuple[Identity, x509.Certificate, str]:
         """Return our identity, its parsed certificate and the application URI in it. Raises LinkError."""
         host = socket.gethostname()
         uri = f"urn:edge-gateway:{host}:{self._folder.name}"
         try:
-            with self._making:
+            with self._identity_lock:
                 identity = self._certificates.open_identity(uri, [host], self._clock.wall_ns())
         except ConfigError as error:
             raise LinkError(str(error)) from error
@@ -86,7 +86,7 @@ class ServerTrust:
         try:
             if not trusted.is_dir() or not any(trusted.iterdir()):
                 trusted.mkdir(parents=True, exist_ok=True)
-                (trusted / "server.der").write_bytes(first_of(sent))
+                (trusted / "server.der").write_bytes(leaf_certificate(sent))
                 facts = {"link": self._folder.name, "file": str(trusted / "server.der")}
                 _log.info(
                     "server certificate trusted on first use; other certificates will be rejected",
@@ -106,12 +106,12 @@ class ServerTrust:
             )
             advice = ""
             if error.status == StatusCode.BadCertificateTimeInvalid:
-                self._record_end(url, x509.load_der_x509_certificate(first_of(sent)))
+                self._record_end(url, x509.load_der_x509_certificate(leaf_certificate(sent)))
                 advice = ": renew it on the server, or set expired_certificate: accept"
             raise LinkError(f"{problem}: {error.reason}{advice}") from error
 
 
-def read_user(cert: Path, key_file: Path) -> tuple[x509.Certificate, RSAPrivateKey]:
+def load_user_certificate(cert: Path, key_file: Path) -> tuple[x509.Certificate, RSAPrivateKey]:
     """Load a user's certificate and private key from PEM or DER files. Raises LinkError."""
     try:
         data = cert.read_bytes()

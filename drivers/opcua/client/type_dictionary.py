@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 from xml.parsers import expat
 
-from drivers.opcua.client.own_types import BUILT_IN, Shape, StructureField, StructureType, standard_type
+from drivers.opcua.client.custom_types import BUILT_IN, Shape, StructureField, StructureType, standard_type
 from drivers.opcua.wire.structure_source import find_members
 from drivers.opcua.wire.values import NULL_NODE_ID, BuiltInType
 
@@ -129,7 +129,7 @@ class _Builder:
             raise ValueError(f"the type dictionary nests more than {DEPTH_MAX} structures")
         declaration = self._declaration(name)
         if declaration.attributes["DefaultByteOrder"] != "LittleEndian":
-            raise _unsupported(name.name, "big-endian byte order")
+            raise _unsupported_error(name.name, "big-endian byte order")
         if declaration.element == "StructuredType":
             shape, fields = _layout(name.name, declaration.fields)
             structure = self._structures[name] = StructureType(name.name, NULL_NODE_ID, shape)
@@ -141,7 +141,7 @@ class _Builder:
             return structure
         bits = declaration.attributes.get("LengthInBits", "32")
         if declaration.element != "EnumeratedType" or bits not in _ENUMERATIONS:
-            raise _unsupported(name.name, "an opaque type, or an enumeration of unusual size")
+            raise _unsupported_error(name.name, "an opaque type, or an enumeration of unusual size")
         is_option_set = bits == "32" and declaration.attributes.get("IsOptionSet") == "true"
         return BuiltInType.UINT32 if is_option_set else _ENUMERATIONS[bits]
 
@@ -158,7 +158,7 @@ def _standard_kind(name: str) -> BuiltInType | StructureType:
         return kind
     enumeration = find_members(name)
     if enumeration is None or enumeration[0]:  # option sets differ in size
-        raise _unsupported(name, "a field cannot have this type")
+        raise _unsupported_error(name, "a field cannot have this type")
     return BuiltInType.INT32
 
 
@@ -173,18 +173,20 @@ def _layout(name: str, declared: Sequence[_Field]) -> tuple[Shape, list[_Field]]
             mask_size += int(attributes.get("Length", "1"))
             continue
         if attributes.keys() & {"Length", "Terminator"} or attributes.get("IsLengthInBytes") in {"true", "1"}:
-            raise _unsupported(f"{name}.{field.name}", "a fixed length, a length in bytes or a terminator")
+            raise _unsupported_error(
+                f"{name}.{field.name}", "a fixed length, a length in bytes or a terminator"
+            )
         if attributes.get("SwitchOperand", "Equals") not in {"Equals", "Equal"}:
-            raise _unsupported(f"{name}.{field.name}", "a switch that is not a test for equality")
+            raise _unsupported_error(f"{name}.{field.name}", "a switch that is not a test for equality")
         if "LengthField" in attributes and not (fields and _is_length_of(fields.pop(), field)):
-            raise _unsupported(f"{name}.{field.name}", "an array that does not follow its Int32 length")
+            raise _unsupported_error(f"{name}.{field.name}", "an array that does not follow its Int32 length")
         fields.append(field)
     switched = [field for field in fields if field.switch is not None]
     if bits:
         positions = [bits.get(field.switch or "") for field in switched]
         is_inverted = any(field.attributes.get("SwitchValue", "1") != "1" for field in switched)
         if mask_size != _MASK_BITS or positions != [*range(len(switched))] or is_inverted:
-            raise _unsupported(name, "bits that are not a 32-bit mask of its optional fields")
+            raise _unsupported_error(name, "bits that are not a 32-bit mask of its optional fields")
         return Shape.WITH_OPTIONAL_FIELDS, fields
     return (Shape.UNION, _alternatives(name, fields)) if switched else (Shape.PLAIN, fields)
 
@@ -208,9 +210,9 @@ def _alternatives(name: str, fields: Sequence[_Field]) -> list[_Field]:
         or by_value.keys() != set(values)
         or any(field.switch != switch.name for field in alternatives)
     ):
-        raise _unsupported(name, "switched fields that do not form a union")
+        raise _unsupported_error(name, "switched fields that do not form a union")
     return [by_value[value] for value in values]
 
 
-def _unsupported(name: str, feature: str) -> ValueError:
+def _unsupported_error(name: str, feature: str) -> ValueError:
     return ValueError(f"{name} in the type dictionary is not supported: {feature}")

@@ -10,10 +10,16 @@ from collections.abc import Iterable, MutableMapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.opcua import structures
+from drivers.opcua.client.custom_types import Shape, StructureField, StructureType, standard_type
 from drivers.opcua.client.dictionary_finder import DictionaryFinder
 from drivers.opcua.client.node_source import targets
-from drivers.opcua.client.own_types import Shape, StructureField, StructureType, standard_type
-from drivers.opcua.client.values import Types, UnfitValue, UnknownType, node_text, plain
+from drivers.opcua.client.values import (
+    Types,
+    UnknownStructureError,
+    ValueConversionError,
+    node_text,
+    to_python_value,
+)
 from drivers.opcua.client.variables import Source, children
 from drivers.opcua.wire.standard_ids import HAS_ENCODING, HAS_SUBTYPE
 from drivers.opcua.wire.status_codes import StatusCode, name_of
@@ -100,10 +106,10 @@ class TypeFinder:
         """
         for _ in range(DEPTH_MAX):
             try:
-                plain(kind, value, self._types)
-            except UnknownType as unknown:
+                to_python_value(kind, value, self._types)
+            except UnknownStructureError as unknown:
                 await self._by_encoding(unknown.encoding, variable)
-            except (UnfitValue, RemoteProtocolError):
+            except (ValueConversionError, RemoteProtocolError):
                 return  # the tag reports the reason
             else:
                 return
@@ -142,7 +148,7 @@ class TypeFinder:
         if not isinstance(type_id := _content(data_type), NodeId):
             status = name_of(data_type.status)
             raise ValueError(f"cannot read the node's data type: {status}")
-        return NodeType(await self.kind_of(type_id), is_array, max(rank, 0))
+        return NodeType(await self.resolve_encoding(type_id), is_array, max(rank, 0))
 
     # From an encoding to its structure
 
@@ -175,7 +181,9 @@ class TypeFinder:
                 return structure
             data_type = await self._owner_among(await self._custom_structures(), encoding)
         try:
-            kind = await self.kind_of(data_type or encoding)  # some servers send the data type's own NodeId
+            kind = await self.resolve_encoding(
+                data_type or encoding
+            )  # some servers send the data type's own NodeId
         except ValueError as error:
             if data_type is not None:
                 return StructureType(await self.name_of(data_type), encoding, problem=str(error))
@@ -224,7 +232,7 @@ class TypeFinder:
 
     # From a data type to its layout
 
-    async def kind_of(self, data_type: NodeId) -> Kind:
+    async def resolve_encoding(self, data_type: NodeId) -> Kind:
         """Return how values of a data type are encoded.
 
         Raises ValueError if the server does not describe the type.
@@ -242,14 +250,14 @@ class TypeFinder:
         if data_type not in self._kinds:
             if depth > DEPTH_MAX:
                 raise ValueError(f"the server nests more than {DEPTH_MAX} structures")
-            kind = await self._built_in(data_type)
+            kind = await self._built_in_base_type(data_type)
             if kind is BuiltInType.EXTENSION_OBJECT and data_type != _STRUCTURE:
                 self._kinds[data_type] = await self._structure(data_type, depth)
             else:
                 self._kinds[data_type] = kind
         return self._kinds[data_type]
 
-    async def _built_in(self, data_type: NodeId) -> BuiltInType:
+    async def _built_in_base_type(self, data_type: NodeId) -> BuiltInType:
         """Return the built-in type from which a data type is derived."""
         ancestor: NodeId | None = data_type
         for _ in range(DEPTH_MAX):

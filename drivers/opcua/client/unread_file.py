@@ -11,8 +11,8 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 SavedMark: TypeAlias = tuple[int | None, bool | int | float | str | None]
 """The stored form of `span.Mark`. The time is null if the server gave none."""

@@ -16,8 +16,14 @@ import msgspec
 
 from drivers.opcua.client.intake import Intake
 from drivers.opcua.client.items import Item
-from drivers.opcua.client.last_values import address_of, go_on, last_stop, read_since, recall
-from drivers.opcua.client.span import Mark, Span, after, mark_of
+from drivers.opcua.client.last_values import (
+    address_of,
+    last_stop,
+    read_since,
+    restore_gaps,
+    restore_last_values,
+)
+from drivers.opcua.client.span import Mark, Span, mark_of, values_after
 from drivers.opcua.client.unread_file import SavedMark, SavedSpan, SavedTag, Unread, UnreadFile
 from drivers.opcua.wire.values import DataValue
 from gateway.core.clock import Clock
@@ -25,10 +31,12 @@ from gateway.core.driver import PastValues
 from gateway.core.errors import StorageError
 from gateway.pipeline.journal.historian import HistoryError
 
-RECALL_S: Final = 10.0  # timeout for journal queries
-COMMIT_S: Final = 5.0  # timeout for the journal to commit the values that were read
-SAVE_S: Final = 5.0  # interval between saves while the history is being read
-FAULT: Final = "cannot save the unread spans of the server's history: they may be lost if the gateway stops"
+QUERY_TIMEOUT_S: Final = 10.0  # timeout for journal queries
+COMMIT_TIMEOUT_S: Final = 5.0  # timeout for the journal to commit the values that were read
+SAVE_INTERVAL_S: Final = 5.0  # interval between saves while the history is being read
+SAVE_ERROR_MESSAGE: Final = (
+    "cannot save the unread spans of the server's history: they may be lost if the gateway stops"
+)
 FILE: Final = "unread-history.json"
 T = TypeVar("T")
 _log = logging.getLogger("gateway.link")
@@ -53,16 +61,16 @@ class UnreadHistory:
         self._history: PastValues | None = None
         self._saved: Unread | None = None  # the previous run's state; kept until the first session
         self._is_new = False
-        self._is_begun = False
+        self._is_started = False
         self._lost_ns: int | None = None  # when values stopped arriving; None while they arrive
         self._behind: Final[set[Item]] = set()  # tags without a live value in this session yet
         self._ends: Final[dict[Item, Mark]] = {}  # the first live value of each tag in this session
         self._server_ns = 0  # start of the session, by the server's clock
         self._written: Unread | None = None  # the state in the file, without appended updates
         self._is_broken = False
-        self._one_by_one: Final = asyncio.Lock()
+        self._file_lock: Final = asyncio.Lock()
 
-    def store_in(self, folder: Path) -> None:
+    def set_state_dir(self, folder: Path) -> None:
         """Keep the file in `folder`, the link's folder in the state directory."""
         self._file = UnreadFile(folder / FILE)
 
@@ -72,21 +80,21 @@ class UnreadHistory:
 
     # Before the first session
 
-    async def begin(self) -> None:
+    async def start(self) -> None:
         """Load the saved state and persist when values stopped, because the server may stay down for this
         whole run.
         """
-        if self._is_begun:
+        if self._is_started:
             return
-        self._is_begun = True
+        self._is_started = True
         started_ns = self._clock.wall_ns()
-        saved = await self._done(
+        saved = await self._run_file_operation(
             self._file.read,
             "cannot load the unread spans of the server's history: they will not be backfilled",
         )
         stopped_ns = None
         if self._history is not None:
-            stopped_ns = await self._asked(last_stop(self._history, started_ns))
+            stopped_ns = await self._query_journal(last_stop(self._history, started_ns))
         self._is_new = saved is None and stopped_ns is None
         if saved is None:
             saved = Unread(at_ns=started_ns, lost_ns=stopped_ns or started_ns)
@@ -95,18 +103,18 @@ class UnreadHistory:
         self._saved, self._lost_ns = saved, saved.lost_ns
         await self._write(saved)
 
-    async def recall(self, server_ns: int) -> None:
+    async def restore(self, server_ns: int) -> None:
         """Restore the tags' gaps from the file and the journal. Has an effect only in the first session."""
         saved, history = self._saved, self._history
         self._saved = self._history = None
         if saved is None:
             return
-        read = None if history is None else await self._asked(read_since(self._items, history, saved))
-        go_on(self._items, saved, read)
+        read = None if history is None else await self._query_journal(read_since(self._items, history, saved))
+        restore_gaps(self._items, saved, read)
         if history is not None:
             ahead_ns = server_ns - self._clock.wall_ns() if server_ns else 0
-            await self._asked(
-                recall(
+            await self._query_journal(
+                restore_last_values(
                     self._items,
                     history,
                     lost_ns=saved.lost_ns or 0,
@@ -117,12 +125,12 @@ class UnreadHistory:
             )
         await self._save()
 
-    async def _asked(self, query: Awaitable[T]) -> T | None:
+    async def _query_journal(self, query: Awaitable[T]) -> T | None:
         try:
-            async with asyncio.timeout(RECALL_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return await query
         except (HistoryError, TimeoutError) as error:
-            reason = str(error) or f"the journal did not respond within {RECALL_S:g} s"
+            reason = str(error) or f"the journal did not respond within {QUERY_TIMEOUT_S:g} s"
             _log.warning(
                 "cannot look up in the journal which values were read before the restart",
                 extra={"link": self._link, "reason": reason},
@@ -131,18 +139,18 @@ class UnreadHistory:
 
     # Between sessions
 
-    async def keep(self) -> None:
+    async def save_before_connect(self) -> None:
         """Save the unread spans. Called before each connection attempt."""
         if self._saved is None:
             await self._save()
 
-    async def let_live(self, server_ns: int) -> None:
+    async def start_live(self, server_ns: int) -> None:
         """Record that live values are about to flow.
 
         `before_live` must be awaited before each is passed on.
         """
         self._server_ns, self._lost_ns = server_ns, None
-        self._behind.update(item for item in self._items if item.is_behind)
+        self._behind.update(item for item in self._items if item.awaits_live_value)
         if self._written is not None:
             await self._add({})
 
@@ -158,7 +166,7 @@ class UnreadHistory:
         if values:
             ends = {
                 item: mark_of(
-                    (after(item_values, self._intake.newest(item), is_known=False) or item_values)[0]
+                    (values_after(item_values, self._intake.newest(item), is_known=False) or item_values)[0]
                 )
                 for item, item_values in values.items()
             }
@@ -168,16 +176,18 @@ class UnreadHistory:
     async def run(self) -> None:
         """Save the progress of the backfill periodically during a session, until cancelled."""
         while True:
-            await asyncio.sleep(SAVE_S)
+            await asyncio.sleep(SAVE_INTERVAL_S)
             if self._written is not None:
                 await self._save()
 
-    def lose(self) -> None:
+    def end_session(self) -> None:
         """Record that the session has ended."""
         if self._lost_ns is None:
             self._lost_ns = self._clock.wall_ns()
         for item, end in self._ends.items():
-            if item.is_behind:  # end the gap of an event tag, because seen event IDs are kept only in memory
+            if (
+                item.awaits_live_value
+            ):  # end the gap of an event tag, because seen event IDs are kept only in memory
                 item.gaps[-1].end = end
         self._behind.clear()
         self._ends.clear()
@@ -185,7 +195,7 @@ class UnreadHistory:
     # Persistence
 
     async def _save(self) -> None:
-        async with self._one_by_one:
+        async with self._file_lock:
             state = Unread(
                 at_ns=self._clock.wall_ns(),
                 lost_ns=self._lost_ns,
@@ -194,43 +204,47 @@ class UnreadHistory:
             before = self._written
             if not state.tags:
                 if before is not None:
-                    await self._done(self._file.remove)
+                    await self._run_file_operation(self._file.remove)
                     self._written = None
             elif before is None or (before.tags, before.lost_ns) != (state.tags, state.lost_ns):
                 with suppress(TimeoutError):  # storage reports its own errors
-                    async with asyncio.timeout(COMMIT_S):
-                        await self._intake.committed()
+                    async with asyncio.timeout(COMMIT_TIMEOUT_S):
+                        await self._intake.wait_committed()
                     await self._write(state)
 
     def _missing(self, item: Item) -> SavedTag | None:
         spans = item.gaps
-        if self._lost_ns is not None and item.source_ns and not item.is_behind:
+        if self._lost_ns is not None and item.source_ns and not item.awaits_live_value:
             spans = [*spans, Span(item.newest)]  # the span that the next session will open
         if not spans:
             return None
         saved_spans = []
         for span in spans:
             end = span.end or self._ends.get(item)
-            saved_spans.append(SavedSpan(_saved(span.begin), None if end is None else _saved(end)))
+            saved_spans.append(
+                SavedSpan(_serialize_mark(span.begin), None if end is None else _serialize_mark(end))
+            )
         return SavedTag(address_of(item), tuple(saved_spans))
 
     async def _write(self, state: Unread) -> None:
-        await self._done(lambda: self._file.write(state))
+        await self._run_file_operation(lambda: self._file.write(state))
         if not self._is_broken:
             self._written = state
 
     async def _add(self, ends: dict[Item, Mark]) -> None:
-        async with self._one_by_one:
+        async with self._file_lock:
             more = Unread(
                 at_ns=self._clock.wall_ns(),
-                ends={item.point.name: _saved(end) for item, end in ends.items()},
+                ends={item.point.name: _serialize_mark(end) for item, end in ends.items()},
             )
             if self._written is not None:  # otherwise there is no file, because nothing is unread
-                await self._done(lambda: self._file.add(more))
+                await self._run_file_operation(lambda: self._file.add(more))
                 self._written = msgspec.structs.replace(self._written, lost_ns=None)
             self._ends.update(ends)
 
-    async def _done(self, work: Callable[[], T], error_message: str = FAULT) -> T | None:
+    async def _run_file_operation(
+        self, work: Callable[[], T], error_message: str = SAVE_ERROR_MESSAGE
+    ) -> T | None:
         """Run a file operation in a thread. On a storage error, log it and return None.
 
         Cancellation waits for the operation, so that a replacement driver finds it completed.
@@ -250,5 +264,5 @@ class UnreadHistory:
         return result
 
 
-def _saved(mark: Mark) -> SavedMark:
+def _serialize_mark(mark: Mark) -> SavedMark:
     return None if mark.time_ns == math.inf else int(mark.time_ns), mark.value

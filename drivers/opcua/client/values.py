@@ -11,11 +11,11 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from drivers.opcua.client.custom_types import StructureType, read_structure
 from drivers.opcua.client.matrices import nest
-from drivers.opcua.client.own_types import StructureType, read_structure
-from drivers.opcua.quality import quality_of
+from drivers.opcua.quality import status_to_quality
 from drivers.opcua.structures import Structure, decode_extension
-from drivers.opcua.wire.binary import BROKEN, EPOCH_TICKS, TICKS_MAX
+from drivers.opcua.wire.binary import CODEC_ERRORS, EPOCH_TICKS, TICKS_MAX
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.structure_source import find_definition
 from drivers.opcua.wire.values import (
@@ -30,9 +30,9 @@ from drivers.opcua.wire.values import (
 )
 from gateway.core import quality as q
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
-from gateway.core.single import shortest_singles
 
 Types: TypeAlias = Mapping[NodeId, StructureType | str]
 """The server's custom structure types by encoding.
@@ -49,9 +49,9 @@ NEVER_TEXT: Final = "9999-12-31T23:59:59Z"  # represents this time and all later
 REPLACEMENT: Final = "\N{REPLACEMENT CHARACTER}"  # the codec substitutes it for bytes that are not UTF-8
 _YEAR_10000_NS: Final = 253_402_300_800 * 10**9
 _INVALID: Final = q.BAD | q.INVALID
-_DOUBTFUL: Final = q.UNCERTAIN | q.INVALID
+_UNCERTAIN_INVALID: Final = q.UNCERTAIN | q.INVALID
 _WRONG_TYPE: Final = q.BAD | q.CONFIG_FAULT
-WHOLE: Final = {
+INTEGER_RANGES: Final = {
     BuiltInType.SBYTE: (-(1 << 7), (1 << 7) - 1),
     BuiltInType.BYTE: (0, (1 << 8) - 1),
     BuiltInType.INT16: (-(1 << 15), (1 << 15) - 1),
@@ -66,9 +66,9 @@ _KINDS: Final = {
     "Float": BuiltInType.FLOAT,
     "StatusCode": BuiltInType.STATUS_CODE,
 }
-_NUMBERS: Final = frozenset({*WHOLE, BuiltInType.FLOAT, BuiltInType.DOUBLE})
+_NUMBERS: Final = frozenset({*INTEGER_RANGES, BuiltInType.FLOAT, BuiltInType.DOUBLE})
 # for scalars
-_UNCONVERTED: Final = {BuiltInType.BOOLEAN: ValueType.BOOL} | dict.fromkeys(WHOLE, ValueType.INT)
+_UNCONVERTED: Final = {BuiltInType.BOOLEAN: ValueType.BOOL} | dict.fromkeys(INTEGER_RANGES, ValueType.INT)
 _EMPTY: Final[dict[BuiltInType, Value]] = {  # null and empty mean the same for these types
     BuiltInType.STRING: "",
     BuiltInType.XML_ELEMENT: "",
@@ -86,12 +86,12 @@ class TagValue(NamedTuple):
     reason: str = ""
 
 
-def shown(kind: ValueType, data: DataValue, types: Types = NO_TYPES) -> TagValue:
+def to_tag_value(kind: ValueType, data: DataValue, types: Types = NO_TYPES) -> TagValue:
     """Convert a DataValue to a tag value of type `kind`.
 
     If the status is bad, any value sent with it is dropped.
     """
-    quality = quality_of(data.status) if data.status else q.GOOD
+    quality = status_to_quality(data.status) if data.status else q.GOOD
     if quality & q.BAD:
         return TagValue(None, quality, _UNDECODABLE if data.status == StatusCode.BadDecodingError else "")
     variant = data.value
@@ -110,13 +110,13 @@ def shown(kind: ValueType, data: DataValue, types: Types = NO_TYPES) -> TagValue
     elif _UNCONVERTED.get(variant.type) is kind and isinstance(variant.value, int):
         return TagValue(variant.value, quality)
     try:
-        value = _READ[kind](variant, types)
-    except UnfitValue as error:
+        value = _CONVERTERS[kind](variant, types)
+    except ValueConversionError as error:
         return TagValue(None, error.quality, str(error))
     except RemoteProtocolError as error:
         return TagValue(None, _WRONG_TYPE, str(error))
     if variant.type not in _NUMBERS and _has_lost_characters(value):
-        return TagValue(value, q.worst(quality, _DOUBTFUL), _NOT_UTF8)
+        return TagValue(value, q.worst(quality, _UNCERTAIN_INVALID), _NOT_UTF8)
     return TagValue(value, quality)
 
 
@@ -125,7 +125,9 @@ def _null(kind: ValueType, variant: Variant | None, quality: Quality) -> TagValu
     if variant is not None and variant.type in _EMPTY:
         if tag_type(variant.type) != kind.value:
             return TagValue(
-                None, _WRONG_TYPE, f"the server's type is {variant.type.name}: set {_advice(variant.type)}"
+                None,
+                _WRONG_TYPE,
+                f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}",
             )
         return TagValue(_EMPTY[variant.type], quality)
     if variant is not None and variant.type is BuiltInType.DATE_TIME:
@@ -144,35 +146,35 @@ def event_value(fields: Iterable[tuple[str, Variant]], types: Types) -> TagValue
     event, reason = dict[str, Value](), ""
     for name, variant in fields:
         try:
-            event[name] = plain(BuiltInType.VARIANT, variant, types)
-        except (UnfitValue, RemoteProtocolError) as error:
+            event[name] = to_python_value(BuiltInType.VARIANT, variant, types)
+        except (ValueConversionError, RemoteProtocolError) as error:
             event[name], reason = None, f"{name}: {error}"
     if not reason and _has_lost_characters(event):
         reason = _NOT_UTF8
-    return TagValue(event, _DOUBTFUL if reason else q.GOOD, reason)
+    return TagValue(event, _UNCERTAIN_INVALID if reason else q.GOOD, reason)
 
 
-def field_shown(value: Variant, types: Types) -> Value:
+def value_or_error(value: Variant, types: Types) -> Value:
     """Convert a Variant to a tag value, or return the error message if it cannot be converted."""
     try:
-        return plain(BuiltInType.VARIANT, value, types)
-    except (UnfitValue, RemoteProtocolError) as error:
+        return to_python_value(BuiltInType.VARIANT, value, types)
+    except (ValueConversionError, RemoteProtocolError) as error:
         return str(error)
 
 
-class UnfitValue(Exception):
+class ValueConversionError(Exception):
     """The server's value does not match the tag's type, or cannot be decoded."""
 
     quality: Quality = _WRONG_TYPE  # the quality to give the tag
 
 
-class InvalidValueError(UnfitValue):
+class InvalidValueError(ValueConversionError):
     """The value has the expected type, but cannot be represented."""
 
     quality = _INVALID
 
 
-class UnknownType(UnfitValue):
+class UnknownStructureError(ValueConversionError):
     """The value is a structure whose type has not been looked up yet."""
 
     def __init__(self, encoding: NodeId) -> None:
@@ -180,73 +182,84 @@ class UnknownType(UnfitValue):
         self.encoding: Final = encoding
 
 
-def _single(variant: Variant) -> Any:
+def _require_scalar(variant: Variant) -> Any:
     if variant.is_array:
-        raise UnfitValue(f"the value is an array of {variant.type.name}: set type: structure")
+        raise ValueConversionError(f"the value is an array of {variant.type.name}: set type: structure")
     return variant.value
 
 
-def _number(variant: Variant, _types: Types) -> Value:
-    _single(variant)
-    if variant.type in WHOLE:
-        raise UnfitValue(
-            f"the server's {variant.type.name} value would be rounded as a float: set {_advice(variant.type)}"
+def _reject_as_float(variant: Variant, _types: Types) -> Value:
+    _require_scalar(variant)
+    if variant.type in INTEGER_RANGES:
+        raise ValueConversionError(
+            f"the server's {variant.type.name} value would be rounded as a float: "
+            f"set {_type_setting(variant.type)}"
         )
-    raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+    raise ValueConversionError(f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}")
 
 
-def _whole(variant: Variant, _types: Types) -> Value:
-    value = _single(variant)
-    if variant.type not in WHOLE:
-        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+def _to_int(variant: Variant, _types: Types) -> Value:
+    value = _require_scalar(variant)
+    if variant.type not in INTEGER_RANGES:
+        raise ValueConversionError(
+            f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}"
+        )
     return int(value)
 
 
-def _switch(variant: Variant, _types: Types) -> Value:
-    value = _single(variant)
+def _to_bool(variant: Variant, _types: Types) -> Value:
+    value = _require_scalar(variant)
     if variant.type is not BuiltInType.BOOLEAN:
-        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+        raise ValueConversionError(
+            f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}"
+        )
     return bool(value)
 
 
 def _text(variant: Variant, types: Types) -> Value:
-    value = plain(variant.type, _single(variant), types)
+    value = to_python_value(variant.type, _require_scalar(variant), types)
     if not isinstance(value, str):
-        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+        raise ValueConversionError(
+            f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}"
+        )
     return value
 
 
-def _octets(variant: Variant, _types: Types) -> Value:
-    value = _single(variant)
+def _to_bytes(variant: Variant, _types: Types) -> Value:
+    value = _require_scalar(variant)
     if not isinstance(value, bytes):
-        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+        raise ValueConversionError(
+            f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}"
+        )
     return value
 
 
 def _structure(variant: Variant, types: Types) -> Value:
     if variant.is_array:
         return _array(variant, types)
-    converted = plain(variant.type, variant.value, types)
+    converted = to_python_value(variant.type, variant.value, types)
     if not isinstance(converted, dict):
-        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+        raise ValueConversionError(
+            f"the server's type is {variant.type.name}: set {_type_setting(variant.type)}"
+        )
     return converted
 
 
 def _array(variant: Variant, types: Types) -> Value:
     kind, values, dimensions = variant
-    elements = [plain(kind, element, types) for element in values]
+    elements = [to_python_value(kind, element, types) for element in values]
     try:
         return elements if dimensions is None else nest(elements, dimensions)
     except ValueError as error:
         raise InvalidValueError(str(error)) from None
 
 
-_READ: Final[dict[ValueType, Callable[[Variant, Types], Value]]] = {
-    ValueType.FLOAT: _number,
-    ValueType.INT: _whole,
-    ValueType.BOOL: _switch,
+_CONVERTERS: Final[dict[ValueType, Callable[[Variant, Types], Value]]] = {
+    ValueType.FLOAT: _reject_as_float,
+    ValueType.INT: _to_int,
+    ValueType.BOOL: _to_bool,
     ValueType.STRING: _text,
-    ValueType.BYTES: _octets,
+    ValueType.BYTES: _to_bytes,
     ValueType.STRUCTURE: _structure,
 }
 
@@ -257,19 +270,21 @@ def tag_type(kind: BuiltInType, *, is_array: bool = False) -> str:
         return "structure"
     if kind is BuiltInType.BOOLEAN:
         return "bool"
-    if kind in WHOLE:
+    if kind in INTEGER_RANGES:
         return "int"
     if kind in _NUMBERS:
         return "float"
     return "bytes" if kind is BuiltInType.BYTE_STRING else "string"
 
 
-def _advice(kind: BuiltInType) -> str:
+def _type_setting(kind: BuiltInType) -> str:
     return f"type: {tag_type(kind)}"
 
 
-def plain(kind: BuiltInType, value: Any, types: Types = NO_TYPES) -> Value:
-    """Convert a value of any OPC UA type to a tag value. A structure becomes a dict. Raises `UnfitValue`."""
+def to_python_value(kind: BuiltInType, value: Any, types: Types = NO_TYPES) -> Value:
+    """Convert a value of any OPC UA type to a tag value. A structure becomes a dict. Raises
+    `ValueConversionError`.
+    """
     if isinstance(value, float):
         if not math.isfinite(value):
             return None
@@ -283,14 +298,14 @@ def plain(kind: BuiltInType, value: Any, types: Types = NO_TYPES) -> Value:
     if value is None or isinstance(value, bool | int | str | bytes):
         return value
     if isinstance(value, ExtensionObject | Structure):
-        return _fields_of(value, types)
+        return _decode_structure_fields(value, types)
     if isinstance(value, Variant):
-        return _array(value, types) if value.is_array else plain(value.type, value.value, types)
+        return _array(value, types) if value.is_array else to_python_value(value.type, value.value, types)
     if isinstance(value, DataValue):
         return (
             None
             if value.value is None or value.status & BAD
-            else plain(BuiltInType.VARIANT, value.value, types)
+            else to_python_value(BuiltInType.VARIANT, value.value, types)
         )
     return _name(value)
 
@@ -322,23 +337,23 @@ def node_text(node: NodeId) -> str:
     return f"{f'ns={namespace};' if namespace else ''}{kind}={text}"
 
 
-def _fields_of(value: ExtensionObject | Structure, types: Types) -> Value:
+def _decode_structure_fields(value: ExtensionObject | Structure, types: Types) -> Value:
     decoded = decode_extension(value) if isinstance(value, ExtensionObject) else value
     if isinstance(decoded, Structure):
         return _standard_fields(decoded, types)
     if decoded.is_xml:
-        raise UnfitValue("a structure in XML encoding, expected the binary encoding")
+        raise ValueConversionError("a structure in XML encoding, expected the binary encoding")
     kind = types.get(decoded.type_id)
     if kind is None:
-        raise UnknownType(decoded.type_id)
+        raise UnknownStructureError(decoded.type_id)
     if isinstance(kind, str):
-        raise UnfitValue(f"a structure of type {kind}, which the server does not describe")
+        raise ValueConversionError(f"a structure of type {kind}, which the server does not describe")
     try:
         return read_structure(
-            kind, decoded.body or b"", lambda each, field_value: plain(each, field_value, types)
+            kind, decoded.body or b"", lambda each, field_value: to_python_value(each, field_value, types)
         )
-    except BROKEN as error:
-        raise UnfitValue(f"cannot decode a structure of type {kind.name}: {error}") from error
+    except CODEC_ERRORS as error:
+        raise ValueConversionError(f"cannot decode a structure of type {kind.name}: {error}") from error
 
 
 def _standard_fields(structure: Structure, types: Types) -> Value:
@@ -348,9 +363,9 @@ def _standard_fields(structure: Structure, types: Types) -> Value:
     for field in definition.fields:
         kind, value = _KINDS.get(field.type, BuiltInType.NULL), getattr(structure, field.name)
         fields[field.name] = (
-            [plain(kind, element, types) for element in value]
+            [to_python_value(kind, element, types) for element in value]
             if field.is_array
-            else plain(kind, value, types)
+            else to_python_value(kind, value, types)
         )
     return fields
 

@@ -17,7 +17,7 @@ from drivers.opcua.wire.values import BuiltInType, DataValue, ExtensionObject, L
 from gateway.core.errors import RemoteProtocolError
 
 
-class Answers(NamedTuple):
+class VariableDetails(NamedTuple):
     """The namespaces, types and values that were read from a server for its variables and
     their properties.
     """
@@ -29,7 +29,7 @@ class Answers(NamedTuple):
     untyped: frozenset[NodeId] = frozenset()  # variables that allow any type, if the caller has checked that
 
 
-async def ask_about(source: Source, variables: Iterable[Variable]) -> Answers:
+async def read_details(source: Source, variables: Iterable[Variable]) -> VariableDetails:
     """Read the values, properties and types of these variables. Raises `GatewayError`."""
     listed = [*variables]
     (names,) = await source.read([NAMESPACES])
@@ -41,21 +41,21 @@ async def ask_about(source: Source, variables: Iterable[Variable]) -> Answers:
         if value is not None and value.type:
             types[variable.node] = tag_type(value.type, is_array=value.is_array)
     empty = [variable.node for variable in listed if variable.node not in types]
-    return Answers(_plain(names) or [], types | await _declared(source, empty), values)
+    return VariableDetails(_raw_value(names) or [], types | await _declared_types(source, empty), values)
 
 
-async def _declared(source: Source, nodes: Sequence[NodeId]) -> dict[NodeId, str]:
+async def _declared_types(source: Source, nodes: Sequence[NodeId]) -> dict[NodeId, str]:
     """Return the tag types that follow from DataType and ValueRank, for variables that currently have no
     value.
     """
     finder, tag_types = TypeFinder(source, {}), dict[NodeId, str]()
     data_types = await source.read(nodes, attribute=DATA_TYPE)
     ranks = await source.read(nodes, attribute=VALUE_RANK)
-    for node, data_type, rank in zip(nodes, map(_plain, data_types), map(_plain, ranks), strict=True):
+    for node, data_type, rank in zip(nodes, map(_raw_value, data_types), map(_raw_value, ranks), strict=True):
         if not isinstance(data_type, NodeId):
             continue
         try:
-            kind = await finder.kind_of(data_type)
+            kind = await finder.resolve_encoding(data_type)
         except ValueError:
             continue  # the tag will report the error
         kind = kind if isinstance(kind, BuiltInType) else BuiltInType.EXTENSION_OBJECT
@@ -64,13 +64,13 @@ async def _declared(source: Source, nodes: Sequence[NodeId]) -> dict[NodeId, str
     return tag_types
 
 
-def keys_of(variable: Variable, details: Answers) -> dict[str, Any]:
+def tag_config_keys(variable: Variable, details: VariableDetails) -> dict[str, Any]:
     """Return the configuration keys of a variable's tag, except for `at`."""
     kind, keys = details.types.get(variable.node, details.default_type), dict[str, Any]()
     if kind != "float":
         keys["type"] = kind
     for node in variable.properties.values():
-        property_value = _plain(details.values[node])
+        property_value = _raw_value(details.values[node])
         if isinstance(property_value, ExtensionObject):
             with suppress(RemoteProtocolError):  # a malformed property only loses its own key
                 property_value = structures.decode_extension(property_value)
@@ -88,7 +88,7 @@ def keys_of(variable: Variable, details: Answers) -> dict[str, Any]:
     return keys
 
 
-def _plain(data: DataValue) -> Any:
+def _raw_value(data: DataValue) -> Any:
     return None if data.value is None else data.value.value
 
 

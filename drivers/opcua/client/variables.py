@@ -18,7 +18,7 @@ NODES_MAX: Final = 200_000
 _CONDITION: Final = 2782
 _PROPERTY_TYPE: Final = NodeId(0, 68)
 # properties that are useful for a tag
-_TOLD: Final = frozenset({"EngineeringUnits", "EURange", "EnumStrings"})
+_TAG_PROPERTIES: Final = frozenset({"EngineeringUnits", "EURange", "EnumStrings"})
 
 
 class ManyNodes(Protocol):
@@ -81,17 +81,17 @@ async def browse_all(source: ManyNodes, glob: PathGlob, *, root: NodeId = OBJECT
                 node, names = reference.node_id.node_id, (*level[parent], reference.browse_name.name or "")
                 is_variable = reference.node_class == structures.NodeClass.VARIABLE
                 if is_variable and reference.type_definition.node_id == _PROPERTY_TYPE:
-                    if parent in variables and names[-1] in _TOLD:
+                    if parent in variables and names[-1] in _TAG_PROPERTIES:
                         variables[parent].properties[names[-1]] = node
                 elif is_variable or reference.node_class == structures.NodeClass.OBJECT:
-                    if is_variable and node not in variables and glob.fits(names):
+                    if is_variable and node not in variables and glob.matches(names):
                         variables[node] = Variable(node, names, {})
                         next_level[node] = names  # browse it to find its properties
                     if node not in seen:
                         seen.add(node)
                         if not is_variable:
                             objects[names] = Branch(node, reference.type_definition.node_id)
-                        if glob.leads_on(names):
+                        if glob.may_match_below(names):
                             next_level[node] = names
         level = next_level
     return Browsed([*variables.values()], objects)

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from asyncua import ua
 
-from drivers.opcua.client.encodable import variant_of
+from drivers.opcua.client.encodable import to_variant
 from drivers.opcua.client.library_values import library_variant
 from drivers.opcua.client.outcomes import check_status, send
 from drivers.opcua.client.session import ServerSession, library_id
@@ -22,15 +22,15 @@ class Writer:
     def __init__(self, session: ServerSession, types: TypeFinder) -> None:
         self._session: Final = session
         self._types: Final = types
-        self._of_nodes: Final[dict[NodeId, NodeType]] = {}
+        self._node_types: Final[dict[NodeId, NodeType]] = {}
 
     async def prepare(self, node: NodeId, value: Value) -> ua.Variant:
         """Convert a value to the node's type. Raises ValueError if that is not possible."""
-        node_type = self._of_nodes.get(node)
+        node_type = self._node_types.get(node)
         if node_type is None:
-            node_type = self._of_nodes[node] = await self._types.node_type(node)
+            node_type = self._node_types[node] = await self._types.node_type(node)
         return library_variant(
-            variant_of(node_type.kind, value, is_array=node_type.is_array, rank=node_type.rank)
+            to_variant(node_type.kind, value, is_array=node_type.is_array, rank=node_type.rank)
         )
 
     async def write(self, node: NodeId, prepared: ua.Variant) -> None:
@@ -45,5 +45,5 @@ class Writer:
         ]
         status = await send(self._session, request)
         if status & BAD:
-            self._of_nodes.pop(node, None)  # a program download may have changed the type
+            self._node_types.pop(node, None)  # a program download may have changed the type
         check_status(status)

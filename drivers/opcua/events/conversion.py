@@ -23,7 +23,7 @@ _RANGES: Final = {
 _NODE_ID: Final = re.compile(r"(?:ns=([0-9]{1,5});)?([is])=(.{1,4096})", re.ASCII | re.DOTALL)
 
 
-def converted(value: Variant, kind: int) -> Variant | None:
+def convert_value(value: Variant, kind: int) -> Variant | None:
     """Convert a value to another built-in type. Return None if that is not possible."""
     if value.type == kind:
         return value
@@ -34,13 +34,13 @@ def converted(value: Variant, kind: int) -> Variant | None:
     return None if result is None else Variant(BuiltInType(kind), result)
 
 
-def alike(first: Variant, second: Variant) -> tuple[Any, Any] | None:
+def to_common_type(first: Variant, second: Variant) -> tuple[Any, Any] | None:
     """Return both values converted to a common type for comparison, or None if there is no common type."""
     if first.type is not second.type:
         if first.type not in PRECEDENCE or second.type not in PRECEDENCE:
             return None
         kind = min(first.type, second.type, key=PRECEDENCE.index)
-        left, right = converted(first, kind), converted(second, kind)
+        left, right = convert_value(first, kind), convert_value(second, kind)
         if left is None or right is None:
             return None
         first, second = left, right

@@ -21,9 +21,9 @@ from drivers.opcua.events.event import (
 )
 from drivers.opcua.events.event_items import PREPARING, EventFilter, EventItem
 from drivers.opcua.history.past_events import EventRecorder
-from drivers.opcua.nodes.point_nodes import own
+from drivers.opcua.nodes.point_nodes import gateway_node_id
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.items import MonitoredItem
-from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.standard_ids import SERVER
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
@@ -35,8 +35,8 @@ from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot
 
 VALUE: Final = 13
-WAITING_MAX: Final = 10_000  # maximum events queued between two distributions
-REFRESHED_AT_ONCE: Final = 20  # states refreshed before yielding to the event loop; takes a few ms
+QUEUED_EVENTS_MAX: Final = 10_000  # maximum events queued between two distributions
+REFRESH_BATCH_SIZE: Final = 20  # states refreshed before yielding to the event loop; takes a few ms
 _DONE: Final = {Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED}
 
 
@@ -53,7 +53,7 @@ class StateEvents(Protocol):
         """Return the event that reports a state to clients."""
 
 
-class _Told(NamedTuple):
+class _EncodedState(NamedTuple):
     """A condition's state, encoded for one client with the filter that the client had at that time."""
 
     state: Any  # kept alive so that its id() is not reused
@@ -91,30 +91,30 @@ class EventHub:
 
     def watch(self, snapshots: Iterable[Snapshot]) -> None:
         """Set the snapshots to watch for devices that lose communication."""
-        self._stop()
+        self._stop_watching()
         self._snapshots = tuple(snapshots)
         if self._is_needed:
-            self._begin()
+            self._start_watching()
 
     @property
     def _is_needed(self) -> bool:
         return bool(self._items) or self._recorder.is_on
 
-    def tell_states(self, conditions: StateEvents) -> None:
+    def set_conditions(self, conditions: StateEvents) -> None:
         """Set the source of condition events."""
-        self._stop()
+        self._stop_watching()
         self._conditions = conditions
         if self._is_needed:
-            self._begin()
+            self._start_watching()
 
     # Items
 
     def add(self, device: str, item: EventItem) -> None:
         """Start delivering events to an item."""
         if not self._is_needed:
-            self._begin()
+            self._start_watching()
         self.distribute()
-        item.overflow = item.events.encoded(
+        item.overflow = item.events.encode_fields(
             self._event(QUEUE_OVERFLOW, SERVER, "Server", "events were lost: the queue was full", 500)
         )
         self._items.setdefault(device, {})[item] = None
@@ -128,7 +128,7 @@ class EventHub:
         if not self._items:
             self._waiting.clear()
         if not self._is_needed:
-            self._stop()
+            self._stop_watching()
 
     def report(self, event: Event, *, is_audit: bool = False) -> None:
         """Record and queue an event.
@@ -136,7 +136,7 @@ class EventHub:
         It is distributed when subscriptions publish, so the caller is not delayed.
         """
         self._recorder.record(event, is_audit=is_audit)
-        if len(self._waiting) >= WAITING_MAX:
+        if len(self._waiting) >= QUEUED_EVENTS_MAX:
             self._has_lost = True
         elif self._items:
             self._waiting.append((event, is_audit))
@@ -147,8 +147,8 @@ class EventHub:
         for event, is_audit in waiting:
             for device in {"", event.origin}:
                 for item in self._items.get(device, ()):
-                    if (not is_audit or item.sees_audit()) and item.events.wants(event):
-                        item.push(item.events.encoded(event))
+                    if (not is_audit or item.sees_audit()) and item.events.matches(event):
+                        item.push(item.events.encode_fields(event))
         if self._has_lost:
             self._has_lost = False
             for items in self._items.values():
@@ -159,16 +159,17 @@ class EventHub:
         """Resend each condition's state to these items, between RefreshStart and RefreshEnd events (Part 9,
         4.5).
 
-        Raises `Refused` if `items` is empty or a previous refresh of one of them is still in progress.
+        Raises `SubscriptionError` if `items` is empty or a previous refresh of one of them is still in
+        progress.
         """
         if not items:
-            raise Refused(StatusCode.BadNothingToDo)
+            raise SubscriptionError(StatusCode.BadNothingToDo)
         if any(item.is_refreshing for item in items):
-            raise Refused(StatusCode.BadRefreshInProgress)
+            raise SubscriptionError(StatusCode.BadRefreshInProgress)
         for item in items:
             item.refreshed = PREPARING
         try:
-            prepared = await self._tell_in_turns(items)
+            prepared = await self._encode_states(items)
         finally:
             for item in items:
                 item.refreshed = b""
@@ -180,41 +181,43 @@ class EventHub:
             if self._has(item):  # it was not removed in the meantime
                 cached = [prepared.get((item, id(retained_state))) for retained_state in states]
                 encoded = [
-                    self._told_again(item, state)
+                    self._encode_state(item, state)
                     if entry is None or entry.events is not item.events
                     else entry.encoded
                     for state, entry in zip(states, cached, strict=True)
                 ]
-                item.refresh([item.events.encoded(start), *filter(None, encoded), item.events.encoded(end)])
+                item.refresh(
+                    [item.events.encode_fields(start), *filter(None, encoded), item.events.encode_fields(end)]
+                )
 
-    async def _tell_in_turns(self, items: Sequence[EventItem]) -> dict[tuple[EventItem, int], _Told]:
+    async def _encode_states(self, items: Sequence[EventItem]) -> dict[tuple[EventItem, int], _EncodedState]:
         """Encode each retained state for each item, keyed by item and id(state), yielding to the event loop
         in between.
 
         A state that changes in the meantime is a new object, which the caller encodes at the end.
         """
-        prepared: dict[tuple[EventItem, int], _Told] = {}
+        prepared: dict[tuple[EventItem, int], _EncodedState] = {}
         for index, state in enumerate(() if self._conditions is None else self._conditions.retained()):
-            if index % REFRESHED_AT_ONCE == REFRESHED_AT_ONCE - 1:
+            if index % REFRESH_BATCH_SIZE == REFRESH_BATCH_SIZE - 1:
                 await asyncio.sleep(0)
             for item in items:
-                prepared[item, id(state)] = _Told(state, item.events, self._told_again(item, state))
+                prepared[item, id(state)] = _EncodedState(state, item.events, self._encode_state(item, state))
         return prepared
 
-    def _told_again(self, item: EventItem, state: Any) -> bytes:
+    def _encode_state(self, item: EventItem, state: Any) -> bytes:
         """Return a state's event encoded for an item, or empty bytes if the item's filter rejects it."""
         assert self._conditions is not None  # the state came from it
         assert isinstance(item.source, EventSource)  # the item and its source are created together
         event = self._conditions.event(state)
-        matches = item.source.device in {"", event.origin} and item.events.wants(event)
-        return item.events.encoded(event) if matches else b""
+        matches = item.source.device in {"", event.origin} and item.events.matches(event)
+        return item.events.encode_fields(event) if matches else b""
 
     def _has(self, item: EventItem) -> bool:
         return any(item in device_items for device_items in self._items.values())
 
     # Event producers
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
         """Report an audit event for a command to a tag, from any source."""
         if not self._is_needed:
             return
@@ -223,7 +226,7 @@ class EventHub:
         text = f"{command.target} = {command.value!r}: {outcome}"
         event = self._event(
             AUDIT_WRITE,
-            own(command.target),
+            gateway_node_id(command.target),
             "Attribute/Write",
             text,
             100 if is_done else 500,
@@ -236,7 +239,7 @@ class EventHub:
         )
         self.report(event, is_audit=True)
 
-    def changed(self) -> None:
+    def report_model_change(self) -> None:
         """Report that a reload has changed the points.
 
         Alarms may have been removed with their points, so every client is told to refresh its list,
@@ -254,26 +257,26 @@ class EventHub:
             )
             for items in self._items.values():
                 for item in items:
-                    item.push(item.events.encoded(event))
+                    item.push(item.events.encode_fields(event))
 
     def warn(self, text: str) -> None:
         """Report a system event about a server problem that needs the operator's attention."""
         self.report(self._event(SYSTEM, SERVER, "Server", text, 500))
 
-    def _begin(self) -> None:
+    def _start_watching(self) -> None:
         self._lost = {}
         for current_snapshot in self._snapshots:
             if _is_lost(current_snapshot.quality):
                 self._lost.setdefault(current_snapshot.layout.device, set()).add(current_snapshot.layout)
         self._watched = tuple(
-            [(snapshot, partial(self._look, snapshot.layout)) for snapshot in self._snapshots]
+            [(snapshot, partial(self._on_batch, snapshot.layout)) for snapshot in self._snapshots]
         )
         for snapshot, watcher in self._watched:
             snapshot.watchers += (watcher,)
         if self._conditions is not None:
             self._stop_conditions = self._conditions.watch(self.report)
 
-    def _stop(self) -> None:
+    def _stop_watching(self) -> None:
         for snapshot, watcher in self._watched:
             snapshot.watchers = tuple([other for other in snapshot.watchers if other is not watcher])
         self._watched = ()
@@ -281,7 +284,7 @@ class EventHub:
             self._stop_conditions()
             self._stop_conditions = None
 
-    def _look(self, layout: Layout, batch: Batch) -> None:
+    def _on_batch(self, layout: Layout, batch: Batch) -> None:
         """Report when a device loses or regains communication.
 
         Called for each batch, so the no-change case is fast.
@@ -300,10 +303,12 @@ class EventHub:
             return
         if is_lost:
             event = self._event(
-                DEVICE_FAILURE, own(device), device, f"{device} is not responding", 900, device
+                DEVICE_FAILURE, gateway_node_id(device), device, f"{device} is not responding", 900, device
             )
         else:
-            event = self._event(SYSTEM, own(device), device, f"{device} is responding again", 100, device)
+            event = self._event(
+                SYSTEM, gateway_node_id(device), device, f"{device} is responding again", 100, device
+            )
         self.report(event)
 
     def _event(

@@ -8,8 +8,8 @@ from typing import Any, Final
 from drivers.opcua import structures
 from drivers.opcua.events.event import BASE, Event
 from drivers.opcua.events.where_clause import IsSubtype, Operand, WhereClause, field
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.items import MonitoredItem
-from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.binary import write_array
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_VARIANT, BuiltInType, Variant
@@ -24,9 +24,9 @@ class EventFilter:
     """A compiled event filter. `result` reports which select clauses can never yield a value."""
 
     def __init__(self, event_filter: structures.EventFilter, is_subtype: IsSubtype) -> None:
-        """Compile a filter. Raises `Refused` if it is invalid."""
+        """Compile a filter. Raises `SubscriptionError` if it is invalid."""
         if not event_filter.select_clauses or len(event_filter.select_clauses) > FIELDS_MAX:
-            raise Refused(StatusCode.BadEventFilterInvalid)
+            raise SubscriptionError(StatusCode.BadEventFilterInvalid)
         self._fields: Final[Sequence[Operand]] = [
             field(clause, is_subtype) for clause in event_filter.select_clauses
         ]
@@ -40,7 +40,7 @@ class EventFilter:
             ]
         )
 
-    def wants(self, event: Event) -> bool:
+    def matches(self, event: Event) -> bool:
         """Return whether an event passes the where clause."""
         return self._where.passes(event)
 
@@ -48,7 +48,7 @@ class EventFilter:
         """Return the selected fields of an event."""
         return [operand(event) or NULL_VARIANT for operand in self._fields]
 
-    def encoded(self, event: Event) -> bytes:
+    def encode_fields(self, event: Event) -> bytes:
         """Return the selected fields of an event, encoded as an array of Variants."""
         parts: list[bytes] = []
         write_array(BuiltInType.VARIANT, self.fields(event), parts.append)
@@ -112,10 +112,10 @@ class EventItem(MonitoredItem):
         if len(self.queue) > size:
             self.queue[: len(self.queue) - size + 1] = [self.overflow]
 
-    def repeat(self) -> None:
+    def resend(self) -> None:
         """Do nothing: events are never resent as initial values."""
 
 
-def event_queue(requested: int, most: int) -> int:
+def event_queue_size(requested: int, most: int) -> int:
     """Return the revised queue size for an event item."""
     return max(2, min(QUEUE_DEFAULT if requested <= 1 or requested >= 0xFFFF_FFFF else requested, most))

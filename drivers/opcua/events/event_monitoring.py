@@ -9,7 +9,7 @@ from drivers.opcua.events.event_hub import EventHub, EventSource
 from drivers.opcua.events.event_items import EventFilter
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.point_nodes import NAMESPACE, SITE
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
 
@@ -24,23 +24,23 @@ class EventMonitoring:
     def source(self, node_id: NodeId) -> EventSource:
         """Return the event source for a notifier node.
 
-        Raises `Refused` if the node is unknown or has no events.
+        Raises `SubscriptionError` if the node is unknown or has no events.
         """
         node = self._space.find(node_id)
         if node is None:
-            raise Refused(StatusCode.BadNodeIdUnknown)
+            raise SubscriptionError(StatusCode.BadNodeIdUnknown)
         if not node.event_notifier:
-            raise Refused(StatusCode.BadAttributeIdInvalid)
-        return self._hub.source(notifier_of(node_id))
+            raise SubscriptionError(StatusCode.BadAttributeIdInvalid)
+        return self._hub.source(notifier_device(node_id))
 
     def filter(self, requested: object) -> EventFilter:
-        """Compile a client's event filter. Raises `Refused` if it is not a valid EventFilter."""
+        """Compile a client's event filter. Raises `SubscriptionError` if it is not a valid EventFilter."""
         if not isinstance(requested, structures.EventFilter):
-            raise Refused(StatusCode.BadEventFilterInvalid)
+            raise SubscriptionError(StatusCode.BadEventFilterInvalid)
         return EventFilter(requested, self._space.is_subtype)
 
 
-def notifier_of(node_id: NodeId) -> str:
+def notifier_device(node_id: NodeId) -> str:
     """Return the device whose events a node reports, or an empty string if it reports all events."""
     namespace, identifier = node_id
     return str(identifier) if namespace == NAMESPACE and identifier != SITE else ""

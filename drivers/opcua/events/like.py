@@ -53,7 +53,7 @@ def _parts(pattern: str) -> tuple[Part, ...]:
         elif character == "_":
             parts.append(lambda _character: True)
         elif end > 0:
-            parts.append(_one_of(pattern[at + 1 : end]))
+            parts.append(_character_class(pattern[at + 1 : end]))
             at = end
         else:
             at += character == "\\" and at + 1 < len(pattern)
@@ -62,7 +62,7 @@ def _parts(pattern: str) -> tuple[Part, ...]:
     return tuple(parts)
 
 
-def _one_of(listed: str) -> Callable[[str], bool]:
+def _character_class(listed: str) -> Callable[[str], bool]:
     is_inverse = listed[:1] == "^"
     rest = listed[is_inverse:]
     ranges, at = [], 0

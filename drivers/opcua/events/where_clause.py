@@ -7,10 +7,10 @@ from operator import and_, ge, gt, le, lt, or_
 from typing import Any, Final, TypeAlias
 
 from drivers.opcua import structures
-from drivers.opcua.events.conversion import alike, converted
+from drivers.opcua.events.conversion import convert_value, to_common_type
 from drivers.opcua.events.event import Event
 from drivers.opcua.events.like import like
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 
@@ -56,12 +56,12 @@ class WhereClause:
     """A compiled where clause. If it has no elements, every event passes."""
 
     def __init__(self, clause: structures.ContentFilter, is_subtype: IsSubtype) -> None:
-        """Compile a where clause. Raises `Refused` if it is invalid or unsupported."""
+        """Compile a where clause. Raises `SubscriptionError` if it is invalid or unsupported."""
         elements = clause.elements
         if len(elements) > ELEMENTS_MAX or any(
             len(element.filter_operands) > OPERANDS_MAX for element in elements
         ):
-            raise Refused(StatusCode.BadContentFilterInvalid)
+            raise SubscriptionError(StatusCode.BadContentFilterInvalid)
         self._is_subtype: Final = is_subtype
         # element results for the current event
         self._results: Final[list[Variant | None]] = [None] * len(elements)
@@ -84,9 +84,9 @@ class WhereClause:
             return self._of_type(operands[0])
         count, make = _OPERATORS.get(operator, (0, None))
         if make is None:
-            raise Refused(StatusCode.BadFilterOperatorUnsupported)
+            raise SubscriptionError(StatusCode.BadFilterOperatorUnsupported)
         if len(operands) < 2 if count == ANY else len(operands) != count:
-            raise Refused(StatusCode.BadFilterOperandCountMismatch)
+            raise SubscriptionError(StatusCode.BadFilterOperandCountMismatch)
         return make(*operands)
 
     def _operand(self, operand: Any, position: int) -> Operand:
@@ -96,11 +96,11 @@ class WhereClause:
         if isinstance(operand, structures.ElementOperand):
             index = operand.index
             if not position < index < len(self._results):
-                raise Refused(StatusCode.BadFilterOperandInvalid)
+                raise SubscriptionError(StatusCode.BadFilterOperandInvalid)
             return lambda _event: self._results[index]
         if isinstance(operand, structures.SimpleAttributeOperand):
             return field(operand, self._is_subtype)
-        raise Refused(StatusCode.BadFilterOperandInvalid)
+        raise SubscriptionError(StatusCode.BadFilterOperandInvalid)
 
     def _of_type(self, operand: Operand) -> Operand:
         def check(event: Event) -> Variant | None:
@@ -117,21 +117,23 @@ def _bool(value: bool) -> Variant:  # noqa: FBT001 - a value
 
 
 def _truth(value: Variant | None) -> bool | None:
-    boolean = None if value is None else converted(value, BuiltInType.BOOLEAN)
+    boolean = None if value is None else convert_value(value, BuiltInType.BOOLEAN)
     return None if boolean is None else boolean.value
 
 
-def _compared(compare: Callable[[Any, Any], bool]) -> Callable[[Operand, Operand], Operand]:
+def _comparison(compare: Callable[[Any, Any], bool]) -> Callable[[Operand, Operand], Operand]:
     """Return a comparison operator, which is false if an operand is null or there is no common type."""
 
     def make(first: Operand, second: Operand) -> Operand:
-        return lambda event: _bool(_holds(compare, first(event), second(event)))
+        return lambda event: _bool(_compare_variants(compare, first(event), second(event)))
 
     return make
 
 
-def _holds(compare: Callable[[Any, Any], bool], left: Variant | None, right: Variant | None) -> bool:
-    pair = None if left is None or right is None else alike(left, right)
+def _compare_variants(
+    compare: Callable[[Any, Any], bool], left: Variant | None, right: Variant | None
+) -> bool:
+    pair = None if left is None or right is None else to_common_type(left, right)
     if pair is None:
         return False
     try:
@@ -145,11 +147,13 @@ def _equal(left: Any, right: Any) -> bool:
 
 
 def _in_list(first: Operand, *others: Operand) -> Operand:
-    return lambda event: _bool(any(_holds(_equal, first(event), other(event)) for other in others))
+    return lambda event: _bool(any(_compare_variants(_equal, first(event), other(event)) for other in others))
 
 
 def _between(value: Operand, low: Operand, high: Operand) -> Operand:
-    return lambda event: _bool(_holds(ge, value(event), low(event)) and _holds(le, value(event), high(event)))
+    return lambda event: _bool(
+        _compare_variants(ge, value(event), low(event)) and _compare_variants(le, value(event), high(event))
+    )
 
 
 def _and(first: Operand, second: Operand) -> Operand:
@@ -189,7 +193,7 @@ def _cast(value: Operand, kind: Operand) -> Operand:
             return None
         namespace, number = target_type.value
         is_known = not namespace and isinstance(number, int) and 0 < number <= BuiltInType.DIAGNOSTIC_INFO
-        return converted(source, number) if is_known and isinstance(number, int) else None
+        return convert_value(source, number) if is_known and isinstance(number, int) else None
 
     return cast
 
@@ -198,7 +202,7 @@ def _bitwise(combine: Callable[[int, int], int]) -> Callable[[Operand, Operand],
     def make(first: Operand, second: Operand) -> Operand:
         def combined(event: Event) -> Variant | None:
             left, right = first(event), second(event)
-            pair = None if left is None or right is None else alike(left, right)
+            pair = None if left is None or right is None else to_common_type(left, right)
             if left is None or pair is None or not all(type(part) is int for part in pair):
                 return None
             return Variant(left.type, combine(*pair))
@@ -216,7 +220,7 @@ def _like(value: Operand, pattern: Operand) -> Operand:
 
     def matches(event: Event) -> Variant | None:
         texts = [
-            None if variant is None else converted(variant, BuiltInType.STRING)
+            None if variant is None else convert_value(variant, BuiltInType.STRING)
             for variant in (value(event), pattern(event))
         ]
         if texts[0] is None or texts[1] is None or len(texts[0].value) * len(texts[1].value) > LIKE_MAX:
@@ -227,12 +231,12 @@ def _like(value: Operand, pattern: Operand) -> Operand:
 
 
 _OPERATORS: Final[dict[int, tuple[int, Callable[..., Operand]]]] = {
-    Operator.EQUALS: (2, _compared(_equal)),
+    Operator.EQUALS: (2, _comparison(_equal)),
     Operator.IS_NULL: (1, lambda operand: lambda event: _bool(operand(event) is None)),
-    Operator.GREATER_THAN: (2, _compared(gt)),
-    Operator.LESS_THAN: (2, _compared(lt)),
-    Operator.GREATER_THAN_OR_EQUAL: (2, _compared(ge)),
-    Operator.LESS_THAN_OR_EQUAL: (2, _compared(le)),
+    Operator.GREATER_THAN: (2, _comparison(gt)),
+    Operator.LESS_THAN: (2, _comparison(lt)),
+    Operator.GREATER_THAN_OR_EQUAL: (2, _comparison(ge)),
+    Operator.LESS_THAN_OR_EQUAL: (2, _comparison(le)),
     Operator.LIKE: (2, _like),
     Operator.NOT: (1, _not),
     Operator.BETWEEN: (3, _between),

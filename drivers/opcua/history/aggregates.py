@@ -16,7 +16,7 @@ from gateway.core.point import Point
 from gateway.core.samples import Sample
 from gateway.core.time_functions import Function
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.span_summary import Summary, is_usable, number_of
+from gateway.pipeline.journal.span_summary import Summary, is_usable, to_number
 
 CALCULATED: Final = 0x0401  # InfoType DataValue, and the historian bits of Part 4, 7.39.1
 INTERPOLATED: Final = 0x0402
@@ -55,7 +55,7 @@ class RawSummary(Summary):
         """Add a raw value that was recorded in the interval."""
         super().record(sample, is_late=is_late)
         self._add_raw(sample, sample)
-        number = number_of(sample.value)
+        number = to_number(sample.value)
         if number is not None and is_usable(sample):
             self._add_numbers(1, number, number, number)
 
@@ -67,13 +67,13 @@ class RawSummary(Summary):
         super().hold(sample, start_ns, end_ns, following)
         if self.opening is None:
             self.opening, self.opening_ns = sample, start_ns
-        number = number_of(sample.value)
+        number = to_number(sample.value)
         if number is None or not is_usable(sample):
             return
         if (
             following is not None
             and is_usable(following)
-            and (target := number_of(following.value)) is not None
+            and (target := to_number(following.value)) is not None
         ):
             middle_ns = (start_ns + end_ns - 2 * sample.time_ns) / 2
             number += (target - number) * middle_ns / (following.time_ns - sample.time_ns)
@@ -115,7 +115,7 @@ class Interval(NamedTuple):
     data_value: Callable[[Sample], DataValue]
 
     @property
-    def is_whole(self) -> bool:
+    def is_good_throughout(self) -> bool:
         """Whether a good value was in effect for the whole interval."""
         return self.summary.good_ns >= self.length_ns and not self.summary.not_good
 
@@ -140,7 +140,7 @@ class Intervals:
 Aggregate: TypeAlias = Callable[[Interval], DataValue]
 
 
-def held_at(value: DataValue | None, at_ns: int) -> DataValue:
+def interpolate_at(value: DataValue | None, at_ns: int) -> DataValue:
     """Return the interpolated value for a time without a recorded value, given the preceding value."""
     if value is None or value.status & BAD:
         return no_data(at_ns)
@@ -152,7 +152,7 @@ def no_data(at_ns: int) -> DataValue:
     return DataValue(None, StatusCode.BadNoData, at_ns, at_ns)
 
 
-def _calculated(
+def _calculated_value(
     interval: Interval, value: float, *, is_good: bool, kind: BuiltInType = BuiltInType.DOUBLE
 ) -> DataValue:
     status = CALCULATED if is_good else CALCULATED | StatusCode.UncertainDataSubNormal
@@ -168,8 +168,8 @@ def _of_numbers(calculate: Callable[[RawSummary], float | None]) -> Aggregate:
         value = calculate(interval.summary)
         if value is None:
             return no_data(interval.from_ns)
-        is_good = interval.is_whole and interval.summary.number_ns >= interval.length_ns
-        return _calculated(interval, float(value), is_good=is_good)
+        is_good = interval.is_good_throughout and interval.summary.number_ns >= interval.length_ns
+        return _calculated_value(interval, float(value), is_good=is_good)
 
     return aggregate
 
@@ -191,7 +191,7 @@ def _of_quality(*, of_good: bool, as_percent: bool) -> Aggregate:
         good_ns = min(interval.summary.good_ns, interval.past_ns)
         time_ns = good_ns if of_good else interval.past_ns - good_ns
         value = 100 * time_ns / interval.length_ns if as_percent else time_ns / _NS_PER_MS
-        return _calculated(interval, value, is_good=interval.past_ns == interval.length_ns)
+        return _calculated_value(interval, value, is_good=interval.past_ns == interval.length_ns)
 
     return aggregate
 
@@ -200,11 +200,13 @@ def _count(interval: Interval) -> DataValue:
     summary = interval.summary
     if not (summary.count or summary.not_good or summary.good_ns):
         return no_data(interval.from_ns)
-    return _calculated(interval, summary.count, is_good=interval.is_whole, kind=BuiltInType.INT32)
+    return _calculated_value(
+        interval, summary.count, is_good=interval.is_good_throughout, kind=BuiltInType.INT32
+    )
 
 
 def _delta(summary: RawSummary) -> float | None:
-    first, last = number_of(summary.first), number_of(summary.last)
+    first, last = to_number(summary.first), to_number(summary.last)
     return None if first is None or last is None else last - first
 
 
@@ -218,7 +220,7 @@ def _interpolative(interval: Interval) -> DataValue:
         return interval.data_value(summary.earliest)
     if summary.opening is None or summary.opening_ns != from_ns:
         return no_data(from_ns)
-    return held_at(interval.data_value(summary.opening), from_ns)
+    return interpolate_at(interval.data_value(summary.opening), from_ns)
 
 
 AGGREGATES: Final[dict[int, Aggregate]] = {
@@ -244,10 +246,10 @@ AGGREGATES: Final[dict[int, Aggregate]] = {
 }
 """The supported aggregates, by the numeric ID of their standard node."""
 
-OF_ANY_TYPE: Final = frozenset({2341, 2352, 2357, 2358, 2360, 2361, 2362, 2363})
+ANY_TYPE_AGGREGATES: Final = frozenset({2341, 2352, 2357, 2358, 2360, 2361, 2362, 2363})
 
 
-def aggregate_of(node_id: NodeId) -> Aggregate | None:
+def find_aggregate(node_id: NodeId) -> Aggregate | None:
     """Return the aggregate with this node ID, or None if it is not supported."""
     namespace, number = node_id
     return AGGREGATES.get(number) if not namespace and isinstance(number, int) else None

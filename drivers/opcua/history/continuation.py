@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
 
 POINTS_MAX: Final = 100
 """Maximum number of continuation points per session."""
 
-READY_MAX: Final = 50_000  # maximum prefetched values over all sessions; further ones are read again
+PREFETCHED_MAX: Final = 50_000  # maximum prefetched values over all sessions; further ones are read again
 
 
 class Chunk(NamedTuple):
@@ -39,41 +39,41 @@ class ContinuationPoints:
 
     def __init__(self, random: Callable[[int], bytes]) -> None:
         self._random: Final = random
-        self._of: Final[dict[object, dict[bytes, RemainingHistory]]] = {}
-        self._ready = 0  # number of prefetched values
+        self._by_session: Final[dict[object, dict[bytes, RemainingHistory]]] = {}
+        self._prefetched = 0  # number of prefetched values
 
     def keep(self, session: object, rest: RemainingHistory) -> bytes:
         """Store the remainder of a read and return its continuation point.
 
-        Raises `Refused` if the session has too many.
+        Raises `SubscriptionError` if the session has too many.
         """
-        session_points = self._of.setdefault(session, {})
+        session_points = self._by_session.setdefault(session, {})
         if len(session_points) >= POINTS_MAX:
-            raise Refused(StatusCode.BadNoContinuationPoints)
+            raise SubscriptionError(StatusCode.BadNoContinuationPoints)
         size = _size(rest)
-        if self._ready + size > READY_MAX:
+        if self._prefetched + size > PREFETCHED_MAX:
             rest, size = rest._replace(ready=None), 0
-        self._ready += size
+        self._prefetched += size
         name = self._random(16)
         session_points[name] = rest
         return name
 
-    def take(self, session: object, name: bytes, node: object) -> RemainingHistory:
+    def pop(self, session: object, name: bytes, node: object) -> RemainingHistory:
         """Remove a continuation point and return the remainder of its read.
 
-        Raises `Refused` if the point is invalid.
+        Raises `SubscriptionError` if the point is invalid.
         """
-        session_points = self._of.get(session, {})
+        session_points = self._by_session.get(session, {})
         remaining = session_points.get(name)
         if remaining is None or remaining.node != node:
-            raise Refused(StatusCode.BadContinuationPointInvalid)
+            raise SubscriptionError(StatusCode.BadContinuationPointInvalid)
         del session_points[name]
-        self._ready -= _size(remaining)
+        self._prefetched -= _size(remaining)
         return remaining
 
-    def forget(self, session: object) -> None:
+    def discard_session(self, session: object) -> None:
         """Discard all continuation points of a session."""
-        self._ready -= sum(map(_size, self._of.pop(session, {}).values()))
+        self._prefetched -= sum(map(_size, self._by_session.pop(session, {}).values()))
 
 
 def _size(rest: RemainingHistory) -> int:

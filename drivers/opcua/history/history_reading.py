@@ -13,16 +13,22 @@ from typing import Any, Final
 from drivers.opcua import structures
 from drivers.opcua.browsing import check_count
 from drivers.opcua.events.event_items import EventFilter
-from drivers.opcua.events.event_monitoring import notifier_of
-from drivers.opcua.history.aggregates import OF_ANY_TYPE, Intervals, aggregate_of, held_at, no_data
+from drivers.opcua.events.event_monitoring import notifier_device
+from drivers.opcua.history.aggregates import (
+    ANY_TYPE_AGGREGATES,
+    Intervals,
+    find_aggregate,
+    interpolate_at,
+    no_data,
+)
 from drivers.opcua.history.continuation import ContinuationPoints, RemainingHistory
 from drivers.opcua.history.past_events import PastEvent, read_events
 from drivers.opcua.history.past_values import HistoryReader, Tag, row_time, time_of
-from drivers.opcua.history.raw_values import VALUES_MAX, Answer, read_raw
+from drivers.opcua.history.raw_values import VALUES_MAX, ValuePage, read_raw
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.services import Service, ServiceError, ServiceSet, Session
 from drivers.opcua.structures import Structure
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId
 from gateway.core.bounded import Bound, Level
@@ -39,7 +45,7 @@ NODES_MAX: Final = 100
 """Maximum number of nodes in one request."""
 
 SPANS_MAX: Final = 10_000
-UNDER_WAY_MAX: Final = 20
+READS_IN_PROGRESS_MAX: Final = 20
 _TEXTS: Final = frozenset({BuiltInType.STRING, BuiltInType.BYTE_STRING})
 _SOURCE, _SERVER, _NEITHER = 0, 1, 3  # TimestampsToReturn
 
@@ -65,8 +71,8 @@ class HistoryReading(ServiceSet):
         self._launch: Final = launch
         self._history: PastValues | None = None
         self._points: Final = ContinuationPoints(secrets.token_bytes)
-        self._under_way = 0
-        self._refused = 0
+        self._in_progress = 0
+        self._rejected = 0
 
     def recall_from(self, history: PastValues) -> None:
         """Set the source of historical values."""
@@ -80,11 +86,11 @@ class HistoryReading(ServiceSet):
     # it has none
     def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002
         """Discard the continuation points of a closed session."""
-        self._points.forget(session)
+        self._points.discard_session(session)
 
     def level(self) -> Level:
         """Return the number of reads in progress and its limit."""
-        return READS.at(self._under_way, UNDER_WAY_MAX, self._refused)
+        return READS.at(self._in_progress, READS_IN_PROGRESS_MAX, self._rejected)
 
     def read(self, session: Session, request: structures.HistoryReadRequest, now_ns: int) -> Structure | None:
         """Handle HistoryRead. The journal is read in a background task, which sends the response."""
@@ -93,21 +99,19 @@ class HistoryReading(ServiceSet):
         check_count(len(request.nodes_to_read), NODES_MAX)
         if request.release_continuation_points:
             return structures.HistoryReadResponse(
-                results=[self._released(session, item) for item in request.nodes_to_read]
+                results=[self._release(session, item) for item in request.nodes_to_read]
             )
-        if self._under_way >= UNDER_WAY_MAX:
-            self._refused += 1
-            raise ServiceError(StatusCode.BadTooManyOperations, f"{self._under_way} reads are in progress")
-        self._under_way += 1
+        if self._in_progress >= READS_IN_PROGRESS_MAX:
+            self._rejected += 1
+            raise ServiceError(StatusCode.BadTooManyOperations, f"{self._in_progress} reads are in progress")
+        self._in_progress += 1
         self._launch("opcua history", self._read(session, request, now_ns))
         return None
 
-    def _released(
-        self, session: Session, item: structures.HistoryReadValueId
-    ) -> structures.HistoryReadResult:
+    def _release(self, session: Session, item: structures.HistoryReadValueId) -> structures.HistoryReadResult:
         try:
-            self._points.take(session, item.continuation_point or b"", item.node_id)
-        except Refused as error:
+            self._points.pop(session, item.continuation_point or b"", item.node_id)
+        except SubscriptionError as error:
             return structures.HistoryReadResult(status_code=error.status)
         return structures.HistoryReadResult()
 
@@ -117,7 +121,9 @@ class HistoryReading(ServiceSet):
         try:
             details = request.history_read_details
             read_values = (
-                None if isinstance(details, structures.ReadEventDetails) else self._how(details, now_ns)
+                None
+                if isinstance(details, structures.ReadEventDetails)
+                else self._value_reader(details, now_ns)
             )
             for index, item in enumerate(request.nodes_to_read):
                 data: structures.HistoryData | structures.HistoryEvent
@@ -127,30 +133,32 @@ class HistoryReading(ServiceSet):
                     else:
                         data, rest = await self._values(session, request, item, partial(read_values, index))
                     point = None if rest is None else self._points.keep(session, rest)
-                except Refused as error:
+                except SubscriptionError as error:
                     results.append(structures.HistoryReadResult(status_code=error.status))
                 else:
                     results.append(_result(data, point))
             outcome = structures.HistoryReadResponse(results=results)
-        except Refused as error:
+        except SubscriptionError as error:
             outcome = ServiceError(error.status)
         finally:
-            self._under_way -= 1
-            session.answer(request, outcome)
+            self._in_progress -= 1
+            session.respond(request, outcome)
 
     async def _values(
         self,
         session: Session,
         request: structures.HistoryReadRequest,
         item: structures.HistoryReadValueId,
-        read: Callable[[HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, Answer]],
+        read: Callable[[HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, ValuePage]],
     ) -> tuple[structures.HistoryData, RemainingHistory | None]:
         tag = self._tag(item.node_id)
         assert self._history is not None  # otherwise `_tag` would have raised
         values, rest = await read(
-            HistoryReader(self._history, tag), tag, item.node_id, self._rest(session, item)
+            HistoryReader(self._history, tag), tag, item.node_id, self._take_continuation(session, item)
         )
-        return structures.HistoryData(data_values=[_timed(value, request) for value in values]), rest
+        return structures.HistoryData(
+            data_values=[_with_requested_times(value, request) for value in values]
+        ), rest
 
     async def _events(
         self, session: Session, details: Any, item: structures.HistoryReadValueId, now_ns: int
@@ -158,60 +166,62 @@ class HistoryReading(ServiceSet):
         """Read the past events of a device, or all past events, depending on the node."""
         node, log = self._space.find(item.node_id), self._space.points.event_log
         if node is None:
-            raise Refused(StatusCode.BadNodeIdUnknown)
+            raise SubscriptionError(StatusCode.BadNodeIdUnknown)
         if not node.event_notifier or log is None or self._history is None:
-            raise Refused(StatusCode.BadHistoryOperationUnsupported)
+            raise SubscriptionError(StatusCode.BadHistoryOperationUnsupported)
         events = EventFilter(details.filter, self._space.is_subtype)
         self._flush_events()
-        device = notifier_of(item.node_id)
+        device = notifier_device(item.node_id)
         sees_audit = session.role >= Role.ENGINEER
 
         def wants(past: PastEvent) -> bool:
             return (
                 (not past.is_audit or sees_audit)
                 and device in {"", past.event.origin}
-                and events.wants(past.event)
+                and events.matches(past.event)
             )
 
         past = HistoryReader(self._history, Tag(log.device, log.points[0].tag, BuiltInType.BYTE_STRING))
         matching, rest = await read_events(
-            past, item.node_id, details, self._rest(session, item), wants, now_ns
+            past, item.node_id, details, self._take_continuation(session, item), wants, now_ns
         )
         fields = [structures.HistoryEventFieldList(event_fields=events.fields(event)) for event in matching]
         return structures.HistoryEvent(events=fields), rest
 
-    def _rest(self, session: Session, item: structures.HistoryReadValueId) -> RemainingHistory | None:
+    def _take_continuation(
+        self, session: Session, item: structures.HistoryReadValueId
+    ) -> RemainingHistory | None:
         point = item.continuation_point
-        return self._points.take(session, point, item.node_id) if point else None
+        return self._points.pop(session, point, item.node_id) if point else None
 
     def _tag(self, node_id: NodeId) -> Tag:
         if self._space.find(node_id) is None:
-            raise Refused(StatusCode.BadNodeIdUnknown)
+            raise SubscriptionError(StatusCode.BadNodeIdUnknown)
         point = self._space.point(node_id)
         if point is None or self._history is None or not self._space.points.has_history(point):
-            raise Refused(StatusCode.BadHistoryOperationUnsupported)
+            raise SubscriptionError(StatusCode.BadHistoryOperationUnsupported)
         return Tag(point.point.device, point.point.tag, point.type)
 
-    def _how(
+    def _value_reader(
         self, details: object, now_ns: int
-    ) -> Callable[[int, HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, Answer]]:
+    ) -> Callable[[int, HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, ValuePage]]:
         if isinstance(details, structures.ReadRawModifiedDetails) and not details.is_read_modified:
             return lambda _index, past, _tag, node, rest: read_raw(past, node, details, rest, now_ns)
         if isinstance(details, structures.ReadAtTimeDetails):
             return lambda _index, past, _tag, _node, _rest: _at_times(past, details, now_ns)
         if isinstance(details, structures.ReadProcessedDetails):
-            return lambda place, past, tag, _node, _rest: _processed(past, tag, details, place, now_ns)
-        raise Refused(StatusCode.BadHistoryOperationUnsupported)
+            return lambda place, past, tag, _node, _rest: _read_processed(past, tag, details, place, now_ns)
+        raise SubscriptionError(StatusCode.BadHistoryOperationUnsupported)
 
 
-async def _at_times(past: HistoryReader, details: structures.ReadAtTimeDetails, now_ns: int) -> Answer:
+async def _at_times(past: HistoryReader, details: structures.ReadAtTimeDetails, now_ns: int) -> ValuePage:
     """Return the value in effect at each requested time.
 
     Between two recorded values, that is the earlier one.
     """
     times = [at_ns or 0 for at_ns in details.req_times]
     if not times or len(times) > VALUES_MAX:
-        raise Refused(StatusCode.BadInvalidTimestampArgument)
+        raise SubscriptionError(StatusCode.BadInvalidTimestampArgument)
     ordered = sorted(set(times))
     current = await past.before(ordered[0])
     latest: dict[int, Sample | Gap] = {}  # by requested time: the last row since the time before it
@@ -225,34 +235,34 @@ async def _at_times(past: HistoryReader, details: structures.ReadAtTimeDetails, 
         if at_ns in latest:
             current = past.value(latest[at_ns])
         is_recorded = current is not None and time_of(current) == at_ns
-        results[at_ns] = current if current is not None and is_recorded else held_at(current, at_ns)
+        results[at_ns] = current if current is not None and is_recorded else interpolate_at(current, at_ns)
         if at_ns > now_ns:
             results[at_ns] = no_data(at_ns)
-    return Answer([results[at_ns] for at_ns in times])
+    return ValuePage([results[at_ns] for at_ns in times])
 
 
-async def _processed(
+async def _read_processed(
     past: HistoryReader, tag: Tag, details: structures.ReadProcessedDetails, index: int, now_ns: int
-) -> Answer:
+) -> ValuePage:
     if index >= len(details.aggregate_type):
-        raise Refused(StatusCode.BadAggregateListMismatch)
+        raise SubscriptionError(StatusCode.BadAggregateListMismatch)
     if details.start_time is None or details.end_time is None or details.start_time == details.end_time:
-        raise Refused(StatusCode.BadHistoryOperationInvalid)
-    aggregate = aggregate_of(details.aggregate_type[index])
+        raise SubscriptionError(StatusCode.BadHistoryOperationInvalid)
+    aggregate = find_aggregate(details.aggregate_type[index])
     if aggregate is None:
-        raise Refused(StatusCode.BadAggregateNotSupported)
-    if tag.type in _TEXTS and details.aggregate_type[index].identifier not in OF_ANY_TYPE:
-        raise Refused(StatusCode.BadAggregateInvalidInputs)
+        raise SubscriptionError(StatusCode.BadAggregateNotSupported)
+    if tag.type in _TEXTS and details.aggregate_type[index].identifier not in ANY_TYPE_AGGREGATES:
+        raise SubscriptionError(StatusCode.BadAggregateInvalidInputs)
     from_ns, to_ns = sorted((details.start_time, details.end_time))
     every_ns = int(details.processing_interval * 1e6) if details.processing_interval > 0 else to_ns - from_ns
     if every_ns <= 0 or (to_ns - from_ns) / every_ns > SPANS_MAX:
-        raise Refused(StatusCode.BadInvalidArgument)
+        raise SubscriptionError(StatusCode.BadInvalidArgument)
     point = Point(device=tag.device, tag=tag.tag, type=ValueType.FLOAT)  # only its name is used
     intervals = Intervals(Spans(from_ns, to_ns, every_ns), point, past.value)
     if from_ns < now_ns:
         await _feed(intervals.track, past, from_ns, min(to_ns, now_ns), now_ns)
     results = [aggregate(intervals.interval(index, now_ns)) for index in range(intervals.spans.count)]
-    return Answer(results if details.start_time < details.end_time else results[::-1])
+    return ValuePage(results if details.start_time < details.end_time else results[::-1])
 
 
 async def _feed(track: Track, past: HistoryReader, from_ns: int, to_ns: int, now_ns: int) -> None:
@@ -269,7 +279,7 @@ async def _feed(track: Track, past: HistoryReader, from_ns: int, to_ns: int, now
 
 def _add(track: Track, row: Sample | Gap) -> None:
     if isinstance(row, Sample):
-        track.take(row)
+        track.add_sample(row)
     elif row.why is not GapReason.STEPPED:  # the track detects a clock step from the values
         track.hold_until(row.from_ns)
 
@@ -285,7 +295,7 @@ def _result(
     )
 
 
-def _timed(value: DataValue, request: structures.HistoryReadRequest) -> DataValue:
+def _with_requested_times(value: DataValue, request: structures.HistoryReadRequest) -> DataValue:
     """Return the value with only the timestamps that the client requested."""
     if request.timestamps_to_return == _SOURCE:
         return value._replace(server_time_ns=None)

@@ -19,11 +19,11 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import ServerEventLog
 
-LOOKED_AT_MAX: Final = 20_000
+EXAMINED_MAX: Final = 20_000
 """Maximum events examined for one request. The client gets a continuation point for the rest."""
 
 WAITING_MAX: Final = 10_000  # maximum unwritten events; beyond this, `record` writes a batch itself
-AT_ONCE: Final = 20  # events written per batch; takes a few ms
+FLUSH_BATCH_SIZE: Final = 20  # events written per batch; takes a few ms
 
 _VARIANT: Final = BuiltInType.VARIANT
 _AUDIT: Final = "audit"
@@ -47,13 +47,13 @@ class EventRecorder:
         self._log: ServerEventLog | None = None
         self._layout: Layout | None = None
         self._waiting: Final[deque[PastEvent]] = deque()
-        self.wake: Callable[[], None] = _nobody  # called when `tick` becomes due
+        self.wake: Callable[[], None] = _do_nothing  # called when `tick` becomes due
 
-    def keep_in(self, log: ServerEventLog) -> None:
+    def set_log(self, log: ServerEventLog) -> None:
         """Set the log that events are written to."""
         self._log = log
 
-    def keep_as(self, layout: Layout | None) -> None:
+    def set_layout(self, layout: Layout | None) -> None:
         """Set the layout under which events are recorded, or None to stop recording."""
         self.flush()
         self._layout = layout
@@ -67,7 +67,7 @@ class EventRecorder:
         """Queue an event for the journal, if recording is on."""
         if self.is_on:
             if len(self._waiting) >= WAITING_MAX:
-                self.flush(AT_ONCE)
+                self.flush(FLUSH_BATCH_SIZE)
             self._waiting.append(PastEvent(event, is_audit))
             if len(self._waiting) == 1:
                 self.wake()
@@ -78,7 +78,7 @@ class EventRecorder:
         if self._log is None or self._layout is None or not waiting:
             return
         events = [waiting.popleft() for _ in range(min(most, len(waiting)))]
-        self._log.note(
+        self._log.record(
             Batch(
                 layout=self._layout,
                 values=tuple(
@@ -109,10 +109,10 @@ class EventRecorder:
 
     def tick(self, monotonic_ns: int) -> None:  # noqa: ARG002 - it is due at any time
         """Write one batch of events, so that other tasks can run between batches."""
-        self.flush(AT_ONCE)
+        self.flush(FLUSH_BATCH_SIZE)
 
 
-def _nobody() -> None:
+def _do_nothing() -> None:
     """Do nothing. This is the `wake` callback until the server sets its own."""
 
 
@@ -170,5 +170,5 @@ async def read_events(
             decoded_event(data_value.value.value) for data_value in values if data_value.value is not None
         ]
         matching += [past_event.event for past_event in events if wants(past_event)]
-        if rest is None or len(matching) >= limit or examined >= LOOKED_AT_MAX:
+        if rest is None or len(matching) >= limit or examined >= EXAMINED_MAX:
             return matching, rest

@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final, NamedTuple
 
 from drivers.opcua.quality import data_value
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core.driver import PastValues
-from gateway.core.history import Page, Question
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.samples import Gap, Sample
 from gateway.pipeline.journal.historian import LIMIT_MAX, HistoryError
 
@@ -21,11 +21,11 @@ BUSY_WAIT_S: Final = 0.05
 BUSY_TRIES: Final = 100
 
 
-async def page_of(history: PastValues, query: Question) -> Page:
+async def query_page(history: PastValues, query: HistoryQuery) -> Page:
     """Run a query and return its page. Raises HistoryError, or TimeoutError if the historian stays busy."""
     for _ in range(BUSY_TRIES):
         future: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
-        cancel = history.ask(
+        cancel = history.query(
             query,
             done=future.set_result,
             failed=lambda _code, reason, answer=future: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]  # bound to this try
@@ -55,26 +55,26 @@ class HistoryReader:
     def __init__(self, history: PastValues, tag: Tag) -> None:
         self._history: Final = history
         self._tag: Final = tag
-        self._wanted: Final = lambda device, name: device == tag.device and name == tag.tag
+        self._is_selected: Final = lambda device, name: device == tag.device and name == tag.tag
 
     async def page(self, from_ns: int, to_ns: int, *, limit: int, after: str = "") -> Page:
-        """Return one page of rows in the order of recording. Raises `Refused`."""
-        query = Question(
-            wanted=self._wanted,  # the historian's paging depends on this function
+        """Return one page of rows in the order of recording. Raises `SubscriptionError`."""
+        query = HistoryQuery(
+            wanted=self._is_selected,  # the historian's paging depends on this function
             from_ns=from_ns,
             to_ns=to_ns,
             limit=min(limit, LIMIT_MAX),
             after=after,
         )
         try:
-            return await page_of(self._history, query)
+            return await query_page(self._history, query)
         except TimeoutError as error:
-            raise Refused(StatusCode.BadTooManyOperations) from error
+            raise SubscriptionError(StatusCode.BadTooManyOperations) from error
         except HistoryError as error:
-            raise Refused(StatusCode.BadUnexpectedError) from error
+            raise SubscriptionError(StatusCode.BadUnexpectedError) from error
 
     async def pages(self, from_ns: int, to_ns: int) -> AsyncIterator[list[Sample | Gap]]:
-        """Yield all rows in the order of recording, a page at a time. Raises `Refused`."""
+        """Yield all rows in the order of recording, a page at a time. Raises `SubscriptionError`."""
         after = ""
         while from_ns < to_ns:
             page = await self.page(from_ns, to_ns, limit=PAGE_ROWS, after=after)
@@ -111,7 +111,7 @@ class HistoryReader:
         rows = _rows(await self.page(at_ns, now_ns, limit=1)) if at_ns < now_ns else []
         return rows[0] if rows else None
 
-    async def from_(self, at_ns: int, now_ns: int) -> DataValue | None:
+    async def at_or_after(self, at_ns: int, now_ns: int) -> DataValue | None:
         """Return the first value at or after a time."""
         row = await self.next_row(at_ns, now_ns)
         return None if row is None else self.value(row)

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from drivers.opcua import structures
 from drivers.opcua.history.continuation import Chunk, RemainingHistory
 from drivers.opcua.history.past_values import HistoryReader, time_of
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId
 
@@ -16,7 +16,7 @@ READ_AHEAD: Final = 1000  # values to prefetch, because each query waits until e
 VALUES_MAX: Final = 10_000  # per node in one response
 
 
-class Answer(NamedTuple):
+class ValuePage(NamedTuple):
     """A page of values, and the remainder of the read if there is one."""
 
     values: Sequence[DataValue]
@@ -29,16 +29,16 @@ async def read_raw(
     details: structures.ReadRawModifiedDetails,
     rest: RemainingHistory | None,
     now_ns: int,
-) -> Answer:
+) -> ValuePage:
     start_ns, end_ns, count = details.start_time, details.end_time, details.num_values_per_node
     if (start_ns is None) + (end_ns is None) + (count == 0) > 1:
         # two of the three are required (Part 11, 6.5.3.1)
-        raise Refused(StatusCode.BadHistoryOperationInvalid)
+        raise SubscriptionError(StatusCode.BadHistoryOperationInvalid)
     limit = min(count or VALUES_MAX, VALUES_MAX)
     is_backwards = start_ns is None or (end_ns is not None and end_ns < start_ns)
     bound: list[DataValue] = []
     if rest is None:
-        rest = _whole_range(node, start_ns, end_ns, now_ns, is_backwards=is_backwards)
+        rest = _initial_range(node, start_ns, end_ns, now_ns, is_backwards=is_backwards)
         if details.return_bounds:
             bound = await _start_bound(past, rest, now_ns, is_backwards=is_backwards)
     values, remaining = bound, rest
@@ -46,14 +46,14 @@ async def read_raw(
         more, left = await (_backwards if is_backwards else _forwards)(past, rest, limit - len(bound))
         values = [*bound, *more]
         if left is None and not details.return_bounds:
-            return Answer(values)
+            return ValuePage(values)
         remaining = left or rest._replace(ready=None, needs_end_bound=True)
     if len(values) == limit or not remaining.needs_end_bound:
-        return Answer(values, remaining)
-    return Answer([*values, await _end_bound(past, rest, now_ns, is_backwards=is_backwards)])
+        return ValuePage(values, remaining)
+    return ValuePage([*values, await _end_bound(past, rest, now_ns, is_backwards=is_backwards)])
 
 
-def _whole_range(
+def _initial_range(
     node: NodeId, start_ns: int | None, end_ns: int | None, now_ns: int, *, is_backwards: bool
 ) -> RemainingHistory:
     """Return the range of a first request.
@@ -109,7 +109,7 @@ async def _start_bound(
 ) -> list[DataValue]:
     """Return the value just outside the start, unless one was recorded at the start itself."""
     start_ns = full_range.to_ns - 1 if is_backwards else full_range.from_ns
-    following = await past.from_(start_ns, now_ns)
+    following = await past.at_or_after(start_ns, now_ns)
     if following is not None and time_of(following) == start_ns:
         return []
     return [(following if is_backwards else await past.before(start_ns)) or _no_bound(start_ns)]
@@ -121,7 +121,7 @@ async def _end_bound(
     """Return the value at the end, or the first one beyond it."""
     if is_backwards:
         return await past.before(rest.from_ns) or _no_bound(max(0, rest.from_ns - 1))
-    return await past.from_(rest.to_ns, now_ns) or _no_bound(rest.to_ns)
+    return await past.at_or_after(rest.to_ns, now_ns) or _no_bound(rest.to_ns)
 
 
 def _no_bound(at_ns: int) -> DataValue:

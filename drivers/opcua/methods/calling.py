@@ -11,7 +11,7 @@ from drivers.opcua.browsing import check_count
 from drivers.opcua.methods.method import Method, Result
 from drivers.opcua.methods.method_nodes import MethodNodes
 from drivers.opcua.nodes.address_space import AddressSpace
-from drivers.opcua.nodes.point_nodes import own
+from drivers.opcua.nodes.point_nodes import gateway_node_id
 from drivers.opcua.services import Service, ServiceError, ServiceSet, Session
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode
@@ -24,7 +24,7 @@ from gateway.core.tasks import Launch
 METHODS_MAX: Final = 100
 """Maximum number of method calls in one request."""
 
-UNDER_WAY_MAX: Final = 100
+IN_PROGRESS_MAX: Final = 100
 """Maximum number of Call requests in progress, across all clients."""
 
 CALLS: Final = Bound(
@@ -57,11 +57,11 @@ class CallService(ServiceSet):
         """
         self._space: Final = space
         self._methods: Final = methods
-        self._of_standard: Final = of_standard
+        self._find_standard_method: Final = of_standard
         self._server: Final = server
         self._launch: Final = launch
-        self._under_way = 0
-        self._refused = 0
+        self._in_progress = 0
+        self._rejected = 0
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
@@ -70,7 +70,7 @@ class CallService(ServiceSet):
 
     def level(self) -> Level:
         """Return the number of Call requests in progress, with its limit and the number rejected."""
-        return CALLS.at(self._under_way, UNDER_WAY_MAX, self._refused)
+        return CALLS.at(self._in_progress, IN_PROGRESS_MAX, self._rejected)
 
     def call(self, session: Session, request: structures.CallRequest, _now_ns: int) -> None:
         """Handle a Call request.
@@ -78,11 +78,11 @@ class CallService(ServiceSet):
         The methods run sequentially in the order listed; the response is sent when all have finished.
         """
         check_count(len(request.methods_to_call), METHODS_MAX)
-        if self._under_way >= UNDER_WAY_MAX:
-            self._refused += 1
-            raise ServiceError(StatusCode.BadTooManyOperations, f"{self._under_way} calls are in progress")
+        if self._in_progress >= IN_PROGRESS_MAX:
+            self._rejected += 1
+            raise ServiceError(StatusCode.BadTooManyOperations, f"{self._in_progress} calls are in progress")
         checked = [self._check(session, method_request) for method_request in request.methods_to_call]
-        self._under_way += 1
+        self._in_progress += 1
         self._launch("opcua call", self._run(session, request, checked))
 
     def _check(self, session: Session, method_request: structures.CallMethodRequest) -> Method | Result:
@@ -91,15 +91,15 @@ class CallService(ServiceSet):
         namespace, identifier = method_request.method_id
         if namespace or not isinstance(identifier, int):
             method = self._methods.method(method_request.method_id)
-            if method is not None and method_request.object_id != own(method.owner):
+            if method is not None and method_request.object_id != gateway_node_id(method.owner):
                 method = None
         else:
-            method = self._of_standard(method_request.object_id, identifier)
+            method = self._find_standard_method(method_request.object_id, identifier)
         if method is None:
             return Result(StatusCode.BadMethodInvalid)
         if session.role < method.role:
             return Result(StatusCode.BadUserAccessDenied)
-        return method.objection(method_request.input_arguments) or method
+        return method.validate_arguments(method_request.input_arguments) or method
 
     async def _run(
         self, session: Session, request: structures.CallRequest, checked: list[Method | Result]
@@ -115,8 +115,8 @@ class CallService(ServiceSet):
                     else await self._call(session, method_request, method_or_error)
                 )
         finally:
-            self._under_way -= 1
-            session.answer(request, structures.CallResponse(results=[_result(result) for result in results]))
+            self._in_progress -= 1
+            session.respond(request, structures.CallResponse(results=[_result(result) for result in results]))
 
     async def _call(
         self, session: Session, method_request: structures.CallMethodRequest, method: Method
@@ -127,7 +127,7 @@ class CallService(ServiceSet):
         except Exception:  # noqa: BLE001 - the client gets an error, and the other methods still run
             _log.exception("method call failed", extra=facts)
             return Result(StatusCode.BadInternalError)
-        if not method.is_sound(result):
+        if not method.is_valid_result(result):
             _log.error("method result does not match its declared outputs", extra=facts)
             return Result(StatusCode.BadInternalError)
         return result

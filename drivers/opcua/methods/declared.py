@@ -56,13 +56,13 @@ class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
     returns: tuple[Expression, ...]
     role: Role
 
-    def bound(self, command_service: CommandService, server: str) -> Method:
+    def bind(self, command_service: CommandService, server: str) -> Method:
         """Return a callable `Method` that writes its tags through `command_service`."""
 
         async def call(session: Session, arguments: Sequence[Any]) -> Result:
             names = dict(zip([argument.name for argument in self.inputs], arguments, strict=True))
             try:
-                values = [_converted(_value(step.value, names), step.point.type) for step in self.steps]
+                values = [_convert_value(_value(step.value, names), step.point.type) for step in self.steps]
                 outputs = [
                     Variant(_RETURNED[expression.kind], _value(expression, names))
                     for expression in self.returns
@@ -114,7 +114,7 @@ def compile_method(
         point = None if location is None else location[0].points[location[1]]
         if point is None or not point.writable:
             return Problem(("writes", target), target, "device/tag of a writable tag")
-        expression = _compiled(source, argument_kinds, ("writes", target))
+        expression = _compile_expression(source, argument_kinds, ("writes", target))
         if isinstance(expression, Problem):
             return expression
         target_kind = KIND_OF.get(point.type)
@@ -125,7 +125,7 @@ def compile_method(
             return Problem(("writes", target), f"{expression.kind.value} from {source}", expected)
         steps.append(Step(point, expression))
     for output_name, source in model.returns.items():
-        expression = _compiled(source, argument_kinds, ("returns", output_name))
+        expression = _compile_expression(source, argument_kinds, ("returns", output_name))
         if isinstance(expression, Problem):
             return expression
         returns.append(expression)
@@ -150,7 +150,7 @@ def compile_method(
     )
 
 
-def _compiled(
+def _compile_expression(
     source: str | float, argument_kinds: Mapping[str, Kind], path: tuple[str, ...]
 ) -> Expression | Problem:
     try:
@@ -167,5 +167,5 @@ def _value(expression: Expression, names: Mapping[str, Any]) -> Any:
     return expression.call(*[names[name] for name in expression.names])
 
 
-def _converted(value: Any, kind: ValueType) -> Any:
+def _convert_value(value: Any, kind: ValueType) -> Any:
     return float(value) if kind is ValueType.FLOAT else value

@@ -75,7 +75,7 @@ class Method(msgspec.Struct, frozen=True, kw_only=True):
         """The method's browse name."""
         return self.name.rpartition("/")[2]
 
-    def objection(self, arguments: Sequence[Variant | None]) -> Result | None:
+    def validate_arguments(self, arguments: Sequence[Variant | None]) -> Result | None:
         """Return the error result for invalid input arguments, or None if they are valid (Part
         4, 5.12.2.4).
         """
@@ -95,7 +95,7 @@ class Method(msgspec.Struct, frozen=True, kw_only=True):
             for expected, variant in zip(self.inputs, arguments, strict=True)
         ]
 
-    def is_sound(self, result: Result) -> bool:
+    def is_valid_result(self, result: Result) -> bool:
         """Return whether `result` matches the method's declared outputs."""
         if result.status:
             return not result.outputs

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from drivers.opcua.methods.method import ARRAY, Argument, Method, Result
 from drivers.opcua.services import Session
-from drivers.opcua.subscriptions.refusing import Refused
-from drivers.opcua.subscriptions.subscribing import Subscribing
+from drivers.opcua.subscriptions.errors import SubscriptionError
+from drivers.opcua.subscriptions.subscribing import SubscriptionServices
 from drivers.opcua.wire.values import BuiltInType, Variant
 from gateway.core.role import Role
 
@@ -18,20 +18,20 @@ _NUMBER: Final = BuiltInType.UINT32
 _SUBSCRIPTION: Final = (Argument(name="SubscriptionId", type=_NUMBER),)
 
 
-def server_methods(subscribing: Subscribing) -> Mapping[int, Method]:
+def server_methods(subscribing: SubscriptionServices) -> Mapping[int, Method]:
     """Return the Server object's methods, by numeric node identifier."""
 
     async def get_monitored_items(session: Session, values: Sequence[Any]) -> Result:
         try:
             handles = subscribing.handles(session, values[0])
-        except Refused as error:
+        except SubscriptionError as error:
             return Result(error.status)
         return Result(outputs=[Variant(_NUMBER, [pair[side] for pair in handles]) for side in (0, 1)])
 
     async def resend_data(session: Session, values: Sequence[Any]) -> Result:
         try:
             subscribing.resend(session, values[0])
-        except Refused as error:
+        except SubscriptionError as error:
             return Result(error.status)
         return Result()
 

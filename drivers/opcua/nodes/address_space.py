@@ -59,7 +59,7 @@ class MachineNodes(Protocol):
     They have the NodeIds that a gateway is configured to read, in any namespace.
     """
 
-    def name_of(self, node_id: NodeId) -> str | None:
+    def source_tag_name(self, node_id: NodeId) -> str | None:
         """Return the `device/tag` that supplies a node's value, or None."""
 
     def find(self, node_id: NodeId) -> Node | None:
@@ -84,48 +84,52 @@ class AddressSpace:
         """
         self._standard: Final = standard
         self._machine: Final = machine
-        self._own = point_nodes
+        self._point_nodes = point_nodes
         self.methods: MethodNodes | None = None
         self.conditions: ConditionNodes | None = None
 
-    def show(self, point_nodes: PointNodes) -> None:
+    def set_points(self, point_nodes: PointNodes) -> None:
         """Replace the exposed point nodes."""
-        self._own = point_nodes
+        self._point_nodes = point_nodes
 
     @property
     def points(self) -> PointNodes:
         """The nodes of the gateway's site, devices and tags."""
-        return self._own
+        return self._point_nodes
 
     def point(self, node_id: NodeId) -> ServedPoint | None:
         """Return the tag that a NodeId identifies, or None if it is not a tag."""
         if self._machine is not None:
-            name: object = self._machine.name_of(node_id)
+            name: object = self._machine.source_tag_name(node_id)
         else:
             name = node_id.identifier if node_id.namespace == NAMESPACE else None
-        return self._own.points.find(name) if isinstance(name, str) else None
+        return self._point_nodes.points.find(name) if isinstance(name, str) else None
 
-    def place(self, node_id: NodeId) -> tuple[Layout, int] | None:
+    def locate(self, node_id: NodeId) -> tuple[Layout, int] | None:
         """Return the layout and column of the tag that a NodeId identifies, or None."""
         if self._machine is not None:
-            return self._own.points.place(self._machine.name_of(node_id))
-        return self._own.points.place(node_id.identifier) if node_id.namespace == NAMESPACE else None
+            return self._point_nodes.points.locate(self._machine.source_tag_name(node_id))
+        return self._point_nodes.points.locate(node_id.identifier) if node_id.namespace == NAMESPACE else None
 
     def find(self, node_id: NodeId) -> Node | None:
         """Return the current state of a node, or None if it does not exist."""
         if node_id.namespace == STANDARD:
             node = self._standard.find(node_id.identifier)
-            if node is not None and node.event_notifier and self._own.event_log is not None:
+            if node is not None and node.event_notifier and self._point_nodes.event_log is not None:
                 return msgspec.structs.replace(node, event_notifier=node.event_notifier | READ_HISTORY)
             return node
         if self._machine is not None:
             return self._machine.find(node_id)
         if node_id.namespace != NAMESPACE:
             return None
-        provider = self._more_at(node_id.identifier)
-        return self._own.find(node_id.identifier) if provider is None else provider.find(node_id.identifier)
+        provider = self._provider_for(node_id.identifier)
+        return (
+            self._point_nodes.find(node_id.identifier)
+            if provider is None
+            else provider.find(node_id.identifier)
+        )
 
-    def _more_at(self, identifier: object) -> MethodNodes | ConditionNodes | None:
+    def _provider_for(self, identifier: object) -> MethodNodes | ConditionNodes | None:
         """Return the provider of method or alarm nodes that handles `identifier`, or None for
         any other node.
         """
@@ -133,19 +137,19 @@ class AddressSpace:
             return None
         if "()" in identifier:
             return self.methods
-        is_type = identifier.startswith(TYPE_PREFIX) and self._own.find(identifier) is not None
+        is_type = identifier.startswith(TYPE_PREFIX) and self._point_nodes.find(identifier) is not None
         return self.conditions if ":" in identifier and not is_type else None
 
-    def named(self, node_id: NodeId, name: QualifiedName) -> Iterator[Reference]:
+    def references_for_name(self, node_id: NodeId, name: QualifiedName) -> Iterator[Reference]:
         """Yield a node's references for resolving a browse name.
 
         Children with other browse names may be omitted.
         """
         is_own = node_id.namespace == NAMESPACE and self._machine is None
-        if not is_own or self._more_at(node_id.identifier) is not None:
+        if not is_own or self._provider_for(node_id.identifier) is not None:
             yield from self.references(node_id)
             return
-        child = self._own.child(node_id.identifier, name)
+        child = self._point_nodes.child(node_id.identifier, name)
         if child is None and self.conditions is not None and ":" in (name.name or ""):
             child = self.conditions.child(str(node_id.identifier), name)
         if child is not None:
@@ -164,21 +168,21 @@ class AddressSpace:
             yield from self._machine.references(node_id)
             return
         if namespace != STANDARD:
-            provider = self._more_at(identifier)
+            provider = self._provider_for(identifier)
             if provider is not None:
                 yield from provider.references(identifier)
                 return
-            yield from self._own.references(identifier, with_children=with_children)
+            yield from self._point_nodes.references(identifier, with_children=with_children)
             if isinstance(identifier, str):
-                yield from self._more_references(identifier, with_children=with_children)
+                yield from self._method_and_alarm_references(identifier, with_children=with_children)
             return
         yield from self._standard.references(identifier)
         if isinstance(identifier, int):
-            yield from self._own.references_from(identifier)
+            yield from self._point_nodes.references_from(identifier)
             if identifier == SERVER and self.conditions is not None:
                 yield from self.conditions.references_of("")
 
-    def _more_references(self, identifier: str, *, with_children: bool) -> Iterator[Reference]:
+    def _method_and_alarm_references(self, identifier: str, *, with_children: bool) -> Iterator[Reference]:
         """Yield the references from a device or tag to its methods and alarms."""
         is_device = "/" not in identifier
         if self.methods is not None and is_device:

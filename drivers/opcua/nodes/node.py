@@ -125,7 +125,7 @@ _TYPED: Final[dict[int, Callable[[Node, bool], Variant | None]]] = {
 _NOTIFIER: Final[dict[int, Callable[[Node, bool], Variant | None]]] = {
     AttributeId.EVENT_NOTIFIER: lambda node, _: Variant(BuiltInType.BYTE, node.event_notifier)
 }
-_OF_CLASS: Final[dict[int, dict[int, Callable[[Node, bool], Variant | None]]]] = {
+_GETTERS_BY_CLASS: Final[dict[int, dict[int, Callable[[Node, bool], Variant | None]]]] = {
     NodeClass.OBJECT: _ALL | _NOTIFIER,
     NodeClass.VARIABLE: _ALL
     | _TYPED
@@ -175,5 +175,5 @@ def attribute(node: Node, attribute_id: int, *, may_write: bool) -> Variant | No
 
     `may_write` is whether the requesting user is permitted to write variables at all.
     """
-    getter = _OF_CLASS[node.node_class].get(attribute_id)
+    getter = _GETTERS_BY_CLASS[node.node_class].get(attribute_id)
     return None if getter is None else getter(node, may_write)

@@ -159,11 +159,11 @@ class PointNodes:
         self.points: Final = points
         self._site: Final = site
         self._maps: Final = maps
-        self._examples: Final[
+        self._example_devices: Final[
             dict[str, str]
         ] = {}  # for each map, the device with the most points; the map's type lists them
-        for device in sorted(points.devices & maps.keys(), key=points.count_of):
-            self._examples[maps[device]] = device
+        for device in sorted(points.devices & maps.keys(), key=points.point_count):
+            self._example_devices[maps[device]] = device
 
     def has_history(self, point: ServedPoint) -> bool:
         """Return whether the journal records the point's values. Results of `expr` are not recorded."""
@@ -185,7 +185,7 @@ class PointNodes:
         if point is None:
             return None
         if is_history_path(name):
-            return history_node(own(point.name), name) if self.has_history(point) else None
+            return history_node(gateway_node_id(point.name), name) if self.has_history(point) else None
         return self._property(point, name) if slash else self._variable(point)
 
     def child(self, identifier: object, name: QualifiedName) -> Reference | None:
@@ -196,9 +196,17 @@ class PointNodes:
         if name.namespace != NAMESPACE or not name.name or not isinstance(identifier, str):
             return None
         if identifier == SITE:
-            return Reference(ORGANIZES, True, own(name.name)) if name.name in self.points.devices else None
+            return (
+                Reference(ORGANIZES, True, gateway_node_id(name.name))
+                if name.name in self.points.devices
+                else None
+            )
         tag = f"{identifier}/{name.name}"
-        return Reference(HAS_COMPONENT, True, own(tag)) if self.points.place(tag) is not None else None
+        return (
+            Reference(HAS_COMPONENT, True, gateway_node_id(tag))
+            if self.points.locate(tag) is not None
+            else None
+        )
 
     def references(self, identifier: object, *, with_children: bool = True) -> Iterator[Reference]:
         """Yield the references of an existing node.
@@ -211,7 +219,7 @@ class PointNodes:
             yield Reference(ORGANIZES, False, OBJECTS)
             yield Reference(HAS_TYPE_DEFINITION, True, FOLDER_TYPE)
             for device in sorted(self.points.devices) if with_children else ():
-                yield Reference(ORGANIZES, True, own(device))
+                yield Reference(ORGANIZES, True, gateway_node_id(device))
         elif identifier.startswith(TYPE_PREFIX):
             yield from self._references_of_type(identifier)
         else:
@@ -224,26 +232,26 @@ class PointNodes:
             if point is None:
                 return
             if is_history_path(path):
-                yield from history_references(own(point.name), path)
+                yield from history_references(gateway_node_id(point.name), path)
                 return
             if slash:
-                yield Reference(HAS_PROPERTY, False, own(point.name))
+                yield Reference(HAS_PROPERTY, False, gateway_node_id(point.name))
                 yield Reference(HAS_TYPE_DEFINITION, True, PROPERTY_TYPE)
                 return
-            yield Reference(HAS_COMPONENT, False, own(device))
+            yield Reference(HAS_COMPONENT, False, gateway_node_id(device))
             yield Reference(HAS_TYPE_DEFINITION, True, NodeId(0, point_type(point)))
             for name in properties(point):
-                yield Reference(HAS_PROPERTY, True, own(f"{point.name}/{name}"))
+                yield Reference(HAS_PROPERTY, True, gateway_node_id(f"{point.name}/{name}"))
             if self.has_history(point):
-                yield from history_references(own(point.name), "")
+                yield from history_references(gateway_node_id(point.name), "")
 
     def references_from(self, standard: int) -> Iterator[Reference]:
         """Yield the references from a standard node to the gateway's nodes."""
         if standard == OBJECTS.identifier:
-            yield Reference(ORGANIZES, True, own(SITE))
+            yield Reference(ORGANIZES, True, gateway_node_id(SITE))
         elif standard == BASE_OBJECT_TYPE.identifier:
-            for name in sorted(self._examples):
-                yield Reference(HAS_SUBTYPE, True, own(f"{TYPE_PREFIX}{name}"))
+            for name in sorted(self._example_devices):
+                yield Reference(HAS_SUBTYPE, True, gateway_node_id(f"{TYPE_PREFIX}{name}"))
 
     # Devices and tags
 
@@ -252,7 +260,7 @@ class PointNodes:
         history.
         """
         return Node(
-            node_id=own(identifier),
+            node_id=gateway_node_id(identifier),
             node_class=NodeClass.OBJECT,
             name=QualifiedName(NAMESPACE, name),
             display_name=name,
@@ -267,17 +275,17 @@ class PointNodes:
 
     def _type_of(self, device: str) -> NodeId:
         name = self._maps.get(device)
-        return BASE_OBJECT_TYPE if name is None else own(f"{TYPE_PREFIX}{name}")
+        return BASE_OBJECT_TYPE if name is None else gateway_node_id(f"{TYPE_PREFIX}{name}")
 
     def _references_of_device(self, device: str, *, with_children: bool) -> Iterator[Reference]:
-        yield Reference(ORGANIZES, False, own(SITE))
+        yield Reference(ORGANIZES, False, gateway_node_id(SITE))
         yield Reference(HAS_TYPE_DEFINITION, True, self._type_of(device))
         for point in self.points.of_device(device) if with_children else ():
-            yield Reference(HAS_COMPONENT, True, own(point.name))
+            yield Reference(HAS_COMPONENT, True, gateway_node_id(point.name))
 
     def _variable(self, point: ServedPoint) -> Node:
         return Node(
-            node_id=own(point.name),
+            node_id=gateway_node_id(point.name),
             node_class=NodeClass.VARIABLE,
             name=QualifiedName(NAMESPACE, point.name.partition("/")[2]),
             display_name=point.name.partition("/")[2],
@@ -295,7 +303,7 @@ class PointNodes:
             return None
         data_type, rank, make = _PROPERTIES[name]
         return Node(
-            node_id=own(f"{point.name}/{name}"),
+            node_id=gateway_node_id(f"{point.name}/{name}"),
             node_class=NodeClass.VARIABLE,
             name=QualifiedName(0, name),
             display_name=name,
@@ -315,27 +323,27 @@ class PointNodes:
         Map names may contain `/` (for folders); tag names may not.
         """
         text = identifier.removeprefix(TYPE_PREFIX)
-        if text in self._examples:
+        if text in self._example_devices:
             return text, ""
         name, _, tag = text.rpartition("/")
         return name, tag
 
     def _find_type(self, identifier: str) -> Node | None:
         name, tag = self._map_and_tag(identifier)
-        if name not in self._examples:
+        if name not in self._example_devices:
             return None
         if not tag:
             return Node(
-                node_id=own(identifier),
+                node_id=gateway_node_id(identifier),
                 node_class=NodeClass.OBJECT_TYPE,
                 name=QualifiedName(NAMESPACE, name),
                 display_name=name,
             )
-        point = self.points.find(f"{self._examples[name]}/{tag}")
+        point = self.points.find(f"{self._example_devices[name]}/{tag}")
         if point is None:
             return None
         return Node(
-            node_id=own(identifier),
+            node_id=gateway_node_id(identifier),
             node_class=NodeClass.VARIABLE,
             name=QualifiedName(NAMESPACE, tag),
             display_name=tag,
@@ -347,20 +355,20 @@ class PointNodes:
 
     def _references_of_type(self, identifier: str) -> Iterator[Reference]:
         name, tag = self._map_and_tag(identifier)
-        device = self._examples.get(name, "")
+        device = self._example_devices.get(name, "")
         if not tag:
             yield Reference(HAS_SUBTYPE, False, BASE_OBJECT_TYPE)
             for point in self.points.of_device(device):
                 own_tag = point.name.partition("/")[2]
-                yield Reference(HAS_COMPONENT, True, own(f"{identifier}/{own_tag}"))
+                yield Reference(HAS_COMPONENT, True, gateway_node_id(f"{identifier}/{own_tag}"))
             return
         example_point = self.points.find(f"{device}/{tag}")
         if example_point is not None:
-            yield Reference(HAS_COMPONENT, False, own(f"{TYPE_PREFIX}{name}"))
+            yield Reference(HAS_COMPONENT, False, gateway_node_id(f"{TYPE_PREFIX}{name}"))
             yield Reference(HAS_TYPE_DEFINITION, True, NodeId(0, point_type(example_point)))
             yield Reference(HAS_MODELLING_RULE, True, OPTIONAL)
 
 
-def own(identifier: str) -> NodeId:
+def gateway_node_id(identifier: str) -> NodeId:
     """Return the NodeId for `identifier` in the gateway's namespace."""
     return NodeId(NAMESPACE, identifier)

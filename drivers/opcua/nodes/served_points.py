@@ -22,10 +22,10 @@ from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.image import stale_after_ns
 
 HIDDEN: Final = 0
-OLD: Final = q.UNCERTAIN | q.STALE  # quality of a value that is too old
+STALE_QUALITY: Final = q.UNCERTAIN | q.STALE  # quality of a value that is too old
 
 
-class ShownColumns(NamedTuple):
+class ExposedColumns(NamedTuple):
     """The type and write access with which each column of a layout is exposed to clients."""
 
     kinds: bytes  # the `BuiltInType` of each column; HIDDEN if it is not exposed
@@ -75,7 +75,7 @@ class LastValues:
             if not isinstance(read_ns, int):
                 read_ns = read_ns[column]
             if read_ns < self._oldest_ns:
-                return q.worst(quality, OLD)
+                return q.worst(quality, STALE_QUALITY)
         return quality
 
     def source_time_ns(self, column: int) -> int | None:
@@ -98,10 +98,10 @@ class LastValues:
             self.received_ns(column),
         )
 
-    def encoded(self, kinds: bytes, columns: Sequence[int], *, times: int, now_ns: int) -> list[bytes]:
+    def encode_columns(self, kinds: bytes, columns: Sequence[int], *, times: int, now_ns: int) -> list[bytes]:
         """Return the encoded DataValues of several columns.
 
-        `kinds` is the layout's `ShownColumns.kinds`. `now_ns` is the wall-clock time to use for values that
+        `kinds` is the layout's `ExposedColumns.kinds`. `now_ns` is the wall-clock time to use for values that
         have never been read.
         """
         received_ns, read_ns, oldest_ns = self._received_ns, self._monotonic_ns, self._oldest_ns
@@ -130,7 +130,7 @@ class ServedPoints:
 
     def __init__(
         self,
-        exposed: Mapping[Layout, ShownColumns],
+        exposed: Mapping[Layout, ExposedColumns],
         *,
         calculated: Mapping[str, tuple[Layout, int]],
         periods_ns: Mapping[Layout, int],
@@ -141,44 +141,46 @@ class ServedPoints:
         place. `periods_ns` holds the scan period of each polled layout; layouts with unsolicited updates have
         no entry.
         """
-        self._shown: Final = exposed
+        self._exposed: Final = exposed
         self._calculated: Final = calculated
         self._periods_ns: Final = periods_ns
         self._index: Final = LayoutIndex(layout for layout in exposed if not layout.is_inner)
-        self._of_device: Final[dict[str, list[Layout]]] = {}
+        self._layouts_by_device: Final[dict[str, list[Layout]]] = {}
         for layout in exposed:
             if not layout.is_inner:
-                self._of_device.setdefault(layout.device, []).append(layout)
-        self._calculated_of: Final[dict[str, list[str]]] = {}
+                self._layouts_by_device.setdefault(layout.device, []).append(layout)
+        self._calculated_by_device: Final[dict[str, list[str]]] = {}
         for name in calculated:
-            self._calculated_of.setdefault(name.partition("/")[0], []).append(name)
-        self.devices: Final[AbstractSet[str]] = self._of_device.keys() | self._calculated_of.keys()
+            self._calculated_by_device.setdefault(name.partition("/")[0], []).append(name)
+        self.devices: Final[AbstractSet[str]] = (
+            self._layouts_by_device.keys() | self._calculated_by_device.keys()
+        )
         self.count: Final = sum(
             len(columns.kinds) - columns.kinds.count(HIDDEN) for columns in exposed.values()
         )
 
-    def place(self, name: object) -> tuple[Layout, int] | None:
+    def locate(self, name: object) -> tuple[Layout, int] | None:
         """Return the layout and column of the point `device/tag`, or None if it is not exposed."""
         if not isinstance(name, str):
             return None
         location = self._calculated.get(name) if self._calculated else None
         if location is None:
-            location = self._index.named(name)
-        return location if location is not None and self._shown[location[0]].kinds[location[1]] else None
+            location = self._index.find_point(name)
+        return location if location is not None and self._exposed[location[0]].kinds[location[1]] else None
 
     def kinds(self, layout: Layout) -> bytes:
-        """Return the `BuiltInType` of each column of a layout (see `ShownColumns`)."""
-        return self._shown[layout].kinds
+        """Return the `BuiltInType` of each column of a layout (see `ExposedColumns`)."""
+        return self._exposed[layout].kinds
 
     def find(self, name: str) -> ServedPoint | None:
         """Return the point `device/tag`, or None if it is not exposed."""
-        location = self.place(name)
+        location = self.locate(name)
         return None if location is None else self._at(name, *location)
 
     @property
     def layouts(self) -> Iterable[Layout]:
         """All layouts that contain an exposed point."""
-        return self._shown.keys()
+        return self._exposed.keys()
 
     def period_ns(self, layout: Layout) -> int:
         """Return a layout's scan period, or 0 if its points can change at any time."""
@@ -194,7 +196,7 @@ class ServedPoints:
         return LastValues(snapshot, now_ns=now_ns, stale_ns=self.stale_ns(snapshot.layout))
 
     def _at(self, name: str, layout: Layout, column: int) -> ServedPoint:
-        columns = self._shown[layout]
+        columns = self._exposed[layout]
         return ServedPoint(
             name=name,
             point=layout.points[column],
@@ -204,11 +206,11 @@ class ServedPoints:
             is_writable=bool(columns.writable[column]),
         )
 
-    def count_of(self, device: str) -> int:
+    def point_count(self, device: str) -> int:
         """Return the number of exposed points of a device."""
-        kinds = [self._shown[layout].kinds for layout in self._of_device.get(device, ())]
+        kinds = [self._exposed[layout].kinds for layout in self._layouts_by_device.get(device, ())]
         return sum(len(layout_kinds) - layout_kinds.count(HIDDEN) for layout_kinds in kinds) + len(
-            self._calculated_of.get(device, ())
+            self._calculated_by_device.get(device, ())
         )
 
     def has_writable(self, device: str) -> bool:
@@ -216,8 +218,8 @@ class ServedPoints:
 
         Must be fast: it is called for every browse path to a tag.
         """
-        for layout in self._of_device.get(device, ()):
-            columns = self._shown[layout]
+        for layout in self._layouts_by_device.get(device, ()):
+            columns = self._exposed[layout]
             if any(columns.writable) and any(
                 is_writable
                 for is_writable, kind in zip(columns.writable, columns.kinds, strict=True)
@@ -226,7 +228,7 @@ class ServedPoints:
                 return True
         return any(
             self._at(name, *self._calculated[name]).is_writable
-            for name in self._calculated_of.get(device, ())
+            for name in self._calculated_by_device.get(device, ())
         )
 
     def of_device(self, device: str) -> Iterator[ServedPoint]:
@@ -234,9 +236,9 @@ class ServedPoints:
 
         They are created lazily because there may be very many.
         """
-        for layout in self._of_device.get(device, ()):
-            for column, kind in enumerate(self._shown[layout].kinds):
+        for layout in self._layouts_by_device.get(device, ()):
+            for column, kind in enumerate(self._exposed[layout].kinds):
                 if kind != HIDDEN:
                     yield self._at(layout.points[column].name, layout, column)
-        for name in self._calculated_of.get(device, ()):
+        for name in self._calculated_by_device.get(device, ()):
             yield self._at(name, *self._calculated[name])

@@ -29,7 +29,7 @@ PROFILES: Final = tuple(
 SERVICE_LEVEL: Final = 255
 """The ServiceLevel of a server that has no redundant partner (Part 4, 6.6.2)."""
 
-_NOT_SHOWN: Final = (2289, 3708)
+_UNREADABLE: Final = (2289, 3708)
 """Unreadable diagnostics: sampling intervals, which belong to individual items, and session security, which
 would reveal how other clients log in.
 """
@@ -102,9 +102,9 @@ class ServerObject:
         self._wall_ns: Final = wall_ns
         self._diagnostics: Final = dict(diagnostics)
         self._keeps_events: Final = keeps_events
-        self.variables: Final = self._make()
+        self.variables: Final = self._make_getters()
 
-    def _make(self) -> Mapping[int, Callable[[], Variant | None]]:
+    def _make_getters(self) -> Mapping[int, Callable[[], Variant | None]]:
         kind, product, limits = BuiltInType, self._product, self._limits
         empty = Variant(kind.EXTENSION_OBJECT, [])
         fixed = {
@@ -114,7 +114,7 @@ class ServerObject:
             2994: Variant(kind.BOOLEAN, False),
             2257: Variant(kind.DATE_TIME, self._started_ns),
             2259: Variant(kind.INT32, int(structures.ServerState.RUNNING)),
-            2260: Variant(kind.EXTENSION_OBJECT, self._build()),
+            2260: Variant(kind.EXTENSION_OBJECT, self._build_info()),
             2261: Variant(kind.STRING, product.name),
             2262: Variant(kind.STRING, PRODUCT_URI),
             2263: Variant(kind.STRING, product.name),
@@ -166,13 +166,13 @@ class ServerObject:
         getters: dict[int, Callable[[], Variant | None]] = {
             number: _always(value) for number, value in fixed.items()
         }
-        getters |= dict.fromkeys(_NOT_SHOWN, _always(None)) | self._diagnostics
+        getters |= dict.fromkeys(_UNREADABLE, _always(None)) | self._diagnostics
         getters[2256] = lambda: Variant(kind.EXTENSION_OBJECT, self._status())
         getters[11242] = lambda: Variant(kind.BOOLEAN, self._keeps_events())
         getters[2258] = lambda: Variant(kind.DATE_TIME, self._wall_ns())
         return getters
 
-    def _build(self) -> structures.BuildInfo:
+    def _build_info(self) -> structures.BuildInfo:
         product = self._product
         return structures.BuildInfo(
             product_uri=PRODUCT_URI,
@@ -187,7 +187,7 @@ class ServerObject:
             start_time=self._started_ns,
             current_time=self._wall_ns(),
             state=structures.ServerState.RUNNING,
-            build_info=self._build(),
+            build_info=self._build_info(),
         )
 
 

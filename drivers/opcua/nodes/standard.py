@@ -23,7 +23,7 @@ DEFAULT_BINARY: Final = "Default Binary"
 STRUCTURE: Final = 22
 # AggregateFunctions folders of the server capabilities and the history capabilities
 AGGREGATE_FOLDERS: Final = (2997, 11201)
-Live: TypeAlias = Mapping[int, Callable[[], Variant | None]]
+LiveValues: TypeAlias = Mapping[int, Callable[[], Variant | None]]
 """Getters for variables with a server-specific value, by numeric identifier.
 
 A getter returns None if the variable is unreadable.
@@ -69,7 +69,7 @@ def _mapped_table() -> mmap.mmap:
 class StandardNodes:
     """Looks up the standard nodes (namespace 0)."""
 
-    def __init__(self, live: Live, aggregates: Collection[int] = ()) -> None:
+    def __init__(self, live: LiveValues, aggregates: Collection[int] = ()) -> None:
         """Initialise the lookup.
 
         `aggregates` identifies the aggregate functions that the server supports for history.

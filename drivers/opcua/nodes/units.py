@@ -13,8 +13,8 @@ from drivers.opcua.wire.values import LocalizedText
 TABLE: Final = Path(__file__).with_name("units.tsv")
 NAMESPACE: Final = "http://www.opcfoundation.org/UA/units/un/cefact"
 UNKNOWN: Final = -1
-_LEFT_OUT: Final = str.maketrans("", "", "·*. ")
-_OTHER_WORDS: Final = {
+_STRIP_SEPARATORS: Final = str.maketrans("", "", "·*. ")
+_ALIASES: Final = {
     "pct": "%",
     "percent": "%",
     "degC": "°C",
@@ -31,13 +31,13 @@ _OTHER_WORDS: Final = {
 
 def unit_key(unit: str) -> str:
     """Normalise a unit so that equivalent spellings compare equal: `m³/h` and `m3/h`, `kWh` and `kW·h`."""
-    return unicodedata.normalize("NFKC", unit).translate(_LEFT_OUT)
+    return unicodedata.normalize("NFKC", unit).translate(_STRIP_SEPARATORS)
 
 
 @functools.lru_cache(maxsize=128)
 def engineering_units(unit: str) -> structures.EUInformation:
     """Return the EUInformation for a unit. A unit without a UNECE code gets only a display name."""
-    symbol = _OTHER_WORDS.get(unit, unit)
+    symbol = _ALIASES.get(unit, unit)
     code, name = _find(unit_key(symbol)) or _find(unit_key(symbol.replace("L", "l"))) or ("", None)
     return structures.EUInformation(
         namespace_uri=NAMESPACE if code else None,

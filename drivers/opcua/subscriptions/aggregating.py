@@ -11,12 +11,12 @@ from typing import Final, NamedTuple
 import msgspec
 
 from drivers.opcua import structures
-from drivers.opcua.history.aggregates import OF_ANY_TYPE, Aggregate, Intervals, aggregate_of
-from drivers.opcua.quality import quality_of, status_of
+from drivers.opcua.history.aggregates import ANY_TYPE_AGGREGATES, Aggregate, Intervals, find_aggregate
+from drivers.opcua.quality import quality_to_status, status_to_quality
 from drivers.opcua.subscriptions.encoding import encoded_value
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.filters import NUMBERS
 from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode, Outgoing, Source
-from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core.point import Point, ValueType
@@ -26,7 +26,7 @@ from gateway.pipeline.journal.buckets import Spans
 INTERVAL_MIN_NS: Final = 100_000_000
 
 
-class Plan(NamedTuple):
+class AggregatePlan(NamedTuple):
     """The parameters of an AggregateFilter, as revised by the server."""
 
     aggregate: Aggregate
@@ -49,27 +49,29 @@ class Plan(NamedTuple):
         )
 
 
-def plan(requested: structures.AggregateFilter, kind: BuiltInType, sampling_ns: int, now_ns: int) -> Plan:
-    """Validate and revise an AggregateFilter. Raises `Refused` if it is invalid or unsupported.
+def plan_aggregate(
+    requested: structures.AggregateFilter, kind: BuiltInType, sampling_ns: int, now_ns: int
+) -> AggregatePlan:
+    """Validate and revise an AggregateFilter. Raises `SubscriptionError` if it is invalid or unsupported.
 
     `sampling_ns` is the item's sampling interval without a filter. `now_ns` is wall-clock time. Intervals are
     aligned to the client's start time. The interval already in progress is skipped because it would be
     incomplete.
     """
-    aggregate = aggregate_of(requested.aggregate_type)
+    aggregate = find_aggregate(requested.aggregate_type)
     if aggregate is None:
-        raise Refused(StatusCode.BadMonitoredItemFilterUnsupported)
+        raise SubscriptionError(StatusCode.BadMonitoredItemFilterUnsupported)
     if kind is BuiltInType.NULL or (
-        kind not in NUMBERS and requested.aggregate_type.identifier not in OF_ANY_TYPE
+        kind not in NUMBERS and requested.aggregate_type.identifier not in ANY_TYPE_AGGREGATES
     ):
-        raise Refused(StatusCode.BadFilterNotAllowed)
+        raise SubscriptionError(StatusCode.BadFilterNotAllowed)
     if not 0 <= requested.processing_interval < math.inf:
-        raise Refused(StatusCode.BadMonitoredItemFilterInvalid)
+        raise SubscriptionError(StatusCode.BadMonitoredItemFilterInvalid)
     every_ns = max(int(min(requested.processing_interval, 1e12) * 1e6), sampling_ns, INTERVAL_MIN_NS)
     begin_ns = now_ns if requested.start_time is None else requested.start_time
     if begin_ns < now_ns:
         begin_ns += math.ceil((now_ns - begin_ns) / every_ns) * every_ns
-    return Plan(aggregate, begin_ns, every_ns, sampling_ns)
+    return AggregatePlan(aggregate, begin_ns, every_ns, sampling_ns)
 
 
 class SamplingItem(MonitoredItem):
@@ -102,16 +104,16 @@ class AggregatedPoint:
     """A `Source` for a single item, which receives the aggregate of each completed interval."""
 
     def __init__(
-        self, source: Source, column: int, plan: Plan, *, name: str, wall_ns: Callable[[], int]
+        self, source: Source, column: int, plan: AggregatePlan, *, name: str, wall_ns: Callable[[], int]
     ) -> None:
         """Initialise the aggregation. The samples come from `column` of `source`. `name` is the tag name."""
-        self.samples: Final = SamplingItem(source, column, name, plan.sampling_ns, self._take)
+        self.samples: Final = SamplingItem(source, column, name, plan.sampling_ns, self._add_sample)
         self._plan: Final = plan
         self._wall_ns: Final = wall_ns
         self._point: Final = Point(device="", tag=name, type=ValueType.FLOAT)  # only its name is used
         self._type = BuiltInType.DOUBLE  # data type of the samples
         self._interval = self._interval_from(plan.begin_ns, None)
-        self._has_begun = False
+        self._has_started = False
         self._last = b""  # the most recently reported value, encoded
         self._item: MonitoredItem | None = None
         self._newest: DataValue | None = None
@@ -129,7 +131,7 @@ class AggregatedPoint:
 
     def _data_value(self, sample: Sample) -> DataValue:
         variant = None if sample.value is None else Variant(self._type, sample.value)
-        return DataValue(variant, status_of(sample.quality), sample.time_ns, sample.received_ns)
+        return DataValue(variant, quality_to_status(sample.quality), sample.time_ns, sample.received_ns)
 
     def join(self, item: MonitoredItem) -> None:
         """Attach the item (see `Source.join`).
@@ -138,10 +140,10 @@ class AggregatedPoint:
         """
         now_ns = self._wall_ns()
         if self._left_ns and self._left_ns != now_ns:
-            self._take(DataValue(None, StatusCode.BadDataLost, self._left_ns, self._left_ns))
+            self._add_sample(DataValue(None, StatusCode.BadDataLost, self._left_ns, self._left_ns))
         self._item = item
         self.samples.mode = MonitoringMode.SAMPLING
-        self.samples.begin()
+        self.samples.start()
         if self._last and item.last is None:
             item.push(self._last)
 
@@ -155,9 +157,9 @@ class AggregatedPoint:
     def sample(self, now_ns: int) -> None:
         """Collect samples and report the intervals that have ended (see `Source.sample`)."""
         self.samples.source.sample(now_ns)
-        self._pass_to(self._wall_ns(), None)
+        self._advance_to(self._wall_ns(), None)
 
-    def _take(self, value: DataValue) -> None:
+    def _add_sample(self, value: DataValue) -> None:
         """Add a sample.
 
         As in history, it is placed at its source timestamp, but never later than the time it was read.
@@ -182,14 +184,14 @@ class AggregatedPoint:
             received_ns=read_ns,
             monotonic_ns=0,
             value=None if value.value is None else value.value.value,
-            quality=quality_of(value.status),
+            quality=status_to_quality(value.status),
             time_quality=0,
         )
         if at_ns >= self._interval.spans.to_ns:
-            self._pass_to(at_ns, sample)
-        self._interval.track.take(sample)
+            self._advance_to(at_ns, sample)
+        self._interval.track.add_sample(sample)
 
-    def _pass_to(self, at_ns: int, following: Sample | None) -> None:
+    def _advance_to(self, at_ns: int, following: Sample | None) -> None:
         """Report the intervals that have ended by `at_ns`, and start the next one."""
         every_ns, item = self._plan.every_ns, self._item
         from_ns, last_sample = self._interval.spans.from_ns, self._interval.track.held
@@ -197,18 +199,18 @@ class AggregatedPoint:
         # one more than the queue size, so that the overflow bit is set
         capacity = 0 if item is None else item.size + 1
         # no item was attached, or the clock jumped
-        if elapsed > capacity or (elapsed < -1 and self._has_begun):
+        if elapsed > capacity or (elapsed < -1 and self._has_started):
             skipped = elapsed - capacity if elapsed > capacity else elapsed
             self._interval = self._interval_from(from_ns + skipped * every_ns, last_sample)
             elapsed -= skipped
         for _ in range(elapsed):
-            self._has_begun = True
+            self._has_started = True
             interval = self._interval
             end_ns = interval.spans.to_ns
             self._interval = self._interval_from(end_ns, last_sample)
             if item is not None:
                 if following is not None:
-                    interval.track.take(following)
+                    interval.track.add_sample(following)
                 result = self._plan.aggregate(interval.interval(0, end_ns))._replace(server_time_ns=end_ns)
                 self._last = encoded_value(result, times=item.times)
                 item.push(self._last)

@@ -13,7 +13,7 @@ from drivers.opcua.subscriptions.subscription import Due, Message, Subscription
 from drivers.opcua.wire.status_codes import StatusCode
 
 
-class BothClocks(NamedTuple):
+class ClockTimes(NamedTuple):
     """A point in time on both the monotonic clock and the wall clock."""
 
     monotonic_ns: int
@@ -30,12 +30,12 @@ class Published(NamedTuple):
     results: Sequence[StatusCode]  # results of the acknowledgements in the request
 
 
-Answer: TypeAlias = Callable[[Published | StatusCode], bool]
+PublishCallback: TypeAlias = Callable[[Published | StatusCode], bool]
 """A callback that sends a Publish response. Returns False if the client is no longer waiting for it."""
 
 
 class _Request(NamedTuple):
-    answer: Answer
+    answer: PublishCallback
     results: Sequence[StatusCode]
     expires_ns: int  # 0: never expires
     size_max: int  # maximum response size in bytes; 0: no limit
@@ -51,7 +51,7 @@ class Client:
         )
         self._requests: Final[deque[_Request]] = deque()  # at most `requests_max`
         self._requests_max: Final = limits.publish_requests_max
-        self._turns = 0
+        self._publish_count = 0
 
     @property
     def requests(self) -> int:
@@ -59,18 +59,18 @@ class Client:
         return len(self._requests)
 
     @property
-    def is_attended(self) -> bool:
+    def has_requests(self) -> bool:
         """Whether at least one Publish request is queued."""
         return bool(self._requests)
 
-    def ask(
+    def enqueue_request(
         self,
-        answer: Answer,
+        answer: PublishCallback,
         results: Sequence[StatusCode],
         *,
         expires_ns: int,
         size_max: int,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> None:
         """Queue a Publish request. If the queue is full, the oldest request is rejected."""
         if not self.subscriptions and not self.notices:
@@ -83,7 +83,7 @@ class Client:
             self._requests.popleft().answer(StatusCode.BadTooManyPublishRequests)
         self.serve(now)
 
-    def serve(self, now: BothClocks) -> None:
+    def serve(self, now: ClockTimes) -> None:
         """Respond to queued requests while messages are due: highest priority first, round-robin among equal
         priorities.
         """
@@ -105,16 +105,16 @@ class Client:
                 min(due, key=lambda subscription: (-subscription.settings.priority, subscription.turn)), now
             )
         if not self.subscriptions and not self.notices:
-            self.refuse_all(StatusCode.BadNoSubscription)
+            self.reject_all(StatusCode.BadNoSubscription)
 
-    def refuse_all(self, status: StatusCode) -> None:
+    def reject_all(self, status: StatusCode) -> None:
         """Reject all queued Publish requests with `status`."""
         while self._requests:
             self._requests.popleft().answer(status)
 
-    def _publish(self, subscription: Subscription, now: BothClocks) -> None:
-        self._turns += 1
-        subscription.turn = self._turns
+    def _publish(self, subscription: Subscription, now: ClockTimes) -> None:
+        self._publish_count += 1
+        subscription.turn = self._publish_count
         request = self._requests.popleft()
         subscription.sample(now.monotonic_ns)
         message, has_more = subscription.next_message(now.wall_ns, request.size_max)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType
 
@@ -68,21 +68,21 @@ def data_filter(
 ) -> DataFilter:
     """Build the filter that a client requested.
 
-    `value_range` is the EURange, or None. Raises `Refused` if the filter is invalid.
+    `value_range` is the EURange, or None. Raises `SubscriptionError` if the filter is invalid.
     """
     if trigger not in Trigger._value2member_map_ or deadband_type not in DeadbandType._value2member_map_:
-        raise Refused(StatusCode.BadMonitoredItemFilterInvalid)
+        raise SubscriptionError(StatusCode.BadMonitoredItemFilterInvalid)
     if deadband_type == DeadbandType.NONE:
         return DataFilter(Trigger(trigger))
     if kind not in NUMBERS:
-        raise Refused(StatusCode.BadFilterNotAllowed)
+        raise SubscriptionError(StatusCode.BadFilterNotAllowed)
     if not 0 <= deadband < math.inf:
-        raise Refused(StatusCode.BadDeadbandFilterInvalid)
+        raise SubscriptionError(StatusCode.BadDeadbandFilterInvalid)
     if deadband_type == DeadbandType.PERCENT:
         if value_range is None:
-            raise Refused(StatusCode.BadMonitoredItemFilterUnsupported)
+            raise SubscriptionError(StatusCode.BadMonitoredItemFilterUnsupported)
         if deadband > PERCENT_MAX:
-            raise Refused(StatusCode.BadDeadbandFilterInvalid)
+            raise SubscriptionError(StatusCode.BadDeadbandFilterInvalid)
         deadband = deadband / PERCENT_MAX * (value_range[1] - value_range[0])
     return DataFilter(Trigger(trigger), float(deadband))
 

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from drivers.opcua.subscriptions.encoding import with_overflow
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, DataFilter, Sample
-from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
 
@@ -100,11 +100,11 @@ class MonitoredItem:
         self.links: dict[MonitoredItem, None] | None = None  # items to report when this one triggers
 
     @property
-    def needs_each(self) -> bool:
+    def needs_every_sample(self) -> bool:
         """Whether the item needs every sample, including those superseded before the next message."""
         return self.size > 1 or bool(self.links)
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start sampling, unless the item is disabled."""
         if self.mode is not MonitoringMode.DISABLED:
             self.source.join(self)
@@ -165,7 +165,7 @@ class MonitoredItem:
         if before is MonitoringMode.DISABLED:
             self.source.join(self)
 
-    def repeat(self) -> None:
+    def resend(self) -> None:
         """Report the current value again, unless a value is already queued."""
         if self.mode is MonitoringMode.REPORTING and not self.queue:
             self.source.leave(self)
@@ -216,9 +216,9 @@ class MonitoredItem:
             self.source.join(self)
 
     def unlink(self, other: MonitoredItem) -> None:
-        """Remove the triggering link to `other`. Raises `Refused` if there is no such link."""
+        """Remove the triggering link to `other`. Raises `SubscriptionError` if there is no such link."""
         if not self.links or other not in self.links:
-            raise Refused(StatusCode.BadMonitoredItemIdInvalid)
+            raise SubscriptionError(StatusCode.BadMonitoredItemIdInvalid)
         del self.links[other]
         triggering = self.outgoing.linked[other]
         del triggering[self]

@@ -7,21 +7,21 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from drivers.opcua import structures
-from drivers.opcua.events.event_items import QUEUE_DEFAULT, EventItem, event_queue
+from drivers.opcua.batched_responses import encode_results, respond_in_batches
+from drivers.opcua.events.event_items import QUEUE_DEFAULT, EventItem, event_queue_size
 from drivers.opcua.events.event_monitoring import EventMonitoring
 from drivers.opcua.nodes.node import AttributeId
 from drivers.opcua.services import ServiceError, Session
 from drivers.opcua.structures import Structure
-from drivers.opcua.subscriptions.aggregating import plan
-from drivers.opcua.subscriptions.clients import BothClocks
+from drivers.opcua.subscriptions.aggregating import plan_aggregate
+from drivers.opcua.subscriptions.clients import ClockTimes
 from drivers.opcua.subscriptions.encoding import TIMES
+from drivers.opcua.subscriptions.errors import SubscriptionError, collect_statuses
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, DataFilter, data_filter
 from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode, Source
-from drivers.opcua.subscriptions.refusing import Refused, each
 from drivers.opcua.subscriptions.sources import MonitoredSource, Sources
 from drivers.opcua.subscriptions.subscription import Subscription
 from drivers.opcua.subscriptions.subscriptions import Subscriptions
-from drivers.opcua.turns import answer_in_turns, encode_results
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
@@ -31,13 +31,13 @@ from gateway.core.tasks import Launch
 ITEMS_MAX: Final = 10_000
 """Maximum number of monitored items in one request."""
 
-TURN: Final = 100
+BATCH_SIZE: Final = 100
 """Number of items to process before yielding to the event loop; this takes a few ms."""
 
 T = TypeVar("T")
 
 
-class _Way(NamedTuple):
+class _Sampling(NamedTuple):
     """The source, sampling interval and filter with which a node is monitored."""
 
     source: Source
@@ -58,7 +58,7 @@ class Monitoring:
         self._launch: Final = launch
 
     @property
-    def services(self) -> Mapping[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]]:
+    def services(self) -> Mapping[type[Structure], Callable[[Any, Any, ClockTimes], Structure | None]]:
         """The request handlers, by request type."""
         return {
             structures.CreateMonitoredItemsRequest: self._create,
@@ -69,18 +69,18 @@ class Monitoring:
         }
 
     def _create(
-        self, session: Session, request: structures.CreateMonitoredItemsRequest, now: BothClocks
+        self, session: Session, request: structures.CreateMonitoredItemsRequest, now: ClockTimes
     ) -> Structure | None:
         response = structures.CreateMonitoredItemsResponse()
         turns = self._create_each(session, request, response, now)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _create_each(
         self,
         session: Session,
         request: structures.CreateMonitoredItemsRequest,
         response: structures.CreateMonitoredItemsResponse,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> Iterator[None]:
         """Create the items and fill in `response`.
 
@@ -92,7 +92,7 @@ class Monitoring:
         reporting: list[MonitoredItem] = []
 
         def create(subscription: Subscription, item_request: structures.MonitoredItemCreateRequest) -> None:
-            results.append(self._created(session, subscription, item_request, times, now))
+            results.append(self._create_item(session, subscription, item_request, times, now))
             item = subscription.items.get(results[-1].monitored_item_id)
             if item is not None and item_request.monitoring_mode == MonitoringMode.REPORTING:
                 reporting.append(item)
@@ -100,7 +100,7 @@ class Monitoring:
         yield from self._do_each(session, request.subscription_id, request.items_to_create, create)
         response.results = results
         # encode first: do not yield between enabling reporting and sending the response
-        if len(results) > TURN:
+        if len(results) > BATCH_SIZE:
             yield from encode_results(response)
             self._find(session, request.subscription_id)
         for item in reporting:
@@ -115,11 +115,11 @@ class Monitoring:
         The subscription may be deleted in between.
         """
         _check_count(entries)
-        for first in range(0, len(entries), TURN):
+        for first in range(0, len(entries), BATCH_SIZE):
             if first:
                 yield
             subscription = self._find(session, id_)
-            for entry in entries[first : first + TURN]:
+            for entry in entries[first : first + BATCH_SIZE]:
                 do(subscription, entry)
 
     def _find(self, session: Session, id_: int) -> Subscription:
@@ -129,26 +129,26 @@ class Monitoring:
         """
         try:
             return self._subscriptions.find(session, id_)
-        except Refused as error:
+        except SubscriptionError as error:
             raise ServiceError(error.status) from None
 
-    def _created(
+    def _create_item(
         self,
         session: Session,
         subscription: Subscription,
         item_request: structures.MonitoredItemCreateRequest,
         times: int,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> structures.MonitoredItemCreateResult:
         parameters = item_request.requested_parameters
         try:
-            self._subscriptions.check_room(subscription)
+            self._subscriptions.check_capacity(subscription)
             # reporting starts once all items are created
             mode = min(_mode(item_request.monitoring_mode), MonitoringMode.SAMPLING)
             if item_request.item_to_monitor.attribute_id == AttributeId.EVENT_NOTIFIER:
-                return self._created_for_events(session, subscription, item_request, mode)
+                return self._create_event_item(session, subscription, item_request, mode)
             monitored = self._sources.find(session, item_request.item_to_monitor)
-            sampling = self._way(subscription, parameters, monitored, now)
+            sampling = self._resolve_sampling(subscription, parameters, monitored, now)
             item = MonitoredItem(
                 self._subscriptions.next_item_id(),
                 subscription.outgoing,
@@ -163,7 +163,7 @@ class Monitoring:
                 times=times,
                 filter=sampling.filter,
             )
-        except Refused as error:
+        except SubscriptionError as error:
             return structures.MonitoredItemCreateResult(status_code=error.status)
         self._subscriptions.add(subscription, item)
         return structures.MonitoredItemCreateResult(
@@ -173,25 +173,25 @@ class Monitoring:
             filter_result=sampling.filter_result,
         )
 
-    def _way(
+    def _resolve_sampling(
         self,
         subscription: Subscription,
         parameters: structures.MonitoringParameters,
         monitored: MonitoredSource,
-        now: BothClocks,
-    ) -> _Way:
+        now: ClockTimes,
+    ) -> _Sampling:
         """Determine a node's source, sampling interval and filter.
 
-        Raises `Refused` if the filter is invalid.
+        Raises `SubscriptionError` if the filter is invalid.
         """
         interval_ns = self._interval_ns(subscription, parameters.sampling_interval, monitored.interval_ns)
         if not isinstance(parameters.filter, structures.AggregateFilter):
-            return _Way(monitored.source, interval_ns, _filter(parameters.filter, monitored))
-        planned = plan(parameters.filter, monitored.kind, interval_ns, now.wall_ns)
-        source = self._sources.aggregated(monitored, planned)
-        return _Way(source, planned.sampling_ns, EVERY_CHANGE, planned.result)
+            return _Sampling(monitored.source, interval_ns, _filter(parameters.filter, monitored))
+        planned = plan_aggregate(parameters.filter, monitored.kind, interval_ns, now.wall_ns)
+        source = self._sources.aggregating_source(monitored, planned)
+        return _Sampling(source, planned.sampling_ns, EVERY_CHANGE, planned.result)
 
-    def _created_for_events(
+    def _create_event_item(
         self,
         session: Session,
         subscription: Subscription,
@@ -209,7 +209,7 @@ class Monitoring:
             client_handle=parameters.client_handle,
             mode=mode,
             interval_ns=0,
-            size=event_queue(parameters.queue_size, self._subscriptions.revised_queue(QUEUE_DEFAULT)),
+            size=event_queue_size(parameters.queue_size, self._subscriptions.revised_queue(QUEUE_DEFAULT)),
             discards_oldest=parameters.discard_oldest,
             times=0,
             events=events,
@@ -221,45 +221,45 @@ class Monitoring:
         )
 
     def _modify(
-        self, session: Session, request: structures.ModifyMonitoredItemsRequest, now: BothClocks
+        self, session: Session, request: structures.ModifyMonitoredItemsRequest, now: ClockTimes
     ) -> Structure | None:
         response = structures.ModifyMonitoredItemsResponse()
         turns = self._modify_each(session, request, response, now)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _modify_each(
         self,
         session: Session,
         request: structures.ModifyMonitoredItemsRequest,
         response: structures.ModifyMonitoredItemsResponse,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> Iterator[None]:
         """Modify the items and fill in `response`."""
         times = _times(request.timestamps_to_return)
         results: list[structures.MonitoredItemModifyResult] = []
 
         def modify(subscription: Subscription, item_request: structures.MonitoredItemModifyRequest) -> None:
-            results.append(self._modified(subscription, item_request, times, now))
+            results.append(self._modify_item(subscription, item_request, times, now))
 
         self._subscriptions.find(session, request.subscription_id).sample(now.monotonic_ns)
         yield from self._do_each(session, request.subscription_id, request.items_to_modify, modify)
         response.results = results
 
-    def _modified(
+    def _modify_item(
         self,
         subscription: Subscription,
         item_request: structures.MonitoredItemModifyRequest,
         times: int,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> structures.MonitoredItemModifyResult:
         parameters = item_request.requested_parameters
         try:
             item = _find(subscription, item_request.monitored_item_id)
             if isinstance(item, EventItem):
-                return self._modified_for_events(item, parameters)
-            monitored = self._sources.again(item)
-            sampling = self._way(subscription, parameters, monitored, now)
-        except Refused as error:
+                return self._modify_event_item(item, parameters)
+            monitored = self._sources.source_of(item)
+            sampling = self._resolve_sampling(subscription, parameters, monitored, now)
+        except SubscriptionError as error:
             return structures.MonitoredItemModifyResult(status_code=error.status)
         size = self._subscriptions.revised_queue(parameters.queue_size, has=item.size)
         self._subscriptions.queued += size - item.size
@@ -279,12 +279,12 @@ class Monitoring:
             filter_result=sampling.filter_result,
         )
 
-    def _modified_for_events(
+    def _modify_event_item(
         self, item: EventItem, parameters: structures.MonitoringParameters
     ) -> structures.MonitoredItemModifyResult:
         events = self._events.filter(parameters.filter)
         size_max = self._subscriptions.revised_queue(QUEUE_DEFAULT, has=item.size)
-        size = event_queue(parameters.queue_size, size_max)
+        size = event_queue_size(parameters.queue_size, size_max)
         self._subscriptions.queued += size - item.size
         item.events = events
         item.change(
@@ -298,46 +298,48 @@ class Monitoring:
         return structures.MonitoredItemModifyResult(revised_queue_size=size, filter_result=events.result)
 
     def _set_mode(
-        self, session: Session, request: structures.SetMonitoringModeRequest, now: BothClocks
+        self, session: Session, request: structures.SetMonitoringModeRequest, now: ClockTimes
     ) -> Structure | None:
         response = structures.SetMonitoringModeResponse()
         turns = self._set_each_mode(session, request, response, now)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _set_each_mode(
         self,
         session: Session,
         request: structures.SetMonitoringModeRequest,
         response: structures.SetMonitoringModeResponse,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> Iterator[None]:
         """Set the monitoring mode of each item and fill in `response`."""
         mode, results = _mode(request.monitoring_mode), []
 
         def set_mode(subscription: Subscription, id_: int) -> None:
-            results.extend(each((id_,), lambda item_id: _find(subscription, item_id).set_mode(mode)))
+            results.extend(
+                collect_statuses((id_,), lambda item_id: _find(subscription, item_id).set_mode(mode))
+            )
 
         self._subscriptions.find(session, request.subscription_id).sample(now.monotonic_ns)
         yield from self._do_each(session, request.subscription_id, request.monitored_item_ids, set_mode)
         response.results = results
 
     def _set_triggering(
-        self, session: Session, request: structures.SetTriggeringRequest, _now: BothClocks
+        self, session: Session, request: structures.SetTriggeringRequest, _now: ClockTimes
     ) -> Structure:
         """Handle a SetTriggering request. Links are removed before any are added (5.13.5.2)."""
         subscription = self._subscriptions.find(session, request.subscription_id)
         _check_count([*request.links_to_add, *request.links_to_remove])
         item = _find(subscription, request.triggering_item_id)
-        removed = each(request.links_to_remove, lambda id_: item.unlink(_find(subscription, id_)))
-        added = each(request.links_to_add, lambda id_: item.link(_find(subscription, id_)))
+        removed = collect_statuses(request.links_to_remove, lambda id_: item.unlink(_find(subscription, id_)))
+        added = collect_statuses(request.links_to_add, lambda id_: item.link(_find(subscription, id_)))
         return structures.SetTriggeringResponse(add_results=added, remove_results=removed)
 
     def _delete(
-        self, session: Session, request: structures.DeleteMonitoredItemsRequest, _now: BothClocks
+        self, session: Session, request: structures.DeleteMonitoredItemsRequest, _now: ClockTimes
     ) -> Structure | None:
         response = structures.DeleteMonitoredItemsResponse()
         turns = self._delete_each(session, request, response)
-        return answer_in_turns(session, request, response, turns, self._launch)
+        return respond_in_batches(session, request, response, turns, self._launch)
 
     def _delete_each(
         self,
@@ -350,7 +352,7 @@ class Monitoring:
 
         def delete(subscription: Subscription, id_: int) -> None:
             results.extend(
-                each(
+                collect_statuses(
                     (id_,),
                     lambda item_id: self._subscriptions.remove(subscription, _find(subscription, item_id)),
                 )
@@ -374,7 +376,7 @@ class Monitoring:
 def _find(subscription: Subscription, id_: int) -> MonitoredItem:
     item = subscription.items.get(id_)
     if item is None:
-        raise Refused(StatusCode.BadMonitoredItemIdInvalid)
+        raise SubscriptionError(StatusCode.BadMonitoredItemIdInvalid)
     return item
 
 
@@ -386,7 +388,7 @@ def _times(requested: int) -> int:
 
 def _mode(requested: int) -> MonitoringMode:
     if requested not in MonitoringMode._value2member_map_:
-        raise Refused(StatusCode.BadMonitoringModeInvalid)
+        raise SubscriptionError(StatusCode.BadMonitoringModeInvalid)
     return MonitoringMode(requested)
 
 
@@ -401,7 +403,7 @@ def _filter(requested: object, monitored: MonitoredSource) -> DataFilter:
     if requested is None:
         return EVERY_CHANGE
     if not isinstance(requested, structures.DataChangeFilter):
-        raise Refused(StatusCode.BadMonitoredItemFilterUnsupported)
+        raise SubscriptionError(StatusCode.BadMonitoredItemFilterUnsupported)
     return data_filter(
         requested.trigger,
         requested.deadband_type,

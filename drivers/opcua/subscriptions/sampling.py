@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from drivers.opcua.nodes.served_points import OLD
-from drivers.opcua.quality import data_value, status_of
+from drivers.opcua.nodes.served_points import STALE_QUALITY
+from drivers.opcua.quality import data_value, quality_to_status
 from drivers.opcua.subscriptions.encoding import encoded_reading, encoded_readings
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, Sample, Trigger
 from drivers.opcua.subscriptions.items import MonitoredItem
@@ -23,12 +23,12 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 
-WAITING_MAX: Final = 64  # maximum number of buffered batches per layout
+BUFFERED_MAX: Final = 64  # maximum number of buffered batches per layout
 # maximum of buffered batches times items that need every sample: keeps one pass to a few ms
 WORK_MAX: Final = 20_000
 # grace period for the first read of a tag after a reload, before clients see it as unread
-MOVED_NS: Final = 10_000_000_000
-AGE_LOOK_NS: Final = 1_000_000_000
+RELOAD_GRACE_NS: Final = 10_000_000_000
+STALE_CHECK_INTERVAL_NS: Final = 1_000_000_000
 
 
 class SampledLayout:
@@ -48,27 +48,27 @@ class SampledLayout:
         self._stale_ns: Final = stale_ns
         self._groups: dict[tuple[int, int, bool], _Group] = {}
         self._waiting: list[Batch] = []
-        self._age_look_ns = 0
-        self._old: set[int] = set()  # columns currently reported as stale
+        self._next_stale_check_ns = 0
+        self._stale: set[int] = set()  # columns currently reported as stale
         # items moved by a reload but not read yet, with the end of their grace period
         self._moved: dict[MonitoredItem, int] = {}
 
-    def is_of(self, snapshot: Snapshot, kinds: Sequence[BuiltInType | None]) -> bool:
+    def matches(self, snapshot: Snapshot, kinds: Sequence[BuiltInType | None]) -> bool:
         """Return whether this object samples `snapshot` with the given column types."""
         return snapshot is self._snapshot and kinds == self._kinds
 
     def join(self, item: MonitoredItem) -> None:
         """Attach an item and push its current value (see `Source.join`)."""
         if not self._groups:
-            self._snapshot.watchers += (self._take,)
+            self._snapshot.watchers += (self._on_batch,)
         self._distribute()
         interval_ns = item.interval_ns if item.interval_ns > self.period_ns else 0
-        key = (interval_ns, item.times, item.needs_each)
+        key = (interval_ns, item.times, item.needs_every_sample)
         group = self._groups.get(key)
         if group is None:
             group = self._groups[key] = _Group(self._snapshot, self._kinds, *key)
-            group.next_ns = _of(self._snapshot.monotonic_ns, item.column) + interval_ns
-        cell = _cell(self._snapshot, item.column, is_old=item.column in self._old)
+            group.next_ns = _row_value(self._snapshot.monotonic_ns, item.column) + interval_ns
+        cell = _cell(self._snapshot, item.column, is_old=item.column in self._stale)
         is_moved = item.last is not None and bool(cell[1] & q.NOT_YET_READ)
         if is_moved:
             self._moved[item] = 0
@@ -86,21 +86,21 @@ class SampledLayout:
         if not self._groups:
             self._waiting.clear()
             self._snapshot.watchers = tuple(
-                watcher for watcher in self._snapshot.watchers if watcher != self._take
+                watcher for watcher in self._snapshot.watchers if watcher != self._on_batch
             )
 
     def sample(self, now_ns: int) -> None:
         """Process the buffered batches and check for stale values (see `Source.sample`)."""
-        if self._stale_ns and now_ns >= self._age_look_ns:
-            self._age_look_ns = now_ns + AGE_LOOK_NS
-            self._look_for_old(now_ns)
+        if self._stale_ns and now_ns >= self._next_stale_check_ns:
+            self._next_stale_check_ns = now_ns + STALE_CHECK_INTERVAL_NS
+            self._mark_stale(now_ns)
         self._distribute()
         for group in self._groups.values():
-            group.settle(now_ns)
+            group.sample_if_due(now_ns)
         if self._moved:
-            self._look_for_unread(now_ns)
+            self._report_unread(now_ns)
 
-    def _look_for_unread(self, now_ns: int) -> None:
+    def _report_unread(self, now_ns: int) -> None:
         """Report moved items whose tag is still unread after the grace period.
 
         Until then, they keep their previous value.
@@ -110,23 +110,23 @@ class SampledLayout:
             if not cell[1] & q.NOT_YET_READ:
                 del self._moved[item]
             elif not until_ns:
-                self._moved[item] = now_ns + MOVED_NS
+                self._moved[item] = now_ns + RELOAD_GRACE_NS
             elif now_ns >= until_ns:
                 del self._moved[item]
                 kind = self._kinds[item.column]
                 assert kind is not None  # hidden columns cannot be monitored
                 item.push(encoded_reading(kind, *cell, times=item.times))
 
-    def _take(self, batch: Batch) -> None:
+    def _on_batch(self, batch: Batch) -> None:
         """Buffer a new batch.
 
         The process image calls this on every scan or update; the batch is normally processed later.
         """
         self._waiting.append(batch)
-        if self._old:
-            self._old = set() if batch.columns is None else self._old.difference(batch.columns)
+        if self._stale:
+            self._stale = set() if batch.columns is None else self._stale.difference(batch.columns)
         count = len(self._waiting)
-        if count >= WAITING_MAX or count * self._members > WORK_MAX:
+        if count >= BUFFERED_MAX or count * self._members > WORK_MAX:
             self._distribute()
 
     @property
@@ -144,7 +144,7 @@ class SampledLayout:
             for batch in waiting if group.takes_each else newest:
                 group.offer(batch)
 
-    def _look_for_old(self, now_ns: int) -> None:
+    def _mark_stale(self, now_ns: int) -> None:
         """Mark values that have not been updated in time as stale."""
         snapshot, oldest_ns = self._snapshot, now_ns - self._stale_ns
         ages = snapshot.monotonic_ns
@@ -153,9 +153,9 @@ class SampledLayout:
         else:
             old = {column for column, at_ns in enumerate(ages) if at_ns < oldest_ns}
         by_received_ns: dict[int, list[int]] = {}
-        for column in sorted(old - self._old):
-            by_received_ns.setdefault(_of(snapshot.received_ns, column), []).append(column)
-        self._old = old
+        for column in sorted(old - self._stale):
+            by_received_ns.setdefault(_row_value(snapshot.received_ns, column), []).append(column)
+        self._stale = old
         for received_ns, columns in by_received_ns.items():
             cells = [_cell(snapshot, column, is_old=True) for column in columns]
             aged = Batch(
@@ -192,12 +192,14 @@ class _Group:
         self.takes_each: Final = takes_each
         self._values: Sequence[Value] = snapshot.values  # values of the last sample
         self._quality: Quality | Sequence[Quality] = snapshot.quality
-        self._plain: dict[int, dict[MonitoredItem, None]] = {}  # by column: items that report every change
+        self._unfiltered: dict[
+            int, dict[MonitoredItem, None]
+        ] = {}  # by column: items that report every change
         self._filtered: dict[int, dict[MonitoredItem, None]] = {}
         # items that receive every sample, for aggregates
-        self._takers: dict[int, dict[MonitoredItem, None]] = {}
+        self._sample_consumers: dict[int, dict[MonitoredItem, None]] = {}
         self._watches_time = False  # whether any filtered item also reports timestamp changes
-        self._whole: Batch | None = None  # full scan that is newer than the last sample
+        self._full_scan: Batch | None = None  # full scan that is newer than the last sample
         # partial updates newer than that scan: batch and row, by column
         self._parts: dict[int, tuple[Batch, int]] = {}
         self.next_ns = 0  # earliest time of the next sample
@@ -212,21 +214,21 @@ class _Group:
 
         If `is_told` is true, the current value is reported to the item, provided that it passes the filter.
         """
-        self._take_waiting()
+        self._sample_pending()
         self.members += 1
         value, quality, source_ns, received_ns = cell
         if item.takes_samples:
-            self._takers.setdefault(item.column, {})[item] = None
+            self._sample_consumers.setdefault(item.column, {})[item] = None
             item.take(self._data_value(item.column, *cell))
             return
-        now = (value, status_of(quality), source_ns)
+        now = (value, quality_to_status(quality), source_ns)
         if is_told and (item.last is None or item.filter.passes(item.last, now)):
             kind = self._kinds[item.column]
             assert kind is not None  # hidden columns cannot be monitored
             item.push(encoded_reading(kind, value, quality, source_ns, received_ns, times=self._times))
             item.last = now
         if item.filter == EVERY_CHANGE:
-            self._plain.setdefault(item.column, {})[item] = None
+            self._unfiltered.setdefault(item.column, {})[item] = None
             item.last = None
         else:
             self._filtered.setdefault(item.column, {})[item] = None
@@ -234,14 +236,18 @@ class _Group:
 
     def leave(self, item: MonitoredItem) -> bool:
         """Remove an item and return whether it was a member."""
-        for members in (self._plain, self._filtered, self._takers):
+        for members in (self._unfiltered, self._filtered, self._sample_consumers):
             items = members.get(item.column, {})
             if item in items:
                 del items[item]
                 if not items:
                     del members[item.column]
                 if item.last is None:
-                    item.last = (self._values[item.column], status_of(_of(self._quality, item.column)), None)
+                    item.last = (
+                        self._values[item.column],
+                        quality_to_status(_row_value(self._quality, item.column)),
+                        None,
+                    )
                 self.members -= 1
                 return True
         return False
@@ -251,68 +257,69 @@ class _Group:
     def offer(self, batch: Batch) -> None:
         """Accept the next batch, and sample it now or hold it until the next sampling time."""
         if not self._interval_ns:
-            self._take(batch)
+            self._sample_batch(batch)
             return
         at_ns = batch.monotonic_ns
         if self.next_ns < at_ns:
-            self._take_newest(self.next_ns)  # the latest values at that sampling time
+            self._sample_latest(self.next_ns)  # the latest values at that sampling time
         if self.takes_each and batch.kind is Kind.EVENT:
-            self._take_waiting()
-            self._take(batch)
+            self._sample_pending()
+            self._sample_batch(batch)
             return
         if batch.columns is None:
-            self._whole = batch
+            self._full_scan = batch
             self._parts.clear()
         else:
             self._parts.update({column: (batch, row) for row, column in enumerate(batch.columns)})
-        self.settle(at_ns)
+        self.sample_if_due(at_ns)
 
-    def settle(self, now_ns: int) -> None:
+    def sample_if_due(self, now_ns: int) -> None:
         """Take a sample if one is due and there is new data."""
         if now_ns >= self.next_ns:
-            self._take_newest(now_ns)
+            self._sample_latest(now_ns)
 
-    def _take_newest(self, at_ns: int) -> None:
-        if self._whole is not None or self._parts:
+    def _sample_latest(self, at_ns: int) -> None:
+        if self._full_scan is not None or self._parts:
             late_ns = at_ns - self.next_ns
             self.next_ns = (self.next_ns if late_ns < self._interval_ns else at_ns) + self._interval_ns
-            self._take_waiting()
+            self._sample_pending()
 
-    def _take_waiting(self) -> None:
-        full_scan, parts = self._whole, self._parts
-        self._whole, self._parts = None, {}
+    def _sample_pending(self) -> None:
+        full_scan, parts = self._full_scan, self._parts
+        self._full_scan, self._parts = None, {}
         if full_scan is not None:
-            self._take_whole(full_scan)
-        self._take_rows((column, batch, row) for column, (batch, row) in parts.items())
+            self._sample_full_scan(full_scan)
+        self._sample_rows((column, batch, row) for column, (batch, row) in parts.items())
 
     # Reporting
 
-    def _take(self, batch: Batch) -> None:
+    def _sample_batch(self, batch: Batch) -> None:
         if batch.columns is None:
-            self._take_whole(batch)
+            self._sample_full_scan(batch)
         else:
-            self._take_rows((column, batch, row) for row, column in enumerate(batch.columns))
+            self._sample_rows((column, batch, row) for row, column in enumerate(batch.columns))
 
-    def _take_whole(self, batch: Batch) -> None:
+    def _sample_full_scan(self, batch: Batch) -> None:
         """Sample a batch that covers all columns. If nothing changed, this costs one tuple comparison."""
         values, before, quality, previous_quality = batch.values, self._values, batch.quality, self._quality
         self._values, self._quality = values, quality
-        for column in self._takers:
-            self._give(column, batch, column)
+        for column in self._sample_consumers:
+            self._notify_consumers(column, batch, column)
         is_same_quality = previous_quality is quality or previous_quality == quality
         if is_same_quality:
             if not self._watches_time and (values is before or values == before):
                 return
-            changed = [column for column in self._plain if values[column] != before[column]]
+            changed = [column for column in self._unfiltered if values[column] != before[column]]
         else:
             changed = [
                 column
-                for column in self._plain
+                for column in self._unfiltered
                 if values[column] != before[column]
-                or status_of(_of(quality, column)) != status_of(_of(previous_quality, column))
+                or quality_to_status(_row_value(quality, column))
+                != quality_to_status(_row_value(previous_quality, column))
             ]
         if changed:
-            times, unfiltered = batch.source_time_ns, self._plain
+            times, unfiltered = batch.source_time_ns, self._unfiltered
             encoded = encoded_readings(
                 self._kinds, changed, values, quality, times, batch.received_ns, times=self._times
             )
@@ -324,25 +331,25 @@ class _Group:
             if checks_all or values[column] != before[column]:
                 self._filter(column, batch, column)
 
-    def _take_rows(self, rows: Iterable[tuple[int, Batch, int]]) -> None:
+    def _sample_rows(self, rows: Iterable[tuple[int, Batch, int]]) -> None:
         for column, batch, row in rows:
-            if column in self._takers:
-                self._give(column, batch, row)
-            if column not in self._plain and column not in self._filtered:
+            if column in self._sample_consumers:
+                self._notify_consumers(column, batch, row)
+            if column not in self._unfiltered and column not in self._filtered:
                 continue
             if not isinstance(self._values, list):
                 self._values = list(self._values)
             if not isinstance(self._quality, list):
                 quality = self._quality
                 self._quality = [quality] * len(self._values) if isinstance(quality, int) else list(quality)
-            value, quality = batch.values[row], _of(batch.quality, row)
+            value, quality = batch.values[row], _row_value(batch.quality, row)
             previous_quality, before = self._quality[column], self._values[column]
             self._values[column], self._quality[column] = value, quality
-            if column in self._plain and (
-                value != before or status_of(quality) != status_of(previous_quality)
+            if column in self._unfiltered and (
+                value != before or quality_to_status(quality) != quality_to_status(previous_quality)
             ):
-                octets = self._encoded(column, batch, row)
-                for item in self._plain[column]:
+                octets = self._encode_value(column, batch, row)
+                for item in self._unfiltered[column]:
                     item.push(octets)
             if column in self._filtered:
                 self._filter(column, batch, row)
@@ -351,24 +358,28 @@ class _Group:
         """Push a sample to each filtered item whose filter passes it, compared with the item's last reported
         sample.
         """
-        now: Sample = (batch.values[row], status_of(_of(batch.quality, row)), _of(batch.source_time_ns, row))
+        now: Sample = (
+            batch.values[row],
+            quality_to_status(_row_value(batch.quality, row)),
+            _row_value(batch.source_time_ns, row),
+        )
         octets = b""
         for item in self._filtered[column]:
             if item.last is None or item.filter.passes(item.last, now):
-                octets = octets or self._encoded(column, batch, row)
+                octets = octets or self._encode_value(column, batch, row)
                 item.last = now
                 item.push(octets)
 
-    def _give(self, column: int, batch: Batch, row: int) -> None:
+    def _notify_consumers(self, column: int, batch: Batch, row: int) -> None:
         """Pass a sample to the items that receive every sample."""
         value = self._data_value(
             column,
             batch.values[row],
-            _of(batch.quality, row),
-            _of(batch.source_time_ns, row),
+            _row_value(batch.quality, row),
+            _row_value(batch.source_time_ns, row),
             batch.received_ns,
         )
-        for item in self._takers[column]:
+        for item in self._sample_consumers[column]:
             item.take(value)
 
     def _data_value(
@@ -378,10 +389,10 @@ class _Group:
         assert kind is not None  # hidden columns cannot be monitored
         return data_value(kind, value, quality, source_ns, received_ns)
 
-    def _encoded(self, column: int, batch: Batch, row: int) -> bytes:
+    def _encode_value(self, column: int, batch: Batch, row: int) -> bytes:
         kind = self._kinds[column]
         assert kind is not None  # hidden columns cannot be monitored
-        quality, source_ns = _of(batch.quality, row), _of(batch.source_time_ns, row)
+        quality, source_ns = _row_value(batch.quality, row), _row_value(batch.source_time_ns, row)
         return encoded_reading(
             kind, batch.values[row], quality, source_ns, batch.received_ns, times=self._times
         )
@@ -392,15 +403,15 @@ _Cell = tuple[Value, Quality, int | None, int]
 
 
 def _cell(snapshot: Snapshot, column: int, *, is_old: bool) -> _Cell:
-    quality = _of(snapshot.quality, column)
+    quality = _row_value(snapshot.quality, column)
     return (
         snapshot.values[column],
-        q.worst(quality, OLD) if is_old else quality,
-        _of(snapshot.source_ns, column),
-        _of(snapshot.received_ns, column),
+        q.worst(quality, STALE_QUALITY) if is_old else quality,
+        _row_value(snapshot.source_ns, column),
+        _row_value(snapshot.received_ns, column),
     )
 
 
-def _of(column: Any, row: int) -> Any:
+def _row_value(column: Any, row: int) -> Any:
     """Return one row of `column`, which is either a sequence or a single value shared by all rows."""
     return column[row] if isinstance(column, tuple | list) else column

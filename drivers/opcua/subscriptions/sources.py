@@ -9,12 +9,12 @@ from drivers.opcua import structures
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.nodes.node import AttributeId
 from drivers.opcua.nodes.served_points import ServedPoint
-from drivers.opcua.reading import AttributeReader, Reading
+from drivers.opcua.reading import AttributeReader, ReadService
 from drivers.opcua.services import Session
-from drivers.opcua.subscriptions.aggregating import AggregatedPoint, Plan
+from drivers.opcua.subscriptions.aggregating import AggregatedPoint, AggregatePlan
 from drivers.opcua.subscriptions.encoding import encoded_value
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.items import MonitoredItem, Source
-from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.subscriptions.sampling import SampledLayout
 from drivers.opcua.subscriptions.subscription import Subscription
 from drivers.opcua.wire.status_codes import StatusCode
@@ -22,10 +22,10 @@ from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.role import Role
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 
 NODE_INTERVAL_NS: Final = 1_000_000_000  # minimum sampling interval for anything other than a tag's value
-_NO_SUCH: Final = frozenset(
+_INVALID_TARGET: Final = frozenset(
     {
         StatusCode.BadNodeIdInvalid,
         StatusCode.BadNodeIdUnknown,
@@ -60,7 +60,7 @@ class NodeSource:
     def join(self, item: MonitoredItem) -> None:
         """Attach the item and push the current value (see `Source.join`)."""
         self._item = item
-        self._look(item)
+        self._poll(item)
 
     def leave(self, item: MonitoredItem) -> None:  # noqa: ARG002 - this source has only one item
         """Detach the item (see `Source.leave`)."""
@@ -70,9 +70,9 @@ class NodeSource:
         """Read the attribute if the sampling interval has elapsed (see `Source.sample`)."""
         if self._item is not None and now_ns >= self._next_ns:
             self._next_ns = now_ns + self._item.interval_ns
-            self._look(self._item)
+            self._poll(self._item)
 
-    def _look(self, item: MonitoredItem) -> None:
+    def _poll(self, item: MonitoredItem) -> None:
         value = self._read()
         if item.takes_samples:
             item.take(value)
@@ -86,35 +86,35 @@ class NodeSource:
 class Sources:
     """Creates and caches the sample sources of one server."""
 
-    def __init__(self, reading: Reading, clock: Clock) -> None:
+    def __init__(self, reading: ReadService, clock: Clock) -> None:
         self._reading: Final = reading
         self._clock: Final = clock
-        self._look: Look | None = None
+        self._get_snapshot: SnapshotGetter | None = None
         self._layouts: dict[Layout, SampledLayout] = {}
         # sources of the previous configuration, during a reload
-        self._before: dict[Layout, SampledLayout] = {}
+        self._previous_layouts: dict[Layout, SampledLayout] = {}
 
     @property
     def _space(self) -> AddressSpace:
         return self._reading.space
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Switch to a new snapshot lookup.
 
         The caller then calls `follow` for each item, and finally `end_reload`.
         """
-        self._look = look
-        self._before |= self._layouts
+        self._get_snapshot = look
+        self._previous_layouts |= self._layouts
         self._layouts = {}
 
     def end_reload(self) -> None:
         """Release the previous sources once all items have been moved."""
-        self._before = {}
+        self._previous_layouts = {}
 
     def find(self, session: Session, read_id: structures.ReadValueId) -> MonitoredSource:
         """Return the source for a node attribute.
 
-        Raises `Refused` if the node, attribute, index range or encoding is invalid.
+        Raises `SubscriptionError` if the node, attribute, index range or encoding is invalid.
         """
         if (
             read_id.attribute_id == AttributeId.VALUE
@@ -123,27 +123,27 @@ class Sources:
         ):
             point = self._space.point(read_id.node_id)
             if point is not None:
-                return self._found(point)
+                return self._source_for_point(point)
         may_write = session.role >= Role.OPERATOR
 
         def read() -> DataValue:
             return AttributeReader(self._reading, self._clock.wall_ns(), may_write=may_write).read(read_id)
 
         status = read().status
-        if status in _NO_SUCH:
-            raise Refused(StatusCode(status))
+        if status in _INVALID_TARGET:
+            raise SubscriptionError(StatusCode(status))
         return MonitoredSource(NodeSource(read), "", 0, BuiltInType.NULL, None, NODE_INTERVAL_NS)
 
-    def again(self, item: MonitoredItem) -> MonitoredSource:
+    def source_of(self, item: MonitoredItem) -> MonitoredSource:
         """Return the source of an existing item, in order to modify its parameters."""
         point = self._space.points.points.find(item.name) if item.name else None
         if point is None:
             return MonitoredSource(
                 item.source, item.name, item.column, BuiltInType.NULL, None, NODE_INTERVAL_NS
             )
-        return self._found(point)
+        return self._source_for_point(point)
 
-    def aggregated(self, monitored: MonitoredSource, plan: Plan) -> AggregatedPoint:
+    def aggregating_source(self, monitored: MonitoredSource, plan: AggregatePlan) -> AggregatedPoint:
         """Return a source that aggregates the samples of another source per interval."""
         return AggregatedPoint(
             monitored.source, monitored.column, plan, name=monitored.name, wall_ns=self._clock.wall_ns
@@ -157,7 +157,7 @@ class Sources:
             return
         samples = item.source.samples if isinstance(item.source, AggregatedPoint) else None
         sampled = item if samples is None else samples
-        location = self._space.points.points.place(item.name)
+        location = self._space.points.points.locate(item.name)
         source: Source = NodeSource(lambda: _GONE) if location is None else self._layout(location[0])
         column = 0 if location is None else location[1]
         if source is sampled.source and column == sampled.column:
@@ -167,7 +167,7 @@ class Sources:
         else:
             samples.move(source, column)
 
-    def _found(self, point: ServedPoint) -> MonitoredSource:
+    def _source_for_point(self, point: ServedPoint) -> MonitoredSource:
         period_ns = self._space.points.points.period_ns(point.layout)
         source = self._layout(point.layout)
         return MonitoredSource(source, point.name, point.column, point.type, point.eu_range, period_ns)
@@ -175,11 +175,11 @@ class Sources:
     def _layout(self, layout: Layout) -> SampledLayout:
         sampled = self._layouts.get(layout)
         if sampled is None:
-            assert self._look is not None  # `bind` is called before the server starts
-            snapshot, points = self._look(layout), self._space.points.points
+            assert self._get_snapshot is not None  # `bind` is called before the server starts
+            snapshot, points = self._get_snapshot(layout), self._space.points.points
             kinds = [BuiltInType(kind) if kind else None for kind in points.kinds(layout)]
-            sampled = self._before.get(layout)
-            if sampled is None or not sampled.is_of(snapshot, kinds):
+            sampled = self._previous_layouts.get(layout)
+            if sampled is None or not sampled.matches(snapshot, kinds):
                 sampled = SampledLayout(
                     snapshot,
                     kinds,

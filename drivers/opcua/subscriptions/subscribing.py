@@ -13,11 +13,11 @@ from drivers.opcua.events.event_items import EventItem
 from drivers.opcua.events.event_monitoring import EventMonitoring
 from drivers.opcua.services import Service, ServiceError, Session
 from drivers.opcua.structures import Structure
-from drivers.opcua.subscriptions.clients import BothClocks, Published
+from drivers.opcua.subscriptions.clients import ClockTimes, Published
+from drivers.opcua.subscriptions.errors import SubscriptionError, collect_statuses
 from drivers.opcua.subscriptions.items import MonitoringMode
 from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.subscriptions.monitoring import Monitoring
-from drivers.opcua.subscriptions.refusing import Refused, each
 from drivers.opcua.subscriptions.sources import Sources
 from drivers.opcua.subscriptions.subscription import Message, Subscription
 from drivers.opcua.subscriptions.subscriptions import Subscriptions
@@ -25,7 +25,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import SnapshotGetter
 from gateway.pipeline.flow.schedule import GRID_NS
 
 SCANS_NS: Final = 10_000_000  # time allowed for scans that start at the same instant
@@ -67,7 +67,7 @@ def between_scans(at_ns: int) -> int:
     return at_ns - (at_ns - SCANS_NS) % GRID_NS
 
 
-class Subscribing:
+class SubscriptionServices:
     """The Subscription services of one server."""
 
     def __init__(
@@ -95,7 +95,7 @@ class Subscribing:
     @property
     def services(self) -> Mapping[type[Structure], Service]:
         """The request handlers, by request type. See `ServiceSet.services`."""
-        handlers: dict[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]] = {
+        handlers: dict[type[Structure], Callable[[Any, Any, ClockTimes], Structure | None]] = {
             structures.CreateSubscriptionRequest: self._create,
             structures.ModifySubscriptionRequest: self._modify,
             structures.SetPublishingModeRequest: self._set_publishing_mode,
@@ -107,7 +107,7 @@ class Subscribing:
         }
         return {kind: partial(self._serve, service) for kind, service in handlers.items()}
 
-    def bind(self, look: Look) -> None:
+    def bind(self, look: SnapshotGetter) -> None:
         """Switch to a new snapshot lookup after a reload.
 
         Items continue to monitor the tags that still exist.
@@ -118,7 +118,7 @@ class Subscribing:
     def handles(self, session: Session, id: int) -> list[tuple[int, int]]:  # noqa: A002 - standard's name
         """Return the server and client handle of each item in a subscription.
 
-        Raises `Refused` for an unknown subscription.
+        Raises `SubscriptionError` for an unknown subscription.
         """
         items = self.subscriptions.find(session, id).items.values()
         return [(item.id, int.from_bytes(item.handle, "little")) for item in items]
@@ -126,11 +126,11 @@ class Subscribing:
     def event_items(self, session: Session, id: int, item: int = 0) -> list[EventItem]:  # noqa: A002 - ditto
         """Return the enabled event items of a subscription, or only `item` if given.
 
-        Raises `Refused` for an unknown id.
+        Raises `SubscriptionError` for an unknown id.
         """
         items = self.subscriptions.find(session, id).items
         if item and not isinstance(items.get(item), EventItem):
-            raise Refused(StatusCode.BadMonitoredItemIdInvalid)
+            raise SubscriptionError(StatusCode.BadMonitoredItemIdInvalid)
         return [
             candidate
             for candidate in items.values()
@@ -140,9 +140,11 @@ class Subscribing:
         ]
 
     def resend(self, session: Session, id: int) -> None:  # noqa: A002 - the name used by the standard
-        """Report the current value of each item again. Raises `Refused` for an unknown subscription."""
-        now = BothClocks(self._clock.monotonic_ns(), self._clock.wall_ns())
-        self.subscriptions.repeat_values(self.subscriptions.find(session, id), now)
+        """Report the current value of each item again. Raises `SubscriptionError` for an unknown
+        subscription.
+        """
+        now = ClockTimes(self._clock.monotonic_ns(), self._clock.wall_ns())
+        self.subscriptions.resend_values(self.subscriptions.find(session, id), now)
 
     def levels(self) -> tuple[Level, ...]:
         """Return the current numbers of subscriptions and monitored items, with their limits."""
@@ -164,24 +166,24 @@ class Subscribing:
 
     def tick(self, monotonic_ns: int) -> None:
         """Run the publishing cycles that are due."""
-        self.subscriptions.tick(BothClocks(monotonic_ns, self._clock.wall_ns()))
+        self.subscriptions.tick(ClockTimes(monotonic_ns, self._clock.wall_ns()))
 
     def _serve(
         self,
-        service: Callable[[Any, Any, BothClocks], Structure | None],
+        service: Callable[[Any, Any, ClockTimes], Structure | None],
         session: Session,
         request: Structure,
         now_ns: int,
     ) -> Structure | None:
         try:
-            return service(session, request, BothClocks(self._clock.monotonic_ns(), now_ns))
-        except Refused as error:
+            return service(session, request, ClockTimes(self._clock.monotonic_ns(), now_ns))
+        except SubscriptionError as error:
             raise ServiceError(error.status) from None
 
     # Services
 
     def _create(
-        self, session: Subscriber, request: structures.CreateSubscriptionRequest, now: BothClocks
+        self, session: Subscriber, request: structures.CreateSubscriptionRequest, now: ClockTimes
     ) -> Structure:
         subscription = self.subscriptions.create(
             session,
@@ -202,7 +204,7 @@ class Subscribing:
         )
 
     def _modify(
-        self, session: Session, request: structures.ModifySubscriptionRequest, now: BothClocks
+        self, session: Session, request: structures.ModifySubscriptionRequest, now: ClockTimes
     ) -> Structure:
         settings = self.subscriptions.modify(
             self.subscriptions.find(session, request.subscription_id),
@@ -223,40 +225,46 @@ class Subscribing:
         self,
         session: Session,
         request: structures.SetPublishingModeRequest,
-        now: BothClocks,  # noqa: ARG002 - common signature of all handlers
+        now: ClockTimes,  # noqa: ARG002 - common signature of all handlers
     ) -> Structure:
         def set_mode(id_: int) -> None:
             self.subscriptions.find(session, id_).enable(is_enabled=request.publishing_enabled)
 
         self._check_count(request.subscription_ids)
-        return structures.SetPublishingModeResponse(results=each(request.subscription_ids, set_mode))
+        return structures.SetPublishingModeResponse(
+            results=collect_statuses(request.subscription_ids, set_mode)
+        )
 
     def _delete(
-        self, session: Session, request: structures.DeleteSubscriptionsRequest, now: BothClocks
+        self, session: Session, request: structures.DeleteSubscriptionsRequest, now: ClockTimes
     ) -> Structure:
         def delete(id_: int) -> None:
             self.subscriptions.delete(session, id_, now)
 
         self._check_count(request.subscription_ids)
-        return structures.DeleteSubscriptionsResponse(results=each(request.subscription_ids, delete))
+        return structures.DeleteSubscriptionsResponse(
+            results=collect_statuses(request.subscription_ids, delete)
+        )
 
     def _transfer(
-        self, session: Subscriber, request: structures.TransferSubscriptionsRequest, now: BothClocks
+        self, session: Subscriber, request: structures.TransferSubscriptionsRequest, now: ClockTimes
     ) -> Structure:
         self._check_count(request.subscription_ids)
         return structures.TransferSubscriptionsResponse(
-            results=[self._transferred(session, id_, request, now) for id_ in request.subscription_ids]
+            results=[
+                self._transfer_subscription(session, id_, request, now) for id_ in request.subscription_ids
+            ]
         )
 
-    def _transferred(
-        self, session: Subscriber, id_: int, request: structures.TransferSubscriptionsRequest, now: BothClocks
+    def _transfer_subscription(
+        self, session: Subscriber, id_: int, request: structures.TransferSubscriptionsRequest, now: ClockTimes
     ) -> structures.TransferResult:
         try:
-            subscription = self.subscriptions.known(id_)
-            if not _may_have(subscription, session):
-                raise Refused(StatusCode.BadUserAccessDenied)
+            subscription = self.subscriptions.get_by_id(id_)
+            if not _may_transfer(subscription, session):
+                raise SubscriptionError(StatusCode.BadUserAccessDenied)
             self.subscriptions.transfer(session, id_, sends_values=request.send_initial_values, now=now)
-        except Refused as error:
+        except SubscriptionError as error:
             return structures.TransferResult(status_code=error.status)
         return structures.TransferResult(available_sequence_numbers=subscription.available)
 
@@ -266,7 +274,7 @@ class Subscribing:
         if len(ids) > self.limits.subscriptions_max:
             raise ServiceError(StatusCode.BadTooManyOperations)
 
-    def _publish(self, session: Session, request: structures.PublishRequest, now: BothClocks) -> None:
+    def _publish(self, session: Session, request: structures.PublishRequest, now: ClockTimes) -> None:
         if len(request.subscription_acknowledgements) > ACKNOWLEDGEMENTS_MAX:
             raise ServiceError(StatusCode.BadTooManyOperations)
         timeout_ns = request.request_header.timeout_hint * 1_000_000
@@ -275,8 +283,8 @@ class Subscribing:
             # these are routine for every client, so do not log them as rejections
             if isinstance(published, StatusCode):
                 header = structures.ResponseHeader(service_result=published)
-                return session.answer(request, structures.ServiceFault(response_header=header))
-            return session.answer(request, _response(published))
+                return session.respond(request, structures.ServiceFault(response_header=header))
+            return session.respond(request, _response(published))
 
         self.subscriptions.publish(
             session,
@@ -291,7 +299,7 @@ class Subscribing:
         self,
         session: Session,
         request: structures.RepublishRequest,
-        now: BothClocks,  # noqa: ARG002 - common signature of all handlers
+        now: ClockTimes,  # noqa: ARG002 - common signature of all handlers
     ) -> Structure:
         message = self.subscriptions.republish(
             session, request.subscription_id, request.retransmit_sequence_number
@@ -299,7 +307,7 @@ class Subscribing:
         return structures.RepublishResponse(notification_message=_message(message))
 
 
-def _may_have(subscription: Subscription, session: Subscriber) -> bool:
+def _may_transfer(subscription: Subscription, session: Subscriber) -> bool:
     """Return whether a subscription may be transferred to `session` (5.14.7.1).
 
     The user must be the same. For anonymous users, the application certificate must be the same.

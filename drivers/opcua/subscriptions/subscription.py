@@ -23,7 +23,7 @@ STATUS_CHANGE: Final = NodeId(0, 820)
 _count: Final = struct.Struct("<i").pack
 _status_change: Final = struct.Struct("<IB").pack  # status code and an empty DiagnosticInfo
 _NO_DIAGNOSTICS: Final = _count(-1)
-REPEAT_ITEMS: Final = 200
+RESEND_BATCH_SIZE: Final = 200
 """Number of items whose values are queued for resending before yielding to the event loop; this takes a few
 ms.
 """
@@ -106,14 +106,14 @@ class Subscription:
         self.user: tuple[str, bytes | None] = ("", None)  # owner: user name and application certificate
         self._sources: Final[dict[Source, int]] = {}  # number of items per source
         self._sequence = 1  # sequence number of the next notification message
-        self._kept: dict[int, Message] = {}
-        self._kept_bytes = 0
+        self._retained: dict[int, Message] = {}
+        self._retained_bytes = 0
         self._unsent: list[Message] = []  # retained messages that could not be delivered
-        self._to_repeat: list[MonitoredItem] = []  # items to resend, in reverse order
+        self._to_resend: list[MonitoredItem] = []  # items to resend, in reverse order
         self._quiet_cycles = 0
         self._idle_cycles = 0
         self._is_late = True  # a message is due, if only a keep-alive: the first is sent after one cycle
-        self._has_begun = False
+        self._has_started = False
         self._waits = False  # True while waiting for a Publish request
         self.lost = 0  # messages discarded before they were acknowledged
         self.counts: Final = Counts()
@@ -166,7 +166,7 @@ class Subscription:
         self._idle_cycles = 0 if is_attended else self._idle_cycles + 1
         if self._idle_cycles >= self.settings.lifetime_count:
             return False
-        self._has_begun = True
+        self._has_started = True
         self.sample(now_ns)
         if self._has_notifications():
             self._is_late = True
@@ -185,7 +185,7 @@ class Subscription:
     @property
     def due(self) -> Due:
         """The kind of message that is waiting for a Publish request."""
-        if not self._is_late or not self._has_begun or self._to_repeat:
+        if not self._is_late or not self._has_started or self._to_resend:
             return Due.NOTHING
         return Due.NOTIFICATIONS if self._has_notifications() else Due.KEEP_ALIVE
 
@@ -238,7 +238,7 @@ class Subscription:
             return Message(self._sequence, wall_ns, ()), False
         message = Message(self._sequence, wall_ns, self._notifications(size_max))
         self._sequence = self._sequence % SEQUENCE_MAX + 1
-        self._keep(message)
+        self._retain(message)
         self._is_late = bool(self.outgoing.ready)
         return message, self._is_late
 
@@ -247,10 +247,10 @@ class Subscription:
         Publish request.
         """
         self._is_late = True
-        if message.notifications and message.sequence in self._kept:
+        if message.notifications and message.sequence in self._retained:
             self._unsent.insert(0, message)
 
-    def farewell(self, status: StatusCode, wall_ns: int) -> Message:
+    def status_change_message(self, status: StatusCode, wall_ns: int) -> Message:
         """Return the StatusChangeNotification that tells the client that it has lost the subscription, and
         why.
         """
@@ -260,48 +260,49 @@ class Subscription:
     @property
     def available(self) -> list[int]:
         """The sequence numbers of the messages available for Republish."""
-        return list(self._kept)
+        return list(self._retained)
 
     def acknowledge(self, sequence: int) -> StatusCode:
         """Release an acknowledged message and return the result of the acknowledgement."""
-        message = self._kept.pop(sequence, None)
+        message = self._retained.pop(sequence, None)
         if message is None:
             return StatusCode.BadSequenceNumberUnknown
-        self._kept_bytes -= message.size
+        self._retained_bytes -= message.size
         return StatusCode.Good
 
-    def again(self, sequence: int) -> Message | None:
+    def republish(self, sequence: int) -> Message | None:
         """Return a retained message for Republish, or None if it is no longer available."""
-        message = self._kept.get(sequence)
+        message = self._retained.get(sequence)
         self.counts.republish_requests += 1
         self.counts.republished += message is not None
         return message
 
-    def repeat_values(self) -> None:
+    def resend_values(self) -> None:
         """Start resending the current value of every reporting item in the next messages.
 
-        `repeat_some` queues the values. Nothing else is published until it has finished.
+        `resend_batch` queues the values. Nothing else is published until it has finished.
         """
-        self._to_repeat = [*reversed(self.items.values())]
+        self._to_resend = [*reversed(self.items.values())]
 
-    def repeat_some(self) -> bool:
+    def resend_batch(self) -> bool:
         """Queue the current values of the next batch of items to resend. Return whether more remain."""
-        waiting = self._to_repeat
-        for item in reversed(waiting[-REPEAT_ITEMS:]):
+        waiting = self._to_resend
+        for item in reversed(waiting[-RESEND_BATCH_SIZE:]):
             if self.items.get(item.id) is item:
-                item.repeat()
-        del waiting[-REPEAT_ITEMS:]
+                item.resend()
+        del waiting[-RESEND_BATCH_SIZE:]
         return bool(waiting)
 
-    def _keep(self, message: Message) -> None:
-        retained = self._kept
+    def _retain(self, message: Message) -> None:
+        retained = self._retained
         retained[message.sequence] = message
-        self._kept_bytes += message.size
+        self._retained_bytes += message.size
         while len(retained) > 1 and (
-            len(retained) > self._limits.kept_messages_max or self._kept_bytes > self._limits.kept_bytes_max
+            len(retained) > self._limits.kept_messages_max
+            or self._retained_bytes > self._limits.kept_bytes_max
         ):
             discarded = retained.pop(next(iter(retained)))
-            self._kept_bytes -= discarded.size
+            self._retained_bytes -= discarded.size
             self._unsent = [unsent for unsent in self._unsent if unsent is not discarded]
             self.lost += 1
 

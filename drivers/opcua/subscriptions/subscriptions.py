@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final, Protocol
 
-from drivers.opcua.subscriptions.clients import Answer, BothClocks, Client
+from drivers.opcua.subscriptions.clients import Client, ClockTimes, PublishCallback
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.subscriptions.items import MonitoredItem
 from drivers.opcua.subscriptions.limits import Limits
-from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.subscriptions.subscription import Message, Settings, Subscription
 from drivers.opcua.wire.status_codes import StatusCode
 
@@ -78,7 +78,7 @@ class Subscriptions:
         self._clients: Final[dict[object, Client]] = {}
         self._abandoned: Final[dict[int, None]] = {}  # subscriptions without a session, oldest first
         self._heap: Final[list[tuple[int, int]]] = []  # due time of each subscription's next cycle
-        self._repeating: Final[deque[Subscription]] = deque()  # subscriptions that are resending their values
+        self._resending: Final[deque[Subscription]] = deque()  # subscriptions that are resending their values
         # items of deleted subscriptions, still to be detached
         self._ending: Final[deque[MonitoredItem]] = deque()
         self._moved: MovedSources | None = None  # set while items are being moved after a reload
@@ -99,18 +99,21 @@ class Subscriptions:
         notifications_max: int,
         priority: int,
         is_enabled: bool,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> Subscription:
         """Create a subscription.
 
-        At the server's limit, an abandoned one is deleted first. Raises `Refused` if there are too many.
+        At the server's limit, an abandoned one is deleted first. Raises `SubscriptionError` if there are too
+        many.
         """
         client = self._clients.setdefault(session, Client(self.limits))
         if len(client.subscriptions) >= self.limits.session_subscriptions_max:
-            self._refuse(StatusCode.BadTooManySubscriptions)
-        if len(self._all) >= self.limits.subscriptions_max and not self._remove_one_left_behind():
-            self._refuse(StatusCode.BadTooManySubscriptions)
-        settings = self._revised(interval_ms, lifetime_count, keep_alive_count, notifications_max, priority)
+            self._reject(StatusCode.BadTooManySubscriptions)
+        if len(self._all) >= self.limits.subscriptions_max and not self._evict_abandoned():
+            self._reject(StatusCode.BadTooManySubscriptions)
+        settings = self._revise_settings(
+            interval_ms, lifetime_count, keep_alive_count, notifications_max, priority
+        )
         subscription = Subscription(
             self._next_id, settings, self.limits, is_enabled=is_enabled, now_ns=now.monotonic_ns
         )
@@ -131,11 +134,11 @@ class Subscriptions:
         keep_alive_count: int,
         notifications_max: int,
         priority: int,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> Settings:
         """Revise and apply new settings, effective from the next cycle, and return them."""
         subscription.counts.modified += 1
-        subscription.settings = settings = self._revised(
+        subscription.settings = settings = self._revise_settings(
             interval_ms, lifetime_count, keep_alive_count, notifications_max, priority
         )
         next_ns = self._publish_at(now.monotonic_ns + settings.interval_ns)
@@ -146,19 +149,19 @@ class Subscriptions:
     def find(self, session: object, id: int) -> Subscription:  # noqa: A002
         """Return a subscription of `session` and reset its lifetime counter.
 
-        Raises `Refused` if there is no such subscription.
+        Raises `SubscriptionError` if there is no such subscription.
         """
         client = self._clients.get(session)
         subscription = None if client is None else client.subscriptions.get(id)
         if subscription is None:
-            raise Refused(StatusCode.BadSubscriptionIdInvalid)
+            raise SubscriptionError(StatusCode.BadSubscriptionIdInvalid)
         subscription.touch()
         return subscription
 
-    def delete(self, session: object, id: int, now: BothClocks) -> None:  # noqa: A002
+    def delete(self, session: object, id: int, now: ClockTimes) -> None:  # noqa: A002
         """Delete a subscription at the client's request.
 
-        Raises `Refused` if there is no such subscription.
+        Raises `SubscriptionError` if there is no such subscription.
         """
         self.find(session, id)
         self._remove(id)
@@ -170,19 +173,20 @@ class Subscriptions:
         id: int,  # noqa: A002
         *,
         sends_values: bool,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> Subscription:
-        """Transfer a subscription to `session` and notify the previous owner. Raises `Refused` on failure.
+        """Transfer a subscription to `session` and notify the previous owner. Raises `SubscriptionError` on
+        failure.
 
         The caller must check that the user is allowed to take it over.
         """
-        subscription = self.known(id)
+        subscription = self.get_by_id(id)
         client = self._clients.setdefault(session, Client(self.limits))
         before = self._owners.get(id)
         if before != session:
             if len(client.subscriptions) >= self.limits.session_subscriptions_max:
-                self._refuse(StatusCode.BadTooManySubscriptions)
-            self._take_away(subscription, StatusCode.GoodSubscriptionTransferred, now)
+                self._reject(StatusCode.BadTooManySubscriptions)
+            self._detach_from_session(subscription, StatusCode.GoodSubscriptionTransferred, now)
             self._abandoned.pop(id, None)
             self._owners[id] = session
             client.subscriptions[id] = subscription
@@ -192,24 +196,26 @@ class Subscriptions:
             subscription.counts.transferred_to_other += 1
         subscription.touch()
         if sends_values:
-            self.repeat_values(subscription, now)
+            self.resend_values(subscription, now)
         return subscription
 
-    def repeat_values(self, subscription: Subscription, now: BothClocks) -> None:
+    def resend_values(self, subscription: Subscription, now: ClockTimes) -> None:
         """Resend the current value of every reporting item of a subscription."""
         subscription.sample(now.monotonic_ns)
-        subscription.repeat_values()
-        if subscription.repeat_some() and subscription not in self._repeating:
-            self._repeating.append(subscription)
+        subscription.resend_values()
+        if subscription.resend_batch() and subscription not in self._resending:
+            self._resending.append(subscription)
 
-    def known(self, id: int) -> Subscription:  # noqa: A002
-        """Return a subscription by id, regardless of its session. Raises `Refused` if it does not exist."""
+    def get_by_id(self, id: int) -> Subscription:  # noqa: A002
+        """Return a subscription by id, regardless of its session. Raises `SubscriptionError` if it does not
+        exist.
+        """
         subscription = self._all.get(id)
         if subscription is None:
-            raise Refused(StatusCode.BadSubscriptionIdInvalid)
+            raise SubscriptionError(StatusCode.BadSubscriptionIdInvalid)
         return subscription
 
-    def owned(self) -> Iterator[tuple[object, Subscription]]:
+    def with_sessions(self) -> Iterator[tuple[object, Subscription]]:
         """Yield the session and subscription for every subscription.
 
         The session is None if it was abandoned.
@@ -228,11 +234,11 @@ class Subscriptions:
         self,
         session: object,
         acknowledgements: Iterable[tuple[int, int]],
-        respond: Answer,
+        respond: PublishCallback,
         *,
         expires_ns: int = 0,
         size_max: int = 0,
-        now: BothClocks,
+        now: ClockTimes,
     ) -> None:
         """Handle a Publish request.
 
@@ -247,14 +253,14 @@ class Subscriptions:
                 subscription.acknowledge(sequence) if subscription else StatusCode.BadSubscriptionIdInvalid
             )
             results.append(status)
-        client.ask(respond, results, expires_ns=expires_ns, size_max=size_max, now=now)
-        self._forget_if_idle(session)
+        client.enqueue_request(respond, results, expires_ns=expires_ns, size_max=size_max, now=now)
+        self._remove_client_if_idle(session)
 
     def republish(self, session: object, id: int, sequence: int) -> Message:  # noqa: A002
-        """Return a message that the client missed. Raises `Refused` if it is not available."""
-        message = self.find(session, id).again(sequence)
+        """Return a message that the client missed. Raises `SubscriptionError` if it is not available."""
+        message = self.find(session, id).republish(sequence)
         if message is None:
-            raise Refused(StatusCode.BadMessageNotAvailable)
+            raise SubscriptionError(StatusCode.BadMessageNotAvailable)
         return message
 
     # Items
@@ -265,18 +271,18 @@ class Subscriptions:
         self._next_item_id = item_id % COUNT_MAX + 1
         return item_id
 
-    def check_room(self, subscription: Subscription) -> None:
-        """Raise `Refused` if another item would exceed a limit.
+    def check_capacity(self, subscription: Subscription) -> None:
+        """Raise `SubscriptionError` if another item would exceed a limit.
 
         Abandoned subscriptions are deleted first to free capacity.
         """
         limits = self.limits
         is_full = len(subscription.items) >= limits.subscription_items_max
         while not is_full and self.items >= limits.items_max:
-            is_full = not self._remove_one_left_behind(subscription)
+            is_full = not self._evict_abandoned(subscription)
         if is_full:
             self.refused_items += 1
-            raise Refused(StatusCode.BadTooManyMonitoredItems)
+            raise SubscriptionError(StatusCode.BadTooManyMonitoredItems)
 
     def revised_queue(self, requested: int, *, has: int = 0) -> int:
         """Return the revised queue size, at least 1. `has` is the item's current queue size.
@@ -293,12 +299,12 @@ class Subscriptions:
         subscription.add(item)
         self.items += 1
         self.queued += item.size
-        item.begin()
+        item.start()
 
     def follow_points(self, sources: MovedSources) -> None:
         """Start moving every item to the current source of its tag after a reload."""
         self._moved, self._following = sources, self._each_item()
-        self._follow_some()
+        self._move_batch()
 
     def _each_item(self) -> Iterator[tuple[Subscription, MonitoredItem]]:
         """Yield the items of all subscriptions. Items may be added or removed during iteration."""
@@ -307,7 +313,7 @@ class Subscriptions:
                 if subscription.items.get(item.id) is item:
                     yield subscription, item
 
-    def _follow_some(self) -> None:
+    def _move_batch(self) -> None:
         if self._moved is None:
             return
         followed = 0
@@ -334,7 +340,7 @@ class Subscriptions:
         client = self._clients.pop(session, None)
         if client is None:
             return
-        client.refuse_all(StatusCode.BadSessionClosed)
+        client.reject_all(StatusCode.BadSessionClosed)
         for id_ in list(client.subscriptions):
             if deletes:
                 self._remove(id_)
@@ -346,20 +352,20 @@ class Subscriptions:
 
     def next_ns(self) -> int | None:
         """Return the monotonic time at which `tick` is next due, or None."""
-        if self._repeating or self._ending or self._moved is not None:
+        if self._resending or self._ending or self._moved is not None:
             return 0
         return self._heap[0][0] if self._heap else None
 
-    def tick(self, now: BothClocks) -> None:
+    def tick(self, now: ClockTimes) -> None:
         """Run the publishing cycles that are due, then respond to their clients in order of priority.
 
         With many items, some work is left for the next call, which is due immediately. This lets devices be
         polled in between.
         """
-        self._end_some()
-        self._follow_some()
-        if self._repeating:
-            self._repeat_some(now)
+        self._end_batch()
+        self._move_batch()
+        if self._resending:
+            self._resend_batch(now)
         heap, served, items = self._heap, {}, 0
         while heap and heap[0][0] <= now.monotonic_ns and items < TICK_ITEMS:
             due_ns, id_ = heapq.heappop(heap)
@@ -372,24 +378,24 @@ class Subscriptions:
             is_alive = True
             try:
                 is_alive = subscription.cycle(
-                    now.monotonic_ns, is_attended=client is not None and client.is_attended
+                    now.monotonic_ns, is_attended=client is not None and client.has_requests
                 )
             finally:  # schedule the next cycle even after an exception, which the server logs
                 if is_alive:
                     self._schedule(subscription)
             if not is_alive:
                 self.expired += 1
-                self._take_away(subscription, StatusCode.BadTimeout, now)
+                self._detach_from_session(subscription, StatusCode.BadTimeout, now)
                 self._remove(id_)
             if client is not None:
                 served[session] = client
         for client in served.values():
             client.serve(now)
 
-    def _repeat_some(self, now: BothClocks) -> None:
-        subscription = self._repeating.popleft()
-        if subscription.repeat_some():
-            self._repeating.append(subscription)
+    def _resend_batch(self, now: ClockTimes) -> None:
+        subscription = self._resending.popleft()
+        if subscription.resend_batch():
+            self._resending.append(subscription)
             return
         client = self._clients.get(self._owners.get(subscription.id))
         if client is not None:
@@ -404,12 +410,12 @@ class Subscriptions:
 
     # Removal
 
-    def _take_away(self, subscription: Subscription, status: StatusCode, now: BothClocks) -> None:
+    def _detach_from_session(self, subscription: Subscription, status: StatusCode, now: ClockTimes) -> None:
         """Detach a subscription from its session and notify the client with `status`."""
         client = self._clients.get(self._owners.pop(subscription.id, None))
         if client is not None:
             del client.subscriptions[subscription.id]
-            client.notices.append((subscription.id, subscription.farewell(status, now.wall_ns)))
+            client.notices.append((subscription.id, subscription.status_change_message(status, now.wall_ns)))
             client.serve(now)
 
     def _remove(self, id_: int) -> None:
@@ -423,15 +429,15 @@ class Subscriptions:
         self.items -= len(items)
         self.queued -= sum([item.size for item in items])
         self._ending.extend(items)
-        self._end_some()
+        self._end_batch()
 
-    def _end_some(self) -> None:
+    def _end_batch(self) -> None:
         """Stop sampling the next batch of items of deleted subscriptions."""
         ending = self._ending
         for _ in range(min(END_ITEMS, len(ending))):
             ending.popleft().end()
 
-    def _remove_one_left_behind(self, exclude: Subscription | None = None) -> bool:
+    def _evict_abandoned(self, exclude: Subscription | None = None) -> bool:
         """Delete one abandoned subscription and return whether there was one.
 
         Subscriptions of closed sessions go first, then the longest idle one of a disconnected client.
@@ -448,16 +454,16 @@ class Subscriptions:
             self._remove(max(disconnected, key=lambda subscription: subscription.idle_ns).id)
         return bool(disconnected)
 
-    def _forget_if_idle(self, session: object) -> None:
+    def _remove_client_if_idle(self, session: object) -> None:
         client = self._clients[session]
         if not client.subscriptions and not client.notices and not client.requests:
             del self._clients[session]
 
-    def _refuse(self, status: StatusCode) -> None:
+    def _reject(self, status: StatusCode) -> None:
         self.refused += 1
-        raise Refused(status)
+        raise SubscriptionError(status)
 
-    def _revised(
+    def _revise_settings(
         self, interval_ms: float, lifetime: int, keep_alive: int, notifications_max: int, priority: int
     ) -> Settings:
         """Return the revised settings. Out-of-range values are clamped, never rejected (5.14.2.1)."""

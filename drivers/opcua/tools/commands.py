@@ -14,7 +14,7 @@ from gateway.client.simulate.command import station_command
 from gateway.core.errors import GatewayError
 from gateway.terminal.control_options import Command, state_option
 from gateway.terminal.options import DURATION
-from gateway.terminal.password import ask_password
+from gateway.terminal.password import prompt_password
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from gateway.client.simulate.stations import Simulator
 
-PLACES: Final = ("own", "trusted", "issuers", "rejected")
+SUBFOLDERS: Final = ("own", "trusted", "issuers", "rejected")
 
 _OPTIONS: Final = (
     click.option(
@@ -55,7 +55,7 @@ def certificates(**where: Any) -> None:
     for folder in folders:
         if len(folders) > 1:
             echo(f"{folder.name}:")
-        for subfolder in PLACES:
+        for subfolder in SUBFOLDERS:
             for path, certificate in _certificates(folder / subfolder):
                 until = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
                 echo(f"{subfolder:9} {path.name:50} until {until}  {_uri(certificate)}")
@@ -112,11 +112,11 @@ def _folder(**options: Any) -> Path:
 def _folders(*, folder: Path | None, link: str | None, state: Path | None) -> list[Path]:
     """Return the certificate folders that the options select. Raises `GatewayError` if there are none."""
     from drivers.opcua.certificates import FOLDER
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
     if folder is not None:
         return [folder]
-    base_dir = (state or usual_state()) / FOLDER
+    base_dir = (state or default_state_dir()) / FOLDER
     folders = sorted(path for path in base_dir.iterdir() if path.is_dir()) if base_dir.is_dir() else []
     if link is not None:
         folders = [path for path in folders if path.name == link]
@@ -142,7 +142,7 @@ def _uri(certificate: x509.Certificate) -> str:
     return " ".join(application_uris(certificate)[:1])
 
 
-def url_of(text: str) -> str:
+def expand_url(text: str) -> str:
     """Expand `10.0.0.30`, `plc:4841` or `opc.tcp://plc:4841/path` to a full URL.
 
     Raises `click.UsageError` if it is invalid.
@@ -230,9 +230,9 @@ def probe(
         raise click.UsageError(f"ACTION: found {action!r}, expected {', '.join(ACTIONS)}")
     if not needed <= len(nodes) <= count_max:
         raise click.UsageError(f"{action}: found {' '.join(nodes) or 'nothing'} as arguments: see --help")
-    login = Login(user, ask_password(user) if user else "")
+    login = Login(user, prompt_password(user) if user else "")
     options = Options(
-        url=url_of(url),
+        url=expand_url(url),
         mode=None if security is None else MODES[security],
         login=login,
         certificates=certificates,

@@ -17,17 +17,23 @@ from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.address import path_text
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.type_finder import BROWSE_NAME, DATA_TYPE
-from drivers.opcua.client.variable_keys import Answers, address_text, ask_about, keys_of, name_of_path
+from drivers.opcua.client.variable_keys import (
+    VariableDetails,
+    address_text,
+    name_of_path,
+    read_details,
+    tag_config_keys,
+)
 from drivers.opcua.client.variables import Browsed, Variable, browse_all
-from drivers.opcua.one_shot_client import Login, OneShotClient, choose, endpoints
-from drivers.opcua.tools.machines import Machine, machines_of
+from drivers.opcua.one_shot_client import Login, OneShotClient, choose_security, endpoints
+from drivers.opcua.tools.machines import Machine, find_machines
 from drivers.opcua.tools.probe_session import APPLICATION_URI, probe_session
 from drivers.opcua.tools.probed_nodes import ProbedNodes
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import NodeId, QualifiedName
 from gateway.aio.clock import SystemClock
+from gateway.config.discovered_tags import free_name
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.found_tags import free_name
 from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.plugin import ImportFormat
@@ -58,9 +64,9 @@ def read_server(
 
     Raises `ConfigError` if the server cannot be browsed.
     """
-    from drivers.opcua.tools.commands import url_of
+    from drivers.opcua.tools.commands import expand_url
     from gateway.aio.loop import run
-    from gateway.terminal.password import ask_password
+    from gateway.terminal.password import prompt_password
 
     try:
         glob = PathGlob(match)
@@ -68,10 +74,10 @@ def read_server(
         raise ConfigError(f"--match: found {match!r}, {error}; expected /Press*/Temperature") from error
     if default_type not in TAG_TYPES:
         raise ConfigError(f"found --default-type {default_type}, expected one of {', '.join(TAG_TYPES)}")
-    login = Login(user, ask_password(user) if user else "")
+    login = Login(user, prompt_password(user) if user else "")
     try:
         mode = next((mode for mode, name in _MODES.items() if name == security), None)
-        return run(draft_of(url_of(url), login, glob, mode=mode, default_type=default_type))
+        return run(build_draft(expand_url(url), login, glob, mode=mode, default_type=default_type))
     except ConfigError:
         raise
     except GatewayError as error:
@@ -108,7 +114,7 @@ FORMATS: Final = (
 
 
 @asynccontextmanager
-async def _asking(
+async def _open_session(
     url: str, login: Login, mode: SecurityMode | None
 ) -> AsyncIterator[tuple[OneShotClient, SecurityMode]]:
     clock = SystemClock()
@@ -116,14 +122,14 @@ async def _asking(
     # shared with `gateway probe`, so the server has to trust only one certificate
     folder = CertificateFolder(Path("opcua-probe"))
     identity = await asyncio.to_thread(folder.open_identity, APPLICATION_URI, ["localhost"], clock.wall_ns())
-    security = choose(offered, identity, mode=mode)
+    security = choose_security(offered, identity, mode=mode)
     async with probe_session(
         url, security, login, certificates=folder.folder, clock=clock, within_s=TIMEOUT_S
     ) as client:
         yield client, security.mode
 
 
-async def draft_of(
+async def build_draft(
     url: str,
     login: Login,
     glob: PathGlob | None = None,
@@ -135,17 +141,17 @@ async def draft_of(
 
     By default, the most secure mode that the server offers is used.
     """
-    async with _asking(url, login, mode) as (client, mode):
+    async with _open_session(url, login, mode) as (client, mode):
         source = ProbedNodes(client)
         browsed = await browse_all(source, glob or PathGlob(EVERYTHING))
-        details = await ask_about(source, browsed.variables)
+        details = await read_details(source, browsed.variables)
         types = await _type_names(source, browsed)
         details = await _with_abstract_types(source, details._replace(default_type=default_type))
     keys: dict[str, Any] = {"driver": "opcua", "url": url.rstrip("/"), "security": _MODES[mode]}
     if login.user:
         keys |= {"username": login.user, "password_file": "password.txt"}
     draft = Draft(source=url, links={LINK: keys})
-    machines, others = machines_of(browsed, types)
+    machines, others = find_machines(browsed, types)
     for machine in machines:
         _add_machine(draft, machine, details)
     for variable in others:
@@ -168,7 +174,7 @@ async def draft_of(
     return draft
 
 
-async def _with_abstract_types(source: ProbedNodes, details: Answers) -> Answers:
+async def _with_abstract_types(source: ProbedNodes, details: VariableDetails) -> VariableDetails:
     """Return `details` updated for variables with an abstract data type, whose next value may have a
     different type.
     """
@@ -193,7 +199,7 @@ async def _type_names(source: ProbedNodes, browsed: Browsed) -> dict[NodeId, str
     return names
 
 
-def _add_machine(draft: Draft, machine: Machine, details: Answers) -> None:
+def _add_machine(draft: Draft, machine: Machine, details: VariableDetails) -> None:
     """Add a device for a machine.
 
     It uses the device map of its type, or a separate map if its tags differ.
@@ -220,10 +226,10 @@ def _map_name(draft: Draft, kind: str, tags: dict[str, DraftTag]) -> str:
 
 
 def _add_tag(
-    tags: dict[str, DraftTag], names: Iterable[str], at: str, variable: Variable, details: Answers
+    tags: dict[str, DraftTag], names: Iterable[str], at: str, variable: Variable, details: VariableDetails
 ) -> None:
     name = free_name(name_of_path(names), tags)
-    tag = tags[name] = DraftTag(name, {"at": at, **keys_of(variable, details)})
+    tag = tags[name] = DraftTag(name, {"at": at, **tag_config_keys(variable, details)})
     if variable.node not in details.types:
         tag.comment, tag.guessed = "the variable has no current value: check its type", ("type",)
     elif variable.node in details.untyped:

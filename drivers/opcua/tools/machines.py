@@ -25,7 +25,7 @@ class Machine(NamedTuple):
     variables: list[Variable]
 
 
-def machines_of(browsed: Browsed, types: Mapping[NodeId, str]) -> tuple[list[Machine], list[Variable]]:
+def find_machines(browsed: Browsed, types: Mapping[NodeId, str]) -> tuple[list[Machine], list[Variable]]:
     """Return the machines and the variables outside any machine.
 
     `types` holds the names of non-standard types.
@@ -35,12 +35,12 @@ def machines_of(browsed: Browsed, types: Mapping[NodeId, str]) -> tuple[list[Mac
         for length in range(1, len(variable.names)):
             below[variable.names[:length]].append(variable)
     kinds = {path: types.get(branch.type, "") for path, branch in browsed.objects.items()}
-    alike = _alike(browsed, below, kinds)
+    alike = _infer_sibling_types(browsed, below, kinds)
     machines: dict[Path, Machine] = {}
     for path in sorted(browsed.objects, key=len):
         if not any(path[:length] in machines for length in range(1, len(path))):
             kind, variables = kinds[path] or alike.get(path, ""), below.get(path, [])
-            if kind and variables and _has_paths(variables):
+            if kind and variables and _has_unique_paths(variables):
                 machines[path] = Machine(browsed.objects[path].node, path, kind, variables)
     others = [
         variable
@@ -50,7 +50,7 @@ def machines_of(browsed: Browsed, types: Mapping[NodeId, str]) -> tuple[list[Mac
     return [*machines.values()], others
 
 
-def _alike(
+def _infer_sibling_types(
     browsed: Browsed, below: Mapping[Path, list[Variable]], kinds: Mapping[Path, str]
 ) -> dict[Path, str]:
     """Return a type name for each untyped object that has siblings with the same variables, such as `press-1`
@@ -71,6 +71,6 @@ def _common_name(paths: list[Path]) -> str:
     return re.sub(r"[\W\d_]+$", "", first[:size]) or first
 
 
-def _has_paths(variables: list[Variable]) -> bool:
+def _has_unique_paths(variables: list[Variable]) -> bool:
     """Return whether every variable has a unique browse path."""
     return len({variable.names for variable in variables}) == len(variables)

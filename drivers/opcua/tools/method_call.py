@@ -11,18 +11,19 @@ from typing import Any, Final, NamedTuple
 import click
 
 from drivers.opcua import structures
-from drivers.opcua.client.encodable import variant_of
-from drivers.opcua.client.own_types import StructureType
+from drivers.opcua.client.custom_types import StructureType
+from drivers.opcua.client.encodable import to_variant
 from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.describe import words
-from drivers.opcua.one_shot_client import OneShotClient, Refused
-from drivers.opcua.tools.probed_nodes import VALUE, ProbedNodes, shown, types_in
-from drivers.opcua.tools.typed import parse_variant
+from drivers.opcua.describe import format_value
+from drivers.opcua.one_shot_client import OneShotClient, ServerStatusError
+from drivers.opcua.tools.probed_nodes import VALUE, ProbedNodes, lookup_structure_types
+from drivers.opcua.tools.probed_nodes import format_value as shown
+from drivers.opcua.tools.value_parsing import parse_variant
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, QualifiedName, Variant
-from gateway.client.probe.links import is_meant
+from gateway.client.probe.links import confirm_request
 from gateway.core.errors import GatewayError
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 
 HAS_PROPERTY: Final = NodeId(0, 46)
 
@@ -58,7 +59,7 @@ class Argument(NamedTuple):
             )
         try:
             if isinstance(self.kind, StructureType):
-                return variant_of(self.kind, json.loads(text), is_array=self.is_array)
+                return to_variant(self.kind, json.loads(text), is_array=self.is_array)
             return parse_variant(self.kind, text, is_array=self.is_array)
         except click.UsageError as error:
             raise click.UsageError(f"{self.name}: {error.message}") from None
@@ -81,21 +82,21 @@ async def call(
     inputs, returned = await _describe(client, method)
     if len(texts) != len(inputs):
         expected = ", ".join(map(str, inputs)) or "none"
-        count = counted(len(texts), "argument")
-        raise click.UsageError(f"{words(method)}: found {count}, expected {expected}")
+        count = format_count(len(texts), "argument")
+        raise click.UsageError(f"{format_value(method)}: found {count}, expected {expected}")
     values = [argument.parse(text) for argument, text in zip(inputs, texts, strict=True)]
     summary = ", ".join(f"{argument.name}={text}" for argument, text in zip(inputs, texts, strict=True))
-    if not is_meant(f"call {words(method)} with {summary or 'no arguments'}", is_sure=is_sure):
+    if not confirm_request(f"call {format_value(method)} with {summary or 'no arguments'}", is_sure=is_sure):
         return 1
     method_request = structures.CallMethodRequest(object_id=owner, method_id=method, input_arguments=values)
-    (result,) = (await client.ask(structures.CallRequest(methods_to_call=[method_request]))).results
+    (result,) = (await client.request(structures.CallRequest(methods_to_call=[method_request]))).results
     echo(name_of(result.status_code))
     for argument, status in zip(inputs, result.input_argument_results, strict=False):
         if status >> 30:
             echo(f"  {argument.name}: {name_of(status)}")
     names = [argument.name for argument in returned]
     outputs = [DataValue(value) for value in result.output_arguments]
-    types = await types_in(client, outputs)
+    types = await lookup_structure_types(client, outputs)
     for index, value in enumerate(outputs):
         name = names[index] if index < len(names) else str(index + 1)
         echo(f"  {name}  {shown(value, types)}")
@@ -118,9 +119,9 @@ async def _describe(client: OneShotClient, method: NodeId) -> tuple[list[Argumen
         for name in ("InputArguments", "OutputArguments")
     ]
     request = structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=paths)
-    inputs, outputs = (await client.ask(request)).results
+    inputs, outputs = (await client.request(request)).results
     if inputs.status_code >> 30 and inputs.status_code != StatusCode.BadNoMatch:
-        raise Refused(words(method), inputs.status_code)
+        raise ServerStatusError(format_value(method), inputs.status_code)
     return await _arguments(client, inputs.targets), await _arguments(client, outputs.targets)
 
 
@@ -128,12 +129,12 @@ async def _arguments(client: OneShotClient, targets: Sequence[Any]) -> list[Argu
     if not targets:
         return []
     read_id = structures.ReadValueId(node_id=targets[0].target_id.node_id, attribute_id=VALUE)
-    (result,) = (await client.ask(structures.ReadRequest(nodes_to_read=[read_id]))).results
+    (result,) = (await client.request(structures.ReadRequest(nodes_to_read=[read_id]))).results
     listed = [] if result.value is None else result.value.value or []
     described: list[Any] = [structures.decode_extension(encoded) for encoded in listed]
     finder = TypeFinder(ProbedNodes(client), {})
     try:
-        kinds = [await finder.kind_of(argument.data_type) for argument in described]
+        kinds = [await finder.resolve_encoding(argument.data_type) for argument in described]
     except ValueError as error:
         raise GatewayError(str(error)) from None
     return [

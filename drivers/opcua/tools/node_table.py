@@ -105,9 +105,15 @@ class NodeSet:
             )
             name = (node.get("BrowseName") or "").removeprefix("0:")
             flat = [part for reference in references for part in reference]
-            yield [number, CLASSES[node.tag.removeprefix(SCHEMA)], name, flat, self._more(node, name)]
+            yield [
+                number,
+                CLASSES[node.tag.removeprefix(SCHEMA)],
+                name,
+                flat,
+                self._optional_attributes(node, name),
+            ]
 
-    def _more(self, node: Element, name: str) -> dict[str, Any]:
+    def _optional_attributes(self, node: Element, name: str) -> dict[str, Any]:
         display = _text(node, "DisplayName")
         attributes = {
             "display": "" if display == name else display,
@@ -141,17 +147,17 @@ class NodeSet:
         element = body[0]
         kind = element.tag.removeprefix(TYPES)
         if kind == "EnumValueType":
-            texts = [_plain(element, f"{part}/{TYPES}Text") for part in ("DisplayName", "Description")]
-            return [kind, int(_plain(element, "Value")), *texts]
+            texts = [_types_text(element, f"{part}/{TYPES}Text") for part in ("DisplayName", "Description")]
+            return [kind, int(_types_text(element, "Value")), *texts]
         if kind == "Argument":
-            data_type = self.number(_plain(element, f"DataType/{TYPES}Identifier"))
-            rank = int(_plain(element, "ValueRank") or "-1")
+            data_type = self.number(_types_text(element, f"DataType/{TYPES}Identifier"))
+            rank = int(_types_text(element, "ValueRank") or "-1")
             return [
                 kind,
-                _plain(element, "Name"),
+                _types_text(element, "Name"),
                 data_type,
                 rank,
-                _plain(element, f"Description/{TYPES}Text"),
+                _types_text(element, f"Description/{TYPES}Text"),
             ]
         return None
 
@@ -181,13 +187,13 @@ def _text(node: Element, part: str) -> str:
     return (node.findtext(f"{SCHEMA}{part}") or "").strip()
 
 
-def _plain(node: Element, part: str) -> str:
+def _types_text(node: Element, part: str) -> str:
     return (node.findtext(f"{TYPES}{part}") or "").strip()
 
 
 def _scalar(node: Element, kind: str) -> bool | int | str:
     if kind == "LocalizedText":
-        return _plain(node, "Text")
+        return _types_text(node, "Text")
     text = (node.text or "").strip()
     if kind == "Boolean":
         return text == "true"

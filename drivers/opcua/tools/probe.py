@@ -13,26 +13,27 @@ import click
 from drivers.opcua import structures
 from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.address import parse_address
-from drivers.opcua.client.node_source import UnknownNode
+from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.nodes import NodeFinder
 from drivers.opcua.client.values import node_text
-from drivers.opcua.describe import words
-from drivers.opcua.one_shot_client import Login, OneShotClient, choose, endpoints
+from drivers.opcua.describe import format_value
+from drivers.opcua.one_shot_client import Login, OneShotClient, choose_security, endpoints
 from drivers.opcua.tools.method_call import call
 from drivers.opcua.tools.probe_session import APPLICATION_URI, probe_session
-from drivers.opcua.tools.probed_nodes import VALUE, ProbedNodes, references, shown, types_in
-from drivers.opcua.tools.typed import parse_value
+from drivers.opcua.tools.probed_nodes import VALUE, ProbedNodes, lookup_structure_types, references
+from drivers.opcua.tools.probed_nodes import format_value as shown
+from drivers.opcua.tools.value_parsing import parse_value
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.standard_ids import OBJECTS, SERVER
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue, NodeId, Variant
 from gateway.aio.clock import SystemClock
-from gateway.client.probe.links import is_meant
+from gateway.client.probe.links import confirm_request
 from gateway.core.errors import GatewayError
 
 ACTIONS: Final = ("endpoints", "browse", "read", "write", "subscribe", "call")
 # read-backs after a write, 100 ms apart: many servers update a value only once the device reports it
-LOOKS: Final = 20
+READ_BACK_ATTEMPTS: Final = 20
 MODES: Final = {
     "none": SecurityMode.NONE,
     "sign": SecurityMode.SIGN,
@@ -68,7 +69,7 @@ async def probe(
         return 0
     folder = CertificateFolder(options.certificates)
     identity = await asyncio.to_thread(folder.open_identity, APPLICATION_URI, ["localhost"], clock.wall_ns())
-    security = choose(offered, identity, mode=options.mode)
+    security = choose_security(offered, identity, mode=options.mode)
     policy = security.policy_uri.rpartition("#")[2]
     echo(f"{options.url}  {policy}, {security.mode.name.lower()}")
     async with probe_session(
@@ -111,7 +112,7 @@ async def _nodes(client: OneShotClient, texts: tuple[str, ...]) -> list[NodeId]:
     for text in texts:
         try:
             nodes.append(await finder.find(parse_address(text)))
-        except (ValueError, UnknownNode) as error:
+        except (ValueError, UnknownNodeError) as error:
             expected = "a node such as i=85, ns=2;s=Temp, nsu=urn:acme:press;s=Temp or /Press/Temperature"
             raise click.UsageError(f"found {text!r}: {error}; expected {expected}") from None
     return nodes
@@ -121,7 +122,7 @@ async def _values(client: OneShotClient, nodes: list[NodeId]) -> list[Any]:
     read_ids = [structures.ReadValueId(node_id=node, attribute_id=VALUE) for node in nodes]
     timestamps = structures.TimestampsToReturn.BOTH
     request = structures.ReadRequest(nodes_to_read=read_ids, timestamps_to_return=timestamps)
-    return list((await client.ask(request)).results)
+    return list((await client.request(request)).results)
 
 
 async def _browse(client: OneShotClient, start: NodeId, depth: int, echo: Callable[[str], None]) -> int:
@@ -144,7 +145,7 @@ async def _browse(client: OneShotClient, start: NodeId, depth: int, echo: Callab
 
 async def _read(client: OneShotClient, nodes: dict[str, NodeId], echo: Callable[[str], None]) -> int:
     values = await _values(client, list(nodes.values()))
-    types = await types_in(client, values, nodes.values())
+    types = await lookup_structure_types(client, values, nodes.values())
     for name, value in zip(nodes, values, strict=True):
         echo(f"{name}  {shown(value, types)}")
     return int(any(value.status >> 31 for value in values))
@@ -160,17 +161,18 @@ async def write_value(
     (now,) = await _values(client, [node])
     if now.value is None or now.value.is_array:
         raise GatewayError(
-            f"{words(node)} has no scalar value at present, so its type is unknown: {shown(now)}"
+            f"{format_value(node)} has no scalar value at present, so its type is unknown: {shown(now)}"
         )
     value = Variant(now.value.type, parse_value(now.value.type, text))
-    if not is_meant(
-        f"{options.url}: write {text} to {words(node)}, now {words(now)}", is_sure=options.is_sure
+    if not confirm_request(
+        f"{options.url}: write {text} to {format_value(node)}, now {format_value(now)}",
+        is_sure=options.is_sure,
     ):
         return 1
     write = structures.WriteValue(node_id=node, attribute_id=VALUE, value=DataValue(value))
-    (status,) = (await client.ask(structures.WriteRequest(nodes_to_write=[write]))).results
+    (status,) = (await client.request(structures.WriteRequest(nodes_to_write=[write]))).results
     (after,) = await _values(client, [node])
-    for _ in range(0 if status >> 30 or now.value == value else LOOKS):
+    for _ in range(0 if status >> 30 or now.value == value else READ_BACK_ATTEMPTS):
         if after.value != now.value:
             break
         await asyncio.sleep(0.1)
@@ -184,7 +186,7 @@ async def _subscribe(
 ) -> int:
     # in publishing intervals of 250 ms: half the response timeout
     keep_alive = max(1, int(client.within_s * 2))
-    created = await client.ask(
+    created = await client.request(
         structures.CreateSubscriptionRequest(
             requested_publishing_interval=250.0,
             requested_max_keep_alive_count=keep_alive,
@@ -208,18 +210,18 @@ async def _subscribe(
         items_to_create=items,
     )
     names = list(nodes)
-    results = (await client.ask(request)).results
+    results = (await client.request(request)).results
     for name, result in zip(names, results, strict=True):
         if result.status_code >> 30:
             echo(f"{name}  {name_of(result.status_code)}")
     end_s = time.monotonic() + for_s
     acknowledged: list[structures.SubscriptionAcknowledgement] = []
     while time.monotonic() < end_s:
-        response = await client.ask(structures.PublishRequest(subscription_acknowledgements=acknowledged))
+        response = await client.request(structures.PublishRequest(subscription_acknowledgements=acknowledged))
         message = response.notification_message
         for data in message.notification_data:
             notifications = getattr(data, "monitored_items", ())
-            types = await types_in(client, [item.value for item in notifications])
+            types = await lookup_structure_types(client, [item.value for item in notifications])
             for item in notifications:
                 echo(f"{names[item.client_handle]}  {shown(item.value, types)}")
         acknowledged = [

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from drivers.opcua.client_channel import Security
-from drivers.opcua.one_shot_client import CLOSED, Login, OneShotClient, connected, logged_in
+from drivers.opcua.one_shot_client import CLOSED, Login, OneShotClient, connect, open_session
 from drivers.opcua.wire.security import SecurityMode
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
@@ -29,8 +29,8 @@ async def probe_session(
     """
     async with AsyncExitStack() as stack:
         try:
-            client = await stack.enter_async_context(connected(url, security, clock=clock, within_s=within_s))
-            await stack.enter_async_context(logged_in(client, url, APPLICATION_URI, login))
+            client = await stack.enter_async_context(connect(url, security, clock=clock, within_s=within_s))
+            await stack.enter_async_context(open_session(client, url, APPLICATION_URI, login))
         except GatewayError as error:
             if security.mode is not SecurityMode.NONE and any(sign in str(error) for sign in _DISTRUST):
                 error.args = (_advice(error, certificates),)

@@ -8,11 +8,12 @@ from itertools import chain, repeat
 from typing import Any, Final
 
 from drivers.opcua import structures
-from drivers.opcua.client.node_source import UnknownNode
+from drivers.opcua.client.node_source import UnknownNodeError
 from drivers.opcua.client.type_finder import TypeFinder
-from drivers.opcua.client.values import NO_TYPES, Types, field_shown
-from drivers.opcua.describe import ATTRIBUTES, words
-from drivers.opcua.one_shot_client import OneShotClient, Refused
+from drivers.opcua.client.values import NO_TYPES, Types, value_or_error
+from drivers.opcua.describe import ATTRIBUTES
+from drivers.opcua.describe import format_value as words
+from drivers.opcua.one_shot_client import OneShotClient, ServerStatusError
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId
 
@@ -24,18 +25,20 @@ BATCH: Final = 100  # nodes per request; few servers have a lower limit
 async def references(
     client: OneShotClient, node: NodeId, *, reference: NodeId = HIERARCHICAL, inverse: bool = False
 ) -> list[Any]:
-    """Return all references of a node, following continuation points. Raises `Refused` on a bad status."""
+    """Return all references of a node, following continuation points. Raises `ServerStatusError` on a bad
+    status.
+    """
     description = _references(node, reference, inverse=inverse)
-    (result,) = (await client.ask(structures.BrowseRequest(nodes_to_browse=[description]))).results
+    (result,) = (await client.request(structures.BrowseRequest(nodes_to_browse=[description]))).results
     results = []
     while True:
         if result.status_code >> 30:
-            raise Refused(f"browse {words(node)}", result.status_code)
+            raise ServerStatusError(f"browse {words(node)}", result.status_code)
         results += result.references
         if not result.continuation_point:
             return results
         more = structures.BrowseNextRequest(continuation_points=[result.continuation_point])
-        (result,) = (await client.ask(more)).results
+        (result,) = (await client.request(more)).results
 
 
 def _references(node: NodeId, reference: NodeId = HIERARCHICAL, *, inverse: bool = False) -> Any:
@@ -57,20 +60,26 @@ class ProbedNodes:
     async def read(self, nodes: Sequence[NodeId], *, attribute: int = VALUE) -> list[DataValue]:
         """Read one attribute of each node (see `NodeSource.read`)."""
         read_ids = [structures.ReadValueId(node_id=node, attribute_id=attribute) for node in nodes]
-        return await self._ask_all(read_ids, lambda part: structures.ReadRequest(nodes_to_read=part))
+        return await self._request_in_batches(
+            read_ids, lambda part: structures.ReadRequest(nodes_to_read=part)
+        )
 
     async def browse_many(self, nodes: Sequence[NodeId]) -> list[Any]:
         """Browse the hierarchical references of several nodes (see `ManyNodes.browse_many`)."""
         descriptions = [_references(node) for node in nodes]
-        return await self._ask_all(descriptions, lambda part: structures.BrowseRequest(nodes_to_browse=part))
+        return await self._request_in_batches(
+            descriptions, lambda part: structures.BrowseRequest(nodes_to_browse=part)
+        )
 
     async def browse_next(self, point: bytes) -> Any:
         """Continue browsing from a continuation point (see `ManyNodes.browse_next`)."""
         request = structures.BrowseNextRequest(continuation_points=[point])
-        (result,) = (await self._client.ask(request)).results
+        (result,) = (await self._client.request(request)).results
         return result
 
-    async def _ask_all(self, operations: Sequence[Any], request: Callable[[Sequence[Any]], Any]) -> list[Any]:
+    async def _request_in_batches(
+        self, operations: Sequence[Any], request: Callable[[Sequence[Any]], Any]
+    ) -> list[Any]:
         """Send the operations in batches and return a result for each.
 
         The batch size is halved on BadTooManyOperations.
@@ -80,9 +89,9 @@ class ProbedNodes:
         while len(results) < len(operations):
             try:
                 results += (
-                    await self._client.ask(request(operations[len(results) : len(results) + size]))
+                    await self._client.request(request(operations[len(results) : len(results) + size]))
                 ).results
-            except Refused as error:
+            except ServerStatusError as error:
                 if error.status != StatusCode.BadTooManyOperations or size == 1:
                     raise
                 size //= 2
@@ -92,11 +101,13 @@ class ProbedNodes:
         """Return a node's references of one type (see `NodeSource.browse`)."""
         try:
             return await references(self._client, node, reference=NodeId(0, reference), inverse=inverse)
-        except Refused as error:
-            raise UnknownNode(name_of(error.status)) from error
+        except ServerStatusError as error:
+            raise UnknownNodeError(name_of(error.status)) from error
 
 
-async def types_in(client: OneShotClient, values: Iterable[DataValue], nodes: Iterable[NodeId] = ()) -> Types:
+async def lookup_structure_types(
+    client: OneShotClient, values: Iterable[DataValue], nodes: Iterable[NodeId] = ()
+) -> Types:
     """Look up the custom structure types used in `values`.
 
     `nodes` are the variables that they were read from, if known.
@@ -106,7 +117,7 @@ async def types_in(client: OneShotClient, values: Iterable[DataValue], nodes: It
     return finder.types
 
 
-def shown(value: DataValue, types: Types = NO_TYPES) -> str:
+def format_value(value: DataValue, types: Types = NO_TYPES) -> str:
     """Format a value and its type as one line."""
     variant = value.value
     if variant is None or not variant.type:
@@ -115,6 +126,6 @@ def shown(value: DataValue, types: Types = NO_TYPES) -> str:
     kind = "structure" if is_structure else variant.type.name.lower()
     if not is_structure and not variant.dimensions:
         return f"{words(value)}  {kind}"
-    text = json.dumps(field_shown(variant, types), ensure_ascii=False, default=bytes.hex)
+    text = json.dumps(value_or_error(variant, types), ensure_ascii=False, default=bytes.hex)
     rest = words(value._replace(value=None)).removeprefix("nothing")
     return f"{text}{rest and ' '}{rest}  {kind}"

@@ -12,10 +12,10 @@ import msgspec
 from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.link import OpcUaDevice, OpcUaTag
 from drivers.opcua.endpoints import EndpointSettings
+from drivers.opcua.host_names import local_host_names
 from drivers.opcua.nodes.point_nodes import PointNodes
-from drivers.opcua.nodes.served_points import ServedPoints, ShownColumns
+from drivers.opcua.nodes.served_points import ExposedColumns, ServedPoints
 from drivers.opcua.nodes.server_object import PRODUCT_URI
-from drivers.opcua.own_names import own_names
 from drivers.opcua.point_services import PointServices
 from drivers.opcua.quality import built_in_type
 from drivers.opcua.security_policies import POLICIES
@@ -23,11 +23,17 @@ from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.simulated_nodes import SimulatedNodes
 from drivers.opcua.wire.security import SecurityMode
 from gateway.aio.listener import Limits, Listener
-from gateway.api.users.store import Role, plain_name
-from gateway.client.simulate.moving import MovingValues
+from gateway.api.users.store import Role, normalise_name
+from gateway.client.simulate.simulated_server import SimulatedValues
 from gateway.client.simulate.site import SimulatedSite
 from gateway.client.simulate.stations import serve_stations
-from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
+from gateway.client.simulated_values import (
+    ValueGenerator,
+    ValueLimits,
+    ValueShape,
+    generator_for,
+    integer_limits,
+)
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
@@ -40,15 +46,15 @@ They are kept between runs so that a gateway continues to trust them.
 """
 
 _TEXT_MAX: Final = 100
-_ROOMS: Final = {
+_VALUE_LIMITS: Final = {
     ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH),
-    ValueType.INT: whole(32),
+    ValueType.INT: integer_limits(32),
     ValueType.FLOAT: ValueLimits(),
     ValueType.STRING: ValueLimits(shape=ValueShape.TEXT, characters=_TEXT_MAX),
 }
 
 
-class Anybody:
+class AllowAllUsers:
     """A `Users` implementation that lets any user log in with any password and write."""
 
     def __init__(self) -> None:
@@ -60,7 +66,7 @@ class Anybody:
 
     def role_by_password(self, name: str, password: str) -> Role:  # noqa: ARG002 - any
         """Accept any password as an operator: a simulated machine has nothing to protect."""
-        return self._seen.setdefault(plain_name(name), Role.OPERATOR)
+        return self._seen.setdefault(normalise_name(name), Role.OPERATOR)
 
     def user_by_certificate(self, der: bytes) -> tuple[str, Role]:  # noqa: ARG002 - any
         """Accept any certificate as an operator."""
@@ -76,20 +82,22 @@ def make(
     every_ns: int,
     clock: Clock,
     folder: Path = FOLDER,
-) -> tuple[OpcUaServer, MovingValues, str]:
+) -> tuple[OpcUaServer, SimulatedValues, str]:
     """Build the server for one link.
 
     Return it with its simulated values and a comma-separated list of its devices.
     """
     devices = site.devices_of(spec.name)
-    nodes, layouts = _place(devices)
+    nodes, layouts = _build_nodes(devices)
     motions = {
         layout: [_motion(point, seed=seed, start_ns=clock.wall_ns()) for point in layout.points]
         for layout in layouts
     }
-    values = MovingValues(motions, clock=clock, every_ns=every_ns)
-    points = ServedPoints({layout: _shown(layout) for layout in layouts}, calculated={}, periods_ns={})
-    nodes.show(points)
+    values = SimulatedValues(motions, clock=clock, every_ns=every_ns)
+    points = ServedPoints(
+        {layout: _exposed_columns(layout) for layout in layouts}, calculated={}, periods_ns={}
+    )
+    nodes.set_points(points)
     uri = f"urn:edge-gateway:simulated:{spec.name}"
     server = OpcUaServer(
         name=spec.name,
@@ -104,7 +112,7 @@ def make(
             allows_certificates=True,
         ),
         certificates=None,
-        hosts=own_names(listen.host),
+        hosts=local_host_names(listen.host),
         point_services=PointServices(
             name=spec.name,
             nodes=PointNodes(points, site=site.name, maps={}),
@@ -126,7 +134,7 @@ def make(
             limits=Limits(connections_max=64),
         ),
     )
-    server.admit(CertificateFolder(folder / spec.name, trusts_anybody=True), Anybody())
+    server.set_authentication(CertificateFolder(folder / spec.name, trusts_anybody=True), AllowAllUsers())
     return server, values, ", ".join(layout.device for layout in layouts)
 
 
@@ -136,7 +144,7 @@ async def simulate_site(plant: SimulatedSite) -> None:
     await serve_stations(plant, "opcua", make_here, has_events=False)
 
 
-def _place(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:
+def _build_nodes(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:
     """Create a node at the address of each tag. Structures, methods and standard nodes are skipped."""
     roots = {device.name: device.model.root for device in devices if isinstance(device.model, OpcUaDevice)}
     tags = [
@@ -152,7 +160,7 @@ def _place(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:
     points: dict[str, list[Point]] = {name: [] for name in roots}
     # If several tags share a node, the writable tag supplies its value.
     for device, point, tag in sorted(tags, key=lambda entry: (not entry[2].at.path, not entry[1].writable)):
-        if nodes.place(tag.at, starts[device.name], device=device.name, tag=point.tag):
+        if nodes.add_variable(tag.at, starts[device.name], device=device.name, tag=point.tag):
             # The machine holds the raw value, before the tag's expression is applied.
             points[device.name].append(msgspec.structs.replace(point, type=tag.value_type()))
     return nodes, [
@@ -161,18 +169,18 @@ def _place(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:
     ]
 
 
-def _shown(layout: Layout) -> ShownColumns:
-    return ShownColumns(
+def _exposed_columns(layout: Layout) -> ExposedColumns:
+    return ExposedColumns(
         bytes([built_in_type(point.type) for point in layout.points]),
         bytes([point.writable for point in layout.points]),
     )
 
 
-def _motion(point: Point, *, seed: int, start_ns: int) -> Motion:
+def _motion(point: Point, *, seed: int, start_ns: int) -> ValueGenerator:
     """Return a value generator that suits the point's type, unit and name.
 
     Writable points change only when written.
     """
     if point.type is ValueType.BYTES:
         return lambda _second: b"SIM"
-    return motion_of(point, _ROOMS[point.type], seed=seed, start_ns=start_ns)
+    return generator_for(point, _VALUE_LIMITS[point.type], seed=seed, start_ns=start_ns)

@@ -24,7 +24,7 @@ FOLDERS_URI: Final = "urn:edge-gateway:simulated:folders"
 _HIERARCHICAL: Final = 33
 
 
-class _Placed(msgspec.Struct):
+class _SimulatedNode(msgspec.Struct):
     """A simulated node. `tag` is the `device/tag` that supplies its value, or empty for a folder."""
 
     name: str
@@ -38,7 +38,7 @@ class SimulatedNodes:
     def __init__(self, addresses: Iterable[NodeAddress]) -> None:
         """Assign namespace indices for `addresses`, which must include every address that will be added."""
         self._standard: Final = StandardNodes({}, ())
-        self._placed: Final[dict[NodeId, _Placed]] = {}
+        self._nodes: Final[dict[NodeId, _SimulatedNode]] = {}
         self._children: Final[dict[NodeId, dict[str, NodeId]]] = {}  # children of each node, by name
         self._points: ServedPoints
         all_addresses = [*addresses]
@@ -61,28 +61,28 @@ class SimulatedNodes:
         if address is None:
             return OBJECTS
         if address.path:
-            return self._follow(OBJECTS, address.path)
+            return self._ensure_path(OBJECTS, address.path)
         node = self._node_id(address)
-        return node if node.namespace == 0 else self._place(node, OBJECTS, device)
+        return node if node.namespace == 0 else self._add_node(node, OBJECTS, device)
 
-    def place(self, address: NodeAddress, root: NodeId, *, device: str, tag: str) -> bool:
+    def add_variable(self, address: NodeAddress, root: NodeId, *, device: str, tag: str) -> bool:
         """Create the variable for a tag. Add tags addressed by path before those addressed by NodeId.
 
         Return False if the node is a standard node or already belongs to another tag.
         """
         if address.path:
-            node = self._follow(root, address.path)
+            node = self._ensure_path(root, address.path)
         else:
             node = self._node_id(address)
             if node.namespace:
-                folder = self._follow(root, (device,)) if root == OBJECTS else root
-                self._place(node, folder, tag)
-        if node.namespace == 0 or self._placed[node].tag:
+                folder = self._ensure_path(root, (device,)) if root == OBJECTS else root
+                self._add_node(node, folder, tag)
+        if node.namespace == 0 or self._nodes[node].tag:
             return False
-        self._placed[node].tag = f"{device}/{tag}"
+        self._nodes[node].tag = f"{device}/{tag}"
         return True
 
-    def show(self, points: ServedPoints) -> None:
+    def set_points(self, points: ServedPoints) -> None:
         """Attach the points that supply the variables' values."""
         self._points = points
 
@@ -90,32 +90,32 @@ class SimulatedNodes:
         number = address.namespace if address.uri is None else self._numbers[address.uri]
         return NodeId(number, address.identifier)
 
-    def _follow(self, node: NodeId, path: Iterable[str]) -> NodeId:
+    def _ensure_path(self, node: NodeId, path: Iterable[str]) -> NodeId:
         for name in path:
             child = self._children_of(node).get(name)
             if child is None:
                 folder = NodeId(self._numbers[FOLDERS_URI], self._path(node, name))
-                child = self._place(folder, node, name)
+                child = self._add_node(folder, node, name)
             node = child
         return node
 
     def _path(self, parent: NodeId, name: str) -> str:
         """Return the path of a child of `parent`, starting from the nearest standard node."""
-        placed = self._placed.get(parent)
+        placed = self._nodes.get(parent)
         above = f"{parent.identifier!s}:" if placed is None else self._path(placed.parent, placed.name)
         return f"{above}/{name}"
 
-    def _place(self, node: NodeId, parent: NodeId, name: str) -> NodeId:
+    def _add_node(self, node: NodeId, parent: NodeId, name: str) -> NodeId:
         """Add `node` below `parent` unless it exists.
 
         Its name is made unique in the folder so that paths are unambiguous.
         """
-        if node not in self._placed:
+        if node not in self._nodes:
             names = self._children_of(parent)
             while name in names:
                 name += "_"
             names[name] = node
-            self._placed[node] = _Placed(name, parent)
+            self._nodes[node] = _SimulatedNode(name, parent)
         return node
 
     def _children_of(self, node: NodeId) -> dict[str, NodeId]:
@@ -131,14 +131,14 @@ class SimulatedNodes:
 
     # `MachineNodes` protocol
 
-    def name_of(self, node_id: NodeId) -> str | None:
+    def source_tag_name(self, node_id: NodeId) -> str | None:
         """Return the `device/tag` that supplies a node's value, or None."""
-        placed = self._placed.get(node_id)
+        placed = self._nodes.get(node_id)
         return None if placed is None else placed.tag or None
 
     def find(self, node_id: NodeId) -> Node | None:
         """Return the simulated node with this NodeId, or None."""
-        placed = self._placed.get(node_id)
+        placed = self._nodes.get(node_id)
         if placed is None:
             return None
         name = QualifiedName(node_id.namespace, placed.name)
@@ -165,11 +165,11 @@ class SimulatedNodes:
 
     def references(self, node_id: NodeId) -> Iterator[Reference]:
         """Yield the references of a simulated node, or those from a standard node to simulated nodes."""
-        placed = self._placed.get(node_id)
+        placed = self._nodes.get(node_id)
         if placed is not None:
             kind = NodeId(0, BASE_DATA_VARIABLE) if placed.tag else FOLDER_TYPE
             yield Reference(HAS_TYPE_DEFINITION, True, kind)
             yield Reference(ORGANIZES, False, placed.parent)
         for child in self._children.get(node_id, {}).values():
-            if child in self._placed:
+            if child in self._nodes:
                 yield Reference(ORGANIZES, True, child)

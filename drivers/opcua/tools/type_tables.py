@@ -75,7 +75,7 @@ class Schema:
             if f"{kind.get('Name')}_Encoding_DefaultBinary" in self._ids
         }
 
-    def id_of(self, structure: str) -> str:
+    def binary_encoding_id(self, structure: str) -> str:
         return self._ids[f"{structure}_Encoding_DefaultBinary"]
 
     def fields(self, structure: str) -> Iterator[tuple[str, str, bool]]:
@@ -88,7 +88,7 @@ class Schema:
                 name = snake_case(field.get("Name", ""))
                 yield name, BUILT_IN.get(kind, kind), field.get("LengthField") is not None
 
-    def number_of(self, enumeration: str) -> str:
+    def underlying_type(self, enumeration: str) -> str:
         """Return the built-in type in which an enumeration is encoded (Part 6, 5.2.4; Part 3, 8.40)."""
         kind = self.enumerations[enumeration]
         unsigned = {"8": "Byte", "16": "UInt16", "32": "UInt32", "64": "UInt64"}
@@ -104,9 +104,9 @@ def structure_table(schema: Schema) -> str:
     """Return the source of `structure_table.py`: one line per type, with its encoding id, name and fields."""
     lines = []
     for name in schema.structures:
-        parts = [f"{schema.id_of(name)} {name}"]
+        parts = [f"{schema.binary_encoding_id(name)} {name}"]
         for field, kind, is_array in schema.fields(name):
-            kind = schema.number_of(kind) if kind in schema.enumerations else kind
+            kind = schema.underlying_type(kind) if kind in schema.enumerations else kind
             parts.append(f"{field}:{'*' if is_array else ''}{kind}")
         lines.append(" ".join(parts))
     names = [

@@ -1,7 +1,8 @@
 """Binary encoding of the OPC UA built-in types (Part 6, 5.2.2).
 
 `read_…(data, at, depth)` returns the value and the offset of the next one. `write_…(value, out)` passes the
-encoded bytes to `out`. `depth` is the nesting level. Invalid data raises one of the exceptions in `BROKEN`,
+encoded bytes to `out`. `depth` is the nesting level. Invalid data raises one of the exceptions in
+`CODEC_ERRORS`,
 which the code that reads or writes a whole message converts to `RemoteProtocolError` or `LocalProtocolError`.
 """
 
@@ -32,7 +33,7 @@ Read: TypeAlias = Callable[[bytes, int, int], tuple[T, int]]
 Out: TypeAlias = Callable[[bytes], object]
 Write: TypeAlias = Callable[[Any, Out], object]
 
-BROKEN: Final = (
+CODEC_ERRORS: Final = (
     struct.error,
     ValueError,
     IndexError,
@@ -103,13 +104,13 @@ def ticks(time_ns: int | None) -> int:
     return min(max(time_ns // 100 + EPOCH_TICKS, 0), TICKS_MAX)
 
 
-def time_of(count: int) -> int | None:
+def ticks_to_ns(count: int) -> int | None:
     """Convert 100 ns ticks since 1601 to ns since 1970. Return None for a count of 0 or less."""
     return (count - EPOCH_TICKS) * 100 if count > 0 else None
 
 
 def read_date_time(data: bytes, at: int, depth: int) -> tuple[int | None, int]:  # noqa: ARG001 - reader API
-    return time_of(_read_int64(data, at)[0]), at + 8
+    return ticks_to_ns(_read_int64(data, at)[0]), at + 8
 
 
 def write_date_time(value: int | None, out: Out) -> None:
@@ -370,11 +371,11 @@ def read_data_value(data: bytes, at: int, depth: int) -> tuple[DataValue, int]:
     if flags & 2:
         status, at = status or _read_uint32(data, at)[0], at + 4
     if flags & 4:
-        source_time, at = time_of(_read_int64(data, at)[0]), at + 8
+        source_time, at = ticks_to_ns(_read_int64(data, at)[0]), at + 8
     if flags & 16:  # skip the picoseconds: rarely set, and finer than the gateway needs
         at += 2
     if flags & 8:
-        server_time, at = time_of(_read_int64(data, at)[0]), at + 8
+        server_time, at = ticks_to_ns(_read_int64(data, at)[0]), at + 8
     if flags & 32:
         at += 2
     if at > len(data):
@@ -404,7 +405,7 @@ def read_variant(data: bytes, at: int, depth: int) -> tuple[Variant, int]:
     if flags in _SCALARS:
         return _new(Variant, (_KINDS[flags], *_VALUES[flags](data, at), None)), at + _SIZES[flags]
     check_depth(depth)
-    kind = _kind_of(flags & 0x3F)
+    kind = _array_element_type(flags & 0x3F)
     if not flags & 0x80:
         if kind is BuiltInType.VARIANT:
             raise ValueError("Variant directly contains a Variant")  # only arrays of Variants are allowed
@@ -439,7 +440,7 @@ def element_count(dimensions: Sequence[int], limit: int) -> int:
     return count
 
 
-def _kind_of(number: int) -> BuiltInType:
+def _array_element_type(number: int) -> BuiltInType:
     if 26 <= number <= 31:
         # type ids reserved for later versions are read as ByteString (5.2.2.16)
         return BuiltInType.BYTE_STRING
@@ -488,7 +489,7 @@ def read_array(kind: int, data: bytes, at: int, depth: int) -> tuple[list[Any], 
         return read_each(READERS[kind], count, data, at, depth)
     values = list(struct.unpack_from(f"<{count}{code}", data, at))
     at += count * _STRUCTS[code].size
-    return (list(map(time_of, values)) if kind == BuiltInType.DATE_TIME else values), at
+    return (list(map(ticks_to_ns, values)) if kind == BuiltInType.DATE_TIME else values), at
 
 
 def read_each(read: Read[T], count: int, data: bytes, at: int, depth: int) -> tuple[list[T], int]:
@@ -526,19 +527,19 @@ def write_each(write: Write, values: Sequence[Any] | None, out: Out) -> None:
             write(value, out)
 
 
-def _reader_of(code: str) -> Read[Any]:
+def _make_reader(code: str) -> Read[Any]:
     packer = _STRUCTS[code]
     size, unpack = packer.size, packer.unpack_from
     return lambda data, at, _depth: (unpack(data, at)[0], at + size)
 
 
-def _writer_of(code: str) -> Write:
+def _make_writer(code: str) -> Write:
     pack = _STRUCTS[code].pack
     return lambda value, out: out(pack(value))
 
 
 # The readers and writers, by built-in type id.
-READERS: Final[dict[int, Read[Any]]] = {kind: _reader_of(code) for kind, code in CODES.items()} | {
+READERS: Final[dict[int, Read[Any]]] = {kind: _make_reader(code) for kind, code in CODES.items()} | {
     12: read_string,
     13: read_date_time,
     14: read_guid,
@@ -553,7 +554,7 @@ READERS: Final[dict[int, Read[Any]]] = {kind: _reader_of(code) for kind, code in
     24: read_variant,
     25: read_diagnostic_info,
 }
-WRITERS: Final[dict[int, Write]] = {kind: _writer_of(code) for kind, code in CODES.items()} | {
+WRITERS: Final[dict[int, Write]] = {kind: _make_writer(code) for kind, code in CODES.items()} | {
     12: write_string,
     13: write_date_time,
     14: write_guid,

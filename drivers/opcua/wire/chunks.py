@@ -53,14 +53,14 @@ class Hello(NamedTuple):
     def encode(self) -> bytes:
         parts: list[bytes] = [_SIZES.pack(self.version, *self.sizes)]
         binary.write_string(self.endpoint_url, parts.append)
-        return framed(HELLO, b"".join(parts))
+        return frame_message(HELLO, b"".join(parts))
 
     @classmethod
     def decode(cls, chunk: bytes) -> Hello:
         try:
             version, *sizes = _SIZES.unpack_from(chunk, HEADER.size)
             url, at = binary.read_string(chunk, HEADER.size + _SIZES.size, 0)
-        except binary.BROKEN as error:
+        except binary.CODEC_ERRORS as error:
             raise ChannelError(StatusCode.BadDecodingError, f"malformed Hello message: {error}") from error
         if at != len(chunk):
             raise ChannelError(StatusCode.BadDecodingError, "Hello message has trailing bytes")
@@ -76,7 +76,7 @@ class Acknowledge(NamedTuple):
     version: int = 0
 
     def encode(self) -> bytes:
-        return framed(ACKNOWLEDGE, _SIZES.pack(self.version, *self.sizes))
+        return frame_message(ACKNOWLEDGE, _SIZES.pack(self.version, *self.sizes))
 
     @classmethod
     def decode(cls, chunk: bytes) -> Acknowledge:
@@ -89,7 +89,7 @@ class Acknowledge(NamedTuple):
         return cls(Sizes(*sizes), version)
 
 
-def framed(kind: bytes, body: bytes) -> bytes:
+def frame_message(kind: bytes, body: bytes) -> bytes:
     """Frame a connection protocol message as a single chunk."""
     return HEADER.pack(kind, b"F", HEADER.size + len(body)) + body
 
@@ -99,15 +99,15 @@ def error_message(status: int, reason: str) -> bytes:
     octets = reason.encode(errors="replace")[:REASON_SIZE_MAX]
     parts: list[bytes] = [struct.pack("<I", status)]
     binary.write_string(octets.decode(errors="ignore"), parts.append)
-    return framed(ERROR, b"".join(parts))
+    return frame_message(ERROR, b"".join(parts))
 
 
-def error_of(data: bytes, at: int = HEADER.size) -> str:
+def format_error(data: bytes, at: int = HEADER.size) -> str:
     """Format the status and reason of an ERR message or an abort chunk as one line (Part 6, 6.7.3)."""
     try:
         (status,) = struct.unpack_from("<I", data, at)
         reason, _ = binary.read_string(data, at + 4, 0)
-    except binary.BROKEN:
+    except binary.CODEC_ERRORS:
         return "malformed error message"
     return f"{name_of(status)}: {reason}" if reason else name_of(status)
 
@@ -120,19 +120,19 @@ class ChunkReader:
 
     def __init__(self, size_max: int) -> None:
         self.size_max = size_max
-        self._held = bytearray()
+        self._buffer = bytearray()
 
     @property
-    def is_inside(self) -> bool:
+    def has_partial_chunk(self) -> bool:
         """Whether part of a chunk is buffered."""
-        return bool(self._held)
+        return bool(self._buffer)
 
-    def take(self, data: bytes) -> list[bytes]:
+    def feed(self, data: bytes) -> list[bytes]:
         """Add received data and return the complete chunks.
 
         Raises ChannelError for an oversized chunk or an invalid header.
         """
-        buffer = self._held
+        buffer = self._buffer
         buffer += data
         chunks = []
         start = 0

@@ -13,7 +13,7 @@ from drivers.opcua.wire.chunks import (
     MESSAGE,
     OPEN,
     ChannelError,
-    error_of,
+    format_error,
 )
 from drivers.opcua.wire.security import Envelope, Keys, SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
@@ -66,7 +66,7 @@ def open_header(chunk: bytes) -> OpenHeader:
         uri, at = binary.read_string(chunk, HEADER.size + 4, 0)
         certificate, at = binary.read_byte_string(chunk, at, 0)
         thumbprint, at = binary.read_byte_string(chunk, at, 0)
-    except binary.BROKEN as error:
+    except binary.CODEC_ERRORS as error:
         raise ChannelError(
             StatusCode.BadDecodingError, f"malformed OpenSecureChannel message: {error}"
         ) from error
@@ -98,14 +98,14 @@ class Conversation:
         self._sent = 0  # last sequence numbers sent and received
         self._received: int | None = None
         self._request_id = 0  # request id of the message being received
-        self.given_up = ""  # the peer's reason for aborting its last message, if any
+        self.abort_reason = ""  # the peer's reason for aborting its last message, if any
         self._parts: list[bytes] = []
         self._size = 0
 
     # Tokens
 
     @property
-    def is_inside(self) -> bool:
+    def has_partial_message(self) -> bool:
         """Whether a message has been only partly received."""
         return bool(self._parts)
 
@@ -128,7 +128,7 @@ class Conversation:
         """Encode a message as chunks. Raises ValueError if it exceeds the peer's limits."""
         token = self.token
         assert token is not None  # callers send only on an open channel
-        capacity = self._room(token)
+        capacity = self._body_capacity(token)
         count = -(-len(body) // capacity)
         if 0 < self.send_message_size_max < len(body) or 0 < self.send_chunks_max < count:
             raise ValueError(f"message of {len(body)} bytes exceeds the peer's limit")
@@ -142,7 +142,7 @@ class Conversation:
         chunks.append(self._seal(token, kind, b"F", request_id, body[last:]))
         return chunks
 
-    def _room(self, token: Token) -> int:
+    def _body_capacity(self, token: Token) -> int:
         """Return the number of body bytes that fit into one chunk (6.7.2.5)."""
         size, keys = self.send_chunk_size - _SYMMETRIC.size, token.sending
         if keys is None:
@@ -253,8 +253,8 @@ class Conversation:
 
     def _assemble(self, kind: bytes, final: bytes, request_id: int, body: bytes) -> Message | None:
         if final == b"A":
-            self.given_up = error_of(body, 0)
-            self._forget()
+            self.abort_reason = format_error(body, 0)
+            self._discard_parts()
             return None
         if self._parts and request_id != self._request_id:
             raise ChannelError(
@@ -268,7 +268,7 @@ class Conversation:
         self._size += len(body)
         if self._size > self.message_size_max or len(self._parts) > self.chunks_max:
             size, count = self._size, len(self._parts)
-            self._forget()
+            self._discard_parts()
             raise ChannelError(
                 StatusCode.BadTcpMessageTooLarge,
                 f"message too large: at least {size} bytes in {count} chunks",
@@ -276,10 +276,10 @@ class Conversation:
         if final != b"F":
             return None
         assembled = b"".join(self._parts)
-        self._forget()
+        self._discard_parts()
         return Message(kind, request_id, assembled)
 
-    def _forget(self) -> None:
+    def _discard_parts(self) -> None:
         self._parts = []
         self._size = 0
 

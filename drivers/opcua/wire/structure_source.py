@@ -132,7 +132,7 @@ def find_members(name: str) -> tuple[bool, dict[str, int]] | None:
     return line[0] == "|", {member: int(number) for member, _, number in pairs}
 
 
-def source_of(definition: Definition) -> str:
+def generate_source(definition: Definition) -> str:
     """Return the source of `read_NAME` and `write_NAME`.
 
     The code calls the functions of `binary` and those generated for nested structures.
@@ -142,11 +142,11 @@ def source_of(definition: Definition) -> str:
     return "\n".join(
         (
             f"def read_{name}(data, at, depth):",
-            *(f"    {line}" for line in _reading(definition.fields)),
+            *(f"    {line}" for line in _reader_lines(definition.fields)),
             f"    return {name}({arguments}), at",
             f"def write_{name}(value, out):",
             f"    if value is None: value = {name}()",
-            *(f"    {line}" for line in _writing(definition.fields)),
+            *(f"    {line}" for line in _writer_lines(definition.fields)),
             "",
         )
     )
@@ -165,7 +165,7 @@ def _runs(fields: tuple[Field, ...]) -> Iterator[tuple[str, list[Field]]]:
             yield from (("", [field]) for field in run)
 
 
-def _reading(fields: tuple[Field, ...]) -> Iterator[str]:
+def _reader_lines(fields: tuple[Field, ...]) -> Iterator[str]:
     for code, run in _runs(fields):
         if code:
             yield f"{', '.join(f'f_{field.name}' for field in run)}, = unpack({code!r}, data, at)"
@@ -183,7 +183,7 @@ def _reading(fields: tuple[Field, ...]) -> Iterator[str]:
             yield f"f_{field.name}, at = read_each({read}, count, data, at, depth)"
 
 
-def _writing(fields: tuple[Field, ...]) -> Iterator[str]:
+def _writer_lines(fields: tuple[Field, ...]) -> Iterator[str]:
     for code, run in _runs(fields):
         if code:
             values = (f"ticks(value.{f.name})" if f.type == "DateTime" else f"value.{f.name}" for f in run)

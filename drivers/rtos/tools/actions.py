@@ -13,14 +13,14 @@ from typing import Final
 from drivers.rtos.firmware import LARGER_BUFFER, Firmware
 from drivers.rtos.health import HealthCheck
 from firmware_bridge import files, images, standard
-from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import Board, BoardRefusal, OutcomeUnknown
+from firmware_bridge.agent_client import AgentClient, NoAgentError
+from firmware_bridge.board import Board, BoardRejectedError, OutcomeUnknownError
 from firmware_bridge.images import Slot
 from firmware_bridge.interface import Task
 from firmware_bridge.mcuboot import Image
-from firmware_bridge.update import Update, allow_changes, can_return, read_trial_warning, shut_changes
+from firmware_bridge.update import Update, allow_changes, can_roll_back, forbid_changes, read_rollback_warning
 from gateway.aio.clock import SystemClock
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
 from gateway.terminal.text import table
 
@@ -31,16 +31,16 @@ async def info(board: Board) -> Iterable[str]:
     """Describe the board's system and maximum message size, and warn if it is unprotected."""
     rows = list((await standard.read_system(board)).items())
     rows.append(("max message size", f"{await board.buffer_bytes()} bytes"))
-    if not await _is_guarded(board):
+    if not await _requires_signature(board):
         rows.append(("open", "anyone who can reach this board can change it, including its firmware"))
     return table(rows)
 
 
-async def _is_guarded(board: Board) -> bool:
+async def _requires_signature(board: Board) -> bool:
     """Return whether the board requires changes to be signed."""
     try:
         return (await AgentClient(board).about()).signed
-    except NoAgent:
+    except NoAgentError:
         return False
 
 
@@ -48,7 +48,7 @@ async def tasks(board: Board) -> Iterable[str]:
     """List the board's tasks, highest priority first."""
     agent = AgentClient(board)
     firmware = Firmware("board", board, agent, SystemClock())
-    await firmware.look()
+    await firmware.detect()
     board_tasks = await firmware.tasks()
     lines = table([("task", "rank", "priority", "state", "stack free", "of"), *map(_task, board_tasks)])
     return [*lines, *filter(None, [agent.task_overflow])]
@@ -57,7 +57,13 @@ async def tasks(board: Board) -> Iterable[str]:
 async def pools(board: Board) -> Iterable[str]:
     """List the board's memory pools."""
     rows = [
-        (pool.name, str(pool.free), str(pool.blocks), _shown(pool.lowest_free), f"{pool.block_bytes} B")
+        (
+            pool.name,
+            str(pool.free),
+            str(pool.blocks),
+            _format_number(pool.lowest_free),
+            f"{pool.block_bytes} B",
+        )
         for pool in await standard.read_pools(board)
     ]
     return table([("pool", "free", "of", "lowest free", "each"), *rows])
@@ -72,7 +78,7 @@ async def statistics(board: Board, groups: Sequence[str]) -> Iterable[str]:
     for group in groups or await standard.list_statistics(board):
         try:
             counters = await standard.read_statistics(board, group)
-        except BoardRefusal as error:
+        except BoardRejectedError as error:
             if error.is_not_supported:
                 raise
             errors.append(f"group {group}: {error}" + f". {LARGER_BUFFER}" * error.is_too_long)
@@ -102,7 +108,7 @@ async def read_file(board: Board, name: str, path: Path) -> Iterable[str]:
 
 async def write_file(board: Board, path: Path, name: str) -> Iterable[str]:
     """Copy a file to the board."""
-    data = read_whole(path, files.FILE_BYTES_MAX)
+    data = read_bounded(path, files.FILE_BYTES_MAX)
     await files.write_file(board, name, data)
     return [f"{name}: {len(data)} bytes"]
 
@@ -146,13 +152,13 @@ async def upload(board: Board, image: Image) -> Iterable[str]:
 
 async def update(board: Board, image: Image, *, group: int, key: bytes | None) -> Iterable[str]:
     """Upload an image, boot it, and confirm it if the board stays healthy."""
-    if not await can_return(board):
+    if not await can_roll_back(board):
         raise GatewayError(
             "the board's bootloader cannot roll back to the previous image if this one fails. To update "
             "anyway: upload, try, reset"
         )
     agent = AgentClient(board, group=group, key=key)
-    if warning := await read_trial_warning(agent):
+    if warning := await read_rollback_warning(agent):
         print(warning, file=sys.stderr)
     health = HealthCheck(agent, Firmware("board", board, agent, SystemClock()))
     is_terminal = sys.stderr.isatty()
@@ -163,14 +169,14 @@ async def update(board: Board, image: Image, *, group: int, key: bytes | None) -
 
     async def restart() -> None:
         await allow_changes(agent)
-        with contextlib.suppress(OutcomeUnknown):  # the next running image shows the outcome
+        with contextlib.suppress(OutcomeUnknownError):  # the next running image shows the outcome
             await standard.reset(board)
 
     allow = partial(allow_changes, agent)
     await Update(
-        board, image, allow=allow, restart=restart, look=health.look, trial_s=TRIAL_S, tell=show_progress
+        board, image, allow=allow, restart=restart, look=health.check, trial_s=TRIAL_S, tell=show_progress
     ).run()
-    await shut_changes(agent)
+    await forbid_changes(agent)
     return [f"version {image.version} is running and confirmed"]
 
 
@@ -210,14 +216,21 @@ async def reset(board: Board) -> Iterable[str]:
     """Restart the board."""
     try:
         await standard.reset(board)
-    except BoardRefusal as error:
+    except BoardRejectedError as error:
         raise GatewayError(f"the board rejected the restart: {error}") from error
     return ["the board is restarting"]
 
 
 def _task(task: Task) -> tuple[str, ...]:
-    rank, priority = str(task.rank or ""), _shown(task.priority)
-    return task.name, rank, priority, task.state, _shown(task.stack_free_bytes), _shown(task.stack_bytes)
+    rank, priority = str(task.rank or ""), _format_number(task.priority)
+    return (
+        task.name,
+        rank,
+        priority,
+        task.state,
+        _format_number(task.stack_free_bytes),
+        _format_number(task.stack_bytes),
+    )
 
 
 def _slots(image_slots: Sequence[Slot]) -> Iterable[str]:
@@ -233,5 +246,5 @@ def _state(slot: Slot) -> str:
     return ", ".join(label for label, is_set in flags if is_set) or "waits"
 
 
-def _shown(number: int | None) -> str:
+def _format_number(number: int | None) -> str:
     return "-" if number is None else str(number)

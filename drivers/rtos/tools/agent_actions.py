@@ -8,14 +8,14 @@ from typing import Final, TypeAlias
 
 from firmware_bridge.agent_client import AgentClient, BoardEvent, Control
 from firmware_bridge.timing import worst_cases
-from gateway.client.simulate.typed import read_value
+from gateway.client.simulate.typed_values import read_value
+from gateway.config.bounded_read import read_bounded
 from gateway.config.values import duration_ns
-from gateway.config.whole_file import read_whole
 from gateway.core.errors import GatewayError
 from gateway.terminal.text import table
 
 FILE_BYTES_MAX: Final = 1 << 20
-AgentQuestion: TypeAlias = Callable[[AgentClient, Sequence[str]], Awaitable[Iterable[str]]]
+AgentAction: TypeAlias = Callable[[AgentClient, Sequence[str]], Awaitable[Iterable[str]]]
 
 
 async def _agent(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
@@ -37,8 +37,9 @@ async def _agent(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
 
 async def _memory(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     heaps = [
-        (heap.name, _shown(heap.free_bytes), _shown(heap.size_bytes), _shown(heap.lowest_free_bytes),
-         _shown(heap.largest_free_bytes))
+        (heap.name, _format_number(heap.free_bytes), _format_number(heap.size_bytes),
+        _format_number(heap.lowest_free_bytes),
+         _format_number(heap.largest_free_bytes))
         for heap in await agent.heaps()
     ]  # fmt: skip
     pools = [
@@ -46,7 +47,7 @@ async def _memory(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
             pool.name,
             f"{pool.free} of {pool.blocks}",
             f"{pool.block_bytes} B each",
-            _shown(pool.lowest_free),
+            _format_number(pool.lowest_free),
             "",
         )
         for pool in await agent.pools()
@@ -59,7 +60,7 @@ async def _interrupts(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]
         (
             str(interrupt.number),
             interrupt.name,
-            _shown(interrupt.count),
+            _format_number(interrupt.count),
             _ms(interrupt.longest_us),
             "yes" if interrupt.is_masked else "",
         )
@@ -72,7 +73,7 @@ async def _timers(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     rows = [
         (
             timer.name,
-            _shown(timer.period_ms or None),
+            _format_number(timer.period_ms or None),
             "stopped" if timer.left_ms is None else str(timer.left_ms),
         )
         for timer in await agent.timers()
@@ -132,21 +133,22 @@ async def _events(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     page = await agent.events(0)
     jobs, locks = [job.name for job in await agent.jobs()], [lock.name for lock in await agent.locks()]
     rows = [
-        (f"{event.age_ms / 1000:g} s ago", event.kind, _what(event, jobs, locks)) for event in page.events
+        (f"{event.age_ms / 1000:g} s ago", event.kind, _describe_event(event, jobs, locks))
+        for event in page.events
     ]
     lost = [f"{page.lost} earlier events were lost"] if page.lost else []
     return [*lost, *(table(rows) if rows else ["no events"])]
 
 
-def _what(event: BoardEvent, jobs: Sequence[str], locks: Sequence[str]) -> str:
+def _describe_event(event: BoardEvent, jobs: Sequence[str], locks: Sequence[str]) -> str:
     if event.kind == "deadline missed":
-        return f"{_named(jobs, event.which)}, after {event.value / 1000:g} ms"
+        return f"{_lookup_name(jobs, event.which)}, after {event.value / 1000:g} ms"
     if event.kind == "priority inversion":
-        return f"{_named(locks, event.which)}, held by task #{event.value}"
+        return f"{_lookup_name(locks, event.which)}, held by task #{event.value}"
     return f"of #{event.value}"
 
 
-def _named(names: Sequence[str], number: int) -> str:
+def _lookup_name(names: Sequence[str], number: int) -> str:
     return names[number] if number < len(names) else f"#{number}"
 
 
@@ -160,7 +162,7 @@ async def _control(
         targets = {interrupt.name: interrupt.number for interrupt in await agent.interrupts()}
     else:
         targets = {task.name: task.number for task in await agent.tasks()}
-    await agent.control(control, _number_of(name, targets), for_ms=for_ms, value=value)
+    await agent.control(control, _lookup_number(name, targets), for_ms=for_ms, value=value)
     return [f"{name}: applied for {for_ms / 1000:g} s" if for_ms else f"{name}: released"]
 
 
@@ -190,7 +192,7 @@ async def _unmask(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
 
 async def _start(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
     jobs = {job.name: number for number, job in enumerate(await agent.jobs())}
-    await agent.start_job(_number_of(args[0], jobs))
+    await agent.start_job(_lookup_number(args[0], jobs))
     return [f"{args[0]} started"]
 
 
@@ -199,17 +201,17 @@ async def _write(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
     if not isinstance(value, bool | int | float):
         raise GatewayError(f"found {value!r}, expected a number, true or false")
     points = {point.name: point.number for point in await agent.points()}
-    await agent.set_point(_number_of(args[0], points), value)
+    await agent.set_point(_lookup_number(args[0], points), value)
     return [f"{args[0]} = {args[1]}"]
 
 
 async def _buffer(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
-    data, for_ms = read_whole(Path(args[0]), FILE_BYTES_MAX), _lease_ms(args[1:])
+    data, for_ms = read_bounded(Path(args[0]), FILE_BYTES_MAX), _lease_ms(args[1:])
     handle = await agent.fill_buffer(data, for_ms=for_ms)
     return [f"{len(data)} bytes stored in buffer {handle} for {for_ms / 1000:g} s"]
 
 
-AGENT_ACTIONS: Final[Mapping[str, tuple[AgentQuestion, Sequence[int], str]]] = {
+AGENT_ACTIONS: Final[Mapping[str, tuple[AgentAction, Sequence[int], str]]] = {
     "agent": (_agent, (0,), ""), "memory": (_memory, (0,), ""), "interrupts": (_interrupts, (0,), ""),
     "timers": (_timers, (0,), ""), "jobs": (_jobs, (0,), ""), "locks": (_locks, (0,), ""),
     "points": (_points, (0,), ""), "log": (_log, (0,), ""), "events": (_events, (0,), ""),
@@ -231,13 +233,13 @@ def _lease_ms(args: Sequence[str]) -> int:
     return duration_ns(args[0]) // 1_000_000 if args else 60_000
 
 
-def _number_of(name: str, numbers: Mapping[str, int]) -> int:
+def _lookup_number(name: str, numbers: Mapping[str, int]) -> int:
     if name not in numbers:
         raise GatewayError(f"found {name!r}, expected {', '.join(numbers) or 'nothing: the board has none'}")
     return numbers[name]
 
 
-def _shown(number: int | None) -> str:
+def _format_number(number: int | None) -> str:
     return "-" if number is None else str(number)
 
 

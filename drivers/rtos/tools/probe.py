@@ -14,18 +14,18 @@ from drivers.rtos.tools import actions
 from drivers.rtos.tools.agent_actions import AGENT_ACTIONS
 from drivers.rtos.tools.selftest import selftest
 from firmware_bridge.agent_client import AgentClient
-from firmware_bridge.board import Board, BoardRefusal
-from firmware_bridge.mcuboot import IMAGE_BYTES_MAX, Image, ImageFault, check_board, read_image
+from firmware_bridge.board import Board, BoardRejectedError
+from firmware_bridge.mcuboot import IMAGE_BYTES_MAX, Image, InvalidImageError, check_board, read_image
 from firmware_bridge.signature import check_signature
-from firmware_bridge.update import allow_changes, shut_changes
+from firmware_bridge.update import allow_changes, forbid_changes
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
 from gateway.aio.waiting import wait_at_most
-from gateway.client.probe.links import is_meant
+from gateway.client.probe.links import confirm_request
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.load import load
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import GatewayError
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.text import echo
 
@@ -48,14 +48,14 @@ _EFFECTS: Final = {
     "setting": "it changes a firmware setting",
     **{name: effect for name, (_, _, effect) in AGENT_ACTIONS.items()},
 }
-Question: TypeAlias = Callable[[Board], Awaitable[Iterable[str]]]
-_PLAIN: Final[dict[str, Question]] = {
+Action: TypeAlias = Callable[[Board], Awaitable[Iterable[str]]]
+_SIMPLE_ACTIONS: Final[dict[str, Action]] = {
     "info": actions.info, "tasks": actions.tasks, "pools": actions.pools, "images": actions.slots,
     "confirm": actions.confirm, "erase": actions.erase, "reset": actions.reset, "selftest": selftest,
 }  # fmt: skip
 IMAGE_ACTIONS: Final = frozenset({"update", "upload"})
 RESTARTS: Final = frozenset({"update", "reset"})
-_GUARDED: Final = frozenset({
+_KEY_PROTECTED: Final = frozenset({
     "images", "upload", "try", "confirm", "erase", "reset", "shell", "read-file", "write-file", "setting",
     "selftest",
 })  # fmt: skip
@@ -70,16 +70,16 @@ def firmware_keys_of(directory: Path, name: str) -> FirmwareKeys | None:
 
 
 def _read_checked(path: Path, link: RtosLink, keys: FirmwareKeys | None, *, is_signed: bool) -> Image:
-    """Read and verify an image. Raises `ImageFault` or `OSError`.
+    """Read and verify an image. Raises `InvalidImageError` or `OSError`.
 
     If `is_signed` is true, a key for checking the signature is required, because the steps of the update run
     unattended.
     """
-    image = read_image(read_whole(path, IMAGE_BYTES_MAX))
+    image = read_image(read_bounded(path, IMAGE_BYTES_MAX))
     if link.image_key is not None:
-        check_signature(image, read_whole(Path(link.image_key), SECRET_BYTES_MAX))
+        check_signature(image, read_bounded(Path(link.image_key), SECRET_BYTES_MAX))
     elif is_signed:
-        raise ImageFault(
+        raise InvalidImageError(
             "found no key to verify the signature, expected --image-key FILE, or image_key on the link. To "
             "update without a key: upload, try, reset, confirm"
         )
@@ -103,7 +103,7 @@ def run(
 
     `keys` holds the board's firmware update settings from the configuration.
     """
-    handler: Question
+    handler: Action
     if action in RESTARTS and keys is not None and keys.when is not None:
         echo(
             f"{action}: this board may restart only while `{keys.when}`, which only the running gateway can "
@@ -115,7 +115,7 @@ def run(
     if action in IMAGE_ACTIONS:
         try:
             image = _read_checked(Path(args[0]), link, keys, is_signed=action == "update")
-        except (ImageFault, OSError) as error:
+        except (InvalidImageError, OSError) as error:
             echo(f"{args[0]}: {error}", err=True)
             return 1
         echo(f"{args[0]}: version {image.version}, {size(len(image.data))}")
@@ -133,32 +133,32 @@ def run(
     elif action == "setting":
         handler = partial(actions.setting, words=args)
     elif action in AGENT_ACTIONS:
-        handler = partial(_ask_agent, action, args, group=link.agent_group, key=key)
+        handler = partial(_run_agent_action, action, args, group=link.agent_group, key=key)
     elif action == "try":
         handler = partial(actions.set_for_test, version=args[0])
     else:
-        handler = _PLAIN[action]
+        handler = _SIMPLE_ACTIONS[action]
     is_read_only = action == "setting" and len(args) == 1
     if (
         (effect := _EFFECTS.get(action))
         and not is_read_only
-        and not is_meant(action, is_sure=is_sure, effect=effect)
+        and not confirm_request(action, is_sure=is_sure, effect=effect)
     ):
         return 1
-    if key is not None and action in _GUARDED:
-        handler = partial(ask_guarded, handler, group=link.agent_group, key=key, is_reset=action == "reset")
-    return run_loop(_ask(link, handler))
+    if key is not None and action in _KEY_PROTECTED:
+        handler = partial(run_unlocked, handler, group=link.agent_group, key=key, is_reset=action == "reset")
+    return run_loop(_connect_and_run(link, handler))
 
 
-async def _ask_agent(
+async def _run_agent_action(
     action: str, args: Sequence[str], board: Board, *, group: int, key: bytes | None
 ) -> Iterable[str]:
     handler, _, _ = AGENT_ACTIONS[action]
     return await handler(AgentClient(board, group=group, key=key), args)
 
 
-async def ask_guarded(
-    handler: Question, board: Board, *, group: int, key: bytes, is_reset: bool
+async def run_unlocked(
+    handler: Action, board: Board, *, group: int, key: bytes, is_reset: bool
 ) -> Iterable[str]:
     """Unlock the board with the key for the duration of one action."""
     agent = AgentClient(board, group=group, key=key)
@@ -167,10 +167,10 @@ async def ask_guarded(
         return await handler(board)
     finally:
         if not is_reset:
-            await shut_changes(agent)
+            await forbid_changes(agent)
 
 
-async def _ask(link: RtosLink, handler: Question) -> int:
+async def _connect_and_run(link: RtosLink, handler: Action) -> int:
     board = make_board("board", link, SystemClock())
     is_open = asyncio.Event()
     connection_task = asyncio.create_task(board.keep(up=is_open.set))
@@ -178,7 +178,7 @@ async def _ask(link: RtosLink, handler: Question) -> int:
         await wait_at_most(_OPEN_S, is_open)
         for line in await handler(board):
             echo(line)
-    except BoardRefusal as rejection:
+    except BoardRejectedError as rejection:
         echo(f"rejected by the board: {rejection}", err=True)
     except GatewayError as error:
         echo(f"{link.peer()}: {error}", err=True)

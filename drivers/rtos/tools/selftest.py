@@ -8,8 +8,8 @@ from functools import partial
 from typing import Final
 
 from firmware_bridge import images, standard
-from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import Board, BoardRefusal
+from firmware_bridge.agent_client import AgentClient, NoAgentError
+from firmware_bridge.board import Board, BoardRejectedError
 from firmware_bridge.wire.errors import ACCESS_DENIED
 from gateway.core.errors import GatewayError
 from gateway.terminal.text import table
@@ -41,9 +41,9 @@ async def selftest(board: Board) -> Iterable[str]:
     for name, check in checks.items():
         started = time.monotonic()
         try:
-            result = _shown(await check())
-        except (NoAgent, BoardRefusal) as rejection:
-            result = _refused(rejection)
+            result = _describe_result(await check())
+        except (NoAgentError, BoardRejectedError) as rejection:
+            result = _describe_rejection(rejection)
         except GatewayError as error:
             result = f"BROKEN: {error}"
         broken += result.startswith("BROKEN")
@@ -54,8 +54,8 @@ async def selftest(board: Board) -> Iterable[str]:
     return lines
 
 
-def _refused(error: NoAgent | BoardRefusal) -> str:
-    if isinstance(error, NoAgent) or error.is_not_supported:
+def _describe_rejection(error: NoAgentError | BoardRejectedError) -> str:
+    if isinstance(error, NoAgentError) or error.is_not_supported:
         return "missing in the firmware"
     if error.code == ACCESS_DENIED:
         return "locked: requires the board's key (--key FILE)"
@@ -66,7 +66,7 @@ async def _tasks(board: Board, agent: AgentClient) -> Sized:
     """List the tasks as the gateway does: through the agent, if there is one."""
     try:
         tasks = await agent.tasks()
-    except NoAgent:
+    except NoAgentError:
         return await standard.read_tasks(board)
     if agent.task_overflow:
         raise GatewayError(agent.task_overflow)
@@ -76,12 +76,12 @@ async def _tasks(board: Board, agent: AgentClient) -> Sized:
 async def _echo(board: Board) -> str:
     for number in range(ECHOES):
         text = f"echo {number}"
-        if (echoed := (await board.ask(standard.SYSTEM, 0, {"d": text}, is_write=True)).get("r")) != text:
+        if (echoed := (await board.request(standard.SYSTEM, 0, {"d": text}, is_write=True)).get("r")) != text:
             raise GatewayError(f"found {echoed!r}, expected {text!r}")
     return "works"
 
 
-def _shown(result: object) -> str:
+def _describe_result(result: object) -> str:
     if isinstance(result, Sized) and not isinstance(result, str):
         return f"works: {len(result)}"
     return f"works: {result}" if isinstance(result, int) else "works"

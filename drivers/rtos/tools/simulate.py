@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Final
 
 from drivers.rtos.config import RtosLink
-from drivers.rtos.simulated_board import board_of
+from drivers.rtos.simulated_board import build_board
 from firmware_bridge.simulation.board import FAULTS, SimulatedBoard
-from gateway.aio.lines_in import on_lines
 from gateway.aio.process import on_stop_signal
+from gateway.aio.stdin_lines import on_lines
 from gateway.aio.tcp import socket_address
 from gateway.aio.waiting import wait_at_most
-from gateway.client.simulate.screen import say
+from gateway.client.simulate.screen import print_line
 from gateway.config.load import load
 from gateway.config.scalars import choice
 from gateway.config.values import HostPort
@@ -40,7 +40,7 @@ class BoardPeer(asyncio.DatagramProtocol):
         self._transport = transport
 
     def datagram_received(self, data: bytes, address: tuple[str | bytes, int]) -> None:
-        response = self._board.answer(data, self._now_us())
+        response = self._board.handle(data, self._now_us())
         if response is not None and self._transport is not None:
             self._transport.sendto(response, address)
 
@@ -63,7 +63,7 @@ def make_board(directory: Path | None, name: str | None, key: bytes | None) -> S
         raise ConfigError(
             f"{site.directory}: found {count_text} with driver rtos, expected one; select one with --link"
         )
-    return board_of(compile_link(chosen[0], site.devices_of(chosen[0].name), site.scans))
+    return build_board(compile_link(chosen[0], site.devices_of(chosen[0].name), site.scans))
 
 
 async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | None) -> int:
@@ -85,7 +85,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
         raise LinkError(f"{listen}: {error.strerror or error}") from error
     try:
         host, port, *_ = transport.get_extra_info("sockname")
-        say(f"listening on {socket_address(host, port)}, UDP")
+        print_line(f"listening on {socket_address(host, port)}, UDP")
         on_lines(lambda line: execute(line, board, stop.set))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(for_s):
@@ -94,7 +94,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
                     await wait_at_most(TICK_S, stop)
     finally:
         transport.close()
-    say(f"{board.answered} requests handled")
+    print_line(f"{board.answered} requests handled")
     return 0
 
 
@@ -106,14 +106,14 @@ def execute(line: str, board: SimulatedBoard, stop: Callable[[], object]) -> Non
         case ["clear"]:
             for fault in FAULTS:
                 board.set_fault(fault, is_there=False)
-            say("all faults cleared")
+            print_line("all faults cleared")
         case ["fault", name] if name in FAULTS:
             fault = next(candidate for candidate in FAULTS if candidate == name)
             board.set_fault(fault, is_there=True)
-            say(f"{name}: {FAULTS[fault]}")
+            print_line(f"{name}: {FAULTS[fault]}")
         case []:
             pass
         case ["fault", *_]:
-            say(f"found {line!r}, expected fault {', '.join(FAULTS)}")
+            print_line(f"found {line!r}, expected fault {', '.join(FAULTS)}")
         case _:
-            say(f"found {line!r}, expected {HELP}")
+            print_line(f"found {line!r}, expected {HELP}")

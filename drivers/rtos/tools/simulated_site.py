@@ -7,7 +7,7 @@ import contextlib
 
 from drivers.rtos.assemble import compile_link
 from drivers.rtos.config import RtosLink
-from drivers.rtos.simulated_board import board_of
+from drivers.rtos.simulated_board import build_board
 from drivers.rtos.tools.simulate import BoardPeer
 from gateway.client.simulate.site import SimulatedSite
 from gateway.client.simulate.stations import address_of
@@ -33,5 +33,5 @@ async def simulate_site(plant: SimulatedSite) -> None:
 
 def _peer(plant: SimulatedSite, link: LinkSpec) -> BoardPeer:
     parts = compile_link(link, plant.site.devices_of(link.name), plant.site.scans)
-    board, started_ns = board_of(parts, shows=plant.witness.shows), plant.clock.monotonic_ns()
+    board, started_ns = build_board(parts, shows=plant.witness.shows), plant.clock.monotonic_ns()
     return BoardPeer(board, lambda: (plant.clock.monotonic_ns() - started_ns) // 1000)

@@ -18,8 +18,8 @@ from snap7.type import SrvArea
 from drivers.s7.assemble import LinkParts
 from drivers.s7.models import S7Link
 from drivers.s7.variable import Area, Variable
-from gateway.client.simulate.screen import say
-from gateway.client.simulated_values import ValueLimits, ValueShape, motion_of, whole
+from gateway.client.simulate.screen import print_line
+from gateway.client.simulated_values import ValueLimits, ValueShape, generator_for, integer_limits
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import Value, ValueType
@@ -47,7 +47,7 @@ class SimulatedController(Server):
             self.register_area(_AREAS.get(area, SrvArea.DB), db, bytearray(size))
         for layout, variables in parts.variables.items():
             for point, variable in zip(layout.points, variables, strict=True):
-                motion = motion_of(point, _room(variable), seed=0, start_ns=0)
+                motion = generator_for(point, _value_limits(variable), seed=0, start_ns=0)
                 self._set(variable, motion(0))
                 if not point.writable:
                     self._moving.append((point.name, variable, motion))
@@ -83,11 +83,11 @@ class SimulatedController(Server):
         return area, db, byte, 0, bytearray()
 
 
-def _room(variable: Variable) -> ValueLimits:
+def _value_limits(variable: Variable) -> ValueLimits:
     if variable.type == "string":
         return ValueLimits(shape=ValueShape.TEXT, characters=variable.characters)
     if variable.value_type is ValueType.INT:
-        return whole(8 * variable.size, is_signed=variable.code.islower())
+        return integer_limits(8 * variable.size, is_signed=variable.code.islower())
     return ValueLimits(shape=ValueShape.SWITCH if variable.type == "bool" else ValueShape.NUMBER)
 
 
@@ -110,7 +110,7 @@ def run_controllers(directory: Path, *, for_s: float | None) -> None:
                 except (OSError, S7Error) as error:
                     raise LinkError(f"{name}: {error}; try `host: 127.0.0.1:1102` for this link") from error
                 stack.callback(controllers[-1].stop)
-                say(f"{name}: listening on {host}")
+                print_line(f"{name}: listening on {host}")
         if not controllers:
             raise ConfigError(f"{site.directory}: found no link with `driver: s7`, expected one")
         started_s = time.monotonic()

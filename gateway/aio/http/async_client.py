@@ -11,7 +11,7 @@ from gateway.aio.pump import Owner, Pump
 from gateway.core.errors import LinkError
 
 
-class NoResponse(LinkError):
+class NoResponseError(LinkError):
     """The connection was lost before the response. The server may have executed the request."""
 
     def __init__(self, reason: str, *, was_kept: bool) -> None:
@@ -37,7 +37,8 @@ class HttpClient:
     ) -> HttpResponse:
         """Send a request, which must have a Host field, and return its response.
 
-        Raises `LinkError` if it cannot connect, `NoResponse` if the connection is lost or the response is
+        Raises `LinkError` if it cannot connect, `NoResponseError` if the connection is lost or the response
+        is
         invalid, and `TimeoutError` if the response is not complete `timeout_s` after connecting.
         """
         is_reused = self._is_reusable()
@@ -61,7 +62,9 @@ class HttpClient:
             return response.result()
         self.close()  # a late response must not be taken for that of the next request
         if pump.lost.done():
-            raise NoResponse(f"{self._address}: {pump.lost.result()} before the response", was_kept=is_reused)
+            raise NoResponseError(
+                f"{self._address}: {pump.lost.result()} before the response", was_kept=is_reused
+            )
         raise TimeoutError(f"{self._address}: no response within {timeout_s:g} s")
 
     def close(self) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from gateway.aio.exchange import Exchange, ResponseTooLarge
+from gateway.aio.exchange import Exchange, ResponseTooLargeError
 
 HEADER_BYTES: Final = 131_072  # allowed on the wire in addition to the body and its chunk headers
 _BLOCK_BYTES: Final = 1 << 20
@@ -75,7 +75,8 @@ class BoundedHttp(http.client.HTTPConnection):
             framing_bytes=HEADER_BYTES + bytes_max // 4,
             bytes_per_s_min=bytes_per_s_min,
         )
-        self.response_class = partial(_Response, self.exchange)  # type: ignore[assignment]  # it is only called
+        # it is only called
+        self.response_class = partial(_Response, self.exchange)  # type: ignore[assignment]
         self._tls: Final = context
         self._tls_session: Final = tls_session
         self._receive_buffer_bytes: Final = receive_buffer_bytes
@@ -92,7 +93,8 @@ class BoundedHttp(http.client.HTTPConnection):
     ) -> Reply:
         """Send a request and read its response. Raises one of `REQUEST_ERRORS`.
 
-        A body above `bytes_max` raises `ResponseTooLarge`. With `truncate_at`, only that many bytes are read;
+        A body above `bytes_max` raises `ResponseTooLargeError`. With `truncate_at`, only that many bytes are
+        read;
         the connection cannot be reused if the body was longer.
         """
         self.request(method, target, body, headers or {})
@@ -148,7 +150,7 @@ class _Response(http.client.HTTPResponse):
                     return b"".join(blocks)
                 blocks.append(block)
                 size_bytes += len(block)
-            raise ResponseTooLarge(self._bytes_max)
+            raise ResponseTooLargeError(self._bytes_max)
         finally:
             blocks.clear()  # a traceback keeps this frame alive
             self.close()

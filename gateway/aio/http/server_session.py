@@ -45,7 +45,7 @@ class RequestHead(msgspec.Struct, frozen=True, kw_only=True):
         return dict(self.fields)
 
 
-class BadRequest(Exception):
+class BadRequestError(Exception):
     """The request cannot be read. Respond with `status` and close the connection."""
 
     def __init__(self, status: int, reason: str) -> None:
@@ -78,12 +78,12 @@ class ServerSession:
         self._http.receive_data(data)
 
     def next_event(self) -> Event | None:
-        """Parse further. Return None if more data or a response is needed first. Raises `BadRequest`."""
+        """Parse further. Return None if more data or a response is needed first. Raises `BadRequestError`."""
         unparsed = self._http.trailing_data[0] if self._strict and self.is_between_requests else b""
         try:
             event = self._http.next_event()
         except h11.RemoteProtocolError as error:
-            raise BadRequest(error.error_status_hint, str(error)) from None
+            raise BadRequestError(error.error_status_hint, str(error)) from None
         if isinstance(event, h11.Request):
             self._request = _decode(event)
             if self._strict:
@@ -98,9 +98,9 @@ class ServerSession:
 
     def _check_strictly(self, head: bytes) -> None:
         if len(head) > self._header_bytes_max:
-            raise BadRequest(431, f"header exceeds {self._header_bytes_max} bytes")
+            raise BadRequestError(431, f"header exceeds {self._header_bytes_max} bytes")
         if re.search(_LENIENT_SYNTAX, head):
-            raise BadRequest(400, "obsolete syntax or a control character in the header")
+            raise BadRequestError(400, "obsolete syntax or a control character in the header")
 
     @property
     def request(self) -> RequestHead:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from gateway.aio.http.blocking import BoundedHttp, Reply
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 
 
 def send(
@@ -26,7 +26,7 @@ def send(
     """
     parts = urlsplit(url)
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    context = trusting(file=ca) if parts.scheme == "https" else None
+    context = verifying_context(file=ca) if parts.scheme == "https" else None
     port = parts.port or (80 if context is None else 443)
     connection = BoundedHttp(
         parts.hostname or "", port, timeout_s=timeout_s, bytes_max=bytes_max, context=context

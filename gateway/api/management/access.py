@@ -10,7 +10,7 @@ from typing import Final
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.accounts import Accounts
-from gateway.api.management.attempts import Source, network_of
+from gateway.api.management.attempts import AttemptSource, rate_limit_key
 from gateway.api.management.logins import Logins
 from gateway.api.management.openid_routes import OpenIdRoutes
 from gateway.api.management.session_routes import SessionRoutes
@@ -19,10 +19,10 @@ from gateway.api.management.token_revocation import revoke_feature_tokens
 from gateway.api.management.token_routes import TokenRoutes
 from gateway.api.management.tokens import PREFIX, Token, Tokens
 from gateway.api.management.user_routes import UserRoutes
-from gateway.api.request import Caller, Refused
+from gateway.api.request import ApiError, Caller
 from gateway.api.route import Route
-from gateway.api.users.first_code import FirstCode
-from gateway.api.users.store import UserStore, plain_name
+from gateway.api.users.setup_code import SetupCode
+from gateway.api.users.store import UserStore, normalise_name
 from gateway.config.console import ConsoleSection
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -52,12 +52,16 @@ class Access:
             self._sessions,
             log=self.log,
             clock=clock,
-            code=FirstCode(state),
+            code=SetupCode(state),
             save=self._save_sessions,
         )
 
         self._openid: Final = OpenIdRoutes(
-            self._accounts, came_in=self._logins.came_in, log=self.log, clock=clock, worker=Worker("openid")
+            self._accounts,
+            came_in=self._logins.start_session,
+            log=self.log,
+            clock=clock,
+            worker=Worker("openid"),
         )
 
     def routes(self) -> tuple[Route, ...]:
@@ -71,25 +75,25 @@ class Access:
             *TokenRoutes(self._tokens, log=log, clock=clock, worker=self._worker).routes(),
         )
 
-    def use(self, section: ConsoleSection) -> None:
+    def configure(self, section: ConsoleSection) -> None:
         """Apply the session timeouts and OpenID settings of the `console` section."""
-        self._sessions.lock_ns, self._sessions.longest_ns = section.lock_ns, section.session_ns
-        self._openid.use(section.openid)
+        self._sessions.lock_ns, self._sessions.lifetime_ns = section.lock_ns, section.session_ns
+        self._openid.configure(section.openid)
 
     async def caller(self, credential: str, peer: str) -> Caller:
         """Return the caller that a session or token credential identifies, or an anonymous one.
 
-        Raises `Refused` if the account data cannot be read, or after too many invalid tokens.
+        Raises `ApiError` if the account data cannot be read, or after too many invalid tokens.
         """
         await self._load()
         if not credential:
             return Caller(peer=peer)
         if credential.startswith(PREFIX):
-            return await self._program(credential, peer)
+            return await self._token_caller(credential, peer)
         session = self._sessions.find(credential)
         if session is None:
             return Caller(peer=peer)
-        account = (await self._accounts.now()).get(session.user)
+        account = (await self._accounts.current()).get(session.user)
         # external users have no password to unlock with
         is_expired = session.is_locked and account is not None and account.is_external
         # the user was removed or has a new password
@@ -97,7 +101,7 @@ class Access:
             self._sessions.end(session.id)
             self._save_sessions()
             return Caller(peer=peer)
-        if self._sessions.is_unsaved_long:
+        if self._sessions.is_save_due:
             self._save_sessions()
         role = None if session.is_locked else account.role
         return Caller(
@@ -112,7 +116,7 @@ class Access:
     async def user(self, name: str, peer: str) -> Caller:
         """Return the caller for a user name that a trusted proxy supplies."""
         await self._load()
-        account = (await self._accounts.now()).get(plain_name(name))
+        account = (await self._accounts.current()).get(normalise_name(name))
         if account is None:
             return Caller(peer=peer)
         return Caller(
@@ -129,20 +133,20 @@ class Access:
         self._openid.close()
         self._worker.close()
         if self._is_loaded:
-            self._sessions.write(self._sessions.encoded())
-            self._save_uses()
+            self._sessions.write(self._sessions.serialize())
+            self._save_token_usage()
         self._audit.close()
 
-    async def _program(self, credential: str, peer: str) -> Caller:
+    async def _token_caller(self, credential: str, peer: str) -> Caller:
         match = self._tokens.find(credential)
-        role = None if match is None else await self._role_of(match[1])
+        role = None if match is None else await self._effective_role(match[1])
         if match is None or role is None:
-            await self._refuse_token(peer)
+            await self._reject_token(peer)
             return Caller(peer=peer)
         name, token = match
-        self._tokens.use(token, peer)
-        if self._tokens.is_unsaved_long:
-            await self._worker.run(self._save_uses)
+        self._tokens.record_use(token, peer)
+        if self._tokens.is_save_due:
+            await self._worker.run(self._save_token_usage)
         kind = "token"
         if token.opens_pages:
             kind = "guest" if token.is_guest else "display"
@@ -154,14 +158,14 @@ class Access:
             reads_documents=token.reads_documents,
         )
 
-    async def _role_of(self, token: Token) -> Role | None:
+    async def _effective_role(self, token: Token) -> Role | None:
         """Return a token's role, limited to its owner's current role, which an OpenID provider can also
         lower.
         """
         role = Role.of(token.role)
         if token.owner is None and role is Role.VIEWER:
             return role
-        accounts = await self._accounts.now()
+        accounts = await self._accounts.current()
         if token.owner is not None and token.owner not in accounts:
             return None
         return min(
@@ -172,23 +176,23 @@ class Access:
         try:
             revoked = await self._worker.run(lambda: self._tokens.revoke(user, role))
         except StorageError as error:
-            raise Refused(
+            raise ApiError(
                 503, f"{user} was changed, but revoking the user's tokens failed: {error}"
             ) from error
         for name in revoked:
-            await self.log.note(caller.issuer, caller.peer, "remove-token", whom=name)
+            await self.log.record(caller.issuer, caller.peer, "remove-token", whom=name)
         for warning in await revoke_feature_tokens(self._state, user, role, revoked, by=caller.issuer):
             _log.warning("cannot revoke enrolment tokens", extra={"reason": warning})
-            await self.log.note(caller.issuer, caller.peer, "remove-token", whom=user, why_not=warning)
+            await self.log.record(caller.issuer, caller.peer, "remove-token", whom=user, why_not=warning)
 
-    async def _refuse_token(self, peer: str) -> None:
+    async def _reject_token(self, peer: str) -> None:
         """Audit and rate-limit an invalid token. Valid tokens are never delayed by invalid ones."""
-        source = Source(peer=peer, account="token", device=f"token {network_of(peer)}")
-        if wait_s := self._logins.attempts.begin(source, self._clock.monotonic_ns()):
-            await self.log.note_wait("token", peer, "use-token", wait_s)
+        source = AttemptSource(peer=peer, account="token", device=f"token {rate_limit_key(peer)}")
+        if wait_s := self._logins.attempts.register(source, self._clock.monotonic_ns()):
+            await self.log.record_rate_limited("token", peer, "use-token", wait_s)
             headers = (("Retry-After", str(wait_s)),)
-            raise Refused(429, f"too many invalid tokens: retry in {wait_s} s", headers=headers)
-        await self.log.note("token", peer, "use-token", why_not="the token is unknown or has expired")
+            raise ApiError(429, f"too many invalid tokens: retry in {wait_s} s", headers=headers)
+        await self.log.record("token", peer, "use-token", why_not="the token is unknown or has expired")
 
     async def _load(self) -> None:
         """Load the sessions and tokens on the first request, and reload the tokens after `gateway user` has
@@ -206,18 +210,18 @@ class Access:
             try:
                 await self._worker.run(load)
             except StorageError as error:
-                raise Refused(503, str(error)) from error
+                raise ApiError(503, str(error)) from error
             self._is_loaded = True
 
     def _save_sessions(self) -> None:
-        data = self._sessions.encoded()
+        data = self._sessions.serialize()
         self._worker.submit(
             lambda: self._sessions.write(data),
             done=lambda _: None,
             failed=lambda error: _log.error("%s", error),
         )
 
-    def _save_uses(self) -> None:
+    def _save_token_usage(self) -> None:
         try:
             self._tokens.save()
         except StorageError as error:

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Final
 
 from gateway.api.management.access_settings import AccessSettings, Key, read_access_settings, real_path
-from gateway.api.request import Caller, Refused
+from gateway.api.request import ApiError, Caller
 from gateway.core.role import Role
 from gateway.pipeline.plan.kinds import kinds
 
 
 class AccessChanges:
-    """Compares the files on disk with a proposal. Every method blocks and raises `Refused`.
+    """Compares the files on disk with a proposal. Every method blocks and raises `ApiError`.
 
     `changes` has files by their name below the main file's directory, and secrets by their absolute path.
     None deletes one.
@@ -21,7 +21,7 @@ class AccessChanges:
 
     def __init__(self, main_file: Path, state: Path) -> None:
         self._main_file: Final = main_file
-        self._home: Final = main_file.parent
+        self._config_dir: Final = main_file.parent
         self._state: Final = state
 
     def check_reading(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
@@ -29,23 +29,23 @@ class AccessChanges:
         them.
         """
         if caller.role is not Role.ADMINISTRATOR and (after := self._read(changes)).exposures:
-            _refuse_exposures(self._read({}), after)
+            _reject_exposures(self._read({}), after)
 
     def check_writing(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
         """Reject a non-administrator's change to the access settings or to the files that they name."""
         if caller.role is Role.ADMINISTRATOR:
             return
         before, after = self._read({}), self._read(changes)
-        written = {real_path(self._home / name) for name in changes}
+        written = {real_path(self._config_dir / name) for name in changes}
         keys = _differences(before.values, after.values) | _differences(before.files, after.files)
         keys |= {key for key, paths in after.files.items() if written.intersection(paths)}
         if keys:
             reason = "these settings, and the files and secrets that they name, control who may log in"
             raise _forbidden(keys, reason)
-        _refuse_exposures(before, after)
+        _reject_exposures(before, after)
 
     def _read(self, changes: Mapping[str, bytes | None]) -> AccessSettings:
-        instead = {self._home / name: data for name, data in changes.items()}
+        instead = {self._config_dir / name: data for name, data in changes.items()}
         return read_access_settings(
             self._main_file, instead, state=self._state, kinds=kinds(state=self._state)
         )
@@ -55,7 +55,7 @@ def _differences(before: Mapping[Key, object], after: Mapping[Key, object]) -> s
     return {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
 
 
-def _refuse_exposures(before: AccessSettings, after: AccessSettings) -> None:
+def _reject_exposures(before: AccessSettings, after: AccessSettings) -> None:
     if keys := _differences(before.exposures, after.exposures) & after.exposures.keys():
         raise _forbidden(keys, "this gives access to files that control who may log in")
 
@@ -64,6 +64,6 @@ def _names(keys: Iterable[Key]) -> str:
     return ", ".join(sorted(".".join(key) for key in keys))
 
 
-def _forbidden(keys: set[Key], reason: str) -> Refused:
+def _forbidden(keys: set[Key], reason: str) -> ApiError:
     detail = f"only an administrator may change {_names(keys)}: {reason}"
-    return Refused(403, detail, field=_names([min(keys)]), expected=Role.ADMINISTRATOR.word)
+    return ApiError(403, detail, field=_names([min(keys)]), expected=Role.ADMINISTRATOR.word)

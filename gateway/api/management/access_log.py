@@ -6,15 +6,15 @@ import logging
 from typing import Final
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Caller, Refused
+from gateway.api.request import ApiError, Caller
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
-from gateway.disk.audit.access import AccessAudit, AccessLine
+from gateway.disk.audit.access import AccessAudit, AccessRecord
 from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.management")
 
-WAITING_MAX: Final = 1000  # maximum addresses whose rate-limited attempts are counted
+RATE_LIMITED_MAX: Final = 1000  # maximum addresses whose rate-limited attempts are counted
 
 
 class AccessLog:
@@ -25,22 +25,22 @@ class AccessLog:
         self._clock: Final = clock
         self._worker: Final = worker
         self._skipped: Final[dict[str, int]] = {}  # address → attempts not audited while it is rate-limited
-        self.fault = ""  # the current write error, if any
+        self.error = ""  # the current write error, if any
 
     async def change(self, caller: Caller, action: str, target: str = "") -> None:
         """Audit a change before it is made.
 
-        Raises `Refused` with status 503 if the record cannot be written.
+        Raises `ApiError` with status 503 if the record cannot be written.
         """
         if not await self._write(caller.issuer, caller.peer, action, target):
-            reason = f"{self.fault}; actions that cannot be audited are not performed"
-            raise Refused(503, reason, headers=(("Retry-After", "10"),))
+            reason = f"{self.error}; actions that cannot be audited are not performed"
+            raise ApiError(503, reason, headers=(("Retry-After", "10"),))
 
-    async def note(self, by: str, peer: str, action: str, *, whom: str = "", why_not: str = "") -> None:
+    async def record(self, by: str, peer: str, action: str, *, whom: str = "", why_not: str = "") -> None:
         """Audit an event, ignoring write errors: users must be able to log in to fix a full disk."""
         await self._write(by, peer, action, whom, why_not)
 
-    async def note_wait(self, by: str, peer: str, action: str, wait_s: int) -> None:
+    async def record_rate_limited(self, by: str, peer: str, action: str, wait_s: int) -> None:
         """Audit a rate-limited attempt.
 
         Only the first gets a record; the next record counts those that followed.
@@ -49,13 +49,13 @@ class AccessLog:
             self._skipped[peer] += 1
             return
         await self._write(by, peer, action, why_not=f"too many failed attempts: blocked for {wait_s} s")
-        if len(self._skipped) >= WAITING_MAX:
+        if len(self._skipped) >= RATE_LIMITED_MAX:
             del self._skipped[next(iter(self._skipped))]
         self._skipped[peer] = 0
 
     async def _write(self, by: str, peer: str, action: str, target: str = "", why_not: str = "") -> bool:
         now_ns = self._clock.wall_ns()
-        line = AccessLine(
+        line = AccessRecord(
             time=rfc3339(now_ns) or str(now_ns),
             by=by[:200],
             peer=peer,
@@ -67,9 +67,9 @@ class AccessLog:
         try:
             await self._worker.run(lambda: self._audit.write(line))
         except StorageError as error:
-            if not self.fault:
+            if not self.error:
                 _log.error("cannot write to the access audit log", extra={"fault": str(error)})
-            self.fault = str(error)
+            self.error = str(error)
             return False
-        self.fault = ""
+        self.error = ""
         return True

@@ -21,7 +21,7 @@ from gateway.config.files import read_files
 from gateway.config.inventory import file_keys
 from gateway.config.kinds import Kinds
 from gateway.config.sources import Sources
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, plain
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.core.errors import ConfigError
 from gateway.disk.secret_files import declared_secrets, secret_file
 
@@ -120,7 +120,7 @@ def read_access_settings(
             return not name == secrets[path] == _PRIVATE_KEY
         return path.parent != state / FOLDER and _is_state_secret(path, state)
 
-    exposures: dict[Key, object] = {ref.key: plain(ref.parent) for ref in others if is_exposed(ref)}
+    exposures: dict[Key, object] = {ref.key: to_python(ref.parent) for ref in others if is_exposed(ref)}
     for path in (*included, *sources.directories):
         is_in_state = path.is_relative_to(state) and not config_dir.is_relative_to(state)
         if path in secrets or is_in_state or _is_state_secret(path, state):
@@ -166,7 +166,7 @@ def _settings(root: Mapping) -> Iterator[tuple[Key, Node]]:
             if not isinstance(entry, Mapping):
                 continue
             role = entry.items.get("role")
-            if section != ("links",) or (role is not None and plain(role) == "server"):
+            if section != ("links",) or (role is not None and to_python(role) == "server"):
                 for part in _SERVER_KEYS & entry.items.keys():
                     yield (*section, str(name), str(part)), entry.items[part]
 
@@ -176,7 +176,7 @@ def _leaves(key: Key, node: Node) -> Iterator[tuple[Key, object]]:
         for name, child in node.items.items():
             yield from _leaves((*key, str(name)), child)
     elif not is_null(node):
-        yield key, plain(node)
+        yield key, to_python(node)
 
 
 def _texts(key: Key, node: Node, parent: Mapping) -> Iterator[tuple[Key, Scalar, Mapping]]:

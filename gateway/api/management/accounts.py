@@ -8,8 +8,15 @@ from typing import Final, TypeVar
 
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
-from gateway.api.request import Caller, Refused
-from gateway.api.users.store import Account, Conflict, UnfitText, UnknownUser, UsersError, UserStore
+from gateway.api.request import ApiError, Caller
+from gateway.api.users.store import (
+    Account,
+    InvalidCredentialError,
+    UnknownUserError,
+    UserConflictError,
+    UsersError,
+    UserStore,
+)
 from gateway.core.role import Role
 
 T = TypeVar("T")
@@ -22,23 +29,23 @@ class Accounts:
         self.store: Final = store
         self._worker: Final = worker
         self._log: Final = log
-        self._found: Mapping[str, Account] = {}
+        self._accounts: Mapping[str, Account] = {}
         self._stamp: tuple[int, int, int] | None = None  # inode, mtime and size of the file that was read
 
-    async def now(self) -> Mapping[str, Account]:
+    async def current(self) -> Mapping[str, Account]:
         """Return the current accounts by name.
 
-        Raises `Refused` if the file is unusable, so that no login succeeds by mistake.
+        Raises `ApiError` if the file is unusable, so that no login succeeds by mistake.
         """
         stamp = _stamp(self.store.path)
         if stamp != self._stamp or stamp is None:
-            self._found = await self._run(self.store.accounts)
+            self._accounts = await self._run(self.store.accounts)
             self._stamp = stamp
-        return self._found
+        return self._accounts
 
     async def has_administrator(self) -> bool:
         """Return whether there is an administrator who can log in with a password."""
-        accounts = (await self.now()).values()
+        accounts = (await self.current()).values()
         return any(account.role is Role.ADMINISTRATOR and account.has_password for account in accounts)
 
     async def change(self, caller: Caller, action: str, target: str, work: Callable[[], T]) -> T:
@@ -46,15 +53,15 @@ class Accounts:
         await self._log.change(caller, action, target)
         try:
             return await self._run(work)
-        except Refused as error:
-            await self._log.note(caller.issuer, caller.peer, action, whom=target, why_not=str(error))
+        except ApiError as error:
+            await self._log.record(caller.issuer, caller.peer, action, whom=target, why_not=str(error))
             raise
 
     async def _run(self, work: Callable[[], T]) -> T:
         try:
             return await self._worker.run(work)
         except UsersError as error:
-            raise refused_for(error) from error
+            raise api_error_for(error) from error
 
 
 def _stamp(path: Path) -> tuple[int, int, int] | None:
@@ -69,7 +76,7 @@ def _stamp(path: Path) -> tuple[int, int, int] | None:
     return status.st_ino, status.st_mtime_ns, status.st_size
 
 
-def refused_for(error: UsersError) -> Refused:
+def api_error_for(error: UsersError) -> ApiError:
     """Convert a user store error to an API error with the matching HTTP status."""
-    codes = {UnfitText: 400, UnknownUser: 404, Conflict: 409}
-    return Refused(codes.get(type(error), 503), str(error))
+    codes = {InvalidCredentialError: 400, UnknownUserError: 404, UserConflictError: 409}
+    return ApiError(codes.get(type(error), 503), str(error))

@@ -16,13 +16,13 @@ import msgspec
 from gateway.core.backoff import backoff_delay
 from gateway.core.clock import NS_PER_S
 
-FREE: Final = 5  # failed attempts before delays start
+FREE_ATTEMPTS: Final = 5  # failed attempts before delays start
 WAIT_S_MAX: Final = 60
-FORGOTTEN_NS: Final = 3600_000_000_000
+EXPIRY_NS: Final = 3600_000_000_000
 KEYS_MAX: Final = 10_000
 
 
-class Source(msgspec.Struct, frozen=True, kw_only=True):
+class AttemptSource(msgspec.Struct, frozen=True, kw_only=True):
     """The origin and target of an authentication attempt."""
 
     peer: str
@@ -30,7 +30,7 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
     device: str = ""  # identifies a browser from which the user has logged in before
 
 
-class _Wrong(msgspec.Struct):
+class _Failures(msgspec.Struct):
     count: int = 0
     last_ns: int = 0
     until_ns: int = 0  # further attempts are blocked until this time
@@ -40,59 +40,59 @@ class Attempts:
     """The rate limiter for authentication attempts. Times are passed in as monotonic nanoseconds."""
 
     def __init__(self) -> None:
-        self._wrong: Final[dict[str, _Wrong]] = {}
+        self._failures: Final[dict[str, _Failures]] = {}
 
-    def begin(self, source: Source, now_ns: int) -> int:
+    def register(self, source: AttemptSource, now_ns: int) -> int:
         """Register an attempt. Return 0 if it may proceed, otherwise the seconds to wait.
 
-        An attempt that proceeds counts as failed until `was_right` is called.
+        An attempt that proceeds counts as failed until `record_success` is called.
         """
         keys = _keys(source)
         binding = keys[:1] if self._count(keys[0], now_ns) == 0 else keys
-        until_ns = max(self._known(key, now_ns).until_ns for key in binding)
+        until_ns = max(self._failures_of(key, now_ns).until_ns for key in binding)
         if until_ns > now_ns:
             return -(-(until_ns - now_ns) // NS_PER_S)
         for key in keys:
-            failures = self._known(key, now_ns)
-            self._wrong.pop(key, None)  # reinsert it at the end
-            if len(self._wrong) >= KEYS_MAX:
-                del self._wrong[next(iter(self._wrong))]  # evict the entry with the oldest failure
+            failures = self._failures_of(key, now_ns)
+            self._failures.pop(key, None)  # reinsert it at the end
+            if len(self._failures) >= KEYS_MAX:
+                del self._failures[next(iter(self._failures))]  # evict the entry with the oldest failure
             count = failures.count + 1
-            wait_s = 0 if count < FREE else backoff_delay(1, count - FREE, limit=WAIT_S_MAX)
-            self._wrong[key] = _Wrong(count, now_ns, now_ns + wait_s * NS_PER_S)
+            wait_s = 0 if count < FREE_ATTEMPTS else backoff_delay(1, count - FREE_ATTEMPTS, limit=WAIT_S_MAX)
+            self._failures[key] = _Failures(count, now_ns, now_ns + wait_s * NS_PER_S)
         return 0
 
-    def was_right(self, source: Source) -> None:
+    def record_success(self, source: AttemptSource) -> None:
         """Undo the failure that `begin` counted. The count of a known browser is reset."""
         for key in _keys(source):
-            failures = self._wrong.get(key)
+            failures = self._failures.get(key)
             if failures is None:
                 continue
             if failures.count <= 1 or source.device:
-                del self._wrong[key]
+                del self._failures[key]
             else:
                 failures.count, failures.until_ns = failures.count - 1, failures.last_ns
 
     def _count(self, key: str, now_ns: int) -> int:
-        return self._known(key, now_ns).count
+        return self._failures_of(key, now_ns).count
 
-    def _known(self, key: str, now_ns: int) -> _Wrong:
-        failures = self._wrong.get(key)
+    def _failures_of(self, key: str, now_ns: int) -> _Failures:
+        failures = self._failures.get(key)
         if failures is None:
-            return _Wrong()
-        if now_ns - failures.last_ns > FORGOTTEN_NS:
-            del self._wrong[key]
-            return _Wrong()
+            return _Failures()
+        if now_ns - failures.last_ns > EXPIRY_NS:
+            del self._failures[key]
+            return _Failures()
         return failures
 
 
-def _keys(source: Source) -> list[str]:
+def _keys(source: AttemptSource) -> list[str]:
     if source.device:
         return [f"device {source.device}"]
-    return [f"address {network_of(source.peer)}", source.account]
+    return [f"address {rate_limit_key(source.peer)}", source.account]
 
 
-def network_of(peer: str) -> str:
+def rate_limit_key(peer: str) -> str:
     """Return the rate-limiting key of a peer: its IPv4 address, or its IPv6 /64, in which a host can choose
     any address.
     """

@@ -10,7 +10,7 @@ from typing import Final
 from gateway.api.management.wire import Catalogue, GroupInfo, TagInfo
 from gateway.config.site import Site
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.commands.judgement import Writable
+from gateway.pipeline.commands.checks import Writable
 
 DECIMALS_MAX: Final = 6
 
@@ -52,8 +52,8 @@ def _tag(point: Point, writables: Mapping[str, Writable]) -> TagInfo:
         flags={str(bit): text for bit, text in point.flags},
         writable=point.writable,
         role="operator" if writable is None else writable.role.word,
-        low=None if writable is None else _most(writable.low, point.low),
-        high=None if writable is None else _least(writable.high, point.high),
+        low=None if writable is None else _max_limit(writable.low, point.low),
+        high=None if writable is None else _min_limit(writable.high, point.high),
     )
 
 
@@ -71,11 +71,11 @@ def decimals_of(point: Point) -> int | None:
     return min(max(math.ceil(-math.log10(deadband)), 0), DECIMALS_MAX)
 
 
-def _most(*limits: float | None) -> float | None:
+def _max_limit(*limits: float | None) -> float | None:
     return max((limit for limit in limits if limit is not None), default=None)
 
 
-def _least(*limits: float | None) -> float | None:
+def _min_limit(*limits: float | None) -> float | None:
     return min((limit for limit in limits if limit is not None), default=None)
 
 

@@ -6,7 +6,7 @@ The console holds the key and does the replacement itself.
 from __future__ import annotations
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.request import Answer, Request
+from gateway.api.request import Request, Response
 from gateway.api.route import Route
 from gateway.core.role import Role
 
@@ -14,13 +14,13 @@ from gateway.core.role import Role
 def certificate_routes(log: AccessLog) -> tuple[Route, ...]:
     """Return the certificate routes that consoles call. `log` is the audit log."""
 
-    async def replace(request: Request) -> Answer:
+    async def replace(request: Request) -> Response:
         await log.change(request.caller, "replace-certificate", "with the site's own")
-        return Answer(204, b"")
+        return Response(204, b"")
 
-    async def revert(request: Request) -> Answer:
+    async def revert(request: Request) -> Response:
         await log.change(request.caller, "replace-certificate", "with a generated one")
-        return Answer(204, b"")
+        return Response(204, b"")
 
     return (
         Route(

@@ -12,12 +12,12 @@ import msgspec
 from gateway.api.request import (
     APPLICATION,
     PROBLEM,
-    Answer,
+    ApiError,
     Listener,
     ProblemDetails,
-    Refused,
     Request,
-    answer,
+    Response,
+    json_response,
 )
 from gateway.api.route import Route
 from gateway.core.clock import Clock
@@ -25,11 +25,11 @@ from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Poli
 from gateway.core.role import Role
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.translate.command import ParsedCommand, Refusal, parse_command
-from gateway.pipeline.views.source import plain_value
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand, parse_command
+from gateway.pipeline.views.source import to_json_value
 
 # time to wait for a command's result; after it, the response reports the progress so far
-WAIT_S: Final = 20.0
+RESULT_TIMEOUT_S: Final = 20.0
 _CODES: Final = {
     Outcome.ACCEPTED: 202,  # still in progress
     Outcome.SENT: 200,
@@ -40,7 +40,7 @@ _CODES: Final = {
 }
 _LIVE: Final = Arrival(expiry_ns=0)
 # the sender waits for the response, so the command is live
-_TIMED: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)
+_LIVE_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,7 +95,7 @@ class ManualCommands:
         # tag → time and value of the last verified write
         self._written: Final[dict[str, tuple[int, Any]]] = {}
         # commands in progress, by issuer and id
-        self._under_way: Final[dict[tuple[str, str], CommandResult]] = {}
+        self._in_progress: Final[dict[tuple[str, str], CommandResult]] = {}
 
     def routes(self) -> tuple[Route, ...]:
         """Return the command routes."""
@@ -132,13 +132,13 @@ class ManualCommands:
             ),
         )
 
-    async def _set(self, request: Request) -> Answer:
+    async def _set(self, request: Request) -> Response:
         device, tag = request.variables["device"], request.variables["tag"]
         point = self._image().point(device, tag)
         if point is None:
-            raise Refused(404, f"unknown tag {device}/{tag}")
+            raise ApiError(404, f"unknown tag {device}/{tag}")
         setting = request.json(Setting)
-        self._compare(device, tag, setting.was)
+        self._check_unchanged(device, tag, setting.was)
         payload = {"v": setting.value} if setting.id is None else {"v": setting.value, "id": setting.id}
         command = parse_command(point, msgspec.json.encode(payload))
         if setting.within_s is not None and isinstance(command, ParsedCommand):
@@ -150,64 +150,69 @@ class ManualCommands:
 
         def on_progress(result: CommandResult) -> None:
             newest[:] = [result]
-            self._under_way[issuer, result.id] = result
+            self._in_progress[issuer, result.id] = result
 
         work = asyncio.ensure_future(
             self._commands.execute(
-                command, issuer=issuer, arrival=_LIVE, policy=_TIMED, on_progress=on_progress, role=role
+                command, issuer=issuer, arrival=_LIVE, policy=_LIVE_POLICY, on_progress=on_progress, role=role
             )
         )
         work.add_done_callback(
-            lambda _: [self._under_way.pop((issuer, progress.id), None) for progress in newest]
+            lambda _: [self._in_progress.pop((issuer, progress.id), None) for progress in newest]
         )
-        done, _ = await asyncio.wait([work], timeout=WAIT_S)
+        done, _ = await asyncio.wait([work], timeout=RESULT_TIMEOUT_S)
         if not done and not newest:
-            raise Refused(
-                504, f"the command had no result within {WAIT_S:g} s; see the audit log for its outcome"
+            raise ApiError(
+                504,
+                f"the command had no result within {RESULT_TIMEOUT_S:g} s; see the audit log for its outcome",
             )
         result = work.result() if done else newest[0]
         if result.cause is RefusalCause.ROLE:
-            raise Refused(403, result.reason)
+            raise ApiError(403, result.reason)
         if result.outcome is Outcome.VERIFIED:
-            self._written[point.name] = self._clock.monotonic_ns(), plain_value(result.value)
+            self._written[point.name] = self._clock.monotonic_ns(), to_json_value(result.value)
         code = _CODES[result.outcome]
         if code < 400:
-            return answer(_view(result), code)
-        is_value_error = result.cause is RefusalCause.VALUE or isinstance(command, Refusal)
-        return _refused(result, code, value=setting.value if is_value_error else msgspec.UNSET)
+            return json_response(_view(result), code)
+        is_value_error = result.cause is RefusalCause.VALUE or isinstance(command, RejectedCommand)
+        return _error_response(result, code, value=setting.value if is_value_error else msgspec.UNSET)
 
-    async def _preview(self, request: Request) -> Answer:
+    async def _preview(self, request: Request) -> Response:
         device, tag = request.variables["device"], request.variables["tag"]
         point = self._image().point(device, tag)
         if point is None:
-            raise Refused(404, f"unknown tag {device}/{tag}")
+            raise ApiError(404, f"unknown tag {device}/{tag}")
         parsed = parse_command(point, b'{"v":%b}' % request.fields(PreviewQuery).value.encode())
         written = (
-            None if isinstance(parsed, Refusal) else self._commands.written_value(device, tag, parsed.value)
+            None
+            if isinstance(parsed, RejectedCommand)
+            else self._commands.written_value(device, tag, parsed.value)
         )
-        return answer(CommandPreview(value=plain_value(written)))
+        return json_response(CommandPreview(value=to_json_value(written)))
 
-    async def _show(self, request: Request) -> Answer:
+    async def _show(self, request: Request) -> Response:
         identity, issuer = request.variables["id"], request.caller.issuer
-        result = self._under_way.get((issuer, identity)) or self._commands.known(identity, issuer=issuer)
+        result = self._in_progress.get((issuer, identity)) or self._commands.result_of(
+            identity, issuer=issuer
+        )
         if result is None:
-            raise Refused(404, "none of your commands has this id")
-        return answer(_view(result))
+            raise ApiError(404, "none of your commands has this id")
+        return json_response(_view(result))
 
-    def _compare(self, device: str, tag: str, was: Any) -> None:
+    def _check_unchanged(self, device: str, tag: str, was: Any) -> None:
         """Reject the command if the tag's value is no longer `was`, for example after a concurrent write by
         another user.
         """
         reading = self._image().find(device, tag)
         if was is msgspec.UNSET or reading is None:
             return
-        now = plain_value(reading.value)
+        now = to_json_value(reading.value)
         written = self._written.get(f"{device}/{tag}")
         # the tag has not been read since that write
         if written is not None and written[0] > reading.monotonic_ns:
             now = written[1]
         if not _is_same(was, now):
-            raise Refused(
+            raise ApiError(
                 409,
                 f"{device}/{tag} has changed in the meantime: it is now {now}, and was {was}",
                 field="was",
@@ -216,7 +221,7 @@ class ManualCommands:
             )
 
 
-def _refused(result: CommandResult, code: int, *, value: Any) -> Answer:
+def _error_response(result: CommandResult, code: int, *, value: Any) -> Response:
     """Build the error response for a failed command.
 
     `value` is the invalid value, or UNSET if the value was not the cause.
@@ -225,12 +230,12 @@ def _refused(result: CommandResult, code: int, *, value: Any) -> Answer:
         code = 400
     elif result.cause in {RefusalCause.CROWDED, RefusalCause.STORAGE}:
         code = 503
-    error = Refused(code, result.reason or f"the command is {result.outcome.value}")
+    error = ApiError(code, result.reason or f"the command is {result.outcome.value}")
     problem = msgspec.structs.asdict(error.problem)
     if value is not msgspec.UNSET:
         problem |= {"field": "value", "found": str(value)[:200]}
     body = CommandRefused(**problem, id=result.id, outcome=result.outcome.value, reason=result.reason)
-    return Answer(error.problem.status, msgspec.json.encode(body), PROBLEM, error.headers)
+    return Response(error.problem.status, msgspec.json.encode(body), PROBLEM, error.headers)
 
 
 def _is_same(was: Any, now: Any) -> bool:
@@ -242,5 +247,5 @@ def _is_same(was: Any, now: Any) -> bool:
 
 def _view(result: CommandResult) -> CommandView:
     return CommandView(
-        id=result.id, outcome=result.outcome.value, reason=result.reason, value=plain_value(result.value)
+        id=result.id, outcome=result.outcome.value, reason=result.reason, value=to_json_value(result.value)
     )

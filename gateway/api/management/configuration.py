@@ -29,29 +29,29 @@ from gateway.api.management.configuration_bodies import (
 from gateway.api.management.configuration_diff import diff_of
 from gateway.api.management.configuration_drafts import Draft, Drafts
 from gateway.api.management.configuration_files import ConfigurationFiles, Conflict, FileText, Versions
-from gateway.api.management.configuration_texts import digest_of, digest_of_all, text_of
+from gateway.api.management.configuration_texts import decode_text, digest_of, digest_of_all
 from gateway.api.management.revisions import Revision
-from gateway.api.request import PROBLEM, Answer, Caller, Fault, Refused, Request, answer
+from gateway.api.request import PROBLEM, ApiError, Caller, Fault, Request, Response, json_response
 from gateway.api.route import Handler, Route
 from gateway.change.transaction import (
     CONFIRM_S_MAX,
     CONFIRM_S_MIN,
     ChangeView,
-    ReloadRefused,
+    ReloadRejectedError,
     Transaction,
-    TransactionConflict,
+    TransactionConflictError,
 )
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
-from gateway.pipeline.plan.trial import TrialResult
+from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult
 
 CHECKS_MAX: Final = 3  # maximum queued checks; beyond that, the page retries
 CLOSE: Final = (("Connection", "close"),)
 """Closes the connection after a response, because a configuration must be confirmed over a new connection."""
 _LINE: Final = re.compile(r"(?s)(.+?):(\d+):(\d+): found (.*?), expected (.*)")
-TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
-_Handler: TypeAlias = Callable[[Request], Awaitable[Answer]]
+TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[ConfigDryRunResult]]
+_Handler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
 
 class ConfigurationResource:
@@ -83,7 +83,7 @@ class ConfigurationResource:
         self._log: Final = log
         self._schema: Final = schema
         self._checks = 0
-        self._one_by_one: Final = asyncio.Lock()  # each check may use a whole CPU core and a lot of memory
+        self._check_lock: Final = asyncio.Lock()  # each check may use a whole CPU core and a lot of memory
 
     def routes(self) -> tuple[Route, ...]:
         """Return the configuration routes."""
@@ -93,7 +93,7 @@ class ConfigurationResource:
                 method=method,
                 path=f"/config{path}",
                 role=Role.ENGINEER,
-                handle=_told(handle),
+                handle=_with_error_responses(handle),
                 summary=summary,
                 **more,
             )
@@ -107,7 +107,7 @@ class ConfigurationResource:
                 gives=ConfigurationView,
             ),
             route("GET", "/files/{name*}", self._text, "Get one file as text.", gives=FileText),
-            route("GET", "/schema", self._give_schema, "Get the JSON Schema of the configuration."),
+            route("GET", "/schema", self._get_schema, "Get the JSON Schema of the configuration."),
             route(
                 "POST",
                 "/check",
@@ -171,25 +171,25 @@ class ConfigurationResource:
         )
 
     async def change_secret(self, caller: Caller, name: str, value: bytes | None) -> None:
-        """Set or delete a secret, pending confirmation. Raises `Refused` or `StorageError`."""
+        """Set or delete a secret, pending confirmation. Raises `ApiError` or `StorageError`."""
         files = await self._worker.run(self._files)
         reason = f"{'deleted' if value is None else 'set'} the secret {name}"
         secrets = {str(files.secrets / name): value}
         action = "remove-secret" if value is None else "set-secret"
         await self._authorize(caller, action, secrets)
         await self._log.change(caller, action, name)
-        with _as_refusal():
+        with _as_api_error():
             await self._changes.begin({}, by=caller.name, why=reason, secrets=secrets)
 
     async def _authorize(self, caller: Caller, action: str, changes: Mapping[str, bytes | None]) -> None:
         """Reject and audit a change that needs an administrator, unless the caller is one."""
         try:
             await self._worker.run(lambda: self._access.check_writing(caller, changes))
-        except Refused as error:
-            await self._log.note(caller.issuer, caller.peer, action, why_not=str(error))
+        except ApiError as error:
+            await self._log.record(caller.issuer, caller.peer, action, why_not=str(error))
             raise
 
-    async def _show(self, request: Request) -> Answer:
+    async def _show(self, request: Request) -> Response:
         change, now_ms = self._changes.view(), self._clock.wall_ns() // 1_000_000
 
         def build_view() -> ConfigurationView:
@@ -198,79 +198,83 @@ class ConfigurationResource:
             if change is None and not self._changes.is_open:
                 # the revision is only needed to merge concurrent edits
                 with contextlib.suppress(StorageError):
-                    files.revisions.note(current, by="", why="edited by hand", at_ms=now_ms)
+                    files.revisions.record(current, by="", why="edited by hand", at_ms=now_ms)
             return ConfigurationView(
-                files=tuple(files.listed(current)),
+                files=tuple(files.list_entries(current)),
                 digest=digest_of_all(current),
                 read_only=files.read_only(),
                 change=change,
-                reverted=self._changes.reverted(),
+                reverted=self._changes.last_rollback(),
                 has_draft=self._drafts.read(request.caller.name) is not None,
             )
 
         view = await self._worker.run(build_view)
-        return Answer(200, msgspec.json.encode(view), headers=(("ETag", f'"{view.digest}"'),))
+        return Response(200, msgspec.json.encode(view), headers=(("ETag", f'"{view.digest}"'),))
 
-    async def _text(self, request: Request) -> Answer:
+    async def _text(self, request: Request) -> Response:
         file_text = await self._worker.run(lambda: self._files().text(request.variables["name"]))
-        return Answer(200, msgspec.json.encode(file_text), headers=(("ETag", f'"{file_text.digest}"'),))
+        return Response(200, msgspec.json.encode(file_text), headers=(("ETag", f'"{file_text.digest}"'),))
 
-    async def _give_schema(self, _request: Request) -> Answer:
-        return Answer(200, await self._worker.run(self._schema), "application/schema+json")
+    async def _get_schema(self, _request: Request) -> Response:
+        return Response(200, await self._worker.run(self._schema), "application/schema+json")
 
     # Dry runs
 
-    async def _tried(
+    async def _dry_run(
         self, caller: Caller, texts: Mapping[str, str | None]
-    ) -> tuple[dict[str, bytes], TrialResult]:
+    ) -> tuple[dict[str, bytes], ConfigDryRunResult]:
         if self._checks >= CHECKS_MAX:
-            raise Refused(503, "too many checks are in progress", headers=(("Retry-After", "2"),))
+            raise ApiError(503, "too many checks are in progress", headers=(("Retry-After", "2"),))
         self._checks += 1
         try:
-            current, proposed = await self._worker.run(lambda: self._wanted(texts))
+            current, proposed = await self._worker.run(lambda: self._current_and_proposed(texts))
             await self._worker.run(lambda: self._access.check_reading(caller, proposed))
-            async with self._one_by_one:
+            async with self._check_lock:
                 return current, await self._try_out(proposed)
         finally:
             self._checks -= 1
 
-    def _wanted(self, texts: Mapping[str, str | None]) -> tuple[dict[str, bytes], dict[str, bytes | None]]:
+    def _current_and_proposed(
+        self, texts: Mapping[str, str | None]
+    ) -> tuple[dict[str, bytes], dict[str, bytes | None]]:
         files = self._files()
         current = files.read()
-        return current, files.wanted(texts, current)
+        return current, files.changed_files(texts, current)
 
-    async def _check(self, request: Request) -> Answer:
-        _, dry_run = await self._tried(request.caller, request.json(FileChanges).files)
-        _refuse_faults(dry_run)
-        return answer(
-            CheckPassed(warnings=_faults(dry_run.warnings), version=dry_run.version, effect=dry_run.effect)
+    async def _check(self, request: Request) -> Response:
+        _, dry_run = await self._dry_run(request.caller, request.json(FileChanges).files)
+        _raise_if_invalid(dry_run)
+        return json_response(
+            CheckPassed(
+                warnings=_parse_errors(dry_run.warnings), version=dry_run.version, effect=dry_run.effect
+            )
         )
 
-    async def _diff(self, request: Request) -> Answer:
+    async def _diff(self, request: Request) -> Response:
         texts = request.json(FileChanges).files
-        current, dry_run = await self._tried(request.caller, texts)
+        current, dry_run = await self._dry_run(request.caller, texts)
         hide = (await self._worker.run(self._files)).texts.hide
 
         def compare() -> Difference:
             diffs = [
-                diff_of(name, hide(text_of(current[name])) if name in current else None, text)
+                diff_of(name, hide(decode_text(current[name])) if name in current else None, text)
                 for name, text in texts.items()
             ]
             return Difference(
                 files=tuple([diff for diff in diffs if diff.lines]),
-                faults=_faults(dry_run.errors),
-                warnings=_faults(dry_run.warnings),
+                faults=_parse_errors(dry_run.errors),
+                warnings=_parse_errors(dry_run.warnings),
                 effect=dry_run.effect,
             )
 
-        return answer(await self._worker.run(compare))
+        return json_response(await self._worker.run(compare))
 
     # Applying
 
-    async def _apply(self, request: Request) -> Answer:
+    async def _apply(self, request: Request) -> Response:
         body, by = request.json(NewConfiguration), request.caller.name
         if not CONFIRM_S_MIN <= body.confirm_s <= CONFIRM_S_MAX:
-            raise Refused(
+            raise ApiError(
                 400,
                 f"found a confirmation timeout of {body.confirm_s} s, expected {CONFIRM_S_MIN} "
                 f"to {CONFIRM_S_MAX}",
@@ -285,35 +289,35 @@ class ConfigurationResource:
             if body.revision is not None:
                 earlier = files.revisions.files(body.revision)
                 if earlier is None:
-                    raise Refused(404, f"unknown revision {body.revision}")
+                    raise ApiError(404, f"unknown revision {body.revision}")
                 proposed: dict[str, bytes | None] = {**dict.fromkeys(current), **earlier}
                 proposed = {name: data for name, data in proposed.items() if data != current.get(name)}
                 for name in proposed:
                     if reason := files.read_only(name):
-                        raise Refused(422, f"{name}: {reason}", field=name)
+                        raise ApiError(422, f"{name}: {reason}", field=name)
                 return proposed, []
             based_on = body.based_on
             if request.if_match.strip() in {"*", f'"{digest_of_all(current)}"'}:  # the ETag of `GET /config`
                 based_on = {name: digest_of(current.get(name)) for name in body.files}
             if conflicts := files.conflicts(list(body.files), based_on, current):
                 return {}, conflicts
-            return files.wanted(body.files, current, is_written=True), []
+            return files.changed_files(body.files, current, is_written=True), []
 
         proposed, conflicts = await self._worker.run(prepare)
         if conflicts:
-            return _changed_meanwhile(conflicts)
+            return _conflict_response(conflicts)
         number = body.revision if body.secrets_of is None else body.secrets_of
-        secrets = {} if number is None else await self._worker.run(lambda: files.secrets_of(number))
+        secrets = {} if number is None else await self._worker.run(lambda: files.changed_secrets(number))
         if not proposed and not secrets:
-            raise Refused(400, "nothing to apply: the files on disk are identical")
+            raise ApiError(400, "nothing to apply: the files on disk are identical")
         changes = {**proposed, **secrets}
         await self._worker.run(lambda: self._access.check_reading(request.caller, changes))
         dry_run = await self._try_out(proposed)
-        _refuse_faults(dry_run)
+        _raise_if_invalid(dry_run)
         await self._authorize(request.caller, "apply-configuration", changes)
         self._changes.require_idle()
         await self._worker.run(
-            lambda: files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ms)
+            lambda: files.revisions.record(files.read(), by="", why="edited by hand", at_ms=now_ms)
         )
         reason = body.why[:500] or ("" if body.revision is None else f"restore revision {body.revision}")
         names = ", ".join([*proposed, *[f"secret {Path(path).name}" for path in secrets]])
@@ -327,16 +331,16 @@ class ConfigurationResource:
             restart_for=() if dry_run.effect is None else dry_run.effect.at_next_start,
         )
         view = self._changes.view()
-        return Answer(202, msgspec.json.encode(view), headers=CLOSE)
+        return Response(202, msgspec.json.encode(view), headers=CLOSE)
 
-    async def _change(self, _request: Request) -> Answer:
-        return answer(self._changes.view())
+    async def _change(self, _request: Request) -> Response:
+        return json_response(self._changes.view())
 
-    async def _confirm(self, request: Request) -> Answer:
+    async def _confirm(self, request: Request) -> Response:
         body = request.json(Confirmation)
         pending = self._changes.require_open()
         if pending.runs_since_ns is None or request.connected_ns <= pending.runs_since_ns:
-            raise Refused(
+            raise ApiError(
                 409,
                 "this connection was opened before the new configuration started: resend the request over a "
                 "new connection, to prove that connecting still works",
@@ -350,25 +354,25 @@ class ConfigurationResource:
         await self._log.change(request.caller, "confirm-configuration", accepted)
         self._require_same(pending.applied_ms)
         await self._changes.confirm(request.caller.name, body.without, is_forced=body.anyway)
-        return answer(self._changes.view(), 202)
+        return json_response(self._changes.view(), 202)
 
     def _require_same(self, applied_ms: int) -> None:
-        """Raise `Refused` if another change started while the request was waiting for the disk."""
+        """Raise `ApiError` if another change started while the request was waiting for the disk."""
         if self._changes.require_open().applied_ms != applied_ms:
-            raise Refused(409, "another change is now pending confirmation")
+            raise ApiError(409, "another change is now pending confirmation")
 
-    async def _roll_back(self, request: Request) -> Answer:
+    async def _roll_back(self, request: Request) -> Response:
         pending = self._changes.require_open()
         files, secrets = await self._worker.run(self._changes.previous_files)
         await self._authorize(request.caller, "take-back-configuration", {**files, **secrets})
         await self._log.change(request.caller, "take-back-configuration")
         self._require_same(pending.applied_ms)
         await self._changes.roll_back(request.caller.name)
-        return Answer(204, b"")
+        return Response(204, b"")
 
-    async def _merge(self, request: Request) -> Answer:
+    async def _merge(self, request: Request) -> Response:
         my_version = request.json(MyVersion)
-        return answer(
+        return json_response(
             await self._worker.run(
                 lambda: self._files().versions(my_version.name, my_version.text, my_version.based_on)
             )
@@ -376,18 +380,18 @@ class ConfigurationResource:
 
     # Revisions and drafts
 
-    async def _revisions(self, _request: Request) -> Answer:
+    async def _revisions(self, _request: Request) -> Response:
         def list_revisions() -> Sequence[Revision]:
             files = self._files()
             was_open, current = self._changes.is_open, files.read()
             if not was_open and not self._changes.is_open:
                 now_ms = self._clock.wall_ns() // 1_000_000
-                files.revisions.note(current, by="", why="edited by hand", at_ms=now_ms)
-            return files.revisions.listed()
+                files.revisions.record(current, by="", why="edited by hand", at_ms=now_ms)
+            return files.revisions.list_all()
 
-        return answer(await self._worker.run(list_revisions))
+        return json_response(await self._worker.run(list_revisions))
 
-    async def _revision(self, request: Request) -> Answer:
+    async def _revision(self, request: Request) -> Response:
         number_text = request.variables["number"]
 
         def build_view() -> RevisionView:
@@ -398,11 +402,11 @@ class ConfigurationResource:
                 else None
             )
             if earlier is None:
-                raise Refused(404, f"unknown revision {number_text:.20}")
+                raise ApiError(404, f"unknown revision {number_text:.20}")
             current, hide = files.read(), files.texts.hide
 
             def text(data: bytes | None) -> str | None:
-                return None if data is None else hide(text_of(data))
+                return None if data is None else hide(decode_text(data))
 
             names = [
                 name
@@ -410,7 +414,7 @@ class ConfigurationResource:
                 if current.get(name) != earlier.get(name)
             ]
             head = next(
-                revision for revision in files.revisions.listed() if revision.number == int(number_text)
+                revision for revision in files.revisions.list_all() if revision.number == int(number_text)
             )
             return RevisionView(
                 revision=head,
@@ -421,68 +425,68 @@ class ConfigurationResource:
                     ]
                 ),
                 texts={file_name: text(earlier.get(file_name)) for file_name in names},
-                secrets=tuple(Path(path).name for path in files.secrets_of(int(number_text))),
+                secrets=tuple(Path(path).name for path in files.changed_secrets(int(number_text))),
             )
 
-        return answer(await self._worker.run(build_view))
+        return json_response(await self._worker.run(build_view))
 
-    async def _draft(self, request: Request) -> Answer:
+    async def _draft(self, request: Request) -> Response:
         draft = await self._worker.run(lambda: self._drafts.read(request.caller.name))
         if draft is None:
-            raise Refused(404, "you have no draft")
-        return answer(draft)
+            raise ApiError(404, "you have no draft")
+        return json_response(draft)
 
-    async def _save_draft(self, request: Request) -> Answer:
+    async def _save_draft(self, request: Request) -> Response:
         draft = request.json(Draft)
         await self._worker.run(lambda: self._drafts.save(request.caller.name, draft))
-        return Answer(204, b"")
+        return Response(204, b"")
 
-    async def _discard_draft(self, request: Request) -> Answer:
+    async def _discard_draft(self, request: Request) -> Response:
         await self._worker.run(lambda: self._drafts.discard(request.caller.name))
-        return Answer(204, b"")
+        return Response(204, b"")
 
 
 @contextlib.contextmanager
-def _as_refusal() -> Iterator[None]:
+def _as_api_error() -> Iterator[None]:
     try:
         yield
-    except TransactionConflict as error:
-        raise Refused(409, str(error)) from error
-    except ReloadRefused as error:
-        raise Refused(422, str(error)) from error
+    except TransactionConflictError as error:
+        raise ApiError(409, str(error)) from error
+    except ReloadRejectedError as error:
+        raise ApiError(422, str(error)) from error
 
 
-def _told(handle: _Handler) -> Handler:
+def _with_error_responses(handle: _Handler) -> Handler:
     """Wrap a handler so that storage and transaction errors become error responses."""
 
-    async def wrapper(request: Request) -> Answer:
+    async def wrapper(request: Request) -> Response:
         try:
-            with _as_refusal():
+            with _as_api_error():
                 return await handle(request)
         except StorageError as error:
-            raise Refused(503, str(error), headers=(("Retry-After", "10"),)) from error
+            raise ApiError(503, str(error), headers=(("Retry-After", "10"),)) from error
 
     return wrapper
 
 
-def _changed_meanwhile(conflicts: Sequence[Conflict]) -> Answer:
+def _conflict_response(conflicts: Sequence[Conflict]) -> Response:
     names = ", ".join(conflict.name for conflict in conflicts)
     detail = f"another user has changed {names}: merge those changes, then apply again"
     body = ChangedMeanwhile(status=409, title="Edit conflict", detail=detail, conflicts=tuple(conflicts))
-    return Answer(409, msgspec.json.encode(body), PROBLEM)
+    return Response(409, msgspec.json.encode(body), PROBLEM)
 
 
-def _refuse_faults(dry_run: TrialResult) -> None:
+def _raise_if_invalid(dry_run: ConfigDryRunResult) -> None:
     if dry_run.errors:
         count = "1 error" if len(dry_run.errors) == 1 else f"{len(dry_run.errors)} errors"
-        raise Refused(422, f"{count}: {dry_run.errors[0]}", faults=_faults(dry_run.errors))
+        raise ApiError(422, f"{count}: {dry_run.errors[0]}", faults=_parse_errors(dry_run.errors))
 
 
-def _faults(lines: Sequence[str]) -> tuple[Fault, ...]:
-    return tuple([fault_of(line) for line in lines])
+def _parse_errors(lines: Sequence[str]) -> tuple[Fault, ...]:
+    return tuple([parse_error_line(line) for line in lines])
 
 
-def fault_of(line: str) -> Fault:
+def parse_error_line(line: str) -> Fault:
     """Parse `FILE:LINE:COLUMN: found …, expected …` into its parts."""
     match = _LINE.fullmatch(line)
     if match is None:
@@ -497,6 +501,6 @@ def fault_of(line: str) -> Fault:
     )
 
 
-def small_schema(text: bytes) -> bytes:
+def compact_schema(text: bytes) -> bytes:
     """Return the schema as compact JSON, without whitespace."""
     return json.dumps(json.loads(text), separators=(",", ":"), ensure_ascii=False).encode()

@@ -11,8 +11,8 @@ from gateway.api.management.configuration_files import Conflict, FileView
 from gateway.api.management.revisions import Revision
 from gateway.api.request import Fault, ProblemDetails
 from gateway.change.transaction import CONFIRM_S, ChangeView
-from gateway.change.trial_record import Reverted
-from gateway.pipeline.plan.trial import Effect
+from gateway.change.transaction_record import Reverted
+from gateway.pipeline.plan.config_dry_run import Effect
 
 
 class FileChanges(msgspec.Struct, frozen=True, kw_only=True):

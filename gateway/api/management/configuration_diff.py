@@ -11,7 +11,7 @@ import msgspec
 CONTEXT: Final = 3
 # maximum lines between the first and last difference; a larger range is shown as replaced
 COMPARED_MAX: Final = 3_000
-SHOWN_MAX: Final = 2_000
+DIFF_LINES_MAX: Final = 2_000
 
 Kind = Literal[" ", "-", "+", "@"]
 Operation = tuple[str, int, int, int, int]  # a difflib opcode
@@ -56,8 +56,8 @@ def diff_of(name: str, before: str | None, after: str | None) -> FileDiff:
         state="new" if before is None else "gone" if after is None else "changed",
         added=sum(line.kind == "+" for line in lines),
         removed=sum(line.kind == "-" for line in lines),
-        lines=tuple(lines[:SHOWN_MAX]),
-        is_cut=len(lines) > SHOWN_MAX,
+        lines=tuple(lines[:DIFF_LINES_MAX]),
+        is_cut=len(lines) > DIFF_LINES_MAX,
     )
 
 

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 
 
 class Draft(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +48,6 @@ class Drafts:
         """Delete the user's draft, if there is one."""
         self._file(user).path.unlink(missing_ok=True)
 
-    def _file(self, user: str) -> WholeFile:
+    def _file(self, user: str) -> AtomicFile:
         name = hashlib.sha256(user.encode()).hexdigest()[:32]  # a hash is a safe file name for any user name
-        return WholeFile(self._filesystem, self._directory / name)
+        return AtomicFile(self._filesystem, self._directory / name)

@@ -10,18 +10,24 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from gateway.api.management.configuration_merge import Piece, merged
-from gateway.api.management.configuration_texts import Secrets, bytes_of, digest_of, digest_of_all, text_of
+from gateway.api.management.configuration_merge import Piece, three_way_merge
+from gateway.api.management.configuration_texts import (
+    SecretMasker,
+    decode_text,
+    digest_of,
+    digest_of_all,
+    encode_text,
+)
 from gateway.api.management.revisions import Revisions
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
+from gateway.config.bounded_read import read_bounded
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.files import MAIN_FILE
-from gateway.config.whole_file import read_whole
-from gateway.config.yaml_files import fault_of_name, yaml_files
+from gateway.config.yaml_files import file_name_error, yaml_files
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
-from gateway.disk.whole import WholeFile
 
 FILES_MAX: Final = 1000
 CHANGED_BYTES_MAX: Final = (
@@ -68,29 +74,29 @@ class Versions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConfigurationFiles:
-    """The YAML files below the directory of gateway.yaml. Methods raise `StorageError` and `Refused`."""
+    """The YAML files below the directory of gateway.yaml. Methods raise `StorageError` and `ApiError`."""
 
     def __init__(self, filesystem: FileSystem, config_dir: Path, state: Path) -> None:
-        self.home: Final = config_dir
+        self.config_dir: Final = config_dir
         self._state: Final = state
         self.secrets: Final = (state / CREDENTIALS).absolute()
         change_dir = configuration_change(state).parent
         self.revisions: Final = Revisions(filesystem, change_dir / "revisions", state / CREDENTIALS)
-        self.texts: Final = Secrets(_key(filesystem, change_dir / "hidden.key"))
+        self.texts: Final = SecretMasker(_key(filesystem, change_dir / "hidden.key"))
 
     def read(self) -> dict[str, bytes]:
         """Return the content of all files, by name."""
         contents: dict[str, bytes] = {}
-        for path in yaml_files(self.home, self._state):
+        for path in yaml_files(self.config_dir, self._state):
             if len(contents) >= FILES_MAX:
                 break
             try:
-                contents[path.relative_to(self.home).as_posix()] = read_whole(path)
+                contents[path.relative_to(self.config_dir).as_posix()] = read_bounded(path)
             except OSError as error:
                 raise StorageError(f"cannot read {path}: {error.strerror or error}") from error
         return contents
 
-    def listed(self, files: Mapping[str, bytes]) -> list[FileView]:
+    def list_entries(self, files: Mapping[str, bytes]) -> list[FileView]:
         """Return a list entry for each file, the main file first."""
         names = sorted(files, key=lambda name: (name != MAIN_FILE, name.count("/"), name))
         return [
@@ -106,16 +112,17 @@ class ConfigurationFiles:
 
     def read_only(self, name: str = MAIN_FILE) -> str:
         """Return why a file, which may be new, cannot be written, or an empty string if it can."""
-        path = self.home
+        path = self.config_dir
         for part in Path(name).parts:
-            if path.is_symlink() and path != self.home:
+            if path.is_symlink() and path != self.config_dir:
                 return f"{path} is a symbolic link: edit its target instead"
             if not path.is_dir():
                 return "" if not path.exists() else f"{path} is a file"
             if not os.access(path, os.W_OK):
                 if os.statvfs(path).f_flag & os.ST_RDONLY:
                     return (
-                        f"{path} is read-only for the gateway: allow it with `ReadWritePaths={self.home}` "
+                        f"{path} is read-only for the gateway: allow it with "
+                        f"`ReadWritePaths={self.config_dir}` "
                         "in its service (`sudo systemctl edit edge-gateway`), or edit it by hand"
                     )
                 return (
@@ -129,10 +136,10 @@ class ConfigurationFiles:
         """Return the text of one file, with its secrets masked."""
         data = self.read().get(name)
         if data is None:
-            raise Refused(404, f"no such file: {name:.200}")
-        return FileText(name=name, text=self.texts.hide(text_of(data)), digest=digest_of(data))
+            raise ApiError(404, f"no such file: {name:.200}")
+        return FileText(name=name, text=self.texts.hide(decode_text(data)), digest=digest_of(data))
 
-    def wanted(
+    def changed_files(
         self, texts: Mapping[str, str | None], current: Mapping[str, bytes], *, is_written: bool = False
     ) -> dict[str, bytes | None]:
         """Convert edited texts to file contents, and return those that differ from the current files.
@@ -145,13 +152,15 @@ class ConfigurationFiles:
         secret_sources: list[bytes] | None = None
         changed: dict[str, bytes | None] = {}
         for name, text in texts.items():
-            if reason := fault_of_name(name) or (is_written and self.read_only(name)):
-                raise Refused(422, f"{name:.200}: {reason}", field=name[:200])
+            if reason := file_name_error(name) or (is_written and self.read_only(name)):
+                raise ApiError(422, f"{name:.200}: {reason}", field=name[:200])
             data = None
             if text is not None:
                 if "(hidden-" in text and secret_sources is None:
-                    secret_sources = [*current.values(), *self._earlier()]
-                data = bytes_of(name, self.texts.restore(name, text, secret_sources or ()), current.get(name))
+                    secret_sources = [*current.values(), *self._recent_revision_files()]
+                data = encode_text(
+                    name, self.texts.restore(name, text, secret_sources or ()), current.get(name)
+                )
             if data != current.get(name):
                 changed[name] = data
         return changed
@@ -163,7 +172,7 @@ class ConfigurationFiles:
         return [
             Conflict(
                 name=name,
-                text=self.texts.hide(text_of(current[name])) if name in current else None,
+                text=self.texts.hide(decode_text(current[name])) if name in current else None,
                 digest=digest_of(current.get(name)),
             )
             for name in names
@@ -175,7 +184,7 @@ class ConfigurationFiles:
         digest `based_on`.
         """
         current = self.read()
-        revisions = self.revisions.listed()
+        revisions = self.revisions.list_all()
         earlier = (self.revisions.files(revision.number) or {} for revision in revisions if based_on)
         base = next(
             (
@@ -189,45 +198,49 @@ class ConfigurationFiles:
         is_newest = bool(revisions) and revisions[0].digest == digest_of_all(current)
         return Versions(
             name=name,
-            theirs=None if their_data is None else self._shown(their_data),
+            theirs=None if their_data is None else self._editor_text(their_data),
             digest=digest_of(their_data),
             by=revisions[0].by if is_newest else "",
             has_base=base is not None,
             pieces=tuple(
-                merged(None if base is None else self._shown(base), my_text, self._shown(their_data or b""))
+                three_way_merge(
+                    None if base is None else self._editor_text(base),
+                    my_text,
+                    self._editor_text(their_data or b""),
+                )
             ),
         )
 
-    def secrets_of(self, revision: int) -> dict[str, bytes | None]:
+    def changed_secrets(self, revision: int) -> dict[str, bytes | None]:
         """Return a revision's values of the secrets that have changed since, by file path."""
-        earlier, now = self.revisions.secrets(revision), self.revisions.secrets_now()
+        earlier, now = self.revisions.secrets(revision), self.revisions.current_secrets()
         if earlier is None:
             return {}
         names = [name for name in sorted(earlier.keys() | now.keys()) if earlier.get(name) != now.get(name)]
         return {str(self.secrets / name): earlier.get(name) for name in names}
 
-    def _shown(self, data: bytes) -> str:
+    def _editor_text(self, data: bytes) -> str:
         """Return a file's text as the editor shows it, with secrets masked and LF line endings."""
-        return self.texts.hide(text_of(data)).replace("\r\n", "\n")
+        return self.texts.hide(decode_text(data)).replace("\r\n", "\n")
 
-    def _earlier(self) -> list[bytes]:
+    def _recent_revision_files(self) -> list[bytes]:
         """Return the files of the latest revisions, which may still contain a secret."""
-        newest = self.revisions.listed()[:5]
+        newest = self.revisions.list_all()[:5]
         return [
             data for revision in newest for data in (self.revisions.files(revision.number) or {}).values()
         ]
 
 
-def _too_large(names: str, size: int) -> Refused:
+def _too_large(names: str, size: int) -> ApiError:
     expected = f"at most {CHANGED_BYTES_MAX / 1e6:g} MB"
     advice = "split it into files listed under `include`, or edit it on the machine"
-    return Refused(
+    return ApiError(
         413, f"{names:.200}: found {size / 1e6:.1f} MB, expected {expected}: {advice}", expected=expected
     )
 
 
 def _key(filesystem: FileSystem, path: Path) -> bytes:
-    file = WholeFile(filesystem, path)
+    file = AtomicFile(filesystem, path)
     key = file.read()
     if key is None:
         try:

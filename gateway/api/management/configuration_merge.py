@@ -29,7 +29,7 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     theirs_end: int
 
 
-def merged(base: str | None, my_text: str, their_text: str) -> list[Piece]:
+def three_way_merge(base: str | None, my_text: str, their_text: str) -> list[Piece]:
     """Compare two edited texts with their common `base`.
 
     If `base` is None, every difference is a conflict.
@@ -40,7 +40,7 @@ def merged(base: str | None, my_text: str, their_text: str) -> list[Piece]:
     old = base.split("\n")
     ranges: list[Piece] = []
     at = a = b = 0
-    for first, end, a_first, b_first in _unchanged(old, my_lines, their_lines):
+    for first, end, a_first, b_first in _unchanged_ranges(old, my_lines, their_lines):
         if a < a_first or b < b_first or at < first:
             kind = _kind(old[at:first], my_lines[a:a_first], their_lines[b:b_first])
             ranges.append(Piece(kind, a, a_first, b, b_first))
@@ -70,7 +70,7 @@ def _without_base(my_lines: list[str], their_lines: list[str]) -> list[Piece]:
     return ranges
 
 
-def _unchanged(
+def _unchanged_ranges(
     old: list[str], my_lines: list[str], their_lines: list[str]
 ) -> Iterator[tuple[int, int, int, int]]:
     """Yield the ranges of old lines that neither side changed, as (first, end, start in my text, start in

@@ -13,12 +13,12 @@ from typing import ClassVar, Final, Literal
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.credentials import FOLDER, PREFIX, credential_path, is_credential_name
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
-from gateway.disk.whole import UNFINISHED
+from gateway.disk.atomic_file import UNFINISHED
 
 BYTES_MAX: Final = 100_000
 
@@ -58,10 +58,10 @@ class SecretsResource:
 
         `take_over(caller, name, value)` applies and audits a change; a value of None deletes the secret.
         """
-        self._home: Final = config_dir
-        self._own: Final = state / FOLDER
+        self._config_dir: Final = config_dir
+        self._console_secrets_dir: Final = state / FOLDER
         self._worker: Final = worker
-        self._take_over: Final = take_over
+        self._apply: Final = take_over
         self._environ: Final = environ
 
     def routes(self) -> tuple[Route, ...]:
@@ -92,15 +92,15 @@ class SecretsResource:
             ),
         )
 
-    async def _list(self, _request: Request) -> Answer:
+    async def _list(self, _request: Request) -> Response:
         def list_secrets() -> list[SecretView]:
-            return [*self._of_machine(), *self._views(self._own, "console")]
+            return [*self._machine_secrets(), *self._views(self._console_secrets_dir, "console")]
 
-        return answer(await self._worker.run(list_secrets))
+        return json_response(await self._worker.run(list_secrets))
 
-    def _of_machine(self) -> list[SecretView]:
+    def _machine_secrets(self) -> list[SecretView]:
         credentials_dir = self._environ.get("CREDENTIALS_DIRECTORY")
-        return self._views(Path(credentials_dir) if credentials_dir else self._home / FOLDER, "machine")
+        return self._views(Path(credentials_dir) if credentials_dir else self._config_dir / FOLDER, "machine")
 
     def _views(self, folder: Path, source: Literal["console", "machine"]) -> list[SecretView]:
         try:
@@ -116,31 +116,33 @@ class SecretsResource:
             for path in files
         ]
 
-    async def _set(self, request: Request) -> Answer:
+    async def _set(self, request: Request) -> Response:
         name, value = request.variables["name"], request.json(NewSecret).value
         if not is_credential_name(name):
             expected = "a name of letters, digits and . _ -"
-            raise Refused(400, f"found {name!r:.100}, expected {expected}", field="name", expected=expected)
+            raise ApiError(400, f"found {name!r:.100}, expected {expected}", field="name", expected=expected)
         if not value or len(value) > BYTES_MAX:
-            raise Refused(400, f"expected a secret of 1 to {BYTES_MAX} characters", field="value")
-        await self._worker.run(lambda: self._refuse_of_machine(name))
+            raise ApiError(400, f"expected a secret of 1 to {BYTES_MAX} characters", field="value")
+        await self._worker.run(lambda: self._reject_machine_secret(name))
         await self._change(request.caller, name, value.encode())
-        return Answer(204, b"")
+        return Response(204, b"")
 
-    async def _delete(self, request: Request) -> Answer:
+    async def _delete(self, request: Request) -> Response:
         name = request.variables["name"]
-        if not is_credential_name(name) or not (self._own / name).is_file():
-            raise Refused(404, f"no secret {name:.100} was set in the console")
+        if not is_credential_name(name) or not (self._console_secrets_dir / name).is_file():
+            raise ApiError(404, f"no secret {name:.100} was set in the console")
         await self._change(request.caller, name, None)
-        return Answer(204, b"")
+        return Response(204, b"")
 
-    def _refuse_of_machine(self, name: str) -> None:
-        if os.access(credential_path(name, self._home, self._environ), os.F_OK):
-            path = self._home / FOLDER / name
-            raise Refused(409, f"{name} comes from {path}, which only root can change: delete it there first")
+    def _reject_machine_secret(self, name: str) -> None:
+        if os.access(credential_path(name, self._config_dir, self._environ), os.F_OK):
+            path = self._config_dir / FOLDER / name
+            raise ApiError(
+                409, f"{name} comes from {path}, which only root can change: delete it there first"
+            )
 
     async def _change(self, caller: Caller, name: str, value: bytes | None) -> None:
         try:
-            await self._take_over(caller, name, value)
+            await self._apply(caller, name, value)
         except StorageError as error:
-            raise Refused(503, str(error)) from error
+            raise ApiError(503, str(error)) from error

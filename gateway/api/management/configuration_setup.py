@@ -11,9 +11,9 @@ import gateway
 from gateway.aio.threads import Worker
 from gateway.api.management.access_changes import AccessChanges
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.configuration import ConfigurationResource, small_schema
+from gateway.api.management.configuration import ConfigurationResource, compact_schema
+from gateway.api.management.configuration_confirmed import draft_store
 from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_kept import drafts_of
 from gateway.api.management.restart import RestartRoutes
 from gateway.api.ports import Configuration, Ports
 from gateway.core.errors import StorageError
@@ -49,7 +49,7 @@ def configuration_resource(
     return ConfigurationResource(
         files,
         transaction,
-        drafts_of(ports.filesystem, state),
+        draft_store(ports.filesystem, state),
         access=AccessChanges(configuration.main_file, state),
         more_routes=restart.routes(),
         try_out=configuration.try_out,
@@ -66,5 +66,5 @@ def _schema() -> bytes:
     package = Path(gateway.__file__).parent
     for path in (package.parent / SCHEMA, package / "share" / SCHEMA):
         if path.is_file():
-            return small_schema(path.read_bytes())
+            return compact_schema(path.read_bytes())
     raise StorageError(f"{SCHEMA} is missing from this installation")

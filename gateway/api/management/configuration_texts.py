@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping
 from difflib import SequenceMatcher
 from typing import Final
 
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 
-_MARK: Final = b"\xef\xbb\xbf"
+_BOM: Final = b"\xef\xbb\xbf"
 _LINES_COMPARED_MAX: Final = 2_000  # for files with mixed line endings; comparing more lines takes too long
 
 
@@ -27,16 +27,16 @@ def digest_of_all(files: Mapping[str, bytes]) -> str:
     return digest_of("\n".join(lines).encode())
 
 
-def text_of(data: bytes) -> str:
+def decode_text(data: bytes) -> str:
     """Decode a file as UTF-8, falling back to Latin-1, which preserves every byte."""
     try:
-        return data.removeprefix(_MARK).decode()
+        return data.removeprefix(_BOM).decode()
     except UnicodeDecodeError:
         return data.decode("latin-1")
 
 
-def bytes_of(name: str, text: str, before: bytes | None) -> bytes:
-    """Encode text with the encoding and line endings of the file's previous content. Raises `Refused`."""
+def encode_text(name: str, text: str, before: bytes | None) -> bytes:
+    """Encode text with the encoding and line endings of the file's previous content. Raises `ApiError`."""
     if before is None:
         return text.encode()
     try:
@@ -44,21 +44,21 @@ def bytes_of(name: str, text: str, before: bytes | None) -> bytes:
     except UnicodeDecodeError:
         encoding, mark = "latin-1", b""
     else:
-        encoding, mark = "utf-8", _MARK if before.startswith(_MARK) else b""
+        encoding, mark = "utf-8", _BOM if before.startswith(_BOM) else b""
     if "\r" not in text and b"\r" in before:
-        text = _with_line_ends(text, text_of(before))
+        text = _restore_line_endings(text, decode_text(before))
     try:
         return mark + text.encode(encoding)
     except UnicodeEncodeError as error:
         line = text.count("\n", 0, error.start) + 1
-        raise Refused(
+        raise ApiError(
             422,
             f"{name}:{line}: found {text[error.start]!r}, which this Latin-1 file cannot represent: save it "
             "as UTF-8 first",
         ) from None
 
 
-def _with_line_ends(text: str, before: str) -> str:
+def _restore_line_endings(text: str, before: str) -> str:
     """Restore the original line endings, which browsers normalise. Each unchanged line keeps its own."""
     old = re.findall(r"[^\n]*\n|[^\n]+", before)
     new = re.findall(r"[^\n]*\n|[^\n]+", text)
@@ -83,7 +83,7 @@ def _with_line_ends(text: str, before: str) -> str:
     return "".join([*old[:start], *restored, *(old[len(old) - end :] if end else ())])
 
 
-class Secrets:
+class SecretMasker:
     """Masks the secrets of a file for the editor, and restores them when the text is saved."""
 
     def __init__(self, key: bytes) -> None:
@@ -98,8 +98,8 @@ class Secrets:
         return self._placeholders.hide(text)
 
     def restore(self, name: str, text: str, source_files: Iterable[bytes]) -> str:
-        """Return the text with its secrets restored from the given files. Raises `Refused`."""
+        """Return the text with its secrets restored from the given files. Raises `ApiError`."""
         try:
-            return self._placeholders.restore(name, text, map(text_of, source_files))
+            return self._placeholders.restore(name, text, map(decode_text, source_files))
         except ConfigError as error:
-            raise Refused(422, str(error)) from error
+            raise ApiError(422, str(error)) from error

@@ -15,16 +15,16 @@ from gateway.aio.children import python_command, run_child
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_texts import text_of
+from gateway.api.management.configuration_texts import decode_text
+from gateway.api.management.discovered_configuration import Joined, merge_discovered
 from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
-from gateway.api.management.found_configuration import Joined, joined
 from gateway.api.management.job import DRAFT, JobView
 from gateway.api.management.jobs import Jobs
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
 
-_NOT_IN_FILES: Final = re.compile(r"[^\w.-]+")
+_UNSAFE_FILE_NAME_CHARACTERS: Final = re.compile(r"[^\w.-]+")
 _TEXT_MAX: Final = 500
 SCAN, IMPORT = "scan", "import"
 
@@ -71,12 +71,12 @@ class DiscoveryResource:
     ) -> None:
         """`driver_of(link)` returns None for an unknown link. `files()` is called in the worker thread."""
         self._jobs: Final = jobs
-        self._home: Final = home
+        self._config_dir: Final = home
         self._driver_of: Final = driver_of
         self._files: Final = files
         self._worker: Final = worker
         self._log: Final = log
-        self._known: asyncio.Task[Discovery] | None = None
+        self._discovery_task: asyncio.Task[Discovery] | None = None
 
     def routes(self) -> tuple[Route, ...]:
         """Return the scan and import routes."""
@@ -120,25 +120,27 @@ class DiscoveryResource:
             ),
         )
 
-    async def _list(self, _request: Request) -> Answer:
-        return answer(await self._discovery())
+    async def _list(self, _request: Request) -> Response:
+        return json_response(await self._discovery())
 
     async def _discovery(self) -> Discovery:
         """Return the available scanners and import formats. A successful result is cached."""
-        if self._known is None or (self._known.done() and self._known.exception() is not None):
-            self._known = asyncio.create_task(_ask_for_discovery())
-        return await asyncio.shield(self._known)
+        if self._discovery_task is None or (
+            self._discovery_task.done() and self._discovery_task.exception() is not None
+        ):
+            self._discovery_task = asyncio.create_task(_run_discovery())
+        return await asyncio.shield(self._discovery_task)
 
-    async def _scan(self, request: Request) -> Answer:
+    async def _scan(self, request: Request) -> Response:
         scan = request.json(Scan)
         driver = self._driver_of(scan.link) if scan.link else scan.driver
         if driver is None:
-            raise Refused(404, f"unknown link {scan.link:.100}", field="link", found=scan.link[:100])
+            raise ApiError(404, f"unknown link {scan.link:.100}", field="link", found=scan.link[:100])
         tool = _tool((await self._discovery()).scans, driver, "driver")
         address_options = {option.name for option in tool.options if option.says_where}
         given_address_options = address_options & scan.options.keys()
         if bool(scan.link) == bool(given_address_options):
-            raise Refused(
+            raise ApiError(
                 400,
                 "specify either a link or the device's address options, not both"
                 if given_address_options
@@ -146,11 +148,11 @@ class DiscoveryResource:
                 field="link",
                 expected=f"a link, or {' or '.join(sorted(address_options))}",
             )
-        options = _words(tool, scan.options)
-        link_arguments = [str(self._home.absolute()), scan.link] if scan.link else []
-        about = scan.link or _address_in(options)
+        options = _option_arguments(tool, scan.options)
+        link_arguments = [str(self._config_dir.absolute()), scan.link] if scan.link else []
+        about = scan.link or _address_argument(options)
         if not about:
-            raise Refused(400, "specify the device's address", field="options", expected="host or port")
+            raise ApiError(400, "specify the device's address", field="options", expected="host or port")
         folder = await self._worker.run(self._jobs.new_folder)
         (folder / DRAFT).mkdir()
         out = f"--out={folder / DRAFT / 'gateway.yaml'}"
@@ -163,21 +165,21 @@ class DiscoveryResource:
             role=Role.ENGINEER,
             folder=folder,
         )
-        return answer(job.view(), 202)
+        return json_response(job.view(), 202)
 
-    async def _import(self, request: Request) -> Answer:
+    async def _import(self, request: Request) -> Response:
         query = request.fields(Import)
         tool = _tool((await self._discovery()).imports, query.format, "format")
-        options = _words(tool, dict(_pairs(query.option)))
+        options = _option_arguments(tool, dict(_pairs(query.option)))
         if not query.file or not (request.body or tool.asks_device):
-            raise Refused(
+            raise ApiError(
                 400,
                 f"{tool.name} is read from a device: its address is `file`"
                 if tool.asks_device
                 else "expected the file as the body of the request, and its name as `file`",
                 field="file",
             )
-        name = _NOT_IN_FILES.sub("_", Path(query.file).name).lstrip(".-")[-100:] or "file"
+        name = _UNSAFE_FILE_NAME_CHARACTERS.sub("_", Path(query.file).name).lstrip(".-")[-100:] or "file"
 
         def store_upload() -> Path:
             folder = self._jobs.new_folder()
@@ -197,46 +199,46 @@ class DiscoveryResource:
             role=Role.ENGINEER,
             folder=folder,
         )
-        return answer(job.view(), 202)
+        return json_response(job.view(), 202)
 
-    async def _draft(self, request: Request) -> Answer:
+    async def _draft(self, request: Request) -> Response:
         job, edited = self._jobs.find(request), request.json(EditedTexts).files
         if not job.view().has_draft:
-            raise Refused(409, "this job produced nothing to add to the configuration")
+            raise ApiError(409, "this job produced nothing to add to the configuration")
 
         def join() -> Joined:
             files = self._files()
             hide = files.texts.hide
-            current = {name: hide(text_of(data)) for name, data in files.read().items()}
+            current = {name: hide(decode_text(data)) for name, data in files.read().items()}
             current |= {name: text for name, text in edited.items() if text is not None}
             discovered = {
                 path.relative_to(job.draft).as_posix(): path.read_text(encoding="utf-8")
                 for path in sorted(job.draft.rglob("*.yaml"))
             }
-            stem = _NOT_IN_FILES.sub("_", Path(job.about).stem if job.what == IMPORT else job.about).strip(
-                ".-_"
-            )
-            merged = joined(
+            stem = _UNSAFE_FILE_NAME_CHARACTERS.sub(
+                "_", Path(job.about).stem if job.what == IMPORT else job.about
+            ).strip(".-_")
+            merged = merge_discovered(
                 discovered, current, name=stem or job.what, scanned_link=job.about if job.what == SCAN else ""
             )
             job_remarks = job.lines if job.what == IMPORT else ()  # what was skipped, and why
             return Joined(files=merged.files, remarks=(*job_remarks, *merged.remarks))
 
-        return answer(await self._worker.run(join))
+        return json_response(await self._worker.run(join))
 
 
-async def _ask_for_discovery() -> Discovery:
+async def _run_discovery() -> Discovery:
     command = python_command("-m", "gateway.cli.discovery_options", niceness=15)
     child = await run_child(command, stderr=None)
     if child.returncode:
-        raise Refused(503, "cannot list the drivers' tools: see the gateway log for details")
+        raise ApiError(503, "cannot list the drivers' tools: see the gateway log for details")
     return msgspec.json.decode(child.stdout, type=Discovery)
 
 
 def _tool(tools: Iterable[Tool], name: str, field: str) -> Tool:
     names = {tool.name: tool for tool in tools}
     if name not in names:
-        raise Refused(
+        raise ApiError(
             400,
             f"found {name!r:.100}, expected one of {', '.join(names)}",
             field=field,
@@ -252,17 +254,17 @@ def _pairs(options: Iterable[str]) -> Iterator[tuple[str, str | list[str]]]:
         yield name, value
 
 
-def _words(tool: Tool, options: Mapping[str, str | list[str]]) -> list[str]:
+def _option_arguments(tool: Tool, options: Mapping[str, str | list[str]]) -> list[str]:
     """Validate options and convert them to the tool's command-line arguments, such as `--units=1-10`.
 
-    Raises `Refused`.
+    Raises `ApiError`.
     """
     supported = {option.name: option for option in tool.options}
     arguments: list[str] = []
     for name, value in options.items():
         if name not in supported:
             expected = ", ".join(supported) or "none"
-            raise Refused(
+            raise ApiError(
                 400,
                 f"found the option {name!r:.100}, expected {expected}",
                 field=name[:100],
@@ -270,14 +272,14 @@ def _words(tool: Tool, options: Mapping[str, str | list[str]]) -> list[str]:
             )
         texts = [value] if isinstance(value, str) else value
         if len(texts) > 1 and not supported[name].is_list:
-            raise Refused(400, f"{name}: found {len(texts)} values, expected one", field=name)
+            raise ApiError(400, f"{name}: found {len(texts)} values, expected one", field=name)
         for text in texts:
-            _judge(supported[name], text)
+            _validate_option(supported[name], text)
             arguments.append(f"--{name}={text}")
     return arguments
 
 
-def _address_in(arguments: Iterable[str]) -> str:
+def _address_argument(arguments: Iterable[str]) -> str:
     """Return the value of `--host` or `--port`, or an empty string.
 
     Serial settings alone are not an address.
@@ -288,7 +290,7 @@ def _address_in(arguments: Iterable[str]) -> str:
     return next(filter(None, addresses), "")
 
 
-def _judge(option: ToolOption, text: str) -> None:
+def _validate_option(option: ToolOption, text: str) -> None:
     expected = ""
     if option.values and text not in option.values:
         expected = f"one of {', '.join(option.values)}"
@@ -300,7 +302,7 @@ def _judge(option: ToolOption, text: str) -> None:
     elif len(text) > _TEXT_MAX or "\0" in text:
         expected = f"a string of at most {_TEXT_MAX} characters"
     if expected:
-        raise Refused(
+        raise ApiError(
             400,
             f"{option.name}: found {text!r:.100}, expected {expected}",
             field=option.name,

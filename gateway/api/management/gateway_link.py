@@ -11,37 +11,37 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.aio.control_socket import address_of
+from gateway.aio.control_socket import socket_address
 from gateway.api.management.wire import (
     VERSION,
-    AccessNote,
-    AlarmTally,
-    Ask,
+    AccessEvent,
+    AlarmCounts,
+    CancelRequest,
     Changes,
     ConsoleState,
-    Follow,
     FrameReader,
-    GiveUp,
     Message,
     Reply,
     Settings,
     StorageSettings,
     StorageState,
     Tags,
+    TagSubscription,
     Welcome,
-    frame_of,
+    WireRequest,
+    encode_frame,
 )
 from gateway.core.errors import GatewayError, RemoteProtocolError
 
 _log = logging.getLogger("gateway.link")
 
-AGAIN_S: Final = 1.0
-ANSWER_S: Final = 60.0
-BACKUP_S: Final = 1800.0  # time for the gateway to read a backup of several gigabytes
+RECONNECT_DELAY_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 60.0
+BACKUP_TIMEOUT_S: Final = 1800.0  # time for the gateway to read a backup of several gigabytes
 NOTES_MAX: Final = 1000  # maximum audit entries that are queued while the gateway is unavailable
 
 
-class GatewayGone(GatewayError):
+class GatewayUnavailableError(GatewayError):
     """The gateway is not connected or did not respond in time."""
 
 
@@ -56,7 +56,7 @@ class GatewayLink(asyncio.Protocol):
         *,
         tags: Callable[[Tags], None],
         changed: Callable[[Changes], None],
-        alarms: Callable[[AlarmTally], None],
+        alarms: Callable[[AlarmCounts], None],
         lost: Callable[[], None],
     ) -> None:
         """`tags` is called with a new catalogue, `changed` once per second with value changes, and `lost`
@@ -75,16 +75,18 @@ class GatewayLink(asyncio.Protocol):
         self._closed = asyncio.Event()
         self.connected: Final = asyncio.Event()  # set while `is_up`
         self._lost_s = -math.inf
-        self._is_followed = False
+        self._is_subscribed = False
         self.welcome: Welcome | None = None
         self.settings: Settings | None = None  # the settings most recently received from the gateway
-        self.told: Callable[[Settings], None] = lambda _: None  # called with new settings
+        self.on_settings: Callable[[Settings], None] = lambda _: None  # called with new settings
         # called with new storage settings
-        self.told_storage: Callable[[StorageSettings], None] = lambda _: None
-        self.answer: Callable[[Ask], Awaitable[Reply]] | None = None  # handles requests from the gateway
-        self._answering: Final[set[asyncio.Task[None]]] = set()
+        self.on_storage_settings: Callable[[StorageSettings], None] = lambda _: None
+        self.answer: Callable[[WireRequest], Awaitable[Reply]] | None = (
+            None  # handles requests from the gateway
+        )
+        self._handler_tasks: Final[set[asyncio.Task[None]]] = set()
         self._state: ConsoleState | StorageState | None = None
-        self._notes: Final[deque[AccessNote]] = deque(maxlen=NOTES_MAX)
+        self._notes: Final[deque[AccessEvent]] = deque(maxlen=NOTES_MAX)
         self.reason = "this program has just started"  # why the gateway is not connected
 
     @property
@@ -98,9 +100,9 @@ class GatewayLink(asyncio.Protocol):
 
     def follow(self, *, is_wanted: bool) -> None:
         """Subscribe to tag changes or unsubscribe. The subscription is renewed after reconnecting."""
-        if is_wanted != self._is_followed:
-            self._is_followed = is_wanted
-            self._send(Follow(is_wanted))
+        if is_wanted != self._is_subscribed:
+            self._is_subscribed = is_wanted
+            self._send(TagSubscription(is_wanted))
 
     async def run(self) -> None:
         """Connect to the gateway and keep reconnecting, until cancelled."""
@@ -108,21 +110,21 @@ class GatewayLink(asyncio.Protocol):
         while True:
             self._closed.clear()
             try:
-                with address_of(self._path) as address:
+                with socket_address(self._path) as address:
                     await loop.create_unix_connection(lambda: self, address)
             except OSError as error:
-                self._tell(f"{self._path}: {error.strerror or error}")
+                self._set_reason(f"{self._path}: {error.strerror or error}")
             else:
                 await self._closed.wait()
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RECONNECT_DELAY_S)
 
-    def tell(self, state: ConsoleState | StorageState) -> None:
+    def report_state(self, state: ConsoleState | StorageState) -> None:
         """Report this program's state to the gateway, now and after each reconnection."""
         self._state = state
         if self.is_up:
             self._send(state)
 
-    def note(self, entry: AccessNote) -> None:
+    def send_audit_entry(self, entry: AccessEvent) -> None:
         """Send an audit entry, queueing it until the gateway is connected."""
         self._notes.append(entry)
         self._send_notes()
@@ -131,7 +133,7 @@ class GatewayLink(asyncio.Protocol):
         while self.is_up and self._notes:
             self._send(self._notes.popleft())
 
-    async def ask(
+    async def request(
         self,
         method: str,
         path: str,
@@ -145,14 +147,16 @@ class GatewayLink(asyncio.Protocol):
         application: str = "",
         if_match: str = "",
         connected_ns: int = 0,
-        within_s: float = ANSWER_S,
+        within_s: float = RESPONSE_TIMEOUT_S,
     ) -> Reply:
-        """Send a request and return the gateway's response, whatever its status. Raises `GatewayGone`."""
+        """Send a request and return the gateway's response, whatever its status. Raises
+        `GatewayUnavailableError`.
+        """
         if self._transport is None or self.welcome is None:
-            raise GatewayGone(f"the gateway is not responding: {self.reason}")
+            raise GatewayUnavailableError(f"the gateway is not responding: {self.reason}")
         self._number += 1
         number = self._number
-        request = Ask(
+        request = WireRequest(
             number,
             method,
             path,
@@ -168,15 +172,15 @@ class GatewayLink(asyncio.Protocol):
         )
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         self._waiting[number] = future
-        self._transport.write(frame_of(request))
+        self._transport.write(encode_frame(request))
         try:
             async with asyncio.timeout(within_s):
                 return await future
         except TimeoutError as error:
-            raise GatewayGone(f"the gateway did not respond within {within_s:g} s") from error
+            raise GatewayUnavailableError(f"the gateway did not respond within {within_s:g} s") from error
         finally:
             if not future.done() or future.cancelled():
-                self._send(GiveUp(number))
+                self._send(CancelRequest(number))
             self._waiting.pop(number, None)
 
     # asyncio.Protocol
@@ -188,7 +192,7 @@ class GatewayLink(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         try:
             for message in self._reader.receive(data):
-                self._take(message)
+                self._dispatch(message)
         except RemoteProtocolError as error:
             self.reason = str(error)
             if self._transport is not None:
@@ -196,30 +200,32 @@ class GatewayLink(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         was_up, self._transport, self.welcome = self.is_up, None, None
-        self._tell("the gateway closed the connection" if exc is None else str(exc))
+        self._set_reason("the gateway closed the connection" if exc is None else str(exc))
         for future in self._waiting.values():
             if not future.done():
-                future.set_exception(GatewayGone(f"lost the connection to the gateway: {self.reason}"))
+                future.set_exception(
+                    GatewayUnavailableError(f"lost the connection to the gateway: {self.reason}")
+                )
         if was_up:
             self.connected.clear()
             self._lost_s = time.monotonic()
             self._lost()
         self._closed.set()
 
-    def _take(self, message: Message) -> None:
+    def _dispatch(self, message: Message) -> None:
         if isinstance(message, Changes):
             self._changed(message)
-        elif isinstance(message, AlarmTally):
+        elif isinstance(message, AlarmCounts):
             self._alarms(message)
         elif isinstance(message, Settings):
             self.settings = message
-            self.told(message)
+            self.on_settings(message)
         elif isinstance(message, StorageSettings):
-            self.told_storage(message)
-        elif isinstance(message, Ask):
-            task = asyncio.get_running_loop().create_task(self._answer(message))
-            self._answering.add(task)
-            task.add_done_callback(self._answering.discard)
+            self.on_storage_settings(message)
+        elif isinstance(message, WireRequest):
+            task = asyncio.get_running_loop().create_task(self._handle_request(message))
+            self._handler_tasks.add(task)
+            task.add_done_callback(self._handler_tasks.discard)
         elif isinstance(message, Tags):
             self._tags(message)
         elif isinstance(message, Reply):
@@ -235,13 +241,13 @@ class GatewayLink(asyncio.Protocol):
             self.welcome = message
             self.connected.set()
             _log.info("connected to the gateway", extra={"gateway": message.gateway})
-            if self._is_followed:
-                self._send(Follow(is_wanted=True))
+            if self._is_subscribed:
+                self._send(TagSubscription(is_wanted=True))
             if self._state is not None:
                 self._send(self._state)
             self._send_notes()
 
-    async def _answer(self, request: Ask) -> None:
+    async def _handle_request(self, request: WireRequest) -> None:
         if self.answer is None:
             self._send(Reply(request.number, 503, b"{}"))
         else:
@@ -249,9 +255,9 @@ class GatewayLink(asyncio.Protocol):
 
     def _send(self, message: Message) -> None:
         if self._transport is not None:
-            self._transport.write(frame_of(message))
+            self._transport.write(encode_frame(message))
 
-    def _tell(self, reason: str) -> None:
+    def _set_reason(self, reason: str) -> None:
         if reason != self.reason:
             self.reason = reason
             _log.warning("gateway unavailable", extra={"reason": reason})

@@ -11,22 +11,23 @@ from typing import Annotated, Final
 import msgspec
 
 from gateway.api.management.catalogue import decimals_of
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.time_parsing import moment_ns
-from gateway.core.figures import rfc3339
-from gateway.core.history import Bucket, Page, Question
+from gateway.config.time_parsing import parse_time_ns
+from gateway.core.float32 import shortest_floats
+from gateway.core.formatting import rfc3339
+from gateway.core.history import Bucket, Page
+from gateway.core.history import HistoryQuery as Question
 from gateway.core.role import Role
-from gateway.core.single import shortest_floats
 from gateway.pipeline.journal.historian import LIMIT_MAX
-from gateway.pipeline.views.history import HistorySource, QuestionError, make_question
+from gateway.pipeline.views.history import HistoryQueryError, HistorySource, build_query
 
 TAGS_MAX: Final = 8
-AT_ONCE: Final = 2  # concurrent queries; the historian accepts four, and the others are left for programs
+CONCURRENCY: Final = 2  # concurrent queries; the historian accepts four, and the others are left for programs
 WAITING_MAX: Final = 50
 SPANS_MAX: Final = 1700  # total for all tags, which keeps every response below 60 kB
-FINE: Final = 20_000  # vertical resolution, in steps of the full range; finer than any screen
-_LATER: Final = (("Retry-After", "2"),)
+RESOLUTION: Final = 20_000  # vertical resolution, in steps of the full range; finer than any screen
+_RETRY_HEADERS: Final = (("Retry-After", "2"),)
 _MS: Final = 1_000_000
 _SECOND, _MINUTE, _HOUR, _DAY = 1000, 60_000, 3_600_000, 86_400_000
 _STEPS_MS: Final = (
@@ -77,7 +78,7 @@ class HistoryResource:
 
     def __init__(self, source: HistorySource) -> None:
         self._source: Final = source
-        self._turns: Final = asyncio.Semaphore(AT_ONCE)
+        self._slots: Final = asyncio.Semaphore(CONCURRENCY)
         self._waiting = 0
 
     def routes(self) -> tuple[Route, ...]:
@@ -94,13 +95,14 @@ class HistoryResource:
             ),
         )
 
-    async def _columns(self, request: Request) -> Answer:
+    async def _columns(self, request: Request) -> Response:
         query, now_ns = request.fields(HistoryQuery), self._source.wall_ns()
         names = list(dict.fromkeys(query.tag))
         if len(names) > TAGS_MAX or any("*" in name for name in names):
-            raise Refused(400, f"tag: expected at most {TAGS_MAX}, each as device/tag", field="tag")
+            raise ApiError(400, f"tag: expected at most {TAGS_MAX}, each as device/tag", field="tag")
         begin_ms, end_ms = (
-            _moment(field, text, now_ns) // _MS for field, text in (("from", query.begin), ("to", query.end))
+            _parse_time(field, text, now_ns) // _MS
+            for field, text in (("from", query.begin), ("to", query.end))
         )
         end_ms = min(end_ms, now_ns // _MS)
         step = step_ms(end_ms - begin_ms, min(query.points, SPANS_MAX // max(1, len(names))))
@@ -112,10 +114,10 @@ class HistoryResource:
             "limit": str(LIMIT_MAX),
         }
         try:
-            history_query = make_question(names, params, now_ns)
-        except QuestionError as error:
-            raise Refused(400, str(error), field=str(error).partition(":")[0]) from None
-        page = await self._ask(history_query)
+            history_query = build_query(names, params, now_ns)
+        except HistoryQueryError as error:
+            raise ApiError(400, str(error), field=str(error).partition(":")[0]) from None
+        page = await self._query(history_query)
         steps = -((begin_ms - end_ms) // step)
         columns = HistoryColumns(
             from_=begin_ms,
@@ -123,18 +125,20 @@ class HistoryResource:
             step=step,
             series=[_series(name, page.rows, begin_ms, step, steps) for name in names],  # type: ignore[arg-type]  # with `every` all are buckets
         )
-        return answer(columns)
+        return json_response(columns)
 
-    async def _ask(self, history_query: Question) -> Page:
+    async def _query(self, history_query: Question) -> Page:
         if self._waiting >= WAITING_MAX:
-            raise Refused(503, f"too many chart queries are waiting (limit {WAITING_MAX})", headers=_LATER)
+            raise ApiError(
+                503, f"too many chart queries are waiting (limit {WAITING_MAX})", headers=_RETRY_HEADERS
+            )
         self._waiting += 1
         try:
-            return await self._answer(history_query)
+            return await self._run_query(history_query)
         finally:
             self._waiting -= 1
 
-    async def _answer(self, history_query: Question) -> Page:
+    async def _run_query(self, history_query: Question) -> Page:
         future: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
 
         def done(page: Page) -> None:
@@ -143,12 +147,12 @@ class HistoryResource:
 
         def failed(code: int, reason: str) -> None:
             if not future.done():
-                future.set_exception(Refused(code, reason))
+                future.set_exception(ApiError(code, reason))
 
-        async with self._turns:
-            cancel_query = self._source.ask(history_query, done=done, failed=failed)
+        async with self._slots:
+            cancel_query = self._source.query(history_query, done=done, failed=failed)
             if cancel_query is None:  # programs also query the historian
-                raise Refused(503, "too many history queries are running", headers=_LATER)
+                raise ApiError(503, "too many history queries are running", headers=_RETRY_HEADERS)
             try:
                 return await future
             except asyncio.CancelledError:
@@ -162,11 +166,11 @@ def step_ms(span_ms: int, count: int) -> int:
     return next((step for step in _STEPS_MS if span_ms <= step * (count - 1)), _STEPS_MS[-1] * 10)
 
 
-def _moment(field: str, text: str, now_ns: int) -> int:
+def _parse_time(field: str, text: str, now_ns: int) -> int:
     try:
-        return moment_ns(text, now_ns)
+        return parse_time_ns(text, now_ns)
     except ValueError as error:
-        raise Refused(400, f"{field}: {error}", field=field, found=text[:100]) from None
+        raise ApiError(400, f"{field}: {error}", field=field, found=text[:100]) from None
 
 
 def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: int) -> Series:
@@ -183,19 +187,19 @@ def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: 
             partly += index, max(0.001, round(row.good, 3))
     point = tag_rows[-1].point
     numbers = [number for number in (*low, *high) if number is not None]
-    finest = (max(numbers) - min(numbers)) / FINE if numbers else 0.0
+    finest = (max(numbers) - min(numbers)) / RESOLUTION if numbers else 0.0
     return Series(
         name=name,
         unit=point.unit,
         decimals=decimals_of(point),
         labels={str(value): text for value, text in point.labels or point.states},
-        low=_short(low, finest),
-        high=_short(high, finest),
+        low=_round_for_chart(low, finest),
+        high=_round_for_chart(high, finest),
         partly=partly,
     )
 
 
-def _short(numbers: list[float | None], finest: float) -> list[float | None]:
+def _round_for_chart(numbers: list[float | None], finest: float) -> list[float | None]:
     """Round the numbers to the precision that a chart can show."""
     digits = 6 if finest <= 0 else min(max(math.ceil(-math.log10(finest)), 0), 12)
     return [

@@ -18,8 +18,8 @@ import msgspec
 from gateway.aio.children import python_command
 from gateway.aio.threads import Worker
 from gateway.api.management.job import BackupContents, EndedJob, Job, JobView
-from gateway.api.management.wire import NEXT
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.management.wire import NEXT_CHUNK_HEADER
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
@@ -28,9 +28,9 @@ from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")
 
-KEPT_MAX: Final = 10  # finished jobs to keep; older ones are deleted with their results
-PIECE_BYTES: Final = 4 << 20  # bytes of a result per response
-FOUND: Final = "found.json"  # `BackupContents`, written by a job that reads a backup
+FINISHED_JOBS_MAX: Final = 10  # finished jobs to keep; older ones are deleted with their results
+CHUNK_BYTES: Final = 4 << 20  # bytes of a result per response
+BACKUP_CONTENTS_FILE: Final = "found.json"  # `BackupContents`, written by a job that reads a backup
 
 
 class JobList(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,7 +66,7 @@ class Jobs:
         self._jobs: Final[dict[str, Job]] = {}
         self._remove_all()
         if ended is not None and ended.exists():
-            self._remember(ended)
+            self._load_ended_job(ended)
 
     def routes(self) -> tuple[Route, ...]:
         """Return the job routes."""
@@ -98,7 +98,7 @@ class Jobs:
                 method="GET",
                 path="/jobs/{id}/result",
                 role=Role.ADMINISTRATOR,
-                handle=self._load,
+                handle=self._download,
                 summary="Download the file that a job has produced.",
                 query=_From,
             ),
@@ -125,7 +125,7 @@ class Jobs:
 
         `role` is the minimum role that may stop it, and `folder` comes from `new_folder`. `said` is sent to
         its standard input, such as a password. `files` are descriptors that it inherits; they are closed
-        here. `then(job)` is awaited once it has succeeded. Raises `Refused` while another job of its kind is
+        here. `then(job)` is awaited once it has succeeded. Raises `ApiError` while another job of its kind is
         running.
         """
         if any(job.what == kind and job.state == "running" for job in self._jobs.values()):
@@ -134,10 +134,10 @@ class Jobs:
             if folder is not None:
                 self._remove(folder)
             article = "an" if kind[0] in "aeiou" else "a"
-            raise Refused(409, f"{article} {kind} is in progress: wait for it, or stop it")
+            raise ApiError(409, f"{article} {kind} is in progress: wait for it, or stop it")
         ended = [job for job in self._jobs.values() if job.state != "running"]
-        for job in ended[: max(0, len(ended) - KEPT_MAX + 1)]:
-            self._forget(job)
+        for job in ended[: max(0, len(ended) - FINISHED_JOBS_MAX + 1)]:
+            self._discard(job)
         folder = folder or self.directory / secrets.token_hex(6)
         job = Job(kind, by, about=about, role=role, begun_ms=self._now_ms(), result=result, folder=folder)
         self._jobs[job.id] = job
@@ -164,19 +164,19 @@ class Jobs:
         on_success: Callable[[Job], Awaitable[None]] | None,
     ) -> None:
         try:
-            process = job.process = await self._begun(job, arguments, files)
+            process = job.process = await self._spawn(job, arguments, files)
             if job.state == "cancelled":  # cancelled before the process existed
                 self._kill(job)
             assert process.stdout is not None
             assert process.stdin is not None
             process.stdin.write(stdin_text.encode() + b"\n" if stdin_text else b"")
             process.stdin.close()
-            async for text in _lines_of(process.stdout):
+            async for text in _read_lines(process.stdout):
                 if str(job.draft) not in text:  # the draft's internal path is of no use to users
                     job.lines.append(text.replace(f"{job.folder}/", "")[:500])
             code = await process.wait()
             if job.state == "running" and code == 0:
-                job.backup = await self._worker.run(lambda: _found_by(job))
+                job.backup = await self._worker.run(lambda: _backup_contents_of(job))
                 if on_success is not None:
                     await on_success(job)
             if job.state == "running" and not job.is_final:
@@ -192,7 +192,7 @@ class Jobs:
             if job.state != "done":
                 self._clear(job)
 
-    async def _begun(
+    async def _spawn(
         self, job: Job, arguments: Sequence[str], files: tuple[int, ...]
     ) -> asyncio.subprocess.Process:
         try:
@@ -210,52 +210,52 @@ class Jobs:
                 os.close(descriptor)
 
     def find(self, request: Request) -> Job:
-        """Return the job that a request names. Raises `Refused`."""
+        """Return the job that a request names. Raises `ApiError`."""
         job = self._jobs.get(request.variables["id"])
         if job is None:
-            raise Refused(404, "no such job: jobs are discarded when the gateway starts")
+            raise ApiError(404, "no such job: jobs are discarded when the gateway starts")
         return job
 
-    async def _list(self, _request: Request) -> Answer:
-        return answer(JobList(jobs=[job.view() for job in reversed(self._jobs.values())]))
+    async def _list(self, _request: Request) -> Response:
+        return json_response(JobList(jobs=[job.view() for job in reversed(self._jobs.values())]))
 
-    async def _show(self, request: Request) -> Answer:
-        return answer(self.find(request).view())
+    async def _show(self, request: Request) -> Response:
+        return json_response(self.find(request).view())
 
-    async def _cancel(self, request: Request) -> Answer:
+    async def _cancel(self, request: Request) -> Response:
         job = self.find(request)
         if request.caller.role is None or request.caller.role < job.role:
-            raise Refused(403, f"a {job.what} requires the role {job.role.name.lower()} or above")
+            raise ApiError(403, f"a {job.what} requires the role {job.role.name.lower()} or above")
         if job.is_final:
-            raise Refused(409, f"this {job.what} can no longer be stopped: the gateway is restarting")
+            raise ApiError(409, f"this {job.what} can no longer be stopped: the gateway is restarting")
         if job.state == "running":
             job.state = "cancelled"
             self._kill(job)
         else:
-            self._forget(job)
-        return Answer(204, b"")
+            self._discard(job)
+        return Response(204, b"")
 
-    async def _load(self, request: Request) -> Answer:
+    async def _download(self, request: Request) -> Response:
         job, offset = self.find(request), request.fields(_From).start
         if job.result is None or job.state != "done":
-            raise Refused(409, "this job has no result file")
+            raise ApiError(409, "this job has no result file")
         result = job.result
 
         def read() -> tuple[bytes, int]:
             with result.open("rb") as file:
                 file.seek(offset)
-                return file.read(PIECE_BYTES), os.fstat(file.fileno()).st_size
+                return file.read(CHUNK_BYTES), os.fstat(file.fileno()).st_size
 
         try:
             data, size = await self._worker.run(read)
         except OSError as error:
-            raise Refused(404, f"{result.name}: {error.strerror}") from error
+            raise ApiError(404, f"{result.name}: {error.strerror}") from error
         headers = [("Content-Disposition", f'attachment; filename="{result.name}"')]
         if offset + len(data) < size:
-            headers.append((NEXT, str(offset + len(data))))
-        return Answer(200, data, "application/octet-stream", tuple(headers))
+            headers.append((NEXT_CHUNK_HEADER, str(offset + len(data))))
+        return Response(200, data, "application/octet-stream", tuple(headers))
 
-    def _forget(self, job: Job) -> None:
+    def _discard(self, job: Job) -> None:
         self._jobs.pop(job.id, None)
         self._clear(job)
 
@@ -289,7 +289,7 @@ class Jobs:
                 path.rename(folder / path.name)
             self._remove(folder)
 
-    def _remember(self, path: Path) -> None:
+    def _load_ended_job(self, path: Path) -> None:
         """Load the result of a job from before this start, then delete its file."""
         try:
             ended = msgspec.json.decode(path.read_bytes(), type=EndedJob)
@@ -321,7 +321,7 @@ class Jobs:
         return self._clock.wall_ns() // 1_000_000
 
 
-async def _lines_of(stream: asyncio.StreamReader) -> AsyncIterator[str]:
+async def _read_lines(stream: asyncio.StreamReader) -> AsyncIterator[str]:
     """Yield a stream's lines.
 
     Lines over 64 KB, which the stream cannot buffer, are replaced with a notice.
@@ -337,8 +337,8 @@ async def _lines_of(stream: asyncio.StreamReader) -> AsyncIterator[str]:
         yield line.decode(errors="replace").rstrip()
 
 
-def _found_by(job: Job) -> BackupContents | None:
-    path = job.folder / FOUND
+def _backup_contents_of(job: Job) -> BackupContents | None:
+    path = job.folder / BACKUP_CONTENTS_FILE
     return msgspec.json.decode(path.read_bytes(), type=BackupContents) if path.exists() else None
 
 

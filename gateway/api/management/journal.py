@@ -8,9 +8,9 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Request, answer
+from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.metrics import Family, Sample
 from gateway.core.role import Role
 from gateway.disk.record import Position
@@ -129,14 +129,14 @@ class JournalResource:
             ),
         )
 
-    async def _show(self, _request: Request) -> Answer:
+    async def _show(self, _request: Request) -> Response:
         status, stats = self._source.status(), self._journal.stats()
         lanes = tuple(
             _lane(lane_stats, self._journal.segments(_LANES[lane_stats.name])) for lane_stats in stats.lanes
         )
         journal = status.journal
         times = [segment.oldest for lane in lanes for segment in lane.segments if segment.oldest]
-        return answer(
+        return json_response(
             JournalView(
                 state=journal.state,
                 reason=journal.reason,
@@ -159,14 +159,14 @@ class JournalResource:
             )
         )
 
-    async def _metrics(self, _request: Request) -> Answer:
+    async def _metrics(self, _request: Request) -> Response:
         def load() -> Callable[[Status], Iterator[Family]]:
-            from gateway.api.metrics import families_of
+            from gateway.api.metrics import metric_families
 
-            return families_of
+            return metric_families
 
         families_of = await self._worker.run(load)
-        return answer(
+        return json_response(
             [
                 MetricView(
                     name=family.name,
@@ -188,7 +188,7 @@ def _lane(stats: LaneStats, segments: tuple[Segment, ...]) -> LaneView:
     return LaneView(
         name=stats.name,
         state=stats.state.value,
-        last=_place(stats.end),
+        last=_format_position(stats.end),
         size_bytes=stats.size_bytes,
         segments=tuple(map(_segment, segments)),
         cursors=tuple(map(_cursor, stats.cursors)),
@@ -210,12 +210,12 @@ def _cursor(cursor: CursorStats) -> CursorView:
     return CursorView(
         name=cursor.name,
         is_configured=cursor.is_configured,
-        after=_place(cursor.low),
+        after=_format_position(cursor.low),
         waiting_bytes=cursor.lag_bytes,
         oldest_s=cursor.oldest_age_ns / 1e9 if cursor.lag_bytes else None,
         dropped_records_total=cursor.dropped_records,
     )
 
 
-def _place(position: Position) -> str:
+def _format_position(position: Position) -> str:
     return f"{position[0]}/{position[1]}"

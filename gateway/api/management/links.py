@@ -7,7 +7,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
@@ -15,9 +15,9 @@ from gateway.core.role import Role
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus, StatusSource
 
-LOOK_S: Final = 0.05
-BEGIN_S: Final = 0.3  # delay after which the link's state reflects this attempt
-WAIT_S: Final = 8.0  # timeout for the device's response
+POLL_INTERVAL_S: Final = 0.05
+LINK_SETTLE_S: Final = 0.3  # delay after which the link's state reflects this attempt
+RESPONSE_TIMEOUT_S: Final = 8.0  # timeout for the device's response
 
 
 class Links(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,12 +86,12 @@ class LinkResource:
             ),
         )
 
-    async def _list_links(self, _request: Request) -> Answer:
-        return answer(Links(links=self._source.status().links))
+    async def _list_links(self, _request: Request) -> Response:
+        return json_response(Links(links=self._source.status().links))
 
-    async def _list_devices(self, _request: Request) -> Answer:
+    async def _list_devices(self, _request: Request) -> Response:
         links = self._source.status().links
-        return answer(
+        return json_response(
             Devices(
                 devices=tuple(
                     DeviceView(link=link.name, link_state=link.state, device=device)
@@ -101,19 +101,19 @@ class LinkResource:
             )
         )
 
-    async def _read(self, request: Request) -> Answer:
+    async def _read(self, request: Request) -> Response:
         device = request.variables["device"]
         before = self._state_of(device)
         if before is None:
-            raise Refused(404, f"unknown device {device}")
+            raise ApiError(404, f"unknown device {device}")
         started_ns = self._clock.monotonic_ns()
         if reason := self._devices.read_now(device):
-            raise Refused(409, f"cannot read {device}: {reason}")
+            raise ApiError(409, f"cannot read {device}: {reason}")
         result = None
         while result is None:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             result = self._result(device, before[1], started_ns)
-        return answer(result)
+        return json_response(result)
 
     def _state_of(self, device: str) -> tuple[LinkStatus, DeviceStatus] | None:
         pairs = ((link, status) for link in self._source.status().links for status in link.devices)
@@ -122,21 +122,21 @@ class LinkResource:
     def _result(self, device: str, before: DeviceStatus, started_ns: int) -> ReadResult | None:
         took_ns = self._clock.monotonic_ns() - started_ns
         took_ms = took_ns // 1_000_000
-        if self._came_since(device, started_ns):
+        if self._has_value_since(device, started_ns):
             return ReadResult(outcome="answered", took_ms=took_ms)
         state = self._state_of(device)
         if state is None:
-            raise Refused(404, f"device {device} no longer exists")
+            raise ApiError(404, f"device {device} no longer exists")
         link, now = state
         if now.failures_total > before.failures_total:
             return ReadResult(outcome="failed", reason=now.reason or "no response", took_ms=took_ms)
-        if link.state == "down" and took_ns > BEGIN_S * 1e9:
+        if link.state == "down" and took_ns > LINK_SETTLE_S * 1e9:
             return ReadResult(outcome="failed", reason=f"{link.name}: {link.reason}", took_ms=took_ms)
-        if took_ns > WAIT_S * 1e9:
+        if took_ns > RESPONSE_TIMEOUT_S * 1e9:
             return ReadResult(outcome="waiting", reason="no response yet", took_ms=took_ms)
         return None
 
-    def _came_since(self, device: str, started_ns: int) -> bool:
+    def _has_value_since(self, device: str, started_ns: int) -> bool:
         """Return whether a value of the device has been read since then, ignoring
         communication-lost updates.
         """

@@ -18,13 +18,13 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, STALE, UNCERTAIN, Quality, is_bad, worst
 from gateway.core.snapshot import View
 from gateway.pipeline.flow.image import Image, stale_after_ns
-from gateway.pipeline.views.source import plain_value
+from gateway.pipeline.views.source import to_json_value
 
 _MS: Final = 1_000_000
 _PLAIN: Final = (bool, int, float, str, type(None))
 
 
-class _Shown(msgspec.Struct):
+class _SentState(msgspec.Struct):
     """The state of a group as it was last sent."""
 
     view: View
@@ -39,7 +39,7 @@ class LiveChanges:
         self._clock: Final = clock
         self._scans: Mapping[str, ScanClass] = {}
         self.groups: Sequence[Layout] = ()
-        self._shown: dict[Layout, _Shown] = {}
+        self._sent: dict[Layout, _SentState] = {}
         self.catalogue = 0
 
     def set_groups(self, groups: Sequence[Layout], scans: Mapping[str, ScanClass], *, version: str) -> None:
@@ -47,13 +47,13 @@ class LiveChanges:
 
         The same configuration has the same number even after a restart, so that open pages keep working.
         """
-        self.groups, self._scans, self._shown = groups, scans, {}
+        self.groups, self._scans, self._sent = groups, scans, {}
         names = "\n".join([point.name for layout in groups for point in layout.points])
         self.catalogue = zlib.crc32(f"{version}\n{names}".encode(errors="replace")) or 1
 
-    def everything(self) -> None:
+    def resend_all(self) -> None:
         """Make the next call of `changes` return every value."""
-        self._shown = {}
+        self._sent = {}
 
     def changes(self) -> Changes:
         """Return the changes since the last call."""
@@ -62,7 +62,7 @@ class LiveChanges:
         for number, layout in enumerate(self.groups):
             if not image.has(layout):  # the layout belongs to a configuration that is being replaced
                 continue
-            last_sent = self._shown.get(layout)
+            last_sent = self._sent.get(layout)
             view = image.snapshot(layout).view()
             quality = _quality_now(view, self._every_ns(layout), now_ns)
             if (
@@ -71,8 +71,8 @@ class LiveChanges:
                 and last_sent.quality == quality
             ):
                 continue
-            changed_groups.append(_changed(number, view, quality, last_sent))
-            self._shown[layout] = _Shown(view, quality)
+            changed_groups.append(_collect_changes(number, view, quality, last_sent))
+            self._sent[layout] = _SentState(view, quality)
         return Changes(
             catalogue=self.catalogue,
             now_ms=self._clock.wall_ns() // _MS,
@@ -85,11 +85,11 @@ class LiveChanges:
         return None if scan is None else scan.every_ns
 
 
-def _changed(
-    number: int, view: View, quality: Quality | tuple[Quality, ...], last_sent: _Shown | None
+def _collect_changes(
+    number: int, view: View, quality: Quality | tuple[Quality, ...], last_sent: _SentState | None
 ) -> ChangedGroup:
     read_ns = max(view.received_ns) if isinstance(view.received_ns, tuple) else view.received_ns
-    columns = None if last_sent is None else _columns(view, quality, last_sent)
+    columns = None if last_sent is None else _changed_columns(view, quality, last_sent)
     if columns is not None and len(columns) == len(view.layout):
         columns = None
     if columns is None:
@@ -102,13 +102,13 @@ def _changed(
         number=number,
         read_ms=read_ns // _MS,
         columns=columns,
-        values=_plain(values, qualities),
+        values=_serializable_values(values, qualities),
         quality=qualities,
         times_ms=_times(view, columns),
     )
 
 
-def _columns(view: View, quality: Quality | tuple[Quality, ...], last_sent: _Shown) -> list[int]:
+def _changed_columns(view: View, quality: Quality | tuple[Quality, ...], last_sent: _SentState) -> list[int]:
     """Return the columns whose value or quality has changed."""
     before, now = last_sent.view.values, view.values
     changed = (
@@ -150,20 +150,20 @@ def _times(view: View, columns: list[int] | None) -> Column:
     ]
 
 
-def _plain(values: Sequence[Value], quality: int | list[int]) -> list[PlainValue]:
+def _serializable_values(values: Sequence[Value], quality: int | list[int]) -> list[PlainValue]:
     """Convert values for sending. A value with bad quality becomes None."""
     if not isinstance(quality, list):
         if is_bad(quality):
             return [None] * len(values)
-        return [value if type(value) in _PLAIN else _told(value) for value in values]  # type: ignore[misc]  # narrowed by type()
+        return [value if type(value) in _PLAIN else _encode_value(value) for value in values]  # type: ignore[misc]  # narrowed by type()
     return [
-        None if value_quality & BAD else value if type(value) in _PLAIN else _told(value)  # type: ignore[misc]  # as above
+        None if value_quality & BAD else value if type(value) in _PLAIN else _encode_value(value)  # type: ignore[misc]  # as above
         for value, value_quality in zip(values, quality, strict=True)
     ]
 
 
-def _told(value: Value) -> PlainValue:
-    converted = plain_value(value)
+def _encode_value(value: Value) -> PlainValue:
+    converted = to_json_value(value)
     return msgspec.json.encode(converted).decode() if isinstance(converted, list | dict) else converted
 
 

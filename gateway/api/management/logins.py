@@ -9,20 +9,20 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.accounts import Accounts, refused_for
-from gateway.api.management.attempts import Attempts, Source
+from gateway.api.management.accounts import Accounts, api_error_for
+from gateway.api.management.attempts import Attempts, AttemptSource
 from gateway.api.management.sessions import Sessions
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
-from gateway.api.users.first_code import FirstCode
-from gateway.api.users.store import Account, Conflict, UsersError, plain_name
+from gateway.api.users.setup_code import SetupCode
+from gateway.api.users.store import Account, UserConflictError, UsersError, normalise_name
 from gateway.core.clock import Clock
 from gateway.core.role import Role
 
 T = TypeVar("T")
 
 PASSWORDS_MAX: Final = 20  # password checks that may be queued; each takes about 0.1 s
-WRONG: Final = "invalid user name or password"
+INVALID_CREDENTIALS: Final = "invalid user name or password"
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,7 +75,7 @@ class Logins:
         *,
         log: AccessLog,
         clock: Clock,
-        code: FirstCode,
+        code: SetupCode,
         save: Callable[[], None],
     ) -> None:
         """`save()` is called when the sessions have changed."""
@@ -104,7 +104,7 @@ class Logins:
                 method="POST",
                 path="/first-administrator",
                 role=ANYBODY,
-                handle=self._begin,
+                handle=self._create_first_administrator,
                 summary="Create the first administrator, with the code that `gateway console code` prints.",
                 body=FirstLogin,
                 gives=SessionView,
@@ -134,7 +134,7 @@ class Logins:
                 path="/session/activity",
                 role=Role.VIEWER,
                 for_displays=True,
-                handle=self._use,
+                handle=self._record_activity,
                 summary="Report user activity, which postpones the session lock.",
             ),
             Route(
@@ -151,9 +151,9 @@ class Logins:
         """Stop the password thread, so that no further logins are accepted."""
         self._passwords.close()
 
-    async def _entry(self, _request: Request) -> Answer:
-        accounts = (await self._accounts.now()).values()
-        return answer(
+    async def _entry(self, _request: Request) -> Response:
+        accounts = (await self._accounts.current()).values()
+        return json_response(
             EntryView(
                 has_administrator=await self._accounts.has_administrator(),
                 has_users=any(account.has_password for account in accounts),
@@ -162,96 +162,96 @@ class Logins:
 
     # Logging in
 
-    async def _log_in(self, request: Request) -> Answer:
+    async def _log_in(self, request: Request) -> Response:
         login = request.json(Login)
-        name = plain_name(login.name)
+        name = normalise_name(login.name)
         device = login.device if self._sessions.is_device_of(name, login.device) else ""
-        source = Source(peer=request.caller.peer, account=f"user {name[:100]}", device=device)
-        account = await self._judged(source, name, login.password, "log-in")
-        return await self.came_in(request.caller, account, login)
+        source = AttemptSource(peer=request.caller.peer, account=f"user {name[:100]}", device=device)
+        account = await self._authenticate(source, name, login.password, "log-in")
+        return await self.start_session(request.caller, account, login)
 
-    async def _begin(self, request: Request) -> Answer:
+    async def _create_first_administrator(self, request: Request) -> Response:
         login, caller = request.json(FirstLogin), request.caller
         if await self._accounts.has_administrator():
-            raise Refused(
+            raise ApiError(
                 409, "an administrator already exists: log in, or run sudo gateway user password NAME"
             )
-        source = Source(peer=caller.peer, account="code")
-        await self._may_try(source, login.name, "first-administrator")
-        if not await self._passwords.run(lambda: self._code.is_right(login.code)):
+        source = AttemptSource(peer=caller.peer, account="code")
+        await self._check_rate_limit(source, login.name, "first-administrator")
+        if not await self._passwords.run(lambda: self._code.verify(login.code)):
             why_not = "the code is invalid or has expired. For a new one: sudo gateway console code"
-            await self._log.note(login.name, caller.peer, "first-administrator", why_not=why_not)
-            raise Refused(401, why_not, field="code")
-        self.attempts.was_right(source)
-        name = plain_name(login.name)
+            await self._log.record(login.name, caller.peer, "first-administrator", why_not=why_not)
+            raise ApiError(401, why_not, field="code")
+        self.attempts.record_success(source)
+        name = normalise_name(login.name)
         by = Caller(name=name, peer=caller.peer)
         await self._accounts.change(by, "first-administrator", name, lambda: self._add_first(login))
-        return await self.came_in(caller, (await self._accounts.now())[name], login)
+        return await self.start_session(caller, (await self._accounts.current())[name], login)
 
     def _add_first(self, login: FirstLogin) -> None:
         """Create the first administrator.
 
         This runs in the thread for account changes, so only one of two concurrent requests succeeds.
         """
-        if not self._code.is_right(login.code):
-            raise Conflict("the code has just been used: log in")
+        if not self._code.verify(login.code):
+            raise UserConflictError("the code has just been used: log in")
         self._accounts.store.add(login.name, Role.ADMINISTRATOR, login.password)
-        self._code.forget()
+        self._code.delete()
 
-    async def came_in(self, caller: Caller, account: Account, login: Login) -> Answer:
+    async def start_session(self, caller: Caller, account: Account, login: Login) -> Response:
         """Start a session for an authenticated user, and return the login response."""
-        await self._log.note(f"user:{account.name}", caller.peer, "log-in")
+        await self._log.record(f"user:{account.name}", caller.peer, "log-in")
         sessions = self._sessions
         if caller.session:  # end this browser's previous session, which may be locked
             sessions.end(caller.session)
-        secret = sessions.begin(account.name, key=account.key, peer=caller.peer, agent=login.agent)
+        secret = sessions.create(account.name, key=account.key, peer=caller.peer, agent=login.agent)
         self._save()
         view = SessionView(
             name=account.name,
             role=account.role.word,
             reads_documents=account.reads_documents,
             secret=secret,
-            device=sessions.device_for(account.name),
+            device=sessions.device_token_for(account.name),
         )
-        return answer(view)
+        return json_response(view)
 
-    async def _judged(self, source: Source, name: str, password: str, action: str) -> Account:
+    async def _authenticate(self, source: AttemptSource, name: str, password: str, action: str) -> Account:
         """Verify a name and password and return the account.
 
         All failures give the same response after the same time.
         """
-        await self._may_try(source, name, action)
-        account = await self._compared(lambda: self._accounts.store.log_in(name, password))
+        await self._check_rate_limit(source, name, action)
+        account = await self._run_password_check(lambda: self._accounts.store.log_in(name, password))
         if account is None:
-            await self._log.note(name, source.peer, action, why_not=WRONG)
-            raise Refused(401, WRONG)
-        self.attempts.was_right(source)
+            await self._log.record(name, source.peer, action, why_not=INVALID_CREDENTIALS)
+            raise ApiError(401, INVALID_CREDENTIALS)
+        self.attempts.record_success(source)
         return account
 
-    async def _may_try(self, source: Source, by: str, action: str) -> None:
-        if wait_s := self.attempts.begin(source, self._clock.monotonic_ns()):
-            await self._log.note_wait(by, source.peer, action, wait_s)
+    async def _check_rate_limit(self, source: AttemptSource, by: str, action: str) -> None:
+        if wait_s := self.attempts.register(source, self._clock.monotonic_ns()):
+            await self._log.record_rate_limited(by, source.peer, action, wait_s)
             reason = f"too many failed attempts: retry in {wait_s} s"
-            raise Refused(429, reason, headers=(("Retry-After", str(wait_s)),))
+            raise ApiError(429, reason, headers=(("Retry-After", str(wait_s)),))
 
-    async def _compared(self, work: Callable[[], T]) -> T:
+    async def _run_password_check(self, work: Callable[[], T]) -> T:
         if self._waiting >= PASSWORDS_MAX:
             reason = f"too many concurrent logins (limit {PASSWORDS_MAX}): retry later"
-            raise Refused(503, reason, headers=(("Retry-After", "2"),))
+            raise ApiError(503, reason, headers=(("Retry-After", "2"),))
         self._waiting += 1
         try:
             return await self._passwords.run(work)
         except UsersError as error:
-            raise refused_for(error) from error
+            raise api_error_for(error) from error
         finally:
             self._waiting -= 1
 
     # The caller's own session
 
-    async def _show(self, request: Request) -> Answer:
+    async def _show(self, request: Request) -> Response:
         caller = request.caller
         assert caller.role is not None  # the route requires a role
-        return answer(
+        return json_response(
             SessionView(
                 name=caller.name,
                 role=caller.role.word,
@@ -260,40 +260,40 @@ class Logins:
             )
         )
 
-    async def _use(self, request: Request) -> Answer:
-        self._sessions.use(request.caller.session)
-        return Answer(204, b"")
+    async def _record_activity(self, request: Request) -> Response:
+        self._sessions.touch(request.caller.session)
+        return Response(204, b"")
 
-    async def _log_out(self, request: Request) -> Answer:
+    async def _log_out(self, request: Request) -> Response:
         caller = request.caller
         if not caller.session:
-            raise Refused(409, "there is no session to log out of")
-        await self._log.note(caller.issuer, caller.peer, "log-out")
+            raise ApiError(409, "there is no session to log out of")
+        await self._log.record(caller.issuer, caller.peer, "log-out")
         self._sessions.end(caller.session)
         self._save()
-        return Answer(204, b"")
+        return Response(204, b"")
 
-    async def _change_password(self, request: Request) -> Answer:
+    async def _change_password(self, request: Request) -> Response:
         caller, body = request.caller, request.json(NewPassword)
         if caller.kind in {"token", "display", "guest"}:
-            raise Refused(409, "a token has no password")
-        source = Source(
+            raise ApiError(409, "a token has no password")
+        source = AttemptSource(
             peer=caller.peer,
             account=f"user {caller.name}",
             device=caller.session and f"session {caller.session}",
         )
         try:
-            await self._judged(source, caller.name, body.old, "change-password")
-        except Refused as error:
+            await self._authenticate(source, caller.name, body.old, "change-password")
+        except ApiError as error:
             if error.problem.status != 401:
                 raise
-            raise Refused(400, "the current password is incorrect", field="old") from None
+            raise ApiError(400, "the current password is incorrect", field="old") from None
         store = self._accounts.store
         await self._accounts.change(
             caller, "change-password", caller.name, lambda: store.set_password(caller.name, body.new)
         )
-        session = self._sessions.named(caller.session)
+        session = self._sessions.by_id(caller.session)
         if session is not None:  # the user's other sessions end, because they have the old key
-            session.key = (await self._accounts.now())[caller.name].key
+            session.key = (await self._accounts.current())[caller.name].key
         self._save()
-        return Answer(204, b"")
+        return Response(204, b"")

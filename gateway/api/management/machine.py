@@ -12,13 +12,13 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Request, answer
+from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.role import Role
 
-FIRST_S: Final = 0.25  # interval between the two CPU samples of the first request
-SHORTEST_NS: Final = 1_000_000_000
+FIRST_SAMPLE_S: Final = 0.25  # interval between the two CPU samples of the first request
+SAMPLE_INTERVAL_MIN_NS: Final = 1_000_000_000
 _KIB: Final = 1024
 
 
@@ -59,16 +59,16 @@ class MachineResource:
             ),
         )
 
-    async def _show(self, _request: Request) -> Answer:
-        return answer(await self._worker.run(self._look))
+    async def _show(self, _request: Request) -> Response:
+        return json_response(await self._worker.run(self._sample))
 
-    def _look(self) -> Machine:
+    def _sample(self) -> Machine:
         """Sample the machine's state. Blocks, and sleeps briefly on the first call."""
         if self._before is None:
             self._before = _ticks()
-            time.sleep(FIRST_S)
+            time.sleep(FIRST_SAMPLE_S)
         now_ns = self._clock.monotonic_ns()
-        if now_ns - self._before_ns > SHORTEST_NS:
+        if now_ns - self._before_ns > SAMPLE_INTERVAL_MIN_NS:
             now = _ticks()
             passed = now[1] - self._before[1]
             if passed > 0:

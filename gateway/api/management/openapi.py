@@ -68,7 +68,7 @@ def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
     }
 
 
-def merged(body: bytes, routes: Iterable[Route]) -> bytes:
+def merge_routes(body: bytes, routes: Iterable[Route]) -> bytes:
     """Add the routes that the console serves itself to the gateway's OpenAPI document."""
     combined = msgspec.json.decode(body)
     console_document = document(routes, version=combined["info"]["version"])
@@ -111,7 +111,7 @@ def _operation(route: Route, of_type: Mapping[Any, Any], components: Mapping[str
     operation: dict[str, Any] = {
         "summary": route.summary,
         "description": needs,
-        "operationId": _identity(route),
+        "operationId": _operation_id(route),
         "tags": [route.path.split("/")[1]],
         "parameters": [
             {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
@@ -151,7 +151,7 @@ def _json(schema: Any) -> dict[str, Any]:
     return {"application/json": {"schema": schema}}
 
 
-def _identity(route: Route) -> str:
+def _operation_id(route: Route) -> str:
     """Return a route's `operationId` for generated clients, such as `getConfigFilesName`."""
     segments = re.findall(r"\w+", route.path)
     return route.method.lower() + "".join(segment[:1].upper() + segment[1:] for segment in segments)

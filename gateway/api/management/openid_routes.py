@@ -11,7 +11,7 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.accounts import Accounts
 from gateway.api.management.logins import Login, SessionView
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.api.users.store import Account
 from gateway.config.console import ConsoleOpenId
@@ -43,14 +43,14 @@ class OpenIdRoutes:
         self,
         accounts: Accounts,
         *,
-        came_in: Callable[[Caller, Account, Login], Awaitable[Answer]],
+        came_in: Callable[[Caller, Account, Login], Awaitable[Response]],
         log: AccessLog,
         clock: Clock,
         worker: Worker,
     ) -> None:
         """`came_in(…)` starts a session for the authenticated user."""
         self._accounts: Final = accounts
-        self._came_in: Final = came_in
+        self._start_session: Final = came_in
         self._log: Final = log
         self._clock: Final = clock
         self._worker: Final = worker
@@ -63,7 +63,7 @@ class OpenIdRoutes:
                 method="POST",
                 path="/openid/begin",
                 role=ANYBODY,
-                handle=self._begin,
+                handle=self._start_login,
                 summary="Start a login at the configured provider.",
                 gives=OpenIdBegun,
             ),
@@ -78,7 +78,7 @@ class OpenIdRoutes:
             ),
         )
 
-    def use(self, settings: ConsoleOpenId | None) -> None:
+    def configure(self, settings: ConsoleOpenId | None) -> None:
         """Set or remove the provider. If it changes, logins in progress must start again."""
         if settings is None:
             self._provider = None
@@ -91,38 +91,38 @@ class OpenIdRoutes:
         """Stop the worker thread. Blocks."""
         self._worker.close()
 
-    async def _begin(self, _request: Request) -> Answer:
-        provider = self._there()
-        from gateway.api.management.openid import OpenIdRefused
+    async def _start_login(self, _request: Request) -> Response:
+        provider = self._require_provider()
+        from gateway.api.management.openid import OpenIdError
 
         try:
-            address, state = await self._worker.run(provider.begin)
-        except OpenIdRefused as error:
-            raise Refused(502, str(error)) from error
-        return answer(OpenIdBegun(address=address, state=state))
+            address, state = await self._worker.run(provider.start_login)
+        except OpenIdError as error:
+            raise ApiError(502, str(error)) from error
+        return json_response(OpenIdBegun(address=address, state=state))
 
-    async def _finish(self, request: Request) -> Answer:
-        provider, body = self._there(), request.json(OpenIdReturn)
-        from gateway.api.management.openid import OpenIdRefused
+    async def _finish(self, request: Request) -> Response:
+        provider, body = self._require_provider(), request.json(OpenIdReturn)
+        from gateway.api.management.openid import OpenIdError
 
         try:
             identity = await self._worker.run(lambda: provider.finish(body.state, body.code))
-        except OpenIdRefused as error:
-            await self._log.note("openid", request.caller.peer, "log-in", why_not=str(error))
-            raise Refused(403, str(error)) from error
-        existing = (await self._accounts.now()).get(identity.name)
+        except OpenIdError as error:
+            await self._log.record("openid", request.caller.peer, "log-in", why_not=str(error))
+            raise ApiError(403, str(error)) from error
+        existing = (await self._accounts.current()).get(identity.name)
         if existing is None or not existing.is_external or existing.role is not identity.role:
             by = Caller(name=identity.name, peer=request.caller.peer)
             store = self._accounts.store
             await self._accounts.change(
-                by, "admit", identity.name, lambda: store.admit(identity.name, identity.role)
+                by, "admit", identity.name, lambda: store.upsert_external(identity.name, identity.role)
             )
-        account = (await self._accounts.now())[identity.name]
-        return await self._came_in(
+        account = (await self._accounts.current())[identity.name]
+        return await self._start_session(
             request.caller, account, Login(name=identity.name, password="", agent=body.agent)
         )
 
-    def _there(self) -> OpenId:
+    def _require_provider(self) -> OpenId:
         if self._provider is None:
-            raise Refused(404, "no OpenID provider is configured: `console: {openid: …}`")
+            raise ApiError(404, "no OpenID provider is configured: `console: {openid: …}`")
         return self._provider

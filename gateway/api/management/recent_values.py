@@ -10,7 +10,7 @@ from typing import Final
 
 from gateway.api.management.wire import PlainValue
 
-EVERY_MS: Final = 6000
+SAMPLE_INTERVAL_MS: Final = 6000
 SAMPLES: Final = 40
 NUMBERS_MAX: Final = 1_000_000  # 4 bytes each; sites with very many tags get shorter sparklines
 
@@ -29,17 +29,21 @@ class RecentValues:
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether it is time to call `note`. It also is after the clock was set back."""
-        return now_ms >= self._next_ms or now_ms < self._next_ms - EVERY_MS
+        return now_ms >= self._next_ms or now_ms < self._next_ms - SAMPLE_INTERVAL_MS
 
-    def note(self, now_ms: int, values: Iterable[PlainValue]) -> None:
+    def record(self, now_ms: int, values: Iterable[PlainValue]) -> None:
         """Record a sample of all tags' values, ordered by tag number."""
-        missed = min((now_ms - self._next_ms) // EVERY_MS, SAMPLES) if self._next_ms and self._rows else 0
+        missed = (
+            min((now_ms - self._next_ms) // SAMPLE_INTERVAL_MS, SAMPLES)
+            if self._next_ms and self._rows
+            else 0
+        )
         for _ in range(missed):  # fill the samples that were missed while there was no subscriber
             self._rows.append(array("f", [math.nan]) * len(self._rows[0]))
-        self._next_ms = now_ms - now_ms % EVERY_MS + EVERY_MS
+        self._next_ms = now_ms - now_ms % SAMPLE_INTERVAL_MS + SAMPLE_INTERVAL_MS
         self._rows.append(array("f", [_number(value) for value in values]))
 
-    def of(self, number: int) -> str:
+    def samples_of(self, number: int) -> str:
         """Return one tag's samples as comma-separated text, oldest first. Missing values are empty."""
         return ",".join(["" if (value := row[number]) != value else f"{value:.4g}" for row in self._rows])
 

@@ -10,9 +10,9 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Request, answer
+from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
-from gateway.core.figures import zoned_time
+from gateway.core.formatting import zoned_time
 from gateway.core.role import Role
 from gateway.disk.audit.reading import newest_lines, series_files
 from gateway.pipeline.plan.spreadsheet import csv_table
@@ -20,7 +20,7 @@ from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
 # audit series that do not record user actions
-_LEFT_OUT: Final = frozenset({"bridges", "alarm-history", "traffic"})
+_EXCLUDED_SERIES: Final = frozenset({"bridges", "alarm-history", "traffic"})
 
 
 class LogQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,7 +103,7 @@ class Records:
             ),
         )
 
-    async def _log(self, request: Request) -> Answer:
+    async def _log(self, request: Request) -> Response:
         query = request.fields(LogQuery)
         levels, terms = _LEVELS[_LEVELS.index(query.level) :], query.find.lower().split()
         lines = [
@@ -111,13 +111,15 @@ class Records:
             for line in self._logs.after(query.after)
             if line.level in levels and all(term in f"{line.part} {line.text}".lower() for term in terms)
         ]
-        return answer(LogLines(lines=lines))
+        return json_response(LogLines(lines=lines))
 
-    async def _audit(self, request: Request) -> Answer:
+    async def _audit(self, request: Request) -> Response:
         query = request.fields(AuditQuery)
-        return answer(AuditEntries(deeds=await self._worker.run(lambda: self.find(query.find, query.limit))))
+        return json_response(
+            AuditEntries(deeds=await self._worker.run(lambda: self.find(query.find, query.limit)))
+        )
 
-    async def _table(self, request: Request) -> Answer:
+    async def _table(self, request: Request) -> Response:
         query = request.fields(AuditQuery)
         entries = await self._worker.run(lambda: self.find(query.find, query.limit))
         heads = [field.name for field in msgspec.structs.fields(AuditEntry)]
@@ -127,7 +129,7 @@ class Records:
         ]
         table = csv_table(heads, rows)
         named = (("Content-Disposition", 'attachment; filename="audit.csv"'),)
-        return Answer(200, table, "text/csv; charset=utf-8", named)
+        return Response(200, table, "text/csv; charset=utf-8", named)
 
     def find(self, text: str, limit: int) -> list[AuditEntry]:
         """Return the audit entries that contain all words of `text`, newest first. Blocks."""
@@ -149,7 +151,7 @@ class Records:
 
     def _series(self) -> list[str]:
         try:
-            return sorted(series_files(self._directory).keys() - _LEFT_OUT)
+            return sorted(series_files(self._directory).keys() - _EXCLUDED_SERIES)
         except FileNotFoundError:
             return []
 

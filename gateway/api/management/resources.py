@@ -29,7 +29,7 @@ from gateway.api.management.system import about_route
 from gateway.api.management.tag_changes import ChangeLog
 from gateway.api.management.translation import TranslationResource
 from gateway.api.ports import Configuration, Devices, Ports
-from gateway.api.request import Answer, Request, answer
+from gateway.api.request import Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.api.route_table import API, feature_routes
 from gateway.disk.state_directory import JOBS, RESTORE_RESULT
@@ -38,8 +38,8 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.status.own_version import own_version
 from gateway.pipeline.status.recent_logs import RecentLogs
+from gateway.pipeline.status.software_version import software_version
 from gateway.pipeline.status.status import Status
 
 _log = logging.getLogger("gateway.management")
@@ -61,7 +61,7 @@ class Resources:
         self._reading: Final = Worker("looking")
         self._configuring: Final = Worker("configuration")
         self.access: Final = Access(ports.state, clock=ports.clock, filesystem=ports.filesystem)
-        self.use(compiled)
+        self.configure(compiled)
         jobs = Jobs(
             ports.state / JOBS,
             clock=ports.clock,
@@ -81,10 +81,10 @@ class Resources:
         )
         self.router: Final = Router(routes, feature_routes(ports), reserved=CONSOLE_PREFIXES)
 
-    def use(self, compiled: Compiled) -> None:
+    def configure(self, compiled: Compiled) -> None:
         """Apply a new configuration."""
         self._compiled = compiled
-        self.access.use(compiled.site.console)
+        self.access.configure(compiled.site.console)
 
     def close(self) -> None:
         """Stop the worker threads."""
@@ -149,12 +149,12 @@ class Resources:
         spec = self._compiled.site.links.get(link)
         return None if spec is None else spec.driver
 
-    async def _describe(self, _request: Request) -> Answer:
+    async def _describe(self, _request: Request) -> Response:
         from gateway.api.management.openapi import document
 
         routes = self.router.table.routes()
         return await self._reading.run(
-            lambda: answer(document(self._describable(routes), version=own_version()))
+            lambda: json_response(document(self._describable(routes), version=software_version()))
         )
 
     def _describable(self, routes: Iterable[Route]) -> Iterator[Route]:

@@ -10,15 +10,15 @@ from typing import Final
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.change.transaction import Transaction, TransactionConflict
+from gateway.change.transaction import Transaction, TransactionConflictError
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")
 
-RESPOND_S: Final = 0.3  # delay that lets the response reach the client
+RESTART_DELAY_S: Final = 0.3  # delay that lets the response reach the client
 
 
 class RestartView(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,23 +75,23 @@ class RestartRoutes:
             ),
         )
 
-    async def _show(self, _request: Request) -> Answer:
-        return answer(RestartView(pending=tuple(self._pending())))
+    async def _show(self, _request: Request) -> Response:
+        return json_response(RestartView(pending=tuple(self._pending())))
 
-    async def _post(self, request: Request) -> Answer:
+    async def _post(self, request: Request) -> Response:
         request.json(RestartRequest)  # a malformed request restarts nothing
         if errors := await self._errors():
-            raise Refused(422, f"cannot restart because the configuration has errors: {errors[0]}")
+            raise ApiError(422, f"cannot restart because the configuration has errors: {errors[0]}")
         try:
             self._transaction.require_idle()
-        except TransactionConflict as error:
-            raise Refused(409, str(error)) from error
+        except TransactionConflictError as error:
+            raise ApiError(409, str(error)) from error
         pending = tuple(self._pending())
         await self._log.change(request.caller, "restart", ", ".join(pending))
         self._launch("restart", self._restart_soon(request.caller.name))
-        return answer(RestartView(pending=pending), 202)
+        return json_response(RestartView(pending=pending), 202)
 
     async def _restart_soon(self, by: str) -> None:
-        await asyncio.sleep(RESPOND_S)
+        await asyncio.sleep(RESTART_DELAY_S)
         _log.warning("restarting on request", extra={"by": by})
         self._restart()

@@ -12,8 +12,8 @@ import msgspec
 
 from gateway.api.management.configuration_texts import digest_of_all
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import UNFINISHED, AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, WholeFile
 
 REVISIONS_MAX: Final = 100
 BYTES_MAX: Final = 32 << 20  # total compressed size; beyond it, the oldest revisions are deleted
@@ -48,7 +48,7 @@ class Revisions:
         self._directory: Final = directory
         self._secrets: Final = secrets
 
-    def listed(self) -> list[Revision]:
+    def list_all(self) -> list[Revision]:
         """Return the metadata of all revisions, newest first."""
         return [self._read(number)[0] for number in reversed(self._numbers())]
 
@@ -58,7 +58,7 @@ class Revisions:
             return None
         return msgspec.msgpack.decode(zlib.decompress(self._read(number)[1]), type=dict[str, bytes])
 
-    def secrets_now(self) -> dict[str, bytes]:
+    def current_secrets(self) -> dict[str, bytes]:
         """Return the current secrets that were set in the console, by name."""
         if not self._secrets.is_dir():
             return {}
@@ -74,14 +74,14 @@ class Revisions:
         data = self._file_of_secrets(number).read()
         return None if data is None else msgspec.msgpack.decode(data, type=dict[str, bytes])
 
-    def note(self, files: Mapping[str, bytes], *, by: str, why: str, at_ms: int) -> Revision:
+    def record(self, files: Mapping[str, bytes], *, by: str, why: str, at_ms: int) -> Revision:
         """Store the files as a new revision and return it.
 
         If nothing has changed, return the newest revision instead.
         """
         numbers, digest = self._numbers(), digest_of_all(files)
         newest = self._read(numbers[-1])[0] if numbers else None
-        secrets = self.secrets_now()
+        secrets = self.current_secrets()
         previous_secrets = {} if newest is None else self.secrets(newest.number) or {}
         if newest is not None and newest.digest == digest and previous_secrets == secrets:
             return newest
@@ -97,10 +97,10 @@ class Revisions:
         if secrets or previous_secrets:
             self._file_of_secrets(number).write(msgspec.msgpack.encode(secrets))
         self._file(number).write(msgspec.json.encode(revision) + b"\n" + body)
-        self._forget([*numbers, number])
+        self._prune([*numbers, number])
         return revision
 
-    def _forget(self, numbers: list[int]) -> None:
+    def _prune(self, numbers: list[int]) -> None:
         """Delete the revisions beyond the count and size limits. The two newest are always kept."""
         total_bytes = 0
         try:
@@ -126,8 +126,8 @@ class Revisions:
         head, _, body = data.partition(b"\n")
         return msgspec.json.decode(head, type=Revision), body
 
-    def _file_of_secrets(self, number: int) -> WholeFile:
-        return WholeFile(self._filesystem, self._secrets / EARLIER / f"{number:06d}")
+    def _file_of_secrets(self, number: int) -> AtomicFile:
+        return AtomicFile(self._filesystem, self._secrets / EARLIER / f"{number:06d}")
 
-    def _file(self, number: int) -> WholeFile:
-        return WholeFile(self._filesystem, self._directory / f"{number:06d}")
+    def _file(self, number: int) -> AtomicFile:
+        return AtomicFile(self._filesystem, self._directory / f"{number:06d}")

@@ -11,8 +11,8 @@ import msgspec
 
 from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.aio.pacing import Pacer
-from gateway.api.request import APPLICATION, VALUES_MAX, Answer, Caller, Listener, Refused, Request
-from gateway.api.route import Fallback, Route, checked_answer
+from gateway.api.request import APPLICATION, VALUES_MAX, ApiError, Caller, Listener, Request, Response
+from gateway.api.route import Fallback, Route, check_response
 from gateway.api.route_table import API, FeatureRoutes, RouteTable
 from gateway.core.errors import InvariantError
 from gateway.core.large_json import count_values
@@ -49,21 +49,21 @@ class Router:
         """The arguments are those of `RouteTable`."""
         self.table: Final = RouteTable(API, routes, of_features, reserved=reserved)
 
-    async def answer(self, request: Request) -> Answer:
+    async def respond(self, request: Request) -> Response:
         """Return the route's response, or an error response."""
         try:
             route, variables = self._find(request)
             if len(request.body) > VALUES_MAX and await _has_too_many_values(request.body):
                 request = msgspec.structs.replace(request, has_too_many_values=True)
             result = route.handle(msgspec.structs.replace(request, variables=variables))
-            if isinstance(result, Answer):
+            if isinstance(result, Response):
                 return result
             if route.takes_upload:
                 raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
             with stray_cancellation_as_error():
-                return checked_answer(await cast("Awaitable[Answer]", result))
-        except Refused as error:
-            return error.answer()
+                return check_response(await cast("Awaitable[Response]", result))
+        except ApiError as error:
+            return error.to_response()
         except InvariantError:
             raise
         except (Exception, SystemExit):  # noqa: BLE001 - the traceback is logged; the console keeps working
@@ -71,7 +71,7 @@ class Router:
             if feature := self.table.feature_of(API + request.path):
                 log_fields["feature"] = feature
             _log.exception("request failed", extra=log_fields)
-            return Refused(500, "see the gateway log for details").answer()
+            return ApiError(500, "see the gateway log for details").to_response()
 
     def _find(self, request: Request) -> tuple[Route, dict[str, str]]:
         segments = [unquote(segment) for segment in f"{API}/{request.path.strip('/')}".split("/")[1:]]
@@ -79,33 +79,33 @@ class Router:
         visible = Listener.API | request.listener
         routes = {method: route for method, route in declared.items() if route.served & visible}
         if not routes:
-            raise Refused(404, f"nothing at {request.path:.200}")
+            raise ApiError(404, f"nothing at {request.path:.200}")
         if request.method not in routes:
             allowed = ", ".join(routes)
-            raise Refused(
+            raise ApiError(
                 405, f"{request.method} is not allowed here", expected=allowed, headers=(("Allow", allowed),)
             )
         route, caller = routes[request.method], request.caller
         if not (caller.is_locked and route.for_locked):
-            _judge(caller, route.role)
-        _judge_display(caller, route)
+            _authorise(caller, route.role)
+        _authorise_display(caller, route)
         if caller.kind == APPLICATION and Listener.APPLICATION not in route.served:
-            raise Refused(
+            raise ApiError(
                 403, f"{caller.name} is an application: this route is not available to applications"
             )
         return route, self.table.variables(route, values)
 
 
-def _judge(caller: Caller, needed: Role | None) -> None:
+def _authorise(caller: Caller, needed: Role | None) -> None:
     if needed is None:
         return
     if caller.is_locked:
-        raise Refused(401, "this session is locked: enter your password again", found=LOCKED)
+        raise ApiError(401, "this session is locked: enter your password again", found=LOCKED)
     if caller.role is None:
-        raise Refused(401, "log in, or send the header `Authorization: Bearer TOKEN`")
+        raise ApiError(401, "log in, or send the header `Authorization: Bearer TOKEN`")
     if caller.role < needed:
         role_name = caller.role.name.lower()
-        raise Refused(
+        raise ApiError(
             403,
             f"{caller.name} has the role {role_name}",
             found=role_name,
@@ -113,9 +113,9 @@ def _judge(caller: Caller, needed: Role | None) -> None:
         )
 
 
-def _judge_display(caller: Caller, route: Route) -> None:
+def _authorise_display(caller: Caller, route: Route) -> None:
     """Reject changes from a display, because there is no user whom the audit log could name."""
     if caller.kind == "display" and route.method != "GET" and not route.for_displays:
-        raise Refused(
+        raise ApiError(
             403, f"{caller.name} is a display, which is view-only", found="display", expected="a person"
         )

@@ -12,22 +12,22 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
-from gateway.aio.control_socket import open_control_socket, uid_behind, user_behind
+from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
 from gateway.aio.threads import Worker
 from gateway.api.hosts import is_loopback
-from gateway.api.management.channel import Channel, ProgramRole, request_of
+from gateway.api.management.channel import Channel, ProgramRole, to_request
 from gateway.api.management.wire import (
-    AccessNote,
-    AlarmTally,
-    Ask,
+    AccessEvent,
+    AlarmCounts,
     ConsoleState,
     Settings,
     StorageSettings,
     StorageState,
     Tags,
+    WireRequest,
 )
 from gateway.api.ports import Configuration, Ports
-from gateway.api.request import APPLICATION, Answer, Caller, Listener, Refused
+from gateway.api.request import APPLICATION, ApiError, Caller, Listener, Response
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms
 from gateway.core.components import Component, ComponentKind, ComponentState
@@ -49,7 +49,7 @@ _log = logging.getLogger("gateway.management")
 CONSOLES_MAX: Final = 8
 _DAY_MS: Final = 86_400_000
 WARN_BEFORE_MS: Final = 14 * _DAY_MS  # a generated certificate is renewed before this
-TELL_EVERY_S: Final = 1.0
+PUBLISH_INTERVAL_S: Final = 1.0
 MODE: Final = 0o666  # peers are authorised by their user ID, not by file permissions
 CONSOLE_USER: Final = "edge-gateway-console"
 STORAGE_USER: Final = "edge-gateway-storage"
@@ -58,19 +58,19 @@ STORAGE_USER: Final = "edge-gateway-storage"
 class StoragePart(Protocol):
     """The service whose process connects to this socket on behalf of applications."""
 
-    def heard(self, process: Channel, state: StorageState) -> None:
+    def on_state(self, process: Channel, state: StorageState) -> None:
         """Record the state that the storage process has reported."""
         ...
 
-    def noted(self, entry: AccessNote) -> None:
+    def on_access_note(self, entry: AccessEvent) -> None:
         """Write an audit entry from the storage process."""
         ...
 
-    def left(self, process: Channel) -> None:
+    def on_disconnect(self, process: Channel) -> None:
         """Handle the disconnection of a channel, which may be that of the storage process."""
         ...
 
-    async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer:
+    async def forward_request(self, method: str, path: str, body: bytes, by: str) -> Response:
         """Pass a request of the user `by` on to the process. Never raises."""
         ...
 
@@ -83,17 +83,17 @@ class ManagementService(Service[Compiled]):
         self._clock: Final = ports.clock
         self._launch: Final = ports.supervisor.launch
         self._path: Final = console_socket(ports.state)
-        self._told_pending: tuple[str, ...] = ()
-        self._tally: AlarmTally | None = None  # the alarm counts last sent
+        self._sent_restart_pending: tuple[str, ...] = ()
+        self._alarm_counts: AlarmCounts | None = None  # the alarm counts last sent
         self._compiled: Compiled
         self._server: asyncio.Server | None = None
         self._channels: Final[set[Channel]] = set()
         self._peer_log: Final = PeerLog()
-        self._followers: Final[set[Channel]] = set()
+        self._subscribers: Final[set[Channel]] = set()
         self._consoles: Final[dict[Channel, ConsoleState]] = {}
         self._resources: Resources | None = None
         self._live: LiveChanges | None = None
-        self._is_telling = False
+        self._is_publishing = False
         self._worker: Final = Worker("management")
 
     # Life cycle
@@ -110,20 +110,22 @@ class ManagementService(Service[Compiled]):
                 channel.send(settings)
         self._compiled = section
         if self._resources is not None:
-            self._resources.use(section)
+            self._resources.configure(section)
         if self._live is not None:
-            self._live.set_groups(shown_groups(section), section.site.scans, version=section.site.version)
+            self._live.set_groups(visible_groups(section), section.site.scans, version=section.site.version)
         return True
 
     def each_second(self) -> None:
         """Notify the consoles when the set of sections that need a restart changes."""
-        if (pending := tuple(self._ports.host(Configuration).restart_pending())) != self._told_pending:
-            self._told_pending = pending
+        if (
+            pending := tuple(self._ports.host(Configuration).restart_pending())
+        ) != self._sent_restart_pending:
+            self._sent_restart_pending = pending
             for channel in self._channels:
                 channel.send(self._settings(self._compiled.site))
 
     def _settings(self, site: Site) -> Settings:
-        return msgspec.structs.replace(_settings(site), restart_pending=self._told_pending)
+        return msgspec.structs.replace(_settings(site), restart_pending=self._sent_restart_pending)
 
     async def stop(self) -> None:
         """Stop listening and close all connections."""
@@ -140,24 +142,24 @@ class ManagementService(Service[Compiled]):
         channel = Channel(
             self,
             launch=self._launch,
-            admits=self._objection,
+            admits=self._rejection_reason,
             peer_log=self._peer_log,
-            speaks_for=_speaks_for,
+            speaks_for=_program_role,
             gateway=self._compiled.site.name,
             settings=self._settings(self._compiled.site),
         )
         self._channels.add(channel)
         return channel
 
-    def _objection(self, transport: asyncio.BaseTransport) -> str:
+    def _rejection_reason(self, transport: asyncio.BaseTransport) -> str:
         """Return why a peer may not connect, or an empty string.
 
         The gateway's user, root, and the users of the console and storage services may connect.
         """
         if len(self._channels) > CONSOLES_MAX:
             return f"too many consoles are connected (limit {CONSOLES_MAX})"
-        user = user_behind(transport)
-        is_known = user in {CONSOLE_USER, STORAGE_USER} or _is_own(transport)
+        user = peer_user_name(transport)
+        is_known = user in {CONSOLE_USER, STORAGE_USER} or _is_root_or_gateway_user(transport)
         return "" if is_known else f"user {user} may not connect as a console"
 
     # Status reporting
@@ -169,13 +171,13 @@ class ManagementService(Service[Compiled]):
     def health(self) -> ServiceHealth:
         """Return warnings about unserved routes, audit failures and console certificates that expire soon."""
         now_ms = self._clock.wall_ns() // 1_000_000
-        audit_error = "" if self._resources is None else self._resources.access.log.fault
+        audit_error = "" if self._resources is None else self._resources.access.log.error
         return ServiceHealth(
             warnings=(
-                *(() if self._resources is None else self._resources.router.table.faults),
+                *(() if self._resources is None else self._resources.router.table.errors),
                 *([f"cannot write console logins to the audit log: {audit_error}"] if audit_error else []),
                 *[
-                    f"the certificate of {state.url} {ending(state.certificate_ends_ms - now_ms)}"
+                    f"the certificate of {state.url} {describe_expiry(state.certificate_ends_ms - now_ms)}"
                     for state in self._consoles.values()
                     if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS
                 ],
@@ -196,9 +198,9 @@ class ManagementService(Service[Compiled]):
 
     # `Management` implementation
 
-    async def answer(self, request: Ask) -> Answer:
+    async def respond(self, request: WireRequest) -> Response:
         """Identify the caller, and pass the request to its route."""
-        resources = self._loaded()
+        resources = self._get_resources()
         access, has_proxy = resources.access, self._compiled.site.console.proxy is not None
         try:
             if request.application:
@@ -209,16 +211,16 @@ class ManagementService(Service[Compiled]):
                 caller = await access.user(request.proxy_user, request.peer)
             else:
                 caller = await access.caller(request.credential, request.peer)
-        except Refused as error:
-            return error.answer()
+        except ApiError as error:
+            return error.to_response()
         listener = Listener.APPLICATION if request.application else Listener.API
-        return await resources.router.answer(request_of(request, caller=caller, listener=listener))
+        return await resources.router.respond(to_request(request, caller=caller, listener=listener))
 
     def management_parts(self) -> ManagementParts:
         """Return the parts that the routes of features may use."""
-        return self._loaded().parts
+        return self._get_resources().parts
 
-    def _loaded(self) -> Resources:
+    def _get_resources(self) -> Resources:
         if self._resources is None:
             from gateway.api.management.resources import Resources
 
@@ -231,26 +233,26 @@ class ManagementService(Service[Compiled]):
     def follow(self, channel: Channel, *, is_wanted: bool) -> None:
         """Subscribe a channel to tag changes, or unsubscribe it."""
         if not is_wanted:
-            self._followers.discard(channel)
+            self._subscribers.discard(channel)
             return
-        self._followers.add(channel)
+        self._subscribers.add(channel)
         if self._live is None:
             from gateway.api.management.live import LiveChanges
 
             hub = self._ports.host(Hub)
             self._live = LiveChanges(lambda: hub.image, clock=self._clock)
             site = self._compiled.site
-            self._live.set_groups(shown_groups(self._compiled), site.scans, version=site.version)
+            self._live.set_groups(visible_groups(self._compiled), site.scans, version=site.version)
         channel.catalogue = 0
-        if not self._is_telling:
-            self._is_telling = True
-            self._launch("live values", self._tell())
+        if not self._is_publishing:
+            self._is_publishing = True
+            self._launch("live values", self._publish_loop())
 
-    def heard(self, channel: Channel, state: ConsoleState) -> None:
+    def on_console_state(self, channel: Channel, state: ConsoleState) -> None:
         """Record a console's state, including its URL and certificate expiry."""
         self._consoles[channel] = state
 
-    def heard_storage(self, channel: Channel, state: StorageState) -> None:
+    def on_storage_state(self, channel: Channel, state: StorageState) -> None:
         """Pass the storage platform's state to its service.
 
         If the site has no storage section, tell the platform to stop.
@@ -259,61 +261,63 @@ class ManagementService(Service[Compiled]):
         if storage is None:
             channel.send(StorageSettings())
         else:
-            storage.heard(channel, state)
+            storage.on_state(channel, state)
 
-    def noted(self, entry: AccessNote) -> None:
+    def on_access_note(self, entry: AccessEvent) -> None:
         """Pass an audit entry from the storage platform to its service."""
         if (storage := self._storage()) is not None:
-            storage.noted(entry)
+            storage.on_access_note(entry)
 
-    def left(self, channel: Channel) -> None:
+    def on_disconnect(self, channel: Channel) -> None:
         """Remove a channel that has disconnected."""
         if (storage := self._storage()) is not None:
-            storage.left(channel)
+            storage.on_disconnect(channel)
         self._consoles.pop(channel, None)
         self._channels.discard(channel)
-        self._followers.discard(channel)
+        self._subscribers.discard(channel)
 
-    async def _tell(self) -> None:
+    async def _publish_loop(self) -> None:
         """Send tag and alarm changes periodically, for as long as there are subscribers."""
         live = self._live
         assert live is not None
         try:
-            while self._followers:
-                await self._tell_tags(live)
-                self._tell_alarms()
+            while self._subscribers:
+                await self._publish_catalogue(live)
+                self._publish_alarm_counts()
                 # otherwise the changes wait until all subscribers can accept them
-                if all(follower.takes_more for follower in self._followers):
+                if all(follower.is_writable for follower in self._subscribers):
                     changes = live.changes()
-                    for channel in self._followers:
+                    for channel in self._subscribers:
                         if channel.catalogue == changes.catalogue:
                             channel.send(changes)
                 await asyncio.sleep(_wait_s(self._clock.monotonic_ns()))
         finally:
-            self._is_telling = False
+            self._is_publishing = False
 
-    def _tell_alarms(self) -> None:
+    def _publish_alarm_counts(self) -> None:
         """Send the alarm counts to the subscribers if they have changed."""
         alarms = self._ports.service(Alarms)
         listed = (
-            () if alarms is None else [alarm for alarm in alarms.current() if not alarm.is_silenced_by_people]
+            ()
+            if alarms is None
+            else [alarm for alarm in alarms.current() if not alarm.is_silenced_by_operator]
         )
-        counts = AlarmTally(
+        counts = AlarmCounts(
             active=sum(alarm.is_active for alarm in listed),
             unacknowledged=sum(not alarm.is_acknowledged for alarm in listed),
             urgent=sum(alarm.priority is AlarmPriority.URGENT for alarm in listed),
             newest=max((alarm.onset_sequence for alarm in listed if not alarm.is_acknowledged), default=0),
         )
-        if counts != self._tally:
-            self._tally = counts
-            for channel in self._followers:
+        if counts != self._alarm_counts:
+            self._alarm_counts = counts
+            for channel in self._subscribers:
                 channel.send(counts)
 
-    async def _tell_tags(self, live: LiveChanges) -> None:
+    async def _publish_catalogue(self, live: LiveChanges) -> None:
         """Send the catalogue to each subscriber that does not have the current one, then
         resend all values.
         """
-        if all(follower.catalogue == live.catalogue for follower in self._followers):
+        if all(follower.catalogue == live.catalogue for follower in self._subscribers):
             return
         from gateway.api.management.catalogue import catalogue
 
@@ -321,25 +325,25 @@ class ManagementService(Service[Compiled]):
         body = await self._worker.run(
             lambda: msgspec.json.encode(catalogue(number, compiled.site, groups, compiled.writables))
         )
-        for channel in self._followers:
+        for channel in self._subscribers:
             if channel.catalogue != number:
                 channel.catalogue = number
                 channel.send(Tags(number, body))
-                self._tally = None
-        live.everything()
+                self._alarm_counts = None
+        live.resend_all()
 
 
-def _is_own(transport: asyncio.BaseTransport) -> bool:
-    return uid_behind(transport) in {0, os.geteuid()}
+def _is_root_or_gateway_user(transport: asyncio.BaseTransport) -> bool:
+    return peer_uid(transport) in {0, os.geteuid()}
 
 
-def _speaks_for(transport: asyncio.BaseTransport) -> ProgramRole:
+def _program_role(transport: asyncio.BaseTransport) -> ProgramRole:
     """Return whom a peer may represent: a console users, the storage platform applications, and root or the
     gateway's user both.
     """
-    if _is_own(transport):
+    if _is_root_or_gateway_user(transport):
         return ProgramRole.BOTH
-    return ProgramRole.APPLICATIONS if user_behind(transport) == STORAGE_USER else ProgramRole.PEOPLE
+    return ProgramRole.APPLICATIONS if peer_user_name(transport) == STORAGE_USER else ProgramRole.PEOPLE
 
 
 def _wait_s(now_ns: int) -> float:
@@ -347,7 +351,7 @@ def _wait_s(now_ns: int) -> float:
     delay their values.
     """
     behind_ns = (now_ns - GRID_NS // 2) % GRID_NS
-    return TELL_EVERY_S - behind_ns / 1e9
+    return PUBLISH_INTERVAL_S - behind_ns / 1e9
 
 
 def _settings(site: Site) -> Settings:
@@ -366,11 +370,11 @@ def _settings(site: Site) -> Settings:
     )
 
 
-def ending(left_ms: int) -> str:
+def describe_expiry(left_ms: int) -> str:
     """Describe the expiry of a certificate with `left_ms` of validity remaining."""
     return f"expires in {left_ms // _DAY_MS} days" if left_ms > 0 else "has expired"
 
 
-def shown_groups(compiled: Compiled) -> list[Any]:
+def visible_groups(compiled: Compiled) -> list[Any]:
     """Return the layouts of the tags that users see, in catalogue order."""
     return [layout for layout in compiled.layouts if not layout.is_inner]

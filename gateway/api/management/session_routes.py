@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.sessions import Session, Sessions
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.role import Role
@@ -65,11 +65,13 @@ class SessionRoutes:
             ),
         )
 
-    async def _list(self, request: Request) -> Answer:
+    async def _list(self, request: Request) -> Response:
         caller, now_ns = request.caller, self._clock.monotonic_ns()
         is_all = request.fields(SessionsQuery).all
         if is_all and caller.role is not Role.ADMINISTRATOR:
-            raise Refused(403, "only administrators can list other users' sessions", expected="administrator")
+            raise ApiError(
+                403, "only administrators can list other users' sessions", expected="administrator"
+            )
         lines = [
             SessionLine(
                 id=session.id,
@@ -81,21 +83,21 @@ class SessionRoutes:
                 is_locked=session.is_locked,
                 is_this=session.id == caller.session,
             )
-            for session in self._sessions.listed()
-            if is_all or _is_own(caller, session)
+            for session in self._sessions.active()
+            if is_all or _belongs_to_caller(caller, session)
         ]
-        return answer(sorted(lines, key=lambda session: session.idle_s))
+        return json_response(sorted(lines, key=lambda session: session.idle_s))
 
-    async def _end(self, request: Request) -> Answer:
+    async def _end(self, request: Request) -> Response:
         caller, identity = request.caller, request.variables["id"]
-        session = self._sessions.named(identity)
-        if session is None or not (_is_own(caller, session) or caller.role is Role.ADMINISTRATOR):
-            raise Refused(404, f"you have no session {identity:.20}")
+        session = self._sessions.by_id(identity)
+        if session is None or not (_belongs_to_caller(caller, session) or caller.role is Role.ADMINISTRATOR):
+            raise ApiError(404, f"you have no session {identity:.20}")
         await self._log.change(caller, "end-session", f"{identity} of {session.user}")
         self._sessions.end(identity)
         self._save()
-        return Answer(204, b"")
+        return Response(204, b"")
 
 
-def _is_own(caller: Caller, session: Session) -> bool:
+def _belongs_to_caller(caller: Caller, session: Session) -> bool:
     return caller.kind in {"session", "proxy"} and session.user == caller.name

@@ -13,9 +13,9 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import SESSIONS
-from gateway.disk.whole import replace_file
 
 _log = logging.getLogger("gateway.management")
 
@@ -65,11 +65,11 @@ class Sessions:
         self._device_key = secrets.token_bytes(32)
         self._saved_ns = clock.monotonic_ns()
         self.lock_ns = 30 * 60_000_000_000
-        self.longest_ns = 12 * 3600_000_000_000
+        self.lifetime_ns = 12 * 3600_000_000_000
 
     # Session lifecycle
 
-    def begin(self, user: str, *, key: str, peer: str, agent: str) -> str:
+    def create(self, user: str, *, key: str, peer: str, agent: str) -> str:
         """Create a session and return its secret, which is not stored."""
         secret, now_ns = secrets.token_urlsafe(32), self._clock.monotonic_ns()
         while len(self._sessions) >= SESSIONS_MAX:
@@ -93,17 +93,17 @@ class Sessions:
         self._expire()
         return self._sessions.get(_digest(secret))
 
-    def named(self, identity: str) -> Session | None:
+    def by_id(self, identity: str) -> Session | None:
         """Return the session with this ID, or None."""
-        return next((session for session in self.listed() if session.id == identity), None)
+        return next((session for session in self.active() if session.id == identity), None)
 
-    def use(self, identity: str) -> None:
+    def touch(self, identity: str) -> None:
         """Record user activity in a session, which resets its idle time."""
-        session = self.named(identity)
+        session = self.by_id(identity)
         if session is not None:
             session.used_monotonic_ns = self._clock.monotonic_ns()
 
-    def listed(self) -> Iterator[Session]:
+    def active(self) -> Iterator[Session]:
         """Yield all sessions that have not expired."""
         self._expire()
         yield from tuple(self._sessions.values())
@@ -119,31 +119,31 @@ class Sessions:
     def _expire(self) -> None:
         now_ns = self._clock.monotonic_ns()
         for key, session in list(self._sessions.items()):
-            if now_ns - session.begun_monotonic_ns > self.longest_ns:
+            if now_ns - session.begun_monotonic_ns > self.lifetime_ns:
                 del self._sessions[key]
             elif now_ns - session.used_monotonic_ns > self.lock_ns:
                 session.is_locked = True
 
     # Browsers from which a user has logged in before
 
-    def device_for(self, user: str) -> str:
+    def device_token_for(self, user: str) -> str:
         """Return a signed token that a browser stores so that it is recognised at the user's next login."""
         nonce = secrets.token_urlsafe(12)
-        return f"{nonce}.{self._seal(user, nonce)}"
+        return f"{nonce}.{self._sign(user, nonce)}"
 
     def is_device_of(self, user: str, device: str) -> bool:
         """Return whether the token `device` proves that `user` has logged in from this browser before."""
         nonce, _, seal = device.partition(".")
-        return bool(nonce) and hmac.compare_digest(self._seal(user, nonce), seal)
+        return bool(nonce) and hmac.compare_digest(self._sign(user, nonce), seal)
 
-    def _seal(self, user: str, nonce: str) -> str:
+    def _sign(self, user: str, nonce: str) -> str:
         text = f"{nonce} {user}".encode(errors="replace")
         return hmac.new(self._device_key, text, hashlib.sha256).hexdigest()[:32]
 
     # Persistence
 
     @property
-    def is_unsaved_long(self) -> bool:
+    def is_save_due(self) -> bool:
         """Whether the session ages on disk are old enough to be saved again."""
         return bool(self._sessions) and self._clock.monotonic_ns() - self._saved_ns > SAVED_EVERY_NS
 
@@ -165,7 +165,7 @@ class Sessions:
             stored.session.used_monotonic_ns = now_ns - stored.session.used_monotonic_ns
             self._sessions[stored.digest] = stored.session
 
-    def encoded(self) -> bytes:
+    def serialize(self) -> bytes:
         """Serialise the current sessions for the sessions file."""
         now_ns = self._saved_ns = self._clock.monotonic_ns()
         stored = [

@@ -9,10 +9,10 @@ from typing import Any
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Request, answer
+from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
-from gateway.pipeline.status.own_version import own_version
+from gateway.pipeline.status.software_version import software_version
 
 
 class Component(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,8 +36,8 @@ class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
 def about_route(worker: Worker) -> Route:
     """Return the route. `worker` reads the packages' files."""
 
-    async def show(_request: Request) -> Answer:
-        return answer(await worker.run(about))
+    async def show(_request: Request) -> Response:
+        return json_response(await worker.run(about))
 
     return Route(
         method="GET",
@@ -58,7 +58,7 @@ def about() -> SystemInfo:
         if name and name != "edge-gateway":
             components.append(Component(name=name, version=distribution.version, licence=_licence(fields)))
     return SystemInfo(
-        version=own_version(),
+        version=software_version(),
         python=platform.python_version(),
         system=_system(),
         machine=platform.machine(),

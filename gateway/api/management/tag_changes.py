@@ -9,11 +9,11 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Request, answer
+from gateway.api.request import Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
 from gateway.disk.audit.reading import newest_lines
-from gateway.pipeline.commands.audit import AuditLine, InterventionLine
+from gateway.pipeline.commands.audit import AuditRecord, InterventionRecord
 
 
 class ChangesQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,9 +64,9 @@ class ChangeLog:
             ),
         )
 
-    async def _list(self, request: Request) -> Answer:
+    async def _list(self, request: Request) -> Response:
         query = request.fields(ChangesQuery)
-        return answer(await self._worker.run(lambda: self.find(query.tag, query.limit)))
+        return json_response(await self._worker.run(lambda: self.find(query.tag, query.limit)))
 
     def find(self, tag: str, limit: int) -> TagChanges:
         """Return the newest `limit` changes of `tag`, or of all tags if it is empty. Blocks."""
@@ -76,7 +76,7 @@ class ChangeLog:
 
     def _commands(self, tag: str, limit: int) -> Iterator[TagChange]:
         seen: set[tuple[str, str]] = set()  # the newest record of a command has its outcome
-        for line in self._lines("commands", f'"target":{_quoted(tag)}' if tag else "", AuditLine):
+        for line in self._lines("commands", f'"target":{_quote(tag)}' if tag else "", AuditRecord):
             if line.step or (line.issuer, line.id) in seen:
                 continue
             seen.add((line.issuer, line.id))
@@ -93,7 +93,7 @@ class ChangeLog:
                 return
 
     def _interventions(self, tag: str, limit: int) -> Iterator[TagChange]:
-        lines = self._lines("interventions", f'"tag":{_quoted(tag)}' if tag else "", InterventionLine)
+        lines = self._lines("interventions", f'"tag":{_quote(tag)}' if tag else "", InterventionRecord)
         for line, _ in zip(lines, range(limit), strict=False):
             yield TagChange(
                 time=line.time,
@@ -115,5 +115,5 @@ class ChangeLog:
                     continue
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return msgspec.json.encode(text).decode()

@@ -14,10 +14,10 @@ import msgspec
 
 from gateway.api.management.recent_values import RecentValues
 from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, PlainValue, TagInfo
+from gateway.core.float32 import shortest_floats
 from gateway.core.quality import BAD, NOT_YET_READ, describe, is_bad, is_good
-from gateway.core.single import shortest_floats
 
-SILENT_MS: Final = 2000  # a group that has not been read for longer than this is shown as stale, with its age
+STALE_MS: Final = 2000  # a group that has not been read for longer than this is shown as stale, with its age
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -54,15 +54,23 @@ class Row(msgspec.Struct, frozen=True):
     @property
     def text(self) -> str:
         """The value formatted for display."""
-        return shown(self.tag, self.value)
+        return format_value(self.tag, self.value)
 
 
 class _Values:
     """The latest values of one tag group, indexed by column."""
 
     __slots__ = (
-        "changed", "first", "group", "latest", "qualities", "read_ms", "silence", "silent_since_ms",
-        "times_ms", "values",
+        "changed",
+        "first",
+        "group",
+        "latest",
+        "qualities",
+        "read_ms",
+        "stale_since_ms",
+        "staleness_change",
+        "times_ms",
+        "values",
     )  # fmt: skip
 
     def __init__(self, group: GroupInfo, first: int) -> None:
@@ -76,10 +84,10 @@ class _Values:
         self.changed = [0] * count  # for each tag, the number of the update that last changed it
         self.latest = 0  # number of the last update to this group
         # time of the last read if the group is stale; 0 if never read; -1 if not stale
-        self.silent_since_ms = -1
-        self.silence = 0  # number of the update in which staleness last changed
+        self.stale_since_ms = -1
+        self.staleness_change = 0  # number of the update in which staleness last changed
 
-    def take(self, update: ChangedGroup, change: int) -> None:
+    def apply(self, update: ChangedGroup, change: int) -> None:
         """Apply an update from the gateway. `change` is its sequence number."""
         self.read_ms = update.read_ms
         self.latest = change
@@ -104,11 +112,11 @@ class _Values:
             self.times_ms[column] or self.read_ms,
         )
 
-    def listen(self, now_ms: int, change: int) -> None:
+    def update_staleness(self, now_ms: int, change: int) -> None:
         """Record whether the group has become stale, or is being read again."""
-        since_ms = self.read_ms if now_ms - self.read_ms > SILENT_MS else -1
-        if since_ms != self.silent_since_ms:
-            self.silent_since_ms, self.silence = since_ms, change
+        since_ms = self.read_ms if now_ms - self.read_ms > STALE_MS else -1
+        if since_ms != self.stale_since_ms:
+            self.stale_since_ms, self.staleness_change = since_ms, change
 
 
 class TagImage:
@@ -127,7 +135,7 @@ class TagImage:
     def __len__(self) -> int:
         return len(self._numbers)
 
-    def use(self, catalogue: Catalogue) -> None:
+    def set_catalogue(self, catalogue: Catalogue) -> None:
         """Switch to a new tag catalogue and clear all values until the next update."""
         self.catalogue, self._values, self._numbers = catalogue, [], {}
         first = 0
@@ -138,16 +146,16 @@ class TagImage:
             first += len(group.tags)
         self.recent.clear(first)
 
-    def take(self, changes: Changes) -> None:
+    def apply(self, changes: Changes) -> None:
         """Apply an update, which must refer to the current catalogue."""
         self.change += 1
         self.now_ms, self.is_synchronised, self.is_live = changes.now_ms, changes.is_synchronised, True
         for group in changes.groups:
-            self._values[group.number].take(group, self.change)
+            self._values[group.number].apply(group, self.change)
         for values in self._values:
-            values.listen(self.now_ms, self.change)
+            values.update_staleness(self.now_ms, self.change)
         if self.recent.is_due(self.now_ms):
-            self.recent.note(self.now_ms, [value for values in self._values for value in values.values])
+            self.recent.record(self.now_ms, [value for values in self._values for value in values.values])
 
     def find(self, name: str) -> Row | None:
         """Return the row for the tag named `device/tag`, or None."""
@@ -204,7 +212,7 @@ class TagImage:
                     ages += first + column, self.now_ms - time_ms
         return changed_values, qualities, ages
 
-    def silences(self, change: int, numbers: frozenset[int] | None) -> list[int]:
+    def stale_groups(self, change: int, numbers: frozenset[int] | None) -> list[int]:
         """Return the groups whose staleness has changed since update `change`.
 
         In the flat list, a group number alternates with the ms since its last read: -1 if it was never read,
@@ -212,16 +220,16 @@ class TagImage:
         """
         result: list[int] = []
         for number, values in enumerate(self._values):
-            if values.silence <= change or (not change and values.silent_since_ms < 0):
+            if values.staleness_change <= change or (not change and values.stale_since_ms < 0):
                 continue
             columns = range(values.first, values.first + len(values.values))
             if numbers is None or not numbers.isdisjoint(columns):
-                since_ms = values.silent_since_ms
+                since_ms = values.stale_since_ms
                 result += number, 0 if since_ms < 0 else self.now_ms - since_ms if since_ms else -1
         return result
 
 
-def shown(tag: TagInfo, value: PlainValue) -> str:
+def format_value(tag: TagInfo, value: PlainValue) -> str:
     """Format a value for display, using its label if it has one, else the precision of the tag's deadband."""
     if value is None:
         return "-"

@@ -10,10 +10,10 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.tokens import TOKENS_MAX, Token, Tokens
-from gateway.api.management.user_routes import RoleWord
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.management.user_routes import RoleName
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.api.users.store import NAME_MAX, plain_name
+from gateway.api.users.store import NAME_MAX, normalise_name
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
@@ -43,7 +43,7 @@ class NewToken(msgspec.Struct, frozen=True, kw_only=True):
     """A token to create: for a program or, with `opens_pages`, for a read-only wall display."""
 
     name: str
-    role: RoleWord = "viewer"
+    role: RoleName = "viewer"
     # lifetime; null: valid until it is removed
     days: Annotated[int, msgspec.Meta(ge=1, le=3650)] | None = 365
     opens_pages: bool = False
@@ -88,37 +88,37 @@ class TokenRoutes:
             ),
         )
 
-    async def _list(self, _request: Request) -> Answer:
-        named = self._tokens.named
-        return answer([self._view(name, named[name]) for name in sorted(named, key=str.casefold)])
+    async def _list(self, _request: Request) -> Response:
+        named = self._tokens.by_name
+        return json_response([self._view(name, named[name]) for name in sorted(named, key=str.casefold)])
 
-    async def _add(self, request: Request) -> Answer:
+    async def _add(self, request: Request) -> Response:
         new, tokens, caller = request.json(NewToken), self._tokens, request.caller
-        name, role = plain_name(new.name), Role.of(new.role)
+        name, role = normalise_name(new.name), Role.of(new.role)
         if not name or len(name) > NAME_MAX or not name.isprintable():
-            raise Refused(
+            raise ApiError(
                 400, f"found {name!r:.100} as a name", field="name", expected=f"1 to {NAME_MAX} characters"
             )
         if new.opens_pages and role is not Role.VIEWER:
-            raise Refused(
+            raise ApiError(
                 400, "a display token is read-only", field="role", found=new.role, expected="viewer"
             )
         if new.opens_pages and new.reads_documents:
             reason = "a display token cannot read documents: the audit log could not name the reader"
-            raise Refused(400, reason, field="reads_documents", found="true", expected="false")
-        if name in tokens.named:
-            raise Refused(409, f"token {name} already exists: remove it first")
-        if len(tokens.named) >= TOKENS_MAX:
-            raise Refused(409, f"too many tokens: the limit is {TOKENS_MAX}")
+            raise ApiError(400, reason, field="reads_documents", found="true", expected="false")
+        if name in tokens.by_name:
+            raise ApiError(409, f"token {name} already exists: remove it first")
+        if len(tokens.by_name) >= TOKENS_MAX:
+            raise ApiError(409, f"too many tokens: the limit is {TOKENS_MAX}")
         ends_ns = None if new.days is None else self._clock.wall_ns() + new.days * _DAY_NS
         also = ", reads documents" if new.reads_documents else ""
         owner: str | None = caller.name
         if caller.kind == "token":
-            if (parent := tokens.named.get(caller.name)) is None:
-                raise Refused(401, f"the token {caller.name} has been revoked")
+            if (parent := tokens.by_name.get(caller.name)) is None:
+                raise ApiError(401, f"the token {caller.name} has been revoked")
             owner = parent.owner
         await self._log.change(caller, "add-token", f"{name} as {new.role}{also}")
-        text = await self._kept(
+        text = await self._run_storage_call(
             lambda: tokens.add(
                 name,
                 role,
@@ -129,21 +129,21 @@ class TokenRoutes:
                 reads_documents=new.reads_documents,
             )
         )
-        return answer(msgspec.structs.replace(self._view(name, tokens.named[name]), token=text), 201)
+        return json_response(msgspec.structs.replace(self._view(name, tokens.by_name[name]), token=text), 201)
 
-    async def _remove(self, request: Request) -> Answer:
+    async def _remove(self, request: Request) -> Response:
         name, tokens = request.variables["name"], self._tokens
-        if name not in tokens.named:
-            raise Refused(404, f"there is no token {name:.100}")
+        if name not in tokens.by_name:
+            raise ApiError(404, f"there is no token {name:.100}")
         await self._log.change(request.caller, "remove-token", name)
-        await self._kept(lambda: tokens.remove(name))
-        return Answer(204, b"")
+        await self._run_storage_call(lambda: tokens.remove(name))
+        return Response(204, b"")
 
-    async def _kept(self, work: Callable[[], T]) -> T:
+    async def _run_storage_call(self, work: Callable[[], T]) -> T:
         try:
             return await self._worker.run(work)
         except StorageError as error:
-            raise Refused(503, str(error)) from error
+            raise ApiError(503, str(error)) from error
 
     def _view(self, name: str, token: Token) -> TokenView:
         return TokenView(
@@ -154,7 +154,7 @@ class TokenRoutes:
             made_ms=token.made_ns // 1_000_000,
             made_by=token.made_by,
             ends_ms=None if token.ends_ns is None else token.ends_ns // 1_000_000,
-            has_ended=self._tokens.has_ended(token),
+            has_ended=self._tokens.has_expired(token),
             used_ms=token.used_ns // 1_000_000 or None,
             used_from=token.used_from,
         )

@@ -16,9 +16,9 @@ from gateway.api.users.store import locked
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
+from gateway.disk.atomic_file import give_to_owner, replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import TOKENS
-from gateway.disk.whole import give_to_owner, replace_file
 
 PREFIX: Final = "gwt_"  # lets users and secret scanners recognise a token
 TOKENS_MAX: Final = 500
@@ -59,28 +59,28 @@ class Tokens:
         self._is_unsaved = False
         # inode, mtime and size of the file when it was last read
         self._stamp: tuple[int, int, int] | None = None
-        self.named: dict[str, Token] = {}
+        self.by_name: dict[str, Token] = {}
 
     def find(self, text: str) -> tuple[str, Token] | None:
         """Return the name and record of the token `text`, or None if it is unknown or has expired."""
         digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()
         name = self._names.get(digest, "")
-        token = self.named.get(name)
-        if token is None or token.digest != digest or self.has_ended(token):
+        token = self.by_name.get(name)
+        if token is None or token.digest != digest or self.has_expired(token):
             return None
         return name, token
 
-    def has_ended(self, token: Token) -> bool:
+    def has_expired(self, token: Token) -> bool:
         """Return whether the token has expired."""
         return token.ends_ns is not None and self._clock.wall_ns() >= token.ends_ns
 
-    def use(self, token: Token, peer: str) -> None:
+    def record_use(self, token: Token, peer: str) -> None:
         """Record that `peer` has just used the token."""
         token.used_ns, token.used_from = self._clock.wall_ns(), peer
         self._is_unsaved = True
 
     @property
-    def is_unsaved_long(self) -> bool:
+    def is_save_due(self) -> bool:
         """Whether the last-use times are due to be saved."""
         return self._is_unsaved and self._clock.monotonic_ns() - self._saved_ns > USED_SAVED_EVERY_NS
 
@@ -95,7 +95,7 @@ class Tokens:
         link: Token | None = token
         while link is not None and link.owner is None and link.made_by not in names:
             names.append(link.made_by)
-            link = self.named.get(link.made_by)
+            link = self.by_name.get(link.made_by)
         return names if link is None or link.owner is None else [*names, link.owner]
 
     # Persistence: these methods block
@@ -119,10 +119,10 @@ class Tokens:
         except (OSError, msgspec.MsgspecError, KeyError) as error:
             raise StorageError(f"cannot load {self._path}: {error}") from error
         for name, token in contents.tokens.items():
-            cached = self.named.get(name)
+            cached = self.by_name.get(name)
             if cached is not None and cached.digest == token.digest:
                 token.used_ns, token.used_from = cached.used_ns, cached.used_from
-        self._use(contents.tokens)
+        self._set_tokens(contents.tokens)
         self._stamp = stamp
 
     def add(
@@ -151,13 +151,13 @@ class Tokens:
             ends_ns=ends_ns,
         )
         with self._changing():
-            self._replace({**self.named, name: token})
+            self._replace({**self.by_name, name: token})
         return text
 
     def remove(self, name: str) -> None:
         """Remove a token, so that it no longer authenticates. Raises `StorageError`."""
         with self._changing():
-            self._replace({other: token for other, token in self.named.items() if other != name})
+            self._replace({other: token for other, token in self.by_name.items() if other != name})
 
     def revoke(self, user: str, role: Role | None) -> list[str]:
         """Remove the tokens of `user` that exceed `role`, or all if it is None. Return their names.
@@ -167,18 +167,18 @@ class Tokens:
         with self._changing():
             revoked = [
                 name
-                for name, token in self.named.items()
+                for name, token in self.by_name.items()
                 if user in self.creators(token) and (role is None or Role.of(token.role) > role)
             ]
             if revoked:
-                self._replace({name: token for name, token in self.named.items() if name not in revoked})
+                self._replace({name: token for name, token in self.by_name.items() if name not in revoked})
         return revoked
 
     def save(self) -> None:
         """Save the last-use times if they have changed. Raises `StorageError`."""
         if self._is_unsaved:
             with self._changing():
-                self._replace(self.named)
+                self._replace(self.by_name)
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
@@ -202,8 +202,8 @@ class Tokens:
         data = msgspec.json.format(msgspec.json.encode(_File(tokens=tokens)), indent=2) + b"\n"
         replace_file(RealFileSystem(), self._path, data, mode=0o600)
         give_to_owner(self._path)
-        self._use(tokens)
+        self._set_tokens(tokens)
         self._stamp = self._stamp_now()
 
-    def _use(self, tokens: dict[str, Token]) -> None:
-        self.named, self._names = tokens, {token.digest: name for name, token in tokens.items()}
+    def _set_tokens(self, tokens: dict[str, Token]) -> None:
+        self.by_name, self._names = tokens, {token.digest: name for name, token in tokens.items()}

@@ -12,26 +12,26 @@ from typing import Any, Final, Literal
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.config.document_maps import DocumentMaps
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.documents import load_document_map
 from gateway.config.files import MAIN_FILE
-from gateway.config.maps import Given, Maps, load_map
+from gateway.config.maps import Maps, RawData, load_map
 from gateway.core.document import Document
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
 from gateway.core.quality import Quality, describe
 from gateway.core.role import Role
-from gateway.pipeline.maps.document_cases import PatientsOfCase, faults_of_cases
-from gateway.pipeline.maps.seen import seen
-from gateway.pipeline.maps.trial import run_cases, try_map, untested
+from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
+from gateway.pipeline.maps.document_cases import PatientsOfCase, document_case_failures
+from gateway.pipeline.maps.final_values import final_readings
 from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.descriptions import display_value
 from gateway.pipeline.plan.documents import document_translator
+from gateway.pipeline.plan.dry_run import DryRun
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.rehearsal import Rehearsal
-from gateway.pipeline.plan.words import shown
 
 Kind = Literal["device", "document"]
 _EXPECTED: Final = "bytes in hexadecimal, such as '4366 3334', or numbers from 0 to 65535"
@@ -121,7 +121,7 @@ class TranslationResource:
 
     def __init__(self, config_dir: Path, *, compiled: Callable[[], Compiled], worker: Worker) -> None:
         """`config_dir` is the configuration directory, which can contain custom maps."""
-        self._home: Final = config_dir
+        self._config_dir: Final = config_dir
         self._compiled: Final = compiled
         self._worker: Final = worker
 
@@ -131,11 +131,11 @@ class TranslationResource:
         def route(
             method: str, path: str, work: Callable[[Request], object], summary: str, **more: Any
         ) -> Route:
-            async def handle(request: Request) -> Answer:
+            async def handle(request: Request) -> Response:
                 try:
-                    return answer(await self._worker.run(lambda: work(request)))
+                    return json_response(await self._worker.run(lambda: work(request)))
                 except (ConfigError, ValueError) as error:
-                    raise Refused(422, str(error)) from None
+                    raise ApiError(422, str(error)) from None
 
             return Route(method=method, path=path, role=Role.ENGINEER, handle=handle, summary=summary, **more)
 
@@ -172,17 +172,17 @@ class TranslationResource:
 
     def _maps(self, _request: Request) -> list[MapView]:
         return [
-            *self._listed("device", self._device_maps()),
-            *self._listed("document", self._document_maps()),
+            *self._list_entries("device", self._device_maps()),
+            *self._list_entries("document", self._document_maps()),
         ]
 
     def _device_maps(self) -> Mapping[str, Path]:
-        return Maps.of_site(self._home / MAIN_FILE, kinds().maps).paths
+        return Maps.of_site(self._config_dir / MAIN_FILE, kinds().maps).paths
 
     def _document_maps(self) -> Mapping[str, Path]:
-        return DocumentMaps(self._home, kinds().maps).paths
+        return DocumentMaps(self._config_dir, kinds().maps).paths
 
-    def _listed(self, kind: Kind, paths: Mapping[str, Path]) -> Iterator[MapView]:
+    def _list_entries(self, kind: Kind, paths: Mapping[str, Path]) -> Iterator[MapView]:
         for name, path in paths.items():
             about, cases, error_text = "", 0, ""
             try:
@@ -194,20 +194,20 @@ class TranslationResource:
                     about, cases = f"documents of type {document.read.type}", len(document.cases)
             except ConfigError as error:
                 error_text = str(error).splitlines()[0]
-            is_own = path.is_relative_to(self._home)
+            is_own = path.is_relative_to(self._config_dir)
             yield MapView(name=name, kind=kind, about=about, is_own=is_own, cases=cases, fault=error_text)
 
     def _cases(self, request: Request) -> CasesView:
         name = request.variables["name"]
         if (path := self._device_maps().get(name)) is not None:
-            dry_run = try_map(load_map(path))
+            dry_run = compile_test_map(load_map(path))
             failures = [str(failure) for failure in run_cases(dry_run)]
-            count, missing = len(dry_run.map.cases), untested(dry_run)
+            count, missing = len(dry_run.map.cases), untested_tags(dry_run)
         elif (path := self._document_maps().get(name)) is not None:
-            count, failures = faults_of_cases(path)
+            count, failures = document_case_failures(path)
             missing = []
         else:
-            raise Refused(404, f"there is no map {name:.100}")
+            raise ApiError(404, f"there is no map {name:.100}")
         return CasesView(name=name, cases=count, faults=tuple(failures), untested=tuple(missing))
 
     # Translations
@@ -215,26 +215,28 @@ class TranslationResource:
     def _registers(self, request: Request) -> Reading:
         body = request.json(Registers)
         if not body.given or bool(body.map) == bool(body.device):
-            raise Refused(400, "expected `given`, and either `map` or `device`")
-        registers: dict[str | int, Given] = {address: _data(data) for address, data in body.given.items()}
+            raise ApiError(400, "expected `given`, and either `map` or `device`")
+        registers: dict[str | int, RawData] = {
+            address: _parse_registers(data) for address, data in body.given.items()
+        }
         if body.device:
             return self._by_device(body.device, registers)
         path = self._device_maps().get(body.map)
         if path is None:
-            raise Refused(404, f"there is no map {body.map:.100}")
-        dry_run = try_map(load_map(path))
-        readings = seen(dry_run.by, dry_run.cases.read_case(dry_run.parts, registers))
+            raise ApiError(404, f"there is no map {body.map:.100}")
+        dry_run = compile_test_map(load_map(path))
+        readings = final_readings(dry_run.by, dry_run.cases.read_case(dry_run.parts, registers))
         tags = dry_run.device.tags
         return Reading(
             tags=tuple([_reading(tags[tag].point, *readings[tag]) for tag in tags if tag in readings])
         )
 
-    def _by_device(self, device: str, registers: Mapping[str | int, Given]) -> Reading:
+    def _by_device(self, device: str, registers: Mapping[str | int, RawData]) -> Reading:
         compiled = self._compiled()
         spec = compiled.site.devices.get(device)
         if spec is None:
-            raise Refused(404, f"there is no device {device:.100}")
-        played = Rehearsal(compiled).played([{device: dict(registers)}])
+            raise ApiError(404, f"there is no device {device:.100}")
+        played = DryRun(compiled).run_scans([{device: dict(registers)}])
         readings = played.readings
         return Reading(
             tags=tuple(
@@ -250,15 +252,15 @@ class TranslationResource:
 
     def _message(self, request: Request) -> DriverWrite:
         body = request.json(Incoming)
-        write = Rehearsal(self._compiled()).written(body.uplink, body.topic, body.payload.encode())
+        write = DryRun(self._compiled()).run_command(body.uplink, body.topic, body.payload.encode())
         sent = tuple([frame.hex(" ").upper() for frame in write.sent])
-        return DriverWrite(tag=f"{write.device}/{write.tag}", value=shown(write.value), sent=sent)
+        return DriverWrite(tag=f"{write.device}/{write.tag}", value=display_value(write.value), sent=sent)
 
     def _document(self, request: Request) -> Sequence[MessageView]:
         body = request.json(GivenDocument)
         path = self._document_maps().get(body.map)
         if path is None:
-            raise Refused(404, f"there is no document map {body.map:.100}")
+            raise ApiError(404, f"there is no document map {body.map:.100}")
         site = self._compiled().site
         translator = document_translator(
             load_document_map(path),
@@ -277,8 +279,8 @@ class TranslationResource:
         ]
 
 
-def _data(data: str | list[int]) -> Given:
-    """Parse hexadecimal bytes or a list of 16-bit numbers. Raises `Refused` if they are invalid."""
+def _parse_registers(data: str | list[int]) -> RawData:
+    """Parse hexadecimal bytes or a list of 16-bit numbers. Raises `ApiError` if they are invalid."""
     try:
         if isinstance(data, str):
             return bytes.fromhex(data.replace("0x", "").replace(",", " "))
@@ -286,13 +288,13 @@ def _data(data: str | list[int]) -> Given:
             return tuple(data)
     except ValueError:
         pass
-    raise Refused(400, f"found {str(data)!r:.100}, expected {_EXPECTED}", expected=_EXPECTED)
+    raise ApiError(400, f"found {str(data)!r:.100}, expected {_EXPECTED}", expected=_EXPECTED)
 
 
 def _reading(point: Any, value: Value, quality: Quality) -> TagReading:
     return TagReading(
         tag=point.tag,
-        value=shown(value),
+        value=display_value(value),
         unit=point.unit,
         description=point.description,
         quality=describe(quality),

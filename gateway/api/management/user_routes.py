@@ -10,12 +10,12 @@ import msgspec
 
 from gateway.api.management.accounts import Accounts
 from gateway.api.management.sessions import Sessions
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.api.users.store import Account, plain_name
+from gateway.api.users.store import Account, normalise_name
 from gateway.core.role import Role
 
-RoleWord = Literal["viewer", "operator", "engineer", "administrator"]
+RoleName = Literal["viewer", "operator", "engineer", "administrator"]
 
 
 class UserView(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,14 +32,14 @@ class NewUser(msgspec.Struct, frozen=True, kw_only=True):
     """A user to create."""
 
     name: str
-    role: RoleWord
+    role: RoleName
     password: str
 
 
 class UserChange(msgspec.Struct, frozen=True, kw_only=True):
     """Changes to a user. A new password ends the user's sessions."""
 
-    role: RoleWord | None = None
+    role: RoleName | None = None
     password: str | None = None
     reads_documents: bool | None = None
 
@@ -96,24 +96,24 @@ class UserRoutes:
             ),
         )
 
-    async def _list(self, _request: Request) -> Answer:
-        counts = Counter(session.user for session in self._sessions.listed())
-        accounts = (await self._accounts.now()).values()
+    async def _list(self, _request: Request) -> Response:
+        counts = Counter(session.user for session in self._sessions.active())
+        accounts = (await self._accounts.current()).values()
         views = [_view(account, sessions=counts[account.name]) for account in accounts]
-        return answer(sorted(views, key=lambda view: view.name.casefold()))
+        return json_response(sorted(views, key=lambda view: view.name.casefold()))
 
-    async def _add(self, request: Request) -> Answer:
+    async def _add(self, request: Request) -> Response:
         new, store = request.json(NewUser), self._accounts.store
-        role, name = Role.of(new.role), plain_name(new.name)
+        role, name = Role.of(new.role), normalise_name(new.name)
         await self._accounts.change(
             request.caller, "add-user", f"{name} as {new.role}", lambda: store.add(name, role, new.password)
         )
         return await self._view(name, 201)
 
-    async def _change(self, request: Request) -> Answer:
+    async def _change(self, request: Request) -> Response:
         name, change, store = request.variables["name"], request.json(UserChange), self._accounts.store
         if change == UserChange():
-            raise Refused(400, "the request contains no change", expected="role, password, reads_documents")
+            raise ApiError(400, "the request contains no change", expected="role, password, reads_documents")
         if change.role is not None:
             role = Role.of(change.role)
             await self._accounts.change(
@@ -122,7 +122,7 @@ class UserRoutes:
                 f"{name} to {change.role}",
                 lambda: store.set_role(name, role, keeps_administrator=True),
             )
-            await self._revoke(request.caller, plain_name(name), role)
+            await self._revoke(request.caller, normalise_name(name), role)
         if (password := change.password) is not None:
             await self._accounts.change(
                 request.caller, "change-password", name, lambda: store.set_password(name, password)
@@ -132,20 +132,20 @@ class UserRoutes:
                 request.caller,
                 "allow-documents" if is_allowed else "forbid-documents",
                 name,
-                lambda: store.let_read_documents(name, is_allowed=is_allowed),
+                lambda: store.set_reads_documents(name, is_allowed=is_allowed),
             )
         return await self._view(name, 200)
 
-    async def _remove(self, request: Request) -> Answer:
+    async def _remove(self, request: Request) -> Response:
         name, store = request.variables["name"], self._accounts.store
         await self._accounts.change(
             request.caller, "remove-user", name, lambda: store.remove(name, keeps_administrator=True)
         )
-        await self._revoke(request.caller, plain_name(name), None)
-        return Answer(204, b"")
+        await self._revoke(request.caller, normalise_name(name), None)
+        return Response(204, b"")
 
-    async def _view(self, name: str, code: int) -> Answer:
-        return answer(_view((await self._accounts.now())[plain_name(name)], sessions=0), code)
+    async def _view(self, name: str, code: int) -> Response:
+        return json_response(_view((await self._accounts.current())[normalise_name(name)], sessions=0), code)
 
 
 def _view(account: Account, *, sessions: int) -> UserView:

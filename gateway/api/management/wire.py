@@ -20,14 +20,16 @@ from gateway.core.fullness import TableLoad
 VERSION: Final = 1
 FRAME_BYTES_MAX: Final = 64 << 20  # a catalogue of 100,000 tags takes about 20 MB
 _LENGTH_BYTES: Final = 4
-NEXT: Final = "Gateway-Next"  # header of a reply with one chunk of a file: the offset of the next chunk
+NEXT_CHUNK_HEADER: Final = (
+    "Gateway-Next"  # header of a reply with one chunk of a file: the offset of the next chunk
+)
 
 Column: TypeAlias = "int | list[int | None] | None"
 # bytes are sent as hexadecimal text, structures as JSON
 PlainValue: TypeAlias = "bool | int | float | str | None"
 
 
-class Ask(msgspec.Struct, frozen=True, array_like=True, tag=0):
+class WireRequest(msgspec.Struct, frozen=True, array_like=True, tag=0):
     """An API request from a client that is logged in or is logging in. `path` is relative to `/api/v1`."""
 
     number: int
@@ -56,13 +58,13 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag=1):
     headers: tuple[tuple[str, str], ...] = ()
 
 
-class GiveUp(msgspec.Struct, frozen=True, array_like=True, tag=2):
+class CancelRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """Cancels the request with this number: its response is no longer awaited."""
 
     number: int
 
 
-class Follow(msgspec.Struct, frozen=True, array_like=True, tag=3):
+class TagSubscription(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """Subscribes to or unsubscribes from tags.
 
     A subscriber gets the catalogue, then all values, then changes.
@@ -162,7 +164,7 @@ class ConsoleState(msgspec.Struct, frozen=True, array_like=True, tag=8):
     fault: str = ""  # the error, if the console is not listening
 
 
-class AlarmTally(msgspec.Struct, frozen=True, array_like=True, tag=9):
+class AlarmCounts(msgspec.Struct, frozen=True, array_like=True, tag=9):
     """Alarm counts, excluding alarms that operators have silenced. Sent whenever they change."""
 
     active: int
@@ -324,7 +326,7 @@ class StorageState(msgspec.Struct, frozen=True, array_like=True, tag=11):
     tables: tuple[TableLoad, ...] = ()  # usage of the tables that clients of any protocol can fill
 
 
-class AccessNote(msgspec.Struct, frozen=True, array_like=True, tag=12):
+class AccessEvent(msgspec.Struct, frozen=True, array_like=True, tag=12):
     """An audit event: the storage platform granted or denied access to an application."""
 
     application: str  # if access was denied, the name that it claimed
@@ -343,24 +345,24 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 Message: TypeAlias = (
-    Ask
+    WireRequest
     | Reply
-    | GiveUp
-    | Follow
+    | CancelRequest
+    | TagSubscription
     | Changes
     | Welcome
     | Tags
     | Settings
     | ConsoleState
-    | AlarmTally
+    | AlarmCounts
     | StorageSettings
     | StorageState
-    | AccessNote
+    | AccessEvent
 )
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-def frame_of(message: Message) -> bytes:
+def encode_frame(message: Message) -> bytes:
     """Encode a message as a length-prefixed frame."""
     data = _encode(message)
     return len(data).to_bytes(_LENGTH_BYTES, "big") + data

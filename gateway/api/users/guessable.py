@@ -28,20 +28,20 @@ _PADDING_MAX: Final = 6  # longer padding of digits and symbols counts as a pass
 _REPEATED: Final = re.compile(r"(.{1,4}?)\1+", re.DOTALL)
 
 
-def folded(text: str) -> str:
+def fold_text(text: str) -> str:
     """Return the form in which texts that differ only in case or character width are equal."""
     return unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", text).casefold())
 
 
 def why_guessable(password: str, *, user: str) -> str:
     """Return what makes a password easy to guess, without quoting it, or "" if nothing does."""
-    text = folded(password)
+    text = fold_text(password)
     if _REPEATED.fullmatch(text) or any(text in row or text[::-1] in row for row in _SEQUENCES):
         return "is a simple sequence or repetition"
     stem = text.strip(_PADDING)
     stems = {text, stem} if len(text) - len(stem) <= _PADDING_MAX else {text}
     stems |= {stem[: len(stem) // 2] for stem in stems if stem == stem[: len(stem) // 2] * 2}
     stems |= {re.sub(r"[ _.-]", "", stem).translate(_LOOKALIKES) for stem in stems}
-    if folded(user) in stems:
+    if fold_text(user) in stems:
         return "is based on the user's name"
     return "is among the most common passwords" if stems & _WORDS else ""

@@ -21,31 +21,31 @@ PASSES: Final = 2
 _SALT_BYTES: Final = 16
 _HASH_BYTES: Final = 32
 # process-wide, so that a flood of logins uses only 19 MiB and one core
-_ONE_AT_A_TIME: Final = threading.Lock()
+_HASH_LOCK: Final = threading.Lock()
 
 
-def hashed(password: str) -> str:
+def hash_password(password: str) -> str:
     """Hash a password and return the result as a PHC string."""
-    with _ONE_AT_A_TIME:
-        return _argon2id(secrets.token_bytes(_SALT_BYTES)).derive_phc_encoded(_plain(password))
+    with _HASH_LOCK:
+        return _argon2id(secrets.token_bytes(_SALT_BYTES)).derive_phc_encoded(_normalise(password))
 
 
-def is_password(password: str, stored_hash: str) -> bool:
+def verify_password(password: str, stored_hash: str) -> bool:
     """Return whether `password` matches the stored hash. An empty hash fails, but takes the same time."""
-    with _ONE_AT_A_TIME:
+    with _HASH_LOCK:
         if stored_hash.startswith("scrypt$"):
-            return _is_scrypt(password, stored_hash)
+            return _verify_scrypt(password, stored_hash)
         if not stored_hash:
-            _argon2id(bytes(_SALT_BYTES)).derive(_plain(password))
+            _argon2id(bytes(_SALT_BYTES)).derive(_normalise(password))
             return False
         try:
-            Argon2id.verify_phc_encoded(_plain(password), stored_hash)
+            Argon2id.verify_phc_encoded(_normalise(password), stored_hash)
         except InvalidKey:
             return False
         return True
 
 
-def is_outdated(stored_hash: str) -> bool:
+def needs_rehash(stored_hash: str) -> bool:
     """Return whether a hash uses an old algorithm or old parameters and should be replaced at login."""
     return not stored_hash.startswith(f"$argon2id$v=19$m={MEMORY_KIB},t={PASSES},p=1$")
 
@@ -54,15 +54,15 @@ def _argon2id(salt: bytes) -> Argon2id:
     return Argon2id(salt=salt, length=_HASH_BYTES, iterations=PASSES, lanes=1, memory_cost=MEMORY_KIB)
 
 
-def _plain(password: str) -> bytes:
+def _normalise(password: str) -> bytes:
     """Encode a password in Unicode form NFC, so that it does not matter how accents were typed."""
     return unicodedata.normalize("NFC", password).encode(errors="replace")
 
 
-def _is_scrypt(password: str, stored_hash: str) -> bool:
+def _verify_scrypt(password: str, stored_hash: str) -> bool:
     """Verify a password against a legacy hash of the form `scrypt$cost$salt$hash`."""
     _, cost, salt, digest = stored_hash.split("$")
     computed = hashlib.scrypt(
-        _plain(password), salt=base64.b64decode(salt), n=int(cost), r=8, p=1, maxmem=64 << 20
+        _normalise(password), salt=base64.b64decode(salt), n=int(cost), r=8, p=1, maxmem=64 << 20
     )
     return hmac.compare_digest(computed, base64.b64decode(digest))

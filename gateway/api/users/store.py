@@ -16,14 +16,14 @@ from zlib import crc32
 
 import msgspec
 
-from gateway.api.users.guessable import folded, why_guessable
-from gateway.api.users.passwords import hashed, is_outdated, is_password
+from gateway.api.users.guessable import fold_text, why_guessable
+from gateway.api.users.passwords import hash_password, needs_rehash, verify_password
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
+from gateway.disk.atomic_file import give_to_owner, replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import give_to_owner, replace_file
 
-__all__ = ["FILE", "Account", "Role", "User", "UserStore", "UsersError", "plain_name"]
+__all__ = ["FILE", "Account", "Role", "User", "UserStore", "UsersError", "normalise_name"]
 
 _log = logging.getLogger("gateway.users")
 
@@ -54,15 +54,15 @@ class UsersError(GatewayError):
     """The user file cannot be used, or a change to it is not possible."""
 
 
-class UnfitText(UsersError):
+class InvalidCredentialError(UsersError):
     """A user name or password does not meet the requirements."""
 
 
-class UnknownUser(UsersError):
+class UnknownUserError(UsersError):
     """There is no user with the given name."""
 
 
-class Conflict(UsersError):
+class UserConflictError(UsersError):
     """The change conflicts with the existing users."""
 
 
@@ -124,20 +124,20 @@ class UserStore:
 
         Return None for a wrong name or a wrong password; both cases take the same time.
         """
-        users, name = self.read(), plain_name(name)
+        users, name = self.read(), normalise_name(name)
         user = users.get(name)
         if user is None or not user.password:
-            is_password(password, _stand_in(users, name))
+            verify_password(password, _decoy_hash(users, name))
             return None
-        if not is_password(password, user.password):
+        if not verify_password(password, user.password):
             return None
-        if is_outdated(user.password):
-            self._keep_anew(name, user, password)
+        if needs_rehash(user.password):
+            self._rehash(name, user, password)
         return _account(name, user)
 
-    def _keep_anew(self, name: str, user: User, password: str) -> None:
+    def _rehash(self, name: str, user: User, password: str) -> None:
         """Hash a password again with the current parameters. If the write fails, the old hash stays valid."""
-        new = hashed(password)
+        new = hash_password(password)
 
         def change(users: dict[str, User]) -> None:
             if users.get(name) == user:
@@ -160,37 +160,43 @@ class UserStore:
 
     def add(self, name: str, role: Role, password: str | None = None) -> None:
         """Add a user. Without a password, the user cannot log in yet."""
-        normalised = plain_name(name)
+        normalised = normalise_name(name)
         if not normalised or len(normalised) > NAME_MAX or not normalised.isprintable():
-            raise UnfitText(f"found {name!r:.100} as a name, expected 1 to {NAME_MAX} characters")
-        password_hash = "" if password is None else _checked(password, normalised)
+            raise InvalidCredentialError(
+                f"found {name!r:.100} as a name, expected 1 to {NAME_MAX} characters"
+            )
+        password_hash = "" if password is None else _validate_and_hash(password, normalised)
 
         def change(users: dict[str, User]) -> None:
             if normalised in users:
-                raise Conflict(f"user {normalised} already exists: use gateway user password, role or remove")
+                raise UserConflictError(
+                    f"user {normalised} already exists: use gateway user password, role or remove"
+                )
             _check_distinct(users, normalised)
             if len(users) >= USERS_MAX:
-                raise Conflict(f"too many users: the limit is {USERS_MAX}")
+                raise UserConflictError(f"too many users: the limit is {USERS_MAX}")
             users[normalised] = User(role=role.word, password=password_hash, key=_new_key())
 
         self._change(change)
 
-    def admit(self, name: str, role: Role) -> None:
+    def upsert_external(self, name: str, role: Role) -> None:
         """Add or update a user whom an identity provider has authenticated, with the role that it assigns."""
-        normalised = plain_name(name)
+        normalised = normalise_name(name)
         if not normalised or len(normalised) > NAME_MAX or not normalised.isprintable():
-            raise UnfitText(f"found {name!r:.100} as a name, expected 1 to {NAME_MAX} characters")
+            raise InvalidCredentialError(
+                f"found {name!r:.100} as a name, expected 1 to {NAME_MAX} characters"
+            )
 
         def change(users: dict[str, User]) -> None:
             existing = users.get(normalised)
             if existing is not None and not existing.is_external:
-                raise Conflict(
+                raise UserConflictError(
                     f"{normalised} is already a local user of this gateway and must log in locally"
                 )
             if existing is None:
                 _check_distinct(users, normalised)
             if existing is None and len(users) >= USERS_MAX:
-                raise Conflict(f"too many users: the limit is {USERS_MAX}")
+                raise UserConflictError(f"too many users: the limit is {USERS_MAX}")
             user = existing or User(role=role.word, key=_new_key(), is_external=True)
             users[normalised] = msgspec.structs.replace(user, role=role.word)
 
@@ -203,26 +209,28 @@ class UserStore:
         """
 
         def change(users: dict[str, User]) -> None:
-            users[plain_name(name)] = msgspec.structs.replace(_find(users, name), role=role.word)
+            users[normalise_name(name)] = msgspec.structs.replace(_find(users, name), role=role.word)
 
         self._change(change, keeps_administrator=keeps_administrator)
 
-    def let_read_documents(self, name: str, *, is_allowed: bool) -> None:
+    def set_reads_documents(self, name: str, *, is_allowed: bool) -> None:
         """Set whether the user can view document content, with immediate effect."""
 
         def change(users: dict[str, User]) -> None:
             user = _find(users, name)
-            users[plain_name(name)] = msgspec.structs.replace(user, reads_documents=is_allowed)
+            users[normalise_name(name)] = msgspec.structs.replace(user, reads_documents=is_allowed)
 
         self._change(change)
 
     def set_password(self, name: str, password: str) -> None:
         """Change a user's password. Sessions that were opened with the old password end immediately."""
-        password_hash = _checked(password, plain_name(name))
+        password_hash = _validate_and_hash(password, normalise_name(name))
 
         def change(users: dict[str, User]) -> None:
             user = _find(users, name)
-            users[plain_name(name)] = msgspec.structs.replace(user, password=password_hash, key=_new_key())
+            users[normalise_name(name)] = msgspec.structs.replace(
+                user, password=password_hash, key=_new_key()
+            )
 
         self._change(change)
 
@@ -235,10 +243,10 @@ class UserStore:
                 (user_name for user_name, user in users.items() if digest in user.certificates), None
             )
             if owner is not None:
-                raise Conflict(f"this certificate already belongs to {owner}")
+                raise UserConflictError(f"this certificate already belongs to {owner}")
             user = _find(users, name)
             certificates = (*user.certificates, digest)
-            users[plain_name(name)] = msgspec.structs.replace(user, certificates=certificates)
+            users[normalise_name(name)] = msgspec.structs.replace(user, certificates=certificates)
 
         self._change(change)
 
@@ -247,7 +255,7 @@ class UserStore:
 
         def change(users: dict[str, User]) -> None:
             _find(users, name)
-            del users[plain_name(name)]
+            del users[normalise_name(name)]
 
         self._change(change, keeps_administrator=keeps_administrator)
 
@@ -261,7 +269,7 @@ class UserStore:
                 users = self.read()
                 change(users)
                 if keeps_administrator and not any(map(is_administrator, users.values())):
-                    raise Conflict(
+                    raise UserConflictError(
                         "this would leave the gateway without an administrator: add another one first"
                     )
                 data = msgspec.json.format(msgspec.json.encode(_Stored(users=users)), indent=2) + b"\n"
@@ -286,10 +294,10 @@ def locked(directory: Path) -> Iterator[None]:
 
 
 def _find(users: dict[str, User], name: str) -> User:
-    user = users.get(plain_name(name))
+    user = users.get(normalise_name(name))
     if user is None:
         names = ", ".join(sorted(users)[:10])
-        raise UnknownUser(f"there is no user {name!r:.100}{names and f', but {names}'}")
+        raise UnknownUserError(f"there is no user {name!r:.100}{names and f', but {names}'}")
     return user
 
 
@@ -321,30 +329,30 @@ def _role_of(name: str, user: User) -> Role:
         raise ValueError(f"{name} has the role {user.role!r}, expected one of {names}") from None
 
 
-def plain_name(text: str) -> str:
+def normalise_name(text: str) -> str:
     """Normalise a user name: convert it to Unicode form NFC and strip surrounding whitespace."""
     return unicodedata.normalize("NFC", text).strip()
 
 
 def _check_distinct(users: Mapping[str, User], name: str) -> None:
     """Reject a new name that readers of the audit log could confuse with an existing one."""
-    key = folded(name)
-    if similar := next((existing for existing in users if folded(existing) == key), None):
-        raise Conflict(f"{name} is too similar to the existing user {similar}: choose another name")
+    key = fold_text(name)
+    if similar := next((existing for existing in users if fold_text(existing) == key), None):
+        raise UserConflictError(f"{name} is too similar to the existing user {similar}: choose another name")
 
 
-def _checked(password: str, name: str) -> str:
+def _validate_and_hash(password: str, name: str) -> str:
     if not PASSWORD_MIN <= len(password) <= PASSWORD_MAX:
         problem = f"found a password of {len(password)} characters"
-        raise UnfitText(f"{problem}, expected {PASSWORD_MIN} to {PASSWORD_MAX}")
+        raise InvalidCredentialError(f"{problem}, expected {PASSWORD_MIN} to {PASSWORD_MAX}")
     if reason := why_guessable(password, user=name):
-        raise UnfitText(
+        raise InvalidCredentialError(
             f"found a password that {reason}, expected one that is hard to guess: use several words"
         )
-    return hashed(password)
+    return hash_password(password)
 
 
-def _stand_in(users: Mapping[str, User], name: str) -> str:
+def _decoy_hash(users: Mapping[str, User], name: str) -> str:
     """Return a decoy hash to verify for an unknown user, so that the login takes as long as
     for a real one.
     """

@@ -24,7 +24,7 @@ Tls: TypeAlias = ssl.SSLContext | None
 OpenTls: TypeAlias = Callable[[LinkSpec, M], tuple[Tls, Iterable[Problem]]]
 """A function that returns a link's TLS context and any problems with its certificates."""
 
-_CALLED: Final = {"key_file": "key", "serial": "line"}
+_OPTION_NAMES: Final = {"key_file": "key", "serial": "line"}
 """Link keys whose command-line option has a different name."""
 
 
@@ -60,13 +60,13 @@ def link_of_options(
     except ValidationError as error:
         detail = error.errors(include_url=False)[0]
         raise click.UsageError(f"{_option(detail['loc'])}{detail['msg']}") from None
-    _refuse(link.problems())
+    _raise_first_problem(link.problems())
     context, problems = open_tls(LinkSpec(name="device", driver=driver, model=link, path=()), link)
-    _refuse(problems)
+    _raise_first_problem(problems)
     return link, context
 
 
-def _refuse(problems: Iterable[Problem]) -> None:
+def _raise_first_problem(problems: Iterable[Problem]) -> None:
     for problem in problems:
         raise click.UsageError(f"{_option(problem.path)}found {problem.found}, expected {problem.expected}")
 
@@ -75,10 +75,10 @@ def _option(path: tuple[str | int, ...]) -> str:
     if not path:
         return ""
     key = str(path[0])
-    return f"--{_CALLED.get(key, key).replace('_', '-')}: "
+    return f"--{_OPTION_NAMES.get(key, key).replace('_', '-')}: "
 
 
-def is_meant(request: str, *, is_sure: bool, effect: str = "this changes the device") -> bool:
+def confirm_request(request: str, *, is_sure: bool, effect: str = "this changes the device") -> bool:
     """Prompt the user to confirm a request that changes a device, unless `is_sure`.
 
     Raises `click.UsageError` if standard input is not a terminal.
@@ -90,7 +90,7 @@ def is_meant(request: str, *, is_sure: bool, effect: str = "this changes the dev
     return click.confirm(f"{request}. Send it?")
 
 
-def shown(value: Value) -> str:
+def format_value(value: Value) -> str:
     """Format a value for the probe's output."""
     if value is None:
         return "-"

@@ -14,7 +14,7 @@ from typing import Final
 from rich.console import Console
 from rich.live import Live
 
-from gateway.aio.lines_in import on_lines
+from gateway.aio.stdin_lines import on_lines
 from gateway.terminal.text import echo
 
 DRAW_S: Final = 0.25
@@ -27,14 +27,14 @@ class Prompt:
 
     def __init__(self, on_line: Callable[[str], None]) -> None:
         self.typed = ""
-        self._take: Final = on_line
+        self._on_line: Final = on_line
 
     def feed(self, text: str) -> None:
         """Process typed characters, and pass each completed line to the callback."""
         for character in text:
             if character in _ENTER:
                 line, self.typed = self.typed, ""
-                self._take(line)
+                self._on_line(line)
             elif character in _BACK:
                 self.typed = self.typed[:-1]
             elif character == _ERASE_LINE:
@@ -44,7 +44,7 @@ class Prompt:
 
 
 @contextlib.contextmanager
-def typing(prompt: Prompt) -> Iterator[None]:
+def cbreak_input(prompt: Prompt) -> Iterator[None]:
     """Put the terminal in cbreak mode, without echo, and feed typed characters to `prompt`."""
     fd, loop = sys.stdin.fileno(), asyncio.get_running_loop()
     before = termios.tcgetattr(fd)
@@ -72,13 +72,13 @@ async def show(
     with contextlib.ExitStack() as stack:
         live = stack.enter_context(Live(console=console, auto_refresh=False, vertical_overflow="crop"))
         if has_input:
-            stack.enter_context(typing(prompt))
+            stack.enter_context(cbreak_input(prompt))
         while True:
             live.update(draw(prompt.typed if has_input else None), refresh=True)  # type: ignore[arg-type]  # `draw` returns a renderable
             await asyncio.sleep(DRAW_S)
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     """Print a line and flush it immediately."""
     echo(text)
     with contextlib.suppress(OSError, ValueError):

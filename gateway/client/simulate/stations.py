@@ -11,16 +11,16 @@ from typing import Final, Protocol
 import msgspec
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.lines_in import on_lines
 from gateway.aio.logs import set_up_logs
 from gateway.aio.loop import run as run_loop
 from gateway.aio.process import on_stop_signal
+from gateway.aio.stdin_lines import on_lines
 from gateway.aio.waiting import wait_at_most
-from gateway.client.simulate.moving import MovingValues, Server
-from gateway.client.simulate.near import near
-from gateway.client.simulate.screen import say
+from gateway.client.simulate.local_address import local_address
+from gateway.client.simulate.screen import print_line
+from gateway.client.simulate.simulated_server import Server, SimulatedValues
 from gateway.client.simulate.site import SimulatedSite
-from gateway.client.simulate.typed import read_value_for
+from gateway.client.simulate.typed_values import read_value_for
 from gateway.config.load import load
 from gateway.config.scalars import choice
 from gateway.config.site import LinkSpec, Site
@@ -38,7 +38,7 @@ class Simulator(Protocol):
 
     def make(
         self, site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
-    ) -> tuple[Server, MovingValues, str]:
+    ) -> tuple[Server, SimulatedValues, str]:
         """Return the server for one link's stations, their simulated values, and their names for display."""
         ...
 
@@ -47,7 +47,7 @@ class Stations(msgspec.Struct, frozen=True):
     """The server of one link and its simulated values. `names` lists the stations for display."""
 
     server: Server
-    values: MovingValues
+    values: SimulatedValues
     names: str
 
 
@@ -71,7 +71,9 @@ def run_stations(
             *simulator.make(
                 site,
                 spec,
-                listen=_place(spec, port, number) if listen is None else _behind(listen, number),
+                listen=_listen_address(spec, port, number)
+                if listen is None
+                else _offset_port(listen, number),
                 seed=seed,
                 every_ns=every_ns,
                 clock=clock,
@@ -86,7 +88,7 @@ def run_stations(
 async def serve_stations(
     plant: SimulatedSite,
     kind: str,
-    make: Callable[..., tuple[Server, MovingValues, str]],
+    make: Callable[..., tuple[Server, SimulatedValues, str]],
     *,
     has_events: bool,
 ) -> None:
@@ -112,7 +114,7 @@ async def serve_stations(
 
 def address_of(link: LinkSpec) -> HostPort:
     """Return the link's configured address. Raises `ConfigError` unless it is an unprivileged local port."""
-    address = near(getattr(link.model, "host", None))
+    address = local_address(getattr(link.model, "host", None))
     if address is None:
         raise ConfigError(
             f"link {link.name}: found {link.model.peer()}, expected a port above 1023 on 127.0.0.1"
@@ -133,13 +135,13 @@ def _links(site: Site, kind: str, only: str | None) -> list[LinkSpec]:
     return chosen
 
 
-def _place(spec: LinkSpec, port: int, number: int) -> HostPort:
+def _listen_address(spec: LinkSpec, port: int, number: int) -> HostPort:
     """Return the link's configured address if it is local, otherwise the default port plus `number`."""
     host = getattr(spec.model, "host", None)
-    return near(host) or _behind(HostPort("127.0.0.1", port), number)
+    return local_address(host) or _offset_port(HostPort("127.0.0.1", port), number)
 
 
-def _behind(first: HostPort, number: int) -> HostPort:
+def _offset_port(first: HostPort, number: int) -> HostPort:
     return msgspec.structs.replace(first, port=first.port + number if first.port else 0)
 
 
@@ -156,12 +158,14 @@ async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
         await wait_at_most(for_s, stop)
         for task in tasks:
             task.cancel()
-    say(f"{sum(stations.server.requests for stations in served)} requests")
+    print_line(f"{sum(stations.server.requests for stations in served)} requests")
     return 0
 
 
 def _ready(stations: Stations) -> None:
-    say(f"listening on {stations.server.address} for link {stations.server.name}, stations {stations.names}")
+    print_line(
+        f"listening on {stations.server.address} for link {stations.server.name}, stations {stations.names}"
+    )
 
 
 def _execute(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None:
@@ -172,21 +176,21 @@ def _execute(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None
         stop.set()
         return
     if verb not in {"set", "release"}:
-        say(f"found {verb!r}, expected {HELP}")
+        print_line(f"found {verb!r}, expected {HELP}")
         return
     values = next((stations.values for stations in served if stations.values.has(name)), None)
     if values is None:
         names = [tag for stations in served for tag in stations.values.names]
-        say(f"found no {name!r}, expected {choice(name, names)}")
+        print_line(f"found no {name!r}, expected {choice(name, names)}")
         return
     try:
         values.release(name) if verb == "release" else values.hold(
             name, read_value_for(values.type_of(name), text.strip())
         )
     except ValueError as error:
-        say(str(error))
+        print_line(str(error))
     else:
-        say(
+        print_line(
             f"{name} is simulated again"
             if verb == "release"
             else f"{name} = {text.strip()}, until `release {name}`"

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.algorithm import Fold
+from gateway.cluster.algorithm import LogReplay
 from gateway.cluster.consensus.paxos import messages
 from gateway.cluster.consensus.paxos.multi import MultiPaxos
 from gateway.cluster.consensus.paxos.settings import Settings
@@ -29,7 +29,7 @@ class PaxosAlgorithm:
         """Return the initial state into which the log is replayed."""
         return Saved(members, window=self.settings.window)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> MultiPaxos:
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> MultiPaxos:
         """Create the Multi-Paxos strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return MultiPaxos(node, fold, self.settings, seed=seed, now_ns=now_ns)

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.algorithm import Fold
+from gateway.cluster.algorithm import LogReplay
 from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.pbft.messages import Sealed
 from gateway.cluster.consensus.pbft.pbft import Pbft
@@ -33,7 +33,7 @@ class PbftAlgorithm:
         """Return the initial state into which the log is replayed."""
         return Saved(members, window=self.settings.window)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Pbft:  # noqa: ARG002 - not random
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> Pbft:  # noqa: ARG002 - not random
         """Create the PBFT strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return Pbft(node, fold, self.settings, self.keys, wall_ms=self._wall_ms, now_ns=now_ns)

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.algorithm import Fold
+from gateway.cluster.algorithm import LogReplay
 from gateway.cluster.consensus.raft import messages
 from gateway.cluster.consensus.raft.raft import Raft
 from gateway.cluster.consensus.raft.saved import Promise, Saved
@@ -29,7 +29,7 @@ class RaftAlgorithm:
         """Return the initial state into which the log is replayed."""
         return Saved(members, memory_bytes_max=self.settings.memory_bytes)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Raft:
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> Raft:
         """Create the Raft strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return Raft(node, fold, self.settings, seed=seed, now_ns=now_ns)

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.algorithm import Fold
+from gateway.cluster.algorithm import LogReplay
 from gateway.cluster.consensus.strategy import Members, NodeId, Record
 from gateway.cluster.consensus.zab import messages
 from gateway.cluster.consensus.zab.saved import Saved
@@ -29,7 +29,7 @@ class ZabAlgorithm:
         """Return the initial state into which the log is replayed."""
         return Saved(members, memory_bytes_max=self.settings.memory_bytes)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Zab:
+    def start(self, node: NodeId, fold: LogReplay, *, seed: int, now_ns: int) -> Zab:
         """Create the Zab strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return Zab(node, fold, self.settings, seed=seed, now_ns=now_ns)

@@ -36,28 +36,28 @@ class FileCopies:
         self.exchange: Final = exchange
         self.worker: Final = worker
         self.sieve: Final = Sieve(0)
-        self.trouble = ""  # why the last upload or download failed
+        self.last_error = ""  # why the last upload or download failed
         self._bytes_max: Final = bytes_max
-        self._beside: Final = beside
+        self._member_contents: Final = beside
         self._held: Final[dict[str, int]] = {}  # hold count by digest
         self._fetching: Final[dict[str, asyncio.Task[None]]] = {}
 
-    def begin(self, existing: Mapping[str, os.stat_result]) -> None:
+    def register_existing(self, existing: Mapping[str, os.stat_result]) -> None:
         """Register the files that are already in the directory."""
         for digest, stat in existing.items():
-            self._note(FileReference(digest, stat.st_size))
+            self._register(FileReference(digest, stat.st_size))
 
-    def _note(self, reference: FileReference) -> None:
+    def _register(self, reference: FileReference) -> None:
         entry = self.sieve.put(reference.digest.encode(), reference.size, 0)
         entry.is_held |= reference.digest in self._held
 
-    async def make_room(self) -> None:
+    async def evict(self) -> None:
         """Evict files until the cache is within its size limit.
 
         Readers that have opened a file are unaffected.
         """
         self.sieve.bytes_max = max(0, self._bytes_max())
-        for digest in self.sieve.make_room():
+        for digest in self.sieve.evict():
             await self.worker.run(lambda digest=digest: self.contents.remove(digest.decode()))  # type: ignore[misc]  # mypy does not infer it
 
     def hold(self, reference: FileReference) -> None:
@@ -66,7 +66,7 @@ class FileCopies:
         if (entry := self.sieve.get(reference.digest.encode())) is not None:
             entry.is_held = True
 
-    def is_here(self, reference: FileReference) -> bool:
+    def is_cached(self, reference: FileReference) -> bool:
         """Return whether a file is cached."""
         return self.sieve.get(reference.digest.encode()) is not None
 
@@ -80,7 +80,7 @@ class FileCopies:
 
     async def deliver(self, reference: FileReference) -> None:
         """Upload a file until a majority of the members has it. Raises `NoAnswer` or `StorageError`."""
-        member_contents = self._beside
+        member_contents = self._member_contents
         self.hold(reference)
         try:
             if member_contents is not None:
@@ -94,12 +94,12 @@ class FileCopies:
 
         The code that sets its key uploads it. Raises `GatewayError` if it is too large.
         """
-        self._note(reference)
+        self._register(reference)
         if reference.size > self._bytes_max():
-            await self.make_room()
+            await self.evict()
             raise GatewayError(f"found {reference.size} bytes, expected at most the cache's `max` size")
 
-    async def have(self, reference: FileReference) -> None:
+    async def ensure_local(self, reference: FileReference) -> None:
         """Ensure that an intact copy is cached. Raises `NoAnswer` or `StorageError`."""
         entry = self.sieve.get(reference.digest.encode())
         if entry is None or not await self._is_intact(reference):
@@ -117,14 +117,14 @@ class FileCopies:
         """Return whether the copy exists and matches its digest. A damaged copy is deleted."""
 
         def delete(digest: str) -> None:
-            with self.contents.told():
+            with self.contents.wrap_errors():
                 self.contents.path(digest).with_suffix(DAMAGED).unlink()
 
         return await self.worker.run(lambda: CheckedContents(self.contents, delete).verify(reference.digest))
 
     async def _fetch(self, reference: FileReference) -> None:
         try:
-            member_contents = self._beside
+            member_contents = self._member_contents
             if (
                 member_contents is not None
                 and await self.worker.run(lambda: member_contents.size(reference.digest)) is not None
@@ -132,7 +132,7 @@ class FileCopies:
                 await self.worker.run(lambda: member_contents.link(reference.digest, self.contents))
             if not await self._is_intact(reference):
                 await self.exchange.fetch(reference)
-            self._note(reference)
+            self._register(reference)
         finally:
             del self._fetching[reference.digest]
 
@@ -142,7 +142,7 @@ class FileCopies:
             task.cancel()
         self.exchange.close()
 
-    async def forget_old(self, oldest_s: int) -> None:
+    async def evict_unused(self, oldest_s: int) -> None:
         """Evict the files that have not been used since `oldest_s`."""
         entries = {entry.key.decode(): entry for entry in self.sieve}
 
@@ -161,4 +161,4 @@ class FileCopies:
 
         for digest in await self.worker.run(old):
             self.sieve.remove(digest.encode())
-        await self.make_room()
+        await self.evict()

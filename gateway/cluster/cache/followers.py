@@ -15,14 +15,14 @@ Watch: TypeAlias = Callable[[bytes, bytes, int], AsyncGenerator[Update, None]]
 """A function that starts a watch from (first key, end key, first revision)."""
 
 
-class Followers:
+class WatchPool:
     """A pool of watches on one `ClusterClient`. They end when it closes."""
 
     def __init__(self, watch: Watch) -> None:
         self._watch: Final = watch
         self._idle: Final[dict[tuple[bytes, bytes, int], AsyncGenerator[Update, None]]] = {}
 
-    async def hear(self, first: bytes, end: bytes, *, after: int) -> Update:
+    async def next_update(self, first: bytes, end: bytes, *, after: int) -> Update:
         """Return the next update, which may have no changes.
 
         Raises the same errors as `ClusterClient.watch`.

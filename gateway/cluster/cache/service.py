@@ -17,25 +17,25 @@ from gateway.cluster.api import (
     Applied,
     ChangesView,
     ClusterRequest,
-    Interest,
     KeysView,
     KeyView,
-    text_of,
+    WatchRequest,
+    decode_text,
 )
 from gateway.cluster.cache.config import CacheSection, MemberCache
-from gateway.cluster.cache.file import CacheFile, Copy
+from gateway.cluster.cache.file import CachedValue, CacheFile
 from gateway.cluster.cache.file_copies import FileCopies
-from gateway.cluster.cache.store import CachedStore, Settings, Unreached
+from gateway.cluster.cache.store import CachedStore, Settings, StoreUnreachableError
 from gateway.cluster.client import ClusterClient, Compacted, end_of
 from gateway.cluster.contents import Contents
-from gateway.cluster.embedded.birth import DIRECTORY
 from gateway.cluster.embedded.changes import view_of
-from gateway.cluster.embedded.tls import MemberTls, tls_of
+from gateway.cluster.embedded.member_record import DIRECTORY
+from gateway.cluster.embedded.tls import MemberTls, load_tls
 from gateway.cluster.file_api import ClusterFiles
 from gateway.cluster.file_exchange import FileExchange
 from gateway.cluster.link import open_link
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.wire.changes import first_of
+from gateway.cluster.wire.changes import prefix_start
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind, ComponentState
@@ -48,7 +48,7 @@ from gateway.pipeline.views.source import ClusterView, MemberView
 T = TypeVar("T")
 TASK: Final = "cache"
 FILE: Final = "cache"
-PATIENCE_S: Final = 5.0  # timeout for requests to the members
+TIMEOUT_S: Final = 5.0  # timeout for requests to the members
 SIZE: Final = Bound(
     noun="cache",
     unit="bytes",
@@ -82,7 +82,7 @@ class CacheService(Service[CacheSection]):
     ) -> None:
         """`home` is the configuration directory."""
         self._filesystem: Final = filesystem
-        self._home: Final = home
+        self._config_dir: Final = home
         self._state: Final = state
         self._clock: Final = clock
         self._supervisor: Final = supervisor
@@ -93,14 +93,14 @@ class CacheService(Service[CacheSection]):
 
     async def start(self, section: CacheSection) -> None:
         """Start the cache. Raises `ConfigError` if the certificates are unusable."""
-        self._begin(section, self._made(section))
+        self._start_store(section, self._create_store(section))
 
-    def _begin(self, section: CacheSection, store: CachedStore) -> None:
+    def _start_store(self, section: CacheSection, store: CachedStore) -> None:
         self._section, self._store = section, store
         self._supervisor.spawn(TASK, store.run)
 
-    def _made(self, section: CacheSection) -> CachedStore:
-        self._tls = tls_of(section, self._home)
+    def _create_store(self, section: CacheSection) -> CachedStore:
+        self._tls = load_tls(section, self._config_dir)
         tls = None if self._tls is None else self._tls.client
         addresses = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
         worker = Worker("cache-files")
@@ -123,7 +123,7 @@ class CacheService(Service[CacheSection]):
         )
         return CachedStore(
             lambda: ClusterClient(
-                section.cluster, addresses, clock=self._clock, tls=tls, patience_s=PATIENCE_S
+                section.cluster, addresses, clock=self._clock, tls=tls, patience_s=TIMEOUT_S
             ),
             CacheFile(self._state / FILE),
             Settings(
@@ -143,9 +143,9 @@ class CacheService(Service[CacheSection]):
         On `ConfigError`, the old cache keeps running.
         """
         if section != self._section:
-            store = self._made(section)
+            store = self._create_store(section)
             await self.stop()
-            self._begin(section, store)
+            self._start_store(section, store)
         elif self._tls is not None:
             self._tls.renew()
         return True
@@ -162,7 +162,7 @@ class CacheService(Service[CacheSection]):
         return CacheView(
             cluster=self._section.cluster,
             is_reached=store.is_fresh,
-            reason="" if store.is_fresh else store.trouble,
+            reason="" if store.is_fresh else store.last_error,
             keys=len(store.sieve),
             bytes=store.sieve.size + self._files.sieve.size,
             files=len(self._files.sieve),
@@ -189,11 +189,11 @@ class CacheService(Service[CacheSection]):
 
     def health(self) -> ServiceHealth:
         """Return the cache's warnings. It never fails, because cached values remain readable."""
-        view, disk = self.status(), self._store.disk_trouble
+        view, disk = self.status(), self._store.disk_error
         warnings = [f"cannot write the cache of the store of {view.cluster}: {disk}"] if disk else []
-        if self._files.trouble:
-            warnings.append(f"file transfer failed: {self._files.trouble}")
-        if damaged_path := self._store.set_aside:
+        if self._files.last_error:
+            warnings.append(f"file transfer failed: {self._files.last_error}")
+        if damaged_path := self._store.damaged_path:
             warnings.append(
                 f"the cache database was damaged and was renamed to {damaged_path}: its queued changes will "
                 "not be sent"
@@ -259,19 +259,19 @@ class CacheService(Service[CacheSection]):
             refused(409, f"this gateway is not a cluster member: run {request.action} on a member")
             return
 
-        self._answer(actions[request.action](request), done, refused)
+        self._respond(actions[request.action](request), done, refused)
 
     def follow(
         self,
-        interest: Interest,
+        interest: WatchRequest,
         *,
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],
     ) -> None:
         """Wait for the next changes, and report them through one of the callbacks."""
-        self._answer(self._changes(interest), done, refused)
+        self._respond(self._changes(interest), done, refused)
 
-    def _answer(
+    def _respond(
         self,
         work: Coroutine[Any, Any, T],
         done: Callable[[T], None],
@@ -282,7 +282,7 @@ class CacheService(Service[CacheSection]):
                 result = await work
             except Compacted as error:
                 on_rejected(410, str(error))
-            except (Unreached, StorageError) as error:
+            except (StoreUnreachableError, StorageError) as error:
                 on_rejected(503, str(error))
             except GatewayError as error:
                 on_rejected(400, str(error))
@@ -294,9 +294,9 @@ class CacheService(Service[CacheSection]):
 
         self._supervisor.launch("cache request", respond())
 
-    async def _changes(self, interest: Interest) -> ChangesView:
+    async def _changes(self, interest: WatchRequest) -> ChangesView:
         key = interest.key.encode()
-        first, end = (first_of(key), end_of(key)) if interest.is_prefix else (key, b"")
+        first, end = (prefix_start(key), end_of(key)) if interest.is_prefix else (key, b"")
         update = await self._store.changes(first, end, after=interest.after)
         return ChangesView(
             revision=update.revision, changes=tuple([view_of(change) for change in update.changes])
@@ -322,8 +322,8 @@ def _counter(name: str, text: str, count: int) -> Family:
     return Family(name=name, help=text, kind="counter", samples=(Sample(count),))
 
 
-def _view(copy: Copy, age_s: float, *, is_exact: bool = False) -> KeyView:
-    value = None if copy.value is None else text_of(copy.value, is_exact=is_exact)
+def _view(copy: CachedValue, age_s: float, *, is_exact: bool = False) -> KeyView:
+    value = None if copy.value is None else decode_text(copy.value, is_exact=is_exact)
     return KeyView(
         key=copy.key.decode(errors="backslashreplace"),
         value=value,

@@ -78,7 +78,7 @@ class Sieve:
         else:
             entry.older.newer = entry.newer
 
-    def make_room(self) -> list[bytes]:
+    def evict(self) -> list[bytes]:
         """Evict entries until the size is within the limit, and return their keys."""
         evicted_keys: list[bytes] = []
         passed = 0  # entries skipped since the last eviction

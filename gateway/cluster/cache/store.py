@@ -18,14 +18,14 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.cluster.cache.file import CacheFile, Copy, KnownRevision, PendingChange
+from gateway.cluster.cache.file import CachedValue, CacheFile, PendingChange, SyncedRevision
 from gateway.cluster.cache.file_copies import FileCopies
-from gateway.cluster.cache.followers import Followers
+from gateway.cluster.cache.followers import WatchPool
 from gateway.cluster.cache.sieve import Entry, Sieve
-from gateway.cluster.cache.waiting import WaitingChanges
-from gateway.cluster.client import Compacted, Found, NoAnswer, Update, end_of
-from gateway.cluster.wire.changes import first_of
-from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, problem_of
+from gateway.cluster.cache.write_queue import WriteQueue
+from gateway.cluster.client import Compacted, NoAnswer, RangeResult, Update, end_of
+from gateway.cluster.wire.changes import prefix_start
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, operation_error
 from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
@@ -34,7 +34,7 @@ _log = logging.getLogger("gateway.cache")
 
 T = TypeVar("T")
 FRESH_NS: Final = 5_000_000_000  # without an update from a member for this long, cached values may be stale
-PAUSE_S: Final = 1.0  # delay before a retry
+RETRY_DELAY_S: Final = 1.0  # delay before a retry
 SWEEP_S: Final = 600.0  # interval for evicting unused keys
 WAITING_MAX: Final = 10_000  # limit on queued changes
 
@@ -42,7 +42,7 @@ WAITING_MAX: Final = 10_000  # limit on queued changes
 class Client(Protocol):
     """The part of `ClusterClient` that the cache uses."""
 
-    async def look(self, first: bytes, end: bytes = b"") -> Found:
+    async def look(self, first: bytes, end: bytes = b"") -> RangeResult:
         """Read one key or a range of keys, with the revision."""
         ...
 
@@ -55,14 +55,14 @@ class Client(Protocol):
         ...
 
 
-class Unreached(GatewayError):
+class StoreUnreachableError(GatewayError):
     """The request needs the store, and no member is reachable."""
 
 
-class Answer(msgspec.Struct, frozen=True):
+class CacheResult(msgspec.Struct, frozen=True):
     """A key's value as it was `age_s` seconds ago."""
 
-    copy: Copy
+    copy: CachedValue
     age_s: float = 0.0
 
 
@@ -96,21 +96,21 @@ class CachedStore:
         self._clock: Final = clock
         self._in_thread: Final = worker.run
         self.sieve: Final = Sieve(settings.bytes_max)
-        self._changes: Final = WaitingChanges(files, self._written)
+        self._changes: Final = WriteQueue(files, self._written)
         self.waiting: Final = self._changes.newest
         # the files that pinned keys refer to, by key
         self._pinned_files: Final[dict[bytes, FileReference]] = {}
-        self._fetching: Final[dict[bytes, asyncio.Task[Copy]]] = {}
+        self._fetching: Final[dict[bytes, asyncio.Task[CachedValue]]] = {}
         # changes that arrived while the same key was being fetched
-        self._newer: Final[dict[bytes, Copy]] = {}
+        self._newer: Final[dict[bytes, CachedValue]] = {}
         self._client: Client | None = None
-        self._followers: Followers | None = None
-        self._heard_ns = 0
+        self._watch_pool: WatchPool | None = None
+        self._confirmed_ns = 0
         self.revision = 0  # all changes up to this revision have been received
-        self._doubted_ns = 0  # when the values without a revision were last known to be current
-        self.trouble = "no member has been reached yet"
-        self.disk_trouble = ""  # why the last disk operation failed
-        self._is_told = False  # whether a connection failure has been logged since the start
+        self._stale_since_ns = 0  # when the values without a revision were last known to be current
+        self.last_error = "no member has been reached yet"
+        self.disk_error = ""  # why the last disk operation failed
+        self._is_error_logged = False  # whether a connection failure has been logged since the start
         self.hits = self.misses = 0
 
     @property
@@ -119,27 +119,29 @@ class CachedStore:
         return self._changes.completed
 
     @property
-    def set_aside(self) -> str:
+    def damaged_path(self) -> str:
         """The path of the renamed damaged database with its queued changes, or an empty string."""
-        return str(self._file.set_aside or "")
+        return str(self._file.damaged_path or "")
 
     @property
     def is_fresh(self) -> bool:
         """Whether the cache is connected and up to date with the store."""
-        since_ns = self._clock.monotonic_ns() - self._heard_ns
-        return self._client is not None and not self.trouble and since_ns < FRESH_NS
+        since_ns = self._clock.monotonic_ns() - self._confirmed_ns
+        return self._client is not None and not self.last_error and since_ns < FRESH_NS
 
     # Reading and writing
 
-    async def get(self, key: bytes) -> Answer:
-        """Return a key's value and its age. Raises `Unreached`, or `GatewayError` for an invalid key."""
+    async def get(self, key: bytes) -> CacheResult:
+        """Return a key's value and its age. Raises `StoreUnreachableError`, or `GatewayError` for an invalid
+        key.
+        """
         waiting, entry = self.waiting.get(key), self.sieve.get(key)
         if waiting is not None:
-            return Answer(Copy(key, waiting.value, 0))
+            return CacheResult(CachedValue(key, waiting.value, 0))
         if entry is None or not entry.revision or not self.is_fresh:
             try:
-                fetched = Answer(await self._fetch(key))
-            except Unreached:
+                fetched = CacheResult(await self._fetch(key))
+            except StoreUnreachableError:
                 if entry is None:
                     raise
             else:
@@ -147,105 +149,114 @@ class CachedStore:
                 return fetched
         cached = await self._on_disk(lambda: self._file.read(key))
         if cached is None:  # evicted in the meantime
-            return Answer(await self._fetch(key))
+            return CacheResult(await self._fetch(key))
         entry.is_visited = True
         self.hits += 1
-        return Answer(cached, self._age_s(entry))
+        return CacheResult(cached, self._age_s(entry))
 
-    async def find(self, prefix: bytes) -> tuple[Sequence[Copy], float, bool]:
+    async def find(self, prefix: bytes) -> tuple[Sequence[CachedValue], float, bool]:
         """Return the values of the keys with a prefix, their age in seconds, and whether the list is
         complete.
         """
-        first, end = first_of(prefix), end_of(prefix)
+        first, end = prefix_start(prefix), end_of(prefix)
         try:
-            result = await self._ask(lambda client: client.look(first, end))
-        except Unreached:
+            result = await self._request(lambda client: client.look(first, end))
+        except StoreUnreachableError:
             copies = await self._on_disk(lambda: self._file.read_range(first, end, 1000)) or []
             age_s, is_all = self._age_s(), any(prefix.startswith(pinned) for pinned in self.settings.pinned)
         else:
-            copies = [Copy(entry.key, entry.value, entry.revision) for entry in result.held]
-            await self._keep(copies, known_as_of=result.revision)
+            copies = [CachedValue(entry.key, entry.value, entry.revision) for entry in result.held]
+            await self._store_values(copies, known_as_of=result.revision)
             age_s, is_all = 0.0, result.is_all
         by_key = {copy.key: copy for copy in copies}
         for key, change in self.waiting.items():
             if key.startswith(prefix):
-                by_key[key] = Copy(key, change.value, 0)
+                by_key[key] = CachedValue(key, change.value, 0)
         return [by_key[key] for key in sorted(by_key) if by_key[key].value is not None], age_s, is_all
 
     async def changes(self, first: bytes, end: bytes, *, after: int | None) -> Update:
         """Return the next update for a key range, which may have no changes. See `ClusterClient.watch`.
 
-        Raises `Unreached`, or `Compacted` if the revision is too old.
+        Raises `StoreUnreachableError`, or `Compacted` if the revision is too old.
         """
-        if self._followers is None:
-            raise Unreached(f"the store is unreachable: {self.trouble}")
+        if self._watch_pool is None:
+            raise StoreUnreachableError(f"the store is unreachable: {self.last_error}")
         try:
-            return await self._followers.hear(first, end, after=self.revision if after is None else after)
+            return await self._watch_pool.next_update(
+                first, end, after=self.revision if after is None else after
+            )
         except NoAnswer as error:
-            raise Unreached(str(error)) from error
+            raise StoreUnreachableError(str(error)) from error
 
     async def change(self, key: bytes, value: bytes | None) -> int:
         """Set a key, or delete it if `value` is None.
 
         Return the revision, or 0 if the change is queued on disk.
 
-        Raises `Unreached` if the store is unreachable in write-through mode, or if the queue is full.
+        Raises `StoreUnreachableError` if the store is unreachable in write-through mode, or if the queue is
+        full.
         """
         operation: Operation = Delete(key) if value is None else Put(key, value)
-        if problem := problem_of(operation):
+        if problem := operation_error(operation):
             raise GatewayError(problem)
         reference = FileReference.of(value)
         if not self.settings.is_back:
             if self.files is not None and reference is not None:
                 files = self.files
-                await self._ask(lambda _: files.deliver(reference))
+                await self._request(lambda _: files.deliver(reference))
             unknown = "; it is unknown whether the change was applied"
-            outcome = await self._ask(lambda client: client.change(operation), unknown)
-            await self._keep([Copy(key, value, outcome.revision)], known_as_of=outcome.revision)
+            outcome = await self._request(lambda client: client.change(operation), unknown)
+            await self._store_values(
+                [CachedValue(key, value, outcome.revision)], known_as_of=outcome.revision
+            )
             return outcome.revision
         waiting = list(self._changes)
         if len(waiting) >= WAITING_MAX:
-            raise Unreached(f"the write queue is full with {WAITING_MAX} changes: {self.trouble}")
+            raise StoreUnreachableError(
+                f"the write queue is full with {WAITING_MAX} changes: {self.last_error}"
+            )
         size = sum([_size_of(change.key, change.value) for change in waiting])
         if size + _size_of(key, value) > self.settings.bytes_max:
-            raise Unreached(f"the write queue has reached `max` with {size} bytes of changes: {self.trouble}")
+            raise StoreUnreachableError(
+                f"the write queue has reached `max` with {size} bytes of changes: {self.last_error}"
+            )
         self._changes.hold(value)
-        self._changes.add(await self._in_thread(lambda: self._file.wait(key, value)))
+        self._changes.add(await self._in_thread(lambda: self._file.enqueue(key, value)))
         return 0
 
     async def _written(self, change: PendingChange, revision: int) -> None:
         if revision:
-            await self._keep([Copy(change.key, change.value, revision)], known_as_of=revision)
-        await self._on_disk(partial(self._file.written, change))
+            await self._store_values([CachedValue(change.key, change.value, revision)], known_as_of=revision)
+        await self._on_disk(partial(self._file.mark_written, change))
 
-    async def _ask(self, request: Callable[[Client], Awaitable[T]], unknown: str = "") -> T:
+    async def _request(self, request: Callable[[Client], Awaitable[T]], unknown: str = "") -> T:
         if self._client is None:
-            raise Unreached(f"the store is unreachable: {self.trouble}")
+            raise StoreUnreachableError(f"the store is unreachable: {self.last_error}")
         try:
             return await request(self._client)
         except NoAnswer as error:
-            raise Unreached(f"{error}{unknown}") from error
+            raise StoreUnreachableError(f"{error}{unknown}") from error
 
-    async def _fetch(self, key: bytes) -> Copy:
+    async def _fetch(self, key: bytes) -> CachedValue:
         """Fetch a key from the store. Concurrent calls share one request."""
         task = self._fetching.get(key)
         if task is None:
             task = self._fetching[key] = asyncio.ensure_future(self._fetch_once(key))
-            task.add_done_callback(partial(self._fetched, key))
+            task.add_done_callback(partial(self._on_fetch_done, key))
         return await asyncio.shield(task)
 
-    def _fetched(self, key: bytes, task: asyncio.Task[Copy]) -> None:
+    def _on_fetch_done(self, key: bytes, task: asyncio.Task[CachedValue]) -> None:
         del self._fetching[key]
         if not task.cancelled():
             task.exception()  # mark the exception as retrieved, in case no caller is still waiting
 
-    async def _fetch_once(self, key: bytes) -> Copy:
+    async def _fetch_once(self, key: bytes) -> CachedValue:
         try:
-            result = await self._ask(lambda client: client.look(key))
-            copy = Copy(key, result.held[0].value if result.held else None, result.revision)
+            result = await self._request(lambda client: client.look(key))
+            copy = CachedValue(key, result.held[0].value if result.held else None, result.revision)
             newer = self._newer.get(key)
             copy = copy if newer is None or newer.revision <= copy.revision else newer
-            await self._keep([copy], known_as_of=copy.revision)
+            await self._store_values([copy], known_as_of=copy.revision)
             return copy
         finally:
             self._newer.pop(key, None)
@@ -255,15 +266,15 @@ class CachedStore:
         fresh.
         """
         if entry is not None and not entry.revision:
-            return (self._clock.monotonic_ns() - self._doubted_ns) / 1e9
-        return 0.0 if self.is_fresh else (self._clock.monotonic_ns() - self._heard_ns) / 1e9
+            return (self._clock.monotonic_ns() - self._stale_since_ns) / 1e9
+        return 0.0 if self.is_fresh else (self._clock.monotonic_ns() - self._confirmed_ns) / 1e9
 
     # Caching
 
     def _is_pinned(self, key: bytes) -> bool:
         return key.startswith(self.settings.pinned)
 
-    async def _keep(self, copies: Iterable[Copy], *, known_as_of: int) -> None:
+    async def _store_values(self, copies: Iterable[CachedValue], *, known_as_of: int) -> None:
         """Cache the given values, unless newer ones are already cached."""
         fresh = []
         for copy in copies:
@@ -276,15 +287,15 @@ class CachedStore:
             if entry.is_held and self.files is not None:
                 self._pin(self.files, copy)
             fresh.append(copy)
-        evicted = self.sieve.make_room()
-        if await self._note([copy for copy in fresh if self.sieve.get(copy.key) is not None], evicted):
+        evicted = self.sieve.evict()
+        if await self._persist([copy for copy in fresh if self.sieve.get(copy.key) is not None], evicted):
             return
         for copy in fresh:
             entry = self.sieve.get(copy.key)
             if entry is not None and entry.revision == known_as_of:
                 self.sieve.remove(copy.key)
 
-    def _pin(self, files: FileCopies, copy: Copy) -> None:
+    def _pin(self, files: FileCopies, copy: CachedValue) -> None:
         before, reference = self._pinned_files.pop(copy.key, None), FileReference.of(copy.value)
         if reference is not None:
             self._pinned_files[copy.key] = reference
@@ -292,9 +303,9 @@ class CachedStore:
         if before is not None:
             files.release(before)
 
-    async def _note(self, copies: Sequence[Copy] = (), gone: Sequence[bytes] = ()) -> bool:
+    async def _persist(self, copies: Sequence[CachedValue] = (), gone: Sequence[bytes] = ()) -> bool:
         now_s = self._now_s()
-        known_revision = KnownRevision(self.revision, now_s - int(self._age_s()))
+        known_revision = SyncedRevision(self.revision, now_s - int(self._age_s()))
 
         def write() -> bool:
             self._file.keep(copies, gone=gone, heard=known_revision, now_s=now_s)
@@ -310,11 +321,11 @@ class CachedStore:
         try:
             result = await self._in_thread(work)
         except StorageError as error:
-            if not self.disk_trouble:
+            if not self.disk_error:
                 _log.warning("cannot write the store cache to disk", extra={"reason": str(error)})
-            self.disk_trouble = str(error)
+            self.disk_error = str(error)
             return None
-        self.disk_trouble = ""
+        self.disk_error = ""
         return result
 
     def _now_s(self) -> int:
@@ -331,9 +342,9 @@ class CachedStore:
                     tasks.create_task(self._follow())
                     tasks.create_task(self._sweep())
                     if self.files is not None:
-                        tasks.create_task(self._fill(self.files))
+                        tasks.create_task(self._prefetch_pinned_files(self.files))
             finally:
-                await self._note()
+                await self._persist()
         finally:
             await self._in_thread(self._file.close)
             if self.files is not None:
@@ -344,15 +355,15 @@ class CachedStore:
             opened = await self._on_disk(self._file.open)
             if opened is not None:
                 break
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
         known_revision, copies, changes = opened
         if self.files is not None:
-            self.files.begin(await self._on_disk(self.files.contents.begin) or {})
-        if self.set_aside:
-            _log.warning("the store cache was damaged and has been reset", extra={"kept": self.set_aside})
+            self.files.register_existing(await self._on_disk(self.files.contents.scan) or {})
+        if self.damaged_path:
+            _log.warning("the store cache was damaged and has been reset", extra={"kept": self.damaged_path})
         self.revision = known_revision.revision
         since_s = max(0, self._now_s() - known_revision.at_s) if known_revision.at_s else 0
-        self._heard_ns = self._clock.monotonic_ns() - since_s * 1_000_000_000
+        self._confirmed_ns = self._clock.monotonic_ns() - since_s * 1_000_000_000
         for key, size, revision in copies:
             self.sieve.put(key, size, revision).is_held = self._is_pinned(key)
         for change in changes:
@@ -364,48 +375,48 @@ class CachedStore:
             try:
                 async with self._connect() as client:
                     self._client = client
-                    self._followers = Followers(
+                    self._watch_pool = WatchPool(
                         lambda first, end, revision: client.watch(first, end, from_revision=revision)
                     )
                     await self._catch_up(client)
-                    await until_one_ends(
+                    await run_until_first_completes(
                         self._changes.write(client, are_files=False),
                         self._changes.write(client, are_files=True),
-                        self._hear(client),
+                        self._apply_changes(client),
                     )
             except GatewayError as error:
-                if not self.trouble or not self._is_told:
+                if not self.last_error or not self._is_error_logged:
                     _log.warning("the cluster's store is unreachable", extra={"reason": str(error)})
-                self.trouble, self._is_told = str(error), True
+                self.last_error, self._is_error_logged = str(error), True
             finally:
-                self._client = self._followers = None
-            await asyncio.sleep(PAUSE_S)
+                self._client = self._watch_pool = None
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def _catch_up(self, client: Client) -> None:
         """Load the pinned keys, and determine the revision from which to watch."""
         if not self.revision:
             revision = (await client.look(b"\0")).revision
-            await self._in_thread(self._file.doubt)
+            await self._in_thread(self._file.mark_all_stale)
             for entry in self.sieve:
                 entry.revision = 0
-            self.revision, self._doubted_ns = revision, self._heard_ns
+            self.revision, self._stale_since_ns = revision, self._confirmed_ns
         for prefix in self.settings.pinned:
             first = prefix
             while True:
                 result = await client.look(first, end_of(prefix))
-                copies = [Copy(entry.key, entry.value, entry.revision) for entry in result.held]
-                await self._keep(copies, known_as_of=result.revision)
+                copies = [CachedValue(entry.key, entry.value, entry.revision) for entry in result.held]
+                await self._store_values(copies, known_as_of=result.revision)
                 if result.is_all or not copies:
                     break
                 first = copies[-1].key + b"\0"
             deleted = [
                 entry.key for entry in self.sieve if entry.key.startswith(prefix) and not entry.revision
             ]
-            await self._keep(
-                [Copy(key, None, result.revision) for key in deleted], known_as_of=result.revision
+            await self._store_values(
+                [CachedValue(key, None, result.revision) for key in deleted], known_as_of=result.revision
             )
 
-    async def _hear(self, client: Client) -> None:
+    async def _apply_changes(self, client: Client) -> None:
         """Apply the store's changes to the cache.
 
         If the revision is compacted, raise `Compacted` so that all values are fetched again.
@@ -413,13 +424,15 @@ class CachedStore:
         try:
             async for update in client.watch(b"\0", end_of(b""), from_revision=self.revision + 1):
                 updated = [
-                    Copy(change.key, None if change.item is None else change.item.value, change.revision)
+                    CachedValue(
+                        change.key, None if change.item is None else change.item.value, change.revision
+                    )
                     for change in update.changes
                     if self.sieve.get(change.key) is not None or self._is_pinned(change.key)
                 ]
                 self._newer.update(
                     {
-                        change.key: Copy(
+                        change.key: CachedValue(
                             change.key, None if change.item is None else change.item.value, change.revision
                         )
                         for change in update.changes
@@ -428,44 +441,46 @@ class CachedStore:
                 )
                 self.revision = update.revision
                 if updated:
-                    await self._keep(updated, known_as_of=update.revision)
+                    await self._store_values(updated, known_as_of=update.revision)
                 if not update.changes:  # the cache has caught up with the store
-                    if self.trouble:
+                    if self.last_error:
                         _log.info("the cluster's store is reachable", extra={"revision": self.revision})
-                    self._heard_ns, self.trouble = self._clock.monotonic_ns(), ""
+                    self._confirmed_ns, self.last_error = self._clock.monotonic_ns(), ""
         except Compacted:
             self.revision = 0
             raise
 
-    async def _fill(self, files: FileCopies) -> None:
+    async def _prefetch_pinned_files(self, files: FileCopies) -> None:
         """Prefetch the files that pinned keys refer to."""
         while True:
-            await asyncio.sleep(PAUSE_S)
-            missing = [reference for reference in self._pinned_files.values() if not files.is_here(reference)]
+            await asyncio.sleep(RETRY_DELAY_S)
+            missing = [
+                reference for reference in self._pinned_files.values() if not files.is_cached(reference)
+            ]
             for reference in missing if self.is_fresh else ():
                 try:
-                    await files.have(reference)
-                    await files.make_room()
-                    files.trouble = ""
+                    await files.ensure_local(reference)
+                    await files.evict()
+                    files.last_error = ""
                 except GatewayError as error:
-                    files.trouble = str(error)
+                    files.last_error = str(error)
 
     async def _sweep(self) -> None:
         """Periodically evict the keys that have not been used for `keep_s`."""
         while True:
             await asyncio.sleep(SWEEP_S)
-            await self._forget_old()
+            await self._evict_unused()
 
-    async def _forget_old(self) -> None:
+    async def _evict_unused(self) -> None:
         used = [entry.key for entry in self.sieve if entry.is_visited or entry.is_held]
         now_s = self._now_s()
         oldest_s = int(now_s - self.settings.keep_s)
         evicted = await self._on_disk(lambda: self._file.touch(used, now_s=now_s, oldest_s=oldest_s)) or []
         for key in evicted:
             self.sieve.remove(key)
-        await self._note(gone=evicted)
+        await self._persist(gone=evicted)
         if self.files is not None:
-            await self.files.forget_old(oldest_s)
+            await self.files.evict_unused(oldest_s)
 
 
 def _size_of(key: bytes, value: bytes | None) -> int:
@@ -473,7 +488,7 @@ def _size_of(key: bytes, value: bytes | None) -> int:
     return len(key) + len(value or b"") + (0 if reference is None else reference.size)
 
 
-async def until_one_ends(*works: Coroutine[None, None, None]) -> None:
+async def run_until_first_completes(*works: Coroutine[None, None, None]) -> None:
     """Run coroutines concurrently until the first one ends, then cancel the others.
 
     Re-raises its exception.

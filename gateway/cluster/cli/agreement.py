@@ -16,10 +16,10 @@ from gateway.terminal.control_options import state_option
 from gateway.terminal.text import echo, table
 
 if TYPE_CHECKING:
-    from gateway.cluster.storage.api.agreement import LeadView, SetAsideView
+    from gateway.cluster.storage.api.agreement import LeaderView, SetAsideView
 
 _STATE: Final = state_option()
-SILENT_S: Final = 20.0
+NO_CONTACT_S: Final = 20.0
 _CONFIRM: Final = 428
 
 
@@ -41,7 +41,7 @@ def settle(write: str | None, decision: Literal["write", "drop"] | None, state: 
         return
     if decision is None:
         raise click.UsageError("Missing argument 'DECISION': write or drop.")
-    echo(settle_write(write, decision, state))
+    echo(resolve_write(write, decision, state))
 
 
 @click.command(short_help="Show which site leads which keys.")
@@ -51,7 +51,7 @@ def leads(state: Path | None) -> None:
 
     Also lists the writes that are set aside at this site.
     """
-    for line in lead_lines(state):
+    for line in leadership_lines(state):
         echo(line)
 
 
@@ -75,7 +75,7 @@ def take_over(keys: str, state: Path | None, *, yes: bool) -> None:
             "Is that site off, or cut off from all clients that write there?", err=True
         )
 
-    echo(change_lead(keys, "take-over", state, confirm))
+    echo(change_leader(keys, "take-over", state, confirm))
 
 
 @click.command("give-back", short_help="Return leadership to the site named in the rule.")
@@ -86,7 +86,7 @@ def give_back(keys: str, state: Path | None) -> None:
 
     The transfer happens once that site has caught up. Run this at the current leading site.
     """
-    echo(change_lead(keys, "give-back", state, lambda _: False))
+    echo(change_leader(keys, "give-back", state, lambda _: False))
 
 
 @click.command(short_help="Reapply a write that a former leader set aside.")
@@ -99,7 +99,7 @@ def recover(key: str | None, state: Path | None, *, is_all: bool) -> None:
     The write goes through the current leading site and replaces the key's value. Run this at the site where
     `gateway cluster leads` lists the key.
     """
-    _settle_set_aside("recover", key, state, is_all=is_all)
+    _resolve_set_aside("recover", key, state, is_all=is_all)
 
 
 @click.command(short_help="Discard a write that a former leader set aside.")
@@ -111,16 +111,16 @@ def dismiss(key: str | None, state: Path | None, *, is_all: bool) -> None:
 
     The key keeps its current value.
     """
-    _settle_set_aside("dismiss", key, state, is_all=is_all)
+    _resolve_set_aside("dismiss", key, state, is_all=is_all)
 
 
-def _settle_set_aside(
+def _resolve_set_aside(
     do: Literal["recover", "dismiss"], key: str | None, state: Path | None, *, is_all: bool
 ) -> None:
 
     if bool(key) == is_all:
         raise click.UsageError("Specify either KEY or --all.")
-    echo(settle_set_aside(do, key or "", state))
+    echo(resolve_set_aside(do, key or "", state))
 
 
 COMMANDS: Final = (settle, leads, take_over, give_back, recover, dismiss)
@@ -130,11 +130,11 @@ def promises(state: Path | None) -> Iterator[str]:
     """Yield a line for each in-doubt write, and for each manual decision that differs from the
     other site's.
     """
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.agreement import PromisesView
-    from gateway.core.figures import rfc3339
+    from gateway.core.formatting import rfc3339
 
-    view = msgspec.json.decode(ask("GET", "/promises", state), type=PromisesView)
+    view = msgspec.json.decode(request_sites("GET", "/promises", state), type=PromisesView)
     if not view.promises and not view.conflicts:
         yield "no write is waiting for another site"
     if view.promises:
@@ -156,24 +156,24 @@ def promises(state: Path | None) -> Iterator[str]:
         )
 
 
-def settle_write(name: str, decision: Literal["write", "drop"], state: Path | None) -> str:
+def resolve_write(name: str, decision: Literal["write", "drop"], state: Path | None) -> str:
     """Apply or discard an in-doubt write, and return a message. Raises `GatewayError`."""
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.agreement import Settlement
-    from gateway.terminal.access_audit import written_down
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.access_audit import audited
+    from gateway.terminal.http_client import default_state_dir
 
-    with written_down(state or usual_state(), "settle-write", f"{name}: {decision}"):
-        ask("POST", "/promises", state, Settlement(name=name, do=decision))
+    with audited(state or default_state_dir(), "settle-write", f"{name}: {decision}"):
+        request_sites("POST", "/promises", state, Settlement(name=name, do=decision))
     return f"{name} was {'written' if decision == 'write' else 'dropped'} at this site"
 
 
-def lead_lines(state: Path | None) -> Iterator[str]:
+def leadership_lines(state: Path | None) -> Iterator[str]:
     """Yield a line for each rule with a leading site, and for each set-aside write."""
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.agreement import LeadsView
 
-    view = msgspec.json.decode(ask("GET", "/leads", state), type=LeadsView)
+    view = msgspec.json.decode(request_sites("GET", "/leads", state), type=LeadsView)
     if not view.leads:
         yield "no rule has a leading site"
     else:
@@ -207,17 +207,19 @@ def _set_aside_line(write: SetAsideView) -> str:
     )
 
 
-def settle_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | None) -> str:
+def resolve_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | None) -> str:
     """Recover or dismiss a key, or all keys if `key` is empty. Raises `GatewayError` if some are left."""
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.agreement import SetAsideChange, SetAsideOutcome
-    from gateway.terminal.access_audit import written_down
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.access_audit import audited
+    from gateway.terminal.http_client import default_state_dir
 
     request, done = SetAsideChange(do=do, key=key, is_all=not key), 0
-    with written_down(state or usual_state(), f"{do}-write", key or "all keys"):
+    with audited(state or default_state_dir(), f"{do}-write", key or "all keys"):
         while True:
-            outcome = msgspec.json.decode(ask("POST", "/set-aside", state, request), type=SetAsideOutcome)
+            outcome = msgspec.json.decode(
+                request_sites("POST", "/set-aside", state, request), type=SetAsideOutcome
+            )
             done += outcome.done
             if not outcome.left or not outcome.done:
                 break
@@ -228,14 +230,14 @@ def settle_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | 
     return text
 
 
-def _state(lead: LeadView) -> str:
+def _state(lead: LeaderView) -> str:
     if lead.awaited:
         return f"writes wait until this site is compared with {' and '.join(lead.awaited)}"
     if lead.is_own:
         return "this site is the leader"
     if lead.is_paused:
         return f"paused: {lead.site} runs an older release or has a different rule"
-    if lead.silent_s > SILENT_S:
+    if lead.silent_s > NO_CONTACT_S:
         return f"no contact with {lead.site} for {lead.silent_s:.0f} s"
     if lead.missing:
         return f"replicating: {lead.missing} keys are up to {lead.age_s:.0f} s behind"
@@ -246,28 +248,28 @@ def _state(lead: LeadView) -> str:
     )
 
 
-def change_lead(
+def change_leader(
     match: str, do: Literal["take-over", "give-back"], state: Path | None, confirm: Callable[[str], bool]
 ) -> str:
     """Move leadership and return a message that names the new leader.
 
     `confirm` asks the operator whether the old leader is off.
     """
-    from gateway.cluster.cli.storage_requests import ask
-    from gateway.cluster.storage.api.agreement import LeadChange, LeadsView
-    from gateway.terminal.access_audit import written_down
-    from gateway.terminal.control_client import Refused
-    from gateway.terminal.http_client import usual_state
+    from gateway.cluster.cli.storage_requests import request_sites
+    from gateway.cluster.storage.api.agreement import LeaderChange, LeadsView
+    from gateway.terminal.access_audit import audited
+    from gateway.terminal.control_client import ControlRequestError
+    from gateway.terminal.http_client import default_state_dir
 
-    with written_down(state or usual_state(), do, match):
+    with audited(state or default_state_dir(), do, match):
         try:
-            body = ask("POST", "/leads", state, LeadChange(match=match, do=do))
-        except Refused as error:
+            body = request_sites("POST", "/leads", state, LeaderChange(match=match, do=do))
+        except ControlRequestError as error:
             if error.code != _CONFIRM:
                 raise
             if not confirm(str(error)):
                 raise GatewayError("nothing was changed") from None
-            body = ask("POST", "/leads", state, LeadChange(match=match, do=do, is_confirmed=True))
+            body = request_sites("POST", "/leads", state, LeaderChange(match=match, do=do, is_confirmed=True))
     view = msgspec.json.decode(body, type=LeadsView)
     site = next(lead.site for lead in view.leads if lead.match == match)
     return f"{site} leads {match}"

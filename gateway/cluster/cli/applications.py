@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _STATE: Final = state_option()
 _NAME: Final = click.argument("name")
-_MAY: Final = "A permission: verbs (read, write, read-tags, command) and a pattern. Can be repeated."
+_MAY_HELP: Final = "A permission: verbs (read, write, read-tags, command) and a pattern. Can be repeated."
 ANY: Final = "any"
 _NO_SECTION: Final = "this gateway has no applications: its configuration has no `storage` section"
 
@@ -54,7 +54,7 @@ def app() -> None:
 
 @app.command(short_help="Add an application and print its secret.")
 @_NAME
-@click.option("--may", multiple=True, required=True, metavar='"VERBS PATTERN"', help=_MAY)
+@click.option("--may", multiple=True, required=True, metavar='"VERBS PATTERN"', help=_MAY_HELP)
 @_limits
 @_STATE
 def add(name: str, may: tuple[str, ...], state: Path | None, **limits: str | None) -> None:
@@ -76,13 +76,13 @@ def list_applications(state: Path | None, *, as_json: bool) -> None:
 
     Shows each application's state, usage and permissions.
     """
-    write_out("\n".join(listed(state, as_json=as_json)))
+    write_out("\n".join(application_lines(state, as_json=as_json)))
 
 
 @app.command(short_help="Change an application's permissions and limits.")
 @_NAME
 @click.option(
-    "--may", multiple=True, metavar='"VERBS PATTERN"', help=f"{_MAY} Replaces all existing permissions."
+    "--may", multiple=True, metavar='"VERBS PATTERN"', help=f"{_MAY_HELP} Replaces all existing permissions."
 )
 @_limits
 @_STATE
@@ -136,9 +136,9 @@ def add_application(
     name: str, may: Sequence[str], limits: Mapping[str, str | None], state: Path | None
 ) -> Iterator[str]:
     """Add an application, and yield lines with its ID, secret and permissions. Raises `GatewayError`."""
-    body = {"id": name, "may": may, **_limits_of(limits)}
-    view = _changed(state, "add-application", f"{name}: {'; '.join(may)}", "POST", "", body)
-    yield from _secret_of(view)
+    body = {"id": name, "may": may, **_limit_fields(limits)}
+    view = _audited_change(state, "add-application", f"{name}: {'; '.join(may)}", "POST", "", body)
+    yield from _secret_lines(view)
     yield f"{name} may {'; '.join(view.may)}"
 
 
@@ -146,48 +146,48 @@ def change_application(
     name: str, may: Sequence[str], limits: Mapping[str, str | None], state: Path | None
 ) -> str:
     """Change an application, and return a line with its permissions. Raises `GatewayError`."""
-    from gateway.cluster.storage.api.applications import said_of
+    from gateway.cluster.storage.api.applications import describe_change
 
-    body = {**({"may": tuple(may)} if may else {}), **_limits_of(limits)}
-    audit_details = f"{name}: {said_of(body)}"
-    view = _changed(state, "change-application", audit_details, "PATCH", _one(name), body)
+    body = {**({"may": tuple(may)} if may else {}), **_limit_fields(limits)}
+    audit_details = f"{name}: {describe_change(body)}"
+    view = _audited_change(state, "change-application", audit_details, "PATCH", _application_path(name), body)
     return f"{name} may {'; '.join(view.may)}"
 
 
 def rotate_application(name: str, keep_old: str, state: Path | None) -> Iterator[str]:
     """Rotate an application's secret, and yield the lines to print. Raises `GatewayError`."""
-    from gateway.config.time_parsing import length_ns
+    from gateway.config.time_parsing import parse_length_ns
 
     try:
-        keep_s = length_ns(keep_old) // 1_000_000_000
+        keep_s = parse_length_ns(keep_old) // 1_000_000_000
     except ValueError as error:
         raise GatewayError(f"--keep-old: {error}") from None
-    path = f"{_one(name)}/secret"
-    view = _changed(state, "change-application-secret", name, "POST", path, {"keep_old_s": keep_s})
-    yield from _secret_of(view)
+    path = f"{_application_path(name)}/secret"
+    view = _audited_change(state, "change-application-secret", name, "POST", path, {"keep_old_s": keep_s})
+    yield from _secret_lines(view)
     yield f"the old secret stays valid for {keep_old}" if keep_s else "the old secret is no longer valid"
 
 
 def revoke_application(name: str, state: Path | None) -> str:
     """Revoke an application's credentials, and return a message. Raises `GatewayError`."""
-    _changed(state, "revoke-application", name, "DELETE", f"{_one(name)}/secret")
+    _audited_change(state, "revoke-application", name, "DELETE", f"{_application_path(name)}/secret")
     return f"{name} is revoked; `gateway app rotate {name}` creates a new secret"
 
 
 def remove_application(name: str, state: Path | None) -> str:
     """Remove an application, and return a message. Raises `GatewayError`."""
-    from gateway.terminal.access_audit import written_down
+    from gateway.terminal.access_audit import audited
 
-    with written_down(_home(state), "remove-application", name):
-        _ask("DELETE", _one(name), state)
+    with audited(_state_dir(state), "remove-application", name):
+        _request("DELETE", _application_path(name), state)
     return f"{name} was removed"
 
 
-def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
+def application_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Yield a line for each application. Raises `GatewayError`."""
     from gateway.cluster.storage.api.applications import ApplicationView
 
-    views = msgspec.json.decode(_ask("GET", "", state), type=tuple[ApplicationView, ...])
+    views = msgspec.json.decode(_request("GET", "", state), type=tuple[ApplicationView, ...])
     if as_json:
         yield from (msgspec.json.encode(view).decode() for view in views)
     elif not views:
@@ -202,16 +202,16 @@ def _row(view: ApplicationView) -> tuple[str, ...]:
     return view.id, view.state, str(view.keys), f"{view.quota_used_bytes / 1e6:.1f} MB", "; ".join(view.may)
 
 
-def _secret_of(view: ApplicationView) -> Iterator[str]:
+def _secret_lines(view: ApplicationView) -> Iterator[str]:
     yield f"id:     {view.id}"
     yield f"secret: {view.secret}"
 
 
-def _one(name: str) -> str:
+def _application_path(name: str) -> str:
     return f"/{quote(name, safe='')}"
 
 
-def _limits_of(limits: Mapping[str, str | None]) -> dict[str, int | None]:
+def _limit_fields(limits: Mapping[str, str | None]) -> dict[str, int | None]:
     """Convert the limit options to API fields. Raises `GatewayError`."""
     from pydantic_core import PydanticCustomError
 
@@ -236,9 +236,9 @@ def _number(text: str) -> int:
 
 
 def _moment_ms(text: str) -> int:
-    from gateway.config.time_parsing import moment_ns
+    from gateway.config.time_parsing import parse_time_ns
 
-    return moment_ns(text, time.time_ns()) // 1_000_000
+    return parse_time_ns(text, time.time_ns()) // 1_000_000
 
 
 def _size(text: str) -> int:
@@ -256,22 +256,22 @@ _OPTIONS: Final[Mapping[str, tuple[str, Any]]] = {
 }
 
 
-def _changed(
+def _audited_change(
     state: Path | None, action: str, audit_details: str, method: str, path: str, body: object = None
 ) -> ApplicationView:
     """Write the audit record, then send the change and return the updated application."""
     from gateway.cluster.storage.api.applications import ApplicationView
-    from gateway.terminal.access_audit import written_down
+    from gateway.terminal.access_audit import audited
 
-    with written_down(_home(state), action, audit_details):
-        return msgspec.json.decode(_ask(method, path, state, body), type=ApplicationView)
+    with audited(_state_dir(state), action, audit_details):
+        return msgspec.json.decode(_request(method, path, state, body), type=ApplicationView)
 
 
-def _home(state: Path | None) -> Path:
+def _state_dir(state: Path | None) -> Path:
     """Return the state directory, which holds the audit log."""
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
-    state_dir = state or usual_state()
+    state_dir = state or default_state_dir()
     if not state_dir.is_dir():
         raise GatewayError(
             f"found no state directory at {state_dir}: start the gateway, or specify the directory "
@@ -280,8 +280,8 @@ def _home(state: Path | None) -> Path:
     return state_dir
 
 
-def _ask(method: str, path: str, state: Path | None, body: object = None) -> bytes:
-    from gateway.cluster.cli.storage_requests import ask_storage
+def _request(method: str, path: str, state: Path | None, body: object = None) -> bytes:
+    from gateway.cluster.cli.storage_requests import request_storage
     from gateway.cluster.storage.api.applications import PATH
 
-    return ask_storage(method, f"{PATH}{path}", state, body, missing=_NO_SECTION)
+    return request_storage(method, f"{PATH}{path}", state, body, missing=_NO_SECTION)

@@ -29,7 +29,7 @@ def conflicts(state: Path | None, *, as_json: bool) -> None:
     Shows each site's value. Each site keeps its own value until `gateway cluster resolve KEY SITE` decides.
     Also lists changes that cannot be sent or applied, and fields in which one of two changes has won.
     """
-    for line in listed(state, as_json=as_json):
+    for line in conflict_lines(state, as_json=as_json):
         echo(line)
 
 
@@ -48,12 +48,12 @@ def resolve(key: str, site: str, state: Path | None) -> None:
 COMMANDS: Final = (conflicts, resolve)
 
 
-def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
+def conflict_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Yield a line for each site's value of each conflicting key. Raises `GatewayError`."""
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.conflicts import Conflict
 
-    conflicts = msgspec.json.decode(ask("GET", PATH, state), type=tuple[Conflict, ...])
+    conflicts = msgspec.json.decode(request_sites("GET", PATH, state), type=tuple[Conflict, ...])
     if as_json:
         yield from (msgspec.json.encode(conflict).decode() for conflict in conflicts)
     elif not conflicts:
@@ -64,7 +64,7 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
 
 
 def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
-    from gateway.core.figures import rfc3339
+    from gateway.core.formatting import rfc3339
 
     yield from (_row(conflict, choice) for choice in conflict.choices)
     for field in conflict.fields:
@@ -82,13 +82,13 @@ def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
 
 
 def _row(conflict: Conflict, choice: Choice) -> tuple[str, ...]:
-    from gateway.core.figures import rfc3339
+    from gateway.core.formatting import rfc3339
 
     changed = rfc3339(choice.changed_ms * 1_000_000) or ""
-    return conflict.key, choice.site, changed, _worded(choice)
+    return conflict.key, choice.site, changed, _format_value(choice)
 
 
-def _worded(choice: Choice) -> str:
+def _format_value(choice: Choice) -> str:
     if choice.is_removed:
         return "(removed)"
     if choice.value is None:
@@ -99,11 +99,11 @@ def _worded(choice: Choice) -> str:
 
 def resolve_conflict(key: str, site: str, state: Path | None) -> str:
     """Resolve a conflict in favour of a site, and return a message. Raises `GatewayError`."""
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.conflicts import Decision
-    from gateway.terminal.access_audit import written_down
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.access_audit import audited
+    from gateway.terminal.http_client import default_state_dir
 
-    with written_down(state or usual_state(), "resolve-conflict", f"{key}: {site}"):
-        ask("POST", PATH, state, Decision(key, site))
+    with audited(state or default_state_dir(), "resolve-conflict", f"{key}: {site}"):
+        request_sites("POST", PATH, state, Decision(key, site))
     return f"{key}: the value of {site} now applies to all sites"

@@ -15,8 +15,8 @@ from gateway.terminal.control_options import state_option
 from gateway.terminal.text import echo
 
 _STATE: Final = state_option()
-LOOK_S: Final = 0.5
-LEAVE_S: Final = 90.0
+POLL_INTERVAL_S: Final = 0.5
+DRAIN_TIMEOUT_S: Final = 90.0
 
 
 @click.command(short_help="Redirect client programs before stopping this gateway.")
@@ -38,21 +38,23 @@ COMMANDS: Final = (drain,)
 
 def change(state: Path | None, *, is_drained: bool) -> Iterator[str]:
     """Start or undo draining, and yield progress messages. Raises `GatewayError`."""
-    from gateway.cluster.cli.storage_requests import ask
+    from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.agreement import DrainChange, DrainView
-    from gateway.terminal.access_audit import written_down
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.access_audit import audited
+    from gateway.terminal.http_client import default_state_dir
 
-    with written_down(state or usual_state(), "drain", "on" if is_drained else "off"):
-        view = msgspec.json.decode(ask("POST", "/drain", state, DrainChange(is_drained)), type=DrainView)
+    with audited(state or default_state_dir(), "drain", "on" if is_drained else "off"):
+        view = msgspec.json.decode(
+            request_sites("POST", "/drain", state, DrainChange(is_drained)), type=DrainView
+        )
     if not is_drained:
         yield "this gateway serves programs again"
         return
     yield f"redirecting programs to {', '.join(view.elsewhere) or 'the other gateways that they know'}"
-    until_s = time.monotonic() + LEAVE_S
+    until_s = time.monotonic() + DRAIN_TIMEOUT_S
     while view.is_serving:
         if time.monotonic() > until_s:
-            raise GatewayError(f"calls are still in progress after {LEAVE_S:.0f} s")
-        time.sleep(LOOK_S)
-        view = msgspec.json.decode(ask("GET", "/drain", state), type=DrainView)
+            raise GatewayError(f"calls are still in progress after {DRAIN_TIMEOUT_S:.0f} s")
+        time.sleep(POLL_INTERVAL_S)
+        view = msgspec.json.decode(request_sites("GET", "/drain", state), type=DrainView)
     yield "no program uses this gateway"

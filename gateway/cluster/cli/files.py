@@ -16,22 +16,22 @@ from urllib.parse import quote
 import msgspec
 
 from gateway.aio.control_socket import SOCKET
-from gateway.aio.exchange import ResponseTooLarge
+from gateway.aio.exchange import ResponseTooLargeError
 from gateway.aio.http.blocking import HttpError, StreamedResponse
 from gateway.api.request import ErrorBody
 from gateway.cluster.api import FILES, Applied
-from gateway.cluster.cli.store import put_key, said
+from gateway.cluster.cli.store import format_result, put_key
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError
+from gateway.disk.atomic_file import UNFINISHED
 from gateway.disk.durable import replacing
-from gateway.disk.whole import UNFINISHED
-from gateway.terminal.control_client import NoGateway, Refused
-from gateway.terminal.http_client import SocketConnection, usual_state
+from gateway.terminal.control_client import ControlRequestError, NoGatewayError
+from gateway.terminal.http_client import SocketConnection, default_state_dir
 from gateway.terminal.text import echo, write_out
 
-PIECE_BYTES: Final = 1 << 18
-ANSWER_TIMEOUT_S: Final = 3600.0  # long, because the gateway itself aborts stalled transfers
+CHUNK_BYTES: Final = 1 << 18
+RESPONSE_TIMEOUT_S: Final = 3600.0  # long, because the gateway itself aborts stalled transfers
 
 
 def is_file(value: str) -> bool:
@@ -52,8 +52,8 @@ def put_file(key: str, file: BinaryIO, content_type: str | None, state: Path | N
             pass  # not text, so store it as a file
     by_name = mimetypes.guess_type(file.name)[0] or mimetypes.guess_type(key)[0]
     guessed = content_type or by_name or ANY_TYPE
-    with _asked(state) as connection:
-        chunks = _limited(chain([head], iter(lambda: file.read(PIECE_BYTES), b"")), file.name)
+    with _connect(state) as connection:
+        chunks = _limit_size(chain([head], iter(lambda: file.read(CHUNK_BYTES), b"")), file.name)
         if file.seekable():
             size = file.seek(0, 2)
             file.seek(len(head))
@@ -63,10 +63,10 @@ def put_file(key: str, file: BinaryIO, content_type: str | None, state: Path | N
         else:
             fields = {"Content-Type": guessed, "Transfer-Encoding": "chunked"}
             connection.request("PUT", FILES + quote(key, safe=""), chunks, fields, encode_chunked=True)
-        return said(msgspec.json.decode(_answer(connection).read(), type=Applied))
+        return format_result(msgspec.json.decode(_checked_response(connection).read(), type=Applied))
 
 
-def _limited(chunks: Iterator[bytes], name: str) -> Iterator[bytes]:
+def _limit_size(chunks: Iterator[bytes], name: str) -> Iterator[bytes]:
     size = 0
     for chunk in chunks:
         size += len(chunk)
@@ -104,10 +104,10 @@ def show_file(key: str, line: str, state: Path | None) -> None:
 
 def _copy(key: str, to: BinaryIO, state: Path | None) -> int:
     digest, size = hashlib.sha256(), 0
-    with _asked(state) as connection:
+    with _connect(state) as connection:
         connection.request("GET", FILES + quote(key, safe=""))
-        response = _answer(connection)
-        while data := response.read(PIECE_BYTES):
+        response = _checked_response(connection)
+        while data := response.read(CHUNK_BYTES):
             to.write(data)
             digest.update(data)
             size += len(data)
@@ -122,23 +122,23 @@ def _copy(key: str, to: BinaryIO, state: Path | None) -> int:
 
 
 @contextmanager
-def _asked(state: Path | None) -> Iterator[SocketConnection]:
-    path = (state or usual_state()) / SOCKET
-    connection = SocketConnection(path, timeout_s=ANSWER_TIMEOUT_S)
+def _connect(state: Path | None) -> Iterator[SocketConnection]:
+    path = (state or default_state_dir()) / SOCKET
+    connection = SocketConnection(path, timeout_s=RESPONSE_TIMEOUT_S)
     try:
         yield connection
     except PermissionError as error:
         raise GatewayError(f"{path}: permission denied, it belongs to another user: try with sudo") from error
-    except (ConnectionError, FileNotFoundError, TimeoutError, ResponseTooLarge, HttpError) as error:
-        raise NoGateway(
+    except (ConnectionError, FileNotFoundError, TimeoutError, ResponseTooLargeError, HttpError) as error:
+        raise NoGatewayError(
             f"{path}: no gateway responds ({error}): specify its state directory with --state"
         ) from error
     finally:
         connection.close()
 
 
-def _answer(connection: SocketConnection) -> StreamedResponse:
+def _checked_response(connection: SocketConnection) -> StreamedResponse:
     response = connection.getresponse()
     if response.status != HTTPStatus.OK:
-        raise Refused(response.status, msgspec.json.decode(response.read(), type=ErrorBody).error)
+        raise ControlRequestError(response.status, msgspec.json.decode(response.read(), type=ErrorBody).error)
     return response

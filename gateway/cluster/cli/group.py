@@ -31,9 +31,9 @@ def init(config: Path, state: Path | None) -> None:
 
     Run this once on each of the initial gateways, before their first start.
     """
-    from gateway.cluster.embedded.begin import begin
+    from gateway.cluster.embedded.initialise import initialise_member
 
-    echo(begin(config, state, is_joining=False))
+    echo(initialise_member(config, state, is_joining=False))
 
 
 @cluster.command(short_help="Add this gateway to a running cluster.")
@@ -44,9 +44,9 @@ def join(config: Path, state: Path | None) -> None:
 
     It must already be in `members` on the other gateways. It votes once it has caught up.
     """
-    from gateway.cluster.embedded.begin import begin
+    from gateway.cluster.embedded.initialise import initialise_member
 
-    echo(begin(config, state, is_joining=True))
+    echo(initialise_member(config, state, is_joining=True))
 
 
 @cluster.command(short_help="Create a key for a pbft member or client.")
@@ -75,9 +75,9 @@ def ask(config: Path, secret: Path, name: str, value: str | None) -> None:
     Several members confirm the result, so members that lie cannot change it. DIR is a configuration with the
     cluster, and SECRET is the file that `gateway cluster key` created for a client.
     """
-    from gateway.cluster.embedded.keys import ask_all
+    from gateway.cluster.embedded.keys import request_verified
 
-    echo(ask_all(config, secret, name, value))
+    echo(request_verified(config, secret, name, value))
 
 
 @cluster.command(short_help="Show the members and the leader.")
@@ -224,9 +224,9 @@ def snapshot(file: Path, state: Path | None, *, from_disk: bool) -> None:
     """
     if from_disk:
         from gateway.cluster.embedded.from_disk import save_from_disk
-        from gateway.terminal.http_client import usual_state
+        from gateway.terminal.http_client import default_state_dir
 
-        echo(save_from_disk(file, state or usual_state()))
+        echo(save_from_disk(file, state or default_state_dir()))
         return
     from gateway.cluster.cli.store import save_snapshot
 
@@ -242,9 +242,9 @@ def restore(file: Path, config: Path, state: Path | None) -> None:
 
     DIR is the configuration. Run this on each of the initial gateways.
     """
-    from gateway.cluster.embedded.begin import begin
+    from gateway.cluster.embedded.initialise import initialise_member
 
-    echo(begin(config, state, is_joining=False, snapshot=file))
+    echo(initialise_member(config, state, is_joining=False, snapshot=file))
 
 
 for command in (*sites.COMMANDS, *conflicts.COMMANDS, *agreement.COMMANDS, *drain.COMMANDS):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from gateway.core.figures import count
+from gateway.core.formatting import count
 from gateway.terminal.hooks import CommandHooks, ConnectionLine, Page, PageReader, Row
 
 if TYPE_CHECKING:
@@ -40,10 +40,10 @@ class Hooks(CommandHooks):
             yield from cluster_lines(site.section(ClusterSection))
         if "sites" in site.sections:
             from gateway.cluster.storage.sites.config import SitesSpec
-            from gateway.cluster.storage.sites.plan import sites_lines
+            from gateway.cluster.storage.sites.plan import describe_sites
 
             if sites := site.section(SitesSpec):
-                yield from sites_lines(sites.section, site.site)
+                yield from describe_sites(sites.section, site.site)
 
     def watch_pages(self) -> Mapping[str, PageReader]:
         """Return the `cluster` page of `gateway watch`."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from gateway.cluster.cli.storage_requests import ask
+from gateway.cluster.cli.storage_requests import request_sites
 from gateway.cluster.cli.verification import summary, verify
 from gateway.cluster.storage.api import verification
 from gateway.terminal.text import table
@@ -34,7 +34,7 @@ class Decision(msgspec.Struct):
     verdicts: list[Verdict]
 
 
-class SiteAnswer(msgspec.Struct):
+class SiteExplanation(msgspec.Struct):
     """The backlog and the decision for one other site."""
 
     site: str
@@ -42,11 +42,11 @@ class SiteAnswer(msgspec.Struct):
     decision: Decision
 
 
-class Explained(msgspec.Struct):
+class Explanation(msgspec.Struct):
     """The explanation for a key: its rule and the decision for each site."""
 
     rule: str
-    sites: list[SiteAnswer]
+    sites: list[SiteExplanation]
     lead: list[Verdict] = []
 
 
@@ -77,23 +77,23 @@ class Report(msgspec.Struct):
 
 def explain(key: str, state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Yield, for each other site, whether changes to a key are sent now, and why. Raises `GatewayError`."""
-    response = ask("POST", "/explain", state, key)
+    response = request_sites("POST", "/explain", state, key)
     if as_json:
         yield response.decode()
         return
-    explanation = msgspec.json.decode(response, type=Explained)
+    explanation = msgspec.json.decode(response, type=Explanation)
     yield f"{key}: rule {explanation.rule}"
     yield from ("; ".join(filter(None, [verdict.says, _figures(verdict)])) for verdict in explanation.lead)
     for site in explanation.sites:
         yield ""
-        yield f"{site.site}: {_becomes(site)}"
+        yield f"{site.site}: {_describe_decision(site)}"
         rows = [
             (f"  {verdict.policy}", verdict.says, _figures(verdict)) for verdict in site.decision.verdicts
         ]
         yield from table(rows)
 
 
-def _becomes(site: SiteAnswer) -> str:
+def _describe_decision(site: SiteExplanation) -> str:
     if not site.decision.goes:
         return "these keys are not replicated there"
     waiting = site.backlog["keys"]
@@ -117,7 +117,7 @@ def report(state: Path | None, *, as_json: bool) -> tuple[Sequence[str], bool]:
 
     Raises `GatewayError`.
     """
-    response = ask("GET", "/report", state)
+    response = request_sites("GET", "/report", state)
     site_reports = msgspec.json.decode(response, type=Report)
     violations = sum(rule.violations for site in site_reports.sites for rule in site.rules)
     compared = verify(verification.VerifyOptions(content=False), state)

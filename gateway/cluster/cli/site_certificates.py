@@ -17,9 +17,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from gateway.cluster.storage.sites.config import PORT, site_name
 from gateway.config.model import Name
 from gateway.core.errors import GatewayError
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.durable import write_private
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 CA: Final = "sites"  # the stem of the CA's files
 CA_LIFE: Final = datetime.timedelta(days=30 * 365)
@@ -47,11 +47,11 @@ def issue(directory: Path, sites: Sequence[str], *, days: int, renew: bool) -> I
                 certificate, _ = _read_pair(directory, site)
                 yield f"{path}: unchanged, valid until {_expiry(certificate)}; --renew extends it"
                 continue
-            certificate = _sign(site, _own_key(directory / f"{site}.key"), ca, ca_key, days)
+            certificate = _sign(site, _load_or_create_key(directory / f"{site}.key"), ca, ca_key, days)
             _write_certificate(path, certificate)
             state = "renewed" if renew else "new"
             yield f"{path}: {state}, for {site_name(site)}, valid until {_expiry(certificate)}"
-        others = _issued(directory)
+        others = _sites_with_certificates(directory)
     except OSError as error:
         raise GatewayError(f"{error.filename or directory}: {error.strerror or error}") from error
     if renew:
@@ -90,12 +90,12 @@ def _check_files(directory: Path, sites: Sequence[str], *, renew: bool) -> None:
             raise GatewayError(f"{key} is missing, but {certificate.name} exists: restore the key")
         if renew and not certificate.exists():
             raise GatewayError(f"{certificate} does not exist, so there is nothing to renew")
-    issued = _issued(directory)
+    issued = _sites_with_certificates(directory)
     if issued and not (directory / f"{CA}.pem").exists():
         raise GatewayError(f"{directory / CA}.pem is missing, but {issued[0]}.pem exists: restore the CA")
 
 
-def _issued(directory: Path) -> list[str]:
+def _sites_with_certificates(directory: Path) -> list[str]:
     """Return the sites that have a certificate and a key in the directory."""
     return sorted(
         path.stem for path in directory.glob("*.pem") if path.stem != CA and path.with_suffix(".key").exists()
@@ -111,7 +111,7 @@ def _instructions(site: str, others: Sequence[str]) -> Iterator[str]:
         yield f'    {name}: {{lines: {{main: {{addresses: ["ADDRESS:{PORT}"]}}}}}}'
 
 
-def _own_key(path: Path) -> ec.EllipticCurvePrivateKey:
+def _load_or_create_key(path: Path) -> ec.EllipticCurvePrivateKey:
     """Return the key in a file, which is created if it does not exist."""
     if not path.exists():
         pem = ec.generate_private_key(ec.SECP256R1()).private_bytes(
@@ -130,7 +130,7 @@ def _own_key(path: Path) -> ec.EllipticCurvePrivateKey:
 
 
 def _read_pair(directory: Path, stem: str) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    path, key = directory / f"{stem}.pem", _own_key(directory / f"{stem}.key")
+    path, key = directory / f"{stem}.pem", _load_or_create_key(directory / f"{stem}.key")
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
     except ValueError:
@@ -173,7 +173,7 @@ def _subject(name: str) -> x509.Name:
 
 
 def _create_ca(directory: Path) -> None:
-    key, name = _own_key(directory / f"{CA}.key"), "Edge Gateway sites CA"
+    key, name = _load_or_create_key(directory / f"{CA}.key"), "Edge Gateway sites CA"
     builder = _builder(name, key, is_ca=True).issuer_name(_subject(name))
     builder = builder.not_valid_after(datetime.datetime.now(datetime.UTC) + CA_LIFE)
     _write_certificate(directory / f"{CA}.pem", builder.sign(key, hashes.SHA256()))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gateway.config.installing import what_to_install
+from gateway.config.installing import missing_library_message
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import find_console_socket, storage_files
 from gateway.terminal.control_options import state_option
@@ -22,7 +22,7 @@ def storage(state: Path | None) -> None:
     It uses the gateway that runs on this machine. `storage: {listen: …}` in that gateway's configuration sets
     the address.
     """
-    if advice := what_to_install("grpc"):
+    if advice := missing_library_message("grpc"):
         raise GatewayError(advice)
     from gateway.aio.clock import SystemClock
     from gateway.aio.memory import keep_blocks

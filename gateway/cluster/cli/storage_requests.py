@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from gateway.core.errors import GatewayError
-from gateway.terminal.access_audit import who
-from gateway.terminal.control_client import Refused, call
+from gateway.terminal.access_audit import audit_user
+from gateway.terminal.control_client import ControlRequestError, call
 from gateway.terminal.text import table
 
 if TYPE_CHECKING:
@@ -23,26 +23,28 @@ PATH: Final = "/sites"
 _NO_SECTION: Final = "this gateway has no other sites: its configuration has no `sites` section"
 
 
-def ask_storage(method: str, path: str, state: Path | None, body: object = None, *, missing: str) -> bytes:
+def request_storage(
+    method: str, path: str, state: Path | None, body: object = None, *, missing: str
+) -> bytes:
     """Send a request to the gateway and return the response body. `path` is relative to /v1.
 
     Raises `GatewayError`, with the message `missing` if the gateway does not serve the path.
     """
-    fields = {"by": who(), **({} if body is None else {"body": msgspec.json.encode(body).decode()})}
+    fields = {"by": audit_user(), **({} if body is None else {"body": msgspec.json.encode(body).decode()})}
     try:
         return call(method, f"/v1{path}", state, fields, timeout_s=TIMEOUT_S)
-    except Refused as error:
+    except ControlRequestError as error:
         if error.code == _NOT_SERVED or str(error).startswith("nothing at "):
             raise GatewayError(missing) from None
         raise
 
 
-def ask(method: str, path: str, state: Path | None, body: object = None) -> bytes:
+def request_sites(method: str, path: str, state: Path | None, body: object = None) -> bytes:
     """Send a request to the site agent and return the response body.
 
     `path` is relative to /v1/sites. Raises `GatewayError`.
     """
-    return ask_storage(method, f"{PATH}{path}", state, body, missing=_NO_SECTION)
+    return request_storage(method, f"{PATH}{path}", state, body, missing=_NO_SECTION)
 
 
 def show(state: Path | None) -> Iterator[str]:
@@ -51,7 +53,7 @@ def show(state: Path | None) -> Iterator[str]:
     from gateway.config.values import duration_text
     from gateway.core.clock import NS_PER_S
 
-    view = msgspec.json.decode(ask("GET", "", state), type=SitesState)
+    view = msgspec.json.decode(request_sites("GET", "", state), type=SitesState)
     if not view.own:
         raise GatewayError(_NO_SECTION)
     yield f"{view.own}: represented by {f'member {view.speaker}' if view.speaker else 'no member'}"

@@ -10,13 +10,13 @@ from urllib.parse import quote
 import msgspec
 
 from gateway.cluster.api import PATH, Applied, ChangeView, KeysView, KeyView
-from gateway.cluster.cli.watch import line
-from gateway.cluster.embedded.birth import DIRECTORY
+from gateway.cluster.cli.watch import format_change
+from gateway.cluster.embedded.member_record import DIRECTORY
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.core.errors import GatewayError
 from gateway.pipeline.views.source import ClusterView
 from gateway.terminal.control_client import call
-from gateway.terminal.http_client import usual_state
+from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import echo
 
 
@@ -75,7 +75,8 @@ def get_keys(prefix: str, state: Path | None) -> list[str]:
     listing = _list(prefix, state)
     _warn_of_age(listing.keys[0])
     lines = [
-        line(ChangeView(revision=view.revision, key=view.key, value=view.value)) for view in listing.keys
+        format_change(ChangeView(revision=view.revision, key=view.key, value=view.value))
+        for view in listing.keys
     ]
     if not listing.is_all and listing.keys[0].age_s:
         lines.append("these are only the cached keys: the store may have more")
@@ -125,10 +126,10 @@ def put_key(key: str, value: str, state: Path | None) -> str:
 
 def change(method: str, below: str, state: Path | None, **fields: str) -> str:
     """Send a change request, and return a message with the result."""
-    return said(msgspec.json.decode(call(method, PATH + quote(below), state, fields), type=Applied))
+    return format_result(msgspec.json.decode(call(method, PATH + quote(below), state, fields), type=Applied))
 
 
-def said(done: Applied) -> str:
+def format_result(done: Applied) -> str:
     """Format the result of a change."""
     return f"{done.done}, revision {done.revision}" if done.revision else done.done
 
@@ -136,7 +137,7 @@ def said(done: Applied) -> str:
 def save_snapshot(file: Path, state: Path | None) -> str:
     """Make the gateway write a snapshot, and copy it to `file`."""
     change("PUT", "", state, do="snapshot")
-    state_dir = usual_state() if state is None else state
+    state_dir = default_state_dir() if state is None else state
     snapshots = sorted((state_dir / DIRECTORY / "snapshots").glob("*.snapshot"))
     if not snapshots:
         raise GatewayError("the gateway reported that it wrote a snapshot, but no snapshot file was found")

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.cli.storage_requests import ask
+from gateway.cluster.cli.storage_requests import request_sites
 from gateway.cluster.storage.api.verification import (
     Cause,
     RuleResult,
@@ -18,9 +18,9 @@ from gateway.cluster.storage.api.verification import (
     Verification,
     VerifyOptions,
 )
-from gateway.core.figures import counted
-from gateway.terminal.access_audit import written_down
-from gateway.terminal.http_client import usual_state
+from gateway.core.formatting import format_count
+from gateway.terminal.access_audit import audited
+from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import table
 
 PATH: Final = "/verify"
@@ -30,13 +30,13 @@ _STATES: Final = {"given_up": "copy evicted", "no_rule": "has no such rule", "no
 def verify(options: VerifyOptions, state: Path | None) -> Verification:
     """Start a verification, and wait for its result. Raises `GatewayError`."""
     if options.repair:
-        with written_down(state or usual_state(), "repair-sites", options.keys):
-            response = ask("POST", PATH, state, options)
+        with audited(state or default_state_dir(), "repair-sites", options.keys):
+            response = request_sites("POST", PATH, state, options)
     else:
-        response = ask("POST", PATH, state, options)
+        response = request_sites("POST", PATH, state, options)
     result = msgspec.json.decode(response, type=Verification)
     while result.verdict is Verdict.RUNNING:  # each request blocks for a few seconds
-        result = msgspec.json.decode(ask("GET", PATH, state, result.id), type=Verification)
+        result = msgspec.json.decode(request_sites("GET", PATH, state, result.id), type=Verification)
     return result
 
 
@@ -55,7 +55,7 @@ def format_verification(result: Verification) -> Iterator[str]:
             for difference in result.differences
             if (difference.is_repaired, difference.is_expected) == (is_repaired, is_expected)
         ]
-        total = _repaired(result) if is_repaired else _count(result, is_expected=is_expected).total()
+        total = _repaired_count(result) if is_repaired else _count(result, is_expected=is_expected).total()
         if listed:
             yield from ("", f"{title}:", *table(listed))
         if total > len(listed):
@@ -90,14 +90,16 @@ def summary(result: Verification, *, compared: str = "keys and content") -> str:
     if any(copy.private for rule in result.rules for copy in rule.copies) and Cause.NEVER not in expected:
         exceptions.append("keys with a `never` label")
     exceptions_text = f", apart from {' and '.join(exceptions)}" if exceptions else ""
-    repaired = f" ({counted(_repaired(result), 'key')} repaired)" if _repaired(result) else ""
+    repaired = (
+        f" ({format_count(_repaired_count(result), 'key')} repaired)" if _repaired_count(result) else ""
+    )
     return f"all sites hold the same {compared}{exceptions_text}{repaired}"
 
 
 def _row(rule: RuleResult, copy: SiteCopy) -> tuple[str, ...]:
     if copy.state in _STATES:
         return rule.match, copy.site, "", "", copy.reason or _STATES[copy.state]
-    note = f"{counted(copy.private, 'more key')} with a `never` label" if copy.private else ""
+    note = f"{format_count(copy.private, 'more key')} with a `never` label" if copy.private else ""
     return rule.match, copy.site, str(copy.keys), f"{copy.size / 1e6:.1f} MB", note
 
 
@@ -108,10 +110,10 @@ def _count(result: Verification, *, is_expected: bool) -> Counter[Cause]:
     return counts
 
 
-def _repaired(result: Verification) -> int:
+def _repaired_count(result: Verification) -> int:
     return sum(rule.repaired for rule in result.rules)
 
 
 def _keys(counts: Counter[Cause]) -> str:
     causes = ", ".join(f"{count} {cause.value}" for cause, count in counts.most_common())
-    return f"{counted(counts.total(), 'key')} ({causes})"
+    return f"{format_count(counts.total(), 'key')} ({causes})"

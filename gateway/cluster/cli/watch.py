@@ -13,11 +13,11 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.api import CHANGES, ChangesView, ChangeView
-from gateway.terminal.control_client import NoGateway, Refused, call
+from gateway.terminal.control_client import ControlRequestError, NoGatewayError, call
 from gateway.terminal.text import echo, write_out
 from gateway.terminal.watch import interrupted_by_sigterm
 
-_PAUSE_S: Final = 0.5  # delay before retrying an unavailable gateway
+_RETRY_DELAY_S: Final = 0.5  # delay before retrying an unavailable gateway
 
 
 def watch(pattern: str, state: Path | None, *, from_revision: int | None, as_json: bool) -> int:
@@ -25,7 +25,7 @@ def watch(pattern: str, state: Path | None, *, from_revision: int | None, as_jso
     try:
         with interrupted_by_sigterm():
             for change in changes(pattern, state, from_revision=from_revision):
-                write_out(msgspec.json.encode(change).decode() if as_json else line(change))
+                write_out(msgspec.json.encode(change).decode() if as_json else format_change(change))
                 sys.stdout.flush()
     except KeyboardInterrupt:
         pass
@@ -48,14 +48,14 @@ def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> I
         try:
             fields = query if after is None else {**query, "after": str(after)}
             response = msgspec.json.decode(call("GET", CHANGES, state, fields), type=ChangesView)
-        except (NoGateway, Refused) as error:
-            is_temporary = isinstance(error, NoGateway) or error.code >= HTTPStatus.INTERNAL_SERVER_ERROR
+        except (NoGatewayError, ControlRequestError) as error:
+            is_temporary = isinstance(error, NoGatewayError) or error.code >= HTTPStatus.INTERNAL_SERVER_ERROR
             if not has_responded or not is_temporary:
                 raise
             if not is_unavailable:
                 echo(f"{error}; retrying after revision {after}", err=True)
             is_unavailable = True
-            time.sleep(_PAUSE_S)
+            time.sleep(_RETRY_DELAY_S)
             continue
         if is_unavailable:
             echo("the gateway is responding again", err=True)
@@ -63,11 +63,13 @@ def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> I
         yield from response.changes
 
 
-def line(change: ChangeView) -> str:
+def format_change(change: ChangeView) -> str:
     """Format a change as a single line, escaping unprintable characters."""
-    key = _plain(change.key)
-    return f"{change.revision}  {key} " + ("removed" if change.value is None else f"= {_plain(change.value)}")
+    key = _printable(change.key)
+    return f"{change.revision}  {key} " + (
+        "removed" if change.value is None else f"= {_printable(change.value)}"
+    )
 
 
-def _plain(text: str) -> str:
+def _printable(text: str) -> str:
     return text if text.isprintable() else repr(text)

@@ -14,7 +14,7 @@ MarkT = TypeVar("MarkT")
 class Agenda(Generic[MarkT]):
     """Builds the next `Ready`.
 
-    Add actions, call `take`, and later call `persisted` to learn which writes are durable.
+    Add actions, call `take`, and later call `on_persisted` to learn which writes are durable.
 
     A mark is an algorithm-specific value that is attached to a write and returned once the write is durable.
     """
@@ -30,11 +30,11 @@ class Agenda(Generic[MarkT]):
         self._writes: deque[tuple[int, MarkT]] = deque()
         self._last_id = 0
 
-    def say(self, to: NodeId, message: Any) -> None:
+    def send(self, to: NodeId, message: Any) -> None:
         """Queue a message to be sent immediately. Use this for messages that promise nothing."""
         self._send.append(Envelope(to, message))
 
-    def promise(self, to: NodeId, message: Any) -> None:
+    def send_when_durable(self, to: NodeId, message: Any) -> None:
         """Queue a message to be sent once all writes so far are durable."""
         self._send_durable.append(Envelope(to, message))
 
@@ -50,10 +50,10 @@ class Agenda(Generic[MarkT]):
             or self.snapshot
         )
 
-    def take(self, committed: tuple[Record, ...], mark: MarkT) -> Ready:
+    def pop_ready(self, committed: tuple[Record, ...], mark: MarkT) -> Ready:
         """Return all pending actions as a `Ready` with the entries to apply.
 
-        If it has writes, `persisted` later yields `mark`.
+        If it has writes, `on_persisted` later yields `mark`.
         """
         self._last_id += 1
         if self.records or self.snapshot is not None:
@@ -74,12 +74,12 @@ class Agenda(Generic[MarkT]):
             pending.clear()
         return ready
 
-    def persisted(self, ready_id: int) -> Iterator[MarkT]:
+    def on_persisted(self, ready_id: int) -> Iterator[MarkT]:
         """Yield the marks of the writes up to `ready_id`, which are now durable, in order."""
         while self._writes and self._writes[0][0] <= ready_id:
             yield self._writes.popleft()[1]
 
     @property
-    def under_way(self) -> Iterator[MarkT]:
+    def in_flight(self) -> Iterator[MarkT]:
         """The marks of writes that are not durable yet."""
         return (mark for _, mark in self._writes)

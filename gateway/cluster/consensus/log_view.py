@@ -46,11 +46,11 @@ class LogView:
         """The term of the last entry."""
         return self._terms[-1][1]
 
-    def know_base(self, term: int) -> None:
+    def set_base_term(self, term: int) -> None:
         """Set the term of the entry `base`, which a compacted log does not contain."""
         self._terms[0] = self.base, term
 
-    def agrees_below(self, index: int, term: int) -> tuple[int, int]:
+    def last_possible_match(self, index: int, term: int) -> tuple[int, int]:
         """Return the index and term of the last entry up to `index` whose term is at most `term`.
 
         This is the last point at which two logs may match. The index is below `base` if there is no such

@@ -48,35 +48,35 @@ class Membership:
 
     def __init__(self, members: Members, index: int = 0) -> None:
         self.now = members  # the newest membership, committed or not
-        self._known: list[tuple[int, Members]] = [(index, members)]
+        self._history: list[tuple[int, Members]] = [(index, members)]
 
     @property
     def changed_at(self) -> int:
         """The index of the newest membership change."""
-        return self._known[-1][0]
+        return self._history[-1][0]
 
     def before(self, committed: int) -> Members:
         """Return the membership that would apply if the newest change, if still uncommitted, were
         overwritten.
         """
-        return self._known[-2 if self.changed_at > committed and len(self._known) > 1 else -1][1]
+        return self._history[-2 if self.changed_at > committed and len(self._history) > 1 else -1][1]
 
     def at(self, index: int) -> Members:
         """Return the membership in effect at the entry `index`."""
-        return next(members for start, members in reversed(self._known) if start <= index)
+        return next(members for start, members in reversed(self._history) if start <= index)
 
     def add(self, index: int, members: Members) -> None:
         """Record a membership change at `index`."""
-        self._known.append((index, members))
+        self._history.append((index, members))
         self.now = members
 
     def truncate(self, index: int) -> None:
         """Undo the changes in the entries from `index` onwards."""
-        while len(self._known) > 1 and self._known[-1][0] >= index:
-            self._known.pop()
-        self.now = self._known[-1][1]
+        while len(self._history) > 1 and self._history[-1][0] >= index:
+            self._history.pop()
+        self.now = self._history[-1][1]
 
-    def begin_at(self, index: int, members: Members) -> None:
+    def restore_at(self, index: int, members: Members) -> None:
         """Set the membership at `index` from a snapshot, keeping later changes."""
-        self._known = [(index, members), *(change for change in self._known if change[0] > index)]
-        self.now = self._known[-1][1]
+        self._history = [(index, members), *(change for change in self._history if change[0] > index)]
+        self.now = self._history[-1][1]

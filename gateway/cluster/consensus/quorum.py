@@ -16,7 +16,7 @@ def all_voters(members: Members) -> frozenset[NodeId]:
     return frozenset(members.voters) | frozenset(members.outgoing)
 
 
-def everybody(members: Members) -> frozenset[NodeId]:
+def all_members(members: Members) -> frozenset[NodeId]:
     """Return all members that receive entries: voters and learners."""
     return all_voters(members) | frozenset(members.learners)
 
@@ -37,7 +37,7 @@ def is_lost(members: Members, rejected: Collection[NodeId]) -> bool:
     return not is_quorum(members, all_voters(members) - set(rejected))
 
 
-def reached(members: Members, value_of: Callable[[NodeId], int]) -> int:
+def quorum_value(members: Members, value_of: Callable[[NodeId], int]) -> int:
     """Return the highest value that a quorum has reached."""
     if not members.outgoing:  # fast path, because this runs for every entry
         return _median(map(value_of, members.voters))
@@ -49,7 +49,7 @@ def _median(values: Iterable[int]) -> int:
     return ordered[len(ordered) // 2]
 
 
-def problem_of(members: Members) -> str:
+def membership_error(members: Members) -> str:
     """Return why a requested membership is invalid, or an empty string."""
     voters = set(members.voters)
     if not voters:
@@ -74,6 +74,6 @@ def transition(target: Members, now: Members) -> Members:
     return msgspec.structs.replace(target, outgoing=now.voters)
 
 
-def settled(members: Members) -> Members | None:
+def leave_joint(members: Members) -> Members | None:
     """Return the final membership that follows a committed joint membership, or None if it is not joint."""
     return msgspec.structs.replace(members, outgoing=()) if members.outgoing else None

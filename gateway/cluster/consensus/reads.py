@@ -15,7 +15,7 @@ import msgspec
 from gateway.cluster.consensus.strategy import NodeId
 
 
-class Asked(msgspec.Struct):
+class QueuedRead(msgspec.Struct):
     """A read that waits for a heartbeat sent after it arrived."""
 
     id: int
@@ -28,64 +28,64 @@ class Reads:
     """The leader's queue of pending reads."""
 
     def __init__(self, most: int) -> None:
-        self._most: Final = most
-        self._asked: deque[Asked] = deque()
+        self._limit: Final = most
+        self._queue: deque[QueuedRead] = deque()
 
     def __bool__(self) -> bool:
         """Return whether any read is pending."""
-        return bool(self._asked)
+        return bool(self._queue)
 
-    def take(self, id_: int, by: NodeId) -> bool:
+    def add(self, id_: int, by: NodeId) -> bool:
         """Queue a read. Return False if the queue is full."""
-        if len(self._asked) >= self._most:
+        if len(self._queue) >= self._limit:
             return False
-        self._asked.append(Asked(id_, by))
+        self._queue.append(QueuedRead(id_, by))
         return True
 
-    def begin(self, round_: int, index: int) -> bool:
+    def start_round(self, round_: int, index: int) -> bool:
         """Assign the reads that arrived since the last heartbeat to round `round_`, with the commit index
         `index`.
 
         Returns False if there are none.
         """
-        if not self._asked or self._asked[-1].round:
+        if not self._queue or self._queue[-1].round:
             return False
-        for read in reversed(self._asked):
+        for read in reversed(self._queue):
             if read.round:
                 break
             read.round, read.index = round_, index
         return True
 
-    def confirmed(self, round_: int) -> Iterator[Asked]:
+    def pop_confirmed(self, round_: int) -> Iterator[QueuedRead]:
         """Remove and yield the reads whose heartbeat round a quorum has acknowledged."""
-        while self._asked and 0 < self._asked[0].round <= round_:
-            yield self._asked.popleft()
+        while self._queue and 0 < self._queue[0].round <= round_:
+            yield self._queue.popleft()
 
-    def of(self, node: NodeId) -> list[int]:
+    def pending_ids(self, node: NodeId) -> list[int]:
         """Return the IDs of a member's pending reads."""
-        return [read.id for read in self._asked if read.by == node]
+        return [read.id for read in self._queue if read.by == node]
 
 
 class PendingReads:
     """The reads that a follower has forwarded to its leader."""
 
     def __init__(self, most: int, timeout_ns: int) -> None:
-        self._most: Final = most
-        self._patience_ns: Final = timeout_ns
+        self._limit: Final = most
+        self._timeout_ns: Final = timeout_ns
         self._until_ns: dict[int, int] = {}  # deadlines by read ID, oldest first
 
-    def take(self, id_: int, now_ns: int) -> bool:
+    def add(self, id_: int, now_ns: int) -> bool:
         """Register a forwarded read. Return False if too many are pending."""
-        if len(self._until_ns) >= self._most:
+        if len(self._until_ns) >= self._limit:
             return False
-        self._until_ns[id_] = now_ns + self._patience_ns
+        self._until_ns[id_] = now_ns + self._timeout_ns
         return True
 
     def end(self, id_: int) -> bool:
         """Complete a read. Return False if it is no longer pending."""
         return self._until_ns.pop(id_, None) is not None
 
-    def late(self, now_ns: int) -> Iterator[int]:
+    def expired(self, now_ns: int) -> Iterator[int]:
         """Remove and yield the IDs of reads that timed out, because the request or its response was lost."""
         while self._until_ns and now_ns >= next(iter(self._until_ns.values())):
             id_ = next(iter(self._until_ns))

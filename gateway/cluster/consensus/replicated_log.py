@@ -24,7 +24,7 @@ class RecoveredLog:
         self.membership = Membership(members)
         self.view = LogView()
         # whether the snapshot superseded the log, so that a BASE record must be written first
-        self.is_void = False
+        self.is_superseded = False
         self._memory_bytes_max: Final = memory_bytes_max
         self._is_begun = False
 
@@ -34,7 +34,7 @@ class RecoveredLog:
         if kind <= ENTRY_KIND_MAX:
             # the start of the log was compacted; `settle` completes it from a snapshot
             if not self._is_begun:
-                self._begin(index - 1, 0)
+                self._start_at(index - 1, 0)
             self.view.append((record,))
             if kind == Kind.MEMBERS:
                 self.membership.add(index, decode_members(record.data))
@@ -46,16 +46,16 @@ class RecoveredLog:
             else:
                 self._is_begun = False
         elif kind == Kind.BASE:
-            self._begin(index, record.term)
+            self._start_at(index, record.term)
             self.membership = Membership(decode_members(record.data), index)
         else:
             raise InvariantError(f"log: unexpected record of kind {kind} at entry {index}")
 
-    def _begin(self, base: int, term: int) -> None:
+    def _start_at(self, base: int, term: int) -> None:
         self.view = LogView(base=base, base_term=term)
         self._is_begun = True
 
-    def settle(self, snapshot: Snapshot) -> None:
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
         """Apply the newest durable snapshot, and discard the entries that it covers.
 
         Raises `InvariantError` if entries between the snapshot and the log are missing.
@@ -64,15 +64,15 @@ class RecoveredLog:
         if view.base > index:
             raise InvariantError(f"log: begins after entry {view.base}, but the snapshot ends at {index}")
         if view.base == index and (view.term_of(index + 1) or 0) >= snapshot.term:
-            view.know_base(snapshot.term)  # the segment with that entry may have been deleted
+            view.set_base_term(snapshot.term)  # the segment with that entry may have been deleted
         elif view.term_of(index) == snapshot.term:
             view.compact(index)
         else:  # the whole log is older than the snapshot or conflicts with it
             self.view = LogView(base=index, base_term=snapshot.term)
             self.membership = Membership(snapshot.members, index)
-            self.is_void = True
+            self.is_superseded = True
             return
-        self.membership.begin_at(index, snapshot.members)
+        self.membership.restore_at(index, snapshot.members)
 
 
 class Mark(msgspec.Struct):
@@ -97,7 +97,7 @@ class ReplicatedLog:
         self._apply_bytes: Final = apply_bytes
         self._fetched: tuple[Record, ...] = ()
         self._is_fetching = False
-        if recovered.is_void:
+        if recovered.is_superseded:
             agenda.records.append(Record(Kind.BASE, view.base, view.last_term, encode_members(self.members)))
 
     @property
@@ -123,14 +123,14 @@ class ReplicatedLog:
         self._agenda.records.append(Record(Kind.TRUNCATE, index, 0))
         self.view.truncate(index)
         self.membership.truncate(index)
-        self._forget_from(index)
+        self._mark_not_durable_from(index)
 
-    def _forget_from(self, index: int) -> None:
+    def _mark_not_durable_from(self, index: int) -> None:
         self.durable = min(self.durable, index - 1)
-        for mark in self._agenda.under_way:
+        for mark in self._agenda.in_flight:
             mark.last = min(mark.last, index - 1)
 
-    def take(self, entries: Sequence[Record]) -> None:
+    def merge(self, entries: Sequence[Record]) -> None:
         """Merge entries from another member. Local entries are removed only where they conflict."""
         for position, entry in enumerate(entries):
             local_term = self.view.term_of(entry.index)
@@ -143,7 +143,7 @@ class ReplicatedLog:
 
     def replace(self, snapshot: Snapshot) -> None:
         """Replace the log with an empty one that starts after a snapshot."""
-        self._forget_from(1)
+        self._mark_not_durable_from(1)
         self._agenda.records.append(
             Record(Kind.BASE, snapshot.index, snapshot.term, encode_members(snapshot.members))
         )
@@ -153,11 +153,11 @@ class ReplicatedLog:
         self._fetched, self._is_fetching = (), False
         self.committed = self.handed = self.applied = snapshot.index
 
-    def persisted(self, mark: Mark) -> None:
+    def on_persisted(self, mark: Mark) -> None:
         """Record that a write is durable."""
         self.durable = max(self.durable, mark.last)
 
-    def take_committed(self) -> tuple[Record, ...]:
+    def pop_committed(self) -> tuple[Record, ...]:
         """Return the next entries to apply, which are committed and locally durable."""
         upto = min(self.committed, self.durable)
         if self.handed >= upto or self._is_fetching:
@@ -173,7 +173,7 @@ class ReplicatedLog:
         self.handed = entries[-1].index
         return tuple(entries)
 
-    def fetched(self, load: Load, entries: Sequence[Record]) -> None:
+    def on_fetched(self, load: Load, entries: Sequence[Record]) -> None:
         """Accept entries to apply that were loaded from disk."""
         self._is_fetching = False
         if load.first != self.handed + 1:  # a snapshot was installed in the meantime

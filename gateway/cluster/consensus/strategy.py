@@ -107,7 +107,7 @@ class Event:
     """The base class of notifications from a strategy to its caller."""
 
 
-class Refused(msgspec.Struct, Event, frozen=True):
+class RequestRejected(msgspec.Struct, Event, frozen=True):
     """A proposal, read or membership change was rejected. This call had no effect and never will."""
 
     id: int
@@ -115,7 +115,7 @@ class Refused(msgspec.Struct, Event, frozen=True):
     leader: NodeId  # the member to retry at, if known
 
 
-class Led(msgspec.Struct, Event, frozen=True):
+class LeaderChanged(msgspec.Struct, Event, frozen=True):
     """The leader has changed, as far as this member knows."""
 
     leader: NodeId
@@ -137,12 +137,12 @@ class Healed(msgspec.Struct, Event, frozen=True):
 
 
 class Checkpointing(msgspec.Struct, Event, frozen=True):
-    """A request to save the state after this `Ready`. Respond with `ByzantineStrategy.checkpointed`."""
+    """A request to save the state after this `Ready`. Respond with `ByzantineStrategy.on_checkpointed`."""
 
     index: int
 
 
-class Disposable(msgspec.Struct, Event, frozen=True):
+class Compactable(msgspec.Struct, Event, frozen=True):
     """Entries up to `upto` may be deleted from the log, because a quorum and this member have saved a later
     state.
     """
@@ -159,7 +159,7 @@ class Replied(msgspec.Struct, Event, frozen=True):
 class Ready(msgspec.Struct, frozen=True):
     """The actions for the caller to execute. Persist `snapshot`, then `records`, in the order of `id`.
 
-    Then call `persisted(id)`.
+    Then call `on_persisted(id)`.
     """
 
     id: int  # increases by one with each `Ready`
@@ -216,7 +216,8 @@ class Strategy(Protocol):
     def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002 - matches the field
         """Propose a command.
 
-        A `Refused` event reports a rejection; once committed, the command appears in `committed`. If the
+        A `RequestRejected` event reports a rejection; once committed, the command appears in `committed`. If
+        the
         leader fails, an accepted command may or may not be committed, so a caller that retries must detect
         duplicates (see client sessions in `gateway.cluster`).
         """
@@ -233,11 +234,11 @@ class Strategy(Protocol):
         """Change the membership or transfer leadership."""
         ...
 
-    def persisted(self, ready_id: int) -> None:
+    def on_persisted(self, ready_id: int) -> None:
         """Report that this `Ready` and all earlier ones are durable."""
         ...
 
-    def applied(self, upto: int) -> None:
+    def on_applied(self, upto: int) -> None:
         """Report that the state machine has applied the entries up to `upto`."""
         ...
 
@@ -303,7 +304,7 @@ class ByzantineStrategy(Strategy, Protocol):
         """Request a checkpoint on every member. A `Checkpointing` event signals when to save the state."""
         ...
 
-    def checkpointed(self, index: int, digest: bytes) -> None:
+    def on_checkpointed(self, index: int, digest: bytes) -> None:
         """Report that the state after entry `index` is durable. `digest` identifies the whole snapshot."""
         ...
 

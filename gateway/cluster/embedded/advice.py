@@ -6,10 +6,10 @@ from pathlib import Path
 
 from gateway.cluster.admission import Advice
 from gateway.cluster.config import ClusterSection
-from gateway.cluster.embedded.birth import DIRECTORY
+from gateway.cluster.embedded.member_record import DIRECTORY
 
 
-def advice_for(config: Path, section: ClusterSection, state: Path) -> Advice:
+def recovery_instructions(config: Path, section: ClusterSection, state: Path) -> Advice:
     """Return the recovery instructions for this member. `config` is the configuration directory."""
     member_id = section.member
     join = (

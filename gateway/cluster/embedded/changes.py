@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from gateway.cluster.api import ChangesView, ChangeView, Interest
-from gateway.cluster.embedded.reads import why_not_here
+from gateway.cluster.api import ChangesView, ChangeView, WatchRequest
+from gateway.cluster.embedded.reads import missing_copy_error
 from gateway.cluster.member import Member
 from gateway.cluster.watchers import Watchers
-from gateway.cluster.wire.changes import Change, end_of, first_of
+from gateway.cluster.wire.changes import Change, end_of, prefix_start
 from gateway.cluster.wire.frames import Reply
-from gateway.cluster.wire.watch import Compacted, Course
+from gateway.cluster.wire.watch import Compacted, WatchCursor
 
 
 def follow(
     member: Member,
     watchers: Watchers,
-    interest: Interest,
+    interest: WatchRequest,
     *,
     after: int,
     now_ns: int,
@@ -25,29 +25,29 @@ def follow(
 ) -> None:
     """As `ClusterSource.follow`, starting after revision `after`."""
     key = interest.key.encode()
-    first, end = (first_of(key), end_of(key)) if interest.is_prefix else (key, b"")
-    course = Course(first, end, after=after)
+    first, end = (prefix_start(key), end_of(key)) if interest.is_prefix else (key, b"")
+    course = WatchCursor(first, end, after=after)
 
     def on_reply(reply: Reply) -> None:
         if reply.outcome is None:
             refused(503, reply.reason)
             return
         try:
-            updates = course.take(reply)
+            updates = course.advance(reply)
         except Compacted as error:
             refused(410, str(error))
             return
         changes = tuple(view_of(change) for update in updates for change in update.changes)
         has_deletions = any(change.value is None for change in changes)
-        if has_deletions and (reason := why_not_here(member, first, end, now_ns=now_ns)):
+        if has_deletions and (reason := missing_copy_error(member, first, end, now_ns=now_ns)):
             refused(410, reason)
-        elif changes or not course.question().begun:
+        elif changes or not course.next_request().begun:
             done(ChangesView(revision=course.after, changes=changes))
         else:  # a single revision is too large for one response
             request_changes()
 
     def request_changes() -> None:
-        watchers.add(0, course.question(), on_reply, member.store, now_ns)
+        watchers.add(0, course.next_request(), on_reply, member.store, now_ns)
 
     request_changes()
 

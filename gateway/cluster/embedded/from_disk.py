@@ -12,10 +12,10 @@ import msgspec
 
 from gateway.cluster.byzantine_member import replay
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, Record, Snapshot
-from gateway.cluster.embedded.begin import locked
-from gateway.cluster.embedded.birth import DIRECTORY, Birth, birth_file
+from gateway.cluster.embedded.initialise import locked
+from gateway.cluster.embedded.member_record import DIRECTORY, MemberRecord, member_record_file
 from gateway.cluster.embedded.settings import GROUP
-from gateway.cluster.log import Found, MemberLog
+from gateway.cluster.log import MemberLog, RecoveredRecord
 from gateway.cluster.snapshots import Snapshots, decode_snapshot, encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import decode_request
@@ -27,18 +27,18 @@ class _Entries:
     """The newest log entry at each index, for any algorithm. Later records replace earlier ones."""
 
     def __init__(self) -> None:
-        self.found: Final[dict[int, Record]] = {}
+        self.by_index: Final[dict[int, Record]] = {}
 
-    def take(self, stored: Found) -> None:
+    def add(self, stored: RecoveredRecord) -> None:
         """Replay one log record, oldest first."""
         record = stored.record
         if stored.group != GROUP:
             return
         if record.kind <= ENTRY_KIND_MAX:
-            self.found[record.index] = record
+            self.by_index[record.index] = record
         elif record.kind == Kind.TRUNCATE:
-            for index in [index for index in self.found if index >= record.index]:
-                del self.found[index]
+            for index in [index for index in self.by_index if index >= record.index]:
+                del self.by_index[index]
 
 
 def save_from_disk(file: Path, state: Path) -> str:
@@ -47,12 +47,12 @@ def save_from_disk(file: Path, state: Path) -> str:
     Nothing in `state` is changed. Raises `GatewayError`.
     """
     filesystem = RealFileSystem()
-    data = birth_file(filesystem, state).read()
+    data = member_record_file(filesystem, state).read()
     if data is None:
         raise GatewayError(
             f"{state / DIRECTORY}: not a cluster member: specify the state directory with --state"
         )
-    birth = msgspec.json.decode(data, type=Birth)
+    birth = msgspec.json.decode(data, type=MemberRecord)
     with locked(state), tempfile.TemporaryDirectory(dir=file.absolute().parent) as folder:
         shutil.copytree(state / DIRECTORY, Path(folder) / DIRECTORY)
         snapshot_data, summary = _read(Path(folder) / DIRECTORY, birth)
@@ -60,7 +60,7 @@ def save_from_disk(file: Path, state: Path) -> str:
     return f"{file}: {summary}"
 
 
-def _read(member_dir: Path, birth: Birth) -> tuple[bytes, str]:
+def _read(member_dir: Path, birth: MemberRecord) -> tuple[bytes, str]:
     filesystem = RealFileSystem()
     store, members, term = Store(), birth.first, 0
     newest = Snapshots(member_dir / "snapshots", filesystem).newest(GROUP)
@@ -76,8 +76,8 @@ def _read(member_dir: Path, birth: Birth) -> tuple[bytes, str]:
         wall_ns=time.time_ns,
         carry=tuple,
     )
-    loss = log.open(entries.take)
-    while (entry := entries.found.get(store.applied + 1)) is not None:
+    loss = log.open(entries.add)
+    while (entry := entries.by_index.get(store.applied_index + 1)) is not None:
         term = entry.term
         if birth.algorithm == "pbft":
             replay(entry, store, members)
@@ -85,14 +85,15 @@ def _read(member_dir: Path, birth: Birth) -> tuple[bytes, str]:
             store.apply(entry.index, decode_request(entry.data))
         else:
             store.skip(entry.index)
-    if not store.applied:
+    if not store.applied_index:
         raise GatewayError("this member has no committed entries: use the state of another member")
     summary = (
-        f"{len(store)} keys at revision {store.revision}, up to entry {store.applied} of term {term}. Use "
+        f"{len(store)} keys at revision {store.revision}, up to entry {store.applied_index} of "
+        f"term {term}. Use "
         "the file from the member with the highest term and, among those, the highest entry"
     )
     if loss is not None:
         summary += (
             f". Part of this member's log is lost ({'; '.join(loss.reasons)}): use another member if possible"
         )
-    return encode_snapshot(Snapshot(store.applied, 0, Members(members)), store.encode()), summary
+    return encode_snapshot(Snapshot(store.applied_index, 0, Members(members)), store.encode()), summary

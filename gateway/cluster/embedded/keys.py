@@ -8,8 +8,8 @@ from pathlib import Path
 from gateway.aio.clock import SystemClock
 from gateway.cluster.byzantine_client import ByzantineClient
 from gateway.cluster.config import ClusterSection
-from gateway.cluster.embedded.settings import GROUP, identity_of, places_of
-from gateway.cluster.keyring import Keyring, Secret, is_name, number_of, read_public, read_secret
+from gateway.cluster.embedded.settings import GROUP, addresses_of, identity_of
+from gateway.cluster.keyring import Keyring, Secret, is_name, read_public, read_secret, sender_id
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.durable import write_private
@@ -33,7 +33,7 @@ def make_key(name: str, file: Path) -> str:
     return secret.public_line()
 
 
-def ask_all(config: Path, secret_file: Path, key: str, value: str | None = None) -> str:
+def request_verified(config: Path, secret_file: Path, key: str, value: str | None = None) -> str:
     """Return the value of `key` as confirmed by f + 1 members, first setting it if `value` is given.
 
     Raise `GatewayError` if too few members agree.
@@ -53,8 +53,8 @@ def ask_all(config: Path, secret_file: Path, key: str, value: str | None = None)
     identity = identity_of(section, site.directory)
     client = ByzantineClient(
         section.name,
-        places_of(section),
-        number_of(secret.name),
+        addresses_of(section),
+        sender_id(secret.name),
         Keyring(secret, public, cluster=section.name, group=GROUP),
         clock=SystemClock(),
         tls=identity.client,

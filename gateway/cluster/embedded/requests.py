@@ -11,31 +11,31 @@ from gateway.cluster.api import (
     Applied,
     ChangesView,
     ClusterRequest,
-    Interest,
     KeysView,
     KeyView,
-    text_of,
+    WatchRequest,
+    decode_text,
 )
-from gateway.cluster.asked_writes import is_for_agent
 from gateway.cluster.clients import admit
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import Members, Transfer
 from gateway.cluster.embedded.changes import follow
-from gateway.cluster.embedded.reads import AGAIN_S, read, why_not_here
+from gateway.cluster.embedded.reads import RETRY_S, missing_copy_error, read
 from gateway.cluster.embedded.settings import GROUP
 from gateway.cluster.member import Member
-from gateway.cluster.queries import FOUND_MAX, look_up
-from gateway.cluster.requests import Answer, Answered, Refusal, Unknown
+from gateway.cluster.queries import RESULT_KEYS_MAX, look_up
+from gateway.cluster.requests import Rejection, RequestResult, ResultCallback, UnknownOutcome
 from gateway.cluster.service import ClusterMember
-from gateway.cluster.wire.changes import end_of, first_of
+from gateway.cluster.wire.changes import end_of, prefix_start
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
-from gateway.cluster.wire.frames import Look
+from gateway.cluster.wire.frames import RangeRequest
+from gateway.cluster.write_requests import is_for_agent
 from gateway.core.clock import Clock
 
 if TYPE_CHECKING:
     from gateway.cluster.rule_guards import RuleGuards
 
-ANSWER_NS: Final = 10_000_000_000  # request timeout
+REQUEST_TIMEOUT_NS: Final = 10_000_000_000  # request timeout
 
 
 class ClusterRequests:
@@ -60,9 +60,9 @@ class ClusterRequests:
         """As `ClusterSource.execute`."""
         member = self._member
         now_ns = self._clock.monotonic_ns()
-        until_ns = now_ns + ANSWER_NS
+        until_ns = now_ns + REQUEST_TIMEOUT_NS
 
-        def on_result(response: Answer) -> None:
+        def on_result(response: RequestResult) -> None:
             if (
                 isinstance(response, Outcome)
                 and request.action == "delete"
@@ -78,19 +78,19 @@ class ClusterRequests:
                     )
                 )
             else:
-                refused(*_why_not(response))
+                refused(*_error_status(response))
 
         if request.action in {"get", "list"}:
             self._read(request, done, refused)
         elif request.action in {"put", "delete"}:
             key = request.key.encode()
             change = Put(key, request.value.encode()) if request.action == "put" else Delete(key)
-            if reason := why_not_here(member, key, now_ns=now_ns):
+            if reason := missing_copy_error(member, key, now_ns=now_ns):
                 refused(503, reason)
             else:
                 self._write(change, on_result, refused, until_ns=until_ns)
         elif request.action == "snapshot":
-            if member.store.applied:
+            if member.store.applied_index:
                 member.take_snapshot(
                     lambda: done(Applied(done="snapshot written to disk", revision=member.store.revision))
                 )
@@ -100,7 +100,7 @@ class ClusterRequests:
             members = member.strategy.audit().members
             if request.action == "transfer":
                 member.change(Transfer(request.member), on_result, now_ns, until_ns=until_ns)
-            elif request.member not in quorum.everybody(members):
+            elif request.member not in quorum.all_members(members):
                 refused(404, f"member {request.member} is not in the cluster")
             else:
                 member.change(_without(members, request.member), on_result, now_ns, until_ns=until_ns)
@@ -108,7 +108,7 @@ class ClusterRequests:
 
     def follow(
         self,
-        interest: Interest,
+        interest: WatchRequest,
         *,
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],
@@ -117,20 +117,20 @@ class ClusterRequests:
         service, member = self._service, self._member
         now_ns = self._clock.monotonic_ns()
 
-        def start_watch(problem: Refusal | Unknown | None) -> None:
+        def start_watch(problem: Rejection | UnknownOutcome | None) -> None:
             if problem is not None:
-                refused(*_why_unread(problem))
+                refused(*_read_error_status(problem))
                 return
             after = member.store.revision if interest.after is None else interest.after
             follow(member, service.watchers, interest, after=after, now_ns=now_ns, done=done, refused=refused)
 
         if interest.after is None:
-            self._confirm(start_watch)
+            self._read_barrier(start_watch)
         else:
             start_watch(None)
         service.wake()
 
-    def ask_agent(self, change: Put | Delete, on_result: Answered) -> None:
+    def forward_to_agent(self, change: Put | Delete, on_result: ResultCallback) -> None:
         """Forward a write to this site's agent."""
         # Imported here because only multi-site gateways need it.
         from gateway.cluster.embedded.agent_writes import AgentWrite
@@ -143,48 +143,48 @@ class ClusterRequests:
             on_result,
             clock=self._clock,
             wake=service.wake,
-        ).begin()
+        ).start()
 
     def _write(
         self,
         change: Put | Delete,
-        on_result: Answered,
+        on_result: ResultCallback,
         on_rejected: Callable[[int, str], None],
         *,
         until_ns: int,
     ) -> None:
         """Write `change` once the rule for its key is in effect."""
         member, now_ns = self._member, self._clock.monotonic_ns()
-        reason = "" if self._guards is None else self._guards.why_not_yet([change], member.store.get)
+        reason = "" if self._guards is None else self._guards.missing_guard_error([change], member.store.get)
 
-        def retry(problem: Refusal | Unknown | None) -> None:
+        def retry(problem: Rejection | UnknownOutcome | None) -> None:
             if problem is not None:
-                on_rejected(503, _why_unread(problem)[1])  # nothing was written
+                on_rejected(503, _read_error_status(problem)[1])  # nothing was written
                 return
             write = partial(self._write, change, on_result, on_rejected, until_ns=until_ns)
-            asyncio.get_running_loop().call_later(AGAIN_S, write)
+            asyncio.get_running_loop().call_later(RETRY_S, write)
 
         if not reason:
-            written = partial(self._written, change, on_result)
-            admitted: tuple[Operation, Answered] | None = change, written
+            written = partial(self._on_written, change, on_result)
+            admitted: tuple[Operation, ResultCallback] | None = change, written
             if self._guards is not None and self._guards.writes:
                 admitted = admit(
                     self._guards.writes, member, change, written, self._clock.wall_ns() // 1_000_000
                 )
             if admitted is not None:
-                member.ask(*admitted, now_ns, until_ns=now_ns + ANSWER_NS)
+                member.submit(*admitted, now_ns, until_ns=now_ns + REQUEST_TIMEOUT_NS)
         elif now_ns < until_ns:
-            self._confirm(retry)  # this reports the error if the store has no majority
+            self._read_barrier(retry)  # this reports the error if the store has no majority
         else:
             on_rejected(503, reason)
         self._service.wake()
 
-    def _written(self, change: Put | Delete, on_result: Answered, response: Answer) -> None:
+    def _on_written(self, change: Put | Delete, on_result: ResultCallback, response: RequestResult) -> None:
         """Report the result of a write, or forward the write if only the site agent may make it."""
         if not (isinstance(response, Outcome) and is_for_agent(response.error)):
             on_result(response)
             return
-        self.ask_agent(change, on_result)
+        self.forward_to_agent(change, on_result)
 
     def _read(
         self,
@@ -194,13 +194,19 @@ class ClusterRequests:
     ) -> None:
         member = self._member
 
-        def passed(problem: Refusal | Unknown | None) -> None:
+        def passed(problem: Rejection | UnknownOutcome | None) -> None:
             if problem is not None:
-                on_rejected(*_why_unread(problem))
+                on_rejected(*_read_error_status(problem))
                 return
             key, is_single_key = request.key.encode(), request.action == "get"
-            lookup = Look(key) if is_single_key else Look(first_of(key), end_of(key), FOUND_MAX)
-            if reason := why_not_here(member, lookup.first, lookup.end, now_ns=self._clock.monotonic_ns()):
+            lookup = (
+                RangeRequest(key)
+                if is_single_key
+                else RangeRequest(prefix_start(key), end_of(key), RESULT_KEYS_MAX)
+            )
+            if reason := missing_copy_error(
+                member, lookup.first, lookup.end, now_ns=self._clock.monotonic_ns()
+            ):
                 on_rejected(503, reason)
                 self._service.wake()
                 return
@@ -208,7 +214,7 @@ class ClusterRequests:
             keys = tuple(
                 KeyView(
                     key=item.key.decode(errors="backslashreplace"),
-                    value=text_of(item.value, is_exact=request.is_exact),
+                    value=decode_text(item.value, is_exact=request.is_exact),
                     revision=item.revision,
                     member=member.node,
                 )
@@ -219,11 +225,11 @@ class ClusterRequests:
             else:
                 done(KeysView(revision=member.store.revision, keys=keys, is_all=is_all))
 
-        self._confirm(passed)
+        self._read_barrier(passed)
 
-    def _confirm(self, passed: Callable[[Refusal | Unknown | None], None]) -> None:
+    def _read_barrier(self, passed: Callable[[Rejection | UnknownOutcome | None], None]) -> None:
         """Call `passed(None)` once the local store reflects all writes acknowledged so far."""
-        until_ns = self._clock.monotonic_ns() + ANSWER_NS
+        until_ns = self._clock.monotonic_ns() + REQUEST_TIMEOUT_NS
         read(self._member, passed, clock=self._clock, until_ns=until_ns, wake=self._service.wake)
 
 
@@ -236,13 +242,13 @@ def _without(members: Members, number: int) -> Members:
     )
 
 
-def _why_unread(problem: Refusal | Unknown) -> tuple[int, str]:
-    return (504, problem.reason) if isinstance(problem, Unknown) else _why_not(problem)
+def _read_error_status(problem: Rejection | UnknownOutcome) -> tuple[int, str]:
+    return (504, problem.reason) if isinstance(problem, UnknownOutcome) else _error_status(problem)
 
 
-def _why_not(response: Answer) -> tuple[int, str]:
+def _error_status(response: RequestResult) -> tuple[int, str]:
     if isinstance(response, Outcome):
         return 409, response.error
-    if isinstance(response, Unknown):
+    if isinstance(response, UnknownOutcome):
         return 504, f"{response.reason}: the request may have taken effect, or may still do so"
     return 409, response.reason + (f"; member {response.leader} is the leader" if response.leader else "")

@@ -11,33 +11,33 @@ from typing import TYPE_CHECKING, Final
 from gateway.aio.pump import Pump
 from gateway.aio.supervisor import Supervisor
 from gateway.api.ports import Configuration, Ports
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.cluster.absence import describe_absence
-from gateway.cluster.api import Applied, ChangesView, ClusterRequest, Interest, KeysView, KeyView
-from gateway.cluster.asked_writes import COMMANDS
+from gateway.cluster.api import Applied, ChangesView, ClusterRequest, KeysView, KeyView, WatchRequest
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.consensus.strategy import Members
-from gateway.cluster.embedded.advice import advice_for
-from gateway.cluster.embedded.birth import DIRECTORY, read_birth
+from gateway.cluster.embedded.advice import recovery_instructions
+from gateway.cluster.embedded.member_record import DIRECTORY, read_member_record
 from gateway.cluster.embedded.requests import ClusterRequests
 from gateway.cluster.embedded.settings import (
     GROUP,
+    addresses_of,
     algorithm_of,
-    identity_with,
     keyring_of,
-    places_of,
     read_keys,
+    renewing_identity,
 )
 from gateway.cluster.embedded.status import member_components, member_health, member_view
-from gateway.cluster.embedded.tls import MemberTls, tls_files_of, tls_of
+from gateway.cluster.embedded.tls import MemberTls, load_tls, tls_files_of
 from gateway.cluster.file_api import ClusterFiles
 from gateway.cluster.member import Member
 from gateway.cluster.metrics import cluster_families
 from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.requests import Answer, Refusal, Unknown
+from gateway.cluster.requests import Rejection, RequestResult, UnknownOutcome
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.commands import Outcome, Put
+from gateway.cluster.write_requests import COMMANDS
 from gateway.config.site import Site
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -56,11 +56,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("gateway.cluster")
 
 TASK: Final = "cluster"
-LEADS_NS: Final = 2_000_000_000  # timeout for a majority to confirm the leadership
+LEADER_CHECK_TIMEOUT_NS: Final = 2_000_000_000  # timeout for a majority to confirm the leadership
 
 
 class EmbeddedMember(Service[ClusterSection]):
-    """The gateway's cluster member. Implements `ClusterSource` and `Leading`.
+    """The gateway's cluster member. Implements `ClusterSource` and `LeaderElection`.
 
     An error in the member is reported in the status and does not stop the rest of the gateway.
     """
@@ -81,7 +81,7 @@ class EmbeddedMember(Service[ClusterSection]):
         store.
         """
         self._guards: Final = guards
-        self._home: Final = home
+        self._config_dir: Final = home
         self._state: Final = state
         self._filesystem: Final = filesystem
         self._clock: Final = clock
@@ -102,11 +102,11 @@ class EmbeddedMember(Service[ClusterSection]):
         """Run the part of startup that needs no other member."""
         self._section = section
         state, filesystem, clock = self._state, self._filesystem, self._clock
-        advice = advice_for(self._home, section, state)
+        advice = recovery_instructions(self._config_dir, section, state)
         try:
-            birth = read_birth(filesystem, state, section, advice=advice)
-            self._tls = tls_of(section, self._home)
-            self._keys = keyring_of(section, self._home)
+            birth = read_member_record(filesystem, state, section, advice=advice)
+            self._tls = load_tls(section, self._config_dir)
+            self._keys = keyring_of(section, self._config_dir)
             algorithm = algorithm_of(section, self._keys, clock)
         except (ConfigError, StorageError) as error:
             self._reason = str(error)
@@ -115,8 +115,8 @@ class EmbeddedMember(Service[ClusterSection]):
         self._service = ClusterMember(
             state / DIRECTORY,
             {GROUP: GroupSpec(Members(birth.first), algorithm)},
-            identity_with(section, self._tls),
-            places=places_of(section),
+            renewing_identity(section, self._tls),
+            places=addresses_of(section),
             listen=MemberAddress(listen.host, listen.port),
             filesystem=filesystem,
             clock=clock,
@@ -139,16 +139,16 @@ class EmbeddedMember(Service[ClusterSection]):
         except GatewayError:
             return False
         # under PBFT, a read does not confirm leadership
-        if member.leader != member.node or member.doubts is not None:
+        if member.leader != member.node or member.byzantine is not None:
             return False
         confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
-        def passed(problem: Refusal | Unknown | None) -> None:
+        def passed(problem: Rejection | UnknownOutcome | None) -> None:
             if not confirmed.done():
                 confirmed.set_result(problem is None)
 
         now_ns = self._clock.monotonic_ns()
-        member.read(passed, now_ns, until_ns=now_ns + LEADS_NS)
+        member.read(passed, now_ns, until_ns=now_ns + LEADER_CHECK_TIMEOUT_NS)
         assert self._service is not None
         self._service.wake()
         is_leader = await confirmed and member.leader == member.node
@@ -163,19 +163,19 @@ class EmbeddedMember(Service[ClusterSection]):
         """Return whether the site agent confirms, in time for a command, that this site is
         the leading one.
         """
-        future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[RequestResult] = asyncio.get_running_loop().create_future()
 
-        def on_result(response: Answer) -> None:
+        def on_result(response: RequestResult) -> None:
             if not future.done():
                 future.set_result(response)
 
-        requests.ask_agent(Put(COMMANDS, b""), on_result)
+        requests.forward_to_agent(Put(COMMANDS, b""), on_result)
         try:
-            async with asyncio.timeout(LEADS_NS / 1e9):
+            async with asyncio.timeout(LEADER_CHECK_TIMEOUT_NS / 1e9):
                 response = await future
         except TimeoutError:
             return False
-        is_soon = self._clock.monotonic_ns() - requested_ns < 2 * LEADS_NS
+        is_soon = self._clock.monotonic_ns() - requested_ns < 2 * LEADER_CHECK_TIMEOUT_NS
         return is_soon and isinstance(response, Outcome) and not response.error
 
     async def stop(self) -> None:
@@ -190,7 +190,7 @@ class EmbeddedMember(Service[ClusterSection]):
         """
         if self._service is None:
             return False
-        if self._tls is not None and self._tls.files == tls_files_of(section, self._home):
+        if self._tls is not None and self._tls.files == tls_files_of(section, self._config_dir):
             self._tls.renew()
         member_id = section.member
         if section.model_copy(update={"members": self._section.members}) != self._section:
@@ -199,12 +199,12 @@ class EmbeddedMember(Service[ClusterSection]):
             return False
         if self._keys is not None:
             try:
-                self._keys.learn(read_keys(section, self._home))
+                self._keys.add_public_keys(read_keys(section, self._config_dir))
             except ConfigError as error:
                 _log.error("cluster membership not changed", extra={"reason": str(error)})
                 return False
         self._section = section
-        await self._service.set_places(places_of(section))
+        await self._service.set_addresses(addresses_of(section))
         return True
 
     def admit(self) -> Pump | None:
@@ -227,7 +227,7 @@ class EmbeddedMember(Service[ClusterSection]):
         files = self.large_values()
         if files is None:
             reason = "a PBFT cluster does not store files, only text of up to 1 MB"
-            raise Refused(409, self._reason or reason)
+            raise ApiError(409, self._reason or reason)
         return files
 
     def large_values(self) -> ClusterFiles | None:
@@ -289,7 +289,7 @@ class EmbeddedMember(Service[ClusterSection]):
 
     def follow(
         self,
-        interest: Interest,
+        interest: WatchRequest,
         *,
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],

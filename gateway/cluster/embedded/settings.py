@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.embedded.tls import MemberTls, tls_of
+from gateway.cluster.embedded.tls import MemberTls, load_tls
 from gateway.cluster.incoming import Identity
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.service import CLIENTS_GROUP
@@ -87,12 +87,12 @@ def read_keys(section: ClusterSection, config_dir: Path) -> Mapping[str, tuple[b
     return public
 
 
-def places_of(section: ClusterSection) -> dict[NodeId, MemberAddress]:
+def addresses_of(section: ClusterSection) -> dict[NodeId, MemberAddress]:
     """Return the address of each member."""
     return {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
 
 
-def identity_with(section: ClusterSection, tls: MemberTls | None) -> Identity:
+def renewing_identity(section: ClusterSection, tls: MemberTls | None) -> Identity:
     """Return the member's identity, which follows each renewal of `tls`."""
     if tls is None:
         return Identity(section.name, section.member)
@@ -101,4 +101,4 @@ def identity_with(section: ClusterSection, tls: MemberTls | None) -> Identity:
 
 def identity_of(section: ClusterSection, config_dir: Path) -> Identity:
     """Return the member's identity, with TLS if the section has certificates. Raise `ConfigError`."""
-    return identity_with(section, tls_of(section, config_dir))
+    return renewing_identity(section, load_tls(section, config_dir))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, Literal
 
-from gateway.cluster.config import ClusterSection, survivors
+from gateway.cluster.config import ClusterSection, tolerated_failures
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import NOBODY, Members, NodeId
 from gateway.cluster.member import Member
@@ -20,28 +20,28 @@ _VOTING: Final = frozenset({"voter", "witness"})
 def member_view(section: ClusterSection, service: ClusterMember, member: Member, now_ns: int) -> ClusterView:
     """Return the status of a running member."""
     audit = member.strategy.audit()
-    able = service.standing.able(now_ns)
+    able = service.health.healthy_members(now_ns)
     members = audit.members
     voters = quorum.all_voters(members)
     return ClusterView(
         name=section.name,
         member=section.member,
         state="quarantined" if audit.quarantined else audit.role,
-        reason=service.standing.trouble(now_ns) or _why_nobody_leads(service, audit.leader),
+        reason=service.health.local_error(now_ns) or _no_leader_reason(service, audit.leader),
         leader=None if audit.leader == NOBODY else audit.leader,
         term=audit.term,
         committed=audit.committed,
         applied=audit.applied,
         keys=len(member.store),
         revision=member.store.revision,
-        survives=service.standing.spare(now_ns),
+        survives=service.health.spare(now_ns),
         members=tuple(
             MemberView(
                 number=number,
                 address=str(at),
                 role=_role(number, members, voters),
                 is_connected=number in able or number == section.member,
-                trouble="" if number == section.member else _trouble_of(service, number, now_ns),
+                trouble="" if number == section.member else _member_error(service, number, now_ns),
             )
             for number, at in sorted(section.members.items())
         ),
@@ -95,8 +95,8 @@ def member_components(
         )
 
 
-def _why_nobody_leads(service: ClusterMember, leader: NodeId) -> str:
-    rejections = service.peers.refusals()
+def _no_leader_reason(service: ClusterMember, leader: NodeId) -> str:
+    rejections = service.peers.rejections()
     if leader != NOBODY or not rejections:
         return ""
     return "; ".join(f"member {node} rejects the connection: {reason}" for node, reason in rejections.items())
@@ -107,7 +107,7 @@ def _warning_of(section: ClusterSection, view: ClusterView) -> str:
     string.
     """
     voters = [member for member in view.members if member.role in _VOTING]
-    if view.leader is None or view.survives or not survivors(section.algorithm, len(voters)):
+    if view.leader is None or view.survives or not tolerated_failures(section.algorithm, len(voters)):
         return ""
     missing = (
         f"member {member.number} {member.trouble or 'is unreachable'}"
@@ -125,11 +125,11 @@ def _reason_of(view: ClusterView) -> str:
     return view.reason
 
 
-def _trouble_of(service: ClusterMember, number: NodeId, now_ns: int) -> str:
+def _member_error(service: ClusterMember, number: NodeId, now_ns: int) -> str:
     """Return the reason why another member is not working, or an empty string if none is known."""
-    if number in service.incoming.forgetful:
+    if number in service.incoming.lost_state:
         return "has forgotten what it promised"
-    return service.standing.trouble_of(number, now_ns)
+    return service.health.error_of(number, now_ns)
 
 
 def _role(

@@ -20,7 +20,7 @@ class MemberTls:
     """A pair of renewable TLS contexts: `client` for connecting and `server` for listening."""
 
     def __init__(self, files: TlsFiles) -> None:
-        """Load the certificate files. Raise `TlsFault` if they cannot be used."""
+        """Load the certificate files. Raise `TlsFileError` if they cannot be used."""
         self.files: Final = files
         self.client: Final = RenewableContext(ssl.PROTOCOL_TLS_CLIENT)
         self.server: Final = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
@@ -28,7 +28,10 @@ class MemberTls:
         self.client.current, self.server.current = contexts(files)
 
     def renew(self) -> None:
-        """Use changed files for new connections. Raises `TlsFault`, and then keeps the old certificate."""
+        """Use changed files for new connections.
+
+        Raises `TlsFileError`, and then keeps the old certificate.
+        """
         digest = self.files.digest()
         if digest != self._digest:
             self.client.current, self.server.current = contexts(self.files)
@@ -45,7 +48,7 @@ def tls_files_of(section: ClusterSection | CacheSection, config_dir: Path) -> Tl
     )
 
 
-def tls_of(section: ClusterSection | CacheSection, config_dir: Path) -> MemberTls | None:
+def load_tls(section: ClusterSection | CacheSection, config_dir: Path) -> MemberTls | None:
     """Load the section's certificates, if it has any. Raises `ConfigError`."""
     files = tls_files_of(section, config_dir)
     return None if files is None else MemberTls(files)

@@ -8,22 +8,24 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
+from gateway.cluster.replication.rivals import POLICY, CostComparison, Costs
 
 HOT: Final = 2.0  # ratio of bytes read to bytes written above which a site gets a copy
 COLD: Final = 0.5  # ratio below which a site loses its copy
-NEWEST: Final = 0.2  # smoothing weight of the latest hour
-SIZES: Final = 0.5  # savings needed before a copy is made or dropped, as a multiple of the size of all keys
+SMOOTHING_WEIGHT: Final = 0.2  # smoothing weight of the latest hour
+MIN_SAVINGS_FACTOR: Final = (
+    0.5  # savings needed before a copy is made or dropped, as a multiple of the size of all keys
+)
 ALWAYS: Final = "a copy always"
 NEVER: Final = "no copy"
 UNUSED_HOURS: Final = 8 * 24  # hours until an unused copy is dropped; long enough to keep one used weekly
-AGAIN_HOURS: Final = 24  # hours between attempts to drop a copy
+RETRY_HOURS: Final = 24  # hours between attempts to drop a copy
 
 
 def count_unused(hours: int, *, is_used: bool) -> tuple[int, bool]:
     """Update the count of hours for which a copy was unused. Return it and whether to drop the copy now."""
     hours = 0 if is_used else hours + 1
-    return hours, hours >= UNUSED_HOURS and (hours - UNUSED_HOURS) % AGAIN_HOURS == 0
+    return hours, hours >= UNUSED_HOURS and (hours - UNUSED_HOURS) % RETRY_HOURS == 0
 
 
 class CopyChoice:
@@ -34,12 +36,12 @@ class CopyChoice:
         self._saved = 0.0  # bytes that the opposite choice would have saved
         self._read = self._written = 0.0
         self._size = 0.0
-        self.rivals: Final = Rivals((ALWAYS, NEVER), costs)
+        self.rivals: Final = CostComparison((ALWAYS, NEVER), costs)
 
     @property
     def has_copy(self) -> bool:
         """Whether the site should have a copy."""
-        return self._wants if self.rivals.followed == POLICY else self.rivals.followed == ALWAYS
+        return self._wants if self.rivals.active_choice == POLICY else self.rivals.active_choice == ALWAYS
 
     def measure(self, *, read: float, written: float, size: float) -> bool:
         """Record the last hour's traffic and return whether the site should have a copy.
@@ -48,12 +50,12 @@ class CopyChoice:
         size of all keys.
         """
         cost = written if self._wants else read
-        self._read += NEWEST * (read - self._read)
-        self._written += NEWEST * (written - self._written)
+        self._read += SMOOTHING_WEIGHT * (read - self._read)
+        self._written += SMOOTHING_WEIGHT * (written - self._written)
         saved = written - read if self._wants else read - written
         self._saved = max(0.0, self._saved + saved)
         is_time = self._read < COLD * self._written if self._wants else self._read > HOT * self._written
-        if is_time and self._saved > SIZES * size:
+        if is_time and self._saved > MIN_SAVINGS_FACTOR * size:
             self._wants, self._saved = not self._wants, 0.0
             cost += size if self._wants else 0
         self._size = size

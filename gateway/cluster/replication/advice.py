@@ -10,9 +10,9 @@ import msgspec
 
 from gateway.cluster.replication.intelligent import WAIT
 
-SURE: Final = 0.5  # forecasts with a lower confidence are ignored
-READ: Final = 0.5  # probability from which a copy is expected to be read
-INVENTED: Final = 100.0  # a forecast above this multiple of the largest past value is implausible
+MIN_CONFIDENCE: Final = 0.5  # forecasts with a lower confidence are ignored
+READ_PROBABILITY: Final = 0.5  # probability from which a copy is expected to be read
+PLAUSIBLE_FACTOR: Final = 100.0  # a forecast above this multiple of the largest past value is implausible
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
@@ -24,9 +24,9 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     by: str = ""  # source of the advice
 
 
-def problem_of(advice: Advice, past: Sequence[float], choices: Collection[str]) -> str:
+def advice_error(advice: Advice, past: Sequence[float], choices: Collection[str]) -> str:
     """Return a human-readable reason why `advice` is invalid, or an empty string if it is valid."""
-    most = INVENTED * max([1.0, *past])
+    most = PLAUSIBLE_FACTOR * max([1.0, *past])
     if not (math.isfinite(advice.value) and abs(advice.value) <= most):
         return f"found the forecast {advice.value:g}, expected at most {most:g}"
     if not 0 <= advice.confidence <= 1:
@@ -44,7 +44,7 @@ def choose_send(advice: Advice, choices: Collection[str], *, rpo_s: float) -> st
     """
     if advice.choice:
         return advice.choice if advice.choice in choices else ""
-    is_late = advice.confidence >= SURE and 0 < rpo_s < advice.value
+    is_late = advice.confidence >= MIN_CONFIDENCE and 0 < rpo_s < advice.value
     return WAIT if is_late and WAIT in choices else ""
 
 
@@ -53,4 +53,4 @@ def expects_reads(advice: Advice) -> bool | None:
 
     The forecast is the probability of a read.
     """
-    return advice.value >= READ if advice.confidence >= SURE else None
+    return advice.value >= READ_PROBABILITY if advice.confidence >= MIN_CONFIDENCE else None

@@ -12,17 +12,17 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
+from gateway.cluster.replication.rivals import POLICY, CostComparison, Costs
 
-TRY: Final = 1.25  # factor by which a setting is varied up and down
+TRIAL_FACTOR: Final = 1.25  # factor by which a setting is varied up and down
 STEP_MAX: Final = 2.0  # maximum factor of one step; the minimum is the trial factor
 RATE: Final = 0.5
-SURE: Final = 3.5  # standard errors required for a step
+SIGNIFICANCE: Final = 3.5  # standard errors required for a step
 NOISE: Final = 0.5  # assumed standard deviation of a pair's log ratio, until enough are measured
 NOISE_PAIRS: Final = 2  # weight of that assumption, in pairs
 PAIR_MAX: Final = 1.0  # limit on a pair's log ratio, so that one outlier cannot dominate
 PAIRS_KEPT: Final = 300  # approximate number of pairs remembered; older ones decay
-PAIRS_IN_TURN: Final = 16  # pairs measured before moving on to the next setting
+PAIRS_PER_SETTING: Final = 16  # pairs measured before moving on to the next setting
 PAUSE_MAX: Final = 4  # maximum periods at the best values between two pairs, once no step helps
 PERIOD_S: Final = 20.0  # minimum duration of a measurement period
 PERIOD_CHANGES: Final = 20  # minimum number of changes in a measurement period
@@ -60,13 +60,13 @@ class Evidence:
         return self._sum / self._count if self._count else 0.0
 
     @property
-    def is_sure(self) -> bool:
+    def is_significant(self) -> bool:
         """Whether the difference is statistically significant."""
         if self._count <= 1:
             return False
         squares = NOISE_PAIRS * NOISE**2 + self._squares - self._sum * self.mean
         noise = math.sqrt(squares / (NOISE_PAIRS + self._count))
-        return abs(self.mean) >= SURE * noise / math.sqrt(self._count)
+        return abs(self.mean) >= SIGNIFICANCE * noise / math.sqrt(self._count)
 
 
 class Period:
@@ -107,15 +107,15 @@ class Tuner:
             for setting in settings
         ]
         self._evidence = [Evidence() for _ in settings]  # per setting: a higher value against a lower one
-        self._at = 0  # index of the setting being tried
+        self._setting_index = 0  # index of the setting being tried
         self._is_more_first = True  # alternates, so that growing traffic favours neither
         self._first: float | None = None  # cost of the first period of a pair
         self._pairs = 0  # pairs measured for the current setting
         self._pause = self._paused = 0  # periods between two pairs, and how many remain
         self._fixed = Evidence()  # the fixed values against the best values
         self._fixed_after = self._until_fixed = FIXED_AFTER
-        self._beside: list[float] = []  # costs of three periods: best, fixed, and best values again
-        self.rivals: Final = Rivals((FIXED,), costs)
+        self._comparison_costs: list[float] = []  # costs of three periods: best, fixed, and best values again
+        self.rivals: Final = CostComparison((FIXED,), costs)
 
     @property
     def best(self) -> Mapping[str, float]:
@@ -125,25 +125,26 @@ class Tuner:
         }
 
     @property
-    def _is_beside_fixed(self) -> bool:
+    def _is_comparing_with_fixed(self) -> bool:
         return self._until_fixed <= 0 and self._first is None
 
     @property
     def values(self) -> Mapping[str, float]:
         """The values to use in the next period."""
         values = dict(self.best)
-        if self._is_beside_fixed:
+        if self._is_comparing_with_fixed:
             return (
                 {setting.name: setting.start for setting in self._settings}
-                if len(self._beside) == 1
+                if len(self._comparison_costs) == 1
                 else values
             )
         if self._paused:
             return values
-        setting = self._settings[self._at]
+        setting = self._settings[self._setting_index]
         is_more = self._is_more_first == (self._first is None)
         values[setting.name] = min(
-            max(values[setting.name] * (TRY if is_more else 1 / TRY), setting.low), setting.high
+            max(values[setting.name] * (TRIAL_FACTOR if is_more else 1 / TRIAL_FACTOR), setting.low),
+            setting.high,
         )
         return values
 
@@ -154,7 +155,7 @@ class Tuner:
         """
         if not (math.isfinite(cost) and cost > 0):
             return
-        if self._is_beside_fixed:
+        if self._is_comparing_with_fixed:
             self._compare_with_fixed(cost)
             return
         if self._paused:
@@ -168,37 +169,37 @@ class Tuner:
         self._until_fixed -= 1
 
     def _learn(self, more: float, less: float) -> None:
-        evidence, setting = self._evidence[self._at], self._settings[self._at]
+        evidence, setting = self._evidence[self._setting_index], self._settings[self._setting_index]
         evidence.add(more, less)
         self._pairs += 1
-        if evidence.is_sure:
-            slope = abs(evidence.mean) / (2 * math.log(TRY))
-            step = min(max(RATE * slope, math.log(TRY)), math.log(STEP_MAX))
-            new = self._best[self._at] - math.copysign(step, evidence.mean)
-            self._best[self._at] = min(max(new, math.log(setting.low)), math.log(setting.high))
-            self._evidence[self._at] = Evidence()
+        if evidence.is_significant:
+            slope = abs(evidence.mean) / (2 * math.log(TRIAL_FACTOR))
+            step = min(max(RATE * slope, math.log(TRIAL_FACTOR)), math.log(STEP_MAX))
+            new = self._best[self._setting_index] - math.copysign(step, evidence.mean)
+            self._best[self._setting_index] = min(max(new, math.log(setting.low)), math.log(setting.high))
+            self._evidence[self._setting_index] = Evidence()
             self._pause = 0
-        elif self._pairs >= PAIRS_IN_TURN:
+        elif self._pairs >= PAIRS_PER_SETTING:
             self._pause = min(PAUSE_MAX, 2 * self._pause + 1)
         else:
             self._paused = self._pause
             return
         self._pairs, self._paused = 0, self._pause
-        self._at = (self._at + 1) % len(self._settings)
+        self._setting_index = (self._setting_index + 1) % len(self._settings)
 
     def _compare_with_fixed(self, cost: float) -> None:
         """Measure the fixed values between two periods with the best values, so that all see the same
         traffic.
         """
-        self._beside.append(cost)
-        if len(self._beside) < 3:
+        self._comparison_costs.append(cost)
+        if len(self._comparison_costs) < 3:
             return
-        before, fixed, after = self._beside
+        before, fixed, after = self._comparison_costs
         tuned = math.sqrt(before * after)
-        self._beside = []
+        self._comparison_costs = []
         self._fixed.add(fixed, tuned)
         self.rivals.add({POLICY: tuned, FIXED: fixed})
-        if self._fixed.mean < 0 and self._fixed.is_sure:
+        if self._fixed.mean < 0 and self._fixed.is_significant:
             self._best = [math.log(setting.start) for setting in self._settings]
             self._evidence = [Evidence() for _ in self._settings]
             self._fixed = Evidence()

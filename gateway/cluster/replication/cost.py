@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 WAIT_S_MAX: Final = 24 * 3600.0  # maximum wait for a cheaper link if the rule has no RPO
-SAFE: Final = 0.8  # usable fraction of the RPO; the rest is a margin for a link failure
+RPO_FRACTION: Final = 0.8  # usable fraction of the RPO; the rest is a margin for a link failure
 GIGABYTE: Final = 1e9
 
 
-class LineOffer(msgspec.Struct, frozen=True, kw_only=True):
+class LinkOffer(msgspec.Struct, frozen=True, kw_only=True):
     """The current price and state of a network link to a site."""
 
     name: str
@@ -23,7 +23,7 @@ class LineOffer(msgspec.Struct, frozen=True, kw_only=True):
     is_up: bool = True
 
 
-class Waiting(msgspec.Struct, frozen=True, kw_only=True):
+class SiteBacklog(msgspec.Struct, frozen=True, kw_only=True):
     """The backlog of changes for another site."""
 
     size: int  # bytes
@@ -31,9 +31,9 @@ class Waiting(msgspec.Struct, frozen=True, kw_only=True):
     is_urgent: bool = False
 
 
-def choose_line(
-    waiting: Waiting, lines: Sequence[LineOffer], *, rpo_s: float = 0.0, budget: float | None = None
-) -> LineOffer | None:
+def choose_link(
+    waiting: SiteBacklog, lines: Sequence[LinkOffer], *, rpo_s: float = 0.0, budget: float | None = None
+) -> LinkOffer | None:
     """Return the network link over which to send the backlog now, or None to wait.
 
     Wait for a cheaper link that is down for as long as the RPO allows. An `rpo_s` of 0 means no RPO. `budget`
@@ -42,13 +42,13 @@ def choose_line(
     working = sorted((line for line in lines if line.is_up), key=lambda line: (line.price, -line.bytes_per_s))
     if not working:
         return None
-    left_s = SAFE * (rpo_s or WAIT_S_MAX) - waiting.oldest_s
-    best = next((line for line in working if _takes_s(waiting, line) <= left_s), None)
+    left_s = RPO_FRACTION * (rpo_s or WAIT_S_MAX) - waiting.oldest_s
+    best = next((line for line in working if _transfer_time_s(waiting, line) <= left_s), None)
     if best is None:  # the RPO is at risk: use the fastest link
-        best = min(working, key=lambda line: (_takes_s(waiting, line), line.price))
+        best = min(working, key=lambda line: (_transfer_time_s(waiting, line), line.price))
         is_late = True
     else:
-        is_late = left_s - 2 * _takes_s(waiting, best) <= 0
+        is_late = left_s - 2 * _transfer_time_s(waiting, best) <= 0
     if not waiting.is_urgent:
         if not is_late and best.price > min(line.price for line in lines):
             return None
@@ -57,5 +57,5 @@ def choose_line(
     return best
 
 
-def _takes_s(waiting: Waiting, line: LineOffer) -> float:
+def _transfer_time_s(waiting: SiteBacklog, line: LinkOffer) -> float:
     return waiting.size / line.bytes_per_s if line.bytes_per_s > 0 else 0.0

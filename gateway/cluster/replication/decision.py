@@ -14,10 +14,10 @@ import msgspec
 
 from gateway.cluster.replication.adaptive import CopyChoice
 from gateway.cluster.replication.auto_tune import Period, Setting, Tuner
-from gateway.cluster.replication.cost import SAFE, LineOffer, Waiting, choose_line
+from gateway.cluster.replication.cost import RPO_FRACTION, LinkOffer, SiteBacklog, choose_link
 from gateway.cluster.replication.rivals import Costs
 
-REST_S_MAX: Final = 24 * 3600.0  # maximum lag of a copy that is not being read
+IDLE_LAG_S_MAX: Final = 24 * 3600.0  # maximum lag of a copy that is not being read
 READ_S: Final = 3600.0  # how long a copy is kept up to date after a read
 BATCH: Final = Setting(name="batch", low=8, high=4096, start=256)
 GATHER: Final = Setting(name="gather_ms", low=1, high=1000, start=1)
@@ -42,7 +42,7 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
 
     size: int  # backlog in bytes
     oldest_s: float
-    lines: Sequence[LineOffer]
+    lines: Sequence[LinkOffer]
     budget: float | None = None  # remaining budget
 
 
@@ -64,7 +64,7 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
     verdicts: Sequence[Verdict]
 
 
-class Memory(msgspec.Struct, frozen=True, kw_only=True):
+class SavedPolicyState(msgspec.Struct, frozen=True, kw_only=True):
     """Policy state for one rule and site, persisted so that the next site agent can resume."""
 
     has_copy: bool = True
@@ -76,23 +76,23 @@ class Memory(msgspec.Struct, frozen=True, kw_only=True):
 class SitePolicies:
     """The replication policies for one rule and one remote site."""
 
-    def __init__(self, rule: RuleFacts, site: str, memory: Memory | None = None) -> None:
+    def __init__(self, rule: RuleFacts, site: str, memory: SavedPolicyState | None = None) -> None:
         """Initialise the policies. `memory` is the state saved by a previous agent."""
-        saved = memory or Memory()
+        saved = memory or SavedPolicyState()
         self.rule: Final = rule
         self.site: Final = site
         self.copy: Final = CopyChoice(saved.copy, has_copy=saved.has_copy)
         self.tuner: Final = Tuner((BATCH, GATHER, COMPRESS), saved.tuning, saved.tuned)
         self._period: Final = Period()
         self.read_ago_s = math.inf  # time since the site last read these keys
-        self.is_foreseen = False  # whether a read is predicted for the current or next shift
-        self.chance = 0.0  # probability of that read
+        self.is_read_predicted = False  # whether a read is predicted for the current or next shift
+        self.read_probability = 0.0  # probability of that read
         self.advised_send = ""  # the analyst's send mode; empty to use the rule's
         self.is_read_advised: bool | None = None  # whether the analyst expects reads; None without advice
 
-    def memory(self) -> Memory:
+    def saved_state(self) -> SavedPolicyState:
         """Return the state to persist."""
-        return Memory(
+        return SavedPolicyState(
             has_copy=self.copy.has_copy,
             copy=self.copy.rivals.costs,
             tuned=self.tuner.best,
@@ -126,10 +126,10 @@ class SitePolicies:
         if not is_replicated:
             return Decision(goes=False, is_due=False, verdicts=verdicts)
         is_urgent = rule.priority == "urgent" or send == "wait"
-        if self.advised_send == "never" and not (0 < SAFE * rule.rpo_s <= now.oldest_s):
+        if self.advised_send == "never" and not (0 < RPO_FRACTION * rule.rpo_s <= now.oldest_s):
             return Decision(goes=True, is_due=False, verdicts=verdicts)  # held until the advice changes
-        is_due = self._cost(now, is_urgent=is_urgent, verdicts=verdicts)
-        is_due = self._copy(now, verdicts, is_urgent=is_urgent) and is_due
+        is_due = self._apply_cost_policy(now, is_urgent=is_urgent, verdicts=verdicts)
+        is_due = self._should_update_copy(now, verdicts, is_urgent=is_urgent) and is_due
         if "auto_tune" in rule.policies:
             best, rivals = self.tuner.best, self.tuner.rivals.totals()
             text = f"about {best[BATCH.name]:.0f} changes per message"
@@ -140,11 +140,11 @@ class SitePolicies:
             )
         return Decision(goes=True, is_due=is_due, verdicts=verdicts)
 
-    def _cost(self, now: Situation, *, is_urgent: bool, verdicts: list[Verdict]) -> bool:
+    def _apply_cost_policy(self, now: Situation, *, is_urgent: bool, verdicts: list[Verdict]) -> bool:
         if "cost" not in self.rule.policies:
             return True
-        waiting = Waiting(size=now.size, oldest_s=now.oldest_s, is_urgent=is_urgent)
-        line = choose_line(waiting, now.lines, rpo_s=self.rule.rpo_s, budget=now.budget)
+        waiting = SiteBacklog(size=now.size, oldest_s=now.oldest_s, is_urgent=is_urgent)
+        line = choose_link(waiting, now.lines, rpo_s=self.rule.rpo_s, budget=now.budget)
         figures = {"waiting_bytes": float(now.size), "oldest_s": now.oldest_s, "rpo_s": self.rule.rpo_s}
         figures |= {f"price of {link.name}": link.price for link in now.lines if link.is_up}
         if now.budget is not None:
@@ -153,14 +153,14 @@ class SitePolicies:
         verdicts.append(Verdict(policy="cost", says=text, figures=figures))
         return line is not None
 
-    def _copy(self, now: Situation, verdicts: list[Verdict], *, is_urgent: bool) -> bool:
+    def _should_update_copy(self, now: Situation, verdicts: list[Verdict], *, is_urgent: bool) -> bool:
         """Return whether the remote copy should be updated now."""
         rule = self.rule
         is_adaptive, is_predictive = "adaptive" in rule.policies, "predictive" in rule.policies
         is_advised = "analyst" in rule.policies
         if not (is_adaptive or is_predictive or is_advised) or is_urgent:
             return True
-        is_late = now.oldest_s >= SAFE * (rule.rpo_s or REST_S_MAX)
+        is_late = now.oldest_s >= RPO_FRACTION * (rule.rpo_s or IDLE_LAG_S_MAX)
         is_read = self.read_ago_s < READ_S
         is_hot = is_adaptive and self.copy.has_copy
         if is_adaptive:
@@ -171,8 +171,10 @@ class SitePolicies:
                 Verdict(policy="adaptive", says=text, figures=figures, rivals=rivals, unit="bytes")
             )
         if is_predictive:
-            text = "updated for the site's shift" if self.is_foreseen else "no reads expected"
-            verdicts.append(Verdict(policy="predictive", says=text, figures={"chance": self.chance}))
+            text = "updated for the site's shift" if self.is_read_predicted else "no reads expected"
+            verdicts.append(
+                Verdict(policy="predictive", says=text, figures={"chance": self.read_probability})
+            )
         is_expected = self.is_read_advised
         if is_advised:
             texts = {
@@ -183,11 +185,11 @@ class SitePolicies:
             verdicts.append(Verdict(policy="analyst", says=texts[is_expected]))
         if is_expected is None:  # leave it to the other policies; without them, always keep a copy
             is_expected = not (is_adaptive or is_predictive)
-        return is_late or is_read or is_hot or is_expected or (is_predictive and self.is_foreseen)
+        return is_late or is_read or is_hot or is_expected or (is_predictive and self.is_read_predicted)
 
     # Measurements
 
-    def arrived(self, count: int, delay_s: float, *, now_s: float) -> None:
+    def record_delivery(self, count: int, delay_s: float, *, now_s: float) -> None:
         """Record that `count` changes reached the remote site `delay_s` seconds after they were made."""
         cost = self._period.add(count, delay_s, now_s=now_s) if "auto_tune" in self.rule.policies else None
         if cost is not None:

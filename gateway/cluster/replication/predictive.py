@@ -12,23 +12,23 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
+from gateway.cluster.replication.rivals import POLICY, CostComparison, Costs
 
 SHIFTS: Final = 21  # shifts per week
-NEWEST: Final = 0.5  # smoothing weight of the latest week
-SURE: Final = 0.6  # minimum read probability for prefetching
+SMOOTHING_WEIGHT: Final = 0.5  # smoothing weight of the latest week
+MIN_PROBABILITY: Final = 0.6  # minimum read probability for prefetching
 SHIFTS_MIN: Final = 24  # shifts of history that the alternative method needs
 SHIFTS_MAX: Final = 126
-WAITS: Final = 1.0  # cost of a cache miss, as a multiple of the size of the data
-HITS: Final = 0.8  # minimum fraction of prefetched data that must be read
+MISS_COST: Final = 1.0  # cost of a cache miss, as a multiple of the size of the data
+MIN_HIT_RATE: Final = 0.8  # minimum fraction of prefetched data that must be read
 ON_DEMAND: Final = "on demand"
-WRONG: Final = 0.05  # mean squared error above which the alternative method is also tried
+ERROR_THRESHOLD: Final = 0.05  # mean squared error above which the alternative method is also tried
 
 Method: TypeAlias = Callable[[Sequence[float], int], float | None]
 """A forecast function, (values, steps ahead) → value, as in `gateway.features.forecasts.forecast`."""
 
 
-class Habit(msgspec.Struct):
+class ReadHistory(msgspec.Struct):
     """The persisted read history of one item."""
 
     shifts: dict[int, float] = {}  # shift of the week → smoothed fraction of weeks with a read
@@ -37,31 +37,31 @@ class Habit(msgspec.Struct):
     other_error: float = 0.25
 
 
-class Reads:
+class ReadForecaster:
     """Read forecasts for one site.
 
     `end_shift` records what it read, and `expect` predicts what it will read.
     """
 
-    def __init__(self, habits: dict[str, Habit] | None = None, *, other: Method | None = None) -> None:
+    def __init__(self, habits: dict[str, ReadHistory] | None = None, *, other: Method | None = None) -> None:
         """Initialise the forecasts.
 
         `other` is an alternative method tried alongside smoothing, such as a small ARIMA.
         """
         self.habits: Final = {} if habits is None else habits
         self._other: Final = other
-        self._foreseen: dict[str, tuple[float, float | None]] = {}
+        self._predictions: dict[str, tuple[float, float | None]] = {}
 
     def expect(self, shift: int) -> dict[str, float]:
         """Return the probability that each item is read in the coming `shift` of the week."""
         probabilities: dict[str, float] = {}
-        self._foreseen.clear()
+        self._predictions.clear()
         for name, habit in self.habits.items():
             smoothed, other = habit.shifts.get(shift, 0.0), None
-            if self._other and habit.smoothing_error > WRONG and len(habit.past) >= SHIFTS_MIN:
+            if self._other and habit.smoothing_error > ERROR_THRESHOLD and len(habit.past) >= SHIFTS_MIN:
                 other = self._other(habit.past, 1)
                 other = None if other is None or not math.isfinite(other) else min(max(other, 0.0), 1.0)
-            self._foreseen[name] = smoothed, other
+            self._predictions[name] = smoothed, other
             is_better = other is not None and habit.other_error < habit.smoothing_error
             probabilities[name] = other if is_better and other is not None else smoothed
         return probabilities
@@ -70,15 +70,15 @@ class Reads:
         """Record the items that were read during `shift`."""
         for name in read:
             if name not in self.habits:
-                self.habits[name] = Habit()
+                self.habits[name] = ReadHistory()
         for name, habit in list(self.habits.items()):
             was = float(name in read)
-            smoothed, other = self._foreseen.get(name, (habit.shifts.get(shift, 0.0), None))
+            smoothed, other = self._predictions.get(name, (habit.shifts.get(shift, 0.0), None))
             habit.smoothing_error += 0.1 * ((was - smoothed) ** 2 - habit.smoothing_error)
             if other is not None:
                 habit.other_error += 0.1 * ((was - other) ** 2 - habit.other_error)
             before = habit.shifts.get(shift)
-            habit.shifts[shift] = was if before is None else before + NEWEST * (was - before)
+            habit.shifts[shift] = was if before is None else before + SMOOTHING_WEIGHT * (was - before)
             habit.past.append(was)
             del habit.past[:-SHIFTS_MAX]
             if not any(habit.past):
@@ -89,19 +89,19 @@ class Cache:
     """Model of a site's size-limited LRU cache of other sites' data."""
 
     def __init__(self, capacity: float) -> None:
-        self.room: Final = capacity
+        self.capacity: Final = capacity
         self.sizes: Final[dict[str, float]] = {}  # most recently read last
-        self.waits = 0
+        self.misses = 0
         self.fetched = 0.0
         self.hits = 1.0  # exponentially weighted fraction of prefetched items that were read
-        self._ahead: set[str] = set()  # prefetched and not yet read
+        self._prefetched: set[str] = set()  # prefetched and not yet read
 
     def read(self, name: str, size: float) -> bool:
         """Record a read and return whether it was a cache hit."""
         is_there = self.sizes.pop(name, None) is not None
-        self._judge(name, 1.0)
+        self._update_hit_rate(name, 1.0)
         if not is_there:
-            self.waits += 1
+            self.misses += 1
             self.fetched += size
         self._put(name, size)
         return is_there
@@ -110,70 +110,74 @@ class Cache:
         """Prefetch an item."""
         if self.sizes.pop(name, None) is None:
             self.fetched += size
-            self._ahead.add(name)
+            self._prefetched.add(name)
         self._put(name, size)
 
-    def forget(self, name: str) -> None:
+    def evict(self, name: str) -> None:
         """Evict an item that has changed."""
         self.sizes.pop(name, None)
-        self._judge(name, 0.0)
+        self._update_hit_rate(name, 0.0)
 
-    def _judge(self, name: str, use: float) -> None:
-        if name in self._ahead:
-            self._ahead.remove(name)
+    def _update_hit_rate(self, name: str, use: float) -> None:
+        if name in self._prefetched:
+            self._prefetched.remove(name)
             self.hits += 0.02 * (use - self.hits)
 
     def _put(self, name: str, size: float) -> None:
         self.sizes[name] = size
-        while len(self.sizes) > 1 and sum(self.sizes.values()) > self.room:
+        while len(self.sizes) > 1 and sum(self.sizes.values()) > self.capacity:
             oldest = next(iter(self.sizes))
             del self.sizes[oldest]
-            self._judge(oldest, 0.0)
+            self._update_hit_rate(oldest, 0.0)
 
 
 class Prefetch:
     """Chooses what one site prefetches. A plain cache is simulated alongside and used if it is cheaper."""
 
-    def __init__(self, capacity: float, reads: Reads, costs: Costs | None = None) -> None:
+    def __init__(self, capacity: float, reads: ReadForecaster, costs: Costs | None = None) -> None:
         """Initialise the policy. `capacity` is the cache capacity in bytes."""
         self._reads: Final = reads
-        self._room: Final = capacity
-        self._with: Final = Cache(capacity)
-        self._without: Final = Cache(capacity)
+        self._capacity: Final = capacity
+        self._prefetching_cache: Final = Cache(capacity)
+        self._plain_cache: Final = Cache(capacity)
         self._read: dict[str, float] = {}
-        self.chances: Mapping[str, float] = {}  # each item's probability of a read in this shift
-        self.rivals: Final = Rivals((ON_DEMAND,), costs)
+        self.probabilities: Mapping[str, float] = {}  # each item's probability of a read in this shift
+        self.rivals: Final = CostComparison((ON_DEMAND,), costs)
 
-    def begin_shift(self, shift: int, sizes: Mapping[str, float]) -> list[str]:
+    def start_shift(self, shift: int, sizes: Mapping[str, float]) -> list[str]:
         """Return the items to prefetch now, most probable first.
 
         `sizes` has the size of every existing item.
         """
-        expected = self.chances = self._reads.expect(shift)
+        expected = self.probabilities = self._reads.expect(shift)
         likely = sorted(
-            (name for name, chance in expected.items() if chance >= SURE and name in sizes),
+            (name for name, chance in expected.items() if chance >= MIN_PROBABILITY and name in sizes),
             key=lambda name: (-expected[name], name),
         )
-        chosen, left = [], self._room
+        chosen, left = [], self._capacity
         for name in likely:
             left -= sizes[name]
             if left < 0:
                 break
             chosen.append(name)
         for name in reversed(chosen):  # so that the most probable is evicted last
-            self._with.fetch(name, sizes[name])
-        return chosen if self.rivals.followed == POLICY and self._with.hits >= HITS else []
+            self._prefetching_cache.fetch(name, sizes[name])
+        return (
+            chosen
+            if self.rivals.active_choice == POLICY and self._prefetching_cache.hits >= MIN_HIT_RATE
+            else []
+        )
 
     def read(self, name: str, size: float) -> None:
         """Record a read of an item."""
         self._read[name] = size
-        self._with.read(name, size)
-        self._without.read(name, size)
+        self._prefetching_cache.read(name, size)
+        self._plain_cache.read(name, size)
 
-    def changed(self, name: str) -> None:
+    def record_change(self, name: str) -> None:
         """Record that another site changed an item."""
-        self._with.forget(name)
-        self._without.forget(name)
+        self._prefetching_cache.evict(name)
+        self._plain_cache.evict(name)
 
     def end_shift(self, shift: int) -> None:
         """Update the forecasts and costs at the end of a shift."""
@@ -181,10 +185,10 @@ class Prefetch:
         mean = sum(self._read.values()) / max(1, len(self._read))
         self.rivals.add(
             {
-                POLICY: self._with.fetched + WAITS * mean * self._with.waits,
-                ON_DEMAND: self._without.fetched + WAITS * mean * self._without.waits,
+                POLICY: self._prefetching_cache.fetched + MISS_COST * mean * self._prefetching_cache.misses,
+                ON_DEMAND: self._plain_cache.fetched + MISS_COST * mean * self._plain_cache.misses,
             }
         )
         self._read = {}
-        for cache in (self._with, self._without):
-            cache.waits, cache.fetched = 0, 0.0
+        for cache in (self._prefetching_cache, self._plain_cache):
+            cache.misses, cache.fetched = 0, 0.0

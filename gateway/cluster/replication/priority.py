@@ -12,7 +12,7 @@ An unused turn goes to the most urgent waiting class.
 """
 
 
-class Turns:
+class WeightedRoundRobin:
     """Smooth weighted round-robin scheduler. Turns are spread evenly, so that no class waits long."""
 
     def __init__(self, shares: Sequence[int] = SHARES) -> None:

@@ -13,9 +13,13 @@ import msgspec
 
 POLICY: Final = "policy"  # name under which the policy's own choice is recorded
 DAYS: Final = 3
-CLEAR: Final = 10.0  # demand is one-sided if the second-best fixed choice costs this many times the best
-SAME: Final = 0.001  # relative cost difference that counts as equal
-BETTER: Final = 0.95  # switch only if the cost falls below this fraction of the current choice's
+ONE_SIDED_FACTOR: Final = (
+    10.0  # demand is one-sided if the second-best fixed choice costs this many times the best
+)
+TOLERANCE: Final = 0.001  # relative cost difference that counts as equal
+IMPROVEMENT_THRESHOLD: Final = (
+    0.95  # switch only if the cost falls below this fraction of the current choice's
+)
 
 
 class Costs(msgspec.Struct):
@@ -25,7 +29,7 @@ class Costs(msgspec.Struct):
     days: list[dict[str, float]] = []
 
 
-class Rivals:
+class CostComparison:
     """Tracks the costs of a policy and its fixed alternatives, whichever of them is in use."""
 
     def __init__(self, names: Sequence[str], costs: Costs | None = None, *, days: int = DAYS) -> None:
@@ -42,7 +46,7 @@ class Rivals:
             self.costs.days.append({})
 
     @property
-    def followed(self) -> str:
+    def active_choice(self) -> str:
         """The choice in use: `POLICY`, or the name of a fixed choice."""
         return self.costs.followed
 
@@ -68,9 +72,9 @@ class Rivals:
         fixed, second_best = sorted([*[cost for name, cost in expected.items() if name != POLICY], math.inf])[
             :2
         ]
-        if abs(expected[POLICY] - fixed) <= SAME * fixed and second_best > CLEAR * fixed:
+        if abs(expected[POLICY] - fixed) <= TOLERANCE * fixed and second_best > ONE_SIDED_FACTOR * fixed:
             self.costs.followed = POLICY  # it costs the same now and adapts faster when demand changes
-        elif expected[best] < BETTER * totals[self.costs.followed]:
+        elif expected[best] < IMPROVEMENT_THRESHOLD * totals[self.costs.followed]:
             self.costs.followed = best
         self.costs.days.append({})
         del self.costs.days[: -self._days]

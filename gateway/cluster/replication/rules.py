@@ -13,19 +13,19 @@ class RuleFinder:
 
     def __init__(self, matches: Sequence[str]) -> None:
         """Index the rules' patterns, each either a prefix such as `recipes/*` or an exact key."""
-        self._whole: Final[dict[bytes, int]] = {}
-        self._begins: Final[dict[bytes, int]] = {}
+        self._exact: Final[dict[bytes, int]] = {}
+        self._prefixes: Final[dict[bytes, int]] = {}
         for at, match in enumerate(matches):
-            table = self._begins if match.endswith(ANY) else self._whole
+            table = self._prefixes if match.endswith(ANY) else self._exact
             table.setdefault(match.removesuffix(ANY).encode(), at)
-        self._sizes: Final = sorted({len(prefix) for prefix in self._begins})
+        self._sizes: Final = sorted({len(prefix) for prefix in self._prefixes})
         self._none: Final = len(matches)
 
     def find(self, key: bytes) -> int | None:
         """Return the index of the first rule that matches `key`, or None."""
-        index = self._whole.get(key, self._none)
+        index = self._exact.get(key, self._none)
         for size in self._sizes:
             if size > len(key):
                 break
-            index = min(index, self._begins.get(key[:size], self._none))
+            index = min(index, self._prefixes.get(key[:size], self._none))
         return None if index == self._none else index

@@ -12,8 +12,8 @@ import grpc
 from google.protobuf.descriptor import Descriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from gateway.cluster.refusals import WriteDenied, WriteInvalid
-from gateway.cluster.storage.engine import NoAnswer, SessionEnded
+from gateway.cluster.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.storage.engine import NoAnswer, SessionEndedError
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import (
     REASON_DENIED,
@@ -54,7 +54,7 @@ class Application(Protocol):
         ...
 
 
-class ProvisionalRefusal(Failure):
+class ProvisionalRejectionError(Failure):
     """A rejection based on usage figures that may be outdated."""
 
     def __init__(self, rejection: Failure, recheck: Callable[[], Awaitable[Application]]) -> None:
@@ -66,10 +66,10 @@ class ProvisionalRefusal(Failure):
         self.recheck: Final = recheck
 
 
-class Judge(Protocol):
+class CallAuthoriser(Protocol):
     """Authorises every call before the service sees it. All methods return immediately, without I/O.
 
-    `admit` and `judge` can raise `ProvisionalRefusal` for a write.
+    `admit` and `judge` can raise `ProvisionalRejectionError` for a write.
     """
 
     def admit(self, method: str, request: Any, context: Context) -> Application:
@@ -79,7 +79,7 @@ class Judge(Protocol):
         """
         ...
 
-    def judge(self, method: str, request: Any, application: Any, context: Context) -> None:
+    def authorise(self, method: str, request: Any, application: Any, context: Context) -> None:
         """Authorise a further request from an admitted application. Raise `Failure` if it is not allowed."""
         ...
 
@@ -98,19 +98,19 @@ class Call:
 
     __slots__ = ("_judge", "application", "context")
 
-    def __init__(self, application: Application, context: Context, authoriser: Judge) -> None:
+    def __init__(self, application: Application, context: Context, authoriser: CallAuthoriser) -> None:
         self.application: Final = application
         self.context: Final = context
         self._judge: Final = authoriser
 
-    def judge(self, method: str, part: Any) -> None:
+    def authorise(self, method: str, part: Any) -> None:
         """Authorise one part of the request as if it were a separate call.
 
         Raise `Failure` if it is not allowed.
         """
-        self._judge.judge(method, part, self.application, self.context)
+        self._judge.authorise(method, part, self.application, self.context)
 
-    def left_s(self) -> float | None:
+    def time_remaining_s(self) -> float | None:
         """Return the seconds until the client's deadline, or None if there is none."""
         return self.context.time_remaining()
 
@@ -129,10 +129,10 @@ class RpcService(Protocol):
         ...
 
 
-def handler_of(
+def build_handler(
     services: Iterable[RpcService],
     descriptor: ServiceDescriptor,
-    authoriser: Judge,
+    authoriser: CallAuthoriser,
     parser_of: Callable[[Descriptor], RequestParser] | None = None,
 ) -> grpc.GenericRpcHandler[Any, Any]:
     """Return a handler for all methods of one service, for `grpc.aio.Server.add_generic_rpc_handlers`.
@@ -150,13 +150,18 @@ def handler_of(
 
 
 def method_handler(
-    method: MethodDescriptor, behaviour: Callable[..., Any], authoriser: Judge, parser: RequestParser | None
+    method: MethodDescriptor,
+    behaviour: Callable[..., Any],
+    authoriser: CallAuthoriser,
+    parser: RequestParser | None,
 ) -> Any:
     """Return the gRPC handler of one method."""
-    parse = _unchanged if parser is None else parser.parse_each if method.client_streaming else parser.parse
+    parse = (
+        _pass_through if parser is None else parser.parse_each if method.client_streaming else parser.parse
+    )
     name = f"{method.containing_service.full_name}/{method.name}"
     is_stream = inspect.isasyncgenfunction(behaviour)
-    handle = (_streaming if is_stream else _single)(
+    handle = (_streaming if is_stream else _unary)(
         name, behaviour, authoriser, parse, takes_one=not method.client_streaming
     )
     make = {
@@ -168,14 +173,14 @@ def method_handler(
     return make(handle, response_serializer=GetMessageClass(method.output_type).SerializeToString)
 
 
-def _unchanged(request: Any, _context: Context) -> Any:
+def _pass_through(request: Any, _context: Context) -> Any:
     return request
 
 
-def _single(
+def _unary(
     name: str,
     behaviour: Callable[..., Awaitable[Any]],
-    authoriser: Judge,
+    authoriser: CallAuthoriser,
     parse: Callable[[Any, Context], Any],
     *,
     takes_one: bool,
@@ -188,7 +193,7 @@ def _single(
             checked_request = request if takes_one else None
             try:
                 application = admit(name, checked_request, context)
-            except ProvisionalRefusal as rejection:
+            except ProvisionalRejectionError as rejection:
                 application = await rejection.recheck()
             response = await behaviour(request, Call(application, context, authoriser))
             readmit(name, checked_request, application, response)
@@ -202,7 +207,7 @@ def _single(
 def _streaming(
     name: str,
     behaviour: Callable[..., AsyncIterator[Any]],
-    authoriser: Judge,
+    authoriser: CallAuthoriser,
     parse: Callable[[Any, Context], Any],
     *,
     takes_one: bool,
@@ -213,7 +218,7 @@ def _streaming(
             checked_request = request if takes_one else None
             try:
                 application = authoriser.admit(name, checked_request, context)
-            except ProvisionalRefusal as rejection:
+            except ProvisionalRejectionError as rejection:
                 application = await rejection.recheck()
             async for message in behaviour(request, Call(application, context, authoriser)):
                 wait_s = authoriser.readmit(name, checked_request, application, message)
@@ -243,11 +248,11 @@ def as_failure(error: BaseException) -> Failure | None:
         return error
     if isinstance(error, NoAnswer):
         return Failure(REASON_UNKNOWN if error.may_have_happened else REASON_UNAVAILABLE, str(error))
-    if isinstance(error, WriteDenied):
+    if isinstance(error, WriteDeniedError):
         return Failure(REASON_DENIED, str(error))
-    if isinstance(error, WriteInvalid):
+    if isinstance(error, InvalidWriteError):
         return Failure(REASON_INVALID, str(error))
-    if isinstance(error, SessionEnded):
+    if isinstance(error, SessionEndedError):
         text = "the session has ended, and it is unknown whether this was already written. Open a new session"
         return Failure(REASON_UNKNOWN, text, field="identity.session")
     if isinstance(error, GatewayError):

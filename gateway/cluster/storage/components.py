@@ -12,22 +12,22 @@ from gateway.core.components import Component, ComponentKind, ComponentState, co
 from gateway.core.fullness import with_tables
 from gateway.pipeline.views.source import ClusterView
 
-SITE_AWAY_S: Final = 60.0  # a site that is unreachable for a shorter time counts as reconnecting
+SITE_DOWN_AFTER_S: Final = 60.0  # a site that is unreachable for a shorter time counts as reconnecting
 SITE_STALL_NS: Final = 300 * NS_PER_S  # network links between sites may be slow
 OBJECTS_FULL: Final = "no disk space left for objects"
 
 
-def member_away(member: str) -> str:
+def member_unreachable_warning(member: str) -> str:
     """Return the warning about another member's storage platform."""
     return f"the storage platform of member {member} is not responding: it is not storing objects"
 
 
-def chunks_lost(count: int) -> str:
+def lost_chunks_warning(count: int) -> str:
     """Return the warning about chunks that no member has."""
     return f"{count} object chunks are not on any reachable member"
 
 
-def site_away(site: SiteState) -> str:
+def site_unreachable_warning(site: SiteState) -> str:
     """Return the warning about an unreachable site."""
     return f"site {site.name} is unreachable: {site.trouble}"
 
@@ -85,7 +85,10 @@ def _index(storage: StorageState) -> Component:
 
 
 def _replicas(objects: ObjectState, cluster: ClusterView | None) -> Iterator[Component]:
-    problems = [chunks_lost(objects.lost) if objects.lost else "", OBJECTS_FULL if objects.is_full else ""]
+    problems = [
+        lost_chunks_warning(objects.lost) if objects.lost else "",
+        OBJECTS_FULL if objects.is_full else "",
+    ]
     reason = "; ".join(filter(None, problems))
     yield Component(
         kind=ComponentKind.REPLICA,
@@ -103,7 +106,7 @@ def _replicas(objects: ObjectState, cluster: ClusterView | None) -> Iterator[Com
             name=f"objects of member {name}",
             state=ComponentState.STANDBY if is_member_down else ComponentState.DOWN,
             reason=f"member {name} is down" if is_member_down else "its storage platform does not respond",
-            message=member_away(name),
+            message=member_unreachable_warning(name),
             depends_on=(component_id(ComponentKind.MEMBER, name),),
         )
 
@@ -117,13 +120,13 @@ def _sites(sites: SitesState, progress: SiteProgress) -> Iterator[Component]:
     for site in sites.others:
         state = ComponentState.OK
         if not site.is_reached:
-            state = ComponentState.DOWN if site.since_s > SITE_AWAY_S else ComponentState.STARTING
+            state = ComponentState.DOWN if site.since_s > SITE_DOWN_AFTER_S else ComponentState.STARTING
         yield Component(
             kind=ComponentKind.SITE,
             name=site.name,
             state=state,
             reason="" if site.is_reached else site.trouble,
-            message="" if site.is_reached else site_away(site),
+            message="" if site.is_reached else site_unreachable_warning(site),
             pending=sum(lag.keys for lag in site.lags if not lag.is_paused),
             unit="keys",
             progress=progress.steps[site.name],

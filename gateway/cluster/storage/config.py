@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field
 
 from gateway.cluster.config import MEMBERS_MAX, ClusterSection
-from gateway.config.installing import lacking
+from gateway.config.installing import missing_library
 from gateway.config.model import Model
 from gateway.config.networks import is_local
 from gateway.config.reading import Reading
@@ -94,7 +94,7 @@ class NatsSection(Model):
             actual = f"{len(self.monitoring)} for {len(self.addresses)} addresses"
             yield Problem(("monitoring",), actual, "one for each server")
         yield from _credential_problems(self)
-        if lack := lacking("nats", package="nats-py", extra="nats"):
+        if lack := missing_library("nats", package="nats-py", extra="nats"):
             yield Problem((), *lack)
 
 
@@ -214,7 +214,7 @@ class StorageSection(Model):
             yield Problem((), "only one of cert and key_file", "both or neither")
         if self.copies_min is not None and self.copies is not None and self.copies_min > self.copies:
             yield Problem(("copies_min",), str(self.copies_min), f"at most copies, which is {self.copies}")
-        if lack := lacking("grpc", package="grpcio", extra="storage"):
+        if lack := missing_library("grpc", package="grpcio", extra="storage"):
             yield Problem((), *lack)
 
 

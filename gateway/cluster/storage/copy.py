@@ -35,9 +35,9 @@ LAST: Final = end_of(b"")
 CHANGES_MAX: Final = 20_000  # changes retained for lagging watches
 CHANGES_BYTES_MAX: Final = 32 << 20  # total size of their keys and values
 HELD_SHARE: Final = 8  # `holds` extend these limits to one eighth of the number of keys
-WORD_S: Final = 2.0  # maximum interval between updates to a subscriber
-AGAIN_S: Final = 0.5  # delay before retrying the engine
-GATHER_S: Final = 0.02  # time to batch changes, unless a caller is waiting for them
+HEARTBEAT_S: Final = 2.0  # maximum interval between updates to a subscriber
+RETRY_S: Final = 0.5  # delay before retrying the engine
+BATCH_DELAY_S: Final = 0.02  # time to batch changes, unless a caller is waiting for them
 # Limit (Storage platform): Watches per member.
 # Beyond: `RESOURCE_EXHAUSTED`.
 WATCHES_MAX: Final = 2000
@@ -58,7 +58,7 @@ class StoreCopy:
 
     Call `run`; once `is_loaded`, it holds the store's contents at `revision`.
 
-    While the engine is unresponsive, the copy keeps its last state. `heard_s` is the time of the last
+    While the engine is unresponsive, the copy keeps its last state. `last_contact_s` is the time of the last
     contact.
     """
 
@@ -69,11 +69,13 @@ class StoreCopy:
         self._changes = 0
         self._bytes = 0
         self._waiting: dict[RangeWaiter, None] = {}  # woken in order of arrival
-        self._arrivals: list[tuple[int, asyncio.Future[None]]] = []  # callers waiting for a revision
+        self._revision_waiters: list[tuple[int, asyncio.Future[None]]] = []  # callers waiting for a revision
         self._gathering: asyncio.Future[None] | None = None
-        self._asking: asyncio.Task[int] | None = None  # request in flight for the newest confirmed revision
-        self._asked_next: asyncio.Task[int] | None = None
-        self._watches_refused = 0
+        self._confirm_task: asyncio.Task[int] | None = (
+            None  # request in flight for the newest confirmed revision
+        )
+        self._next_confirm_task: asyncio.Task[int] | None = None
+        self._watches_rejected = 0
         self.loads = 0  # number of full loads
         self.loaded_at = 0  # revision of the last full load
         self.replaced_upto = 0  # revisions up to this one may belong to a store that a restore has replaced
@@ -82,8 +84,8 @@ class StoreCopy:
         self.holds: Final[dict[object, int]] = {}
         self.revision = 0
         self.oldest = 0  # first revision whose changes are retained
-        self.heard_s = 0.0  # loop time of the engine's last response
-        self.trouble = "the store has not responded yet"  # why the copy may be outdated; empty while in sync
+        self.last_contact_s = 0.0  # loop time of the engine's last response
+        self.error = "the store has not responded yet"  # why the copy may be outdated; empty while in sync
 
     def __len__(self) -> int:
         return len(self._items)
@@ -93,9 +95,9 @@ class StoreCopy:
         """Whether the initial load has completed."""
         return self.oldest > 0
 
-    def silent_s(self) -> float:
+    def seconds_since_contact(self) -> float:
         """Return the seconds since the engine last responded, which is how outdated the copy may be."""
-        return asyncio.get_running_loop().time() - self.heard_s
+        return asyncio.get_running_loop().time() - self.last_contact_s
 
     # Reading
 
@@ -128,11 +130,11 @@ class StoreCopy:
         is_there = at < len(self._updates) and self._updates[at].revision == revision
         return self._updates[at].changes if is_there else None
 
-    async def reach(self, revision: int) -> None:
+    async def wait_for_revision(self, revision: int) -> None:
         """Wait until the copy is loaded and has reached `revision`."""
         while self.revision < revision or not self.is_loaded or (revision and self.is_stale):
             arrival: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            self._arrivals.append((revision, arrival))
+            self._revision_waiters.append((revision, arrival))
             _finish(self._gathering)
             await arrival
 
@@ -141,20 +143,20 @@ class StoreCopy:
 
         Concurrent callers share one request to the engine. Raises the same errors as `Engine.confirm`.
         """
-        if self._asking is None or self._asking.done():
-            self._asking = self._ask(None)
-            request = self._asking
+        if self._confirm_task is None or self._confirm_task.done():
+            self._confirm_task = self._start_confirm(None)
+            request = self._confirm_task
         else:  # the request in flight may predate this call, so share the next one
-            if self._asked_next is None:
-                self._asked_next = self._ask(self._asking)
-            request = self._asked_next
-        await self.reach(await asyncio.shield(request))
+            if self._next_confirm_task is None:
+                self._next_confirm_task = self._start_confirm(self._confirm_task)
+            request = self._next_confirm_task
+        await self.wait_for_revision(await asyncio.shield(request))
 
-    def _ask(self, before: asyncio.Task[int] | None) -> asyncio.Task[int]:
+    def _start_confirm(self, before: asyncio.Task[int] | None) -> asyncio.Task[int]:
         async def confirm() -> int:
             if before is not None:
                 await asyncio.wait([before])
-                self._asking, self._asked_next = self._asked_next, None
+                self._confirm_task, self._next_confirm_task = self._next_confirm_task, None
             return await self._engine.confirm()
 
         task = asyncio.create_task(confirm())
@@ -205,14 +207,14 @@ class StoreCopy:
     async def _wait(self, first: bytes, end: bytes) -> bool:
         """Wait for a change in the key range. Return False if a heartbeat is due first."""
         if len(self._waiting) >= WATCHES_MAX:
-            self._watches_refused += 1
+            self._watches_rejected += 1
             raise Failure(
                 REASON_FULL, f"found {WATCHES_MAX} watches at this member, expected fewer: use another member"
             )
         waiting = RangeWaiter(first, end, asyncio.get_running_loop().create_future())
         self._waiting[waiting] = None
         try:
-            done, _ = await asyncio.wait([waiting.woken], timeout=WORD_S)
+            done, _ = await asyncio.wait([waiting.woken], timeout=HEARTBEAT_S)
             return bool(done)
         finally:
             del self._waiting[waiting]
@@ -229,7 +231,7 @@ class StoreCopy:
             unit="watches",
             used=self.watches,
             limit=WATCHES_MAX,
-            turned_away=self._watches_refused,
+            turned_away=self._watches_rejected,
         )
 
     # Synchronisation
@@ -244,24 +246,24 @@ class StoreCopy:
             except Compacted:
                 self.is_stale = True
                 _log.info("reloading the copy of the store", extra={"revision": self.revision})
-                await self._load_again()
+                await self._reload()
             except GatewayError as error:
-                self._note(str(error))
-                await asyncio.sleep(AGAIN_S)
+                self._set_error(str(error))
+                await asyncio.sleep(RETRY_S)
 
-    def _note(self, error: str) -> None:
-        if error and error != self.trouble:
+    def _set_error(self, error: str) -> None:
+        if error and error != self.error:
             _log.warning("the store is not responding", extra={"reason": error})
-        elif self.trouble and not error:
+        elif self.error and not error:
             _log.info("the copy follows the store", extra={"revision": self.revision, "keys": len(self)})
-        self.trouble = error
+        self.error = error
 
-    async def _load_again(self) -> None:
+    async def _reload(self) -> None:
         try:
             await self._load()
         except GatewayError as error:
-            self._note(str(error))
-            await asyncio.sleep(AGAIN_S)
+            self._set_error(str(error))
+            await asyncio.sleep(RETRY_S)
 
     async def _load(self) -> None:
         """Load all keys page by page, then replay the changes made meanwhile to get a consistent state."""
@@ -282,7 +284,7 @@ class StoreCopy:
         oldest, history = await replay(
             self._engine, begin=first_revision, upto=upto, apply=partial(_apply, items)
         )
-        self.heard_s = asyncio.get_running_loop().time()
+        self.last_contact_s = asyncio.get_running_loop().time()
         self._updates.clear()
         self._changes = self._bytes = 0
         if self.loads:
@@ -291,9 +293,9 @@ class StoreCopy:
         self.loads += 1
         self.revision, self.oldest = upto, oldest
         for update in history:
-            self._remember(update)
+            self._retain(update)
         self._items, self.is_stale = items, False
-        self._arrived()
+        self._wake_revision_waiters()
         self._wake(None)
 
     async def _follow(self) -> None:
@@ -302,44 +304,44 @@ class StoreCopy:
         watch = self._engine.watch(FIRST, LAST, from_revision=self.revision + 1, gather=self._gather)
         async with aclosing(watch) as updates:
             async for update in updates:
-                self.heard_s = asyncio.get_running_loop().time()
-                if self.trouble:
-                    self._note("")
-                self._take(update)
+                self.last_contact_s = asyncio.get_running_loop().time()
+                if self.error:
+                    self._set_error("")
+                self._apply_update(update)
 
     async def _gather(self) -> None:
         """Wait briefly so that frequent writes arrive in one response and wake subscribers once."""
-        if self._arrivals:
+        if self._revision_waiters:
             return
         loop = asyncio.get_running_loop()
         self._gathering = loop.create_future()
-        timer = loop.call_later(GATHER_S, _finish, self._gathering)
+        timer = loop.call_later(BATCH_DELAY_S, _finish, self._gathering)
         try:
             await self._gathering
         finally:
             timer.cancel()
 
-    def _take(self, update: Update) -> None:
+    def _apply_update(self, update: Update) -> None:
         _apply(self._items, update)
         self.revision = max(self.revision, update.revision)
         if update.changes:
-            self._remember(update)
+            self._retain(update)
             self._wake(update)
-        self._arrived()
+        self._wake_revision_waiters()
 
-    def _remember(self, update: Update) -> None:
+    def _retain(self, update: Update) -> None:
         self._updates.append(update)
         self._changes += len(update.changes)
         self._bytes += sum(map(_size_of, update.changes))
         while (self._changes > CHANGES_MAX or self._bytes > CHANGES_BYTES_MAX) and len(self._updates) > 1:
-            if self._is_held(self._updates[0].revision):
+            if self._is_pinned(self._updates[0].revision):
                 break
             oldest = self._updates.pop(0)
             self._changes -= len(oldest.changes)
             self._bytes -= sum(map(_size_of, oldest.changes))
             self.oldest = oldest.revision + 1
 
-    def _is_held(self, revision: int) -> bool:
+    def _is_pinned(self, revision: int) -> bool:
         """Return whether a revision beyond the limits is kept for a reader in `holds`.
 
         The allowance grows with the store, so the cost of reading it again stays constant for each change.
@@ -354,12 +356,12 @@ class StoreCopy:
             ):
                 waiting.woken.set_result(None)
 
-    def _arrived(self) -> None:
-        if self._arrivals:
-            for revision, arrival in self._arrivals:
+    def _wake_revision_waiters(self) -> None:
+        if self._revision_waiters:
+            for revision, arrival in self._revision_waiters:
                 if revision <= self.revision and not arrival.done():
                     arrival.set_result(None)
-            self._arrivals = [waiter for waiter in self._arrivals if not waiter[1].done()]
+            self._revision_waiters = [waiter for waiter in self._revision_waiters if not waiter[1].done()]
 
 
 def _finish(waiting: asyncio.Future[None] | None) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.cluster.storage.calls import Context, Judge
+from gateway.cluster.storage.calls import CallAuthoriser, Context
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.errors import Failure
@@ -17,9 +17,9 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.wire.changes import end_of
 
-MOVE_S: Final = 5.0  # time for applications to be redirected; watches get an update every 2 s
-CALLS_S: Final = 60.0  # time allowed for calls in progress to finish
-ENDLESS: Final = ("/Watch", "/SubscribeTags")  # these streams resume at another gateway
+REDIRECT_S: Final = 5.0  # time for applications to be redirected; watches get an update every 2 s
+CALLS_TIMEOUT_S: Final = 60.0  # time allowed for calls in progress to finish
+ENDLESS_STREAMS: Final = ("/Watch", "/SubscribeTags")  # these streams resume at another gateway
 _decode: Final = msgspec.msgpack.Decoder(MemberRecord).decode
 
 
@@ -27,49 +27,49 @@ class Drain:
     """Whether this gateway is being drained, and the addresses of the gateways to use instead."""
 
     def __init__(self) -> None:
-        self.is_on = False
+        self.is_draining = False
         self.elsewhere: Sequence[str] = ()
 
-    def begin(self, elsewhere: Sequence[str]) -> None:
+    def start(self, elsewhere: Sequence[str]) -> None:
         """Start draining, and redirect applications to the addresses in `elsewhere`."""
-        self.is_on, self.elsewhere = True, elsewhere
+        self.is_draining, self.elsewhere = True, elsewhere
 
     def end(self) -> None:
         """Stop draining and serve applications again."""
-        self.is_on = False
+        self.is_draining = False
 
     def check(self) -> None:
         """Raise a `Failure` that redirects the application if this gateway is being drained."""
-        if self.is_on:
+        if self.is_draining:
             addresses = ", ".join(self.elsewhere)
             text = f"this gateway is out of service: connect to {addresses or 'another gateway'}"
             raise Failure(REASON_UNAVAILABLE, text, field="gateway", found="drained", expected=addresses)
 
 
-class DrainingJudge:
-    """A `Judge` wrapper that rejects new calls while this gateway is being drained."""
+class DrainingAuthoriser:
+    """A `CallAuthoriser` wrapper that rejects new calls while this gateway is being drained."""
 
-    def __init__(self, authoriser: Judge, drain: Drain) -> None:
-        self._judge: Final = authoriser
+    def __init__(self, authoriser: CallAuthoriser, drain: Drain) -> None:
+        self._authoriser: Final = authoriser
         self._drain: Final = drain
-        self.judge: Final = authoriser.judge
+        self.authorise: Final = authoriser.authorise
 
     def admit(self, method: str, request: Any, context: Context) -> Any:
-        """As `Judge.admit`."""
+        """As `CallAuthoriser.admit`."""
         self._drain.check()
-        return self._judge.admit(method, request, context)
+        return self._authoriser.admit(method, request, context)
 
     def readmit(self, method: str, request: Any, application: Any, response: Any) -> float:
-        """As `Judge.readmit`.
+        """As `CallAuthoriser.readmit`.
 
         Only endless streams are interrupted; other calls finish, as they may have made changes.
         """
-        if self._drain.is_on and method.endswith(ENDLESS):
+        if self._drain.is_draining and method.endswith(ENDLESS_STREAMS):
             self._drain.check()
-        return self._judge.readmit(method, request, application, response)
+        return self._authoriser.readmit(method, request, application, response)
 
 
-def others(copy: StoreCopy, member: int) -> list[str]:
+def other_gateway_addresses(copy: StoreCopy, member: int) -> list[str]:
     """Return the application addresses of the other gateways at this site."""
     own_key = MEMBERS + str(member).encode()
     records = copy.range(MEMBERS, end_of(MEMBERS))

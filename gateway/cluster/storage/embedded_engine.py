@@ -7,30 +7,30 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.control_socket import address_of
+from gateway.aio.control_socket import socket_address
 from gateway.aio.pump import Pump
 from gateway.cluster.client import ClusterClient, Gather
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.link import Link, greet
+from gateway.cluster.link import Link, handshake
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.queries import FOUND_MAX
+from gateway.cluster.queries import RESULT_KEYS_MAX
 from gateway.cluster.storage.engine import (
-    Found,
-    NeedsChanged,
+    LeaseNotFoundError,
     NoAnswer,
-    NoLease,
-    SessionEnded,
+    PreconditionChangedError,
+    RangeResult,
+    SessionEndedError,
     Update,
     WriteIdentity,
 )
-from gateway.cluster.storage.own_session import OwnSession
+from gateway.cluster.storage.internal_session import InternalSession
 from gateway.cluster.wire.commands import Open, Operation, Outcome, Transaction
 from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
-PATIENCE_S: Final = 10.0  # long enough for a leader change, with a margin
-GATHER_S: Final = 0.02  # maximum time that a write waits to be batched with others
+TIMEOUT_S: Final = 10.0  # long enough for a leader change, with a margin
+BATCH_DELAY_S: Final = 0.02  # maximum time that a write waits to be batched with others
 _NOTHING: Final = Transaction((), ())
 _LEASE_GONE: Final = "there is no lease"  # error texts of `gateway.cluster.store`
 _SESSION_GONE: Final = "the session is not known"
@@ -49,19 +49,19 @@ class EmbeddedEngine:
             cluster,
             {member: MemberAddress(str(socket), 0)},
             clock=clock,
-            patience_s=PATIENCE_S,
+            patience_s=TIMEOUT_S,
             connect=self._connect,
         )
-        self._own: Final = OwnSession(self.open_session, self._execute)
+        self._session: Final = InternalSession(self.open_session, self._execute)
 
     async def _connect(self, _member: NodeId) -> Link | str:
         async def open_socket(new_pump: Callable[[], Pump]) -> None:
-            with address_of(self._socket) as address:
+            with socket_address(self._socket) as address:
                 await asyncio.get_running_loop().create_unix_connection(new_pump, address)
 
-        return await greet(Link(self._cluster, self._clock, gather_s=GATHER_S), open_socket)
+        return await handshake(Link(self._cluster, self._clock, gather_s=BATCH_DELAY_S), open_socket)
 
-    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         """As `Engine.look`."""
         return await self._client.look(first, end, limit=limit)
 
@@ -72,7 +72,7 @@ class EmbeddedEngine:
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         """As `Engine.change`."""
         if identity is None:
-            return await self._own.change(operation)
+            return await self._session.change(operation)
         return await self._execute(operation, identity)
 
     async def _execute(self, operation: Operation, identity: WriteIdentity) -> Outcome:
@@ -83,12 +83,12 @@ class EmbeddedEngine:
         except GatewayError as error:
             if isinstance(error, NoAnswer):
                 raise
-            raise refusal_of(str(error)) from error
+            raise error_from_text(str(error)) from error
 
     async def change_each(
         self, changes: Sequence[tuple[Operation, WriteIdentity]]
     ) -> list[Outcome | GatewayError]:
-        """As `ChangesTogether.change_each`."""
+        """As `BatchingEngine.change_each`."""
         results = await self._client.change_each_as(
             [
                 (operation, identity.session, identity.serial, identity.settled)
@@ -96,7 +96,7 @@ class EmbeddedEngine:
             ]
         )
         return [
-            result if isinstance(result, Outcome | NoAnswer) else refusal_of(str(result))
+            result if isinstance(result, Outcome | NoAnswer) else error_from_text(str(result))
             for result in results
         ]
 
@@ -127,10 +127,10 @@ class EmbeddedEngine:
         await self._client.close()
 
 
-def refusal_of(text: str) -> GatewayError:
+def error_from_text(text: str) -> GatewayError:
     """Return the exception that corresponds to an error text from the store."""
     if text.startswith(_LEASE_GONE):
-        return NoLease(text)
+        return LeaseNotFoundError(text)
     if text == _NEEDS_CHANGED:
-        return NeedsChanged(text)
-    return SessionEnded(text) if text.startswith(_SESSION_GONE) else GatewayError(text)
+        return PreconditionChangedError(text)
+    return SessionEndedError(text) if text.startswith(_SESSION_GONE) else GatewayError(text)

@@ -8,14 +8,23 @@ from typing import Protocol, runtime_checkable
 
 import msgspec
 
-from gateway.cluster.client import Compacted, Found, Gather, NoAnswer
-from gateway.cluster.queries import FOUND_MAX
+from gateway.cluster.client import Compacted, Gather, NoAnswer, RangeResult
+from gateway.cluster.queries import RESULT_KEYS_MAX
 from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.watch import Update
 from gateway.core.abilities import implements
 from gateway.core.errors import GatewayError
 
-__all__ = ["Compacted", "Engine", "Found", "Gather", "NoAnswer", "SessionEnded", "Update", "WriteIdentity"]
+__all__ = [
+    "Compacted",
+    "Engine",
+    "Gather",
+    "NoAnswer",
+    "RangeResult",
+    "SessionEndedError",
+    "Update",
+    "WriteIdentity",
+]
 
 
 class WriteIdentity(msgspec.Struct, frozen=True):
@@ -26,15 +35,15 @@ class WriteIdentity(msgspec.Struct, frozen=True):
     settled: int = 0  # responses up to this serial have been received
 
 
-class SessionEnded(GatewayError):
+class SessionEndedError(GatewayError):
     """The write's session is no longer known, so it is impossible to tell whether the write is a retry."""
 
 
-class NoLease(GatewayError):
+class LeaseNotFoundError(GatewayError):
     """The lease of a write has expired or does not exist."""
 
 
-class NeedsChanged(GatewayError):
+class PreconditionChangedError(GatewayError):
     """A precondition of the selected transaction branch no longer holds. Nothing was changed."""
 
 
@@ -44,7 +53,7 @@ class Engine(Protocol):
     Methods raise `NoAnswer` if the outcome is unknown, and `GatewayError` if the request was rejected.
     """
 
-    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         """Read a key range, including all previously confirmed changes.
 
         Without `end`, read only the key `first`.
@@ -61,7 +70,7 @@ class Engine(Protocol):
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         """Execute `operation` exactly once, however often it is retried with the same identity.
 
-        Also raises `SessionEnded`, `NoLease` and `NeedsChanged`.
+        Also raises `SessionEndedError`, `LeaseNotFoundError` and `PreconditionChangedError`.
         """
         ...
 
@@ -87,7 +96,7 @@ class Engine(Protocol):
 
 
 @runtime_checkable
-class ChangesTogether(Protocol):
+class BatchingEngine(Protocol):
     """An engine that executes a batch of changes more efficiently than one at a time."""
 
     async def change_each(
@@ -100,7 +109,7 @@ class ChangesTogether(Protocol):
 async def change_each(
     engine: Engine, changes: Sequence[tuple[Operation, WriteIdentity]]
 ) -> Sequence[Outcome | BaseException]:
-    """As `ChangesTogether.change_each`, for any engine."""
-    if implements(engine, ChangesTogether):
+    """As `BatchingEngine.change_each`, for any engine."""
+    if implements(engine, BatchingEngine):
         return await engine.change_each(changes)
     return await asyncio.gather(*[engine.change(*change) for change in changes], return_exceptions=True)

@@ -11,14 +11,14 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-OWN: Final = b"\x00"  # prefix of internal keys, which applications cannot read or write
-DETAILS: Final = OWN + b"details/"  # followed by the key that the metadata describes
-VERSIONS: Final = OWN + b"versions/"  # older versions of objects, see `version_key`
-LOCKS: Final = OWN + b"locks/"  # followed by a locked key; the value is the lock's expiry in ms
-APPLICATIONS: Final = OWN + b"applications/"  # applications and their permissions
-KEYS: Final = OWN + b"keys/"  # signing keys for tokens and receipts
-LEASES: Final = OWN + b"leases/"  # the owner of each lease
-MEMBERS: Final = OWN + b"members/"  # the address of each member's storage process
+INTERNAL_PREFIX: Final = b"\x00"  # prefix of internal keys, which applications cannot read or write
+DETAILS: Final = INTERNAL_PREFIX + b"details/"  # followed by the key that the metadata describes
+VERSIONS: Final = INTERNAL_PREFIX + b"versions/"  # older versions of objects, see `version_key`
+LOCKS: Final = INTERNAL_PREFIX + b"locks/"  # followed by a locked key; the value is the lock's expiry in ms
+APPLICATIONS: Final = INTERNAL_PREFIX + b"applications/"  # applications and their permissions
+KEYS: Final = INTERNAL_PREFIX + b"keys/"  # signing keys for tokens and receipts
+LEASES: Final = INTERNAL_PREFIX + b"leases/"  # the owner of each lease
+MEMBERS: Final = INTERNAL_PREFIX + b"members/"  # the address of each member's storage process
 
 # Limit (Storage platform): Size of one value.
 # Beyond: The request is rejected as `Invalid`. Store it as an object.

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from gateway.cluster.storage.copy import LAST
-from gateway.cluster.storage.entries import OWN, Details, LabelValue, Time
+from gateway.cluster.storage.entries import INTERNAL_PREFIX, Details, LabelValue, Time
 from gateway.cluster.storage.errors import invalid
 from gateway.cluster.storage.generated import entry_pb2, storage_service_pb2
 from gateway.cluster.storage.limits import (
@@ -29,17 +29,17 @@ LABEL_TIME_NS_MIN: Final = -(1 << 63)  # MIN and MAX are the range of a MessageP
 LABEL_TIME_NS_MAX: Final = (1 << 64) - 1
 
 
-def key_of(text: str, field: str) -> bytes:
+def encode_key(text: str, field: str) -> bytes:
     """Validate and encode a key. Raise `Failure` if it is invalid."""
     key = text.encode()
     if not 0 < len(key) <= KEY_BYTES_MAX:
         raise invalid(field, f"{len(key)} bytes", f"a key of 1 to {KEY_BYTES_MAX} bytes")
-    if key.startswith(OWN):
+    if key.startswith(INTERNAL_PREFIX):
         raise invalid(field, text, "a key that does not start with a NUL character")
     return key
 
 
-def range_of(key_range: storage_service_pb2.KeyRange, field: str) -> tuple[bytes, bytes]:
+def range_bounds(key_range: storage_service_pb2.KeyRange, field: str) -> tuple[bytes, bytes]:
     """Return the (first, end) bounds of a key range; an empty range means all keys.
 
     Raise `Failure` if invalid.
@@ -54,7 +54,7 @@ def range_of(key_range: storage_service_pb2.KeyRange, field: str) -> tuple[bytes
     return max(first, FIRST_KEY), end or LAST
 
 
-def name_of(key: bytes) -> str | None:
+def decode_key(key: bytes) -> str | None:
     """Decode a key for applications. Return None if it is not UTF-8, which the schema cannot represent."""
     try:
         return key.decode()
@@ -62,7 +62,9 @@ def name_of(key: bytes) -> str | None:
         return None
 
 
-def entry_of(name: str, item: Item, details: Details | None, *, keys_only: bool = False) -> entry_pb2.Entry:
+def build_entry(
+    name: str, item: Item, details: Details | None, *, keys_only: bool = False
+) -> entry_pb2.Entry:
     """Return the `Entry` message for a key."""
     entry = entry_pb2.Entry()
     fill(entry, name, item, details, keys_only=keys_only)
@@ -72,7 +74,7 @@ def entry_of(name: str, item: Item, details: Details | None, *, keys_only: bool 
 def fill(
     entry: entry_pb2.Entry, name: str, item: Item, details: Details | None, *, keys_only: bool = False
 ) -> None:
-    """As `entry_of`, but fill a new entry of a response in place, which takes half the time."""
+    """As `build_entry`, but fill a new entry of a response in place, which takes half the time."""
     address = entry.address
     address.key, address.revision = name, item.changed
     entry.created_revision = item.created or item.changed
@@ -81,7 +83,7 @@ def fill(
     if keys_only:
         return
     if details is None:
-        _fill_plain(entry, item.value)
+        _fill_without_metadata(entry, item.value)
         return
     if details.manifest is None:
         entry.value = item.value
@@ -97,7 +99,7 @@ def fill(
         _set(entry.labels[label], value)
 
 
-def _fill_plain(entry: entry_pb2.Entry, value: bytes) -> None:
+def _fill_without_metadata(entry: entry_pb2.Entry, value: bytes) -> None:
     """Fill in an entry that has no metadata: a plain value or a file reference."""
     file = FileReference.of(value) if value.startswith(b"file of ") else None
     if file is None:
@@ -120,7 +122,7 @@ def _set(message: entry_pb2.LabelValue, value: LabelValue) -> None:
         message.time.FromNanoseconds(value.ns)
 
 
-def labels_of(labels: Mapping[str, entry_pb2.LabelValue], field: str) -> dict[str, LabelValue]:
+def parse_labels(labels: Mapping[str, entry_pb2.LabelValue], field: str) -> dict[str, LabelValue]:
     """Validate labels and convert them to their stored form. Raise `Failure` if they are invalid."""
     if len(labels) > LABELS_MAX:
         raise invalid(field, f"{len(labels)} labels", f"at most {LABELS_MAX}")
@@ -134,7 +136,7 @@ def labels_of(labels: Mapping[str, entry_pb2.LabelValue], field: str) -> dict[st
         if kind is None:
             raise invalid(field_path, "nothing", "a value")
         if kind == "time":
-            converted[name] = _time_of(value, field_path)
+            converted[name] = _parse_time(value, field_path)
             continue
         if kind == "text" and len(value.text.encode()) > LABEL_TEXT_BYTES_MAX:
             raise invalid(field_path, f"{len(value.text.encode())} bytes", f"at most {LABEL_TEXT_BYTES_MAX}")
@@ -142,7 +144,7 @@ def labels_of(labels: Mapping[str, entry_pb2.LabelValue], field: str) -> dict[st
     return converted
 
 
-def _time_of(value: entry_pb2.LabelValue, field: str) -> Time:
+def _parse_time(value: entry_pb2.LabelValue, field: str) -> Time:
     seconds, nanos = value.time.seconds, value.time.nanos
     if not 0 <= nanos < NS_PER_S:
         raise invalid(f"{field}.time.nanos", nanos, "0 to 999999999")

@@ -58,7 +58,7 @@ class Failure(GatewayError):
 
         `field` is a path such as `entries[3].address.key`. `code` overrides the reason's default status code.
         """
-        formatted = _shown(found)
+        formatted = _format_value(found)
         super().__init__(text or f"{field}: found {formatted}, expected {expected}")
         self.reason: Final = reason
         self.code: Final = code or _CODES[reason]
@@ -87,7 +87,7 @@ def invalid(field: str, value: object, expected: str) -> Failure:
     return Failure(REASON_INVALID, field=field, found=value, expected=expected)
 
 
-def fault_of(trailers: object) -> Fault | None:
+def fault_from_trailers(trailers: object) -> Fault | None:
     """Return the `Fault` in a failed call's trailing metadata, or None if there is none."""
     for name, value in trailers or ():  # type: ignore[attr-defined]  # pairs, from any client
         if name == DETAILS_TRAILER:
@@ -98,6 +98,6 @@ def fault_of(trailers: object) -> Fault | None:
     return None
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     text = value if isinstance(value, str) else repr(value)
     return text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"

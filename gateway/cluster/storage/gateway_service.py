@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from gateway.api.management.gateway_link import GatewayGone
+from gateway.api.management.gateway_link import GatewayUnavailableError
 from gateway.api.management.tag_image import Row, TagImage
 from gateway.api.management.wire import Reply
 from gateway.cluster.storage.calls import Call
@@ -25,16 +25,18 @@ from gateway.cluster.storage.limits import PAGE_DEFAULT, PAGE_MAX, READS_MAX
 from gateway.cluster.storage.page_tokens import next_key, token_for
 from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.core.decoding import DECODE_ERRORS
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.match import Match
 
 PATTERNS_MAX: Final = 100
 HISTORY_TAGS_MAX: Final = 100
 HISTORY_ROWS: Final = 2000  # per message
 READINGS: Final = 5000  # per message
-WITHIN_S: Final = 10.0  # default command timeout
-ASK_AGAIN_S: Final = 0.5  # polling interval for the result of a slow command
-_OF_SPAN: Final = frozenset({"mean", "min", "max", "first", "last", "count"})  # others are computed on demand
+COMMAND_TIMEOUT_S: Final = 10.0  # default command timeout
+POLL_S: Final = 0.5  # polling interval for the result of a slow command
+_STORED_AGGREGATES: Final = frozenset(
+    {"mean", "min", "max", "first", "last", "count"}
+)  # others are computed on demand
 _END: Final = b"\xff" * 600  # sorts after every tag name
 
 
@@ -53,7 +55,7 @@ class GatewayService:
 
     async def ListTags(self, request: messages.ListTagsRequest, call: Call) -> messages.ListTagsResponse:  # noqa: N802
         """Return one page of the matching tags that the application may read."""
-        is_selected = _wanted(request.match, call)
+        is_selected = _tag_filter(request.match, call)
         if not 0 <= request.page_size <= PAGE_MAX:
             raise invalid("page_size", request.page_size, f"1 to {PAGE_MAX}")
         first = next_key(request.page_token, b"", _END) if request.page_token else b""
@@ -71,14 +73,18 @@ class GatewayService:
         if len(request.tags) > READS_MAX:
             raise invalid("tags", len(request.tags), f"at most {READS_MAX} in one call")
         image = await self._feed.newest()
-        rows = [_known(image, tag, f"tags[{number}]") for number, tag in enumerate(request.tags)]
+        rows = [_require_tag(image, tag, f"tags[{number}]") for number, tag in enumerate(request.tags)]
         return messages.ReadTagsResponse(readings=map(_reading, rows))
 
     async def SubscribeTags(  # noqa: N802
         self, request: messages.SubscribeTagsRequest, call: Call
     ) -> AsyncIterator[messages.SubscribeTagsResponse]:
         """Stream the current readings of the matching tags, and then their changes."""
-        is_selected, feed, may_read = _wanted(request.match, call), self._feed, call.application.may_read_tag
+        is_selected, feed, may_read = (
+            _tag_filter(request.match, call),
+            self._feed,
+            call.application.may_read_tag,
+        )
         await feed.newest()
         catalogue, change = None, 0
         numbers = frozenset[int]()
@@ -91,13 +97,15 @@ class GatewayService:
                     yield messages.SubscribeTagsResponse(is_live=False)
                 elif change == 0:
                     change = image.change
-                    for readings in _cut([_reading(image.row(number)) for number in sorted(numbers)]):
+                    for readings in _split_readings(
+                        [_reading(image.row(number)) for number in sorted(numbers)]
+                    ):
                         yield messages.SubscribeTagsResponse(readings=readings, is_live=True)
                 else:
                     rows = [image.row(number) for number in image.changed_since(change) if number in numbers]
                     change = image.change
                     still = [row for row in rows if may_read(row.name)]  # permissions may have changed
-                    for readings in _cut([_reading(row) for row in still]):
+                    for readings in _split_readings([_reading(row) for row in still]):
                         yield messages.SubscribeTagsResponse(readings=readings, is_live=True)
                 await feed.wait()
 
@@ -111,7 +119,7 @@ class GatewayService:
             raise invalid("tags", f"{len(request.tags)} tags", f"1 to {HISTORY_TAGS_MAX}")
         image = await self._feed.newest()
         for number, tag in enumerate(request.tags):  # a pattern would expose tags that were not authorised
-            _known(image, tag, f"tags[{number}]")
+            _require_tag(image, tag, f"tags[{number}]")
         fields = [*(("tag", tag) for tag in request.tags), ("limit", str(HISTORY_ROWS))]
         for name, timestamp in (("from", getattr(request, "from")), ("to", request.to)):
             if request.HasField(name):
@@ -120,7 +128,7 @@ class GatewayService:
         if request.HasField("every"):
             aggregate = request.aggregate or "mean"
             fields.append(("every", f"{request.every.ToMilliseconds()}ms"))
-            if aggregate not in _OF_SPAN:
+            if aggregate not in _STORED_AGGREGATES:
                 fields.append(("with", aggregate))
         elif request.HasField("aggregate"):
             raise invalid("every", "nothing", "a duration, because an aggregate is given")
@@ -128,11 +136,11 @@ class GatewayService:
         while True:
             more = [(name, page[name]) for name in ("from", "to", "after")] if page else []
             base_fields = [pair for pair in fields if not more or pair[0] not in {"from", "to"}]
-            reply = await self._ask(call, "GET", "/history/rows", query=urlencode([*base_fields, *more]))
+            reply = await self._request(call, "GET", "/history/rows", query=urlencode([*base_fields, *more]))
             if reply.code != 200:
-                raise _refusal(reply)
+                raise _failure_from_reply(reply)
             page = msgspec.json.decode(reply.body)
-            readings = [_past(image, row, aggregate) for row in page["rows"]]
+            readings = [_history_reading(image, row, aggregate) for row in page["rows"]]
             if readings:
                 yield messages.ReadHistoryResponse(readings=readings)
             if page["after"] is None:
@@ -147,25 +155,27 @@ class GatewayService:
             raise invalid("tag", request.tag, "DEVICE/TAG")
         if request.value.WhichOneof("kind") is None:
             raise invalid("value", "nothing", "a value")
-        within_s = request.within.ToMilliseconds() / 1000 if request.HasField("within") else WITHIN_S
+        within_s = request.within.ToMilliseconds() / 1000 if request.HasField("within") else COMMAND_TIMEOUT_S
         if not 0 < within_s <= 86_400:
             raise invalid("within", f"{within_s:g} s", "more than 0 s, and at most a day")
-        command: dict[str, object] = {"value": _plain(request.value), "within_s": within_s}
+        command: dict[str, object] = {"value": _to_json_value(request.value), "within_s": within_s}
         if request.id:
             command["id"] = request.id
         path = f"/commands/{quote(device, safe='')}/{quote(tag, safe='')}"
-        reply = await self._ask(call, "POST", path, body=msgspec.json.encode(command), is_change=True)
+        reply = await self._request(call, "POST", path, body=msgspec.json.encode(command), is_change=True)
         while True:
             body = msgspec.json.decode(reply.body) if reply.body else {}
             outcome = body.get("outcome")
             if outcome is None:
-                raise _refusal(reply)
+                raise _failure_from_reply(reply)
             if outcome != "accepted":
                 return messages.CommandResponse(id=body.get("id", ""), state=outcome, reason=body["reason"])
-            await asyncio.sleep(ASK_AGAIN_S)
-            reply = await self._ask(call, "GET", f"/commands/{quote(body['id'], safe='')}", is_change=True)
+            await asyncio.sleep(POLL_S)
+            reply = await self._request(
+                call, "GET", f"/commands/{quote(body['id'], safe='')}", is_change=True
+            )
 
-    async def _ask(
+    async def _request(
         self,
         call: Call,
         method: str,
@@ -183,7 +193,7 @@ class GatewayService:
         if not link.is_up:
             raise Failure(REASON_UNAVAILABLE, f"the gateway is not responding: {link.reason}")
         try:
-            return await link.ask(
+            return await link.request(
                 method,
                 path,
                 query=query,
@@ -191,11 +201,11 @@ class GatewayService:
                 application=call.application.name,
                 peer=call.context.peer(),
             )
-        except GatewayGone as error:
+        except GatewayUnavailableError as error:
             raise Failure(REASON_UNKNOWN if is_change else REASON_UNAVAILABLE, str(error)) from None
 
 
-def _wanted(patterns: Iterable[str], call: Call) -> Callable[[str], bool]:
+def _tag_filter(patterns: Iterable[str], call: Call) -> Callable[[str], bool]:
     """Return a filter for the tags that match `patterns` and that the application may read.
 
     Raise `Failure`.
@@ -215,7 +225,7 @@ def _wanted(patterns: Iterable[str], call: Call) -> Callable[[str], bool]:
     return is_selected
 
 
-def _known(image: TagImage, tag: str, field: str) -> Row:
+def _require_tag(image: TagImage, tag: str, field: str) -> Row:
     row = image.find(tag)
     if row is None:
         raise Failure(REASON_NOT_FOUND, f"{field}: tag {tag[:200]} not found", field=field, found=tag)
@@ -240,7 +250,7 @@ def _reading(row: Row) -> messages.TagReading:
     return reading
 
 
-def _past(image: TagImage, row: dict[str, Any], aggregate: str) -> messages.TagReading:
+def _history_reading(image: TagImage, row: dict[str, Any], aggregate: str) -> messages.TagReading:
     """Convert a row of the gateway's history.
 
     A gap has no tag: it applies to all tags until their next reading.
@@ -257,7 +267,7 @@ def _past(image: TagImage, row: dict[str, Any], aggregate: str) -> messages.TagR
         _set(reading, row["value"], kind)
         reading.time.FromJsonString(row["time"])
     else:
-        value = row[aggregate] if aggregate in _OF_SPAN else row["more"][aggregate]
+        value = row[aggregate] if aggregate in _STORED_AGGREGATES else row["more"][aggregate]
         _set(
             reading,
             value,
@@ -291,7 +301,7 @@ def _set(reading: messages.TagReading, value: Any, kind: str) -> None:
         target.text = value
 
 
-def _plain(value: messages.ProcessValue) -> object:
+def _to_json_value(value: messages.ProcessValue) -> object:
     """Convert a `ProcessValue` to the JSON value that the gateway expects."""
     kind = value.WhichOneof("kind")
     if kind == "json":
@@ -303,7 +313,7 @@ def _plain(value: messages.ProcessValue) -> object:
     return content.hex() if isinstance(content, bytes) else content
 
 
-def _refusal(reply: Reply) -> Failure:
+def _failure_from_reply(reply: Reply) -> Failure:
     """Return the `Failure` for an error response from the gateway."""
     body = msgspec.json.decode(reply.body) if reply.body else {}
     text = body.get("detail") or body.get("title") or f"the gateway responded with status {reply.code}"
@@ -315,7 +325,7 @@ def _refusal(reply: Reply) -> Failure:
     return Failure(REASON_UNAVAILABLE, text)
 
 
-def _cut(readings: list[messages.TagReading]) -> Iterable[list[messages.TagReading]]:
+def _split_readings(readings: list[messages.TagReading]) -> Iterable[list[messages.TagReading]]:
     """Split `readings` into messages.
 
     There is always at least one, as an empty message serves as a heartbeat.

@@ -44,7 +44,7 @@ class HealthService:
         self._names: Final = frozenset(("", READING, WRITING, *names))
         self._probing: Final = asyncio.Lock()
         self._probed_s = -PROBE_S
-        self.trouble = ""  # error of the last write probe, or empty
+        self.write_error = ""  # error of the last write probe, or empty
 
     async def Check(self, request: messages.HealthCheckRequest, _call: Call) -> messages.HealthCheckResponse:  # noqa: N802
         """Return the serving status, as specified by grpc.health.v1."""
@@ -72,7 +72,7 @@ class HealthService:
             await asyncio.sleep(PROBE_S)
 
     async def _status(self, name: str) -> messages.HealthCheckResponse.ServingStatus:
-        is_healthy = (name == WRITING or self._copy.is_loaded) and not self._drain.is_on
+        is_healthy = (name == WRITING or self._copy.is_loaded) and not self._drain.is_draining
         if is_healthy and name != READING:
             is_healthy = await self.can_write()
         return (
@@ -90,10 +90,10 @@ class HealthService:
                     async with asyncio.timeout(PROBE_TIMEOUT_S):
                         await self._engine.probe()
                 except TimeoutError:
-                    self.trouble = f"no write was confirmed within {PROBE_TIMEOUT_S:g} s"
+                    self.write_error = f"no write was confirmed within {PROBE_TIMEOUT_S:g} s"
                 except GatewayError as error:
-                    self.trouble = str(error)
+                    self.write_error = str(error)
                 else:
-                    self.trouble = ""
+                    self.write_error = ""
                 self._probed_s = asyncio.get_running_loop().time()
-        return not self.trouble
+        return not self.write_error

@@ -18,7 +18,7 @@ import msgspec
 
 from gateway.cluster.storage.entries import (
     DETAILS,
-    OWN,
+    INTERNAL_PREFIX,
     VERSIONS,
     Details,
     LabelValue,
@@ -32,8 +32,8 @@ from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.files import FileReference
 from gateway.cluster.wire.watch import Update
 from gateway.core.poison import failure_reason
-from gateway.disk.database import change, open_database, storage_faults
-from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, marks, padded
+from gateway.disk.database import open_database, storage_errors, transaction
+from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, pad_values, placeholders
 
 DIGEST_BYTES: Final = 32
 TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
@@ -97,16 +97,16 @@ class EntryIndex:
 
     One thread writes; others read through `reader`. Any method can raise `StorageError`.
 
-    An entry that cannot be indexed is skipped until it is replaced or deleted, and listed in `set_aside`.
+    An entry that cannot be indexed is skipped until it is replaced or deleted, and listed in `skipped`.
     """
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
-        self.set_aside: Final[dict[bytes, str]] = {}  # store key → reason; `begin` rediscovers them
+        self.skipped: Final[dict[bytes, str]] = {}  # store key → reason; `begin` rediscovers them
         self._database = self._open()
 
     def _open(self) -> sqlite3.Connection:
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             with suppress(sqlite3.DatabaseError), ExitStack() as unfit:  # corrupt: rebuild it from the store
                 database = open_database(self.path, "", survives_power_cuts=False)
                 unfit.callback(database.close)
@@ -123,7 +123,7 @@ class EntryIndex:
 
     def reader(self) -> sqlite3.Connection:
         """Open a read-only connection for another thread."""
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             database = sqlite3.connect(
                 f"{self.path.absolute().as_uri()}?mode=ro",
                 uri=True,
@@ -144,13 +144,13 @@ class EntryIndex:
 
     # Updates from the store
 
-    def begin(self, revision: int, items: Mapping[bytes, Item]) -> None:
+    def sync(self, revision: int, items: Mapping[bytes, Item]) -> None:
         """Synchronise the index with the store's `items` at `revision`.
 
         Rows that are already correct are kept.
         """
-        with storage_faults(self.path), change(self._database) as database:
-            self.set_aside.clear()
+        with storage_errors(self.path), transaction(self._database) as database:
+            self.skipped.clear()
             stale: list[int] = []
             for number, *columns in database.execute(_ALL):
                 row = _Row(*columns)
@@ -158,7 +158,7 @@ class EntryIndex:
                 if item is None or self._row_of(row.store_key, item, items) != row:
                     stale.append(number)
             for numbers in batches(stale):
-                self._remove(f"id IN ({marks(numbers)})", numbers)
+                self._remove(f"id IN ({placeholders(numbers)})", numbers)
             for rows in _row_batches(self._missing_rows(items)):
                 self._insert(rows)
             database.execute("UPDATE state SET revision=?", (revision,))
@@ -182,11 +182,11 @@ class EntryIndex:
             items = {key_change.key: key_change.item for key_change in update.changes}
             for key, item in items.items():
                 if _is_indexed(key):
-                    self.set_aside.pop(key, None)
+                    self.skipped.pop(key, None)
                     rows[key] = None if item is None else self._row_of(key, item, items)
-        with storage_faults(self.path), change(self._database) as database:
+        with storage_errors(self.path), transaction(self._database) as database:
             for keys in batches(rows):
-                self._forget(keys)
+                self._remove_keys(keys)
             for batch in _row_batches(rows.values()):
                 self._insert(batch)
             database.execute("UPDATE state SET revision=max(revision, ?)", (revision,))
@@ -194,14 +194,14 @@ class EntryIndex:
     @property
     def revision(self) -> int:
         """The revision up to which the index is complete."""
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             return int(self._database.execute("SELECT revision FROM state").fetchone()[0])
 
     # Object queries
 
-    def used(self, folders: range) -> set[bytes]:
+    def used_chunks(self, folders: range) -> set[bytes]:
         """Return the digests of the chunks in use whose first byte is in `folders`."""
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             cursor = self._database.execute(
                 "SELECT DISTINCT digest FROM chunks WHERE digest>=? AND digest<?",
                 _bounds(folders),
@@ -212,9 +212,9 @@ class EntryIndex:
         """Record the `unused` chunks whose first byte is in `folders`, and return when each was first seen
         unused.
         """
-        if self.set_aside:  # a skipped entry may be an object that uses them
+        if self.skipped:  # a skipped entry may be an object that uses them
             return dict.fromkeys(unused, now_s)
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             cursor = self._database.execute(
                 "SELECT digest, since_s FROM unused WHERE digest>=? AND digest<?",
                 _bounds(folders),
@@ -222,7 +222,7 @@ class EntryIndex:
             recorded: dict[bytes, int] = dict(cursor)
             new, obsolete = unused - recorded.keys(), recorded.keys() - unused
             if new or obsolete:
-                with change(self._database) as database:
+                with transaction(self._database) as database:
                     database.executemany(
                         "DELETE FROM unused WHERE digest=?", [(digest,) for digest in obsolete]
                     )
@@ -231,11 +231,11 @@ class EntryIndex:
                     )
             return {digest: recorded.get(digest, now_s) for digest in unused}
 
-    def keys_with(self, digest: bytes) -> list[str]:
+    def keys_using_chunk(self, digest: bytes) -> list[str]:
         """Return the keys of the objects that use the chunk `digest`, in their current or an
         older version.
         """
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             cursor = self._database.execute(
                 "SELECT DISTINCT key FROM entries JOIN chunks ON entry=id WHERE digest=? LIMIT 1000",
                 (digest,),
@@ -244,15 +244,15 @@ class EntryIndex:
 
     def usages(self) -> dict[str, tuple[int, int, int]]:
         """Return each application's number of keys, bytes counted against its quota, and bytes of content."""
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             cursor = self._database.execute(
                 "SELECT application, keys, bytes, content FROM usages WHERE entries>0"
             )
             return {application: (count, size, content) for application, count, size, content in cursor}
 
-    def ended(self, now_ms: int) -> list[tuple[bytes, int]]:
+    def expired_keys(self, now_ms: int) -> list[tuple[bytes, int]]:
         """Return the keys that have expired by `now_ms`, with their revisions."""
-        with storage_faults(self.path):
+        with storage_errors(self.path):
             cursor = self._database.execute(
                 "SELECT key, revision FROM entries WHERE is_old=0 AND delete_at_ms<=? LIMIT 1000", (now_ms,)
             )
@@ -262,7 +262,7 @@ class EntryIndex:
         try:
             return _row(key, item, items)
         except Exception as error:  # noqa: BLE001 - one entry must not stop the index
-            self.set_aside[key] = failure_reason(error)
+            self.skipped[key] = failure_reason(error)
             return None
 
     def _insert(self, rows: Sequence[_Row]) -> None:
@@ -271,9 +271,9 @@ class EntryIndex:
         except sqlite3.Error:
             raise
         except Exception as error:  # noqa: BLE001 - as above
-            self._forget([row.store_key for row in rows])
+            self._remove_keys([row.store_key for row in rows])
             if len(rows) == 1:
-                self.set_aside[rows[0].store_key] = failure_reason(error)
+                self.skipped[rows[0].store_key] = failure_reason(error)
                 return
             for row in rows:
                 self._insert([row])
@@ -287,7 +287,7 @@ class EntryIndex:
             details = _DETAILS.decode(row.details) if row.details else Details()
             entries.append((number, *row, *_derived_columns(row, details)))
             if not row.is_old:
-                labels += [(number, name, *column_of(value)) for name, value in details.labels.items()]
+                labels += [(number, name, *encode_label(value)) for name, value in details.labels.items()]
             if details.manifest:
                 chunks += [(digest, number) for digest in digests_of(details.manifest.chunks)]
         # OR FAIL needs no statement journal; `change` rolls the whole transaction back.
@@ -295,7 +295,7 @@ class EntryIndex:
         insert_rows(self._database, "INSERT OR FAIL INTO labels", labels)
         insert_rows(self._database, "INSERT OR IGNORE INTO chunks", chunks)
 
-    def _forget(self, keys: Sequence[bytes]) -> None:
+    def _remove_keys(self, keys: Sequence[bytes]) -> None:
         for condition, parameters, _ in _selections(keys):
             self._remove(condition, parameters)
 
@@ -342,7 +342,7 @@ def _row(key: bytes, item: Item, items: Mapping[bytes, Item | None]) -> _Row | N
         version = _VERSION.decode(item.value)
         old, revision = split_version_key(key)
         return _Row(1, old, revision, version.created, 0, b"", _ENCODER.encode(version.details))
-    if key.startswith(OWN) or not _is_text(key):
+    if key.startswith(INTERNAL_PREFIX) or not _is_text(key):
         return None
     details = items.get(DETAILS + key)
     if details is None or details.changed != item.changed:
@@ -366,15 +366,15 @@ def _derived_columns(row: _Row, details: Details) -> tuple[object, ...]:
 
 
 def _is_indexed(key: bytes) -> bool:
-    return not key.startswith(OWN) or key.startswith(VERSIONS)
+    return not key.startswith(INTERNAL_PREFIX) or key.startswith(VERSIONS)
 
 
 def _selections(keys: Sequence[bytes]) -> Iterator[tuple[str, Sequence[object], Sequence[bytes]]]:
     """Yield conditions that select the entries of these store keys, each with its parameters and keys."""
     current = [key for key in keys if not key.startswith(VERSIONS)]
     if current:
-        parameters = padded(current)
-        yield f"is_old=0 AND key IN ({marks(parameters)})", parameters, current
+        parameters = pad_values(current)
+        yield f"is_old=0 AND key IN ({placeholders(parameters)})", parameters, current
     for key in keys:
         if key.startswith(VERSIONS):
             yield "is_old=1 AND key=? AND revision=?", split_version_key(key), (key,)
@@ -400,7 +400,7 @@ def _is_text(key: bytes) -> bool:
         return False
 
 
-def column_of(value: LabelValue) -> tuple[int, bytes | int | float]:
+def encode_label(value: LabelValue) -> tuple[int, bytes | int | float]:
     """Return a label's type and value as stored in the index.
 
     Text is stored as bytes, which sort by code point.

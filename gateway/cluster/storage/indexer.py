@@ -20,16 +20,16 @@ from gateway.cluster.storage.entries import VERSIONS, split_version_key
 from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.storage.queries import Page, Query
 from gateway.core.errors import StorageError, StorageFull
-from gateway.core.poison import PoisonInput, isolated
-from gateway.disk.database import storage_faults
+from gateway.core.poison import PoisonInputError, isolated
+from gateway.disk.database import storage_errors
 
 _log = logging.getLogger("gateway.storage")
 
 T = TypeVar("T")
 BATCH_MAX: Final = 10_000  # store changes per transaction; the last revision may exceed it
 PAUSE_S: Final = 0.1  # delay between index updates, unless a caller waits; coalesces frequent writes to a key
-AGAIN_S: Final = 1.0  # retry delay after a disk error
-FULL_S: Final = 30.0  # retry delay when the disk is full
+RETRY_S: Final = 1.0  # retry delay after a disk error
+DISK_FULL_RETRY_S: Final = 30.0  # retry delay when the disk is full
 LAG_S: Final = 10.0  # lag behind the store after which health shows a warning
 
 
@@ -46,13 +46,13 @@ class Indexer:
         self._reader: Final = Worker("storage-query")
         self._index: EntryIndex | None = None
         self._connection: sqlite3.Connection | None = None  # used by the reader thread
-        self._moved: Final = asyncio.Condition()
-        self._wanted: Final = asyncio.Event()  # set when a caller waits for a revision
+        self._revision_changed: Final = asyncio.Condition()
+        self._has_waiter: Final = asyncio.Event()  # set when a caller waits for a revision
         self.revision = -1
         self._loads = 0  # `StoreCopy.loads` of the copy that `revision` refers to
-        self._fault = ""  # storage error that a query ran into
-        self.trouble = ""  # why indexing has stalled
-        self._left_out = ""  # warning about skipped entries
+        self._query_error = ""  # storage error that a query ran into
+        self.error = ""  # why indexing has stalled
+        self._skipped_warning = ""  # warning about skipped entries
         self._goal = (-1, 0.0)  # a revision of the copy, and the loop time at which it was seen
 
     @property
@@ -74,7 +74,7 @@ class Indexer:
         elif now_s - since_s > LAG_S:
             state = "has been building" if built < 0 else "has lagged behind the store"
             return f"the label index {state} for more than {LAG_S:g} s: queries miss recent writes or wait"
-        return self._left_out
+        return self._skipped_warning
 
     async def run(self) -> None:
         """Build the index and keep it in sync until cancelled."""
@@ -85,51 +85,51 @@ class Indexer:
             except Compacted:
                 continue
             except StorageFull as error:  # nothing is corrupt: resume once there is free space
-                self._note(str(error))
-                await asyncio.sleep(FULL_S)
-            except (StorageError, PoisonInput) as error:
-                self._note(str(error))
+                self._set_error(str(error))
+                await asyncio.sleep(DISK_FULL_RETRY_S)
+            except (StorageError, PoisonInputError) as error:
+                self._set_error(str(error))
                 await self._drop()
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_S)
 
     async def _index_and_follow(self) -> None:
         try:
-            await self._begin()
+            await self._build()
             await self._follow()
         finally:
             self._copy.holds.pop(self, None)
 
-    def _note(self, error: str) -> None:
-        if error != self.trouble:
+    def _set_error(self, error: str) -> None:
+        if error != self.error:
             _log.error("the label index has stalled", extra={"reason": error})
-        self.trouble = error
+        self.error = error
 
-    def _note_set_aside(self) -> None:
+    def _update_skipped_warning(self) -> None:
         """Update the warning about skipped entries.
 
         Call only between index updates, which run on a thread.
         """
         warning = ""
-        if self._index is not None and self._index.set_aside:
-            key, reason = next(iter(self._index.set_aside.items()))
+        if self._index is not None and self._index.skipped:
+            key, reason = next(iter(self._index.skipped.items()))
             name = (split_version_key(key)[0] if key.startswith(VERSIONS) else key).decode(errors="replace")
-            count = len(self._index.set_aside)
+            count = len(self._index.skipped)
             warning = f"the label index skips {count} of the entries, starting with {name!r}: {reason}"
-        if warning and not self._left_out:
+        if warning and not self._skipped_warning:
             _log.error(
                 "some entries are missing from queries: replace or delete them", extra={"reason": warning}
             )
-        self._left_out = warning
+        self._skipped_warning = warning
 
-    async def _begin(self) -> None:
-        await self._copy.reach(0)
+    async def _build(self) -> None:
+        await self._copy.wait_for_revision(0)
         revision, loads, items = self._copy.revision, self._copy.loads, self._copy.snapshot()
         self._copy.holds[self] = revision
 
         def sync() -> None:
             index = self._index or EntryIndex(self._path)
             try:
-                index.begin(revision, items)
+                index.sync(revision, items)
             except BaseException:
                 if index is not self._index:
                     index.close()
@@ -138,7 +138,7 @@ class Indexer:
 
         await self._writer.run(sync)
         self._loads = loads
-        await self._reached(revision)
+        await self._advance_to(revision)
 
     async def _follow(self) -> None:
         if self._loads != self._copy.loads:  # reloaded meanwhile, perhaps from a restored store
@@ -146,8 +146,8 @@ class Indexer:
         batch: list[Update] = []
         changes = 0
         async for update in self._copy.subscribe(from_revision=self.revision + 1):
-            if self._fault:
-                raise StorageError(self._fault)
+            if self._query_error:
+                raise StorageError(self._query_error)
             batch.append(update)
             changes += len(update.changes)
             is_newest = update.revision >= self._copy.revision
@@ -155,25 +155,25 @@ class Indexer:
                 self._copy.holds[self] = update.revision
                 if changes:  # otherwise there is nothing to write
                     await self._on_index(partial(EntryIndex.apply, updates=batch))
-                await self._reached(update.revision)
+                await self._advance_to(update.revision)
                 batch, changes = [], 0
                 if is_newest:
                     await self._pause()
 
     async def _pause(self) -> None:
-        await wait_at_most(PAUSE_S, self._wanted)
-        self._wanted.clear()
+        await wait_at_most(PAUSE_S, self._has_waiter)
+        self._has_waiter.clear()
 
-    async def _reached(self, revision: int) -> None:
-        self.trouble = ""
-        self._note_set_aside()
-        async with self._moved:
+    async def _advance_to(self, revision: int) -> None:
+        self.error = ""
+        self._update_skipped_warning()
+        async with self._revision_changed:
             self.revision = revision
-            self._moved.notify_all()
+            self._revision_changed.notify_all()
 
     async def _drop(self) -> None:
         """Delete the index file, which may be corrupt."""
-        self.revision, self._fault = -1, ""
+        self.revision, self._query_error = -1, ""
         index, self._index = self._index, None
         connection, self._connection = self._connection, None
         if connection is not None:
@@ -181,49 +181,49 @@ class Indexer:
         if index is not None:
             await self._writer.run(index.remove)
 
-    async def reach(self, revision: int) -> None:
+    async def wait_for_revision(self, revision: int) -> None:
         """Wait until the index exists and has reached `revision`."""
         if self.revision < revision:
-            self._wanted.set()
-        async with self._moved:
-            await self._moved.wait_for(lambda: self._has_reached(revision))
+            self._has_waiter.set()
+        async with self._revision_changed:
+            await self._revision_changed.wait_for(lambda: self._has_reached(revision))
 
     def _has_reached(self, revision: int) -> bool:
         return self.revision >= max(0, revision) and not self.is_outdated
 
     async def query(self, query: Query, *, may_read: Callable[[bytes], bool]) -> Page:
         """Run `query` on the index and return one page. Raises `Failure` or `StorageError`."""
-        await self.reach(0)
+        await self.wait_for_revision(0)
         indexed_revision = self.revision
 
         def run() -> Page:
-            with storage_faults(self._path):
+            with storage_errors(self._path):
                 if self._connection is None:
                     if self._index is None:
-                        raise StorageError(f"the label index is being rebuilt: {self.trouble}")
+                        raise StorageError(f"the label index is being rebuilt: {self.error}")
                     self._connection = self._index.reader()
                 return query.run(self._connection, may_read=may_read)
 
-        page = await self._doubt(self._reader.run(run))
+        page = await self._rebuild_on_error(self._reader.run(run))
         return msgspec.structs.replace(page, revision=max(page.revision, indexed_revision))
 
-    async def ask(self, function: Callable[[EntryIndex], T]) -> T:
+    async def call(self, function: Callable[[EntryIndex], T]) -> T:
         """Call a function with the index on its thread and return the result. Raises `StorageError`."""
-        await self.reach(0)
+        await self.wait_for_revision(0)
         return await self._on_index(function)
 
     async def usages(self) -> dict[str, tuple[int, int, int]]:
         """Return the number of keys and bytes that each application has written. Raises `StorageError`."""
-        await self.reach(self._copy.revision)
+        await self.wait_for_revision(self._copy.revision)
         return await self._on_index(EntryIndex.usages)
 
     async def _on_index(self, work: Callable[[EntryIndex], T]) -> T:
         index = self._index
         if index is None:
-            raise StorageError(f"the label index is being rebuilt: {self.trouble}")
-        return await self._doubt(self._writer.run(lambda: work(index)))
+            raise StorageError(f"the label index is being rebuilt: {self.error}")
+        return await self._rebuild_on_error(self._writer.run(lambda: work(index)))
 
-    async def _doubt(self, operation: Awaitable[T]) -> T:
+    async def _rebuild_on_error(self, operation: Awaitable[T]) -> T:
         """Await an index operation.
 
         After a storage error, have the index rebuilt at the next store update.
@@ -233,7 +233,7 @@ class Indexer:
         except StorageFull:
             raise
         except StorageError as error:
-            self._fault = str(error)
+            self._query_error = str(error)
             raise
 
     async def close(self) -> None:

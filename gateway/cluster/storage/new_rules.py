@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from typing import Final
 
-from gateway.cluster.given_up import PREFIXES, PREFIXES_END
+from gateway.cluster.evicted_copies import PREFIXES, PREFIXES_END
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, NoAnswer
@@ -18,13 +18,13 @@ GUARD_S: Final = 20.0  # how long a call waits for a missing guard
 
 async def wait_for_guards(guards: RuleGuards, copy: StoreCopy, changes: Sequence[Put | Delete]) -> None:
     """Wait until the rules for the changed keys are in effect. Raise `NoAnswer` on timeout."""
-    reason = guards.why_not_yet(changes, copy.get)
+    reason = guards.missing_guard_error(changes, copy.get)
     if not reason:
         return
     try:
         async with asyncio.timeout(GUARD_S):
             await copy.catch_up()  # this reports the error if the store has no majority
-            while reason := guards.why_not_yet(changes, copy.get):
+            while reason := guards.missing_guard_error(changes, copy.get):
                 updates = copy.subscribe(PREFIXES, PREFIXES_END, from_revision=copy.revision + 1)
                 async with aclosing(updates):
                     with suppress(Compacted):

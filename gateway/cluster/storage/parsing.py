@@ -70,6 +70,6 @@ def too_large(field: str, actual: str) -> Failure:
     return invalid(field, actual, expected)
 
 
-def refuse_large(_context: Any) -> None:
+def reject_large(_context: Any) -> None:
     """Reject a large request. This is the `Authenticate` of services that need no token."""
     raise invalid("request", f"more than {ANONYMOUS_BYTES_MAX} bytes", f"at most {ANONYMOUS_BYTES_MAX}")

@@ -13,18 +13,18 @@ from starlette.routing import BaseRoute
 
 from gateway.aio.supervisor import Supervisor
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.management.wire import Ask, Reply, SitesSettings, StorageSettings
+from gateway.api.management.wire import Reply, SitesSettings, StorageSettings, WireRequest
 from gateway.cluster.storage.applications.access import ApplicationAccess
-from gateway.cluster.storage.calls import Judge, RpcService
+from gateway.cluster.storage.calls import CallAuthoriser, RpcService
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.engines.choice import OpenEngine
 from gateway.cluster.storage.gateway_service import GatewayService
-from gateway.cluster.storage.given_up_copies import GivenUpCopies
-from gateway.cluster.storage.guards_left import remove_guards
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.token_endpoint import TokenEndpoint
 from gateway.cluster.storage.indexer import Indexer
+from gateway.cluster.storage.leftover_guards import remove_guards
 from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
 from gateway.cluster.storage.query_service import QueryService
 from gateway.cluster.storage.storage_service import StorageService
@@ -56,7 +56,7 @@ class OfferedServices(msgspec.Struct, frozen=True, kw_only=True):
     Those in `judged` require an authorised application; those in `open` are public.
     """
 
-    judge: Judge
+    judge: CallAuthoriser
     judged: Sequence[RpcService]
     open: Sequence[RpcService] = ()
     objects: ObjectStorage
@@ -65,7 +65,7 @@ class OfferedServices(msgspec.Struct, frozen=True, kw_only=True):
     http: Sequence[BaseRoute] = ()
 
 
-def offered(platform: Platform) -> OfferedServices:
+def create_services(platform: Platform) -> OfferedServices:
     """Create all services of the storage platform."""
     engine, copy, clock = platform.engine, platform.copy, platform.clock
     files, cluster = platform.files, platform.settings.cluster
@@ -73,7 +73,7 @@ def offered(platform: Platform) -> OfferedServices:
         files, cluster = files / platform.settings.engine, f"{cluster}/{platform.settings.engine}"
         RealFileSystem().make_directory(files)
     indexer = Indexer(files / "labels.sqlite", copy)
-    copies = None if platform.settings.sites is None else GivenUpCopies(engine, copy)
+    copies = None if platform.settings.sites is None else DroppedCopies(engine, copy)
     objects = ObjectStorage(
         engine,
         copy,
@@ -126,13 +126,13 @@ def offered(platform: Platform) -> OfferedServices:
     )
     platform.supervisor.spawn("applications", applications.run)
 
-    async def handle_request(request: Ask) -> Reply:
+    async def handle_request(request: WireRequest) -> Reply:
         if sites is not None and request.path.startswith("/sites"):
-            return await sites.answer(request)
-        return await applications.answer(request)
+            return await sites.handle_request(request)
+        return await applications.handle_request(request)
 
     platform.gateway.answer = handle_request
-    applications.notes.send = platform.gateway.note
+    applications.notes.send = platform.gateway.send_audit_entry
     return OfferedServices(
         judge=applications.judge,
         judged=protected,
@@ -148,7 +148,7 @@ def offered(platform: Platform) -> OfferedServices:
 
 
 def _sites(
-    platform: Platform, settings: SitesSettings, objects: ObjectStorage, copies: GivenUpCopies
+    platform: Platform, settings: SitesSettings, objects: ObjectStorage, copies: DroppedCopies
 ) -> SitesService:
     from gateway.cluster.storage.sites.service import SitesService  # only loaded if there are other sites
 

@@ -19,19 +19,19 @@ from gateway.aio.supervisor import Supervisor
 from gateway.aio.waiting import wait_at_most
 from gateway.api.certificates import CertificateInfo
 from gateway.api.hosts import is_loopback
-from gateway.api.management.wire import Ask, Reply, SitesState, StorageSettings, StorageState
-from gateway.api.server_tls import NoCertificate, ServerTls
+from gateway.api.management.wire import Reply, SitesState, StorageSettings, StorageState, WireRequest
+from gateway.api.server_tls import NoCertificateError, ServerTls
 from gateway.cluster.storage.api.agreement import DrainChange, DrainView
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.drain import CALLS_S, MOVE_S, Drain, DrainingJudge
-from gateway.cluster.storage.drain import others as programs_elsewhere
+from gateway.cluster.storage.drain import CALLS_TIMEOUT_S, REDIRECT_S, Drain, DrainingAuthoriser
+from gateway.cluster.storage.drain import other_gateway_addresses as programs_elsewhere
 from gateway.cluster.storage.engines.choice import open_engine
 from gateway.cluster.storage.engines.monitor import monitor_writes
+from gateway.cluster.storage.error_replies import error_reply
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.objects.members import MemberRecord
-from gateway.cluster.storage.platform import OfferedServices, Platform, offered
-from gateway.cluster.storage.refusals import refuse
+from gateway.cluster.storage.platform import OfferedServices, Platform, create_services
 from gateway.cluster.storage.server import STOP_S, RpcServer
 from gateway.cluster.storage.server_certificate import ServerCertificate
 from gateway.cluster.storage.tag_feed import TagFeed
@@ -44,8 +44,8 @@ _log = logging.getLogger("gateway.storage")
 
 DRAIN_PATH: Final = "/sites/drain"
 DRAINED: Final = "out of service: run `gateway cluster drain --undo` to serve applications again"
-TELL_S: Final = 2.0  # interval between status reports to the gateway
-AGAIN_S: Final = 2.0  # delay before retrying to listen
+REPORT_INTERVAL_S: Final = 2.0  # interval between status reports to the gateway
+RETRY_S: Final = 2.0  # delay before retrying to listen
 RENEW_S: Final = 24 * 3600.0  # interval between certificate checks
 
 
@@ -58,7 +58,7 @@ class StorageProcess:
         *,
         files: Path,
         clock: Clock,
-        offer: Callable[[Platform], OfferedServices] = offered,
+        offer: Callable[[Platform], OfferedServices] = create_services,
     ) -> None:
         """Initialise the process.
 
@@ -66,13 +66,13 @@ class StorageProcess:
         """
         self._files: Final = files
         self._clock: Final = clock
-        self._offer: Final = offer
+        self._create_services: Final = offer
         self._crashes: Final = CrashLog(clock)
         self._tls: Final = ServerTls(files)
         self._settings: StorageSettings | None = None
         self._changed: Final = asyncio.Event()
         self._drain: Final = Drain()
-        self._leaving: asyncio.TimerHandle | None = None  # ends the redirection period of a drain
+        self._drain_timer: asyncio.TimerHandle | None = None  # ends the redirection period of a drain
         self._is_stopping = False
         self._state = StorageState()
         self._tags: Final = TagFeed(gateway)
@@ -81,8 +81,8 @@ class StorageProcess:
     async def run(self) -> int:
         """Serve until a stop signal arrives or `storage` is no longer configured, then return exit code 0."""
         on_stop_signal(self._stop)
-        self._gateway.told_storage = self._told
-        self._gateway.tell(self._state)
+        self._gateway.on_storage_settings = self._on_settings
+        self._gateway.report_state(self._state)
         linking = asyncio.create_task(self._gateway.run())
         try:
             while not self._is_stopping:
@@ -93,10 +93,10 @@ class StorageProcess:
                     if not settings.listen:
                         _log.info("the gateway's configuration has no `storage` section")
                         return 0
-                    if self._drain.is_on:
+                    if self._drain.is_draining:
                         self._state = StorageState(trouble=DRAINED)
-                        self._gateway.tell(self._state)
-                        self._gateway.answer = partial(self._answer, None, None)
+                        self._gateway.report_state(self._state)
+                        self._gateway.answer = partial(self._handle_request, None, None)
                         continue
                     with self._crashes.collecting():
                         await self._serve(settings)
@@ -108,7 +108,7 @@ class StorageProcess:
         self._is_stopping = True
         self._changed.set()
 
-    def _told(self, settings: StorageSettings) -> None:
+    def _on_settings(self, settings: StorageSettings) -> None:
         before, self._settings = self._settings, settings
         if before is None or _without_certificate(before) != _without_certificate(settings):
             self._changed.set()
@@ -131,8 +131,8 @@ class StorageProcess:
                     supervisor=supervisor,
                     at_end=at_end,
                 )
-                offer = self._offer(platform)
-                self._gateway.answer = partial(self._answer, copy, self._gateway.answer)
+                offer = self._create_services(platform)
+                self._gateway.answer = partial(self._handle_request, copy, self._gateway.answer)
                 names = tuple(
                     {service.descriptor.full_name: None for service in (*offer.judged, *offer.open)}
                 )
@@ -141,7 +141,7 @@ class StorageProcess:
                     supervisor.spawn("probe of the store", partial(monitor_writes, health))
                 server = RpcServer(
                     offer.judged,
-                    judge=DrainingJudge(offer.judge, self._drain),
+                    judge=DrainingAuthoriser(offer.judge, self._drain),
                     open_services=(*offer.open, health),
                     handlers=[offer.objects.handler],
                     authenticate=offer.applications.judge.authenticate,
@@ -152,46 +152,53 @@ class StorageProcess:
                         offer.objects.join(self._record(settings))
                         gc.collect()
                         gc.freeze()
-                        await self._tell(settings, copy, health, offer, (server, http))
+                        await self._report_status(settings, copy, health, offer, (server, http))
                 finally:
-                    within_s = CALLS_S if self._drain.is_on and not self._is_stopping else STOP_S
+                    within_s = (
+                        CALLS_TIMEOUT_S if self._drain.is_draining and not self._is_stopping else STOP_S
+                    )
                     await asyncio.gather(server.stop(within_s), http.stop())
         finally:
             await engine.close()
 
-    async def _answer(
-        self, copy: StoreCopy | None, others: Callable[[Ask], Awaitable[Reply]] | None, request: Ask
+    async def _handle_request(
+        self,
+        copy: StoreCopy | None,
+        others: Callable[[WireRequest], Awaitable[Reply]] | None,
+        request: WireRequest,
     ) -> Reply:
         """Handle a management request for draining, and pass any other request on to the
         services' handler.
         """
         if request.path != DRAIN_PATH:
             if others is None:
-                return refuse(request, 503, DRAINED)
+                return error_reply(request, 503, DRAINED)
             return await others(request)
         if request.method == "POST":
             try:
                 change = msgspec.json.decode(request.body, type=DrainChange)
             except DECODE_ERRORS as error:
-                return refuse(request, 400, str(error))
-            if change.is_drained != self._drain.is_on:
-                self._begin_drain(copy) if change.is_drained else self._end_drain()
+                return error_reply(request, 400, str(error))
+            if change.is_drained != self._drain.is_draining:
+                self._start_drain(copy) if change.is_drained else self._end_drain()
         view = DrainView(
-            is_drained=self._drain.is_on, is_serving=copy is not None, elsewhere=tuple(self._drain.elsewhere)
+            is_drained=self._drain.is_draining,
+            is_serving=copy is not None,
+            elsewhere=tuple(self._drain.elsewhere),
         )
         return Reply(request.number, 200, msgspec.json.encode(view))
 
-    def _begin_drain(self, copy: StoreCopy | None) -> None:
+    def _start_drain(self, copy: StoreCopy | None) -> None:
         assert self._settings is not None
-        self._drain.begin([] if copy is None else programs_elsewhere(copy, self._settings.member))
+        self._drain.start([] if copy is None else programs_elsewhere(copy, self._settings.member))
         _log.warning("draining: redirecting applications to other gateways")
-        self._leaving = asyncio.get_running_loop().call_later(MOVE_S, self._changed.set)
+        self._drain_timer = asyncio.get_running_loop().call_later(REDIRECT_S, self._changed.set)
 
     def _end_drain(self) -> None:
         self._drain.end()
         _log.info("drain ended: serving applications again")
-        if self._leaving is not None:
-            self._leaving.cancel()
+        if self._drain_timer is not None:
+            self._drain_timer.cancel()
         self._changed.set()
 
     async def _listen(self, server: RpcServer, http: HttpServer, settings: StorageSettings) -> bool:
@@ -208,9 +215,9 @@ class StorageProcess:
                 port = await server.start(settings.listen, credentials)
             except (GatewayError, OSError) as error:
                 self._state = StorageState(settings.listen, trouble=str(error))
-                self._gateway.tell(self._state)
+                self._gateway.report_state(self._state)
                 _log.error("cannot serve applications", extra={"reason": str(error)})
-                await wait_at_most(AGAIN_S, self._changed)
+                await wait_at_most(RETRY_S, self._changed)
             else:
                 address = f"{settings.listen.rpartition(':')[0]}:{port}"
                 self._state = StorageState(address)
@@ -236,7 +243,7 @@ class StorageProcess:
         info = await self._tls.prepare(settings.names)
         if settings.certificate:
             return await self._tls.install(settings.certificate, settings.certificate_key)
-        return await self._tls.remove_own() if info.is_own else info
+        return await self._tls.remove_custom() if info.is_own else info
 
     def _record(self, settings: StorageSettings) -> MemberRecord | None:
         """Return the record with the address at which other members reach this process, or None if they
@@ -257,7 +264,7 @@ class StorageProcess:
             name=info.names[0] if is_secure and info is not None else "",
         )
 
-    async def _tell(
+    async def _report_status(
         self,
         settings: StorageSettings,
         copy: StoreCopy,
@@ -275,7 +282,7 @@ class StorageProcess:
             info = self._tls.info
             self._state = StorageState(
                 self._state.address,
-                trouble=copy.trouble or health.trouble or offer.objects.trouble or certificate_error,
+                trouble=copy.error or health.write_error or offer.objects.last_error or certificate_error,
                 certificate_ends_ms=0 if info is None else info.ends_ms,
                 revision=copy.revision,
                 keys=len(copy),
@@ -287,8 +294,8 @@ class StorageProcess:
                 listeners={name: load for name, load in loads.items() if load is not None},
                 crashes=tuple([loop.reason for loop in self._crashes.loops()]),
             )
-            self._gateway.tell(self._state)
-            await wait_at_most(TELL_S, self._changed)
+            self._gateway.report_state(self._state)
+            await wait_at_most(REPORT_INTERVAL_S, self._changed)
             is_due = asyncio.get_running_loop().time() - checked_s > RENEW_S
             newest = self._settings or settings
             if info is not None and (is_due or newest != settings) and not self._changed.is_set():
@@ -304,7 +311,7 @@ class StorageProcess:
         try:
             if await self._prepare_tls(settings) != before:
                 offer.objects.join(self._record(settings))
-        except (NoCertificate, OSError) as error:
+        except (NoCertificateError, OSError) as error:
             _log.error("cannot renew the certificate", extra={"reason": str(error)})
             return f"cannot renew the certificate: {error}"
         return ""

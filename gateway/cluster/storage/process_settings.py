@@ -16,15 +16,15 @@ from gateway.api.management.wire import (
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
 from gateway.cluster.storage.sites.config import SitesSpec
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.site import Site
 from gateway.config.values import HostPort
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import ConfigError
 
 COPIES: Final = 2  # default number of copies of an object, if there are enough members
 
 
-def settings_of(site: Site, socket: Path) -> StorageSettings:
+def load_settings(site: Site, socket: Path) -> StorageSettings:
     """Return the settings for the storage process. Reads files, and so blocks. Raises `ConfigError`."""
     section, cluster = site.section(StorageSection), site.section(ClusterSection)
     assert section is not None
@@ -114,6 +114,6 @@ def _read(file: str | None) -> bytes:
     if file is None:
         return b""
     try:
-        return read_whole(Path(file), SECRET_BYTES_MAX)
+        return read_bounded(Path(file), SECRET_BYTES_MAX)
     except OSError as error:
         raise ConfigError(f"{file}: {error.strerror}") from error

@@ -5,7 +5,7 @@ stack: {status: done, how: "grpc.aio, see docs/development/storage.md"}
 
 storage:
   read, write, delete, list, transact, watch, leases, one or many at once: {status: done, proof: &service [tests/cluster/storage/test_storage_service.py]}
-  by grpcurl, and by clients made from the schema alone for Python, Node.js, Go, Java and Rust (tonic): {status: done, proof: [tests/cluster/storage/test_strangers.py]}
+  by grpcurl, and by clients made from the schema alone for Python, Node.js, Go, Java and Rust (tonic): {status: done, proof: [tests/cluster/storage/test_third_party_clients.py]}
   a write that is repeated is made once: {status: done, proof: *service}
   pages stay valid while others write: {status: done, proof: *service}
   the same keys as `gateway cluster`: {status: done, proof: &process [tests/cluster/storage/test_storage_process.py]}
@@ -56,7 +56,7 @@ applications:
   ListVersions in pages: {status: todo, why: "with `versions` above 55 and the largest labels, the response exceeds one message and is refused"}
   each right and each call of the schema: {status: done, proof: [tests/cluster/storage/applications/test_each_right.py]}
   lists, watches and queries show only what may be read; leases belong to who got them; quotas: {status: done, proof: &rights [tests/cluster/storage/applications/test_rights_in_the_store.py]}
-  revoked during a call or a stream is denied, within 2 s at all gateways: {status: done, proof: [tests/cluster/storage/applications/test_judged_calls.py, tests/cluster/storage/applications/test_all_members.py]}
+  revoked during a call or a stream is denied, within 2 s at all gateways: {status: done, proof: [tests/cluster/storage/applications/test_authorized_calls.py, tests/cluster/storage/applications/test_all_members.py]}
   tokens of PyJWT and jose, good and forged: {status: done, proof: [tests/cluster/storage/applications/test_tokens.py]}
   OAuth 2.0 client credentials, by a client nobody here wrote: {status: done, proof: [tests/cluster/storage/applications/test_token_endpoint.py]}
   added, changed, revoked and removed at the terminal and in the console, all in the audit: {status: done, proof: [tests/cluster/storage/applications/test_app_command.py, tests/console/test_applications_page.py]}
@@ -92,7 +92,7 @@ policies between sites:
   a label of a key says whether its writer waits for another site, it goes later, or never: {status: done, proof: [tests/cluster/storage/sites/test_labels.py]}
   batches within 1.05 of the best fixed one on each seed: {status: todo, why: "seven of ten seeds; the others up to 1.06"}
   an analyst advises the policies: {status: done, proof: [tests/cluster/storage/sites/test_advice.py, tests/cluster/storage/sites/test_real_policies.py]}
-  a site that never reads a key gives up its copy: {status: done, proof: [tests/cluster/storage/sites/test_given_up_copies.py, tests/cluster/storage/sites/test_real_policies.py]}
+  a site that never reads a key gives up its copy: {status: done, proof: [tests/cluster/storage/sites/test_evicted_copies.py, tests/cluster/storage/sites/test_real_policies.py]}
   clients of the cluster's own protocol wait for a copy that is given up: {status: todo, why: "they find no such keys; programs of the storage platform wait"}
   an RPO that no line can keep is a fault at load: {status: done, proof: [tests/cluster/storage/sites/test_sites_config.py]}
 
@@ -101,9 +101,9 @@ what sites agree on:
   steps that are undone in reverse order: {status: done, proof: [tests/cluster/storage/sites/agreement/test_agreement_simulated.py]}
   writes that wait until another site has them: {status: done, proof: [tests/cluster/storage/sites/agreement/test_waiting.py]}
   one site leads, another one takes over, by hand or with a witness: {status: done, proof: [tests/cluster/storage/sites/agreement/test_leading.py, tests/cluster/storage/sites/test_site_processes.py]}
-  writes at a site that does not lead go on to the one that does: {status: done, proof: [tests/cluster/storage/sites/agreement/test_passing_on.py]}
-  an empty or restored leader gets its keys back; a deposed leader's writes are recovered or dismissed: {status: done, proof: [tests/cluster/storage/sites/agreement/test_lead_losses.py, tests/cluster/storage/sites/test_set_aside_commands.py]}
-  a restored site that takes over gets confirmed writes back; a changed `lead` takes effect or is a warning: {status: done, proof: [tests/cluster/storage/sites/agreement/test_lead_changes.py]}
+  writes at a site that does not lead go on to the one that does: {status: done, proof: [tests/cluster/storage/sites/agreement/test_forwarding.py]}
+  an empty or restored leader gets its keys back; a deposed leader's writes are recovered or dismissed: {status: done, proof: [tests/cluster/storage/sites/agreement/test_leader_losses.py, tests/cluster/storage/sites/test_recover_and_dismiss.py]}
+  a restored site that takes over gets confirmed writes back; a changed `lead` takes effect or is a warning: {status: done, proof: [tests/cluster/storage/sites/agreement/test_leader_changes.py]}
   a deposed leader's writes under `keep` are set aside: {status: todo, why: "their lock forbids replacing them, and `dismiss` would discard them early; they stay there, and are listed as stuck"}
   a restored leader holds writes back before its agent has started: {status: todo, why: "without `send: wait` or a witness it accepts them in that moment; they are set aside if a copy has a newer value"}
   leads and set-aside writes on a page of the console: {status: todo, why: "a warning names them; commands and the API list and settle them"}
@@ -121,7 +121,7 @@ what sites agree on:
   many kept keys on etcd: {status: todo, why: "each new lock makes the next write read all locks again"}
   a new rule holds from the first write after the start: {status: done, proof: [tests/cluster/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that take time to write: {status: todo, why: "a few hundred have run; the 10,000 had stores that answer at once"}
-  histories are linearizable, judged by porcupine: {status: done, proof: [tests/cluster/storage/sites/agreement/test_judged_histories.py]}
+  histories are linearizable, judged by porcupine: {status: done, proof: [tests/cluster/storage/sites/agreement/test_linearizable_histories.py]}
   three real clusters, one on etcd, keep RPO and RTO under load, and drain without a failed call: {status: done, proof: [tests/cluster/storage/sites/test_namespaces.py]}
   a gateway is taken out of service without a failed call: {status: done, proof: [tests/clients/test_drained_gateway.py]}
   programs in Go, Rust and C learn where to go from a gateway that leaves: {status: todo, why: "they go on at the addresses that they were given"}

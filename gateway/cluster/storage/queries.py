@@ -12,10 +12,10 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from gateway.cluster.storage.entries import LabelValue, Time
-from gateway.cluster.storage.entry_messages import page_size_of, range_of
+from gateway.cluster.storage.entry_messages import page_size_of, range_bounds
 from gateway.cluster.storage.errors import invalid
 from gateway.cluster.storage.generated import entry_pb2, storage_service_pb2
-from gateway.cluster.storage.index import NUMBER, TEXT, TIME, column_of
+from gateway.cluster.storage.index import NUMBER, TEXT, TIME, encode_label
 from gateway.cluster.storage.limits import PAGE_BYTES
 from gateway.cluster.wire.changes import Item, end_of
 
@@ -46,7 +46,7 @@ _FIELDS: Final = {
 _POSITION: Final = msgspec.msgpack.Decoder(tuple[Scalar, ...])
 
 
-class FoundEntry(msgspec.Struct, frozen=True):
+class MatchedEntry(msgspec.Struct, frozen=True):
     """A query result: an entry in its stored form."""
 
     key: bytes
@@ -57,7 +57,7 @@ class FoundEntry(msgspec.Struct, frozen=True):
 class Page(msgspec.Struct, frozen=True):
     """One page of query results. `revision` is the store revision that the index had reached."""
 
-    entries: tuple[FoundEntry, ...]
+    entries: tuple[MatchedEntry, ...]
     revision: int
     next_page_token: str  # empty after the last page
 
@@ -81,7 +81,7 @@ class Query:
         self._identity: Final = _identity(request)
         self.page_size: Final = page_size_of(request.page_size)
         self._where = "e.key>=? AND e.key<?"
-        self._values: list[Scalar | str] = [*range_of(request.range, "range")]
+        self._values: list[Scalar | str] = [*range_bounds(request.range, "range")]
         if request.HasField("filter"):
             sql, values = self._filter(request.filter, "filter", depth=1)
             self._where += f" AND {sql}"
@@ -97,7 +97,7 @@ class Query:
             _Column("e.key"),
         ]
         if request.page_token:
-            self._go_on(request.page_token)
+            self._resume_from(request.page_token)
 
     def run(
         self, database: sqlite3.Connection, *, may_read: Callable[[bytes], bool], steps_max: int = STEPS_MAX
@@ -146,8 +146,8 @@ class Query:
         )
         return sql, [*self._joined, *self._values]
 
-    def _page(self, rows: Iterator[Any], may_read: Callable[[bytes], bool]) -> tuple[list[FoundEntry], str]:
-        entries: list[FoundEntry] = []
+    def _page(self, rows: Iterator[Any], may_read: Callable[[bytes], bool]) -> tuple[list[MatchedEntry], str]:
+        entries: list[MatchedEntry] = []
         size = unreadable = 0
         position: tuple[Scalar, ...] = ()  # sort position of the last entry scanned
         for value, created, revision, lease, details, *columns in rows:
@@ -158,7 +158,7 @@ class Query:
                 return entries, self._token(position)
             position = tuple(columns)
             if is_readable:
-                entries.append(FoundEntry(columns[-1], Item(value, created, revision, lease), details))
+                entries.append(MatchedEntry(columns[-1], Item(value, created, revision, lease), details))
                 size += len(columns[-1]) + len(value) + len(details)
             else:
                 unreadable += 1
@@ -169,16 +169,16 @@ class Query:
 
     def _token(self, position: tuple[Scalar, ...]) -> str:
         data = msgspec.msgpack.encode(position)
-        return urlsafe_b64encode(self._seal(data) + data).decode()
+        return urlsafe_b64encode(self._checksum(data) + data).decode()
 
-    def _seal(self, data: bytes) -> bytes:
+    def _checksum(self, data: bytes) -> bytes:
         return hashlib.sha256(self._identity + data).digest()[:8]
 
-    def _go_on(self, token: str) -> None:
+    def _resume_from(self, token: str) -> None:
         try:
             raw = urlsafe_b64decode(token.encode())
             position = _POSITION.decode(raw[8:])
-            is_ours = raw[:8] == self._seal(raw[8:]) and len(position) == len(self._columns)
+            is_ours = raw[:8] == self._checksum(raw[8:]) and len(position) == len(self._columns)
         except (ValueError, msgspec.MsgspecError):
             is_ours = False
         if not is_ours:
@@ -262,7 +262,7 @@ def _test(
             raise invalid(f"{field}.value", "a value", "none with COMPARISON_EXISTS")
         return None, (), ()
     value = label_value(condition.value, f"{field}.value")
-    kind, operand = column_of(value)
+    kind, operand = encode_label(value)
     if condition.comparison == _C.COMPARISON_PREFIX:
         if kind != TEXT or not isinstance(operand, bytes):
             raise invalid(f"{field}.value", repr(value), "a text with COMPARISON_PREFIX")

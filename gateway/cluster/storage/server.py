@@ -18,16 +18,16 @@ from gateway.aio.grpc_connections import GrpcConnections, peer_address
 from gateway.cluster.storage.calls import (
     Application,
     Call,
+    CallAuthoriser,
     Context,
-    Judge,
     RpcService,
-    handler_of,
+    build_handler,
     method_handler,
 )
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX, RECEIVED_BYTES
-from gateway.cluster.storage.parsing import Authenticate, RequestParser, refuse_large
+from gateway.cluster.storage.parsing import Authenticate, RequestParser, reject_large
 from gateway.core.admission import ConnectionTable, Phase
 from gateway.core.components import ListenerLoad
 from gateway.core.errors import GatewayError
@@ -66,7 +66,7 @@ OPTIONS: Final = MappingProxyType(
 )
 
 
-class _Anybody:
+class _AnonymousAccess:
     """Admits calls that need no token, limited so that they cannot use up `CALLS_MAX`."""
 
     name: Final = "anybody"
@@ -81,8 +81,8 @@ class _Anybody:
 
     may_read_tag = may_read
 
-    def admit(self, _method: str, _request: Any, context: Context) -> _Anybody:
-        """As `Judge.admit`."""
+    def admit(self, _method: str, _request: Any, context: Context) -> _AnonymousAccess:
+        """As `CallAuthoriser.admit`."""
         task, now_ns = asyncio.current_task(), time.monotonic_ns()
         assert task is not None
         if rejection := self._calls.admit(task, _host_of(context), now_ns).refusal:
@@ -91,26 +91,26 @@ class _Anybody:
         task.add_done_callback(self._calls.remove)
         return self
 
-    def judge(self, _method: str, _request: Any, _application: object, _context: Context) -> None:
-        """As `Judge.judge`."""
+    def authorise(self, _method: str, _request: Any, _application: object, _context: Context) -> None:
+        """As `CallAuthoriser.authorise`."""
 
     def readmit(self, _method: str, _request: Any, _application: object, _response: Any) -> float:
-        """As `Judge.readmit`."""
+        """As `CallAuthoriser.readmit`."""
         return 0.0
 
 
-class _MarkingJudge:
+class _MarkingAuthoriser:
     """Reports the connection of each admitted call to the listener policy."""
 
-    def __init__(self, authoriser: Judge, connections: GrpcConnections) -> None:
-        self._judge: Final = authoriser
+    def __init__(self, authoriser: CallAuthoriser, connections: GrpcConnections) -> None:
+        self._authoriser: Final = authoriser
         self._connections: Final = connections
-        self.judge: Final = authoriser.judge
+        self.authorise: Final = authoriser.authorise
         self.readmit: Final = authoriser.readmit
 
     def admit(self, method: str, request: Any, context: Context) -> Application:
-        """As `Judge.admit`."""
-        application = self._judge.admit(method, request, context)
+        """As `CallAuthoriser.admit`."""
+        application = self._authoriser.admit(method, request, context)
         self._connections.mark_valid(context.peer())
         return application
 
@@ -147,7 +147,7 @@ class RpcServer:
         self,
         services: Sequence[RpcService],
         *,
-        judge: Judge,
+        judge: CallAuthoriser,
         open_services: Sequence[RpcService] = (),
         handlers: Sequence[Any] = (),
         authenticate: Authenticate | None = None,
@@ -165,16 +165,16 @@ class RpcServer:
         marking: list[Any] = [_MarkingHandler(handler, self._connections) for handler in handlers]
         self._server.add_generic_rpc_handlers(marking)
         names = [*REFLECTION]
-        judge = _MarkingJudge(judge, self._connections)
-        anonymous = _MarkingJudge(_Anybody(), self._connections)
+        judge = _MarkingAuthoriser(judge, self._connections)
+        anonymous = _MarkingAuthoriser(_AnonymousAccess(), self._connections)
         judged_parser = partial(RequestParser, authenticate=authenticate, malformed=self._log_malformed)
-        open_parser = partial(RequestParser, authenticate=refuse_large, malformed=self._log_malformed)
+        open_parser = partial(RequestParser, authenticate=reject_large, malformed=self._log_malformed)
         for group, by, parser_of in (
             (services, judge, judged_parser),
             (open_services, anonymous, open_parser),
         ):
             for descriptor in _descriptors(group):
-                self._server.add_generic_rpc_handlers((handler_of(group, descriptor, by, parser_of),))
+                self._server.add_generic_rpc_handlers((build_handler(group, descriptor, by, parser_of),))
                 names.append(descriptor.full_name)
         self._server.add_generic_rpc_handlers(_reflection(names, anonymous, open_parser))
 
@@ -207,7 +207,7 @@ class RpcServer:
 
 
 def _reflection(
-    names: Sequence[str], authoriser: Judge, parser_of: Callable[[Descriptor], RequestParser]
+    names: Sequence[str], authoriser: CallAuthoriser, parser_of: Callable[[Descriptor], RequestParser]
 ) -> tuple[grpc.GenericRpcHandler[Any, Any], ...]:
     """Return the server reflection handlers.
 

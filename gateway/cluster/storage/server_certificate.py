@@ -17,14 +17,14 @@ class ServerCertificate:
         self._next: grpc.ServerCertificateConfiguration | None = None
         self.credentials: Final = grpc.dynamic_ssl_server_credentials(
             _read(info),
-            self._take,  # type: ignore[arg-type]  # the stubs do not allow None (unchanged)
+            self._fetch_new,  # type: ignore[arg-type]  # the stubs do not allow None (unchanged)
         )
 
     def replace(self, info: CertificateInfo) -> None:
         """Use the certificate in `info` for new connections."""
         self._next = _read(info)
 
-    def _take(self) -> grpc.ServerCertificateConfiguration | None:
+    def _fetch_new(self) -> grpc.ServerCertificateConfiguration | None:
         """Return the new certificate, or None if unchanged. gRPC calls this on its own thread before each
         handshake.
         """

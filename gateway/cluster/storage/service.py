@@ -17,10 +17,10 @@ from typing import Final, Literal, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.aio.control_socket import open_control_socket, uid_behind, user_behind
-from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, ending
+from gateway.aio.control_socket import open_control_socket, peer_uid, peer_user_name
+from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, describe_expiry
 from gateway.api.management.wire import (
-    AccessNote,
+    AccessEvent,
     ApplicationState,
     Reply,
     SiteLag,
@@ -30,17 +30,17 @@ from gateway.api.management.wire import (
     StorageState,
 )
 from gateway.api.ports import Ports
-from gateway.api.request import Answer, Refused
+from gateway.api.request import ApiError, Response
 from gateway.cluster.storage.components import (
     OBJECTS_FULL,
-    SITE_AWAY_S,
+    SITE_DOWN_AFTER_S,
     SiteProgress,
-    chunks_lost,
-    member_away,
-    site_away,
+    lost_chunks_warning,
+    member_unreachable_warning,
+    site_unreachable_warning,
     storage_components,
 )
-from gateway.cluster.storage.process_settings import settings_of
+from gateway.cluster.storage.process_settings import load_settings
 from gateway.cluster.store_member import StoreMember
 from gateway.config.site import Site
 from gateway.core.clock import Clock
@@ -50,7 +50,7 @@ from gateway.core.metrics import Family, Sample
 from gateway.core.peer_log import PeerLog
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
-from gateway.disk.audit.access import AccessAudit, AccessLine
+from gateway.disk.audit.access import AccessAudit, AccessRecord
 from gateway.disk.state_directory import store_socket
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.translate.payload import rfc3339
@@ -59,8 +59,10 @@ _log = logging.getLogger("gateway.storage")
 
 MODE: Final = 0o666  # any user may connect; the peer's credentials are then checked
 BACKLOG: Final = 16
-PATIENCE_NS: Final = 30_000_000_000  # time without a report before the process counts as missing or hung
-ANSWER_S: Final = 40.0  # request timeout; a store without a majority reports that after 30 s
+REPORT_TIMEOUT_NS: Final = (
+    30_000_000_000  # time without a report before the process counts as missing or hung
+)
+REQUEST_TIMEOUT_S: Final = 40.0  # request timeout; a store without a majority reports that after 30 s
 NOT_RUNNING: Final = (
     "its process is not running: check `systemctl status edge-gateway-storage`, or run `gateway storage`"
 )
@@ -95,7 +97,7 @@ class Listener(Protocol):
         """Send the settings to the process. Do nothing if it has disconnected."""
         ...
 
-    async def ask(self, method: str, path: str, *, body: bytes, by: str, within_s: float) -> Reply:
+    async def request(self, method: str, path: str, *, body: bytes, by: str, within_s: float) -> Reply:
         """Send a request to the process and return its reply. Raises `LinkError`."""
         ...
 
@@ -122,7 +124,7 @@ class StorageAccess(Service[StorageSetup]):
         `socket` is where the store is offered. `member()` returns the `cluster` service.
         """
         self._audit: Final = audit
-        self._unwritten = ""  # why the audit log cannot be written
+        self._audit_error = ""  # why the audit log cannot be written
         self._socket: Final = socket
         self._member: Final = member
         self._run_in_thread: Final = run_in_thread
@@ -132,23 +134,23 @@ class StorageAccess(Service[StorageSetup]):
         self._server: asyncio.Server | None = None
         self._processes: Final[dict[Listener, StorageState]] = {}
         self._site_progress: Final = SiteProgress()
-        self._heard_ns = 0  # when a process last reported its state
-        self._missed_ns = 0  # time since which no process has been connected
+        self._last_report_ns = 0  # when a process last reported its state
+        self._missing_since_ns = 0  # time since which no process has been connected
 
     async def start(self, section: StorageSetup) -> None:
         """Load the settings and open the store socket.
 
         Raise `ConfigError` if the certificate cannot be read.
         """
-        self._missed_ns = self._clock.monotonic_ns()
-        await self._use(section[0])
+        self._missing_since_ns = self._clock.monotonic_ns()
+        await self._apply_settings(section[0])
         self._server = await open_control_socket(
-            partial(_Entrance, self._member, PeerLog()), self._socket, backlog=BACKLOG, mode=MODE
+            partial(_StoreSocketProtocol, self._member, PeerLog()), self._socket, backlog=BACKLOG, mode=MODE
         )
 
     async def reload(self, section: StorageSetup) -> bool:
         """Send changed settings to the process, which moves its listeners if necessary."""
-        await self._use(section[0])
+        await self._apply_settings(section[0])
         return True
 
     async def stop(self) -> None:
@@ -158,9 +160,9 @@ class StorageAccess(Service[StorageSetup]):
             self._socket.unlink(missing_ok=True)
         await self._run_in_thread(self._audit.close)
 
-    async def _use(self, site: Site) -> None:
+    async def _apply_settings(self, site: Site) -> None:
         loaded: list[StorageSettings] = []
-        await self._run_in_thread(lambda: loaded.append(settings_of(site, self._socket)))
+        await self._run_in_thread(lambda: loaded.append(load_settings(site, self._socket)))
         if loaded[0] != self._settings:
             self._settings = loaded[0]
             for process in self._processes:
@@ -168,21 +170,21 @@ class StorageAccess(Service[StorageSetup]):
 
     # Callbacks from `ManagementService`
 
-    def heard(self, process: Listener, state: StorageState) -> None:
+    def on_state(self, process: Listener, state: StorageState) -> None:
         """Record a status report from a process. After its first report, send it the settings."""
         if process not in self._processes:
             process.send(self._settings)
         self._processes[process] = state
-        self._heard_ns = self._clock.monotonic_ns()
+        self._last_report_ns = self._clock.monotonic_ns()
         self._site_progress.update(state.sites)
 
-    def noted(self, access_note: AccessNote) -> None:
+    def on_access_note(self, access_note: AccessEvent) -> None:
         """Write an application's access to the audit log.
 
         Access is granted even if the log cannot be written.
         """
         now_ns = self._clock.wall_ns()
-        line = AccessLine(
+        line = AccessRecord(
             time=rfc3339(now_ns) or str(now_ns),
             by=f"application:{access_note.application}",
             peer=access_note.peer,
@@ -196,28 +198,28 @@ class StorageAccess(Service[StorageSetup]):
             try:
                 await self._run_in_thread(lambda: self._audit.write(line))
             except StorageError as error:
-                self._unwritten = f"cannot write the audit log of applications: {error}"
+                self._audit_error = f"cannot write the audit log of applications: {error}"
             else:
-                self._unwritten = ""
+                self._audit_error = ""
 
         self._launch("audit of applications", write())
 
-    def left(self, process: Listener) -> None:
+    def on_disconnect(self, process: Listener) -> None:
         """Record that a process has disconnected."""
         if self._processes.pop(process, None) is not None:
-            self._missed_ns = self._clock.monotonic_ns()
+            self._missing_since_ns = self._clock.monotonic_ns()
 
     # Requests forwarded to the process
 
-    async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer:
+    async def forward_request(self, method: str, path: str, body: bytes, by: str) -> Response:
         """As `gateway.cluster.storage.api.applications.AskStorage`."""
         for process in self._processes:
             try:
-                reply = await process.ask(method, path, body=body, by=by, within_s=ANSWER_S)
+                reply = await process.request(method, path, body=body, by=by, within_s=REQUEST_TIMEOUT_S)
             except LinkError as error:
-                return Refused(503, f"the storage service is not responding: {error}").answer()
-            return Answer(reply.code, reply.body, reply.content_type)
-        return Refused(503, NOT_RUNNING).answer()
+                return ApiError(503, f"the storage service is not responding: {error}").to_response()
+            return Response(reply.code, reply.body, reply.content_type)
+        return ApiError(503, NOT_RUNNING).to_response()
 
     # Status
 
@@ -257,8 +259,8 @@ class StorageAccess(Service[StorageSetup]):
                 _family(
                     "mended_chunks_total", "counter", "Chunks replaced by an intact copy", objects.mended
                 ),
-                *_of_applications(state.applications),
-                *_of_sites(state.sites),
+                *_application_metrics(state.applications),
+                *_site_metrics(state.sites),
             )
         return ()
 
@@ -285,13 +287,13 @@ class StorageAccess(Service[StorageSetup]):
         A drained process has no address and does not report.
         """
         is_serving = any(state.address for state in self._processes.values())
-        return is_serving and self._clock.monotonic_ns() - self._heard_ns > PATIENCE_NS
+        return is_serving and self._clock.monotonic_ns() - self._last_report_ns > REPORT_TIMEOUT_NS
 
     def _warnings(self) -> Iterable[str]:
-        if not self._processes and self._clock.monotonic_ns() - self._missed_ns > PATIENCE_NS:
+        if not self._processes and self._clock.monotonic_ns() - self._missing_since_ns > REPORT_TIMEOUT_NS:
             yield NOT_RUNNING
-        if self._unwritten:
-            yield self._unwritten
+        if self._audit_error:
+            yield self._audit_error
         if self._is_hung():
             yield HUNG
             return
@@ -300,24 +302,27 @@ class StorageAccess(Service[StorageSetup]):
             if state.trouble:
                 yield state.trouble
             yield from state.crashes
-            yield from map(member_away, state.objects.members_away)
+            yield from map(member_unreachable_warning, state.objects.members_away)
             if state.objects.lost:
-                yield chunks_lost(state.objects.lost)
+                yield lost_chunks_warning(state.objects.lost)
             for other in state.sites.others:
-                if not other.is_reached and other.since_s > SITE_AWAY_S:
-                    yield site_away(other)
+                if not other.is_reached and other.since_s > SITE_DOWN_AFTER_S:
+                    yield site_unreachable_warning(other)
             yield from state.sites.troubles
             if state.objects.is_full:
                 yield OBJECTS_FULL
             if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS:
-                yield f"the certificate of {state.address} {ending(state.certificate_ends_ms - now_ms)}"
+                yield (
+                    "the certificate "
+                    f"of {state.address} {describe_expiry(state.certificate_ends_ms - now_ms)}"
+                )
 
 
 def _family(name: str, kind: Literal["counter", "gauge"], help_text: str, value: int) -> Family:
     return Family(name=f"gateway_storage_{name}", help=f"{help_text}.", kind=kind, samples=(Sample(value),))
 
 
-def _of_applications(states: Sequence[ApplicationState]) -> Iterable[Family]:
+def _application_metrics(states: Sequence[ApplicationState]) -> Iterable[Family]:
     """Yield the metrics of applications, labelled by application."""
     families: tuple[tuple[str, Literal["counter", "gauge"], str, Callable[[ApplicationState], int]], ...] = (
         ("calls_total", "counter", "Calls made by an application", lambda application: application.calls),
@@ -340,7 +345,7 @@ def _of_applications(states: Sequence[ApplicationState]) -> Iterable[Family]:
         yield Family(name=f"gateway_storage_{name}", help=f"{help_text}.", kind=kind, samples=samples)
 
 
-def _of_sites(state: SitesState) -> Iterable[Family]:
+def _site_metrics(state: SitesState) -> Iterable[Family]:
     """Yield the metrics of other sites, labelled by site. Only the site's agent has them."""
     if not state.others:
         return
@@ -379,7 +384,7 @@ def _of_sites(state: SitesState) -> Iterable[Family]:
         yield Family(name=f"gateway_site_{name}", help=f"{help_text}.", kind="gauge", samples=samples)
 
 
-class _Entrance(asyncio.Protocol):
+class _StoreSocketProtocol(asyncio.Protocol):
     """Checks the user of a connecting process, then hands the connection to the member."""
 
     def __init__(self, member: Callable[[], StoreMember | None], peer_log: PeerLog) -> None:
@@ -387,14 +392,14 @@ class _Entrance(asyncio.Protocol):
         self._peer_log: Final = peer_log
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        is_known = uid_behind(transport) in {0, os.geteuid()} or user_behind(transport) == STORAGE_USER
+        is_known = peer_uid(transport) in {0, os.geteuid()} or peer_user_name(transport) == STORAGE_USER
         member = self._member()
         pump = member.admit() if is_known and member is not None else None
         if pump is None:
             reason = (
                 "this gateway is not a cluster member"
                 if is_known
-                else f"{user_behind(transport)} may not use the store"
+                else f"{peer_user_name(transport)} may not use the store"
             )
             if self._peer_log.is_due("", reason, time.monotonic_ns()):
                 _log.warning("connection to the store rejected", extra={"reason": reason})

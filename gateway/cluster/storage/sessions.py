@@ -19,7 +19,7 @@ from gateway.cluster.wire.commands import Check, Put, Transaction
 _KEY: Final = KEYS + b"sessions"  # the HMAC key, shared by all members
 _KEY_BYTES: Final = 32
 _PROOF_CHARACTERS: Final = 22
-PROVEN_MAX: Final = 10_000  # size of the cache of verified sessions
+VERIFIED_MAX: Final = 10_000  # size of the cache of verified sessions
 
 
 class Sessions:
@@ -30,14 +30,14 @@ class Sessions:
     def __init__(self, engine: Engine, copy: StoreCopy) -> None:
         self._engine: Final = engine
         self._copy: Final = copy
-        self._proven: Final[dict[tuple[str, str, bytes], int]] = {}  # by (session ID, application, secret)
+        self._verified: Final[dict[tuple[str, str, bytes], int]] = {}  # by (session ID, application, secret)
 
     async def open(self, application: str) -> str:
         """Open a session for `application` and return its ID."""
         if self._copy.get(_KEY) is None:
             put = Put(_KEY, os.urandom(_KEY_BYTES))
             outcome = await self._engine.change(Transaction((Check(_KEY, revision=0),), (put,)))
-            await self._copy.reach(outcome.revision if outcome.count else 0)
+            await self._copy.wait_for_revision(outcome.revision if outcome.count else 0)
             await self._copy.catch_up()
         number = await self._engine.open_session()
         return f"{number}-{self._proof(number, application)}"
@@ -58,19 +58,19 @@ class Sessions:
         if not self._secret():  # another member may have just opened the site's first session
             await self._copy.catch_up()
         cache_key = message.session, application, self._secret()
-        number = self._proven.get(cache_key)
+        number = self._verified.get(cache_key)
         if number is None:
-            number = self._number_of(message.session, application)
-            if len(self._proven) >= PROVEN_MAX:
-                del self._proven[next(iter(self._proven))]
-            self._proven[cache_key] = number
+            number = self._verify_session_id(message.session, application)
+            if len(self._verified) >= VERIFIED_MAX:
+                del self._verified[next(iter(self._verified))]
+            self._verified[cache_key] = number
         serial, acknowledged = message.serial, message.settled
         if serial < 1 or not 0 <= acknowledged < serial:
             actual = f"{serial}, settled up to {acknowledged}"
             raise invalid("identity.serial", actual, "a serial of 1 or more, with settled below serial")
         return WriteIdentity(number, serial, acknowledged)
 
-    def _number_of(self, session: str, application: str) -> int:
+    def _verify_session_id(self, session: str, application: str) -> int:
         number, _, proof = session.partition("-")
         is_number = number.isascii() and number.isdecimal() and len(number) < 20
         has_secret = bool(self._secret())  # without a secret, the proof could be forged

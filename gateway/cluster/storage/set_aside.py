@@ -12,15 +12,15 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import OWN, Details
+from gateway.cluster.storage.entries import INTERNAL_PREFIX, Details
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.files import FileReference
 
-SET_ASIDE: Final = OWN + b"sites/agreement/aside/"  # followed by a hash of key and content
+SET_ASIDE: Final = INTERNAL_PREFIX + b"sites/agreement/aside/"  # followed by a hash of key and content
 _FILES: Final = (
-    OWN + b"sites/agreement/aside-files/"
+    INTERNAL_PREFIX + b"sites/agreement/aside-files/"
 )  # followed by the same hash; the store keeps files that a value refers to
 
 
@@ -38,7 +38,7 @@ class SetAside(msgspec.Struct, frozen=True, array_like=True):
         return msgspec.msgpack.decode(self.details, type=Details) if self.details else Details()
 
 
-def setting_aside(write: SetAside) -> tuple[Put, ...]:
+def set_aside_operations(write: SetAside) -> tuple[Put, ...]:
     """Return the operations that store a write. Repeating them adds no second entry."""
     name = hashlib.blake2b(msgspec.msgpack.encode((write.key, write.value, write.details)), digest_size=16)
     stored = Put(SET_ASIDE + name.hexdigest().encode(), msgspec.msgpack.encode(write))
@@ -47,21 +47,21 @@ def setting_aside(write: SetAside) -> tuple[Put, ...]:
     return (stored,)
 
 
-def dismissing(name: bytes) -> list[Delete]:
+def dismiss_operations(name: bytes) -> list[Delete]:
     """Return the operations that remove the write stored under a key."""
     may_have_file = name.startswith(SET_ASIDE)
     return [Delete(name), Delete(_FILES + name[len(SET_ASIDE) :])] if may_have_file else [Delete(name)]
 
 
-def set_aside_in(copy: StoreCopy) -> Iterator[tuple[bytes, SetAside]]:
+def iter_set_aside(copy: StoreCopy) -> Iterator[tuple[bytes, SetAside]]:
     """Yield each set-aside write with the key under which it is stored."""
     for name, item in copy.range(SET_ASIDE, end_of(SET_ASIDE)):
         yield name, msgspec.msgpack.decode(item.value, type=SetAside)
 
 
-def chunks_set_aside(copy: StoreCopy) -> set[bytes]:
+def set_aside_chunks(copy: StoreCopy) -> set[bytes]:
     """Return the digests of the chunks that set-aside objects use."""
-    manifests = [write.decoded_details().manifest for _, write in set_aside_in(copy)]
+    manifests = [write.decoded_details().manifest for _, write in iter_set_aside(copy)]
     return {
         manifest.chunks[first : first + DIGEST_BYTES]
         for manifest in filter(None, manifests)

@@ -32,7 +32,7 @@ class SharedKey:
 
     async def load(self, engine: Engine) -> None:
         """Create the key if it does not exist. Raises the same errors as `Engine.change`."""
-        await self._copy.reach(0)
+        await self._copy.wait_for_revision(0)
         if self._copy.get(self._key) is None:
             put = Put(self._key, os.urandom(KEY_BYTES))
             await engine.change(Transaction((Check(self._key, revision=0),), (put,)))

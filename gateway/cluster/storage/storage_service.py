@@ -6,26 +6,27 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sized
 from typing import Final, Protocol, TypeAlias
 
-from gateway.cluster.storage.calls import Call, ProvisionalRefusal, as_failure
-from gateway.cluster.storage.copy import WORD_S, StoreCopy
+from gateway.cluster.storage.calls import Call, ProvisionalRejectionError, as_failure
+from gateway.cluster.storage.copy import HEARTBEAT_S, StoreCopy
+from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import (
     Compacted,
     Engine,
-    NeedsChanged,
-    NoLease,
-    SessionEnded,
+    LeaseNotFoundError,
+    PreconditionChangedError,
+    SessionEndedError,
     Update,
     WriteIdentity,
     change_each,
 )
 from gateway.cluster.storage.entry_messages import (
     FIRST_KEY,
-    entry_of,
+    build_entry,
+    decode_key,
+    encode_key,
     fill,
-    key_of,
-    name_of,
     page_size_of,
-    range_of,
+    range_bounds,
 )
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
@@ -36,7 +37,6 @@ from gateway.cluster.storage.generated.error_pb2 import (
     REASON_NOT_FOUND,
     REASON_UNAVAILABLE,
 )
-from gateway.cluster.storage.given_up_copies import GivenUpCopies
 from gateway.cluster.storage.leases import Leases
 from gateway.cluster.storage.limits import (
     ENTRIES_BYTES,
@@ -52,17 +52,19 @@ from gateway.cluster.storage.limits import (
 from gateway.cluster.storage.page_tokens import next_key, token_for
 from gateway.cluster.storage.resuming import check_resume, may_be_replaced
 from gateway.cluster.storage.sessions import Sessions
-from gateway.cluster.storage.writes import ObjectRetention, WritePlan, changed_meanwhile
+from gateway.cluster.storage.writes import ObjectRetention, WritePlan, concurrent_change_failure
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Grant, Operation, Outcome, Renew, Revoke
 from gateway.core.clock import Clock
 
-PASSED_MAX: Final = 1000  # hidden keys skipped before yielding to the event loop
+SKIPPED_MAX: Final = 1000  # hidden keys skipped before yielding to the event loop
 AHEAD_S: Final = 5.0  # how long a watch waits for a revision that the store does not have yet
-SILENT_S: Final = 5.0  # a watch ends after this long without store contact; another member may be current
+CONTACT_TIMEOUT_S: Final = (
+    5.0  # a watch ends after this long without store contact; another member may be current
+)
 _WRITE: Final = "edgegateway.v1.StorageService/Write"
 _OLD: Final = messages.FRESHNESS_MAY_BE_OLD
-Reading: TypeAlias = Callable[[bytes, int], None]
+ReadCallback: TypeAlias = Callable[[bytes, int], None]
 """A callback for each key read: (key, size of its value in bytes)."""
 
 
@@ -81,9 +83,9 @@ class StorageService:
         *,
         clock: Clock,
         replacing: ObjectRetention | None = None,
-        reading: Reading | None = None,
+        reading: ReadCallback | None = None,
         writing: Callable[[bytes], None] | None = None,
-        given_up: GivenUpCopies | None = None,
+        given_up: DroppedCopies | None = None,
     ) -> None:
         """Initialise the service. `replacing` handles the retention of overwritten objects.
 
@@ -91,8 +93,8 @@ class StorageService:
         """
         self._engine: Final = engine
         self._copy: Final = copy
-        self._reading: Final = reading
-        self._given_up: Final = given_up
+        self._on_read: Final = reading
+        self._dropped_copies: Final = given_up
         self._sessions: Final = Sessions(engine, copy)
         self._leases: Final = Leases(engine, copy)
         self._plans: Final[Callable[[Call], WritePlan]] = lambda call: WritePlan(
@@ -104,16 +106,16 @@ class StorageService:
     async def Read(self, request: messages.ReadRequest, _call: Call) -> messages.ReadResponse:  # noqa: N802
         """Return the entry of one key."""
         copy, name = self._copy, request.key
-        key = key_of(name, "key")
+        key = encode_key(name, "key")
         if request.freshness != _OLD:
             await copy.catch_up()
         elif not copy.oldest:
             raise _not_loaded(copy)
-        if self._given_up is not None:
-            await self._given_up.need(key)
+        if self._dropped_copies is not None:
+            await self._dropped_copies.ensure_range(key)
         item = copy.get(key)
-        if self._reading is not None:
-            self._reading(key, 0 if item is None else len(item.value))
+        if self._on_read is not None:
+            self._on_read(key, 0 if item is None else len(item.value))
         if item is None:
             raise Failure(REASON_NOT_FOUND, f"key {name} not found", field="key", found=name)
         response = messages.ReadResponse(revision=copy.revision)
@@ -123,17 +125,17 @@ class StorageService:
     async def ReadMany(self, request: messages.ReadManyRequest, _call: Call) -> messages.ReadManyResponse:  # noqa: N802
         """Return the entries of several keys at one revision."""
         copy, names = self._copy, request.keys
-        _count(names, READS_MAX, "keys")
-        keys = [key_of(name, f"keys[{number}]") for number, name in enumerate(names)]
+        _check_count(names, READS_MAX, "keys")
+        keys = [encode_key(name, f"keys[{number}]") for number, name in enumerate(names)]
         await self._prepare(request.freshness)
-        if self._given_up is not None:
-            await self._given_up.need_each(keys)
+        if self._dropped_copies is not None:
+            await self._dropped_copies.ensure_keys(keys)
         response = messages.ReadManyResponse(revision=copy.revision)
         add, size = response.entries.add, 0
         for name, key in zip(names, keys, strict=True):
             item = copy.get(key)
-            if self._reading is not None:
-                self._reading(key, 0 if item is None else len(item.value))
+            if self._on_read is not None:
+                self._on_read(key, 0 if item is None else len(item.value))
             entry = add()
             if item is None:
                 entry.address.key = name
@@ -147,27 +149,27 @@ class StorageService:
     async def List(self, request: messages.ListRequest, call: Call) -> messages.ListResponse:  # noqa: N802
         """Return one page of the readable entries in a key range."""
         copy, may_read = self._copy, call.application.may_read
-        first, end = range_of(request.range, "range")
+        first, end = range_bounds(request.range, "range")
         start = next_key(request.page_token, first, end) if request.page_token else first
         limit = page_size_of(request.page_size)
         await self._prepare(request.freshness)
-        if self._given_up is not None:
-            await self._given_up.need(start, end)
+        if self._dropped_copies is not None:
+            await self._dropped_copies.ensure_range(start, end)
         response = messages.ListResponse(revision=copy.revision)
         size = 0
-        async for name, key, item in self._shown(start, end, may_read):
+        async for name, key, item in self._visible_items(start, end, may_read):
             if len(response.entries) >= limit or size > PAGE_BYTES:
                 response.next_page_token = token_for(key, first, end)
                 break
             details = None if request.keys_only else copy.details(key, item)
-            if self._reading is not None and not request.keys_only:
-                self._reading(key, len(item.value))
+            if self._on_read is not None and not request.keys_only:
+                self._on_read(key, len(item.value))
             entry = response.entries.add()
             fill(entry, name, item, details, keys_only=request.keys_only)
             size += entry.ByteSize()
         return response
 
-    async def _shown(
+    async def _visible_items(
         self, start: bytes, end: bytes, may_read: Callable[[str], bool]
     ) -> AsyncIterator[tuple[str, bytes, Item]]:
         """Yield the keys that the application may read.
@@ -177,9 +179,9 @@ class StorageService:
         while True:
             skipped = 0
             for key, item in self._copy.range(start, end):
-                if (name := name_of(key)) is not None and may_read(name):
+                if (name := decode_key(key)) is not None and may_read(name):
                     yield name, key, item
-                elif (skipped := skipped + 1) == PASSED_MAX:
+                elif (skipped := skipped + 1) == SKIPPED_MAX:
                     start = key + b"\0"
                     break
             else:
@@ -199,15 +201,17 @@ class StorageService:
     ) -> AsyncIterator[messages.WatchResponse]:
         """Stream the changes to the readable keys in the requested ranges."""
         copy, may_read = self._copy, call.application.may_read
-        _count(request.ranges, RANGES_MAX, "ranges")
-        ranges = [range_of(key_range, f"ranges[{number}]") for number, key_range in enumerate(request.ranges)]
+        _check_count(request.ranges, RANGES_MAX, "ranges")
+        ranges = [
+            range_bounds(key_range, f"ranges[{number}]") for number, key_range in enumerate(request.ranges)
+        ]
         ranges = ranges or [(FIRST_KEY, b"\xff" * 2000)]
         is_resumed = request.HasField("from_revision")
         if not copy.is_loaded or not is_resumed or may_be_replaced(copy, request.from_revision):
             await copy.catch_up()
-        if self._given_up is not None:
+        if self._dropped_copies is not None:
             for key_range in ranges:
-                await self._given_up.need(*key_range)
+                await self._dropped_copies.ensure_range(*key_range)
         from_revision = copy.revision + 1
         if is_resumed:
             from_revision = request.from_revision
@@ -228,21 +232,28 @@ class StorageService:
             async for update in copy.subscribe(first, end, from_revision=from_revision):
                 if is_resumed and copy.replaced_upto:
                     check_resume(copy, from_revision)
-                if not update.changes and copy.silent_s() > SILENT_S:  # a heartbeat would imply no changes
-                    text = f"this member has had no contact with the store for {copy.silent_s():.0f} s"
+                if (
+                    not update.changes and copy.seconds_since_contact() > CONTACT_TIMEOUT_S
+                ):  # a heartbeat would imply no changes
+                    text = (
+                        "this member has had no contact with the store "
+                        f"for {copy.seconds_since_contact():.0f} s"
+                    )
                     raise Failure(REASON_UNAVAILABLE, text)
-                if self._given_up is not None:
-                    self._given_up.check_update(update, ranges)
-                for response in self._told(update, is_visible, request.keys_only):
+                if self._dropped_copies is not None:
+                    self._dropped_copies.check_update(update, ranges)
+                for response in self._watch_responses(update, is_visible, request.keys_only):
                     yield response
                     sent_s = now_s()
-                if now_s() - sent_s >= WORD_S:  # only hidden keys change: the client still needs a heartbeat
+                if (
+                    now_s() - sent_s >= HEARTBEAT_S
+                ):  # only hidden keys change: the client still needs a heartbeat
                     yield messages.WatchResponse(revision=update.revision)
                     sent_s = now_s()
         except Compacted as error:
-            raise _compacted(error.oldest) from None
+            raise _compacted_failure(error.oldest) from None
 
-    def _told(
+    def _watch_responses(
         self,
         update: Update,
         is_visible: Callable[[bytes, str], bool],
@@ -253,7 +264,7 @@ class StorageService:
         """
         response, size = messages.WatchResponse(revision=update.revision), 0
         for change in update.changes:
-            name = name_of(change.key)
+            name = decode_key(change.key)
             if name is None or not is_visible(change.key, name):
                 continue
             if size > PART_BYTES:
@@ -270,7 +281,7 @@ class StorageService:
         if item is None:
             return messages.Change(entry=Entry(address=StorageAddress(key=name)), is_deleted=True)
         details = None if keys_only else self._copy.details(key, item)
-        return messages.Change(entry=entry_of(name, item, details, keys_only=keys_only))
+        return messages.Change(entry=build_entry(name, item, details, keys_only=keys_only))
 
     async def _await_revision(self, from_revision: int) -> None:
         """Wait for the revision before `from_revision`.
@@ -279,7 +290,7 @@ class StorageService:
         """
         try:
             async with asyncio.timeout(AHEAD_S):
-                await self._copy.reach(from_revision - 1)
+                await self._copy.wait_for_revision(from_revision - 1)
         except TimeoutError:
             raise Failure(
                 REASON_COMPACTED,
@@ -313,8 +324,8 @@ class StorageService:
         self, request: messages.WriteEachRequest, call: Call
     ) -> messages.WriteEachResponse:
         """Execute several independent writes and return the result of each."""
-        _count(request.writes, WRITES_MAX, "writes")
-        plans = [await self._plan_one(write, call) for write in request.writes]
+        _check_count(request.writes, WRITES_MAX, "writes")
+        plans = [await self._plan_request(write, call) for write in request.writes]
         planned = [prepared for prepared in plans if not isinstance(prepared, Failure)]
         outcomes = iter(
             await change_each(self._engine, [(plan.transaction, identity) for plan, identity in planned])
@@ -329,13 +340,13 @@ class StorageService:
                 add().error.CopyFrom((await self._failure_of(prepared, result)).status())
         return response
 
-    async def _plan_one(
+    async def _plan_request(
         self, request: messages.WriteRequest, call: Call
     ) -> tuple[WritePlan, WriteIdentity] | Failure:
         try:
             try:
-                call.judge(_WRITE, request)
-            except ProvisionalRefusal as rejection:
+                call.authorise(_WRITE, request)
+            except ProvisionalRejectionError as rejection:
                 await rejection.recheck()
             if request.write.lease:
                 await self._check_leases([request.write], call)
@@ -353,8 +364,8 @@ class StorageService:
             return plan
         if isinstance(result, Outcome):
             await self._copy.catch_up()
-            return plan[0].changed()
-        failure = _refusal_of(result)
+            return plan[0].conflict_failure()
+        failure = _engine_failure(result)
         if failure is None:
             raise result
         return failure
@@ -366,7 +377,7 @@ class StorageService:
         plan.delete(request.key, "key", if_revision=if_revision)
         outcome = await self._change_store(plan, request, call)
         return messages.DeleteResponse(
-            revision=outcome.revision, was_there=await self._deleted(outcome, plan) > 0
+            revision=outcome.revision, was_there=await self._count_deleted(outcome, plan) > 0
         )
 
     async def DeleteMany(  # noqa: N802
@@ -378,7 +389,7 @@ class StorageService:
             plan.delete(key, f"keys[{number}]")
         outcome = await self._change_store(plan, request, call)
         return messages.DeleteManyResponse(
-            revision=outcome.revision, count=await self._deleted(outcome, plan)
+            revision=outcome.revision, count=await self._count_deleted(outcome, plan)
         )
 
     async def Transact(  # noqa: N802
@@ -390,13 +401,13 @@ class StorageService:
         for number, condition in enumerate(request.conditions):
             plan.expect(condition, f"conditions[{number}]")
         _plan(plan, request.then, "then")
-        plan.begin_otherwise()
+        plan.start_otherwise()
         _plan(plan, request.otherwise, "otherwise")
         try:
             outcome = await self._execute(plan.transaction, request, call)
-        except NeedsChanged:
+        except PreconditionChangedError:
             await self._copy.catch_up()
-            raise plan.denial or changed_meanwhile() from None
+            raise plan.denial or concurrent_change_failure() from None
         return messages.TransactResponse(held=outcome.is_done, revision=outcome.revision)
 
     async def _check_leases(self, writes: Iterable[messages.Write], call: Call) -> None:
@@ -409,7 +420,7 @@ class StorageService:
         outcome = await self._execute(plan.transaction, request, call)
         if not outcome.is_done:
             await self._copy.catch_up()
-            raise plan.changed()
+            raise plan.conflict_failure()
         return outcome
 
     async def _execute(self, operation: Operation, request: _Identified, call: Call) -> Outcome:
@@ -418,17 +429,17 @@ class StorageService:
             identity = await self._sessions.identity(request.identity, call.application.name)
         try:
             return await self._engine.change(operation, identity)
-        except (NoLease, SessionEnded) as error:
-            raise _refusal_of(error) or error from None
+        except (LeaseNotFoundError, SessionEndedError) as error:
+            raise _engine_failure(error) or error from None
 
-    async def _deleted(self, outcome: Outcome, plan: WritePlan) -> int:
+    async def _count_deleted(self, outcome: Outcome, plan: WritePlan) -> int:
         """Return the number of application keys that a write deleted.
 
         The store's count includes their metadata keys.
         """
         if not outcome.count:
             return 0
-        await self._copy.reach(outcome.revision)
+        await self._copy.wait_for_revision(outcome.revision)
         changes = self._copy.changes_at(outcome.revision)
         if changes is None:  # a late retry: the changes are no longer retained
             return (outcome.count + 1) // 2
@@ -457,14 +468,14 @@ class StorageService:
                 "ttl", f"{ttl_ms / 1000:g} s", f"{LEASE_MS_MIN // 1000} s to {LEASE_MS_MAX // 1000} s"
             )
         outcome = await self._execute(Grant(ttl_ms), request, call)
-        await self._leases.own(outcome.revision, call.application.name)
+        await self._leases.set_owner(outcome.revision, call.application.name)
         return messages.GrantLeaseResponse(lease=outcome.revision)
 
     async def RenewLeases(  # noqa: N802
         self, request: messages.RenewLeasesRequest, call: Call
     ) -> messages.RenewLeasesResponse:
         """Renew the application's leases and return those that have ended."""
-        _count(request.leases, LEASES_MAX, "leases")
+        _check_count(request.leases, LEASES_MAX, "leases")
         lasting = await asyncio.gather(*[self._on_lease(Renew(lease), call) for lease in request.leases])
         ended = [lease for lease, lasts in zip(request.leases, lasting, strict=True) if not lasts]
         return messages.RenewLeasesResponse(ended=ended)
@@ -473,7 +484,7 @@ class StorageService:
         self, request: messages.RevokeLeasesRequest, call: Call
     ) -> messages.RevokeLeasesResponse:
         """Revoke the application's leases."""
-        _count(request.leases, LEASES_MAX, "leases")
+        _check_count(request.leases, LEASES_MAX, "leases")
         revisions = await asyncio.gather(*[self._on_lease(Revoke(lease), call) for lease in request.leases])
         return messages.RevokeLeasesResponse(revision=max([self._copy.revision, *revisions]))
 
@@ -482,11 +493,11 @@ class StorageService:
 
         Return the store's new revision, or 0 if the application has no such lease.
         """
-        if not await self._leases.is_own(operation.lease, call.application.name):
+        if not await self._leases.is_owned_by(operation.lease, call.application.name):
             return 0
         try:
             return (await self._engine.change(operation)).revision
-        except NoLease:
+        except LeaseNotFoundError:
             return 0
 
 
@@ -499,9 +510,9 @@ class _Identified(Protocol):
     def HasField(self, field_name: str) -> bool: ...  # noqa: N802
 
 
-def _refusal_of(error: BaseException) -> Failure | None:
+def _engine_failure(error: BaseException) -> Failure | None:
     """Return the `Failure` to report to the client for an engine error, or None for an internal error."""
-    if isinstance(error, NoLease):
+    if isinstance(error, LeaseNotFoundError):
         return Failure(REASON_NOT_FOUND, str(error), field="lease")
     return as_failure(error)
 
@@ -518,15 +529,15 @@ def _plan(plan: WritePlan, operations: Iterable[messages.Operation], field: str)
             raise invalid(field_path, "nothing", "a write, or a key to delete")
 
 
-def _count(items: Sized, most: int, field: str) -> None:
+def _check_count(items: Sized, most: int, field: str) -> None:
     if len(items) > most:
         raise invalid(field, len(items), f"at most {most} in one call")
 
 
 def _not_loaded(copy: StoreCopy) -> Failure:
-    return Failure(REASON_UNAVAILABLE, f"this member has no copy of the store yet: {copy.trouble}")
+    return Failure(REASON_UNAVAILABLE, f"this member has no copy of the store yet: {copy.error}")
 
 
-def _compacted(oldest: int) -> Failure:
+def _compacted_failure(oldest: int) -> Failure:
     text = f"changes are only retained from revision {oldest}: read the keys again, and watch from there"
     return Failure(REASON_COMPACTED, text, field="from_revision", oldest_revision=oldest)

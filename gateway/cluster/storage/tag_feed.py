@@ -12,14 +12,14 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.management.attention import ChangeSubscription
+from gateway.api.management.change_subscription import ChangeSubscription
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Catalogue, Changes, Tags
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 
-WORD_S: Final = 2.0  # maximum interval between messages to a subscriber
+HEARTBEAT_S: Final = 2.0  # maximum interval between messages to a subscriber
 
 
 class TagFeed:
@@ -29,27 +29,31 @@ class TagFeed:
         """Initialise the feed. `socket` is the gateway's management socket."""
         self.image: Final = TagImage()
         self.link: Final = GatewayLink(
-            socket, tags=self._use, changed=self._take, alarms=lambda _: None, lost=self._lose
+            socket,
+            tags=self._on_tags,
+            changed=self._on_changes,
+            alarms=lambda _: None,
+            lost=self._on_disconnect,
         )
         self._subscribers = 0
-        self._attention: Final = ChangeSubscription(self.link, self.image, tabs=lambda: self._subscribers)
-        self._news: asyncio.Future[None] | None = None
+        self._subscription: Final = ChangeSubscription(self.link, self.image, tabs=lambda: self._subscribers)
+        self._updated: asyncio.Future[None] | None = None
 
-    def _use(self, tags: Tags) -> None:
-        self.image.use(msgspec.json.decode(tags.body, type=Catalogue))
-        self._tell()
+    def _on_tags(self, tags: Tags) -> None:
+        self.image.set_catalogue(msgspec.json.decode(tags.body, type=Catalogue))
+        self._notify()
 
-    def _take(self, changes: Changes) -> None:
-        self.image.take(changes)
-        self._attention.came()
-        self._tell()
+    def _on_changes(self, changes: Changes) -> None:
+        self.image.apply(changes)
+        self._subscription.on_values()
+        self._notify()
 
-    def _lose(self) -> None:
+    def _on_disconnect(self) -> None:
         self.image.is_live = False
-        self._tell()
+        self._notify()
 
-    def _tell(self) -> None:
-        updated, self._news = self._news, None
+    def _notify(self) -> None:
+        updated, self._updated = self._updated, None
         if updated is not None and not updated.done():
             updated.set_result(None)
 
@@ -58,7 +62,7 @@ class TagFeed:
 
         Raise `Failure` if the gateway is not sending any.
         """
-        await self._attention.look()
+        await self._subscription.ensure_live()
         if not self.image.is_live:
             raise Failure(REASON_UNAVAILABLE, f"the gateway is not sending values: {self.link.reason}")
         return self.image
@@ -74,6 +78,6 @@ class TagFeed:
 
     async def wait(self) -> None:
         """Wait for the next update, or until a heartbeat is due."""
-        if self._news is None:
-            self._news = asyncio.get_running_loop().create_future()
-        await asyncio.wait([self._news], timeout=WORD_S)
+        if self._updated is None:
+            self._updated = asyncio.get_running_loop().create_future()
+        await asyncio.wait([self._updated], timeout=HEARTBEAT_S)

@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import DETAILS, LOCKS, Details
-from gateway.cluster.storage.entry_messages import content_type_of, key_of, labels_of
+from gateway.cluster.storage.entry_messages import content_type_of, encode_key, parse_labels
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.generated.error_pb2 import REASON_CHANGED
@@ -50,7 +50,7 @@ class WritePlan:
         writing: Callable[[bytes], None] | None = None,
     ) -> None:
         """Initialise the plan. `application` is the writer. `writing` is called for each key."""
-        self._writing: Final = writing
+        self._on_write: Final = writing
         self._copy: Final = copy
         self._written_ms: Final = clock.wall_ns() // 1_000_000
         self._application: Final = application
@@ -74,13 +74,13 @@ class WritePlan:
             return Transaction((*checks, *needs[0]), tuple(self._then))
         return Transaction(checks, tuple(self._then), tuple(self._otherwise), *needs)
 
-    def begin_otherwise(self) -> None:
+    def start_otherwise(self) -> None:
         """Start the `otherwise` branch, which is executed if a condition fails."""
         self._is_otherwise, self._keys = True, set()
 
     def expect(self, condition: messages.Condition, field: str) -> None:
         """Add a condition to the transaction."""
-        key = key_of(condition.key, f"{field}.key")
+        key = encode_key(condition.key, f"{field}.key")
         kind = condition.WhichOneof("expected")
         if kind is None:
             raise invalid(field, "a condition without an expectation", "a revision or a value")
@@ -94,7 +94,7 @@ class WritePlan:
 
         `is_conditional` specifies whether it may have its own condition.
         """
-        key = self._take(write.key, f"{field}.key")
+        key = self._add_key(write.key, f"{field}.key")
         if not write.HasField("value"):
             raise invalid(f"{field}.value", "nothing", "bytes, which may be empty but must be set")
         if len(write.value) > VALUE_BYTES_MAX:
@@ -106,7 +106,7 @@ class WritePlan:
             self._check(Check(key, revision=write.if_revision), f"{field}.if_revision")
         details = Details(
             content_type=content_type_of(write.content_type, f"{field}.content_type"),
-            labels=labels_of(write.labels, f"{field}.labels") if write.labels else {},
+            labels=parse_labels(write.labels, f"{field}.labels") if write.labels else {},
             written_ms=self._written_ms,
             application=self._application,
         )
@@ -123,27 +123,27 @@ class WritePlan:
             # attempt's outcome. If not, this condition fails.
             self.denial = denial
             self._needs[self._is_otherwise].append(Check(LOCKS + key, revision=0))
-        self._do(Put(key, write.value, write.lease), Put(DETAILS + key, encoded, write.lease))
+        self._add_operations(Put(key, write.value, write.lease), Put(DETAILS + key, encoded, write.lease))
 
     def delete(self, name: str, field: str, *, if_revision: int | None = None) -> None:
         """Add a deletion. Raise `Failure` if it is invalid or not allowed."""
-        key = self._take(name, field)
+        key = self._add_key(name, field)
         if if_revision is not None:
             if if_revision < 1:
                 raise invalid("if_revision", if_revision, "the revision of an existing key, 1 or more")
             self._check(Check(key, revision=if_revision), "if_revision")
         self._replace(key)
-        self._do(Delete(key), Delete(DETAILS + key))
+        self._add_operations(Delete(key), Delete(DETAILS + key))
 
-    def _take(self, name: str, field: str) -> bytes:
-        key = key_of(name, field)
+    def _add_key(self, name: str, field: str) -> bytes:
+        key = encode_key(name, field)
         if key in self._keys:
             raise invalid(field, name, "each key only once per call")
         if len(self._keys) >= WRITES_MAX:
             raise invalid(field, f"more than {WRITES_MAX} keys", f"at most {WRITES_MAX} in one call")
         self._keys.add(key)
-        if self._writing is not None:
-            self._writing(key)
+        if self._on_write is not None:
+            self._on_write(key)
         return key
 
     def _holds(self, key: bytes, value: bytes) -> bool:
@@ -158,9 +158,9 @@ class WritePlan:
         if self._replacing is not None:
             checks, operations = self._replacing.replace(key, self._copy.get(key))
             self._needs[self._is_otherwise].extend(checks)
-            self._do(*operations)
+            self._add_operations(*operations)
 
-    def _do(self, *operations: Put | Delete) -> None:
+    def _add_operations(self, *operations: Put | Delete) -> None:
         (self._otherwise if self._is_otherwise else self._then).extend(operations)
 
     def _check(self, check: Check, field: str) -> None:
@@ -169,7 +169,7 @@ class WritePlan:
         self._checks.append(check)
         self._fields.append(field)
 
-    def changed(self) -> Failure:
+    def conflict_failure(self) -> Failure:
         """Return the `Failure` for the condition that did not hold, judging by the current copy."""
         if self.denial is not None:
             return self.denial
@@ -182,10 +182,10 @@ class WritePlan:
                 expected = f"revision {check.revision}" if check.revision else "no such key"
                 text = f"{name} has changed: found {now}, expected {expected}"
                 return Failure(REASON_CHANGED, text, field=field, found=now, expected=expected)
-        return changed_meanwhile()
+        return concurrent_change_failure()
 
 
-def changed_meanwhile() -> Failure:
+def concurrent_change_failure() -> Failure:
     """Return the `Failure` for a concurrent change to a key on which the request had no condition."""
     return Failure(
         REASON_CHANGED, "another client wrote the same key at the same time: read it and try again"

@@ -45,7 +45,7 @@ class Follow(msgspec.Struct, frozen=True, array_like=True, tag=66):
         return self.first <= key < self.end if self.end else key == self.first
 
 
-def first_of(prefix: bytes) -> bytes:
+def prefix_start(prefix: bytes) -> bytes:
     """Return the start of the range of user keys with a prefix.
 
     Keys that start with a zero byte are internal.

@@ -6,18 +6,25 @@ from typing import Final
 
 from gateway.cluster.wire.frames import (
     VERSION,
-    Ask,
     Asks,
-    Greeting,
+    ClientHello,
+    ClientRequest,
     Replies,
     Welcome,
     encode_frame,
 )
-from gateway.cluster.wire.sessions import Accepted, Answered, Event, PlainSession, Rejected, unexpected
+from gateway.cluster.wire.sessions import (
+    Accepted,
+    BaseSession,
+    Event,
+    Rejected,
+    RepliesReceived,
+    unexpected_frame_error,
+)
 from gateway.core.session import Address
 
 
-class ClientSession(PlainSession):
+class ClientSession(BaseSession):
     """A client's protocol state: the handshake, requests and responses.
 
     The outcome of requests in flight is unknown if the connection is lost.
@@ -27,24 +34,24 @@ class ClientSession(PlainSession):
         super().__init__()
         self._cluster: Final = cluster
         self._is_accepted = False
-        self._asks: list[Ask] = []
+        self._requests: list[ClientRequest] = []
 
     def connect(self) -> None:
         """Queue the handshake once the connection is open."""
-        self._out.append(encode_frame(Greeting(VERSION, self._cluster)))
+        self._out.append(encode_frame(ClientHello(VERSION, self._cluster)))
 
-    def ask(self, request: Ask) -> None:
+    def send_request(self, request: ClientRequest) -> None:
         """Queue a request, to be batched with others until the next flush.
 
         Call this only after the handshake.
         """
-        self._asks.append(request)
+        self._requests.append(request)
 
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the pending output, with all queued requests in one frame."""
-        if self._asks:
-            self._out.append(encode_frame(Asks(tuple(self._asks))))
-            self._asks = []
+        if self._requests:
+            self._out.append(encode_frame(Asks(tuple(self._requests))))
+            self._requests = []
         return super().to_send(now_ns)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
@@ -52,10 +59,10 @@ class ClientSession(PlainSession):
         events: list[Event] = []
         for frame in self._reader.read(data):
             if self._is_accepted and isinstance(frame, Replies):
-                events.append(Answered(frame.replies))
+                events.append(RepliesReceived(frame.replies))
             elif isinstance(frame, Welcome) and not self._is_accepted:
                 self._is_accepted = not frame.refusal
                 events.append(Rejected(frame.refusal) if frame.refusal else Accepted(frame.leader))
             else:
-                raise unexpected(frame, "answers" if self._is_accepted else "a welcome")
+                raise unexpected_frame_error(frame, "answers" if self._is_accepted else "a welcome")
         return events

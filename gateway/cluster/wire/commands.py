@@ -133,7 +133,7 @@ def decode_request(data: bytes) -> Request:
     return _REQUEST.decode(data)
 
 
-def version_of(operation: Operation) -> int:
+def min_format_version(operation: Operation) -> int:
     """Return the oldest version of the format `store` that supports this operation."""
     if not isinstance(operation, Transaction):
         return 1
@@ -141,7 +141,7 @@ def version_of(operation: Operation) -> int:
     return 2 if operation.then_needs or operation.otherwise_needs or count > _OPERATIONS_OF_1_MAX else 1
 
 
-def problem_of(operation: Operation) -> str:
+def operation_error(operation: Operation) -> str:
     """Return a message that says why an operation is invalid, or an empty string if it is valid."""
     if isinstance(operation, Put):  # the most common case
         keys, size = [operation.key], len(operation.value)

@@ -62,7 +62,7 @@ def checked_size(size: int) -> None:
         raise GatewayError(f"found {size} bytes, expected at most {FILE_BYTES_MAX} in a file")
 
 
-class KeepPiece(msgspec.Struct, frozen=True, array_like=True, tag=68):
+class AppendChunk(msgspec.Struct, frozen=True, array_like=True, tag=68):
     """A request to append a piece to a file's content on a member. Without data it only queries the progress.
 
     The outcome's revision is the number of bytes that the member has, and it is done once the whole content
@@ -78,7 +78,7 @@ class KeepPiece(msgspec.Struct, frozen=True, array_like=True, tag=68):
 class GetFromOthers(msgspec.Struct, frozen=True, array_like=True, tag=69):
     """A request to a member to fetch a file's content from another member.
 
-    It responds at once, as to `KeepPiece`.
+    It responds at once, as to `AppendChunk`.
 
     With `waits`, it first waits briefly for the transfer. The outcome has an error if no member has the
     content.
@@ -89,7 +89,7 @@ class GetFromOthers(msgspec.Struct, frozen=True, array_like=True, tag=69):
     waits: bool = False
 
 
-class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=70):
+class ReadChunk(msgspec.Struct, frozen=True, array_like=True, tag=70):
     """A request for up to `count` bytes of a file's content.
 
     The reply has one `Held`, whose revision is the total size, or none if the member lacks the content.
@@ -112,4 +112,4 @@ class SpreadFile(msgspec.Struct, frozen=True, array_like=True, tag=71):
     size: int
 
 
-FileAsk: TypeAlias = KeepPiece | GetFromOthers | ReadPiece | SpreadFile
+FileRequest: TypeAlias = AppendChunk | GetFromOthers | ReadChunk | SpreadFile

@@ -1,7 +1,8 @@
 """The frames exchanged with a member: `length u32, big endian | MessagePack`, holding one of the messages
 below.
 
-Members start with `Hello` and clients with `Greeting`. The response is a `Welcome`, which may give a reason
+Members start with `Hello` and clients with `ClientHello`. The response is a `Welcome`, which may give a
+reason
 for rejection.
 """
 
@@ -14,7 +15,7 @@ import msgspec
 
 from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Operation, Outcome
-from gateway.cluster.wire.files import FileAsk
+from gateway.cluster.wire.files import FileRequest
 from gateway.cluster.wire.runs import Run, Seen
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
@@ -81,18 +82,18 @@ class Part(msgspec.Struct, frozen=True, array_like=True, tag=4):
     data: bytes
 
 
-class Taken(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class SnapshotAck(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """The acknowledgement that the snapshot is durable at the receiver."""
 
 
-class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=6):
+class ClientHello(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """The first frame from a client that is not a member."""
 
     version: int
     cluster: str
 
 
-class Look(msgspec.Struct, frozen=True, array_like=True, tag=64):
+class RangeRequest(msgspec.Struct, frozen=True, array_like=True, tag=64):
     """A request to read the current keys from `first` up to but excluding `end`, or only `first` if `end` is
     empty.
     """
@@ -119,14 +120,14 @@ class Vouch(msgspec.Struct, frozen=True, array_like=True, tag=67):
     timestamp: int  # increases with each request, so that an old response cannot be replayed
 
 
-class Ask(msgspec.Struct, frozen=True, array_like=True):
+class ClientRequest(msgspec.Struct, frozen=True, array_like=True):
     """A client's request.
 
     The client chooses `id` to match the response; the other fields are as in `Request`.
     """
 
     id: int
-    what: Operation | Look | Signed | Follow | Vouch | FileAsk
+    what: Operation | RangeRequest | Signed | Follow | Vouch | FileRequest
     session: int = 0
     serial: int = 0
     settled: int = 0
@@ -135,10 +136,10 @@ class Ask(msgspec.Struct, frozen=True, array_like=True):
 class Asks(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """A batch of requests from one client."""
 
-    asks: tuple[Ask, ...]
+    asks: tuple[ClientRequest, ...]
 
 
-class Held(msgspec.Struct, frozen=True, array_like=True):
+class KeyValue(msgspec.Struct, frozen=True, array_like=True):
     """A key with its value and the revision of its last change."""
 
     key: bytes
@@ -149,16 +150,16 @@ class Held(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Reply(msgspec.Struct, frozen=True, array_like=True):
-    """The response to the `Ask` with the same ID: an outcome, or the reason why there is none."""
+    """The response to the `ClientRequest` with the same ID: an outcome, or the reason why there is none."""
 
     id: int
     outcome: Outcome | None
     reason: str = ""
     is_unknown: bool = False  # the request may have been applied or may still be; if false, it never will be
-    found: tuple[Held, ...] = ()
+    found: tuple[KeyValue, ...] = ()
     signed: bytes = b""  # for `Signed`: a `Reply` of `gateway.cluster.consensus.pbft`; for `Vouch`: the code
     changes: tuple[Change, ...] = ()  # for `Follow`: all changes up to the outcome's revision, possibly more
-    changed: int = 0  # for `Look`: the newest revision at which any key changed
+    changed: int = 0  # for `RangeRequest`: the newest revision at which any key changed
 
 
 class Replies(msgspec.Struct, frozen=True, array_like=True, tag=8):
@@ -167,7 +168,7 @@ class Replies(msgspec.Struct, frozen=True, array_like=True, tag=8):
     replies: tuple[Reply, ...]
 
 
-Frame: TypeAlias = Hello | Welcome | Messages | Part | Taken | Greeting | Asks | Replies
+Frame: TypeAlias = Hello | Welcome | Messages | Part | SnapshotAck | ClientHello | Asks | Replies
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(Frame)
 

@@ -10,7 +10,7 @@ import hashlib
 from typing import Final
 
 from gateway.cluster.wire.frames import Hello
-from gateway.cluster.wire.runs import Seen, what_is_forgotten
+from gateway.cluster.wire.runs import Seen, describe_lost_state
 
 # The rejected member recognises these texts in `Welcome.refusal`: do not change them.
 OTHER_CLUSTER: Final = "it belongs to another cluster with this name"
@@ -36,19 +36,19 @@ def _is_replaced(seen: Seen | None, member: Hello) -> bool:
     """Return whether `gateway cluster restore` has replaced the member that was seen under this number."""
     if seen is None or not member.restore or seen.restore == member.restore:
         return False
-    return bool(what_is_forgotten(seen, member.runs, member.records))
+    return bool(describe_lost_state(seen, member.runs, member.records))
 
 
 def _is_continued(seen: Seen | None, member: Hello) -> bool:
     return seen is not None and any(run.id == seen.id for run in member.runs)
 
 
-def foreign_refusal(*, is_restored: bool, is_number_used: bool) -> str:
+def foreign_rejection(*, is_restored: bool, is_number_used: bool) -> str:
     """Return the rejection text that a member sends to a member of another cluster."""
     kind = "restored from a snapshot" if is_restored else "not restored"
     return f"{OTHER_CLUSTER} ({kind}){f', {NUMBER_IN_USE}' if is_number_used else ''}"
 
 
-def is_foreign_refusal(reason: str) -> bool:
+def is_foreign_rejection(reason: str) -> bool:
     """Return whether a rejection comes from a member of another cluster, with this name or another one."""
     return reason.startswith((OTHER_CLUSTER, _OTHER_NAME))

@@ -33,7 +33,7 @@ class Seen(msgspec.Struct, frozen=True, array_like=True):
     restore: int = 0  # as in `Hello`
 
 
-def what_is_forgotten(seen: Seen | None, runs: Sequence[Run], records: int) -> str:
+def describe_lost_state(seen: Seen | None, runs: Sequence[Run], records: int) -> str:
     """Describe the state that a member with these runs and durable records has lost since it was last seen.
 
     Return an empty string if it has lost nothing, as far as is known.

@@ -12,18 +12,18 @@ import msgspec
 
 from gateway.cluster.wire.frames import (
     FRAME_BYTES_MAX,
-    Ask,
     Asks,
+    ClientHello,
+    ClientRequest,
     Condition,
     Frame,
     FrameReader,
-    Greeting,
     Hello,
     Messages,
     Part,
     Replies,
     Reply,
-    Taken,
+    SnapshotAck,
     Welcome,
     encode_frame,
 )
@@ -35,10 +35,10 @@ QUEUE_BYTES_MAX: Final = 32 << 20  # messages queued for one member; above this 
 HELLO_BYTES_MAX: Final = 4096  # frame size limit until the peer has identified itself
 PART_BYTES: Final = 256 << 10
 SNAPSHOT_BYTES_MAX: Final = 1 << 30
-SILENCE_NS_MAX: Final = 10_000_000_000  # timeout for a hello, a response or the next part of a snapshot
+TIMEOUT_NS: Final = 10_000_000_000  # timeout for a hello, a response or the next part of a snapshot
 # Limit (Cluster): Pending requests of one client.
 # Beyond: The connection is closed.
-ASKS_MAX: Final = 4096  # pending requests per client
+PENDING_REQUESTS_MAX: Final = 4096  # pending requests per client
 REPLIES_BYTES_MAX: Final = 64 << 20  # unsent responses per client; beyond this, the client must retry
 
 
@@ -64,7 +64,7 @@ class Received(msgspec.Struct, frozen=True):
 
 
 class SnapshotReceived(msgspec.Struct, frozen=True):
-    """Event: a snapshot from the leader has arrived. Acknowledge it with `Receiver.taken`."""
+    """Event: a snapshot from the leader has arrived. Acknowledge it with `Receiver.acknowledge_snapshot`."""
 
     sender: int
     group: int
@@ -72,7 +72,7 @@ class SnapshotReceived(msgspec.Struct, frozen=True):
     data: bytes
 
 
-class SnapshotTaken(msgspec.Struct, frozen=True):
+class SnapshotAcknowledged(msgspec.Struct, frozen=True):
     """Event: the peer has stored the snapshot durably."""
 
 
@@ -80,24 +80,31 @@ class PartSent(msgspec.Struct, frozen=True):
     """Event: a part of a snapshot has been sent, and the next one is ready."""
 
 
-class Asked(msgspec.Struct, frozen=True):
+class RequestsReceived(msgspec.Struct, frozen=True):
     """Event: requests from a client have arrived. Respond to each with `Receiver.reply`."""
 
-    asks: tuple[Ask, ...]
+    asks: tuple[ClientRequest, ...]
 
 
-class Answered(msgspec.Struct, frozen=True):
+class RepliesReceived(msgspec.Struct, frozen=True):
     """Event: responses from a member have arrived."""
 
     replies: tuple[Reply, ...]
 
 
 Event: TypeAlias = (
-    Accepted | Rejected | Received | SnapshotReceived | SnapshotTaken | PartSent | Asked | Answered
+    Accepted
+    | Rejected
+    | Received
+    | SnapshotReceived
+    | SnapshotAcknowledged
+    | PartSent
+    | RequestsReceived
+    | RepliesReceived
 )
 
 
-class PlainSession:
+class BaseSession:
     """The base class of these sessions, with no deadlines and no reaction to a drained send buffer."""
 
     ignores_sent = True
@@ -130,7 +137,7 @@ class PlainSession:
         return []
 
 
-class Sender(PlainSession):
+class Sender(BaseSession):
     """The sending end of the connection to one member.
 
     It survives reconnects, but queued messages are dropped.
@@ -159,7 +166,7 @@ class Sender(PlainSession):
         self._waiting_bytes += len(message)
         return True
 
-    def tell(self, condition: Condition) -> None:
+    def send_condition(self, condition: Condition) -> None:
         """Send this member's status with the next frame."""
         if self.is_accepted:
             self._condition = condition
@@ -186,7 +193,7 @@ class Sender(PlainSession):
         events: list[Event] = []
         for frame in self._reader.read(data):
             if not isinstance(frame, Welcome) or self.is_accepted:
-                raise unexpected(frame, "a single welcome")
+                raise unexpected_frame_error(frame, "a single welcome")
             self.is_accepted = not frame.refusal
             events.append(Rejected(frame.refusal) if frame.refusal else Accepted(frame.leader))
         return events
@@ -199,7 +206,7 @@ class Sender(PlainSession):
         return super().lost(now_ns)
 
 
-class SnapshotSender(PlainSession):
+class SnapshotSender(BaseSession):
     """The sending end of a connection that transfers one snapshot."""
 
     def __init__(self, hello: Hello, data: bytes, now_ns: int) -> None:
@@ -208,7 +215,7 @@ class SnapshotSender(PlainSession):
         self._data: Final = data
         self._at = 0
         self._is_accepted = False
-        self._until_ns = now_ns + SILENCE_NS_MAX
+        self._until_ns = now_ns + TIMEOUT_NS
 
     def connect(self) -> None:
         """Queue the hello once the connection is open."""
@@ -219,7 +226,7 @@ class SnapshotSender(PlainSession):
         if self._is_accepted and self._at < len(self._data):
             part = self._data[self._at : self._at + PART_BYTES]
             self._at += len(part)
-            self._until_ns = now_ns + SILENCE_NS_MAX
+            self._until_ns = now_ns + TIMEOUT_NS
             self._out.append(encode_frame(Part(part)))
         return super().to_send(now_ns)
 
@@ -236,10 +243,10 @@ class SnapshotSender(PlainSession):
             if isinstance(frame, Welcome) and not self._is_accepted:
                 self._is_accepted = not frame.refusal
                 events.append(Rejected(frame.refusal) if frame.refusal else Accepted(frame.leader))
-            elif isinstance(frame, Taken) and self._at == len(self._data):
-                events.append(SnapshotTaken())
+            elif isinstance(frame, SnapshotAck) and self._at == len(self._data):
+                events.append(SnapshotAcknowledged())
             else:
-                raise unexpected(frame, "a welcome, then the acknowledgement of the snapshot")
+                raise unexpected_frame_error(frame, "a welcome, then the acknowledgement of the snapshot")
         return events
 
     def deadline_ns(self) -> int | None:
@@ -248,10 +255,10 @@ class SnapshotSender(PlainSession):
 
     def on_deadline(self, now_ns: int) -> list[Event]:  # noqa: ARG002
         """Raise `RemoteProtocolError`, because the peer has timed out."""
-        raise RemoteProtocolError(f"no response within {SILENCE_NS_MAX // 10**9} s")
+        raise RemoteProtocolError(f"no response within {TIMEOUT_NS // 10**9} s")
 
 
-class Receiver(PlainSession):
+class Receiver(BaseSession):
     """The accepting end of a connection.
 
     It receives a member's messages, one snapshot, or a client's requests.
@@ -259,7 +266,7 @@ class Receiver(PlainSession):
 
     def __init__(
         self,
-        check_hello: Callable[[Hello | Greeting], str],
+        check_hello: Callable[[Hello | ClientHello], str],
         now_ns: int,
         *,
         leader: Callable[[], int] = lambda: 0,
@@ -270,16 +277,16 @@ class Receiver(PlainSession):
         """
         super().__init__()
         self._reader = FrameReader(HELLO_BYTES_MAX)
-        self._judge: Final = check_hello
+        self._check_hello: Final = check_hello
         self._leader: Final = leader
-        self._hello: Hello | Greeting | None = None
+        self._hello: Hello | ClientHello | None = None
         self._parts: list[bytes] = []
         self._missing = 0
-        self._until_ns: int | None = now_ns + SILENCE_NS_MAX
-        self._is_refused = False
+        self._until_ns: int | None = now_ns + TIMEOUT_NS
+        self._is_rejected = False
         self._replies: list[Reply] = []
         self._replies_bytes = 0  # total size of the values in `_replies`
-        self._unanswered = 0  # includes requests whose response is queued but not yet sent
+        self._pending_count = 0  # includes requests whose response is queued but not yet sent
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
         """Process received bytes and return the resulting events. See `Session.receive`."""
@@ -287,18 +294,18 @@ class Receiver(PlainSession):
         for frame in self._reader.read(data):
             hello = self._hello
             if hello is None:
-                self._greet(frame)
-            elif isinstance(hello, Greeting):
-                events.append(self._take_asks(frame))
+                self._handle_hello(frame)
+            elif isinstance(hello, ClientHello):
+                events.append(self._accept_requests(frame))
             elif isinstance(frame, Messages) and not hello.size:
                 events.append(Received(hello.sender, frame.messages, frame.records, frame.condition))
             elif isinstance(frame, Part) and 0 < len(frame.data) <= self._missing:
-                self._until_ns = now_ns + SILENCE_NS_MAX
-                if snapshot := self._take_part(frame):
+                self._until_ns = now_ns + TIMEOUT_NS
+                if snapshot := self._add_part(frame):
                     self._until_ns = None  # now the sender waits for the acknowledgement
                     events.append(SnapshotReceived(hello.sender, hello.group, hello.term, snapshot))
             else:
-                raise unexpected(frame, "parts of a snapshot" if hello.size else "messages")
+                raise unexpected_frame_error(frame, "parts of a snapshot" if hello.size else "messages")
         return events
 
     @property
@@ -311,9 +318,9 @@ class Receiver(PlainSession):
         """Whether this is a member's connection, which is always in use, or a client is waiting for a
         response.
         """
-        return isinstance(self._hello, Hello) or bool(self._unanswered)
+        return isinstance(self._hello, Hello) or bool(self._pending_count)
 
-    def _take_part(self, part: Part) -> bytes:
+    def _add_part(self, part: Part) -> bytes:
         """Add a part. Return the complete snapshot after the last part, otherwise empty bytes."""
         self._parts.append(part.data)
         self._missing -= len(part.data)
@@ -323,20 +330,20 @@ class Receiver(PlainSession):
         self._parts = []
         return snapshot
 
-    def _take_asks(self, frame: Frame) -> Asked:
+    def _accept_requests(self, frame: Frame) -> RequestsReceived:
         if not isinstance(frame, Asks):
-            raise unexpected(frame, "client requests")
-        self._unanswered += len(frame.asks)
-        if self._unanswered > ASKS_MAX:
+            raise unexpected_frame_error(frame, "client requests")
+        self._pending_count += len(frame.asks)
+        if self._pending_count > PENDING_REQUESTS_MAX:
             raise RemoteProtocolError(
-                f"found {self._unanswered} pending requests, expected at most {ASKS_MAX}"
+                f"found {self._pending_count} pending requests, expected at most {PENDING_REQUESTS_MAX}"
             )
-        return Asked(frame.asks)
+        return RequestsReceived(frame.asks)
 
-    def _greet(self, frame: Frame) -> None:
-        if self._is_refused or not isinstance(frame, Hello | Greeting):
-            raise unexpected(frame, "nothing more" if self._is_refused else "a hello")
-        reason = self._judge(frame)
+    def _handle_hello(self, frame: Frame) -> None:
+        if self._is_rejected or not isinstance(frame, Hello | ClientHello):
+            raise unexpected_frame_error(frame, "nothing more" if self._is_rejected else "a hello")
+        reason = self._check_hello(frame)
         oldest, newest = FORMATS["members"]
         if (
             frame.version > newest
@@ -349,7 +356,7 @@ class Receiver(PlainSession):
             reason = f"found a snapshot of {size} bytes, expected at most {SNAPSHOT_BYTES_MAX}"
         self._out.append(encode_frame(Welcome(reason, self._leader())))
         if reason:
-            self._is_refused = True  # a peer that stays connected or sends more is disconnected
+            self._is_rejected = True  # a peer that stays connected or sends more is disconnected
             return
         self._hello, self._missing = frame, size
         self._reader.bytes_max = FRAME_BYTES_MAX
@@ -363,11 +370,11 @@ class Receiver(PlainSession):
     def on_deadline(self, now_ns: int) -> list[Event]:  # noqa: ARG002
         """Raise `RemoteProtocolError`, because the peer has timed out."""
         expected = "a hello" if self._hello is None else "more of the snapshot"
-        raise RemoteProtocolError(f"found nothing for {SILENCE_NS_MAX // 10**9} s, expected {expected}")
+        raise RemoteProtocolError(f"found nothing for {TIMEOUT_NS // 10**9} s, expected {expected}")
 
-    def taken(self) -> None:
+    def acknowledge_snapshot(self) -> None:
         """Acknowledge that the snapshot is durable."""
-        self._out.append(encode_frame(Taken()))
+        self._out.append(encode_frame(SnapshotAck()))
 
     def reply(self, reply: Reply) -> None:
         """Queue a response to a client, to be batched with others until the next flush."""
@@ -385,8 +392,8 @@ class Receiver(PlainSession):
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return the pending output, with the queued responses in as few frames as possible."""
         if self._replies:
-            self._out += _frames_of(tuple(self._replies))
-            self._unanswered -= len(self._replies)
+            self._out += _encode_replies(tuple(self._replies))
+            self._pending_count -= len(self._replies)
             self._replies, self._replies_bytes = [], 0
         return super().to_send(now_ns)
 
@@ -397,7 +404,7 @@ def _size_of(reply: Reply) -> int:
     return sum(len(item.value) for item in reply.found) + sum(map(len, changed))
 
 
-def _frames_of(replies: tuple[Reply, ...]) -> list[bytes]:
+def _encode_replies(replies: tuple[Reply, ...]) -> list[bytes]:
     """Encode replies, splitting them over several frames if necessary.
 
     A single reply always fits in one frame.
@@ -406,9 +413,9 @@ def _frames_of(replies: tuple[Reply, ...]) -> list[bytes]:
     if len(data) <= FRAME_BYTES_MAX or len(replies) == 1:
         return [data]
     half = len(replies) // 2
-    return _frames_of(replies[:half]) + _frames_of(replies[half:])
+    return _encode_replies(replies[:half]) + _encode_replies(replies[half:])
 
 
-def unexpected(frame: Frame, expected: str) -> RemoteProtocolError:
+def unexpected_frame_error(frame: Frame, expected: str) -> RemoteProtocolError:
     """Return the error for a frame that is not valid at this point."""
     return RemoteProtocolError(f"found {type(frame).__name__.lower()}, expected {expected}")

@@ -33,7 +33,7 @@ class Update(msgspec.Struct, frozen=True):
     changes: tuple[Change, ...] = ()
 
 
-class Course:
+class WatchCursor:
     """A cursor over the store's revisions. Any member can serve it, because all report the same changes."""
 
     def __init__(self, first: bytes, end: bytes, *, after: int) -> None:
@@ -42,20 +42,21 @@ class Course:
         self._end: Final = end
         self.after = after  # all changes up to this revision have been delivered
         # changes of the next revision, which did not fit in one response
-        self._begun: tuple[Change, ...] = ()
+        self._partial: tuple[Change, ...] = ()
 
-    def question(self) -> Follow:
+    def next_request(self) -> Follow:
         """Return the next request."""
-        return Follow(self._first, self._end, self.after, len(self._begun))
+        return Follow(self._first, self._end, self.after, len(self._partial))
 
     @property
-    def begun_bytes(self) -> int:
+    def partial_bytes(self) -> int:
         """The size of the buffered keys and values of a revision that is not complete yet."""
         return sum(
-            len(change.key) + (0 if change.item is None else len(change.item.value)) for change in self._begun
+            len(change.key) + (0 if change.item is None else len(change.item.value))
+            for change in self._partial
         )
 
-    def take(self, reply: Reply) -> list[Update]:
+    def advance(self, reply: Reply) -> list[Update]:
         """Advance by a response that has an outcome, and return its updates in order.
 
         There is always at least one.
@@ -67,18 +68,21 @@ class Course:
             raise Compacted(self.after + 1, reply.outcome.revision)
         upto = max(self.after, reply.outcome.revision)
         self._check(reply.changes)
-        changes = self._begun + reply.changes
+        changes = self._partial + reply.changes
         updates = [
             Update(revision, tuple(same))
             for revision, same in groupby(changes, key=attrgetter("revision"))
             if revision <= upto
         ]
         self.after = upto
-        self._begun = tuple(change for change in changes if change.revision > upto)
+        self._partial = tuple(change for change in changes if change.revision > upto)
         return updates or [Update(upto)]
 
     def _check(self, changes: tuple[Change, ...]) -> None:
-        request, revision = self.question(), self._begun[-1].revision if self._begun else self.after + 1
+        request, revision = (
+            self.next_request(),
+            self._partial[-1].revision if self._partial else self.after + 1,
+        )
         for change in changes:
             if change.revision < revision or not request.concerns(change.key):
                 raise RemoteProtocolError(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 
 _COUNTERS: Final = (
@@ -18,7 +18,7 @@ _COUNTERS: Final = (
     ("received_bytes_total", "Bytes received"),
     ("sent_bytes_total", "Bytes sent"),
 )
-_QUIET: Final = frozenset({"requests_total", "received_bytes_total", "sent_bytes_total"})
+_NON_ERROR_COUNTERS: Final = frozenset({"requests_total", "received_bytes_total", "sent_bytes_total"})
 
 
 async def show_link(request: PageRequest) -> dict[str, Any]:
@@ -27,8 +27,8 @@ async def show_link(request: PageRequest) -> dict[str, Any]:
     links = (await request.glance("/links"))["links"]
     link = next((candidate for candidate in links if candidate["name"] == name), None)
     if link is None:
-        raise Refused(404, f"there is no link {name}")
-    counters = [(text, link[field], field not in _QUIET) for field, text in _COUNTERS]
+        raise ApiError(404, f"there is no link {name}")
+    counters = [(text, link[field], field not in _NON_ERROR_COUNTERS) for field, text in _COUNTERS]
     exceptions = [(f"Exception code {code}", count, True) for code, count in link["exceptions_total"].items()]
     others = [(text.replace("_", " "), count, False) for text, count in link["counters"].items()]
     return {"link": link, "counters": [*counters, *exceptions, *others]}

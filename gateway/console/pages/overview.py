@@ -10,8 +10,8 @@ from typing import Any, Final
 from gateway.console.page import FilledPanel, PageRequest
 
 _ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
-_FINDINGS: Final = ("down", "degraded")
-FULL: Final = 0.9  # fraction of memory or disk in use at which the figure is highlighted
+_UNHEALTHY_STATES: Final = ("down", "degraded")
+USAGE_WARNING_RATIO: Final = 0.9  # fraction of memory or disk in use at which the figure is highlighted
 _ALARM: Final = re.compile(r"alarm=(?P<name>.+?) priority=(?P<priority>\w+) text=(?P<text>.+?)( value=\S+)?")
 
 
@@ -38,12 +38,12 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         ]
         endpoint["level"] = _level(endpoint)
     endpoints.sort(key=lambda endpoint: (_ORDER[endpoint["state"]], endpoint["level"] == "good"))
-    findings = [component for component in status["components"] if component["state"] in _FINDINGS]
+    findings = [component for component in status["components"] if component["state"] in _UNHEALTHY_STATES]
     findings.sort(key=lambda component: component["state"] != "down")
-    problems = [*_sentences(panels, "headline"), *_wrong(status, endpoints, findings)]
+    problems = [*_sentences(panels, "headline"), *_problem_sentences(status, endpoints, findings)]
     return {
         "headline": " ".join(problems)
-        or _quiet_headline(status, advice=" ".join(_sentences(panels, "advice"))),
+        or _healthy_headline(status, advice=" ".join(_sentences(panels, "advice"))),
         "is_wrong": bool(problems),
         "has_inputs": _has_inputs(status),
         "findings": findings,
@@ -56,8 +56,8 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "backlog_age_s": max((uplink["backlog_age_s"] or 0 for uplink in status["uplinks"]), default=0),
         "disk_used": 1 - machine["disk_free_bytes"] / machine["disk_bytes"],
         "memory_used": machine["memory_used_bytes"] / machine["memory_bytes"],
-        "full": FULL,
-        "notices": [_readable(notice) for notice in reversed(status["notices"])],
+        "full": USAGE_WARNING_RATIO,
+        "notices": [_split_notice(notice) for notice in reversed(status["notices"])],
     }
 
 
@@ -66,7 +66,7 @@ def _level(endpoint: Mapping[str, Any]) -> str:
         return "uncertain" if endpoint["state"] == "connecting" else "bad"
     return (
         "uncertain"
-        if endpoint["silent"] or endpoint.get("warning") or endpoint["health"] in _FINDINGS
+        if endpoint["silent"] or endpoint.get("warning") or endpoint["health"] in _UNHEALTHY_STATES
         else "good"
     )
 
@@ -75,7 +75,7 @@ def _sentences(panels: list[FilledPanel], key: str) -> list[str]:
     return [panel.values[key] for panel in panels if panel.values.get(key)]
 
 
-def _wrong(
+def _problem_sentences(
     status: Mapping[str, Any], endpoints: list[dict[str, Any]], findings: list[dict[str, Any]]
 ) -> Iterator[str]:
     """Yield short sentences that cover every finding of the health model once."""
@@ -90,7 +90,7 @@ def _wrong(
         _component_of(endpoint) for endpoint in endpoints if endpoint["state"] != "up" or endpoint["silent"]
     }
     others = [component for component in findings if (component["kind"], component["name"]) not in named]
-    for state in _FINDINGS:
+    for state in _UNHEALTHY_STATES:
         if names := [
             f"{component['kind']} {component['name']}" for component in others if component["state"] == state
         ]:
@@ -103,7 +103,7 @@ def _component_of(endpoint: Mapping[str, Any]) -> tuple[str, str]:
     return "link" if endpoint["way"] == "device" else endpoint["way"], endpoint["name"]
 
 
-def _quiet_headline(status: Mapping[str, Any], *, advice: str) -> str:
+def _healthy_headline(status: Mapping[str, Any], *, advice: str) -> str:
     """Return the headline of a gateway without problems."""
     if starting := [
         f"{component['kind']} {component['name']}"
@@ -122,7 +122,7 @@ def _has_inputs(status: Mapping[str, Any]) -> bool:
     return has_tags or any(component["kind"] == "source" for component in status["components"])
 
 
-def _readable(notice: Mapping[str, Any]) -> dict[str, str]:
+def _split_notice(notice: Mapping[str, Any]) -> dict[str, str]:
     """Split a notice such as `link is down  link=crane address=…` into its message and its fields."""
     text, _, facts = notice["text"].partition("  ")
     if alarm := _ALARM.fullmatch(facts):

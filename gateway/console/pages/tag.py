@@ -9,7 +9,7 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from gateway.api.management.tag_image import Row
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 
 CHANGES: Final = 10
@@ -23,9 +23,9 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
     device, tag = (request.request.path_params[name] for name in ("device", "tag"))
     row = request.image.find(f"{device}/{tag}")
     if row is None and not request.image.is_live:
-        raise Refused(503, "no live values from the gateway")
+        raise ApiError(503, "no live values from the gateway")
     if row is None:
-        raise Refused(404, f"there is no tag {device}/{tag}")
+        raise ApiError(404, f"there is no tag {device}/{tag}")
     if row.tag.writable:  # after a write of 12.4, the page must not show 12 because of the deadband
         row = replace(row, tag=replace(row.tag, decimals=None))
     if request.visitor.kind == "display":  # a display is read-only, even if viewers can write the tag
@@ -35,11 +35,11 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
     if part != "people":
         context["details"] = await request.fill("tag-details")
     if part != "way":
-        context |= await _people(request, row)
+        context |= await _manual_changes(request, row)
     return context
 
 
-async def _people(request: PageRequest, row: Row) -> dict[str, Any]:
+async def _manual_changes(request: PageRequest, row: Row) -> dict[str, Any]:
     notices, interventions, changes = await asyncio.gather(
         request.fill("tag-notices"),
         request.read("/interventions"),

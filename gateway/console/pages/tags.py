@@ -26,13 +26,13 @@ async def show_tags(page_request: PageRequest) -> dict[str, Any]:
         "all": len(page_request.image),
         "query": query,
         "last": query.first + len(page.rows),
-        "before": _address(query, max(0, query.first - ROWS_MAX)) if query.first else "",
-        "after": _address(query, query.first + ROWS_MAX) if query.first + ROWS_MAX < page.count else "",
+        "before": _page_url(query, max(0, query.first - ROWS_MAX)) if query.first else "",
+        "after": _page_url(query, query.first + ROWS_MAX) if query.first + ROWS_MAX < page.count else "",
         "recent": page_request.image.recent,
     }
 
 
-def _address(query: TagQuery, first: int) -> str:
+def _page_url(query: TagQuery, first: int) -> str:
     """Return the URL of the same list, starting at row `first`."""
     fields = {"find": query.find, "device": query.device, "link": query.link, "only": query.only}
     return "tags?" + urlencode({name: text for name, text in fields.items() if text} | {"from": first})

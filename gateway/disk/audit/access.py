@@ -15,7 +15,7 @@ GATEWAY: Final = "access"  # file stem used by the running gateway
 TERMINAL: Final = "access-terminal"  # file stem used by `gateway user`, which may run alongside the gateway
 
 
-class AccessLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AccessRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An audit record of one action or attempt, stored as one line of JSON."""
 
     time: str  # RFC 3339, the gateway's wall clock
@@ -35,19 +35,19 @@ class AccessAudit:
 
     def __init__(self, files: FileSystem, directory: Path, *, stem: str = GATEWAY) -> None:
         self._lock: Final = threading.Lock()
-        self._done: Final = Series(files, directory, stem)
-        self._refused: Final = Series(files, directory, f"{stem}-refused")
+        self._succeeded: Final = Series(files, directory, stem)
+        self._rejected: Final = Series(files, directory, f"{stem}-refused")
 
-    def write(self, line: AccessLine) -> None:
+    def write(self, line: AccessRecord) -> None:
         """Append a record, and sync it unless it is a rejection. Raises `StorageError`."""
         with self._lock:
             if line.why_not:
-                self._refused.write(line, sync=False)
+                self._rejected.write(line, sync=False)
             else:
-                self._done.write(line, sync=True)
+                self._succeeded.write(line, sync=True)
 
     def close(self) -> None:
         """Close the audit files."""
         with self._lock:
-            self._done.close()
-            self._refused.close()
+            self._succeeded.close()
+            self._rejected.close()

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError, StorageFull
-from gateway.disk.filesystem import NO_ROOM, File, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 
 FILE_BYTES_MAX: Final = 1 << 20
 FILES_MAX: Final = 8  # per series
@@ -112,7 +112,7 @@ class Series:
                 file.fdatasync()
             self._size += len(line)
         except OSError as error:
-            self._give_up_file()
+            self._abandon_file()
             raise _storage_error(self._directory, error) from error
 
     def _has_size_by_name(self, size: int) -> bool:
@@ -131,7 +131,7 @@ class Series:
         try:
             file.append(line)
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
             file.truncate(self._size)
             raise _storage_error(self._directory, error) from error
@@ -142,7 +142,7 @@ class Series:
             try:
                 self._file.fdatasync()
             except OSError as error:
-                self._give_up_file()
+                self._abandon_file()
                 raise _storage_error(self._directory, error) from error
 
     def close(self) -> None:
@@ -162,7 +162,7 @@ class Series:
             self._files.unlink(self._path(number))
         return file
 
-    def _give_up_file(self) -> None:
+    def _abandon_file(self) -> None:
         """Abandon the file after an error. Truncate any partial line; the next append starts a new file."""
         file, self._file = self._file, None
         if file is not None:
@@ -183,5 +183,5 @@ class Series:
 
 
 def _storage_error(directory: Path, error: OSError) -> StorageError:
-    kind = StorageFull if error.errno in NO_ROOM else StorageError
+    kind = StorageFull if error.errno in DISK_FULL_ERRNOS else StorageError
     return kind(f"the audit file in {directory} cannot be written: {error.strerror or error}")

@@ -23,7 +23,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     sequence: int | None = None  # sequence number of the alarm state that the operator saw
 
 
-def objection(request: Request, state: AlarmState, *, shelve_max_ns: int) -> str:
+def rejection_reason(request: Request, state: AlarmState, *, shelve_max_ns: int) -> str:
     """Return the reason for rejecting the request, or an empty string if it is allowed."""
     action, name = request.action, state.name
     if len(request.comment) > COMMENT_CHARACTERS_MAX:
@@ -39,10 +39,10 @@ def objection(request: Request, state: AlarmState, *, shelve_max_ns: int) -> str
             return ""
         duration = duration_text(request.for_ns) if request.for_ns > 0 else "no duration"
         return f"found {duration}, expected at most {duration_text(shelve_max_ns)} (`alarms: shelve_max`)"
-    return _objection_by_state(action, state)
+    return _rejection_for_state(action, state)
 
 
-def _objection_by_state(action: AlarmAction, state: AlarmState) -> str:
+def _rejection_for_state(action: AlarmAction, state: AlarmState) -> str:
     name = state.name
     if action is AlarmAction.ACKNOWLEDGE:
         if not state.is_retained:
@@ -60,7 +60,7 @@ def _objection_by_state(action: AlarmAction, state: AlarmState) -> str:
     return "" if state.is_out_of_service else f"{name} is already in service"
 
 
-def changes(request: Request, now_ns: int) -> dict[str, Any]:
+def state_changes(request: Request, now_ns: int) -> dict[str, Any]:
     """Return the fields of the alarm state that the request changes. `now_ns` is wall-clock time."""
     by_action: dict[AlarmAction, dict[str, Any]] = {
         AlarmAction.ACKNOWLEDGE: {"is_acknowledged": True, "is_latched": False},

@@ -42,7 +42,7 @@ class Limit(msgspec.Struct, frozen=True, kw_only=True):
         bound = self.clears_at if is_active else self.at
         return value > bound if self.is_above else value < bound
 
-    def calm(self, *, is_active: bool, holds: bool) -> tuple[float, float]:
+    def stable_range(self, *, is_active: bool, holds: bool) -> tuple[float, float]:
         """Return the range of values, as (lowest, highest), within which the result of `holds` does not
         change.
         """
@@ -72,13 +72,13 @@ class Rate(msgspec.Struct, frozen=True, kw_only=True):
     over_ns: int
 
 
-class Silence(msgspec.Struct, frozen=True, kw_only=True):
+class NoData(msgspec.Struct, frozen=True, kw_only=True):
     """A no-data condition: active once no value has arrived for `after_ns`."""
 
     after_ns: int
 
 
-Check: TypeAlias = Limit | State | Rate | Silence
+Check: TypeAlias = Limit | State | Rate | NoData
 
 
 class AlarmSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -111,24 +111,24 @@ class AlarmSpec(msgspec.Struct, frozen=True, kw_only=True):
 class Alarm:
     """The runtime state of one alarm. Only `AlarmRegister` changes its state."""
 
-    __slots__ = ("bad_since_ns", "due_ns", "reading", "spec", "state", "turned_ns")
+    __slots__ = ("bad_since_ns", "delay_started_ns", "due_ns", "reading", "spec", "state")
 
     def __init__(self, spec: AlarmSpec, before: AlarmState | None = None) -> None:
         """`before` is the alarm's previous state, if it has one."""
         self.spec = spec
-        self.state = self._described(before or AlarmState(source=spec.source, condition=spec.condition))
+        self.state = self._with_spec(before or AlarmState(source=spec.source, condition=spec.condition))
         self.reading = Reading()
         # monotonic time since which the condition has differed from the state
-        self.turned_ns: int | None = None
+        self.delay_started_ns: int | None = None
         self.bad_since_ns: int | None = None  # monotonic time at which a bad value paused the running delay
         self.due_ns: int | None = None  # when `AlarmRegister.due` next evaluates the alarm
 
-    def describe(self, spec: AlarmSpec) -> None:
+    def set_spec(self, spec: AlarmSpec) -> None:
         """Replace the alarm's definition and update the descriptive fields of its state."""
         self.spec = spec
-        self.state = self._described(self.state)
+        self.state = self._with_spec(self.state)
 
-    def _described(self, state: AlarmState) -> AlarmState:
+    def _with_spec(self, state: AlarmState) -> AlarmState:
         spec = self.spec
         description = (spec.priority, spec.text, spec.unit, spec.limit, spec.group)
         if description == (state.priority, state.text, state.unit, state.limit, state.group):
@@ -148,7 +148,7 @@ class Alarm:
         if self.is_listed:
             self.state = msgspec.structs.replace(self.state, quality=self.reading.quality)
 
-    def shown(self) -> AlarmState:
+    def current_state(self) -> AlarmState:
         """Return the state with the current quality. Quality changes are only published for listed alarms."""
         quality = self.reading.quality
         if self.is_listed or quality == self.state.quality:
@@ -158,13 +158,13 @@ class Alarm:
     @property
     def is_listed(self) -> bool:
         """Whether the alarm appears in the alarm list."""
-        return self.state.is_retained or self.state.is_silenced_by_people
+        return self.state.is_retained or self.state.is_silenced_by_operator
 
 
 SAMPLES_MAX: Final = 60
 
 
-class Change:
+class ChangeWindow:
     """Measures how much a value has changed within a sliding time window, using at most `SAMPLES_MAX`
     samples.
     """
@@ -175,7 +175,7 @@ class Change:
         self._over_ns = over_ns
         self._samples: deque[tuple[int, float]] = deque()
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the samples after a gap in the data, during which the value may have changed slowly."""
         self._samples.clear()
 

@@ -18,18 +18,18 @@ import msgspec
 
 from gateway.api.handlers import (
     bad_request,
-    called_back,
-    explain_list,
+    future_from_callbacks,
+    list_fallback_error,
     not_served,
 )
 from gateway.api.ports import Ports
-from gateway.api.questions import about
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.query_types import about
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
 from gateway.features.alarms.history_routes import AlarmRecords, AlarmRoutes, Notifier
-from gateway.features.alarms.payloads import PATH, AlarmList, AlarmsDone, AlarmSource, request_of
+from gateway.features.alarms.payloads import PATH, AlarmList, AlarmsDone, AlarmSource, parse_request
 
 
 class AlarmBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -63,14 +63,18 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             raise not_served(request)
         return service
 
-    def change(request: Request) -> asyncio.Future[Answer]:
+    def change(request: Request) -> asyncio.Future[Response]:
         form, execute = request.form(), source(request).execute
         with bad_request():
-            alarm_request = request_of(form, who=request.caller.name)
-        return called_back(partial(execute, alarm_request))
+            alarm_request = parse_request(form, who=request.caller.name)
+        return future_from_callbacks(partial(execute, alarm_request))
 
-    def explain(request: Request) -> Refused:
-        return not_served(request) if ports.service(_AlarmService) is None else explain_list(request, PATH)
+    def explain(request: Request) -> ApiError:
+        return (
+            not_served(request)
+            if ports.service(_AlarmService) is None
+            else list_fallback_error(request, PATH)
+        )
 
     others = AlarmRoutes(
         alarms=partial(ports.service, _AlarmService),
@@ -82,7 +86,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             method="GET",
             path="/alarms",
             role=Role.VIEWER,
-            handle=lambda request: answer(source(request).listed()),
+            handle=lambda request: json_response(source(request).list_page()),
             summary="List the current alarms.",
             served=Listener.API | Listener.V1,
             gives=AlarmList,

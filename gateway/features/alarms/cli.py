@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.hooks import CommandHooks, NoticeLine, Page, PageReader, Row
-from gateway.terminal.text import table, tell_done, write_out
+from gateway.terminal.text import print_results, table, write_out
 
 if TYPE_CHECKING:
     from gateway.features.alarms.payloads import AlarmList, AlarmView
@@ -26,14 +26,14 @@ _REASON: Final = click.option("--why", required=True, help="A short reason.")
 _MISSING: Final = "this gateway has no alarms: add `alarm` to a tag in its configuration"
 
 
-def _person(command: Command, why_option: Callable[[Command], Command] = _WHY) -> Command:
+def _action_options(command: Command, why_option: Callable[[Command], Command] = _WHY) -> Command:
     for option in (_STATE, BY_OPTION, why_option, _NAMES):
         command = option(command)
     return command
 
 
-def _person_with_reason(command: Command) -> Command:
-    return _person(command, _REASON)
+def _action_options_with_reason(command: Command) -> Command:
+    return _action_options(command, _REASON)
 
 
 @click.group(invoke_without_command=True, short_help="List, acknowledge, comment on and shelve alarms.")
@@ -47,28 +47,28 @@ def alarms(context: click.Context, as_json: bool, directory: Path | None) -> Non
     tank/level:high. A tag or device name selects all its alarms, and `*` matches any text: 'tank-*'.
     """
     if context.invoked_subcommand is None:
-        write_out("\n".join(listed(directory, as_json=as_json)))
+        write_out("\n".join(fetch_alarm_lines(directory, as_json=as_json)))
 
 
 @alarms.command(short_help="Acknowledge alarms.")
-@_person
+@_action_options
 def acknowledge(names: tuple[str, ...], **person: Any) -> None:
     """Acknowledge alarms. Alarms that have cleared are removed from the list."""
-    _ask("acknowledge", names, person)
+    _run_action("acknowledge", names, person)
 
 
 @alarms.command(short_help="Confirm that an alarm's cause is resolved.")
-@_person
+@_action_options
 def confirm(names: tuple[str, ...], **person: Any) -> None:
     """Confirm that an alarm's cause is resolved. The alarm must be acknowledged first."""
-    _ask("confirm", names, person)
+    _run_action("confirm", names, person)
 
 
 @alarms.command(short_help="Add a comment.")
-@_person
+@_action_options
 def comment(names: tuple[str, ...], **person: Any) -> None:
     """Add the --why text to alarms as a comment. Their state does not change."""
-    _ask("comment", names, person)
+    _run_action("comment", names, person)
 
 
 @alarms.command(short_help="Silence alarms for a limited time.")
@@ -80,43 +80,43 @@ def comment(names: tuple[str, ...], **person: Any) -> None:
     show_default=True,
     help="How long to shelve the alarms.",
 )
-@_person_with_reason
+@_action_options_with_reason
 def shelve(names: tuple[str, ...], duration: str, **person: Any) -> None:
     """Silence alarms for a limited time. Their tags are still read and published."""
-    _ask("shelve", names, person, **{"for": duration})
+    _run_action("shelve", names, person, **{"for": duration})
 
 
 @alarms.command(short_help="Unshelve alarms.")
-@_person
+@_action_options
 def unshelve(names: tuple[str, ...], **person: Any) -> None:
     """Unshelve alarms before their shelving expires."""
-    _ask("unshelve", names, person)
+    _run_action("unshelve", names, person)
 
 
 @alarms.command("out-of-service", short_help="Take alarms out of service.")
-@_person
+@_action_options
 def out_of_service(names: tuple[str, ...], **person: Any) -> None:
     """Take alarms out of service.
 
     They stay silenced until `gateway alarms in-service`. Their tags are still read and published.
     """
-    _ask("out-of-service", names, person)
+    _run_action("out-of-service", names, person)
 
 
 @alarms.command("in-service", short_help="Return alarms to service.")
-@_person
+@_action_options
 def in_service(names: tuple[str, ...], **person: Any) -> None:
     """Return alarms to service."""
-    _ask("in-service", names, person)
+    _run_action("in-service", names, person)
 
 
-def _ask(action: str, names: tuple[str, ...], options: dict[str, Any], **fields: str) -> None:
+def _run_action(action: str, names: tuple[str, ...], options: dict[str, Any], **fields: str) -> None:
 
     directory = options.pop("directory")
-    tell_done(*ask(action, names, directory, {**options, **fields}))
+    print_results(*request_action(action, names, directory, {**options, **fields}))
 
 
-def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
+def fetch_alarm_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Fetch the alarm list and yield one line per alarm. Raises `GatewayError`."""
     from gateway.features.alarms.payloads import PATH, AlarmList
     from gateway.terminal.control_client import call
@@ -126,17 +126,17 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
     if as_json:
         yield from (msgspec.json.encode(alarm).decode() for alarm in alarm_list.alarms)
     else:
-        yield from lines_of(alarm_list)
+        yield from format_alarms(alarm_list)
 
 
-def lines_of(alarm_list: AlarmList) -> Iterator[str]:
+def format_alarms(alarm_list: AlarmList) -> Iterator[str]:
     """Format the alarm list as a table, with silenced alarms last."""
     if alarm_list.flood:
         yield "Alarm flood: handle the urgent alarms first."
     if not alarm_list.alarms:
         yield "no alarms"
         return
-    unsilenced, silenced = alarm_list.parts()
+    unsilenced, silenced = alarm_list.split_silenced()
     head = ("PRIORITY", "SINCE", "STATE", "NAME", "VALUE", "TEXT")
     yield from table([head, *map(_row, (*unsilenced, *silenced))])
 
@@ -146,7 +146,7 @@ def _row(alarm: AlarmView) -> tuple[str, ...]:
     return tuple([" ".join(text.split()) for text in cells])  # a device's alarm text can contain line breaks
 
 
-def ask(
+def request_action(
     action: str, names: Sequence[str], state: Path | None, fields: Mapping[str, str]
 ) -> tuple[list[str], tuple[str, ...]]:
     """Request an action on alarms. Return their new states as text, and the reasons for any rejections.
@@ -160,10 +160,10 @@ def ask(
     done = msgspec.json.decode(
         call("PUT", PATH, state, {"do": action, "name": names, **params}, missing=_MISSING), type=AlarmsDone
     )
-    return [_said(alarm) for alarm in done.alarms], done.refused
+    return [_describe_state(alarm) for alarm in done.alarms], done.refused
 
 
-def _said(alarm: AlarmView) -> str:
+def _describe_state(alarm: AlarmView) -> str:
     until = f" until {alarm.shelved_until}" if alarm.shelved_until else ""
     return f"{alarm.name} is {alarm.state}{until}"
 
@@ -181,7 +181,7 @@ class Hooks(CommandHooks):
             from gateway.features.alarms.payloads import AlarmCounts
 
             counts = msgspec.convert(msgspec.to_builtins(reported), AlarmCounts)
-            if summary := counts.said():
+            if summary := counts.summary_text():
                 yield NoticeLine(
                     "alarms", f"{summary}: gateway alarms", "bold red" if counts.urgent else "yellow"
                 )
@@ -189,11 +189,11 @@ class Hooks(CommandHooks):
 
 def _read_page(client: GatewayClient, status: Status) -> Page:
     from gateway.features.alarms.payloads import PATH, AlarmList
-    from gateway.terminal.gateway_client import Refused
+    from gateway.terminal.gateway_client import GatewayStatusError
 
     try:
         return alarms_page(status, client.get(PATH, AlarmList))
-    except Refused as error:
+    except GatewayStatusError as error:
         if error.code != HTTPStatus.NOT_FOUND:  # the site defines no alarms
             raise
         return alarms_page(status, AlarmList(alarms=()))
@@ -202,7 +202,7 @@ def _read_page(client: GatewayClient, status: Status) -> Page:
 def alarms_page(status: Status, listed: AlarmList) -> Page:
     """Build the `gateway watch` page of alarms, in the same order as `gateway alarms`."""
     columns = ("priority", "since", "state", "alarm", "value", "")
-    active, silenced = listed.parts()
+    active, silenced = listed.split_silenced()
     rows = [
         _page_row(alarm, "bad" if alarm.priority in {"urgent", "high"} else "warning") for alarm in active
     ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from gateway.config.device_tags import tags_with
+from gateway.config.device_tags import filter_tags
 from gateway.config.site import Site
 from gateway.config.tag import has_alarm
 from gateway.core.alarms import (
@@ -24,19 +24,19 @@ if TYPE_CHECKING:
     from gateway.features.alarms.plan import AlarmPlan
 
 
-def has_own_alarms(site: Site) -> bool:
+def has_system_alarms(site: Site) -> bool:
     """Return whether the gateway raises system alarms about itself.
 
     It does so only if a user can see them.
     """
-    if not site.sections & {"alarms", "console"} and _notify_of(site) is None:
+    if not site.sections & {"alarms", "console"} and _notify_section(site) is None:
         return False
-    from gateway.features.alarms.config import alarms_of
+    from gateway.features.alarms.config import alarms_section
 
-    return alarms_of(site).section.own
+    return alarms_section(site).section.own
 
 
-def _notify_of(site: Site) -> NotifySpec | None:
+def _notify_section(site: Site) -> NotifySpec | None:
     if "notify" not in site.sections:
         return None
     from gateway.features.alarms.notifications.config import NotifySpec
@@ -56,11 +56,11 @@ def _plan(compiled: PlanInput) -> AlarmPlan | None:
     watched = [
         device
         for device in site.devices.values()
-        if device.model.alarm is not None or tags_with(device.tags, has_alarm)
+        if device.model.alarm is not None or filter_tags(device.tags, has_alarm)
     ]
-    if (notify := _notify_of(site)) is not None:
+    if (notify := _notify_section(site)) is not None:
         reporting |= {f"notify {name}" for name in notify.to}
-    if has_own_alarms(site):
+    if has_system_alarms(site):
         reporting |= {site.name, *map(link_source, site.links), *map(uplink_source, site.uplinks)}
         if (sites := site.section(ConnectedSites)) is not None:
             reporting |= {site_source(name) for name in (site.site, *sites.other_sites)}
@@ -74,7 +74,7 @@ def _plan(compiled: PlanInput) -> AlarmPlan | None:
 
 def _warnings(site: Site, plan: AlarmPlan | None) -> Iterable[Problem]:
     """Return warnings about anything that would prevent alarms from reaching their recipients."""
-    notify = _notify_of(site)
+    notify = _notify_section(site)
     if notify is None:
         return ()
     from gateway.features.alarms.notifications.coverage import coverage_of

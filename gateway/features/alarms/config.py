@@ -90,6 +90,6 @@ class AlarmsSpec(msgspec.Struct, frozen=True, kw_only=True):
     rules: tuple[AlarmRule, ...] = ()
 
 
-def alarms_of(site: Site) -> AlarmsSpec:
+def alarms_section(site: Site) -> AlarmsSpec:
     """Return the site's `alarms` section, or the defaults, because tags can have alarms without it."""
     return site.section(AlarmsSpec) or AlarmsSpec(section=AlarmsSection.model_validate({}))

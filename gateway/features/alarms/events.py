@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.topics import topic_of
+from gateway.config.topics import render_topic
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level
@@ -44,7 +44,7 @@ class AlarmEvents:
 
     def add(self, state: AlarmState, before: AlarmState) -> None:
         """Queue a change. Changes are not published while an operator has silenced the alarm."""
-        if self.layout is None or (state.is_silenced_by_people and before.is_silenced_by_people):
+        if self.layout is None or (state.is_silenced_by_operator and before.is_silenced_by_operator):
             return
         if len(self._waiting) >= WAITING_MAX:
             self._waiting.popleft()
@@ -52,7 +52,7 @@ class AlarmEvents:
         self._waiting.append(msgspec.json.encode(alarm_view(state)).decode())
 
     @property
-    def are_waiting(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether any changes are queued for `flush`."""
         return bool(self._waiting)
 
@@ -84,10 +84,10 @@ class AlarmMessages:
     def __init__(self, rule: AlarmRule, names: Mapping[str, str]) -> None:
         """`names` holds the gateway and site names for the topic's placeholders."""
         self._topic: Final = rule.model.topic
-        self._least: Final = AlarmPriority[rule.model.priority.upper()]
+        self._min_priority: Final = AlarmPriority[rule.model.priority.upper()]
         self._match: Final = Match(rule.model.match, ())
         self._names: Final = dict(names)
-        self._read: Final = msgspec.json.Decoder(AlarmView).decode
+        self._decode: Final = msgspec.json.Decoder(AlarmView).decode
 
     # each says its time
     def messages(self, batch: Batch, *, historical: bool) -> list[tuple[bytes, bytes]]:  # noqa: ARG002
@@ -96,8 +96,8 @@ class AlarmMessages:
         for text in batch.values:
             if not isinstance(text, str):
                 continue
-            view = self._read(text)
-            if AlarmPriority[view.priority.upper()] < self._least:
+            view = self._decode(text)
+            if AlarmPriority[view.priority.upper()] < self._min_priority:
                 continue
             if not self._match.covers(view.device, view.tag):
                 continue
@@ -108,5 +108,5 @@ class AlarmMessages:
                 "condition": view.condition,
                 "priority": view.priority,
             }
-            result.append((topic_of(self._topic, names).encode(), text.encode()))
+            result.append((render_topic(self._topic, names).encode(), text.encode()))
         return result

@@ -31,8 +31,8 @@ FEATURE: Final = Feature(
         ),
         ServiceEntry(
             name="own alarms",
-            create="own_alarms:create",
-            settings="own_alarms:settings",
+            create="system_alarms:create",
+            settings="system_alarms:settings",
             stage=Stage.BEFORE_LINKS,
         ),
     ),

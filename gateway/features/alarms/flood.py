@@ -31,9 +31,9 @@ class FloodCounter:
         else:
             self._steps.append((now_ns, 1))
         self.count += 1
-        self.look(now_ns)
+        self.update(now_ns)
 
-    def saved(self, offset_ns: int) -> tuple[tuple[int, int], ...]:
+    def to_saved(self, offset_ns: int) -> tuple[tuple[int, int], ...]:
         """Return the buckets of a flood in progress, for saving.
 
         `offset_ns` is wall-clock minus monotonic time.
@@ -47,9 +47,9 @@ class FloodCounter:
             self._steps.append((min(start_ns - offset_ns, now_ns), count))
             self.count += count
             self.is_flood = True
-        self.look(now_ns)
+        self.update(now_ns)
 
-    def look(self, now_ns: int) -> None:
+    def update(self, now_ns: int) -> None:
         """Drop the expired buckets and update `is_flood`."""
         while self._steps and self._steps[0][0] <= now_ns - WINDOW_NS:
             self.count -= self._steps.popleft()[1]

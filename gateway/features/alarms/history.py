@@ -72,7 +72,7 @@ class AlarmHistory:
         )
 
     @property
-    def is_waiting(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether any records are queued for `write`."""
         return bool(self._waiting)
 

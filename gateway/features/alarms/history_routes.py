@@ -8,7 +8,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.alarms import AlarmPriority
 from gateway.core.clock import Clock
@@ -18,7 +18,7 @@ from gateway.features.alarms.payloads import AlarmCounts, NotificationWarnings, 
 
 TEN_MINUTES_MS: Final = 600_000
 CHANGES_MAX: Final = 1000  # per response; the newest are returned
-FREQUENT: Final = 10
+FREQUENT_ALARMS_MAX: Final = 10
 
 
 class AlarmChangeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,7 +78,7 @@ class _Change(Protocol):
 class AlarmRecords(Protocol):
     """The part of the alarm service that provides history and counts."""
 
-    async def past(self, since_ms: int) -> Sequence[_Change]:
+    async def history_since(self, since_ms: int) -> Sequence[_Change]:
         """Return every alarm change since `since_ms`, oldest first."""
         ...
 
@@ -167,48 +167,48 @@ class AlarmRoutes:
             ),
         )
 
-    async def _history(self, request: Request) -> Answer:
+    async def _history(self, request: Request) -> Response:
         hours = request.fields(_Asked).hours
         if not 0 < hours <= 24 * 366:
-            raise Refused(400, f"hours: found {hours:g}, expected more than 0, and at most 8784 (a year)")
+            raise ApiError(400, f"hours: found {hours:g}, expected more than 0, and at most 8784 (a year)")
         alarms = self._alarms()
         since_ms = self._clock.wall_ns() // 1_000_000 - int(hours * 3_600_000)
-        changes = () if alarms is None else await alarms.past(since_ms)
-        return answer(summed_up(changes, hours, now_ms=self._clock.wall_ns() // 1_000_000))
+        changes = () if alarms is None else await alarms.history_since(since_ms)
+        return json_response(summarise_history(changes, hours, now_ms=self._clock.wall_ns() // 1_000_000))
 
-    async def _horn(self, request: Request) -> Answer:
+    async def _horn(self, request: Request) -> Response:
         alarms = self._alarms()
         counts = None if alarms is None else alarms.status()
         count = counts.unacknowledged if isinstance(counts, AlarmCounts) else 0
-        return answer(
+        return json_response(
             HornView(sounding=count > 0, unacknowledged=None if request.caller.is_locked else count)
         )
 
-    async def _recipients(self, _request: Request) -> Answer:
+    async def _recipients(self, _request: Request) -> Response:
         notifying = self._notifying()
-        return answer([] if notifying is None else notifying.recipients())
+        return json_response([] if notifying is None else notifying.recipients())
 
-    async def _warnings(self, _request: Request) -> Answer:
+    async def _warnings(self, _request: Request) -> Response:
         notifying = self._notifying()
         warnings = () if notifying is None else notifying.warnings()
-        return answer(NotificationWarnings(warnings=tuple(warnings)))
+        return json_response(NotificationWarnings(warnings=tuple(warnings)))
 
-    async def _test(self, request: Request) -> Answer:
+    async def _test(self, request: Request) -> Response:
         notifying, name = self._notifying(), request.variables["name"]
         if notifying is None:
-            raise Refused(404, "no notifications are configured: add a `notify:` section")
+            raise ApiError(404, "no notifications are configured: add a `notify:` section")
         try:
             failure = await notifying.test(name)
         except KeyError:
-            raise Refused(404, f"there is no recipient {name} in `notify: to:`") from None
+            raise ApiError(404, f"there is no recipient {name} in `notify: to:`") from None
         except ConfigError as error:
-            raise Refused(409, str(error)) from None
+            raise ApiError(409, str(error)) from None
         if failure:
-            raise Refused(502, failure)
-        return Answer(204, b"")
+            raise ApiError(502, failure)
+        return Response(204, b"")
 
 
-def summed_up(changes: Iterable[_Change], hours: float, *, now_ms: int) -> AlarmHistoryView:
+def summarise_history(changes: Iterable[_Change], hours: float, *, now_ms: int) -> AlarmHistoryView:
     """Summarise alarm changes: counts, the busiest ten minutes, the most frequent alarms and the newest
     changes.
     """
@@ -224,7 +224,7 @@ def summed_up(changes: Iterable[_Change], hours: float, *, now_ms: int) -> Alarm
         frequent=tuple(
             [
                 FrequentAlarm(name=name, text=texts[name], count=count)
-                for name, count in counts.most_common(FREQUENT)
+                for name, count in counts.most_common(FREQUENT_ALARMS_MAX)
             ]
         ),
         changes=tuple(

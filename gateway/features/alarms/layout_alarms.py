@@ -14,13 +14,13 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, INVALID, Quality
-from gateway.features.alarms.alarm import Alarm, Change, ClockReading, Limit, Rate, Reading, State
+from gateway.features.alarms.alarm import Alarm, ChangeWindow, ClockReading, Limit, Rate, Reading, State
 from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.flow.report import picker
 
 Range: TypeAlias = tuple[Any, Any]
-_NUMBERS: Final[Range] = (math.inf, -math.inf)  # an empty range of numbers
-_TEXTS: Final[Range] = ("\U0010ffff", "")  # an empty range of strings
+_EMPTY_NUMBER_RANGE: Final[Range] = (math.inf, -math.inf)  # an empty range of numbers
+_EMPTY_STRING_RANGE: Final[Range] = ("\U0010ffff", "")  # an empty range of strings
 _BURST_NS: Final = 5 * NS_PER_S  # older events that arrive within this time of each other form a sequence
 
 
@@ -41,31 +41,31 @@ class LayoutAlarms:
         self._register: Final = register
         self._alarms: Final = tuple(map(tuple, alarms))
         self._columns: Final = tuple(columns)
-        self._place: Final = {column: slot for slot, column in enumerate(columns)}
+        self._slot_by_column: Final = {column: slot for slot, column in enumerate(columns)}
         self._pick: Final = picker(self._columns)
         self._changes: Final = {
             slot: [
-                (alarm, Change(alarm.spec.check.over_ns))
+                (alarm, ChangeWindow(alarm.spec.check.over_ns))
                 for alarm in point_alarms
                 if isinstance(alarm.spec.check, Rate)
             ]
             for slot, point_alarms in enumerate(self._alarms)
             if any(isinstance(alarm.spec.check, Rate) for alarm in point_alarms)
         }
-        self._lows: Final[list[Any]] = [_NUMBERS[0]] * len(columns)
-        self._highs: Final[list[Any]] = [_NUMBERS[1]] * len(columns)
+        self._lows: Final[list[Any]] = [_EMPTY_NUMBER_RANGE[0]] * len(columns)
+        self._highs: Final[list[Any]] = [_EMPTY_NUMBER_RANGE[1]] * len(columns)
         # The last full scan, unless a partial batch followed: all its values, and those with alarms.
-        self._whole: tuple[Any, ...] | None = None
+        self._last_scan: tuple[Any, ...] | None = None
         self._values: tuple[Any, ...] | None = None
         self._quality: Quality | tuple[Quality, ...] = 0
         self._late: Final[dict[Alarm, _LateOnset]] = {}
-        self.has_begun = False  # true once a value has been evaluated
+        self.has_evaluated = False  # true once a value has been evaluated
 
-    def take(self, batch: Batch, clock: Callable[[], ClockReading]) -> bool:
+    def process(self, batch: Batch, clock: Callable[[], ClockReading]) -> bool:
         """Process a batch of this layout. Return whether any alarm was evaluated."""
         if batch.columns is not None:
-            return self._take_part(batch, batch.columns, clock)
-        if batch.values is self._whole and batch.quality == self._quality and not self._changes:
+            return self._process_partial(batch, batch.columns, clock)
+        if batch.values is self._last_scan and batch.quality == self._quality and not self._changes:
             return False
         pick, before = self._pick, self._values
         values = pick(batch.values)
@@ -76,31 +76,35 @@ class LayoutAlarms:
             rows = [] if values == before else self._outside(values, before)
             if quality != self._quality:  # a bad value may have become good again
                 rows = sorted({*rows, *_differing(quality, self._quality, len(values))})
-        self._whole, self._values, self._quality = batch.values, values, quality
+        self._last_scan, self._values, self._quality = batch.values, values, quality
         if self._changes:
             rows = sorted({*rows, *self._changes})
         if not rows:
             return False
         now = clock()
         for row in rows:
-            self._look(row, reading_at(batch, self._columns[row]), now)
+            self._evaluate(row, reading_at(batch, self._columns[row]), now)
         return True
 
-    def _take_part(self, batch: Batch, columns: Sequence[int], clock: Callable[[], ClockReading]) -> bool:
+    def _process_partial(
+        self, batch: Batch, columns: Sequence[int], clock: Callable[[], ClockReading]
+    ) -> bool:
         """Process a batch that contains only some columns, in the batch's order."""
         rows = [
-            (row, slot) for row, column in enumerate(columns) if (slot := self._place.get(column)) is not None
+            (row, slot)
+            for row, column in enumerate(columns)
+            if (slot := self._slot_by_column.get(column)) is not None
         ]
         if not rows:
             return False
-        self._whole = self._values = None
+        self._last_scan = self._values = None
         now = clock()
-        evaluate = self._look_late if batch.cause is Cause.HISTORY else self._look
+        evaluate = self._evaluate_late if batch.cause is Cause.HISTORY else self._evaluate
         for row, slot in rows:
             evaluate(slot, reading_at(batch, row), now)
         return True
 
-    def _look_late(self, slot: int, reading: Reading, now: ClockReading) -> None:
+    def _evaluate_late(self, slot: int, reading: Reading, now: ClockReading) -> None:
         """Evaluate an event that is older than the current value.
 
         It can raise an alarm, but never clears one.
@@ -130,7 +134,7 @@ class LayoutAlarms:
         """Re-evaluate active rate alarms, so that they clear even if a value is reported only on change."""
         for slot, changes in self._changes.items():
             if any(alarm.state.is_active for alarm, _ in changes):
-                self._look(slot, changes[0][0].reading, now)
+                self._evaluate(slot, changes[0][0].reading, now)
 
     def _outside(self, values: Sequence[Any], before: Sequence[Any]) -> list[int]:
         """Return the indexes of the values that have changed and are outside their stable range."""
@@ -145,17 +149,17 @@ class LayoutAlarms:
         except TypeError:  # a value changed from number to string, or the reverse
             return list(range(len(values)))
 
-    def _look(self, slot: int, reading: Reading, now: ClockReading) -> None:
+    def _evaluate(self, slot: int, reading: Reading, now: ClockReading) -> None:
         """Evaluate every alarm of a point, and compute the range of values in which none of them changes."""
-        self.has_begun = True
+        self.has_evaluated = True
         value = reading.value
         if reading.quality & BAD or value is None or value != value:
             if not reading.quality & BAD:  # a missing value or NaN is bad, whatever its reported quality
                 reading = Reading(quality=BAD | INVALID, source_time_ns=reading.source_time_ns)
             for alarm in self._alarms[slot]:
-                self._register.doubt(alarm, reading, now)
+                self._register.mark_bad_value(alarm, reading, now)
             for _, change in self._changes.get(slot, ()):
-                change.forget()
+                change.reset()
             return
         low, high = -math.inf, math.inf
         stable: Range | None = None
@@ -164,21 +168,21 @@ class LayoutAlarms:
             check = alarm.spec.check
             if isinstance(check, Limit) and isinstance(value, int | float):
                 holds = check.holds(value, is_active=alarm.state.is_active)
-                self._register.judge(alarm, reading, now, holds=holds)
+                self._register.evaluate(alarm, reading, now, holds=holds)
                 is_active = alarm.state.is_active
-                alarm_range = check.calm(is_active=is_active, holds=is_active)
+                alarm_range = check.stable_range(is_active=is_active, holds=is_active)
                 low, high = max(low, alarm_range[0]), min(high, alarm_range[1])
             elif isinstance(check, State):
-                self._register.judge(alarm, reading, now, holds=check.holds(value))
+                self._register.evaluate(alarm, reading, now, holds=check.holds(value))
                 stable = (value, value)
-            is_pending = is_pending or alarm.turned_ns is not None
+            is_pending = is_pending or alarm.delay_started_ns is not None
         for alarm, change in self._changes.get(slot, ()):
             check = alarm.spec.check
             if isinstance(check, Rate) and isinstance(value, int | float):
                 moved = change.add(value, now.monotonic_ns)
-                self._register.judge(alarm, reading, now, holds=moved > check.limit)
+                self._register.evaluate(alarm, reading, now, holds=moved > check.limit)
         if is_pending:  # evaluate every value until the delay has expired
-            stable = _TEXTS if isinstance(value, str) else _NUMBERS
+            stable = _EMPTY_STRING_RANGE if isinstance(value, str) else _EMPTY_NUMBER_RANGE
         self._lows[slot], self._highs[slot] = stable or (low, high)
 
 

@@ -15,13 +15,13 @@ from gateway.api.ports import Ports
 from gateway.api.request import ErrorBody
 from gateway.api.topics import UplinkTopics
 from gateway.config.site import Site
-from gateway.config.topics import topic_of
+from gateway.config.topics import render_topic
 from gateway.core.decoding import DECODE_ERRORS
-from gateway.features.alarms.config import AlarmCommands, alarms_of
-from gateway.features.alarms.payloads import AlarmsDone, AlarmSource, request_of
+from gateway.features.alarms.config import AlarmCommands, alarms_section
+from gateway.features.alarms.payloads import AlarmsDone, AlarmSource, parse_request
 from gateway.pipeline.flow.uplink import CommandMessage
 
-AT_ONCE_MAX: Final = 100
+IN_FLIGHT_MAX: Final = 100
 ID_CHARACTERS_MAX: Final = 128
 
 
@@ -29,13 +29,15 @@ def topics(site: Site) -> Iterator[UplinkTopics]:
     """Yield the topics on which each uplink receives alarm commands."""
     names = {"gateway": site.name, "site": site.site}
     for uplink in site.uplinks:
-        commands = alarms_of(site).section.commands
-        if rules := {topic_of(rule.topic, names): rule for rule in commands if rule.uplink == uplink}:
+        commands = alarms_section(site).section.commands
+        if rules := {render_topic(rule.topic, names): rule for rule in commands if rule.uplink == uplink}:
             filters = {topic: rule.qos for topic, rule in rules.items()}
-            yield UplinkTopics(uplink=uplink, filters=filters, receiver=partial(AlarmMessages, rules, names))
+            yield UplinkTopics(
+                uplink=uplink, filters=filters, receiver=partial(AlarmCommandReceiver, rules, names)
+            )
 
 
-class AlarmMessages:
+class AlarmCommandReceiver:
     """Receives the alarm commands of one uplink.
 
     A message has the same keys as a request to `/v1/alarms`, and an `id` that the response repeats.
@@ -46,7 +48,7 @@ class AlarmMessages:
         self._rules: Final = rules
         self._names: Final = names
         self._ports: Final = ports
-        self._under_way = 0
+        self._in_flight = 0
 
     def __call__(self, message: CommandMessage) -> None:
         """Execute the command, then reply and acknowledge the message."""
@@ -56,34 +58,34 @@ class AlarmMessages:
             if rule.reply:
                 payload = {**msgspec.to_builtins(result), **({"id": identity} if identity else {})}
                 message.reply(
-                    topic_of(rule.reply, self._names).encode(), msgspec.json.encode(payload), rule.qos
+                    render_topic(rule.reply, self._names).encode(), msgspec.json.encode(payload), rule.qos
                 )
             message.acknowledge()
 
         try:
-            fields = _fields(message)
+            fields = _parse_fields(message)
             identity = str(fields.pop("id", ""))[:ID_CHARACTERS_MAX]
-            request = request_of(urlencode(fields, doseq=True), who=f"uplink:{message.uplink}")
+            request = parse_request(urlencode(fields, doseq=True), who=f"uplink:{message.uplink}")
             alarms = self._ports.service(AlarmSource, running_only=False)
             if alarms is None:
                 raise ValueError("this gateway has no alarms")
-            if self._under_way >= AT_ONCE_MAX:
+            if self._in_flight >= IN_FLIGHT_MAX:
                 raise ValueError(
-                    f"too many alarm commands in progress (limit {AT_ONCE_MAX}): try again later"
+                    f"too many alarm commands in progress (limit {IN_FLIGHT_MAX}): try again later"
                 )
         except ValueError as error:
             respond(ErrorBody(str(error)))
             return
-        self._under_way += 1
+        self._in_flight += 1
 
         def finish(result: AlarmsDone | ErrorBody) -> None:
-            self._under_way -= 1
+            self._in_flight -= 1
             respond(result)
 
         alarms.execute(request, done=finish, refused=lambda _code, why: finish(ErrorBody(why)))
 
 
-def _fields(message: CommandMessage) -> dict[str, Any]:
+def _parse_fields(message: CommandMessage) -> dict[str, Any]:
     """Parse a command's JSON payload. Raises `ValueError` with a message for the sender."""
     if message.skipped_bytes:
         raise ValueError(f"the command is too long: {message.skipped_bytes} bytes")

@@ -15,13 +15,13 @@ import msgspec
 from gateway.core.alarms import AlarmAction, AlarmState
 from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
-from gateway.features.alarms.actions import Request, changes, objection
+from gateway.features.alarms.actions import Request, rejection_reason, state_changes
 from gateway.features.alarms.alarm import Alarm, ClockReading
 from gateway.features.alarms.register import AlarmRegister
-from gateway.features.alarms.storage import AlarmLine, AlarmStorage, SavedAlarms
+from gateway.features.alarms.storage import AlarmAuditRecord, AlarmStorage, SavedAlarms
 from gateway.pipeline.translate.payload import rfc3339
 
-DID: Final = {
+AUDIT_VERBS: Final = {
     AlarmAction.ACKNOWLEDGE: "acknowledged",
     AlarmAction.CONFIRM: "confirmed",
     AlarmAction.COMMENT: "commented",
@@ -50,34 +50,34 @@ class OperatorActions:
         self._now: Final = now
         self._run_in_thread: Final = run_in_thread
         self._saved: Final = saved
-        self.turn: Final = asyncio.Lock()  # held while the alarms file is being written
+        self.write_lock: Final = asyncio.Lock()  # held while the alarms file is being written
         self.shelve_max_ns = 0
 
-    def objection(self, request: Request, alarm: Alarm) -> str:
+    def rejection_reason(self, request: Request, alarm: Alarm) -> str:
         """Return the reason for rejecting the request now, or an empty string if it is allowed."""
-        return objection(request, alarm.state, shelve_max_ns=self.shelve_max_ns)
+        return rejection_reason(request, alarm.state, shelve_max_ns=self.shelve_max_ns)
 
     async def execute(self, request: Request, names: Sequence[str]) -> Mapping[str, str]:
         """Apply the request to the named alarms, saving all accepted changes together.
 
         Return the rejection reason for each name, which is empty on success.
         """
-        async with self.turn:
+        async with self.write_lock:
             rejections: dict[str, str] = {}
             accepted: list[tuple[Alarm, AlarmState]] = []  # each with its state at validation
             for name in names:
                 alarm = self._register.find(name)
                 rejections[name] = (
-                    f"there is no alarm {name}" if alarm is None else self.objection(request, alarm)
+                    f"there is no alarm {name}" if alarm is None else self.rejection_reason(request, alarm)
                 )
                 if alarm is not None and not rejections[name]:
                     accepted.append((alarm, alarm.state))
             if not accepted:
                 return rejections
             now = self._now()
-            new = changes(request, now.wall_ns)
-            proposed = [self._register.proposed(alarm, now, **new) for alarm, _ in accepted]
-            lines = [_line(request, state, now) for state in proposed]
+            new = state_changes(request, now.wall_ns)
+            proposed = [self._register.propose_state(alarm, now, **new) for alarm, _ in accepted]
+            lines = [_audit_record(request, state, now) for state in proposed]
             try:
                 await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(proposed)))
             except StorageError as error:
@@ -98,19 +98,21 @@ class OperatorActions:
         if self._register.find(state.name) is not alarm:
             return f"alarm {state.name} no longer exists"
         seen = msgspec.structs.replace(request, sequence=before.sequence)
-        reason = self.objection(seen, alarm)
+        reason = self.rejection_reason(seen, alarm)
         if not reason:
-            self._register.accept(self._register.proposed(alarm, now, **changes(request, now.wall_ns)), now)
+            self._register.accept(
+                self._register.propose_state(alarm, now, **state_changes(request, now.wall_ns)), now
+            )
         return reason
 
 
-def _line(request: Request, state: AlarmState, now: ClockReading) -> AlarmLine:
+def _audit_record(request: Request, state: AlarmState, now: ClockReading) -> AlarmAuditRecord:
     until_ns = state.shelved_until_ns if request.action is AlarmAction.SHELVE else None
-    return AlarmLine(
+    return AlarmAuditRecord(
         time=rfc3339(now.wall_ns) or str(now.wall_ns),
         by=request.by,
         alarm=state.name,
-        did=DID[request.action],
+        did=AUDIT_VERBS[request.action],
         comment=request.comment,
         until="" if until_ns is None else rfc3339(until_ns) or "",
     )

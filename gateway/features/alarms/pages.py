@@ -6,7 +6,7 @@ import datetime
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.core.alarms import SILENCED
 
@@ -100,7 +100,7 @@ def _alarm_sentences(counts: Mapping[str, Any]) -> Iterator[str]:
 async def _show_alarms_of_tag(request: PageRequest) -> dict[str, Any]:
     try:
         alarms = (await request.read("/alarms"))["alarms"]
-    except Refused:  # the site has no alarms
+    except ApiError:  # the site has no alarms
         alarms = []
     device, tag = (request.request.path_params[name] for name in ("device", "tag"))
     return {"alarms": [alarm for alarm in alarms if (alarm["device"], alarm.get("tag")) == (device, tag)]}

@@ -8,13 +8,13 @@ from typing import Final, Protocol, runtime_checkable
 import msgspec
 
 from gateway.api.query import (
-    duration_of,
+    audit_name,
     parameters,
-    printable_of,
-    signed_by,
+    parse_duration_parameter,
+    printable_parameter,
 )
 from gateway.core.alarms import SILENCED, AlarmAction, AlarmPriority, AlarmState, AlarmValue
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.quality import describe
 
 PATH: Final = "/v1/alarms"
@@ -78,7 +78,7 @@ class AlarmList(msgspec.Struct, frozen=True, kw_only=True):
     alarms: tuple[AlarmView, ...]
     flood: bool = False  # an alarm flood is in progress: too many alarms were raised within ten minutes
 
-    def parts(self) -> tuple[list[AlarmView], list[AlarmView]]:
+    def split_silenced(self) -> tuple[list[AlarmView], list[AlarmView]]:
         """Split the list into the alarms that are not silenced and those that operators have silenced."""
         silenced = [alarm for alarm in self.alarms if alarm.state in SILENCED]
         return [alarm for alarm in self.alarms if alarm.state not in SILENCED], silenced
@@ -101,7 +101,7 @@ class AlarmCounts(msgspec.Struct, frozen=True, kw_only=True):
     out_of_service: int = 0
     flood: bool = False
 
-    def said(self) -> str:
+    def summary_text(self) -> str:
         """Format the counts, such as `3 active, 2 unacknowledged, 1 urgent`. Return "" if these are all 0."""
         counts = (self.active, "active"), (self.unacknowledged, "unacknowledged"), (self.urgent, "urgent")
         return ", ".join(f"{count} {label}" for count, label in counts if count)
@@ -141,7 +141,7 @@ class AlarmRequest(msgspec.Struct, frozen=True, kw_only=True):
 class AlarmSource(Protocol):
     """The interface for listing alarms and acting on them."""
 
-    def listed(self) -> AlarmList:
+    def list_page(self) -> AlarmList:
         """Return the current alarm list."""
         ...
 
@@ -156,7 +156,7 @@ class AlarmSource(Protocol):
         ...
 
 
-def state_of(state: AlarmState) -> str:
+def state_name(state: AlarmState) -> str:
     """Return the name of an alarm's state, such as `active` or `shelved`."""
     if state.is_out_of_service:
         return "out-of-service"
@@ -173,7 +173,7 @@ def alarm_view(state: AlarmState) -> AlarmView:
     """Convert an alarm's state to its API representation."""
     return AlarmView(
         name=state.name,
-        state=state_of(state),
+        state=state_name(state),
         priority=AlarmPriority(state.priority).name.lower(),
         device=state.device,
         tag=state.source.partition("/")[2],
@@ -203,7 +203,7 @@ def _time(time_ns: int | None) -> str:
     return "" if time_ns is None else rfc3339(time_ns)
 
 
-def request_of(query: str, *, who: str) -> AlarmRequest:
+def parse_request(query: str, *, who: str) -> AlarmRequest:
     """Parse a query string into a request from user `who`.
 
     Raises `ValueError` with a message for the user.
@@ -218,16 +218,16 @@ def request_of(query: str, *, who: str) -> AlarmRequest:
         raise ValueError("name: found none, expected an alarm name such as tank/level:high")
     if ("for" in fields) != (action == "shelve"):
         raise ValueError("for: required with do=shelve (such as for=8h), and not allowed with other actions")
-    reason = printable_of(fields, "why")
+    reason = printable_parameter(fields, "why")
     if action == "shelve" and not reason:
         raise ValueError("why: found none, expected a reason for shelving the alarm")
-    claimed = printable_of(fields, "by")
+    claimed = printable_parameter(fields, "by")
     return AlarmRequest(
         action=AlarmAction(action),
         names=names,
-        by=signed_by(who, claimed),
+        by=audit_name(who, claimed),
         why=reason,
-        for_ns=duration_of("for", fields["for"][0]) if "for" in fields else 0,
+        for_ns=parse_duration_parameter("for", fields["for"][0]) if "for" in fields else 0,
         sequence=_sequence(fields["sequence"][0]) if "sequence" in fields else None,
     )
 

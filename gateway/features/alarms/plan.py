@@ -7,20 +7,20 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.alarms import AlarmCondition, DeviceAlarm, TagAlarm, deadband_of
-from gateway.config.device_tags import tags_with
+from gateway.config.alarms import AlarmCondition, DeviceAlarm, TagAlarm, absolute_deadband
+from gateway.config.device_tags import filter_tags
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.config.tag import has_alarm
 from gateway.config.values import duration_text
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue
-from gateway.core.figures import exact
+from gateway.core.formatting import exact
 from gateway.core.point import Layout, Point, ValueType
-from gateway.features.alarms.alarm import AlarmSpec, Limit, Rate, Silence, State
-from gateway.features.alarms.config import alarms_of
-from gateway.features.alarms.silence import Source
+from gateway.features.alarms.alarm import AlarmSpec, Limit, NoData, Rate, State
+from gateway.features.alarms.config import alarms_section
+from gateway.features.alarms.no_data import Source
 from gateway.pipeline.flow.image import stale_after_ns
 
-_SAYS_NOTHING: Final = AlarmCondition.model_validate({})
+_NO_OVERRIDES: Final = AlarmCondition.model_validate({})
 
 
 class PlannedLayout(msgspec.Struct, frozen=True):
@@ -31,7 +31,7 @@ class PlannedLayout(msgspec.Struct, frozen=True):
     specs: tuple[tuple[AlarmSpec, ...], ...]
 
 
-class PlannedSilence(msgspec.Struct, frozen=True):
+class PlannedNoData(msgspec.Struct, frozen=True):
     """A no-data alarm for a device or tag, and the sources whose values show that it is alive."""
 
     spec: AlarmSpec
@@ -45,7 +45,7 @@ class AlarmPlan(msgspec.Struct, frozen=True, kw_only=True):
     flood: int  # a flood is more new alarms than this in ten minutes; 0 disables detection
     shelve_max_ns: int
     layouts: tuple[PlannedLayout, ...]
-    silences: tuple[PlannedSilence, ...]
+    silences: tuple[PlannedNoData, ...]
     fault_devices: frozenset[str]  # sources that report their own faults
     events: Layout | None  # journal layout for published alarm changes; None if none are published
 
@@ -82,17 +82,17 @@ def compile_alarms(
         if layout.device in layouts_by_device:
             layouts_by_device[layout.device].append(layout)
     planned: list[PlannedLayout] = []
-    silences: list[PlannedSilence] = []
+    silences: list[PlannedNoData] = []
     for name, device in watched.items():
-        sources = [Source(layout, None, _old_after_ns(site, layout)) for layout in layouts_by_device[name]]
+        sources = [Source(layout, None, _stale_after_ns(site, layout)) for layout in layouts_by_device[name]]
         if device.model.alarm is not None and sources:
-            silences.append(PlannedSilence(_silence(name, "", device.model.alarm), tuple(sources)))
+            silences.append(PlannedNoData(_no_data_spec(name, "", device.model.alarm), tuple(sources)))
         for source in sources:
-            columns, specs = _of_layout(device, source.layout)
+            columns, specs = _layout_specs(device, source.layout)
             if columns:
                 planned.append(PlannedLayout(source.layout, columns, specs))
-            silences.extend(_silent_tags(device, source))
-    section = alarms_of(site).section
+            silences.extend(_no_data_alarms_of_tags(device, source))
+    section = alarms_section(site).section
     return AlarmPlan(
         gateway=site.name,
         flood=section.flood,
@@ -104,39 +104,39 @@ def compile_alarms(
     )
 
 
-def _old_after_ns(site: Site, layout: Layout) -> int | None:
+def _stale_after_ns(site: Site, layout: Layout) -> int | None:
     scan = site.scans.get(layout.scan)
     return None if scan is None else stale_after_ns(scan.every_ns)
 
 
-def _of_layout(
+def _layout_specs(
     device: DeviceSpec, layout: Layout
 ) -> tuple[tuple[int, ...], tuple[tuple[AlarmSpec, ...], ...]]:
     column_specs: list[tuple[int, tuple[AlarmSpec, ...]]] = []
-    alarmed = tags_with(device.tags, has_alarm)
+    alarmed = filter_tags(device.tags, has_alarm)
     for name, column in layout.index.items():
         tag = alarmed.get(name)
         if tag is not None and tag.model.alarm is not None:
-            specs = tuple(_of_tag(tag, tag.model.alarm))
+            specs = tuple(_tag_specs(tag, tag.model.alarm))
             if specs:
                 column_specs.append((column, specs))
     return tuple([column for column, _ in column_specs]), tuple([specs for _, specs in column_specs])
 
 
-def _silent_tags(device: DeviceSpec, source: Source) -> Iterator[PlannedSilence]:
-    alarmed = tags_with(device.tags, has_alarm)
+def _no_data_alarms_of_tags(device: DeviceSpec, source: Source) -> Iterator[PlannedNoData]:
+    alarmed = filter_tags(device.tags, has_alarm)
     for name, column in source.layout.index.items():
         tag = alarmed.get(name)
         alarm = None if tag is None else tag.model.alarm
         if tag is not None and alarm is not None and alarm.silent_ns is not None:
             tag_source = Source(source.layout, column, source.old_after_ns)
-            yield PlannedSilence(_silence(tag.point.name, tag.model.description, alarm), (tag_source,))
+            yield PlannedNoData(_no_data_spec(tag.point.name, tag.model.description, alarm), (tag_source,))
 
 
-def _of_tag(tag: TagSpec, alarm: TagAlarm) -> Iterator[AlarmSpec]:
+def _tag_specs(tag: TagSpec, alarm: TagAlarm) -> Iterator[AlarmSpec]:
     """Yield the limit, rate and state alarms of a tag. The no-data alarm is planned separately."""
     point, about = tag.point, tag.model.description or tag.point.name
-    size, unit = deadband_of(alarm.deadband, tag.model.range), point.unit
+    size, unit = absolute_deadband(alarm.deadband, tag.model.range), point.unit
     for condition, threshold in alarm.limits():
         is_above = condition.startswith("high")
         check = Limit(
@@ -155,7 +155,7 @@ def _of_tag(tag: TagSpec, alarm: TagAlarm) -> Iterator[AlarmSpec]:
         state = _state(tag, alarm.when)
         # a description such as "Door open" needs no suffix
         is_self_explanatory = alarm.when == (True,) and tag.model.description
-        description = "" if is_self_explanatory else f" is {' or '.join(map(_word, alarm.when))}"
+        description = "" if is_self_explanatory else f" is {' or '.join(map(_format_value, alarm.when))}"
         yield _spec(point, "state", alarm, None, state, f"{about}{description}")
 
 
@@ -171,7 +171,7 @@ def _spec(
 
     `override` holds the condition's overrides, and `default_text` is the default text.
     """
-    override = override or _SAYS_NOTHING
+    override = override or _NO_OVERRIDES
     return AlarmSpec(
         source=point.name,
         condition=condition,
@@ -186,13 +186,13 @@ def _spec(
     )
 
 
-def _silence(source: str, about: str, alarm: DeviceAlarm | TagAlarm) -> AlarmSpec:
+def _no_data_spec(source: str, about: str, alarm: DeviceAlarm | TagAlarm) -> AlarmSpec:
     assert alarm.silent_ns is not None
     device = source.partition("/")[0]
     return AlarmSpec(
         source=source,
         condition=SILENT,
-        check=Silence(after_ns=alarm.silent_ns),
+        check=NoData(after_ns=alarm.silent_ns),
         priority=AlarmPriority[alarm.priority.upper()],
         text=alarm.text or f"{about or source}: no value for {duration_text(alarm.silent_ns)}",
         group=f"{device}/{alarm.group}" if alarm.group else "",
@@ -217,5 +217,5 @@ def _state(tag: TagSpec, when_values: Iterable[AlarmValue]) -> State:
     return State(values=tuple(values), bits=bits)
 
 
-def _word(value: AlarmValue) -> str:
+def _format_value(value: AlarmValue) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -13,22 +13,22 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.alarms import GONE, AlarmPriority, AlarmState
+from gateway.core.alarms import REMOVED_COMMENT, AlarmPriority, AlarmState
 from gateway.core.quality import BAD
 from gateway.features.alarms.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.features.alarms.flood import FloodCounter
 
 UNSHELVED: Final[dict[str, Any]] = {"shelved_until_ns": None, "is_shelved_once": False}
-Told = Callable[[AlarmState, AlarmState], None]
+ChangeCallback = Callable[[AlarmState, AlarmState], None]
 """A callback that receives an alarm's new state and its previous state."""
 
 
 class AlarmRegister:
     """All alarms, keyed by name. `told` is called on every change."""
 
-    def __init__(self, on_change: Told, *, first: int = 1) -> None:
+    def __init__(self, on_change: ChangeCallback, *, first: int = 1) -> None:
         """`first` is the sequence number of the next change."""
-        self._told: Final = on_change
+        self._on_change: Final = on_change
         self.last = first - 1  # sequence number of the last change
         self._alarms: dict[str, Alarm] = {}
         self._listed: Final[dict[str, Alarm]] = {}
@@ -50,7 +50,7 @@ class AlarmRegister:
         """Return all alarms, including those in the normal state."""
         return self._alarms.values()
 
-    def listed(self) -> Collection[Alarm]:
+    def list_alarms(self) -> Collection[Alarm]:
         """Return the alarms that appear in the alarm list, unsorted."""
         return self._listed.values()
 
@@ -70,7 +70,7 @@ class AlarmRegister:
             if alarm is None:
                 alarm = Alarm(spec, states.get(spec.name))
                 alarm.wait_for_value()
-            alarm.describe(spec)
+            alarm.set_spec(spec)
             self._alarms[spec.name] = alarm
             if alarm.is_listed:
                 self._list(alarm, now)
@@ -96,64 +96,66 @@ class AlarmRegister:
     def remove(self, alarm: Alarm, now: ClockReading) -> None:
         """Remove an alarm. If it was listed, subscribers receive a final state."""
         self._alarms.pop(alarm.spec.name, None)
-        alarm.turned_ns = None
+        alarm.delay_started_ns = None
         if alarm.is_listed:
             state = AlarmState(
                 source=alarm.spec.source,
                 condition=alarm.spec.condition,
                 priority=alarm.spec.priority,
                 text=alarm.spec.text,
-                comment=GONE,
+                comment=REMOVED_COMMENT,
                 changed_ns=now.wall_ns,
-                sequence=self._number(),
+                sequence=self._next_sequence(),
             )
             self._set(alarm, state, now)
 
     # Process values
 
-    def judge(self, alarm: Alarm, reading: Reading, now: ClockReading, *, holds: bool) -> None:
+    def evaluate(self, alarm: Alarm, reading: Reading, now: ClockReading, *, holds: bool) -> None:
         """Update an alarm from a usable value. `holds` is whether its condition is met."""
         alarm.reading = reading
         is_active = alarm.state.is_active
         if holds is is_active:
-            alarm.turned_ns = None
+            alarm.delay_started_ns = None
         else:
             delay_ns = alarm.spec.off_delay_ns if is_active else alarm.spec.on_delay_ns
-            if alarm.turned_ns is None:
-                alarm.turned_ns = now.monotonic_ns
+            if alarm.delay_started_ns is None:
+                alarm.delay_started_ns = now.monotonic_ns
             elif alarm.bad_since_ns is not None:
                 # A short gap only pauses the delay. Otherwise an unreliable link could suppress the alarm.
                 gap_ns = now.monotonic_ns - alarm.bad_since_ns
-                alarm.turned_ns = now.monotonic_ns if gap_ns >= delay_ns else alarm.turned_ns + gap_ns
+                alarm.delay_started_ns = (
+                    now.monotonic_ns if gap_ns >= delay_ns else alarm.delay_started_ns + gap_ns
+                )
             alarm.bad_since_ns = None
-            if now.monotonic_ns - alarm.turned_ns >= delay_ns:
-                self._turn(alarm, now)
+            if now.monotonic_ns - alarm.delay_started_ns >= delay_ns:
+                self._toggle(alarm, now)
                 return
-            self._look_again(alarm, alarm.turned_ns + delay_ns)
+            self._schedule(alarm, alarm.delay_started_ns + delay_ns)
         if alarm.state.quality & BAD and alarm.is_listed:
-            self._put(alarm, now, quality=reading.quality)
+            self._update(alarm, now, quality=reading.quality)
 
     def raise_late(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
         """Raise an inactive alarm for an older event. The caller then evaluates the current value."""
         if not alarm.state.is_active:
             current, alarm.reading = alarm.reading, reading
-            self._turn(alarm, now)
+            self._toggle(alarm, now)
             alarm.reading = current
 
-    def doubt(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
+    def mark_bad_value(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
         """Record a bad value, for which the condition is unknown.
 
         The alarm keeps its state but shows the quality.
         """
         alarm.reading = reading
-        if alarm.turned_ns is not None and alarm.bad_since_ns is None:
+        if alarm.delay_started_ns is not None and alarm.bad_since_ns is None:
             alarm.bad_since_ns = now.monotonic_ns
         if alarm.is_listed and not alarm.state.quality & BAD:
-            self._put(alarm, now, quality=reading.quality)
+            self._update(alarm, now, quality=reading.quality)
 
-    def _turn(self, alarm: Alarm, now: ClockReading) -> None:
+    def _toggle(self, alarm: Alarm, now: ClockReading) -> None:
         """Raise the alarm if it is inactive, or clear it if it is active."""
-        alarm.turned_ns = None
+        alarm.delay_started_ns = None
         state, reading = alarm.state, alarm.reading
         facts: dict[str, Any] = {
             "value": reading.value,
@@ -163,30 +165,30 @@ class AlarmRegister:
         if state.is_active:
             if state.is_shelved_once:
                 facts |= UNSHELVED
-            self._put(
+            self._update(
                 alarm, now, is_active=False, is_latched=alarm.spec.latch, onset_value=state.value, **facts
             )
             return
-        if not state.is_silenced_by_people and alarm is not self._flood_alarm:
+        if not state.is_silenced_by_operator and alarm is not self._flood_alarm:
             self.flood.add(now.monotonic_ns)
             facts |= {"comment": "", "changed_by": ""}
-        state = self.proposed(
+        state = self.propose_state(
             alarm,
             now,
             is_active=True,
             is_latched=False,
             is_acknowledged=False,
             is_confirmed=False,
-            is_first_out=self._is_first(alarm, now),
+            is_first_out=self._is_first_out(alarm, now),
             is_suppressed=self.flood.is_flood and alarm.spec.priority < AlarmPriority.URGENT,
             onset_ns=now.wall_ns,
             onset_value=None,
             **facts,
         )
         self._set(alarm, msgspec.structs.replace(state, onset_sequence=state.sequence), now)
-        self._look_at_flood(now)
+        self._update_flood_alarm(now)
 
-    def _is_first(self, alarm: Alarm, now: ClockReading) -> bool:
+    def _is_first_out(self, alarm: Alarm, now: ClockReading) -> bool:
         """Return whether the alarm is first out: no earlier alarm of its group is still unacknowledged.
 
         Alarms that are raised by the same scan tie.
@@ -195,14 +197,14 @@ class AlarmRegister:
         return bool(group) and not any(
             not other.state.is_acknowledged and other.state.onset_ns != now.wall_ns
             for other in self._groups.get(group, ())
-            if other is not alarm and not other.state.is_silenced_by_people
+            if other is not alarm and not other.state.is_silenced_by_operator
         )
 
-    def _look_at_flood(self, now: ClockReading) -> None:
+    def _update_flood_alarm(self, now: ClockReading) -> None:
         alarm = self._flood_alarm
         if alarm is not None and self.flood.is_flood is not alarm.state.is_active:
             alarm.reading = Reading(value=self.flood.count)
-            self._turn(alarm, now)
+            self._toggle(alarm, now)
 
     # Timers
 
@@ -210,7 +212,7 @@ class AlarmRegister:
         """Return the monotonic time at which `due` must next be called, or None."""
         return self._due[0][0] if self._due else None
 
-    def _look_again(self, alarm: Alarm, due_ns: int) -> None:
+    def _schedule(self, alarm: Alarm, due_ns: int) -> None:
         if alarm.due_ns is None or due_ns < alarm.due_ns:
             alarm.due_ns = due_ns
             heapq.heappush(self._due, (due_ns, next(self._pushes), alarm))
@@ -225,13 +227,13 @@ class AlarmRegister:
             if alarm.due_ns != due_ns:
                 continue  # stale entry: the alarm was rescheduled to an earlier time
             alarm.due_ns = None
-            if alarm.turned_ns is None or alarm.reading.quality & BAD:
+            if alarm.delay_started_ns is None or alarm.reading.quality & BAD:
                 continue
             delay_ns = alarm.spec.off_delay_ns if alarm.state.is_active else alarm.spec.on_delay_ns
-            if now.monotonic_ns - alarm.turned_ns >= delay_ns:
-                self._turn(alarm, now)
+            if now.monotonic_ns - alarm.delay_started_ns >= delay_ns:
+                self._toggle(alarm, now)
             else:
-                self._look_again(alarm, alarm.turned_ns + delay_ns)
+                self._schedule(alarm, alarm.delay_started_ns + delay_ns)
 
     def each_second(self, now: ClockReading) -> None:
         """Expire shelving and floods.
@@ -242,9 +244,9 @@ class AlarmRegister:
             if (alarm := self._alarms.get(name)) is None:
                 continue
             if until_ns <= now.monotonic_ns or (alarm.state.shelved_until_ns or 0) <= now.wall_ns:
-                self._put(alarm, now, **UNSHELVED)
-        self.flood.look(now.monotonic_ns)
-        self._look_at_flood(now)
+                self._update(alarm, now, **UNSHELVED)
+        self.flood.update(now.monotonic_ns)
+        self._update_flood_alarm(now)
 
     # Operator actions
 
@@ -253,20 +255,20 @@ class AlarmRegister:
         alarm = self._alarms[state.name]
         self._set(alarm, state, now)
 
-    def proposed(self, alarm: Alarm, now: ClockReading, **changes: Any) -> AlarmState:
+    def propose_state(self, alarm: Alarm, now: ClockReading, **changes: Any) -> AlarmState:
         """Return the alarm's next state with these changes, without applying it."""
         return msgspec.structs.replace(
-            alarm.state, **changes, changed_ns=now.wall_ns, sequence=self._number()
+            alarm.state, **changes, changed_ns=now.wall_ns, sequence=self._next_sequence()
         )
 
     # Internals
 
-    def _number(self) -> int:
+    def _next_sequence(self) -> int:
         self.last += 1
         return self.last
 
-    def _put(self, alarm: Alarm, now: ClockReading, **changes: Any) -> None:
-        self._set(alarm, self.proposed(alarm, now, **changes), now)
+    def _update(self, alarm: Alarm, now: ClockReading, **changes: Any) -> None:
+        self._set(alarm, self.propose_state(alarm, now, **changes), now)
 
     def _set(self, alarm: Alarm, state: AlarmState, now: ClockReading) -> None:
         before, alarm.state = alarm.state, state
@@ -277,7 +279,7 @@ class AlarmRegister:
         else:
             self._listed.pop(alarm.spec.name, None)
             self._shelved.pop(alarm.spec.name, None)
-        self._told(state, before)
+        self._on_change(state, before)
 
     def _list(self, alarm: Alarm, now: ClockReading) -> None:
         name, until_ns = alarm.spec.name, alarm.state.shelved_until_ns
@@ -289,7 +291,7 @@ class AlarmRegister:
             wait_ns = until_ns - max(now.wall_ns, alarm.state.changed_ns)
             self._shelved[name] = now.monotonic_ns + min(wait_ns, self.shelve_max_ns or wait_ns)
 
-    def saved(self, proposed: Iterable[AlarmState] = ()) -> Iterator[AlarmState]:
+    def persistent_states(self, proposed: Iterable[AlarmState] = ()) -> Iterator[AlarmState]:
         """Yield the states that must survive a restart, with the `proposed` states replacing the current
         ones.
         """

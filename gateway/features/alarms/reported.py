@@ -29,7 +29,7 @@ class ReportedFaults:
     def __init__(self, register: AlarmRegister) -> None:
         self._register: Final = register
         self._sets: dict[tuple[str, str], dict[str, Alarm]] = {}  # (device, part) → alarms by fault code
-        self.refused = 0  # faults dropped because the limit was reached
+        self.dropped = 0  # faults dropped because the limit was reached
         self._count = 0
 
     def __len__(self) -> int:
@@ -41,21 +41,21 @@ class ReportedFaults:
         codes = {fault.code: fault for fault in faults}
         for code, alarm in list(by_code.items()):
             if code not in codes:
-                self._register.judge(alarm, Reading(), now, holds=False)
-                self._forget_normal(by_code, code, now)
+                self._register.evaluate(alarm, Reading(), now, holds=False)
+                self._remove_if_normal(by_code, code, now)
         for code, fault in codes.items():
             spec = _spec(device, part, fault)
             fault_alarm = by_code.get(code)
             if fault_alarm is None:
                 if self._count >= FAULTS_MAX:
-                    self.refused += 1
+                    self.dropped += 1
                     continue
                 fault_alarm = by_code[code] = self._register.add(spec)
                 self._count += 1
             elif fault_alarm.spec != spec:
-                fault_alarm.describe(spec)
+                fault_alarm.set_spec(spec)
             reading = Reading(value=fault.value, source_time_ns=fault.source_time_ns)
-            self._register.judge(fault_alarm, reading, now, holds=True)
+            self._register.evaluate(fault_alarm, reading, now, holds=True)
 
     def active(self, device: str, part: str) -> list[Fault]:
         """Return the active faults of one part of a device. See `ActiveFaults.active_faults`."""
@@ -69,15 +69,15 @@ class ReportedFaults:
         """Mark a device's alarms as bad because communication is lost. See `ReportedAlarms.lost`."""
         for (name, _part), by_code in self._sets.items():
             for alarm in by_code.values() if name == device else ():
-                self._register.doubt(alarm, Reading(quality=BAD | COMM_LOST), now)
+                self._register.mark_bad_value(alarm, Reading(quality=BAD | COMM_LOST), now)
 
-    def forget_normal(self, now: ClockReading) -> None:
+    def remove_normal(self, now: ClockReading) -> None:
         """Remove the alarms that have cleared and been acknowledged."""
         for by_code in self._sets.values():
             for code in list(by_code):
-                self._forget_normal(by_code, code, now)
+                self._remove_if_normal(by_code, code, now)
 
-    def _forget_normal(self, by_code: dict[str, Alarm], code: str, now: ClockReading) -> None:
+    def _remove_if_normal(self, by_code: dict[str, Alarm], code: str, now: ClockReading) -> None:
         if not by_code[code].is_listed:
             self._register.remove(by_code.pop(code), now)
             self._count -= 1
@@ -93,7 +93,7 @@ class ReportedFaults:
         for by_code in self._sets.values():
             yield from (alarm.spec for alarm in by_code.values())
 
-    def saved(self) -> tuple[SavedFault, ...]:
+    def to_saved(self) -> tuple[SavedFault, ...]:
         """Return the data that `restore` needs in addition to the alarm states."""
         return tuple(
             [

@@ -11,7 +11,7 @@ from gateway.config.faults import locate
 from gateway.config.reading import Reading
 from gateway.config.site import UplinkSpec
 from gateway.config.site_section import EventRule
-from gateway.config.topics import Use, topic_of
+from gateway.config.topics import TopicUse, render_topic
 from gateway.config.tree import FilePosition, Node, walk
 from gateway.core.alarms import EVENTS
 from gateway.core.point import Point, Priority, ValueType
@@ -86,7 +86,7 @@ def _check_commands(reading: Reading, model: AlarmCommands, node: Node) -> None:
     for key, purpose, text in (("topic", "commands", model.topic), ("reply", "reply", model.reply)):
         position = locate(node, (key,), node.place)
         if text and topics.check_fixed(text, position) and uplink is not None:
-            topics.claim(uplink, topic_of(text, topics.names), Use(position, purpose, "alarms"))
+            topics.claim(uplink, render_topic(text, topics.names), TopicUse(position, purpose, "alarms"))
             if key == "topic":
                 topics.count_subscription(uplink, text, position)
 
@@ -105,10 +105,10 @@ def _uplink_with_topics(reading: Reading, node: Node, name: str) -> UplinkSpec |
 
 def _claim_topics(reading: Reading, uplink: UplinkSpec, model: AlarmPublish, position: FilePosition) -> None:
     """Claim a rule's topics. Alarms may share one, because each message names its alarm."""
-    topics, use = reading.host.topics, Use(position, "alarms", "alarms")
+    topics, use = reading.host.topics, TopicUse(position, "alarms", "alarms")
     for device, tags in reading.host.selection.matching(model.match):
         for tag in tags:
             alarm = device.tags[tag].model.alarm
             for condition, priority in () if alarm is None else alarm.conditions():
                 names = {"device": device.name, "tag": tag, "condition": condition, "priority": priority}
-                topics.claim(uplink, topic_of(model.topic, {**topics.names, **names}), use)
+                topics.claim(uplink, render_topic(model.topic, {**topics.names, **names}), use)

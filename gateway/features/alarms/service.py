@@ -27,14 +27,14 @@ from gateway.features.alarms.alarm import ClockReading
 from gateway.features.alarms.events import AlarmEvents
 from gateway.features.alarms.history import AlarmChange, AlarmHistory
 from gateway.features.alarms.layout_alarms import LayoutAlarms
+from gateway.features.alarms.no_data import LayoutState, NoDataWatch
 from gateway.features.alarms.operator_actions import OperatorActions
 from gateway.features.alarms.payloads import AlarmList, AlarmRequest, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan, PlannedLayout
 from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
-from gateway.features.alarms.silence import LayoutState, SilenceWatch
 from gateway.features.alarms.storage import AlarmStorage, SavedAlarms
-from gateway.features.alarms.views import AlarmPages
+from gateway.features.alarms.views import AlarmViews
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.service import FlowService, Subscription
 
@@ -71,21 +71,23 @@ class AlarmService(FlowService[AlarmPlan]):
         self._launch: Final = launch
         self._storage: Final = AlarmStorage(filesystem, state)
         self._history: Final = AlarmHistory(filesystem, state)
-        self._damage = ""
-        self._before: SavedAlarms | None = self._read()
+        self._storage_error = ""
+        self._saved_state: SavedAlarms | None = self._read()
         # above any sequence number already published
-        first = max(self._before.sequence + 1, clock.wall_ns() // 1_000_000)
-        self._register: Final = AlarmRegister(self._changed, first=first)
+        first = max(self._saved_state.sequence + 1, clock.wall_ns() // 1_000_000)
+        self._register: Final = AlarmRegister(self._on_change, first=first)
         self._reported: Final = ReportedFaults(self._register)
-        self._events: Final = AlarmEvents(note=hub.note, is_blocked=hub.is_blocked, clock=clock)
+        self._events: Final = AlarmEvents(note=hub.put_server_event, is_blocked=hub.is_blocked, clock=clock)
         self._requests: Final = OperatorActions(
             self._register, self._storage, now=self._now, run_in_thread=run_in_thread, saved=self._to_save
         )
-        self._pages: Final = AlarmPages(self._register, self._requests, launch=launch, done=self._settle)
+        self._pages: Final = AlarmViews(
+            self._register, self._requests, launch=launch, done=self._after_change
+        )
         self._layouts: dict[Layout, tuple[PlannedLayout, LayoutAlarms]] = {}
-        self._silences: list[SilenceWatch] = []
-        self._told: list[Callable[[AlarmState], None]] = []
-        self._followed: set[Layout] = set()
+        self._no_data_watches: list[NoDataWatch] = []
+        self._listeners: list[Callable[[AlarmState], None]] = []
+        self._watched_layouts: set[Layout] = set()
         self._loop: Final = asyncio.get_running_loop()
         self._timer: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_deadline)
         self._fault_sources: Collection[str] = ()
@@ -97,7 +99,9 @@ class AlarmService(FlowService[AlarmPlan]):
         try:
             return self._storage.read()
         except StorageError as error:
-            self._damage = f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost"
+            self._storage_error = (
+                f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost"
+            )
             _log.error(
                 "cannot load the alarm list: starting with an empty list", extra={"reason": str(error)}
             )
@@ -108,7 +112,7 @@ class AlarmService(FlowService[AlarmPlan]):
     def connect(self, section: AlarmPlan) -> Iterable[Subscription]:
         """Replace the configured alarms with those of the plan. Implements `FlowService.connect`."""
         now = self._now()
-        saved, self._before = self._before, None
+        saved, self._saved_state = self._saved_state, None
         if saved is not None:
             self._reported.restore(saved.faults, saved.alarms)
         self._events.layout = section.events
@@ -127,56 +131,58 @@ class AlarmService(FlowService[AlarmPlan]):
             before = previous.get(planned.layout)
             is_same = before is not None and before[0] == planned
             self._layouts[planned.layout] = (
-                before if is_same and before is not None else (planned, self._watched(planned))
+                before if is_same and before is not None else (planned, self._create_layout_alarms(planned))
             )
-        watches = {watch.alarm: watch for watch in self._silences}
-        self._silences = []
+        watches = {watch.alarm: watch for watch in self._no_data_watches}
+        self._no_data_watches = []
         for no_data in section.silences:
             alarm = self._register.get(no_data.spec.name)
             watch = watches.get(alarm)
             is_same = watch is not None and watch.sources == no_data.sources
-            self._silences.append(
-                watch if is_same and watch is not None else SilenceWatch(alarm, no_data.sources, now)
+            self._no_data_watches.append(
+                watch if is_same and watch is not None else NoDataWatch(alarm, no_data.sources, now)
             )
         return ()  # it watches whole batches, which is cheaper than a subscription per layout
 
-    def _watched(self, planned: PlannedLayout) -> LayoutAlarms:
+    def _create_layout_alarms(self, planned: PlannedLayout) -> LayoutAlarms:
         alarms = [[self._register.get(spec.name) for spec in column_specs] for column_specs in planned.specs]
         return LayoutAlarms(self._register, planned.columns, alarms)
 
     async def start(self, section: AlarmPlan) -> None:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating values."""
-        self._look_at_values()
+        self._watch_values()
 
     async def reload(self, section: AlarmPlan) -> bool:  # noqa: ARG002 - `connect` has applied it
         """Start evaluating the values of the new plan's layouts."""
-        self._look_at_values()
+        self._watch_values()
         return True
 
-    def _look_at_values(self) -> None:
+    def _watch_values(self) -> None:
         """Watch the batches of each planned layout, and evaluate the current values, which may not be sent
         again.
         """
         image = self._hub.image
-        for layout in self._followed - self._layouts.keys():
+        for layout in self._watched_layouts - self._layouts.keys():
             if image.has(layout):
                 snapshot = image.snapshot(layout)
-                snapshot.watchers = tuple([watcher for watcher in snapshot.watchers if watcher != self._take])
-        self._followed = set(self._layouts)
+                snapshot.watchers = tuple(
+                    [watcher for watcher in snapshot.watchers if watcher != self._on_batch]
+                )
+        self._watched_layouts = set(self._layouts)
         for layout, (plan, alarms) in self._layouts.items():
             snapshot = image.snapshot(layout)
-            if self._take not in snapshot.watchers:
-                snapshot.watchers = (*snapshot.watchers, self._take)
-            if not alarms.has_begun:
+            if self._on_batch not in snapshot.watchers:
+                snapshot.watchers = (*snapshot.watchers, self._on_batch)
+            if not alarms.has_evaluated:
                 for batch in snapshot.told_again(plan.columns):
-                    alarms.take(batch, self._now)
-        self._settle()
+                    alarms.process(batch, self._now)
+        self._after_change()
 
     async def stop(self) -> None:
         """Stop evaluating values, flush pending changes and save the alarm list."""
         self._timer.cancel()
         self._layouts = {}
-        self._look_at_values()
+        self._watch_values()
         self._events.flush()
         await self._save()
         await self._run_in_thread(self._history.close)
@@ -186,37 +192,41 @@ class AlarmService(FlowService[AlarmPlan]):
         """Run the time-based checks, and start any history write or save that is due."""
         now = self._now()
         self._register.each_second(now)
-        self._reported.forget_normal(now)
+        self._reported.remove_normal(now)
         for _, alarms in self._layouts.values():
             alarms.each_second(now)
-        for watch in self._silences:
-            watch.look(self._register, self._known, now)
-        self._settle()
-        if self._history.is_waiting:
+        for watch in self._no_data_watches:
+            watch.check(self._register, self._layout_state, now)
+        self._after_change()
+        if self._history.has_pending:
             self._launch("history of alarms", self._write_history())
-        if not self._is_saved and now.monotonic_ns >= self._save_ns and not self._requests.turn.locked():
+        if (
+            not self._is_saved
+            and now.monotonic_ns >= self._save_ns
+            and not self._requests.write_lock.locked()
+        ):
             self._launch("save alarms", self._save())
 
     # Process values and device faults
 
-    def _take(self, batch: Batch) -> None:
+    def _on_batch(self, batch: Batch) -> None:
         """Evaluate a batch of scanned values or events.
 
         The hub calls this while it is processing the batch.
         """
         entry = self._layouts.get(batch.layout)
-        if entry is not None and entry[1].take(batch, self._now):
-            self._settle()
+        if entry is not None and entry[1].process(batch, self._now):
+            self._after_change()
 
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
         """Replace the active faults of one part of a device. Implements `ReportedAlarms.report`."""
         self._reported.report(device, faults, part, self._now())
-        self._settle()
+        self._after_change()
 
     def lost(self, device: str) -> None:
         """Mark a device's alarms as bad because communication is lost. Implements `ReportedAlarms.lost`."""
         self._reported.lost(device, self._now())
-        self._settle()
+        self._after_change()
 
     def active_faults(self, device: str, *, part: str = "") -> Collection[Fault]:
         """Return the active faults of one part of a device. Implements `ActiveFaults.active_faults`."""
@@ -228,12 +238,12 @@ class AlarmService(FlowService[AlarmPlan]):
 
     def _on_deadline(self, now_ns: int) -> None:
         self._register.due(ClockReading(self._clock.wall_ns(), now_ns))
-        self._settle()
+        self._after_change()
 
-    def _settle(self) -> None:
+    def _after_change(self) -> None:
         """After any change, reset the timer for the next delay and schedule publishing to uplinks."""
         self._timer.set(self._register.deadline_ns())
-        if self._events.are_waiting and not self._is_flushing:
+        if self._events.has_pending and not self._is_flushing:
             self._is_flushing = True
             self._loop.call_soon(self._flush)
 
@@ -241,7 +251,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._is_flushing = False
         self._events.flush()
 
-    def _changed(self, state: AlarmState, before: AlarmState) -> None:
+    def _on_change(self, state: AlarmState, before: AlarmState) -> None:
         self._is_saved = False
         self._events.add(state, before)
         if state.is_active is not before.is_active:
@@ -252,13 +262,13 @@ class AlarmService(FlowService[AlarmPlan]):
                 _log.warning("alarm", extra={**facts, "value": state.value})
             else:
                 _log.info("alarm cleared", extra=facts)
-        for listener in tuple(self._told):
+        for listener in tuple(self._listeners):
             try:
                 listener(state)
             except Exception:  # noqa: BLE001 - a failing listener must not stop devices from being read
                 _log.exception("alarm listener failed", extra={"alarm": state.name})
 
-    def _known(self, layout: Layout) -> LayoutState:
+    def _layout_state(self, layout: Layout) -> LayoutState:
         snapshot = self._hub.image.snapshot(layout)
         return LayoutState(snapshot.quality, snapshot.monotonic_ns)
 
@@ -270,34 +280,34 @@ class AlarmService(FlowService[AlarmPlan]):
     async def _write_history(self) -> None:
         await self._run_in_thread(self._history.write)
 
-    async def past(self, since_ms: int) -> Sequence[AlarmChange]:
+    async def history_since(self, since_ms: int) -> Sequence[AlarmChange]:
         """Return the history of alarms being raised and clearing since `since_ms`, oldest first."""
         changes: list[AlarmChange] = []
         await self._run_in_thread(lambda: changes.extend(self._history.read(since_ms)))
         return changes
 
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
-        alarms = tuple(self._register.saved(proposed))
-        flood = self._register.flood.saved(self._clock.wall_ns() - self._clock.monotonic_ns())
-        return SavedAlarms(self._register.last, alarms, self._reported.saved(), flood)
+        alarms = tuple(self._register.persistent_states(proposed))
+        flood = self._register.flood.to_saved(self._clock.wall_ns() - self._clock.monotonic_ns())
+        return SavedAlarms(self._register.last, alarms, self._reported.to_saved(), flood)
 
     async def _save(self) -> None:
-        async with self._requests.turn:
+        async with self._requests.write_lock:
             if self._is_saved:
                 return
             self._is_saved = True  # later changes are included in the next save
             saved, size = self._to_save(), [0]
             try:
                 await self._run_in_thread(lambda: size.append(self._storage.save(saved)))
-                self._damage = ""
+                self._storage_error = ""
             except StorageError as error:
                 self._is_saved = False
-                if not self._damage:
+                if not self._storage_error:
                     _log.error(
                         "cannot save the alarm list: it will not survive a restart",
                         extra={"reason": str(error)},
                     )
-                self._damage = f"cannot save the alarm list: {error}"
+                self._storage_error = f"cannot save the alarm list: {error}"
             pause_ns = max(SAVE_NS_MIN, size[-1] * SAVE_NS_PER_BYTE)
             self._save_ns = self._clock.monotonic_ns() + pause_ns
 
@@ -310,37 +320,37 @@ class AlarmService(FlowService[AlarmPlan]):
     def find(self, name: str) -> AlarmState | None:
         """Return the state of the named alarm, or None. Implements `Alarms.find`."""
         alarm = self._register.find(name)
-        return None if alarm is None else alarm.shown()
+        return None if alarm is None else alarm.current_state()
 
     def configured(self) -> Collection[AlarmState]:
         """Return the states of all alarms, including normal ones. Implements `Alarms.configured`."""
-        return [alarm.shown() for alarm in self._register.all()]
+        return [alarm.current_state() for alarm in self._register.all()]
 
     def subscribe(self, listener: Callable[[AlarmState], None]) -> Callable[[], None]:
         """Register a listener for alarm changes, and return a function that unsubscribes it."""
-        self._told.append(listener)
+        self._listeners.append(listener)
 
         def unsubscribe() -> None:
-            if listener in self._told:
-                self._told.remove(listener)
+            if listener in self._listeners:
+                self._listeners.remove(listener)
 
         return unsubscribe
 
     async def acknowledge(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
         """Acknowledge an alarm. Return the rejection reason, or "" on success."""
-        return await self._do(
+        return await self._execute_action(
             name, Request(action=AlarmAction.ACKNOWLEDGE, by=by, comment=comment, sequence=sequence)
         )
 
     async def confirm(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
         """Confirm that an alarm's cause is resolved. Return the rejection reason, or "" on success."""
-        return await self._do(
+        return await self._execute_action(
             name, Request(action=AlarmAction.CONFIRM, by=by, comment=comment, sequence=sequence)
         )
 
     async def comment(self, name: str, text: str, *, by: str) -> str:
         """Add a comment to an alarm. Return the rejection reason, or "" on success."""
-        return await self._do(name, Request(action=AlarmAction.COMMENT, by=by, comment=text))
+        return await self._execute_action(name, Request(action=AlarmAction.COMMENT, by=by, comment=text))
 
     async def shelve(
         self, name: str, *, for_ns: int | None, by: str, comment: str = "", once: bool = False
@@ -348,30 +358,34 @@ class AlarmService(FlowService[AlarmPlan]):
         """Shelve an alarm, for the maximum time if `for_ns` is None. Return the rejection reason, or ""."""
         for_ns = self._requests.shelve_max_ns if for_ns is None else for_ns
         request = Request(action=AlarmAction.SHELVE, by=by, comment=comment, for_ns=for_ns, once=once)
-        return await self._do(name, request)
+        return await self._execute_action(name, request)
 
     async def unshelve(self, name: str, *, by: str, comment: str = "") -> str:
         """Unshelve an alarm. Return the rejection reason, or "" on success."""
-        return await self._do(name, Request(action=AlarmAction.UNSHELVE, by=by, comment=comment))
+        return await self._execute_action(name, Request(action=AlarmAction.UNSHELVE, by=by, comment=comment))
 
     async def take_out_of_service(self, name: str, *, by: str, comment: str = "") -> str:
         """Take an alarm out of service. Return the rejection reason, or "" on success."""
-        return await self._do(name, Request(action=AlarmAction.OUT_OF_SERVICE, by=by, comment=comment))
+        return await self._execute_action(
+            name, Request(action=AlarmAction.OUT_OF_SERVICE, by=by, comment=comment)
+        )
 
     async def return_to_service(self, name: str, *, by: str, comment: str = "") -> str:
         """Return an alarm to service. The result is the rejection reason, or "" on success."""
-        return await self._do(name, Request(action=AlarmAction.IN_SERVICE, by=by, comment=comment))
+        return await self._execute_action(
+            name, Request(action=AlarmAction.IN_SERVICE, by=by, comment=comment)
+        )
 
-    async def _do(self, name: str, request: Request) -> str:
+    async def _execute_action(self, name: str, request: Request) -> str:
         rejections = await self._requests.execute(request, [name])
-        self._settle()
+        self._after_change()
         return rejections[name]
 
     # For `/v1/alarms` and uplink commands
 
-    def listed(self) -> AlarmList:
-        """Return the current alarm list. Implements `AlarmSource.listed`."""
-        return self._pages.listed()
+    def list_page(self) -> AlarmList:
+        """Return the current alarm list. Implements `AlarmSource.list_page`."""
+        return self._pages.list_page()
 
     def execute(
         self,
@@ -389,7 +403,7 @@ class AlarmService(FlowService[AlarmPlan]):
         """Report storage errors only as warnings, because reading and publishing values do not depend on
         alarms.
         """
-        return ServiceHealth(warnings=(self._damage,) if self._damage else ())
+        return ServiceHealth(warnings=(self._storage_error,) if self._storage_error else ())
 
     def status(self) -> object:
         """Return the alarm counts."""
@@ -405,7 +419,7 @@ class AlarmService(FlowService[AlarmPlan]):
         return (
             self._events.level(),
             self._history.level(),
-            FAULTS.at(len(self._reported), FAULTS_MAX, self._reported.refused),
+            FAULTS.at(len(self._reported), FAULTS_MAX, self._reported.dropped),
         )
 
     def metrics(self) -> Iterable[Family]:

@@ -10,9 +10,9 @@ import msgspec
 
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.features.alarms.reported import SavedFault
 
 FILE: Final = "alarms"
@@ -27,7 +27,7 @@ class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
     flood: tuple[tuple[int, int], ...] = ()  # during a flood: (wall-clock time, number of new alarms)
 
 
-class AlarmLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AlarmAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The audit record of one operator action on one alarm, stored as a line of JSON in `audit/alarms-*`."""
 
     time: str
@@ -42,7 +42,7 @@ class AlarmStorage:
     """The alarms file and the alarm audit log in the state directory."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._file: Final = AtomicFile(filesystem, state / FILE)
         self._audit: Final = Series(filesystem, state / "audit", "alarms")
 
     def read(self) -> SavedAlarms:
@@ -55,7 +55,7 @@ class AlarmStorage:
         self._file.write(body)
         return len(body)
 
-    def save_actions(self, lines: Iterable[AlarmLine], saved: SavedAlarms) -> None:
+    def save_actions(self, lines: Iterable[AlarmAuditRecord], saved: SavedAlarms) -> None:
         """Write the audit records, then the resulting states.
 
         Raises `StorageError`, in which case no action took effect.

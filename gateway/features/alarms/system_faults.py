@@ -24,7 +24,7 @@ CODE_CHARACTERS_MAX: Final = 80
 UPLINK_PART: Final = "line"  # distinguishes connection alarms from an uplink's budget alarms
 
 _NUMBER: Final = re.compile(r"\d[\d.,:]*")
-_WELL: Final = frozenset({ComponentState.OK, ComponentState.STANDBY})
+_HEALTHY: Final = frozenset({ComponentState.OK, ComponentState.STANDBY})
 _NOT_CONNECTED: Final = frozenset({ComponentState.DOWN, ComponentState.STARTING})
 
 
@@ -43,17 +43,17 @@ class SystemFault(msgspec.Struct, frozen=True, kw_only=True):
 
 def component_faults(report: HealthReport, site: Site) -> Iterator[SystemFault]:
     """Yield a fault for each failing component, and one for all certificates that expire soon."""
-    expiring = [text for verdict in report.verdicts for text in _about_certificates(verdict)]
+    expiring = [text for verdict in report.verdicts for text in _certificate_warnings(verdict)]
     if expiring:
         yield SystemFault(source=site.name, code="certificate", text="; ".join(expiring), after_ns=0)
     for verdict in report.verdicts:
-        if verdict.state not in _WELL and (fault := _fault_of(verdict, site)) is not None:
+        if verdict.state not in _HEALTHY and (fault := _fault_of(verdict, site)) is not None:
             yield msgspec.structs.replace(fault, component=verdict.facts.id)
 
 
-def unwell_components(report: HealthReport) -> set[str]:
+def unhealthy_components(report: HealthReport) -> set[str]:
     """Return the ids of the components that are degraded, down or starting."""
-    return {verdict.facts.id for verdict in report.verdicts if verdict.state not in _WELL}
+    return {verdict.facts.id for verdict in report.verdicts if verdict.state not in _HEALTHY}
 
 
 def component_code(name: str) -> str:
@@ -87,7 +87,7 @@ def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
         return SystemFault(
             source=site_source(name), code="not reached", text=text, after_ns=UPLINK_NS, is_outage=True
         )
-    if not verdict.state.is_finding or _has_other_alarm(verdict, site=site.site):
+    if not verdict.state.is_problem or _has_other_alarm(verdict, site=site.site):
         return None
     text = verdict.sentence
     if kind is ComponentKind.JOURNAL and name == JOURNAL_NAME:
@@ -112,11 +112,11 @@ def _has_other_alarm(verdict: Verdict, *, site: str) -> bool:
     if facts.kind is ComponentKind.SERVICE:
         # `surroundings` covers the clock and certificates. The configuration raises its own alarm.
         is_covered = facts.name in {"surroundings", "configuration"}
-        return is_covered or _about_certificates(verdict) == verdict.reason.split("; ")
+        return is_covered or _certificate_warnings(verdict) == verdict.reason.split("; ")
     return facts.kind is ComponentKind.RECIPIENT  # covered by the alarm `notify NAME:failing`
 
 
-def _about_certificates(verdict: Verdict) -> list[str]:
+def _certificate_warnings(verdict: Verdict) -> list[str]:
     if verdict.facts.kind is not ComponentKind.SERVICE or verdict.state is not ComponentState.DEGRADED:
         return []
     return [text for text in verdict.reason.split("; ") if "certificate" in text]

@@ -23,7 +23,7 @@ from gateway.features.alarms.payloads import (
 from gateway.features.alarms.register import AlarmRegister
 
 
-class AlarmPages:
+class AlarmViews:
     """Lists alarms and executes operator requests. Implements `AlarmSource`."""
 
     def __init__(
@@ -42,15 +42,15 @@ class AlarmPages:
 
     def current(self) -> Sequence[AlarmState]:
         """Return the states of the listed alarms, by descending priority and then newest first."""
-        states = [alarm.state for alarm in self._register.listed()]
+        states = [alarm.state for alarm in self._register.list_alarms()]
         return sorted(
             states, key=lambda state: (-state.priority, -(state.onset_ns or state.changed_ns), state.name)
         )
 
     def counts(self) -> AlarmCounts:
         """Return the alarm counts. Silenced alarms count only as shelved or out of service."""
-        states = [alarm.state for alarm in self._register.listed()]
-        unsilenced = [state for state in states if not state.is_silenced_by_people]
+        states = [alarm.state for alarm in self._register.list_alarms()]
+        unsilenced = [state for state in states if not state.is_silenced_by_operator]
         return AlarmCounts(
             active=sum(state.is_active for state in unsilenced),
             unacknowledged=sum(not state.is_acknowledged for state in unsilenced),
@@ -62,8 +62,8 @@ class AlarmPages:
 
     def metrics(self) -> Iterable[Family]:
         """Yield the numbers of active and unacknowledged alarms by priority, excluding silenced alarms."""
-        states = [alarm.state for alarm in self._register.listed()]
-        unsilenced = [state for state in states if not state.is_silenced_by_people]
+        states = [alarm.state for alarm in self._register.list_alarms()]
+        unsilenced = [state for state in states if not state.is_silenced_by_operator]
         active = Counter(state.priority for state in unsilenced if state.is_active)
         waiting = Counter(state.priority for state in unsilenced if not state.is_acknowledged)
         for name, text, counts in (
@@ -77,8 +77,8 @@ class AlarmPages:
 
     # Requests
 
-    def listed(self) -> AlarmList:
-        """Return the current alarm list. Implements `AlarmSource.listed`."""
+    def list_page(self) -> AlarmList:
+        """Return the current alarm list. Implements `AlarmSource.list_page`."""
         return AlarmList(alarms=tuple(map(alarm_view, self.current())), flood=self._register.flood.is_flood)
 
     def execute(
@@ -108,7 +108,7 @@ class AlarmPages:
             sequence=request.sequence,
         )
         try:
-            names, unknown = self._chosen(action, request.names)
+            names, unknown = self._resolve_names(action, request.names)
             results = await self._requests.execute(action, names)
         except Exception:
             on_rejected(500, "internal error: see the gateway's log for details")
@@ -122,7 +122,7 @@ class AlarmPages:
         views = tuple(alarm_view(alarm.state) for alarm in changed if alarm is not None)
         done(AlarmsDone(alarms=views, refused=rejections))
 
-    def _chosen(self, request: Request, names: Iterable[str]) -> tuple[list[str], list[str]]:
+    def _resolve_names(self, request: Request, names: Iterable[str]) -> tuple[list[str], list[str]]:
         """Resolve names and patterns.
 
         Return the alarm names, and an error for each pattern that selects none.
@@ -141,13 +141,17 @@ class AlarmPages:
                 for alarm in self._register.all()
                 if any(pattern.fullmatch(alarm.spec.name) for pattern in patterns)
             ]
-            eligible = [alarm.spec.name for alarm in matching if not self._requests.objection(request, alarm)]
+            eligible = [
+                alarm.spec.name for alarm in matching if not self._requests.rejection_reason(request, alarm)
+            ]
             selected |= dict.fromkeys(eligible)
             if not eligible:
-                unknown.append(self._why_none(request, text, matching))
+                unknown.append(self._no_match_reason(request, text, matching))
         return list(selected), unknown
 
-    def _why_none(self, request: Request, text: str, matching: Sequence[Alarm]) -> str:
+    def _no_match_reason(self, request: Request, text: str, matching: Sequence[Alarm]) -> str:
         if not matching:
             return f"there is no alarm {text}: `gateway alarms` lists them"
-        return "; ".join(dict.fromkeys(self._requests.objection(request, alarm) for alarm in matching[:3]))
+        return "; ".join(
+            dict.fromkeys(self._requests.rejection_reason(request, alarm) for alarm in matching[:3])
+        )

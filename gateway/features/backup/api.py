@@ -17,16 +17,16 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.job import Job, JobView
-from gateway.api.management.jobs import FOUND, Jobs
+from gateway.api.management.jobs import BACKUP_CONTENTS_FILE, Jobs
 from gateway.api.management.parts import management
 from gateway.api.ports import Configuration, Ports
-from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.role import Role
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import RESTORE_REQUEST
-from gateway.disk.whole import replace_file
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.translate.payload import rfc3339
 
@@ -34,7 +34,7 @@ UPLOAD_BYTES_MAX: Final = 4 << 30
 UPLOAD: Final = "uploaded.backup"
 PASSPHRASE_MIN: Final = 8
 RESET: Final = "back-to-as-delivered"
-READING: Final = ("check", "restore")  # jobs that read the uploaded backup
+READING_JOBS: Final = ("check", "restore")  # jobs that read the uploaded backup
 _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 
 
@@ -137,7 +137,7 @@ class Backups:
                 method="POST",
                 path="/restore/look",
                 role=Role.ADMINISTRATOR,
-                handle=self._look,
+                handle=self._inspect,
                 summary="Verify the uploaded backup. Returns 202 with a job whose `backup` field describes "
                 "the contents.",
                 body=RestoreBody,
@@ -165,10 +165,10 @@ class Backups:
             ),
         )
 
-    async def _back_up(self, request: Request) -> Answer:
+    async def _back_up(self, request: Request) -> Response:
         passphrase = request.json(BackupBody).passphrase
         if passphrase and len(passphrase) < PASSPHRASE_MIN:
-            raise Refused(
+            raise ApiError(
                 400, f"found {len(passphrase)} characters", field="passphrase", expected="8 or more"
             )
         await self._log.change(request.caller, "backup", "with documents and secrets" if passphrase else "")
@@ -182,38 +182,38 @@ class Backups:
             secret.append(secret_file(passphrase))
             arguments += ["--with-secrets", "--passphrase-file", f"/dev/fd/{secret[0]}"]
         job = self._jobs.start("backup", request.caller.name, arguments, result=file, files=secret)
-        return answer(job.view(), 202)
+        return json_response(job.view(), 202)
 
-    async def _upload(self, request: Request) -> Answer:
+    async def _upload(self, request: Request) -> Response:
         offset = request.fields(UploadPiece).start
-        if self._jobs.is_running(*READING):
-            raise Refused(
+        if self._jobs.is_running(*READING_JOBS):
+            raise ApiError(
                 409, "the previously uploaded backup is still being read: wait for the job or stop it"
             )
-        return answer(Uploaded(size=await self._worker.run(lambda: self._write(offset, request.body))))
+        return json_response(Uploaded(size=await self._worker.run(lambda: self._write(offset, request.body))))
 
     def _write(self, offset: int, data: bytes) -> int:
         if offset + len(data) > UPLOAD_BYTES_MAX:
-            raise Refused(413, "this backup is too large for the console: use `gateway restore FILE`")
+            raise ApiError(413, "this backup is too large for the console: use `gateway restore FILE`")
         self._jobs.directory.mkdir(mode=0o700, exist_ok=True)
         path = self._jobs.directory / UPLOAD
         try:
             size = path.stat().st_size if offset else 0
             if size != offset:
-                raise Refused(409, f"found a chunk at offset {offset}, expected offset {size}", field="from")
+                raise ApiError(409, f"found a chunk at offset {offset}, expected offset {size}", field="from")
             with path.open("ab" if offset else "wb") as file:
                 file.write(data)
                 return file.tell()
         except OSError as error:
-            raise Refused(507, f"cannot store the backup: {error.strerror}") from error
+            raise ApiError(507, f"cannot store the backup: {error.strerror}") from error
 
-    async def _look(self, request: Request) -> Answer:
-        job = await self._read("check", request.caller, request.json(RestoreBody).passphrase)
-        return answer(job.view(), 202)
+    async def _inspect(self, request: Request) -> Response:
+        job = await self._start_verification("check", request.caller, request.json(RestoreBody).passphrase)
+        return json_response(job.view(), 202)
 
-    async def _restore(self, request: Request) -> Answer:
+    async def _restore(self, request: Request) -> Response:
         body, caller = request.json(RestoreBody), request.caller
-        self._judge_name(body.gateway)
+        self._check_typed_name(body.gateway)
 
         async def restart_with_backup(job: Job) -> None:
             assert job.backup is not None
@@ -229,10 +229,10 @@ class Backups:
             job.lines.append("backup verified: the gateway is restarting to restore it")
             self._restart()
 
-        job = await self._read("restore", caller, body.passphrase, restart_with_backup)
-        return answer(job.view(), 202)
+        job = await self._start_verification("restore", caller, body.passphrase, restart_with_backup)
+        return json_response(job.view(), 202)
 
-    async def _read(
+    async def _start_verification(
         self,
         job_kind: str,
         caller: Caller,
@@ -245,14 +245,14 @@ class Backups:
         """
         upload = self._jobs.directory / UPLOAD
         if not await self._worker.run(upload.exists):
-            raise Refused(409, "upload a backup first")
+            raise ApiError(409, "upload a backup first")
         folder = await self._worker.run(self._jobs.new_folder)
-        if self._jobs.is_running(*READING):
-            raise Refused(409, "the uploaded backup is already being read: wait for the job or stop it")
+        if self._jobs.is_running(*READING_JOBS):
+            raise ApiError(409, "the uploaded backup is already being read: wait for the job or stop it")
         return self._jobs.start(
             job_kind,
             caller.name,
-            [str(upload), str(folder / FOUND), str(self._state.absolute())],
+            [str(upload), str(folder / BACKUP_CONTENTS_FILE), str(self._state.absolute())],
             module="gateway.features.backup.contents",
             about="uploaded backup",
             folder=folder,
@@ -260,23 +260,23 @@ class Backups:
             then=on_verified,
         )
 
-    async def _reset(self, request: Request) -> Answer:
-        self._judge_name(request.json(ResetBody).gateway)
+    async def _reset(self, request: Request) -> Response:
+        self._check_typed_name(request.json(ResetBody).gateway)
         config_dir = self._configuration
         if not os.access(config_dir, os.W_OK):
-            raise Refused(
+            raise ApiError(
                 409, f"cannot reset the configuration: the gateway has no write access to {config_dir}"
             )
         await self._log.change(request.caller, RESET)
         restore_request = RestoreRequest(backup="", by=request.caller.issuer, peer=request.caller.peer)
         await self._worker.run(lambda: write_request(self._state, restore_request))
         self._restart()
-        return Answer(202, b"{}")
+        return Response(202, b"{}")
 
-    def _judge_name(self, typed: str) -> None:
+    def _check_typed_name(self, typed: str) -> None:
         name = self._gateway()
         if typed != name:
-            raise Refused(
+            raise ApiError(
                 400, "type this gateway's name to confirm", field="gateway", found=typed, expected=name
             )
 

@@ -24,13 +24,18 @@ import msgspec
 import zstandard
 
 from gateway.core.errors import GatewayError
-from gateway.features.backup.encryption import EncryptedInput, EncryptedOutput, WrongPassphrase, is_encrypted
-from gateway.features.backup.summed import (
+from gateway.features.backup.encryption import (
+    EncryptedInput,
+    EncryptedOutput,
+    WrongPassphraseError,
+    is_encrypted,
+)
+from gateway.features.backup.hashing import (
     CHUNK_BYTES,
+    HashingReader,
+    HashingWriter,
     ReadAt,
-    SummedInput,
-    SummedOutput,
-    read_at_once,
+    read_at_offset,
     write_all,
 )
 
@@ -62,7 +67,7 @@ class BackupError(GatewayError):
     """
 
 
-class Item(msgspec.Struct, frozen=True, kw_only=True):
+class ManifestEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The manifest entry of one file in a backup."""
 
     name: str  # config/…, outside/…, state/…, journal/…
@@ -72,7 +77,7 @@ class Item(msgspec.Struct, frozen=True, kw_only=True):
     owner: str = ""  # user:group, if the restored file must keep them
 
 
-class Head(msgspec.Struct, frozen=True, kw_only=True):
+class BackupMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata of a backup.
 
     Times are in ns since 1970 UTC, by the clock of the machine that created it.
@@ -100,7 +105,7 @@ class Head(msgspec.Struct, frozen=True, kw_only=True):
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The list of all files and directories in a backup, except the metadata and the manifest itself."""
 
-    files: tuple[Item, ...]
+    files: tuple[ManifestEntry, ...]
     directories: dict[str, int]  # name → permissions
     owners: dict[str, str] = {}  # name → user:group, for the configuration's directories
 
@@ -123,13 +128,13 @@ class ArchiveWriter:
     Raises `OSError`. Does not sync to disk.
     """
 
-    def __init__(self, descriptor: int, head: Head, *, passphrase: str = "") -> None:
+    def __init__(self, descriptor: int, head: BackupMetadata, *, passphrase: str = "") -> None:
         """Start the archive. It is encrypted if `passphrase` is given."""
-        self.items: list[Item] = []
+        self.items: list[ManifestEntry] = []
         self.raw_bytes = 0  # uncompressed size of the files added
         write = partial(write_all, descriptor)
         self._encrypted = EncryptedOutput(write, passphrase) if passphrase else None
-        self._sink = SummedOutput(write if self._encrypted is None else self._encrypted.write)
+        self._sink = HashingWriter(write if self._encrypted is None else self._encrypted.write)
         self._sink.write(_head(FORMAT))
         self._zstd = zstandard.ZstdCompressor(level=LEVEL, write_checksum=True).stream_writer(
             self._sink,  # type: ignore[arg-type]  # only `write` is called
@@ -155,7 +160,9 @@ class ArchiveWriter:
             raise BackupError(f"{name}: read {done} bytes, expected {size}")
         self._zstd.write(bytes(-size % _BLOCK))
         self.raw_bytes += size
-        self.items.append(Item(name=name, size=size, sha256=digest.hexdigest(), mode=mode, owner=owner))
+        self.items.append(
+            ManifestEntry(name=name, size=size, sha256=digest.hexdigest(), mode=mode, owner=owner)
+        )
 
     def finish(self, directories: dict[str, int], owners: dict[str, str] | None = None) -> None:
         """Write the manifest and the footer."""
@@ -198,7 +205,7 @@ class Member:
         """Yield the file's content in chunks."""
         left = self.size
         while left:
-            chunk = self._reader.take(min(left, CHUNK_BYTES))
+            chunk = self._reader.read_exactly(min(left, CHUNK_BYTES))
             left -= len(chunk)
             yield chunk
 
@@ -222,7 +229,7 @@ class ArchiveReader:
         except OSError as error:
             raise BackupError(f"cannot open {path}: {error.strerror or error}") from error
         try:
-            self._begin()
+            self._open_stream()
         except BaseException:
             self._file.close()
             raise
@@ -236,37 +243,37 @@ class ArchiveReader:
         """The number of bytes read so far, out of `size`."""
         return self._source.offset
 
-    def fault(self, problem: str) -> BackupError:
+    def error(self, problem: str) -> BackupError:
         """Return a `BackupError` that names the file and the problem."""
         return BackupError(f"{self._path}: {problem}; nothing was changed: use another backup")
 
-    def _begin(self) -> None:
+    def _open_stream(self) -> None:
         try:
             descriptor = self._file.fileno()
-            read_at: ReadAt = partial(read_at_once, descriptor)
+            read_at: ReadAt = partial(read_at_offset, descriptor)
             self.size = os.fstat(descriptor).st_size
             if is_encrypted(self._path):
-                encrypted = EncryptedInput(descriptor, self._passphrase, fault=self.fault)
+                encrypted = EncryptedInput(descriptor, self._passphrase, fault=self.error)
                 self.size, read_at = encrypted.size, encrypted.read_at
             head = read_at(HEAD_BYTES, 0)
             if len(head) < HEAD_BYTES or head[:16] != _head(FORMAT)[:16]:
-                raise self.fault("not a gateway backup")
+                raise self.error("not a gateway backup")
             _magic, version = _HEAD.unpack_from(head, _FRAME.size)
             if version != FORMAT:
-                raise self.fault(
+                raise self.error(
                     f"unsupported backup format {version}, expected {FORMAT}: use a newer gateway version"
                 )
             foot = read_at(FOOT_BYTES, max(HEAD_BYTES, self.size - FOOT_BYTES))
             if len(foot) < FOOT_BYTES or foot[:8] != _FRAME.pack(_SKIPPABLE, _FOOT.size):
-                raise self.fault("truncated or incomplete: the footer is missing")
+                raise self.error("truncated or incomplete: the footer is missing")
             magic, length, self._sha256 = _FOOT.unpack_from(foot, _FRAME.size)
             if magic != _FOOT_MAGIC or length != self.size - FOOT_BYTES:
-                raise self.fault("truncated or concatenated: the footer does not match the file's length")
-        except WrongPassphrase as error:
+                raise self.error("truncated or concatenated: the footer does not match the file's length")
+        except WrongPassphraseError as error:
             raise BackupError(f"{self._path}: {error}; nothing was changed") from error
         except OSError as error:
             raise self._unreadable(error) from error
-        self._source = SummedInput(read_at, HEAD_BYTES, length, hashlib.sha256(head))
+        self._source = HashingReader(read_at, HEAD_BYTES, length, hashlib.sha256(head))
         self._zstd = zstandard.ZstdDecompressor(max_window_size=WINDOW_BYTES_MAX).stream_reader(
             self._source,  # type: ignore[arg-type]  # only `read` is called
             read_size=CHUNK_BYTES,
@@ -276,20 +283,20 @@ class ArchiveReader:
         self.head = self._head()
 
     def _unreadable(self, error: OSError) -> BackupError:
-        return self.fault(f"cannot be read: {error.strerror or error}")
+        return self.error(f"cannot be read: {error.strerror or error}")
 
-    def take(self, size: int) -> bytes:
+    def read_exactly(self, size: int) -> bytes:
         """Read exactly `size` bytes of the tar stream. `size` must not exceed `CHUNK_BYTES`."""
         parts: list[bytes] = []
         while size:
             try:
                 part = self._zstd.read(size)
             except zstandard.ZstdError as error:
-                raise self.fault(f"damaged: {error}") from error
+                raise self.error(f"damaged: {error}") from error
             except OSError as error:
                 raise self._unreadable(error) from error
             if not part:
-                raise self.fault("damaged: unexpected end of data")
+                raise self.error("damaged: unexpected end of data")
             parts.append(part)
             size -= len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
@@ -302,20 +309,20 @@ class ArchiveReader:
         while True:
             member = self._next()
             if member is None:
-                raise self.fault("damaged: the manifest is missing")
+                raise self.error("damaged: the manifest is missing")
             if member.name == MANIFEST_NAME:
                 break
             if len(self.digests) >= MEMBERS_MAX or member.name in self.digests or member.name == HEAD_NAME:
-                raise self.fault(f"damaged: duplicate member {member.name}, or more than {MEMBERS_MAX} files")
+                raise self.error(f"damaged: duplicate member {member.name}, or more than {MEMBERS_MAX} files")
             self.digests[member.name] = (-1, "")
             yield member
             self._pad(member.size)
-        self.manifest = self._manifest(self._whole(member, MANIFEST_BYTES_MAX))
+        self.manifest = self._manifest(self._read_member(member, MANIFEST_BYTES_MAX))
         if self._next() is not None:
-            raise self.fault("damaged: unexpected data after the manifest")
-        self._end()
+            raise self.error("damaged: unexpected data after the manifest")
+        self._verify()
 
-    def checked(self, member: Member) -> Iterator[bytes]:
+    def hashed_chunks(self, member: Member) -> Iterator[bytes]:
         """Yield a member's content, and record its size and SHA-256 for `manifest_problem`."""
         digest = hashlib.sha256()
         for chunk in member.chunks():
@@ -323,58 +330,58 @@ class ArchiveReader:
             yield chunk
         self.digests[member.name] = (member.size, digest.hexdigest())
 
-    def _end(self) -> None:
+    def _verify(self) -> None:
         """Verify the checksum of the whole file, and check the members against the manifest."""
         try:
             self._source.drain()
         except OSError as error:
             raise self._unreadable(error) from error
         if self._source.digest.digest() != self._sha256:
-            raise self.fault("damaged: the SHA-256 does not match the footer")
+            raise self.error("damaged: the SHA-256 does not match the footer")
         assert self.manifest is not None
         listed = {item.name: (item.size, item.sha256) for item in self.manifest.files}
         if len(listed) != len(self.manifest.files) or listed.keys() != self.digests.keys():
-            raise self.fault("damaged: the files do not match the manifest")
+            raise self.error("damaged: the files do not match the manifest")
         for name, computed in self.digests.items():
             if computed != listed[name]:
-                raise self.fault(f"damaged: {name} does not match its manifest entry")
+                raise self.error(f"damaged: {name} does not match its manifest entry")
 
     def _next(self) -> Member | None:
-        block = self.take(_BLOCK)
+        block = self.read_exactly(_BLOCK)
         if not block.strip(b"\0"):
-            if self.take(_BLOCK).strip(b"\0"):
-                raise self.fault("damaged: a lone zero block")
+            if self.read_exactly(_BLOCK).strip(b"\0"):
+                raise self.error("damaged: a lone zero block")
             return None
         try:
             info = tarfile.TarInfo.frombuf(block, "utf-8", "strict")
         except (tarfile.HeaderError, ValueError) as error:
-            raise self.fault(f"damaged: {error}") from error
+            raise self.error(f"damaged: {error}") from error
         problem = name_problem(info.name)
         if problem or info.type != tarfile.REGTYPE or info.size < 0:
-            raise self.fault(f"invalid member {info.name!r}: {problem or 'not a regular file'}")
+            raise self.error(f"invalid member {info.name!r}: {problem or 'not a regular file'}")
         return Member(info.name, info.size, info.mode & 0o777, self)
 
     def _pad(self, size: int) -> None:
-        if self.take(-size % _BLOCK).strip(b"\0"):
-            raise self.fault("damaged: unexpected bytes between two files")
+        if self.read_exactly(-size % _BLOCK).strip(b"\0"):
+            raise self.error("damaged: unexpected bytes between two files")
 
-    def _whole(self, member: Member, size_max: int) -> bytes:
+    def _read_member(self, member: Member, size_max: int) -> bytes:
         if member.size > size_max:
-            raise self.fault(f"{member.name} has {member.size} bytes, expected at most {size_max}")
+            raise self.error(f"{member.name} has {member.size} bytes, expected at most {size_max}")
         data = b"".join(member.chunks())
         self._pad(member.size)
         return data
 
-    def _head(self) -> Head:
+    def _head(self) -> BackupMetadata:
         member = self._next()
         if member is None or member.name != HEAD_NAME:
-            raise self.fault(f"damaged: the first member is not {HEAD_NAME}")
+            raise self.error(f"damaged: the first member is not {HEAD_NAME}")
         try:
-            head = msgspec.json.decode(self._whole(member, HEAD_JSON_BYTES_MAX), type=Head)
+            head = msgspec.json.decode(self._read_member(member, HEAD_JSON_BYTES_MAX), type=BackupMetadata)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise self.fault(f"damaged: {HEAD_NAME}: {error}") from error
+            raise self.error(f"damaged: {HEAD_NAME}: {error}") from error
         if head.format != FORMAT:
-            raise self.fault(
+            raise self.error(
                 f"unsupported backup format {head.format}, expected {FORMAT}: use a newer gateway version"
             )
         return head
@@ -383,16 +390,16 @@ class ArchiveReader:
         try:
             manifest = msgspec.json.decode(data, type=Manifest)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise self.fault(f"damaged: {MANIFEST_NAME}: {error}") from error
+            raise self.error(f"damaged: {MANIFEST_NAME}: {error}") from error
         for name in manifest.directories:
             if problem := name_problem(name):
-                raise self.fault(f"invalid directory {name!r}: {problem}")
+                raise self.error(f"invalid directory {name!r}: {problem}")
         files = {item.name for item in manifest.files}
         for name in (*files, *manifest.directories):
-            if any(parent in files for parent in _above(name)):
-                raise self.fault(f"invalid member {name!r}: one of its parent directories is a file")
+            if any(parent in files for parent in _parent_names(name)):
+                raise self.error(f"invalid member {name!r}: one of its parent directories is a file")
         if files & manifest.directories.keys():
-            raise self.fault("invalid manifest: a name is both a file and a directory")
+            raise self.error("invalid manifest: a name is both a file and a directory")
         return manifest
 
 
@@ -411,11 +418,11 @@ def name_problem(name: str) -> str:
     return ""
 
 
-def _above(name: str) -> Iterator[str]:
+def _parent_names(name: str) -> Iterator[str]:
     while "/" in name:
         name = name.rpartition("/")[0]
         yield name
 
 
-def _json(value: Head | Manifest) -> bytes:
+def _json(value: BackupMetadata | Manifest) -> bytes:
     return msgspec.json.format(msgspec.json.encode(value), indent=1)

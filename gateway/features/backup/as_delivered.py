@@ -21,40 +21,42 @@ from gateway.config.inventory import read_inventory
 from gateway.config.maps import FLEET_DIRECTORY
 from gateway.config.yaml_files import yaml_files
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.disk.file_set import BY_HAND
+from gateway.disk.atomic_file import UNFINISHED
+from gateway.disk.file_set import MANUAL_EDIT_SUFFIX
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import (
-    ASIDE,
     CONSOLE,
     CONSOLE_FILES,
     CONTROL,
     INSTALLED_CONFIG,
     JOURNAL,
     LOCK,
+    REPLACED_SUFFIX,
     RESET_REQUEST,
     RESTORE_REQUEST,
     STAGED,
     STORE,
     is_installed,
-    journal_home,
-    storage_home,
+    journal_parent_dir,
+    storage_dir,
 )
-from gateway.disk.whole import UNFINISHED
 from gateway.features.backup.keeping import is_key_file
-from gateway.features.backup.machine import console_home
+from gateway.features.backup.machine import console_directory
 from gateway.features.backup.replaced_configuration import readable_files, secret_files
-from gateway.features.backup.root_writes import pinned, real_path, replace_safely
+from gateway.features.backup.root_writes import pinned_path, real_path, replace_safely
 from gateway.features.backup.swap import locked, remove_tree
 from gateway.features.backup.without_secrets import copies_of
 from gateway.pipeline.plan.kinds import kinds
 
-DELIVERED: Final = Path(__file__).with_name("as_delivered.yaml")
-FOR_ROOT: Final = f"{ASIDE}reset"  # suffix for files that the gateway's user could rename but not delete
-_STAYS: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
+FACTORY_CONFIG: Final = Path(__file__).with_name("as_delivered.yaml")
+FOR_ROOT: Final = (
+    f"{REPLACED_SUFFIX}reset"  # suffix for files that the gateway's user could rename but not delete
+)
+_PRESERVED: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
 _COPY_OF_YAML: Final = re.compile(r"(?i).*\.ya?ml[\W_].*")  # x.yaml.bak, x.yaml~, .x.yaml.swp, #x.yaml#
 
 
-def back_to_as_delivered(config: Path, state: Path) -> list[str]:
+def factory_reset(config: Path, state: Path) -> list[str]:
     """Do the gateway's part of a factory reset.
 
     Return an error for each path that it has left for root to delete.
@@ -65,10 +67,10 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
     config_dir = real_path(config)
     with locked(state):
         files = list(_files(config_dir, state))
-        errors = _remove([*_stored(config_dir, state), *files])
+        errors = _remove([*_stored_data_paths(config_dir, state), *files])
         for path in files:
             _leave_to_root(path, config_dir)
-        for path in _entries(real_path(state), but=_STAYS):
+        for path in _entries(real_path(state), but=_PRESERVED):
             _leave_to_root(path, path.parent)
         for folder in sorted(
             {above for path in files for above in path.parents if config_dir in above.parents}
@@ -77,7 +79,7 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
                 errors += _remove([folder])
         if not is_installed(state):
             errors += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(config_dir)])
-        _replace(config_dir / MAIN_FILE, DELIVERED.read_bytes(), 0o644)
+        _replace(config_dir / MAIN_FILE, FACTORY_CONFIG.read_bytes(), 0o644)
         if is_installed(state) or errors:
             _replace(state / RESET_REQUEST, b"", 0o640)
     return errors
@@ -92,7 +94,10 @@ def finish_reset(config: Path, state: Path) -> list[str] | None:
         config_dir = real_path(config)
         paths = [*_copies_of(config_dir), *config_dir.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
         if is_installed(state):  # otherwise these are inside the state directory
-            paths += [*_entries(real_path(console_home(state))), *_entries(real_path(storage_home(state)))]
+            paths += [
+                *_entries(real_path(console_directory(state))),
+                *_entries(real_path(storage_dir(state))),
+            ]
     except OSError as error:  # the request stays, so that the command can be repeated
         return [f"{error.filename}: {error.strerror}"]
     errors = _remove(paths)
@@ -145,7 +150,7 @@ def _leave_to_root(path: Path, config_dir: Path) -> None:
     if os.path.lexists(path):
         entry = config_dir / path.relative_to(config_dir).parts[0]
         # the failed deletion has already been reported
-        with contextlib.suppress(OSError), pinned(entry) as alias:
+        with contextlib.suppress(OSError), pinned_path(entry) as alias:
             alias.rename(alias.with_name(f".{entry.name}{FOR_ROOT}"))
 
 
@@ -156,18 +161,18 @@ def _entries(directory: Path, *, but: frozenset[str] = frozenset()) -> list[Path
 
 def _copies_of(path: Path) -> list[Path]:
     """Return the copies that restores have left next to a directory."""
-    prefixes = (path.name + ASIDE, path.name + STAGED)
+    prefixes = (path.name + REPLACED_SUFFIX, path.name + STAGED)
     return [other for other in path.parent.glob("*") if other.name.startswith(prefixes)]
 
 
-def _stored(config_dir: Path, state: Path) -> Iterator[Path]:
-    yield from _entries(real_path(state), but=_STAYS)
+def _stored_data_paths(config_dir: Path, state: Path) -> Iterator[Path]:
+    yield from _entries(real_path(state), but=_PRESERVED)
     try:
         directory = read_inventory(config_dir, kinds(state=state)).journal_directory
     except ConfigError:  # the location of an external journal is then unknown
         return
     if directory is not None:
-        journal = journal_home(state, directory) / JOURNAL
+        journal = journal_parent_dir(state, directory) / JOURNAL
         yield from (journal, *_copies_of(journal))
 
 
@@ -196,7 +201,7 @@ def _files(config_dir: Path, state: Path) -> Iterator[Path]:
 def _leftovers(directory: Path, config_dir: Path, state: Path) -> Iterator[Path]:
     """Yield unreferenced keys, and files left behind by updates, restores and editors."""
     for path in _entries(directory):
-        is_copy = any(mark in path.name for mark in (BY_HAND, ASIDE, STAGED))
+        is_copy = any(mark in path.name for mark in (MANUAL_EDIT_SUFFIX, REPLACED_SUFFIX, STAGED))
         is_copy = is_copy or (_COPY_OF_YAML.fullmatch(path.name) is not None and not path.is_dir())
         if is_copy or path in {config_dir / FLEET_DIRECTORY, config_dir / "outside"} or is_key_file(path):
             yield path

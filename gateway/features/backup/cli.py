@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from gateway.core import figures
-from gateway.disk.state_directory import usual_state
+from gateway.core import formatting
+from gateway.disk.state_directory import default_state_dir
 from gateway.terminal.parameters import config_option, configuration
-from gateway.terminal.password import ask_passphrase, read_passphrase
+from gateway.terminal.password import prompt_passphrase, read_passphrase
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
-    from gateway.features.backup.archive import Head
+    from gateway.features.backup.archive import BackupMetadata
     from gateway.features.backup.restore import Restored
 
 _STATE_OPTION: Final = click.option(
@@ -101,7 +101,7 @@ def restore_command(
     if finish_reset:
         finish_factory_reset(config=config, state=state)
         return
-    put_back(
+    run_restore(
         file,
         config=config,
         state=state,
@@ -127,7 +127,7 @@ def back_up(
     With `encrypt`, prompt for the passphrase unless a file provides it.
     """
     from gateway.features.backup.save import save
-    from gateway.pipeline.status.own_version import own_version
+    from gateway.pipeline.status.software_version import software_version
 
     passphrase = _new_passphrase(file, passphrase_file) if encrypt or passphrase_file else ""
     os.nice(NICE)
@@ -135,26 +135,26 @@ def back_up(
     saved = save(
         file,
         config=config_path,
-        state=state or usual_state(config_path),
+        state=state or default_state_dir(config_path),
         with_secrets=with_secrets,
-        version=own_version(),
+        version=software_version(),
         passphrase=passphrase,
         with_objects=with_objects,
     )
     echo(
         f"{file}: {saved.head.gateway or 'a gateway'}, epoch {saved.head.epoch}: "
         f"{saved.config_files} configuration files, {saved.state_files} state files, "
-        f"{figures.size(saved.raw_bytes)} in {figures.size(saved.size)}"
+        f"{formatting.size(saved.raw_bytes)} in {formatting.size(saved.size)}"
     )
     if passphrase:
         echo("the backup is encrypted: it cannot be restored without its passphrase")
     elif with_secrets:
         echo("the backup contains secrets: store it securely")
-    _say_secrets(saved.head)
+    _print_omitted_secrets(saved.head)
     if saved.head.has_console is not False and not saved.has_console_certificate:
         echo("the console's certificate and authority are not included: run as root with --with-secrets")
     if with_objects:
-        echo(f"objects of the storage platform: {figures.size(saved.objects.size)}")
+        echo(f"objects of the storage platform: {formatting.size(saved.objects.size)}")
     if saved.objects.damaged:
         echo(f"warning: {saved.objects.damaged} damaged object chunks are not in {file}", err=True)
     if saved.head.objects_left_out:
@@ -170,7 +170,7 @@ def back_up(
 def _new_passphrase(file: Path, passphrase_file: Path | None) -> str:
     from gateway.features.backup.archive import BackupError
 
-    passphrase = read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file, is_new=True)
+    passphrase = read_passphrase(passphrase_file) if passphrase_file else prompt_passphrase(file, is_new=True)
     if len(passphrase) < PASSPHRASE_CHARACTERS_MIN:
         raise BackupError(
             f"found a passphrase of {len(passphrase)} characters, expected at "
@@ -188,7 +188,7 @@ def _passphrase(file: Path, passphrase_file: Path | None) -> str:
             return ""
     except OSError:  # reported when the backup is read
         return ""
-    return read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file)
+    return read_passphrase(passphrase_file) if passphrase_file else prompt_passphrase(file)
 
 
 def list_backup(file: Path, *, passphrase_file: Path | None = None) -> None:
@@ -203,14 +203,14 @@ def list_backup(file: Path, *, passphrase_file: Path | None = None) -> None:
     echo(f"epoch    {head.epoch}")
     echo(f"journal  {head.journal_directory or 'in the state directory'}")
     items = read.manifest.files
-    echo(f"files    {len(items)}, {figures.size(sum(item.size for item in items))}, all verified\n")
+    echo(f"files    {len(items)}, {formatting.size(sum(item.size for item in items))}, all verified\n")
     for item in items:
         echo(f"{item.size:>12,}  {item.mode:03o}  {item.name}")
-    _say_secrets(head)
-    _say_data_left_out(head)
+    _print_omitted_secrets(head)
+    _print_omitted_data(head)
 
 
-def put_back(
+def run_restore(
     file: Path | None,
     *,
     config: Path | None,
@@ -222,13 +222,13 @@ def put_back(
 ) -> None:
     """Restore a backup, or finish an interrupted restore, and print the result."""
     from gateway.features.backup.archive import BackupError
-    from gateway.features.backup.restore import CannotStart, Check, restore
-    from gateway.features.backup.swap import finish_if_begun
+    from gateway.features.backup.restore import CannotStartError, Check, restore
+    from gateway.features.backup.swap import finish_interrupted
 
     config_path = configuration(config)
-    to_state = state or usual_state(config_path)
+    to_state = state or default_state_dir(config_path)
     if is_finish:
-        intent = finish_if_begun(to_state)
+        intent = finish_interrupted(to_state)
         echo("nothing to finish" if intent is None else f"the restore of {intent.backup} is finished")
         return
     if file is None:
@@ -239,11 +239,11 @@ def put_back(
         done = restore(
             file, config=config_path, state=to_state, force=force, passphrase=passphrase, check=check
         )
-    except CannotStart as error:
-        raise CannotStart(
+    except CannotStartError as error:
+        raise CannotStartError(
             f"{error}\nTo restore it anyway and correct it afterwards, add --no-check."
         ) from error
-    _say_restored(done)
+    _print_restored(done)
 
 
 def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:
@@ -252,18 +252,18 @@ def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:
     from gateway.features.backup.as_delivered import finish_reset
 
     config_path = configuration(config)
-    errors = finish_reset(config_path, state or usual_state(config_path))
+    errors = finish_reset(config_path, state or default_state_dir(config_path))
     if errors:
         raise BackupError("\n  ".join(["the factory reset could not delete:", *errors]))
     echo("nothing to finish" if errors is None else "the factory reset is finished")
 
 
-def _say_restored(done: Restored) -> None:
-    _say_list(
+def _print_restored(done: Restored) -> None:
+    _print_list(
         f"restored {done.head.gateway or 'a gateway'} as of {_time(done.head.created_ns)}:", done.places
     )
-    _say_list("previous files, kept until you remove them:", done.aside)
-    _say_list("secrets of this machine that are not in the backup and were kept:", done.kept)
+    _print_list("previous files, kept until you remove them:", done.aside)
+    _print_list("secrets of this machine that are not in the backup and were kept:", done.kept)
     echo(f"the next run's epoch is {done.epoch}, higher than any used before")
     for member, path in done.head.outside.items():
         echo(
@@ -272,37 +272,37 @@ def _say_restored(done: Restored) -> None:
         )
     if done.has_console_certificate:
         echo("restart the console, so that it uses the restored certificate")
-    _say_data_left_out(done.head)
-    _say_list("still missing:", done.missing)
+    _print_omitted_data(done.head)
+    _print_list("still missing:", done.missing)
     for warning in done.warnings:
         echo(f"warning: {warning}", err=True)
-    _say_list("warning: the gateway will not start until you correct this:", done.errors, err=True)
+    _print_list("warning: the gateway will not start until you correct this:", done.errors, err=True)
 
 
-def _say_list(title: str, lines: Sequence[str], *, err: bool = False) -> None:
+def _print_list(title: str, lines: Sequence[str], *, err: bool = False) -> None:
     if lines:
         echo("\n  ".join([title, *lines]), err=err)
 
 
-def _say_data_left_out(head: Head) -> None:
+def _print_omitted_data(head: BackupMetadata) -> None:
     if head.personal:
         echo(f"{PERSONAL} are not included, because the backup was not encrypted")
     if head.objects_left_out:
         echo(f"{_objects(head)} are not included: the backup was made without --with-objects")
 
 
-def _objects(head: Head) -> str:
+def _objects(head: BackupMetadata) -> str:
     """Describe the omitted objects, with their size if it is known. Determining the size can require root."""
-    size = "" if head.objects_left_out < 0 else f" ({figures.size(head.objects_left_out)})"
+    size = "" if head.objects_left_out < 0 else f" ({formatting.size(head.objects_left_out)})"
     return f"objects of the storage platform{size}"
 
 
-def _say_secrets(head: Head) -> None:
+def _print_omitted_secrets(head: BackupMetadata) -> None:
     from gateway.features.backup.missing import lacks_fleet
 
     files = [f"{path} ({key})" for path, key in head.secrets.items()]
     inline = [f"{name.removeprefix('config/')}: {key}" for name, keys in head.inline.items() for key in keys]
-    _say_list("secrets that are not included:", [*files, *inline])
+    _print_list("secrets that are not included:", [*files, *inline])
     if lacks_fleet(head):
         echo("warning: this backup cannot restore the fleet on another machine: use --with-secrets")
 

@@ -26,7 +26,7 @@ from gateway.config.features import features
 from gateway.config.inventory import Inventory
 from gateway.config.kinds import Kinds
 from gateway.config.left_out_secrets import leave_out as leave_out_inline
-from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
+from gateway.config.maps import FLEET_DIRECTORY, SITE_MAPS_DIRECTORY
 from gateway.core.errors import StorageError
 from gateway.disk.root_reads import DENIED, RootReads
 from gateway.disk.secret_files import declared_secrets, secret_file
@@ -37,11 +37,11 @@ from gateway.disk.state_directory import (
     PATIENTS,
     VERSION_CONTROL,
     is_backed_up,
-    is_ours,
-    journal_home,
+    is_gateway_data,
+    journal_parent_dir,
 )
 from gateway.features.backup.archive import BackupError
-from gateway.features.backup.summed import CHUNK_BYTES
+from gateway.features.backup.hashing import CHUNK_BYTES
 from gateway.features.backup.without_secrets import (
     KEY_SUFFIXES,
     copies_of,
@@ -51,12 +51,12 @@ from gateway.features.backup.without_secrets import (
 )
 
 DATABASE: Final = b"SQLite format 3\0"
-BESIDE_DATABASES: Final = ("-wal", "-shm")  # skipped, because the database copy includes their content
+DATABASE_SIDECARS: Final = ("-wal", "-shm")  # skipped, because the database copy includes their content
 ATTEMPTS_MAX: Final = 100  # attempts to open all files of a directory without one of them disappearing
 _STORE: Final = ("state/cluster", "state/cluster-files")
 # marks that the cluster store holds the key of the fleet's authority
 _FLEET_IN_STORE: Final = "state/fleet-server/in-cluster"
-_MAPS: Final = (f"config/{OWN_DIRECTORY}", f"config/{FLEET_DIRECTORY}")
+_MAPS: Final = (f"config/{SITE_MAPS_DIRECTORY}", f"config/{FLEET_DIRECTORY}")
 
 
 class OpenFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,7 +124,7 @@ def collect_config(
     """
     paths: dict[str, Path] = {}
     if config.is_dir():
-        for path in _below(config, leave_out, into, "config"):
+        for path in _walk(config, leave_out, into, "config"):
             paths[f"config/{path.relative_to(config)}"] = path
     directory = config if config.is_dir() else config.parent
     inside = {_identity(path) for path in paths.values()}
@@ -197,7 +197,7 @@ def collect_state(
 
     Raises `BackupError` and `OSError`.
     """
-    journal = journal_home(state, inventory.journal_directory) / JOURNAL
+    journal = journal_parent_dir(state, inventory.journal_directory) / JOURNAL
     initial_count = len(into.files)
     if journal.is_dir():
         _collect_tree(into, journal, JOURNAL)
@@ -329,11 +329,11 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
         subdirectories: list[Path] = []
         try:
             for path in into.reads.entries(directory):
-                if not is_ours(path.name) or path.is_socket():
+                if not is_gateway_data(path.name) or path.is_socket():
                     continue
                 if path.is_dir():
                     subdirectories.append(path)
-                elif not path.name.endswith(BESIDE_DATABASES):
+                elif not path.name.endswith(DATABASE_SIDECARS):
                     opened.append(_open(f"{name}/{path.name}", path, has_owner=False, reads=into.reads))
         except FileNotFoundError:
             for file in opened:
@@ -392,7 +392,7 @@ def _owner(status: os.stat_result) -> str:
         return ""
 
 
-def _below(directory: Path, leave_out: Callable[[Path], bool], into: Collected, name: str) -> Iterator[Path]:
+def _walk(directory: Path, leave_out: Callable[[Path], bool], into: Collected, name: str) -> Iterator[Path]:
     """Yield every file below a directory, following links and visiting each directory once.
 
     The credentials folder belongs to root, so a backup made by the service itself lists it as omitted.

@@ -19,10 +19,10 @@ from gateway.features.backup.accounts import merge_accounts
 from gateway.features.backup.missing import lacks_fleet
 from gateway.features.backup.restore import fleet_warnings, verify
 
-TOLD_EVERY_S: Final = 1.0
+PROGRESS_INTERVAL_S: Final = 1.0
 
 
-def contents_of(
+def read_contents(
     file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path | None = None
 ) -> BackupContents:
     """Verify a whole backup and return a summary of its contents. Raises `BackupError`.
@@ -59,12 +59,12 @@ class _Progress:
     """Prints a progress line at most once a second."""
 
     def __init__(self) -> None:
-        self._due_s = time.monotonic() + TOLD_EVERY_S
+        self._due_s = time.monotonic() + PROGRESS_INTERVAL_S
 
-    def tell(self, done: int, size: int) -> None:
+    def report(self, done: int, size: int) -> None:
         """Report that `done` of `size` bytes have been read."""
         if time.monotonic() >= self._due_s:
-            self._due_s = time.monotonic() + TOLD_EVERY_S
+            self._due_s = time.monotonic() + PROGRESS_INTERVAL_S
             sys.stdout.write(f"{done / 1e6:.0f} of {size / 1e6:.0f} MB read\n")
             sys.stdout.flush()
 
@@ -76,7 +76,9 @@ def main() -> int:
     """
     file, output, state = map(Path, sys.argv[1:])
     try:
-        contents = contents_of(file, sys.stdin.readline().rstrip("\n"), told=_Progress().tell, state=state)
+        contents = read_contents(
+            file, sys.stdin.readline().rstrip("\n"), told=_Progress().report, state=state
+        )
     except (GatewayError, OSError) as error:
         sys.stdout.write(str(error).replace(f"{file}: ", "") + "\n")
         return 1

@@ -38,7 +38,7 @@ HEAD_BYTES: Final = _HEAD.size + _CHECK_BYTES + _SUM_BYTES
 _FOOT: Final = struct.Struct("<8sQ")
 
 
-class WrongPassphrase(GatewayError):
+class WrongPassphraseError(GatewayError):
     """The passphrase is wrong or missing."""
 
 
@@ -53,24 +53,24 @@ class EncryptedOutput:
 
     def __init__(self, write: Callable[[bytes], object], passphrase: str) -> None:
         head = _HEAD.pack(MAGIC, VERSION, *COST, os.urandom(32))
-        self._cipher, check = _key(head, passphrase)
+        self._cipher, check = _derive_key(head, passphrase)
         head += check
         self._write: Final = write
         self._size = 0
         self._number = 0
-        self._waiting = bytearray()
-        self._put(head + _sum(head))
+        self._buffer = bytearray()
+        self._put(head + _checksum(head))
 
     def write(self, data: bytes) -> None:
         """Buffer `data` and encrypt each complete chunk."""
-        self._waiting += data
-        while len(self._waiting) > CHUNK_BYTES:  # hold back one chunk, because it may be the last
-            self._chunk(bytes(self._waiting[:CHUNK_BYTES]), is_last=False)
-            del self._waiting[:CHUNK_BYTES]
+        self._buffer += data
+        while len(self._buffer) > CHUNK_BYTES:  # hold back one chunk, because it may be the last
+            self._chunk(bytes(self._buffer[:CHUNK_BYTES]), is_last=False)
+            del self._buffer[:CHUNK_BYTES]
 
     def finish(self) -> None:
         """Write the last chunk and the footer."""
-        self._chunk(bytes(self._waiting), is_last=True)
+        self._chunk(bytes(self._buffer), is_last=True)
         self._put(_FOOT.pack(_FOOT_MAGIC, self._size))
 
     def _chunk(self, data: bytes, *, is_last: bool) -> None:
@@ -88,17 +88,17 @@ class EncryptedInput:
     def __init__(self, descriptor: int, passphrase: str, *, fault: Callable[[str], Exception]) -> None:
         """Validate the header and derive the key. `fault` creates the exception for a damaged file.
 
-        Raises that exception, `WrongPassphrase` and `OSError`.
+        Raises that exception, `WrongPassphraseError` and `OSError`.
         """
         self._descriptor: Final = descriptor
-        self._fault: Final = fault
+        self._make_error: Final = fault
         size = os.fstat(descriptor).st_size
         head = os.pread(descriptor, HEAD_BYTES, 0)
         foot = os.pread(descriptor, _FOOT.size, max(0, size - _FOOT.size))
         body = size - HEAD_BYTES - _FOOT.size
         if body <= TAG_BYTES or foot != _FOOT.pack(_FOOT_MAGIC, size - _FOOT.size):
             raise fault("truncated or incomplete: the footer is missing")
-        if _sum(head[:-_SUM_BYTES]) != head[-_SUM_BYTES:]:
+        if _checksum(head[:-_SUM_BYTES]) != head[-_SUM_BYTES:]:
             raise fault("damaged: the header checksum does not match")
         _magic, version, log2_n, r, p, _salt = _HEAD.unpack_from(head)
         if version != VERSION:
@@ -108,14 +108,16 @@ class EncryptedInput:
         if not (0 < log2_n < 32 and 0 < p <= 16 and 0 < r << log2_n + 7 <= COST_BYTES_MAX):
             raise fault("damaged: the key derivation would need too much memory")
         if not passphrase:
-            raise WrongPassphrase("the backup is encrypted: enter its passphrase, or use --passphrase-file")
-        self._cipher, check = _key(head[: _HEAD.size], passphrase)
+            raise WrongPassphraseError(
+                "the backup is encrypted: enter its passphrase, or use --passphrase-file"
+            )
+        self._cipher, check = _derive_key(head[: _HEAD.size], passphrase)
         if not hmac.compare_digest(check, head[_HEAD.size : -_SUM_BYTES]):
-            raise WrongPassphrase("wrong passphrase")
+            raise WrongPassphraseError("wrong passphrase")
         self._count: Final = -(-body // (CHUNK_BYTES + TAG_BYTES))
         self._body: Final = body
         self.size: Final = body - self._count * TAG_BYTES  # size of the decrypted archive
-        self._kept: tuple[int, bytes] = (-1, b"")
+        self._cached_chunk: tuple[int, bytes] = (-1, b"")
 
     def read_at(self, size: int, offset: int) -> bytes:
         """Read up to `size` decrypted bytes at `offset`, like `os.pread`."""
@@ -131,20 +133,22 @@ class EncryptedInput:
         return b"".join(parts)
 
     def _chunk(self, number: int) -> bytes:
-        if self._kept[0] != number:
+        if self._cached_chunk[0] != number:
             position = number * (CHUNK_BYTES + TAG_BYTES)
             length = min(CHUNK_BYTES + TAG_BYTES, self._body - position)
             data = os.pread(self._descriptor, length, HEAD_BYTES + position)
             try:
                 nonce = _nonce(number, is_last=number == self._count - 1)
-                self._kept = number, self._cipher.decrypt(nonce, data, None)
+                self._cached_chunk = number, self._cipher.decrypt(nonce, data, None)
             except InvalidTag:
                 byte_range = f"{HEAD_BYTES + position} to {HEAD_BYTES + position + length}"
-                raise self._fault(f"modified or damaged: bytes {byte_range} failed authentication") from None
-        return self._kept[1]
+                raise self._make_error(
+                    f"modified or damaged: bytes {byte_range} failed authentication"
+                ) from None
+        return self._cached_chunk[1]
 
 
-def _key(head: bytes, passphrase: str) -> tuple[AESGCM, bytes]:
+def _derive_key(head: bytes, passphrase: str) -> tuple[AESGCM, bytes]:
     """Derive the cipher, and the check bytes that detect a wrong passphrase."""
     _magic, _version, log2_n, r, p, salt = _HEAD.unpack(head)
     # keyboards can encode the same letters differently
@@ -157,5 +161,5 @@ def _nonce(number: int, *, is_last: bool) -> bytes:
     return number.to_bytes(11, "big") + bytes((is_last,))
 
 
-def _sum(head: bytes) -> bytes:
+def _checksum(head: bytes) -> bytes:
     return hashlib.sha256(head).digest()[:_SUM_BYTES]

@@ -14,20 +14,20 @@ from gateway.config.inventory import Inventory
 from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.disk.secret_files import secret_file
 from gateway.disk.state_directory import (
-    ASIDE,
     CONFIGURATION,
     DOCUMENTS,
     JOBS,
     JOURNAL,
     LOCK,
     PATIENTS,
+    REPLACED_SUFFIX,
     RESTORE_REQUEST,
     STAGED,
     VERSION_CONTROL,
     is_backed_up,
-    journal_home,
+    journal_parent_dir,
 )
-from gateway.features.backup.archive import Head, Manifest
+from gateway.features.backup.archive import BackupMetadata, Manifest
 from gateway.features.backup.layout import CONFIG, STATE, Layout, is_within
 from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS
 from gateway.pipeline.plan.kinds import kinds, state_secrets
@@ -41,7 +41,7 @@ _UNITS: Final = (FLEET_MEMBER, _HISTORY, *_CLUSTER)
 _NEVER_KEPT: Final = (f"{STATE}/{JOBS}", f"{STATE}/{RESTORE_REQUEST}")
 
 
-def left_out_names(head: Head) -> list[str]:
+def left_out_names(head: BackupMetadata) -> list[str]:
     """Return the member names of the secrets that a backup lists as omitted, except those with absolute
     paths.
     """
@@ -52,7 +52,7 @@ def left_out_names(head: Head) -> list[str]:
     ]
 
 
-def units_that_stay(head: Head, manifest: Manifest, state: Path) -> list[str]:
+def preserved_units(head: BackupMetadata, manifest: Manifest, state: Path) -> list[str]:
     """Return the state's directories that are not restored, because the backup lacks all or part of them."""
     members, left_out = {item.name for item in manifest.files}, left_out_names(head)
     units = [] if members.intersection(FLEET_RECORDS) else [FLEET_MEMBER]
@@ -66,10 +66,10 @@ def units_that_stay(head: Head, manifest: Manifest, state: Path) -> list[str]:
 def config_entries(config: Path) -> list[Path]:
     """Return the entries that a restore in place replaces: all but root's credentials and earlier copies."""
     entries = [path for path in config.iterdir() if path.name != CREDENTIALS]
-    return sorted(path for path in entries if ASIDE not in path.name and STAGED not in path.name)
+    return sorted(path for path in entries if REPLACED_SUFFIX not in path.name and STAGED not in path.name)
 
 
-class Keeping:
+class PreservedFiles:
     """The files of the replaced gateway that a restore preserves. Adds targets to `layout` where needed.
 
     Raises `OSError`.
@@ -78,7 +78,7 @@ class Keeping:
     def __init__(
         self,
         layout: Layout,
-        head: Head,
+        head: BackupMetadata,
         current: Inventory | None,
         *,
         units: list[str],
@@ -88,13 +88,13 @@ class Keeping:
         """Select the files to preserve.
 
         `current` is the inventory of this machine's configuration, if it is readable, and `secret_files` are
-        the secret files that it refers to. `units` is the result of `units_that_stay`.
+        the secret files that it refers to. `units` is the result of `preserved_units`.
         """
         self.copies: Final[dict[str, Path]] = {}  # files to stage along with the backup's files, by name
         self.untouched: Final[set[Path]] = {layout.path(unit) for unit in units}
         self.secrets: Final[list[Path]] = []  # the preserved secret files, for the report
         self._layout: Final = layout
-        self._coming: Final = set(layout.files.values())
+        self._restored_names: Final = set(layout.files.values())
         self._declared: Final = state_secrets()
         self._listed: Final = [*left_out_names(head), f"{CONFIG}/{CREDENTIALS}"]
         for file in secret_files:
@@ -103,7 +103,7 @@ class Keeping:
                 self._listed.append(f"{CONFIG}/{path.relative_to(layout.config)}")
         drivers = [f"{STATE}/{name}" for name in (PATIENTS, *kinds().documents)]
         self._personal: Final = [] if is_encrypted else [*head.personal, f"{JOURNAL}/{DOCUMENTS}", *drivers]
-        journal = journal_home(layout.state, (current or head).journal_directory) / JOURNAL
+        journal = journal_parent_dir(layout.state, (current or head).journal_directory) / JOURNAL
         self._consider(JOURNAL, journal)
         if not layout.in_place:
             self._consider(CONFIG, layout.config)
@@ -122,18 +122,20 @@ class Keeping:
         if history not in self.untouched:
             return []
         pending = [*history.glob("change*"), *history.glob("trial*")]
-        return sorted(path for path in pending if ASIDE not in path.name)
+        return sorted(path for path in pending if REPLACED_SUFFIX not in path.name)
 
     def _consider(self, top: str, source: Path) -> None:
         if not os.path.lexists(source):
             return
         entries = dict(_entries(top, source))
-        absent = {name: path for name, path in entries.items() if name not in self._coming}
+        absent = {name: path for name, path in entries.items() if name not in self._restored_names}
         secrets = {name: path for name, path in absent.items() if self._is_secret(name, path)}
         preserved = secrets | {name: path for name, path in absent.items() if self._is_left_out(name)}
         keys = [path for path in secrets.values() if _is_pem_key(path)]
         if keys:  # a certificate from the backup is useless with a key that was renewed since
-            replaced = [path for name, path in entries.items() if name in self._coming and _is_pem_key(path)]
+            replaced = [
+                path for name, path in entries.items() if name in self._restored_names and _is_pem_key(path)
+            ]
             for name, path in entries.items():
                 if _certifies(path, keys) and not _certifies(path, replaced):
                     preserved[name] = path
@@ -154,7 +156,9 @@ class Keeping:
             return False
         if is_within(name.removesuffix("-wal"), self._listed):
             return True
-        if path.is_symlink() and any(is_within(other, [name]) for other in {*self._listed} - self._coming):
+        if path.is_symlink() and any(
+            is_within(other, [name]) for other in {*self._listed} - self._restored_names
+        ):
             return True
         if root == STATE and secret_file(below, self._declared) is not None:
             return True
@@ -175,7 +179,7 @@ def _entries(name: str, path: Path) -> Iterator[tuple[str, Path]]:
     if stat.S_ISDIR(mode):
         yield name, path
         for entry in sorted(path.iterdir()):
-            if entry.name != LOCK and STAGED not in entry.name and ASIDE not in entry.name:
+            if entry.name != LOCK and STAGED not in entry.name and REPLACED_SUFFIX not in entry.name:
                 yield from _entries(f"{name}/{entry.name}", entry)
     elif stat.S_ISREG(mode) or stat.S_ISLNK(mode):
         yield name, path

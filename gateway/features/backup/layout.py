@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.disk.state_directory import JOURNAL, is_backed_up, journal_home
-from gateway.features.backup.archive import BackupError, Head, Manifest
-from gateway.features.backup.machine import CONSOLE_MEMBER, console_home, may_write
+from gateway.disk.state_directory import JOURNAL, is_backed_up, journal_parent_dir
+from gateway.features.backup.archive import BackupError, BackupMetadata, Manifest
+from gateway.features.backup.machine import CONSOLE_MEMBER, console_directory, may_write
 from gateway.features.backup.objects import is_object
 from gateway.features.backup.root_writes import real_path
 from gateway.features.backup.swap import staged_path
@@ -41,7 +41,7 @@ class Layout:
 
     def __init__(
         self,
-        head: Head,
+        head: BackupMetadata,
         manifest: Manifest,
         *,
         config: Path,
@@ -56,9 +56,9 @@ class Layout:
         self.config: Final = real_path(config)
         self.state: Final = real_path(state)
         self.in_place: Final = in_place
-        self._journal: Final = journal_home(state, head.journal_directory).absolute() / JOURNAL
+        self._journal: Final = journal_parent_dir(state, head.journal_directory).absolute() / JOURNAL
         self._skipped: Final = skipped
-        self._takes_console: Final = may_write(console_home(state))
+        self._restores_console: Final = may_write(console_directory(state))
         members: dict[str, str] = {}
         # If two members map to the same name, the relocated one wins.
         for item in sorted(manifest.files, key=lambda item: self._name(item.name) != item.name):
@@ -94,9 +94,9 @@ class Layout:
         """Return the path of `name` after the restore."""
         root, _, below = name.partition("/")
         homes = {CONFIG: self.config, STATE: self.state, JOURNAL: self._journal}
-        return (console_home(self.state) if root == CONSOLE else homes[root]) / below
+        return (console_directory(self.state) if root == CONSOLE else homes[root]) / below
 
-    def staged(self, name: str) -> Path:
+    def staging_path(self, name: str) -> Path:
         """Return the staging path of `name`, which is used until the targets are swapped."""
         top = self.top(name)
         return staged_path(self.targets[top].path) / name.removeprefix(top).lstrip("/")
@@ -121,7 +121,7 @@ class Layout:
                 f"{member!r} in the backup is not part of a gateway's state: nothing was changed"
             )
         if is_within(member, [CONSOLE_MEMBER]):
-            return CONSOLE + member.removeprefix(CONSOLE_MEMBER) if self._takes_console else ""
+            return CONSOLE + member.removeprefix(CONSOLE_MEMBER) if self._restores_console else ""
         return member
 
 

@@ -30,7 +30,7 @@ FLEET_RECORDS: Final = (f"{FLEET_MEMBER}/records.sqlite", f"{FLEET_MEMBER}/in-cl
 _MACHINE_ID: Final = Path("/etc/machine-id")
 
 
-def console_home(state: Path) -> Path:
+def console_directory(state: Path) -> Path:
     """Return the directory with the console's certificate and authority."""
     return INSTALLED_CONSOLE if state.absolute() == INSTALLED_STATE else state / CONSOLE_FILES
 
@@ -84,7 +84,7 @@ def service_user(state: Path) -> GatewayUser:
     gateway does not run as that user, and the result is the current user. An installed gateway has no such
     fallback, because its user could trigger it by changing the mode of the state directory. Raises `OSError`.
     """
-    user = GatewayUser.of(state)
+    user = GatewayUser.from_state_dir(state)
     if state.resolve() == INSTALLED_STATE.resolve():
         return user
     needed = ((state.absolute(), os.X_OK), (sys.executable, os.X_OK), (__file__, os.R_OK))

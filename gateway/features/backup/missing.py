@@ -8,18 +8,20 @@ from pathlib import Path
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import credential_path
-from gateway.features.backup.archive import Head
+from gateway.features.backup.archive import BackupMetadata
 from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout, is_within
 from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS, fleet_key, origin
 from gateway.features.backup.start_check import StartCheck
 
 
-def lacks_fleet(head: Head) -> bool:
+def lacks_fleet(head: BackupMetadata) -> bool:
     """Return whether a backup comes from a fleet server but omits the fleet's records."""
     return FLEET_RECORDS[0] in head.secrets or FLEET_RECORDS[1] in head.secrets
 
 
-def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Collection[str]) -> Iterator[str]:
+def still_missing(
+    layout: Layout, head: BackupMetadata, checked: StartCheck, inline: Collection[str]
+) -> Iterator[str]:
     """Yield a description of each missing item. Call it after the targets have been swapped.
 
     `inline` holds the descriptions of secret placeholders that remain in the configuration.
@@ -51,12 +53,12 @@ def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Colle
         yield "the fleet identity, which no backup contains: pair or join this gateway under its old name"
 
 
-def is_same_machine(state: Path, head: Head) -> bool:
+def is_same_machine(state: Path, head: BackupMetadata) -> bool:
     """Return whether a backup is known to come from this gateway on this machine."""
     return bool(head.origin) and head.origin == origin(state)
 
 
-def _had_console(head: Head, checked: StartCheck) -> bool:
+def _had_console(head: BackupMetadata, checked: StartCheck) -> bool:
     return checked.has_console is not False if head.has_console is None else head.has_console
 
 

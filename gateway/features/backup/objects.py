@@ -103,7 +103,7 @@ def restore_object(storage_dir: Path, member: Member, reader: ArchiveReader) -> 
     """Restore one chunk. It is durable after `sync_objects`. Raises `OSError` and `BackupError`."""
     if member.size > CHUNK_BYTES_MAX:
         raise BackupError(f"{member.name}: found {member.size} bytes, expected at most {CHUNK_BYTES_MAX}")
-    data = b"".join(reader.checked(member))
+    data = b"".join(reader.hashed_chunks(member))
     path = storage_dir / member.name.partition("/")[2]
     if hashlib.sha256(data).hexdigest() != path.name:
         raise BackupError(f"{member.name}: the SHA-256 does not match the name: nothing was changed")

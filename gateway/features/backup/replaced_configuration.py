@@ -10,18 +10,18 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.bounded_read import read_regular
 from gateway.config.files import MAIN_FILE
 from gateway.config.inventory import Inventory, file_keys, read_inventory
-from gateway.config.left_out_secrets import put_back
+from gateway.config.left_out_secrets import restore_secrets
 from gateway.config.readable_parts import readable_values
-from gateway.config.whole_file import read_regular
 from gateway.config.yaml_files import yaml_files
 from gateway.core.errors import ConfigError, StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.state_directory import CONFIGURATION
-from gateway.disk.whole import WholeFile
-from gateway.features.backup.archive import Head
+from gateway.features.backup.archive import BackupMetadata
 from gateway.features.backup.layout import Layout
 from gateway.features.backup.missing import is_same_machine
 from gateway.pipeline.plan.kinds import kinds
@@ -32,7 +32,7 @@ REVISIONS_SEARCHED: Final = 10
 class ReplacedConfiguration:
     """The current configuration on this machine, read with the permissions of the gateway's user."""
 
-    def __init__(self, layout: Layout, head: Head, user: GatewayUser) -> None:
+    def __init__(self, layout: Layout, head: BackupMetadata, user: GatewayUser) -> None:
         self.inventory: Inventory | None = None  # None if a file is not readable as YAML
         self.warnings: Final[list[str]] = []  # about secrets that were recovered from an earlier revision
         self._head: Final = head
@@ -52,9 +52,9 @@ class ReplacedConfiguration:
             self.secret_files = secret_files(files)
         else:
             self.secret_files = [file.path for file in self.inventory.named if file.is_secret]
-        self._files: Final = files if self._is_own(files.values()) else {}
+        self._files: Final = files if self._is_same_gateway(files.values()) else {}
 
-    def put_back(self, data: bytes, path: Path) -> tuple[bytes, tuple[str, ...]]:
+    def restore_secrets(self, data: bytes, path: Path) -> tuple[bytes, tuple[str, ...]]:
         """Fill the secrets into the backup's file for `path`.
 
         Return it, and the keys that still have a placeholder.
@@ -63,10 +63,10 @@ class ReplacedConfiguration:
         """
         plugin_kinds = kinds()
         current = [self._files[file] for file in sorted(self._files, key=path.resolve().__ne__)]
-        data, missing = put_back(data, current, plugin_kinds)
-        for number, files in self._own_revisions() if missing else ():
+        data, missing = restore_secrets(data, current, plugin_kinds)
+        for number, files in self._latest_revisions() if missing else ():
             before = missing
-            data, missing = put_back(data, files, plugin_kinds)
+            data, missing = restore_secrets(data, files, plugin_kinds)
             self.warnings.extend(
                 f"{key}: its secret is from revision {number}: check that it is still valid"
                 for key in before
@@ -76,11 +76,11 @@ class ReplacedConfiguration:
                 break
         return data, missing
 
-    def _is_own(self, files: Iterable[bytes]) -> bool:
+    def _is_same_gateway(self, files: Iterable[bytes]) -> bool:
         """Return whether these files belong to the gateway that made the backup."""
         return self._is_same_machine or _gateway_name(files) == self._head.gateway
 
-    def _own_revisions(self) -> Iterator[tuple[int, list[bytes]]]:
+    def _latest_revisions(self) -> Iterator[tuple[int, list[bytes]]]:
         """Yield the numbers and files of the latest revisions, newest first."""
         paths: list[Path] = []
         with self._user.acting(), contextlib.suppress(FileNotFoundError, PermissionError):
@@ -92,7 +92,7 @@ class ReplacedConfiguration:
             except (StorageError, zlib.error, msgspec.DecodeError) as error:
                 self.warnings.append(f"revision {int(path.name)} could not be searched for secrets: {error}")
                 continue
-            if self._is_own(files):
+            if self._is_same_gateway(files):
                 yield int(path.name), files
 
 
@@ -129,6 +129,6 @@ def secret_files(files: Mapping[Path, bytes]) -> list[Path]:
 
 def _revision_files(path: Path) -> list[bytes]:
     """Return the files of a revision, the main file first. `management.revisions` writes this format."""
-    body = (WholeFile(RealFileSystem(), path).read() or b"").partition(b"\n")[2]
+    body = (AtomicFile(RealFileSystem(), path).read() or b"").partition(b"\n")[2]
     files = msgspec.msgpack.decode(zlib.decompress(body), type=dict[str, bytes])
     return [files[name] for name in sorted(files, key=MAIN_FILE.__ne__)]

@@ -20,11 +20,11 @@ import msgspec
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.core.errors import StorageError
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.state_directory import ASIDE, JOURNAL, LOCK, is_backed_up
+from gateway.disk.state_directory import JOURNAL, LOCK, REPLACED_SUFFIX, is_backed_up
 from gateway.features.backup.accounts import ACCOUNT_BYTES_MAX, ACCOUNT_FILES, merge_accounts
-from gateway.features.backup.archive import ArchiveReader, BackupError, Head, Manifest
+from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest
 from gateway.features.backup.encryption import is_encrypted
-from gateway.features.backup.keeping import Keeping, config_entries, units_that_stay
+from gateway.features.backup.keeping import PreservedFiles, config_entries, preserved_units
 from gateway.features.backup.layout import CONFIG, CONSOLE, Layout
 from gateway.features.backup.machine import FLEET_RECORDS, owner_ids, service_user
 from gateway.features.backup.missing import still_missing
@@ -35,11 +35,11 @@ from gateway.features.backup.start_check import StartCheck, check_start
 from gateway.features.backup.swap import (
     Intent,
     Swap,
+    acquire_lock,
     finish,
     locked,
     roll_back,
     staged_path,
-    take_lock,
     write_intent,
 )
 
@@ -61,14 +61,14 @@ class Check(enum.Enum):
     STARTS = enum.auto()  # it must start at once, because it could not be repaired through the console
 
 
-class CannotStart(BackupError):
+class CannotStartError(BackupError):
     """The restored gateway would not start, so nothing was changed."""
 
 
 class Restored(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a restore."""
 
-    head: Head
+    head: BackupMetadata
     manifest: Manifest
     epoch: int  # lower bound for the epoch of the next run
     places: tuple[str, ...]
@@ -99,9 +99,9 @@ def verify(
     try:
         for member in reader.members():
             if member.name in ACCOUNT_FILES and member.size <= ACCOUNT_BYTES_MAX:
-                accounts[member.name] = b"".join(reader.checked(member))
+                accounts[member.name] = b"".join(reader.hashed_chunks(member))
                 continue
-            for _chunk in reader.checked(member):
+            for _chunk in reader.hashed_chunks(member):
                 told(reader.read_bytes, reader.size)
     finally:
         reader.close()
@@ -124,7 +124,7 @@ def restore(
     """Restore a backup, which needs disk space alongside the existing data.
 
     On failure, raise `BackupError` and change nothing. With `in_place`, the configuration directory is kept
-    and its entries are replaced: see `is_fixed`.
+    and its entries are replaced: see `needs_in_place_restore`.
     """
     state_dir, config_dir = state.resolve(), config.resolve()
     if state_dir.is_relative_to(config_dir) or config_dir.is_relative_to(state_dir):
@@ -136,12 +136,12 @@ def restore(
     assert manifest is not None
     epoch = next_epoch(head, wall_ns())
     try:
-        units = units_that_stay(head, manifest, state)
+        units = preserved_units(head, manifest, state)
         layout = Layout(head, manifest, config=config, state=state, in_place=in_place, skipped=units)
         _make_state(state, head)
         with locked(state), _journal_locked(layout):
             finish(state)  # complete an interrupted restore first
-            occupied = _taken(layout)
+            occupied = _occupied_paths(layout)
             if occupied and not force:
                 raise BackupError(
                     f"{', '.join(map(str, occupied))}: not empty: use --force to restore anyway and keep the "
@@ -149,7 +149,7 @@ def restore(
                 )
             user = service_user(state)
             current = ReplacedConfiguration(layout, head, user)
-            preserved = Keeping(
+            preserved = PreservedFiles(
                 layout,
                 head,
                 current.inventory,
@@ -166,7 +166,7 @@ def restore(
                 for name, source in sorted(preserved.copies.items()):
                     staging.keep(name, source)
                 warnings = _merge_accounts(layout, staging, user)
-                placeholders = _put_back_inline(layout, staging, head, current, intent)
+                placeholders = _restore_inline_secrets(layout, staging, head, current, intent)
                 warnings += current.warnings
                 checked = _check(layout, intent, user, check, replaces_something=bool(occupied))
                 staging.sync()
@@ -201,7 +201,7 @@ def fleet_warnings(manifest: Manifest) -> list[str]:
     return [f"the fleet's registry reverts to that of the backup: {advice}"]
 
 
-def next_epoch(head: Head, now_ns: int) -> int:
+def next_epoch(head: BackupMetadata, now_ns: int) -> int:
     """Return an epoch above any that the original gateway can have used, before or after the backup.
 
     Epochs advance at most once per second of running, and the first is the time in seconds. The original's
@@ -218,7 +218,7 @@ def next_epoch(head: Head, now_ns: int) -> int:
     return epoch
 
 
-def is_fixed(directory: Path) -> bool:
+def needs_in_place_restore(directory: Path) -> bool:
     """Return whether a directory is writable but cannot be replaced as a whole, like a service's
     configuration.
     """
@@ -229,7 +229,7 @@ def is_fixed(directory: Path) -> bool:
     return os.path.ismount(resolved) or not os.access(resolved.parent, os.W_OK) or has_foreign_secrets
 
 
-def _make_state(state: Path, head: Head) -> None:
+def _make_state(state: Path, head: BackupMetadata) -> None:
     """Create the state directory for the gateway's user, or check that the existing one holds a gateway's
     state.
     """
@@ -250,13 +250,13 @@ def _journal_locked(layout: Layout) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         try:
             if path.exists():
-                stack.callback(take_lock(path).close)
+                stack.callback(acquire_lock(path).close)
         except StorageError as error:
             raise BackupError(f"a gateway is running: stop it first ({error})") from error
         yield
 
 
-def _taken(layout: Layout) -> list[Path]:
+def _occupied_paths(layout: Layout) -> list[Path]:
     """Return the non-empty targets, and the other existing entries of the state and the configuration."""
     paths = {target.path for name, target in layout.targets.items() if not name.startswith(f"{CONSOLE}/")}
     paths |= {path for path in layout.state.iterdir() if is_backed_up(path.name)}
@@ -269,7 +269,7 @@ def _taken(layout: Layout) -> list[Path]:
 
 
 def _swaps(layout: Layout, leaving: list[Path], now_ns: int) -> tuple[Swap, ...]:
-    stamp = f"{ASIDE}{datetime.fromtimestamp(now_ns / 1e9, UTC):%Y%m%dT%H%M%S}"
+    stamp = f"{REPLACED_SUFFIX}{datetime.fromtimestamp(now_ns / 1e9, UTC):%Y%m%dT%H%M%S}"
     incoming = {target.path for target in layout.targets.values()}
     swaps = []
     for path in sorted(incoming | set(leaving)):
@@ -292,15 +292,15 @@ def _merge_accounts(layout: Layout, staging: Staging, user: GatewayUser) -> list
     return warnings
 
 
-def _put_back_inline(
-    layout: Layout, staging: Staging, head: Head, current: ReplacedConfiguration, intent: Intent
+def _restore_inline_secrets(
+    layout: Layout, staging: Staging, head: BackupMetadata, current: ReplacedConfiguration, intent: Intent
 ) -> list[str]:
     """Replace placeholders with the secrets of the same gateway. Return a line for each that remains."""
     missing: list[str] = []
     for member in sorted(head.inline.keys() & layout.files.keys()):
         name = layout.files[member]
         local_path = Path(head.outside[member]) if member in head.outside else layout.path(name)
-        data, keys = current.put_back(staging.read(name), local_path)
+        data, keys = current.restore_secrets(staging.read(name), local_path)
         staging.rewrite(name, data)
         advice = "replace its placeholder"
         for swap in intent.swaps:
@@ -314,7 +314,7 @@ def _put_back_inline(
 def _check(
     layout: Layout, intent: Intent, user: GatewayUser, check: Check, *, replaces_something: bool
 ) -> StartCheck:
-    """Check the staged gateway. Raises `CannotStart` if it does not meet `check`."""
+    """Check the staged gateway. Raises `CannotStartError` if it does not meet `check`."""
     if check is Check.NONE:
         return StartCheck()
     replaced = {Path(swap.place): None if swap.staged is None else Path(swap.staged) for swap in intent.swaps}
@@ -323,7 +323,7 @@ def _check(
     if checked.errors and not is_repairable:
         more = len(checked.errors) - ERRORS_SHOWN
         lines = [*checked.errors[:ERRORS_SHOWN], *([f"and {more} more"] if more > 0 else [])]
-        raise CannotStart("\n  ".join(["the gateway would not start, so nothing was changed:", *lines]))
+        raise CannotStartError("\n  ".join(["the gateway would not start, so nothing was changed:", *lines]))
     return checked
 
 

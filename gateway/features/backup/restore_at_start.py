@@ -15,13 +15,13 @@ import msgspec
 
 from gateway.api.management.job import EndedJob
 from gateway.core.errors import GatewayError
-from gateway.disk.audit.access import AccessAudit, AccessLine
+from gateway.disk.audit.access import AccessAudit, AccessRecord
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.state_directory import ASIDE, JOBS, RESTORE_REQUEST, RESTORE_RESULT
+from gateway.disk.state_directory import JOBS, REPLACED_SUFFIX, RESTORE_REQUEST, RESTORE_RESULT
 from gateway.features.backup.api import RESET, RestoreRequest
-from gateway.features.backup.as_delivered import back_to_as_delivered
-from gateway.features.backup.restore import Check, is_fixed, restore
-from gateway.features.backup.swap import finish_if_begun
+from gateway.features.backup.as_delivered import factory_reset
+from gateway.features.backup.restore import Check, needs_in_place_restore, restore
+from gateway.features.backup.swap import finish_interrupted
 from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.restore")
@@ -31,7 +31,7 @@ PASSPHRASE_BYTES_MAX: Final = 4096
 
 def finish_at_start(_config: Path, state: Path) -> None:
     """Finish a restore that was interrupted. Raises `BackupError`."""
-    if (intent := finish_if_begun(state)) is not None:
+    if (intent := finish_interrupted(state)) is not None:
         logging.getLogger("gateway").warning(
             "finished an interrupted restore", extra={"backup": intent.backup}
         )
@@ -51,9 +51,9 @@ def restore_at_start(config: Path, state: Path) -> None:
         return
     if not request.backup:
         _reset(config, state, request)
-        _forget(path)  # only now, so that a reset interrupted by a power cut is repeated
+        _delete_request(path)  # only now, so that a reset interrupted by a power cut is repeated
         return
-    _forget(path)  # first, so that a failing restore is not retried at every start
+    _delete_request(path)  # first, so that a failing restore is not retried at every start
     try:
         done = restore(
             Path(request.backup),
@@ -61,14 +61,16 @@ def restore_at_start(config: Path, state: Path) -> None:
             state=state,
             force=True,
             passphrase=_passphrase(),
-            in_place=is_fixed(config),
+            in_place=needs_in_place_restore(config),
             check=Check.STARTS,
         )
     except GatewayError as error:
         _log.error("restore failed", extra={"by": request.by, "reason": str(error)})
-        _tell(state, request, "failed", " ".join(f"restore failed: {error}".split()))
+        _record_result(state, request, "failed", " ".join(f"restore failed: {error}".split()))
         return
-    old_copies = [old_path for old_path in done.aside if not Path(old_path).name.startswith(f"{JOBS}{ASIDE}")]
+    old_copies = [
+        old_path for old_path in done.aside if not Path(old_path).name.startswith(f"{JOBS}{REPLACED_SUFFIX}")
+    ]
     for old_path in set(done.aside) - set(old_copies):  # the uploaded backup, which is no longer needed
         shutil.rmtree(old_path, ignore_errors=True)
     name = done.head.gateway or "the gateway"
@@ -81,18 +83,20 @@ def restore_at_start(config: Path, state: Path) -> None:
     for message in notes:
         _log.warning("the restore needs attention", extra={"reason": message})
     summary = f"{name} has been restored; secrets and users that are not in the backup were kept"
-    _tell(state, request, "done", *notes, summary)
+    _record_result(state, request, "done", *notes, summary)
     before = ", ".join(old_copies)
     _log.warning("backup restored", extra={"by": request.by, "epoch": done.epoch, "before": before})
 
 
-def _forget(request: Path) -> None:
+def _delete_request(request: Path) -> None:
     """Delete the request durably. If it reappeared after a power cut, it would undo later changes."""
     request.unlink()
     RealFileSystem().sync_directory(request.parent)
 
 
-def _tell(state: Path, request: RestoreRequest, outcome: Literal["done", "failed"], *lines: str) -> None:
+def _record_result(
+    state: Path, request: RestoreRequest, outcome: Literal["done", "failed"], *lines: str
+) -> None:
     """Record the result of the job for the console. The last line is its summary."""
     ended = EndedJob(
         id=request.job,
@@ -113,9 +117,9 @@ def _tell(state: Path, request: RestoreRequest, outcome: Literal["done", "failed
 def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
     """Perform a factory reset, and start the new audit log with a record of who requested it."""
     try:
-        errors = back_to_as_delivered(config, state)
+        errors = factory_reset(config, state)
         now_ns = time.time_ns()
-        line = AccessLine(
+        line = AccessRecord(
             time=rfc3339(now_ns) or str(now_ns), by=request.by, peer=request.peer, did=RESET, whom=""
         )
         audit = AccessAudit(RealFileSystem(), state / "audit")

@@ -18,7 +18,7 @@ from typing import Final
 
 from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.root_reads import LINKS_MAX, STEP, is_roots
+from gateway.disk.root_reads import LINKS_MAX, STEP, is_root_controlled
 from gateway.disk.state_directory import STAGED
 
 UNSAFE_LINK: Final = "root does not follow a link that another user made or can move"
@@ -34,7 +34,7 @@ def real_path(path: Path) -> Path:
 
 
 @contextmanager
-def pinned(path: Path) -> Iterator[Path]:
+def pinned_path(path: Path) -> Iterator[Path]:
     """Yield an alias of `path` through an open descriptor of its directory, so that the directory cannot be
     swapped.
 
@@ -65,7 +65,7 @@ def descriptor_path(descriptor: int) -> Path:
 
 def open_file(path: Path, flags: int, mode: int = 0o600) -> int:
     """Open a regular file and return its descriptor. A symbolic link is an error."""
-    with pinned(path) as alias:
+    with pinned_path(path) as alias:
         descriptor = os.open(alias, flags | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, mode)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
@@ -78,7 +78,7 @@ def replace_safely(path: Path, draft: Path, data: bytes, *, mode: int, owner: Ow
 
     Only root applies `owner`.
 
-    Unlike `gateway.disk.whole.replace_file`, it follows no link. The caller syncs the directory.
+    Unlike `gateway.disk.atomic_file.replace_file`, it follows no link. The caller syncs the directory.
     """
     with open(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
         os.fchmod(file.fileno(), mode)
@@ -86,7 +86,7 @@ def replace_safely(path: Path, draft: Path, data: bytes, *, mode: int, owner: Ow
             os.fchown(file.fileno(), *owner)
         file.write(data)
         sync_file(file)
-    with pinned(draft) as alias:
+    with pinned_path(draft) as alias:
         alias.replace(alias.with_name(path.name))
 
 
@@ -98,7 +98,7 @@ def read_file(path: Path) -> bytes:
 
 def status_and_target(path: Path) -> tuple[os.stat_result, str]:
     """Return the `lstat` result and, for a link, its target. Both are read through the same descriptor."""
-    with pinned(path) as alias:
+    with pinned_path(path) as alias:
         entry = os.open(alias, STEP)
     try:
         status = os.fstat(entry)
@@ -109,7 +109,7 @@ def status_and_target(path: Path) -> tuple[os.stat_result, str]:
 
 def owner_of_parent(path: Path) -> Owner:
     """Return the owner of the directory that contains `path`."""
-    with pinned(path) as alias:
+    with pinned_path(path) as alias:
         status = alias.parent.stat()
     return status.st_uid, status.st_gid
 
@@ -140,8 +140,8 @@ def make_link(path: Path, target: str, owner: Owner) -> None:
         path.symlink_to(target)
         return
     private = path.with_name(secrets.token_hex(8) + STAGED)
-    with _new_directory(private, 0o700) as folder, pinned(path) as alias:
-        if not is_roots(folder):
+    with _new_directory(private, 0o700) as folder, pinned_path(path) as alias:
+        if not is_root_controlled(folder):
             raise PermissionError(errno.EACCES, _REPLACED, str(private))
         os.symlink(target, "link", dir_fd=folder)
         os.chown("link", *owner, dir_fd=folder, follow_symlinks=False)
@@ -151,7 +151,7 @@ def make_link(path: Path, target: str, owner: Owner) -> None:
 
 @contextmanager
 def _new_directory(path: Path, mode: int) -> Iterator[int]:
-    with pinned(path) as alias:
+    with pinned_path(path) as alias:
         alias.mkdir(mode=mode)
         descriptor = os.open(alias, _DIRECTORY)
     try:
@@ -193,7 +193,7 @@ def _follow(path: Path, links: list[Path]) -> Path:
     except FileNotFoundError:
         return path
     try:
-        is_fixed = is_roots(folder)
+        is_fixed = is_root_controlled(folder)
         entry = os.open(path.name or ".", STEP, dir_fd=folder)
     except FileNotFoundError:
         return path

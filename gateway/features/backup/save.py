@@ -20,8 +20,8 @@ from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.root_reads import RootReads
-from gateway.disk.state_directory import INTENT, JOURNAL, journal_home, storage_home
-from gateway.features.backup.archive import ArchiveWriter, BackupError, Head, is_backup
+from gateway.disk.state_directory import JOURNAL, RESTORE_INTENT, journal_parent_dir, storage_dir
+from gateway.features.backup.archive import ArchiveWriter, BackupError, BackupMetadata, is_backup
 from gateway.features.backup.collect import (
     Collected,
     OpenFile,
@@ -33,7 +33,7 @@ from gateway.features.backup.collect import (
 from gateway.features.backup.machine import (
     CONSOLE_MEMBER,
     console_certificates,
-    console_home,
+    console_directory,
     fleet_key,
     origin,
     owner_name,
@@ -47,7 +47,7 @@ PARTIAL: Final = ".partial"
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
     """A summary of a backup that has been written."""
 
-    head: Head
+    head: BackupMetadata
     config_files: int
     state_files: int
     raw_bytes: int
@@ -70,17 +70,18 @@ def save(
     """Write a backup to a temporary file, sync it and rename it to `file`. Raises `GatewayError`.
 
     With a passphrase, it is encrypted. Without one, documents and patient data are omitted: see
-    `Head.personal`. `with_objects` includes the object chunks that the storage platform keeps on this
+    `BackupMetadata.personal`. `with_objects` includes the object chunks that the storage platform keeps on
+    this
     machine.
     """
     if file.exists() and not (file.is_file() and (not file.stat().st_size or is_backup(file))):
         raise BackupError(f"{file} exists and is not a backup: choose another name")
-    if (state / INTENT).exists():
+    if (state / RESTORE_INTENT).exists():
         raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
     plugin_kinds = kinds()
     reads = RootReads(state, config)
     try:
-        with reads.applied():
+        with reads.activate():
             inventory = read_inventory(config, plugin_kinds)
     except ConfigError as error:
         raise ConfigError(
@@ -110,10 +111,10 @@ def save(
             with_secrets=with_secrets,
             leave_out=lambda path: path.resolve() in not_config,
         )
-        has_console = _collect_console(collected, console_home(state), with_secrets=with_secrets)
+        has_console = _collect_console(collected, console_directory(state), with_secrets=with_secrets)
         if not passphrase:
             leave_out_personal(collected, plugin_kinds.documents)
-        head = Head(
+        head = BackupMetadata(
             version=version,
             gateway=inventory.gateway,
             created_ns=created_ns,
@@ -122,14 +123,14 @@ def save(
             outside=collected.outside,
             secrets=collected.secrets,
             personal=collected.personal,
-            objects_left_out=0 if with_objects else size_of(storage_home(state)),
+            objects_left_out=0 if with_objects else size_of(storage_dir(state)),
             inline=collected.inline,
             origin=origin(state),
             service_user=owner_name(state.stat()) if state.exists() else "",
             has_console=has_console,
             fleet_key=fleet_key(state) or "",
         )
-        objects = storage_home(state) if with_objects else None
+        objects = storage_dir(state) if with_objects else None
         return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))
     except OSError as error:
         failed_path = error.filename or file
@@ -139,7 +140,7 @@ def save(
 
 
 def _journal(state: Path, inventory: Inventory) -> Path:
-    return journal_home(state, inventory.journal_directory) / JOURNAL
+    return journal_parent_dir(state, inventory.journal_directory) / JOURNAL
 
 
 def _owners(collected: Collected, config: Path) -> dict[str, str]:
@@ -165,7 +166,7 @@ def _collect_console(into: Collected, console_dir: Path, *, with_secrets: bool) 
 def _write(
     file: Path,
     partial: Path,
-    head: Head,
+    head: BackupMetadata,
     collected: Collected,
     passphrase: str,
     objects: Path | None,

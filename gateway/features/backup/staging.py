@@ -16,8 +16,9 @@ from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
-from gateway.disk.state_directory import DOCUMENTS, JOURNAL, storage_home
-from gateway.features.backup.archive import ArchiveReader, BackupError, Head, Manifest, Member
+from gateway.disk.state_directory import DOCUMENTS, JOURNAL, storage_dir
+from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest, Member
+from gateway.features.backup.hashing import write_all
 from gateway.features.backup.layout import CONFIG, CONSOLE, Layout
 from gateway.features.backup.machine import owner_ids
 from gateway.features.backup.objects import is_object, restore_object, sync_objects
@@ -26,11 +27,10 @@ from gateway.features.backup.root_writes import (
     make_directory,
     make_link,
     open_file,
-    pinned,
+    pinned_path,
     read_file,
     status_and_target,
 )
-from gateway.features.backup.summed import write_all
 from gateway.features.backup.swap import remove_tree, staged_path
 
 # larger preserved files are hard-linked instead of copied, to save disk space
@@ -43,7 +43,7 @@ _files = RealFileSystem()
 class Staging:
     """The staged copies of all targets. Methods raise `OSError` and `BackupError`."""
 
-    def __init__(self, layout: Layout, head: Head, manifest: Manifest) -> None:
+    def __init__(self, layout: Layout, head: BackupMetadata, manifest: Manifest) -> None:
         self._layout: Final = layout
         self._head: Final = head
         self._manifest: Final = manifest
@@ -62,7 +62,7 @@ class Staging:
 
     def unpack(self, reader: ArchiveReader, epoch: int) -> None:
         """Stage the members of the backup, and close `reader`. `epoch` is the epoch of the next run."""
-        layout, objects = self._layout, storage_home(self._layout.state)
+        layout, objects = self._layout, storage_dir(self._layout.state)
         try:
             for target in layout.targets.values():
                 self._make_parent(target.member)
@@ -76,7 +76,7 @@ class Staging:
                 elif member.name in layout.files:
                     self._unpack_file(layout.files[member.name], member, reader)
                 else:
-                    for _chunk in reader.checked(member):
+                    for _chunk in reader.hashed_chunks(member):
                         pass
         finally:
             reader.close()
@@ -84,17 +84,17 @@ class Staging:
             raise BackupError("the backup changed while it was read: nothing was changed")
         sync_objects(objects)
         for log in (JOURNAL, f"{JOURNAL}/{DOCUMENTS}"):
-            if layout.staged(log).is_dir():
+            if layout.staging_path(log).is_dir():
                 self._write_epoch(f"{log}/epoch", epoch - 1)
 
     def read(self, name: str) -> bytes:
         """Return the content of a staged file."""
-        return read_file(self._layout.staged(name))
+        return read_file(self._layout.staging_path(name))
 
     def rewrite(self, name: str, data: bytes) -> None:
         """Replace the content of a staged file."""
         mode = next(item.mode for item in self._manifest.files if self._layout.files.get(item.name) == name)
-        remove_tree(self._layout.staged(name))
+        remove_tree(self._layout.staging_path(name))
         self._write(name, (data,), mode)
 
     def keep(self, name: str, source: Path) -> None:
@@ -102,7 +102,7 @@ class Staging:
 
         A directory's entries are not copied.
         """
-        path = self._layout.staged(name)
+        path = self._layout.staging_path(name)
         status, target = status_and_target(source)
         if name != self._layout.top(name) and not path.parent.is_dir():
             self.keep(name.rpartition("/")[0], source.parent)
@@ -133,7 +133,7 @@ class Staging:
         make_directories(parent, None if top == CONFIG else 0o700, owner)
 
     def _make_directory(self, name: str) -> None:
-        path = self._layout.staged(name)
+        path = self._layout.staging_path(name)
         if path.is_dir():
             return
         if name != self._layout.top(name):
@@ -144,7 +144,7 @@ class Staging:
     def _unpack_file(self, name: str, member: Member, reader: ArchiveReader) -> None:
         if name != self._layout.top(name):
             self._make_directory(name.rpartition("/")[0])
-        path = self._write(name, reader.checked(member), member.mode)
+        path = self._write(name, reader.hashed_chunks(member), member.mode)
         if self._layout.top(name) == JOURNAL and parse_name(path.name) is not None:
             with open(open_file(path, os.O_RDONLY), "rb") as file:
                 header = file.read(HEADER_BYTES)
@@ -154,7 +154,7 @@ class Staging:
                 raise BackupError(f"{member.name}: {error}: nothing was changed") from error
 
     def _write(self, name: str, chunks: Iterable[bytes], mode: int) -> Path:
-        path = self._layout.staged(name)
+        path = self._layout.staging_path(name)
         descriptor = open_file(path, _CREATE)
         try:
             for chunk in chunks:
@@ -171,7 +171,7 @@ class Staging:
         with tempfile.TemporaryDirectory() as private:  # `NumberFile` follows links
             draft = Path(private, "epoch")
             NumberFile(draft, filesystem=_files).write(epoch)
-            remove_tree(self._layout.staged(name))
+            remove_tree(self._layout.staging_path(name))
             self._write(name, (draft.read_bytes(),), stat.S_IMODE(draft.stat().st_mode))
 
     def _owner(self, name: str) -> tuple[int, int]:
@@ -209,7 +209,7 @@ def _link(source: Path, path: Path) -> bool:
     Return False if that is impossible: across file systems, or to another user's file.
     """
     try:
-        with pinned(source) as old, pinned(path) as new:
+        with pinned_path(source) as old, pinned_path(path) as new:
             os.link(old, new, follow_symlinks=False)
     except OSError:
         return False

@@ -29,16 +29,16 @@ from gateway.config.site import Site
 from gateway.config.tree import Scalar, walk
 from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.root_reads import STEP, is_roots
+from gateway.disk.root_reads import STEP, is_root_controlled
 from gateway.features.backup.archive import BackupError
-from gateway.features.backup.root_writes import descriptor_path, pinned, read_file
+from gateway.features.backup.root_writes import descriptor_path, pinned_path, read_file
 
-CHECK_S: Final = 240.0  # within the time that systemd allows for a start
+CHECK_TIMEOUT_S: Final = 240.0  # within the time that systemd allows for a start
 _LOOPBACK: Final = frozenset({"127.0.0.1", "::1", "localhost"})
 _IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a directory that tempfile creates
 
 
-class _Question(msgspec.Struct, frozen=True, kw_only=True):
+class _CheckRequest(msgspec.Struct, frozen=True, kw_only=True):
     config: str
     state: str
     replaced: dict[str, str | None]
@@ -69,7 +69,7 @@ def check_start(
     If `starts_now` is true, an address that another program is using is also an error. Raises `BackupError`
     or `OSError`.
     """
-    request = _Question(
+    request = _CheckRequest(
         config=str(config),
         state=str(state),
         replaced={str(path): None if new is None else str(new) for path, new in replaced.items()},
@@ -79,8 +79,8 @@ def check_start(
         dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
     ) as credentials_dir:
         environment = dict(os.environ)
-        if user.is_another:
-            _hand_credentials((replaced.get(config) or config) / CREDENTIALS, Path(credentials_dir), user)
+        if user.needs_switch:
+            _copy_credentials((replaced.get(config) or config) / CREDENTIALS, Path(credentials_dir), user)
             environment["CREDENTIALS_DIRECTORY"] = credentials_dir
         try:
             done = subprocess.run(  # noqa: S603 - runs this module
@@ -88,14 +88,14 @@ def check_start(
                 input=msgspec.json.encode(request),
                 capture_output=True,
                 check=False,
-                timeout=CHECK_S,
+                timeout=CHECK_TIMEOUT_S,
                 env=environment,
-                user=user.uid if user.is_another else None,
-                group=user.gid if user.is_another else None,
-                extra_groups=user.groups if user.is_another else None,
+                user=user.uid if user.needs_switch else None,
+                group=user.gid if user.needs_switch else None,
+                extra_groups=user.groups if user.needs_switch else None,
             )
         except subprocess.TimeoutExpired:
-            return StartCheck(errors=(f"the check timed out after {CHECK_S:g} s",))
+            return StartCheck(errors=(f"the check timed out after {CHECK_TIMEOUT_S:g} s",))
         if done.returncode:
             lines = done.stderr.decode(errors="replace").strip().splitlines() or [
                 f"exit code {done.returncode}"
@@ -109,17 +109,17 @@ def check_start(
     return msgspec.json.decode(output, type=StartCheck)
 
 
-def _hand_credentials(folder: Path, credentials_dir: Path, user: GatewayUser) -> None:
+def _copy_credentials(folder: Path, credentials_dir: Path, user: GatewayUser) -> None:
     """Copy root's credentials for the gateway's user, as systemd does.
 
     Symbolic links are followed only if root owns the folder.
     """
     if folder.is_symlink() or not folder.is_dir():
         return
-    with pinned(folder) as alias:
+    with pinned_path(folder) as alias:
         descriptor = os.open(alias, STEP | os.O_DIRECTORY)
     try:
-        follows_links = is_roots(descriptor)
+        follows_links = is_root_controlled(descriptor)
         for path in descriptor_path(descriptor).iterdir():
             if path.is_file() and (follows_links or not path.is_symlink()):
                 copy = credentials_dir / f"{PREFIX}{path.name}"
@@ -134,17 +134,19 @@ def _hand_credentials(folder: Path, credentials_dir: Path, user: GatewayUser) ->
 class _View:
     """A view of the file system as it will be after the restore, built from symbolic links."""
 
-    def __init__(self, request: _Question, root: Path) -> None:
+    def __init__(self, request: _CheckRequest, root: Path) -> None:
         self._root: Final = root
         self._config: Final = Path(request.config)
-        self._homes: Final = (self._config, Path(request.state))
+        self._base_dirs: Final = (self._config, Path(request.state))
         self._replaced: Final = {
             Path(path): None if new is None else Path(new) for path, new in request.replaced.items()
         }
-        self._ways: Final = {folder for base_dir in self._homes for folder in (base_dir, *base_dir.parents)}
+        self._ancestors: Final = {
+            folder for base_dir in self._base_dirs for folder in (base_dir, *base_dir.parents)
+        }
         self._mirror(Path("/"), Path("/"))
 
-    def of(self, path: Path) -> Path:
+    def map_path(self, path: Path) -> Path:
         """Return the location of an absolute path in the view."""
         return Path(self._root, *path.parts[1:])
 
@@ -153,7 +155,9 @@ class _View:
             names = {entry.name for entry in source.iterdir()}
         except (FileNotFoundError, PermissionError):  # the check reports any files that it needs from there
             names = set()
-        names |= {other.name for other in (*self._replaced, *self._ways) if other.parent == path != other}
+        names |= {
+            other.name for other in (*self._replaced, *self._ancestors) if other.parent == path != other
+        }
         for name in names:
             entry = path / name
             real = self._replaced.get(entry, source / name)
@@ -162,41 +166,41 @@ class _View:
             is_config = entry.is_relative_to(self._config)
             is_open = is_config and os.access(real, os.R_OK) and not real.is_symlink()
             # `**` in an include does not follow symbolic links
-            if entry in self._ways or (is_open and real.is_dir()):
-                self.of(entry).mkdir()
+            if entry in self._ancestors or (is_open and real.is_dir()):
+                self.map_path(entry).mkdir()
                 self._mirror(entry, real)
             elif is_open and entry.suffix in YAML_SUFFIXES and real.is_file():
-                self.of(entry).write_bytes(self._redirected(real.read_bytes()))
+                self.map_path(entry).write_bytes(self._redirect_paths(real.read_bytes()))
             else:
-                self.of(entry).symlink_to(real)
+                self.map_path(entry).symlink_to(real)
 
-    def _redirected(self, text: bytes) -> bytes:
+    def _redirect_paths(self, text: bytes) -> bytes:
         """Rewrite absolute paths in the configuration or state directory so that they point into the view."""
-        base_dirs = b"|".join(re.escape(os.fsencode(base_dir)) for base_dir in self._homes)
+        base_dirs = b"|".join(re.escape(os.fsencode(base_dir)) for base_dir in self._base_dirs)
         return re.sub(rb"(?<![\w./-])(?=(?:%s)/)" % base_dirs, lambda _: os.fsencode(self._root), text)
 
 
-def _answer(request: _Question, root: Path) -> StartCheck:
+def _run_check(request: _CheckRequest, root: Path) -> StartCheck:
     from gateway.config.load import ConfigErrors, load
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
 
     view = _View(request, root)
     try:
-        site = load(view.of(Path(request.config)), kinds(state=view.of(Path(request.state))))
+        site = load(view.map_path(Path(request.config)), kinds(state=view.map_path(Path(request.state))))
         compile_site(site)
     except ConfigErrors as config_errors:
         return StartCheck(errors=tuple(error.replace(str(root), "") for error in config_errors.errors))
-    listen_error = _listen_fault(site.http.host, site.http.port, starts_now=request.starts_now)
+    listen_error = _listen_error(site.http.host, site.http.port, starts_now=request.starts_now)
     return StartCheck(
         errors=(listen_error,) if listen_error else (),
         has_console=site.console.tls == "auto" and site.console.listen.host not in _LOOPBACK,
-        has_fleet=_is_fleet_member(view.of(Path(request.config))),
-        lacking=tuple(line.replace(str(root), "") for line in _lacking(site)),
+        has_fleet=_is_fleet_member(view.map_path(Path(request.config))),
+        lacking=tuple(line.replace(str(root), "") for line in _missing_files(site)),
     )
 
 
-def _lacking(site: Site) -> Iterator[str]:
+def _missing_files(site: Site) -> Iterator[str]:
     for feature in features().usable:
         if reference := feature.declared.files.lacking:
             try:
@@ -218,7 +222,7 @@ def _is_fleet_member(config: Path) -> bool:
     return sum(not isinstance(node, Scalar) for node in nodes) == 1
 
 
-def _listen_fault(host: str, port: int, *, starts_now: bool) -> str:
+def _listen_error(host: str, port: int, *, starts_now: bool) -> str:
     """Return why the HTTP service cannot listen, which would abort the start, or "" if it can."""
     try:
         family, kind, _protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
@@ -233,9 +237,9 @@ def _listen_fault(host: str, port: int, *, starts_now: bool) -> str:
 
 
 def _main() -> None:
-    request = msgspec.json.decode(sys.stdin.buffer.read(), type=_Question)
+    request = msgspec.json.decode(sys.stdin.buffer.read(), type=_CheckRequest)
     with tempfile.TemporaryDirectory() as root:
-        sys.stdout.buffer.write(msgspec.json.encode(_answer(request, Path(root).resolve())))
+        sys.stdout.buffer.write(msgspec.json.encode(_run_check(request, Path(root).resolve())))
 
 
 if __name__ == "__main__":

@@ -19,9 +19,15 @@ from gateway.core.errors import StorageError
 from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.state_directory import INTENT, LOCK, STAGED
+from gateway.disk.state_directory import LOCK, RESTORE_INTENT, STAGED
 from gateway.features.backup.archive import BackupError
-from gateway.features.backup.root_writes import descriptor_path, open_file, owner_of_parent, pinned, real_path
+from gateway.features.backup.root_writes import (
+    descriptor_path,
+    open_file,
+    owner_of_parent,
+    pinned_path,
+    real_path,
+)
 
 _files = RealFileSystem()
 
@@ -52,7 +58,7 @@ def staged_path(target: Path) -> Path:
 def locked(state: Path) -> Iterator[None]:
     """Lock a state directory against a gateway and other restores. Raises `BackupError`."""
     try:
-        lock = take_lock(state / LOCK)
+        lock = acquire_lock(state / LOCK)
     except StorageError as error:
         raise BackupError(f"{state} is in use: stop the gateway first ({error})") from error
     except OSError as error:
@@ -63,7 +69,7 @@ def locked(state: Path) -> Iterator[None]:
         lock.close()
 
 
-def take_lock(path: Path) -> File:
+def acquire_lock(path: Path) -> File:
     """Lock a file, which is created if necessary. Raises `OSError`, and `StorageError` if it is locked."""
     real = real_path(path)
     is_new = not real.exists()
@@ -80,8 +86,8 @@ def take_lock(path: Path) -> File:
 
 def write_intent(state: Path, intent: Intent) -> None:
     """Write the intent file durably, which commits the restore. Raises `OSError`."""
-    path = state / INTENT
-    draft = path.with_name(INTENT + STAGED)
+    path = state / RESTORE_INTENT
+    draft = path.with_name(RESTORE_INTENT + STAGED)
     remove_tree(draft)
     with open(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644), "wb") as file:
         file.write(msgspec.json.encode(intent))
@@ -95,7 +101,7 @@ def finish(state: Path) -> Intent | None:
 
     The caller must hold the lock. Raises `OSError`.
     """
-    path = state / INTENT
+    path = state / RESTORE_INTENT
     try:
         with open(open_file(path, os.O_RDONLY), "rb") as file:
             status = os.fstat(file.fileno())
@@ -104,7 +110,7 @@ def finish(state: Path) -> Intent | None:
         return None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise BackupError(f"{path}: cannot be parsed: {error}; inspect the file, then remove it") from error
-    author = GatewayUser.of(state)
+    author = GatewayUser.from_state_dir(state)
     if author.uid != status.st_uid:
         author = GatewayUser(status.st_uid, status.st_gid)
     with author.acting():  # the file can name any path, so it gets only the rights of its owner
@@ -115,7 +121,7 @@ def finish(state: Path) -> Intent | None:
             if swap.staged is not None and os.path.lexists(swap.staged):
                 _rename(Path(swap.staged), target)
             _files.sync_directory(target.parent)
-    with pinned(path) as alias:
+    with pinned_path(path) as alias:
         _files.unlink(alias)
     _files.sync_directory(state)
     return intent
@@ -133,13 +139,13 @@ def roll_back(state: Path, intent: Intent) -> None:
         if swap.aside is not None and os.path.lexists(swap.aside):
             _rename(Path(swap.aside), target)
         _files.sync_directory(target.parent)
-    remove_tree(state / INTENT)
+    remove_tree(state / RESTORE_INTENT)
     _files.sync_directory(state)
 
 
-def finish_if_begun(state: Path) -> Intent | None:
+def finish_interrupted(state: Path) -> Intent | None:
     """Complete an interrupted restore at startup, if there is one. Raises `BackupError`."""
-    if not (state / INTENT).exists():
+    if not (state / RESTORE_INTENT).exists():
         return None
     with locked(state):
         try:
@@ -153,7 +159,7 @@ def finish_if_begun(state: Path) -> Intent | None:
 
 def remove_tree(path: Path) -> None:
     """Remove a file, a link, or a directory with everything in it, if it exists."""
-    with suppress(FileNotFoundError), pinned(path) as alias:
+    with suppress(FileNotFoundError), pinned_path(path) as alias:
         if alias.is_dir() and not alias.is_symlink():
             shutil.rmtree(alias)  # uses file descriptors and does not follow symbolic links
         else:
@@ -161,5 +167,5 @@ def remove_tree(path: Path) -> None:
 
 
 def _rename(source: Path, target: Path) -> None:
-    with pinned(source) as old, pinned(target) as new:
+    with pinned_path(source) as old, pinned_path(target) as new:
         _files.rename(old, new)

@@ -10,7 +10,7 @@ from typing import Final
 PRIVATE_KEY: Final = b"PRIVATE KEY-----"  # RFC 7468 §10, §11 and the older key formats
 # files with these suffixes are secrets regardless of their content
 KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")
-PRIVATE_KEY_LOOK_BYTES: Final = 1 << 18
+PRIVATE_KEY_SCAN_BYTES: Final = 1 << 18
 _CHUNK_BYTES: Final = 1 << 20
 _YAML_NAME: Final = re.compile(r"(?i).*\.ya?ml(\W[^/]*)?")  # also gateway.yaml.by-hand and gateway.yaml~
 _COPY_SUFFIXES: Final = ("~", ".bak", ".old", ".orig", ".save")
@@ -19,7 +19,7 @@ _SWAP_NAME: Final = re.compile(r"(.*/)?\..*\.sw[a-p]")
 
 def undeclared_secret(name: str, descriptor: int) -> str:
     """Return why a file that no feature declares is nevertheless a secret, or an empty string."""
-    if has_private_key(descriptor, PRIVATE_KEY_LOOK_BYTES):
+    if has_private_key(descriptor, PRIVATE_KEY_SCAN_BYTES):
         return "holds a private key"
     if _SWAP_NAME.fullmatch(name):
         return "is an editor's copy of a file, which may hold secrets"

@@ -17,11 +17,11 @@ from typing import Final
 
 from gateway.aio.children import python_command
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
-from gateway.features.demo.child import START_TIMEOUT_S, Child, ChildFailed
+from gateway.features.demo.child import START_TIMEOUT_S, Child, ChildFailedError
 from gateway.features.demo.mqtt_client import Level, MqttClient
 
-_LOOK_S: Final = 0.02
-_SYSTEM_PLACES: Final = ("/usr/sbin", "/usr/local/sbin", "/usr/local/bin")  # not on every user's PATH
+_POLL_S: Final = 0.02
+_SYSTEM_DIRS: Final = ("/usr/sbin", "/usr/local/sbin", "/usr/local/bin")  # not on every user's PATH
 
 
 class BrokerKind(enum.Enum):
@@ -31,7 +31,7 @@ class BrokerKind(enum.Enum):
     EMBEDDED = "iotcore"
 
 
-class NoBroker(GatewayError):
+class NoBrokerError(GatewayError):
     """No MQTT broker is installed on this machine."""
 
 
@@ -51,7 +51,7 @@ class Broker:
     def wait_ready(self) -> None:
         """Wait until the broker accepts a CONNECT.
 
-        Raises `ChildFailed` with the end of its log if it does not.
+        Raises `ChildFailedError` with the end of its log if it does not.
         """
         deadline = time.monotonic() + START_TIMEOUT_S
         while True:
@@ -62,23 +62,23 @@ class Broker:
                 return
             except (LinkError, RemoteProtocolError) as error:
                 if time.monotonic() >= deadline:
-                    log_tail = self.child.last_words()
-                    raise ChildFailed(f"{self.description} is not ready: {error}\n{log_tail}") from error
+                    log_tail = self.child.log_tail()
+                    raise ChildFailedError(f"{self.description} is not ready: {error}\n{log_tail}") from error
             finally:
                 client.close()
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
 
 
 def choose() -> BrokerKind:
     """Return the preferred installed broker.
 
-    Raises `NoBroker`, with installation advice, if there is none.
+    Raises `NoBrokerError`, with installation advice, if there is none.
     """
     if _mosquitto() is not None:
         return BrokerKind.MOSQUITTO
     if importlib.util.find_spec("iotcore") is not None:
         return BrokerKind.EMBEDDED
-    raise NoBroker(
+    raise NoBrokerError(
         "the demo needs an MQTT broker: found neither mosquitto nor the Python package iotcore "
         "(which has no wheel for this machine); install one, for example: apt-get install mosquitto"
     )
@@ -98,7 +98,7 @@ def start(kind: BrokerKind, *, directory: Path, port: int) -> Broker:
 
 
 def _mosquitto() -> str | None:
-    return shutil.which("mosquitto", path=os.pathsep.join((os.environ.get("PATH", ""), *_SYSTEM_PLACES)))
+    return shutil.which("mosquitto", path=os.pathsep.join((os.environ.get("PATH", ""), *_SYSTEM_DIRS)))
 
 
 def _mosquitto_conf(port: int) -> str:

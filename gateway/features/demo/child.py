@@ -24,7 +24,7 @@ def _python_path() -> str:
     return os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
 
 
-class ChildFailed(GatewayError):
+class ChildFailedError(GatewayError):
     """A process of the demo did not start or exited unexpectedly. The message includes the end of its log."""
 
 
@@ -60,41 +60,41 @@ class Child:
         for pid in self.pids():
             os.kill(pid, signal.SIGKILL)
         self._process.wait()
-        self.ask_to_stop()  # closes the pipe
+        self.request_stop()  # closes the pipe
 
     def require_running(self) -> None:
-        """Raise `ChildFailed` with the end of the log if the command has exited."""
+        """Raise `ChildFailedError` with the end of the log if the command has exited."""
         if not self.is_running:
-            raise ChildFailed(
-                f"{self.name} exited with code {self._process.returncode}:\n{self.last_words()}"
+            raise ChildFailedError(
+                f"{self.name} exited with code {self._process.returncode}:\n{self.log_tail()}"
             )
 
     def wait_until(self, is_ready: Callable[[], bool]) -> None:
         """Wait until `is_ready` returns true.
 
-        Raises `ChildFailed` with the end of the log if the command exits first or the wait times out.
+        Raises `ChildFailedError` with the end of the log if the command exits first or the wait times out.
         """
         deadline = time.monotonic() + START_TIMEOUT_S
         while not is_ready():
             self.require_running()
             if time.monotonic() >= deadline:
-                raise ChildFailed(
-                    f"{self.name} is not ready after {START_TIMEOUT_S:g} s:\n{self.last_words()}"
+                raise ChildFailedError(
+                    f"{self.name} is not ready after {START_TIMEOUT_S:g} s:\n{self.log_tail()}"
                 )
             time.sleep(0.02)
 
-    def last_words(self, lines: int = 12) -> str:
+    def log_tail(self, lines: int = 12) -> str:
         """Return the last lines of the log, indented."""
         data = self.log.read_bytes()[-_TAIL_BYTES:]
         tail = data.decode(errors="replace").splitlines()[-lines:]
         return "\n".join(f"  {self.name} | {line}" for line in tail) or f"  {self.name} | (no output)"
 
-    def ask_to_stop(self) -> None:
+    def request_stop(self) -> None:
         """Ask the command to exit, without waiting. `stop` also waits."""
         if self._process.stdin is not None and not self._process.stdin.closed:
             self._process.stdin.close()
 
     def stop(self) -> int:
         """Stop the command, with SIGTERM and then SIGKILL, and return its exit code."""
-        self.ask_to_stop()
+        self.request_stop()
         return self._process.wait(timeout=guard.GRACE_S + 2.0)

@@ -26,7 +26,7 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     if which is None:
         from gateway.features.demo.run import demo as run_demo
     else:
-        from gateway.features.demo.whole_plant.run import whole_plant as run_demo  # type: ignore[assignment]  # called alike
+        from gateway.features.demo.whole_plant.run import run_whole_plant as run_demo  # type: ignore[assignment]  # called alike
 
     kind = None if broker is None else BrokerKind(broker)
     raise SystemExit(run_demo(None if duration is None else parse_duration_ns(duration) / 1e9, broker=kind))
@@ -37,7 +37,7 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     "--for", "seconds", metavar="DURATION", help="Stop this long after the first write, such as 30s."
 )
 @click.option("--doubting", is_flag=True, help="Four gateways that do not trust each other (pbft).")
-def demo_of_cluster(seconds: str | None, *, doubting: bool) -> None:
+def cluster_demo_command(seconds: str | None, *, doubting: bool) -> None:
     """Run a local cluster and kill its leader.
 
     Three gateways share a store on this machine, and a live view shows how they recover.

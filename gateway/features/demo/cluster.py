@@ -24,14 +24,14 @@ from gateway.aio.loop import run
 from gateway.cluster.api import PATH
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.config import ClusterSection
-from gateway.cluster.embedded.begin import begin
+from gateway.cluster.embedded.initialise import initialise_member
 from gateway.cluster.embedded.keys import make_key
 from gateway.cluster.peers import MemberAddress
 from gateway.config.load import load
 from gateway.core.errors import GatewayError
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.features.demo.child import Child
-from gateway.features.demo.ports import demo_config, settle_any
+from gateway.features.demo.ports import copy_replacing_busy_ports, demo_config
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.views.source import ClusterView
 from gateway.terminal.console import Console
@@ -41,7 +41,7 @@ from gateway.terminal.watch import interrupted_by_sigterm
 
 KEYS: Final = 500  # written round-robin
 WRITE_EVERY_S: Final = 0.02
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 KILL_AFTER_S: Final = 8.0  # duration of acknowledged writes before each kill
 DOWN_S: Final = 4.0
 START_S: Final = 30.0
@@ -60,7 +60,7 @@ class Member(msgspec.Struct):
     killed_s: float = 0.0
 
 
-class Cast(msgspec.Struct, frozen=True):
+class Scenario(msgspec.Struct, frozen=True):
     """A variant of the demo: its configuration and the texts that it displays."""
 
     config: str  # directory name under `configs`
@@ -68,19 +68,21 @@ class Cast(msgspec.Struct, frozen=True):
     promise: str
 
 
-TRUSTING: Final = Cast(
+TRUSTING: Final = Scenario(
     "cluster-demo",
     "Three gateways share a replicated store",
     "A write is acknowledged only when at least two of them have it on disk.",
 )
-DOUBTING: Final = Cast(
+DOUBTING: Final = Scenario(
     "cluster-doubting",
     "Four gateways share a replicated store and do not trust each other",
     "A write is acknowledged only when three of them agree and have it on disk: one may lie.",
 )
 
 
-def cluster_demo(for_s: float | None = None, *, cast: Cast = TRUSTING, console: Console | None = None) -> int:
+def cluster_demo(
+    for_s: float | None = None, *, cast: Scenario = TRUSTING, console: Console | None = None
+) -> int:
     """Run until Ctrl-C, or for `for_s` seconds after the first write.
 
     Return the exit code: 1 if an acknowledged write is missing or the demo fails, otherwise 0.
@@ -93,7 +95,7 @@ def cluster_demo(for_s: float | None = None, *, cast: Cast = TRUSTING, console: 
         with interrupted_by_sigterm():
             try:
                 demo.start()
-                run(demo.go_on(for_s))
+                run(demo.run_scenario(for_s))
             except KeyboardInterrupt:
                 pass
             except (GatewayError, OSError) as error:
@@ -114,24 +116,24 @@ def cluster_demo(for_s: float | None = None, *, cast: Cast = TRUSTING, console: 
 class _Demo:
     """The demo's gateways, the writing client and the live view."""
 
-    def __init__(self, folder: Path, console: Console, cast: Cast) -> None:
+    def __init__(self, folder: Path, console: Console, cast: Scenario) -> None:
         self.failure = ""
         self._cast: Final = cast
         self._folder: Final = folder
         self._console: Final = console
         self._glyphs: Final = glyphs_for(console)
         self._members: dict[int, Member] = {}
-        self._places: dict[int, MemberAddress] = {}
+        self._addresses: dict[int, MemberAddress] = {}
         self._name = ""
-        self._began_s = time.monotonic()
+        self._started_s = time.monotonic()
         self._events: deque[Text] = deque(maxlen=EVENTS_MAX)
         self._written: dict[bytes, int] = {}  # the last acknowledged number of each key
         self._count = 0
-        self._answered_s = 0.0
+        self._last_ack_s = 0.0
         self._longest_s = 0.0
         self._pause_s = 0.0  # longest pause between writes since the last kill
         self._is_over = False
-        self._pace: deque[int] = deque([0] * 60, maxlen=60)  # acknowledged writes per poll interval
+        self._write_counts: deque[int] = deque([0] * 60, maxlen=60)  # acknowledged writes per poll interval
         self._kills = 0
         self._checks = 0
 
@@ -140,7 +142,7 @@ class _Demo:
     def start(self) -> None:
         """Initialise the cluster and start its gateways."""
         config = self._folder / "config"
-        settle_any(demo_config(self._cast.config), copy_to=config)
+        copy_replacing_busy_ports(demo_config(self._cast.config), copy_to=config)
         folders = sorted(path for path in config.iterdir() if path.is_dir())
         if self._cast is DOUBTING:
             lines = [
@@ -154,9 +156,11 @@ class _Demo:
             member = Member(member_dir.name, member_dir, self._folder / member_dir.name)
             member.state.mkdir()
             self._members[section.member] = member
-            self._places = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
+            self._addresses = {
+                number: MemberAddress(at.host, at.port) for number, at in section.members.items()
+            }
             self._name = section.name
-            begin(member_dir, member.state, is_joining=False)
+            initialise_member(member_dir, member.state, is_joining=False)
         for member in self._members.values():
             self._launch(member)
 
@@ -167,41 +171,41 @@ class _Demo:
 
     def stop(self) -> None:
         """Stop all gateways."""
-        for child in self._ask_to_stop():
+        for child in self._request_stop():
             child.stop()
 
-    def _ask_to_stop(self) -> list[Child]:
+    def _request_stop(self) -> list[Child]:
         children = [member.child for member in self._members.values() if member.child is not None]
         for child in children:
-            child.ask_to_stop()
+            child.request_stop()
         return children
 
     # The scenario
 
-    async def go_on(self, for_s: float | None) -> None:
+    async def run_scenario(self, for_s: float | None) -> None:
         """Write keys, kill leaders and update the display until the time is up."""
-        client = ClusterClient(self._name, self._places, clock=SystemClock())
+        client = ClusterClient(self._name, self._addresses, clock=SystemClock())
         with self._screen() as show:
             try:
-                await asyncio.gather(self._write(client), self._kill_leaders(client, for_s), self._look(show))
-                show(self.picture(), list(self._events))  # show the events since the last poll
+                await asyncio.gather(self._write(client), self._kill_leaders(client, for_s), self._poll(show))
+                show(self.render(), list(self._events))  # show the events since the last poll
             finally:
-                self._ask_to_stop()  # ends any requests that are still waiting for a response
+                self._request_stop()  # ends any requests that are still waiting for a response
 
     async def _write(self, client: ClusterClient) -> None:
         async with client:
-            self._note("leader elected; starting to write", "green")
-            self._answered_s = time.monotonic()
+            self._add_event("leader elected; starting to write", "green")
+            self._last_ack_s = time.monotonic()
             while not self._is_over:
                 number = self._count + 1
                 key = b"demo/%03d" % (number % KEYS)
                 await client.put(key, b"%d" % number)
                 now_s = time.monotonic()
-                self._pause_s = max(self._pause_s, now_s - self._answered_s)
+                self._pause_s = max(self._pause_s, now_s - self._last_ack_s)
                 self._longest_s = max(self._longest_s, self._pause_s)
-                self._answered_s = now_s
+                self._last_ack_s = now_s
                 self._count = self._written[key] = number
-                self._pace[-1] += 1
+                self._write_counts[-1] += 1
                 await asyncio.sleep(WRITE_EVERY_S)
             await self._check(client)
 
@@ -229,15 +233,15 @@ class _Demo:
         member.killed_s = time.monotonic()
         member.child = member.view = None
         self._kills += 1
-        self._note(f"leader {member.name} killed with kill -9", "bold red")
+        self._add_event(f"leader {member.name} killed with kill -9", "bold red")
         await self._until(lambda: self._count > before + 1, START_S)
         await self._until(lambda: self._leader() not in {None, leader}, START_S)
         new = self._members[self._leader() or leader]
-        self._note(f"{new.name} is the new leader; writes resumed after {self._pause_s:.1f} s", "green")
+        self._add_event(f"{new.name} is the new leader; writes resumed after {self._pause_s:.1f} s", "green")
         await self._check(client)
         await asyncio.sleep(max(0.0, member.killed_s + DOWN_S - time.monotonic()))
         self._launch(member)
-        self._note(f"{member.name} restarts and catches up", "")
+        self._add_event(f"{member.name} restarts and catches up", "")
 
     async def _check(self, client: ClusterClient) -> None:
         """Verify that every acknowledged write is in the store."""
@@ -247,9 +251,9 @@ class _Demo:
         self._checks += 1
         if missing:
             self.failure = f"{len(missing)} acknowledged writes are missing"
-            self._note(self.failure, "bold red")
+            self._add_event(self.failure, "bold red")
         else:
-            self._note(
+            self._add_event(
                 f"read back: all {max(acknowledged.values(), default=0):,} acknowledged writes verified",
                 "green",
             )
@@ -263,9 +267,7 @@ class _Demo:
         while not condition():
             if time.monotonic() > deadline_s:
                 log_tails = "\n".join(
-                    member.child.last_words(4)
-                    for member in self._members.values()
-                    if member.child is not None
+                    member.child.log_tail(4) for member in self._members.values() if member.child is not None
                 )
                 raise GatewayError(f"no progress after {within_s:g} s:\n{log_tails}")
             await asyncio.sleep(0.02)
@@ -275,7 +277,7 @@ class _Demo:
     def _screen(self) -> _Screen:
         return _Screen(self._console)
 
-    async def _look(self, show: Callable[[Group, list[Text]], None]) -> None:
+    async def _poll(self, show: Callable[[Group, list[Text]], None]) -> None:
         while not self._is_over:
             for member in self._members.values():
                 if member.child is not None:
@@ -283,15 +285,15 @@ class _Demo:
                 # A starting member responds slowly, which must not block the writes
                 view = await asyncio.to_thread(_view_of, member)
                 member.view = None if member.child is None else view
-            show(self.picture(), list(self._events))
-            self._pace.append(0)
-            await asyncio.sleep(LOOK_S)
+            show(self.render(), list(self._events))
+            self._write_counts.append(0)
+            await asyncio.sleep(POLL_S)
 
-    def _note(self, text: str, style: str) -> None:
-        at = int(time.monotonic() - self._began_s)
+    def _add_event(self, text: str, style: str) -> None:
+        at = int(time.monotonic() - self._started_s)
         self._events.append(Text.assemble((f" {at // 60:02d}:{at % 60:02d}  ", "dim"), (text, style)))
 
-    def picture(self) -> Group:
+    def render(self) -> Group:
         """Render the members, the write rate and the recent events."""
         leader = self._leader()
         table = Table(box=None, pad_edge=False, show_header=False, padding=(0, 2, 0, 0))
@@ -334,10 +336,10 @@ class _Demo:
         return Text.assemble(" ", (f"{dot} {member.name}", "green")), state, entries
 
     def _writes(self) -> Text:
-        most = max(*self._pace, 1)
+        most = max(*self._write_counts, 1)
         steps = BARS if self._glyphs.is_unicode else " .:-=+*#@"
-        bars = "".join(steps[-(-count * (len(steps) - 1) // most)] for count in self._pace)
-        rate = sum(list(self._pace)[-9:-1]) / (8 * LOOK_S)
+        bars = "".join(steps[-(-count * (len(steps) - 1) // most)] for count in self._write_counts)
+        rate = sum(list(self._write_counts)[-9:-1]) / (8 * POLL_S)
         return Text.assemble(
             (" writes  ", "dim"), (bars, "cyan"), f" {rate:3.0f}/s\n",
             f"         {self._count:,} acknowledged; the longest pause was {self._longest_s:.1f} s",
@@ -346,7 +348,7 @@ class _Demo:
     def summary(self) -> str:
         """Return the summary that is printed at the end."""
         return (
-            f"demo ended after {duration(time.monotonic() - self._began_s)}\n"
+            f"demo ended after {duration(time.monotonic() - self._started_s)}\n"
             f"  writes     {self._count:,} acknowledged, read back {self._checks} times\n"
             f"  leaders    {self._kills} killed; the longest pause between two writes was "
             f"{self._longest_s:.1f} s"
@@ -371,7 +373,7 @@ class _Screen:
 
     def __enter__(self) -> Callable[[Group, list[Text]], None]:
         if self._live is None:
-            return self._tell
+            return self._print_new_events
         self._live.start()
         return lambda picture, _events: self._live.update(picture, refresh=True)  # type: ignore[union-attr]  # see above
 
@@ -379,7 +381,7 @@ class _Screen:
         if self._live is not None:
             self._live.stop()
 
-    def _tell(self, _picture: Group, events: list[Text]) -> None:
+    def _print_new_events(self, _picture: Group, events: list[Text]) -> None:
         last_index = next((index for index, event in enumerate(events) if event is self._last), -1)
         for event in events[last_index + 1 :]:
             self._console.print(event)

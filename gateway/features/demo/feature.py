@@ -9,5 +9,5 @@ from gateway.core.feature import CliCommand, Feature
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster",),
-    commands={"demo": CliCommand("cli:demo", "run"), "cluster demo": CliCommand("cli:demo_of_cluster")},
+    commands={"demo": CliCommand("cli:demo", "run"), "cluster demo": CliCommand("cli:cluster_demo_command")},
 )

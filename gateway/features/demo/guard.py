@@ -16,7 +16,7 @@ import time
 from typing import Final
 
 GRACE_S: Final = 6.0  # between SIGTERM and SIGKILL; a gateway may take 5 s to drain
-_LOOK_S: Final = 0.1
+_POLL_S: Final = 0.1
 
 
 def main(command: list[str]) -> int:
@@ -31,18 +31,18 @@ def main(command: list[str]) -> int:
         sys.stderr.write(f"{command[0]}: {error.strerror}\n")
         return 127
     while child.poll() is None:
-        if select.select([0], [], [], _LOOK_S)[0] and not os.read(0, 64):
-            _end(child)
+        if select.select([0], [], [], _POLL_S)[0] and not os.read(0, 64):
+            _terminate(child)
             break
     code = child.wait()
     return code if code >= 0 else 128 - code
 
 
-def _end(child: subprocess.Popen[bytes]) -> None:
+def _terminate(child: subprocess.Popen[bytes]) -> None:
     child.terminate()
     deadline = time.monotonic() + GRACE_S
     while child.poll() is None and time.monotonic() < deadline:
-        time.sleep(_LOOK_S / 5)
+        time.sleep(_POLL_S / 5)
     if child.poll() is None:
         child.kill()
 

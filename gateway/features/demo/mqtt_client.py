@@ -46,7 +46,7 @@ class MqttClient:
     """
 
     def __init__(self, *, host: str, port: int, client_id: str, level: Level = Level.V5) -> None:
-        self._where = f"mqtt://{host}:{port}"
+        self._url = f"mqtt://{host}:{port}"
         self._address = (host, port)
         self._client_id = client_id
         self._level = level
@@ -62,16 +62,16 @@ class MqttClient:
         try:
             self._socket = socket.create_connection(self._address, timeout=timeout_s)
         except OSError as error:
-            raise LinkError(f"{self._where}: {error.strerror or error}") from error
+            raise LinkError(f"{self._url}: {error.strerror or error}") from error
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         body = _text("MQTT") + bytes((self._level, 0x02)) + KEEP_ALIVE_S.to_bytes(2, "big")
         body += self._properties() + _text(self._client_id)
         self._send(0x10, body)
         kind, _, response = self._wait(_CONNACK, timeout_s=timeout_s)
         if kind != _CONNACK or len(response) < 2:
-            raise RemoteProtocolError(f"{self._where}: expected CONNACK, found packet type {kind}")
+            raise RemoteProtocolError(f"{self._url}: expected CONNACK, found packet type {kind}")
         if response[1] != 0:
-            raise LinkError(f"{self._where}: the broker refused the connection, reason 0x{response[1]:02x}")
+            raise LinkError(f"{self._url}: the broker refused the connection, reason 0x{response[1]:02x}")
 
     def subscribe(self, topic_filter: str, *, timeout_s: float = 2.0) -> None:
         """Subscribe at QoS 1 and wait for SUBACK."""
@@ -79,9 +79,7 @@ class MqttClient:
         self._send(0x82, body)
         _, _, response = self._wait(_SUBACK, timeout_s=timeout_s)
         if not response or response[-1] > 2:
-            raise LinkError(
-                f"{self._where}: subscription to {topic_filter} rejected, SUBACK {response.hex()}"
-            )
+            raise LinkError(f"{self._url}: subscription to {topic_filter} rejected, SUBACK {response.hex()}")
 
     def publish(
         self, topic: str, payload: bytes, *, expiry_s: int | None = None, timeout_s: float = 2.0
@@ -101,7 +99,7 @@ class MqttClient:
         deadline = time.monotonic() + timeout_s
         while pending_id not in self._acknowledged:
             if time.monotonic() >= deadline:
-                raise LinkError(f"{self._where}: no PUBACK for {topic} within {timeout_s:g} s")
+                raise LinkError(f"{self._url}: no PUBACK for {topic} within {timeout_s:g} s")
             self._pump(max(0.0, deadline - time.monotonic()))
         self._acknowledged.discard(pending_id)
 
@@ -137,11 +135,11 @@ class MqttClient:
 
     def _send(self, first_byte: int, body: bytes) -> None:
         if self._socket is None:
-            raise LinkError(f"{self._where}: not connected")
+            raise LinkError(f"{self._url}: not connected")
         try:
             self._socket.sendall(bytes((first_byte,)) + _variable_length(len(body)) + body)
         except OSError as error:
-            raise LinkError(f"{self._where}: {error.strerror or error}") from error
+            raise LinkError(f"{self._url}: {error.strerror or error}") from error
         self._last_sent_ns = time.monotonic_ns()
 
     def _keep_alive(self) -> None:
@@ -159,7 +157,7 @@ class MqttClient:
             if packet is None:
                 left_s = deadline - time.monotonic()
                 if left_s <= 0:
-                    raise LinkError(f"{self._where}: no response within {timeout_s:g} s")
+                    raise LinkError(f"{self._url}: no response within {timeout_s:g} s")
                 self._read(left_s)
             elif packet[0] == packet_type or not self._handle(*packet):
                 return packet
@@ -171,15 +169,15 @@ class MqttClient:
 
     def _read(self, wait_s: float) -> None:
         if self._socket is None:
-            raise LinkError(f"{self._where}: not connected")
+            raise LinkError(f"{self._url}: not connected")
         if not select.select([self._socket], [], [], wait_s)[0]:
             return
         try:
             data = self._socket.recv(65536)
         except OSError as error:
-            raise LinkError(f"{self._where}: {error.strerror or error}") from error
+            raise LinkError(f"{self._url}: {error.strerror or error}") from error
         if not data:
-            raise LinkError(f"{self._where}: the broker closed the connection")
+            raise LinkError(f"{self._url}: the broker closed the connection")
         self._buffer += data
 
     def _next_packet(self) -> tuple[int, int, bytes] | None:
@@ -195,10 +193,10 @@ class MqttClient:
                 break
             shift += 7
             if at > 4:
-                raise RemoteProtocolError(f"{self._where}: remaining length longer than 4 bytes")
+                raise RemoteProtocolError(f"{self._url}: remaining length longer than 4 bytes")
         if length > PACKET_BYTES_MAX:
             raise RemoteProtocolError(
-                f"{self._where}: packet of {length} bytes, expected at most {PACKET_BYTES_MAX}"
+                f"{self._url}: packet of {length} bytes, expected at most {PACKET_BYTES_MAX}"
             )
         if len(buffer) < at + length:
             return None
@@ -215,11 +213,11 @@ class MqttClient:
             self._messages.append(self._message(flags, body))
         elif kind == _PUBACK and len(body) >= 2:
             if len(body) > 2 and body[2] >= 0x80:
-                raise LinkError(f"{self._where}: publish rejected, reason 0x{body[2]:02x}")
+                raise LinkError(f"{self._url}: publish rejected, reason 0x{body[2]:02x}")
             self._acknowledged.add(int.from_bytes(body[:2], "big"))
         elif kind == _DISCONNECT:
             reason = body[0] if body else 0
-            raise LinkError(f"{self._where}: disconnected by the broker, reason 0x{reason:02x}")
+            raise LinkError(f"{self._url}: disconnected by the broker, reason 0x{reason:02x}")
         elif kind != _PINGRESP:
             return False
         return True
@@ -240,7 +238,7 @@ class MqttClient:
                 end = at + length
                 _require(len(body) >= end)
         except (IndexError, UnicodeDecodeError) as error:
-            raise RemoteProtocolError(f"{self._where}: malformed PUBLISH {body[:64].hex()}") from error
+            raise RemoteProtocolError(f"{self._url}: malformed PUBLISH {body[:64].hex()}") from error
         return Message(topic, body[end:], qos, bool(flags & 1), bool(flags & 8))
 
 

@@ -20,7 +20,7 @@ from gateway.core.errors import GatewayError
 HOST: Final = "127.0.0.1"
 _ADDRESS: Final = re.compile(rf"{re.escape(HOST)}:(\d+)")
 # below ip_local_port_range (see ip(7)), from which outgoing connections get their ports
-_OURS: Final = range(10_000, 32_768)
+_PORT_RANGE: Final = range(10_000, 32_768)
 
 
 class DemoPorts(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,7 +32,7 @@ class DemoPorts(msgspec.Struct, frozen=True, kw_only=True):
     console: int = 18081
 
 
-class Place(msgspec.Struct, frozen=True):
+class DemoSetup(msgspec.Struct, frozen=True):
     """The configuration directory that the gateway runs from, its ports, and an optional notice
     for the user.
     """
@@ -52,21 +52,21 @@ def demo_config(name: str = "demo") -> Path:
     raise GatewayError(f"the demo's configuration is missing, expected at {candidates[0]} or {candidates[1]}")
 
 
-def settle(config: Path, *, copy_to: Path) -> Place:
+def prepare_config(config: Path, *, copy_to: Path) -> DemoSetup:
     """Use `config` if its ports are free, otherwise a copy in `copy_to` with free ports and a notice."""
     defaults = DemoPorts()
     busy = [port for port in msgspec.structs.astuple(defaults) if not _is_free(port)]
     if not busy:
-        return Place(config, defaults)
+        return DemoSetup(config, defaults)
     chosen = DemoPorts(**{name: free_port() for name in defaults.__struct_fields__})
     shutil.copytree(config, copy_to)
     _rewrite(copy_to, defaults, chosen)
     numbers = ", ".join(map(str, busy))
     remark = f"port {numbers} is in use: running from a copy with other ports, in {copy_to}"
-    return Place(copy_to, chosen, remark)
+    return DemoSetup(copy_to, chosen, remark)
 
 
-def settle_any(config: Path, *, copy_to: Path) -> None:
+def copy_replacing_busy_ports(config: Path, *, copy_to: Path) -> None:
     """Copy `config` to `copy_to`, replacing each loopback port that is in use with a free one."""
     _copy(config, copy_to, lambda port: port if _is_free(port) else free_port())
 
@@ -109,7 +109,7 @@ def free_port() -> int:
     Until this process exits, the port is available only to a socket that binds it explicitly.
     """
     while True:
-        port = random.choice(_OURS)  # noqa: S311 - not used for security
+        port = random.choice(_PORT_RANGE)  # noqa: S311 - not used for security
         reservation = socket.socket()
         try:
             # fails if any other socket is bound to the port, even one that is not listening

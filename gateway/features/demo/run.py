@@ -20,13 +20,13 @@ from gateway.aio.children import python_command
 from gateway.aio.clock import SystemClock
 from gateway.api.management.tokens import Tokens
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.core.role import Role
 from gateway.features.demo import broker as brokers
 from gateway.features.demo.child import Child
+from gateway.features.demo.message_stats import ROOT, MessageStats
 from gateway.features.demo.mqtt_client import MqttClient
-from gateway.features.demo.ports import HOST, Place, demo_config, settle
-from gateway.features.demo.tally import ROOT, Tally
+from gateway.features.demo.ports import HOST, DemoSetup, demo_config, prepare_config
 from gateway.features.demo.write_back import FOLLOWER, TARGET, TTL_S, Step, WriteBack, next_value
 from gateway.terminal.console import Console
 from gateway.terminal.gateway_client import GatewayClient
@@ -34,7 +34,7 @@ from gateway.terminal.table import TableView, glyphs_for
 from gateway.terminal.watch import Screen, interrupted_by_sigterm, open_screen, refresh
 
 STOP_TIMEOUT_S: Final = 8.0
-LOOK_S: Final = 0.25
+POLL_S: Final = 0.25
 WRITE_AFTER_S: Final = 3.0  # measured from the first received value
 WRITE_EVERY_S: Final = 60.0
 CONSOLE: Final = tuple(python_command("-m", "gateway.cli.main", "console"))
@@ -64,7 +64,7 @@ def demo(
     try:
         with interrupted_by_sigterm():
             try:
-                run.start(settle(config or demo_config(), copy_to=directory / "config"), broker)
+                run.start(prepare_config(config or demo_config(), copy_to=directory / "config"), broker)
                 with open_screen(console) as screen:
                     run.watch(screen, for_s=for_s)
                 run.drain()
@@ -77,7 +77,7 @@ def demo(
     except KeyboardInterrupt:
         # a second Ctrl-C while stopping: the guard processes stop the remaining children
         run.is_interrupted = True
-    failure = failure or run.verdict()
+    failure = failure or run.failure_reason()
     run.print_summary(failure)
     if failure:
         console.print(f"logs are kept in {directory}", markup=False, soft_wrap=True)
@@ -103,21 +103,21 @@ class _Demo:
         self._gateway: Child | None = None
         self._client: GatewayClient | None = None
         self._observer: MqttClient | None = None
-        self._tally = Tally(site="")
+        self._stats = MessageStats(site="")
         self._view = TableView(glyphs=glyphs_for(console))
         self._write_backs: list[WriteBack] = []
         self._first_value_ns: int | None = None
-        self._began_ns = time.monotonic_ns()
+        self._started_ns = time.monotonic_ns()
         self._ends_ns: int | None = None
         self._gateway_exit: int | None = None
 
     # Start
 
-    def start(self, setup: Place, kind: brokers.BrokerKind | None) -> None:
+    def start(self, setup: DemoSetup, kind: brokers.BrokerKind | None) -> None:
         """Start the plant, the broker and the gateway, and wait for each before it is needed."""
         ports = setup.ports
         if setup.remark:
-            self._say(setup.remark)
+            self._print(setup.remark)
         plant = self._child(
             "plant", python_command("-m", "gateway.features.demo.server", "--port", str(ports.plant))
         )
@@ -125,29 +125,29 @@ class _Demo:
         self._children.append(broker.child)
         plant.wait_until(lambda: b"ready " in plant.log.read_bytes())
         broker.wait_ready()
-        self._say(f"plant at {DEFAULT_DRIVER}://{HOST}:{ports.plant}, broker {broker.description}")
+        self._print(f"plant at {DEFAULT_DRIVER}://{HOST}:{ports.plant}, broker {broker.description}")
         self._observer = MqttClient(host=HOST, port=ports.mqtt, client_id="demo-observer")
         self._observer.connect()
         self._observer.subscribe(f"{ROOT}#")
         state = self._directory / "state"
         state.mkdir()
         os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would set it
-        visitor = admit_visitor(state)
+        visitor = create_guest_token(state)
         self._gateway = self._child("gateway", self._command(setup.config))
         self._client = GatewayClient(f"http://{HOST}:{ports.http}")
-        self._gateway.wait_until(self._gateway_answers)
-        self._tally = Tally(site=self._client.status().site)
-        self._say(f"gateway {setup.config}, http://{HOST}:{ports.http}/v1/status, {ROOT}# at the broker")
+        self._gateway.wait_until(self._gateway_responds)
+        self._stats = MessageStats(site=self._client.status().site)
+        self._print(f"gateway {setup.config}, http://{HOST}:{ports.http}/v1/status, {ROOT}# at the broker")
         console = self._child("console", [*CONSOLE, "--state", str(state)])
         console.wait_until(lambda: b"console listens" in console.log.read_bytes())
-        self._say(f"open in a browser: http://{HOST}:{ports.console}/display#{visitor}")
+        self._print(f"open in a browser: http://{HOST}:{ports.console}/display#{visitor}")
 
     def _child(self, name: str, command: list[str]) -> Child:
         child = Child(name, command, log=self._directory / f"{name}.log")
         self._children.append(child)
         return child
 
-    def _gateway_answers(self) -> bool:
+    def _gateway_responds(self) -> bool:
         assert self._client is not None
         try:
             self._client.status()
@@ -155,7 +155,7 @@ class _Demo:
             return False
         return True
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         self._console.print(text, markup=False, highlight=False, soft_wrap=True)
 
     # Run
@@ -164,19 +164,19 @@ class _Demo:
         """Count messages, write set-points and redraw the screen until the time is up."""
         assert self._observer is not None
         assert self._client is not None
-        self._began_ns = time.monotonic_ns()
-        self._ends_ns = None if for_s is None else self._began_ns + int(for_s * 1e9)
+        self._started_ns = time.monotonic_ns()
+        self._ends_ns = None if for_s is None else self._started_ns + int(for_s * 1e9)
         next_poll_ns = 0
         while self._ends_ns is None or time.monotonic_ns() < self._ends_ns:
-            self._read(wait_s=LOOK_S / 2)
+            self._read(wait_s=POLL_S / 2)
             now_ns = time.monotonic_ns()
             self._keep_writing(now_ns)
             if now_ns >= next_poll_ns:
-                next_poll_ns = now_ns + int(LOOK_S * 1e9)
+                next_poll_ns = now_ns + int(POLL_S * 1e9)
                 for child in self._children:
                     child.require_running()
                 refresh(self._view, self._client)
-                self._note_arrivals()
+                self._show_message_counts()
                 screen.show(self._view)
 
     def _read(self, *, wait_s: float) -> None:
@@ -184,7 +184,7 @@ class _Demo:
         messages = self._observer.messages(wait_s=wait_s)
         now_ns = time.monotonic_ns()
         for message in messages:
-            tag = self._tally.take(message)
+            tag = self._stats.record(message)
             if self._first_value_ns is None and tag is not None:
                 self._first_value_ns = now_ns
             if self._write_backs:
@@ -195,12 +195,12 @@ class _Demo:
             last = self._write_backs[-1]
             last.on_time(now_ns)
             style = {Step.FAILED: "bold red", Step.MOVED: "green"}.get(last.step, "yellow")
-            self._view.note(last.describe(), style=style, key=f"write {len(self._write_backs)}")
+            self._view.add_event(last.describe(), style=style, key=f"write {len(self._write_backs)}")
         if self._is_write_due(now_ns):
             self._write(now_ns)
 
     def _is_write_due(self, now_ns: int) -> bool:
-        tags = self._tally.tags
+        tags = self._stats.tags
         follower = tags.get(FOLLOWER)
         if TARGET not in tags or follower is None or not isinstance(follower.value, (int, float)):
             return False
@@ -208,7 +208,7 @@ class _Demo:
             return False
         after_s = WRITE_AFTER_S
         if self._ends_ns is not None:
-            after_s = min(after_s, (self._ends_ns - self._began_ns) / 1e9 / 8)
+            after_s = min(after_s, (self._ends_ns - self._started_ns) / 1e9 / 8)
         after_s += WRITE_EVERY_S * len(self._write_backs)
         is_free = not self._write_backs or self._write_backs[-1].is_over
         has_time = self._ends_ns is None or not self._write_backs or self._ends_ns - now_ns > FOLLOW_S * 2e9
@@ -216,9 +216,9 @@ class _Demo:
 
     def _write(self, now_ns: int) -> None:
         assert self._observer is not None
-        tags = self._tally.tags
+        tags = self._stats.tags
         write_back = WriteBack(
-            tally=self._tally,
+            tally=self._stats,
             value_c=next_value(tags[TARGET].value),
             id=f"demo-{uuid.uuid4().hex[:12]}",
             now_ns=now_ns,
@@ -227,14 +227,14 @@ class _Demo:
         self._write_backs.append(write_back)
         self._observer.publish(write_back.topic, write_back.payload, expiry_s=TTL_S)
 
-    def _note_arrivals(self) -> None:
-        stats = self._tally
-        seconds = max((time.monotonic_ns() - self._began_ns) / 1e9, 0.1)
+    def _show_message_counts(self) -> None:
+        stats = self._stats
+        seconds = max((time.monotonic_ns() - self._started_ns) / 1e9, 0.1)
         text = (
             f"at the broker: {stats.messages} messages ({stats.messages / seconds:.0f}/s), "
             f"{len(stats.tags)} tags, {stats.gaps} gaps, {stats.duplicates} duplicates"
         )
-        self._view.note(text, key="arrivals")
+        self._view.add_event(text, key="arrivals")
 
     # Stop
 
@@ -242,7 +242,7 @@ class _Demo:
         """Stop the gateway and count the messages that it sends while shutting down."""
         assert self._gateway is not None
         self._gateway.require_running()
-        self._gateway.ask_to_stop()
+        self._gateway.request_stop()
         deadline = time.monotonic() + STOP_TIMEOUT_S
         while self._gateway.is_running and time.monotonic() < deadline:
             self._read(wait_s=0.05)
@@ -262,31 +262,33 @@ class _Demo:
 
     # Report
 
-    def verdict(self) -> str:
+    def failure_reason(self) -> str:
         """Return why this run failed, or "" if it succeeded."""
         failed = [write_back for write_back in self._write_backs if write_back.failure]
         if failed:
-            return f"the write-back failed: {failed[0].describe()}\n{self._words()}"
+            return f"the write-back failed: {failed[0].describe()}\n{self._gateway_log_tail()}"
         if self._gateway_exit not in {0, None}:
-            return f"the gateway exited with code {self._gateway_exit}, expected 0\n{self._words()}"
+            return (
+                f"the gateway exited with code {self._gateway_exit}, expected 0\n{self._gateway_log_tail()}"
+            )
         if self.is_interrupted:
             return ""
-        if not self._tally.tags:
-            return f"no value arrived at the broker\n{self._words()}"
+        if not self._stats.tags:
+            return f"no value arrived at the broker\n{self._gateway_log_tail()}"
         if not self._write_backs or not self._write_backs[0].is_verified:
             state = (
                 self._write_backs[0].describe() if self._write_backs else f"no value of {TARGET} was received"
             )
-            return f"the set-point was not verified before the end: {state}\n{self._words()}"
+            return f"the set-point was not verified before the end: {state}\n{self._gateway_log_tail()}"
         return ""
 
-    def _words(self) -> str:
-        return self._gateway.last_words() if self._gateway is not None else ""
+    def _gateway_log_tail(self) -> str:
+        return self._gateway.log_tail() if self._gateway is not None else ""
 
     def print_summary(self, failure: str) -> None:
         """Print the message counts, the results of the set-point writes and any failure."""
-        stats = self._tally
-        seconds = (time.monotonic_ns() - self._began_ns) / 1e9
+        stats = self._stats
+        seconds = (time.monotonic_ns() - self._started_ns) / 1e9
         epochs = "1 epoch" if stats.epochs == 1 else f"{stats.epochs} epochs"
         scans = f"{stats.scans} of them complete scans, {stats.messages / seconds:.0f}/s"
         rows = [
@@ -313,7 +315,7 @@ class _Demo:
             )
 
 
-def admit_visitor(state: Path) -> str:
+def create_guest_token(state: Path) -> str:
     """Create a token that opens the console without a login.
 
     Viewers may write the demo plant's set-points.

@@ -20,7 +20,7 @@ from gateway.aio.process import on_stop_signal
 from gateway.client.plant import Plant
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.plugin import ServedPlant
-from gateway.pipeline.plan.plugins import part_of
+from gateway.pipeline.plan.plugins import load_driver_part
 from gateway.terminal.text import echo
 
 STEP_S: Final = 0.05
@@ -51,7 +51,7 @@ class Simulation:
 async def run(*, port: int, seed: int | None) -> None:
     """Serve the simulated plant until SIGTERM or SIGINT. Raises `LinkError` if the port is in use."""
     plant = Plant()
-    served = part_of(DEFAULT_DRIVER, lambda driver: driver.serve_plant(plant, port))
+    served = load_driver_part(DEFAULT_DRIVER, lambda driver: driver.serve_plant(plant, port))
     if served is None:
         raise GatewayError(f"driver {DEFAULT_DRIVER} cannot serve the demo plant")
     simulation = Simulation(plant, served, seed=seed)

@@ -12,15 +12,15 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.features.demo.message_stats import MessageStats
 from gateway.features.demo.mqtt_client import Message
-from gateway.features.demo.tally import Tally
 
 TARGET: Final = "boiler/setpoint"
 FOLLOWER: Final = "boiler/water_temp"
 LOW_C, HIGH_C = 65.0, 75.0
 TOLERANCE_C: Final = 0.05
 TTL_S: Final = 5  # also sent as the message expiry, which limits the age even if clocks are not synchronised
-ANSWER_TIMEOUT_NS: Final = 6_000_000_000  # the command rule's time to live is 5 s
+RESPONSE_TIMEOUT_NS: Final = 6_000_000_000  # the command rule's time to live is 5 s
 RETURN_TIMEOUT_NS: Final = 8_000_000_000  # allows for a one-second scan, its publication and a slow machine
 MOVED_C: Final = 0.5  # well above the sensor's noise of 0.06
 MOVE_TIMEOUT_NS: Final = 12_000_000_000
@@ -42,7 +42,7 @@ class WriteBack:
     def __init__(
         self,
         *,
-        tally: Tally,
+        tally: MessageStats,
         value_c: float,
         id: str,  # noqa: A002 - named as in the payload
         now_ns: int,
@@ -55,17 +55,17 @@ class WriteBack:
         self.step = Step.ASKED
         self.failure = ""
         self.value_c: Final = value_c
-        self._tally: Final = tally
+        self._stats: Final = tally
         self._target: Final = f"{tally.prefix}{TARGET}"
         self.topic: Final = f"{self._target}/set"
         self.payload: Final = msgspec.json.encode({"id": id, "v": value_c, "t": wall_ms, "ttl": TTL_S})
-        self.answer_ms: float | None = None
+        self.response_ms: float | None = None
         self.return_ms: float | None = None
         self.outcome = ""
         self._id: Final = id
         self._from_c: Final = float(tally.tags[FOLLOWER].value)
         self._water_c = self._from_c
-        self._began_ns: Final = now_ns
+        self._started_ns: Final = now_ns
         self._has_returned = False  # the new value may be published before the command's response
 
     @property
@@ -79,11 +79,14 @@ class WriteBack:
         return self.step in {Step.MOVED, Step.FAILED}
 
     def on_message(self, message: Message, *, tag: str | None, now_ns: int) -> None:
-        """Update the progress from a message. `tag` is the result of `Tally.take` for that message."""
-        stats = self._tally
-        elapsed_ms = (now_ns - self._began_ns) / 1e6
+        """Update the progress from a message.
+
+        `tag` is the result of `MessageStats.record` for that message.
+        """
+        stats = self._stats
+        elapsed_ms = (now_ns - self._started_ns) / 1e6
         if message.topic == f"{self._target}/ack" and not message.retained:
-            self._on_answer(message.payload, elapsed_ms)
+            self._on_response(message.payload, elapsed_ms)
         elif tag == TARGET and self.return_ms is None and self._equals(stats.tags[tag].value):
             self.return_ms = elapsed_ms
             self._has_returned = True
@@ -93,9 +96,9 @@ class WriteBack:
 
     def on_time(self, now_ns: int) -> None:
         """Fail the write if its current step has timed out."""
-        waited_ns = now_ns - self._began_ns
-        if self.step is Step.ASKED and waited_ns > ANSWER_TIMEOUT_NS:
-            self._fail(f"no final response on {self._target}/ack within {ANSWER_TIMEOUT_NS / 1e9:g} s")
+        waited_ns = now_ns - self._started_ns
+        if self.step is Step.ASKED and waited_ns > RESPONSE_TIMEOUT_NS:
+            self._fail(f"no final response on {self._target}/ack within {RESPONSE_TIMEOUT_NS / 1e9:g} s")
         elif self.step is Step.ANSWERED and waited_ns > RETURN_TIMEOUT_NS:
             self._fail(f"{self.value_c:.1f} was not read back on {self._target}")
         elif self.step is Step.RETURNED and waited_ns > MOVE_TIMEOUT_NS:
@@ -108,8 +111,8 @@ class WriteBack:
         parts = [f"set-point {self.value_c:.1f} °C"]
         if self.step is Step.ASKED:
             parts[0] += f" written to {self.topic}"
-        if self.answer_ms is not None:
-            parts[0] += f" {self.outcome} {self.answer_ms:.0f} ms"
+        if self.response_ms is not None:
+            parts[0] += f" {self.outcome} {self.response_ms:.0f} ms"
         if self.return_ms is not None:
             parts.append(f"back {self.return_ms:.0f} ms")
         if self.is_verified:
@@ -118,7 +121,7 @@ class WriteBack:
             parts.append(self.failure)
         return ", ".join(parts)
 
-    def _on_answer(self, payload: bytes, elapsed_ms: float) -> None:
+    def _on_response(self, payload: bytes, elapsed_ms: float) -> None:
         try:
             response: Any = msgspec.json.decode(payload)
         except msgspec.DecodeError:
@@ -129,7 +132,7 @@ class WriteBack:
         outcome = response.get("outcome")
         if outcome in {"accepted", "sent"}:
             return  # intermediate outcome; `verified` follows because the tag requires a read-back
-        self.outcome, self.answer_ms = str(outcome), elapsed_ms
+        self.outcome, self.response_ms = str(outcome), elapsed_ms
         if outcome == "verified":
             self.step = Step.ANSWERED
         else:

@@ -29,18 +29,18 @@ from gateway.api.handlers import (
     not_served,
 )
 from gateway.api.query import (
+    audit_name,
     parameters,
-    printable_of,
-    signed_by,
+    printable_parameter,
 )
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
-from gateway.config.time_parsing import moment_ns
+from gateway.config.time_parsing import parse_time_ns
 from gateway.core.document import ShownPart
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.role import Role
 from gateway.disk.record import Position
-from gateway.features.documents.records import id_of
+from gateway.features.documents.records import parse_id
 from gateway.features.documents.search import DocumentQuery, State
 
 if TYPE_CHECKING:  # the command line imports this module
@@ -49,15 +49,15 @@ if TYPE_CHECKING:  # the command line imports this module
 PATH: Final = "/v1/documents"
 LIST: Final = f"{PATH}/list"
 CONTENT: Final = f"{PATH}/content"
-LISTED_MAX: Final = 10_000
-LISTED: Final = 100
+LIST_LIMIT_MAX: Final = 10_000
+LIST_LIMIT_DEFAULT: Final = 100
 DocumentAction: TypeAlias = Literal["hold", "release", "aside", "replay", "retry", "delete", "forget"]
 QueueState: TypeAlias = Literal["ok", "held", "waiting", "removed"]
 """State of a queue.
 
 `waiting`: the destination is not accepting documents. `removed`: it is no longer configured.
 """
-_ONE: Final = frozenset({"do", "why", "by", "for", "outcome", "from", "to", "limit"})
+_SINGLE_VALUED: Final = frozenset({"do", "why", "by", "for", "outcome", "from", "to", "limit"})
 _QUERY: Final = ("id", "type", "source", "label", "where", "for", "outcome", "from", "to")
 _ALLOWED: Final = {
     "list": {*_QUERY, "limit"},
@@ -199,7 +199,7 @@ class DocumentsSource(Protocol):
         ...
 
     async def content(self, request: ContentRequest) -> bytes:
-        """Return a document's content, after auditing the access. Raises `ContentForbidden`."""
+        """Return a document's content, after auditing the access. Raises `ContentForbiddenError`."""
         ...
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
@@ -207,12 +207,12 @@ class DocumentsSource(Protocol):
         ...
 
 
-class ContentForbidden(GatewayError):
+class ContentForbiddenError(GatewayError):
     """The user is not allowed to read the content of documents."""
 
 
 @runtime_checkable
-class PassingDocuments(Protocol):
+class ConsoleDocuments(Protocol):
     """The `documents` service as used by logged-in users. Raises the same errors as `DocumentsSource`.
 
     The caller decides whether the user may read content and passes the result as `may_look`.
@@ -262,35 +262,37 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             raise not_served(request)
         documents = service.documents_source()
         if documents is None:
-            raise Refused(503, "the documents service is not available")
+            raise ApiError(503, "the documents service is not available")
         return documents
 
-    async def search(request: Request) -> Answer:
+    async def search(request: Request) -> Response:
         documents = source(request)
-        with _refusals():
-            query, limit = list_of(request.query, ports.clock.wall_ns())
-            return answer(await documents.list(query, limit, by=request.caller.name))
+        with _as_http_errors():
+            query, limit = parse_list_query(request.query, ports.clock.wall_ns())
+            return json_response(await documents.list(query, limit, by=request.caller.name))
 
-    async def content(request: Request) -> Answer:
+    async def content(request: Request) -> Response:
         documents = source(request)
-        with _refusals():
-            data = await documents.content(content_of(request.query, who=request.caller.name))
-        return Answer(200, data, "application/octet-stream")
+        with _as_http_errors():
+            data = await documents.content(parse_content_request(request.query, who=request.caller.name))
+        return Response(200, data, "application/octet-stream")
 
-    async def change(request: Request) -> Answer:
+    async def change(request: Request) -> Response:
         documents, name = source(request), request.variables["destination"]
-        with _refusals():
-            queue_request = request_of(name, request.query, ports.clock.wall_ns(), who=request.caller.name)
-            return answer(await documents.execute(queue_request))
+        with _as_http_errors():
+            queue_request = parse_queue_request(
+                name, request.query, ports.clock.wall_ns(), who=request.caller.name
+            )
+            return json_response(await documents.execute(queue_request))
 
-    def explain(request: Request) -> Refused:
+    def explain(request: Request) -> ApiError:
         source(request)
         if request.listener is not Listener.SOCKET:
-            return Refused(
+            return ApiError(
                 403,
                 "documents can only be listed and resent through the `control` socket in the state directory",
             )
-        return Refused(405, f"found {request.method}, expected GET of {LIST}, or PUT of a queue")
+        return ApiError(405, f"found {request.method}, expected GET of {LIST}, or PUT of a queue")
 
     on_socket = partial(Route, role=Role.ENGINEER, served=Listener.SOCKET, allows_head=False, is_slow=True)
     return (
@@ -298,7 +300,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             method="GET",
             path="/documents",
             role=Role.VIEWER,
-            handle=lambda request: answer(source(request).view()),
+            handle=lambda request: json_response(source(request).view()),
             summary="Status of document sources, destinations and queues.",
             served=Listener.V1,
             gives=DocumentsView,
@@ -328,32 +330,32 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
 
 
 @contextlib.contextmanager
-def _refusals() -> Iterator[None]:
+def _as_http_errors() -> Iterator[None]:
     try:
         yield
     except ValueError as error:
-        raise Refused(400, str(error)) from None
-    except ContentForbidden as error:
-        raise Refused(403, str(error)) from None
+        raise ApiError(400, str(error)) from None
+    except ContentForbiddenError as error:
+        raise ApiError(403, str(error)) from None
     except StorageError as error:
-        raise Refused(507, str(error)) from None
+        raise ApiError(507, str(error)) from None
     except GatewayError as error:
-        raise Refused(409, str(error)) from None
+        raise ApiError(409, str(error)) from None
 
 
-def list_of(query: str, now_ns: int) -> tuple[DocumentQuery, int]:
+def parse_list_query(query: str, now_ns: int) -> tuple[DocumentQuery, int]:
     """Parse the query string of a list request into (query, limit).
 
     Raises `ValueError` with a user-facing message.
     """
     fields = _fields(query, "list")
-    text = fields.get("limit", [str(LISTED)])[0]
-    if not (text.isascii() and text.isdigit() and 0 < int(text[:9]) <= LISTED_MAX):
-        raise ValueError(f"limit: found {text!r}, expected a number from 1 to {LISTED_MAX}")
+    text = fields.get("limit", [str(LIST_LIMIT_DEFAULT)])[0]
+    if not (text.isascii() and text.isdigit() and 0 < int(text[:9]) <= LIST_LIMIT_MAX):
+        raise ValueError(f"limit: found {text!r}, expected a number from 1 to {LIST_LIMIT_MAX}")
     return _query(fields, now_ns), int(text)
 
 
-def request_of(name: str, query: str, now_ns: int, *, who: str) -> DocumentRequest:
+def parse_queue_request(name: str, query: str, now_ns: int, *, who: str) -> DocumentRequest:
     """Parse the query string of a queue action by user `who`.
 
     Raises `ValueError` with a user-facing message.
@@ -362,7 +364,7 @@ def request_of(name: str, query: str, now_ns: int, *, who: str) -> DocumentReque
     if action not in get_args(DocumentAction):
         raise ValueError(f"do: found {action!r}, expected one of {', '.join(get_args(DocumentAction))}")
     fields = _fields(query, action)
-    reason, claimed = printable_of(fields, "why"), printable_of(fields, "by")
+    reason, claimed = printable_parameter(fields, "why"), printable_parameter(fields, "by")
     selection = _query({key: texts for key, texts in fields.items() if key in _QUERY}, now_ns)
     if action == "replay" and selection == DocumentQuery():
         raise ValueError(
@@ -371,26 +373,26 @@ def request_of(name: str, query: str, now_ns: int, *, who: str) -> DocumentReque
     return DocumentRequest(
         action=action,  # type: ignore[arg-type]  # validated above
         destination=name,
-        by=signed_by(who, claimed),
+        by=audit_name(who, claimed),
         why=reason,
         query=selection,
     )
 
 
-def content_of(query: str, *, who: str) -> ContentRequest:
+def parse_content_request(query: str, *, who: str) -> ContentRequest:
     """Parse the query string of a content request. Raises `ValueError` with a user-facing message."""
     fields = _fields(query, "content")
     ids = fields.get("id", [])
     if len(ids) != 1:
         raise ValueError(f"id: found {len(ids)}, expected exactly one document ID")
-    reason, claimed = printable_of(fields, "why"), printable_of(fields, "by")
-    by = signed_by(who, claimed)
-    return ContentRequest(id=id_of(ids[0]), reader=claimed or who, by=by, why=reason)
+    reason, claimed = printable_parameter(fields, "why"), printable_parameter(fields, "by")
+    by = audit_name(who, claimed)
+    return ContentRequest(id=parse_id(ids[0]), reader=claimed or who, by=by, why=reason)
 
 
 def _fields(query: str, action: str) -> dict[str, list[str]]:
     allowed = _ALLOWED.get(action, {"do", "why", "by"})
-    return parameters(query, sorted(allowed), repeated=allowed - _ONE)
+    return parameters(query, sorted(allowed), repeated=allowed - _SINGLE_VALUED)
 
 
 def _query(fields: dict[str, list[str]], now_ns: int) -> DocumentQuery:
@@ -406,11 +408,11 @@ def _query(fields: dict[str, list[str]], now_ns: int) -> DocumentQuery:
     times = {}
     for key in fields.keys() & {"from", "to"}:
         try:
-            times[key] = moment_ns(fields[key][0], now_ns)
+            times[key] = parse_time_ns(fields[key][0], now_ns)
         except ValueError as error:
             raise ValueError(f"{key}: {error}") from None
     return DocumentQuery(
-        ids=tuple(map(id_of, fields.get("id", []))),
+        ids=tuple(map(parse_id, fields.get("id", []))),
         since_ns=times.get("from", 0),
         until_ns=times.get("to", 1 << 63),
         types=tuple(fields.get("type", [])),

@@ -15,11 +15,11 @@ import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.core.pattern import EXCLUDE
-from gateway.disk.database import change, open_scratch_database
+from gateway.disk.database import open_scratch_database, transaction
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.features.documents.records import REFUSED, StoredDocument, from_record
-from gateway.features.documents.search import DocumentQuery, FoundDocument, Outcome, State
+from gateway.features.documents.search import DocumentMatch, DocumentQuery, Outcome, State
 from gateway.pipeline.journal.acknowledged import Acknowledged
 from gateway.pipeline.journal.reader import Reader
 
@@ -56,7 +56,9 @@ class DocumentCatalogue:
         self._reader: Reader | None = None  # reads newly appended records
         self._after: Position = (0, 0)  # everything after this position is indexed
         self._unread: list[Segment] = []  # older segments that are not indexed yet, oldest first
-        self._known: dict[int, tuple[Position, Position]] = {}  # segment index → its range of positions
+        self._segment_ranges: dict[
+            int, tuple[Position, Position]
+        ] = {}  # segment index → its range of positions
         self._acknowledged: Mapping[str, Acknowledged] = {}
         self._is_wanted: Callable[[], bool] = lambda: True
         self._database: Final = open_scratch_database(_TABLES, cache_kb=CACHE_KB)
@@ -67,7 +69,7 @@ class DocumentCatalogue:
 
     # Indexing the journal
 
-    def read_on(
+    def index_new(
         self,
         segments: Sequence[Segment],
         acknowledged: Mapping[str, Acknowledged],
@@ -84,8 +86,8 @@ class DocumentCatalogue:
             *self._unread, newest = segments
             self._after = newest.after
             self._reader = self._read_from(newest.after)
-        self._take_in(self._reader, upto=_END)
-        self._forget_gone(segments)
+        self._index(self._reader, upto=_END)
+        self._remove_deleted(segments)
         self._database.execute("DELETE FROM queues")
         self._database.executemany("INSERT INTO queues VALUES (?)", [(name,) for name in acknowledged])
         for name, done in acknowledged.items():
@@ -101,16 +103,16 @@ class DocumentCatalogue:
         """Whether some older segments have not been indexed yet."""
         return bool(self._unread)
 
-    def read_back(self) -> None:
+    def index_older(self) -> None:
         """Index the next older segment. Do nothing if a query has already indexed them all."""
         if not self._unread:
             return
         segment = self._unread[-1]
-        self._take_in(self._read_from(segment.after), upto=segment.last)
+        self._index(self._read_from(segment.after), upto=segment.last)
         self._after = segment.after
         self._unread.pop()
 
-    def _take_in(self, reader: Reader, *, upto: Position) -> None:
+    def _index(self, reader: Reader, *, upto: Position) -> None:
         try:
             while True:
                 self._add([from_record(record) for record in reader.read() if record.position <= upto])
@@ -124,7 +126,7 @@ class DocumentCatalogue:
 
     def _add(self, documents: Sequence[StoredDocument]) -> None:
         """Add records to the index, in any order. A document's latest record determines its outcome."""
-        with change(self._database) as database:
+        with transaction(self._database) as database:
             database.executemany(
                 "INSERT INTO documents VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE"
                 " SET last_epoch = excluded.last_epoch, last_number = excluded.last_number"
@@ -149,13 +151,13 @@ class DocumentCatalogue:
                 is_done = done is not None and stored.position in done
                 yield *stored.id, destination, queue, *stored.position, stored.note, maps, is_done
 
-    def _forget_gone(self, segments: Iterable[Segment]) -> None:
+    def _remove_deleted(self, segments: Iterable[Segment]) -> None:
         """Remove the documents whose segments were deleted."""
         present = {segment.index: (segment.after, segment.last) for segment in segments}
         self._unread = [segment for segment in self._unread if segment.index in present]
-        for index in self._known.keys() - present.keys():
+        for index in self._segment_ranges.keys() - present.keys():
             condition = "(last_epoch, last_number) > (?, ?) AND (last_epoch, last_number) <= (?, ?)"
-            after, last = self._known[index]
+            after, last = self._segment_ranges[index]
             deleted_ids = f"SELECT epoch, number FROM documents WHERE {condition}"  # noqa: S608 - ours
             self._database.execute(
                 f"DELETE FROM outcomes WHERE (epoch, number) IN ({deleted_ids})",  # noqa: S608 - constant SQL
@@ -163,11 +165,11 @@ class DocumentCatalogue:
             )
             # as above
             self._database.execute(f"DELETE FROM documents WHERE {condition}", (*after, *last))  # noqa: S608
-        self._known = present
+        self._segment_ranges = present
 
     # Queries
 
-    def find(self, query: DocumentQuery, limit: int) -> list[FoundDocument]:
+    def find(self, query: DocumentQuery, limit: int) -> list[DocumentMatch]:
         """Return up to `limit` matching documents, newest first."""
         while True:
             condition, values = self._conditions(query)
@@ -177,13 +179,13 @@ class DocumentCatalogue:
                 (*values, limit),
             ).fetchall()
             if len(rows) == limit or not self._has_older(query):
-                return [self._found(*row) for row in rows]
-            self.read_back()
+                return [self._document_from_row(*row) for row in rows]
+            self.index_older()
 
     def ids(self, query: DocumentQuery) -> set[Position]:
         """Return the IDs of all matching documents."""
         while self._has_older(query):
-            self.read_back()
+            self.index_older()
         condition, values = self._conditions(query)
         # ours
         return set(self._database.execute(f"SELECT epoch, number FROM documents WHERE {condition}", values))  # noqa: S608
@@ -209,16 +211,16 @@ class DocumentCatalogue:
         cursor = self._database.execute(f"SELECT 1 FROM documents WHERE {condition} LIMIT 1", values)  # noqa: S608
         return cursor.fetchone() is not None  # a resent document has its earlier outcomes in older segments
 
-    def _found(
+    def _document_from_row(
         self, epoch: int, number: int, last_epoch: int, last_number: int, received_ns: int, *metadata: Any
-    ) -> FoundDocument:
+    ) -> DocumentMatch:
         source, type_, label, size_bytes = metadata
         outcomes = self._database.execute(
             "SELECT destination, queue, queue IN queues, is_done, reason, maps FROM outcomes"
             " WHERE epoch = ? AND number = ?",
             (epoch, number),
         )
-        return FoundDocument(
+        return DocumentMatch(
             id=(epoch, number),
             position=(last_epoch, last_number),
             received_ns=received_ns,

@@ -93,7 +93,7 @@ class SpoolCleaner:
 
     def discard(self, digest: str) -> None:
         """Delete an object whose record will never be written, unless another record references it."""
-        self._spool.settle(digest)
+        self._spool.release(digest)
         self._journal.run_soon(LANE, partial(self._remove, digest))
 
     def _on_saved(self, data: bytes, due: list[str]) -> None:

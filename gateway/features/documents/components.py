@@ -10,7 +10,7 @@ from gateway.core.components import Component, ComponentKind, ComponentState, Li
 from gateway.core.document_transport import DocumentSource
 from gateway.features.documents.api import DocumentQueueView
 from gateway.features.documents.router import QueueStatus
-from gateway.features.documents.views import STILL_S, queue_warnings, source_warning
+from gateway.features.documents.views import STALLED_AFTER_S, queue_warnings, source_warning
 
 
 @runtime_checkable
@@ -75,10 +75,10 @@ def destination_component(
     if is_stopped:
         reason = f"held: {reason}" if view.state == "held" else reason
         state = ComponentState.DOWN if queue.waiting else ComponentState.STANDBY
-    elif queue.trouble and queue.waiting and (view.oldest_s or 0) >= STILL_S:
+    elif queue.trouble and queue.waiting and (view.oldest_s or 0) >= STALLED_AFTER_S:
         # an uplink reports its own failure
         state = ComponentState.STANDBY if is_uplink else ComponentState.DOWN
-    if queue.refused and not state.is_finding:
+    if queue.refused and not state.is_problem:
         state = ComponentState.DEGRADED
         reason = f"{queue.refused} dead-lettered: see `gateway documents list --outcome refused`"
     # Confirmations may take hours, and the destination has its own timeout for them.

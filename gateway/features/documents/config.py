@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, Field
 
+from gateway.config.bounded_read import digest_of_file
 from gateway.config.document_maps import DocumentMaps
 from gateway.config.document_models import (
     ANY_FILE,
@@ -19,28 +20,27 @@ from gateway.config.document_models import (
     DestinationModel,
     DocumentRoute,
     DocumentsSpec,
-    EndModel,
-    EndSpec,
+    EndpointModel,
+    EndpointSpec,
     SourceModel,
     Texts,
 )
 from gateway.config.documents import DocumentMap
-from gateway.config.faults import Collector, Found, locate, validate
-from gateway.config.kinds import DriverEnds, Kinds
-from gateway.config.links import kind_of, with_files
+from gateway.config.faults import Collector, ErrorEntry, locate, validate
+from gateway.config.kinds import DriverEndpoints, Kinds
+from gateway.config.links import kind_of, resolve_file_paths
 from gateway.config.model import Model
 from gateway.config.patients import PatientsSection
 from gateway.config.reading import Reading
-from gateway.config.scalars import choice, one_of, shown
+from gateway.config.scalars import choice, format_choices, format_value
 from gateway.config.site import UplinkSpec
-from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, plain
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, to_python
 from gateway.config.values import NAME_EXPECTED, Duration, Size, is_name
 from gateway.config.values import fault as value_fault
-from gateway.config.whole_file import digest_of_file
-from gateway.core.document_places import compile_place
-from gateway.core.errors import found_and_expected
-from gateway.core.orders import TellsOrders
-from gateway.core.patients import TellsAdmissions
+from gateway.core.document_paths import compile_field_path
+from gateway.core.errors import split_found_expected
+from gateway.core.orders import OrderKind
+from gateway.core.patients import AdmissionKind
 from gateway.features.documents.quality_warnings import warn_of_missing_quality
 
 _ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
@@ -48,7 +48,9 @@ _ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 
 def _system_address(text: str) -> str:
     if not _ADDRESS.fullmatch(text):
-        raise value_fault(shown(text), "a URI such as 'https://clinic.example/patients' or 'urn:oid:1.2.3'")
+        raise value_fault(
+            format_value(text), "a URI such as 'https://clinic.example/patients' or 'urn:oid:1.2.3'"
+        )
     return text
 
 
@@ -87,10 +89,10 @@ class DocumentsSection(Model):
         description="URIs of the assigning authorities and code systems that messages refer to, for use in "
         'maps: `{CLINIC: "https://clinic.example/patients"}`.',
     )
-    sources: Annotated[dict[Any, Any], DriverEnds("source")] = Field(
+    sources: Annotated[dict[Any, Any], DriverEndpoints("source")] = Field(
         default_factory=dict, description="Sources from which documents are received."
     )
-    destinations: Annotated[dict[Any, Any], DriverEnds("destination")] = Field(
+    destinations: Annotated[dict[Any, Any], DriverEndpoints("destination")] = Field(
         default_factory=dict, description="Destinations to which documents are sent."
     )
     routes: list[DocumentRoute] = Field(
@@ -100,7 +102,7 @@ class DocumentsSection(Model):
     )
 
 
-def own_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
+def custom_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
     """Return the files of the site's custom maps that routes refer to, even if the section has errors."""
     routes = node.items.get("routes") if isinstance(node, Mapping) else None
     names = [
@@ -110,7 +112,7 @@ def own_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
         and isinstance(name := route.items.get("map"), Scalar)
         and isinstance(name.value, str)
     ]
-    return DocumentMaps(directory, kinds.maps).own_of(dict.fromkeys(names))
+    return DocumentMaps(directory, kinds.maps).site_files(dict.fromkeys(names))
 
 
 def read_documents(reading: Reading) -> DocumentsSpec | None:
@@ -132,35 +134,37 @@ def _spec_of(reading: Reading) -> DocumentsSpec | None:
     host, node, errors = reading.host, reading.node, reading.faults
     kinds, uplinks = host.kinds, dict(host.topics.uplinks)
     maps = DocumentMaps(host.directory, kinds.maps, host.sources)
-    section, validation_errors = validate(DocumentsSection, node, plain(node), reading.place)
+    section, validation_errors = validate(DocumentsSection, node, to_python(node), reading.place)
     for error in validation_errors:
         errors.add(error)
     if section is None or not isinstance(node, Mapping):
         return None
-    sources = _ends(node.items.get("sources"), "source", SourceModel, kinds, errors)
-    destinations = _ends(node.items.get("destinations"), "destination", DestinationModel, kinds, errors)
-    _check_places(node, sources, destinations, errors)
-    sources |= _made_by_uplinks(node, sources, uplinks, errors)
+    sources = _read_endpoints(node.items.get("sources"), "source", SourceModel, kinds, errors)
+    destinations = _read_endpoints(
+        node.items.get("destinations"), "destination", DestinationModel, kinds, errors
+    )
+    _check_locations(node, sources, destinations, errors)
+    sources |= _uplink_sources(node, sources, uplinks, errors)
     for number, route in enumerate(section.routes):
         for name in route.sources or ():
             if name not in section.sources and name not in sources:
                 listed = ", ".join(sorted({*map(str, section.sources), *sources})) or "none is defined"
                 position = locate(node, ("routes", number, "from"), node.place)
                 errors.add((position, f"no source '{name}'", f"one of: {listed}"))
-    for error in _wrong_types(node, sources, kinds):
+    for error in _type_errors(node, sources, kinds):
         errors.add(error)
     destinations |= _uplinks(node, section, uplinks, errors)
     routes = tuple(section.routes)
     if not routes and destinations:
         routes = (DocumentRoute.model_validate({"to": list(destinations)}),)
     if section.patients is not None:
-        routes += _to_patients(node, section.patients, sources, destinations, kinds, errors)
+        routes += _add_patients_destination(node, section.patients, sources, destinations, kinds, errors)
     for position, unused, expected in _without_route(node, routes, sources, destinations):
         errors.warn((position, unused, expected))
-    for error in _wrong_order_places(node, destinations, kinds):
+    for error in _order_path_errors(node, destinations, kinds):
         errors.add(error)
     for number, route in enumerate(section.routes):
-        for error in _wrong_where(node, number, route, sources, kinds):
+        for error in _where_errors(node, number, route, sources, kinds):
             errors.add(error)
     route_maps = {
         number: document_map
@@ -183,40 +187,40 @@ def _spec_of(reading: Reading) -> DocumentsSpec | None:
     )
 
 
-def _to_patients(
+def _add_patients_destination(
     node: Mapping,
     patients: PatientsSection,
-    sources: dict[str, EndSpec[SourceModel]],
-    destinations: dict[str, EndSpec[DestinationModel]],
+    sources: dict[str, EndpointSpec[SourceModel]],
+    destinations: dict[str, EndpointSpec[DestinationModel]],
     kinds: Kinds,
     errors: Collector,
 ) -> tuple[DocumentRoute, ...]:
     """Add the internal destination that tracks patient locations, and return the routes to it."""
-    for error in _wrong_patients(node, patients, sources, destinations, kinds):
+    for error in _patients_errors(node, patients, sources, destinations, kinds):
         errors.add(error)
     model = DestinationModel.model_validate({"driver": PATIENTS})
-    destinations[PATIENTS] = EndSpec(name=PATIENTS, driver=PATIENTS, model=model)
+    destinations[PATIENTS] = EndpointSpec(name=PATIENTS, driver=PATIENTS, model=model)
     routes = []
     for name in patients.sources:
         kind: object = kinds.document_types.get(sources[name].model.type) if name in sources else None
-        if isinstance(kind, TellsAdmissions):
+        if isinstance(kind, AdmissionKind):
             route = {"to": PATIENTS, "from": name, "where": dict(kind.admissions_where)}
             routes.append(DocumentRoute.model_validate(route))
     return tuple(routes)
 
 
-def _wrong_patients(
+def _patients_errors(
     node: Mapping,
     patients: PatientsSection,
-    sources: dict[str, EndSpec[SourceModel]],
-    destinations: dict[str, EndSpec[DestinationModel]],
+    sources: dict[str, EndpointSpec[SourceModel]],
+    destinations: dict[str, EndpointSpec[DestinationModel]],
     kinds: Kinds,
-) -> Iterator[Found]:
-    position = _place(node, "patients", "adt")
+) -> Iterator[ErrorEntry]:
+    position = _position(node, "patients", "adt")
     for name in patients.sources:
         if name not in sources:
             yield position, f"no source '{name}'", choice(name, sources)
-        elif not isinstance(kinds.document_types.get(type_ := sources[name].model.type), TellsAdmissions):
+        elif not isinstance(kinds.document_types.get(type_ := sources[name].model.type), AdmissionKind):
             yield (
                 position,
                 f"{name}, whose documents are of type {type_}",
@@ -224,40 +228,40 @@ def _wrong_patients(
             )
     if PATIENTS in destinations:
         yield (
-            _place(node, "destinations", PATIENTS),
+            _position(node, "destinations", PATIENTS),
             f"a destination {PATIENTS}",
             "another name: this one is reserved for ADT messages",
         )
 
 
-def _made_by_uplinks(
+def _uplink_sources(
     node: Mapping,
-    sources: dict[str, EndSpec[SourceModel]],
+    sources: dict[str, EndpointSpec[SourceModel]],
     uplinks: dict[str, UplinkSpec],
     errors: Collector,
-) -> dict[str, EndSpec[SourceModel]]:
+) -> dict[str, EndpointSpec[SourceModel]]:
     """Return a source for each uplink whose incoming messages become documents."""
-    uplink_sources: dict[str, EndSpec[SourceModel]] = {}
+    uplink_sources: dict[str, EndpointSpec[SourceModel]] = {}
     for name, uplink in uplinks.items():
         if type_ := uplink.model.makes_documents:
             if name in sources:
-                position = _place(node, "sources", name)
+                position = _position(node, "sources", name)
                 errors.add(
                     (position, f"source {name}, which has the same name as uplink {name}", "another name")
                 )
             model = SourceModel.model_validate({"driver": UPLINK, "type": type_})
-            uplink_sources[name] = EndSpec(name=name, driver=UPLINK, model=model)
+            uplink_sources[name] = EndpointSpec(name=name, driver=UPLINK, model=model)
     return uplink_sources
 
 
 def _uplinks(
     node: Mapping, section: DocumentsSection, uplinks: dict[str, UplinkSpec], errors: Collector
-) -> dict[str, EndSpec[DestinationModel]]:
+) -> dict[str, EndpointSpec[DestinationModel]]:
     """Return a destination for each uplink that a route names.
 
     Report names that are neither destination nor uplink.
     """
-    destinations: dict[str, EndSpec[DestinationModel]] = {}
+    destinations: dict[str, EndpointSpec[DestinationModel]] = {}
     capable = [name for name, uplink in uplinks.items() if uplink.model.takes_documents]
     for number, route in enumerate(section.routes):
         position = locate(node, ("routes", number, "to"), node.place)
@@ -272,7 +276,7 @@ def _uplinks(
                 errors.add((position, f"the uplink '{name}' without a map", expected))
             else:
                 model = DestinationModel.model_validate({"driver": UPLINK})
-                destinations[name] = EndSpec(name=name, driver=UPLINK, model=model)
+                destinations[name] = EndpointSpec(name=name, driver=UPLINK, model=model)
     return destinations
 
 
@@ -280,7 +284,7 @@ def _map(
     node: Mapping,
     number: int,
     route: DocumentRoute,
-    sources: dict[str, EndSpec[SourceModel]],
+    sources: dict[str, EndpointSpec[SourceModel]],
     maps: DocumentMaps,
     errors: Collector,
 ) -> DocumentMap | None:
@@ -297,46 +301,46 @@ def _map(
     if document_map is not None and types and document_map.read.type not in types:
         expected = f"a source with `type: {document_map.read.type}`"
         if readable := [type_ for type_ in types if type_ != ANY_FILE]:
-            expected = f"a map for documents of type {one_of(readable)}, or {expected}"
+            expected = f"a map for documents of type {format_choices(readable)}, or {expected}"
         errors.add((position, f"'{name}', which reads documents of type {document_map.read.type}", expected))
     return document_map
 
 
-def _types_of(route: DocumentRoute, sources: dict[str, EndSpec[SourceModel]]) -> list[str]:
+def _types_of(route: DocumentRoute, sources: dict[str, EndpointSpec[SourceModel]]) -> list[str]:
     """Return the document types that can take this route."""
     seen = {source.model.type for name, source in sources.items() if name in (route.sources or sources)}
     return [type_ for type_ in sorted(seen) if type_ in (route.type or seen)]
 
 
-def _ends(
-    section: Node | None, role: str, base: type[EndModel], kinds: Kinds, errors: Collector
-) -> dict[str, EndSpec[EndModel]]:
-    specs: dict[str, EndSpec[EndModel]] = {}
+def _read_endpoints(
+    section: Node | None, role: str, base: type[EndpointModel], kinds: Kinds, errors: Collector
+) -> dict[str, EndpointSpec[EndpointModel]]:
+    specs: dict[str, EndpointSpec[EndpointModel]] = {}
     if not isinstance(section, Mapping):
         return specs
     models = {kind: model for kind in kinds.documents if (model := getattr(kinds.documents[kind], role))}
     for name, node in section.items.items():
         position = section.places[name]
         if not is_name(name):
-            errors.add((position, f"{shown(name)} as the name of a {role}", NAME_EXPECTED))
+            errors.add((position, f"{format_value(name)} as the name of a {role}", NAME_EXPECTED))
             continue
         kind = kind_of(node, position, "driver", known=models, faults=errors)
         if kind is None:
             continue
-        model, validation_errors = validate(models[kind], node, plain(node), position)
+        model, validation_errors = validate(models[kind], node, to_python(node), position)
         for error in validation_errors:
             errors.add(error)
         if isinstance(model, base) and not validation_errors:
-            model = with_files(model, node, position, errors)
+            model = resolve_file_paths(model, node, position, errors)
             files = tuple(map(digest_of_file, model.files()))
-            specs[str(name)] = EndSpec(name=str(name), driver=kind, model=model, files=files)
+            specs[str(name)] = EndpointSpec(name=str(name), driver=kind, model=model, files=files)
     return specs
 
 
-def _check_places(
+def _check_locations(
     node: Mapping,
-    sources: dict[str, EndSpec[SourceModel]],
-    destinations: dict[str, EndSpec[DestinationModel]],
+    sources: dict[str, EndpointSpec[SourceModel]],
+    destinations: dict[str, EndpointSpec[DestinationModel]],
     errors: Collector,
 ) -> None:
     owners: dict[str, str] = {}
@@ -344,27 +348,27 @@ def _check_places(
         if (location := source.model.place()) is not None and (
             first := owners.setdefault(location, name)
         ) != name:
-            position = _place(node, "sources", name)
+            position = _position(node, "sources", name)
             errors.add(
                 (position, f"{location}, which source {first} reads", "a separate location for each source")
             )
     for name, destination in destinations.items():
         if (location := destination.model.place()) in owners:
-            position = _place(node, "destinations", name)
+            position = _position(node, "destinations", name)
             expected = "another location: its documents would be read back in, causing a loop"
             errors.add((position, f"{location}, which source {owners[location]} reads", expected))
 
 
-def _place(node: Mapping, *path: str) -> FilePosition:
+def _position(node: Mapping, *path: str) -> FilePosition:
     return locate(node, path, node.place)
 
 
 def _without_route(
     node: Mapping,
     routes: tuple[DocumentRoute, ...],
-    sources: dict[str, EndSpec[SourceModel]],
-    destinations: dict[str, EndSpec[DestinationModel]],
-) -> Iterator[Found]:
+    sources: dict[str, EndpointSpec[SourceModel]],
+    destinations: dict[str, EndpointSpec[DestinationModel]],
+) -> Iterator[ErrorEntry]:
     """Yield warnings for sources and destinations that no route uses."""
     for name, source in sources.items():
         type_ = source.model.type
@@ -373,49 +377,55 @@ def _without_route(
         ):
             problem = f"source {name}, whose documents match no route"
             yield (
-                _place(node, "sources", name),
+                _position(node, "sources", name),
                 problem,
                 "a route from it: its documents are stored but never sent",
             )
     for name in destinations:
         if not any(name in route.to for route in routes):
             problem = f"destination {name}, which no route uses"
-            yield _place(node, "destinations", name), problem, "a route to it"
+            yield _position(node, "destinations", name), problem, "a route to it"
 
 
-def _wrong_order_places(
-    node: Mapping, destinations: dict[str, EndSpec[DestinationModel]], kinds: Kinds
-) -> Iterator[Found]:
+def _order_path_errors(
+    node: Mapping, destinations: dict[str, EndpointSpec[DestinationModel]], kinds: Kinds
+) -> Iterator[ErrorEntry]:
     readers = [
         document_type
         for document_type in kinds.document_types.values()
-        if isinstance(document_type, TellsOrders)
+        if isinstance(document_type, OrderKind)
     ]
     for name, destination in destinations.items():
-        for keys, path in destination.model.order_places():
+        for keys, path in destination.model.order_field_paths():
             for reader in readers:
                 try:
                     reader.select(path)
                 except ValueError as error:
-                    problem, expected = found_and_expected(error)
+                    problem, expected = split_found_expected(error)
                     yield (
-                        _place(node, "destinations", name, *keys),
+                        _position(node, "destinations", name, *keys),
                         problem,
                         expected or "a field path in an order",
                     )
 
 
-def _wrong_types(node: Mapping, sources: dict[str, EndSpec[SourceModel]], kinds: Kinds) -> Iterator[Found]:
+def _type_errors(
+    node: Mapping, sources: dict[str, EndpointSpec[SourceModel]], kinds: Kinds
+) -> Iterator[ErrorEntry]:
     known_types = (*kinds.document_types, ANY_FILE)
     for name, source in sources.items():
         if source.model.type not in known_types:
-            position = _place(node, "sources", name, "type")
+            position = _position(node, "sources", name, "type")
             yield position, f"unknown type '{source.model.type}'", choice(source.model.type, known_types)
 
 
-def _wrong_where(
-    node: Mapping, number: int, route: DocumentRoute, sources: dict[str, EndSpec[SourceModel]], kinds: Kinds
-) -> Iterator[Found]:
+def _where_errors(
+    node: Mapping,
+    number: int,
+    route: DocumentRoute,
+    sources: dict[str, EndpointSpec[SourceModel]],
+    kinds: Kinds,
+) -> Iterator[ErrorEntry]:
     """Yield errors in a route's `type` and `where`.
 
     A field path must be valid for every type that the route can carry.
@@ -434,12 +444,12 @@ def _wrong_where(
         position = locate(node, (*route_path, "where", path), node.place)
         for type_ in types:
             if type_ == ANY_FILE:
-                named = one_of([type_name for type_name in known_types if type_name != ANY_FILE])
+                named = format_choices([type_name for type_name in known_types if type_name != ANY_FILE])
                 expected = f"`type` at the source, or in this route: {named}"
                 yield position, f"a field path in documents of type {ANY_FILE}", expected
                 continue
             try:
-                compile_place(kinds.document_types[type_], path)
+                compile_field_path(kinds.document_types[type_], path)
             except ValueError as error:
-                problem, expected = found_and_expected(error)
+                problem, expected = split_found_expected(error)
                 yield position, problem, f"{expected or 'a place'}, in documents of type {type_}"

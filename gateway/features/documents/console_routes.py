@@ -9,18 +9,19 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 
 from gateway.api.management.parts import management
-from gateway.api.management.wire import NEXT
+from gateway.api.management.wire import NEXT_CHUNK_HEADER
 from gateway.api.ports import Ports
 from gateway.api.query import WHY_CHARACTERS_MAX
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.time_parsing import moment_ns
+from gateway.config.time_parsing import parse_time_ns
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.role import Role
 from gateway.disk.record import Position
 from gateway.features.documents.api import (
-    ContentForbidden,
+    ConsoleDocuments,
+    ContentForbiddenError,
     ContentRequest,
     DocumentAction,
     DocumentContent,
@@ -29,11 +30,10 @@ from gateway.features.documents.api import (
     DocumentsDone,
     DocumentsView,
     DocumentView,
-    PassingDocuments,
 )
 from gateway.features.documents.history import DocumentHistory
-from gateway.features.documents.operations import Missing
-from gateway.features.documents.records import id_of, id_text
+from gateway.features.documents.operations import DocumentNotFoundError
+from gateway.features.documents.records import id_text, parse_id
 from gateway.features.documents.search import DocumentQuery
 
 T = TypeVar("T")
@@ -99,7 +99,7 @@ class PartOfFile(msgspec.Struct, frozen=True, kw_only=True):
 
 def routes(ports: Ports) -> tuple[Route, ...]:
     """Return the routes of `/api/v1/documents`."""
-    documents = partial(ports.service, PassingDocuments, running_only=False)
+    documents = partial(ports.service, ConsoleDocuments, running_only=False)
     history = DocumentHistory(ports.state, management(ports).worker)
     return DocumentResource(documents, history, clock=ports.clock).routes()
 
@@ -108,7 +108,7 @@ class DocumentResource:
     """The handlers of the `/documents` routes."""
 
     def __init__(
-        self, documents: Callable[[], PassingDocuments | None], history: DocumentHistory, *, clock: Clock
+        self, documents: Callable[[], ConsoleDocuments | None], history: DocumentHistory, *, clock: Clock
     ) -> None:
         """`documents()` returns the documents service, or None if the site has none."""
         self._documents: Final = documents
@@ -159,7 +159,7 @@ class DocumentResource:
                 method="DELETE",
                 path=queue,
                 role=Role.ENGINEER,
-                handle=self._forget,
+                handle=self._discard_queue,
                 summary="Discard the queue of a destination that is no longer configured.",
                 gives=DocumentsDone,
             ),
@@ -176,7 +176,7 @@ class DocumentResource:
                 method="GET",
                 path=document,
                 role=Role.VIEWER,
-                handle=self._one,
+                handle=self._get,
                 summary="Get a document's metadata, without its content.",
                 gives=DocumentView,
             ),
@@ -201,10 +201,10 @@ class DocumentResource:
             *self._history.routes(),
         )
 
-    async def _list(self, request: Request) -> Answer:
+    async def _list(self, request: Request) -> Response:
         return await self._page(request, request.fields(DocumentFilter), {})
 
-    async def _search(self, request: Request) -> Answer:
+    async def _search(self, request: Request) -> Response:
         search = request.json(DocumentSearch)
         return await self._page(
             request, search, {field_path: (text,) for field_path, text in search.where.items()}
@@ -212,7 +212,7 @@ class DocumentResource:
 
     async def _page(
         self, request: Request, filters: DocumentFilter, field_filters: dict[str, tuple[str, ...]]
-    ) -> Answer:
+    ) -> Response:
         caller, now_ns = request.caller, self._clock.wall_ns()
         query = DocumentQuery(
             since_ns=_moment("from", filters.begin, now_ns) if filters.begin else 0,
@@ -228,42 +228,42 @@ class DocumentResource:
         page = self._service().page(
             query, filters.limit, by=caller.issuer, peer=caller.peer, may_look=caller.reads_documents
         )
-        return _private(await _done(page))
+        return _uncached_response(await _with_http_errors(page))
 
-    async def _one(self, request: Request) -> Answer:
+    async def _get(self, request: Request) -> Response:
         query = DocumentQuery(ids=(document_id(request),))
-        page = await _done(self._service().page(query, 1, by="", peer="", may_look=False))
+        page = await _with_http_errors(self._service().page(query, 1, by="", peer="", may_look=False))
         if not page.documents:
-            raise Refused(404, "document not found; it may have been deleted")
-        return _private(page.documents[0])
+            raise ApiError(404, "document not found; it may have been deleted")
+        return _uncached_response(page.documents[0])
 
-    async def _queues(self, _request: Request) -> Answer:
-        return answer(self._service().status())
+    async def _queues(self, _request: Request) -> Response:
+        return json_response(self._service().status())
 
-    async def _change(self, request: Request) -> Answer:
+    async def _change(self, request: Request) -> Response:
         action = request.json(QueueAction)
         if action.do == "replay" and not action.ids:
-            raise Refused(
+            raise ApiError(
                 400, "found no document", field="ids", expected="the IDs of the documents to resend"
             )
         if action.ids and action.do not in {"retry", "replay"}:
-            raise Refused(400, f"{action.do} applies to the whole queue", field="ids", expected="none")
-        return await self._do(request, action.do, ids=action.ids, why=action.why)
+            raise ApiError(400, f"{action.do} applies to the whole queue", field="ids", expected="none")
+        return await self._execute(request, action.do, ids=action.ids, why=action.why)
 
-    async def _forget(self, request: Request) -> Answer:
-        return await self._do(request, "forget")
+    async def _discard_queue(self, request: Request) -> Response:
+        return await self._execute(request, "forget")
 
-    async def _delete(self, request: Request) -> Answer:
+    async def _delete(self, request: Request) -> Response:
         selection = request.fields(DocumentsToGiveUp)
         if bool(selection.id) == selection.all:
-            raise Refused(400, "found no document", field="id", expected="ids, or all=true")
-        return await self._do(request, "delete", ids=tuple(selection.id))
+            raise ApiError(400, "found no document", field="id", expected="ids, or all=true")
+        return await self._execute(request, "delete", ids=tuple(selection.id))
 
-    async def _do(
+    async def _execute(
         self, request: Request, action: DocumentAction, *, ids: tuple[str, ...] = (), why: str = ""
-    ) -> Answer:
+    ) -> Response:
         if not why.isprintable():
-            raise Refused(400, "found control characters", field="why", expected="one line of text")
+            raise ApiError(400, "found control characters", field="why", expected="one line of text")
         queue_request = DocumentRequest(
             action=action,
             destination=request.variables["destination"],
@@ -272,34 +272,36 @@ class DocumentResource:
             why=why,
             query=DocumentQuery(ids=tuple(_id("ids", text) for text in ids)),
         )
-        return answer(await _done(self._service().execute(queue_request)))
+        return json_response(await _with_http_errors(self._service().execute(queue_request)))
 
-    async def _content(self, request: Request) -> Answer:
-        pending = self._service().readable(_look(request), may_look=request.caller.reads_documents)
-        return _private(await _done(pending))
+    async def _content(self, request: Request) -> Response:
+        pending = self._service().readable(_content_request(request), may_look=request.caller.reads_documents)
+        return _uncached_response(await _with_http_errors(pending))
 
-    async def _original(self, request: Request) -> Answer:
-        content_request = _look(request)
+    async def _original(self, request: Request) -> Response:
+        content_request = _content_request(request)
         offset = request.fields(PartOfFile).begin
         may_read = request.caller.reads_documents
-        data, size = await _done(self._service().original(content_request, may_look=may_read, begin=offset))
+        data, size = await _with_http_errors(
+            self._service().original(content_request, may_look=may_read, begin=offset)
+        )
         # The original file name may identify a patient, and browsers keep a download history.
         named = f'attachment; filename="document-{id_text(content_request.id).replace("/", "-")}"'
         headers = [*PRIVATE, ("Content-Disposition", named)]
         if offset + len(data) < size:
-            headers.append((NEXT, str(offset + len(data))))
-        return Answer(200, data, "application/octet-stream", tuple(headers))
+            headers.append((NEXT_CHUNK_HEADER, str(offset + len(data))))
+        return Response(200, data, "application/octet-stream", tuple(headers))
 
-    def _service(self) -> PassingDocuments:
+    def _service(self) -> ConsoleDocuments:
         service = self._documents()
         if service is None:
-            raise Refused(
+            raise ApiError(
                 404, "documents are not configured on this gateway: see `documents` in its configuration"
             )
         return service
 
 
-def _look(request: Request) -> ContentRequest:
+def _content_request(request: Request) -> ContentRequest:
     caller = request.caller
     return ContentRequest(id=document_id(request), reader=caller.name, by=caller.issuer, peer=caller.peer)
 
@@ -311,33 +313,33 @@ def document_id(request: Request) -> Position:
 
 def _id(field: str, text: str) -> Position:
     try:
-        return id_of(text)
+        return parse_id(text)
     except ValueError as error:
-        raise Refused(400, str(error), field=field) from None
+        raise ApiError(400, str(error), field=field) from None
 
 
 def _moment(field: str, text: str, now_ns: int) -> int:
     try:
-        return moment_ns(text, now_ns)
+        return parse_time_ns(text, now_ns)
     except ValueError as error:
-        raise Refused(400, f"{field}: {error}", field=field) from None
+        raise ApiError(400, f"{field}: {error}", field=field) from None
 
 
-def _private(body: msgspec.Struct) -> Answer:
-    return Answer(200, msgspec.json.encode(body), headers=PRIVATE)
+def _uncached_response(body: msgspec.Struct) -> Response:
+    return Response(200, msgspec.json.encode(body), headers=PRIVATE)
 
 
-async def _done(work: Awaitable[T]) -> T:
+async def _with_http_errors(work: Awaitable[T]) -> T:
     """Await `work` and return its result, converting exceptions to HTTP errors."""
     try:
         return await work
     except ValueError as error:
-        raise Refused(400, str(error)) from None
-    except ContentForbidden as error:
-        raise Refused(403, str(error), expected="permission to read documents") from None
-    except Missing as error:
-        raise Refused(404, str(error)) from None
+        raise ApiError(400, str(error)) from None
+    except ContentForbiddenError as error:
+        raise ApiError(403, str(error), expected="permission to read documents") from None
+    except DocumentNotFoundError as error:
+        raise ApiError(404, str(error)) from None
     except StorageError as error:
-        raise Refused(503, str(error), headers=(("Retry-After", "10"),)) from None
+        raise ApiError(503, str(error), headers=(("Retry-After", "10"),)) from None
     except GatewayError as error:
-        raise Refused(409, str(error)) from None
+        raise ApiError(409, str(error)) from None

@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.core.document_transport import ConfirmationFollows, OrderKeys
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 from gateway.disk.record import Position
 from gateway.features.documents.fatal_attempts import FatalAttempts
 from gateway.features.documents.records import StoredDocument, id_text
@@ -35,11 +35,11 @@ class CrashGuard:
             with isolated(*_HANDLED):
                 if fatal is None or not fatal.is_watched(stored.position):
                     return await keys()
-                if reason := fatal.refusal(attempt):
-                    raise PoisonInput(reason)
+                if reason := fatal.rejection_reason(attempt):
+                    raise PoisonInputError(reason)
                 async with fatal.watch(attempt):
                     return await keys()
-        except PoisonInput as error:  # without its keys it could overtake a document that it depends on
+        except PoisonInputError as error:  # without its keys it could overtake a document that it depends on
             self.unordered[stored.position] = str(error)
             return frozenset()
 
@@ -48,22 +48,22 @@ class CrashGuard:
     ) -> Awaitable[str | None]:
         """Call `send` and await it through `answer`, unless the document has killed the process too often."""
         if self._fatal is None or not self._fatal.is_watched(stored.position):
-            return self.answer(stored, send())
+            return self.await_response(stored, send())
         return self._send_watched(self._fatal, stored, send)
 
     async def _send_watched(
         self, fatal: FatalAttempts, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
     ) -> str | None:
         attempt = self._queue, stored.position
-        if reason := fatal.refusal(attempt):
+        if reason := fatal.rejection_reason(attempt):
             return reason
         async with fatal.watch(attempt):
             try:
-                return await self.answer(stored, send())
+                return await self.await_response(stored, send())
             finally:
-                fatal.forget(attempt)
+                fatal.discard(attempt)
 
-    async def answer(self, stored: StoredDocument, response: Awaitable[str | None]) -> str | None:
+    async def await_response(self, stored: StoredDocument, response: Awaitable[str | None]) -> str | None:
         """Await a destination's response.
 
         An unexpected exception is raised as `LinkError`, so that the document is retried. After `CRASHES_MAX`
@@ -76,14 +76,14 @@ class CrashGuard:
             raise
         except OSError as error:  # a network or disk error; omit the file name, which may identify a patient
             raise LinkError(error.strerror or type(error).__name__) from None
-        except PoisonInput as error:
+        except PoisonInputError as error:
             self._crashes[stored.position] = crashes = self._crashes.get(stored.position, 0) + 1
             if crashes < CRASHES_MAX:  # the cause may be temporary, such as low memory
                 raise LinkError(f"document {id_text(stored.id)}: {error}") from None
             return str(error)
 
-    def forget(self, stored: StoredDocument) -> None:
+    def discard(self, stored: StoredDocument) -> None:
         """Drop the crash count of a document whose delivery has finished."""
         self._crashes.pop(stored.position, None)
         if self._fatal is not None:
-            self._fatal.forget((self._queue, stored.position))
+            self._fatal.discard((self._queue, stored.position))

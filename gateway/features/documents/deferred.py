@@ -26,7 +26,7 @@ class DeferredNotify:
                 return
         self._notify(call)
 
-    def begin(self) -> None:
+    def release(self) -> None:
         """Schedule the buffered calls and stop buffering."""
         with self._lock:
             calls, self._waiting = self._waiting or [], None

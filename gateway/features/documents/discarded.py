@@ -10,8 +10,8 @@ from typing import Final
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
-from gateway.features.documents.held import read_held, write_held
-from gateway.features.documents.records import id_of, id_text
+from gateway.features.documents.hold_reasons import read_hold_reasons, write_hold_reasons
+from gateway.features.documents.records import id_text, parse_id
 from gateway.features.documents.repetitions import Repetitions
 
 RANGES_MAX: Final = 100  # for each destination
@@ -28,11 +28,11 @@ class DiscardedQueues:
 
     def load(self) -> None:
         """Read the file, once `repetitions` has the journal's records. Blocking. Raises `StorageError`."""
-        self._ranges = dict(read_held(self._path, self._filesystem))
+        self._ranges = dict(read_hold_reasons(self._path, self._filesystem))
         for name, text in self._ranges.items():
             try:
                 for range_text in text.split(","):
-                    after, last = map(id_of, range_text.split())
+                    after, last = map(parse_id, range_text.split())
                     self._apply(name, after, last)
             except ValueError as error:
                 raise StorageError(f"{self._path}: file is damaged") from error
@@ -42,7 +42,7 @@ class DiscardedQueues:
         self._apply(name, after, last)
         earlier = self._ranges[name].split(",") if name in self._ranges else []
         self._ranges[name] = ",".join([*earlier, f"{id_text(after)} {id_text(last)}"][-RANGES_MAX:])
-        return partial(write_held, self._path, self._filesystem, dict(self._ranges))
+        return partial(write_hold_reasons, self._path, self._filesystem, dict(self._ranges))
 
     def _apply(self, name: str, after: Position, last: Position) -> None:
         self._repetitions.discard(name, lambda position: after < position <= last)

@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from gateway.disk.filesystem import NO_ROOM, File, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 
 RESERVE_BYTES: Final = 4 << 20  # about 40,000 deliveries, enough to free one journal file
 BLOCK_BYTES: Final = 4096
@@ -36,7 +36,7 @@ class DiskReserve:
                 if not file.reserve(RESERVE_BYTES):
                     file.append(bytes(max(0, RESERVE_BYTES - file.size())))
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
         else:
             self._is_complete = True

@@ -9,7 +9,7 @@ from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site
 from gateway.core.errors import Problem
 from gateway.disk.disk_encryption import unencrypted_device
-from gateway.disk.state_directory import journal_home
+from gateway.disk.state_directory import journal_parent_dir
 
 
 def unencrypted_documents(site: Site, state: Path) -> Iterator[Problem]:
@@ -17,7 +17,10 @@ def unencrypted_documents(site: Site, state: Path) -> Iterator[Problem]:
     documents = site.section(DocumentsSpec)
     if documents is None:
         return
-    directories = [journal_home(state, site.journal.directory), *([state] if documents.patients else [])]
+    directories = [
+        journal_parent_dir(state, site.journal.directory),
+        *([state] if documents.patients else []),
+    ]
     for directory in dict.fromkeys(directories):
         if device := unencrypted_device(directory):
             problem = f"documents in {directory.absolute()} on {device}, which Linux does not encrypt"

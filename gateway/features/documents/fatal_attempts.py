@@ -52,7 +52,7 @@ class FatalAttempts:
         self._worker: Final = worker
         self._kills: dict[Attempt, int] = {}
         self._running: Final[set[Attempt]] = set()
-        self._turn: Final = asyncio.Lock()
+        self._suspect_lock: Final = asyncio.Lock()
         self._watched_before = 0  # documents of earlier epochs are watched
         self._has_warned = False
 
@@ -80,7 +80,7 @@ class FatalAttempts:
         """Return whether a document must be processed inside `watch`."""
         return position[0] < self._watched_before
 
-    def refusal(self, attempt: Attempt) -> str:
+    def rejection_reason(self, attempt: Attempt) -> str:
         """Return why a document must not be processed again, or an empty string."""
         if self._kills.get(attempt, 0) < KILLS_MAX:
             return ""
@@ -92,7 +92,9 @@ class FatalAttempts:
     @asynccontextmanager
     async def watch(self, attempt: Attempt) -> AsyncIterator[None]:
         """Count a kill against the document if the process ends inside this block."""
-        exclusive: AbstractAsyncContextManager[None] = self._turn if attempt in self._kills else nullcontext()
+        exclusive: AbstractAsyncContextManager[None] = (
+            self._suspect_lock if attempt in self._kills else nullcontext()
+        )
         async with exclusive:
             self._running.add(attempt)
             try:
@@ -102,7 +104,7 @@ class FatalAttempts:
                 self._running.discard(attempt)
                 self._save()
 
-    def forget(self, attempt: Attempt) -> None:
+    def discard(self, attempt: Attempt) -> None:
         """Drop the kill count of a document that the process has survived, or whose delivery has finished."""
         if self._kills.pop(attempt, 0):
             self._save()

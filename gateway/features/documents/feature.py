@@ -9,7 +9,9 @@ from gateway.core.feature import CliCommand, Feature, Section, ServiceEntry
 FEATURE: Final = Feature(
     contract=1,
     sections={
-        "documents": Section("config:DocumentsSection", read="config:read_documents", maps="config:own_maps")
+        "documents": Section(
+            "config:DocumentsSection", read="config:read_documents", maps="config:custom_maps"
+        )
     },
     compile="plan:PLANNER",
     routes={

@@ -14,7 +14,7 @@ from gateway.core.document import (
     DocumentKind,
     HeadedKind,
 )
-from gateway.core.document_places import compile_place
+from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
 
@@ -30,7 +30,7 @@ class FieldReader:
         self.kind: Final = kind
         self._head_bytes: Final = _head_bytes(kind)
         self._selects: Final = (
-            {} if kind is None else {path: compile_place(kind, path) for path in self.paths}
+            {} if kind is None else {path: compile_field_path(kind, path) for path in self.paths}
         )
 
     def read(self, document: Document, load: Callable[[int], bytes]) -> tuple[str, Mapping[str, str]]:
@@ -56,7 +56,7 @@ class FieldReader:
                     data = self.kind.without_attachments(data)
                 part = self.kind.look(data)
                 found_texts = {path: select(part, data) for path, select in self._selects.items()}
-                label = shown_label(self.kind.title(part))
+                label = sanitise_label(self.kind.title(part))
         except ValueError:
             if self.paths:
                 raise
@@ -68,7 +68,7 @@ def _head_bytes(kind: object) -> int:
     return kind.head_bytes if isinstance(kind, HeadedKind) else 0
 
 
-def shown_label(title: str) -> str:
+def sanitise_label(title: str) -> str:
     """Return `title` without control characters, truncated to the maximum label length."""
     if not title.isprintable():
         title = "".join(letter for letter in title if letter.isprintable())

@@ -10,14 +10,14 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
 from gateway.disk.audit.reading import newest_contents
 
 LINES_MAX: Final = 1000
 _SERIES: Final = ("traffic", "documents")
-_BEGIN: Final = b'"did":"received"'  # a document's first audit record, where the search can stop
+_RECEIVED_MARKER: Final = b'"did":"received"'  # a document's first audit record, where the search can stop
 
 
 class DocumentEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -59,11 +59,11 @@ class DocumentHistory:
             ),
         )
 
-    async def _show(self, request: Request) -> Answer:
+    async def _show(self, request: Request) -> Response:
         identity = f"{request.variables['epoch']}/{request.variables['number']}"
         if not re.fullmatch(r"\d{1,20}/\d{1,20}", identity, re.ASCII):
-            raise Refused(400, "invalid document ID", field="id", expected="1766512345/41")
-        return answer(DocumentEvents(events=await self._worker.run(lambda: self.find(identity))))
+            raise ApiError(400, "invalid document ID", field="id", expected="1766512345/41")
+        return json_response(DocumentEvents(events=await self._worker.run(lambda: self.find(identity))))
 
     def find(self, identity: str) -> tuple[DocumentEvent, ...]:
         """Return a document's newest `LINES_MAX` events, oldest first. Blocks."""
@@ -86,7 +86,7 @@ class DocumentHistory:
                     yield _event(msgspec.json.decode(line))
                 except msgspec.MsgspecError:  # a line truncated by a power cut
                     continue
-            if any(_BEGIN in line for line in lines):
+            if any(_RECEIVED_MARKER in line for line in lines):
                 return
 
 

@@ -11,12 +11,12 @@ from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import DOCUMENTS
-from gateway.features.documents.held import read_held
+from gateway.features.documents.hold_reasons import read_hold_reasons
 from gateway.features.documents.records import StoredDocument, from_record
 from gateway.features.documents.spool import Spool
 from gateway.features.documents.store import HELD, SPOOL
 from gateway.pipeline.journal.acknowledged import covers
-from gateway.pipeline.journal.inspection import LaneView, look
+from gateway.pipeline.journal.inspection import LaneView, inspect_journal
 
 
 class QueueView(msgspec.Struct):
@@ -61,7 +61,7 @@ class DocumentsView:
                 view = views.setdefault(name, QueueView(name))
                 view.waiting += 1
                 view.waiting_bytes += stored.document.size_bytes
-        for name, reason in read_held(self._directory / HELD, self._filesystem).items():
+        for name, reason in read_hold_reasons(self._directory / HELD, self._filesystem).items():
             views.setdefault(name, QueueView(name)).held = reason
         return [views[name] for name in sorted(views)]
 
@@ -77,10 +77,10 @@ class DocumentsView:
         return len(sizes), sum(sizes)
 
 
-def look_at_documents(journal: Path, filesystem: FileSystem) -> DocumentsView | None:
+def inspect_documents(journal: Path, filesystem: FileSystem) -> DocumentsView | None:
     """Return a view of the documents in a journal directory, or None if it never had any.
 
     Raises `StorageError`.
     """
-    lanes = look(journal / DOCUMENTS, filesystem)
+    lanes = inspect_journal(journal / DOCUMENTS, filesystem)
     return DocumentsView(journal, filesystem, lanes[0]) if lanes else None

@@ -16,8 +16,8 @@ from gateway.features.documents.catalogue import DocumentCatalogue
 from gateway.features.documents.queue import Delivery, DocumentQueue
 from gateway.features.documents.records import LANE, REFUSED, StoredDocument, id_text
 from gateway.features.documents.router import DocumentService
-from gateway.features.documents.search import DocumentQuery, FoundDocument, Look, matching
-from gateway.features.documents.sender import committed
+from gateway.features.documents.search import DocumentMatch, DocumentQuery, ReadFields, matching
+from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.spool import Spool
 from gateway.features.documents.store import DocumentStore
 from gateway.features.documents.translation import Translation
@@ -40,53 +40,55 @@ document unchanged.
 Load: TypeAlias = Callable[[int], bytes]
 
 
-def _as_it_is(_stored: StoredDocument, _destination: str) -> None:
+def _no_translation(_stored: StoredDocument, _destination: str) -> None:
     return None
 
 
-class Refused(GatewayError):
+class DocumentOperationError(GatewayError):
     """A document operation was rejected. The message gives the reason."""
 
 
-class Missing(Refused):
+class DocumentNotFoundError(DocumentOperationError):
     """The document does not exist."""
 
 
 class DocumentOperations:
     """Operator actions, for use on the event loop.
 
-    Methods raise `Refused`, or `StorageError` if the disk fails.
+    Methods raise `DocumentOperationError`, or `StorageError` if the disk fails.
     """
 
-    def __init__(self, service: DocumentService, *, look: Look, translate: Translate = _as_it_is) -> None:
+    def __init__(
+        self, service: DocumentService, *, look: ReadFields, translate: Translate = _no_translation
+    ) -> None:
         """`look` extracts fields from a document; `translate` returns what the current routes send.
 
         Both may block.
         """
         self._translate: Final = translate
         self._service: Final = service
-        self._look: Final = look
+        self._read_fields: Final = look
 
-    async def find(self, query: DocumentQuery, *, limit: int = FOUND_MAX) -> tuple[list[FoundDocument], int]:
+    async def find(self, query: DocumentQuery, *, limit: int = FOUND_MAX) -> tuple[list[DocumentMatch], int]:
         """Return the newest matching documents, oldest first, and the number of older matches that were
         omitted.
         """
-        query = await self._without_texts(query)
+        query = await self._resolve_where(query)
 
-        def search(catalogue: DocumentCatalogue) -> tuple[list[FoundDocument], int]:
+        def search(catalogue: DocumentCatalogue) -> tuple[list[DocumentMatch], int]:
             matches = catalogue.find(query, limit)
             more = len(catalogue.ids(query)) - limit if len(matches) == limit else 0
             return matches[::-1], more
 
-        return await self._service.look_up(search)
+        return await self._service.query_catalogue(search)
 
-    async def page(self, query: DocumentQuery, *, limit: int) -> tuple[list[FoundDocument], bool]:
+    async def page(self, query: DocumentQuery, *, limit: int) -> tuple[list[DocumentMatch], bool]:
         """Return the newest matching documents, newest first, and whether there are more."""
-        query = await self._without_texts(query)
-        matches = await self._service.look_up(lambda catalogue: catalogue.find(query, limit + 1))
+        query = await self._resolve_where(query)
+        matches = await self._service.query_catalogue(lambda catalogue: catalogue.find(query, limit + 1))
         return matches[:limit], len(matches) > limit
 
-    async def _without_texts(self, query: DocumentQuery) -> DocumentQuery:
+    async def _resolve_where(self, query: DocumentQuery) -> DocumentQuery:
         """Return the query with its `where` filter replaced by the IDs of the documents that match it.
 
         This is the only step of a search that reads document content.
@@ -94,18 +96,18 @@ class DocumentOperations:
         if not query.where:
             return query
         rest = msgspec.structs.replace(query, where={})
-        candidates = await self._service.look_up(lambda catalogue: catalogue.ids(rest))
+        candidates = await self._service.query_catalogue(lambda catalogue: catalogue.ids(rest))
         documents = self._service.documents(since_ns=query.since_ns)
         matching_ids = await self._service.finder.run(
-            lambda: matching(documents, candidates, query.where, self._look)
+            lambda: matching(documents, candidates, query.where, self._read_fields)
         )
         return msgspec.structs.replace(rest, ids=tuple(matching_ids) or NO_DOCUMENT)
 
-    async def one(self, id_: Position) -> FoundDocument:
-        """Return one document's metadata. Raises `Missing` if it does not exist."""
+    async def get(self, id_: Position) -> DocumentMatch:
+        """Return one document's metadata. Raises `DocumentNotFoundError` if it does not exist."""
         matches, _ = await self.find(DocumentQuery(ids=(id_,)))
         if not matches:
-            raise Missing(f"document {id_text(id_)} not found; it may have been deleted")
+            raise DocumentNotFoundError(f"document {id_text(id_)} not found; it may have been deleted")
         return matches[0]
 
     async def content(self, id_: Position) -> bytes:
@@ -114,10 +116,12 @@ class DocumentOperations:
         def read(document: Document, load: Load) -> bytes:
             if document.size_bytes > DOCUMENT_BYTES_MAX:
                 expected = f"at most {DOCUMENT_BYTES_MAX}: send it to a folder with `replay`"
-                raise Refused(f"document {id_text(id_)} has {document.size_bytes} bytes, expected {expected}")
+                raise DocumentOperationError(
+                    f"document {id_text(id_)} has {document.size_bytes} bytes, expected {expected}"
+                )
             return load(0)
 
-        return await self.look_into(await self.one(id_), read)
+        return await self.with_content(await self.get(id_), read)
 
     async def part(self, id_: Position, offset: int) -> tuple[bytes, int]:
         """Return a chunk of a document from `offset`, and the document's total size.
@@ -133,9 +137,9 @@ class DocumentOperations:
                     pass
             return spool.part(document, offset, PART_BYTES), document.size_bytes
 
-        return await self._read(await self.one(id_), read)
+        return await self._read(await self.get(id_), read)
 
-    async def look_into(self, entry: FoundDocument, work: Callable[[Document, Load], T]) -> T:
+    async def with_content(self, entry: DocumentMatch, work: Callable[[Document, Load], T]) -> T:
         """Run `work(document, load)` in a worker thread.
 
         `load(n)` returns about n bytes, or all of them if n is 0.
@@ -144,13 +148,13 @@ class DocumentOperations:
             entry, lambda document, spool: work(document, lambda most: spool.read(document, most))
         )
 
-    async def _read(self, entry: FoundDocument, work: Callable[[Document, Spool], T]) -> T:
-        store, _ = self._service.opened()
+    async def _read(self, entry: DocumentMatch, work: Callable[[Document, Spool], T]) -> T:
+        store, _ = self._service.require_open()
 
         def read() -> T:
             stored = next(self._service.documents(after=_before(entry.position)), None)
             if stored is None or stored.position != entry.position:
-                raise Missing(f"document {id_text(entry.id)} no longer exists")
+                raise DocumentNotFoundError(f"document {id_text(entry.id)} no longer exists")
             return work(stored.document, store.spool)
 
         return await self._service.finder.run(read)
@@ -158,27 +162,27 @@ class DocumentOperations:
     async def hold(self, name: str, reason: str) -> None:
         """Stop delivery to a destination until it is released. The hold is on disk when this returns."""
         self._queue(name)
-        store, _ = self._service.opened()
+        store, _ = self._service.require_open()
         store.hold(name, reason)
-        await committed(store.journal.save_cursors(LANE), store)
+        await wait_committed(store.journal.save_cursors(LANE), store)
 
     async def release(self, name: str) -> None:
         """Resume delivery to a destination immediately, skipping any retry delay."""
         self._queue(name)
-        store, _ = self._service.opened()
+        store, _ = self._service.require_open()
         store.release(name)
-        await committed(store.journal.save_cursors(LANE), store)
+        await wait_committed(store.journal.save_cursors(LANE), store)
         if (sender := self._service.senders.get(name)) is not None:
             sender.try_now()
 
-    async def set_aside(self, name: str, reason: str) -> StoredDocument:
+    async def dead_letter(self, name: str, reason: str) -> StoredDocument:
         """Dead-letter the next document of a queue, so that the others can be delivered."""
         queue, sender = self._queue(name), self._service.senders.get(name)
         if sender is None:
-            raise Refused(f"{name} is no longer configured: nothing is sent to it")
-        stored = await sender.set_aside(reason) if queue.waiting else None
+            raise DocumentOperationError(f"{name} is no longer configured: nothing is sent to it")
+        stored = await sender.dead_letter(reason) if queue.waiting else None
         if stored is None:
-            raise Refused(f"no document is waiting for {name}")
+            raise DocumentOperationError(f"no document is waiting for {name}")
         return stored
 
     async def replay(self, name: str, query: DocumentQuery) -> int:
@@ -189,105 +193,109 @@ class DocumentOperations:
         self._queue(name)
         matches, left_out = await self.find(query, limit=REPLAY_MAX)
         if left_out:
-            raise Refused(
+            raise DocumentOperationError(
                 f"found {len(matches) + left_out} documents, expected at most {REPLAY_MAX} per replay"
             )
-        store, _ = self._service.opened()
+        store, _ = self._service.require_open()
         positions = {match.position for match in matches}
         count = 0
         receipt = None
         records = self._service.documents(after=_before(min(positions))) if positions else iter(())
 
         def next_chunk() -> list[tuple[StoredDocument, Translation | None]]:
-            return [(stored, self._translate(stored, name)) for stored in _next_of(records, positions)]
+            return [(stored, self._translate(stored, name)) for stored in _next_batch(records, positions)]
 
         while chunk := await self._service.finder.run(next_chunk):
             for stored, translation in chunk:
-                await self._service.have_room()
+                await self._service.wait_for_capacity()
                 try:
                     receipt = store.replay(stored, name, translation=translation)
                 except StorageFull as error:
-                    raise Refused(
+                    raise DocumentOperationError(
                         f"{count} of {len(matches)} documents were requeued before an error: {error}"
                     ) from error
                 count += 1
         if receipt is not None:
-            await committed(receipt, store)
+            await wait_committed(receipt, store)
         return count
 
     async def retry(self, name: str, ids: tuple[Position, ...] = ()) -> int:
         """Resend the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""
-        return await self._each_aside(
+        return await self._for_each_dead_letter(
             name, ids, lambda store, aside, delivery: store.move(aside, delivery, name)
         )
 
     async def delete(self, name: str, ids: tuple[Position, ...] = ()) -> int:
         """Discard the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""
-        return await self._each_aside(
+        return await self._for_each_dead_letter(
             name, ids, lambda _, aside, delivery: aside.acknowledge(delivery, has_arrived=False)
         )
 
-    async def forget(self, name: str) -> int:
+    async def discard_queue(self, name: str) -> int:
         """Discard the queue of a destination that is no longer configured.
 
         Return the number of waiting documents.
         """
         queue = self._queue(name)
         if queue.is_configured:
-            raise Refused(
+            raise DocumentOperationError(
                 f"{name} is still configured and receives its queued documents: remove it from the "
                 "configuration first"
             )
         if name in self._service.senders:
-            raise Refused(f"{name} was just removed and its sender has not stopped yet: try again")
-        store, _ = self._service.opened()
+            raise DocumentOperationError(
+                f"{name} was just removed and its sender has not stopped yet: try again"
+            )
+        store, _ = self._service.require_open()
         count = queue.waiting
         for queue_name in (name, name + REFUSED):
             if queue_name in store.queues:
-                store.forget(queue_name)
+                store.discard_queue(queue_name)
         return count
 
-    async def _each_aside(
+    async def _for_each_dead_letter(
         self,
         name: str,
         ids: tuple[Position, ...],
         action: Callable[[DocumentStore, DocumentQueue, Delivery], Receipt],
     ) -> int:
         self._queue(name)
-        store, _ = self._service.opened()
-        dead_letters = store.refused(name)
+        store, _ = self._service.require_open()
+        dead_letters = store.dead_letter_queue(name)
         if dead_letters is None or not dead_letters.waiting:
-            raise Refused(f"{name} has no dead-lettered documents")
-        await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
+            raise DocumentOperationError(f"{name} has no dead-lettered documents")
+        await wait_committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
         end = store.journal.end(LANE)  # do not resend documents that are rejected again in the meantime
         existing = takewhile(lambda delivery: delivery.stored.position <= end, dead_letters.each_waiting())
         chosen = (delivery for delivery in existing if not ids or delivery.stored.id in ids)
         missing, count = set(ids), 0
         while chunk := await self._service.finder.run(lambda: list(islice(chosen, _CHUNK))):
             for delivery in chunk:
-                await self._service.have_room()
-                await committed(action(store, dead_letters, delivery), store)
+                await self._service.wait_for_capacity()
+                await wait_committed(action(store, dead_letters, delivery), store)
                 missing.discard(delivery.stored.id)
                 count += 1
         if missing:
-            raise Refused(
+            raise DocumentOperationError(
                 f"{id_text(min(missing))} is not dead-lettered for {name}; {count} other documents were "
                 "processed"
             )
         return count
 
     def _queue(self, name: str) -> DocumentQueue:
-        store, _ = self._service.opened()
+        store, _ = self._service.require_open()
         queue = store.queues.get(name)
-        if queue is None or queue.is_aside:
+        if queue is None or queue.is_dead_letter:
             names = ", ".join(
-                sorted(queue_name for queue_name, queue in store.queues.items() if not queue.is_aside)
+                sorted(queue_name for queue_name, queue in store.queues.items() if not queue.is_dead_letter)
             )
-            raise Refused(f"found no destination {name!r}, expected one of: {names or 'none is configured'}")
+            raise DocumentOperationError(
+                f"found no destination {name!r}, expected one of: {names or 'none is configured'}"
+            )
         return queue
 
 
-def _next_of(records: Iterator[StoredDocument], positions: set[Position]) -> list[StoredDocument]:
+def _next_batch(records: Iterator[StoredDocument], positions: set[Position]) -> list[StoredDocument]:
     """Return the next batch of records whose position is in `positions`, and remove those from the set.
 
     Blocks.

@@ -11,7 +11,7 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.core.clock import Clock
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.tasks import RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
@@ -20,7 +20,7 @@ from gateway.features.documents.records import id_text
 from gateway.features.documents.search import DocumentQuery
 
 
-class DocumentLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class DocumentAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One step of a request, stored as one line of JSON in `audit/documents-*`."""
 
     time: str
@@ -91,7 +91,7 @@ class DocumentAudit:
         line = self._line(query, by=by, did="search", outcome=outcome)
         await self._append(msgspec.structs.replace(line, peer=peer))
 
-    async def write_look(
+    async def write_access(
         self, request: ContentRequest, outcome: Literal["done", "failed"], *, reason: str = ""
     ) -> None:
         """Record an access to a document's content, whether allowed or denied.
@@ -103,8 +103,8 @@ class DocumentAudit:
 
     def _line(
         self, query: DocumentQuery, *, by: str, did: str, outcome: Literal["asked", "done", "failed"]
-    ) -> DocumentLine:
-        return DocumentLine(
+    ) -> DocumentAuditRecord:
+        return DocumentAuditRecord(
             time=rfc3339(self._clock.wall_ns()),
             by=by,
             did=did,
@@ -117,7 +117,7 @@ class DocumentAudit:
             places=tuple(query.where),
         )
 
-    async def _append(self, line: DocumentLine) -> None:
+    async def _append(self, line: DocumentAuditRecord) -> None:
         await self._run_in_thread(lambda: self._series.write(line, sync=True))
 
     def close(self) -> None:

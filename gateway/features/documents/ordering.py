@@ -17,7 +17,7 @@ BLOCKED_MAX: Final = 64  # documents waiting for an earlier one; at the limit, t
 KeysOf: TypeAlias = Callable[[Delivery], Awaitable[OrderKeys]]
 
 
-class _Turn(NamedTuple):
+class _InFlight(NamedTuple):
     keys: OrderKeys
     earlier: list[asyncio.Future[bool]]
     is_settled: asyncio.Future[bool]
@@ -28,25 +28,25 @@ class DeliveryOrder:
 
     def __init__(self) -> None:
         self.returned = 0  # count of requeued documents; one read before a requeue may no longer be next
-        self._turns: Final[dict[Position, _Turn]] = {}
+        self._in_flight: Final[dict[Position, _InFlight]] = {}
 
     @property
-    def blocked(self) -> int:
+    def blocked_count(self) -> int:
         """The number of documents that are waiting for an earlier one."""
-        return sum(not all(future.done() for future in entry.earlier) for entry in self._turns.values())
+        return sum(not all(future.done() for future in entry.earlier) for entry in self._in_flight.values())
 
     def enter(self, position: Position, keys: OrderKeys) -> None:
         """Register a document. Call this in queue order."""
         earlier = [
             entry.is_settled
-            for other, entry in self._turns.items()
+            for other, entry in self._in_flight.items()
             if other < position and not keys.isdisjoint(entry.keys)
         ]
-        self._turns[position] = _Turn(keys, earlier, asyncio.get_running_loop().create_future())
+        self._in_flight[position] = _InFlight(keys, earlier, asyncio.get_running_loop().create_future())
 
     async def wait(self, position: Position) -> bool:
         """Wait for the earlier documents that share a key. Return False if one of them was requeued."""
-        for is_settled in self._turns[position].earlier:
+        for is_settled in self._in_flight[position].earlier:
             if not await asyncio.shield(is_settled):
                 return False
         return True
@@ -57,4 +57,4 @@ class DeliveryOrder:
         `is_settled` means that it was delivered, rejected or removed rather than requeued.
         """
         self.returned += not is_settled
-        self._turns.pop(position).is_settled.set_result(is_settled)
+        self._in_flight.pop(position).is_settled.set_result(is_settled)

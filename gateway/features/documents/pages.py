@@ -13,7 +13,7 @@ OUTCOMES: Final = {
     "refused": "dead-lettered",
     "deleted": "discarded",
 }
-AUDIT_WORDS: Final = {  # display texts for audit actions whose names are not self-explanatory
+AUDIT_LABELS: Final = {  # display texts for audit actions whose names are not self-explanatory
     "show": "content read",
     "replay": "resent",
     "retry": "retried",
@@ -58,15 +58,15 @@ async def show_document(page: PageRequest) -> dict[str, Any]:
     return {
         "document": document,
         "outcomes": OUTCOMES,
-        "deeds": AUDIT_WORDS,
-        "others": list(_others(document, queues["destinations"])),
+        "deeds": AUDIT_LABELS,
+        "others": list(_other_destinations(document, queues["destinations"])),
         "events": history["events"],
         "sees_history": sees_history,
         "may_act": page.visitor.may("operator"),
     }
 
 
-def _others(document: Mapping[str, Any], destinations: list[dict[str, Any]]) -> Iterator[str]:
+def _other_destinations(document: Mapping[str, Any], destinations: list[dict[str, Any]]) -> Iterator[str]:
     """Yield the configured destinations that the document was not routed to."""
     for destination in destinations:
         if destination["name"] not in document["outcomes"] and destination["state"] != "removed":

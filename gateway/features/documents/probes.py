@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from gateway.change.component_settings import ComponentSettings, digest_of, probed
+from gateway.change.component_settings import ComponentSettings, digest_of, probed_settings
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site
 from gateway.core.clock import Clock
@@ -22,6 +22,8 @@ def ends(site: Site, _state: Path, _clock: Clock) -> Iterator[tuple[str, Compone
         routes = [dict(route) for route in documents.routes if name in route.to]
         digest, target = digest_of(dict(spec.model), spec.files, routes), spec.model.probe_target()
         settings = (
-            ComponentSettings(digest, spec.driver) if target is None else probed(digest, spec.driver, target)
+            ComponentSettings(digest, spec.driver)
+            if target is None
+            else probed_settings(digest, spec.driver, target)
         )
         yield f"destination/{name}", settings

@@ -25,7 +25,7 @@ def warn_of_missing_quality(
         if source is None or source.driver != UPLINK or has_quality:
             continue
         for name in _maps_of(documents, rule.uplink):
-            missing = _places(documents.maps[name]) - rule.model.fields.keys()
+            missing = _top_level_fields(documents.maps[name]) - rule.model.fields.keys()
             if missing:
                 node = section.items[rule.index]
                 position = locate(node, ("fields",), node.place)
@@ -45,7 +45,7 @@ def _maps_of(documents: DocumentsSpec, source: str) -> list[str]:
     return sorted({name for name in names if name in documents.maps})
 
 
-def _places(map_: DocumentMap) -> set[str]:
+def _top_level_fields(map_: DocumentMap) -> set[str]:
     """Return the top-level names of the field paths that a map reads."""
 
     def all_places() -> Iterator[str]:

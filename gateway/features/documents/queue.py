@@ -32,7 +32,7 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
 class DocumentQueue:
     """The queue of one destination. Call `read` from one worker thread, and the rest from the owner's thread.
 
-    `read` returns the same document until it is acknowledged or marked as in flight with `pass_over`.
+    `read` returns the same document until it is acknowledged or marked as in flight with `mark_in_flight`.
     """
 
     def __init__(
@@ -54,32 +54,32 @@ class DocumentQueue:
         self._cursor = cursor
         self._enlarge = enlarge
         self._newest: Position = (0, 0)  # position of the newest document
-        self._nothing_upto: Position = (0, 0)  # the last read found nothing up to this position
-        self._found: list[Record] = []  # records read but not yet acknowledged
-        self._last = cursor.low  # position of the last record ever added to `_found`
-        self._passed_over: set[Position] = set()
-        self._is_taken_back = False  # a document was requeued: read from the start again
+        self._empty_upto: Position = (0, 0)  # the last read found nothing up to this position
+        self._buffered: list[Record] = []  # records read but not yet acknowledged
+        self._last = cursor.low  # position of the last record ever added to `_buffered`
+        self._in_flight: set[Position] = set()
+        self._has_requeued = False  # a document was requeued: read from the start again
         self._sent_before: set[Position] = set()  # positions of the requeued documents
         self._reader: Reader | None = None
         self._streams: frozenset[str] = frozenset()  # the streams that the reader selects
-        self._handed: Position = (0, 0)
+        self._last_returned: Position = (0, 0)
         # arrival times of documents, sampled once a minute
         self._times: deque[tuple[Position, int]] = deque()
 
     @property
-    def is_aside(self) -> bool:
+    def is_dead_letter(self) -> bool:
         """Whether this is a dead-letter queue, which only an operator empties."""
         return self.name.endswith(REFUSED)
 
     @property
     def is_read_ahead(self) -> bool:
         """Whether the next document is in memory. If so, `read` does no I/O and any thread may call it."""
-        return bool(self._found) and not self._is_taken_back
+        return bool(self._buffered) and not self._has_requeued
 
     @property
     def unconfirmed(self) -> int:
         """The number of documents that were sent and are awaiting confirmation."""
-        return len(self._passed_over)
+        return len(self._in_flight)
 
     @property
     def low(self) -> Position:
@@ -135,20 +135,20 @@ class DocumentQueue:
     def read(self, *, though_held: bool = False) -> Delivery | None:
         """Return the next document, or None if none is available. Blocks. Raises `StorageError`."""
         while self.held is None or though_held:
-            if self._is_taken_back:  # requeued documents go before unsent ones
-                self._found = []
-            if not self._found and not self._fill():
+            if self._has_requeued:  # requeued documents go before unsent ones
+                self._buffered = []
+            if not self._buffered and not self._fill():
                 return None
-            record = self._found[0]
+            record = self._buffered[0]
             try:
                 stored = from_record(record)
             except ValueError:  # damage that the journal has already reported
-                self._found.pop(0)
+                self._buffered.pop(0)
                 continue
             position = stored.position
-            is_first_of_old = self._handed == (0, 0) and position[0] < self._journal.epoch
-            is_sent_before = position == self._handed or position in self._sent_before
-            self._handed = position
+            is_first_of_old = self._last_returned == (0, 0) and position[0] < self._journal.epoch
+            is_sent_before = position == self._last_returned or position in self._sent_before
+            self._last_returned = position
             may_be_repeated = is_first_of_old or is_sent_before
             return Delivery(stored=stored, after=record.after, may_be_repeated=may_be_repeated)
         return None
@@ -170,11 +170,11 @@ class DocumentQueue:
     def _fill(self) -> bool:
         while True:
             upto, streams = self._journal.committed(LANE), self._cursor.streams
-            if self._is_taken_back:
-                self._last, self._nothing_upto = self._cursor.low, (0, 0)
-                self._is_taken_back = False
+            if self._has_requeued:
+                self._last, self._empty_upto = self._cursor.low, (0, 0)
+                self._has_requeued = False
                 self.close()
-            passed_over = frozenset(self._passed_over)
+            passed_over = frozenset(self._in_flight)
             if self._reader is None or streams != self._streams:
                 self.close()
                 self._reader = self._journal.reader(self._cursor, max(self._last, self._cursor.low))
@@ -184,25 +184,25 @@ class DocumentQueue:
                 continue  # records of a new stream may lie between those just read
             if records:
                 self._last = records[-1].position
-                self._found = [record for record in records if record.position not in passed_over]
-                if self._found:
+                self._buffered = [record for record in records if record.position not in passed_over]
+                if self._buffered:
                     return True
                 continue
             if self._reader.is_at_end:
-                self._nothing_upto = upto
+                self._empty_upto = upto
                 return False
 
-    def pass_over(self, delivery: Delivery) -> None:
+    def mark_in_flight(self, delivery: Delivery) -> None:
         """Mark a document as in flight or awaiting confirmation, so that `read` returns the next one."""
-        self._passed_over.add(delivery.stored.position)
-        self._take_out(delivery.stored.position)
+        self._in_flight.add(delivery.stored.position)
+        self._remove_buffered(delivery.stored.position)
 
-    def take_back(self, deliveries: Iterable[Delivery]) -> None:
+    def requeue(self, deliveries: Iterable[Delivery]) -> None:
         """Requeue documents that were in flight, so that they are resent before all others."""
         positions = {delivery.stored.position for delivery in deliveries}
-        self._passed_over -= positions
+        self._in_flight -= positions
         self._sent_before |= positions
-        self._is_taken_back = self._is_taken_back or bool(positions)
+        self._has_requeued = self._has_requeued or bool(positions)
 
     def acknowledge(self, delivery: Delivery, *, has_arrived: bool = True) -> Receipt:
         """Remove a delivered or otherwise completed document.
@@ -213,10 +213,10 @@ class DocumentQueue:
         """
         position = delivery.stored.position
         self._cursor.acknowledge(delivery.after, position)
-        if position in self._passed_over:
-            self._passed_over.remove(position)  # after updating the cursor, since `read` may be running now
+        if position in self._in_flight:
+            self._in_flight.remove(position)  # after updating the cursor, since `read` may be running now
         else:
-            self._take_out(position)
+            self._remove_buffered(position)
         self._sent_before.discard(position)
         self.waiting = max(0, self.waiting - 1)
         size_bytes = delivery.stored.document.size_bytes
@@ -226,24 +226,24 @@ class DocumentQueue:
         self.delivered += has_arrived
         return self._journal.save_cursors(LANE)
 
-    def _take_out(self, position: Position) -> None:
-        if self._found and self._found[0].position == position:
-            self._found.pop(0)
+    def _remove_buffered(self, position: Position) -> None:
+        if self._buffered and self._buffered[0].position == position:
+            self._buffered.pop(0)
         else:  # selected by an operator, out of order
-            self._found = [record for record in self._found if record.position != position]
+            self._buffered = [record for record in self._buffered if record.position != position]
 
     def maintain(self) -> None:
         """Count unreadable documents as lost, and advance an empty queue's cursor so that it does not block
         retention.
         """
-        missing = self.waiting - len(self._passed_over)
-        is_all_read = not self._found and not self._is_taken_back and self._newest <= self._nothing_upto
+        missing = self.waiting - len(self._in_flight)
+        is_all_read = not self._buffered and not self._has_requeued and self._newest <= self._empty_upto
         if missing > 0 and is_all_read:
             self.lost += missing  # damaged records, already reported with their position
             self.waiting -= missing
             self.waiting_bytes = self.waiting_bytes if self.waiting else 0
         if not self.waiting:
-            self._cursor.pass_by(self._journal.end(LANE))
+            self._cursor.skip_to(self._journal.end(LANE))
 
     def close(self) -> None:
         """Close the reader's file."""

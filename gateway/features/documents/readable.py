@@ -58,11 +58,11 @@ def _parts(parts: Sequence[ShownPart]) -> Readable:
         fields = part.fields[:left]
         left -= len(fields)
         is_cut = is_cut or len(fields) < len(part.fields)
-        formatted.append(msgspec.structs.replace(part, fields=tuple(map(_short, fields))))
+        formatted.append(msgspec.structs.replace(part, fields=tuple(map(_truncate_field, fields))))
     return Readable(parts=tuple(part for part in formatted if part.fields or not is_cut), is_cut=is_cut)
 
 
-def _short(field: ShownField) -> ShownField:
+def _truncate_field(field: ShownField) -> ShownField:
     if len(field.text) <= FIELD_CHARACTERS_MAX:
         return field
     text = f"{field.text[:FIELD_CHARACTERS_MAX]}… ({len(field.text)} characters)"

@@ -79,7 +79,7 @@ def id_text(position: Position) -> str:
     return f"{position[0]}/{position[1]}"
 
 
-def id_of(text: str) -> Position:
+def parse_id(text: str) -> Position:
     """Parse a document ID into a position. Raises `ValueError` with a user-facing message."""
     epoch, slash, number = text.partition("/")
     if not (slash and text.isascii() and epoch.isdigit() and number.isdigit() and len(text) < 40):
@@ -96,19 +96,19 @@ def check_name(destination: str) -> str:
     return destination
 
 
-def stream_of(destinations: Iterable[str]) -> str:
+def stream_name(destinations: Iterable[str]) -> str:
     """Return the stream name for documents that go to all of these destinations."""
     return _SEPARATOR.join(sorted(set(destinations))) or NOWHERE
 
 
 def destinations_of(stream: str) -> tuple[str, ...]:
-    """Return the destinations in a stream name; the inverse of `stream_of`."""
+    """Return the destinations in a stream name; the inverse of `stream_name`."""
     return () if stream == NOWHERE else tuple(stream.split(_SEPARATOR))
 
 
 def exclusion_note(destinations: Collection[str]) -> str:
     """Return the note for a document that must not be routed to these destinations."""
-    return _NOT_TO + stream_of(destinations) if destinations else ""
+    return _NOT_TO + stream_name(destinations) if destinations else ""
 
 
 def excluded_by(note: str) -> tuple[str, ...]:
@@ -170,7 +170,7 @@ def from_record(record: Record) -> StoredDocument:
         label=str(columns["label"]),
         source=str(columns["source"]),
         file_name=str(columns["file"]),
-        origin=id_of(str(columns["origin"])) if columns["origin"] else None,
+        origin=parse_id(str(columns["origin"])) if columns["origin"] else None,
         fields=msgspec.json.decode(str(columns["fields"]), type=dict[str, str]) if columns["fields"] else {},
         destinations=destinations_of(record.stream),
         note=str(columns["note"]),

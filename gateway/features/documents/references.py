@@ -12,10 +12,10 @@ import msgspec
 
 from gateway.core.document import Document
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
-from gateway.disk.whole import WholeFile
 
 
 class Reference(msgspec.Struct, array_like=True, frozen=True):
@@ -38,7 +38,7 @@ class References:
     """
 
     def __init__(self, path: Path, filesystem: FileSystem) -> None:
-        self._file: Final = WholeFile(filesystem, path)
+        self._file: Final = AtomicFile(filesystem, path)
         # digest → (reference, segment index), in order of position
         self._known: OrderedDict[str, tuple[Reference, int]] = OrderedDict()
         self._bytes: Counter[int] = Counter()  # referenced bytes by segment index
@@ -77,12 +77,12 @@ class References:
         self._add(Reference(document.digest, position, document.size_bytes), segment.index)
 
     def _add(self, reference: Reference, index: int) -> None:
-        self._forget(reference.digest)
+        self._remove(reference.digest)
         self._known[reference.digest] = reference, index
         self._bytes[index] += reference.size_bytes
         self._total_bytes += reference.size_bytes
 
-    def _forget(self, digest: str) -> None:
+    def _remove(self, digest: str) -> None:
         entry = self._known.pop(digest, None)
         if entry is not None:
             reference, index = entry
@@ -99,7 +99,7 @@ class References:
                 break
             released.append(reference)
         for reference in released:
-            self._forget(reference.digest)
+            self._remove(reference.digest)
         return released
 
     def save(self, upto: Position) -> bytes:
@@ -119,6 +119,6 @@ class References:
         """Return the total size of the referenced objects. See `ReferencedFiles`."""
         return self._total_bytes
 
-    def bytes_with(self, segment: Segment) -> int:
+    def bytes_freed_with(self, segment: Segment) -> int:
         """Return the size of the objects whose last reference is in `segment`. See `ReferencedFiles`."""
         return self._bytes[segment.index]

@@ -17,7 +17,7 @@ from gateway.disk.record import Position
 from gateway.features.documents.queue import Delivery
 from gateway.features.documents.records import LANE
 from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import committed
+from gateway.features.documents.sender import wait_committed
 
 _log = logging.getLogger("gateway.documents")
 
@@ -55,7 +55,7 @@ async def move_back(service: DocumentService, rename: Rename) -> None:
 
     Documents that arrive in the meantime are moved too. After a storage error, the rest stay where they are.
     """
-    store, worker = service.opened()
+    store, worker = service.require_open()
     queue, count = store.queues[rename.new], 0
     facts = {"from": rename.new, "to": rename.old}
 
@@ -69,11 +69,13 @@ async def move_back(service: DocumentService, rename: Rename) -> None:
     try:
         while True:
             expected = queue.waiting
-            await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
+            await wait_committed(
+                store.journal.save_cursors(LANE), store
+            )  # only committed records can be read
             movable = filter(is_movable, queue.each_waiting())
             while chunk := await worker.run(partial(read, movable)):
                 for delivery in chunk:
-                    await service.have_room()
+                    await service.wait_for_capacity()
                     stored = delivery.stored
                     store.replay(stored, rename.old, translation=stored.translations.get(rename.new))
                     queue.acknowledge(delivery, has_arrived=False)

@@ -9,9 +9,9 @@ from typing import Final
 
 from gateway.core.document import Document
 from gateway.disk.record import Position
-from gateway.features.documents.records import REFUSED, destinations_of, stream_of
+from gateway.features.documents.records import REFUSED, destinations_of, stream_name
 
-KNOWN_MAX: Final = 10_000  # documents remembered; a duplicate of an older one is stored again
+RECENT_MAX: Final = 10_000  # documents remembered; a duplicate of an older one is stored again
 
 
 class Repetitions:
@@ -24,7 +24,7 @@ class Repetitions:
     def __init__(self) -> None:
         self.count = 0  # duplicates detected since the start
         # (digest, stream) → (time of arrival, position), oldest first
-        self._known: dict[tuple[str, str], tuple[int, Position]] = {}
+        self._recent: dict[tuple[str, str], tuple[int, Position]] = {}
 
     def missing_at(
         self, document: Document, stream: str, *, within_ns: int, now_ns: int
@@ -32,30 +32,30 @@ class Repetitions:
         """Return the destinations that rejected or discarded a repeated document, or None if the document is
         new.
         """
-        entry = self._known.get((document.digest, stream))
+        entry = self._recent.get((document.digest, stream))
         if entry is None or not 0 <= now_ns - entry[0] < within_ns:
             return None
         names = tuple(
-            name for name in destinations_of(stream) if (document.digest, name + REFUSED) in self._known
+            name for name in destinations_of(stream) if (document.digest, name + REFUSED) in self._recent
         )
         self.count += not names
         return names
 
     def is_missing(self, digest: str, names: Iterable[str]) -> bool:
         """Return whether one of these destinations rejected or discarded a document and still lacks it."""
-        return any((digest, name + REFUSED) in self._known for name in names)
+        return any((digest, name + REFUSED) in self._recent for name in names)
 
     def add(self, document: Document, names: tuple[str, ...], position: Position) -> None:
         """Remember a record for these queues."""
         for name in names:
-            self._known.pop((document.digest, name + REFUSED), None)
-        self._remember((document.digest, stream_of(names)), (document.received_ns, position))
+            self._recent.pop((document.digest, name + REFUSED), None)
+        self._remember((document.digest, stream_name(names)), (document.received_ns, position))
 
     def discard(self, name: str, is_discarded: Callable[[Position], bool]) -> None:
         """Record that a destination will never receive the records at some positions."""
         latest = {
             digest: entry
-            for (digest, stream), entry in self._known.items()
+            for (digest, stream), entry in self._recent.items()
             if name in destinations_of(stream)
         }
         for digest, entry in latest.items():
@@ -63,7 +63,7 @@ class Repetitions:
                 self._remember((digest, name + REFUSED), entry)
 
     def _remember(self, key: tuple[str, str], entry: tuple[int, Position]) -> None:
-        self._known.pop(key, None)
-        self._known[key] = entry
-        if len(self._known) > KNOWN_MAX:
-            del self._known[next(iter(self._known))]
+        self._recent.pop(key, None)
+        self._recent[key] = entry
+        if len(self._recent) > RECENT_MAX:
+            del self._recent[next(iter(self._recent))]

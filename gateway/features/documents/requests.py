@@ -11,11 +11,11 @@ from typing import Final
 import msgspec
 
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
-from gateway.core.document_places import compile_place
+from gateway.core.document_paths import compile_field_path
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.record import Position
 from gateway.features.documents.api import (
-    ContentForbidden,
+    ContentForbiddenError,
     ContentRequest,
     DocumentContent,
     DocumentList,
@@ -36,9 +36,9 @@ from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.translation import Translation
 from gateway.features.documents.views import document_view, list_view
 
-LOADING_MAX: Final = 1000  # concurrent downloads of originals that are tracked
+DOWNLOADS_MAX: Final = 1000  # concurrent downloads of originals that are tracked
 READERS_MAX: Final = 16  # cached field readers for recently searched field paths
-NO_RIGHT: Final = (
+NO_PERMISSION: Final = (
     "reading documents requires a separate permission that no role includes: an administrator grants it on "
     "the Users page, or with `gateway user allow NAME documents`"
 )
@@ -72,17 +72,19 @@ class DocumentRequests:
         self._places: Final = places
         self.view: Final = view
         self._service: Final = service
-        self._operations: Final = DocumentOperations(service, look=self._look, translate=self._translate)
+        self._operations: Final = DocumentOperations(
+            service, look=self._read_fields, translate=self._translate
+        )
         self._audit: Final = audit
         self._types: Final = types
         self._in_use: Final = in_use
         # offset of the next chunk of each download
-        self._loading: Final[dict[tuple[Position, str, str], int]] = {}
+        self._downloads: Final[dict[tuple[Position, str, str], int]] = {}
         self._reader_of: Final = functools.lru_cache(READERS_MAX)(self._make_reader)
 
     async def list(self, query: DocumentQuery, limit: int, *, by: str) -> DocumentList:
         """List the matching documents. See `DocumentsSource.list`."""
-        self._check_places(query)
+        self._check_field_paths(query)
         if query.where:
             await self._audit.write_search(query, by=by)
         return list_view(*await self._operations.find(query, limit=limit))
@@ -90,21 +92,21 @@ class DocumentRequests:
     async def page(
         self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
     ) -> DocumentPage:
-        """Return a page of matching documents. See `PassingDocuments.page`."""
-        self._check_places(query)
+        """Return a page of matching documents. See `ConsoleDocuments.page`."""
+        self._check_field_paths(query)
         if query.where:
             await self._audit.write_search(query, by=by, peer=peer, outcome="asked" if may_look else "failed")
             if not may_look:
-                raise ContentForbidden(NO_RIGHT)
+                raise ContentForbiddenError(NO_PERMISSION)
         matches, has_more = await self._operations.page(query, limit=limit)
         return DocumentPage(
             documents=tuple(map(document_view, matches)), next=id_text(matches[-1].id) if has_more else None
         )
 
     async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
-        """Return a document in readable form. See `PassingDocuments.readable`."""
-        await self._judge(request, may_look=may_look)
-        entry = await self._operations.one(request.id)
+        """Return a document in readable form. See `ConsoleDocuments.readable`."""
+        await self._authorise(request, may_look=may_look)
+        entry = await self._operations.get(request.id)
 
         def show(document: Document, load: Load) -> Readable:
             kind = self._types.get(document.type)
@@ -115,39 +117,39 @@ class DocumentRequests:
         def read_rejections(_document: Document, _load: Load) -> tuple[DocumentRefusal, ...]:
             return tuple(self._refusals(id_text(entry.id)))
 
-        formatted = await self._operations.look_into(entry, show)
-        rejections = await self._operations.look_into(entry, read_rejections)
-        await self._audit.write_look(request, "done")
+        formatted = await self._operations.with_content(entry, show)
+        rejections = await self._operations.with_content(entry, read_rejections)
+        await self._audit.write_access(request, "done")
         return DocumentContent(
             document=document_view(entry), refusals=rejections, **msgspec.structs.asdict(formatted)
         )
 
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
-        """Return a chunk of a document; see `PassingDocuments.original`.
+        """Return a chunk of a document; see `ConsoleDocuments.original`.
 
         Consecutive chunks are audited as one access.
         """
-        await self._judge(request, may_look=may_look)
+        await self._authorise(request, may_look=may_look)
         data, size = await self._operations.part(request.id, begin)
         loading = request.id, request.by, request.peer
-        if self._loading.pop(loading, 0) != begin or begin == 0:
-            await self._audit.write_look(request, "done")
+        if self._downloads.pop(loading, 0) != begin or begin == 0:
+            await self._audit.write_access(request, "done")
         if begin + len(data) < size:
-            self._loading[loading] = begin + len(data)
+            self._downloads[loading] = begin + len(data)
             # the evicted download's next chunk is audited as a new access
-            if len(self._loading) > LOADING_MAX:
-                del self._loading[next(iter(self._loading))]
+            if len(self._downloads) > DOWNLOADS_MAX:
+                del self._downloads[next(iter(self._downloads))]
         return data, size
 
-    async def _judge(self, request: ContentRequest, *, may_look: bool) -> None:
+    async def _authorise(self, request: ContentRequest, *, may_look: bool) -> None:
         if not may_look:
-            await self._audit.write_look(request, "failed", reason="no permission to read documents")
-            raise ContentForbidden(NO_RIGHT)
+            await self._audit.write_access(request, "failed", reason="no permission to read documents")
+            raise ContentForbiddenError(NO_PERMISSION)
 
-    async def _written_down(self, request: ContentRequest) -> bytes:
+    async def _audited_content(self, request: ContentRequest) -> bytes:
         """Return a document's content once the audit record of the access is on disk."""
         content = await self._operations.content(request.id)
-        await self._audit.write_look(request, "done")
+        await self._audit.write_access(request, "done")
         return content
 
     async def content(self, request: ContentRequest) -> bytes:
@@ -155,13 +157,13 @@ class DocumentRequests:
         if request.reader not in self._readers_now():
             setting = "`documents: readers` in the configuration"
             reason = f"{request.reader} is not allowed to read documents, expected a user listed in {setting}"
-            await self._audit.write_look(request, "failed", reason=reason)
-            raise ContentForbidden(reason)
-        return await self._written_down(request)
+            await self._audit.write_access(request, "failed", reason=reason)
+            raise ContentForbiddenError(reason)
+        return await self._audited_content(request)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
         """Audit and execute a queue action. See `DocumentsSource.execute`."""
-        self._check_places(request.query)
+        self._check_field_paths(request.query)
         await self._audit.write(request, "asked")
         try:
             result = await _execute(self._operations, request)
@@ -173,7 +175,7 @@ class DocumentRequests:
 
     # Searching document content
 
-    def _check_places(self, query: DocumentQuery) -> None:
+    def _check_field_paths(self, query: DocumentQuery) -> None:
         """Raise `ValueError` for a field path that is invalid for every type in use, since it would silently
         match nothing.
         """
@@ -182,9 +184,9 @@ class DocumentRequests:
             if not kinds:
                 raise ValueError(f"found {field_path!r}, but no source specifies the `type` of its documents")
             if all(_reader(kind, [field_path]) is None for kind in kinds):
-                compile_place(kinds[0], field_path)  # raises an error that describes the expected syntax
+                compile_field_path(kinds[0], field_path)  # raises an error that describes the expected syntax
 
-    def _look(self, stored: StoredDocument, field_paths: frozenset[str]) -> Mapping[str, str]:
+    def _read_fields(self, stored: StoredDocument, field_paths: frozenset[str]) -> Mapping[str, str]:
         """Return a document's texts at the given field paths. Blocks."""
         if field_paths <= stored.fields.keys():
             return stored.fields
@@ -201,12 +203,12 @@ class DocumentRequests:
         return _reader(self._types.get(type_), field_paths)
 
     def _load(self, stored: StoredDocument, max_bytes: int = 0) -> bytes:
-        store, _ = self._service.opened()
+        store, _ = self._service.require_open()
         return store.spool.read(stored.document, max_bytes)
 
     def _translate(self, stored: StoredDocument, destination: str) -> Translation | None:
         """Return what the current routes would send to a destination for this document. Blocks."""
-        fields = self._look(stored, self._places(stored.source, stored.document.type))
+        fields = self._read_fields(stored, self._places(stored.source, stored.document.type))
         unfit = self._translations.unfit(stored.document, functools.partial(self._load, stored))
         return self._service.translation(stored, destination, fields, unfit=unfit)
 
@@ -230,7 +232,7 @@ async def _execute(operations: DocumentOperations, request: DocumentRequest) -> 
             return DocumentsDone(done=f"{name} is released")
         case "aside":
             reason_suffix = f": {request.why}" if request.why else ""
-            stored = await operations.set_aside(name, f"dead-lettered by {by}{reason_suffix}")
+            stored = await operations.dead_letter(name, f"dead-lettered by {by}{reason_suffix}")
             description = f"{id_text(stored.id)} {stored.label}".rstrip()
             return DocumentsDone(
                 done=f"{description} was dead-lettered, delivery to {name} continues", documents=1
@@ -247,7 +249,7 @@ async def _execute(operations: DocumentOperations, request: DocumentRequest) -> 
                 done=f"dead-lettered documents discarded for {name}: {count}", documents=count
             )
         case "forget":
-            count = await operations.forget(name)
+            count = await operations.discard_queue(name)
             return DocumentsDone(
                 done=f"queue of {name} discarded; waiting documents: {count}", documents=count
             )

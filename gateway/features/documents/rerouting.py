@@ -12,7 +12,7 @@ from gateway.disk.record import Position
 from gateway.features.documents.records import LANE, REFUSED, TAKEN_OVER, StoredDocument, excluded_by, id_text
 from gateway.features.documents.renamed import Rename
 from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import committed
+from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import DocumentStore
 from gateway.features.documents.translation import Translation
 
@@ -70,18 +70,20 @@ class Rerouting:
 
         Raises `StorageError`.
         """
-        store, _ = self._service.opened()
+        store, _ = self._service.require_open()
         for _ in range(_PASSES):
             end = store.journal.end(LANE)
             if end <= self._after:
                 return
-            await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
+            await wait_committed(
+                store.journal.save_cursors(LANE), store
+            )  # only committed records can be read
             await self._route_up_to(end)
             self._after = end
 
     async def _route_up_to(self, end: Position) -> None:
-        store, worker = self._service.opened()
-        missed, replaced, count = self._missed(store, end), dict[str, set[Position]](), 0
+        store, worker = self._service.require_open()
+        missed, replaced, count = self._missed_documents(store, end), dict[str, set[Position]](), 0
         while chunk := await worker.run(partial(next_chunk, missed)):
             for stored, translations in chunk:
                 removed = [name for name in stored.destinations if self._name_of(name) not in self._restored]
@@ -98,7 +100,7 @@ class Rerouting:
                     )
                     continue
                 for name, translation in translations.items():
-                    await self._service.have_room()
+                    await self._service.wait_for_capacity()
                     store.replay(stored, name, translation=translation)
                 for name in removed:
                     replaced.setdefault(name, set()).add(stored.position)
@@ -119,7 +121,7 @@ class Rerouting:
         name = queue.removesuffix(REFUSED)
         return self._old_names.get(name, name)
 
-    def _missed(
+    def _missed_documents(
         self, store: DocumentStore, end: Position
     ) -> Iterator[tuple[StoredDocument, dict[str, Translation]]]:
         """Yield each document with the destinations that lack it. Blocks."""

@@ -13,14 +13,14 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.change.known_trials import Trials, read_trials
+from gateway.change.known_changes import KnownChanges, read_known_changes
 from gateway.config.document_models import DocumentsSpec
 from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind
 from gateway.core.errors import StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import DOCUMENT_ROUTING, DOCUMENTS
-from gateway.disk.whole import WholeFile
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import LANE, StoredDocument, id_text
 from gateway.features.documents.renamed import move_back
@@ -28,10 +28,10 @@ from gateway.features.documents.rerouting import Rerouting, RouteStored
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.routing_history import Routing, RoutingHistory, RoutingStep, step_to
-from gateway.features.documents.sender import committed
+from gateway.features.documents.routing_history import Routing, RoutingHistory, RoutingStep, plan_transition
+from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import Destination, DocumentStore
-from gateway.features.documents.takeover import take_over
+from gateway.features.documents.takeover import import_queues
 from gateway.features.documents.translation import Translation
 
 _log = logging.getLogger("gateway.documents")
@@ -93,14 +93,14 @@ class StoredRouter:
         )
 
 
-def journal_to_take_over(filesystem: FileSystem, state: Path, journal: str) -> str:
+def journal_to_import(filesystem: FileSystem, state: Path, journal: str) -> str:
     """Return the journal directory whose waiting documents this start imports, or an empty string. Blocks."""
-    history = _read(WholeFile(filesystem, state / DOCUMENT_ROUTING))
-    routing = history.to_take_over(journal, read_trials(filesystem, state))
+    history = _read(AtomicFile(filesystem, state / DOCUMENT_ROUTING))
+    routing = history.routing_to_import(journal, read_known_changes(filesystem, state))
     return "" if routing is None else routing.journal
 
 
-def _read(file: WholeFile) -> RoutingHistory:
+def _read(file: AtomicFile) -> RoutingHistory:
     try:
         return file.read_json(RoutingHistory, default=RoutingHistory())
     except StorageError as error:
@@ -117,8 +117,8 @@ class DocumentRollback:
     def __init__(self, *, journal: Path, state: Path, filesystem: FileSystem, clock: Clock) -> None:
         self._journal: Final = journal
         self._clock: Final = clock
-        self._file: Final = WholeFile(filesystem, state / DOCUMENT_ROUTING)
-        self._read_trials: Final = partial(read_trials, filesystem, state)
+        self._file: Final = AtomicFile(filesystem, state / DOCUMENT_ROUTING)
+        self._read_trials: Final = partial(read_known_changes, filesystem, state)
         self._history = RoutingHistory()
         self._stored = self._history
         self.warnings: Final[dict[str, str]] = {}  # by the step that failed
@@ -128,20 +128,20 @@ class DocumentRollback:
 
         Call this before any source or sender runs.
         """
-        store, worker = service.opened()
+        store, worker = service.require_open()
         history = self._stored = await worker.run(partial(_read, self._file))
         journal = str(await worker.run(self._journal.resolve))
         trials = await worker.run(self._read_trials)
         current = history.current or Routing(journal=journal, routes=routed.digests())
-        earlier, other = history.earlier, history.to_take_over(journal, trials)
+        earlier, other = history.earlier, history.routing_to_import(journal, trials)
         if current.journal != journal:
             is_return = earlier is not None and earlier.journal == journal and not trials.open
             current, earlier = (
-                earlier if earlier and is_return else current.moved_to(journal, store.journal.end(LANE)),
+                earlier if earlier and is_return else current.for_journal(journal, store.journal.end(LANE)),
                 current,
             )
-        current = await self._follow(service, current, routed, trials)
-        is_pending = other is not None and not await self._take_over(service, other, routed, trials)
+        current = await self._reconcile(service, current, routed, trials)
+        is_pending = other is not None and not await self._import_journal(service, other, routed, trials)
         await self._save(
             worker, RoutingHistory(current=current, earlier=earlier, is_earlier_pending=is_pending)
         )
@@ -149,10 +149,10 @@ class DocumentRollback:
     @contextlib.asynccontextmanager
     async def switching(self, service: DocumentService, routed: Routed) -> AsyncIterator[None]:
         """Wrap the switch to other routes. Destinations that `routed` lacks must have no sender."""
-        before, (store, worker) = self._history.current, service.opened()
+        before, (store, worker) = self._history.current, service.require_open()
         assert before is not None
         trials = await worker.run(self._read_trials)
-        step = step_to(routed.digests(), before, trials=trials, end=store.journal.end(LANE))
+        step = plan_transition(routed.digests(), before, trials=trials, end=store.journal.end(LANE))
         for destination in routed.destinations:
             store.add_queue(destination.name, max_bytes=destination.max_bytes)
         rerouting = _rerouting(service, step, routed)
@@ -167,22 +167,24 @@ class DocumentRollback:
             worker, msgspec.structs.replace(self._history, current=_after(step, before, is_done=is_done))
         )
 
-    async def _follow(
-        self, service: DocumentService, before: Routing, routed: Routed, trials: Trials
+    async def _reconcile(
+        self, service: DocumentService, before: Routing, routed: Routed, trials: KnownChanges
     ) -> Routing:
-        step = step_to(routed.digests(), before, trials=trials, end=service.opened()[0].journal.end(LANE))
+        step = plan_transition(
+            routed.digests(), before, trials=trials, end=service.require_open()[0].journal.end(LANE)
+        )
         return _after(
             step, before, is_done=await self._undo(service, step, _rerouting(service, step, routed))
         )
 
     async def _undo(self, service: DocumentService, step: RoutingStep, rerouting: Rerouting | None) -> bool:
         """Return whether the rerouting is complete."""
-        store, _ = service.opened()
+        store, _ = service.require_open()
         self.warnings.pop("reroute", None)
         if rerouting is not None:
             try:
                 await rerouting.catch_up()
-                await committed(store.journal.save_cursors(LANE), store)
+                await wait_committed(store.journal.save_cursors(LANE), store)
             except StorageError as error:
                 self._warn("reroute", "some documents of the rolled-back change were not rerouted", error)
         for rename in step.undone:
@@ -190,19 +192,19 @@ class DocumentRollback:
                 await move_back(service, rename)
         return "reroute" not in self.warnings
 
-    async def _take_over(
-        self, service: DocumentService, routing: Routing, routed: Routed, trials: Trials
+    async def _import_journal(
+        self, service: DocumentService, routing: Routing, routed: Routed, trials: KnownChanges
     ) -> bool:
         """Import the waiting documents of another journal, and return whether none are left to import."""
-        directory, (store, worker) = Path(routing.journal), service.opened()
+        directory, (store, worker) = Path(routing.journal), service.require_open()
         other = DocumentService(directory, clock=self._clock, settings=store.settings)
         try:
             if not await worker.run((directory / DOCUMENTS).is_dir):
                 return True
             await other.start(routed.destinations, routed.routes)
             try:
-                after = await self._follow(other, routing, routed, trials)
-                await take_over(service, other)
+                after = await self._reconcile(other, routing, routed, trials)
+                await import_queues(service, other)
             finally:
                 store.configure(routed.destinations)
                 await other.stop()

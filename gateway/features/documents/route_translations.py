@@ -12,7 +12,7 @@ import msgspec
 from gateway.aio.cancellation import CancelledAfterStoring
 from gateway.aio.threads import Worker
 from gateway.config.document_models import DocumentsSpec
-from gateway.core.document import Document, DocumentKind, DocumentTooLarge
+from gateway.core.document import Document, DocumentKind, DocumentTooLargeError
 from gateway.core.document_transport import (
     ConfirmationFollows,
     DocumentDestination,
@@ -22,7 +22,7 @@ from gateway.core.patients import AssignedPatients
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.records import StoredDocument, id_text
 from gateway.features.documents.source_zones import SourceZones
-from gateway.features.documents.translation import Translation, unfit, written
+from gateway.features.documents.translation import Translation, inapplicable_maps, translate_document
 from gateway.pipeline.plan.documents import document_translator
 from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
 
@@ -69,7 +69,7 @@ class DocumentTranslations:
         Blocks if the document is in the spool.
         """
         candidates = self._translators if names is None else names
-        return unfit(document, [(name, self._translators[name]) for name in candidates], load)
+        return inapplicable_maps(document, [(name, self._translators[name]) for name in candidates], load)
 
     def check_size(self, document: Document, load: Callable[[int], bytes], maps: Sequence[str]) -> None:
         """Raise `ValueError` if all of `maps` would reject the document because of its size. May block."""
@@ -79,7 +79,7 @@ class DocumentTranslations:
                 return
             try:
                 translators[name].check_size(document, load)
-            except DocumentTooLarge as error:
+            except DocumentTooLargeError as error:
                 reasons.append(f"map {name}: {error}")
             else:
                 return
@@ -96,7 +96,7 @@ class DocumentTranslations:
     ) -> dict[int, OutgoingDocument]:
         """Translate a document and return the parts to send, by part number.
 
-        `chunks()` yields the document's content. Raises the same errors as `translation.written`.
+        `chunks()` yields the document's content. Raises the same errors as `translation.translate_document`.
         """
         if self._worker is None:
             self._worker = Worker("documents-maps")
@@ -128,8 +128,10 @@ class DocumentTranslations:
                     break
             return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
-        zone = self._zones.of(stored.source)
-        messages = written(stored.document, translation, translators, load, zone, needs_topic=needs_topic)
+        zone = self._zones.for_source(stored.source)
+        messages = translate_document(
+            stored.document, translation, translators, load, zone, needs_topic=needs_topic
+        )
         return {
             number: self._outgoing(stored, number, message, chunks) for number, message in messages.items()
         }
@@ -170,7 +172,7 @@ class PartialDelivery:
         """`may_be_repeated` is true if a crash left it unknown how many parts have arrived."""
         self._waiting: Final = dict(parts)
         self._total: Final = len(parts)
-        self._refused: Final[dict[int, tuple[str, OutgoingDocument]]] = {}
+        self._rejected: Final[dict[int, tuple[str, OutgoingDocument]]] = {}
         self._tried = set(parts) if may_be_repeated else set[int]()
         # waiting parts whose confirmation is pending
         self._unconfirmed: Final[dict[int, ConfirmationFollows]] = {}
@@ -181,8 +183,8 @@ class PartialDelivery:
         A rejected part does not stop the others.
         """
         if self.is_tried:  # the queue was held because of rejected parts, and an operator has released it
-            self._waiting.update((number, part) for number, (_, part) in self._refused.items())
-            self._refused.clear()
+            self._waiting.update((number, part) for number, (_, part) in self._rejected.items())
+            self._rejected.clear()
         for number, part in list(self._waiting.items()):
             if number in self._unconfirmed:
                 continue
@@ -197,22 +199,24 @@ class PartialDelivery:
                     number,
                     *(key for key, confirmation in self._unconfirmed.items() if confirmation.is_stored()),
                 }
-                if self._refused or self._waiting.keys() - stored:  # not all parts of the document are stored
+                if (
+                    self._rejected or self._waiting.keys() - stored
+                ):  # not all parts of the document are stored
                     raise asyncio.CancelledError from None
                 raise
             except ConfirmationFollows as later:
                 self._unconfirmed[number] = later
             else:
-                self._settle(number, rejection)
+                self._record_result(number, rejection)
         if self._unconfirmed:
             parts = list(self._unconfirmed.values())
             raise ConfirmationFollows(
                 self._confirm(),
                 is_stored=lambda: (
-                    not self._refused and all(confirmation.is_stored() for confirmation in parts)
+                    not self._rejected and all(confirmation.is_stored() for confirmation in parts)
                 ),
             )
-        return self._refusal()
+        return self._rejection_reason()
 
     async def _confirm(self) -> str | None:
         """Wait for all confirmations. Parts whose confirmation fails stay waiting and are resent."""
@@ -228,26 +232,26 @@ class PartialDelivery:
             if isinstance(result, BaseException):
                 failures.append(result)
             else:
-                self._settle(number, result)
+                self._record_result(number, result)
         if failures:
             raise failures[0]
-        return self._refusal()
+        return self._rejection_reason()
 
-    def _settle(self, number: int, rejection: str | None) -> None:
+    def _record_result(self, number: int, rejection: str | None) -> None:
         part = self._waiting.pop(number)
         if rejection is not None:
-            self._refused[number] = rejection, part
+            self._rejected[number] = rejection, part
 
-    def _refusal(self) -> str | None:
-        if not self._refused:
+    def _rejection_reason(self) -> str | None:
+        if not self._rejected:
             return None
-        first, _ = next(iter(self._refused.values()))
-        return first if self._total == 1 else f"{len(self._refused)} of {self._total} parts: {first}"
+        first, _ = next(iter(self._rejected.values()))
+        return first if self._total == 1 else f"{len(self._rejected)} of {self._total} parts: {first}"
 
     @property
     def unsent(self) -> list[OutgoingDocument]:
         """The parts that have not been delivered."""
-        return [*self._waiting.values(), *(part for _, part in self._refused.values())]
+        return [*self._waiting.values(), *(part for _, part in self._rejected.values())]
 
     @property
     def is_tried(self) -> bool:
@@ -257,4 +261,4 @@ class PartialDelivery:
     @property
     def left(self) -> tuple[int, ...]:
         """The numbers of the parts that have not been delivered."""
-        return tuple(sorted({*self._waiting, *self._refused}))
+        return tuple(sorted({*self._waiting, *self._rejected}))

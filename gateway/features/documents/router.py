@@ -10,13 +10,13 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.threads import Worker
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.document import Document
 from gateway.core.errors import InvariantError, StorageError
-from gateway.disk.database import storage_faults
+from gateway.disk.database import storage_errors
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Position
 from gateway.features.documents.catalogue import DocumentCatalogue
@@ -25,7 +25,7 @@ from gateway.features.documents.levels import levels
 from gateway.features.documents.ordering import KeysOf
 from gateway.features.documents.records import LANE, StoredDocument, exclusion_note
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.sender import DocumentSender, Left, Send, committed
+from gateway.features.documents.sender import DocumentSender, RemainingParts, Send, wait_committed
 from gateway.features.documents.store import Destination, DocumentSettings, DocumentStore
 from gateway.features.documents.trail import DocumentTrail, NoTrail
 from gateway.features.documents.translation import Translation
@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 _log = logging.getLogger("gateway.documents")
 
-BRIEF_BYTES_MAX: Final = 100_000  # a larger document is handled in a worker thread
+INLINE_BYTES_MAX: Final = 100_000  # a larger document is handled in a worker thread
 
 
 class QueueStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,11 +76,11 @@ class DocumentService:
         self._settings: Final = settings or DocumentSettings()
         self._worker: Worker | None = None  # reads documents for delivery
         self._fatal: FatalAttempts | None = None
-        self._spooler: Final = PatientThread("documents-spool")  # spools large in-memory documents
+        self._spooler: Final = DetachedWorker("documents-spool")  # spools large in-memory documents
         self.finder: Final = Worker("documents-find")  # reads for users without delaying deliveries
         self._lister: Final = Worker("documents-list")  # serves lists without waiting for content searches
         self._catalogue: DocumentCatalogue | None = None  # created by the first query
-        self._is_reading_back = False
+        self._is_indexing = False
         self.senders: Final[dict[str, DocumentSender]] = {}
         self._routes = Routes([], destinations=[])
         self.store: DocumentStore | None = None
@@ -121,24 +121,24 @@ class DocumentService:
         """
         configured = tuple(destinations)
         new_routes = Routes(routes, destinations=[destination.name for destination in configured])
-        self.opened()[0].configure(configured)
+        self.require_open()[0].configure(configured)
         self._routes = new_routes
 
     async def run(self) -> None:
         """Maintain the store until cancelled, and build the catalogue in the background after the first
         query.
         """
-        store, _ = self.opened()
+        store, _ = self.require_open()
         while True:
             store.maintain()
             catalogue = self._catalogue
-            if catalogue is not None and catalogue.has_unread and not self._is_reading_back:
-                self._is_reading_back = True
-                self._lister.submit(catalogue.read_back, done=self._read_back, failed=self._read_back)
+            if catalogue is not None and catalogue.has_unread and not self._is_indexing:
+                self._is_indexing = True
+                self._lister.submit(catalogue.index_older, done=self._on_indexed, failed=self._on_indexed)
             await asyncio.sleep(1)
 
-    def _read_back(self, error: BaseException | None) -> None:
-        self._is_reading_back = False
+    def _on_indexed(self, error: BaseException | None) -> None:
+        self._is_indexing = False
         if error is not None:  # the next query rebuilds the catalogue and gets the error
             self._catalogue = None
 
@@ -147,7 +147,7 @@ class DocumentService:
 
         Raises `StorageError` if an accepted document is not on disk.
         """
-        store, worker = self.opened()
+        store, worker = self.require_open()
         self.store = self._worker = None
         self._spooler.close()
         self.finder.close()  # returns promptly: see `documents`
@@ -161,16 +161,16 @@ class DocumentService:
         store.close()
 
     async def receive(
-        self, type_: str, chunks: Iterable[bytes] | bytes, *, thread: PatientThread
+        self, type_: str, chunks: Iterable[bytes] | bytes, *, thread: DetachedWorker
     ) -> Document:
         """Read a document for `accept`, into memory or, if it is large, into the spool.
 
         `chunks` is iterated on `thread` and may block indefinitely. Raises `StorageError` or whatever
         `chunks` raises.
         """
-        store, _ = self.opened()
+        store, _ = self.require_open()
         if isinstance(chunks, bytes):
-            if len(chunks) <= BRIEF_BYTES_MAX:
+            if len(chunks) <= INLINE_BYTES_MAX:
                 return self.in_memory(type_, chunks)
             chunks = [chunks]
 
@@ -184,7 +184,7 @@ class DocumentService:
                     break
             else:
                 return Document.of(type_, b"".join(start))  # joining a single chunk does not copy it
-            with store.spool.begin(type_) as incoming:
+            with store.spool.start_object(type_) as incoming:
                 while start:
                     incoming.write(start.pop(0))
                 for chunk in remaining:
@@ -217,11 +217,11 @@ class DocumentService:
         `not_to` lists destinations to exclude. Raises the same errors as `DocumentStore.put`, in which case
         nothing was accepted.
         """
-        store, _ = self.opened()
+        store, _ = self.require_open()
         if document.data is not None and len(document.data) > store.settings.inline_bytes_max:
             document = await self.receive(document.type, [document.data], thread=self._spooler)
         if store.journal.is_blocked():
-            await self.have_room()
+            await self.wait_for_capacity()
         done: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
         names = self.put(
             document,
@@ -257,7 +257,7 @@ class DocumentService:
 
         `then` is called with None once it is on disk, or with the error.
         """
-        store, _ = self.opened()
+        store, _ = self.require_open()
         translations = self._routes.destinations(document.type, fields, source=source, unfit=unfit)
         if not_to:
             translations = {
@@ -281,32 +281,32 @@ class DocumentService:
 
         def on_committed(error: StorageError | None) -> None:
             if error is None and position != before:  # otherwise it is a duplicate that was stored earlier
-                self.trail.received(position, document, source=source, sender=sender, label=label)
+                self.trail.record_receipt(position, document, source=source, sender=sender, label=label)
             then(error)
 
-        store.tell(receipt, on_committed)
+        store.when_committed(receipt, on_committed)
         return names
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Whether the disk is keeping up with writes."""
-        return not self.opened()[0].journal.is_blocked()
+        return not self.require_open()[0].journal.is_blocked()
 
-    async def have_room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         """Wait until the journal accepts more writes, as the disk can lag during a burst.
 
         Raises `StorageError`.
         """
-        store, _ = self.opened()
+        store, _ = self.require_open()
         while store.journal.is_blocked() and not store.journal.is_full:
-            await committed(store.journal.save_cursors(LANE), store)
+            await wait_committed(store.journal.save_cursors(LANE), store)
 
     async def deliver(
         self,
         name: str,
         send: Send,
         *,
-        left: Left = lambda _stored: (),
+        left: RemainingParts = lambda _stored: (),
         at_once: int = 1,
         keys_of: KeysOf | None = None,
         is_held_when_refused: bool = False,
@@ -315,7 +315,7 @@ class DocumentService:
 
         See `DocumentSender` for `at_once`, `keys_of` and `is_held_when_refused`.
         """
-        store, worker = self.opened()
+        store, worker = self.require_open()
         queue = store.queues[name]
         sender = self.senders[name] = DocumentSender(
             store,
@@ -339,7 +339,7 @@ class DocumentService:
             if self.senders.get(name) is sender:
                 del self.senders[name]
 
-    def routed(
+    def preview_routing(
         self, type_: str, fields: Mapping[str, str], *, source: str, unfit: Collection[str]
     ) -> Mapping[str, Translation]:
         """Return what the current routes would send to each destination. Safe on any thread."""
@@ -354,31 +354,31 @@ class DocumentService:
         """
         type_, source = stored.document.type, stored.source
         translation = self._routes.destinations(type_, fields, source=source, unfit=unfit).get(name)
-        return translation or (None if self._routes.takes_whole(name) else Translation(maps=()))
+        return translation or (None if self._routes.accepts_unmapped(name) else Translation(maps=()))
 
     def documents(self, *, after: Position = (0, 0), since_ns: int = 0) -> Iterator[StoredDocument]:
         """Yield stored documents like `DocumentStore.documents`, for use in a worker thread.
 
         Also raises `StorageError` if the service stops in the meantime.
         """
-        store, _ = self.opened()
+        store, _ = self.require_open()
         for stored in store.documents(after=after, since_ns=since_ns):
             if self.store is not store:
                 raise StorageError("the documents service has stopped")
             yield stored
 
-    async def look_up(self, work: Callable[[DocumentCatalogue], T]) -> T:
+    async def query_catalogue(self, work: Callable[[DocumentCatalogue], T]) -> T:
         """Update the catalogue with all committed records, then run `work(catalogue)` in a worker thread."""
-        store, _ = self.opened()
-        await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
+        store, _ = self.require_open()
+        await wait_committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
         acknowledged = {name: queue.acknowledged() for name, queue in store.queues.items()}
 
         def query() -> T:
             catalogue = self._catalogue or DocumentCatalogue(lambda after: store.journal.reader(LANE, after))
             self._catalogue = catalogue
             try:
-                with storage_faults("the document list in the temporary directory"):
-                    catalogue.read_on(
+                with storage_errors("the document list in the temporary directory"):
+                    catalogue.index_new(
                         store.journal.segments(LANE), acknowledged, is_wanted=lambda: self.store is store
                     )
                     return work(catalogue)
@@ -399,9 +399,9 @@ class DocumentService:
 
     def _status(self, store: DocumentStore) -> Iterator[QueueStatus]:
         for name, queue in store.queues.items():
-            dead_letters, sender = store.refused(name), self.senders.get(name)
+            dead_letters, sender = store.dead_letter_queue(name), self.senders.get(name)
             dead_letter_count = 0 if dead_letters is None else dead_letters.waiting
-            if not queue.is_aside and (queue.is_configured or queue.waiting or dead_letter_count):
+            if not queue.is_dead_letter and (queue.is_configured or queue.waiting or dead_letter_count):
                 yield QueueStatus(
                     name=name,
                     is_configured=queue.is_configured,
@@ -421,7 +421,7 @@ class DocumentService:
         """Return the storage usage, for the metrics."""
         return () if self.store is None else tuple(levels(self.store))
 
-    def opened(self) -> tuple[DocumentStore, Worker]:
+    def require_open(self) -> tuple[DocumentStore, Worker]:
         """Return the store and its reader thread. Raises `InvariantError` if the service is not running."""
         if self.store is None or self._worker is None:
             raise InvariantError("documents: used before `start` or after `stop`")

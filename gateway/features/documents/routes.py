@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
-from gateway.core.document_places import DocumentFilter
+from gateway.core.document_paths import DocumentFilter
 from gateway.core.errors import ConfigError
 from gateway.core.pattern import Where
-from gateway.features.documents.translation import AS_IT_IS, Translation
+from gateway.features.documents.translation import NO_MAP, Translation
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
@@ -19,7 +19,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     types: tuple[str, ...] = ()  # document types; empty for all
     sources: tuple[str, ...] = ()  # source names; empty for all
     where: Mapping[str, tuple[str, ...]] = {}  # field path → patterns; every listed field must match
-    map: str = AS_IT_IS  # the map whose output is sent
+    map: str = NO_MAP  # the map whose output is sent
 
 
 class Routes:
@@ -43,10 +43,10 @@ class Routes:
             selector = Where([(name, patterns) for name, patterns in criteria.items() if patterns])
             self._routes.append((selector, DocumentFilter(route.where), route))
 
-    def takes_whole(self, name: str) -> bool:
+    def accepts_unmapped(self, name: str) -> bool:
         """Return whether a destination receives unmapped documents, rather than only the output of maps."""
         maps = [route.map for _about, _filter, route in self._routes if name in route.to]
-        return not maps or AS_IT_IS in maps
+        return not maps or NO_MAP in maps
 
     def destinations(
         self, type_: str, fields: Mapping[str, str], *, source: str = "", unfit: Collection[str] = ()
@@ -57,7 +57,7 @@ class Routes:
         """
         maps_by_destination: dict[str, dict[str, None]] = {}
         for selector, field_filter, route in self._routes:
-            is_match = selector.takes({"type": type_, "source": source}) and field_filter.matches(fields)
+            is_match = selector.matches({"type": type_, "source": source}) and field_filter.matches(fields)
             if is_match and route.map not in unfit:
                 for name in route.to:
                     maps_by_destination.setdefault(name, {})[route.map] = None

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 
 import msgspec
 
-from gateway.change.known_trials import Trials
+from gateway.change.known_changes import KnownChanges
 from gateway.disk.record import Position
 from gateway.features.documents.renamed import Rename, find_renames
 
 
-class TrialMark(msgspec.Struct, frozen=True, kw_only=True):
+class PendingChangeMark(msgspec.Struct, frozen=True, kw_only=True):
     """The journal position at which a configuration started pending confirmation, and the
     routes before it.
     """
@@ -27,9 +27,9 @@ class Routing(msgspec.Struct, frozen=True, kw_only=True):
     journal: str  # the journal's directory
     routes: Mapping[str, str]  # a digest of the routes, by destination
     renames: tuple[Rename, ...] = ()  # kept while the new name is in use
-    trial: TrialMark | None = None
+    trial: PendingChangeMark | None = None
 
-    def moved_to(self, journal: str, end: Position) -> Routing:
+    def for_journal(self, journal: str, end: Position) -> Routing:
         """Return the same routing for another journal, which ends at `end`."""
         replace = msgspec.structs.replace
         renames = tuple(replace(rename, since=end) for rename in self.renames)
@@ -45,7 +45,7 @@ class RoutingHistory(msgspec.Struct, frozen=True, kw_only=True):
     earlier: Routing | None = None  # routing of the previously used journal directory
     is_earlier_pending: bool = False  # its waiting documents have yet to be imported
 
-    def to_take_over(self, journal: str, trials: Trials) -> Routing | None:
+    def routing_to_import(self, journal: str, trials: KnownChanges) -> Routing | None:
         """Return the routing of the journal whose waiting documents a start with `journal` imports, if any.
 
         This happens only for a configuration pending confirmation, or on a return to the earlier directory.
@@ -65,7 +65,9 @@ class RoutingStep(msgspec.Struct, frozen=True, kw_only=True):
     reroute_after: Position | None  # where a configuration that was rolled back started
 
 
-def step_to(routes: Mapping[str, str], before: Routing, *, trials: Trials, end: Position) -> RoutingStep:
+def plan_transition(
+    routes: Mapping[str, str], before: Routing, *, trials: KnownChanges, end: Position
+) -> RoutingStep:
     """Compare `routes` with the recorded ones and return the required actions.
 
     `end` is the end of the journal.
@@ -85,6 +87,6 @@ def step_to(routes: Mapping[str, str], before: Routing, *, trials: Trials, end: 
             reroute_after = mark.since
         mark = None
     if mark is None and trials.open:
-        mark = TrialMark(id=trials.open, since=end, routes_before=before.routes)
+        mark = PendingChangeMark(id=trials.open, since=end, routes_before=before.routes)
     routing = Routing(journal=before.journal, routes=routes, renames=tuple(renames), trial=mark)
     return RoutingStep(routing=routing, undone=undone, reroute_after=reroute_after)

@@ -7,14 +7,14 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from gateway.core.document_places import DocumentFilter
+from gateway.core.document_paths import DocumentFilter
 from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument
 
 State: TypeAlias = Literal["waiting", "delivered", "refused", "deleted"]
 """Delivery state of a document at a destination. `deleted`: it was rejected, and an operator discarded it."""
 
-Look: TypeAlias = Callable[[StoredDocument, frozenset[str]], Mapping[str, str]]
+ReadFields: TypeAlias = Callable[[StoredDocument, frozenset[str]], Mapping[str, str]]
 """A function that returns a document's texts at given field paths, including paths that routes
 did not read.
 """
@@ -28,7 +28,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     maps: tuple[str, ...] = ()  # maps whose output is sent instead of the document
 
 
-class FoundDocument(msgspec.Struct, frozen=True, kw_only=True):
+class DocumentMatch(msgspec.Struct, frozen=True, kw_only=True):
     """One search result. A document appears once, however often it was resent."""
 
     id: Position
@@ -61,7 +61,7 @@ def matching(
     documents: Iterable[StoredDocument],
     candidates: set[Position],
     patterns: Mapping[str, tuple[str, ...]],
-    read_fields: Look,
+    read_fields: ReadFields,
 ) -> set[Position]:
     """Return the IDs of the candidates whose fields match `patterns` (field path → patterns). Blocks.
 

@@ -42,15 +42,15 @@ or `OSError` if the document should be retried. Any other exception counts again
 """
 
 
-Left: TypeAlias = Callable[[StoredDocument], tuple[int, ...]]
+RemainingParts: TypeAlias = Callable[[StoredDocument], tuple[int, ...]]
 """A function that returns the undelivered parts of a partly delivered document, like `Translation.parts`."""
 
 
-def _nothing(_stored: StoredDocument) -> tuple[int, ...]:
+def _no_parts(_stored: StoredDocument) -> tuple[int, ...]:
     return ()
 
 
-class _SetAside:
+class _DeadLetterRequest:
     """An operator's request to dead-letter the next document."""
 
     def __init__(self, reason: str, wanted: Position | None) -> None:
@@ -58,7 +58,7 @@ class _SetAside:
         self.wanted: Final = wanted  # the document in question; None for whichever is next
         self.done: Final[asyncio.Future[StoredDocument | None]] = asyncio.get_running_loop().create_future()
 
-    def answer(self, stored: StoredDocument | None) -> None:
+    def complete(self, stored: StoredDocument | None) -> None:
         """Complete the request with the dead-lettered document, or None if there was none."""
         if not self.done.done():
             self.done.set_result(stored)
@@ -75,7 +75,7 @@ class DocumentSender:
         *,
         worker: Worker,
         backoff: Backoff | None = None,
-        left: Left = _nothing,
+        left: RemainingParts = _no_parts,
         at_once: int = 1,
         keys_of: KeysOf | None = None,
         is_held_when_refused: bool = False,
@@ -90,7 +90,7 @@ class DocumentSender:
         """
         self._trail: Final = trail or NoTrail()
         self._is_held_when_refused: Final = is_held_when_refused
-        self._left: Final = left
+        self._remaining_parts: Final = left
         self.trouble = ""  # why the last attempt failed; empty while delivery works
         self.unconfirmed_reason = ""  # why the last confirmation failed; empty while they succeed
         self._confirmations: Final[dict[asyncio.Task[None], Delivery]] = {}
@@ -100,23 +100,25 @@ class DocumentSender:
         self._worker: Final = worker
         self._backoff: Final = backoff or Backoff(first_s=1, limit_s=60)
         self._confirmation_backoff: Final = Backoff(first_s=1, limit_s=60)
-        self._confirm_again_s = 0.0  # event loop time at which unconfirmed documents are resent
+        self._resend_at_s = 0.0  # event loop time at which unconfirmed documents are resent
         self._ready: Final = asyncio.Event()
-        self._now: Final = asyncio.Event()  # set to skip the retry delay
+        self._retry_now: Final = asyncio.Event()  # set to skip the retry delay
         self._at_once: Final = at_once
         self._keys_of: Final = keys_of
         self._order: Final = DeliveryOrder()
         self._slots: Final = asyncio.Semaphore(at_once)  # one document may unblock several
         self._deliveries: Final[dict[asyncio.Task[None], Delivery]] = {}  # concurrent deliveries in flight
-        self._begun: Final[dict[Position, bool]] = {}  # unfinished deliveries → whether an attempt has failed
+        self._unfinished: Final[
+            dict[Position, bool]
+        ] = {}  # unfinished deliveries → whether an attempt has failed
         # responses awaiting the audit sync
         self._unaudited: Final[dict[Position, tuple[Delivery, str | None]]] = {}
         self._is_stored: Final[dict[Position, Callable[[], bool]]] = {}  # as in `ConfirmationFollows`
         self._failure = ""  # why a concurrent delivery has to be retried
-        self._fault: Exception | None = None  # fatal error, which `run` raises
+        self._fatal_error: Exception | None = None  # fatal error, which `run` raises
         self._guard: Final = CrashGuard(queue.name, fatal)
-        self._aside: _SetAside | None = None
-        self._said: Final[set[str]] = set()  # rejection reasons already logged
+        self._dead_letter_request: _DeadLetterRequest | None = None
+        self._logged_reasons: Final[set[str]] = set()  # rejection reasons already logged
 
     @property
     def awaiting_confirmation(self) -> int:
@@ -138,21 +140,21 @@ class DocumentSender:
             for delivery in self._confirmations.values():
                 is_stored = self._is_stored.pop(delivery.stored.position, None)
                 if is_stored is not None and is_stored():  # sending it again would duplicate it
-                    self._note_answer(delivery, None)
+                    self._record_response(delivery, None)
             in_flight = {**self._deliveries, **self._confirmations}
             for task in in_flight:
                 task.cancel()
             try:
                 if self._deliveries:
                     await asyncio.sleep(0)  # lets them raise `CancelledAfterStoring`
-                await self._settle_unaudited()
+                await self._complete_unaudited()
             finally:
                 is_waiting = self._queue.is_waiting
-                self._queue.take_back(
+                self._queue.requeue(
                     delivery for delivery in in_flight.values() if is_waiting(delivery.stored.position)
                 )
 
-    async def _settle_unaudited(self) -> None:
+    async def _complete_unaudited(self) -> None:
         """Complete the deliveries that already have a response, so that a stop or reload does not repeat
         them.
         """
@@ -162,10 +164,10 @@ class DocumentSender:
             with suppress(StorageError, HoldQueue):  # the documents stay in the queue and are resent
                 await self._trail.sync()
                 for delivery, rejection in sorted(responses, key=lambda response: response[1] is not None):
-                    self._settle(delivery, rejection)
+                    self._complete_delivery(delivery, rejection)
 
-    def _note_answer(self, delivery: Delivery, rejection: str | None) -> None:
-        self._trail.answered(delivery.stored, self._queue.name, rejection)
+    def _record_response(self, delivery: Delivery, rejection: str | None) -> None:
+        self._trail.record_response(delivery.stored, self._queue.name, rejection)
         self._unaudited[delivery.stored.position] = delivery, rejection
 
     async def _audit(self, delivery: Delivery, rejection: str | None) -> None:
@@ -173,7 +175,7 @@ class DocumentSender:
 
         Only the write is retried, not the delivery.
         """
-        self._note_answer(delivery, rejection)
+        self._record_response(delivery, rejection)
         failure = ""
         while True:
             try:
@@ -191,27 +193,27 @@ class DocumentSender:
             if len(self._confirmations) >= UNCONFIRMED_MAX:
                 await asyncio.wait(self._confirmations, return_when=asyncio.FIRST_COMPLETED)
             if self._at_once > 1:
-                await self._have_place()
-            if self._fault is not None:
-                raise self._fault
+                await self._wait_for_slot()
+            if self._fatal_error is not None:
+                raise self._fatal_error
             self._ready.clear()
-            dead_letter_request, returned = self._aside, self._order.returned
+            dead_letter_request, returned = self._dead_letter_request, self._order.returned
             try:
                 delivery = await self._next(though_held=dead_letter_request is not None)
             except StorageError as error:
                 await self._pause(str(error))
                 continue
             if dead_letter_request is not None:
-                await self._set_aside(dead_letter_request, delivery)
+                await self._handle_dead_letter_request(dead_letter_request, delivery)
             elif delivery is None:
                 await self._ready.wait()
             elif self._at_once > 1:
                 keys = await self._order_keys(delivery)
                 if keys and returned != self._order.returned:
                     continue  # an earlier document was requeued in the meantime and goes first
-                self._queue.pass_over(delivery)
+                self._queue.mark_in_flight(delivery)
                 self._order.enter(delivery.stored.position, keys)
-                self._begin(self._deliveries, delivery, self._deliver_beside(delivery))
+                self._start_task(self._deliveries, delivery, self._deliver_concurrently(delivery))
             elif failure := await self._deliver(delivery):
                 await self._pause(failure)
 
@@ -220,26 +222,28 @@ class DocumentSender:
             return frozenset()
         return await self._guard.order_keys(delivery.stored, partial(self._keys_of, delivery))
 
-    async def _have_place(self) -> None:
+    async def _wait_for_slot(self) -> None:
         """Wait until another document may be sent.
 
         After a failure, wait for those in flight and then the retry delay.
         """
-        while self._deliveries and (self._failure or self._is_full() or self._is_one_wanted_aside()):
+        while self._deliveries and (
+            self._failure or self._is_full() or self._is_dead_letter_target_in_flight()
+        ):
             await asyncio.wait(self._deliveries, return_when=asyncio.FIRST_COMPLETED)
-        if self._fault is None and (failure := self._failure):
+        if self._fatal_error is None and (failure := self._failure):
             self._failure = ""
             await self._pause(failure)
 
     def _is_full(self) -> bool:
-        blocked = self._order.blocked
+        blocked = self._order.blocked_count
         return blocked >= BLOCKED_MAX or len(self._deliveries) - blocked >= self._at_once
 
-    def _is_one_wanted_aside(self) -> bool:
-        target = None if self._aside is None else self._aside.wanted
+    def _is_dead_letter_target_in_flight(self) -> bool:
+        target = None if self._dead_letter_request is None else self._dead_letter_request.wanted
         return any(delivery.stored.position == target for delivery in self._deliveries.values())
 
-    def _begin(
+    def _start_task(
         self,
         tasks: dict[asyncio.Task[None], Delivery],
         delivery: Delivery,
@@ -254,18 +258,18 @@ class DocumentSender:
             return self._queue.read(though_held=though_held)
         return await self._worker.run(lambda: self._queue.read(though_held=though_held))
 
-    async def _deliver_beside(self, delivery: Delivery) -> None:
+    async def _deliver_concurrently(self, delivery: Delivery) -> None:
         """Run one of several concurrent deliveries. `_run` handles a failure."""
         try:
-            is_settled = await self._deliver_in_turn(delivery)
+            is_settled = await self._deliver_in_order(delivery)
         except Exception as error:  # noqa: BLE001 - a disk error: `run` raises it
-            is_settled, self._fault = False, error
+            is_settled, self._fatal_error = False, error
         self._order.leave(delivery.stored.position, is_settled=is_settled)
         if not is_settled:
-            self._queue.take_back([delivery])
+            self._queue.requeue([delivery])
             self._ready.set()
 
-    async def _deliver_in_turn(self, delivery: Delivery) -> bool:
+    async def _deliver_in_order(self, delivery: Delivery) -> bool:
         """Send the document after the earlier ones that it depends on.
 
         Return whether its delivery has finished.
@@ -275,13 +279,13 @@ class DocumentSender:
             return False
         async with self._slots:
             if not self._queue.is_waiting(position):  # an operator removed it in the meantime
-                self._begun.pop(position, None)
+                self._unfinished.pop(position, None)
                 return True
-            if self._queue.held is not None or self._fault is not None:
+            if self._queue.held is not None or self._fatal_error is not None:
                 return False
             failure = await self._deliver(delivery)
         self._failure = failure or self._failure
-        return position not in self._begun
+        return position not in self._unfinished
 
     async def _deliver(self, delivery: Delivery) -> str:
         """Make one delivery attempt. Return the error if it must be retried after a delay.
@@ -289,30 +293,30 @@ class DocumentSender:
         Return an empty string if no retry is needed or the queue is now held.
         """
         position = delivery.stored.position
-        self._begun.setdefault(position, False)
+        self._unfinished.setdefault(position, False)
         try:
-            rejection = await self._answer(delivery)
+            rejection = await self._send_guarded(delivery)
             await self._audit(delivery, rejection)
-            await committed(self._settle(delivery, rejection), self._store)
+            await wait_committed(self._complete_delivery(delivery, rejection), self._store)
         except CancelledAfterStoring:
-            self._note_answer(delivery, None)
+            self._record_response(delivery, None)
             raise
         except ConfirmationFollows as later:
-            self._queue.pass_over(delivery)
+            self._queue.mark_in_flight(delivery)
             self._is_stored[position] = later.is_stored
-            self._begin(self._confirmations, delivery, self._confirm(delivery, later.answer))
+            self._start_task(self._confirmations, delivery, self._confirm(delivery, later.answer))
         except HoldQueue as error:
             self._hold(str(error))
             return ""
         except (LinkError, RemoteProtocolError, TimeoutError, StorageFull) as error:
-            self._begun[position] = True
+            self._unfinished[position] = True
             return str(error) or "timed out waiting for a response"
         else:
             if self.unconfirmed_reason and not self._confirmations:  # the retry got a direct response
                 self.unconfirmed_reason = ""
                 self._confirmation_backoff.reset()
-        del self._begun[position]
-        self._recovered()
+        del self._unfinished[position]
+        self._on_recovery()
         return ""
 
     async def _confirm(self, delivery: Delivery, response: Awaitable[str | None]) -> None:
@@ -321,11 +325,11 @@ class DocumentSender:
         """
         try:
             try:
-                rejection = await self._guard.answer(delivery.stored, response)
+                rejection = await self._guard.await_response(delivery.stored, response)
             finally:
                 self._is_stored.pop(delivery.stored.position, None)
             await self._audit(delivery, rejection)
-            await committed(self._settle(delivery, rejection), self._store)
+            await wait_committed(self._complete_delivery(delivery, rejection), self._store)
         except HoldQueue as error:
             self._hold(str(error))
         except (LinkError, RemoteProtocolError, TimeoutError, StorageFull) as error:
@@ -340,26 +344,26 @@ class DocumentSender:
             self.unconfirmed_reason = str(error)
             return
         except Exception as error:  # noqa: BLE001 - not caused by the document: `run` raises it
-            self._fault = error
+            self._fatal_error = error
         else:
             self.unconfirmed_reason = ""
             self._confirmation_backoff.reset()
             return
-        self._queue.take_back([delivery])
+        self._queue.requeue([delivery])
         self._ready.set()
 
     async def _pause_unconfirmed(self) -> None:
         """Wait for the retry delay, which documents whose confirmations fail together share."""
         now_s = asyncio.get_running_loop().time()
-        if now_s >= self._confirm_again_s:
-            self._confirm_again_s = now_s + self._confirmation_backoff.wait_s()
-        await asyncio.sleep(self._confirm_again_s - now_s)
+        if now_s >= self._resend_at_s:
+            self._resend_at_s = now_s + self._confirmation_backoff.wait_s()
+        await asyncio.sleep(self._resend_at_s - now_s)
 
     def _hold(self, reason: str) -> None:
         _log.warning("document queue is held", extra={"destination": self._queue.name, "reason": reason})
         self._store.hold(self._queue.name, reason)
 
-    async def _answer(self, delivery: Delivery) -> str | None:
+    async def _send_guarded(self, delivery: Delivery) -> str | None:
         if reason := self._guard.unordered.pop(delivery.stored.position, ""):
             return reason
         try:
@@ -368,55 +372,61 @@ class DocumentSender:
         except StorageError as error:
             return str(error)
 
-    def _settle(self, delivery: Delivery, rejection: str | None) -> Receipt:
-        self._guard.forget(delivery.stored)
+    def _complete_delivery(self, delivery: Delivery, rejection: str | None) -> Receipt:
+        self._guard.discard(delivery.stored)
         if rejection is None:
             return self._queue.acknowledge(delivery)
         if self._is_held_when_refused:
             raise HoldQueue(f"a document was rejected: {rejection}")
-        if rejection not in self._said and len(self._said) < REASONS_MAX:
-            self._said.add(rejection)
+        if rejection not in self._logged_reasons and len(self._logged_reasons) < REASONS_MAX:
+            self._logged_reasons.add(rejection)
             document = id_text(delivery.stored.id)
             _log.warning(
                 "document rejected and dead-lettered; further rejections for this reason are only counted",
                 extra={"destination": self._queue.name, "document": document, "reason": rejection},
             )
-        return self._refuse(delivery, rejection)
+        return self._dead_letter(delivery, rejection)
 
-    def _refuse(self, delivery: Delivery, reason: str) -> Receipt:
-        self._guard.forget(delivery.stored)
-        return self._store.refuse(self._queue, delivery, reason, parts=self._left(delivery.stored))
+    def _dead_letter(self, delivery: Delivery, reason: str) -> Receipt:
+        self._guard.discard(delivery.stored)
+        return self._store.dead_letter(
+            self._queue, delivery, reason, parts=self._remaining_parts(delivery.stored)
+        )
 
     # Operator actions.
 
     def try_now(self) -> None:
         """Retry immediately, skipping the retry delay."""
-        self._now.set()
+        self._retry_now.set()
         self._ready.set()
 
-    async def set_aside(self, reason: str) -> StoredDocument | None:
+    async def dead_letter(self, reason: str) -> StoredDocument | None:
         """Dead-letter the next document as if it had been rejected, and return it, or None if none was
         waiting.
 
         A document that is being sent is dead-lettered only if that attempt fails.
         """
-        self._aside = request = _SetAside(reason, min(self._begun, default=None))
+        self._dead_letter_request = request = _DeadLetterRequest(reason, min(self._unfinished, default=None))
         self.try_now()
         return await request.done
 
-    async def _set_aside(self, request: _SetAside, delivery: Delivery | None) -> None:
-        self._aside = None if self._aside is request else self._aside
+    async def _handle_dead_letter_request(
+        self, request: _DeadLetterRequest, delivery: Delivery | None
+    ) -> None:
+        self._dead_letter_request = (
+            None if self._dead_letter_request is request else self._dead_letter_request
+        )
         if delivery is None or request.wanted not in {None, delivery.stored.position}:
-            request.answer(None)
+            request.complete(None)
             return
         try:
-            await committed(self._refuse(delivery, request.reason), self._store)
+            await wait_committed(self._dead_letter(delivery, request.reason), self._store)
         except StorageFull as error:
-            request.answer(None)
+            request.complete(None)
             await self._pause(str(error))
         else:
-            self._begun.pop(delivery.stored.position, None)
-            request.answer(delivery.stored)
+            self._unfinished.pop(delivery.stored.position, None)
+            request.complete(delivery.stored)
 
     async def _pause(self, reason: str) -> None:
         if not self.trouble:
@@ -425,16 +435,16 @@ class DocumentSender:
                 extra={"destination": self._queue.name, "reason": reason},
             )
         self.trouble = reason
-        self._now.clear()
-        if self._aside is None:
+        self._retry_now.clear()
+        if self._dead_letter_request is None:
             try:
                 async with asyncio.timeout(self._backoff.wait_s()):
-                    await self._now.wait()
+                    await self._retry_now.wait()
             except TimeoutError:
                 pass
 
-    def _recovered(self) -> None:
-        if any(self._begun.values()):  # another failed document is still undelivered
+    def _on_recovery(self) -> None:
+        if any(self._unfinished.values()):  # another failed document is still undelivered
             return
         if self.trouble:
             _log.info("document delivery has resumed", extra={"destination": self._queue.name})
@@ -442,7 +452,7 @@ class DocumentSender:
         self._backoff.reset()
 
 
-async def committed(receipt: Receipt, store: DocumentStore) -> None:
+async def wait_committed(receipt: Receipt, store: DocumentStore) -> None:
     """Wait until the receipt is committed. Only then may a document be acknowledged to its remote sender.
 
     Raises `StorageError` if it can no longer be committed.
@@ -450,6 +460,6 @@ async def committed(receipt: Receipt, store: DocumentStore) -> None:
     if receipt.is_committed():
         return
     done: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
-    store.tell(receipt, lambda error: None if done.done() else done.set_result(error))
+    store.when_committed(receipt, lambda error: None if done.done() else done.set_result(error))
     if error := await done:
         raise error

@@ -9,7 +9,7 @@ from typing import Final
 
 from gateway.aio.supervisor import Supervisor
 from gateway.api.ports import Configuration, Ports, UplinkMessages
-from gateway.config.document_models import UPLINK, DocumentsSpec, EndSpec, SourceModel
+from gateway.config.document_models import UPLINK, DocumentsSpec, EndpointSpec, SourceModel
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component
@@ -18,11 +18,11 @@ from gateway.core.document_transport import (
     CountingTransport,
     DocumentDestination,
     DocumentIntake,
-    LooksIntoDocuments,
+    ParsingDestination,
 )
 from gateway.core.driver import KeepsFiles
 from gateway.core.errors import StorageError
-from gateway.core.figures import counted
+from gateway.core.formatting import format_count
 from gateway.core.metrics import Family
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
@@ -37,24 +37,24 @@ from gateway.features.documents.api import (
     DocumentsView,
 )
 from gateway.features.documents.components import destination_component, source_components
-from gateway.features.documents.ends import Publish, RunningDestination, RunningSource
+from gateway.features.documents.endpoints import Publish, RunningDestination, RunningSource
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.metrics import document_families
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.patients.service import AssignedDevices
 from gateway.features.documents.requests import DocumentRequests
-from gateway.features.documents.rollback import DocumentRollback, Routed, StoredRouter, journal_to_take_over
+from gateway.features.documents.rollback import DocumentRollback, Routed, StoredRouter, journal_to_import
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.store import Destination, DocumentSettings
 from gateway.features.documents.transfer_audit import AuditTrail
-from gateway.features.documents.translation import AS_IT_IS
+from gateway.features.documents.translation import NO_MAP
 from gateway.features.documents.views import queue_view, warnings_of
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 
-STOP_S: Final = 0.3  # stop timeout for each source and destination
+STOP_TIMEOUT_S: Final = 0.3  # stop timeout for each source and destination
 _FOR_DESTINATION: Final = " for destination "  # stored with the backlog at a stop
 TASK: Final = "documents"
 TRAIL_TASK: Final = "audit of documents"
@@ -119,13 +119,13 @@ class Documents(Service[DocumentsSpec]):
             types=self._types,
             in_use=lambda: {source.spec.model.type for source in self._sources.values()},
             translations=self._translations,
-            places=self._places_of,
+            places=self._field_paths_of,
             view=self.status,
             readers=lambda: () if self._spec is None else self._spec.readers,
             refusals=lambda id_: [
                 rejection
                 for destination in [*self._destinations.values()]
-                for rejection in destination.refusals(id_)
+                for rejection in destination.rejections(id_)
             ],
         )
         await self._patients.use(section.patients)
@@ -134,8 +134,8 @@ class Documents(Service[DocumentsSpec]):
         self._supervisor.spawn(TRAIL_TASK, self._trail.run)
         try:
             await self._trail.open(service)
-            await self._rollback.start(service, self._routed(section))
-            await self._use(section, *self._made(section, service))
+            await self._rollback.start(service, self._build_routing(section))
+            await self._activate(section, *self._create_changed(section, service))
         except BaseException:
             await self.stop()
             raise
@@ -144,20 +144,20 @@ class Documents(Service[DocumentsSpec]):
         """Apply a new `documents` section. Unchanged sources and destinations keep running."""
         service = self._service
         assert service is not None
-        created = self._made(section, service)
+        created = self._create_changed(section, service)
         await self._patients.use(section.patients)
         for name in self._destinations.keys() - section.destinations.keys():
-            await self._end_destination(name)
-        async with self._rollback.switching(service, self._routed(section)):
+            await self._stop_destination(name)
+        async with self._rollback.switching(service, self._build_routing(section)):
             service.reload(_destinations(section), _routes(section))
-            service.opened()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
+            service.require_open()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
             self._translations.use(section, self._patients.register)
-            await self._use(section, *created)
+            await self._activate(section, *created)
         return True
 
-    def _routed(self, section: DocumentsSpec) -> Routed:
+    def _build_routing(self, section: DocumentsSpec) -> Routed:
         routes = _routes(section)
-        router = StoredRouter(section, routes, self._types, places=partial(_places, section))
+        router = StoredRouter(section, routes, self._types, places=partial(_field_paths, section))
         return Routed(destinations=_destinations(section), routes=routes, route=router.route)
 
     async def stop(self) -> None:
@@ -165,9 +165,9 @@ class Documents(Service[DocumentsSpec]):
         have stopped.
         """
         for name in list(self._sources):
-            await self._end_source(name)
+            await self._stop_source(name)
         for name in list(self._destinations):
-            await self._end_destination(name)
+            await self._stop_destination(name)
         await self._supervisor.stop(TASK)
         await self._supervisor.stop(TRAIL_TASK)
         await self._trail.close()
@@ -189,45 +189,50 @@ class Documents(Service[DocumentsSpec]):
         """Describe the undelivered documents of each destination. See `KeepsBacklog.backlog`."""
         counts = {queue.name: queue.waiting + queue.refused for queue in self.status().destinations}
         return [
-            f"{counted(count, 'document')}{_FOR_DESTINATION}{name}" for name, count in counts.items() if count
+            f"{format_count(count, 'document')}{_FOR_DESTINATION}{name}"
+            for name, count in counts.items()
+            if count
         ]
 
-    def takes_over(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
-        """Implement `KeepsBacklog.takes_over`. `start` moves these documents, and warns if it cannot."""
+    def backlog_to_migrate(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
+        """Implement `KeepsBacklog.backlog_to_migrate`.
+
+        `start` moves these documents, and warns if it cannot.
+        """
         queues = [entry for entry in backlog if _FOR_DESTINATION in entry]
         journal = str(self._journal.resolve())
-        if queues and directory == journal_to_take_over(self._filesystem, self._state, journal):
+        if queues and directory == journal_to_import(self._filesystem, self._state, journal):
             return queues
         return ()
 
-    # Requests of logged-in users: implements `PassingDocuments`
+    # Requests of logged-in users: implements `ConsoleDocuments`
 
     async def page(
         self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
     ) -> DocumentPage:
         """Return a page of documents. See `DocumentRequests.page`."""
-        return await self._served().page(query, limit, by=by, peer=peer, may_look=may_look)
+        return await self._require_requests().page(query, limit, by=by, peer=peer, may_look=may_look)
 
     async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
         """Return a document in readable form. See `DocumentRequests.readable`."""
-        return await self._served().readable(request, may_look=may_look)
+        return await self._require_requests().readable(request, may_look=may_look)
 
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
         """Return a chunk of a document's raw bytes. See `DocumentRequests.original`."""
-        return await self._served().original(request, may_look=may_look, begin=begin)
+        return await self._require_requests().original(request, may_look=may_look, begin=begin)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
         """Execute a queue action. See `DocumentRequests.execute`."""
-        return await self._served().execute(request)
+        return await self._require_requests().execute(request)
 
-    def _served(self) -> DocumentRequests:
+    def _require_requests(self) -> DocumentRequests:
         if self._requests is None:
             raise StorageError("the documents service is not available")
         return self._requests
 
     # Running sources and destinations
 
-    def _made(
+    def _create_changed(
         self, section: DocumentsSpec, service: DocumentService
     ) -> tuple[dict[str, RunningSource], dict[str, RunningDestination]]:
         """Create the sources and destinations that are new or changed, without starting them."""
@@ -239,33 +244,37 @@ class Documents(Service[DocumentsSpec]):
             if name not in self._sources or self._sources[name].spec != spec
         }
         destinations = {
-            name: RunningDestination(spec, service, self._translations, self._publish, self._patients.take)
+            name: RunningDestination(
+                spec, service, self._translations, self._publish, self._patients.apply_message
+            )
             for name, spec in section.destinations.items()
             if name not in self._destinations or self._destinations[name].spec != spec
         }
         transports = [*(source.transport for source in sources.values())]
         for transport in [*transports, *(destination.transport for destination in destinations.values())]:
             if isinstance(transport, KeepsFiles):
-                transport.store_in(self._state)
-            if isinstance(transport, LooksIntoDocuments):
-                transport.read_with(self._types)
+                transport.set_state_dir(self._state)
+            if isinstance(transport, ParsingDestination):
+                transport.set_parsers(self._types)
         return sources, destinations
 
-    async def _use(
+    async def _activate(
         self,
         section: DocumentsSpec,
         sources: dict[str, RunningSource],
         destinations: dict[str, RunningDestination],
     ) -> None:
         for name in [key for key in self._sources if key in sources or key not in section.sources]:
-            await self._end_source(name)
+            await self._stop_source(name)
         obsolete = [
             key for key in self._destinations if key in destinations or key not in section.destinations
         ]
         for name in obsolete:
-            await self._end_destination(name)
+            await self._stop_destination(name)
         self._spec = section
-        self._readers = {name: self._asked(section, name, spec) for name, spec in section.sources.items()}
+        self._readers = {
+            name: self._make_reader(section, name, spec) for name, spec in section.sources.items()
+        }
         self._destinations |= destinations
         for name, destination in destinations.items():
             self._supervisor.spawn(f"{TASK} to {name}", destination.run)
@@ -273,12 +282,12 @@ class Documents(Service[DocumentsSpec]):
         for name, source in sources.items():
             self._supervisor.spawn(f"{TASK} from {name}", source.run)
 
-    async def _end_source(self, name: str) -> None:
-        await self._supervisor.stop(f"{TASK} from {name}", timeout_s=STOP_S)
+    async def _stop_source(self, name: str) -> None:
+        await self._supervisor.stop(f"{TASK} from {name}", timeout_s=STOP_TIMEOUT_S)
         self._sources.pop(name).close()
 
-    async def _end_destination(self, name: str) -> None:
-        await self._supervisor.stop(f"{TASK} to {name}", timeout_s=STOP_S)
+    async def _stop_destination(self, name: str) -> None:
+        await self._supervisor.stop(f"{TASK} to {name}", timeout_s=STOP_TIMEOUT_S)
         self._destinations.pop(name).transport.close()
 
     def _transports(self) -> dict[str, DocumentDestination]:
@@ -287,16 +296,16 @@ class Documents(Service[DocumentsSpec]):
     def _reader_of(self, source: str) -> FieldReader:
         return self._readers[source]
 
-    def _asked(self, section: DocumentsSpec, name: str, spec: EndSpec[SourceModel]) -> FieldReader:
+    def _make_reader(self, section: DocumentsSpec, name: str, spec: EndpointSpec[SourceModel]) -> FieldReader:
         type_ = spec.model.type
         kind: object = self._types.get(type_)
-        indexed = kind.indexed if isinstance(kind, IndexedKind) else ()
-        field_paths = dict.fromkeys([*indexed, *_places(section, name, type_)])
+        indexed = kind.indexed_paths if isinstance(kind, IndexedKind) else ()
+        field_paths = dict.fromkeys([*indexed, *_field_paths(section, name, type_)])
         return FieldReader(self._types.get(type_), field_paths)
 
-    def _places_of(self, source: str, type_: str) -> frozenset[str]:
+    def _field_paths_of(self, source: str, type_: str) -> frozenset[str]:
         """Return the field paths that the current routes read from documents of this source and type."""
-        return frozenset() if self._spec is None else frozenset(_places(self._spec, source, type_))
+        return frozenset() if self._spec is None else frozenset(_field_paths(self._spec, source, type_))
 
     # Status and metrics
 
@@ -386,7 +395,7 @@ def _counters(transport: object) -> Mapping[str, int]:
     return dict(transport.counters) if isinstance(transport, CountingTransport) else {}
 
 
-def _places(section: DocumentsSpec, source: str, type_: str) -> Iterable[str]:
+def _field_paths(section: DocumentsSpec, source: str, type_: str) -> Iterable[str]:
     """Return the field paths that routes read from documents of this source and type."""
     return dict.fromkeys(
         field_path
@@ -408,15 +417,15 @@ def _routes(section: DocumentsSpec) -> list[Route]:
             to=(name,),
             types=route.type or (),
             sources=route.sources or (),
-            where=_both(route.where, section.destinations[name].model.wanted()),
-            map=route.map or AS_IT_IS,
+            where=_merge_filters(route.where, section.destinations[name].model.required_fields()),
+            map=route.map or NO_MAP,
         )
         for route in section.routes
         for name in route.to
     ]
 
 
-def _both(
+def _merge_filters(
     first: Mapping[str, tuple[str, ...]], second: Mapping[str, tuple[str, ...]]
 ) -> dict[str, tuple[str, ...]]:
     return {

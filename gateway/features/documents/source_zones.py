@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from gateway.config.document_models import EndSpec, SourceModel
+from gateway.config.document_models import EndpointSpec, SourceModel
 from gateway.pipeline.translate.document_zone import SourceZone
 
 _log = logging.getLogger("gateway.documents")
@@ -16,12 +16,12 @@ _log = logging.getLogger("gateway.documents")
 class SourceZones:
     """The zones of one configuration. Each warning is logged once per source and kept for the status."""
 
-    def __init__(self, sources: Mapping[str, EndSpec[SourceModel]]) -> None:
+    def __init__(self, sources: Mapping[str, EndpointSpec[SourceModel]]) -> None:
         self._names: Final = {name: source.model.time_zone for name, source in sources.items()}
         # The map thread replaces these tuples while the event loop reads them.
         self._warnings: Final[dict[str, tuple[str, ...]]] = {}
 
-    def of(self, source: str) -> SourceZone:
+    def for_source(self, source: str) -> SourceZone:
         """Return the zone of a source. A source that was removed from the configuration has none."""
         return SourceZone(self._names.get(source), partial(self._warn, source))
 

@@ -8,15 +8,15 @@ from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.aio.pacing import Pacer
-from gateway.aio.patient_thread import PatientThread
 from gateway.core.document import (
     DOCUMENT_BYTES_MAX,
     Document,
     DocumentKind,
-    DocumentTooLarge,
+    DocumentTooLargeError,
     HeadedKind,
-    NotSeveral,
+    SingleDocumentError,
     StreamingKind,
 )
 from gateway.core.errors import StorageError
@@ -25,7 +25,7 @@ from gateway.features.documents.router import DocumentService
 BATCH_DOCUMENTS: Final = 500  # documents per disk commit
 BATCH_BYTES: Final = 1 << 20
 
-Look: TypeAlias = Callable[[Document], tuple[str, Mapping[str, str], frozenset[str]]]
+Inspect: TypeAlias = Callable[[Document], tuple[str, Mapping[str, str], frozenset[str]]]
 """A function that returns a document's label, the fields that routes need, and the maps that do not apply."""
 
 
@@ -49,12 +49,12 @@ class _Part(NamedTuple):
 class FileSplitter:
     """Splits the files of one source. A file is read twice: first to check it, then to store it."""
 
-    def __init__(self, service: DocumentService, thread: PatientThread, inspect: Look) -> None:
+    def __init__(self, service: DocumentService, thread: DetachedWorker, inspect: Inspect) -> None:
         """`inspect` is called on `thread`."""
         self.stored = 0  # documents stored since the start
         self._service: Final = service
         self._thread: Final = thread
-        self._look: Final = inspect
+        self._inspect: Final = inspect
         self._digest = ""  # digest of a partly stored file
         self._done = 0  # documents of that file that are already stored
 
@@ -68,17 +68,17 @@ class FileSplitter:
             return False
         if self._digest != file.digest:
             self._digest, self._done = file.digest, 0
-        contents = islice(self._pieces(file, kind), self._done, None)
+        contents = islice(self._split(file, kind), self._done, None)
         try:
             while batch := await self._thread.run(partial(self._batch, file.type, contents)):
                 await self._store(batch, origin)
         finally:
-            self._service.opened()[0].discard(file)
+            self._service.require_open()[0].discard(file)
         self._digest = ""
         return True
 
-    def _pieces(self, file: Document, kind: DocumentKind) -> Iterator[bytes]:
-        spool = self._service.opened()[0].spool
+    def _split(self, file: Document, kind: DocumentKind) -> Iterator[bytes]:
+        spool = self._service.require_open()[0].spool
         extended: object = kind
         if isinstance(extended, StreamingKind):
             yield from extended.split_chunks(spool.chunks(file))
@@ -86,7 +86,7 @@ class FileSplitter:
             yield from kind.split(spool.read(file))
         elif not isinstance(extended, HeadedKind):  # such a file is one document
             expected = f"at most {DOCUMENT_BYTES_MAX} to split a file of type {file.type}"
-            raise DocumentTooLarge(f"found {file.size_bytes} bytes, expected {expected}")
+            raise DocumentTooLargeError(f"found {file.size_bytes} bytes, expected {expected}")
 
     def _check(self, file: Document, kind: DocumentKind) -> bool:
         """Return whether the file contains several documents.
@@ -95,13 +95,13 @@ class FileSplitter:
         """
         count, rejection = 0, ""
         try:
-            for count, content in enumerate(self._pieces(file, kind), 1):
+            for count, content in enumerate(self._split(file, kind), 1):
                 try:
                     if not rejection:
-                        self._look(Document.of(file.type, content))
+                        self._inspect(Document.of(file.type, content))
                 except ValueError as error:  # the file may still turn out to be one document
                     rejection = f"document {count} of the file: {error}"
-        except NotSeveral:
+        except SingleDocumentError:
             return False
         if rejection and count > 1:
             raise ValueError(rejection)
@@ -111,7 +111,7 @@ class FileSplitter:
         batch, size_bytes = [], 0
         for content in islice(contents, BATCH_DOCUMENTS):
             document = Document.of(type_, content)
-            batch.append(_Part(document, *self._look(document)))
+            batch.append(_Part(document, *self._inspect(document)))
             size_bytes += len(content)
             if size_bytes >= BATCH_BYTES:
                 break
@@ -120,30 +120,30 @@ class FileSplitter:
     async def _store(self, batch: Iterable[_Part], origin: Origin) -> None:
         """Store documents in order, without waiting for the disk after each one."""
         service, pacer = self._service, Pacer()
-        inline_bytes_max = service.opened()[0].settings.inline_bytes_max
+        inline_bytes_max = service.require_open()[0].settings.inline_bytes_max
         commits: list[asyncio.Future[StorageError | None]] = []
         try:
             for document, label, fields, unfit in batch:
-                if document.size_bytes > inline_bytes_max or not service.has_room:
-                    await self._count(commits)
+                if document.size_bytes > inline_bytes_max or not service.has_capacity:
+                    await self._await_commits(commits)
                     await service.accept(
                         document, fields=fields, label=label, unfit=unfit, **origin._asdict()
                     )
                     self._advance()
                     continue
                 commit: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
-                on_committed = partial(_settle, commit)
+                on_committed = partial(_resolve, commit)
                 service.put(
                     document, fields=fields, label=label, unfit=unfit, then=on_committed, **origin._asdict()
                 )
                 commits.append(commit)
                 await pacer.pause()
         except Exception:
-            await self._count(commits)
+            await self._await_commits(commits)
             raise
-        await self._count(commits)
+        await self._await_commits(commits)
 
-    async def _count(self, commits: list[asyncio.Future[StorageError | None]]) -> None:
+    async def _await_commits(self, commits: list[asyncio.Future[StorageError | None]]) -> None:
         """Wait until these documents are on disk, and empty the list."""
         pending = commits.copy()
         commits.clear()
@@ -157,6 +157,6 @@ class FileSplitter:
         self.stored += 1
 
 
-def _settle(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
+def _resolve(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
     if not commit.done():
         commit.set_result(error)

@@ -17,7 +17,7 @@ from typing import Final, Self
 
 from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
-from gateway.disk.filesystem import NO_ROOM, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 
 CHUNK_BYTES: Final = 1 << 20
 _UNFINISHED: Final = ".part"
@@ -27,7 +27,7 @@ _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 class Spool:
     """The directory of large objects.
 
-    Methods block and are thread-safe, except for `settle` and `is_held`.
+    Methods block and are thread-safe, except for `settle` and `is_pending`.
     """
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
@@ -36,13 +36,13 @@ class Spool:
         self._numbers = itertools.count(1)
         self.room_bytes = 0  # estimated space for the next object, based on earlier ones
         self._held: dict[str, None] = {}  # finished objects that no record references yet
-        self._names = threading.Lock()  # held while a file is renamed or deleted
+        self._rename_lock = threading.Lock()  # held while a file is renamed or deleted
 
     def open(self) -> None:
         """Create the spool directory. Raises `OSError`."""
         self._filesystem.make_directory(self.directory)
 
-    def begin(self, type_: str, *, received_ns: int = 0) -> Incoming:
+    def start_object(self, type_: str, *, received_ns: int = 0) -> Incoming:
         """Start a new object of this type, to be written in chunks. Raises `StorageError`."""
         path = self.directory / f"{next(self._numbers)}{_UNFINISHED}"
         return Incoming(self, self._filesystem, path, type_, received_ns)
@@ -56,13 +56,13 @@ class Spool:
 
         Raises `StorageError`.
         """
-        with self.begin(document.type, received_ns=document.received_ns) as incoming:
+        with self.start_object(document.type, received_ns=document.received_ns) as incoming:
             incoming.write(document.data or b"")
             return incoming.finish()
 
     def finish(self, part: Path, digest: str) -> None:
         """Durably rename a complete, synced file to its digest. Raises `OSError`."""
-        with self._names:
+        with self._rename_lock:
             self._filesystem.rename(part, self.directory / digest)
             self._held[digest] = None
         self._filesystem.sync_directory(self.directory)
@@ -131,11 +131,11 @@ class Spool:
                 f"expected {document.size_bytes}"
             )
 
-    def is_held(self, digest: str) -> bool:
+    def is_pending(self, digest: str) -> bool:
         """Return whether an object has been written and is waiting for its record."""
         return digest in self._held
 
-    def settle(self, digest: str) -> None:
+    def release(self, digest: str) -> None:
         """Release the hold on an object, because a record now references it or it is no longer needed."""
         self._held.pop(digest, None)
 
@@ -166,7 +166,7 @@ class Spool:
 
         Raises `OSError`.
         """
-        with self._names:
+        with self._rename_lock:
             if digest not in self._held and digest not in named:
                 with contextlib.suppress(FileNotFoundError):
                     self._filesystem.unlink(self.directory / digest)
@@ -241,7 +241,7 @@ class Incoming:
                 self._filesystem.unlink(self._path)
 
     def _failure(self, error: OSError) -> StorageError:
-        is_full = error.errno in NO_ROOM
+        is_full = error.errno in DISK_FULL_ERRNOS
         if is_full:  # makes retention free more space for the retry, by deleting delivered documents
             self._spool.expect(self.size_bytes + CHUNK_BYTES)
         kind = StorageFull if is_full else StorageError

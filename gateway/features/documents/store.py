@@ -22,10 +22,11 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import DOCUMENTS
 from gateway.disk.writer import Notify
+from gateway.features.documents.capacity import has_capacity, why_full
 from gateway.features.documents.cleaner import SpoolCleaner, try_to_write
 from gateway.features.documents.deferred import DeferredNotify
 from gateway.features.documents.discarded import DiscardedQueues
-from gateway.features.documents.held import read_held, write_held
+from gateway.features.documents.hold_reasons import read_hold_reasons, write_hold_reasons
 from gateway.features.documents.queue import Delivery, DocumentQueue
 from gateway.features.documents.records import (
     LANE,
@@ -34,16 +35,15 @@ from gateway.features.documents.records import (
     StoredDocument,
     check_name,
     from_record,
-    stream_of,
+    stream_name,
     to_batch,
 )
 from gateway.features.documents.references import References
 from gateway.features.documents.repetitions import Repetitions
-from gateway.features.documents.room import has_room, why_full
 from gateway.features.documents.spool import Spool
 from gateway.features.documents.translation import Translation
 from gateway.pipeline.journal.cursor import OverflowPolicy
-from gateway.pipeline.journal.jobs import Writing
+from gateway.pipeline.journal.jobs import WriteMode
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.settings import JournalSettings
 
@@ -52,7 +52,7 @@ HELD: Final = "held"
 REFERENCES: Final = "references"
 SPOOL: Final = "spool"
 _RECENT_SEGMENTS: Final = 3  # read at each start; the last one is newly created
-_ANY: Final = 1 << 62  # no journal limit: a queue limits the size of its documents itself
+_UNLIMITED: Final = 1 << 62  # no journal limit: a queue limits the size of its documents itself
 _NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
 _NO_TRANSLATIONS: Final[Mapping[str, Translation]] = MappingProxyType({})
 
@@ -92,7 +92,7 @@ class DocumentStore:
         clock: Clock,
         settings: DocumentSettings | None = None,
         boot_id: str | None = None,
-        writing: Writing = Writing.THREAD,
+        writing: WriteMode = WriteMode.THREAD,
     ) -> None:
         """`journal` is the directory of the gateway's journal. The other arguments are as for `Journal`."""
         self.settings = settings or DocumentSettings()
@@ -100,7 +100,7 @@ class DocumentStore:
         self.queues: dict[str, DocumentQueue] = {}
         self.spool: Final = Spool(self.directory / SPOOL, filesystem)
         self.references: Final = References(self.directory / REFERENCES, filesystem)
-        self._untold: Final[dict[Receipt, deque[Callable[[StorageError | None], None]]]] = {}
+        self._commit_callbacks: Final[dict[Receipt, deque[Callable[[StorageError | None], None]]]] = {}
         self._filesystem: Final = filesystem
         self._clock = clock
         self.repetitions: Final = Repetitions()
@@ -155,7 +155,7 @@ class DocumentStore:
                 raise
             path = error.filename or self.directory
             raise StorageError(f"{path}: cannot be used: {error.strerror or error}") from error
-        self._notify.begin()
+        self._notify.release()
         return messages
 
     def _recover(self, destinations: Iterable[Destination]) -> Iterator[str]:
@@ -164,14 +164,14 @@ class DocumentStore:
         for _, name in self.journal.orphans():
             self._queue(name)
         try:
-            hold_reasons = read_held(self.directory / HELD, self._filesystem)
+            hold_reasons = read_hold_reasons(self.directory / HELD, self._filesystem)
         except StorageError as error:
             hold_reasons = {}
             yield f"documents: {error}: all held queues are released"
         for name, reason in hold_reasons.items():
             self._queue(name).held = reason
         self.configure(destinations)
-        self._read_back()
+        self._rebuild_state()
         try:
             self._discarded.load()
         except StorageError as error:
@@ -199,7 +199,7 @@ class DocumentStore:
         self.journal.set_history_limits(keep_ns=keep_ns, max_bytes=max_bytes)
         self._cleaner.set_limit(max_bytes)
 
-    def add_queue(self, name: str, *, max_bytes: int = _ANY) -> None:
+    def add_queue(self, name: str, *, max_bytes: int = _UNLIMITED) -> None:
         """Make sure that a queue exists. Its limit applies until the next `configure`."""
         self._queue(name).max_bytes = max_bytes
 
@@ -208,17 +208,22 @@ class DocumentStore:
         if queue is None:
             # When requested again with more streams, the cursor is saved with them before the next record.
             cursor = partial(
-                self.journal.cursor, name, lane=LANE, keep_ns=_ANY, max_bytes=_ANY, full=OverflowPolicy.BLOCK
+                self.journal.cursor,
+                name,
+                lane=LANE,
+                keep_ns=_UNLIMITED,
+                max_bytes=_UNLIMITED,
+                full=OverflowPolicy.BLOCK,
             )
             queue = self.queues[name] = DocumentQueue(
                 name,
                 journal=self.journal,
-                cursor=cursor(streams=frozenset([stream_of([name])])),
+                cursor=cursor(streams=frozenset([stream_name([name])])),
                 enlarge=lambda streams: cursor(streams=streams),
             )
         return queue
 
-    def _read_back(self) -> None:
+    def _rebuild_state(self) -> None:
         """Read the journal to rebuild the queue counts, the duplicate index and the references since the last
         save.
         """
@@ -237,7 +242,7 @@ class DocumentStore:
             for name in stored.destinations:
                 queue = self.queues.get(name)
                 if queue is not None and queue.is_waiting(stored.position):
-                    queue.expect(stream_of(stored.destinations))
+                    queue.expect(stream_name(stored.destinations))
                     queue.count(stored.position, stored.document.size_bytes, stored.document.received_ns)
 
     def close(self) -> None:
@@ -251,8 +256,8 @@ class DocumentStore:
             self.journal.close()
 
     def _fail(self, error: StorageError) -> None:
-        for receipt in tuple(self._untold):
-            self._settle(receipt, error)
+        for receipt in tuple(self._commit_callbacks):
+            self._run_commit_callbacks(receipt, error)
 
     # Accepting documents.
 
@@ -284,11 +289,15 @@ class DocumentStore:
         document.
         """
         names = tuple(sorted(set(destinations)))
-        queues = [self._known(name) for name in names]
-        stream, now_ns = stream_of(names), self._clock.wall_ns()
+        queues = [self._require_queue(name) for name in names]
+        stream, now_ns = stream_name(names), self._clock.wall_ns()
         missing = self.repetitions.missing_at(document, stream, within_ns=repeated_within_ns, now_ns=now_ns)
         if missing:
-            names, stream, queues = missing, stream_of(missing), [self._known(name) for name in missing]
+            names, stream, queues = (
+                missing,
+                stream_name(missing),
+                [self._require_queue(name) for name in missing],
+            )
         elif missing is not None:
             self.discard(document)
             return self.journal.save_cursors(LANE)  # committed after the original record
@@ -296,7 +305,7 @@ class DocumentStore:
             self.discard(document)
             raise self.journal.failure
         try:
-            self._look_for_room(document, queues)
+            self._check_capacity(document, queues)
         except StorageFull:
             self.discard(document)
             raise
@@ -327,58 +336,58 @@ class DocumentStore:
         receipt = self.journal.append(batch, lane=LANE, stream=stream)
         if document.data is None:
             self.references.add(document, position, self.journal.segments(LANE)[-1])
-            self.spool.settle(document.digest)
+            self.spool.release(document.digest)
         self.repetitions.add(document, names, position)
         for queue in queues:
             queue.count(position, document.size_bytes, document.received_ns)
         receipt.on_commit(partial(_wake, queues))
         return receipt
 
-    def tell(self, receipt: Receipt, callback: Callable[[StorageError | None], None]) -> None:
+    def when_committed(self, receipt: Receipt, callback: Callable[[StorageError | None], None]) -> None:
         """Call `callback` with None once the receipt is committed, or with the error that prevents it."""
-        waiting = self._untold.get(receipt)
+        waiting = self._commit_callbacks.get(receipt)
         if waiting is None:  # otherwise other callbacks are waiting for the same commit
             error = None if receipt.is_committed() else self.journal.failure
             if error is not None or receipt.is_committed():
                 callback(error)
                 return
-            waiting = self._untold[receipt] = deque()
-            receipt.on_commit(partial(self._settle, receipt))
+            waiting = self._commit_callbacks[receipt] = deque()
+            receipt.on_commit(partial(self._run_commit_callbacks, receipt))
         waiting.append(callback)
 
-    def _settle(self, receipt: Receipt, error: StorageError | None = None) -> None:
-        waiting = self._untold.pop(receipt, None)
+    def _run_commit_callbacks(self, receipt: Receipt, error: StorageError | None = None) -> None:
+        waiting = self._commit_callbacks.pop(receipt, None)
         try:
             while waiting:
                 waiting.popleft()(error)
         finally:
             if waiting:  # a callback raised: the others must still be called
-                self._untold[receipt] = waiting
-                self._notify(partial(self._settle, receipt, error))
+                self._commit_callbacks[receipt] = waiting
+                self._notify(partial(self._run_commit_callbacks, receipt, error))
 
     def discard(self, document: Document) -> None:
         """Delete the spool object of a document that will not be passed to `put`."""
         if document.data is None:
             self._cleaner.discard(document.digest)
 
-    def _known(self, name: str) -> DocumentQueue:
+    def _require_queue(self, name: str) -> DocumentQueue:
         queue = self.queues.get(name)
         if queue is None:
             raise InvariantError(f"destination {name!r} is not configured")
         return queue
 
-    def _look_for_room(self, document: Document, queues: Iterable[DocumentQueue]) -> None:
+    def _check_capacity(self, document: Document, queues: Iterable[DocumentQueue]) -> None:
         if document.data is not None and len(document.data) > self.settings.inline_bytes_max:
             raise InvariantError(
                 f"{document!r}: the journal holds at most {self.settings.inline_bytes_max} bytes inline: "
                 "write it to the spool"
             )
         if document.data is None and not (
-            self.spool.is_held(document.digest) or document.digest in self.references
+            self.spool.is_pending(document.digest) or document.digest in self.references
         ):
             raise StorageError(f"{document!r}: its object is no longer in the spool: send it again")
         is_blocked = self.journal.is_blocked()
-        full = [queue for queue in queues if not has_room(queue, document.size_bytes)]
+        full = [queue for queue in queues if not has_capacity(queue, document.size_bytes)]
         for queue in queues if is_blocked else full:
             queue.refused += 1
         if is_blocked:
@@ -388,7 +397,7 @@ class DocumentStore:
 
     # Queues.
 
-    def refuse(
+    def dead_letter(
         self, queue: DocumentQueue, delivery: Delivery, reason: str, *, parts: tuple[int, ...] = ()
     ) -> Receipt:
         """Move a rejected document to the dead-letter queue, so that the others can be delivered.
@@ -401,7 +410,7 @@ class DocumentStore:
         self._queue(dead_letter_name).is_configured = queue.is_configured
         return self.move(queue, delivery, dead_letter_name, note=reason, parts=parts)
 
-    def refused(self, name: str) -> DocumentQueue | None:
+    def dead_letter_queue(self, name: str) -> DocumentQueue | None:
         """Return a destination's dead-letter queue, which only an operator empties, or None
         if it has none.
         """
@@ -452,30 +461,30 @@ class DocumentStore:
 
         It still accepts documents but delivers none.
         """
-        self._known(name).held = reason
-        self._save_held()
+        self._require_queue(name).held = reason
+        self._save_hold_reasons()
 
     def release(self, name: str) -> None:
         """Release a held queue, so that delivery resumes."""
-        queue = self._known(name)
+        queue = self._require_queue(name)
         queue.held = None
-        self._save_held()
+        self._save_hold_reasons()
         queue.on_ready()
 
-    def forget(self, name: str) -> None:
+    def discard_queue(self, name: str) -> None:
         """Discard a dead-letter queue, or the queue of a destination that is no longer configured."""
-        queue = self._known(name)
-        if queue.is_configured and not queue.is_aside:
+        queue = self._require_queue(name)
+        if queue.is_configured and not queue.is_dead_letter:
             raise ConfigError(
                 f"destination {name} is still configured: remove it from the configuration first"
             )
-        if queue.waiting and not queue.is_aside:
+        if queue.waiting and not queue.is_dead_letter:
             write = self._discarded.add(name, after=queue.low, last=self.journal.end(LANE))
             self.journal.run_soon(LANE, partial(try_to_write, write))
         queue.close()
         del self.queues[name]
-        self.journal.forget(name, lane=LANE)
-        self._save_held()
+        self.journal.remove_cursor(name, lane=LANE)
+        self._save_hold_reasons()
 
     def documents(self, *, after: Position = (0, 0), since_ns: int = 0) -> Iterator[StoredDocument]:
         """Yield all stored documents after a position, oldest first. Blocks, and may run on any thread.
@@ -494,9 +503,9 @@ class DocumentStore:
         finally:
             reader.close()
 
-    def _save_held(self) -> None:
+    def _save_hold_reasons(self) -> None:
         hold_reasons = {queue.name: queue.held for queue in self.queues.values() if queue.held is not None}
-        write = partial(write_held, self.directory / HELD, self._filesystem, hold_reasons)
+        write = partial(write_hold_reasons, self.directory / HELD, self._filesystem, hold_reasons)
         self.journal.run_soon(LANE, partial(try_to_write, write))
 
     def size_bytes(self) -> int:

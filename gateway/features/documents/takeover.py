@@ -10,21 +10,21 @@ from gateway.features.documents.queue import DocumentQueue
 from gateway.features.documents.records import LANE, REFUSED, TAKEN_OVER, StoredDocument, id_text
 from gateway.features.documents.rerouting import next_chunk
 from gateway.features.documents.router import DocumentService
-from gateway.features.documents.sender import committed
+from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import DocumentStore
 
 _log = logging.getLogger("gateway.documents")
 
 
-async def take_over(service: DocumentService, other: DocumentService) -> None:
+async def import_queues(service: DocumentService, other: DocumentService) -> None:
     """Move each queue of `other` to `service`, in order. Neither may have senders. Raises `StorageError`.
 
     The documents get new IDs, because two journals can use the same ones. This can be repeated after a crash:
     documents that are already waiting in `service` are not copied again.
     """
-    (store, worker), (source, _) = service.opened(), other.opened()
+    (store, worker), (source, _) = service.require_open(), other.require_open()
     for opened in (store, source):
-        await committed(opened.journal.save_cursors(LANE), opened)  # only committed records can be read
+        await wait_committed(opened.journal.save_cursors(LANE), opened)  # only committed records can be read
     count = 0
     for name, queue in source.queues.items():
         if not queue.waiting:
@@ -41,10 +41,10 @@ async def take_over(service: DocumentService, other: DocumentService) -> None:
                         count += 1
                     copied.append(delivery)
             finally:
-                await committed(store.journal.save_cursors(LANE), store)
+                await wait_committed(store.journal.save_cursors(LANE), store)
                 for delivery in copied:
                     queue.acknowledge(delivery, has_arrived=False)
-    await committed(source.journal.save_cursors(LANE), source)
+    await wait_committed(source.journal.save_cursors(LANE), source)
     if count:
         facts = {"from": str(source.directory), "documents": count}
         _log.warning("waiting documents were imported from the other journal", extra=facts)
@@ -59,17 +59,17 @@ def _keys(queue: DocumentQueue) -> set[tuple[str, int]]:
 
 
 async def _copy(stored: StoredDocument, name: str, service: DocumentService, source: DocumentStore) -> None:
-    store, worker = service.opened()
+    store, worker = service.require_open()
     document = stored.document
 
     def spool() -> Document:
-        with store.spool.begin(document.type, received_ns=document.received_ns) as incoming:
+        with store.spool.start_object(document.type, received_ns=document.received_ns) as incoming:
             for chunk in source.spool.chunks(document):
                 incoming.write(chunk)
             return incoming.finish()
 
     copy = document if document.data is not None else await worker.run(spool)
-    await service.have_room()
+    await service.wait_for_capacity()
     store.put(
         copy,
         destinations=[name],
@@ -81,6 +81,6 @@ async def _copy(stored: StoredDocument, name: str, service: DocumentService, sou
         translations=stored.translations,
     )
     sender = f"document {id_text(stored.id)} of {source.directory}"
-    service.trail.received(
+    service.trail.record_receipt(
         store.journal.end(LANE), copy, source=stored.source, sender=sender, label=stored.label
     )

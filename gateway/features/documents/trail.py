@@ -16,7 +16,7 @@ class DocumentTrail(Protocol):
     The methods that are not coroutines return immediately and never raise.
     """
 
-    def received(
+    def record_receipt(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
         """Record that a document was received and is on disk.
@@ -25,7 +25,7 @@ class DocumentTrail(Protocol):
         """
         ...
 
-    def answered(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
+    def record_response(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
         """Record that a destination accepted or rejected a document.
 
         Call `sync` before acting on the response.
@@ -46,14 +46,14 @@ class DocumentTrail(Protocol):
         """
         ...
 
-    def searched(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
+    def record_search(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
         """Record that another system searched documents at these field paths."""
         ...
 
-    async def accessed(
+    async def record_access(
         self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
     ) -> None:
-        """Record an access like `AccessAudit.accessed`.
+        """Record an access like `AccessAudit.record_access`.
 
         It is on disk when this returns. Raises `StorageError`.
         """
@@ -63,12 +63,12 @@ class DocumentTrail(Protocol):
 class NoTrail:
     """A `DocumentTrail` that records nothing."""
 
-    def received(
+    def record_receipt(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
         """Do nothing."""
 
-    def answered(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
+    def record_response(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
         """Do nothing."""
 
     async def sync(self) -> None:
@@ -77,10 +77,10 @@ class NoTrail:
     def read(self, position: Position, *, source: str, by: str) -> None:
         """Do nothing."""
 
-    def searched(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
+    def record_search(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
         """Do nothing."""
 
-    async def accessed(
+    async def record_access(
         self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
     ) -> None:
         """Do nothing."""

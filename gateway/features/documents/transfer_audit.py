@@ -22,13 +22,13 @@ from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
 from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import AUDIT_RESERVE
 from gateway.features.documents.disk_reserve import DiskReserve
-from gateway.features.documents.records import LANE, StoredDocument, id_of, id_text
+from gateway.features.documents.records import LANE, StoredDocument, id_text, parse_id
 from gateway.features.documents.router import DocumentService
 
 _log = logging.getLogger("gateway.documents")
@@ -36,7 +36,7 @@ _log = logging.getLogger("gateway.documents")
 STEM: Final = "traffic"  # name prefix of the files in `audit`
 FILE_BYTES_MAX: Final = 8 << 20
 FILES_MAX: Final = 64
-GATHER_S: Final = 1.0
+FLUSH_INTERVAL_S: Final = 1.0
 # Limit (Documents): Audit records that are waiting to be written to disk.
 # Beyond: Further records are only counted.
 WAITING_MAX: Final = 100_000  # records buffered while the disk accepts no writes
@@ -52,9 +52,9 @@ class AuditTrail:
         )
         self._reserve: Final = DiskReserve(filesystem, state / AUDIT_RESERVE)
         self._waiting: Final[deque[tuple[int, dict[str, Any]]]] = deque()
-        self._left_out = 0
+        self._dropped = 0
         self._worker: Worker | None = None  # dedicated, so that commands never wait for these writes
-        self._trouble = ""
+        self._last_error = ""
         self._is_reserve_reported = False
 
     async def open(self, service: DocumentService) -> None:
@@ -63,15 +63,17 @@ class AuditTrail:
         Raises `StorageError`.
         """
         worker = self._worker = Worker("documents-audit")
-        store, _ = service.opened()
+        store, _ = service.require_open()
         end = store.journal.end(LANE)
 
         def catch_up() -> None:
             newest, _ = self._series.open(is_newest_enough=True)
-            last = _last(chain(reversed(newest), self._series.older_lines()))
+            last = _last_audited_position(chain(reversed(newest), self._series.older_lines()))
             for stored in service.documents(after=last) if last else ():
                 if stored.origin is None:
-                    self._came(stored.position, stored.document, source=stored.source, label=stored.label)
+                    self._add_received(
+                        stored.position, stored.document, source=stored.source, label=stored.label
+                    )
             self._add("started", id=id_text(end))
 
         await worker.run(catch_up)
@@ -80,7 +82,7 @@ class AuditTrail:
     async def run(self) -> None:
         """Write the buffered records periodically until cancelled."""
         while True:
-            await asyncio.sleep(GATHER_S)
+            await asyncio.sleep(FLUSH_INTERVAL_S)
             await self.write()
 
     async def write(self) -> None:
@@ -97,11 +99,11 @@ class AuditTrail:
         try:
             await self._worker.run(self._write)
         except StorageError as error:
-            if not self._trouble:
+            if not self._last_error:
                 _log.error("cannot write the document audit log", extra={"reason": str(error)})
-            self._trouble = str(error)
+            self._last_error = str(error)
             raise
-        self._trouble = ""
+        self._last_error = ""
 
     async def close(self) -> None:
         """Flush and close the log. Call this after all transfers have ended."""
@@ -113,14 +115,14 @@ class AuditTrail:
 
     # Recording events
 
-    def received(
+    def record_receipt(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
-        """Record a received document. See `DocumentTrail.received`."""
-        self._came(position, document, source=source, label=label, sender=sender)
+        """Record a received document. See `DocumentTrail.record_receipt`."""
+        self._add_received(position, document, source=source, label=label, sender=sender)
 
-    def answered(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
-        """Record a destination's response. See `DocumentTrail.answered`."""
+    def record_response(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
+        """Record a destination's response. See `DocumentTrail.record_response`."""
         action = "delivered" if rejection is None else "refused"
         fields = {"did": action, "id": id_text(stored.id), "destination": destination, "reason": rejection}
         self._waiting.append((self._clock.wall_ns(), fields))  # never dropped: its sender waits for `sync`
@@ -129,24 +131,24 @@ class AuditTrail:
         """Record a read by another system. See `DocumentTrail.read`."""
         self._add("read", id=id_text(position), source=source, by=by)
 
-    def searched(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
-        """Record a search by another system. See `DocumentTrail.searched`."""
+    def record_search(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
+        """Record a search by another system. See `DocumentTrail.record_search`."""
         self._add("search", source=source, by=by, places=field_paths)
 
-    async def accessed(
+    async def record_access(
         self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
     ) -> None:
-        """Record an access durably; see `DocumentTrail.accessed`. Concurrent callers share one sync."""
+        """Record an access durably; see `DocumentTrail.record_access`. Concurrent callers share one sync."""
         if self._worker is None or len(self._waiting) >= WAITING_MAX:
             raise StorageError("the audit log cannot accept records at the moment")
         self._add(action, source=source, by=by, resources=resources, places=places)
         await self.write()
-        if self._trouble:
-            raise StorageError(f"cannot write the audit log: {self._trouble}")
+        if self._last_error:
+            raise StorageError(f"cannot write the audit log: {self._last_error}")
 
     # Helpers
 
-    def _came(self, position: Position, document: Document, **fields: str) -> None:
+    def _add_received(self, position: Position, document: Document, **fields: str) -> None:
         self._add(
             "received",
             at_ns=document.received_ns,
@@ -161,11 +163,11 @@ class AuditTrail:
         if len(self._waiting) < WAITING_MAX:
             self._waiting.append((at_ns or self._clock.wall_ns(), {"did": action, **fields}))
         else:
-            self._left_out += 1
+            self._dropped += 1
 
     def _write(self) -> None:
         """Write and sync the buffered records. Runs on the worker thread."""
-        waiting, left_out = self._waiting.copy(), self._left_out
+        waiting, left_out = self._waiting.copy(), self._dropped
         if not waiting:  # an earlier job has written them
             return
         lines = [_line(at_ns, fields) for at_ns, fields in waiting]
@@ -174,7 +176,7 @@ class AuditTrail:
         self._append(b"".join(lines))
         for _ in waiting:
             self._waiting.popleft()
-        self._left_out -= left_out
+        self._dropped -= left_out
 
     def _append(self, data: bytes) -> None:
         """Write and sync, using the reserve if the disk is full. Runs on the worker thread."""
@@ -202,10 +204,10 @@ def _line(at_ns: int, fields: dict[str, Any]) -> bytes:
     return msgspec.json.encode(line) + b"\n"
 
 
-def _last(newest_first: Iterable[bytes]) -> Position | None:
+def _last_audited_position(newest_first: Iterable[bytes]) -> Position | None:
     """Return the position up to which every received document has an audit record."""
     for line in newest_first:
         record = msgspec.json.decode(line)
         if record["did"] in {"received", "started"}:
-            return id_of(record["id"])
+            return parse_id(record["id"])
     return None

@@ -13,22 +13,22 @@ from gateway.core.poison import isolated
 from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
 from gateway.pipeline.translate.document_zone import NO_ZONE, SourceZone
 
-AS_IT_IS: Final = ""  # the map name that stands for the unmodified document
+NO_MAP: Final = ""  # the map name that stands for the unmodified document
 
 
 class Translation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The maps to apply to one document for one destination."""
 
-    maps: tuple[str, ...]  # map names, or `AS_IT_IS`; empty if no route leads to the destination
+    maps: tuple[str, ...]  # map names, or `NO_MAP`; empty if no route leads to the destination
     parts: tuple[int, ...] = ()  # numbers, from 1, of the output parts still to be sent; empty for all
 
     @property
     def is_needed(self) -> bool:
         """Whether anything other than the unmodified document is sent."""
-        return self.maps != (AS_IT_IS,)
+        return self.maps != (NO_MAP,)
 
 
-def written(
+def translate_document(
     document: Document,
     translation: Translation,
     translators: Mapping[str, DocumentTranslator],
@@ -51,7 +51,7 @@ def written(
         raise ValueError("no route sends this document to this destination")
     messages: list[WrittenMessage] = []
     for name in translation.maps:
-        if name == AS_IT_IS:
+        if name == NO_MAP:
             messages.append(WrittenMessage(b"", document))
             continue
         translator = translators.get(name)
@@ -59,7 +59,7 @@ def written(
             raise ValueError(f"map {name}: no longer used by any route")
         try:
             with isolated(ValueError, StorageError, OSError):
-                readable = _readable(document, translator, load)
+                readable = _with_data(document, translator, load)
                 messages += translator.forward(readable, zone, needs_topic=needs_topic)
         except ValueError as error:
             raise ValueError(f"map {name}: {error}") from None
@@ -71,17 +71,17 @@ def written(
     return {number: numbered[number] for number in translation.parts or numbered}
 
 
-def unfit(
+def inapplicable_maps(
     document: Document, translators: Iterable[tuple[str, DocumentTranslator]], load: Callable[[int], bytes]
 ) -> frozenset[str]:
     """Return the names of the maps that do not apply to the document. `load` is as for `written`.
 
     A map that fails is not included, so that its error is reported when the document is sent.
     """
-    return frozenset(name for name, translator in translators if not _may_fit(translator, document, load))
+    return frozenset(name for name, translator in translators if not _may_apply(translator, document, load))
 
 
-def _may_fit(translator: DocumentTranslator, document: Document, load: Callable[[int], bytes]) -> bool:
+def _may_apply(translator: DocumentTranslator, document: Document, load: Callable[[int], bytes]) -> bool:
     if translator.spec.type != document.type:
         return False
     head_bytes = _head_bytes(translator)
@@ -94,7 +94,7 @@ def _may_fit(translator: DocumentTranslator, document: Document, load: Callable[
             data = load(head_bytes)
             if is_long and isinstance(kind, AttachingKind):
                 data = kind.without_attachments(data)
-            return translator.takes(data)
+            return translator.applies_to(data)
     except ValueError:
         return True
 
@@ -105,7 +105,7 @@ def _head_bytes(translator: DocumentTranslator) -> int:
     return kind.head_bytes if isinstance(kind, HeadedKind) else 0
 
 
-def _readable(document: Document, translator: DocumentTranslator, load: Callable[[int], bytes]) -> Document:
+def _with_data(document: Document, translator: DocumentTranslator, load: Callable[[int], bytes]) -> Document:
     """Return the document with its bytes loaded, or only its leading bytes if those are enough."""
     head_bytes = _head_bytes(translator)
     if document.data is not None or (document.size_bytes > translator.bytes_max and not head_bytes):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from gateway.core.figures import duration, rfc3339
+from gateway.core.formatting import duration, rfc3339
 from gateway.features.documents.api import (
     DocumentList,
     DocumentQueueView,
@@ -16,9 +16,9 @@ from gateway.features.documents.api import (
 )
 from gateway.features.documents.records import id_text
 from gateway.features.documents.router import QueueStatus
-from gateway.features.documents.search import FoundDocument
+from gateway.features.documents.search import DocumentMatch
 
-STILL_S: Final = 60.0  # a queue is reported only after it has stalled for this long
+STALLED_AFTER_S: Final = 60.0  # a queue is reported only after it has stalled for this long
 
 
 def queue_view(
@@ -71,19 +71,19 @@ def queue_warnings(queue: DocumentQueueView) -> Iterator[str]:
             f"`gateway documents list --for {queue.name} --outcome waiting`, send them with `gateway "
             f"documents replay DESTINATION ID…`, then run `gateway documents forget {queue.name}`"
         )
-    elif queue.waiting and queue.state != "ok" and waits_s >= STILL_S:
+    elif queue.waiting and queue.state != "ok" and waits_s >= STALLED_AFTER_S:
         reason = f"held: {queue.reason}" if queue.state == "held" else queue.reason
         yield f"{queue.waiting} waiting for {queue.name} for {duration(waits_s)}: {reason}"
     if queue.refused:
         yield f"{queue.refused} rejected by {queue.name}: see `gateway documents list --outcome refused`"
 
 
-def list_view(matches: Sequence[FoundDocument], left_out: int) -> DocumentList:
+def list_view(matches: Sequence[DocumentMatch], left_out: int) -> DocumentList:
     """Return the API view of search results. `left_out` is the number of further matches."""
     return DocumentList(documents=tuple(map(document_view, matches)), left_out=left_out)
 
 
-def document_view(match: FoundDocument) -> DocumentView:
+def document_view(match: DocumentMatch) -> DocumentView:
     """Return the API view of one document, without its content."""
     return DocumentView(
         id=id_text(match.id),

@@ -15,11 +15,11 @@ from gateway.api.handlers import (
 )
 from gateway.api.ports import Ports
 from gateway.api.query import parameters
-from gateway.api.questions import about
-from gateway.api.request import Answer, Listener, Request, answer
+from gateway.api.query_types import about
+from gateway.api.request import Listener, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.role import Role
-from gateway.features.explain.payloads import KEYS, Explanation, Question, checked
+from gateway.features.explain.payloads import KEYS, ExplainRequest, Explanation, validate_request
 from gateway.features.explain.service import ExplainService
 
 
@@ -36,9 +36,9 @@ def routes(ports: Ports) -> tuple[Route, ...]:
     """Return the `/explain` route."""
     service = ExplainService(ports)
 
-    def explain(request: Request) -> Answer:
+    def explain(request: Request) -> Response:
         with bad_request():
-            return answer(service.explain(question_of(request.form())))
+            return json_response(service.explain(parse_explain_request(request.form())))
 
     return (
         Route(
@@ -54,9 +54,9 @@ def routes(ports: Ports) -> tuple[Route, ...]:
     )
 
 
-def question_of(query: str) -> Question:
+def parse_explain_request(query: str) -> ExplainRequest:
     """Parse a URL's query string into an explain request. Raises `ValueError` with a user-facing message."""
     fields = parameters(query, KEYS, repeated=KEYS)
     if "tag" not in fields:
         raise ValueError("no tag, expected tag=DEVICE/TAG")
-    return checked(Question(**{name: texts[-1] for name, texts in fields.items()}))
+    return validate_request(ExplainRequest(**{name: texts[-1] for name, texts in fields.items()}))

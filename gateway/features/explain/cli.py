@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
+    from gateway.core.explain_steps import StepValue
     from gateway.core.point import Point, Value
     from gateway.core.quality import Quality
-    from gateway.core.way import Shown
-    from gateway.features.explain.payloads import Explanation, Message, Question
-    from gateway.features.explain.what_if import Shown as Outcome
+    from gateway.features.explain.payloads import ExplainRequest, Explanation, Message
+    from gateway.features.explain.what_if import ValueAndQuality as Outcome
     from gateway.terminal.console import Console
 
 _COLOURS: Final = {"good": "green", "uncertain": "yellow", "bad": "red"}
@@ -54,9 +54,9 @@ def explain(
     Shows each step from the device to the messages for TAG (DEVICE/TAG): live from the running gateway, or
     with the configuration in DIR and a given value.
     """
-    from gateway.features.explain.payloads import Question
+    from gateway.features.explain.payloads import ExplainRequest
 
-    request = Question(tag=tag, raw=raw, value=value, write=write)
+    request = ExplainRequest(tag=tag, raw=raw, value=value, write=write)
     raise SystemExit(explain_tag(request, site=site, url=url, as_json=as_json))
 
 
@@ -73,16 +73,20 @@ def what_if_command(words: tuple[str, ...], config: Path | None, url: str) -> No
     show_what_if(words, config=config, url=url)
 
 
-def explain_tag(request: Question, *, site: Path | None, url: str, as_json: bool) -> int:
+def explain_tag(request: ExplainRequest, *, site: Path | None, url: str, as_json: bool) -> int:
     """Explain a tag using the configuration in `site`, or else the gateway at `url`. Raises `GatewayError`.
 
     Return the exit code, which is 1 if a command would be rejected.
     """
-    from gateway.features.explain.payloads import checked
+    from gateway.features.explain.payloads import validate_request
     from gateway.terminal.console import Console
 
     try:
-        explanation = ask(url, checked(request)) if site is None else from_files(site, checked(request))
+        explanation = (
+            fetch_explanation(url, validate_request(request))
+            if site is None
+            else from_files(site, validate_request(request))
+        )
     except ValueError as error:
         raise GatewayError(str(error)) from None
     if as_json:
@@ -92,7 +96,7 @@ def explain_tag(request: Question, *, site: Path | None, url: str, as_json: bool
     return 1 if explanation.refused else 0
 
 
-def ask(url: str, request: Question) -> Explanation:
+def fetch_explanation(url: str, request: ExplainRequest) -> Explanation:
     """Request an explanation from the gateway at `url`."""
     from gateway.features.explain.payloads import PATH, Explanation
     from gateway.terminal.gateway_client import GatewayClient
@@ -110,23 +114,23 @@ def ask(url: str, request: Question) -> Explanation:
         client.close()
 
 
-def from_files(site: Path, request: Question) -> Explanation:
+def from_files(site: Path, request: ExplainRequest) -> Explanation:
     """Build an explanation from the configuration in `site`. Raises `ValueError` or `ConfigError`."""
     from gateway.aio.clock import SystemClock
     from gateway.config.load import load
-    from gateway.features.explain.guide import Guide
+    from gateway.features.explain.guide import ValueTracer
     from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.dry_run import DryRun
     from gateway.pipeline.plan.kinds import kinds
-    from gateway.pipeline.plan.rehearsal import Rehearsal
     from gateway.pipeline.plan.rules import RuleCompiler
 
     compiled = compile_site(load(site, kinds()))
-    stage = Rehearsal(compiled)
-    guide = Guide(
+    stage = DryRun(compiled)
+    guide = ValueTracer(
         compiled,
         clock=SystemClock(),
         routes=RuleCompiler(compiled.site).routes,
-        objection=stage.objection,
+        objection=stage.rejection_reason,
         command_topics=stage.topics_of,
     )
     return guide.explain(request)
@@ -137,7 +141,7 @@ def show(explanation: Explanation, console: Console) -> None:
     from rich.padding import Padding
     from rich.text import Text
 
-    console.print(_head(explanation))
+    console.print(_heading(explanation))
     if explanation.description:
         console.print(Text(explanation.description, style="dim"))
     if explanation.steps:
@@ -152,7 +156,7 @@ def show(explanation: Explanation, console: Console) -> None:
         console.print("\nno `publish` rule sends it", style="yellow")
 
 
-def _head(explanation: Explanation) -> Text:
+def _heading(explanation: Explanation) -> Text:
     from rich.text import Text
 
     value = _text(explanation.value) + (
@@ -207,7 +211,7 @@ def _show_end_of_command(explanation: Explanation, console: Console) -> None:
     console.print("nothing was sent", style="dim")
 
 
-def _text(value: Shown) -> str:
+def _text(value: StepValue) -> str:
     if value is None:
         return "no value"
     if isinstance(value, bool | list | dict):
@@ -232,7 +236,7 @@ def show_what_if(assignments: Sequence[str], *, config: Path | None, url: str) -
 
     compiled = compile_site(load(configuration(config), kinds()))
     points = {point.name: point for layout in compiled.layouts for point in layout.points}
-    overrides = dict(_given(assignment, points) for assignment in assignments)
+    overrides = dict(_parse_assignment(assignment, points) for assignment in assignments)
     client = GatewayClient(url)
     try:
         now = {point.name: (point.value, parse(point.quality)) for point in client.points().points}
@@ -258,7 +262,7 @@ def show_what_if(assignments: Sequence[str], *, config: Path | None, url: str) -
     console.print("nothing was written", style="dim")
 
 
-def _given(assignment: str, points: Mapping[str, Point]) -> tuple[str, Value]:
+def _parse_assignment(assignment: str, points: Mapping[str, Point]) -> tuple[str, Value]:
     from gateway.config.scalars import choice
     from gateway.pipeline.translate.command_value import value_from_text
 

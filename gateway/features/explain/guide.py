@@ -16,26 +16,26 @@ from gateway.config.virtual import VirtualTag
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkDriver
-from gateway.core.figures import exact
+from gateway.core.explain_steps import Explainer, Step
+from gateway.core.formatting import exact
 from gateway.core.point import Layout, Value
 from gateway.core.quality import GOOD, Quality, describe, is_bad
 from gateway.core.snapshot import Reading
-from gateway.core.way import Explainer, Step
-from gateway.features.explain.onward import onward
-from gateway.features.explain.payloads import Explanation, Message, Question
+from gateway.features.explain.downstream import downstream_steps
+from gateway.features.explain.payloads import ExplainRequest, Explanation, Message
 from gateway.pipeline.commands.dispatcher import command_spec
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.flow import unsynchronised
 from gateway.pipeline.flow.report import PointReportState, deadband_of
-from gateway.pipeline.flow.uplink import OwnMessages, Routes
+from gateway.pipeline.flow.uplink import CustomMessages, Routes
 from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.descriptions import describe_reporting, describe_write_limits, display_value
 from gateway.pipeline.plan.plugins import driver_plugin
-from gateway.pipeline.plan.subscriptions import kept_rule, policy_of, stream_name
-from gateway.pipeline.plan.words import report_words, shown, what_may_be_written
+from gateway.pipeline.plan.subscriptions import rule_subscription, stream_name, to_report_policy
 from gateway.pipeline.translate.command import ParsedCommand
 from gateway.pipeline.translate.command_value import value_from_text
 from gateway.pipeline.translate.match import Match, select
-from gateway.pipeline.translate.payload import honest, label_of
+from gateway.pipeline.translate.payload import label_of, sanitise
 
 
 class LivePorts(Protocol):
@@ -76,7 +76,7 @@ def explainer_of(kind: str) -> Explainer | None:
     return driver_plugin(kind).explain()
 
 
-class Guide:
+class ValueTracer:
     """Builds explanations for the tags of one configuration.
 
     `live` is set if a gateway is running with it.
@@ -99,18 +99,18 @@ class Guide:
         self._compiled: Final = compiled
         self._clock: Final = clock
         self._routes: Final = routes
-        self._objection: Final = objection
+        self._rejection_reason: Final = objection
         self._command_topics: Final = command_topics
         self._live: Final = live
 
-    def explain(self, request: Question) -> Explanation:
+    def explain(self, request: ExplainRequest) -> Explanation:
         """Return the explanation for a request. Raises `ValueError` with a user-facing message."""
         configured = self._find(request.tag)
         if request.write is not None:
-            return self._backward(configured, request.write)
+            return self._explain_write(configured, request.write)
         if request.raw is None and request.value is None:
-            return self._of_now(configured)
-        return self._of_given(configured, request)
+            return self._explain_live(configured)
+        return self._explain_given(configured, request)
 
     def _find(self, name: str) -> ConfiguredTag:
         device, _, tag = name.partition("/")
@@ -129,7 +129,7 @@ class Guide:
 
     # From the device to the messages
 
-    def _of_now(self, configured: ConfiguredTag) -> Explanation:
+    def _explain_live(self, configured: ConfiguredTag) -> Explanation:
         if self._live is None:
             raise ValueError(
                 "found no value to trace, expected --raw, --value or --write, or a running gateway"
@@ -142,15 +142,19 @@ class Guide:
         overrides = [
             intervention
             for intervention in self._live.interventions(configured.spec.point.name)
-            if intervention.is_of_value
+            if intervention.overrides_value
         ]
         result = None if overrides else reading.value  # an override hides the value derived from the device
         if configured.driver:
-            steps = [*self._read_now(configured, reading), *self._expression(configured, result)]
+            steps = [*self._live_read_steps(configured, reading), *self._expression(configured, result)]
         else:
-            steps = list(self._calculated(configured, self._live, result))
+            steps = list(self._calculation_steps(configured, self._live, result))
         steps += [
-            Step(name=intervention.kind.value, how=intervention.said(), value=shown(intervention.value))
+            Step(
+                name=intervention.kind.value,
+                how=intervention.describe(),
+                value=display_value(intervention.value),
+            )
             for intervention in overrides
         ]
         explanation = self._forward(configured, steps, reading)
@@ -159,7 +163,7 @@ class Guide:
         age_s = (self._clock.monotonic_ns() - reading.monotonic_ns) / 1e9
         return msgspec.structs.replace(explanation, age_s=round(age_s, 3))
 
-    def _read_now(self, configured: ConfiguredTag, reading: Reading) -> list[Step]:
+    def _live_read_steps(self, configured: ConfiguredTag, reading: Reading) -> list[Step]:
         assert self._live is not None
         explainer, driver = explainer_of(configured.driver), self._live.driver(configured.device)
         if explainer is None:
@@ -174,12 +178,12 @@ class Guide:
             description = "as reported by the device" if has_value else "the last read failed"
             return [Step(name="device", how=description)]
         steps, value, _ = explainer.read_steps(parts, configured.device, configured.spec.name, data)
-        if getattr(explainer, "IS_SAMPLED", False) and self._is_later(configured, value, reading):
+        if getattr(explainer, "IS_SAMPLED", False) and self._has_newer_value(configured, value, reading):
             remark = "older than the message above"
-            steps.append(Step(name="last scan", how=remark, value=shown(reading.value)))
+            steps.append(Step(name="last scan", how=remark, value=display_value(reading.value)))
         return steps
 
-    def _is_later(self, configured: ConfiguredTag, value: Value, reading: Reading) -> bool:
+    def _has_newer_value(self, configured: ConfiguredTag, value: Value, reading: Reading) -> bool:
         """Return whether the device has sent a different value since the reading, as far as can be
         determined.
         """
@@ -188,24 +192,24 @@ class Guide:
         is_as_read = name not in self._compiled.expressions.tags and not self._live.interventions(name)
         return is_as_read and not is_bad(reading.quality) and value != reading.value
 
-    def _calculated(self, configured: ConfiguredTag, live: LivePorts, result: Value) -> Iterator[Step]:
+    def _calculation_steps(self, configured: ConfiguredTag, live: LivePorts, result: Value) -> Iterator[Step]:
         for virtual in self._compiled.virtual.points:
             if virtual.shown.point.name == configured.spec.point.name:
                 for needed in virtual.inputs:
                     device, _, tag = needed.tag.partition("/")
                     reading = live.reading(device, tag)
-                    value = None if reading is None else shown(reading.value)
+                    value = None if reading is None else display_value(reading.value)
                     yield Step(name="tag", how=needed.tag, value=value)
                 if virtual.detector is not None:
                     # imported only for sites with detectors
-                    from gateway.pipeline.flow.detection import learning
+                    from gateway.pipeline.flow.detection import describe_learning
 
-                    if description := learning(virtual.detector):
+                    if description := describe_learning(virtual.detector):
                         yield Step(name="learns", how=description)
-        yield from self._over_time(configured, live)
-        yield Step(name="expression", how=str(configured.spec.model.expr), value=shown(result))
+        yield from self._window_steps(configured, live)
+        yield Step(name="expression", how=str(configured.spec.model.expr), value=display_value(result))
 
-    def _over_time(self, configured: ConfiguredTag, live: LivePorts) -> Iterator[Step]:
+    def _window_steps(self, configured: ConfiguredTag, live: LivePorts) -> Iterator[Step]:
         windows = self._compiled.windows
         for group in () if windows is None else windows.groups:
             if group.layout.device == configured.spec.point.device:
@@ -214,7 +218,7 @@ class Guide:
                     window_tag = group.tags[column]
                     source = group.sources[window_tag.source].points[window_tag.column]
                     reading = live.reading(source.device, source.tag)
-                    now = None if reading is None else shown(reading.value)
+                    now = None if reading is None else display_value(reading.value)
                     yield Step(name="now", how=window_tag.inside, value=now)
                     yield Step(name="time", how=group.said)
 
@@ -222,9 +226,9 @@ class Guide:
         expression = self._compiled.expressions.tags.get(configured.spec.point.name)
         if expression is None:
             return []
-        return [Step(name="expression", how=expression.expression.source, value=shown(value))]
+        return [Step(name="expression", how=expression.expression.source, value=display_value(value))]
 
-    def _of_given(self, configured: ConfiguredTag, request: Question) -> Explanation:
+    def _explain_given(self, configured: ConfiguredTag, request: ExplainRequest) -> Explanation:
         name = configured.spec.point.name
         if not configured.driver:
             raise ValueError(
@@ -240,7 +244,7 @@ class Guide:
                     f"found raw bytes for {configured.driver}, which does not explain its steps: "
                     "expected a value"
                 )
-            data = bytes_of(request.raw)
+            data = parse_hex(request.raw)
             steps, value, quality = explainer.read_steps(
                 self._parts(configured), configured.device, configured.spec.name, data
             )
@@ -249,7 +253,7 @@ class Guide:
             if expression is not None:
                 point = msgspec.structs.replace(point, type=expression.given, labels=())
             value = value_from_text(point, request.value.encode())
-            steps = [Step(name="driver", how="given", value=shown(value))]
+            steps = [Step(name="driver", how="given", value=display_value(value))]
         if expression is not None:
             if expression.has_memory:
                 problem = f"found {expression.expression.source!r}, which depends on earlier values"
@@ -281,17 +285,17 @@ class Guide:
             steps.insert(
                 0, Step(name="tag", how=f"discovered on the device, as recorded in {device.found_in}")
             )
-        value, quality = honest(reading.value, reading.quality)
+        value, quality = sanitise(reading.value, reading.quality)
         text = label_of(point, value)
         if point.labels or point.flags:
             steps.append(Step(name="text", how="enum" if point.labels else "flags", value=text))
-        steps.append(Step(name="quality", how=_judged_by(configured, quality), value=describe(quality)))
-        steps.extend(onward(self._compiled, point, reading.value, quality))
+        steps.append(Step(name="quality", how=_quality_basis(configured, quality), value=describe(quality)))
+        steps.extend(downstream_steps(self._compiled, point, reading.value, quality))
         return Explanation(
             tag=point.name,
             way="read",
             source="given" if is_given else "live",
-            value=shown(value),
+            value=display_value(value),
             text=text,
             unit=point.unit,
             description=point.description,
@@ -315,11 +319,11 @@ class Guide:
         for rule in self._compiled.site.publish:
             report = self._report(configured, rule, reading, is_given=is_given)
             uplink = self._compiled.uplinks[rule.uplink]
-            if isinstance(uplink, OwnMessages) and _is_about(rule, configured):
-                value, quality = honest(reading.value, reading.quality)
-                value_text = "null" if value is None else str(shown(value))
+            if isinstance(uplink, CustomMessages) and _rule_includes(rule, configured):
+                value, quality = sanitise(reading.value, reading.quality)
+                value_text = "null" if value is None else str(display_value(value))
                 name = rule.model.metric_name(configured.spec.name)
-                address, text = uplink.said_of(configured.device, name, value_text, quality)
+                address, text = uplink.describe_message(configured.device, name, value_text, quality)
                 kind = self._compiled.site.uplinks[rule.uplink].kind
                 yield Message(uplink=rule.uplink, topic=address, payload=text, format=kind, report=report)
             for route in self._routes(stream_name(rule), configured.layout):
@@ -340,8 +344,8 @@ class Guide:
         report_state = None
         if self._live is not None and not is_given:
             report_state = self._live.standing(stream_name(rule), configured.layout, configured.column)
-        return report_words(
-            policy_of(rule.model.report),
+        return describe_reporting(
+            to_report_policy(rule.model.report),
             deadband_of(configured.layout, configured.column),
             configured.spec.point.unit,
             standing=report_state,
@@ -352,7 +356,7 @@ class Guide:
 
     # From a command to the device
 
-    def _backward(self, configured: ConfiguredTag, requested: str) -> Explanation:
+    def _explain_write(self, configured: ConfiguredTag, requested: str) -> Explanation:
         point = configured.spec.point
         value = value_from_text(point, requested.encode())
         command = ParsedCommand(
@@ -365,10 +369,12 @@ class Guide:
             reply_topic=None,
         )
         text = label_of(point, value)
-        steps = [Step(name="text", how=f"enum: {text}", value=shown(value))] if text is not None else []
-        rejection = self._objection(command)
+        steps = (
+            [Step(name="text", how=f"enum: {text}", value=display_value(value))] if text is not None else []
+        )
+        rejection = self._rejection_reason(command)
         if not rejection:
-            steps.append(Step(name="checks", how=what_may_be_written(configured.spec), value="passed"))
+            steps.append(Step(name="checks", how=describe_write_limits(configured.spec), value="passed"))
             try:
                 steps += self._write_steps(configured, value)
             except (ArithmeticError, ValueError) as error:
@@ -377,22 +383,22 @@ class Guide:
             tag=point.name,
             way="write",
             source="given",
-            value=shown(value),
+            value=display_value(value),
             text=text,
             unit=point.unit,
             description=point.description,
             steps=tuple(steps),
-            topics=(*self._command_topics(point.name), *self._own_topics(configured)),
+            topics=(*self._command_topics(point.name), *self._uplink_topics(configured)),
             refused=rejection,
         )
 
-    def _own_topics(self, configured: ConfiguredTag) -> Iterator[str]:
+    def _uplink_topics(self, configured: ConfiguredTag) -> Iterator[str]:
         """Yield a tag's command topics on uplinks that define their own topics."""
         for rule in self._compiled.site.commands:
             uplink = self._compiled.uplinks[rule.uplink]
             spec = command_spec(rule)
             columns = select(configured.layout, Match(spec.match, spec.where))
-            if isinstance(uplink, OwnMessages) and (columns is None or configured.column in columns):
+            if isinstance(uplink, CustomMessages) and (columns is None or configured.column in columns):
                 yield uplink.command_topic(configured.device)
 
     def _write_steps(self, configured: ConfiguredTag, value: Value) -> Sequence[Step]:
@@ -403,7 +409,11 @@ class Guide:
             write_expression = None if expression is None else expression.expr
             forward = self._compiled.expressions.tags[name].expression.source
             steps.append(
-                Step(name="expression", how=write_expression or f"{forward}, inverted", value=shown(value))
+                Step(
+                    name="expression",
+                    how=write_expression or f"{forward}, inverted",
+                    value=display_value(value),
+                )
             )
         explainer = explainer_of(configured.driver)
         if explainer is None:
@@ -421,7 +431,7 @@ class Guide:
         return self._compiled.links[self._compiled.site.devices[configured.device].link]
 
 
-def bytes_of(text: str) -> bytes:
+def parse_hex(text: str) -> bytes:
     """Parse hexadecimal bytes such as `0x42 0x94`, `42 94` or `4294`.
 
     Raises `ValueError` with a user-facing message.
@@ -433,15 +443,15 @@ def bytes_of(text: str) -> bytes:
         raise ValueError(f"found {text!r}, expected bytes in hexadecimal, such as '0x42 0x94'") from None
 
 
-def _judged_by(configured: ConfiguredTag, quality: Quality) -> str:
+def _quality_basis(configured: ConfiguredTag, quality: Quality) -> str:
     low, high = configured.spec.point.low, configured.spec.point.high
     if low is not None and high is not None:
         return f"range {exact(low)} to {exact(high)}"
     return "" if quality == GOOD else "as read from the device"
 
 
-def _is_about(rule: PublishRule, configured: ConfiguredTag) -> bool:
-    return configured.column in kept_rule(rule).columns(configured.layout)
+def _rule_includes(rule: PublishRule, configured: ConfiguredTag) -> bool:
+    return configured.column in rule_subscription(rule).columns(configured.layout)
 
 
 def _text(payload: bytes) -> str:

@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.core.way import Shown, Step
+from gateway.core.explain_steps import Step, StepValue
 
 PATH: Final = "/v1/explain"
 KEYS: Final = ("tag", "raw", "value", "write")
@@ -30,7 +30,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     tag: str  # device/tag
     way: Literal["read", "write"]
     source: Literal["live", "given"]  # the gateway's current value, or one given in the request
-    value: Shown = None  # in engineering units; for a command, the requested value
+    value: StepValue = None  # in engineering units; for a command, the requested value
     text: str | None = None  # the label of an enumerated value
     unit: str = ""
     description: str = ""
@@ -42,7 +42,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     refused: str = ""  # for a command: why it would be rejected
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class ExplainRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request to explain a tag, with at most one of `raw`, `value` and `write`."""
 
     tag: str
@@ -51,7 +51,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     write: str | None = None
 
 
-def checked(request: Question) -> Question:
+def validate_request(request: ExplainRequest) -> ExplainRequest:
     """Return the request unchanged.
 
     Raises `ValueError` if it sets more than one of `raw`, `value` and `write`.

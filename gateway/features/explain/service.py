@@ -8,10 +8,10 @@ import msgspec
 
 from gateway.api.ports import Configuration, Devices, Ports
 from gateway.core.driver import LinkDriver
+from gateway.core.explain_steps import StepDetails
 from gateway.core.point import Layout
 from gateway.core.snapshot import Reading
-from gateway.core.way import StepDetails
-from gateway.features.explain.payloads import Explanation, Question
+from gateway.features.explain.payloads import ExplainRequest, Explanation
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.overrides import ManualOverrides
@@ -34,15 +34,15 @@ class ExplainService:
         self._driver_of: Final = ports.host(Devices).driver_of
         self._clock: Final = ports.clock
 
-    def explain(self, request: Question) -> Explanation:
-        """Return an explanation like `Guide.explain`, using the running configuration."""
-        from gateway.features.explain.guide import Guide
+    def explain(self, request: ExplainRequest) -> Explanation:
+        """Return an explanation like `ValueTracer.explain`, using the running configuration."""
+        from gateway.features.explain.guide import ValueTracer
 
-        guide = Guide(
+        guide = ValueTracer(
             self._ports.host(Configuration).compiled(),
             clock=self._clock,
             routes=self._ports.host(Deliveries).routes,
-            objection=self._objection,
+            objection=self._rejection_reason,
             command_topics=self._commands.topics_of,
             live=self,
         )
@@ -51,11 +51,11 @@ class ExplainService:
             return explanation
         steps = explanation.steps
         for service in self._ports.services(StepDetails):
-            steps = tuple([service.detailed(explanation.tag, step) for step in steps])
+            steps = tuple([service.add_details(explanation.tag, step) for step in steps])
         return msgspec.structs.replace(explanation, steps=steps)
 
-    def _objection(self, command: ParsedCommand) -> str:
-        return self._commands.objection(command, issuer=ISSUER)
+    def _rejection_reason(self, command: ParsedCommand) -> str:
+        return self._commands.rejection_reason(command, issuer=ISSUER)
 
     def reading(self, device: str, tag: str) -> Reading | None:
         """Return a tag's current reading. See `LivePorts.reading`."""
@@ -67,8 +67,8 @@ class ExplainService:
 
     def interventions(self, point: str) -> tuple[Intervention, ...]:
         """Return a point's manual interventions. See `LivePorts.interventions`."""
-        return self._overrides.of(point)
+        return self._overrides.for_tag(point)
 
     def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
         """Return a point's report state. See `LivePorts.standing`."""
-        return self._hub.standing(stream, layout, column)
+        return self._hub.report_state(stream, layout, column)

@@ -8,23 +8,23 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch
-from gateway.core.point import INNER, Layout, Value
+from gateway.core.point import INTERNAL_PREFIX, Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
 from gateway.pipeline.flow.virtual import VirtualTags
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.windows.plan import WindowPlan
 
-Shown: TypeAlias = tuple[Value, Quality]
-_NEVER_READ: Final[Shown] = (None, BAD | NOT_YET_READ)
-_AT_LAST_NS: Final = 1 << 62  # late enough for every scan class to be due
+ValueAndQuality: TypeAlias = tuple[Value, Quality]
+_NEVER_READ: Final[ValueAndQuality] = (None, BAD | NOT_YET_READ)
+_FAR_FUTURE_NS: Final = 1 << 62  # late enough for every scan class to be due
 
 
 class Change(msgspec.Struct, frozen=True):
     """The change of one calculated tag."""
 
     tag: str  # device/tag
-    before: Shown
-    after: Shown
+    before: ValueAndQuality
+    after: ValueAndQuality
 
 
 class WhatIf(msgspec.Struct, frozen=True):
@@ -36,7 +36,7 @@ class WhatIf(msgspec.Struct, frozen=True):
 
 def what_if(
     plan: VirtualPlan,
-    now: Mapping[str, Shown],
+    now: Mapping[str, ValueAndQuality],
     overrides: Mapping[str, Value],
     windows: WindowPlan | None = None,
 ) -> WhatIf:
@@ -45,25 +45,25 @@ def what_if(
     Both are keyed by device/tag. `windows` is the plan of the time-window tags.
     """
     inputs_after = dict(now) | {tag: (value, 0) for tag, value in overrides.items()}
-    stateful = {point.shown.point.name for point in plan.points if point.remembers}
-    before = _calculated(plan, now, {tag: now.get(tag, _NEVER_READ) for tag in stateful})
+    stateful = {point.shown.point.name for point in plan.points if point.is_stateful}
+    before = _evaluate_tags(plan, now, {tag: now.get(tag, _NEVER_READ) for tag in stateful})
     forced = {point.shown.point.name for point in plan.points if point.shown.point.name in overrides}
-    after = _calculated(
+    after = _evaluate_tags(
         plan, inputs_after, {tag: inputs_after.get(tag, _NEVER_READ) for tag in stateful | forced}
     )
     changed = {tag for tag in after if before[tag] != after[tag]} - stateful - forced
     needs = {point.shown.point.name: {source.tag for source in point.inputs} for point in plan.points}
-    over_time = {} if windows is None else dict(_made_of(windows))
+    over_time = {} if windows is None else dict(_window_inputs(windows))
     needs |= over_time
     unknown = _unknown(needs, stateful | over_time.keys(), changed | overrides.keys(), set(overrides))
-    within = {tag for inputs in over_time.values() for tag in inputs if tag.startswith(INNER)}
+    within = {tag for inputs in over_time.values() for tag in inputs if tag.startswith(INTERNAL_PREFIX)}
     return WhatIf(
         tuple([Change(tag, before[tag], after[tag]) for tag in after if tag in changed - unknown - within]),
         tuple([tag for tag in needs if tag in unknown - within]),
     )
 
 
-def _made_of(windows: WindowPlan) -> Iterator[tuple[str, set[str]]]:
+def _window_inputs(windows: WindowPlan) -> Iterator[tuple[str, set[str]]]:
     """Yield the name of each time-window tag with the names of its inputs."""
     for group in windows.groups:
         conditions = [] if group.condition is None else [group.condition]
@@ -84,25 +84,25 @@ def _unknown(
     return unknown
 
 
-def _calculated(
-    plan: VirtualPlan, inputs: Mapping[str, Shown], forced: Mapping[str, Shown]
-) -> dict[str, Shown]:
+def _evaluate_tags(
+    plan: VirtualPlan, inputs: Mapping[str, ValueAndQuality], forced: Mapping[str, ValueAndQuality]
+) -> dict[str, ValueAndQuality]:
     """Evaluate all calculated tags from `inputs`. The tags in `forced` keep their given values."""
     virtual = VirtualTags(plan, now_ns=0)
     virtual.force(forced)
     results = {point.shown.point.name: _NEVER_READ for point in plan.points}
-    _note(results, virtual.begin(0, 0))
+    _collect(results, virtual.initial_values(0, 0))
     for layout in plan.read:
-        _note(results, virtual.after(_batch(layout, inputs)))
-    _note(results, virtual.due(0, _AT_LAST_NS))
+        _collect(results, virtual.after(_batch(layout, inputs)))
+    _collect(results, virtual.due(0, _FAR_FUTURE_NS))
     return results
 
 
-def _note(results: dict[str, Shown], batches: Iterable[Batch]) -> None:
+def _collect(results: dict[str, ValueAndQuality], batches: Iterable[Batch]) -> None:
     for batch in batches:
         results.update({point.name: (value, quality) for point, value, quality, _ in batch.rows()})
 
 
-def _batch(layout: Layout, inputs: Mapping[str, Shown]) -> Batch:
+def _batch(layout: Layout, inputs: Mapping[str, ValueAndQuality]) -> Batch:
     values, qualities = zip(*[inputs.get(point.name, _NEVER_READ) for point in layout.points], strict=True)
     return Batch(layout=layout, values=values, quality=qualities, received_ns=0, monotonic_ns=0)

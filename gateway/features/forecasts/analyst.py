@@ -23,7 +23,7 @@ class Series(msgspec.Struct, frozen=True):
     day: int  # number of steps in a day
 
 
-def answer(request: bytes) -> bytes:
+def handle_request(request: bytes) -> bytes:
     """Return the forecast for a JSON-encoded `Series` as JSON, or `null` if there is too little data."""
     series = msgspec.json.decode(request, type=Series)
     result: Forecast | None = forecast(series.values, series.ahead, day=series.day)
@@ -32,4 +32,4 @@ def answer(request: bytes) -> bytes:
 
 if __name__ == "__main__":
     os.nice(NICE)
-    sys.stdout.buffer.write(answer(sys.stdin.buffer.read()))
+    sys.stdout.buffer.write(handle_request(sys.stdin.buffer.read()))

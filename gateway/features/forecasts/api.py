@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from gateway.api.handlers import (
-    called_back,
+    future_from_callbacks,
     not_served,
 )
 from gateway.api.query import (
-    last_of_each,
+    last_values,
 )
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
-from gateway.config.time_parsing import length_ns
+from gateway.config.time_parsing import parse_length_ns
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 
@@ -44,7 +44,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     clamped: bool = False  # the forecast was outside the tag's range and has been limited to it
 
 
-class SeriesQuestion(msgspec.Struct, frozen=True, kw_only=True):
+class SeriesRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request to forecast the next value of a series that is not a tag, and to pick the best
     of `choices`.
     """
@@ -78,7 +78,7 @@ class Analyst(Protocol):
         """
         ...
 
-    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
+    async def advise_on(self, series: SeriesRequest) -> SeriesAdvice:
         """Forecast a series that is not a tag. Raises `GatewayError` if no analyst can."""
         ...
 
@@ -86,29 +86,31 @@ class Analyst(Protocol):
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     """Return the routes."""
 
-    def forecast(request: Request) -> asyncio.Future[Answer]:
-        analyst, fields = ports.service(Analyst), last_of_each(request.query)
+    def forecast(request: Request) -> asyncio.Future[Response]:
+        analyst, fields = ports.service(Analyst), last_values(request.query)
         if analyst is None or fields.keys() != _KEYS:
             raise explain(request)
         try:
-            ahead_ns = length_ns(fields["ahead"])
+            ahead_ns = parse_length_ns(fields["ahead"])
         except ValueError as error:
-            raise Refused(400, f"ahead: {error}") from None
-        return called_back(partial(analyst.advise, fields["tag"], ahead_ns))
+            raise ApiError(400, f"ahead: {error}") from None
+        return future_from_callbacks(partial(analyst.advise, fields["tag"], ahead_ns))
 
-    async def forecast_series(request: Request) -> Answer:
+    async def forecast_series(request: Request) -> Response:
         analyst = ports.service(Analyst, running_only=False)
         if analyst is None:
-            raise Refused(404, "the forecast service is not running yet")
+            raise ApiError(404, "the forecast service is not running yet")
         try:
-            return answer(await analyst.advise_on(msgspec.json.decode(request.body, type=SeriesQuestion)))
+            return json_response(
+                await analyst.advise_on(msgspec.json.decode(request.body, type=SeriesRequest))
+            )
         except (msgspec.MsgspecError, GatewayError) as error:
-            raise Refused(404, str(error)) from None
+            raise ApiError(404, str(error)) from None
 
-    def explain(request: Request) -> Refused:
+    def explain(request: Request) -> ApiError:
         if ports.service(Analyst) is None:
             return not_served(request)
-        return Refused(400, "expected GET with tag=DEVICE/TAG and ahead=2h")
+        return ApiError(400, "expected GET with tag=DEVICE/TAG and ahead=2h")
 
     return (
         Route(
@@ -129,7 +131,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             handle=forecast_series,
             summary="Forecast the next value of a series.",
             served=Listener.APPLICATION,
-            body=SeriesQuestion,
+            body=SeriesRequest,
             gives=SeriesAdvice,
         ),
         Fallback(PATH, explain),

@@ -10,7 +10,9 @@ import click
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
 
-ANSWER_S: Final = 660.0  # longer than the maximum `within` plus the local analysis that follows a timeout
+RESPONSE_TIMEOUT_S: Final = (
+    660.0  # longer than the maximum `within` plus the local analysis that follows a timeout
+)
 
 
 @click.command("forecast", short_help="Forecast the value of a tag.")
@@ -28,7 +30,7 @@ def forecast(tag: str, ahead: str, url: str) -> None:
     from gateway.features.forecasts.api import PATH, Advice
     from gateway.terminal.gateway_client import GatewayClient
 
-    with closing(GatewayClient(url, timeout_s=ANSWER_S)) as client:
+    with closing(GatewayClient(url, timeout_s=RESPONSE_TIMEOUT_S)) as client:
         advice = client.query(PATH, {"tag": tag, "ahead": ahead}, Advice)
     unit = f" {advice.unit}" if advice.unit else ""
     echo(f"{advice.tag} at {advice.time}: {advice.value:.4g}{unit}")

@@ -10,7 +10,7 @@ from pydantic import Field
 from gateway.config.faults import locate
 from gateway.config.model import Model, Name
 from gateway.config.reading import Reading
-from gateway.config.topics import Use
+from gateway.config.topics import TopicUse
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 
@@ -32,7 +32,7 @@ class AnalyzeSection(Model):
         description="Timeout for the response. After it, the forecast is computed locally.",
     )
 
-    def answers_on(self, uplink: str) -> str:
+    def response_topic(self, uplink: str) -> str:
         """Return the response topic on `uplink`, or "" if that uplink is not used for forecasts."""
         return f"{self.topic}/answer" if uplink == self.uplink else ""
 
@@ -48,10 +48,10 @@ def read_analyze(reading: Reading) -> AnalyzeSection | None:
     if section is None or not section.topic:
         return section
     name, node, topics = section.uplink or "", reading.node, reading.host.topics
-    topic = reading.own_topic(name, section.topic, node, purpose="questions", owner="analyze")
+    topic = reading.reserve_topic(name, section.topic, node, purpose="questions", owner="analyze")
     if not topic:
         return None
     position = locate(node, ("topic",), node.place)
-    topics.claim(topics.uplinks[name], f"{topic}/answer", Use(position, "answers", "analyze"))
+    topics.claim(topics.uplinks[name], f"{topic}/answer", TopicUse(position, "answers", "analyze"))
     topics.count_subscription(topics.uplinks[name], f"{section.topic}/answer", position)
     return section.model_copy(update={"topic": topic})

@@ -17,7 +17,7 @@ import msgspec
 
 VALUES_MIN: Final = 24
 ORIGINS: Final = 24  # number of past points in time from which each method is backtested
-INSIDE: Final = 0.9  # target probability that the actual value is between `low` and `high`
+TARGET_COVERAGE: Final = 0.9  # target probability that the actual value is between `low` and `high`
 ORDER_MAX: Final = 6
 DAMPING: Final = 0.95
 _SMOOTHING: Final = (0.1, 0.3, 0.6, 1.0)
@@ -41,14 +41,14 @@ def forecast(values: Sequence[float | None], ahead: int, *, day: int = 0) -> For
 
     `day` is the number of steps in a day.
     """
-    series = filled(values)
+    series = fill_gaps(values)
     if len(series) < max(VALUES_MIN, 3 * ahead):
         return None
-    methods: dict[str, Method] = {"smoothing": smoothed, "arima": partial(autoregressive, differences=0)}
+    methods: dict[str, Method] = {"smoothing": holt_forecast, "arima": partial(autoregressive, differences=0)}
     methods["arima of changes"] = partial(autoregressive, differences=1)
     if day and len(series) > day + ahead:
         methods["yesterday"] = partial(yesterday, day=day)
-    errors = {name: _errors(method, series, ahead) for name, method in methods.items()}
+    errors = {name: _backtest(method, series, ahead) for name, method in methods.items()}
     usable = {name: residuals for name, residuals in errors.items() if residuals}
     if not usable:
         return None
@@ -58,12 +58,12 @@ def forecast(values: Sequence[float | None], ahead: int, *, day: int = 0) -> For
         return None
     # estimate the interval from half of the errors and validate it on the other half
     older, newer = usable[best][::2], usable[best][1::2]
-    width = _share_of(older, INSIDE)
+    width = _quantile(older, TARGET_COVERAGE)
     inside = sum([abs(error) <= width for error in newer]) / len(newer)
     return Forecast(value=value, low=value - width, high=value + width, confidence=inside, method=best)
 
 
-def filled(values: Sequence[float | None]) -> list[float]:
+def fill_gaps(values: Sequence[float | None]) -> list[float]:
     """Return `values` without leading gaps, and with each other gap filled with the previous value."""
     result: list[float] = []
     for value in values:
@@ -74,7 +74,7 @@ def filled(values: Sequence[float | None]) -> list[float]:
     return result
 
 
-def _errors(method: Method, values: Sequence[float], ahead: int) -> list[float]:
+def _backtest(method: Method, values: Sequence[float], ahead: int) -> list[float]:
     """Backtest `method` from points in the last two thirds of `values` and return its errors."""
     first, last = max(VALUES_MIN // 2, len(values) // 3), len(values) - ahead
     step = max(1, (last - first) // ORIGINS)
@@ -87,13 +87,13 @@ def _errors(method: Method, values: Sequence[float], ahead: int) -> list[float]:
     return errors if len(errors) > 1 else []
 
 
-def _share_of(errors: Sequence[float], share: float) -> float:
+def _quantile(errors: Sequence[float], share: float) -> float:
     """Return the `share` quantile of the absolute errors."""
     ordered = sorted(map(abs, errors))
     return ordered[min(len(ordered) - 1, math.ceil(share * len(ordered)))]
 
 
-def smoothed(values: Sequence[float], ahead: int) -> float | None:
+def holt_forecast(values: Sequence[float], ahead: int) -> float | None:
     """Forecast with Holt's method, using the parameters with the smallest one-step error."""
     best, prediction = math.inf, values[-1]
     reach = sum(DAMPING**step for step in range(1, ahead + 1))

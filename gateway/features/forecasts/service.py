@@ -25,31 +25,31 @@ from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.history import Bucket, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.service import Service
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.core.time_spans import DAY_S
-from gateway.features.forecasts.api import Advice, SeriesAdvice, SeriesQuestion
+from gateway.features.forecasts.api import Advice, SeriesAdvice, SeriesRequest
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.views.history import HistorySource, make_question
+from gateway.pipeline.views.history import HistorySource, build_query
 
 _log = logging.getLogger("gateway.analyze")
 
 AHEAD_S_MAX: Final = 7 * DAY_S
 STEPS: Final = 12  # number of steps between now and the forecast time
 VALUES_MAX: Final = 1000  # maximum number of history values that a forecast is based on
-AT_ONCE_MAX: Final = 2
-LOCAL_S: Final = 20.0  # timeout for the local analyst
+CONCURRENT_MAX: Final = 2
+LOCAL_TIMEOUT_S: Final = 20.0  # timeout for the local analyst
 Publish = Callable[[str, bytes, bytes], Awaitable[str | None]]
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ForecastRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The forecast request that is sent to an analyst."""
 
     id: str
@@ -63,7 +63,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     choices: list[str] = []  # options from which the analyst may pick one
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
+class ForecastResponse(msgspec.Struct, frozen=True, kw_only=True):
     """An analyst's response to a forecast request."""
 
     id: str = ""
@@ -95,8 +95,8 @@ class Analysis(Service[AnalyzeSection]):
         self._launch: Final = launch
         self._section = AnalyzeSection.model_validate({})
         # pending requests to the remote analyst, by id
-        self._asked: Final[dict[str, asyncio.Future[Answer]]] = {}
-        self._at_work = 0
+        self._pending: Final[dict[str, asyncio.Future[ForecastResponse]]] = {}
+        self._in_progress = 0
         self._local: Final = LocalAnalyst()
 
     async def start(self, section: AnalyzeSection) -> None:
@@ -110,7 +110,7 @@ class Analysis(Service[AnalyzeSection]):
 
     async def stop(self) -> None:
         """Cancel pending requests and stop the local analyst."""
-        for pending in self._asked.values():
+        for pending in self._pending.values():
             pending.cancel()
         self._local.stop()
 
@@ -118,11 +118,11 @@ class Analysis(Service[AnalyzeSection]):
         self, tag: str, ahead_ns: int, *, done: Callable[[Advice], None], refused: Callable[[int, str], None]
     ) -> None:
         """Forecast a tag in the background. See `Analyst.advise`."""
-        if self._at_work >= AT_ONCE_MAX:
-            refused(503, f"{AT_ONCE_MAX} forecasts are already in progress: try again later")
+        if self._in_progress >= CONCURRENT_MAX:
+            refused(503, f"{CONCURRENT_MAX} forecasts are already in progress: try again later")
             return
 
-        self._at_work += 1
+        self._in_progress += 1
 
         async def work() -> None:
             try:
@@ -138,7 +138,7 @@ class Analysis(Service[AnalyzeSection]):
             else:
                 done(advice)
             finally:
-                self._at_work -= 1
+                self._in_progress -= 1
 
         self._launch("analyze", work())
 
@@ -153,17 +153,17 @@ class Analysis(Service[AnalyzeSection]):
         point = reading.point
         if point.type not in {ValueType.INT, ValueType.FLOAT}:
             raise GatewayError(f"{tag} is {point.type.value}, expected a number")
-        response, by = await self._answer(await self._question(point, ahead_s))
+        response, by = await self._compute(await self._build_request(point, ahead_s))
         return _advice(point, self._history.wall_ns() + int(ahead_s * NS_PER_S), response, by)
 
-    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
+    async def advise_on(self, series: SeriesRequest) -> SeriesAdvice:
         """Forecast a series for the policies between sites.
 
         Raises `GatewayError` if no forecast can be made.
         """
         if not 0 < len(series.values) <= VALUES_MAX:
             raise GatewayError(f"found {len(series.values)} values, expected 1 to {VALUES_MAX}")
-        request = Question(
+        request = ForecastRequest(
             id=secrets.token_hex(8),
             tag=series.name,
             unit=series.unit,
@@ -171,29 +171,29 @@ class Analysis(Service[AnalyzeSection]):
             every_s=series.every_s,
             to=rfc3339(self._history.wall_ns()),
             values=list(series.values),
-            within_s=min(self._section.within_ns / NS_PER_S, max(1.0, series.within_s - LOCAL_S)),
+            within_s=min(self._section.within_ns / NS_PER_S, max(1.0, series.within_s - LOCAL_TIMEOUT_S)),
             choices=series.choices,
         )
-        response, by = await self._answer(request)
+        response, by = await self._compute(request)
         return SeriesAdvice(
             value=response.value, confidence=response.confidence, choice=response.choice, by=by
         )
 
-    async def _answer(self, request: Question) -> tuple[Answer, str]:
+    async def _compute(self, request: ForecastRequest) -> tuple[ForecastResponse, str]:
         """Return the remote analyst's response, or else the local analyst's, and the name of its source."""
-        response = await self._far_away(request)
+        response = await self._request_remote(request)
         if response is None:
-            return await self._local.ask(request), "this gateway"
+            return await self._local.compute(request), "this gateway"
         return response, self._section.uplink or ""
 
-    async def _question(self, point: Point, ahead_s: float) -> Question:
+    async def _build_request(self, point: Point, ahead_s: float) -> ForecastRequest:
         every_s = max(1, round(ahead_s / STEPS))
         parameters = {
             "from": f"-{every_s * VALUES_MAX}s",
             "every": f"{every_s}s",
             "limit": str(VALUES_MAX + 1),
         }
-        query = make_question([point.name], parameters, self._history.wall_ns())
+        query = build_query([point.name], parameters, self._history.wall_ns())
         result: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
 
         def failed(_code: int, reason: str) -> None:
@@ -204,14 +204,14 @@ class Analysis(Service[AnalyzeSection]):
             if not result.done():
                 result.set_result(page)
 
-        if self._history.ask(query, done=done, failed=failed) is None:
+        if self._history.query(query, done=done, failed=failed) is None:
             raise GatewayError("the history is busy: try again later")
         rows = [row for row in (await result).rows if isinstance(row, Bucket)]
         if not any(row.mean is not None for row in rows):
             raise GatewayError(
                 f"no history is recorded for {point.name}: see `journal: history` in the configuration"
             )
-        return Question(
+        return ForecastRequest(
             id=secrets.token_hex(8),
             tag=point.name,
             unit=point.unit,
@@ -222,18 +222,18 @@ class Analysis(Service[AnalyzeSection]):
             within_s=self._section.within_ns / NS_PER_S,
         )
 
-    async def _far_away(self, request: Question) -> Answer | None:
+    async def _request_remote(self, request: ForecastRequest) -> ForecastResponse | None:
         """Send a request to the remote analyst. Return None if it is unavailable, fails or times out."""
         uplink, topic = self._section.uplink, self._section.topic
         if uplink is None or topic is None or not self._connection(uplink):
             return None
-        pending: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
-        self._asked[request.id] = pending
+        pending: asyncio.Future[ForecastResponse] = asyncio.get_running_loop().create_future()
+        self._pending[request.id] = pending
         try:
             async with asyncio.timeout(request.within_s):
                 if rejection := await self._publish(uplink, topic.encode(), msgspec.json.encode(request)):
                     raise GatewayError(rejection)
-                return _checked(await pending, uplink)
+                return _validate_response(await pending, uplink)
         except (TimeoutError, GatewayError) as error:
             reason = str(error) or f"no response within {request.within_s:g} s"
             _log.warning(
@@ -242,19 +242,19 @@ class Analysis(Service[AnalyzeSection]):
             )
             return None
         finally:
-            del self._asked[request.id]
+            del self._pending[request.id]
 
-    def hear(self, message: CommandMessage) -> None:
+    def on_message(self, message: CommandMessage) -> None:
         """Handle a response from the remote analyst. Late and unknown responses are ignored."""
         message.acknowledge()
         try:
-            response = msgspec.json.decode(message.payload, type=Answer)
+            response = msgspec.json.decode(message.payload, type=ForecastResponse)
         except DECODE_ERRORS as error:
             _log.warning(
                 "invalid forecast response ignored", extra={"topic": message.topic, "reason": str(error)}
             )
             return
-        pending = self._asked.get(response.id)
+        pending = self._pending.get(response.id)
         if pending is not None and not pending.done():
             pending.set_result(response)
 
@@ -266,7 +266,7 @@ class LocalAnalyst:
         self._worker: Final = Worker("analyze")
         self._process: subprocess.Popen[bytes] | None = None
 
-    async def ask(self, request: Question) -> Answer:
+    async def compute(self, request: ForecastRequest) -> ForecastResponse:
         """Compute a forecast in a child process. Raises `GatewayError` if none can be made."""
         # imported lazily, as forecasts may never be requested
         from gateway.features.forecasts.analyst import Series
@@ -279,7 +279,7 @@ class LocalAnalyst:
         ahead = max(1, round(request.ahead_s / request.every_s)) + missing
         series = Series(values, ahead, round(DAY_S / request.every_s))
         output = await self._worker.run(partial(self._run, msgspec.json.encode(series)))
-        response = msgspec.json.decode(output, type=Answer | None)
+        response = msgspec.json.decode(output, type=ForecastResponse | None)
         if response is None:
             recorded = sum([value is not None for value in request.values])
             seen, needed = (
@@ -289,7 +289,7 @@ class LocalAnalyst:
             since = duration_text(int(request.every_s * missing) * NS_PER_S)
             reason = f", as it has had no good value for {since}" if missing else ""
             raise GatewayError(f"not enough history for {request.tag}: found {seen}, need {needed}{reason}")
-        return _checked(response, "this gateway")
+        return _validate_response(response, "this gateway")
 
     def _run(self, series: bytes) -> bytes:
         """Run the analyst process and return its output. Blocks."""
@@ -299,9 +299,9 @@ class LocalAnalyst:
         ) as process:
             self._process = process
             try:
-                output, _ = process.communicate(series, timeout=LOCAL_S)
+                output, _ = process.communicate(series, timeout=LOCAL_TIMEOUT_S)
             except subprocess.TimeoutExpired:
-                raise GatewayError(f"the analysis took longer than {LOCAL_S:g} s") from None
+                raise GatewayError(f"the analysis took longer than {LOCAL_TIMEOUT_S:g} s") from None
             finally:
                 process.kill()
                 self._process = None
@@ -315,7 +315,7 @@ class LocalAnalyst:
             self._process.kill()
 
 
-def _checked(response: Answer, by: str) -> Answer:
+def _validate_response(response: ForecastResponse, by: str) -> ForecastResponse:
     numbers = [response.value, response.low, response.high]
     if not all(map(math.isfinite, numbers)) or not response.low <= response.value <= response.high:
         raise GatewayError(
@@ -325,7 +325,7 @@ def _checked(response: Answer, by: str) -> Answer:
     return response
 
 
-def _advice(point: Point, time_ns: int, response: Answer, by: str) -> Advice:
+def _advice(point: Point, time_ns: int, response: ForecastResponse, by: str) -> Advice:
     """Convert an analyst's response to `Advice`, clamped to the tag's range."""
     numbers = [response.value, response.low, response.high]
     low = -math.inf if point.low is None else point.low
@@ -365,5 +365,5 @@ def topics(site: Site) -> Iterator[UplinkTopics]:
     """Yield the topic on which a remote analyst responds."""
     section = site.section(AnalyzeSection)
     if section is not None and section.uplink is not None:
-        filters = {section.answers_on(section.uplink): 1}
+        filters = {section.response_topic(section.uplink): 1}
         yield UplinkTopics(uplink=section.uplink, filters=filters, receiver=to_service(Analysis))

@@ -16,14 +16,14 @@ import msgspec
 
 from gateway.api.handlers import (
     bad_request,
-    called_back,
-    explain_list,
+    future_from_callbacks,
+    list_fallback_error,
     not_served,
 )
 from gateway.api.query import (
     parameters,
 )
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.core.role import Role
 
@@ -70,7 +70,7 @@ class ShadowRequest(msgspec.Struct, frozen=True, kw_only=True):
 class ShadowSource(Protocol):
     """The interface through which the API reads and changes shadows."""
 
-    def listed(self) -> Shadows:
+    def list_page(self) -> Shadows:
         """Return the current state of all shadows."""
         ...
 
@@ -96,21 +96,25 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             raise not_served(request)
         return service.shadow_source()
 
-    def change(request: Request) -> asyncio.Future[Answer]:
+    def change(request: Request) -> asyncio.Future[Response]:
         execute = source(request).execute
         with bad_request():
-            shadow_request = request_of(request.query, who=request.caller.name)
-        return called_back(partial(execute, shadow_request))
+            shadow_request = parse_request(request.query, who=request.caller.name)
+        return future_from_callbacks(partial(execute, shadow_request))
 
-    def explain(request: Request) -> Refused:
-        return not_served(request) if ports.service(_ShadowService) is None else explain_list(request, PATH)
+    def explain(request: Request) -> ApiError:
+        return (
+            not_served(request)
+            if ports.service(_ShadowService) is None
+            else list_fallback_error(request, PATH)
+        )
 
     return (
         Route(
             method="GET",
             path="/shadow",
             role=Role.VIEWER,
-            handle=lambda request: answer(source(request).listed()),
+            handle=lambda request: json_response(source(request).list_page()),
             summary="The desired and reported value of every shared tag.",
             served=Listener.V1,
             gives=Shadows,
@@ -129,7 +133,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     )
 
 
-def request_of(query: str, *, who: str) -> ShadowRequest:
+def parse_request(query: str, *, who: str) -> ShadowRequest:
     """Parse a query string into a `ShadowRequest`. Raises `ValueError` with a message for the user."""
     fields = parameters(query, _KEYS, repeated={"name"})
     action, names = fields.get("do", [""])[0], tuple(filter(None, fields.get("name", ())))
@@ -141,18 +145,18 @@ def request_of(query: str, *, who: str) -> ShadowRequest:
     if "value" in fields:
         if action == "discard" or len(names) > 1:
             raise ValueError("value: allowed only with do=confirm and a single name")
-        value = value_of(fields["value"][0])
+        value = parse_value(fields["value"][0])
     return ShadowRequest(action=action, names=names, value=value, by=who)
 
 
-def text_of(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value as a user would type it. None becomes ""."""
     if value is None or isinstance(value, str):
         return value or ""
     return msgspec.json.encode(value).decode()
 
 
-def value_of(text: str) -> Any:
+def parse_value(text: str) -> Any:
     """Parse `text` as JSON, or return it unchanged if it is not JSON: 80, true, auto."""
     try:
         return msgspec.json.decode(text)

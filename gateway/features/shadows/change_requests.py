@@ -14,13 +14,13 @@ from gateway.api.handlers import (
 )
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.ports import Configuration, Ports
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.change.transaction import (
     CONFIRM_S_MAX,
     CONFIRM_S_MIN,
-    ReloadRefused,
-    TransactionConflict,
+    ReloadRejectedError,
+    TransactionConflictError,
 )
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
@@ -28,7 +28,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.configuration import NOTHING_STAGED, STAGED_ERRORS, staged_files
 from gateway.features.shadows.configuration_api import PATH, READ_ONLY, ChangeProgress
 
-WHY: Final = "requested through the shadow"
+CHANGE_REASON: Final = "requested through the shadow"
 
 
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
@@ -50,11 +50,11 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     )
 
 
-def _explain(request: Request) -> Refused:
+def _explain(request: Request) -> ApiError:
     if request.path != PATH:
         return not_served(request)
     if request.listener is not Listener.SOCKET:
-        return Refused(
+        return ApiError(
             403, "the configuration can only be changed through the `control` socket in the state directory"
         )
     return not_allowed(f"expected GET or POST of {PATH}", "GET, POST")
@@ -70,35 +70,35 @@ class ChangeRequests:
         self._worker: Final = self._transaction.worker
         self._state: Final = ports.state
 
-    async def progress(self, request: Request) -> Answer:
+    async def progress(self, request: Request) -> Response:
         """Return the progress of the change that `applied_ms` identifies."""
-        with _refusals():
-            return answer(await self._progress(_number(request, "applied_ms")))
+        with _as_http_errors():
+            return json_response(await self._progress(_number(request, "applied_ms")))
 
-    async def apply(self, request: Request) -> Answer:
+    async def apply(self, request: Request) -> Response:
         """Apply the staged files."""
         timeout_s = _number(request, "timeout_s")
         if not CONFIRM_S_MIN <= timeout_s <= CONFIRM_S_MAX:
-            raise Refused(400, f"found timeout_s={timeout_s}, expected {CONFIRM_S_MIN} to {CONFIRM_S_MAX}")
+            raise ApiError(400, f"found timeout_s={timeout_s}, expected {CONFIRM_S_MIN} to {CONFIRM_S_MAX}")
         is_forced = dict(parse_qsl(request.query)).get("anyway") == "true"
-        with _refusals():
-            return answer(await self._apply(request.caller.name, timeout_s, is_forced=is_forced))
+        with _as_http_errors():
+            return json_response(await self._apply(request.caller.name, timeout_s, is_forced=is_forced))
 
     async def _apply(self, user: str, timeout_s: int, *, is_forced: bool) -> ChangeProgress:
         self._transaction.require_idle()
         config_dir = self._configuration.directory
         staged = await self._worker.run(lambda: staged_files(self._state))
         if not staged:
-            raise Refused(409, NOTHING_STAGED)
+            raise ApiError(409, NOTHING_STAGED)
         tried = await self._configuration.try_out(staged)
         if tried.errors:
-            raise Refused(422, "\n".join([STAGED_ERRORS, *tried.errors]))
+            raise ApiError(422, "\n".join([STAGED_ERRORS, *tried.errors]))
         if reason := await self._worker.run(lambda: self._prepare(staged)):
-            raise Refused(READ_ONLY, reason)
+            raise ApiError(READ_ONLY, reason)
         await self._transaction.begin(
             staged,
             by=user,
-            why=WHY,
+            why=CHANGE_REASON,
             confirm_s=timeout_s,
             restart_for=() if tried.effect is None else tried.effect.at_next_start,
             is_confirmed=True,
@@ -117,14 +117,14 @@ class ChangeRequests:
         if reason := next(filter(None, map(files.read_only, staged)), ""):
             return reason
         if not self._transaction.is_open:
-            files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ns // 1_000_000)
+            files.revisions.record(files.read(), by="", why="edited by hand", at_ms=now_ns // 1_000_000)
         return ""
 
     async def _progress(self, applied_ms: int) -> ChangeProgress:
         view = self._transaction.view()
         if view is not None and view.applied_ms == applied_ms:
             return ChangeProgress(applied_ms=applied_ms, is_open=True, problems=view.problems)
-        reverted = await self._worker.run(self._transaction.reverted)
+        reverted = await self._worker.run(self._transaction.last_rollback)
         reason = reverted.why if reverted is not None and reverted.applied_ms == applied_ms else ""
         return ChangeProgress(applied_ms=applied_ms, is_open=False, rolled_back=reason)
 
@@ -132,17 +132,17 @@ class ChangeRequests:
 def _number(request: Request, name: str) -> int:
     text = dict(parse_qsl(request.query)).get(name, "")
     if not (text.isascii() and text.isdecimal() and len(text) < 20):
-        raise Refused(400, f"found {name}={text[:20]!r}, expected an integer")
+        raise ApiError(400, f"found {name}={text[:20]!r}, expected an integer")
     return int(text)
 
 
 @contextlib.contextmanager
-def _refusals() -> Iterator[None]:
+def _as_http_errors() -> Iterator[None]:
     try:
         yield
-    except TransactionConflict as error:
-        raise Refused(409, str(error)) from None
-    except ReloadRefused as error:
-        raise Refused(422, str(error)) from None
+    except TransactionConflictError as error:
+        raise ApiError(409, str(error)) from None
+    except ReloadRejectedError as error:
+        raise ApiError(422, str(error)) from None
     except StorageError as error:
-        raise Refused(503, str(error)) from None
+        raise ApiError(503, str(error)) from None

@@ -13,11 +13,11 @@ import click
 import msgspec
 
 from gateway.core.errors import GatewayError, StorageError
-from gateway.disk.state_directory import LOCK, configuration_change, usual_state
+from gateway.disk.state_directory import LOCK, configuration_change, default_state_dir
 from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.hooks import CommandHooks, NoticeLine
 from gateway.terminal.parameters import configuration
-from gateway.terminal.text import echo, table, tell_done, write_out
+from gateway.terminal.text import echo, print_results, table, write_out
 
 if TYPE_CHECKING:
     from gateway.features.shadows.api import ShadowView
@@ -47,7 +47,7 @@ def shadow(context: click.Context, only_differing: bool, as_json: bool, director
     Lists the desired and the reported value of each tag in `sync`.
     """
     if context.invoked_subcommand is None:
-        write_out("\n".join(listed(directory, as_json=as_json, only_differing=only_differing)))
+        write_out("\n".join(format_shadows(directory, as_json=as_json, only_differing=only_differing)))
 
 
 @shadow.command(short_help="Write desired values that need confirmation.")
@@ -90,7 +90,7 @@ def confirm(
             echo(line)
         names = tuple(name for name in names if name != CONFIGURATION)
     if names:
-        _ask("confirm", names, directory)
+        _run_action("confirm", names, directory)
 
 
 @shadow.command(short_help="Discard desired values.")
@@ -98,15 +98,15 @@ def confirm(
 @_STATE
 def discard(names: tuple[str, ...], directory: Path | None) -> None:
     """Discard the desired values of tags. Nothing is written to devices."""
-    _ask("discard", names, directory)
+    _run_action("discard", names, directory)
 
 
-def _ask(action: str, names: tuple[str, ...], directory: Path | None) -> None:
+def _run_action(action: str, names: tuple[str, ...], directory: Path | None) -> None:
 
-    tell_done(*ask(action, names, directory))
+    print_results(*send_action(action, names, directory))
 
 
-def listed(state: Path | None, *, as_json: bool, only_differing: bool) -> Iterator[str]:
+def format_shadows(state: Path | None, *, as_json: bool, only_differing: bool) -> Iterator[str]:
     """Yield one output line for each shared tag. Raises `GatewayError`."""
     from gateway.features.shadows.api import PATH, Shadows
     from gateway.terminal.control_client import call
@@ -122,16 +122,21 @@ def listed(state: Path | None, *, as_json: bool, only_differing: bool) -> Iterat
 
 
 def _row(view: ShadowView) -> tuple[str, ...]:
-    from gateway.features.shadows.api import text_of
+    from gateway.features.shadows.api import format_value
 
-    reported = text_of(view.reported) or view.quality
-    return view.name, " or ".join(map(text_of, view.choices)) or text_of(view.desired), reported, view.delta
+    reported = format_value(view.reported) or view.quality
+    return (
+        view.name,
+        " or ".join(map(format_value, view.choices)) or format_value(view.desired),
+        reported,
+        view.delta,
+    )
 
 
-def ask(action: str, names: Sequence[str], state: Path | None) -> tuple[list[str], tuple[str, ...]]:
+def send_action(action: str, names: Sequence[str], state: Path | None) -> tuple[list[str], tuple[str, ...]]:
     """Confirm or discard each name in turn. Return the result lines and the rejection reasons."""
     from gateway.features.shadows.api import PATH, Shadows
-    from gateway.terminal.control_client import Refused, call
+    from gateway.terminal.control_client import ControlRequestError, call
 
     lines, rejections = [], list[str]()
     for text in names:
@@ -139,22 +144,22 @@ def ask(action: str, names: Sequence[str], state: Path | None) -> tuple[list[str
         fields = {"do": action, "name": name, **({"value": value} if equals else {})}
         try:
             done = msgspec.json.decode(call("PUT", PATH, state, fields, missing=_MISSING), type=Shadows)
-        except Refused as error:
+        except ControlRequestError as error:
             rejections.append(str(error))
             continue
-        lines += [_said(view) for view in done.tags]
+        lines += [_format_result(view) for view in done.tags]
         if not done.tags:
             lines.append(f"{name}: " + (f"{value} selected" if value else "no desired value remains"))
         rejections += done.refused
     return lines, tuple(rejections)
 
 
-def _said(view: ShadowView) -> str:
-    from gateway.features.shadows.api import text_of
+def _format_result(view: ShadowView) -> str:
+    from gateway.features.shadows.api import format_value
 
     if view.desired is None:
         return f"{view.name}: no desired value remains"
-    return f"{view.name} is set to {text_of(view.desired)}"
+    return f"{view.name} is set to {format_value(view.desired)}"
 
 
 def apply_configuration(
@@ -168,34 +173,34 @@ def apply_configuration(
     from gateway.features.shadows.configuration import NOTHING_STAGED, staged_files
     from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH
     from gateway.features.shadows.configuration_api import READ_ONLY, ChangeProgress
-    from gateway.terminal.access_audit import written_down
-    from gateway.terminal.control_client import NoGateway, Refused, call
+    from gateway.terminal.access_audit import audited
+    from gateway.terminal.control_client import ControlRequestError, NoGatewayError, call
 
-    state = state or usual_state(main_file(configuration(config)).parent)
+    state = state or default_state_dir(main_file(configuration(config)).parent)
     staged = staged_files(state)
     if not staged:
         raise GatewayError(NOTHING_STAGED)
-    with written_down(state, "apply-configuration", f"{'keep anyway: ' * anyway}{', '.join(staged)}"[:200]):
+    with audited(state, "apply-configuration", f"{'keep anyway: ' * anyway}{', '.join(staged)}"[:200]):
         fields = {"timeout_s": str(timeout_s), "anyway": "true" if anyway else "false"}
         try:
             progress = msgspec.json.decode(call("POST", CHANGE_PATH, state, fields), type=ChangeProgress)
-        except NoGateway:
+        except NoGatewayError:
             lines = _write_for_next_start(configuration(config), state, staged, timeout_s)
             progress = None
-        except Refused as error:
+        except ControlRequestError as error:
             if error.code not in {READ_ONLY, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}:
                 raise
             reason = str(error) if error.code == READ_ONLY else "it runs an earlier release"
-            lines = _write_without_trial(configuration(config), state, staged, reason)
+            lines = _write_without_rollback(configuration(config), state, staged, reason)
             progress = None
-    yield from lines if progress is None else _follow(progress, state)
+    yield from lines if progress is None else _poll_progress(progress, state)
 
 
-def _follow(progress: ChangeProgress, state: Path) -> Iterator[str]:
-    from gateway.change.trial import PATIENCE_S_MAX
+def _poll_progress(progress: ChangeProgress, state: Path) -> Iterator[str]:
+    from gateway.change.evaluation import HEALTH_TIMEOUT_S_MAX
     from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH
     from gateway.features.shadows.configuration_api import ChangeProgress
-    from gateway.terminal.control_client import NoGateway, call
+    from gateway.terminal.control_client import NoGatewayError, call
 
     yield from (f"wrote {path}" for path in progress.files)
     if progress.restart_for:
@@ -205,8 +210,8 @@ def _follow(progress: ChangeProgress, state: Path) -> Iterator[str]:
         time.sleep(POLL_S)
         try:
             progress = msgspec.json.decode(call("GET", CHANGE_PATH, state, fields), type=ChangeProgress)
-        except NoGateway as error:
-            if time.monotonic() - last_response_s > PATIENCE_S_MAX:
+        except NoGatewayError as error:
+            if time.monotonic() - last_response_s > HEALTH_TIMEOUT_S_MAX:
                 raise GatewayError(
                     "the gateway has stopped; the change will be confirmed or rolled back at its next start"
                 ) from error
@@ -219,15 +224,15 @@ def _follow(progress: ChangeProgress, state: Path) -> Iterator[str]:
     yield "the new configuration is confirmed"
 
 
-def _validated_home(config: Path, state: Path, staged: Mapping[str, bytes]) -> Path:
+def _validated_config_dir(config: Path, state: Path, staged: Mapping[str, bytes]) -> Path:
     from gateway.config.files import main_file
     from gateway.features.shadows.configuration import STAGED_ERRORS
-    from gateway.pipeline.plan.trial import try_out
+    from gateway.pipeline.plan.config_dry_run import dry_run_config
 
     config_dir = main_file(config).parent
-    tried = try_out(config, {config_dir / name: data for name, data in staged.items()}, state=state).below(
-        config_dir
-    )
+    tried = dry_run_config(
+        config, {config_dir / name: data for name, data in staged.items()}, state=state
+    ).relative_to(config_dir)
     if tried.errors:
         raise GatewayError("\n".join([STAGED_ERRORS, *tried.errors]))
     return config_dir
@@ -240,15 +245,15 @@ def _write_for_next_start(
 
     There is no health baseline to compare with, so the change rolls back only if the next start fails.
     """
-    from gateway.change.trial_record import TrialRecord, TrialState
+    from gateway.change.transaction_record import TransactionRecord, TransactionState
+    from gateway.disk.atomic_file import give_to_owner
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.disk.whole import give_to_owner
-    from gateway.terminal.access_audit import who
+    from gateway.terminal.access_audit import audit_user
 
-    config_dir, filesystem = _validated_home(config, state, staged), RealFileSystem()
-    record, now_ms = TrialRecord(filesystem, state), time.time_ns() // 1_000_000
-    pending = TrialState(
-        by=who(),
+    config_dir, filesystem = _validated_config_dir(config, state, staged), RealFileSystem()
+    record, now_ms = TransactionRecord(filesystem, state), time.time_ns() // 1_000_000
+    pending = TransactionState(
+        by=audit_user(),
         why="requested through the shadow",
         files=tuple(staged),
         applied_ms=now_ms,
@@ -262,7 +267,7 @@ def _write_for_next_start(
     with contextlib.closing(lock):
         earlier = record.load_restart()
         if earlier is not None and not earlier.baseline and not earlier.is_start_attempted:
-            record.keep()  # the earlier change was also written by this command
+            record.commit()  # the earlier change was also written by this command
         record.files.replace(config_dir, staged, pending.about())
         record.save_restart(pending)
         change = configuration_change(state)
@@ -274,14 +279,17 @@ def _write_for_next_start(
     ]
 
 
-def _write_without_trial(config: Path, state: Path, staged: Mapping[str, bytes], reason: str) -> list[str]:
-    from gateway.change.trial_record import TrialRecord
+def _write_without_rollback(config: Path, state: Path, staged: Mapping[str, bytes], reason: str) -> list[str]:
+    from gateway.change.transaction_record import TransactionRecord
+    from gateway.disk.atomic_file import give_to_owner
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.disk.whole import give_to_owner
 
-    config_dir, record = _validated_home(config, state, staged), TrialRecord(RealFileSystem(), state)
+    config_dir, record = (
+        _validated_config_dir(config, state, staged),
+        TransactionRecord(RealFileSystem(), state),
+    )
     record.files.replace(config_dir, staged)
-    record.files.keep()
+    record.files.confirm()
     give_to_owner(configuration_change(state).parent)
     return [
         *[f"wrote {config_dir / name}" for name in staged],

@@ -18,26 +18,26 @@ from gateway.cluster.api import (
     ChangesView,
     ClusterRequest,
     ClusterSource,
-    Interest,
     KeysView,
     KeyView,
+    WatchRequest,
 )
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.core.errors import GatewayError
-from gateway.core.replica import News, Seen
+from gateway.core.replica import ReplicaUpdate, VersionVector
 from gateway.core.tasks import Launch
-from gateway.features.shadows.messages import WrongMessage, decode, encode_news
-from gateway.features.shadows.other_side import OtherSide
+from gateway.features.shadows.messages import ShadowMessageError, decode, encode_update
+from gateway.features.shadows.other_side import PeerSync
 
 _log = logging.getLogger("gateway.sync")
 
-AGAIN_S: Final = 1.0
+RETRY_S: Final = 1.0
 FILE_EVERY_S: Final = 10.0  # minimum interval between file writes, as each one rewrites the full state
 JSON: Final = "application/json"
 T = TypeVar("T")
 
 
-class _Refused(GatewayError):
+class _ClusterRequestError(GatewayError):
     """The cluster cannot execute the request at the moment."""
 
 
@@ -50,35 +50,35 @@ class ClusterExchange:
         cluster: Callable[[], ClusterSource | None],
         gateway: str,
         launch: Launch,
-        heard: Callable[[str, News], None],
+        heard: Callable[[str, ReplicaUpdate], None],
     ) -> None:
         """Create the exchange. `heard(topic, news)` is called with the state of another participant."""
         self._cluster: Final = cluster
         self._gateway: Final = gateway
         self._launch: Final = launch
-        self._heard: Final = heard
-        self._due: dict[str, OtherSide] = {}  # state waiting to be written, by topic
-        self._put: Final[dict[str, str]] = {}  # the current value of this gateway's key, by topic
+        self._on_update: Final = heard
+        self._due: dict[str, PeerSync] = {}  # state waiting to be written, by topic
+        self._written_values: Final[dict[str, str]] = {}  # the current value of this gateway's key, by topic
         # the replica's site and version vector at the last write, by topic
-        self._told: Final[dict[str, tuple[str, Seen]]] = {}
+        self._written_versions: Final[dict[str, tuple[str, VersionVector]]] = {}
         self._file_s: Final[dict[str, float]] = {}  # when each topic was last written as a file
         self._topics: frozenset[str] = frozenset()
-        self._missed = ""  # the error for a value that could not be read
+        self._read_error = ""  # the error for a value that could not be read
         self._is_reading = False
         self._is_writing = False
         # the existing keys have been read, including those from an earlier run of this gateway
         self._is_read = False
-        self.trouble = ""
+        self.last_error = ""
         self.messages = 0
         self.bytes = 0
 
-    def use(self, topics: Collection[str]) -> None:
+    def set_topics(self, topics: Collection[str]) -> None:
         """Set the topics to share."""
         if frozenset(topics) != self._topics:
             self._topics = frozenset(topics)
             self._is_read = False
 
-    def send(self, topic: str, side: OtherSide) -> None:
+    def send(self, topic: str, side: PeerSync) -> None:
         """Schedule this gateway's state for `topic` to be written within a second."""
         self._due[topic] = side
 
@@ -102,68 +102,68 @@ class ClusterExchange:
         try:
             revision = 0
             for topic in sorted(topics):
-                listing = await self._ask(ClusterRequest(action="list", key=f"{topic}/"))
+                listing = await self._execute(ClusterRequest(action="list", key=f"{topic}/"))
                 assert isinstance(listing, KeysView)
                 revision = listing.revision if not revision else min(revision, listing.revision)
                 for entry in listing.keys:
-                    await self._take(entry.key, entry.value)
-            self._tell_missed()
-            self._is_read, self.trouble = True, ""
+                    await self._handle_key(entry.key, entry.value)
+            self._raise_read_error()
+            self._is_read, self.last_error = True, ""
             while topics == self._topics:
-                changes = await self._follow(
-                    Interest(key=_common(sorted(topics)), is_prefix=True, after=revision)
+                changes = await self._watch(
+                    WatchRequest(key=_common_prefix(sorted(topics)), is_prefix=True, after=revision)
                 )
                 revision = changes.revision
                 for change in changes.changes:
-                    await self._take(change.key, change.value)
-                self._tell_missed()
-        except _Refused as error:
-            self.trouble = str(error)
-            await asyncio.sleep(AGAIN_S)
+                    await self._handle_key(change.key, change.value)
+                self._raise_read_error()
+        except _ClusterRequestError as error:
+            self.last_error = str(error)
+            await asyncio.sleep(RETRY_S)
         finally:
             self._is_reading = False
 
-    def _tell_missed(self) -> None:
-        missed, self._missed = self._missed, ""
+    def _raise_read_error(self) -> None:
+        missed, self._read_error = self._read_error, ""
         if missed:
-            raise _Refused(missed)
+            raise _ClusterRequestError(missed)
 
-    async def _take(self, key: str, value: str | None) -> None:
+    async def _handle_key(self, key: str, value: str | None) -> None:
         topic, _, name = key.rpartition("/")
         # this gateway's key was removed or overwritten by another client
-        if name == self._gateway and value != self._put.get(topic):
-            self._put.pop(topic, None)
-            self._told.pop(topic, None)
+        if name == self._gateway and value != self._written_values.get(topic):
+            self._written_values.pop(topic, None)
+            self._written_versions.pop(topic, None)
         if topic not in self._topics or value is None or (name == self._gateway and self._is_read):
             return
         files = self._source().large_values()
         try:
             data = None if files is None else await files.content(value)
         except GatewayError as error:  # retried after all other keys have been read
-            self._missed = f"{key}: {error}"
+            self._read_error = f"{key}: {error}"
             return
         try:
             update = decode(value.encode() if data is None else data)
-            if not isinstance(update, News):
-                raise WrongMessage("found only desired, expected a complete message: see shadow.md")
-        except WrongMessage as invalid:
+            if not isinstance(update, ReplicaUpdate):
+                raise ShadowMessageError("found only desired, expected a complete message: see shadow.md")
+        except ShadowMessageError as invalid:
             _log.warning("invalid shadow key ignored", extra={"key": key, "reason": str(invalid)})
             return
-        self._heard(topic, update)
+        self._on_update(topic, update)
 
     async def _write(self) -> None:
-        later: dict[str, OtherSide] = {}
+        later: dict[str, PeerSync] = {}
         try:
             while self._due:
                 topic, side = next(iter(self._due.items()))
                 del self._due[topic]
                 version = side.replica.site, side.replica.seen
-                if version == self._told.get(topic):  # the store already has this state
+                if version == self._written_versions.get(topic):  # the store already has this state
                     continue
-                update = side.everything()
-                data = encode_news(update)
+                update = side.full_state()
+                data = encode_update(update)
                 value = data.decode()
-                if value == self._put.get(topic):
+                if value == self._written_values.get(topic):
                     side.sent(update)
                     continue
                 is_file = len(data) > VALUE_BYTES_MAX
@@ -174,13 +174,15 @@ class ClusterExchange:
                     if is_file:
                         self._file_s[topic] = time.monotonic()
                         value = await self._as_file(data)
-                    await self._ask(ClusterRequest(action="put", key=f"{topic}/{self._gateway}", value=value))
-                except _Refused as error:
+                    await self._execute(
+                        ClusterRequest(action="put", key=f"{topic}/{self._gateway}", value=value)
+                    )
+                except _ClusterRequestError as error:
                     self._due.setdefault(topic, side)
-                    self.trouble = str(error)
+                    self.last_error = str(error)
                     return
                 side.sent(update)
-                self._put[topic], self._told[topic] = value, version
+                self._written_values[topic], self._written_versions[topic] = value, version
                 self.messages += 1
                 self.bytes += len(value)
         finally:
@@ -192,26 +194,26 @@ class ClusterExchange:
         try:
             return data.decode() if files is None else await files.keep(data, JSON)
         except GatewayError as error:
-            raise _Refused(str(error)) from error
+            raise _ClusterRequestError(str(error)) from error
 
-    async def _ask(self, request: ClusterRequest) -> KeyView | KeysView | Applied:
-        return await self._answer(
+    async def _execute(self, request: ClusterRequest) -> KeyView | KeysView | Applied:
+        return await self._await_callback(
             lambda done, refused: self._source().execute(request, done=done, refused=refused)
         )
 
-    async def _follow(self, interest: Interest) -> ChangesView:
-        return await self._answer(
+    async def _watch(self, interest: WatchRequest) -> ChangesView:
+        return await self._await_callback(
             lambda done, refused: self._source().follow(interest, done=done, refused=refused)
         )
 
     def _source(self) -> ClusterSource:
         source = self._cluster()
         if source is None:
-            raise _Refused("the cluster is not running")
+            raise _ClusterRequestError("the cluster is not running")
         return source
 
     @staticmethod
-    async def _answer(start: Callable[[Callable[[T], None], Callable[[int, str], None]], None]) -> T:
+    async def _await_callback(start: Callable[[Callable[[T], None], Callable[[int, str], None]], None]) -> T:
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
         def done(result: T) -> None:
@@ -220,13 +222,13 @@ class ClusterExchange:
 
         def rejected(_code: int, reason: str) -> None:
             if not future.done():
-                future.set_exception(_Refused(reason))
+                future.set_exception(_ClusterRequestError(reason))
 
         start(done, rejected)
         return await future
 
 
-def _common(topics: list[str]) -> str:
+def _common_prefix(topics: list[str]) -> str:
     """Return the longest common prefix of `topics`, which must be sorted: only the first and last are
     compared.
     """

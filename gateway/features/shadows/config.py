@@ -14,9 +14,9 @@ from gateway.config.faults import locate
 from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
 from gateway.config.reading import Reading
-from gateway.config.scalars import choice, clip, one_of, shown
+from gateway.config.scalars import choice, clip, format_choices, format_value
 from gateway.config.site import DeviceSpec, Site, TagSpec, UplinkSpec
-from gateway.config.topics import Use, topic_of
+from gateway.config.topics import TopicUse, render_topic
 from gateway.config.tree import FilePosition, Node
 from gateway.config.values import Duration, Text
 from gateway.core.errors import PathPart, Problem
@@ -24,7 +24,7 @@ from gateway.core.point import NUMBER_TYPES, Point, ValueType
 
 CLUSTER: Final = "cluster"
 """The uplink name that selects sharing between the gateways of a cluster."""
-_OF_CONFIGURATION: Final = ("newest", "gateway", "cloud", "ask")
+_CONFIGURATION_POLICIES: Final = ("newest", "gateway", "cloud", "ask")
 
 
 class Sync(Model):
@@ -85,9 +85,9 @@ class Sync(Model):
             yield Problem(
                 ("documents",), "documents named configuration", "another name, or configuration: true"
             )
-        elif self.configuration and self.both_changed not in _OF_CONFIGURATION:
+        elif self.configuration and self.both_changed not in _CONFIGURATION_POLICIES:
             found = f"{self.both_changed} with configuration, whose files cannot be merged"
-            yield Problem(("both_changed",), found, one_of(_OF_CONFIGURATION))
+            yield Problem(("both_changed",), found, format_choices(_CONFIGURATION_POLICIES))
         elif self.folder and "within_ns" in self.model_fields_set:
             yield Problem(
                 ("within",), "within with documents", "no within: changes to documents do not expire"
@@ -145,7 +145,7 @@ class _SyncRules:
         self._selection: Final = reading.host.selection
         self._algorithm: Final = "" if cluster is None else cluster.algorithm
         self._has_store: Final = cluster is not None or reading.section(CacheSection) is not None
-        self._faults: Final = reading.faults
+        self._errors: Final = reading.faults
         self._names: Final[dict[str, FilePosition]] = {}  # where each shared folder is first named
         self._owners: Final[dict[str, int]] = {}  # index of the rule that shares each tag
 
@@ -154,7 +154,7 @@ class _SyncRules:
         points_by_shadow: dict[tuple[str, str, str], list[SyncedPoint]] = {}
         folders: list[ShadowSpec] = []
         for index, node, model in self._reading.entries(Sync):
-            if not self._is_sound(node, model):
+            if not self._validate(node, model):
                 continue
             if model.folder:
                 folders.extend(self._documents(node, model))
@@ -181,7 +181,7 @@ class _SyncRules:
     def _documents(self, node: Node, model: Sync) -> Iterator[ShadowSpec]:
         if self._names.setdefault(model.folder, node.place) != node.place:
             expected = f"each folder in one rule (first: {self._names[model.folder]})"
-            self._fault(node, ("documents",), f"{model.folder} again", expected)
+            self._add_error(node, ("documents",), f"{model.folder} again", expected)
             return
         topic = self._claim(node, model, "")
         if topic:
@@ -199,42 +199,44 @@ class _SyncRules:
             uplink is None and model.uplink != CLUSTER
         ):
             return ""
-        topic = topic_of(model.topic, {"site": "", **topics.names, "device": device})
+        topic = render_topic(model.topic, {"site": "", **topics.names, "device": device})
         owner = device or f"the documents {model.folder}"
         if uplink is not None:
-            topics.claim(uplink, topic, Use(position, "shadow", owner))
-            topics.claim(uplink, f"{topic}/set", Use(position, "commands", owner))
+            topics.claim(uplink, topic, TopicUse(position, "shadow", owner))
+            topics.claim(uplink, f"{topic}/set", TopicUse(position, "commands", owner))
             topics.count_subscription(uplink, f"{model.topic}/set", position)
         return topic
 
     def _filter(self, topic: str) -> str:
         levels = ["+" if "{device}" in level else level for level in topic.split("/")]
-        return f"{self._topics.of_gateway('/'.join(levels))}/set"
+        return f"{self._topics.render_gateway_topic('/'.join(levels))}/set"
 
-    def _is_sound(self, node: Node, model: Sync) -> bool:
+    def _validate(self, node: Node, model: Sync) -> bool:
         is_valid = not model.match or self._selection.check(node, model.match)
         uplink = self._topics.uplinks.get(model.uplink)
         names = self._topics.uplink_names
         if model.uplink == CLUSTER and self._has_store and uplink is None:
             pass
         elif model.uplink not in names:
-            self._fault(node, ("uplink",), f"no uplink '{clip(model.uplink)}'", choice(model.uplink, names))
+            self._add_error(
+                node, ("uplink",), f"no uplink '{clip(model.uplink)}'", choice(model.uplink, names)
+            )
             is_valid = False
         elif uplink is not None and (not uplink.model.takes_documents or _has_no_topics(uplink)):
             found = f"an uplink of kind {uplink.kind}, which does not support shadows"
-            self._fault(node, ("uplink",), found, "an uplink with topics, such as mqtt")
+            self._add_error(node, ("uplink",), found, "an uplink with topics, such as mqtt")
             is_valid = False
         if model.when == "leading" and (not self._algorithm or self._algorithm == "pbft"):
             found = f"leading with {self._algorithm}" if self._algorithm else "leading without a cluster"
-            self._fault(node, ("when",), found, "a `cluster` that has a leader, or when: always")
+            self._add_error(node, ("when",), found, "a `cluster` that has a leader, or when: always")
             is_valid = False
         if model.configuration and model.uplink == CLUSTER and "{gateway}" not in model.topic:
             expected = "a topic for each gateway, as their configurations differ"
-            self._fault(node, ("topic",), f"{shown(model.topic)} without {{gateway}}", expected)
+            self._add_error(node, ("topic",), f"{format_value(model.topic)} without {{gateway}}", expected)
             is_valid = False
         if model.match and "{device}" not in model.topic:
-            self._fault(
-                node, ("topic",), f"{shown(model.topic)} without {{device}}", "a topic for each device"
+            self._add_error(
+                node, ("topic",), f"{format_value(model.topic)} without {{device}}", "a topic for each device"
             )
             is_valid = False
         return is_valid
@@ -249,16 +251,16 @@ class _SyncRules:
             tags = [device.tags[name] for name in names]
             valid = []
             for tag in tags:
-                kind, problem = self._fault_of(index, tag, model)
+                kind, problem = self._check_tag(index, tag, model)
                 if not kind:
                     valid.append(tag)
                 elif kind not in reported:
                     reported.add(kind)
-                    self._fault(node, (kind,), *problem)
+                    self._add_error(node, (kind,), *problem)
             if valid:
                 yield device, valid
 
-    def _fault_of(self, index: int, tag: TagSpec, model: Sync) -> tuple[str, tuple[str, str]]:
+    def _check_tag(self, index: int, tag: TagSpec, model: Sync) -> tuple[str, tuple[str, str]]:
         """Return (key, (found, expected)) for the reason why `tag` cannot be shared.
 
         The key is "" if it can.
@@ -280,8 +282,8 @@ class _SyncRules:
             )
         return "", ("", "")
 
-    def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
-        self._faults.add((locate(node, path, node.place), found, expected))
+    def _add_error(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
+        self._errors.add((locate(node, path, node.place), found, expected))
 
 
 def _has_no_topics(uplink: UplinkSpec) -> bool:

@@ -14,23 +14,30 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.config.kinds import Kinds
-from gateway.config.yaml_files import fault_of_name, yaml_files
-from gateway.core.both_changed import CLOUD_OF, BothChanged, Settled, names_of, read, write
+from gateway.config.yaml_files import file_name_error, yaml_files
+from gateway.core.conflict_resolution import (
+    CLOUD_SITE_PREFIX,
+    BothChanged,
+    ResolvedValue,
+    choices_by_name,
+    read,
+    write,
+)
 from gateway.core.errors import StorageError
-from gateway.core.replica import News
+from gateway.core.replica import ReplicaUpdate
 from gateway.core.tasks import RunInThread
-from gateway.disk.file_set import ON_TRIAL, FileSet
+from gateway.disk.atomic_file import replace_file
+from gateway.disk.file_set import PENDING_CONFIRMATION, FileSet
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
-from gateway.disk.whole import replace_file
 from gateway.features.shadows.configuration_secrets import SharedSecrets
+from gateway.features.shadows.conflicts import ConflictFiles, conflict_prompt, select_version
 from gateway.features.shadows.messages import ALL_DESIRED, DesiredChange
-from gateway.features.shadows.other_side import OtherSide
-from gateway.features.shadows.undecided import UndecidedFiles, chosen, question
+from gateway.features.shadows.other_side import PeerSync
 
 FILE_BYTES_MAX: Final = 48_000  # so that a file fits in one message
 FILES_MAX: Final = 200
-LOOK_EVERY_MS: Final = 10_000
+POLL_INTERVAL_MS: Final = 10_000
 ERRORS_SHOWN_MAX: Final = 5
 CONFIRM: Final = "no errors: apply it with `gateway shadow confirm configuration`"
 NOTHING_STAGED: Final = "there is no valid desired configuration to apply: see `gateway shadow --delta`"
@@ -54,7 +61,7 @@ class SharedConfiguration:
         self,
         config_dir: Path,
         directory: Path,
-        side: OtherSide,
+        side: PeerSync,
         rule: BothChanged = "newest",
         *,
         check: Check,
@@ -72,66 +79,66 @@ class SharedConfiguration:
         self.rule = rule
         self.known: Final[dict[str, Any]] = {}  # always empty: the files themselves are the persistent state
         self.faults: dict[str, str] = {}  # why each file differs from its desired text, by file name
-        self._home: Final = config_dir
+        self._config_dir: Final = config_dir
         self._check: Final = check
         self._secrets: Final = SharedSecrets(filesystem, directory.parent.parent, kinds)
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
         self._now_ms: Final = now_ms
-        self._heard: list[News | DesiredChange] = []
+        self._received: list[ReplicaUpdate | DesiredChange] = []
         self._next_ms = 0  # time of the next poll, unless a message arrives from the peer first
         self._checked: tuple[dict[str, str], dict[str, str]] | None = (
             None  # the reported and desired files that were last validated
         )
-        self._undecided: dict[str, Settled] = {}
-        self._versions: Final = UndecidedFiles(directory, filesystem)
+        self._conflicts: dict[str, ResolvedValue] = {}
+        self._versions: Final = ConflictFiles(directory, filesystem)
 
-    def use(self, rule: BothChanged) -> None:
+    def set_policy(self, rule: BothChanged) -> None:
         """Set the conflict policy."""
         self.rule, self._next_ms = rule, 0
 
-    def hear(self, message: News | DesiredChange) -> None:
+    def receive(self, message: ReplicaUpdate | DesiredChange) -> None:
         """Queue a message from the peer for the next `look`."""
-        self._heard.append(message)
+        self._received.append(message)
 
-    async def look(self) -> bool:
+    async def poll(self) -> bool:
         """Report the current files and validate the desired ones. Return whether anything changed.
 
         Raises `StorageError`.
         """
-        if not self._heard and self._now_ms() < self._next_ms:
+        if not self._received and self._now_ms() < self._next_ms:
             return False
-        self._next_ms = self._now_ms() + LOOK_EVERY_MS
+        self._next_ms = self._now_ms() + POLL_INTERVAL_MS
         files: dict[str, str] = {}
-        await self._run_in_thread(lambda: files.update(self._secrets.report(self._kept_texts())))
-        self._note_edited(files)
-        received, self._heard = self._heard, []
+        await self._run_in_thread(lambda: files.update(self._secrets.report(self._confirmed_texts())))
+        self._record_local_edits(files)
+        received, self._received = self._received, []
         for message in received:
-            self._take(message)
-        desired = dict(self._wanted())
+            self._apply_message(message)
+        desired = dict(self._desired_texts())
         changed: dict[str, str] = {}
-        await self._run_in_thread(lambda: changed.update(self._secrets.changed(desired)))
+        await self._run_in_thread(lambda: changed.update(self._secrets.changed_files(desired)))
         if (files, changed) != self._checked:
-            self.faults = await self._judged(changed)
+            self.faults = await self._validate_and_stage(changed)
             self._checked = files, changed
         conflicts = {
-            name: question(conflict, f"{self.directory.name}/{name}", self._versions.directory.name)
-            for name, conflict in self._undecided.items()
+            name: conflict_prompt(conflict, f"{self.directory.name}/{name}", self._versions.directory.name)
+            for name, conflict in self._conflicts.items()
         }
         self.faults = {name: reason for name, reason in self.faults.items() if name in changed} | conflicts
-        await self._run_in_thread(lambda: self._versions.write(self._undecided, ".yaml", _as_text))
-        return self._tell(files) or bool(received)
+        await self._run_in_thread(lambda: self._versions.write(self._conflicts, ".yaml", _as_text))
+        return self._report(files) or bool(received)
 
-    def _kept_texts(self) -> dict[str, str]:
+    def _confirmed_texts(self) -> dict[str, str]:
         """Return the files as they were before any change that is pending confirmation.
 
         Otherwise its rollback would look like a local edit.
         """
         state = self.directory.parent.parent
         record = FileSet(self._filesystem, configuration_change(state))
-        earlier, contents = record.pending(), texts(self._home, state)
+        earlier, contents = record.pending(), read_yaml_texts(self._config_dir, state)
         change = earlier or record.pending()  # a change may have ended or started during the read
-        for file in change.files if change is not None and ON_TRIAL in change.about else ():
+        for file in change.files if change is not None and PENDING_CONFIRMATION in change.about else ():
             if file.is_secret:
                 continue
             if file.before is None or len(file.before) > FILE_BYTES_MAX:
@@ -140,7 +147,7 @@ class SharedConfiguration:
                 contents[file.name] = io.TextIOWrapper(io.BytesIO(file.before), errors="replace").read()
         return contents
 
-    def _note_edited(self, files: Mapping[str, str]) -> None:
+    def _record_local_edits(self, files: Mapping[str, str]) -> None:
         """Record each file edited locally since the last report as desired, unless it already has the desired
         text.
         """
@@ -153,15 +160,15 @@ class SharedConfiguration:
             if reported and reported != [text] and (desired is None or desired.value != text):
                 write(replica, f"desired/{name}", text, self.rule, self._now_ms(), decides=False)
 
-    def _take(self, message: News | DesiredChange) -> None:
-        if isinstance(message, News):
-            self.side.hear(message)
+    def _apply_message(self, message: ReplicaUpdate | DesiredChange) -> None:
+        if isinstance(message, ReplicaUpdate):
+            self.side.receive(message)
             return
         if ALL_DESIRED in message.removed:
             self.discard()
             return
         replica = self.side.replica
-        site = f"{CLOUD_OF}{replica.site.partition('/')[2]}"
+        site = f"{CLOUD_SITE_PREFIX}{replica.site.partition('/')[2]}"
         now_ms = self._now_ms() if message.at_ms is None else message.at_ms
         for path, text in {**message.values, **dict.fromkeys(message.removed)}.items():
             is_newer = all(change.number < now_ms for change in replica.changes(path))
@@ -170,7 +177,7 @@ class SharedConfiguration:
     def discard(self) -> None:
         """Discard all desired files."""
         self._next_ms = 0
-        for name in [*self._undecided, *[name for name, _ in self._wanted()]]:
+        for name in [*self._conflicts, *[name for name, _ in self._desired_texts()]]:
             write(self.side.replica, f"desired/{name}", None, self.rule, self._now_ms())
 
     def choose(self, name: str, version: str) -> str:
@@ -178,7 +185,7 @@ class SharedConfiguration:
 
         Return the error, or "" on success.
         """
-        choice = chosen(self._undecided.get(name), version, f"{self.directory.name}/{name}")
+        choice = select_version(self._conflicts.get(name), version, f"{self.directory.name}/{name}")
         if isinstance(choice, str):
             return choice
         write(self.side.replica, f"desired/{name}", choice.value, self.rule, self._now_ms())
@@ -187,26 +194,26 @@ class SharedConfiguration:
 
     def choices(self, name: str) -> tuple[str, ...]:
         """Return the names of the conflicting versions of a file."""
-        conflict = self._undecided.get(name)
-        return () if conflict is None else tuple(names_of(conflict.choices))
+        conflict = self._conflicts.get(name)
+        return () if conflict is None else tuple(choices_by_name(conflict.choices))
 
-    def _wanted(self) -> list[tuple[str, str]]:
+    def _desired_texts(self) -> list[tuple[str, str]]:
         """Return the desired text of each file that has no conflict. A shadow never deletes a file."""
         resolved = {
             path.removeprefix("desired/"): entry
             for path in self.side.replica
             if path.startswith("desired/") and (entry := read(self.side.replica, path, self.rule)) is not None
         }
-        self._undecided = {name: entry for name, entry in resolved.items() if entry.choices}
+        self._conflicts = {name: entry for name, entry in resolved.items() if entry.choices}
         texts = {name: entry.value for name, entry in resolved.items() if not entry.choices}
         return [(name, text if isinstance(text, str) else "") for name, text in texts.items()]
 
-    async def _judged(self, desired: Mapping[str, str]) -> dict[str, str]:
+    async def _validate_and_stage(self, desired: Mapping[str, str]) -> dict[str, str]:
         """Validate the desired files and return a status message for each.
 
         If all are valid they are staged in `directory`; otherwise none is.
         """
-        file_errors = {name: reason for name, text in desired.items() if (reason := _fault_of(name, text))}
+        file_errors = {name: reason for name, text in desired.items() if (reason := _check_file(name, text))}
         restored: dict[str, str] = {}
         await self._run_in_thread(lambda: file_errors.update(self._secrets.restore(desired, into=restored)))
         errors: Sequence[str] = ()
@@ -225,7 +232,7 @@ class SharedConfiguration:
         if desired:
             _put_files(self._filesystem, self.directory, desired)
 
-    def _tell(self, files: Mapping[str, str]) -> bool:
+    def _report(self, files: Mapping[str, str]) -> bool:
         current = {f"reported/{name}": text for name, text in files.items()}
         current |= {f"delta/{name}": reason for name, reason in self.faults.items()}
         replica = self.side.replica
@@ -244,13 +251,13 @@ def _as_text(value: Any) -> bytes:
     return value.encode() if isinstance(value, str) else b""
 
 
-def _fault_of(name: str, text: str) -> str:
-    if reason := fault_of_name(name):
+def _check_file(name: str, text: str) -> str:
+    if reason := file_name_error(name):
         return f"not a valid name for a YAML file of the configuration: {reason}"
     return "" if text else "found no text, expected the complete text of the file"
 
 
-def texts(config_dir: Path, state: Path) -> dict[str, str]:
+def read_yaml_texts(config_dir: Path, state: Path) -> dict[str, str]:
     """Return the text of each YAML file in `config_dir` that fits in a message, by name.
 
     Raises `StorageError`.
@@ -268,7 +275,11 @@ def texts(config_dir: Path, state: Path) -> dict[str, str]:
 def staged_files(state: Path) -> dict[str, bytes]:
     """Return the desired files that passed validation, by name. Raises `StorageError`."""
     staged = state / "shared" / "configuration"
-    return {name: text.encode() for name, text in texts(staged, staged).items()} if staged.is_dir() else {}
+    return (
+        {name: text.encode() for name, text in read_yaml_texts(staged, staged).items()}
+        if staged.is_dir()
+        else {}
+    )
 
 
 def _put_files(filesystem: FileSystem, directory: Path, desired: Mapping[str, str]) -> None:

@@ -10,9 +10,9 @@ from typing import Final
 from gateway.config.kinds import Kinds
 from gateway.config.secret_placeholders import SecretPlaceholders
 from gateway.core.errors import ConfigError, StorageError
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import CONFIGURATION
-from gateway.disk.whole import WholeFile
 
 KEY_FILE: Final = "shadow.key"
 
@@ -25,7 +25,7 @@ class SharedSecrets:
 
     def __init__(self, filesystem: FileSystem, state: Path, kinds: Kinds) -> None:
         self._filesystem: Final = filesystem
-        self._key_file: Final = WholeFile(filesystem, state / CONFIGURATION / KEY_FILE)
+        self._key_file: Final = AtomicFile(filesystem, state / CONFIGURATION / KEY_FILE)
         self._kinds: Final = kinds
         self._placeholders: SecretPlaceholders | None = None
         self._files: dict[str, str] = {}  # the files as last reported, including their secrets
@@ -38,7 +38,7 @@ class SharedSecrets:
             self._files, self._hidden = dict(files), {}
         return {name: self._hide(text) for name, text in files.items()}
 
-    def changed(self, desired: Mapping[str, str]) -> dict[str, str]:
+    def changed_files(self, desired: Mapping[str, str]) -> dict[str, str]:
         """Return the desired files that differ from the gateway's, whether they contain
         placeholders or not.
         """

@@ -7,22 +7,22 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final
 
 from gateway.core.batch import Batch, Cause
-from gateway.core.both_changed import CLOUD_OF
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult
-from gateway.core.figures import duration
+from gateway.core.conflict_resolution import CLOUD_SITE_PREFIX
+from gateway.core.formatting import duration
 from gateway.core.quality import Quality
-from gateway.core.replica import News
+from gateway.core.replica import ReplicaUpdate
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.features.shadows.messages import DesiredChange, WrongMessage
-from gateway.features.shadows.other_side import OtherSide
+from gateway.features.shadows.messages import DesiredChange, ShadowMessageError
+from gateway.features.shadows.other_side import PeerSync
 from gateway.features.shadows.plan import PlannedShadow
-from gateway.features.shadows.shadow import Shadow, plain
+from gateway.features.shadows.shadow import Shadow, to_json_value
 from gateway.features.shadows.views import ShadowTopic
 from gateway.features.shadows.writer import DONE, UNTIMED, Commands, DesiredWriter
 
-SETTLE_S: Final = 0.1  # delay for sending changes that arrive together as one message
+FLUSH_DELAY_S: Final = 0.1  # delay for sending changes that arrive together as one message
 AHEAD_MS_MAX: Final = 60_000  # how far the timestamp of a desired value may be ahead of our clock
 ISSUER: Final = "sync:"  # prefix of the command issuer; the uplink name follows
 
@@ -37,7 +37,7 @@ class DeviceShadows:
         read: Callable[[str, str], Reading | None],
         clock: Clock,
         launch: Launch,
-        tell: Callable[[ShadowTopic, OtherSide], None],
+        tell: Callable[[ShadowTopic, PeerSync], None],
         save: Callable[[bool], None],
         leads: Callable[[], Awaitable[bool]],
     ) -> None:
@@ -48,7 +48,7 @@ class DeviceShadows:
         For `leads()`, see `DesiredWriter`.
         """
         self._clock: Final = clock
-        self._tell: Final = tell
+        self._send: Final = tell
         self._save: Final = save
         self._loop: Final = asyncio.get_running_loop()
         self._shadows: dict[ShadowTopic, Shadow] = {}
@@ -68,7 +68,7 @@ class DeviceShadows:
         self.is_replaying: Final = False
 
     def set(
-        self, planned: Iterable[PlannedShadow], side_of: Callable[[ShadowTopic], OtherSide], *, is_sure: bool
+        self, planned: Iterable[PlannedShadow], side_of: Callable[[ShadowTopic], PeerSync], *, is_sure: bool
     ) -> None:
         """Set the shadows to share. For `is_sure`, see `Shadow`."""
         previous, self._shadows = self._shadows, {}
@@ -77,13 +77,13 @@ class DeviceShadows:
             shadow = previous.get(topic)
             if shadow is None:
                 shadow = Shadow(plan.device, side_of(topic), plan.tags, is_sure=is_sure)
-            shadow.use(plan.tags)
+            shadow.set_tags(plan.tags)
             rules = {f"desired/{tag}": synced.both_changed for tag, synced in plan.tags.items()}
-            shadow.side.use(rules, self._now_ms())
+            shadow.side.set_policies(rules, self._now_ms())
             self._shadows[topic] = shadow
         for shadow in previous.values():
             if shadow not in self._shadows.values():
-                self._writer.forget(shadow)
+                self._writer.remove(shadow)
         self._by_point = {
             (candidate.device, tag): topic
             for topic, candidate in self._shadows.items()
@@ -102,7 +102,7 @@ class DeviceShadows:
         if self._timer is not None:
             self._timer.cancel()
 
-    def sides(self) -> Mapping[ShadowTopic, OtherSide]:
+    def sides(self) -> Mapping[ShadowTopic, PeerSync]:
         """Return the peer state of each shadow, by topic."""
         return {topic: candidate.side for topic, candidate in self._shadows.items()}
 
@@ -124,45 +124,49 @@ class DeviceShadows:
             topic = self._by_point.get((points[column].device, points[column].tag))
             if topic is not None:
                 quality: Quality = qualities[row] if isinstance(qualities, tuple) else qualities
-                self._shadows[topic].read(points[column].tag, batch.values[row], quality)
+                self._shadows[topic].store_reading(points[column].tag, batch.values[row], quality)
                 self.touch(topic)
 
-    def commanded(self, command: Command, result: CommandResult) -> None:
-        """Make the value of a successful command the tag's desired value. See `CommandListener.commanded`."""
+    def on_command_result(self, command: Command, result: CommandResult) -> None:
+        """Make the value of a successful command the tag's desired value. See
+        `CommandListener.on_command_result`.
+        """
         topic = self._by_point.get((command.device, command.tag))
         if topic is None or result.outcome not in DONE or command.issuer.startswith(ISSUER):
             return
-        value = plain(command.value if result.value is None else result.value)
+        value = to_json_value(command.value if result.value is None else result.value)
         shadow = self._shadows[topic]
-        desired = shadow.wanted_now(command.tag)
+        desired = shadow.desired_value(command.tag)
         if desired is None or desired.choices or desired.value != value:
-            shadow.want(command.tag, value, self._now_ms())
+            shadow.set_desired(command.tag, value, self._now_ms())
             self._save(True)
-        self._writer.took(shadow, command.tag)
+        self._writer.mark_written(shadow, command.tag)
         self.touch(topic)
 
-    def hear(self, topic: ShadowTopic, message: News | DesiredChange, arrival: Arrival) -> None:
-        """Apply a message from the peer. Raises `WrongMessage`."""
+    def receive(self, topic: ShadowTopic, message: ReplicaUpdate | DesiredChange, arrival: Arrival) -> None:
+        """Apply a message from the peer. Raises `ShadowMessageError`."""
         shadow = self._shadows[topic]
         if isinstance(message, DesiredChange):
-            self._desire(shadow, message, arrival)
+            self._apply_desired(shadow, message, arrival)
         else:
-            shadow.hear(message)
+            shadow.receive(message)
         self.touch(topic)
 
-    def _desire(self, shadow: Shadow, change: DesiredChange, arrival: Arrival) -> None:
-        site = f"{CLOUD_OF}{shadow.side.replica.site.partition('/')[2]}"
+    def _apply_desired(self, shadow: Shadow, change: DesiredChange, arrival: Arrival) -> None:
+        site = f"{CLOUD_SITE_PREFIX}{shadow.side.replica.site.partition('/')[2]}"
         now_ms = self._now_ms()
         if change.at_ms is None:
             if arrival.retained:
-                raise WrongMessage('found a retained message of unknown age, expected its timestamp as "t"')
+                raise ShadowMessageError(
+                    'found a retained message of unknown age, expected its timestamp as "t"'
+                )
             site, now_ms = UNTIMED + site, 0  # treated as infinitely old, so an operator must confirm it
         elif change.at_ms > now_ms + AHEAD_MS_MAX and self._clock.is_synchronised():
             ahead = duration((change.at_ms - now_ms) / 1000)
-            raise WrongMessage(f"t: found a time that is {ahead} ahead of our synchronised clock")
-        outdated = shadow.desire(change, now_ms, site=site)
+            raise ShadowMessageError(f"t: found a time that is {ahead} ahead of our synchronised clock")
+        outdated = shadow.apply_desired_change(change, now_ms, site=site)
         if outdated:
-            raise WrongMessage(f"{', '.join(outdated)}: changed after the timestamp of this message")
+            raise ShadowMessageError(f"{', '.join(outdated)}: changed after the timestamp of this message")
 
     # The `ShadowViews` interface
 
@@ -171,17 +175,17 @@ class DeviceShadows:
         return self._shadows.items()
 
     def touch(self, topic: ShadowTopic) -> None:
-        """Mark a shadow as changed, so that it is processed after `SETTLE_S`."""
+        """Mark a shadow as changed, so that it is processed after `FLUSH_DELAY_S`."""
         self._touched[topic] = None
         if self._is_open and self._timer is None:
-            self._timer = self._loop.call_later(SETTLE_S, self._settle)
+            self._timer = self._loop.call_later(FLUSH_DELAY_S, self._flush)
 
     def _touch_shadow(self, shadow: Shadow) -> None:
         for topic, candidate in self._shadows.items():
             if candidate is shadow:
                 self.touch(topic)
 
-    def _settle(self) -> None:
+    def _flush(self) -> None:
         """Write the desired values that are due, and send the changes to the peers."""
         self._timer = None
         touched = list(self._touched)
@@ -189,10 +193,10 @@ class DeviceShadows:
         for topic in touched:
             shadow = self._shadows.get(topic)
             if shadow is not None:
-                reasons = self._writer.look(shadow, ISSUER + topic.uplink)
-                if shadow.tell(reasons, self._now_ms()):
+                reasons = self._writer.write_due(shadow, ISSUER + topic.uplink)
+                if shadow.report(reasons, self._now_ms()):
                     self._save(False)
-                self._tell(topic, shadow.side)
+                self._send(topic, shadow.side)
 
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000

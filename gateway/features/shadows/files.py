@@ -12,8 +12,8 @@ from gateway.config.inline_secrets import find_secrets
 from gateway.config.kinds import Kinds
 from gateway.config.secret_placeholders import is_placeholder
 from gateway.config.yaml_files import SUFFIXES
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import WholeFile
 from gateway.features.shadows.storage import SavedShadows
 
 
@@ -24,7 +24,7 @@ def shadows_without_secrets(data: bytes, kinds: Kinds) -> bytes:
     values of tags are kept. Raises `StorageError` if the file is corrupt.
     """
     with tempfile.TemporaryDirectory() as directory:
-        file = WholeFile(RealFileSystem(), Path(directory, "shadows"))
+        file = AtomicFile(RealFileSystem(), Path(directory, "shadows"))
         file.path.write_bytes(data)
         saved = file.read_json(SavedShadows, default=SavedShadows())
         sides = {

@@ -14,16 +14,23 @@ from typing import Any, Final
 import msgspec
 
 from gateway.config.values import is_name
-from gateway.core.both_changed import BothChanged, Settled, is_alike, names_of, read_all, write
+from gateway.core.conflict_resolution import (
+    BothChanged,
+    ResolvedValue,
+    choices_by_name,
+    is_equal_under_rule,
+    read_all,
+    write,
+)
 from gateway.core.errors import StorageError
-from gateway.core.replica import PATH_CHARACTERS_MAX, News
+from gateway.core.replica import PATH_CHARACTERS_MAX, ReplicaUpdate
 from gateway.core.tasks import RunInThread
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import replace_file
-from gateway.features.shadows.messages import DesiredChange, WrongMessage
-from gateway.features.shadows.other_side import OtherSide
-from gateway.features.shadows.undecided import UndecidedFiles, chosen, question
-from gateway.pipeline.translate.command_value import Refused, parse_json
+from gateway.features.shadows.conflicts import ConflictFiles, conflict_prompt, select_version
+from gateway.features.shadows.messages import DesiredChange, ShadowMessageError
+from gateway.features.shadows.other_side import PeerSync
+from gateway.pipeline.translate.command_value import InvalidPayloadError, parse_json
 
 SUFFIX: Final = ".json"
 FILE_BYTES_MAX: Final = 48_000  # so that a file fits in one message
@@ -45,7 +52,7 @@ class SharedFolder:
     def __init__(
         self,
         directory: Path,
-        side: OtherSide,
+        side: PeerSync,
         rule: BothChanged,
         *,
         known: Mapping[str, Any],
@@ -61,26 +68,28 @@ class SharedFolder:
         self._run_in_thread: Final = run_in_thread
         self._now_ms: Final = now_ms
         self._files: dict[str, _File] = {}
-        self._heard: list[News] = []
-        self._undecided: dict[str, Settled] = {}
-        self._versions: Final = UndecidedFiles(directory, filesystem)
-        self._is_settled = False  # the files match the replica, and nothing has changed since
-        self.use(rule)
+        self._received: list[ReplicaUpdate] = []
+        self._conflicts: dict[str, ResolvedValue] = {}
+        self._versions: Final = ConflictFiles(directory, filesystem)
+        self._is_in_sync = False  # the files match the replica, and nothing has changed since
+        self.set_policy(rule)
 
-    def use(self, rule: BothChanged) -> None:
+    def set_policy(self, rule: BothChanged) -> None:
         """Set the conflict policy."""
         self.rule = rule
-        self.side.use({PART: rule}, self._now_ms())
-        self._is_settled = False
+        self.side.set_policies({PART: rule}, self._now_ms())
+        self._is_in_sync = False
 
-    def hear(self, message: News | DesiredChange) -> None:
+    def receive(self, message: ReplicaUpdate | DesiredChange) -> None:
         """Queue a message from the peer.
 
-        The next `look` merges it after any local edits. Raises `WrongMessage`.
+        The next `look` merges it after any local edits. Raises `ShadowMessageError`.
         """
-        if not isinstance(message, News):
-            raise WrongMessage("found desired, expected documents: see shadow.md for the message format")
-        self._heard.append(message)
+        if not isinstance(message, ReplicaUpdate):
+            raise ShadowMessageError(
+                "found desired, expected documents: see shadow.md for the message format"
+            )
+        self._received.append(message)
 
     def discard(self) -> None:
         """Do nothing: documents have no desired state to discard."""
@@ -90,28 +99,28 @@ class SharedFolder:
 
         Return the error, or "" on success.
         """
-        choice = chosen(self._undecided.get(name), version, f"{self.directory.name}/{name}")
+        choice = select_version(self._conflicts.get(name), version, f"{self.directory.name}/{name}")
         if isinstance(choice, str):
             return choice
         write(self.side.replica, f"{PART}/{name}", choice.value, self.rule, self._now_ms())
-        self._is_settled = False
+        self._is_in_sync = False
         return ""
 
     def choices(self, name: str) -> tuple[str, ...]:
         """Return the names of the conflicting versions of a document."""
-        conflict = self._undecided.get(name)
-        return () if conflict is None else tuple(names_of(conflict.choices))
+        conflict = self._conflicts.get(name)
+        return () if conflict is None else tuple(choices_by_name(conflict.choices))
 
     @property
     def faults(self) -> dict[str, str]:
         """The reason why each file is not shared or is in conflict, by name."""
         undecided = {
-            name: question(conflict, f"{self.directory.name}/{name}", self._versions.directory.name)
-            for name, conflict in self._undecided.items()
+            name: conflict_prompt(conflict, f"{self.directory.name}/{name}", self._versions.directory.name)
+            for name, conflict in self._conflicts.items()
         }
         return undecided | {name: file.fault for name, file in self._files.items() if file.fault}
 
-    async def look(self) -> bool:
+    async def poll(self) -> bool:
         """Merge local edits and then the peer's changes, and update the files.
 
         Return whether anything changed.
@@ -121,21 +130,21 @@ class SharedFolder:
         scanned: dict[str, _File] = {}
         await self._run_in_thread(lambda: scanned.update(self._scan()))
         before = self.faults
-        is_changed = self._take(scanned)
-        received, self._heard = self._heard, []
+        is_changed = self._record_local_edits(scanned)
+        received, self._received = self._received, []
         for update in received:
-            is_changed |= bool(self.side.hear(update))
-        if is_changed or not self._is_settled:
-            self._is_settled = True  # reset if something changes during the awaits below
-            target = self._wanted()
+            is_changed |= bool(self.side.receive(update))
+        if is_changed or not self._is_in_sync:
+            self._is_in_sync = True  # reset if something changes during the awaits below
+            target = self._target_contents()
             if target != self.known:
                 await self._run_in_thread(lambda: self._write(target))
                 is_changed = True
-            await self._run_in_thread(lambda: self._versions.write(self._undecided, SUFFIX, _as_text))
-            self._is_settled &= target == self.known
-        return self._tell_faults(before) or is_changed
+            await self._run_in_thread(lambda: self._versions.write(self._conflicts, SUFFIX, _as_text))
+            self._is_in_sync &= target == self.known
+        return self._report_errors(before) or is_changed
 
-    def _wanted(self) -> dict[str, Any]:
+    def _target_contents(self) -> dict[str, Any]:
         """Return the content that each file should have, by name.
 
         A file in conflict keeps its current content.
@@ -143,14 +152,16 @@ class SharedFolder:
         resolved = {
             name: entry for name, entry in read_all(self.side.replica, PART, self.rule) if is_name(name)
         }
-        self._undecided = {name: entry for name, entry in resolved.items() if entry.choices}
+        self._conflicts = {name: entry for name, entry in resolved.items() if entry.choices}
         target = {name: entry.value for name, entry in resolved.items() if not entry.choices}
         for name, value in self.known.items():
-            if name in self._undecided or (name in target and is_alike(value, target[name], self.rule)):
+            if name in self._conflicts or (
+                name in target and is_equal_under_rule(value, target[name], self.rule)
+            ):
                 target[name] = value
         return target
 
-    def _take(self, scanned: dict[str, _File]) -> bool:
+    def _record_local_edits(self, scanned: dict[str, _File]) -> bool:
         """Record the local edits since the last scan in the replica. Return whether there were any."""
         self._files = scanned
         now_ms, is_changed = self._now_ms(), False
@@ -158,7 +169,7 @@ class SharedFolder:
         changed = {name: new for name, new in contents.items() if self.known.get(name, msgspec.UNSET) != new}
         for name, value in {**changed, **{name: None for name in self.known if name not in scanned}}.items():
             decides = (
-                name not in self._undecided
+                name not in self._conflicts
             )  # an edit to a file in conflict does not resolve it: the editor has not seen the other version
             write(self.side.replica, f"{PART}/{name}", value, self.rule, now_ms, decides=decides)
             self.known[name] = value
@@ -167,7 +178,7 @@ class SharedFolder:
                 del self.known[name]
         return is_changed
 
-    def _tell_faults(self, before: Mapping[str, str]) -> bool:
+    def _report_errors(self, before: Mapping[str, str]) -> bool:
         errors = self.faults
         if errors == before:
             return False
@@ -202,7 +213,7 @@ class SharedFolder:
             return _File(stamp, fault=f"found {stamp[1]} bytes, expected at most {FILE_BYTES_MAX}")
         try:
             value = parse_json(path.read_bytes().removeprefix(b"\xef\xbb\xbf"))
-        except Refused as error:
+        except InvalidPayloadError as error:
             return _File(stamp, fault=str(error))
         return (
             _File(stamp, value) if value is not None else _File(stamp, fault="found null, expected a value")
@@ -215,7 +226,7 @@ class SharedFolder:
                 path = self.directory / f"{name}{SUFFIX}"
                 value = target.get(name)
                 file = self._files.get(name)
-                is_as_read = _stamp(path) == (file.stamp if file is not None else _NONE)
+                is_as_read = _stamp(path) == (file.stamp if file is not None else _NO_STAMP)
                 if not is_as_read or value == self.known.get(name) or (file is not None and file.fault):
                     continue
                 if value is None:
@@ -226,12 +237,14 @@ class SharedFolder:
                     text = _as_text(_in_order(value, None if file is None else file.value))
                     replace_file(self._filesystem, path, text)
                     self.known[name] = value
-                    self._files[name] = _File(_NONE, value)  # read it again, in case it is edited right away
+                    self._files[name] = _File(
+                        _NO_STAMP, value
+                    )  # read it again, in case it is edited right away
         except OSError as error:
             raise StorageError(f"cannot write {self.directory}: {error.strerror or error}") from error
 
 
-_NONE: Final = (0, -1, 0)
+_NO_STAMP: Final = (0, -1, 0)
 
 
 def _as_text(value: Any) -> bytes:
@@ -249,5 +262,5 @@ def _stamp(path: Path) -> tuple[int, int, int]:
     try:
         stat = path.stat()
     except FileNotFoundError:
-        return _NONE
+        return _NO_STAMP
     return stat.st_mtime_ns, stat.st_size, stat.st_ino

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from gateway.config.kinds import Kinds
 from gateway.core.errors import StorageError
-from gateway.core.replica import News
+from gateway.core.replica import ReplicaUpdate
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.features.shadows.api import ShadowView
 from gateway.features.shadows.folder import SharedFolder
 from gateway.features.shadows.messages import DesiredChange
-from gateway.features.shadows.other_side import OtherSide
+from gateway.features.shadows.other_side import PeerSync
 from gateway.features.shadows.plan import PlannedFolder
 from gateway.features.shadows.views import ShadowTopic
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("gateway.sync")
 
-HOME: Final = "shared"  # parent of the shared folders, in the state directory
+SHARED_DIR: Final = "shared"  # parent of the shared folders, in the state directory
 CONFIGURATION: Final = "configuration"  # name of the shared folder for the configuration
 
 
@@ -40,7 +40,7 @@ class SharedFolders:
         run_in_thread: RunInThread,
         launch: Launch,
         now_ms: Callable[[], int],
-        tell: Callable[[ShadowTopic, OtherSide], None],
+        tell: Callable[[ShadowTopic, PeerSync], None],
         save: Callable[[bool], None],
         configuration: Path,
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
@@ -54,22 +54,22 @@ class SharedFolders:
         self._configuration: Final = configuration
         self._check: Final = check
         self._kinds: Final = kinds
-        self._home: Final = state / HOME
+        self._shared_dir: Final = state / SHARED_DIR
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._now_ms: Final = now_ms
-        self._tell: Final = tell
+        self._send: Final = tell
         self._save: Final = save
         self._folders: dict[ShadowTopic, SharedFolder | SharedConfiguration] = {}
-        self._turn: Final = asyncio.Lock()
-        self._heard: list[Callable[[], None]] = []
-        self.damage = ""
+        self._lock: Final = asyncio.Lock()
+        self._done_callbacks: list[Callable[[], None]] = []
+        self.storage_error = ""
 
     def set(
         self,
         planned: Iterable[PlannedFolder],
-        side_of: Callable[[ShadowTopic], OtherSide],
+        side_of: Callable[[ShadowTopic], PeerSync],
         known_of: Callable[[ShadowTopic], Mapping[str, Any]],
     ) -> None:
         """Set the folders to share.
@@ -81,15 +81,15 @@ class SharedFolders:
             topic = ShadowTopic(plan.uplink, plan.topic)
             folder = before.get(topic)
             if folder is None or folder.directory.name != plan.name:
-                folder = self._made(plan, side_of(topic), known_of(topic))
+                folder = self._create_folder(plan, side_of(topic), known_of(topic))
             elif folder.rule != plan.both_changed:
-                folder.use(plan.both_changed)
+                folder.set_policy(plan.both_changed)
             self._folders[topic] = folder
 
-    def _made(
-        self, plan: PlannedFolder, side: OtherSide, last_contents: Mapping[str, Any]
+    def _create_folder(
+        self, plan: PlannedFolder, side: PeerSync, last_contents: Mapping[str, Any]
     ) -> SharedFolder | SharedConfiguration:
-        directory = self._home / plan.name
+        directory = self._shared_dir / plan.name
         if plan.name == CONFIGURATION:
             # imported only if a site shares its configuration
             from gateway.features.shadows.configuration import SharedConfiguration
@@ -147,19 +147,19 @@ class SharedFolders:
                 error = shared.choose(file, version)
                 if not error:
                     self._save(True)
-                    self._tell(topic, shared.side)
-                    self._launch("shared documents", self.look())
+                    self._send(topic, shared.side)
+                    self._launch("shared documents", self.poll())
                 return error
         return None
 
     def __contains__(self, topic: ShadowTopic) -> bool:
         return topic in self._folders
 
-    def sides(self) -> Mapping[ShadowTopic, OtherSide]:
+    def sides(self) -> Mapping[ShadowTopic, PeerSync]:
         """Return the peer state of each folder, by topic."""
         return {topic: shared.side for topic, shared in self._folders.items()}
 
-    def known(self) -> dict[ShadowTopic, dict[str, Any]]:
+    def last_scan(self) -> dict[ShadowTopic, dict[str, Any]]:
         """Return the file contents at the last scan, by topic, to be saved and later passed to `set`."""
         return {topic: dict(shared.known) for topic, shared in self._folders.items()}
 
@@ -171,36 +171,38 @@ class SharedFolders:
             for name, reason in shared.faults.items()
         ]
 
-    def hear(self, topic: ShadowTopic, message: News | DesiredChange, done: Callable[[], None]) -> None:
+    def receive(
+        self, topic: ShadowTopic, message: ReplicaUpdate | DesiredChange, done: Callable[[], None]
+    ) -> None:
         """Queue a message from the peer, and call `done()` once the files are written.
 
         Raises `WrongMessage`.
         """
-        self._folders[topic].hear(message)
-        self._heard.append(done)
-        self._launch("shared documents", self.look())
+        self._folders[topic].receive(message)
+        self._done_callbacks.append(done)
+        self._launch("shared documents", self.poll())
 
     def each_second(self) -> None:
         """Start polling the folders, unless a poll is in progress."""
-        if self._folders and not self._turn.locked():
-            self._launch("shared documents", self.look())
+        if self._folders and not self._lock.locked():
+            self._launch("shared documents", self.poll())
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Synchronise every folder once, in both directions."""
-        async with self._turn:
-            callbacks, self._heard = self._heard, []
+        async with self._lock:
+            callbacks, self._done_callbacks = self._done_callbacks, []
             storage_error = ""
             for topic, folder in list(self._folders.items()):
                 try:
-                    if await folder.look():
+                    if await folder.poll():
                         self._save(True)
                 except StorageError as error:
                     storage_error = str(error)
-                self._tell(topic, folder.side)
-            if storage_error and storage_error != self.damage:
+                self._send(topic, folder.side)
+            if storage_error and storage_error != self.storage_error:
                 _log.error("cannot synchronise shared documents", extra={"reason": storage_error})
-            self.damage = storage_error
+            self.storage_error = storage_error
             for done in callbacks if not storage_error else ():
                 done()
             if storage_error:
-                self._heard = [*callbacks, *self._heard]
+                self._done_callbacks = [*callbacks, *self._done_callbacks]

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.replica import PATH_CHARACTERS_MAX, Change, News
-from gateway.pipeline.translate.command_value import Refused, described, parse_json
+from gateway.core.replica import PATH_CHARACTERS_MAX, Change, ReplicaUpdate
+from gateway.pipeline.translate.command_value import InvalidPayloadError, describe_input, parse_json
 
 PARTS: Final = ("desired", "reported", "quality", "delta", "documents")
 """The possible first segments of a path.
@@ -46,11 +46,11 @@ class DesiredChange(msgspec.Struct, frozen=True, kw_only=True):
     at_ms: int | None = None
 
 
-class WrongMessage(ValueError):
+class ShadowMessageError(ValueError):
     """A shadow message is invalid and is ignored completely. The text is meant for users."""
 
 
-def encode_news(update: News) -> bytes:
+def encode_update(update: ReplicaUpdate) -> bytes:
     """Encode a replica update as compact JSON."""
     message: dict[str, Any] = {"from": update.sender, "has": update.seen}
     if update.after and update.paths:
@@ -76,23 +76,24 @@ def encode_news(update: News) -> bytes:
     return msgspec.json.encode(message)
 
 
-def decode(payload: bytes) -> News | DesiredChange:
-    """Parse a shadow message. Raises `WrongMessage`."""
+def decode(payload: bytes) -> ReplicaUpdate | DesiredChange:
+    """Parse a shadow message. Raises `ShadowMessageError`."""
     try:
         message = parse_json(payload.removeprefix(b"\xef\xbb\xbf"))  # some editors add a byte order mark
-    except (Refused, RecursionError) as error:
-        raise WrongMessage(str(error) or "found JSON nested too deeply") from None
+    except (InvalidPayloadError, RecursionError) as error:
+        raise ShadowMessageError(str(error) or "found JSON nested too deeply") from None
     if not isinstance(message, dict):
-        raise WrongMessage(
-            f'found {described(message)}, expected an object such as {{"desired": {{"sp": 80}}}}'
+        raise ShadowMessageError(
+            f'found {describe_input(message)}, expected an object such as {{"desired": {{"sp": 80}}}}'
         )
     _check_storable(message)
     version = message.get("format", FORMAT)
     if version != FORMAT:
-        raise WrongMessage(
-            f"found format {described(version)}, expected {FORMAT}: the message is too new for this gateway"
+        raise ShadowMessageError(
+            f"found format {describe_input(version)}, expected {FORMAT}: the message is too new for "
+            "this gateway"
         )
-    return _news(message) if "from" in message else _desired_change(message)
+    return _parse_update(message) if "from" in message else _parse_desired_change(message)
 
 
 def _check_storable(message: dict[str, Any]) -> None:
@@ -107,19 +108,19 @@ def _check_storable(message: dict[str, Any]) -> None:
         if not level:
             break
     else:
-        raise WrongMessage(f"found JSON nested too deeply, expected at most {LEVELS_MAX} levels")
+        raise ShadowMessageError(f"found JSON nested too deeply, expected at most {LEVELS_MAX} levels")
     try:
         msgspec.json.encode(message)
     except UnicodeEncodeError:
-        raise WrongMessage("found an unpaired surrogate in a string, expected valid Unicode") from None
+        raise ShadowMessageError("found an unpaired surrogate in a string, expected valid Unicode") from None
 
 
-def _news(message: dict[str, Any]) -> News:
+def _parse_update(message: dict[str, Any]) -> ReplicaUpdate:
     """Parse a full replica update. Unknown keys are ignored, as a later version may add some."""
     paths: dict[str, list[Change]] = {}
     for group in _list(message.get("changes", []), "changes"):
         if not isinstance(group, dict):
-            raise WrongMessage(f"changes: found {described(group)}, expected an object with at")
+            raise ShadowMessageError(f"changes: found {describe_input(group)}, expected an object with at")
         site, number = _site(group.get("by", message["from"]), "by"), _number(group.get("at"), "at")
         for part in PARTS:
             for name, value in _object(group.get(part, {}), part).items():
@@ -129,14 +130,14 @@ def _news(message: dict[str, Any]) -> News:
             paths.setdefault(_path(part, name), []).append(Change(site, number, is_removed=True))
     for path, changes in paths.items():
         if len({change.site for change in changes}) < len(changes):
-            raise WrongMessage(f"{path}: found two changes from the same site, expected one")
-    seen = _seen(message.get("has"), "has")
-    if late := [change for changes in paths.values() for change in changes if not change.is_in(seen)]:
-        raise WrongMessage(f"has: does not cover the change {late[0].number} of {late[0].site}")
-    return News(
+            raise ShadowMessageError(f"{path}: found two changes from the same site, expected one")
+    seen = _parse_version_vector(message.get("has"), "has")
+    if late := [change for changes in paths.values() for change in changes if not change.is_covered_by(seen)]:
+        raise ShadowMessageError(f"has: does not cover the change {late[0].number} of {late[0].site}")
+    return ReplicaUpdate(
         sender=_site(message["from"], "from"),
         seen=seen,
-        after=_seen(message.get("after", {}), "after"),
+        after=_parse_version_vector(message.get("after", {}), "after"),
         paths={path: tuple(sorted(changes, key=_order)) for path, changes in paths.items()},
         upto=None if "upto" not in message else _number(message["upto"], "upto"),
         is_everything=message.get("everything") is True,
@@ -144,16 +145,16 @@ def _news(message: dict[str, Any]) -> News:
     )
 
 
-def _desired_change(message: dict[str, Any]) -> DesiredChange:
+def _parse_desired_change(message: dict[str, Any]) -> DesiredChange:
     for key in message:
         if key not in {"desired", "t", "format"}:
             hint = ", which only the gateway may set" if key in PARTS else ""
-            raise WrongMessage(f"found {described(key)}{hint}, expected desired and optionally t")
+            raise ShadowMessageError(f"found {describe_input(key)}{hint}, expected desired and optionally t")
     if "desired" not in message:
-        raise WrongMessage("found no desired, expected an object with the desired values")
+        raise ShadowMessageError("found no desired, expected an object with the desired values")
     at_ms = None if "t" not in message else _number(message["t"], "t")
     if at_ms is not None and at_ms < SECONDS_MAX:
-        raise WrongMessage(f"t: found {at_ms}, which may be seconds, expected ms since 1970")
+        raise ShadowMessageError(f"t: found {at_ms}, which may be seconds, expected ms since 1970")
     if message["desired"] is None:
         return DesiredChange(values={}, removed=(ALL_DESIRED,), at_ms=at_ms)
     desired = {
@@ -172,13 +173,13 @@ def _order(change: Change) -> tuple[int, str]:
 
 def _object(value: Any, key: str) -> dict[str, Any]:
     if not isinstance(value, dict):
-        raise WrongMessage(f"{key}: found {described(value)}, expected an object")
+        raise ShadowMessageError(f"{key}: found {describe_input(value)}, expected an object")
     return value
 
 
 def _list(value: Any, key: str) -> Iterable[Any]:
     if not isinstance(value, list):
-        raise WrongMessage(f"{key}: found {described(value)}, expected a list")
+        raise ShadowMessageError(f"{key}: found {describe_input(value)}, expected a list")
     return value
 
 
@@ -186,20 +187,20 @@ def _path(part: str, name: str) -> str:
     path = f"{part}/{name}"
     if part not in PARTS or not name or len(path) > PATH_CHARACTERS_MAX or not name.isprintable():
         expected = f"{' or '.join(PARTS)} and a name of at most {PATH_CHARACTERS_MAX} characters"
-        raise WrongMessage(f"found {described(path)}, expected {expected}")
+        raise ShadowMessageError(f"found {describe_input(path)}, expected {expected}")
     return path
 
 
-def _seen(value: Any, key: str) -> dict[str, int]:
+def _parse_version_vector(value: Any, key: str) -> dict[str, int]:
     sites = _object(value, key)
     if len(sites) > SITES_MAX:
-        raise WrongMessage(f"{key}: found {len(sites)} sites, expected at most {SITES_MAX}")
+        raise ShadowMessageError(f"{key}: found {len(sites)} sites, expected at most {SITES_MAX}")
     return {_site(site, key): _number(number, f"{key}: {site}") for site, number in sites.items()}
 
 
 def _site(value: Any, key: str) -> str:
     if not isinstance(value, str) or not 0 < len(value) <= SITE_CHARACTERS_MAX or not value.isprintable():
-        raise WrongMessage(f"{key}: found {described(value)}, expected the name of a site")
+        raise ShadowMessageError(f"{key}: found {describe_input(value)}, expected the name of a site")
     return value
 
 
@@ -207,5 +208,7 @@ def _number(value: Any, key: str) -> int:
     if isinstance(value, float) and value.is_integer():  # some encoders write integers as floats
         value = int(value)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < NUMBER_MAX:
-        raise WrongMessage(f"{key}: found {described(value)}, expected an integer of ms since 1970")
+        raise ShadowMessageError(
+            f"{key}: found {describe_input(value)}, expected an integer of ms since 1970"
+        )
     return value

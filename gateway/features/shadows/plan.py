@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.site import Site
-from gateway.core.both_changed import BothChanged
+from gateway.core.conflict_resolution import BothChanged
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
 from gateway.features.shadows.config import shadows_of
@@ -61,7 +61,7 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
             continue
         tags: dict[str, SyncedTag] = {}
         for synced in spec.points:
-            position = index.named(synced.point.name)
+            position = index.find_point(synced.point.name)
             if position is None:  # the tag's device is not running
                 continue
             layout, column = position

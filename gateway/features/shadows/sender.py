@@ -9,12 +9,12 @@ from typing import Final, TypeAlias
 
 from gateway.core.errors import LinkError
 from gateway.core.tasks import Launch
-from gateway.features.shadows.messages import encode_news
-from gateway.features.shadows.other_side import OtherSide
+from gateway.features.shadows.messages import encode_update
+from gateway.features.shadows.other_side import PeerSync
 
 _log = logging.getLogger("gateway.sync")
 
-AT_ONCE_MAX: Final = 16  # maximum number of unacknowledged messages per uplink
+IN_FLIGHT_MAX: Final = 16  # maximum number of unacknowledged messages per uplink
 Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
 """Publishes (uplink, topic, payload). Returns the reason if the broker rejects the message permanently.
 
@@ -27,12 +27,12 @@ class ShadowSender:
 
     def __init__(self, uplink: str, *, publish: Publish, launch: Launch) -> None:
         self.uplink: Final = uplink
-        self.refusal = ""  # why the broker rejected the last message
+        self.rejection = ""  # why the broker rejected the last message
         self.messages = 0
         self.bytes = 0
         self._publish: Final = publish
         self._launch: Final = launch
-        self._due: dict[str, OtherSide] = {}  # peers with unsent changes, by topic
+        self._due: dict[str, PeerSync] = {}  # peers with unsent changes, by topic
         self._is_running = False
         self._connection = 0
 
@@ -41,7 +41,7 @@ class ShadowSender:
         """The number of topics that wait to be sent over the current connection."""
         return len(self._due) + self._is_running if self._connection else 0
 
-    def watch(self, connection: int) -> bool:
+    def update_connection(self, connection: int) -> bool:
         """Record the current connection number (0 if disconnected), and return whether the
         connection is new.
         """
@@ -49,7 +49,7 @@ class ShadowSender:
         self._connection = connection
         return is_new
 
-    def send(self, topic: str, side: OtherSide) -> None:
+    def send(self, topic: str, side: PeerSync) -> None:
         """Send the peer on `topic` the changes that it lacks, as soon as possible."""
         self._due[topic] = side
         if self._connection and not self._is_running:
@@ -59,18 +59,18 @@ class ShadowSender:
     async def _run(self) -> None:
         try:
             while self._due and self._connection:
-                batch = list(self._due.items())[:AT_ONCE_MAX]
+                batch = list(self._due.items())[:IN_FLIGHT_MAX]
                 for topic, _ in batch:
                     del self._due[topic]
-                await asyncio.gather(*[self._tell(topic, side) for topic, side in batch])
+                await asyncio.gather(*[self._send_update(topic, side) for topic, side in batch])
         finally:
             self._is_running = False
 
-    async def _tell(self, topic: str, side: OtherSide) -> None:
-        update = side.next_news()
+    async def _send_update(self, topic: str, side: PeerSync) -> None:
+        update = side.next_update()
         if update is None:
             return
-        payload = encode_news(update)
+        payload = encode_update(update)
         try:
             rejection = await self._publish(self.uplink, topic.encode(), payload)
         except LinkError:
@@ -82,9 +82,9 @@ class ShadowSender:
         if rejection is None:
             side.sent(update)
             self._due.setdefault(topic, side)  # repeat until there is nothing left to send
-        elif rejection != self.refusal:
+        elif rejection != self.rejection:
             _log.error(
                 "broker rejected a shadow message",
                 extra={"uplink": self.uplink, "topic": topic, "reason": rejection},
             )
-        self.refusal = rejection or ""
+        self.rejection = rejection or ""

@@ -21,21 +21,21 @@ from gateway.core.clock import Clock
 from gateway.core.command import Arrival
 from gateway.core.components import Component, ComponentKind, component_id
 from gateway.core.errors import StorageError
+from gateway.core.explain_steps import Step
 from gateway.core.metrics import Family, Sample
-from gateway.core.ports import Leading
-from gateway.core.replica import News, State
+from gateway.core.ports import LeaderElection
+from gateway.core.replica import ReplicaUpdate, State
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
-from gateway.core.way import Step
 from gateway.disk.filesystem import FileSystem
-from gateway.features.shadows.api import ShadowSource, text_of
+from gateway.features.shadows.api import ShadowSource, format_value
 from gateway.features.shadows.cluster import ClusterExchange
 from gateway.features.shadows.config import CLUSTER, shadows_of
 from gateway.features.shadows.devices import DeviceShadows
 from gateway.features.shadows.folders import SharedFolders
-from gateway.features.shadows.messages import DesiredChange, WrongMessage, decode
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.features.shadows.messages import DesiredChange, ShadowMessageError, decode
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.plan import SyncPlan
 from gateway.features.shadows.sender import Publish, ShadowSender
 from gateway.features.shadows.storage import SavedShadows, ShadowStorage
@@ -110,8 +110,8 @@ class SyncService(FlowService[SyncPlan]):
         secrets.
         """
         self._leads: Final = leads
-        self._is_leading = self._is_asking = False
-        self._led: frozenset[tuple[str, str]] = frozenset()
+        self._is_leading = self._is_checking_leader = False
+        self._leader_only: frozenset[tuple[str, str]] = frozenset()
         self._cluster_source: Final = cluster
         self._cluster: ClusterExchange | None = None
         self._publish: Final = publish
@@ -120,8 +120,8 @@ class SyncService(FlowService[SyncPlan]):
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._storage: Final = ShadowStorage(filesystem, state)
-        self._lost = ""  # the error if the saved shadows could not be read at startup
-        self._damage = ""
+        self._load_error = ""  # the error if the saved shadows could not be read at startup
+        self._save_error = ""
         self._saved = self._read()
         self._senders: dict[str, ShadowSender] = {}
         self._devices: Final = DeviceShadows(
@@ -129,8 +129,8 @@ class SyncService(FlowService[SyncPlan]):
             read=read,
             clock=clock,
             launch=launch,
-            tell=self._tell,
-            save=self._to_be_saved,
+            tell=self._send,
+            save=self._request_save,
             leads=leads,
         )
         self._folders: Final = SharedFolders(
@@ -139,8 +139,8 @@ class SyncService(FlowService[SyncPlan]):
             run_in_thread=run_in_thread,
             launch=launch,
             now_ms=self._now_ms,
-            tell=self._tell,
-            save=self._to_be_saved,
+            tell=self._send,
+            save=self._request_save,
             configuration=configuration,
             check=check,
             kinds=kinds,
@@ -148,23 +148,23 @@ class SyncService(FlowService[SyncPlan]):
         self._pages: Final = ShadowPages(
             self._devices, commands, now_ms=self._now_ms, launch=launch, folders=self._folders
         )
-        self.commanded: Final = self._devices.commanded
+        self.commanded: Final = self._devices.on_command_result
         self._is_open = False
         self._to_acknowledge: list[Callable[[], None]] = []
         self._is_saving = False
         self._is_saved = True
         self._save_ns = 0  # earliest time of the next save if only reported values have changed
         self._gateway = ""
-        self._unusable = 0
-        self._refused = 0  # invalid messages that were rejected for exceeding `PATHS_MAX`
-        self._last_unusable = ""
+        self._invalid = 0
+        self._rejected = 0  # invalid messages that were rejected for exceeding `PATHS_MAX`
+        self._last_invalid = ""
         self._logged: Final[set[str]] = set()  # errors of invalid messages that have already been logged
 
     def _read(self) -> SavedShadows:
         try:
             return self._storage.read()
         except StorageError as error:
-            self._lost = f"{error}: desired values that were not yet written are lost"
+            self._load_error = f"{error}: desired values that were not yet written are lost"
             _log.error("cannot read saved shadows, starting with empty ones", extra={"reason": str(error)})
             return SavedShadows()
 
@@ -179,11 +179,11 @@ class SyncService(FlowService[SyncPlan]):
         uplinks = [planned.uplink for planned in section.shadows] + [
             planned.uplink for planned in section.folders
         ]
-        self._led = section.led
+        self._leader_only = section.led
         if CLUSTER in uplinks:
             topics = [planned.topic for planned in section.shadows if planned.uplink == CLUSTER]
             topics += [planned.topic for planned in section.folders if planned.uplink == CLUSTER]
-            self._exchange().use(topics)
+            self._exchange().set_topics(topics)
         for uplink in uplinks:
             if uplink not in self._senders and uplink != CLUSTER:
                 self._senders[uplink] = ShadowSender(uplink, publish=self._publish, launch=self._launch)
@@ -197,13 +197,13 @@ class SyncService(FlowService[SyncPlan]):
                 cluster=self._cluster_source,
                 gateway=self._gateway,
                 launch=self._launch,
-                heard=self._of_cluster,
+                heard=self._on_cluster_update,
             )
         return self._cluster
 
-    def _side(self, shadow_topic: ShadowTopic) -> OtherSide:
+    def _side(self, shadow_topic: ShadowTopic) -> PeerSync:
         saved = self._saved.sides.pop(_key(shadow_topic), None)
-        return OtherSide(saved or SavedSide(State(site=self._new_site())), new_site=self._new_site)
+        return PeerSync(saved or SavedSide(State(site=self._new_site())), new_site=self._new_site)
 
     def _new_site(self) -> str:
         """Return a fresh site name.
@@ -228,7 +228,7 @@ class SyncService(FlowService[SyncPlan]):
         self._is_open = False
         self._devices.close()
         try:
-            await self._run_in_thread(partial(self._storage.save, self._to_save(is_complete=True)))
+            await self._run_in_thread(partial(self._storage.save, self._snapshot(is_complete=True)))
         except StorageError as error:
             _log.error("cannot save shadows", extra={"reason": str(error)})
 
@@ -238,15 +238,15 @@ class SyncService(FlowService[SyncPlan]):
             return
         if self._cluster is not None:
             self._cluster.each_second()
-        if self._led and not self._is_asking:
-            self._is_asking = True
-            self._launch("who leads", self._look_who_leads())
+        if self._leader_only and not self._is_checking_leader:
+            self._is_checking_leader = True
+            self._launch("who leads", self._check_leadership())
         for uplink, sender in self._senders.items():
-            if sender.watch(self._connection(uplink)):
+            if sender.update_connection(self._connection(uplink)):
                 for shadow_topic, side in self._sides().items():
                     if shadow_topic.uplink == uplink:
-                        side.connected()
-                        self._tell(shadow_topic, side)
+                        side.on_connected()
+                        self._send(shadow_topic, side)
         self._devices.each_second()
         self._folders.each_second()
         is_due = self._clock.monotonic_ns() >= self._save_ns
@@ -255,72 +255,74 @@ class SyncService(FlowService[SyncPlan]):
 
     # Messages to and from peers
 
-    def _sides(self) -> Mapping[ShadowTopic, OtherSide]:
+    def _sides(self) -> Mapping[ShadowTopic, PeerSync]:
         return {**self._devices.sides(), **self._folders.sides()}
 
-    async def _look_who_leads(self) -> None:
+    async def _check_leadership(self) -> None:
         """Check whether this gateway is the cluster leader, and send handshakes to the peers if it has just
         become so.
         """
         try:
             before, self._is_leading = self._is_leading, await self._leads()
         finally:
-            self._is_asking = False
+            self._is_checking_leader = False
         for shadow_topic, side in self._sides().items() if self._is_leading and not before else ():
-            if (shadow_topic.uplink, shadow_topic.topic) in self._led:
-                side.connected()
-                self._tell(shadow_topic, side)
+            if (shadow_topic.uplink, shadow_topic.topic) in self._leader_only:
+                side.on_connected()
+                self._send(shadow_topic, side)
 
-    def _of_cluster(self, topic: str, update: News) -> None:
+    def _on_cluster_update(self, topic: str, update: ReplicaUpdate) -> None:
         shadow_topic = ShadowTopic(CLUSTER, topic)
         if shadow_topic in self._folders:
-            self._folders.hear(shadow_topic, update, lambda: None)
+            self._folders.receive(shadow_topic, update, lambda: None)
         elif shadow_topic in self._sides():
-            self._devices.hear(shadow_topic, update, Arrival())
+            self._devices.receive(shadow_topic, update, Arrival())
 
-    def _tell(self, shadow_topic: ShadowTopic, side: OtherSide) -> None:
+    def _send(self, shadow_topic: ShadowTopic, side: PeerSync) -> None:
         if shadow_topic.uplink == CLUSTER:
             self._exchange().send(shadow_topic.topic, side)
-        elif self._is_leading or (shadow_topic.uplink, shadow_topic.topic) not in self._led:
+        elif self._is_leading or (shadow_topic.uplink, shadow_topic.topic) not in self._leader_only:
             self._senders[shadow_topic.uplink].send(shadow_topic.topic, side)
 
-    def hear(self, message: CommandMessage) -> None:
-        """Handle a message on a shadow's `/set` topic. See `ReceivesMessages.hear`."""
+    def on_message(self, message: CommandMessage) -> None:
+        """Handle a message on a shadow's `/set` topic. See `ReceivesMessages.on_message`."""
         shadow_topic = ShadowTopic(message.uplink, message.topic.removesuffix("/set"))
         side = self._sides().get(shadow_topic)
         try:
             if message.skipped_bytes:
                 size_text = f"found {message.skipped_bytes} bytes"
-                raise WrongMessage(f"{size_text}, which is too long: send it in parts")
+                raise ShadowMessageError(f"{size_text}, which is too long: send it in parts")
             decoded = decode(message.payload)
             if side is not None:
-                self._check_room(side, decoded)
+                self._check_path_limit(side, decoded)
                 if shadow_topic in self._folders:
-                    self._folders.hear(shadow_topic, decoded, lambda: self._heard(message))
+                    self._folders.receive(
+                        shadow_topic, decoded, lambda: self._acknowledge_when_saved(message)
+                    )
                     return
-                self._devices.hear(shadow_topic, decoded, message.arrival)
-        except WrongMessage as error:
-            self._tell_unusable(message.topic, str(error))
+                self._devices.receive(shadow_topic, decoded, message.arrival)
+        except ShadowMessageError as error:
+            self._record_invalid(message.topic, str(error))
             message.acknowledge()
             return
-        self._heard(message)
+        self._acknowledge_when_saved(message)
 
-    def _heard(self, message: CommandMessage) -> None:
+    def _acknowledge_when_saved(self, message: CommandMessage) -> None:
         """Acknowledge a message once its changes are saved to disk."""
         self._to_acknowledge.append(message.acknowledge)
         self._save_soon()
 
-    def _check_room(self, side: OtherSide, message: News | DesiredChange) -> None:
+    def _check_path_limit(self, side: PeerSync, message: ReplicaUpdate | DesiredChange) -> None:
         new = (
             {*message.values, *message.removed} if isinstance(message, DesiredChange) else set(message.paths)
         )
         if len(side.replica) + len(new.difference(side.replica)) > PATHS_MAX:
-            self._refused += 1
-            raise WrongMessage(f"found more than {PATHS_MAX} paths in one shadow")
+            self._rejected += 1
+            raise ShadowMessageError(f"found more than {PATHS_MAX} paths in one shadow")
 
-    def _tell_unusable(self, topic: str, reason: str) -> None:
-        self._unusable += 1
-        self._last_unusable = text = f"{topic}: {reason}"
+    def _record_invalid(self, topic: str, reason: str) -> None:
+        self._invalid += 1
+        self._last_invalid = text = f"{topic}: {reason}"
         if text not in self._logged:
             if len(self._logged) >= LOGGED_MAX:
                 self._logged.clear()
@@ -329,12 +331,12 @@ class SyncService(FlowService[SyncPlan]):
 
     # Persistence
 
-    def _to_save(self, *, is_complete: bool = False) -> SavedShadows:
-        sides = {_key(shadow_topic): side.saved() for shadow_topic, side in self._sides().items()}
-        files = {_key(shadow_topic): contents for shadow_topic, contents in self._folders.known().items()}
+    def _snapshot(self, *, is_complete: bool = False) -> SavedShadows:
+        sides = {_key(shadow_topic): side.to_saved() for shadow_topic, side in self._sides().items()}
+        files = {_key(shadow_topic): contents for shadow_topic, contents in self._folders.last_scan().items()}
         return SavedShadows(sides, is_complete, files)
 
-    def _to_be_saved(self, is_urgent: bool) -> None:  # noqa: FBT001 - as `DeviceShadows` says
+    def _request_save(self, is_urgent: bool) -> None:  # noqa: FBT001 - as `DeviceShadows` says
         self._is_saved = False
         if is_urgent:
             self._save_soon()
@@ -351,33 +353,33 @@ class SyncService(FlowService[SyncPlan]):
             while True:
                 acknowledged, self._to_acknowledge = self._to_acknowledge, []
                 self._is_saved = True
-                await self._run_in_thread(partial(self._storage.save, self._to_save()))
+                await self._run_in_thread(partial(self._storage.save, self._snapshot()))
                 for acknowledge in acknowledged:
                     acknowledge()
                 if not self._to_acknowledge:
                     break
-            self._damage = ""
+            self._save_error = ""
         except StorageError as error:
             self._to_acknowledge = [*acknowledged, *self._to_acknowledge]
             self._is_saved = False
-            if not self._damage:
+            if not self._save_error:
                 _log.error("cannot save shadows", extra={"reason": str(error)})
-            self._damage = str(error)
+            self._save_error = str(error)
         finally:
             self._is_saving = False
             self._save_ns = self._clock.monotonic_ns() + SAVE_NS_MIN
 
     # Status and metrics
 
-    def detailed(self, tag: str, step: Step) -> Step:
+    def add_details(self, tag: str, step: Step) -> Step:
         """Add the desired value to `step`, and why the device does not report it.
 
-        See `StepDetails.detailed`.
+        See `StepDetails.add_details`.
         """
         view = next(iter(self._pages.views([tag])), None) if step.name == "shadow" else None
         if view is None or (view.desired is None and not view.delta):
             return step
-        desired = " or ".join(map(text_of, view.choices or (view.desired,)))
+        desired = " or ".join(map(format_value, view.choices or (view.desired,)))
         delta = f", {view.delta}" if view.delta else ""
         return msgspec.structs.replace(step, how=f"{step.how}: desired value {desired}{delta}")
 
@@ -403,13 +405,15 @@ class SyncService(FlowService[SyncPlan]):
         """Return the service's errors as warnings, since reading and publishing values does not
         depend on it.
         """
-        rejections = [f"{name}: {sender.refusal}" for name, sender in self._senders.items() if sender.refusal]
-        cluster = "" if self._cluster is None else self._cluster.trouble
+        rejections = [
+            f"{name}: {sender.rejection}" for name, sender in self._senders.items() if sender.rejection
+        ]
+        cluster = "" if self._cluster is None else self._cluster.last_error
         errors = [
-            self._lost,
-            self._damage,
+            self._load_error,
+            self._save_error,
             cluster,
-            self._folders.damage,
+            self._folders.storage_error,
             *rejections,
             *self._folders.faults(),
         ]
@@ -422,8 +426,8 @@ class SyncService(FlowService[SyncPlan]):
             differing=sum([shadow.differing for _, shadow in self._devices.shadows()]),
             told_messages_total=sum([sender.messages for sender in self._senders.values()]),
             told_bytes_total=sum([sender.bytes for sender in self._senders.values()]),
-            unusable_messages_total=self._unusable,
-            last_unusable=self._last_unusable,
+            unusable_messages_total=self._invalid,
+            last_unusable=self._last_invalid,
         )
 
     def summary(self) -> str:
@@ -434,7 +438,7 @@ class SyncService(FlowService[SyncPlan]):
     def levels(self) -> Iterable[Level]:
         """Return the number of paths in the largest shadow, with its limit."""
         most = max([len(side.replica) for side in self._sides().values()], default=0)
-        return (PATHS.at(most, PATHS_MAX, self._refused),)
+        return (PATHS.at(most, PATHS_MAX, self._rejected),)
 
     def metrics(self) -> Iterable[Family]:
         """Yield the metrics for differing tags and invalid messages."""
@@ -468,7 +472,7 @@ def create(ports: Ports) -> SyncService:
     configuration, uplinks = ports.host(Configuration), ports.host(UplinkMessages)
 
     async def leads() -> bool:
-        return any([await service.leads() for service in ports.services(Leading)])
+        return any([await service.leads() for service in ports.services(LeaderElection)])
 
     def cluster() -> ClusterSource | None:
         sources = ports.services(ClusterSource, running_only=False)  # the cache, then the member

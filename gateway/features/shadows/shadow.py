@@ -8,18 +8,20 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.both_changed import BothChanged, Settled, is_gateway, read, write
+from gateway.core.conflict_resolution import BothChanged, ResolvedValue, is_gateway, read, write
 from gateway.core.point import Point, Value
 from gateway.core.quality import GOOD, Quality, is_good, of_value
-from gateway.core.replica import News
+from gateway.core.replica import ReplicaUpdate
 from gateway.features.shadows.messages import ALL_DESIRED, DesiredChange
-from gateway.features.shadows.other_side import OtherSide
-from gateway.pipeline.translate.command_value import Refused, value_from_json
-from gateway.pipeline.translate.faults import nearest
-from gateway.pipeline.translate.payload import honest, quality_text
+from gateway.features.shadows.other_side import PeerSync
+from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_json
+from gateway.pipeline.translate.errors import did_you_mean
+from gateway.pipeline.translate.payload import quality_text, sanitise
 
 READ_ONLY: Final = "the tag is read-only: it has no `write` in the configuration"
-ROUNDED: Final = 1e-4  # relative tolerance for the rounding of a number that was stored in a register
+ROUNDING_TOLERANCE: Final = (
+    1e-4  # relative tolerance for the rounding of a number that was stored in a register
+)
 
 
 class SyncedTag(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,7 +53,7 @@ class Shadow:
     """
 
     def __init__(
-        self, device: str, side: OtherSide, tags: Mapping[str, SyncedTag], *, is_sure: bool = True
+        self, device: str, side: PeerSync, tags: Mapping[str, SyncedTag], *, is_sure: bool = True
     ) -> None:
         """Create the shadow.
 
@@ -60,12 +62,12 @@ class Shadow:
         self.device: Final = device
         self.side: Final = side
         self.tags = tags
-        self.unsure = set[str]() if is_sure else set(tags)
+        self.tags_to_resend = set[str]() if is_sure else set(tags)
         self._readings: dict[str, tuple[Value, Quality]] = {}
         self._reasons: dict[str, str] = {}  # why the reported value differs from the desired one, by tag
         self._touched: set[str] = set()  # tags with changes to report
 
-    def use(self, tags: Mapping[str, SyncedTag]) -> None:
+    def set_tags(self, tags: Mapping[str, SyncedTag]) -> None:
         """Set the tags to share."""
         self._touched |= self._readings.keys() - tags.keys()
         self.tags = tags
@@ -73,28 +75,28 @@ class Shadow:
 
     # Reported values
 
-    def read(self, tag: str, value: Value, quality: Quality) -> None:
+    def store_reading(self, tag: str, value: Value, quality: Quality) -> None:
         """Store a reading. The next `tell` writes it to the replica."""
-        self._readings[tag] = honest(value, quality)
+        self._readings[tag] = sanitise(value, quality)
         self._touched.add(tag)
 
     def reading(self, tag: str) -> tuple[Value, Quality] | None:
         """Return the last value and quality of a tag, or None."""
         return self._readings.get(tag)
 
-    def tell(self, reasons: Mapping[str, str], now_ms: int) -> bool:
+    def report(self, reasons: Mapping[str, str], now_ms: int) -> bool:
         """Write new readings and the reasons for differences to the replica.
 
         Return whether anything changed.
         """
         touched = self._touched | {tag for tag, _ in self._reasons.items() ^ reasons.items()}
         self._reasons, self._touched = dict(reasons), set()
-        to_resend = self.unsure & self._readings.keys()
-        self.unsure -= to_resend
+        to_resend = self.tags_to_resend & self._readings.keys()
+        self.tags_to_resend -= to_resend
         new: dict[str, Any] = {}
         removed = []
         for tag in touched | to_resend:
-            for path, value in self._there(tag):
+            for path, value in self._reported_paths(tag):
                 changes = self.side.replica.changes(path)
                 values = [change.value for change in changes if not change.is_removed]
                 if value is None and (values or tag in to_resend):
@@ -107,7 +109,7 @@ class Shadow:
             self.side.replica.write(new, now_ms, removed=removed)
         return bool(new or removed)
 
-    def _there(self, tag: str) -> Iterator[tuple[str, Any]]:
+    def _reported_paths(self, tag: str) -> Iterator[tuple[str, Any]]:
         """Yield the paths that the gateway reports for a tag, with their values.
 
         None means that the path is absent.
@@ -115,17 +117,17 @@ class Shadow:
         yield f"delta/{tag}", self._reasons.get(tag)
         if tag in self._readings or tag not in self.tags:  # nothing is reported before the first reading
             value, quality = self._readings.get(tag, (None, GOOD))
-            yield f"reported/{tag}", None if value is None else plain(value)
+            yield f"reported/{tag}", None if value is None else to_json_value(value)
             yield f"quality/{tag}", None if is_good(of_value(quality)) else quality_text(quality)
 
-    def hear(self, news: News) -> None:
+    def receive(self, news: ReplicaUpdate) -> None:
         """Merge an update from the peer.
 
         If it changed paths that only gateways may set, the next `tell` corrects them.
 
         Gateways that read the same device do not correct each other: each reports only its own changes.
         """
-        for path in self.side.hear(news):
+        for path in self.side.receive(news):
             part, _, tag = path.partition("/")
             sites = [change.site for change in self.side.replica.changes(path)]
             if part in {"delta", "reported", "quality"} and not all(map(is_gateway, sites)):
@@ -133,11 +135,11 @@ class Shadow:
 
     # Desired values
 
-    def want(self, tag: str, value: Any, now_ms: int, *, site: str = "") -> None:
+    def set_desired(self, tag: str, value: Any, now_ms: int, *, site: str = "") -> None:
         """Set the desired value of a tag, or remove it if `value` is None. See `Replica.write`."""
         write(self.side.replica, f"desired/{tag}", value, self._rule(tag), now_ms, site=site)
 
-    def desire(self, change: DesiredChange, now_ms: int, *, site: str) -> list[str]:
+    def apply_desired_change(self, change: DesiredChange, now_ms: int, *, site: str) -> list[str]:
         """Apply a change from a client that keeps no version vector.
 
         Return the tags that were skipped because they have a newer, different desired value.
@@ -149,23 +151,23 @@ class Shadow:
         outdated = []
         for path, value in {**change.values, **dict.fromkeys(change.removed)}.items():
             tag = path.partition("/")[2]
-            current = self.wanted_now(tag)
+            current = self.desired_value(tag)
             if change.at_ms is not None and current is not None and current.at_ms >= at_ms:
                 if current.value != value:
                     outdated.append(tag)
             elif current is None or current.value != value or current.choices or change.at_ms is not None:
-                self.want(tag, value, at_ms, site=site)
+                self.set_desired(tag, value, at_ms, site=site)
         return outdated
 
-    def wanted_now(self, tag: str) -> Settled | None:
+    def desired_value(self, tag: str) -> ResolvedValue | None:
         """Return the desired value of a tag, regardless of its reported value, or None."""
         return read(self.side.replica, f"desired/{tag}", self._rule(tag))
 
-    def desired(self) -> Iterator[tuple[str, Settled]]:
+    def desired(self) -> Iterator[tuple[str, ResolvedValue]]:
         """Yield each tag that has a desired value, with that value."""
         paths = [path for path in self.side.replica if path.startswith("desired/")]
         for tag in dict.fromkeys([self._tag_of(path) for path in paths]):
-            if (current := self.wanted_now(tag)) is not None:
+            if (current := self.desired_value(tag)) is not None:
                 yield tag, current
 
     def differences(self) -> Iterator[PendingDesired]:
@@ -175,25 +177,27 @@ class Shadow:
             pending = PendingDesired(tag, current.value, current.at_ms, current.site, choices=choices)
             synced = self.tags.get(tag)
             if synced is None:
-                reason = f"{self.device} has no tag {tag!r} in `sync`{nearest(tag, self.tags)}"
+                reason = f"{self.device} has no tag {tag!r} in `sync`{did_you_mean(tag, self.tags)}"
                 yield msgspec.structs.replace(pending, fault=reason)
             elif choices:
                 yield pending
             else:
                 try:
                     target = value_from_json(synced.point, current.value)
-                except Refused as error:
+                except InvalidPayloadError as error:
                     yield msgspec.structs.replace(pending, fault=str(error))
                     continue
-                if not self.shows(tag, target):
+                if not self.reports_value(tag, target):
                     reason = "" if synced.point.writable else READ_ONLY
                     yield msgspec.structs.replace(pending, target=target, fault=reason)
 
-    def shows(self, tag: str, value: Value) -> bool:
+    def reports_value(self, tag: str, value: Value) -> bool:
         """Return whether the device reports `value`, allowing for register rounding and the deadband."""
         reported = self._readings.get(tag, (None, 0))[0]
         if isinstance(reported, int | float) and isinstance(value, int | float):
-            return abs(reported - value) <= max(abs(value) * ROUNDED, self.tags[tag].point.deadband)
+            return abs(reported - value) <= max(
+                abs(value) * ROUNDING_TOLERANCE, self.tags[tag].point.deadband
+            )
         return reported == value
 
     def reason(self, tag: str) -> str:
@@ -218,6 +222,6 @@ class Shadow:
         return tag if tag in self.tags else tag.partition("/")[0]
 
 
-def plain(value: Value) -> Any:
+def to_json_value(value: Value) -> Any:
     """Return `value` as it is after a round trip through JSON: bytes become a base64 string."""
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value

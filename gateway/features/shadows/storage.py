@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.features.shadows.other_side import SavedSide
 
 FILE: Final = "shadows"
@@ -28,7 +28,7 @@ class ShadowStorage:
     """Reads and writes the shadows file in the state directory."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._file: Final = AtomicFile(filesystem, state / FILE)
 
     def read(self) -> SavedShadows:
         """Return the last saved state. Raises `StorageError`."""

@@ -8,15 +8,15 @@ from typing import Final, Protocol
 import msgspec
 
 from gateway.core.command import CommandResult, Policy
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.quality import is_good, of_value
 from gateway.core.tasks import Launch
-from gateway.features.shadows.api import ShadowRequest, Shadows, ShadowView, text_of
-from gateway.features.shadows.shadow import Shadow, plain
+from gateway.features.shadows.api import ShadowRequest, Shadows, ShadowView, format_value
+from gateway.features.shadows.shadow import Shadow, to_json_value
 from gateway.features.shadows.writer import DONE, Commands
 from gateway.pipeline.translate.command import ParsedCommand
-from gateway.pipeline.translate.command_value import Refused, value_from_json
-from gateway.pipeline.translate.faults import nearest
+from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_json
+from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.payload import quality_text
 
 
@@ -78,7 +78,7 @@ class ShadowPages:
         self._now_ms: Final = now_ms
         self._launch: Final = launch
 
-    def listed(self) -> Shadows:
+    def list_page(self) -> Shadows:
         """Return the views of all shared tags, and of the shared files that need attention."""
         return Shadows(tags=(*self._views(), *self._folders.views()))
 
@@ -105,7 +105,7 @@ class ShadowPages:
         changed = set()
         try:
             for name in request.names:
-                reason = await self._do(request, name)
+                reason = await self._execute_one(request, name)
                 if reason:
                     rejections.append(f"{name}: {reason}")
                 else:
@@ -118,7 +118,7 @@ class ShadowPages:
         else:
             reject(409, "; ".join(rejections))
 
-    async def _do(self, request: ShadowRequest, name: str) -> str:
+    async def _execute_one(self, request: ShadowRequest, name: str) -> str:
         """Execute the request for one tag, file or folder. Return why it was rejected, or "" on success."""
         device, _, tag = name.partition("/")
         matches = [
@@ -127,13 +127,13 @@ class ShadowPages:
             if candidate.device == device
             and (
                 tag in candidate.tags
-                or (request.action == "discard" and candidate.wanted_now(tag) is not None)
+                or (request.action == "discard" and candidate.desired_value(tag) is not None)
             )
         ]
         if not matches and request.action == "discard" and self._folders.discard(name):
             return ""
         if not matches and request.action == "confirm":
-            version = "" if request.value is msgspec.UNSET else text_of(request.value)
+            version = "" if request.value is msgspec.UNSET else format_value(request.value)
             if (rejection := self._folders.choose(name, version)) is not None:
                 return rejection
         if not matches:
@@ -142,15 +142,15 @@ class ShadowPages:
                 for _, candidate in self._shared.shadows()
                 for tag in candidate.tags
             ]
-            return f"not shared in `sync`{nearest(name, names)}"
+            return f"not shared in `sync`{did_you_mean(name, names)}"
         topic, shadow = matches[0]
         if request.action == "discard":
-            shadow.want(tag, None, self._now_ms())
+            shadow.set_desired(tag, None, self._now_ms())
             self._shared.touch(topic)
             return ""
         value = request.value
         if value is msgspec.UNSET:
-            desired = shadow.wanted_now(tag)
+            desired = shadow.desired_value(tag)
             if desired is None:
                 return "the tag has no desired value"
             if desired.choices:
@@ -162,27 +162,27 @@ class ShadowPages:
             value = desired.value
         try:
             target = value_from_json(shadow.tags[tag].point, value)
-        except Refused as error:
+        except InvalidPayloadError as error:
             return str(error)
         command = ParsedCommand(
             device=device, tag=tag, value=target, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
         result = await self._commands.execute(command, issuer=f"shadow:{request.by}", policy=Policy())
-        return "" if result.outcome in DONE else _why(result)
+        return "" if result.outcome in DONE else _failure_reason(result)
 
 
-def _why(result: CommandResult) -> str:
+def _failure_reason(result: CommandResult) -> str:
     return f"{result.outcome.value}: {result.reason}" if result.reason else result.outcome.value
 
 
 def view_of(topic: ShadowTopic, shadow: Shadow, tag: str) -> ShadowView:
     """Return the view of one tag of a shadow."""
-    desired, reading = shadow.wanted_now(tag), shadow.reading(tag)
+    desired, reading = shadow.desired_value(tag), shadow.reading(tag)
     quality = "" if reading is None or is_good(of_value(reading[1])) else quality_text(reading[1])
     return ShadowView(
         name=f"{shadow.device}/{tag}",
         desired=None if desired is None else desired.value,
-        reported=None if reading is None else plain(reading[0]),
+        reported=None if reading is None else to_json_value(reading[0]),
         quality=quality,
         delta=shadow.reason(tag),
         choices=() if desired is None else tuple([change.value for change in desired.choices]),

@@ -8,17 +8,17 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from gateway.core.backoff import backoff_delay
-from gateway.core.both_changed import is_gateway
 from gateway.core.clock import Clock
 from gateway.core.command import CommandResult, Outcome, Policy, RefusalCause
-from gateway.core.figures import duration
+from gateway.core.conflict_resolution import is_gateway
+from gateway.core.formatting import duration
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.features.shadows.shadow import PendingDesired, Shadow, plain
+from gateway.features.shadows.shadow import PendingDesired, Shadow, to_json_value
 from gateway.pipeline.translate.command import ParsedCommand
 
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})
-PASSING: Final = frozenset(
+TRANSIENT_CAUSES: Final = frozenset(
     {RefusalCause.OFFLINE, RefusalCause.BUSY, RefusalCause.CROWDED, RefusalCause.SELECTED}
     | {RefusalCause.INHIBITED, RefusalCause.STORAGE, RefusalCause.AGE}  # until the clock is synchronised
 )
@@ -26,9 +26,9 @@ PASSING: Final = frozenset(
 # policies whose merged result may be a value that neither side set
 MERGED: Final = frozenset({"sum", "fields", "set"})
 UNTIMED: Final = "untimed-"  # site name prefix for desired values that have no timestamp
-AGAIN_NS: Final = 1_000_000_000  # first retry delay; it doubles with each retry
-AGAIN_NS_MAX: Final = 30_000_000_000
-AT_ONCE_MAX: Final = 16  # maximum number of concurrent commands, across all shadows
+RETRY_NS: Final = 1_000_000_000  # first retry delay; it doubles with each retry
+RETRY_NS_MAX: Final = 30_000_000_000
+CONCURRENT_MAX: Final = 16  # maximum number of concurrent commands, across all shadows
 
 
 class Commands(Protocol):
@@ -39,7 +39,7 @@ class Commands(Protocol):
         ...
 
 
-class _Try(msgspec.Struct):
+class _WriteAttempt(msgspec.Struct):
     """The progress of writing one desired value."""
 
     wanted: tuple[int, str]  # timestamp and site of the desired value
@@ -79,10 +79,10 @@ class DesiredWriter:
         self._clock: Final = clock
         self._launch: Final = launch
         self._changed: Final = changed
-        self._tries: Final[dict[Shadow, dict[str, _Try]]] = {}  # write progress by shadow and tag
+        self._attempts: Final[dict[Shadow, dict[str, _WriteAttempt]]] = {}  # write progress by shadow and tag
         self._running = 0
 
-    def look(self, shadow: Shadow, issuer: str) -> dict[str, str]:
+    def write_due(self, shadow: Shadow, issuer: str) -> dict[str, str]:
         """Start writing the desired values that are recent enough.
 
         Return, by tag, why the others are not written.
@@ -91,39 +91,39 @@ class DesiredWriter:
         differing = set()
         for pending in shadow.differences():
             differing.add(pending.tag)
-            reason = pending.fault or _question(pending) or self._attempt(shadow, pending, issuer)
+            reason = pending.fault or _conflict_reason(pending) or self._attempt(shadow, pending, issuer)
             if reason:
                 reasons[pending.tag] = reason
-        for tag, attempt in self._tries.get(shadow, {}).items():
+        for tag, attempt in self._attempts.get(shadow, {}).items():
             # the device reports the written value
             attempt.is_over |= attempt.done_ns > 0 and tag not in differing
         return reasons
 
-    def forget(self, shadow: Shadow) -> None:
+    def remove(self, shadow: Shadow) -> None:
         """Drop the write progress of a shadow that is no longer shared."""
-        self._tries.pop(shadow, None)
+        self._attempts.pop(shadow, None)
 
-    def took(self, shadow: Shadow, tag: str) -> None:
+    def mark_written(self, shadow: Shadow, tag: str) -> None:
         """Record that the tag's desired value has already been written to the device."""
-        desired = shadow.wanted_now(tag)
+        desired = shadow.desired_value(tag)
         if desired is not None:
             done_ns = self._clock.monotonic_ns()
-            attempt = _Try((desired.at_ms, desired.site), since_ns=done_ns, done_ns=done_ns)
-            self._tries.setdefault(shadow, {})[tag] = attempt
+            attempt = _WriteAttempt((desired.at_ms, desired.site), since_ns=done_ns, done_ns=done_ns)
+            self._attempts.setdefault(shadow, {})[tag] = attempt
 
     def is_waiting(self, shadow: Shadow) -> bool:
         """Return whether a desired value of the shadow may become due or expire as time passes."""
-        return any(not attempt.is_over for attempt in self._tries.get(shadow, {}).values())
+        return any(not attempt.is_over for attempt in self._attempts.get(shadow, {}).values())
 
     def _attempt(self, shadow: Shadow, pending: PendingDesired, issuer: str) -> str:
         """Start the write if it is due.
 
         Return why the value is not written, or "" if that is not known yet.
         """
-        tries, now_ns = self._tries.setdefault(shadow, {}), self._clock.monotonic_ns()
+        tries, now_ns = self._attempts.setdefault(shadow, {}), self._clock.monotonic_ns()
         attempt = tries.get(pending.tag)
         if attempt is None or attempt.wanted != (pending.at_ms, pending.site):
-            attempt = tries[pending.tag] = _Try((pending.at_ms, pending.site), since_ns=now_ns)
+            attempt = tries[pending.tag] = _WriteAttempt((pending.at_ms, pending.site), since_ns=now_ns)
             is_merged = shadow.tags[pending.tag].both_changed in MERGED
             # the value comes from a command that a gateway has already executed
             if is_gateway(pending.site) and not is_merged:
@@ -131,7 +131,7 @@ class DesiredWriter:
         if attempt.is_running:
             return ""
         if attempt.done_ns:
-            return self._since_done(shadow.device, pending.tag, attempt)
+            return self._check_after_write(shadow.device, pending.tag, attempt)
         within_ns = shadow.tags[pending.tag].within_ns
         age_ns = now_ns - attempt.since_ns  # a lower bound that holds even if our clock is wrong
         if self._clock.is_synchronised():
@@ -148,7 +148,7 @@ class DesiredWriter:
             age, within = duration(age_ns / 1e9), duration(within_ns / 1e9)
             old = f"set {age} ago, but only written automatically within {within}: confirm it"
             attempt.reason = f"{old} ({attempt.reason})" if attempt.reason else old
-        if attempt.is_over or now_ns < attempt.next_ns or self._running >= AT_ONCE_MAX:
+        if attempt.is_over or now_ns < attempt.next_ns or self._running >= CONCURRENT_MAX:
             return attempt.reason
         attempt.is_running = True
         attempt.count += 1
@@ -156,7 +156,7 @@ class DesiredWriter:
         self._launch("desired value", self._write(shadow, pending, attempt, issuer, within_ns))
         return attempt.reason
 
-    def _since_done(self, device: str, tag: str, attempt: _Try) -> str:
+    def _check_after_write(self, device: str, tag: str, attempt: _WriteAttempt) -> str:
         """Return the reason to report if a reading after a successful write differs from the desired value,
         or "".
         """
@@ -167,13 +167,13 @@ class DesiredWriter:
         return "the value was written, but the device now reports a different one"
 
     async def _write(
-        self, shadow: Shadow, pending: PendingDesired, attempt: _Try, issuer: str, within_ns: int
+        self, shadow: Shadow, pending: PendingDesired, attempt: _WriteAttempt, issuer: str, within_ns: int
     ) -> None:
         if shadow.tags[pending.tag].is_led and not await self._leads():
             attempt.is_running = False
             attempt.count -= 1
             self._running -= 1
-            attempt.next_ns = self._clock.monotonic_ns() + AGAIN_NS
+            attempt.next_ns = self._clock.monotonic_ns() + RETRY_NS
             return
         command = ParsedCommand(
             device=shadow.device,
@@ -195,21 +195,23 @@ class DesiredWriter:
             attempt.done_ns, attempt.reason = now_ns, ""
             # adopt the value as rounded for the registers
             if result.value is not None and result.value != pending.target:
-                shadow.want(pending.tag, plain(result.value), self._clock.wall_ns() // 1_000_000)
-                self.took(shadow, pending.tag)
+                shadow.set_desired(
+                    pending.tag, to_json_value(result.value), self._clock.wall_ns() // 1_000_000
+                )
+                self.mark_written(shadow, pending.tag)
         else:
             attempt.reason = result.reason or result.outcome.value
-            attempt.is_over = result.outcome is not Outcome.REJECTED or result.cause not in PASSING
-            attempt.next_ns = now_ns + backoff_delay(AGAIN_NS, attempt.count - 1, limit=AGAIN_NS_MAX)
+            attempt.is_over = result.outcome is not Outcome.REJECTED or result.cause not in TRANSIENT_CAUSES
+            attempt.next_ns = now_ns + backoff_delay(RETRY_NS, attempt.count - 1, limit=RETRY_NS_MAX)
         self._changed(shadow)
 
 
-def _question(pending: PendingDesired) -> str:
+def _conflict_reason(pending: PendingDesired) -> str:
     if not pending.choices:
         return ""
-    values = " and ".join(map(_said, pending.choices))
+    values = " and ".join(map(_format_value, pending.choices))
     return f"changed on both sides, to {values}: an operator must choose"
 
 
-def _said(value: Any) -> str:
+def _format_value(value: Any) -> str:
     return "nothing" if value is None else msgspec.json.encode(value).decode()

@@ -16,40 +16,40 @@ from typing import Final
 from msgspec.structs import replace
 
 from gateway.aio.waiting import wait_at_most
-from gateway.config.installing import what_to_install
-from gateway.config.zones import zone_of
+from gateway.config.installing import missing_library_message
+from gateway.config.zones import load_zone
 from gateway.core.clock import Clock
-from gateway.fleet.agent.asking import FIRST_S_MAX, HURRIED_FIRST_S_MAX
-from gateway.fleet.agent.contact import Contact
-from gateway.fleet.agent.decisions import Situation, next_request, note_orders, updates_of
+from gateway.fleet.agent.decisions import Situation, next_request, record_orders, updates_of
 from gateway.fleet.agent.fetch_plan import FetchPlan
-from gateway.fleet.agent.gateway_watch import LOOK_S, GatewayWatch
+from gateway.fleet.agent.gateway_watch import POLL_INTERVAL_S, GatewayWatch
 from gateway.fleet.agent.inbox import Inbox
+from gateway.fleet.agent.inbox_manager import InboxManager
 from gateway.fleet.agent.jobs import Gateway
 from gateway.fleet.agent.memory import read_memory, write_record
-from gateway.fleet.agent.reporting import following, read_installer_status, report_without_updates, view_of
+from gateway.fleet.agent.poll_schedule import FIRST_S_MAX, HURRIED_FIRST_S_MAX
+from gateway.fleet.agent.poller import Poller
+from gateway.fleet.agent.reporting import read_installer_status, report_without_updates, stamp_report, view_of
 from gateway.fleet.agent.requests import Requests
 from gateway.fleet.agent.sharing import ShareServer
 from gateway.fleet.agent.sticks import Sticks
-from gateway.fleet.agent.supply import Supply
 from gateway.fleet.agent.uploads import Uploads
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
-from gateway.fleet.releases.allowance import warning_of_allowance
-from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Report, Update, has_news
+from gateway.fleet.releases.allowance import unsigned_code_warning
+from gateway.fleet.report import IN_PROGRESS, REASON_CHARACTERS_MAX, Orders, Report, Update, has_changed
 from gateway.fleet.settings import Address
 from gateway.fleet.trust.verified import Offer
 from gateway.fleet.wrong_clock import is_clock_behind
 
 _log = logging.getLogger("gateway.fleet")
 
-STEP_S: Final = 2.0  # interval between checks of the installer's status and the clock
-BUSY_STEP_S: Final = 0.25  # the same while the installer has a request or is installing
-ORDERS_S: Final = 15.0  # how long the permits from a check-in stay valid
-LISTEN_AGAIN_S: Final = 10.0
+STEP_INTERVAL_S: Final = 2.0  # interval between checks of the installer's status and the clock
+BUSY_STEP_INTERVAL_S: Final = 0.25  # the same while the installer has a request or is installing
+ORDERS_LIFETIME_S: Final = 15.0  # how long the permits from a check-in stay valid
+LISTEN_RETRY_S: Final = 10.0
 CLOCK_BEHIND_MS_MAX: Final = 86_400_000
 
 
@@ -63,10 +63,10 @@ class Agent:
         """
         self.gateway: Final = gateway
         self._clock: Final = clock
-        self._zone: Final = zone_of(gateway.settings.time_zone)
+        self._zone: Final = load_zone(gateway.settings.time_zone)
         self._memory: Final = read_memory(gateway.locations)
         self._installer = InstallerStatus()
-        self._troubles: Final[dict[str, str]] = {}  # current errors, by component
+        self._errors: Final[dict[str, str]] = {}  # current errors, by component
         self._full: Final = FullListeners()
         self._read_installer()
         self._group: Final = asyncio.TaskGroup()
@@ -76,22 +76,24 @@ class Agent:
         self._run: Final = os.urandom(8).hex()
         self._uploads: Final = Uploads(gateway, clock, lambda: self._memory.main_file)
         self._plan: Final = FetchPlan(self._zone)
-        self._supply: Final = Supply(
+        self._supply: Final = InboxManager(
             gateway, self._memory, clock, launch=self._group.create_task, changed=self._wake.set
         )
         self.sticks: Final = Sticks(gateway, self._supply.import_stick, self._new_report)
         is_hurried = self.is_installing or not self._memory.contact_ms
-        self._contact: Final = Contact(
+        self._contact: Final = Poller(
             gateway,
             self._memory,
             clock,
             first_s_max=0 if is_prompt else HURRIED_FIRST_S_MAX if is_hurried else FIRST_S_MAX,
             report=self._fresh_report,
-            ended=self._question_ended,
+            ended=self._on_poll_finished,
         )
         share = gateway.settings.share
         self._share: Final = (
-            None if share is None else ShareServer(share, Inbox(gateway.locations.inbox), self.notified)
+            None
+            if share is None
+            else ShareServer(share, Inbox(gateway.locations.inbox), self.on_notification)
         )
         self._orders: tuple[Orders, int] | None = None  # with the monotonic time at which they arrived
         self._updates: tuple[Update, ...] = ()
@@ -101,13 +103,13 @@ class Agent:
     @property
     def is_installing(self) -> bool:
         """Whether an update is being installed or is on probation."""
-        return any(entry.phase in UNDER_WAY for entry in self._installer.updates)
+        return any(entry.phase in IN_PROGRESS for entry in self._installer.updates)
 
     async def run(self) -> None:
         """Run all of the agent's tasks until cancelled."""
         try:
             async with self._group:
-                await self._watch.look()
+                await self._watch.poll()
                 self._step()
                 self._is_started = True
                 if self.gateway.identity.url:
@@ -117,7 +119,7 @@ class Agent:
                 if self._share is not None:
                     self._group.create_task(self._keep_sharing(self._share))
                 if self.gateway.settings.stream is not None and self.gateway.identity.is_paired:
-                    self._group.create_task(self._follow_news(self.gateway.settings.stream))
+                    self._group.create_task(self._follow_announcements(self.gateway.settings.stream))
                 self._group.create_task(self.sticks.run())
                 self._group.create_task(self._keep_watching())
                 await self._keep_stepping()
@@ -132,8 +134,8 @@ class Agent:
         return replace(
             view,
             report=view.report and replace(view.report, updates=self._updates or view.report.updates),
-            contact_trouble=self._contact.trouble,
-            next_question_s=self._contact.next_question_s if self.gateway.identity.url else None,
+            contact_trouble=self._contact.last_error,
+            next_question_s=self._contact.next_poll_s if self.gateway.identity.url else None,
             protocol=supply.protocol,
             certificate_expires_ms=self._certificate_end_ms,
             line_bytes_total=supply.line_bytes,
@@ -143,20 +145,20 @@ class Agent:
             sticks=self.sticks.views,
         )
 
-    def notified(self) -> None:
+    def on_notification(self) -> None:
         """Handle a notification that updates may be available."""
-        self._contact.notified()
+        self._contact.on_notification()
 
-    async def ask_now(self) -> None:
+    async def poll_now(self) -> None:
         """Poll now, and return once the server's response is verified or has failed. Raises `FleetError`."""
         if not self.gateway.identity.url:
             raise FleetError("this gateway has no update server: it gets its updates by USB stick")
-        self._supply.end_pauses()
-        await self._contact.ask_now()
+        self._supply.reset_backoffs()
+        await self._contact.poll_now()
         await self._supply.verification_ended()
         self._step()
 
-    def demand(self, number: str, by: str) -> None:
+    def install_now(self, number: str, by: str) -> None:
         """Install a roll-out at an operator's request, without waiting for a turn, window or cheap hour.
 
         Raises `FleetError`.
@@ -177,11 +179,11 @@ class Agent:
         update = next((entry for entry in self._updates if entry.rollout == offer.rollout.number), None)
         if offer.manifest is None:
             raise FleetError(offer.unfit)
-        if update is not None and (update.phase == "kept" or update.phase in UNDER_WAY):
+        if update is not None and (update.phase == "kept" or update.phase in IN_PROGRESS):
             state = "installed" if update.phase == "kept" else "being installed"
             raise FleetError(f"{offer.rollout.title} is already {state}")
         self._memory.notes[offer.rollout.number].demanded_by = by or "an operator at the gateway"
-        self._supply.end_pauses()
+        self._supply.reset_backoffs()
         self._step()
         self._save()
 
@@ -189,7 +191,9 @@ class Agent:
 
     async def _keep_stepping(self) -> None:
         while True:
-            await wait_at_most(BUSY_STEP_S if self._is_inbox_in_use() else STEP_S, self._wake)
+            await wait_at_most(
+                BUSY_STEP_INTERVAL_S if self._is_inbox_in_use() else STEP_INTERVAL_S, self._wake
+            )
             self._wake.clear()
             self._step()
 
@@ -204,8 +208,8 @@ class Agent:
         report = report_without_updates(self.gateway.identity, self.gateway.settings, self._installer)
         situation = self._situation(next(item.version for item in report.installed if item.kind == "release"))
         updates = updates_of(situation)
-        self._ask_installer(situation, updates)
-        self._supply.steer(
+        self._request_install(situation, updates)
+        self._supply.schedule(
             self._plan.fetches(situation, updates, self._supply.checked, self._watch.line),
             [
                 entry.rollout
@@ -219,7 +223,7 @@ class Agent:
             updates=updates,
             cluster=self._watch.presence,
             shares_at=self.gateway.shares_at,
-            trouble=self._trouble(),
+            trouble=self._error_summary(),
             condition=self._watch.condition,
             run=self._run,
             host=self._host(),
@@ -227,14 +231,14 @@ class Agent:
             remote_support=self.gateway.settings.remote_support,
         )
         last = self._memory.report
-        report = following(last, report, max(0, self._clock.wall_ns() // 1_000_000))
+        report = stamp_report(last, report, max(0, self._clock.wall_ns() // 1_000_000))
         self._updates = report.updates
-        if has_news(last, report):
+        if has_changed(last, report):
             self._log_changes(last, report)
             self._memory.report = report
             self._save()
             if self._is_started:
-                self._contact.changed()
+                self._contact.on_change()
         return report
 
     def _host(self) -> str:
@@ -261,16 +265,19 @@ class Agent:
 
     def _is_inbox_in_use(self) -> bool:
         """Return whether the installer is reading the inbox or is about to."""
-        is_requested = self._requests.is_pending(self._installer) and not self._requests.trouble()
+        is_requested = self._requests.is_pending(self._installer) and not self._requests.warning()
         return is_requested or any(entry.phase == "installing" for entry in self._installer.updates)
 
-    def _ask_installer(self, situation: Situation, updates: tuple[Update, ...]) -> None:
+    def _request_install(self, situation: Situation, updates: tuple[Update, ...]) -> None:
         memory = self._memory
         if self._requests.is_pending(self._installer):
             return
-        is_fresh = self._orders is not None and self._clock.monotonic_ns() - self._orders[1] < ORDERS_S * 1e9
+        is_fresh = (
+            self._orders is not None
+            and self._clock.monotonic_ns() - self._orders[1] < ORDERS_LIFETIME_S * 1e9
+        )
         orders = self._orders[0] if self._orders is not None and is_fresh else None
-        request = next_request(situation, updates, orders, is_unreached=bool(self._contact.trouble))
+        request = next_request(situation, updates, orders, is_unreached=bool(self._contact.last_error))
         if request is None and not self.is_installing and (memory.has_new_keys or self._has_moved()):
             request = InstallRequest(action="refresh")
         if request is None or (request.action != "go_back" and self._supply.is_changing_plan):
@@ -278,11 +285,11 @@ class Agent:
         if request.action == "install" and request.rollout not in self._supply.checked:
             return
         try:
-            is_submitted = self._requests.make(request, self._installer)
+            is_submitted = self._requests.submit(request, self._installer)
         except FleetError as error:
-            self._troubles["request"] = str(error)
+            self._errors["request"] = str(error)
             return
-        self._troubles.pop("request", None)
+        self._errors.pop("request", None)
         if is_submitted and request.action != "go_back":
             memory.has_new_keys = False  # the installer applies new keys with each verification
         if is_submitted and request.action == "install":
@@ -295,9 +302,9 @@ class Agent:
         try:
             self._installer = read_installer_status(self.gateway.locations)
         except FleetError as error:
-            self._troubles["installer"] = str(error)
+            self._errors["installer"] = str(error)
         else:
-            self._troubles["installer"] = self._installer.trouble
+            self._errors["installer"] = self._installer.trouble
 
     def _offers(self) -> tuple[Offer, ...]:
         """Return the offered roll-outs.
@@ -319,15 +326,15 @@ class Agent:
             return False
         return verified.plan.moves.get(identity.gateway, identity.group) != identity.group
 
-    def _trouble(self) -> str:
+    def _error_summary(self) -> str:
         errors = [
-            self._supply.trouble,
-            *self._troubles.values(),
-            *self._full.troubles.values(),
-            warning_of_allowance(self.gateway.locations),
+            self._supply.last_error,
+            *self._errors.values(),
+            *self._full.warnings.values(),
+            unsigned_code_warning(self.gateway.locations),
         ]
         if not self.is_installing:
-            errors.append(self._requests.trouble())
+            errors.append(self._requests.warning())
         if self._now_ms() - self._clock.wall_ns() // 1_000_000 > CLOCK_BEHIND_MS_MAX:
             errors.append("the gateway's clock is behind the date of the newest publication: set the clock")
         return "; ".join(filter(None, errors))[:REASON_CHARACTERS_MAX]
@@ -346,9 +353,9 @@ class Agent:
         try:
             write_record(self.gateway.locations.agent_memory, self._memory)
         except FleetError as error:
-            self._troubles["memory"] = str(error)
+            self._errors["memory"] = str(error)
         else:
-            self._troubles.pop("memory", None)
+            self._errors.pop("memory", None)
 
     def _now_ms(self) -> int:
         """Return the current time in ms, but no earlier than the newest publication."""
@@ -366,15 +373,15 @@ class Agent:
 
         The server uses it to schedule the members of a cluster.
         """
-        await self._watch.look()
+        await self._watch.poll()
         return self._new_report()
 
-    def _question_ended(self, report: Report, mark: str | None, orders: Orders | None) -> None:
+    def _on_poll_finished(self, report: Report, mark: str | None, orders: Orders | None) -> None:
         if mark is not None:
-            self._supply.announced(mark)
+            self._supply.on_announcement(mark)
         self._orders = None if orders is None else (orders, self._clock.monotonic_ns())
         if orders is not None:
-            note_orders(self._memory.notes, report.updates, orders)
+            record_orders(self._memory.notes, report.updates, orders)
             self._uploads.set_requests(orders.upload)
             self._memory.fallbacks, self._memory.recalled = orders.fallbacks, orders.recalled
             self._plan.expect_turns(orders.turn_in_s, self._now_ms())
@@ -385,18 +392,18 @@ class Agent:
 
     async def _keep_watching(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_S)
-            if await self._watch.look():
+            await asyncio.sleep(POLL_INTERVAL_S)
+            if await self._watch.poll():
                 self._save()
             self._contact.observe(self._watch.condition)
 
-    async def _follow_news(self, server: Address) -> None:
-        if advice := what_to_install("grpc"):
-            self._troubles["stream"] = f"stream: {advice}"
+    async def _follow_announcements(self, server: Address) -> None:
+        if advice := missing_library_message("grpc"):
+            self._errors["stream"] = f"stream: {advice}"
             return
-        from gateway.fleet.agent.news_stream import follow_news
+        from gateway.fleet.agent.announcement_stream import follow_announcements
 
-        await follow_news(self.gateway.locations, server, self.notified)
+        await follow_announcements(self.gateway.locations, server, self.on_notification)
 
     async def _keep_sharing(self, share: ShareServer) -> None:
         """Run the share server, retrying until it can listen.
@@ -409,8 +416,8 @@ class Agent:
                     await share.start()
                 except OSError as error:
                     reason = error.strerror or str(error)
-                    self._troubles["share"] = f"share: cannot listen on {share.settings.listen}: {reason}"
-                    await asyncio.sleep(LISTEN_AGAIN_S)
+                    self._errors["share"] = f"share: cannot listen on {share.settings.listen}: {reason}"
+                    await asyncio.sleep(LISTEN_RETRY_S)
                 else:
-                    self._troubles.pop("share", None)
+                    self._errors.pop("share", None)
                     await asyncio.Event().wait()

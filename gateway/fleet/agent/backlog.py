@@ -71,7 +71,7 @@ class Component(msgspec.Struct, frozen=True):
         return Backlog(self.pending if self.kind in _QUEUE_KINDS else 0)
 
     @property
-    def may_have_refused_messages(self) -> bool:
+    def may_have_rejected_messages(self) -> bool:
         """Whether this is an uplink that may have rejected messages.
 
         A removed uplink shows them only by its state.
@@ -79,16 +79,16 @@ class Component(msgspec.Struct, frozen=True):
         return self.kind == "uplink" and (self.state == "degraded" or "messages" in self.pending_unit)
 
 
-class _RefusedTopic(msgspec.Struct, frozen=True):
+class _RejectedTopic(msgspec.Struct, frozen=True):
     messages: int
     size_bytes: int
     since: datetime
 
 
-class RefusedMessages(msgspec.Struct, frozen=True):
+class RejectedMessages(msgspec.Struct, frozen=True):
     """The messages that brokers have rejected. They are no longer in their uplink's backlog."""
 
-    topics: tuple[_RefusedTopic, ...] = ()
+    topics: tuple[_RejectedTopic, ...] = ()
 
     def backlogs(self, now: datetime | None) -> Iterator[Backlog]:
         """Yield a backlog for each topic, with the time since its first rejection as the age."""

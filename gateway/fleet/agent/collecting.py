@@ -95,7 +95,7 @@ def _for_upload(file: Path, log: bytes, *, is_installed: bool) -> bytes:
                 continue
             data = source.read(name)
             if name == "points.json":
-                data = _qualities(data)
+                data = _strip_values(data)
             elif name == "README.txt":
                 data = re.sub(rb"(?m)^log\.txt: .*\n", b"", data).removesuffix(b"\nnot there:\n") + _NOTE
             archive.writestr(name, data)
@@ -106,7 +106,7 @@ class _Points(msgspec.Struct):
     points: list[dict[str, Any]]
 
 
-def _qualities(data: bytes) -> bytes:
+def _strip_values(data: bytes) -> bytes:
     try:
         points = msgspec.json.decode(data, type=_Points).points
     except msgspec.DecodeError:

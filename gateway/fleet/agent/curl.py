@@ -14,7 +14,7 @@ from urllib.parse import quote
 import pycurl
 
 from gateway.fleet.agent.web import (
-    EXPLANATION_BYTES_MAX,
+    ERROR_BODY_BYTES_MAX,
     HEADER_BYTES_MAX,
     Reply,
     Sink,
@@ -22,7 +22,7 @@ from gateway.fleet.agent.web import (
     first_byte,
     too_long,
 )
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.settings import ProxySettings
 
 _PROTOCOLS: Final = {pycurl.CURL_HTTP_VERSION_2_0: "HTTP/2", pycurl.CURL_HTTP_VERSION_3: "HTTP/3"}
@@ -48,21 +48,21 @@ class CurlClient:
         self.received_bytes = 0
         self._authority: Final = authority
         self._proxy: Final = proxy
-        self._patience: Final = patience
+        self._stall_limits: Final = patience
         self._handle: pycurl.Curl | None = None
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
         """Download a file from `offset` into `sink`. See `Downloader.download`."""
         handle = self._handle = self._handle or self._open()
-        response = _Answer(f"{self.url}/{path}", sink, offset, bytes_max)
+        response = _ResponseHandler(f"{self.url}/{path}", sink, offset, bytes_max)
         handle.setopt(pycurl.URL, f"{self.url}/{quote(path)}")
         handle.setopt(pycurl.HTTPHEADER, [f"Range: bytes={offset}-"] if offset else [])
-        handle.setopt(pycurl.HEADERFUNCTION, response.take_header_line)
-        handle.setopt(pycurl.WRITEFUNCTION, response.take_body)
+        handle.setopt(pycurl.HEADERFUNCTION, response.on_header_line)
+        handle.setopt(pycurl.WRITEFUNCTION, response.on_body)
         try:
             handle.perform()
         except pycurl.error as error:
-            raise response.error or SourceUnavailable(f"{self.url}: {error.args[-1]}") from error
+            raise response.error or SourceUnavailableError(f"{self.url}: {error.args[-1]}") from error
         finally:
             self.received_bytes += response.received_bytes
         self.protocol = _PROTOCOLS.get(handle.getinfo(pycurl.INFO_HTTP_VERSION), "HTTP/1.1")
@@ -80,9 +80,9 @@ class CurlClient:
         handle.setopt(
             pycurl.HTTP_VERSION, pycurl.CURL_HTTP_VERSION_3 if has_quic else pycurl.CURL_HTTP_VERSION_2TLS
         )
-        handle.setopt(pycurl.CONNECTTIMEOUT, round(self._patience.silent_s))
-        handle.setopt(pycurl.LOW_SPEED_TIME, round(self._patience.silent_s))
-        handle.setopt(pycurl.LOW_SPEED_LIMIT, round(self._patience.bytes_per_s_min))
+        handle.setopt(pycurl.CONNECTTIMEOUT, round(self._stall_limits.silent_s))
+        handle.setopt(pycurl.LOW_SPEED_TIME, round(self._stall_limits.silent_s))
+        handle.setopt(pycurl.LOW_SPEED_LIMIT, round(self._stall_limits.bytes_per_s_min))
         authorities = self._authority or ssl.get_default_verify_paths().cafile
         if authorities is not None:
             handle.setopt(pycurl.CAINFO, str(authorities))
@@ -96,7 +96,7 @@ class CurlClient:
         return handle
 
 
-class _Answer:
+class _ResponseHandler:
     """The receiver of libcurl's callbacks.
 
     Exceptions cannot pass through libcurl, so they are stored in `error`.
@@ -110,20 +110,20 @@ class _Answer:
         self._status = 0
         self._header_bytes = 0
         self._fields: dict[str, str] = {}
-        self._explanation = b""
+        self._error_body = b""
         self._position: int | None = None
         self.received_bytes = 0
         self.error: FleetError | None = None
 
     def reply(self) -> Reply:
-        return Reply(self._status, self._explanation, self._fields)
+        return Reply(self._status, self._error_body, self._fields)
 
-    def take_header_line(self, line: bytes) -> int | None:
+    def on_header_line(self, line: bytes) -> int | None:
         """Handle one header line. Return 0 to abort the transfer."""
         self.received_bytes += len(line)
         self._header_bytes += len(line)
         if self._header_bytes > HEADER_BYTES_MAX:
-            self.error = SourceUnavailable(
+            self.error = SourceUnavailableError(
                 f"{self._url}: found headers of more than {HEADER_BYTES_MAX:,} bytes"
             )
             return 0
@@ -135,14 +135,16 @@ class _Answer:
             self._fields[name.lower()] = value.strip()
         return None
 
-    def take_body(self, data: bytes) -> int | None:
+    def on_body(self, data: bytes) -> int | None:
         """Handle a chunk of the body. Return 0 to abort the transfer."""
         self.received_bytes += len(data)
         try:
             if self._status not in {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}:
-                self._explanation += data
-                if len(self._explanation) > EXPLANATION_BYTES_MAX:
-                    raise SourceUnavailable(f"{self._url}: found the status {self._status}, expected 200")
+                self._error_body += data
+                if len(self._error_body) > ERROR_BODY_BYTES_MAX:
+                    raise SourceUnavailableError(
+                        f"{self._url}: found the status {self._status}, expected 200"
+                    )
                 return None
             if self._position is None:
                 self._position = first_byte(self.reply(), self._url, self._offset)

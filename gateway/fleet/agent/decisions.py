@@ -14,12 +14,12 @@ from msgspec.structs import replace
 
 from gateway.core.backoff import backoff_delay
 from gateway.fleet.agent.memory import RolloutNotes
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.installer.rules import check_needs
 from gateway.fleet.manifest import KINDS, Needs
 from gateway.fleet.recipients import means_not_included
-from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Phase, Update
+from gateway.fleet.report import IN_PROGRESS, REASON_CHARACTERS_MAX, Orders, Phase, Update
 from gateway.fleet.rollout import Policy
 from gateway.fleet.schedule import is_open, waiting_reason
 from gateway.fleet.trust.verified import Offer
@@ -28,9 +28,9 @@ from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
 RETRY_S_MIN: Final = 5
 RETRY_S_MAX: Final = 86_400
 SWITCH_S: Final = 300  # time that a cluster member gets to install, in addition to its watch period
-BEGIN_S: Final = 60  # a member may start only this early in its time slot
+START_WINDOW_S: Final = 60  # a member may start only this early in its time slot
 _ENDED: Final[frozenset[Phase]] = frozenset({"refused", "failed", "returned"})
-_OWN: Final[frozenset[Phase]] = frozenset({"fetching", "waiting", "ready"})
+_AGENT_PHASES: Final[frozenset[Phase]] = frozenset({"fetching", "waiting", "ready"})
 
 
 class ClusterSeat(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,16 +68,16 @@ def updates_of(situation: Situation) -> tuple[Update, ...]:
         situation.offers,
         key=lambda candidate: (KINDS.index(candidate.rollout.kind), candidate.rollout.number),
     ):
-        update = _said_by_installer(situation, offer) or _before_installing(situation, offer, results)
+        update = _installer_state(situation, offer) or _before_installing(situation, offer, results)
         results.append((offer, replace(update, reason=update.reason[:REASON_CHARACTERS_MAX])))
     planned = {offer.rollout.number for offer in situation.offers}
     others = [entry for entry in situation.installer.updates if entry.rollout not in planned]
-    return (*(entry for entry in others if entry.phase in UNDER_WAY), *(update for _, update in results))
+    return (*(entry for entry in others if entry.phase in IN_PROGRESS), *(update for _, update in results))
 
 
 def is_open_update(update: Update) -> bool:
     """Return whether an update has yet to be installed, so that its pieces are needed."""
-    return update.phase in _OWN or (update.phase == "refused" and not update.attempt)
+    return update.phase in _AGENT_PHASES or (update.phase == "refused" and not update.attempt)
 
 
 def next_request(
@@ -90,7 +90,7 @@ def next_request(
     for update in updates:
         if orders is not None and update.rollout in orders.go_back and update.phase in {"watching", "kept"}:
             return InstallRequest(action="go_back", rollout=update.rollout, attempt=max(1, update.attempt))
-    if any(update.phase in UNDER_WAY for update in updates):
+    if any(update.phase in IN_PROGRESS for update in updates):
         return None
     permitted = set() if orders is None else {permit.rollout for permit in orders.start}
     policies = {offer.rollout.number: offer.rollout.policy for offer in situation.offers}
@@ -106,7 +106,7 @@ def next_request(
     return None
 
 
-def note_orders(notes: Mapping[int, RolloutNotes], reported: tuple[Update, ...], orders: Orders) -> None:
+def record_orders(notes: Mapping[int, RolloutNotes], reported: tuple[Update, ...], orders: Orders) -> None:
     """Record the lasting effects of the server's orders: higher attempt numbers, and roll-outs that it holds
     back.
     """
@@ -125,7 +125,7 @@ def _needs_server(situation: Situation, notes: RolloutNotes) -> bool:
     return situation.is_paired and not notes.is_imported and not notes.demanded_by
 
 
-def _said_by_installer(situation: Situation, offer: Offer) -> Update | None:
+def _installer_state(situation: Situation, offer: Offer) -> Update | None:
     """Return the update's state according to the installer, or None if it has none or a retry is due."""
     number, installer = offer.rollout.number, situation.installer
     notes = situation.notes[number]
@@ -135,7 +135,7 @@ def _said_by_installer(situation: Situation, offer: Offer) -> Update | None:
         return (
             None if installed is None else Update(rollout=number, phase="kept", since_ms=installed.since_ms)
         )
-    if reported.phase in UNDER_WAY or reported.phase == "kept":
+    if reported.phase in IN_PROGRESS or reported.phase == "kept":
         return reported
     if notes.demanded_by or notes.attempt > reported.attempt:
         return None
@@ -183,14 +183,14 @@ def _obstacle(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Upd
     if not is_open(policy, situation.now_ms, situation.zone):
         return _waiting_reason(policy, situation.now_ms // 60_000 * 60_000, situation.zone)
     for other, update in earlier:
-        if update.phase not in {*_ENDED, "kept"} and _builds_on(situation, offer, other):
+        if update.phase not in {*_ENDED, "kept"} and _depends_on(situation, offer, other):
             return f"{other.rollout.title} must be installed first"
     if situation.cluster is not None and not notes.demanded_by and not _needs_server(situation, notes):
         return _cluster_obstacle(situation.cluster, policy, situation.now_ms)
     return ""
 
 
-def _builds_on(situation: Situation, offer: Offer, other: Offer) -> bool:
+def _depends_on(situation: Situation, offer: Offer, other: Offer) -> bool:
     """Return whether `offer` must wait for `other`.
 
     Only real dependencies wait: a release for next Sunday must not hold up a configuration for today.
@@ -207,7 +207,7 @@ def _runs_on(offer: Offer, release: str) -> bool:
     """Return whether a release is new enough for an offer."""
     try:
         check_needs(Needs(release_min=offer.manifest.needs.release_min if offer.manifest else ""), release)
-    except UpdateRefused:
+    except UpdateRejectedError:
         return False
     return True
 
@@ -220,7 +220,7 @@ def _cluster_obstacle(seat: ClusterSeat, policy: Policy, now_ms: int) -> str:
     if seat.away:
         return f"member {', '.join(map(str, seat.away))} of its cluster is unreachable"
     slot, elapsed_s = divmod(now_ms // 1000, policy.watch_s + SWITCH_S)
-    if seat.members > 1 and (slot % seat.members != seat.position or elapsed_s >= BEGIN_S):
+    if seat.members > 1 and (slot % seat.members != seat.position or elapsed_s >= START_WINDOW_S):
         return "the members of its cluster update one at a time"
     return ""
 

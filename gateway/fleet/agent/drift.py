@@ -9,12 +9,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.whole_file import digest_of_file
+from gateway.config.bounded_read import digest_of_file
 from gateway.fleet.agent.memory import read_record
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.locations import Locations
-from gateway.fleet.report import UNDER_WAY
+from gateway.fleet.report import IN_PROGRESS
 from gateway.fleet.sent_files import SentFiles, with_files
 from gateway.fleet.update_api import LoadedConfiguration
 
@@ -34,7 +34,7 @@ class DriftDetector:
         installed = with_files(installer.installed)
         if not installed:
             return []
-        if any(update.phase in UNDER_WAY for update in installer.updates):
+        if any(update.phase in IN_PROGRESS for update in installer.updates):
             return None
         try:
             sent = read_record(self._locations.sent_files, SentFiles)

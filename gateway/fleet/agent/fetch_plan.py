@@ -9,11 +9,11 @@ from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, tzinfo
 from typing import Final
 
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.fleet.agent.decisions import Situation, is_open_update
 from gateway.fleet.agent.jobs import Fetch
 from gateway.fleet.agent.memory import RolloutNotes
-from gateway.fleet.agent.staging import SMALL_BYTES, Line, fetch_time_ms
+from gateway.fleet.agent.staging import SMALL_BYTES, NetworkLink, fetch_time_ms
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Rollout
@@ -41,7 +41,7 @@ class FetchPlan:
         offers: Iterable[Offer],
         notes: Mapping[int, RolloutNotes],
         checked: Collection[int],
-        line: Line,
+        line: NetworkLink,
         now_ms: int,
     ) -> dict[int, str]:
         """Return the roll-outs whose download is postponed, with the reason.
@@ -69,7 +69,7 @@ class FetchPlan:
         situation: Situation,
         updates: Iterable[Update],
         checked: Collection[int],
-        line: Line,
+        line: NetworkLink,
     ) -> dict[int, Fetch]:
         """Return the jobs that should now download a roll-out or determine its size, most urgent first."""
         needed = {update.rollout for update in updates if is_open_update(update)}
@@ -88,7 +88,7 @@ class FetchPlan:
             jobs[number] = Fetch(manifest=offer.manifest, missing_bytes_max=bytes_max)
         return jobs
 
-    def _reason(self, rollout: Rollout, missing_bytes: int, line: Line, now_ms: int) -> str:
+    def _reason(self, rollout: Rollout, missing_bytes: int, line: NetworkLink, now_ms: int) -> str:
         if line.budget_left_bytes is not None and missing_bytes > max(SMALL_BYTES, line.budget_left_bytes):
             return f"its download exceeds the uplink's remaining data budget ({size(missing_bytes)})"
         turn_ms = max(now_ms, self._turns_ms.get(rollout.number, 0))

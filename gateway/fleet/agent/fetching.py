@@ -13,22 +13,22 @@ from msgspec.structs import replace
 
 from gateway.core.errors import StorageFull
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.room import check_room
+from gateway.disk.free_space import check_free_space
 from gateway.fleet.agent.inbox import Inbox, PartialPiece
 from gateway.fleet.agent.jobs import Fetch, Gateway, JobState
 from gateway.fleet.agent.memory import InboxContents
 from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
-from gateway.fleet.content.pieces import AlteredPiece
+from gateway.fleet.content.pieces import AlteredPieceError
 from gateway.fleet.content.store import FileStore
-from gateway.fleet.content.unpacking import needed_pieces, room_needed
-from gateway.fleet.disk_space import check_room_for_update
-from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable, UpdateRefused
+from gateway.fleet.content.unpacking import needed_pieces, space_needed
+from gateway.fleet.disk_space import check_space_for_update
+from gateway.fleet.errors import FleetError, NotPublishedError, SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.manifest import Piece
 from gateway.fleet.report import NO_DISK_SPACE
 from gateway.fleet.source import FolderSource
 
-TELL_S: Final = 1.0  # minimum interval between progress reports
+PROGRESS_INTERVAL_S: Final = 1.0  # minimum interval between progress reports
 
 
 class Fetcher:
@@ -50,13 +50,13 @@ class Fetcher:
         self._task: Final = task
         self._upstream: Final = upstream
         self._state: Final = state
-        self._tell: Final = on_progress
+        self._on_progress: Final = on_progress
         self._inbox: Final = Inbox(gateway.locations.inbox)
         self._source: Final = FolderSource(gateway.locations.inbox)
         self._store: Final = FileStore(gateway.locations.store)
         self._swarm: Final = swarm
-        self._stock = InboxContents()
-        self._told_s = 0.0
+        self._contents = InboxContents()
+        self._last_progress_s = 0.0
 
     def fetch(self) -> None:
         """Download all missing pieces, starting with the recipes, which determine the rest.
@@ -64,28 +64,29 @@ class Fetcher:
         Raises `FleetError`. Data that has already been downloaded is kept.
         """
         self._upstream.prefer_newer_protocols()
-        while missing := self._take_stock():
-            missing_bytes = self._stock.total_bytes - self._stock.fetched_bytes
+        while missing := self._find_missing():
+            missing_bytes = self._contents.total_bytes - self._contents.fetched_bytes
             bytes_max = self._task.missing_bytes_max
             if not self._gateway.identity.url:
-                raise SourceUnavailable("part of the update is missing: import the USB stick again")
+                raise SourceUnavailableError("part of the update is missing: import the USB stick again")
             if bytes_max is not None and missing_bytes > bytes_max and self._has_recipes():
                 return
-            self._check_room(missing_bytes)
+            self._check_free_space(missing_bytes)
             for piece in missing:
                 self._fetch_piece(piece)
 
-    def _take_stock(self) -> Sequence[Piece]:
+    def _find_missing(self) -> Sequence[Piece]:
         """Update the inbox statistics, and return the pieces that are missing."""
         name = self._gateway.identity.gateway
         needed = needed_pieces(self._task.manifest, name, self._store, self._source)
         missing = [piece for piece in needed if not self._inbox.has(piece)]
         total_bytes = sum(piece.size_bytes for piece in needed)
-        self._stock = self._state.stock = InboxContents(
+        self._contents = self._state.stock = InboxContents(
             pieces=tuple(piece.sha256 for piece in needed),
             fetched_bytes=total_bytes
             - sum(
-                missing_piece.size_bytes - self._inbox.begun_bytes(missing_piece) for missing_piece in missing
+                missing_piece.size_bytes - self._inbox.partial_bytes(missing_piece)
+                for missing_piece in missing
             ),
             total_bytes=total_bytes,
             is_complete=not missing,
@@ -96,23 +97,23 @@ class Fetcher:
         content = self._task.manifest.content
         try:
             if content is not None:
-                room_needed(content, self._store, self._source)
-        except (NotPublished, AlteredPiece):
+                space_needed(content, self._store, self._source)
+        except (NotPublishedError, AlteredPieceError):
             return False
         return True
 
-    def _check_room(self, size_bytes: int) -> None:
+    def _check_free_space(self, size_bytes: int) -> None:
         try:
             if self._task.manifest.kind == "configuration":
-                check_room_for_update(self._gateway.locations.agent, size_bytes)
+                check_space_for_update(self._gateway.locations.agent, size_bytes)
             else:  # the installer would reject it otherwise
-                check_room(RealFileSystem(), self._gateway.locations.agent, size_bytes)
+                check_free_space(RealFileSystem(), self._gateway.locations.agent, size_bytes)
         except (StorageFull, OSError) as error:
             raise FleetError(f"{NO_DISK_SPACE}: {error}") from error
 
     def _fetch_piece(self, piece: Piece) -> None:
         with self._inbox.receiving(piece) as partial:
-            others_bytes = self._stock.fetched_bytes - min(partial.size_bytes, piece.size_bytes)
+            others_bytes = self._contents.fetched_bytes - min(partial.size_bytes, piece.size_bytes)
 
             def sink(offset: int, data: bytes) -> None:
                 partial.write(offset, data)
@@ -127,7 +128,7 @@ class Fetcher:
                     return
             is_resumed = partial.size_bytes > 0  # a power cut may have corrupted the existing part
             if not (self._download(partial, sink) or (is_resumed and self._download(partial, sink))):
-                raise UpdateRefused(
+                raise UpdateRejectedError(
                     f"{self._gateway.identity.url}: {piece.path} is altered: it does not match its "
                     "signed hash"
                 )
@@ -139,14 +140,14 @@ class Fetcher:
             self._upstream.download(piece.path, sink, offset=partial.size_bytes, bytes_max=piece.size_bytes)
         finally:
             self._state.line_s += time.monotonic() - began_s
-            self._count(self._stock.fetched_bytes)
+            self._count(self._contents.fetched_bytes)
         return partial.finish()
 
     def _count(self, fetched_bytes: int) -> None:
         state = self._state
-        self._stock = state.stock = replace(self._stock, fetched_bytes=fetched_bytes)
+        self._contents = state.stock = replace(self._contents, fetched_bytes=fetched_bytes)
         state.line_bytes, state.neighbour_bytes = self._upstream.received_bytes, self._swarm.received_bytes
         state.protocol = self._upstream.protocol
-        if time.monotonic() - self._told_s >= TELL_S:
-            self._told_s = time.monotonic()
-            self._tell()
+        if time.monotonic() - self._last_progress_s >= PROGRESS_INTERVAL_S:
+            self._last_progress_s = time.monotonic()
+            self._on_progress()

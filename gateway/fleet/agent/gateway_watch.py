@@ -12,11 +12,11 @@ from gateway.fleet.agent.decisions import ClusterSeat
 from gateway.fleet.agent.jobs import Gateway
 from gateway.fleet.agent.memory import Memory
 from gateway.fleet.agent.observation import Observer, Status, Uplink
-from gateway.fleet.agent.staging import UNKNOWN_BYTES_PER_S, Line
+from gateway.fleet.agent.staging import UNKNOWN_BYTES_PER_S, NetworkLink
 from gateway.fleet.condition import Condition
 from gateway.fleet.report import ClusterPresence
 
-LOOK_S: Final = 60.0
+POLL_INTERVAL_S: Final = 60.0
 
 
 class GatewayWatch:
@@ -31,9 +31,9 @@ class GatewayWatch:
         self._clock: Final = clock
         self._zone: Final = zone
         self._call: Final = BlockingCall("gateway status", Observer(gateway.locations).observe)
-        self._looking: Final = asyncio.Lock()
+        self._lock: Final = asyncio.Lock()
         self._uplinks: tuple[Uplink, ...] = ()
-        self._counted: tuple[int, int] | None = None  # time and total uplink bytes at the last sample
+        self._last_sample: tuple[int, int] | None = None  # time and total uplink bytes at the last sample
         self._seat = ClusterSeat()
         self.condition: Condition | None = None  # as of the last `look`
 
@@ -49,7 +49,7 @@ class GatewayWatch:
         return ClusterPresence(name=name, away=self._seat.away) if name else None
 
     @property
-    def line(self) -> Line:
+    def line(self) -> NetworkLink:
         """The state of the network link.
 
         Its speed is that of the last download, or else the uplinks' estimate.
@@ -64,7 +64,7 @@ class GatewayWatch:
         ]
         speed = self._memory.line_bytes_per_s or min(speeds, default=UNKNOWN_BYTES_PER_S)
         budgets = [uplink.budget for uplink in self._uplinks if uplink.budget is not None]
-        return Line(
+        return NetworkLink(
             traffic=self._memory.traffic,
             cheap_minutes=settings.cheap_minutes,
             bytes_per_s=min(speed, settings.bytes_per_s or speed),
@@ -74,29 +74,29 @@ class GatewayWatch:
             ),
         )
 
-    async def look(self) -> bool:
+    async def poll(self) -> bool:
         """Sample the gateway's status.
 
         Return True if an hour of traffic statistics was completed and should be saved.
         """
-        async with self._looking:
+        async with self._lock:
             observation = await self._call.result()
         status, self.condition = observation.status, observation.condition
         self._memory.main_file = observation.main_file or self._memory.main_file
         if status is None:
-            self._uplinks, self._counted, self._seat = (), None, ClusterSeat()
+            self._uplinks, self._last_sample, self._seat = (), None, ClusterSeat()
             return False
-        self._take_cluster(status)
+        self._update_cluster(status)
         uplink_name = self._gateway.settings.line
         self._uplinks = tuple(uplink for uplink in status.uplinks if uplink_name in {"", uplink.name})
         total_bytes = sum(uplink.sent_bytes_total + uplink.received_bytes_total for uplink in self._uplinks)
-        before, self._counted = self._counted, (self._clock.monotonic_ns(), total_bytes)
+        before, self._last_sample = self._last_sample, (self._clock.monotonic_ns(), total_bytes)
         if before is None or total_bytes < before[1]:  # the gateway has restarted
             return False
-        span_s, now_ms = (self._counted[0] - before[0]) / 1e9, self._clock.wall_ns() // 1_000_000
+        span_s, now_ms = (self._last_sample[0] - before[0]) / 1e9, self._clock.wall_ns() // 1_000_000
         return self._memory.traffic.add(now_ms, self._zone, total_bytes - before[1], span_s)
 
-    def _take_cluster(self, status: Status) -> None:
+    def _update_cluster(self, status: Status) -> None:
         cluster = status.cluster
         self._memory.cluster = "" if cluster is None else f"{status.site}/{cluster.name}"[-256:]
         if cluster is not None:

@@ -46,7 +46,7 @@ class PartialPiece:
         If its hash does not match, empty the file and return False.
         """
         with _writing(self._path):
-            if Piece.of(os.pread(self._descriptor, self.piece.size_bytes + 1, 0)) != self.piece:
+            if Piece.from_bytes(os.pread(self._descriptor, self.piece.size_bytes + 1, 0)) != self.piece:
                 os.ftruncate(self._descriptor, 0)
                 return False
             sync_file(self._descriptor)
@@ -77,7 +77,7 @@ class Inbox:
         except OSError:
             return False
 
-    def begun_bytes(self, piece: Piece) -> int:
+    def partial_bytes(self, piece: Piece) -> int:
         """Return the number of bytes of a piece that an interrupted download has left."""
         try:
             return min((self._partial / piece.sha256).stat().st_size, piece.size_bytes)

@@ -8,8 +8,8 @@ from typing import TypeVar
 
 import msgspec
 
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 from gateway.fleet.agent.staging import Traffic
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.fleet.agent.backlog import Backlog, Component, RefusedMessages, Server, Services, total
+from gateway.fleet.agent.backlog import Backlog, Component, RejectedMessages, Server, Services, total
 from gateway.fleet.agent.drift import DriftDetector
 from gateway.fleet.agent.gateway_client import GET_ERRORS, get
 from gateway.fleet.agent.reporting import read_installer_status
@@ -120,8 +120,8 @@ class Observer:
             _log.debug("cannot read the gateway's status", extra={"reason": str(error)})
             condition = Condition(process="unresponsive")
         else:
-            condition = _condition_of(status, self._refused(status))
-        loaded = None if status is None else self._loaded()
+            condition = _condition_of(status, self._rejected_messages(status))
+        loaded = None if status is None else self._loaded_configuration()
         drift = None if installer is None else self._drift.differences(installer, loaded)
         is_valid = drift is not None and installer == self._installer()  # no update has run in the meantime
         free = [amount for amount in (condition.free_bytes, self._free_bytes()) if amount is not None]
@@ -141,18 +141,18 @@ class Observer:
         except FleetError:  # the agent reports this error itself
             return None
 
-    def _loaded(self) -> LoadedConfiguration | None:
+    def _loaded_configuration(self) -> LoadedConfiguration | None:
         try:
             return get(self._locations, CONFIGURATION_PATH, LoadedConfiguration)
         except GET_ERRORS as error:  # an older gateway does not have the route
             _log.debug("cannot read the gateway's list of configuration files", extra={"reason": str(error)})
             return None
 
-    def _refused(self, status: Status) -> RefusedMessages | None:
-        if not any(component.may_have_refused_messages for component in status.components):
-            return RefusedMessages()
+    def _rejected_messages(self, status: Status) -> RejectedMessages | None:
+        if not any(component.may_have_rejected_messages for component in status.components):
+            return RejectedMessages()
         try:
-            return get(self._locations, REFUSED_PATH, RefusedMessages)
+            return get(self._locations, REFUSED_PATH, RejectedMessages)
         except GET_ERRORS as error:
             _log.debug("cannot read the gateway's rejected messages", extra={"reason": str(error)})
             return None
@@ -164,7 +164,7 @@ class Observer:
             return None
 
 
-def _backlogs(status: Status, rejected: RefusedMessages | None) -> Iterator[Backlog]:
+def _backlogs(status: Status, rejected: RejectedMessages | None) -> Iterator[Backlog]:
     for uplink in status.uplinks:
         yield Backlog(uplink.backlog, uplink.backlog_bytes, uplink.backlog_age_s)
     yield from (Backlog(server.backlog) for server in status.servers)
@@ -174,7 +174,7 @@ def _backlogs(status: Status, rejected: RefusedMessages | None) -> Iterator[Back
         yield from rejected.backlogs(status.time)
 
 
-def _condition_of(status: Status, rejected: RefusedMessages | None) -> Condition:
+def _condition_of(status: Status, rejected: RejectedMessages | None) -> Condition:
     """Return the condition for a status.
 
     `rejected` is None if unknown; an otherwise empty backlog is then unknown too.

@@ -25,15 +25,15 @@ from gateway.fleet.agent.reporting import NOT_JOINED
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.joining import read_identity
-from gateway.fleet.local_socket import Action, Question, serve
+from gateway.fleet.local_socket import Action, LocalRequest, serve
 from gateway.fleet.locations import Locations
-from gateway.fleet.releases.launcher import CURRENT, linked
+from gateway.fleet.releases.launcher import CURRENT, linked_release
 from gateway.fleet.settings import FleetSettings, read_settings
 
 _log = logging.getLogger("gateway.fleet")
 
-LOOK_S: Final = 1.0  # interval for checking the identity, the settings and the current release
-ASK_NOW_S: Final = 25.0  # a slower poll continues after `ask-now` has returned
+POLL_INTERVAL_S: Final = 1.0  # interval for checking the identity, the settings and the current release
+POLL_NOW_TIMEOUT_S: Final = 25.0  # a slower poll continues after `ask-now` has returned
 
 
 class AgentProcess:
@@ -47,7 +47,7 @@ class AgentProcess:
         self._clock: Final = clock
         self._release: Final = self._current_release()
         self._agent: Agent | None = None
-        self._absence = NOT_JOINED  # why there is no agent
+        self._no_agent_reason = NOT_JOINED  # why there is no agent
         # set while requests are accepted; cleared while the agent is being replaced
         self._is_open: Final = asyncio.Event()
         self._requests: Final[set[asyncio.Task[None]]] = set()  # requests in progress
@@ -81,14 +81,14 @@ class AgentProcess:
 
         Joining again deletes its state, even if the identity is the same.
         """
-        seen = self._file_marks()
+        seen = self._file_stamps()
         async with asyncio.TaskGroup() as group:
             agent = self._agent = self._make_agent(is_prompt=is_prompt)
             task = None if agent is None else group.create_task(agent.run())
             self._is_open.set()
             try:
-                while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110 - polling
-                    await asyncio.sleep(LOOK_S)
+                while self._file_stamps() == seen and not self._reason_to_end():  # noqa: ASYNC110 - polling
+                    await asyncio.sleep(POLL_INTERVAL_S)
             finally:
                 self._is_open.clear()
                 for request in self._requests:
@@ -104,7 +104,7 @@ class AgentProcess:
             while not self._is_open.is_set():
                 await self._is_open.wait()
             if self._agent is None:
-                raise FleetError(self._absence)
+                raise FleetError(self._no_agent_reason)
             request = asyncio.create_task(work(self._agent))
             self._requests.add(request)
             request.add_done_callback(self._requests.discard)
@@ -124,14 +124,14 @@ class AgentProcess:
             gateway = Gateway(locations=self._locations, identity=identity, settings=settings)
             agent = Agent(gateway, self._clock, is_prompt=is_prompt)
         except FleetError as error:
-            self._absence = str(error)
-            _log.warning("agent cannot start yet", extra={"reason": self._absence})
+            self._no_agent_reason = str(error)
+            _log.warning("agent cannot start yet", extra={"reason": self._no_agent_reason})
             return None
         facts = {"gateway": identity.gateway, "group": identity.group, "server": identity.url or "none"}
         _log.info("the agent runs", extra=facts)
         return agent
 
-    def _file_marks(self) -> list[tuple[int, int] | None]:
+    def _file_stamps(self) -> list[tuple[int, int] | None]:
         marks: list[tuple[int, int] | None] = []
         for path in (self._locations.identity, self._locations.settings):
             try:
@@ -148,7 +148,7 @@ class AgentProcess:
         It does not exit for a release on probation, because the last good release's agent must report its
         failure.
         """
-        if not any(self._file_marks()):
+        if not any(self._file_stamps()):
             return "the gateway has not joined a fleet, and its configuration has no `fleet` section"
         if self._agent is not None and self._agent.is_installing:
             return ""
@@ -159,37 +159,37 @@ class AgentProcess:
         releases.
         """
         programs = self._locations.programs
-        return linked(str(programs), CURRENT) if Path(sys.prefix).is_relative_to(programs) else None
+        return linked_release(str(programs), CURRENT) if Path(sys.prefix).is_relative_to(programs) else None
 
     def _actions(self) -> dict[str, Action]:
         """Return the socket's request handlers. Each responds with the agent's view."""
 
-        async def status(_: Question) -> AgentView:
-            if self._agent is None and self._absence != NOT_JOINED:
-                raise FleetError(self._absence)
+        async def status(_: LocalRequest) -> AgentView:
+            if self._agent is None and self._no_agent_reason != NOT_JOINED:
+                raise FleetError(self._no_agent_reason)
             return AgentView() if self._agent is None else self._agent.view()
 
-        async def notified(request: Question) -> AgentView:
+        async def notified(request: LocalRequest) -> AgentView:
             if self._agent is not None:
-                self._agent.notified()
+                self._agent.on_notification()
             return await status(request)
 
-        async def ask_now(request: Question) -> AgentView:
+        async def ask_now(request: LocalRequest) -> AgentView:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ASK_NOW_S):
-                    await self._request(Agent.ask_now)
+                async with asyncio.timeout(POLL_NOW_TIMEOUT_S):
+                    await self._request(Agent.poll_now)
             return await status(request)
 
-        async def import_folder(request: Question) -> AgentView:
+        async def import_folder(request: LocalRequest) -> AgentView:
             folder = request.argument("folder")
             if not os.path.isabs(folder) or "\0" in folder:  # noqa: PTH117 - any string
                 raise FleetError(f"found the folder {folder!r:.200}, expected an absolute path")
             await self._request(lambda agent: agent.sticks.import_folder(folder))
             return await status(request)
 
-        async def install(request: Question) -> AgentView:
+        async def install(request: LocalRequest) -> AgentView:
             async def demand(agent: Agent) -> None:
-                agent.demand(request.argument("rollout"), request.by)
+                agent.install_now(request.argument("rollout"), request.by)
 
             await self._request(demand)
             return await status(request)

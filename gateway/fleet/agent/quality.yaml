@@ -4,7 +4,7 @@ protocol: check-ins and downloads over HTTP (RFC 9110) with ranges
 stack: {status: done, how: "http.client, and libcurl for HTTP/2 and HTTP/3, see docs/development/fleet.md"}
 
 asking:
-  times are spread out, and notifications are limited: {status: done, proof: [tests/fleet/agent/test_asking_times.py]}
+  times are spread out, and notifications are limited: {status: done, proof: [tests/fleet/agent/test_poll_schedule.py]}
   turns, windows, second attempts, going back, clusters: {status: done, proof: [tests/fleet/agent/test_agent_decisions.py]}
   with a fleet server, its stream, and while it is away: {status: done, proof: [tests/fleet/agent/test_agent_with_server.py]}
   with a plain web server, sticks, new keys, a move, a new release: {status: done, proof: [tests/fleet/agent/test_agent_process.py]}

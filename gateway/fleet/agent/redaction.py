@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from gateway.config.inventory import read_inventory
-from gateway.config.known_secrets import hide_known, secret_values
+from gateway.config.secret_redaction import mask_known_secrets, secret_values
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 
@@ -22,7 +22,7 @@ def main(state: str, configuration: str = "") -> None:
         )
     except ConfigError:  # the log of a broken configuration is needed most; the patterns still apply
         values = []
-    sys.stdout.buffer.write(hide_known(sys.stdin.buffer.read(), values))
+    sys.stdout.buffer.write(mask_known_secrets(sys.stdin.buffer.read(), values))
 
 
 if __name__ == "__main__":

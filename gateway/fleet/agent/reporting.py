@@ -21,11 +21,11 @@ from gateway.fleet.joining import read_identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Report, Update
 from gateway.fleet.settings import FleetSettings, read_settings
-from gateway.pipeline.status.own_version import own_version
+from gateway.pipeline.status.software_version import software_version
 
 MACHINE: Final = platform.machine()
 PYTHON: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
-RELEASE: Final = Installed(kind="release", name="edge-gateway", version=own_version())
+RELEASE: Final = Installed(kind="release", name="edge-gateway", version=software_version())
 NOT_JOINED: Final = "this gateway has not joined a fleet: see `gateway fleet pair` and `gateway fleet join`"
 
 
@@ -53,7 +53,7 @@ def report_without_updates(identity: Identity, settings: FleetSettings, installe
     )
 
 
-def following(last: Report | None, report: Report, now_ms: int) -> Report:
+def stamp_report(last: Report | None, report: Report, now_ms: int) -> Report:
     """Return the report with its date and serial number, and with the time at which each phase started."""
     before = {} if last is None else {entry.rollout: entry for entry in last.updates}
 
@@ -109,4 +109,4 @@ def _report_of(locations: Locations, identity: Identity, memory: Memory) -> Repo
     last = memory.report or report
     updates = {entry.rollout: entry for entry in (*last.updates, *installer.updates)}
     report = replace(report, updates=tuple(updates.values()), cluster=last.cluster, trouble=last.trouble)
-    return following(memory.report, report, max(0, time.time_ns() // 1_000_000))
+    return stamp_report(memory.report, report, max(0, time.time_ns() // 1_000_000))

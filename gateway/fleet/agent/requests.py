@@ -6,14 +6,14 @@ import logging
 from typing import Final
 
 from gateway.core.clock import Clock
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.fleet.agent.memory import write_record
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.locations import Locations
 
 _log = logging.getLogger("gateway.fleet")
 
-ANSWER_S: Final = 120.0  # time for the installer to pick up a request and report on it
+TIMEOUT_S: Final = 120.0  # time for the installer to pick up a request and report on it
 
 
 class Requests:
@@ -27,36 +27,39 @@ class Requests:
         self._clock: Final = clock
         self._last: InstallRequest | None = None
         self._status: InstallerStatus | None = None  # the installer's status when the last request was made
-        self._made_s = self._now_s()
+        self._submitted_s = self._now_s()
 
     def is_pending(self, status: InstallerStatus) -> bool:
         """Return whether the installer has yet to pick up the last request, or to report on it."""
         expects_status = self._last is not None and self._last.action != "refresh"
-        return self._path.exists() or (expects_status and status == self._status and self._age_s() < ANSWER_S)
+        return self._path.exists() or (
+            expects_status and status == self._status and self._age_s() < TIMEOUT_S
+        )
 
-    def trouble(self) -> str:
+    def warning(self) -> str:
         """Return a warning if no installer has picked up the request in time, otherwise an empty string."""
-        if self._age_s() < ANSWER_S or not self._path.exists():
+        if self._age_s() < TIMEOUT_S or not self._path.exists():
             return ""
         return (
-            f"the installer has not picked up its request for over {duration(ANSWER_S)}: is its systemd unit "
+            f"the installer has not picked up its request for over {duration(TIMEOUT_S)}: is its "
+            "systemd unit "
             "running?"
         )
 
-    def make(self, request: InstallRequest, status: InstallerStatus) -> bool:
+    def submit(self, request: InstallRequest, status: InstallerStatus) -> bool:
         """Submit a request.
 
         Return False if it would repeat an ineffective request too soon. Raises `FleetError`.
         """
-        if request == self._last and request.action != "install" and self._age_s() < ANSWER_S:
+        if request == self._last and request.action != "install" and self._age_s() < TIMEOUT_S:
             return False
         write_record(self._path, request)
-        self._last, self._status, self._made_s = request, status, self._now_s()
+        self._last, self._status, self._submitted_s = request, status, self._now_s()
         _log.info("installer request submitted", extra={"action": request.action, "rollout": request.rollout})
         return True
 
     def _age_s(self) -> float:
-        return self._now_s() - self._made_s
+        return self._now_s() - self._submitted_s
 
     def _now_s(self) -> float:
         return self._clock.monotonic_ns() / 1e9

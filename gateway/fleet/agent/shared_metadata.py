@@ -60,10 +60,10 @@ class SharedMetadata:
                 partial.write(0, data)
                 partial.finish()
         if target is None:
-            self._note_listed(data)
+            self._record_listed(data)
         return data
 
-    def _note_listed(self, data: bytes) -> None:
+    def _record_listed(self, data: bytes) -> None:
         with contextlib.suppress(
             msgspec.DecodeError, UnicodeError, RecursionError
         ):  # TUF reports invalid metadata

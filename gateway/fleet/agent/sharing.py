@@ -18,11 +18,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.http.server_session import BadRequest, Event, ServerSession
+from gateway.aio.http.server_session import BadRequestError, Event, ServerSession
 from gateway.core.admission import ConnectionTable, Phase
 from gateway.core.components import ListenerLoad
 from gateway.fleet.agent.inbox import Inbox
-from gateway.fleet.agent.swarm import CLAIM_BYTES_MAX, SOON, Claim, Claims
+from gateway.fleet.agent.swarm import CLAIM_BYTES_MAX, RETRY_LATER, Claim, Claims
 from gateway.fleet.agent.web import CHUNK_BYTES, Throttle
 from gateway.fleet.settings import ShareSettings
 
@@ -33,7 +33,7 @@ _log = logging.getLogger("gateway.fleet")
 CONNECTIONS_MAX: Final = 256
 SENDING_MAX: Final = 4  # concurrent transfers; further neighbours are told to retry
 REQUEST_BYTES_MAX: Final = 16_384
-SILENT_S: Final = 10.0
+IDLE_TIMEOUT_S: Final = 10.0
 _PIECE: Final = re.compile(r"/pieces/[0-9a-f]{2}/([0-9a-f]{64})")
 _CLAIM: Final = re.compile(r"/claims/([0-9a-f]{64})")
 
@@ -59,7 +59,7 @@ class ShareServer:
     async def start(self) -> None:
         """Start listening. Raises `OSError`."""
         listen = self.settings.listen
-        self._server = await asyncio.start_server(self._converse, listen.host, listen.port)
+        self._server = await asyncio.start_server(self._handle_connection, listen.host, listen.port)
 
     def load(self) -> ListenerLoad:
         """Return the listener's current load."""
@@ -72,7 +72,7 @@ class ShareServer:
         for writer in self._writers:
             writer.transport.abort()
 
-    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._writers.add(writer)
         try:
             host = (writer.get_extra_info("peername") or ("",))[0]
@@ -81,21 +81,21 @@ class ShareServer:
                 decision.evicted.transport.abort()
             if not decision.refusal:
                 http = ServerSession(header_bytes_max=REQUEST_BYTES_MAX)
-                async with asyncio.timeout(SILENT_S):
+                async with asyncio.timeout(IDLE_TIMEOUT_S):
                     await _read_request(http, reader)
                 self._table.update(writer, Phase.ANSWERING, time.monotonic_ns())
-                await self._answer(http, writer)
+                await self._respond(http, writer)
             writer.close()
-            async with asyncio.timeout(SILENT_S):
+            async with asyncio.timeout(IDLE_TIMEOUT_S):
                 await writer.wait_closed()
-        except (OSError, BadRequest) as error:
+        except (OSError, BadRequestError) as error:
             _log.debug("neighbour's request dropped", extra={"reason": repr(error)})
         finally:
             self._writers.discard(writer)
             self._table.remove(writer)
             writer.transport.abort()
 
-    async def _answer(self, http: ServerSession, writer: asyncio.StreamWriter) -> None:
+    async def _respond(self, http: ServerSession, writer: asyncio.StreamWriter) -> None:
         request = http.request
         if request.method == "GET" and (matched := _PIECE.fullmatch(request.target)):
             await self._send_piece(matched[1], http, writer)
@@ -120,7 +120,7 @@ class ShareServer:
         path = self._inbox.path_of(sha256)
         # Check in this order, so that a piece that completes between the two checks is found by the second.
         if self._inbox.is_receiving(sha256) or (self._sending >= SENDING_MAX and path.exists()):
-            writer.write(_head(http, SOON))
+            writer.write(_head(http, RETRY_LATER))
             return
         self._sending += 1
         try:
@@ -129,7 +129,7 @@ class ShareServer:
                 while data := file.read(self._chunk_bytes):
                     self.sent_bytes += len(data)
                     writer.write(http.send_body(data))
-                    async with asyncio.timeout(SILENT_S):
+                    async with asyncio.timeout(IDLE_TIMEOUT_S):
                         await writer.drain()
                     await asyncio.sleep(self._throttle.wait_s(len(data), asyncio.get_running_loop().time()))
                 return

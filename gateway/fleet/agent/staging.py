@@ -11,12 +11,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.replication.predictive import NEWEST
+from gateway.cluster.replication.predictive import SMOOTHING_WEIGHT
 from gateway.fleet.rollout import MINUTES_A_DAY
 
 STEP_MS: Final = 900_000  # the schedule has a resolution of 15 minutes
 AHEAD_MS_MAX: Final = 7 * 86_400_000  # planning horizon; covers every hour of the week once
-SPARE_MS: Final = 3_600_000  # a download should finish this long before it is needed
+MARGIN_MS: Final = 3_600_000  # a download should finish this long before it is needed
 RESERVE: Final = 3.0  # the chosen hours must be able to carry this multiple of the missing bytes
 UNKNOWN_BYTES_PER_S: Final = 4000.0  # assumed until a speed is measured: GPRS
 SMALL_BYTES: Final = 100_000  # smaller downloads are never postponed
@@ -42,14 +42,14 @@ class Traffic(msgspec.Struct):
         if is_learned:
             rate = self.hour_bytes / self.hour_s
             before = self.bytes_per_s.get(self.hour, rate)
-            self.bytes_per_s[self.hour] = before + NEWEST * (rate - before)
+            self.bytes_per_s[self.hour] = before + SMOOTHING_WEIGHT * (rate - before)
         if hour != self.hour:
             self.hour, self.hour_bytes, self.hour_s = hour, 0, 0.0
         self.hour_bytes += size_bytes
         self.hour_s += span_s
         return is_learned
 
-    def expected(self, hour: int) -> float:
+    def expected_traffic(self, hour: int) -> float:
         """Return the expected traffic in an hour of the week.
 
         For an unobserved hour, use the mean of that hour on other days, or else of all hours.
@@ -60,7 +60,7 @@ class Traffic(msgspec.Struct):
         return fmean(alike or list(self.bytes_per_s.values()) or [0.0])
 
 
-class Line(msgspec.Struct, frozen=True, kw_only=True):
+class NetworkLink(msgspec.Struct, frozen=True, kw_only=True):
     """The current state of the network link over which updates are downloaded."""
 
     traffic: Traffic
@@ -69,7 +69,7 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
     is_congested: bool = False  # values are queued for the link
     budget_left_bytes: int | None = None
 
-    def is_dear(self, minute: int) -> bool:
+    def is_expensive(self, minute: int) -> bool:
         """Return whether the network link has cheap hours and this minute of the day is outside them."""
         if self.cheap_minutes is None:
             return False
@@ -77,20 +77,20 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
         return (minute - start) % MINUTES_A_DAY >= ((end - start) % MINUTES_A_DAY or MINUTES_A_DAY)
 
 
-def fetch_time_ms(line: Line, missing_bytes: int, *, now_ms: int, needed_ms: int, zone: tzinfo) -> int:
+def fetch_time_ms(line: NetworkLink, missing_bytes: int, *, now_ms: int, needed_ms: int, zone: tzinfo) -> int:
     """Return when to start or resume a download, which may be `now_ms`.
 
     Call it again as the download progresses.
     """
-    end_ms = min(needed_ms - SPARE_MS, now_ms + AHEAD_MS_MAX)
+    end_ms = min(needed_ms - MARGIN_MS, now_ms + AHEAD_MS_MAX)
     if missing_bytes <= SMALL_BYTES or end_ms <= now_ms:
         return now_ms
     busiest = max(line.traffic.bytes_per_s.values(), default=0.0) or 1.0
-    expected = [line.traffic.expected(hour) for hour in range(7 * 24)]
+    expected = [line.traffic.expected_traffic(hour) for hour in range(7 * 24)]
 
     def cost(start_ms: int) -> tuple[bool, bool, int, int]:
         local = datetime.fromtimestamp(start_ms // 1000, zone)
-        is_expensive = line.is_dear(local.hour * 60 + local.minute)
+        is_expensive = line.is_expensive(local.hour * 60 + local.minute)
         level = round(LEVELS * expected[_hour_of_week(local)] / busiest)
         return is_expensive, line.is_congested and start_ms == now_ms, level, start_ms
 

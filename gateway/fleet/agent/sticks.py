@@ -13,12 +13,12 @@ from gateway.aio.blocking_call import BlockingCall
 from gateway.fleet.agent.jobs import Gateway, Job, WriteReport, run_job
 from gateway.fleet.agent.views import StickView
 from gateway.fleet.errors import FleetError
-from gateway.fleet.report import Report, has_news
+from gateway.fleet.report import Report, has_changed
 from gateway.fleet.stick.folder import children, find_sticks
 
 _log = logging.getLogger("gateway.fleet")
 
-LOOK_S: Final = 2.0
+POLL_INTERVAL_S: Final = 2.0
 
 
 class Sticks:
@@ -36,7 +36,7 @@ class Sticks:
         current report.
         """
         self._gateway: Final = gateway
-        self._take: Final = import_stick
+        self._import_stick: Final = import_stick
         self._report: Final = report
         self._finding: Final = BlockingCall("sticks", self._find)
         self._mounts: list[tuple[str, int, int]] = []
@@ -66,7 +66,7 @@ class Sticks:
                     with contextlib.suppress(FleetError):  # the error is in the log and in the view
                         await self.import_folder(folder)
             await self._write_reports()
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def import_folder(self, folder: str) -> None:
         """Import updates from a folder, which need not be on a stick. Raises `FleetError`."""
@@ -76,7 +76,7 @@ class Sticks:
             )
         failure = ""
         try:
-            await self._take(folder)
+            await self._import_stick(folder)
         except FleetError as error:
             failure = str(error)
             _log.warning("USB stick rejected", extra={"folder": folder, "reason": failure})
@@ -95,7 +95,7 @@ class Sticks:
         async with self._writing:
             for folder, last in list(self._written.items()):
                 report = self._report()
-                if not has_news(last, report):
+                if not has_changed(last, report):
                     continue
                 self._written[folder] = report
                 state = await run_job(Job(self._gateway, WriteReport(folder, report)))

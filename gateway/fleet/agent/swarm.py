@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.backoff import PlainBackoff
+from gateway.core.backoff import BasicBackoff
 from gateway.fleet.agent.web import StallLimits, WebClient
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Piece
@@ -28,9 +28,12 @@ _log = logging.getLogger("gateway.fleet")
 
 CLAIMS_MAX: Final = 10_000
 CLAIM_BYTES_MAX: Final = 1000
-SOON: Final = HTTPStatus.SERVICE_UNAVAILABLE  # a neighbour is still downloading the piece, or is busy
+RETRY_LATER: Final = HTTPStatus.SERVICE_UNAVAILABLE  # a neighbour is still downloading the piece, or is busy
 _URL: Final = re.compile(r"http://([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
-_LOOKS_S: Final = (0.05, 2.0)  # initial and maximum delay between requests for a piece that is not ready yet
+_RETRY_DELAYS_S: Final = (
+    0.05,
+    2.0,
+)  # initial and maximum delay between requests for a piece that is not ready yet
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,7 +46,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
     instead_of: Short = ""  # the previously named gateway, which failed to deliver
 
 
-class SwarmPatience(msgspec.Struct, frozen=True, kw_only=True):
+class SwarmTimeouts(msgspec.Struct, frozen=True, kw_only=True):
     """The timeouts after which a neighbour is skipped."""
 
     transfer: StallLimits = StallLimits(silent_s=10.0, bytes_per_s_min=2000.0)
@@ -95,11 +98,11 @@ class Swarm:
         self,
         own_url: str,
         neighbours: Iterable[str],
-        patience: SwarmPatience = SwarmPatience(),  # noqa: B008 - immutable
+        patience: SwarmTimeouts = SwarmTimeouts(),  # noqa: B008 - immutable
     ) -> None:
         """Create the client. `own_url` and `neighbours` are URLs in the form of `shares_at`."""
         self._own: Final = own_url
-        self._patience: Final = patience
+        self._timeouts: Final = patience
         self._clients: Final = {
             url: WebClient(url, patience=patience.transfer) for url in {own_url, *neighbours}
         }
@@ -118,7 +121,7 @@ class Swarm:
             if holder == self._own:
                 break
             if holder is not None:
-                data = self._take(holder, piece) if holder in self._clients else None
+                data = self._download_from(holder, piece) if holder in self._clients else None
                 if data is not None:
                     self.received_bytes += len(data)
                     return data
@@ -132,43 +135,43 @@ class Swarm:
         try:
             reply = client.post(f"claims/{piece.sha256}", claim, bytes_max=CLAIM_BYTES_MAX)
         except FleetError as error:
-            self._give_up(arbiter, str(error))
+            self._drop_neighbour(arbiter, str(error))
             return None
         client.close()
         holder = reply.body.decode(errors="replace")
         if reply.status != HTTPStatus.OK or holder == failed_holder:
-            self._give_up(
+            self._drop_neighbour(
                 arbiter, f"it did not name a gateway that can deliver the piece (status {reply.status})"
             )
             return None
         return holder
 
-    def _take(self, holder: str, piece: Piece) -> bytes | None:
-        timeouts = self._patience
+    def _download_from(self, holder: str, piece: Piece) -> bytes | None:
+        timeouts = self._timeouts
         deadline_s = time.monotonic() + timeouts.soon_s + piece.size_bytes / timeouts.line_bytes_per_s_min
         data, client = bytearray(), self._clients[holder]
-        backoff = PlainBackoff(first_s=_LOOKS_S[0], limit_s=_LOOKS_S[1])
+        backoff = BasicBackoff(first_s=_RETRY_DELAYS_S[0], limit_s=_RETRY_DELAYS_S[1])
         while True:
             try:
                 reply = client.download(
                     piece.path, lambda _, chunk: data.extend(chunk), offset=0, bytes_max=piece.size_bytes
                 )
             except FleetError as error:
-                self._give_up(holder, str(error))
+                self._drop_neighbour(holder, str(error))
                 return None
             client.close()
-            if reply.status != SOON or time.monotonic() > deadline_s:
+            if reply.status != RETRY_LATER or time.monotonic() > deadline_s:
                 break
             time.sleep(backoff.wait_s())
-        if reply.status == HTTPStatus.OK and Piece.of(bytes(data)) == piece:
+        if reply.status == HTTPStatus.OK and Piece.from_bytes(bytes(data)) == piece:
             return bytes(data)
         if reply.status != HTTPStatus.NOT_FOUND:
             reason = (
                 "it sent corrupt data" if data else f"it did not deliver the piece (status {reply.status})"
             )
-            self._give_up(holder, reason)
+            self._drop_neighbour(holder, reason)
         return None
 
-    def _give_up(self, url: str, reason: str) -> None:
+    def _drop_neighbour(self, url: str, reason: str) -> None:
         _log.warning("skipping a neighbour", extra={"neighbour": url, "reason": reason})
         self._clients.pop(url).close()

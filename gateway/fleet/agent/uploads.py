@@ -12,7 +12,7 @@ from typing import Final
 
 from gateway.aio.blocking_call import BlockingCall
 from gateway.core.clock import Clock
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.fleet.agent.jobs import Gateway
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.diagnostics import (

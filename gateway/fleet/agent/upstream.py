@@ -16,7 +16,7 @@ from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.agent.web import Downloader, Reply, Sink, WebClient
 from gateway.fleet.diagnostics import UPLOAD_PATH, Chunk
-from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable
+from gateway.fleet.errors import FleetError, NotPublishedError, SourceUnavailableError
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.renewal import client_context, renew_certificate
@@ -37,7 +37,7 @@ _SUCCESS: Final = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
 class Upstream:
     """The update server as a `Source`.
 
-    Every method raises `SourceUnavailable`, or `FleetError` for unusable keys.
+    Every method raises `SourceUnavailableError`, or `FleetError` for unusable keys.
     """
 
     def __init__(
@@ -87,13 +87,13 @@ class Upstream:
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> None:
         """Download a file from `offset` into `sink`, like `Downloader.download`.
 
-        Also raises `NotPublished`.
+        Also raises `NotPublishedError`.
         """
         client = self._curl or self._client()
         try:
             reply = client.download(path, sink, offset=offset, bytes_max=bytes_max)
-        except SourceUnavailable as error:
-            if not self._change_way(error):
+        except SourceUnavailableError as error:
+            if not self._try_fallback(error):
                 raise
             self.download(path, sink, offset=offset, bytes_max=bytes_max)
             return
@@ -101,9 +101,9 @@ class Upstream:
         # Object stores return 403 for missing files.
         is_forbidden = reply.status == HTTPStatus.FORBIDDEN and not self._identity.is_paired
         if reply.status == HTTPStatus.NOT_FOUND or is_forbidden:
-            raise NotPublished(f"{client.url} has no file {path} (status {reply.status})")
+            raise NotPublishedError(f"{client.url} has no file {path} (status {reply.status})")
         if reply.status not in _SUCCESS:
-            raise SourceUnavailable(f"{client.url}/{path}: {_refusal(reply)}")
+            raise SourceUnavailableError(f"{client.url}/{path}: {_describe_error(reply)}")
 
     def check_in(self, report: Report) -> Orders:
         """Send a report and return the server's orders.
@@ -121,18 +121,20 @@ class Upstream:
             except FleetError as error:
                 _log.warning("certificate renewal failed", extra={"reason": str(error)})
         if reply.status != HTTPStatus.OK:
-            raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
+            raise SourceUnavailableError(f"{self._identity.url}: {_describe_error(reply)}")
         try:
             return msgspec.json.decode(reply.body, type=Orders)
         except DECODE_ERRORS as error:
-            raise SourceUnavailable(f"{self._identity.url}: invalid check-in response: {error}") from error
+            raise SourceUnavailableError(
+                f"{self._identity.url}: invalid check-in response: {error}"
+            ) from error
 
     def upload(self, chunk: Chunk) -> None:
         """Send a part of a file that the fleet server has requested."""
         path = UPLOAD_PATH.removeprefix("/")
         reply = self._client().post(path, msgspec.json.encode(chunk), bytes_max=ORDERS_BYTES_MAX)
         if reply.status != HTTPStatus.NO_CONTENT:
-            raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
+            raise SourceUnavailableError(f"{self._identity.url}: {_describe_error(reply)}")
 
     def close(self) -> None:
         """Close the connections. The next request reconnects with the certificates that are current then."""
@@ -163,7 +165,7 @@ class Upstream:
             )
         return self._web
 
-    def _change_way(self, error: SourceUnavailable) -> bool:
+    def _try_fallback(self, error: SourceUnavailableError) -> bool:
         """Switch to a fallback after this error, and return whether there is one.
 
         An unsynchronised clock cannot validate a certificate's dates, so they are then ignored. Its issuer
@@ -194,7 +196,7 @@ def certificate_end_ms(locations: Locations) -> int:
         return 0
 
 
-def _refusal(reply: Reply) -> str:
+def _describe_error(reply: Reply) -> str:
     """Describe an error response, using the server's own message if it is plain text."""
     if "location" in reply.fields:
         return f"it has moved to {reply.fields['location']:.200}: join again with the new address"

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.fleet.identity import Identity, StickRule
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import FAILURES, Report

@@ -13,13 +13,13 @@ from urllib.parse import SplitResult, quote, urlsplit
 
 import msgspec
 
-from gateway.aio.exchange import ResponseTooLarge
+from gateway.aio.exchange import ResponseTooLargeError
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp, StreamedResponse, is_not_http
 from gateway.core.clock import NS_PER_S
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.core.token_bucket import TokenBucket
-from gateway.fleet.errors import SourceUnavailable, UpdateRefused
-from gateway.fleet.pairing.connection import proxy_login, reason_of
+from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
+from gateway.fleet.pairing.connection import describe_error, proxy_auth_headers
 from gateway.fleet.settings import ProxySettings
 from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
@@ -27,7 +27,7 @@ CHUNK_BYTES: Final = 16_384
 # Limit (Fleet): Header of the response to a download.
 # Beyond: The attempt fails.
 HEADER_BYTES_MAX: Final = 32_768
-EXPLANATION_BYTES_MAX: Final = 2000  # maximum bytes read from the body of an error response
+ERROR_BODY_BYTES_MAX: Final = 2000  # maximum bytes read from the body of an error response
 _RECEIVE_BUFFER_BYTES_MIN: Final = 8192
 
 Sink: TypeAlias = Callable[[int, bytes], None]
@@ -61,7 +61,7 @@ class Downloader(Protocol):
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
         """Download a file from `offset` into `sink`.
 
-        Raises `SourceUnavailable`, or `UpdateRefused` if the file is longer than `bytes_max`.
+        Raises `SourceUnavailableError`, or `UpdateRejectedError` if the file is longer than `bytes_max`.
         """
         ...
 
@@ -88,21 +88,21 @@ class Throttle:
         return self._bucket.seconds_until(0)
 
 
-def too_long(url: str, bytes_max: int) -> UpdateRefused:
+def too_long(url: str, bytes_max: int) -> UpdateRejectedError:
     """Return the error for a file that is longer than expected."""
-    return UpdateRefused(f"{url}: found more than {bytes_max:,} bytes, expected at most that size")
+    return UpdateRejectedError(f"{url}: found more than {bytes_max:,} bytes, expected at most that size")
 
 
 def first_byte(reply: Reply, url: str, offset: int) -> int:
     """Return the file offset at which a successful response's body starts (RFC 9110 §14.4).
 
-    Raises `SourceUnavailable`.
+    Raises `SourceUnavailableError`.
     """
     if reply.status == HTTPStatus.OK:
         return 0
     content_range = reply.fields.get("content-range", "")
     if not content_range.lower().startswith(f"bytes {offset}-"):
-        raise SourceUnavailable(
+        raise SourceUnavailableError(
             f"{url}: found the range {content_range!r:.60}, expected one from byte {offset}"
         )
     return offset
@@ -127,7 +127,7 @@ class WebClient:
         self._context: Final = context
         self._proxy: Final = proxy
         self._throttle: Final = Throttle(bytes_per_s)
-        self._patience: Final = patience
+        self._stall_limits: Final = patience
         self._connection: BoundedHttp | None = None
         # resuming the session saves 2 kB of certificates per connection
         self._session: ssl.SSLSession | None = None
@@ -174,7 +174,7 @@ class WebClient:
             with response:
                 reply = Reply(response.status, b"", {k.lower(): v for k, v in response.getheaders()})
                 if reply.status not in {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}:
-                    reply = reply._replace(body=response.read(EXPLANATION_BYTES_MAX))
+                    reply = reply._replace(body=response.read(ERROR_BODY_BYTES_MAX))
                     if not response.isclosed():
                         self.close()
                     return reply
@@ -186,23 +186,23 @@ class WebClient:
                         sink(position, data)
                     position += len(data)
                 if response.length:
-                    raise SourceUnavailable(f"{url}: connection closed after {size(position)}")
+                    raise SourceUnavailableError(f"{url}: connection closed after {size(position)}")
                 return reply
         except BaseException as error:
             self.close()
             if isinstance(error, (*REQUEST_ERRORS, ValueError)):
                 via = "" if self._proxy is None else f" through the proxy {self._proxy.address}"
-                raise SourceUnavailable(f"{self.url}{via}: {self._in_words(error)}") from error
+                raise SourceUnavailableError(f"{self.url}{via}: {self._describe_error(error)}") from error
             raise
 
-    def _in_words(self, error: Exception) -> str:
+    def _describe_error(self, error: Exception) -> str:
         if isinstance(error, TimeoutError):
-            return f"timed out: little or no data received for {self._patience.silent_s:g} s"
-        if isinstance(error, ResponseTooLarge):
+            return f"timed out: little or no data received for {self._stall_limits.silent_s:g} s"
+        if isinstance(error, ResponseTooLargeError):
             return "the response is too large"
         if is_not_http(error):
             return "the response is not valid HTTP"
-        return reason_of(error)[:300]
+        return describe_error(error)[:300]
 
     def _send(
         self, method: str, path: str, body: bytes | None, fields: Mapping[str, str], bytes_max: int
@@ -211,7 +211,7 @@ class WebClient:
         server = urlsplit(self.url)
         target = f"{server.path}/{quote(path)}"
         if self._proxy is not None and server.scheme == "http":
-            target, fields = f"http://{server.netloc}{target}", {**fields, **proxy_login(self._proxy)}
+            target, fields = f"http://{server.netloc}{target}", {**fields, **proxy_auth_headers(self._proxy)}
             if path == TIMESTAMP_PATH:  # the only file whose content changes under the same name
                 fields["Cache-Control"] = "no-cache"
         while True:
@@ -240,10 +240,10 @@ class WebClient:
         session, self._session = self._session, None
         connection = self._connection = BoundedHttp(
             *first,
-            timeout_s=self._patience.silent_s,
+            timeout_s=self._stall_limits.silent_s,
             bytes_max=0,  # set for each request
             context=self._context if is_secure else None,
-            bytes_per_s_min=self._patience.bytes_per_s_min,
+            bytes_per_s_min=self._stall_limits.bytes_per_s_min,
             tls_session=session,
             receive_buffer_bytes=max(_RECEIVE_BUFFER_BYTES_MIN, rate) if rate else 0,
         )
@@ -251,7 +251,7 @@ class WebClient:
         connection.exchange.on_receive = self._count
         connection.exchange.restart()
         if is_secure and self._proxy is not None:
-            connection.set_tunnel(host, port, proxy_login(self._proxy))
+            connection.set_tunnel(host, port, proxy_auth_headers(self._proxy))
         connection.connect()
         return connection
 

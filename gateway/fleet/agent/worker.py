@@ -19,13 +19,13 @@ from gateway.fleet.agent.reporting import MACHINE, PYTHON
 from gateway.fleet.agent.shared_metadata import SharedMetadata
 from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.identity import Identity
 from gateway.fleet.recipients import EXTEND_ADVICE, why_not_included
 from gateway.fleet.source import FolderSource, Source
 from gateway.fleet.trust.layout import root_versions
 from gateway.fleet.trust.verified import Offer
-from gateway.fleet.trust.verify import begin_trust, trusted_root, verify
+from gateway.fleet.trust.verify import reset_trust, trusted_root, verify
 
 
 def do_job(job: Job, state: JobState) -> None:
@@ -44,7 +44,7 @@ def do_job(job: Job, state: JobState) -> None:
             case Fetch() as task:
                 from gateway.fleet.agent.fetching import Fetcher
 
-                Fetcher(gateway, task, upstream, swarm, state, lambda: _tell(state)).fetch()
+                Fetcher(gateway, task, upstream, swarm, state, lambda: _write_state(state)).fetch()
             case Import(folder):
                 from gateway.fleet.stick.importing import import_stick
 
@@ -62,7 +62,7 @@ def do_job(job: Job, state: JobState) -> None:
 def _verify(gateway: Gateway, source: Source, state: JobState) -> None:
     locations = gateway.locations
     if root_versions(locations.agent_trust)[-1:] < root_versions(locations.trust)[-1:]:
-        begin_trust(locations.agent_trust, trusted_root(locations.trust))
+        reset_trust(locations.agent_trust, trusted_root(locations.trust))
     verified = verify(
         source,
         locations.agent_trust,
@@ -74,13 +74,13 @@ def _verify(gateway: Gateway, source: Source, state: JobState) -> None:
     )
     state.verified = replace(
         verified,
-        offers=tuple(_own_part(offer, gateway.identity) for offer in verified.offers),
-        fallbacks=tuple(_own_part(offer, gateway.identity) for offer in verified.fallbacks),
+        offers=tuple(_trim_offer(offer, gateway.identity) for offer in verified.offers),
+        fallbacks=tuple(_trim_offer(offer, gateway.identity) for offer in verified.fallbacks),
     )
     state.has_new_keys = trusted_root(locations.agent_trust) != trusted_root(locations.trust)
 
 
-def _own_part(offer: Offer, identity: Identity) -> Offer:
+def _trim_offer(offer: Offer, identity: Identity) -> Offer:
     """Return an offer without the parts for other gateways, because the agent keeps it in memory."""
     manifest, gateway = offer.manifest, identity.gateway
     if manifest is not None:
@@ -91,7 +91,7 @@ def _own_part(offer: Offer, identity: Identity) -> Offer:
     return replace(offer, manifest=manifest, manifests=())
 
 
-def _tell(state: JobState) -> None:
+def _write_state(state: JobState) -> None:
     sys.stdout.buffer.write(msgspec.json.encode(state) + b"\n")
     sys.stdout.buffer.flush()
 
@@ -104,8 +104,8 @@ def main() -> None:
     try:
         do_job(decode_job(sys.stdin.buffer.read()), state)
     except FleetError as error:
-        state.trouble, state.is_refused = str(error), isinstance(error, UpdateRefused)
-    _tell(state)
+        state.trouble, state.is_refused = str(error), isinstance(error, UpdateRejectedError)
+    _write_state(state)
     logging.shutdown()
 
 

@@ -13,7 +13,7 @@ import click
 import msgspec
 
 from gateway.core.errors import StorageError
-from gateway.core.figures import duration, size
+from gateway.core.formatting import duration, size
 from gateway.fleet.errors import FleetError
 from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import echo, table, write_out
@@ -36,7 +36,7 @@ def local(state: Path | None, *, as_json: bool) -> None:
     The output lists its fleet membership, installed versions and pending updates. This also works when the
     gateway and the agent are not running. Exits with 1 if something needs attention.
     """
-    if not show(local_view(state), as_json=as_json):
+    if not print_status(local_view(state), as_json=as_json):
         raise SystemExit(1)
 
 
@@ -47,8 +47,8 @@ def ask_now(state: Path | None) -> None:
 
     Exits with 1 if the server is unreachable.
     """
-    view = ask_agent(state, "ask-now")
-    show(view)
+    view = request_agent(state, "ask-now")
+    print_status(view)
     if view.contact_trouble:
         raise SystemExit(1)
 
@@ -82,29 +82,30 @@ def agent(state: Path | None) -> None:
 COMMANDS: Final[tuple[click.Command, ...]] = (local, ask_now, update_now, agent)
 
 
-def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
+def request_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
     """Send a request to the agent's local socket and return the agent's status.
 
-    Raises `FleetError`, or `NotRunning` if the gateway has joined a fleet but the agent does not respond.
+    Raises `FleetError`, or `NotRunningError` if the gateway has joined a fleet but the agent does not
+    respond.
     """
     import asyncio
 
     from gateway.fleet.agent.reporting import NOT_JOINED
     from gateway.fleet.agent.views import AgentView
     from gateway.fleet.joining import read_identity
-    from gateway.fleet.local_socket import NotRunning, Question, ask
+    from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
     from gateway.fleet.locations import Locations
-    from gateway.terminal.access_audit import who
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.access_audit import audit_user
+    from gateway.terminal.http_client import default_state_dir
 
-    locations = Locations.of(state or usual_state())
-    request = Question(action=action, by=who(), arguments=arguments)
+    locations = Locations.from_state_dir(state or default_state_dir())
+    request = LocalRequest(action=action, by=audit_user(), arguments=arguments)
     try:
-        return asyncio.run(ask(locations.agent_socket, request, AgentView))
-    except NotRunning as error:
+        return asyncio.run(send_request(locations.agent_socket, request, AgentView))
+    except NotRunningError as error:
         if read_identity(locations) is None:
             raise FleetError(NOT_JOINED) from None
-        raise NotRunning(
+        raise NotRunningError(
             f"the agent is not responding ({error}): see `systemctl status edge-gateway-agent`"
         ) from None
 
@@ -112,13 +113,13 @@ def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
 def install_now(state: Path | None, number: str) -> AgentView:
     """Waive the windows of a roll-out, and ask the agent to install it. Raises `FleetError`."""
     from gateway.fleet.locations import Locations
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
-    locations, digits = Locations.of(state or usual_state()), number.strip(" #")
+    locations, digits = Locations.from_state_dir(state or default_state_dir()), number.strip(" #")
     if not digits.isdecimal() or len(digits) > _DIGITS_MAX:  # the agent lists the valid numbers
-        return ask_agent(state, "install", rollout=number)
+        return request_agent(state, "install", rollout=number)
     with windows_waived(locations, int(digits)):
-        return ask_agent(state, "install", rollout=number)
+        return request_agent(state, "install", rollout=number)
 
 
 @contextmanager
@@ -152,17 +153,17 @@ def windows_waived(locations: Locations, rollout: int) -> Iterator[None]:
 def local_view(state: Path | None) -> AgentView:
     """Return the agent's status, read from its files if it is not running. Raises `FleetError`."""
     from gateway.fleet.agent.reporting import current_view
-    from gateway.fleet.local_socket import NotRunning
+    from gateway.fleet.local_socket import NotRunningError
     from gateway.fleet.locations import Locations
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
     try:
-        return ask_agent(state, "status")
-    except NotRunning:
-        return current_view(Locations.of(state or usual_state()))
+        return request_agent(state, "status")
+    except NotRunningError:
+        return current_view(Locations.from_state_dir(state or default_state_dir()))
 
 
-def show(view: AgentView, *, as_json: bool = False) -> bool:
+def print_status(view: AgentView, *, as_json: bool = False) -> bool:
     """Print the agent's status and return True if there are no warnings.
 
     Raises `FleetError` if the gateway has not joined a fleet.
@@ -178,7 +179,12 @@ def show(view: AgentView, *, as_json: bool = False) -> bool:
     if as_json:
         write_out(msgspec.json.encode(view).decode())
     else:
-        parts = [_facts(view, now_ms), _versions(view, now_ms), update_lines(view), map(_warning, warnings)]
+        parts = [
+            _summary_lines(view, now_ms),
+            _version_lines(view, now_ms),
+            update_lines(view),
+            map(_warning, warnings),
+        ]
         write_out("\n\n".join(filter(None, ("\n".join(part) for part in parts))))
     return not warnings
 
@@ -191,19 +197,22 @@ def update_lines(view: AgentView) -> Iterator[str]:
         else []
     )
     if updates:
-        rows = [(str(update.rollout), view.title_of(update.rollout), _state_of(update)) for update in updates]
+        rows = [
+            (str(update.rollout), view.title_of(update.rollout), _format_update_state(update))
+            for update in updates
+        ]
         yield from table([("ROLL-OUT", "WHAT", "STATE"), *rows])
     elif view.publication:
         yield "no pending updates"
 
 
-def _facts(view: AgentView, now_ms: int) -> Iterator[str]:
+def _summary_lines(view: AgentView, now_ms: int) -> Iterator[str]:
     identity = view.identity
     assert identity is not None
     rows = [("gateway", f"{identity.gateway}, in the group {identity.group}")]
     if identity.url:
         rows.append(("fleet server" if identity.is_paired else "web server", identity.url))
-        rows.append(("last contact", _contact(view, now_ms)))
+        rows.append(("last contact", _format_last_contact(view, now_ms)))
     else:
         rows.append(("server", "none: updates arrive on a USB stick"))
     if view.publication:
@@ -222,7 +231,7 @@ def _facts(view: AgentView, now_ms: int) -> Iterator[str]:
     yield from table(rows)
 
 
-def _contact(view: AgentView, now_ms: int) -> str:
+def _format_last_contact(view: AgentView, now_ms: int) -> str:
     parts = [_ago(view.contact_ms, now_ms) or "never"]
     if view.next_question_s is not None:
         parts.append(
@@ -233,7 +242,7 @@ def _contact(view: AgentView, now_ms: int) -> str:
     return "; ".join(parts)
 
 
-def _versions(view: AgentView, now_ms: int) -> Iterator[str]:
+def _version_lines(view: AgentView, now_ms: int) -> Iterator[str]:
     installed = view.report.installed if view.report else ()
     rows = [
         (f"{component.kind} {component.name}", component.version, _ago(component.since_ms, now_ms))
@@ -242,7 +251,7 @@ def _versions(view: AgentView, now_ms: int) -> Iterator[str]:
     yield from table([("RUNS", "VERSION", "INSTALLED"), *rows])
 
 
-def _state_of(update: Update) -> str:
+def _format_update_state(update: Update) -> str:
     # more than just the recipe has been downloaded
     is_partial = update.total_bytes / 100 < update.fetched_bytes < update.total_bytes
     amount = f" ({size(update.fetched_bytes)} of {size(update.total_bytes)})" if is_partial else ""

@@ -29,12 +29,12 @@ class _FleetCommands(click.Group):
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click API
         """Return the command names in module order."""
-        return list(self._loaded())
+        return list(self._load_commands())
 
     # as above
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
         """Return the command with this name, or None if there is none."""
-        return self._loaded().get(cmd_name)
+        return self._load_commands().get(cmd_name)
 
     # as above
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
@@ -46,7 +46,7 @@ class _FleetCommands(click.Group):
                     [(f"{command.name:10}", command.get_short_help_str(80)) for command in visible]
                 )
 
-    def _loaded(self) -> dict[str, click.Command]:
+    def _load_commands(self) -> dict[str, click.Command]:
         if not self.commands:
             for command in _commands_of(chain(*_SECTIONS.values())):
                 self.add_command(command)

@@ -27,7 +27,7 @@ class Hooks(CommandHooks):
         environment.
         """
         locations = Locations()
-        fleet_paths = (locations.store, locations.unpacked, locations.firmware)
+        fleet_paths = (locations.store, locations.unpacked_dir, locations.firmware)
         entries = (root / INSTALLED_PROGRAMS.relative_to("/")).glob("*")
         has_more = any(INSTALLED_PROGRAMS / path.name not in fleet_paths for path in entries)
         return (locations.updates, *(fleet_paths if has_more else (INSTALLED_PROGRAMS,)))

@@ -58,7 +58,7 @@ def go_back(kind: Kind, name: str, config: Path | None, state: Path | None, rest
     This works whether the update is on probation or already kept, regardless of its policy, and without a
     network. NAME is required if the gateway has several components of this kind.
     """
-    update = _installer(config, state, restart).go_back(kind, name)
+    update = _installer(config, state, restart).roll_back(kind, name)
     if update.phase != "returned":
         echo(f"roll-out {update.rollout} is {update.phase}: {update.reason}", err=True)
         raise SystemExit(1)
@@ -70,7 +70,7 @@ def _installer(config: Path | None, state: Path | None, restart: str) -> Install
     from gateway.fleet.installer.installer import Installer
     from gateway.fleet.installer.machine import Machine
     from gateway.fleet.locations import Locations
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
     try:
         command = shlex.split(restart)
@@ -78,7 +78,10 @@ def _installer(config: Path | None, state: Path | None, restart: str) -> Install
         raise click.BadParameter(str(error), param_hint="--restart") from None
     set_up_logs()
     return Installer(
-        Machine.of(Locations.of((state or usual_state()).absolute(), config), restart_command=command)
+        Machine.from_locations(
+            Locations.from_state_dir((state or default_state_dir()).absolute(), config),
+            restart_command=command,
+        )
     )
 
 

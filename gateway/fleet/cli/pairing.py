@@ -14,11 +14,11 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.core.errors import GatewayError
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.fleet import joining
-from gateway.fleet.cli.status import ask_server
+from gateway.fleet.cli.status import request_server
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.locations import Locations
@@ -31,7 +31,7 @@ from gateway.fleet.server.server_view import ServerView, WaitingGateway
 from gateway.fleet.stick.reports import member_fingerprint
 from gateway.fleet.trust.verify import require_tuf, root_fingerprint, trusted_root
 from gateway.terminal.control_client import call
-from gateway.terminal.http_client import usual_state
+from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import echo, table
 
 AUTHORITY_BYTES_MAX: Final = 1_000_000
@@ -60,7 +60,7 @@ def pair_gateway(state: Path | None, typed_url: str, name: str, *, again: bool) 
 
 def admit_gateway(state: Path | None, code: str, *, group: str, name: str, replace: bool) -> None:
     """Admit the gateway that shows the pairing code `code`. Raises `FleetError`."""
-    member = ask_server(
+    member = request_server(
         state, "admit", Member, code=code, group=group, name=name, replace="yes" if replace else "no"
     )
     echo(f"{member.gateway} was admitted to the group {member.group}.")
@@ -70,14 +70,14 @@ def admit_gateway(state: Path | None, code: str, *, group: str, name: str, repla
 
 def warn_of_unpublished_group(state: Path | None, group: str) -> None:
     """Warn if the group may be mistyped. Raises `FleetError`."""
-    groups = ask_server(state, server_view.ACTION, ServerView).groups
+    groups = request_server(state, server_view.ACTION, ServerView).groups
     if groups and group not in groups:
         echo(f"Nothing is published to {group} yet. The repository has: {', '.join(groups)}.", err=True)
 
 
 def list_waiting(state: Path | None) -> None:
     """Print the gateways that are waiting to be admitted. Raises `FleetError`."""
-    waiting = ask_server(state, "pairings", list[WaitingGateway])
+    waiting = request_server(state, "pairings", list[WaitingGateway])
     if not waiting:
         echo("No gateways are waiting to pair. Run `sudo gateway fleet pair URL` on the new gateway.")
         return
@@ -109,7 +109,7 @@ def join_fleet(
         url=url,
     )
     joining.check_can_join(locations)
-    authority = b"" if ca is None else _read_authority(ca)
+    authority = b"" if ca is None else _read_ca_certificates(ca)
     roots = roots_at_url(url, authority, locations) if url else roots_in_folder(Path(source))
     if fingerprint:
         root = root_with_fingerprint(roots, fingerprint)
@@ -138,7 +138,7 @@ def leave_fleet(state: Path | None, *, is_sure: bool) -> None:
 
 
 def _locations(state: Path | None) -> Locations:
-    return Locations.of(state or usual_state())
+    return Locations.from_state_dir(state or default_state_dir())
 
 
 def _name_for_joining(locations: Locations, typed: str, *, again: bool) -> str:
@@ -163,10 +163,10 @@ def configured_name(locations: Locations) -> str | None:
         return None
 
 
-def _read_authority(file: Path) -> bytes:
+def _read_ca_certificates(file: Path) -> bytes:
     """Read CA certificates from a PEM or DER file and return them as normalised PEM."""
     try:
-        data = read_whole(file, AUTHORITY_BYTES_MAX)
+        data = read_bounded(file, AUTHORITY_BYTES_MAX)
         if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
             data = data.decode("utf-16").encode()
         is_pem = b"-----BEGIN" in data

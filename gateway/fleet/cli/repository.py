@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.fleet.cli.repository_add import add, members
 from gateway.fleet.cli.repository_deploy import copy, deploy, extend
 from gateway.fleet.cli.repository_keys import ALGORITHM, group, key, move, renew
@@ -19,16 +19,16 @@ from gateway.fleet.cli.repository_options import (
     KIND,
     MONTHS,
     REPOSITORY,
+    default_keys_folder,
     key_options,
     key_ring,
-    listed,
     new_passphrase,
     now_ms,
-    opened,
+    open_editor,
     print_outcome,
-    usual_keys,
+    split_names,
 )
-from gateway.fleet.cli.repository_policy import policy_options, roll_out, take_policy
+from gateway.fleet.cli.repository_policy import policy_options, pop_policy, roll_out
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Kind
 from gateway.terminal.options import FILE
@@ -70,9 +70,11 @@ def init(
 
     if keys is None:
         name = repository.resolve().name
-        numbered = (usual_keys() / f"{name}-{number}" for number in itertools.count(2))
+        numbered = (default_keys_folder() / f"{name}-{number}" for number in itertools.count(2))
         keys = next(
-            folder for folder in itertools.chain([usual_keys() / name], numbered) if not folder.exists()
+            folder
+            for folder in itertools.chain([default_keys_folder() / name], numbered)
+            if not folder.exists()
         )
     check_new_folder(repository, keys)
     passphrase = new_passphrase(passphrase_file)
@@ -118,24 +120,24 @@ def publish(
         field for field, value in rules.items() if field != "no_return" and value not in {None, ()}
     ]
     if kind is None and not groups and not policy_fields:
-        _publish_waiting(repository, keys, passphrase_file)
+        _publish_pending(repository, keys, passphrase_file)
         return
-    if kind is None or name is None or version is None or not listed(groups):
+    if kind is None or name is None or version is None or not split_names(groups):
         raise click.UsageError(
             f"specify a version and a group: gateway fleet publish {repository} maps meters 1.4 --to GROUP"
         )
-    policy = take_policy(rules)
-    with opened(repository, keys, passphrase_file) as editor:
-        roll_out(editor, kind, name, version, listed(groups), policy, by=by, number=number)
+    policy = pop_policy(rules)
+    with open_editor(repository, keys, passphrase_file) as editor:
+        roll_out(editor, kind, name, version, split_names(groups), policy, by=by, number=number)
 
 
-def _publish_waiting(repository: Path, keys: Sequence[Path], passphrase_file: Path | None) -> None:
-    with opened(repository, keys, passphrase_file) as editor:
+def _publish_pending(repository: Path, keys: Sequence[Path], passphrase_file: Path | None) -> None:
+    with open_editor(repository, keys, passphrase_file) as editor:
         if not editor.waiting:
             raise FleetError(
                 f"no pending changes in {repository}. Specify a version: KIND NAME VERSION --to GROUP"
             )
-        outcome = editor.conclude(*editor.waiting)
+        outcome = editor.publish_or_store(*editor.waiting)
         if outcome.publication is None:
             editor.require_keys("snapshot", "timestamp")
         print_outcome(editor, outcome)
@@ -168,14 +170,14 @@ def approve(
     from gateway.fleet.repository.state import RepositoryState
 
     state = RepositoryState.load(repository)
-    for change in _to_decide(state, ring, code, needs_key=not reject and unpack is None):
+    for change in _changes_to_review(state, ring, code, needs_key=not reject and unpack is None):
         echo(f"Change {change.code}")
         for line in [f"Roles: {', '.join(change.roles)}"] if reject else describe_change(state, change):
             echo(line)
         if unpack is not None:
             for folder in unpack_change(state, change, unpack):
                 echo(f"Unpacked: {folder}")
-        elif code is not None or _agrees("Discard it?" if reject else "Sign it?"):
+        elif code is not None or _confirm("Discard it?" if reject else "Sign it?"):
             # locked only after the user has read the change
             with editing(repository, ring, now_ms()) as editor:
                 if reject:
@@ -187,12 +189,14 @@ def approve(
                     print_outcome(editor, outcome)
 
 
-def _to_decide(state: RepositoryState, ring: KeyRing, code: str | None, *, needs_key: bool) -> list[Change]:
-    from gateway.fleet.repository.editor import missing_signatures, read_waiting
-    from gateway.fleet.repository.review import describe_waiting
+def _changes_to_review(
+    state: RepositoryState, ring: KeyRing, code: str | None, *, needs_key: bool
+) -> list[Change]:
+    from gateway.fleet.repository.editor import missing_signatures, read_pending
+    from gateway.fleet.repository.review import describe_pending
 
     waiting = [
-        change for change in read_waiting(state) if code is None or change.code == code.strip().lower()
+        change for change in read_pending(state) if code is None or change.code == code.strip().lower()
     ]
     if not waiting:
         raise FleetError(f"no pending change{f' with the code {code}' if code else ''} in {state.folder}")
@@ -200,17 +204,17 @@ def _to_decide(state: RepositoryState, ring: KeyRing, code: str | None, *, needs
         change
         for change in waiting
         if not needs_key
-        or any(ring.at_hand(keyids) for _, keyids in missing_signatures(state, change).values())
+        or any(ring.available(keyids) for _, keyids in missing_signatures(state, change).values())
     ]
     if not signable:
-        waits = ". ".join(describe_waiting(state, change) for change in waiting)
+        waits = ". ".join(describe_pending(state, change) for change in waiting)
         raise FleetError(
             f"no pending change needs any of your keys: {waits}. Use --keys to add a folder with more keys"
         )
     return signable
 
 
-def _agrees(prompt: str) -> bool:
+def _confirm(prompt: str) -> bool:
     if not sys.stdin.isatty():
         raise FleetError(
             "nothing was changed: no terminal for the confirmation prompt. Confirm with --code and the code "
@@ -263,10 +267,10 @@ def withdraw(
 
     Gateways keep what they have already installed.
     """
-    with opened(repository, keys, passphrase_file) as editor:
+    with open_editor(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository import plans
 
-        print_outcome(editor, plans.withdraw(editor, kind, name, groups=listed(groups)))
+        print_outcome(editor, plans.withdraw(editor, kind, name, groups=split_names(groups)))
 
 
 @click.command(short_help="Remove old versions from a repository.")
@@ -290,7 +294,7 @@ def remove(
     """
     if kind is not None and not versions:
         raise click.UsageError(f"specify the versions: gateway fleet remove {repository} maps meters 1.2 1.3")
-    with opened(repository, keys, passphrase_file) as editor:
+    with open_editor(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.versions import remove_unused, remove_versions
 
         if kind is not None and name is not None:

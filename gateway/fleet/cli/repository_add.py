@@ -15,11 +15,11 @@ from gateway.fleet.cli.repository_options import (
     KIND,
     REPOSITORY,
     ConfigurationOptions,
-    ask_for_members,
+    fetch_members,
     key_options,
-    listed,
-    opened,
+    open_editor,
     print_outcome,
+    split_names,
     with_options,
 )
 from gateway.fleet.errors import FleetError
@@ -77,7 +77,7 @@ def configuration_options(command: Command) -> Command:
 
 
 def version_options(command: Command) -> Command:
-    """Add the options that `take_version` reads."""
+    """Add the options that `pop_version_options` reads."""
     return with_options(
         command,
         click.option("--name", help="Default: the name of the folder or wheel, or 'gateway' for a release."),
@@ -96,7 +96,9 @@ def version_options(command: Command) -> Command:
     )
 
 
-def take_version(kind: Kind, path: Path, options: dict[str, Any]) -> tuple[Manifest, ConfigurationOptions]:
+def pop_version_options(
+    kind: Kind, path: Path, options: dict[str, Any]
+) -> tuple[Manifest, ConfigurationOptions]:
     """Remove the values of `version_options` from `options`, and check them."""
     configuration_options = {field: options.pop(field) for field in ConfigurationOptions.__struct_fields__}
     version, notes = options.pop("version"), options.pop("notes")
@@ -110,9 +112,9 @@ def take_version(kind: Kind, path: Path, options: dict[str, Any]) -> tuple[Manif
         raise click.UsageError(f"found --notes of {len(notes):,} characters, expected at most {NOTES_MAX:,}")
     manifest = Manifest(
         kind=kind,
-        name=options.pop("name") or _usual_name(kind, path),
+        name=options.pop("name") or _default_name(kind, path),
         version=version or "",
-        groups=tuple(listed(options.pop("groups"))),
+        groups=tuple(split_names(options.pop("groups"))),
         needs=Needs(release_min=options.pop("release_min"), release_max=options.pop("release_max")),
         notes=notes,
     )
@@ -144,8 +146,8 @@ def add(
     release        the Debian package of the gateway
     driver         a wheel, or a folder with it and those of its libraries
     """
-    manifest, configuration = take_version(kind, path, options)
-    with opened(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
+    manifest, configuration = pop_version_options(kind, path, options)
+    with open_editor(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
         prepared = prepare(editor, manifest, path, Path(work), configuration, manifest.groups)
         outcome, manifest = add_prepared(prepared), prepared.manifest
         print_outcome(editor, outcome)
@@ -215,7 +217,7 @@ class _PreparedFiles:
         return outcome
 
 
-def _usual_name(kind: Kind, path: Path) -> str:
+def _default_name(kind: Kind, path: Path) -> str:
     if kind == "release":
         return "gateway"
     if path.is_dir():
@@ -260,4 +262,4 @@ def members(state: Path | None) -> None:
 
     The list comes from the fleet server on this machine, as JSON for `gateway fleet add --members`.
     """
-    write_out(msgspec.json.format(msgspec.json.encode(ask_for_members(state))).decode())
+    write_out(msgspec.json.format(msgspec.json.encode(fetch_members(state))).decode())

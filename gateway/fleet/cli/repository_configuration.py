@@ -6,11 +6,11 @@ import os
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from gateway.core.figures import first_few
-from gateway.fleet.cli.repository_options import ConfigurationOptions, ask_for_members, listed
+from gateway.core.formatting import first_few
+from gateway.fleet.cli.repository_options import ConfigurationOptions, fetch_members, split_names
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
-from gateway.fleet.local_socket import NotRunning
+from gateway.fleet.local_socket import NotRunningError
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.recipients import key_id
 from gateway.fleet.repository.configuration_check import ConfigurationChecker
@@ -45,7 +45,7 @@ class PreparedConfiguration:
         """
         self.manifest = manifest
         self._editor, self._groups = editor, groups
-        self._accepted = listed(options.accept_key)
+        self._accepted = split_names(options.accept_key)
         # This machine's CA certificates are irrelevant to a gateway, and loading them would take most of the
         # time of each check.
         os.environ["SSL_CERT_FILE"] = os.devnull
@@ -57,7 +57,7 @@ class PreparedConfiguration:
         elif manifest.configurations and self._sent().is_encrypted_for(next(iter(manifest.configurations))):
             reason = "it was encrypted for the other gateways"
         else:
-            reason = folder.secret() or ("it uses the gateway names" if folder.needs_names else "")
+            reason = folder.encryption_reason() or ("it uses the gateway names" if folder.needs_names else "")
         self._members = _members(options, reason) if reason else None
         if not options.no_check:
             echo("Checking the configuration of each gateway.", err=True)
@@ -82,7 +82,7 @@ class PreparedConfiguration:
         """Add the configuration to the repository as a new version."""
         built = self._built
         self.manifest, outcome = add_configuration(self._editor, self.manifest, built.packed, built.keys)
-        self._remember(built.keys)
+        self._store_summaries(built.keys)
         echo(
             "It is encrypted for each gateway."
             if built.keys
@@ -92,7 +92,7 @@ class PreparedConfiguration:
 
     # Extending a version
 
-    def newcomers(self) -> list[str]:
+    def new_gateways(self) -> list[str]:
         """Return the gateways that the version does not include yet, or includes only with an earlier key.
 
         Raises `FleetError` if the folder or the table would change the files of any other gateway.
@@ -142,7 +142,7 @@ class PreparedConfiguration:
         packed = {name: self._built.packed[name] for name in gateways}
         keys = {name: self._built.keys[name] for name in gateways if name in self._built.keys}
         self.manifest, outcome = extend_configuration(self._editor, self.manifest, packed, keys)
-        self._remember(keys)
+        self._store_summaries(keys)
         return outcome
 
     def _has_new_key(self, gateway: str, sent: SentConfiguration) -> bool:
@@ -156,7 +156,7 @@ class PreparedConfiguration:
     def _sent(self) -> SentConfiguration:
         return SentConfiguration(self._editor, self.manifest, self._summariser)
 
-    def _remember(self, gateways: Collection[str]) -> None:
+    def _store_summaries(self, gateways: Collection[str]) -> None:
         if not gateways:
             return
         try:
@@ -173,8 +173,8 @@ def _members(options: ConfigurationOptions, reason: str) -> list[Member]:
     if options.members is not None:
         return read_members(options.members)
     try:
-        return ask_for_members(options.state)
-    except NotRunning as error:
+        return fetch_members(options.state)
+    except NotRunningError as error:
         raise FleetError(
             f"the configuration must be encrypted because {reason}, but no fleet server on this machine can "
             f"supply the gateways' keys ({error}). Run `gateway fleet members > FILE` on the fleet server, "

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.core.figures import first_few
+from gateway.core.formatting import first_few
 from gateway.fleet.cli.repository_add import (
     add_prepared,
     configuration_options,
+    pop_version_options,
     prepare,
-    take_version,
     version_options,
     work_folder,
 )
@@ -22,12 +22,12 @@ from gateway.fleet.cli.repository_options import (
     REPOSITORY,
     ConfigurationOptions,
     key_options,
-    listed,
-    opened,
+    open_editor,
     print_outcome,
+    split_names,
 )
-from gateway.fleet.cli.repository_policy import policy_options, roll_out, take_policy
-from gateway.fleet.errors import FleetError, VersionExists
+from gateway.fleet.cli.repository_policy import policy_options, pop_policy, roll_out
+from gateway.fleet.errors import FleetError, VersionExistsError
 from gateway.fleet.manifest import Kind, Manifest
 from gateway.fleet.repository.policy_text import describe_policy
 from gateway.terminal.text import echo
@@ -80,18 +80,18 @@ def deploy(
 
     Accepts the options of all three. Everything is checked before REPO is changed.
     """
-    groups, policy = listed(to), take_policy(options)
+    groups, policy = split_names(to), pop_policy(options)
     if not groups:
         raise click.UsageError("specify the target group: --to GROUP")
-    manifest, configuration = take_version(kind, path, options)
-    with opened(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
+    manifest, configuration = pop_version_options(kind, path, options)
+    with open_editor(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
         from gateway.fleet.repository.plans import check_publication
 
         check_publication(editor, manifest, groups=groups, number=number)
         _check_destinations(repository, destinations)
         try:
             prepared = prepare(editor, manifest, path, Path(work), configuration, manifest.groups or groups)
-        except VersionExists as error:
+        except VersionExistsError as error:
             raise FleetError(
                 f"{error}.\nTo repeat only the copy: gateway fleet copy {repository} "
                 f"{' '.join(destinations) or 'DEST'}\nTo publish the existing version: gateway fleet publish "
@@ -140,7 +140,7 @@ def extend(
     Encrypts and signs the configuration in PATH for the gateways that an existing version does not include
     yet. Its roll-outs continue, and the other gateways install nothing.
     """
-    with opened(repository, keys, passphrase_file) as editor, work_folder("configuration") as work:
+    with open_editor(repository, keys, passphrase_file) as editor, work_folder("configuration") as work:
         from gateway.fleet.cli.repository_configuration import PreparedConfiguration
 
         editor.require_keys("configuration")
@@ -149,7 +149,7 @@ def extend(
         prepared = PreparedConfiguration(
             editor, manifest, path, Path(work), ConfigurationOptions(**options), manifest.groups or groups
         )
-        title, gateways = f"configuration {manifest.name} {manifest.version}", prepared.newcomers()
+        title, gateways = f"configuration {manifest.name} {manifest.version}", prepared.new_gateways()
         outcome = None
         if not gateways:
             echo(f"Nothing to add to {title}: found no new gateway, and none with a new key.")
@@ -204,7 +204,7 @@ def copy(*, repository: Path, destinations: Sequence[str]) -> None:
     No key is needed. Gateways see either the old publication or the complete new one. A destination that
     contains a different repository or a newer publication is rejected.
     """
-    with opened(repository, (), None) as editor:
+    with open_editor(repository, (), None) as editor:
         _check_destinations(repository, destinations)
         _copy(editor, None, destinations)
 

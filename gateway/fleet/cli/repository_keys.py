@@ -12,12 +12,12 @@ from gateway.fleet.cli.repository_options import (
     FOLDER,
     MONTHS,
     REPOSITORY,
+    default_keys_folder,
     key_options,
-    listed,
     new_passphrase,
-    opened,
+    open_editor,
     print_outcome,
-    usual_keys,
+    split_names,
 )
 from gateway.terminal.options import FILE
 from gateway.terminal.text import echo
@@ -64,7 +64,7 @@ def new_key(
     require_tuf()
     from gateway.fleet.repository.keys import key_fingerprint, make_key, read_public, register_hardware_key
 
-    folder = keys or usual_keys()
+    folder = keys or default_keys_folder()
     if pkcs11 is not None:
         public = register_hardware_key(folder, name, pkcs11.strip())
     else:
@@ -97,7 +97,7 @@ def change_key(
     """
     if not add and not revoke and threshold is None:
         raise click.UsageError("specify a change: --add, --revoke or --threshold")
-    with opened(repository, keys, passphrase_file) as editor:
+    with open_editor(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.keys import read_public
         from gateway.fleet.repository.roles import change_keys
 
@@ -105,7 +105,11 @@ def change_key(
         print_outcome(
             editor,
             change_keys(
-                editor, listed([role.lower()]), add=added, revoke=listed(revoke), threshold=threshold
+                editor,
+                split_names([role.lower()]),
+                add=added,
+                revoke=split_names(revoke),
+                threshold=threshold,
             ),
         )
 
@@ -137,7 +141,7 @@ def group(
     """
     if approver and no_approver:
         raise click.UsageError("found --approver and --no-approver, expected one of them")
-    with opened(repository, keys, passphrase_file) as editor:
+    with open_editor(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.keys import read_public
         from gateway.fleet.repository.roles import set_group
 
@@ -164,10 +168,12 @@ def move(
 
     They then install the versions of that group.
     """
-    with opened(repository, keys, passphrase_file) as editor:
+    with open_editor(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository import plans
 
-        print_outcome(editor, plans.move(editor, listed(gateways), source=source, destination=destination))
+        print_outcome(
+            editor, plans.move(editor, split_names(gateways), source=source, destination=destination)
+        )
 
 
 @click.command(short_help="Renew signatures before they expire.")
@@ -192,7 +198,7 @@ def renew(
     Without ROLE, re-sign every role that would expire before the new publication. Nothing changes on the
     gateways. Run this once a month, for example from a timer.
     """
-    with opened(repository, keys, passphrase_file) as editor:
+    with open_editor(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.roles import renew as renew_roles
 
         print_outcome(editor, renew_roles(editor, roles, months=months))

@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.fleet.manifest import KINDS
 from gateway.terminal.control_options import Command
-from gateway.terminal.options import FILE, Read
+from gateway.terminal.options import FILE, ParsedType
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def key_options(command: Command) -> Command:
     return keys(passphrase(command))
 
 
-def parsed(name: str, parse: Callable[[str], object]) -> Read:
+def option_type(name: str, parse: Callable[[str], object]) -> ParsedType:
     """Return an option type that converts text with `parse` and reports `ValueError` as a usage error."""
 
     def read(text: str) -> object:
@@ -71,10 +71,10 @@ def parsed(name: str, parse: Callable[[str], object]) -> Read:
         except ValueError as error:
             raise click.BadParameter(str(error)) from None
 
-    return Read(name, read)
+    return ParsedType(name, read)
 
 
-def listed(values: Sequence[str]) -> list[str]:
+def split_names(values: Sequence[str]) -> list[str]:
     """Return the distinct names in an option that may be repeated or comma-separated."""
     return list(dict.fromkeys(name.strip() for value in values for name in value.split(",") if name.strip()))
 
@@ -84,7 +84,7 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def usual_keys() -> Path:
+def default_keys_folder() -> Path:
     """Return the default folder for private keys.
 
     It is not next to the repository, because a web server might also serve the repository's parent folder.
@@ -99,14 +99,14 @@ def key_ring(keys: Sequence[Path], passphrase_file: Path | None) -> KeyRing:
 
     require_tuf()
     from gateway.fleet.repository.keys import KeyRing
-    from gateway.terminal.password import ask_passphrase, read_passphrase
+    from gateway.terminal.password import prompt_passphrase, read_passphrase
 
     for folder in keys:
         if not folder.is_dir():
             raise FleetError(f"{folder}: found no such folder, expected one with keys")
     return KeyRing(
-        [*keys, usual_keys()],
-        lambda file: ask_passphrase(file) if passphrase_file is None else read_passphrase(passphrase_file),
+        [*keys, default_keys_folder()],
+        lambda file: prompt_passphrase(file) if passphrase_file is None else read_passphrase(passphrase_file),
     )
 
 
@@ -124,7 +124,7 @@ def new_passphrase(passphrase_file: Path | None) -> str:
     )
 
 
-def opened(
+def open_editor(
     repository: Path, keys: Sequence[Path], passphrase_file: Path | None
 ) -> AbstractContextManager[Editor]:
     """Return a context manager that locks the repository and yields an editor for it."""
@@ -138,32 +138,32 @@ def print_outcome(editor: Editor, outcome: Outcome) -> None:
     """Print what was published, which signatures are missing, and what expires soon."""
     from gateway.fleet.repository.editor import missing_signatures
     from gateway.fleet.repository.overview import expiry_warnings
-    from gateway.fleet.repository.review import describe_waiting
+    from gateway.fleet.repository.review import describe_pending
     from gateway.fleet.trust.client import expires_ms
-    from gateway.fleet.trust.layout import TIMESTAMP, day
+    from gateway.fleet.trust.layout import TIMESTAMP, format_day
 
     state = editor.state
     for change in outcome.waiting:
-        echo(f"Not yet in effect: {describe_waiting(state, change)}.")
+        echo(f"Not yet in effect: {describe_pending(state, change)}.")
         if missing_signatures(state, change):
             echo(f"Next: gateway fleet approve {state.folder}   (its code is {change.code})")
     if outcome.publication is not None and not outcome.waiting:
         echo(
             f"Publication {outcome.publication} is valid until "
-            f"{day(expires_ms(state.roles[TIMESTAMP].signed))}."
+            f"{format_day(expires_ms(state.roles[TIMESTAMP].signed))}."
         )
     for warning in () if outcome.waiting else expiry_warnings(state, editor.now_ms):
         echo(warning, err=True)
 
 
-def ask_for_members(state: Path | None) -> list[Member]:
+def fetch_members(state: Path | None) -> list[Member]:
     """Return the members registered with the fleet server on this machine. Raises `FleetError`."""
     import asyncio
 
     from gateway.fleet.identity import Member
-    from gateway.fleet.local_socket import Question, ask
+    from gateway.fleet.local_socket import LocalRequest, send_request
     from gateway.fleet.locations import Locations
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
-    socket = Locations.of(state or usual_state()).server_socket
-    return asyncio.run(ask(socket, Question(action="members"), list[Member]))
+    socket = Locations.from_state_dir(state or default_state_dir()).server_socket
+    return asyncio.run(send_request(socket, LocalRequest(action="members"), list[Member]))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.fleet.cli.repository_options import parsed, print_outcome, with_options
+from gateway.fleet.cli.repository_options import option_type, print_outcome, with_options
 from gateway.fleet.manifest import Kind
 from gateway.fleet.repository.policy_text import (
     describe_policy,
@@ -23,16 +23,16 @@ from gateway.terminal.text import echo
 if TYPE_CHECKING:
     from gateway.fleet.repository.editor import Editor, Outcome
 
-_SECONDS: Final = parsed("DURATION", parse_seconds)
+_SECONDS: Final = option_type("DURATION", parse_seconds)
 
 
 def policy_options(command: Command) -> Command:
-    """Add the options that `take_policy` reads, and `--number` and `--by`."""
+    """Add the options that `pop_policy` reads, and `--number` and `--by`."""
     return with_options(
         command,
         click.option(
             "--stages",
-            type=parsed("STAGES", parse_stages),
+            type=option_type("STAGES", parse_stages),
             help="Stage sizes, such as 5,10%,all. Needs a fleet server. Default: all at once.",
         ),
         click.option("--pause", "pause_s", type=_SECONDS, help="Pause between stages. Default: none."),
@@ -46,14 +46,14 @@ def policy_options(command: Command) -> Command:
         click.option(
             "--window",
             "windows",
-            type=parsed("WINDOW", parse_window),
+            type=option_type("WINDOW", parse_window),
             multiple=True,
             help="Maintenance window in each site's local time, such as 'Mon-Fri 22:00-05:00'.",
         ),
         click.option(
             "--not-before",
             "not_before_ms",
-            type=parsed("TIME", parse_moment_ms),
+            type=option_type("TIME", parse_moment_ms),
             help="Earliest installation time, such as 2027-05-01T22:00. Gateways download earlier.",
         ),
         click.option(
@@ -81,7 +81,7 @@ def policy_options(command: Command) -> Command:
     )
 
 
-def take_policy(options: dict[str, Any]) -> Policy:
+def pop_policy(options: dict[str, Any]) -> Policy:
     """Remove the policy options from `options`, check them and return the policy."""
     rules = {field: options.pop(field) for field in Policy.__struct_fields__ if field != "may_return"}
     specified = {field: value for field, value in rules.items() if value not in {None, ()}}
@@ -110,9 +110,9 @@ def roll_out(
 ) -> Outcome:
     """Publish a version, and print the result."""
     from gateway.fleet.repository import plans
-    from gateway.terminal.access_audit import who
+    from gateway.terminal.access_audit import audit_user
 
-    by = by or who().removeprefix("terminal:")
+    by = by or audit_user().removeprefix("terminal:")
     rollout, outcome = plans.publish(
         editor, kind, name, version, groups=groups, policy=policy, by=by, number=number
     )

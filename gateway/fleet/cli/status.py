@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import click
 import msgspec
 
-from gateway.core.figures import counted, duration, local_minute
+from gateway.core.formatting import duration, format_count, local_minute
 from gateway.fleet.cli.wait_option import WAIT_S
 from gateway.fleet.errors import FleetError
 from gateway.terminal.control_options import JSON_OPTION, state_option
@@ -67,7 +67,7 @@ def stop(number: str, why: str, state: Path | None) -> None:
 
     No more gateways start it. Updates in progress are completed.
     """
-    echo(steer(state, "stop", number, why=why))
+    echo(control_rollout(state, "stop", number, why=why))
 
 
 @click.command(short_help="Resume a stopped roll-out.")
@@ -77,19 +77,19 @@ def stop(number: str, why: str, state: Path | None) -> None:
 @_STATE
 def resume(number: str, why: str, state: Path | None, *, retry: bool) -> None:
     """Resume the roll-out NUMBER and reset its failures."""
-    echo(steer(state, "resume", number, why=why, retry="yes" if retry else "no"))
+    echo(control_rollout(state, "resume", number, why=why, retry="yes" if retry else "no"))
 
 
 @click.command("return", short_help="Roll back the gateways of a roll-out.")
 @_NUMBER
 @_WHY
 @_STATE
-def send_back(number: str, why: str, state: Path | None) -> None:
+def roll_back(number: str, why: str, state: Path | None) -> None:
     """Roll back the roll-out NUMBER.
 
     The gateways that run it return to their previous version. This ends the roll-out.
     """
-    echo(steer(state, "return", number, why=why))
+    echo(control_rollout(state, "return", number, why=why))
 
 
 @click.command("shut-out", short_help="Block a lost gateway from the fleet.")
@@ -101,7 +101,7 @@ def shut_out(name: str, why: str, state: Path | None) -> None:
 
     It receives nothing more from the server, and can rejoin only by pairing again.
     """
-    ask_server(state, "shut-out", type(None), gateway=name, why=why)
+    request_server(state, "shut-out", type(None), gateway=name, why=why)
     echo(f"{name} is shut out. Change the passwords that were stored on it.")
 
 
@@ -142,23 +142,23 @@ def support(name: str, file: Path, wait_s: float, state: Path | None) -> None:
     echo(f"wrote {file}")
 
 
-COMMANDS: Final[tuple[click.Command, ...]] = (status, stop, resume, send_back, shut_out, audit, log, support)
+COMMANDS: Final[tuple[click.Command, ...]] = (status, stop, resume, roll_back, shut_out, audit, log, support)
 
 
-def ask_server(state: Path | None, action: str, result: type[T], **arguments: str) -> T:
+def request_server(state: Path | None, action: str, result: type[T], **arguments: str) -> T:
     """Send a request to the fleet server's local socket and return the response. Raises `FleetError`."""
     import asyncio
 
-    from gateway.fleet.local_socket import NotRunning, Question, ask
+    from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
     from gateway.fleet.locations import Locations
-    from gateway.terminal.access_audit import who
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.access_audit import audit_user
+    from gateway.terminal.http_client import default_state_dir
 
-    locations = Locations.of(state or usual_state())
-    request = Question(action=action, by=who(), arguments=arguments)
+    locations = Locations.from_state_dir(state or default_state_dir())
+    request = LocalRequest(action=action, by=audit_user(), arguments=arguments)
     try:
-        return asyncio.run(ask(locations.server_socket, request, result))
-    except NotRunning as error:
+        return asyncio.run(send_request(locations.server_socket, request, result))
+    except NotRunningError as error:
         if locations.server_settings.exists():
             raise FleetError(f"the fleet server is not responding: {error}") from None
         raise FleetError(
@@ -175,19 +175,19 @@ def fleet_view(state: Path | None, words: Sequence[str], *, is_all: bool) -> Fle
     from gateway.fleet.server.views import FleetView
 
     if is_all or words:
-        return ask_server(state, "status", FleetView, find=" ".join(words))
-    view = ask_server(state, "status", FleetView, limit=str(GATEWAYS_SHOWN))
+        return request_server(state, "status", FleetView, find=" ".join(words))
+    view = request_server(state, "status", FleetView, limit=str(GATEWAYS_SHOWN))
     if view.members <= GATEWAYS_SHOWN:
         return view
     return msgspec.structs.replace(view, gateways=view.gateways[: view.need_attention])
 
 
-def steer(state: Path | None, action: str, number: str, **arguments: str) -> str:
+def control_rollout(state: Path | None, action: str, number: str, **arguments: str) -> str:
     """Apply `action` to a roll-out and return its resulting status as text. Raises `FleetError`."""
     from gateway.fleet.server.views import FleetView
 
-    ask_server(state, action, type(None), rollout=number, **arguments)
-    view = ask_server(state, "status", FleetView, limit="0")
+    request_server(state, action, type(None), rollout=number, **arguments)
+    view = request_server(state, "status", FleetView, limit="0")
     rollout = next(rollout for rollout in view.rollouts if str(rollout.number) == number.strip().lstrip("#"))
     return "\n".join(_rollout_lines(rollout))
 
@@ -224,7 +224,7 @@ def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
     from gateway.fleet.agent.views import EXPIRY_WARNING_S
 
     attention = f", {view.need_attention} need{'s' * (view.need_attention == 1)} attention"
-    yield f"{counted(view.members, 'gateway')}{attention if view.need_attention else ''}"
+    yield f"{format_count(view.members, 'gateway')}{attention if view.need_attention else ''}"
     left_s = (view.expires_ms - view.now_ms) / 1000
     if view.expires_ms and left_s < EXPIRY_WARNING_S:
         expiry = f"expires in {duration(left_s)}" if left_s > 0 else "has expired"
@@ -314,7 +314,7 @@ def audit_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Return the lines of the audit log, one per record. Raises `FleetError`."""
     from gateway.fleet.server.views import AuditLine
 
-    lines = ask_server(state, "audit", list[AuditLine])
+    lines = request_server(state, "audit", list[AuditLine])
     if as_json:
         return (msgspec.json.encode(line).decode() for line in lines)
     return table(
@@ -337,7 +337,7 @@ def fetch_file(state: Path | None, gateway: str, kind: FileKind, wait_s: float) 
     """
     from gateway.fleet.diagnostics import FileContent, FileView
 
-    view = ask_server(state, "request-file", FileView, gateway=gateway, kind=kind)
+    view = request_server(state, "request-file", FileView, gateway=gateway, kind=kind)
     echo(f"{gateway}: {view.reason}", err=True)
     deadline_s = time.monotonic() + wait_s
     while view.state == "waiting":
@@ -347,13 +347,13 @@ def fetch_file(state: Path | None, gateway: str, kind: FileKind, wait_s: float) 
                 "run the command again, or download the file on the console's fleet page"
             )
         time.sleep(POLL_S)
-        current = [file for file in ask_server(state, "files", list[FileView]) if file.id == view.id]
+        current = [file for file in request_server(state, "files", list[FileView]) if file.id == view.id]
         if not current:
             raise FleetError("the fleet server has restarted and lost the request: run the command again")
         view = current[0]
     if view.state == "failed":
         raise FleetError(f"{gateway}: {view.reason}")
-    return ask_server(state, "download", FileContent, id=view.id).data
+    return request_server(state, "download", FileContent, id=view.id).data
 
 
 def save_support_file(state: Path | None, gateway: str, file: Path, wait_s: float) -> None:

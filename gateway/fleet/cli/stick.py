@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.fleet.errors import FleetError
 from gateway.terminal.control_options import state_option
-from gateway.terminal.text import echo, table, tell_done
+from gateway.terminal.text import echo, print_results, table
 
 if TYPE_CHECKING:
     from gateway.fleet.locations import Locations
@@ -23,12 +23,16 @@ if TYPE_CHECKING:
 _STATE: Final = state_option()
 _PATH: Final = click.Path(path_type=Path, readable=False)  # the commands report read errors themselves
 _ADMIT: Final = "add --admit with the fingerprint that it showed when it joined"
-_NOT_TAKEN: Final = {
+_REJECTED_MESSAGES: Final = {
     "unknown": f"the gateway is not registered with the server. To admit it, {_ADMIT}",
     "other_key": f"a gateway with this name is registered with a different key. If it was replaced, {_ADMIT}",
 }
-_HELD: Final = {"stopped": "is stopped", "returning": "is being rolled back", "returned": "was rolled back"}
-_TAKEN: Final = {
+_SUSPENDED_MESSAGES: Final = {
+    "stopped": "is stopped",
+    "returning": "is being rolled back",
+    "returned": "was rolled back",
+}
+_ACCEPTED_MESSAGES: Final = {
     "taken": "taken",
     "admitted": "admitted to the group {group}; report accepted",
     "old": "the server already has this report, or a newer one",
@@ -81,9 +85,9 @@ def import_(stick: Path | None, state: Path | None, *, now: bool) -> None:
     Without STICK, uses the stick that is plugged in. Shows each step until every update is kept or rolled
     back. Exits with 1 if an update was rejected or failed.
     """
-    from gateway.fleet.cli.stick_import import import_and_follow
+    from gateway.fleet.cli.stick_import import import_and_watch
 
-    if not import_and_follow(stick, _locations(state), is_now=now):
+    if not import_and_watch(stick, _locations(state), is_now=now):
         raise SystemExit(1)
 
 
@@ -121,9 +125,9 @@ def mount(device: Path, state: Path | None) -> None:
 
 def _locations(state: Path | None) -> Locations:
     from gateway.fleet.locations import Locations
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
-    return Locations.of((state or usual_state()).absolute())
+    return Locations.from_state_dir((state or default_state_dir()).absolute())
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (export_command, import_, hand_in, mount)
@@ -140,21 +144,21 @@ def export_stick(
 ) -> None:
     """Export updates to a stick and print a summary. Raises `FleetError`."""
     from gateway.fleet.stick.exporting import export
-    from gateway.fleet.trust.layout import day
+    from gateway.fleet.trust.layout import format_day
 
     reports = _last_reports(gateways, stick, state) if gateways else []
-    suspended, unchecked = _held_rollouts(repository, state)
+    suspended, unchecked = _suspended_rollouts(repository, state)
     now_ms = time.time_ns() // 1_000_000
     exported = export(
         repository, stick, groups=groups, reports=reports, held={} if force else suspended, now_ms=now_ms
     )
-    for line in table([("FOR", "UPDATE", "ON THE STICK"), *map(_cargo_row, exported.cargo)]):
+    for line in table([("FOR", "UPDATE", "ON THE STICK"), *map(_export_row, exported.cargo)]):
         echo(line)
     echo(
         f"{exported.folder} has publication {exported.publication}: {size(exported.size_bytes)}, read back "
         "and verified."
     )
-    echo(f"Gateways accept it until {day(exported.expires_ms)}.")
+    echo(f"Gateways accept it until {format_day(exported.expires_ms)}.")
     for number, title in {
         item.number: item.title for item in exported.cargo if item.number in suspended
     }.items():
@@ -163,45 +167,45 @@ def export_stick(
         echo(f"Could not check whether a roll-out was stopped or rolled back: {unchecked}.", err=True)
 
 
-def _held_rollouts(repository: Path, state: Path | None) -> tuple[dict[int, str], str]:
+def _suspended_rollouts(repository: Path, state: Path | None) -> tuple[dict[int, str], str]:
     """Return the roll-outs that the local fleet server has stopped or rolled back, and an error text.
 
     The text is empty unless the server could not be queried.
     """
-    from gateway.fleet.cli.status import ask_server
+    from gateway.fleet.cli.status import request_server
     from gateway.fleet.locations import Locations
     from gateway.fleet.repository.published import read_published
     from gateway.fleet.server.views import FleetView
-    from gateway.terminal.http_client import usual_state
+    from gateway.terminal.http_client import default_state_dir
 
     try:
-        view = ask_server(state, "status", FleetView, limit="0")
+        view = request_server(state, "status", FleetView, limit="0")
     except FleetError as error:
-        has_server = Locations.of(state or usual_state()).server_settings.exists()
+        has_server = Locations.from_state_dir(state or default_state_dir()).server_settings.exists()
         return {}, str(error) if has_server else "no fleet server is running on this machine"
     plans = read_published(repository).plans.values()
     published = {(rollout.number, rollout.published_ms) for plan in plans for rollout in plan.rollouts}
     return {
-        rollout.number: f"{_HELD[rollout.state]} ({rollout.reason})"
+        rollout.number: f"{_SUSPENDED_MESSAGES[rollout.state]} ({rollout.reason})"
         for rollout in view.rollouts
-        if rollout.state in _HELD and (rollout.number, rollout.published_ms) in published
+        if rollout.state in _SUSPENDED_MESSAGES and (rollout.number, rollout.published_ms) in published
     }, ""
 
 
-def _cargo_row(cargo: RolloutExport) -> tuple[str, str, str]:
+def _export_row(cargo: RolloutExport) -> tuple[str, str, str]:
     carried = size(sum(piece.size_bytes for piece in set(cargo.pieces)))
     return cargo.recipient, cargo.title, f"nothing: {cargo.left_out}" if cargo.left_out else carried
 
 
 def _last_reports(gateways: Sequence[str], stick: Path, state: Path | None) -> list[Report]:
-    from gateway.fleet.cli.status import ask_server
+    from gateway.fleet.cli.status import request_server
     from gateway.fleet.report import Report
     from gateway.fleet.stick.folder import update_folders
     from gateway.fleet.stick.reports import read_reports
 
     reports = [signed.report for signed in read_reports(stick).reports] if update_folders(stick) else []
     try:
-        reports += ask_server(state, "reports", list[Report])
+        reports += request_server(state, "reports", list[Report])
         searched = "on the stick or on the fleet server"
     except FleetError as error:
         searched = f"on the stick, and the fleet server could not be queried ({error})"
@@ -224,39 +228,41 @@ def hand_in_reports(stick: Path, fingerprints: Sequence[str], state: Path | None
 
     Raises `FleetError`.
     """
-    from gateway.fleet.cli.status import ask_server
+    from gateway.fleet.cli.status import request_server
     from gateway.fleet.report import Report
     from gateway.fleet.stick.reports import is_fingerprint_of, read_reports
 
     contents = read_reports(stick)
     if not contents.reports and not contents.faults:
         raise FleetError(f"{stick}: found no reports, expected those that `gateway fleet import` writes")
-    ask_server(state, "reports", list[Report])  # if there is no server, fail once instead of once per report
+    request_server(
+        state, "reports", list[Report]
+    )  # if there is no server, fail once instead of once per report
     lines, errors = [], list(contents.faults)
     for signed in contents.reports:
         typed = [fingerprint for fingerprint in fingerprints if is_fingerprint_of(signed.member, fingerprint)]
         arguments = {"fingerprint": typed[0]} if typed else {}
         try:
-            outcome = ask_server(state, "hand-in", str, report=signed.text, **arguments)
+            outcome = request_server(state, "hand-in", str, report=signed.text, **arguments)
         except FleetError as error:
             errors.append(f"{signed.member.gateway}: {error}")
         else:
-            if outcome in _NOT_TAKEN:
-                errors.append(f"{signed.member.gateway}: {_NOT_TAKEN[outcome]}")
+            if outcome in _REJECTED_MESSAGES:
+                errors.append(f"{signed.member.gateway}: {_REJECTED_MESSAGES[outcome]}")
             else:
-                lines.append(_taken_line(signed, outcome))
+                lines.append(_format_accepted(signed, outcome))
     errors += [
         f"found no report with the fingerprint {fingerprint!r}: it is mistyped, or the report is from a "
         "different gateway"
         for fingerprint in fingerprints
         if not any(is_fingerprint_of(signed.member, fingerprint) for signed in contents.reports)
     ]
-    tell_done(lines, errors)
+    print_results(lines, errors)
 
 
-def _taken_line(signed: SignedReport, outcome: str) -> str:
+def _format_accepted(signed: SignedReport, outcome: str) -> str:
     runs = ", ".join(
         f"{component.kind} {component.name} {component.version}" for component in signed.report.installed
     )
-    message = _TAKEN[outcome].format(group=signed.member.group)
+    message = _ACCEPTED_MESSAGES[outcome].format(group=signed.member.group)
     return f"{signed.member.gateway}: {message}" + (f"; it runs {runs}" if runs and outcome != "old" else "")

@@ -13,23 +13,23 @@ from gateway.fleet.agent.views import AgentView
 from gateway.fleet.cli.agent import windows_waived
 from gateway.fleet.errors import FleetError
 from gateway.fleet.joining import read_identity
-from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
 from gateway.fleet.locations import Locations
-from gateway.fleet.report import FAILURES, UNDER_WAY, Phase, Report, Update
+from gateway.fleet.report import FAILURES, IN_PROGRESS, Phase, Report, Update
 from gateway.fleet.stick.folder import find_sticks, update_folder
 from gateway.fleet.stick.relay import readable_by_agent
 from gateway.fleet.stick.reports import write_report
-from gateway.terminal.access_audit import who
+from gateway.terminal.access_audit import audit_user
 from gateway.terminal.text import echo
 
-IMPORT_S: Final = 1800.0
-LOOK_S: Final = 0.5
+IMPORT_TIMEOUT_S: Final = 1800.0
+POLL_INTERVAL_S: Final = 0.5
 SETTLE_S: Final = 3.0  # the agent runs once a second, so a phase that lasts this long is not transient
 MOVE_S: Final = 20.0  # a gateway that is changing groups has no updates until the installer has moved it
-PATIENCE_S: Final = 180.0  # time for the agent to restart with a new release, and for the installer to start
+TIMEOUT_S: Final = 180.0  # time for the agent to restart with a new release, and for the installer to start
 
-_GOES_ON: Final[frozenset[Phase]] = UNDER_WAY | {"fetching", "ready"}
-_WORDS: Final[dict[Phase, str]] = {
+_ACTIVE_PHASES: Final[frozenset[Phase]] = IN_PROGRESS | {"fetching", "ready"}
+_PHASE_DESCRIPTIONS: Final[dict[Phase, str]] = {
     "fetching": "is being checked",
     "waiting": "waits",
     "ready": "is ready",
@@ -43,7 +43,7 @@ _WORDS: Final[dict[Phase, str]] = {
 }
 
 
-def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool) -> bool:
+def import_and_watch(stick: Path | None, locations: Locations, *, is_now: bool) -> bool:
     """Import a stick, print the progress of its updates, and write the gateway's report to it.
 
     Return False if an update was rejected or failed, or if the report cannot be written. Raises `FleetError`.
@@ -54,7 +54,7 @@ def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool)
     before = agent.view()
     if before.stick_rule == "never":
         raise FleetError("this gateway does not accept sticks: its configuration has `fleet: stick: never`")
-    folder = update_folder(stick.absolute()) if stick else _plugged_in(locations)
+    folder = update_folder(stick.absolute()) if stick else _find_plugged_in_stick(locations)
     echo(f"Reading {folder} …")
     view = _install(agent, folder, before, is_now=is_now)
     if _report_of(view).group != _report_of(before).group:
@@ -68,7 +68,9 @@ def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool)
             "Pending updates will be installed later, without the stick. Use --now to skip the "
             "maintenance window."
         )
-    return _leave_report(folder, view, locations) and not any(update.phase in FAILURES for update in updates)
+    return _write_report_to_stick(folder, view, locations) and not any(
+        update.phase in FAILURES for update in updates
+    )
 
 
 class _Agent:
@@ -79,40 +81,42 @@ class _Agent:
         deadline_s = time.monotonic() + timeout_s
         while True:
             try:
-                return asyncio.run(ask(self.locations.agent_socket, Question(action="status"), AgentView))
-            except NotRunning as error:
+                return asyncio.run(
+                    send_request(self.locations.agent_socket, LocalRequest(action="status"), AgentView)
+                )
+            except NotRunningError as error:
                 if time.monotonic() >= deadline_s:
                     raise FleetError(
                         f"the agent is not responding ({error}): see `systemctl status edge-gateway-agent`"
                     ) from None
-            time.sleep(LOOK_S)
+            time.sleep(POLL_INTERVAL_S)
 
-    def take(self, folder: Path) -> None:
+    def import_folder(self, folder: Path) -> None:
         with readable_by_agent(folder, self.locations) as readable:
             try:
-                self._tell("import", folder=str(readable))
+                self._send("import", folder=str(readable))
             except FleetError as error:
                 raise FleetError(str(error).replace(str(readable), str(folder))) from None
 
-    def demand_all(self) -> None:
+    def install_all_now(self) -> None:
         view = self.view()
         ended = {
             update.rollout
             for update in _report_of(view).updates
-            if update.phase in UNDER_WAY | {"kept", "returned"}
+            if update.phase in IN_PROGRESS | {"kept", "returned"}
         }
         for offer in view.offers:
             if offer.rollout not in ended:
                 # If the agent rejects the request, the next phase that is printed includes the reason.
                 with contextlib.suppress(FleetError), windows_waived(self.locations, offer.rollout):
-                    self._tell("install", rollout=str(offer.rollout))
+                    self._send("install", rollout=str(offer.rollout))
 
-    def _tell(self, action: str, **arguments: str) -> None:
-        request = Question(action=action, by=who(), arguments=arguments)
-        asyncio.run(ask(self.locations.agent_socket, request, object, within_s=IMPORT_S))
+    def _send(self, action: str, **arguments: str) -> None:
+        request = LocalRequest(action=action, by=audit_user(), arguments=arguments)
+        asyncio.run(send_request(self.locations.agent_socket, request, object, within_s=IMPORT_TIMEOUT_S))
 
 
-def _plugged_in(locations: Locations) -> Path:
+def _find_plugged_in_stick(locations: Locations) -> Path:
     folders = find_sticks(locations)
     if len(folders) > 1:
         raise FleetError(
@@ -128,14 +132,14 @@ def _plugged_in(locations: Locations) -> Path:
 
 def _install(agent: _Agent, folder: Path, before: AgentView, *, is_now: bool) -> AgentView:
     try:
-        agent.take(folder)
+        agent.import_folder(folder)
     except FleetError:  # the next export is based on the report
-        _leave_report(folder, before, agent.locations)
+        _write_report_to_stick(folder, before, agent.locations)
         raise
     if is_now:
-        agent.demand_all()
+        agent.install_all_now()
     try:
-        return _follow(agent, _report_of(before).group)
+        return _watch_progress(agent, _report_of(before).group)
     except KeyboardInterrupt:
         echo(
             "\nThe update continues. Run this command again later to write the report to the stick.", err=True
@@ -143,43 +147,43 @@ def _install(agent: _Agent, folder: Path, before: AgentView, *, is_now: bool) ->
         raise
 
 
-def _follow(agent: _Agent, group: str) -> AgentView:
+def _watch_progress(agent: _Agent, group: str) -> AgentView:
     """Print progress until no update is in progress or the gateway has left `group`, and
     return the status.
     """
     printed: dict[int, str] = {}
     changed_s = time.monotonic()
     while True:
-        view = agent.view(PATIENCE_S)
-        for line in _news(view, printed):
+        view = agent.view(TIMEOUT_S)
+        for line in _changed_lines(view, printed):
             echo(line)
             changed_s = time.monotonic()
         report, unchanged_s = _report_of(view), time.monotonic() - changed_s
-        active_phases = {update.phase for update in report.updates} & _GOES_ON
+        active_phases = {update.phase for update in report.updates} & _ACTIVE_PHASES
         if report.group != group or (
             not active_phases and unchanged_s >= (SETTLE_S if report.updates else MOVE_S)
         ):
             return view
-        if active_phases == {"ready"} and unchanged_s >= PATIENCE_S:
+        if active_phases == {"ready"} and unchanged_s >= TIMEOUT_S:
             reason = report.trouble or "see `systemctl status edge-gateway-installer`"
-            raise FleetError(f"the installer did not start within {PATIENCE_S:g} s: {reason}")
-        time.sleep(LOOK_S)
+            raise FleetError(f"the installer did not start within {TIMEOUT_S:g} s: {reason}")
+        time.sleep(POLL_INTERVAL_S)
 
 
-def _news(view: AgentView, printed: dict[int, str]) -> Iterator[str]:
+def _changed_lines(view: AgentView, printed: dict[int, str]) -> Iterator[str]:
     for update in _report_of(view).updates:
-        line = _line_of(view, update)
+        line = _format_update(view, update)
         if printed.get(update.rollout) != line:
             printed[update.rollout] = line
             yield line
 
 
-def _line_of(view: AgentView, update: Update) -> str:
+def _format_update(view: AgentView, update: Update) -> str:
     reason = f": {update.reason}".replace("\n", "\n  ") if update.reason else ""
-    return f"{view.title_of(update.rollout)} {_WORDS[update.phase]}{reason}"
+    return f"{view.title_of(update.rollout)} {_PHASE_DESCRIPTIONS[update.phase]}{reason}"
 
 
-def _leave_report(folder: Path, view: AgentView, locations: Locations) -> bool:
+def _write_report_to_stick(folder: Path, view: AgentView, locations: Locations) -> bool:
     try:
         write_report(folder, _report_of(view), locations)
     except FleetError as error:

@@ -6,7 +6,7 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet import joining
 from gateway.fleet.cli.pairing import configured_name, report_joined
@@ -18,7 +18,7 @@ from gateway.fleet.pairing.enrolment import enrol, is_enrolled, retry_while_unav
 from gateway.fleet.pairing.names import expand_name
 from gateway.fleet.pairing.token import PREFIX, TOKEN_BYTES_MAX, EnrolmentToken, parse_token
 from gateway.fleet.trust.verify import require_tuf
-from gateway.terminal.http_client import usual_state
+from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import echo
 
 
@@ -34,7 +34,7 @@ def pair_with_token(
 ) -> None:
     """Pair with an enrolment token, unless this gateway is already in its fleet. Raises `FleetError`."""
     require_tuf()
-    locations, token = Locations.of(state or usual_state()), _read_token(token_file)
+    locations, token = Locations.from_state_dir(state or default_state_dir()), _read_token(token_file)
     url = fleet_server_url(url or token.url)
     identity = joining.read_identity(locations)
     if identity is not None and not again:
@@ -92,7 +92,7 @@ def _read_token(file: str) -> EnrolmentToken:
     try:
         if file == "-":
             return parse_token(sys.stdin.buffer.read(TOKEN_BYTES_MAX + 1))
-        return parse_token(read_whole(Path(file), TOKEN_BYTES_MAX))
+        return parse_token(read_bounded(Path(file), TOKEN_BYTES_MAX))
     except OSError as error:
         raise FleetError(f"cannot read {file}: {error.strerror}") from error
     except FleetError as error:

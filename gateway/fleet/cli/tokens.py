@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from gateway.core.figures import local_minute
+from gateway.core.formatting import local_minute
 from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.options import DURATION
 from gateway.terminal.text import echo, table
@@ -55,9 +55,9 @@ def create(
     """
     import msgspec
 
-    from gateway.core.figures import counted
+    from gateway.core.formatting import format_count
     from gateway.fleet.cli.pairing import warn_of_unpublished_group
-    from gateway.fleet.cli.status import ask_server
+    from gateway.fleet.cli.status import request_server
     from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX, EnrolmentTokenView
 
     valid_s = valid_ns // 1_000_000_000
@@ -66,13 +66,13 @@ def create(
     if uses > USES_MAX:
         raise click.BadParameter(f"found {uses:,}, expected at most {USES_MAX:,}", param_hint="'--uses'")
     arguments = {"uses": str(uses), "valid_s": str(valid_s), "url": url, "names": names, "note": note}
-    view = ask_server(state, "token-create", EnrolmentTokenView, group=group, **arguments)
+    view = request_server(state, "token-create", EnrolmentTokenView, group=group, **arguments)
     if as_json:
         echo(msgspec.json.encode(view).decode())
         return
     echo(str(view.token))
     echo(
-        f"The token {view.id} admits {counted(view.uses, 'gateway')} to the group {view.group} "
+        f"The token {view.id} admits {format_count(view.uses, 'gateway')} to the group {view.group} "
         f"at {view.url}, until {local_minute(view.expires_ms)}.",
         err=True,
     )
@@ -90,10 +90,10 @@ def list_tokens(*, as_json: bool, state: Path | None) -> None:
     """
     import msgspec
 
-    from gateway.fleet.cli.status import ask_server
+    from gateway.fleet.cli.status import request_server
     from gateway.fleet.server.token_views import EnrolmentTokenView
 
-    views = ask_server(state, "tokens", list[EnrolmentTokenView])
+    views = request_server(state, "tokens", list[EnrolmentTokenView])
     if as_json:
         echo(msgspec.json.encode(views).decode())
         return
@@ -127,11 +127,11 @@ def revoke(identifier: str, state: Path | None) -> None:
 
     Gateways that have already paired with it stay in the fleet.
     """
-    from gateway.core.figures import counted
-    from gateway.fleet.cli.status import ask_server
+    from gateway.core.formatting import format_count
+    from gateway.fleet.cli.status import request_server
     from gateway.fleet.server.token_views import EnrolmentTokenView
 
-    view = ask_server(state, "token-revoke", EnrolmentTokenView, id=identifier)
+    view = request_server(state, "token-revoke", EnrolmentTokenView, id=identifier)
     echo(f"The token {view.id} is revoked.")
     if view.used:
-        echo(f"It has admitted {counted(view.used, 'gateway')}: see `gateway fleet audit`.")
+        echo(f"It has admitted {format_count(view.used, 'gateway')}: see `gateway fleet audit`.")

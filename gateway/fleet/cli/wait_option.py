@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.terminal.options import Read
+from gateway.terminal.options import ParsedType
 
 
 def _read_seconds(text: str) -> float:
@@ -17,5 +17,5 @@ def _read_seconds(text: str) -> float:
 
 
 FOREVER: Final = "forever"
-WAIT_S: Final = Read("DURATION", _read_seconds)
+WAIT_S: Final = ParsedType("DURATION", _read_seconds)
 """A duration such as `15s`, a number of seconds, or `forever`; converted to seconds."""

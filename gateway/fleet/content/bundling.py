@@ -10,19 +10,19 @@ from typing import Final
 from gateway.fleet.content.recipe import BASE_BYTES_MAX, BUNDLE_BYTES_MAX, Extent
 from gateway.fleet.content.tree import Entry, Tree
 
-BUNDLE_BYTES_USUAL: Final = 2 << 20
+BUNDLE_BYTES_TYPICAL: Final = 2 << 20
 NO_BASE: Final = Extent((), 0, 0)
 
 # Matches a version or build hash: `idna-3.10.dist-info`, `libssl-5f3c9a1b.so.3`, `cpython-311`.
 _VERSION: Final = re.compile(r"-[0-9a-f]{8}\b|[0-9]+(?:\.?(?:a|b|rc|post|dev)?[0-9]+)*")
-_LIKENESSES: Final[tuple[Callable[[str], str], ...]] = (
+_PATH_MATCH_KEYS: Final[tuple[Callable[[str], str], ...]] = (
     lambda path: path,
     lambda path: _VERSION.sub("#", path),
     lambda path: path.rpartition("/")[2],  # same file name: the file was moved
 )
 
 
-def whole_bundles(tree: Tree) -> Iterator[tuple[Extent, Extent]]:
+def full_bundles(tree: Tree) -> Iterator[tuple[Extent, Extent]]:
     """Yield the output and the (empty) base of each bundle, for a gateway that has no older version.
 
     Only a file's own path and size decide whether a bundle ends with it. A change therefore leaves the other
@@ -44,7 +44,7 @@ def delta_bundles(tree: Tree, older: Tree) -> Iterator[tuple[Extent, Extent]]:
         base = tuple(dict.fromkeys(bases[file] for file in group if file in bases))
         for chunk in _chunks(tree, group):
             middle = (chunk.start + chunk.size_bytes / 2) / _size_of(tree, group)
-            yield chunk, _around(middle, base, _size_of(older, base))
+            yield chunk, _base_extent_around(middle, base, _size_of(older, base))
 
 
 def _new_files(tree: Tree, existing_hashes: set[str]) -> list[int]:
@@ -63,7 +63,7 @@ def _new_files(tree: Tree, existing_hashes: set[str]) -> list[int]:
 
 def _older_versions(tree: Tree, files: list[int], older: Tree) -> dict[int, int]:
     bases: dict[int, int] = {}
-    for match_key in _LIKENESSES:
+    for match_key in _PATH_MATCH_KEYS:
         by_key: dict[str, list[int]] = {}
         for file, entry in enumerate(older.entries):
             if entry.size_bytes:
@@ -96,7 +96,7 @@ def _groups(
 
 
 def _ends_bundle(entry: Entry) -> bool:
-    threshold = int.from_bytes(hashlib.sha256(entry.path.encode()).digest()[:4]) % BUNDLE_BYTES_USUAL
+    threshold = int.from_bytes(hashlib.sha256(entry.path.encode()).digest()[:4]) % BUNDLE_BYTES_TYPICAL
     return threshold < entry.size_bytes
 
 
@@ -106,7 +106,7 @@ def _chunks(tree: Tree, group: tuple[int, ...]) -> Iterator[Extent]:
         yield Extent(group, start, min(BUNDLE_BYTES_MAX, size_bytes - start))
 
 
-def _around(middle: float, files: tuple[int, ...], size_bytes: int) -> Extent:
+def _base_extent_around(middle: float, files: tuple[int, ...], size_bytes: int) -> Extent:
     """Return the part of a base, at most `BASE_BYTES_MAX` long, that is centred on the relative position
     `middle`.
     """

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 import zstandard
 
-from gateway.fleet.content.bundling import delta_bundles, whole_bundles
+from gateway.fleet.content.bundling import delta_bundles, full_bundles
 from gateway.fleet.content.pieces import write_piece, write_pieces
 from gateway.fleet.content.recipe import (
     Bundle,
@@ -23,15 +23,15 @@ from gateway.fleet.content.recipe import (
     read_recipe,
     read_tree,
 )
-from gateway.fleet.content.tree import Tree, tree_of
+from gateway.fleet.content.tree import Tree, scan_tree
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Content, Piece
 from gateway.fleet.source import FolderSource, Source
 
 __all__ = ["all_pieces", "pack", "write_piece"]
 
-WHOLE_LEVEL: Final = 9
-DELTA_LEVEL: Final = 18
+FULL_COMPRESSION_LEVEL: Final = 9
+DELTA_COMPRESSION_LEVEL: Final = 18
 THREADS_MAX: Final = 4
 
 
@@ -41,15 +41,15 @@ def pack(folder: Path, repository: Path, older: Sequence[Content] = ()) -> Conte
     The pieces of each version in `older` must already be in the repository. Identical files produce identical
     pieces. Raises `FleetError`.
     """
-    tree = tree_of(folder)
+    tree = scan_tree(folder)
     bases = {content.tree: content for content in older if content.tree != tree.digest}
     try:
         packer = _Packer(folder, tree, repository)
-        recipe = packer.whole()
-        deltas = {digest: packer.delta(content) for digest, content in bases.items()}
+        recipe = packer.write_full()
+        deltas = {digest: packer.write_delta(content) for digest, content in bases.items()}
     except OSError as error:
         raise FleetError(f"cannot pack {folder}: {error.filename}: {error.strerror}") from error
-    if tree_of(folder) != tree:
+    if scan_tree(folder) != tree:
         raise FleetError(f"{folder} changed while it was being packed; try again")
     return Content(
         tree=tree.digest, files=len(tree.entries), size_bytes=tree.size_bytes, recipe=recipe, deltas=deltas
@@ -72,10 +72,10 @@ class _Packer:
         self._tree = tree
         self._repository = repository
 
-    def whole(self) -> Piece:
-        return self._write(whole_bundles(self._tree), WHOLE_LEVEL, None, Path())
+    def write_full(self) -> Piece:
+        return self._write(full_bundles(self._tree), FULL_COMPRESSION_LEVEL, None, Path())
 
-    def delta(self, content: Content) -> Piece:
+    def write_delta(self, content: Content) -> Piece:
         source = FolderSource(self._repository)
         recipe = read_recipe(source, content.recipe)
         older = read_tree(source, content, recipe)
@@ -83,9 +83,9 @@ class _Packer:
         base_hashes = {entry.sha256 for _, base in extents for entry in base.entries(older)}
         with tempfile.TemporaryDirectory(prefix="gateway-pack-") as bases:
             for bundle in recipe.bundles:
-                if bundle.makes_any(older, base_hashes):
+                if bundle.contains_any(older, base_hashes):
                     extract(source, bundle, older, base=b"", wanted=base_hashes, folder=Path(bases))
-            return self._write(extents, DELTA_LEVEL, older, Path(bases))
+            return self._write(extents, DELTA_COMPRESSION_LEVEL, older, Path(bases))
 
     def _write(
         self, extents: Iterable[tuple[Extent, Extent]], level: int, older: Tree | None, bases: Path

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.manifest import Piece
 from gateway.fleet.source import Source
 
@@ -16,26 +16,26 @@ PIECE_BYTES: Final = 1 << 20  # longer data is split into pieces of this size
 PIECE_BYTES_MAX: Final = 16 << 20  # a configuration is never split, so its piece may be larger
 
 
-class AlteredPiece(UpdateRefused):
+class AlteredPieceError(UpdateRejectedError):
     """The content of a piece does not match its signed hash or size."""
 
 
 def read_piece(source: Source, piece: Piece) -> bytes:
     """Read a piece, verify its size and hash, and return its bytes.
 
-    Raises `NotPublished`, `SourceUnavailable` and `UpdateRefused`.
+    Raises `NotPublishedError`, `SourceUnavailableError` and `UpdateRejectedError`.
     """
     _check_size(piece)
     try:
         data = source.read(piece.path, piece.size_bytes)
-    except UpdateRefused as error:
-        raise AlteredPiece(str(error)) from error
+    except UpdateRejectedError as error:
+        raise AlteredPieceError(str(error)) from error
     if len(data) != piece.size_bytes:
-        raise AlteredPiece(
+        raise AlteredPieceError(
             f"{piece.path} is truncated: found {len(data):,} bytes, expected {piece.size_bytes:,}"
         )
     if (digest := hashlib.sha256(data).hexdigest()) != piece.sha256:
-        raise AlteredPiece(
+        raise AlteredPieceError(
             f"{piece.path} was altered: found the hash {digest}, expected the hash in its file name"
         )
     return data
@@ -57,11 +57,11 @@ def read_pieces(source: Source, pieces: Iterable[Piece]) -> bytes:
 
 def write_piece(repository: Path, data: bytes) -> Piece:
     """Store `data` as a piece unless the repository already has it. Does not sync. Raises `FleetError`."""
-    piece = Piece.of(data)
+    piece = Piece.from_bytes(data)
     _check_size(piece)
     path = repository / piece.path
     try:
-        if is_file_with(path, data):
+        if file_has_content(path, data):
             return piece
         path.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=path.parent, prefix=".") as unfinished:
@@ -79,7 +79,7 @@ def write_pieces(repository: Path, data: bytes) -> tuple[Piece, ...]:
     return tuple(write_piece(repository, data[start : start + PIECE_BYTES]) for start in starts)
 
 
-def is_file_with(path: Path, data: bytes) -> bool:
+def file_has_content(path: Path, data: bytes) -> bool:
     """Return whether `path` is a regular file that contains exactly `data`. Raises `OSError`."""
     is_regular = path.is_file() and not path.is_symlink()
     return is_regular and path.stat().st_size == len(data) and path.read_bytes() == data
@@ -87,6 +87,6 @@ def is_file_with(path: Path, data: bytes) -> bool:
 
 def _check_size(piece: Piece) -> None:
     if piece.size_bytes > PIECE_BYTES_MAX:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"found a piece of {piece.size_bytes:,} bytes, expected at most {PIECE_BYTES_MAX:,}"
         )

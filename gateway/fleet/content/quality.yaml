@@ -8,7 +8,7 @@ packing:
   large files in chunks, with bounded memory: {status: done, proof: [tests/fleet/content/test_packing.py::test_a_file_larger_than_a_base_is_patched_chunk_by_chunk]}
   versions share unchanged pieces: {status: done, proof: [tests/fleet/content/test_packing.py::test_versions_share_the_pieces_of_unchanged_files]}
   a damaged older file comes whole: {status: done, proof: [tests/fleet/content/test_packing.py::test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full]}
-  trees that write elsewhere, altered pieces and endless output are refused: {status: done, proof: [tests/fleet/content/test_refusals.py]}
+  trees that write elsewhere, altered pieces and endless output are refused: {status: done, proof: [tests/fleet/content/test_invalid_content.py]}
   chunks cut by their content: {status: exempt, why: "they saved 2 % in the trial; a patch finds moved bytes within 4 MiB of a chunk"}
   empty folders, owners, times, and modes other than executable: {status: exempt, why: "nothing that is sent needs them"}
   a chain of deltas over several versions: {status: todo, why: "a gateway without a delta for its tree fetches each bundle of the whole that has a file it lacks"}

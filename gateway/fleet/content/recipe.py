@@ -12,7 +12,7 @@ import zstandard
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.content.pieces import PIECE_BYTES, read_pieces
 from gateway.fleet.content.tree import LISTING_BYTES_MAX, Entry, Tree
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Content, Count, Piece
 from gateway.fleet.source import Source
 
@@ -36,13 +36,13 @@ class Extent(msgspec.Struct, frozen=True, array_like=True):
     def entries(self, tree: Tree) -> list[Entry]:
         """Return the entries of the extent's files.
 
-        Raises `UpdateRefused` if the extent lies outside the tree.
+        Raises `UpdateRejectedError` if the extent lies outside the tree.
         """
         entries = [tree.entries[file] for file in self.files if file < len(tree.entries)]
         size_bytes = sum(entry.size_bytes for entry in entries)
         are_files = len(entries) == len(self.files) and all(entry.size_bytes for entry in entries)
         if not are_files or self.start + self.size_bytes > size_bytes:
-            raise UpdateRefused(f"a recipe refers to bytes outside the tree {tree.digest[:12]}")
+            raise UpdateRejectedError(f"a recipe refers to bytes outside the tree {tree.digest[:12]}")
         return entries
 
     def spans(self, tree: Tree) -> Iterator[tuple[Entry, int, int]]:
@@ -72,7 +72,7 @@ class Bundle(msgspec.Struct, frozen=True, array_like=True):
     output: Extent
     base: Extent  # in the older tree; empty if the bundle is not a patch
 
-    def makes_any(self, tree: Tree, hashes: Container[str]) -> bool:
+    def contains_any(self, tree: Tree, hashes: Container[str]) -> bool:
         """Return whether the bundle contains bytes of any file whose hash is in `hashes`."""
         return any(entry.sha256 in hashes for entry in self.output.entries(tree))
 
@@ -98,7 +98,9 @@ def read_recipe(source: Source, piece: Piece) -> Recipe:
     try:
         return msgspec.json.decode(text, type=Recipe)
     except DECODE_ERRORS as error:
-        raise UpdateRefused(f"{piece.path} is not a recipe that this release can read: {error}") from error
+        raise UpdateRejectedError(
+            f"{piece.path} is not a recipe that this release can read: {error}"
+        ) from error
 
 
 def read_tree(source: Source, content: Content, recipe: Recipe, older: Tree | None = None) -> Tree:
@@ -109,7 +111,7 @@ def read_tree(source: Source, content: Content, recipe: Recipe, older: Tree | No
     expected = content.tree, content.files, content.size_bytes
     if actual != expected:
         template = "{:.12} with {:,} files of {:,} bytes"
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"found the tree {template.format(*actual)}, expected {template.format(*expected)} as in the "
             "manifest"
         )
@@ -143,16 +145,18 @@ def as_dictionary(base: bytes) -> zstandard.ZstdCompressionDict | None:
 
 def _decompress(source: Source, pieces: tuple[Piece, ...], base: bytes, bytes_max: int) -> bytes:
     if not pieces or sum(piece.size_bytes for piece in pieces) > _FRAME_BYTES_MAX:
-        raise UpdateRefused(f"a recipe has a bundle that is empty or longer than {_FRAME_BYTES_MAX:,} bytes")
+        raise UpdateRejectedError(
+            f"a recipe has a bundle that is empty or longer than {_FRAME_BYTES_MAX:,} bytes"
+        )
     frame = read_pieces(source, pieces)
     try:
         # -1 if not stated; zstd never outputs more than this
         size_bytes = zstandard.frame_content_size(frame)
         if not 0 <= size_bytes <= bytes_max:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"{pieces[0].path}: found an unknown or excessive size, expected at most {bytes_max:,} bytes "
                 "unpacked"
             )
         return zstandard.ZstdDecompressor(dict_data=as_dictionary(base)).decompress(frame)
     except zstandard.ZstdError as error:
-        raise UpdateRefused(f"cannot unpack {pieces[0].path}: {error}") from error
+        raise UpdateRejectedError(f"cannot unpack {pieces[0].path}: {error}") from error

@@ -15,10 +15,10 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from gateway.disk.filesystem import NO_ROOM
+from gateway.disk.filesystem import DISK_FULL_ERRNOS
 from gateway.fleet.content.durable import sync_file_system
-from gateway.fleet.content.tree import FILES_MAX, Entry, Tree, folders_of, hash_of, tree_of, walk
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.content.tree import FILES_MAX, Entry, Tree, hash_file, parent_folders, scan_tree, walk
+from gateway.fleet.errors import UpdateRejectedError
 
 _FOLDER_MODE: Final = 0o755
 _CANNOT_LINK: Final = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM})
@@ -27,35 +27,35 @@ _CANNOT_LINK: Final = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM})
 class FileStore:
     """A store of files by hash, and of the trees that list them.
 
-    All methods block and can raise `UpdateRefused`. The read-only methods work for any user.
+    All methods block and can raise `UpdateRejectedError`. The read-only methods work for any user.
     """
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
-        self._sound: set[tuple[str, int, int]] = set()  # name, inode and mtime of verified files
+        self._verified: set[tuple[str, int, int]] = set()  # name, inode and mtime of verified files
 
     def trees(self) -> frozenset[str]:
         """Return the digests of the stored trees."""
-        with _refusing("read", self.path), contextlib.suppress(FileNotFoundError):
+        with _converting_os_errors("read", self.path), contextlib.suppress(FileNotFoundError):
             return frozenset(child.name for child in (self.path / "trees").iterdir())
         return frozenset()
 
     def tree(self, digest: str) -> Tree:
         """Load and verify the stored tree with this digest."""
         path = self.path / "trees" / digest
-        with _refusing("read", path):
+        with _converting_os_errors("read", path):
             listing = path.read_bytes()
-        with contextlib.suppress(UpdateRefused):
+        with contextlib.suppress(UpdateRejectedError):
             if (tree := Tree.from_listing(listing)).digest == digest:
                 return tree
-        raise UpdateRefused(f"{path} is corrupt: its hash does not match its name")
+        raise UpdateRejectedError(f"{path} is corrupt: its hash does not match its name")
 
     def find(self, entry: Entry) -> Path | None:
         """Return the path of a stored file with the entry's content, in either mode, or None if missing or
         corrupt.
         """
         paths = (self._path_of(entry.sha256, is_executable=mode) for mode in (False, True))
-        return next((path for path in paths if self._is_sound(path)), None)
+        return next((path for path in paths if self._is_intact(path)), None)
 
     def adopt(self, folder: Path) -> Tree:
         """Add an existing folder to the store, so that patches can use it as their base.
@@ -63,7 +63,7 @@ class FileStore:
         Files that only the current user can write are hard-linked, so they must not be edited in place
         afterwards. Other files are copied.
         """
-        tree = tree_of(folder)
+        tree = scan_tree(folder)
         with self.adding(tree) as incoming:
             for entry in {entry.sha256: entry for entry in tree.files}.values():
                 if self.find(entry):
@@ -81,7 +81,7 @@ class FileStore:
         On exit, the files are verified and the tree is stored durably. After an error the store is unchanged.
         """
         incoming = self.path / "incoming"
-        with _refusing("written", self.path):
+        with _converting_os_errors("written", self.path):
             _make_folder(self.path)
             with _scratch(incoming):
                 yield incoming
@@ -93,16 +93,18 @@ class FileStore:
         The files are hard links, or copies if `destination` is on another file system.
         """
         new = destination.with_name(f".{destination.name}.new")
-        with _refusing("written", destination):
+        with _converting_os_errors("written", destination):
             _make_folder(destination.parent)
             with _scratch(new):
-                for folder in sorted({folder for entry in tree.entries for folder in folders_of(entry.path)}):
+                for folder in sorted(
+                    {folder for entry in tree.entries for folder in parent_folders(entry.path)}
+                ):
                     _make_folder(new / folder)
                 for entry in tree.entries:
                     if entry.link:
                         (new / entry.path).symlink_to(entry.link)
                     else:
-                        _link_or_copy(self._stored(entry), new / entry.path, _mode_of(entry))
+                        _link_or_copy(self._stored_path(entry), new / entry.path, _mode_of(entry))
                 sync_file_system(new)
                 new.rename(destination)
             sync_file_system(destination)
@@ -112,19 +114,19 @@ class FileStore:
 
         Corrupt files are removed from the store, so that the next attempt downloads and writes them again.
         """
-        with _refusing("read", folder):
+        with _converting_os_errors("read", folder):
             on_disk = dict(walk(folder))
         problems = []
         for entry in tree.entries:
-            if problem := _fault_of(entry, folder / entry.path, on_disk.pop(entry.path, None)):
+            if problem := _describe_mismatch(entry, folder / entry.path, on_disk.pop(entry.path, None)):
                 problems.append(f"{entry.path} {problem}")
-                self._sound.clear()
+                self._verified.clear()
                 if not entry.link:
                     self.find(entry)  # removes the stored file if that is corrupt too
         problems += [f"{path!r} is an unexpected file" for path in sorted(on_disk)]
         if problems:
             more = f" (and {len(problems) - 1:,} more)" if len(problems) > 1 else ""
-            raise UpdateRefused(f"{folder} does not match the signed content: {problems[0]}{more}")
+            raise UpdateRejectedError(f"{folder} does not match the signed content: {problems[0]}{more}")
 
     def collect(self, keep: Collection[str]) -> None:
         """Remove all trees except those in `keep`, and all files that the remaining trees do not list.
@@ -134,9 +136,11 @@ class FileStore:
         stored = self.trees()
         used: set[str] = set()
         for digest in stored.intersection(keep):
-            with contextlib.suppress(UpdateRefused):  # corrupt file list: hard links still protect its files
+            with contextlib.suppress(
+                UpdateRejectedError
+            ):  # corrupt file list: hard links still protect its files
                 used.update(_name_of(entry) for entry in self.tree(digest).files)
-        with _refusing("written", self.path):
+        with _converting_os_errors("written", self.path):
             _remove(self.path / "incoming")
             for digest in stored.difference(keep):
                 (self.path / "trees" / digest).unlink()
@@ -146,16 +150,18 @@ class FileStore:
 
     def _commit(self, tree: Tree, incoming: Path) -> None:
         entries = {_name_of(entry): entry for entry in tree.files}
-        new = {name: entry for name, entry in entries.items() if not self._is_sound(self._stored(entry))}
+        new = {
+            name: entry for name, entry in entries.items() if not self._is_intact(self._stored_path(entry))
+        }
         for name, entry in new.items():
             self._complete(entry, incoming, incoming / name, is_plain_used=entry.sha256 in entries)
         (incoming / "tree").write_bytes(tree.listing())
         (incoming / "tree").chmod(0o644)
-        for folder in {self.path / "trees", *(self._stored(entry).parent for entry in new.values())}:
+        for folder in {self.path / "trees", *(self._stored_path(entry).parent for entry in new.values())}:
             _make_folder(folder)
         sync_file_system(incoming)
         for name, entry in new.items():
-            (incoming / name).replace(self._stored(entry))
+            (incoming / name).replace(self._stored_path(entry))
         (incoming / "tree").replace(self.path / "trees" / tree.digest)
         sync_file_system(incoming)
 
@@ -171,13 +177,13 @@ class FileStore:
                 shutil.copyfile(twin, path)
             else:
                 path.touch()  # correct for an empty file; any other file fails the check below
-        if hash_of(path) != entry.sha256:
-            raise UpdateRefused(
+        if hash_file(path) != entry.sha256:
+            raise UpdateRejectedError(
                 f"{entry.path}: found different content after writing, expected the signed content"
             )
         path.chmod(_mode_of(entry))
 
-    def _is_sound(self, path: Path) -> bool:
+    def _is_intact(self, path: Path) -> bool:
         """Return whether a stored file has the right hash and mode, and try to delete it if not.
 
         Because the writer deletes a corrupt file, a reader that verified it earlier also finds it missing.
@@ -186,16 +192,16 @@ class FileStore:
             status = path.lstat()
             cache_key = path.name, status.st_ino, status.st_mtime_ns
             has_mode = status.st_mode == stat.S_IFREG | (0o755 if path.suffix else 0o644)
-            if has_mode and (cache_key in self._sound or hash_of(path) == path.stem):
-                if len(self._sound) >= 2 * FILES_MAX:
-                    self._sound.clear()
-                self._sound.add(cache_key)
+            if has_mode and (cache_key in self._verified or hash_file(path) == path.stem):
+                if len(self._verified) >= 2 * FILES_MAX:
+                    self._verified.clear()
+                self._verified.add(cache_key)
                 return True
         with contextlib.suppress(OSError):  # the file is missing, or this process has read-only access
             path.unlink()
         return False
 
-    def _stored(self, entry: Entry) -> Path:
+    def _stored_path(self, entry: Entry) -> Path:
         return self._path_of(entry.sha256, is_executable=entry.is_executable)
 
     def _path_of(self, sha256: str, *, is_executable: bool) -> Path:
@@ -210,7 +216,7 @@ def _mode_of(entry: Entry) -> int:
     return 0o755 if entry.is_executable else 0o644
 
 
-def _fault_of(entry: Entry, path: Path, status: os.stat_result | None) -> str:
+def _describe_mismatch(entry: Entry, path: Path, status: os.stat_result | None) -> str:
     if status is None:
         return "is missing"
     try:
@@ -220,7 +226,7 @@ def _fault_of(entry: Entry, path: Path, status: os.stat_result | None) -> str:
         if status.st_mode != stat.S_IFREG | _mode_of(entry):
             expected = stat.filemode(stat.S_IFREG | _mode_of(entry))
             return f"has the mode {stat.filemode(status.st_mode)}, expected {expected}"
-        return "" if hash_of(path, from_disk=True) == entry.sha256 else "has different content on disk"
+        return "" if hash_file(path, from_disk=True) == entry.sha256 else "has different content on disk"
     except OSError as error:
         return f"cannot be read: {error.strerror}"
 
@@ -263,11 +269,11 @@ def _scratch(folder: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _refusing(action: str, path: Path) -> Iterator[None]:
+def _converting_os_errors(action: str, path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno in NO_ROOM:
-            raise UpdateRefused(f"{path}: the disk is full; free some space and try again") from error
+        if error.errno in DISK_FULL_ERRNOS:
+            raise UpdateRejectedError(f"{path}: the disk is full; free some space and try again") from error
         other = f" ({error.filename})" if error.filename and error.filename != str(path) else ""
-        raise UpdateRefused(f"{path} cannot be {action}: {error.strerror or error}{other}") from error
+        raise UpdateRejectedError(f"{path} cannot be {action}: {error.strerror or error}{other}") from error

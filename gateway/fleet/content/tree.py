@@ -16,7 +16,7 @@ from typing import Final, NoReturn
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Count
 
 # Limit (Fleet): Files in one published folder.
@@ -31,7 +31,7 @@ DEPTH_MAX: Final = 64
 
 _SHA256: Final = re.compile(r"[0-9a-f]{64}")
 # surrogates indicate a name that is not UTF-8
-_NO_TEXT: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_INVALID_CHARACTERS: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _SYSTEM_INTERPRETER: Final = re.compile(r"/usr/bin/python3(\.[0-9]{1,2})?")
 
 
@@ -46,7 +46,9 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Tree:
-    """A validated list of files and symlinks. The constructor raises `UpdateRefused` for an invalid entry."""
+    """A validated list of files and symlinks. The constructor raises `UpdateRejectedError` for an invalid
+    entry.
+    """
 
     __slots__ = ("digest", "entries", "size_bytes")
 
@@ -56,14 +58,14 @@ class Tree:
         _check_count(len(self.entries))
         for entry in self.entries:
             _check_entry(entry)
-        _check_places(self.entries)
+        _check_path_conflicts(self.entries)
         if self.size_bytes > TREE_BYTES_MAX:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"found {self.size_bytes:,} bytes of files, expected at most {TREE_BYTES_MAX:,}"
             )
         listing = self.listing()
         if len(listing) > LISTING_BYTES_MAX:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"found a file list of {len(listing):,} bytes, expected at most {LISTING_BYTES_MAX:,}"
             )
         self.digest: Final = hashlib.sha256(listing).hexdigest()
@@ -74,7 +76,7 @@ class Tree:
         try:
             return cls(msgspec.json.decode(listing, type=list[Entry]))
         except DECODE_ERRORS as error:
-            raise UpdateRefused(f"cannot parse the file list: {error}") from error
+            raise UpdateRejectedError(f"cannot parse the file list: {error}") from error
 
     def listing(self) -> bytes:
         """Return the entries as JSON, ordered by path. `digest` is the SHA-256 of these bytes."""
@@ -95,8 +97,8 @@ class Tree:
         return f"Tree({self.digest[:12]}, {len(self.entries)} entries)"
 
 
-def tree_of(folder: Path) -> Tree:
-    """Hash every file under `folder` and return the tree. Raises `UpdateRefused`.
+def scan_tree(folder: Path) -> Tree:
+    """Hash every file under `folder` and return the tree. Raises `UpdateRejectedError`.
 
     Symlinks are listed, never followed.
     """
@@ -107,9 +109,9 @@ def tree_of(folder: Path) -> Tree:
             _check_count(len(items))
         return Tree(_entry_of(folder, path, status) for path, status in items)
     except OSError as error:
-        raise UpdateRefused(f"cannot read {error.filename or folder}: {error.strerror}") from error
-    except UpdateRefused as rejection:
-        raise UpdateRefused(f"{folder}: {rejection}") from None
+        raise UpdateRejectedError(f"cannot read {error.filename or folder}: {error.strerror}") from error
+    except UpdateRejectedError as rejection:
+        raise UpdateRejectedError(f"{folder}: {rejection}") from None
 
 
 def walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
@@ -125,7 +127,7 @@ def walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
                     yield parent + child.name, child.stat(follow_symlinks=False)
 
 
-def hash_of(path: Path, *, from_disk: bool = False) -> str:
+def hash_file(path: Path, *, from_disk: bool = False) -> str:
     """Return the SHA-256 of a file, without following a symlink. Raises `OSError`.
 
     With `from_disk`, drop the file from the kernel's page cache first.
@@ -139,7 +141,7 @@ def hash_of(path: Path, *, from_disk: bool = False) -> str:
         return digest.hexdigest()
 
 
-def folders_of(path: str) -> Iterator[str]:
+def parent_folders(path: str) -> Iterator[str]:
     """Yield the parent folders of `path`: for `a/b/c`, first `a/b` and then `a`."""
     while path := path.rpartition("/")[0]:
         yield path
@@ -149,45 +151,45 @@ def _entry_of(folder: Path, path: str, status: os.stat_result) -> Entry:
     if stat.S_ISLNK(status.st_mode):
         return Entry(path, link=os.readlink(folder / path))  # noqa: PTH115 - the raw link text
     if not stat.S_ISREG(status.st_mode):
-        _refuse(path, "a device, pipe or socket", "a file, a folder or a link")
+        _reject(path, "a device, pipe or socket", "a file, a folder or a link")
     if status.st_mode & (stat.S_ISUID | stat.S_ISGID):
-        _refuse(path, "a file with the set-uid or set-gid bit", "none: remove it with chmod ug-s")
+        _reject(path, "a file with the set-uid or set-gid bit", "none: remove it with chmod ug-s")
     _check_size(path, status.st_size)
-    return Entry(path, hash_of(folder / path), status.st_size, bool(status.st_mode & stat.S_IXUSR))
+    return Entry(path, hash_file(folder / path), status.st_size, bool(status.st_mode & stat.S_IXUSR))
 
 
 def _check_count(count: int) -> None:
     if count > FILES_MAX:
-        raise UpdateRefused(f"found too many files, expected at most {FILES_MAX:,}")
+        raise UpdateRejectedError(f"found too many files, expected at most {FILES_MAX:,}")
 
 
 def _check_size(path: str, size_bytes: int) -> None:
     if size_bytes > FILE_BYTES_MAX:
-        _refuse(path, f"{size_bytes:,} bytes", f"at most {FILE_BYTES_MAX:,}")
+        _reject(path, f"{size_bytes:,} bytes", f"at most {FILE_BYTES_MAX:,}")
 
 
 def _check_entry(entry: Entry) -> None:
     path, names = entry.path, entry.path.split("/")
-    if _NO_TEXT.search(path + entry.link):
-        _refuse(path, "a name with control characters, or not in UTF-8", "plain text")
+    if _INVALID_CHARACTERS.search(path + entry.link):
+        _reject(path, "a name with control characters, or not in UTF-8", "plain text")
     if path.startswith("/"):
-        _refuse(path, "an absolute path", "one inside the folder")
+        _reject(path, "an absolute path", "one inside the folder")
     if not {"", ".", ".."}.isdisjoint(names):
-        _refuse(path, "'..', '.' or an empty name in the path", "a path inside the folder")
+        _reject(path, "'..', '.' or an empty name in the path", "a path inside the folder")
     if max(len(path.encode()), len(entry.link.encode())) > PATH_BYTES_MAX or len(names) > DEPTH_MAX:
-        _refuse(path, "a path that is too long", f"at most {PATH_BYTES_MAX} bytes and {DEPTH_MAX} components")
+        _reject(path, "a path that is too long", f"at most {PATH_BYTES_MAX} bytes and {DEPTH_MAX} components")
     if any(len(name.encode()) > NAME_BYTES_MAX for name in names):
-        _refuse(path, "a name that is too long", f"at most {NAME_BYTES_MAX} bytes")
+        _reject(path, "a name that is too long", f"at most {NAME_BYTES_MAX} bytes")
     if entry.link:
         _check_link(entry)
     elif not _SHA256.fullmatch(entry.sha256):
-        _refuse(path, "a file without a hash", "its SHA-256 in hex")
+        _reject(path, "a file without a hash", "its SHA-256 in hex")
     _check_size(path, entry.size_bytes)
 
 
 def _check_link(entry: Entry) -> None:
     if entry != Entry(entry.path, link=entry.link):
-        _refuse(entry.path, "a link with the hash, size or mode of a file", "one or the other")
+        _reject(entry.path, "a link with the hash, size or mode of a file", "one or the other")
     if _SYSTEM_INTERPRETER.fullmatch(entry.link):
         return
     # `..` is allowed only at the start, where it ascends real folders. After a name it could ascend from a
@@ -196,20 +198,20 @@ def _check_link(entry: Entry) -> None:
     climbs = names.count("..")
     if entry.link.startswith("/") or climbs > entry.path.count("/") or ".." in names[climbs:]:
         expected = "one that stays inside the folder, or one to /usr/bin/python3.N"
-        _refuse(entry.path, f"a link to {entry.link!r}", expected)
+        _reject(entry.path, f"a link to {entry.link!r}", expected)
 
 
-def _check_places(entries: tuple[Entry, ...]) -> None:
+def _check_path_conflicts(entries: tuple[Entry, ...]) -> None:
     by_path: dict[str, Entry] = {}
     for entry in entries:  # sorted by path, so a parent comes before its children
         if entry.path in by_path:
-            _refuse(entry.path, "a duplicate path", "each path once")
-        for folder in folders_of(entry.path):
+            _reject(entry.path, "a duplicate path", "each path once")
+        for folder in parent_folders(entry.path):
             if folder in by_path:
                 kind = "link" if by_path[folder].link else "file"
-                _refuse(entry.path, f"a path through the {kind} {folder!r}", "only folders as parents")
+                _reject(entry.path, f"a path through the {kind} {folder!r}", "only folders as parents")
         by_path[entry.path] = entry
 
 
-def _refuse(path: str, found: str, expected: str) -> NoReturn:
-    raise UpdateRefused(f"{path[:200]!r}: found {found}, expected {expected}")
+def _reject(path: str, found: str, expected: str) -> NoReturn:
+    raise UpdateRejectedError(f"{path[:200]!r}: found {found}, expected {expected}")

@@ -7,15 +7,15 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
-from gateway.fleet.content.pieces import AlteredPiece, read_piece
+from gateway.fleet.content.pieces import AlteredPieceError, read_piece
 from gateway.fleet.content.recipe import Bundle, Recipe, extract, read_recipe, read_tree
 from gateway.fleet.content.store import FileStore
-from gateway.fleet.content.tree import Entry, Tree, folders_of
-from gateway.fleet.errors import NotPublished, UpdateRefused
+from gateway.fleet.content.tree import Entry, Tree, parent_folders
+from gateway.fleet.errors import NotPublishedError, UpdateRejectedError
 from gateway.fleet.manifest import Content, Manifest, Piece
 from gateway.fleet.source import Source
 
-__all__ = ["needed_pieces", "pieces_for_trees", "read_piece", "room_needed", "unpack"]
+__all__ = ["needed_pieces", "pieces_for_trees", "read_piece", "space_needed", "unpack"]
 
 _BLOCK_BYTES: Final = 4096
 _OTHER_FOLDERS: Final = 5  # the folders of an empty store, plus the destination folder
@@ -28,13 +28,13 @@ def needed_pieces(manifest: Manifest, gateway: str, store: FileStore, source: So
 
     The list ends at the first recipe or file list that is missing or corrupt in `source`. Download the
     missing pieces and call again until none are missing. Reuse one `FileStore`, so that each file is hashed
-    only once. Raises `UpdateRefused` and `SourceUnavailable`.
+    only once. Raises `UpdateRejectedError` and `SourceUnavailableError`.
     """
     if manifest.content is None:
         return (_configuration_of(manifest, gateway),)
     plan = _Plan(manifest.content, store, source)
-    with contextlib.suppress(NotPublished, AlteredPiece):
-        plan.work_out()
+    with contextlib.suppress(NotPublishedError, AlteredPieceError):
+        plan.compute()
     return tuple(dict.fromkeys(plan.pieces))
 
 
@@ -54,14 +54,14 @@ def pieces_for_trees(
     return tuple(dict.fromkeys((recipe, *read_recipe(source, recipe).pieces)))
 
 
-def room_needed(content: Content, store: FileStore, source: Source) -> int:
+def space_needed(content: Content, store: FileStore, source: Source) -> int:
     """Return the disk space in bytes needed to `unpack` a tree and `link` it on the store's file system.
 
     Raises the errors of `unpack`.
     """
     plan = _Plan(content, store, source)
-    plan.work_out()
-    folders = {folder for entry in plan.tree.entries for folder in folders_of(entry.path)}
+    plan.compute()
+    folders = {folder for entry in plan.tree.entries for folder in parent_folders(entry.path)}
     sizes = [*(entry.size_bytes for entry in plan.missing.values()), len(plan.tree.listing())]
     blocks = sum(size // _BLOCK_BYTES + 1 for size in sizes) + len(folders)
     blocks += len({sha256[:2] for sha256 in plan.missing}) + _OTHER_FOLDERS
@@ -71,15 +71,17 @@ def room_needed(content: Content, store: FileStore, source: Source) -> int:
 def unpack(content: Content, store: FileStore, source: Source) -> Tree:
     """Unpack a tree durably into the store, rewriting any of its files that are corrupt.
 
-    Raises `UpdateRefused`, or `NotPublished` if a piece is missing. The store is then unchanged.
+    Raises `UpdateRejectedError`, or `NotPublishedError` if a piece is missing. The store is then unchanged.
     """
     plan = _Plan(content, store, source)
-    plan.work_out()
+    plan.compute()
 
     def locate(entry: Entry) -> Path:
         path = store.find(entry)
         if path is None:
-            raise UpdateRefused(f"{entry.path} was removed from {store.path} while it was in use; try again")
+            raise UpdateRejectedError(
+                f"{entry.path} was removed from {store.path} while it was in use; try again"
+            )
         return path
 
     with store.adding(plan.tree) as incoming:
@@ -92,7 +94,7 @@ def unpack(content: Content, store: FileStore, source: Source) -> Tree:
 class _Plan:
     """The pieces and bundles needed to unpack a tree.
 
-    Each piece is added to `pieces` before it is read, so the list is useful even if `work_out` raises.
+    Each piece is added to `pieces` before it is read, so the list is useful even if `compute` raises.
     """
 
     def __init__(self, content: Content, store: FileStore, source: Source) -> None:
@@ -105,7 +107,7 @@ class _Plan:
         # each bundle with the hashes of the files to extract from it
         self.bundles: list[tuple[Bundle, set[str]]] = []
 
-    def work_out(self) -> None:
+    def compute(self) -> None:
         stored = self._stored_tree(self._content.tree)
         if stored:
             self._set_tree(stored)
@@ -116,12 +118,12 @@ class _Plan:
         if not stored:
             self.pieces += recipe.listing
             self._set_tree(read_tree(self._source, self._content, recipe, older))
-        rest = self._take(recipe, set(self.missing))
+        rest = self._add_bundles(recipe, set(self.missing))
         if rest and older:  # a file of the older tree is corrupt: fall back to the full recipe
             self.pieces.append(self._content.recipe)
-            rest = self._take(read_recipe(self._source, self._content.recipe), rest)
+            rest = self._add_bundles(read_recipe(self._source, self._content.recipe), rest)
         if rest:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"{self.missing[min(rest)].path}: found no recipe that contains this file, expected one"
             )
 
@@ -133,7 +135,7 @@ class _Plan:
     def _stored_tree(self, digest: str) -> Tree | None:
         try:
             return self._store.tree(digest)
-        except UpdateRefused:  # missing or corrupt: it is read from the repository instead
+        except UpdateRejectedError:  # missing or corrupt: it is read from the repository instead
             return None
 
     def _choose_recipe(self) -> tuple[Tree | None, Recipe]:
@@ -148,7 +150,7 @@ class _Plan:
                 continue
             try:
                 recipe = read_recipe(self._source, piece)
-            except (NotPublished, AlteredPiece) as error:
+            except (NotPublishedError, AlteredPieceError) as error:
                 first = first or (piece, error)
             else:
                 self.pieces.append(piece)
@@ -157,7 +159,7 @@ class _Plan:
         self.pieces.append(first[0])
         raise first[1]
 
-    def _take(self, recipe: Recipe, hashes: set[str]) -> set[str]:
+    def _add_bundles(self, recipe: Recipe, hashes: set[str]) -> set[str]:
         """Plan the bundles that produce the files in `hashes`, and return the hashes that the recipe cannot
         produce.
         """
@@ -169,7 +171,7 @@ class _Plan:
                 (buildable if has_base else missing_base).update(files)
         buildable -= missing_base
         for bundle in recipe.bundles:
-            if bundle.makes_any(self.tree, buildable):
+            if bundle.contains_any(self.tree, buildable):
                 self.bundles.append((bundle, buildable))
                 self.pieces += bundle.pieces
         return hashes - buildable
@@ -187,7 +189,7 @@ def _recipes_for(content: Content, trees: Collection[str]) -> list[tuple[str, Pi
 def _configuration_of(manifest: Manifest, gateway: str) -> Piece:
     piece = manifest.configurations.get(gateway, manifest.configuration)
     if piece is None:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"{manifest.kind} {manifest.name} {manifest.version} has nothing for the gateway {gateway}"
         )
     return piece

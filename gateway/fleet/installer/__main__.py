@@ -22,6 +22,10 @@ if __name__ == "__main__":
     given = parser.parse_args()
     set_up_logs()
     try:
-        Installer(Machine.of(Locations.of(given.state, given.config), restart_command=given.restart)).run()
+        Installer(
+            Machine.from_locations(
+                Locations.from_state_dir(given.state, given.config), restart_command=given.restart
+            )
+        ).run()
     except FleetError as error:
         sys.exit(f"gateway: {error}")

@@ -1,6 +1,7 @@
 """`python -m gateway.fleet.installer.check`: validates a configuration with a particular release.
 
-It runs as the gateway's user, with the interpreter of the release that is going to run. It reads a `Question`
+It runs as the gateway's user, with the interpreter of the release that is going to run. It reads a
+`CheckRequest`
 from standard input and writes a `CheckResult` to standard output, both as JSON. Different releases exchange
 these structures, so fields may only be added.
 """
@@ -25,10 +26,10 @@ if TYPE_CHECKING:
     from gateway.pipeline.plan.compiled import Compiled
 
 # A release that cannot import these modules could never install another update.
-_OF_NEXT_UPDATE: Final = ("gateway.fleet.installer.installer", "gateway.fleet.trust.client")
+_UPDATE_MODULES: Final = ("gateway.fleet.installer.installer", "gateway.fleet.trust.client")
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class CheckRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The input of a configuration check. All paths are absolute."""
 
     configuration: str
@@ -62,20 +63,20 @@ class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
     boards: tuple[Board, ...] = ()
 
 
-def answer(request: Question) -> CheckResult:
+def run_check(request: CheckRequest) -> CheckResult:
     """Check the configuration and return the result. Opens no connections and writes no files."""
     from gateway.config.load import ConfigErrors, check
-    from gateway.pipeline.maps.folder import faults_of_maps
+    from gateway.pipeline.maps.folder import check_map_folder
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
-    from gateway.pipeline.status.own_version import own_version
+    from gateway.pipeline.status.software_version import software_version
 
-    for module in _OF_NEXT_UPDATE:
+    for module in _UPDATE_MODULES:
         importlib.import_module(module)
     report = check(Path(request.configuration), kinds(state=Path(request.state)))
     errors = list(report.errors)
     if request.maps:
-        errors += [error for error in faults_of_maps(Path(request.maps)) if error not in errors]
+        errors += [error for error in check_map_folder(Path(request.maps)) if error not in errors]
     site = report.site
     boards: tuple[Board, ...] = ()
     try:
@@ -84,14 +85,14 @@ def answer(request: Question) -> CheckResult:
     except ConfigErrors as failure:
         errors += failure.errors
     if site is None or errors:
-        return CheckResult(release=own_version(), errors=tuple(errors))
+        return CheckResult(release=software_version(), errors=tuple(errors))
     fleet = None if (spec := site.section(FleetSpec)) is None else spec.section
     return CheckResult(
-        release=own_version(),
+        release=software_version(),
         left_out=report.left_out,
         version=site.version,
         time_zone=site.time_zone,
-        at_start=_at_start(site),
+        at_start=_restart_settings_digest(site),
         journal_directory=(site.journal.directory or "").replace(str(site.directory), "."),
         idle_uplinks=tuple(sorted(site.uplinks.keys() - {rule.uplink for rule in site.publish})),
         has_fleet_section=fleet is not None,
@@ -101,7 +102,7 @@ def answer(request: Question) -> CheckResult:
     )
 
 
-def _at_start(site: Site) -> str:
+def _restart_settings_digest(site: Site) -> str:
     """Return a digest of the sections that a reload may not apply completely without a restart."""
     sections = (
         site.name,
@@ -118,7 +119,7 @@ def _at_start(site: Site) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _boards(compiled: Compiled, request: Question) -> tuple[Board, ...]:
+def _boards(compiled: Compiled, request: CheckRequest) -> tuple[Board, ...]:
     """Return the boards that use the firmware folder. Raises `ConfigErrors` if no image fits one of them."""
     from gateway.config.load import ConfigErrors
     from gateway.core.firmware import FirmwareLink
@@ -135,5 +136,5 @@ def _boards(compiled: Compiled, request: Question) -> tuple[Board, ...]:
 
 if __name__ == "__main__":
     sys.stdout.buffer.write(
-        msgspec.json.encode(answer(msgspec.json.decode(sys.stdin.buffer.read(), type=Question)))
+        msgspec.json.encode(run_check(msgspec.json.decode(sys.stdin.buffer.read(), type=CheckRequest)))
     )

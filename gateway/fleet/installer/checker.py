@@ -16,13 +16,13 @@ from gateway.config.credentials import FOLDER, PREFIX
 from gateway.config.files import main_file
 from gateway.config.yaml_files import yaml_files
 from gateway.disk.gateway_user import GatewayUser
-from gateway.fleet.errors import UpdateRefused
-from gateway.fleet.installer.check import CheckResult, Question
+from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.installer.check import CheckRequest, CheckResult
 from gateway.fleet.installer.credentials import CredentialFolder
 from gateway.fleet.locations import Locations
 
-CHECK_S: Final = 600.0
-FAULTS_SHOWN: Final = 5
+CHECK_TIMEOUT_S: Final = 600.0
+ERRORS_SHOWN: Final = 5
 _MODULE: Final = "gateway.fleet.installer.check"
 _IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that tempfile creates
 
@@ -50,20 +50,20 @@ class Checker:
         """Check the configuration with `changes` applied, using the interpreter `python`.
 
         `maps` is a key of `changes`. `firmware` is the folder that the boards refer to and the folder with
-        the new images. Raises `OSError`, or `UpdateRefused` if the check cannot be run.
+        the new images. Raises `OSError`, or `UpdateRejectedError` if the check cannot be run.
         """
         with self._user.acting():
             main = main_file(self._locations.configuration).absolute()
             config_dir = main.parent.resolve()
         with self._secrets(credentials or {}) as secrets, self._copy(config_dir, changes or {}) as copy:
-            request = Question(
+            request = CheckRequest(
                 configuration=str(copy / main.name),
                 state=str(self._locations.state.absolute()),
                 maps=str(copy / maps) if maps else "",
                 firmware_folder=str(firmware[0]) if firmware else "",
                 images=str(firmware[1]) if firmware else "",
             )
-            checked = self._ask(python, request, secrets)
+            checked = self._run_subprocess(python, request, secrets)
 
         def shortened(lines: Iterable[str]) -> tuple[str, ...]:
             return tuple(
@@ -74,15 +74,15 @@ class Checker:
             checked, errors=shortened(checked.errors), left_out=shortened(checked.left_out)
         )
 
-    def _ask(self, python: Path, request: Question, secrets: Path) -> CheckResult:
-        user = self._user if self._user.is_another else None
+    def _run_subprocess(self, python: Path, request: CheckRequest, secrets: Path) -> CheckResult:
+        user = self._user if self._user.needs_switch else None
         try:
             process = subprocess.run(  # noqa: S603 - the interpreter of a verified release
                 ["nice", python, "-I", "-B", "-m", _MODULE],  # noqa: S607 - from coreutils
                 input=msgspec.json.encode(request),
                 capture_output=True,
                 check=False,
-                timeout=CHECK_S,
+                timeout=CHECK_TIMEOUT_S,
                 cwd="/",
                 env={"PATH": os.defpath, "CREDENTIALS_DIRECTORY": str(secrets)},
                 user=None if user is None else user.uid,
@@ -91,15 +91,17 @@ class Checker:
             )
             return msgspec.json.decode(process.stdout, type=CheckResult)
         except subprocess.TimeoutExpired:
-            raise UpdateRefused(f"the configuration check timed out after {CHECK_S:g} s") from None
+            raise UpdateRejectedError(
+                f"the configuration check timed out after {CHECK_TIMEOUT_S:g} s"
+            ) from None
         except msgspec.DecodeError:
             lines = process.stderr.decode(errors="replace").strip().splitlines()
             last_line = lines[-1] if lines else f"exit code {process.returncode}"
             if "No module named 'gateway.fleet" in last_line:
-                raise UpdateRefused(
+                raise UpdateRejectedError(
                     "the release has no installer, so no further updates could be installed"
                 ) from None
-            raise UpdateRefused(f"cannot run the configuration check: {last_line}") from None
+            raise UpdateRejectedError(f"cannot run the configuration check: {last_line}") from None
 
     @contextlib.contextmanager
     def _secrets(self, changes: Mapping[str, bytes | None]) -> Iterator[Path]:
@@ -114,7 +116,7 @@ class Checker:
             for file, data in files.items():
                 (folder / file).write_bytes(data)
                 (folder / file).chmod(0o400)
-                if self._user.is_another:
+                if self._user.needs_switch:
                     os.chown(folder / file, self._user.uid, self._user.gid)
             folder.chmod(0o711)
             yield folder
@@ -144,16 +146,16 @@ class Checker:
                 top.cleanup()
 
 
-def refuse_faults(checked: CheckResult, subject: str, *, present: CheckResult | None = None) -> None:
-    """Raise `UpdateRefused` if the check found errors, or more omitted components than `present` has.
+def raise_on_errors(checked: CheckResult, subject: str, *, present: CheckResult | None = None) -> None:
+    """Raise `UpdateRejectedError` if the check found errors, or more omitted components than `present` has.
 
     `subject` is the subject of the error message.
     """
     has_lost_parts = present is not None and len(checked.left_out) > len(present.left_out)
     if errors := checked.errors or (checked.left_out if has_lost_parts else ()):
-        more = len(errors) - FAULTS_SHOWN
-        lines = [*errors[:FAULTS_SHOWN], *([f"and {more} more"] if more > 0 else [])]
-        raise UpdateRefused("\n".join([f"{subject} has errors:", *lines]))
+        more = len(errors) - ERRORS_SHOWN
+        lines = [*errors[:ERRORS_SHOWN], *([f"and {more} more"] if more > 0 else [])]
+        raise UpdateRejectedError("\n".join([f"{subject} has errors:", *lines]))
 
 
 def _mirror(real: Path, copy: Path, changes: Mapping[Path, bytes | Path | None], folders: set[Path]) -> None:

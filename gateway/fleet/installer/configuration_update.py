@@ -15,36 +15,36 @@ import msgspec
 from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot
+from gateway.config.bounded_read import read_bounded
 from gateway.config.credentials import FOLDER, is_credential_name
 from gateway.config.maps import FLEET_DIRECTORY
-from gateway.config.whole_file import read_whole
 from gateway.config.yaml_files import SUFFIXES
 from gateway.core.errors import StorageError
-from gateway.disk.file_set import BY_HAND, FileSet
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.file_set import MANUAL_EDIT_SUFFIX, FileSet
 from gateway.disk.state_directory import LOCK, configuration_change
-from gateway.disk.whole import WholeFile
 from gateway.fleet.content.unpacking import needed_pieces, read_piece
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.installer.check import CheckResult
-from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
+from gateway.fleet.installer.checker import raise_on_errors
+from gateway.fleet.installer.kind import BeforeSwitch, UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version
-from gateway.fleet.installer.rules import UpdatePostponed
+from gateway.fleet.installer.rules import UpdatePostponedError
 from gateway.fleet.installer.running_configuration import RunningConfiguration
-from gateway.fleet.installer.running_gateway import NoAnswer
+from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.trust.configurations import open_configuration
 
 SNAPSHOTS: Final = "configurations"  # subfolder of the installer's folder
-_BY: Final = "the fleet's installer"  # author of the change in the console's change record
+_AUTHOR: Final = "the fleet's installer"  # author of the change in the console's change record
 _SECRETS: Final = f"{FOLDER}/"
 
 Files: TypeAlias = Mapping[str, bytes | None]
 """File contents by path relative to the configuration folder. None means that the file does not exist."""
 
 
-class ConfigurationUpdate(KindOfUpdate):
+class ConfigurationUpdate(UpdateHandler):
     """Installs a configuration.
 
     Files that no fleet configuration contains are left alone. Locally edited files are saved as NAME.by-hand.
@@ -62,12 +62,14 @@ class ConfigurationUpdate(KindOfUpdate):
         key = machine.locations.decryption_key.read_bytes()
         files = open_configuration(read_piece(machine.inbox, piece), key, gateway)
         sent = {} if present.kept is None else self._load(present.kept.switch.after)
-        previous_files = [name for name, data in sent.items() if data is not None and BY_HAND not in name]
-        return self._switch_to({**dict.fromkeys(previous_files), **files}, sent, present, is_new=True)
+        previous_files = [
+            name for name, data in sent.items() if data is not None and MANUAL_EDIT_SUFFIX not in name
+        ]
+        return self._plan_switch({**dict.fromkeys(previous_files), **files}, sent, present, is_new=True)
 
-    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+    def prepare_rollback(self, version: Version, present: BeforeSwitch) -> Switch:
         """Prepare the switch back to the configuration that preceded `version`."""
-        return self._switch_to(
+        return self._plan_switch(
             self._load(version.switch.before), self._load(version.switch.after), present, is_new=False
         )
 
@@ -80,36 +82,38 @@ class ConfigurationUpdate(KindOfUpdate):
         machine, desired = self._machine, self._load(switch.after)
         secrets = _secrets_of(desired)
         machine.credentials.write({name: data for name, data in secrets.items() if data is not None})
-        with machine.user.acting(), self._keeping_starts_out():
+        with machine.user.acting(), self._blocking_gateway_start():
             # undo a partial earlier attempt, or a change that the console has started since
-            self._change.put_back()
+            self._change.roll_back()
         on_disk = self._read(desired)
-        changes = {**desired, **self._copies(on_disk, desired, self._load(switch.before))}
-        changes = {name: data for name, data in _plain_of(changes).items() if data != on_disk.get(name)}
+        changes = {**desired, **self._backup_copies(on_disk, desired, self._load(switch.before))}
+        changes = {
+            name: data for name, data in _without_secrets(changes).items() if data != on_disk.get(name)
+        }
         if changes:
             # After a power cut, the gateway itself rolls back a partial change before it reads its files.
-            with machine.user.acting(), self._keeping_starts_out():
+            with machine.user.acting(), self._blocking_gateway_start():
                 private = [name for name in changes if PurePosixPath(name).suffix not in SUFFIXES]
-                self._change.replace(machine.home, changes, {"by": _BY}, secrets=private)
-                self._change.keep()
+                self._change.replace(machine.home, changes, {"by": _AUTHOR}, secrets=private)
+                self._change.confirm()
         machine.credentials.write(secrets)
-        if other := self._first_other(desired):
+        if other := self._first_mismatch(desired):
             raise StorageError(
                 f"{machine.home / other}: found different content after writing, expected the signed content"
             )
-        self._running.take_over(switch)
+        self._running.apply(switch)
 
-    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+    def not_running_reason(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
         """Return why the new configuration is not running, or an empty string.
 
-        Raises `UpdateFailed` if one of its files was changed in the meantime.
+        Raises `UpdateFailedError` if one of its files was changed in the meantime.
         """
         is_another = snapshot is not None and snapshot.configuration != switch.after.configuration
-        if is_another and (other := self._first_other(self._load(switch.after))):
-            raise UpdateFailed(f"{other} was changed while the configuration was on probation")
-        return self._running.absence(switch, snapshot)
+        if is_another and (other := self._first_mismatch(self._load(switch.after))):
+            raise UpdateFailedError(f"{other} was changed while the configuration was on probation")
+        return self._running.not_running_reason(switch, snapshot)
 
-    def _switch_to(self, desired: Files, sent: Files, present: BeforeSwitch, *, is_new: bool) -> Switch:
+    def _plan_switch(self, desired: Files, sent: Files, present: BeforeSwitch, *, is_new: bool) -> Switch:
         """Check the files `desired` and return the switch to them.
 
         `sent` holds the files that the fleet wrote last. `is_new` is False for a rollback.
@@ -117,27 +121,27 @@ class ConfigurationUpdate(KindOfUpdate):
         machine = self._machine
         with machine.user.acting():
             if self._change.pending() is not None:
-                raise UpdatePostponed("a configuration change in the console is pending confirmation")
+                raise UpdatePostponedError("a configuration change in the console is pending confirmation")
             for name in desired:
-                self._check_place(name)
+                self._check_destination(name)
         if present.look is not None:
-            refuse_faults(
+            raise_on_errors(
                 present.checked,
                 "rollback would be impossible: the gateway is running, but its configuration on disk",
             )
         checked = machine.checker.check(
-            machine.python(), _plain_of(desired), credentials=_secrets_of(desired)
+            machine.python(), _without_secrets(desired), credentials=_secrets_of(desired)
         )
-        refuse_faults(checked, "the configuration", present=present.checked)
+        raise_on_errors(checked, "the configuration", present=present.checked)
         if is_new:
             _check_stays_in_fleet(checked, present)
             _check_still_publishes(checked, present)
             _check_keeps_backlog(checked, present, machine)
         on_disk = self._read(desired)
-        copies = self._copies(on_disk, desired, sent)
+        copies = self._backup_copies(on_disk, desired, sent)
         size = sum(len(data or b"") for files in (on_disk, desired, copies) for data in files.values())
         for folder in (machine.home, machine.locations.state, machine.locations.installer):
-            machine.check_room(folder, 3 * size)
+            machine.check_free_space(folder, 3 * size)
         return Switch(
             before=self._save({**on_disk, **dict.fromkeys(copies)}, present.checked),
             after=self._save({**desired, **copies}, checked),
@@ -147,38 +151,43 @@ class ConfigurationUpdate(KindOfUpdate):
             or _secrets_of(on_disk) != _secrets_of(desired),  # systemd passes credentials only at startup
         )
 
-    def _check_place(self, name: str) -> None:
+    def _check_destination(self, name: str) -> None:
         machine, parts = self._machine, PurePosixPath(name).parts
         if name.startswith(_SECRETS):
             if not is_credential_name(name.removeprefix(_SECRETS)):
-                raise UpdateRefused(f"found {name!r}, expected {_SECRETS}NAME, of letters, digits and . _ -")
+                raise UpdateRejectedError(
+                    f"found {name!r}, expected {_SECRETS}NAME, of letters, digits and . _ -"
+                )
             return
         path = machine.home / name
         if parts[0] in {FOLDER, FLEET_DIRECTORY} or path.is_relative_to(machine.locations.state.absolute()):
-            raise UpdateRefused(f"found the file {name!r}, expected a configuration file")
+            raise UpdateRejectedError(f"found the file {name!r}, expected a configuration file")
         for component in (machine.home.joinpath(*parts[: count + 1]) for count in range(len(parts))):
             if component.is_symlink() or (
                 component.exists() and not (component.is_file() if component == path else component.is_dir())
             ):
                 expected = "a regular file" if component == path else "a folder"
-                raise UpdateRefused(f"{component}: found a symlink or another file type, expected {expected}")
+                raise UpdateRejectedError(
+                    f"{component}: found a symlink or another file type, expected {expected}"
+                )
         folder = next(parent for parent in path.parents if parent.exists())
         if not os.access(folder, os.W_OK, effective_ids=True):
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"the gateway's user cannot write to {folder}: `sudo chgrp edge-gateway {folder}; sudo chmod "
                 f"g+w {folder}`"
             )
 
-    def _copies(self, on_disk: Files, desired: Files, deployed: Files) -> dict[str, bytes | None]:
+    def _backup_copies(self, on_disk: Files, desired: Files, deployed: Files) -> dict[str, bytes | None]:
         """Return backup copies of the locally edited files that are about to be replaced, keyed by backup
         name.
         """
         copies: dict[str, bytes | None] = {}
         with self._machine.user.acting():
-            for name, data in _plain_of(on_disk).items():
+            for name, data in _without_secrets(on_disk).items():
                 if data not in {None, desired[name], deployed.get(name)}:
                     names = (
-                        f"{name}{BY_HAND}{f'-{count}' if count > 1 else ''}" for count in itertools.count(1)
+                        f"{name}{MANUAL_EDIT_SUFFIX}{f'-{count}' if count > 1 else ''}"
+                        for count in itertools.count(1)
                     )
                     copies[
                         next(
@@ -195,16 +204,16 @@ class ConfigurationUpdate(KindOfUpdate):
         secrets = self._machine.credentials.read() if _secrets_of(names) else {}
         on_disk = {f"{_SECRETS}{name}": secrets.get(name) for name in _secrets_of(names)}
         with self._machine.user.acting():
-            for name in _plain_of(names):
+            for name in _without_secrets(names):
                 path = self._machine.home / name
-                on_disk[name] = read_whole(path) if path.is_file() else None
+                on_disk[name] = read_bounded(path) if path.is_file() else None
         return on_disk
 
-    def _first_other(self, desired: Files) -> str:
+    def _first_mismatch(self, desired: Files) -> str:
         return next((name for name, data in self._read(desired).items() if data != desired[name]), "")
 
     @contextlib.contextmanager
-    def _keeping_starts_out(self) -> Iterator[None]:
+    def _blocking_gateway_start(self) -> Iterator[None]:
         """Prevent the gateway from starting, because it would roll back the change that is being written."""
         try:
             lock = self._machine.filesystem.lock(self._machine.locations.state / LOCK)
@@ -218,11 +227,11 @@ class ConfigurationUpdate(KindOfUpdate):
         data = msgspec.msgpack.encode(files, order="sorted")
         side = Side(target=hashlib.sha256(data).hexdigest(), configuration=checked.version)
         self._machine.filesystem.make_directory(self._path_of(side).parent)
-        WholeFile(self._machine.filesystem, self._path_of(side)).write(data)
+        AtomicFile(self._machine.filesystem, self._path_of(side)).write(data)
         return side
 
     def _load(self, side: Side) -> dict[str, bytes | None]:
-        data = WholeFile(self._machine.filesystem, self._path_of(side)).read()
+        data = AtomicFile(self._machine.filesystem, self._path_of(side)).read()
         if data is None:
             raise StorageError(f"{self._path_of(side)} is missing, expected a configuration snapshot")
         return msgspec.msgpack.decode(data, type=dict[str, bytes | None])
@@ -231,7 +240,7 @@ class ConfigurationUpdate(KindOfUpdate):
         return self._machine.locations.installer / SNAPSHOTS / side.target
 
 
-def _plain_of(files: Files) -> dict[str, bytes | None]:
+def _without_secrets(files: Files) -> dict[str, bytes | None]:
     return {name: data for name, data in files.items() if not name.startswith(_SECRETS)}
 
 
@@ -251,7 +260,7 @@ def _check_stays_in_fleet(checked: CheckResult, present: BeforeSwitch) -> None:
         problem = "found `fleet: stick: never`, but this gateway receives updates only by stick"
     else:
         return
-    raise UpdateRefused(f"the configuration would disconnect the gateway from the fleet: {problem}")
+    raise UpdateRejectedError(f"the configuration would disconnect the gateway from the fleet: {problem}")
 
 
 def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch, machine: Machine) -> None:
@@ -266,11 +275,11 @@ def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch, machine: M
             break
         machine.sleep(RECHECK_S)
         try:
-            backlog.see(machine.gateway.look())
-        except NoAnswer:  # use the last snapshot
+            backlog.update(machine.gateway.snapshot())
+        except GatewayRequestError:  # use the last snapshot
             break
-    if backlog.why:
-        raise UpdatePostponed(backlog.why)
+    if backlog.rejection_reason:
+        raise UpdatePostponedError(backlog.rejection_reason)
 
 
 def _check_still_publishes(checked: CheckResult, present: BeforeSwitch) -> None:
@@ -279,8 +288,11 @@ def _check_still_publishes(checked: CheckResult, present: BeforeSwitch) -> None:
     Probation cannot distinguish an uplink without rules from one whose values do not change.
     """
     for name in checked.idle_uplinks:
-        if name in Baseline.of(present.look).delivering and name not in present.checked.idle_uplinks:
-            raise UpdateRefused(
+        if (
+            name in Baseline.from_snapshot(present.look).delivering
+            and name not in present.checked.idle_uplinks
+        ):
+            raise UpdateRejectedError(
                 f"the uplink {name} would receive no more values: found no `publish` rule for it, expected "
                 "one; if this is intended, remove the uplink too"
             )

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.credentials import FOLDER, is_credential_name
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.whole import replace_file
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 
 _UNFINISHED: Final = ".unfinished"  # not a valid credential name
 
@@ -23,7 +23,7 @@ _UNFINISHED: Final = ".unfinished"  # not a valid credential name
 class CredentialFolder:
     """The `credentials` folder of a configuration.
 
-    Methods raise `OSError`, or `UpdateRefused` if the folder has the wrong owner or permissions.
+    Methods raise `OSError`, or `UpdateRejectedError` if the folder has the wrong owner or permissions.
     """
 
     def __init__(self, filesystem: FileSystem, config_dir: Path, user: GatewayUser) -> None:
@@ -34,10 +34,10 @@ class CredentialFolder:
 
     def read(self) -> dict[str, bytes]:
         """Return all credentials by name."""
-        with self._opened() as folder:
+        with self._open_folder() as folder:
             paths = sorted(folder.iterdir()) if folder.is_dir() else []
             return {
-                path.name: read_whole(path, SECRET_BYTES_MAX)
+                path.name: read_bounded(path, SECRET_BYTES_MAX)
                 for path in paths
                 if is_credential_name(path.name) and path.is_file()
             }
@@ -48,7 +48,7 @@ class CredentialFolder:
         After a power cut, each credential has either its old or its new content.
         """
         existing = self.read()
-        with self._opened() as folder:
+        with self._open_folder() as folder:
             for name, data in desired.items():
                 if data == existing.get(name):
                     continue
@@ -62,7 +62,7 @@ class CredentialFolder:
                     )
 
     @contextlib.contextmanager
-    def _opened(self) -> Iterator[Path]:
+    def _open_folder(self) -> Iterator[Path]:
         """Yield the folder's path, with root's privileges only if root alone can access the folder.
 
         In that case the folder is held open so that it cannot be swapped. Otherwise act as the gateway's
@@ -77,14 +77,14 @@ class CredentialFolder:
             if descriptor is not None:
                 stack.callback(os.close, descriptor)
                 status = os.fstat(descriptor)
-                if self._user.is_another and status.st_uid == 0 and not status.st_mode & 0o077:
+                if self._user.needs_switch and status.st_uid == 0 and not status.st_mode & 0o077:
                     yield Path(f"/proc/self/fd/{descriptor}")
                     return
             with self._user.acting():
                 try:
                     yield self._path
                 except PermissionError as error:
-                    raise UpdateRefused(
+                    raise UpdateRejectedError(
                         f"{self._path}: {error.strerror}; expected a folder owned by the gateway's user, or "
                         f"one that only root can open: `sudo chmod 700 {self._path}`"
                     ) from error

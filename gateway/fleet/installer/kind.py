@@ -15,7 +15,7 @@ from gateway.fleet.installer.record import Switch, Version
 from gateway.fleet.manifest import Manifest
 
 
-class UpdateFailed(FleetError):
+class UpdateFailedError(FleetError):
     """A version does not run, and neither waiting nor retrying would help."""
 
 
@@ -28,7 +28,7 @@ class BeforeSwitch(msgspec.Struct, frozen=True, kw_only=True):
     kept: Version | None  # the version that is currently kept in the update's slot
 
 
-class KindOfUpdate(Protocol):
+class UpdateHandler(Protocol):
     """The operations specific to one kind of update.
 
     Methods block and can raise `GatewayError` and `OSError`.
@@ -37,11 +37,11 @@ class KindOfUpdate(Protocol):
     def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
         """Do all the slow work and return the switch, without changing anything that the gateway reads.
 
-        Can also raise `UpdatePostponed`.
+        Can also raise `UpdatePostponedError`.
         """
         ...
 
-    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+    def prepare_rollback(self, version: Version, present: BeforeSwitch) -> Switch:
         """Like `prepare`, but for rolling back a version that was kept."""
         ...
 
@@ -52,16 +52,16 @@ class KindOfUpdate(Protocol):
         """
         ...
 
-    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+    def not_running_reason(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
         """Return why `switch.after` is not running, or an empty string if it appears to be.
 
-        Raises `UpdateFailed`.
+        Raises `UpdateFailedError`.
         """
         ...
 
     def keep(self) -> None:
         """Make the applied version permanent.
 
-        Raises `UpdateFailed` if it has been replaced in the meantime.
+        Raises `UpdateFailedError` if it has been replaced in the meantime.
         """
         return

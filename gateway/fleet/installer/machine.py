@@ -15,13 +15,13 @@ from gateway.aio.clock import SystemClock
 from gateway.config.files import main_file
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import FileSystem, RealFileSystem
+from gateway.disk.free_space import FREE_BYTES_MIN
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.room import FREE_BYTES_MIN
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.tree import Tree
-from gateway.fleet.content.unpacking import room_needed, unpack
+from gateway.fleet.content.unpacking import space_needed, unpack
 from gateway.fleet.disk_space import SMALL_UPDATE_BYTES
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.installer.checker import Checker
 from gateway.fleet.installer.credentials import CredentialFolder
 from gateway.fleet.installer.running_gateway import RunningGateway
@@ -66,7 +66,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
     sleep: Callable[[float], None]
 
     @classmethod
-    def of(
+    def from_locations(
         cls,
         locations: Locations,
         *,
@@ -75,7 +75,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
     ) -> Machine:
         """Return the `Machine` for the local host. Raises `FleetError`."""
         try:
-            user = GatewayUser.of(locations.state)
+            user = GatewayUser.from_state_dir(locations.state)
         except OSError as error:
             raise FleetError(
                 f"{locations.state}: {error.strerror}; specify the state directory with --state"
@@ -102,7 +102,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         """Return the wall-clock time in milliseconds. The gateway's clock may be wrong."""
         return self.clock.wall_ns() // 1_000_000
 
-    def running_s(self) -> float:
+    def monotonic_s(self) -> float:
         """Return the monotonic time in seconds."""
         return self.clock.monotonic_ns() / 1e9
 
@@ -111,14 +111,14 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         current = self.releases.state().current
         return Path(sys.executable) if current is None else self.releases.python_of(current)
 
-    def check_room(self, folder: Path, size_bytes: int, *, spare_bytes: int = SPARE_BYTES) -> None:
-        """Raise `UpdateRefused` unless `folder` has `size_bytes` plus `spare_bytes` free.
+    def check_free_space(self, folder: Path, size_bytes: int, *, spare_bytes: int = SPARE_BYTES) -> None:
+        """Raise `UpdateRejectedError` unless `folder` has `size_bytes` plus `spare_bytes` free.
 
         Can raise `OSError`.
         """
         free = self.filesystem.free_bytes(folder)
         if free < size_bytes + spare_bytes:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"{folder}: the disk is full: found {free / 1e6:,.1f} MB free, "
                 f"expected {size_bytes / 1e6:,.1f} MB for the update and {spare_bytes / 1e6:,.0f} MB in "
                 "reserve; free some space and try again"
@@ -127,32 +127,34 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
     def unpack(self, manifest: Manifest) -> Tree:
         """Unpack an update's files into the store. Raises `FleetError` and `OSError`."""
         if manifest.content is None:
-            raise UpdateRefused(f"found no files in the manifest {manifest.path}, expected some")
+            raise UpdateRejectedError(f"found no files in the manifest {manifest.path}, expected some")
         programs = self.locations.programs
         make_public_folder(self.filesystem, programs)
         has_journal = programs.stat().st_dev == self.locations.state.stat().st_dev
-        size_bytes = room_needed(manifest.content, self.store, self.inbox)
+        size_bytes = space_needed(manifest.content, self.store, self.inbox)
         keeps_reserve = has_journal and size_bytes > SMALL_UPDATE_BYTES
-        self.check_room(programs, size_bytes, spare_bytes=FREE_BYTES_MIN if keeps_reserve else SPARE_BYTES)
+        self.check_free_space(
+            programs, size_bytes, spare_bytes=FREE_BYTES_MIN if keeps_reserve else SPARE_BYTES
+        )
         return unpack(manifest.content, self.store, self.inbox)
 
     def folder_of(self, tree: Tree) -> Path:
         """Return a folder with the tree's files, verified by re-reading them from disk.
 
-        Raises `UpdateRefused`.
+        Raises `UpdateRejectedError`.
         """
-        folder = self.locations.unpacked.absolute() / tree.digest
+        folder = self.locations.unpacked_dir.absolute() / tree.digest
         if not folder.exists():
             self.store.link(tree, folder)
         self.store.verify(tree, folder)
         return folder
 
-    def point_link(self, link: Path, target: str, *, by_way_of: Path) -> None:
+    def set_symlink(self, link: Path, target: str, *, by_way_of: Path) -> None:
         """Point the symlink `link` to `target`, atomically and durably. Raises `OSError`.
 
         An empty `target` removes the link. `by_way_of` is the temporary name of the new link.
         """
-        if target_of(link) == target:
+        if symlink_target(link) == target:
             return
         if target:
             make_public_folder(self.filesystem, link.parent)
@@ -164,7 +166,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         self.filesystem.sync_directory(link.parent)
 
 
-def target_of(link: Path) -> str:
+def symlink_target(link: Path) -> str:
     """Return the target of a symlink, or an empty string if `link` is not a symlink."""
     return os.fspath(link.readlink()) if link.is_symlink() else ""
 

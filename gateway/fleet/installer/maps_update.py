@@ -9,17 +9,17 @@ from typing import Final
 
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.config.maps import FLEET_DIRECTORY
-from gateway.disk.file_set import BY_HAND
-from gateway.fleet.errors import UpdateRefused
-from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate
-from gateway.fleet.installer.machine import Machine, make_public_folder, target_of
+from gateway.disk.file_set import MANUAL_EDIT_SUFFIX
+from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.installer.checker import raise_on_errors
+from gateway.fleet.installer.kind import BeforeSwitch, UpdateHandler
+from gateway.fleet.installer.machine import Machine, make_public_folder, symlink_target
 from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.running_configuration import RunningConfiguration
 from gateway.fleet.manifest import Manifest
 
 
-class MapsUpdate(KindOfUpdate):
+class MapsUpdate(UpdateHandler):
     """Installs device maps.
 
     If a real folder is in place of the symlink, as after a restore, it is moved to `fleet-maps.by-hand`.
@@ -33,11 +33,11 @@ class MapsUpdate(KindOfUpdate):
         """Unpack and check the maps, and return the switch to them."""
         tree = self._machine.unpack(manifest)
         after = Side(target=str(self._machine.folder_of(tree)), trees=(tree.digest,))
-        return self._switch_to(manifest.name, after, present)
+        return self._plan_switch(manifest.name, after, present)
 
-    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+    def prepare_rollback(self, version: Version, present: BeforeSwitch) -> Switch:
         """Prepare the switch back to the maps that preceded `version`."""
-        return self._switch_to(version.installed.name, version.switch.before, present)
+        return self._plan_switch(version.installed.name, version.switch.before, present)
 
     # unused
     def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:  # noqa: ARG002
@@ -45,27 +45,29 @@ class MapsUpdate(KindOfUpdate):
         machine, link = self._machine, self._link(name)
         with machine.user.acting():
             if _is_folder(link):
-                backup = self._place_aside(name)
+                backup = self._backup_path(name)
                 make_public_folder(machine.filesystem, backup.parent)
                 machine.filesystem.rename(link, backup)
                 machine.filesystem.sync_directory(backup.parent)
-            machine.point_link(link, switch.after.target, by_way_of=machine.home / f".{FLEET_DIRECTORY}.new")
-        self._running.take_over(switch)
+            machine.set_symlink(link, switch.after.target, by_way_of=machine.home / f".{FLEET_DIRECTORY}.new")
+        self._running.apply(switch)
 
-    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+    def not_running_reason(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
         """Return why the gateway is not running with the new maps, or an empty string."""
-        return self._running.absence(switch, snapshot)
+        return self._running.not_running_reason(switch, snapshot)
 
-    def _switch_to(self, name: str, after: Side, present: BeforeSwitch) -> Switch:
+    def _plan_switch(self, name: str, after: Side, present: BeforeSwitch) -> Switch:
         machine, link, relative_path = self._machine, self._link(name), f"{FLEET_DIRECTORY}/{name}"
         with machine.user.acting():
             folder = link.parent if link.parent.exists() else machine.home
             if not os.access(folder, os.W_OK, effective_ids=True):
-                raise UpdateRefused(f"the gateway's user cannot write to {folder}, expected write permission")
-            before = str(self._place_aside(name)) if _is_folder(link) else target_of(link)
+                raise UpdateRejectedError(
+                    f"the gateway's user cannot write to {folder}, expected write permission"
+                )
+            before = str(self._backup_path(name)) if _is_folder(link) else symlink_target(link)
         change = {relative_path: Path(after.target) if after.target else None}
         checked = machine.checker.check(machine.python(), change, maps=relative_path if after.trees else "")
-        refuse_faults(checked, "with these maps, the configuration", present=present.checked)
+        raise_on_errors(checked, "with these maps, the configuration", present=present.checked)
         trees = () if present.kept is None else present.kept.switch.after.trees
         return Switch(
             before=Side(target=before, trees=trees, configuration=present.checked.version),
@@ -75,8 +77,8 @@ class MapsUpdate(KindOfUpdate):
     def _link(self, name: str) -> Path:
         return self._machine.home / FLEET_DIRECTORY / name
 
-    def _place_aside(self, name: str) -> Path:
-        folder = self._machine.home / f"{FLEET_DIRECTORY}{BY_HAND}"
+    def _backup_path(self, name: str) -> Path:
+        folder = self._machine.home / f"{FLEET_DIRECTORY}{MANUAL_EDIT_SUFFIX}"
         count = 1
         while os.path.lexists(folder / f"{name}-{count}"):
             count += 1

@@ -12,25 +12,25 @@ import msgspec
 
 from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot, Probing
-from gateway.config.zones import zone_of
-from gateway.disk.whole import replace_file
+from gateway.config.zones import load_zone
+from gateway.disk.atomic_file import replace_file
 from gateway.fleet import window_waiver
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.installer.check import CheckResult
-from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate
+from gateway.fleet.installer.kind import BeforeSwitch, UpdateHandler
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Job, Record, Version, slot_of
-from gateway.fleet.installer.rules import UpdatePostponed, check_is_newer, check_needs, check_time
-from gateway.fleet.installer.running_gateway import NoAnswer
+from gateway.fleet.installer.rules import UpdatePostponedError, check_is_newer, check_needs, check_time
+from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.joining import read_identity
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Installed
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.trust.verified import Offer, Verified
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
-from gateway.pipeline.status.own_version import own_version
+from gateway.pipeline.status.software_version import software_version
 
 MOVES_MAX: Final = 8  # consecutive group moves; plans could move a gateway in a cycle
 
@@ -38,10 +38,10 @@ MOVES_MAX: Final = 8  # consecutive group moves; plans could move a gateway in a
 class Preparation:
     """Prepares jobs.
 
-    Methods raise `OSError` or a `GatewayError`, such as `UpdateRefused` and `UpdatePostponed`.
+    Methods raise `OSError` or a `GatewayError`, such as `UpdateRejectedError` and `UpdatePostponedError`.
     """
 
-    def __init__(self, machine: Machine, kinds: Mapping[Kind, KindOfUpdate]) -> None:
+    def __init__(self, machine: Machine, kinds: Mapping[Kind, UpdateHandler]) -> None:
         self._machine: Final = machine
         self._kinds: Final = kinds
 
@@ -68,24 +68,24 @@ class Preparation:
                 return verified
             data = msgspec.json.encode(msgspec.structs.replace(identity, group=group))
             replace_file(machine.filesystem, locations.identity, data, mode=0o644)
-        raise UpdateRefused(f"the plans move {identity.gateway} between groups in an endless loop")
+        raise UpdateRejectedError(f"the plans move {identity.gateway} between groups in an endless loop")
 
     def job_for(self, offer: Offer, verified: Verified, request: InstallRequest, record: Record) -> Job:
         """Check an offered roll-out and return a job that is ready to apply."""
         rollout, manifest, group = offer.rollout, offer.manifest, verified.plan.group
         if manifest is None:
-            raise UpdateRefused(offer.unfit)
+            raise UpdateRejectedError(offer.unfit)
         check_is_newer(record, rollout, group)
         current = record.kept.get(slot_of(rollout.kind, rollout.name))
-        present = self._present(current)
+        present = self._current_state(current)
         check_needs(manifest.needs, present.checked.release)
         switch = self._kinds[rollout.kind].prepare(manifest, present)
         is_waived = window_waiver.is_granted(self._machine.locations, rollout.number, self._machine.now_ms())
         has_window = rollout.policy.windows and not is_waived
         if has_window and is_clock_behind(self._machine.now_ms(), verified.published_ms):
-            raise UpdatePostponed(CLOCK_IS_BEHIND)
+            raise UpdatePostponedError(CLOCK_IS_BEHIND)
         now_ms = max(self._machine.now_ms(), verified.published_ms)  # the clock may not be set
-        zone = zone_of(self._time_zone(present.checked))
+        zone = load_zone(self._time_zone(present.checked))
         check_time(rollout.policy, request, now_ms, zone, is_waived=is_waived)
         installed = Installed(
             kind=rollout.kind,
@@ -94,26 +94,28 @@ class Preparation:
             rollout=rollout.number,
             tree=None if manifest.content is None else manifest.content.tree,
         )
-        previous = None if current is None else current.without_way_back()
+        previous = None if current is None else current.without_rollback()
         version = Version(
             installed=installed, group=group, policy=rollout.policy, switch=switch, previous=previous
         )
-        if self._runs_already(version, present.look):
+        if self._is_already_running(version, present.look):
             return Job(version=version, switch=switch, attempt=request.attempt, step="keep")
-        snapshot = self._look(Probing.ALL)
+        snapshot = self._snapshot(Probing.ALL)
         if snapshot is not None and snapshot.cluster_trouble:
-            raise UpdatePostponed(snapshot.cluster_trouble)
-        return Job(version=version, switch=switch, attempt=request.attempt, baseline=Baseline.of(snapshot))
+            raise UpdatePostponedError(snapshot.cluster_trouble)
+        return Job(
+            version=version, switch=switch, attempt=request.attempt, baseline=Baseline.from_snapshot(snapshot)
+        )
 
-    def job_for_undoing(self, version: Version, *, attempt: int, by: str) -> Job:
+    def job_for_rollback(self, version: Version, *, attempt: int, by: str) -> Job:
         """Return a job that rolls back a kept version.
 
         It needs neither the inbox nor a maintenance window.
         """
         if not version.has_way_back:
-            raise UpdateRefused("only one previous version is kept: publish the older version again")
-        switch = self._kinds[version.installed.kind].prepare_undoing(version, self._present(version))
-        baseline = Baseline.of(self._look(Probing.ALL))
+            raise UpdateRejectedError("only one previous version is kept: publish the older version again")
+        switch = self._kinds[version.installed.kind].prepare_rollback(version, self._current_state(version))
+        baseline = Baseline.from_snapshot(self._snapshot(Probing.ALL))
         return Job(
             version=version,
             switch=switch,
@@ -123,19 +125,19 @@ class Preparation:
             reason=f"requested by {by}",
         )
 
-    def _runs_already(self, version: Version, snapshot: GatewaySnapshot | None) -> bool:
+    def _is_already_running(self, version: Version, snapshot: GatewaySnapshot | None) -> bool:
         """Return whether the update changes nothing, and so needs no probation."""
         switch = version.switch
         if snapshot is None or switch.before != switch.after or switch.needs_restart:
             return False
-        return not self._kinds[version.installed.kind].absence(switch, snapshot)
+        return not self._kinds[version.installed.kind].not_running_reason(switch, snapshot)
 
-    def _present(self, current: Version | None) -> BeforeSwitch:
+    def _current_state(self, current: Version | None) -> BeforeSwitch:
         try:
             checked = self._machine.checker.check(self._machine.python())
-        except UpdateRefused as error:  # the update may fix this error
-            checked = CheckResult(release=own_version(), errors=(str(error),))
-        return BeforeSwitch(identity=self._identity(), checked=checked, look=self._look(), kept=current)
+        except UpdateRejectedError as error:  # the update may fix this error
+            checked = CheckResult(release=software_version(), errors=(str(error),))
+        return BeforeSwitch(identity=self._identity(), checked=checked, look=self._snapshot(), kept=current)
 
     def _time_zone(self, checked: CheckResult) -> str | None:
         """Return the configured time zone or, if the configuration has errors, the one that the gateway last
@@ -155,8 +157,8 @@ class Preparation:
             )
         return identity
 
-    def _look(self, probing: Probing = Probing.NONE) -> GatewaySnapshot | None:
+    def _snapshot(self, probing: Probing = Probing.NONE) -> GatewaySnapshot | None:
         try:
-            return self._machine.gateway.look(probing)
-        except NoAnswer:
+            return self._machine.gateway.snapshot(probing)
+        except GatewayRequestError:
             return None

@@ -43,7 +43,7 @@ class Progress:
             _log.warning("cannot detect local configuration changes", extra={"reason": str(error)})
         self._file.publish(self.record)
 
-    def tell(
+    def report_phase(
         self, slot: str, rollout: int, attempt: int, phase: Phase, reason: str = "", **fields: Any
     ) -> None:
         """Record and log the phase of a roll-out, and update `fields` of the record in the same write."""

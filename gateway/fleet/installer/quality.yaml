@@ -4,16 +4,16 @@ protocol: updates on a gateway, see docs/fleet-updates.md
 stack: {status: done, how: "own steps over one record, see docs/development/fleet.md"}
 
 before the switch:
-  bad input is refused by name: {status: done, proof: [tests/fleet/installer/test_refusals.py]}
+  bad input is refused by name: {status: done, proof: [tests/fleet/installer/test_rejected_updates.py]}
   windows and summer time: {status: done, proof: [tests/fleet/installer/test_fleet_schedule.py]}
-  moves to another group: {status: done, proof: ["tests/fleet/installer/test_refusals.py::test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group"]}
+  moves to another group: {status: done, proof: ["tests/fleet/installer/test_rejected_updates.py::test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group"]}
   root follows no link of the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_accesses_the_gateways_folders_as_the_gateway_user"]}
   members of a real cluster: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_cluster_member_updates_only_while_the_others_are_online"]}
   a disk without room for the installer's record: {status: todo, why: "nothing is changed, but only the installer's log says why"}
 
 trial:
-  healthy, failed or retrying: {status: done, proof: [tests/fleet/installer/test_trial.py, tests/fleet/installer/test_real_gateway.py]}
-  going back after it was kept: {status: done, proof: [tests/fleet/installer/test_trial.py, tests/fleet/installer/test_kinds.py]}
+  healthy, failed or retrying: {status: done, proof: [tests/fleet/installer/test_probation.py, tests/fleet/installer/test_real_gateway.py]}
+  going back after it was kept: {status: done, proof: [tests/fleet/installer/test_probation.py, tests/fleet/installer/test_kinds.py]}
   power cuts and failing writes: {status: done, proof: [tests/fleet/installer/test_power_cuts.py]}
   credentials and files in one step: {status: todo, why: "after a power cut between them, the old files run with new secrets until the installer has gone on"}
   a breaking change for each kind of component: {status: done, proof: [tests/change/test_by_fleet.py, tests/change/test_verdict.py]}

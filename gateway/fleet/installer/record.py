@@ -10,8 +10,8 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from gateway.change.baseline import Baseline
+from gateway.disk.atomic_file import AtomicFile, replace_file
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile, replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.locations import Locations
@@ -21,7 +21,7 @@ from gateway.fleet.rollout import Policy
 
 Step: TypeAlias = Literal["switch", "watch", "keep", "go_back", "compare"]
 
-_ONLY_ONE: Final[frozenset[Kind]] = frozenset({"release", "configuration"})
+_SINGLE_SLOT_KINDS: Final[frozenset[Kind]] = frozenset({"release", "configuration"})
 
 
 def slot_of(kind: Kind, name: str) -> str:
@@ -29,7 +29,7 @@ def slot_of(kind: Kind, name: str) -> str:
 
     A gateway has only one release and one configuration, regardless of their names.
     """
-    return kind if kind in _ONLY_ONE else f"{kind} {name}"
+    return kind if kind in _SINGLE_SLOT_KINDS else f"{kind} {name}"
 
 
 class Side(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -66,9 +66,9 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
     def without_rollout(self) -> Version:
         """Return a copy without a roll-out number or rollback data."""
         installed = msgspec.structs.replace(self.installed, rollout=0)
-        return msgspec.structs.replace(self.without_way_back(), installed=installed)
+        return msgspec.structs.replace(self.without_rollback(), installed=installed)
 
-    def without_way_back(self) -> Version:
+    def without_rollback(self) -> Version:
         """Return a copy without rollback data, to be stored as the predecessor of a newer version."""
         switch = Switch(before=Side(), after=self.switch.after)
         return msgspec.structs.replace(self, switch=switch, previous=None, has_way_back=False)
@@ -137,7 +137,7 @@ class RecordFile:
 
     def __init__(self, filesystem: FileSystem, locations: Locations) -> None:
         self._filesystem: Final = filesystem
-        self._file: Final = WholeFile(filesystem, locations.installer / "record")
+        self._file: Final = AtomicFile(filesystem, locations.installer / "record")
         self._status: Final = locations.installer_status
 
     def read(self) -> Record:
@@ -149,7 +149,7 @@ class RecordFile:
         """Replace the record file atomically. Raises `StorageError`."""
         self._file.write(msgspec.json.encode(record))
 
-    def forget_rollouts(self) -> None:
+    def clear_rollouts(self) -> None:
         """Clear the roll-out numbers when the gateway leaves its fleet, as another fleet has its own numbers.
 
         Raises `FleetError` if an update is in progress.

@@ -6,17 +6,17 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from gateway.change.snapshot import GatewaySnapshot
-from gateway.fleet.errors import UpdateRefused
-from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
+from gateway.fleet.errors import UpdateRejectedError
+from gateway.fleet.installer.checker import raise_on_errors
+from gateway.fleet.installer.kind import BeforeSwitch, UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version
-from gateway.fleet.installer.running_gateway import NoAnswer
+from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.releases.releases import Release
 
 
-class ReleaseUpdate(KindOfUpdate):
+class ReleaseUpdate(UpdateHandler):
     """Installs releases and drivers.
 
     The `trees` of a `Side` are the release's base tree, then its drivers.
@@ -30,30 +30,30 @@ class ReleaseUpdate(KindOfUpdate):
         """Unpack the release or driver, build and check a release with it, and return the switch to that
         release.
         """
-        running = self._running()
+        running = self._current_release()
         tree = self._machine.unpack(manifest).digest
         if manifest.kind == "release":
-            return self._switch_to(tree, () if running is None else running.drivers, present)
+            return self._plan_switch(tree, () if running is None else running.drivers, present)
         if running is None:
-            raise UpdateRefused("found no release to add the driver to: install a release first")
+            raise UpdateRejectedError("found no release to add the driver to: install a release first")
         replaced = None if present.kept is None else present.kept.installed.tree
-        return self._switch_to(
+        return self._plan_switch(
             running.base, [*(digest for digest in running.drivers if digest != replaced), tree], present
         )
 
-    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+    def prepare_rollback(self, version: Version, present: BeforeSwitch) -> Switch:
         """Prepare the rollback of `version`.
 
         Other drivers and releases that were installed since then stay.
         """
-        running, before = self._running(), version.switch.before.trees
+        running, before = self._current_release(), version.switch.before.trees
         if running is None or not before:
-            raise UpdateRefused("found no previous release")
+            raise UpdateRejectedError("found no previous release")
         if version.installed.kind == "release":
-            return self._switch_to(before[0], running.drivers, present)
+            return self._plan_switch(before[0], running.drivers, present)
         drivers = [digest for digest in running.drivers if digest != version.installed.tree]
         earlier = None if version.previous is None else version.previous.installed.tree
-        return self._switch_to(running.base, [*drivers, *filter(None, [earlier])], present)
+        return self._plan_switch(running.base, [*drivers, *filter(None, [earlier])], present)
 
     # unused
     def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:  # noqa: ARG002
@@ -62,28 +62,28 @@ class ReleaseUpdate(KindOfUpdate):
         """
         release = switch.after.target or None
         if release is None or release == self._releases.state().last_good:
-            self._releases.go_back()
+            self._releases.roll_back()
         else:
             self._releases.switch(release)
         try:
-            if self._releases.release_of(self._machine.gateway.look().pid) == release:
+            if self._releases.release_of(self._machine.gateway.snapshot().pid) == release:
                 return  # the launcher or a power cut has already restarted it
-        except NoAnswer:
+        except GatewayRequestError:
             pass
         self._machine.gateway.restart()
 
-    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+    def not_running_reason(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
         """Return why the gateway or its agent is not running the new release, or an empty string.
 
-        Raises `UpdateFailed` if the release is no longer the current one.
+        Raises `UpdateFailedError` if the release is no longer the current one.
         """
         release, state = switch.after.target or None, self._releases.state()
         if state.current != release:
-            raise UpdateFailed(state.returned or "the release was replaced by another one")
+            raise UpdateFailedError(state.returned or "the release was replaced by another one")
         running = release if snapshot is None else self._releases.release_of(snapshot.pid)
         if running != release:
-            return f"the gateway runs {_named(running)}, expected {_named(release)}"
-        if snapshot is not None and state.is_on_trial and self._machine.locations.is_installed:
+            return f"the gateway runs {_describe_release(running)}, expected {_describe_release(release)}"
+        if snapshot is not None and state.is_on_probation and self._machine.locations.is_installed:
             agent = self._machine.gateway.agent_pid()
             if agent is None or self._releases.release_of(agent) != release:
                 return "the agent of this release is not running, so no further updates would be received"
@@ -92,29 +92,31 @@ class ReleaseUpdate(KindOfUpdate):
     def keep(self) -> None:
         """Make the current release the last good one.
 
-        Raises `UpdateFailed` if the launcher has rolled it back.
+        Raises `UpdateFailedError` if the launcher has rolled it back.
         """
         if returned := self._releases.state().returned:
-            raise UpdateFailed(returned)
+            raise UpdateFailedError(returned)
         self._releases.keep()
 
-    def _running(self) -> Release | None:
+    def _current_release(self) -> Release | None:
         if not self._machine.gateway.restart_command:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 "a gateway that was started manually cannot change its release: run it as a service, or give "
                 "the installer a restart command with --restart"
             )
-        self._releases.begin()
+        self._releases.ensure_first_release()
         current = self._releases.state().current
         return None if current is None else self._releases.describe(current)
 
-    def _switch_to(self, base: str, drivers: Sequence[str], present: BeforeSwitch) -> Switch:
+    def _plan_switch(self, base: str, drivers: Sequence[str], present: BeforeSwitch) -> Switch:
         machine = self._machine
         release = self._releases.prepare(
             machine.store.tree(base), [machine.store.tree(digest) for digest in drivers]
         )
         checked = machine.checker.check(self._releases.python_of(release))
-        refuse_faults(checked, f"with release {checked.release}, the configuration", present=present.checked)
+        raise_on_errors(
+            checked, f"with release {checked.release}, the configuration", present=present.checked
+        )
         return Switch(before=self._side(self._releases.state().current), after=self._side(release))
 
     def _side(self, release: str | None) -> Side:
@@ -124,5 +126,5 @@ class ReleaseUpdate(KindOfUpdate):
         return Side(target=release, trees=(described.base, *described.drivers))
 
 
-def _named(release: str | None) -> str:
+def _describe_release(release: str | None) -> str:
     return "a release that is not managed by the fleet" if release is None else f"release {release[:12]}"

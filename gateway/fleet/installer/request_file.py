@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.fleet.errors import FleetError, NotPublished
+from gateway.fleet.errors import FleetError, NotPublishedError
 from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.installer.machine import Inbox, Machine
 
@@ -30,7 +30,7 @@ class RequestFile:
             return msgspec.json.decode(
                 self._folder.read(self._path.name, REQUEST_BYTES_MAX), type=InstallRequest
             )
-        except NotPublished:
+        except NotPublishedError:
             return None
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise FleetError(f"{self._path}: found no valid request ({error})") from error

@@ -10,7 +10,7 @@ from datetime import tzinfo
 
 import msgspec
 
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.installer.record import Record, slot_of
 from gateway.fleet.manifest import Needs
@@ -18,11 +18,11 @@ from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.schedule import is_open, waiting_reason
 
 
-class UpdatePostponed(FleetError):
+class UpdatePostponedError(FleetError):
     """The update cannot be installed now and will be retried later. It is valid, and nothing was changed."""
 
 
-def is_settled(record: Record, request: InstallRequest) -> bool:
+def is_resolved(record: Record, request: InstallRequest) -> bool:
     """Return whether the request already has a final result.
 
     A failed update is retried only at a user's request or with a higher attempt number.
@@ -38,14 +38,14 @@ def is_settled(record: Record, request: InstallRequest) -> bool:
 
 
 def check_is_newer(record: Record, rollout: Rollout, group: str) -> None:
-    """Raise `UpdateRefused` if a newer roll-out of the same group is installed.
+    """Raise `UpdateRejectedError` if a newer roll-out of the same group is installed.
 
     Roll-outs of different groups are not compared, so a gateway that has moved installs its new group's
     versions.
     """
     current = record.kept.get(slot_of(rollout.kind, rollout.name))
     if current is not None and current.group == group and current.installed.rollout > rollout.number:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"roll-out {rollout.number} is older than roll-out {current.installed.rollout}, which "
             f"installed {current.title}: to roll back, publish the old version again"
         )
@@ -54,7 +54,7 @@ def check_is_newer(record: Record, rollout: Rollout, group: str) -> None:
 def check_time(
     policy: Policy, request: InstallRequest, now_ms: int, zone: tzinfo, *, is_waived: bool = False
 ) -> None:
-    """Raise `UpdatePostponed` unless the policy allows installing now.
+    """Raise `UpdatePostponedError` unless the policy allows installing now.
 
     `is_waived` means that root has waived the maintenance windows. The roll-out's start time still applies.
     """
@@ -65,24 +65,24 @@ def check_time(
         reason = waiting_reason(policy, now_ms, zone)
         if request.by and is_open(any_time, now_ms, zone):
             reason += f"; to install it earlier, run `sudo gateway fleet update-now {request.rollout}`"
-        raise UpdatePostponed(reason)
+        raise UpdatePostponedError(reason)
 
 
 def check_needs(needs: Needs, release: str) -> None:
-    """Raise `UpdateRefused` unless the running version `release` is within the range that the update
+    """Raise `UpdateRejectedError` unless the running version `release` is within the range that the update
     requires.
     """
-    if needs.release_min and _numbers(release) < _numbers(needs.release_min):
-        raise UpdateRefused(f"the update needs release {needs.release_min} or newer, found {release}")
-    if needs.release_max and _numbers(release) > _numbers(needs.release_max):
-        raise UpdateRefused(f"the update needs release {needs.release_max} or older, found {release}")
+    if needs.release_min and _parse_version(release) < _parse_version(needs.release_min):
+        raise UpdateRejectedError(f"the update needs release {needs.release_min} or newer, found {release}")
+    if needs.release_max and _parse_version(release) > _parse_version(needs.release_max):
+        raise UpdateRejectedError(f"the update needs release {needs.release_max} or older, found {release}")
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     """Return the leading numbers of a version without trailing zeros: 1.4.0+site2 gives (1, 4)."""
     match = re.match(r"[vV]?(\d+(?:\.\d+)*)", version)
     if match is None:
-        raise UpdateRefused(f"found the release {version!r}, expected a version such as 1.4.0")
+        raise UpdateRejectedError(f"found the release {version!r}, expected a version such as 1.4.0")
     numbers = [int(part) for part in match[1].split(".")]
     while numbers and not numbers[-1]:
         numbers.pop()

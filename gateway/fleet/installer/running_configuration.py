@@ -20,14 +20,14 @@ class RunningConfiguration:
         # keyed by the switch's target and the running version
         self._is_on_disk: Final[dict[tuple[str, str], bool]] = {}
 
-    def take_over(self, switch: Switch) -> None:
+    def apply(self, switch: Switch) -> None:
         """Make the gateway apply the configuration, by a reload or a restart."""
         if switch.needs_restart:
             self._machine.gateway.restart()
         else:
             self._machine.gateway.reload()
 
-    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+    def not_running_reason(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
         """Return why the gateway is not running the configuration of `switch.after`, or an empty string."""
         if snapshot is None or snapshot.configuration == switch.after.configuration:
             return ""

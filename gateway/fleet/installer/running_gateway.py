@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.aio.control_socket import SOCKET, process_behind
+from gateway.aio.control_socket import SOCKET, peer_credentials
 from gateway.aio.exchange import Exchange
 from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.api.request import ErrorBody
@@ -24,7 +24,7 @@ from gateway.core.firmware import FirmwareState
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
 from gateway.fleet.installer.earlier_release import EarlierStatus, earlier_snapshot
-from gateway.fleet.local_socket import Question
+from gateway.fleet.local_socket import LocalRequest
 from gateway.fleet.locations import Locations
 from gateway.fleet.update_api import FIRMWARE_PATH, RESTART_PATH
 from gateway.terminal.http_client import RESPONSE_BYTES_MAX, SocketConnection
@@ -32,19 +32,19 @@ from gateway.terminal.http_client import RESPONSE_BYTES_MAX, SocketConnection
 _log = logging.getLogger("gateway.fleet")
 
 RESTART_SERVICE: Final = ("systemctl", "restart", "--no-block", "edge-gateway.service")
-ANSWER_S: Final = 10.0
-COMMAND_S: Final = 60.0
+RESPONSE_TIMEOUT_S: Final = 10.0
+COMMAND_TIMEOUT_S: Final = 60.0
 SYSTEMD_TRIES: Final = 5  # during boot, systemd may drop the connection from `systemctl`
-AGAIN_S: Final = 2.0
+RETRY_DELAY_S: Final = 2.0
 
 T = TypeVar("T")
 
 
-class NoAnswer(FleetError):
+class GatewayRequestError(FleetError):
     """The gateway is not running, does not respond, or returned an error."""
 
 
-class NoSuchRoute(NoAnswer):
+class RouteNotFoundError(GatewayRequestError):
     """The gateway responded with 404, for example because it runs an earlier release."""
 
 
@@ -58,7 +58,7 @@ class _Points(msgspec.Struct):
 
 
 class RunningGateway:
-    """A client for the running gateway. Requests raise `NoAnswer` if they fail."""
+    """A client for the running gateway. Requests raise `GatewayRequestError` if they fail."""
 
     def __init__(self, locations: Locations, user: GatewayUser, restart_command: Sequence[str] = ()) -> None:
         """Create the client. `restart_command` is for a gateway that a supervisor other than systemd runs."""
@@ -68,13 +68,13 @@ class RunningGateway:
         self._user: Final = user
         self._pid = 0  # the process that sent the last response
 
-    def look(self, probing: Probing = Probing.NONE) -> GatewaySnapshot:
+    def snapshot(self, probing: Probing = Probing.NONE) -> GatewaySnapshot:
         """Return a snapshot of the gateway. A snapshot of an earlier release has no probes and no clients."""
         try:
-            snapshot = self._ask("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
-        except NoSuchRoute:
-            points = self._ask("GET", "/v1/points", _Points).points
-            status = self._ask("GET", "/v1/status", EarlierStatus)
+            snapshot = self._request("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
+        except RouteNotFoundError:
+            points = self._request("GET", "/v1/points", _Points).points
+            status = self._request("GET", "/v1/status", EarlierStatus)
             tags = {point.name: point.quality.startswith("good") for point in points}
             return earlier_snapshot(status, pid=self._pid, tags=tags)
         return msgspec.structs.replace(snapshot, pid=self._pid)  # the pid that the kernel reports
@@ -82,33 +82,35 @@ class RunningGateway:
     def agent_pid(self) -> int | None:
         """Return the process id of the local agent, or None if it does not respond."""
         with socket.socket(socket.AF_UNIX) as agent:
-            agent.settimeout(ANSWER_S)
+            agent.settimeout(RESPONSE_TIMEOUT_S)
             try:
                 with self._user.acting():
                     agent.connect(str(self._agent_socket))
-                agent.sendall(msgspec.json.encode(Question(action="status")) + b"\n")
-                with Exchange(timeout_s=ANSWER_S, bytes_max=RESPONSE_BYTES_MAX).reader(agent) as reader:
+                agent.sendall(msgspec.json.encode(LocalRequest(action="status")) + b"\n")
+                with Exchange(timeout_s=RESPONSE_TIMEOUT_S, bytes_max=RESPONSE_BYTES_MAX).reader(
+                    agent
+                ) as reader:
                     reader.readline()
             except OSError:
                 return None
-            return process_behind(agent)[0]
+            return peer_credentials(agent)[0]
 
     def firmware(self, device: str) -> FirmwareState:
         """Return a board's firmware version and update progress."""
-        return self._ask("GET", f"{FIRMWARE_PATH}?{urlencode({'device': device})}", FirmwareState)
+        return self._request("GET", f"{FIRMWARE_PATH}?{urlencode({'device': device})}", FirmwareState)
 
     def send_firmware(self, device: str, version: str) -> None:
         """Start a firmware update and return immediately. Use `firmware` to poll its progress."""
-        self._ask(
+        self._request(
             "PUT", f"{FIRMWARE_PATH}?{urlencode({'device': device, 'version': version})}", FirmwareState
         )
 
     def reload(self) -> None:
         """Make the gateway reload its configuration, or restart it if it does not respond."""
         try:
-            self._ask("GET", "/v1/status", EarlierStatus)
+            self._request("GET", "/v1/status", EarlierStatus)
             os.kill(self._pid, signal.SIGHUP)
-        except (NoAnswer, ProcessLookupError):
+        except (GatewayRequestError, ProcessLookupError):
             self.restart()
 
     def restart(self) -> None:
@@ -121,30 +123,34 @@ class RunningGateway:
             _run(self.restart_command, tries=SYSTEMD_TRIES if self.restart_command is RESTART_SERVICE else 1)
             return
         try:
-            self._ask("POST", RESTART_PATH, dict)
-        except NoAnswer:
+            self._request("POST", RESTART_PATH, dict)
+        except GatewayRequestError:
             return  # either it is restarted externally, or probation reports that it is not running
 
-    def _ask(self, method: str, target: str, result: type[T]) -> T:
-        connection = SocketConnection(self._socket, timeout_s=ANSWER_S)
+    def _request(self, method: str, target: str, result: type[T]) -> T:
+        connection = SocketConnection(self._socket, timeout_s=RESPONSE_TIMEOUT_S)
         try:
             with self._user.acting():
                 connection.connect()
-            pid, uid = process_behind(connection.sock)
+            pid, uid = peer_credentials(connection.sock)
             if uid != self._user.uid or pid <= 0:
-                raise NoAnswer(f"{self._socket}: found a process of user {uid}, expected the gateway")
+                raise GatewayRequestError(
+                    f"{self._socket}: found a process of user {uid}, expected the gateway"
+                )
             status, _, body = connection.fetch(method, target)
             if status != HTTPStatus.OK:
-                failure = NoSuchRoute if status == HTTPStatus.NOT_FOUND else NoAnswer
+                failure = RouteNotFoundError if status == HTTPStatus.NOT_FOUND else GatewayRequestError
                 raise failure(msgspec.json.decode(body, type=ErrorBody).error)
             self._pid = pid
             return msgspec.json.decode(body, type=result)
         except (FileNotFoundError, ConnectionRefusedError):
-            raise NoAnswer("the gateway is not running") from None
+            raise GatewayRequestError("the gateway is not running") from None
         except TimeoutError:
-            raise NoAnswer(f"the gateway did not respond within {ANSWER_S:g} s") from None
+            raise GatewayRequestError(
+                f"the gateway did not respond within {RESPONSE_TIMEOUT_S:g} s"
+            ) from None
         except (*REQUEST_ERRORS, msgspec.DecodeError) as error:
-            raise NoAnswer(f"the gateway is not responding: {error}") from error
+            raise GatewayRequestError(f"the gateway is not responding: {error}") from error
         finally:
             connection.close()
 
@@ -155,14 +161,16 @@ def _run(command: Sequence[str], *, tries: int) -> None:
             return _run_once(command)
         except FleetError as error:
             _log.warning("cannot restart the gateway, retrying", extra={"reason": str(error)})
-            time.sleep(AGAIN_S)
+            time.sleep(RETRY_DELAY_S)
     return _run_once(command)
 
 
 def _run_once(command: Sequence[str]) -> None:
     try:
         # root's own
-        process = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_S)  # noqa: S603
+        process = subprocess.run(  # noqa: S603
+            command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT_S
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise FleetError(f"{' '.join(command)}: {error}") from error
     if process.returncode:

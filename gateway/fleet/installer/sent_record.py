@@ -7,13 +7,13 @@ import os
 
 import msgspec
 
+from gateway.config.bounded_read import digest_of_file
 from gateway.config.credentials import FOLDER
 from gateway.config.maps import FLEET_DIRECTORY
-from gateway.config.whole_file import digest_of_file
 from gateway.config.yaml_files import yaml_files
 from gateway.core.errors import StorageError
-from gateway.disk.file_set import BY_HAND
-from gateway.disk.whole import WholeFile, replace_file
+from gateway.disk.atomic_file import AtomicFile, replace_file
+from gateway.disk.file_set import MANUAL_EDIT_SUFFIX
 from gateway.fleet.installer.configuration_update import SNAPSHOTS
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Record
@@ -49,7 +49,7 @@ def write_sent_files(machine: Machine, record: Record) -> None:
     )
     path = machine.locations.sent_files
     replace_file(machine.filesystem, path, msgspec.json.encode(sent), mode=0o640)
-    if machine.user.is_another:
+    if machine.user.needs_switch:
         os.chown(path, -1, machine.user.gid)
 
 
@@ -57,7 +57,7 @@ def _read(machine: Machine) -> SentFiles | None:
     """Read the `SentFiles` record. Return None if the file is missing or must be rewritten."""
     path = machine.locations.sent_files
     try:
-        if machine.user.is_another and path.stat().st_gid != machine.user.gid:
+        if machine.user.needs_switch and path.stat().st_gid != machine.user.gid:
             return None
         return msgspec.json.decode(path.read_bytes(), type=SentFiles)
     except (FileNotFoundError, msgspec.DecodeError):
@@ -66,13 +66,13 @@ def _read(machine: Machine) -> SentFiles | None:
 
 def _sent_digests(machine: Machine, snapshot: str) -> dict[str, str]:
     path = machine.locations.installer / SNAPSHOTS / snapshot
-    data = WholeFile(machine.filesystem, path).read()
+    data = AtomicFile(machine.filesystem, path).read()
     if data is None:
         raise StorageError(f"{path} is missing, expected a configuration snapshot")
     return {
         name: hashlib.sha256(content).hexdigest()
         for name, content in msgspec.msgpack.decode(data, type=dict[str, bytes | None]).items()
-        if content is not None and BY_HAND not in name and not name.startswith(f"{FOLDER}/")
+        if content is not None and MANUAL_EDIT_SUFFIX not in name and not name.startswith(f"{FOLDER}/")
     }
 
 

@@ -13,21 +13,21 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.change.evaluation import ChangeEvaluation, Outcome, Verdict, health_timeout_for
 from gateway.change.snapshot import GatewaySnapshot, Probing
-from gateway.change.trial import Outcome, Trial, Verdict, patience_for
 from gateway.core.errors import GatewayError
 from gateway.fleet.install_request import ROLLING_BACK
-from gateway.fleet.installer.kind import KindOfUpdate, UpdateFailed
+from gateway.fleet.installer.kind import UpdateFailedError, UpdateHandler
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.progress import Progress
 from gateway.fleet.installer.record import Job, Step, Switch
-from gateway.fleet.installer.running_gateway import NoAnswer
+from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Phase
 
-LOOK_S: Final = 1.0  # minimum interval between snapshots of the gateway
-LOOKING_SHARE: Final = 0.05  # maximum fraction of time spent on snapshots, which are slow with many tags
-LOOK_S_MAX: Final = 10.0
+POLL_INTERVAL_S: Final = 1.0  # minimum interval between snapshots of the gateway
+POLL_TIME_FRACTION: Final = 0.05  # maximum fraction of time spent on snapshots, which are slow with many tags
+POLL_INTERVAL_S_MAX: Final = 10.0
 
 
 class Steps:
@@ -37,14 +37,14 @@ class Steps:
         self,
         machine: Machine,
         progress: Progress,
-        kinds: Mapping[Kind, KindOfUpdate],
+        kinds: Mapping[Kind, UpdateHandler],
         order_to_go_back: Callable[[Job], str],
     ) -> None:
         """Create the runner. `order_to_go_back(job)` returns who requested a rollback, or an empty string."""
         self._machine: Final = machine
         self._progress: Final = progress
         self._kinds: Final = kinds
-        self._order_to_go_back: Final = order_to_go_back
+        self._rollback_requested_by: Final = order_to_go_back
 
     def finish(self) -> None:
         """Run steps until the job has ended.
@@ -55,7 +55,7 @@ class Steps:
             "switch": self._switch,
             "watch": self._watch,
             "keep": self._keep,
-            "go_back": self._go_back,
+            "go_back": self._roll_back,
             "compare": self._compare,
         }
         while (job := self._progress.record.job) is not None:
@@ -63,40 +63,42 @@ class Steps:
                 steps[job.step](job)
             except (GatewayError, OSError) as error:
                 job = self._progress.record.job
-                is_decided = job is not None and job.step == "keep" and not isinstance(error, UpdateFailed)
+                is_decided = (
+                    job is not None and job.step == "keep" and not isinstance(error, UpdateFailedError)
+                )
                 if job is None or is_decided or job.step in {"go_back", "compare"}:
                     raise
-                self.give_up(job, said(error))
+                self.start_rollback(job, describe_error(error))
 
-    def give_up(
+    def start_rollback(
         self, job: Job, reason: str, *, is_ordered: bool = False, may_be_outside: bool = False
     ) -> None:
         """Make rollback the next step.
 
         If the record cannot be written, roll back immediately and re-raise.
         """
-        job = _changed(
+        job = _replace_job(
             job, step="go_back", reason=reason, is_ordered=is_ordered, may_be_outside=may_be_outside
         )
         try:
-            self._tell(job, "installing", ROLLING_BACK + reason, job=job)
+            self._report_phase(job, "installing", ROLLING_BACK + reason, job=job)
         except (GatewayError, OSError):
             self._apply(job, job.switch.reversed())
             raise
 
     def _switch(self, job: Job) -> None:
         ending_run = self._apply(job, job.switch)
-        self._tell(job, "watching", job=_changed(job, step="watch", ending_run=ending_run))
+        self._report_phase(job, "watching", job=_replace_job(job, step="watch", ending_run=ending_run))
 
     def _watch(self, job: Job) -> None:
         watch_s = 0 if job.is_undoing else job.version.policy.watch_s
-        verdict = self._judge(job, job.switch, watch_s)
+        verdict = self._evaluate_health(job, job.switch, watch_s)
         if verdict is None:
-            self.give_up(job, f"requested by {self._order_to_go_back(job)}", is_ordered=True)
-        elif not verdict.fault or (job.is_undoing and verdict.may_be_outside):
-            self._progress.change(job=_changed(job, step="keep"))
+            self.start_rollback(job, f"requested by {self._rollback_requested_by(job)}", is_ordered=True)
+        elif not verdict.reason or (job.is_undoing and verdict.may_be_outside):
+            self._progress.change(job=_replace_job(job, step="keep"))
         else:
-            self.give_up(job, verdict.fault, may_be_outside=verdict.may_be_outside)
+            self.start_rollback(job, verdict.reason, may_be_outside=verdict.may_be_outside)
 
     def _keep(self, job: Job) -> None:
         if job.switch.before != job.switch.after:  # otherwise nothing was on probation
@@ -105,40 +107,44 @@ class Steps:
         if job.is_undoing:
             del kept_versions[version.slot]
             kept_versions |= {} if version.previous is None else {version.slot: version.previous}
-            self._tell(job, "returned", job.reason, job=None, kept=kept_versions)
+            self._report_phase(job, "returned", job.reason, job=None, kept=kept_versions)
         else:
             installed = msgspec.structs.replace(version.installed, since_ms=max(0, self._machine.now_ms()))
             kept_versions[version.slot] = msgspec.structs.replace(version, installed=installed)
-            self._tell(job, "kept", job=None, kept=kept_versions)
+            self._report_phase(job, "kept", job=None, kept=kept_versions)
 
-    def _go_back(self, job: Job) -> None:
+    def _roll_back(self, job: Job) -> None:
         try:
             ending_run = self._apply(job, job.switch.reversed())
-        except UpdateFailed as error:
+        except UpdateFailedError as error:
             self._end(job, "failed", f"{job.reason}; the rollback failed too: {error}")
         else:
-            self._progress.change(job=_changed(job, step="compare", ending_run=ending_run))
+            self._progress.change(job=_replace_job(job, step="compare", ending_run=ending_run))
 
     def _compare(self, job: Job) -> None:
         """Check the gateway's health after a rollback and end the job.
 
         An update is not blamed for an external problem that the previous version has too.
         """
-        verdict = self._judge(job, job.switch.reversed(), 0) if job.baseline.run else Verdict(Outcome.KEEP)
+        verdict = (
+            self._evaluate_health(job, job.switch.reversed(), 0)
+            if job.baseline.run
+            else Verdict(Outcome.KEEP)
+        )
         assert verdict is not None  # a rollback cannot be requested during this step
         if job.is_ordered:
             self._end(job, "returned", job.reason)
-        elif not verdict.fault:
+        elif not verdict.reason:
             self._end(job, "failed", job.reason)
         elif job.may_be_outside and verdict.may_be_outside:
-            self._end(job, "retrying", f"the previous version is no healthier: {verdict.fault}")
+            self._end(job, "retrying", f"the previous version is no healthier: {verdict.reason}")
         else:
-            self._end(job, "failed", f"{job.reason}; after the rollback: {verdict.fault}")
+            self._end(job, "failed", f"{job.reason}; after the rollback: {verdict.reason}")
 
     def _end(self, job: Job, phase: Phase, reason: str) -> None:
         if job.is_undoing:
             phase, reason = "kept", f"cannot roll back: {reason}"
-        self._tell(job, phase, reason, job=None)
+        self._report_phase(job, phase, reason, job=None)
 
     def _apply(self, job: Job, switch: Switch) -> str:
         """Apply a switch, and return the id of the gateway run that a restart will end, or an
@@ -151,56 +157,62 @@ class Steps:
             # avoid a write for each percentage point
             if (stable_text := re.sub(r"\d+ %", "", text)) != last_reported:
                 last_reported = stable_text
-                self._tell(job, "installing", text)
+                self._report_phase(job, "installing", text)
 
-        snapshot, _ = self._look() if switch.needs_restart else (None, "")
+        snapshot, _ = self._snapshot() if switch.needs_restart else (None, "")
         self._kind_of(job).apply(job.version.installed.name, switch, on_progress)
         return "" if snapshot is None else snapshot.run
 
-    def _judge(self, job: Job, switch: Switch, healthy_s: float) -> Verdict | None:
+    def _evaluate_health(self, job: Job, switch: Switch, healthy_s: float) -> Verdict | None:
         """Monitor the gateway with `switch.after` and return the verdict, or None if a rollback
         is requested.
         """
-        machine, timeout_s = self._machine, patience_for(job.version.policy.watch_s)
-        probation = Trial(job.baseline, healthy_s=healthy_s, patience_s=timeout_s, now_s=machine.running_s())
-        while not (job.step == "watch" and not job.is_undoing and self._order_to_go_back(job)):
-            started_s = machine.running_s()
-            snapshot, not_running_reason = self._look(Probing.MISSING)
-            took_s = machine.running_s() - started_s if snapshot is not None else 0
+        machine, timeout_s = self._machine, health_timeout_for(job.version.policy.watch_s)
+        probation = ChangeEvaluation(
+            job.baseline, healthy_s=healthy_s, patience_s=timeout_s, now_s=machine.monotonic_s()
+        )
+        while not (job.step == "watch" and not job.is_undoing and self._rollback_requested_by(job)):
+            started_s = machine.monotonic_s()
+            snapshot, not_running_reason = self._snapshot(Probing.MISSING)
+            took_s = machine.monotonic_s() - started_s if snapshot is not None else 0
             if snapshot is not None and snapshot.run == job.ending_run:
                 snapshot, not_running_reason = None, "the gateway did not restart"
             try:
-                not_running_reason = self._kind_of(job).absence(switch, snapshot) or not_running_reason
-            except UpdateFailed as error:
+                not_running_reason = (
+                    self._kind_of(job).not_running_reason(switch, snapshot) or not_running_reason
+                )
+            except UpdateFailedError as error:
                 return Verdict(Outcome.ROLL_BACK, (str(error),))
-            verdict = probation.see(
-                machine.running_s(), None if not_running_reason else snapshot, not_running_reason
+            verdict = probation.evaluate(
+                machine.monotonic_s(), None if not_running_reason else snapshot, not_running_reason
             )
             if verdict.outcome is not Outcome.WAITING:
                 return verdict
-            machine.sleep(min(max(LOOK_S, took_s / LOOKING_SHARE), LOOK_S_MAX))
+            machine.sleep(min(max(POLL_INTERVAL_S, took_s / POLL_TIME_FRACTION), POLL_INTERVAL_S_MAX))
         return None
 
-    def _look(self, probing: Probing = Probing.NONE) -> tuple[GatewaySnapshot | None, str]:
+    def _snapshot(self, probing: Probing = Probing.NONE) -> tuple[GatewaySnapshot | None, str]:
         try:
-            return self._machine.gateway.look(probing), ""
-        except NoAnswer as error:
+            return self._machine.gateway.snapshot(probing), ""
+        except GatewayRequestError as error:
             return None, str(error)
 
-    def _kind_of(self, job: Job) -> KindOfUpdate:
+    def _kind_of(self, job: Job) -> UpdateHandler:
         return self._kinds[job.version.installed.kind]
 
-    def _tell(self, about: Job, phase: Phase, reason: str = "", **fields: Any) -> None:
+    def _report_phase(self, about: Job, phase: Phase, reason: str = "", **fields: Any) -> None:
         version = about.version
-        self._progress.tell(version.slot, version.installed.rollout, about.attempt, phase, reason, **fields)
+        self._progress.report_phase(
+            version.slot, version.installed.rollout, about.attempt, phase, reason, **fields
+        )
 
 
-def said(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Return a human-readable message for an exception."""
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     return str(error)
 
 
-def _changed(job: Job, **fields: Any) -> Job:
+def _replace_job(job: Job, **fields: Any) -> Job:
     return msgspec.structs.replace(job, **fields)

@@ -44,7 +44,7 @@ def new_code() -> PairingCode:
     return PairingCode(body + ALPHABET[_remainder(body + "0")])
 
 
-def read_code(typed: str) -> PairingCode:
+def parse_code(typed: str) -> PairingCode:
     """Parse and validate a code that a user typed. Raises `FleetError`.
 
     Case, spaces and dashes are ignored. O is read as 0, I and L as 1, and U as V.

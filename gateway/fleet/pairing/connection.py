@@ -17,13 +17,13 @@ from gateway.fleet.settings import FleetSettings, ProxySettings, read_settings
 
 # Limit (Fleet): Time by which a pairing or certificate request may lag behind a rate of 50 bytes per second.
 # Beyond: The request fails. A renewal is retried.
-ANSWER_S: Final = 30.0
+RESPONSE_TIMEOUT_S: Final = 30.0
 # Limit (Fleet): Size of one response during pairing or certificate renewal.
 # Beyond: The request fails.
 RESPONSE_BYTES_MAX: Final = 2_000_000
 # Limit (Fleet): Total time of a request during pairing by code, when the server is not yet authenticated.
 # Beyond: The request fails.
-UNAUTHENTICATED_S: Final = 60.0
+UNAUTHENTICATED_TIMEOUT_S: Final = 60.0
 _BYTES_PER_S_MIN: Final = 50
 SERVER_PORT: Final = 7443
 _URL: Final = re.compile(
@@ -64,35 +64,35 @@ def _is_unusable(url: re.Match[str]) -> bool:
         return True
 
 
-def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> BoundedHttp:
+def create_connection(url: str, context: ssl.SSLContext, locations: Locations) -> BoundedHttp:
     """Return an unopened connection through the proxy of `fleet: proxy`. Raises `FleetError`.
 
     If `context` verifies no certificate, the peer cannot extend the deadline by sending slowly.
     """
     is_verified = context.verify_mode != ssl.CERT_NONE
     server = urlsplit(url)
-    with RootReads(locations.state).applied():
+    with RootReads(locations.state).activate():
         proxy = (read_settings(locations.settings, FleetSettings) or FleetSettings()).proxy
     first_hop = server.netloc if proxy is None else str(proxy.address)
     connection = BoundedHttp(
         first_hop,
-        timeout_s=ANSWER_S if is_verified else UNAUTHENTICATED_S,
+        timeout_s=RESPONSE_TIMEOUT_S if is_verified else UNAUTHENTICATED_TIMEOUT_S,
         bytes_max=RESPONSE_BYTES_MAX,
         context=context if server.scheme == "https" else None,
         bytes_per_s_min=_BYTES_PER_S_MIN if is_verified else 0,
     )
     if proxy is not None:
-        connection.set_tunnel(server.netloc, headers=proxy_login(proxy))
+        connection.set_tunnel(server.netloc, headers=proxy_auth_headers(proxy))
     return connection
 
 
-def proxy_login(proxy: ProxySettings) -> dict[str, str]:
+def proxy_auth_headers(proxy: ProxySettings) -> dict[str, str]:
     """Return the proxy's Basic authentication header (RFC 7617), or no header if no user name is set."""
     credentials = base64.b64encode(f"{proxy.username}:{proxy.password}".encode()).decode()
     return {"Proxy-Authorization": f"Basic {credentials}"} if proxy.username else {}
 
 
-def reason_of(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Return a human-readable reason for a failed request."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted ({error.verify_message})"

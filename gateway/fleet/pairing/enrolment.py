@@ -17,11 +17,11 @@ from msgspec.structs import replace
 from gateway.aio.backoff import Backoff
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
 from gateway.core.decoding import DECODE_ERRORS
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.joining import check_can_join, join, read_authority, read_identity
 from gateway.fleet.locations import Locations
-from gateway.fleet.pairing.connection import connection_to, reason_of
+from gateway.fleet.pairing.connection import create_connection, describe_error
 from gateway.fleet.pairing.exchange import Admission
 from gateway.fleet.pairing.names import check_template, expand_name
 from gateway.fleet.pairing.pending import load_pending, store_pending
@@ -45,13 +45,13 @@ def enrol(locations: Locations, token: EnrolmentToken, *, url: str, template: st
     """Join the token's fleet at `url`, under the name that `template` expands to.
 
     Calling again after a lost response repeats the same request, and does not consume another use of the
-    token. Raises `SourceUnavailable` if a retry may succeed, otherwise `FleetError`.
+    token. Raises `SourceUnavailableError` if a retry may succeed, otherwise `FleetError`.
     """
     check_template(template)
     check_can_join(locations)
     pending = load_pending(locations)
     keys = pending.keys
-    with _connected(locations, url, token) as connection:
+    with _connect(locations, url, token) as connection:
         # expanded only now, when DHCP has set the host name
         name = pending.names.get(template) or expand_name(template)
         request = EnrolmentRequest(
@@ -91,7 +91,7 @@ def retry_while_unavailable(
     sleep: Callable[[float], None] = time.sleep,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> Member:
-    """Call `attempt` until it no longer raises `SourceUnavailable`, with exponential backoff and jitter.
+    """Call `attempt` until it no longer raises `SourceUnavailableError`, with exponential backoff and jitter.
 
     The last attempt starts after `timeout_s`, and its error is raised.
     """
@@ -100,7 +100,7 @@ def retry_while_unavailable(
     while True:
         try:
             return attempt()
-        except SourceUnavailable as error:
+        except SourceUnavailableError as error:
             left_s = deadline_s - monotonic()
             if left_s <= 0:
                 raise
@@ -111,32 +111,32 @@ def retry_while_unavailable(
 
 
 @contextlib.contextmanager
-def _connected(locations: Locations, url: str, token: EnrolmentToken) -> Iterator[BoundedHttp]:
+def _connect(locations: Locations, url: str, token: EnrolmentToken) -> Iterator[BoundedHttp]:
     """Yield a connection whose peer has a server certificate from the token's authority."""
     try:
         context = fleet_context(ssl.PROTOCOL_TLS_CLIENT, ssl.DER_cert_to_PEM_cert(token.authority))
     except ssl.SSLError:
         raise FleetError("found no certificate in the token, expected the fleet's CA certificate") from None
     try:
-        with contextlib.closing(connection_to(url, context, locations)) as connection:
+        with contextlib.closing(create_connection(url, context, locations)) as connection:
             connection.connect()
             yield connection
     except ssl.SSLCertVerificationError as error:  # a captive portal or a wrong DNS record may be temporary
-        raise SourceUnavailable(
+        raise SourceUnavailableError(
             f"{url} is not the server that issued the token, or a proxy intercepts TLS "
             f"({error.verify_message}). The token was not sent"
         ) from error
     except REQUEST_ERRORS as error:
-        raise SourceUnavailable(f"cannot reach {url}: {reason_of(error)}") from error
+        raise SourceUnavailableError(f"cannot reach {url}: {describe_error(error)}") from error
 
 
 def _parse_response(url: str, status: int, body: bytes) -> Admission:
     if status == HTTPStatus.METHOD_NOT_ALLOWED:  # another member of its cluster may run a newer version
-        raise SourceUnavailable(
+        raise SourceUnavailableError(
             f"{url} runs a version that does not support enrolment tokens: update the fleet server"
         )
     if status != HTTPStatus.OK:
-        kind = SourceUnavailable if status >= HTTPStatus.INTERNAL_SERVER_ERROR else FleetError
+        kind = SourceUnavailableError if status >= HTTPStatus.INTERNAL_SERVER_ERROR else FleetError
         raise kind(f"{url} rejected the request: {body[:500].decode(errors='replace').strip()}")
     try:
         return msgspec.json.decode(body, type=Admission)

@@ -30,7 +30,7 @@ PublicPart: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^[0-9A-Z]{6}\Z")]
 SpakeMessage: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=33, max_length=33)]
 
 
-class NotProved(FleetError):
+class PairingProofError(FleetError):
     """The peer does not know the pairing code, or a message was tampered with."""
 
 
@@ -88,7 +88,7 @@ class _Proofs:
         try:
             key = spake.finish(peer_message)
         except Exception as error:  # for an invalid point, the library raises many types, even AssertionError
-            raise NotProved("the peer sent an invalid key") from error
+            raise PairingProofError("the peer sent an invalid key") from error
         context = msgspec.json.encode(
             (hello.code, hello.gateway, hello.signing_key, hello.encryption_key, server_sha256)
         )
@@ -99,11 +99,11 @@ class _Proofs:
 
     def check(self, proof: bytes, purpose: str, data: bytes = b"") -> None:
         if not hmac.compare_digest(proof, self.make(purpose, data)):
-            raise NotProved(f"the proof in the {purpose} is invalid")
+            raise PairingProofError(f"the proof in the {purpose} is invalid")
 
 
 class GatewaySide:
-    """The gateway's side of the exchange for one code. Methods raise `NotProved`."""
+    """The gateway's side of the exchange for one code. Methods raise `PairingProofError`."""
 
     def __init__(self, code: PairingCode, *, gateway: str, signing_key: str, encryption_key: str) -> None:
         self._spake: Final = SPAKE2_A(code.characters.encode(), **_IDENTITIES)
@@ -132,7 +132,7 @@ class GatewaySide:
 
 
 class ServerSide:
-    """The server's side of the exchange for one `Hello`. The constructor can raise `NotProved`."""
+    """The server's side of the exchange for one `Hello`. The constructor can raise `PairingProofError`."""
 
     def __init__(self, code: PairingCode, hello: Hello, server_sha256: bytes) -> None:
         """Compute the challenge. `server_sha256` is the hash of this server's certificate."""
@@ -142,7 +142,7 @@ class ServerSide:
         self.challenge: Final = Challenge(spake=message, proof=self._proofs.make("challenge"))
 
     def check(self, confirmation: Confirmation) -> None:
-        """Verify the gateway's confirmation. Raises `NotProved`."""
+        """Verify the gateway's confirmation. Raises `PairingProofError`."""
         self._proofs.check(confirmation.proof, "confirmation")
 
     def welcome(self, admission: Admission) -> Welcome:

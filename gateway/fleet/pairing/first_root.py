@@ -14,23 +14,25 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.aio.http.blocking import REQUEST_ERRORS
-from gateway.aio.tls import trusting
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.aio.tls import verifying_context
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.locations import Locations
-from gateway.fleet.pairing.connection import connection_to, reason_of
-from gateway.fleet.stick.folder import StickSource, children, spelling, update_folder
+from gateway.fleet.pairing.connection import create_connection, describe_error
+from gateway.fleet.stick.folder import StickSource, children, resolve_case, update_folder
 from gateway.fleet.trust.layout import ROOT, ROOT_BYTES_MAX, metadata_path
 from gateway.fleet.trust.verify import root_fingerprint
 
 ROOTS_MAX: Final = 256
 _ROOT_FILE: Final = re.compile(r"([0-9]{1,9})\.root\.json", re.IGNORECASE)
-_NOT_THERE: Final = frozenset({403, 404})  # S3 returns 403 for a missing file if listing is not allowed
+_NOT_FOUND_STATUSES: Final = frozenset(
+    {403, 404}
+)  # S3 returns 403 for a missing file if listing is not allowed
 
 
 def roots_in_folder(stick: Path) -> list[bytes]:
     """Return the versions of the root on a stick, oldest first. Raises `FleetError` if there are none."""
     folder = update_folder(stick)
-    names = (_ROOT_FILE.fullmatch(path.name) for path in children(folder / spelling(folder, "metadata")))
+    names = (_ROOT_FILE.fullmatch(path.name) for path in children(folder / resolve_case(folder, "metadata")))
     versions = sorted(int(name[1]) for name in names if name is not None)[-ROOTS_MAX:]
     if not versions:
         raise FleetError(f"{folder}: found no root in metadata, expected a complete export")
@@ -42,9 +44,9 @@ def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes
 
     `authority` holds CA certificates in PEM, or is empty to use the system's.
     """
-    context = trusting(pem=authority)
+    context = verifying_context(pem=authority)
     roots: list[bytes] = []
-    with contextlib.closing(connection_to(url, context, locations)) as connection:
+    with contextlib.closing(create_connection(url, context, locations)) as connection:
         while len(roots) < ROOTS_MAX:
             path = metadata_path(ROOT, len(roots) + 1)
             try:
@@ -54,8 +56,8 @@ def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes
                 hint = "; specify its CA certificate with --ca" * isinstance(
                     error, ssl.SSLCertVerificationError
                 )
-                raise SourceUnavailable(f"cannot reach {url}: {reason_of(error)}{hint}") from error
-            if status in _NOT_THERE and roots:
+                raise SourceUnavailableError(f"cannot reach {url}: {describe_error(error)}{hint}") from error
+            if status in _NOT_FOUND_STATUSES and roots:
                 break
             if status != HTTPStatus.OK or len(body) > ROOT_BYTES_MAX or not body.startswith(b"{"):
                 raise FleetError(

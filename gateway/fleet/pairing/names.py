@@ -36,7 +36,7 @@ def expand_name(template: str) -> str:
     """Expand a name template for this machine. Raises `FleetError`."""
     name = check_template(template).replace(HOSTNAME, socket.gethostname())
     if MACHINE_ID in name:
-        digits = machine_digits()
+        digits = hashed_machine_id()
         if not digits:
             raise FleetError(
                 f"found no machine id in {MACHINE_ID_FILE}, expected one for the name {template}: "
@@ -46,7 +46,7 @@ def expand_name(template: str) -> str:
     return read_name("name", name)
 
 
-def machine_digits() -> str:
+def hashed_machine_id() -> str:
     """Return a keyed hash of the machine id, or an empty string if there is none.
 
     machine-id(5) forbids exposing the id itself.

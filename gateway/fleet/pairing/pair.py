@@ -15,12 +15,12 @@ from typing import Final, TypeVar
 import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.joining import check_can_join, join, keys_for_joining
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.code import VALID_S, PairingCode, new_code
-from gateway.fleet.pairing.connection import connection_to, reason_of
+from gateway.fleet.pairing.connection import create_connection, describe_error
 from gateway.fleet.pairing.exchange import (
     CONFIRMATION_PATH,
     HELLO_PATH,
@@ -28,11 +28,11 @@ from gateway.fleet.pairing.exchange import (
     Challenge,
     Confirmation,
     GatewaySide,
-    NotProved,
+    PairingProofError,
     Welcome,
 )
 
-ASK_S: Final = 2.0
+POLL_INTERVAL_S: Final = 2.0
 
 T = TypeVar("T")
 
@@ -49,13 +49,13 @@ class _Server:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
         self.url: Final = url
-        self.connection: Final = connection_to(url, context, locations)
+        self.connection: Final = create_connection(url, context, locations)
         self.sha256 = b""  # hash of the server's certificate on the current connection
 
     def post(self, path: str, message: object, response_type: type[T]) -> T | None:
         """Post a message and return the decoded response, or None for 204 No Content.
 
-        Raises `SourceUnavailable` and `FleetError`.
+        Raises `SourceUnavailableError` and `FleetError`.
         """
         connection = self.connection
         try:
@@ -68,11 +68,11 @@ class _Server:
                 status, body = response.status, response.read()
         except REQUEST_ERRORS as error:
             connection.close()
-            raise SourceUnavailable(f"cannot reach {self.url}: {reason_of(error)}") from error
+            raise SourceUnavailableError(f"cannot reach {self.url}: {describe_error(error)}") from error
         if status == HTTPStatus.NO_CONTENT:
             return None
         if status in {HTTPStatus.FORBIDDEN, HTTPStatus.SERVICE_UNAVAILABLE}:
-            kind = FleetError if status == HTTPStatus.FORBIDDEN else SourceUnavailable
+            kind = FleetError if status == HTTPStatus.FORBIDDEN else SourceUnavailableError
             raise kind(f"{self.url} rejected the request: {body[:500].decode(errors='replace').strip()}")
         try:
             return msgspec.json.decode(body, type=response_type)
@@ -90,7 +90,7 @@ def pair(
     *,
     show: Callable[[PairingCode], None],
     valid_s: float = VALID_S,
-    ask_s: float = ASK_S,
+    ask_s: float = POLL_INTERVAL_S,
 ) -> Member:
     """Join the fleet of the server at `url`. Raises `FleetError`, in which case nothing has changed locally.
 
@@ -121,7 +121,7 @@ def _await_challenge(server: _Server, side: GatewaySide, valid_s: float, ask_s: 
         time.sleep(ask_s)
         try:
             challenge, last_error = server.post(HELLO_PATH, side.hello, Challenge), ""
-        except SourceUnavailable as error:
+        except SourceUnavailableError as error:
             challenge, last_error = None, str(error)
         if challenge is not None:
             return challenge
@@ -133,12 +133,12 @@ def _prove(server: _Server, side: GatewaySide, challenge: Challenge) -> Admissio
     try:
         welcome = server.post(CONFIRMATION_PATH, side.confirm(challenge, server.sha256), Welcome)
         if welcome is None:
-            raise NotProved("the server sent no welcome message")
+            raise PairingProofError("the server sent no welcome message")
         return side.open(welcome)
-    except NotProved as error:
+    except PairingProofError as error:
         with contextlib.suppress(FleetError):  # this only saves the operator on the server from waiting
             server.post(CONFIRMATION_PATH, Confirmation(code=side.hello.code), Welcome)
-        raise NotProved(
+        raise PairingProofError(
             f"{server.url} did not prove that it knows the code. A different code was entered there, or the "
             "connection is intercepted, for example by a TLS proxy. Run the command again for a new code"
         ) from error

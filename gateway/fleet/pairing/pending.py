@@ -7,12 +7,12 @@ import contextlib
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.joining import ENROLMENT_KEYS, GatewayKeys, keys_for_joining, read_identity
 from gateway.fleet.locations import Locations
-from gateway.fleet.pairing.names import machine_digits
+from gateway.fleet.pairing.names import hashed_machine_id
 
 
 class PendingEnrolment(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,7 +28,7 @@ class PendingEnrolment(msgspec.Struct, frozen=True, kw_only=True):
 
 def load_pending(locations: Locations) -> PendingEnrolment:
     """Return the stored enrolment, or a new one. A cloned disk gets different keys. Raises `FleetError`."""
-    path, machine = locations.updates / ENROLMENT_KEYS, machine_digits()
+    path, machine = locations.updates / ENROLMENT_KEYS, hashed_machine_id()
     try:
         with contextlib.suppress(FileNotFoundError, *DECODE_ERRORS):  # corrupt keys are useless
             pending = msgspec.json.decode(path.read_bytes(), type=PendingEnrolment)

@@ -27,9 +27,9 @@ def forbid_unsigned(locations: Locations) -> None:
     _write(locations, "")
 
 
-def warning_of_allowance(locations: Locations) -> str:
+def unsigned_code_warning(locations: Locations) -> str:
     """Return a status warning while unsigned code is allowed, otherwise an empty string."""
-    by = launcher.allowed_by(str(locations.programs))
+    by = launcher.unsigned_allowed_by(str(locations.programs))
     return f"unsigned code may run: {by} allowed it for testing" if by else ""
 
 

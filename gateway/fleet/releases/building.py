@@ -79,13 +79,15 @@ def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
     folder.mkdir(parents=True)
     versions, plugin_versions, machines, pythons = [], [], set(), set()
     for file in files:
-        version, machine, python = _read_name(file)
+        version, machine, python = _parse_wheel_name(file)
         if _unpack_wheel(file, folder):
             plugin_versions.append(version)
         versions.append(version)
         machines.add(machine)
         pythons.add(python)
-    needs = Needs(machine=_the_one(machines, "processors"), python=_the_one(pythons, "Python versions"))
+    needs = Needs(
+        machine=_single_value(machines, "processors"), python=_single_value(pythons, "Python versions")
+    )
     # A gateway never writes bytecode, so without these files it would compile the modules at every start.
     compileall.compile_dir(
         folder, quiet=2, stripdir=str(folder), invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH
@@ -93,7 +95,7 @@ def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
     return folder, (plugin_versions or versions)[0], needs, {}
 
 
-def _read_name(wheel: Path) -> tuple[str, str, str]:
+def _parse_wheel_name(wheel: Path) -> tuple[str, str, str]:
     """Parse a wheel's file name into version, architecture and Python version.
 
     The last two are empty for "any".
@@ -108,7 +110,7 @@ def _read_name(wheel: Path) -> tuple[str, str, str]:
     return name["version"], linux[1] if linux else "", f"3.{python[1]}" if python else ""
 
 
-def _the_one(values: set[str], label: str) -> str:
+def _single_value(values: set[str], label: str) -> str:
     named = sorted(values - {""})
     if len(named) > 1:
         raise FleetError(
@@ -130,7 +132,7 @@ def _unpack_wheel(wheel: Path, folder: Path) -> bool:
                     f"{DRIVER_FILES_MAX:,} of {DRIVER_BYTES_MAX:,}"
                 )
             for member in members:
-                if (parts := _place(wheel, member.filename)) is None:
+                if (parts := _install_path(wheel, member.filename)) is None:
                     continue
                 data, target = archive.read(member), folder.joinpath(*parts)
                 if target.exists() and target.read_bytes() != data:
@@ -144,7 +146,7 @@ def _unpack_wheel(wheel: Path, folder: Path) -> bool:
     return is_plugin
 
 
-def _place(wheel: Path, name: str) -> tuple[str, ...] | None:
+def _install_path(wheel: Path, name: str) -> tuple[str, ...] | None:
     """Return the install path of a wheel's file under site-packages, or None for scripts,
     headers and data.
     """

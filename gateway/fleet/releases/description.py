@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Name
 
 DESCRIPTION: Final = "edge-gateway.json"
@@ -22,16 +22,16 @@ class Description(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse_description(data: bytes | None, release_name: str) -> Description:
-    """Parse a release's metadata file. Raises `UpdateRefused`.
+    """Parse a release's metadata file. Raises `UpdateRejectedError`.
 
     `data` is None if the file is missing. `release_name` names the release in error messages.
     """
     if data is None:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"{release_name}: found no {DESCRIPTION} in it, expected a gateway release with fleet support: "
             "build one with script/package"
         )
     try:
         return msgspec.json.decode(data, type=Description)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise UpdateRefused(f"{release_name}: {DESCRIPTION}: {error}") from error
+        raise UpdateRejectedError(f"{release_name}: {DESCRIPTION}: {error}") from error

@@ -23,14 +23,19 @@ from collections.abc import Iterator
 
 CURRENT, LAST_GOOD = "current", "last-good"  # symlinks; a release is on probation while they differ
 STARTS, RETURNED, ALLOWANCE = "starts", "returned", "allow-unsigned.json"
-LIST = "release.json"  # in each release; the hash of this file is the release's name
+LISTING_FILE = "release.json"  # in each release; the hash of this file is the release's name
 STARTS_MAX = 3
-BESIDE = ("edge-gateway-console", "edge-gateway-storage", "edge-gateway-agent", "edge-gateway-fleet-server")
+COMPANION_UNITS = (
+    "edge-gateway-console",
+    "edge-gateway-storage",
+    "edge-gateway-agent",
+    "edge-gateway-fleet-server",
+)
 EXIT_UNSIGNED = 77  # EX_NOPERM from sysexits.h
 _SETTLED_NS = 50_000_000  # file times are coarse: a change within the same tick would go unnoticed
 
 
-def linked(programs_dir: str, link: str) -> str | None:
+def linked_release(programs_dir: str, link: str) -> str | None:
     """Return the release that a symlink points to, or None if the link does not exist."""
     try:
         return os.path.basename(os.readlink(f"{programs_dir}/{link}"))
@@ -80,7 +85,7 @@ def read(path: str) -> str:
         return ""
 
 
-def faults(programs_dir: str, release: str) -> list[str]:
+def verify_files(programs_dir: str, release: str) -> list[str]:
     """Return a message for each file of a release that was altered, added or removed.
 
     Files are hashed once after each boot. After that, it is enough that no file's inode or ctime has changed.
@@ -93,14 +98,17 @@ def faults(programs_dir: str, release: str) -> list[str]:
         if read(f"{folder}.verified") == mark:
             return []
         is_settled = all(abs(time.time_ns() - changed_ns) > _SETTLED_NS for _, _, changed_ns in marks)
-        if LIST not in statuses or _content(f"{folder}/{LIST}", statuses.pop(LIST)) != release:
-            return [f"{LIST} was altered or is missing"]
-        signed = json.loads(read(f"{folder}/{LIST}"))["files"]
+        if (
+            LISTING_FILE not in statuses
+            or _fingerprint(f"{folder}/{LISTING_FILE}", statuses.pop(LISTING_FILE)) != release
+        ):
+            return [f"{LISTING_FILE} was altered or is missing"]
+        signed = json.loads(read(f"{folder}/{LISTING_FILE}"))["files"]
         problems = [f"{path} is missing" for path in signed if path not in statuses]
         for path, status in statuses.items():
             if path not in signed:
                 problems.append(f"{ascii(path)[1:-1]} was added")
-            elif _content(f"{folder}/{path}", status) != signed[path]:
+            elif _fingerprint(f"{folder}/{path}", status) != signed[path]:
                 problems.append(f"{path} was altered")
     except OSError as error:
         return [f"cannot read {error.filename!a}: {error.strerror}"]
@@ -121,7 +129,7 @@ def _walk(folder: str, prefix: str) -> dict[str, os.stat_result]:
     return statuses
 
 
-def _content(path: str, status: os.stat_result) -> str:
+def _fingerprint(path: str, status: os.stat_result) -> str:
     if stat.S_ISLNK(status.st_mode):
         return f"-> {os.readlink(path)}"
     if not stat.S_ISREG(status.st_mode):
@@ -138,21 +146,21 @@ def summary(problems: list[str]) -> str:
     return "; ".join(problems[:3]) + (f"; and {len(problems) - 3} more" if len(problems) > 3 else "")
 
 
-def allowed_by(programs_dir: str) -> str:
+def unsigned_allowed_by(programs_dir: str) -> str:
     """Return the administrator who currently allows unsigned code, or an empty string."""
     allowance = json.loads(read(f"{programs_dir}/{ALLOWANCE}") or "{}")
     return str(allowance["by"]) if allowance and allowance["from"] <= time.time() < allowance["until"] else ""
 
 
-def count(programs_dir: str) -> None:
+def count_start(programs_dir: str) -> None:
     """Count a start of the release on probation, or roll back if it is altered or has started too often."""
-    release, last_good = linked(programs_dir, CURRENT), linked(programs_dir, LAST_GOOD)
+    release, last_good = linked_release(programs_dir, CURRENT), linked_release(programs_dir, LAST_GOOD)
     # done as root, so that other users need not hash the files again
-    problems = faults(programs_dir, release) if release else []
+    problems = verify_files(programs_dir, release) if release else []
     if release is None or last_good in {None, release}:
         return
     starts = len(read(f"{programs_dir}/{STARTS}"))
-    if problems and not allowed_by(programs_dir):
+    if problems and not unsigned_allowed_by(programs_dir):
         reason = f"its files differ from the signed ones: {summary(problems)}"
     elif starts >= STARTS_MAX:
         reason = f"the gateway was started {starts} times and did not keep running"
@@ -162,7 +170,7 @@ def count(programs_dir: str) -> None:
     with contextlib.suppress(OSError):  # a full disk must not prevent the rollback
         replace(programs_dir, RETURNED, text=reason)
     replace(programs_dir, CURRENT, release=last_good or "")
-    _say(4, f"release {release[:12]} was rolled back to the last good release: {reason}")
+    _write_log(4, f"release {release[:12]} was rolled back to the last good release: {reason}")
 
 
 def run(programs_dir: str, release: str, arguments: list[str]) -> None:
@@ -170,28 +178,28 @@ def run(programs_dir: str, release: str, arguments: list[str]) -> None:
 
     Exit if its files differ from the signed ones.
     """
-    if problems := faults(programs_dir, release):
+    if problems := verify_files(programs_dir, release):
         is_allowing = os.geteuid() == 0 and arguments[:3] == ["fleet", "release", "allow-unsigned"]
-        by = "root" if is_allowing else allowed_by(programs_dir)
+        by = "root" if is_allowing else unsigned_allowed_by(programs_dir)
         if not by:
-            _say(
+            _write_log(
                 3,
                 f"cannot run {programs_dir}/releases/{release}: it does not match the signed "
                 f"files: {summary(problems)}",
             )
-            _say(
+            _write_log(
                 3,
                 "reinstall the Debian package, or for testing run: sudo gateway fleet release allow-unsigned",
             )
             sys.exit(EXIT_UNSIGNED)
-        _say(4, f"running unsigned code, which {by} allowed for testing: {summary(problems)}")
+        _write_log(4, f"running unsigned code, which {by} allowed for testing: {summary(problems)}")
     # Isolate the gateway's child processes too, as -I does for the gateway itself.
     for name in os.environ:
         if name.startswith("PYTHON"):
             os.unsetenv(name)
     os.putenv("PYTHONSAFEPATH", "1")
-    if (last_good := linked(programs_dir, LAST_GOOD)) not in {None, release}:
-        formats = json.loads(read(f"{programs_dir}/releases/{last_good}/{LIST}"))["formats"]
+    if (last_good := linked_release(programs_dir, LAST_GOOD)) not in {None, release}:
+        formats = json.loads(read(f"{programs_dir}/releases/{last_good}/{LISTING_FILE}"))["formats"]
         os.putenv("EDGE_GATEWAY_FORMATS", ",".join(f"{name}={last}" for name, (_, last) in formats.items()))
     python = f"{programs_dir}/releases/{release}/bin/python"
     # otherwise stale bytecode would hide an edited module
@@ -199,13 +207,13 @@ def run(programs_dir: str, release: str, arguments: list[str]) -> None:
     os.execv(python, [python, "-I", *edited, "-m", "gateway", *arguments])  # noqa: S606 - verified above
 
 
-def follow(programs_dir: str) -> None:
+def restart_companions(programs_dir: str) -> None:
     """Restart the gateway's companion services that run a different release or were rejected as unsigned."""
     import subprocess
 
-    python = f"{programs_dir}/releases/{linked(programs_dir, CURRENT)}/bin/python\0"
+    python = f"{programs_dir}/releases/{linked_release(programs_dir, CURRENT)}/bin/python\0"
     show = ["systemctl", "show", "-pMainPID", "-pExecMainStatus"]
-    for unit in BESIDE:
+    for unit in COMPANION_UNITS:
         # fixed words
         output = subprocess.run([*show, unit], capture_output=True, text=True, check=True).stdout  # noqa: S603
         state = dict(line.split("=") for line in output.split())
@@ -222,7 +230,7 @@ def follow(programs_dir: str) -> None:
             subprocess.run(["systemctl", "start", "--no-block", unit], check=True)  # noqa: S603, S607
 
 
-def _say(priority: int, text: str) -> None:
+def _write_log(priority: int, text: str) -> None:
     level = f"<{priority}>" if "JOURNAL_STREAM" in os.environ and not os.isatty(2) else ""  # sd-daemon(3)
     sys.stderr.write(f"{level}gateway: {text}\n")
     sys.stderr.flush()
@@ -232,9 +240,9 @@ if __name__ == "__main__":
     _home = os.path.dirname(os.path.abspath(__file__))
     if sys.argv[1] == "count":
         with locked(_home):
-            count(_home)
+            count_start(_home)
     elif sys.argv[1] == "follow":
-        follow(_home)
+        restart_companions(_home)
     else:
         _link = LAST_GOOD if sys.argv[1] == LAST_GOOD else CURRENT
-        run(_home, linked(_home, _link) or linked(_home, CURRENT) or "", sys.argv[2:])
+        run(_home, linked_release(_home, _link) or linked_release(_home, CURRENT) or "", sys.argv[2:])

@@ -6,7 +6,7 @@ import msgspec
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.fleet.releases.allowance import warning_of_allowance
+from gateway.fleet.releases.allowance import unsigned_code_warning
 from gateway.fleet.releases.launcher import STARTS_MAX, summary
 from gateway.fleet.releases.releases import Releases
 
@@ -34,16 +34,16 @@ def overview(locations: Locations) -> Overview:
         drivers = {0: "", 1: " with 1 driver"}.get(count, f" with {count} drivers")
         return f"{description.version}{drivers} ({release[:12]})"
 
-    probation = f", on probation: {state.starts} of {STARTS_MAX} starts" if state.is_on_trial else ""
+    probation = f", on probation: {state.starts} of {STARTS_MAX} starts" if state.is_on_probation else ""
     lines = [("release", title(state.current) + probation)]
-    if before := state.last_good if state.is_on_trial else state.previous:
+    if before := state.last_good if state.is_on_probation else state.previous:
         lines.append(("before", title(before)))
     if state.returned:
         lines.append(("rollback", f"the last release on probation was rolled back because {state.returned}"))
     findings = []
-    if problems := releases.faults(state.current):
+    if problems := releases.verify_files(state.current):
         problem = f"the release does not match the signed files: {summary(problems)}"
         findings.append((problem, "undo the change, or reinstall the Debian package"))
-    if problem := warning_of_allowance(locations):
+    if problem := unsigned_code_warning(locations):
         findings.append((problem, "sudo gateway fleet release forbid-unsigned"))
     return Overview(tuple(lines), tuple(findings))

@@ -22,7 +22,7 @@ launcher:
 
 formats:
   a release on trial writes the last good one's log: {status: done, proof: [tests/fleet/releases/test_formats.py]}
-  and logs only operations that it knows: {status: done, proof: [tests/cluster/test_refusals.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
+  and logs only operations that it knows: {status: done, proof: [tests/cluster/test_rejections.py::test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read]}
   members of two releases take each other: {status: done, proof: [tests/fleet/releases/test_formats.py::test_members_accept_each_other_if_they_share_a_protocol_version]}
   newer operations wait until all members know them: {status: todo, why: "a member asks only its own last good release; once kept, it may log what a member that is not updated yet reads otherwise"}
   members without the table of formats beside newer ones: {status: todo, why: "they ignore the needs of a transaction: update all members before programs use the storage platform"}

@@ -41,7 +41,7 @@ class ConfigurationChecker:
         `maps` lists the map folders that gateways have in addition to the release's own.
         """
         self._folder = work / "configuration"
-        self._shown_as = display_path
+        self._display_path = display_path
         self._written: Mapping[str, bytes] = {}
         table = kinds(state=work / "state")
         self._kinds = msgspec.structs.replace(table, maps=(*maps, *table.maps))
@@ -64,7 +64,11 @@ class ConfigurationChecker:
             if line not in real_errors
         ]
         notes += [line for line in report.warnings if "world-readable secret" not in line]  # about our copy
-        return Findings(self._shown(real_errors), self._shown(notes), report.site.name if report.site else "")
+        return Findings(
+            self._with_display_paths(real_errors),
+            self._with_display_paths(notes),
+            report.site.name if report.site else "",
+        )
 
     def secret_files(self, files: Mapping[str, bytes]) -> list[str]:
         """Return the paths in `files` that the configuration uses as a password or a key."""
@@ -85,5 +89,5 @@ class ConfigurationChecker:
         )
         self._written = files
 
-    def _shown(self, lines: list[str]) -> list[str]:
-        return [line.replace(str(self._folder), str(self._shown_as)) for line in lines]
+    def _with_display_paths(self, lines: list[str]) -> list[str]:
+        return [line.replace(str(self._folder), str(self._display_path)) for line in lines]

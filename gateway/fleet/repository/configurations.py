@@ -8,28 +8,28 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.bounded_read import read_bounded
 from gateway.config.files import MAIN_FILE
 from gateway.config.inline_secrets import find_suspects
 from gateway.config.scalars import did_you_mean
-from gateway.config.whole_file import read_whole
 from gateway.config.yaml_files import SUFFIXES
-from gateway.core.figures import first_few
+from gateway.core.formatting import first_few
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.repository.configuration_check import ConfigurationChecker, Findings
-from gateway.fleet.repository.inputs import FAULTS_SHOWN, has_private_key, read_folder, refuse_faults
+from gateway.fleet.repository.inputs import ERRORS_SHOWN, has_private_key, raise_on_errors, read_folder
 from gateway.fleet.repository.template import FileTemplate
 from gateway.fleet.repository.value_table import GATEWAY, Row, ValueTable, read_value_table
 from gateway.fleet.trust.configurations import CREDENTIALS, pack_configuration
 from gateway.pipeline.plan.kinds import kinds
 
-OWN_FILES: Final = "gateways"  # files under gateways/NAME/ go only to that gateway
+PER_GATEWAY_FOLDER: Final = "gateways"  # files under gateways/NAME/ go only to that gateway
 EVERY_GATEWAY: Final = ""
 _NAMES_SHOWN: Final = 3
 _SPREADSHEETS: Final = (".csv", ".xlsx", ".xls", ".ods")
 
 
-class Built(msgspec.Struct, frozen=True):
+class BuiltConfigurations(msgspec.Struct, frozen=True):
     """The built configurations, ready to be written as pieces."""
 
     packed: dict[str, bytes]  # by gateway, or a single entry for `EVERY_GATEWAY`
@@ -41,7 +41,7 @@ class Built(msgspec.Struct, frozen=True):
 def read_members(path: Path) -> list[Member]:
     """Read a JSON list of `Member` as printed by `gateway fleet members`. Raises `FleetError`."""
     try:
-        data = read_whole(path)
+        data = read_bounded(path)
         text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
         return msgspec.json.decode(text, type=list[Member])
     except OSError as error:
@@ -70,11 +70,12 @@ class ConfigurationFolder:
         self._templates: dict[str, dict[str, FileTemplate]] = {EVERY_GATEWAY: {}}  # by gateway and path
         for path, data in files.items():
             top, *below = path.split("/", 2)
-            if top == OWN_FILES and len(below) != 2:
+            if top == PER_GATEWAY_FOLDER and len(below) != 2:
                 raise FleetError(
-                    f"{folder / path}: found a file in {OWN_FILES}/, expected a folder for each gateway"
+                    f"{folder / path}: found a file in {PER_GATEWAY_FOLDER}/, expected a folder for "
+                    "each gateway"
                 )
-            gateway, name = below if top == OWN_FILES else (EVERY_GATEWAY, path)
+            gateway, name = below if top == PER_GATEWAY_FOLDER else (EVERY_GATEWAY, path)
             self._templates.setdefault(gateway, {})[name] = FileTemplate(name, data, str(folder / path))
         self._columns = {
             column: position
@@ -87,17 +88,17 @@ class ConfigurationFolder:
     @property
     def needs_names(self) -> bool:
         """Whether the configuration uses placeholders but does not list its gateways."""
-        return bool(self._columns) and not self._named()
+        return bool(self._columns) and not self._named_rows()
 
-    def secret(self) -> str:
+    def encryption_reason(self) -> str:
         """Return why the configuration must be encrypted, or an empty string if it contains no secret."""
-        for row in self._named().values() or [Row("", {GATEWAY: GATEWAY})]:
+        for row in self._named_rows().values() or [Row("", {GATEWAY: GATEWAY})]:
             files = self._files_of(row)
             for path, data in files.items():
                 if (
                     path.startswith(f"{CREDENTIALS}/")
                     or has_private_key(data)
-                    or self._has_inline(path, data)
+                    or self._has_inline_secret(path, data)
                 ):
                     return f"{path} contains a secret"
             if named := self._checker.secret_files(files):
@@ -106,13 +107,13 @@ class ConfigurationFolder:
 
     def build(
         self, members: Sequence[Member] | None, groups: Sequence[str], *, is_checked: bool = True
-    ) -> Built:
+    ) -> BuiltConfigurations:
         """Build, check and pack the configuration of each gateway.
 
         With `members`, it is encrypted for the gateways that it names, or else for all members of `groups`. A
         gateway that has no key in `members` is checked, omitted, and listed in the notes.
         """
-        rows = self._named() or _rows_of_groups(members, groups)
+        rows = self._named_rows() or _rows_of_groups(members, groups)
         keys, left_out = ({}, []) if members is None else _keys_of(rows, members)
         contents: dict[str, dict[str, bytes]] = {}
         packed: dict[str, bytes] = {}
@@ -129,36 +130,36 @@ class ConfigurationFolder:
             for line in findings.notes:
                 notes.setdefault(line, []).append(gateway)
             names.setdefault(findings.name, []).append(gateway)
-            if len(errors) > FAULTS_SHOWN:
+            if len(errors) > ERRORS_SHOWN:
                 break
             if members is None or gateway in keys:
                 contents[gateway] = files
                 packed[gateway] = pack_configuration(files, gateway=gateway, public_key=keys.get(gateway, ""))
-        refuse_faults(list(_with_gateways(errors, rows)))
+        raise_on_errors(list(_with_gateways(errors, rows)))
         for name, gateways in names.items():
             if name and (len(gateways) > 1 or gateways == [EVERY_GATEWAY]):
                 warning = f"several gateways would be named {name} and share its topics"
                 notes[f"{warning}: use name: ${{{GATEWAY}}}"] = gateways
-        return Built(
+        return BuiltConfigurations(
             packed,
-            [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN] + left_out,
+            [*self._table.notes, *_with_gateways(notes, rows)][:ERRORS_SHOWN] + left_out,
             contents,
             keys,
         )
 
-    def _has_inline(self, path: str, data: bytes) -> bool:
+    def _has_inline_secret(self, path: str, data: bytes) -> bool:
         """Return whether a YAML file contains an inline secret, such as a webhook URL."""
         text = data.decode(errors="replace") if not SUFFIXES.isdisjoint(Path(path).suffixes) else ""
         if text not in self._is_secret:
             self._is_secret[text] = bool(find_suspects(text, kinds()))
         return self._is_secret[text]
 
-    def _named(self) -> dict[str, Row]:
+    def _named_rows(self) -> dict[str, Row]:
         if self._table.rows:
             return self._table.rows
         with_files = (gateway for gateway in self._templates if gateway != EVERY_GATEWAY)
         return {
-            gateway: Row(str(self._folder / OWN_FILES / gateway), {GATEWAY: gateway})
+            gateway: Row(str(self._folder / PER_GATEWAY_FOLDER / gateway), {GATEWAY: gateway})
             for gateway in with_files
         }
 
@@ -180,7 +181,8 @@ class ConfigurationFolder:
         for gateway in self._templates if rows else ():
             if gateway != EVERY_GATEWAY and gateway not in rows:
                 raise FleetError(
-                    f"{self._folder / OWN_FILES / gateway}: found no row for it in the table, expected one"
+                    f"{self._folder / PER_GATEWAY_FOLDER / gateway}: found no row for it in the table, "
+                    "expected one"
                 )
 
 
@@ -213,7 +215,7 @@ def _keys_of(rows: Mapping[str, Row], members: Sequence[Member]) -> tuple[dict[s
     missing = [gateway for gateway in rows if gateway not in keys]
     without_row = [gateway for gateway in members_by_name if gateway not in rows]
     lines = []
-    for gateway in missing[:FAULTS_SHOWN]:
+    for gateway in missing[:ERRORS_SHOWN]:
         position = rows[gateway].place
         if gateway not in members_by_name:
             similar = did_you_mean(gateway, without_row)
@@ -223,10 +225,10 @@ def _keys_of(rows: Mapping[str, Row], members: Sequence[Member]) -> tuple[dict[s
         else:
             lines.append(f"{gateway} has no encryption key for configurations: make it join again")
     if not keys:
-        refuse_faults(lines)
+        raise_on_errors(lines)
     if missing:
         lines.append(
-            f"omitted: {first_few(missing, FAULTS_SHOWN)}. After pairing, run `gateway fleet extend`"
+            f"omitted: {first_few(missing, ERRORS_SHOWN)}. After pairing, run `gateway fleet extend`"
         )
     return keys, lines
 

@@ -59,12 +59,12 @@ class Summariser:
         return {
             path: FileSummary(
                 hashlib.sha256(data).hexdigest()[:_CHECKSUM_DIGITS],
-                self._hidden(data) if path in readable else None,
+                self._masked_text(data) if path in readable else None,
             )
             for path, data in files.items()
         }
 
-    def _hidden(self, data: bytes) -> str | None:
+    def _masked_text(self, data: bytes) -> str | None:
         if b"\0" in data:  # UTF-16, in which secrets would not be detected
             return None
         if data not in self._texts:

@@ -22,7 +22,7 @@ from tuf.api.metadata import Metadata, MetaFile, Snapshot, TargetFile, Timestamp
 
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError
-from gateway.fleet.repository.keys import KeyRing, refuse_inside
+from gateway.fleet.repository.keys import KeyRing, check_keys_outside
 from gateway.fleet.repository.state import RepositoryState, Roles
 from gateway.fleet.rollout import plan_path
 from gateway.fleet.trust.client import expires_ms, signed_ms
@@ -36,7 +36,7 @@ from gateway.fleet.trust.layout import (
     TARGETS,
     TIMESTAMP,
     TIMESTAMP_PATH,
-    day,
+    format_day,
     metadata_path,
     root_versions,
     target_path,
@@ -83,7 +83,7 @@ def editing(folder: Path, keys: KeyRing, now_ms: int) -> Iterator[Editor]:
     Raises `FleetError`, for example if another command holds the lock.
     """
     for key_folder in keys.folders:
-        refuse_inside(key_folder, folder)
+        check_keys_outside(key_folder, folder)
     if not root_versions(folder):
         raise FleetError(f"{folder} is not a repository: create one with `gateway fleet init`")
     with locked(folder):
@@ -107,7 +107,7 @@ def locked(folder: Path) -> Iterator[None]:
         raise FleetError(f"{error.filename or folder}: {error.strerror or error}") from error
 
 
-def read_waiting(state: RepositoryState) -> list[Change]:
+def read_pending(state: RepositoryState) -> list[Change]:
     """Read the pending changes, omitting those already published or superseded.
 
     Their content is not trusted.
@@ -159,7 +159,7 @@ class Editor:
         self.state = state
         self.keys: Final = keys
         self.now_ms: Final = now_ms
-        self.waiting = read_waiting(state)
+        self.waiting = read_pending(state)
         # signature lifetimes that differ from the previous ones, by role
         self.lifetimes_ms: Final[dict[str, int]] = {}
         self.last_rollout = 0
@@ -177,11 +177,11 @@ class Editor:
             change.roles[role] = Metadata(copy.deepcopy(self.state.roles[role].signed))
         return change.roles[role].signed
 
-    def continue_own(self, change: Change, role: str) -> None:
+    def continue_own_pending(self, change: Change, role: str) -> None:
         """Base `change` on a pending plan, but only if our key signed that plan, so that nothing is signed
         unseen.
         """
-        local_keyids = self.keys.at_hand(self.state.keys_of(role).keyids)[:1]
+        local_keyids = self.keys.available(self.state.keys_of(role).keyids)[:1]
         for waiting in self.waiting:
             if list(waiting.roles) == [role]:
                 (result,) = self.state.after(waiting.roles).signatures(role, before=self.state)
@@ -190,16 +190,16 @@ class Editor:
 
     def approve(self, code: str) -> Outcome:
         """Sign the pending change with this code, and publish it if the local keys allow."""
-        change = self._waiting_with(code)
+        change = self._find_pending(code)
         self._sign_change(change)
-        return self.conclude(change)
+        return self.publish_or_store(change)
 
     def reject(self, code: str) -> None:
         """Discard a pending change."""
-        (self.state.folder / self._waiting_with(code).file).unlink()
-        self.waiting = read_waiting(self.state)
+        (self.state.folder / self._find_pending(code).file).unlink()
+        self.waiting = read_pending(self.state)
 
-    def _waiting_with(self, code: str) -> Change:
+    def _find_pending(self, code: str) -> Change:
         for change in self.waiting:
             if change.code == code:
                 return change
@@ -211,7 +211,7 @@ class Editor:
         Call this before starting slow work.
         """
         for role in roles:
-            if not self.keys.at_hand(keyids := self.state.keys_of(role).keyids):
+            if not self.keys.available(keyids := self.state.keys_of(role).keyids):
                 raise FleetError(
                     f"found no key for {role} in {', '.join(map(str, self.keys.folders))}, "
                     f"expected {' or '.join(map(self.state.key_name, keyids))}. Specify its folder "
@@ -235,17 +235,17 @@ class Editor:
         return entry
 
     def submit(self, *changes: Change) -> Outcome:
-        """Sign the changes with the available keys, then call `conclude`.
+        """Sign the changes with the available keys, then call `publish_or_store`.
 
         A plan is signed with only one key.
         """
         for change in changes:
             for role, metadata in change.roles.items():
-                self._date(role, metadata)
+                self._stamp(role, metadata)
             self._sign_change(change)
-        return self.conclude(*changes)
+        return self.publish_or_store(*changes)
 
-    def _date(self, role: str, metadata: Metadata[Any]) -> None:
+    def _stamp(self, role: str, metadata: Metadata[Any]) -> None:
         """Set a role's next version number, its signing date and its expiry."""
         signed = metadata.signed
         lifetime_ms = self.lifetime_ms(role)
@@ -268,7 +268,7 @@ class Editor:
 
     def _sign(self, after: RepositoryState, role: str) -> None:
         metadata, used = after.roles[role], list[str]()
-        while keyids := self.keys.at_hand(_missing(after, role, before=self.state)[1]):
+        while keyids := self.keys.available(_missing(after, role, before=self.state)[1]):
             if keyids[0] in used:
                 raise FleetError(f"the key {after.key_name(keyids[0])} produced an invalid signature")
             # the second signature must be a second person's decision
@@ -279,7 +279,7 @@ class Editor:
             metadata.signatures[keyids[0]] = self.keys.signer(keyids[0]).sign(metadata.signed_bytes)
             used.append(keyids[0])
 
-    def conclude(self, *changes: Change) -> Outcome:
+    def publish_or_store(self, *changes: Change) -> Outcome:
         """Publish the fully signed changes and store the others as pending.
 
         This also renews the timestamp.
@@ -287,7 +287,7 @@ class Editor:
         complete = [change for change in changes if not missing_signatures(self.state, change)]
         roles = {role: metadata for change in complete for role, metadata in change.roles.items()}
         after = self.state.after(roles)
-        can_publish = all(self.keys.at_hand(after.keys_of(role).keyids) for role in (SNAPSHOT, TIMESTAMP))
+        can_publish = all(self.keys.available(after.keys_of(role).keyids) for role in (SNAPSHOT, TIMESTAMP))
         waiting = [change for change in changes if not can_publish or change not in complete]
         publication = self._sign_publication(roles) if can_publish else None
         for continued in self.waiting:
@@ -300,7 +300,7 @@ class Editor:
             write_durably(self.state.folder / change.file, json.dumps(serialised, indent=1).encode())
         if publication is not None:
             self._write_publication(publication)
-        self.waiting = read_waiting(self.state)
+        self.waiting = read_pending(self.state)
         for file in (self.state.folder / PENDING).glob("*.json"):
             if all(self.state.folder / change.file != file for change in self.waiting):
                 file.unlink()
@@ -311,14 +311,14 @@ class Editor:
         self._check_clock(after)
         old = self.state.roles.get(SNAPSHOT)
         listed = dict(old.signed.meta) if old else {}
-        listed |= {f"{role}.json": _listed(metadata) for role, metadata in changed.items() if role != ROOT}
-        snapshot = self._signed(after, SNAPSHOT, Metadata(Snapshot(meta=listed)))
+        listed |= {f"{role}.json": _meta_file(metadata) for role, metadata in changed.items() if role != ROOT}
+        snapshot = self._sign_metadata(after, SNAPSHOT, Metadata(Snapshot(meta=listed)))
         fields = {ROLLOUT_FIELD: self.last_rollout, _ROOT_FIELD: after.roles[ROOT].signed.version}
-        timestamp = Metadata(Timestamp(snapshot_meta=_listed(snapshot), unrecognized_fields=fields))
-        return {**changed, SNAPSHOT: snapshot, TIMESTAMP: self._signed(after, TIMESTAMP, timestamp)}
+        timestamp = Metadata(Timestamp(snapshot_meta=_meta_file(snapshot), unrecognized_fields=fields))
+        return {**changed, SNAPSHOT: snapshot, TIMESTAMP: self._sign_metadata(after, TIMESTAMP, timestamp)}
 
-    def _signed(self, after: RepositoryState, role: str, metadata: Metadata[Any]) -> Metadata[Any]:
-        self._date(role, metadata)
+    def _sign_metadata(self, after: RepositoryState, role: str, metadata: Metadata[Any]) -> Metadata[Any]:
+        self._stamp(role, metadata)
         self._sign(after.after({role: metadata}), role)
         return metadata
 
@@ -329,8 +329,9 @@ class Editor:
         has_new_key = not set(after.keys_of(TIMESTAMP).keyids) & set(self.state.keys_of(TIMESTAMP).keyids)
         if self.now_ms < last_ms - DAY_MS and not has_new_key:
             raise FleetError(
-                f"this machine's clock shows {day(self.now_ms)}, but the last publication is "
-                f"dated {day(last_ms)}. Set the clock. If that date was wrong, replace the timestamp key so "
+                f"this machine's clock shows {format_day(self.now_ms)}, but the last publication is "
+                f"dated {format_day(last_ms)}. Set the clock. If that date was wrong, replace the "
+                "timestamp key so "
                 "that gateways discard it"
             )
 
@@ -370,5 +371,5 @@ def _next_version(state: RepositoryState, role: str) -> int:
     return int(state.roles[role].signed.version) + 1 if role in state.roles else 1
 
 
-def _listed(metadata: Metadata[Any]) -> MetaFile:
+def _meta_file(metadata: Metadata[Any]) -> MetaFile:
     return MetaFile.from_data(metadata.signed.version, metadata.to_bytes(), ["sha256"])

@@ -33,7 +33,7 @@ _REASONS: Final = {
 
 def read_public_key(uri: str) -> PublicKeyTypes:
     """Read a public key from a token. No PIN is needed. Raises `FleetError`."""
-    with _opened(uri, pkcs11.ObjectClass.PUBLIC_KEY, None) as key:
+    with _open_key(uri, pkcs11.ObjectClass.PUBLIC_KEY, None) as key:
         if key.key_type == pkcs11.KeyType.EC_EDWARDS:
             point = key[pkcs11.Attribute.EC_POINT]  # raw, or wrapped in an OCTET STRING
             if len(point) in {_ED25519_BYTES, _ED25519_BYTES + 2}:
@@ -70,7 +70,7 @@ class HardwareSigner(Signer):
 
     def sign(self, payload: bytes) -> Signature:
         """Sign `payload` on the token. Raises `FleetError`."""
-        with _opened(self._uri, pkcs11.ObjectClass.PRIVATE_KEY, self._pin) as key:
+        with _open_key(self._uri, pkcs11.ObjectClass.PRIVATE_KEY, self._pin) as key:
             if self._public_key.scheme == "ed25519":
                 signature = key.sign(payload, mechanism=pkcs11.Mechanism.EDDSA)
             else:
@@ -85,7 +85,7 @@ class HardwareSigner(Signer):
 
 
 @contextlib.contextmanager
-def _opened(uri: str, object_class: pkcs11.ObjectClass, pin: str | None) -> Iterator[Any]:
+def _open_key(uri: str, object_class: pkcs11.ObjectClass, pin: str | None) -> Iterator[Any]:
     fields = _fields(uri)
     text = {name: unquote(value) for name, value in fields.items()}
     try:

@@ -8,16 +8,16 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.core.errors import ConfigError
 from gateway.fleet.errors import FleetError
-from gateway.fleet.repository.keys import REPOSITORY_NOTE
+from gateway.fleet.repository.keys import BINDING_SUFFIX
 from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
 FILES_MAX: Final = 50_000
 FOLDER_BYTES_MAX: Final = 256_000_000
-FAULTS_SHOWN: Final = 20
-_LEFT_BY_PROGRAMS: Final = re.compile(
+ERRORS_SHOWN: Final = 20
+_IGNORED_NAMES: Final = re.compile(
     r"\..*|.*~|~\$.*|__pycache__|__MACOSX|thumbs\.db|desktop\.ini", re.IGNORECASE
 )
 
@@ -36,7 +36,7 @@ def read_folder(path: Path) -> dict[str, bytes]:
                 raise FleetError(
                     f"{file}: found no regular file, expected one; symlinks to folders are not followed"
                 )
-            if file.suffix == REPOSITORY_NOTE or file.match(TIMESTAMP_PATH):
+            if file.suffix == BINDING_SUFFIX or file.match(TIMESTAMP_PATH):
                 raise FleetError(
                     f"{file}: found a fleet key or repository, expected neither among the files to deploy"
                 )
@@ -45,7 +45,7 @@ def read_folder(path: Path) -> dict[str, bytes]:
                     f"{path}: found more than {FILES_MAX:,} files or {FOLDER_BYTES_MAX:,} bytes, "
                     "expected fewer"
                 )
-            data = files[file.name if file == path else file.relative_to(path).as_posix()] = read_whole(
+            data = files[file.name if file == path else file.relative_to(path).as_posix()] = read_bounded(
                 file, FOLDER_BYTES_MAX
             )
             left_bytes -= len(data)
@@ -58,7 +58,7 @@ def read_folder(path: Path) -> dict[str, bytes]:
 
 def _files_below(folder: Path) -> Iterable[Path]:
     for entry in sorted(os.scandir(folder), key=lambda entry: entry.name):
-        if not _LEFT_BY_PROGRAMS.fullmatch(entry.name):
+        if not _IGNORED_NAMES.fullmatch(entry.name):
             yield from _files_below(Path(entry)) if entry.is_dir(follow_symlinks=False) else [Path(entry)]
 
 
@@ -75,16 +75,16 @@ def has_private_key(data: bytes) -> bool:
     return b"PRIVATE KEY-----" in data
 
 
-def refuse_faults(errors: list[str]) -> None:
-    """Raise `ConfigError` with the first `FAULTS_SHOWN` errors, if there are any."""
+def raise_on_errors(errors: list[str]) -> None:
+    """Raise `ConfigError` with the first `ERRORS_SHOWN` errors, if there are any."""
     if errors:
-        more = [f"and {len(errors) - FAULTS_SHOWN} more"] if len(errors) > FAULTS_SHOWN else []
-        raise ConfigError("\n".join([*errors[:FAULTS_SHOWN], *more, "Nothing was added."]))
+        more = [f"and {len(errors) - ERRORS_SHOWN} more"] if len(errors) > ERRORS_SHOWN else []
+        raise ConfigError("\n".join([*errors[:ERRORS_SHOWN], *more, "Nothing was added."]))
 
 
 def prepare_maps(path: Path, work: Path) -> Path:
     """Copy maps into a folder in `work`, compile them, run their test cases, and return the folder."""
-    from gateway.pipeline.maps.folder import faults_of_maps
+    from gateway.pipeline.maps.folder import check_map_folder
 
     files, source_dir = read_folder(path), path if path.is_dir() else path.parent
     if secret := next((name for name, data in files.items() if has_private_key(data)), None):
@@ -92,7 +92,7 @@ def prepare_maps(path: Path, work: Path) -> Path:
             f"{source_dir / secret}: found a private key, expected none: every gateway can read maps"
         )
     folder = write_folder(files, work / "maps")
-    refuse_faults([error.replace(str(folder), str(source_dir)) for error in faults_of_maps(folder)])
+    raise_on_errors([error.replace(str(folder), str(source_dir)) for error in check_map_folder(folder)])
     return folder
 
 
@@ -101,7 +101,7 @@ def prepare_firmware(path: Path, work: Path) -> tuple[Path, list[str]]:
 
     Other files are skipped.
     """
-    from firmware_bridge.mcuboot import ImageFault, read_image
+    from firmware_bridge.mcuboot import InvalidImageError, read_image
 
     files, source_dir = read_folder(path), path if path.is_dir() else path.parent
     images = {name: data for name, data in files.items() if name.endswith(".bin") and "/" not in name}
@@ -109,9 +109,9 @@ def prepare_firmware(path: Path, work: Path) -> tuple[Path, list[str]]:
     for name, data in images.items():
         try:
             versions.add(read_image(data).version)
-        except ImageFault as error:
+        except InvalidImageError as error:
             errors.append(f"{source_dir / name}: {error}")
     if not images:
         errors.append(f"{path}: found no file that ends in .bin, expected an image signed with imgtool")
-    refuse_faults(errors)
+    raise_on_errors(errors)
     return write_folder(images, work / "firmware"), sorted(versions)

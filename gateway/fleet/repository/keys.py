@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.pbkdf2 import PBKDF2HMAC
 from securesystemslib.signer import CryptoSigner, Key, Signer, SSlibKey
 
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.layout import root_versions, write_durably
@@ -33,7 +33,7 @@ Algorithm: TypeAlias = Literal["ed25519", "ecdsa"]
 AskSecret: TypeAlias = Callable[[Path], str]  # returns the passphrase or PIN for a key file
 
 PASSPHRASE_ROUNDS: Final = 600_000
-REPOSITORY_NOTE: Final = ".repository"  # suffix of the file that holds the first root's fingerprint for a key
+BINDING_SUFFIX: Final = ".repository"  # suffix of the file that holds the first root's fingerprint for a key
 _PUBLIC: Final = ".pub"
 _PRIVATE: Final = ".key"
 _HARDWARE: Final = ".pkcs11"
@@ -61,25 +61,25 @@ def register_hardware_key(folder: Path, name: str, uri: str) -> Path:
     from gateway.fleet.repository.hardware import read_public_key
 
     public = read_public_key(uri)
-    _supported(public, uri)
+    _check_key_type(public, uri)
     return _write_key(folder, name, public, _HARDWARE, uri.encode() + b"\n")
 
 
 def read_public(path: Path) -> PublicKey:
     """Read a public key from a PEM file. Raises `FleetError`."""
-    return PublicKey(path.stem, _public_in(path))
+    return PublicKey(path.stem, _load_public_key(path))
 
 
-def _public_in(path: Path) -> SSlibKey:
+def _load_public_key(path: Path) -> SSlibKey:
     try:
-        return _supported(serialization.load_pem_public_key(_read(path)), str(path))
+        return _check_key_type(serialization.load_pem_public_key(_read(path)), str(path))
     except (ValueError, UnsupportedAlgorithm):
         raise FleetError(
             f"{path}: found no public key, expected a {_PUBLIC} file from `gateway fleet key new`"
         ) from None
 
 
-def _supported(key: PublicKeyTypes, origin: str) -> SSlibKey:
+def _check_key_type(key: PublicKeyTypes, origin: str) -> SSlibKey:
     is_ecdsa = isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in {"secp256r1", "secp384r1"}
     if not is_ecdsa and not isinstance(key, ed25519.Ed25519PublicKey):
         raise FleetError(
@@ -96,7 +96,7 @@ def key_fingerprint(key: Key) -> str:
     return hashlib.sha256(json.dumps(key.keyval, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def refuse_inside(keys: Path, repository: Path) -> None:
+def check_keys_outside(keys: Path, repository: Path) -> None:
     """Raise `FleetError` if the key folder is inside the repository, where private keys would be served."""
     if keys.resolve().is_relative_to(repository.resolve()):
         raise FleetError(
@@ -122,9 +122,9 @@ class KeyRing:
             for public in sorted([*folder.glob(f"*{_PUBLIC}"), *folder.glob(f"*/*{_PUBLIC}")]):
                 for private in (public.with_suffix(_PRIVATE), public.with_suffix(_HARDWARE)):
                     if private.exists():
-                        self._files.setdefault(_public_in(public).keyid, private)
+                        self._files.setdefault(_load_public_key(public).keyid, private)
 
-    def at_hand(self, keyids: Iterable[str]) -> list[str]:
+    def available(self, keyids: Iterable[str]) -> list[str]:
         """Return those of `keyids` whose private keys are available."""
         return [keyid for keyid in keyids if keyid in self._files]
 
@@ -138,14 +138,14 @@ class KeyRing:
 
         Otherwise a forged repository that lists our keys could obtain signatures that are valid in ours.
         """
-        for keyid in self.at_hand(keyids):
+        for keyid in self.available(keyids):
             _bind(self._files[keyid], repository)
 
     def signer(self, keyid: str) -> Signer:
         """Return the signer for a key, asking for its passphrase or PIN if needed."""
         file = self._files[keyid]
         if keyid not in self._signers:
-            public = _public_in(file.with_suffix(_PUBLIC))
+            public = _load_public_key(file.with_suffix(_PUBLIC))
             if file.suffix == _HARDWARE:
                 from gateway.fleet.repository.hardware import HardwareSigner
 
@@ -178,7 +178,7 @@ class KeyRing:
 
 
 def _bind(file: Path, repository: str) -> None:
-    binding_file = file.with_suffix(REPOSITORY_NOTE)
+    binding_file = file.with_suffix(BINDING_SUFFIX)
     if not binding_file.exists():
         if os.access(file.parent, os.W_OK):  # the keys may be on a read-only medium
             write_durably(binding_file, repository.encode() + b"\n")
@@ -192,7 +192,7 @@ def _bind(file: Path, repository: str) -> None:
 
 def _read(path: Path) -> bytes:
     try:
-        return read_whole(path, SECRET_BYTES_MAX)
+        return read_bounded(path, SECRET_BYTES_MAX)
     except OSError as error:
         raise FleetError(f"cannot read {path}: {error.strerror}") from error
 
@@ -204,7 +204,7 @@ def _write_key(folder: Path, name: str, public: PublicKeyTypes, suffix: str, pri
         raise FleetError(f"{folder} already has a key named {name}: choose another name")
     for parent in (folder.resolve(), *folder.resolve().parents):
         if root_versions(parent):
-            refuse_inside(folder, parent)
+            check_keys_outside(folder, parent)
     file = folder / f"{name}{_PUBLIC}"
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.config.scalars import did_you_mean
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.editor import Change, Editor
-from gateway.fleet.repository.inputs import refuse_faults
+from gateway.fleet.repository.inputs import raise_on_errors
 from gateway.fleet.repository.state import RepositoryState
 
 _ROLE: Final = "configuration"
@@ -35,9 +35,11 @@ def check_keys(state: RepositoryState, keys: Mapping[str, str], accepted_now: Co
             )
     recorded = accepted_keys(state)
     changed = {
-        name: _start(key) for name, key in keys.items() if recorded.get(name, _start(key)) != _start(key)
+        name: _key_prefix(key)
+        for name, key in keys.items()
+        if recorded.get(name, _key_prefix(key)) != _key_prefix(key)
     }
-    refuse_faults(
+    raise_on_errors(
         [
             f"{name}: found the encryption key {key}…, expected {recorded[name]}… as before. The "
             "holder of the "
@@ -53,8 +55,8 @@ def record_keys(editor: Editor, change: Change, keys: Mapping[str, str]) -> None
     """Add keys that have passed `check_keys` to `change`."""
     if keys:
         fields = editor.edit(change, _ROLE).unrecognized_fields
-        fields[_FIELD] = accepted_keys(editor.state) | {name: _start(key) for name, key in keys.items()}
+        fields[_FIELD] = accepted_keys(editor.state) | {name: _key_prefix(key) for name, key in keys.items()}
 
 
-def _start(key: str) -> str:
+def _key_prefix(key: str) -> str:
     return "".join(key.lower().split())[:_DIGITS]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from gateway.fleet.manifest import KINDS
-from gateway.fleet.repository.editor import read_waiting
+from gateway.fleet.repository.editor import read_pending
 from gateway.fleet.repository.keys import KeyRing
-from gateway.fleet.repository.review import describe_key, describe_manifest, describe_waiting
+from gateway.fleet.repository.review import describe_key, describe_manifest, describe_pending
 from gateway.fleet.repository.roles import due_roles
 from gateway.fleet.repository.state import TOP_ROLES, RepositoryState
 from gateway.fleet.trust.client import expires_ms, signed_ms
-from gateway.fleet.trust.layout import ROOT, TIMESTAMP, day, group_role, metadata_path
+from gateway.fleet.trust.layout import ROOT, TIMESTAMP, format_day, group_role, metadata_path
 from gateway.fleet.trust.verify import root_fingerprint
 from gateway.terminal.text import table
 
@@ -21,7 +21,7 @@ def describe_repository(state: RepositoryState, keys: KeyRing, now_ms: int) -> I
     root = state.roles[ROOT].signed
     fingerprint = root_fingerprint((state.folder / metadata_path(ROOT, root.version)).read_bytes())
     yield (
-        f"Publication {state.publication}, dated {day(signed_ms(state.roles[TIMESTAMP].signed))}. "
+        f"Publication {state.publication}, dated {format_day(signed_ms(state.roles[TIMESTAMP].signed))}. "
         f"Root {root.version} has the fingerprint {fingerprint}."
     )
     versions = [
@@ -36,7 +36,7 @@ def describe_repository(state: RepositoryState, keys: KeyRing, now_ms: int) -> I
         ("role", "expires", "needs", "keys (* is on this machine)"),
         [_role(state, role, keys, now_ms) for role in roles],
     )
-    notes = [describe_waiting(state, change) for change in read_waiting(state)] + expiry_warnings(
+    notes = [describe_pending(state, change) for change in read_pending(state)] + expiry_warnings(
         state, now_ms
     )
     yield from ["", *notes] if notes else []
@@ -51,7 +51,7 @@ def expiry_warnings(state: RepositoryState, now_ms: int) -> list[str]:
         return []
     first = min(due, key=lambda role: expires_ms(state.roles[role].signed))
     end_ms = expires_ms(state.roles[first].signed)
-    ends = f"{'expires' if end_ms > now_ms else 'expired'} on {day(end_ms)}"
+    ends = f"{'expires' if end_ms > now_ms else 'expired'} on {format_day(end_ms)}"
     return [f"The signature of {first} {ends}, and gateways need it for updates. Run `gateway fleet renew`."]
 
 
@@ -63,7 +63,7 @@ def _plans(state: RepositoryState) -> Iterator[tuple[str, str, str, str]]:
     for group in state.groups:
         plan = state.plan(group)
         yield from (
-            (group, str(rollout.number), day(rollout.published_ms), rollout.title)
+            (group, str(rollout.number), format_day(rollout.published_ms), rollout.title)
             for rollout in plan.rollouts
         )
         yield from ((group, "", "", f"{gateway} has moved to {to}") for gateway, to in plan.moves.items())
@@ -74,11 +74,12 @@ def _plans(state: RepositoryState) -> Iterator[tuple[str, str, str, str]]:
 def _role(state: RepositoryState, role: str, keys: KeyRing, now_ms: int) -> tuple[str, str, str, str]:
     end_ms, signing = expires_ms(state.roles[role].signed), state.keys_of(role)
     names = (
-        ("*" if keys.at_hand([keyid]) else "") + describe_key(state, role, keyid) for keyid in signing.keyids
+        ("*" if keys.available([keyid]) else "") + describe_key(state, role, keyid)
+        for keyid in signing.keyids
     )
     return (
         role,
-        day(end_ms) + (" expired" if end_ms <= now_ms else ""),
+        format_day(end_ms) + (" expired" if end_ms <= now_ms else ""),
         str(signing.threshold),
         ", ".join(names),
     )

@@ -68,7 +68,7 @@ def publish(
         same = {old.number: old for old in earlier if rollout.replaces(old.kind, old.name)}
         fallbacks = [old for old in plan.fallbacks if old.number not in same]
         fallbacks += list(same.values())[-FALLBACKS_EACH_MAX:]
-        return _with(plan, (*others, rollout), fallbacks[-FALLBACKS_MAX:])
+        return _with_rollouts(plan, (*others, rollout), fallbacks[-FALLBACKS_MAX:])
 
     for change, group in zip(changes, groups, strict=True):
         _change_plan(editor, change, group, with_rollout)
@@ -109,7 +109,7 @@ def withdraw(editor: Editor, kind: Kind, name: str, *, groups: Sequence[str]) ->
             published = ", ".join(rollout.title for rollout in plan.rollouts) or "nothing"
             raise FleetError(f"{kind} {name} is not published to {plan.group}, which has {published}")
         withdrawn = next(rollout for rollout in plan.rollouts if rollout not in others)
-        return _with(
+        return _with_rollouts(
             plan, others, [old for old in plan.fallbacks if not withdrawn.replaces(old.kind, old.name)]
         )
 
@@ -142,7 +142,7 @@ def move(editor: Editor, gateways: Sequence[str], *, source: str, destination: s
     return editor.submit(change)
 
 
-def refer_to(editor: Editor, change: Change, reference: ManifestReference) -> None:
+def update_manifest_reference(editor: Editor, change: Change, reference: ManifestReference) -> None:
     """Point all roll-outs of an extended configuration to its new manifest. They keep their numbers."""
 
     def renewed(rollouts: Sequence[Rollout]) -> list[Rollout]:
@@ -154,7 +154,7 @@ def refer_to(editor: Editor, change: Change, reference: ManifestReference) -> No
         ]
 
     def changed(plan: GroupPlan) -> GroupPlan:
-        return _with(plan, renewed(plan.rollouts), renewed(plan.fallbacks))
+        return _with_rollouts(plan, renewed(plan.rollouts), renewed(plan.fallbacks))
 
     for state in (editor.state, *(editor.state.after(waiting.roles) for waiting in editor.waiting)):
         for group in state.groups:
@@ -164,7 +164,7 @@ def refer_to(editor: Editor, change: Change, reference: ManifestReference) -> No
                 _change_plan(editor, change, group, changed)
 
 
-def _with(plan: GroupPlan, rollouts: Sequence[Rollout], fallbacks: Sequence[Rollout]) -> GroupPlan:
+def _with_rollouts(plan: GroupPlan, rollouts: Sequence[Rollout], fallbacks: Sequence[Rollout]) -> GroupPlan:
     return msgspec.structs.replace(plan, rollouts=tuple(rollouts), earlier=tuple(fallbacks) or msgspec.UNSET)
 
 
@@ -186,7 +186,7 @@ def _edit_plan(editor: Editor, change: Change, group: str) -> Targets:
     if role not in change.roles:
         editor.state.plan(group)
         editor.require_keys(role)
-        editor.continue_own(change, role)
+        editor.continue_own_pending(change, role)
     signed: Targets = editor.edit(change, role)
     return signed
 

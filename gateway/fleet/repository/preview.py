@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from gateway.core.figures import first_few
+from gateway.core.formatting import first_few
 from gateway.fleet.content.tree import walk
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.repository.differences import FileSummary, Summariser, Summary, describe_difference

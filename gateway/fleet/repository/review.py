@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from tuf.api.metadata import Root, Targets
 
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.fleet.content.pieces import read_piece
 from gateway.fleet.content.recipe import read_recipe, read_tree
 from gateway.fleet.errors import FleetError
@@ -27,7 +27,7 @@ from gateway.fleet.repository.versions import unpack_content
 from gateway.fleet.rollout import GroupPlan, Rollout, plan_path
 from gateway.fleet.trust.client import expires_ms, signed_ms
 from gateway.fleet.trust.configurations import is_encrypted, open_configuration
-from gateway.fleet.trust.layout import GROUP_PREFIX, TARGETS, day
+from gateway.fleet.trust.layout import GROUP_PREFIX, TARGETS, format_day
 from gateway.fleet.trust.offers import platform
 
 FILES_SHOWN: Final = 20
@@ -40,7 +40,10 @@ def describe_change(state: RepositoryState, change: Change) -> Iterator[str]:
     """
     after = state.after(change.roles)
     for role, metadata in change.roles.items():
-        dates = f"dated {day(signed_ms(metadata.signed))}, valid until {day(expires_ms(metadata.signed))}"
+        dates = (
+            f"dated {format_day(signed_ms(metadata.signed))}, valid "
+            f"until {format_day(expires_ms(metadata.signed))}"
+        )
         yield _one_line(f"{role}, version {metadata.signed.version} {dates}:")
         # Use counters, so that a key that is listed twice is visible.
         old, new = Counter(_facts(state, role) if role in state.roles else ()), Counter(_facts(after, role))
@@ -60,7 +63,7 @@ def describe_change(state: RepositoryState, change: Change) -> Iterator[str]:
         )
 
 
-def describe_waiting(state: RepositoryState, change: Change) -> str:
+def describe_pending(state: RepositoryState, change: Change) -> str:
     """Return one line that says whose signatures a pending change still needs."""
     after = state.after(change.roles)
     waits = []
@@ -111,7 +114,7 @@ def unpack_change(state: RepositoryState, change: Change, folder: Path) -> Itera
     after = state.after(change.roles)
     for group in (role.removeprefix(GROUP_PREFIX) for role in change.roles if role.startswith(GROUP_PREFIX)):
         old = state.plan(group) if group in state.groups else GroupPlan(group=group)
-        for rollout in _unapproved(old, after.plan(group)):
+        for rollout in _unapproved_rollouts(old, after.plan(group)):
             for manifest in _manifests(after, rollout):
                 destination = folder / group / manifest.path.removesuffix(".json")
                 if destination.exists():
@@ -177,11 +180,11 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
         for previous in old.rollouts
         if previous not in new.rollouts
     )
-    for rollout in _unapproved(old, new):
+    for rollout in _unapproved_rollouts(old, new):
         role = "" if rollout in new.rollouts else " (for gateways that join while a newer one is stopped)"
         yield (
             f"+ roll-out {rollout.number}{role}: {rollout.title}, "
-            f"by {rollout.published_by or 'nobody known'} on {day(rollout.published_ms)}"
+            f"by {rollout.published_by or 'nobody known'} on {format_day(rollout.published_ms)}"
         )
         yield from (f"    {line}" for line in describe_policy(rollout.policy))
         before = next(
@@ -214,7 +217,7 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
         )
 
 
-def _unapproved(old: GroupPlan, new: GroupPlan) -> list[Rollout]:
+def _unapproved_rollouts(old: GroupPlan, new: GroupPlan) -> list[Rollout]:
     """Return the roll-outs that gateways could newly install.
 
     A previously published fallback needs no review.

@@ -11,7 +11,14 @@ from tuf.api.metadata import DelegatedRole, Delegations, Metadata, Root, Targets
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS
 from gateway.fleet.repository.editor import DAY_MS, LOCK, MONTH_MS, Change, Editor, Outcome, locked
-from gateway.fleet.repository.keys import Algorithm, KeyRing, PublicKey, make_key, read_public, refuse_inside
+from gateway.fleet.repository.keys import (
+    Algorithm,
+    KeyRing,
+    PublicKey,
+    check_keys_outside,
+    make_key,
+    read_public,
+)
 from gateway.fleet.repository.state import KEY_NAMES_FIELD, TOP_ROLES, RepositoryState, check_name
 from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, plan_path
 from gateway.fleet.trust.client import expires_ms, signed_ms
@@ -33,7 +40,7 @@ _PUBLISHERS_FIELD: Final = "x-publishers"  # field of the targets role: the ids 
 
 def check_new_folder(folder: Path, keys: Path) -> None:
     """Raise `FleetError` unless a repository can be created in `folder` with its keys in `keys`."""
-    refuse_inside(keys, folder)
+    check_keys_outside(keys, folder)
     if folder.exists() and (not folder.is_dir() or any(path.name != LOCK for path in folder.iterdir())):
         raise FleetError(f"{folder} is not empty: a new repository needs a new folder")
 
@@ -67,7 +74,7 @@ def create_repository(
             for use in KEY_USES
         }
         keys = KeyRing([key_folder], lambda _: passphrase)
-        change, editor = _first_roles(public_keys), Editor(RepositoryState(folder, {}, ""), keys, now_ms)
+        change, editor = _initial_roles(public_keys), Editor(RepositoryState(folder, {}, ""), keys, now_ms)
         lifetimes = dict.fromkeys(change.roles, max(ROLE_MONTHS, 2 * months))
         lifetimes |= {ROOT: max(ROOT_MONTHS, 2 * months), SNAPSHOT: months, TIMESTAMP: months}
         editor.lifetimes_ms.update({role: count * MONTH_MS for role, count in lifetimes.items()})
@@ -80,7 +87,7 @@ def create_repository(
     return state
 
 
-def _first_roles(public_keys: Mapping[str, Sequence[PublicKey]]) -> Change:
+def _initial_roles(public_keys: Mapping[str, Sequence[PublicKey]]) -> Change:
     root = Root(consistent_snapshot=True)
     kinds = [DelegatedRole(kind, [], 1, terminating=True, paths=[f"{kind}/*/*/*"]) for kind in KINDS]
     targets = Targets(delegations=Delegations({}, {role.name: role for role in kinds}))
@@ -132,7 +139,7 @@ def set_group(editor: Editor, group: str, approvers: Sequence[PublicKey] | None 
         if approvers and len(proposing) > 1:
             raise FleetError(_TWO_PUBLISHERS)
         targets = editor.edit(change, TARGETS)
-        _set_keys(targets, role, [*_known(editor.state, TARGETS, proposing), *approvers])
+        _set_keys(targets, role, [*_public_keys(editor.state, TARGETS, proposing), *approvers])
         targets.get_delegated_role(role).threshold = 2 if approvers else 1
         editor.edit(change, role)
     return editor.submit(change)
@@ -154,7 +161,7 @@ def change_keys(
                 f"found the role {use!r}, expected one of {', '.join(KEY_USES)}. "
                 "`gateway fleet group` changes approvers"
             )
-    current_keys = {use: _known(state, _delegator_of(use), _keyids(state, use)) for use in uses}
+    current_keys = {use: _public_keys(state, _delegator_of(use), _keyids(state, use)) for use in uses}
     names = [public_key.name for keys in current_keys.values() for public_key in keys]
     if unknown := [name for name in revoke if name not in names]:
         raise FleetError(f"found the key {unknown[0]!r}, expected one of {', '.join(names)}")
@@ -202,7 +209,7 @@ def _replace_publishers(editor: Editor, change: Change, new: Sequence[PublicKey]
         others = [keyid for keyid in editor.state.keys_of(role).keyids if keyid not in old]
         if others and len(new) > 1:
             raise FleetError(_TWO_PUBLISHERS)
-        _set_keys(editor.edit(change, TARGETS), role, [*new, *_known(editor.state, TARGETS, others)])
+        _set_keys(editor.edit(change, TARGETS), role, [*new, *_public_keys(editor.state, TARGETS, others)])
         editor.edit(change, role)
 
 
@@ -239,7 +246,7 @@ def _keyids(state: RepositoryState, use: str) -> list[str]:
     return publishers(state) if use == PUBLISHER else state.keys_of(use).keyids
 
 
-def _known(state: RepositoryState, delegator: str, keyids: Sequence[str]) -> list[PublicKey]:
+def _public_keys(state: RepositoryState, delegator: str, keyids: Sequence[str]) -> list[PublicKey]:
     signed = state.roles[delegator].signed
     return [PublicKey(state.key_name(keyid), signed.get_key(keyid)) for keyid in keyids]
 

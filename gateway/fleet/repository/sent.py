@@ -39,7 +39,7 @@ class SentConfiguration:
         self._manifest: Final = manifest
         self._summariser: Final = summariser
         editor.require_keys(manifest.kind)
-        keyid = editor.keys.at_hand(editor.state.keys_of(manifest.kind).keyids)[0]
+        keyid = editor.keys.available(editor.state.keys_of(manifest.kind).keyids)[0]
         self._path: Final = editor.keys.folder_of(keyid) / FOLDER / manifest.name / manifest.version
         self._stored: Final = _read(self._path)
 

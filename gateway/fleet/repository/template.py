@@ -20,7 +20,7 @@ from gateway.fleet.repository.value_table import GATEWAY, Row, column_name
 from gateway.fleet.trust.configurations import CREDENTIALS
 
 _PLACEHOLDER: Final = re.compile(r"\$\{([^{}\n]{1,100})\}")
-_NUMBER_OR_TRUTH: Final = re.compile(
+_NUMBER_OR_BOOLEAN: Final = re.compile(
     r"[-+]?(0|[1-9][0-9]*)(\.[0-9]+)?|0x[0-9a-fA-F]+|true|True|TRUE|false|False|FALSE"
 )
 _GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
@@ -144,7 +144,7 @@ def _text(slot: _Slot, row: Row) -> str:
 
 def _scalar(slot: _Slot, row: Row) -> str:
     text = _text(slot, row)
-    if slot.is_plain and GATEWAY not in slot.parts[1::2] and _NUMBER_OR_TRUTH.fullmatch(text):
+    if slot.is_plain and GATEWAY not in slot.parts[1::2] and _NUMBER_OR_BOOLEAN.fullmatch(text):
         if row.has_decimal_comma and _GROUPED.fullmatch(text):
             raise FleetError(
                 f"{row.place}: found {text} in the column {slot.parts[1]}, which is ambiguous: "

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.whole_file import read_whole
+from gateway.config.bounded_read import read_bounded
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
 
@@ -22,7 +22,7 @@ _SEPARATORS: Final = ",;\t|"
 _TITLE_ROWS_MAX: Final = 20
 _SKIPPED_SHOWN: Final = 20
 _INVISIBLE: Final = re.compile("[\u200b-\u200f\u2060\ufeff]")
-_KEPT_AS_TEXT: Final = re.compile(r'="(.*)"', re.DOTALL)  # matches ="007", which preserves leading zeros
+_TEXT_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # matches ="007", which preserves leading zeros
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
 
 
@@ -52,7 +52,7 @@ def read_value_table(path: Path) -> ValueTable:
     Error messages quote no values except gateway names, because other cells may be secrets.
     """
     try:
-        text, notes = _decode(read_whole(path, TABLE_BYTES_MAX), path)
+        text, notes = _decode(read_bounded(path, TABLE_BYTES_MAX), path)
     except OSError as error:
         raise FleetError(f"cannot read {path}: {error.strerror}") from error
     lines = io.StringIO(_INVISIBLE.sub("", text).removesuffix("\x1a"), newline=None).readlines()
@@ -141,7 +141,7 @@ def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
 
 
 def _clean(cell: str) -> str:
-    match = _KEPT_AS_TEXT.fullmatch(cell.strip())
+    match = _TEXT_FORMULA.fullmatch(cell.strip())
     return match[1] if match else cell.strip()
 
 

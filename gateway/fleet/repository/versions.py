@@ -14,12 +14,12 @@ from gateway.fleet.content.packing import all_pieces, pack
 from gateway.fleet.content.pieces import write_piece
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
-from gateway.fleet.errors import FleetError, VersionExists
+from gateway.fleet.errors import FleetError, VersionExistsError
 from gateway.fleet.manifest import KINDS, MANIFEST_BYTES_MAX, Content, Kind, Manifest
 from gateway.fleet.recipients import key_id
 from gateway.fleet.repository.editor import Change, Editor, Outcome
 from gateway.fleet.repository.member_keys import record_keys
-from gateway.fleet.repository.plans import refer_to
+from gateway.fleet.repository.plans import update_manifest_reference
 from gateway.fleet.repository.state import ORDER_FIELD, RepositoryState, check_name
 from gateway.fleet.rollout import ManifestReference
 from gateway.fleet.trust.layout import (
@@ -50,7 +50,7 @@ def check_new(editor: Editor, manifest: Manifest) -> None:
     if any(
         entry.path.casefold() == manifest.path.casefold() for entry in editor.state.entries(manifest.kind)
     ):
-        raise VersionExists(
+        raise VersionExistsError(
             f"the repository already has {manifest.kind} {manifest.name} {manifest.version}. A version "
             "cannot be changed: use a new version number"
         )
@@ -123,7 +123,9 @@ def extend_configuration(
     entry = editor.write_target(manifest.path, manifest, MANIFEST_BYTES_MAX)
     entry.unrecognized_fields.update(targets[manifest.path].unrecognized_fields)
     targets[manifest.path] = entry
-    refer_to(editor, change, ManifestReference(path=entry.path, sha256=entry.hashes["sha256"]))
+    update_manifest_reference(
+        editor, change, ManifestReference(path=entry.path, sha256=entry.hashes["sha256"])
+    )
     return manifest, editor.submit(change)
 
 
@@ -153,7 +155,7 @@ def unpack_newest_maps(state: RepositoryState, folder: Path) -> list[Path]:
 def remove_versions(editor: Editor, kind: Kind, name: str, versions: Sequence[str]) -> Outcome:
     """Remove versions, unless a plan uses one of them. `remove_unused` deletes their files."""
     paths = {entry.path for version in versions for entry in editor.state.find(kind, name, version)}
-    for state in _with_waiting(editor):
+    for state in _current_and_pending_states(editor):
         for group in state.groups:
             for rollout in state.plan(group).rollouts:
                 if any(reference.path in paths for reference in rollout.manifests):
@@ -174,7 +176,7 @@ def remove_unused(editor: Editor) -> int:
     """
     folder = editor.state.folder
     used = {TIMESTAMP_PATH, *(metadata_path(ROOT, version) for version in root_versions(folder))}
-    for state in _with_waiting(editor):
+    for state in _current_and_pending_states(editor):
         used.update(_files_of(state))
     freed_bytes = 0
     for top in ("metadata", "targets", "pieces"):
@@ -188,7 +190,7 @@ def remove_unused(editor: Editor) -> int:
     return freed_bytes
 
 
-def _with_waiting(editor: Editor) -> list[RepositoryState]:
+def _current_and_pending_states(editor: Editor) -> list[RepositoryState]:
     return [editor.state, *(editor.state.after(change.roles) for change in editor.waiting)]
 
 

@@ -1,4 +1,4 @@
-"""Sends update notifications: over MQTT and gRPC through `News`, and to webhooks."""
+"""Sends update notifications: over MQTT and gRPC through `Announcer`, and to webhooks."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.aio.supervisor import Supervisor
 from gateway.core.clock import Clock
-from gateway.fleet.news import News
+from gateway.fleet.announcer import Announcer
 from gateway.fleet.server.views import RolloutEvent
 from gateway.fleet.settings import ServerSettings, WebhookSettings
 
@@ -27,9 +27,9 @@ class Announcements:
         self._webhooks: Final[dict[WebhookSettings, Webhook]] = {}
         self._server = ""
         self._publication = 0
-        self.marks: Final = News()
+        self.marks: Final = Announcer()
 
-    async def use(self, settings: ServerSettings) -> None:
+    async def apply_settings(self, settings: ServerSettings) -> None:
         """Start and stop webhooks to match `settings`."""
         self._server = settings.gateway
         for removed in self._webhooks.keys() - set(settings.webhooks):
@@ -44,9 +44,9 @@ class Announcements:
         """Send a notification if the publication number has changed, or is the first since startup."""
         if number != self._publication:
             self._publication = number
-            self.news()
+            self.notify_update()
 
-    def news(self) -> None:
+    def notify_update(self) -> None:
         """Notify gateways and webhooks that gateways should poll soon."""
         self.marks.announce()
         for webhook in self._webhooks.values():
@@ -57,6 +57,6 @@ class Announcements:
         for webhook in self._webhooks.values():
             webhook.send(self._server, self._publication, event)
 
-    def troubles(self) -> list[str]:
+    def errors(self) -> list[str]:
         """Return the current errors of the webhooks."""
-        return [webhook.trouble for webhook in self._webhooks.values() if webhook.trouble]
+        return [webhook.last_error for webhook in self._webhooks.values() if webhook.last_error]

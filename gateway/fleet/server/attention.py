@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.fleet.recipients import means_not_included
 from gateway.fleet.report import FAILURES, NO_DISK_SPACE
 from gateway.fleet.server.clones import describe

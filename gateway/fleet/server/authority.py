@@ -26,8 +26,8 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from gateway.api import certificates
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.tls import fleet_context
@@ -49,14 +49,14 @@ class CertificateSubject(msgspec.Struct, frozen=True, kw_only=True):
     begins_s: float
     ends_s: float
 
-    def is_due(self, now_s: float) -> bool:
+    def needs_renewal(self, now_s: float) -> bool:
         """Return whether the certificate needs renewal: it expires soon, or was dated by a clock that was far
         ahead.
         """
         return not self.begins_s <= now_s < self.ends_s - RENEW_BEFORE_S
 
 
-def holder_of(certificate: bytes) -> CertificateSubject:
+def parse_subject(certificate: bytes) -> CertificateSubject:
     """Parse the subject of a DER certificate that TLS has already verified."""
     parsed = x509.load_der_x509_certificate(certificate)
     return CertificateSubject(
@@ -163,7 +163,7 @@ def _write_copies(directory: Path, files: dict[str, bytes]) -> None:
     for name, data in files.items():
         path = directory / name
         if not path.exists() or path.read_bytes() != data:
-            (directory / certificates.SELF_MADE).unlink(missing_ok=True)  # it was signed by a different CA
+            (directory / certificates.GENERATED).unlink(missing_ok=True)  # it was signed by a different CA
             replace_file(RealFileSystem(), path, data, mode=0o600)
 
 

@@ -58,7 +58,7 @@ class Clones:
                 sharing |= {id(run): run.machine, id(run.rival): run.rival.machine}
         return tuple(sharing.values())
 
-    def forget(self, gateway: str) -> None:
+    def discard(self, gateway: str) -> None:
         """Discard the runs of a gateway whose key has changed."""
         self._runs.pop(gateway, None)
 

@@ -12,11 +12,11 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
-from gateway.aio.control_socket import address_of
+from gateway.aio.control_socket import socket_address
 from gateway.aio.pump import Pump
 from gateway.cluster.client import ClusterClient, Lease, NoAnswer, end_of
 from gateway.cluster.consensus.strategy import NodeId
-from gateway.cluster.link import Link, greet
+from gateway.cluster.link import Link, handshake
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.wire.commands import Check, Delete, Put, Revoke, Transaction
 from gateway.core.clock import Clock
@@ -27,12 +27,12 @@ from gateway.fleet.errors import FleetError
 RECORDS: Final = b"\x00fleet/records/"
 # holds the number of the member whose server is the coordinator
 COORDINATOR: Final = b"\x00fleet/coordinator"
-PATIENCE_S: Final = 10.0  # long enough for a leader change
-_LOOKS_A_LEASE: Final = 10  # how often a standby server polls per lease period
+TIMEOUT_S: Final = 10.0  # long enough for a leader change
+_POLLS_PER_LEASE: Final = 10  # how often a standby server polls per lease period
 
 
 class ClusterRecords:
-    """The `HeldRecords` implementation for a cluster. Open it with `cluster_records`."""
+    """The `ExclusiveRecordStore` implementation for a cluster. Open it with `cluster_records`."""
 
     def __init__(self, client: ClusterClient, lease: Lease, revision: int) -> None:
         """Create the store. `revision` is the revision at which this server wrote `COORDINATOR`."""
@@ -42,7 +42,7 @@ class ClusterRecords:
         self._is_lost = False
 
     @property
-    def is_held(self) -> bool:
+    def is_owner(self) -> bool:
         """Whether this server still holds the coordinator lease."""
         return self._lease.is_held and not self._is_lost
 
@@ -82,14 +82,14 @@ def local_client(socket: Path, cluster: str, member: int, clock: Clock) -> Clust
     """Return a client for the cluster member in the local gateway, which serves its store on `socket`."""
 
     async def open_socket(new_pump: Callable[[], Pump]) -> None:
-        with address_of(socket) as address:
+        with socket_address(socket) as address:
             await asyncio.get_running_loop().create_unix_connection(new_pump, address)
 
     async def connect(_member: NodeId) -> Link | str:
-        return await greet(Link(cluster, clock), open_socket)
+        return await handshake(Link(cluster, clock), open_socket)
 
     addresses = {member: MemberAddress(str(socket), 0)}
-    return ClusterClient(cluster, addresses, clock=clock, patience_s=PATIENCE_S, connect=connect)
+    return ClusterClient(cluster, addresses, clock=clock, patience_s=TIMEOUT_S, connect=connect)
 
 
 @asynccontextmanager
@@ -107,7 +107,7 @@ async def cluster_records(
         # our own number is left over from an earlier start
         if current is not None and int(current.value) != member:
             standing_by(int(current.value))
-            await asyncio.sleep(lease_s / _LOOKS_A_LEASE)
+            await asyncio.sleep(lease_s / _POLLS_PER_LEASE)
             continue
         async with client.lease(lease_s) as lease:
             is_unchanged = Check(COORDINATOR, revision=0 if current is None else current.revision)

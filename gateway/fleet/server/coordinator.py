@@ -13,13 +13,13 @@ from msgspec.structs import replace
 from gateway.core.clock import Clock
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
-from gateway.fleet.local_socket import Action, Question
+from gateway.fleet.local_socket import Action, LocalRequest
 from gateway.fleet.report import Orders, Report
 from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.overview import overview
-from gateway.fleet.server.progress import BothClocks, GatewayProgress, RolloutProgress, RolloutRecord
-from gateway.fleet.server.records import RecordStore, next_write
+from gateway.fleet.server.progress import ClockReading, GatewayProgress, RolloutProgress, RolloutRecord
+from gateway.fleet.server.records import RecordStore, next_batch
 from gateway.fleet.server.registry import Contact
 from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, RolloutEvent, RolloutEventKind
 
@@ -53,13 +53,13 @@ class Coordinator:
         """
         self._store: Final = store
         self._clock: Final = clock
-        self._changed: Final = changed
-        self._told: Final = on_rollout_event
+        self._on_change: Final = changed
+        self._on_rollout_event: Final = on_rollout_event
         self._state = FleetState(self._now())
-        self._noted: dict[int, RolloutRecord] = {}  # the records that are stored or queued for storing
+        self._recorded: dict[int, RolloutRecord] = {}  # the records that are stored or queued for storing
         self._audit: dict[int, AuditLine] = {}
         self._unsaved: dict[str, bytes | None] = {}
-        self._untold: list[RolloutEvent] = []
+        self._pending_events: list[RolloutEvent] = []
         self._is_changed = False
         self._saving: Final = asyncio.Lock()
 
@@ -83,7 +83,7 @@ class Coordinator:
             state.rollouts[record.rollout.number] = RolloutProgress(record, turns, now)
         lines = sorted((await self._store.load("audit/")).items())
         self._audit = {int(key.removeprefix("audit/")): decode(data, type=AuditLine) for key, data in lines}
-        self._state, self._noted, self._unsaved, self._untold = state, records, {}, []
+        self._state, self._recorded, self._unsaved, self._pending_events = state, records, {}, []
 
     async def set_plans(
         self,
@@ -118,11 +118,11 @@ class Coordinator:
         before = self.member(member.gateway)
         self._set_member(member)
         if before is not None and (before.signing_key != member.signing_key or before.is_shut_out):
-            self._state.registry.forget_contact(member.gateway)
-            self._state.clones.forget(member.gateway)
-            self._state.forget_turns(member.gateway, everywhere=True)
+            self._state.registry.discard_contact(member.gateway)
+            self._state.clones.discard(member.gateway)
+            self._state.discard_turns(member.gateway, everywhere=True)
             self._unsaved[f"reports/{member.gateway}"] = None
-        self._note(member.admitted_by, f"admitted {member.gateway} to the group {member.group}")
+        self._add_audit_record(member.admitted_by, f"admitted {member.gateway} to the group {member.group}")
         await self._save()
 
     async def shut_out(self, gateway: str, *, by: str, why: str) -> None:
@@ -130,8 +130,8 @@ class Coordinator:
 
         Raises `FleetError`.
         """
-        self._set_member(replace(self._state.registry.known(gateway), is_shut_out=True))
-        self._note(by, _with_reason(f"shut out {gateway}", why))
+        self._set_member(replace(self._state.registry.require_member(gateway), is_shut_out=True))
+        self._add_audit_record(by, _with_reason(f"shut out {gateway}", why))
         await self._save()
 
     async def check_in(
@@ -142,7 +142,7 @@ class Coordinator:
         `gateway` is the authenticated sender. Raises `FleetError` if it is unknown or shut out.
         """
         state, now = self._state, self._now()
-        member = state.registry.known(gateway)
+        member = state.registry.require_member(gateway)
         if member.is_shut_out:
             raise FleetError(f"{gateway} is shut out of this fleet")
         if report.gateway != gateway:
@@ -152,18 +152,18 @@ class Coordinator:
         if by_stick and last is not None and report.serial <= last.report.serial:
             return orders
         if not by_stick and (clone := state.clones.observe(report, address, now.running_s)):
-            self._note(SERVER, clone)
+            self._add_audit_record(SERVER, clone)
         contact = Contact(report=report, heard_ms=now.wall_ms, by_stick=by_stick)
         if state.registry.set_contact(contact, now):
             self._unsaved[f"reports/{gateway}"] = msgspec.json.encode(contact)
-        if report.group == member.group or self._follow_move(member, report.group):
-            state.take(report, now, by_stick=by_stick)
+        if report.group == member.group or self._apply_group_move(member, report.group):
+            state.record_report(report, now, by_stick=by_stick)
             if not by_stick:
                 orders = state.orders(report, now)
         await self._save()
         return orders
 
-    def _follow_move(self, member: Member, group: str) -> bool:
+    def _apply_group_move(self, member: Member, group: str) -> bool:
         """Move a member to the group that it reports, but only if its plan says so.
 
         Return whether it was moved.
@@ -174,12 +174,12 @@ class Coordinator:
         if plan is None or plan.moves.get(member.gateway) != group:
             return False
         self._set_member(replace(member, group=group))
-        self._note(SERVER, f"{member.gateway} has moved from {member.group} to {group}")
+        self._add_audit_record(SERVER, f"{member.gateway} has moved from {member.group} to {group}")
         return True
 
     def _set_member(self, member: Member) -> None:
         self._state.registry.set_member(member)
-        self._state.forget_turns(member.gateway)
+        self._state.discard_turns(member.gateway)
         self._unsaved[f"members/{member.gateway}"] = msgspec.json.encode(member)
 
     async def each_second(self) -> None:
@@ -189,7 +189,7 @@ class Coordinator:
         """
         state, now = self._state, self._now()
         for progress in state.rollouts.values():
-            progress.fail_overdue(state.registry.heard_s, now)
+            progress.fail_overdue(state.registry.last_report_s, now)
             progress.advance(state.size(progress), now)
         await self._save()
 
@@ -201,7 +201,7 @@ class Coordinator:
 
     async def audit(self, by: str, description: str) -> None:
         """Append a record to the fleet's audit log."""
-        self._note(by, description)
+        self._add_audit_record(by, description)
         await self._save()
 
     def actions(self) -> dict[str, Action]:
@@ -210,24 +210,24 @@ class Coordinator:
         `stop`, `resume` and `return` take `rollout` and `why`.
         """
 
-        async def status(request: Question) -> FleetView:
+        async def status(request: LocalRequest) -> FleetView:
             try:
                 return self.view(msgspec.convert(request.arguments, GatewayFilter, strict=False))
             except msgspec.ValidationError as error:
                 raise FleetError(f"status: {error}") from None
 
-        async def audit(_: Question) -> list[AuditLine]:
+        async def audit(_: LocalRequest) -> list[AuditLine]:
             return list(self._audit.values())
 
-        async def shut_out(request: Question) -> None:
-            await self.shut_out(request.argument("gateway"), by=request.by, why=_why(request))
+        async def shut_out(request: LocalRequest) -> None:
+            await self.shut_out(request.argument("gateway"), by=request.by, why=_parse_reason(request))
 
-        controls = dict.fromkeys(("stop", "resume", "return"), self._steer)
+        controls = dict.fromkeys(("stop", "resume", "return"), self._control_rollout)
         return {"status": status, "audit": audit, "shut-out": shut_out, **controls}
 
-    async def _steer(self, request: Question) -> None:
+    async def _control_rollout(self, request: LocalRequest) -> None:
         progress, now = self._state.rollout(request.argument("rollout")), self._now()
-        reason, name = _why(request), _name_of(progress.record)
+        reason, name = _parse_reason(request), _name_of(progress.record)
         if request.action == "stop":
             progress.stop(_with_reason(f"by {request.by}", reason), now)
             description = f"stopped {name}"
@@ -236,19 +236,19 @@ class Coordinator:
             progress.resume(now, retry=retry)
             description = f"resumed {name}" + ", retrying failed gateways" * retry
         else:
-            progress.go_back(_with_reason(f"by {request.by}", reason), now)
+            progress.roll_back(_with_reason(f"by {request.by}", reason), now)
             description = f"rolled back {name}"
-        self._note(request.by, _with_reason(description, reason))
+        self._add_audit_record(request.by, _with_reason(description, reason))
         self._is_changed = True
-        self._noted[progress.record.rollout.number] = progress.record
+        self._recorded[progress.record.rollout.number] = progress.record
         self._unsaved[f"rollouts/{progress.record.rollout.number}"] = msgspec.json.encode(progress.record)
         if request.action == "stop":
-            self._untold.append(_event("stopped", progress.record))
+            self._pending_events.append(_event("stopped", progress.record))
         await self._save()
 
     # Persistence
 
-    def _note(self, by: str, description: str) -> None:
+    def _add_audit_record(self, by: str, description: str) -> None:
         number = next(reversed(self._audit), 0) + 1
         line = self._audit[number] = AuditLine(time_ms=self._now().wall_ms, by=by, did=description)
         self._unsaved[f"audit/{number:012}"] = msgspec.json.encode(line)
@@ -258,15 +258,15 @@ class Coordinator:
             del self._audit[oldest]
             self._unsaved[f"audit/{oldest:012}"] = None
 
-    def _collect(self) -> None:
+    def _queue_rollout_changes(self) -> None:
         """Queue the changed roll-out records and turns for writing, and prune old replaced roll-outs."""
         rollouts = self._state.rollouts
         for number, progress in rollouts.items():
-            before, record = self._noted.get(number), progress.record
+            before, record = self._recorded.get(number), progress.record
             if before is not record and before != record:
                 self._unsaved[f"rollouts/{number}"] = msgspec.json.encode(record)
-                self._note_change(before, progress)
-            self._noted[number] = record
+                self._audit_rollout_change(before, progress)
+            self._recorded[number] = record
             while progress.unsaved:
                 gateway = progress.unsaved.pop()
                 turn = progress.turns.get(gateway)
@@ -278,19 +278,21 @@ class Coordinator:
                 number for number, candidate in rollouts.items() if candidate.record.course == "replaced"
             )
             for number in replaced[:-REPLACED_MAX]:
-                del rollouts[number], self._noted[number]
+                del rollouts[number], self._recorded[number]
                 self._unsaved[f"rollouts/{number}"] = None
 
-    def _note_change(self, before: RolloutRecord | None, progress: RolloutProgress) -> None:
+    def _audit_rollout_change(self, before: RolloutRecord | None, progress: RolloutProgress) -> None:
         record, name = progress.record, _name_of(progress.record)
         if before is None or not record.rollout.continues(before.rollout):
-            self._note(record.rollout.published_by, f"published {name} to {', '.join(record.groups)}")
+            self._add_audit_record(
+                record.rollout.published_by, f"published {name} to {', '.join(record.groups)}"
+            )
         elif before.rollout != record.rollout:
-            self._note(SERVER, f"detected that {name} was extended to new or replaced gateways")
+            self._add_audit_record(SERVER, f"detected that {name} was extended to new or replaced gateways")
             self._is_changed = True
         elif record.course == "stopped" and before.course != "stopped":
-            self._note(SERVER, f"stopped {name}: {record.reason}")
-            self._untold.append(_event("stopped", record))
+            self._add_audit_record(SERVER, f"stopped {name}: {record.reason}")
+            self._pending_events.append(_event("stopped", record))
         elif record.is_finished and not before.is_finished:
             is_back, outcomes = record.course == "returning", progress.outcomes
             result = (
@@ -298,10 +300,12 @@ class Coordinator:
                 if is_back
                 else f"{outcomes['kept']} kept it, {outcomes['failed']} failed"
             )
-            self._note(SERVER, f"ended {name}: {result}")
-            self._untold.append(replace(_event("returned" if is_back else "finished", record), reason=result))
+            self._add_audit_record(SERVER, f"ended {name}: {result}")
+            self._pending_events.append(
+                replace(_event("returned" if is_back else "finished", record), reason=result)
+            )
         elif record.stage != before.stage:
-            self._note(
+            self._add_audit_record(
                 SERVER, f"started stage {record.stage + 1} ({progress.stages[record.stage]}) of {name}"
             )
             self._is_changed = True
@@ -311,26 +315,26 @@ class Coordinator:
 
         Callers that arrive during a write share the next one.
         """
-        self._collect()
+        self._queue_rollout_changes()
         async with self._saving:
             while self._unsaved:
-                records = next_write(self._unsaved)
+                records = next_batch(self._unsaved)
                 await self._store.write(records)
                 for key, data in records.items():
                     if key in self._unsaved and self._unsaved[key] is data:
                         del self._unsaved[key]
-        events, self._untold = self._untold, []
+        events, self._pending_events = self._pending_events, []
         for event in events:
-            self._told(event)
+            self._on_rollout_event(event)
         if self._is_changed:
             self._is_changed = False
-            self._changed()
+            self._on_change()
 
-    def _now(self) -> BothClocks:
-        return BothClocks(self._clock.wall_ns() // 1_000_000, self._clock.monotonic_ns() / 1e9)
+    def _now(self) -> ClockReading:
+        return ClockReading(self._clock.wall_ns() // 1_000_000, self._clock.monotonic_ns() / 1e9)
 
 
-def _why(request: Question) -> str:
+def _parse_reason(request: LocalRequest) -> str:
     reason = " ".join(request.arguments.get("why", "").split())
     if len(reason) > WHY_CHARACTERS_MAX:
         raise FleetError(

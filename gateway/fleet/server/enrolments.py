@@ -16,10 +16,10 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.core.clock import Clock
-from gateway.core.figures import counted
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.core.formatting import format_count
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Member
-from gateway.fleet.local_socket import Action, Question
+from gateway.fleet.local_socket import Action, LocalRequest
 from gateway.fleet.pairing.connection import fleet_server_url
 from gateway.fleet.pairing.exchange import Admission
 from gateway.fleet.pairing.names import HOSTNAME, MACHINE_ID, check_template
@@ -139,7 +139,7 @@ class Enrolments:
         try:
             return FolderSource(self._repository).read(metadata_path(ROOT, version), ROOT_BYTES_MAX)
         except FleetError as error:
-            raise SourceUnavailable(f"cannot read the repository's root {version}: {error}") from error
+            raise SourceUnavailableError(f"cannot read the repository's root {version}: {error}") from error
 
     # Administrators
 
@@ -150,23 +150,23 @@ class Enrolments:
         `created_by`.
         """
         return {
-            "tokens": self._locked(self._list),
-            "token-create": self._locked(self._create),
-            "token-revoke": self._locked(self._revoke),
-            "tokens-revoke": self._locked(self._revoke_of_creator),
+            "tokens": self._with_lock(self._list),
+            "token-create": self._with_lock(self._create),
+            "token-revoke": self._with_lock(self._revoke),
+            "tokens-revoke": self._with_lock(self._revoke_of_creator),
         }
 
-    def _locked(self, action: Callable[[Question], Awaitable[object]]) -> Action:
-        async def act(request: Question) -> object:
+    def _with_lock(self, action: Callable[[LocalRequest], Awaitable[object]]) -> Action:
+        async def act(request: LocalRequest) -> object:
             async with self._lock:
                 return await action(request)
 
         return act
 
-    async def _list(self, _: Question) -> list[EnrolmentTokenView]:
+    async def _list(self, _: LocalRequest) -> list[EnrolmentTokenView]:
         return [self._tokens.view(record, self._now_ms()) for record in self._tokens.all()]
 
-    async def _create(self, request: Question) -> EnrolmentTokenView:
+    async def _create(self, request: LocalRequest) -> EnrolmentTokenView:
         try:
             new = msgspec.convert(request.arguments, NewEnrolmentToken, strict=False)
         except msgspec.ValidationError as error:
@@ -200,7 +200,8 @@ class Enrolments:
         expires = datetime.fromtimestamp(record.expires_ms / 1000, UTC)
         await self._coordinator.audit(
             request.by,
-            f"created the enrolment token {record.id} for {counted(record.uses, 'gateway')} of the group "
+            f"created the enrolment token {record.id} for {format_count(record.uses, 'gateway')} of "
+            "the group "
             f"{record.group}, until {expires:%Y-%m-%d %H:%M} UTC",
         )
         token = EnrolmentToken(
@@ -213,10 +214,10 @@ class Enrolments:
         )
         return replace(self._tokens.view(record, now_ms), token=format_token(token))
 
-    async def _revoke(self, request: Question) -> EnrolmentTokenView:
+    async def _revoke(self, request: LocalRequest) -> EnrolmentTokenView:
         return await self._revoke_record(self._tokens.by_id(request.argument("id")), request.by)
 
-    async def _revoke_of_creator(self, request: Question) -> list[EnrolmentTokenView]:
+    async def _revoke_of_creator(self, request: LocalRequest) -> list[EnrolmentTokenView]:
         creator = request.argument("created_by")
         return [
             await self._revoke_record(record, request.by)

@@ -12,7 +12,7 @@ from gateway.fleet.server.progress import RolloutProgress
 from gateway.fleet.server.registry import Registry
 
 
-class KnownFleet(Protocol):
+class FleetStateReader(Protocol):
     """The part of `FleetState` that the choice depends on."""
 
     @property
@@ -27,7 +27,7 @@ class KnownFleet(Protocol):
     def rollouts_of(self, group: str) -> list[RolloutProgress]: ...
 
 
-def fallbacks_for(state: KnownFleet, report: Report) -> Iterator[Rollout]:
+def fallbacks_for(state: FleetStateReader, report: Report) -> Iterator[Rollout]:
     """Yield the earlier roll-outs that the rest of the group runs, for each kind that this gateway has none
     of.
     """
@@ -51,7 +51,7 @@ def fallbacks_for(state: KnownFleet, report: Report) -> Iterator[Rollout]:
             yield chosen
 
 
-def _most_used(state: KnownFleet, group: str, earlier: list[Rollout]) -> Rollout | None:
+def _most_used(state: FleetStateReader, group: str, earlier: list[Rollout]) -> Rollout | None:
     """Return the roll-out that most gateways in the group run or, if none is running, the newest successful
     one.
     """
@@ -62,11 +62,11 @@ def _most_used(state: KnownFleet, group: str, earlier: list[Rollout]) -> Rollout
         if contact.report.group == group and not registry.members[name].is_shut_out
         for installed in contact.report.installed
     )
-    usable = [rollout for rollout in earlier if users[rollout.number] or _went_well(state, rollout)]
+    usable = [rollout for rollout in earlier if users[rollout.number] or _was_successful(state, rollout)]
     return max(usable, key=lambda rollout: (users[rollout.number], rollout.number), default=None)
 
 
-def _went_well(state: KnownFleet, rollout: Rollout) -> bool:
+def _was_successful(state: FleetStateReader, rollout: Rollout) -> bool:
     """Return whether a roll-out was kept by a gateway and never stopped or rolled back.
 
     A replaced roll-out retains the reason why it was stopped or rolled back.

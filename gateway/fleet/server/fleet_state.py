@@ -12,20 +12,20 @@ from msgspec.structs import replace
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS
-from gateway.fleet.report import UNDER_WAY, Orders, Permit, Report, Update
+from gateway.fleet.report import IN_PROGRESS, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, Rollout
 from gateway.fleet.server.clones import Clones
 from gateway.fleet.server.fallbacks import fallbacks_for
-from gateway.fleet.server.progress import BothClocks, RolloutProgress, RolloutRecord
+from gateway.fleet.server.progress import ClockReading, RolloutProgress, RolloutRecord
 from gateway.fleet.server.registry import Registry
 
-ASK_AGAIN_S_MAX: Final = 120  # longest poll interval while a gateway waits for its turn or is updating
+POLL_INTERVAL_S_MAX: Final = 120  # longest poll interval while a gateway waits for its turn or is updating
 
 
 class FleetState:
     """The fleet server's complete in-memory state."""
 
-    def __init__(self, started: BothClocks) -> None:
+    def __init__(self, started: ClockReading) -> None:
         self.started: Final = started
         self.registry: Final = Registry()
         self.clones: Final = Clones()
@@ -56,7 +56,7 @@ class FleetState:
 
     # Plans
 
-    def set_plans(self, plans: Mapping[str, GroupPlan], now: BothClocks) -> None:
+    def set_plans(self, plans: Mapping[str, GroupPlan], now: ClockReading) -> None:
         """Start the new roll-outs in `plans`, and end those that have been replaced."""
         self.plans = plans
         planned: dict[int, tuple[Rollout, list[str]]] = {}
@@ -70,7 +70,7 @@ class FleetState:
             existing = self.rollouts.get(number)
             is_known = existing is not None and rollout.continues(existing.record.rollout)
             if existing is not None and is_known and existing.record.course != "replaced":
-                existing.extended(rollout, now)
+                existing.apply_extension(rollout, now)
                 existing.record = replace(existing.record, groups=tuple(groups))
                 continue
             record = RolloutRecord(rollout=rollout, groups=tuple(groups), since_ms=now.wall_ms)
@@ -90,20 +90,20 @@ class FleetState:
         }
         for progress in self.rollouts.values():
             for gateway in tuple(progress.turns):
-                if not self._is_for(progress, gateway):
-                    progress.forget(gateway)
+                if not self._targets(progress, gateway):
+                    progress.discard_turn(gateway)
 
-    def _is_for(self, progress: RolloutProgress, gateway: str) -> bool:
+    def _targets(self, progress: RolloutProgress, gateway: str) -> bool:
         member = self.registry.members.get(gateway)
         return member is not None and not member.is_shut_out and member.group in progress.record.groups
 
-    def forget_turns(self, gateway: str, *, everywhere: bool = False) -> None:
+    def discard_turns(self, gateway: str, *, everywhere: bool = False) -> None:
         """Discard a gateway's turns in the roll-outs that no longer target it, or in all of them with
         `everywhere`.
         """
         for progress in self.rollouts.values():
-            if everywhere or not self._is_for(progress, gateway):
-                progress.forget(gateway)
+            if everywhere or not self._targets(progress, gateway):
+                progress.discard_turn(gateway)
 
     # Reports
 
@@ -119,16 +119,16 @@ class FleetState:
         for progress in self.rollouts_of(report.group):
             yield progress, reported.get(progress.record.rollout.number)
 
-    def take(self, report: Report, now: BothClocks, *, by_stick: bool) -> None:
+    def record_report(self, report: Report, now: ClockReading, *, by_stick: bool) -> None:
         """Record a gateway's progress.
 
         For a report from a stick only final results count, as no other will follow soon.
         """
         for progress, update in self.updates_of(report):
-            if update is not None and not (by_stick and update.phase in UNDER_WAY):
-                progress.reported(report.gateway, update, now)
+            if update is not None and not (by_stick and update.phase in IN_PROGRESS):
+                progress.record_update(report.gateway, update, now)
 
-    def orders(self, report: Report, now: BothClocks) -> Orders:
+    def orders(self, report: Report, now: ClockReading) -> Orders:
         """Return the orders for a report, granting a turn if one is due.
 
         A gateway installs one update at a time.
@@ -140,17 +140,17 @@ class FleetState:
         waits_s: list[int] = []
         for progress, update in self.updates_of(report):
             rollout, outcome = progress.record.rollout, progress.outcome(gateway)
-            is_ready = update is not None and progress.may_begin(gateway, update)
+            is_ready = update is not None and progress.awaits_permit(gateway, update)
             if progress.record.course == "returning" and outcome in {"kept", "under way"}:
-                if not self.obstacle_to_return(report, progress, now):
+                if not self.rollback_blocker(report, progress, now):
                     go_back.append(rollout.number)
             elif is_ready and progress.record.course == "running":
                 if (
                     outcome != "under way"
-                    and progress.has_room(self.size(progress))
-                    and not self.obstacle(report)
+                    and progress.has_capacity(self.size(progress))
+                    and not self.start_blocker(report)
                 ):
-                    progress.begin(gateway, now)
+                    progress.start_turn(gateway, now)
                 if progress.outcome(gateway) == "under way":
                     start.append(Permit(rollout=rollout.number, attempt=progress.turns[gateway].attempt))
             elif outcome != "under way":
@@ -158,12 +158,12 @@ class FleetState:
                     recalled.append(rollout.number)
                 continue
             policy = rollout.policy
-            waits_s.append(max(1, min(ASK_AGAIN_S_MAX, policy.silent_s // 4, policy.watch_s // 2)))
+            waits_s.append(max(1, min(POLL_INTERVAL_S_MAX, policy.silent_s // 4, policy.watch_s // 2)))
         fallbacks = tuple([rollout.number for rollout in fallbacks_for(self, report)])
         for update in report.updates:
             if update.rollout in fallbacks and update.phase == "ready":
-                waits_s.append(ASK_AGAIN_S_MAX)
-                if not start and not self.obstacle(report):
+                waits_s.append(POLL_INTERVAL_S_MAX)
+                if not start and not self.start_blocker(report):
                     start.append(Permit(rollout=update.rollout))
         return Orders(
             fallbacks=fallbacks,
@@ -173,7 +173,7 @@ class FleetState:
             go_back=tuple(go_back),
             neighbours=self.registry.neighbours(report) if self._may_fetch(report) else (),
             ask_again_s=min(waits_s, default=0),
-            turn_in_s=self._later_turns(report, now),
+            turn_in_s=self._turn_delays(report, now),
         )
 
     def _may_fetch(self, report: Report) -> bool:
@@ -182,23 +182,23 @@ class FleetState:
         False while it is installing and has all files.
         """
         phases = {"fetching" if update is None else update.phase for _, update in self.updates_of(report)}
-        return bool(phases & {"fetching", "waiting"}) or not phases & {"ready", *UNDER_WAY}
+        return bool(phases & {"fetching", "waiting"}) or not phases & {"ready", *IN_PROGRESS}
 
-    def _later_turns(self, report: Report, now: BothClocks) -> dict[int, int]:
+    def _turn_delays(self, report: Report, now: ClockReading) -> dict[int, int]:
         """Return the estimated seconds until a turn, for roll-outs not yet downloaded whose current stage is
         full.
         """
         turns: dict[int, int] = {}
         for progress, update in self.updates_of(report):
             rollout = progress.record.rollout
-            if (update is None or update.phase in {"fetching", "waiting"}) and not progress.has_room(
+            if (update is None or update.phase in {"fetching", "waiting"}) and not progress.has_capacity(
                 self.size(progress)
             ):
                 left_s = progress.pause_left_s(now)
                 turns[rollout.number] = rollout.policy.pause_s if left_s is None else int(left_s)
         return turns
 
-    def obstacle(self, report: Report) -> str:
+    def start_blocker(self, report: Report) -> str:
         """Return why a gateway may not start an update now, regardless of the stage, or an empty string if it
         may.
         """
@@ -206,25 +206,25 @@ class FleetState:
             return "another update must finish first"
         if report.cluster is not None and report.cluster.away:
             return f"member {', '.join(map(str, report.cluster.away))} of its cluster is offline"
-        for other in self.registry.fellow_members(report):
+        for other in self.registry.cluster_peers(report):
             if self._is_updating(other):
                 return f"{other} of its cluster is being updated"
         return ""
 
-    def obstacle_to_return(self, report: Report, progress: RolloutProgress, now: BothClocks) -> str:
+    def rollback_blocker(self, report: Report, progress: RolloutProgress, now: ClockReading) -> str:
         """Return why a gateway may not roll back yet, or an empty string.
 
         Cluster members roll back in name order. An unresponsive member does not block the others.
         """
-        for other in self.registry.fellow_members(report):
+        for other in self.registry.cluster_peers(report):
             is_first = other < report.gateway and progress.outcome(other) in {"kept", "under way"}
-            if is_first and self.silence_s(other, now) <= progress.record.rollout.policy.silent_s:
+            if is_first and self.since_last_report_s(other, now) <= progress.record.rollout.policy.silent_s:
                 return f"{other} of its cluster rolls back first"
         return ""
 
-    def silence_s(self, gateway: str, now: BothClocks) -> float:
+    def since_last_report_s(self, gateway: str, now: ClockReading) -> float:
         """Return the seconds since a gateway's last report, or since the server started."""
-        return now.running_s - self.registry.heard_s.get(gateway, self.started.running_s)
+        return now.running_s - self.registry.last_report_s.get(gateway, self.started.running_s)
 
     def _is_updating(self, gateway: str) -> bool:
         """Return whether a gateway is updating.
@@ -232,13 +232,13 @@ class FleetState:
         Its report counts too, as its roll-out may have been replaced.
         """
         report = self.registry.contacts[gateway].report
-        return any(update.phase in UNDER_WAY for update in report.updates) or any(
+        return any(update.phase in IN_PROGRESS for update in report.updates) or any(
             progress.outcome(gateway) == "under way" for progress in self.rollouts_of(report.group)
         )
 
 
-def _replace(progress: RolloutProgress, now: BothClocks) -> None:
+def _replace(progress: RolloutProgress, now: ClockReading) -> None:
     outcomes = {outcome: count for outcome, count in progress.outcomes.items() if count}
     progress.record = replace(progress.record, course="replaced", since_ms=now.wall_ms, outcomes=outcomes)
     for gateway in tuple(progress.turns):
-        progress.forget(gateway)
+        progress.discard_turn(gateway)

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.aio.http.server_session import BadRequest, Event, RequestHead, ServerSession
+from gateway.aio.http.server_session import BadRequestError, Event, RequestHead, ServerSession
 
 # Limit (Fleet): Size of the request line and headers at the fleet server.
 # Beyond: The server responds with 431.
@@ -56,7 +56,7 @@ class Response(msgspec.Struct):
         return (("Date", date), *self.fields, *sized)
 
 
-def refusal(status: int, reason: str, fields: Fields = ()) -> Response:
+def error_response(status: int, reason: str, fields: Fields = ()) -> Response:
     """Return an error response with one line of text."""
     return Response(status, f"{reason}\n".encode(), TEXT + fields)
 
@@ -81,30 +81,34 @@ class FleetSession(ServerSession):
         return self.buffered_bytes > HEAD_BYTES_MAX + self._body_bytes_max
 
     def next_request(self) -> Request | None:
-        """Return the next complete request once the previous response has been sent. Raises `BadRequest`."""
+        """Return the next complete request once the previous response has been sent. Raises
+        `BadRequestError`.
+        """
         while True:
             try:
                 event = self.next_event()
-            except BadRequest as error:
-                raise _reworded(error) from None
+            except BadRequestError as error:
+                raise _sanitised(error) from None
             if event is Event.HEAD:
                 self._check(self.request)
             elif event is Event.END:
                 head = self.request
-                return Request(head.method, head.target.partition("?")[0], _joined(head), self.take_body())
+                return Request(
+                    head.method, head.target.partition("?")[0], _join_repeated_fields(head), self.take_body()
+                )
             elif event is not Event.BODY:
                 return None
 
     def _check(self, head: RequestHead) -> None:
         if head.version not in {"1.0", "1.1"} or not head.target.startswith("/"):
-            raise BadRequest(400, _NOT_HTTP)
+            raise BadRequestError(400, _NOT_HTTP)
         if "transfer-encoding" in head.headers:
-            raise BadRequest(411, _NOT_SIZED)
+            raise BadRequestError(411, _NOT_SIZED)
         if (length := head.content_length or 0) > self._body_bytes_max:
-            raise BadRequest(413, f"found {length:,} bytes, expected at most {self._body_bytes_max:,}")
+            raise BadRequestError(413, f"found {length:,} bytes, expected at most {self._body_bytes_max:,}")
 
 
-def _joined(head: RequestHead) -> dict[str, str]:
+def _join_repeated_fields(head: RequestHead) -> dict[str, str]:
     """Join the values of repeated fields (RFC 9110 §5.3)."""
     fields: dict[str, str] = {}
     for name, value in head.fields:
@@ -112,12 +116,14 @@ def _joined(head: RequestHead) -> dict[str, str]:
     return fields
 
 
-def _reworded(error: BadRequest) -> BadRequest:
+def _sanitised(error: BadRequestError) -> BadRequestError:
     """Replace the parser's message, which may quote the client."""
     if error.status == HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE:
-        return BadRequest(431, f"found a header that is too large, expected at most {HEAD_BYTES_MAX:,} bytes")
+        return BadRequestError(
+            431, f"found a header that is too large, expected at most {HEAD_BYTES_MAX:,} bytes"
+        )
     if error.status == HTTPStatus.NOT_IMPLEMENTED:  # a transfer coding other than chunked
-        return BadRequest(411, _NOT_SIZED)
+        return BadRequestError(411, _NOT_SIZED)
     if str(error) in {"bad Content-Length", "conflicting Content-Length headers"}:
-        return BadRequest(400, "found an invalid Content-Length, expected a single number")
-    return BadRequest(400, _NOT_HTTP)
+        return BadRequestError(400, "found an invalid Content-Length, expected a single number")
+    return BadRequestError(400, _NOT_HTTP)

@@ -17,12 +17,12 @@ from typing import Any, Final, Protocol, cast
 
 import msgspec
 
-from gateway.aio.http.server_session import BadRequest
+from gateway.aio.http.server_session import BadRequestError
 from gateway.core.admission import ConnectionTable
 from gateway.core.components import ListenerLoad
 from gateway.core.tasks import Launch
 from gateway.fleet.report import REPORT_BYTES_MAX
-from gateway.fleet.server.http_messages import FilePart, FleetSession, Request, Response, refusal
+from gateway.fleet.server.http_messages import FilePart, FleetSession, Request, Response, error_response
 
 BACKLOG: Final = 1024  # all gateways connect at once after a notification
 BLOCK_BYTES: Final = 64 * 1024
@@ -55,11 +55,11 @@ class Peer(msgspec.Struct, frozen=True):
 class Routes(Protocol):
     """The request handler that the server's connections call."""
 
-    def member_behind(self, peer: Peer) -> str:
+    def member_name(self, peer: Peer) -> str:
         """Return the name of the member that `peer` is, or an empty string if it is not a member."""
         ...
 
-    def answer(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
+    def handle(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
         """Handle a request.
 
         Return the response directly if possible, otherwise a coroutine that produces it.
@@ -117,7 +117,7 @@ class HttpsServer:
         self.launch: Final = launch
         self.limits: Final = limits
         self.loop: Final = asyncio.get_running_loop()
-        self.strangers: Final = _Pool(limits.strangers)
+        self.unauthenticated: Final = _Pool(limits.strangers)
         self.members: Final = _Pool(limits.members, limits.of_one_member)
         self.date = formatdate(usegmt=True)
         self._listener: asyncio.Server | None = None
@@ -130,8 +130,8 @@ class HttpsServer:
     def each_second(self) -> None:
         """Update the Date header, and abort the connections that have timed out."""
         self.date, now_s = formatdate(usegmt=True), self.loop.time()
-        for connection in (*self.strangers, *self.members):
-            if connection.until_s < now_s:
+        for connection in (*self.unauthenticated, *self.members):
+            if connection.deadline_s < now_s:
                 connection.abort()
 
     def drop_former_members(self) -> None:
@@ -139,14 +139,14 @@ class HttpsServer:
         of a download.
         """
         for connection in self.members:
-            if not self.routes.member_behind(connection.peer):
+            if not self.routes.member_name(connection.peer):
                 connection.abort()
 
     def close(self) -> None:
         """Close the listener and abort all connections."""
         if self._listener is not None:
             self._listener.close()
-        for connection in (*self.strangers, *self.members):
+        for connection in (*self.unauthenticated, *self.members):
             connection.abort()
 
 
@@ -160,18 +160,18 @@ class _Connection(asyncio.Protocol):
         self._http: FleetSession | None = None  # set once the handshake is complete
         self._member = ""
         self._file: FilePart | None = None
-        self._is_answering = False
+        self._is_responding = False
         self._is_paused = False
         self._is_ended = False
         self.peer = Peer("")
-        self.until_s = server.loop.time() + server.limits.handshake_s
+        self.deadline_s = server.loop.time() + server.limits.handshake_s
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
         self.peer = Peer((transport.get_extra_info("peername") or ("",))[0])
-        self._server.strangers.add(self.peer.address, self)
+        self._server.unauthenticated.add(self.peer.address, self)
 
     def data_received(self, data: bytes) -> None:
         self._incoming.write(data)
@@ -194,11 +194,11 @@ class _Connection(asyncio.Protocol):
         self._server.loop.call_soon(self._serve)
 
     def connection_lost(self, _error: Exception | None) -> None:
-        self._forget()
+        self._release()
 
     def abort(self) -> None:
         """Close the connection immediately, discarding unsent data."""
-        self._forget()
+        self._release()
         self._transport.abort()
 
     # Reading
@@ -206,24 +206,24 @@ class _Connection(asyncio.Protocol):
     def _decrypt(self) -> None:
         if self._http is None:
             self._tls.do_handshake()
-            self._http = self._welcome()
+            self._http = self._start_session()
         while self._incoming.pending:
             data = self._tls.read(_RECORD_BYTES)
             if not data:
                 raise ssl.SSLZeroReturnError
             if self._http.is_empty:
-                self._allow(self._server.limits.request_s)
+                self._set_timeout(self._server.limits.request_s)
             self._http.receive(data)
 
-    def _welcome(self) -> FleetSession:
+    def _start_session(self) -> FleetSession:
         server, limits = self._server, self._server.limits
         self.peer = Peer(self.peer.address, self._tls.getpeercert(binary_form=True) or b"")
-        self._member = server.routes.member_behind(self.peer)
+        self._member = server.routes.member_name(self.peer)
         if not self._member:
             # A gateway that is shut out may send its whole report, so that it can then read why it is
             # rejected.
             return FleetSession(REPORT_BYTES_MAX if self.peer.certificate else limits.stranger_body_bytes)
-        server.strangers.remove(self)
+        server.unauthenticated.remove(self)
         server.members.add(self._member, self)
         return FleetSession(REPORT_BYTES_MAX)
 
@@ -236,20 +236,20 @@ class _Connection(asyncio.Protocol):
         if self._http is not None and not self._is_paused:
             if self._file is not None:
                 self._send_block(self._http, self._file, b"")
-            elif not self._is_answering:
-                self._take_request(self._http)
+            elif not self._is_responding:
+                self._handle_next_request(self._http)
         self._flush()
 
-    def _take_request(self, http: FleetSession) -> None:
+    def _handle_next_request(self, http: FleetSession) -> None:
         try:
             request = http.next_request()
-        except BadRequest as error:
-            self._send(http, refusal(error.status, str(error)), close=True)
+        except BadRequestError as error:
+            self._send(http, error_response(error.status, str(error)), close=True)
             return
         if request is None:
             return
-        self._is_answering = True
-        result = self._server.routes.answer(self.peer, request)
+        self._is_responding = True
+        result = self._server.routes.handle(self.peer, request)
         if isinstance(result, Response):
             self._send(http, result)
         else:
@@ -272,7 +272,7 @@ class _Connection(asyncio.Protocol):
             self._send_block(http, self._file, head)
         else:
             self._tls.write(head + http.send_body(response.body))
-            self._end_answer(http)
+            self._end_response(http)
 
     def _send_block(self, http: FleetSession, file: FilePart, head: bytes) -> None:
         try:
@@ -286,21 +286,21 @@ class _Connection(asyncio.Protocol):
         file.offset += len(block)
         file.length -= len(block)
         if file.length:
-            self._allow(self._server.limits.stalled_s)
+            self._set_timeout(self._server.limits.stalled_s)
             self._server.loop.call_soon(self._serve)
         else:
-            self._end_answer(http)
+            self._end_response(http)
 
-    def _end_answer(self, http: FleetSession) -> None:
+    def _end_response(self, http: FleetSession) -> None:
         http.end_response()  # returns no bytes, because the length was announced
         self._close_file()
-        self._is_answering = False
+        self._is_responding = False
         limits = self._server.limits
         if http.is_over:
             self._close()
             return
         self._flush()
-        self._allow(limits.stalled_s if self._transport.get_write_buffer_size() else limits.idle_s)
+        self._set_timeout(limits.stalled_s if self._transport.get_write_buffer_size() else limits.idle_s)
         if not http.is_empty:
             self._server.loop.call_soon(self._serve)
 
@@ -308,8 +308,8 @@ class _Connection(asyncio.Protocol):
         if self._outgoing.pending and not self._transport.is_closing():
             self._transport.write(self._outgoing.read())
 
-    def _allow(self, seconds: float) -> None:
-        self.until_s = self._server.loop.time() + seconds
+    def _set_timeout(self, seconds: float) -> None:
+        self.deadline_s = self._server.loop.time() + seconds
 
     # Closing
 
@@ -319,7 +319,7 @@ class _Connection(asyncio.Protocol):
         with contextlib.suppress(ssl.SSLError):  # do not wait for the peer's close_notify
             self._tls.unwrap()
         self._flush()
-        self._allow(self._server.limits.stalled_s)
+        self._set_timeout(self._server.limits.stalled_s)
         self._transport.close()
 
     def _close_file(self) -> None:
@@ -327,8 +327,8 @@ class _Connection(asyncio.Protocol):
             os.close(self._file.descriptor)
             self._file = None
 
-    def _forget(self) -> None:
+    def _release(self) -> None:
         self._is_ended = True
         self._close_file()
-        self._server.strangers.remove(self)
+        self._server.unauthenticated.remove(self)
         self._server.members.remove(self)

@@ -24,7 +24,7 @@ def serve_fleet(state: Path) -> NoReturn:
     gc.freeze()
 
     async def serve() -> None:
-        process = ServerProcess(Locations.of(state), clock=SystemClock())
+        process = ServerProcess(Locations.from_state_dir(state), clock=SystemClock())
         on_stop_signal(process.stop)
         await process.run()
 

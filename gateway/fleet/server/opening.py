@@ -13,7 +13,7 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.server import authority
 from gateway.fleet.server.file_records import file_records
-from gateway.fleet.server.records import HeldRecords, RecordStore, next_write
+from gateway.fleet.server.records import ExclusiveRecordStore, RecordStore, next_batch
 from gateway.fleet.settings import ClusterSettings
 from gateway.fleet.trust.layout import write_durably
 
@@ -29,7 +29,7 @@ async def open_records(
     clock: Clock,
     standing_by: Callable[[int], None],
     lease_s: float,
-) -> AsyncIterator[HeldRecords]:
+) -> AsyncIterator[ExclusiveRecordStore]:
     """Open the records and yield them. See `cluster_records` for the arguments.
 
     When a gateway becomes a cluster member, its local records are migrated into the cluster's store.
@@ -61,12 +61,12 @@ async def open_records(
                 "gateway is running, and see `gateway cluster status`"
             ) from error
         if file.exists() and not mark.exists():
-            await _move(file, shared)
+            await _migrate_to_cluster(file, shared)
         write_durably(mark, cluster.name.encode(), mode=0o600)
         yield shared
 
 
-async def _move(file: Path, shared: RecordStore) -> None:
+async def _migrate_to_cluster(file: Path, shared: RecordStore) -> None:
     """Copy the records from the local file into the cluster's store. The file is left unchanged.
 
     The CA is written last, so a store that has it has all records.
@@ -82,7 +82,7 @@ async def _move(file: Path, shared: RecordStore) -> None:
                 "serve the cluster's fleet, and pair the file's gateways again"
             )
         return
-    while batch := next_write(records):
+    while batch := next_batch(records):
         await shared.write(batch)
         for key in batch:
             del records[key]

@@ -11,13 +11,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from gateway.core.figures import counted, duration
+from gateway.core.formatting import duration, format_count
 from gateway.fleet.identity import Member
 from gateway.fleet.recipients import EXTEND_ADVICE, awaits_configuration
 from gateway.fleet.report import FAILURES, Report, Update
 from gateway.fleet.server.attention import attention_reasons
 from gateway.fleet.server.fleet_state import FleetState
-from gateway.fleet.server.progress import BothClocks, RolloutProgress, stage_size
+from gateway.fleet.server.progress import ClockReading, RolloutProgress, stage_size
 from gateway.fleet.server.views import (
     AwaitingApproval,
     Failure,
@@ -34,7 +34,7 @@ SILENT_S: Final = 2 * 3600  # a gateway that has not reported for this long is s
 FAILURES_SHOWN: Final = 20
 
 
-def overview(state: FleetState, gateway_filter: GatewayFilter, now: BothClocks) -> FleetView:
+def overview(state: FleetState, gateway_filter: GatewayFilter, now: ClockReading) -> FleetView:
     """Build the view of the fleet, visiting each roll-out of each gateway once."""
     gateways = [_gateway(state, member, now) for member in state.registry.members.values()]
     members = [gateway for gateway in gateways if not gateway.is_shut_out]
@@ -48,7 +48,7 @@ def overview(state: FleetState, gateway_filter: GatewayFilter, now: BothClocks) 
         (
             gateway
             for gateway in gateways
-            if (gateway.needs_attention or not gateway_filter.attention) and _has_words(gateway, terms)
+            if (gateway.needs_attention or not gateway_filter.attention) and _matches_terms(gateway, terms)
         ),
         key=lambda gateway: (not gateway.needs_attention, gateway.gateway),
     )
@@ -71,7 +71,7 @@ def overview(state: FleetState, gateway_filter: GatewayFilter, now: BothClocks) 
     )
 
 
-def _has_words(gateway: GatewayView, terms: list[str]) -> bool:
+def _matches_terms(gateway: GatewayView, terms: list[str]) -> bool:
     if not terms:
         return True
     texts = [gateway.gateway, gateway.group, gateway.site, gateway.trouble, *gateway.attention]
@@ -98,7 +98,7 @@ def _awaiting(state: FleetState) -> Iterator[AwaitingApproval]:
 # Roll-outs
 
 
-def _rollout(state: FleetState, progress: RolloutProgress, now: BothClocks) -> RolloutView:
+def _rollout(state: FleetState, progress: RolloutProgress, now: ClockReading) -> RolloutView:
     record, rollout = progress.record, progress.record.rollout
     is_replaced = record.course == "replaced"
     outcomes = Counter(record.outcomes) if is_replaced else progress.outcomes
@@ -138,7 +138,7 @@ def _rollout(state: FleetState, progress: RolloutProgress, now: BothClocks) -> R
     )
 
 
-def _state_of(state: FleetState, progress: RolloutProgress, now: BothClocks) -> tuple[RolloutState, str]:
+def _state_of(state: FleetState, progress: RolloutProgress, now: ClockReading) -> tuple[RolloutState, str]:
     record = progress.record
     if record.course == "returning":
         return "returned" if record.is_finished else "returning", record.reason
@@ -151,38 +151,39 @@ def _state_of(state: FleetState, progress: RolloutProgress, now: BothClocks) -> 
     gateways = state.size(progress)
     if not gateways:
         return "running", f"no gateway is in {' or '.join(record.groups)}"
-    if not progress.included(gateways):
+    if not progress.filter_included(gateways):
         return "running", "it does not include any gateway yet"
     missing = (
-        stage_size(progress.stages[record.stage], progress.included(gateways)) - progress.outcomes["kept"]
+        stage_size(progress.stages[record.stage], progress.filter_included(gateways))
+        - progress.outcomes["kept"]
     )
     if record.stage == len(progress.stages) - 1:
         missing -= progress.outcomes["failed"] + progress.outcomes["returned"]
     if missing <= 0:
         return "running", "waiting for the updates in progress"
-    return "running", f"waiting for {counted(missing, 'more gateway')} to keep it"
+    return "running", f"waiting for {format_count(missing, 'more gateway')} to keep it"
 
 
 # Gateways
 
 
-def _gateway(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
+def _gateway(state: FleetState, member: Member, now: ClockReading) -> GatewayView:
     view, contact = _last_report(state, member, now), state.registry.contacts.get(member.gateway)
     is_overdue = False
     if contact is not None:
         valid_s = contact.report.valid_s or SILENT_S
-        silence_s = state.silence_s(member.gateway, now)
+        silence_s = state.since_last_report_s(member.gateway, now)
         is_overdue = not contact.by_stick and silence_s > valid_s
         # After a server restart, the stored report is older than the silence measured since startup.
-        is_stored = member.gateway not in state.registry.heard_s
+        is_stored = member.gateway not in state.registry.last_report_s
         is_old = is_stored and (now.wall_ms - contact.heard_ms) / 1000 > valid_s
         view = replace(view, is_outdated=contact.by_stick or is_overdue or is_old)
     return replace(view, attention=tuple(attention_reasons(view, now.wall_ms, is_overdue=is_overdue)))
 
 
-def _last_report(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
+def _last_report(state: FleetState, member: Member, now: ClockReading) -> GatewayView:
     contact = state.registry.contacts.get(member.gateway)
-    is_silent = state.silence_s(member.gateway, now) > SILENT_S
+    is_silent = state.since_last_report_s(member.gateway, now) > SILENT_S
     if contact is None:
         return GatewayView(
             gateway=member.gateway, group=member.group, is_shut_out=member.is_shut_out, is_silent=is_silent
@@ -223,7 +224,7 @@ def _fallback_updates(state: FleetState, report: Report) -> Iterator[UpdateView]
             )
 
 
-def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[UpdateView]:
+def _updates(state: FleetState, report: Report, now: ClockReading) -> Iterator[UpdateView]:
     yield from _fallback_updates(state, report)
     for progress, reported in state.updates_of(report):
         rollout, turn = progress.record.rollout, progress.turns.get(report.gateway)
@@ -236,15 +237,15 @@ def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[Upd
                 continue
             if phase == "kept":
                 phase = "waiting"
-                reason = reason or state.obstacle_to_return(report, progress, now) or "rollback pending"
+                reason = reason or state.rollback_blocker(report, progress, now) or "rollback pending"
         elif phase == "kept":
             continue
-        elif awaits_configuration(update) and not progress.may_begin(report.gateway, update):
+        elif awaits_configuration(update) and not progress.awaits_permit(report.gateway, update):
             phase, reason = "waiting", f"{re.split(r'[.:] ', reason)[0]}: {EXTEND_ADVICE}"
         elif turn is not None and turn.outcome == "failed" and phase not in FAILURES:
             phase, reason = "failed", turn.reason
-        elif progress.may_begin(report.gateway, update):
-            phase, reason = "ready", _why_not_begun(state, progress, report)
+        elif progress.awaits_permit(report.gateway, update):
+            phase, reason = "ready", _waiting_reason(state, progress, report)
         elif phase == "fetching" and update.total_bytes and not reason:
             reason = f"{100 * update.fetched_bytes // update.total_bytes} %"
         since_ms = update.since_ms if turn is None else turn.since_ms
@@ -253,11 +254,11 @@ def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[Upd
         )
 
 
-def _why_not_begun(state: FleetState, progress: RolloutProgress, report: Report) -> str:
+def _waiting_reason(state: FleetState, progress: RolloutProgress, report: Report) -> str:
     if progress.outcome(report.gateway) == "under way":
         return "its turn has started"
     if progress.record.course == "stopped":
         return "the roll-out is stopped"
-    if not progress.has_room(state.size(progress)):
+    if not progress.has_capacity(state.size(progress)):
         return "waiting for the next stage"
-    return state.obstacle(report) or "starts at its next report"
+    return state.start_blocker(report) or "starts at its next report"

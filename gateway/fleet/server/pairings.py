@@ -23,7 +23,7 @@ from gateway.fleet.pairing.exchange import (
     Challenge,
     Confirmation,
     Hello,
-    NotProved,
+    PairingProofError,
     ServerSide,
     Welcome,
 )
@@ -31,11 +31,13 @@ from gateway.fleet.server.server_view import WaitingGateway
 
 _log = logging.getLogger("gateway.fleet")
 
-TYPED_S: Final = 20.0  # wait for the gateway, which polls every 2 s; shorter than the local socket's timeout
-SHOWN_S: Final = 10.0  # a gateway stays listed for this long after its last poll
-SHOWN_MAX: Final = 200
-SHOWN_OF_ONE_ADDRESS_MAX: Final = 20
-_WRONG: Final = (
+INVITATION_TIMEOUT_S: Final = (
+    20.0  # wait for the gateway, which polls every 2 s; shorter than the local socket's timeout
+)
+LISTED_S: Final = 10.0  # a gateway stays listed for this long after its last poll
+LISTED_MAX: Final = 200
+LISTED_PER_ADDRESS_MAX: Final = 20
+_CODE_MISMATCH: Final = (
     "the gateway and this server have different codes, or the connection is intercepted. The code is used "
     "up: run `sudo gateway fleet pair` on the gateway again"
 )
@@ -85,25 +87,26 @@ class Pairings:
         self._check: Final = check
         self._admit: Final = admit
         # this and the next two are keyed by the public part of the code
-        self._typed: Final[dict[str, _Pairing]] = {}
+        self._entered: Final[dict[str, _Pairing]] = {}
         self._used: dict[str, float] = {}  # used codes and when they expire
-        self._shown: dict[str, tuple[WaitingGateway, float]] = {}
+        self._listed: dict[str, tuple[WaitingGateway, float]] = {}
 
     async def invite(self, invitation: Invitation) -> Member:
         """Wait until the gateway with this code is admitted, and return it. Raises `GatewayError`."""
         code = invitation.code
-        if code.public_part in self._used or code.public_part in self._typed:
+        if code.public_part in self._used or code.public_part in self._entered:
             raise FleetError(
                 f"the code {code} was already used: run `sudo gateway fleet pair` on the gateway again"
             )
-        pairing = self._typed[code.public_part] = _Pairing(invitation)
+        pairing = self._entered[code.public_part] = _Pairing(invitation)
         try:
-            await asyncio.wait([pairing.outcome], timeout=TYPED_S)
+            await asyncio.wait([pairing.outcome], timeout=INVITATION_TIMEOUT_S)
         finally:
-            self._typed.pop(code.public_part, None)
+            self._entered.pop(code.public_part, None)
         if not pairing.outcome.done():
             raise FleetError(
-                f"no gateway with the code {code} connected within {TYPED_S:g} s: is `gateway fleet pair` "
+                f"no gateway with the code {code} connected within {INVITATION_TIMEOUT_S:g} s: is `gateway "
+                "fleet pair` "
                 "still running there, with the address of this server?"
                 if pairing.challenged is None
                 else "the gateway did not finish pairing in time: see the output of `gateway fleet "
@@ -121,9 +124,9 @@ class Pairings:
         """
         if hello.code in self._used:
             raise FleetError("this code was already used")
-        pairing = self._typed.get(hello.code)
+        pairing = self._entered.get(hello.code)
         if pairing is None or pairing.outcome.done():
-            self._show(hello, address)
+            self._list_as_waiting(hello, address)
             return None
         invitation = pairing.invitation
         member = Member(
@@ -141,25 +144,25 @@ class Pairings:
             pairing.end(error)
             return None
         self._used[hello.code] = self._now_s() + VALID_S
-        self._shown.pop(hello.code, None)
+        self._listed.pop(hello.code, None)
         try:
             side = ServerSide(invitation.code, hello, server_sha256)
-        except NotProved:
-            raise _failed(pairing, address) from None
+        except PairingProofError:
+            raise _fail_pairing(pairing, address) from None
         pairing.challenged = side, member
         return side.challenge
 
     async def confirm(self, confirmation: Confirmation, address: str) -> Welcome:
         """Verify a gateway's proof, admit it, and return the welcome message. Raises `GatewayError`."""
-        pairing = self._typed.get(confirmation.code)
+        pairing = self._entered.get(confirmation.code)
         if pairing is None or pairing.challenged is None:
             raise FleetError("no pairing with this code is in progress")
-        del self._typed[confirmation.code]  # only one attempt, right or wrong
+        del self._entered[confirmation.code]  # only one attempt, right or wrong
         side, member = pairing.challenged
         try:
             side.check(confirmation)
-        except NotProved:
-            raise _failed(pairing, address) from None
+        except PairingProofError:
+            raise _fail_pairing(pairing, address) from None
         try:
             self._check(member, pairing.invitation)  # another pairing may have taken the name meanwhile
             admission = await self._admit(member)
@@ -174,20 +177,20 @@ class Pairings:
 
         An unlisted gateway can still be admitted.
         """
-        return [gateway for gateway, _ in self._shown.values()]
+        return [gateway for gateway, _ in self._listed.values()]
 
     def each_second(self) -> None:
         """Remove the expired codes and waiting gateways."""
         now_s = self._now_s()
         self._used = {code: until_s for code, until_s in self._used.items() if until_s > now_s}
-        self._shown = {code: entry for code, entry in self._shown.items() if entry[1] > now_s}
+        self._listed = {code: entry for code, entry in self._listed.items() if entry[1] > now_s}
 
-    def _show(self, hello: Hello, address: str) -> None:
-        if hello.code in self._shown:
-            gateway = self._shown[hello.code][0]
+    def _list_as_waiting(self, hello: Hello, address: str) -> None:
+        if hello.code in self._listed:
+            gateway = self._listed[hello.code][0]
         elif (
-            len(self._shown) < SHOWN_MAX
-            and sum(other.address == address for other in self.waiting()) < SHOWN_OF_ONE_ADDRESS_MAX
+            len(self._listed) < LISTED_MAX
+            and sum(other.address == address for other in self.waiting()) < LISTED_PER_ADDRESS_MAX
         ):
             now_ms = self._clock.wall_ns() // 1_000_000
             gateway = WaitingGateway(
@@ -195,14 +198,14 @@ class Pairings:
             )
         else:
             return
-        self._shown[hello.code] = gateway, self._now_s() + SHOWN_S
+        self._listed[hello.code] = gateway, self._now_s() + LISTED_S
 
     def _now_s(self) -> float:
         return self._clock.monotonic_ns() / 1e9
 
 
-def _failed(pairing: _Pairing, address: str) -> NotProved:
+def _fail_pairing(pairing: _Pairing, address: str) -> PairingProofError:
     _log.warning("pairing failed: the codes differ", extra={"peer": address, "by": pairing.invitation.by})
-    error = NotProved(_WRONG)
+    error = PairingProofError(_CODE_MISMATCH)
     pairing.end(error)
     return error

@@ -15,9 +15,9 @@ from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.fleet import news
+from gateway.fleet import announcer
 from gateway.fleet.errors import FleetError
-from gateway.fleet.local_socket import Action, Question, serve
+from gateway.fleet.local_socket import Action, LocalRequest, serve
 from gateway.fleet.locations import Locations
 from gateway.fleet.server import server_view
 from gateway.fleet.server.announcements import Announcements
@@ -43,19 +43,19 @@ class _Actions(Mapping[str, Action]):
 
     def __init__(self, always: Mapping[str, Action], refuse: Action) -> None:
         self._always: Final = always
-        self._refuse: Final = refuse
-        self.of_server: Mapping[str, Action] = {}
+        self._reject: Final = refuse
+        self.server_actions: Mapping[str, Action] = {}
 
     def __getitem__(self, name: str) -> Action:
         if name in self._always:
             return self._always[name]
-        return self.of_server[name] if self.of_server else self._refuse
+        return self.server_actions[name] if self.server_actions else self._reject
 
     def __iter__(self) -> Iterator[str]:
-        return iter((*self.of_server, *self._always))
+        return iter((*self.server_actions, *self._always))
 
     def __len__(self) -> int:
-        return len(self.of_server) + len(self._always)
+        return len(self.server_actions) + len(self._always)
 
 
 class ServerProcess:
@@ -80,11 +80,14 @@ class ServerProcess:
         self._lease_s: Final = lease_s
         self._tasks: Final = Supervisor()
         self._announcements: Final = Announcements(clock, self._tasks)
-        always = {news.ACTION: self._announcements.marks.await_news, server_view.ACTION: self._view}
-        self._actions: Final = _Actions(always, self._refuse)
+        always = {
+            announcer.ACTION: self._announcements.marks.wait_for_announcement,
+            server_view.ACTION: self._view,
+        }
+        self._actions: Final = _Actions(always, self._reject)
         self._server: FleetServer | None = None
-        self._trouble = "starting"
-        self._stands_by_for = 0
+        self._inactive_reason = "starting"
+        self._active_member = 0
         self._is_stopped: Final = asyncio.Event()
 
     def stop(self) -> None:
@@ -108,7 +111,7 @@ class ServerProcess:
             # exceptions propagate unchanged
             exit_stack.push_async_callback(self._tasks.__aexit__, None, None, None)
             while settings is not None and not self._is_stopped.is_set():
-                await self._announcements.use(settings)
+                await self._announcements.apply_settings(settings)
                 settings = await self._serve_until_changed(settings)
 
     async def _open_socket(self, exit_stack: contextlib.AsyncExitStack) -> None:
@@ -154,7 +157,7 @@ class ServerProcess:
             try:
                 await self._serve(settings, is_over)
             except (GatewayError, OSError) as error:
-                self._note(str(error))
+                self._set_inactive_reason(str(error))
             await wait_at_most(_TICKS_TO_RETRY * self._tick_s, is_over)
 
     async def _serve(self, settings: ServerSettings, is_over: asyncio.Event) -> None:
@@ -162,7 +165,7 @@ class ServerProcess:
             self._locations,
             settings.cluster,
             clock=self._clock,
-            standing_by=self._stand_by,
+            standing_by=self._enter_standby,
             lease_s=self._lease_s,
         ) as records:
             server = FleetServer(
@@ -175,31 +178,33 @@ class ServerProcess:
                 tick_s=self._tick_s,
             )
             async with server.serving():
-                self._server, self._actions.of_server = server, server.actions()
-                self._trouble, self._stands_by_for = "starting", 0
+                self._server, self._actions.server_actions = server, server.actions()
+                self._inactive_reason, self._active_member = "starting", 0
                 try:
-                    while records.is_held and not is_over.is_set():
+                    while records.is_owner and not is_over.is_set():
                         await wait_at_most(self._tick_s, is_over)
                 finally:
-                    self._server, self._actions.of_server = None, {}
-            if not records.is_held:
+                    self._server, self._actions.server_actions = None, {}
+            if not records.is_owner:
                 raise StorageError("lost the connection to the cluster's store: see `gateway cluster status`")
 
-    def _note(self, reason: str, stands_by_for: int = 0) -> None:
-        if reason != self._trouble:
+    def _set_inactive_reason(self, reason: str, stands_by_for: int = 0) -> None:
+        if reason != self._inactive_reason:
             level = logging.INFO if stands_by_for else logging.WARNING
             _log.log(level, "the fleet server is not serving", extra={"reason": reason})
-        self._trouble, self._stands_by_for = reason, stands_by_for
+        self._inactive_reason, self._active_member = reason, stands_by_for
 
-    def _stand_by(self, member: int) -> None:
-        self._note(f"on standby while the server of member {member} is active: use that member", member)
+    def _enter_standby(self, member: int) -> None:
+        self._set_inactive_reason(
+            f"on standby while the server of member {member} is active: use that member", member
+        )
 
-    async def _view(self, _request: Question) -> ServerView:
+    async def _view(self, _request: LocalRequest) -> ServerView:
         if self._server is not None:
             return self._server.view()
-        if self._stands_by_for:
-            return ServerView(stands_by_for=self._stands_by_for)
-        return ServerView(troubles=(self._trouble,))
+        if self._active_member:
+            return ServerView(stands_by_for=self._active_member)
+        return ServerView(troubles=(self._inactive_reason,))
 
-    async def _refuse(self, _request: Question) -> None:
-        raise FleetError(f"this fleet server is not serving: {self._trouble}")
+    async def _reject(self, _request: LocalRequest) -> None:
+        raise FleetError(f"this fleet server is not serving: {self._inactive_reason}")

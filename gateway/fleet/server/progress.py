@@ -14,17 +14,17 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.fleet.errors import FleetError
 from gateway.fleet.recipients import awaits_configuration
-from gateway.fleet.report import FAILURES, UNDER_WAY, Phase, Update
+from gateway.fleet.report import FAILURES, IN_PROGRESS, Phase, Update
 from gateway.fleet.rollout import Rollout
 
 Course: TypeAlias = Literal["running", "stopped", "returning", "replaced"]
 Outcome: TypeAlias = Literal["open", "under way", "kept", "failed", "returned"]
 
 
-class BothClocks(NamedTuple):
+class ClockReading(NamedTuple):
     """Wall-clock and monotonic time.
 
     Pauses and timeouts use the latter, so setting the clock does not affect them.
@@ -77,7 +77,7 @@ class RolloutProgress:
     `unsaved` holds the gateways whose turns have changed. The caller empties it when it saves them.
     """
 
-    def __init__(self, record: RolloutRecord, turns: dict[str, GatewayProgress], now: BothClocks) -> None:
+    def __init__(self, record: RolloutRecord, turns: dict[str, GatewayProgress], now: ClockReading) -> None:
         self.record = record
         self.turns: Final = turns
         self.unsaved: Final[set[str]] = set()
@@ -88,7 +88,9 @@ class RolloutProgress:
         self.awaiting_configuration: Final = {name for name in turns if turns[name].awaits_configuration}
         # When the current phase began, for each gateway that is updating. The timeouts restart with the
         # server.
-        self._began_s: Final = {name: now.running_s for name in turns if turns[name].outcome == "under way"}
+        self._phase_started_s: Final = {
+            name: now.running_s for name in turns if turns[name].outcome == "under way"
+        }
         self._pause_ends_s: float | None = None
         # the server may have exited between saving a failure and the stop
         self._stop_at_too_many_failures(now)
@@ -98,15 +100,15 @@ class RolloutProgress:
         turn = self.turns.get(gateway)
         return "open" if turn is None else turn.outcome
 
-    def pause_left_s(self, now: BothClocks) -> float | None:
+    def pause_left_s(self, now: ClockReading) -> float | None:
         """Return the seconds left in the pause between two stages, or None if there is no pause now."""
         return None if self._pause_ends_s is None else max(0.0, self._pause_ends_s - now.running_s)
 
-    def included(self, gateways: int) -> int:
+    def filter_included(self, gateways: int) -> int:
         """Return `gateways` minus those that the configuration does not include."""
         return gateways - len(self.awaiting_configuration)
 
-    def extended(self, rollout: Rollout, now: BothClocks) -> None:
+    def apply_extension(self, rollout: Rollout, now: ClockReading) -> None:
         """Switch to an extended version of the configuration. Installers that could not decrypt it retry."""
         if rollout == self.record.rollout:
             return
@@ -120,13 +122,13 @@ class RolloutProgress:
 
     # Gateway reports
 
-    def reported(self, gateway: str, update: Update, now: BothClocks) -> None:
+    def record_update(self, gateway: str, update: Update, now: ClockReading) -> None:
         """Record the update status that a gateway reports. A status from an earlier attempt is ignored."""
         turn = self.turns.get(gateway)
         if awaits_configuration(update):
             self._await_configuration(gateway, update, now)
             return
-        has_started = update.phase in UNDER_WAY or update.phase in {"kept", "returned", "failed"}
+        has_started = update.phase in IN_PROGRESS or update.phase in {"kept", "returned", "failed"}
         if turn is None and not has_started and update.phase != "refused":
             return
         attempt = 0 if turn is None else turn.attempt
@@ -149,7 +151,7 @@ class RolloutProgress:
             now,
         )
 
-    def _await_configuration(self, gateway: str, update: Update, now: BothClocks) -> None:
+    def _await_configuration(self, gateway: str, update: Update, now: ClockReading) -> None:
         """Record that the configuration does not include a gateway.
 
         `update.attempt` is 0 if the agent detected this, and higher if the installer did.
@@ -183,13 +185,13 @@ class RolloutProgress:
             return "failed"
         if turn is not None and turn.is_overdue and phase == turn.phase:
             return None
-        if phase in UNDER_WAY:
+        if phase in IN_PROGRESS:
             return "under way"
         if phase == "ready" and turn is not None and turn.outcome == "under way":
             return "under way" if self.record.course == "running" else "open"  # the permit was lost
         return "open"
 
-    def may_begin(self, gateway: str, update: Update) -> bool:
+    def awaits_permit(self, gateway: str, update: Update) -> bool:
         """Return whether a gateway is waiting for a permit to start."""
         turn = self.turns.get(gateway)
         if turn is None or (awaits_configuration(update) and not update.attempt):
@@ -197,16 +199,16 @@ class RolloutProgress:
         is_second_try = update.phase in FAILURES and update.attempt < turn.attempt
         return turn.outcome in {"open", "under way"} and (update.phase == "ready" or is_second_try)
 
-    def has_room(self, gateways: int) -> bool:
+    def has_capacity(self, gateways: int) -> bool:
         """Return whether another gateway may start now, in a roll-out to `gateways` gateways."""
         if self.record.course != "running":
             return False
         if self.record.stage == len(self.stages) - 1:
             return True
         started = self.outcomes["kept"] + self.outcomes["under way"]
-        return started < stage_size(self.stages[self.record.stage], max(1, self.included(gateways)))
+        return started < stage_size(self.stages[self.record.stage], max(1, self.filter_included(gateways)))
 
-    def begin(self, gateway: str, now: BothClocks) -> None:
+    def start_turn(self, gateway: str, now: ClockReading) -> None:
         """Start a gateway's turn."""
         turn = self.turns.get(gateway)
         attempt = 1 if turn is None else max(1, turn.attempt)
@@ -216,25 +218,25 @@ class RolloutProgress:
             now,
         )
 
-    def forget(self, gateway: str) -> None:
+    def discard_turn(self, gateway: str) -> None:
         """Discard a gateway's turn, for example because the roll-out no longer targets it."""
         turn = self.turns.pop(gateway, None)
         if turn is not None:
             self.outcomes[turn.outcome] -= 1
             self._failures.discard(gateway)
             self.awaiting_configuration.discard(gateway)
-            self._began_s.pop(gateway, None)
+            self._phase_started_s.pop(gateway, None)
             self.unsaved.add(gateway)
 
     # Timeouts and stages
 
-    def fail_overdue(self, last_report_s: dict[str, float], now: BothClocks) -> None:
+    def fail_overdue(self, last_report_s: dict[str, float], now: ClockReading) -> None:
         """Fail the updating gateways that have stopped reporting or make no progress.
 
         `last_report_s` holds the time of each gateway's last report.
         """
         policy = self.record.rollout.policy
-        for gateway, began_s in tuple(self._began_s.items()):
+        for gateway, began_s in tuple(self._phase_started_s.items()):
             turn = self.turns[gateway]
             if now.running_s - max(began_s, last_report_s.get(gateway, began_s)) > policy.silent_s:
                 reason = f"no report for more than {duration(policy.silent_s)} since its turn began"
@@ -245,11 +247,11 @@ class RolloutProgress:
             overdue = replace(turn, outcome="failed", reason=reason, since_ms=now.wall_ms, is_overdue=True)
             self._set(gateway, overdue, now)
 
-    def advance(self, gateways: int, now: BothClocks) -> None:
+    def advance(self, gateways: int, now: ClockReading) -> None:
         """Start the next stage once the current one is complete and its pause is over, and record when all is
         finished.
         """
-        record, outcomes, gateways = self.record, self.outcomes, self.included(gateways)
+        record, outcomes, gateways = self.record, self.outcomes, self.filter_included(gateways)
         if record.course == "returning":
             self._finish(is_finished=not outcomes["kept"] + outcomes["under way"], now=now)
         if record.course != "running":
@@ -273,18 +275,18 @@ class RolloutProgress:
                 stage += 1  # skip it: 10 % of twenty gateways is fewer than an earlier stage of five
             self.record = replace(self.record, stage=stage)
 
-    def _finish(self, *, is_finished: bool, now: BothClocks) -> None:
+    def _finish(self, *, is_finished: bool, now: ClockReading) -> None:
         if is_finished != self.record.is_finished:
             self.record = replace(self.record, is_finished=is_finished, since_ms=now.wall_ms)
 
     # Operator commands
 
-    def stop(self, reason: str, now: BothClocks) -> None:
+    def stop(self, reason: str, now: ClockReading) -> None:
         """Stop starting new gateways. Updates in progress are completed. Raises `FleetError`."""
         self._expect("running")
         self._set_course("stopped", reason, now)
 
-    def resume(self, now: BothClocks, *, retry: bool) -> None:
+    def resume(self, now: ClockReading, *, retry: bool) -> None:
         """Resume and reset the failure count.
 
         With `retry`, failed gateways try again. Raises `FleetError`.
@@ -298,7 +300,7 @@ class RolloutProgress:
             elif turn.outcome == "failed":
                 self._set(gateway, replace(turn, is_excused=True), now)
 
-    def go_back(self, reason: str, now: BothClocks) -> None:
+    def roll_back(self, reason: str, now: ClockReading) -> None:
         """Start rolling the gateways back to their previous version. Raises `FleetError`."""
         self._expect("running", "stopped")
         if not self.record.rollout.policy.may_return:
@@ -314,26 +316,26 @@ class RolloutProgress:
             expected = " or ".join(courses)
             raise FleetError(f"roll-out {record.rollout.number} is {record.course}, expected {expected}")
 
-    def _set_course(self, course: Course, reason: str, now: BothClocks) -> None:
+    def _set_course(self, course: Course, reason: str, now: ClockReading) -> None:
         self._pause_ends_s = None
         self.record = replace(
             self.record, course=course, reason=reason, since_ms=now.wall_ms, is_finished=False
         )
 
-    def _set(self, gateway: str, turn: GatewayProgress, now: BothClocks) -> None:
-        self.forget(gateway)
+    def _set(self, gateway: str, turn: GatewayProgress, now: ClockReading) -> None:
+        self.discard_turn(gateway)
         self.turns[gateway] = turn
         self.outcomes[turn.outcome] += 1
         self.unsaved.add(gateway)
         if turn.outcome == "under way":
-            self._began_s[gateway] = now.running_s
+            self._phase_started_s[gateway] = now.running_s
         if turn.awaits_configuration:
             self.awaiting_configuration.add(gateway)
         if _counts_as_failure(turn):
             self._failures.add(gateway)
             self._stop_at_too_many_failures(now)
 
-    def _stop_at_too_many_failures(self, now: BothClocks) -> None:
+    def _stop_at_too_many_failures(self, now: ClockReading) -> None:
         failures, allowed = len(self._failures), self.record.rollout.policy.failures_max
         if failures > allowed and self.record.course == "running":
             last = max(self._failures, key=lambda gateway: (self.turns[gateway].since_ms, gateway))

@@ -27,12 +27,12 @@ class Publications:
         self._store: Final = store
         self._seen: list[tuple[int, ...]] | None = None
 
-    async def look(self) -> Published | None:
+    async def poll(self) -> Published | None:
         """Return the current publication if the folder has changed, otherwise None.
 
         Raises `GatewayError`, in which case the next call tries again.
         """
-        marks = self._marks()
+        marks = self._file_stamps()
         if marks == self._seen:
             return None
         published, first_root = await asyncio.to_thread(self._read)
@@ -52,7 +52,7 @@ class Publications:
         published = read_published(self._folder)
         return published, FolderSource(self._folder).read(metadata_path(ROOT, 1), ROOT_BYTES_MAX)
 
-    def _marks(self) -> list[tuple[int, ...]]:
+    def _file_stamps(self) -> list[tuple[int, ...]]:
         """Return the inode, ctime and size of the files that a publication or a pending change replaces."""
         try:
             paths = (self._timestamp, *(sorted(self._pending.iterdir()) if self._pending.is_dir() else ()))

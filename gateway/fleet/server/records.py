@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Protocol
 
-RECORDS_A_WRITE: Final = 100
-BYTES_A_WRITE: Final = 1_000_000  # the size limit of one cluster transaction
+RECORDS_PER_WRITE: Final = 100
+BYTES_PER_WRITE: Final = 1_000_000  # the size limit of one cluster transaction
 
 
 class RecordStore(Protocol):
@@ -17,29 +17,29 @@ class RecordStore(Protocol):
         ...
 
     async def write(self, records: Mapping[str, bytes | None]) -> None:
-        """Write one batch from `next_write`, atomically and durably.
+        """Write one batch from `next_batch`, atomically and durably.
 
         None deletes a record. Raises `GatewayError`.
         """
         ...
 
 
-class HeldRecords(RecordStore, Protocol):
+class ExclusiveRecordStore(RecordStore, Protocol):
     """A record store that only one server uses at a time."""
 
     @property
-    def is_held(self) -> bool:
+    def is_owner(self) -> bool:
         """Whether it is certain that no other server has taken over."""
         ...
 
 
-def next_write(waiting: Mapping[str, bytes | None]) -> dict[str, bytes | None]:
+def next_batch(waiting: Mapping[str, bytes | None]) -> dict[str, bytes | None]:
     """Return the first records of `waiting`, as many as fit into one write."""
     records: dict[str, bytes | None] = {}
     size_bytes = 0
     for key, data in waiting.items():
         size_bytes += len(data or b"")
-        if len(records) == RECORDS_A_WRITE or (records and size_bytes > BYTES_A_WRITE):
+        if len(records) == RECORDS_PER_WRITE or (records and size_bytes > BYTES_PER_WRITE):
             break
         records[key] = data
     return records

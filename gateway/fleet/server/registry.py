@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
-from gateway.fleet.report import Report, lasting_part
-from gateway.fleet.server.progress import BothClocks
+from gateway.fleet.report import Report, persistent_part
+from gateway.fleet.server.progress import ClockReading
 
 GATEWAYS_MAX: Final = 10_000
 NEIGHBOURS_MAX: Final = 64
@@ -34,14 +34,14 @@ class Registry:
         self.members: Final[dict[str, Member]] = {}
         self.contacts: Final[dict[str, Contact]] = {}
         # monotonic time of each gateway's last report since the server started
-        self.heard_s: Final[dict[str, float]] = {}
+        self.last_report_s: Final[dict[str, float]] = {}
         self.group_sizes: Final[Counter[str]] = Counter()  # excluding gateways that are shut out
         self._saved_ms: Final[dict[str, int]] = {}
         # by site: gateway → `shares_at`
         self._sites: Final[defaultdict[str, dict[str, str]]] = defaultdict(dict)
         self._clusters: Final[defaultdict[str, set[str]]] = defaultdict(set)
 
-    def known(self, gateway: str) -> Member:
+    def require_member(self, gateway: str) -> Member:
         """Return the member with this name. Raises `FleetError` if there is none."""
         if gateway not in self.members:
             raise FleetError(f"found the gateway {gateway!r:.80}, expected a member of this fleet")
@@ -56,11 +56,11 @@ class Registry:
             self.group_sizes[before.group] -= 1
         self.members[member.gateway] = member
         if member.is_shut_out:
-            self._unlist(member.gateway)
+            self._remove_from_indexes(member.gateway)
         else:
             self.group_sizes[member.group] += 1
 
-    def set_contact(self, contact: Contact, now: BothClocks | None = None) -> bool:
+    def set_contact(self, contact: Contact, now: ClockReading | None = None) -> bool:
         """Record a gateway's last report and return whether it needs saving.
 
         Omit `now` when loading from the store.
@@ -68,41 +68,43 @@ class Registry:
         report = contact.report
         gateway, before = report.gateway, self.contacts.get(report.gateway)
         if now is not None and not contact.by_stick:
-            self.heard_s[gateway] = now.running_s
-        has_changed = before is None or contact.by_stick or before.by_stick or _is_news(before.report, report)
+            self.last_report_s[gateway] = now.running_s
+        has_changed = (
+            before is None or contact.by_stick or before.by_stick or _has_changed(before.report, report)
+        )
         if has_changed:
-            self._unlist(gateway)
+            self._remove_from_indexes(gateway)
         self.contacts[gateway] = contact
         if has_changed and not self.members[gateway].is_shut_out:
-            self._list(report)
+            self._add_to_indexes(report)
         if has_changed or abs(contact.heard_ms - self._saved_ms[gateway]) > SAVE_CONTACT_MS:
             self._saved_ms[gateway] = contact.heard_ms
             return True
         return False
 
-    def forget_contact(self, gateway: str) -> None:
+    def discard_contact(self, gateway: str) -> None:
         """Discard a gateway's last report, because another machine has taken its name."""
-        self._unlist(gateway)
+        self._remove_from_indexes(gateway)
         self.contacts.pop(gateway, None)
-        self.heard_s.pop(gateway, None)
+        self.last_report_s.pop(gateway, None)
 
     def neighbours(self, report: Report) -> tuple[str, ...]:
         """Return the addresses at which the gateways of the reporter's site share their pieces."""
         return tuple(sorted(self._sites.get(report.site, {}).values())[:NEIGHBOURS_MAX])
 
-    def fellow_members(self, report: Report) -> list[str]:
+    def cluster_peers(self, report: Report) -> list[str]:
         """Return the other gateways in the reporter's cluster."""
         if report.cluster is None:
             return []
         return sorted(self._clusters.get(report.cluster.name, set()) - {report.gateway})
 
-    def _list(self, report: Report) -> None:
+    def _add_to_indexes(self, report: Report) -> None:
         if report.site and report.shares_at:
             self._sites[report.site][report.gateway] = report.shares_at
         if report.cluster is not None:
             self._clusters[report.cluster.name].add(report.gateway)
 
-    def _unlist(self, gateway: str) -> None:
+    def _remove_from_indexes(self, gateway: str) -> None:
         if (contact := self.contacts.get(gateway)) is None:
             return
         site, cluster = contact.report.site, contact.report.cluster
@@ -115,5 +117,5 @@ class Registry:
                 del self._clusters[cluster.name]
 
 
-def _is_news(before: Report, report: Report) -> bool:
-    return lasting_part(before) != lasting_part(report)
+def _has_changed(before: Report, report: Report) -> bool:
+    return persistent_part(before) != persistent_part(report)

@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
-from gateway.fleet.server.http_messages import JSON, Fields, FilePart, Request, Response, refusal
+from gateway.fleet.server.http_messages import JSON, Fields, FilePart, Request, Response, error_response
 from gateway.fleet.source import FolderSource
 
 # Only these three folders are served, because keys and drafts may be next to them. No component starts with a
 # dot.
 _SERVED: Final = re.compile(r"/(?:metadata|targets|pieces)(?:/[A-Za-z0-9][A-Za-z0-9._+~%-]{0,254}){1,8}")
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})", re.IGNORECASE)
-_NOT_THERE: Final = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
+_NOT_FOUND_ERRNOS: Final = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
 _BYTES: Final = (("Content-Type", "application/octet-stream"),)
 
 
@@ -27,7 +27,7 @@ class RepositoryFiles:
     def __init__(self, folder: Path) -> None:
         self._source: Final = FolderSource(folder)
 
-    def answer(self, request: Request) -> Response:
+    def respond(self, request: Request) -> Response:
         """Return the response to a GET or HEAD request."""
         path = unquote(request.path)
         if not _SERVED.fullmatch(path):
@@ -35,16 +35,16 @@ class RepositoryFiles:
         try:
             descriptor = self._source.open_file(path[1:])
         except OSError as error:
-            if error.errno in _NOT_THERE:
+            if error.errno in _NOT_FOUND_ERRNOS:
                 return _not_found()
-            return refusal(503, f"the fleet server cannot read {path[1:]}: {error.strerror}")
-        response = _answer_with(descriptor, request, JSON if path.endswith(".json") else _BYTES)
+            return error_response(503, f"the fleet server cannot read {path[1:]}: {error.strerror}")
+        response = _file_response(descriptor, request, JSON if path.endswith(".json") else _BYTES)
         if response.file is None:
             os.close(descriptor)
         return response
 
 
-def _answer_with(descriptor: int, request: Request, content_type: Fields) -> Response:
+def _file_response(descriptor: int, request: Request, content_type: Fields) -> Response:
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode):
         return _not_found()
@@ -54,19 +54,19 @@ def _answer_with(descriptor: int, request: Request, content_type: Fields) -> Res
     cached_tags = request.fields.get("if-none-match", "")
     if tag in cached_tags or cached_tags == "*":
         return Response(304, fields=fields)
-    byte_range = _wanted_range(request, tag, size)
+    byte_range = _requested_range(request, tag, size)
     if byte_range is None:
         return Response(200, fields=content_type + fields, file=FilePart(descriptor, 0, size))
     if not byte_range:
         reason = f"found a range outside the file, expected one within its {size:,} bytes"
-        return refusal(416, reason, (("Content-Range", f"bytes */{size}"),))
+        return error_response(416, reason, (("Content-Range", f"bytes */{size}"),))
     fields += (("Content-Range", f"bytes {byte_range.start}-{byte_range.stop - 1}/{size}"),)
     return Response(
         206, fields=content_type + fields, file=FilePart(descriptor, byte_range.start, len(byte_range))
     )
 
 
-def _wanted_range(request: Request, tag: str, size: int) -> range | None:
+def _requested_range(request: Request, tag: str, size: int) -> range | None:
     """Return the requested byte range, or None to send the whole file.
 
     Multiple ranges also give None, because a server may ignore the Range header (RFC 9110 §14.2).
@@ -83,4 +83,4 @@ def _wanted_range(request: Request, tag: str, size: int) -> range | None:
 
 
 def _not_found() -> Response:
-    return refusal(404, "the repository has no such file")
+    return error_response(404, "the repository has no such file")

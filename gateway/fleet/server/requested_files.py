@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.core.clock import Clock
-from gateway.core.figures import duration, size
+from gateway.core.formatting import duration, size
 from gateway.fleet.diagnostics import (
     FILE_BYTES_MAX,
     TURNED_OFF,
@@ -22,7 +22,7 @@ from gateway.fleet.diagnostics import (
     FileView,
 )
 from gateway.fleet.errors import FleetError
-from gateway.fleet.local_socket import Action, Question
+from gateway.fleet.local_socket import Action, LocalRequest
 from gateway.fleet.report import Orders, Report
 from gateway.fleet.server.coordinator import SERVER, Coordinator
 
@@ -32,7 +32,7 @@ FILES_MAX: Final = 16
 KEEP_S: Final = 3600  # how long a finished request is kept; also the minimum time for a gateway to respond
 # the gateway reports more often for this long after an upload, as more requests are likely
 FOLLOW_UP_S: Final = 600
-FOLLOW_UP_ASK_S: Final = 20
+FOLLOW_UP_POLL_S: Final = 20
 _TITLES: Final = {"log": "log", "support": "support file"}
 
 
@@ -65,7 +65,7 @@ class RequestedFiles:
         return replace(
             orders,
             upload=tuple(FileRequest(id=view.id, kind=view.kind, by=view.by) for view in views),
-            ask_again_s=min(orders.ask_again_s or FOLLOW_UP_ASK_S, FOLLOW_UP_ASK_S),
+            ask_again_s=min(orders.ask_again_s or FOLLOW_UP_POLL_S, FOLLOW_UP_POLL_S),
         )
 
     async def receive(self, gateway: str, chunk: Chunk) -> None:
@@ -101,7 +101,7 @@ class RequestedFiles:
             else:
                 self._transfers.pop(key, None)
 
-    async def _request(self, request: Question) -> FileView:
+    async def _request(self, request: LocalRequest) -> FileView:
         """Request a file from a gateway, or return the same request if it is pending.
 
         Arguments: `gateway` and `kind`.
@@ -112,7 +112,7 @@ class RequestedFiles:
         for transfer in self._transfers.values():
             if (transfer.view.gateway, transfer.view.kind, transfer.view.state) == (gateway, kind, "waiting"):
                 return transfer.view
-        self._make_room()
+        self._evict_if_full()
         now_ms = self._clock.wall_ns() // 1_000_000
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now_ms // 1000))
         view = FileView(
@@ -142,7 +142,7 @@ class RequestedFiles:
             raise FleetError(f"{gateway} does not upload files: {TURNED_OFF}")
         return report
 
-    def _make_room(self) -> None:
+    def _evict_if_full(self) -> None:
         if len(self._transfers) < FILES_MAX:
             return
         finished = [key for key, transfer in self._transfers.items() if transfer.view.state != "waiting"]
@@ -150,10 +150,10 @@ class RequestedFiles:
             raise FleetError(f"{FILES_MAX} requests are already pending: retry when one has finished")
         del self._transfers[finished[0]]
 
-    async def _list(self, _request: Question) -> list[FileView]:
+    async def _list(self, _request: LocalRequest) -> list[FileView]:
         return [transfer.view for transfer in reversed(self._transfers.values())]
 
-    async def _download(self, request: Question) -> FileContent:
+    async def _download(self, request: LocalRequest) -> FileContent:
         key = request.argument("id")
         transfer = self._transfers.get(key)
         if transfer is None:

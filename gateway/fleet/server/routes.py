@@ -12,19 +12,19 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.fleet.diagnostics import UPLOAD_PATH, Chunk
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.exchange import CONFIRMATION_PATH, HELLO_PATH, Confirmation, Hello
 from gateway.fleet.pairing.tls import CERTIFICATE_PATH
 from gateway.fleet.pairing.token import ENROLMENT_PATH, EnrolmentRequest
 from gateway.fleet.report import Report
-from gateway.fleet.server.authority import Authority, CertificateSubject, holder_of
+from gateway.fleet.server.authority import Authority, CertificateSubject, parse_subject
 from gateway.fleet.server.coordinator import Coordinator
 from gateway.fleet.server.enrolments import Enrolments
-from gateway.fleet.server.http_messages import JSON, Fields, Request, Response, refusal
+from gateway.fleet.server.http_messages import JSON, Fields, Request, Response, error_response
 from gateway.fleet.server.https import Peer
 from gateway.fleet.server.pairings import Pairings
-from gateway.fleet.server.records import HeldRecords
+from gateway.fleet.server.records import ExclusiveRecordStore
 from gateway.fleet.server.repository_files import RepositoryFiles
 from gateway.fleet.server.requested_files import RequestedFiles
 
@@ -33,12 +33,12 @@ _log = logging.getLogger("gateway.fleet")
 CHECK_IN_PATH: Final = "/v1/check-in"
 # Limit (Fleet): Reports per gateway per second.
 # Beyond: The server responds with 429.
-POSTS_A_SECOND_MAX: Final = 20  # per gateway: each may cause a write to the store
-HOLDERS_MAX: Final = 20_000  # size of the cache of parsed certificates
+POSTS_PER_SECOND_MAX: Final = 20  # per gateway: each may cause a write to the store
+CACHED_SUBJECTS_MAX: Final = 20_000  # size of the cache of parsed certificates
 _PAIRING: Final = frozenset({HELLO_PATH, CONFIRMATION_PATH, ENROLMENT_PATH})
-_POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, UPLOAD_PATH, *_PAIRING})
+_POST_PATHS: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, UPLOAD_PATH, *_PAIRING})
 _RENEW: Final = (("Renew-Certificate", "yes"),)
-_LATER: Final = (("Retry-After", "5"),)
+_RETRY_AFTER: Final = (("Retry-After", "5"),)
 _REPORT: Final = msgspec.json.Decoder(Report)
 
 
@@ -51,7 +51,7 @@ class FleetRoutes:
         self,
         *,
         coordinator: Coordinator,
-        records: HeldRecords,
+        records: ExclusiveRecordStore,
         authority: Authority,
         pairings: Pairings,
         enrolments: Enrolments,
@@ -65,58 +65,60 @@ class FleetRoutes:
         self._pairings: Final = pairings
         self._enrolments: Final = enrolments
         self._files: Final = files
-        self._serves_anybody: Final = serves_anybody
+        self._is_public: Final = serves_anybody
         self._clock: Final = clock
         self.requested_files: Final = RequestedFiles(coordinator, clock)
-        self._holders: Final[dict[bytes, CertificateSubject]] = {}
+        self._subjects: Final[dict[bytes, CertificateSubject]] = {}
         self._posts: Final[Counter[str]] = Counter()
 
     def each_second(self) -> None:
         """Reset the per-second rate limit counters."""
         self._posts.clear()
 
-    def member_behind(self, peer: Peer) -> str:
+    def member_name(self, peer: Peer) -> str:
         """Return the name of the member that `peer` is, or an empty string if it is not a member."""
         member = self._member(peer)
         return member.gateway if isinstance(member, Member) else ""
 
-    def answer(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
+    def handle(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
         """Authorise and dispatch a request. Return the response, or a coroutine that produces it."""
-        allowed = ("POST",) if request.path in _POSTED else ("GET", "HEAD")
+        allowed = ("POST",) if request.path in _POST_PATHS else ("GET", "HEAD")
         if request.method not in allowed:
-            return refusal(405, f"expected {' or '.join(allowed)}", (("Allow", ", ".join(allowed)),))
-        if not self._records.is_held:
-            return refusal(503, "this server has lost access to its record store", _LATER)
+            return error_response(405, f"expected {' or '.join(allowed)}", (("Allow", ", ".join(allowed)),))
+        if not self._records.is_owner:
+            return error_response(503, "this server has lost access to its record store", _RETRY_AFTER)
         if request.path in _PAIRING:
             return self._pair(peer, request)
-        if self._serves_anybody and request.method != "POST":
-            return self._files.answer(request)
+        if self._is_public and request.method != "POST":
+            return self._files.respond(request)
         member = self._member(peer)
         if not isinstance(member, Member):
-            return refusal(403, member)
+            return error_response(403, member)
         if request.method == "POST":
             self._posts[member.gateway] += 1
-            if self._posts[member.gateway] > POSTS_A_SECOND_MAX:
-                return refusal(429, f"expected at most {POSTS_A_SECOND_MAX} reports per second", _LATER)
-        subject, now_s = self._holder(peer), self._clock.wall_ns() / 1e9
+            if self._posts[member.gateway] > POSTS_PER_SECOND_MAX:
+                return error_response(
+                    429, f"expected at most {POSTS_PER_SECOND_MAX} reports per second", _RETRY_AFTER
+                )
+        subject, now_s = self._subject(peer), self._clock.wall_ns() / 1e9
         if request.path == CERTIFICATE_PATH:
-            return self._renew(member, now_s) if subject.is_due(now_s) else Response(204)
+            return self._renew(member, now_s) if subject.needs_renewal(now_s) else Response(204)
         if subject.ends_s < now_s:
             reason = (
                 f"the certificate of {member.gateway} has expired: request a new one at {CERTIFICATE_PATH}"
             )
-            return refusal(401, reason, (("WWW-Authenticate", "Certificate"), *_RENEW))
+            return error_response(401, reason, (("WWW-Authenticate", "Certificate"), *_RENEW))
         if request.path == CHECK_IN_PATH:
-            return self._check_in(member, peer, request, _RENEW if subject.is_due(now_s) else ())
+            return self._check_in(member, peer, request, _RENEW if subject.needs_renewal(now_s) else ())
         if request.path == UPLOAD_PATH:
             return self._upload(member, request)
-        return self._files.answer(request)
+        return self._files.respond(request)
 
     def _member(self, peer: Peer) -> Member | str:
         """Return the member that `peer` is, or the reason why it is not a member."""
         if not peer.certificate:
             return "only gateways of this fleet are served: see `gateway fleet pair`"
-        subject = self._holder(peer)
+        subject = self._subject(peer)
         member = self._coordinator.member(subject.gateway)
         if member is None:
             return f"{subject.gateway} is not in the registry of this fleet: pair it again"
@@ -124,12 +126,12 @@ class FleetRoutes:
             return f"{subject.gateway} was replaced by another gateway"
         return f"{subject.gateway} is shut out of this fleet" if member.is_shut_out else member
 
-    def _holder(self, peer: Peer) -> CertificateSubject:
-        subject = self._holders.get(peer.certificate)
+    def _subject(self, peer: Peer) -> CertificateSubject:
+        subject = self._subjects.get(peer.certificate)
         if subject is None:
-            if len(self._holders) >= HOLDERS_MAX:
-                self._holders.clear()
-            subject = self._holders[peer.certificate] = holder_of(peer.certificate)
+            if len(self._subjects) >= CACHED_SUBJECTS_MAX:
+                self._subjects.clear()
+            subject = self._subjects[peer.certificate] = parse_subject(peer.certificate)
         return subject
 
     def _renew(self, member: Member, now_s: float) -> Response:
@@ -142,9 +144,9 @@ class FleetRoutes:
             report = _REPORT.decode(request.body)
             orders = await self._coordinator.check_in(member.gateway, report, address=peer.address)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return refusal(400, f"found an invalid report, expected one in JSON: {error}")
+            return error_response(400, f"found an invalid report, expected one in JSON: {error}")
         except GatewayError as error:
-            return _refusal_for(error)
+            return _error_response_for(error)
         orders = self.requested_files.add_requests(member.gateway, orders)
         return Response(200, msgspec.json.encode(orders), JSON + fields)
 
@@ -152,9 +154,9 @@ class FleetRoutes:
         try:
             await self.requested_files.receive(member.gateway, msgspec.json.decode(request.body, type=Chunk))
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return refusal(400, f"found an invalid file chunk, expected one in JSON: {error}")
+            return error_response(400, f"found an invalid file chunk, expected one in JSON: {error}")
         except GatewayError as error:
-            return _refusal_for(error)
+            return _error_response_for(error)
         return Response(204)
 
     async def _pair(self, peer: Peer, request: Request) -> Response:
@@ -170,15 +172,15 @@ class FleetRoutes:
                 confirmation = msgspec.json.decode(request.body, type=Confirmation)
                 reply = await self._pairings.confirm(confirmation, peer.address)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return refusal(400, f"found an invalid pairing message, expected one in JSON: {error}")
+            return error_response(400, f"found an invalid pairing message, expected one in JSON: {error}")
         except GatewayError as error:
-            return _refusal_for(error)
+            return _error_response_for(error)
         return Response(204) if reply is None else Response(200, msgspec.json.encode(reply), JSON)
 
 
-def _refusal_for(error: GatewayError) -> Response:
-    if isinstance(error, SourceUnavailable):
-        return refusal(503, str(error), _LATER)
+def _error_response_for(error: GatewayError) -> Response:
+    if isinstance(error, SourceUnavailableError):
+        return error_response(503, str(error), _RETRY_AFTER)
     if isinstance(error, FleetError):
-        return refusal(403, str(error))
-    return refusal(503, f"the fleet server's store is not responding: {error}", _LATER)
+        return error_response(403, str(error))
+    return error_response(503, f"the fleet server's store is not responding: {error}", _RETRY_AFTER)

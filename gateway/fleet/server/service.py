@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from gateway.aio.supervisor import Supervisor
-from gateway.config.installing import what_to_install
+from gateway.config.installing import missing_library_message
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.identity import Member
 from gateway.fleet.joining import read_name
-from gateway.fleet.local_socket import Action, Question
-from gateway.fleet.pairing.code import read_code
+from gateway.fleet.local_socket import Action, LocalRequest
+from gateway.fleet.pairing.code import parse_code
 from gateway.fleet.pairing.exchange import Admission
 from gateway.fleet.repository.published import Published
 from gateway.fleet.server.admission import check_admission, describe_replacement
@@ -32,20 +32,20 @@ from gateway.fleet.server.enrolments import Enrolments
 from gateway.fleet.server.https import HttpsServer, Limits
 from gateway.fleet.server.pairings import Invitation, Pairings
 from gateway.fleet.server.publications import Publications
-from gateway.fleet.server.records import HeldRecords
+from gateway.fleet.server.records import ExclusiveRecordStore
 from gateway.fleet.server.repository_files import RepositoryFiles
 from gateway.fleet.server.routes import FleetRoutes
 from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ServerSettings
-from gateway.fleet.stick.handing_in import hand_in
+from gateway.fleet.stick.handing_in import submit_report
 
 if TYPE_CHECKING:  # grpcio is imported only if a stream is configured
-    from gateway.fleet.server.news_stream import NewsStream
+    from gateway.fleet.server.announcement_stream import AnnouncementServer
 
 _log = logging.getLogger("gateway.fleet")
 
-CERTIFICATE_LOOK_S: Final = 3600.0
+CERTIFICATE_CHECK_S: Final = 3600.0
 
 
 class FleetServer:
@@ -54,7 +54,7 @@ class FleetServer:
     def __init__(
         self,
         settings: ServerSettings,
-        records: HeldRecords,
+        records: ExclusiveRecordStore,
         authority: Authority,
         announcements: Announcements,
         *,
@@ -72,7 +72,9 @@ class FleetServer:
         self._clock: Final = clock
         self._tick_s: Final = tick_s
         self._tasks: Final = Supervisor()
-        self._coordinator: Final = Coordinator(records, clock, announcements.news, announcements.rollout)
+        self._coordinator: Final = Coordinator(
+            records, clock, announcements.notify_update, announcements.rollout
+        )
         self._publications: Final = Publications(Path(settings.repository), records)
         self._pairings: Final = Pairings(clock, check=self._check_admission, admit=self._admit)
         self._enrolments: Final = Enrolments(
@@ -95,9 +97,9 @@ class FleetServer:
             clock=clock,
         )
         self._https: Final = HttpsServer(authority.context, self._routes, self._tasks.launch, limits)
-        self._stream: NewsStream | None = None
+        self._stream: AnnouncementServer | None = None
         self._published: Published
-        self._troubles: Final[dict[str, str]] = {}  # last error by task name
+        self._errors: Final[dict[str, str]] = {}  # last error by task name
         self._full: Final = FullListeners()
         self._address = ""
 
@@ -109,7 +111,7 @@ class FleetServer:
         """
         await self._coordinator.load()
         await self._enrolments.load()
-        await self._take_publication()
+        await self._load_publication()
         async with AsyncExitStack() as exit_stack:
             await self._tasks.__aenter__()
             # exceptions propagate unchanged
@@ -120,9 +122,9 @@ class FleetServer:
             await self._listen(self._settings.listen)
             self._repeat("connections", self._each_second, self._tick_s)
             self._repeat("roll-outs", self._coordinator.each_second, self._tick_s)
-            self._repeat("repository", self._take_publication, self._tick_s)
+            self._repeat("repository", self._load_publication, self._tick_s)
             self._repeat("requested files", self._routes.requested_files.expire, self._tick_s)
-            self._repeat("certificate", self._renew_certificate, CERTIFICATE_LOOK_S)
+            self._repeat("certificate", self._renew_certificate, CERTIFICATE_CHECK_S)
             yield
 
     async def _listen(self, address: Address) -> None:
@@ -135,12 +137,12 @@ class FleetServer:
 
     async def _start_stream(self, address: Address, exit_stack: AsyncExitStack) -> None:
         try:
-            from gateway.fleet.server.news_stream import NewsStream
+            from gateway.fleet.server.announcement_stream import AnnouncementServer
         except ImportError as error:
-            self._note("stream", f"stream: {what_to_install(error.name) or error}")
+            self._record_error("stream", f"stream: {missing_library_message(error.name) or error}")
             return
-        self._stream = NewsStream(
-            address, self._announcements.marks, self._authority, self._routes.member_behind
+        self._stream = AnnouncementServer(
+            address, self._announcements.marks, self._authority, self._routes.member_name
         )
         exit_stack.push_async_callback(self._stream.stop)
         await self._stream.listen()
@@ -154,29 +156,29 @@ class FleetServer:
                 try:
                     await work()
                 except GatewayError as error:
-                    self._note(name, str(error))
+                    self._record_error(name, str(error))
                 else:
-                    self._troubles.pop(name, None)
+                    self._errors.pop(name, None)
 
         self._tasks.spawn(name, repeat)
 
-    def _note(self, name: str, error: str) -> None:
-        if self._troubles.get(name) != error:
+    def _record_error(self, name: str, error: str) -> None:
+        if self._errors.get(name) != error:
             _log.warning("fleet server error", extra={"reason": error})
-        self._troubles[name] = error
+        self._errors[name] = error
 
     async def _each_second(self) -> None:
         self._https.each_second()
         self._routes.each_second()
         self._pairings.each_second()
         now_ns = self._clock.monotonic_ns()
-        self._full.observe("listen (unidentified peers)", self._https.strangers.load(), now_ns)
+        self._full.observe("listen (unidentified peers)", self._https.unauthenticated.load(), now_ns)
         self._full.observe("listen (members)", self._https.members.load(), now_ns)
         if self._stream is not None:
             self._full.observe("stream", await self._stream.sweep(), now_ns)
 
-    async def _take_publication(self) -> None:
-        published = await self._publications.look()
+    async def _load_publication(self) -> None:
+        published = await self._publications.poll()
         if published is None:
             return
         self._published = published
@@ -207,11 +209,11 @@ class FleetServer:
             stream="" if self._stream is None else str(self._stream.address),
             publication=self._published.publication,
             groups=tuple(sorted({*self._published.plans, *self._published.awaiting})),
-            connections=len(self._https.members) + len(self._https.strangers),
+            connections=len(self._https.members) + len(self._https.unauthenticated),
             troubles=(
-                *self._troubles.values(),
-                *self._full.troubles.values(),
-                *self._announcements.troubles(),
+                *self._errors.values(),
+                *self._full.warnings.values(),
+                *self._announcements.errors(),
             ),
         )
 
@@ -220,29 +222,29 @@ class FleetServer:
         coordinator = self._coordinator
         actions = coordinator.actions()
 
-        async def status(request: Question) -> FleetView:
+        async def status(request: LocalRequest) -> FleetView:
             view = await actions["status"](request)
             assert isinstance(view, FleetView)
             return replace(view, troubles=self.view().troubles)
 
         return actions | {
             "status": status,
-            "shut-out": self._dropping(actions["shut-out"]),
+            "shut-out": self._dropping_former_members(actions["shut-out"]),
             "admit": self._invite,
             **self._enrolments.actions(),
             **self._routes.requested_files.actions(),
-            "hand-in": self._dropping(self._hand_in),
-            "pairings": _telling(self._pairings.waiting),
-            "members": _telling(coordinator.members),
-            "reports": _telling(coordinator.reports),
+            "hand-in": self._dropping_former_members(self._submit_report),
+            "pairings": _getter_action(self._pairings.waiting),
+            "members": _getter_action(coordinator.members),
+            "reports": _getter_action(coordinator.reports),
         }
 
-    def _dropping(self, action: Action) -> Action:
+    def _dropping_former_members(self, action: Action) -> Action:
         """Wrap an action that may end a gateway's membership, so that its connections are
         closed afterwards.
         """
 
-        async def act(request: Question) -> object:
+        async def act(request: LocalRequest) -> object:
             try:
                 return await action(request)
             finally:
@@ -255,10 +257,10 @@ class FleetServer:
         if self._stream is not None:
             self._stream.drop_former_members()
 
-    async def _hand_in(self, request: Question) -> object:
-        return await hand_in(self._coordinator, request, self._clock.wall_ns() // 1_000_000)
+    async def _submit_report(self, request: LocalRequest) -> object:
+        return await submit_report(self._coordinator, request, self._clock.wall_ns() // 1_000_000)
 
-    async def _invite(self, request: Question) -> Member:
+    async def _invite(self, request: LocalRequest) -> Member:
         """Admit the gateway with a pairing code.
 
         Arguments: `code`, `group`, and optionally `name` and `replace=yes`.
@@ -266,7 +268,7 @@ class FleetServer:
         group = self._read_group(request.argument("group"))
         name = request.arguments.get("name", "").strip()
         invitation = Invitation(
-            code=read_code(request.argument("code")),
+            code=parse_code(request.argument("code")),
             group=group,
             by=request.by,
             name=name and read_name("name", name),
@@ -305,8 +307,8 @@ class FleetServer:
         )
 
 
-def _telling(getter: Callable[[], object]) -> Action:
-    async def act(_: Question) -> object:
+def _getter_action(getter: Callable[[], object]) -> Action:
+    async def act(_: LocalRequest) -> object:
         return getter()
 
     return act

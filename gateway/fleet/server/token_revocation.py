@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.local_socket import Question, ask
+from gateway.fleet.local_socket import LocalRequest, send_request
 from gateway.fleet.locations import Locations
 
 
@@ -18,9 +18,9 @@ async def revoke_enrolment_tokens(locations: Locations, *, created_by: str, by: 
     """
     if not locations.server_settings.exists():
         return
-    request = Question(action="tokens-revoke", by=by, arguments={"created_by": created_by})
+    request = LocalRequest(action="tokens-revoke", by=by, arguments={"created_by": created_by})
     try:
-        await ask(locations.server_socket, request, msgspec.Raw)
+        await send_request(locations.server_socket, request, msgspec.Raw)
     except FleetError as error:
         raise FleetError(
             f"cannot revoke the enrolment tokens of {created_by} ({error}): see `gateway fleet token list`"
@@ -29,4 +29,4 @@ async def revoke_enrolment_tokens(locations: Locations, *, created_by: str, by: 
 
 async def revoke(state: Path, *, created_by: str, by: str) -> None:
     """Revoke a removed user's enrolment tokens. Implements `Feature.revoke`."""
-    await revoke_enrolment_tokens(Locations.of(state), created_by=created_by, by=by)
+    await revoke_enrolment_tokens(Locations.from_state_dir(state), created_by=created_by, by=by)

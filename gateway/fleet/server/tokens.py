@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.token import secret_hash, token_id
-from gateway.fleet.server.records import RecordStore, next_write
+from gateway.fleet.server.records import RecordStore, next_batch
 from gateway.fleet.server.token_views import EnrolmentTokenView, TokenState
 
 TOKENS: Final = "tokens/"
@@ -133,11 +133,11 @@ class TokenStore:
 
     def was_used_by(self, record: TokenRecord, member: Member) -> bool:
         """Return whether a use is counted for this name and these keys."""
-        return _use_of(member) in self._uses.get(record.id, ())
+        return _usage_digest(member) in self._uses.get(record.id, ())
 
     async def count_use(self, record: TokenRecord, member: Member) -> None:
         """Count a use, idempotently. It also counts if the write fails, since it may have been stored."""
-        use = _use_of(member)
+        use = _usage_digest(member)
         self._uses.setdefault(record.id, set()).add(use)
         await self._records.write({f"{USES}{record.id}/{use}": member.gateway.encode()})
 
@@ -151,7 +151,7 @@ class TokenStore:
             f"{USES}{record.id}/{use}": None for use in self._uses.get(record.id, ())
         }
         pending[TOKENS + record.id] = None
-        while batch := next_write(pending):
+        while batch := next_batch(pending):
             await self._records.write(batch)
             for key in batch:
                 del pending[key]
@@ -160,6 +160,6 @@ class TokenStore:
         self.rejections.pop(record.id, None)
 
 
-def _use_of(member: Member) -> str:
+def _usage_digest(member: Member) -> str:
     data = msgspec.json.encode((member.gateway, member.signing_key, member.encryption_key))
     return hashlib.sha256(data).hexdigest()[:32]

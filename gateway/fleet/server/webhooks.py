@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from gateway.aio.backoff import Backoff
 from gateway.aio.blocking_call import BlockingCall
 from gateway.core.clock import Clock
-from gateway.features.alarms.notifications.mail import NotSent
+from gateway.features.alarms.notifications.mail import DeliveryError
 from gateway.features.alarms.notifications.webhook import post_with_key
 from gateway.fleet.server.views import RolloutEvent
 from gateway.fleet.settings import WebhookSettings
@@ -25,7 +25,7 @@ from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.fleet")
 
-WAITING_MAX: Final = 100  # above this, the oldest queued message is dropped
+QUEUED_MAX: Final = 100  # above this, the oldest queued message is dropped
 RETRY_FIRST_S: Final = 2.0
 RETRY_LIMIT_S: Final = 300.0
 
@@ -48,10 +48,10 @@ class Webhook:
     def __init__(self, settings: WebhookSettings, clock: Clock) -> None:
         self._settings: Final = settings
         self._clock: Final = clock
-        self._waiting: Final[dict[str, Message]] = {}  # by message id, which stays the same across retries
+        self._queue: Final[dict[str, Message]] = {}  # by message id, which stays the same across retries
         self._has_work: Final = asyncio.Event()
         self.name: Final = f"webhook {secrets.token_hex(4)}"  # task name; the URL may contain a secret
-        self.trouble = ""
+        self.last_error = ""
 
     def send(self, server: str, publication: int, event: RolloutEvent | None = None) -> None:
         """Queue a message.
@@ -66,12 +66,12 @@ class Webhook:
             )
         else:
             for message_id in [
-                message_id for message_id, queued in self._waiting.items() if queued.event == "news"
+                message_id for message_id, queued in self._queue.items() if queued.event == "news"
             ]:
-                del self._waiting[message_id]
-        self._waiting[f"msg_{secrets.token_hex(12)}"] = message
-        if len(self._waiting) > WAITING_MAX:
-            dropped = self._waiting.pop(next(iter(self._waiting)))
+                del self._queue[message_id]
+        self._queue[f"msg_{secrets.token_hex(12)}"] = message
+        if len(self._queue) > QUEUED_MAX:
+            dropped = self._queue.pop(next(iter(self._queue)))
             details = {"host": urlsplit(self._settings.url).hostname, "event": dropped.event}
             _log.error("webhook message dropped: the queue is full", extra=details)
         self._has_work.set()
@@ -80,20 +80,20 @@ class Webhook:
         """Deliver messages until cancelled, retrying each one until it is accepted."""
         backoff = Backoff(first_s=RETRY_FIRST_S, limit_s=RETRY_LIMIT_S)
         while True:
-            if not self._waiting:
+            if not self._queue:
                 self._has_work.clear()
                 await self._has_work.wait()
-            message_id, message = next(iter(self._waiting.items()))
+            message_id, message = next(iter(self._queue.items()))
             try:
                 await self._post(message_id, message)
-            except NotSent as error:
-                if not self.trouble:
+            except DeliveryError as error:
+                if not self.last_error:
                     _log.warning("webhook delivery failed", extra={"reason": str(error)})
-                self.trouble = f"webhook delivery failed: {error}"
+                self.last_error = f"webhook delivery failed: {error}"
                 await asyncio.sleep(backoff.wait_s())
             else:
-                self._waiting.pop(message_id, None)
-                self.trouble = ""
+                self._queue.pop(message_id, None)
+                self.last_error = ""
                 backoff.reset()
 
     async def _post(self, message_id: str, message: Message) -> None:

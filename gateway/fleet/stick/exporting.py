@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.figures import size
-from gateway.disk.filesystem import NO_ROOM
+from gateway.core.formatting import size
+from gateway.disk.filesystem import DISK_FULL_ERRNOS
 from gateway.fleet.content.durable import sync_file_system
 from gateway.fleet.content.packing import all_pieces
-from gateway.fleet.content.pieces import has_piece, is_file_with, read_piece
-from gateway.fleet.content.tree import hash_of, walk
+from gateway.fleet.content.pieces import file_has_content, has_piece, read_piece
+from gateway.fleet.content.tree import hash_file, walk
 from gateway.fleet.content.unpacking import pieces_for_trees
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Manifest, Piece
@@ -26,14 +26,14 @@ from gateway.fleet.stick.folder import (
     FOLDER_NAME,
     StickSource,
     check_readable,
-    make_place,
-    portable,
+    portable_path,
+    prepare_path,
     repository_parts,
-    spelling,
+    resolve_case,
     update_folders,
     write_durably,
 )
-from gateway.fleet.stick.importing import has_part_for, is_installed
+from gateway.fleet.stick.importing import includes_gateway, is_installed
 from gateway.fleet.trust.layout import (
     METADATA_BYTES_MAX,
     ROOT,
@@ -43,10 +43,10 @@ from gateway.fleet.trust.layout import (
     root_versions,
 )
 from gateway.fleet.trust.verified import Verified
-from gateway.fleet.trust.verify import begin_trust, verify
+from gateway.fleet.trust.verify import reset_trust, verify
 
-NOTE: Final = "README.txt"  # also marks the folder as an export; files are removed only from such a folder
-NOTE_TEXT: Final = (
+README: Final = "README.txt"  # also marks the folder as an export; files are removed only from such a folder
+README_TEXT: Final = (
     b"Signed updates for edge gateways. Copy this folder whole, and change nothing in it.\r\n"
     b"\r\n"
     b"At the gateway, plug the stick in and run:   sudo gateway fleet import\r\n"
@@ -100,13 +100,13 @@ def export(
             f"found the group {unknown[0]!r}, expected one of {', '.join(sorted(published.plans))}"
         )
     with tempfile.TemporaryDirectory(prefix="edge-gateway-export-") as trust:
-        begin_trust(Path(trust), published.root)
+        reset_trust(Path(trust), published.root)
         offers = _Offers(repository, Path(trust), now_ms)
-        everything = {group: offers.whole(group) for group in sorted(published.plans)}
+        everything = {group: offers.for_group(group) for group in sorted(published.plans)}
         chosen = groups if groups or reports else everything
         cargo = [item for group in everything if group in chosen for item in everything[group]]
-        cargo += [item for report in reports for item in offers.lacked_by(report)]
-    _refuse_held(cargo, held or {})
+        cargo += [item for report in reports for item in offers.missing_for(report)]
+    _check_not_suspended(cargo, held or {})
     paths = {*offers.paths, *(metadata_path(ROOT, version) for version in root_versions(repository))}
     source = FolderSource(repository)
     files = {path: source.read(path, METADATA_BYTES_MAX) for path in sorted(paths)}
@@ -118,7 +118,7 @@ def export(
         _write(source, folder, pieces, files)
         size_bytes = _remove_others(folder, paths | useful)
     except OSError as error:
-        reason = "the stick is full" if error.errno in NO_ROOM else error.strerror
+        reason = "the stick is full" if error.errno in DISK_FULL_ERRNOS else error.strerror
         raise FleetError(f"cannot write {folder}: {reason}") from error
     return Exported(
         folder=folder,
@@ -129,7 +129,7 @@ def export(
     )
 
 
-def _refuse_held(exports: Iterable[RolloutExport], suspended: Mapping[int, str]) -> None:
+def _check_not_suspended(exports: Iterable[RolloutExport], suspended: Mapping[int, str]) -> None:
     """Raise `FleetError` if the export contains a stopped or rolled-back roll-out.
 
     Gateways install everything in a stick's plan, and the plan is signed, so a roll-out cannot be omitted.
@@ -159,19 +159,19 @@ class _Offers:
     def paths(self) -> set[str]:
         return {path for verified in self._verified.values() for path in verified.files}
 
-    def whole(self, group: str) -> list[RolloutExport]:
+    def for_group(self, group: str) -> list[RolloutExport]:
         return [
             RolloutExport(
                 f"group {group}",
                 offer.rollout.title,
-                tuple(piece for manifest in offer.manifests for piece in self._pieces_of(manifest)),
+                tuple(piece for manifest in offer.manifests for piece in self._chunks_of(manifest)),
                 "" if offer.manifests else offer.unfit,
                 offer.rollout.number,
             )
             for offer in self._verify(group, "", "").offers
         ]
 
-    def lacked_by(self, report: Report) -> list[RolloutExport]:
+    def missing_for(self, report: Report) -> list[RolloutExport]:
         name = report.gateway
         verified = self._verify(report.group, report.machine, report.python)
         if name in verified.plan.moves:
@@ -182,7 +182,7 @@ class _Offers:
             title, manifest = offer.rollout.title, offer.manifest
             if is_installed(offer.rollout, report.installed):
                 exports.append(RolloutExport(name, title, left_out="already installed"))
-            elif manifest is None or not has_part_for(manifest, name):
+            elif manifest is None or not includes_gateway(manifest, name):
                 exports.append(
                     RolloutExport(name, title, left_out=offer.unfit or "it does not include this gateway")
                 )
@@ -205,7 +205,7 @@ class _Offers:
             )
         return self._verified[key]
 
-    def _pieces_of(self, manifest: Manifest) -> Sequence[Piece]:
+    def _chunks_of(self, manifest: Manifest) -> Sequence[Piece]:
         if manifest.content:
             return all_pieces(manifest.content, self._source)
         return [piece for piece in (manifest.configuration, *manifest.configurations.values()) if piece]
@@ -216,20 +216,20 @@ def _folder_on(stick: Path) -> Path:
     one.
     """
     check_readable(stick)
-    earlier = [folder for folder in update_folders(stick) if _is_ours(folder)]
+    earlier = [folder for folder in update_folders(stick) if _is_export(folder)]
     if len(earlier) == 1:
         return earlier[0]
-    folder = stick if stick.name.lower() == FOLDER_NAME else stick / spelling(stick, FOLDER_NAME)
-    if not _is_ours(folder) and repository_parts(folder):
+    folder = stick if stick.name.lower() == FOLDER_NAME else stick / resolve_case(stick, FOLDER_NAME)
+    if not _is_export(folder) and repository_parts(folder):
         raise FleetError(
             f"{folder} was not created by `gateway fleet export`: move it away, or specify another stick"
         )
     return folder
 
 
-def _is_ours(folder: Path) -> bool:
+def _is_export(folder: Path) -> bool:
     try:
-        return FolderSource(folder).read(spelling(folder, NOTE), 4096)[:32] == NOTE_TEXT[:32]
+        return FolderSource(folder).read(resolve_case(folder, README), 4096)[:32] == README_TEXT[:32]
     except FleetError:
         return False
 
@@ -252,14 +252,16 @@ def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], files: M
     if size_bytes > (free_bytes := shutil.disk_usage(folder if folder.exists() else folder.parent).free):
         raise FleetError(f"{folder}: found {size(free_bytes)} free, expected {size(size_bytes)}")
     folder.mkdir(exist_ok=True)
-    write_durably(folder, NOTE, NOTE_TEXT)
+    write_durably(folder, README, README_TEXT)
     written = {_put(folder, piece.path, read_piece(source, piece)): piece for piece in missing}
     written |= {
-        _put(folder, path, data): Piece.of(data) for path, data in files.items() if path != TIMESTAMP_PATH
+        _put(folder, path, data): Piece.from_bytes(data)
+        for path, data in files.items()
+        if path != TIMESTAMP_PATH
     }
     sync_file_system(folder)
     for destination, piece in written.items():
-        if hash_of(destination, from_disk=True) != piece.sha256:
+        if hash_file(destination, from_disk=True) != piece.sha256:
             raise FleetError(
                 f"{destination}: the data read back differs from what was written: use another stick"
             )
@@ -268,8 +270,8 @@ def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], files: M
 
 def _put(folder: Path, path: str, data: bytes) -> Path:
     """Write a file unless it already has this content, because the earlier publication may still need it."""
-    destination = make_place(folder, path)
-    if not is_file_with(destination, data):
+    destination = prepare_path(folder, path)
+    if not file_has_content(destination, data):
         destination.unlink(missing_ok=True)
         destination.write_bytes(data)
     return destination
@@ -277,7 +279,7 @@ def _put(folder: Path, path: str, data: bytes) -> Path:
 
 def _remove_others(folder: Path, paths: Iterable[str]) -> int:
     """Remove all repository files except `paths`, and return the size of the remaining files in bytes."""
-    keep = {portable(path).lower() for path in paths}
+    keep = {portable_path(path).lower() for path in paths}
     size_bytes = 0
     for part in repository_parts(folder):
         for path, status in list(walk(part)):

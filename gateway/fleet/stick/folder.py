@@ -11,9 +11,9 @@ import re
 from pathlib import Path
 from typing import Final
 
+from gateway.disk.atomic_file import UNFINISHED
 from gateway.disk.durable import replacing
-from gateway.disk.whole import UNFINISHED
-from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable
+from gateway.fleet.errors import FleetError, NotPublishedError, SourceUnavailableError
 from gateway.fleet.locations import Locations
 from gateway.fleet.source import FolderSource
 
@@ -24,8 +24,8 @@ FOLDERS_MAX: Final = 2000  # folders examined in one search
 NAMES_MAX: Final = 65_536  # entries read from one folder; the FAT32 maximum
 
 _PARTS: Final = ("metadata", "targets", "pieces")
-_OF_SYSTEMS: Final = frozenset({"system volume information", "$recycle.bin", "__macosx", "lost+found"})
-_DEVICE_OF_WINDOWS: Final = re.compile(r"(con|prn|aux|nul|com[0-9]|lpt[0-9])(\..*)?", re.IGNORECASE)
+_SYSTEM_FOLDERS: Final = frozenset({"system volume information", "$recycle.bin", "__macosx", "lost+found"})
+_WINDOWS_DEVICE_NAME: Final = re.compile(r"(con|prn|aux|nul|com[0-9]|lpt[0-9])(\..*)?", re.IGNORECASE)
 
 
 class StickSource:
@@ -41,25 +41,27 @@ class StickSource:
     def read(self, path: str, bytes_max: int) -> bytes:
         """Read a repository file from the stick. See `Source.read`."""
         try:
-            return self._files.read(spelling(self.folder, portable(path)), bytes_max)
-        except SourceUnavailable as error:
+            return self._files.read(resolve_case(self.folder, portable_path(path)), bytes_max)
+        except SourceUnavailableError as error:
             if not has_updates(self.folder):
-                raise SourceUnavailable(f"{self.folder} has disappeared: was the stick unplugged?") from error
-            if isinstance(error, NotPublished):
-                raise NotPublished(f"the stick has no file {self.folder / path}") from None
+                raise SourceUnavailableError(
+                    f"{self.folder} has disappeared: was the stick unplugged?"
+                ) from error
+            if isinstance(error, NotPublishedError):
+                raise NotPublishedError(f"the stick has no file {self.folder / path}") from None
             raise
 
 
-def portable(path: str) -> str:
+def portable_path(path: str) -> str:
     """Convert a repository path to its form on a stick.
 
     Windows reserves names like `aux`; FAT drops a trailing dot.
     """
-    names = (f"_{name}" if _DEVICE_OF_WINDOWS.fullmatch(name) else name for name in path.split("/"))
+    names = (f"_{name}" if _WINDOWS_DEVICE_NAME.fullmatch(name) else name for name in path.split("/"))
     return "/".join(f"{name}_" if name.endswith(".") and name.strip(".") else name for name in names)
 
 
-def spelling(folder: Path, path: str) -> str:
+def resolve_case(folder: Path, path: str) -> str:
     """Return `path` with the letter case that it has under `folder`.
 
     Components that do not exist are unchanged.
@@ -87,14 +89,14 @@ def children(folder: Path) -> list[os.DirEntry[str]]:
         return [
             child
             for child in ordered
-            if not child.name.startswith(".") and child.name.lower() not in _OF_SYSTEMS
+            if not child.name.startswith(".") and child.name.lower() not in _SYSTEM_FOLDERS
         ]
     return []
 
 
 def has_updates(folder: Path) -> bool:
     """Return whether `folder` itself is a repository."""
-    return os.path.lexists(folder / spelling(folder, TIMESTAMP))
+    return os.path.lexists(folder / resolve_case(folder, TIMESTAMP))
 
 
 def repository_parts(folder: Path) -> list[Path]:
@@ -143,11 +145,11 @@ def update_folder(stick: Path) -> Path:
 
 
 def check_readable(stick: Path) -> None:
-    """Raise `SourceUnavailable` with the reason if `stick` cannot be read."""
+    """Raise `SourceUnavailableError` with the reason if `stick` cannot be read."""
     try:
         os.scandir(stick).close()
     except OSError as error:
-        raise SourceUnavailable(f"cannot read {stick}: {error.strerror}") from error
+        raise SourceUnavailableError(f"cannot read {stick}: {error.strerror}") from error
 
 
 def find_sticks(locations: Locations) -> list[Path]:
@@ -155,12 +157,12 @@ def find_sticks(locations: Locations) -> list[Path]:
     return [folder for stick in children(locations.sticks) for folder in update_folders(Path(stick.path))]
 
 
-def make_place(folder: Path, path: str) -> Path:
+def prepare_path(folder: Path, path: str) -> Path:
     """Create the parent folders for a file on a stick and return the file's path. Raises `OSError`.
 
     `folder` itself is never created, because the stick may have been unplugged.
     """
-    *folders, name = spelling(folder, portable(path)).split("/")
+    *folders, name = resolve_case(folder, portable_path(path)).split("/")
     for step in folders:
         folder /= step
         if folder.is_symlink():
@@ -174,7 +176,7 @@ def write_durably(folder: Path, path: str, data: bytes) -> Path:
 
     Raises `OSError`.
     """
-    destination = make_place(folder, path)
+    destination = prepare_path(folder, path)
     # the agent and a command may write at the same time
     new = destination.with_name(f"{destination.name}.{os.getpid()}{UNFINISHED}")
     new.unlink(missing_ok=True)

@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.local_socket import Question
+from gateway.fleet.local_socket import LocalRequest
 from gateway.fleet.server.admission import check_admission
 from gateway.fleet.server.coordinator import Coordinator
 from gateway.fleet.stick.reports import is_fingerprint_of, open_report
@@ -21,7 +21,7 @@ Outcome = Literal[
 ]
 
 
-async def hand_in(coordinator: Coordinator, request: Question, now_ms: int) -> Outcome:
+async def submit_report(coordinator: Coordinator, request: LocalRequest, now_ms: int) -> Outcome:
     """Verify and record a report from a stick. Raises `FleetError`.
 
     Arguments: `report` is the text of the report file. The optional `fingerprint` admits the gateway.

@@ -23,8 +23,8 @@ from gateway.fleet.content.durable import sync_file_system
 from gateway.fleet.content.pieces import has_piece, read_piece, write_piece
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import needed_pieces
-from gateway.fleet.disk_space import check_room_for_update
-from gateway.fleet.errors import FleetError, NotPublished, UpdateRefused
+from gateway.fleet.disk_space import check_space_for_update
+from gateway.fleet.errors import FleetError, NotPublishedError, UpdateRejectedError
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.joining import read_identity
@@ -58,7 +58,7 @@ def import_stick(folder: Path, locations: Locations, *, now_ms: int | None = Non
             for path in sorted(verified.files, key=lambda path: path == TIMESTAMP_PATH):
                 write_durably(locations.inbox / path, Path(work, path).read_bytes())
     except OSError as error:
-        raise UpdateRefused(f"cannot import {stick.folder} into {locations.inbox}: {error}") from error
+        raise UpdateRejectedError(f"cannot import {stick.folder} into {locations.inbox}: {error}") from error
     return verified
 
 
@@ -95,27 +95,27 @@ def _verify(
 def _copy_offers(stick: StickSource, verified: Verified, identity: Identity, locations: Locations) -> None:
     if identity.gateway in verified.plan.moves:
         return  # it installs nothing from a group that it is leaving
-    installed = _installed(locations)
+    installed = _read_installed(locations)
     store = FileStore(locations.store)
     for offer in verified.offers:
         manifest = offer.manifest
         if (
             manifest
-            and has_part_for(manifest, identity.gateway)
+            and includes_gateway(manifest, identity.gateway)
             and not is_installed(offer.rollout, installed)
         ):
             try:
                 needed = needed_pieces(manifest, identity.gateway, store, _InboxThenStick(locations, stick))
                 _copy(needed, stick, locations.inbox)
-            except NotPublished:
-                raise UpdateRefused(
+            except NotPublishedError:
+                raise UpdateRejectedError(
                     f"the stick is missing part of {offer.rollout.title}. It was copied incompletely, or was "
                     "exported for other gateways. Export it again with `gateway fleet export "
                     f"--group {identity.group}`"
                 ) from None
 
 
-def has_part_for(manifest: Manifest, gateway: str) -> bool:
+def includes_gateway(manifest: Manifest, gateway: str) -> bool:
     """Return whether a manifest applies to a gateway.
 
     The agent reports a configuration that does not include it.
@@ -127,18 +127,18 @@ def _copy(pieces: Iterable[Piece], stick: StickSource, inbox: Path) -> None:
     missing = [piece for piece in pieces if not has_piece(FolderSource(inbox), piece)]
     try:
         if missing:
-            check_room_for_update(inbox, sum(piece.size_bytes for piece in missing))
+            check_space_for_update(inbox, sum(piece.size_bytes for piece in missing))
     except StorageFull as error:
-        raise UpdateRefused(f"not enough disk space: {error}") from error
+        raise UpdateRejectedError(f"not enough disk space: {error}") from error
     for piece in missing:
         try:
             data = read_piece(stick, piece)
-        except UpdateRefused as rejection:
-            raise UpdateRefused(f"the stick is corrupt: {rejection}. Export it again") from rejection
+        except UpdateRejectedError as rejection:
+            raise UpdateRejectedError(f"the stick is corrupt: {rejection}. Export it again") from rejection
         write_piece(inbox, data)
 
 
-def _installed(locations: Locations) -> tuple[Installed, ...]:
+def _read_installed(locations: Locations) -> tuple[Installed, ...]:
     try:
         return msgspec.json.decode(locations.installer_status.read_bytes(), type=InstallerStatus).installed
     # all offers are then examined, and the store shows what is already there
@@ -159,6 +159,6 @@ class _InboxThenStick:
     def read(self, path: str, bytes_max: int) -> bytes:
         with contextlib.suppress(FleetError):
             data = self._inbox.read(path, bytes_max)
-            if Piece.of(data).path == path:
+            if Piece.from_bytes(data).path == path:
                 return data
         return self._stick.read(path, bytes_max)

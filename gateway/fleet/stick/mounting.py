@@ -18,7 +18,7 @@ from gateway.fleet.stick.folder import update_folders
 _OPTIONS: Final = "nosuid,nodev,noexec,noatime,dmask=077,fmask=177,X-mount.mkdir"
 # These file systems have no owners, symlinks or device files. `utf8` allows folder names in any language.
 _OPTIONS_BY_TYPE: Final = {"vfat": ",flush,utf8", "exfat": ""}
-_COMMAND_S: Final = 30.0
+_COMMAND_TIMEOUT_S: Final = 30.0
 
 
 class BlockDevice(msgspec.Struct, frozen=True):
@@ -28,11 +28,11 @@ class BlockDevice(msgspec.Struct, frozen=True):
     mountpoints: tuple[str | None, ...] = ()
     children: tuple[BlockDevice, ...] = ()
 
-    def with_all_below(self) -> Iterator[BlockDevice]:
+    def with_descendants(self) -> Iterator[BlockDevice]:
         """Yield this device, its partitions, and all devices built on them."""
         yield self
         for child in self.children:
-            yield from child.with_all_below()
+            yield from child.with_descendants()
 
 
 class _Listing(msgspec.Struct, frozen=True):
@@ -44,14 +44,14 @@ def mount_stick(device: Path, locations: Locations) -> str:
 
     A stick without updates is never written to, and does not stay mounted. Needs root. Raises `FleetError`.
     """
-    with RootReads(locations.state).applied():
+    with RootReads(locations.state).activate():
         settings = read_settings(locations.settings, FleetSettings) or FleetSettings()
     if settings.stick == "never":
         return f"{device} is ignored: the configuration has `fleet: stick: never`"
     listing = _run("lsblk", "--json", "--tree", "--output", "PATH,MOUNTPOINTS")
     disks = msgspec.json.decode(listing, type=_Listing).blockdevices
     in_fstab = _run("findmnt", "--fstab", "--evaluate", "--noheadings", "--output", "SOURCE", may_fail=True)
-    if reason := why_left_alone(str(device), disks, in_fstab.split(), locations.sticks):
+    if reason := reason_to_ignore(str(device), disks, in_fstab.split(), locations.sticks):
         return f"{device} is ignored: {reason}"
     kind = _run(
         "blkid", "--probe", "--match-tag", "TYPE", "--output", "value", str(device), may_fail=True
@@ -75,13 +75,13 @@ def mount_stick(device: Path, locations: Locations) -> str:
     return f"{device} has updates in {', '.join(map(str, folders))}"
 
 
-def why_left_alone(device: str, disks: tuple[BlockDevice, ...], in_fstab: list[str], sticks: Path) -> str:
+def reason_to_ignore(device: str, disks: tuple[BlockDevice, ...], in_fstab: list[str], sticks: Path) -> str:
     """Return why a device must not be mounted, or an empty string if it is an unused stick.
 
     A gateway may boot from a USB disk, whose first partition is FAT too.
     """
     for disk in disks:
-        parts = {part.path: part for part in disk.with_all_below()}
+        parts = {part.path: part for part in disk.with_descendants()}
         if device not in parts:
             continue
         for part in parts.values():
@@ -97,7 +97,7 @@ def why_left_alone(device: str, disks: tuple[BlockDevice, ...], in_fstab: list[s
 def _run(*command: str, may_fail: bool = False) -> str:
     try:
         process = subprocess.run(  # noqa: S603 - fixed programs, and no shell
-            command, capture_output=True, text=True, errors="replace", timeout=_COMMAND_S, check=False
+            command, capture_output=True, text=True, errors="replace", timeout=_COMMAND_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise FleetError(f"cannot run {command[0]}: {error}") from error

@@ -4,11 +4,11 @@ protocol: "a TUF repository as plain files on FAT or exFAT; reports signed with 
 stack: {status: done, how: "own; see docs/development/fleet.md"}
 
 updates:
-  complete, or against a report: {status: done, proof: [tests/fleet/stick/test_carrying.py]}
+  complete, or against a report: {status: done, proof: [tests/fleet/stick/test_export_import.py]}
   import by command, and by itself: {status: done, proof: [tests/fleet/stick/test_import_command.py]}
-  a stick that is pulled out changes nothing: {status: done, proof: [tests/fleet/stick/test_carrying.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
-  subfolders, other capitals, files of Windows and macOS: {status: done, proof: [tests/fleet/stick/test_carrying.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
-  FAT: {status: done, proof: [tests/fleet/stick/test_carrying.py::test_a_stick_goes_through_a_real_fat_file_system]}
+  a stick that is pulled out changes nothing: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
+  subfolders, other capitals, files of Windows and macOS: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_manually_copied_stick_with_renamed_and_extra_files_is_imported]}
+  FAT: {status: done, proof: [tests/fleet/stick/test_export_import.py::test_a_stick_goes_through_a_real_fat_file_system]}
   ZIP archives: {status: exempt, why: "named, with the advice to unpack them"}
 
 reports:

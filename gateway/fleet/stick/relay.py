@@ -15,7 +15,7 @@ from gateway.core.errors import StorageFull
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.content.pieces import PIECE_BYTES_MAX
 from gateway.fleet.content.tree import FILES_MAX, walk
-from gateway.fleet.disk_space import check_room_for_update
+from gateway.fleet.disk_space import check_space_for_update
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.source import FolderSource
@@ -30,7 +30,7 @@ def readable_by_agent(folder: Path, locations: Locations) -> Iterator[Path]:
     if folder.is_relative_to(locations.sticks):
         yield folder
         return
-    user = GatewayUser.of(locations.state)
+    user = GatewayUser.from_state_dir(locations.state)
     try:
         yield _copy(folder, locations, user)
     finally:
@@ -50,7 +50,7 @@ def _copy(folder: Path, locations: Locations, user: GatewayUser) -> Path:
         files = dict(itertools.islice(entries, FILES_MAX + 1))
         if len(files) > FILES_MAX:
             raise FleetError(f"{folder}: found too many files, expected at most {FILES_MAX:,}")
-        check_room_for_update(locations.agent, sum(status.st_size for status in files.values()))
+        check_space_for_update(locations.agent, sum(status.st_size for status in files.values()))
         with user.acting():
             copy = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=locations.agent))
         for path in (path for path, status in files.items() if stat.S_ISREG(status.st_mode)):

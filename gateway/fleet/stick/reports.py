@@ -19,7 +19,7 @@ from gateway.fleet.joining import read_member
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import REPORT_BYTES_MAX, Report
 from gateway.fleet.source import FolderSource
-from gateway.fleet.stick.folder import check_readable, children, spelling, update_folders, write_durably
+from gateway.fleet.stick.folder import check_readable, children, resolve_case, update_folders, write_durably
 
 REPORTS: Final = "reports"
 REPORTS_MAX: Final = 5000
@@ -38,7 +38,7 @@ class SignedReport(msgspec.Struct, frozen=True, kw_only=True):
     text: str  # the file's text, passed as `report` to the fleet server's `hand-in`
 
 
-class FoundReports(msgspec.Struct, frozen=True, kw_only=True):
+class ReportScan(msgspec.Struct, frozen=True, kw_only=True):
     """The newest report for each gateway and key, and an error message for each invalid file."""
 
     reports: tuple[SignedReport, ...] = ()
@@ -109,11 +109,11 @@ def open_report(data: bytes) -> SignedReport:
     return SignedReport(member=signed.member, report=signed.report, text=text)
 
 
-def read_reports(folder: Path) -> FoundReports:
+def read_reports(folder: Path) -> ReportScan:
     """Read the reports from a stick, an update folder or a reports folder. Raises `FleetError`."""
     check_readable(folder)
     report_folders = [
-        update_dir / spelling(update_dir, REPORTS) for update_dir in update_folders(folder) or [folder]
+        update_dir / resolve_case(update_dir, REPORTS) for update_dir in update_folders(folder) or [folder]
     ]
     paths = [
         Path(child.path)
@@ -132,4 +132,4 @@ def read_reports(folder: Path) -> FoundReports:
             errors.append(f"{path}: {str(error).removeprefix(f'{path}: ')}")
     reports.sort(key=lambda signed: (signed.report.gateway, signed.report.serial))
     newest = {(signed.report.gateway, signed.member.signing_key): signed for signed in reports}
-    return FoundReports(reports=tuple(newest.values()), faults=tuple(errors))
+    return ReportScan(reports=tuple(newest.values()), faults=tuple(errors))

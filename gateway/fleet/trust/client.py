@@ -19,7 +19,7 @@ from tuf.api.metadata import Metadata, Signed, TargetFile, Targets, Timestamp
 from tuf.ngclient._internal.trusted_metadata_set import TrustedMetadataSet
 from tuf.ngclient.config import EnvelopeType
 
-from gateway.fleet.errors import FleetError, NotPublished, UpdateRefused
+from gateway.fleet.errors import FleetError, NotPublishedError, UpdateRejectedError
 from gateway.fleet.source import FolderSource, Source
 from gateway.fleet.trust.layout import (
     DATE_FIELD,
@@ -31,7 +31,7 @@ from gateway.fleet.trust.layout import (
     TIMESTAMP,
     TIMESTAMP_BYTES_MAX,
     TIMESTAMP_PATH,
-    day,
+    format_day,
     metadata_path,
     target_path,
     write_durably,
@@ -61,8 +61,8 @@ def expires_ms(signed: Signed) -> int:
 
 
 def version_of_root(root: bytes) -> int:
-    """Return a root's version. Raises `UpdateRefused` unless the root is signed by its own keys."""
-    with _refusing("the root"):
+    """Return a root's version. Raises `UpdateRejectedError` unless the root is signed by its own keys."""
+    with _converting_tuf_errors("the root"):
         return TrustedMetadataSet(root, EnvelopeType.METADATA).root.version
 
 
@@ -75,10 +75,10 @@ class TufClient:
     def __init__(self, source: Source, trust: Path, root: bytes, *, now_ms: int) -> None:
         self._source = source
         self._trust = trust
-        self._kept = FolderSource(trust)
+        self._stored = FolderSource(trust)
         self._now_ms = now_ms
         self._newest_date_ms = 0
-        with _refusing(f"the trusted root in {trust}"):
+        with _converting_tuf_errors(f"the trusted root in {trust}"):
             self._trusted = TrustedMetadataSet(root, EnvelopeType.METADATA)
         # Disable python-tuf's expiry checks until the signed dates are known. See `_set_time`.
         self._trusted.reference_time = _EPOCH
@@ -102,14 +102,14 @@ class TufClient:
     def refresh(self) -> None:
         """Load and verify root, timestamp, snapshot and targets.
 
-        Raises `UpdateRefused` and `SourceUnavailable`.
+        Raises `UpdateRejectedError` and `SourceUnavailableError`.
         """
         self._update_root()
-        stored_timestamp = self._read_kept(TIMESTAMP_PATH)
+        stored_timestamp = self._read_stored(TIMESTAMP_PATH)
         self._update_timestamp(stored_timestamp)
         self._set_time()
         self._update_snapshot(stored_timestamp)
-        self._targets_of(TARGETS, ROOT)
+        self._load_targets(TARGETS, ROOT)
 
     def find(self, name: str) -> TargetFile | None:
         """Look up a target in the role that is trusted for it. Only one level of delegation is followed."""
@@ -117,7 +117,7 @@ class TufClient:
         if name in top.targets or top.delegations is None:
             return top.targets.get(name)
         for role, is_terminating in top.delegations.get_roles_for_target(name):
-            target = self._targets_of(role, TARGETS).targets.get(name)
+            target = self._load_targets(role, TARGETS).targets.get(name)
             if target is not None or is_terminating:
                 return target
         return None
@@ -125,7 +125,7 @@ class TufClient:
     def read(self, target: TargetFile, bytes_max: int) -> bytes:
         """Read a target and verify its length and hashes."""
         if target.length > bytes_max:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"{target.path}: found {target.length:,} bytes, expected at most {bytes_max:,}"
             )
         sha256 = target.hashes.get("sha256", "")
@@ -133,7 +133,9 @@ class TufClient:
         def check(data: bytes) -> None:
             target.verify_length_and_hashes(data)
             if hashlib.sha256(data).hexdigest() != sha256:
-                raise UpdateRefused(f"{target.path}: found no SHA-256 among its signed hashes, expected one")
+                raise UpdateRejectedError(
+                    f"{target.path}: found no SHA-256 among its signed hashes, expected one"
+                )
 
         return self._load(target_path(target.path, sha256), target.length, check)
 
@@ -143,13 +145,15 @@ class TufClient:
             path = metadata_path(ROOT, self._trusted.root.version + 1)
             try:
                 data = self._source.read(path, ROOT_BYTES_MAX)
-            except NotPublished:
+            except NotPublishedError:
                 break
-            with _refusing(path):
+            with _converting_tuf_errors(path):
                 self._trusted.update_root(data)
             write_durably(self._trust / path, data)
         if not self._trusted.root.consistent_snapshot:
-            raise UpdateRefused("the root: found a repository without consistent snapshots, expected them")
+            raise UpdateRejectedError(
+                "the root: found a repository without consistent snapshots, expected them"
+            )
 
     def _update_timestamp(self, stored: bytes | None) -> None:
         self._newest_date_ms = signed_ms(self._trusted.root)
@@ -157,26 +161,26 @@ class TufClient:
             # This fails once the timestamp key has been replaced, which is how a false version or date is
             # discarded (5.3.11).
             with contextlib.suppress(exceptions.RepositoryError):
-                self._note_date(self._trusted.update_timestamp(stored))
+                self._record_date(self._trusted.update_timestamp(stored))
                 self.files[TIMESTAMP_PATH] = stored
         data = self._source.read(TIMESTAMP_PATH, TIMESTAMP_BYTES_MAX)
-        with _refusing(TIMESTAMP_PATH):
+        with _converting_tuf_errors(TIMESTAMP_PATH):
             try:
-                self._note_date(self._trusted.update_timestamp(data))
+                self._record_date(self._trusted.update_timestamp(data))
             except exceptions.EqualVersionNumberError:
                 return
             except exceptions.BadVersionNumberError as error:
                 offered = Metadata[Timestamp].from_bytes(data).signed
                 if offered.version > self.publication:
                     raise
-                raise UpdateRefused(
+                raise UpdateRejectedError(
                     "the repository is older than one that this gateway has already seen: found "
-                    f"publication {offered.version} of {day(signed_ms(offered))}, "
-                    f"expected {self.publication} of {day(self.published_ms)} or newer"
+                    f"publication {offered.version} of {format_day(signed_ms(offered))}, "
+                    f"expected {self.publication} of {format_day(self.published_ms)} or newer"
                 ) from error
         self.files[TIMESTAMP_PATH] = data
 
-    def _note_date(self, timestamp: Timestamp) -> None:
+    def _record_date(self, timestamp: Timestamp) -> None:
         self._newest_date_ms = max(self._newest_date_ms, signed_ms(timestamp))
 
     def _set_time(self) -> None:
@@ -187,7 +191,7 @@ class TufClient:
         self._trusted.reference_time = _EPOCH + timedelta(milliseconds=time_ms)
         for role in (ROOT, TIMESTAMP):
             if self._trusted[role].is_expired(self._trusted.reference_time):
-                raise self._expired(role, self._trusted[role])
+                raise self._expiry_error(role, self._trusted[role])
 
     def _update_snapshot(self, stored_timestamp: bytes | None) -> None:
         if stored_timestamp is not None:
@@ -195,16 +199,16 @@ class TufClient:
             # comparison even if it raises because the snapshot is outdated.
             with contextlib.suppress(exceptions.RepositoryError):
                 version = Metadata[Timestamp].from_bytes(stored_timestamp).signed.snapshot_meta.version
-                if stored := self._read_kept(metadata_path(SNAPSHOT, version)):
+                if stored := self._read_stored(metadata_path(SNAPSHOT, version)):
                     self._trusted.update_snapshot(stored, trusted=True)
         listed = self._trusted.timestamp.snapshot_meta
         self._load_role(SNAPSHOT, listed.version, listed.length, self._trusted.update_snapshot)
 
-    def _targets_of(self, role: str, delegator: str) -> Targets:
+    def _load_targets(self, role: str, delegator: str) -> Targets:
         if not self._trusted.contains(role, delegator):
             listed = self._trusted.snapshot.meta.get(f"{role}.json")
             if listed is None:
-                raise UpdateRefused(f"the snapshot: found no entry for the role {role}, expected one")
+                raise UpdateRejectedError(f"the snapshot: found no entry for the role {role}, expected one")
             self._load_role(
                 role,
                 listed.version,
@@ -220,7 +224,7 @@ class TufClient:
             try:
                 update(data)
             except exceptions.ExpiredMetadataError:
-                raise self._expired(role, Metadata.from_bytes(data).signed) from None
+                raise self._expiry_error(role, Metadata.from_bytes(data).signed) from None
 
         self._load(metadata_path(role, version), min(length or METADATA_BYTES_MAX, METADATA_BYTES_MAX), check)
 
@@ -228,57 +232,62 @@ class TufClient:
         """Return a file from the trusted folder if it is there and passes `check`, otherwise
         from the source.
         """
-        if (data := self._read_kept(path)) is not None:
+        if (data := self._read_stored(path)) is not None:
             with contextlib.suppress(exceptions.RepositoryError):
                 check(data)
                 self.files[path] = data
                 return data
         data = self._source.read(path, bytes_max)
-        with _refusing(path):
+        with _converting_tuf_errors(path):
             check(data)
         self.files[path] = data
         return data
 
-    def _read_kept(self, path: str) -> bytes | None:
+    def _read_stored(self, path: str) -> bytes | None:
         """Return a file from the trusted folder, or None.
 
-        Raises `UpdateRefused` for a path outside the folder.
+        Raises `UpdateRejectedError` for a path outside the folder.
         """
         try:
-            return self._kept.read(path, METADATA_BYTES_MAX)
-        except NotPublished:
+            return self._stored.read(path, METADATA_BYTES_MAX)
+        except NotPublishedError:
             return None
 
-    def _expired(self, role: str, signed: Signed) -> FleetError:
+    def _expiry_error(self, role: str, signed: Signed) -> FleetError:
         ended_ms, newest_ms = expires_ms(signed), self._newest_date_ms
-        expired = f"the signature of {role} expired on {day(ended_ms)}"
+        expired = f"the signature of {role} expired on {format_day(ended_ms)}"
         renew = "Run `gateway fleet renew` on the repository"
         if ended_ms <= newest_ms:
-            return UpdateRefused(
-                f"{expired}, and this gateway has seen a publication dated {day(newest_ms)}. {renew}"
+            return UpdateRejectedError(
+                f"{expired}, and this gateway has seen a publication dated {format_day(newest_ms)}. {renew}"
             )
-        today = day(min(self._now_ms, _LAST_MS))
+        today = format_day(min(self._now_ms, _LAST_MS))
         if newest_ms and self._now_ms - newest_ms >= _CLOCK_SUSPECT_MS:
-            return UpdateRefused(
+            return UpdateRejectedError(
                 f"this gateway's clock shows {today}, {(self._now_ms - newest_ms) // _YEAR_MS} years after "
-                f"the newest publication ({day(newest_ms)}). Set the clock. If it is correct, {expired}"
+                f"the newest publication ({format_day(newest_ms)}). Set the clock. If it is "
+                f"correct, {expired}"
             )
-        return UpdateRefused(f"{expired}, and this gateway's clock shows {today}. {renew}")
+        return UpdateRejectedError(f"{expired}, and this gateway's clock shows {today}. {renew}")
 
 
 @contextlib.contextmanager
-def _refusing(subject: str) -> Iterator[None]:
-    """Convert python-tuf's exceptions into `UpdateRefused` with a message for operators."""
+def _converting_tuf_errors(subject: str) -> Iterator[None]:
+    """Convert python-tuf's exceptions into `UpdateRejectedError` with a message for operators."""
     try:
         yield
     except exceptions.UnsignedMetadataError as error:
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"{subject} has invalid or too few signatures ({error}). It was altered, or belongs to "
             "another fleet"
         ) from error
     except exceptions.LengthOrHashMismatchError as error:
-        raise UpdateRefused(f"{subject} was altered: it is not the file that was signed ({error})") from error
+        raise UpdateRejectedError(
+            f"{subject} was altered: it is not the file that was signed ({error})"
+        ) from error
     except exceptions.BadVersionNumberError as error:
-        raise UpdateRefused(f"{subject} is outdated, or belongs to another publication ({error})") from error
+        raise UpdateRejectedError(
+            f"{subject} is outdated, or belongs to another publication ({error})"
+        ) from error
     except (exceptions.RepositoryError, *_MALFORMED) as error:
-        raise UpdateRefused(f"{subject} is corrupt, or is not valid TUF metadata ({error})") from error
+        raise UpdateRejectedError(f"{subject} is corrupt, or is not valid TUF metadata ({error})") from error

@@ -16,7 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hpke, serialization
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 
 CREDENTIALS: Final = "credentials"  # the folder that contains secrets
 FILES_MAX: Final = 2_000
@@ -39,7 +39,7 @@ def make_decryption_key() -> tuple[bytes, str]:
 
 def pack_configuration(files: Mapping[str, bytes], *, gateway: str = "", public_key: str = "") -> bytes:
     """Pack files into a piece. With `public_key`, only that gateway can decrypt it. Raises `FleetError`."""
-    if problem := _fault_of(files):
+    if problem := _validate_paths(files):
         raise FleetError(problem)
     encoded = msgspec.msgpack.encode(dict(sorted(files.items())))
     packed = zstandard.ZstdCompressor(level=9).compress(encoded)
@@ -68,24 +68,24 @@ def is_encrypted(data: bytes) -> bool:
 def open_configuration(data: bytes, key: bytes, gateway: str) -> dict[str, bytes]:
     """Unpack a configuration and return its files by relative path. `credentials/NAME` are secrets.
 
-    `key` is used only if the piece is encrypted. Raises `UpdateRefused`.
+    `key` is used only if the piece is encrypted. Raises `UpdateRejectedError`.
     """
     if is_encrypted(data):
         packed = _decrypt(data.removeprefix(_ENCRYPTED), key, gateway)
     elif data.startswith(_PLAIN):
         packed = data.removeprefix(_PLAIN)
     else:
-        raise UpdateRefused("the configuration has a format that this release does not support")
+        raise UpdateRejectedError("the configuration has a format that this release does not support")
     try:
         if not 0 <= zstandard.frame_content_size(packed) <= UNPACKED_BYTES_MAX:
-            raise UpdateRefused(
+            raise UpdateRejectedError(
                 f"the configuration's unpacked size is unknown or exceeds {UNPACKED_BYTES_MAX:,} bytes"
             )
         files = msgspec.msgpack.decode(zstandard.decompress(packed), type=dict[str, bytes])
     except (zstandard.ZstdError, msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise UpdateRefused(f"the configuration is corrupt: {error}") from error
-    if problem := _fault_of(files):
-        raise UpdateRefused(problem)
+        raise UpdateRejectedError(f"the configuration is corrupt: {error}") from error
+    if problem := _validate_paths(files):
+        raise UpdateRejectedError(problem)
     return files
 
 
@@ -95,11 +95,11 @@ def _decrypt(data: bytes, key: bytes, gateway: str) -> bytes:
     except (ValueError, TypeError):
         private = None
     if not isinstance(private, X25519PrivateKey):
-        raise UpdateRefused("the configuration is encrypted, but this gateway has no decryption key")
+        raise UpdateRejectedError("the configuration is encrypted, but this gateway has no decryption key")
     try:
         return _SUITE.decrypt(data, private, info=_info(gateway))
     except (InvalidTag, ValueError):
-        raise UpdateRefused(
+        raise UpdateRejectedError(
             f"the configuration is not encrypted for {gateway} with its current key. If the gateway has "
             "rejoined the fleet, add the configuration again"
         ) from None
@@ -109,7 +109,7 @@ def _info(gateway: str) -> bytes:
     return b"edge-gateway configuration for " + gateway.encode()
 
 
-def _fault_of(paths: Collection[str]) -> str:
+def _validate_paths(paths: Collection[str]) -> str:
     if len(paths) > FILES_MAX:
         return f"found a configuration of {len(paths):,} files, expected at most {FILES_MAX:,}"
     for path in paths:

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from gateway.disk.atomic_file import replace_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import replace_file
 
 ROOT: Final = "root"
 TARGETS: Final = "targets"
@@ -46,7 +46,7 @@ def root_versions(folder: Path) -> list[int]:
     return sorted(int(number) for number in numbers if number.isascii() and number.isdigit())
 
 
-def day(time_ms: int) -> str:
+def format_day(time_ms: int) -> str:
     """Format a time as a UTC date, such as 2026-05-01."""
     return datetime.fromtimestamp(time_ms // 1000, UTC).date().isoformat()
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 import msgspec
 from tuf.api.metadata import TargetFile
 
-from gateway.fleet.errors import NotPublished, UpdateRefused
+from gateway.fleet.errors import NotPublishedError, UpdateRejectedError
 from gateway.fleet.manifest import MANIFEST_BYTES_MAX, Manifest, Needs
 from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, Rollout, plan_path
 from gateway.fleet.trust.client import TufClient
@@ -23,14 +23,16 @@ def read_offers(
 ) -> tuple[GroupPlan, tuple[Offer, ...]]:
     """Return a group's plan and an offer for each of its roll-outs. An unsuitable offer contains the reason.
 
-    Raises `UpdateRefused` if a file does not match its signed hash.
+    Raises `UpdateRejectedError` if a file does not match its signed hash.
     """
     target = client.find(plan_path(group))
     if target is None:
         return GroupPlan(group=group), ()
     plan = _decode(client, target, GroupPlan, PLAN_BYTES_MAX)
     if plan.group != group:
-        raise UpdateRefused(f"{target.path}: found the plan of the group {plan.group}, expected {group}")
+        raise UpdateRejectedError(
+            f"{target.path}: found the plan of the group {plan.group}, expected {group}"
+        )
     return plan, tuple(_offer(client, rollout, group, machine, python) for rollout in plan.rollouts)
 
 
@@ -38,7 +40,9 @@ def read_fallbacks(client: TufClient, plan: GroupPlan, *, machine: str, python: 
     """Return the plan's earlier roll-outs that match the gateway and whose versions still exist."""
     offers = []
     for rollout in plan.fallbacks:
-        with contextlib.suppress(NotPublished):  # sticks and the inboxes of older agents do not contain them
+        with contextlib.suppress(
+            NotPublishedError
+        ):  # sticks and the inboxes of older agents do not contain them
             offers.append(_offer(client, rollout, plan.group, machine, python))
     return tuple(offer for offer in offers if offer.manifest is not None)
 
@@ -69,13 +73,13 @@ def _offer(client: TufClient, rollout: Rollout, group: str, machine: str, python
     ]
     if not fitting:
         return Offer(
-            rollout, None, _why_unfit(rollout, allowed, Needs(machine=machine, python=python)), allowed
+            rollout, None, _mismatch_reason(rollout, allowed, Needs(machine=machine, python=python)), allowed
         )
     best = max(fitting, key=lambda candidate: (bool(candidate.needs.machine), bool(candidate.needs.python)))
     return Offer(rollout, best, "", allowed)
 
 
-def _why_unfit(rollout: Rollout, manifests: Sequence[Manifest], gateway: Needs) -> str:
+def _mismatch_reason(rollout: Rollout, manifests: Sequence[Manifest], gateway: Needs) -> str:
     platforms = " and for ".join(platform(candidate.needs) for candidate in manifests) or "nothing"
     return f"{rollout.title} is built for {platforms}, but this gateway is {platform(gateway)}"
 
@@ -89,4 +93,6 @@ def _decode(client: TufClient, target: TargetFile, shape: type[Record], bytes_ma
     try:
         return msgspec.json.decode(client.read(target, bytes_max), type=shape)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise UpdateRefused(f"{target.path} is signed, but this release cannot read it: {error}") from error
+        raise UpdateRejectedError(
+            f"{target.path} is signed, but this release cannot read it: {error}"
+        ) from error

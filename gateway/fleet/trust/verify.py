@@ -1,4 +1,4 @@
-"""Verifies a repository against a gateway's trusted metadata. Only `verify` and `begin_trust` import TUF."""
+"""Verifies a repository against a gateway's trusted metadata. Only `verify` and `reset_trust` import TUF."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.installing import what_to_install
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.config.installing import missing_library_message
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.source import Source
 from gateway.fleet.trust.layout import ROOT, TIMESTAMP_PATH, metadata_path, root_versions, write_durably
 from gateway.fleet.trust.verified import Verified
@@ -37,7 +37,8 @@ def verify(
     downloaded twice. After a rejection it is unchanged, except for newer roots. `mirror` receives every file
     that a client with an older root needs to verify the same publication, the timestamp last.
 
-    Blocks. Raises `UpdateRefused`, `SourceUnavailable`, or `FleetError` if the gateway has not joined a
+    Blocks. Raises `UpdateRejectedError`, `SourceUnavailableError`, or `FleetError` if the gateway has not
+    joined a
     fleet.
     """
     require_tuf()
@@ -62,10 +63,10 @@ def verify(
     )
 
 
-def begin_trust(trust: Path, root: bytes) -> None:
+def reset_trust(trust: Path, root: bytes) -> None:
     """Discard all trusted metadata and trust only `root`.
 
-    Raises `UpdateRefused` if it is not a valid root.
+    Raises `UpdateRejectedError` if it is not a valid root.
     """
     require_tuf()
     from gateway.fleet.trust.client import version_of_root
@@ -105,7 +106,7 @@ def root_fingerprint(root: bytes) -> str:
 
 def require_tuf() -> None:
     """Raise `FleetError` if the optional TUF dependency is not installed."""
-    if advice := what_to_install("tuf"):
+    if advice := missing_library_message("tuf"):
         raise FleetError(advice)
 
 
@@ -114,7 +115,7 @@ def _writing(folder: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise UpdateRefused(f"cannot write {folder}: {error.strerror or error}") from error
+        raise UpdateRejectedError(f"cannot write {folder}: {error.strerror or error}") from error
 
 
 @contextlib.contextmanager

@@ -6,17 +6,17 @@ from collections.abc import Mapping
 from typing import Final, Protocol
 
 from gateway.core.command import CommandResult, Outcome, RefusalCause
-from gateway.core.point import INNER, Value
+from gateway.core.point import INTERNAL_PREFIX, Value
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.pipeline.bridges.route import InverseMapping
-from gateway.pipeline.translate.command import Refusal
+from gateway.pipeline.translate.command import RejectedCommand
 
 
-class RefusingService(CommandService, Protocol):
+class RejectionAuditingService(CommandService, Protocol):
     """A `CommandService` that can also audit rejected commands."""
 
-    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+    async def refuse(self, rejection: RejectedCommand, *, issuer: str) -> None:
         """Audit a request that was rejected before it became a command."""
         ...
 
@@ -24,7 +24,7 @@ class RefusingService(CommandService, Protocol):
 class BridgedCommandService:
     """A `CommandService` for servers that converts bridged commands and delegates checks and auditing."""
 
-    def __init__(self, commands: RefusingService) -> None:
+    def __init__(self, commands: RejectionAuditingService) -> None:
         self._commands: Final = commands
         self._inverses: Mapping[tuple[str, str], InverseMapping] = {}
 
@@ -34,7 +34,7 @@ class BridgedCommandService:
 
     def offline_reason(self, device: str) -> str:
         """Return why the device is offline, as in `CommandService.offline_reason`."""
-        return self._commands.offline_reason(device.removeprefix(INNER))
+        return self._commands.offline_reason(device.removeprefix(INTERNAL_PREFIX))
 
     async def command(
         self,
@@ -52,9 +52,9 @@ class BridgedCommandService:
             return await self._commands.command(
                 device, tag, value, issuer=issuer, selection=selection, role=role
             )
-        converted = _converted(inverse, value)
-        if isinstance(converted, Refusal):
-            return await self._refuse(converted, issuer)
+        converted = _convert(inverse, value)
+        if isinstance(converted, RejectedCommand):
+            return await self._reject(converted, issuer)
         return await self._commands.command(
             inverse.device, inverse.tag, converted[0], issuer=issuer, selection=selection, role=role
         )
@@ -64,26 +64,26 @@ class BridgedCommandService:
         inverse = self._inverses.get((device, tag))
         if inverse is None:
             return await self._commands.select(device, tag, value, issuer=issuer)
-        converted = _converted(inverse, value)
-        if isinstance(converted, Refusal):
-            return await self._refuse(converted, issuer)
+        converted = _convert(inverse, value)
+        if isinstance(converted, RejectedCommand):
+            return await self._reject(converted, issuer)
         return await self._commands.select(inverse.device, inverse.tag, converted[0], issuer=issuer)
 
     async def cancel(self, selection: str) -> None:
         """Cancel a selection in the wrapped service."""
         await self._commands.cancel(selection)
 
-    async def _refuse(self, rejection: Refusal, issuer: str) -> CommandResult:
+    async def _reject(self, rejection: RejectedCommand, issuer: str) -> CommandResult:
         await self._commands.refuse(rejection, issuer=issuer)
         return CommandResult(
             id="", outcome=Outcome.REJECTED, reason=rejection.reason, cause=RefusalCause.VALUE
         )
 
 
-def _converted(inverse: InverseMapping, value: Value) -> tuple[Value] | Refusal:
+def _convert(inverse: InverseMapping, value: Value) -> tuple[Value] | RejectedCommand:
     try:
         return (inverse.convert(value),)
     except (ArithmeticError, ValueError) as error:
         target = f"{inverse.device}/{inverse.tag}"
         reason = f"{target}: found {value!r}, for which its expression cannot be evaluated ({error})"
-        return Refusal(reason=reason, target=target)
+        return RejectedCommand(reason=reason, target=target)

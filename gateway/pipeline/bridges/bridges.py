@@ -17,8 +17,8 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
 from gateway.core.tasks import Launch
-from gateway.pipeline.bridges.echo import Echo
 from gateway.pipeline.bridges.lane import ActiveRoute, Lane, PendingValue, Read
+from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import Bridge, BridgePlan, Route
 from gateway.pipeline.bridges.status import BridgeStatus, bridge_status
 from gateway.pipeline.flow.service import FlowService, Subscription
@@ -74,7 +74,7 @@ class Bridges(FlowService[BridgePlan]):
 
     def status(self) -> tuple[BridgeStatus, ...]:
         """Return the status of each bridge for `/v1/status`."""
-        return bridge_status(self.of_each())
+        return bridge_status(self.routes_by_bridge())
 
     # Internal methods, also used for dry runs
 
@@ -110,10 +110,10 @@ class Bridges(FlowService[BridgePlan]):
         }
         for route, active in previous.items():
             if route not in self.active_routes:
-                active.lane.forget(active)
+                active.lane.discard(active)
                 active.state = "gone"
         self._lanes = {
-            name: lane for name, lane in self._lanes.items() if lane.waiting or self._leads_to(lane)
+            name: lane for name, lane in self._lanes.items() if lane.waiting or self._has_route_to(lane)
         }
 
     def _active_route(self, route: Route, previous: Mapping[Route, ActiveRoute]) -> ActiveRoute:
@@ -129,16 +129,16 @@ class Bridges(FlowService[BridgePlan]):
                 is_open=self._is_open,
             )
         active = previous.get(route) or ActiveRoute(route, lane)
-        active.echo = Echo()
+        active.loop_detector = LoopDetector()
         if active.state == "loop":
             active.state = "idle"
         self.active_routes[route] = active
         return active
 
-    def _leads_to(self, lane: Lane) -> bool:
+    def _has_route_to(self, lane: Lane) -> bool:
         return any(active.lane is lane for active in self.active_routes.values())
 
-    def take_waiting(self) -> dict[str, Value]:
+    def drain_pending(self) -> dict[str, Value]:
         """Remove and return the queued values, keyed by device/tag."""
         values: dict[str, Value] = {}
         for lane in self._lanes.values():
@@ -146,7 +146,7 @@ class Bridges(FlowService[BridgePlan]):
             lane.waiting.clear()
         return values
 
-    def of_each(self) -> Iterator[tuple[str, list[ActiveRoute]]]:
+    def routes_by_bridge(self) -> Iterator[tuple[str, list[ActiveRoute]]]:
         """Yield the name and the active routes of each bridge."""
         for name, layouts in self._columns.items():
             yield (
@@ -176,35 +176,35 @@ class Bridges(FlowService[BridgePlan]):
                     batch.values[row],
                     quality[row] if isinstance(quality, tuple) else quality,
                 )
-                target_value = active.route.wanted(value, row_quality)
+                target_value = active.route.target_value(value, row_quality)
                 is_update = not is_snapshot
                 # rewrite the quality on a heartbeat, but not on a value change
                 if active.route.shows_quality:
                     is_update = batch.kind is Kind.SCAN and value == active.seen
                 active.seen = value
                 if is_update or target_value != active.last:
-                    self._take(active, target_value)
+                    self._enqueue(active, target_value)
 
-    def _take(self, active: ActiveRoute, target_value: Value) -> None:
+    def _enqueue(self, active: ActiveRoute, target_value: Value) -> None:
         if active.state == "loop":
             return
         if target_value is None:  # a queued value no longer matches the source
-            active.lane.forget(active)
+            active.lane.discard(active)
             active.state = "held"
             return
         now_ns = self._clock.monotonic_ns()
         if target_value != active.last:
             active.last = target_value
-            hold_ns = active.echo.changed(now_ns) if active.route.may_circle else 0
+            hold_ns = active.loop_detector.record_change(now_ns) if active.route.needs_loop_detection else 0
             if hold_ns is None:
                 self._stop(active)
                 return
             active.not_before_ns = now_ns + hold_ns
-        active.lane.ask(active, PendingValue(target_value, now_ns))
+        active.lane.enqueue(active, PendingValue(target_value, now_ns))
 
     def _stop(self, active: ActiveRoute) -> None:
         active.state = "loop"
-        active.lane.forget(active)
+        active.lane.discard(active)
         facts = {
             "bridge": active.name,
             "expected": "a source that does not depend on the target; a reload restarts the bridge",

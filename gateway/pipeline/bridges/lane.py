@@ -21,18 +21,18 @@ from gateway.core.ports import AutomaticCommands
 from gateway.core.quality import is_good, of_value
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
-from gateway.pipeline.bridges.echo import Echo
+from gateway.pipeline.bridges.loop_detector import LoopDetector
 from gateway.pipeline.bridges.route import Route
 
 _log = logging.getLogger("gateway.bridge")
 
-LOOK_NS: Final = 1_000_000_000  # check interval for an offline device or an unanswered command
-AGAIN_NS: Final = 1_000_000_000  # retry delay after a transient rejection
-DOUBT_NS_MAX: Final = 60_000_000_000  # timeout for a reading that resolves an unanswered command
+CHECK_INTERVAL_NS: Final = 1_000_000_000  # check interval for an offline device or an unanswered command
+RETRY_DELAY_NS: Final = 1_000_000_000  # retry delay after a transient rejection
+UNCONFIRMED_NS_MAX: Final = 60_000_000_000  # timeout for a reading that resolves an unanswered command
 # Limit (Commands): Attempts of a bridge to write one value to a device that does not respond.
 # Beyond: The value is discarded.
 TRIES_MAX: Final = 3  # unanswered, unexecuted commands per value
-ROUNDED: Final = 1e-4  # relative tolerance for the rounding of a number stored in a register
+ROUNDING_TOLERANCE: Final = 1e-4  # relative tolerance for the rounding of a number stored in a register
 
 Read: TypeAlias = Callable[[str, str], Reading | None]
 
@@ -44,7 +44,7 @@ class PendingValue(msgspec.Struct, frozen=True):
     since_ns: int  # monotonic time at which it was reported
 
 
-class _Doubt(msgspec.Struct, frozen=True):
+class _UnconfirmedWrite(msgspec.Struct, frozen=True):
     """An unanswered command whose outcome is unknown."""
 
     pending: PendingValue
@@ -55,12 +55,12 @@ class ActiveRoute:
     """The runtime state of a route, including the outcome of its last value."""
 
     __slots__ = (
-        "echo",
         "lane",
         "last",
+        "loop_detector",
         "not_before_ns",
-        "objection",
         "outcomes",
+        "rejection_reason",
         "replaced",
         "result",
         "route",
@@ -76,12 +76,12 @@ class ActiveRoute:
         self.seen: Value = None  # last source value, before conversion
         self.state = "idle"  # held, waiting, sent, verified, rejected, unknown, expired, loop, gone
         self.result: CommandResult | None = None  # result of the last command
-        self.objection = ""  # reason for a transient rejection of the pending value
+        self.rejection_reason = ""  # reason for a transient rejection of the pending value
         self.not_before_ns = 0
         self.outcomes: Final = Counter[Outcome]()
         self.replaced = 0  # values replaced by newer ones before they were written
         self.tries = 0  # unanswered commands for the current value
-        self.echo = Echo()
+        self.loop_detector = LoopDetector()
 
     @property
     def name(self) -> str:
@@ -89,10 +89,10 @@ class ActiveRoute:
         return f"{self.route.source_name} → {self.route.target.name}"
 
     @property
-    def trouble(self) -> str:
+    def error(self) -> str:
         """The reason why the target does not match the source, or "" if it does."""
         if self.state == "waiting":
-            return self.lane.offline_reason() or self.objection
+            return self.lane.offline_reason() or self.rejection_reason
         if self.state == "loop":
             return "feedback loop: values written to the target come back to the source"
         if self.state == "held":
@@ -121,7 +121,7 @@ class Lane:
         self.waiting: Final[dict[ActiveRoute, PendingValue]] = {}
         self._commands = commands
         self._read = read
-        self._doubts: dict[ActiveRoute, _Doubt] = {}
+        self._unconfirmed: dict[ActiveRoute, _UnconfirmedWrite] = {}
         self._clock = clock
         self._launch = launch
         self._is_running = False
@@ -129,21 +129,21 @@ class Lane:
         self.idle: Final = asyncio.Event()  # set while no command is in flight
         self.idle.set()
 
-    def ask(self, active: ActiveRoute, pending: PendingValue) -> None:
+    def enqueue(self, active: ActiveRoute, pending: PendingValue) -> None:
         """Queue a value, replacing any value still queued for the same route."""
         if active in self.waiting:
             active.replaced += 1
         active.tries = 0
         self.waiting[active] = pending
-        self._doubts.pop(active, None)
+        self._unconfirmed.pop(active, None)
         active.state = "waiting"
         self._woken.set()
         self._start()
 
-    def forget(self, active: ActiveRoute) -> None:
+    def discard(self, active: ActiveRoute) -> None:
         """Discard the route's queued value and pending check. A command in flight continues."""
         self.waiting.pop(active, None)
-        self._doubts.pop(active, None)
+        self._unconfirmed.pop(active, None)
         self._woken.set()
 
     def open(self) -> None:
@@ -163,16 +163,16 @@ class Lane:
 
     async def _run(self) -> None:
         try:
-            while self.waiting or self._doubts:
+            while self.waiting or self._unconfirmed:
                 self._woken.clear()
                 now_ns = self._clock.monotonic_ns()
-                self._forget_late(now_ns)
-                self._look_back(now_ns)
+                self._drop_expired(now_ns)
+                self._check_unconfirmed(now_ns)
                 active = next((queued for queued in self.waiting if queued.not_before_ns <= now_ns), None)
                 if active is None:
                     await self._pause(now_ns)
                 elif self.offline_reason():
-                    await asyncio.sleep(LOOK_NS / 1e9)
+                    await asyncio.sleep(CHECK_INTERVAL_NS / 1e9)
                 else:
                     await self._write(active, self.waiting.pop(active))
         finally:
@@ -182,8 +182,8 @@ class Lane:
     async def _pause(self, now_ns: int) -> None:
         """Wait until a queued value is due, a new one arrives, or an unanswered command should be checked."""
         due_ns = [queued.not_before_ns for queued in self.waiting]
-        if self._doubts:
-            due_ns.append(now_ns + LOOK_NS)
+        if self._unconfirmed:
+            due_ns.append(now_ns + CHECK_INTERVAL_NS)
         if due_ns:
             try:
                 async with asyncio.timeout((min(due_ns) - now_ns) / 1e9):
@@ -191,17 +191,17 @@ class Lane:
             except TimeoutError:
                 pass  # the timeout is the expected wake-up
 
-    def _look_back(self, now_ns: int) -> None:
+    def _check_unconfirmed(self, now_ns: int) -> None:
         """Check unanswered commands against the target's reading, and requeue those whose value differs."""
-        for active, unanswered in list(self._doubts.items()):
+        for active, unanswered in list(self._unconfirmed.items()):
             target = active.route.target
             reading = self._read(target.device, target.tag)
             if reading is not None and self.offline_reason():
-                self._doubts[active] = _Doubt(unanswered.pending, now_ns)
-            elif reading is None or now_ns - unanswered.since_ns > DOUBT_NS_MAX:
-                del self._doubts[active]  # the target is not being read
+                self._unconfirmed[active] = _UnconfirmedWrite(unanswered.pending, now_ns)
+            elif reading is None or now_ns - unanswered.since_ns > UNCONFIRMED_NS_MAX:
+                del self._unconfirmed[active]  # the target is not being read
             elif reading.monotonic_ns > unanswered.since_ns and is_good(of_value(reading.quality)):
-                del self._doubts[active]
+                del self._unconfirmed[active]
                 if _is_same(reading.value, unanswered.pending.value):
                     active.state = Outcome.VERIFIED.value
                 elif active.tries < TRIES_MAX:
@@ -210,21 +210,21 @@ class Lane:
 
     async def _write(self, active: ActiveRoute, pending: PendingValue) -> None:
         route = active.route
-        active.echo.sent(self._clock.monotonic_ns())
+        active.loop_detector.sent(self._clock.monotonic_ns())
         result = await self._commands.command_automatically(
             self.device, route.target.tag, pending.value, issuer=f"bridge:{route.source_name}"
         )
         if result.is_passing or result.outcome is Outcome.EXPIRED:  # nothing was sent
-            active.echo.acquit()
-            active.not_before_ns = self._clock.monotonic_ns() + AGAIN_NS
-            active.objection = result.reason
+            active.loop_detector.clear_suspicion()
+            active.not_before_ns = self._clock.monotonic_ns() + RETRY_DELAY_NS
+            active.rejection_reason = result.reason
             # otherwise the source has no value any more, or the bridge was removed
             if active.state == "waiting":
                 self.waiting.setdefault(active, pending)
             return
-        active.objection = ""
+        active.rejection_reason = ""
         if result.cause is RefusalCause.OVERTAKEN:  # a newer command for the tag takes precedence
-            active.echo.acquit()
+            active.loop_detector.clear_suspicion()
             active.replaced += 1
             if active.state == "waiting" and active not in self.waiting:
                 active.state = "idle"
@@ -236,7 +236,7 @@ class Lane:
         if active.state == "waiting" and active not in self.waiting:
             active.state = result.outcome.value
             if result.outcome is Outcome.UNKNOWN:
-                self._doubts[active] = _Doubt(pending, self._clock.monotonic_ns())
+                self._unconfirmed[active] = _UnconfirmedWrite(pending, self._clock.monotonic_ns())
                 active.tries += 1
         if was_fine and not is_fine:
             facts = {"bridge": active.name, "outcome": result.outcome.value, "reason": result.reason}
@@ -244,7 +244,7 @@ class Lane:
         elif is_fine and not was_fine:
             _log.info("bridge can write to its target again", extra={"bridge": active.name})
 
-    def _forget_late(self, now_ns: int) -> None:
+    def _drop_expired(self, now_ns: int) -> None:
         late = [
             active
             for active, pending in self.waiting.items()
@@ -258,5 +258,5 @@ class Lane:
 
 def _is_same(actual: Value, written: Value) -> bool:
     if isinstance(actual, int | float) and isinstance(written, int | float):
-        return abs(actual - written) <= ROUNDED * max(abs(actual), abs(written))
+        return abs(actual - written) <= ROUNDING_TOLERANCE * max(abs(actual), abs(written))
     return actual == written

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from gateway.core.point import INNER, NUMBER_TYPES, Layout, Point, Value, ValueType
+from gateway.core.point import INTERNAL_PREFIX, NUMBER_TYPES, Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, GOOD, LEVEL_MASK, Quality, of_value
 from gateway.pipeline.flow.hub import Stream
 
@@ -25,16 +25,16 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     has_feedback: bool = False  # the source may react to what is written
 
     @property
-    def may_circle(self) -> bool:
+    def needs_loop_detection(self) -> bool:
         """Whether loop detection applies: the route writes numbers, and feedback is not expected."""
         return not (self.has_feedback or self.shows_quality) and self.target.type in NUMBER_TYPES
 
     @property
     def source_name(self) -> str:
         """The display name of the source. For a calculated source it shows the input and the expression."""
-        return self.source.name.removeprefix(INNER)
+        return self.source.name.removeprefix(INTERNAL_PREFIX)
 
-    def wanted(self, value: Value, quality: Quality) -> Value:
+    def target_value(self, value: Value, quality: Quality) -> Value:
         """Return the value to write to the target, or None to write nothing."""
         level = of_value(quality) & LEVEL_MASK  # time quality is ignored: a bridge carries no timestamps
         if self.shows_quality:

@@ -27,9 +27,7 @@ def bridge_status(bridges: Iterable[tuple[str, list[ActiveRoute]]]) -> tuple[Bri
     statuses = []
     for name, active_routes in bridges:
         outcomes = sum((active.outcomes for active in active_routes), Counter[Outcome]())
-        errors = (
-            f"{active.route.target.name}: {active.trouble}" for active in active_routes if active.trouble
-        )
+        errors = (f"{active.route.target.name}: {active.error}" for active in active_routes if active.error)
         statuses.append(
             BridgeStatus(
                 name=name,

@@ -1,5 +1,5 @@
 """Commands from any source: validation, audit, queueing and execution, and manual overrides.
 
 Start with `dispatcher`. Every source calls it, and it passes the command to `gatekeeper`, which checks it
-(`judgement`), writes it to `audit`, queues it (`point_queue`) and calls the driver.
+(`checks`), writes it to `audit`, queues it (`point_queue`) and calls the driver.
 """

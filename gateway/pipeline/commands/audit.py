@@ -17,12 +17,12 @@ from gateway.pipeline.translate.payload import rfc3339
 
 INTERRUPTED: Final = "was in progress when the gateway stopped"
 NEVER_SENT: Final = "the gateway stopped while it was queued; it was not sent"
-ON_THE_WAY: Final = frozenset({Outcome.ACCEPTED})
+UNFINISHED_OUTCOMES: Final = frozenset({Outcome.ACCEPTED})
 
 Key: TypeAlias = tuple[str, str]  # (issuer, id): two issuers may choose the same id
 
 
-class AuditLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An audit record of one state change of a command, stored as one line of JSON."""
 
     time: str  # RFC 3339, the gateway's wall clock
@@ -37,7 +37,7 @@ class AuditLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     result: Any = None  # the value read back
 
 
-class InterventionLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class InterventionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An audit record of a manual override of one tag or its release, stored as one line of JSON."""
 
     time: str
@@ -68,10 +68,10 @@ class AuditContents(msgspec.Struct, kw_only=True):
 
 
 _encode: Final = msgspec.json.Encoder().encode
-_decode: Final = msgspec.json.Decoder(AuditLine).decode
+_decode: Final = msgspec.json.Decoder(AuditRecord).decode
 
 
-def said_by(target: str, value: Value) -> bytes:
+def encode_request(target: str, value: Value) -> bytes:
     """Encode a command's target and value as bytes for comparison."""
     return _encode((target, value))
 
@@ -95,13 +95,13 @@ class Audit:
         self._commands = Series(
             files, directory, "commands", file_bytes_max=file_bytes_max, files_max=files_max
         )
-        self._refusals = Series(
+        self._rejections = Series(
             files, directory, "refused", file_bytes_max=file_bytes_max, files_max=files_max
         )
         self._bridges = Series(
             files, directory, "bridges", file_bytes_max=file_bytes_max, files_max=files_max
         )
-        self._people = Series(
+        self._interventions = Series(
             files, directory, "interventions", file_bytes_max=file_bytes_max, files_max=files_max
         )
 
@@ -111,13 +111,13 @@ class Audit:
         Their outcome becomes `unknown`, or `rejected` if they were still queued.
         """
         with self._lock:
-            accepted, problems = _known(self._commands.open())
-            rejected, more = _known(self._refusals.open())
-            torn = [*self._bridges.open()[1], *self._people.open()[1]]
+            accepted, problems = _parse_commands(self._commands.open())
+            rejected, more = _parse_commands(self._rejections.open())
+            torn = [*self._bridges.open()[1], *self._interventions.open()[1]]
             for command in accepted.values():
-                if command.result.outcome in ON_THE_WAY:
-                    command.result = _interrupted(command.result)
-                    self._commands.append(_closing(command, now_ns), sync=False)
+                if command.result.outcome in UNFINISHED_OUTCOMES:
+                    command.result = _interrupted_result(command.result)
+                    self._commands.append(_final_line(command, now_ns), sync=False)
             self._commands.sync()
         return AuditContents(
             taken=list(accepted.values()), refused=list(rejected.values()), problems=problems + more + torn
@@ -138,10 +138,10 @@ class Audit:
         with self._lock:
             self._commands.append(_line(command, result, now_ns), sync=True)
 
-    def refuse(self, command: Command, result: CommandResult, now_ns: int, step: str = "") -> None:
+    def reject(self, command: Command, result: CommandResult, now_ns: int, step: str = "") -> None:
         """Record a rejected command. It is not synced, because nothing was executed."""
         with self._lock:
-            self._refusals.append(_line(command, result, now_ns, step), sync=False)
+            self._rejections.append(_line(command, result, now_ns, step), sync=False)
 
     def select(self, command: Command, result: CommandResult, now_ns: int, step: str) -> None:
         """Durably record a step of a selection. Its id is not remembered for deduplication."""
@@ -153,23 +153,23 @@ class Audit:
         with self._lock:
             self._bridges.append(_line(command, result, now_ns), sync=False)
 
-    def intervene(self, line: InterventionLine) -> None:
+    def intervene(self, line: InterventionRecord) -> None:
         """Durably record a manual override. It must not take effect before this returns."""
         with self._lock:
-            self._people.write(line, sync=True)
+            self._interventions.write(line, sync=True)
 
     def close(self) -> None:
         """Close the audit files."""
         with self._lock:
-            self._people.close()
+            self._interventions.close()
             self._commands.close()
-            self._refusals.close()
+            self._rejections.close()
             self._bridges.close()
 
 
 def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") -> bytes:
     return _json(
-        AuditLine(
+        AuditRecord(
             time=rfc3339(now_ns) or str(now_ns),
             id=command.id,
             issuer=command.issuer,
@@ -184,10 +184,10 @@ def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") 
     )
 
 
-def _closing(command: KnownCommand, now_ns: int) -> bytes:
+def _final_line(command: KnownCommand, now_ns: int) -> bytes:
     target, value = msgspec.json.decode(command.said)
     return _json(
-        AuditLine(
+        AuditRecord(
             time=rfc3339(now_ns) or str(now_ns),
             id=command.key[1],
             issuer=command.key[0],
@@ -199,7 +199,7 @@ def _closing(command: KnownCommand, now_ns: int) -> bytes:
     )
 
 
-def _interrupted(result: CommandResult) -> CommandResult:
+def _interrupted_result(result: CommandResult) -> CommandResult:
     """Return the final result of an interrupted command.
 
     A non-empty reason means that it was still queued.
@@ -209,11 +209,11 @@ def _interrupted(result: CommandResult) -> CommandResult:
     return msgspec.structs.replace(result, outcome=Outcome.UNKNOWN, reason=INTERRUPTED)
 
 
-def _json(line: AuditLine) -> bytes:
+def _json(line: AuditRecord) -> bytes:
     return _encode(line) + b"\n"
 
 
-def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownCommand], list[str]]:
+def _parse_commands(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownCommand], list[str]]:
     """Return the commands by key with their last outcomes, and the problems. Corrupt lines are skipped."""
     lines, problems = read
     commands: dict[Key, KnownCommand] = {}
@@ -227,5 +227,5 @@ def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownComm
             continue
         result = CommandResult(id=line.id, outcome=line.outcome, reason=line.reason, value=line.result)
         key = (line.issuer, line.id)
-        commands[key] = KnownCommand(key=key, said=said_by(line.target, line.value), result=result)
+        commands[key] = KnownCommand(key=key, said=encode_request(line.target, line.value), result=result)
     return commands, problems

@@ -10,8 +10,8 @@ from gateway.config.callers import token_digest
 from gateway.config.site import CallerSpec
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
-from gateway.pipeline.translate.command import ParsedCommand, Refusal, parse_command
-from gateway.pipeline.translate.faults import nearest
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand, parse_command
+from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.match import Match, attributes_of
 
 BAD_REQUEST: Final = 400
@@ -22,7 +22,7 @@ NOT_FOUND: Final = 404
 class ParsedRequest(NamedTuple):
     """A parsed command or its rejection. `code` is the HTTP status of a rejection."""
 
-    said: ParsedCommand | Refusal
+    said: ParsedCommand | RejectedCommand
     code: int | None = None
 
 
@@ -47,27 +47,27 @@ class Callers:
         names = [name for expected, name in self._digests if hmac.compare_digest(expected, digest)]
         return names[0] if names else None
 
-    def understood(self, caller: str, target: str, payload: bytes) -> ParsedRequest:
+    def parse_request(self, caller: str, target: str, payload: bytes) -> ParsedRequest:
         """Authorise and parse a request from `caller` to write `payload` to `device/tag`."""
         device, _, tag = target.partition("/")
         location = self._index.find(device, tag)
         if location is None:
             if device in self._devices:
-                tags = [name for name in self._index.tags_of(device) if self._may(caller, device, name)]
-                reason = f"{device} has no tag {tag!r}{nearest(tag, tags)}"
+                tags = [name for name in self._index.tags_of(device) if self._may_write(caller, device, name)]
+                reason = f"{device} has no tag {tag!r}{did_you_mean(tag, tags)}"
             else:
-                reason = f"unknown device {device!r}{nearest(device, self._devices)}"
-            return ParsedRequest(Refusal(reason=reason, target=target), NOT_FOUND)
-        if not self._may(caller, device, tag):
+                reason = f"unknown device {device!r}{did_you_mean(device, self._devices)}"
+            return ParsedRequest(RejectedCommand(reason=reason, target=target), NOT_FOUND)
+        if not self._may_write(caller, device, tag):
             reason = f"{caller} is not allowed to write {target}: `http: commands` lists the permitted tags"
-            return ParsedRequest(Refusal(reason=reason, target=target), FORBIDDEN)
+            return ParsedRequest(RejectedCommand(reason=reason, target=target), FORBIDDEN)
         layout, column = location
         parsed = parse_command(layout.points[column], payload)
-        return ParsedRequest(parsed, BAD_REQUEST if isinstance(parsed, Refusal) else None)
+        return ParsedRequest(parsed, BAD_REQUEST if isinstance(parsed, RejectedCommand) else None)
 
-    def _may(self, caller: str, device: str, tag: str) -> bool:
+    def _may_write(self, caller: str, device: str, tag: str) -> bool:
         match, location = self._matches.get(caller), self._index.find(device, tag)
         if match is None or location is None or not match.covers(device, tag):
             return False
         layout, column = location
-        return not match.where or match.where.takes(attributes_of(layout, layout.points[column]))
+        return not match.where or match.where.matches(attributes_of(layout, layout.points[column]))

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.eager import begun
+from gateway.aio.eager import start_eagerly
 from gateway.config.site import CommandRule, Site
 from gateway.core.abilities import implements
 from gateway.core.bounded import Bound, Level
@@ -17,33 +17,35 @@ from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outc
 from gateway.core.errors import Problem
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 from gateway.core.ports import CommandTarget, RoundingTarget
 from gateway.core.role import Role
 from gateway.core.service import Part
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.callers import Callers
+from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
-from gateway.pipeline.commands.judgement import Writable
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.translate.command import (
     PAYLOAD_BYTES_MAX,
     CommandSpec,
     ParsedCommand,
-    Refusal,
+    RejectedCommand,
     build_reply,
 )
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
 from gateway.pipeline.views.source import CommandCounts
 
-AT_ONCE_MAX: Final = 256  # commands being validated or executed; further ones are rejected
-REFUSED_AT_ONCE_MAX: Final = 1024  # including rejections being audited; further commands are only counted
+IN_FLIGHT_MAX: Final = 256  # commands being validated or executed; further ones are rejected
+IN_FLIGHT_WITH_REJECTED_MAX: Final = (
+    1024  # including rejections being audited; further commands are only counted
+)
 _LIVE: Final = Arrival()
-_FREE: Final = Policy()
+_NO_AGE_LIMIT: Final = Policy()
 
-UNDER_WAY: Final = Bound(
+IN_FLIGHT: Final = Bound(
     noun="command_under_way",
     unit="commands",
     what="commands that are being validated, executed or written to the audit file",
@@ -88,9 +90,9 @@ class CommandDispatcher(Part):
         self._target_of = target_of
         self._rules: dict[str, list[_Rule]] = {}
         self.callers = Callers({}, ())  # programs that may send commands over HTTP
-        self.under_way = 0  # commands being validated or executed
+        self.in_flight = 0  # commands being validated or executed
         self.last = ""  # one-line summary of the last command
-        self.crowded_out = 0  # commands rejected because too many were in flight
+        self.overload_rejections = 0  # commands rejected because too many were in flight
         self.unaudited = 0  # commands rejected during a flood without an audit record
 
     def set_rules(self, site: Site, layouts: Sequence[Layout], writables: Mapping[str, Writable]) -> None:
@@ -120,7 +122,10 @@ class CommandDispatcher(Part):
 
     def levels(self) -> tuple[Level, ...]:
         """Return the current sizes and limits of the command queues."""
-        return (UNDER_WAY.at(self.under_way, AT_ONCE_MAX, self.crowded_out), *self._gatekeeper.levels())
+        return (
+            IN_FLIGHT.at(self.in_flight, IN_FLIGHT_MAX, self.overload_rejections),
+            *self._gatekeeper.levels(),
+        )
 
     def metrics(self) -> Iterable[Family]:
         """Yield the count of commands that are missing from the audit file."""
@@ -147,17 +152,17 @@ class CommandDispatcher(Part):
 
     def on_message(self, message: CommandMessage) -> None:
         """Handle a message received on a command topic."""
-        rule, parsed = self.understood(message.uplink, message.topic, message.payload)
+        rule, parsed = self.parse(message.uplink, message.topic, message.payload)
         if message.skipped_bytes and parsed is not None:
             parsed = _too_long(parsed, message.skipped_bytes)
         if rule is None or parsed is None:
             message.acknowledge()
             return
-        if self.under_way >= AT_ONCE_MAX:
-            self.crowded_out += 1
+        if self.in_flight >= IN_FLIGHT_MAX:
+            self.overload_rejections += 1
             parsed = _too_many(parsed)
-        if self.under_way >= REFUSED_AT_ONCE_MAX:
-            self._answer(
+        if self.in_flight >= IN_FLIGHT_WITH_REJECTED_MAX:
+            self._reply(
                 message,
                 rule,
                 parsed.reply_topic,
@@ -166,19 +171,19 @@ class CommandDispatcher(Part):
             self.flooded()
             message.acknowledge()
             return
-        self.under_way += 1
+        self.in_flight += 1
         self._hold()
         work = self._handle(message, rule, parsed)
         # Start eagerly: under heavy polling, each event loop iteration costs the command milliseconds.
-        self._launch("command", work if rule.rule.model.when == "leading" else begun(work))
+        self._launch("command", work if rule.rule.model.when == "leading" else start_eagerly(work))
 
     def flooded(self) -> None:
         """Count a command that was rejected during a flood without an audit record."""
         self.unaudited += 1
 
-    def objection(self, parsed: ParsedCommand, *, issuer: str) -> str:
+    def rejection_reason(self, parsed: ParsedCommand, *, issuer: str) -> str:
         """Return why a command would be rejected now, or "" if it would be accepted."""
-        return self._gatekeeper.objection(parsed, issuer=issuer)
+        return self._gatekeeper.rejection_reason(parsed, issuer=issuer)
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return `value` as the driver would round it; None if that is unknown or it cannot be written."""
@@ -204,22 +209,22 @@ class CommandDispatcher(Part):
         selection: str = "",
         issued_ns: int | None = None,
         arrival: Arrival = _LIVE,
-        policy: Policy = _FREE,
+        policy: Policy = _NO_AGE_LIMIT,
         role: Role | None = None,
     ) -> CommandResult:
         """Execute a write from a client of one of the gateway's servers, and return the result."""
-        parsed = _asked(device, tag, value, issued_ns)
+        parsed = _parsed_command(device, tag, value, issued_ns)
         return await self.execute(
             parsed, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
         )
 
     async def execute(
         self,
-        parsed: ParsedCommand | Refusal,
+        parsed: ParsedCommand | RejectedCommand,
         *,
         issuer: str,
         arrival: Arrival = _LIVE,
-        policy: Policy = _FREE,
+        policy: Policy = _NO_AGE_LIMIT,
         selection: str = "",
         on_progress: Callable[[CommandResult], None] = lambda _result: None,
         role: Role | None = None,
@@ -231,22 +236,22 @@ class CommandDispatcher(Part):
         if role is not None and isinstance(parsed, ParsedCommand):
             target = f"{parsed.device}/{parsed.tag}"
             # A repeated command gets its original result, regardless of the user's current role.
-            is_known = parsed.id is not None and self.known(parsed.id, issuer=issuer) is not None
-            denial = None if is_known else self._gatekeeper.objection_to_role(target, role)
+            is_known = parsed.id is not None and self.result_of(parsed.id, issuer=issuer) is not None
+            denial = None if is_known else self._gatekeeper.check_role(target, role)
             if denial is not None:
-                rejection = Refusal(
+                rejection = RejectedCommand(
                     reason=denial.reason, target=target, reply_topic=parsed.reply_topic, id=parsed.id
                 )
-                rejected = await self._gatekeeper.refuse(rejection, issuer=issuer)
-                self._note(rejection, rejected)
+                rejected = await self._gatekeeper.reject(rejection, issuer=issuer)
+                self._record_last(rejection, rejected)
                 return msgspec.structs.replace(rejected, cause=denial.cause)
-        if isinstance(parsed, Refusal):
-            result = await self._gatekeeper.refuse(parsed, issuer=issuer)
-            self._note(parsed, result)
+        if isinstance(parsed, RejectedCommand):
+            result = await self._gatekeeper.reject(parsed, issuer=issuer)
+            self._record_last(parsed, result)
             return result
-        with self._at_work() as resume_readers:
+        with self._track_in_flight() as resume_readers:
             if resume_readers is None:
-                return await self._gatekeeper.refuse(_too_many(parsed), issuer=issuer)
+                return await self._gatekeeper.reject(_too_many(parsed), issuer=issuer)
 
             def progress(result: CommandResult) -> None:
                 resume_readers()
@@ -254,31 +259,31 @@ class CommandDispatcher(Part):
 
             result = await self._gatekeeper.execute_parsed(
                 parsed,
-                self._target_of(parsed.device) or _Nobody(),
+                self._target_of(parsed.device) or _MissingDriver(),
                 progress,
                 issuer=issuer,
                 arrival=arrival,
                 policy=policy,
                 selection=selection,
             )
-        self._note(parsed, result)
+        self._record_last(parsed, result)
         return result
 
-    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+    async def refuse(self, rejection: RejectedCommand, *, issuer: str) -> None:
         """Audit a request that is invalid or not permitted."""
         await self.execute(rejection, issuer=issuer)
 
-    def known(self, identity: str, *, issuer: str) -> CommandResult | None:
+    def result_of(self, identity: str, *, issuer: str) -> CommandResult | None:
         """Return the result of the command with this id, or None if it is not remembered."""
-        return self._gatekeeper.known(identity, issuer=issuer)
+        return self._gatekeeper.result_of(identity, issuer=issuer)
 
     async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
         """Select a point for a client of one of the gateway's servers (select-before-operate)."""
-        parsed = _asked(device, tag, value)
-        with self._at_work() as resume_readers:
+        parsed = _parsed_command(device, tag, value)
+        with self._track_in_flight() as resume_readers:
             if resume_readers is None:
-                return await self._gatekeeper.refuse(_too_many(parsed), issuer=issuer)
-            route = self._target_of(device) or _Nobody()
+                return await self._gatekeeper.reject(_too_many(parsed), issuer=issuer)
+            route = self._target_of(device) or _MissingDriver()
             result = await self._gatekeeper.select(parsed, route, issuer=issuer)
         if result.outcome is Outcome.ACCEPTED:
             self._launch("selection", self._gatekeeper.watch_selection(result.id))
@@ -291,21 +296,23 @@ class CommandDispatcher(Part):
 
         Each target has one at a time, not counted against the limit for users.
         """
-        route = self._target_of(device) or _Nobody()
-        return await self._gatekeeper.execute_automatic(_asked(device, tag, value), route, issuer=issuer)
+        route = self._target_of(device) or _MissingDriver()
+        return await self._gatekeeper.execute_automatic(
+            _parsed_command(device, tag, value), route, issuer=issuer
+        )
 
     async def cancel(self, selection: str) -> None:
         """Cancel a selection."""
         await self._gatekeeper.cancel(selection)
 
     @contextmanager
-    def _at_work(self) -> Iterator[Callable[[], None] | None]:
+    def _track_in_flight(self) -> Iterator[Callable[[], None] | None]:
         """Count a command as in flight and pause the readers. Yield None if the limit is reached.
 
         Call the yielded function once the command is accepted. It resumes the readers, because the command
         may then wait for a slow device.
         """
-        if self.under_way >= AT_ONCE_MAX:
+        if self.in_flight >= IN_FLIGHT_MAX:
             yield None
             return
         is_held = True
@@ -316,36 +323,38 @@ class CommandDispatcher(Part):
                 is_held = False
                 self._release()
 
-        self.under_way += 1
+        self.in_flight += 1
         self._hold()
         try:
             yield go_on
         finally:
-            self.under_way -= 1
+            self.in_flight -= 1
             go_on()
 
-    def understood(
+    def parse(
         self, uplink: str, topic: str, payload: bytes
-    ) -> tuple[_Rule | None, ParsedCommand | Refusal | None]:
+    ) -> tuple[_Rule | None, ParsedCommand | RejectedCommand | None]:
         """Parse a message and return the matching rule and the command.
 
         If no rule yields a command, return the most useful rejection and its rule.
         """
         name = topic.encode()
-        best: tuple[_Rule | None, ParsedCommand | Refusal | None] = (None, None)
+        best: tuple[_Rule | None, ParsedCommand | RejectedCommand | None] = (None, None)
         for rule in self._rules.get(uplink, ()):
             try:
                 with isolated():
                     parsed = rule.translator.backward(name, payload)
-            except PoisonInput as error:
-                parsed = Refusal(reason=f"{topic}: {error}", target=topic)
+            except PoisonInputError as error:
+                parsed = RejectedCommand(reason=f"{topic}: {error}", target=topic)
             if isinstance(parsed, ParsedCommand):
                 return rule, parsed
             if best[1] is None or (parsed.reply_topic is not None and best[1].reply_topic is None):
                 best = (rule, parsed)
         return best
 
-    async def _handle(self, message: CommandMessage, rule: _Rule, parsed: ParsedCommand | Refusal) -> None:
+    async def _handle(
+        self, message: CommandMessage, rule: _Rule, parsed: ParsedCommand | RejectedCommand
+    ) -> None:
         is_open = True
 
         def close() -> None:
@@ -359,20 +368,20 @@ class CommandDispatcher(Part):
         def progress(result: CommandResult) -> None:
             if result.outcome is Outcome.ACCEPTED:
                 close()
-            self._answer(message, rule, parsed.reply_topic, result)
+            self._reply(message, rule, parsed.reply_topic, result)
 
         try:
             if rule.rule.model.when == "leading" and not (self._leads and await self._leads()):
                 return  # the leader handles the command and replies
             issuer = f"uplink:{message.uplink}"
-            if isinstance(parsed, Refusal):
-                result = await self._gatekeeper.refuse(parsed, issuer=issuer)
+            if isinstance(parsed, RejectedCommand):
+                result = await self._gatekeeper.reject(parsed, issuer=issuer)
             else:
                 result = await self._gatekeeper.execute_parsed(
                     parsed
                     if rule.rule.model.rule.dedupe == "id"
                     else msgspec.structs.replace(parsed, id=None),
-                    self._target_of(parsed.device) or _Nobody(),
+                    self._target_of(parsed.device) or _MissingDriver(),
                     progress,
                     issuer=issuer,
                     arrival=message.arrival,
@@ -380,19 +389,19 @@ class CommandDispatcher(Part):
                 )
                 if parsed.id is not None:
                     result = msgspec.structs.replace(result, id=parsed.id)
-            self._note(parsed, result)
-            self._answer(message, rule, parsed.reply_topic, result)
+            self._record_last(parsed, result)
+            self._reply(message, rule, parsed.reply_topic, result)
         finally:
-            self.under_way -= 1
+            self.in_flight -= 1
             close()
 
-    def _note(self, parsed: ParsedCommand | Refusal, result: CommandResult) -> None:
+    def _record_last(self, parsed: ParsedCommand | RejectedCommand, result: CommandResult) -> None:
         target = f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target
         value_text = f" = {parsed.value!r}" if isinstance(parsed, ParsedCommand) else ""
         reason = f": {result.reason}" if result.reason else ""
         self.last = f"{target}{value_text} {result.outcome.value}{reason}"
 
-    def _answer(
+    def _reply(
         self, message: CommandMessage, rule: _Rule, topic: bytes | None, result: CommandResult
     ) -> None:
         if topic is not None:
@@ -400,28 +409,28 @@ class CommandDispatcher(Part):
             message.reply(topic, payload, rule.rule.model.qos)
 
 
-def _asked(device: str, tag: str, value: Value, issued_ns: int | None = None) -> ParsedCommand:
+def _parsed_command(device: str, tag: str, value: Value, issued_ns: int | None = None) -> ParsedCommand:
     return ParsedCommand(
         device=device, tag=tag, value=value, id=None, issued_ns=issued_ns, ttl_ns=None, reply_topic=None
     )
 
 
-def _too_long(parsed: ParsedCommand | Refusal, size_bytes: int) -> Refusal:
+def _too_long(parsed: ParsedCommand | RejectedCommand, size_bytes: int) -> RejectedCommand:
     target = f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target
     reason = f"{target}: found {size_bytes} bytes, expected at most {PAYLOAD_BYTES_MAX}"
-    return Refusal(reason=reason, target=target, reply_topic=parsed.reply_topic)
+    return RejectedCommand(reason=reason, target=target, reply_topic=parsed.reply_topic)
 
 
-def _too_many(parsed: ParsedCommand | Refusal) -> Refusal:
-    return Refusal(
-        reason=f"{AT_ONCE_MAX} commands are already in progress",
+def _too_many(parsed: ParsedCommand | RejectedCommand) -> RejectedCommand:
+    return RejectedCommand(
+        reason=f"{IN_FLIGHT_MAX} commands are already in progress",
         target=f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target,
         reply_topic=parsed.reply_topic,
         id=parsed.id,
     )
 
 
-class _Nobody:
+class _MissingDriver:
     """A placeholder for a missing driver. It rejects every command."""
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002

@@ -18,26 +18,33 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.errors import StorageError
-from gateway.core.ports import CommandTarget, JudgingTarget
+from gateway.core.ports import CommandTarget, ValidatingTarget
 from gateway.core.role import Role
 from gateway.core.tasks import RunInThread
-from gateway.pipeline.commands.audit import NEVER_SENT, Audit, AuditContents, Key, KnownCommand, said_by
-from gateway.pipeline.commands.judgement import (
-    Objection,
+from gateway.pipeline.commands.audit import (
+    NEVER_SENT,
+    Audit,
+    AuditContents,
+    Key,
+    KnownCommand,
+    encode_request,
+)
+from gateway.pipeline.commands.checks import (
     Queue,
+    Rejection,
     Writable,
+    check_age,
+    check_arrival,
+    check_role,
+    check_target,
     effective_ttl_ns,
-    objection_to_age,
-    objection_to_arrival,
-    objection_to_role,
-    objection_to_target,
     rejection,
     seconds,
 )
-from gateway.pipeline.commands.memory import REFUSED, REFUSED_MAX, TAKEN, TAKEN_MAX, Memory
-from gateway.pipeline.commands.point_queue import CommandTurn, PointQueues
+from gateway.pipeline.commands.memory import ACCEPTED_IDS, ACCEPTED_MAX, REJECTED_IDS, REJECTED_MAX, Memory
+from gateway.pipeline.commands.point_queue import PointQueues, QueueEntry
 from gateway.pipeline.commands.selections import SELECTIONS_MAX, OpenSelection, Selections
-from gateway.pipeline.translate.command import ParsedCommand, Refusal
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
 
 log = logging.getLogger("gateway.flow.gatekeeper")
 
@@ -62,7 +69,7 @@ class Gatekeeper:
         opened: AuditContents,
         run_in_thread: RunInThread,
         offline_reason: Callable[[str], str],
-        taken_max: int = TAKEN_MAX,
+        taken_max: int = ACCEPTED_MAX,
     ) -> None:
         """`opened` is the result of `audit.open`.
 
@@ -74,26 +81,26 @@ class Gatekeeper:
         self.offline_reason: Final = offline_reason
         # returns who inhibited a target and why, or ""
         self.inhibition: Callable[[str], str] = lambda _target: ""
-        self.told: Callable[[Command, CommandResult], None] = lambda _command, _result: None
+        self.on_result: Callable[[Command, CommandResult], None] = lambda _command, _result: None
         """Callback that receives the final result of each command, once."""
-        self._taken = Memory(opened.taken, taken_max)
-        self._refused = Memory(opened.refused, REFUSED_MAX)
+        self._accepted = Memory(opened.taken, taken_max)
+        self._rejected = Memory(opened.refused, REJECTED_MAX)
         self._points: Mapping[str, Writable] = {}
         self._queues = PointQueues()
         # result futures of accepted, unfinished commands
-        self._answers: dict[Key, asyncio.Future[CommandResult]] = {}
+        self._result_futures: dict[Key, asyncio.Future[CommandResult]] = {}
         self._last_ns: dict[str, int] = {}  # by target: when the last command was accepted
-        self._selections = Selections(clock=clock, note=self._note_selection)
+        self._selections = Selections(clock=clock, note=self._audit_selection)
         self._ids_made = 0
-        self._held_up: dict[str, str] = {}  # bridge target → reason for its last rejection
+        self._last_bridge_rejections: dict[str, str] = {}  # bridge target → reason for its last rejection
         self._started_ns = clock.wall_ns()
         self.outcomes: Final = Counter[Outcome]()
 
     def levels(self) -> tuple[Level, ...]:
         """Return the sizes and limits of the id caches, queues and selections."""
         return (
-            TAKEN.at(len(self._taken), self._taken.limit, self._taken.forgotten),
-            REFUSED.at(len(self._refused), self._refused.limit, self._refused.forgotten),
+            ACCEPTED_IDS.at(len(self._accepted), self._accepted.limit, self._accepted.evicted),
+            REJECTED_IDS.at(len(self._rejected), self._rejected.limit, self._rejected.evicted),
             *self._queues.levels(),
             self._selections.level(),
         )
@@ -159,33 +166,33 @@ class Gatekeeper:
         because the command may have been sent.
         """
         key: Key = (command.issuer, command.id)
-        request = said_by(command.target, command.value)
-        remembered = self._taken.get(key) or self._refused.get(key)
+        request = encode_request(command.target, command.value)
+        remembered = self._accepted.get(key) or self._rejected.get(key)
         if remembered is not None:
-            return await self._answer_again(command, remembered, request)
-        rejected = self._objection(command, arrival or Arrival(), policy or Policy(), route)
+            return await self._handle_duplicate(command, remembered, request)
+        rejected = self._check(command, arrival or Arrival(), policy or Policy(), route)
         if rejected is not None:
             result = rejected.result(command)
-            self._refused.remember(KnownCommand(key=key, said=request, result=result))
-            return await self._refuse(command, result)
+            self._rejected.remember(KnownCommand(key=key, said=request, result=result))
+            return await self._reject(command, result)
         limited = self._with_deadline(command, policy or Policy())
         remembered = KnownCommand(key=key, said=request, result=command.result(Outcome.ACCEPTED))
-        self._taken.remember(remembered)
-        result_future = self._answers[key] = asyncio.get_running_loop().create_future()
+        self._accepted.remember(remembered)
+        result_future = self._result_futures[key] = asyncio.get_running_loop().create_future()
         queue_entry = self._queues.enter(limited, self._points[command.target].queue)
-        selected = self._selections.take(command)
+        selected = self._selections.consume(command)
         try:
-            remembered.result = await self._execute_in_turn(queue_entry, route, on_progress, selected)
+            remembered.result = await self._execute_queued(queue_entry, route, on_progress, selected)
         except BaseException:
             remembered.result = (
                 command.result(Outcome.UNKNOWN, "was interrupted; it may have been sent")
-                if queue_entry.has_begun
+                if queue_entry.has_started
                 else command.result(Outcome.REJECTED, NEVER_SENT)
             )
             raise
         finally:
             self._queues.leave(queue_entry)
-            del self._answers[key]
+            del self._result_futures[key]
             result_future.set_result(remembered.result)
             self.outcomes[remembered.result.outcome] += 1
         return remembered.result
@@ -196,13 +203,13 @@ class Gatekeeper:
         If it is accepted, the caller must run `watch_selection`.
         """
         command = self.command(parsed, issuer=issuer, policy=Policy())
-        rejected = self._objection(command, Arrival(), Policy(), route, queue=Queue.NEVER)
+        rejected = self._check(command, Arrival(), Policy(), route, queue=Queue.NEVER)
         if rejected is None and self._selections.is_full():
             reason = f"{SELECTIONS_MAX} points are already selected"
             rejected = rejection(reason, RefusalCause.CROWDED)
         if rejected is None:
             return await self._selections.select(command, route)
-        return await self._refuse(command, rejected.result(command), step="select")
+        return await self._reject(command, rejected.result(command), step="select")
 
     async def watch_selection(self, selection: str) -> None:
         """Wait until a selection is used or cancelled, and cancel it on timeout."""
@@ -212,7 +219,7 @@ class Gatekeeper:
         """Cancel a selection, as in `CommandService.cancel`."""
         await self._selections.cancel(selection)
 
-    async def _note_selection(self, command: Command, result: CommandResult, step: str) -> None:
+    async def _audit_selection(self, command: Command, result: CommandResult, step: str) -> None:
         await self._run_in_thread(partial(self._audit.select, command, result, self._clock.wall_ns(), step))
 
     async def execute_automatic(
@@ -225,37 +232,37 @@ class Gatekeeper:
         For a transient rejection, the result has `is_passing` set.
         """
         command = self.command(parsed, issuer=issuer, policy=Policy())
-        rejected = self._objection_to_wish(command, route)
+        rejected = self._check_target_and_value(command, route)
         if rejected is not None:
-            return await self._hold_up(command, rejected.result(command))
+            return await self._reject_automatic(command, rejected.result(command))
         queue = self._points[command.target].queue
-        rejected = self._objection_to_moment(command, queue) or self._objection_to_device(command)
+        rejected = self._check_point_state(command, queue) or self._check_online(command)
         if rejected is not None:
-            return await self._hold_up(command, rejected.result(command, is_passing=True))
+            return await self._reject_automatic(command, rejected.result(command, is_passing=True))
         queue_entry = self._queues.enter(command, queue, is_carried=True)
         try:
             if queue_entry.waits_for and (rejected := await self._wait(queue_entry, route)) is not None:
                 is_passing = rejected.cause is not RefusalCause.OVERTAKEN
-                return await self._hold_up(command, rejected.result(command, is_passing=is_passing))
+                return await self._reject_automatic(command, rejected.result(command, is_passing=is_passing))
             if audit_error := await self._trace(command, command.result(Outcome.ACCEPTED)):
-                return _unwritten(audit_error).result(command, is_passing=True)
+                return _audit_failure(audit_error).result(command, is_passing=True)
             if reason := self.inhibition(command.target):
                 rejected = rejection(reason, RefusalCause.INHIBITED)
-                return await self._hold_up(command, rejected.result(command, is_passing=True))
-            self._held_up.pop(command.target, None)
+                return await self._reject_automatic(command, rejected.result(command, is_passing=True))
+            self._last_bridge_rejections.pop(command.target, None)
             self._last_ns[command.target] = self._clock.monotonic_ns()
             result = await self._send(command, route, lambda: None)
-            self.told(command, result)
+            self.on_result(command, result)
         finally:
             self._queues.leave(queue_entry)
         await self._trace(command, result)
         return result
 
-    async def _hold_up(self, command: Command, result: CommandResult) -> CommandResult:
+    async def _reject_automatic(self, command: Command, result: CommandResult) -> CommandResult:
         """Audit the rejection of a bridge command. A repeated transient rejection is recorded only once."""
-        if not result.is_passing or self._held_up.get(command.target) != result.reason:
-            self._held_up[command.target] = result.reason
-            self.told(command, result)
+        if not result.is_passing or self._last_bridge_rejections.get(command.target) != result.reason:
+            self._last_bridge_rejections[command.target] = result.reason
+            self.on_result(command, result)
             await self._trace(command, result)
         return result
 
@@ -267,7 +274,7 @@ class Gatekeeper:
             return str(error)
         return ""
 
-    async def refuse(self, rejected: Refusal, *, issuer: str) -> CommandResult:
+    async def reject(self, rejected: RejectedCommand, *, issuer: str) -> CommandResult:
         """Audit a message that could not be parsed as a command, and return the result to reply with."""
         device, _, tag = rejected.target.partition("/")
         command = Command(
@@ -280,11 +287,11 @@ class Gatekeeper:
             deadline_monotonic_ns=self._clock.monotonic_ns(),
         )
         result = command.result(Outcome.REJECTED, rejected.reason)
-        return await self._refuse(command, result)
+        return await self._reject(command, result)
 
-    async def _execute_in_turn(
+    async def _execute_queued(
         self,
-        queue_entry: CommandTurn,
+        queue_entry: QueueEntry,
         route: CommandTarget,
         on_progress: Progress,
         selected: OpenSelection | None,
@@ -293,11 +300,11 @@ class Gatekeeper:
         try:
             rejected = await self._accept(queue_entry, route, on_progress)
         except StorageError as error:
-            rejected = _unwritten(str(error))  # part of the audit line may have reached the disk
+            rejected = _audit_failure(str(error))  # part of the audit line may have reached the disk
         if rejected is not None:
             result = rejected.result(command)
             if selected is not None:
-                await self._selections.give_up(selected, result.reason)
+                await self._selections.abort(selected, result.reason)
         else:
             confirmed = command.result(Outcome.SENT)
             result = await self._send(command, route, partial(on_progress, confirmed))
@@ -305,8 +312,8 @@ class Gatekeeper:
         return result
 
     async def _accept(
-        self, queue_entry: CommandTurn, route: CommandTarget, on_progress: Progress
-    ) -> Objection | None:
+        self, queue_entry: QueueEntry, route: CommandTarget, on_progress: Progress
+    ) -> Rejection | None:
         """Audit a command and wait for its turn. Return a rejection or None. Raises `StorageError`.
 
         A queued command is audited twice, so that after a crash the file shows whether it may have been sent.
@@ -320,13 +327,13 @@ class Gatekeeper:
                 return rejected
         await self._run_in_thread(partial(self._audit.accept, command, self._clock.wall_ns()))
         self._last_ns[command.target] = self._clock.monotonic_ns()
-        if (late := self._too_late(command)) is not None:
+        if (late := self._recheck_after_audit(command)) is not None:
             return late
         if not queue_entry.waits_for:
             on_progress(command.result(Outcome.ACCEPTED))
         return None
 
-    async def _wait(self, queue_entry: CommandTurn, route: CommandTarget) -> Objection | None:
+    async def _wait(self, queue_entry: QueueEntry, route: CommandTarget) -> Rejection | None:
         """Wait for the command's turn, then revalidate it, as the configuration or device state may have
         changed.
         """
@@ -334,11 +341,11 @@ class Gatekeeper:
         within_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
         return (
             await self._queues.wait(queue_entry, within_ns=within_ns)
-            or self._objection_to_wish(command, route)
-            or self._objection_to_device(command)
+            or self._check_target_and_value(command, route)
+            or self._check_online(command)
         )
 
-    def _too_late(self, command: Command) -> Objection | None:
+    def _recheck_after_audit(self, command: Command) -> Rejection | None:
         """Recheck inhibition and the deadline after the audit write, which can be slow."""
         if reason := self.inhibition(command.target):
             return rejection(reason, RefusalCause.INHIBITED)
@@ -346,7 +353,7 @@ class Gatekeeper:
         if late_ns <= 0:
             return None
         reason = f"expired {seconds(late_ns)} before it could be sent"
-        return Objection(Outcome.EXPIRED, reason, RefusalCause.AGE)
+        return Rejection(Outcome.EXPIRED, reason, RefusalCause.AGE)
 
     async def _send(
         self, command: Command, route: CommandTarget, on_sent: Callable[[], None]
@@ -365,59 +372,60 @@ class Gatekeeper:
         return result if result.id == command.id else msgspec.structs.replace(result, id=command.id)
 
     async def _finish(self, command: Command, result: CommandResult) -> None:
-        self.told(command, result)
+        self.on_result(command, result)
         try:
             await self._run_in_thread(partial(self._audit.finish, command, result, self._clock.wall_ns()))
         except StorageError as error:
             log.error(
-                "cannot write a command's outcome to the audit file", extra=_facts(command, result, error)
+                "cannot write a command's outcome to the audit file",
+                extra=_log_fields(command, result, error),
             )
 
-    async def _refuse(self, command: Command, result: CommandResult, *, step: str = "") -> CommandResult:
+    async def _reject(self, command: Command, result: CommandResult, *, step: str = "") -> CommandResult:
         self.outcomes[result.outcome] += 1
         if not step:
-            self.told(command, result)
+            self.on_result(command, result)
         try:
             await self._run_in_thread(
-                partial(self._audit.refuse, command, result, self._clock.wall_ns(), step)
+                partial(self._audit.reject, command, result, self._clock.wall_ns(), step)
             )
         except StorageError as error:
             log.error(
-                "cannot write a rejected command to the audit file", extra=_facts(command, result, error)
+                "cannot write a rejected command to the audit file", extra=_log_fields(command, result, error)
             )
         return result
 
-    async def _answer_again(
+    async def _handle_duplicate(
         self, command: Command, remembered: KnownCommand, request: bytes
     ) -> CommandResult:
         if request != remembered.said:
             target, value = msgspec.json.decode(remembered.said)
             reason = f"the id was already used for {target} = {value}; expected a unique id"
-            return await self._refuse(command, command.result(Outcome.REJECTED, reason))
-        result_future = self._answers.get(remembered.key)
+            return await self._reject(command, command.result(Outcome.REJECTED, reason))
+        result_future = self._result_futures.get(remembered.key)
         return remembered.result if result_future is None else await asyncio.shield(result_future)
 
-    def known(self, identity: str, *, issuer: str) -> CommandResult | None:
+    def result_of(self, identity: str, *, issuer: str) -> CommandResult | None:
         """Return a command's result, ACCEPTED while it is in progress, or None if its
         id is not remembered.
         """
         key = (issuer, identity)
-        remembered = self._taken.get(key) or self._refused.get(key)
+        remembered = self._accepted.get(key) or self._rejected.get(key)
         return None if remembered is None else remembered.result
 
-    def objection(self, parsed: ParsedCommand, *, issuer: str) -> str:
+    def rejection_reason(self, parsed: ParsedCommand, *, issuer: str) -> str:
         """Return why a live command would be rejected now, or "". Nothing is audited."""
-        rejected = self._objection(self.command(parsed, issuer=issuer, policy=Policy()), Arrival(), Policy())
+        rejected = self._check(self.command(parsed, issuer=issuer, policy=Policy()), Arrival(), Policy())
         return "" if rejected is None else rejected.reason
 
-    def objection_to_role(self, target: str, role: Role | None) -> Objection | None:
+    def check_role(self, target: str, role: Role | None) -> Rejection | None:
         """Return a rejection if a user with `role` may not write the point.
 
         A `role` of None means a program.
         """
-        return objection_to_role(target, role, self._points)
+        return check_role(target, role, self._points)
 
-    def _objection(
+    def _check(
         self,
         command: Command,
         arrival: Arrival,
@@ -425,23 +433,23 @@ class Gatekeeper:
         route: CommandTarget | None = None,
         *,
         queue: Queue | None = None,
-    ) -> Objection | None:
+    ) -> Rejection | None:
         """Return the first reason to reject a command, or None. `queue` overrides the point's queue mode."""
         return (
-            self._objection_to_wish(command, route)
-            or objection_to_arrival(arrival)
-            or objection_to_age(command, arrival, policy, self._clock)
-            or self._objection_to_moment(command, queue or self._points[command.target].queue)
-            or self._queues.objection_to_crowd(command)
-            or self._objection_to_lateness(command)
-            or self._objection_to_device(command)
+            self._check_target_and_value(command, route)
+            or check_arrival(arrival)
+            or check_age(command, arrival, policy, self._clock)
+            or self._check_point_state(command, queue or self._points[command.target].queue)
+            or self._queues.check_capacity(command)
+            or self._check_deadline(command)
+            or self._check_online(command)
         )
 
-    def _objection_to_wish(self, command: Command, route: CommandTarget | None) -> Objection | None:
+    def _check_target_and_value(self, command: Command, route: CommandTarget | None) -> Rejection | None:
         """Check the command's target and value, which do not depend on timing."""
-        if (rejected := objection_to_target(command, self._points)) is not None:
+        if (rejected := check_target(command, self._points)) is not None:
             return rejected
-        if not implements(route, JudgingTarget):
+        if not implements(route, ValidatingTarget):
             return None
         try:
             reason = route.value_objection(command)
@@ -451,23 +459,23 @@ class Gatekeeper:
             return rejection(f"{command.target}: {reason}", RefusalCause.DEVICE)
         return rejection(f"{command.target}: {reason}", RefusalCause.VALUE) if reason else None
 
-    def _objection_to_lateness(self, command: Command) -> Objection | None:
+    def _check_deadline(self, command: Command) -> Rejection | None:
         late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
         if late_ns <= 0:
             return None
-        return Objection(Outcome.EXPIRED, f"expired {seconds(late_ns)} ago", RefusalCause.AGE)
+        return Rejection(Outcome.EXPIRED, f"expired {seconds(late_ns)} ago", RefusalCause.AGE)
 
-    def _objection_to_device(self, command: Command) -> Objection | None:
+    def _check_online(self, command: Command) -> Rejection | None:
         if offline := self.offline_reason(command.device):
             return rejection(f"{command.device} is offline: {offline}", RefusalCause.OFFLINE)
         return None
 
-    def _objection_to_moment(self, command: Command, queue: Queue) -> Objection | None:
+    def _check_point_state(self, command: Command, queue: Queue) -> Rejection | None:
         if reason := self.inhibition(command.target):
             return rejection(reason, RefusalCause.INHIBITED)
-        if (rejected := self._queues.objection(command, queue)) is not None:
+        if (rejected := self._queues.check(command, queue)) is not None:
             return rejected
-        if (rejected := self._selections.objection(command)) is not None:
+        if (rejected := self._selections.check(command)) is not None:
             return rejected
         last_ns = self._last_ns.get(command.target)
         interval_ns = self._points[command.target].interval_ns_min
@@ -485,9 +493,9 @@ class Gatekeeper:
         return msgspec.structs.replace(command, deadline_monotonic_ns=deadline_ns)
 
 
-def _unwritten(audit_error: str) -> Objection:
+def _audit_failure(audit_error: str) -> Rejection:
     return rejection(f"{audit_error}; commands that cannot be audited are not executed", RefusalCause.STORAGE)
 
 
-def _facts(command: Command, result: CommandResult, error: Exception) -> dict[str, str]:
+def _log_fields(command: Command, result: CommandResult, error: Exception) -> dict[str, str]:
     return {"target": command.target, "id": command.id, "outcome": result.outcome.value, "fault": str(error)}

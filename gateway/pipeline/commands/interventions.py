@@ -13,9 +13,9 @@ from typing import Final
 import msgspec
 
 from gateway.core.point import Value
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
-from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, Shown, substituted
+from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, OverrideValue, mark_substituted
 from gateway.pipeline.translate.payload import rfc3339
 
 INTERVENTIONS_MAX: Final = 1000  # active at once; more than this suggests a runaway program
@@ -42,27 +42,27 @@ class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     until_ns: int | None = None  # expiry by the gateway's wall clock; None means until released
 
     @property
-    def is_of_value(self) -> bool:
+    def overrides_value(self) -> bool:
         """Whether the override replaces the device's value. A tag has at most one such override."""
         return self.kind is not Kind.INHIBITED
 
     @property
-    def refuses_commands(self) -> bool:
+    def blocks_commands(self) -> bool:
         """Whether the override blocks commands to the tag."""
         return self.kind is not Kind.SUBSTITUTED
 
-    def shown(self) -> Shown:
-        """Return the value and quality that the tag shows. Valid only if `is_of_value`."""
-        return OUT_OF_SERVICE if self.kind is Kind.OUT_OF_SERVICE else substituted(self.value)
+    def value_and_quality(self) -> OverrideValue:
+        """Return the value and quality that the tag shows. Valid only if `overrides_value`."""
+        return OUT_OF_SERVICE if self.kind is Kind.OUT_OF_SERVICE else mark_substituted(self.value)
 
-    def said(self) -> str:
+    def describe(self) -> str:
         """Return a description such as `inhibited by anna since 2026-05-01T07:00:00Z: valve is open`."""
-        until = "" if self.until_ns is None else f" until {moment(self.until_ns)}"
+        until = "" if self.until_ns is None else f" until {format_time(self.until_ns)}"
         reason = f": {self.why}" if self.why else ""
-        return f"{self.kind.value} by {self.by} since {moment(self.since_ns)}{until}{reason}"
+        return f"{self.kind.value} by {self.by} since {format_time(self.since_ns)}{until}{reason}"
 
 
-def moment(time_ns: int) -> str:
+def format_time(time_ns: int) -> str:
     """Format a time to the second, such as `2026-05-01T07:00:00Z`."""
     return (rfc3339(time_ns // 1_000_000_000 * 1_000_000_000) or "").replace(".000", "")
 
@@ -70,67 +70,71 @@ def moment(time_ns: int) -> str:
 class Interventions:
     """An immutable collection of the active overrides, by tag.
 
-    `with_one` and `without` return modified copies.
+    `with_added` and `without` return modified copies.
     """
 
     def __init__(self, interventions: Iterable[Intervention] = ()) -> None:
-        self._found: Final = {
-            (intervention.tag, intervention.is_of_value): intervention for intervention in interventions
+        self._by_key: Final = {
+            (intervention.tag, intervention.overrides_value): intervention for intervention in interventions
         }
 
     def __len__(self) -> int:
-        return len(self._found)
+        return len(self._by_key)
 
     def all(self) -> tuple[Intervention, ...]:
         """Return all overrides in order of creation."""
-        return tuple(self._found.values())
+        return tuple(self._by_key.values())
 
-    def of(self, tag: str) -> tuple[Intervention, ...]:
+    def for_tag(self, tag: str) -> tuple[Intervention, ...]:
         """Return a tag's overrides: that of its value, that of its control, or both."""
         return tuple(
             intervention
             for key in ((tag, True), (tag, False))
-            if (intervention := self._found.get(key)) is not None
+            if (intervention := self._by_key.get(key)) is not None
         )
 
-    def with_one(self, new: Intervention) -> Interventions:
+    def with_added(self, new: Intervention) -> Interventions:
         """Return a copy with `new` added, replacing the tag's override of the same category."""
-        return Interventions([*self.without([*self.of_kind_of(new)]).all(), new])
+        return Interventions([*self.without([*self.replaced_by(new)]).all(), new])
 
-    def of_kind_of(self, new: Intervention) -> tuple[Intervention, ...]:
+    def replaced_by(self, new: Intervention) -> tuple[Intervention, ...]:
         """Return the overrides that `new` would replace."""
         return tuple(
-            intervention for intervention in self.of(new.tag) if intervention.is_of_value is new.is_of_value
+            intervention
+            for intervention in self.for_tag(new.tag)
+            if intervention.overrides_value is new.overrides_value
         )
 
     def without(self, removed: Iterable[Intervention]) -> Interventions:
         """Return a copy without the given overrides."""
-        left_out = {(intervention.tag, intervention.is_of_value) for intervention in removed}
-        return Interventions(intervention for key, intervention in self._found.items() if key not in left_out)
+        left_out = {(intervention.tag, intervention.overrides_value) for intervention in removed}
+        return Interventions(
+            intervention for key, intervention in self._by_key.items() if key not in left_out
+        )
 
-    def shown(self) -> dict[str, Shown]:
+    def overridden_values(self) -> dict[str, OverrideValue]:
         """Return the value and quality of each tag whose value is overridden."""
         return {
-            intervention.tag: intervention.shown()
-            for intervention in self._found.values()
-            if intervention.is_of_value
+            intervention.tag: intervention.value_and_quality()
+            for intervention in self._by_key.values()
+            if intervention.overrides_value
         }
 
-    def objection(self, tag: str) -> str:
+    def rejection_reason(self, tag: str) -> str:
         """Return why writes to a tag are blocked, or "" if they are not."""
         blocking = (
-            [intervention for intervention in self.of(tag) if intervention.refuses_commands]
-            if self._found
+            [intervention for intervention in self.for_tag(tag) if intervention.blocks_commands]
+            if self._by_key
             else []
         )
-        return f"{tag} is {blocking[-1].said()}" if blocking else ""
+        return f"{tag} is {blocking[-1].describe()}" if blocking else ""
 
 
 class InterventionFile:
     """The file that stores the active overrides. Every method blocks."""
 
     def __init__(self, filesystem: FileSystem, directory: Path) -> None:
-        self._file = WholeFile(filesystem, directory / FILE)
+        self._file = AtomicFile(filesystem, directory / FILE)
 
     def read(self) -> Interventions:
         """Return the stored overrides.
@@ -144,6 +148,6 @@ class InterventionFile:
         self._file.write(msgspec.json.encode(interventions.all()))
 
 
-def is_value(value: Value) -> bool:
+def is_substitutable(value: Value) -> bool:
     """Return whether a value can be substituted. Bytes cannot, because they have no text form."""
     return isinstance(value, bool | int | float | str)

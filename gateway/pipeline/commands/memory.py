@@ -11,11 +11,11 @@ from gateway.core.command import Outcome
 from gateway.pipeline.commands.audit import Key, KnownCommand
 from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX, WAITING_MAX
 
-TAKEN_MAX: Final = 10_000  # ids of accepted commands remembered; beyond this the oldest are evicted
-REFUSED_MAX: Final = 1_000  # ids of rejected commands remembered
+ACCEPTED_MAX: Final = 10_000  # ids of accepted commands remembered; beyond this the oldest are evicted
+REJECTED_MAX: Final = 1_000  # ids of rejected commands remembered
 UNFINISHED_MAX: Final = IN_PROGRESS_MAX * (1 + WAITING_MAX)
 
-TAKEN: Final = Bound(
+ACCEPTED_IDS: Final = Bound(
     noun="command_taken",
     unit="commands",
     what="remembered ids of accepted commands, so that none is executed twice",
@@ -23,7 +23,7 @@ TAKEN: Final = Bound(
     lost="forgotten",
     holds=("memory.Memory._known",),
 )
-REFUSED: Final = Bound(
+REJECTED_IDS: Final = Bound(
     noun="command_refused",
     unit="commands",
     what="remembered ids of rejected commands",
@@ -35,12 +35,12 @@ REFUSED: Final = Bound(
 class Memory:
     """A bounded cache of recent commands by key. Commands in progress are never evicted."""
 
-    __slots__ = ("_known", "forgotten", "limit")
+    __slots__ = ("_known", "evicted", "limit")
 
     def __init__(self, commands: Iterable[KnownCommand], limit: int) -> None:
         self._known: OrderedDict[Key, KnownCommand] = OrderedDict()
         self.limit = limit
-        self.forgotten = 0
+        self.evicted = 0
         for command in commands:
             self.remember(command)
 
@@ -59,5 +59,5 @@ class Memory:
                 if len(self._known) <= self.limit + UNFINISHED_MAX:
                     break
             else:
-                self.forgotten += 1
+                self.evicted += 1
                 del self._known[key]

@@ -19,18 +19,18 @@ from gateway.core.errors import StorageError
 from gateway.core.point import Point, Value
 from gateway.core.service import Part
 from gateway.core.tasks import Launch, RunInThread
-from gateway.pipeline.commands.audit import Audit, InterventionLine
+from gateway.pipeline.commands.audit import Audit, InterventionRecord
 from gateway.pipeline.commands.interventions import (
     INTERVENTIONS_MAX,
     Intervention,
     InterventionFile,
     Interventions,
     Kind,
-    is_value,
-    moment,
+    format_time,
+    is_substitutable,
 )
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.translate.command_value import Refused, value_from_text
+from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_text
 from gateway.pipeline.translate.payload import rfc3339
 from gateway.pipeline.views.interventions import (
     EVERY_TAG,
@@ -40,7 +40,7 @@ from gateway.pipeline.views.interventions import (
 )
 
 _log = logging.getLogger("gateway.operators")
-HELD: Final = Bound(
+ACTIVE_OVERRIDES: Final = Bound(
     noun="intervention_held",
     unit="tags",
     what="tags that are substituted, blocked or inhibited",
@@ -55,7 +55,7 @@ _KINDS: Final = {
 }
 
 
-class _No(Exception):
+class _OverrideRejectedError(Exception):
     """A rejected override request, with an HTTP status code and a reason."""
 
     def __init__(self, code: int, reason: str) -> None:
@@ -82,11 +82,11 @@ class ManualOverrides(Part):
         self._clock = clock
         self._run_in_thread = run_in_thread
         self._launch = launch
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._ends_ns: dict[Intervention, int] = {}  # expiry times on the monotonic clock
-        self._held = Interventions()
-        self._crowded_out = 0
-        self.damage = ""  # why the stored overrides could not be read at startup
+        self._active = Interventions()
+        self._overflows = 0
+        self.load_error = ""  # why the stored overrides could not be read at startup
 
     def open(self) -> None:
         """Load the stored overrides.
@@ -94,54 +94,54 @@ class ManualOverrides(Part):
         If that fails, all commands are blocked until an operator releases all tags.
         """
         try:
-            self._hold(self._file.read())
+            self._set_active(self._file.read())
         except StorageError as error:
-            self.damage = str(error)
+            self.load_error = str(error)
             _log.error(
                 "cannot read the stored overrides: all commands are blocked until `gateway release --all`",
-                extra={"reason": self.damage},
+                extra={"reason": self.load_error},
             )
-        if self._held:
-            _log.warning("manual overrides are active", extra={"tags": len(self._held)})
+        if self._active:
+            _log.warning("manual overrides are active", extra={"tags": len(self._active)})
 
-    def show(self) -> None:
+    def apply_to_hub(self) -> None:
         """Apply the overridden values to the hub.
 
         Call it after each reload, because tags may have changed.
         """
-        self._hub.override(self._held.shown())
+        self._hub.override(self._active.overridden_values())
 
-    def objection(self, target: str) -> str:
+    def rejection_reason(self, target: str) -> str:
         """Return why writes to a tag are blocked now, or "" if they are not."""
-        if self.damage:
-            reason = f"cannot determine whether {target} is inhibited ({self.damage})"
+        if self.load_error:
+            reason = f"cannot determine whether {target} is inhibited ({self.load_error})"
             return f"{reason}; run `gateway release --all` to clear this"
-        return self._held.objection(target)
+        return self._active.rejection_reason(target)
 
-    def of(self, tag: str) -> tuple[Intervention, ...]:
+    def for_tag(self, tag: str) -> tuple[Intervention, ...]:
         """Return the active overrides of one tag."""
-        return self._held.of(tag)
+        return self._active.for_tag(tag)
 
     def status(self) -> tuple[InterventionView, ...]:
         """Return the active overrides for the status."""
-        return self.held().interventions
+        return self.active_interventions().interventions
 
     def levels(self) -> tuple[Level, ...]:
         """Return the number of active overrides and its limit."""
-        return (HELD.at(len(self._held), INTERVENTIONS_MAX, self._crowded_out),)
+        return (ACTIVE_OVERRIDES.at(len(self._active), INTERVENTIONS_MAX, self._overflows),)
 
     def expire(self) -> None:
         """Release the overrides that have expired. Called every second."""
         now_ns = self._clock.monotonic_ns()
         expired = [intervention for intervention, end_ns in self._ends_ns.items() if end_ns <= now_ns]
-        if expired and not self._turn.locked():
-            self._launch("expire overrides", self._end(expired))
+        if expired and not self._lock.locked():
+            self._launch("expire overrides", self._release_expired(expired))
 
     # OperatorSource
 
-    def held(self) -> InterventionList:
+    def active_interventions(self) -> InterventionList:
         """Return all active overrides."""
-        return InterventionList(interventions=tuple(map(self._view, self._held.all())))
+        return InterventionList(interventions=tuple(map(self._view, self._active.all())))
 
     def execute(
         self,
@@ -163,9 +163,9 @@ class ManualOverrides(Part):
         on_rejected: Callable[[int, str], None],
     ) -> None:
         try:
-            async with self._turn:
-                await (self._release(request) if request.action == "release" else self._do(request))
-        except _No as rejection:
+            async with self._lock:
+                await (self._release(request) if request.action == "release" else self._add(request))
+        except _OverrideRejectedError as rejection:
             on_rejected(rejection.code, str(rejection))
         except StorageError as error:
             on_rejected(503, f"{error}; nothing was changed")
@@ -173,18 +173,18 @@ class ManualOverrides(Part):
             on_rejected(500, "internal error; see the gateway's log for details")
             raise
         else:
-            active = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
+            active = self._active.all() if request.tag == EVERY_TAG else self._active.for_tag(request.tag)
             done(InterventionList(interventions=tuple(map(self._view, active))))
 
-    async def _do(self, request: OverrideRequest) -> None:
-        if self.damage:
-            raise _No(409, f"{self.damage}; run `gateway release --all` first")
+    async def _add(self, request: OverrideRequest) -> None:
+        if self.load_error:
+            raise _OverrideRejectedError(409, f"{self.load_error}; run `gateway release --all` first")
         point = self._hub.image.point(*request.tag.split("/"))
         if point is None:
-            raise _No(404, f"there is no tag {request.tag}")
+            raise _OverrideRejectedError(404, f"there is no tag {request.tag}")
         kind = _KINDS[request.action]
         if kind is Kind.INHIBITED and not point.writable:
-            raise _No(409, f"{request.tag} is read-only: there is no control to inhibit")
+            raise _OverrideRejectedError(409, f"{request.tag} is read-only: there is no control to inhibit")
         now_ns = self._clock.wall_ns()
         new = Intervention(
             tag=request.tag,
@@ -195,34 +195,36 @@ class ManualOverrides(Part):
             since_ns=now_ns,
             until_ns=None if request.for_ns is None else now_ns + request.for_ns,
         )
-        interventions = self._held.with_one(new)
+        interventions = self._active.with_added(new)
         if len(interventions) > INTERVENTIONS_MAX:
-            self._crowded_out += 1
-            raise _No(409, f"too many manual overrides: the limit is {INTERVENTIONS_MAX}")
+            self._overflows += 1
+            raise _OverrideRejectedError(409, f"too many manual overrides: the limit is {INTERVENTIONS_MAX}")
         await self._change(interventions, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
 
     async def _release(self, request: OverrideRequest) -> None:
-        released = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
-        if not released and not (self.damage and request.tag == EVERY_TAG):
+        released = self._active.all() if request.tag == EVERY_TAG else self._active.for_tag(request.tag)
+        if not released and not (self.load_error and request.tag == EVERY_TAG):
             reason = (
                 "no manual overrides are active"
                 if request.tag == EVERY_TAG
                 else f"{request.tag} has no manual override"
             )
-            raise _No(404, reason)
-        await self._let_go(released, by=request.by, why=request.why)
+            raise _OverrideRejectedError(404, reason)
+        await self._remove(released, by=request.by, why=request.why)
         if request.tag == EVERY_TAG:
-            self.damage = ""
+            self.load_error = ""
 
-    async def _end(self, expired: list[Intervention]) -> None:
-        async with self._turn:
+    async def _release_expired(self, expired: list[Intervention]) -> None:
+        async with self._lock:
             still_active = [
-                intervention for intervention in expired if intervention in self._held.of(intervention.tag)
+                intervention
+                for intervention in expired
+                if intervention in self._active.for_tag(intervention.tag)
             ]
             if still_active:
-                await self._let_go(still_active, by=GATEWAY, why="expired")
+                await self._remove(still_active, by=GATEWAY, why="expired")
 
-    async def _let_go(
+    async def _remove(
         self, released: tuple[Intervention, ...] | list[Intervention], *, by: str, why: str
     ) -> None:
         now_ns = self._clock.wall_ns()
@@ -230,13 +232,13 @@ class ManualOverrides(Part):
             _line(intervention, f"released from {intervention.kind.value}", by=by, why=why, now_ns=now_ns)
             for intervention in released
         ]
-        if self.damage:
+        if self.load_error:
             time = rfc3339(now_ns) or str(now_ns)
             action = "released from unknown overrides"
-            lines.append(InterventionLine(time=time, by=by, tag=EVERY_TAG, did=action, why=why))
-        await self._change(self._held.without(released), lines)
+            lines.append(InterventionRecord(time=time, by=by, tag=EVERY_TAG, did=action, why=why))
+        await self._change(self._active.without(released), lines)
 
-    async def _change(self, interventions: Interventions, lines: list[InterventionLine]) -> None:
+    async def _change(self, interventions: Interventions, lines: list[InterventionRecord]) -> None:
         """Write the audit, then the file, then apply the change, so that no change
         takes effect unrecorded.
         """
@@ -249,13 +251,13 @@ class ManualOverrides(Part):
                 undone = msgspec.structs.replace(line, did=f"not {line.did}: it could not be stored")
                 await self._run_in_thread(partial(self._audit.intervene, undone))
             raise
-        self._hold(interventions)
-        self.show()
+        self._set_active(interventions)
+        self.apply_to_hub()
         for line in lines:
             _log.warning("manual override changed", extra={"tag": line.tag, "did": line.did, "by": line.by})
 
-    def _hold(self, interventions: Interventions) -> None:
-        self._held = interventions
+    def _set_active(self, interventions: Interventions) -> None:
+        self._active = interventions
         wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
         previous_ends = self._ends_ns
         self._ends_ns = {
@@ -271,8 +273,8 @@ class ManualOverrides(Part):
             value=intervention.value,
             by=intervention.by,
             why=intervention.why,
-            since=moment(intervention.since_ns),
-            until=None if intervention.until_ns is None else moment(intervention.until_ns),
+            since=format_time(intervention.since_ns),
+            until=None if intervention.until_ns is None else format_time(intervention.until_ns),
             is_known=self._hub.image.point(*intervention.tag.split("/")) is not None,
         )
 
@@ -280,20 +282,22 @@ class ManualOverrides(Part):
 def _value(point: Point, text: str) -> Value:
     try:
         value = value_from_text(point, text.encode())
-    except Refused as error:
-        raise _No(400, f"{point.name}: {error}") from None
-    if not is_value(value):
-        raise _No(409, f"{point.name} is of type {point.type.value}, which cannot be substituted")
+    except InvalidPayloadError as error:
+        raise _OverrideRejectedError(400, f"{point.name}: {error}") from None
+    if not is_substitutable(value):
+        raise _OverrideRejectedError(
+            409, f"{point.name} is of type {point.type.value}, which cannot be substituted"
+        )
     return value
 
 
-def _line(intervention: Intervention, did: str, *, by: str, why: str, now_ns: int) -> InterventionLine:
-    return InterventionLine(
+def _line(intervention: Intervention, did: str, *, by: str, why: str, now_ns: int) -> InterventionRecord:
+    return InterventionRecord(
         time=rfc3339(now_ns) or str(now_ns),
         by=by,
         tag=intervention.tag,
         did=did,
         value=intervention.value,
         why=why,
-        until=None if intervention.until_ns is None else moment(intervention.until_ns),
+        until=None if intervention.until_ns is None else format_time(intervention.until_ns),
     )

@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.core.bounded import Bound, Level
 from gateway.core.command import Command, Outcome, RefusalCause
-from gateway.pipeline.commands.judgement import Objection, Queue, rejection
+from gateway.pipeline.commands.checks import Queue, Rejection, rejection
 
 IN_PROGRESS_MAX: Final = 64  # points with a command in flight, excluding bridge commands
 # Limit (Commands): Commands queued for one point.
@@ -32,17 +32,17 @@ WAITING: Final = Bound(
 )
 
 
-class CommandTurn(msgspec.Struct, eq=False):
+class QueueEntry(msgspec.Struct, eq=False):
     """A command's entry in the queue of its point."""
 
     command: Command
     # resolves to None when the command may start, or to its rejection
-    begun: asyncio.Future[Objection | None]
+    begun: asyncio.Future[Rejection | None]
     waits_for: str = ""  # id of the preceding command; "" if it started immediately
     is_carried: bool = False  # a bridge command, which does not count against `IN_PROGRESS_MAX`
 
     @property
-    def has_begun(self) -> bool:
+    def has_started(self) -> bool:
         """Whether the command has reached the head of the queue, and so may have been sent."""
         return self.begun.done() and self.begun.result() is None
 
@@ -51,19 +51,19 @@ class PointQueues:
     """The command queues of all points. Used only from the event loop."""
 
     def __init__(self) -> None:
-        self._by_target: dict[str, list[CommandTurn]] = {}  # the first entry is in flight, the others wait
-        self._crowded_out = 0
-        self._turned_away = 0
+        self._by_target: dict[str, list[QueueEntry]] = {}  # the first entry is in flight, the others wait
+        self._running_overflows = 0
+        self._queue_overflows = 0
 
     def levels(self) -> tuple[Level, Level]:
         """Return the numbers of running and queued commands, with their limits."""
         waiting = sum(len(entries) - 1 for entries in self._by_target.values())
         return (
-            RUNNING.at(self._under_way(), IN_PROGRESS_MAX, self._crowded_out),
-            WAITING.at(waiting, IN_PROGRESS_MAX * WAITING_MAX, self._turned_away),
+            RUNNING.at(self._in_flight(), IN_PROGRESS_MAX, self._running_overflows),
+            WAITING.at(waiting, IN_PROGRESS_MAX * WAITING_MAX, self._queue_overflows),
         )
 
-    def objection(self, command: Command, queue: Queue) -> Objection | None:
+    def check(self, command: Command, queue: Queue) -> Rejection | None:
         """Return a rejection if the command can neither start nor be queued now."""
         entries = self._by_target.get(command.target)
         if entries is None:
@@ -71,7 +71,7 @@ class PointQueues:
         if queue is Queue.NEVER or command.selection:
             return rejection(_busy(entries), RefusalCause.BUSY)
         if queue is Queue.EVERY and len(entries) > WAITING_MAX:
-            self._turned_away += 1
+            self._queue_overflows += 1
             reason = (
                 f"{WAITING_MAX} commands are already queued for {command.target}; set queue: latest in its "
                 "write settings to keep only the newest"
@@ -79,15 +79,15 @@ class PointQueues:
             return rejection(reason, RefusalCause.CROWDED)
         return None
 
-    def objection_to_crowd(self, command: Command) -> Objection | None:
+    def check_capacity(self, command: Command) -> Rejection | None:
         """Return a rejection if too many other points have commands in flight."""
-        if command.target in self._by_target or self._under_way() < IN_PROGRESS_MAX:
+        if command.target in self._by_target or self._in_flight() < IN_PROGRESS_MAX:
             return None
-        self._crowded_out += 1
+        self._running_overflows += 1
         reason = f"{IN_PROGRESS_MAX} commands are already in progress, the limit is {IN_PROGRESS_MAX}"
         return rejection(reason, RefusalCause.CROWDED)
 
-    def enter(self, command: Command, queue: Queue, *, is_carried: bool = False) -> CommandTurn:
+    def enter(self, command: Command, queue: Queue, *, is_carried: bool = False) -> QueueEntry:
         """Enqueue a command that has passed `objection`. The caller must always call `leave` afterwards."""
         entries = self._by_target.setdefault(command.target, [])
         if queue is Queue.LATEST:
@@ -95,7 +95,7 @@ class PointQueues:
             for waiting in entries[1:]:
                 waiting.begun.set_result(rejection(reason, RefusalCause.OVERTAKEN))
             del entries[1:]
-        entry = CommandTurn(command, asyncio.get_running_loop().create_future(), is_carried=is_carried)
+        entry = QueueEntry(command, asyncio.get_running_loop().create_future(), is_carried=is_carried)
         if entries:
             entry.waits_for = entries[-1].command.id
         else:
@@ -103,7 +103,7 @@ class PointQueues:
         entries.append(entry)
         return entry
 
-    async def wait(self, entry: CommandTurn, *, within_ns: int) -> Objection | None:
+    async def wait(self, entry: QueueEntry, *, within_ns: int) -> Rejection | None:
         """Wait for the command's turn and return None, or return a rejection if it is superseded or times
         out.
         """
@@ -111,9 +111,9 @@ class PointQueues:
         if entry.begun.done():
             return entry.begun.result()
         reason = f"expired while waiting: {_busy(self._by_target[entry.command.target])}"
-        return Objection(Outcome.EXPIRED, reason, RefusalCause.BUSY)
+        return Rejection(Outcome.EXPIRED, reason, RefusalCause.BUSY)
 
-    def leave(self, entry: CommandTurn) -> None:
+    def leave(self, entry: QueueEntry) -> None:
         """Remove a command from its queue and let the next one start."""
         target = entry.command.target
         entries = self._by_target.get(target, [])
@@ -125,10 +125,10 @@ class PointQueues:
         elif not entries[0].begun.done():
             entries[0].begun.set_result(None)
 
-    def _under_way(self) -> int:
+    def _in_flight(self) -> int:
         return sum(not entries[0].is_carried for entries in self._by_target.values())
 
 
-def _busy(entries: list[CommandTurn]) -> str:
+def _busy(entries: list[QueueEntry]) -> str:
     first = entries[0].command
     return f"{first.target} is busy with the command {first.id}"

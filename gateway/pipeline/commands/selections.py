@@ -14,7 +14,7 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget, SelectTarget
-from gateway.pipeline.commands.judgement import Objection, rejection
+from gateway.pipeline.commands.checks import Rejection, rejection
 
 log = logging.getLogger("gateway.flow.selections")
 
@@ -32,7 +32,7 @@ SELECTED: Final = Bound(
     lost="refused",
 )
 
-Note: TypeAlias = Callable[[Command, CommandResult, str], Awaitable[None]]
+AuditCallback: TypeAlias = Callable[[Command, CommandResult, str], Awaitable[None]]
 
 
 class OpenSelection(msgspec.Struct, eq=False):
@@ -50,18 +50,18 @@ class Selections:
     The gatekeeper validates requests first. Used only from the event loop.
     """
 
-    def __init__(self, *, clock: Clock, note: Note) -> None:
+    def __init__(self, *, clock: Clock, note: AuditCallback) -> None:
         """`note(command, result, step)` writes a line to the audit file; it raises `StorageError`."""
         self._clock = clock
-        self._note = note
+        self._audit = note
         self._by_target: dict[str, OpenSelection] = {}
-        self._crowded_out = 0
+        self._overflows = 0
 
     def level(self) -> Level:
         """Return the number of open selections and its limit."""
-        return SELECTED.at(len(self._by_target), SELECTIONS_MAX, self._crowded_out)
+        return SELECTED.at(len(self._by_target), SELECTIONS_MAX, self._overflows)
 
-    def objection(self, command: Command) -> Objection | None:
+    def check(self, command: Command) -> Rejection | None:
         """Return a rejection if a command or selection conflicts with the current selections."""
         selected = self._by_target.get(command.target)
         if selected is None:
@@ -84,7 +84,7 @@ class Selections:
         """Return whether the selection limit is reached, and count a rejection if it is."""
         if len(self._by_target) < SELECTIONS_MAX:
             return False
-        self._crowded_out += 1
+        self._overflows += 1
         return True
 
     async def select(self, command: Command, route: CommandTarget) -> CommandResult:
@@ -96,18 +96,18 @@ class Selections:
         self._by_target[command.target] = selected
         result = command.result(Outcome.REJECTED)
         try:
-            result = await self._ask(selected)
+            result = await self._request(selected)
             selected.until_ns = self._clock.monotonic_ns() + SELECTION_NS
         finally:  # if the caller is cancelled, the device's own timeout clears its selection
             if result.outcome is not Outcome.ACCEPTED:
                 self._end(selected)
         return result
 
-    async def _ask(self, selected: OpenSelection) -> CommandResult:
+    async def _request(self, selected: OpenSelection) -> CommandResult:
         command, route = selected.command, selected.route
         accepted = command.result(Outcome.ACCEPTED)
         try:
-            await self._note(command, accepted, "select")
+            await self._audit(command, accepted, "select")
         except StorageError as error:
             reason = f"{error}; commands that cannot be audited are not executed"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE)
@@ -124,11 +124,11 @@ class Selections:
         if result.outcome is Outcome.ACCEPTED:
             return accepted
         if result.outcome is Outcome.UNKNOWN:
-            await self._forget_at_device(selected)
-        await self._write_down(command, result, "select")
+            await self._cancel_on_device(selected)
+        await self._audit_or_log(command, result, "select")
         return msgspec.structs.replace(result, id=command.id)
 
-    def take(self, command: Command) -> OpenSelection | None:
+    def consume(self, command: Command) -> OpenSelection | None:
         """Consume and return the selection that `command` names, or None. It must have passed `objection`."""
         if not command.selection:
             return None
@@ -144,23 +144,23 @@ class Selections:
         rest_s = max(selected.until_ns - self._clock.monotonic_ns(), 0) / 1e9
         await asyncio.wait([selected.over], timeout=rest_s)
         if not selected.over.done():
-            await self.give_up(selected, f"not operated within {SELECTION_NS / 1e9:g} s")
+            await self.abort(selected, f"not operated within {SELECTION_NS / 1e9:g} s")
 
     async def cancel(self, selection: str) -> None:
         """Cancel a selection at its issuer's request. An unknown selection is ignored."""
         selected = self._find(selection)
         if selected is not None:
-            await self.give_up(selected, "cancelled by its issuer")
+            await self.abort(selected, "cancelled by its issuer")
 
-    async def give_up(self, selected: OpenSelection, reason: str) -> None:
+    async def abort(self, selected: OpenSelection, reason: str) -> None:
         """Cancel a selection locally and on the device, and audit that."""
         self._end(selected)
-        await self._forget_at_device(selected)
+        await self._cancel_on_device(selected)
         command = selected.command
         result = command.result(Outcome.EXPIRED, reason)
-        await self._write_down(command, result, "cancel")
+        await self._audit_or_log(command, result, "cancel")
 
-    async def _forget_at_device(self, selected: OpenSelection) -> None:
+    async def _cancel_on_device(self, selected: OpenSelection) -> None:
         route, command = selected.route, selected.command
         if not isinstance(route, SelectTarget):
             return
@@ -170,9 +170,9 @@ class Selections:
         except Exception:  # the device's own timeout will end the selection
             log.exception("cannot cancel a selection on the device", extra={"target": command.target})
 
-    async def _write_down(self, command: Command, result: CommandResult, step: str) -> None:
+    async def _audit_or_log(self, command: Command, result: CommandResult, step: str) -> None:
         try:
-            await self._note(command, result, step)
+            await self._audit(command, result, step)
         except StorageError as error:
             log.error(
                 "cannot write the end of a selection to the audit file",

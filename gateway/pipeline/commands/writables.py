@@ -9,7 +9,7 @@ from gateway.config.site import Site
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
 from gateway.core.role import Role
-from gateway.pipeline.commands.judgement import Queue, Writable
+from gateway.pipeline.commands.checks import Queue, Writable
 
 
 class Writables(Mapping[str, Writable]):
@@ -28,16 +28,16 @@ class Writables(Mapping[str, Writable]):
             for exposed_point in exposed
             if exposed_point.model.write and exposed_point.model.is_switch
         }
-        self._known: Final[dict[str, Writable]] = {}  # cache of the entries built so far
+        self._cache: Final[dict[str, Writable]] = {}  # cache of the entries built so far
 
     def __getitem__(self, name: str) -> Writable:
-        writable = self._known.get(name)
+        writable = self._cache.get(name)
         if writable is None:
-            writable = self._known[name] = self._worked_out(name)
+            writable = self._cache[name] = self._build(name)
         return writable
 
-    def _worked_out(self, name: str) -> Writable:
-        location = self._index.named(name)
+    def _build(self, name: str) -> Writable:
+        location = self._index.find_point(name)
         if location is None:
             raise KeyError(name)
         layout, column = location

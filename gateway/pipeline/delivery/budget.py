@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.config.slow_lines import Budget
 from gateway.core.clock import NS_PER_S
-from gateway.pipeline.delivery.sparing import Sparing
+from gateway.pipeline.delivery.throttling import ThrottlingLevel
 
 AHEAD: Final = 0.03  # share of the budget by which usage may run ahead of time before throttling starts
 ALARM_AT: Final = 0.8
@@ -37,7 +37,7 @@ class BudgetMeter:
         self.budget: Final = budget
         self.use = use or BudgetUse()
         self._zone: Final = zone
-        self._is_sparing = False
+        self._is_throttling = False
         self._is_fitted = False  # whether `use` has been aligned to this budget's months or days
 
     @property
@@ -76,34 +76,34 @@ class BudgetMeter:
         share = min(1.0, (wall_ns - begin_ns) / (wall_ns - use.begin_ns))
         self.use = BudgetUse(begin_ns=begin_ns, end_ns=end_ns, used=int(use.used * share))
 
-    def sparing(self, wall_ns: int) -> Sparing:
+    def throttling_level(self, wall_ns: int) -> ThrottlingLevel:
         """Return the throttling level that the remaining budget requires."""
         use, limit = self.use, self.limit
         if use.used >= limit:
-            return Sparing.ALL_BUT_ALARMS
+            return ThrottlingLevel.ALL_BUT_ALARMS
         share = min(1.0, max(0.0, (wall_ns - use.begin_ns) / (use.end_ns - use.begin_ns)))
-        ahead = -0.01 * share if self._is_sparing else AHEAD * (1 - share)
-        self._is_sparing = use.used > limit * (share + ahead)
-        return Sparing.AS_RULES_SAY if self._is_sparing else Sparing.NOTHING
+        ahead = -0.01 * share if self._is_throttling else AHEAD * (1 - share)
+        self._is_throttling = use.used > limit * (share + ahead)
+        return ThrottlingLevel.AS_RULES_SAY if self._is_throttling else ThrottlingLevel.NOTHING
 
     @property
-    def is_short(self) -> bool:
+    def is_nearly_used(self) -> bool:
         """Whether usage has reached the alarm threshold."""
         return self.use.used >= ALARM_AT * self.limit
 
-    def thin(self, held_back_bytes: float) -> None:
+    def set_downsampling(self, held_back_bytes: float) -> None:
         """Set the downsampling of the previous period's held-back data so that it uses at most a tenth of the
         budget.
         """
         self.use.keep_one_of = max(1, math.ceil(held_back_bytes / (self.budget.size_bytes * PAST_SHARE)))
 
-    def closed(self, wall_ns: int) -> frozenset[str]:
+    def classes_outside_hours(self, wall_ns: int) -> frozenset[str]:
         """Return the traffic classes that are outside their permitted hours."""
         if not self.budget.hours:
             return frozenset()
         now = datetime.fromtimestamp(wall_ns // NS_PER_S, self._zone)
         minute = now.hour * 60 + now.minute
-        return frozenset([name for name, hours in self.budget.hours.items() if not hours.has(minute)])
+        return frozenset([name for name, hours in self.budget.hours.items() if not hours.contains(minute)])
 
 
 def bounds_ns(budget: Budget, wall_ns: int, zone: tzinfo) -> tuple[int, int]:
@@ -113,14 +113,14 @@ def bounds_ns(budget: Budget, wall_ns: int, zone: tzinfo) -> tuple[int, int]:
     today = datetime.fromtimestamp(wall_ns // NS_PER_S, zone).date()
     if budget.day is not None:
         return _midnight_ns(today, zone), _midnight_ns(today + timedelta(days=1), zone)
-    start = _start_in(today, budget.starts_on)
+    start = _period_start(today, budget.starts_on)
     if start > today:
-        start = _start_in(today.replace(day=1) - timedelta(days=1), budget.starts_on)
-    end = _start_in(start.replace(day=1) + timedelta(days=32), budget.starts_on)
+        start = _period_start(today.replace(day=1) - timedelta(days=1), budget.starts_on)
+    end = _period_start(start.replace(day=1) + timedelta(days=32), budget.starts_on)
     return _midnight_ns(start, zone), _midnight_ns(end, zone)
 
 
-def _start_in(month: date, day: int) -> date:
+def _period_start(month: date, day: int) -> date:
     """Return the given day of the month, or the last day if the month is shorter."""
     return month.replace(day=min(day, calendar.monthrange(month.year, month.month)[1]))
 

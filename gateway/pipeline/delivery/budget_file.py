@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.pipeline.delivery.budget import BudgetUse
 
 FILE: Final = "budgets"
@@ -19,7 +19,7 @@ class BudgetFile:
     """The file that stores budget usage. Every method blocks."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._file: Final = AtomicFile(filesystem, state / FILE)
 
     def read(self) -> dict[str, BudgetUse]:
         """Return the usage by uplink name. Raises `StorageError` if the file is corrupt."""

@@ -14,18 +14,18 @@ from typing import Final
 import msgspec
 
 from gateway.config.site import Site
-from gateway.config.zones import zone_of
+from gateway.config.zones import load_zone
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, uplink_source
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
-from gateway.core.figures import rfc3339, size
+from gateway.core.formatting import rfc3339, size
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
 from gateway.pipeline.delivery.budget_file import BudgetFile
-from gateway.pipeline.delivery.sparing import Sparing
+from gateway.pipeline.delivery.throttling import ThrottlingLevel
+from gateway.pipeline.flow.downsampling import Downsampler
 from gateway.pipeline.flow.outbox import Outbox
-from gateway.pipeline.flow.thinning import Thinning
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.pipeline.views.source import BudgetStatus
 
@@ -56,20 +56,20 @@ class Budgets:
         self._alarms: Final = alarms
         self._meters: dict[str, BudgetMeter] = {}
         self._counted: dict[str, int] = {}  # each uplink's byte counter at the last check
-        self._known: dict[str, BudgetUse] | None = None  # saved usage; None until the file is read
-        self._short: set[str] = set()
+        self._saved: dict[str, BudgetUse] | None = None  # saved usage; None until the file is read
+        self._nearly_used: set[str] = set()
         self._next_ns = 0  # next time to save and to report the alarms again
 
     async def set_site(self, site: Site) -> None:
         """Apply the site's budgets, keeping the usage so far."""
         budgets = {name: uplink.model.data_budget for name, uplink in site.uplinks.items()}
-        if self._known is None and any(budgets.values()):
+        if self._saved is None and any(budgets.values()):
             await self._run_in_thread(self._read)
         uses = self._uses()
-        if self._known is not None:
-            self._known = uses  # keep the usage of removed budgets too, as they may be restored
+        if self._saved is not None:
+            self._saved = uses  # keep the usage of removed budgets too, as they may be restored
         self._meters = {
-            name: BudgetMeter(budget, zone_of(site.time_zone), uses.get(name))
+            name: BudgetMeter(budget, load_zone(site.time_zone), uses.get(name))
             for name, budget in budgets.items()
             if budget is not None
         }
@@ -77,51 +77,51 @@ class Budgets:
 
     def _read(self) -> None:
         try:
-            self._known = self._file.read()
+            self._saved = self._file.read()
         except StorageError as error:
-            self._known = {}
+            self._saved = {}
             _log.error(
                 "cannot read the uplinks' budget usage: counting restarts from zero",
                 extra={"reason": str(error)},
             )
 
     def _uses(self) -> dict[str, BudgetUse]:
-        return {**(self._known or {}), **{name: meter.use for name, meter in self._meters.items()}}
+        return {**(self._saved or {}), **{name: meter.use for name, meter in self._meters.items()}}
 
-    def look(
+    def update(
         self, name: str, report: UplinkReport, outboxes: Sequence[Outbox]
-    ) -> tuple[Sparing, Collection[str]]:
+    ) -> tuple[ThrottlingLevel, Collection[str]]:
         """Update an uplink's usage. Return its throttling level and the traffic classes outside their hours.
 
         Called every second. `outboxes` excludes the alarm outboxes.
         """
         meter = self._meters.get(name)
         if meter is None:
-            return Sparing.NOTHING, ()
+            return ThrottlingLevel.NOTHING, ()
         now_ns, moved = self._clock.wall_ns(), report.ip_bytes or report.bytes_sent + report.bytes_received
         before, self._counted[name] = self._counted.get(name, 0), moved
         was_held_back = meter.use.is_held_back
         size_bytes, is_sure = moved - before if moved >= before else moved, self._clock.is_synchronised()
         if meter.add(size_bytes, now_ns, is_sure=is_sure) and was_held_back:
-            meter.thin(sum(map(_waiting_bytes, outboxes)))
-        self._thin(meter.use, outboxes)
-        sparing = meter.sparing(now_ns)
-        meter.use.is_held_back |= sparing is not Sparing.NOTHING
-        if meter.is_short is not (name in self._short):
-            self._tell(name, meter)
-        return sparing, meter.closed(now_ns)
+            meter.set_downsampling(sum(map(_waiting_bytes, outboxes)))
+        self._downsample(meter.use, outboxes)
+        sparing = meter.throttling_level(now_ns)
+        meter.use.is_held_back |= sparing is not ThrottlingLevel.NOTHING
+        if meter.is_nearly_used is not (name in self._nearly_used):
+            self._report_alarm(name, meter)
+        return sparing, meter.classes_outside_hours(now_ns)
 
     @staticmethod
-    def _thin(use: BudgetUse, outboxes: Iterable[Outbox]) -> None:
+    def _downsample(use: BudgetUse, outboxes: Iterable[Outbox]) -> None:
         """Downsample the held-back backlog until it has been sent."""
         if use.keep_one_of == 1:
             return
         for box in outboxes:
-            if not box.is_behind:
+            if not box.has_backlog:
                 box.thinning = None
             elif box.thinning is None:
-                box.thinning = Thinning(use.keep_one_of)
-        if not any(box.is_behind for box in outboxes):
+                box.thinning = Downsampler(use.keep_one_of)
+        if not any(box.has_backlog for box in outboxes):
             use.keep_one_of = 1
 
     def each_second(self) -> None:
@@ -133,7 +133,7 @@ class Budgets:
             return
         self._next_ns = now_ns + SAVE_EVERY_NS
         for name, meter in self._meters.items():
-            self._tell(name, meter)
+            self._report_alarm(name, meter)
         self._launch("save budgets", self.save())
 
     async def save(self) -> None:
@@ -150,24 +150,26 @@ class Budgets:
 
     # Reporting
 
-    def _tell(self, name: str, meter: BudgetMeter) -> None:
-        if meter.is_short and name not in self._short:
-            self._short.add(name)
-            _log.warning("uplink data budget is nearly used up", extra={"uplink": name, "used": _said(meter)})
-        elif not meter.is_short:
-            self._short.discard(name)
+    def _report_alarm(self, name: str, meter: BudgetMeter) -> None:
+        if meter.is_nearly_used and name not in self._nearly_used:
+            self._nearly_used.add(name)
+            _log.warning(
+                "uplink data budget is nearly used up", extra={"uplink": name, "used": _describe_usage(meter)}
+            )
+        elif not meter.is_nearly_used:
+            self._nearly_used.discard(name)
         alarms = self._alarms()
         if alarms is not None:
             text = f"more than {ALARM_AT:.0%} of the data budget is used"
             alarm = Fault(code="budget", text=text, priority=AlarmPriority.HIGH)
-            alarms.report(uplink_source(name), [alarm] if meter.is_short else [])
+            alarms.report(uplink_source(name), [alarm] if meter.is_nearly_used else [])
 
     def warnings(self) -> list[str]:
         """Return a `/healthz` warning for each budget that is nearly used up."""
         return [
-            f"uplink {name} has used {_said(self._meters[name])}"
+            f"uplink {name} has used {_describe_usage(self._meters[name])}"
             for name in self._meters
-            if name in self._short
+            if name in self._nearly_used
         ]
 
     def status(self, name: str) -> BudgetStatus | None:
@@ -186,6 +188,6 @@ def _waiting_bytes(box: Outbox) -> float:
     return records * (box.sent_bytes / box.sent if box.sent_bytes else MESSAGE_BYTES)
 
 
-def _said(meter: BudgetMeter) -> str:
+def _describe_usage(meter: BudgetMeter) -> str:
     share = meter.use.used / meter.limit
     return f"{share:.0%} of its budget of {size(meter.limit)}, until {rfc3339(meter.use.end_ns)[:10]}"

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, TypeAlias
 
-from gateway.aio.memory import give_back
+from gateway.aio.memory import trim_heap
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
@@ -16,14 +16,18 @@ from gateway.pipeline.flow.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
 SAVE_EVERY_NS: Final = 60_000_000_000  # the most that a power cut loses of a counter; limits memory card wear
-AT_ONCE_NS: Final = 2_000_000
-LEISURE: Final = 4  # pause for this multiple of the time spent working
-SELDOM: Final = 1000  # save interval as a multiple of the work time: 10 minutes for 100,000 windowed tags
-MANY: Final = 50  # counts above which memory is released after a save; windowed tags have large ones
+SLICE_NS: Final = 2_000_000
+PAUSE_FACTOR: Final = 4  # pause for this multiple of the time spent working
+INTERVAL_FACTOR: Final = (
+    1000  # save interval as a multiple of the work time: 10 minutes for 100,000 windowed tags
+)
+TRIM_ABOVE_COUNTS: Final = (
+    50  # counts above which memory is released after a save; windowed tags have large ones
+)
 Counts: TypeAlias = Callable[[], Iterable[Count]]
 
 
-class CounterKeeper:
+class CounterStore:
     """Loads and periodically saves the counters of calculated tags. It has no overhead if there are none."""
 
     def __init__(
@@ -83,11 +87,11 @@ class CounterKeeper:
 
     async def _save_in_background(self, counts: Counts) -> None:
         try:
-            await self._save_at_leisure(iter(counts()))
+            await self._save_in_slices(iter(counts()))
         finally:
             self._is_saving = False
 
-    async def _save_at_leisure(self, counts: Iterator[Count]) -> None:
+    async def _save_in_slices(self, counts: Iterator[Count]) -> None:
         """Collect the counts in short slices and save them.
 
         For 100,000 windowed tags this takes about a second.
@@ -96,12 +100,12 @@ class CounterKeeper:
         for count in counts:
             collected.append(count)
             took_ns = self._clock.monotonic_ns() - began_ns
-            if took_ns > AT_ONCE_NS:
+            if took_ns > SLICE_NS:
                 worked_ns += took_ns
-                await asyncio.sleep(LEISURE * took_ns / 1e9)
+                await asyncio.sleep(PAUSE_FACTOR * took_ns / 1e9)
                 began_ns = self._clock.monotonic_ns()
-        self._next_ns = max(self._next_ns, began_ns + SELDOM * worked_ns)
-        self._interval_ns = max(SAVE_EVERY_NS, SELDOM * worked_ns)
+        self._next_ns = max(self._next_ns, began_ns + INTERVAL_FACTOR * worked_ns)
+        self._interval_ns = max(SAVE_EVERY_NS, INTERVAL_FACTOR * worked_ns)
         saved = tuple(collected)
         if hash(saved) != self._saved and not self._is_closed:  # after `close`, the file holds newer counts
             await self._save(saved)
@@ -113,8 +117,8 @@ class CounterKeeper:
         try:
             self._file.write(counts)
             self._saved, self._is_failing = hash(counts), False
-            if len(counts) > MANY:
-                give_back()  # encoding used megabytes that are not needed for minutes
+            if len(counts) > TRIM_ABOVE_COUNTS:
+                trim_heap()  # encoding used megabytes that are not needed for minutes
         except StorageError as error:
             if not self._is_failing:
                 _log.error(

@@ -29,14 +29,14 @@ from gateway.pipeline.plan.subscriptions import (
     Subscription,
     buffer_bytes,
     columns_of,
-    full_of,
     is_spilling,
     keep_ns,
-    kept_of,
-    kept_rule,
-    policy_of,
-    replay_of,
+    overflow_policy,
+    rule_subscription,
     stream_name,
+    subscriptions_of,
+    to_replay,
+    to_report_policy,
 )
 
 _log = logging.getLogger("gateway.rules")
@@ -56,7 +56,8 @@ class Deliveries(Part):
     """All deliveries of a running gateway. Unchanged subscriptions keep their position across a reload.
 
     A *taker* is a consumer: an uplink, identified by its name, or a group of a server's clients, identified
-    by its `taker_name`. It is woken when data is available, takes entries from its outboxes (`DeliveryQueue`
+    by its `consumer_name`. It is woken when data is available, takes entries from its outboxes
+    (`DeliveryQueue`
     alternates between them), and acknowledges each once the peer has it. Unacknowledged entries are read from
     the journal again.
     """
@@ -85,19 +86,21 @@ class Deliveries(Part):
         self._renamed = renamed
         self._stranded: dict[tuple[str, Priority], Delivery] = {}  # backlogs whose uplink was removed
         self._wakers: dict[str, Callable[[], None]] = {}  # wake-up callbacks by consumer
-        self._ended: dict[str, None] = {}  # consumers detached since the last configuration, in order
-        self._known: dict[tuple[str, Priority], Delivery] = {}
-        self._leaving: dict[tuple[str, Priority], Delivery] = {}
+        self._detached: dict[str, None] = {}  # consumers detached since the last configuration, in order
+        self._configured: dict[tuple[str, Priority], Delivery] = {}
+        self._draining: dict[tuple[str, Priority], Delivery] = {}
         self._corrected: dict[str, PublishRule] = {}  # the successor of each removed rule, by stream name
 
     def set_site(self, site: Site, layouts: Iterable[Layout]) -> None:
         """Apply the subscriptions of `site`. A removed publish rule still delivers its backlog."""
-        for consumer in self._ended:
-            self._take_back(consumer)
-        self._ended.clear()
+        for consumer in self._detached:
+            self._reset_outboxes(consumer)
+        self._detached.clear()
         all_layouts = tuple(layouts)
-        self._correct(site)
-        before = [name for name, _lane in self._known] or [name for _lane, name in self._journal.orphans()]
+        self._find_changed_topics(site)
+        before = [name for name, _lane in self._configured] or [
+            name for _lane, name in self._journal.orphans()
+        ]
         successors = self._renamed.successors(set(before), site)
         self._corrected |= {
             name: subscription.rule
@@ -105,7 +108,7 @@ class Deliveries(Part):
             if subscription.rule is not None
         }
         deliveries: dict[tuple[str, Priority], Delivery] = {}
-        subscriptions = tuple(kept_of(site))
+        subscriptions = tuple(subscriptions_of(site))
         for subscription in subscriptions:
             columns = columns_of(subscription, all_layouts)
             for priority in LANES:
@@ -113,15 +116,15 @@ class Deliveries(Part):
                 deliveries[subscription.name, lane] = self._delivery(
                     site, subscription, lane, columns[priority]
                 )
-        for (name, lane), removed in (self._leaving | self._known).items():
-            self._leaving.pop((name, lane), None)
+        for (name, lane), removed in (self._draining | self._configured).items():
+            self._draining.pop((name, lane), None)
             if (name, lane) in deliveries:
                 continue
             removed.cursor.is_configured = False  # keeps its backlog, but never blocks writers
-            if not removed.outbox.backlog and not removed.outbox.is_behind:
+            if not removed.outbox.backlog and not removed.outbox.has_backlog:
                 continue
             if removed.kept.taker in site.uplinks:
-                self._leaving[name, lane] = removed
+                self._draining[name, lane] = removed
             elif removed.kept.rule is not None and removed.outbox.backlog and name not in successors:
                 self._stranded[name, lane] = removed
             if name in self._corrected or name in successors:
@@ -137,34 +140,34 @@ class Deliveries(Part):
                     else "kept on disk",
                 },
             )
-        self._known = deliveries
+        self._configured = deliveries
         for delivery in deliveries.values():
             delivery.outbox.traffic = _traffic_of(delivery.kept, site)
         self._adopt(site, successors)
-        for key in (*deliveries, *self._leaving):
+        for key in (*deliveries, *self._draining):
             self._stranded.pop(key, None)
-        self._line_up()
+        self._order_backlogs()
         for subscription in subscriptions:
             self._drain_other_lane(site, subscription)
         events = {
             name: delivery.kept.events
-            for (name, _lane), delivery in self._leaving.items()
+            for (name, _lane), delivery in self._draining.items()
             if delivery.kept.events
         }
-        self.routes = RuleCompiler(site, self.leaving_rules(), events).routes
+        self.routes = RuleCompiler(site, self.draining_rules(), events).routes
 
-    def _line_up(self) -> None:
+    def _order_backlogs(self) -> None:
         """Order a rule's backlog from its old topics before its newer values, since they now share a topic.
 
         If a topic is changed back while values are queued, those from its first use come after the others.
         """
         ahead: dict[tuple[str, Priority], list[Outbox]] = {}
-        for (old, lane), left in self._leaving.items():  # oldest first
+        for (old, lane), left in self._draining.items():  # oldest first
             now = self._corrected.get(old)
             before = [] if now is None else ahead.setdefault((stream_name(now), lane), [])
             left.outbox.follow(before)
             before.append(left.outbox)
-        for key, delivery in self._known.items():
+        for key, delivery in self._configured.items():
             delivery.outbox.follow(() if delivery.kept.buffer.replay.live_first else ahead.get(key, ()))
 
     def _lane(self, subscription: Subscription, priority: Priority) -> Priority:
@@ -182,20 +185,20 @@ class Deliveries(Part):
             if self._lane(subscription, Priority.NORMAL) is Priority.SPILLED
             else Priority.SPILLED
         )
-        if (lane, name) not in self._journal.orphans() or (name, lane) in self._leaving:
+        if (lane, name) not in self._journal.orphans() or (name, lane) in self._draining:
             return
         left = self._delivery(site, subscription, lane, {})
         left.cursor.is_configured = False
-        if left.outbox.is_behind:
-            self._leaving[name, lane] = left
+        if left.outbox.has_backlog:
+            self._draining[name, lane] = left
 
-    def _correct(self, site: Site) -> None:
+    def _find_changed_topics(self, site: Site) -> None:
         """Find the rules whose topic has changed, so that their backlog goes to the new topic."""
-        if not self._known:  # at startup, only the journal knows the previous rules
+        if not self._configured:  # at startup, only the journal knows the previous rules
             self._corrected = corrected_since({name for _lane, name in self._journal.orphans()}, site)
             return
         corrected = corrected_rules(
-            {delivery.kept.name: delivery.kept.rule for delivery in self._known.values()}, site
+            {delivery.kept.name: delivery.kept.rule for delivery in self._configured.values()}, site
         )
         configured = {stream_name(rule) for rule in site.publish}
         for name, rule in self._corrected.items():
@@ -208,26 +211,26 @@ class Deliveries(Part):
         """Deliver the backlog that a rule stored under a previous topic or uplink name."""
         for lane, name in self._journal.orphans():
             rule = self._corrected.get(name)
-            subscription = successors.get(name) if rule is None else kept_rule(rule)
-            if subscription is None or (name, lane) in self._leaving:
+            subscription = successors.get(name) if rule is None else rule_subscription(rule)
+            if subscription is None or (name, lane) in self._draining:
                 continue
             left = self._delivery(site, msgspec.structs.replace(subscription, name=name), lane, {})
             left.cursor.is_configured = False
-            if left.outbox.is_behind:
-                self._leaving[name, lane] = left
+            if left.outbox.has_backlog:
+                self._draining[name, lane] = left
 
-    def leaving_rules(self) -> dict[str, tuple[PublishRule, ...]]:
+    def draining_rules(self) -> dict[str, tuple[PublishRule, ...]]:
         """Return the removed rules that still have a backlog, by stream: any successor, then the original."""
         return {
             name: (*([self._corrected[name]] if name in self._corrected else ()), delivery.kept.rule)
-            for (name, _lane), delivery in self._leaving.items()
+            for (name, _lane), delivery in self._draining.items()
             if delivery.kept.rule is not None
         }
 
     @property
     def count(self) -> int:
         """The number of deliveries, one per subscription and lane, including those of removed rules."""
-        return len(self._known) + len(self._leaving)
+        return len(self._configured) + len(self._draining)
 
     def attach(self, consumer: str, wake: Callable[[], None]) -> None:
         """Register a running consumer. `wake()` is called when there is data to send."""
@@ -239,12 +242,12 @@ class Deliveries(Part):
         This takes effect at the next `set_site`, and no replacement may attach before then.
         """
         self._wakers.pop(consumer, None)
-        self._ended[consumer] = None
+        self._detached[consumer] = None
 
-    def _take_back(self, consumer: str) -> None:
-        for delivery in self.of(consumer):
+    def _reset_outboxes(self, consumer: str) -> None:
+        for delivery in self.for_consumer(consumer):
             delivery.outbox = self._outbox(delivery.kept, delivery.lane, delivery.cursor)
-        self._line_up()
+        self._order_backlogs()
 
     def caught_up(self, consumer: str) -> bool:
         """Republish current values after a consumer has drained a backlog from which records were dropped.
@@ -253,58 +256,58 @@ class Deliveries(Part):
         """
         if self._hub.is_blocked():
             return False
-        for delivery in self._known.values():
+        for delivery in self._configured.values():
             if (
                 delivery.kept.taker == consumer
                 and delivery.kept.rule is not None
                 and delivery.outbox.has_new_gap()
             ):
-                self._hub.tell_again(delivery.stream)
+                self._hub.resend(delivery.stream)
         return True
 
-    def tell_home_assistant(self, uplink: str) -> None:
+    def republish_for_home_assistant(self, uplink: str) -> None:
         """Republish the values of non-retained Home Assistant rules after Home Assistant has started."""
         if self._hub.is_blocked():
             return
-        for delivery in self._known.values():
+        for delivery in self._configured.values():
             rule = delivery.kept.rule
             if rule is None or delivery.kept.taker != uplink:
                 continue
             if rule.model.home_assistant and not rule.model.retain:
-                self._hub.tell_again(delivery.stream)
+                self._hub.resend(delivery.stream)
 
     def streams(self) -> list[tuple[Stream, Sequence[Outbox]]]:
         """Return each stream with its outboxes, for the hub."""
-        return [(delivery.stream, (delivery.outbox,)) for delivery in self._known.values()]
+        return [(delivery.stream, (delivery.outbox,)) for delivery in self._configured.values()]
 
     def lanes_of(self, consumer: str) -> list[list[Outbox]]:
         """Return a consumer's outboxes grouped by priority, alarms first."""
-        deliveries = self.of(consumer)
+        deliveries = self.for_consumer(consumer)
         return [
             [delivery.outbox for delivery in deliveries if delivery.lane is Priority.ALARM],
             [delivery.outbox for delivery in deliveries if delivery.lane is not Priority.ALARM],
         ]
 
-    def delivered(self, consumer: str) -> Position:
+    def delivered_position(self, consumer: str) -> Position:
         """Return a position up to which the consumer's peer has acknowledged everything.
 
         It may be too low.
         """
         waiting = [
             delivery.cursor.low
-            for delivery in self.of(consumer)
+            for delivery in self.for_consumer(consumer)
             if delivery.cursor.low < self._journal.end(delivery.lane)
         ]
         return min(waiting, default=self._hub.position)
 
-    def of(self, consumer: str) -> list[Delivery]:
+    def for_consumer(self, consumer: str) -> list[Delivery]:
         """Return all deliveries of a consumer, including those of removed rules."""
-        every = (*self._known.values(), *self._leaving.values())
+        every = (*self._configured.values(), *self._draining.values())
         return [delivery for delivery in every if delivery.kept.taker == consumer]
 
     def summary(self) -> str:
         """Return a text with the number of batches that uplinks have not yet delivered."""
-        every = (*self._known.values(), *self._leaving.values())
+        every = (*self._configured.values(), *self._draining.values())
         return (
             f"backlog {sum(delivery.outbox.backlog for delivery in every if delivery.kept.rule is not None)}"
         )
@@ -312,7 +315,7 @@ class Deliveries(Part):
     def waiting(self) -> list[str]:
         """Describe the backlog of each uplink that has one."""
         counts: Counter[str] = Counter()
-        for delivery in (*self._known.values(), *self._leaving.values()):
+        for delivery in (*self._configured.values(), *self._draining.values()):
             if delivery.kept.rule is not None or delivery.kept.events is not None:
                 counts[delivery.kept.taker] += delivery.outbox.backlog
         return [f"up to {count} batches for uplink {name}" for name, count in counts.items() if count]
@@ -327,21 +330,23 @@ class Deliveries(Part):
             )
         )
 
-    def levels_of(self, consumer: str) -> Iterator[Level]:
+    def queue_levels(self, consumer: str) -> Iterator[Level]:
         """Yield the queue depths and limits of a consumer's outboxes."""
-        for delivery in self.of(consumer):
+        for delivery in self.for_consumer(consumer):
             for level in delivery.outbox.levels():
                 yield level.of(consumer, delivery.lane.name.lower(), delivery.cursor.name)
 
     def cursors(self, consumer: str) -> list[CursorStats]:
         """Return the statistics of a consumer's journal cursors."""
-        names = {delivery.cursor.name for delivery in self.of(consumer)}
+        names = {delivery.cursor.name for delivery in self.for_consumer(consumer)}
         lanes = self._journal.stats().lanes
         return [cursor for lane in lanes for cursor in lane.cursors if cursor.name in names]
 
     def pending_age_ns(self, consumer: str) -> int:
         """Return the age of the oldest record that waits and is not held on purpose, or a lower bound."""
-        waiting = {d.cursor.name for d in self.of(consumer) if d.outbox.backlog and not d.outbox.is_paused}
+        waiting = {
+            d.cursor.name for d in self.for_consumer(consumer) if d.outbox.backlog and not d.outbox.is_paused
+        }
         cursors = self.cursors(consumer) if waiting else []
         return max([cursor.oldest_age_ns for cursor in cursors if cursor.name in waiting], default=0)
 
@@ -351,9 +356,13 @@ class Deliveries(Part):
         The journal's running time limits the result, so that a clock that was set cannot exaggerate it.
         """
         ages_ns = [0]
-        for delivery in self.of(consumer):
+        for delivery in self.for_consumer(consumer):
             stored = delivery.outbox.stored
-            if stored is not None and stored.oldest_ns is not None and delivery.outbox.is_behind_earlier_run:
+            if (
+                stored is not None
+                and stored.oldest_ns is not None
+                and delivery.outbox.has_earlier_run_backlog
+            ):
                 age_max_ns = self._journal.age_max_ns(delivery.lane, delivery.cursor)
                 ages_ns.append(min(wall_ns - stored.oldest_ns, age_max_ns))
         return max(ages_ns)
@@ -366,20 +375,20 @@ class Deliveries(Part):
         columns: Mapping[Layout, tuple[int, ...]],
     ) -> Delivery:
         name, buffer = subscription.name, subscription.buffer
-        stream = Stream(name=name, policy=policy_of(subscription.report), lane=lane, columns=columns)
+        stream = Stream(name=name, policy=to_report_policy(subscription.report), lane=lane, columns=columns)
         cursor = self._journal.cursor(
             name,
             lane=lane,
             streams=frozenset({name}),
             keep_ns=keep_ns(buffer, lane),
             max_bytes=max(self._least_buffer_bytes, buffer_bytes(site, buffer, lane)),
-            full=full_of(buffer, lane),
+            full=overflow_policy(buffer, lane),
             # a server's clients have no sequence numbers to detect duplicates
             is_precise=subscription.rule is None,
         )
-        before = self._known.get((name, lane)) or self._leaving.get((name, lane))
+        before = self._configured.get((name, lane)) or self._draining.get((name, lane))
         if before is not None and before.kept.taker == subscription.taker:
-            before.outbox.set_replay(replay_of(buffer))
+            before.outbox.set_replay(to_replay(buffer))
             return Delivery(subscription, lane, stream, cursor, before.outbox)
         return Delivery(subscription, lane, stream, cursor, self._outbox(subscription, lane, cursor))
 
@@ -390,7 +399,7 @@ class Deliveries(Part):
 
     def disk_failed(self) -> None:
         """Notify all outboxes that the gateway continues without the disk. See `Outbox.disk_failed`."""
-        for delivery in (*self._known.values(), *self._leaving.values()):
+        for delivery in (*self._configured.values(), *self._draining.values()):
             delivery.outbox.disk_failed()
 
     def _outbox(self, subscription: Subscription, lane: Priority, cursor: Cursor) -> Outbox:
@@ -402,10 +411,10 @@ class Deliveries(Part):
             on_commit: Callable[[Callable[[], None]], None] = partial(hub.on_commit, lane)
         else:
             outbox_cursor = SpoolCursor(cursor, spool)
-            committed = partial(settled, journal, spool)
-            on_commit = spool.settle
+            committed = partial(safe_position, journal, spool)
+            on_commit = spool.flush
             end = max(end, spool.last)
-        holes = missing(cursor, end)
+        holes = unacknowledged_ranges(cursor, end)
         outbox = Outbox(
             cursor=outbox_cursor,
             open_reader=lambda after: journal.reader(cursor, after),
@@ -414,7 +423,7 @@ class Deliveries(Part):
             background=self._reading,
             holes=holes,
             end=end,
-            replay=replay_of(subscription.buffer),
+            replay=to_replay(subscription.buffer),
             wake=partial(self._wake, subscription.taker),
             fail=self._fail,
             dropped=lambda: cursor.dropped,
@@ -442,10 +451,13 @@ def corrected_rules(before: Mapping[str, PublishRule | None], site: Site) -> dic
     added = [rule for name, rule in now.items() if name not in before]
     corrected: dict[str, PublishRule] = {}
     for name, rule in removed.items():
-        same = [other for other in added if _is_about(other) == _is_about(rule)]
+        same = [other for other in added if _selection_key(other) == _selection_key(rule)]
         if (
             len(same) == 1
-            and [_is_about(removed_rule) for removed_rule in removed.values()].count(_is_about(rule)) == 1
+            and [_selection_key(removed_rule) for removed_rule in removed.values()].count(
+                _selection_key(rule)
+            )
+            == 1
         ):
             corrected[name] = same[0]
     return corrected
@@ -458,17 +470,21 @@ def corrected_since(before: Collection[str], site: Site) -> dict[str, PublishRul
     added = [name for name in now if name not in before]
     corrected: dict[str, PublishRule] = {}
     for name in removed:
-        same = [other for other in added if _ends(other) == _ends(name)]
-        if len(same) == 1 and [_ends(removed_name) for removed_name in removed].count(_ends(name)) == 1:
+        same = [other for other in added if _uplink_and_match(other) == _uplink_and_match(name)]
+        if (
+            len(same) == 1
+            and [_uplink_and_match(removed_name) for removed_name in removed].count(_uplink_and_match(name))
+            == 1
+        ):
             corrected[name] = now[same[0]]
     return corrected
 
 
-def _ends(name: str) -> tuple[str, str]:
+def _uplink_and_match(name: str) -> tuple[str, str]:
     return name.partition(" ")[0], name.rpartition(" ")[2]
 
 
-def _is_about(rule: PublishRule) -> tuple[object, ...]:
+def _selection_key(rule: PublishRule) -> tuple[object, ...]:
     return (rule.uplink, tuple(rule.model.match), rule.model.where)
 
 
@@ -482,16 +498,16 @@ class SpoolCursor:
     def acknowledge(self, after: Position, upto: Position) -> None:
         """Acknowledge a range in both the cursor and the spool."""
         self._cursor.acknowledge(after, upto)
-        self._spool.acknowledged(upto)
+        self._spool.on_acknowledged(upto)
 
 
-def settled(journal: Journal, spool: Spool) -> Position:
+def safe_position(journal: Journal, spool: Spool) -> Position:
     """Return the position up to which all records of spilling rules are acknowledged or on disk."""
     committed = journal.committed(Priority.SPILLED)
     return committed if committed < journal.end(Priority.SPILLED) else max(committed, spool.low())
 
 
-def missing(cursor: Cursor, end: Position) -> list[tuple[Position, Position]]:
+def unacknowledged_ranges(cursor: Cursor, end: Position) -> list[tuple[Position, Position]]:
     """Return the ranges up to `end` that the cursor has not acknowledged."""
     holes: list[tuple[Position, Position]] = []
     after = cursor.low

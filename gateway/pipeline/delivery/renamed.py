@@ -12,8 +12,8 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.config.site import Site
 from gateway.core.errors import StorageError
-from gateway.disk.whole import WholeFile
-from gateway.pipeline.plan.subscriptions import Subscription, kept_of
+from gateway.disk.atomic_file import AtomicFile
+from gateway.pipeline.plan.subscriptions import Subscription, subscriptions_of
 
 _log = logging.getLogger("gateway.rules")
 
@@ -25,7 +25,7 @@ class RenamedStreams:
     already has the values.
     """
 
-    def __init__(self, file: WholeFile, worker: Worker) -> None:
+    def __init__(self, file: AtomicFile, worker: Worker) -> None:
         """Read the file. Blocks."""
         self._file: Final = file
         self._worker: Final = worker
@@ -39,7 +39,7 @@ class RenamedStreams:
         """Return the rule that inherits each stream whose uplink is gone. `before` has stream names."""
         now = {
             subscription.name: subscription
-            for subscription in kept_of(site)
+            for subscription in subscriptions_of(site)
             if subscription.taker in site.uplinks
         }
         pairs = {pair for pair in self._pairs if not now.keys() >= set(pair)}

@@ -10,8 +10,8 @@ from typing import Final
 from gateway.core.clock import Clock
 from gateway.pipeline.delivery.budgets import Budgets
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.delivery.line_watch import LineWatch, LineWatches
-from gateway.pipeline.delivery.sparing import Sparing, spare
+from gateway.pipeline.delivery.network_link_monitor import NetworkLinkMonitor, NetworkLinkMonitors
+from gateway.pipeline.delivery.throttling import ThrottlingLevel, apply_throttling
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
 
@@ -23,14 +23,14 @@ class SendingPolicy:
         self.budgets: Final = budgets
         self._hub: Final = hub
         self._deliveries: Final = deliveries
-        self._lines: Final = LineWatches(clock)
-        self._done: Final[dict[str, tuple[Sparing, Collection[str]]]] = {}  # since the last reload
+        self._link_monitors: Final = NetworkLinkMonitors(clock)
+        self._applied: Final[dict[str, tuple[ThrottlingLevel, Collection[str]]]] = {}  # since the last reload
         self._reasons: Final[dict[str, str]] = {}
-        self._spared: Final[Counter[str]] = Counter()
+        self._dropped_values: Final[Counter[str]] = Counter()
 
-    def line(self, name: str) -> LineWatch:
+    def link_monitor(self, name: str) -> NetworkLinkMonitor:
         """Return the network link monitor of an uplink."""
-        return self._lines.of(name)
+        return self._link_monitors.for_uplink(name)
 
     def reason(self, name: str) -> str:
         """Return why an uplink is throttled, or an empty string if it is not."""
@@ -38,42 +38,42 @@ class SendingPolicy:
 
     def is_used_up(self, name: str) -> bool:
         """Return whether the uplink's data budget is used up, so that it sends only alarms."""
-        return self._done.get(name, (Sparing.NOTHING,))[0] is Sparing.ALL_BUT_ALARMS
+        return self._applied.get(name, (ThrottlingLevel.NOTHING,))[0] is ThrottlingLevel.ALL_BUT_ALARMS
 
-    def spared(self, name: str) -> int:
+    def dropped_values(self, name: str) -> int:
         """Return the number of values that throttling has dropped for an uplink."""
-        return self._spared[name]
+        return self._dropped_values[name]
 
     def keep(self, names: Collection[str]) -> None:
         """Discard the link monitors of all uplinks that are not in `names`."""
-        self._lines.keep(names)
+        self._link_monitors.keep(names)
 
-    def look(self, name: str, report: UplinkReport) -> None:
+    def update(self, name: str, report: UplinkReport) -> None:
         """Update an uplink's throttling from its link state and data budget. Called every second."""
         lanes = self._deliveries.lanes_of(name)
-        line = self._lines.of(name)
-        line.look(report, chain.from_iterable(lanes))
-        by_line = Sparing.AS_RULES_SAY if line.state.is_slow else Sparing.NOTHING
-        by_budget, closed = self.budgets.look(name, report, lanes[-1])
+        line = self._link_monitors.for_uplink(name)
+        line.update(report, chain.from_iterable(lanes))
+        by_line = ThrottlingLevel.AS_RULES_SAY if line.state.is_slow else ThrottlingLevel.NOTHING
+        by_budget, closed = self.budgets.update(name, report, lanes[-1])
         desired = max(by_line, by_budget), closed
-        if desired[0] is not Sparing.NOTHING or self._done.get(name) != desired:
-            streams = frozenset([delivery.stream.name for delivery in self._deliveries.of(name)])
-            self._spared[name] += self._hub.take_spared(streams)
-        if self._done.get(name) != desired:
-            self._done[name] = desired
-            spare(self._deliveries.of(name), *desired, self._hub)
+        if desired[0] is not ThrottlingLevel.NOTHING or self._applied.get(name) != desired:
+            streams = frozenset([delivery.stream.name for delivery in self._deliveries.for_consumer(name)])
+            self._dropped_values[name] += self._hub.take_throttled_count(streams)
+        if self._applied.get(name) != desired:
+            self._applied[name] = desired
+            apply_throttling(self._deliveries.for_consumer(name), *desired, self._hub)
         self._reasons[name] = _reason(by_line, by_budget, closed, line.state.value)
 
-    def reloaded(self) -> None:
+    def on_reload(self) -> None:
         """Clear the cached throttling state after a reload, so that it is applied to the hub again."""
-        self._done.clear()
+        self._applied.clear()
 
 
-def _reason(by_line: Sparing, by_budget: Sparing, closed: Collection[str], state: str) -> str:
-    if by_budget is Sparing.ALL_BUT_ALARMS:
+def _reason(by_line: ThrottlingLevel, by_budget: ThrottlingLevel, closed: Collection[str], state: str) -> str:
+    if by_budget is ThrottlingLevel.ALL_BUT_ALARMS:
         return "only alarms are sent: the data budget is used up"
-    if by_line is not Sparing.NOTHING:
+    if by_line is not ThrottlingLevel.NOTHING:
         return f"throttled according to on_slow_line: the network link is {state}"
-    if by_budget is not Sparing.NOTHING:
+    if by_budget is not ThrottlingLevel.NOTHING:
         return "throttled according to on_slow_line: the data budget would run out early"
     return f"outside sending hours: {', '.join(sorted(closed))}" if closed else ""

@@ -14,13 +14,13 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
-from gateway.core.ports import Frozen, Receipt
+from gateway.core.ports import FrozenCounter, Receipt
 from gateway.core.quality import SUBSTITUTED
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.resettable_counters import Count, ResettableCounters, TallyBlock
+from gateway.pipeline.flow.resettable_counters import Count, CounterBlock, ResettableCounters
 
 _log = logging.getLogger("gateway.counters")
 FILE: Final = "tallies"
@@ -40,16 +40,16 @@ class ServerEventLog:
         run_in_thread: RunInThread,
         launch: Launch,
     ) -> None:
-        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._file: Final = AtomicFile(filesystem, state / FILE)
         self._hub: Final = hub
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._saved: Mapping[str, Count] | None = None  # None until the file has been read
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
-        self._turn: Final = asyncio.Lock()
+        self._lock: Final = asyncio.Lock()
 
-    def tallies(self, blocks: Iterable[TallyBlock]) -> ResettableCounters:
+    def resettable_counters(self, blocks: Iterable[CounterBlock]) -> ResettableCounters:
         """Return the resettable counters of a configuration, with their state from before a restart or
         reload.
 
@@ -57,7 +57,7 @@ class ServerEventLog:
         discontinuous.
         """
         if self._saved is not None:
-            return ResettableCounters(blocks, self._hub.tallies.counts)
+            return ResettableCounters(blocks, self._hub.resettable_counters.counts)
         self._saved = {}
         try:
             body = self._file.read()
@@ -73,24 +73,26 @@ class ServerEventLog:
 
     # Interface for servers
 
-    def note(self, batch: Batch) -> Receipt:
+    def record(self, batch: Batch) -> Receipt:
         """Write a server's own events to the journal."""
-        return self._hub.note(batch)
+        return self._hub.put_server_event(batch)
 
-    def frozen(self, point: str) -> Frozen | None:
+    def frozen(self, point: str) -> FrozenCounter | None:
         """Return the frozen value of a counter, or None if it has none."""
-        count = self._hub.tallies.counts.get(point)
+        count = self._hub.resettable_counters.counts.get(point)
         return None if count is None else count.frozen
 
-    async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:
+    async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, FrozenCounter]:
         """Freeze counters, reset them if `clear` is set, and save the result before returning it."""
-        async with self._turn:
-            counters, at_ns = self._hub.tallies, self._clock.wall_ns()
+        async with self._lock:
+            counters, at_ns = self._hub.resettable_counters, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
             counts = counters.with_frozen(frozen, clear=clear)
             await self._run_in_thread(partial(self._write, counts))
             self._saved = counts
-            counters = self._hub.tallies  # a reload may have replaced the object; the counts carry over
+            counters = (
+                self._hub.resettable_counters
+            )  # a reload may have replaced the object; the counts carry over
             configured = [point for point in points if point in counters.counts]
             for batch in counters.set(configured, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
                 self._hub.put(batch)
@@ -100,17 +102,17 @@ class ServerEventLog:
 
     def maintain(self) -> None:
         """Save the counters: immediately after a reset, otherwise periodically. Called every second."""
-        now_ns, counts = self._clock.monotonic_ns(), self._hub.tallies.counts
+        now_ns, counts = self._clock.monotonic_ns(), self._hub.resettable_counters.counts
         is_due = now_ns >= self._next_ns
         if is_due:
             self._next_ns = now_ns + SAVE_EVERY_NS
-        if not self._turn.locked() and (_standing(counts) != _standing(self._saved or {}) or is_due):
+        if not self._lock.locked() and (_bases(counts) != _bases(self._saved or {}) or is_due):
             self._launch("save resettable counters", self.save())
 
     async def save(self) -> None:
         """Save the current counter values, and log an error if that fails."""
-        async with self._turn:
-            counts = dict(self._hub.tallies.counts)
+        async with self._lock:
+            counts = dict(self._hub.resettable_counters.counts)
             if counts == self._saved:
                 return
             try:
@@ -122,14 +124,14 @@ class ServerEventLog:
     def _write(self, counts: Mapping[str, Count]) -> None:
         self._file.write(msgspec.json.encode(counts))
 
-    def _frozen_now(self, point: str, at_ns: int) -> Frozen:
+    def _frozen_now(self, point: str, at_ns: int) -> FrozenCounter:
         device, _, tag = point.partition("/")
         reading = self._hub.image.find(device, tag)
         if reading is None or not isinstance(reading.value, int) or reading.quality & SUBSTITUTED:
-            return Frozen(value=None, quality=0 if reading is None else reading.quality, at_ns=at_ns)
-        has_jumped = self._hub.tallies.counts[point].has_jumped
-        return Frozen(value=reading.value, quality=reading.quality, at_ns=at_ns, has_jumped=has_jumped)
+            return FrozenCounter(value=None, quality=0 if reading is None else reading.quality, at_ns=at_ns)
+        has_jumped = self._hub.resettable_counters.counts[point].has_jumped
+        return FrozenCounter(value=reading.value, quality=reading.quality, at_ns=at_ns, has_jumped=has_jumped)
 
 
-def _standing(counts: Mapping[str, Count]) -> list[tuple[str, int]]:
+def _bases(counts: Mapping[str, Count]) -> list[tuple[str, int]]:
     return [(name, count.base) for name, count in counts.items()]

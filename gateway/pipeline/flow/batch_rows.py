@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
-from gateway.pipeline.flow.report import part_of
+from gateway.pipeline.flow.report import slice_batch
 
-DOUBT: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+UNCERTAIN_TIME: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
 
 
 def has_repeats_out_of_order(batch: Batch, ordered: list[int]) -> bool:
@@ -29,7 +29,7 @@ def split(batch: Batch, older: list[int], displaced: list[int]) -> list[Batch]:
         history.cause, history.is_late = Cause.HISTORY, True
     if displaced:
         parts.append(copy := with_gateway_time(batch, displaced))
-        copy.quality = packed([q.worst(quality, DOUBT) for quality in copy.quality_column()])
+        copy.quality = pack_column([q.worst(quality, UNCERTAIN_TIME) for quality in copy.quality_column()])
     if not older:
         parts.append(batch)
     elif rest := sorted(set(range(len(batch.values))).difference(older)):
@@ -37,11 +37,15 @@ def split(batch: Batch, older: list[int], displaced: list[int]) -> list[Batch]:
     return parts
 
 
-def doubt_device_times(batch: Batch) -> None:
+def mark_device_times_uncertain(batch: Batch) -> None:
     """Mark the time of every row that has a device time as uncertain."""
     count = len(batch.values)
-    pairs = zip(expanded(batch.source_time_ns, count), expanded(batch.time_quality, count), strict=True)
-    batch.time_quality = packed([old if at is None else q.worst(old, DOUBT) for at, old in pairs])
+    pairs = zip(
+        expand_column(batch.source_time_ns, count), expand_column(batch.time_quality, count), strict=True
+    )
+    batch.time_quality = pack_column(
+        [old if at is None else q.worst(old, UNCERTAIN_TIME) for at, old in pairs]
+    )
 
 
 def with_gateway_time(batch: Batch, rows: list[int]) -> Batch:
@@ -54,7 +58,7 @@ def with_gateway_time(batch: Batch, rows: list[int]) -> Batch:
 def select_rows(batch: Batch, rows: list[int]) -> Batch:
     """Return a copy of some rows."""
     columns = columns_of(batch)
-    return part_of(batch, columns=tuple([columns[row] for row in rows]), rows=rows)
+    return slice_batch(batch, columns=tuple([columns[row] for row in rows]), rows=rows)
 
 
 def columns_of(batch: Batch) -> Sequence[int]:
@@ -67,11 +71,11 @@ def item_at(column: Any, row: int) -> Any:
     return column[row] if isinstance(column, tuple | list) else column
 
 
-def expanded(column: Any, count: int) -> Sequence[Any]:
+def expand_column(column: Any, count: int) -> Sequence[Any]:
     """Return an item for each row."""
     return column if isinstance(column, tuple | list) else (column,) * count
 
 
-def packed(column: list[Any]) -> Any:
+def pack_column(column: list[Any]) -> Any:
     """Return one item for a column whose items are all equal."""
     return column[0] if column and column.count(column[0]) == len(column) else tuple(column)

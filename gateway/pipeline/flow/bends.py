@@ -15,7 +15,7 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.pipeline.flow.report import PointReportState, Reporter, ReportPolicy, deadband_of, part_of
+from gateway.pipeline.flow.report import PointReportState, Reporter, ReportPolicy, deadband_of, slice_batch
 
 _NEVER_NS: Final = 1 << 63
 
@@ -42,57 +42,57 @@ class BendReporter:
     ) -> None:
         self._layout: Final = layout
         self._policy: Final = policy
-        self._plain: Final = Reporter(layout, policy=ReportPolicy(), columns=columns)
-        self._own: Final = tuple(self._plain.columns)
-        self._bands: Final = [deadband_of(layout, column) for column in self._own]
-        self._has_lines: Final = [_has_lines(layout.points[column]) for column in self._own]
+        self._change_reporter: Final = Reporter(layout, policy=ReportPolicy(), columns=columns)
+        self._columns: Final = tuple(self._change_reporter.columns)
+        self._bands: Final = [deadband_of(layout, column) for column in self._columns]
+        self._has_lines: Final = [_has_lines(layout.points[column]) for column in self._columns]
         self._latest: Batch | None = None  # latest batch, with all points of the layout
         self._lines: list[_Line] = []
         self._steps: list[int] = []  # indexes whose current value is due right after the preceding corner
-        self._spared = False
+        self._is_throttled = False
         self.deadline_ns = _NEVER_NS
 
     def reports(self, policy: ReportPolicy, columns: tuple[int, ...] | None) -> bool:
         """Return whether this reporter uses the given policy and columns."""
-        return self._policy == policy and self._plain.reports(ReportPolicy(), columns)
+        return self._policy == policy and self._change_reporter.reports(ReportPolicy(), columns)
 
     @property
     def columns(self) -> Iterable[int]:
         """The layout columns that this reporter covers."""
-        return self._own
+        return self._columns
 
     @property
-    def spared(self) -> int:
+    def throttled_values(self) -> int:
         """Number of values that throttling has dropped."""
-        return self._plain.spared
+        return self._change_reporter.throttled_values
 
-    @spared.setter
-    def spared(self, count: int) -> None:
-        self._plain.spared = count
+    @throttled_values.setter
+    def throttled_values(self, count: int) -> None:
+        self._change_reporter.throttled_values = count
 
-    def spare(self, min_ns: int, now_ns: int) -> None:
-        """Throttle like `Reporter.spare`. While throttled, changes are reported instead of corners."""
-        self._plain.spare(min_ns, now_ns)
-        if self._spared and not min_ns:
+    def throttle(self, min_ns: int, now_ns: int) -> None:
+        """Throttle like `Reporter.throttle`. While throttled, changes are reported instead of corners."""
+        self._change_reporter.throttle(min_ns, now_ns)
+        if self._is_throttled and not min_ns:
             self._latest = None  # restart the lines
-        self._spared = min_ns > 0
-        self.deadline_ns = self._plain.deadline_ns if self._spared else _NEVER_NS
+        self._is_throttled = min_ns > 0
+        self.deadline_ns = self._change_reporter.deadline_ns if self._is_throttled else _NEVER_NS
 
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
         """Process a batch and return the values to report: corners from the previous
         batch, or step changes.
         """
-        if self._spared or batch.kind is Kind.EVENT:
-            out = self._plain.offer(batch, now_ns)
-            if self._spared:
-                self.deadline_ns = self._plain.deadline_ns
+        if self._is_throttled or batch.kind is Kind.EVENT:
+            out = self._change_reporter.offer(batch, now_ns)
+            if self._is_throttled:
+                self.deadline_ns = self._change_reporter.deadline_ns
             elif out is not None and batch.cause is Cause.INTEGRITY:  # it corrects the last scan: start anew
                 self._latest, self.deadline_ns = None, _NEVER_NS
             return out
         before, self._latest = self._latest, batch
         if before is None:
-            return self._send_now(range(len(self._own)), now_ns)
-        corners, steps = self._follow(before, batch, now_ns)
+            return self._send_now(range(len(self._columns)), now_ns)
+        corners, steps = self._find_corners(before, batch, now_ns)
         if corners:
             self._steps = steps
             out = self._part(before, corners)
@@ -103,9 +103,9 @@ class BendReporter:
 
     def due(self, now_ns: int) -> Batch | None:
         """Return the step changes that follow a corner, and the heartbeats that are due."""
-        if self._spared:
-            out = self._plain.due(now_ns)
-            self.deadline_ns = self._plain.deadline_ns
+        if self._is_throttled:
+            out = self._change_reporter.due(now_ns)
+            self.deadline_ns = self._change_reporter.deadline_ns
             return out
         if self._latest is None or now_ns < self.deadline_ns:
             return None
@@ -119,24 +119,24 @@ class BendReporter:
         self._set_deadline(now_ns)
         return out
 
-    def again(self, now_ns: int) -> Batch | None:
+    def snapshot(self, now_ns: int) -> Batch | None:
         """Return a snapshot of all current values for resending, or None if there are none yet."""
-        if self._spared:
-            return self._plain.again(now_ns)
+        if self._is_throttled:
+            return self._change_reporter.snapshot(now_ns)
         if self._latest is None:
             return None
-        snapshot = self._send_now(range(len(self._own)), now_ns)
+        snapshot = self._send_now(range(len(self._columns)), now_ns)
         assert snapshot is not None
         snapshot.kind = Kind.SNAPSHOT
         return snapshot
 
-    def standing(self, column: int) -> PointReportState | None:
+    def report_state(self, column: int) -> PointReportState | None:
         """Return the reporting state of a column, or None if it has not been reported."""
-        if self._spared:
-            return self._plain.standing(column)
-        if self._latest is None or column not in self._own:
+        if self._is_throttled:
+            return self._change_reporter.report_state(column)
+        if self._latest is None or column not in self._columns:
             return None
-        index = self._own.index(column)
+        index = self._columns.index(column)
         line = self._lines[index]
         return PointReportState(
             policy=self._policy,
@@ -149,7 +149,7 @@ class BendReporter:
 
     # Line tracking
 
-    def _follow(self, before: Batch, batch: Batch, now_ns: int) -> tuple[list[int], list[int]]:
+    def _find_corners(self, before: Batch, batch: Batch, now_ns: int) -> tuple[list[int], list[int]]:
         """Return the indexes whose previous value was a corner, and those whose current value must be
         reported.
         """
@@ -158,7 +158,7 @@ class BendReporter:
         is_same = batch.quality == before.quality
         quality = () if is_same else batch.quality_column()
         old_quality = () if is_same else before.quality_column()
-        for index, column in enumerate(self._own):
+        for index, column in enumerate(self._columns):
             line, value = lines[index], values[column]
             has_changed = not is_same and quality[column] != old_quality[column]
             if line.is_flat and value == line.value and not has_changed:
@@ -201,16 +201,16 @@ class BendReporter:
         assert batch is not None
         self._steps = []
         if not self._lines:
-            self._lines = [_Line(None, 0, 0) for _ in self._own]
+            self._lines = [_Line(None, 0, 0) for _ in self._columns]
         for index in indexes:
-            self._lines[index] = _Line(batch.values[self._own[index]], batch.monotonic_ns, now_ns)
+            self._lines[index] = _Line(batch.values[self._columns[index]], batch.monotonic_ns, now_ns)
         self._set_deadline(now_ns)
         return self._part(batch, indexes) if indexes else None
 
     def _part(self, batch: Batch, indexes: Collection[int]) -> Batch:
-        columns = [self._own[index] for index in indexes]
+        columns = [self._columns[index] for index in indexes]
         is_whole = len(columns) == len(self._layout)
-        return part_of(
+        return slice_batch(
             batch, columns=None if is_whole else tuple(columns), rows=None if is_whole else columns
         )
 

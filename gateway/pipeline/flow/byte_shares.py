@@ -24,7 +24,7 @@ class Sender(Protocol):
         ...
 
 
-class _Turn:
+class _Share:
     """A sender and its virtual start time, in bytes per unit of weight."""
 
     __slots__ = ("due", "sender", "sent_bytes", "weight")
@@ -41,18 +41,18 @@ class ByteShares:
 
     def __init__(self, senders: Sequence[tuple[Sender, float]]) -> None:
         """Initialise from (sender, weight) pairs. Bytes are shared in proportion to the weights."""
-        self._turns: Final = [_Turn(sender, weight) for sender, weight in senders]
+        self._shares: Final = [_Share(sender, weight) for sender, weight in senders]
         self._now = 0.0
-        self._last: _Turn | None = None
+        self._last: _Share | None = None
 
     @property
     def sent_bytes(self) -> int:
         """Total number of bytes sent by all senders."""
-        return sum([share.sender.sent_bytes for share in self._turns])
+        return sum([share.sender.sent_bytes for share in self._shares])
 
     def take(self) -> Entry | None:
         """Return a record from the first sender in fair-queueing order that has one."""
-        shares = self._turns
+        shares = self._shares
         if len(shares) == 1:  # a single sender needs no scheduling
             return shares[0].sender.take()
         if self._last is not None:
@@ -68,7 +68,7 @@ class ByteShares:
                 return entry
         return None
 
-    def _charge(self, share: _Turn) -> None:
+    def _charge(self, share: _Share) -> None:
         """Charge a sender for its last record, which has been sent by now.
 
         The charge is at least one byte, so senders that count no bytes are served round-robin.
@@ -78,7 +78,7 @@ class ByteShares:
         share.sent_bytes = sent
 
 
-def shares_of(outboxes: Sequence[Outbox]) -> Sender:
+def weighted_sender(outboxes: Sequence[Outbox]) -> Sender:
     """Return a sender that shares bytes between traffic classes by weight, and equally within a class."""
     if len(outboxes) == 1:
         return outboxes[0]

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from gateway.core.point import Value
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.pipeline.flow.virtual_plan import VirtualPoint
 
 FILE: Final = "counters"
@@ -29,7 +29,7 @@ class CounterFile:
     """The file that stores the state of calculated tags. All methods block."""
 
     def __init__(self, filesystem: FileSystem, directory: Path, name: str = FILE) -> None:
-        self._file = WholeFile(filesystem, directory / name)
+        self._file = AtomicFile(filesystem, directory / name)
 
     def read(self) -> tuple[Count, ...]:
         """Return the stored values. Raises `StorageError` if the file is corrupt."""
@@ -40,15 +40,15 @@ class CounterFile:
         self._file.write(msgspec.json.encode(tuple(counts)))
 
 
-def start_of(point: VirtualPoint, counts: Mapping[str, Count]) -> Value:
+def initial_value(point: VirtualPoint, counts: Mapping[str, Count]) -> Value:
     """Return the initial value of `prev`: the value saved before the restart, or else the configured one."""
     saved = counts.get(point.shown.point.name)
-    if saved is None or saved.of != what(point):
+    if saved is None or saved.of != signature_of(point):
         return point.start
     return float(saved.value) if isinstance(point.start, float) else saved.value  # JSON may have 5 for 5.0
 
 
-def what(point: VirtualPoint) -> str:
+def signature_of(point: VirtualPoint) -> str:
     """Return a signature of a tag's calculation, used to check that saved state still applies."""
     signature = f"{point.shown.expression.source}, from {point.start!r}"
     if point.detector is None:

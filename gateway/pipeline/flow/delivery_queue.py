@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from gateway.pipeline.flow.byte_shares import ByteShares, Sender, shares_of
+from gateway.pipeline.flow.byte_shares import ByteShares, Sender, weighted_sender
 from gateway.pipeline.flow.outbox import Entry, Outbox
 
 
@@ -32,7 +32,7 @@ class DeliveryQueue:
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:
         """Replace the outboxes. Lanes are ordered by priority, highest first."""
         self._lanes = tuple(map(tuple, lanes))
-        self._shares = tuple(map(shares_of, self._lanes))
+        self._shares = tuple(map(weighted_sender, self._lanes))
         self._urgent = frozenset(self._lanes[0]) if len(self._lanes) > 1 else frozenset()
         if self.is_online:
             for outbox in self.outboxes():
@@ -90,12 +90,12 @@ class DeliveryQueue:
     def send_again(self, entries: Sequence[Entry]) -> None:
         """Requeue entries that the peer did not confirm. They are resent in order, before newer ones."""
         for entry in entries:
-            entry.outbox.send_again(entry)
+            entry.outbox.requeue(entry)
 
     @property
     def is_behind(self) -> bool:
         """Whether records remain to be read from the journal."""
-        return any(outbox.is_behind for outbox in self.outboxes())
+        return any(outbox.has_backlog for outbox in self.outboxes())
 
     @property
     def backlog(self) -> int:

@@ -12,8 +12,10 @@ from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
 
-SHOWN_SHARE: Final = 40  # a peak score is held for the learning period divided by this: about 4 h for a week
-Judged: TypeAlias = tuple[float | None, Quality]
+PEAK_HOLD_SHARE: Final = (
+    40  # a peak score is held for the learning period divided by this: about 4 h for a week
+)
+DetectorResult: TypeAlias = tuple[float | None, Quality]
 
 
 class ReadingTime(msgspec.Struct, frozen=True):
@@ -29,11 +31,13 @@ class Detector(Protocol):
     Its fields are its whole state.
     """
 
-    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+    def evaluate(
+        self, values: Sequence[float], moment: ReadingTime, setting: DetectorSettings
+    ) -> DetectorResult:
         """Return the result and quality for the values, and learn from them."""
 
 
-class Setting(msgspec.Struct, frozen=True):
+class DetectorSettings(msgspec.Struct, frozen=True):
     """The user's configuration of a detector."""
 
     function: str
@@ -42,7 +46,7 @@ class Setting(msgspec.Struct, frozen=True):
     zone: tzinfo | None = None  # time zone that defines the start of a day
 
 
-def learning(setting: Setting) -> str:
+def describe_learning(setting: DetectorSettings) -> str:
     """Return a human-readable description of the learning period and of when results begin."""
     begins = {
         "outlier": "after a tenth of that period",
@@ -60,12 +64,12 @@ class PeakScore(msgspec.Struct):
     score: float = 0.0
     rest_s: float = 0.0
 
-    def of(self, score: float, seconds: float, learn_s: float) -> float:
+    def update(self, score: float, seconds: float, learn_s: float) -> float:
         """Record a score and return the score to publish, which holds a peak above 1 for a while."""
         self.rest_s -= seconds
         if self.rest_s <= 0:
             self.score = 0.0
         if score > 1:
-            self.rest_s = learn_s / SHOWN_SHARE
+            self.rest_s = learn_s / PEAK_HOLD_SHARE
             self.score = max(self.score, score)
         return max(self.score, score)

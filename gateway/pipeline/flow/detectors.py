@@ -19,13 +19,13 @@ from gateway.core.quality import BAD, INVALID, NOT_YET_READ, PARTIAL, UNCERTAIN
 from gateway.core.time_spans import DAY_S
 from gateway.pipeline.flow.detection import (
     Detector,
-    Judged,
+    DetectorResult,
+    DetectorSettings,
     PeakScore,
     ReadingTime,
-    Setting,
 )
-from gateway.pipeline.flow.long_run import MAD_TO_DEVIATION, LongRun, clip, moved, share
-from gateway.pipeline.translate.expression import middle
+from gateway.pipeline.flow.long_run import MAD_TO_DEVIATION, LongRun, clip, share, update_moments
+from gateway.pipeline.translate.expression import median
 
 GAP_SHARE: Final = 100  # a gap between values counts as at most the learning period divided by this
 FIRST_SHARE: Final = 10  # no result until the learning period divided by this has been observed
@@ -37,13 +37,13 @@ DAYS_FIRST: Final = 1.9  # days of data that a slot needs before it is used
 SPREAD_SHARED: Final = 0.03
 EDGE_DEVIATIONS: Final = 40.0  # the edges of a daily peak can be this far from the interpolated usual value
 SIMILAR: Final = 4.0  # two extreme values are alike if they differ by at most this factor
-SPIKE_OF: Final = 7  # window size of the spike filter
+SPIKE_WINDOW: Final = 7  # window size of the spike filter
 SPIKE_DEVIATIONS: Final = 3 * MAD_TO_DEVIATION  # in median absolute deviations
 REPEAT_SHARE: Final = 10_000  # a held value is evaluated again after `learn` divided by this
 SPIKE_REPEAT_S: Final = 3.0  # `despike` counts a held value again after this time
 LARGEST: Final = 1e100  # larger values are clipped, so that their squares do not overflow
 
-_NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
+_NOT_YET: Final[DetectorResult] = (None, BAD | NOT_YET_READ)
 
 
 class Outlier(msgspec.Struct):
@@ -52,16 +52,18 @@ class Outlier(msgspec.Struct):
     run: LongRun = msgspec.field(default_factory=LongRun)
     shown: PeakScore = msgspec.field(default_factory=PeakScore)
 
-    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+    def evaluate(
+        self, values: Sequence[float], moment: ReadingTime, setting: DetectorSettings
+    ) -> DetectorResult:
         """Return the anomaly score against the long-term mean, and learn the value."""
         score = self.run.deviations(values[0], moment.seconds, setting.learn_s) / DEVIATIONS
-        return self._said(score, moment, setting)
+        return self._result(score, moment, setting)
 
-    def _said(self, score: float, moment: ReadingTime, setting: Setting) -> Judged:
+    def _result(self, score: float, moment: ReadingTime, setting: DetectorSettings) -> DetectorResult:
         if self.run.seen_s * FIRST_SHARE < setting.learn_s:
             return _NOT_YET
         quality = UNCERTAIN | PARTIAL if self.run.seen_s < setting.learn_s else 0
-        return self.shown.of(score, moment.seconds, setting.learn_s), quality
+        return self.shown.update(score, moment.seconds, setting.learn_s), quality
 
 
 class UnconfirmedPeak(msgspec.Struct):
@@ -83,7 +85,9 @@ class Season(Outlier):
     level: LongRun = msgspec.field(default_factory=LongRun)
     peaks: dict[int, UnconfirmedPeak] = {}  # by slot
 
-    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+    def evaluate(
+        self, values: Sequence[float], moment: ReadingTime, setting: DetectorSettings
+    ) -> DetectorResult:
         """Return the anomaly score for this time of day, and learn the value."""
         local = datetime.fromtimestamp(moment.wall_ns / NS_PER_S, setting.zone)
         position = (local.hour * 3600 + local.minute * 60 + local.second) / SLOT_S
@@ -98,7 +102,7 @@ class Season(Outlier):
         else:  # the tag was always constant, so any change is unusual
             off = 0.0 if math.isclose(value, usual) else math.copysign(DEVIATIONS, value - usual)
         score = self.run.deviations(off, moment.seconds, setting.learn_s, EDGE_DEVIATIONS) / DEVIATIONS
-        return self._said(score, moment, setting)
+        return self._result(score, moment, setting)
 
     def _learn(self, value: float, slot: int, seconds: float, learn_s: float) -> None:
         """Update a slot. An extreme value is clipped until a later day has a similar one in this slot."""
@@ -115,7 +119,9 @@ class Season(Outlier):
             peak = self.peaks[slot] = UnconfirmedPeak(self.usual[slot], self.spread[slot], size, level.seen_s)
         self.seen_s[slot] += seconds
         part = max(seconds / self.seen_s[slot], share(seconds, SLOT_S * max(1.0, learn_s / DAY_S)))
-        self.usual[slot], self.spread[slot] = moved(self.usual[slot], self.spread[slot], clipped, part)
+        self.usual[slot], self.spread[slot] = update_moments(
+            self.usual[slot], self.spread[slot], clipped, part
+        )
         if peak is None:
             return
         is_same_day = level.seen_s - peak.since_s <= 2 * SLOT_S
@@ -123,7 +129,7 @@ class Season(Outlier):
             peak.size = max(peak.size, size, key=abs)
         is_confirmed = not is_same_day and 1 / SIMILAR <= size / peak.size <= SIMILAR
         learned = value if is_same_day or is_confirmed else clipped
-        peak.usual, peak.spread = moved(peak.usual, peak.spread, learned, part)
+        peak.usual, peak.spread = update_moments(peak.usual, peak.spread, learned, part)
         if is_confirmed:
             self.usual[slot], self.spread[slot] = peak.usual, peak.spread
 
@@ -143,35 +149,39 @@ class Despike(msgspec.Struct):
 
     last: list[float] = msgspec.field(default_factory=list)
 
-    def judge(self, values: Sequence[float], _moment: ReadingTime, setting: Setting) -> Judged:
+    def evaluate(
+        self, values: Sequence[float], _moment: ReadingTime, setting: DetectorSettings
+    ) -> DetectorResult:
         """Return the value, or the median of the recent values if it is a spike."""
-        self.last = [*self.last[1 - SPIKE_OF :], values[0]]
-        usual = middle(*self.last)
-        spread = middle(*[abs(value - usual) for value in self.last])
+        self.last = [*self.last[1 - SPIKE_WINDOW :], values[0]]
+        usual = median(*self.last)
+        spread = median(*[abs(value - usual) for value in self.last])
         is_spike = abs(values[0] - usual) > max(SPIKE_DEVIATIONS * spread, setting.deadband)
-        quality = 0 if len(self.last) == SPIKE_OF else UNCERTAIN | PARTIAL  # too few values may all be spikes
+        quality = (
+            0 if len(self.last) == SPIKE_WINDOW else UNCERTAIN | PARTIAL
+        )  # too few values may all be spikes
         return (usual if is_spike else values[0]), quality
 
 
-class DetectorAtWork:
+class DetectorRunner:
     """Runs a detector: measures the time between values, and repeats values that a device holds."""
 
     __slots__ = ("_detector", "_held", "_monotonic_ns", "setting")
 
-    def __init__(self, setting: Setting) -> None:
+    def __init__(self, setting: DetectorSettings) -> None:
         self.setting = setting
-        self._detector: Detector = _made(setting)()
+        self._detector: Detector = _detector_class(setting)()
         self._monotonic_ns: int | None = None
         self._held: Sequence[float] | None = None
 
     @property
-    def is_held(self) -> bool:
+    def is_change_driven(self) -> bool:
         """Whether the last values are valid until the device reports a change."""
         return self._held is not None
 
-    def judge(
+    def evaluate(
         self, values: Sequence[float], wall_ns: int, monotonic_ns: int, *, is_held: bool = False
-    ) -> Judged:
+    ) -> DetectorResult:
         """Return the result for good values that were read at this time.
 
         `is_held`: the device reports only changes. The time before such a report belongs to the previous
@@ -188,7 +198,7 @@ class DetectorAtWork:
         self._held = values if is_held else None
         return self._advance(values, wall_ns, monotonic_ns)
 
-    def repeat(self, wall_ns: int, monotonic_ns: int) -> Judged | None:
+    def repeat(self, wall_ns: int, monotonic_ns: int) -> DetectorResult | None:
         """Evaluate the held values again. Return None if there are none, or if it is too early."""
         if self._held is None or self._monotonic_ns is None:
             return None
@@ -202,27 +212,27 @@ class DetectorAtWork:
         """Stop repeating the held values, because an input is no longer good."""
         self._held = None
 
-    def _advance(self, values: Sequence[float], wall_ns: int, monotonic_ns: int) -> Judged:
+    def _advance(self, values: Sequence[float], wall_ns: int, monotonic_ns: int) -> DetectorResult:
         before_ns, self._monotonic_ns = self._monotonic_ns, monotonic_ns
         seconds = 0.0 if before_ns is None else max(0, monotonic_ns - before_ns) / NS_PER_S
         seconds = min(seconds, self.setting.learn_s / GAP_SHARE)
-        return self._detector.judge(values, ReadingTime(wall_ns, seconds), self.setting)
+        return self._detector.evaluate(values, ReadingTime(wall_ns, seconds), self.setting)
 
-    def adopt(self, before: DetectorAtWork) -> None:
+    def adopt(self, before: DetectorRunner) -> None:
         """Copy the state of the detector from before a reload. The settings may differ."""
         self._detector, self._monotonic_ns, self._held = before._detector, before._monotonic_ns, before._held
 
-    def kept(self) -> str:
+    def saved_state(self) -> str:
         """Return the learned state as JSON, to be saved for a restart."""
         return msgspec.json.encode(self._detector).decode()
 
     def restore(self, state: str) -> None:
         """Restore saved state. Incompatible state from another version is ignored and learned again."""
         with contextlib.suppress(msgspec.MsgspecError):
-            self._detector = msgspec.json.decode(state, type=_made(self.setting))
+            self._detector = msgspec.json.decode(state, type=_detector_class(self.setting))
 
 
-def _made(setting: Setting) -> type[Any]:
+def _detector_class(setting: DetectorSettings) -> type[Any]:
     if setting.function == "unusual":
         from gateway.pipeline.flow.joint_detector import JointDetector  # imported only when used
 

@@ -9,7 +9,7 @@ import logging
 from typing import Final
 
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 
 _log = logging.getLogger("gateway.links")
 
@@ -45,7 +45,7 @@ class DeviceClock:
         return self.inferred_ns or self.reported_ns or 0
 
     @property
-    def is_settled(self) -> bool:
+    def is_stable(self) -> bool:
         """Whether a plausible timestamp would change nothing here."""
         return self._wrong is None and abs(self.offset_ns) <= OFFSET_MAX_NS
 
@@ -60,9 +60,9 @@ class DeviceClock:
             return  # the clock is known, so this tag is delivered late, like the result of an analyser
         self.inferred_ns, self._anchor = offset_ns, None
         if abs(offset_ns) > OFFSET_MAX_NS:
-            self.note_wrong(tag, offset_ns)
+            self.record_wrong(tag, offset_ns)
 
-    def keeps_pace(self, offset_ns: int, now_ns: int) -> bool:
+    def tracks_real_time(self, offset_ns: int, now_ns: int) -> bool:
         """Record the offset of an old timestamp; return whether such timestamps advance with real time.
 
         Those of a slow clock do. Those of buffered events do not, because they are sent as fast as possible.
@@ -79,7 +79,7 @@ class DeviceClock:
         """Record an outage: timestamps from before and after it do not form a run."""
         self._anchor = None
 
-    def note_wrong(self, tag: str, offset_ns: int) -> None:
+    def record_wrong(self, tag: str, offset_ns: int) -> None:
         """Record a timestamp that is certainly far off."""
         self._wrong = tag, offset_ns, self._clock.monotonic_ns()
         self._wall_base_ns = self._clock.wall_ns() - self._wrong[2]
@@ -97,9 +97,9 @@ class DeviceClock:
         if self._wrong is not None:
             step_ns = self._clock.wall_ns() - self._clock.monotonic_ns() - self._wall_base_ns
             if abs(step_ns) > STEP_NS and abs(self._wrong[1] - step_ns) <= OFFSET_MAX_NS:
-                self.note_plausible(self._wrong[0])
+                self.record_plausible(self._wrong[0])
 
-    def note_plausible(self, tag: str) -> None:
+    def record_plausible(self, tag: str) -> None:
         """Record a timestamp near the gateway's time. Tags of one device can have different clocks."""
         if self._wrong is None:
             return
@@ -108,7 +108,7 @@ class DeviceClock:
             self._wrong, self.inferred_ns = None, 0
             self._log_change()
 
-    def can_judge(self) -> bool:
+    def is_gateway_clock_reliable(self) -> bool:
         """Return whether the gateway's own clock is reliable enough to check a device's clock."""
         return self._clock.is_synchronised() or self._clock.wall_ns() >= _NEVER_SET_NS
 

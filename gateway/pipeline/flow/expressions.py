@@ -13,7 +13,7 @@ from gateway.core.abilities import implements
 from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.ports import CommandTarget, JudgingTarget, RoundingTarget, SelectTarget
+from gateway.core.ports import CommandTarget, RoundingTarget, SelectTarget, ValidatingTarget
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, OUT_OF_RANGE, OVERFLOW, UNCERTAIN, Quality, worst
 from gateway.pipeline.translate.expression import NAMES, Expression, compile_block
 
@@ -26,8 +26,8 @@ CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.STRING: str,
 }
 _CLASS: Final = {ValueType.BOOL: bool, ValueType.INT: int, ValueType.FLOAT: float, ValueType.STRING: str}
-_BEYOND: Final = {"good": 0, "uncertain": UNCERTAIN | OUT_OF_RANGE, "bad": BAD | OUT_OF_RANGE}
-Made = tuple[Value, Quality]
+_OUT_OF_RANGE_QUALITIES: Final = {"good": 0, "uncertain": UNCERTAIN | OUT_OF_RANGE, "bad": BAD | OUT_OF_RANGE}
+ValueAndQuality = tuple[Value, Quality]
 Write = Callable[[Value], Value]
 
 
@@ -45,16 +45,16 @@ class TagExpression(msgspec.Struct, frozen=True):
         """Whether the expression uses the previous sample (`prev` or `dt`)."""
         return "prev" in self.expression.names or "dt" in self.expression.names
 
-    def result(self, value: Value, quality: Quality) -> Made:
+    def result(self, value: Value, quality: Quality) -> ValueAndQuality:
         """Return the result and quality for a raw value that is not bad.
 
         The expression may use only `value`.
         """
         if not isinstance(value, CLASSES[self.given]):
             return None, worst(quality, BAD | INVALID)
-        return self.judged((value,), quality)
+        return self.evaluate((value,), quality)
 
-    def judged(self, arguments: tuple[Value, ...], quality: Quality) -> Made:
+    def evaluate(self, arguments: tuple[Value, ...], quality: Quality) -> ValueAndQuality:
         """Evaluate the expression. An arithmetic error gives a bad quality instead of an exception."""
         try:
             result = self.expression.call(*arguments)
@@ -62,9 +62,9 @@ class TagExpression(msgspec.Struct, frozen=True):
             return None, worst(quality, BAD | OVERFLOW)
         except (ArithmeticError, ValueError):  # a division by zero, the root of a negative number
             return None, worst(quality, BAD | INVALID)
-        return self.fitted(result, quality)
+        return self.coerce(result, quality)
 
-    def fitted(self, result: Value, quality: Quality) -> Made:
+    def coerce(self, result: Value, quality: Quality) -> ValueAndQuality:
         """Convert a result to the tag's type, and set its quality according to the tag's range."""
         kind = self.point.type
         if kind is ValueType.FLOAT and isinstance(result, int):
@@ -83,7 +83,7 @@ class TagExpression(msgspec.Struct, frozen=True):
             and high is not None
             and not low <= result <= high
         ):
-            beyond = _BEYOND[self.below if result < low else self.above]
+            beyond = _OUT_OF_RANGE_QUALITIES[self.below if result < low else self.above]
             return (None if beyond & BAD else result), worst(quality, beyond) if beyond else quality
         return result, quality
 
@@ -121,9 +121,9 @@ class FastPath:
         """Compile the expressions. Each comes with a mapping from its variable names to value indexes."""
         tags = [tag for _, tag in parts]
         self._call = compile_block((indexes, tag.expression) for indexes, tag in parts)
-        self._shown = tuple(_CLASS[tag.point.type] for tag in tags)
+        self._result_classes = tuple(_CLASS[tag.point.type] for tag in tags)
         types = {tag.point.type for tag in tags}
-        self._has_whole = ValueType.INT in types
+        self._has_integers = ValueType.INT in types
         self._has_text = ValueType.STRING in types
         limits = [
             (index, tag.point.low, tag.point.high)
@@ -141,10 +141,10 @@ class FastPath:
         """
         try:
             results: tuple[Any, ...] = self._call(values)
-            if tuple([result.__class__ for result in results]) != self._shown:
-                pairs = zip(results, self._shown, strict=True)
+            if tuple([result.__class__ for result in results]) != self._result_classes:
+                pairs = zip(results, self._result_classes, strict=True)
                 results = tuple(float(result) if kind is float else result for result, kind in pairs)
-                if tuple([result.__class__ for result in results]) != self._shown:
+                if tuple([result.__class__ for result in results]) != self._result_classes:
                     return None
             numbers = (
                 [result for result in results if result.__class__ is not str] if self._has_text else results
@@ -153,7 +153,7 @@ class FastPath:
                 return None
         except (ArithmeticError, ValueError):
             return None
-        if self._has_whole and (min(numbers) < INTEGER_MIN or max(numbers) > INTEGER_MAX):
+        if self._has_integers and (min(numbers) < INTEGER_MIN or max(numbers) > INTEGER_MAX):
             return None
         limited = (
             results if len(self._limited) == len(results) else [results[index] for index in self._limited]
@@ -183,10 +183,10 @@ class BlockExpressions:
         alone = all(tag_expression.expression.names == ("value",) for tag_expression in tags.values())
         self._columns: Final = tuple(self._by_column)
         self._is_whole: Final = self._columns == tuple(range(len(layout)))
-        self._given: Final = tuple(
+        self._raw_classes: Final = tuple(
             _CLASS[tag_expression.given] for tag_expression in self._by_column.values()
         )
-        self._quick: Final = (
+        self._fast_path: Final = (
             FastPath(
                 [({"value": column}, tag_expression) for column, tag_expression in self._by_column.items()]
             )
@@ -196,11 +196,11 @@ class BlockExpressions:
 
     def is_like(self, other: BlockExpressions) -> bool:
         """Return whether `other` has the same expressions, so that the state can be kept."""
-        return _what(self) == _what(other)
+        return _comparison_key(self) == _comparison_key(other)
 
     def apply(self, batch: Batch) -> None:
         """Replace the batch's values and qualities with the results of the expressions."""
-        if self._quick is not None and self._apply_at_once(batch, self._quick):
+        if self._fast_path is not None and self._apply_fast(batch, self._fast_path):
             return
         columns = range(len(batch.values)) if batch.columns is None else batch.columns
         values = list(batch.values)
@@ -225,12 +225,12 @@ class BlockExpressions:
         first = qualities[0] if qualities else quality
         batch.quality = first if all(row_quality == first for row_quality in qualities) else tuple(qualities)
 
-    def _apply_at_once(self, batch: Batch, quick: FastPath) -> bool:
+    def _apply_fast(self, batch: Batch, quick: FastPath) -> bool:
         """Try to evaluate the batch on the fast path, and return whether that succeeded."""
         if batch.columns is not None or not isinstance(batch.quality, int) or batch.quality & BAD:
             return False
         raw_values = batch.values if self._is_whole else [batch.values[column] for column in self._columns]
-        if tuple([value.__class__ for value in raw_values]) != self._given:
+        if tuple([value.__class__ for value in raw_values]) != self._raw_classes:
             return False
         results = quick.results(batch.values)
         if results is None:
@@ -246,7 +246,7 @@ class BlockExpressions:
 
     def _with_memory(
         self, batch: Batch, row: int, column: int, tag_expression: TagExpression, quality: Quality
-    ) -> Made:
+    ) -> ValueAndQuality:
         times = batch.source_time_ns
         source_ns = times[row] if isinstance(times, tuple) else times
         value = batch.values[row]
@@ -264,7 +264,7 @@ class BlockExpressions:
             passed_ns = batch.monotonic_ns - before.monotonic_ns
         now_ns = batch.received_ns if source_ns is None else source_ns
         variables = (value, before.value, passed_ns / 1e9, now_ns / 1e9)  # in the order of NAMES
-        return tag_expression.judged(tuple([variables[pick] for pick in self._picks[column]]), quality)
+        return tag_expression.evaluate(tuple([variables[pick] for pick in self._picks[column]]), quality)
 
 
 class ScaledTarget:
@@ -280,7 +280,7 @@ class ScaledTarget:
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Execute a command with its value in device units, and convert the read-back value."""
-        converted = self._turned(command)
+        converted = self._to_device_units(command)
         if isinstance(converted, CommandResult):
             return converted
         result = await self._target.execute(converted, on_sent)
@@ -295,10 +295,10 @@ class ScaledTarget:
         """Return why the command's value would be rejected, in the command's unit;
         empty if it is acceptable.
         """
-        turned = self._turned(command)
+        turned = self._to_device_units(command)
         if isinstance(turned, CommandResult):
             return turned.reason
-        if not implements(self._target, JudgingTarget):
+        if not implements(self._target, ValidatingTarget):
             return ""
         reason = self._target.value_objection(turned)
         if not reason or turned is command:
@@ -325,7 +325,7 @@ class ScaledTarget:
 
     async def select(self, command: Command) -> CommandResult:
         """Select a command before it is executed. If the driver has no select step, accept it."""
-        converted = self._turned(command)
+        converted = self._to_device_units(command)
         if isinstance(converted, CommandResult):
             return converted
         if isinstance(self._target, SelectTarget):
@@ -337,7 +337,7 @@ class ScaledTarget:
         if isinstance(self._target, SelectTarget):
             await self._target.cancel(selection)
 
-    def _turned(self, command: Command) -> Command | CommandResult:
+    def _to_device_units(self, command: Command) -> Command | CommandResult:
         """Return the command with its value in device units, or a rejection if the conversion fails."""
         write = self._writes.get(command.target)
         if write is None:
@@ -349,7 +349,7 @@ class ScaledTarget:
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
 
 
-def _what(block: BlockExpressions) -> list[tuple[object, ...]]:
+def _comparison_key(block: BlockExpressions) -> list[tuple[object, ...]]:
     return [
         (
             tag,

@@ -19,8 +19,7 @@ from gateway.pipeline.flow.counters import Count
 from gateway.pipeline.flow.expressions import BlockExpressions
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.late_events import LateCalculation, notify_watchers
-from gateway.pipeline.flow.overrides import Overrides, Shown
-from gateway.pipeline.flow.reading_pace import ReadingPace, Window
+from gateway.pipeline.flow.overrides import Overrides, OverrideValue
 from gateway.pipeline.flow.receipts import COMMITTED, joint_receipt
 from gateway.pipeline.flow.report import (
     PointReportState,
@@ -30,6 +29,7 @@ from gateway.pipeline.flow.report import (
     split_by_read_time,
 )
 from gateway.pipeline.flow.resettable_counters import ResettableCounters
+from gateway.pipeline.flow.scan_throttle import ScanThrottle, Window
 from gateway.pipeline.flow.source_times import SourceTimes
 from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.flow.virtual import VirtualTags
@@ -38,7 +38,7 @@ from gateway.pipeline.flow.virtual_plan import VirtualPlan
 if TYPE_CHECKING:
     from gateway.pipeline.flow.bends import BendReporter
 
-HURRY_NS_MAX: Final = 20_000_000
+HOLD_NS_MAX: Final = 20_000_000
 _BLOCKED_WAIT_NS: Final = 1_000_000_000  # retry interval for due reports while the journal is blocked
 _NEVER_NS: Final = 1 << 63
 
@@ -105,7 +105,7 @@ def _new_reporter(
 class _ReportStream:
     """The reporter and subscribers for one layout of one stream."""
 
-    __slots__ = ("lane", "looks", "name", "outboxes", "reporter", "scheduled_ns")
+    __slots__ = ("deadlines", "lane", "name", "outboxes", "reporter", "scheduled_ns")
 
     def __init__(
         self, stream: Stream, reporter: Reporter | BendReporter, outboxes: Sequence[Subscriber]
@@ -114,11 +114,11 @@ class _ReportStream:
         self.lane = stream.lane
         self.reporter = reporter
         self.outboxes = tuple(outboxes)
-        self.looks: list[int] = []  # this stream's deadlines in the heap, in descending order
+        self.deadlines: list[int] = []  # this stream's deadlines in the heap, in descending order
         self.scheduled_ns = _NEVER_NS  # the earliest of those deadlines
 
 
-class _Gathered:
+class _PendingReports:
     """Collects the reports of `put_all` and acts as their receipt, uncommitted until the journal commits
     them.
     """
@@ -139,7 +139,7 @@ class _Gathered:
         else:
             self._receipt.on_commit(callback)
 
-    def settle(self, receipt: Receipt) -> None:
+    def set_receipt(self, receipt: Receipt) -> None:
         self._receipt = receipt
         for callback in self._callbacks:
             receipt.on_commit(callback)
@@ -179,7 +179,7 @@ class Hub:
 
         `set_alarm(deadline_ns)` schedules a call of `on_deadline` at that monotonic time. With `marks_time`,
         gateway timestamps are marked uncertain while the clock is not synchronised. `busy_ns` is passed to
-        `ReadingPace`.
+        `ScanThrottle`.
         """
         self._clock = clock
         self._marks_time = marks_time
@@ -192,16 +192,18 @@ class Hub:
         self._virtual: VirtualTags | None = None
         self._late_calculation: LateCalculation | None = None
         self._windows: Windows | None = None
-        self.tallies = ResettableCounters()
+        self.resettable_counters = ResettableCounters()
         self._overrides: Overrides | None = None
-        self._by_people: Mapping[str, Shown] = {}  # values that operators have overridden, by device/tag
-        self.pace: Final = ReadingPace(clock, busy_ns)
+        self._manual_values: Mapping[
+            str, OverrideValue
+        ] = {}  # values that operators have overridden, by device/tag
+        self.pace: Final = ScanThrottle(clock, busy_ns)
         self._urgent = 0
         self._held_ns = 0
         self._heap: list[tuple[int, int, _ReportStream]] = []
         self._pushes = 0
         self._receipts: dict[Priority, Receipt] = {}  # the latest receipt of each lane
-        self._gathered: _Gathered | None = None  # set only during `put_all`
+        self._gathered: _PendingReports | None = None  # set only during `put_all`
         self.source_times: Final = SourceTimes(clock)
         self.report_clock: Final = self.source_times.report_clock  # see `gateway.client.device_clock`
         self._timed: Final = self.source_times.timelines
@@ -242,7 +244,7 @@ class Hub:
         image.adopt(self.image)
         self.image = image
 
-    def calculate(self, blocks: Mapping[Layout, BlockExpressions]) -> None:
+    def set_expressions(self, blocks: Mapping[Layout, BlockExpressions]) -> None:
         """Set the tag expressions. Unchanged ones keep their state."""
         previous = self._expressions
         self._expressions = {
@@ -250,7 +252,7 @@ class Hub:
             for layout, block in blocks.items()
         }
 
-    def derive(self, plan: VirtualPlan, counts: Iterable[Count] = ()) -> None:
+    def set_calculated_tags(self, plan: VirtualPlan, counts: Iterable[Count] = ()) -> None:
         """Set the calculated tags; call after `connect`. Unchanged ones keep their state.
 
         `counts` holds the values saved before a restart.
@@ -262,24 +264,28 @@ class Hub:
             self._virtual = VirtualTags(plan, now_ns=self._clock.monotonic_ns(), counts=counts)
             self._late_calculation = LateCalculation(self._virtual)
             self._virtual.adopt(before, self.image)
-            if self._by_people:
+            if self._manual_values:
                 # apply overrides before anything is calculated from those tags
-                self.override(self._by_people)
+                self.override(self._manual_values)
             if not self.is_blocked():
-                for derived in self._virtual.begin(self._clock.wall_ns(), self._clock.monotonic_ns()):
+                for derived in self._virtual.initial_values(
+                    self._clock.wall_ns(), self._clock.monotonic_ns()
+                ):
                     self.put(derived)
         self._arm()
 
-    def watch(self, windows: Windows | None) -> None:
-        """Set the time-window tags; call after `derive`."""
+    def set_windows(self, windows: Windows | None) -> None:
+        """Set the time-window tags; call after `set_calculated_tags`."""
         self._windows = windows
         self._arm()
 
-    def tally(self, counters: ResettableCounters) -> None:
-        """Set the counters that clients of servers can reset; call after `derive`."""
-        self.tallies = counters
+    def set_resettable_counters(self, counters: ResettableCounters) -> None:
+        """Set the counters that clients of servers can reset; call after `set_calculated_tags`."""
+        self.resettable_counters = counters
         if not self.is_blocked():
-            for derived in self.tallies.begin(self.image, self._clock.wall_ns(), self._clock.monotonic_ns()):
+            for derived in self.resettable_counters.initial_values(
+                self.image, self._clock.wall_ns(), self._clock.monotonic_ns()
+            ):
                 self.put(derived)
 
     def counts(self) -> Iterator[Count]:
@@ -290,12 +296,12 @@ class Hub:
         if self._virtual is not None:
             yield from self._virtual.counts()
 
-    def override(self, values: Mapping[str, Shown]) -> None:
+    def override(self, values: Mapping[str, OverrideValue]) -> None:
         """Override device values with `values`, keyed by device/tag, and release all other overrides.
 
         Each change is reported immediately as an event with the gateway's time.
         """
-        self._by_people = values
+        self._manual_values = values
         overrides = self._overrides or Overrides()
         changes = overrides.set(values, self.image)
         self._overrides = overrides if values else None
@@ -315,15 +321,17 @@ class Hub:
             )
             if self._marks_time and not self._clock.is_synchronised():
                 unsynchronised.mark(event)
-            self._pass_on(event)
+            self._dispatch(event)
         if self._virtual is not None:
-            for derived in self._virtual.follow(self._clock.wall_ns(), self._clock.monotonic_ns()):
+            for derived in self._virtual.propagate_overrides(
+                self._clock.wall_ns(), self._clock.monotonic_ns()
+            ):
                 self.put(derived)
 
-    def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
+    def report_state(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
         """Return the reporting state of a point in a stream, or None if it has not been reported there."""
         states = (
-            feed.reporter.standing(column) for feed in self._feeds.get(layout, ()) if feed.name == stream
+            feed.reporter.report_state(column) for feed in self._feeds.get(layout, ()) if feed.name == stream
         )
         return next((state for state in states if state is not None), None)
 
@@ -332,14 +340,14 @@ class Hub:
         """The most recently assigned (epoch, seq)."""
         return (self._epoch, self._seq)
 
-    def tell_again(self, stream: Stream) -> None:
+    def resend(self, stream: Stream) -> None:
         """Resend the current values of a stream, because some of its records were lost."""
         now_ns = self._clock.monotonic_ns()
         for layout, feeds in self._feeds.items():
             for feed in feeds:
                 if (feed.name, feed.lane) != (stream.name, stream.lane):
                     continue
-                read = feed.reporter.again(now_ns)
+                read = feed.reporter.snapshot(now_ns)
                 batches = (
                     self.image.snapshot(layout).told_again(feed.reporter.columns) if read is None else (read,)
                 )
@@ -348,7 +356,7 @@ class Hub:
                 if feed.reporter.deadline_ns < feed.scheduled_ns:
                     self._schedule(feed)
 
-    def spare(self, min_ns: Mapping[str, int]) -> None:
+    def throttle(self, min_ns: Mapping[str, int]) -> None:
         """Throttle streams to one report per point every `min_ns[stream]`; 0 ends the throttling.
 
         Alarms and events are exempt.
@@ -357,17 +365,17 @@ class Hub:
         for feeds in self._feeds.values():
             for feed in feeds:
                 if feed.name in min_ns and feed.lane is not Priority.ALARM:
-                    feed.reporter.spare(min_ns[feed.name], now_ns)
+                    feed.reporter.throttle(min_ns[feed.name], now_ns)
                     self._schedule(feed)
 
-    def take_spared(self, streams: Collection[str]) -> int:
+    def take_throttled_count(self, streams: Collection[str]) -> int:
         """Return and reset the number of values of these streams that throttling has dropped."""
         count = 0
         for feeds in self._feeds.values():
             for feed in feeds:
-                if feed.name in streams and feed.reporter.spared:
-                    count += feed.reporter.spared
-                    feed.reporter.spared = 0
+                if feed.name in streams and feed.reporter.throttled_values:
+                    count += feed.reporter.throttled_values
+                    feed.reporter.throttled_values = 0
         return count
 
     # Implementation of `Sink`
@@ -379,11 +387,11 @@ class Hub:
         `is_ordered` means that `source_times` has already checked it.
         """
         if (batch.source_time_ns is not None or batch.layout in self._timed) and not is_ordered:
-            parts = self.source_times.take(batch)
+            parts = self.source_times.process(batch)
             if parts is not None:
                 return self._put_ordered(parts)
         if batch.time_quality:
-            unsynchronised.show(batch)
+            unsynchronised.copy_to_value_quality(batch)
         if self._marks_time and not self._clock.is_synchronised():
             unsynchronised.mark(batch)
         block = self._expressions.get(batch.layout)
@@ -395,23 +403,23 @@ class Hub:
             if seen is None:
                 return COMMITTED
             seen.is_late, batch = batch.is_late, seen
-        return self._pass_on(batch)
+        return self._dispatch(batch)
 
     def _put_ordered(self, parts: list[Batch]) -> Receipt:
         return joint_receipt([self.put(part, is_ordered=True) for part in parts])
 
     def put_all(self, batches: Iterable[Batch]) -> None:
         """Call `put` for the batches of one event loop iteration, and append them to the journal together."""
-        gathered = self._gathered = _Gathered()
+        gathered = self._gathered = _PendingReports()
         try:
             for batch in batches:
                 self.put(batch)
         finally:
             self._gathered = None
             if gathered.reported:
-                gathered.settle(self._append(gathered.reported))
+                gathered.set_receipt(self._append(gathered.reported))
 
-    def note(self, batch: Batch) -> Receipt:
+    def put_server_event(self, batch: Batch) -> Receipt:
         """Number and journal a batch that a server records for its own clients, without
         updating the image.
         """
@@ -419,7 +427,7 @@ class Hub:
             unsynchronised.mark(batch)
         return joint_receipt(self._report(batch))
 
-    def _pass_on(self, batch: Batch) -> Receipt:
+    def _dispatch(self, batch: Batch) -> Receipt:
         """Pass a batch to the image, the streams and the tags that are calculated from it."""
         if batch.cause is Cause.HISTORY:  # historical values must not change the current state
             self.counters.batches += 1
@@ -441,8 +449,8 @@ class Hub:
         receipts = self._report(batch)
         if self._virtual is not None:
             receipts.extend([self.put(derived) for derived in self._virtual.after(batch)])
-        if self.tallies.blocks:
-            receipts.extend([self.put(derived) for derived in self.tallies.after(batch)])
+        if self.resettable_counters.blocks:
+            receipts.extend([self.put(derived) for derived in self.resettable_counters.after(batch)])
         if self._windows is not None:
             receipts.extend([self.put(derived) for derived in self._windows.after(batch)])
         return receipts[0] if len(receipts) == 1 else joint_receipt(receipts)
@@ -479,7 +487,7 @@ class Hub:
 
     def is_hurried(self) -> bool:
         """Return whether a `hold` is active. It expires quickly, so that a slow disk cannot stop polling."""
-        return self._urgent > 0 and self._clock.monotonic_ns() - self._held_ns < HURRY_NS_MAX
+        return self._urgent > 0 and self._clock.monotonic_ns() - self._held_ns < HOLD_NS_MAX
 
     def pause_ns(self) -> int:
         """Return how long a continuous scan should pause before it repeats."""
@@ -503,13 +511,13 @@ class Hub:
             return
         for batch in self.staleness.due(self.image, self._clock.monotonic_ns()):
             if batch.layout in self._timed:
-                self.source_times.take(batch)
+                self.source_times.process(batch)
             self._mark_time(batch)
             self.image.update(batch)  # calculated tags and windows track the age of their inputs themselves
             self._report(batch)
         for batch in list(self.source_times.due()):
             self._mark_time(batch)
-            self._pass_on(batch)
+            self._dispatch(batch)
 
     def _mark_time(self, batch: Batch) -> None:
         if self._marks_time and not self._clock.is_synchronised():
@@ -527,8 +535,8 @@ class Hub:
                 self.put(derived)
         while heap and heap[0][0] <= now_ns:
             _due_ns, _order, feed = heapq.heappop(heap)
-            feed.looks.pop()
-            feed.scheduled_ns = feed.looks[-1] if feed.looks else _NEVER_NS
+            feed.deadlines.pop()
+            feed.scheduled_ns = feed.deadlines[-1] if feed.deadlines else _NEVER_NS
             if not self._journal.is_blocked():
                 out = feed.reporter.due(now_ns)
                 if out is not None:
@@ -554,7 +562,7 @@ class Hub:
         if check_ns >= feed.scheduled_ns:
             return
         feed.scheduled_ns = check_ns
-        feed.looks.append(check_ns)
+        feed.deadlines.append(check_ns)
         self._pushes += 1
         heapq.heappush(self._heap, (feed.scheduled_ns, self._pushes, feed))
         if self._heap[0][2] is feed:

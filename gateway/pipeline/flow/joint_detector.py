@@ -14,10 +14,10 @@ from typing import Final
 import msgspec
 
 from gateway.core.quality import BAD, NOT_YET_READ
-from gateway.pipeline.flow.detection import Judged, PeakScore, ReadingTime, Setting
+from gateway.pipeline.flow.detection import DetectorResult, DetectorSettings, PeakScore, ReadingTime
 from gateway.pipeline.flow.long_run import SHORT_SHARE, LongRun, clip, share
 
-LOOKS: Final = 10_000  # number of samples in the learning period
+SAMPLES: Final = 10_000  # number of samples in the learning period
 FIT_SHARE: Final = 2 / 3
 RARE: Final = 12.0  # margin above the highest learned T²; each additional 2 makes false alarms e times rarer
 NORMAL_AFTER: Final = 4  # an anomaly that lasts this many learning periods becomes the new normal
@@ -26,7 +26,7 @@ CLEAR: Final = 1.5  # a score above this is published immediately
 CONFIRM_SHARE: Final = 100  # lower scores can be noise, so they are averaged over `learn` divided by this
 SHORT_REACH: Final = 1e5  # standard deviations to which the short means of an extreme row are clipped
 _EXACT: Final = 1e-9
-_NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
+_NOT_YET: Final[DetectorResult] = (None, BAD | NOT_YET_READ)
 
 
 class JointDetector(msgspec.Struct):
@@ -49,11 +49,13 @@ class JointDetector(msgspec.Struct):
     shown: PeakScore = msgspec.field(default_factory=PeakScore)
     levels: list[LongRun] = []  # statistics of each tag during learning, to recognise extreme values
 
-    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+    def evaluate(
+        self, values: Sequence[float], moment: ReadingTime, setting: DetectorSettings
+    ) -> DetectorResult:
         """Return the joint anomaly score of the values, and learn from them."""
         learn_s = setting.learn_s
         if len(self.short) != len(values):
-            self._forget(values)
+            self._reset(values)
         self.waited_s += moment.seconds
         if self.seen_s < learn_s:
             values = self._learnable(values, moment.seconds, learn_s)
@@ -62,13 +64,13 @@ class JointDetector(msgspec.Struct):
                 return _NOT_YET
         part = share(moment.seconds, learn_s / SHORT_SHARE)
         self.short = [short + part * (value - short) for short, value in zip(self.short, values, strict=True)]
-        if self.waited_s * LOOKS >= learn_s:
-            self._look(self.waited_s, learn_s)
+        if self.waited_s * SAMPLES >= learn_s:
+            self._sample(self.waited_s, learn_s)
             self.waited_s = 0.0
         if self.seen_s < learn_s:
             return _NOT_YET
         score = self.latest if self.latest > CLEAR else math.sqrt(self.sustained)
-        return self.shown.of(score, moment.seconds, learn_s), 0
+        return self.shown.update(score, moment.seconds, learn_s), 0
 
     def _learnable(self, values: Sequence[float], seconds: float, learn_s: float) -> Sequence[float]:
         """Return the values to learn: the short means instead of a row that has a rare extreme value."""
@@ -80,14 +82,14 @@ class JointDetector(msgspec.Struct):
         ]
         return learned if is_starting or learned == list(values) else self.short
 
-    def _forget(self, values: Sequence[float]) -> None:
+    def _reset(self, values: Sequence[float]) -> None:
         self.short, self.mean = list(values), list(values)
         self.scatter = [[0.0] * (row + 1) for row in range(len(values))]
         self.factor, self.levels = [], []
         self.looks = self.judged = 0
         self.seen_s = self.unusual_s = self.highest = self.total = self.latest = self.sustained = 0.0
 
-    def _look(self, seconds: float, learn_s: float) -> None:
+    def _sample(self, seconds: float, learn_s: float) -> None:
         self.seen_s += seconds
         if self.seen_s < FIT_SHARE * learn_s:
             self._fit()
@@ -113,7 +115,7 @@ class JointDetector(msgspec.Struct):
         if self.latest > 1:
             self.unusual_s += seconds
             if self.unusual_s > NORMAL_AFTER * learn_s:
-                self._forget(self.short)
+                self._reset(self.short)
             return
         self.unusual_s = 0.0
         part = share(seconds, learn_s)

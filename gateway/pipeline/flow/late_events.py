@@ -53,7 +53,7 @@ class LateCalculation:
                     derived.is_late = True
                     yield derived
         for layout, results in final.items():
-            current_of = _shown(image.snapshot(layout))
+            current_of = _value_getter(image.snapshot(layout))
             if changed := {
                 column: result for column, result in results.items() if result != current_of(column)
             }:
@@ -75,7 +75,7 @@ class LateCalculation:
 def _inputs_with_memory(plan: VirtualPlan) -> set[str]:
     """Return the direct and indirect inputs of calculated tags whose result depends on earlier values."""
     inputs = {point.shown.point.name: [source.tag for source in point.inputs] for point in plan.points}
-    pending = [point.shown.point.name for point in plan.points if point.remembers]
+    pending = [point.shown.point.name for point in plan.points if point.is_stateful]
     tags: set[str] = set()
     while pending:
         new = set(inputs.get(pending.pop(), ())) - tags
@@ -84,12 +84,12 @@ def _inputs_with_memory(plan: VirtualPlan) -> set[str]:
     return tags
 
 
-def _shown(snapshot: Snapshot) -> Callable[[int], tuple[Value, Quality]]:
+def _value_getter(snapshot: Snapshot) -> Callable[[int], tuple[Value, Quality]]:
     return lambda column: (snapshot.values[column], item_at(snapshot.quality, column))
 
 
 def _current(snapshot: Snapshot, late: Batch) -> _Results:
-    current_of = _shown(snapshot)
+    current_of = _value_getter(snapshot)
     return {column: current_of(column) for column in columns_of(late)}
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.pipeline.translate.expression import middle
+from gateway.pipeline.translate.expression import median
 
 SHORT_SHARE: Final = 1000  # the short mean covers `learn` divided by this: ten minutes for a week
 MAD_TO_DEVIATION: Final = 1.4826  # median absolute deviations in one standard deviation
@@ -23,7 +23,7 @@ def share(seconds: float, of_s: float) -> float:
     return 1 - math.exp(-seconds / of_s)
 
 
-def moved(mean: float, variance: float, value: float, part: float) -> tuple[float, float]:
+def update_moments(mean: float, variance: float, value: float, part: float) -> tuple[float, float]:
     """Return a moving mean and variance after a value that has the weight `part`."""
     delta = value - mean
     return mean + part * delta, (1 - part) * (variance + part * delta * delta)
@@ -99,14 +99,14 @@ class LongRun(msgspec.Struct):
             value = clip(value, self.mean, self.extremes.limit(distance, usual, self.seen_s, learn_s))
         self.seen_s += seconds
         part = max(share(seconds, learn_s), seconds / self.seen_s)
-        self.mean, self.variance = moved(self.mean, self.variance, value, part)
+        self.mean, self.variance = update_moments(self.mean, self.variance, value, part)
         return value
 
     def _start(self, value: float, seconds: float) -> float:
         self.seen_s += seconds
         self.first = [*self.first[1 - FIRST_VALUES :], value]
-        self.mean = middle(*self.first)
-        self.variance = (MAD_TO_DEVIATION * middle(*[abs(sample - self.mean) for sample in self.first])) ** 2
+        self.mean = median(*self.first)
+        self.variance = (MAD_TO_DEVIATION * median(*[abs(sample - self.mean) for sample in self.first])) ** 2
         if len(self.first) == FIRST_VALUES and self.seen_s:
             self.first = []
         return self.mean

@@ -11,8 +11,8 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
+from gateway.pipeline.flow.downsampling import Downsampler
 from gateway.pipeline.flow.stored_backlog import Reader, StoredBacklog, StoredRecord
-from gateway.pipeline.flow.thinning import Thinning
 
 Position: TypeAlias = tuple[int, int]
 """(epoch, seq), compared as a tuple."""
@@ -140,7 +140,7 @@ class Outbox:
         self._fail = fail
         self._dropped = dropped
         self._seen_dropped = dropped()
-        self._told_lost = 0
+        self._reported_lost = 0
         self._held_dropped = 0  # evicted records that were in flight (the oldest) and may still arrive
         self._lost = 0
         self._holes: deque[_Hole] = deque()
@@ -165,13 +165,13 @@ class Outbox:
         self.spilled = 0  # records that left the window because it was full
         self.joined = 0  # holes merged because there were too many
         self.traffic = ("", 1.0)  # the rule's traffic class and its bandwidth weight
-        self.thinning: Thinning | None = None  # downsampling of records that are replayed from the journal
-        self.left_out = 0  # records that downsampling dropped
-        self.left_out_values = 0
+        self.thinning: Downsampler | None = None  # downsampling of records that are replayed from the journal
+        self.downsampled = 0  # records that downsampling dropped
+        self.downsampled_values = 0
         self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
         self.is_paused = False  # the rule waits until the network link is no longer slow
-        self.unkept = 0  # records or ranges that were neither stored on disk nor sent live
-        self._is_kept = True
+        self.unstored = 0  # records or ranges that were neither stored on disk nor sent live
+        self._is_journal_working = True
         self._ahead: tuple[Outbox, ...] = ()
         self.is_followed = False
         self.stored: StoredBacklog | None = None  # backlog left by earlier runs, if any
@@ -256,7 +256,7 @@ class Outbox:
         if self.is_followed and self.is_done:
             self._wake()
 
-    def send_again(self, entry: Entry) -> None:
+    def requeue(self, entry: Entry) -> None:
         """Requeue an entry that was not delivered, so that it is read from the journal again."""
         self.in_flight -= not entry.is_held
         if self.stored is not None and entry.position <= self.stored.end:
@@ -272,7 +272,7 @@ class Outbox:
             self._wake()
 
     @property
-    def is_behind(self) -> bool:
+    def has_backlog(self) -> bool:
         """Whether records remain to be read from the journal."""
         return bool(self._holes)
 
@@ -286,8 +286,8 @@ class Outbox:
 
     def has_new_gap(self) -> bool:
         """Return whether records have been lost since the previous call."""
-        before, self._told_lost = self._told_lost, self.lost + self.unkept + self.left_out
-        return self._told_lost > before
+        before, self._reported_lost = self._reported_lost, self.lost + self.unstored + self.downsampled
+        return self._reported_lost > before
 
     def _count_lost(self) -> None:
         dropped = self._dropped()
@@ -299,7 +299,7 @@ class Outbox:
     @property
     def backlog(self) -> int:
         """Approximate number of unacknowledged records. It may include sequence numbers of other streams."""
-        stored = self.stored if self.is_behind_earlier_run else None
+        stored = self.stored if self.has_earlier_run_backlog else None
         end = (0, 0) if stored is None else stored.end
         records = 0 if stored is None else max(1, stored.records - (self._dropped() - stored.dropped))
         for hole in self._holes:
@@ -309,7 +309,7 @@ class Outbox:
         return self.in_flight + len(self._tail) + records
 
     @property
-    def is_behind_earlier_run(self) -> bool:
+    def has_earlier_run_backlog(self) -> bool:
         """Whether some of the backlog from earlier runs remains to be read."""
         return self.stored is not None and bool(self._holes) and self._holes[0].after < self.stored.end
 
@@ -355,8 +355,8 @@ class Outbox:
         self._add_hole(after, position)
 
     def _add_hole(self, after: Position, upto: Position) -> None:
-        if not self._is_kept:
-            self.unkept += 1
+        if not self._is_journal_working:
+            self.unstored += 1
             return
         holes = self._holes
         if holes and (holes[-1].upto >= after or len(holes) >= HOLES_MAX):
@@ -382,7 +382,7 @@ class Outbox:
             holes.insert(index, _Hole(after, upto))
         while index + 1 < len(holes) and holes[index + 1].after <= holes[index].upto:
             holes[index].upto = max(holes[index].upto, holes[index + 1].upto)
-            self._let_go(holes[index + 1])
+            self._release_reader(holes[index + 1])
             del holes[index + 1]
 
     # Records from the journal
@@ -393,8 +393,8 @@ class Outbox:
             entry = self._next_stored()
             if entry is None or self.thinning is None or self.thinning.keeps(entry.batch):
                 return entry
-            self.left_out += 1
-            self.left_out_values += len(entry.batch.values)
+            self.downsampled += 1
+            self.downsampled_values += len(entry.batch.values)
             self.sent -= 1
             self.replayed -= 1
             self.acknowledge(entry)
@@ -430,7 +430,7 @@ class Outbox:
 
     def disk_failed(self) -> None:
         """Stop waiting for commits, because the journal has failed and the gateway continues without it."""
-        self._is_kept = False
+        self._is_journal_working = False
         self._awaits_commit = False
         self._wake()
 
@@ -442,9 +442,9 @@ class Outbox:
         """Discard the read-ahead of the first hole. It is read again when that hole is next."""
         self._chunk.clear()
         if self._holes:
-            self._let_go(self._holes[0])
+            self._release_reader(self._holes[0])
 
-    def _let_go(self, hole: _Hole) -> None:
+    def _release_reader(self, hole: _Hole) -> None:
         reader, hole.reader = hole.reader, None
         # a busy reader is closed when its read completes
         if reader is not None and reader is not self._busy_reader:
@@ -477,21 +477,21 @@ class Outbox:
                 reader.position >= hole.upto or (reader.is_at_end and committed >= hole.upto)
             ):
                 self._close(hole)
-            elif not records and reader.is_at_end and self._is_kept:
+            elif not records and reader.is_at_end and self._is_journal_working:
                 self._awaits_commit = True
                 self._on_commit(self._committed_more)
                 return
             elif not records and reader.is_at_end:
-                self.unkept += 1
+                self.unstored += 1
                 self._close(hole)
             self._wake()
 
         def failed(error: BaseException) -> None:
             self._busy_reader = None
-            if self._is_kept or not isinstance(error, StorageError):
+            if self._is_journal_working or not isinstance(error, StorageError):
                 self._fail(error)
                 return
-            self.unkept += 1  # the disk has already failed, and the gateway continues without it
+            self.unstored += 1  # the disk has already failed, and the gateway continues without it
             if self._holes and self._holes[0] is hole:
                 self._close(hole)
             self._wake()

@@ -11,13 +11,13 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN, Quality
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.report import part_of
+from gateway.pipeline.flow.report import slice_batch
 
-Shown: TypeAlias = tuple[Value, Quality]
-OUT_OF_SERVICE: Final[Shown] = (None, BAD | BLOCKED)
+OverrideValue: TypeAlias = tuple[Value, Quality]
+OUT_OF_SERVICE: Final[OverrideValue] = (None, BAD | BLOCKED)
 
 
-def substituted(value: Value) -> Shown:
+def mark_substituted(value: Value) -> OverrideValue:
     """Return an operator's value with the quality that marks it as usable but substituted."""
     return value, UNCERTAIN | SUBSTITUTED
 
@@ -27,22 +27,22 @@ class Change(msgspec.Struct, frozen=True):
 
     layout: Layout
     column: int
-    shown: Shown
+    shown: OverrideValue
 
 
 class Overrides:
     """The active overrides of each layout, and the last device values that they hide."""
 
     def __init__(self) -> None:
-        self._set: dict[Layout, dict[int, Shown]] = {}
-        self._true: dict[tuple[Layout, int], Shown] = {}
+        self._active: dict[Layout, dict[int, OverrideValue]] = {}
+        self._device_values: dict[tuple[Layout, int], OverrideValue] = {}
 
-    def set(self, requested: Mapping[str, Shown], image: Image) -> list[Change]:
+    def set(self, requested: Mapping[str, OverrideValue], image: Image) -> list[Change]:
         """Replace all overrides with the given ones, keyed by device/tag, and return
         the resulting changes.
         """
-        before, self._set = self._set, {}
-        device_values, self._true = self._true, {}
+        before, self._active = self._active, {}
+        device_values, self._device_values = self._device_values, {}
         changes: list[Change] = []
         for name, override in requested.items():
             device, _, tag = name.partition("/")
@@ -50,19 +50,19 @@ class Overrides:
             if location is None or reading is None:
                 continue  # the tag is not in the current configuration
             layout, column = location
-            self._set.setdefault(layout, {})[column] = override
+            self._active.setdefault(layout, {})[column] = override
             now = (reading.value, reading.quality)
-            self._true[location] = device_values.get(location, now)
+            self._device_values[location] = device_values.get(location, now)
             if now != override:
                 changes.append(Change(layout, column, override))
         for layout, columns in before.items():
-            free = columns.keys() - self._set.get(layout, {}).keys()
+            free = columns.keys() - self._active.get(layout, {}).keys()
             changes += [Change(layout, column, device_values[layout, column]) for column in sorted(free)]
         return [change for change in changes if image.has(change.layout)]
 
     def apply(self, batch: Batch) -> Batch | None:
         """Return the batch with the overrides applied, or None if all of its events are overridden."""
-        overrides = self._set.get(batch.layout)
+        overrides = self._active.get(batch.layout)
         if overrides is None:
             return batch
         columns = range(len(batch.values)) if batch.columns is None else batch.columns
@@ -71,11 +71,11 @@ class Overrides:
             return batch
         quality = batch.quality_column()
         for row in rows if batch.cause is not Cause.HISTORY else ():
-            self._true[batch.layout, columns[row]] = batch.values[row], quality[row]
+            self._device_values[batch.layout, columns[row]] = batch.values[row], quality[row]
         if batch.kind is Kind.EVENT:
             remaining = sorted(set(range(len(columns))).difference(rows))
             return (
-                part_of(batch, columns=tuple([columns[row] for row in remaining]), rows=remaining)
+                slice_batch(batch, columns=tuple([columns[row] for row in remaining]), rows=remaining)
                 if remaining
                 else None
             )

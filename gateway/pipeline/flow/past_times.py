@@ -9,19 +9,26 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.snapshot import Snapshot
-from gateway.pipeline.flow.batch_rows import DOUBT, columns_of, doubt_device_times, expanded, item_at, packed
+from gateway.pipeline.flow.batch_rows import (
+    UNCERTAIN_TIME,
+    columns_of,
+    expand_column,
+    item_at,
+    mark_device_times_uncertain,
+    pack_column,
+)
 from gateway.pipeline.flow.device_clock import OFFSET_MAX_NS
 
 TOLERANCE_NS: Final = 5 * NS_PER_S  # for the offset of past values among live ones with the gateway's time
 
 
-def doubt_impossible_times(batch: Batch, is_wrong: Callable[[int, int], bool]) -> None:
+def mark_impossible_times(batch: Batch, is_wrong: Callable[[int, int], bool]) -> None:
     """Mark the rows as uncertain that are dated far in the future, or where `is_wrong(column, time_ns)`."""
     count, limit_ns = len(batch.values), batch.received_ns + OFFSET_MAX_NS
-    times, doubts = expanded(batch.source_time_ns, count), expanded(batch.time_quality, count)
-    batch.time_quality = packed(
+    times, doubts = expand_column(batch.source_time_ns, count), expand_column(batch.time_quality, count)
+    batch.time_quality = pack_column(
         [
-            q.worst(time_quality, DOUBT)
+            q.worst(time_quality, UNCERTAIN_TIME)
             if at is not None and (at > limit_ns or is_wrong(column, at))
             else time_quality
             for column, at, time_quality in zip(columns_of(batch), times, doubts, strict=True)
@@ -49,10 +56,10 @@ class PastTimes:
         clock, points = self._clock, batch.layout.points
         offset_ns = 0 if self._base_ns is None else self._base_ns + clock.monotonic_ns() - clock.wall_ns()
         if abs(offset_ns) > TOLERANCE_NS:
-            doubt_device_times(batch)
+            mark_device_times_uncertain(batch)
         if batch.is_late:
             for column in set(columns_of(batch)):
                 if item_at(snapshot.quality, column) & q.COMM_LOST:
                     self._lost_ns[points[column].tag] = item_at(snapshot.received_ns, column)
         lost = self._lost_ns if batch.is_late else {}  # a queued value is not much older than the outage
-        doubt_impossible_times(batch, lambda column, at: at < lost.get(points[column].tag, 0) - OFFSET_MAX_NS)
+        mark_impossible_times(batch, lambda column, at: at < lost.get(points[column].tag, 0) - OFFSET_MAX_NS)

@@ -11,15 +11,20 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot, View
 
-Look: TypeAlias = Callable[[Layout], Snapshot]
-_OLD: Final = q.UNCERTAIN | q.STALE
+SnapshotGetter: TypeAlias = Callable[[Layout], Snapshot]
+_STALE: Final = q.UNCERTAIN | q.STALE
 
 
 class PointInTimeView:
     """The values of some layouts at one moment, whatever changes afterwards."""
 
     def __init__(
-        self, get_snapshot: Look, layouts: Iterable[Layout], *, now_ns: int, stale_ns: Mapping[Layout, int]
+        self,
+        get_snapshot: SnapshotGetter,
+        layouts: Iterable[Layout],
+        *,
+        now_ns: int,
+        stale_ns: Mapping[Layout, int],
     ) -> None:
         """Capture the current values.
 
@@ -29,17 +34,17 @@ class PointInTimeView:
         self._now_ns: Final = now_ns
         self._stale_ns: Final = stale_ns
 
-    def of(self, layout: Layout, column: int) -> tuple[Value, Quality, int | None]:
+    def read_point(self, layout: Layout, column: int) -> tuple[Value, Quality, int | None]:
         """Return the value, quality and native flags of a point."""
         view = self._views[layout]
         quality = view.quality[column] if isinstance(view.quality, tuple) else view.quality
         native = view.native[column] if isinstance(view.native, tuple) else view.native
         limit_ns = self._stale_ns.get(layout, 0)
         if limit_ns and self._now_ns - _read_ns(view, column) > limit_ns:
-            quality = q.worst(quality, _OLD)
+            quality = q.worst(quality, _STALE)
         return view.values[column], quality, native
 
-    def whole(self, layout: Layout) -> Batch:
+    def as_batch(self, layout: Layout) -> Batch:
         """Return all values of a layout as one batch, with the same qualities that `of` returns."""
         view = self._views[layout]
         quality, limit_ns = view.quality, self._stale_ns.get(layout, 0)
@@ -47,13 +52,13 @@ class PointInTimeView:
             oldest_ns = self._now_ns - limit_ns
             read_ns = view.monotonic_ns
             if isinstance(read_ns, int) and isinstance(quality, int):
-                quality = quality if read_ns >= oldest_ns else q.worst(quality, _OLD)
+                quality = quality if read_ns >= oldest_ns else q.worst(quality, _STALE)
             else:
                 column = quality if isinstance(quality, tuple) else (quality,) * len(view.values)
                 ages = read_ns if isinstance(read_ns, tuple) else (read_ns,) * len(view.values)
                 quality = tuple(
                     [
-                        point_quality if at_ns >= oldest_ns else q.worst(point_quality, _OLD)
+                        point_quality if at_ns >= oldest_ns else q.worst(point_quality, _STALE)
                         for point_quality, at_ns in zip(column, ages, strict=True)
                     ]
                 )

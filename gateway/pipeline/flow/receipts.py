@@ -18,7 +18,7 @@ class _NothingToStore:
         callback()
 
 
-class _All:
+class _JointReceipt:
     """A receipt that is committed when all of several receipts are."""
 
     def __init__(self, receipts: list[Receipt]) -> None:
@@ -47,4 +47,4 @@ def joint_receipt(receipts: list[Receipt]) -> Receipt:
     """Return a receipt that is committed when all of these are."""
     if len(receipts) == 1:
         return receipts[0]
-    return _All(receipts) if receipts else COMMITTED
+    return _JointReceipt(receipts) if receipts else COMMITTED

@@ -14,16 +14,16 @@ import msgspec
 
 from gateway.core.point import Value
 from gateway.core.quality import BAD, DISAGREE, UNCERTAIN, Quality, worst
-from gateway.pipeline.translate.expression import Expression, middle
+from gateway.pipeline.translate.expression import Expression, median
 
-Way: TypeAlias = Literal["median", "vote"]
-_WAYS: Final[dict[str, Way]] = {"median": "median", "vote": "vote"}
+RedundancyMethod: TypeAlias = Literal["median", "vote"]
+_METHODS: Final[dict[str, RedundancyMethod]] = {"median": "median", "vote": "vote"}
 
 
 class RedundancyRule(msgspec.Struct, frozen=True):
     """The rule that combines redundant sensors into one value."""
 
-    way: Way
+    way: RedundancyMethod
     tolerance: float | None = None  # largest allowed difference between the sensors
 
     def result(self, values: Sequence[Value], qualities: Sequence[Quality]) -> tuple[Value, Quality]:
@@ -45,7 +45,7 @@ class RedundancyRule(msgspec.Struct, frozen=True):
             return self._vote(usable, len(values), reasons)
         if self.tolerance is not None and max(usable) - min(usable) > self.tolerance:
             reasons = worst(reasons, UNCERTAIN | DISAGREE)
-        return middle(*usable), reasons
+        return median(*usable), reasons
 
     def _vote(self, usable: Sequence[bool], count: int, reasons: Quality) -> tuple[Value, Quality]:
         yes = sum(usable)
@@ -56,12 +56,12 @@ class RedundancyRule(msgspec.Struct, frozen=True):
         return None, worst(reasons, BAD | DISAGREE)
 
 
-def redundant(expression: Expression, tolerance: float | None) -> RedundancyRule | None:
+def redundancy_rule(expression: Expression, tolerance: float | None) -> RedundancyRule | None:
     """Return the rule for an expression that is only `median(…)` or `vote(…)` of tags, otherwise None."""
     tree = expression.tree
     if not isinstance(tree, ast.Call) or not isinstance(tree.func, ast.Name):
         return None
-    method = _WAYS.get(tree.func.id)
+    method = _METHODS.get(tree.func.id)
     if method is None or not all(isinstance(argument, ast.Name) for argument in tree.args):
         return None
     return RedundancyRule(method, tolerance)

@@ -55,19 +55,19 @@ class Reporter:
     __slots__ = (
         "_columns",
         "_deadbands",
-        "_held",
+        "_deferred",
+        "_index_of",
         "_last",
         "_last_quality",
         "_latest",
         "_layout",
         "_min_ns",
         "_pick",
-        "_place",
         "_policy",
         "_sent_ns",
-        "_spared_ns",
+        "_throttle_ns",
         "deadline_ns",
-        "spared",
+        "throttled_values",
     )
 
     def __init__(
@@ -77,12 +77,12 @@ class Reporter:
         self._layout = layout
         self._policy = policy
         self._min_ns = policy.min_ns
-        self._spared_ns = 0
-        self.spared = 0  # values dropped by throttling; the caller resets this counter
-        self._columns = columns = _part(layout, columns)
+        self._throttle_ns = 0
+        self.throttled_values = 0  # values dropped by throttling; the caller resets this counter
+        self._columns = columns = _normalise_columns(layout, columns)
         self._pick = None if columns is None else picker(columns)
         layout_columns = range(len(layout)) if columns is None else columns
-        self._place = {column: index for index, column in enumerate(layout_columns)}
+        self._index_of = {column: index for index, column in enumerate(layout_columns)}
         bands = [deadband_of(layout, column) for column in layout_columns]
         self._deadbands: list[float] | None = bands if any(bands) else None
         self._latest: Batch | None = None  # latest values of all selected columns
@@ -90,18 +90,18 @@ class Reporter:
         self._last: list[Value] | tuple[Value, ...] = []
         self._last_quality: Quality | list[Quality] = 0
         self._sent_ns: list[int] = []
-        self._held: list[int] = []  # indexes of changes that are deferred by `min_ns`
+        self._deferred: list[int] = []  # indexes of changes that are deferred by `min_ns`
         self.deadline_ns = _NEVER_NS
 
     def reports(self, policy: ReportPolicy, columns: tuple[int, ...] | None) -> bool:
         """Return whether this reporter uses the given policy and columns."""
-        return self._policy == policy and self._columns == _part(self._layout, columns)
+        return self._policy == policy and self._columns == _normalise_columns(self._layout, columns)
 
-    def spare(self, min_ns: int, now_ns: int) -> None:
+    def throttle(self, min_ns: int, now_ns: int) -> None:
         """Throttle to at most one report per point every `min_ns`, for a slow link. 0 ends the throttling."""
-        if self._spared_ns == min_ns:
+        if self._throttle_ns == min_ns:
             return
-        self._spared_ns = min_ns
+        self._throttle_ns = min_ns
         self._min_ns = max(self._policy.min_ns, min_ns)
         if self._latest is not None:
             self._sent_ns = self._sent_ns or [now_ns] * len(self._last)
@@ -115,29 +115,31 @@ class Reporter:
         if batch.columns is not None:
             raise LocalProtocolError("a scan must cover its whole layout; report individual points as events")
         if self._pick is not None:
-            batch = self._picked(batch)
+            batch = self._select_rows(batch)
         if latest is None or self._policy.on is ReportOn.SCAN:
             self._latest = batch
-            if self._spared_ns and self._held:  # this scan replaces the deferred one
-                self.spared += len(batch.values)
+            if self._throttle_ns and self._deferred:  # this scan replaces the deferred one
+                self.throttled_values += len(batch.values)
             if latest is not None and self._min_ns and self._sent_ns[0] + self._min_ns > now_ns:
-                if not self._held:  # the latest scan is reported when the minimum interval ends
-                    self._held = list(range(len(self._last)))
+                if not self._deferred:  # the latest scan is reported when the minimum interval ends
+                    self._deferred = list(range(len(self._last)))
                     self._set_deadline()
                 return None
             return self._send_all(batch, now_ns)
         if batch.values is latest.values and batch.quality == latest.quality:
             self._latest = batch
             return self.due(now_ns) if now_ns >= self.deadline_ns else None
-        if self._spared_ns and self._held:
-            self.spared += sum([batch.values[index] != latest.values[index] for index in self._held])
+        if self._throttle_ns and self._deferred:
+            self.throttled_values += sum(
+                [batch.values[index] != latest.values[index] for index in self._deferred]
+            )
         self._latest = batch
         if self._is_all_new(batch):
             return self._send_all(batch, now_ns)
-        changed = self._changed(batch)
+        changed = self._changed_rows(batch)
         if self._min_ns and changed:
             changed = self._not_too_early(changed, now_ns)
-        if len(changed) == len(self._place):
+        if len(changed) == len(self._index_of):
             return self._send_all(batch, now_ns)
         if now_ns >= self.deadline_ns:
             changed = self._with_heartbeats(changed, now_ns)
@@ -149,10 +151,10 @@ class Reporter:
         if batch is None or now_ns < self.deadline_ns:
             return None
         ready: list[int] = []
-        if self._held:
+        if self._deferred:
             if self._policy.on is ReportOn.SCAN:
                 return self._send_all(batch, now_ns)
-            changed = self._changed(batch)
+            changed = self._changed_rows(batch)
             ready = self._not_too_early(changed, now_ns)
         ready = self._with_heartbeats(ready, now_ns)
         if ready:
@@ -163,9 +165,9 @@ class Reporter:
     @property
     def columns(self) -> Iterable[int]:
         """The layout columns that this reporter covers."""
-        return self._place.keys()
+        return self._index_of.keys()
 
-    def again(self, now_ns: int) -> Batch | None:
+    def snapshot(self, now_ns: int) -> Batch | None:
         """Return the last read values as a snapshot for resending, or None if there has been no complete
         scan.
         """
@@ -175,9 +177,9 @@ class Reporter:
         snapshot.kind = Kind.SNAPSHOT
         return snapshot
 
-    def standing(self, column: int) -> PointReportState | None:
+    def report_state(self, column: int) -> PointReportState | None:
         """Return the reporting state of a layout column, or None if it is not covered or not yet reported."""
-        index = self._place.get(column)
+        index = self._index_of.get(column)
         if index is None or self._latest is None:
             return None
         return PointReportState(
@@ -186,7 +188,7 @@ class Reporter:
             last=self._last[index],
             quality=_as_list(self._last_quality, len(self._last))[index],
             sent_ns=self._sent_ns[index] if self._sent_ns else None,
-            is_held=index in self._held,
+            is_held=index in self._deferred,
         )
 
     # Change detection
@@ -202,28 +204,28 @@ class Reporter:
             return True
         return True not in map(eq, batch.values, self._last)
 
-    def _changed(self, batch: Batch) -> list[int]:
+    def _changed_rows(self, batch: Batch) -> list[int]:
         last, bands = self._last, self._deadbands
-        changed = _places_that_differ(batch.values, last)
+        changed = _indexes_that_differ(batch.values, last)
         if bands is not None and changed:
-            changed = _beyond(changed, batch.values, last, bands)
+            changed = _beyond_deadband(changed, batch.values, last, bands)
         quality, old_quality = batch.quality, self._last_quality
         if quality.__class__ is int and old_quality.__class__ is int:
             return changed if quality == old_quality else list(range(len(last)))
         new_column = batch.quality_column()
         old_column = _as_list(old_quality, len(last))
-        moved = _places_that_differ(new_column, old_column)
+        moved = _indexes_that_differ(new_column, old_column)
         return sorted({*moved, *changed}) if moved else changed
 
     def _not_too_early(self, changed: list[int], now_ns: int) -> list[int]:
         limit, sent = now_ns - self._min_ns, self._sent_ns
         ready = [index for index in changed if sent[index] <= limit]
         if len(ready) == len(changed):
-            self._held = []
+            self._deferred = []
         else:
             ready_set = set(ready)
-            self._held = [index for index in changed if index not in ready_set]
-            first_ns = min(sent[index] for index in self._held) + self._min_ns
+            self._deferred = [index for index in changed if index not in ready_set]
+            first_ns = min(sent[index] for index in self._deferred) + self._min_ns
             self.deadline_ns = min(self.deadline_ns, first_ns)
         return ready
 
@@ -241,20 +243,20 @@ class Reporter:
         quality = batch.quality
         self._last = batch.values
         self._last_quality = list(quality) if isinstance(quality, tuple) else quality
-        self._held = []
+        self._deferred = []
         if self._min_ns or self._policy.heartbeat_ns:
             self._sent_ns = [now_ns] * len(self._last)
             self._set_deadline()
-        return part_of(batch, columns=self._columns, rows=None)
+        return slice_batch(batch, columns=self._columns, rows=None)
 
-    def _own_last(self) -> list[Value]:
+    def _mutable_last(self) -> list[Value]:
         """Return the last reported values as a mutable list."""
         if not isinstance(self._last, list):
             self._last = list(self._last)
         return self._last
 
     def _send(self, batch: Batch, indexes: list[int], now_ns: int) -> Batch:
-        values, last = batch.values, self._own_last()
+        values, last = batch.values, self._mutable_last()
         for index in indexes:
             last[index] = values[index]
         quality = batch.quality
@@ -269,28 +271,28 @@ class Reporter:
             sent = self._sent_ns
             for index in indexes:
                 sent[index] = now_ns
-            if self._held:
+            if self._deferred:
                 done = set(indexes)
-                self._held = [index for index in self._held if index not in done]
+                self._deferred = [index for index in self._deferred if index not in done]
             self._set_deadline()
         layout_columns = self._columns
         columns = (
             tuple(indexes) if layout_columns is None else tuple([layout_columns[index] for index in indexes])
         )
-        return part_of(batch, columns=columns, rows=indexes)
+        return slice_batch(batch, columns=columns, rows=indexes)
 
     def _set_deadline(self) -> None:
         deadline_ns = _NEVER_NS
         if self._policy.heartbeat_ns:
             deadline_ns = min(self._sent_ns) + self._policy.heartbeat_ns
-        if self._held:
-            held_ns = min(self._sent_ns[index] for index in self._held) + self._min_ns
+        if self._deferred:
+            held_ns = min(self._sent_ns[index] for index in self._deferred) + self._min_ns
             deadline_ns = min(deadline_ns, held_ns)
         self.deadline_ns = deadline_ns
 
     # Column selection
 
-    def _picked(self, batch: Batch) -> Batch:
+    def _select_rows(self, batch: Batch) -> Batch:
         assert self._pick is not None
         latest, pick = self._latest, self._pick
         values = pick(batch.values)
@@ -321,26 +323,28 @@ class Reporter:
         if self._columns is None:
             rows: list[int] | None = None
         else:
-            rows = [row for row, column in enumerate(columns) if column in self._place]
+            rows = [row for row, column in enumerate(columns) if column in self._index_of]
             if not rows:
                 return None
             columns = tuple([columns[row] for row in rows])
         if self._latest is not None and batch.cause is not Cause.HISTORY:
-            self._note(batch, columns, rows, self._latest)
-        return part_of(batch, columns=columns, rows=rows)
+            self._merge_events(batch, columns, rows, self._latest)
+        return slice_batch(batch, columns=columns, rows=rows)
 
-    def _note(self, events: Batch, columns: tuple[int, ...], rows: list[int] | None, latest: Batch) -> None:
+    def _merge_events(
+        self, events: Batch, columns: tuple[int, ...], rows: list[int] | None, latest: Batch
+    ) -> None:
         """Merge events into the state of a scanned layout, so that comparisons and heartbeats use their
         values.
         """
         count = len(latest.values)
         values, quality = list(latest.values), _as_list(latest.quality, count)
         times, doubts = _column(latest.source_time_ns, count), _column(latest.time_quality, count)
-        sent_quality, last = _as_list(self._last_quality, count), self._own_last()
+        sent_quality, last = _as_list(self._last_quality, count), self._mutable_last()
         # other points keep their read time
         read_ns = list(latest.read_ns or (latest.received_ns,) * len(self._layout))
         for row, column in zip(range(len(columns)) if rows is None else rows, columns, strict=True):
-            index, read_ns[column] = self._place[column], events.received_ns
+            index, read_ns[column] = self._index_of[column], events.received_ns
             values[index] = last[index] = events.values[row]
             quality[index] = sent_quality[index] = _at(events.quality, row)
             times[index], doubts[index] = _at(events.source_time_ns, row), _at(events.time_quality, row)
@@ -365,7 +369,7 @@ def _column(column: Any, count: int) -> list[Any]:
     return list(column) if isinstance(column, tuple) else [column] * count
 
 
-def part_of(batch: Batch, *, columns: tuple[int, ...] | None, rows: list[int] | None) -> Batch:
+def slice_batch(batch: Batch, *, columns: tuple[int, ...] | None, rows: list[int] | None) -> Batch:
     """Return a copy of `batch` with only `rows` (None for all), ready to be numbered."""
     values, quality, source = batch.values, batch.quality, batch.source_time_ns
     time_quality, native = batch.time_quality, batch.native
@@ -404,18 +408,18 @@ def split_by_read_time(batch: Batch) -> Iterator[Batch]:
         columns = batch.columns
         if len(groups) > 1:
             columns = tuple(rows if columns is None else [columns[row] for row in rows])
-        part = part_of(batch, columns=columns, rows=list(rows) if len(groups) > 1 else None)
+        part = slice_batch(batch, columns=columns, rows=list(rows) if len(groups) > 1 else None)
         part.monotonic_ns = max(0, batch.monotonic_ns - max(0, batch.received_ns - time_ns))
         part.received_ns, part.read_ns = time_ns, None
         yield part
 
 
-def _places_that_differ(new: Sequence[object], old: Sequence[object]) -> list[int]:
+def _indexes_that_differ(new: Sequence[object], old: Sequence[object]) -> list[int]:
     """Return the indexes at which two sequences differ. This is a hot path, so it avoids a Python loop."""
     return list(compress(range(len(old)), map(ne, new, old)))
 
 
-def _part(layout: Layout, columns: tuple[int, ...] | None) -> tuple[int, ...] | None:
+def _normalise_columns(layout: Layout, columns: tuple[int, ...] | None) -> tuple[int, ...] | None:
     """Return `columns`, or None if they are the whole layout in order."""
     is_whole = columns is not None and len(columns) == len(layout)
     return None if is_whole and columns == tuple(range(len(layout))) else columns
@@ -437,7 +441,9 @@ def deadband_of(layout: Layout, column: int) -> float:
     return point.deadband
 
 
-def _beyond(indexes: list[int], new: Sequence[Any], old: Sequence[Any], bands: Sequence[float]) -> list[int]:
+def _beyond_deadband(
+    indexes: list[int], new: Sequence[Any], old: Sequence[Any], bands: Sequence[float]
+) -> list[int]:
     """Return the indexes whose value moved by more than its deadband (0 for none), with a fast path for
     numbers.
     """

@@ -12,12 +12,12 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
-from gateway.core.ports import Frozen
+from gateway.core.ports import FrozenCounter
 from gateway.core.quality import BAD, NOT_YET_READ, SUBSTITUTED, Quality
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.report import part_of
+from gateway.pipeline.flow.report import slice_batch
 
-BEGAN_ANEW: Final = 1
+COUNTER_RESTARTED: Final = 1
 """Native flag of a resettable counter: the device counter restarted, so the count is discontinuous."""
 _NOT_COUNTED: Final = BAD | SUBSTITUTED
 
@@ -28,13 +28,13 @@ class Count(msgspec.Struct, frozen=True, kw_only=True):
     base: int = 0  # value of the device counter at the last reset
     last: int | None = None  # last value read from the device counter
     has_jumped: bool = False  # the device counter has restarted since the last freeze
-    frozen: Frozen | None = None  # value at the last freeze
+    frozen: FrozenCounter | None = None  # value at the last freeze
 
 
 _NEW: Final = Count()
 
 
-class TallyBlock(msgspec.Struct, frozen=True, eq=False):
+class CounterBlock(msgspec.Struct, frozen=True, eq=False):
     """The resettable counters for one source layout, with the source column of each."""
 
     layout: Layout
@@ -47,12 +47,12 @@ class ResettableCounters:
     """Converts batches of device counters into batches of resettable counters. Does no I/O.
 
     A device counter that decreases has rolled over or been reset. The two cannot be distinguished, so the
-    count restarts at the device's value and is flagged `BEGAN_ANEW`.
+    count restarts at the device's value and is flagged `COUNTER_RESTARTED`.
     """
 
     def __init__(
         self,
-        blocks: Iterable[TallyBlock] = (),
+        blocks: Iterable[CounterBlock] = (),
         counts: Mapping[str, Count] | None = None,
         *,
         unknown: Count = _NEW,
@@ -63,15 +63,15 @@ class ResettableCounters:
         `unknown`.
         """
         self.blocks: Final = tuple(blocks)
-        self._of: Final[dict[Layout, list[TallyBlock]]] = {}
+        self._by_source: Final[dict[Layout, list[CounterBlock]]] = {}
         for block in self.blocks:
-            self._of.setdefault(block.source, []).append(block)
-        self._places: Final = {block: _places(block) for block in self.blocks}
+            self._by_source.setdefault(block.source, []).append(block)
+        self._indexes: Final = {block: _indexes_by_column(block) for block in self.blocks}
         names = [point.name for block in self.blocks for point in block.layout.points]
         saved = counts or {}
         self.counts: Final = {name: saved.get(name, unknown) for name in names}
 
-    def begin(self, image: Image, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+    def initial_values(self, image: Image, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield initial values for new resettable counters whose device counters have already been read."""
         for block in self.blocks:
             view = image.snapshot(block.source).view()
@@ -86,14 +86,14 @@ class ResettableCounters:
                 columns=tuple(range(len(block.source))),
                 kind=Kind.EVENT,
             )
-            yield from self._made(block, current)
+            yield from self._convert(block, current)
 
     def after(self, batch: Batch) -> Iterator[Batch]:
         """Yield the resettable counter values that result from a batch of device counters."""
-        for block in self._of.get(batch.layout, ()):
-            yield from self._made(block, batch)
+        for block in self._by_source.get(batch.layout, ()):
+            yield from self._convert(block, batch)
 
-    def with_frozen(self, frozen: Mapping[str, Frozen], *, clear: bool) -> dict[str, Count]:
+    def with_frozen(self, frozen: Mapping[str, FrozenCounter], *, clear: bool) -> dict[str, Count]:
         """Return all counts with the given counters frozen, and reset if `clear` is set.
 
         Save the result to disk before applying it with `set`. A counter that had no value when frozen is not
@@ -145,7 +145,7 @@ class ResettableCounters:
 
     # Helpers
 
-    def _made(self, block: TallyBlock, batch: Batch) -> Iterator[Batch]:
+    def _convert(self, block: CounterBlock, batch: Batch) -> Iterator[Batch]:
         """Yield the resettable counter values for a batch.
 
         In a scan, a counter restart is first reported as an event.
@@ -154,7 +154,7 @@ class ResettableCounters:
         if batch.columns is None:
             pairs = [(column, index) for index, column in enumerate(block.columns)]
         else:
-            indexes = self._places[block]
+            indexes = self._indexes[block]
             pairs = [(row, index) for row, column in enumerate(batch.columns) for index in indexes[column]]
         if not pairs:
             return
@@ -172,17 +172,17 @@ class ResettableCounters:
             values=tuple(values),
             received_ns=batch.received_ns,
             monotonic_ns=batch.monotonic_ns,
-            quality=_of(batch.quality, rows),
+            quality=_select_rows(batch.quality, rows),
             columns=None if is_scan else tuple([index for _row, index in pairs]),
             kind=batch.kind,
             cause=batch.cause,
-            source_time_ns=_of(batch.source_time_ns, rows),
-            time_quality=_of(batch.time_quality, rows),
+            source_time_ns=_select_rows(batch.source_time_ns, rows),
+            time_quality=_select_rows(batch.time_quality, rows),
             native=tuple(marks) if any(marks) else None,
         )
         if is_scan and any(marks):
             jumped = [index for index, mark in enumerate(marks) if mark]
-            event = part_of(result, columns=tuple(jumped), rows=jumped)
+            event = slice_batch(result, columns=tuple(jumped), rows=jumped)
             event.kind, event.cause = Kind.EVENT, Cause.EVENT
             yield event
         yield result
@@ -201,10 +201,10 @@ class ResettableCounters:
         self.counts[name] = Count(
             base=base, last=value, has_jumped=count.has_jumped or has_jumped, frozen=count.frozen
         )
-        return value - base, BEGAN_ANEW if has_jumped else 0
+        return value - base, COUNTER_RESTARTED if has_jumped else 0
 
 
-def _places(block: TallyBlock) -> list[list[int]]:
+def _indexes_by_column(block: CounterBlock) -> list[list[int]]:
     """Return, for each source column, the indexes of its resettable counters."""
     indexes: list[list[int]] = [[] for _ in block.source.points]
     for index, column in enumerate(block.columns):
@@ -221,5 +221,5 @@ def _at(column: Any, row: int) -> Any:
     return column[row] if isinstance(column, tuple) else column
 
 
-def _of(column: Any, rows: Sequence[int]) -> Any:
+def _select_rows(column: Any, rows: Sequence[int]) -> Any:
     return tuple([column[row] for row in rows]) if isinstance(column, tuple) else column

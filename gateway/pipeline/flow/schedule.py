@@ -77,7 +77,7 @@ class ScanSchedule(Generic[Key]):
                 started += self._admit(entry)
         return started
 
-    def hasten(self, key: Key) -> list[Key]:
+    def scan_now(self, key: Key) -> list[Key]:
         """Request an extra scan of `key` without moving its regular slots. Return the scans to start now."""
         entry = self._entries[key]
         return [] if entry.is_running or entry.is_waiting else self._admit(entry)
@@ -127,7 +127,7 @@ class ScanSchedule(Generic[Key]):
         heapq.heappush(self._heap, (entry.next_ns if at_ns is None else at_ns, self._order, entry))
 
 
-def staggered(*, now_ns: int, every_ns: int, index: int, count: int, over_whole_period: bool) -> int:
+def staggered_start(*, now_ns: int, every_ns: int, index: int, count: int, over_whole_period: bool) -> int:
     """Return the first scan time of device `index` of `count`, so that a class's scans are spread out."""
     if over_whole_period:
         window_ns = every_ns

@@ -60,8 +60,8 @@ class SourceTimes:
         }
         self._policies, self._image = policies, image
 
-    def take(self, batch: Batch) -> list[Batch] | None:
-        """Check a batch's times with `Timeline.take`.
+    def process(self, batch: Batch) -> list[Batch] | None:
+        """Check a batch's times with `Timeline.process`.
 
         Call it for batches with source times or a layout in `timelines`.
         """
@@ -83,7 +83,7 @@ class SourceTimes:
                 is_always_current=policy.is_always_current,
                 lost_ns=self._lost_ns.get(layout.device, 0),
             )
-        return timeline.take(batch)
+        return timeline.process(batch)
 
     def outages(self) -> Iterator[Count]:
         """Yield the start of each open outage of a device with its own timestamps, to
@@ -123,7 +123,7 @@ class SourceTimes:
         if clock.reported_ns is not None and device_ns - wall_ns < clock.reported_ns - STEP_NS:
             for timeline in self.timelines.values():
                 if timeline.clock is clock:
-                    timeline.forget_order(wall_ns - 1)
+                    timeline.reset_order(wall_ns - 1)
         clock.report(device_ns - wall_ns)
 
     def due(self) -> Iterator[Batch]:

@@ -17,7 +17,9 @@ from gateway.core.ports import Receipt
 Position: TypeAlias = tuple[int, int]
 """(epoch, seq), compared as a tuple."""
 
-AFTER_NS: Final = 1_000_000_000  # a record that waits longer than this for its acknowledgement goes to disk
+SPILL_AFTER_NS: Final = (
+    1_000_000_000  # a record that waits longer than this for its acknowledgement goes to disk
+)
 _RECORD_BYTES: Final = 600  # approximate memory per record
 _VALUE_BYTES: Final = 40  # approximate memory per value in a record
 
@@ -32,10 +34,10 @@ HELD: Final = Bound(
 )
 
 
-class _Held:
+class _SpooledRecord:
     """A buffered record, which also acts as its own receipt."""
 
-    __slots__ = ("batch", "callbacks", "is_settled", "position", "receipt", "since_ns", "size", "stream")
+    __slots__ = ("batch", "callbacks", "is_acknowledged", "position", "receipt", "since_ns", "size", "stream")
 
     def __init__(self, batch: Batch, stream: str, size: int, since_ns: int) -> None:
         self.batch: Batch | None = batch
@@ -43,26 +45,26 @@ class _Held:
         self.stream = stream
         self.size = size
         self.since_ns = since_ns
-        self.is_settled = False  # acknowledged by the peer
+        self.is_acknowledged = False  # acknowledged by the peer
         self.receipt: Receipt | None = None  # set once the record has been passed to the journal
         self.callbacks: list[Callable[[], None]] = []
 
     def is_committed(self) -> bool:
         """Return whether the record has been acknowledged or is on disk."""
-        return self.is_settled or (self.receipt is not None and self.receipt.is_committed())
+        return self.is_acknowledged or (self.receipt is not None and self.receipt.is_committed())
 
     def on_commit(self, callback: Callable[[], None]) -> None:
         """Call `callback` once the record has been acknowledged or is on disk."""
-        if self.is_settled:
+        if self.is_acknowledged:
             callback()
         elif self.receipt is not None:
             self.receipt.on_commit(callback)
         else:
             self.callbacks.append(callback)
 
-    def settle(self) -> None:
+    def acknowledge(self) -> None:
         """Mark the record as acknowledged by the peer, and run the callbacks."""
-        self.is_settled = True
+        self.is_acknowledged = True
         self.batch = None
         callbacks, self.callbacks = self.callbacks, []
         for callback in callbacks:
@@ -94,12 +96,12 @@ class Spool:
         self.max_bytes = max_bytes
         self.bytes = 0
         self.spilled = 0  # records written to disk
-        self.spared = 0  # records acknowledged before they had to be written
+        self.writes_avoided = 0  # records acknowledged before they had to be written
         self.last: Position = (0, 0)  # position of the newest record ever buffered
         self._append = append
         self._monotonic_ns = monotonic_ns
-        self._held: deque[_Held] = deque()
-        self._by_position: dict[Position, _Held] = {}
+        self._held: deque[_SpooledRecord] = deque()
+        self._by_position: dict[Position, _SpooledRecord] = {}
         self._receipt: Receipt | None = None  # receipt of the last record written
 
     def __len__(self) -> int:
@@ -112,7 +114,7 @@ class Spool:
     def hold(self, batch: Batch, stream: str) -> Receipt:
         """Buffer a numbered record. The returned receipt is committed once it is acknowledged or on disk."""
         size = _RECORD_BYTES + _VALUE_BYTES * len(batch.values)
-        record = _Held(batch, stream, size, self._monotonic_ns())
+        record = _SpooledRecord(batch, stream, size, self._monotonic_ns())
         self._held.append(record)
         self._by_position[record.position] = record
         self.bytes += size
@@ -121,15 +123,15 @@ class Spool:
             self.spill()
         return record
 
-    def acknowledged(self, position: Position) -> None:
+    def on_acknowledged(self, position: Position) -> None:
         """Release the record that the peer has acknowledged. Unknown positions are ignored."""
         record = self._by_position.pop(position, None)
         if record is None:
             return
         self.bytes -= record.size
-        self.spared += 1
-        record.settle()
-        while self._held and self._held[0].is_settled:
+        self.writes_avoided += 1
+        record.acknowledge()
+        while self._held and self._held[0].is_acknowledged:
             self._held.popleft()
 
     def low(self) -> Position:
@@ -146,11 +148,11 @@ class Spool:
 
     def spill_late(self) -> None:
         """Write the records whose acknowledgement is overdue to disk. Call it every second."""
-        late_ns = self._monotonic_ns() - AFTER_NS
+        late_ns = self._monotonic_ns() - SPILL_AFTER_NS
         while self._held and self._held[0].since_ns <= late_ns:
             self._write_first()
 
-    def settle(self, callback: Callable[[], None]) -> None:
+    def flush(self, callback: Callable[[], None]) -> None:
         """Write out all buffered records, and call `callback` once they are on disk or acknowledged."""
         self.spill()
         if self._receipt is None:
@@ -161,7 +163,7 @@ class Spool:
     def _write_first(self) -> None:
         record = self._held.popleft()
         batch = record.batch
-        if record.is_settled or batch is None:
+        if record.is_acknowledged or batch is None:
             return
         del self._by_position[record.position]
         self.bytes -= record.size

@@ -16,19 +16,19 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import (
-    DOUBT,
+    UNCERTAIN_TIME,
     columns_of,
-    doubt_device_times,
-    expanded,
+    expand_column,
     has_repeats_out_of_order,
     item_at,
-    packed,
+    mark_device_times_uncertain,
+    pack_column,
     split,
     with_gateway_time,
 )
 from gateway.pipeline.flow.corrections import Corrections
 from gateway.pipeline.flow.device_clock import OFFSET_MAX_NS, STEP_NS, YEAR_NS, DeviceClock
-from gateway.pipeline.flow.past_times import doubt_impossible_times
+from gateway.pipeline.flow.past_times import mark_impossible_times
 from gateway.pipeline.flow.stuck_times import StuckTimes
 
 BACKLOG_NS: Final = 60 * NS_PER_S  # buffered events follow a response, or each other, within this time
@@ -71,12 +71,14 @@ class Timeline:
         self._snapshot: Final = snapshot
         self._is_always_current: Final = is_always_current
         self._newest_ns = 0  # the newest device time: no event from here on is out of order
-        received = expanded(snapshot.received_ns, len(snapshot.layout))
+        received = expand_column(snapshot.received_ns, len(snapshot.layout))
         # Columns whose last value may have the gateway's time or mark an outage, and the newest such time.
         self._dated = {column for column, time_ns in enumerate(received) if time_ns or lost_ns}
         self._dated_ns = max([lost_ns, *received])
         self._checked: Times = None  # the timestamps of the last scan, if they needed no change
-        self._spent: dict[int, int] = {}  # by column: a device time that was published before an outage
+        self._published_times: dict[
+            int, int
+        ] = {}  # by column: a device time that was published before an outage
         self._corrections: Final = Corrections(snapshot)
         self._hidden: Final = self._corrections.hidden
         self._is_read_due = False  # a response sorts before an event of a fast clock
@@ -87,20 +89,20 @@ class Timeline:
         self._older_ns = 0  # wall clock: when the last event was turned into history
         self._set_back_ns = 0  # wall clock: device times received before this are ignored for ordering
 
-    def take(self, batch: Batch) -> list[Batch] | None:
+    def process(self, batch: Batch) -> list[Batch] | None:
         """Correct the times of a batch in place. Return the batches that replace it, if it must be split."""
         if batch.cause is Cause.HISTORY:
-            if self.clock.can_judge():
-                doubt_impossible_times(batch, self.stuck.is_stuck)
+            if self.clock.is_gateway_clock_reliable():
+                mark_impossible_times(batch, self.stuck.is_stuck)
                 if abs(self.clock.offset_ns) > OFFSET_MAX_NS:
-                    doubt_device_times(batch)
+                    mark_device_times_uncertain(batch)
         elif batch.source_time_ns is None:
-            self._take_untimed(batch)
+            self._process_untimed(batch)
         elif not self._is_in_order(batch):
-            return self._take_rows(batch)
+            return self._process_rows(batch)
         return None
 
-    def forget_order(self, wall_ns: int) -> None:
+    def reset_order(self, wall_ns: int) -> None:
         """Record that the device's clock was set back: its next timestamps count as newer than all earlier
         ones.
         """
@@ -123,29 +125,29 @@ class Timeline:
         for column, suspect in confirmed.items():
             if snapshot.values[column] != suspect.shown:  # it changed, so the event was not an old one
                 self.clock.infer(snapshot.layout.points[column].tag, suspect.offset_ns)
-                self.forget_order(wall_ns)
+                self.reset_order(wall_ns)
         batches: list[Batch] = []
-        if self._hidden and (hidden := corrections.take_hidden(now_ns)):
-            self._spend(hidden)
-            batches += corrections.repeated(hidden)
-        if corrections.ahead and (overtaken := corrections.take_overtaken(wall_ns)):
+        if self._hidden and (hidden := corrections.pop_hidden(now_ns)):
+            self._record_published_times(hidden)
+            batches += corrections.repeat_values(hidden)
+        if corrections.ahead and (overtaken := corrections.pop_overtaken(wall_ns)):
             bad = [column for column in overtaken if item_at(snapshot.quality, column) & q.BAD]
             self._is_read_due |= len(bad) < len(overtaken)  # a value gets a new time only by being read
-            for batch in corrections.repeated(bad):
+            for batch in corrections.repeat_values(bad):
                 batch.received_ns, batch.monotonic_ns = wall_ns, now_ns
                 batches.append(batch)
-        if corrections.doubted and self.clock.is_settled:
-            batches += corrections.without_doubt(wall_ns, now_ns)
-            self.forget_order(wall_ns)
+        if corrections.uncertain and self.clock.is_stable:
+            batches += corrections.clear_uncertainty(wall_ns, now_ns)
+            self.reset_order(wall_ns)
         for batch in batches:
-            self._note_dated(columns_of(batch), batch.received_ns)
+            self._record_gateway_time(columns_of(batch), batch.received_ns)
             yield batch
 
     # Whole batches
 
     def _is_in_order(self, batch: Batch) -> bool:
         """Accept the usual batch, and a backlog in order, without a step in Python for each value."""
-        if not self.clock.is_settled:
+        if not self.clock.is_stable:
             return False
         times: Any = batch.source_time_ns
         if batch.kind is Kind.SCAN and times == self._checked:
@@ -166,7 +168,7 @@ class Timeline:
             or (oldest_ns < self._dated_ns and not self._dated.isdisjoint(columns))
             or (self._suspects and not self._suspects.keys().isdisjoint(columns))
             or (self._is_always_current and self._has_outage(batch))
-            or self._may_be_far_off(batch, oldest_ns, newest_ns)
+            or self._may_be_implausible(batch, oldest_ns, newest_ns)
         ):
             return False
         if not self._is_always_current:
@@ -178,39 +180,42 @@ class Timeline:
         qualities = set(batch.quality) if isinstance(batch.quality, tuple) else (batch.quality,)
         return bool(batch.quality) and any(self._is_outage(quality, has_time=True) for quality in qualities)
 
-    def _may_be_far_off(self, batch: Batch, oldest_ns: int, newest_ns: int) -> bool:
+    def _may_be_implausible(self, batch: Batch, oldest_ns: int, newest_ns: int) -> bool:
         now_ns = batch.received_ns
         if oldest_ns >= now_ns - OFFSET_MAX_NS:
             return newest_ns > now_ns + OFFSET_MAX_NS
         if self._is_always_current or newest_ns >= now_ns - OFFSET_MAX_NS or oldest_ns < now_ns - YEAR_NS:
             return True
-        return self.clock.keeps_pace(newest_ns - now_ns, batch.monotonic_ns)
+        return self.clock.tracks_real_time(newest_ns - now_ns, batch.monotonic_ns)
 
-    def _take_untimed(self, batch: Batch) -> None:
+    def _process_untimed(self, batch: Batch) -> None:
         columns, self._checked = columns_of(batch), None
-        self._note_dated(columns, batch.received_ns)
+        self._record_gateway_time(columns, batch.received_ns)
         if self._newest_ns > batch.received_ns:
-            self._corrections.note_ahead(columns, batch.received_ns)
+            self._corrections.record_ahead(columns, batch.received_ns)
         if batch.quality:
             pairs = zip(columns, batch.quality_column(), strict=True)
             lost = [column for column, quality in pairs if self._is_outage(quality, has_time=False)]
             if lost:
                 self.clock.interrupt()
-                self._spend(lost)
-                self._corrections.note_ahead(lost, batch.received_ns)
+                self._record_published_times(lost)
+                self._corrections.record_ahead(lost, batch.received_ns)
         if self._hidden or self._suspects:
             for column, value in zip(columns, batch.values, strict=True):
-                self._settle(column, value, is_response=batch.cause is not Cause.EVENT)
+                self._record_certain(column, value, is_response=batch.cause is not Cause.EVENT)
 
-    def _note_dated(self, columns: Iterable[int], time_ns: int) -> None:
+    def _record_gateway_time(self, columns: Iterable[int], time_ns: int) -> None:
         self._dated.update(columns)
         self._dated_ns = max(self._dated_ns, time_ns)
 
     # Single values
 
-    def _take_rows(self, batch: Batch) -> list[Batch] | None:
+    def _process_rows(self, batch: Batch) -> list[Batch] | None:
         count, columns, qualities = len(batch.values), columns_of(batch), batch.quality_column()
-        times, doubts = list(expanded(batch.source_time_ns, count)), list(expanded(batch.time_quality, count))
+        times, doubts = (
+            list(expand_column(batch.source_time_ns, count)),
+            list(expand_column(batch.time_quality, count)),
+        )
         is_event = batch.kind is Kind.EVENT and batch.cause is Cause.EVENT
         currents = {column: self._current(column) for column in columns}
         if wrong_times := self._corrections.wrong:  # unchanged since a clock was corrected
@@ -229,44 +234,46 @@ class Timeline:
             time_ns, current = times[row], currents[column]
             if time_ns is not None:
                 is_trusted = not doubts[row] & q.CLOCK_NOT_SYNCHRONISED
-                if is_far_off := self._is_far_off(batch, column, time_ns, is_event=is_event):
-                    doubts[row] = q.worst(doubts[row], DOUBT)
+                if is_far_off := self._is_implausible(batch, column, time_ns, is_event=is_event):
+                    doubts[row] = q.worst(doubts[row], UNCERTAIN_TIME)
                 if is_event and is_trusted and self._is_older(batch, row, column, time_ns, current):
                     older.append(row)
                     continue
                 if is_far_off and is_trusted:
-                    self._corrections.doubted[column] = time_ns, qualities[row]
+                    self._corrections.uncertain[column] = time_ns, qualities[row]
                 if is_far_off and not current.quality & (q.BAD | q.CLOCK_NOT_SYNCHRONISED):
                     displaced.setdefault(column, row)
                 if not is_event:
-                    self._settle(column, batch.values[row], is_response=True)
+                    self._record_certain(column, batch.values[row], is_response=True)
                 if doubts[row] & q.CLOCK_NOT_SYNCHRONISED:
                     self._hidden.pop(column, None)
                 else:
-                    times[row] = self._date(batch, column, time_ns, current, is_event=is_event)
+                    times[row] = self._source_time_to_publish(
+                        batch, column, time_ns, current, is_event=is_event
+                    )
             else:
-                self._settle(column, batch.values[row], is_response=not is_event)
-                self._corrections.note_ahead([column], batch.received_ns)
+                self._record_certain(column, batch.values[row], is_response=not is_event)
+                self._corrections.record_ahead([column], batch.received_ns)
             if qualities[row] and self._is_outage(qualities[row], has_time=time_ns is not None):
-                self._spend([column])
+                self._record_published_times([column])
             currents[column] = _Current(times[row], batch.received_ns, qualities[row])
             self._advance(column, currents[column])
-        source, time_quality = packed(times), packed(doubts)
-        is_unchanged = tuple(times) == expanded(batch.source_time_ns, count) and not time_quality
+        source, time_quality = pack_column(times), pack_column(doubts)
+        is_unchanged = tuple(times) == expand_column(batch.source_time_ns, count) and not time_quality
         self._checked = batch.source_time_ns if is_unchanged and not batch.quality else None
         batch.source_time_ns, batch.time_quality = source, time_quality
         parts = split(batch, older, [*displaced.values()]) if older or displaced else None
         if self._is_always_current and (returned := was_bad & self._hidden.keys()):  # no backlog follows
-            return [*(parts or [batch]), self._redated(batch, returned)]
+            return [*(parts or [batch]), self._restamp(batch, returned)]
         return parts
 
-    def _redated(self, batch: Batch, columns: set[int]) -> Batch:
+    def _restamp(self, batch: Batch, columns: set[int]) -> Batch:
         """Return the last values of these hidden columns again, with the time of their arrival."""
         rows = {column: row for row, column in enumerate(columns_of(batch)) if column in columns}
         for column, row in rows.items():
             del self._hidden[column]
-            self._spent[column] = item_at(batch.source_time_ns, row)
-        self._note_dated(columns, batch.received_ns)
+            self._published_times[column] = item_at(batch.source_time_ns, row)
+        self._record_gateway_time(columns, batch.received_ns)
         return with_gateway_time(batch, sorted(rows.values()))
 
     def _current(self, column: int) -> _Current:
@@ -281,9 +288,9 @@ class Timeline:
         """Record the new current value of a point, for `_is_in_order`."""
         source_ns, received_ns, quality = current
         if source_ns is None:
-            self._note_dated([column], received_ns)
+            self._record_gateway_time([column], received_ns)
         elif self._is_outage(quality, has_time=True):
-            self._note_dated([column], source_ns)
+            self._record_gateway_time([column], source_ns)
         else:
             self._dated.discard(column)
             if not self._is_always_current:
@@ -304,7 +311,7 @@ class Timeline:
         newest_early: tuple[int, int] | None = None
         for column, time_ns in zip(columns_of(batch), times, strict=True):
             source_ns, received_ns, quality = currents[column]
-            if time_ns is None or time_ns == source_ns or time_ns == self._spent.get(column):
+            if time_ns is None or time_ns == source_ns or time_ns == self._published_times.get(column):
                 continue
             if not received_ns or quality & q.BAD:  # a first value can have any age
                 continue
@@ -316,39 +323,39 @@ class Timeline:
                 )
             if is_early and (newest_early is None or time_ns > newest_early[0]):
                 newest_early = time_ns, column
-        if newest_early is not None and self.clock.keeps_pace(
+        if newest_early is not None and self.clock.tracks_real_time(
             newest_early[0] - batch.received_ns, batch.monotonic_ns
         ):
             self.clock.infer(batch.layout.points[newest_early[1]].tag, newest_early[0] - batch.received_ns)
-            self.forget_order(batch.received_ns - 1)
+            self.reset_order(batch.received_ns - 1)
 
     @property
     def _lag_ns(self) -> int:
         return -self.clock.offset_ns
 
-    def _is_far_off(self, batch: Batch, column: int, time_ns: int, *, is_event: bool) -> bool:
+    def _is_implausible(self, batch: Batch, column: int, time_ns: int, *, is_event: bool) -> bool:
         """Return whether a timestamp is certainly wrong, and keep the clock's warning up to date."""
         clock, offset_ns = self.clock, time_ns - batch.received_ns
         if abs(clock.reported_ns or 0) > OFFSET_MAX_NS:
-            return clock.can_judge()
+            return clock.is_gateway_clock_reliable()
         if abs(offset_ns) <= OFFSET_MAX_NS:
-            if not clock.is_settled:
-                clock.note_plausible(batch.layout.points[column].tag)
+            if not clock.is_stable:
+                clock.record_plausible(batch.layout.points[column].tag)
             return False
         # too old to come from any buffer
         is_too_old = is_event and not self._is_always_current and offset_ns < -YEAR_NS
         if offset_ns > 0 or is_too_old:
-            clock.note_wrong(batch.layout.points[column].tag, offset_ns)
+            clock.record_wrong(batch.layout.points[column].tag, offset_ns)
         elif clock.inferred_ns >= -OFFSET_MAX_NS or not self._shares_lag(batch, column, time_ns):
             return False
         elif abs(offset_ns - clock.inferred_ns) <= OFFSET_MAX_NS:
-            clock.note_wrong(batch.layout.points[column].tag, clock.inferred_ns)
-        return clock.can_judge()
+            clock.record_wrong(batch.layout.points[column].tag, clock.inferred_ns)
+        return clock.is_gateway_clock_reliable()
 
     def _shares_lag(self, batch: Batch, column: int, time_ns: int) -> bool:
         """Return whether an old time has the inferred lag, rather than being that of an unchanged value."""
         has_lag = abs(time_ns - batch.received_ns - self.clock.inferred_ns) <= OFFSET_MAX_NS
-        is_new = time_ns not in (self._spent.get(column), item_at(self._snapshot.source_ns, column))
+        is_new = time_ns not in (self._published_times.get(column), item_at(self._snapshot.source_ns, column))
         return (has_lag and is_new) or self.clock.is_suspect(batch.layout.points[column].tag)
 
     def _is_older(self, batch: Batch, row: int, column: int, time_ns: int, current: _Current) -> bool:
@@ -368,7 +375,7 @@ class Timeline:
         else:
             was_corrected = abs(time_ns - now_ns) < (source_ns - now_ns - STEP_NS) // 2
             is_early = time_ns < source_ns and received_ns > self._set_back_ns and not was_corrected
-            is_older = is_early and not (quality & q.CLOCK_NOT_SYNCHRONISED and self.clock.is_settled)
+            is_older = is_early and not (quality & q.CLOCK_NOT_SYNCHRONISED and self.clock.is_stable)
         if not is_early:
             self._suspects.pop(column, None)
             return False
@@ -380,12 +387,12 @@ class Timeline:
             self._older_ns = now_ns
         return is_older
 
-    def _date(
+    def _source_time_to_publish(
         self, batch: Batch, column: int, time_ns: int, current: _Current, *, is_event: bool
     ) -> int | None:
         """Return the source time to publish; None where the device's would hide the end of an outage."""
         source_ns, received_ns, quality = current
-        is_repeat = self._spent.get(column) == time_ns and (self._is_always_current or not is_event)
+        is_repeat = self._published_times.get(column) == time_ns and (self._is_always_current or not is_event)
         is_back = bool(received_ns) and self._is_outage(quality, has_time=source_ns is not None)
         if not received_ns:
             floor_ns = self._lost_ns or time_ns
@@ -393,30 +400,30 @@ class Timeline:
             floor_ns = received_ns if source_ns is None else source_ns
         elif source_ns is None and batch.kind is not Kind.SCAN:  # the gateway dated the last value
             floor_ns = received_ns
-        elif source_ns is None and column in self._spent:
+        elif source_ns is None and column in self._published_times:
             floor_ns = received_ns - self._lag_ns
         else:
             floor_ns = self._hidden.get(column, time_ns)
         self._hidden.pop(column, None)
         if time_ns >= floor_ns and not (is_repeat and source_ns is None and not is_back):
-            self._spent.pop(column, None)
+            self._published_times.pop(column, None)
         elif is_repeat or batch.kind is Kind.SCAN:
-            self._spent[column] = time_ns
+            self._published_times[column] = time_ns
             return None
         else:  # a new event keeps its time, and more may follow it
             self._hidden[column] = floor_ns
         return time_ns
 
-    def _settle(self, column: int, value: Value, *, is_response: bool) -> None:
+    def _record_certain(self, column: int, value: Value, *, is_response: bool) -> None:
         """Record a value whose position in the time order is certain."""
         self._hidden.pop(column, None)
         suspect = self._suspects.pop(column, None)
         if suspect is not None and is_response and suspect.value == value and value is not None:
             self._confirmed[column] = suspect
 
-    def _spend(self, columns: Iterable[int]) -> None:
+    def _record_published_times(self, columns: Iterable[int]) -> None:
         """Remember the device times of the last values, which are about to be followed by gateway times."""
         times = self._snapshot.source_ns
         for column in columns:
             if (time_ns := item_at(times, column)) is not None:
-                self._spent[column] = time_ns
+                self._published_times[column] = time_ns

@@ -28,8 +28,8 @@ from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.outbox import Outbox, Position
-from gateway.pipeline.flow.refused import RefusedStore
-from gateway.pipeline.translate.command import Refusal
+from gateway.pipeline.flow.rejected import RejectedStore
+from gateway.pipeline.translate.command import RejectedCommand
 
 CONTRACT: Final = 1
 """Version of the interfaces in this module."""
@@ -164,7 +164,7 @@ class UplinkCommands(Protocol):
         """
         ...
 
-    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+    async def refuse(self, rejection: RejectedCommand, *, issuer: str) -> None:
         """Write an invalid or forbidden command to the audit file."""
         ...
 
@@ -189,7 +189,7 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     tell_again: Callable[[], None]  # publishes all values again, for a new subscriber
     # (topic, payload); see `DocumentIntake.accept`
     accept_document: Callable[[bytes, bytes], Awaitable[None]]
-    refused: RefusedStore | None = None  # stores rejected messages; always set in a running gateway
+    refused: RejectedStore | None = None  # stores rejected messages; always set in a running gateway
 
 
 @runtime_checkable
@@ -260,7 +260,7 @@ class CompiledUplink(Protocol):
 
 
 @runtime_checkable
-class OwnMessages(Protocol):
+class CustomMessages(Protocol):
     """A compiled uplink that defines its own topics and payloads, and can describe them to users."""
 
     def reports(self, site: Site, layouts: Sequence[Layout]) -> str:
@@ -271,7 +271,7 @@ class OwnMessages(Protocol):
         """Return the topic and the payload as JSON, for a site's test cases."""
         ...
 
-    def said_of(self, device: str, name: str, value: str, quality: Quality) -> tuple[str, str]:
+    def describe_message(self, device: str, name: str, value: str, quality: Quality) -> tuple[str, str]:
         """Return the topic and the value as they appear in a message, for `gateway explain`.
 
         `name` is the tag's name in the message.

@@ -12,18 +12,24 @@ from typing import TYPE_CHECKING, Final
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Value
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
-from gateway.pipeline.flow.counters import Count, start_of, what
+from gateway.pipeline.flow.counters import Count, initial_value, signature_of
 from gateway.pipeline.flow.expressions import CLASSES
 from gateway.pipeline.flow.image import Image, stale_after_ns
 from gateway.pipeline.flow.virtual_memory import Memory, Sample
-from gateway.pipeline.flow.virtual_parts import CalculatedTag, CombinedTags, ResultBlock, Steps, UpdateContext
+from gateway.pipeline.flow.virtual_parts import (
+    CalculatedTag,
+    CombinedTags,
+    ResultBlock,
+    UpdateContext,
+    UpdateSteps,
+)
 from gateway.pipeline.flow.virtual_plan import Source, VirtualPlan
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.detectors import DetectorAtWork
+    from gateway.pipeline.flow.detectors import DetectorRunner
 
 NEVER_READ: Final = BAD | NOT_YET_READ
-LOOK_EVERY_NS: Final = 1_000_000_000  # interval of the check for stale inputs
+STALE_CHECK_NS: Final = 1_000_000_000  # interval of the check for stale inputs
 IN_TRANSIT_NS: Final = 1_000_000_000  # an event delayed by up to this long does not count as late
 TOGETHER_SHARE: Final = 4  # tags are evaluated one by one if fewer than a quarter may have changed
 _STALE: Final = UNCERTAIN | STALE
@@ -40,32 +46,34 @@ class VirtualTags:
         # entries without a slash do not belong to a tag
         self._counts = {count.tag: count for count in counts if "/" in count.tag}
         self.plan: Final = plan
-        self._place: dict[str, int] = {}
+        self._slot_of: dict[str, int] = {}
         names = [source.tag for point in plan.points for source in point.inputs]
         for name in (*names, *(point.shown.point.name for point in plan.points)):
-            self._place.setdefault(name, len(self._place))
-        count = len(self._place)
+            self._slot_of.setdefault(name, len(self._slot_of))
+        count = len(self._slot_of)
         self._values: list[Value] = [None] * count
         self._quality: list[Quality] = [NEVER_READ] * count
         self._source_ns: list[int | None] = [None] * count
-        self._our_time_ns = [0] * count  # time of results that have the gateway's timestamp; otherwise 0
+        self._gateway_time_ns = [0] * count  # time of results that have the gateway's timestamp; otherwise 0
         self._time_quality: list[Quality] = [0] * count
         self._has_times = False  # whether any device has ever supplied a timestamp
         self._classes: dict[int, type | tuple[type, ...]] = {}  # expected Python types of the device values
         self._forced: dict[int, tuple[Value, Quality]] = {}
-        self._true: dict[int, tuple[Value, Quality]] = {}  # calculated values of overridden tags
-        self._set_anew: set[int] = set()  # slots changed by `force` and not yet propagated
-        self._steps: dict[Source, Steps] = {}
+        self._calculated: dict[int, tuple[Value, Quality]] = {}  # calculated values of overridden tags
+        self._changed_by_force: set[int] = set()  # slots changed by `force` and not yet propagated
+        self._steps: dict[Source, UpdateSteps] = {}
         self._blocks: list[ResultBlock] = []
         self._tags = [
             CalculatedTag(
-                point, self._place[point.shown.point.name], tuple([self._place[i.tag] for i in point.inputs])
+                point,
+                self._slot_of[point.shown.point.name],
+                tuple([self._slot_of[i.tag] for i in point.inputs]),
             )
             for point in plan.points
         ]
         for tag in self._tags:
             saved = self._counts.get(tag.point.shown.point.name) if tag.detector is not None else None
-            if saved is not None and tag.detector is not None and saved.of == what(tag.point):
+            if saved is not None and tag.detector is not None and saved.of == signature_of(tag.point):
                 tag.detector.restore(str(saved.value))
         self._detectors = [(tag, tag.detector) for tag in self._tags if tag.detector is not None]
         self._arrange()
@@ -74,28 +82,28 @@ class VirtualTags:
             for source in self._steps
             if isinstance(source, str)
         }
-        self._look_ns = now_ns + LOOK_EVERY_NS
+        self._stale_check_ns = now_ns + STALE_CHECK_NS
 
     def _arrange(self) -> None:
         for layout in self.plan.read:
-            picks = [(column, self._place[point.name]) for column, point in enumerate(layout.points)
-                     if point.name in self._place]  # fmt: skip
-            self._steps[layout] = Steps(picks)
+            picks = [(column, self._slot_of[point.name]) for column, point in enumerate(layout.points)
+                     if point.name in self._slot_of]  # fmt: skip
+            self._steps[layout] = UpdateSteps(picks)
             for column, slot in picks:
                 self._classes[slot] = CLASSES.get(layout.points[column].type, ())
         for tag in self._tags:
             for source in tag.point.sources:
-                self._steps.setdefault(source, Steps(())).tags.append(tag)
+                self._steps.setdefault(source, UpdateSteps(())).tags.append(tag)
         sources = {tag.point.shown.point.name: tag.point.sources for tag in self._tags}
         for layout in self.plan.layouts:
-            block = ResultBlock(layout, tuple([self._place[point.name] for point in layout.points]))
+            block = ResultBlock(layout, tuple([self._slot_of[point.name] for point in layout.points]))
             self._blocks.append(block)
             for source in sources[layout.points[0].name]:
                 self._steps[source].blocks.append(block)
         self._arrange_accumulators()
         for steps in self._steps.values():
-            alone = [tag for tag in steps.tags if tag.is_plain and self._classes.keys() >= set(tag.slots)]
-            steps.put_together(alone)
+            alone = [tag for tag in steps.tags if tag.is_simple and self._classes.keys() >= set(tag.slots)]
+            steps.build_fast_path(alone)
 
     def _arrange_accumulators(self) -> None:
         """Register each accumulator that has a scan class with the other sources that change its inputs."""
@@ -104,7 +112,7 @@ class VirtualTags:
             return
         sources: dict[int, Collection[Source]] = {tag.place: tag.point.sources for tag in self._tags}
         for layout in self.plan.read:
-            sources.update(dict.fromkeys(self._steps[layout].picks.values(), (layout,)))
+            sources.update(dict.fromkeys(self._steps[layout].slot_by_column.values(), (layout,)))
         for tag in waiting:
             for source in {
                 source for slot in tag.slots for source in sources.get(slot, ())
@@ -120,10 +128,10 @@ class VirtualTags:
         for tag in self._tags:
             name = tag.point.shown.point.name
             if tag.detector is not None:
-                counts.append(Count(name, what(tag.point), tag.detector.kept()))
+                counts.append(Count(name, signature_of(tag.point), tag.detector.saved_state()))
             if "prev" in tag.point.names:
-                of = what(tag.point)
-                value = start_of(tag.point, self._counts) if tag.memory is None else tag.memory.result
+                of = signature_of(tag.point)
+                value = initial_value(tag.point, self._counts) if tag.memory is None else tag.memory.result
                 if isinstance(value, bool | int | float | str):
                     counts.append(Count(name, of, value))
         return counts
@@ -135,44 +143,44 @@ class VirtualTags:
         for layout in self.plan.read:
             steps = self._steps[layout]
             for reading in image.snapshot(layout).view().readings():
-                slot = self._place.get(reading.point.name)
+                slot = self._slot_of.get(reading.point.name)
                 if slot is not None:
                     self._values[slot], self._quality[slot] = reading.value, of_value(reading.quality)
                     self._source_ns[slot] = reading.source_time_ns
                     self._has_times |= reading.source_time_ns is not None
                     steps.monotonic_ns = max(steps.monotonic_ns, reading.monotonic_ns)
         if other is not None:
-            self._remember(other)
+            self._copy_state(other)
 
-    def _remember(self, other: VirtualTags) -> None:
+    def _copy_state(self, other: VirtualTags) -> None:
         self._counts = {count.tag: count for count in other.counts()} | self._counts
         previous_tags = {tag.point.shown.point.name: tag for tag in other._tags}
         for tag in self._tags:
             before = previous_tags.get(tag.point.shown.point.name)
-            if before is not None and what(before.point) == what(tag.point):
-                tag.remember(before)
+            if before is not None and signature_of(before.point) == signature_of(tag.point):
+                tag.copy_state_from(before)
                 self._values[tag.place] = other._values[before.place]
                 self._quality[tag.place] = other._quality[before.place]
                 if before.place in other._forced:
                     self._forced[tag.place] = other._forced[before.place]
-                    self._true[tag.place] = other._true[before.place]
+                    self._calculated[tag.place] = other._calculated[before.place]
 
         blocks = {block.layout: block for block in other._blocks}
         for block in self._blocks:
             if block.layout in blocks:
-                block.is_known = blocks[block.layout].is_known
+                block.has_published = blocks[block.layout].has_published
 
-    def begin(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+    def initial_values(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield initial results for tags that are new or have moved to another layout.
 
         Call it after `adopt`.
         """
         context = UpdateContext(received_ns, monotonic_ns)
         for tag in self._tags:
-            if tag.is_new and tag.is_fixed:
-                self._renew((tag,), set(), context)
+            if tag.is_new and tag.is_stateless:
+                self._recalculate((tag,), set(), context)
         for block in self._blocks:
-            if not block.is_known and (batch := self._batch(block, set(), context)) is not None:
+            if not block.has_published and (batch := self._batch(block, set(), context)) is not None:
                 yield batch
 
     def force(self, values: Mapping[str, tuple[Value, Quality]]) -> None:
@@ -181,21 +189,21 @@ class VirtualTags:
         Batches still carry the calculated values; the caller substitutes the overrides. `follow` yields the
         resulting changes.
         """
-        true, self._forced, self._true = self._true, {}, {}
+        true, self._forced, self._calculated = self._calculated, {}, {}
         for tag in self._tags:
             current = (self._values[tag.place], self._quality[tag.place])
             now = true.get(tag.place, current)
             forced = values.get(tag.point.shown.point.name)
             if forced is not None:
-                self._forced[tag.place], self._true[tag.place] = forced, now
+                self._forced[tag.place], self._calculated[tag.place] = forced, now
             self._values[tag.place], self._quality[tag.place] = forced or now
             tag.is_new = True
             if current != (forced or now):
-                self._set_anew.add(tag.place)
+                self._changed_by_force.add(tag.place)
 
-    def follow(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+    def propagate_overrides(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the recalculated tags that depend on overrides which `force` has changed."""
-        overridden, self._set_anew = self._set_anew, set()
+        overridden, self._changed_by_force = self._changed_by_force, set()
         if overridden:
             context = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
             yield from self._propagate(set(overridden), context, unreported=overridden)
@@ -205,10 +213,10 @@ class VirtualTags:
     ) -> Iterator[Batch]:
         """Recalculate the tags that depend on `changed`, and yield all changes as events."""
         for tag in self._tags:
-            if not (tag.is_timed or changed.isdisjoint(tag.slots)):
+            if not (tag.is_scan_only or changed.isdisjoint(tag.slots)):
                 if self._has_times:
-                    self._date(tag)
-                self._renew((tag,), changed, context)
+                    self._set_source_time(tag)
+                self._recalculate((tag,), changed, context)
             elif tag.has_scanned_dt and "prev" in tag.point.names and not changed.isdisjoint(tag.slots):
                 tag.advance(self._values, self._quality, context)
         reported = changed.difference(unreported)
@@ -228,7 +236,11 @@ class VirtualTags:
         if batch.source_time_ns is not None:
             self._has_times = True
         if batch.columns is None:
-            changed = set() if _is_same(steps.latest, batch) else self._take(batch, steps.picks.items())
+            changed = (
+                set()
+                if _is_same(steps.latest, batch)
+                else self._store_inputs(batch, steps.slot_by_column.items())
+            )
             steps.latest = batch
             yield from self._calculate(steps, changed, context)
             return
@@ -236,16 +248,16 @@ class VirtualTags:
         rows: list[tuple[int, int]] = []
         seen: set[int] = set()
         for row, column in enumerate(batch.columns):
-            slot = steps.picks.get(column)
+            slot = steps.slot_by_column.get(column)
             if slot is None:
                 continue
             if slot in seen:  # a second event of the same point: evaluate the first so that it is not skipped
-                yield from self._calculate(steps, self._take(batch, rows), context)
+                yield from self._calculate(steps, self._store_inputs(batch, rows), context)
                 rows, seen = [], set()
             rows.append((row, slot))
             seen.add(slot)
         if rows:
-            yield from self._calculate(steps, self._take(batch, rows), context)
+            yield from self._calculate(steps, self._store_inputs(batch, rows), context)
 
     def due(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results of due scan classes and of tags whose inputs became stale.
@@ -257,18 +269,20 @@ class VirtualTags:
             if due_ns <= monotonic_ns:
                 self._due_ns[name] = _next_ns(monotonic_ns, self.plan.every_ns[name])
                 yield from self._calculate(self._steps[name], set(), context)
-        if monotonic_ns >= self._look_ns:
-            self._look_ns = monotonic_ns + LOOK_EVERY_NS
+        if monotonic_ns >= self._stale_check_ns:
+            self._stale_check_ns = monotonic_ns + STALE_CHECK_NS
             for layout in self.plan.read:
                 every_ns, steps = self.plan.every_ns.get(layout.scan), self._steps[layout]
                 if every_ns is None or steps.is_stale or not steps.monotonic_ns:
                     continue
                 if monotonic_ns - steps.monotonic_ns > stale_after_ns(every_ns):
                     steps.is_stale, steps.latest = True, None
-                    yield from self._calculate(steps, self._age(steps.picks.values()), context)
-            yield from self._repeat_held(received_ns, monotonic_ns)
+                    yield from self._calculate(
+                        steps, self._mark_stale(steps.slot_by_column.values()), context
+                    )
+            yield from self._advance_detectors(received_ns, monotonic_ns)
 
-    def _repeat_held(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+    def _advance_detectors(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Advance the detectors of devices that report only changes, and yield the changed results."""
         changed: set[int] = set()
         for tag, detector in self._detectors:
@@ -276,22 +290,22 @@ class VirtualTags:
             if outcome is None:
                 continue
             score, quality = outcome
-            result = (None, quality) if score is None else tag.point.shown.fitted(score, quality)
+            result = (None, quality) if score is None else tag.point.shown.coerce(score, quality)
             self._store(tag, *result, changed)
             if tag.place in changed:  # the device has no timestamp for this result
                 self._source_ns[tag.place], self._time_quality[tag.place] = None, 0
-                self._our_time_ns[tag.place] = received_ns
+                self._gateway_time_ns[tag.place] = received_ns
         if changed:
             context = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
             yield from self._propagate(changed, context)
 
     def deadline_ns(self) -> int:
         """Return the monotonic time at which `due` must next be called."""
-        return min([self._look_ns, *self._due_ns.values()])
+        return min([self._stale_check_ns, *self._due_ns.values()])
 
     # Internals
 
-    def _take(self, batch: Batch, rows: Iterable[tuple[int, int]]) -> set[int]:
+    def _store_inputs(self, batch: Batch, rows: Iterable[tuple[int, int]]) -> set[int]:
         """Store the given (row, slot) pairs of a batch, and return the slots whose
         value or quality changed.
         """
@@ -315,39 +329,39 @@ class VirtualTags:
                 self._time_quality[slot] = doubts[row] if isinstance(doubts, tuple) else doubts
         return changed
 
-    def _age(self, slots: Collection[int]) -> set[int]:
+    def _mark_stale(self, slots: Collection[int]) -> set[int]:
         fresh = {slot for slot in slots if not self._quality[slot] & BAD}
         for slot in fresh:
             self._quality[slot] = worst(self._quality[slot], _STALE)
         return fresh
 
-    def _calculate(self, steps: Steps, changed: set[int], context: UpdateContext) -> Iterator[Batch]:
+    def _calculate(self, steps: UpdateSteps, changed: set[int], context: UpdateContext) -> Iterator[Batch]:
         tags = steps.tags
-        if steps.quick is not None and self._calculate_together(steps.quick, changed):
-            tags = steps.rest
+        if steps.fast_path is not None and self._calculate_together(steps.fast_path, changed):
+            tags = steps.slow_path_tags
         if self._has_times:
             for tag in steps.tags:
-                self._date(tag)
-        self._renew(tags, changed, context)
+                self._set_source_time(tag)
+        self._recalculate(tags, changed, context)
         for tag in steps.waiting:
             if not changed.isdisjoint(tag.slots):
                 tag.advance(self._values, self._quality, context)
         if self._has_times:
             for tag in steps.tags:
                 is_ours = self._source_ns[tag.place] is None and not self._quality[tag.place] & BAD
-                self._our_time_ns[tag.place] = context.received_ns if is_ours else 0
+                self._gateway_time_ns[tag.place] = context.received_ns if is_ours else 0
         for block in steps.blocks:
             batch = self._batch(block, changed, context)
             if batch is not None:
                 yield batch
 
-    def _renew(self, tags: Iterable[CalculatedTag], changed: set[int], context: UpdateContext) -> None:
+    def _recalculate(self, tags: Iterable[CalculatedTag], changed: set[int], context: UpdateContext) -> None:
         """Recalculate the tags that may have changed, and add those that did to `changed`."""
         values, qualities = self._values, self._quality
         for tag in tags:
             # A detector must not count an unchanged value again because another point had an event.
-            is_settled = tag.is_fixed or (
-                tag.detector is not None and tag.detector.is_held and context.is_held
+            is_settled = tag.is_stateless or (
+                tag.detector is not None and tag.detector.is_change_driven and context.is_change_driven
             )
             if is_settled and not tag.is_new and changed.isdisjoint(tag.slots):
                 continue
@@ -362,8 +376,8 @@ class VirtualTags:
     def _store(self, tag: CalculatedTag, value: Value, quality: Quality, changed: set[int]) -> None:
         """Store a result, and add its slot to `changed` if it differs from the previous one."""
         if tag.place in self._forced:
-            if self._true.get(tag.place) != (value, quality):
-                self._true[tag.place] = value, quality
+            if self._calculated.get(tag.place) != (value, quality):
+                self._calculated[tag.place] = value, quality
                 changed.add(tag.place)
             value, quality = self._forced[tag.place]
         if value != self._values[tag.place] or quality != self._quality[tag.place]:
@@ -389,7 +403,7 @@ class VirtualTags:
                 changed.add(slot)
         return True
 
-    def _date(self, tag: CalculatedTag) -> None:
+    def _set_source_time(self, tag: CalculatedTag) -> None:
         """Set a tag's source time to the newest device time of its inputs, or to None
         if any input has none.
         """
@@ -400,7 +414,7 @@ class VirtualTags:
             self._source_ns[tag.place], self._time_quality[tag.place] = None, 0
             return
         # An event that was in transit would date this result before the one that it replaces.
-        if newest_ns is not None and 0 < self._our_time_ns[tag.place] - newest_ns <= IN_TRANSIT_NS:
+        if newest_ns is not None and 0 < self._gateway_time_ns[tag.place] - newest_ns <= IN_TRANSIT_NS:
             newest_ns = None
         self._source_ns[tag.place] = newest_ns
         time_quality = 0
@@ -414,7 +428,7 @@ class VirtualTags:
             result, quality = tag.point.redundant.result(
                 [values[slot] for slot in tag.slots], [qualities[slot] for slot in tag.slots]
             )
-            return (result, quality) if quality & BAD else tag.point.shown.fitted(result, quality)
+            return (result, quality) if quality & BAD else tag.point.shown.coerce(result, quality)
         quality = 0
         for slot in tag.slots:
             if qualities[slot]:
@@ -423,16 +437,16 @@ class VirtualTags:
             tag.interrupt(context)
             return None, quality
         used = tuple([values[slot] for slot in tag.slots])
-        if tag.is_fixed:
-            return tag.point.shown.judged(used, quality)
+        if tag.is_stateless:
+            return tag.point.shown.evaluate(used, quality)
         if tag.detector is not None:
-            return self._detected(tag, tag.detector, used, quality, context)
+            return self._run_detector(tag, tag.detector, used, quality, context)
         return self._with_memory(tag, used, quality, context)
 
-    def _detected(
+    def _run_detector(
         self,
         tag: CalculatedTag,
-        detector: DetectorAtWork,
+        detector: DetectorRunner,
         used: tuple[Value, ...],
         quality: Quality,
         context: UpdateContext,
@@ -446,20 +460,24 @@ class VirtualTags:
         except (ArithmeticError, ValueError):  # a division by zero, the root of a negative number
             detector.interrupt()
             return None, BAD | INVALID
-        score, quality = detector.judge(
-            values, context.received_ns, context.monotonic_ns, is_held=context.is_held
+        score, quality = detector.evaluate(
+            values, context.received_ns, context.monotonic_ns, is_held=context.is_change_driven
         )
-        return (None, quality) if score is None else tag.point.shown.fitted(score, quality)
+        return (None, quality) if score is None else tag.point.shown.coerce(score, quality)
 
     def _with_memory(
         self, tag: CalculatedTag, used: tuple[Value, ...], quality: Quality, context: UpdateContext
     ) -> tuple[Value, Quality]:
         sample = Sample(
-            used, self._source_ns[tag.place], context.received_ns, context.monotonic_ns, context.is_held
+            used,
+            self._source_ns[tag.place],
+            context.received_ns,
+            context.monotonic_ns,
+            context.is_change_driven,
         )
         if tag.memory is None:
-            tag.memory = Memory(tag.point, start_of(tag.point, self._counts), sample)
-            if tag.point.looks_back:
+            tag.memory = Memory(tag.point, initial_value(tag.point, self._counts), sample)
+            if tag.point.needs_previous_sample:
                 return None, worst(quality, NEVER_READ)
         return tag.memory.update(sample, quality)
 
@@ -471,12 +489,12 @@ class VirtualTags:
             if not columns:
                 return None
             slots = [block.places[column] for column in columns]
-        true = self._true
+        true = self._calculated
         quality = tuple([true[slot][1] if slot in true else self._quality[slot] for slot in slots])
-        if not block.is_known:
+        if not block.has_published:
             if all(tag_quality & NOT_YET_READ for tag_quality in quality):
                 return None  # nothing has been read since startup, so there is nothing to report
-            block.is_known = True
+            block.has_published = True
         if columns is not None or block.latest is None or not changed.isdisjoint(slots):
             values = tuple([true[slot][0] if slot in true else self._values[slot] for slot in slots])
             block.latest = values if columns is None else None

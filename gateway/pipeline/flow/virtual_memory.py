@@ -13,7 +13,7 @@ import msgspec
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, STALE, Quality, worst
-from gateway.pipeline.flow.expressions import Made, is_time_a_factor
+from gateway.pipeline.flow.expressions import ValueAndQuality, is_time_a_factor
 from gateway.pipeline.flow.virtual_plan import VirtualPoint
 
 Inputs: TypeAlias = tuple[Value, ...]
@@ -59,10 +59,12 @@ class Memory:
     def interrupt(self, received_ns: int, monotonic_ns: int) -> None:
         """Record that an input is unknown from now on. Held values are accumulated up to this time."""
         if self._accumulates and self.sample.is_held and not self._is_interrupted:
-            self._accumulate_held(Sample(self.sample.values, None, received_ns, monotonic_ns, is_held=True))
+            self._accumulate_previous(
+                Sample(self.sample.values, None, received_ns, monotonic_ns, is_held=True)
+            )
         self._is_interrupted = True
 
-    def update(self, sample: Sample, quality: Quality) -> Made:
+    def update(self, sample: Sample, quality: Quality) -> ValueAndQuality:
         """Return the result for a sample whose `quality` is not bad, and remember both."""
         if quality & STALE:
             self.interrupt(sample.received_ns, sample.monotonic_ns)
@@ -74,7 +76,7 @@ class Memory:
                 self.sample, self._is_interrupted = sample, bool(quality & STALE)
                 return None, worst(quality, BAD | NOT_YET_READ)
         elif sample.is_held and self._accumulates and self.sample.is_held and not self._is_rate():
-            seconds = 0.0 if self._accumulate_held(sample) else seconds
+            seconds = 0.0 if self._accumulate_previous(sample) else seconds
         value, result_quality = self._evaluate(sample, sample.values, seconds, quality)
         if not result_quality & BAD:
             self.result = value
@@ -90,18 +92,18 @@ class Memory:
         are only sampled at the scans, and so is an expression that does not depend on elapsed time alone.
         """
         if quality & (BAD | STALE):
-            self._is_interrupted = self._is_interrupted or self._accumulate_held(sample)
+            self._is_interrupted = self._is_interrupted or self._accumulate_previous(sample)
         elif sample.is_held or self._is_interrupted:
             unchanged, result_quality = self._evaluate(sample, sample.values, 0.0, 0)
             is_integral = not result_quality & BAD and unchanged == self.result
-            if is_integral and (self._is_interrupted or self._accumulate_held(sample)):
+            if is_integral and (self._is_interrupted or self._accumulate_previous(sample)):
                 self.sample, self._is_interrupted = sample, False
 
     def _is_rate(self) -> bool:
         """Return whether the expression compares two samples without multiplying anything by `dt`."""
-        return self._spans_outages and self._point.looks_back
+        return self._spans_outages and self._point.needs_previous_sample
 
-    def _accumulate_held(self, until: Sample) -> bool:
+    def _accumulate_previous(self, until: Sample) -> bool:
         """Advance the result to `until` with the previous values, which were valid until then.
 
         Return False without a change unless the expression depends on elapsed time alone. One that also
@@ -127,7 +129,7 @@ class Memory:
                 return passed_ns / NS_PER_S
         return (sample.monotonic_ns - before.monotonic_ns) / NS_PER_S
 
-    def _evaluate(self, at: Sample, values: Inputs, seconds: float, quality: Quality) -> Made:
+    def _evaluate(self, at: Sample, values: Inputs, seconds: float, quality: Quality) -> ValueAndQuality:
         point = self._point
         arguments: list[Value] = []
         for name in point.names:
@@ -141,4 +143,4 @@ class Memory:
             old if source.is_before else new
             for source, old, new in zip(point.inputs, self.sample.values, values, strict=True)
         ]
-        return point.shown.judged(tuple(arguments), quality)
+        return point.shown.evaluate(tuple(arguments), quality)

@@ -15,9 +15,9 @@ from gateway.pipeline.flow.virtual_memory import Memory, Sample
 from gateway.pipeline.flow.virtual_plan import VirtualPoint
 
 if TYPE_CHECKING:
-    from gateway.pipeline.flow.detectors import DetectorAtWork
+    from gateway.pipeline.flow.detectors import DetectorRunner
 
-TOGETHER_MIN: Final = 8  # minimum number of tags for which a combined function is compiled
+COMBINED_TAGS_MIN: Final = 8  # minimum number of tags for which a combined function is compiled
 
 
 class UpdateContext(msgspec.Struct):
@@ -29,7 +29,7 @@ class UpdateContext(msgspec.Struct):
     kind: Kind = Kind.SCAN
 
     @property
-    def is_held(self) -> bool:
+    def is_change_driven(self) -> bool:
         """Whether the values stay valid until the device reports a change, instead of being polled again."""
         return self.cause is not Cause.CYCLIC
 
@@ -42,10 +42,10 @@ class CalculatedTag:
         "_scanned_ns",
         "detector",
         "has_scanned_dt",
-        "is_fixed",
         "is_new",
-        "is_plain",
-        "is_timed",
+        "is_scan_only",
+        "is_simple",
+        "is_stateless",
         "memory",
         "place",
         "point",
@@ -57,10 +57,10 @@ class CalculatedTag:
         self.place = place
         self.slots = slots
         with_class = [isinstance(source, str) for source in point.sources]
-        self.is_timed = all(with_class)  # evaluated only on scan classes
+        self.is_scan_only = all(with_class)  # evaluated only on scan classes
         # Whether the result depends only on the current inputs, and is recalculated on each change.
-        self.is_fixed = not (any(with_class) or point.remembers)
-        self.is_plain = self.is_fixed and point.redundant is None  # has a result only if no input is bad
+        self.is_stateless = not (any(with_class) or point.is_stateful)
+        self.is_simple = self.is_stateless and point.redundant is None  # has a result only if no input is bad
         self.has_scanned_dt = any(with_class) and "dt" in point.names
         self._is_rate = (
             self.has_scanned_dt
@@ -70,11 +70,11 @@ class CalculatedTag:
         self._scanned_ns: int | None = None  # the device time of its inputs at the last calculation
         self.is_new = True  # must be evaluated even if no input has changed
         self.memory: Memory | None = None
-        self.detector: DetectorAtWork | None = None
+        self.detector: DetectorRunner | None = None
         if point.detector is not None:
-            from gateway.pipeline.flow.detectors import DetectorAtWork  # imported only when used
+            from gateway.pipeline.flow.detectors import DetectorRunner  # imported only when used
 
-            self.detector = DetectorAtWork(point.detector)
+            self.detector = DetectorRunner(point.detector)
 
     def keeps_device_time(self, source_ns: int | None) -> bool:
         """Return whether the device time of the inputs can measure `dt` for a tag that has a scan class.
@@ -92,7 +92,7 @@ class CalculatedTag:
         for slot in self.slots:
             quality = worst(quality, qualities[slot])
         used = tuple([values[slot] for slot in self.slots])
-        sample = Sample(used, None, moment.received_ns, moment.monotonic_ns, moment.is_held)
+        sample = Sample(used, None, moment.received_ns, moment.monotonic_ns, moment.is_change_driven)
         self.memory.advance(sample, quality)
 
     def interrupt(self, moment: UpdateContext) -> None:
@@ -102,7 +102,7 @@ class CalculatedTag:
         if self.detector is not None:
             self.detector.interrupt()
 
-    def remember(self, before: CalculatedTag) -> None:
+    def copy_state_from(self, before: CalculatedTag) -> None:
         """Copy the state of the same tag from before a reload, after which its pattern
         may match more inputs.
         """
@@ -118,25 +118,35 @@ class CalculatedTag:
 class ResultBlock:
     """One layout of calculated tags."""
 
-    __slots__ = ("is_known", "latest", "layout", "places")
+    __slots__ = ("has_published", "latest", "layout", "places")
 
     def __init__(self, layout: Layout, places: tuple[int, ...]) -> None:
         self.layout = layout
         self.places = places
         self.latest: tuple[Value, ...] | None = None
-        self.is_known = False  # whether any result other than "not yet read" has been published
+        self.has_published = False  # whether any result other than "not yet read" has been published
 
 
-class Steps:
+class UpdateSteps:
     """The tags and result blocks to update when one source (a layout or scan class) triggers."""
 
-    __slots__ = ("blocks", "is_stale", "latest", "monotonic_ns", "picks", "quick", "rest", "tags", "waiting")
+    __slots__ = (
+        "blocks",
+        "fast_path",
+        "is_stale",
+        "latest",
+        "monotonic_ns",
+        "slot_by_column",
+        "slow_path_tags",
+        "tags",
+        "waiting",
+    )
 
     def __init__(self, picks: Iterable[tuple[int, int]]) -> None:
-        self.picks = dict(picks)  # maps a layout column to its value slot
+        self.slot_by_column = dict(picks)  # maps a layout column to its value slot
         self.latest: Batch | None = None  # the last complete batch, while the slots still match it
-        self.quick: CombinedTags | None = None
-        self.rest: list[CalculatedTag] = []  # tags that are not on the fast path
+        self.fast_path: CombinedTags | None = None
+        self.slow_path_tags: list[CalculatedTag] = []  # tags that are not on the fast path
         self.tags: list[CalculatedTag] = []
         # accumulators on a scan class whose inputs this source changes
         self.waiting: list[CalculatedTag] = []
@@ -144,11 +154,11 @@ class Steps:
         self.monotonic_ns = 0  # when the source was last read
         self.is_stale = False
 
-    def put_together(self, alone: list[CalculatedTag]) -> None:
+    def build_fast_path(self, alone: list[CalculatedTag]) -> None:
         """Set up the fast path. `alone` lists the tags that depend only on current device values."""
-        together = set(alone) if len(alone) >= TOGETHER_MIN else set[CalculatedTag]()
-        self.quick = CombinedTags(alone) if together else None
-        self.rest = [tag for tag in self.tags if tag not in together]
+        together = set(alone) if len(alone) >= COMBINED_TAGS_MIN else set[CalculatedTag]()
+        self.fast_path = CombinedTags(alone) if together else None
+        self.slow_path_tags = [tag for tag in self.tags if tag not in together]
 
 
 class CombinedTags:

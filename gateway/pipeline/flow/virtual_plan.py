@@ -13,7 +13,7 @@ from gateway.pipeline.flow.redundant import RedundancyRule
 from gateway.pipeline.translate.expression_tags import Input
 
 if TYPE_CHECKING:  # a site without detectors does not load them
-    from gateway.pipeline.flow.detection import Setting
+    from gateway.pipeline.flow.detection import DetectorSettings
 
 Source: TypeAlias = Layout | str
 """A trigger of calculated tags: a batch of a layout, or the name of a scan class."""
@@ -26,17 +26,17 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     names: tuple[str, ...]  # the special variables that it uses: prev, dt, now
     inputs: tuple[Input, ...]
     redundant: RedundancyRule | None = None  # set if the inputs are redundant sensors
-    detector: Setting | None = None  # detector that is applied to the expression's result
+    detector: DetectorSettings | None = None  # detector that is applied to the expression's result
     start: Value = None  # initial value of `prev`
     sources: frozenset[Source]
 
     @property
-    def remembers(self) -> bool:
+    def is_stateful(self) -> bool:
         """Whether the result depends on more than the current values of the inputs."""
-        return bool(self.names) or self.looks_back or self.detector is not None
+        return bool(self.names) or self.needs_previous_sample or self.detector is not None
 
     @property
-    def looks_back(self) -> bool:
+    def needs_previous_sample(self) -> bool:
         """Whether the inputs must be read twice before there is a result."""
         return any(source.is_before for source in self.inputs) or (
             "dt" in self.names and "prev" not in self.names

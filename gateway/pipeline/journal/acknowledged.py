@@ -17,13 +17,13 @@ RANGES_MAX: Final = 256
 class Acknowledged:
     """A low mark and disjoint, sorted ranges above it that neither touch it nor each other."""
 
-    __slots__ = ("_ranges", "_ranges_max", "forgotten", "low")
+    __slots__ = ("_ranges", "_ranges_max", "discarded_ranges", "low")
 
     def __init__(
         self, low: Position, ranges: tuple[Range, ...] = (), *, ranges_max: int = RANGES_MAX
     ) -> None:
         self.low = low
-        self.forgotten = 0  # number of discarded ranges, which cause duplicates
+        self.discarded_ranges = 0  # number of discarded ranges, which cause duplicates
         self._ranges: list[Range] = []
         self._ranges_max = ranges_max
         for after, upto in ranges:
@@ -45,7 +45,7 @@ class Acknowledged:
         if self._ranges:
             self._absorb()
 
-    def raise_to(self, position: Position) -> None:
+    def advance_to(self, position: Position) -> None:
         """Mark everything up to `position` as acknowledged."""
         self.add(self.low, position)
 
@@ -70,7 +70,7 @@ class Acknowledged:
         ranges[first:last] = [(after, upto)]
         if len(ranges) > self._ranges_max:
             ranges.pop()
-            self.forgotten += 1
+            self.discarded_ranges += 1
 
 
 def covers(ranges: list[Range] | tuple[Range, ...], position: Position) -> bool:

@@ -17,10 +17,10 @@ from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.buckets import LONG_AGO_NS, STEP_NS, Spans, Track, is_late
 from gateway.pipeline.journal.carried_values import last_values
-from gateway.pipeline.journal.distinct import Distinct
-from gateway.pipeline.journal.findings import Findings, Held
+from gateway.pipeline.journal.distinct import DuplicateFilter
 from gateway.pipeline.journal.lane_scan import LaneScan, Part
-from gateway.pipeline.journal.parts import Known, before, spanning
+from gateway.pipeline.journal.parts import IndexedSegments, parts_before, parts_spanning
+from gateway.pipeline.journal.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # limit of the search for initial values; beyond it they are unknown
@@ -40,11 +40,11 @@ class LaneAggregation:
         lane: str,
         *,
         scan: LaneScan,
-        known: Known,
+        known: IndexedSegments,
         spans: Spans,
         upto_ns: int,
         runs: Mapping[int, Run],
-        findings: Findings,
+        findings: QueryCache,
         names: frozenset[str],
         functions: tuple[str, ...] = (),
         own_ns: Mapping[str, tuple[int, int]] = MappingProxyType({}),
@@ -57,16 +57,16 @@ class LaneAggregation:
         """
         self._lane = lane
         self._scan = scan
-        self._known = known
+        self._segments = known
         self._spans = spans
         self._runs = runs
-        self._findings = findings
+        self._cache = findings
         self._names = names
         self._functions = functions
         self._own_ns = own_ns
         self._continues = continues
-        self._parts = spanning(known, spans.from_ns, spans.to_ns)
-        self._ahead = spanning(known, spans.to_ns, upto_ns) if spans.to_ns < upto_ns else []
+        self._parts = parts_spanning(known, spans.from_ns, spans.to_ns)
+        self._ahead = parts_spanning(known, spans.to_ns, upto_ns) if spans.to_ns < upto_ns else []
         # for each chunk: the position before it, and its lowest time
         self._lows: tuple[list[Position], list[int]] | None = None
         # current value of each point, while tracked for the next page
@@ -81,39 +81,39 @@ class LaneAggregation:
         yield from self._find_carried(tracks)
         initial = [] if epoch is None else (yield from self._look_back(epoch))
         for sample in initial:
-            track = tracks.setdefault(sample.point.name, self._track(sample.point))
+            track = tracks.setdefault(sample.point.name, self._new_track(sample.point))
             lane_tracks[sample.point.name] = track
             track.start(sample)
             track.since_ns = LONG_AGO_NS
         if epoch is not None:
-            self._begin_note(initial)
-        distinct = Distinct()
+            self._start_tracking(initial)
+        distinct = DuplicateFilter()
         for item in read_parts(self._scan, self._parts, spans.to_ns):
             if item is None:
                 yield
                 continue
             if self._last is not None:
-                self._follow(item, epoch or 0)
+                self._track_last_values(item, epoch or 0)
             if isinstance(item, Gap):
                 for track in lane_tracks.values():
                     track.hold_until(item.from_ns)
                 continue
-            for row in distinct.take(item):
+            for row in distinct.filter(item):
                 if isinstance(row, Gap):
                     continue
                 name = row.point.name
                 point_track = tracks.get(name)
                 if point_track is None:
-                    point_track = tracks[name] = self._track(row.point)
+                    point_track = tracks[name] = self._new_track(row.point)
                     point_track.since_ns = self._low_ns(row.key[:2])
                 elif name not in lane_tracks:
                     point_track.since_ns = min(point_track.since_ns, self._low_ns(row.key[:2]))
                 lane_tracks[name] = point_track
                 if point_track.held is not None and point_track.held.key[0] != row.key[0]:
-                    point_track.hold_until(last_sign(point_track.held, runs))
-                point_track.take(row)
+                    point_track.hold_until(run_end_ns(point_track.held, runs))
+                point_track.add_sample(row)
         if self._last is not None and self._parts:
-            self._note(self._parts[-1], epoch or 0)
+            self._cache_last_values(self._parts[-1], epoch or 0)
         yield from self._look_ahead(lane_tracks)
 
     def _look_ahead(self, tracks: Mapping[str, Track]) -> Generator[None, None, None]:
@@ -121,7 +121,7 @@ class LaneAggregation:
         to_ns, waiting = self._spans.to_ns, dict(tracks)
         chunks = [
             (segment, segment_index, at)
-            for segment, segment_index in self._known
+            for segment, segment_index in self._segments
             for at in range(len(segment_index.chunks))
         ]
         highest_ns = LONG_AGO_NS
@@ -141,25 +141,25 @@ class LaneAggregation:
         """Find the values that `delta` and `starts` continue from, if one of them is requested."""
         if self._continues and any(FUNCTIONS[name].carry for name in self._functions):
             from_ns = self._spans.from_ns
-            parts = (part for part, _ in before(self._known, self._parts, from_ns))
+            parts = (part for part, _ in parts_before(self._segments, self._parts, from_ns))
             self._carried = yield from last_values(self._scan, parts, self._names, from_ns)
         if self._own_ns:  # a window continues from them even if nothing was recorded since
             tracks.update(
                 {
-                    name: self._track(samples[-1].point)
+                    name: self._new_track(samples[-1].point)
                     for name, samples in self._carried.items()
                     if name not in tracks
                 }
             )
 
-    def _track(self, point: Point) -> Track:
+    def _new_track(self, point: Point) -> Track:
         spans, own_ns = self._spans, self._own_ns.get(point.device)
         if own_ns is not None:
             from_ns, to_ns = max(spans.from_ns, own_ns[0]), min(spans.to_ns, own_ns[1])
             spans = Spans(from_ns, to_ns, spans.every_ns)
         track = Track(spans, point, self._functions, continues=self._continues)
         for sample in self._carried.get(point.name, ()):
-            track.remember(sample.value)
+            track.add_prior_value(sample.value)
         return track
 
     def _low_ns(self, position: Position) -> int:
@@ -176,12 +176,12 @@ class LaneAggregation:
 
     # Caching the initial values of the next page
 
-    def _begin_note(self, initial: Iterable[Sample]) -> None:
+    def _start_tracking(self, initial: Iterable[Sample]) -> None:
         """Start tracking values for the next page, unless it starts in the same chunk as this pass."""
-        if self._parts and (not self._ahead or _place(self._ahead[0]) > _place(self._parts[0])):
+        if self._parts and (not self._ahead or _part_order(self._ahead[0]) > _part_order(self._parts[0])):
             self._last = {sample.point.name: sample for sample in initial}
 
-    def _follow(self, item: Item, epoch: int) -> None:
+    def _track_last_values(self, item: Item, epoch: int) -> None:
         if isinstance(item, Gap):  # the lost data may be newer, so the next page must search itself
             if item.why is GapReason.DAMAGED:
                 self._last = None
@@ -189,19 +189,21 @@ class LaneAggregation:
         if self._last is None or not item:
             return
         if self._ahead and item[0].key[:2] > self._ahead[0].chunk.after:
-            first = next(before(self._known, self._ahead, self._spans.to_ns), None)
+            first = next(parts_before(self._segments, self._ahead, self._spans.to_ns), None)
             if first is not None:
-                self._note(first[0], epoch)
+                self._cache_last_values(first[0], epoch)
             self._last = None
         else:
-            _hold(self._last, item)
+            _update_last_values(self._last, item)
 
-    def _note(self, part: Part, epoch: int) -> None:
+    def _cache_last_values(self, part: Part, epoch: int) -> None:
         if self._last is not None:
-            self._findings.note_held(self._lane, part, self._held(epoch, self._last.values()))
+            self._cache.cache_last_values(
+                self._lane, part, self._last_values_entry(epoch, self._last.values())
+            )
 
-    def _held(self, epoch: int, samples: Iterable[Sample]) -> Held:
-        return Held(epoch, self._names, self._scan.boots, tuple(samples))
+    def _last_values_entry(self, epoch: int, samples: Iterable[Sample]) -> LastValues:
+        return LastValues(epoch, self._names, self._scan.boots, tuple(samples))
 
     def _look_back(self, epoch: int) -> Generator[None, None, list[Sample]]:
         """Return the last sample of each point before the first part, from the runs since `epoch`."""
@@ -210,11 +212,11 @@ class LaneAggregation:
         resolved: set[str] = set()  # points with a gateway timestamp, for which no earlier record matters
         nearest: Part | None = None
         limit = scan.bytes_read + LOOK_BACK_BYTES_MAX
-        for part, high_ns in before(self._known, self._parts, from_ns):
+        for part, high_ns in parts_before(self._segments, self._parts, from_ns):
             nearest = nearest or part
             if names <= {name for name in latest if name in resolved or latest[name].time_ns >= high_ns}:
                 break
-            cached = self._findings.held(self._lane, part, self._held(epoch, ()))
+            cached = self._cache.last_values(self._lane, part, self._last_values_entry(epoch, ()))
             if cached is not None:
                 _add_older(latest, resolved, cached)
                 break
@@ -228,7 +230,9 @@ class LaneAggregation:
                     last.clear()  # the lost data may be newer
                     is_whole = False
                 else:
-                    gateway_timed |= _hold(last, (sample for sample in item if sample.key[0] >= epoch))
+                    gateway_timed |= _update_last_values(
+                        last, (sample for sample in item if sample.key[0] >= epoch)
+                    )
             if scan.end(from_ns) is not None:
                 last.clear()
                 is_whole = False
@@ -237,7 +241,9 @@ class LaneAggregation:
             if not is_whole or part.chunk.after[0] < epoch or scan.bytes_read >= limit:
                 break
         if nearest is not None:
-            self._findings.note_held(self._lane, nearest, self._held(epoch, latest.values()))
+            self._cache.cache_last_values(
+                self._lane, nearest, self._last_values_entry(epoch, latest.values())
+            )
         return list(latest.values())
 
 
@@ -249,21 +255,23 @@ def read_parts(scan: LaneScan, parts: list[Part], end_ns: int) -> Iterator[Item 
         yield gap
 
 
-def around(segments: Known, from_ns: int, to_ns: int) -> list[tuple[Segment, SegmentIndex]]:
+def segments_for_range(
+    segments: IndexedSegments, from_ns: int, to_ns: int
+) -> list[tuple[Segment, SegmentIndex]]:
     """Return the segments that define the points of a time range, including the segment before it."""
-    parts = spanning(segments, from_ns, to_ns)
-    first = next(before(segments, parts, from_ns), None)
+    parts = parts_spanning(segments, from_ns, to_ns)
+    first = next(parts_before(segments, parts, from_ns), None)
     relevant = ([] if first is None else [first[0]]) + parts
     return list({part.segment.index: (part.segment, part.places) for part in relevant}.values())
 
 
-def last_sign(sample: Sample, runs: Mapping[int, Run]) -> int:
+def run_end_ns(sample: Sample, runs: Mapping[int, Run]) -> int:
     """Return the last known time of the run that recorded a sample."""
     run = runs.get(sample.key[0])
     return sample.time_ns if run is None else run.last_ns
 
 
-def _place(part: Part) -> tuple[int, int]:
+def _part_order(part: Part) -> tuple[int, int]:
     return part.segment.index, part.first
 
 
@@ -284,7 +292,7 @@ def _add_older(latest: dict[str, Sample], resolved: set[str], older: Iterable[Sa
             latest[name] = sample
 
 
-def _hold(last: dict[str, Sample], samples: Iterable[Sample]) -> set[str]:
+def _update_last_values(last: dict[str, Sample], samples: Iterable[Sample]) -> set[str]:
     """Update `last` with the samples, and return the names of the points that had a gateway timestamp."""
     gateway_timed: set[str] = set()
     for sample in samples:

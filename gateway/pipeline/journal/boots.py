@@ -51,7 +51,7 @@ class Boots:
             )
         self.known = tuple(sorted(boots.values(), key=lambda boot: boot.first_epoch))[-BOOTS_MAX:]
 
-    def begin(self, boot_id: str, epoch: int) -> None:
+    def start_epoch(self, boot_id: str, epoch: int) -> None:
         """Record that an epoch starts in this boot."""
         self.merge([Boot(boot_id, epoch, epoch)])
 
@@ -76,7 +76,7 @@ class Boots:
         )
         return None if boot is None or not boot.wall_ns else boot.wall_ns - boot.monotonic_ns
 
-    def date(self, batch: Batch) -> None:
+    def correct_time(self, batch: Batch) -> None:
         """Set `dated_ns` of a batch that was received before the clock was synchronised.
 
         `received_ns` is unchanged.
@@ -102,10 +102,13 @@ class Boots:
         if isinstance(quality, tuple):
             pairs = zip(quality, doubtful, strict=True)
             batch.time_quality = tuple(
-                [_dated(row_quality) if is_doubtful else row_quality for row_quality, is_doubtful in pairs]
+                [
+                    _corrected_quality(row_quality) if is_doubtful else row_quality
+                    for row_quality, is_doubtful in pairs
+                ]
             )
         else:
-            batch.time_quality = _dated(quality)
+            batch.time_quality = _corrected_quality(quality)
             if source is not None:  # the start of a span, by the gateway's clock
                 by_ns = batch.dated_ns - batch.received_ns
                 if isinstance(source, int):
@@ -114,5 +117,5 @@ class Boots:
                     batch.source_time_ns = tuple([None if time is None else time + by_ns for time in source])
 
 
-def _dated(quality: Quality) -> Quality:
+def _corrected_quality(quality: Quality) -> Quality:
     return quality & ~CLOCK_NOT_SYNCHRONISED | DATED_LATER

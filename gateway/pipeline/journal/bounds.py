@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from gateway.disk.record import Position
-from gateway.pipeline.journal.choice import ABOVE
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.marks import Mark, Marks
+from gateway.pipeline.journal.thinning_choice import THIN_START_FRACTION
 
 NEVER: Final = 1 << 63  # an offset no lane reaches
 ARRIVALS_MAX: Final = 256
@@ -65,7 +65,7 @@ class Extent(msgspec.Struct, frozen=True):
         )
         return self.elapsed_ns - min(time_ns for time_ns in times_ns if time_ns is not None)
 
-    def is_at_bound(self, cursor: Cursor, *, was_over: bool) -> bool:
+    def is_over_limit(self, cursor: Cursor, *, was_over: bool) -> bool:
         """Return whether the backlog exceeds its size or age limit.
 
         Once over, the size must fall 10% below the limit, so that polling does not stop and start with every
@@ -81,11 +81,11 @@ class Extent(msgspec.Struct, frozen=True):
         target = max(filter(None, (old, oversize)), key=lambda mark: mark.position, default=None)
         return target if target is not None and target.position > cursor.low else None
 
-    def look_at(self, cursor: Cursor, *, is_thinning_ready: bool) -> int:
+    def next_check_offset(self, cursor: Cursor, *, is_thinning_ready: bool) -> int:
         """Return the lane offset at which the cursor's size limit must next be checked."""
         if cursor.full is OverflowPolicy.BLOCK:
             return self.marks.before(cursor.low).offset + cursor.max_bytes + 1
         if cursor.full is OverflowPolicy.THIN and is_thinning_ready:
-            return self.marks.before(cursor.low).offset + int(cursor.max_bytes * ABOVE) + 1
+            return self.marks.before(cursor.low).offset + int(cursor.max_bytes * THIN_START_FRACTION) + 1
         next_mark = self.marks.after(cursor.low)
         return (self.offset if next_mark is None else next_mark.offset) + cursor.max_bytes

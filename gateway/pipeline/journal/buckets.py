@@ -19,9 +19,9 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket
 from gateway.core.point import Point, Value
 from gateway.core.samples import Sample
-from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carried, joined
+from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carry_state, join_states
 from gateway.pipeline.journal.span_grid import Spans
-from gateway.pipeline.journal.span_summary import Summary, is_outage, is_usable, number_of
+from gateway.pipeline.journal.span_summary import Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
 
@@ -94,7 +94,7 @@ class Track:
         self._carried: tuple[int, list[State]] | None = None  # cache: states before a span
 
     @property
-    def is_known(self) -> bool:
+    def has_data(self) -> bool:
         """Whether any span has data, or a state is carried into the first span."""
         last, spans = self._outage.last, self._spans
         until_ns = min(self._outage.last_until_ns, spans.to_ns)
@@ -103,13 +103,13 @@ class Track:
         summaries = *self._earlier.values(), *self._later.values()
         return any(self._before) or any(part.count or part.not_good or part.good_ns for part in summaries)
 
-    def remember(self, value: Value) -> None:
+    def add_prior_value(self, value: Value) -> None:
         """Add a good value from before the first span, oldest first, for functions that carry a state."""
-        number = number_of(value)
+        number = to_number(value)
         for index, function in enumerate(self._functions):
             if function.carry is not None and number is not None:
                 state = function.of((number,), Times((0.0,)), ())
-                self._before[index] = joined(function, self._before[index], state)
+                self._before[index] = join_states(function, self._before[index], state)
 
     def start(self, sample: Sample) -> None:
         """Set the initial value: the last one recorded before the samples that will be added."""
@@ -117,7 +117,7 @@ class Track:
         if not is_outage(sample.quality):
             self._outage.end_ns = sample.time_ns
 
-    def take(self, sample: Sample) -> None:
+    def add_sample(self, sample: Sample) -> None:
         """Add the next value of the run. End the previous run with `hold_until` first."""
         current, outage, is_lost = self.held, self._outage, is_outage(sample.quality)
         self._carried = None
@@ -155,7 +155,7 @@ class Track:
         ):
             self.hold_until(_end_ns(current, sample))
 
-    def so_far(self, until_ns: int) -> Bucket:
+    def partial_bucket(self, until_ns: int) -> Bucket:
         """Return the first span's aggregates as if the current value ended at `until_ns`, without changing
         the track.
         """
@@ -197,16 +197,16 @@ class Track:
             last=summary.last if summary.count else summary.held,
             good=min(1.0, summary.good_ns / max(1, end_ns - start_ns)),
             good_ns=summary.good_ns,
-            states=tuple(self._continued(index, summary) if self._carries else summary.states),
+            states=tuple(self._merge_carried_states(index, summary) if self._carries else summary.states),
             has_nan=summary.number_ns < summary.good_ns and isinstance(summary.held, float),
         )
 
-    def _continued(self, index: int, summary: Summary) -> list[State]:
+    def _merge_carried_states(self, index: int, summary: Summary) -> list[State]:
         """Return the states of a span, each joined to what the spans before it carry over."""
         done, states = self._carried if self._carried and self._carried[0] <= index else (0, self._before)
         for earlier in range(done, index):
-            states = self._after(states, earlier, self.summary(earlier))
-        states = self._after(states, index, summary)
+            states = self._states_after(states, earlier, self.summary(earlier))
+        states = self._states_after(states, index, summary)
         self._carried = index + 1, states
         return states
 
@@ -217,10 +217,10 @@ class Track:
             last is not None and is_usable(last) and last.time_ns < start_ns < self._outage.last_until_ns
         )
 
-    def _after(self, before: Sequence[State], index: int, summary: Summary) -> list[State]:
+    def _states_after(self, before: Sequence[State], index: int, summary: Summary) -> list[State]:
         is_covered = self.is_covered(index)
         return [
-            joined(function, carried(function, older, is_stale=not is_covered), state)
+            join_states(function, carry_state(function, older, is_stale=not is_covered), state)
             for function, older, state in zip(self._functions, before, summary.states, strict=True)
         ]
 
@@ -254,7 +254,7 @@ class Track:
     def _record(self, summaries: dict[int, Summary], sample: Sample, *, is_late: bool) -> None:
         if sample.time_ns < self._spans.from_ns:
             if self._continues and not is_late and is_usable(sample):
-                self.remember(sample.value)
+                self.add_prior_value(sample.value)
         elif sample.time_ns < self._spans.to_ns:
             self._summary_at(summaries, sample.time_ns).record(sample, is_late=is_late)
 

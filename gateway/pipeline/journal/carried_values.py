@@ -9,7 +9,7 @@ from typing import Final
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import is_late
 from gateway.pipeline.journal.lane_scan import LaneScan, Part
-from gateway.pipeline.journal.span_summary import is_usable, number_of
+from gateway.pipeline.journal.span_summary import is_usable, to_number
 
 BYTES_MAX: Final = 8 << 20  # read limit; otherwise a constant tag would make each page read everything
 VALUES_MAX: Final = 32  # per point; an earlier decrease is not detected
@@ -36,7 +36,7 @@ def last_values(
                     if (
                         sample.time_ns < before_ns
                         and is_usable(sample)
-                        and number_of(sample.value) is not None
+                        and to_number(sample.value) is not None
                     ):
                         _append(of_part.setdefault(sample.point.name, []), sample)
         scan.end(before_ns)  # corruption before the spans is not reported as a gap
@@ -59,5 +59,5 @@ def _append(samples: list[Sample], sample: Sample) -> None:
 
 
 def _is_complete(samples: list[Sample]) -> bool:
-    numbers = [number_of(sample.value) or 0 for sample in samples]
+    numbers = [to_number(sample.value) or 0 for sample in samples]
     return len(numbers) >= VALUES_MAX or any(after < before for before, after in pairwise(numbers))

@@ -20,7 +20,7 @@ from gateway.core.point import Layout, Point, TemplatePoints, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.disk.record import Entry, Position
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.segment_index import SegmentIndex, Span, UndatedTimes, times_and_doubt
+from gateway.pipeline.journal.segment_index import SegmentIndex, Span, UndatedTimes, span_and_undated_times
 
 
 class RecordType(enum.IntEnum):
@@ -34,7 +34,7 @@ class RecordType(enum.IntEnum):
     BOOTS = 6  # the machine's boots and their anchors to the synchronised clock
 
 
-class EpochNote(msgspec.Struct, array_like=True, frozen=True):
+class EpochRecord(msgspec.Struct, array_like=True, frozen=True):
     """Identifies the run that wrote the following records.
 
     `elapsed_ns` is the journal's running time across all boots, unaffected by clock changes.
@@ -48,7 +48,7 @@ class EpochNote(msgspec.Struct, array_like=True, frozen=True):
     config_version: str
 
 
-class CursorNote(msgspec.Struct, array_like=True, frozen=True):
+class SavedCursor(msgspec.Struct, array_like=True, frozen=True):
     """The saved state of one cursor. New fields must be added at the end, with a default."""
 
     name: str
@@ -63,21 +63,21 @@ class CursorNote(msgspec.Struct, array_like=True, frozen=True):
     thinned: int = 0
 
 
-class CursorsNote(msgspec.Struct, array_like=True, frozen=True):
+class CursorsRecord(msgspec.Struct, array_like=True, frozen=True):
     """All cursors of a lane, and the time at which they were saved."""
 
     monotonic_ns: int
     elapsed_ns: int
-    cursors: tuple[CursorNote, ...]
+    cursors: tuple[SavedCursor, ...]
 
 
-class BootsNote(msgspec.Struct, array_like=True, frozen=True):
+class BootsRecord(msgspec.Struct, array_like=True, frozen=True):
     """The control record that lists all known boots."""
 
     boots: tuple[Boot, ...]
 
 
-class SegmentNote(msgspec.Struct, array_like=True, frozen=True):
+class SegmentMetadata(msgspec.Struct, array_like=True, frozen=True):
     """The metadata in a sealed segment's footer: its end time, record counts by stream, and index."""
 
     elapsed_ns: int
@@ -106,7 +106,7 @@ class StoredBatch(msgspec.Struct, array_like=True, gc=False):
     is_history: bool = False  # omitted when false; older versions read such a batch as an interrogation
 
     @property
-    def whole_cause(self) -> Cause:
+    def effective_cause(self) -> Cause:
         """The cause of the batch."""
         return Cause.HISTORY if self.is_history else self.cause
 
@@ -129,13 +129,13 @@ class _StoredPoint(Point, frozen=True, kw_only=True):
     is_structure: bool = False
 
     @classmethod
-    def of(cls, point: Point) -> Point:
+    def from_point(cls, point: Point) -> Point:
         """Return the stored form of a point. Points of other types are returned unchanged."""
         if point.type is not ValueType.STRUCTURE:
             return point
         return cls(**msgspec.structs.asdict(point) | {"type": ValueType.STRING, "is_structure": True})
 
-    def restored(self) -> Point:
+    def to_point(self) -> Point:
         """Convert the stored form back to a `Point`."""
         fields = msgspec.structs.asdict(self)
         type_ = ValueType.STRUCTURE if fields.pop("is_structure") else self.type
@@ -161,10 +161,12 @@ class _Definition(msgspec.Struct, array_like=True, frozen=True):
     content: bytes  # a _StoredLayout
 
 
-_MARK: Final = b"is_structure"  # occurs in encoded layouts that have a structure point
+_STRUCTURE_MARKER: Final = b"is_structure"  # occurs in encoded layouts that have a structure point
 _WIDE_INT: Final = 1  # msgpack extension: an integer beyond 64 bits, two's complement, little endian
-_ODD_TEXT: Final = 2  # msgpack extension: text with lone surrogates
-_ODD_STRUCTURE: Final = 3  # msgpack extension: a structure with lone surrogates in a key, stored as pairs
+_SURROGATE_TEXT: Final = 2  # msgpack extension: text with lone surrogates
+_SURROGATE_STRUCTURE: Final = (
+    3  # msgpack extension: a structure with lone surrogates in a key, stored as pairs
+)
 LAYOUT_ID_BYTES: Final = 4
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -172,18 +174,18 @@ _decode_times: Final = msgspec.msgpack.Decoder(_StoredTimes).decode
 _decode_layout: Final = msgspec.msgpack.Decoder(_StoredLayout).decode
 _decode_structures: Final = msgspec.msgpack.Decoder(_LayoutOfStructures).decode
 _decode_definition: Final = msgspec.msgpack.Decoder(_Definition).decode
-_decode_epoch: Final = msgspec.msgpack.Decoder(EpochNote).decode
-_decode_cursors: Final = msgspec.msgpack.Decoder(CursorsNote).decode
-_decode_boots: Final = msgspec.msgpack.Decoder(BootsNote).decode
-_decode_segment: Final = msgspec.msgpack.Decoder(SegmentNote).decode
+_decode_epoch: Final = msgspec.msgpack.Decoder(EpochRecord).decode
+_decode_cursors: Final = msgspec.msgpack.Decoder(CursorsRecord).decode
+_decode_boots: Final = msgspec.msgpack.Decoder(BootsRecord).decode
+_decode_segment: Final = msgspec.msgpack.Decoder(SegmentMetadata).decode
 
 
 def _extension(code: int, data: memoryview) -> Any:
     if code == _WIDE_INT:
         return int.from_bytes(data, "little", signed=True)
-    if code == _ODD_TEXT:
+    if code == _SURROGATE_TEXT:
         return bytes(data).decode("utf-8", "surrogatepass")
-    if code == _ODD_STRUCTURE:
+    if code == _SURROGATE_STRUCTURE:
         return dict(_decode_pairs(data))
     raise ValueError(f"unknown msgpack extension type {code}")
 
@@ -198,14 +200,14 @@ def _storable(value: Value) -> Any:
         size = value.bit_length() // 8 + 1
         return msgspec.msgpack.Ext(_WIDE_INT, value.to_bytes(size, "little", signed=True))
     if isinstance(value, str) and not value.isascii():
-        return msgspec.msgpack.Ext(_ODD_TEXT, value.encode("utf-8", "surrogatepass"))
+        return msgspec.msgpack.Ext(_SURROGATE_TEXT, value.encode("utf-8", "surrogatepass"))
     if isinstance(value, list):
         return [_storable(part) for part in value]
     if isinstance(value, dict):
         if all(map(_is_encodable, value)):
             return {name: _storable(part) for name, part in value.items()}
         pairs = [(_storable(name), _storable(part)) for name, part in value.items()]
-        return msgspec.msgpack.Ext(_ODD_STRUCTURE, _encode(pairs))
+        return msgspec.msgpack.Ext(_SURROGATE_STRUCTURE, _encode(pairs))
     return value
 
 
@@ -249,7 +251,7 @@ def decode_batch(entry: Entry, layout: Layout) -> Batch:
         quality=stored.quality,
         columns=stored.columns,
         kind=stored.kind,
-        cause=stored.whole_cause,
+        cause=stored.effective_cause,
         source_time_ns=stored.source_time_ns,
         time_quality=stored.time_quality,
         native=stored.native,
@@ -265,7 +267,7 @@ def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
     This is much cheaper than `decode_batch`, and raises the same errors.
     """
     stored = _decode_times(memoryview(entry.body)[LAYOUT_ID_BYTES:])
-    return times_and_doubt(
+    return span_and_undated_times(
         stored.source_time_ns, stored.time_quality, entry.time_ns, stored.monotonic_ns, entry.position[0]
     )
 
@@ -316,7 +318,7 @@ def _rows(column: Any, rows: list[int]) -> Any:
 def layout_content(layout: Layout) -> bytes:
     """Return a canonical encoding of a layout, which is equal only for equivalent layouts."""
     attributes = tuple(sorted(layout.attributes.items()))
-    points = tuple(map(_StoredPoint.of, layout.points))
+    points = tuple(map(_StoredPoint.from_point, layout.points))
     return _encode(_StoredLayout(layout.device, layout.scan, attributes, points))
 
 
@@ -349,27 +351,27 @@ def decode_stream(body: bytes) -> tuple[int, str]:
     return stream_tag(name), name
 
 
-def encode_note(record: EpochNote | CursorsNote | SegmentNote | BootsNote) -> bytes:
+def encode_control_record(record: EpochRecord | CursorsRecord | SegmentMetadata | BootsRecord) -> bytes:
     """Encode the body of a control record, or the metadata of a segment footer."""
     return _encode(record)
 
 
-def decode_epoch(body: bytes) -> EpochNote:
+def decode_epoch(body: bytes) -> EpochRecord:
     """Decode an epoch record. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_epoch(body)
 
 
-def decode_cursors(body: bytes) -> CursorsNote:
+def decode_cursors(body: bytes) -> CursorsRecord:
     """Decode a cursors record. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_cursors(body)
 
 
-def decode_boots(body: bytes) -> BootsNote:
+def decode_boots(body: bytes) -> BootsRecord:
     """Decode a boots record. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_boots(body)
 
 
-def decode_segment(body: bytes) -> SegmentNote:
+def decode_segment(body: bytes) -> SegmentMetadata:
     """Decode the metadata of a segment footer. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_segment(body)
 
@@ -402,20 +404,20 @@ class Layouts:
         self._contents: dict[Layout, _Content] = {}
         self._reconstructed: OrderedDict[bytes, Layout] = OrderedDict()
         # shared points and first layout, by the points of a template
-        self._alike: dict[tuple[Point, ...], tuple[tuple[Point, ...], Layout]] = {}
-        self.forgotten = 0  # number of reconstructed layouts evicted
+        self._templates: dict[tuple[Point, ...], tuple[tuple[Point, ...], Layout]] = {}
+        self.evicted = 0  # number of reconstructed layouts evicted
 
     @property
-    def kept(self) -> int:
+    def cached_count(self) -> int:
         """Number of reconstructed layouts in memory, at most `RECONSTRUCTED_MAX`."""
         return len(self._reconstructed)
 
     def use(self, layouts: Iterable[Layout]) -> None:
         """Set the configured layouts. Those of the previous configuration may then be evicted."""
-        used = {self._known(layout).key for layout in layouts}
+        used = {self._register_content(layout).key for layout in layouts}
         for key in self._used - used:
             layout = self._live[key]
-            self._keep(key, layout)
+            self._cache(key, layout)
             del self._live[key]
             # otherwise the layout's content has changed, and the new entry stays
             if self._contents[layout].key == key:
@@ -424,10 +426,10 @@ class Layouts:
 
     def register(self, layout: Layout) -> bytes:
         """Register the object to return for stored layouts with the same content, and return that content."""
-        self._known(layout)
+        self._register_content(layout)
         return layout_content(layout)
 
-    def _known(self, layout: Layout) -> _Content:
+    def _register_content(self, layout: Layout) -> _Content:
         content = self._contents.get(layout)
         if (
             content is None
@@ -448,21 +450,21 @@ class Layouts:
         layout = self._live.get(key) or self._reconstructed.get(key)
         if layout is None:
             stored, points = _decode_layout(content), None
-            if _MARK in content:
-                points = [point.restored() for point in _decode_structures(content).points]
-            layout = self._keep(key, self._made(stored, points or stored.points))
+            if _STRUCTURE_MARKER in content:
+                points = [point.to_point() for point in _decode_structures(content).points]
+            layout = self._cache(key, self._reconstruct(stored, points or stored.points))
         return layout
 
-    def _made(self, stored: _StoredLayout, points: Sequence[Point]) -> Layout:
+    def _reconstruct(self, stored: _StoredLayout, points: Sequence[Point]) -> Layout:
         """Reconstruct a layout. Devices of the same template share their points."""
         device = stored.device
         attributes = dict(stored.attributes)
         if any([point.device != device for point in points]):  # noqa: C419 - a list is quicker
             return Layout(device=device, scan=stored.scan, points=points, attributes=attributes)
         bare = tuple([msgspec.structs.replace(point, device="") for point in points])
-        if len(self._alike) > RECONSTRUCTED_MAX:
-            self._alike.clear()
-        of_template, like = self._alike.get(bare, (bare, None))
+        if len(self._templates) > RECONSTRUCTED_MAX:
+            self._templates.clear()
+        of_template, like = self._templates.get(bare, (bare, None))
         layout = Layout(
             device=device,
             scan=stored.scan,
@@ -470,12 +472,12 @@ class Layouts:
             attributes=attributes,
             like=like,
         )
-        self._alike.setdefault(bare, (bare, layout))
+        self._templates.setdefault(bare, (bare, layout))
         return layout
 
-    def _keep(self, key: bytes, layout: Layout) -> Layout:
+    def _cache(self, key: bytes, layout: Layout) -> Layout:
         cached = self._reconstructed.setdefault(key, layout)
         if len(self._reconstructed) > RECONSTRUCTED_MAX:
             self._reconstructed.popitem(last=False)
-            self.forgotten += 1
+            self.evicted += 1
         return cached

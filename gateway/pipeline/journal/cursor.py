@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.disk.record import Position
 from gateway.pipeline.journal.acknowledged import Acknowledged, Range
-from gateway.pipeline.journal.codec import CursorNote
+from gateway.pipeline.journal.codec import SavedCursor
 
 NO_MARK: Final[Position] = (1 << 32, 0)  # sorts after every position
 
@@ -73,9 +73,9 @@ class Cursor:
         return self._acknowledged.ranges
 
     @property
-    def forgotten(self) -> int:
+    def discarded_ranges(self) -> int:
         """Number of acknowledged ranges discarded at the limit. Their records are delivered again."""
-        return self._acknowledged.forgotten
+        return self._acknowledged.discarded_ranges
 
     def acknowledge(self, after: Position, upto: Position) -> None:
         """Acknowledge all records of this cursor's streams in (after, upto].
@@ -103,9 +103,9 @@ class Cursor:
         """Return whether the record at `position` has been acknowledged and need not be sent."""
         return position in self._acknowledged
 
-    def pass_by(self, position: Position) -> None:
+    def skip_to(self, position: Position) -> None:
         """Advance the low mark to `position`, because no record before it belongs to this cursor."""
-        self._acknowledged.raise_to(position)
+        self._acknowledged.advance_to(position)
 
     def drop(
         self, position: Position, before: Mapping[str, int], after: Mapping[str, int], *, mark: Position
@@ -119,7 +119,7 @@ class Cursor:
         self._mark, self._next_mark, self._passed = position, (0, 0), 0
         self.dropped += lost
         self.dropped_upto = position
-        self._acknowledged.raise_to(position)
+        self._acknowledged.advance_to(position)
         return lost
 
     def count_between(self, before: Mapping[str, int], after: Mapping[str, int], *, mark: Position) -> int:
@@ -127,14 +127,14 @@ class Cursor:
         count = sum(after.get(stream, 0) - before.get(stream, 0) for stream in self.streams)
         return max(0, count - self._passed) if mark == self._mark else count
 
-    def note_missing(self, count: int, upto: Position) -> None:
+    def record_missing(self, count: int, upto: Position) -> None:
         """Count undelivered records that are missing from the disk as dropped."""
         self.dropped += count
         self.dropped_upto = max(self.dropped_upto, upto)
 
-    def note(self) -> CursorNote:
+    def saved_state(self) -> SavedCursor:
         """Return the cursor's state for saving."""
-        return CursorNote(
+        return SavedCursor(
             self.name,
             tuple(sorted(self.streams)),
             self.low,

@@ -22,7 +22,7 @@ class Definitions:
         self.layout_ids: dict[Layout, bytes] = {}
         self.tags: dict[str, int] = {}
         self._log = log
-        self._places = places
+        self._index = places
         self._layouts = layouts
         self._layout_users: dict[bytes, bytes] = {}  # id → digest of the content
         self._names: dict[int, str] = {}  # stream names of all tags ever assigned in this lane
@@ -44,7 +44,7 @@ class Definitions:
         """Write the definition of a stream, and return its tag."""
         tag = self.reserve(stream)
         if (active := self._log.active) is not None:
-            self._places.builder(active).add_stream(tag, active.planned)
+            self._index.builder(active).add_stream(tag, active.planned)
         self._log.append(RecordType.STREAM, self._log.end, 0, 0, codec.encode_stream(stream))
         self.tags[stream] = tag
         return tag
@@ -59,7 +59,7 @@ class Definitions:
                 f"{layout!r}: its definition has the same checksum as another layout; rename its scan class"
             )
         if (active := self._log.active) is not None:
-            self._places.builder(active).add_layout(layout_id, active.planned)
+            self._index.builder(active).add_layout(layout_id, active.planned)
         self._log.append(RecordType.LAYOUT, self._log.end, 0, 0, body)
         self.layout_ids[layout] = layout_id
         return layout_id

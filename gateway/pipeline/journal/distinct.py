@@ -12,10 +12,10 @@ from gateway.disk.record import Position
 from gateway.pipeline.journal.buckets import STEP_NS
 
 _Moment: TypeAlias = tuple[int, int, int]  # epoch, running time, wall clock
-_Said: TypeAlias = tuple[int, Value, Quality]
+_SampleIdentity: TypeAlias = tuple[int, Value, Quality]
 
 
-class Distinct:
+class DuplicateFilter:
     """A filter for duplicate samples. It is fed the records of all lanes in recording order.
 
     Equal samples with the same monotonic read time are one value, recorded again by a second rule or a
@@ -23,10 +23,10 @@ class Distinct:
     """
 
     def __init__(self) -> None:
-        self._last: dict[str, tuple[_Moment, dict[_Said, Position]]] = {}  # by point
+        self._last: dict[str, tuple[_Moment, dict[_SampleIdentity, Position]]] = {}  # by point
         self._epoch = self._monotonic_ns = self._wall_ns = 0
 
-    def take(self, item: list[Sample] | Gap) -> Iterator[Sample | Gap]:
+    def filter(self, item: list[Sample] | Gap) -> Iterator[Sample | Gap]:
         """Yield the samples of `item` that are not duplicates, and any gaps."""
         if isinstance(item, Gap):
             yield item

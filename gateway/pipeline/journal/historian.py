@@ -11,46 +11,46 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.errors import GatewayError, StorageError
-from gateway.core.history import Bucket, Page, Question
+from gateway.core.history import Bucket, HistoryQuery, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Gap, Key, Sample
-from gateway.core.time_spans import OVER_TRUTH
+from gateway.core.time_spans import BOOLEAN_FUNCTIONS
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.aggregation import (
     Item,
     LaneAggregation,
-    around,
     first_epoch,
-    last_sign,
     read_parts,
+    run_end_ns,
+    segments_for_range,
 )
 from gateway.pipeline.journal.boots import Boot
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.codec import Layouts
-from gateway.pipeline.journal.distinct import Distinct
-from gateway.pipeline.journal.findings import FindingsByQuestion, PageKey
+from gateway.pipeline.journal.distinct import DuplicateFilter
 from gateway.pipeline.journal.lane_index import DECODED_MAX
-from gateway.pipeline.journal.lane_scan import HistoryLane, LaneScan, SegmentGone
+from gateway.pipeline.journal.lane_scan import HistoryLane, LaneScan, SegmentGoneError
 from gateway.pipeline.journal.parts import (
-    Known,
+    IndexedSegments,
+    downtime_gaps,
     in_order,
     is_within_runs,
     merged_runs,
-    off_gaps,
+    parts_with_values,
     recorded_since,
-    touching,
 )
+from gateway.pipeline.journal.query_cache import PageKey, QueryCaches
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 LIMIT_MAX: Final = 10_000  # maximum number of rows in a page
 # read limit for a page of raw values; the page ends early when it is reached
 PAGE_BYTES_MAX: Final = 32 << 20
 PAGES_AHEAD: Final = 8  # pages of aggregates that are computed in one pass
-TRIES_MAX: Final = 5  # attempts per page if segments are deleted or rewritten during the read
+ATTEMPTS_MAX: Final = 5  # attempts per page if segments are deleted or rewritten during the read
 LAST_ROW: Final = 1 << 31  # greater than any row number of a record
-NOTHING: Final[Key] = (0, 0, -2)  # sorts before every key
+KEY_MIN: Final[Key] = (0, 0, -2)  # sorts before every key
 
 Pages: TypeAlias = "Generator[None, None, Page]"
 """A generator that reads a bounded amount on each `next`, and finally returns the page."""
@@ -85,27 +85,27 @@ class Historian:
         self._filesystem = filesystem
         self._report = report
         self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
-        self._findings = FindingsByQuestion()
-        self._known_dates: OrderedDict[
+        self._query_caches = QueryCaches()
+        self._corrected_indexes: OrderedDict[
             tuple[str, int], tuple[SegmentIndex, tuple[Boot, ...], SegmentIndex]
         ] = OrderedDict()
 
-    def ask(self, query: Question, now: RunningEpoch) -> Pages:
+    def query(self, query: HistoryQuery, now: RunningEpoch) -> Pages:
         """Return a generator that computes one page. Its steps raise `HistoryError` and `StorageError`."""
         if query.to_ns <= query.from_ns:
             raise HistoryError("the end of the time range must be after its start")
         if not 0 < query.limit <= LIMIT_MAX:
             raise HistoryError(f"limit: found {query.limit}, expected 1 to {LIMIT_MAX}")
-        return self._guarded(query, now)
+        return self._run_with_retries(query, now)
 
-    def _guarded(self, query: Question, now: RunningEpoch) -> Pages:
+    def _run_with_retries(self, query: HistoryQuery, now: RunningEpoch) -> Pages:
         work = self._values if query.every_ns is None else self._buckets
         try:
-            for _ in range(TRIES_MAX):
-                with contextlib.suppress(SegmentGone):
+            for _ in range(ATTEMPTS_MAX):
+                with contextlib.suppress(SegmentGoneError):
                     page = yield from work(query, now)
                     if not page.after:
-                        self._findings.forget(query.wanted)
+                        self._query_caches.discard(query.wanted)
                     return page
         except OSError as error:
             raise StorageError(f"{error.filename or 'history'}: cannot read: {error.strerror}") from error
@@ -113,43 +113,43 @@ class Historian:
             "the journal is changing faster than it can be read: retry, or request a shorter time range"
         )
 
-    def _scan(self, lane: HistoryLane, query: Question) -> LaneScan:
+    def _scan(self, lane: HistoryLane, query: HistoryQuery) -> LaneScan:
         return LaneScan(
             lane,
             filesystem=self._filesystem,
             layouts=self._layouts,
             wanted=query.wanted,
-            picks=self._findings.of(query.wanted).picks,
+            picks=self._query_caches.for_selection(query.wanted).picks,
             report=self._report,
             recorded_from_ns=query.recorded_from_ns,
         )
 
     # Raw values
 
-    def _values(self, query: Question, now: RunningEpoch) -> Pages:
+    def _values(self, query: HistoryQuery, now: RunningEpoch) -> Pages:
         after = _key(query.after)
         low, high = query.from_ns, query.to_ns
-        segments_by_lane = yield from self._known()
+        segments_by_lane = yield from self._indexed_segments()
         scans = [self._scan(lane, query) for lane in self._lanes]
-        sources: list[Iterator[Item | None]] = [iter(off_gaps(merged_runs(segments_by_lane.values())))]
+        sources: list[Iterator[Item | None]] = [iter(downtime_gaps(merged_runs(segments_by_lane.values())))]
         for lane, scan in zip(self._lanes, scans, strict=True):
             recent = recorded_since(segments_by_lane[lane.name], query.recorded_from_ns)
-            parts = touching(recent, low, high, after[:2])
+            parts = parts_with_values(recent, low, high, after[:2])
             sources.append(read_parts(scan, parts, min(high, now.wall_ns)))
         rows: list[Sample | Gap] = []
-        distinct = Distinct()
+        distinct = DuplicateFilter()
         reached = after
         merged = _Merged(sources, [None, *scans])
         with contextlib.closing(merged.items()) as items:
             for item in items:
                 if item is None:
                     yield
-                    reached = max(reached, merged.reached())
+                    reached = max(reached, merged.lower_bound())
                     if sum(scan.bytes_read for scan in scans) >= PAGE_BYTES_MAX and reached > after:
                         return Page(rows=rows, after=_token(reached))
                     continue
-                for row in distinct.take(item):
-                    if row.key > after and _is_in(row, low, high):
+                for row in distinct.filter(item):
+                    if row.key > after and _is_in_range(row, low, high):
                         if len(rows) == query.limit:
                             return Page(rows=rows, after=_token(rows[-1].key))
                         rows.append(row)
@@ -157,7 +157,7 @@ class Historian:
 
     # Aggregates
 
-    def _buckets(self, query: Question, now: RunningEpoch) -> Pages:
+    def _buckets(self, query: HistoryQuery, now: RunningEpoch) -> Pages:
         every_ns = query.every_ns
         if every_ns is None or every_ns <= 0:
             raise HistoryError("every: expected a duration above 0")
@@ -172,20 +172,22 @@ class Historian:
                 raise HistoryError(
                     f"after: found {query.after!r}, expected the value from the previous response"
                 )
-        findings = self._findings.of(query.wanted)
+        findings = self._query_caches.for_selection(query.wanted)
         key = PageKey(query.after, query.to_ns, every_ns, query.functions, query.limit, query.calendar)
         ready = findings.page(key, now.wall_ns)
         if ready is not None:
             return Page(rows=ready[0], after=ready[1])
-        segments_by_lane = yield from self._known()
+        segments_by_lane = yield from self._indexed_segments()
         all_spans = Spans(from_ns, query.to_ns, every_ns, query.calendar)
         scans = {lane.name: self._scan(lane, query) for lane in self._lanes}
         names: set[str] = set()
         for lane in self._lanes:
-            for segment, segment_index in around(segments_by_lane[lane.name], from_ns, query.to_ns):
+            for segment, segment_index in segments_for_range(
+                segments_by_lane[lane.name], from_ns, query.to_ns
+            ):
                 segment_names = findings.names(segment, segment_index)
                 if segment_names is None:
-                    segment_names = findings.note_names(
+                    segment_names = findings.cache_names(
                         segment, segment_index, scans[lane.name].names(segment, segment_index)
                     )
                     yield
@@ -201,7 +203,7 @@ class Historian:
             for lane_segments in segments_by_lane.values()
         ):
             # A client that requests a second page will want the rest, so compute several in one pass.
-            count = _together(all_spans, of_page, runs)
+            count = _spans_per_pass(all_spans, of_page, runs)
         spans = Spans(from_ns, all_spans.bounds(count - 1)[1], every_ns, query.calendar)
         tracks: dict[str, Track] = {}
         for lane in self._lanes:
@@ -221,10 +223,10 @@ class Historian:
         _check_types(query, [track.point for track in tracks.values()])
         for track in tracks.values():
             if track.held is not None:
-                track.hold_until(last_sign(track.held, runs))
+                track.hold_until(run_end_ns(track.held, runs))
         pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
         after = query.after
-        ordered = [track for _name, track in sorted(tracks.items()) if track.is_known or not query.own_ns]
+        ordered = [track for _name, track in sorted(tracks.items()) if track.has_data or not query.own_ns]
         for first in range(0, count, of_page):
             last = min(first + of_page, count)
             end_ns = all_spans.bounds(last - 1)[1]
@@ -234,7 +236,7 @@ class Historian:
             after = "" if last == all_spans.count else str(end_ns)
             pages[key] = rows, after
         first_rows, after = pages.pop(next(iter(pages)))
-        findings.note_pages(pages, now.wall_ns)
+        findings.cache_pages(pages, now.wall_ns)
         return Page(rows=first_rows, after=after)
 
     @staticmethod
@@ -244,7 +246,9 @@ class Historian:
                 f"{len(names)} points match, but at most {LIMIT_MAX} can be aggregated in one query"
             )
 
-    def _dated(self, lane: HistoryLane, segment: Segment, segment_index: SegmentIndex) -> SegmentIndex:
+    def _corrected_index(
+        self, lane: HistoryLane, segment: Segment, segment_index: SegmentIndex
+    ) -> SegmentIndex:
         """Return a segment's index with times corrected by the known boots.
 
         Cached, since every query needs it.
@@ -252,30 +256,30 @@ class Historian:
         if lane.boots is None:
             return segment_index
         key, boots = (lane.name, segment.index), lane.boots.known
-        cached = self._known_dates.get(key)
+        cached = self._corrected_indexes.get(key)
         if cached is not None and cached[0] is segment_index and cached[1] is boots:
             return cached[2]
-        dated = segment_index.dated(lane.boots.started_ns)
+        dated = segment_index.with_corrected_times(lane.boots.started_ns)
         if dated is segment_index:
-            self._known_dates.pop(key, None)
+            self._corrected_indexes.pop(key, None)
             return segment_index
-        self._known_dates[key] = segment_index, boots, dated
-        if len(self._known_dates) > DECODED_MAX:
-            self._known_dates.popitem(last=False)
+        self._corrected_indexes[key] = segment_index, boots, dated
+        if len(self._corrected_indexes) > DECODED_MAX:
+            self._corrected_indexes.popitem(last=False)
         return dated
 
     # Segment indexes
 
-    def _known(self) -> Generator[None, None, dict[str, Known]]:
+    def _indexed_segments(self) -> Generator[None, None, dict[str, IndexedSegments]]:
         """Return all segments with their indexes, by lane.
 
         A segment from an older version is read once to index it.
         """
-        segments_by_lane: dict[str, Known] = {}
+        segments_by_lane: dict[str, IndexedSegments] = {}
         for lane in self._lanes:
-            lane_segments: Known = []
+            lane_segments: IndexedSegments = []
             for segment in lane.log.segments():
-                segment_index = lane.places.of(segment)
+                segment_index = lane.places.for_segment(segment)
                 if segment_index is None and segment.committed:
                     try:
                         segment_index = lane.places.read(self._filesystem, segment)
@@ -283,23 +287,23 @@ class Historian:
                         continue
                     yield
                 if segment_index is not None:
-                    lane_segments.append((segment, self._dated(lane, segment, segment_index)))
+                    lane_segments.append((segment, self._corrected_index(lane, segment, segment_index)))
             segments_by_lane[lane.name] = lane_segments
             yield
         return segments_by_lane
 
 
-def _check_types(query: Question, points: Sequence[Point]) -> None:
+def _check_types(query: HistoryQuery, points: Sequence[Point]) -> None:
     """Reject a function of boolean values if none of the points is boolean."""
     if query.own_ns or query.after:
         return
-    name = next((function.name for function in query.functions if function.name in OVER_TRUTH), None)
+    name = next((function.name for function in query.functions if function.name in BOOLEAN_FUNCTIONS), None)
     if name is not None and points and all(point.type is not ValueType.BOOL for point in points):
         description = f"{name} of {points[0].name}, which is {points[0].type.value}"
         raise HistoryError(f"with: found {description}, expected a boolean point")
 
 
-def _together(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
+def _spans_per_pass(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
     """Return how many spans to compute in one pass: several pages, as long as they all
     start in the same run.
     """
@@ -329,12 +333,12 @@ class _Merged:
                 self._open.add(number)
                 yield item
 
-    def reached(self) -> Key:
+    def lower_bound(self) -> Key:
         """Return a key that is lower than that of every remaining item."""
         reads = [scan.position for number in self._open if (scan := self._scans[number]) is not None]
         keys = [(*position, LAST_ROW) for position in reads]
         keys += [(epoch, seq, row - 1) for (epoch, seq, row), _number, _item in self._heads]
-        return min(keys, default=NOTHING)
+        return min(keys, default=KEY_MIN)
 
     def _advance(self, number: int) -> Generator[None, None, None]:
         """Read a source until it pauses, produces an item or ends."""
@@ -349,7 +353,7 @@ class _Merged:
         self._open.discard(number)
 
 
-def _is_in(row: Sample | Gap, from_ns: int, to_ns: int) -> bool:
+def _is_in_range(row: Sample | Gap, from_ns: int, to_ns: int) -> bool:
     return row.touches(from_ns, to_ns) if isinstance(row, Gap) else from_ns <= row.time_ns < to_ns
 
 
@@ -360,7 +364,7 @@ def _token(key: Key) -> str:
 def _key(token: str) -> Key:
     parts = token.split("-")
     if not token:
-        return NOTHING
+        return KEY_MIN
     if len(parts) != 3 or not all(part.isascii() and part.isdigit() and len(part) < 20 for part in parts):
         raise HistoryError(f"after: found {token[:80]!r}, expected the value from the previous response")
     epoch, seq, row = map(int, parts)

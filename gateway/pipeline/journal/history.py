@@ -10,15 +10,15 @@ from gateway.disk.record import Entry, Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.codec import CursorsNote, RecordType
+from gateway.pipeline.journal.codec import CursorsRecord, RecordType
 
 
-class History:
+class RecoveredState:
     """Collects the lane's state from the records that are read during recovery."""
 
     def __init__(self) -> None:
         self.epoch_max = 0
-        self.cursors: CursorsNote | None = None
+        self.cursors: CursorsRecord | None = None
         self.cursors_at: Position = (0, 0)
         self.counts: dict[int, Counter[int]] = {}  # segment index → stream tag → records
         self.stream_names: dict[int, str] = {}
@@ -57,7 +57,7 @@ class History:
             tag, name = codec.decode_stream(entry.body)
             self.stream_names[tag] = name
 
-    def adopt(self, older: History) -> None:
+    def adopt(self, older: RecoveredState) -> None:
         """Fill in state that the newer segments lack from an older segment."""
         self.cursors, self.cursors_at = older.cursors, older.cursors_at
         self.counts.update(older.counts)
@@ -86,11 +86,11 @@ class History:
         counted = self.counts.get(segment.index)
         if counted is not None:
             return {self.stream_names.get(tag, f"#{tag:08x}"): count for tag, count in counted.items()}
-        metadata = segment_note(segment)
+        metadata = segment_metadata(segment)
         return metadata.counts if metadata is not None else {}
 
 
-def segment_note(segment: Segment) -> codec.SegmentNote | None:
+def segment_metadata(segment: Segment) -> codec.SegmentMetadata | None:
     """Return the metadata in a segment's footer, or None if it is absent or invalid."""
     try:
         return codec.decode_segment(segment.note) if segment.note else None

@@ -17,11 +17,11 @@ from gateway.core.point import Priority
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
-from gateway.disk.recovery import scan, superseded
+from gateway.disk.recovery import scan, superseded_segments
 from gateway.disk.segment import HEADER_BYTES, Segment, parse_name, read_footer, read_header
-from gateway.pipeline.journal.codec import CursorsNote, Layouts
-from gateway.pipeline.journal.history import History
-from gateway.pipeline.journal.inventory import Missing
+from gateway.pipeline.journal.codec import CursorsRecord, Layouts
+from gateway.pipeline.journal.history import RecoveredState
+from gateway.pipeline.journal.inventory import MissingRange
 from gateway.pipeline.journal.lane_inventory import LaneInventory
 from gateway.pipeline.journal.reader import Reader, Record
 
@@ -33,11 +33,11 @@ class LaneView(msgspec.Struct):
 
     priority: Priority
     files: list[Segment]  # all marked as sealed, for the purposes of a reader
-    cursors: CursorsNote | None  # the most recently saved cursors
+    cursors: CursorsRecord | None  # the most recently saved cursors
     unsealed: int  # segments without a footer: the active one, or left by a crash
     torn: Damage | None  # the incomplete tail of the last segment
     damage: list[Damage]  # corruption found in scanned segments and by `records`
-    missing: list[Missing] = []  # records that have disappeared; the next startup reports them
+    missing: list[MissingRange] = []  # records that have disappeared; the next startup reports them
 
     @property
     def name(self) -> str:
@@ -93,7 +93,7 @@ def journal_directory(directory: Path) -> Path:
     )
 
 
-def look(directory: Path, filesystem: FileSystem) -> list[LaneView]:
+def inspect_journal(directory: Path, filesystem: FileSystem) -> list[LaneView]:
     """Return a view of each lane, highest priority first.
 
     Reads the footers, and scans segments that have none.
@@ -103,24 +103,24 @@ def look(directory: Path, filesystem: FileSystem) -> list[LaneView]:
     lanes = sorted(Priority, reverse=True)
     try:
         epoch = max(NumberFile(directory / "epoch", filesystem=filesystem).read())
-        views = [_look(lane, directory / lane.name.lower(), filesystem, epoch) for lane in lanes]
+        views = [_inspect_lane(lane, directory / lane.name.lower(), filesystem, epoch) for lane in lanes]
     except OSError as error:
         path = error.filename or directory
         raise StorageError(f"{path}: cannot read: {error.strerror or error}") from error
     return [view for view in views if view is not None]
 
 
-def _look(priority: Priority, directory: Path, filesystem: FileSystem, epoch: int) -> LaneView | None:
+def _inspect_lane(priority: Priority, directory: Path, filesystem: FileSystem, epoch: int) -> LaneView | None:
     inventory = LaneInventory(directory, filesystem)
     inventory.read(epoch)
     try:
         listed = filesystem.listdir(directory)
     except FileNotFoundError:
         return None
-    stale = superseded(listed)
+    stale = superseded_segments(listed)
     names = sorted((parsed, name) for name in listed if name not in stale and (parsed := parse_name(name)))
     view = LaneView(priority, [], None, 0, None, [])
-    history = History()
+    history = RecoveredState()
     for number, (_, name) in enumerate(names, 1):
         try:
             file = filesystem.open_read(directory / name)
@@ -150,9 +150,9 @@ def _look(priority: Priority, directory: Path, filesystem: FileSystem, epoch: in
     return view
 
 
-def _saved_cursors(segments: list[Segment], filesystem: FileSystem) -> CursorsNote | None:
+def _saved_cursors(segments: list[Segment], filesystem: FileSystem) -> CursorsRecord | None:
     for segment in reversed(segments):
-        history = History()
+        history = RecoveredState()
         try:
             file = filesystem.open_read(segment.path)
         except FileNotFoundError:

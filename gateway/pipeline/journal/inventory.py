@@ -10,10 +10,10 @@ import msgspec
 
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment, parse_cover
-from gateway.pipeline.journal.codec import CursorNote
+from gateway.pipeline.journal.codec import SavedCursor
 
 
-class Content(msgspec.Struct, array_like=True, frozen=True):
+class SegmentContent(msgspec.Struct, array_like=True, frozen=True):
     """The records that are known to have been durable in one segment."""
 
     name: str
@@ -25,19 +25,19 @@ class Content(msgspec.Struct, array_like=True, frozen=True):
     values: dict[str, int] = {}  # value counts by stream; empty if an earlier run wrote them
 
 
-class Waiting(msgspec.Struct, array_like=True, frozen=True):
+class CursorBacklog(msgspec.Struct, array_like=True, frozen=True):
     """A saved cursor, and an upper bound for the number of its undelivered records."""
 
-    cursor: CursorNote
+    cursor: SavedCursor
     records: int
 
 
-class Newest(msgspec.Struct, array_like=True, frozen=True):
+class NewestSegment(msgspec.Struct, array_like=True, frozen=True):
     """The inventory entry of the most recently written segment."""
 
     epoch: int
-    content: Content
-    cursors: tuple[Waiting, ...]
+    content: SegmentContent
+    cursors: tuple[CursorBacklog, ...]
 
 
 class Inventory(msgspec.Struct, array_like=True, frozen=True):
@@ -47,11 +47,11 @@ class Inventory(msgspec.Struct, array_like=True, frozen=True):
     """
 
     epoch: int
-    segments: tuple[Content, ...]
+    segments: tuple[SegmentContent, ...]
     gaps: tuple[tuple[Position, Position], ...] = ()
 
 
-class Missing(msgspec.Struct, frozen=True, kw_only=True):
+class MissingRange(msgspec.Struct, frozen=True, kw_only=True):
     """A range (after, upto] of records that were durable and have disappeared."""
 
     name: str  # the file's name, or that of the next file if it is unknown
@@ -75,11 +75,15 @@ class Missing(msgspec.Struct, frozen=True, kw_only=True):
         return 1 if self.records is None else sum(self.records.get(stream, 0) for stream in streams)
 
     def __str__(self) -> str:
-        range_text = f"records after {_place(self.after)} up to {_place(self.upto)}"
+        range_text = f"records after {_format_position(self.after)} up to {_format_position(self.upto)}"
         if self.records is None:
             return f"{self.name}: {self.reason}: {range_text}; their number is unknown"
         total = sum(self.records.values())
-        times = f", recorded {_time(self.first_time_ns)} to {_time(self.last_time_ns)}" if total else ""
+        times = (
+            f", recorded {_format_time(self.first_time_ns)} to {_format_time(self.last_time_ns)}"
+            if total
+            else ""
+        )
         values = f" with {sum(self.values.values())} values" if self.values else ""
         per_stream = "; ".join(
             f"{count} for {stream!r}" for stream, count in sorted(self.records.items()) if count
@@ -89,19 +93,19 @@ class Missing(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def missing(
+def find_missing(
     segments: Sequence[Segment],
     inventory: Inventory | None,
     *,
     first: int,
     counts: Callable[[Segment], Mapping[str, int]],
-) -> list[Missing]:
+) -> list[MissingRange]:
     """Compare the segments with the inventory, and return the missing ranges.
 
     Segments before index `first` were deleted on purpose. `counts` returns a segment's record counts by
     stream.
     """
-    losses: list[Missing] = []
+    losses: list[MissingRange] = []
     for content in () if inventory is None else inventory.segments:
         cover = parse_cover(content.name)
         if cover is None or cover.upto < first:
@@ -111,25 +115,25 @@ def missing(
             None,
         )
         if existing is None:
-            losses.append(_gone(content))
+            losses.append(_missing_file(content))
         elif existing.cover.generation <= cover.generation and existing.last < content.last:
-            losses.append(_shorter(content, existing, counts(existing)))
+            losses.append(_truncated_file(content, existing, counts(existing)))
     reported = () if inventory is None else inventory.gaps
     for older, newer in itertools.pairwise(segments):
         gap = (older.last, newer.after)
         if gap[0] < gap[1] and gap not in reported and not any(_is_within(loss, gap) for loss in losses):
             reason = f"no file contains the records between this file and {older.name}"
-            losses.append(Missing(name=newer.name, after=gap[0], upto=gap[1], reason=reason))
+            losses.append(MissingRange(name=newer.name, after=gap[0], upto=gap[1], reason=reason))
     return losses
 
 
-def gaps_of(segments: Sequence[Segment]) -> tuple[tuple[Position, Position], ...]:
+def find_gaps(segments: Sequence[Segment]) -> tuple[tuple[Position, Position], ...]:
     """Return the position ranges that are missing between consecutive segments."""
     return tuple((a.last, b.after) for a, b in itertools.pairwise(segments) if a.last < b.after)
 
 
-def _gone(content: Content) -> Missing:
-    return Missing(
+def _missing_file(content: SegmentContent) -> MissingRange:
+    return MissingRange(
         name=content.name,
         after=content.after,
         upto=content.last,
@@ -141,9 +145,9 @@ def _gone(content: Content) -> Missing:
     )
 
 
-def _shorter(content: Content, existing: Segment, records: Mapping[str, int]) -> Missing:
+def _truncated_file(content: SegmentContent, existing: Segment, records: Mapping[str, int]) -> MissingRange:
     left = {stream: count - records.get(stream, 0) for stream, count in content.records.items()}
-    return Missing(
+    return MissingRange(
         name=content.name,
         after=existing.last,
         upto=content.last,
@@ -154,15 +158,15 @@ def _shorter(content: Content, existing: Segment, records: Mapping[str, int]) ->
     )
 
 
-def _is_within(loss: Missing, gap: tuple[Position, Position]) -> bool:
+def _is_within(loss: MissingRange, gap: tuple[Position, Position]) -> bool:
     return loss.after < gap[1] and loss.upto > gap[0]
 
 
-def _place(position: Position) -> str:
+def _format_position(position: Position) -> str:
     return f"{position[0]}/{position[1]}"
 
 
-def _time(wall_ns: int) -> str:
+def _format_time(wall_ns: int) -> str:
     return datetime.datetime.fromtimestamp(wall_ns // 1_000_000_000, datetime.UTC).strftime(
         "%Y-%m-%dT%H:%M:%SZ"
     )

@@ -13,7 +13,7 @@ from gateway.disk.writer import Notify
 T = TypeVar("T")
 
 
-class Writing(enum.Enum):
+class WriteMode(enum.Enum):
     """The thread on which file I/O runs."""
 
     THREAD = "thread"  # one thread per lane, and another while a backlog is thinned
@@ -23,7 +23,7 @@ class Writing(enum.Enum):
 class Jobs:
     """Runs background jobs. Call `submit`, `step` and `close` only on the owner's thread."""
 
-    def __init__(self, writing: Writing, notify: Notify) -> None:
+    def __init__(self, writing: WriteMode, notify: Notify) -> None:
         self._writing = writing
         self._notify = notify
         self._waiting: deque[Callable[[], None]] = deque()
@@ -48,7 +48,7 @@ class Jobs:
             else:
                 self._notify(lambda: done(result))
 
-        if self._writing is Writing.CALLER:
+        if self._writing is WriteMode.CALLER:
             self._waiting.append(run)
             return
         self._threads = [thread for thread in self._threads if thread.is_alive()]
@@ -57,7 +57,7 @@ class Jobs:
         thread.start()
 
     def step(self) -> None:
-        """Run the queued jobs. Only `Writing.CALLER` queues any."""
+        """Run the queued jobs. Only `WriteMode.CALLER` queues any."""
         for _ in range(len(self._waiting)):
             self._waiting.popleft()()
 

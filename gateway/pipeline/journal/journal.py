@@ -15,7 +15,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import InvariantError, StorageError
 from gateway.core.point import Layout, Priority
-from gateway.disk.filesystem import NO_ROOM, File, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, File, FileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.record import Damage, Position
 from gateway.disk.segment import Segment
@@ -25,8 +25,8 @@ from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import RECONSTRUCTED_MAX, Layouts
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.historian import Historian
-from gateway.pipeline.journal.jobs import Jobs, Writing
-from gateway.pipeline.journal.lane import Lane, Streamed
+from gateway.pipeline.journal.jobs import Jobs, WriteMode
+from gateway.pipeline.journal.lane import Lane, StreamBatch
 from gateway.pipeline.journal.lane_recovery import LaneRecovery
 from gateway.pipeline.journal.lane_scan import HistoryLane
 from gateway.pipeline.journal.reader import Reader
@@ -82,7 +82,7 @@ class Journal:
         on_failure: Callable[[StorageError], None] | None = None,
         boot_id: str | None = None,
         first_epoch: int = 1,
-        writing: Writing = Writing.THREAD,
+        writing: WriteMode = WriteMode.THREAD,
         history_keep_ns: int = 0,
         history_max_bytes: int = 0,
         beside: ReferencedFiles | None = None,
@@ -126,7 +126,7 @@ class Journal:
         for lane in self._each_lane:
             lane.log.writer.on_failure = on_failure
         self.retention: Retention | None = None
-        self._beside = beside
+        self._referenced_files = beside
         self.set_history_limits(keep_ns=history_keep_ns, max_bytes=history_max_bytes)
         self._quarantine_lock = threading.Lock()
         self._quarantine_known: set[tuple[str, str, int, Position | None]] = set()
@@ -142,27 +142,27 @@ class Journal:
         Raises `StorageError` if the directory is locked, unusable or in a newer format.
         """
         try:
-            recoveries, file_epoch, log_epoch = self._find()
+            recoveries, file_epoch, log_epoch = self._recover()
         except BaseException:
             self._unlock()
             raise
-        self._boots.begin(self._boot_id, self.epoch)
+        self._boots.start_epoch(self._boot_id, self.epoch)
         monotonic_ns = self._clock.monotonic_ns()
         elapsed_ns = max((lane.elapsed_at_start_ns(monotonic_ns) for lane in self._each_lane), default=0)
         for lane, recovery in zip(self._each_lane, recoveries, strict=True):
             for damage in recovery.damage:
                 self._report(lane.priority.name, damage)
-            lane.begin(self.epoch, elapsed_ns=elapsed_ns)
-            if self._writing is Writing.THREAD:
+            lane.start_epoch(self.epoch, elapsed_ns=elapsed_ns)
+            if self._writing is WriteMode.THREAD:
                 lane.log.start()
-        messages = [message for recovery in recoveries for message in _messages(recovery)]
+        messages = [message for recovery in recoveries for message in _recovery_messages(recovery)]
         if file_epoch < log_epoch:
             messages.append(
                 f"the epoch file has epoch {file_epoch}, but the log has {log_epoch}: using the log's epoch"
             )
         return Recovery(epoch=self.epoch, lanes=recoveries, messages=tuple(messages))
 
-    def _find(self) -> tuple[tuple[LaneRecovery, ...], int, int]:
+    def _recover(self) -> tuple[tuple[LaneRecovery, ...], int, int]:
         try:
             self._filesystem.make_directory(self._directory)
             self._lock_file = self._filesystem.lock(self._directory / "lock")
@@ -174,7 +174,11 @@ class Journal:
             self.epoch = max(file_epoch, log_epoch) + 1 if file_epoch or log_epoch else self._first_epoch
             file.write(self.epoch)
         except OSError as error:
-            hint = "free some disk space" if error.errno in NO_ROOM else "check the disk and its permissions"
+            hint = (
+                "free some disk space"
+                if error.errno in DISK_FULL_ERRNOS
+                else "check the disk and its permissions"
+            )
             path = error.filename or self._directory
             reason = f"{path}: {error.strerror or error}; {hint}"
             raise StorageError(f"cannot open the journal in {self._directory}: {reason}") from error
@@ -223,7 +227,7 @@ class Journal:
         """
         return self._lanes[lane].append(((batch, stream),))
 
-    def append_all(self, batches: Sequence[Streamed], *, lane: Priority) -> Group:
+    def append_all(self, batches: Sequence[StreamBatch], *, lane: Priority) -> Group:
         """Append several (batch, stream) pairs like `append`, and return the commit group of the last."""
         return self._lanes[lane].append(batches)
 
@@ -295,9 +299,9 @@ class Journal:
             if not cursor.is_configured
         )
 
-    def forget(self, name: str, *, lane: Priority) -> None:
+    def remove_cursor(self, name: str, *, lane: Priority) -> None:
         """Remove a cursor, and the data that only it retained."""
-        self._lanes[lane].forget(name)
+        self._lanes[lane].remove_cursor(name)
 
     def reader(self, source: Cursor | Priority, after: Position) -> Reader:
         """Return a reader for a cursor's records or for a whole lane, starting after a position."""
@@ -314,7 +318,7 @@ class Journal:
             after=after,
             cursor=source if isinstance(source, Cursor) else None,
             report=lambda _, damage: self._report(lane.priority.name, damage),
-            places=lane.places,
+            places=lane.segment_indexes,
             boots=self._boots,
         )
 
@@ -337,7 +341,7 @@ class Journal:
         """Return a `Historian` that runs history queries on one worker thread."""
         return Historian(
             [
-                HistoryLane(lane.priority.name.lower(), lane.log, lane.places, self._boots)
+                HistoryLane(lane.priority.name.lower(), lane.log, lane.segment_indexes, self._boots)
                 for lane in self._each_lane
             ],
             filesystem=self._filesystem,
@@ -372,7 +376,7 @@ class Journal:
                 max_bytes=max_bytes,
                 segment_bytes=self._settings.segment_bytes,
                 free_bytes=self._free_bytes,
-                beside=self._beside,
+                beside=self._referenced_files,
             )
             self.retention.attach(self._each_lane)
 
@@ -393,7 +397,7 @@ class Journal:
         )
         for lane in self._each_lane:
             if lane.log.writer.failure is None:
-                lane.note_boots()
+                lane.write_boots()
 
     def flush(self) -> None:
         """Commit pending records without waiting for the commit interval."""
@@ -401,18 +405,18 @@ class Journal:
             if not lane.log.writer.is_group_empty():  # do not wake idle writer threads
                 lane.log.writer.flush()
 
-    def ask(self) -> None:
+    def ping(self) -> None:
         """Ping every writer thread. `silent` returns those that have not responded yet."""
         for lane in self._each_lane:
-            lane.log.writer.ask()
+            lane.log.writer.request_liveness_check()
 
-    def silent(self) -> list[str]:
+    def unresponsive_lanes(self) -> list[str]:
         """Return the lanes whose writer has not responded, because the disk hangs or the thread has died."""
-        return [lane.priority.name.lower() for lane in self._each_lane if lane.log.writer.is_silent]
+        return [lane.priority.name.lower() for lane in self._each_lane if lane.log.writer.is_unresponsive]
 
     def commit(self) -> bool:
-        """Perform the file I/O now, and return whether everything is durable. Only for `Writing.CALLER`."""
-        if self._writing is not Writing.CALLER:
+        """Perform the file I/O now, and return whether everything is durable. Only for `WriteMode.CALLER`."""
+        if self._writing is not WriteMode.CALLER:
             raise InvariantError("commit() requires caller mode: the journal's writer threads do the commits")
         # each must commit
         is_durable = all([lane.log.writer.step() for lane in self._each_lane])  # noqa: C419
@@ -453,14 +457,16 @@ class Journal:
         return self._settings.cursor_ranges_max
 
     @property
-    def layouts_kept(self) -> tuple[int, int, int]:
+    def layout_cache_stats(self) -> tuple[int, int, int]:
         """The cache of unconfigured layouts: its size, its limit, and evictions since startup."""
-        return self._layouts.kept, RECONSTRUCTED_MAX, self._layouts.forgotten
+        return self._layouts.cached_count, RECONSTRUCTED_MAX, self._layouts.evicted
 
     @property
-    def footers_kept(self) -> tuple[tuple[str, tuple[int, int, int]], ...]:
+    def footer_cache_stats(self) -> tuple[tuple[str, tuple[int, int, int]], ...]:
         """The cache of decoded segment footers, by lane: its size, its limit, and evictions since startup."""
-        return tuple((lane.priority.name.lower(), lane.places.kept) for lane in self._each_lane)
+        return tuple(
+            (lane.priority.name.lower(), lane.segment_indexes.cache_stats) for lane in self._each_lane
+        )
 
     def _free_bytes(self) -> int | None:
         try:
@@ -481,7 +487,7 @@ class Journal:
             self._quarantined_bytes += damage.length
 
 
-def _messages(recovery: LaneRecovery) -> list[str]:
+def _recovery_messages(recovery: LaneRecovery) -> list[str]:
     name = recovery.priority.name.lower()
     messages = [f"lane {name}: {cut}" for cut in recovery.cuts]
     messages += [

@@ -24,18 +24,18 @@ from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.bounds import NEVER, Arrivals, Extent
 from gateway.pipeline.journal.codec import (
-    BootsNote,
-    CursorNote,
-    CursorsNote,
-    EpochNote,
+    BootsRecord,
+    CursorsRecord,
+    EpochRecord,
     Layouts,
     RecordType,
-    SegmentNote,
+    SavedCursor,
+    SegmentMetadata,
 )
 from gateway.pipeline.journal.cursor import NO_MARK, Cursor, OverflowPolicy
 from gateway.pipeline.journal.definitions import Definitions
-from gateway.pipeline.journal.history import History, segment_note
-from gateway.pipeline.journal.inventory import Missing, Waiting
+from gateway.pipeline.journal.history import RecoveredState, segment_metadata
+from gateway.pipeline.journal.inventory import CursorBacklog, MissingRange
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.lane_inventory import LaneInventory
@@ -44,7 +44,7 @@ from gateway.pipeline.journal.lane_thinning import LaneThinning
 from gateway.pipeline.journal.marks import Mark, Marks
 from gateway.pipeline.journal.settings import JournalSettings
 
-Streamed: TypeAlias = tuple[Batch, str]
+StreamBatch: TypeAlias = tuple[Batch, str]
 """A numbered batch, and the stream that it is recorded for."""
 
 
@@ -84,11 +84,11 @@ class Lane:
             notify=notify,
             wall_ns=clock.wall_ns,
         )
-        self.log.writer.on_saving = self._on_saving
+        self.log.writer.on_saving = self._on_packing_gain
         self.cursors: dict[str, Cursor] = {}
         self.deleted_segments = 0
-        self.keeps_history = False  # if set, delivered segments stay until `delete_passed` is called
-        self.places = LaneIndex()
+        self.keeps_history = False  # if set, delivered segments stay until `delete_delivered` is called
+        self.segment_indexes = LaneIndex()
         self.inventory = LaneInventory(directory, filesystem)
         self._settings = settings
         self.thinning = LaneThinning(
@@ -97,13 +97,13 @@ class Lane:
         self._clock = clock
         self._boot_id = boot_id
         self._boots = boots
-        self._history = History()
+        self._recovered_state = RecoveredState()
         self._epoch = 0
         self._elapsed_base_ns = 0  # running time at monotonic time 0
         self._recovered_end: Position = (0, 0)
         # start position of new cursors; None means the end of the lane
         self._new_from: Position | None = None
-        self._definitions = Definitions(self.log, self.places, layouts, config_version)
+        self._definitions = Definitions(self.log, self.segment_indexes, layouts, config_version)
         self._last_of: dict[str, Position] = {}  # stream → its last position in this run
         self._counts: Counter[str] = (
             Counter()
@@ -113,7 +113,7 @@ class Lane:
         self._marks = Marks(Mark((0, 0), 0, 0, {}))
         self._arrivals = Arrivals()
         self._mark_due = 0  # lane offset at which the next mark is due
-        self._bound = NEVER  # lane offset at which some cursor reaches its limit
+        self._limit_offset = NEVER  # lane offset at which some cursor reaches its limit
         self._is_over = False  # a blocking cursor is at its limit
         self._is_save_due = False  # the cursors must be saved before the next batch
         self._is_changed = False  # the cursors have changed since they were saved
@@ -124,7 +124,7 @@ class Lane:
         self._segment_elapsed_ns = 0  # running time when the active segment began
         self._newest: Group | None = None  # commit group of the last record
         # end position and `_saved_ns` at the last inventory update
-        self._listed: tuple[Position, int] = ((0, 0), 0)
+        self._inventory_updated_at: tuple[Position, int] = ((0, 0), 0)
 
     # Startup
 
@@ -133,7 +133,7 @@ class Lane:
 
         `epoch` is that of the previous run. Blocks; raises `StorageError`, `OSError`.
         """
-        history = self._history
+        history = self._recovered_state
         unknown = self.inventory.read(epoch)
         recovered = self.log.open(self._visit, index_min=self.inventory.index_max)
         damage = list(recovered.damage)
@@ -142,7 +142,7 @@ class Lane:
             if history.cursors is not None:
                 break
             if segment.sealed:
-                older = History()
+                older = RecoveredState()
                 damage.extend(self.log.scan(segment, older.visit))
                 history.adopt(older)
         self._recovered_end = self._data_end = self.log.end
@@ -159,7 +159,7 @@ class Lane:
             self._new_from = history.cursors_at
         self._boots.merge(history.boots)
         for saved_cursor in saved:
-            self._adopt(saved_cursor)
+            self._restore_cursor(saved_cursor)
         self._count_missing(missing)
         return LaneRecovery(
             priority=self.priority,
@@ -175,7 +175,7 @@ class Lane:
             unknown=unknown,
         )
 
-    def _count_missing(self, missing: Sequence[Missing]) -> None:
+    def _count_missing(self, missing: Sequence[MissingRange]) -> None:
         """Count missing records as dropped for each cursor that had not delivered them."""
         waiting = {entry.cursor.name: entry.records for entry in self.inventory.cursors}
         for loss in missing:
@@ -184,22 +184,24 @@ class Lane:
                     count = min(loss.count_of(cursor.streams), waiting.get(name, loss.count))
                     if name in waiting:
                         waiting[name] -= count
-                    cursor.note_missing(count, loss.upto)
+                    cursor.record_missing(count, loss.upto)
 
     @property
     def epoch_max(self) -> int:
         """The highest epoch that occurs in the lane."""
         lasts = [max(segment.last[0], segment.after[0]) for segment in self.log.segments()]
-        return max([self._history.epoch_max, *lasts])
+        return max([self._recovered_state.epoch_max, *lasts])
 
     def elapsed_at_start_ns(self, monotonic_ns: int) -> int:
         """Return the journal's running time at startup, according to this lane."""
         sealed_ns = [
-            metadata.elapsed_ns for segment in self.log.segments() if (metadata := segment_note(segment))
+            metadata.elapsed_ns for segment in self.log.segments() if (metadata := segment_metadata(segment))
         ]
-        return max([self._history.elapsed_ns(boot_id=self._boot_id, monotonic_ns=monotonic_ns), *sealed_ns])
+        return max(
+            [self._recovered_state.elapsed_ns(boot_id=self._boot_id, monotonic_ns=monotonic_ns), *sealed_ns]
+        )
 
-    def begin(self, epoch: int, *, elapsed_ns: int) -> None:
+    def start_epoch(self, epoch: int, *, elapsed_ns: int) -> None:
         """Start an epoch; `elapsed_ns` is the running time now. The journal has made `epoch` durable."""
         self._epoch = epoch
         self._elapsed_base_ns = elapsed_ns - self._clock.monotonic_ns()
@@ -208,13 +210,13 @@ class Lane:
         for segment in segments:
             self._base = self._marks.last.offset
             self._counts_at_segment = self._counts.copy()
-            self._counts.update(self._history.stream_counts(segment))
-            metadata = segment_note(segment)
+            self._counts.update(self._recovered_state.stream_counts(segment))
+            metadata = segment_metadata(segment)
             oldest = self._marks.last.elapsed_ns
             age_ns = elapsed_ns if metadata is None else min(elapsed_ns, metadata.elapsed_ns)
             offset = self._base + segment.size
             self._marks.add(Mark(segment.last, offset, max(oldest, age_ns), dict(self._counts)))
-        self.inventory.begin(epoch, segments, self._history.stream_counts)
+        self.inventory.start_run(epoch, segments, self._recovered_state.stream_counts)
         if self.log.is_roll_due():
             self._roll((epoch, 0))
         else:
@@ -223,7 +225,7 @@ class Lane:
 
     # Data.
 
-    def append(self, batches: Sequence[Streamed]) -> Group:
+    def append(self, batches: Sequence[StreamBatch]) -> Group:
         """Queue one or more (batch, stream) pairs, without I/O. Raises `StorageError`.
 
         Return the commit group of the last batch; the earlier ones are on disk no later than it.
@@ -232,26 +234,28 @@ class Lane:
         while rest:
             if self.log.is_roll_due():
                 self._roll(self.log.end)
-                self._delete_passed()
+                self._delete_delivered()
             if self._is_save_due or (self._is_changed and self._is_save_old(along_ms)):
                 self._save()
             rest = rest[self._append_some(rest) :]
             offset = self._offset
             if offset >= self._mark_due:
                 self._mark()
-            if offset >= self._bound:
+            if offset >= self._limit_offset:
                 self._enforce()
         if self._newest is None:
             raise InvariantError(f"lane {self.priority.name}: nothing to append")
         return self._newest
 
-    def _append_some(self, batches: Sequence[Streamed]) -> int:
+    def _append_some(self, batches: Sequence[StreamBatch]) -> int:
         """Append batches until the segment is full or a mark or limit is reached, and return their number."""
         log, active, epoch, definitions = self.log, self.log.active, self._epoch, self._definitions
         if active is None:
             raise InvariantError(f"lane {self.priority.name}: no segment to append to")
         tags, layout_ids = definitions.tags, definitions.layout_ids
-        size_limit = min(self._settings.segment_bytes, self._mark_due - self._base, self._bound - self._base)
+        size_limit = min(
+            self._settings.segment_bytes, self._mark_due - self._base, self._limit_offset - self._base
+        )
         end, size = log.end, 0
         records: list[Record] = []
         appended: list[Batch] = []
@@ -267,7 +271,7 @@ class Lane:
             size += len(body) + OVERHEAD_BYTES
             if active.size + size >= size_limit:
                 break
-        self.places.builder(active).add_batches(active.planned, log.end, appended)
+        self.segment_indexes.builder(active).add_batches(active.planned, log.end, appended)
         self._newest = log.append_all(RecordType.BATCH, records)
         self._data_end = end
         last_of, counts, values = self._last_of, self._counts, self.inventory.values
@@ -302,7 +306,7 @@ class Lane:
         cursor = self.cursors.get(name)
         if cursor is None:
             start = self.log.end if self._new_from is None else self._new_from
-            cursor = self._make(name, streams, start, (), keep_ns, max_bytes, full)
+            cursor = self._create_cursor(name, streams, start, (), keep_ns, max_bytes, full)
         else:
             cursor.streams, cursor.keep_ns, cursor.max_bytes, cursor.full = streams, keep_ns, max_bytes, full
         cursor.is_configured = True
@@ -314,11 +318,11 @@ class Lane:
         """Set the configuration version that is recorded with new layout definitions."""
         self._definitions.config_version = version
 
-    def forget(self, name: str) -> None:
+    def remove_cursor(self, name: str) -> None:
         """Remove a cursor, and the segments that only it needs."""
         del self.cursors[name]
         self._is_save_due = True
-        self._delete_passed()
+        self._delete_delivered()
 
     def lag_bytes(self, cursor: Cursor) -> int:
         """Return the size of a cursor's backlog; see `Extent.lag_bytes`."""
@@ -351,7 +355,7 @@ class Lane:
         age_ns = elapsed_ns - self._segment_elapsed_ns
         if active is not None and active.records and age_ns >= self._settings.segment_age_ms * 1_000_000:
             self._roll(self.log.end)
-        self.thinning.look_again()
+        self.thinning.reset_search()
         self._enforce()
         self._arrivals.add(self.log.end, elapsed_ns, low=self._low())
         age_ns = now_ns - self._saved_ns
@@ -359,8 +363,8 @@ class Lane:
         is_sign_due = self.keeps_history and age_ns >= self._settings.mark_ms * 1_000_000
         if self._is_save_due or (self._is_changed and is_old and self._is_worth_saving()) or is_sign_due:
             self._save()
-        self._delete_passed()
-        self._list_newest(now_ns)
+        self._delete_delivered()
+        self._update_inventory(now_ns)
 
     def save(self) -> Group:
         """Queue a save of the cursors, and return its receipt. Does no I/O. Raises `StorageError`."""
@@ -388,7 +392,7 @@ class Lane:
         if self.log.writer.failure is None:
             self._save()
         self.log.close()
-        self.inventory.close(self.log.segments(), self._segment_counts(), self._waiting())
+        self.inventory.close(self.log.segments(), self._segment_counts(), self._cursor_backlogs())
 
     # Internals
 
@@ -405,9 +409,9 @@ class Lane:
         """Return the journal's current running time."""
         return self._elapsed_base_ns + self._clock.monotonic_ns()
 
-    def _adopt(self, saved_cursor: CursorNote) -> None:
+    def _restore_cursor(self, saved_cursor: SavedCursor) -> None:
         full = OverflowPolicy(saved_cursor.full)
-        cursor = self._make(
+        cursor = self._create_cursor(
             saved_cursor.name,
             frozenset(saved_cursor.streams),
             saved_cursor.low,
@@ -420,7 +424,7 @@ class Lane:
         cursor.thinned = saved_cursor.thinned
         cursor.is_configured = False
 
-    def _make(
+    def _create_cursor(
         self,
         name: str,
         streams: frozenset[str],
@@ -464,19 +468,21 @@ class Lane:
         elapsed_ns = self.elapsed_ns()
         old = self.log.active
         counts = self._segment_counts()
-        metadata = SegmentNote(elapsed_ns, dict(counts), None if old is None else self.places.sealed(old))
-        self.log.roll(codec.encode_note(metadata), partial(_settled, metadata))
+        metadata = SegmentMetadata(
+            elapsed_ns, dict(counts), None if old is None else self.segment_indexes.seal(old)
+        )
+        self.log.roll(codec.encode_control_record(metadata), partial(_encode_final_metadata, metadata))
         if old is not None:
-            self.places.drop(old)
-            self.inventory.sealed(old, counts)
+            self.segment_indexes.drop(old)
+            self.inventory.on_sealed(old, counts)
         self._base += old.size if old is not None else 0
         self._counts_at_segment = self._counts.copy()
         self._definitions.clear()
         self._segment_elapsed_ns = elapsed_ns
-        self.thinning.look_again()
+        self.thinning.reset_search()
         self._mark()
         self._preamble(position)
-        self._once_durable(self.inventory.rolled(self.log.segments()))
+        self._once_durable(self.inventory.on_rollover(self.log.segments()))
 
     def _segment_counts(self) -> Counter[str]:
         """Return the record counts of the active segment, by stream."""
@@ -487,45 +493,45 @@ class Lane:
         if self._newest is not None:
             self._newest.on_commit(partial(self.log.writer.run_soon, task))
 
-    def _waiting(self) -> tuple[Waiting, ...]:
+    def _cursor_backlogs(self) -> tuple[CursorBacklog, ...]:
         """Return each cursor's state with the number of records that it has yet to deliver."""
         backlogs = []
         for cursor in self.cursors.values():
             mark = self._marks.before(cursor.low)
             is_behind = cursor.low < self._data_end
             count = cursor.count_between(mark.counts, self._counts, mark=mark.position) if is_behind else 0
-            backlogs.append(Waiting(cursor.note(), count))
+            backlogs.append(CursorBacklog(cursor.saved_state(), count))
         return tuple(backlogs)
 
-    def _list_newest(self, now_ns: int) -> None:
+    def _update_inventory(self, now_ns: int) -> None:
         """Update the inventory with the progress of the active segment."""
         active, listed = self.log.active, (self.log.end, self._saved_ns)
-        if active is not None and listed != self._listed:
-            self._listed = listed
-            counts, waiting = self._segment_counts(), self._waiting()
+        if active is not None and listed != self._inventory_updated_at:
+            self._inventory_updated_at = listed
+            counts, waiting = self._segment_counts(), self._cursor_backlogs()
             self._once_durable(self.inventory.newest(active, counts, waiting, now_ns))
 
     def _preamble(self, position: Position) -> None:
         now_ns, wall_ns = self._clock.monotonic_ns(), self._clock.wall_ns()
         elapsed_ns = self._elapsed_base_ns + now_ns
-        record = EpochNote(
+        record = EpochRecord(
             self._epoch, self._boot_id, wall_ns, now_ns, elapsed_ns, self._definitions.config_version
         )
-        self.log.append(RecordType.EPOCH, position, 0, wall_ns, codec.encode_note(record))
-        self.note_boots()
+        self.log.append(RecordType.EPOCH, position, 0, wall_ns, codec.encode_control_record(record))
+        self.write_boots()
         self._save()
 
     def _visit(self, segment: Segment, entry: Entry) -> None:
-        self._history.visit(segment, entry)
-        self.places.visit(segment, entry)
+        self._recovered_state.visit(segment, entry)
+        self.segment_indexes.visit(segment, entry)
 
     def _is_worth_saving(self) -> bool:
         """Return whether a crash would cause redelivery. If not, an idle lane is spared the write."""
         return any(self._saved_low.get(name, (0, 0)) < self._data_end for name in self.cursors)
 
-    def note_boots(self) -> None:
+    def write_boots(self) -> None:
         """Write the known boots to the log."""
-        body = codec.encode_note(BootsNote(self._boots.known))
+        body = codec.encode_control_record(BootsRecord(self._boots.known))
         self.log.append(RecordType.BOOTS, self.log.end, 0, 0, body)
 
     def _is_save_old(self, every_ms: int) -> bool:
@@ -539,24 +545,24 @@ class Lane:
         They follow all records that they refer to, so they are never ahead of the data.
         """
         for cursor in self.cursors.values():
-            self._pass_idle(cursor)
+            self._advance_idle_cursor(cursor)
         now_ns, wall_ns = self._clock.monotonic_ns(), self._clock.wall_ns()
-        notes = tuple(cursor.note() for cursor in self.cursors.values())
-        record = CursorsNote(now_ns, self._elapsed_base_ns + now_ns, notes)
-        body = codec.encode_note(record)
+        notes = tuple(cursor.saved_state() for cursor in self.cursors.values())
+        record = CursorsRecord(now_ns, self._elapsed_base_ns + now_ns, notes)
+        body = codec.encode_control_record(record)
         self._newest = self.log.append(RecordType.CURSORS, self.log.end, 0, wall_ns, body)
         if (active := self.log.active) is not None:
-            self.places.builder(active).add_life(self._epoch, wall_ns)
+            self.segment_indexes.builder(active).record_activity(self._epoch, wall_ns)
         self._is_save_due = self._is_changed = False
         self._saved_ns = now_ns
         self._saved_low = {saved_cursor.name: saved_cursor.low for saved_cursor in notes}
 
-    def _pass_idle(self, cursor: Cursor) -> None:
+    def _advance_idle_cursor(self, cursor: Cursor) -> None:
         """Advance a cursor without a backlog to the end of the lane, so that it retains no segment."""
         floor = self._recovered_end
         last_position = max([floor, *(self._last_of.get(stream, floor) for stream in cursor.streams)])
         if last_position <= cursor.low < self.log.end:
-            cursor.pass_by(self.log.end)
+            cursor.skip_to(self.log.end)
 
     def _enforce(self) -> None:
         """Enforce the size and age limits of every cursor."""
@@ -564,15 +570,17 @@ class Lane:
             return
         is_over, bound = False, NEVER
         for cursor in self.cursors.values():
-            self._pass_idle(cursor)
+            self._advance_idle_cursor(cursor)
             if cursor.full is OverflowPolicy.BLOCK and cursor.is_configured:
-                is_over = self.extent().is_at_bound(cursor, was_over=self._is_over) or is_over
+                is_over = self.extent().is_over_limit(cursor, was_over=self._is_over) or is_over
             else:
-                self.thinning.look_at(cursor)
+                self.thinning.start_if_due(cursor)
                 self._drop(cursor, self.extent().excess(cursor))
-            bound = min(bound, self.extent().look_at(cursor, is_thinning_ready=self.thinning.is_ready))
+            bound = min(
+                bound, self.extent().next_check_offset(cursor, is_thinning_ready=self.thinning.is_ready)
+            )
         self._is_over = is_over
-        self._bound = NEVER if is_over else bound
+        self._limit_offset = NEVER if is_over else bound
 
     def _drop(self, cursor: Cursor, upto: Mark | None) -> None:
         if upto is not None:
@@ -580,19 +588,19 @@ class Lane:
             cursor.drop(upto.position, before.counts, upto.counts, mark=before.position)
             self._is_changed = True
 
-    def _on_saving(self, saving: PackingGain) -> None:
+    def _on_packing_gain(self, saving: PackingGain) -> None:
         """Adjust the offsets after a write took less space than planned."""
         if saving.segment is not self.log.active:
             self._base -= saving.size
         self._mark_due -= saving.size
         self._marks.shrink(saving.upto, saving.upto, saving.size)
 
-    def shrunk(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None:
+    def replace_segments(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None:
         """Replace the adjacent segments `old` with `new`. `records` counts the removed records by stream."""
         saved = sum(segment.size for segment in old) - new.size
         self.log.replace(old, new)
-        if (metadata := segment_note(new)) is not None:
-            self.inventory.replaced(old, new, metadata.counts)
+        if (metadata := segment_metadata(new)) is not None:
+            self.inventory.on_replaced(old, new, metadata.counts)
         self._base -= saved
         self._mark_due -= saved
         self._marks.shrink(old[0].after, new.last, saved, records)
@@ -601,7 +609,7 @@ class Lane:
         self._is_save_due = True
         self._enforce()
 
-    def passed(self) -> tuple[Segment, ...]:
+    def delivered_segments(self) -> tuple[Segment, ...]:
         """Return the segments that no cursor needs any more, oldest first, excluding the active one."""
         low = self._low()
         segments = self.log.segments()[:-1]
@@ -610,45 +618,47 @@ class Lane:
             itertools.takewhile(lambda segment: _is_deletable(segment, low) and segment not in busy, segments)
         )
 
-    def delete_passed(self, count: int) -> None:
+    def delete_delivered(self, count: int) -> None:
         """Delete the oldest `count` segments of those that `passed` returns."""
         for _ in range(count):
             oldest, following = self.log.segments()[:2]
-            self.places.drop(oldest)
+            self.segment_indexes.drop(oldest)
             self.log.delete_first(self.inventory.deleting(oldest, following))
         self.deleted_segments += count
 
     def age_ns(self, segment: Segment) -> int | None:
         """Return the running time since a segment was sealed, or None if its footer does not record it."""
-        metadata = segment_note(segment)
+        metadata = segment_metadata(segment)
         return None if metadata is None else max(0, self.elapsed_ns() - metadata.elapsed_ns)
 
     def size_bytes(self) -> int:
         """Return the total size of the lane's segments."""
         return sum(segment.size for segment in self.log.segments())
 
-    def writing(self) -> State:
+    def writer_state(self) -> State:
         """Return the writer's state, which shows whether the disk accepts data."""
         return self.log.writer.state
 
     def _low(self) -> Position:
         return min((cursor.low for cursor in self.cursors.values()), default=self.log.end)
 
-    def _delete_passed(self) -> None:
+    def _delete_delivered(self) -> None:
         """Delete the segments that every cursor has passed, unless they are retained as history."""
         if not self.keeps_history:
-            self.delete_passed(len(self.passed()))
+            self.delete_delivered(len(self.delivered_segments()))
         if self._new_from is None:  # otherwise a new cursor may start before the others and need the marks
             self._marks.prune(self._low())
 
 
-def _settled(metadata: SegmentNote, segment: Segment) -> bytes:
+def _encode_final_metadata(metadata: SegmentMetadata, segment: Segment) -> bytes:
     """Encode a segment's footer metadata with its final offsets, which are known only once it is fully
     written.
     """
     if metadata.places is None:
-        return codec.encode_note(metadata)
-    return codec.encode_note(msgspec.structs.replace(metadata, places=metadata.places.settled(segment)))
+        return codec.encode_control_record(metadata)
+    return codec.encode_control_record(
+        msgspec.structs.replace(metadata, places=metadata.places.with_file_offsets(segment))
+    )
 
 
 def _is_deletable(segment: Segment, low: Position) -> bool:

@@ -24,19 +24,19 @@ DECODED_MAX: Final = 512  # cached footers; others are decoded on demand
 class LaneIndex:
     """The segment indexes of one lane.
 
-    Call `builder`, `visit` and `sealed` on the owner's thread only. `of` is thread-safe.
+    Call `builder`, `visit` and `seal` on the owner's thread only. `of` is thread-safe.
     """
 
     def __init__(self) -> None:
         self._builders: dict[int, SegmentIndexBuilder] = {}  # unsealed segments, by segment number
         self._decoded: OrderedDict[tuple[int, int], SegmentIndex] = OrderedDict()
         self._lock = threading.Lock()
-        self._forgotten = 0  # cache evictions
+        self._evictions = 0  # cache evictions
 
     @property
-    def kept(self) -> tuple[int, int, int]:
+    def cache_stats(self) -> tuple[int, int, int]:
         """Footer cache statistics: current size, limit, and evictions since startup."""
-        return len(self._decoded), DECODED_MAX, self._forgotten
+        return len(self._decoded), DECODED_MAX, self._evictions
 
     def builder(self, segment: Segment) -> SegmentIndexBuilder:
         """Return the index builder that tracks the records appended to a segment."""
@@ -47,9 +47,9 @@ class LaneIndex:
 
     def visit(self, segment: Segment, entry: Entry) -> None:
         """Index a record that was read at startup."""
-        note_entry(self.builder(segment), entry)
+        index_entry(self.builder(segment), entry)
 
-    def sealed(self, segment: Segment) -> SegmentIndex | None:
+    def seal(self, segment: Segment) -> SegmentIndex | None:
         """Return the index to store in the footer of a segment that is being sealed."""
         builder = self._builders.get(segment.index)
         return None if builder is None else builder.build()
@@ -60,24 +60,24 @@ class LaneIndex:
         with self._lock:
             self._decoded.pop((segment.index, segment.salt), None)
 
-    def of(self, segment: Segment) -> SegmentIndex | None:
+    def for_segment(self, segment: Segment) -> SegmentIndex | None:
         """Return a segment's index, or None if an older version wrote the segment and it must be scanned."""
         builder = self._builders.get(segment.index)
         if builder is not None:
-            return builder.build().settled(segment)
+            return builder.build().with_file_offsets(segment)
         key = (segment.index, segment.salt)
         with self._lock:
             cached = self._decoded.get(key)
-        return cached if cached is not None else self.keep(key, _from_footer(segment))
+        return cached if cached is not None else self.cache(key, _from_footer(segment))
 
-    def keep(self, key: tuple[int, int], segment_index: SegmentIndex | None) -> SegmentIndex | None:
+    def cache(self, key: tuple[int, int], segment_index: SegmentIndex | None) -> SegmentIndex | None:
         """Cache and return the index of a sealed segment."""
         if segment_index is not None:
             with self._lock:
                 self._decoded[key] = segment_index
                 if len(self._decoded) > DECODED_MAX:
                     self._decoded.popitem(last=False)
-                    self._forgotten += 1
+                    self._evictions += 1
         return segment_index
 
     def read(self, filesystem: FileSystem, segment: Segment) -> SegmentIndex:
@@ -86,15 +86,15 @@ class LaneIndex:
         file = filesystem.open_read(segment.path)
         try:
             # Pass a copy: `scan` modifies the segment, which belongs to the owner's thread.
-            scan(file, msgspec.structs.replace(segment), lambda _, entry: note_entry(builder, entry))
+            scan(file, msgspec.structs.replace(segment), lambda _, entry: index_entry(builder, entry))
         finally:
             file.close()
         segment_index = builder.build()
-        self.keep((segment.index, segment.salt), segment_index)
+        self.cache((segment.index, segment.salt), segment_index)
         return segment_index
 
 
-def note_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
+def index_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
     """Add a record from a segment to the index builder."""
     if entry.stream:
         epoch, seq = entry.position
@@ -111,7 +111,7 @@ def note_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
         except ValueError:
             return  # the reader quarantines the records of this stream
     elif entry.time_ns:
-        builder.add_life(entry.position[0], entry.time_ns)
+        builder.record_activity(entry.position[0], entry.time_ns)
 
 
 def _from_footer(segment: Segment) -> SegmentIndex | None:

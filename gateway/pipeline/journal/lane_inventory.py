@@ -19,12 +19,20 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
-from gateway.disk.filesystem import NO_ROOM, FileSystem
+from gateway.disk.atomic_file import AtomicFile
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.segment import Segment, parse_name
 from gateway.disk.slots import BODY_BYTES_MAX, SlotFile
-from gateway.disk.whole import WholeFile
-from gateway.pipeline.journal.inventory import Content, Inventory, Missing, Newest, Waiting, gaps_of, missing
+from gateway.pipeline.journal.inventory import (
+    CursorBacklog,
+    Inventory,
+    MissingRange,
+    NewestSegment,
+    SegmentContent,
+    find_gaps,
+    find_missing,
+)
 
 SYNCED_EVERY_NS: Final = 10_000_000_000  # a power failure can hide a simultaneous loss of this much data
 
@@ -42,18 +50,18 @@ class LaneInventory:
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
         """`directory` is the lane's directory."""
         self._filesystem = filesystem
-        self._all = WholeFile(filesystem, directory.with_name(directory.name + ".segments"))
+        self._all = AtomicFile(filesystem, directory.with_name(directory.name + ".segments"))
         self._newest_path = directory.with_name(directory.name + ".newest")
         self._newest = SlotFile(self._newest_path, filesystem=filesystem)
         self._first = NumberFile(directory.with_name(directory.name + ".first"), filesystem=filesystem)
-        self._known: Inventory | None = None
+        self._previous: Inventory | None = None
         self._first_index = 0
         self._epoch = 0
-        self._contents: dict[str, Content] = {}  # sealed segments, by name
+        self._contents: dict[str, SegmentContent] = {}  # sealed segments, by name
         self._synced_ns: int | None = None  # monotonic
         self._has_failed = False
         self.values: Counter[str] = Counter()  # value counts of the active segment, by stream
-        self.cursors: tuple[Waiting, ...] = ()  # cursor state saved by the previous run
+        self.cursors: tuple[CursorBacklog, ...] = ()  # cursor state saved by the previous run
 
     # Startup.
 
@@ -71,28 +79,28 @@ class LaneInventory:
             return None
         slot = self._newest.read()
         with contextlib.suppress(msgspec.DecodeError):
-            newest = None if slot is None else msgspec.msgpack.decode(slot, type=Newest)
+            newest = None if slot is None else msgspec.msgpack.decode(slot, type=NewestSegment)
             if newest is not None and newest.epoch == epoch:
                 inventory = _with_newest(inventory, newest.content)
                 self.cursors = newest.cursors
-        self._known = inventory
+        self._previous = inventory
         return None
 
     @property
     def index_max(self) -> int:
         """The highest segment number in the loaded inventory."""
-        names = () if self._known is None else self._known.segments
+        names = () if self._previous is None else self._previous.segments
         return max((parsed[0] for content in names if (parsed := parse_name(content.name))), default=0)
 
     def missing(
         self, segments: Sequence[Segment], counts: Callable[[Segment], Mapping[str, int]]
-    ) -> list[Missing]:
+    ) -> list[MissingRange]:
         """Return the data that the inventory lists but the segments no longer contain. Raises `OSError`."""
-        if self._known is not None:
+        if self._previous is not None:
             self._first_index = max(self._first.read())
-        return missing(segments, self._known, first=self._first_index, counts=counts)
+        return find_missing(segments, self._previous, first=self._first_index, counts=counts)
 
-    def begin(
+    def start_run(
         self, epoch: int, segments: Sequence[Segment], counts: Callable[[Segment], Mapping[str, int]]
     ) -> None:
         """Write the initial inventory of this run.
@@ -100,32 +108,34 @@ class LaneInventory:
         The last segment is new or is being continued. Blocking.
         """
         self._epoch = epoch
-        before = {} if self._known is None else {content.name: content for content in self._known.segments}
+        before = (
+            {} if self._previous is None else {content.name: content for content in self._previous.segments}
+        )
         for segment in segments:
             previous = before.get(segment.name)
             values = {} if previous is None or previous.last != segment.last else previous.values
-            self._contents[segment.name] = content_of(segment, counts(segment), values)
+            self._contents[segment.name] = inventory_entry(segment, counts(segment), values)
         if segments and not segments[-1].sealed:
             self.values = Counter(self._contents[segments[-1].name].values)
         self._write_all(self._inventory(segments))
-        self._known = None
+        self._previous = None
 
     # Normal operation.
 
-    def sealed(self, segment: Segment, records: Mapping[str, int]) -> None:
+    def on_sealed(self, segment: Segment, records: Mapping[str, int]) -> None:
         """Record the final contents of a sealed segment."""
-        self._contents[segment.name] = content_of(segment, records, self.values)
+        self._contents[segment.name] = inventory_entry(segment, records, self.values)
         self.values = Counter()
 
-    def rolled(self, segments: Sequence[Segment]) -> Callable[[], None]:
+    def on_rollover(self, segments: Sequence[Segment]) -> Callable[[], None]:
         """Return the task that writes the inventory once a new segment is durable."""
         return partial(self._write_all, self._inventory(segments))
 
-    def replaced(self, old: Iterable[Segment], new: Segment, records: Mapping[str, int]) -> None:
+    def on_replaced(self, old: Iterable[Segment], new: Segment, records: Mapping[str, int]) -> None:
         """Record that segment `new` replaces the segments in `old`."""
         for segment in old:
             self._contents.pop(segment.name, None)
-        self._contents[new.name] = content_of(new, records, {})
+        self._contents[new.name] = inventory_entry(new, records, {})
 
     def deleting(self, segment: Segment, first: Segment) -> Callable[[], None]:
         """Return the task to run before unlinking the oldest segment, so that it is not reported as missing.
@@ -136,22 +146,22 @@ class LaneInventory:
         return partial(self._move_first, first.index)
 
     def newest(
-        self, active: Segment, records: Mapping[str, int], cursors: tuple[Waiting, ...], now_ns: int
+        self, active: Segment, records: Mapping[str, int], cursors: tuple[CursorBacklog, ...], now_ns: int
     ) -> Callable[[], None]:
         """Return the task that saves the active segment's state once all appended records are durable."""
         is_synced = self._synced_ns is None or now_ns - self._synced_ns >= SYNCED_EVERY_NS
         if is_synced:
             self._synced_ns = now_ns
-        content = content_of(active, records, self.values)
-        return partial(self._write_newest, Newest(self._epoch, content, cursors), is_synced=is_synced)
+        content = inventory_entry(active, records, self.values)
+        return partial(self._write_newest, NewestSegment(self._epoch, content, cursors), is_synced=is_synced)
 
     def close(
-        self, segments: Sequence[Segment], records: Mapping[str, int], cursors: tuple[Waiting, ...]
+        self, segments: Sequence[Segment], records: Mapping[str, int], cursors: tuple[CursorBacklog, ...]
     ) -> None:
         """Write the final inventory after all data is durable and writing has stopped. Blocking."""
         self._write_all(self._inventory(segments[:-1]))
-        content = content_of(segments[-1], records, self.values)
-        self._write_newest(Newest(self._epoch, content, cursors), is_synced=True)
+        content = inventory_entry(segments[-1], records, self.values)
+        self._write_newest(NewestSegment(self._epoch, content, cursors), is_synced=True)
 
     # Called on the writer thread.
 
@@ -159,25 +169,25 @@ class LaneInventory:
         contents = tuple(
             self._contents[segment.name] for segment in segments if segment.name in self._contents
         )
-        return Inventory(self._epoch, contents, gaps_of(segments))
+        return Inventory(self._epoch, contents, find_gaps(segments))
 
     def _write_all(self, inventory: Inventory) -> None:
         try:
             self._all.write(_encode(inventory))
         except StorageError as error:
-            self._failed(str(error))
+            self._log_failure(str(error))
 
-    def _write_newest(self, newest: Newest, *, is_synced: bool) -> None:
+    def _write_newest(self, newest: NewestSegment, *, is_synced: bool) -> None:
         body = _encode(newest)
         if len(body) > BODY_BYTES_MAX:  # thousands of rules: omit the cursors, which are also in the log
             body = _encode(msgspec.structs.replace(newest, cursors=()))
         if len(body) > BODY_BYTES_MAX:
-            self._failed(f"{self._newest_path}: too many rules to fit in the file")
+            self._log_failure(f"{self._newest_path}: too many rules to fit in the file")
             return
         try:
             self._newest.write(body, is_synced=is_synced)
         except OSError as error:
-            self._failed(f"{self._newest_path}: {error.strerror or error}")
+            self._log_failure(f"{self._newest_path}: {error.strerror or error}")
 
     def _move_first(self, index: int) -> None:
         """Save the number of the oldest segment.
@@ -187,14 +197,14 @@ class LaneInventory:
         try:
             self._first.write(index)
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
             # without an inventory, nothing is reported as missing
             with contextlib.suppress(FileNotFoundError):
                 self._filesystem.unlink(self._all.path)
                 self._filesystem.sync_directory(self._all.path.parent)
 
-    def _failed(self, reason: str) -> None:
+    def _log_failure(self, reason: str) -> None:
         if not self._has_failed:
             self._has_failed = True
             _log.warning(
@@ -203,9 +213,11 @@ class LaneInventory:
             )
 
 
-def content_of(segment: Segment, records: Mapping[str, int], values: Mapping[str, int]) -> Content:
+def inventory_entry(
+    segment: Segment, records: Mapping[str, int], values: Mapping[str, int]
+) -> SegmentContent:
     """Return the inventory entry for a segment, covering the records accepted so far."""
-    return Content(
+    return SegmentContent(
         segment.name,
         segment.after,
         segment.last,
@@ -216,7 +228,7 @@ def content_of(segment: Segment, records: Mapping[str, int], values: Mapping[str
     )
 
 
-def _with_newest(inventory: Inventory, newest: Content) -> Inventory:
+def _with_newest(inventory: Inventory, newest: SegmentContent) -> Inventory:
     others = tuple(content for content in inventory.segments if content.name != newest.name)
     same = next((content for content in inventory.segments if content.name == newest.name), newest)
     return msgspec.structs.replace(

@@ -6,9 +6,9 @@ import msgspec
 
 from gateway.core.point import Priority
 from gateway.disk.record import Damage, Position
-from gateway.disk.recovery import Cut
-from gateway.pipeline.journal.codec import CursorNote
-from gateway.pipeline.journal.inventory import Missing
+from gateway.disk.recovery import Truncation
+from gateway.pipeline.journal.codec import SavedCursor
+from gateway.pipeline.journal.inventory import MissingRange
 
 
 class LaneRecovery(msgspec.Struct, frozen=True, kw_only=True):
@@ -18,10 +18,10 @@ class LaneRecovery(msgspec.Struct, frozen=True, kw_only=True):
     end: Position  # position of the last record from previous runs
     segments: int
     size_bytes: int
-    cuts: list[Cut]
+    cuts: list[Truncation]
     holes: list[Damage]  # gaps in a write interrupted by power failure; never confirmed as durable
     damage: list[Damage]
-    cursors: tuple[CursorNote, ...]  # the last saved cursor states
+    cursors: tuple[SavedCursor, ...]  # the last saved cursor states
     is_cursors_lost: bool  # data exists, but no saved cursor state is readable
-    missing: list[Missing]  # durable data lost because a file was deleted or truncated
+    missing: list[MissingRange]  # durable data lost because a file was deleted or truncated
     unknown: str | None  # why missing data cannot be detected

@@ -9,7 +9,7 @@ from typing import Final, Protocol, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch, Cause
-from gateway.core.history import Wanted
+from gateway.core.history import PointPredicate
 from gateway.core.point import Layout, Point, TemplatePoints
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File, FileSystem
@@ -19,13 +19,13 @@ from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.boots import Boot, Boots
 from gateway.pipeline.journal.codec import Layouts, RecordType
 from gateway.pipeline.journal.lane_index import LaneIndex
-from gateway.pipeline.journal.segment_index import Chunk, SegmentIndex, defined_at, entry_at
+from gateway.pipeline.journal.segment_index import Chunk, SegmentIndex, definitions_at, entry_at
 
 READ_BYTES: Final = 1 << 18  # bytes read between yields
 LAST_READ_BYTES: Final = 1 << 15  # minimum read size, used near the end of a part
 
 
-Pick: TypeAlias = tuple[tuple[int, Point], ...]
+SelectedColumns: TypeAlias = tuple[tuple[int, Point], ...]
 """The requested columns of a layout with their points; empty if there are none."""
 
 
@@ -72,7 +72,7 @@ class Part(msgspec.Struct, frozen=True):
         return chunks[self.last].after if self.last < len(chunks) else (1 << 32, 0)
 
 
-class SegmentGone(Exception):
+class SegmentGoneError(Exception):
     """The segment was deleted or rewritten. The caller should fetch the segment list again."""
 
 
@@ -89,8 +89,8 @@ class LaneScan:
         *,
         filesystem: FileSystem,
         layouts: Layouts,
-        wanted: Wanted,
-        picks: dict[Layout, Pick],
+        wanted: PointPredicate,
+        picks: dict[Layout, SelectedColumns],
         report: Callable[[str, Damage], None],
         recorded_from_ns: int = 0,
     ) -> None:
@@ -103,14 +103,16 @@ class LaneScan:
         self._lane = lane
         self._filesystem = filesystem
         self._layouts = layouts
-        self._wanted = wanted
+        self._is_selected = wanted
         self._report = report
         self._recorded_from_ns = recorded_from_ns
-        self._picks: dict[bytes, tuple[Layout, Pick]] = {}  # by layout ID, for the current segment
-        self._known = picks
+        self._picks: dict[bytes, tuple[Layout, SelectedColumns]] = {}  # by layout ID, for the current segment
+        self._columns_by_layout = picks
         self._without: AbstractSet[str] = frozenset()
         self._last_ns: int | None = None  # gateway time of the last record
-        self._broken: tuple[int, int] | None = None  # start position of damage whose end has not been reached
+        self._gap_start: tuple[int, int] | None = (
+            None  # start position of damage whose end has not been reached
+        )
 
     @property
     def boots(self) -> tuple[Boot, ...]:
@@ -118,7 +120,7 @@ class LaneScan:
         return () if self._lane.boots is None else self._lane.boots.known
 
     def names(self, segment: Segment, segment_index: SegmentIndex) -> set[str]:
-        """Return the names of the requested points that a segment defines. Raises `SegmentGone`."""
+        """Return the names of the requested points that a segment defines. Raises `SegmentGoneError`."""
         file = self._open(segment)
         self._without = frozenset()
         try:
@@ -126,7 +128,7 @@ class LaneScan:
             for layout_id, _ in segment_index.layouts:
                 key = layout_id.to_bytes(codec.LAYOUT_ID_BYTES, "little")
                 if key not in self._picks:
-                    self._look_up(file, segment, segment_index, key, before=segment.committed)
+                    self._load_layout(file, segment, segment_index, key, before=segment.committed)
             return {point.name for _layout, pick in self._picks.values() for _column, point in pick}
         finally:
             file.close()
@@ -136,12 +138,12 @@ class LaneScan:
     ) -> Iterator[list[Sample] | Gap | None]:
         """Yield the requested samples of each record, gaps, and None for pauses.
 
-        Points named in `without` are excluded. Raises `SegmentGone`.
+        Points named in `without` are excluded. Raises `SegmentGoneError`.
         """
         segment = part.segment
         self._without = without
         if not part.first:
-            self._look_for_missing(segment)
+            self._check_missing_segment(segment)
         file = self._open(segment)
         try:
             self._picks = {}
@@ -154,12 +156,12 @@ class LaneScan:
                         return  # the offset cannot show the end: records in a compressed block share one
                     if entry.stream and entry.position <= part.chunk.after:
                         continue
-                    if (gap := self._mend(entry)) is not None:
+                    if (gap := self._close_gap(entry)) is not None:
                         yield gap
-                    if (picked := self._take(file, entry, part)) is not None:
+                    if (picked := self._extract_samples(file, entry, part)) is not None:
                         yield picked
                 for damage in scanner.damage:
-                    self._damaged(damage, part)
+                    self._on_damage(damage, part)
                 scanner.damage.clear()
                 self.bytes_read += scanner.offset - start
                 self.position = max(self.position, scanner.after)
@@ -178,15 +180,15 @@ class LaneScan:
 
     def end(self, at_ns: int) -> Gap | None:
         """Finish the scan and return any open gap, ending at `at_ns`."""
-        return self._gap(at_ns) if self._broken is not None else None
+        return self._gap(at_ns) if self._gap_start is not None else None
 
     def _open(self, segment: Segment) -> File:
         try:
             return self._filesystem.open_read(segment.path)
         except FileNotFoundError:
-            raise SegmentGone(segment.name) from None
+            raise SegmentGoneError(segment.name) from None
 
-    def _take(self, file: File, entry: Entry, part: Part) -> list[Sample] | None:
+    def _extract_samples(self, file: File, entry: Entry, part: Part) -> list[Sample] | None:
         if entry.time_ns:
             self._last_ns = entry.time_ns
         if not entry.stream:
@@ -198,7 +200,7 @@ class LaneScan:
         layout_id = entry.body[: codec.LAYOUT_ID_BYTES]
         cached = self._picks.get(layout_id)
         if cached is None:
-            self._look_up(file, part.segment, part.places, layout_id, before=entry.offset)
+            self._load_layout(file, part.segment, part.places, layout_id, before=entry.offset)
             cached = self._picks.get(layout_id)
         if cached is None:
             self._unreadable(entry, part, "the definition of its layout is damaged")
@@ -212,14 +214,14 @@ class LaneScan:
             self._unreadable(entry, part, f"cannot decode the record: {error}")
             return None
         if batch.time_quality and self._lane.boots is not None:
-            self._lane.boots.date(batch)
+            self._lane.boots.correct_time(batch)
         return samples(batch, pick)
 
-    def _look_up(
+    def _load_layout(
         self, file: File, segment: Segment, segment_index: SegmentIndex, layout_id: bytes, *, before: int
     ) -> None:
         key = int.from_bytes(layout_id, "little")
-        for entry in defined_at(file, segment_index.layouts, key, before=before, salt=segment.salt):
+        for entry in definitions_at(file, segment_index.layouts, key, before=before, salt=segment.salt):
             self._define(entry)
 
     def _define(self, entry: Entry) -> None:
@@ -228,19 +230,23 @@ class LaneScan:
             layout = self._layouts.get(content)
         except (msgspec.DecodeError, ValueError):
             return  # records with this layout are quarantined when they are read
-        pick = self._known.get(layout)
+        pick = self._columns_by_layout.get(layout)
         if pick is None:
-            pick = self._known[layout] = self._picked(layout)
+            pick = self._columns_by_layout[layout] = self._select_columns(layout)
         if self._without:
             pick = tuple([selected for selected in pick if selected[1].name not in self._without])
         self._picks[layout_id] = (layout, pick)
 
-    def _picked(self, layout: Layout) -> Pick:
+    def _select_columns(self, layout: Layout) -> SelectedColumns:
         points = layout.points
         if isinstance(points, TemplatePoints):  # lazy points: create only the requested ones
-            columns = [column for tag, column in layout.index.items() if self._wanted(layout.device, tag)]
+            columns = [
+                column for tag, column in layout.index.items() if self._is_selected(layout.device, tag)
+            ]
         else:
-            columns = [column for column, point in enumerate(points) if self._wanted(point.device, point.tag)]
+            columns = [
+                column for column, point in enumerate(points) if self._is_selected(point.device, point.tag)
+            ]
         return tuple([(column, points[column]) for column in columns])
 
     # Damage
@@ -248,31 +254,31 @@ class LaneScan:
     def _unreadable(self, entry: Entry, part: Part, reason: str) -> None:
         epoch, seq = entry.position
         length = entry.end - entry.offset
-        self._damaged(
+        self._on_damage(
             Damage(part.segment.name, entry.offset, length, (epoch, seq - 1), (epoch, seq + 1), reason), part
         )
 
-    def _damaged(self, damage: Damage, part: Part) -> None:
+    def _on_damage(self, damage: Damage, part: Part) -> None:
         self._report(self._lane.name, damage)
         if damage.before is not None and damage.before <= part.chunk.after:
             return  # the damage precedes the requested range
-        if self._broken is None:
-            self._broken = max(damage.after, part.chunk.after)
+        if self._gap_start is None:
+            self._gap_start = max(damage.after, part.chunk.after)
 
-    def _look_for_missing(self, segment: Segment) -> None:
+    def _check_missing_segment(self, segment: Segment) -> None:
         """Open a gap if a segment file before this one is missing."""
         older = [other for other in self._lane.log.segments() if other.index < segment.index][-1:]
-        if older and older[0].last < segment.after and self._broken is None:
-            self._broken = segment.after
+        if older and older[0].last < segment.after and self._gap_start is None:
+            self._gap_start = segment.after
             self._last_ns = max(self._last_ns or 0, older[0].last_time_ns) or None
 
-    def _mend(self, entry: Entry) -> Gap | None:
+    def _close_gap(self, entry: Entry) -> Gap | None:
         """Close and return the open gap at the first timestamped record after the damage."""
-        return self._gap(entry.time_ns) if self._broken is not None and entry.time_ns else None
+        return self._gap(entry.time_ns) if self._gap_start is not None and entry.time_ns else None
 
     def _gap(self, to_ns: int) -> Gap:
-        epoch, seq = self._broken or (0, 0)
-        self._broken = None
+        epoch, seq = self._gap_start or (0, 0)
+        self._gap_start = None
         from_ns = to_ns if self._last_ns is None else self._last_ns
         return Gap(
             key=(epoch, seq, 1 << 30),
@@ -283,7 +289,7 @@ class LaneScan:
         )
 
 
-def samples(batch: Batch, pick: Pick) -> list[Sample]:
+def samples(batch: Batch, pick: SelectedColumns) -> list[Sample]:
     """Return the selected values of a batch as samples, in batch order."""
     if batch.columns is None:
         rows = [(column, point) for column, point in pick]

@@ -8,12 +8,12 @@ from typing import Final, Protocol
 
 from gateway.core.clock import Clock
 from gateway.core.point import Priority
-from gateway.disk.filesystem import NO_ROOM, FileSystem
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
 from gateway.disk.log import Log
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
-from gateway.pipeline.journal import choice, thinning
+from gateway.pipeline.journal import thinning, thinning_choice
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.settings import JournalSettings
@@ -35,7 +35,7 @@ class ThinnedLane(Protocol):
 
     def elapsed_ns(self) -> int: ...
 
-    def shrunk(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None: ...
+    def replace_segments(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None: ...
 
 
 class LaneThinning:
@@ -53,40 +53,40 @@ class LaneThinning:
     ) -> None:
         """`report` is called for damage found in the segments being rewritten."""
         self.sources: tuple[Segment, ...] = ()  # inputs of the running job; must not be moved or deleted
-        self._has_nothing = False  # the last search found nothing to thin
-        self._is_short = False  # low disk space has already been logged
+        self._nothing_to_thin = False  # the last search found nothing to thin
+        self._is_low_on_space = False  # low disk space has already been logged
         self._lane = lane
         self._filesystem = filesystem
         self._settings = settings
         self._clock = clock
         self._jobs = jobs
         self._report = report
-        self._useless: set[str] = set()  # names of segments that thinning did not shrink
+        self._unshrinkable: set[str] = set()  # names of segments that thinning did not shrink
 
     @property
     def is_ready(self) -> bool:
         """Whether a thinning job could start once a backlog is large enough."""
-        return not self.sources and not self._has_nothing
+        return not self.sources and not self._nothing_to_thin
 
-    def look_again(self) -> None:
+    def reset_search(self) -> None:
         """Note that there may be new segments to thin."""
-        self._has_nothing = False
+        self._nothing_to_thin = False
 
-    def look_at(self, cursor: Cursor) -> None:
+    def start_if_due(self, cursor: Cursor) -> None:
         """Start thinning a cursor's backlog if thinning is due and no other job is running."""
         lane = self._lane
-        if self.sources or not choice.is_due(lane.lag_bytes(cursor), cursor):
+        if self.sources or not thinning_choice.is_thinning_due(lane.lag_bytes(cursor), cursor):
             return
-        chosen = choice.choose(
+        chosen = thinning_choice.choose_segments(
             cursor,
             lane.log.segments(),
             segment_bytes=self._settings.segment_bytes,
-            useless=self._useless,
+            useless=self._unshrinkable,
         )
-        self._has_nothing = chosen is None
+        self._nothing_to_thin = chosen is None
         if chosen is None:
             return
-        task = choice.task_of(
+        task = thinning_choice.build_task(
             chosen,
             cursor,
             lane.cursors.values(),
@@ -97,16 +97,16 @@ class LaneThinning:
             elapsed_ns=lane.elapsed_ns(),
             is_history_kept=lane.keeps_history,
         )
-        if not self._has_room(chosen.sources):
+        if not self._has_disk_space(chosen.sources):
             return
         self.sources = chosen.sources
         self._jobs.submit(
             lambda: thinning.thin(self._filesystem, task, is_stopping=self._jobs.is_closing),
             done=self._done,
-            failed=self._failed,
+            failed=self._on_failure,
         )
 
-    def _done(self, result: thinning.Thinned) -> None:
+    def _done(self, result: thinning.ThinningResult) -> None:
         """Replace the source segments with the thinned segment, which is now durable."""
         lane, sources = self._lane, result.task.sources
         self.sources = ()
@@ -116,43 +116,45 @@ class LaneThinning:
             cursor.thinned += sum(result.values.get(stream, 0) for stream in cursor.streams)
         for damage in result.damage:
             self._report(damage)
-        self._is_short = False
-        self._useless -= {segment.name for segment in sources}
+        self._is_low_on_space = False
+        self._unshrinkable -= {segment.name for segment in sources}
         if result.saved_bytes < sum(segment.size for segment in sources) * GAIN_MIN:
-            self._useless.add(result.segment.name)
-        lane.shrunk(sources, result.segment, result.records)
+            self._unshrinkable.add(result.segment.name)
+        lane.replace_segments(sources, result.segment, result.records)
 
-    def _failed(self, error: Exception) -> None:
+    def _on_failure(self, error: Exception) -> None:
         """Handle a failed job.
 
         The segments are unchanged; the backlog limit still drops the oldest records.
         """
         sources, self.sources = self.sources, ()
-        if isinstance(error, thinning.Stopped):
+        if isinstance(error, thinning.ThinningCancelledError):
             return
-        if isinstance(error, OSError) and error.errno in NO_ROOM:
-            self._wait_for_room()
+        if isinstance(error, OSError) and error.errno in DISK_FULL_ERRNOS:
+            self._wait_for_disk_space()
             return
-        self._useless.update(segment.name for segment in sources)
-        _log.error("cannot thin the backlog", extra={**self._facts(), "reason": str(error)})
+        self._unshrinkable.update(segment.name for segment in sources)
+        _log.error("cannot thin the backlog", extra={**self._log_fields(), "reason": str(error)})
 
-    def _facts(self) -> dict[str, str]:
+    def _log_fields(self) -> dict[str, str]:
         return {"lane": self._lane.priority.name.lower()}
 
-    def _has_room(self, sources: Sequence[Segment]) -> bool:
+    def _has_disk_space(self, sources: Sequence[Segment]) -> bool:
         """Return whether the disk has space for the thinned copy, which may be as large as the sources."""
         try:
             free_bytes = self._filesystem.free_bytes(self._lane.log.directory)
         except OSError:  # any real problem will surface when writing
             return True
         if free_bytes <= sum(segment.size for segment in sources):
-            self._wait_for_room()
+            self._wait_for_disk_space()
             return False
         return True
 
-    def _wait_for_room(self) -> None:
-        """Pause thinning until `look_again`. Space may free up later, so no segment is excluded."""
-        self._has_nothing = True
-        if not self._is_short:
-            self._is_short = True
-            _log.warning("not enough disk space to write a thinned copy of the backlog", extra=self._facts())
+    def _wait_for_disk_space(self) -> None:
+        """Pause thinning until `reset_search`. Space may free up later, so no segment is excluded."""
+        self._nothing_to_thin = True
+        if not self._is_low_on_space:
+            self._is_low_on_space = True
+            _log.warning(
+                "not enough disk space to write a thinned copy of the backlog", extra=self._log_fields()
+            )

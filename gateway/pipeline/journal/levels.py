@@ -73,6 +73,6 @@ def levels(journal: Journal, stats: JournalStats) -> Iterator[Level]:
             yield BACKLOG.at(cursor.lag_bytes, cursor.lag_bytes_max, dropped, lane.name, cursor.name)
     listed = len(stats.quarantined)
     yield QUARANTINE.at(listed, QUARANTINE_LISTED_MAX, stats.quarantined_ranges - listed)
-    for name, cache_stats in journal.footers_kept:
+    for name, cache_stats in journal.footer_cache_stats:
         yield FOOTERS.at(*cache_stats, name)
-    yield LAYOUTS.at(*journal.layouts_kept)
+    yield LAYOUTS.at(*journal.layout_cache_stats)

@@ -13,23 +13,25 @@ from gateway.pipeline.journal.buckets import STEP_NS
 from gateway.pipeline.journal.lane_scan import Part
 from gateway.pipeline.journal.segment_index import Chunk, Run, SegmentIndex
 
-Known: TypeAlias = list[tuple[Segment, SegmentIndex]]
+IndexedSegments: TypeAlias = list[tuple[Segment, SegmentIndex]]
 """The segments of a lane, oldest first, each with its index."""
 
 
-def touching(segments: Known, from_ns: int, to_ns: int, after: Position = (0, 0)) -> list[Part]:
+def parts_with_values(
+    segments: IndexedSegments, from_ns: int, to_ns: int, after: Position = (0, 0)
+) -> list[Part]:
     """Return each sequence of chunks with values in [from_ns, to_ns), skipping chunks that end before
     `after`.
     """
-    return list(_grouped(segments, lambda chunk: _touches(chunk, from_ns, to_ns), after))
+    return list(_group_chunks(segments, lambda chunk: _touches(chunk, from_ns, to_ns), after))
 
 
-def recorded_since(segments: Known, from_ns: int) -> Known:
+def recorded_since(segments: IndexedSegments, from_ns: int) -> IndexedSegments:
     """Return the segments written to at or after `from_ns` by the gateway's clock."""
     return [indexed for indexed in segments if not indexed[1].runs or indexed[1].runs[-1].last_ns >= from_ns]
 
 
-def spanning(segments: Known, from_ns: int, to_ns: int) -> list[Part]:
+def parts_spanning(segments: IndexedSegments, from_ns: int, to_ns: int) -> list[Part]:
     """Return the parts from the first to the last chunk with values in the range, including all chunks
     between.
     """
@@ -52,7 +54,7 @@ def spanning(segments: Known, from_ns: int, to_ns: int) -> list[Part]:
     return parts
 
 
-def in_order(segments: Known, from_ns: int, to_ns: int) -> bool:
+def in_order(segments: IndexedSegments, from_ns: int, to_ns: int) -> bool:
     """Return whether no value in or before the range was recorded after later values
     (no clock was set back).
     """
@@ -66,7 +68,7 @@ def in_order(segments: Known, from_ns: int, to_ns: int) -> bool:
     return True
 
 
-def is_within_runs(segments: Known, runs: Mapping[int, Run]) -> bool:
+def is_within_runs(segments: IndexedSegments, runs: Mapping[int, Run]) -> bool:
     """Return whether no value is timestamped after the end of its run, which would mean the clock was set
     back.
     """
@@ -81,7 +83,7 @@ def is_within_runs(segments: Known, runs: Mapping[int, Run]) -> bool:
     return True
 
 
-def before(segments: Known, parts: list[Part], from_ns: int) -> Iterator[tuple[Part, int]]:
+def parts_before(segments: IndexedSegments, parts: list[Part], from_ns: int) -> Iterator[tuple[Part, int]]:
     """Yield single chunks in reverse, starting before `parts`, or before `from_ns` if `parts` is empty.
 
     Each comes with the highest timestamp in that chunk or any earlier one.
@@ -109,7 +111,7 @@ def before(segments: Known, parts: list[Part], from_ns: int) -> Iterator[tuple[P
     yield from reversed(list(zip(early_parts, highs, strict=True)))
 
 
-def merged_runs(every: Iterable[Known]) -> dict[int, Run]:
+def merged_runs(every: Iterable[IndexedSegments]) -> dict[int, Run]:
     """Return each epoch's first and last activity time across all lanes, ordered by epoch."""
     runs: dict[int, Run] = {}
     for segments in every:
@@ -124,7 +126,7 @@ def merged_runs(every: Iterable[Known]) -> dict[int, Run]:
     return dict(sorted(runs.items()))
 
 
-def off_gaps(runs: Mapping[int, Run]) -> list[Gap]:
+def downtime_gaps(runs: Mapping[int, Run]) -> list[Gap]:
     """Return the gaps between runs.
 
     If the clock was set back during a gap, its length is unknown and given as zero.
@@ -144,7 +146,9 @@ def _touches(chunk: Chunk, from_ns: int, to_ns: int) -> bool:
     return chunk.high_ns >= from_ns and chunk.low_ns < to_ns
 
 
-def _grouped(segments: Known, include_chunk: Callable[[Chunk], bool], after: Position) -> Iterator[Part]:
+def _group_chunks(
+    segments: IndexedSegments, include_chunk: Callable[[Chunk], bool], after: Position
+) -> Iterator[Part]:
     for number, (segment, segment_index) in enumerate(segments):
         following = next((more.chunks[0].after for _, more in segments[number + 1 :] if more.chunks), None)
         chunks = segment_index.chunks

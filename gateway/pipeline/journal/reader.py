@@ -19,7 +19,7 @@ from gateway.pipeline.journal.boots import Boots
 from gateway.pipeline.journal.codec import Layouts, RecordType
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.lane_index import LaneIndex
-from gateway.pipeline.journal.segment_index import SegmentIndex, defined_at, entry_at
+from gateway.pipeline.journal.segment_index import SegmentIndex, definitions_at, entry_at
 
 READ_BYTES: Final = 1 << 18
 
@@ -69,13 +69,15 @@ class Reader:
         self._filesystem = filesystem
         self._layouts = layouts
         self._cursor = cursor
-        self._wanted = {codec.stream_tag(name): name for name in cursor.streams} if cursor is not None else {}
+        self._cursor_streams = (
+            {codec.stream_tag(name): name for name in cursor.streams} if cursor is not None else {}
+        )
         self._resume_at: tuple[int, Position] = (0, after)  # offset and position saved by `close`
         self._report = report
-        self._lane_places = places
+        self._lane_index = places
         self._boots = boots  # corrects timestamps recorded while the clock was unsynchronised
-        self._places: SegmentIndex | None = None  # index of the current segment
-        self._chain = after  # position of the last record returned
+        self._segment_index: SegmentIndex | None = None  # index of the current segment
+        self._last_returned = after  # position of the last record returned
         self._after = after  # records up to this position are skipped
         self._segment: Segment | None = None
         self._file: File | None = None
@@ -83,12 +85,12 @@ class Reader:
         self._streams: dict[int, str] = {}
         self._definitions: dict[bytes, tuple[Layout, str]] = {}
 
-    def scanned(self) -> tuple[Position, Position]:
+    def skipped_range(self) -> tuple[Position, Position]:
         """Return the range (after, upto] read since the last record, which had nothing for this reader.
 
         Acknowledge it once a read reaches the end; otherwise an idle cursor's low mark never advances.
         """
-        return self._chain, max(self._chain, self.position)
+        return self._last_returned, max(self._last_returned, self.position)
 
     def read(self, max_bytes: int = READ_BYTES, *, skip: tuple[Range, ...] = ()) -> list[Record]:
         """Return the next records from about `max_bytes` of the lane, omitting the ranges in `skip`
@@ -115,7 +117,7 @@ class Reader:
                     continue
                 start = scanner.offset
                 for entry in scanner.read(limit, max_bytes):
-                    self._take(entry, segment, skip, records)
+                    self._process_entry(entry, segment, skip, records)
                 for damage in scanner.damage:
                     self._report(segment.name, damage)
                 scanner.damage.clear()
@@ -164,7 +166,7 @@ class Reader:
                 lost.add(segment.name)
                 continue
             self._segment = segment
-            self._streams, self._definitions = dict(self._wanted), {}
+            self._streams, self._definitions = dict(self._cursor_streams), {}
             offset, after = self._start(segment, self._file)
             self._scanner = Scanner(
                 self._file, name=segment.name, salt=segment.salt, after=after, offset=offset
@@ -181,22 +183,22 @@ class Reader:
         """Return the offset at which to start reading a segment and the preceding position, using the index
         if possible.
         """
-        self._places = None
-        if self._lane_places is None or self._after <= segment.after:
+        self._segment_index = None
+        if self._lane_index is None or self._after <= segment.after:
             return HEADER_BYTES, segment.after
-        segment_index = self._lane_places.of(segment)
+        segment_index = self._lane_index.for_segment(segment)
         chunk = None if segment_index is None else segment_index.seek(self._after)
         if chunk is None or chunk.offset >= segment.committed:
             return HEADER_BYTES, segment.after
         entry = entry_at(file, chunk.offset, segment.salt)
         if entry is None or entry.position < segment.after:
             return HEADER_BYTES, segment.after
-        self._places = segment_index
+        self._segment_index = segment_index
         if entry.position > chunk.after:
             return chunk.offset, chunk.after
         return chunk.offset, segment.after  # the compressed block also holds earlier records
 
-    def _look_up(
+    def _load_definition(
         self,
         offsets: tuple[tuple[int, int], ...],
         key: int,
@@ -206,30 +208,32 @@ class Reader:
         """Load a definition that precedes the offset where reading started."""
         segment, file = self._segment, self._file
         if segment is not None and file is not None:
-            for entry in defined_at(file, offsets, key, before=before, salt=segment.salt):
+            for entry in definitions_at(file, offsets, key, before=before, salt=segment.salt):
                 self._define(entry, segment)
                 if is_known():
                     return
 
-    def _take(self, entry: Entry, segment: Segment, skip: tuple[Range, ...], records: list[Record]) -> None:
+    def _process_entry(
+        self, entry: Entry, segment: Segment, skip: tuple[Range, ...], records: list[Record]
+    ) -> None:
         position = entry.position
         if not entry.stream:
             self._define(entry, segment)
-        elif position > self._after and (self._cursor is None or entry.stream in self._wanted):
+        elif position > self._after and (self._cursor is None or entry.stream in self._cursor_streams):
             low = self._cursor.low if self._cursor is not None else self._after
             if position > low and not (skip and covers(skip, position)):
                 record = self._record(entry, segment)
                 if record is not None:
                     records.append(record)
-                    self._chain = position
+                    self._last_returned = position
         if position > self.position:
             self.position = position
 
     def _record(self, entry: Entry, segment: Segment) -> Record | None:
-        layout_id, segment_index = entry.body[: codec.LAYOUT_ID_BYTES], self._places
+        layout_id, segment_index = entry.body[: codec.LAYOUT_ID_BYTES], self._segment_index
         if segment_index is not None and layout_id not in self._definitions:
             key, definitions = int.from_bytes(layout_id, "little"), self._definitions
-            self._look_up(segment_index.layouts, key, entry.offset, lambda: layout_id in definitions)
+            self._load_definition(segment_index.layouts, key, entry.offset, lambda: layout_id in definitions)
         definition = self._definitions.get(layout_id)
         if definition is None:
             self._quarantine(entry, segment, "the definition of its layout is damaged")
@@ -237,7 +241,9 @@ class Reader:
         layout, version = definition
         if segment_index is not None and entry.stream not in self._streams:
             names = self._streams
-            self._look_up(segment_index.streams, entry.stream, entry.offset, lambda: entry.stream in names)
+            self._load_definition(
+                segment_index.streams, entry.stream, entry.offset, lambda: entry.stream in names
+            )
         stream = self._streams.get(entry.stream)
         if stream is None:
             self._quarantine(entry, segment, "the definition of its stream is damaged")
@@ -248,8 +254,8 @@ class Reader:
             self._quarantine(entry, segment, f"cannot decode the record: {error}")
             return None
         if batch.time_quality and self._boots is not None:
-            self._boots.date(batch)
-        return Record(self._chain, entry.position, stream, batch, version, entry.end - entry.offset)
+            self._boots.correct_time(batch)
+        return Record(self._last_returned, entry.position, stream, batch, version, entry.end - entry.offset)
 
     def _define(self, entry: Entry, segment: Segment) -> None:
         try:

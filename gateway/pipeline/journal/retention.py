@@ -13,7 +13,7 @@ from gateway.disk.writer import State
 
 _log = logging.getLogger("gateway.history")
 
-ROOM_SEGMENTS: Final = 2  # history is deleted to keep disk space free for this many segments
+RESERVE_SEGMENTS: Final = 2  # history is deleted to keep disk space free for this many segments
 
 
 class RetainedLane(Protocol):
@@ -21,11 +21,11 @@ class RetainedLane(Protocol):
 
     keeps_history: bool
 
-    def passed(self) -> tuple[Segment, ...]:
+    def delivered_segments(self) -> tuple[Segment, ...]:
         """Return the segments that no cursor needs, oldest first, excluding the active segment."""
         ...
 
-    def delete_passed(self, count: int) -> None:
+    def delete_delivered(self, count: int) -> None:
         """Delete the oldest `count` segments that no cursor needs."""
         ...
 
@@ -37,7 +37,7 @@ class RetainedLane(Protocol):
         """Return the total size of the lane's segments."""
         ...
 
-    def writing(self) -> State:
+    def writer_state(self) -> State:
         """Return the writer's state, which shows whether the disk accepts writes."""
         ...
 
@@ -52,7 +52,7 @@ class ReferencedFiles(Protocol):
         """Return the total size of the files."""
         ...
 
-    def bytes_with(self, segment: Segment) -> int:
+    def bytes_freed_with(self, segment: Segment) -> int:
         """Return the size of the files that would be deleted together with this segment."""
         ...
 
@@ -91,13 +91,13 @@ class Retention:
     ) -> None:
         self._keep_ns = keep_ns
         self._max_bytes = max_bytes
-        self._room_bytes = ROOM_SEGMENTS * segment_bytes
+        self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
         self._free_bytes = free_bytes
-        self._beside = beside
+        self._referenced_files = beside
         self._lanes: Sequence[RetainedLane] = ()
         self._deleted = self._deleted_bytes = 0
-        self._gave_way = self._gave_way_bytes = 0
-        self._is_short = False
+        self._deleted_early = self._deleted_early_bytes = 0
+        self._is_low_on_space = False
 
     def attach(self, lanes: Sequence[RetainedLane]) -> None:
         """Start keeping history: these lanes now delete delivered segments only on request."""
@@ -109,7 +109,7 @@ class Retention:
         """Stop keeping history, and delete what was kept for it."""
         for lane in self._lanes:
             lane.keeps_history = False
-            lane.delete_passed(len(lane.passed()))
+            lane.delete_delivered(len(lane.delivered_segments()))
         self._lanes = ()
 
     def set_limits(self, *, keep_ns: int, max_bytes: int) -> None:
@@ -121,23 +121,28 @@ class Retention:
         for lane in self._lanes:
             for segment in self._too_old(lane):
                 self._delete(lane, segment)
-        referenced_bytes = 0 if self._beside is None else self._beside.total_bytes()
+        referenced_bytes = 0 if self._referenced_files is None else self._referenced_files.total_bytes()
         excess = sum(lane.size_bytes() for lane in self._lanes) + referenced_bytes - self._max_bytes
         while excess > 0 and (oldest := self._oldest()) is not None:
             excess -= self._size(oldest[1])
             self._delete(*oldest)
-        self._make_room()
+        self._free_disk_space()
 
     def missing_bytes(self) -> int:
         """Return how many more bytes of free disk space are needed."""
-        reserve_bytes = self._room_bytes + (0 if self._beside is None else self._beside.room_bytes)
-        missing = reserve_bytes if any(lane.writing() is State.FULL for lane in self._lanes) else 0
-        free, leaving = self._free_bytes(), 0 if self._beside is None else self._beside.leaving_bytes
+        reserve_bytes = self._reserve_bytes + (
+            0 if self._referenced_files is None else self._referenced_files.room_bytes
+        )
+        missing = reserve_bytes if any(lane.writer_state() is State.FULL for lane in self._lanes) else 0
+        free, leaving = (
+            self._free_bytes(),
+            0 if self._referenced_files is None else self._referenced_files.leaving_bytes,
+        )
         return missing if free is None else max(missing, reserve_bytes - free - leaving)
 
     def stats(self) -> RetentionStats:
         """Return the retention statistics."""
-        passed = [segment for lane in self._lanes for segment in lane.passed()]
+        passed = [segment for lane in self._lanes for segment in lane.delivered_segments()]
         oldest = min((segment.first_time_ns for segment in passed if segment.first_time_ns), default=None)
         return RetentionStats(
             kept_bytes=sum(self._size(segment) for segment in passed),
@@ -146,8 +151,8 @@ class Retention:
             oldest_ns=oldest,
             deleted_segments=self._deleted,
             deleted_bytes=self._deleted_bytes,
-            gave_way_segments=self._gave_way,
-            gave_way_bytes=self._gave_way_bytes,
+            gave_way_segments=self._deleted_early,
+            gave_way_bytes=self._deleted_early_bytes,
         )
 
     def _too_old(self, lane: RetainedLane) -> list[Segment]:
@@ -155,7 +160,7 @@ class Retention:
 
         A segment of unknown age (damaged footer) counts as old as the next one.
         """
-        passed = lane.passed()
+        passed = lane.delivered_segments()
         count = 0
         for number, segment in enumerate(passed, 1):
             age_ns = lane.age_ns(segment)
@@ -166,7 +171,7 @@ class Retention:
             count = number
         return list(passed[:count])
 
-    def _make_room(self) -> None:
+    def _free_disk_space(self) -> None:
         """Delete history early when disk space is low, so that recording can continue."""
         missing = self.missing_bytes()
         freed_bytes = 0
@@ -174,22 +179,22 @@ class Retention:
             size = self._size(oldest[1])
             missing -= size
             freed_bytes += size
-            self._gave_way += 1
-            self._gave_way_bytes += size
+            self._deleted_early += 1
+            self._deleted_early_bytes += size
             self._delete(*oldest)
-        if freed_bytes and not self._is_short:
+        if freed_bytes and not self._is_low_on_space:
             _log.warning(
                 "low disk space: deleting history before its retention period ends",
                 extra={"deleted_bytes": freed_bytes},
             )
-        self._is_short = bool(freed_bytes)
+        self._is_low_on_space = bool(freed_bytes)
 
     def _oldest(self) -> tuple[RetainedLane, Segment] | None:
         """Return the deletable segment that was sealed first, with its lane.
 
         A segment of unknown age was sealed by an older version and counts as the oldest.
         """
-        first = [(lane, passed[0]) for lane in self._lanes if (passed := lane.passed())]
+        first = [(lane, passed[0]) for lane in self._lanes if (passed := lane.delivered_segments())]
         never = 1 << 62
         return max(
             first,
@@ -198,9 +203,11 @@ class Retention:
         )
 
     def _size(self, segment: Segment) -> int:
-        return segment.size + (0 if self._beside is None else self._beside.bytes_with(segment))
+        return segment.size + (
+            0 if self._referenced_files is None else self._referenced_files.bytes_freed_with(segment)
+        )
 
     def _delete(self, lane: RetainedLane, segment: Segment) -> None:
         self._deleted_bytes += self._size(segment)
-        lane.delete_passed(1)
+        lane.delete_delivered(1)
         self._deleted += 1

@@ -20,7 +20,7 @@ from gateway.disk.segment import Scanner, Segment
 
 CHUNK_BYTES: Final = 1 << 18  # 64 chunks in a segment of the default size
 _ENTRY_READ_BYTES: Final = 4096  # enough for most definitions in one read
-_ABOUT_BYTES: Final = 1 << 18  # how far to search for a definition in a compressed segment
+_DEFINITION_SEARCH_BYTES: Final = 1 << 18  # how far to search for a definition in a compressed segment
 
 Span: TypeAlias = tuple[int, int]
 """(lowest, highest) time of values, ns since 1970."""
@@ -28,11 +28,15 @@ Span: TypeAlias = tuple[int, int]
 ANY_TIME: Final[Span] = (-(1 << 63), (1 << 63) - 1)
 """The span of values recorded with an unreliable clock, whose corrected times could be anything."""
 NO_TIME: Final[Span] = (ANY_TIME[1], ANY_TIME[0])
-_OUR_DOUBT: Final = UNCERTAIN | CLOCK_NOT_SYNCHRONISED  # time quality while the clock is unsynchronised
+_UNSYNCHRONISED_QUALITY: Final = (
+    UNCERTAIN | CLOCK_NOT_SYNCHRONISED
+)  # time quality while the clock is unsynchronised
 
 
 class UndatedTimes(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Time ranges of values, some of which are corrected once the clock is synchronised. See `Boots.date`."""
+    """Time ranges of values, some of which are corrected once the clock is synchronised. See
+    `Boots.correct_time`.
+    """
 
     epoch: int
     fixed: Span  # values that need no correction
@@ -48,7 +52,7 @@ class Chunk(msgspec.Struct, array_like=True, frozen=True, gc=False):
     low_ns: int  # lowest value timestamp: device time if available, otherwise gateway time
     high_ns: int
     doubt: UndatedTimes | None = (
-        None  # if set, the bounds are `ANY_TIME` until `SegmentIndex.dated` narrows them
+        None  # if set, the bounds are `ANY_TIME` until `SegmentIndex.with_corrected_times` narrows them
     )
 
 
@@ -68,7 +72,7 @@ class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
     streams: tuple[tuple[int, int], ...]  # (tag, offset of its definition)
     runs: tuple[Run, ...]
 
-    def settled(self, segment: Segment) -> SegmentIndex:
+    def with_file_offsets(self, segment: Segment) -> SegmentIndex:
         """Return the index with logical offsets converted to file offsets, if the segment is compressed."""
         if not segment.packed:
             return self
@@ -85,7 +89,7 @@ class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
             self.runs,
         )
 
-    def dated(self, started_ns: Callable[[int], int | None]) -> SegmentIndex:
+    def with_corrected_times(self, started_ns: Callable[[int], int | None]) -> SegmentIndex:
         """Return the index with unreliable times corrected where possible.
 
         `started_ns(epoch)` returns the boot time for an epoch, or None.
@@ -125,7 +129,7 @@ def value_times(source: Times, time_quality: Quality | tuple[Quality, ...], rece
     return (min(times), max(times)) if times else (received_ns, received_ns)
 
 
-def times_and_doubt(
+def span_and_undated_times(
     source: Times,
     time_quality: Quality | tuple[Quality, ...],
     received_ns: int,
@@ -136,23 +140,23 @@ def times_and_doubt(
     span = value_times(source, time_quality, received_ns)
     if span is not ANY_TIME:
         return span, None
-    return span, doubtful_times(source, time_quality, received_ns, monotonic_ns, epoch)
+    return span, undated_times(source, time_quality, received_ns, monotonic_ns, epoch)
 
 
 def _times_of(batch: Batch) -> tuple[Span, UndatedTimes | None]:
-    return times_and_doubt(
+    return span_and_undated_times(
         batch.source_time_ns, batch.time_quality, batch.received_ns, batch.monotonic_ns, batch.epoch
     )
 
 
-def doubtful_times(
+def undated_times(
     source: Times,
     time_quality: Quality | tuple[Quality, ...],
     received_ns: int,
     monotonic_ns: int,
     epoch: int,
 ) -> UndatedTimes:
-    """Return the time ranges that `Boots.date` will and will not correct, for a batch whose span is
+    """Return the time ranges that `Boots.correct_time` will and will not correct, for a batch whose span is
     `ANY_TIME`.
     """
     if isinstance(time_quality, tuple):
@@ -177,7 +181,7 @@ def doubtful_times(
     return UndatedTimes(epoch, fixed, received, running)
 
 
-def _both(span: Span, other: Span) -> Span:
+def _union(span: Span, other: Span) -> Span:
     return min(span[0], other[0]), max(span[1], other[1])
 
 
@@ -203,7 +207,8 @@ class SegmentIndexBuilder:
         wall_ns: int,
         undated: UndatedTimes | None = None,
     ) -> None:
-        """Index a data record at `offset` that follows position `after`, and record activity as `add_life`
+        """Index a data record at `offset` that follows position `after`, and record activity as
+        `record_activity`
         does.
 
         Pass `undated` if `span` is `ANY_TIME`.
@@ -211,10 +216,10 @@ class SegmentIndexBuilder:
         if epoch == self._epoch:
             self._last_ns = wall_ns
         else:
-            self.add_life(epoch, wall_ns)
+            self.record_activity(epoch, wall_ns)
         chunk = self._open
         if undated is not None or (chunk is not None and chunk[4] is not None):
-            self._add_doubtful(offset, after, span, undated)
+            self._add_undated(offset, after, span, undated)
         elif chunk is None:
             self._open = (offset, after, *span, None)
         elif offset - chunk[0] < CHUNK_BYTES:
@@ -243,7 +248,11 @@ class SegmentIndexBuilder:
         if undated is None:
             quality, (low_ns, high_ns), (began_ns, ran_ns) = 0, chunk[2:4], ANY_TIME
         else:
-            quality, (low_ns, high_ns), (began_ns, ran_ns) = _OUR_DOUBT, undated.received, undated.running
+            quality, (low_ns, high_ns), (began_ns, ran_ns) = (
+                _UNSYNCHRONISED_QUALITY,
+                undated.received,
+                undated.running,
+            )
             if undated.epoch != epoch or began_ns <= 0:
                 return False
         for batch in batches:
@@ -264,7 +273,7 @@ class SegmentIndexBuilder:
         self._last_ns = batches[-1].received_ns
         return True
 
-    def _add_doubtful(self, offset: int, after: Position, span: Span, undated: UndatedTimes | None) -> None:
+    def _add_undated(self, offset: int, after: Position, span: Span, undated: UndatedTimes | None) -> None:
         """Add a record when it or the open chunk has unreliable times.
 
         A chunk holds such times from one boot only, so that they can be corrected together.
@@ -275,9 +284,9 @@ class SegmentIndexBuilder:
             if existing.epoch == new.epoch and offset - chunk[0] < CHUNK_BYTES:
                 merged = UndatedTimes(
                     new.epoch,
-                    _both(existing.fixed, new.fixed),
-                    _both(existing.received, new.received),
-                    _both(existing.running, new.running),
+                    _union(existing.fixed, new.fixed),
+                    _union(existing.received, new.received),
+                    _union(existing.running, new.running),
                 )
                 self._open = (chunk[0], chunk[1], *ANY_TIME, merged)
                 return
@@ -292,7 +301,7 @@ class SegmentIndexBuilder:
         """Record the offset of a stream definition."""
         self._streams.append((tag, offset))
 
-    def add_life(self, epoch: int, wall_ns: int) -> None:
+    def record_activity(self, epoch: int, wall_ns: int) -> None:
         """Record that the gateway was running at wall-clock time `wall_ns`."""
         if epoch != self._epoch:
             self._runs = self._all_runs()
@@ -313,7 +322,7 @@ class SegmentIndexBuilder:
         return SegmentIndex(closed, tuple(self._layouts), tuple(self._streams), self._all_runs())
 
 
-def defined_at(
+def definitions_at(
     file: File, offsets: tuple[tuple[int, int], ...], key: int, *, before: int, salt: int
 ) -> Iterator[Entry]:
     """Yield the valid definitions at or near the indexed offsets of `key`, including its own.
@@ -327,10 +336,10 @@ def defined_at(
         if entry is not None and entry.type != record.BLOCK and not entry.stream:
             yield entry
         elif entry is not None:  # compressed block, or the offset is approximate
-            yield from _controls(file, offset, min(before, offset + _ABOUT_BYTES), salt)
+            yield from _control_records(file, offset, min(before, offset + _DEFINITION_SEARCH_BYTES), salt)
 
 
-def _controls(file: File, offset: int, limit: int, salt: int) -> Iterator[Entry]:
+def _control_records(file: File, offset: int, limit: int, salt: int) -> Iterator[Entry]:
     scanner = Scanner(file, name="", salt=salt, after=(0, 0), offset=offset)
     while scanner.offset < limit and not scanner.damage:
         entries = scanner.read(file.size(), _ENTRY_READ_BYTES)

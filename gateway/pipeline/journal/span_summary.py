@@ -9,7 +9,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality, is_good, of_value
 from gateway.core.samples import Sample
-from gateway.core.time_functions import Function, State, Times, joined
+from gateway.core.time_functions import Function, State, Times, join_states
 
 
 def is_outage(quality: Quality) -> bool:
@@ -22,7 +22,7 @@ def is_usable(sample: Sample) -> bool:
     return is_good(of_value(sample.quality))
 
 
-def number_of(value: Value) -> float | None:
+def to_number(value: Value) -> float | None:
     """Return a value that can be compared and averaged: off is 0 and on is 1. NaN is not a number."""
     if isinstance(value, bool):
         return int(value)
@@ -59,7 +59,7 @@ class Summary:
         if not (is_late and self.count):
             self.last = sample.value
         self.count += 1
-        number = number_of(sample.value)
+        number = to_number(sample.value)
         self._extend(number)
         if self.functions:
             self._fold(sample.value, number, sample.time_ns, is_late=is_late)
@@ -75,7 +75,7 @@ class Summary:
         if not self.good_ns:
             self.held = sample.value
         self.good_ns += end_ns - start_ns
-        number = number_of(sample.value)
+        number = to_number(sample.value)
         if number is not None:
             self.number_ns += end_ns - start_ns
             self.area += number * (end_ns - start_ns)
@@ -97,7 +97,7 @@ class Summary:
         self._extend(later.minimum)
         self._extend(later.maximum)
         self.states = [
-            joined(*parts) for parts in zip(self.functions, self.states, later.states, strict=True)
+            join_states(*parts) for parts in zip(self.functions, self.states, later.states, strict=True)
         ]
 
     def _extend(self, number: float | None) -> None:
@@ -117,4 +117,4 @@ class Summary:
             if (is_late and function.is_ordered) or (number is None and not function.takes_anything):
                 continue
             state = function.of(values, times, () if held_ns else values)
-            self.states[index] = joined(function, self.states[index], state)
+            self.states[index] = join_states(function, self.states[index], state)

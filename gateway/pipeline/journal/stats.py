@@ -82,7 +82,7 @@ def lane_stats(lane: Lane) -> LaneStats:
                 is_configured=cursor.is_configured,
                 low=cursor.low,
                 ranges=len(cursor.ranges),
-                ranges_forgotten=cursor.forgotten,
+                ranges_forgotten=cursor.discarded_ranges,
                 lag_bytes=lane.lag_bytes(cursor),
                 lag_bytes_max=cursor.max_bytes,
                 oldest_age_ns=lane.extent().oldest_age_ns(cursor),

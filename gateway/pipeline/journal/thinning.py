@@ -22,14 +22,14 @@ from gateway.disk.rewrite import read, rewrite
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.acknowledged import Range, covers
-from gateway.pipeline.journal.codec import RecordType, SegmentNote, StoredBatch
-from gateway.pipeline.journal.lane_index import note_entry
+from gateway.pipeline.journal.codec import RecordType, SegmentMetadata, StoredBatch
+from gateway.pipeline.journal.lane_index import index_entry
 from gateway.pipeline.journal.segment_index import SegmentIndexBuilder
 
 FACTOR_MAX: Final = 1024  # maximum thinning factor; beyond it the oldest records are dropped
 
 
-class Task(msgspec.Struct, frozen=True, kw_only=True):
+class ThinningTask(msgspec.Struct, frozen=True, kw_only=True):
     """A thinning job for some segments. Created on the owner's thread and run on a worker thread."""
 
     directory: Path
@@ -45,10 +45,10 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     elapsed_ns: int  # running time of the last source segment
 
 
-class Thinned(msgspec.Struct, frozen=True, kw_only=True):
+class ThinningResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a thinning job."""
 
-    task: Task
+    task: ThinningTask
     segment: Segment
     records: Mapping[str, int]  # removed records by stream, including those that no cursor needed
     values: Mapping[str, int]  # removed values that a cursor still needed, by stream
@@ -60,7 +60,7 @@ class Thinned(msgspec.Struct, frozen=True, kw_only=True):
         return sum(segment.size for segment in self.task.sources) - self.segment.size
 
 
-class _Tag:
+class _ColumnState:
     """Thinning state for one (stream, layout) pair. Each dict is keyed by column."""
 
     __slots__ = ("count", "last", "missing", "quality")
@@ -75,9 +75,9 @@ class _Tag:
 class Thinner:
     """Runs one thinning job in two passes over the same entries: `look`, then `thin`."""
 
-    def __init__(self, task: Task) -> None:
+    def __init__(self, task: ThinningTask) -> None:
         self._task = task
-        self._tags: dict[tuple[int, bytes], _Tag] = {}
+        self._tags: dict[tuple[int, bytes], _ColumnState] = {}
         self._names: dict[int, str] = {}
         self._factor: dict[tuple[int, int], int] = {}  # (segment index, tag) → factor
         self._used: set[bytes] = set()  # layout IDs of the retained records
@@ -93,22 +93,22 @@ class Thinner:
             for index, factor in steps.items():
                 self._factor[index, codec.stream_tag(name)] = factor
 
-    def look(self, entries: Iterable[tuple[Segment, Entry]]) -> None:
+    def scan(self, entries: Iterable[tuple[Segment, Entry]]) -> None:
         """First pass: find the last record for each column and each state record type."""
         for number, (segment, entry) in enumerate(entries):
             if not entry.stream:
                 if entry.type in (RecordType.CURSORS, RecordType.BOOTS):
                     self._last[entry.type] = number
                 elif entry.type == RecordType.STREAM:
-                    self._learn(entry)
+                    self._record_stream_name(entry)
                 continue
-            if self._is_passed(entry):
+            if self._is_delivered(entry):
                 continue
             layout_id = entry.body[: codec.LAYOUT_ID_BYTES]
             self._used.add(layout_id)
             if (segment.index, entry.stream) not in self._factor:
                 continue
-            seen = self._tags.setdefault((entry.stream, layout_id), _Tag())
+            seen = self._tags.setdefault((entry.stream, layout_id), _ColumnState())
             try:
                 columns = codec.stored_columns(entry.body)
             except (msgspec.DecodeError, ValueError):  # left unchanged; the reader reports the error
@@ -122,7 +122,7 @@ class Thinner:
                 if self._is_needed(entry, number):
                     yield entry
                 continue
-            if self._is_passed(entry):
+            if self._is_delivered(entry):
                 self.records[self._name(entry.stream)] += 1
                 continue
             factor = self._factor.get((segment.index, entry.stream))
@@ -132,18 +132,20 @@ class Thinner:
             else:
                 self.records[self._name(entry.stream)] += 1
 
-    def placed(self, entry: Entry) -> None:
+    def index_written(self, entry: Entry) -> None:
         """Index an entry that was written to the new segment."""
-        note_entry(self._builder, entry)
+        index_entry(self._builder, entry)
 
-    def note(self, segment: Segment) -> bytes:
+    def encode_footer(self, segment: Segment) -> bytes:
         """Return the encoded footer of the new segment."""
         task = self._task
         counts = {self._name(tag): count for tag, count in self.kept.items()}
-        segment_index = self._builder.build().settled(segment)
-        return codec.encode_note(SegmentNote(task.elapsed_ns, counts, segment_index, dict(task.streams)))
+        segment_index = self._builder.build().with_file_offsets(segment)
+        return codec.encode_control_record(
+            SegmentMetadata(task.elapsed_ns, counts, segment_index, dict(task.streams))
+        )
 
-    def _learn(self, entry: Entry) -> None:
+    def _record_stream_name(self, entry: Entry) -> None:
         try:
             tag, name = codec.decode_stream(entry.body)
         except ValueError:  # left unchanged; the reader reports the error
@@ -153,7 +155,7 @@ class Thinner:
     def _name(self, tag: int) -> str:
         return self._names.get(tag, f"#{tag:08x}")
 
-    def _is_passed(self, entry: Entry) -> bool:
+    def _is_delivered(self, entry: Entry) -> bool:
         low, ranges = self._task.passed.get(entry.stream, ((0, 0), ()))
         return entry.position <= low or covers(ranges, entry.position)
 
@@ -176,7 +178,7 @@ class Thinner:
         seen = self._tags[entry.stream, entry.body[: codec.LAYOUT_ID_BYTES]]
 
         def choose(stored: StoredBatch) -> tuple[list[int], tuple[int, ...]]:
-            rows, missing = _choose(stored, seen, factor, number)
+            rows, missing = _choose_rows(stored, seen, factor, number)
             self.values[self._name(entry.stream)] += len(stored.values) - len(rows)
             return rows, missing
 
@@ -190,7 +192,9 @@ class Thinner:
         return True
 
 
-def _choose(stored: StoredBatch, seen: _Tag, factor: int, number: int) -> tuple[list[int], tuple[int, ...]]:
+def _choose_rows(
+    stored: StoredBatch, seen: _ColumnState, factor: int, number: int
+) -> tuple[list[int], tuple[int, ...]]:
     """Return the rows to keep and the number of values removed before each."""
     is_event = stored.kind is Kind.EVENT or stored.cause is Cause.EVENT
     quality, already = stored.quality, stored.missing
@@ -212,14 +216,17 @@ def _choose(stored: StoredBatch, seen: _Tag, factor: int, number: int) -> tuple[
     return rows, tuple(before)
 
 
-class Stopped(Exception):
+class ThinningCancelledError(Exception):
     """Thinning was cancelled. Nothing was changed."""
 
 
-def thin(filesystem: FileSystem, task: Task, *, is_stopping: Callable[[], bool] = lambda: False) -> Thinned:
+def thin(
+    filesystem: FileSystem, task: ThinningTask, *, is_stopping: Callable[[], bool] = lambda: False
+) -> ThinningResult:
     """Run a thinning job. Blocking: call it in a background thread.
 
-    Raises `Stopped` once `is_stopping()` returns true, and `OSError` on I/O errors or if the two passes read
+    Raises `ThinningCancelledError` once `is_stopping()` returns true, and `OSError` on I/O errors or if the
+    two passes read
     different data.
     """
     damage: list[Damage] = []
@@ -229,13 +236,13 @@ def thin(filesystem: FileSystem, task: Task, *, is_stopping: Callable[[], bool] 
     def entries(damage_list: list[Damage]) -> Iterator[tuple[Segment, Entry]]:
         for pair in read(filesystem, task.sources, lambda _, damaged: damage_list.append(damaged)):
             if is_stopping():
-                raise Stopped
+                raise ThinningCancelledError
             yield pair
         # a value seen by only one pass would be lost silently
         if damage_list is second_damage and second_damage != damage:
             raise OSError(errno.EIO, f"{task.sources[0].path}: two reads of the file returned different data")
 
-    thinner.look(entries(damage))
+    thinner.scan(entries(damage))
     segment = rewrite(
         filesystem,
         task.directory,
@@ -245,10 +252,10 @@ def thin(filesystem: FileSystem, task: Task, *, is_stopping: Callable[[], bool] 
         salt=task.salt,
         created_ns=task.created_ns,
         compression=task.compression,
-        placed=thinner.placed,
-        note=thinner.note,
+        placed=thinner.index_written,
+        note=thinner.encode_footer,
     )
-    return Thinned(
+    return ThinningResult(
         task=task,
         segment=segment,
         records=dict(thinner.records),

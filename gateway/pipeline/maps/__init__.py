@@ -1,4 +1,4 @@
 """Runs the test cases of device maps, document maps and sites.
 
-Start with `trial`.
+Start with `device_cases`.
 """

@@ -15,9 +15,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from gateway.config.documents import DocumentMap
-from gateway.config.ignored import IgnoredPlaces
+from gateway.config.ignored import IgnoredFields
 from gateway.core.document import Document
-from gateway.core.document_values import ListingKind, PlacePattern, PopulatedValue, Step
+from gateway.core.document_values import FieldPathPattern, ListingKind, PopulatedValue, Step
 from gateway.core.errors import GatewayError
 from gateway.core.patients import AssignedPatients
 from gateway.pipeline.plan.documents import NO_SYSTEMS, document_translator
@@ -37,7 +37,7 @@ class Outcome(Enum):
     DROPPED = "dropped"  # not carried, and not listed
 
 
-class Finding(NamedTuple):
+class ValueCoverage(NamedTuple):
     """The outcome for one value."""
 
     value: PopulatedValue
@@ -48,10 +48,10 @@ class Finding(NamedTuple):
 class _IgnoredEntry:
     """One entry of `ignored`, compiled."""
 
-    def __init__(self, entry: IgnoredPlaces) -> None:
+    def __init__(self, entry: IgnoredFields) -> None:
         self.why: Final = entry.why
-        self._patterns: Final = [PlacePattern(text) for text in entry.patterns()]
-        self._when: Final = [(PlacePattern(pattern), texts) for pattern, texts in entry.when.items()]
+        self._patterns: Final = [FieldPathPattern(text) for text in entry.patterns()]
+        self._when: Final = [(FieldPathPattern(pattern), texts) for pattern, texts in entry.when.items()]
         self._matched: Final[dict[tuple[Step, ...], bool]] = {}
 
     def matches(self, value: PopulatedValue, others: Sequence[PopulatedValue]) -> bool:
@@ -63,13 +63,15 @@ class _IgnoredEntry:
         )
 
 
-def _texts_at(pattern: PlacePattern, value: PopulatedValue, others: Sequence[PopulatedValue]) -> list[str]:
+def _texts_at(
+    pattern: FieldPathPattern, value: PopulatedValue, others: Sequence[PopulatedValue]
+) -> list[str]:
     """Return the texts that a condition compares. A field without values yields the empty string."""
-    texts = [other.text for other in others if _is_near(other, value) and pattern.matches(other.steps)]
+    texts = [other.text for other in others if _is_in_scope(other, value) and pattern.matches(other.steps)]
     return texts if texts or not others else [""]  # without `others`, nothing is known to be empty
 
 
-def _is_near(other: PopulatedValue, value: PopulatedValue) -> bool:
+def _is_in_scope(other: PopulatedValue, value: PopulatedValue) -> bool:
     """Return whether a condition on `value` may inspect `other`.
 
     A condition on the value's own segment type applies only to the value's own segment.
@@ -115,7 +117,7 @@ class MapCoverage:
         """Return why the map ignores a value, or None. Entries with `when` need the document's `others`."""
         return next((entry.why for entry in self._ignored if entry.matches(value, others)), None)
 
-    def check(self, data: bytes, values: Iterable[PopulatedValue] | None = None) -> list[Finding]:
+    def check(self, data: bytes, values: Iterable[PopulatedValue] | None = None) -> list[ValueCoverage]:
         """Return the outcome for some values of a document, by default for all.
 
         Raises ValueError with the reason if the map rejects the document.
@@ -126,11 +128,11 @@ class MapCoverage:
         findings = []
         for value in everything if values is None else values:
             if self._is_carried(value, document, original):
-                findings.append(Finding(value, Outcome.CARRIED))
+                findings.append(ValueCoverage(value, Outcome.CARRIED))
             elif (reason := self.reason(value, everything)) is not None:
-                findings.append(Finding(value, Outcome.IGNORED, reason))
+                findings.append(ValueCoverage(value, Outcome.IGNORED, reason))
             else:
-                findings.append(Finding(value, Outcome.DROPPED))
+                findings.append(ValueCoverage(value, Outcome.DROPPED))
         return findings
 
     def _is_carried(self, value: PopulatedValue, document: Document, original: Any) -> bool:

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.cases import MessageOf
+from gateway.config.cases import CaseMessage
 from gateway.config.maps import is_equal
 from gateway.config.tree import FilePosition
-from gateway.core.errors import found_and_expected
+from gateway.core.errors import split_found_expected
 
 _ABSENT: Final = "nothing"
 _NUMBERS: Final = (int, float)
@@ -49,7 +49,9 @@ class ReceivedMessage(msgspec.Struct, frozen=True):
     said: Any
 
 
-def compared(expected: Iterable[MessageOf], actual: Iterable[ReceivedMessage]) -> Iterator[Difference]:
+def compare_messages(
+    expected: Iterable[CaseMessage], actual: Iterable[ReceivedMessage]
+) -> Iterator[Difference]:
     """Yield the differences between each expected message and the closest actual message on its topic."""
     left = list(actual)
     for message in expected:
@@ -59,13 +61,13 @@ def compared(expected: Iterable[MessageOf], actual: Iterable[ReceivedMessage]) -
             if other.topic == message.topic
         ]
         if not rivals:
-            yield Difference(message.topic, text_of(message.payload), None)
+            yield Difference(message.topic, to_text(message.payload), None)
             continue
         differences, closest = min(rivals, key=lambda rival: len(rival[0]))
         left.remove(closest)
         yield from differences
     for extra in left:
-        yield Difference(extra.topic, None, text_of(extra.said))
+        yield Difference(extra.topic, None, to_text(extra.said))
 
 
 def _differences(expected: Any, actual: ReceivedMessage) -> Iterator[Difference]:
@@ -83,23 +85,23 @@ def compare(expected: Any, actual: Any, path: str) -> Iterator[tuple[str, str, s
             if str(key) in actual:
                 yield from compare(expected_item, actual[str(key)], inner)
             else:
-                yield inner, text_of(expected_item), _ABSENT
+                yield inner, to_text(expected_item), _ABSENT
     elif isinstance(expected, list) and isinstance(actual, list) and len(expected) == len(actual):
         for index, (expected_item, other) in enumerate(zip(expected, actual, strict=True)):
             yield from compare(expected_item, other, f"{path}[{index}]")
     elif type(expected) in _NUMBERS and type(actual) in _NUMBERS:
         if not is_equal(float(actual), expected):
-            yield path, text_of(expected), text_of(actual)
+            yield path, to_text(expected), to_text(actual)
     elif type(expected) is not type(actual) or expected != actual:
-        yield path, text_of(expected), text_of(actual)
+        yield path, to_text(expected), to_text(actual)
 
 
-def sides(error: ValueError) -> tuple[str, str]:
+def expected_and_actual(error: ValueError) -> tuple[str, str]:
     """Return the expected and actual parts of a "found X, expected Y" error."""
-    actual, expected = found_and_expected(error)
+    actual, expected = split_found_expected(error)
     return expected or "a valid test case", actual
 
 
-def text_of(value: Any) -> str:
+def to_text(value: Any) -> str:
     """Return a string unchanged and any other value as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

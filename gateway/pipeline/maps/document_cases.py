@@ -11,7 +11,13 @@ from gateway.config.documents import DocumentCase, DocumentMap, load_document_ma
 from gateway.config.tree import FilePosition
 from gateway.core.document import BinaryKind, Document
 from gateway.core.patients import Patient
-from gateway.pipeline.maps.difference import CaseResults, Difference, FailedCase, ReceivedMessage, compared
+from gateway.pipeline.maps.difference import (
+    CaseResults,
+    Difference,
+    FailedCase,
+    ReceivedMessage,
+    compare_messages,
+)
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
 
@@ -20,23 +26,24 @@ def run_document_cases(path: Path) -> CaseResults:
     """Run the cases of one document map. Raises `ConfigError`."""
     loaded = load_document_map(path)
     failed = [
-        FailedCase(case.name, position, tuple(differences)) for case, position, differences in _wrong(loaded)
+        FailedCase(case.name, position, tuple(differences))
+        for case, position, differences in _failed_cases(loaded)
     ]
     return CaseResults(loaded.path.stem, len(loaded.cases), tuple(failed))
 
 
-def faults_of_cases(path: Path) -> tuple[int, list[str]]:
+def document_case_failures(path: Path) -> tuple[int, list[str]]:
     """Return a map's number of test cases and the messages for those that fail. Raises `ConfigError`."""
     document_map = load_document_map(path)
     return len(document_map.cases), [
         f"{position}: {case.name}: found {difference.found or 'nothing'}, "
         f"expected {difference.expected or 'nothing'}"
-        for case, position, differences in _wrong(document_map)
+        for case, position, differences in _failed_cases(document_map)
         for difference in differences
     ]
 
 
-def _wrong(document_map: DocumentMap) -> list[tuple[DocumentCase, FilePosition, list[Difference]]]:
+def _failed_cases(document_map: DocumentMap) -> list[tuple[DocumentCase, FilePosition, list[Difference]]]:
     patients = PatientsOfCase()
     translator = document_translator(document_map, gateway="gw1", site="site", patients=patients)
     return [
@@ -73,7 +80,7 @@ def _run(
     if case.refused is not None:
         yield Difference("given", f"refused: {case.refused}", f"{len(messages)} messages")
         return
-    yield from compared(case.expect, map(_found, messages))
+    yield from compare_messages(case.expect, map(_parse_message, messages))
 
 
 def _document(translator: DocumentTranslator, case_input: Any) -> bytes:
@@ -86,7 +93,7 @@ def _document(translator: DocumentTranslator, case_input: Any) -> bytes:
     )
 
 
-def _found(message: WrittenMessage) -> ReceivedMessage:
+def _parse_message(message: WrittenMessage) -> ReceivedMessage:
     """Parse a written message as a JSON object, or else as a list of lines."""
     assert message.document.data is not None  # the document was built in memory
     text = message.document.data.decode("utf-8", errors="replace")

@@ -8,11 +8,11 @@ from pathlib import Path
 from gateway.config.document_maps import DIRECTORY, PATTERN
 from gateway.config.maps import Maps, load_map
 from gateway.core.errors import ConfigError
-from gateway.pipeline.maps.document_cases import faults_of_cases
-from gateway.pipeline.maps.trial import run_cases, try_map
+from gateway.pipeline.maps.device_cases import compile_test_map, run_cases
+from gateway.pipeline.maps.document_cases import document_case_failures
 
 
-def faults_of_maps(folder: Path) -> Iterator[str]:
+def check_map_folder(folder: Path) -> Iterator[str]:
     """Yield one message per error, with file and line number. A folder without maps is also an error."""
     of_devices = Maps((folder,)).paths.values()
     of_documents = sorted((folder / DIRECTORY).glob(PATTERN))
@@ -21,8 +21,8 @@ def faults_of_maps(folder: Path) -> Iterator[str]:
     for path in (*of_devices, *of_documents):
         try:
             if path in of_documents:
-                yield from faults_of_cases(path)[1]
+                yield from document_case_failures(path)[1]
             else:
-                yield from map(str, run_cases(try_map(load_map(path))))
+                yield from map(str, run_cases(compile_test_map(load_map(path))))
         except ConfigError as error:
             yield from str(error).splitlines()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.config.cases import MessageOf, SiteCase, case_files, load_cases
+from gateway.config.cases import CaseMessage, SiteCase, case_files, load_cases
 from gateway.config.files import MAIN_FILE
 from gateway.config.load import load
 from gateway.config.site import BridgeRule, CommandRule, PublishRule
@@ -18,17 +18,17 @@ from gateway.pipeline.maps.difference import (
     FailedCase,
     ReceivedMessage,
     compare,
-    compared,
-    sides,
-    text_of,
+    compare_messages,
+    expected_and_actual,
+    to_text,
 )
 from gateway.pipeline.plan.bridges import bridge_name
 from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.dry_run import DryRun, DryRunMessage
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.rehearsal import Rehearsal, RehearsedMessage
 from gateway.pipeline.translate.command_payload import PARSERS
 from gateway.pipeline.translate.encoding import encoding_of
-from gateway.pipeline.translate.payload import OBJECTS, Format
+from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format
 
 _RULES_NAMED_MAX: Final = 3
 
@@ -41,7 +41,7 @@ def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[
     paths = list(files) or case_files(directory)
     if not paths:
         raise ConfigError(f"{directory}: found no test cases, expected them in {directory / 'cases'}/*.yaml")
-    dry_run = Rehearsal(compile_site(load(directory / MAIN_FILE, kinds())))
+    dry_run = DryRun(compile_site(load(directory / MAIN_FILE, kinds())))
     covered: set[int] = set()
     for path in paths:
         cases = load_cases(path).cases
@@ -54,41 +54,41 @@ def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[
     return _coverage(dry_run.compiled, covered)
 
 
-def _run(dry_run: Rehearsal, case: SiteCase, covered: set[int]) -> Iterator[Difference]:
+def _run(dry_run: DryRun, case: SiteCase, covered: set[int]) -> Iterator[Difference]:
     """Run a test case and yield its differences. The `id` of each rule it covers is added to `covered`."""
     if case.message is not None:
         yield from _run_message(dry_run, case, case.message, covered)
         return
     try:
-        played = dry_run.played(case.given)
+        played = dry_run.run_scans(case.given)
     except ValueError as error:
-        yield Difference("given", *sides(error))
+        yield Difference("given", *expected_and_actual(error))
         return
     messages = [message for message in played.messages if case.uplink in {None, message.rule.uplink}]
     covered |= {id(message.rule) for message in messages}
     if case.expect is not None:
-        yield from compared(case.expect, map(_found, messages))
+        yield from compare_messages(case.expect, map(_parse_message, messages))
     if case.written:
         rules = dry_run.compiled.site.bridge
         covered |= {
             id(rule) for rule in rules for point in rule.points if point.target.name in played.written
         }
-        yield from _unlike(case.written, played.written)
+        yield from _write_differences(case.written, played.written)
 
 
-def _unlike(expected: Mapping[str, Any], actual: Mapping[str, Value]) -> Iterator[Difference]:
+def _write_differences(expected: Mapping[str, Any], actual: Mapping[str, Value]) -> Iterator[Difference]:
     """Yield the differences between expected and actual bridge writes.
 
     The test case must list every write.
     """
     for name in {**expected, **actual}:
-        expected_text = text_of(expected[name]) if name in expected else None
-        other = text_of(actual[name]) if name in actual else None
+        expected_text = to_text(expected[name]) if name in expected else None
+        other = to_text(actual[name]) if name in actual else None
         if expected_text is None or other is None or list(compare(expected[name], actual[name], "")):
             yield Difference(name, expected_text, other)
 
 
-def _found(message: RehearsedMessage) -> ReceivedMessage:
+def _parse_message(message: DryRunMessage) -> ReceivedMessage:
     """Parse a message's payload, falling back to its text if it cannot be parsed."""
     text = _as_text(message.payload)
     parse = PARSERS.get(Format(message.rule.model.format), PARSERS[Format.JSON])
@@ -106,33 +106,33 @@ def _as_text(payload: bytes) -> str:
 
 
 def _run_message(
-    dry_run: Rehearsal, case: SiteCase, message: MessageOf, covered: set[int]
+    dry_run: DryRun, case: SiteCase, message: CaseMessage, covered: set[int]
 ) -> Iterator[Difference]:
     rules = [rule for rule in dry_run.compiled.site.commands if case.uplink in {None, rule.uplink}]
     covered |= {id(rule) for rule in rules}
     reason = ""
     for payload in _payloads(message.payload, rules):
         try:
-            write = dry_run.written(case.uplink, message.topic, payload)
+            write = dry_run.run_command(case.uplink, message.topic, payload)
         except ValueError as error:
             reason = reason or str(error)
             continue
         target = f"{write.device}/{write.tag}"
-        actual = f"{target}: {text_of(write.value)}"
+        actual = f"{target}: {to_text(write.value)}"
         if case.refused is not None:
             yield Difference(message.topic, f"refused: {case.refused}", actual)
             return
         for name, value in case.written.items():
             if name != target or list(compare(value, write.value, "")):
-                yield Difference(message.topic, f"{name}: {text_of(value)}", actual)
+                yield Difference(message.topic, f"{name}: {to_text(value)}", actual)
         if case.sent and tuple(case.sent) != write.sent:
-            yield Difference(message.topic, _frames(case.sent), _frames(write.sent))
+            yield Difference(message.topic, _format_frames(case.sent), _format_frames(write.sent))
         return
     if case.refused is not None and case.refused not in reason:
         yield Difference(message.topic, f"refused: {case.refused}", f"refused: {reason}")
     elif case.refused is None:
-        expected_text = ", ".join(f"{name}: {text_of(value)}" for name, value in case.written.items())
-        yield Difference(message.topic, expected_text or _frames(case.sent), f"refused: {reason}")
+        expected_text = ", ".join(f"{name}: {to_text(value)}" for name, value in case.written.items())
+        yield Difference(message.topic, expected_text or _format_frames(case.sent), f"refused: {reason}")
 
 
 def _payloads(payload: Any, rules: Iterable[CommandRule]) -> Iterator[bytes]:
@@ -140,7 +140,7 @@ def _payloads(payload: Any, rules: Iterable[CommandRule]) -> Iterator[bytes]:
     if isinstance(payload, str):
         yield payload.encode()
         return
-    forms = {Format(rule.model.format) for rule in rules} & OBJECTS
+    forms = {Format(rule.model.format) for rule in rules} & OBJECT_FORMATS
     for form in sorted(forms | {Format.JSON}, key=lambda candidate: candidate is not Format.JSON):
         yield encoding_of(form).encode(payload)
 
@@ -160,5 +160,5 @@ def _coverage(compiled: Compiled, covered: set[int]) -> str:
     return f"{len(rules) - len(missing)} of {len(rules)} rules covered; not covered: {named}{more}"
 
 
-def _frames(frames: Iterable[bytes]) -> str:
+def _format_frames(frames: Iterable[bytes]) -> str:
     return ", ".join(frame.hex(" ").upper() for frame in frames) or "no request"

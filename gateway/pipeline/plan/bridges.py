@@ -16,7 +16,7 @@ from gateway.core.point import Layout
 from gateway.pipeline.bridges.route import Bridge, BridgePlan, InverseMapping, Route
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
-from gateway.pipeline.plan.subscriptions import policy_of
+from gateway.pipeline.plan.subscriptions import to_report_policy
 from gateway.pipeline.translate.expression import KIND_OF, ExpressionError, compile_expression
 from gateway.pipeline.translate.expression_inverse import invert
 
@@ -29,7 +29,7 @@ def compile_bridges(
     """Return the bridge plan and the configuration problems found."""
     problems: list[Problem] = []
     inverses = _inverses(site, problems)
-    problems += _circles(site, virtual)
+    problems += _cycle_problems(site, virtual)
     layout_index = LayoutIndex(layouts)
     streams: list[Stream] = []
     bridges: list[Bridge] = []
@@ -37,12 +37,14 @@ def compile_bridges(
         routes: dict[Layout, dict[int, list[Route]]] = {}
         for point in rule.points:
             # otherwise the device reports its own error
-            if (location := layout_index.named(point.source.name)) is not None:
+            if (location := layout_index.find_point(point.source.name)) is not None:
                 layout, column = location
                 routes.setdefault(layout, {}).setdefault(column, []).extend(routes_of(rule, point))
         columns = {layout: tuple(sorted(by_column)) for layout, by_column in routes.items()}
         name = bridge_name(rule)
-        streams.append(Stream(name=name, policy=policy_of(_model(rule).report), lane=None, columns=columns))
+        streams.append(
+            Stream(name=name, policy=to_report_policy(_model(rule).report), lane=None, columns=columns)
+        )
         bridges.append(Bridge(name, routes))
     return BridgePlan(tuple(streams), tuple(bridges), inverses), problems
 
@@ -132,11 +134,11 @@ def _inverse(
 # Cycle detection
 
 
-def _circles(site: Site, virtual: VirtualPlan) -> list[Problem]:
+def _cycle_problems(site: Site, virtual: VirtualPlan) -> list[Problem]:
     """Return a problem for each cycle that bridges create, listing its points and located at its first
     bridge.
     """
-    flows = _flows(site, virtual)
+    flows = _dependency_graph(site, virtual)
     problems: list[Problem] = []
     reported: set[str] = set()  # points on cycles already reported
     for rule in site.bridge:
@@ -144,17 +146,17 @@ def _circles(site: Site, virtual: VirtualPlan) -> list[Problem]:
             for key, target in (("to", point.target), ("quality", point.quality)):
                 if target is None or {target.name, point.source.name} <= reported:
                     continue
-                cycle = _way(flows, target.name, point.source.name)
+                cycle = _shortest_path(flows, target.name, point.source.name)
                 if cycle is None:
                     continue
                 reported.update(cycle)
-                actual = f"a cycle: {' → '.join(_named(site, [point.source.name, *cycle]))}"
+                actual = f"a cycle: {' → '.join(_display_names(site, [point.source.name, *cycle]))}"
                 expected = "no value that is bridged back to its source"
                 problems.append(Problem((*rule.path, key), actual, expected))
     return problems
 
 
-def _named(site: Site, names: Iterable[str]) -> list[str]:
+def _display_names(site: Site, names: Iterable[str]) -> list[str]:
     """Return the display names of a cycle's points. A bridge's calculated tag is shown as its source tag."""
     display_names: list[str] = []
     for name in names:
@@ -172,7 +174,7 @@ def _named(site: Site, names: Iterable[str]) -> list[str]:
     )
 
 
-def _flows(site: Site, virtual: VirtualPlan) -> Mapping[str, Sequence[str]]:
+def _dependency_graph(site: Site, virtual: VirtualPlan) -> Mapping[str, Sequence[str]]:
     """Map each point to the points that change with it: calculated, bridged, or aliases of the same address.
 
     Return an empty mapping if a single pass shows that there is no cycle.
@@ -187,9 +189,9 @@ def _flows(site: Site, virtual: VirtualPlan) -> Mapping[str, Sequence[str]]:
             flows.setdefault(point.source.name, []).extend(target.name for target in targets)
     touched = {name.partition("/")[0] for name in (*flows, *itertools.chain(*flows.values()))}
     devices = [site.devices[name] for name in touched if name in site.devices]
-    groups = [names for device in devices for names in _same_places(device) if len(names) > 1]
+    groups = [names for device in devices for names in _tags_by_address(device) if len(names) > 1]
     first_of = {name: names[0] for names in groups for name in names}
-    if _is_straight(flows, first_of):
+    if _is_acyclic(flows, first_of):
         return {}
     for names in groups:
         for name in names:
@@ -197,7 +199,7 @@ def _flows(site: Site, virtual: VirtualPlan) -> Mapping[str, Sequence[str]]:
     return flows
 
 
-def _same_places(device: DeviceSpec) -> Iterable[list[str]]:
+def _tags_by_address(device: DeviceSpec) -> Iterable[list[str]]:
     """Return a device's tag names grouped by address, where the address is known."""
     by_address: dict[str, list[str]] = {}
     for spec in device.tags.values():
@@ -206,7 +208,7 @@ def _same_places(device: DeviceSpec) -> Iterable[list[str]]:
     return by_address.values()
 
 
-def _is_straight(flows: Mapping[str, Sequence[str]], first_of: Mapping[str, str]) -> bool:
+def _is_acyclic(flows: Mapping[str, Sequence[str]], first_of: Mapping[str, str]) -> bool:
     """Return whether the dependency graph is acyclic, using a topological sort."""
     after: dict[str, list[str]] = {}
     waits_for: Counter[str] = Counter()
@@ -223,7 +225,7 @@ def _is_straight(flows: Mapping[str, Sequence[str]], first_of: Mapping[str, str]
     return not any(waits_for.values())
 
 
-def _way(flows: Mapping[str, Sequence[str]], start: str, end: str) -> list[str] | None:
+def _shortest_path(flows: Mapping[str, Sequence[str]], start: str, end: str) -> list[str] | None:
     """Return the shortest path from one point to another, or None if there is none."""
     before: dict[str, str] = {start: ""}
     frontier = [start]

@@ -9,9 +9,9 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.config.links import named_files
 from gateway.config.site import Site
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 
 WARN_BEFORE: Final = datetime.timedelta(days=30)
 _PEM: Final = b"-----BEGIN CERTIFICATE-----"
@@ -25,7 +25,7 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
     path: Path
     end: datetime.datetime
 
-    def said(self, now: datetime.datetime) -> str:
+    def warning(self, now: datetime.datetime) -> str:
         """Return the expiry warning message."""
         day = f"{self.end:%Y-%m-%d}"
         if self.end <= now:
@@ -33,12 +33,12 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
         return f"{self.where}: the certificate {self.path} expires in {(self.end - now).days} days, on {day}"
 
 
-def ending_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
+def expiring_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
     """Return the site's certificates that expire within `WARN_BEFORE`, earliest first. Reads files."""
     expiring = {
         CertificateExpiry(owner, path, end)
         for owner, path in _files(site)
-        for end in _ends(path)
+        for end in _expiry_times(path)
         if end - now < WARN_BEFORE
     }
     return sorted(expiring, key=lambda expiry: (expiry.end, expiry.where, expiry.path))
@@ -54,10 +54,10 @@ def _files(site: Site) -> Iterator[tuple[str, Path]]:
         yield from ((owner, site.directory / path) for owner, path in section.certificates)
 
 
-def _ends(path: Path) -> Iterator[datetime.datetime]:
+def _expiry_times(path: Path) -> Iterator[datetime.datetime]:
     """Yield the expiry time of the first certificate in a file. Unreadable files are reported elsewhere."""
     try:
-        data = read_whole(path, SECRET_BYTES_MAX)
+        data = read_bounded(path, SECRET_BYTES_MAX)
     except OSError:
         return
     if _PEM not in data and not data.startswith(_DER):

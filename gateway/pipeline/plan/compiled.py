@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
+from gateway.config.bounded_read import digest_of_file
 from gateway.config.load import ConfigErrors
-from gateway.config.packages import PluginFault
+from gateway.config.packages import PluginError
 from gateway.config.site import LinkSpec, Site
 from gateway.config.sources import Sources
-from gateway.config.whole_file import digest_of_file
 from gateway.core.driver import CompiledLink, CompiledServer, LinkDriver
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, TemplatePoints
 from gateway.pipeline.bridges.route import BridgePlan
+from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.dispatcher import check_commands
-from gateway.pipeline.commands.judgement import Writable
 from gateway.pipeline.commands.writables import Writables
 from gateway.pipeline.flow.hub import Stream
-from gateway.pipeline.flow.resettable_counters import TallyBlock
+from gateway.pipeline.flow.resettable_counters import CounterBlock
 from gateway.pipeline.flow.uplink import CompiledUplink
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.plan.bridges import compile_bridges
@@ -29,15 +29,15 @@ from gateway.pipeline.plan.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.pipeline.plan.notes import note_layouts
 from gateway.pipeline.plan.planners import PlanInput, Planners
-from gateway.pipeline.plan.plugins import client_of, server_of
-from gateway.pipeline.plan.presentation import as_now, is_same_to_driver
+from gateway.pipeline.plan.plugins import load_link_compiler, load_server_compiler
+from gateway.pipeline.plan.presentation import is_same_to_driver, with_current_labels
+from gateway.pipeline.plan.resettable_counters import resettable_counter_blocks
 from gateway.pipeline.plan.rules import check_rules
-from gateway.pipeline.plan.tallies import tally_blocks
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
 from gateway.pipeline.plan.virtual import compile_virtual
 
 if TYPE_CHECKING:  # not imported at run time unless the site has windows
-    from gateway.pipeline.plan.windows import Grouped
+    from gateway.pipeline.plan.windows import GroupedWindowTags
     from gateway.pipeline.windows.plan import WindowPlan
 
 Plan = TypeVar("Plan")
@@ -75,7 +75,7 @@ class Compiled(msgspec.Struct):
     history: tuple[Stream, ...]  # streams recorded only for history
     writables: Mapping[str, Writable]
     notes: tuple[Layout, ...] = ()  # layouts for server notes and feature events
-    tallies: tuple[TallyBlock, ...] = ()
+    tallies: tuple[CounterBlock, ...] = ()
     windows: WindowPlan | None = None
     plans: Mapping[str, object] = {}  # by feature name
     failures: tuple[Problem, ...] = ()  # features that failed to compile and are omitted from `site`
@@ -95,7 +95,7 @@ class Compiled(msgspec.Struct):
         ]
 
     @property
-    def own_layouts(self) -> tuple[Layout, ...]:
+    def internal_layouts(self) -> tuple[Layout, ...]:
         """The layouts that belong to no driver, for reuse by the next `compile_site`."""
         return (
             *self.virtual.layouts,
@@ -109,7 +109,7 @@ class Compiled(msgspec.Struct):
         return () if self.windows is None else tuple([group.layout for group in self.windows.groups])
 
     @property
-    def journaled(self) -> list[Layout]:
+    def journal_layouts(self) -> list[Layout]:
         """All layouts that can be journaled: `layouts` plus `notes`."""
         return [*self.layouts, *self.notes]
 
@@ -133,8 +133,8 @@ def compile_site(
             links[name] = before.parts
             continue
         try:
-            parts = client_of(spec.driver)(spec, site.devices_of(name), site.scans)
-        except PluginFault as error:  # stop here: without its layouts, later errors would be noise
+            parts = load_link_compiler(spec.driver)(spec, site.devices_of(name), site.scans)
+        except PluginError as error:  # stop here: without its layouts, later errors would be noise
             problem = Problem(
                 (*spec.path, "driver"),
                 f"driver '{spec.driver}': {error}",
@@ -160,18 +160,18 @@ def compile_site(
         windows, window_problems = compile_windows(site, grouped, [*read, *virtual.layouts], virtual)
         problems.extend(window_problems)
         layouts.extend(group.layout for group in windows.groups)
-    counter_blocks = tuple(tally_blocks(site, layouts, layouts_known))
+    counter_blocks = tuple(resettable_counter_blocks(site, layouts, layouts_known))
     layouts.extend(block.layout for block in counter_blocks)
     bridges, bridge_problems = compile_bridges(site, layouts, virtual)
     problems.extend(bridge_problems)
-    current_layouts = [as_now(layout, site) for layout in layouts]
+    current_layouts = [with_current_labels(layout, site) for layout in layouts]
     problems.extend(check_rules(site, current_layouts))
     problems.extend(check_commands(site, current_layouts))
     notes = tuple(note_layouts(site, layouts_known))
     servers: dict[str, CompiledServer] = {}
     for name, spec in site.links.items():
         if spec.is_server:
-            servers[name] = server_of(spec.driver)(site, spec, [*layouts, *notes])
+            servers[name] = load_server_compiler(spec.driver)(site, spec, [*layouts, *notes])
             problems.extend(servers[name].problems)
     uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
     problems.extend(problem for uplink in uplinks.values() for problem in uplink.problems)
@@ -209,7 +209,7 @@ def compile_site(
     )
 
 
-def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[Grouped]:
+def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[GroupedWindowTags]:
     """Group the site's window tags. The windows module is imported only if there are any."""
     if not site.has_windows:
         return ()
@@ -218,10 +218,10 @@ def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[Grouped
     return group_windows(site, previous)
 
 
-def says_the_same(compiled: Compiled) -> bool:
+def is_unchanged_on_disk(compiled: Compiled) -> bool:
     """Return whether the configuration's source files and the files it refers to are unchanged."""
     site = compiled.site
-    if not compiled.sources.say_the_same() or _digests(site) != compiled.files:
+    if not compiled.sources.is_unchanged() or _digests(site) != compiled.files:
         return False
     uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
     return have_same_uplinks(uplinks, compiled.uplinks)

@@ -7,11 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.core.driver import PolledLink, ReportingLink
-from gateway.pipeline.flow.uplink import OwnMessages
+from gateway.pipeline.flow.uplink import CustomMessages
 from gateway.pipeline.plan.compiled import Compiled
 
 WARN_ABOVE: Final = 0.70  # link utilisation above which late scans are to be expected
-ANSWER_NS_DEFAULT: Final = 10_000_000  # conservative response time of a device on a LAN
+RESPONSE_NS_DEFAULT: Final = 10_000_000  # conservative response time of a device on a LAN
 
 
 class ClassCost(msgspec.Struct, frozen=True):
@@ -77,7 +77,7 @@ class LinkCost(msgspec.Struct, frozen=True):
         return waiting + sum((cost.wire_ns + cost.gap_ns) / cost.every_ns for cost in self.classes)
 
 
-def link_costs(compiled: Compiled, *, answer_ns: int = ANSWER_NS_DEFAULT) -> list[LinkCost]:
+def link_costs(compiled: Compiled, *, answer_ns: int = RESPONSE_NS_DEFAULT) -> list[LinkCost]:
     """Return the estimated load on each polled link."""
     return [
         _link_cost(parts, answer_ns) for parts in compiled.links.values() if isinstance(parts, PolledLink)
@@ -119,7 +119,9 @@ def _link_cost(parts: PolledLink, response_ns: int) -> LinkCost:
 def uplink_lines(compiled: Compiled) -> list[str]:
     """Return a summary line for each uplink that builds its own messages."""
     site, uplinks = compiled.site, compiled.uplinks.values()
-    return [uplink.reports(site, compiled.layouts) for uplink in uplinks if isinstance(uplink, OwnMessages)]
+    return [
+        uplink.reports(site, compiled.layouts) for uplink in uplinks if isinstance(uplink, CustomMessages)
+    ]
 
 
 def server_lines(compiled: Compiled) -> list[str]:

@@ -13,7 +13,7 @@ from gateway.core.patients import AssignedPatients
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from gateway.pipeline.translate.document import DocumentTranslator, compile_document_map
 from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 
 SYSTEMS: Final = "systems"  # site-defined table: authority and code system names → URIs
 SYSTEM_NAMES: Final = "system-names"  # the reverse table
@@ -34,20 +34,24 @@ def document_translator(
     """
     try:
         return compile_document_map(
-            spec_of(document_map, systems), DocumentKinds(), gateway=gateway, site=site, patients=patients
+            to_document_spec(document_map, systems),
+            DocumentKinds(),
+            gateway=gateway,
+            site=site,
+            patients=patients,
         )
     except RuleError as error:
         placed = [
             Problem(_in_file(problem.path), problem.found, problem.expected) for problem in error.problems
         ]
-        raise ConfigError("\n".join(document_map.located(placed))) from None
+        raise ConfigError("\n".join(document_map.format_problems(placed))) from None
 
 
 def _in_file(path: tuple[str | int, ...]) -> tuple[str | int, ...]:
     return path if path[0] in {"write", "shapes"} else ("read", *path)
 
 
-def spec_of(document_map: DocumentMap, systems: Mapping[str, str] = NO_SYSTEMS) -> DocumentSpec:
+def to_document_spec(document_map: DocumentMap, systems: Mapping[str, str] = NO_SYSTEMS) -> DocumentSpec:
     """Convert a document map to the translator's `DocumentSpec`."""
     tables = {**document_map.shared.tables}
     system_table = tables[SYSTEMS] = {**tables.get(SYSTEMS, {}), **systems}

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from gateway.config.device_tags import tags_with
+from gateway.config.device_tags import filter_tags
 from gateway.config.site import Site, TagSpec
 from gateway.config.tag import Tag
 from gateway.config.virtual import is_read
@@ -38,7 +38,7 @@ def compile_expressions(site: Site, layouts: Iterable[Layout]) -> Expressions:
     """Compile all tag expressions. Errors are collected in the result's `problems`."""
     expressions = Expressions({}, {}, {}, [])
     for device in site.devices.values():
-        for spec in tags_with(device.tags, _is_read_otherwise).values():
+        for spec in filter_tags(device.tags, _has_read_conversion).values():
             source = _source(spec, expressions.problems)
             if source is not None:
                 _compile_tag(spec, source, expressions)
@@ -54,7 +54,7 @@ def compile_expressions(site: Site, layouts: Iterable[Layout]) -> Expressions:
     return expressions
 
 
-def _is_read_otherwise(model: Tag) -> bool:
+def _has_read_conversion(model: Tag) -> bool:
     """Return whether an expression or unit conversion changes the value read from the device."""
     return is_read(model) and model.is_calculated
 
@@ -85,7 +85,7 @@ def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
         )
         return
     try:
-        expression = _compiled(source, KIND_OF[raw_type])
+        expression = _compile_cached(source, KIND_OF[raw_type])
     except ExpressionError as error:
         more = (
             "; only a tag without an address can refer to other tags"
@@ -94,7 +94,7 @@ def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
         )
         expressions.problems.append(Problem((*spec.path, "expr"), error.found, error.expected + more))
         return
-    if not _gives(expression.kind, result_type):
+    if not _is_compatible(expression.kind, result_type):
         actual = f"an expression that returns {expression.kind.value}"
         expressions.problems.append(
             Problem(
@@ -138,7 +138,7 @@ def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions:
     except ExpressionError as error:
         expressions.problems.append(Problem((*spec.path, "write", "expr"), error.found, error.expected))
         return
-    if not _gives(expression.kind, raw_type) or expression.names != ("value",):
+    if not _is_compatible(expression.kind, raw_type) or expression.names != ("value",):
         actual = f"an expression that returns {expression.kind.value}"
         if expression.names != ("value",):
             actual = "an expression that does not use 'value'"
@@ -154,11 +154,11 @@ def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions:
     expressions.writes[spec.point.name] = write
 
 
-def _gives(kind: Kind, required: ValueType) -> bool:
+def _is_compatible(kind: Kind, required: ValueType) -> bool:
     return kind is KIND_OF[required] or (kind is Kind.INT and required is ValueType.FLOAT)
 
 
 @functools.lru_cache(maxsize=4096)
-def _compiled(source: str, kind: Kind) -> Expression:
+def _compile_cached(source: str, kind: Kind) -> Expression:
     """Compile an expression, cached so that devices with the same template share it."""
     return compile_expression(source, value=kind)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from gateway.config.values import duration_text
-from gateway.core.figures import size
+from gateway.core.formatting import size
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.history_rule import counted_columns, recorded
+from gateway.pipeline.plan.history_rule import counted_columns, recorded_columns
 
 
 class HistoryCost(msgspec.Struct, frozen=True):
@@ -24,7 +24,7 @@ def history_cost(compiled: Compiled) -> HistoryCost | None:
     history = compiled.site.journal.history
     if history is None:
         return None
-    recording = recorded(compiled.site, history, compiled.layouts)
+    recording = recorded_columns(compiled.site, history, compiled.layouts)
     counted = {} if compiled.windows is None else counted_columns(compiled.site, compiled.windows.counted)
     history_only = {layout: {*columns, *counted.get(layout, ())} for layout, columns in recording.own.items()}
     own_count = sum(map(len, history_only.values()))

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from gateway.config.journal import HistorySection
-from gateway.config.notes import event_point
 from gateway.config.publish import Publish
+from gateway.config.server_events import event_point
 from gateway.config.site import Site
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.hub import Stream
@@ -26,7 +26,7 @@ STREAM: Final = "history"  # cannot clash with publish rule streams, whose names
 READINGS_STREAM: Final = "history-readings"  # every reading of the tags that windows count
 
 
-class Recorded(msgspec.Struct, frozen=True):
+class RecordedColumns(msgspec.Struct, frozen=True):
     """The columns in the history, split into those recorded by a publish rule and those only for history."""
 
     published: Mapping[Layout, tuple[int, ...]]  # recorded by a publish rule, so no second copy is needed
@@ -51,7 +51,7 @@ def history_streams(
     for layout, matched in counted.items():
         for lane, lane_columns in by_lane(layout, matched):
             readings[lane][layout] = lane_columns
-    for layout, matched in recorded(site, history, layouts).own.items():
+    for layout, matched in recorded_columns(site, history, layouts).own.items():
         others = (
             [column for column in matched if column not in counted[layout]] if layout in counted else matched
         )
@@ -76,7 +76,7 @@ def counted_columns(site: Site, counted: Mapping[Layout, Collection[int]]) -> di
     history = site.journal.history
     if history is None or "report" in history.model_fields_set:
         return {}
-    unrecorded = recorded(site, _each_scan(history), counted).own
+    unrecorded = recorded_columns(site, _each_scan(history), counted).own
     return {
         layout: tuple([column for column in unrecorded[layout] if column in counted[layout]])
         for layout in counted
@@ -89,18 +89,20 @@ def recorded_each_scan(
     """Return columns, including at least those of `counted`, for which the journal has every reading."""
     history = site.journal.history
     if history is not None and ("report" not in history.model_fields_set or history.report.on == "scan"):
-        return recorded_at_all(site, counted)
-    return dict(recorded(site, _each_scan(history or HistorySection.model_validate({})), counted).published)
+        return journaled_columns(site, counted)
+    return dict(
+        recorded_columns(site, _each_scan(history or HistorySection.model_validate({})), counted).published
+    )
 
 
 def _each_scan(history: HistorySection) -> HistorySection:
     return history.model_copy(update={"report": history.report.model_copy(update={"on": "scan"})})
 
 
-def recorded(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> Recorded:
+def recorded_columns(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> RecordedColumns:
     """Split the matched points into those that a publish rule records and those that history must record."""
     match = Match(tuple(history.match))
-    others = [Match(tuple(rule.model.match)) for rule in site.publish if is_as_fine(rule.model, history)]
+    others = [Match(tuple(rule.model.match)) for rule in site.publish if covers_history(rule.model, history)]
     published: dict[Layout, tuple[int, ...]] = {}
     history_only: dict[Layout, tuple[int, ...]] = {}
     for layout in layouts:
@@ -114,24 +116,24 @@ def recorded(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> 
         covered = set().union(*rule_columns)
         published[layout] = tuple(column for column in matched if column in covered)
         history_only[layout] = tuple(column for column in matched if column not in covered)
-    return Recorded(published, history_only)
+    return RecordedColumns(published, history_only)
 
 
-def recorded_at_all(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tuple[int, ...]]:
+def journaled_columns(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tuple[int, ...]]:
     """Return the columns that are journaled in enough detail for history, by any rule
     and for any duration.
     """
     history = site.journal.history
     if history is None:
-        return dict(recorded(site, HistorySection.model_validate({}), layouts).published)
-    recording = recorded(site, history, layouts)
+        return dict(recorded_columns(site, HistorySection.model_validate({}), layouts).published)
+    recording = recorded_columns(site, history, layouts)
     return {
         layout: (*recording.published[layout], *history_only)
         for layout, history_only in recording.own.items()
     }
 
 
-def is_as_fine(rule: Publish, history: HistorySection) -> bool:
+def covers_history(rule: Publish, history: HistorySection) -> bool:
     """Return whether a publish rule records every value of a point that history would record."""
     rule_report, history_report = rule.report, history.report
     if rule.buffer.full == "thin":

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final
 from drivers.kinds import DEFAULT_DRIVER, SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels, DriverModels, Kinds
 from gateway.config.maps import installed_maps
-from gateway.disk.state_directory import usual_state
+from gateway.disk.state_directory import default_state_dir
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from gateway.pipeline.plan.plugins import (
     document_models,
-    driver_fault,
+    driver_error,
     driver_names,
     driver_plugin,
     has_only_documents,
@@ -28,19 +28,19 @@ class _Drivers(Mapping[str, DriverModels]):
     """The models of every driver that a link can have."""
 
     def __init__(self) -> None:
-        self._known: Final[dict[str, DriverModels]] = {}  # cached because it is looked up for every tag
+        self._cache: Final[dict[str, DriverModels]] = {}  # cached because it is looked up for every tag
 
     def __getitem__(self, kind: str) -> DriverModels:
-        models = self._known.get(kind)
+        models = self._cache.get(kind)
         if models is None:
             models = driver_plugin(kind).models() if kind in self else None
             if models is None:
                 raise KeyError(kind)
-            self._known[kind] = models
+            self._cache[kind] = models
         return models
 
     def __contains__(self, kind: object) -> bool:
-        return isinstance(kind, str) and kind in driver_names() and not driver_fault(kind)
+        return isinstance(kind, str) and kind in driver_names() and not driver_error(kind)
 
     def __iter__(self) -> Iterator[str]:
         return (kind for kind in driver_names() if kind in self)
@@ -55,12 +55,12 @@ class _Unusable(Mapping[str, str]):
     def __getitem__(self, kind: str) -> str:
         if kind not in self:
             raise KeyError(kind)
-        return driver_fault(kind)
+        return driver_error(kind)
 
     def __contains__(self, kind: object) -> bool:
         if not isinstance(kind, str) or kind not in {*SHIPPED_DRIVERS, *driver_names()}:
             return False
-        return bool(driver_fault(kind)) and not has_only_documents(kind)
+        return bool(driver_error(kind)) and not has_only_documents(kind)
 
     def __iter__(self) -> Iterator[str]:
         return (kind for kind in {*SHIPPED_DRIVERS, *driver_names()} if kind in self)
@@ -86,7 +86,7 @@ class _Documents(Mapping[str, DocumentModels]):
 
 
 def _secret_files() -> dict[str, str]:
-    usable = [kind for kind in driver_names() if not driver_fault(kind) or has_only_documents(kind)]
+    usable = [kind for kind in driver_names() if not driver_error(kind) or has_only_documents(kind)]
     return dict(entry for kind in usable for entry in driver_plugin(kind).secret_files)
 
 
@@ -116,7 +116,7 @@ def kinds(
         documents=_Documents(),
         document_types=DocumentKinds(),
         maps=installed_maps(),
-        state=usual_state if state is None else lambda _: state,
+        state=default_state_dir if state is None else lambda _: state,
         tried=tried or {},
         instead=instead or {},
         installed=driver_names,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from gateway.config.models import ServerLink
-from gateway.config.notes import event_point, noted_of
+from gateway.config.server_events import event_point, server_events
 from gateway.config.site import Site
 from gateway.core.point import Layout, Point
 
@@ -14,7 +14,7 @@ def note_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
     """Yield the layouts for notes and events, reusing unchanged ones from `previous`."""
     before = {layout.points: layout for layout in previous}
     points_by_device: dict[str, list[Point]] = {}
-    for server_note in noted_of(site.expose):
+    for server_note in server_events(site.expose):
         points_by_device.setdefault(server_note.point.device, []).append(server_note.point)
     for device, points in points_by_device.items():
         yield before.get(tuple(points)) or Layout(device=device, scan="", points=points)

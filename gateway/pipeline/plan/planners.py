@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.config.feature_sections import failure_of, is_shipped, left_out_words
+from gateway.config.feature_sections import describe_failure, describe_skipped_section, is_shipped
 from gateway.config.features import InstalledFeature, features
-from gateway.config.packages import PluginFault, loaded
+from gateway.config.packages import PluginError, load_guarded
 from gateway.config.site import Site
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
@@ -56,15 +56,15 @@ class Planners:
             declared = feature.declared
             if declared.compile and (declared.compile_always or site.sections & declared.sections.keys()):
                 try:
-                    self._planners[feature.name] = feature, _planner_of(feature)
-                except PluginFault as error:
+                    self._planners[feature.name] = feature, _load_planner(feature)
+                except PluginError as error:
                     self._drop(feature, str(error))
 
     def errors(self) -> list[str]:
         """Return the errors that the features find."""
         lines: list[str] = []
         for feature, planner in list(self._planners.values()):
-            with _guarded(feature, partial(self._drop, feature)):
+            with _catch_planner_errors(feature, partial(self._drop, feature)):
                 lines += planner.errors(self._site) if planner.errors else ()
         return lines
 
@@ -72,7 +72,7 @@ class Planners:
         """Return the plans, by the name of the feature."""
         plans: dict[str, object] = {}
         for feature, planner in list(self._planners.values()):
-            with _guarded(feature, partial(self._drop, feature)):
+            with _catch_planner_errors(feature, partial(self._drop, feature)):
                 if planner.plan and (plan := planner.plan(compiled)) is not None:
                     plans[feature.name] = plan
         return plans
@@ -81,7 +81,9 @@ class Planners:
         """Return the features' warnings, plus one for each feature whose hook fails."""
         problems: list[Problem] = []
         for feature, planner in self._planners.values():
-            with _guarded(feature, lambda reason: problems.append(_failure(reason, "its warnings are"))):
+            with _catch_planner_errors(
+                feature, lambda reason: problems.append(_failure(reason, "its warnings are"))
+            ):
                 if planner.warnings:
                     problems.extend(planner.warnings(self._site, plans.get(feature.name)))
         return problems
@@ -90,7 +92,9 @@ class Planners:
         """Return the features' columns for the signal list. A failure is logged."""
         columns: dict[str, Mapping[str, str]] = {}
         for feature, planner in self._planners.values():
-            with _guarded(feature, lambda reason: _log.warning("signal list columns omitted: %s", reason)):
+            with _catch_planner_errors(
+                feature, lambda reason: _log.warning("signal list columns omitted: %s", reason)
+            ):
                 columns |= planner.columns(self._site) if planner.columns else {}
         return columns
 
@@ -104,29 +108,29 @@ class Planners:
         self._planners.pop(feature.name, None)
         keys = [key for key in feature.declared.sections if key in self._site.sections]
         self._failed_keys.update(keys)
-        self.failures.extend(Problem((key,), *left_out_words(key, reason)) for key in keys)
+        self.failures.extend(Problem((key,), *describe_skipped_section(key, reason)) for key in keys)
         if not keys:
             self.failures.append(_failure(reason, "its plan is"))
 
 
 @contextmanager
-def _guarded(feature: InstalledFeature, on_failure: Callable[[str], None]) -> Iterator[None]:
+def _catch_planner_errors(feature: InstalledFeature, on_failure: Callable[[str], None]) -> Iterator[None]:
     try:
         yield
     except Exception as error:
         if is_shipped(feature):
             raise
         _log.debug("feature planner failed", extra={"feature": feature.name}, exc_info=True)
-        on_failure(failure_of(feature, error))
+        on_failure(describe_failure(feature, error))
 
 
 def _failure(reason: str, missing: str) -> Problem:
     return Problem((), f"that {reason}", f"a working feature: {missing} omitted")
 
 
-def _planner_of(feature: InstalledFeature) -> Planner:
+def _load_planner(feature: InstalledFeature) -> Planner:
     origin = f"feature {feature.name}"
-    planner = loaded(origin, lambda: feature.load(feature.declared.compile))
+    planner = load_guarded(origin, lambda: feature.load(feature.declared.compile))
     if not isinstance(planner, Planner):
-        raise PluginFault(f"{origin} has {type(planner).__name__} as its planner, expected a Planner")
+        raise PluginError(f"{origin} has {type(planner).__name__} as its planner, expected a Planner")
     return planner

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import drivers
 from drivers.kinds import SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels
-from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
+from gateway.config.packages import PluginError, load_guarded, load_plugin, package_name
 from gateway.core.document_transport import MakeDestination, MakeSource
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.plugin import CONTRACT, DriverPlugin
@@ -30,34 +30,34 @@ GROUP: Final = "edge_gateway.drivers"
 def driver_names() -> tuple[str, ...]:
     """Return the names of all installed drivers, built-in ones first, without loading them."""
     shipped = [kind for kind in SHIPPED_DRIVERS if kind in _folders()]
-    return tuple(dict.fromkeys([*shipped, *_folders(), *_packaged()]))
+    return tuple(dict.fromkeys([*shipped, *_folders(), *_installed_entry_points()]))
 
 
 @cache
 def driver_plugin(kind: str) -> DriverPlugin:
-    """Load a driver's plug-in. Raises `PluginFault` with the reason on failure."""
-    package = _packaged().get(kind)
+    """Load a driver's plug-in. Raises `PluginError` with the reason on failure."""
+    package = _installed_entry_points().get(kind)
     if kind in _folders():
         origin = f"folder {_folders()[kind]}"
-        return _checked(origin, lambda: import_module(f"drivers.{kind}.plugin").PLUGIN)
+        return _load_checked(origin, lambda: import_module(f"drivers.{kind}.plugin").PLUGIN)
     if package is None:
-        raise PluginFault(f"there is no folder drivers/{kind}, and no installed package provides it")
-    return _checked(package_name(package), package.load)
+        raise PluginError(f"there is no folder drivers/{kind}, and no installed package provides it")
+    return _load_checked(package_name(package), package.load)
 
 
 @cache
-def driver_fault(kind: str) -> str:
+def driver_error(kind: str) -> str:
     """Return why links cannot use a driver, or an empty string if they can.
 
     Loads the parts that a link needs.
     """
     try:
         plugin = driver_plugin(kind)
-        origin = _where(kind)
+        origin = _origin(kind)
         for part in (plugin.models, plugin.client):
-            if loaded(origin, part) is None:
+            if load_guarded(origin, part) is None:
                 return f"{origin} has no {part.__name__}()"
-    except PluginFault as error:
+    except PluginError as error:
         return str(error)
     return ""
 
@@ -67,7 +67,7 @@ def has_only_documents(kind: str) -> bool:
     """Return whether a driver handles only documents and is not meant for links."""
     try:
         plugin = driver_plugin(kind)
-    except PluginFault:
+    except PluginError:
         return False
     has_documents = plugin.document_types or type(plugin).document_models is not DriverPlugin.document_models
     return bool(has_documents) and type(plugin).models is DriverPlugin.models
@@ -75,12 +75,12 @@ def has_only_documents(kind: str) -> bool:
 
 @cache
 def document_types() -> Mapping[str, str]:
-    """Map each document type to its driver. Drivers that fail to load are reported by `plugin_faults`."""
+    """Map each document type to its driver. Drivers that fail to load are reported by `plugin_errors`."""
     drivers_by_type: dict[str, str] = {}
     for kind in driver_names():
         try:
             plugin = driver_plugin(kind)
-        except PluginFault:
+        except PluginError:
             continue
         drivers_by_type = {**dict.fromkeys(plugin.document_types, kind), **drivers_by_type}
     return drivers_by_type
@@ -90,49 +90,49 @@ def document_types() -> Mapping[str, str]:
 def document_models(kind: str) -> DocumentModels | None:
     """Return the configuration models of a driver's document sources and destinations, or None."""
     try:
-        models = loaded(_where(kind), driver_plugin(kind).document_models)
-    except PluginFault:  # reported by `plugin_faults`
+        models = load_guarded(_origin(kind), driver_plugin(kind).document_models)
+    except PluginError:  # reported by `plugin_errors`
         return None
     return models if isinstance(models, DocumentModels) else None
 
 
-def source_of(kind: str) -> MakeSource:
-    """Return a driver's factory for document sources. Raises `PluginFault`."""
+def load_source_factory(kind: str) -> MakeSource:
+    """Return a driver's factory for document sources. Raises `PluginError`."""
     factory = driver_plugin(kind).document_source()
     if factory is None:
-        raise PluginFault(f"{_where(kind)} has no document_source()")
+        raise PluginError(f"{_origin(kind)} has no document_source()")
     return factory
 
 
-def destination_of(kind: str) -> MakeDestination:
-    """Return a driver's factory for document destinations. Raises `PluginFault`."""
+def load_destination_factory(kind: str) -> MakeDestination:
+    """Return a driver's factory for document destinations. Raises `PluginError`."""
     factory = driver_plugin(kind).document_destination()
     if factory is None:
-        raise PluginFault(f"{_where(kind)} has no document_destination()")
+        raise PluginError(f"{_origin(kind)} has no document_destination()")
     return factory
 
 
-def client_of(kind: str) -> CompileLink:
+def load_link_compiler(kind: str) -> CompileLink:
     """Return a driver's `compile_link`.
 
-    Raises `PluginFault`, as does the result if a third-party driver fails.
+    Raises `PluginError`, as does the result if a third-party driver fails.
     """
     compiler = driver_plugin(kind).client()
     if compiler is None:
-        raise PluginFault(f"{_where(kind)} has no client()")
-    return compiler if kind in SHIPPED_DRIVERS else _guarded(compiler, _where(kind))
+        raise PluginError(f"{_origin(kind)} has no client()")
+    return compiler if kind in SHIPPED_DRIVERS else _guard_compiler(compiler, _origin(kind))
 
 
-def _guarded(compile_link: CompileLink, origin: str) -> CompileLink:
+def _guard_compiler(compile_link: CompileLink, origin: str) -> CompileLink:
     def compiled(
         link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]
     ) -> CompiledLink:
         try:
             parts = compile_link(link, devices, scans)
         except Exception as error:
-            raise PluginFault(f"{origin} failed: {type(error).__name__}: {error}") from error
+            raise PluginError(f"{origin} failed: {type(error).__name__}: {error}") from error
         if not isinstance(parts, CompiledLink):
-            raise PluginFault(
+            raise PluginError(
                 f"{origin} returned {type(parts).__name__}, which does not fully implement CompiledLink"
             )
         return parts
@@ -140,11 +140,11 @@ def _guarded(compile_link: CompileLink, origin: str) -> CompileLink:
     return compiled
 
 
-def server_of(kind: str) -> CompileServer:
-    """Return a driver's `compile_server`. Raises `PluginFault`."""
+def load_server_compiler(kind: str) -> CompileServer:
+    """Return a driver's `compile_server`. Raises `PluginError`."""
     compiler = driver_plugin(kind).server()
     if compiler is None:
-        raise PluginFault(f"{_where(kind)} has no server()")
+        raise PluginError(f"{_origin(kind)} has no server()")
     return compiler
 
 
@@ -157,18 +157,18 @@ def has_part(kind: str, part: str) -> bool:
     """Return whether a driver implements a part. False if the driver fails to load."""
     try:
         plugin = driver_plugin(kind)
-    except PluginFault:
+    except PluginError:
         return False
     return getattr(type(plugin), part) is not getattr(DriverPlugin, part)
 
 
-def part_of(kind: str, part: Callable[[DriverPlugin], T]) -> T:
-    """Load an explicitly requested part of a driver. Raises `PluginFault` on failure."""
+def load_driver_part(kind: str, part: Callable[[DriverPlugin], T]) -> T:
+    """Load an explicitly requested part of a driver. Raises `PluginError` on failure."""
     try:
         plugin = driver_plugin(kind)
-        return loaded(_where(kind), lambda: part(plugin))
-    except PluginFault as error:
-        raise PluginFault(f"driver {kind} cannot be used: {error}") from error
+        return load_guarded(_origin(kind), lambda: part(plugin))
+    except PluginError as error:
+        raise PluginError(f"driver {kind} cannot be used: {error}") from error
 
 
 def missing_drivers() -> list[str]:
@@ -176,26 +176,28 @@ def missing_drivers() -> list[str]:
     return [kind for kind in SHIPPED_DRIVERS if kind not in driver_names()]
 
 
-def plugin_faults() -> Iterator[str]:
+def plugin_errors() -> Iterator[str]:
     """Yield a message for each missing built-in driver and each unusable third-party driver."""
-    yield from (f"driver {kind} is missing: {driver_fault(kind)}" for kind in missing_drivers())
+    yield from (f"driver {kind} is missing: {driver_error(kind)}" for kind in missing_drivers())
     for kind in _folders():
-        if kind not in SHIPPED_DRIVERS and not has_only_documents(kind) and (reason := driver_fault(kind)):
+        if kind not in SHIPPED_DRIVERS and not has_only_documents(kind) and (reason := driver_error(kind)):
             yield f"driver {kind} cannot be used: {reason}"
-    for kind, package in _packaged().items():
+    for kind, package in _installed_entry_points().items():
         if kind in _folders():
             origin = package_name(package)
             yield f"driver {kind} from {origin} is ignored: the gateway has a built-in driver {kind}"
-        elif reason := driver_fault(kind):
+        elif reason := driver_error(kind):
             yield f"driver {kind} cannot be used: {reason}"
 
 
-def _checked(origin: str, load: Callable[[], object]) -> DriverPlugin:
-    return loaded_plugin(origin, load, DriverPlugin, CONTRACT)
+def _load_checked(origin: str, load: Callable[[], object]) -> DriverPlugin:
+    return load_plugin(origin, load, DriverPlugin, CONTRACT)
 
 
-def _where(kind: str) -> str:
-    return f"folder {_folders()[kind]}" if kind in _folders() else package_name(_packaged()[kind])
+def _origin(kind: str) -> str:
+    return (
+        f"folder {_folders()[kind]}" if kind in _folders() else package_name(_installed_entry_points()[kind])
+    )
 
 
 @cache
@@ -209,7 +211,7 @@ def _folders() -> dict[str, Path]:
 
 
 @cache
-def _packaged() -> dict[str, EntryPoint]:
+def _installed_entry_points() -> dict[str, EntryPoint]:
     return {
         entry_point.name: entry_point
         for entry_point in sorted(entry_points(group=GROUP), key=lambda entry_point: entry_point.name)

@@ -52,7 +52,7 @@ def _bare_tag(tag: TagSpec) -> TagSpec:
     return msgspec.structs.replace(tag, model=model.model_copy(update=bare), point=point)
 
 
-def as_now(layout: Layout, site: Site) -> Layout:
+def with_current_labels(layout: Layout, site: Site) -> Layout:
     """Return a layout with the labels and attributes of the current configuration.
 
     Recorded values and their units are unchanged.
@@ -62,12 +62,12 @@ def as_now(layout: Layout, site: Site) -> Layout:
         return layout
     if isinstance(layout.points, TemplatePoints):  # always built from the current configuration
         return layout
-    specs = device.tags.of_template.specs if isinstance(device.tags, DeviceTags) else device.tags
+    specs = device.tags.template_tags.specs if isinstance(device.tags, DeviceTags) else device.tags
     if device.attributes == layout.attributes and all(
-        _is_as_now(point, specs.get(point.tag)) for point in layout.points
+        _has_current_labels(point, specs.get(point.tag)) for point in layout.points
     ):
         return layout
-    points = tuple([_as_now(point, specs.get(point.tag)) for point in layout.points])
+    points = tuple([_relabelled_point(point, specs.get(point.tag)) for point in layout.points])
     return Layout(
         device=layout.device,
         scan=layout.scan,
@@ -77,7 +77,7 @@ def as_now(layout: Layout, site: Site) -> Layout:
     )
 
 
-def _is_as_now(point: Point, spec: TagSpec | None) -> bool:
+def _has_current_labels(point: Point, spec: TagSpec | None) -> bool:
     if spec is None or spec.point is point or spec.point.type is not point.type:
         return True
     now = spec.point
@@ -85,7 +85,7 @@ def _is_as_now(point: Point, spec: TagSpec | None) -> bool:
     return (point.labels, point.flags, point.attributes) == (labels, now.flags, now.attributes)
 
 
-def _as_now(point: Point, spec: TagSpec | None) -> Point:
+def _relabelled_point(point: Point, spec: TagSpec | None) -> Point:
     if spec is None or spec.point.type is not point.type:
         return point
     now = spec.point

@@ -10,9 +10,9 @@ from gateway.config.site_section import EventRule
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.pipeline.flow.uplink import Route
-from gateway.pipeline.plan.presentation import as_now
+from gateway.pipeline.plan.presentation import with_current_labels
 from gateway.pipeline.plan.subscriptions import stream_name
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format, TimeUnit
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
@@ -38,7 +38,7 @@ def rule_spec(model: Publish) -> RuleSpec:
     )
 
 
-def map_of(site: Site, rule: PublishRule) -> TranslationMap:
+def map_input_of(site: Site, rule: PublishRule) -> TranslationMap:
     """Return the input of `compile_map` for a publish rule."""
     return TranslationMap(gateway=site.name, site=site.site, publish=rule_spec(rule.model))
 
@@ -55,7 +55,7 @@ def check_rules(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
         if is_plain and not model.nest and not model.rename:
             continue  # only the topic can be wrong, and it was validated earlier
         try:
-            compile_map(map_of(site, rule), layouts)
+            compile_map(map_input_of(site, rule), layouts)
         except RuleError as error:
             located = (
                 Problem((*rule.path, *problem.path), problem.found, problem.expected)
@@ -100,7 +100,7 @@ class RuleCompiler:
         if (events := self._events.get(stream)) is not None:
             return (self._event_route(events),)
         rules = self._rules.get(stream, ())
-        tries = [(rule, as_now(layout, self._site)) for rule in rules]
+        tries = [(rule, with_current_labels(layout, self._site)) for rule in rules]
         # fall back to the recorded layout: a topic may use a removed attribute
         tries += [(rules[-1], layout)] if rules else []
         for number, (rule, candidate) in enumerate(tries, 1):
@@ -125,7 +125,7 @@ class RuleCompiler:
         if not model.topic:
             return ()
         if name not in self._translators:
-            self._translators[name] = compile_map(map_of(self._site, rule))
+            self._translators[name] = compile_map(map_input_of(self._site, rule))
         plan = self._translators[name].plan(layout)
         if plan is None:
             return ()

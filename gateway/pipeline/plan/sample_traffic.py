@@ -32,7 +32,7 @@ class SampleValues:
     """A deterministic generator of synthetic values."""
 
     def __init__(self) -> None:
-        self._chance = random.Random(1)  # noqa: S311 - only used for estimates
+        self._random = random.Random(1)  # noqa: S311 - only used for estimates
         self._state: dict[str, float] = {}
         self._seq = 0
 
@@ -53,15 +53,15 @@ class SampleValues:
 
     def _next(self, point: Point) -> Value:
         if point.type is ValueType.BOOL:
-            return self._chance.random() < 0.5
+            return self._random.random() < 0.5
         if point.type is ValueType.STRING:
-            return f"{self._chance.randrange(10**8):08d}"
+            return f"{self._random.randrange(10**8):08d}"
         if point.type is ValueType.BYTES:
-            return self._chance.randbytes(8)
+            return self._random.randbytes(8)
         if point.type is ValueType.STRUCTURE:  # only the device knows the real size
-            return [self._chance.random() for _ in range(8)]
+            return [self._random.random() for _ in range(8)]
         is_int = point.type is ValueType.INT
-        step = self._chance.randrange(-10, 11) * (1 if is_int else 0.1)
+        step = self._random.randrange(-10, 11) * (1 if is_int else 0.1)
         value = self._state.get(point.name, 1000 + len(self._state)) + step
         self._state[point.name] = value
         return int(value) if is_int else float(value)
@@ -103,7 +103,7 @@ def periods_of(compiled: Compiled, costs: list[LinkCost]) -> dict[Layout, float]
             periods[layout] = every_ns
     if compiled.windows is not None:
         for group in compiled.windows.groups:
-            periods[group.layout] = group.told_every_ns or REPORTED_EVERY_NS
+            periods[group.layout] = group.publish_interval_ns or REPORTED_EVERY_NS
     for layout in compiled.virtual.layouts:  # calculated as often as their inputs are read
         scan = compiled.site.scans.get(layout.scan)
         of_class = [period_ns for other, period_ns in periods.items() if other.scan == layout.scan]

@@ -7,20 +7,20 @@ from types import MappingProxyType
 
 import msgspec
 
-from gateway.config.calculated import CalculatedTag, TallyTag
+from gateway.config.calculated import CalculatedTag, ResettableCounterTag
 from gateway.config.site import Site, TagSpec
-from gateway.core.point import INNER, Point
+from gateway.core.point import INTERNAL_PREFIX, Point
 from gateway.pipeline.plan.planners import Planners
 from gateway.pipeline.plan.spreadsheet import Cell
 
-HEADS = (
+HEADINGS = (
     "tag", "description", "type", "unit", "low", "high", "texts", "write", "protocol", "link", "station",
     "address",
 )  # fmt: skip
 
 
 class SignalList(msgspec.Struct, frozen=True):
-    """A table with a row per tag, in configuration order. Server-specific columns follow `HEADS`."""
+    """A table with a row per tag, in configuration order. Server-specific columns follow `HEADINGS`."""
 
     heads: tuple[str, ...]
     rows: tuple[tuple[Cell, ...], ...]
@@ -52,31 +52,31 @@ def signal_list(site: Site, points: Mapping[str, Point] = MappingProxyType({})) 
     heads += of_features
     rows: list[tuple[Cell, ...]] = []
     for device in site.devices.values():
-        if device.name.startswith(INNER):
+        if device.name.startswith(INTERNAL_PREFIX):
             continue
         station = device.model.station()
         for tag in device.tags.values():
             address = tag.model.address()
             source = (device.driver, device.link, station, address) if address else ("calculated", "", "", "")
-            tag_cells = (*_of_tag(tag, points.get(tag.point.name, tag.point)), *source)
+            tag_cells = (*_tag_cells(tag, points.get(tag.point.name, tag.point)), *source)
             servers = exposures.get(tag.point.name, {})
             times = max(map(len, servers.values()), default=1)
             last = [texts.get(tag.point.name, "") for texts in of_features.values()]
-            rows.extend((*tag_cells, *_of_servers(servers, columns, time), *last) for time in range(times))
-    return SignalList((*HEADS, *heads), tuple(rows))
+            rows.extend((*tag_cells, *_server_cells(servers, columns, time), *last) for time in range(times))
+    return SignalList((*HEADINGS, *heads), tuple(rows))
 
 
 def source_of(site: Site, point: Point) -> Point:
     """Return the source tag from which a server's point is derived."""
-    while point.device.startswith(INNER):
+    while point.device.startswith(INTERNAL_PREFIX):
         model = site.devices[point.device].tags[point.tag].model
-        assert isinstance(model, CalculatedTag | TallyTag)
+        assert isinstance(model, CalculatedTag | ResettableCounterTag)
         device, _, tag = model.source.partition("/")  # a calculated tag's name can contain slashes
         point = site.devices[device].tags[tag].point
     return point
 
 
-def _of_tag(tag: TagSpec, point: Point) -> Iterator[Cell]:
+def _tag_cells(tag: TagSpec, point: Point) -> Iterator[Cell]:
     write = tag.model.write
     yield from (point.name, point.description, point.type.value, point.unit, point.low, point.high)
     yield ", ".join(f"{number} {text}" for number, text in (*point.labels, *point.flags))
@@ -87,7 +87,7 @@ def _of_tag(tag: TagSpec, point: Point) -> Iterator[Cell]:
         yield " to ".join(limits).strip() if any(limits) else "yes"
 
 
-def _of_servers(
+def _server_cells(
     servers: dict[str, list[dict[str, str]]], columns: dict[str, dict[str, None]], time: int
 ) -> Iterator[Cell]:
     for server, column_names in columns.items():

@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from gateway.config.models import EventServerLink
-from gateway.config.notes import noted_of
 from gateway.config.publish import Buffer, Report
+from gateway.config.server_events import server_events
 from gateway.config.site import LinkSpec, PublishRule, Site
 from gateway.config.site_section import EventRule
 from gateway.core.point import Layout, Priority
@@ -20,7 +20,7 @@ from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.translate.match import Match, select
 
 LANES: Final = (Priority.ALARM, Priority.NORMAL)  # the most urgent first
-SERVER: Final = "server "  # name prefix for a server's client groups
+SERVER_PREFIX: Final = "server "  # name prefix for a server's client groups
 SEGMENTS_TO_THIN: Final = 16  # segments per buffer with `full: thin`; only sealed ones can be thinned
 
 
@@ -28,7 +28,7 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     """A journal stream in each lane with its single consumer: an uplink or a server's client group.
 
     `name` is the stream name; the backlog is preserved as long as it does not change. `taker` is the uplink's
-    name, or the group's `taker_name`.
+    name, or the group's `consumer_name`.
     """
 
     name: str
@@ -40,13 +40,13 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     events: EventRule | None = None  # set for a feature's event rule
 
 
-def kept_of(site: Site) -> Iterator[Subscription]:
+def subscriptions_of(site: Site) -> Iterator[Subscription]:
     """Yield all durable subscriptions of a site."""
     for rule in site.publish:
-        yield kept_rule(rule)
-    yield from map(_kept_of_feature, site.events)
+        yield rule_subscription(rule)
+    yield from map(_feature_subscription, site.events)
     for link in site.links.values():
-        yield from _kept_events(site, link)
+        yield from _server_subscriptions(site, link)
 
 
 def stream_name(rule: PublishRule) -> str:
@@ -56,15 +56,15 @@ def stream_name(rule: PublishRule) -> str:
     return f"{rule.uplink} {model.topic} {','.join(model.match)}{filters}"
 
 
-def taker_name(link: str, group: str) -> str:
+def consumer_name(link: str, group: str) -> str:
     """Return the consumer name of a server's client group.
 
     It cannot clash with uplink names, which have no spaces.
     """
-    return f"{SERVER}{link} {group}"
+    return f"{SERVER_PREFIX}{link} {group}"
 
 
-def kept_rule(rule: PublishRule) -> Subscription:
+def rule_subscription(rule: PublishRule) -> Subscription:
     """Return the subscription of a publish rule."""
     match = Match(rule.model.match, tuple(rule.model.where.items()))
 
@@ -82,7 +82,7 @@ def kept_rule(rule: PublishRule) -> Subscription:
     )
 
 
-def _kept_of_feature(rule: EventRule) -> Subscription:
+def _feature_subscription(rule: EventRule) -> Subscription:
     return Subscription(
         name=rule.stream,
         taker=rule.uplink,
@@ -93,7 +93,7 @@ def _kept_of_feature(rule: EventRule) -> Subscription:
     )
 
 
-def _kept_events(site: Site, link: LinkSpec) -> Iterator[Subscription]:
+def _server_subscriptions(site: Site, link: LinkSpec) -> Iterator[Subscription]:
     """Yield a subscription for each client group of a server that buffers events."""
     model = link.model
     if not isinstance(model, EventServerLink):
@@ -105,20 +105,22 @@ def _kept_events(site: Site, link: LinkSpec) -> Iterator[Subscription]:
         for exposed_point in rule.points
         if exposed_point.model.has_events
     ]
-    server_notes = tuple(noted_of(rules))
-    for group in model.takers():
-        name = taker_name(link.name, group)
+    server_notes = tuple(server_events(rules))
+    for group in model.consumers():
+        name = consumer_name(link.name, group)
         names = frozenset(
             [
                 *(
                     exposed_point.point.name
                     for exposure, exposed_point in exposed
-                    if model.tells(group, exposure, exposed_point.model)
+                    if model.delivers_to(group, exposure, exposed_point.model)
                 ),
                 *(
                     server_note.point.name
                     for server_note in server_notes
-                    if model.tells(group, server_note.exposure, server_note.exposed.model, server_note.note)
+                    if model.delivers_to(
+                        group, server_note.exposure, server_note.exposed.model, server_note.note
+                    )
                 ),
             ]
         )
@@ -190,7 +192,7 @@ def is_spilling(buffer: Buffer) -> bool:
     return buffer.durability == "spill"
 
 
-def full_of(buffer: Buffer, lane: Priority) -> OverflowPolicy:
+def overflow_policy(buffer: Buffer, lane: Priority) -> OverflowPolicy:
     """Return a buffer's overflow policy in a lane. Alarms are never thinned."""
     full = OverflowPolicy(buffer.full)
     return OverflowPolicy.DROP_OLDEST if full is OverflowPolicy.THIN and lane is Priority.ALARM else full
@@ -199,14 +201,14 @@ def full_of(buffer: Buffer, lane: Priority) -> OverflowPolicy:
 def segment_bytes(site: Site, buffer: Buffer, lane: Priority) -> int:
     """Return the largest segment size at which the buffer's limit can still be enforced well in a lane."""
     bound = buffer_bytes(site, buffer, lane)
-    return bound // SEGMENTS_TO_THIN if full_of(buffer, lane) is OverflowPolicy.THIN else 4 * bound
+    return bound // SEGMENTS_TO_THIN if overflow_policy(buffer, lane) is OverflowPolicy.THIN else 4 * bound
 
 
-def replay_of(buffer: Buffer) -> Replay:
+def to_replay(buffer: Buffer) -> Replay:
     """Convert a buffer's `replay` settings to a `Replay`."""
     return Replay(live_first=buffer.replay.live_first, share=buffer.replay.share / 100)
 
 
-def policy_of(report: Report) -> ReportPolicy:
+def to_report_policy(report: Report) -> ReportPolicy:
     """Convert `report` settings to a `ReportPolicy`."""
     return ReportPolicy(on=ReportOn(report.on), min_ns=report.min_ns, heartbeat_ns=report.heartbeat_ns)

@@ -16,30 +16,32 @@ import msgspec
 from gateway.aio.children import python_command, run_child
 from gateway.config.load import ConfigErrors, check
 from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
+from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult, RunningSite, dry_run_config
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.trial import RunningSite, TrialResult, try_out
 
 TAGS_MIN: Final = 2_000  # minimum site size for a subprocess, which takes a second to start
 NICE: Final = 10
 
 
-class _Asked(msgspec.Struct, frozen=True):
+class _Request(msgspec.Struct, frozen=True):
     path: str
     state: str
     instead: dict[str, bytes | None]
 
 
-async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, state: Path) -> TrialResult:
-    """Run `try_out` in a subprocess."""
-    request = _Asked(str(path), str(state), {str(file): data for file, data in instead.items()})
+async def dry_run_in_subprocess(
+    path: Path, instead: Mapping[Path, bytes | None], *, state: Path
+) -> ConfigDryRunResult:
+    """Run `dry_run_config` in a subprocess."""
+    request = _Request(str(path), str(state), {str(file): data for file, data in instead.items()})
     command = python_command("-m", "gateway.pipeline.plan.trial_apart")
     child = await run_child(command, msgspec.msgpack.encode(request), start_new_session=True)
     if child.returncode:
         lines = child.stderr.decode(errors="replace").strip().splitlines() or [
             f"exit code {child.returncode}"
         ]
-        return TrialResult(errors=(f"cannot check the configuration: {lines[-1]}",))
-    return msgspec.msgpack.decode(child.stdout, type=TrialResult)
+        return ConfigDryRunResult(errors=(f"cannot check the configuration: {lines[-1]}",))
+    return msgspec.msgpack.decode(child.stdout, type=ConfigDryRunResult)
 
 
 def _running(path: Path, state: Path) -> RunningSite | None:
@@ -55,15 +57,15 @@ def _running(path: Path, state: Path) -> RunningSite | None:
         name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]  # no driver is created
         for name, parts in compiled.links.items()
     }
-    return RunningSite(compiled=compiled, site=site, links=links, layouts=compiled.own_layouts)
+    return RunningSite(compiled=compiled, site=site, links=links, layouts=compiled.internal_layouts)
 
 
 def _main() -> None:
     os.nice(NICE)
-    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=_Asked)
+    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=_Request)
     path, state = Path(request.path), Path(request.state)
     instead = {Path(name): data for name, data in request.instead.items()}
-    tried = try_out(path, instead, state=state, running=_running(path, state))
+    tried = dry_run_config(path, instead, state=state, running=_running(path, state))
     sys.stdout.buffer.write(msgspec.msgpack.encode(tried))
 
 

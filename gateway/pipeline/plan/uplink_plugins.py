@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from gateway.config.models import Uplink as UplinkModel
-from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
+from gateway.config.packages import PluginError, load_guarded, load_plugin, package_name
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CONTRACT, CompiledUplink, Uplink, UplinkPlugin, UplinkPorts
@@ -25,7 +25,7 @@ FOLDER: Final = Path(__file__).parents[2] / "uplink"
 @cache
 def uplink_kinds() -> tuple[str, ...]:
     """Return all installed uplink kinds, built-in ones first, without loading them."""
-    return tuple(dict.fromkeys([*_folders(), *_packaged()]))
+    return tuple(dict.fromkeys([*_folders(), *_installed_entry_points()]))
 
 
 def is_shipped(kind: str) -> bool:
@@ -34,25 +34,25 @@ def is_shipped(kind: str) -> bool:
 
 
 @cache
-def uplink_fault(kind: str) -> str:
+def uplink_error(kind: str) -> str:
     """Return why an uplink kind is unusable, or an empty string if it is usable.
 
     Loads its model and compiler.
     """
     try:
-        model_of(kind)
-        _compiler_of(kind)
-    except PluginFault as error:
+        load_config_model(kind)
+        _load_compiler(kind)
+    except PluginError as error:
         return str(error)
     return ""
 
 
 @cache
-def model_of(kind: str) -> type[UplinkModel]:
-    """Return the configuration model of an uplink kind. Raises `PluginFault`."""
-    model = loaded(_where(kind), _plugin(kind).model)
+def load_config_model(kind: str) -> type[UplinkModel]:
+    """Return the configuration model of an uplink kind. Raises `PluginError`."""
+    model = load_guarded(_origin(kind), _plugin(kind).model)
     if model is None:
-        raise PluginFault(f"{_where(kind)} has no model()")
+        raise PluginError(f"{_origin(kind)} has no model()")
     return model
 
 
@@ -61,7 +61,7 @@ def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledUplink:
 
     A third-party plug-in's failure is returned as a configuration problem.
     """
-    compiler = _compiler_of(spec.kind)
+    compiler = _load_compiler(spec.kind)
     if spec.kind in _folders():
         return compiler(site, spec)
     try:
@@ -71,17 +71,17 @@ def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledUplink:
         failure = f"returned {type(compiled).__name__}, which does not fully implement CompiledUplink"
     except Exception as error:  # noqa: BLE001 - third-party code; the error is reported with its location
         failure = f"failed: {type(error).__name__}: {error}"
-    actual = f"kind '{spec.kind}': {_where(spec.kind)} {failure}"
-    return _Failed(Problem((*spec.path, "kind"), actual, "a plug-in that can compile this uplink"))
+    actual = f"kind '{spec.kind}': {_origin(spec.kind)} {failure}"
+    return _FailedUplink(Problem((*spec.path, "kind"), actual, "a plug-in that can compile this uplink"))
 
 
-def uplink_faults() -> Iterator[str]:
+def uplink_errors() -> Iterator[str]:
     """Yield a message for each third-party uplink that cannot be used."""
-    for kind, package in _packaged().items():
+    for kind, package in _installed_entry_points().items():
         if kind in _folders():
             origin = package_name(package)
             yield f"uplink {kind} from {origin} is ignored: the gateway has a built-in uplink {kind}"
-        elif reason := uplink_fault(kind):
+        elif reason := uplink_error(kind):
             yield f"uplink {kind} cannot be used: {reason}"
 
 
@@ -91,10 +91,10 @@ class UplinkModels(Mapping[str, type[UplinkModel]]):
     def __getitem__(self, kind: str) -> type[UplinkModel]:
         if kind not in self:
             raise KeyError(kind)
-        return model_of(kind)
+        return load_config_model(kind)
 
     def __contains__(self, kind: object) -> bool:
-        return isinstance(kind, str) and kind in uplink_kinds() and not uplink_fault(kind)
+        return isinstance(kind, str) and kind in uplink_kinds() and not uplink_error(kind)
 
     def __iter__(self) -> Iterator[str]:
         return (kind for kind in uplink_kinds() if kind in self)
@@ -109,10 +109,10 @@ class UnusableUplinks(Mapping[str, str]):
     def __getitem__(self, kind: str) -> str:
         if kind not in self:
             raise KeyError(kind)
-        return uplink_fault(kind)
+        return uplink_error(kind)
 
     def __contains__(self, kind: object) -> bool:
-        return isinstance(kind, str) and kind in uplink_kinds() and bool(uplink_fault(kind))
+        return isinstance(kind, str) and kind in uplink_kinds() and bool(uplink_error(kind))
 
     def __iter__(self) -> Iterator[str]:
         return (kind for kind in uplink_kinds() if kind in self)
@@ -121,7 +121,7 @@ class UnusableUplinks(Mapping[str, str]):
         return sum(1 for _ in self)
 
 
-class _Failed:
+class _FailedUplink:
     """A placeholder for an uplink that failed to compile. Its problem rejects the configuration."""
 
     def __init__(self, problem: Problem) -> None:
@@ -129,33 +129,33 @@ class _Failed:
         self.problems: Final = (problem,)
 
     def make_uplink(self, ports: UplinkPorts) -> Uplink:
-        raise PluginFault(f"{ports.state}: {self.problems[0].found}")
+        raise PluginError(f"{ports.state}: {self.problems[0].found}")
 
 
-def _compiler_of(kind: str) -> Callable[[Site, UplinkSpec], CompiledUplink]:
-    compiler = loaded(_where(kind), _plugin(kind).uplink)
+def _load_compiler(kind: str) -> Callable[[Site, UplinkSpec], CompiledUplink]:
+    compiler = load_guarded(_origin(kind), _plugin(kind).uplink)
     if compiler is None:
-        raise PluginFault(f"{_where(kind)} has no uplink()")
+        raise PluginError(f"{_origin(kind)} has no uplink()")
     return compiler
 
 
 @cache
 def _plugin(kind: str) -> UplinkPlugin:
-    package = _packaged().get(kind)
+    package = _installed_entry_points().get(kind)
     if kind in _folders():
-        return loaded_plugin(
-            _where(kind),
+        return load_plugin(
+            _origin(kind),
             lambda: import_module(f"gateway.uplink.{kind}.plugin").PLUGIN,
             UplinkPlugin,
             CONTRACT,
         )
     if package is None:
-        raise PluginFault(f"there is no folder gateway/uplink/{kind}, and no installed package provides it")
-    return loaded_plugin(_where(kind), package.load, UplinkPlugin, CONTRACT)
+        raise PluginError(f"there is no folder gateway/uplink/{kind}, and no installed package provides it")
+    return load_plugin(_origin(kind), package.load, UplinkPlugin, CONTRACT)
 
 
-def _where(kind: str) -> str:
-    return f"folder {FOLDER / kind}" if kind in _folders() else package_name(_packaged()[kind])
+def _origin(kind: str) -> str:
+    return f"folder {FOLDER / kind}" if kind in _folders() else package_name(_installed_entry_points()[kind])
 
 
 @cache
@@ -164,7 +164,7 @@ def _folders() -> tuple[str, ...]:
 
 
 @cache
-def _packaged() -> dict[str, EntryPoint]:
+def _installed_entry_points() -> dict[str, EntryPoint]:
     return {
         entry_point.name: entry_point
         for entry_point in sorted(entry_points(group=GROUP), key=lambda entry_point: entry_point.name)

@@ -9,29 +9,29 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.config.calculated import CalculatedTag, MomentTag
-from gateway.config.device_tags import tags_with
+from gateway.config.calculated import CalculatedTag, InstantaneousTag
+from gateway.config.device_tags import filter_tags
 from gateway.config.site import ScanClass, Site, TagSpec
-from gateway.config.virtual import VirtualTag, is_of_each_moment
-from gateway.config.zones import zone_of
+from gateway.config.virtual import VirtualTag, is_instantaneous
+from gateway.config.zones import load_zone
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
-from gateway.core.point import INNER, Layout, ValueType
+from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.pipeline.flow.expressions import TagExpression
-from gateway.pipeline.flow.redundant import RedundancyRule, redundant
+from gateway.pipeline.flow.redundant import RedundancyRule, redundancy_rule
 from gateway.pipeline.flow.virtual_plan import Source, VirtualPlan, VirtualPoint
 from gateway.pipeline.translate.expression import DETECTORS, KIND_OF, ExpressionError, Kind
 from gateway.pipeline.translate.expression_tags import Calculation, compile_over_tags
 
 if TYPE_CHECKING:  # not imported at run time unless the site has detectors
-    from gateway.pipeline.flow.detection import Setting
+    from gateway.pipeline.flow.detection import DetectorSettings
 
 LEARN_NS: Final = 7 * 86_400 * NS_PER_S
 CYCLE_SHOWN_MAX: Final = 12  # maximum number of tags listed for a cycle
 
 
-class _Made(msgspec.Struct):
+class _CompiledTag(msgspec.Struct):
     """A calculated tag with its compiled expression, before it becomes a `VirtualPoint`."""
 
     device: str
@@ -47,15 +47,15 @@ def compile_virtual(
     `read` are the devices' layouts. Unchanged layouts from `known` are reused.
     """
     problems: list[Problem] = []
-    compiled_tags = _compiled(site, problems)
+    compiled_tags = _compile_tags(site, problems)
     if not compiled_tags:
         return VirtualPlan(), problems
-    order = _ordered(compiled_tags, problems)
+    order = _sort_topologically(compiled_tags, problems)
     if problems:
         return VirtualPlan(), problems
     index = LayoutIndex(read)
     layout_of = {i.tag: location[0] for entry in compiled_tags.values() for i in entry.calculation.inputs
-                 if (location := index.named(i.tag)) is not None}  # fmt: skip
+                 if (location := index.find_point(i.tag)) is not None}  # fmt: skip
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []
     for name in order:
@@ -77,32 +77,32 @@ def compile_virtual(
     used |= set(layout_of.values())
     plan = VirtualPlan(
         points=tuple(points),
-        layouts=tuple(_layouts(site, sorted(points, key=_place_in(compiled_tags)), known)),
+        layouts=tuple(_layouts(site, sorted(points, key=_declaration_order(compiled_tags)), known)),
         read=tuple(layout for layout in read if layout in used),
         every_ns={name: scan.every_ns for name, scan in site.scans.items()},
     )
     return plan, problems
 
 
-def _compiled(site: Site, problems: list[Problem]) -> dict[str, _Made]:
+def _compile_tags(site: Site, problems: list[Problem]) -> dict[str, _CompiledTag]:
     specs = [
         (device.name, spec)
         for device in site.devices.values()
-        for spec in tags_with(device.tags, is_of_each_moment).values()
+        for spec in filter_tags(device.tags, is_instantaneous).values()
     ]
-    compiled_tags: dict[str, _Made] = {}
+    compiled_tags: dict[str, _CompiledTag] = {}
     if not specs:
         return compiled_tags
     kinds = {
         spec.point.name: KIND_OF[spec.point.type]
         for device in site.devices.values()
         for spec in device.tags.values()
-        if spec.point.type in KIND_OF and not device.name.startswith(INNER)
+        if spec.point.type in KIND_OF and not device.name.startswith(INTERNAL_PREFIX)
     }
     for device, spec in specs:
         calculation = _compile_tag(device, spec, kinds, site, problems)
         if calculation is not None:
-            compiled_tags[spec.point.name] = _Made(device, spec, calculation)
+            compiled_tags[spec.point.name] = _CompiledTag(device, spec, calculation)
     return compiled_tags
 
 
@@ -124,7 +124,7 @@ def _compile_tag(
             device=value.partition("/")[0] or device,
             kinds=kinds,
             result=result,
-            tag=value if isinstance(model, MomentTag) else spec.point.name,
+            tag=value if isinstance(model, InstantaneousTag) else spec.point.name,
             value=value,
         )
     except ExpressionError as error:
@@ -132,7 +132,7 @@ def _compile_tag(
         expected = error.expected if type_ is None else f"a number, a boolean or a string, not {type_.value}"
         problems.append(Problem((*spec.path, "expr"), error.found, expected))
         return None
-    conflict = _objection(model, calculation, result, site.scans)
+    conflict = _invalid_setting(model, calculation, result, site.scans)
     if conflict is not None:
         key, actual, expected = conflict
         problems.append(Problem((*spec.path, key), actual, expected))
@@ -152,7 +152,7 @@ def _type_named(error: ExpressionError, device: str, site: Site) -> ValueType | 
     return None if spec is None or spec.point.type in KIND_OF else spec.point.type
 
 
-def _objection(
+def _invalid_setting(
     model: VirtualTag, calculation: Calculation, result: Kind, scans: Mapping[str, ScanClass]
 ) -> tuple[str, str, str] | None:
     """Return (key, found, expected) for the first inconsistent setting of a calculated tag, or None."""
@@ -171,14 +171,14 @@ def _objection(
         )
     if model.scan and not scans[model.scan].every_ns:
         return "scan", f"{model.scan}, which is continuous", "a scan class with a period"
-    sensors = _sensors(calculation, model)
+    sensors = _redundancy_rule(calculation, model)
     if model.tolerance is not None and (sensors is None or sensors.way != "median"):
         return (
             "tolerance",
             "tolerance with an unsupported expression",
             "an expression that is only median(…) of tags",
         )
-    if model.learn is not None and _detecting(calculation) in {None, "despike"}:
+    if model.learn is not None and _detector_name(calculation) in {None, "despike"}:
         return (
             "learn",
             "learn with an unsupported expression",
@@ -188,23 +188,23 @@ def _objection(
         return "expr", "prev without start", "start: with the initial value of prev"
     if model.start is not None and "prev" not in calculation.names:
         return "start", "start without prev in the expression", "prev, or no start"
-    if model.start is not None and not _is_of(model.start, result):
+    if model.start is not None and not _has_kind(model.start, result):
         return "start", repr(model.start), result.value
     return None
 
 
-def _is_of(value: object, kind: Kind) -> bool:
+def _has_kind(value: object, kind: Kind) -> bool:
     classes = {Kind.BOOL: (bool,), Kind.INT: (int,), Kind.FLOAT: (int, float), Kind.STRING: (str,)}[kind]
     return isinstance(value, classes) and (kind is Kind.BOOL or not isinstance(value, bool))
 
 
-def _ordered(compiled_tags: Mapping[str, _Made], problems: list[Problem]) -> list[str]:
+def _sort_topologically(compiled_tags: Mapping[str, _CompiledTag], problems: list[Problem]) -> list[str]:
     """Sort the tags topologically. A cycle is reported at the tag in it that is declared first."""
     order: list[str] = []
     state: dict[str, bool] = {}  # False: being visited, True: done
     for first in compiled_tags:
         path = [first]
-        waiting = [iter(_needs(compiled_tags, first))] if first not in state else []
+        waiting = [iter(_dependencies(compiled_tags, first))] if first not in state else []
         state.setdefault(first, False)
         while waiting:
             need = next(waiting[-1], None)
@@ -215,13 +215,13 @@ def _ordered(compiled_tags: Mapping[str, _Made], problems: list[Problem]) -> lis
             elif need not in state:
                 state[need] = False
                 path.append(need)
-                waiting.append(iter(_needs(compiled_tags, need)))
+                waiting.append(iter(_dependencies(compiled_tags, need)))
             elif not state[need]:
                 problems.append(_cycle(compiled_tags, path[path.index(need) :]))
     return order
 
 
-def _needs(compiled_tags: Mapping[str, _Made], name: str) -> list[str]:
+def _dependencies(compiled_tags: Mapping[str, _CompiledTag], name: str) -> list[str]:
     return [
         tag_input.tag
         for tag_input in compiled_tags[name].calculation.inputs
@@ -229,7 +229,7 @@ def _needs(compiled_tags: Mapping[str, _Made], name: str) -> list[str]:
     ]
 
 
-def _cycle(compiled_tags: Mapping[str, _Made], names: list[str]) -> Problem:
+def _cycle(compiled_tags: Mapping[str, _CompiledTag], names: list[str]) -> Problem:
     positions = {name: position for position, name in enumerate(compiled_tags)}
     first = names.index(min(names, key=positions.__getitem__))
     around = [*names[first:], *names[:first], names[first]]
@@ -241,7 +241,7 @@ def _cycle(compiled_tags: Mapping[str, _Made], names: list[str]) -> Problem:
 
 
 def _point(
-    compiled_tag: _Made, model: VirtualTag, sources: frozenset[Source], time_zone: str | None
+    compiled_tag: _CompiledTag, model: VirtualTag, sources: frozenset[Source], time_zone: str | None
 ) -> VirtualPoint:
     beyond, point = model.out_of_range, compiled_tag.spec.point
     tag_expression = TagExpression(
@@ -252,35 +252,37 @@ def _point(
         shown=tag_expression,
         names=compiled_tag.calculation.names,
         inputs=compiled_tag.calculation.inputs,
-        redundant=_sensors(compiled_tag.calculation, model),
+        redundant=_redundancy_rule(compiled_tag.calculation, model),
         detector=_detector(compiled_tag, model, time_zone),
         start=start,
         sources=sources,
     )
 
 
-def _detector(compiled_tag: _Made, model: VirtualTag, time_zone: str | None) -> Setting | None:
-    function = _detecting(compiled_tag.calculation)
+def _detector(
+    compiled_tag: _CompiledTag, model: VirtualTag, time_zone: str | None
+) -> DetectorSettings | None:
+    function = _detector_name(compiled_tag.calculation)
     if function is None:
         return None
-    from gateway.pipeline.flow.detection import Setting  # lazy import: only needed with detectors
+    from gateway.pipeline.flow.detection import DetectorSettings  # lazy import: only needed with detectors
 
     learn_s = (model.learn or LEARN_NS) / NS_PER_S
-    zone = zone_of(time_zone) if function == "season" else None
-    return Setting(function, learn_s, compiled_tag.spec.point.deadband, zone)
+    zone = load_zone(time_zone) if function == "season" else None
+    return DetectorSettings(function, learn_s, compiled_tag.spec.point.deadband, zone)
 
 
-def _detecting(calculation: Calculation) -> str | None:
+def _detector_name(calculation: Calculation) -> str | None:
     """Return the name of the detector if the expression is a call to one, otherwise None."""
     tree = calculation.expression.tree
     name = tree.func.id if isinstance(tree, ast.Call) and isinstance(tree.func, ast.Name) else ""
     return name if name in DETECTORS else None
 
 
-def _sensors(calculation: Calculation, model: VirtualTag) -> RedundancyRule | None:
+def _redundancy_rule(calculation: Calculation, model: VirtualTag) -> RedundancyRule | None:
     if any(tag_input.is_before for tag_input in calculation.inputs):
         return None
-    return redundant(calculation.expression, model.tolerance)
+    return redundancy_rule(calculation.expression, model.tolerance)
 
 
 def _layouts(site: Site, points: Iterable[VirtualPoint], previous: Iterable[Layout]) -> Iterable[Layout]:
@@ -288,7 +290,7 @@ def _layouts(site: Site, points: Iterable[VirtualPoint], previous: Iterable[Layo
 
     Each batch is then complete and has a single timestamp.
     """
-    before = {_said(layout): layout for layout in previous}
+    before = {_layout_key(layout): layout for layout in previous}
     groups: dict[tuple[str, frozenset[Source]], list[VirtualPoint]] = {}
     for point in points:
         groups.setdefault((point.shown.point.device, point.sources), []).append(point)
@@ -299,10 +301,10 @@ def _layouts(site: Site, points: Iterable[VirtualPoint], previous: Iterable[Layo
             points=[point.shown.point for point in members],
             attributes=site.devices[device].attributes,
         )
-        yield before.get(_said(layout), layout)
+        yield before.get(_layout_key(layout), layout)
 
 
-def _place_in(compiled_tags: Mapping[str, _Made]) -> Callable[[VirtualPoint], int]:
+def _declaration_order(compiled_tags: Mapping[str, _CompiledTag]) -> Callable[[VirtualPoint], int]:
     positions = {name: position for position, name in enumerate(compiled_tags)}
     return lambda point: positions[point.shown.point.name]
 
@@ -314,5 +316,5 @@ def _scan(site: Site, sources: Iterable[Source]) -> str:
     return periods[0][1] if periods else ""
 
 
-def _said(layout: Layout) -> tuple[object, ...]:
+def _layout_key(layout: Layout) -> tuple[object, ...]:
     return (layout.device, layout.scan, layout.points, tuple(layout.attributes.items()))

@@ -16,21 +16,21 @@ from gateway.disk import record
 from gateway.disk.block import Compression, Packer
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.journal import codec
-from gateway.pipeline.journal.codec import CursorNote, CursorsNote, RecordType
+from gateway.pipeline.journal.codec import CursorsRecord, RecordType, SavedCursor
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.costs import LinkCost
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.pipeline.plan.sample_traffic import WALL_NS, Flow, SampleValues, flows_of, periods_of
 from gateway.pipeline.plan.subscriptions import (
     LANES,
-    SERVER,
+    SERVER_PREFIX,
     buffer_bytes,
     columns_of,
     is_spilling,
     keep_ns,
-    kept_of,
     lane_bytes,
-    policy_of,
+    subscriptions_of,
+    to_report_policy,
 )
 
 PAGE_BYTES: Final = 4096  # each commit writes whole pages and rewrites the page it starts in
@@ -77,14 +77,14 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
     site, layouts = compiled.site, compiled.layouts
     periods_ns = periods_of(compiled, costs)
     streams: list[tuple[str, Stream, int, int]] = []
-    for subscription in kept_of(site):
+    for subscription in subscriptions_of(site):
         columns = columns_of(subscription, layouts)
         for priority in LANES:
             is_spilled = priority is Priority.NORMAL and is_spilling(subscription.buffer)
             lane = Priority.SPILLED if is_spilled else priority
             stream = Stream(
                 name=subscription.name,
-                policy=policy_of(subscription.report),
+                policy=to_report_policy(subscription.report),
                 lane=lane,
                 columns=columns[priority],
             )
@@ -112,11 +112,11 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
             commits += estimate.commits_per_s
             grows += estimate.bytes_per_s
             pages += estimate.bytes_per_s + estimate.commits_per_s * PAGE_BYTES
-        uncompressed += estimate.plain_per_s
+        uncompressed += estimate.uncompressed_per_s
         packed += estimate.records_per_s_bytes
         for name, stream, limit, max_age_ns in lane_streams:
             records = sum(flow.per_s for flow in flows if flow.stream is stream)
-            size = estimate.bytes_of(stream)
+            size = estimate.byte_rate(stream)
             fills_s = limit / estimate.records_per_s_bytes if estimate.records_per_s_bytes else None
             stream_costs.append(
                 StreamCost(
@@ -146,26 +146,28 @@ class _Lane:
         rate = sum(flow.per_s for flow in flows)
         at_most = 1e9 / site.journal.commit_ns
         self.commits_per_s = min(at_most, rate + SAVES_PER_S) if rate else 0.0
-        self._plain: dict[str, float] = {}
+        self._uncompressed_by_stream: dict[str, float] = {}
         sample = _Sample(site)
         definitions: dict[Layout, int] = {}
         for flow in flows:
             size = sum(len(sample.record(flow)) for _ in range(3)) / 3
-            self._plain[flow.stream.name] = self._plain.get(flow.stream.name, 0.0) + size * flow.per_s
+            self._uncompressed_by_stream[flow.stream.name] = (
+                self._uncompressed_by_stream.get(flow.stream.name, 0.0) + size * flow.per_s
+            )
             definitions[flow.layout] = sample.definition(flow.layout)
-        self.plain_per_s = sum(self._plain.values())
-        self._packed = sample.packed(flows, rate / min(at_most, rate)) if rate else 1.0
-        self.records_per_s_bytes = self.plain_per_s * self._packed
+        self.uncompressed_per_s = sum(self._uncompressed_by_stream.values())
+        self._compression_ratio = sample.compression_ratio(flows, rate / min(at_most, rate)) if rate else 1.0
+        self.records_per_s_bytes = self.uncompressed_per_s * self._compression_ratio
         names = sorted({flow.stream.name for flow in flows})
-        is_precise = any(name.startswith(SERVER) for name in names)
+        is_precise = any(name.startswith(SERVER_PREFIX) for name in names)
         often = min(rate, at_most, PRECISE_SAVES_PER_S) if is_precise else SAVES_PER_S
         saves = often * sample.cursors(names) if rate else 0.0
         definitions_per_s = sum(definitions.values()) / SEGMENT_S_MAX
         self.bytes_per_s = self.records_per_s_bytes + saves + definitions_per_s
 
-    def bytes_of(self, stream: Stream) -> float:
+    def byte_rate(self, stream: Stream) -> float:
         """Return a stream's compressed bytes per second."""
-        return self._plain.get(stream.name, 0.0) * self._packed
+        return self._uncompressed_by_stream.get(stream.name, 0.0) * self._compression_ratio
 
 
 class _Sample:
@@ -173,7 +175,7 @@ class _Sample:
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        self._chance = random.Random(1)  # noqa: S311 - seeded for reproducible estimates
+        self._random = random.Random(1)  # noqa: S311 - seeded for reproducible estimates
         self._values = SampleValues()
 
     def record(self, flow: Flow) -> bytes:
@@ -191,14 +193,14 @@ class _Sample:
     def cursors(self, names: list[str]) -> int:
         """Return the size of one cursor save in bytes."""
         low = (WALL_NS // 10**9, 10**6)
-        notes = [CursorNote(name, (name,), low, (), 10**15, 10**9, "drop_oldest", 0, low) for name in names]
-        cursors_note = CursorsNote(10**15, 10**15, tuple(notes))
-        return record.OVERHEAD_BYTES + len(codec.encode_note(cursors_note))
+        notes = [SavedCursor(name, (name,), low, (), 10**15, 10**9, "drop_oldest", 0, low) for name in names]
+        cursors_note = CursorsRecord(10**15, 10**15, tuple(notes))
+        return record.OVERHEAD_BYTES + len(codec.encode_control_record(cursors_note))
 
-    def packed(self, flows: list[Flow], count: float) -> float:
+    def compression_ratio(self, flows: list[Flow], count: float) -> float:
         """Return the compressed-to-uncompressed size ratio for a commit of `count` records."""
         number = max(1, min(SAMPLE_RECORDS_MAX, round(count)))
-        chosen = self._chance.choices(flows, [flow.per_s for flow in flows], k=number)
+        chosen = self._random.choices(flows, [flow.per_s for flow in flows], k=number)
         items = [self.record(flow) for flow in chosen]
         done = Packer(Compression(self._site.journal.compression)).pack(items, 0)
         return sum(len(data) for data, _ in done) / sum(map(len, items))

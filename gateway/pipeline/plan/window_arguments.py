@@ -28,11 +28,11 @@ def derived_sources(
     for layout, column in used:
         name, steps = layout.points[column].name, list[TagExpression]()
         while (point := points.get(name)) is not None and len(steps) < len(points):
-            if point.remembers or point.redundant is not None or len(point.inputs) != 1:
+            if point.is_stateful or point.redundant is not None or len(point.inputs) != 1:
                 break
             name = point.inputs[0].tag
             steps.insert(0, point.shown)
-        origin = layouts.named(name)
+        origin = layouts.find_point(name)
         if steps and point is None and origin is not None and not origin[0].is_of_spans:
             derived.setdefault(origin[0], []).append(Derived(origin[1], tuple(steps), layout, column))
     return derived

@@ -5,31 +5,31 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from gateway.config.device_tags import DeviceTags, TemplateTags, tags_with
+from gateway.config.device_tags import DeviceTags, TemplateTags, filter_tags
 from gateway.config.site import Site, TagSpec
 from gateway.config.tag import Tag
 from gateway.config.values import duration_text
 from gateway.config.virtual import VirtualTag, is_over_time
-from gateway.config.window_keys import Call, call_of, every_of
-from gateway.config.windows import condition_name, tag_in
-from gateway.config.zones import zone_of
+from gateway.config.window_keys import Call, parse_call, parse_every
+from gateway.config.windows import condition_name, referenced_tag
+from gateway.config.zones import load_zone
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
-from gateway.core.point import INNER, Layout, Point, TemplatePoints, ValueType
-from gateway.core.time_spans import OVER_TRUTH
+from gateway.core.point import INTERNAL_PREFIX, Layout, Point, TemplatePoints, ValueType
+from gateway.core.time_spans import BOOLEAN_FUNCTIONS
 from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
-from gateway.pipeline.plan.history_rule import recorded_at_all, recorded_each_scan
+from gateway.pipeline.plan.history_rule import journaled_columns, recorded_each_scan
 from gateway.pipeline.plan.window_arguments import derived_sources
-from gateway.pipeline.windows.plan import OF_READINGS, ValuePosition, WindowGroup, WindowPlan, WindowTag
+from gateway.pipeline.windows.plan import READING_FUNCTIONS, ValuePosition, WindowGroup, WindowPlan, WindowTag
 
 _TYPES: Final = {  # allowed input types by window function; the default is numbers
     "count": set(ValueType),
     "stuck": {ValueType.BOOL, ValueType.INT, ValueType.FLOAT},
-    **{function: {ValueType.BOOL} for function in OVER_TRUTH},
+    **{function: {ValueType.BOOL} for function in BOOLEAN_FUNCTIONS},
 }
 _NUMBERS: Final = {ValueType.INT, ValueType.FLOAT}
-_NOT_OF_THE_VALUE: Final = frozenset(Tag.model_fields) - {"expr", "convert", "result"}
+_IGNORED_TAG_FIELDS: Final = frozenset(Tag.model_fields) - {"expr", "convert", "result"}
 
 
 class _Key(NamedTuple):
@@ -44,19 +44,19 @@ class _Key(NamedTuple):
     offset_ns: int | None
 
 
-class _Alike(NamedTuple):
+class _SameSpanTags(NamedTuple):
     """Tags with the same spans, shareable among the devices of a template."""
 
     specs: tuple[TagSpec, ...]
     points: tuple[Point, ...]
 
 
-class Grouped(NamedTuple):
+class GroupedWindowTags(NamedTuple):
     """A layout for tags with the same spans, before their inputs are resolved."""
 
     key: _Key
     layout: Layout
-    alike: _Alike  # shared by devices with the same template
+    alike: _SameSpanTags  # shared by devices with the same template
     tags: Mapping[str, TagSpec]  # the device's window tags
 
     def problem(self, spec: TagSpec, key: str, actual: str, expected: str) -> Problem:
@@ -68,22 +68,22 @@ class Grouped(NamedTuple):
         return f"{self.key.device}/{spec.name}"
 
 
-def group_windows(site: Site, previous: Iterable[Layout]) -> list[Grouped]:
+def group_windows(site: Site, previous: Iterable[Layout]) -> list[GroupedWindowTags]:
     """Group each device's window tags by their spans, reusing unchanged layouts from `previous`."""
     before: dict[str, list[Layout]] = {}
     for layout in previous:
         before.setdefault(layout.device, []).append(layout)
-    grouped: list[Grouped] = []
-    of_templates: dict[TemplateTags, dict[_Key, _Alike]] = {}
+    grouped: list[GroupedWindowTags] = []
+    of_templates: dict[TemplateTags, dict[_Key, _SameSpanTags]] = {}
     first: dict[_Key, Layout] = {}  # first layout per key, as a model for similar devices
     for device in site.devices.values():
-        tags = tags_with(device.tags, is_over_time)
+        tags = filter_tags(device.tags, is_over_time)
         if isinstance(tags, DeviceTags):
-            if tags.of_template not in of_templates:
-                of_templates[tags.of_template] = _together(tags.of_template.specs.values())
-            groups = of_templates[tags.of_template]
+            if tags.template_tags not in of_templates:
+                of_templates[tags.template_tags] = _group_by_spans(tags.template_tags.specs.values())
+            groups = of_templates[tags.template_tags]
         else:
-            groups = _together(tags.values())
+            groups = _group_by_spans(tags.values())
         for key, alike in groups.items():
             layout = Layout(
                 device=device.name,
@@ -95,20 +95,24 @@ def group_windows(site: Site, previous: Iterable[Layout]) -> list[Grouped]:
             )
             first.setdefault(key, layout)
             same = next(
-                (candidate for candidate in before.get(device.name, ()) if _says_the_same(candidate, layout)),
+                (
+                    candidate
+                    for candidate in before.get(device.name, ())
+                    if _is_same_layout(candidate, layout)
+                ),
                 layout,
             )
-            grouped.append(Grouped(key._replace(device=device.name), same, alike, tags))
+            grouped.append(GroupedWindowTags(key._replace(device=device.name), same, alike, tags))
     return grouped
 
 
-def _together(specs: Iterable[TagSpec]) -> dict[_Key, _Alike]:
+def _group_by_spans(specs: Iterable[TagSpec]) -> dict[_Key, _SameSpanTags]:
     """Group tags by their spans. The keys have an empty device name."""
     groups: dict[_Key, list[TagSpec]] = {}
     for spec in specs:
         groups.setdefault(_key("", _model(spec)), []).append(spec)
     return {
-        key: _Alike(tuple(members), tuple([member.point for member in members]))
+        key: _SameSpanTags(tuple(members), tuple([member.point for member in members]))
         for key, members in groups.items()
     }
 
@@ -118,7 +122,7 @@ def _key(device: str, model: VirtualTag) -> _Key:
     return _Key(device, model.every, model.over, while_, model.so_far, model.late, model.offset or None)
 
 
-def _says_the_same(layout: Layout, other: Layout) -> bool:
+def _is_same_layout(layout: Layout, other: Layout) -> bool:
     if (layout.is_of_spans, layout.attributes, len(layout)) != (
         other.is_of_spans,
         other.attributes,
@@ -129,7 +133,7 @@ def _says_the_same(layout: Layout, other: Layout) -> bool:
 
 
 def compile_windows(
-    site: Site, grouped: Sequence[Grouped], layouts: Iterable[Layout], virtual: VirtualPlan
+    site: Site, grouped: Sequence[GroupedWindowTags], layouts: Iterable[Layout], virtual: VirtualPlan
 ) -> tuple[WindowPlan, list[Problem]]:
     """Return the window plan and the problems found.
 
@@ -152,7 +156,7 @@ def compile_windows(
                 name = condition.layout.points[condition.column].name
                 needs.setdefault(group.name_of(spec), []).append(name)
         if resolved is not None and (condition is None) is (group.key.while_ is None):
-            every = None if group.key.every is None else every_of(group.key.every, group.key.offset_ns)
+            every = None if group.key.every is None else parse_every(group.key.every, group.key.offset_ns)
             groups.append(
                 WindowGroup(
                     layout=group.layout,
@@ -163,7 +167,7 @@ def compile_windows(
                     condition=condition,
                     so_far=group.key.so_far,
                     late_ns=group.key.late_ns or 0,
-                    said=_said(group.key),
+                    said=_describe_window(group.key),
                 )
             )
     if needs:  # otherwise all inputs are read directly from devices
@@ -172,7 +176,7 @@ def compile_windows(
         within = {
             name
             for name in names
-            if (location := layout_index.named(name)) is not None and location[0] in over_time
+            if (location := layout_index.find_point(name)) is not None and location[0] in over_time
         }
         groups.sort(key=lambda group: max(_depth(point.name, needs, within) for point in group.layout.points))
     all_sources = {source for group in groups for source in group.sources}
@@ -181,17 +185,17 @@ def compile_windows(
         for layout in all_sources
         if layout.scan in site.scans and site.scans[layout.scan].every_ns
     }
-    counted = _counted(groups, holds_ns)
+    counted = _collect_counted(groups, holds_ns)
     plan = WindowPlan(
         groups=tuple(groups),
         holds_ns=holds_ns,
         of_spans=of_spans,
-        recorded=recorded_at_all(site, [layout for layout in all_sources if not layout.is_inner]),
+        recorded=journaled_columns(site, [layout for layout in all_sources if not layout.is_inner]),
         counted=counted,
         recorded_each_scan=recorded_each_scan(site, counted),
         derived=derived_sources(groups, virtual, layout_index),
-        definition=_Definitions(site).of,
-        zone=zone_of(site.time_zone),
+        definition=_Definitions(site).for_point,
+        zone=load_zone(site.time_zone),
     )
     return plan, problems
 
@@ -202,31 +206,31 @@ class _Definitions:
     def __init__(self, site: Site) -> None:
         self._devices: Final = site.devices
         # by id of the model, which the devices of a template share
-        self._known: Final[dict[int, object]] = {}
+        self._cache: Final[dict[int, object]] = {}
 
-    def of(self, point: Point) -> object:
+    def for_point(self, point: Point) -> object:
         """Return the settings that determine a point's value, or None if it is not a configured tag."""
         device = self._devices.get(point.device)
         spec = None if device is None else device.tags.get(point.tag)
         if spec is None:
             return None
-        if id(spec.model) not in self._known:
-            self._known[id(spec.model)] = [pair for pair in spec.model if pair[0] not in _NOT_OF_THE_VALUE]
-        return self._known[id(spec.model)]
+        if id(spec.model) not in self._cache:
+            self._cache[id(spec.model)] = [pair for pair in spec.model if pair[0] not in _IGNORED_TAG_FIELDS]
+        return self._cache[id(spec.model)]
 
 
-def _counted(groups: Iterable[WindowGroup], polled: Collection[Layout]) -> dict[Layout, set[int]]:
+def _collect_counted(groups: Iterable[WindowGroup], polled: Collection[Layout]) -> dict[Layout, set[int]]:
     """Return `WindowPlan.counted`."""
     counted: dict[Layout, set[int]] = {}
     for group in groups:
         for tag in group.tags:
             source = group.sources[tag.source]
-            if tag.function in OF_READINGS and source in polled and not source.is_inner:
+            if tag.function in READING_FUNCTIONS and source in polled and not source.is_inner:
                 counted.setdefault(source, set()).add(tag.column)
     return counted
 
 
-class _Made(NamedTuple):
+class _ResolvedInputs(NamedTuple):
     """The resolved inputs of a group of tags with the same spans."""
 
     sources: tuple[Layout, ...]
@@ -246,26 +250,28 @@ class _Sources:
     ) -> None:
         """`calculated` are the layouts not read from a device. Dependencies on them are added to `needs`."""
         self._site: Final = site
-        self._places: Final = places
+        self._layout_index: Final = places
         self._calculated: Final = calculated
-        self._needs: Final = needs
+        self._dependencies: Final = needs
         self._problems: Final = problems
         self._tags_of: Final = _Tags()
-        self._known: Final[dict[int, _Made]] = {}  # by id of the `_Alike`
+        self._cache: Final[dict[int, _ResolvedInputs]] = {}  # by id of the `_SameSpanTags`
         self._same: Final[dict[tuple[WindowTag, ...], tuple[WindowTag, ...]]] = {}
 
-    def group(self, group: Grouped) -> _Made | None:
+    def group(self, group: GroupedWindowTags) -> _ResolvedInputs | None:
         """Resolve the inputs of a group. Return None if any of its tags has an error."""
-        cached = self._known.get(id(group.alike))
+        cached = self._cache.get(id(group.alike))
         if cached is not None:
-            device_layouts = [self._places.alike(layout, group.key.device) for layout in cached.sources]
+            device_layouts = [
+                self._layout_index.with_same_tags(layout, group.key.device) for layout in cached.sources
+            ]
             sources = tuple([layout for layout in device_layouts if layout is not None])
             if len(sources) == len(device_layouts):
-                return _Made(sources, cached.tags)
+                return _ResolvedInputs(sources, cached.tags)
         tags, source_numbers, is_alone = list[WindowTag](), dict[Layout, int](), True
         for spec in group.alike.specs:
             call = self._tags_of.call(spec)
-            location = _place(self._site, group, spec, call, self._places, self._problems)
+            location = _input_position(self._site, group, spec, call, self._layout_index, self._problems)
             if location is None:
                 continue
             layout, column = location
@@ -273,13 +279,13 @@ class _Sources:
                 self._tags_of.tag(spec, source_numbers.setdefault(layout, len(source_numbers)), column)
             )
             if layout in self._calculated:  # device tags have no further dependencies
-                self._needs[group.name_of(spec)] = [layout.points[column].name]
+                self._dependencies[group.name_of(spec)] = [layout.points[column].name]
             is_alone = is_alone and layout not in self._calculated and "/" not in call.inside
         if len(tags) < len(group.alike.specs):
             return None
-        resolved = _Made(tuple(source_numbers), self._same.setdefault(tuple(tags), tuple(tags)))
+        resolved = _ResolvedInputs(tuple(source_numbers), self._same.setdefault(tuple(tags), tuple(tags)))
         if is_alone:
-            self._known[id(group.alike)] = resolved
+            self._cache[id(group.alike)] = resolved
         return resolved
 
 
@@ -293,7 +299,7 @@ class _Tags:
     def call(self, spec: TagSpec) -> Call:
         """Return the parsed window function call of a tag."""
         expr = _model(spec).expr
-        call = self._calls.get(expr) or call_of(expr)
+        call = self._calls.get(expr) or parse_call(expr)
         assert call is not None
         return self._calls.setdefault(expr, call)
 
@@ -305,12 +311,12 @@ class _Tags:
         return self._tags[key]
 
 
-def _lengths(grouped: Sequence[Grouped], virtual: VirtualPlan) -> dict[Layout, float]:
+def _lengths(grouped: Sequence[GroupedWindowTags], virtual: VirtualPlan) -> dict[Layout, float]:
     """Return the layouts whose values each cover a whole span, with the approximate
     span length in seconds.
     """
     spans = {
-        group.layout: float(every_of(group.key.every).about_s) if group.key.every is not None else 1.0
+        group.layout: float(parse_every(group.key.every).nominal_s) if group.key.every is not None else 1.0
         for group in grouped
         if group.key.over_ns is None and not group.key.so_far
     }
@@ -335,7 +341,7 @@ def _depth(name: str, needs: Mapping[str, Sequence[str]], over_time: Collection[
     return depth
 
 
-def _said(key: _Key) -> str:
+def _describe_window(key: _Key) -> str:
     if key.over_ns:
         return f"over {duration_text(key.over_ns)}"
     if key.while_ is not None:
@@ -345,12 +351,12 @@ def _said(key: _Key) -> str:
 
 
 def _condition(
-    site: Site, group: Grouped, layout_index: LayoutIndex, problems: list[Problem]
+    site: Site, group: GroupedWindowTags, layout_index: LayoutIndex, problems: list[Problem]
 ) -> ValuePosition | None:
     """Return the layout and column of a group's `while` condition, or None on error."""
     text = group.key.while_ or ""
-    inner = f"{INNER}{group.key.device}/{condition_name(text)}"
-    location = layout_index.named(tag_in(text, group.key.device, site.devices) or inner)
+    inner = f"{INTERNAL_PREFIX}{group.key.device}/{condition_name(text)}"
+    location = layout_index.find_point(referenced_tag(text, group.key.device, site.devices) or inner)
     if location is None:
         return None  # the error is reported when its expression is compiled
     kind = location[0].points[location[1]].type
@@ -361,20 +367,25 @@ def _condition(
     return None
 
 
-def _place(
-    site: Site, group: Grouped, spec: TagSpec, call: Call, layout_index: LayoutIndex, problems: list[Problem]
+def _input_position(
+    site: Site,
+    group: GroupedWindowTags,
+    spec: TagSpec,
+    call: Call,
+    layout_index: LayoutIndex,
+    problems: list[Problem],
 ) -> ValuePosition | None:
     """Return the layout and column of a window tag's input, or None on error."""
     function, inside = call.function, call.inside
-    name = tag_in(inside, group.key.device, site.devices) or f"{INNER}{group.name_of(spec)}"
-    location = layout_index.named(name)
+    name = referenced_tag(inside, group.key.device, site.devices) or f"{INTERNAL_PREFIX}{group.name_of(spec)}"
+    location = layout_index.find_point(name)
     if location is None:
         return None  # the error is reported when its expression is compiled
     layout, column = location
     kind = layout.points[column].type
     if kind not in _TYPES.get(function, _NUMBERS):
-        expected = "boolean values" if function in OVER_TRUTH else "numbers"
-        hint = f"; for boolean values use {', '.join(OVER_TRUTH)}" if kind is ValueType.BOOL else ""
+        expected = "boolean values" if function in BOOLEAN_FUNCTIONS else "numbers"
+        hint = f"; for boolean values use {', '.join(BOOLEAN_FUNCTIONS)}" if kind is ValueType.BOOL else ""
         found_text = f"{function} of {inside}, which is {kind.value}"
         problems.append(group.problem(spec, "expr", found_text, f"{expected}{hint}"))
         return None
@@ -394,13 +405,13 @@ def _tag(model: VirtualTag, call: Call, source: int, column: int) -> WindowTag:
         source=source,
         column=column,
         inside=call.inside,
-        text=f"{model.expr.strip()}, {_said(_key('', model))}",
+        text=f"{model.expr.strip()}, {_describe_window(_key('', model))}",
         below=beyond.below,
         above=beyond.above,
     )
 
 
-def _cycles(grouped: Sequence[Grouped], needs: Mapping[str, Sequence[str]]) -> Iterable[Problem]:
+def _cycles(grouped: Sequence[GroupedWindowTags], needs: Mapping[str, Sequence[str]]) -> Iterable[Problem]:
     for group in grouped:
         for spec in group.alike.specs:
             tag_name = group.name_of(spec)

@@ -10,15 +10,15 @@ from typing import Final
 from gateway.config.features import features
 from gateway.config.site import Site
 from gateway.core.clock import Clock
-from gateway.core.figures import duration
+from gateway.core.formatting import duration
 from gateway.core.service import Part, ServiceHealth
-from gateway.pipeline.plan.certificates import CertificateExpiry, ending_soon
+from gateway.pipeline.plan.certificates import CertificateExpiry, expiring_soon
 from gateway.shipped_features import SHIPPED_FEATURES
 
 _log = logging.getLogger("gateway")
 
 STEP_NS_MIN: Final = 2_000_000_000  # smaller clock changes count as corrections, not steps
-STEP_SHOWN_NS: Final = 3600 * 1_000_000_000
+STEP_WARNING_NS: Final = 3600 * 1_000_000_000
 CERTIFICATES_EVERY_NS: Final = 6 * 3600 * 1_000_000_000
 
 
@@ -35,28 +35,28 @@ class ClockAndCertificates(Part):
         self._site: Final = site
         self._clock: Final = clock
         self._read_files: Final = read_files
-        self._apart_ns = clock.wall_ns() - clock.monotonic_ns()
+        self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
         self._step: tuple[int, int] | None = None  # size and monotonic time of the last clock step
         self._certificates: tuple[CertificateExpiry, ...] = ()
-        self._look_ns = 0  # time of the next certificate check
+        self._next_check_ns = 0  # time of the next certificate check
 
     def each_second(self) -> None:
         """Check the clock, and the certificates if their check is due."""
         now_ns = self._clock.monotonic_ns()
-        self._look_at_clock(now_ns)
-        if now_ns >= self._look_ns:
-            self.look_at_certificates()
+        self._check_clock(now_ns)
+        if now_ns >= self._next_check_ns:
+            self.check_certificates()
 
-    def look_at_certificates(self) -> None:
+    def check_certificates(self) -> None:
         """Check the certificates now, for example after a reload."""
-        self._look_ns = self._clock.monotonic_ns() + CERTIFICATES_EVERY_NS
+        self._next_check_ns = self._clock.monotonic_ns() + CERTIFICATES_EVERY_NS
         site, now = self._site(), self._now()
 
         def read() -> None:
-            expiring = tuple(ending_soon(site, now))
+            expiring = tuple(expiring_soon(site, now))
             for expiry in expiring:
                 if expiry not in self._certificates:
-                    _log.warning(expiry.said(now))
+                    _log.warning(expiry.warning(now))
             self._certificates = expiring
 
         self._read_files(read)
@@ -76,21 +76,21 @@ class ClockAndCertificates(Part):
         if self._step is not None:
             by_ns, at_ns = self._step
             ago_ns = self._clock.monotonic_ns() - at_ns
-            if ago_ns < STEP_SHOWN_NS:
-                yield f"{_of_step(by_ns)} {duration(ago_ns / 1e9)} ago"
+            if ago_ns < STEP_WARNING_NS:
+                yield f"{_describe_step(by_ns)} {duration(ago_ns / 1e9)} ago"
         now = self._now()
-        yield from (expiry.said(now) for expiry in self._certificates)
+        yield from (expiry.warning(now) for expiry in self._certificates)
 
-    def _look_at_clock(self, now_ns: int) -> None:
+    def _check_clock(self, now_ns: int) -> None:
         apart_ns = self._clock.wall_ns() - now_ns
-        by_ns, self._apart_ns = apart_ns - self._apart_ns, apart_ns
+        by_ns, self._clock_offset_ns = apart_ns - self._clock_offset_ns, apart_ns
         if abs(by_ns) >= STEP_NS_MIN:
             self._step = (by_ns, now_ns)
-            _log.warning(_of_step(by_ns))
+            _log.warning(_describe_step(by_ns))
 
     def _now(self) -> datetime.datetime:
         return datetime.datetime.fromtimestamp(self._clock.wall_ns() / 1e9, datetime.UTC)
 
 
-def _of_step(by_ns: int) -> str:
+def _describe_step(by_ns: int) -> str:
     return f"the clock was set {'forward' if by_ns > 0 else 'back'} by {duration(abs(by_ns) / 1e9)}"

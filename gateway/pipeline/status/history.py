@@ -13,8 +13,8 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import StorageError
-from gateway.core.figures import rfc3339
-from gateway.core.history import Page, Question
+from gateway.core.formatting import rfc3339
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.service import Service
 from gateway.pipeline.journal.historian import HistoryError, Pages, RunningEpoch
 from gateway.pipeline.journal.journal import Journal
@@ -26,9 +26,9 @@ _log = logging.getLogger("gateway.history")
 
 # Limit (Status API): History queries in progress.
 # Beyond: The query is rejected.
-AT_ONCE_MAX: Final = 4  # concurrent queries; more are rejected
-ANSWER_NS_MAX: Final = 30_000_000_000  # timeout for one page
-QUESTIONS: Final = Bound(
+CONCURRENT_QUERIES_MAX: Final = 4  # concurrent queries; more are rejected
+PAGE_TIMEOUT_NS: Final = 30_000_000_000  # timeout for one page
+QUERIES: Final = Bound(
     noun="history",
     unit="questions",
     what="history queries in progress",
@@ -36,8 +36,8 @@ QUESTIONS: Final = Bound(
     lost="refused",
 )
 COMMIT_NS_MAX: Final = 1_000_000_000  # how long a query waits for earlier values to be committed
-COMMIT_LOOK_S: Final = 0.005
-STEPS_AT_ONCE: Final = 4  # chunks read before switching to another query
+COMMIT_POLL_S: Final = 0.005
+STEPS_PER_SLICE: Final = 4  # chunks read before switching to another query
 
 
 class HistoryService(Service[JournalSection]):
@@ -48,7 +48,7 @@ class HistoryService(Service[JournalSection]):
         self._historian = journal.historian()
         self._clock = clock
         self._worker = Worker("history")
-        self._at_work: set[_Asked] = set()
+        self._running: set[_RunningQuery] = set()
         self.refused = 0
         self._steps = 0  # completed by the worker thread
 
@@ -57,7 +57,7 @@ class HistoryService(Service[JournalSection]):
         service = Component(
             kind=ComponentKind.SERVICE,
             name="history",
-            pending=len(self._at_work),
+            pending=len(self._running),
             unit="queries",
             progress=self._steps,
         )
@@ -66,26 +66,26 @@ class HistoryService(Service[JournalSection]):
     def levels(self) -> tuple[Level, ...]:
         """Return the number of running queries and the worker's queue depth."""
         return (
-            QUESTIONS.at(len(self._at_work), AT_ONCE_MAX, self.refused),
-            self._worker.level(AT_ONCE_MAX),
+            QUERIES.at(len(self._running), CONCURRENT_QUERIES_MAX, self.refused),
+            self._worker.level(CONCURRENT_QUERIES_MAX),
         )
 
     def wall_ns(self) -> int:
         """Return the current wall-clock time in nanoseconds."""
         return self._clock.wall_ns()
 
-    def ask(
-        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+    def query(
+        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
         """Start a query and return a function that cancels it, or None if too many are running."""
-        if len(self._at_work) >= AT_ONCE_MAX:
+        if len(self._running) >= CONCURRENT_QUERIES_MAX:
             self.refused += 1
             return None
         self._journal.flush()
         started_ns = self._clock.monotonic_ns()
-        running = _Asked(RunningEpoch(self._clock.wall_ns(), self._journal.epoch), done, failed)
-        running.deadline_ns = started_ns + ANSWER_NS_MAX
-        self._at_work.add(running)
+        running = _RunningQuery(RunningEpoch(self._clock.wall_ns(), self._journal.epoch), done, failed)
+        running.deadline_ns = started_ns + PAGE_TIMEOUT_NS
+        self._running.add(running)
         ends = {lane: self._journal.end(lane) for lane in LANES}
 
         def start_when_committed() -> None:
@@ -93,8 +93,8 @@ class HistoryService(Service[JournalSection]):
             values.
             """
             if not all(self._journal.committed(lane) >= end for lane, end in ends.items()):
-                if self._clock.monotonic_ns() - started_ns < COMMIT_NS_MAX and not running.is_given_up:
-                    asyncio.get_running_loop().call_later(COMMIT_LOOK_S, start_when_committed)
+                if self._clock.monotonic_ns() - started_ns < COMMIT_NS_MAX and not running.is_cancelled:
+                    asyncio.get_running_loop().call_later(COMMIT_POLL_S, start_when_committed)
                     return
                 running.now = RunningEpoch(
                     running.now.wall_ns, 0
@@ -102,7 +102,7 @@ class HistoryService(Service[JournalSection]):
             self._start(running, query)
 
         start_when_committed()
-        return lambda: self._give_up(running)
+        return lambda: self._cancel(running)
 
     async def start(self, section: JournalSection) -> None:
         """Do nothing; work starts with the first query."""
@@ -118,46 +118,46 @@ class HistoryService(Service[JournalSection]):
 
     def close(self) -> None:
         """Cancel all queries and wait for the worker's current step to finish."""
-        for running in self._at_work:
-            running.is_given_up = True
+        for running in self._running:
+            running.is_cancelled = True
         self._worker.close()
 
-    def _start(self, running: _Asked, query: Question) -> None:
+    def _start(self, running: _RunningQuery, query: HistoryQuery) -> None:
         try:
-            running.pages = self._historian.ask(query, running.now)
+            running.pages = self._historian.query(query, running.now)
         except HistoryError as error:
             self._fail(running, error)
         else:
             self._next(running)
 
-    def _next(self, running: _Asked) -> None:
+    def _next(self, running: _RunningQuery) -> None:
         self._worker.submit(
             running.work,
-            done=lambda page: self._worked(running, page),
+            done=lambda page: self._on_step_done(running, page),
             failed=lambda error: self._fail(running, error),
         )
 
-    def _worked(self, running: _Asked, page: Page | None) -> None:
+    def _on_step_done(self, running: _RunningQuery, page: Page | None) -> None:
         self._steps += 1
-        if running.is_given_up:
-            self._at_work.discard(running)
+        if running.is_cancelled:
+            self._running.discard(running)
         elif page is not None:
-            self._at_work.discard(running)
+            self._running.discard(running)
             running.done(page)
         elif self._clock.monotonic_ns() > running.deadline_ns:
-            running.is_given_up = True
-            self._at_work.discard(running)
+            running.is_cancelled = True
+            self._running.discard(running)
             running.failed(
                 503,
-                f"query timed out after {ANSWER_NS_MAX / 1e9:g} s: request a shorter time range or "
+                f"query timed out after {PAGE_TIMEOUT_NS / 1e9:g} s: request a shorter time range or "
                 "fewer tags",
             )
         else:
             self._next(running)
 
-    def _fail(self, running: _Asked, error: BaseException) -> None:
-        self._at_work.discard(running)
-        if running.is_given_up:
+    def _fail(self, running: _RunningQuery, error: BaseException) -> None:
+        self._running.discard(running)
+        if running.is_cancelled:
             return
         if isinstance(error, HistoryError):
             running.failed(400, str(error))
@@ -167,11 +167,11 @@ class HistoryService(Service[JournalSection]):
             _log.error("history query failed", exc_info=error)
             running.failed(500, "the query failed; see the gateway's log for details")
 
-    def _give_up(self, running: _Asked) -> None:
-        running.is_given_up = True
+    def _cancel(self, running: _RunningQuery) -> None:
+        running.is_cancelled = True
 
 
-class _Asked:
+class _RunningQuery:
     """The state of one running query."""
 
     def __init__(
@@ -184,14 +184,14 @@ class _Asked:
         self.done = done
         self.failed = failed
         self.deadline_ns = 0
-        self.is_given_up = False
+        self.is_cancelled = False
         self.pages: Pages | None = None
 
     def work(self) -> Page | None:
         """Run a few steps on the worker thread. Return the page once it is complete, otherwise None."""
         assert self.pages is not None
-        for _ in range(STEPS_AT_ONCE):
-            if self.is_given_up:
+        for _ in range(STEPS_PER_SLICE):
+            if self.is_cancelled:
                 self.pages.close()
                 return None
             try:

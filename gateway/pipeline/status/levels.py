@@ -8,7 +8,7 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.metrics import Family, Sample
 
 
-def families_of(levels: Iterable[Level]) -> Iterator[Family]:
+def queue_metric_families(levels: Iterable[Level]) -> Iterator[Family]:
     """Yield the depth, limit and loss metrics of each bound, in order of first appearance."""
     by_bound: dict[Bound, list[Level]] = {}
     for level in levels:

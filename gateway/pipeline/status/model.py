@@ -56,7 +56,7 @@ class HealthModel:
             samples.append(_PartSample(name, part, taken=components))
             components |= {facts.id: facts for facts in samples[-1].components}
         crashes = self._attribute_crashes(components)
-        verdicts = self._judge(components, crashes, now_ns)
+        verdicts = self._evaluate(components, crashes, now_ns)
         reasons = dict.fromkeys(text for sample in samples for text in sample.reasons)
         warnings = dict.fromkeys(text for sample in samples for text in sample.warnings)
         described = {key for sample in samples for key in sample.described}
@@ -82,7 +82,7 @@ class HealthModel:
                 crashes.setdefault(owner, []).append(loop)
         return crashes
 
-    def _judge(
+    def _evaluate(
         self, components: dict[str, Component], crashes: dict[str, list[CrashLoop]], now_ns: int
     ) -> dict[str, Verdict]:
         previous = self._trackers
@@ -102,10 +102,10 @@ class HealthModel:
                 facts, tracker = components[key], self._trackers[key]
                 cause = next(filter(is_failing, facts.depends_on), "") if facts.depends_on else ""
                 tracker.observe(facts, now_ns)
-                verdict = tracker.judge(facts, now_ns, crashes=crashes.get(key, ()), waiting_for=cause)
+                verdict = tracker.evaluate(facts, now_ns, crashes=crashes.get(key, ()), waiting_for=cause)
                 _log_stall(tracker.verdict, verdict)
                 verdicts[key] = tracker.verdict = verdict
-            return key in verdicts and (verdicts[key].state.is_finding or bool(verdicts[key].waiting_for))
+            return key in verdicts and (verdicts[key].state.is_problem or bool(verdicts[key].waiting_for))
 
         for key in components:
             is_failing(key)
@@ -131,7 +131,7 @@ class _PartSample:
         fatal = [text for text in health.reasons if not self._attribute(text)]
         others = [text for text in health.warnings if not self._attribute(text)]
         if fatal or others:
-            self._blame_service(name, [*fatal, *others], is_down=bool(fatal))
+            self._attribute_to_service(name, [*fatal, *others], is_down=bool(fatal))
         elif not self.components:
             self.components.append(Component(kind=ComponentKind.SERVICE, name=name))
 
@@ -150,13 +150,13 @@ class _PartSample:
             return False
         return text in facts.reason or (facts.reason in text and facts.name in text)
 
-    def _blame_service(self, name: str, texts: list[str], *, is_down: bool) -> None:
+    def _attribute_to_service(self, name: str, texts: list[str], *, is_down: bool) -> None:
         service = Component(kind=ComponentKind.SERVICE, name=name)
         for facts in self.components:
             if facts.id == service.id:
                 self.components.remove(service := facts)
                 break
-        if not service.state.is_finding:
+        if not service.state.is_problem:
             self.described.add(service.id)
         elif service.reason:
             texts = [service.reason, *texts]
@@ -171,8 +171,8 @@ class _PartSample:
 def _new_findings(verdict: Verdict, *, is_described: bool) -> Iterator[str]:
     """Yield the `/healthz` messages about a component that its part has not already reported."""
     facts = verdict.facts
-    if verdict.base_state.is_finding and not is_described:
-        message = facts.message if facts.state.is_finding else ""
+    if verdict.base_state.is_problem and not is_described:
+        message = facts.message if facts.state.is_problem else ""
         yield message or describe(facts, verdict.base_state, verdict.base_reason)
     for problem in verdict.problems:
         yield f"{facts.kind.value} {facts.name}: {problem}"
@@ -183,5 +183,5 @@ def _log_stall(before: Verdict | None, verdict: Verdict) -> None:
     was_stalled = before is not None and before.is_stalled
     if verdict.is_stalled and not was_stalled:
         _log.warning("component has stalled", extra={"component": verdict.facts.id, "reason": verdict.reason})
-    elif was_stalled and not verdict.state.is_finding:
+    elif was_stalled and not verdict.state.is_problem:
         _log.info("component is no longer stalled", extra={"component": verdict.facts.id})

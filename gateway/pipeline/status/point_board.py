@@ -46,9 +46,9 @@ class PointBoard:
                 every_ns = _every_ns(view, scans)
                 for reading in view.readings():
                     quality = _quality(reading, every_ns, now_ns)
-                    changed = self._note(seen, reading, quality, counter)
+                    changed = self._record_change(seen, reading, quality, counter)
                     if changed > since:
-                        changed_points.append(_shown(reading, quality, changed, now_ns))
+                        changed_points.append(_to_point_view(reading, quality, changed, now_ns))
             return Points(epoch=epoch, counter=self._counter, points=changed_points)
 
         return make
@@ -93,7 +93,7 @@ class PointBoard:
                     break
         return PointCounts(good=good, uncertain=uncertain, bad=bad)
 
-    def _note(self, seen: _Seen, reading: Reading, quality: Quality, counter: int) -> int:
+    def _record_change(self, seen: _Seen, reading: Reading, quality: Quality, counter: int) -> int:
         name = reading.point.name
         before = seen.get(name)
         if before is not None and before[0] == reading.value and before[1] == quality:
@@ -119,7 +119,7 @@ def _quality(reading: Reading, every_ns: int | None, now_ns: int) -> Quality:
     return worst(reading.quality, UNCERTAIN | STALE)
 
 
-def _shown(reading: Reading, quality: Quality, changed: int, now_ns: int) -> PointView:
+def _to_point_view(reading: Reading, quality: Quality, changed: int, now_ns: int) -> PointView:
     never = not reading.received_ns
     return point_view(
         reading.point,

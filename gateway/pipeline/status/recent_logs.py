@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.logs import words
+from gateway.aio.logs import format_message
 
 LINES_MAX: Final = 1000
 CHARACTERS_MAX: Final = 2000  # per line; tracebacks can be long
@@ -41,7 +41,7 @@ class RecentLogs(logging.Handler):
                 time_ms=int(record.created * 1000),
                 level=record.levelname.lower(),
                 part=record.name,
-                text=words(record)[:CHARACTERS_MAX],
+                text=format_message(record)[:CHARACTERS_MAX],
             )
         )
 

@@ -28,7 +28,9 @@ class Reports:
     def __init__(self) -> None:
         self._logged: set[tuple[str, str, type[Exception]]] = set()
 
-    def show(self, driver: Reporter, spec: LinkSpec, now_ns: int, convert: Callable[[LinkReport], T]) -> T:
+    def convert_report(
+        self, driver: Reporter, spec: LinkSpec, now_ns: int, convert: Callable[[LinkReport], T]
+    ) -> T:
         """Return `convert(report)`.
 
         If it or the driver raises, call `convert` with a report of that failure instead.

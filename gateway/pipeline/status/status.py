@@ -10,21 +10,21 @@ from typing import Final
 import msgspec
 
 from gateway.aio.crashes import CrashLoop
-from gateway.aio.logs import fields_of
+from gateway.aio.logs import extra_fields
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.frames import FrameLog, FrameSource
 from gateway.core.metrics import Family
 from gateway.core.rates import Rates
 from gateway.core.service import Part
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.status.levels import families_of
+from gateway.pipeline.status.frame_capture import FrameCapture
+from gateway.pipeline.status.levels import queue_metric_families
 from gateway.pipeline.status.model import HealthModel, HealthReport
-from gateway.pipeline.status.own_version import own_version
 from gateway.pipeline.status.point_board import PointBoard
+from gateway.pipeline.status.software_version import software_version
 from gateway.pipeline.status.verdicts import Verdict
-from gateway.pipeline.status.wires import Wires
 from gateway.pipeline.views import source as api
 from gateway.pipeline.views.source import Health
 
@@ -46,7 +46,7 @@ class _Notices(logging.Handler):
         self.last: deque[api.Notice] = deque(maxlen=NOTICES_MAX)
 
     def emit(self, record: logging.LogRecord) -> None:
-        facts = " ".join(f"{key}={value}" for key, value in fields_of(record).items())
+        facts = " ".join(f"{key}={value}" for key, value in extra_fields(record).items())
         text = f"{record.getMessage()}  {facts}" if facts else record.getMessage()
         self.last.append(
             api.Notice(
@@ -82,8 +82,8 @@ class Status:
         self._started_ns = clock.wall_ns()
         self._started_monotonic_ns = clock.monotonic_ns()
         self._board = PointBoard(site.scans, clock=clock)
-        self._wires = Wires(self._log_of, clock=clock)
-        self._version = own_version()
+        self._frame_capture = FrameCapture(self._find_frame_log, clock=clock)
+        self._version = software_version()
         self.model: Final = HealthModel(parts=self._in_order, crashes=crashes, clock=clock)
 
     def set_site(self, site: Site) -> None:
@@ -152,11 +152,13 @@ class Status:
             started=rfc3339(self._started_ns),
             uptime_s=round((self._clock.monotonic_ns() - self._started_monotonic_ns) / 1e9, 1),
             points=self._board.counts(self._hub.image.views()),
-            points_per_s=self._rates.of("points"),
-            changes_per_s=self._rates.of("changes"),
+            points_per_s=self._rates.per_second("points"),
+            changes_per_s=self._rates.per_second("changes"),
             notices=tuple(self._notices.last),
             health=_health_of(report),
-            components=tuple([_shown(verdict, self.model.sampled_ns, now_ns) for verdict in report.verdicts]),
+            components=tuple(
+                [_component_status(verdict, self.model.sampled_ns, now_ns) for verdict in report.verdicts]
+            ),
             services=others or msgspec.UNSET,
             **{name: part_status for name, part_status in statuses.items() if name in _FIELDS},  # type: ignore[arg-type]  # each part fills its own field
         )
@@ -176,16 +178,16 @@ class Status:
 
     def frames(self, link: str, since: int) -> api.Frames | None:
         """Return the frames captured on a link after `since`."""
-        return self._wires.frames(link, since)
+        return self._frame_capture.frames(link, since)
 
     def watch_frames(self, link: str, for_ns: int) -> api.Frames | None:
         """Capture a link's frames for `for_ns` nanoseconds; 0 stops the capture."""
-        return self._wires.watch(link, for_ns)
+        return self._frame_capture.watch(link, for_ns)
 
     def families(self) -> tuple[Family, ...]:
         """Return the metrics: depth, limit and losses of each bounded queue, and each part's own metrics."""
         parts = [part for _name, part in self._in_order()]
-        levels = families_of(level for part in parts for level in part.levels())
+        levels = queue_metric_families(level for part in parts for level in part.levels())
         return (*levels, *(family for part in parts for family in part.metrics()))
 
     # Parts
@@ -197,7 +199,7 @@ class Status:
         names = dict.fromkeys([*_ORDER, *with_field, *_AFTER_FIELDS, *parts])
         return ((name, parts[name]) for name in names if name in parts)
 
-    def _log_of(self, link: str) -> FrameLog | None:
+    def _find_frame_log(self, link: str) -> FrameLog | None:
         sources = [part for part in self._parts().values() if isinstance(part, FrameSource)]
         return next((log for source in sources if (log := source.frames_of(link)) is not None), None)
 
@@ -206,7 +208,7 @@ def _health_of(report: HealthReport) -> Health:
     return Health(ok=not report.reasons, reasons=report.reasons, warnings=report.warnings)
 
 
-def _shown(verdict: Verdict, now_ns: int, wall_ns: int) -> api.ComponentStatus:
+def _component_status(verdict: Verdict, now_ns: int, wall_ns: int) -> api.ComponentStatus:
     """Convert a verdict for the API. `now_ns` is the monotonic time that corresponds to `wall_ns`."""
     facts = verdict.facts
     age_ns = None if verdict.progress_ns is None else max(0, now_ns - verdict.progress_ns)

@@ -10,7 +10,7 @@ import msgspec
 from gateway.aio.crashes import CrashLoop
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentState
-from gateway.core.figures import count, duration
+from gateway.core.formatting import count, duration
 from gateway.core.fullness import Fullness
 
 LATE_NS: Final = 120 * NS_PER_S
@@ -36,7 +36,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def state(self) -> ComponentState:
         """The overall state: the base state, or degraded if an otherwise healthy component has problems."""
-        return _resulting(self.base_state, self.problems)
+        return _overall_state(self.base_state, self.problems)
 
     @property
     def reason(self) -> str:
@@ -55,8 +55,8 @@ def describe(facts: Component, state: ComponentState, reason: str) -> str:
     return f"{subject}: {reason}" if reason else subject
 
 
-def _resulting(state: ComponentState, problems: Sequence[str]) -> ComponentState:
-    return ComponentState.DEGRADED if problems and not state.is_finding else state
+def _overall_state(state: ComponentState, problems: Sequence[str]) -> ComponentState:
+    return ComponentState.DEGRADED if problems and not state.is_problem else state
 
 
 class _Backlog:
@@ -110,11 +110,11 @@ class Tracker:
         elif self._failure is not None and facts.state is ComponentState.OK and self._may_resume():
             self._waiting_ns = self._resumed_ns = now_ns
         if not is_starting:
-            self._failure = facts if facts.state.is_finding else None
+            self._failure = facts if facts.state.is_problem else None
         if facts.listener is not None:
             self._fullness.observe(facts.listener, now_ns)
 
-    def judge(
+    def evaluate(
         self, facts: Component, now_ns: int, *, crashes: Sequence[CrashLoop], waiting_for: str = ""
     ) -> Verdict:
         """Return the verdict on the last sample. `waiting_for` names a failed dependency."""
@@ -158,7 +158,7 @@ class Tracker:
             base_reason=reason,
             problems=tuple(problems),
             since_ns=before.since_ns
-            if before is not None and before.state is _resulting(state, problems)
+            if before is not None and before.state is _overall_state(state, problems)
             else now_ns,
             progress_ns=self._progress_ns,
             is_stalled=is_stalled,

@@ -6,9 +6,9 @@ import struct
 from collections.abc import Callable
 from typing import Final
 
+from gateway.core.float32 import shortest_singles
 from gateway.core.point import Point, Value, ValueType
-from gateway.core.single import shortest_singles
-from gateway.pipeline.translate.command_value import Refused
+from gateway.pipeline.translate.command_value import InvalidPayloadError
 from gateway.pipeline.translate.payload import RAW_BAD
 
 _CODES: Final = {
@@ -45,10 +45,10 @@ def writer(form: str) -> Callable[[Value], bytes]:
 
 
 def read(form: str, point: Point, payload: bytes) -> Value:
-    """Decode a binary number for `value_from_json`. Raises `Refused`."""
+    """Decode a binary number for `value_from_json`. Raises `InvalidPayloadError`."""
     packer = FORMS[form]
     if len(payload) != packer.size:
-        raise Refused(f"found {len(payload)} bytes, expected {packer.size} for {form}")
+        raise InvalidPayloadError(f"found {len(payload)} bytes, expected {packer.size} for {form}")
     (number,) = packer.unpack(payload)
     if point.type is ValueType.FLOAT and form.startswith("float32"):
         return shortest_singles([number])[0]

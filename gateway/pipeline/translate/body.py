@@ -18,40 +18,49 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NoReturn, TypeAlias
 
 from gateway.core.document import ABSENT, Conversion, NodeKind
-from gateway.core.errors import Problem, found_and_expected
+from gateway.core.errors import Problem, split_found_expected
 from gateway.pipeline.translate.body_parts import (
-    FOUND,
-    NUMBERS,
-    POINTER,
-    SAME,
+    UUID_DIRECTIVES,
+    WEIGHT_CONSTANT,
+    WEIGHT_CONTENT,
+    WEIGHT_POINTER,
     CompiledPart,
-    Make,
+    Render,
     Scope,
+    apply_steps,
     cached_text,
     if_later,
     if_null,
-    joined,
-    stepped,
+    render_joined,
     weight_of,
     with_variables,
 )
-from gateway.pipeline.translate.faults import nearest
-from gateway.pipeline.translate.steps import Step, Tables, compile_step, plain_text
+from gateway.pipeline.translate.errors import did_you_mean
+from gateway.pipeline.translate.steps import Step, Tables, compile_step, to_text
 
 DEPTH_MAX: Final = 40  # maximum nesting of shapes
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 _OPTIONAL: Final = "?"
-_NUMBER_OF: Final = "#"  # {#}: the 1-based index of an item in its list
+_ITEM_NUMBER: Final = "#"  # {#}: the 1-based index of an item in its list
 _VARIABLE: Final = "@"  # {@name}: set by an enclosing `$let`
-_ALONE: Final = ("$then", "$first", "$lines", "$words", "$uuid", "$identity", "$link", "$refuse")
-_DIRECTIVES: Final = ("$when", "$with", "$null", "$include", *_ALONE, "$later", "$let")
+_EXCLUSIVE_DIRECTIVES: Final = (
+    "$then",
+    "$first",
+    "$lines",
+    "$words",
+    "$uuid",
+    "$identity",
+    "$link",
+    "$refuse",
+)
+_DIRECTIVES: Final = ("$when", "$with", "$null", "$include", *_EXCLUSIVE_DIRECTIVES, "$later", "$let")
 # directives whose string results are worth caching
-_TEXTS: Final = frozenset({"$first", "$uuid", "$identity"})
-_BETWEEN: Final = {"$lines": "\n", "$words": " "}  # separators of the directives that join strings
+_CACHED_DIRECTIVES: Final = frozenset({"$first", "$uuid", "$identity"})
+_SEPARATORS: Final = {"$lines": "\n", "$words": " "}  # separators of the directives that join strings
 Path: TypeAlias = tuple[str | int, ...]
 
 
-class UnplacedError(ValueError):
+class MissingPathError(ValueError):
     """An error at the field path `.` in a shape. The shape's caller adds the actual path."""
 
 
@@ -81,7 +90,7 @@ class BodyCompiler:
         self._compiled: Final[dict[str, CompiledPart]] = {}
         self._open: Final[list[str]] = []
         self._includes = 0  # current nesting depth of `$include`
-        self._is_endless = False
+        self._is_recursive = False
         self.problems: Final[list[Problem]] = []
 
     def compile(self, body: Any, path: Path) -> CompiledPart:
@@ -93,16 +102,16 @@ class BodyCompiler:
             return self._directive(body, path) if has_directive else self._object(body, path)
         if isinstance(body, list):
             return self._list(body, path)
-        return CompiledPart(lambda _scope: body, SAME)
+        return CompiledPart(lambda _scope: body, WEIGHT_CONSTANT)
 
     # Objects and lists
 
     def _object(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         for key in body:
             if str(key).startswith("$"):
-                self._wrong((*path, key), repr(key), self._listed(key, _DIRECTIVES))
+                self._add_problem((*path, key), repr(key), self._describe_choices(key, _DIRECTIVES))
         parts = [(str(key), self.compile(item, (*path, key))) for key, item in body.items()]
-        weight = max((part.weight for _, part in parts), default=SAME)
+        weight = max((part.weight for _, part in parts), default=WEIGHT_CONSTANT)
 
         def make(scope: Scope) -> Any:
             result: dict[str, Any] = {}
@@ -137,16 +146,18 @@ class BodyCompiler:
     def _directive(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         rest = {key: item for key, item in body.items() if key not in _DIRECTIVES}
         if "$include" in body:
-            return self._included(body, path)
-        alone = [key for key in _ALONE if key in body]
+            return self._compile_include(body, path)
+        alone = [key for key in _EXCLUSIVE_DIRECTIVES if key in body]
         if len(alone) > 1 or (alone and rest):
             actual = ", ".join([*alone, *rest])
-            self._wrong(path, actual, f"{alone[0]} without other keys")
-            return CompiledPart(lambda _scope: ABSENT, FOUND)
-        inner = self._alone(alone[0], body[alone[0]], path) if alone else self._object(rest, path)
+            self._add_problem(path, actual, f"{alone[0]} without other keys")
+            return CompiledPart(lambda _scope: ABSENT, WEIGHT_CONTENT)
+        inner = (
+            self._exclusive_directive(alone[0], body[alone[0]], path) if alone else self._object(rest, path)
+        )
         return self._conditional(inner, body, path)
 
-    def _included(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
+    def _compile_include(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         """Compile an object that includes another one. Its own keys take precedence.
 
         `$include` is either the name of a shape, whose keys are inserted in place, or an inline body.
@@ -156,15 +167,19 @@ class BodyCompiler:
         if isinstance(included, str) and not _PLACEHOLDER.search(included):
             shape = self._shapes.get(included)
             if not isinstance(shape, Mapping):
-                self._wrong(
-                    (*path, "$include"), f"no object {included!r}", self._listed(included, self._shapes)
+                self._add_problem(
+                    (*path, "$include"),
+                    f"no object {included!r}",
+                    self._describe_choices(included, self._shapes),
                 )
                 shape = {}
-            if self._is_endless or self._includes == DEPTH_MAX:
+            if self._is_recursive or self._includes == DEPTH_MAX:
                 # stop all includes, or two recursive ones would take exponential time
-                self._is_endless = True
-                self._wrong(("shapes", included), f"the shape {included} including itself", "no recursion")
-                return CompiledPart(lambda _scope: ABSENT, FOUND)
+                self._is_recursive = True
+                self._add_problem(
+                    ("shapes", included), f"the shape {included} including itself", "no recursion"
+                )
+                return CompiledPart(lambda _scope: ABSENT, WEIGHT_CONTENT)
             others = {key: item for key, item in shape.items() if key not in local_items}
             merged: dict[str, Any] = {}
             for key, item in body.items():
@@ -174,10 +189,12 @@ class BodyCompiler:
             self._includes -= 1
             return compiled_part
         return self._conditional(
-            self._merged(self.compile(included, (*path, "$include")), local_items, path), body, path
+            self._compile_merge(self.compile(included, (*path, "$include")), local_items, path), body, path
         )
 
-    def _merged(self, included: CompiledPart, local_items: Mapping[str, Any], path: Path) -> CompiledPart:
+    def _compile_merge(
+        self, included: CompiledPart, local_items: Mapping[str, Any], path: Path
+    ) -> CompiledPart:
         rest = self._object({key: item for key, item in local_items.items() if key not in _DIRECTIVES}, path)
 
         def make(scope: Scope) -> Any:
@@ -196,23 +213,24 @@ class BodyCompiler:
 
         return CompiledPart(make, max(included.weight, rest.weight))
 
-    def _alone(self, key: str, body: Any, path: Path) -> CompiledPart:
+    def _exclusive_directive(self, key: str, body: Any, path: Path) -> CompiledPart:
         path = (*path, key)
         if key == "$then":
             return self.compile(body, path)
         if key == "$refuse":
-            return CompiledPart(lambda _scope: _refuse(body), FOUND)
-        if key in NUMBERS:
-            inner, make = self.compile(body, path), NUMBERS[key]
+            return CompiledPart(lambda _scope: _reject(body), WEIGHT_CONTENT)
+        if key in UUID_DIRECTIVES:
+            inner, make = self.compile(body, path), UUID_DIRECTIVES[key]
             return CompiledPart(
-                lambda scope: make(inner.make(scope), scope), POINTER if key == "$link" else FOUND
+                lambda scope: make(inner.make(scope), scope),
+                WEIGHT_POINTER if key == "$link" else WEIGHT_CONTENT,
             )
         parts = [
             self.compile(item, (*path, number))
             for number, item in enumerate(body if isinstance(body, list) else [body])
         ]
-        if key in _BETWEEN:
-            return CompiledPart(lambda scope: joined(parts, scope, _BETWEEN[key]), FOUND)
+        if key in _SEPARATORS:
+            return CompiledPart(lambda scope: render_joined(parts, scope, _SEPARATORS[key]), WEIGHT_CONTENT)
 
         def first(scope: Scope) -> Any:
             for part in parts:
@@ -232,21 +250,23 @@ class BodyCompiler:
             field_paths = body["$null"] if isinstance(body["$null"], list) else [body["$null"]]
             nulls = [self._nodes(str(field_path), (*path, "$null")) for field_path in field_paths]
             inner = if_null(inner, nulls, self._source.value)
-        inner = self._let(self._later(inner, body, path), body, path)
-        conditions: list[tuple[Make, Sequence[CompiledPart]]] = []
+        inner = self._compile_let(self._later(inner, body, path), body, path)
+        conditions: list[tuple[Render, Sequence[CompiledPart]]] = []
         when_clause = body.get("$when", {})
         if not isinstance(when_clause, Mapping):
-            self._wrong((*path, "$when"), repr(when_clause), "a mapping of field paths to allowed values")
+            self._add_problem(
+                (*path, "$when"), repr(when_clause), "a mapping of field paths to allowed values"
+            )
             when_clause = {}
         for field_path, texts in when_clause.items():
             inner_path = (*path, "$when", field_path)
             several = [
                 self.compile(text, inner_path) for text in (texts if isinstance(texts, list) else [texts])
             ]
-            conditions.append((self._place(field_path, inner_path), several))
+            conditions.append((self._field_reader(field_path, inner_path), several))
         needed = body.get("$with", [])
         finds = [
-            self._place(field_path, (*path, "$with"))
+            self._field_reader(field_path, (*path, "$with"))
             for field_path in (needed if isinstance(needed, list) else [needed])
         ]
         if not conditions and not finds:
@@ -255,10 +275,8 @@ class BodyCompiler:
         def make(scope: Scope) -> Any:
             for find, texts in conditions:
                 actual = find(scope)
-                actual_texts = {
-                    plain_text(item) for item in (actual if isinstance(actual, list) else [actual])
-                }
-                if not any(plain_text(text.make(scope)) in actual_texts for text in texts):
+                actual_texts = {to_text(item) for item in (actual if isinstance(actual, list) else [actual])}
+                if not any(to_text(text.make(scope)) in actual_texts for text in texts):
                     return ABSENT
             for find in finds:
                 if find(scope) is ABSENT:
@@ -272,16 +290,16 @@ class BodyCompiler:
             return inner
         times, path = body["$later"], (*path, "$later")
         if not isinstance(times, list) or len(times) != 2:
-            self._wrong(path, repr(times), "a list of two times")
+            self._add_problem(path, repr(times), "a list of two times")
             return inner
         return if_later(inner, self.compile(times[0], path).make, self.compile(times[1], path).make)
 
-    def _let(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
+    def _compile_let(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
         if "$let" not in body:
             return inner
         values, path = body["$let"], (*path, "$let")
         if not isinstance(values, Mapping):
-            self._wrong(path, repr(values), "name → value")
+            self._add_problem(path, repr(values), "name → value")
             return inner
         variables = {
             f"{_VARIABLE}{name}": self.compile(item, (*path, name)).make for name, item in values.items()
@@ -293,13 +311,13 @@ class BodyCompiler:
     def _text(self, text: str, path: Path) -> CompiledPart:
         named = _PLACEHOLDER.findall(text)
         if not named:
-            return CompiledPart(lambda _scope: text, SAME)
+            return CompiledPart(lambda _scope: text, WEIGHT_CONSTANT)
         parts = [self._placeholder(placeholder, path) for placeholder in named]
         if text == f"{{{named[0]}}}":
             return parts[0]
         weight = weight_of(parts)
         if any(part.is_many for part in parts):
-            self._wrong(
+            self._add_problem(
                 path,
                 "[*] inside a string",
                 "a field path with a single value, or $lines: for one line per value",
@@ -317,7 +335,7 @@ class BodyCompiler:
                 value = part.make(scope)
                 if value is ABSENT and not may_be_missing:
                     return ABSENT
-                fragments += [plain_text(value), literal]
+                fragments += [to_text(value), literal]
             return "".join(fragments)
 
         return CompiledPart(make, weight)
@@ -328,20 +346,23 @@ class BodyCompiler:
         """
         field_path, *names = [token.strip() for token in text.split("|")]
         field_path = field_path.removesuffix(_OPTIONAL)
-        if field_path == _NUMBER_OF:
-            return CompiledPart(lambda scope: scope.number, SAME)
+        if field_path == _ITEM_NUMBER:
+            return CompiledPart(lambda scope: scope.number, WEIGHT_CONSTANT)
         if field_path.startswith(_VARIABLE):
             variable_steps = self._steps(names, path)
             return CompiledPart(
-                lambda scope: stepped(scope.fields.get(field_path, ABSENT), variable_steps, field_path), SAME
+                lambda scope: apply_steps(scope.fields.get(field_path, ABSENT), variable_steps, field_path),
+                WEIGHT_CONSTANT,
             )
         if names and names[0] in self._shapes and field_path not in self._fields:
-            return self._shaped(field_path, names, path)
+            return self._compile_shape(field_path, names, path)
         steps = self._steps(names, path)
         if field_path in self._fields or field_path in self._constants:
             steps = [*self._fields.get(field_path, self._constants.get(field_path, ())), *steps]
-            weight = FOUND if field_path in self._fields else SAME
-            return CompiledPart(lambda scope: stepped(scope.fields[field_path], steps, field_path), weight)
+            weight = WEIGHT_CONTENT if field_path in self._fields else WEIGHT_CONSTANT
+            return CompiledPart(
+                lambda scope: apply_steps(scope.fields[field_path], steps, field_path), weight
+            )
         find = self._nodes(field_path, path)
 
         def value(node: Any) -> Any:
@@ -349,9 +370,9 @@ class BodyCompiler:
                 raw_value = self._source.value(node)
             except ValueError as error:
                 raise (
-                    UnplacedError(error) if field_path == "." else ValueError(f"{field_path}: {error}")
+                    MissingPathError(error) if field_path == "." else ValueError(f"{field_path}: {error}")
                 ) from None
-            return stepped(raw_value, steps, field_path)
+            return apply_steps(raw_value, steps, field_path)
 
         def make(scope: Scope) -> Any:
             nodes = find(scope.node)
@@ -362,9 +383,9 @@ class BodyCompiler:
             return [item for item in values if item is not ABSENT] or ABSENT
 
         is_many = _is_list(field_path)
-        return CompiledPart(make_all if is_many else make, FOUND, is_many=is_many)
+        return CompiledPart(make_all if is_many else make, WEIGHT_CONTENT, is_many=is_many)
 
-    def _shaped(self, field_path: str, names: Sequence[str], path: Path) -> CompiledPart:
+    def _compile_shape(self, field_path: str, names: Sequence[str], path: Path) -> CompiledPart:
         shape, find = self._shape(names[0], path), self._nodes(field_path, path)
         steps = self._steps(names[1:], path)
         is_many = _is_list(field_path) or shape.is_many
@@ -374,10 +395,10 @@ class BodyCompiler:
             for number, node in enumerate(find(scope.node), 1):
                 try:
                     value = shape.make(scope._replace(node=node, number=number))
-                except UnplacedError as error:
+                except MissingPathError as error:
                     raise (error if field_path == "." else ValueError(f"{field_path}: {error}")) from None
                 if steps:
-                    value = stepped(value, steps, names[0] if field_path == "." else field_path)
+                    value = apply_steps(value, steps, names[0] if field_path == "." else field_path)
                 if value is ABSENT:
                     continue
                 if not is_many:
@@ -385,7 +406,7 @@ class BodyCompiler:
                 result += value if shape.is_many else [value]
             return result or ABSENT
 
-        return CompiledPart(make, max(shape.weight, POINTER), is_many=is_many)
+        return CompiledPart(make, max(shape.weight, WEIGHT_POINTER), is_many=is_many)
 
     def _shape(self, name: str, path: Path) -> CompiledPart:
         """Compile and cache a shape. A list shape is spliced into the list that uses it."""
@@ -393,13 +414,15 @@ class BodyCompiler:
         if cached is not None:
             return cached
         if name in self._open or len(self._open) == DEPTH_MAX:
-            self._wrong(path, f"the shape {name} referring to itself", "no recursion")
-            return CompiledPart(lambda _scope: ABSENT, FOUND)
+            self._add_problem(path, f"the shape {name} referring to itself", "no recursion")
+            return CompiledPart(lambda _scope: ABSENT, WEIGHT_CONTENT)
         self._open.append(name)
         body = self._shapes[name]
         compiled_part = self.compile(body, ("shapes", name))
         self._open.pop()
-        may_be_text = isinstance(body, str) or (isinstance(body, Mapping) and body.keys() <= _TEXTS)
+        may_be_text = isinstance(body, str) or (
+            isinstance(body, Mapping) and body.keys() <= _CACHED_DIRECTIVES
+        )
         compiled_part = self._compiled[name] = CompiledPart(
             cached_text(compiled_part.make) if may_be_text else compiled_part.make,
             compiled_part.weight,
@@ -413,16 +436,18 @@ class BodyCompiler:
             step = compile_step(name, self._tables, self._conversions)
             if step is None:
                 choices = [*self._shapes, *self._tables, *self._conversions]
-                self._wrong(path, f"no shape, table or conversion {name!r}", self._listed(name, choices))
+                self._add_problem(
+                    path, f"no shape, table or conversion {name!r}", self._describe_choices(name, choices)
+                )
             else:
                 steps.append(step)
         return steps
 
     # Field paths
 
-    def _place(self, field_path: object, path: Path) -> Make:
+    def _field_reader(self, field_path: object, path: Path) -> Render:
         if not isinstance(field_path, str):
-            self._wrong(path, repr(field_path), "a field path as a string")
+            self._add_problem(path, repr(field_path), "a field path as a string")
             return lambda _scope: ABSENT
         return self._placeholder(field_path, path).make
 
@@ -430,23 +455,23 @@ class BodyCompiler:
         try:
             return self._source.nodes(field_path)
         except ValueError as error:
-            actual, expected = found_and_expected(error)
-            self._wrong(path, actual, expected)
+            actual, expected = split_found_expected(error)
+            self._add_problem(path, actual, expected)
             return lambda _node: ()
 
-    def _wrong(self, path: Path, actual: str, expected: str) -> None:
+    def _add_problem(self, path: Path, actual: str, expected: str) -> None:
         problem = Problem(path, actual, expected)
         if problem not in self.problems:
             self.problems.append(problem)
 
     @staticmethod
-    def _listed(name: object, choices: Sequence[str] | Mapping[str, Any]) -> str:
-        return f"one of {', '.join(choices)}{nearest(str(name), list(choices))}"
+    def _describe_choices(name: object, choices: Sequence[str] | Mapping[str, Any]) -> str:
+        return f"one of {', '.join(choices)}{did_you_mean(str(name), list(choices))}"
 
 
 def _is_list(field_path: str) -> bool:
     return "[*]" in field_path or "..]" in field_path
 
 
-def _refuse(reason: Any) -> NoReturn:
+def _reject(reason: Any) -> NoReturn:
     raise ValueError(reason)

@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from gateway.core.document import ABSENT, Absent, Leaf
-from gateway.pipeline.translate.steps import Step, plain_text
+from gateway.pipeline.translate.steps import Step, to_text
 from gateway.pipeline.translate.time_order import is_later
 
 # RFC 4122, appendix C: object identifiers
 _NAMESPACE: Final = bytes.fromhex("6ba7b8129dad11d180b400c04fd430c8")
-SAME, POINTER, FOUND = range(3)
+WEIGHT_CONSTANT, WEIGHT_POINTER, WEIGHT_CONTENT = range(3)
 """Weights for how much a body part depends on the document.
 
 SAME is constant, POINTER only refers to a node of the document, and FOUND carries its content. An object or
@@ -31,19 +31,19 @@ class Scope(NamedTuple):
     texts: dict[tuple[Any, ...], tuple[Any, Any]] | None = None  # cache of `cached_text`, for this document
 
 
-Make: TypeAlias = Callable[[Scope], Any]
+Render: TypeAlias = Callable[[Scope], Any]
 """A function that renders a body part, returning `ABSENT` to omit it."""
 
 
 class CompiledPart(NamedTuple):
     """One compiled part of a body."""
 
-    make: Make
+    make: Render
     weight: int  # dependence on the document: SAME, POINTER or FOUND
     is_many: bool = False  # renders a list whose items are spliced into the enclosing list
 
 
-def stepped(value: Leaf | Absent, steps: Sequence[Step], field_path: str) -> Any:
+def apply_steps(value: Leaf | Absent, steps: Sequence[Step], field_path: str) -> Any:
     """Apply conversion steps to a value. Raises ValueError prefixed with the field path."""
     result: Any = ABSENT if value is None or value == "" else value
     for step in steps:
@@ -58,14 +58,14 @@ def stepped(value: Leaf | Absent, steps: Sequence[Step], field_path: str) -> Any
 
 def _uuid(text: Any, _scope: Scope) -> Any:
     """Return a UUID derived from the text alone, which is the same on every gateway."""
-    return ABSENT if text is ABSENT else _urn(plain_text(text))
+    return ABSENT if text is ABSENT else _urn(to_text(text))
 
 
 def _identity(text: Any, scope: Scope) -> Any:
     """Like `_uuid`, but a second node with the same text in a document gets a different UUID."""
     if text is ABSENT:
         return ABSENT
-    text = plain_text(text)
+    text = to_text(text)
     nodes = scope.numbered.setdefault(text, {})
     index = nodes.setdefault(_key_of(scope.node), len(nodes))
     return _urn(f"{text} {index + 1}" if index else text)
@@ -75,7 +75,7 @@ def _key_of(node: Any) -> tuple[Any, ...]:
     return tuple([item if type(item) is str or type(item) is int else id(item) for item in node])
 
 
-def cached_text(make: Make) -> Make:
+def cached_text(make: Render) -> Render:
     """Cache a shape's string result per document node. Identifiers use the same strings many times."""
 
     def cached(scope: Scope) -> Any:
@@ -98,7 +98,7 @@ def _link(text: Any, scope: Scope) -> Any:
     return ABSENT if text is ABSENT else _urn(f"{scope.digest} {text}")
 
 
-NUMBERS: Final = {"$uuid": _uuid, "$identity": _identity, "$link": _link}
+UUID_DIRECTIVES: Final = {"$uuid": _uuid, "$identity": _identity, "$link": _link}
 """The UUID directives. Each maps (text, scope) to a UUID URN."""
 
 
@@ -113,7 +113,7 @@ def _urn(text: str) -> str:
 
 def weight_of(parts: Sequence[CompiledPart]) -> int:
     """Return the weight of a composite part: the highest weight among `parts`."""
-    return max((part.weight for part in parts), default=SAME)
+    return max((part.weight for part in parts), default=WEIGHT_CONSTANT)
 
 
 def if_null(
@@ -131,16 +131,16 @@ def if_null(
     return part._replace(make=make)
 
 
-def if_later(part: CompiledPart, first: Make, second: Make) -> CompiledPart:
+def if_later(part: CompiledPart, first: Render, second: Render) -> CompiledPart:
     """Return a part that is written only if the first time is later than the second."""
 
     def make(scope: Scope) -> Any:
-        return part.make(scope) if is_later(plain_text(first(scope)), plain_text(second(scope))) else ABSENT
+        return part.make(scope) if is_later(to_text(first(scope)), to_text(second(scope))) else ABSENT
 
     return part._replace(make=make)
 
 
-def with_variables(part: CompiledPart, variables: Mapping[str, Make]) -> CompiledPart:
+def with_variables(part: CompiledPart, variables: Mapping[str, Render]) -> CompiledPart:
     """Return a part in which the variables are set, also for the shapes that it uses."""
 
     def make(scope: Scope) -> Any:
@@ -151,11 +151,11 @@ def with_variables(part: CompiledPart, variables: Mapping[str, Make]) -> Compile
     return part._replace(make=make)
 
 
-def joined(parts: Sequence[CompiledPart], scope: Scope, between: str) -> Any:
+def render_joined(parts: Sequence[CompiledPart], scope: Scope, between: str) -> Any:
     """Render the parts and join their texts with `between`. Return `ABSENT` if all are absent."""
     texts: list[str] = []
     for part in parts:
         value = part.make(scope)
         if value is not ABSENT:
-            texts += map(plain_text, value if part.is_many else [value])
+            texts += map(to_text, value if part.is_many else [value])
     return between.join(texts) if texts else ABSENT

@@ -13,17 +13,17 @@ from gateway.core.point import Layout, Point, Value
 from gateway.pipeline.translate.binary import FORMS, read
 from gateway.pipeline.translate.command_payload import PARSERS
 from gateway.pipeline.translate.command_value import (
-    Refused,
-    described,
-    shown,
+    InvalidPayloadError,
+    describe_input,
+    quote_input,
     value_from_json,
     value_from_text,
 )
-from gateway.pipeline.translate.faults import RuleError, nearest
+from gateway.pipeline.translate.errors import RuleError, did_you_mean
 from gateway.pipeline.translate.match import Attributes, Match, check_match, select
-from gateway.pipeline.translate.payload import SENML, Format, encode, honest
-from gateway.pipeline.translate.rename import Renames, called, renamed
-from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, check_topic, names_of
+from gateway.pipeline.translate.payload import SENML, Format, encode, sanitise
+from gateway.pipeline.translate.rename import Renames, apply_renames, receiver_name
+from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, check_topic, placeholder_values
 
 PAYLOAD_BYTES_MAX: Final = 65_536  # ample, since a command sets only one point
 ID_CHARACTERS_MAX: Final = 128
@@ -57,7 +57,7 @@ class ParsedCommand(msgspec.Struct, frozen=True, kw_only=True):
     reply_topic: bytes | None
 
 
-class Refusal(msgspec.Struct, frozen=True, kw_only=True):
+class RejectedCommand(msgspec.Struct, frozen=True, kw_only=True):
     """A rejected command message and where to reply. If `reply_topic` is None, it is only counted."""
 
     reason: str
@@ -111,7 +111,7 @@ class CommandMap:
         """Return each command topic with the point it sets, to detect clashes between rules."""
         return ((topic, entry.point.name) for topic, entry in self._entries.items())
 
-    def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | Refusal:
+    def parse(self, topic: bytes, payload: bytes) -> ParsedCommand | RejectedCommand:
         """Parse a command message: a bare value, or {"id", "v", "t": ms since 1970, "ttl": seconds}.
 
         The gatekeeper, not this method, checks whether the point is writable. Never raises, whatever the
@@ -119,7 +119,7 @@ class CommandMap:
         """
         entry = self._entries.get(topic)
         if entry is None:
-            return self._nobodys(topic.decode(errors="replace"))
+            return self._reject_unknown_topic(topic.decode(errors="replace"))
         return parse_command(
             entry.point,
             payload,
@@ -131,14 +131,14 @@ class CommandMap:
 
     def _check_record_name(self, name: str, entry: _Entry) -> None:
         """Reject a SenML record whose name refers to a different point than the topic does."""
-        tag = _end_of(name, self._devices[entry.device].tags)
-        device = _end_of(name.removesuffix(entry.tag).rstrip(_SEPARATORS), self._devices)
+        tag = _longest_suffix(name, self._devices[entry.device].tags)
+        device = _longest_suffix(name.removesuffix(entry.tag).rstrip(_SEPARATORS), self._devices)
         if tag != entry.tag or device not in {"", entry.device}:
-            raise Refused(
-                f"found a record for {shown(name)}, expected a record for {entry.device}/{entry.tag}"
+            raise InvalidPayloadError(
+                f"found a record for {quote_input(name)}, expected a record for {entry.device}/{entry.tag}"
             )
 
-    def _nobodys(self, topic: str) -> Refusal:
+    def _reject_unknown_topic(self, topic: str) -> RejectedCommand:
         """Reject a topic that matches no point.
 
         Reply only if the device belongs to this gateway, since another gateway may own it.
@@ -148,15 +148,19 @@ class CommandMap:
         device, tag = parts.get("device", ""), parts.get("tag", "")
         owner = self._devices.get(device)
         if owner is None:
-            return Refusal(reason=f"no device of this gateway has the topic {shown(topic)}", target=topic)
-        reason = f"{device} has no tag {shown(tag)} that accepts commands{nearest(tag, owner.tags)}"
+            return RejectedCommand(
+                reason=f"no device of this gateway has the topic {quote_input(topic)}", target=topic
+            )
+        reason = (
+            f"{device} has no tag {quote_input(tag)} that accepts commands{did_you_mean(tag, owner.tags)}"
+        )
         reply_to: bytes | None = None
         if self._reply is not None:
             try:
                 reply_to = self._reply.render({**owner.names, "tag": tag})
             except RuleError:  # the tag name is not valid in a reply topic
                 reason += "; no reply sent, because the tag name is not valid in the reply topic"
-        return Refusal(reason=reason, target=f"{device}/{tag}", reply_topic=reply_to)
+        return RejectedCommand(reason=reason, target=f"{device}/{tag}", reply_topic=reply_to)
 
 
 def parse_command(
@@ -167,15 +171,15 @@ def parse_command(
     binary: str = "",
     reply_topic: bytes | None = None,
     check_record: Callable[[str], None] = lambda _name: None,
-) -> ParsedCommand | Refusal:
+) -> ParsedCommand | RejectedCommand:
     """Parse a command payload for a point. Never raises, whatever the input.
 
-    `check_record(name)` raises `Refused` if a SenML record refers to another point.
+    `check_record(name)` raises `InvalidPayloadError` if a SenML record refers to another point.
     """
     identity: str | None = None
     try:
         if len(payload) > PAYLOAD_BYTES_MAX:
-            raise Refused(f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")
+            raise InvalidPayloadError(f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")
         if form is Format.RAW:
             fields: dict[str, Any] = {}
             if binary:
@@ -199,8 +203,8 @@ def parse_command(
             ttl_ns=_ttl_ns(fields),
             reply_topic=reply_topic,
         )
-    except Refused as error:
-        return Refusal(
+    except InvalidPayloadError as error:
+        return RejectedCommand(
             reason=f"{point.name}: {error}", target=point.name, reply_topic=reply_topic, id=identity
         )
 
@@ -245,18 +249,18 @@ def compile_command_rule(
     match, topic = Match(rule.match, rule.where), TopicTemplate(rule.topic, attributes=attributes)
     reply = TopicTemplate(rule.reply, attributes=attributes) if rule.reply else None
     constants = {
-        "gateway": called(rule.rename, "gateway", gateway),
-        "site": called(rule.rename, "site", site),
+        "gateway": receiver_name(rule.rename, "gateway", gateway),
+        "site": receiver_name(rule.rename, "site", site),
     }
     entries: dict[bytes, _Entry] = {}
     devices: dict[str, _Device] = {}
     for layout in layouts:
         columns = select(layout, match)
         matched = tuple(range(len(layout))) if columns is None else columns
-        renamed_layout = renamed(layout, matched, rule.rename)
+        renamed_layout = apply_renames(layout, matched, rule.rename)
         for column in matched:
             point = layout.points[column]
-            names = names_of(renamed_layout, renamed_layout.points[column], **constants)
+            names = placeholder_values(renamed_layout, renamed_layout.points[column], **constants)
             try:
                 name, reply_to = topic.render(names), reply.render(names) if reply else None
             except RuleError as error:
@@ -274,7 +278,7 @@ def compile_command_rule(
                 devices[renamed_layout.device].tags if renamed_layout.device in devices else frozenset[str]()
             )
             devices[renamed_layout.device] = _Device(
-                names_of(renamed_layout, None, **constants), tags | known_tags
+                placeholder_values(renamed_layout, None, **constants), tags | known_tags
             )
     problems += [
         Problem(
@@ -298,7 +302,7 @@ def build_reply(result: CommandResult, *, now_ns: int) -> bytes:
     reply: dict[str, Value] = {"id": result.id, "outcome": result.outcome.value}
     if result.reason:
         reply["reason"] = result.reason
-    value = honest(result.value, 0)[0]
+    value = sanitise(result.value, 0)[0]
     if value is not None:
         reply["v"] = value
     reply["t"] = now_ns // 1_000_000
@@ -308,13 +312,15 @@ def build_reply(result: CommandResult, *, now_ns: int) -> bytes:
 def _check_names(fields: Mapping[Any, Any]) -> None:
     for name in fields:
         if name not in NAMES:
-            near = nearest(name, NAMES) if isinstance(name, str) else ""
-            raise Refused(f"found {described(name)}, expected one of {', '.join(NAMES)}{near}")
+            near = did_you_mean(name, NAMES) if isinstance(name, str) else ""
+            raise InvalidPayloadError(
+                f"found {describe_input(name)}, expected one of {', '.join(NAMES)}{near}"
+            )
     if "v" not in fields:
-        raise Refused('found no "v", expected the value to set as "v"')
+        raise InvalidPayloadError('found no "v", expected the value to set as "v"')
 
 
-def _end_of(text: str, names: Iterable[str]) -> str:
+def _longest_suffix(text: str, names: Iterable[str]) -> str:
     """Return the longest name that is a suffix of `text` at a word boundary, or an empty string."""
     ends = [name for name in names if text.endswith(name) and not text.removesuffix(name)[-1:].isalnum()]
     return max(ends, key=len, default="")
@@ -329,8 +335,8 @@ def _id(fields: Mapping[str, Any]) -> str | None:
         or not 0 < len(identity) <= ID_CHARACTERS_MAX
         or not identity.isprintable()
     ):
-        actual = described(identity)
-        raise Refused(
+        actual = describe_input(identity)
+        raise InvalidPayloadError(
             f'found id {actual}, expected printable text of 1 to {ID_CHARACTERS_MAX} characters as "id"'
         )
     return identity
@@ -341,7 +347,9 @@ def _issued_ns(fields: Mapping[str, Any]) -> int | None:
         return None
     time = fields["t"]
     if isinstance(time, bool) or not isinstance(time, int | float) or not 0 <= time < 2**63 / 1e6:
-        raise Refused(f"found t {described(time)}, expected milliseconds since 1970-01-01 UTC")
+        raise InvalidPayloadError(
+            f"found t {describe_input(time)}, expected milliseconds since 1970-01-01 UTC"
+        )
     return time * 1_000_000 if isinstance(time, int) else round(time * 1e6)
 
 
@@ -350,7 +358,7 @@ def _ttl_ns(fields: Mapping[str, Any]) -> int | None:
         return None
     ttl = fields["ttl"]
     if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl <= TTL_SECONDS_MAX:
-        raise Refused(
-            f"found ttl {described(ttl)}, expected more than 0 and at most {TTL_SECONDS_MAX} seconds"
+        raise InvalidPayloadError(
+            f"found ttl {describe_input(ttl)}, expected more than 0 and at most {TTL_SECONDS_MAX} seconds"
         )
     return round(ttl * 1_000_000_000)

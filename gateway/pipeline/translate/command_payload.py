@@ -1,4 +1,6 @@
-"""Decodes command payloads for validation by `command_value`. Invalid input raises only `Refused`."""
+"""Decodes command payloads for validation by `command_value`. Invalid input raises only
+`InvalidPayloadError`.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +11,13 @@ from typing import Any, Final, NoReturn
 
 import msgspec
 
-from gateway.pipeline.translate.command_value import Refused, parse_json
+from gateway.pipeline.translate.command_value import InvalidPayloadError, parse_json
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.senml import read_command
 
 DEPTH_MAX: Final = 16  # CBOR and SenML nesting limit; an object of values needs two levels
 # CBOR tags for types that are not point values: dates, bignums, references, regexes, addresses, sets.
-_REFUSED_TAGS: Final = (
+_UNSUPPORTED_TAGS: Final = (
     0,
     1,
     2,
@@ -41,18 +43,20 @@ _REFUSED_TAGS: Final = (
 
 
 def parse_msgpack(payload: bytes) -> Any:
-    """Decode exactly one MessagePack object. Raises `Refused`."""
+    """Decode exactly one MessagePack object. Raises `InvalidPayloadError`."""
     try:
         decoded = msgspec.msgpack.decode(payload)
     except (msgspec.MsgspecError, ValueError, RecursionError, TypeError) as error:
-        raise Refused(f"found bytes that are not MessagePack ({error}), expected a value or a map") from None
+        raise InvalidPayloadError(
+            f"found bytes that are not MessagePack ({error}), expected a value or a map"
+        ) from None
     if isinstance(decoded, dict) and len(decoded) != _pairs(payload):
-        raise Refused("found a duplicate key, expected unique keys")
+        raise InvalidPayloadError("found a duplicate key, expected unique keys")
     return decoded
 
 
 def parse_cbor(payload: bytes) -> Any:
-    """Decode exactly one CBOR data item (RFC 8949) without duplicate keys. Raises `Refused`.
+    """Decode exactly one CBOR data item (RFC 8949) without duplicate keys. Raises `InvalidPayloadError`.
 
     The only supported tag is the decimal fraction (§3.4.4), which is read as a float.
     """
@@ -62,39 +66,43 @@ def parse_cbor(payload: bytes) -> Any:
     try:
         decoded = cbor2.CBORDecoder(
             stream,
-            semantic_decoders=dict.fromkeys(_REFUSED_TAGS, _refuse_tag),
+            semantic_decoders=dict.fromkeys(_UNSUPPORTED_TAGS, _reject_tag),
             max_depth=DEPTH_MAX,
             allow_duplicate_keys=False,
             strict_hashable_types=False,
         ).decode()
     except (cbor2.CBORError, ValueError, ArithmeticError, RecursionError, TypeError) as error:
-        raise Refused(f"found bytes that are not CBOR ({error}), expected a value or a map") from None
+        raise InvalidPayloadError(
+            f"found bytes that are not CBOR ({error}), expected a value or a map"
+        ) from None
     if stream.read(1):
-        raise Refused("found extra bytes after the CBOR data item, expected a single item")
-    return _plain(decoded)
+        raise InvalidPayloadError("found extra bytes after the CBOR data item, expected a single item")
+    return _to_builtin(decoded)
 
 
-def _plain(decoded: Any) -> Any:
+def _to_builtin(decoded: Any) -> Any:
     if isinstance(decoded, Decimal):
         return _float(decoded)
     if isinstance(decoded, list | tuple):
-        return [_plain(item) for item in decoded]
+        return [_to_builtin(item) for item in decoded]
     if isinstance(decoded, dict):
-        return {name: _plain(item) for name, item in decoded.items()}
+        return {name: _to_builtin(item) for name, item in decoded.items()}
     if decoded is None or isinstance(decoded, bool | int | float | str | bytes):
         return decoded
-    raise Refused(f"found a CBOR item of type {type(decoded).__name__}, expected a value or a map")
+    raise InvalidPayloadError(
+        f"found a CBOR item of type {type(decoded).__name__}, expected a value or a map"
+    )
 
 
 def _float(number: Decimal) -> float:
     if not number.is_finite() or abs(number.adjusted()) > 400:
-        raise Refused(
+        raise InvalidPayloadError(
             "found a decimal fraction outside the 64-bit floating-point range, expected a finite number"
         )
     return float(number)
 
 
-def _refuse_tag(_decoder: object) -> NoReturn:
+def _reject_tag(_decoder: object) -> NoReturn:
     raise ValueError("unsupported CBOR tag")
 
 

@@ -21,28 +21,33 @@ from gateway.core.document import (
     AttachingKind,
     Document,
     DocumentKind,
-    DocumentTooLarge,
+    DocumentTooLargeError,
     HeadedKind,
     Leaf,
     NodeKind,
 )
-from gateway.core.errors import Problem, found_and_expected
+from gateway.core.errors import Problem, split_found_expected
 from gateway.core.patients import FIELDS as PATIENT_FIELDS
 from gateway.core.patients import AssignedPatients
 from gateway.pipeline.translate.body_parts import Scope
 from gateway.pipeline.translate.document_body import compile_body
-from gateway.pipeline.translate.document_fields import CompiledField, compile_fields, conditions, holds
+from gateway.pipeline.translate.document_fields import (
+    CompiledField,
+    compile_conditions,
+    compile_fields,
+    meets_conditions,
+)
 from gateway.pipeline.translate.document_spec import DocumentSpec, Form, OutputSpec, SetSpec
 from gateway.pipeline.translate.document_zone import NO_ZONE, SourceZone, ZonedKind, default_zone
-from gateway.pipeline.translate.faults import RuleError, nearest
+from gateway.pipeline.translate.errors import RuleError, did_you_mean
 from gateway.pipeline.translate.payload import rfc3339
-from gateway.pipeline.translate.steps import plain_text
+from gateway.pipeline.translate.steps import to_text
 from gateway.pipeline.translate.topic import TopicTemplate, check_topic
 
 # Limit (Documents): Messages that a map produces from one document.
 # Beyond: The map fails for this document.
 MESSAGES_MAX: Final = 10_000  # per document
-OURS: Final = ("gateway", "site")  # placeholders available in addition to fields
+BUILTIN_PLACEHOLDERS: Final = ("gateway", "site")  # placeholders available in addition to fields
 RECEIVED: Final = "received"  # placeholder for the time of receipt; not available in topics
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 _NO_SCOPE: Final = Scope(None, {}, "", {})  # for the fields in `any`, which need no scope
@@ -84,12 +89,12 @@ class DocumentTranslator:
         self.bytes_max: Final = DOCUMENT_BYTES_MAX if self._attaching is None else ATTACHED_BYTES_MAX
         self._fields: Final = fields
         self._outputs: Final = outputs
-        self._when: Final = conditions(spec.when, kind)
+        self._when: Final = compile_conditions(spec.when, kind)
         self._names: Final = names
         self._needs_nodes: Final = any(output.needs_nodes for output in outputs) or any(
             field.spec.body is not None for field in fields
         )
-        self._find_zone: Final = kind.select(kind.zone_place) if isinstance(kind, ZonedKind) else None
+        self._find_zone: Final = kind.select(kind.zone_path) if isinstance(kind, ZonedKind) else None
 
     def forward(
         self, document: Document, zone: SourceZone = NO_ZONE, *, needs_topic: bool = True
@@ -102,33 +107,35 @@ class DocumentTranslator:
         Raises ValueError with a user-facing message that contains no document content.
         """
         if document.data is None or document.size_bytes > self.bytes_max:
-            raise DocumentTooLarge(
+            raise DocumentTooLargeError(
                 f"found {document.size_bytes} bytes, expected at most {self.bytes_max}, held in memory"
             )
         self._without_attachments(document.data)
         parts = self.kind.parts(document.data, self.spec.each)
         nodes: Sequence[Any] = [None] * len(parts)
         if self._needs_nodes and isinstance(self.kind, NodeKind):
-            nodes = self.kind.nodes_of(document.data, self.spec.each)
-        matching = [(part, node) for part, node in zip(parts, nodes, strict=True) if self._is_for(part)]
+            nodes = self.kind.parse_nodes(document.data, self.spec.each)
+        matching = [
+            (part, node) for part, node in zip(parts, nodes, strict=True) if self._applies_to_part(part)
+        ]
         if len(matching) * len(self._outputs) > MESSAGES_MAX:
             raise ValueError(
                 f"found {len(matching)} parts, expected at most {MESSAGES_MAX // len(self._outputs)}"
             )
         received = rfc3339(document.received_ns) if document.received_ns else None
         constants = {**self._names, RECEIVED: received or ABSENT}
-        header = plain_text(self._find_zone(matching[0][0])) if self._find_zone and matching else ""
+        header = to_text(self._find_zone(matching[0][0])) if self._find_zone and matching else ""
         with default_zone(header, zone):
             scopes = [self._read(part, node, constants, document.digest) for part, node in matching]
             messages = (
-                self._written(output, scope, needs_topic=needs_topic)
+                self._render_message(output, scope, needs_topic=needs_topic)
                 for scope in scopes
                 for output in self._outputs
             )
             return [message for message in messages if message is not None]
 
     def check_size(self, document: Document, load: Callable[[int], bytes]) -> None:
-        """Raise `DocumentTooLarge` if the document exceeds a size limit for maps.
+        """Raise `DocumentTooLargeError` if the document exceeds a size limit for maps.
 
         `load(0)` returns its bytes.
         """
@@ -136,12 +143,14 @@ class DocumentTranslator:
         if isinstance(kind, HeadedKind):
             return
         if document.size_bytes > self.bytes_max:
-            raise DocumentTooLarge(f"found {document.size_bytes} bytes, expected at most {self.bytes_max}")
+            raise DocumentTooLargeError(
+                f"found {document.size_bytes} bytes, expected at most {self.bytes_max}"
+            )
         if self._attaching is None:
             return
         try:
             self.kind.look(self._without_attachments(load(0)))
-        except DocumentTooLarge:
+        except DocumentTooLargeError:
             raise
         except ValueError:
             return  # not a size error: `forward` reports it
@@ -149,23 +158,23 @@ class DocumentTranslator:
     def _without_attachments(self, data: bytes) -> bytes:
         """Strip the attachments from an oversized document.
 
-        Raises `DocumentTooLarge` if it is still too large.
+        Raises `DocumentTooLargeError` if it is still too large.
         """
         if len(data) <= DOCUMENT_BYTES_MAX or self._attaching is None:
             return data
         data = self._attaching.without_attachments(data)
         if len(data) > DOCUMENT_BYTES_MAX:
-            raise DocumentTooLarge(
+            raise DocumentTooLargeError(
                 f"found {len(data)} bytes excluding attachments, expected at most {DOCUMENT_BYTES_MAX}"
             )
         return data
 
-    def takes(self, data: bytes) -> bool:
+    def applies_to(self, data: bytes) -> bool:
         """Return whether the map applies to a document. Raises `ValueError` if it cannot be parsed."""
-        return any(map(self._is_for, self.kind.parts(data, self.spec.each)))
+        return any(map(self._applies_to_part, self.kind.parts(data, self.spec.each)))
 
-    def _is_for(self, part: Any) -> bool:
-        if not holds(self._when, part, {}):
+    def _applies_to_part(self, part: Any) -> bool:
+        if not meets_conditions(self._when, part, {}):
             return False
         any_fields = [field for field in self._fields if field.spec.name in self.spec.one_of]
         return not any_fields or any(
@@ -179,14 +188,14 @@ class DocumentTranslator:
         for field in self._fields:
             fields[field.spec.name] = field.read(part, scope, texts)
         if self.spec.patient is not None:
-            fields.update(self._patient(*self.spec.patient, fields))
+            fields.update(self._patient_fields(*self.spec.patient, fields))
         return scope
 
-    def _patient(
+    def _patient_fields(
         self, device: str, time: str, fields: Mapping[str, Leaf | Absent]
     ) -> dict[str, Leaf | Absent]:
         """Return the fields of the patient to whom the device was assigned at the given time."""
-        moment = _moment(fields[time])
+        moment = _parse_time_ns(fields[time])
         if moment is None or not isinstance(name := fields[device], str):
             raise ValueError(f"{time}, {device}: expected a time with a time zone, and a device name")
         patient = None if self._patients is None else self._patients.patient_of(name, moment)
@@ -198,18 +207,18 @@ class DocumentTranslator:
         return {field: getattr(patient, attribute) or ABSENT for field, attribute in PATIENT_FIELDS.items()}
 
     @staticmethod
-    def _written(output: _Output, scope: Scope, *, needs_topic: bool) -> WrittenMessage | None:
+    def _render_message(output: _Output, scope: Scope, *, needs_topic: bool) -> WrittenMessage | None:
         data = output.write(scope)
         if data is None:
             return None
-        named = {name: plain_text(value) for name, value in scope.fields.items() if value is not ABSENT}
+        named = {name: to_text(value) for name, value in scope.fields.items() if value is not ABSENT}
         named["site"] = named["site"] or "site"  # the site name is optional
         try:
             topic = output.topic.render(named)
         except RuleError:  # its message would reveal document content
             if not needs_topic:
                 return WrittenMessage(b"", Document.of(output.type, data))
-            listed = ", ".join(name for name in output.topic.names if name not in OURS)
+            listed = ", ".join(name for name in output.topic.names if name not in BUILTIN_PLACEHOLDERS)
             expected = f"expected values that are valid in a topic: {listed}"
             raise ValueError(f"{output.topic.text}: {expected}") from None
         return WrittenMessage(topic, Document.of(output.type, data))
@@ -229,20 +238,20 @@ def compile_document_map(
     fields: list[CompiledField] = []
     outputs: list[_Output] = []
     if kind is not None:
-        _check(problems, ("when",), lambda: conditions(spec.when, kind))
-        fields = compile_fields(spec, kind, (*OURS, RECEIVED), problems)
+        _check(problems, ("when",), lambda: compile_conditions(spec.when, kind))
+        fields = compile_fields(spec, kind, (*BUILTIN_PLACEHOLDERS, RECEIVED), problems)
     field_forms = {field.name: field.form for field in spec.fields}
     problems += [
         Problem(
             ("any", number),
             f"no field {name!r}",
-            f"one of {', '.join(field_forms)}{nearest(name, field_forms)}",
+            f"one of {', '.join(field_forms)}{did_you_mean(name, field_forms)}",
         )
         for number, name in enumerate(spec.one_of)
         if name not in field_forms
     ]
     if spec.patient is not None:
-        problems += _unfit_patient(spec.patient, field_forms)
+        problems += _patient_problems(spec.patient, field_forms)
     more = () if spec.patient is None else tuple(PATIENT_FIELDS)
     for number, output in enumerate(spec.outputs):
         compiled_output = _compile_output(output, ("write", number), spec, more, kinds, problems)
@@ -254,13 +263,13 @@ def compile_document_map(
     )
 
 
-def _unfit_patient(named: tuple[str, str], field_forms: Mapping[str, Form]) -> Iterable[Problem]:
+def _patient_problems(named: tuple[str, str], field_forms: Mapping[str, Form]) -> Iterable[Problem]:
     for key, name in zip(("device", "time"), named, strict=True):
         if name not in field_forms:
             yield Problem(
                 ("patient", key),
                 f"no field {name!r}",
-                f"one of {', '.join(field_forms)}{nearest(name, field_forms)}",
+                f"one of {', '.join(field_forms)}{did_you_mean(name, field_forms)}",
             )
     if field_forms.get(named[1], Form.TIME) is not Form.TIME:
         yield Problem(
@@ -287,9 +296,9 @@ def _compile_output(
     sets = output.sets or tuple(SetSpec(at=name, text=f"{{{name}}}") for name in names)
     names += more
     for assignment in sets:
-        for name in (*_needed(assignment), *([assignment.needs] if assignment.needs else ())):
-            if name not in names and name not in {*OURS, RECEIVED}:
-                expected = f"one of {', '.join(names)}{nearest(name, names)}"
+        for name in (*_required_fields(assignment), *([assignment.needs] if assignment.needs else ())):
+            if name not in names and name not in {*BUILTIN_PLACEHOLDERS, RECEIVED}:
+                expected = f"one of {', '.join(names)}{did_you_mean(name, names)}"
                 problems.append(Problem((*path, "set", assignment.at), f"no field {name!r}", expected))
     kind = _kind(output.type, kinds, (*path, "type"), problems)
     if kind is None or topic_problems:
@@ -334,7 +343,7 @@ def _compile_body(
         target=target,
         shared=(spec.shapes, spec.tables),
         fields={name: name in times for name in names},
-        constants={name: name in times for name in (*OURS, RECEIVED)},
+        constants={name: name in times for name in (*BUILTIN_PLACEHOLDERS, RECEIVED)},
         problems=problems,
     )
     topic = TopicTemplate(output.topic, attributes=[field.name for field in spec.fields])
@@ -346,7 +355,7 @@ def _kind(
 ) -> DocumentKind | None:
     if name not in kinds:
         problems.append(
-            Problem(path, f"documents of type {name!r}", f"{', '.join(kinds)}{nearest(name, kinds)}")
+            Problem(path, f"documents of type {name!r}", f"{', '.join(kinds)}{did_you_mean(name, kinds)}")
         )
     return kinds.get(name)
 
@@ -355,12 +364,12 @@ def _check(problems: list[Problem], path: Path, make: Any) -> Any:
     try:
         return make()
     except ValueError as error:
-        actual, expected = found_and_expected(error)
+        actual, expected = split_found_expected(error)
         problems.append(Problem(path, actual, expected))
         return None
 
 
-def _moment(text: Leaf | Absent) -> int | None:
+def _parse_time_ns(text: Leaf | Absent) -> int | None:
     """Parse an ISO 8601 time into nanoseconds since 1970.
 
     Return None if it is invalid or has no time zone.
@@ -372,7 +381,7 @@ def _moment(text: Leaf | Absent) -> int | None:
     return None if parsed.tzinfo is None else round(parsed.timestamp() * 1000) * 1_000_000
 
 
-def _needed(assignment: SetSpec) -> Sequence[str]:
+def _required_fields(assignment: SetSpec) -> Sequence[str]:
     return _placeholders(assignment.text) if isinstance(assignment.text, str) else ()
 
 
@@ -384,18 +393,18 @@ def _placeholders(text: str) -> tuple[str, ...]:
 def _first(
     candidates: Sequence[tuple[SetSpec, DocumentKind | None]], fields: Mapping[str, Leaf | Absent]
 ) -> Leaf | Absent:
-    values = (_filled(assignment, fields, times) for assignment, times in candidates)
+    values = (_fill_placeholders(assignment, fields, times) for assignment, times in candidates)
     return next((value for value in values if value is not ABSENT), ABSENT)
 
 
-def _filled(
+def _fill_placeholders(
     assignment: SetSpec, fields: Mapping[str, Leaf | Absent], times: DocumentKind | None
 ) -> Leaf | Absent:
     """Fill in an assignment's placeholders, or return `ABSENT` if a required field is missing.
 
     A lone placeholder keeps the field's type; otherwise the result is a string.
     """
-    needed = _needed(assignment)
+    needed = _required_fields(assignment)
     for name in needed:
         if fields[name] is ABSENT or (fields[name] is None and len(needed) > 1):
             return ABSENT
@@ -406,4 +415,4 @@ def _filled(
     if needed and assignment.text == f"{{{needed[0]}}}":
         value = fields[needed[0]]
         return times.time_to(value) if times is not None and isinstance(value, str) else value
-    return _PLACEHOLDER.sub(lambda match: plain_text(fields[match[1]]), assignment.text)
+    return _PLACEHOLDER.sub(lambda match: to_text(fields[match[1]]), assignment.text)

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from gateway.core.document import ABSENT, BodyKind, Conversion, ConvertingKind, DocumentKind, NodeKind
-from gateway.core.errors import Problem, found_and_expected
+from gateway.core.errors import Problem, split_found_expected
 from gateway.pipeline.translate.body import BodyCompiler, Path
-from gateway.pipeline.translate.body_parts import Make, Scope
+from gateway.pipeline.translate.body_parts import Render, Scope
 from gateway.pipeline.translate.document_zone import with_zone
 from gateway.pipeline.translate.json_document import KIND as JSON_KIND
 from gateway.pipeline.translate.steps import CONVERSIONS, ZERO_TIME, Tables
@@ -48,7 +48,7 @@ def compile_body(
     try:
         write = target.write_body(body)
     except ValueError as error:
-        actual, expected = found_and_expected(error)
+        actual, expected = split_found_expected(error)
         problems.append(Problem(path, actual, expected))
         return None
 
@@ -68,7 +68,7 @@ def compile_field_body(
     fields: Iterable[str],
     constants: Iterable[str],
     problems: list[Problem],
-) -> Make | None:
+) -> Render | None:
     """Compile the body of a field, whose times are ISO 8601. Return None if it has `problems`."""
     if not isinstance(source, NodeKind):
         problems.append(Problem(path, "a body, which this document type does not support", "at: PATH"))

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from gateway.core.document import ABSENT, Absent, DocumentKind, Leaf, Select
-from gateway.core.errors import Problem, found_and_expected
-from gateway.pipeline.translate.body_parts import Make, Scope
+from gateway.core.errors import Problem, split_found_expected
+from gateway.pipeline.translate.body_parts import Render, Scope
 from gateway.pipeline.translate.document_body import compile_field_body
 from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form
 from gateway.pipeline.translate.document_zone import with_zone
-from gateway.pipeline.translate.faults import nearest
-from gateway.pipeline.translate.steps import ANY, number_of, plain_text
+from gateway.pipeline.translate.errors import did_you_mean
+from gateway.pipeline.translate.steps import ANY, parse_number, to_text
 
 
 class Condition(NamedTuple):
@@ -23,12 +23,12 @@ class Condition(NamedTuple):
     is_wanted: Callable[[str], bool]
 
 
-def conditions(entries: Iterable[tuple[str, tuple[str, ...]]], kind: DocumentKind) -> list[Condition]:
+def compile_conditions(entries: Iterable[tuple[str, tuple[str, ...]]], kind: DocumentKind) -> list[Condition]:
     """Compile a `entries`. Raises ValueError for an invalid field path."""
-    return [Condition(at, kind.select(at), _wanted(texts)) for at, texts in entries]
+    return [Condition(at, kind.select(at), _matcher(texts)) for at, texts in entries]
 
 
-def _wanted(texts: Sequence[str]) -> Callable[[str], bool]:
+def _matcher(texts: Sequence[str]) -> Callable[[str], bool]:
     """Return a predicate that matches any of the texts. A trailing `*`, as in `good*`, matches a prefix.
 
     A lone `*` is literal, because laboratories flag results with it.
@@ -38,11 +38,11 @@ def _wanted(texts: Sequence[str]) -> Callable[[str], bool]:
     return (lambda text: text in exact or text.startswith(starts)) if starts else exact.__contains__
 
 
-def holds(required: Iterable[Condition], part: Any, texts: dict[str, str]) -> bool:
+def meets_conditions(required: Iterable[Condition], part: Any, texts: dict[str, str]) -> bool:
     """Return whether a part meets all conditions. `texts` caches the part's texts by field path."""
     for field_path, find, matches in required:
         if field_path not in texts:
-            texts[field_path] = plain_text(find(part))
+            texts[field_path] = to_text(find(part))
         if not matches(texts[field_path]):
             return False
     return True
@@ -51,13 +51,13 @@ def holds(required: Iterable[Condition], part: Any, texts: dict[str, str]) -> bo
 class CompiledField:
     """One compiled field of a map's `read` section."""
 
-    def __init__(self, spec: FieldSpec, kind: DocumentKind, body: Make | None) -> None:
+    def __init__(self, spec: FieldSpec, kind: DocumentKind, body: Render | None) -> None:
         """Compile the field. Raises ValueError for an invalid field path."""
         self.spec: Final = spec
         self._kind: Final = kind
         self._find: Final[Callable[[Any], Any]] = body or kind.select(spec.at)
         self._values: Final = dict(spec.values)
-        self._when: Final = conditions(spec.when, kind)
+        self._when: Final = compile_conditions(spec.when, kind)
 
     def read(self, part: Any, scope: Scope, texts: dict[str, str]) -> Leaf | Absent:
         """Return the field's value in a document part. Raises ValueError.
@@ -65,7 +65,7 @@ class CompiledField:
         `scope` holds the fields declared before this one. `texts` is the cache used by `holds`.
         """
         spec = self.spec
-        if not holds(self._when, part, texts):
+        if not meets_conditions(self._when, part, texts):
             return ABSENT
         if spec.unless and any(scope.fields[name] not in {ABSENT, None} for name in spec.unless):
             return ABSENT
@@ -73,11 +73,11 @@ class CompiledField:
         if value is ABSENT or value is None:
             return value
         try:
-            return self._converted(value)
+            return self._convert(value)
         except ValueError as error:
             raise ValueError(f"{spec.at or spec.name}: {error}") from None
 
-    def _converted(self, value: Leaf | list[Any] | dict[str, Any]) -> Leaf:
+    def _convert(self, value: Leaf | list[Any] | dict[str, Any]) -> Leaf:
         if isinstance(value, list | dict):
             raise ValueError("expected a body that yields a single value, not a list or an object")
         if self._values:
@@ -86,7 +86,7 @@ class CompiledField:
                 raise ValueError(f"expected one of {', '.join(self._values)}")
             return mapped
         if self.spec.form is Form.NUMBER:
-            return number_of(value)
+            return parse_number(value)
         if self.spec.form is Form.TIME:
             return with_zone(self._kind.time_from(str(value)))
         return value
@@ -106,7 +106,7 @@ def compile_fields(
             Problem(
                 (*path, "unless"),
                 f"no field {name!r}",
-                f"a field declared before this one{nearest(name, above)}",
+                f"a field declared before this one{did_you_mean(name, above)}",
             )
             for name in field.unless
             if name not in above
@@ -130,5 +130,5 @@ def compile_fields(
         try:
             compiled.append(CompiledField(field, kind, body))
         except ValueError as error:
-            problems.append(Problem(path, *found_and_expected(error)))
+            problems.append(Problem(path, *split_found_expected(error)))
     return compiled

@@ -19,7 +19,7 @@ class ZonedKind(Protocol):
     """A `DocumentKind` whose header can give the default zone of all times in the document."""
 
     @property
-    def zone_place(self) -> str:
+    def zone_path(self) -> str:
         """The field path of an offset such as `+0100`, or of a time that ends with one."""
         ...
 
@@ -38,7 +38,7 @@ _DEFAULTS: Final[ContextVar[tuple[str, SourceZone]]] = ContextVar("default_zone"
 
 @contextmanager
 def default_zone(header: str, source: SourceZone) -> Iterator[None]:
-    """Set the defaults of `with_zone` for one document. `header` is the text at `ZonedKind.zone_place`."""
+    """Set the defaults of `with_zone` for one document. `header` is the text at `ZonedKind.zone_path`."""
     token = _DEFAULTS.set((header, source))
     try:
         yield

@@ -22,10 +22,10 @@ from typing import Any, Final, NoReturn, TypeAlias
 
 import msgspec
 
-from gateway.core.figures import counted, shortened
+from gateway.core.formatting import format_count, truncate
 from gateway.core.point import ValueType
-from gateway.core.time_spans import OVER_NUMBERS
-from gateway.pipeline.translate.faults import nearest
+from gateway.core.time_spans import NUMERIC_FUNCTIONS
+from gateway.pipeline.translate.errors import did_you_mean
 
 # Limit (Configuration): Characters in an expression.
 # Beyond: The configuration is rejected.
@@ -37,7 +37,7 @@ NODES_MAX: Final = 300
 # Beyond: The configuration is rejected.
 DEPTH_MAX: Final = 40
 TEXT_CHARACTERS_MAX: Final = 128
-WHOLE_MAX: Final = 2**64  # largest integer literal
+INTEGER_LITERAL_MAX: Final = 2**64  # largest integer literal
 SHIFT_MAX: Final = 63
 DIGITS_MAX: Final = 15  # largest `digits` in round(x, digits)
 ARGUMENTS_MAX: Final = 1000  # for variadic functions
@@ -120,7 +120,7 @@ def _count(*values: bool) -> int:
     return sum(values)
 
 
-def middle(*values: float) -> float:
+def median(*values: float) -> float:
     """Return the median."""
     ordered, middle = sorted(values), len(values) // 2
     return ordered[middle] if len(values) % 2 else (ordered[middle - 1] + ordered[middle]) / 2
@@ -130,7 +130,7 @@ def _vote(*values: bool) -> bool:
     return 2 * sum(values) > len(values)
 
 
-def _together(*values: float) -> tuple[float, ...]:
+def _detector_inputs(*values: float) -> tuple[float, ...]:
     return values
 
 
@@ -144,12 +144,12 @@ FUNCTIONS: Final[dict[str, tuple[Function, int, int, Kind | None]]] = {
     "any": (_any, 1, ARGUMENTS_MAX, Kind.BOOL),
     "all": (_all, 1, ARGUMENTS_MAX, Kind.BOOL),
     "count": (_count, 1, ARGUMENTS_MAX, Kind.INT),
-    "median": (middle, 2, ARGUMENTS_MAX, Kind.FLOAT),
+    "median": (median, 2, ARGUMENTS_MAX, Kind.FLOAT),
     "vote": (_vote, 2, ARGUMENTS_MAX, Kind.BOOL),
-    "outlier": (_together, 1, 1, Kind.FLOAT),
-    "season": (_together, 1, 1, Kind.FLOAT),
-    "unusual": (_together, 2, DETECTED_MAX, Kind.FLOAT),
-    "despike": (_together, 1, 1, Kind.FLOAT),
+    "outlier": (_detector_inputs, 1, 1, Kind.FLOAT),
+    "season": (_detector_inputs, 1, 1, Kind.FLOAT),
+    "unusual": (_detector_inputs, 2, DETECTED_MAX, Kind.FLOAT),
+    "despike": (_detector_inputs, 1, 1, Kind.FLOAT),
     "clamp": (_clamp, 3, 3, None),
     "round": (round, 1, 2, None),
     "floor": (math.floor, 1, 1, Kind.INT),
@@ -169,9 +169,9 @@ FUNCTIONS: Final[dict[str, tuple[Function, int, int, Kind | None]]] = {
 }  # fmt: skip
 DETECTORS: Final = ("outlier", "season", "unusual", "despike")
 """Stateful functions. The expression returns only their inputs, which `flow/detectors.py` evaluates."""
-_OF_BOOL: Final = ("int", "float", "bool")  # functions that also accept a boolean
-_OF_WHOLE: Final = ("bit",)
-_OF_TRUTH: Final = ("any", "all", "count", "vote")  # functions that accept only booleans
+_ACCEPT_BOOL: Final = ("int", "float", "bool")  # functions that also accept a boolean
+_INTEGER_ONLY: Final = ("bit",)
+_BOOL_ONLY: Final = ("any", "all", "count", "vote")  # functions that accept only booleans
 _ARITHMETIC: Final = (ast.Add, ast.Sub, ast.Mult, ast.FloorDiv, ast.Mod)
 _BITWISE: Final = (ast.BitAnd, ast.BitOr, ast.BitXor)
 _DIVIDES: Final = (ast.Div, ast.FloorDiv, ast.Mod)
@@ -207,7 +207,7 @@ def compile_text(
     with warnings.catch_warnings():
         # anything that Python warns about is either rejected later or harmless
         warnings.simplefilter("ignore")
-        tree = _parsed(text)
+        tree = _parse(text)
     checker = _Checker(text, name_kinds, nodes_max, tree if detects else None)
     kind = checker.check(tree, 0)
     checker.check_constants(tree)
@@ -215,7 +215,7 @@ def compile_text(
     return Expression(source, kind, used, _function(tree, used), tree)
 
 
-def _parsed(source: str) -> ast.expr:
+def _parse(source: str) -> ast.expr:
     if "\0" in source:
         raise ExpressionError("a NUL", "an expression", position=source.index("\0") + 1)
     try:
@@ -238,16 +238,16 @@ class _Checker:
         self._detector = detector
         self._nodes_max = nodes_max
         self._source = source
-        self._known = name_kinds
+        self._name_kinds = name_kinds
         self._nodes = 0
         self.used: set[str] = set()
 
     def check(self, node: ast.expr, depth: int) -> Kind:
         self._nodes += 1
         if self._nodes > self._nodes_max:
-            self._refuse(node, "too many operators and operands", f"at most {NODES_MAX}")
+            self._reject(node, "too many operators and operands", f"at most {NODES_MAX}")
         if depth > DEPTH_MAX:
-            self._refuse(node, "nesting too deep", f"at most {DEPTH_MAX} levels")
+            self._reject(node, "nesting too deep", f"at most {DEPTH_MAX} levels")
         deeper = depth + 1
         match node:
             case ast.Constant():
@@ -260,34 +260,34 @@ class _Checker:
                 return self._binary(node, deeper)
             case ast.BoolOp():
                 for part in node.values:
-                    self._want(part, self.check(part, deeper), Kind.BOOL)
+                    self._require_kind(part, self.check(part, deeper), Kind.BOOL)
                 return Kind.BOOL
             case ast.Compare():
                 return self._compare(node, deeper)
             case ast.IfExp():
-                self._want(node.test, self.check(node.test, deeper), Kind.BOOL)
+                self._require_kind(node.test, self.check(node.test, deeper), Kind.BOOL)
                 return self._common(node, [self.check(node.body, deeper), self.check(node.orelse, deeper)])
             case ast.Call():
                 return self._call(node, deeper)
             case _:
-                return self._refuse(node, self._shown(node), "numbers, names, operators and functions")
+                return self._reject(node, self._quote_source(node), "numbers, names, operators and functions")
 
     def check_constants(self, node: ast.expr) -> None:
         """Reject constant subexpressions that cannot be evaluated, such as 10**10**10. Call after `check`."""
-        if not any(isinstance(part, ast.Name) and part.id in self._known for part in ast.walk(node)):
+        if not any(isinstance(part, ast.Name) and part.id in self._name_kinds for part in ast.walk(node)):
             try:
                 result = _function(node, ())()
             except (ArithmeticError, ValueError) as error:
-                self._refuse(
+                self._reject(
                     node,
-                    f"{self._shown(node)}, which cannot be evaluated ({error})",
+                    f"{self._quote_source(node)}, which cannot be evaluated ({error})",
                     "constants that can be evaluated",
                 )
             if isinstance(result, float) and not math.isfinite(result):
-                self._refuse(node, f"{self._shown(node)}, which is {result}", "a finite number")
+                self._reject(node, f"{self._quote_source(node)}, which is {result}", "a finite number")
             return
         if isinstance(node, ast.BinOp) and isinstance(node.op, _DIVIDES) and _is_zero(node.right):
-            self._refuse(node, f"{self._shown(node)}, a division by 0", "a non-zero divisor")
+            self._reject(node, f"{self._quote_source(node)}, a division by 0", "a non-zero divisor")
         for part in ast.iter_child_nodes(node):
             if isinstance(part, ast.expr) and not (isinstance(node, ast.Call) and part is node.func):
                 self.check_constants(part)
@@ -296,52 +296,52 @@ class _Checker:
         literal = node.value
         if isinstance(literal, bool):
             return Kind.BOOL
-        if isinstance(literal, int) and abs(literal) <= WHOLE_MAX:
+        if isinstance(literal, int) and abs(literal) <= INTEGER_LITERAL_MAX:
             return Kind.INT
         if isinstance(literal, float) and math.isfinite(literal):
             return Kind.FLOAT
         if isinstance(literal, str):
             if len(literal) > TEXT_CHARACTERS_MAX:
-                self._refuse(node, f"a string of {len(literal)} characters", f"at most {TEXT_CHARACTERS_MAX}")
+                self._reject(node, f"a string of {len(literal)} characters", f"at most {TEXT_CHARACTERS_MAX}")
             if any("\ud800" <= character <= "\udfff" for character in literal):
-                self._refuse(node, "a lone surrogate", "valid Unicode text")
+                self._reject(node, "a lone surrogate", "valid Unicode text")
             return Kind.STRING
-        return self._refuse(node, self._shown(node), "a 64-bit number, a string, True or False")
+        return self._reject(node, self._quote_source(node), "a 64-bit number, a string, True or False")
 
     def _name(self, node: ast.Name) -> Kind:
-        kind = self._known.get(node.id)
+        kind = self._name_kinds.get(node.id)
         if kind is None:
-            near = nearest(node.id, self._known)
-            self._refuse(node, f"the name {node.id[:40]!r}", f"one of {', '.join(self._known)}{near}")
+            near = did_you_mean(node.id, self._name_kinds)
+            self._reject(node, f"the name {node.id[:40]!r}", f"one of {', '.join(self._name_kinds)}{near}")
         self.used.add(node.id)
-        return self._known[node.id]
+        return self._name_kinds[node.id]
 
     def _unary(self, node: ast.UnaryOp, depth: int) -> Kind:
         kind = self.check(node.operand, depth)
         if isinstance(node.op, ast.Not):
-            return self._want(node.operand, kind, Kind.BOOL)
+            return self._require_kind(node.operand, kind, Kind.BOOL)
         if isinstance(node.op, ast.Invert):
-            return self._want(node.operand, kind, Kind.INT)
-        return self._number(node.operand, kind)
+            return self._require_kind(node.operand, kind, Kind.INT)
+        return self._require_number(node.operand, kind)
 
     def _binary(self, node: ast.BinOp, depth: int) -> Kind:
         left, right = self.check(node.left, depth), self.check(node.right, depth)
         if isinstance(node.op, ast.LShift | ast.RShift):
-            self._want(node.left, left, Kind.INT)
-            self._written_out(node.right, SHIFT_MAX)
+            self._require_kind(node.left, left, Kind.INT)
+            self._require_literal(node.right, SHIFT_MAX)
             return Kind.INT
         if isinstance(node.op, _BITWISE):
             if left is right is Kind.BOOL:
                 return Kind.BOOL
-            self._want(node.left, left, Kind.INT)
-            return self._want(node.right, right, Kind.INT)
-        self._number(node.left, left)
-        self._number(node.right, right)
+            self._require_kind(node.left, left, Kind.INT)
+            return self._require_kind(node.right, right, Kind.INT)
+        self._require_number(node.left, left)
+        self._require_number(node.right, right)
         if isinstance(node.op, ast.Div | ast.Pow):
             return Kind.FLOAT
         if isinstance(node.op, _ARITHMETIC):
             return self._common(node, [left, right])
-        return self._refuse(node, self._shown(node), "one of + - * / // % ** & | ^ << >>")
+        return self._reject(node, self._quote_source(node), "one of + - * / // % ** & | ^ << >>")
 
     def _compare(self, node: ast.Compare, depth: int) -> Kind:
         parts = [node.left, *node.comparators]
@@ -350,25 +350,27 @@ class _Checker:
             both_numbers = first.is_number and second.is_number
             if isinstance(operator, _EQUALITY):
                 if not both_numbers and first is not second:
-                    self._refuse(
+                    self._reject(
                         node, f"{first.value} compared with {second.value}", "two values of the same type"
                     )
             elif not isinstance(operator, _ORDER):
-                self._refuse(node, self._shown(node), "one of == != < <= > >=")
+                self._reject(node, self._quote_source(node), "one of == != < <= > >=")
             elif not both_numbers:
-                self._refuse(node, f"an ordering comparison of {first.value} and {second.value}", "numbers")
+                self._reject(node, f"an ordering comparison of {first.value} and {second.value}", "numbers")
         return Kind.BOOL
 
     def _call(self, node: ast.Call, depth: int) -> Kind:
         if not isinstance(node.func, ast.Name) or node.keywords:
-            self._refuse(node, self._shown(node), "a call of a named function with positional arguments")
+            self._reject(
+                node, self._quote_source(node), "a call of a named function with positional arguments"
+            )
         signature = FUNCTIONS.get(node.func.id)
         if signature is None:
-            near = nearest(node.func.id, FUNCTIONS)
-            self._refuse(node, f"the function {node.func.id[:40]!r}", f"one of {', '.join(FUNCTIONS)}{near}")
+            near = did_you_mean(node.func.id, FUNCTIONS)
+            self._reject(node, f"the function {node.func.id[:40]!r}", f"one of {', '.join(FUNCTIONS)}{near}")
         name = node.func.id
         if name in DETECTORS and node is not self._detector:
-            self._refuse(
+            self._reject(
                 node,
                 f"{name} inside an expression",
                 f"{name}(…) as the whole expression of a tag without an address",
@@ -376,34 +378,34 @@ class _Checker:
         _, fewest, most, kind = signature
         if not fewest <= len(node.args) <= most:
             expected = str(fewest) if fewest == most else f"{fewest} to {most}"
-            if name in OVER_NUMBERS:
+            if name in NUMERIC_FUNCTIONS:
                 expected += "; to aggregate one tag over time, add every: 15m or over: 1h next to expr"
             count = len(node.args)
-            self._refuse(node, f"{name} with {counted(count, 'argument')}", expected)
+            self._reject(node, f"{name} with {format_count(count, 'argument')}", expected)
         kinds = [self.check(part, depth) for part in node.args]
         for part, argument_kind in zip(node.args, kinds, strict=True):
-            if name in _OF_WHOLE:
-                self._want(part, argument_kind, Kind.INT)
-            elif name in _OF_TRUTH:
-                self._want(part, argument_kind, Kind.BOOL)
-            elif not (argument_kind is Kind.BOOL and name in _OF_BOOL):
-                self._number(part, argument_kind)
+            if name in _INTEGER_ONLY:
+                self._require_kind(part, argument_kind, Kind.INT)
+            elif name in _BOOL_ONLY:
+                self._require_kind(part, argument_kind, Kind.BOOL)
+            elif not (argument_kind is Kind.BOOL and name in _ACCEPT_BOOL):
+                self._require_number(part, argument_kind)
         if name == "round":
             return self._round(node, kinds[0])
         if name == "bit":
-            self._written_out(node.args[1], SHIFT_MAX)
+            self._require_literal(node.args[1], SHIFT_MAX)
         return self._common(node, kinds) if kind is None else kind
 
     def _round(self, node: ast.Call, kind: Kind) -> Kind:
         if len(node.args) == 1:
             return Kind.INT
-        self._written_out(node.args[1], DIGITS_MAX)
+        self._require_literal(node.args[1], DIGITS_MAX)
         return kind
 
-    def _written_out(self, node: ast.expr, most: int) -> None:
+    def _require_literal(self, node: ast.expr, most: int) -> None:
         literal = node.value if isinstance(node, ast.Constant) else None
         if not isinstance(literal, int) or isinstance(literal, bool) or not 0 <= literal <= most:
-            self._refuse(node, self._shown(node), f"an integer literal from 0 to {most}")
+            self._reject(node, self._quote_source(node), f"an integer literal from 0 to {most}")
 
     def _common(self, node: ast.expr, kinds: list[Kind]) -> Kind:
         if all(kind is kinds[0] for kind in kinds):
@@ -411,23 +413,23 @@ class _Checker:
         if all(kind.is_number for kind in kinds):
             return Kind.FLOAT
         first, second = dict.fromkeys(kinds)
-        return self._refuse(node, f"{first.value} and {second.value}", "the same type for both")
+        return self._reject(node, f"{first.value} and {second.value}", "the same type for both")
 
-    def _want(self, node: ast.expr, kind: Kind, expected: Kind) -> Kind:
+    def _require_kind(self, node: ast.expr, kind: Kind, expected: Kind) -> Kind:
         if kind is not expected:
-            self._refuse(node, f"{kind.value} ({self._shown(node)})", expected.value)
+            self._reject(node, f"{kind.value} ({self._quote_source(node)})", expected.value)
         return kind
 
-    def _number(self, node: ast.expr, kind: Kind) -> Kind:
+    def _require_number(self, node: ast.expr, kind: Kind) -> Kind:
         if not kind.is_number:
-            self._refuse(node, f"{kind.value} ({self._shown(node)})", "a number")
+            self._reject(node, f"{kind.value} ({self._quote_source(node)})", "a number")
         return kind
 
-    def _shown(self, node: ast.expr) -> str:
+    def _quote_source(self, node: ast.expr) -> str:
         text = ast.get_source_segment(self._source, node) or type(node).__name__
-        return repr(shortened(text, 40))
+        return repr(truncate(text, 40))
 
-    def _refuse(self, node: ast.expr, actual: str, expected: str) -> NoReturn:
+    def _reject(self, node: ast.expr, actual: str, expected: str) -> NoReturn:
         before = self._source.encode()[: node.col_offset].decode(errors="replace")
         raise ExpressionError(actual, expected, position=len(before) + 1)
 
@@ -449,14 +451,14 @@ class _Powers(ast.NodeTransformer):
         return ast.copy_location(power, node)
 
 
-class _Places(ast.NodeTransformer):
+class _NameIndexer(ast.NodeTransformer):
     """Rewrites each name to `values[index]`."""
 
     def __init__(self, places: Mapping[str, int]) -> None:
-        self._places = places
+        self._indices = places
 
     def visit_Name(self, node: ast.Name) -> ast.expr:
-        index = self._places.get(node.id)
+        index = self._indices.get(node.id)
         if index is None:
             return node
         return ast.Subscript(ast.Name("values", ast.Load()), ast.Constant(index), ast.Load())
@@ -469,7 +471,7 @@ def compile_block(parts: Iterable[tuple[Mapping[str, int], Expression]]) -> Func
     Each expression comes with a mapping from its names to indices in that sequence. An exception in any
     expression propagates.
     """
-    results = [_Places(indices).visit(copy.deepcopy(expression.tree)) for indices, expression in parts]
+    results = [_NameIndexer(indices).visit(copy.deepcopy(expression.tree)) for indices, expression in parts]
     return _function(ast.Tuple(results, ast.Load()), ("values",))
 
 

@@ -9,7 +9,7 @@ from fractions import Fraction
 from gateway.core.point import Value, ValueType
 from gateway.pipeline.translate.expression import Expression
 
-Line = tuple[Fraction, Fraction]  # factor and offset
+Linear = tuple[Fraction, Fraction]  # factor and offset
 Inverse = Callable[[Value], Value]
 
 
@@ -26,7 +26,7 @@ def invert(expression: Expression, *, into: ValueType) -> Inverse | None:
         return _inverse_of_bool(expression.tree)
     if into not in {ValueType.INT, ValueType.FLOAT}:
         return _same if isinstance(expression.tree, ast.Name) else None
-    line = _line(expression.tree)
+    line = _linear_form(expression.tree)
     if line is None or not line[0]:
         return None
     factor, offset = line
@@ -57,7 +57,7 @@ def _inverse_of_bool(tree: ast.expr) -> Inverse | None:
     return _not if is_negated else _same
 
 
-def _line(tree: ast.expr) -> Line | None:
+def _linear_form(tree: ast.expr) -> Linear | None:
     """Return the factor and offset of a linear expression, or None if it is not linear.
 
     A constant has factor 0.
@@ -70,20 +70,20 @@ def _line(tree: ast.expr) -> Line | None:
             # Use the decimal notation: 0.1 is exactly a tenth, not the nearest float.
             return (Fraction(0), Fraction(repr(tree.value))) if is_number else None
         case ast.UnaryOp(op=ast.USub()):
-            inner = _line(tree.operand)
+            inner = _linear_form(tree.operand)
             return None if inner is None else (-inner[0], -inner[1])
         case ast.UnaryOp(op=ast.UAdd()):
-            return _line(tree.operand)
+            return _linear_form(tree.operand)
         case ast.Call(func=ast.Name(id="float")):
-            return _line(tree.args[0])
+            return _linear_form(tree.args[0])
         case ast.BinOp():
-            left, right = _line(tree.left), _line(tree.right)
-            return None if left is None or right is None else _joined(tree.op, left, right)
+            left, right = _linear_form(tree.left), _linear_form(tree.right)
+            return None if left is None or right is None else _combine(tree.op, left, right)
         case _:
             return None
 
 
-def _joined(operator: ast.operator, left: Line, right: Line) -> Line | None:
+def _combine(operator: ast.operator, left: Linear, right: Linear) -> Linear | None:
     match operator:
         case ast.Add():
             return left[0] + right[0], left[1] + right[1]

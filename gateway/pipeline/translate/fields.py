@@ -17,9 +17,9 @@ from gateway.pipeline.translate.payload import (
     KIND_NAMES,
     Source,
     gateway_origin,
-    honest,
     label_of,
     quality_text,
+    sanitise,
 )
 
 Row: TypeAlias = tuple[int, int]  # (row of the batch, column of the layout)
@@ -37,8 +37,8 @@ _SLOTS: Final = {
     Source.UNIT: 8,  # for several tags; the unit of a single tag is a constant
 }
 _ORIGINS_MAX: Final = 1024  # few combinations of quality reasons occur in practice
-_SELDOM: Final = frozenset({Source.RECEIVED, Source.KIND, Source.CAUSE, Source.UNIT})
-Piece: TypeAlias = tuple[bytes, Callable[[tuple[Any, ...]], tuple[Any, ...]]]
+_RARE_SOURCES: Final = frozenset({Source.RECEIVED, Source.KIND, Source.CAUSE, Source.UNIT})
+TemplatePart: TypeAlias = tuple[bytes, Callable[[tuple[Any, ...]], tuple[Any, ...]]]
 
 
 class Template:
@@ -46,7 +46,7 @@ class Template:
     and after the value.
     """
 
-    __slots__ = ("_after", "_before", "_encode", "_is_seldom", "_write_time")
+    __slots__ = ("_after", "_before", "_encode", "_has_rare_sources", "_write_time")
 
     def __init__(
         self,
@@ -57,29 +57,31 @@ class Template:
     ) -> None:
         """`fields` must contain `value` exactly once."""
         fields = tuple(fields)
-        segments: list[tuple[list[bytes], list[int]]] = [([_escaped(encoding.open(len(fields)))], [])]
+        segments: list[tuple[list[bytes], list[int]]] = [([_escape_percent(encoding.open(len(fields)))], [])]
         for number, (name, source) in enumerate(fields):
             texts, slots = segments[-1]
             text = (encoding.between if number else b"") + encoding.encode(name) + encoding.colon
             if source is Source.VALUE:
-                texts.append(_escaped(text))
+                texts.append(_escape_percent(text))
                 segments.append(([], []))
             elif source in constants:
-                texts.append(_escaped(text + encoding.encode(constants[source])))
+                texts.append(_escape_percent(text + encoding.encode(constants[source])))
             else:
-                texts.append(_escaped(text) + b"%b")
+                texts.append(_escape_percent(text) + b"%b")
                 slots.append(_SLOTS[source])
-        segments[-1][0].append(_escaped(encoding.close))
+        segments[-1][0].append(_escape_percent(encoding.close))
         before, after = ((b"".join(texts), picker(tuple(slots))) for texts, slots in segments)
         # Usually the value comes first, so the prefix is constant.
         self._before: Final = before if segments[0][1] else (before[0] % (), None)
-        self._after: Piece = after
+        self._after: TemplatePart = after
         self._encode = encoding.encode
         self._write_time = write_time
-        self._is_seldom = not _SELDOM.isdisjoint(source for _, source in fields)
+        self._has_rare_sources = not _RARE_SOURCES.isdisjoint(source for _, source in fields)
 
-    def ends(self, batch: Batch, *, quality: bytes = b"", units: bytes = b"") -> tuple[bytes, bytes]:
-        """Return the bytes before and after the value, for a batch that satisfies `is_plain`.
+    def prefix_and_suffix(
+        self, batch: Batch, *, quality: bytes = b"", units: bytes = b""
+    ) -> tuple[bytes, bytes]:
+        """Return the bytes before and after the value, for a batch that satisfies `is_uniform`.
 
         `quality` and `units` are already encoded.
         """
@@ -96,7 +98,7 @@ class Template:
             write(batch.seq),
             write(batch.epoch),
         )
-        if self._is_seldom:
+        if self._has_rare_sources:
             received = write(self._write_time(batch.received_ns))
             slot_values = (
                 *slot_values,
@@ -118,11 +120,11 @@ def _origin_text(write: Callable[[str], bytes], is_gateway_time: bool, time_qual
     )
 
 
-def _escaped(text: bytes) -> bytes:
+def _escape_percent(text: bytes) -> bytes:
     return text.replace(b"%", b"%%")
 
 
-def is_plain(batch: Batch, *, tells_time_quality: bool) -> bool:
+def is_uniform(batch: Batch, *, tells_time_quality: bool) -> bool:
     """Return whether all rows share one timestamp and need no optional fields."""
     quality = batch.time_quality
     return (
@@ -132,7 +134,7 @@ def is_plain(batch: Batch, *, tells_time_quality: bool) -> bool:
     )
 
 
-def our_time_ns(batch: Batch) -> int:
+def gateway_time_ns(batch: Batch) -> int:
     """Return the receive time of a batch, or the corrected time if it was dated later."""
     return batch.received_ns if batch.dated_ns is None else batch.dated_ns
 
@@ -169,8 +171,17 @@ def origin(time_ns: object, time_quality: Quality) -> str:
 class Rows:
     """Selected rows of a batch, stored by column, with values and qualities sanitised for output."""
 
-    __slots__ = ("_once", "missing", "our_time_ns", "points", "qualities", "time_qualities", "times_ns",
-                 "values", "write_time")  # fmt: skip
+    __slots__ = (
+        "_batch_values",
+        "gateway_time_ns",
+        "missing",
+        "points",
+        "qualities",
+        "time_qualities",
+        "times_ns",
+        "values",
+        "write_time",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -183,7 +194,7 @@ class Rows:
     ) -> None:
         values, quality = batch.values, batch.quality
         sanitised = [
-            honest(values[row], quality[row] if isinstance(quality, tuple) else quality) for row, _ in rows
+            sanitise(values[row], quality[row] if isinstance(quality, tuple) else quality) for row, _ in rows
         ]
         self.values: Final[list[Value]] = [value for value, _ in sanitised]
         self.qualities: Final[list[Quality]] = [quality for _, quality in sanitised]
@@ -191,9 +202,9 @@ class Rows:
         self.times_ns: Final[list[int | None]] = _chosen(batch.source_time_ns, rows)
         self.time_qualities: Final[list[Quality]] = _chosen(batch.time_quality, rows)
         self.missing: Final[list[int]] = _chosen(batch.missing, rows)
-        self.our_time_ns: Final = our_time_ns(batch)
+        self.gateway_time_ns: Final = gateway_time_ns(batch)
         self.write_time: Final = write_time
-        self._once: dict[Source, Value] = {
+        self._batch_values: dict[Source, Value] = {
             Source.RECEIVED: write_time(batch.received_ns),
             Source.SEQ: batch.seq,
             Source.EPOCH: batch.epoch,
@@ -203,9 +214,9 @@ class Rows:
             **constants,
         }
 
-    def once(self, source: Source) -> Value:
+    def batch_value(self, source: Source) -> Value:
         """Return the value of a field that is the same for the whole batch."""
-        return self._once[source]
+        return self._batch_values[source]
 
     def column(self, source: Source) -> list[Any]:
         """Return the value of a field for each row."""
@@ -214,7 +225,7 @@ class Rows:
         if source is Source.QUALITY:
             return [quality_text(quality) for quality in self.qualities]
         if source is Source.TIME:
-            return [self.write_time(self.our_time_ns if time is None else time) for time in self.times_ns]
+            return [self.write_time(self.gateway_time_ns if time is None else time) for time in self.times_ns]
         if source is Source.TIME_ORIGIN:
             pairs = zip(self.times_ns, self.time_qualities, strict=True)
             return [origin(time, quality) for time, quality in pairs]
@@ -226,7 +237,7 @@ class Rows:
             return [point.unit for point in self.points]
         if source is Source.TAG:
             return [point.tag for point in self.points]
-        return [self._once[source]] * len(self.points)
+        return [self._batch_values[source]] * len(self.points)
 
 
 def _chosen(column: Any, rows: list[Row]) -> list[Any]:

@@ -125,9 +125,9 @@ def _component(entity: Entity) -> tuple[str, dict[str, Any]]:
     """Return the Home Assistant component for a point and its component-specific options."""
     point, is_written = entity.point, bool(entity.command_topic)
     if point.type is ValueType.BOOL:
-        return _of_bool(entity, is_written=is_written)
+        return _bool_component(entity, is_written=is_written)
     if point.labels:
-        return _of_labels(entity, is_written=is_written)
+        return _enum_component(entity, is_written=is_written)
     options: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
     if point.type is ValueType.STRING:
         return "sensor", options
@@ -155,7 +155,7 @@ def _state_class(point: Point, device_class: str | None) -> str:
     return "total" if point.low is not None and point.low < 0 else "total_increasing"
 
 
-def _of_bool(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
+def _bool_component(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
     """Return the component and options for a boolean point. Jinja renders JSON's true as `True`."""
     on, off = ("True", "False") if entity.form is Format.JSON else ("true", "false")
     options: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
@@ -167,7 +167,7 @@ def _of_bool(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
     return "switch", options | commands | {"state_on": on, "state_off": off}
 
 
-def _of_labels(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
+def _enum_component(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
     """Return the component and options for an enumerated point.
 
     A number without a label is displayed as is.

@@ -16,10 +16,10 @@ from gateway.core.document import (
     ABSENT,
     ATTACHED_BYTES_MAX,
     Absent,
-    DocumentTooLarge,
+    DocumentTooLargeError,
     Leaf,
-    NotSeveral,
     Select,
+    SingleDocumentError,
 )
 from gateway.core.document_values import PopulatedValue
 from gateway.core.large_json import count_values, decode_in_slices
@@ -80,7 +80,7 @@ class JsonDocuments:
         for line in _lines(chunks):
             if line.strip():
                 if not _is_object(line):
-                    raise NotSeveral
+                    raise SingleDocumentError
                 yield line
 
     def look(self, data: bytes) -> Part:
@@ -112,7 +112,7 @@ class JsonDocuments:
         `paths`.
         """
         parsed_paths = [parse_steps(path) for path in paths]
-        _check_places(parsed_paths)
+        _check_paths(parsed_paths)
 
         def make(values: Sequence[Leaf | Absent]) -> bytes:
             root: dict[str | int, Any] = {}
@@ -123,12 +123,12 @@ class JsonDocuments:
                 for step in steps[:-1]:
                     parent = parent.setdefault(step, {})
                 parent[steps[-1]] = value
-            return _encode(_listed(root))
+            return _encode(_with_lists(root))
 
         return make
 
-    def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
-        """As `NodeKind.nodes_of`."""
+    def parse_nodes(self, data: bytes, each: str) -> Sequence[Node]:
+        """As `NodeKind.parse_nodes`."""
         return [Node(part.root, part.item if each else part.root) for part in self.parts(data, each)]
 
     def nodes(self, path: str) -> Find:
@@ -168,12 +168,12 @@ def _has_too_many_containers(data: bytes) -> bool:
 
 def _check_containers(data: bytes) -> None:
     if _has_too_many_containers(data):
-        raise DocumentTooLarge(
+        raise DocumentTooLargeError(
             f"found more than {CONTAINERS_MAX} objects and lists, expected no more than that"
         )
 
 
-def _check_places(parsed_paths: Sequence[Steps]) -> None:
+def _check_paths(parsed_paths: Sequence[Steps]) -> None:
     """Raise ValueError if a path occurs twice or is used as more than one of value, object and list."""
     inner: dict[Steps, type] = {}
     for steps in parsed_paths:
@@ -217,7 +217,7 @@ def _lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
             unfinished.clear()
         unfinished += chunk[stop:]
         if len(unfinished) > ATTACHED_BYTES_MAX:
-            raise DocumentTooLarge(
+            raise DocumentTooLargeError(
                 f"found a line of more than {ATTACHED_BYTES_MAX} bytes, which is the limit for `split`"
             )
     yield bytes(unfinished)
@@ -243,13 +243,13 @@ def _follow(node: Any, steps: Steps) -> Any:
     return node
 
 
-def _listed(tree: Any) -> Any:
+def _with_lists(tree: Any) -> Any:
     """Convert dicts with integer keys to lists, recursively. Absent items leave no gaps."""
     if not isinstance(tree, dict):
         return tree
     if tree and all(isinstance(key, int) for key in tree):
-        return [_listed(tree[key]) for key in sorted(tree)]
-    return {key: _listed(inner) for key, inner in tree.items()}
+        return [_with_lists(tree[key]) for key in sorted(tree)]
+    return {key: _with_lists(inner) for key, inner in tree.items()}
 
 
 KIND: Final = JsonDocuments()

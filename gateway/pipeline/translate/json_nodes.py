@@ -43,13 +43,13 @@ def compile_nodes(path: str) -> Find:
     def find(node: Node) -> Sequence[Node]:
         items = [node.item if is_relative else node.root]
         for step in steps:
-            items = _taken(items, step)
+            items = _apply_step(items, step)
         return [Node(node.root, item) for item in items]
 
     return find
 
 
-def _taken(items: list[Any], step: str | int) -> list[Any]:
+def _apply_step(items: list[Any], step: str | int) -> list[Any]:
     if step == EACH:
         return [element for item in items if isinstance(item, list) for element in item]
     if isinstance(step, int):

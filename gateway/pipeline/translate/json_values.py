@@ -9,7 +9,7 @@ from itertools import count
 from typing import Any
 
 from gateway.core.document_values import PopulatedValue, Step
-from gateway.pipeline.translate.steps import plain_text
+from gateway.pipeline.translate.steps import to_text
 
 Keys = tuple[str | int, ...]
 
@@ -33,7 +33,7 @@ def populated_values(
         elif isinstance(item, list):
             for index, child in enumerate(item):
                 yield from walk(child, (*keys, index), (*steps[:-1], Step(steps[-1].name, index)))
-        elif (text := plain_text(item)).strip():
+        elif (text := to_text(item)).strip():
             path = "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in keys)[1:]
             yield PopulatedValue(path, steps, text, partial(replaced, keys))
 

@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from gateway.core.errors import Problem
 from gateway.core.pattern import ANY, EXCLUDE, Where, glob
 from gateway.core.point import Layout, Point
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 
 # separate patterns for device and tag, because a name may contain any character
 Parts: TypeAlias = tuple[re.Pattern[str], re.Pattern[str]]
@@ -40,7 +40,7 @@ class Match:
         include, exclude = _any_of(self._include, device), _any_of(self._exclude, device)
         return lambda tag: include(tag) and not exclude(tag)
 
-    def takes_all_of(self, device: str) -> bool:
+    def matches_all_tags(self, device: str) -> bool:
         """Return whether every tag of a device matches, regardless of its name and attributes."""
         if self.where or any(device_pattern.fullmatch(device) for device_pattern, _ in self._exclude):
             return False
@@ -92,14 +92,14 @@ def select(layout: Layout, match: Match) -> tuple[int, ...] | None:
         return ()
     device = layout.device
     # a list is faster
-    if match.takes_all_of(device) and all([point.device == device for point in layout.points]):  # noqa: C419
+    if match.matches_all_tags(device) and all([point.device == device for point in layout.points]):  # noqa: C419
         return None if layout.points else ()
     covers = match.of_device(device)
     columns = tuple(
         column
         for column, point in enumerate(layout.points)
         if (covers(point.tag) if point.device == layout.device else match.covers(point.device, point.tag))
-        and (not match.where or match.where.takes(attributes_of(layout, point)))
+        and (not match.where or match.where.matches(attributes_of(layout, point)))
     )
     return None if columns and len(columns) == len(layout.points) else columns
 

@@ -12,7 +12,7 @@ SEPARATOR: Final = "."  # separates the levels in a tag name
 DEPTH_MAX: Final = 16
 
 
-def nested(by_tag: Mapping[str, object]) -> dict[str, Any]:
+def nest_values(by_tag: Mapping[str, object]) -> dict[str, Any]:
     """Return the values as nested dicts. The tags must have passed `check_paths`."""
     tree: dict[str, Any] = {}
     for tag, value in by_tag.items():
@@ -29,7 +29,7 @@ def nested_text(tags: Collection[str], encoding: Encoding) -> bytes:
 
     Return empty bytes if nesting would change the order, because the tags of a branch are not adjacent.
     """
-    slots = nested({tag: number for number, tag in enumerate(tags)})
+    slots = nest_values({tag: number for number, tag in enumerate(tags)})
     order: list[int] = []
     text = _text(slots, encoding, order)
     return text if order == list(range(len(order))) else b""
@@ -63,9 +63,9 @@ def _text(tree: Mapping[str, Any], encoding: Encoding, order: list[int]) -> byte
         else:
             order.append(inner)
             text = b"%b"
-        pairs.append(_escaped(encoding.encode(name)) + encoding.colon + text)
-    return _escaped(encoding.open(len(tree))) + encoding.between.join(pairs) + encoding.close
+        pairs.append(_escape_percent(encoding.encode(name)) + encoding.colon + text)
+    return _escape_percent(encoding.open(len(tree))) + encoding.between.join(pairs) + encoding.close
 
 
-def _escaped(text: bytes) -> bytes:
+def _escape_percent(text: bytes) -> bytes:
     return text.replace(b"%", b"%%")

@@ -11,20 +11,20 @@ from gateway.core.point import Layout, Value, ValueType
 from gateway.pipeline.translate.influx import INTEGER_MAX, INTEGER_MIN
 from gateway.pipeline.translate.payload import encode
 
-PLAIN: Final = frozenset({ValueType.BOOL, ValueType.INT, ValueType.FLOAT})
+NUMERIC_TYPES: Final = frozenset({ValueType.BOOL, ValueType.INT, ValueType.FLOAT})
 _CLASSES: Final = {ValueType.BOOL: bool, ValueType.INT: int, ValueType.FLOAT: float}
 
 
-class NumberTexts:
+class NumberEncoder:
     """A bulk encoder for the numeric and boolean values in selected columns of a layout."""
 
     __slots__ = ("_classes",)
 
     def __init__(self, layout: Layout, columns: tuple[int, ...]) -> None:
         types = [layout.points[column].type for column in columns]
-        self._classes = tuple(map(_CLASSES.get, types)) if PLAIN.issuperset(types) else None
+        self._classes = tuple(map(_CLASSES.get, types)) if NUMERIC_TYPES.issuperset(types) else None
 
-    def of(self, values: tuple[Value, ...]) -> list[bytes] | None:
+    def format_all(self, values: tuple[Value, ...]) -> list[bytes] | None:
         """Return each value as text, or None if any has the wrong type, is not finite or exceeds signed 64
         bits.
         """

@@ -71,7 +71,7 @@ class Format(enum.Enum):
     TEMPLATE = "template"  # a user-defined Jinja template
 
 
-OBJECTS: Final = frozenset(
+OBJECT_FORMATS: Final = frozenset(
     {Format.JSON, Format.MSGPACK, Format.CBOR}
 )  # payloads that are one object of fields
 SENML: Final = frozenset({Format.SENML, Format.SENML_CBOR})
@@ -97,7 +97,7 @@ def quality_text(quality: Quality) -> str:
     return describe(quality)
 
 
-def honest(value: Value, quality: Quality) -> tuple[Value, Quality]:
+def sanitise(value: Value, quality: Quality) -> tuple[Value, Quality]:
     """Return a consistent value and quality: None if the quality is bad, and bad quality if there is no
     value.
 

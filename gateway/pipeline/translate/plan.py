@@ -8,15 +8,15 @@ from typing import Protocol
 from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.match import Match, select
 from gateway.pipeline.translate.nesting import check_paths
 from gateway.pipeline.translate.payload import SENML, Format
 from gateway.pipeline.translate.plan_device import DevicePlan
 from gateway.pipeline.translate.plan_tag import RawPlan, TagPlan
-from gateway.pipeline.translate.rename import called, renamed
+from gateway.pipeline.translate.rename import apply_renames, receiver_name
 from gateway.pipeline.translate.rule import RuleSpec, check_rule, sources_of
-from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, names_of
+from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, placeholder_values
 
 Message = tuple[bytes, bytes]
 
@@ -66,8 +66,11 @@ def compile_rule(rule: RuleSpec, layout: Layout, *, gateway: str, site: str) -> 
     if columns == ():
         return None
     selected = tuple(range(len(layout))) if columns is None else columns
-    layout = renamed(layout, selected, rule.rename)
-    names = {"gateway": called(rule.rename, "gateway", gateway), "site": called(rule.rename, "site", site)}
+    layout = apply_renames(layout, selected, rule.rename)
+    names = {
+        "gateway": receiver_name(rule.rename, "gateway", gateway),
+        "site": receiver_name(rule.rename, "site", site),
+    }
     template = TopicTemplate(rule.topic, attributes=attributes)
     if rule.nest and (problems := check_paths([layout.points[column].tag for column in selected])):
         raise RuleError(problems)
@@ -122,7 +125,7 @@ def _topics(
     problems: list[Problem] = []
     for column in columns if varies_by_point else columns[:1]:
         try:
-            names = names_of(layout, layout.points[column], gateway=gateway, site=site)
+            names = placeholder_values(layout, layout.points[column], gateway=gateway, site=site)
             topics[column] = template.render(names)
         except RuleError as error:
             problems.extend(error.problems)

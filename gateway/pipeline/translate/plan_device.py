@@ -12,8 +12,8 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, Quality
 from gateway.pipeline.translate.encoding import encoding_of
-from gateway.pipeline.translate.fields import Row, Rows, Template, is_plain, picker, rows_of
-from gateway.pipeline.translate.nesting import nested, nested_text
+from gateway.pipeline.translate.fields import Row, Rows, Template, is_uniform, picker, rows_of
+from gateway.pipeline.translate.nesting import nest_values, nested_text
 from gateway.pipeline.translate.payload import OPTIONAL, Format, Source, quality_text, time_writer
 from gateway.pipeline.translate.rule import RuleSpec
 
@@ -28,9 +28,28 @@ class DevicePlan:
     encoded as a precompiled struct, and a subset as a dict.
     """
 
-    __slots__ = ("_constants", "_encoding", "_fields", "_good", "_historical", "_layout", "_missing",
-                 "_mixed", "_nest", "_nested", "_part", "_pick", "_published", "_tags", "_tells_time_quality",
-                 "_topic", "_units", "_wanted", "_whole", "_write_time")  # fmt: skip
+    __slots__ = (
+        "_constants",
+        "_encoding",
+        "_fields",
+        "_full_scan_factory",
+        "_good",
+        "_has_time_quality",
+        "_historical",
+        "_layout",
+        "_missing",
+        "_mixed",
+        "_nest",
+        "_nested",
+        "_part",
+        "_pick",
+        "_published",
+        "_selected",
+        "_tags",
+        "_topic",
+        "_units",
+        "_write_time",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -51,15 +70,15 @@ class DevicePlan:
         self._fields = tuple((name, source) for name, source in fields if source not in OPTIONAL)
         self._historical = next((name for name, source in fields if source is Source.HISTORICAL), None)
         self._missing = next((name for name, source in fields if source is Source.MISSING), None)
-        self._tells_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
+        self._has_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
         self._part = next((name for name, source in fields if source is Source.PART), None)
-        self._wanted = None if columns is None else frozenset(columns)
+        self._selected = None if columns is None else frozenset(columns)
         self._tags = tuple(point.tag for point in layout.points)
         self._pick = picker(columns)
         published = self._tags if columns is None else tuple(self._tags[column] for column in columns)
         self._nest = rule.nest
         self._published = published
-        self._whole = _shape(published, is_struct=rule.format is not Format.CBOR)
+        self._full_scan_factory = _shape(published, is_struct=rule.format is not Format.CBOR)
         self._nested = nested_text(published, self._encoding) if rule.nest else b""
         sources = [source for _, source in self._fields]
         self._good: Template | None = None  # used if all qualities are good
@@ -71,11 +90,11 @@ class DevicePlan:
             good = [field for field in mixed if field[1] is not Source.QUALITY]
             self._good = Template(good, constants, self._write_time, self._encoding)
             self._mixed = Template(mixed, constants, self._write_time, self._encoding)
-            self._units = self._units_of(range(len(layout))) if Source.UNIT in sources else None
+            self._units = self._encode_units(range(len(layout))) if Source.UNIT in sources else None
 
     def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:
         """See `Plan.messages`."""
-        is_fast = is_plain(batch, tells_time_quality=self._tells_time_quality)
+        is_fast = is_uniform(batch, tells_time_quality=self._has_time_quality)
         if self._good and self._mixed and is_fast and not (historical and self._historical):
             template, values, non_good, nulls = self._good, batch.values, b"", 0
             if batch.quality != 0:
@@ -89,21 +108,21 @@ class DevicePlan:
             if text and self._encoding.nulls(text, published) == nulls:
                 units = self._units
                 if units is not None and batch.columns is not None:
-                    units = self._units_of(batch.columns)
-                head, tail = template.ends(batch, quality=non_good, units=units or b"")
+                    units = self._encode_units(batch.columns)
+                head, tail = template.prefix_and_suffix(batch, quality=non_good, units=units or b"")
                 return [(self._topic, b"".join((head, text, tail)))]
         return [
             (self._topic, self._encoding.encode(self._object(batch, rows, part=part, historical=historical)))
-            for part, rows in enumerate(_without_repeats(rows_of(batch, self._wanted)))
+            for part, rows in enumerate(_without_repeats(rows_of(batch, self._selected)))
         ]
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
         yield self._topic, self._layout.device
 
-    def _units_of(self, columns: Iterable[int]) -> bytes:
+    def _encode_units(self, columns: Iterable[int]) -> bytes:
         """Encode the units by tag, omitting tags without a unit."""
-        points = [self._layout.points[at] for at in columns if self._wanted is None or at in self._wanted]
+        points = [self._layout.points[at] for at in columns if self._selected is None or at in self._selected]
         return self._encoding.encode({point.tag: point.unit for point in points if point.unit})
 
     def _without_bad(self, batch: Batch) -> tuple[tuple[Value, ...], bytes, int]:
@@ -111,7 +130,7 @@ class DevicePlan:
         count.
         """
         values, non_good, nulls = list(batch.values), dict[str, str](), 0
-        for row, column in rows_of(batch, self._wanted):
+        for row, column in rows_of(batch, self._selected):
             quality = batch.quality[row] if isinstance(batch.quality, tuple) else batch.quality
             if quality:
                 non_good[self._tags[column]] = quality_text(quality)
@@ -133,16 +152,16 @@ class DevicePlan:
             if self._nested:
                 return self._nested % tuple(map(write, published)), published
             if self._nest:
-                return write(nested(dict(zip(self._published, published, strict=True)))), published
-            return write(self._whole(*published)), published
-        tags, selected = self._tags, self._wanted
+                return write(nest_values(dict(zip(self._published, published, strict=True)))), published
+            return write(self._full_scan_factory(*published)), published
+        tags, selected = self._tags, self._selected
         rows = [
             (tags[column], value)
             for column, value in zip(columns, values, strict=True)
             if selected is None or column in selected
         ]
         chosen = dict(rows)
-        text = b"" if len(chosen) != len(rows) else write(nested(chosen) if self._nest else chosen)
+        text = b"" if len(chosen) != len(rows) else write(nest_values(chosen) if self._nest else chosen)
         return text, chosen.values()
 
     def _object(self, batch: Batch, chosen: list[Row], *, part: int, historical: bool) -> dict[str, object]:
@@ -150,12 +169,12 @@ class DevicePlan:
         payload: dict[str, object] = {}
         for name, source in self._fields:
             if source is Source.QUALITY:
-                _say_doubts(payload, name, rows, rows.qualities)
+                _add_non_good_qualities(payload, name, rows, rows.qualities)
             elif source is Source.TIME_QUALITY:
-                _say_doubts(payload, name, rows, rows.time_qualities)
+                _add_non_good_qualities(payload, name, rows, rows.time_qualities)
             elif source is Source.VALUE:
                 payload[name] = (
-                    nested(_by_tag(rows, rows.values)) if self._nest else _by_tag(rows, rows.values)
+                    nest_values(_by_tag(rows, rows.values)) if self._nest else _by_tag(rows, rows.values)
                 )
             elif source is Source.UNIT:
                 payload[name] = {point.tag: point.unit for point in rows.points if point.unit}
@@ -167,7 +186,7 @@ class DevicePlan:
                 is_uniform = all(item == column[0] for item in column)
                 payload[name] = column[0] if is_uniform else _by_tag(rows, column)
             else:
-                payload[name] = rows.once(source)
+                payload[name] = rows.batch_value(source)
         if self._missing and any(rows.missing):
             pairs = zip(rows.points, rows.missing, strict=True)
             payload[self._missing] = {point.tag: count for point, count in pairs if count}
@@ -182,7 +201,9 @@ def _by_tag(rows: Rows, column: Iterable[object]) -> dict[str, object]:
     return {point.tag: item for point, item in zip(rows.points, column, strict=True)}
 
 
-def _say_doubts(payload: dict[str, object], name: str, rows: Rows, qualities: list[Quality]) -> None:
+def _add_non_good_qualities(
+    payload: dict[str, object], name: str, rows: Rows, qualities: list[Quality]
+) -> None:
     """Add the qualities that are not good to the payload, by tag. Add nothing if all are good."""
     pairs = zip(rows.points, qualities, strict=True)
     non_good = {point.tag: quality_text(quality) for point, quality in pairs if quality}

@@ -12,22 +12,30 @@ from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.core.quality import Quality
 from gateway.pipeline.translate import influx
-from gateway.pipeline.translate.faults import RuleError
-from gateway.pipeline.translate.fields import Row, Rows, columns_of, is_plain, origin, our_time_ns, rows_of
-from gateway.pipeline.translate.numbers import NumberTexts
-from gateway.pipeline.translate.payload import Source, honest, quality_text, time_writer
-from gateway.pipeline.translate.plan_tag import Message, Topics, owners
+from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.fields import (
+    Row,
+    Rows,
+    columns_of,
+    gateway_time_ns,
+    is_uniform,
+    origin,
+    rows_of,
+)
+from gateway.pipeline.translate.numbers import NumberEncoder
+from gateway.pipeline.translate.payload import Source, quality_text, sanitise, time_writer
+from gateway.pipeline.translate.plan_tag import Message, Topics, topic_owners
 from gateway.pipeline.translate.rule import RuleSpec
-from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, names_of
+from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, placeholder_values
 
 SHAPES_MAX: Final = 256  # cached line templates, one per set of changed columns
 BY_POINT: Final = frozenset(
     {Source.VALUE, Source.QUALITY, Source.LABEL, Source.UNIT, Source.TAG, Source.MISSING}
 )
-_QUICK: Final = frozenset(
+_FAST_PATH_SOURCES: Final = frozenset(
     {Source.VALUE, Source.QUALITY, Source.TIME_ORIGIN, Source.HISTORICAL, Source.MISSING}
 )
-Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberTexts]
+Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberEncoder]
 
 
 class InfluxPlan:
@@ -58,49 +66,49 @@ class InfluxPlan:
         self._constants = {Source.SITE: site, Source.GATEWAY: gateway}
         self._problems: list[Problem] = []
         self._quality_tags = tuple(name for name, source in rule.tags if source == Source.QUALITY.value)
-        self._heads = self._name_lines(rule, gateway=gateway, site=site)
-        self._keys = self._name_fields()
+        self._heads = self._encode_heads(rule, gateway=gateway, site=site)
+        self._keys = self._encode_field_keys()
         if self._problems:
             raise RuleError(self._problems)
         sources = [source for _, source in fields]
-        self._is_quick = _QUICK.issuperset(sources) and sources.count(Source.VALUE) == 1
+        self._has_fast_path = _FAST_PATH_SOURCES.issuperset(sources) and sources.count(Source.VALUE) == 1
         slot_sources = [source for source in sources if source in {Source.VALUE, Source.TIME_ORIGIN}]
-        self._origin_place = (
+        self._origin_index = (
             slot_sources.index(Source.TIME_ORIGIN) - 1 if Source.TIME_ORIGIN in slot_sources else None
         )
         self._shape = functools.lru_cache(maxsize=SHAPES_MAX)(self._make_shape)
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
-        return owners(self._layout, self._topics)
+        return topic_owners(self._layout, self._topics)
 
     def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:
         """See `Plan.messages`."""
         topics = self._topics
         rows_at = frozenset(self._columns)
         if isinstance(topics, tuple):
-            if self._is_quick and not historical and is_plain(batch, tells_time_quality=False):
-                return self._lines_of_plain(batch, topics)
+            if self._has_fast_path and not historical and is_uniform(batch, tells_time_quality=False):
+                return self._uniform_lines(batch, topics)
             lines = [
                 (topics[row[1]], self._line(batch, [row], historical=historical))
                 for row in rows_of(batch, rows_at)
             ]
             return [(topic, line) for topic, line in lines if topic is not None and line]
         text: bytes | None = None
-        if self._is_quick and not batch.quality and not historical:
-            text = self._line_of_good(batch)
+        if self._has_fast_path and not batch.quality and not historical:
+            text = self._fast_line(batch)
         if text is None:
             groups = _groups(batch, rows_of(batch, rows_at))
             group_lines = [self._line(batch, group, historical=historical) for group in groups]
             text = b"\n".join(line for line in group_lines if line)
         return [(topics, text)] if text else []
 
-    def _lines_of_plain(self, batch: Batch, topics: Topics) -> list[Message]:
+    def _uniform_lines(self, batch: Batch, topics: Topics) -> list[Message]:
         """Return one message per value, for a batch with a single timestamp."""
         time_ns, time_quality = batch.source_time_ns, batch.time_quality
         time_origin = origin(time_ns, time_quality) if isinstance(time_quality, int) else ""
         timestamp = (
-            f" {self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))}".encode()
+            f" {self._write_time(time_ns if isinstance(time_ns, int) else gateway_time_ns(batch))}".encode()
         )
         ends: dict[tuple[Quality, bool], tuple[bytes, bytes, bytes]] = {}
         quality = batch.quality
@@ -110,7 +118,7 @@ class InfluxPlan:
             topic = topics[column]
             if topic is None:
                 continue
-            value, quality = influx.representable(*honest(value, quality))
+            value, quality = influx.representable(*sanitise(value, quality))
             end = ends.get((quality, value is None))
             if end is None:
                 end = ends[quality, value is None] = self._ends(
@@ -145,22 +153,22 @@ class InfluxPlan:
         after = b"".join(b"," + part for part in sides[1]) if has_value else b""
         return tags, b" " + b",".join(sides[0]), after
 
-    def _line_of_good(self, batch: Batch) -> bytes | None:
+    def _fast_line(self, batch: Batch) -> bytes | None:
         """Encode a batch of good values on the fast path. Return None if the batch needs the slow path."""
-        if not is_plain(batch, tells_time_quality=False):
+        if not is_uniform(batch, tells_time_quality=False):
             return None
         template, rows, texts = self._shape(batch.columns)
         values = batch.values
         if len(rows) != len(values):
             values = tuple(values[index] for index in rows)
-        encoded = texts.of(values) if values else None
+        encoded = texts.format_all(values) if values else None
         if encoded is None:
             return None
         time_ns = batch.source_time_ns
-        if self._origin_place is not None:
+        if self._origin_index is not None:
             time_origin = origin(time_ns, batch.time_quality) if isinstance(batch.time_quality, int) else ""
-            encoded.insert(0 if self._origin_place < 0 else len(encoded), time_origin.encode())
-        timestamp = self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))
+            encoded.insert(0 if self._origin_index < 0 else len(encoded), time_origin.encode())
+        timestamp = self._write_time(time_ns if isinstance(time_ns, int) else gateway_time_ns(batch))
         return template % (*encoded, timestamp)
 
     def _make_shape(self, columns: tuple[int, ...] | None) -> Shape:
@@ -170,19 +178,19 @@ class InfluxPlan:
         rows = tuple(row for row, column in enumerate(batch_columns) if column in selected)
         published = tuple(batch_columns[index] for index in rows)
         if len(set(published)) != len(published):  # a column repeats, so several lines are needed
-            return b"", (), NumberTexts(self._layout, ())
+            return b"", (), NumberEncoder(self._layout, ())
         parts: list[bytes] = []
         for name, source in self._fields:
             if source is Source.TIME_ORIGIN:
-                parts.append(_escaped(influx.key(name)) + b'="%b"')
+                parts.append(_escape_percent(influx.key(name)) + b'="%b"')
             elif source is Source.VALUE:
                 kinds = [self._layout.points[column].type for column in published]
                 parts += [
-                    _escaped(self._keys[column, name]) + (b"=%bi" if kind is ValueType.INT else b"=%b")
+                    _escape_percent(self._keys[column, name]) + (b"=%bi" if kind is ValueType.INT else b"=%b")
                     for column, kind in zip(published, kinds, strict=True)
                 ]
-        text = _escaped(self._heads[self._columns[0]]) + b" " + b",".join(parts) + b" %d"
-        return text, rows, NumberTexts(self._layout, published)
+        text = _escape_percent(self._heads[self._columns[0]]) + b" " + b",".join(parts) + b" %d"
+        return text, rows, NumberEncoder(self._layout, published)
 
     def _line(self, batch: Batch, rows: list[Row], *, historical: bool) -> bytes:
         """Encode rows with the same timestamp as one line.
@@ -199,7 +207,7 @@ class InfluxPlan:
                 if content is not None:
                     parts.append(influx.key(name) + b"=" + influx.field_value(content))
                 continue
-            for (_, column), content in zip(rows, self._told(row_data, samples, source), strict=True):
+            for (_, column), content in zip(rows, self._field_values(row_data, samples, source), strict=True):
                 if content is not None:
                     is_float = source is Source.VALUE and self._layout.points[column].type is ValueType.FLOAT
                     text = influx.field_value(content, is_float=is_float)
@@ -211,10 +219,10 @@ class InfluxPlan:
         for name in self._quality_tags:
             head += b"," + influx.key(name) + b"=" + influx.key(quality_text(samples[0][1]))
         time_ns = row_data.times_ns[0]
-        timestamp = self._write_time(row_data.our_time_ns if time_ns is None else time_ns)
+        timestamp = self._write_time(row_data.gateway_time_ns if time_ns is None else time_ns)
         return head + b" " + b",".join(parts) + f" {timestamp}".encode()
 
-    def _told(self, row_data: Rows, samples: list[tuple[Any, int]], source: Source) -> list[Any]:
+    def _field_values(self, row_data: Rows, samples: list[tuple[Any, int]], source: Source) -> list[Any]:
         """Return the value of a field for each row, or None where the field is omitted."""
         if source is Source.VALUE:
             return [value for value, _ in samples]
@@ -224,7 +232,7 @@ class InfluxPlan:
             return [count or None for count in row_data.missing]
         return row_data.column(source)
 
-    def _name_lines(self, rule: RuleSpec, *, gateway: str, site: str) -> dict[int, bytes]:
+    def _encode_heads(self, rule: RuleSpec, *, gateway: str, site: str) -> dict[int, bytes]:
         """Return the encoded measurement and tags by column.
 
         A line with several tags uses its first column.
@@ -233,7 +241,9 @@ class InfluxPlan:
         heads: dict[int, bytes] = {}
         for column in self._columns if self._is_per_tag else self._columns[:1]:
             point = self._layout.points[column]
-            names = names_of(self._layout, point if self._is_per_tag else None, gateway=gateway, site=site)
+            names = placeholder_values(
+                self._layout, point if self._is_per_tag else None, gateway=gateway, site=site
+            )
             name = template.render(names).decode()
             self._check("measurement", name)
             texts = {Source.DEVICE: names["device"], Source.TAG: point.tag, Source.UNIT: point.unit}
@@ -242,7 +252,7 @@ class InfluxPlan:
                 self._check("tags", tag)
                 text = {**texts, **self._constants}.get(Source(source_name), "")
                 if not influx.is_tag_value(text):
-                    self._fault(
+                    self._add_problem(
                         "tags", f"{tag}: {text!r}", "text without line breaks or a trailing backslash"
                     )
                 elif text:
@@ -250,7 +260,7 @@ class InfluxPlan:
             heads[column] = head
         return heads
 
-    def _name_fields(self) -> dict[tuple[int, str], bytes]:
+    def _encode_field_keys(self) -> dict[tuple[int, str], bytes]:
         """Return the encoded field keys by column and field name."""
         keys: dict[tuple[int, str], bytes] = {}
         owners_of: dict[str, str] = {}
@@ -259,7 +269,7 @@ class InfluxPlan:
             self._check("fields", name)
             if owners_of.setdefault(name, owner) != owner:
                 conflict = f"the field {name!r} for {owners_of[name]} and for {owner}"
-                self._fault("fields", conflict, "different field or tag names")
+                self._add_problem("fields", conflict, "different field or tag names")
 
         for name, source in self._fields:
             if self._is_per_tag or source not in BY_POINT:
@@ -274,9 +284,9 @@ class InfluxPlan:
 
     def _check(self, key: str, name: str) -> None:
         if not influx.is_name(name):
-            self._fault(key, repr(name), influx.NAME_EXPECTED)
+            self._add_problem(key, repr(name), influx.NAME_EXPECTED)
 
-    def _fault(self, key: str, actual: str, expected: str) -> None:
+    def _add_problem(self, key: str, actual: str, expected: str) -> None:
         problem = Problem((key,), actual, expected)
         if problem not in self._problems:
             self._problems.append(problem)
@@ -300,5 +310,5 @@ def _groups(batch: Batch, rows: list[Row]) -> list[list[Row]]:
     return groups
 
 
-def _escaped(text: bytes) -> bytes:
+def _escape_percent(text: bytes) -> bytes:
     return text.replace(b"%", b"%%")

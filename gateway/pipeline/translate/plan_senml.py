@@ -12,16 +12,16 @@ from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.pipeline.translate import senml
-from gateway.pipeline.translate.faults import RuleError
-from gateway.pipeline.translate.fields import Row, Rows, is_plain, origin, our_time_ns, rows_of
-from gateway.pipeline.translate.numbers import NumberTexts
+from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.fields import Row, Rows, gateway_time_ns, is_uniform, origin, rows_of
+from gateway.pipeline.translate.numbers import NumberEncoder
 from gateway.pipeline.translate.payload import Format, Source, TimeUnit, encode, quality_text
 from gateway.pipeline.translate.plan_influx import SHAPES_MAX
-from gateway.pipeline.translate.plan_tag import Message, Topics, owners
+from gateway.pipeline.translate.plan_tag import Message, Topics, topic_owners
 from gateway.pipeline.translate.rule import RuleSpec
-from gateway.pipeline.translate.topic import fill, names_of
+from gateway.pipeline.translate.topic import fill, placeholder_values
 
-Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberTexts]
+Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberEncoder]
 
 
 class SenmlPlan:
@@ -51,18 +51,18 @@ class SenmlPlan:
         self._quality = next((name for name, source in fields if source is Source.QUALITY), None)
         self._origin = next((name for name, source in fields if source is Source.TIME_ORIGIN), None)
         self._write_time = seconds_writer(rule.time)
-        names = names_of(layout, None, gateway=gateway, site=site)
+        names = placeholder_values(layout, None, gateway=gateway, site=site)
         self._base = fill(rule.base_name, names, key="base_name")
         self._units = {column: senml.unit_of(layout.points[column].unit) for column in columns}
         self._encode: Callable[[Any], bytes] = _cbor() if rule.format is Format.SENML_CBOR else encode
-        self._is_quick = rule.format is Format.SENML and not self._is_per_tag
+        self._has_fast_path = rule.format is Format.SENML and not self._is_per_tag
         self._shape = functools.lru_cache(maxsize=SHAPES_MAX)(self._make_shape)
         if problems := list(self._problems()):
             raise RuleError(problems)
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
-        return owners(self._layout, self._topics)
+        return topic_owners(self._layout, self._topics)
 
     # SenML has no field for it
     def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002
@@ -72,8 +72,8 @@ class SenmlPlan:
             packs = [(self._topics[row[1]], self._pack(batch, [row])) for row in rows]
             return [(topic, payload) for topic, payload in packs if topic is not None and payload]
         payload: bytes | None = None
-        if self._is_quick and not batch.quality and is_plain(batch, tells_time_quality=False):
-            payload = self._pack_of_good(batch)
+        if self._has_fast_path and not batch.quality and is_uniform(batch, tells_time_quality=False):
+            payload = self._fast_pack(batch)
         if payload is None:
             payload = self._pack(batch, rows)
         return [(self._topics, payload)] if payload else []
@@ -114,15 +114,15 @@ class SenmlPlan:
         records[0] = base | records[0]
         return self._encode(records)
 
-    def _pack_of_good(self, batch: Batch) -> bytes | None:
+    def _fast_pack(self, batch: Batch) -> bytes | None:
         """Encode a batch of good values on the fast path. Return None if the batch needs the slow path."""
         template, rows, texts = self._shape(batch.columns)
         values = batch.values
         if len(rows) != len(values):
             values = tuple(values[index] for index in rows)
-        encoded = texts.of(values) if values else None
+        encoded = texts.format_all(values) if values else None
         time_ns, time_quality = batch.source_time_ns, batch.time_quality
-        time = self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))
+        time = self._write_time(time_ns if isinstance(time_ns, int) else gateway_time_ns(batch))
         if encoded is None or time is None or not isinstance(time_quality, int):
             return None
         time_origin = (origin(time_ns, time_quality).encode(),) if self._origin else ()
@@ -139,14 +139,14 @@ class SenmlPlan:
             point, unit = self._layout.points[column], self._units[column]
             is_number = point.type is not ValueType.BOOL
             head = encode({"n": point.tag, **({"u": unit} if unit and is_number else {})})[1:-1]
-            records.append(_escaped(head) + (b',"v":%b' if is_number else b',"vb":%b'))
+            records.append(_escape_percent(head) + (b',"v":%b' if is_number else b',"vb":%b'))
         if self._origin:
-            records.append(_escaped(encode({"n": self._origin})[1:-1]) + b',"vs":"%b"')
-        base = _escaped(encode({"bn": self._base})[1:-1]) + b"," if self._base else b""
+            records.append(_escape_percent(encode({"n": self._origin})[1:-1]) + b',"vs":"%b"')
+        base = _escape_percent(encode({"bn": self._base})[1:-1]) + b"," if self._base else b""
         return (
             b"[{" + base + b'"bt":%b,' + b"},{".join(records) + b"}]",
             rows,
-            NumberTexts(self._layout, published),
+            NumberEncoder(self._layout, published),
         )
 
     def _problems(self) -> Iterable[Problem]:
@@ -188,7 +188,7 @@ def _cbor() -> Callable[[Any], bytes]:
     def write(records: list[dict[str, Any]]) -> bytes:
         return dumps(
             [
-                {senml.LABELS[name]: _plain(name, content) for name, content in record.items()}
+                {senml.LABELS[name]: _cbor_value(name, content) for name, content in record.items()}
                 for record in records
             ]
         )
@@ -196,11 +196,11 @@ def _cbor() -> Callable[[Any], bytes]:
     return write
 
 
-def _plain(label: str, content: Any) -> Any:
+def _cbor_value(label: str, content: Any) -> Any:
     if isinstance(content, msgspec.Raw):
         return float(bytes(content))
     return senml.read_octets(content) if label == "vd" else content
 
 
-def _escaped(text: bytes) -> bytes:
+def _escape_percent(text: bytes) -> bytes:
     return text.replace(b"%", b"%%")

@@ -13,9 +13,9 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, GOOD, Quality
 from gateway.pipeline.translate.binary import NUMBERS, writer
 from gateway.pipeline.translate.encoding import encoding_of
-from gateway.pipeline.translate.faults import RuleError
-from gateway.pipeline.translate.fields import Rows, Template, columns_of, is_plain, rows_of
-from gateway.pipeline.translate.payload import OPTIONAL, Source, honest, quality_text, raw_text, time_writer
+from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.fields import Rows, Template, columns_of, is_uniform, rows_of
+from gateway.pipeline.translate.payload import OPTIONAL, Source, quality_text, raw_text, sanitise, time_writer
 from gateway.pipeline.translate.rule import RuleSpec
 
 Message: TypeAlias = tuple[bytes, bytes]
@@ -52,14 +52,14 @@ class RawPlan:
         qualities = quality if isinstance(quality, tuple) else repeat(quality)
         write = self._write
         return [
-            (topic, write(honest(value, quality)[0]))
+            (topic, write(sanitise(value, quality)[0]))
             for column, value, quality in zip(columns_of(batch), batch.values, qualities, strict=False)
             if (topic := self._topics[column]) is not None
         ]
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
-        return owners(self._layout, self._topics)
+        return topic_owners(self._layout, self._topics)
 
 
 class TagPlan:
@@ -69,8 +69,20 @@ class TagPlan:
     Only payloads with labels, or with the value in several fields, are built row by row.
     """
 
-    __slots__ = ("_constants", "_encoding", "_fields", "_historical", "_layout", "_missing", "_part",
-                 "_tells_time_quality", "_template_of", "_templates", "_topics", "_write_time")  # fmt: skip
+    __slots__ = (
+        "_constants",
+        "_encoding",
+        "_fields",
+        "_has_time_quality",
+        "_historical",
+        "_layout",
+        "_missing",
+        "_part",
+        "_template_of",
+        "_templates",
+        "_topics",
+        "_write_time",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -90,7 +102,7 @@ class TagPlan:
         self._fields = tuple((name, source) for name, source in fields if source not in OPTIONAL)
         self._historical = next((name for name, source in fields if source is Source.HISTORICAL), None)
         self._missing = next((name for name, source in fields if source is Source.MISSING), None)
-        self._tells_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
+        self._has_time_quality = any(source is Source.TIME_QUALITY for _, source in fields)
         self._part = next((name for name, source in fields if source is Source.PART), None)
         sources = [source for _, source in self._fields]
         self._templates: list[Template] = []
@@ -104,7 +116,7 @@ class TagPlan:
         if (
             not self._templates
             or (historical and self._historical)
-            or not is_plain(batch, tells_time_quality=self._tells_time_quality)
+            or not is_uniform(batch, tells_time_quality=self._has_time_quality)
             or (columns is not None and len(set(columns)) != len(columns))
         ):
             return self._row_by_row(batch, historical=historical)
@@ -120,7 +132,7 @@ class TagPlan:
                 continue
             text = null if quality & BAD else write(value)
             if text == null:  # None, NaN or infinity: make the quality bad
-                quality = honest(value, quality)[1]
+                quality = sanitise(value, quality)[1]
             if quality not in ends:
                 ends[quality] = self._ends(batch, quality)
             head, tail = ends[quality][template_of[column]]
@@ -129,11 +141,11 @@ class TagPlan:
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
-        return owners(self._layout, self._topics)
+        return topic_owners(self._layout, self._topics)
 
     def _ends(self, batch: Batch, quality: Quality) -> Ends:
         text = self._encoding.encode(quality_text(quality))
-        return [template.ends(batch, quality=text) for template in self._templates]
+        return [template.prefix_and_suffix(batch, quality=text) for template in self._templates]
 
     def _row_by_row(self, batch: Batch, *, historical: bool) -> list[Message]:
         rows = [row for row in rows_of(batch, None) if self._topics[row[1]] is not None]
@@ -175,7 +187,7 @@ class TagPlan:
             self._template_of.append(template_indices[kind])
 
 
-def owners(layout: Layout, topics: Topics | bytes) -> Iterator[tuple[bytes, str]]:
+def topic_owners(layout: Layout, topics: Topics | bytes) -> Iterator[tuple[bytes, str]]:
     """Yield each topic with its owner: the point for per-column topics, otherwise the device."""
     if isinstance(topics, bytes):
         yield topics, layout.device

@@ -12,11 +12,11 @@ from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.pipeline.translate.faults import RuleError, nearest
+from gateway.pipeline.translate.errors import RuleError, did_you_mean
 from gateway.pipeline.translate.fields import Row, Rows, rows_of
 from gateway.pipeline.translate.match import attributes_of
 from gateway.pipeline.translate.payload import Source, time_writer
-from gateway.pipeline.translate.plan_tag import Message, Topics, owners
+from gateway.pipeline.translate.plan_tag import Message, Topics, topic_owners
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.template_text import TemplateError, compile_text
 
@@ -25,7 +25,7 @@ BY_ROW: Final = (
     Source.TAG, Source.VALUE, Source.QUALITY, Source.TIME, Source.TIME_ORIGIN, Source.TIME_QUALITY,
     Source.UNIT, Source.LABEL,
 )  # fmt: skip
-ONCE: Final = (
+BY_BATCH: Final = (
     Source.DEVICE, Source.SITE, Source.GATEWAY, Source.RECEIVED, Source.SEQ, Source.EPOCH, Source.KIND,
     Source.CAUSE,
 )  # fmt: skip
@@ -37,7 +37,7 @@ _ZEROS: Final[dict[ValueType, Value]] = {
     ValueType.BOOL: False, ValueType.INT: 0, ValueType.FLOAT: 0.0, ValueType.STRING: "", ValueType.BYTES: b"",
     ValueType.STRUCTURE: [],
 }  # fmt: skip
-_ALONE: Final = "for a change of"
+_SINGLE_CHANGE: Final = "for a change of"
 _UNDEFINED: Final = re.compile(r"'(\w+)' is undefined")
 _compile: Final = functools.lru_cache(maxsize=TEMPLATES_MAX)(compile_text)
 
@@ -61,7 +61,7 @@ class TemplatePlan:
     ) -> None:
         """Raises `RuleError`."""
         self._layout = layout
-        self._wanted = frozenset(columns)
+        self._selected = frozenset(columns)
         self._topics = topics
         self._constants = {Source.SITE: site, Source.GATEWAY: gateway}
         self._write_time = time_writer(rule.time)
@@ -69,16 +69,16 @@ class TemplatePlan:
         try:
             self._write = _compile(rule.template)
         except TemplateError as error:
-            raise _fault(error) from None
-        self._try(columns)
+            raise _rule_error(error) from None
+        self._test_render(columns)
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
-        return owners(self._layout, self._topics)
+        return topic_owners(self._layout, self._topics)
 
     def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:
         """See `Plan.messages`."""
-        rows = rows_of(batch, self._wanted)
+        rows = rows_of(batch, self._selected)
         if not rows:
             return []
         batch_fields, points = self._names(batch, rows, historical=historical)
@@ -95,7 +95,9 @@ class TemplatePlan:
     ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
         """Return the template variables for the whole batch and for each row."""
         row_data = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
-        batch_fields = {source.value: row_data.once(source) for source in ONCE} | {"historical": historical}
+        batch_fields = {source.value: row_data.batch_value(source) for source in BY_BATCH} | {
+            "historical": historical
+        }
         columns = [row_data.column(source) for source in BY_ROW]
         names = [source.value for source in BY_ROW]
         points = [
@@ -104,7 +106,7 @@ class TemplatePlan:
         ]
         return batch_fields, points
 
-    def _try(self, columns: tuple[int, ...]) -> None:
+    def _test_render(self, columns: tuple[int, ...]) -> None:
         """Render test batches for the common cases: good values, zeros, bad values and a single changed
         value.
         """
@@ -126,29 +128,29 @@ class TemplatePlan:
             single_change = Batch(
                 layout=self._layout, values=(samples[column],), received_ns=0, columns=(column,)
             )
-            test_batches[f"{_ALONE} {self._layout.points[column].tag}"] = single_change
+            test_batches[f"{_SINGLE_CHANGE} {self._layout.points[column].tag}"] = single_change
         for scenario, batch in test_batches.items():
             try:
                 self.messages(batch)
             except TemplateError as error:
-                if scenario.startswith(_ALONE):
+                if scenario.startswith(_SINGLE_CHANGE):
                     expected = "a loop over points, or default() for tags that may be missing from a message"
                     error = TemplateError(error.found, expected, line=error.line)
                 elif (undefined := _UNDEFINED.fullmatch(error.found)) is not None:
-                    names = self._known_names()
-                    expected = f"one of {', '.join(names)}{nearest(undefined[1], names)}"
-                    raise _fault(TemplateError(f"the name {undefined[1]!r}", expected)) from None
-                raise _fault(error, when=scenario) from None
+                    names = self._variable_names()
+                    expected = f"one of {', '.join(names)}{did_you_mean(undefined[1], names)}"
+                    raise _rule_error(TemplateError(f"the name {undefined[1]!r}", expected)) from None
+                raise _rule_error(error, when=scenario) from None
 
-    def _known_names(self) -> list[str]:
+    def _variable_names(self) -> list[str]:
         """Return the variable names that the template can use."""
         specific = ["attributes", *(source.value for source in BY_ROW)]
         if isinstance(self._topics, bytes):
             specific = ["points", "values"]
-        return sorted([*specific, *(source.value for source in ONCE), "historical"])
+        return sorted([*specific, *(source.value for source in BY_BATCH), "historical"])
 
 
-def _fault(error: TemplateError, *, when: str = "") -> RuleError:
+def _rule_error(error: TemplateError, *, when: str = "") -> RuleError:
     location = f" (line {error.line} of the template)" if error.line else ""
     return RuleError(
         [Problem(("template",), " ".join(filter(None, (error.found, when))) + location, error.expected)]

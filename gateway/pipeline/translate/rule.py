@@ -8,9 +8,9 @@ import msgspec
 
 from gateway.core.errors import Problem
 from gateway.pipeline.translate.binary import FORMS
-from gateway.pipeline.translate.faults import nearest
+from gateway.pipeline.translate.errors import did_you_mean
 from gateway.pipeline.translate.match import Attributes, check_match
-from gateway.pipeline.translate.payload import OBJECTS, SENML, Format, Source, TimeUnit
+from gateway.pipeline.translate.payload import OBJECT_FORMATS, SENML, Format, Source, TimeUnit
 from gateway.pipeline.translate.rename import Renames
 from gateway.pipeline.translate.topic import check_topic
 
@@ -30,7 +30,7 @@ INFLUX_FIELDS = (("v", "value"), ("q", "quality"), ("ts", "time_origin"))
 # allowed sources for line protocol tags
 INFLUX_TAGS = ("device", "tag", "unit", "site", "gateway", "quality")
 SENML_SOURCES = ("value", "quality", "time_origin")
-_OF_ONE_TAG = ("tag", "unit", "quality")
+_PER_TAG_SOURCES = ("tag", "unit", "quality")
 
 
 class RuleSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,7 +54,7 @@ class RuleSpec(msgspec.Struct, frozen=True, kw_only=True):
     rename: Renames = ()
 
     @property
-    def tells_device(self) -> bool:
+    def identifies_device(self) -> bool:
         """Whether each message identifies its device, so that devices may share a topic."""
         if self.format is Format.INFLUX:
             return "{device}" in self.measurement or "device" in dict(self.tags).values()
@@ -82,7 +82,7 @@ def check_rule(rule: RuleSpec, *, attributes: Collection[str] = ()) -> list[Prob
                 Problem(("format",), "raw with a topic that has no {tag}", "json, or {tag} in the topic")
             )
         if rule.binary and rule.binary not in FORMS:
-            expected = f"one of {', '.join(FORMS)}{nearest(rule.binary, FORMS)}"
+            expected = f"one of {', '.join(FORMS)}{did_you_mean(rule.binary, FORMS)}"
             problems.append(Problem(("binary",), repr(rule.binary), expected))
         return problems
     if rule.format is Format.TEMPLATE:
@@ -104,7 +104,7 @@ def sources_of(rule: RuleSpec) -> tuple[tuple[str, Source], ...]:
     """
     fields = tuple((name, Source(source)) for name, source in rule.fields)
     sources = {source for _, source in fields}
-    if rule.format in OBJECTS and Source.SEQ in sources and Source.PART not in sources:
+    if rule.format in OBJECT_FORMATS and Source.SEQ in sources and Source.PART not in sources:
         return (*fields, ("p", Source.PART))
     return fields
 
@@ -154,9 +154,9 @@ def _check_influx(rule: RuleSpec, attributes: Collection[str]) -> list[Problem]:
             )
     for name, source in rule.tags:
         if source not in INFLUX_TAGS:
-            near = nearest(source, INFLUX_TAGS)
+            near = did_you_mean(source, INFLUX_TAGS)
             problems.append(Problem(("tags", name), f"{source!r}", f"one of {', '.join(INFLUX_TAGS)}{near}"))
-        elif source in _OF_ONE_TAG and not rule.is_per_tag:
+        elif source in _PER_TAG_SOURCES and not rule.is_per_tag:
             problems.append(
                 Problem(
                     ("tags", name),
@@ -179,7 +179,7 @@ def _check_fields(rule: RuleSpec) -> list[Problem]:
     seen: set[str] = set()
     for name, source in rule.fields:
         if source not in valid_sources:
-            expected = f"one of {', '.join(valid_sources)}{nearest(source, valid_sources)}"
+            expected = f"one of {', '.join(valid_sources)}{did_you_mean(source, valid_sources)}"
             problems.append(Problem(("fields", name), f"unknown source {source!r}", expected))
         if name in seen:
             problems.append(Problem(("fields", name), "a duplicate field name", "unique field names"))
@@ -197,7 +197,7 @@ def _check_fields(rule: RuleSpec) -> list[Problem]:
         problems.append(
             Problem(("fields",), "no field that contains the value", "a field with the source value or label")
         )
-    if rule.format in OBJECTS and "p" in seen and "seq" in sources and "part" not in sources:
+    if rule.format in OBJECT_FORMATS and "p" in seen and "seq" in sources and "part" not in sources:
         problems.append(
             Problem(
                 ("fields", "p"),

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from gateway.core.point import Value
-from gateway.pipeline.translate.command_value import Refused, described, shown
+from gateway.pipeline.translate.command_value import InvalidPayloadError, describe_input, quote_input
 from gateway.pipeline.translate.payload import encode
 
 VERSION: Final = 10
@@ -22,7 +22,7 @@ LABELS: Final = {  # §6, table 4
     "bver": -1, "bn": -2, "bt": -3, "bu": -4, "bv": -5, "bs": -6,
     "n": 0, "u": 1, "v": 2, "vs": 3, "vb": 4, "s": 5, "t": 6, "ut": 7, "vd": 8,
 }  # fmt: skip
-_OF_LABEL: Final = {number: label for label, number in LABELS.items()}
+_LABEL_BY_NUMBER: Final = {number: label for label, number in LABELS.items()}
 _REGISTERED: Final = frozenset(  # §12.1, without "%", which SenML defines as a ratio (0.5 is one half)
     {
         "m", "kg", "g", "s", "A", "K", "cd", "mol", "Hz", "rad", "sr", "N", "Pa", "J", "W", "C", "V", "F",
@@ -31,17 +31,17 @@ _REGISTERED: Final = frozenset(  # §12.1, without "%", which SenML defines as a
         "count", "/", "%RH", "%EL", "EL", "1/s", "1/min", "beat/min", "beats", "S/m",
     }
 )  # fmt: skip
-_CALLED: Final = {
+_SENML_UNIT_NAMES: Final = {
     "°C": "Cel", "Ω": "Ohm", "m²": "m2", "m³": "m3", "L": "l", "m/s²": "m/s2", "m³/s": "m3/s", "L/s": "l/s",
     "W/m²": "W/m2", "rpm": "1/min",
 }  # fmt: skip
 _VALUES: Final = ("v", "vs", "vb", "vd")
-_KNOWN: Final = frozenset({*LABELS, "id", "ttl"})
+_KNOWN_LABELS: Final = frozenset({*LABELS, "id", "ttl"})
 
 
 def unit_of(unit: str) -> str:
     """Return the registered SenML name of a unit, or an empty string. `u` allows only registered units."""
-    unit = _CALLED.get(unit, unit)
+    unit = _SENML_UNIT_NAMES.get(unit, unit)
     return unit if unit in _REGISTERED else ""
 
 
@@ -59,31 +59,31 @@ def value_field(value: Value) -> tuple[str, Any]:
 
 
 def read_octets(text: str) -> bytes:
-    """Decode a JSON `vd` value, which is URL-safe base64 without padding. Raises `Refused`."""
+    """Decode a JSON `vd` value, which is URL-safe base64 without padding. Raises `InvalidPayloadError`."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
-        raise Refused(f"found {shown(text)}, expected URL-safe base64") from None
+        raise InvalidPayloadError(f"found {quote_input(text)}, expected URL-safe base64") from None
 
 
 def read_command(records: Any) -> dict[str, Any]:
     """Convert a pack with one record to command fields: v and, if present, n, t (ms), id and ttl.
 
-    Raises `Refused`.
+    Raises `InvalidPayloadError`.
     """
     if not isinstance(records, list) or len(records) != 1 or not isinstance(records[0], dict):
-        description = f"{len(records)} records" if isinstance(records, list) else described(records)
-        raise Refused(f"found {description}, expected a list of one SenML record")
+        description = f"{len(records)} records" if isinstance(records, list) else describe_input(records)
+        raise InvalidPayloadError(f"found {description}, expected a list of one SenML record")
     record: dict[Any, Any] = {
-        _OF_LABEL.get(name, name) if type(name) is int else name: content
+        _LABEL_BY_NUMBER.get(name, name) if type(name) is int else name: content
         for name, content in records[0].items()
     }
     if len(record) != len(records[0]):
-        raise Refused("found a duplicate key, expected unique keys")
+        raise InvalidPayloadError("found a duplicate key, expected unique keys")
     _check_labels(record)
     value_labels = [label for label in _VALUES if label in record]
     if len(value_labels) != 1:
-        raise Refused(
+        raise InvalidPayloadError(
             f"found {' and '.join(value_labels) or 'no value'}, expected one of {', '.join(_VALUES)}"
         )
     fields: dict[str, Any] = {name: record[name] for name in ("id", "ttl") if name in record}
@@ -92,7 +92,9 @@ def read_command(records: Any) -> dict[str, Any]:
         fields["n"] = name
     if time_s := _number(record, "bt") + _number(record, "t"):
         if time_s < ABSOLUTE_S:
-            raise Refused(f"found the relative time {time_s:g}, expected seconds since 1970 or no time")
+            raise InvalidPayloadError(
+                f"found the relative time {time_s:g}, expected seconds since 1970 or no time"
+            )
         fields["t"] = time_s * 1000
     return fields
 
@@ -100,14 +102,14 @@ def read_command(records: Any) -> dict[str, Any]:
 def _check_labels(record: Mapping[Any, Any]) -> None:
     """Reject unsupported versions, sums and unknown must-understand labels. Others are ignored (§4.4)."""
     for name in record:
-        if not isinstance(name, str) or (name.endswith("_") and name not in _KNOWN):
-            raise Refused(f"found {described(name)}, expected a SenML label")
+        if not isinstance(name, str) or (name.endswith("_") and name not in _KNOWN_LABELS):
+            raise InvalidPayloadError(f"found {describe_input(name)}, expected a SenML label")
     version = record.get("bver", VERSION)
     if type(version) is not int or not 0 < version <= VERSION:
-        raise Refused(f"found SenML version {described(version)}, expected {VERSION}")
+        raise InvalidPayloadError(f"found SenML version {describe_input(version)}, expected {VERSION}")
     for name in ("s", "bs"):
         if name in record:
-            raise Refused(f"found a sum ({name}), expected a value")
+            raise InvalidPayloadError(f"found a sum ({name}), expected a value")
 
 
 def _value(label: str, record: Mapping[str, Any]) -> Any:
@@ -118,19 +120,19 @@ def _value(label: str, record: Mapping[str, Any]) -> Any:
         return read_octets(content)
     kind: type = {"vs": str, "vb": bool, "vd": bytes}[label]
     if not isinstance(content, kind):
-        raise Refused(f"found {described(content)} as {label}, expected {kind.__name__}")
+        raise InvalidPayloadError(f"found {describe_input(content)} as {label}, expected {kind.__name__}")
     return content
 
 
 def _number(record: Mapping[str, Any], label: str) -> Any:
     content = record.get(label, 0)
     if isinstance(content, bool) or not isinstance(content, int | float):
-        raise Refused(f"found {described(content)} as {label}, expected a number")
+        raise InvalidPayloadError(f"found {describe_input(content)} as {label}, expected a number")
     return content
 
 
 def _text(record: Mapping[str, Any], label: str) -> str:
     content = record.get(label, "")
     if not isinstance(content, str):
-        raise Refused(f"found {described(content)} as {label}, expected a string")
+        raise InvalidPayloadError(f"found {describe_input(content)} as {label}, expected a string")
     return content

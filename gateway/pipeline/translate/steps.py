@@ -30,7 +30,7 @@ Step: TypeAlias = Callable[[Any], Any]
 """A conversion step. It raises ValueError with a description of the expected input."""
 
 
-def plain_text(value: Any) -> str:
+def to_text(value: Any) -> str:
     """Return a value as text, or an empty string if it is absent or deleted."""
     if value is ABSENT or value is None:
         return ""
@@ -39,7 +39,7 @@ def plain_text(value: Any) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def number_of(text: Leaf) -> Leaf:
+def parse_number(text: Leaf) -> Leaf:
     """Parse a number without losing digits. Raises ValueError."""
     if isinstance(text, int | Decimal):
         return text
@@ -50,7 +50,7 @@ def number_of(text: Leaf) -> Leaf:
 
 
 def _positive(text: str) -> Leaf | Absent:
-    number = _whole(text)
+    number = _integer(text)
     if not isinstance(number, int) or number < 1:
         raise ValueError("expected a positive integer")
     return number
@@ -85,8 +85,8 @@ def _target_type(reference: str) -> Leaf | Absent:
     return match[1] if match else ABSENT
 
 
-def _whole(text: str) -> Leaf | Absent:
-    number = number_of(text)
+def _integer(text: str) -> Leaf | Absent:
+    number = parse_number(text)
     if not isinstance(number, int | Decimal) or number != int(number):
         raise ValueError("expected an integer")
     return int(number)
@@ -94,8 +94,8 @@ def _whole(text: str) -> Leaf | Absent:
 
 CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
     {
-        "number": number_of,
-        "integer": _whole,
+        "number": parse_number,
+        "integer": _integer,
         "positive": _positive,
         "boolean": _boolean,
         "text": str,
@@ -118,7 +118,7 @@ def compile_step(name: str, tables: Tables, conversions: Mapping[str, Conversion
         step = _table(tables[bare])
     elif bare in conversions:
         convert = conversions[bare]
-        step = lambda value: convert(value if isinstance(value, str) else plain_text(value))  # noqa: E731
+        step = lambda value: convert(value if isinstance(value, str) else to_text(value))  # noqa: E731
     else:
         return None
     return _lenient(step) if name != bare else step
@@ -141,22 +141,22 @@ def _table(table: Mapping[str, Any] | Sequence[str]) -> Step:
     patterns = [(*code.split(ANY, 1), output) for code, output in table.items() if ANY in code]
 
     def translate_code(value: Any) -> Any:
-        text = plain_text(value)
+        text = to_text(value)
         if text in exact:
             output = exact[text]
             return ABSENT if output is None else output
         for start, end, template in patterns:
             if len(text) >= len(start) + len(end) and text.startswith(start) and text.endswith(end):
                 rest = text[len(start) : len(text) - len(end)]
-                return ABSENT if template is None else _with(template, rest)
+                return ABSENT if template is None else _fill_wildcard(template, rest)
         raise ValueError(f"expected one of {', '.join(exact)}")
 
     return translate_code
 
 
-def _with(template: Any, rest: str) -> Any:
+def _fill_wildcard(template: Any, rest: str) -> Any:
     if isinstance(template, str):
         return template.replace("{*}", rest)
     if isinstance(template, Mapping):
-        return {key: _with(item, rest) for key, item in template.items()}
+        return {key: _fill_wildcard(item, rest) for key, item in template.items()}
     return template

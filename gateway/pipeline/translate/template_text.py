@@ -39,7 +39,7 @@ TESTS: Final = (
     "gt", "ge", "in", "even", "odd", "true", "false",
 )  # fmt: skip
 _ARITHMETIC: Final = frozenset({"+", "-", "*", "/", "//", "%"})
-_OF_LOOP: Final = frozenset({"index", "index0", "first", "last", "length"})
+_LOOP_FIELDS: Final = frozenset({"index", "index0", "first", "last", "length"})
 
 
 class TemplateError(ValueError):
@@ -132,7 +132,7 @@ def _environment() -> Environment:
             return self.getitem(obj, attribute)
 
         def getitem(self, obj: Any, argument: Any) -> Any:
-            if isinstance(obj, LoopContext) and argument in _OF_LOOP:
+            if isinstance(obj, LoopContext) and argument in _LOOP_FIELDS:
                 return getattr(obj, argument)
             if isinstance(obj, dict) and isinstance(argument, str) and argument in obj:
                 return obj[argument]
@@ -142,7 +142,9 @@ def _environment() -> Environment:
 
         def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
             if not isinstance(left, int | float) or not isinstance(right, int | float):
-                raise TypeError(f"{_named(left)} {operator} {_named(right)}: arithmetic requires numbers")
+                raise TypeError(
+                    f"{_type_name(left)} {operator} {_type_name(right)}: arithmetic requires numbers"
+                )
             result = super().call_binop(context, operator, left, right)
             if isinstance(result, int) and result.bit_length() > INTEGER_BITS_MAX:
                 raise OverflowError(f"an integer of {result.bit_length()} bits")
@@ -153,7 +155,7 @@ def _environment() -> Environment:
     )
     environment.filters = {name: environment.filters[name] for name in FILTERS} | {
         "tojson": _json,
-        "join": _joined,
+        "join": _join,
     }
     environment.tests = {name: environment.tests[name] for name in TESTS}
     environment.globals.clear()
@@ -171,7 +173,7 @@ def _json(value: Any) -> str:
     return encode(value).decode()
 
 
-def _joined(values: Iterable[Any], separator: str = "") -> str:
+def _join(values: Iterable[Any], separator: str = "") -> str:
     texts = [str(_finalize(value)) for value in values]
     length = sum(map(len, texts)) + len(separator) * len(texts)
     if length > OUTPUT_CHARACTERS_MAX:
@@ -179,5 +181,5 @@ def _joined(values: Iterable[Any], separator: str = "") -> str:
     return separator.join(texts)
 
 
-def _named(value: Any) -> str:
+def _type_name(value: Any) -> str:
     return "none" if value is None else type(value).__name__

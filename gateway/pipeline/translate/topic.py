@@ -11,13 +11,13 @@ from typing import Final
 
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Point
-from gateway.pipeline.translate.faults import RuleError, nearest
+from gateway.pipeline.translate.errors import RuleError, did_you_mean
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is a two byte integer
 PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "link", "template", "unit", "scan", "group")
 IDENTITY: Final = ("device", "tag")  # limited to one level each, so that they can be parsed from a topic
 SINGLE_LEVEL: Final = "+"
-_PIECE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
+_PLACEHOLDER_OR_BRACE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
 _ILLEGAL: Final = {"+": "the wildcard '+'", "#": "the wildcard '#'", "\0": "a NUL character"}
 
 
@@ -49,7 +49,7 @@ class TopicTemplate:
                 "a name that MQTT allows in a topic",
             )
             for name in self.names
-            if name in values and (reason := _fault_of_name(name, values[name]))
+            if name in values and (reason := _name_error(name, values[name]))
         ]
         problems += [
             Problem(
@@ -64,7 +64,7 @@ class TopicTemplate:
             raise RuleError(problems)
         text = self._fill(values.__getitem__)
         encoded = text.encode()
-        if reason := _fault_of_topic(text, encoded):
+        if reason := _topic_error(text, encoded):
             raise RuleError(
                 [Problem(("topic",), f"{self.text!r} for {_owner(values)}: {reason}", "an MQTT topic name")]
             )
@@ -104,21 +104,23 @@ def check_topic(text: str, *, attributes: Collection[str] = ()) -> list[Problem]
     """
     allowed = (*PLACEHOLDERS, *attributes)
     problems: list[Problem] = []
-    for match in _PIECE.finditer(text):
+    for match in _PLACEHOLDER_OR_BRACE.finditer(text):
         if match[2]:
             problems.append(
                 Problem(("topic",), f"an unmatched {match[2]!r} at character {match.start() + 1}", "{name}")
             )
         elif match[1] not in allowed:
-            expected = f"one of {', '.join(f'{{{name}}}' for name in allowed)}{nearest(match[1], allowed)}"
+            expected = (
+                f"one of {', '.join(f'{{{name}}}' for name in allowed)}{did_you_mean(match[1], allowed)}"
+            )
             problems.append(Problem(("topic",), f"unknown placeholder {{{match[1]}}}", expected))
-    literal = _PIECE.sub("x", text)
-    if reason := _fault_of_topic(literal, literal.encode(errors="replace")):
+    literal = _PLACEHOLDER_OR_BRACE.sub("x", text)
+    if reason := _topic_error(literal, literal.encode(errors="replace")):
         problems.append(Problem(("topic",), f"{text!r}: {reason}", "an MQTT topic name"))
     return problems
 
 
-def names_of(layout: Layout, point: Point | None, *, gateway: str, site: str) -> dict[str, str]:
+def placeholder_values(layout: Layout, point: Point | None, *, gateway: str, site: str) -> dict[str, str]:
     """Return the placeholder values. `unit` is the device's address on its link, not the engineering unit."""
     names = {
         **layout.attributes,
@@ -162,15 +164,15 @@ def _owner(values: Mapping[str, str]) -> str:
     return "/".join(values[name] for name in IDENTITY if name in values) or "this rule"
 
 
-def _fault_of_name(name: str, value: str) -> str:
+def _name_error(name: str, value: str) -> str:
     if not value:
         return "no characters"
     if name in IDENTITY and "/" in value:
         return "a '/'"
-    return _fault_of_characters(value)
+    return _character_error(value)
 
 
-def _fault_of_topic(text: str, encoded: bytes) -> str:
+def _topic_error(text: str, encoded: bytes) -> str:
     if not text:
         return "it is empty"
     # an empty first or last level is common, as in Azure IoT Hub
@@ -178,10 +180,10 @@ def _fault_of_topic(text: str, encoded: bytes) -> str:
         return "it has an empty level"
     if len(encoded) > TOPIC_BYTES_MAX:
         return f"it has {len(encoded)} bytes, and the limit is {TOPIC_BYTES_MAX}"
-    return _fault_of_characters(text)
+    return _character_error(text)
 
 
-def _fault_of_characters(text: str) -> str:
+def _character_error(text: str) -> str:
     for character in text:
         if reason := _ILLEGAL.get(character):
             return reason

@@ -14,13 +14,13 @@ from gateway.pipeline.translate.command import (
     CommandMap,
     CommandSpec,
     ParsedCommand,
-    Refusal,
+    RejectedCommand,
     compile_command_rule,
 )
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.match import Match, select
 from gateway.pipeline.translate.plan import Message, Plan, compile_rule
-from gateway.pipeline.translate.rename import called, same_name
+from gateway.pipeline.translate.rename import name_conflict, receiver_name
 from gateway.pipeline.translate.rule import RuleSpec
 
 
@@ -48,11 +48,13 @@ class Translator:
         plan = self.plan(batch.layout)
         return [] if plan is None else plan.messages(batch, historical=historical)
 
-    def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | Refusal:
+    def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | RejectedCommand:
         """Parse a message as a command, or return the reason for rejecting it. Never raises."""
         if self.commands is None:
-            return Refusal(reason="commands are not configured", target=topic.decode(errors="replace"))
-        return self.commands.backward(topic, payload)
+            return RejectedCommand(
+                reason="commands are not configured", target=topic.decode(errors="replace")
+            )
+        return self.commands.parse(topic, payload)
 
     @property
     def filters(self) -> tuple[str, ...]:
@@ -102,7 +104,7 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
                 problems[Problem(problem.path, f"{problem.found} ({layout.device})", problem.expected)] = None
             break  # other devices have the same problems, so one example is enough
         for topic, owner in () if plan is None else plan.topics():
-            if translation.publish is not None and translation.publish.tells_device:
+            if translation.publish is not None and translation.publish.identifies_device:
                 owner = owner.partition("/")[2] or "several devices"
             first = topics.setdefault(topic, owner)
             if first != owner:
@@ -125,9 +127,9 @@ def _name_clashes(rule: RuleSpec | None, layouts: Iterable[Layout]) -> list[Prob
         columns = select(layout, match)
         for column in range(len(layout)) if columns is None else columns:
             point = layout.points[column]
-            tag = called(rule.rename, "tag", point.tag)
+            tag = receiver_name(rule.rename, "tag", point.tag)
             first = owners.setdefault((point.device, tag), point.name)
             if first != point.name:
                 key = point.tag if tag != point.tag else first.partition("/")[2]
-                problems.append(same_name(tag, key, first, point.name))
+                problems.append(name_conflict(tag, key, first, point.name))
     return problems

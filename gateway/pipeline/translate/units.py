@@ -10,7 +10,7 @@ import math
 from fractions import Fraction
 from typing import Final
 
-from gateway.pipeline.translate.faults import nearest
+from gateway.pipeline.translate.errors import did_you_mean
 
 _INCH: Final = Fraction("0.0254")
 _FOOT: Final = 12 * _INCH
@@ -76,9 +76,9 @@ class UnitError(ValueError):
 
 def conversion(source: str, target: str) -> str:
     """Return the expression that converts `value` from one unit to another. Raises `UnitError`."""
-    units = _of("from", source)
+    units = _units_of_same_quantity("from", source)
     if target not in units:
-        _of("to", target)
+        _units_of_same_quantity("to", target)
         raise UnitError("to", f"{target!r} for {source!r}", f"one of {', '.join(units)}")
     (factor, offset), (other, other_offset) = units[source], units[target]
     slope, shift = factor / other, (offset - other_offset) / other
@@ -92,9 +92,11 @@ def conversion(source: str, target: str) -> str:
     return f"({text}) / {divisor}" if shift else f"{text} / {divisor}"
 
 
-def _of(key: str, unit: str) -> dict[str, tuple[Fraction, Fraction]]:
+def _units_of_same_quantity(key: str, unit: str) -> dict[str, tuple[Fraction, Fraction]]:
     for units in QUANTITIES.values():
         if unit in units:
             return units
     all_units = [name for units in QUANTITIES.values() for name in units]
-    raise UnitError(key, f"the unit {unit!r}", f"one of {', '.join(all_units)}{nearest(unit, all_units)}")
+    raise UnitError(
+        key, f"the unit {unit!r}", f"one of {', '.join(all_units)}{did_you_mean(unit, all_units)}"
+    )

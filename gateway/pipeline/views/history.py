@@ -11,22 +11,22 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from gateway.config.scalars import shown
-from gateway.config.time_parsing import moment_ns
-from gateway.config.zones import zone_of
+from gateway.config.scalars import format_value
+from gateway.config.time_parsing import parse_time_ns
+from gateway.config.zones import load_zone
 from gateway.core.errors import GatewayError
-from gateway.core.figures import rfc3339
-from gateway.core.history import Bucket, Page, Question
-from gateway.core.point import INNER, ValueType
+from gateway.core.formatting import rfc3339
+from gateway.core.history import Bucket, HistoryQuery, Page
+from gateway.core.point import INTERNAL_PREFIX, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
 from gateway.core.samples import Gap, Sample
 from gateway.core.time_functions import FUNCTIONS, FunctionCall, is_doubtful
-from gateway.core.time_spans import CALENDAR_UNITS, OVER_TRUTH
+from gateway.core.time_spans import BOOLEAN_FUNCTIONS, CALENDAR_UNITS
 from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.payload import label_of
 from gateway.pipeline.views.history_spans import spans_of
-from gateway.pipeline.views.source import PlainValue, plain_value
+from gateway.pipeline.views.source import PlainValue, to_json_value
 
 LIMIT_DEFAULT: Final = 1000
 TAGS_MAX: Final = 100  # tag patterns per query
@@ -112,8 +112,8 @@ class HistorySource(Protocol):
         """Return the gateway's wall-clock time, for relative times such as `-2h`."""
         ...
 
-    def ask(
-        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+    def query(
+        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
         """Run a query in the background and return a function that cancels it, or None if too many are
         running.
@@ -124,39 +124,39 @@ class HistorySource(Protocol):
         ...
 
 
-class QuestionError(GatewayError):
+class HistoryQueryError(GatewayError):
     """A history query is invalid."""
 
 
-def question_of(query: str, now_ns: int, time_zone: str | None = None) -> Question:
+def parse_query(query: str, now_ns: int, time_zone: str | None = None) -> HistoryQuery:
     """Parse a query string. `time_zone` is the gateway's zone, or None for the system's.
 
-    Raises `QuestionError`, which names the parameter and the found and expected values.
+    Raises `HistoryQueryError`, which names the parameter and the found and expected values.
     """
     fields = parse_qs(query, keep_blank_values=True)
     if unknown := sorted(set(fields) - set(_KEYS)):
-        raise QuestionError(f"unknown parameter {shown(unknown[0])}, expected {', '.join(_KEYS)}")
+        raise HistoryQueryError(f"unknown parameter {format_value(unknown[0])}, expected {', '.join(_KEYS)}")
     if twice := [key for key, values in fields.items() if key != "tag" and len(values) > 1]:
-        raise QuestionError(f"{twice[0]}: found {len(fields[twice[0]])} values, expected one")
+        raise HistoryQueryError(f"{twice[0]}: found {len(fields[twice[0]])} values, expected one")
     parameters = {key: values[0] for key, values in fields.items() if key != "tag"}
-    return make_question(fields.get("tag", []), parameters, now_ns, zone_for(parameters, time_zone))
+    return build_query(fields.get("tag", []), parameters, now_ns, zone_for(parameters, time_zone))
 
 
 def zone_for(parameters: Mapping[str, str], time_zone: str | None) -> tzinfo | None:
-    """Return the zone of a query's spans: its `zone`, else `time_zone`. Raises `QuestionError`."""
+    """Return the zone of a query's spans: its `zone`, else `time_zone`. Raises `HistoryQueryError`."""
     name = parameters.get("zone") or time_zone
     try:
-        return zone_of(name) if parameters.get("every") or parameters.get("zone") else None
+        return load_zone(name) if parameters.get("every") or parameters.get("zone") else None
     except (KeyError, ValueError, OSError):
-        raise QuestionError(
-            f"zone: found {shown(name)}, expected a time zone such as Europe/Berlin"
+        raise HistoryQueryError(
+            f"zone: found {format_value(name)}, expected a time zone such as Europe/Berlin"
         ) from None
 
 
-def make_question(
+def build_query(
     tags: Sequence[str], parameters: Mapping[str, str], now_ns: int, zone: tzinfo | None = None
-) -> Question:
-    """Parse the parameters of a query, with times relative to `now_ns`. Raises `QuestionError`.
+) -> HistoryQuery:
+    """Parse the parameters of a query, with times relative to `now_ns`. Raises `HistoryQueryError`.
 
     `zone` is the time zone for days and shifts. Without it, all spans have the same length.
     """
@@ -164,13 +164,13 @@ def make_question(
     every, offset = parameters.get("every", "").strip(), parameters.get("offset", "")
     functions = _functions(parameters.get("with", ""))
     if not every and (functions or offset):
-        raise QuestionError(
+        raise HistoryQueryError(
             f"{'with' if functions else 'offset'}: found it without every, expected both parameters"
         )
     start, end = parameters.get("from") or _FROM_DEFAULT, parameters.get("to") or "now"
     of_dates = zone if every in CALENDAR_UNITS or offset or parameters.get("zone") else None
-    from_ns = _said("from", lambda text: moment_ns(text, now_ns, of_dates), start)
-    to_ns = min(_said("to", lambda text: moment_ns(text, now_ns, of_dates), end), now_ns)
+    from_ns = _parse_parameter("from", lambda text: parse_time_ns(text, now_ns, of_dates), start)
+    to_ns = min(_parse_parameter("to", lambda text: parse_time_ns(text, now_ns, of_dates), end), now_ns)
     every_ns = calendar = None
     if every:
         try:
@@ -183,19 +183,21 @@ def make_question(
                 zone=zone,
             )
         except ValueError as error:
-            raise QuestionError(str(error)) from None
+            raise HistoryQueryError(str(error)) from None
         every_ns, calendar = spans.every_ns, spans.calendar
         from_ns = spans.from_ns if from_ns <= now_ns else from_ns
     from_ns, to_ns = from_ns - from_ns % _TICK_NS, to_ns - to_ns % _TICK_NS
     if from_ns >= to_ns:
-        raise QuestionError(
+        raise HistoryQueryError(
             f"from: found {rfc3339(from_ns)}, expected a time before {rfc3339(to_ns)} (the earlier of 'to' "
             "and now)"
         )
     limit = parameters.get("limit") or str(LIMIT_DEFAULT)
     if not (limit.isascii() and limit.isdigit() and len(limit) < 9 and 0 < int(limit) <= LIMIT_MAX):
-        raise QuestionError(f"limit: found {shown(limit)}, expected an integer from 1 to {LIMIT_MAX}")
-    return Question(
+        raise HistoryQueryError(
+            f"limit: found {format_value(limit)}, expected an integer from 1 to {LIMIT_MAX}"
+        )
+    return HistoryQuery(
         wanted=match.covers,
         from_ns=from_ns,
         to_ns=to_ns,
@@ -207,7 +209,7 @@ def make_question(
     )
 
 
-def answer_of(query: Question, page: Page) -> HistoryAnswer:
+def build_response(query: HistoryQuery, page: Page) -> HistoryAnswer:
     """Convert a page of query results to the API response."""
     return HistoryAnswer(
         from_=rfc3339(query.from_ns),
@@ -220,18 +222,18 @@ def answer_of(query: Question, page: Page) -> HistoryAnswer:
 
 def _functions(text: str) -> tuple[FunctionCall, ...]:
     try:
-        calls = tuple(dict.fromkeys([FunctionCall.of(part) for part in text.split(",")])) if text else ()
+        calls = tuple(dict.fromkeys([FunctionCall.parse(part) for part in text.split(",")])) if text else ()
     except ValueError as error:
-        raise QuestionError(f"with: {error}") from None
+        raise HistoryQueryError(f"with: {error}") from None
     if len(calls) > FUNCTIONS_MAX:
-        raise QuestionError(f"with: found {len(calls)} functions, expected at most {FUNCTIONS_MAX}")
+        raise HistoryQueryError(f"with: found {len(calls)} functions, expected at most {FUNCTIONS_MAX}")
     return calls
 
 
-def _more(functions: Sequence[FunctionCall], row: Bucket) -> dict[str, bool | float | None]:
+def _function_results(functions: Sequence[FunctionCall], row: Bucket) -> dict[str, bool | float | None]:
     results = {}
     for call, state in zip(functions, row.states, strict=True):
-        fits = call.name not in OVER_TRUTH or row.point.type is ValueType.BOOL
+        fits = call.name not in BOOLEAN_FUNCTIONS or row.point.type is ValueType.BOOL
         value = None if state is None or not fits else FUNCTIONS[call.name].result(state, call.argument)
         results[str(call)] = value if value is None or math.isfinite(value) else None
     return results
@@ -246,24 +248,24 @@ def _quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
     return describe(UNCERTAIN | PARTIAL if row.good < 1 or row.has_nan or any(doubts) else GOOD)
 
 
-def _said(key: str, parse: Callable[[str], int], text: str) -> int:
+def _parse_parameter(key: str, parse: Callable[[str], int], text: str) -> int:
     try:
         return parse(text)
     except ValueError as error:
-        raise QuestionError(f"{key}: {error}") from None
+        raise HistoryQueryError(f"{key}: {error}") from None
 
 
 @functools.lru_cache(maxsize=16)
 def _match(tags: tuple[str, ...]) -> Match:
     """Return a cached matcher for the patterns. The historian recognises a follow-up page by this object."""
     if not tags or not all(tags):
-        raise QuestionError("tag: found none, expected device/tag, such as pump-07/speed or pump-*/*")
+        raise HistoryQueryError("tag: found none, expected device/tag, such as pump-07/speed or pump-*/*")
     if len(tags) > TAGS_MAX:
-        raise QuestionError(f"tag: found {len(tags)} patterns, expected at most {TAGS_MAX}")
+        raise HistoryQueryError(f"tag: found {len(tags)} patterns, expected at most {TAGS_MAX}")
     if problems := check_match(tags):
         problem = problems[0]
-        raise QuestionError(f"tag: found {problem.found}, expected {problem.expected}")
-    return Match((*tags, f"!{INNER}*/*"))  # exclude the gateway's internal records
+        raise HistoryQueryError(f"tag: found {problem.found}, expected {problem.expected}")
+    return Match((*tags, f"!{INTERNAL_PREFIX}*/*"))  # exclude the gateway's internal records
 
 
 def _row(row: Sample | Gap | Bucket, functions: Sequence[FunctionCall]) -> Row:
@@ -280,13 +282,13 @@ def _row(row: Sample | Gap | Bucket, functions: Sequence[FunctionCall]) -> Row:
             min=row.minimum,
             max=row.maximum,
             mean=row.mean,
-            first=plain_value(row.first),
-            last=plain_value(row.last),
+            first=to_json_value(row.first),
+            last=to_json_value(row.last),
             good=round(row.good, 6),
-            more=_more(functions, row) if functions else msgspec.UNSET,
+            more=_function_results(functions, row) if functions else msgspec.UNSET,
             quality=_quality(functions, row),
         )
-    value = None if is_bad(row.quality) else plain_value(row.value)
+    value = None if is_bad(row.quality) else to_json_value(row.value)
     return ValueRow(
         name=row.point.name,
         time=rfc3339(row.time_ns),

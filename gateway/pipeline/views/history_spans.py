@@ -6,8 +6,8 @@ from datetime import datetime, tzinfo
 
 import msgspec
 
-from gateway.config.scalars import shown
-from gateway.config.time_parsing import length_ns
+from gateway.config.scalars import format_value
+from gateway.config.time_parsing import parse_length_ns
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Calendar
@@ -38,18 +38,18 @@ def spans_of(
             local = msgspec.structs.replace(local, offset_s=days * DAY_S % local.step_s)
         if local.bounds_ns(from_ns, zone)[0] != from_ns:
             return Spans(from_ns, to_ns, every_ns)
-    return Spans(from_ns, to_ns, every_ns, Calendar(local, zone) if local.about_s > HOUR_S else None)
+    return Spans(from_ns, to_ns, every_ns, Calendar(local, zone) if local.nominal_s > HOUR_S else None)
 
 
 def _every_ns(every: str) -> int:
     if every in CALENDAR_UNITS:
-        return Every(CALENDAR_UNITS[every]).about_s * NS_PER_S
+        return Every(CALENDAR_UNITS[every]).nominal_s * NS_PER_S
     try:
-        every_ns = length_ns(every)
+        every_ns = parse_length_ns(every)
     except ValueError as error:
         raise ValueError(f"every: {error}, or {', '.join(CALENDAR_UNITS)}") from None
     if not every_ns:
-        raise ValueError(f"every: found {shown(every)}, expected a duration above 0")
+        raise ValueError(f"every: found {format_value(every)}, expected a duration above 0")
     return every_ns
 
 
@@ -58,7 +58,7 @@ def _local(every: str, every_ns: int) -> Every | None:
     if every in CALENDAR_UNITS:
         return Every(CALENDAR_UNITS[every])
     step_s, rest_ns = divmod(every_ns, NS_PER_S)
-    if rest_ns or (DAY_S % step_s and step_s % DAY_S) or step_s > Every("year").about_s:
+    if rest_ns or (DAY_S % step_s and step_s % DAY_S) or step_s > Every("year").nominal_s:
         return None
     return Every("step", step_s)
 
@@ -66,14 +66,14 @@ def _local(every: str, every_ns: int) -> Every | None:
 def _with_offset(local: Every | None, every: str, offset: str) -> Every:
     if local is None:
         raise ValueError(
-            f"offset: found it with every {shown(every)}, expected an interval that divides a day, or "
+            f"offset: found it with every {format_value(every)}, expected an interval that divides a day, or "
             "whole days"
         )
     try:
-        offset_s, rest_ns = divmod(length_ns(offset), NS_PER_S)
+        offset_s, rest_ns = divmod(parse_length_ns(offset), NS_PER_S)
     except ValueError as error:
         raise ValueError(f"offset: {error}") from None
     if rest_ns or offset_s >= local.offset_limit_s:
         limit = duration_text(local.offset_limit_s * NS_PER_S)
-        raise ValueError(f"offset: found {shown(offset)}, expected whole seconds, less than {limit}")
+        raise ValueError(f"offset: found {format_value(offset)}, expected whole seconds, less than {limit}")
     return msgspec.structs.replace(local, offset_s=offset_s)

@@ -23,7 +23,7 @@ class InterventionView(msgspec.Struct, frozen=True, kw_only=True):
     until: str | None = None  # when it expires
     is_known: bool = True  # whether the tag is in the current configuration
 
-    def said(self) -> str:
+    def describe(self) -> str:
         """Return a human-readable, one-line description."""
         value = "" if self.value is None else f" as {self.value}"
         until = "" if self.until is None else f" until {self.until}"
@@ -52,7 +52,7 @@ class OverrideRequest(msgspec.Struct, frozen=True, kw_only=True):
 class OperatorSource(Protocol):
     """The interface through which the API lists and executes interventions."""
 
-    def held(self) -> InterventionList:
+    def active_interventions(self) -> InterventionList:
         """Return all active interventions."""
         ...
 

@@ -13,7 +13,7 @@ from typing import Any, Literal, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.metrics import Family
 from gateway.core.point import Point, Value
 from gateway.core.quality import Quality, describe, is_bad
@@ -415,7 +415,7 @@ def point_view(
     one the receive time is used, as `time_origin` indicates. A point that was never read has neither time nor
     age.
     """
-    json_value = None if is_bad(quality) else plain_value(value)
+    json_value = None if is_bad(quality) else to_json_value(value)
     time_ns = received_ns if source_time_ns is None else source_time_ns
     origin: Literal["device", "gateway"] = "gateway" if source_time_ns is None or is_of_span else "device"
     return PointView(
@@ -433,12 +433,12 @@ def point_view(
     )
 
 
-def plain_value(value: Value) -> PlainValue:
+def to_json_value(value: Value) -> PlainValue:
     """Convert a value for JSON, recursively: bytes become hexadecimal digits and non-finite numbers None."""
     if isinstance(value, list):
-        return [plain_value(part) for part in value]
+        return [to_json_value(part) for part in value]
     if isinstance(value, dict):
-        return {name: plain_value(part) for name, part in value.items()}
+        return {name: to_json_value(part) for name, part in value.items()}
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, float) and not math.isfinite(value):

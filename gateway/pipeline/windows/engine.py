@@ -12,15 +12,22 @@ from gateway.core.batch import Batch, Cause
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
-from gateway.core.time_functions import FUNCTIONS, upgraded
+from gateway.core.time_functions import FUNCTIONS, upgrade_state
 from gateway.pipeline.flow.counters import Count
-from gateway.pipeline.windows.group import LOOK_NS, SpanGroup
+from gateway.pipeline.windows.group import CLOCK_CHECK_NS, SpanGroup
 from gateway.pipeline.windows.interrupted import InterruptedSpan
 from gateway.pipeline.windows.late import LateGroup
-from gateway.pipeline.windows.missing import Missing, MissingTag
-from gateway.pipeline.windows.plan import OF_READINGS, WindowGroup, WindowPlan
+from gateway.pipeline.windows.missing import BackfillRequest, MissingTag
+from gateway.pipeline.windows.plan import READING_FUNCTIONS, WindowGroup, WindowPlan
 from gateway.pipeline.windows.reloading import PreviousSources, redefined_columns
-from gateway.pipeline.windows.saved import Saved, SavedSpans, SpanResult, count_of, names_count, told_again
+from gateway.pipeline.windows.saved import (
+    SavedSpans,
+    SavedTag,
+    SpanResult,
+    group_record,
+    names_record,
+    republish_batch,
+)
 from gateway.pipeline.windows.scans import Source
 from gateway.pipeline.windows.stored_arguments import derived_batches
 
@@ -46,29 +53,29 @@ class TimeWindows:
         `stopped_ns` is the wall-clock time of the previous run's last journal write, or 0 if unknown.
         """
         self.plan: Final = plan
-        self._apart_ns = wall_ns - monotonic_ns
-        self._is_sure = is_sure
+        self._clock_offset_ns = wall_ns - monotonic_ns
+        self._is_synchronised = is_sure
         self._sources: Final[dict[Layout, Source]] = {}
         self._conditions: Final[dict[Layout, list[SpanGroup]]] = {}
         self._late: Final[dict[Layout, list[LateGroup]]] = {}
-        self._groups: Final = [self._made(group, wall_ns, monotonic_ns) for group in plan.groups]
+        self._groups: Final = [self._create_group(group, wall_ns, monotonic_ns) for group in plan.groups]
         self._sliding: Final = [
             candidate
             for candidate in self._groups
             if isinstance(candidate, SpanGroup) and candidate.plan.over_ns
         ]
         self._ready: Final[deque[Batch]] = deque()
-        self._to_ask: Final[deque[Group | InterruptedSpan]] = (
+        self._backfill_queue: Final[deque[Group | InterruptedSpan]] = (
             deque()
         )  # groups whose current spans may lack their first part
         self._completed: Final[deque[tuple[Group, int, Mapping[int, SpanResult]]]] = deque()
         self._due_ns = 0
         self._end_ns = 0  # earliest end of any current span
-        self._finished_ns = 0  # for `take_finished_ns`
+        self._finished_ns = 0  # for `pop_finished_ns`
         self._restore(SavedSpans(counts), wall_ns, monotonic_ns, stopped_ns)
-        self._plan_next(wall_ns, monotonic_ns)
+        self._schedule_next(wall_ns, monotonic_ns)
 
-    def _made(self, plan: WindowGroup, wall_ns: int, monotonic_ns: int) -> Group:
+    def _create_group(self, plan: WindowGroup, wall_ns: int, monotonic_ns: int) -> Group:
         zone, of_spans, holds_ns = self.plan.zone, self.plan.of_spans, self.plan.holds_ns
         if plan.late_ns:
             late = LateGroup(
@@ -91,20 +98,22 @@ class TimeWindows:
                 source = self._sources[layout] = Source(
                     layout,
                     holds_ns.get(layout, 0),
-                    apart_ns=self._apart_ns,
+                    apart_ns=self._clock_offset_ns,
                     is_of_spans=layout in of_spans,
                     number=len(self._sources),
                 )
             source.add(group.tags, [tag for tag in plan.tags if tag.source == number], number)
             group.sources.append(source)
-        group.rest()
+        group.pack()
         return group
 
     # Reloads and restarts
 
     def adopt(self, before: TimeWindows, monotonic_ns: int) -> None:
         """Carry over the state of unchanged tags from the engine that ran before a reload."""
-        self._ready.extend(before.due(monotonic_ns + before._apart_ns, monotonic_ns, is_sure=before._is_sure))
+        self._ready.extend(
+            before.due(monotonic_ns + before._clock_offset_ns, monotonic_ns, is_sure=before._is_synchronised)
+        )
         self._adopt_sources(before, monotonic_ns)
         previous_columns = {
             (point.name, tag.text): (group, column)
@@ -119,23 +128,23 @@ class TimeWindows:
                 if previous is not None:
                     old, columns[column] = previous
             if isinstance(group, SpanGroup):
-                group.begin_among()
+                group.start_from_held_values()
                 if isinstance(old, SpanGroup):
                     group.adopt(old, columns)
             elif isinstance(old, LateGroup):
                 group.adopt(old, columns)
             for column in columns.keys() & redefined_columns(group.plan, self.plan, before.plan):
                 group.mark_partial(column)
-            group.rest()
+            group.pack()
             if old is not None:
-                old.rest()
-        self._to_ask.extend(self._groups)
-        self._is_sure = before._is_sure
+                old.pack()
+        self._backfill_queue.extend(self._groups)
+        self._is_synchronised = before._is_synchronised
 
     def _adopt_sources(self, before: TimeWindows, monotonic_ns: int) -> None:
         """Continue from the values read so far. Otherwise the next scan would count as the first one."""
         for source in before._sources.values():
-            source.settle(monotonic_ns)
+            source.aggregate_until(monotonic_ns)
         replaced = [source for layout, source in before._sources.items() if layout not in self._sources]
         previous = PreviousSources(replaced, before.plan)
         for layout, source in self._sources.items():
@@ -144,44 +153,44 @@ class TimeWindows:
             else:
                 source.adopt_columns(previous.origins(layout, self.plan))
 
-    def counts(self, monotonic_ns: Callable[[], int]) -> Iterator[Count]:
+    def states_to_save(self, monotonic_ns: Callable[[], int]) -> Iterator[Count]:
         """Yield the state of the current spans, to be saved for a restart.
 
         Each is captured when it is yielded.
         """
         named: dict[tuple[int, int], int] = {}
         for number, group in enumerate(self._groups):
-            first_end_ns = self._end_ns - self._apart_ns  # later values belong to the next span
+            first_end_ns = self._end_ns - self._clock_offset_ns  # later values belong to the next span
             until_ns = min(monotonic_ns(), first_end_ns)
             for layout in group.plan.sources:
                 if layout in self._sources:
-                    self._sources[layout].settle(until_ns)
+                    self._sources[layout].aggregate_until(until_ns)
             resting = None
             if isinstance(group, SpanGroup):
                 # devices of one template share these objects
                 key = id(group.plan.tags), id(group.plan.layout.index)
                 if key not in named:
                     named[key] = number
-                    yield names_count(number, group.names())
-                resting = group.resting(until_ns, named[key])
-            saved = count_of(group.plan.layout.device, number, resting or group.counts(until_ns))
-            group.rest()
+                    yield names_record(number, group.names())
+                resting = group.packed_state(until_ns, named[key])
+            saved = group_record(group.plan.layout.device, number, resting or group.states_to_save(until_ns))
+            group.pack()
             yield saved
 
-    def take_finished_ns(self) -> int:
+    def pop_finished_ns(self) -> int:
         """Return the length of the longest `every` span that has ended since the last call, or 0."""
         finished_ns, self._finished_ns = self._finished_ns, 0
         return finished_ns
 
-    def _note_finished(self, group: Group) -> None:
+    def _record_finished(self, group: Group) -> None:
         if group.plan.every is not None:
-            self._finished_ns = max(self._finished_ns, group.plan.every.about_s * NS_PER_S)
+            self._finished_ns = max(self._finished_ns, group.plan.every.nominal_s * NS_PER_S)
 
     def _restore(self, saved: SavedSpans, wall_ns: int, monotonic_ns: int, stopped_ns: int) -> None:
         for group in self._groups:
             plan, saved_tags = group.plan, saved.of_device(group.plan.layout.device)
             saved_by_column = {
-                column: msgspec.structs.replace(old, state=upgraded(FUNCTIONS[tag.function], old.state))
+                column: msgspec.structs.replace(old, state=upgrade_state(FUNCTIONS[tag.function], old.state))
                 for column, (point, tag) in enumerate(plan.named_tags())
                 if (old := saved_tags.get((point.tag, tag.text))) is not None
             }
@@ -194,16 +203,18 @@ class TimeWindows:
                     if tag.column in self.plan.recorded.get(plan.sources[tag.source], ())
                 ]
             if recorded:
-                self._complete(group, saved_by_column, stopped_ns, wall_ns)
+                self._queue_interrupted_span(group, saved_by_column, stopped_ns, wall_ns)
             last_batch = group.restore(
                 saved_by_column, wall_ns, monotonic_ns, stopped_ns=stopped_ns, from_history=recorded
             )
-            group.rest()
+            group.pack()
             if last_batch is not None:
                 last_batch.time_quality = SPAN_START
                 self._ready.append(last_batch)
 
-    def _complete(self, group: Group, saved: Mapping[int, Saved], stopped_ns: int, wall_ns: int) -> None:
+    def _queue_interrupted_span(
+        self, group: Group, saved: Mapping[int, SavedTag], stopped_ns: int, wall_ns: int
+    ) -> None:
         """Queue a history query for the rest of the span in which the previous run ended, if that span is
         over.
         """
@@ -216,52 +227,52 @@ class TimeWindows:
                 def publish(results: Mapping[int, SpanResult]) -> None:
                     self._completed.append((group, next_end_ns, results))
 
-                self._to_ask.append(InterruptedSpan(plan, bounds_ns, saved, publish))
+                self._backfill_queue.append(InterruptedSpan(plan, bounds_ns, saved, publish))
 
     def _completed_batches(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results that the history has completed. They do not replace those of a later span."""
         while self._completed:
             group, next_end_ns, results = self._completed.popleft()
-            batch = told_again(group.plan.layout, results, wall_ns, monotonic_ns)
+            batch = republish_batch(group.plan.layout, results, wall_ns, monotonic_ns)
             assert batch is not None
             batch.cause = Cause.EVENT if group.end_ns == next_end_ns else Cause.HISTORY
             if batch.cause is Cause.EVENT:
                 group.correct(results)
-                self._note_finished(group)
-            yield self._marked(batch)
+                self._record_finished(group)
+            yield self._with_time_quality(batch)
 
     def _is_recorded(self, tag: MissingTag) -> bool:
         """Return whether the journal has all the values that the function of a tag depends on."""
-        is_counted = tag.function in OF_READINGS and tag.source in self.plan.counted
+        is_counted = tag.function in READING_FUNCTIONS and tag.source in self.plan.counted
         return tag.column in (self.plan.recorded_each_scan if is_counted else self.plan.recorded).get(
             tag.source, ()
         )
 
-    def missing(self, rows_max: int) -> Sequence[Missing]:
+    def missing(self, rows_max: int) -> Sequence[BackfillRequest]:
         """Return history queries for the missing parts of current spans, a few groups at a time and each only
         once.
 
         `rows_max` is the approximate limit on result rows (points times steps).
         """
-        started = {layout for layout, source in self._sources.items() if source.has_begun}
+        started = {layout for layout, source in self._sources.items() if source.needs_backfill}
         if started:
-            self._to_ask.extend(
+            self._backfill_queue.extend(
                 [candidate for candidate in self._groups if not started.isdisjoint(candidate.plan.sources)]
             )
             for layout in started:
-                self._sources[layout].has_begun = False
-        self._to_ask.extend(
-            [candidate for late in self._late.values() for candidate in late if candidate.has_begun]
+                self._sources[layout].needs_backfill = False
+        self._backfill_queue.extend(
+            [candidate for late in self._late.values() for candidate in late if candidate.needs_backfill]
         )
-        queries, rows = list[Missing](), 0
-        while self._to_ask and rows < rows_max:
-            group = self._to_ask.popleft()
+        queries, rows = list[BackfillRequest](), 0
+        while self._backfill_queue and rows < rows_max:
+            group = self._backfill_queue.popleft()
             for query in group.missing():
                 tags = [tag for tag in query.tags if self._is_recorded(tag)]
                 if tags:
                     queries.append(msgspec.structs.replace(query, tags=tags))
                     rows += len({(tag.source, tag.column) for tag in tags}) * query.steps
-            group.rest()
+            group.pack()
         return queries
 
     # Processing
@@ -269,21 +280,21 @@ class TimeWindows:
     def after(self, batch: Batch) -> Iterator[Batch]:
         """Process a batch of values and yield the results of any spans that it ends."""
         for late in self._late.get(batch.layout, ()):
-            late.take(batch)
+            late.add_batch(batch)
         source = self._sources.get(batch.layout)
         if source is not None and source.is_of_spans:
-            source.take_spans(batch)
+            source.add_span_results(batch)
         if batch.cause is Cause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
-                source.take_stored(batch)
+                source.add_stored_events(batch)
             for derived in derived_batches(batch, self.plan.derived.get(batch.layout, ())):
                 yield from self.after(derived)
             return
         for group in self._conditions.get(batch.layout, ()):
-            for result_batch in group.follow(batch):
-                yield self._marked(result_batch)
+            for result_batch in group.process_condition(batch):
+                yield self._with_time_quality(result_batch)
         if source is not None and not source.is_of_spans:
-            source.take(batch)
+            source.add_batch(batch)
 
     def deadline_ns(self) -> int:
         """Return the monotonic time at which `due` must be called next."""
@@ -296,44 +307,44 @@ class TimeWindows:
 
         `is_sure` is true if the wall clock is synchronised.
         """
-        if abs(wall_ns - monotonic_ns - self._apart_ns) > CLOCK_STEP_NS:
+        if abs(wall_ns - monotonic_ns - self._clock_offset_ns) > CLOCK_STEP_NS:
             for group in self._groups:
                 for result_batch in group.clock_was_set(wall_ns, monotonic_ns):
-                    self._note_finished(group)
-                    yield self._marked(result_batch)
-                group.rest()
-        self._apart_ns, self._is_sure = wall_ns - monotonic_ns, is_sure
+                    self._record_finished(group)
+                    yield self._with_time_quality(result_batch)
+                group.pack()
+        self._clock_offset_ns, self._is_synchronised = wall_ns - monotonic_ns, is_sure
         for source in self._sources.values():
-            source.apart_ns = self._apart_ns
+            source.clock_offset_ns = self._clock_offset_ns
         while self._ready:
             yield self._ready.popleft()
         while self._groups and (next_group := min(self._groups, key=_next)).next_ns <= wall_ns:
             if next_group.end_ns <= wall_ns:
-                self._note_finished(next_group)
+                self._record_finished(next_group)
             batch_or_none = next_group.due(wall_ns, monotonic_ns)
-            next_group.rest()
+            next_group.pack()
             if batch_or_none is not None:
-                yield self._marked(batch_or_none)
+                yield self._with_time_quality(batch_or_none)
         yield from self._completed_batches(wall_ns, monotonic_ns)
         for sliding in self._sliding:
             if sliding.has_early_result and (early := sliding.early_batch(wall_ns, monotonic_ns)) is not None:
                 yield early
-        self._plan_next(wall_ns, monotonic_ns)
+        self._schedule_next(wall_ns, monotonic_ns)
 
-    def _marked(self, batch: Batch) -> Batch:
+    def _with_time_quality(self, batch: Batch) -> Batch:
         """Mark the batch's time as a span start, and as unsynchronised if it is, so that the journal can
         correct it.
         """
         if batch.source_time_ns is not None:
             batch.time_quality = (
-                SPAN_START if self._is_sure else SPAN_START | UNCERTAIN | CLOCK_NOT_SYNCHRONISED
+                SPAN_START if self._is_synchronised else SPAN_START | UNCERTAIN | CLOCK_NOT_SYNCHRONISED
             )
         return batch
 
-    def _plan_next(self, wall_ns: int, monotonic_ns: int) -> None:
+    def _schedule_next(self, wall_ns: int, monotonic_ns: int) -> None:
         self._end_ns = min([group.end_ns for group in self._groups], default=wall_ns)
-        wait_ns = min([group.next_ns - wall_ns for group in self._groups], default=LOOK_NS)
-        self._due_ns = monotonic_ns + min(max(wait_ns, 0), LOOK_NS)
+        wait_ns = min([group.next_ns - wall_ns for group in self._groups], default=CLOCK_CHECK_NS)
+        self._due_ns = monotonic_ns + min(max(wait_ns, 0), CLOCK_CHECK_NS)
 
 
 def _next(group: Group) -> int:

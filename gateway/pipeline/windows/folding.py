@@ -39,7 +39,7 @@ class Row(NamedTuple):
         return value, quality, self.recorded is None or column in self.recorded
 
 
-def packed(values: Sequence[Value]) -> bytes | Sequence[Value]:
+def pack_values(values: Sequence[Value]) -> bytes | Sequence[Value]:
     """Return values for `Row.packed`."""
     try:
         return _pack(values)
@@ -91,7 +91,7 @@ def fold(
             states[function.of] = function.of(*arguments) if arguments[0] else None
         state = states[function.of]
         if state is not None:
-            tag.take(state)
+            tag.merge_state(state)
 
 
 def _without_nan(

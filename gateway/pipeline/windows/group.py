@@ -12,26 +12,26 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.compact_values import compact
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
-from gateway.core.time_functions import carried
-from gateway.pipeline.windows.missing import Known, Missing, MissingTag
+from gateway.core.time_functions import carry_state
+from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
+from gateway.pipeline.windows.packed_tags import RunningTags
 from gateway.pipeline.windows.plan import SO_FAR_NS, WindowGroup
-from gateway.pipeline.windows.resting import RunningTags
 from gateway.pipeline.windows.running import LongRunningTag, RunningTag, running_tag
 from gateway.pipeline.windows.saved import (
     NEVER_NS,
     LastSpan,
     Names,
-    Resting,
-    Saved,
+    SavedPackedGroup,
+    SavedTag,
     SpanResult,
+    group_result,
     interrupted_start,
     last_results,
-    told_again,
-    told_together,
+    republish_batch,
 )
 from gateway.pipeline.windows.scans import Source
 
-LOOK_NS: Final = 10 * NS_PER_S  # longest interval between checks for a clock change
+CLOCK_CHECK_NS: Final = 10 * NS_PER_S  # longest interval between checks for a clock change
 
 
 class SpanGroup:
@@ -52,7 +52,7 @@ class SpanGroup:
         """`of_spans` is as in `WindowPlan`."""
         self.plan: Final = plan
         self._zone: Final = zone
-        self.apart_ns = wall_ns - monotonic_ns
+        self.clock_offset_ns = wall_ns - monotonic_ns
         self._slides: Final = max(1, plan.over_ns // plan.step_ns) if plan.over_ns else 0
         running_tags = [
             running_tag(tag, slides=self._slides, span_s=of_spans.get(plan.sources[tag.source], 0.0))
@@ -62,29 +62,29 @@ class SpanGroup:
         self.sources: list[Source] = []
         self.start_ns = self.end_ns = self.next_ns = NEVER_NS
         # by column: last result published by a previous run or configuration
-        self._told: dict[int, SpanResult] = {}
+        self._published: dict[int, SpanResult] = {}
         self._last: LastSpan | None = None  # the last results published since then
         self.has_early_result = False  # `over`: there is something to publish before the next step
         self._is_true: bool | None = None  # current value of the `while` condition; None if unknown
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
         if plan.condition is None:
-            self.begin(wall_ns)
+            self.start_span(wall_ns)
             for running in self.running:
                 running.is_partial = running.spans is not None and wall_ns > self.start_ns
 
     @property
     def running(self) -> list[RunningTag]:
         """The running tags, by layout column."""
-        return self.tags.awake
+        return self.tags.unpacked_tags
 
-    def rest(self) -> None:
+    def pack(self) -> None:
         """Pack the tags of the group's sources to save memory until they are needed again."""
         for source in self.sources:
-            source.rest()
+            source.pack()
 
     # Clock-based spans
 
-    def begin(self, wall_ns: int, *, is_partial: bool = False) -> None:
+    def start_span(self, wall_ns: int, *, is_partial: bool = False) -> None:
         """Start the span that contains `wall_ns`."""
         plan = self.plan
         if plan.every is not None:
@@ -95,16 +95,16 @@ class SpanGroup:
         else:
             self.start_ns, self.end_ns = wall_ns, NEVER_NS
         self.next_ns = self._next_ns(wall_ns)
-        begins_ns = self.start_ns - self.apart_ns - plan.over_ns
+        begins_ns = self.start_ns - self.clock_offset_ns - plan.over_ns
         for running in self.running:
             if not plan.over_ns:
-                running.begin(begins_ns, is_partial=is_partial)
+                running.start_span(begins_ns, is_partial=is_partial)
                 if plan.condition is not None and running.quality & LEVEL_MASK:
                     running.before = None  # changes during the outage may not belong to any span
                 continue
             running.begins_ns = begins_ns
             if running.spans is not None:
-                running.spans.forget(self.end_ns - plan.over_ns)
+                running.spans.discard_before(self.end_ns - plan.over_ns)
         for column in self._from_history:
             self.running[column].before = None
         self._from_history = ()
@@ -117,46 +117,46 @@ class SpanGroup:
     def due(self, wall_ns: int, monotonic_ns: int) -> Batch:
         """Return the results that are due and advance the span. Call at `next_ns` or later."""
         at_ns = self.next_ns
-        self._settle(at_ns - self.apart_ns)
+        self._aggregate_until(at_ns - self.clock_offset_ns)
         for running in self.running:
-            running.slide(at_ns - self.apart_ns)
+            running.slide(at_ns - self.clock_offset_ns)
         is_finished = at_ns >= self.end_ns
         batch = self._batch(wall_ns, monotonic_ns, is_finished=is_finished)
         if is_finished:
             # the process was suspended, so values in between are unknown
-            has_slept = wall_ns - at_ns > LOOK_NS
-            self.begin(wall_ns if has_slept else at_ns, is_partial=has_slept)
+            has_slept = wall_ns - at_ns > CLOCK_CHECK_NS
+            self.start_span(wall_ns if has_slept else at_ns, is_partial=has_slept)
         else:
             self.next_ns = self._next_ns(at_ns)
         return batch
 
-    def _settle(self, monotonic_ns: int) -> None:
+    def _aggregate_until(self, monotonic_ns: int) -> None:
         for source in self.sources:
-            source.settle(monotonic_ns)
+            source.aggregate_until(monotonic_ns)
 
     def clock_was_set(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Handle a clock change by splitting the current span. Both parts are partial."""
-        self._settle(monotonic_ns)
+        self._aggregate_until(monotonic_ns)
         is_open = self.start_ns != NEVER_NS
         for running in self.running:
             running.is_partial = True
-        has_started = monotonic_ns > self.start_ns - self.apart_ns
+        has_started = monotonic_ns > self.start_ns - self.clock_offset_ns
         if is_open and has_started and not self.plan.over_ns:
             yield self._batch(wall_ns, monotonic_ns, is_finished=True)
-        self.apart_ns = wall_ns - monotonic_ns
+        self.clock_offset_ns = wall_ns - monotonic_ns
         if is_open:
-            self.begin(wall_ns, is_partial=True)
+            self.start_span(wall_ns, is_partial=True)
         if self.plan.every is not None:
             self.start_ns = wall_ns  # otherwise both parts could have the same timestamp
         for running in self.running:
             if isinstance(running, LongRunningTag):
                 running.spans_until_ns = -1
             if running.function.needs_begins:
-                running.begin_anew()
+                running.reset_sliding()
 
     # Condition-based spans
 
-    def follow(self, batch: Batch) -> Iterator[Batch]:
+    def process_condition(self, batch: Batch) -> Iterator[Batch]:
         """Process new values of the `while` condition and yield the results of spans that end."""
         condition = self.plan.condition
         assert condition is not None
@@ -164,7 +164,7 @@ class SpanGroup:
             if column == condition.column:
                 quality = batch.quality[row] if isinstance(batch.quality, tuple) else batch.quality
                 is_true = None if of_value(quality) & LEVEL_MASK else bool(batch.values[row])
-                yield from self._turn(batch, self._happened_ns(batch, row), is_true=is_true)
+                yield from self._on_condition_change(batch, self._happened_ns(batch, row), is_true=is_true)
 
     def _happened_ns(self, batch: Batch, row: int) -> int:
         """Return the monotonic time at which a row's value occurred."""
@@ -172,27 +172,27 @@ class SpanGroup:
         time_ns = times[row] if isinstance(times, tuple) else times
         if time_ns is None or batch.columns is None:
             return batch.monotonic_ns
-        return min(time_ns - self.apart_ns, batch.monotonic_ns)
+        return min(time_ns - self.clock_offset_ns, batch.monotonic_ns)
 
-    def _turn(self, batch: Batch, at_ns: int, *, is_true: bool | None) -> Iterator[Batch]:
+    def _on_condition_change(self, batch: Batch, at_ns: int, *, is_true: bool | None) -> Iterator[Batch]:
         before, self._is_true = self._is_true, is_true
         is_open = self.start_ns != NEVER_NS
         if is_true is None:  # the span may end while the condition is unknown
             for running in self.running:
                 running.is_partial = True
         elif is_true and not is_open:
-            self._settle(at_ns)
-            self.begin(at_ns + self.apart_ns, is_partial=before is None)
+            self._aggregate_until(at_ns)
+            self.start_span(at_ns + self.clock_offset_ns, is_partial=before is None)
         elif is_open and not is_true:
-            self._settle(at_ns)
+            self._aggregate_until(at_ns)
             yield self._batch(batch.received_ns, batch.monotonic_ns, is_finished=True)
             self.start_ns = self.end_ns = self.next_ns = NEVER_NS
 
     # Backfill
 
-    def missing(self) -> Iterator[Missing]:
+    def missing(self) -> Iterator[BackfillRequest]:
         """Yield each time range that is missing before the tags' first values, once."""
-        plan, firsts = self.plan, self.tags.take_firsts()
+        plan, firsts = self.plan, self.tags.pop_new_columns()
         for (to_ns, unknown_from_ns), columns in firsts.items() if plan.condition is None else ():
             from_ns, step_ns, span_ns = unknown_from_ns or self.start_ns, 0, self.start_ns
             if plan.over_ns:
@@ -200,7 +200,7 @@ class SpanGroup:
                 from_ns = span_ns = (to_ns // step_ns + 1) * step_ns - self._slides * step_ns
             if from_ns < to_ns:
                 tags = [(column, plan.tags[column]) for column in columns]
-                yield Missing(
+                yield BackfillRequest(
                     [MissingTag(column, plan.sources[tag.source], tag.column, tag.function)
                      for column, tag in tags],
                     from_ns=from_ns,
@@ -211,7 +211,7 @@ class SpanGroup:
                 )  # fmt: skip
 
     def _fill(
-        self, start_ns: int, from_ns: int, to_ns: int, step_ns: int, history: Mapping[int, Known]
+        self, start_ns: int, from_ns: int, to_ns: int, step_ns: int, history: Mapping[int, TagHistory]
     ) -> None:
         if self.plan.every is not None and start_ns != self.start_ns:
             return  # the span has already ended
@@ -223,7 +223,7 @@ class SpanGroup:
             ]
             self.running[column].fill(stored.states, are_whole)
         self.has_early_result = bool(self.plan.over_ns)
-        self.rest()
+        self.pack()
 
     # Results
 
@@ -254,30 +254,30 @@ class SpanGroup:
             source_time_ns=self.start_ns if is_event else None,
         )
         if is_event:
-            self._told, self._last = {}, LastSpan(self.start_ns, compact(batch.values), batch.quality)
+            self._published, self._last = {}, LastSpan(self.start_ns, compact(batch.values), batch.quality)
         return batch
 
     def correct(self, results: Mapping[int, SpanResult]) -> None:
         """Replace results of the last finished span, by column, in what is saved for a restart."""
-        last = {column: self._told_of(column) for column in range(len(self.plan.tags))}
-        self._told, self._last = (
+        last = {column: self._published_result(column) for column in range(len(self.plan.tags))}
+        self._published, self._last = (
             {column: published for column, published in last.items() if published is not None},
             None,
         )
-        self._told |= results
+        self._published |= results
 
-    def _told_of(self, column: int) -> SpanResult | None:
-        return self._told.get(column) if self._last is None else self._last.told(column)
+    def _published_result(self, column: int) -> SpanResult | None:
+        return self._published.get(column) if self._last is None else self._last.result(column)
 
     # Reloads and restarts
 
-    def begin_among(self) -> None:
+    def start_from_held_values(self) -> None:
         """After a reload, start new tags from the values that their sources already hold."""
         for running in self.running if self.plan.condition is None else ():
             for source in self.sources:
                 if source.layout is self.plan.sources[running.tag.source] and source.rows:
                     from_ns = source.rows[0].from_ns
-                    running.is_known_from(from_ns, from_ns + self.apart_ns)
+                    running.record_first_value(from_ns, from_ns + self.clock_offset_ns)
 
     def adopt(self, old: SpanGroup, columns: Mapping[int, int]) -> None:
         """Carry over unchanged tags after a reload. `columns` maps new columns to those in `old`."""
@@ -293,55 +293,55 @@ class SpanGroup:
             running, other = self.running[column], old.running[before]
             running.begins_ns = other.begins_ns
             running.adopt(other)
-            if (published := old._told_of(before)) is not None:
-                self._told[column] = published
+            if (published := old._published_result(before)) is not None:
+                self._published[column] = published
 
     def mark_partial(self, column: int) -> None:
         """Mark the current span of one tag as partial."""
         self.running[column].is_partial = True
 
     def names(self) -> Names:
-        """Return the names, definitions and functions of the tags, to which `resting` records refer."""
+        """Return the names, definitions and functions of the tags, to which `packed_state` records refer."""
         tags = self.plan.tags
         texts, functions = [tag.text for tag in tags], [tag.function for tag in tags]
         return Names(tuple(self.plan.layout.index), texts, functions)
 
-    def resting(self, monotonic_ns: int, names: int) -> Resting | None:
+    def packed_state(self, monotonic_ns: int, names: int) -> SavedPackedGroup | None:
         """Return the state to save, like `counts`, without unpacking the tags.
 
         Return None if they are not packed.
         """
-        packed = self.tags.packed()
+        packed = self.tags.packed_states()
         if packed is None:
             return None
-        return Resting(
+        return SavedPackedGroup(
             names=names,
             start_ns=self.start_ns,
-            until_ns=monotonic_ns + self.apart_ns,
+            until_ns=monotonic_ns + self.clock_offset_ns,
             befores=packed[0],
             states=packed[1],
-            told=told_together(self._last, self._told, len(self.plan.tags)),
+            told=group_result(self._last, self._published, len(self.plan.tags)),
         )
 
-    def counts(self, monotonic_ns: int) -> Iterator[Saved]:
+    def states_to_save(self, monotonic_ns: int) -> Iterator[SavedTag]:
         """Yield the state of each tag to save. All values up to `monotonic_ns` must have been aggregated."""
         if self.plan.over_ns:
             return
         for column, running in enumerate(self.running):
             until_ns = running.spans_until_ns if running.spans is None else running.spans.until_ns
-            yield Saved(
+            yield SavedTag(
                 tag=self.plan.layout.points[column].tag,
                 text=running.tag.text,
                 start_ns=self.start_ns,
-                until_ns=monotonic_ns + self.apart_ns,
+                until_ns=monotonic_ns + self.clock_offset_ns,
                 spans_until_ns=max(until_ns, running.spans_until_ns),
-                state=running.whole_state(),
-                told=self._told_of(column),
+                state=running.combined_state(),
+                told=self._published_result(column),
             )
 
     def restore(
         self,
-        saved_tags: Mapping[int, Saved],
+        saved_tags: Mapping[int, SavedTag],
         wall_ns: int,
         monotonic_ns: int,
         *,
@@ -353,26 +353,28 @@ class SpanGroup:
         A span that has ended in the meantime is due at once. `stopped_ns` is as for `interrupted_start`.
         `from_history` are the columns for which the history has more than was saved.
         """
-        self._told = last_results(
+        self._published = last_results(
             saved_tags, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns)
         )
         if self.plan.condition is not None and saved_tags:
             start_ns = next(iter(saved_tags.values())).start_ns
             if start_ns != NEVER_NS:
-                self.begin(start_ns, is_partial=True)
+                self.start_span(start_ns, is_partial=True)
         saved_ns = interrupted_start(
             saved_tags, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns
         )
         if saved_ns is not None and saved_ns != self.start_ns:
             if saved_ns > self.start_ns or not self.plan.so_far:
-                self.begin(saved_ns, is_partial=True)
+                self.start_span(saved_ns, is_partial=True)
                 self.start_ns = saved_ns
                 self._from_history = from_history if self.end_ns <= wall_ns else ()
             else:
                 for column in saved_tags.keys() - from_history:
                     running = self.running[column]
                     if running.spans is None:
-                        running.before = carried(running.function, saved_tags[column].state, is_stale=True)
+                        running.before = carry_state(
+                            running.function, saved_tags[column].state, is_stale=True
+                        )
         for column, saved in saved_tags.items():
             running = self.running[column]
             if isinstance(running, LongRunningTag):
@@ -381,4 +383,8 @@ class SpanGroup:
                 running.before, running.unknown_from_ns = saved.state, saved.until_ns
                 running.known_from_ns = monotonic_ns  # a lower bound: the span may end without a value
                 running.is_partial = running.spans is not None
-        return None if self.plan.so_far else told_again(self.plan.layout, self._told, wall_ns, monotonic_ns)
+        return (
+            None
+            if self.plan.so_far
+            else republish_batch(self.plan.layout, self._published, wall_ns, monotonic_ns)
+        )

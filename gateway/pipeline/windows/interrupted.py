@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from gateway.core.time_functions import FUNCTIONS, State, joined
-from gateway.pipeline.windows.missing import Known, Missing, MissingTag
+from gateway.core.time_functions import FUNCTIONS, State, join_states
+from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
 from gateway.pipeline.windows.plan import WindowGroup
 from gateway.pipeline.windows.running import result
-from gateway.pipeline.windows.saved import Saved, SpanResult, told_of
+from gateway.pipeline.windows.saved import SavedTag, SpanResult, span_result
 
 
 class InterruptedSpan:
@@ -22,7 +22,7 @@ class InterruptedSpan:
         self,
         plan: WindowGroup,
         bounds_ns: tuple[int, int],
-        saved: Mapping[int, Saved],
+        saved: Mapping[int, SavedTag],
         publish: Callable[[Mapping[int, SpanResult]], None],
     ) -> None:
         """`saved` is keyed by column.
@@ -39,7 +39,7 @@ class InterruptedSpan:
                 self._states[column] = tag.state
                 self._start_ns, self._from_ns = tag.start_ns, tag.until_ns
 
-    def missing(self) -> Iterator[Missing]:
+    def missing(self) -> Iterator[BackfillRequest]:
         """Yield the query for the part that was not saved."""
         plan = self._plan
         tags = [
@@ -48,21 +48,21 @@ class InterruptedSpan:
             if not plan.sources[tag.source].is_of_spans
         ]
         if self._from_ns < self._end_ns:
-            yield Missing(tags, self._from_ns, self._end_ns, 0, self._start_ns, self._fill)
+            yield BackfillRequest(tags, self._from_ns, self._end_ns, 0, self._start_ns, self._fill)
 
-    def rest(self) -> None:
+    def pack(self) -> None:
         """Do nothing: unlike a group, it has no tags to pack."""
 
-    def _fill(self, history: Mapping[int, Known]) -> None:
+    def _fill(self, history: Mapping[int, TagHistory]) -> None:
         results = {}
         for column, stored in history.items():
             tag, point = self._plan.tags[column], self._plan.layout.points[column]
             function, saved = FUNCTIONS[tag.function], self._states.get(column)
             old, new = (
                 result(tag, point, function, state, 0, is_whole=False)
-                for state in (saved, joined(function, saved, stored.states[0]))
+                for state in (saved, join_states(function, saved, stored.states[0]))
             )
             if new != old:
-                results[column] = told_of(*new, self._start_ns)
+                results[column] = span_result(*new, self._start_ns)
         if results:
             self._publish(results)

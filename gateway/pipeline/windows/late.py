@@ -20,23 +20,25 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, of_value, worst
 from gateway.core.samples import Sample
-from gateway.core.time_functions import FUNCTIONS, State, carried, joined
-from gateway.pipeline.windows.group import LOOK_NS
-from gateway.pipeline.windows.missing import Known, Missing, MissingTag
-from gateway.pipeline.windows.open_span import OpenSpan, ReadValues, SpanValues, ToldValues
+from gateway.core.time_functions import FUNCTIONS, State, carry_state, join_states
+from gateway.pipeline.windows.group import CLOCK_CHECK_NS
+from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
+from gateway.pipeline.windows.open_span import InnerSpanValues, OpenSpan, ReadingValues, SpanValues
 from gateway.pipeline.windows.plan import WindowGroup
 from gateway.pipeline.windows.running import PARTLY_KNOWN, result
 from gateway.pipeline.windows.saved import (
     NEVER_NS,
-    Saved,
+    SavedTag,
     SpanResult,
     interrupted_start,
     last_results,
-    told_again,
-    told_of,
+    republish_batch,
+    span_result,
 )
 
-AGAIN_NS: Final = NS_PER_S  # delay before a span is republished, because late values arrive in bursts
+REPUBLISH_DELAY_NS: Final = (
+    NS_PER_S  # delay before a span is republished, because late values arrive in bursts
+)
 
 
 class LateGroup:
@@ -57,21 +59,21 @@ class LateGroup:
         self._zone: Final = zone
         self._of_spans: Final = of_spans
         self._holds_ns: Final = holds_ns
-        self._apart_ns = wall_ns - monotonic_ns
+        self._clock_offset_ns = wall_ns - monotonic_ns
         self._tags: Final[dict[Layout, dict[int, list[int]]]] = {}  # columns of the group, by source
         for column, tag in enumerate(plan.tags):
             self._tags.setdefault(plan.sources[tag.source], {}).setdefault(tag.column, []).append(column)
-        self._held: dict[int, Sample] = {}  # current input sample, by group column
+        self._current_samples: dict[int, Sample] = {}  # current input sample, by group column
         self._quality: dict[int, Quality] = {}  # latest input quality, by group column
         self._spans: deque[OpenSpan] = deque()  # newest last
         self._changed_ns = NEVER_NS  # when a finished span is next republished
-        self._told: dict[int, SpanResult] = {}
+        self._published: dict[int, SpanResult] = {}
         self._spans_until_ns: dict[int, int] = {}  # start of the last inner span that a previous run included
         # times of the first values, until the history is queried for the time before
         self._first_ns: dict[int, int] = {}
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
         self.next_ns = 0
-        self._begin(wall_ns)
+        self._start_span(wall_ns)
         self._spans[-1].is_partial = wall_ns > self.start_ns
 
     @property
@@ -84,10 +86,10 @@ class LateGroup:
         """The end of the current span."""
         return self._spans[-1].end_ns
 
-    def rest(self) -> None:
+    def pack(self) -> None:
         """Do nothing: the tags cannot be packed, because late values may arrive at any time."""
 
-    def _begin(self, wall_ns: int, *, is_partial: bool = False) -> None:
+    def _start_span(self, wall_ns: int, *, is_partial: bool = False) -> None:
         assert self.plan.every is not None
         start_ns, end_ns = self.plan.every.bounds_ns(wall_ns, self._zone)
         self._spans.append(self._span(start_ns, end_ns, is_partial=is_partial))
@@ -98,7 +100,7 @@ class LateGroup:
         self._from_history = ()
         while self._spans[0].end_ns + self.plan.late_ns < wall_ns:
             self._spans.popleft()
-        self._plan_next()
+        self._schedule_next()
 
     def _carry(self, span: OpenSpan, following: OpenSpan) -> None:
         """Let counters continue from their last value in the previous span."""
@@ -106,7 +108,7 @@ class LateGroup:
             function = FUNCTIONS[tag.function]
             if function.carry is not None and not self._is_of_spans(column):
                 is_stale = span.end_ns < following.start_ns or not span.values[column].is_known_at_end()
-                following.carried[column] = carried(
+                following.carried[column] = carry_state(
                     function, self._state(span, column, span.end_ns)[0], is_stale=is_stale
                 )
 
@@ -114,29 +116,29 @@ class LateGroup:
         """Return the state of a tag up to a time, and the number of ns for which it had no value."""
         function = FUNCTIONS[self.plan.tags[column].function]
         state, missing_ns = span.values[column].state(until_ns)
-        before = joined(function, span.carried.get(column), span.before.get(column))
-        return joined(function, before, state), missing_ns
+        before = join_states(function, span.carried.get(column), span.before.get(column))
+        return join_states(function, before, state), missing_ns
 
     def _span(self, start_ns: int, end_ns: int, *, is_partial: bool) -> OpenSpan:
         values: list[SpanValues] = []
         for column, (tag, point) in enumerate(zip(self.plan.tags, self.plan.layout.points, strict=True)):
-            source, current = self.plan.sources[tag.source], self._held.get(column)
+            source, current = self.plan.sources[tag.source], self._current_samples.get(column)
             if source in self._of_spans:
-                values.append(ToldValues(tag, start_ns, end_ns, self._of_spans[source]))
+                values.append(InnerSpanValues(tag, start_ns, end_ns, self._of_spans[source]))
                 continue
             holds_ns = self._holds_ns.get(source, 0)
-            values.append(ReadValues(tag, point, start_ns, end_ns, holds_ns=holds_ns, held=current))
+            values.append(ReadingValues(tag, point, start_ns, end_ns, holds_ns=holds_ns, held=current))
         return OpenSpan(start_ns, end_ns, values, is_partial=is_partial)
 
     def _is_of_spans(self, column: int) -> bool:
         return self.plan.sources[self.plan.tags[column].source] in self._of_spans
 
-    def _plan_next(self) -> None:
+    def _schedule_next(self) -> None:
         self.next_ns = min(self._spans[-1].end_ns, self._changed_ns)
 
     # Input
 
-    def take(self, batch: Batch) -> None:
+    def add_batch(self, batch: Batch) -> None:
         """Process a batch from one of the sources."""
         tags = self._tags[batch.layout]
         for row, source_column in enumerate(
@@ -145,25 +147,25 @@ class LateGroup:
             if source_column in tags:
                 sample = _sample(batch, row, source_column)
                 for column in tags[source_column]:
-                    self._take(column, sample)
+                    self._add_sample(column, sample)
 
-    def _take(self, column: int, sample: Sample) -> None:
+    def _add_sample(self, column: int, sample: Sample) -> None:
         if sample.time_ns <= self._spans_until_ns.get(column, -1):
             return
-        current = self._held.get(column)
+        current = self._current_samples.get(column)
         reaches_ns = sample.time_ns if current is None else min(current.time_ns, sample.time_ns)
         if (current is None or column in self._first_ns) and not self._is_of_spans(column):
             self._first_ns[column] = min(sample.time_ns, self._first_ns.get(column, NEVER_NS))
         if current is None or sample.time_ns >= current.time_ns:
-            self._held[column], self._quality[column] = sample, of_value(sample.quality)
+            self._current_samples[column], self._quality[column] = sample, of_value(sample.quality)
         for span in reversed(self._spans):
             if span.end_ns <= reaches_ns:
                 break  # this span and earlier ones are unaffected
-            span.values[column].take(sample)
+            span.values[column].add_sample(sample)
         newest = self._spans[-1]
         oldest_ns = self._spans[0].start_ns
         if len(self._spans) > 1 and oldest_ns <= sample.time_ns < newest.start_ns:
-            self._changed_ns = min(self._changed_ns, sample.received_ns + AGAIN_NS)
+            self._changed_ns = min(self._changed_ns, sample.received_ns + REPUBLISH_DELAY_NS)
             self.next_ns = min(self.next_ns, self._changed_ns)
 
     # Results
@@ -172,17 +174,17 @@ class LateGroup:
         """Return the next new or corrected results, if any. Call at `next_ns` or later."""
         newest = self._spans[-1]
         if newest.end_ns <= wall_ns and newest.end_ns <= self.next_ns:
-            batch = self._finished(newest, wall_ns, monotonic_ns)
-            has_slept = wall_ns - newest.end_ns > LOOK_NS
-            self._begin(wall_ns if has_slept else newest.end_ns, is_partial=has_slept)
+            batch = self._changed_results(newest, wall_ns, monotonic_ns)
+            has_slept = wall_ns - newest.end_ns > CLOCK_CHECK_NS
+            self._start_span(wall_ns if has_slept else newest.end_ns, is_partial=has_slept)
             return batch
         for span, following in pairwise(self._spans):
             if following.carried:
                 self._carry(span, following)
-            if (correction := self._finished(span, wall_ns, monotonic_ns)) is not None:
+            if (correction := self._changed_results(span, wall_ns, monotonic_ns)) is not None:
                 return correction
         self._changed_ns = NEVER_NS
-        self._plan_next()
+        self._schedule_next()
         return None
 
     def _results(self, span: OpenSpan, until_ns: int) -> dict[int, tuple[Value, Quality]]:
@@ -197,27 +199,27 @@ class LateGroup:
             results[column] = result(tag, point, function, state, quality, is_whole=is_whole)
         return results
 
-    def _finished(self, span: OpenSpan, wall_ns: int, monotonic_ns: int) -> Batch | None:
+    def _changed_results(self, span: OpenSpan, wall_ns: int, monotonic_ns: int) -> Batch | None:
         """Return the results of a finished span that changed since they were last published, or None."""
         results = self._results(span, span.end_ns)
-        before = span.told or {}
+        before = span.published or {}
         new = {column: outcome for column, outcome in results.items() if before.get(column) != outcome}
-        span.told = results
+        span.published = results
         if self._is_latest(span):
-            self._told |= {
-                column: told_of(value, quality, span.start_ns) for column, (value, quality) in new.items()
+            self._published |= {
+                column: span_result(value, quality, span.start_ns) for column, (value, quality) in new.items()
             }
         return self._batch(span, new, wall_ns, monotonic_ns) if new else None
 
     def correct(self, results: Mapping[int, SpanResult]) -> None:
         """As `SpanGroup.correct`."""
-        self._told |= results
+        self._published |= results
 
     def _is_latest(self, span: OpenSpan) -> bool:
         """Return whether no later span has been published, so that this span's results are the current
         values.
         """
-        return all(other.start_ns <= span.start_ns or other.told is None for other in self._spans)
+        return all(other.start_ns <= span.start_ns or other.published is None for other in self._spans)
 
     def _batch(
         self, span: OpenSpan, results: Mapping[int, tuple[Value, Quality]], wall_ns: int, monotonic_ns: int
@@ -242,32 +244,32 @@ class LateGroup:
         Both parts are partial; earlier spans are unchanged.
         """
         newest = self._spans[-1]
-        until_ns = monotonic_ns + self._apart_ns
+        until_ns = monotonic_ns + self._clock_offset_ns
         results = {
             column: (value, quality if quality & BAD else worst(quality, PARTLY_KNOWN))
             for column, (value, quality) in self._results(newest, until_ns).items()
         }
-        newest.told = results
+        newest.published = results
         if until_ns > newest.start_ns:
             yield self._batch(newest, results, wall_ns, monotonic_ns)
-        self._apart_ns = wall_ns - monotonic_ns
-        self._held = {
+        self._clock_offset_ns = wall_ns - monotonic_ns
+        self._current_samples = {
             column: msgspec.structs.replace(current, time_ns=wall_ns, received_ns=wall_ns)
-            for column, current in self._held.items()
+            for column, current in self._current_samples.items()
         }
         self._spans.clear()
         self._changed_ns = NEVER_NS
-        self._begin(wall_ns, is_partial=True)
+        self._start_span(wall_ns, is_partial=True)
         self._spans[-1].start_ns = wall_ns
 
     # Backfill
 
     @property
-    def has_begun(self) -> bool:
+    def needs_backfill(self) -> bool:
         """Whether any tag received its first value since the last call of `missing`."""
         return bool(self._first_ns)
 
-    def missing(self) -> Iterator[Missing]:
+    def missing(self) -> Iterator[BackfillRequest]:
         """Yield each time range that is missing before the tags' first values, once."""
         first, self._first_ns, newest = self._first_ns, {}, self._spans[-1]
         tags_by_range: dict[tuple[int, int], list[MissingTag]] = {}
@@ -277,7 +279,7 @@ class LateGroup:
                 missing = MissingTag(column, self.plan.sources[tag.source], tag.column, tag.function)
                 tags_by_range.setdefault((from_ns, to_ns), []).append(missing)
         for (from_ns, to_ns), tags in tags_by_range.items():
-            yield Missing(
+            yield BackfillRequest(
                 tags,
                 from_ns=from_ns,
                 to_ns=to_ns,
@@ -286,10 +288,10 @@ class LateGroup:
                 put=partial(self._fill, newest),
             )
 
-    def _fill(self, span: OpenSpan, history: Mapping[int, Known]) -> None:
-        for column, stored in history.items() if span.told is None else ():
+    def _fill(self, span: OpenSpan, history: Mapping[int, TagHistory]) -> None:
+        for column, stored in history.items() if span.published is None else ():
             function = FUNCTIONS[self.plan.tags[column].function]
-            span.before[column] = joined(function, span.before.get(column), stored.states[0])
+            span.before[column] = join_states(function, span.before.get(column), stored.states[0])
             span.filled_ns[column] = stored.known_ns[0]
 
     # Reloads and restarts
@@ -301,15 +303,18 @@ class LateGroup:
             is_newest = other.end_ns == newest.end_ns
             span = newest if is_newest else self._span(other.start_ns, other.end_ns, is_partial=True)
             for column, before in columns.items():
-                span.take_over(column, other, before)
+                span.copy_column(column, other, before)
             if not is_newest:
                 self._spans.append(span)
         self._spans.append(newest)
         for column, before in columns.items():
-            if before in old._held:
-                self._held[column], self._quality[column] = old._held[before], old._quality[before]
-            if before in old._told:
-                self._told[column] = old._told[before]
+            if before in old._current_samples:
+                self._current_samples[column], self._quality[column] = (
+                    old._current_samples[before],
+                    old._quality[before],
+                )
+            if before in old._published:
+                self._published[column] = old._published[before]
         self._changed_ns = old._changed_ns
         self.next_ns = min(self.next_ns, old._changed_ns)
 
@@ -317,29 +322,29 @@ class LateGroup:
         """As `SpanGroup.mark_partial`."""
         self._spans[-1].partial_columns.add(column)
 
-    def counts(self, monotonic_ns: int) -> Iterator[Saved]:
+    def states_to_save(self, monotonic_ns: int) -> Iterator[SavedTag]:
         """Yield the state of each tag, to be saved for a restart."""
-        newest, until_ns = self._spans[-1], monotonic_ns + self._apart_ns
+        newest, until_ns = self._spans[-1], monotonic_ns + self._clock_offset_ns
         for column, tag in enumerate(self.plan.tags):
-            yield Saved(
+            yield SavedTag(
                 tag=self.plan.layout.points[column].tag,
                 text=tag.text,
                 start_ns=newest.start_ns,
                 until_ns=until_ns,
                 spans_until_ns=self._until_ns(column),
                 state=self._state(newest, column, until_ns)[0],
-                told=self._told.get(column),
+                told=self._published.get(column),
             )
 
     def _until_ns(self, column: int) -> int:
         if not self._is_of_spans(column):
             return -1
-        current = self._held.get(column)
+        current = self._current_samples.get(column)
         return self._spans_until_ns.get(column, -1) if current is None else current.time_ns
 
     def restore(
         self,
-        saved_tags: Mapping[int, Saved],
+        saved_tags: Mapping[int, SavedTag],
         wall_ns: int,
         monotonic_ns: int,
         *,
@@ -347,7 +352,7 @@ class LateGroup:
         from_history: Collection[int],
     ) -> Batch | None:
         """As `SpanGroup.restore`."""
-        self._told = last_results(
+        self._published = last_results(
             saved_tags, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns)
         )
         saved_ns = interrupted_start(
@@ -355,7 +360,7 @@ class LateGroup:
         )
         if saved_ns is not None and saved_ns != self.start_ns:
             self._spans.clear()
-            self._begin(saved_ns, is_partial=True)
+            self._start_span(saved_ns, is_partial=True)
             self._spans[-1].start_ns = saved_ns
             self._from_history = from_history if self.end_ns <= wall_ns else ()
         newest = self._spans[-1]
@@ -363,7 +368,7 @@ class LateGroup:
             self._spans_until_ns[column] = saved.spans_until_ns
             if saved.start_ns == newest.start_ns:
                 newest.before[column], newest.unknown_from_ns[column] = saved.state, saved.until_ns
-        return told_again(self.plan.layout, self._told, wall_ns, monotonic_ns)
+        return republish_batch(self.plan.layout, self._published, wall_ns, monotonic_ns)
 
 
 def _sample(batch: Batch, row: int, column: int) -> Sample:

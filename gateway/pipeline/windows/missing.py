@@ -20,18 +20,18 @@ class MissingTag(NamedTuple):
     function: str
 
 
-class Known(NamedTuple):
+class TagHistory(NamedTuple):
     """The history of one tag: the state of each step, and how much of each step has data."""
 
     states: Sequence[State]
     known_ns: Sequence[int]
 
 
-Put: TypeAlias = Callable[[Mapping[int, Known]], None]
+BackfillCallback: TypeAlias = Callable[[Mapping[int, TagHistory]], None]
 """A callback that receives the history, keyed by `MissingTag.place`."""
 
 
-class Missing(msgspec.Struct, frozen=True, eq=False):
+class BackfillRequest(msgspec.Struct, frozen=True, eq=False):
     """A wall-clock time range that is missing for some tags of a group."""
 
     tags: Sequence[MissingTag]
@@ -39,7 +39,7 @@ class Missing(msgspec.Struct, frozen=True, eq=False):
     to_ns: int
     step_ns: int  # the last step may be shorter; 0 means a single step
     span_ns: int  # start of the span, which groups share even if they lack different ranges
-    put: Put
+    put: BackfillCallback
 
     @property
     def steps(self) -> int:

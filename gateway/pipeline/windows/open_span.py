@@ -11,14 +11,14 @@ from gateway.core.time_functions import FUNCTIONS, State
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.span_summary import is_usable
 from gateway.pipeline.windows.plan import WindowTag
-from gateway.pipeline.windows.running import ToldSpans
+from gateway.pipeline.windows.running import InnerSpans
 from gateway.pipeline.windows.saved import NEVER_NS
 
 
 class SpanValues(Protocol):
     """The state of one tag in one span."""
 
-    def take(self, sample: Sample) -> None:
+    def add_sample(self, sample: Sample) -> None:
         """Add one input sample."""
         ...
 
@@ -31,7 +31,7 @@ class SpanValues(Protocol):
         ...
 
 
-class ReadValues:
+class ReadingValues:
     """The span state for ordinary readings, each of which is valid until the next."""
 
     def __init__(
@@ -43,13 +43,13 @@ class ReadValues:
             self._track.start(held)
         self._holds_ns: Final = holds_ns
 
-    def take(self, sample: Sample) -> None:
+    def add_sample(self, sample: Sample) -> None:
         current, spans = self._track.held, self._spans
         if current is not None and min(current.time_ns, sample.time_ns) >= spans.to_ns:
             return
         if current is not None and self._holds_ns and sample.time_ns - current.time_ns > self._holds_ns:
             self._track.hold_until(current.time_ns + self._holds_ns)
-        self._track.take(sample)
+        self._track.add_sample(sample)
 
     def state(self, until_ns: int) -> tuple[State, int]:
         current, until_ns = self._track.held, min(until_ns, self._spans.to_ns)
@@ -65,23 +65,23 @@ class ReadValues:
         return is_usable(current) and not 0 < self._holds_ns < end_ns - current.time_ns
 
 
-class ToldValues:
+class InnerSpanValues:
     """The span state for inputs that are themselves results of whole spans."""
 
     def __init__(self, tag: WindowTag, start_ns: int, end_ns: int, span_s: float) -> None:
         self._start_ns, self._end_ns = start_ns, end_ns
-        self._spans: Final = ToldSpans(FUNCTIONS[tag.function], span_s)
+        self._spans: Final = InnerSpans(FUNCTIONS[tag.function], span_s)
 
-    def take(self, sample: Sample) -> None:
+    def add_sample(self, sample: Sample) -> None:
         if self._start_ns <= sample.time_ns < self._end_ns:
-            self._spans.take(sample.time_ns, sample.value, sample.quality)
+            self._spans.add(sample.time_ns, sample.value, sample.quality)
 
     # spans that end later are not published yet
     def state(self, until_ns: int) -> tuple[State, int]:  # noqa: ARG002
-        return self._spans.state(), 0 if self._spans.are_whole else NEVER_NS
+        return self._spans.state(), 0 if self._spans.are_complete else NEVER_NS
 
     def is_known_at_end(self) -> bool:
-        return self._spans.are_whole
+        return self._spans.are_complete
 
 
 class OpenSpan:
@@ -98,9 +98,9 @@ class OpenSpan:
         self.is_partial = is_partial  # results of inner spans may be missing
         self.partial_columns: Final[set[int]] = set()  # columns whose input was redefined within the span
         # published results by column, once the span has ended
-        self.told: dict[int, tuple[Value, Quality]] | None = None
+        self.published: dict[int, tuple[Value, Quality]] | None = None
 
-    def take_over(self, column: int, other: OpenSpan, before: int) -> None:
+    def copy_column(self, column: int, other: OpenSpan, before: int) -> None:
         """Copy a tag's state from column `before` of `other`, the same span before a reload."""
         self.values[column] = other.values[before]
         self.before[column] = other.before.get(before)
@@ -108,5 +108,5 @@ class OpenSpan:
         self.filled_ns[column] = other.filled_ns.get(before, 0)
         if before in other.partial_columns:
             self.partial_columns.add(column)
-        if other.told is not None:
-            self.told = {**(self.told or {}), column: other.told[before]}
+        if other.published is not None:
+            self.published = {**(self.published or {}), column: other.published[before]}

@@ -61,7 +61,7 @@ class Outage(msgspec.Struct):
                     recorded += [value] * is_inside
                 tag.is_partial |= not is_good and end_ns > start_ns
             if values:
-                tag.take_gap(tag.function.of(values, Times(seconds, begins), recorded))
+                tag.merge_outage_state(tag.function.of(values, Times(seconds, begins), recorded))
 
 
 class Outages:
@@ -89,7 +89,7 @@ class Outages:
         self.open.update([moved[before] for before in old.open if before in moved])
         self.unsplit += [(end_ns, moved[before]) for end_ns, before in old.unsplit if before in moved]
 
-    def note(self, column: int, at_ns: int, quality: Quality, *, previous_ns: int) -> None:
+    def record_value(self, column: int, at_ns: int, quality: Quality, *, previous_ns: int) -> None:
         """Record a current value. `previous_ns` is the time of the previous value, or `LONG_AGO_NS`."""
         is_first = previous_ns == LONG_AGO_NS
         if column not in self.open and (is_first or is_outage(quality)):
@@ -103,7 +103,7 @@ class Outages:
             if not is_first:
                 self.unsplit.append((at_ns, column))
 
-    def take(self, column: int, event: Event) -> bool:
+    def add_stored_event(self, column: int, event: Event) -> bool:
         """Keep a stored event for `finished`. Return false if it does not belong to the latest outage."""
         if column not in self._latest and self.first_scan_ns is not None:
             self._latest[column] = Outage(LONG_AGO_NS, LONG_AGO_NS, self.first_scan_ns)
@@ -117,7 +117,7 @@ class Outages:
         outage.events.append(event)
         return True
 
-    def finished(self, until_ns: int) -> Iterator[tuple[int, Outage]]:
+    def pop_finished(self, until_ns: int) -> Iterator[tuple[int, Outage]]:
         """Yield each outage that has events and had ended by then, once, with its column."""
         waiting, self._waiting = self._waiting, []
         for column, outage in waiting:

@@ -14,22 +14,23 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.core.time_functions import Function, State, joined
+from gateway.core.time_functions import Function, State
+from gateway.core.time_functions import join_states as joined
 from gateway.pipeline.windows.plan import WindowTag
 
-Places: TypeAlias = tuple[tuple[int, ...], ...]
+IndexGroups: TypeAlias = tuple[tuple[int, ...], ...]
 """The indices of the tags, grouped by function."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _unpack: Final = msgspec.msgpack.Decoder(list[tuple[bool, list[Any]]]).decode
 
 
 @lru_cache(maxsize=64)
-def places_of(tags: tuple[WindowTag, ...]) -> Places:
+def index_groups_of(tags: tuple[WindowTag, ...]) -> IndexGroups:
     """Return the tag indices grouped by function. Cached, because devices of one template share them."""
-    return places_by_function([tag.function for tag in tags])
+    return indices_by_function([tag.function for tag in tags])
 
 
-def places_by_function(functions: Iterable[str]) -> Places:
+def indices_by_function(functions: Iterable[str]) -> IndexGroups:
     """Return the tag indices grouped by function, given each tag's function name."""
     by_function: dict[str, list[int]] = {}
     for index, name in enumerate(functions):
@@ -37,7 +38,7 @@ def places_by_function(functions: Iterable[str]) -> Places:
     return tuple(map(tuple, by_function.values()))
 
 
-def pack_states(states: Sequence[State], groups: Places) -> bytes:
+def pack_states(states: Sequence[State], groups: IndexGroups) -> bytes:
     """Encode the states compactly. Raises `OverflowError` if an integer has more than 64 bits."""
     return _pack([_packed([states[index] for index in indices]) for indices in groups])
 
@@ -58,12 +59,12 @@ def _packed(states: list[State]) -> tuple[bool, Sequence[Any]]:
     return True, [(field[0],) if field.count(field[0]) == len(field) else field for field in fields]
 
 
-def unpack_states(packed: bytes, groups: Places) -> list[State]:
+def unpack_states(packed: bytes, groups: IndexGroups) -> list[State]:
     """Decode packed states. Lists and tuples within a state both become lists."""
-    return _placed(_unpacked(packed, groups), groups)
+    return _in_tag_order(_unpacked(packed, groups), groups)
 
 
-def _placed(grouped_states: Iterable[Iterable[State]], groups: Places) -> list[State]:
+def _in_tag_order(grouped_states: Iterable[Iterable[State]], groups: IndexGroups) -> list[State]:
     states: list[State] = [None] * sum(map(len, groups))
     for indices, group_states in zip(groups, grouped_states, strict=True):
         for index, state in zip(indices, group_states, strict=True):
@@ -71,7 +72,7 @@ def _placed(grouped_states: Iterable[Iterable[State]], groups: Places) -> list[S
     return states
 
 
-def _unpacked(packed: bytes, groups: Places) -> Iterator[Iterable[State]]:
+def _unpacked(packed: bytes, groups: IndexGroups) -> Iterator[Iterable[State]]:
     """Yield the decoded states of each function's tags."""
     for indices, (are_fields, stored) in zip(groups, _unpack(packed), strict=True):
         if are_fields:
@@ -86,23 +87,23 @@ def _unpacked(packed: bytes, groups: Places) -> Iterator[Iterable[State]]:
 
 
 def join_states(
-    packed: bytes, groups: Places, newer: Sequence[list[State]], functions: Sequence[Function]
+    packed: bytes, groups: IndexGroups, newer: Sequence[list[State]], functions: Sequence[Function]
 ) -> bytes | list[State]:
     """Merge newer states, grouped by function, into the packed states.
 
     If an integer has more than 64 bits, return them unpacked, in the form of `unpack_states`.
     """
     together = [
-        _joined(function, list(older), new)
+        _join_states(function, list(older), new)
         for function, older, new in zip(functions, _unpacked(packed, groups), newer, strict=True)
     ]
     try:
         return _pack([_packed(states) for states in together])
     except OverflowError:
-        return _placed(together, groups)
+        return _in_tag_order(together, groups)
 
 
-def _joined(function: Function, older: list[State], newer: list[State]) -> list[State]:
+def _join_states(function: Function, older: list[State], newer: list[State]) -> list[State]:
     if None in older or None in newer:
         return [joined(function, *pair) for pair in zip(older, newer, strict=True)]
     return list(map(function.join, older, newer))

@@ -12,13 +12,13 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.time_spans import Every
-from gateway.pipeline.flow.expressions import Made, TagExpression
+from gateway.pipeline.flow.expressions import TagExpression, ValueAndQuality
 from gateway.pipeline.translate.expression import Kind, compile_expression
 from gateway.pipeline.windows.stored_arguments import Derived
 
-_ITSELF: Final = compile_expression("value", value=Kind.FLOAT)
-OF_READINGS: Final = ("count", "first")  # functions for which unchanged readings matter
-SLIDES: Final = 60  # number of steps in which an `over` window advances by its length
+_IDENTITY: Final = compile_expression("value", value=Kind.FLOAT)
+READING_FUNCTIONS: Final = ("count", "first")  # functions for which unchanged readings matter
+STEPS_PER_WINDOW: Final = 60  # number of steps in which an `over` window advances by its length
 SO_FAR_NS: Final = 10 * NS_PER_S  # how often an unfinished span is published
 
 
@@ -41,9 +41,9 @@ class WindowTag(msgspec.Struct, frozen=True, kw_only=True):
     below: str = "uncertain"  # handling of a result that is out of range
     above: str = "uncertain"
 
-    def fitted(self, point: Point, value: Value, quality: Quality) -> Made:
+    def coerce(self, point: Point, value: Value, quality: Quality) -> ValueAndQuality:
         """Convert a result to the point's type and apply its range."""
-        return TagExpression(point, ValueType.FLOAT, _ITSELF, self.below, self.above).fitted(value, quality)
+        return TagExpression(point, ValueType.FLOAT, _IDENTITY, self.below, self.above).coerce(value, quality)
 
 
 class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -71,16 +71,16 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     @property
     def step_ns(self) -> int:
         """The step by which an `over` window advances."""
-        return max(NS_PER_S, self.over_ns // SLIDES // NS_PER_S * NS_PER_S)
+        return max(NS_PER_S, self.over_ns // STEPS_PER_WINDOW // NS_PER_S * NS_PER_S)
 
     @property
-    def told_every_ns(self) -> int:
+    def publish_interval_ns(self) -> int:
         """The approximate interval between results, or 0 if it is unknown."""
         if self.over_ns:
             return self.step_ns
         if self.every is None:
             return SO_FAR_NS if self.so_far else 0
-        length_ns = self.every.about_s * NS_PER_S
+        length_ns = self.every.nominal_s * NS_PER_S
         return min(SO_FAR_NS, length_ns) if self.so_far else length_ns
 
 
@@ -96,7 +96,9 @@ class WindowPlan(msgspec.Struct, frozen=True, kw_only=True):
     # sources whose values are results of whole spans, with the span length in seconds
     of_spans: Mapping[Layout, float] = {}
     recorded: Mapping[Layout, Collection[int]] = {}  # source columns that the history records
-    counted: Mapping[Layout, Collection[int]] = {}  # polled columns that a function in `OF_READINGS` uses
+    counted: Mapping[
+        Layout, Collection[int]
+    ] = {}  # polled columns that a function in `READING_FUNCTIONS` uses
     # columns for which the history records every reading
     recorded_each_scan: Mapping[Layout, Collection[int]] = {}
     derived: Mapping[Layout, Sequence[Derived]] = {}  # calculated sources, by the layout of their input

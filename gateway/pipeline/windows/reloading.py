@@ -36,7 +36,7 @@ class PreviousSources:
         for source in self._by_device.get(layout.device, ()):
             for column, point in enumerate(layout.points):
                 old = source.layout.index.get(point.tag)
-                if old is None or not source.follows(old):
+                if old is None or not source.has_current_value(old):
                     continue
                 origins_by_source.setdefault(source, {})
                 is_same_type = point.type is source.layout.points[old].type

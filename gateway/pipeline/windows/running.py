@@ -8,46 +8,54 @@ from typing import Any, Final, NamedTuple
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point, Value
 from gateway.core.quality import BAD, INVALID, LEVEL_MASK, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
-from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carried, is_doubtful, joined
+from gateway.core.time_functions import (
+    FUNCTIONS,
+    Function,
+    State,
+    Times,
+    carry_state,
+    is_doubtful,
+    join_states,
+)
 from gateway.pipeline.windows.plan import WindowTag
-from gateway.pipeline.windows.sliding import Sliding
+from gateway.pipeline.windows.sliding import SlidingWindow
 
 PARTLY_KNOWN: Final = UNCERTAIN | PARTIAL
 _NEVER_READ: Final = BAD | NOT_YET_READ
 
 
-class ToldSpans:
+class InnerSpans:
     """Results of inner spans, keyed by wall-clock start time. A result may be replaced by a correction."""
 
     def __init__(self, function: Function, span_s: float) -> None:
         """`span_s` is the length of each inner span."""
         self._function: Final = function
         self._span_s: Final = span_s
-        self._told: dict[int, tuple[Value, Quality]] = {}
+        self._results: dict[int, tuple[Value, Quality]] = {}
 
-    def take(self, time_ns: int, value: Value, quality: Quality) -> None:
+    def add(self, time_ns: int, value: Value, quality: Quality) -> None:
         """Store the result of the inner span that starts at `time_ns`."""
-        self._told[time_ns] = value, quality
+        self._results[time_ns] = value, quality
 
-    def forget(self, before_ns: int) -> None:
+    def discard_before(self, before_ns: int) -> None:
         """Discard the inner spans that started before `before_ns`."""
-        self._told = {time_ns: entry for time_ns, entry in self._told.items() if time_ns >= before_ns}
+        self._results = {time_ns: entry for time_ns, entry in self._results.items() if time_ns >= before_ns}
 
     @property
     def until_ns(self) -> int:
         """The start of the latest inner span, or -1 if there is none."""
-        return max(self._told, default=-1)
+        return max(self._results, default=-1)
 
     @property
-    def are_whole(self) -> bool:
+    def are_complete(self) -> bool:
         """Whether every inner span is complete and good."""
-        return not any(quality for _, quality in self._told.values())
+        return not any(quality for _, quality in self._results.values())
 
     def state(self) -> State:
         """Return the aggregate state. Each inner span counts once, even if it is partial."""
         usable = [
             (time_ns, value)
-            for time_ns, (value, quality) in sorted(self._told.items())
+            for time_ns, (value, quality) in sorted(self._results.items())
             if not quality & LEVEL_MASK or quality == PARTLY_KNOWN
         ]
         if not usable:
@@ -72,7 +80,7 @@ def result(
         if not value:
             return False, 0  # false regardless of any gaps
         value = is_whole  # with gaps, it is unknown whether it was true throughout
-    return tag.fitted(point, value, 0 if is_whole else PARTLY_KNOWN)
+    return tag.coerce(point, value, 0 if is_whole else PARTLY_KNOWN)
 
 
 class SpanProgress(NamedTuple):
@@ -103,11 +111,11 @@ class RunningTag:
     first_ns: int | None  # timestamp of the first value, until the history is queried for the time before
     quality: Quality  # latest input quality
 
-    spans: ToldSpans | None = None
+    spans: InnerSpans | None = None
     spans_until_ns: int = -1  # inner spans that start up to this time are included in `before`
-    sliding: Sliding | None = None
+    sliding: SlidingWindow | None = None
     partials: tuple[bool, ...] = ()  # whether each step of `over` is partial, newest last
-    span_s: float = 0.0  # as for `ToldSpans`; 0 if the inputs are not span results
+    span_s: float = 0.0  # as for `InnerSpans`; 0 if the inputs are not span results
 
     def __init__(
         self,
@@ -130,57 +138,60 @@ class RunningTag:
         self.unknown_from_ns, self.known_from_ns = old.unknown_from_ns, old.known_from_ns
         self.first_ns, self.quality = old.first_ns, old.quality
 
-    def begin(self, begins_ns: int, *, is_partial: bool = False) -> None:
+    def start_span(self, begins_ns: int, *, is_partial: bool = False) -> None:
         """Start a new span. A counter continues from its last value, also after an outage."""
         before = None
         if self.function.carry is not None and self.spans is None:
-            before = carried(self.function, self.whole_state(), is_stale=bool(self.quality & LEVEL_MASK))
+            before = carry_state(
+                self.function, self.combined_state(), is_stale=bool(self.quality & LEVEL_MASK)
+            )
         self.begins_ns, self.is_partial = begins_ns, is_partial
         self.unknown_from_ns, self.before, self.state = None, before, None
-        if self._is_known_at(begins_ns):
+        if self._has_value_at(begins_ns):
             self.known_from_ns = self.first_ns = None
 
-    def _is_known_at(self, now_ns: int) -> bool:
+    def _has_value_at(self, now_ns: int) -> bool:
         """Return whether the first value had arrived by `now_ns`.
 
         It can arrive before an earlier span is closed.
         """
         return self.known_from_ns is None or self.known_from_ns <= now_ns
 
-    def begin_anew(self) -> None:
+    def reset_sliding(self) -> None:
         """Discard the contents of the sliding window, if there is one."""
 
-    def is_known_from(self, now_ns: int, time_ns: int) -> None:
+    def record_first_value(self, now_ns: int, time_ns: int) -> None:
         """Record the arrival of the first input value. `time_ns` is its timestamp in the history."""
         if now_ns > self.begins_ns:
             self.known_from_ns, self.first_ns = now_ns, time_ns
-            self.begin_anew()
+            self.reset_sliding()
 
-    def take(self, state: tuple[Any, ...]) -> None:
+    def merge_state(self, state: tuple[Any, ...]) -> None:
         """Merge the state of newer values into the current state."""
         before = self.state
         self.state = state if before is None else self.function.join(before, state)
 
     def end_outage(self) -> None:
-        """Separate the state before an outage from what follows, so that `take_gap` can insert values in
+        """Separate the state before an outage from what follows, so that `merge_outage_state` can insert
+        values in
         between.
         """
         if self.sliding is None and self.function.is_ordered:
-            self.before, self.state = joined(self.function, self.before, self.state), None
+            self.before, self.state = join_states(self.function, self.before, self.state), None
 
-    def take_gap(self, state: State) -> None:
+    def merge_outage_state(self, state: State) -> None:
         """Add what happened during the latest outage."""
         if self.sliding is not None:
             self.is_partial = True  # it stays in the window for longer than it should
             if self.function.is_ordered:
                 return
-        self.state = joined(self.function, state, self.state)
+        self.state = join_states(self.function, state, self.state)
 
-    def take_span(self, time_ns: int, value: Value, quality: Quality) -> None:
+    def add_inner_span(self, time_ns: int, value: Value, quality: Quality) -> None:
         """Add the result of an inner span that started at the wall-clock time `time_ns`."""
         self.quality = quality
         if self.spans is not None and time_ns > self.spans_until_ns:
-            self.spans.take(time_ns, value, quality)
+            self.spans.add(time_ns, value, quality)
 
     def slide(self, until_ns: int) -> None:
         """Advance an `over` window by one completed step."""
@@ -190,18 +201,18 @@ class RunningTag:
 
         For `over` there is one state per step, the last ending at that value.
         """
-        older = joined(self.function, self.before, states[-1])
+        older = join_states(self.function, self.before, states[-1])
         if self.function.is_ordered:  # stored events may still be inserted in between
             self.before = older
         else:
-            self.before, self.state = None, joined(self.function, older, self.state)
+            self.before, self.state = None, join_states(self.function, older, self.state)
         if are_whole[-1]:
             self.known_from_ns = None
 
-    def whole_state(self) -> State:
+    def combined_state(self) -> State:
         """Return the combined state of the whole span so far."""
-        state = joined(self.function, self.before, self.state)
-        return state if self.spans is None else joined(self.function, state, self.spans.state())
+        state = join_states(self.function, self.before, self.state)
+        return state if self.spans is None else join_states(self.function, state, self.spans.state())
 
     def early_result(self, point: Point) -> tuple[Value, Quality]:
         """Return the result of `over` between two steps.
@@ -210,7 +221,7 @@ class RunningTag:
         """
         if self.sliding is None or self.sliding.length == len(self.partials):
             return self.result(point)
-        state = joined(self.function, self.sliding.all(), self.state)
+        state = join_states(self.function, self.sliding.all(), self.state)
         return result(self.tag, point, self.function, state, self.quality, is_whole=False)
 
     def result(self, point: Point) -> tuple[Value, Quality]:
@@ -218,8 +229,8 @@ class RunningTag:
         if self.sliding is not None:
             state, is_whole = self.sliding.all(), not any(self.partials)
         else:
-            state, is_whole = self.whole_state(), not self.is_partial and self.known_from_ns is None
-            is_whole = is_whole and (self.spans is None or self.spans.are_whole) and not any(self.partials)
+            state, is_whole = self.combined_state(), not self.is_partial and self.known_from_ns is None
+            is_whole = is_whole and (self.spans is None or self.spans.are_complete) and not any(self.partials)
         return result(self.tag, point, self.function, state, self.quality, is_whole=is_whole)
 
 
@@ -231,9 +242,9 @@ class LongRunningTag(RunningTag):
     def __init__(self, tag: WindowTag, *, slides: int, span_s: float) -> None:
         """`slides` is the number of steps in an `over` window."""
         super().__init__(tag)
-        self.spans = ToldSpans(self.function, span_s) if span_s else None
+        self.spans = InnerSpans(self.function, span_s) if span_s else None
         self.spans_until_ns = -1
-        self.sliding = Sliding(self.function, slides) if slides and not span_s else None
+        self.sliding = SlidingWindow(self.function, slides) if slides and not span_s else None
         self.partials = (True,) * slides
         self.span_s = span_s
 
@@ -243,18 +254,18 @@ class LongRunningTag(RunningTag):
         self.spans, self.spans_until_ns = old.spans, old.spans_until_ns
         self.sliding, self.partials = old.sliding, old.partials
 
-    def begin(self, begins_ns: int, *, is_partial: bool = False) -> None:
-        """As `RunningTag.begin`."""
-        super().begin(begins_ns, is_partial=is_partial)
+    def start_span(self, begins_ns: int, *, is_partial: bool = False) -> None:
+        """As `RunningTag.start_span`."""
+        super().start_span(begins_ns, is_partial=is_partial)
         if self.spans is not None:
             # An inner span that is reported again does not belong to the new span.
             self.spans_until_ns = max(self.spans_until_ns, self.spans.until_ns)
-            self.spans = ToldSpans(self.function, self.span_s)
+            self.spans = InnerSpans(self.function, self.span_s)
 
-    def begin_anew(self) -> None:
-        """As `RunningTag.begin_anew`."""
+    def reset_sliding(self) -> None:
+        """As `RunningTag.reset_sliding`."""
         if self.sliding is not None:
-            self.sliding = Sliding(self.function, len(self.partials))
+            self.sliding = SlidingWindow(self.function, len(self.partials))
             self.partials = (True,) * len(self.partials)
 
     def slide(self, until_ns: int) -> None:
@@ -262,11 +273,11 @@ class LongRunningTag(RunningTag):
         if self.partials:
             self.partials = (*self.partials[1:], self.is_partial or self.known_from_ns is not None)
             self.is_partial = False
-            if self._is_known_at(until_ns):
+            if self._has_value_at(until_ns):
                 self.known_from_ns = None
         if self.sliding is not None:
             self.sliding.add(self.state)
-            self.state = carried(self.function, self.state, is_stale=bool(self.quality & LEVEL_MASK))
+            self.state = carry_state(self.function, self.state, is_stale=bool(self.quality & LEVEL_MASK))
 
     def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
         """As `RunningTag.fill`."""
@@ -276,21 +287,21 @@ class LongRunningTag(RunningTag):
         *older, head = states
         *were_whole, is_whole = are_whole
         if not self.sliding.length:  # the step with the first value is not complete
-            self.state = joined(self.function, head, self.state)
+            self.state = join_states(self.function, head, self.state)
             for state in older:
                 self.sliding.add(state)
-            self._are_partial([not was_whole for was_whole in were_whole])
+            self._append_partials([not was_whole for was_whole in were_whole])
         else:
             recent_partials = self.partials[-self.sliding.length :]
-            self.sliding.put_before(older, head)
-            self._are_partial(
+            self.sliding.prepend(older, head)
+            self._append_partials(
                 [*(not was_whole for was_whole in were_whole), not is_whole, *recent_partials[1:]]
             )
             return
         if is_whole:
             self.known_from_ns = None
 
-    def _are_partial(self, newest: Sequence[bool]) -> None:
+    def _append_partials(self, newest: Sequence[bool]) -> None:
         self.partials = (*self.partials, *newest)[-len(self.partials) :]
 
 

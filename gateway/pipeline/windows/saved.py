@@ -17,11 +17,11 @@ from gateway.core.quality import Quality
 from gateway.core.time_functions import State
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.counters import Count
-from gateway.pipeline.windows.resting import unpacked
+from gateway.pipeline.windows.packed_tags import unpacked
 
 NEVER_NS: Final = 1 << 62
 OVER_TIME: Final = "tags over time"
-RESTING: Final = "tags over time that rest"
+PACKED_RECORD: Final = "tags over time that rest"
 NAMES: Final = "names of tags over time"
 
 
@@ -33,10 +33,10 @@ class SpanResult(msgspec.Struct, frozen=True, array_like=True):
     quality: Quality
 
 
-NOTHING_TOLD: Final = SpanResult(0, None, 0)
+NO_RESULT: Final = SpanResult(0, None, 0)
 
 
-class Saved(msgspec.Struct, frozen=True, array_like=True):
+class SavedTag(msgspec.Struct, frozen=True, array_like=True):
     """The saved state of one tag.
 
     `tag` identifies it, and `text` shows whether its definition has changed.
@@ -73,10 +73,10 @@ class LastSpan(msgspec.Struct, frozen=True):
     values: Sequence[Value]
     quality: Quality | tuple[Quality, ...]
 
-    def told(self, column: int) -> SpanResult:
+    def result(self, column: int) -> SpanResult:
         """Return the result of one column."""
         quality = self.quality[column] if isinstance(self.quality, tuple) else self.quality
-        return told_of(self.values[column], quality, self.start_ns)
+        return span_result(self.values[column], quality, self.start_ns)
 
 
 class Names(msgspec.Struct, frozen=True, array_like=True):
@@ -87,45 +87,45 @@ class Names(msgspec.Struct, frozen=True, array_like=True):
     functions: Sequence[str]
 
 
-class Resting(msgspec.Struct, frozen=True, array_like=True):
-    """The saved state of all tags of a group, in the packed form that they have in memory. See `Saved`."""
+class SavedPackedGroup(msgspec.Struct, frozen=True, array_like=True):
+    """The saved state of all tags of a group, in the packed form that they have in memory. See `SavedTag`."""
 
-    names: int  # the number passed to `names_count`
+    names: int  # the number passed to `names_record`
     start_ns: int
     until_ns: int
-    befores: bytes  # this and `states` are as `RunningTags.packed` returns them
+    befores: bytes  # this and `states` are as `RunningTags.packed_states` returns them
     states: bytes
     told: GroupResult | None
 
-    def each(self, names: Names) -> Iterator[Saved]:
+    def each(self, names: Names) -> Iterator[SavedTag]:
         """Yield the unpacked state of each tag."""
         states = unpacked(self.befores, self.states, names.functions)
         results = repeat(None) if self.told is None else self.told.each()
         for tag, text, state, result in zip(names.tags, names.texts, states, results, strict=False):
-            yield Saved(tag, text, self.start_ns, self.until_ns, -1, state, result)
+            yield SavedTag(tag, text, self.start_ns, self.until_ns, -1, state, result)
 
 
-def names_count(number: int, names: Names) -> Count:
+def names_record(number: int, names: Names) -> Count:
     """Return the record for a set of names. Store it once, before the groups that refer to it by `number`."""
-    return Count(str(number), NAMES, _packed(msgspec.msgpack.encode(names)))
+    return Count(str(number), NAMES, _compress(msgspec.msgpack.encode(names)))
 
 
-def count_of(device: str, number: int, saved: Resting | Iterable[Saved]) -> Count:
+def group_record(device: str, number: int, saved: SavedPackedGroup | Iterable[SavedTag]) -> Count:
     """Return the record for a group's state.
 
     Its key contains a space, so it cannot collide with a tag name.
     """
-    if isinstance(saved, Resting):
-        return Count(f"{device} {number}", RESTING, _packed(msgspec.msgpack.encode(saved)))
-    return Count(f"{device} {number}", OVER_TIME, _packed(msgspec.json.encode(list(saved))))
+    if isinstance(saved, SavedPackedGroup):
+        return Count(f"{device} {number}", PACKED_RECORD, _compress(msgspec.msgpack.encode(saved)))
+    return Count(f"{device} {number}", OVER_TIME, _compress(msgspec.json.encode(list(saved))))
 
 
-def _packed(data: bytes) -> str:
+def _compress(data: bytes) -> str:
     # about a fifth of the size, to reduce wear on memory cards
     return b64encode(zlib.compress(data, 1)).decode()
 
 
-def _unpacked(text: str) -> bytes:
+def _decompress(text: str) -> bytes:
     return zlib.decompress(b64decode(text))
 
 
@@ -138,26 +138,26 @@ class SavedSpans:
         for record in counts:
             if record.of == NAMES:
                 self._names[int(record.tag)] = msgspec.msgpack.decode(
-                    _unpacked(str(record.value)), type=Names
+                    _decompress(str(record.value)), type=Names
                 )
-            elif record.of in {OVER_TIME, RESTING}:
+            elif record.of in {OVER_TIME, PACKED_RECORD}:
                 self._of_device.setdefault(record.tag.partition(" ")[0], []).append(record)
 
-    def of_device(self, device: str) -> dict[tuple[str, str], Saved]:
+    def of_device(self, device: str) -> dict[tuple[str, str], SavedTag]:
         """Return the saved tags of a device, keyed by tag name and definition text."""
         counts = self._of_device.get(device, ())
         return {(saved.tag, saved.text): saved for record in counts for saved in self._read(record)}
 
-    def _read(self, record: Count) -> Iterable[Saved]:
+    def _read(self, record: Count) -> Iterable[SavedTag]:
         text = str(record.value)
-        if record.of == RESTING:
-            resting = msgspec.msgpack.decode(_unpacked(text), type=Resting)
+        if record.of == PACKED_RECORD:
+            resting = msgspec.msgpack.decode(_decompress(text), type=SavedPackedGroup)
             return resting.each(self._names[resting.names])
-        return msgspec.json.decode(text if text.startswith("[") else _unpacked(text), type=list[Saved])
+        return msgspec.json.decode(text if text.startswith("[") else _decompress(text), type=list[SavedTag])
 
 
 def interrupted_start(
-    saved: Mapping[int, Saved], every: Every | None, zone: tzinfo, *, stopped_ns: int, wall_ns: int
+    saved: Mapping[int, SavedTag], every: Every | None, zone: tzinfo, *, stopped_ns: int, wall_ns: int
 ) -> int | None:
     """Return the start of the saved span, unless the previous run lived to publish its result.
 
@@ -170,7 +170,7 @@ def interrupted_start(
 
 
 def last_results(
-    saved: Mapping[int, Saved], every: Every | None, zone: tzinfo, *, stopped_ns: int
+    saved: Mapping[int, SavedTag], every: Every | None, zone: tzinfo, *, stopped_ns: int
 ) -> dict[int, SpanResult]:
     """Return the saved results by column, unless the previous run lived to publish newer ones."""
     start_ns = next((tag.start_ns for tag in saved.values()), NEVER_NS)
@@ -179,21 +179,22 @@ def last_results(
     return {column: tag.told for column, tag in saved.items() if tag.told is not None}
 
 
-def told_of(value: Value, quality: Quality, start_ns: int) -> SpanResult:
-    """Return a `SpanResult` to store in `Saved`. A non-numeric value becomes None."""
+def span_result(value: Value, quality: Quality, start_ns: int) -> SpanResult:
+    """Return a `SpanResult` to store in `SavedTag`. A non-numeric value becomes None."""
     return SpanResult(start_ns, _number(value), quality)
 
 
-def told_together(last: LastSpan | None, results: Mapping[int, SpanResult], count: int) -> GroupResult | None:
-    """Return the results to store in `Resting`: those of the last finished span, or else the earlier ones by
+def group_result(last: LastSpan | None, results: Mapping[int, SpanResult], count: int) -> GroupResult | None:
+    """Return the results to store in `SavedPackedGroup`: those of the last finished span, or else the earlier
+    ones by
     column.
     """
     if last is not None:
         return GroupResult(last.start_ns, [_number(value) for value in last.values], last.quality)
     if not results:
         return None
-    by_column = [results.get(column, NOTHING_TOLD) for column in range(count)]
-    starts = [None if result is NOTHING_TOLD else result.start_ns for result in by_column]
+    by_column = [results.get(column, NO_RESULT) for column in range(count)]
+    starts = [None if result is NO_RESULT else result.start_ns for result in by_column]
     return GroupResult(
         starts, [result.value for result in by_column], [result.quality for result in by_column]
     )
@@ -203,7 +204,7 @@ def _number(value: Value) -> bool | int | float | None:
     return value if isinstance(value, bool | int | float) else None
 
 
-def told_again(
+def republish_batch(
     layout: Layout, results: Mapping[int, SpanResult], wall_ns: int, monotonic_ns: int
 ) -> Batch | None:
     """Return a batch that republishes the last results, which stay current until the next span ends."""

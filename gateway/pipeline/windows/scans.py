@@ -18,15 +18,15 @@ from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, Quality, of_value
 from gateway.core.time_functions import FUNCTIONS, Times
 from gateway.pipeline.journal.span_summary import is_outage
-from gateway.pipeline.windows.folding import Row, fold, fold_cells, packed
+from gateway.pipeline.windows.folding import Row, fold, fold_cells, pack_values
+from gateway.pipeline.windows.numeric_scans import NumericScans
 from gateway.pipeline.windows.outages import Event, Outages
+from gateway.pipeline.windows.packed_tags import Folded, RunningTags
 from gateway.pipeline.windows.plan import WindowTag
-from gateway.pipeline.windows.resting import Folded, RunningTags
 from gateway.pipeline.windows.running import RunningTag
-from gateway.pipeline.windows.whole_scans import WholeScans
 
-SCANS_TOGETHER: Final = 96  # scans aggregated at once; more is faster but needs more memory
-SMALL_TOGETHER: Final = 128  # the same for 16-bit values
+SCANS_PER_FOLD: Final = 96  # scans aggregated at once; more is faster but needs more memory
+SMALL_SCANS_PER_FOLD: Final = 128  # the same for 16-bit values
 # newer values are not aggregated yet, because the end of a span may be detected this late
 LATE_NS: Final = NS_PER_S
 NEVER_READ: Final = BAD | NOT_YET_READ
@@ -35,7 +35,7 @@ _HELD: Final[frozenset[int]] = frozenset()
 
 
 @lru_cache(maxsize=256)
-def _shared(columns: frozenset[int]) -> frozenset[int]:
+def _intern_columns(columns: frozenset[int]) -> frozenset[int]:
     """Intern a set of columns, so that all devices of a template share one object."""
     return columns
 
@@ -53,25 +53,25 @@ class Source:
         """
         self.layout: Final = layout
         self._rows: list[Row] = []
-        self._whole: Final = WholeScans(layout)  # scans that are newer than `_rows`
-        self._together = SMALL_TOGETHER if self._whole.are_small else SCANS_TOGETHER
+        self._numeric_scans: Final = NumericScans(layout)  # scans that are newer than `_rows`
+        self._scans_per_fold = SMALL_SCANS_PER_FOLD if self._numeric_scans.are_small else SCANS_PER_FOLD
         # batches since the last bulk aggregation; `settle` does not reset it
-        self._came = number * 7 % self._together
+        self._batches_since_fold = number * 7 % self._scans_per_fold
         self._groups: Final[list[tuple[RunningTags, int]]] = []
         self._used: frozenset[int] = frozenset()  # columns that window tags use
         self._needs_begins = False
         # each group's unpacked tags, from which `_columns` was built
-        self._awake: list[list[RunningTag]] = []
+        self._unpacked_tags: list[list[RunningTag]] = []
         self._columns: dict[int, list[RunningTag]] = {}
         self.is_of_spans: Final = is_of_spans
-        self.has_begun = False  # the first values have arrived, so the time before needs a backfill
-        self.apart_ns = apart_ns
+        self.needs_backfill = False  # the first values have arrived, so the time before needs a backfill
+        self.clock_offset_ns = apart_ns
         self._holds_ns: Final = holds_ns
         self._scanned_ns = LONG_AGO_NS  # time of the last full scan
         self._newest_ns: dict[int, int] = {}  # time of each column's newest event
         # created once the source is known to possibly have stored events
         self._outages: Outages | None = None
-        self._numbers = _shared(
+        self._numbers = _intern_columns(
             frozenset([column for column, point in enumerate(layout.points) if point.type is ValueType.FLOAT])
         )  # columns that may be NaN
 
@@ -79,36 +79,38 @@ class Source:
         """Register a group whose tags use this source. `number` is this source's index in the group."""
         self._groups.append((group, number))
         source_tags = list(tags)
-        self._used = _shared(self._used.union([tag.column for tag in source_tags]))
+        self._used = _intern_columns(self._used.union([tag.column for tag in source_tags]))
         self._needs_begins |= any(FUNCTIONS[tag.function].needs_begins for tag in source_tags)
 
     @property
     def rows(self) -> list[Row]:
         """All rows that have not been aggregated yet."""
-        if self._whole:
-            self._rows += [Row(at_ns, at_ns, packed(scan), 0, None) for at_ns, scan in self._whole.take_all()]
+        if self._numeric_scans:
+            self._rows += [
+                Row(at_ns, at_ns, pack_values(scan), 0, None) for at_ns, scan in self._numeric_scans.drain()
+            ]
         return self._rows
 
     @property
     def columns(self) -> dict[int, list[RunningTag]]:
         """The unpacked tags that use each column."""
-        awake = [group.awake for group, _ in self._groups]
-        if len(awake) != len(self._awake) or not all(map(is_, awake, self._awake)):
-            self._awake, self._columns = awake, {}
+        awake = [group.unpacked_tags for group, _ in self._groups]
+        if len(awake) != len(self._unpacked_tags) or not all(map(is_, awake, self._unpacked_tags)):
+            self._unpacked_tags, self._columns = awake, {}
             for (_, number), tags in zip(self._groups, awake, strict=True):
                 for tag in tags:
                     if tag.tag.source == number:
                         self._columns.setdefault(tag.tag.column, []).append(tag)
         return self._columns
 
-    def rest(self) -> None:
+    def pack(self) -> None:
         """Pack the tags to save memory, unless the source delivers individual events, each of which needs
         them.
         """
         if not self._newest_ns:
-            self._awake, self._columns = [], {}
+            self._unpacked_tags, self._columns = [], {}
             for group, _ in self._groups:
-                group.rest()
+                group.pack()
 
     def adopt(self, old: Source) -> None:
         """Carry over the buffered values of `old` after a reload."""
@@ -130,7 +132,7 @@ class Source:
             self._outages = self._outages or Outages()
             self._outages.adopt(old._outages, columns)
 
-    def follows(self, column: int) -> bool:
+    def has_current_value(self, column: int) -> bool:
         """Return whether the rows have the current value of a column. Unused columns miss their events."""
         return column in self._used or bool(self._holds_ns)
 
@@ -139,13 +141,13 @@ class Source:
         return not self._holds_ns or row.from_ns <= row.read_ns + self._holds_ns
 
     @property
-    def _has_many(self) -> bool:
+    def _uses_many_columns(self) -> bool:
         """Whether so many columns are used that transposing all of them at once is faster."""
         return 4 * len(self._used) > len(self.layout)
 
-    def take(self, batch: Batch) -> None:
+    def add_batch(self, batch: Batch) -> None:
         """Buffer a scan or a batch of events, and aggregate the buffer when it is full."""
-        times_ns, now_ns, is_first = self._whole.times_ns, batch.monotonic_ns, False
+        times_ns, now_ns, is_first = self._numeric_scans.times_ns, batch.monotonic_ns, False
         if times_ns:
             now_ns = max(now_ns, times_ns[-1])
         elif self._rows:
@@ -154,26 +156,26 @@ class Source:
             is_first = True
         if self._outages is None:
             if batch.cause or batch.columns is not None or not self._holds_ns:
-                self._note_outages(batch, now_ns)
+                self._record_outages(batch, now_ns)
         elif batch.quality or self._outages.open:
-            self._note_outages(batch, now_ns)
+            self._record_outages(batch, now_ns)
         if batch.columns is None:
             self._scanned_ns = now_ns
-            if batch.quality != 0 or not self._whole.add(now_ns, batch.values):
-                self.rows.append(Row(now_ns, now_ns, packed(batch.values), batch.quality, None))
+            if batch.quality != 0 or not self._numeric_scans.add(now_ns, batch.values):
+                self.rows.append(Row(now_ns, now_ns, pack_values(batch.values), batch.quality, None))
         elif not self._used.isdisjoint(batch.columns):
-            self._take_events(batch, now_ns)
+            self._add_events(batch, now_ns)
         if is_first and (times_ns or self._rows):
-            self._begin(times_ns[0] if times_ns else self._rows[0].from_ns, batch)
-            self.rest()
-        self._came += 1
-        if self._came >= self._together and self._has_old(now_ns - LATE_NS):
-            self._came = 0
-            self._together = SMALL_TOGETHER if self._whole.are_small else SCANS_TOGETHER
+            self._record_first_values(times_ns[0] if times_ns else self._rows[0].from_ns, batch)
+            self.pack()
+        self._batches_since_fold += 1
+        if self._batches_since_fold >= self._scans_per_fold and self._has_old(now_ns - LATE_NS):
+            self._batches_since_fold = 0
+            self._scans_per_fold = SMALL_SCANS_PER_FOLD if self._numeric_scans.are_small else SCANS_PER_FOLD
             self._advance(now_ns - LATE_NS)
-            self.rest()
+            self.pack()
 
-    def _note_outages(self, batch: Batch, now_ns: int) -> None:
+    def _record_outages(self, batch: Batch, now_ns: int) -> None:
         """Record the outages that a scan starts or ends, for a source that reports events."""
         if self._outages is None:
             if self._holds_ns and isinstance(batch.quality, int) and is_outage(batch.quality):
@@ -187,29 +189,31 @@ class Source:
         elif batch.quality or outages.open:
             qualities = batch.quality_column()
             for column in self._used:
-                outages.note(column, now_ns, qualities[column], previous_ns=self._latest_ns(column))
+                outages.record_value(column, now_ns, qualities[column], previous_ns=self._latest_ns(column))
 
     def _latest_ns(self, column: int) -> int:
         return max(self._scanned_ns, self._newest_ns.get(column, LONG_AGO_NS))
 
-    def take_stored(self, batch: Batch) -> None:
+    def add_stored_events(self, batch: Batch) -> None:
         """Add events that do not replace the current value."""
         if batch.source_time_ns is not None:
             for event in self._events(batch, batch.monotonic_ns):
-                self._take_late(*event)
+                self._add_late_event(*event)
 
-    def _take_late(self, happened_ns: int, column: int, value: Value, quality: Quality) -> None:
-        if self._outages is None or not self._outages.take(column, Event(happened_ns, value, quality)):
+    def _add_late_event(self, happened_ns: int, column: int, value: Value, quality: Quality) -> None:
+        if self._outages is None or not self._outages.add_stored_event(
+            column, Event(happened_ns, value, quality)
+        ):
             self._count(column, value, quality, happened_ns, is_late=True)
             return
         for tag in self.columns[column]:
             if tag.first_ns is not None:  # the history has this event too, so query only the time before it
-                tag.first_ns = min(tag.first_ns, happened_ns + self.apart_ns)
+                tag.first_ns = min(tag.first_ns, happened_ns + self.clock_offset_ns)
 
     def _has_old(self, old_ns: int) -> bool:
         """Return whether at least half of the buffered rows are no newer than `old_ns`."""
-        if self._whole:
-            return self._whole.times_ns[len(self._whole) // 2] <= old_ns
+        if self._numeric_scans:
+            return self._numeric_scans.times_ns[len(self._numeric_scans) // 2] <= old_ns
         return bool(self._rows) and self._rows[len(self._rows) // 2].from_ns <= old_ns
 
     def _events(self, batch: Batch, now_ns: int) -> list[tuple[int, int, Value, Quality]]:
@@ -220,21 +224,21 @@ class Source:
             if column in self.columns:
                 time_ns = times[row] if isinstance(times, tuple) else times
                 # A future timestamp means that the device's clock is wrong.
-                happened_ns = now_ns if time_ns is None else min(time_ns - self.apart_ns, now_ns)
+                happened_ns = now_ns if time_ns is None else min(time_ns - self.clock_offset_ns, now_ns)
                 quality = batch.quality[row] if isinstance(batch.quality, tuple) else batch.quality
                 events.append((happened_ns, column, batch.values[row], quality))
-        events.sort(key=_happened)
+        events.sort(key=_event_time)
         return events
 
-    def _take_events(self, batch: Batch, now_ns: int) -> None:
+    def _add_events(self, batch: Batch, now_ns: int) -> None:
         outages = self._outages
         for happened_ns, column, value, quality in self._events(batch, now_ns):
             latest_ns = self._latest_ns(column)
             if happened_ns < latest_ns:
-                self._take_late(happened_ns, column, value, quality)
+                self._add_late_event(happened_ns, column, value, quality)
                 continue
             if outages is not None and (quality or outages.open or latest_ns == LONG_AGO_NS):
-                outages.note(column, happened_ns, quality, previous_ns=latest_ns)
+                outages.record_value(column, happened_ns, quality, previous_ns=latest_ns)
             self._newest_ns[column] = happened_ns
             is_new = all(tag.begins_ns <= happened_ns for tag in self.columns[column])
             if not is_new:  # the spans of some tags start after the event
@@ -262,25 +266,27 @@ class Source:
             return
         for tag in self.columns[column]:
             if tag.begins_ns <= happened_ns and not (is_late and tag.function.is_ordered):
-                times = Times((0.0,), ((happened_ns + self.apart_ns) / NS_PER_S,))
+                times = Times((0.0,), ((happened_ns + self.clock_offset_ns) / NS_PER_S,))
                 state = tag.function.of((value,), times, (value,))
                 if state is not None:
-                    tag.take(state)
+                    tag.merge_state(state)
 
-    def take_spans(self, batch: Batch) -> None:
+    def add_span_results(self, batch: Batch) -> None:
         """Add values that are results of whole spans. `source_time_ns` is the start of each span."""
         for row, column in enumerate(range(len(batch.values)) if batch.columns is None else batch.columns):
             times = batch.source_time_ns
             time_ns = times[row] if isinstance(times, tuple) else times
             quality = batch.quality[row] if isinstance(batch.quality, tuple) else batch.quality
             for tag in self.columns.get(column, ()):
-                tag.take_span(batch.received_ns if time_ns is None else time_ns, batch.values[row], quality)
+                tag.add_inner_span(
+                    batch.received_ns if time_ns is None else time_ns, batch.values[row], quality
+                )
 
-    def settle(self, until_ns: int) -> None:
+    def aggregate_until(self, until_ns: int) -> None:
         """Add everything up to a time to the tags, so that their results can be read."""
         self._advance(until_ns)
-        for column, outage in self._outages.finished(until_ns) if self._outages else ():
-            outage.fill(self.columns.get(column, ()), self.apart_ns)
+        for column, outage in self._outages.pop_finished(until_ns) if self._outages else ():
+            outage.fill(self.columns.get(column, ()), self.clock_offset_ns)
 
     def _advance(self, until_ns: int) -> None:
         """Aggregate the rows up to a time, splitting at the end of each outage."""
@@ -296,17 +302,19 @@ class Source:
 
     def _fold_rows(self, until_ns: int) -> None:
         """Aggregate the rows up to a time in one pass, and free them."""
-        if self.is_of_spans or self._settle_whole(until_ns):
+        if self.is_of_spans or self._fold_numeric_scans(until_ns):
             return
-        begin_ns = self._rows[0].from_ns if self._rows else self._whole.first_ns
+        begin_ns = self._rows[0].from_ns if self._rows else self._numeric_scans.first_ns
         if begin_ns >= until_ns:
             return
-        buffered = self._rows + [Row(at_ns, at_ns, scan, 0, None) for at_ns, scan in self._whole.take_all()]
+        buffered = self._rows + [
+            Row(at_ns, at_ns, scan, 0, None) for at_ns, scan in self._numeric_scans.drain()
+        ]
         count = bisect_left(buffered, until_ns, key=_from_ns)
         rows, next_row = buffered[:count], buffered[count] if count < len(buffered) else None
         rest = self._rows[count:]
         for row in buffered[max(count, len(self._rows)) :]:
-            self._whole.add(row.from_ns, row.values)
+            self._numeric_scans.add(row.from_ns, row.values)
         scans, last = [row.values for row in rows], rows[-1]
         times, is_whole = self._times([row.from_ns for row in rows], [row.read_ns for row in rows], until_ns)
         is_plain = is_whole and not any(row.quality for row in rows)
@@ -314,13 +322,13 @@ class Source:
         is_carried_over = rows[0].recorded is not None
         # the carried-over value was replaced immediately
         is_plain = is_plain and not (is_carried_over and not times.seconds[0])
-        by_column: Any = list(zip(*scans, strict=True)) if is_plain and self._has_many else None
+        by_column: Any = list(zip(*scans, strict=True)) if is_plain and self._uses_many_columns else None
 
         def values_of(column: int) -> Sequence[Any]:
             return by_column[column] if by_column else [scan[column] for scan in scans]
 
-        if is_plain and self._can_follow and not self._has_nan(values_of):
-            self._follow(values_of, times, held=is_carried_over)
+        if is_plain and self._can_fold_packed and not self._has_nan(values_of):
+            self._fold_packed(values_of, times, held=is_carried_over)
         else:
             for column, tags in self.columns.items():
                 if is_plain:
@@ -332,7 +340,7 @@ class Source:
                     cells = [row.cell(column, scan[column]) for row, scan in zip(rows, scans, strict=True)]
                     fold_cells(tags, cells, times, is_whole=is_whole, may_be_nan=column in self._numbers)
         if next_row is None or next_row.from_ns > until_ns or next_row.recorded is not None:
-            rest.insert(0, Row(until_ns, last.read_ns, packed(last.values), last.quality, _HELD))
+            rest.insert(0, Row(until_ns, last.read_ns, pack_values(last.values), last.quality, _HELD))
         self._rows[:] = rest
 
     def _times(self, begins_ns: list[int], reads_ns: list[int], until_ns: int) -> tuple[Times, bool]:
@@ -342,14 +350,14 @@ class Source:
             fresh = [min(end, at + self._holds_ns) for at, end in zip(reads_ns, ends, strict=True)]
             is_whole, ends = fresh == ends, fresh
         seconds = [max(0, end - at) / NS_PER_S for at, end in zip(begins_ns, ends, strict=True)]
-        begins = [(at + self.apart_ns) / NS_PER_S for at in begins_ns] if self._needs_begins else ()
+        begins = [(at + self.clock_offset_ns) / NS_PER_S for at in begins_ns] if self._needs_begins else ()
         return Times(seconds, begins), is_whole
 
-    def _settle_whole(self, until_ns: int) -> bool:
+    def _fold_numeric_scans(self, until_ns: int) -> bool:
         """Try the fast path of `_fold_rows`, for good scans and packed tags. Return whether it applied."""
-        scans, count = self._whole, self._whole.before(until_ns)
+        scans, count = self._numeric_scans, self._numeric_scans.before(until_ns)
         heads = self._rows
-        if not count or len(heads) > 1 or not self._can_follow:
+        if not count or len(heads) > 1 or not self._can_fold_packed:
             return False
         is_carried_over = bool(heads)
         if is_carried_over and (heads[0].quality or heads[0].recorded != _HELD):
@@ -368,37 +376,37 @@ class Source:
             values = scans.column(column, count)
             return [first[column], *values] if is_carried_over else values
 
-        self._follow(values_of, times, held=is_carried_over)
+        self._fold_packed(values_of, times, held=is_carried_over)
         last, last_ns = scans.scan(count - 1), reads_ns[-1]
         scans.drop(count)
         is_replaced = scans and scans.times_ns[0] == until_ns
-        heads[:] = [] if is_replaced else [Row(until_ns, last_ns, packed(last), 0, _HELD)]
+        heads[:] = [] if is_replaced else [Row(until_ns, last_ns, pack_values(last), 0, _HELD)]
         return True
 
     @property
-    def _can_follow(self) -> bool:
+    def _can_fold_packed(self) -> bool:
         """Whether all groups can aggregate new values without unpacking their tags."""
-        return all(group.can_follow for group, _ in self._groups)
+        return all(group.can_fold_packed for group, _ in self._groups)
 
-    def _follow(self, values_of: Callable[[int], Sequence[Any]], times: Times, *, held: bool) -> None:
+    def _fold_packed(self, values_of: Callable[[int], Sequence[Any]], times: Times, *, held: bool) -> None:
         folded: dict[int, Folded] = {}
         for group, _ in self._groups:
-            group.follow(folded, values_of, times, held=held)
+            group.fold_packed(folded, values_of, times, held=held)
 
     def _has_nan(self, values_of: Callable[[int], Sequence[Any]]) -> bool:
         return any(math.isnan(sum(values_of(column))) for column in self._used & self._numbers)
 
-    def _begin(self, now_ns: int, batch: Batch) -> None:
+    def _record_first_values(self, now_ns: int, batch: Batch) -> None:
         """Record the first values, before which the tags have no data."""
-        self.has_begun = True
+        self.needs_backfill = True
         times = batch.source_time_ns if isinstance(batch.source_time_ns, tuple) else (batch.source_time_ns,)
         time_ns = min([batch.received_ns, *(time for time in times if time is not None)])
         for tags in self.columns.values():
             for tag in tags:
-                tag.is_known_from(now_ns, time_ns)
+                tag.record_first_value(now_ns, time_ns)
 
 
-def _happened(event: tuple[int, int, Value, Quality]) -> int:
+def _event_time(event: tuple[int, int, Value, Quality]) -> int:
     return event[0]
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.core.time_functions import Function, State, joined
+from gateway.core.time_functions import Function, State, join_states
 
 
-class Sliding:
+class SlidingWindow:
     """A sliding aggregate that needs two joins per step on average, regardless of the window's length."""
 
     def __init__(self, function: Function, count: int) -> None:
@@ -17,26 +17,26 @@ class Sliding:
         self._older: list[State] = []  # each entry is joined with all later ones; oldest last
         self._newer: list[State] = []
         self._newest: State = None  # aggregate of all of `_newer`
-        self._has_gone = False  # whether a step has been evicted yet
+        self._has_evicted = False  # whether a step has been evicted yet
 
     def add(self, state: State) -> None:
         """Append a step, and evict the oldest if the window is full."""
         if len(self._older) + len(self._newer) >= self._count:
             if not self._older:
-                self._turn()
+                self._flip_stacks()
             self._older.pop()
-            self._has_gone = True
+            self._has_evicted = True
         self._newer.append(state)
-        self._newest = joined(self._function, self._newest, state)
+        self._newest = join_states(self._function, self._newest, state)
 
-    def put_before(self, states: Sequence[State], head: State) -> None:
+    def prepend(self, states: Sequence[State], head: State) -> None:
         """Prepend older steps, oldest first, and merge `head` into the first step.
 
         Do nothing after an eviction.
         """
-        if self._has_gone or not self._newer:
+        if self._has_evicted or not self._newer:
             return
-        first = joined(self._function, head, self._newer[0])
+        first = join_states(self._function, head, self._newer[0])
         steps = [*states, first, *self._newer[1:]][-self._count :]
         self._newer, self._newest = [], None
         for state in steps:
@@ -49,11 +49,11 @@ class Sliding:
 
     def all(self) -> State:
         """Return the aggregate of all steps in the window."""
-        return joined(self._function, self._older[-1] if self._older else None, self._newest)
+        return join_states(self._function, self._older[-1] if self._older else None, self._newest)
 
-    def _turn(self) -> None:
+    def _flip_stacks(self) -> None:
         combined: State = None
         for state in reversed(self._newer):
-            combined = joined(self._function, state, combined)
+            combined = join_states(self._function, state, combined)
             self._older.append(combined)
         self._newer, self._newest = [], None

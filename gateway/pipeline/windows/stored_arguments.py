@@ -29,7 +29,7 @@ class Derived(NamedTuple):
         """Return the value and quality for a value of the input."""
         quality = of_value(quality)
         for step in self.steps:
-            value, quality = (None, quality) if quality & BAD else step.judged((value,), quality)
+            value, quality = (None, quality) if quality & BAD else step.evaluate((value,), quality)
         return value, quality
 
 

@@ -15,13 +15,15 @@ from gateway.core.errors import Problem, StorageError
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Counters, UplinkFeed, UplinkPorts, UplinkReport
-from gateway.uplink.set_aside import SetAside
+from gateway.uplink.undeliverable import UndeliverableRecords
 
 _log = logging.getLogger("gateway.uplink")
 
-TOGETHER_MAX: Final = 64  # maximum number of records stored with one sync
+BATCH_MAX: Final = 64  # maximum number of records stored with one sync
 RETRY_S: Final = 1.0
-TOLD_AFTER: Final = 5  # failures before a warning: the store is briefly unavailable at startup and reload
+WARN_AFTER_FAILURES: Final = (
+    5  # failures before a warning: the store is briefly unavailable at startup and reload
+)
 
 
 class DocumentsWriter:
@@ -33,11 +35,11 @@ class DocumentsWriter:
         self._woken: Final = asyncio.Event()
         self._queue: Final = DeliveryQueue(self._woken.set)
         self._counters: Final = Counters()
-        self._refused: Final = SetAside(name, self._counters)
+        self._undeliverable: Final = UndeliverableRecords(name, self._counters)
         self._feed: UplinkFeed
-        self._trouble = ""
+        self._last_error = ""
         self._failures = 0  # consecutive failed attempts
-        self._under_way = 0
+        self._in_flight = 0
 
     def connect(self, feed: UplinkFeed) -> None:
         """Attach the feed that supplies records and routes."""
@@ -54,7 +56,7 @@ class DocumentsWriter:
         try:
             while True:
                 self._woken.clear()
-                while entries := self._take():
+                while entries := self._take_batch():
                     await self._store(entries)
                 await self._woken.wait()
         finally:
@@ -63,17 +65,17 @@ class DocumentsWriter:
     @property
     def is_idle(self) -> bool:
         """Whether no record is being stored."""
-        return not self._under_way
+        return not self._in_flight
 
     def report(self) -> UplinkReport:
         """Return the uplink's state and counters."""
         counters = self._counters
         return UplinkReport(
-            state=LinkState.DOWN if self._trouble else LinkState.UP,
+            state=LinkState.DOWN if self._last_error else LinkState.UP,
             address="documents of this gateway",
-            reason=self._trouble,
-            in_flight=self._under_way,
-            in_flight_max=TOGETHER_MAX,
+            reason=self._last_error,
+            in_flight=self._in_flight,
+            in_flight_max=BATCH_MAX,
             published=counters.published,
             acknowledged=counters.acknowledged,
             quarantined=counters.quarantined,
@@ -85,39 +87,39 @@ class DocumentsWriter:
 
     # Helpers
 
-    def _take(self) -> list[Entry]:
+    def _take_batch(self) -> list[Entry]:
         entries: list[Entry] = []
-        while len(entries) < TOGETHER_MAX and (entry := self._queue.take()) is not None:
+        while len(entries) < BATCH_MAX and (entry := self._queue.take()) is not None:
             entries.append(entry)
         return entries
 
     async def _store(self, entries: list[Entry]) -> None:
         """Store all entries, retrying from the first one that fails until it succeeds."""
-        self._under_way = len(entries)
+        self._in_flight = len(entries)
         try:
             while entries:
                 # each task writes before its first await, which keeps the order
                 async with asyncio.TaskGroup() as tasks:
-                    stored = [tasks.create_task(self._is_stored(entry)) for entry in entries]
+                    stored = [tasks.create_task(self._try_store(entry)) for entry in entries]
                 done = [task.result() for task in stored]
                 count = done.index(False) if False in done else len(done)
                 for entry in entries[:count]:
                     entry.acknowledge()
                 self._counters.acknowledged += count
-                entries, self._under_way = entries[count:], len(entries) - count
+                entries, self._in_flight = entries[count:], len(entries) - count
                 self._failures = self._failures + 1 if entries else 0
-                if self._failures == TOLD_AFTER:
+                if self._failures == WARN_AFTER_FAILURES:
                     _log.warning(
                         "cannot store values as documents, retrying",
-                        extra={"uplink": self._name, "reason": self._trouble},
+                        extra={"uplink": self._name, "reason": self._last_error},
                     )
                 if entries:
                     await asyncio.sleep(RETRY_S)
         finally:
             self._queue.send_again(entries)
-            self._under_way = 0
+            self._in_flight = 0
 
-    async def _is_stored(self, entry: Entry) -> bool:
+    async def _try_store(self, entry: Entry) -> bool:
         try:
             messages = [
                 message
@@ -125,18 +127,18 @@ class DocumentsWriter:
                 for message in route.messages(entry.batch, historical=entry.is_historical)
             ]
         except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next
-            self._refused.unsaid(entry, error)
+            self._undeliverable.encoding_failed(entry, error)
             return True
         for topic, payload in messages:
             try:
                 await self._accept(topic, payload)
             except StorageError as error:
-                self._trouble = str(error)
+                self._last_error = str(error)
                 return False
             except ValueError as error:
-                self._refused.refused(entry, str(error))
+                self._undeliverable.rejected(entry, str(error))
             self._counters.published += 1
-        self._trouble = ""
+        self._last_error = ""
         return True
 
 

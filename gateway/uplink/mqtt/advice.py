@@ -8,7 +8,7 @@ from gateway.uplink.mqtt.wire.reasons import ReasonCode, describe
 
 SAME_CLIENT_ID: Final = "another client is using the client id '{client_id}' (each gateway needs its own)"
 _UNREADABLE: Final = 'the broker cannot parse our packets: try version: "3.1.1" or 5'
-_AGAIN: Final = "retrying"
+_RETRYING: Final = "retrying"
 
 _ADVICE: Final[dict[int, str]] = {
     ReasonCode.UNSPECIFIED_ERROR: "the broker gave no reason: see its log",
@@ -25,10 +25,10 @@ _ADVICE: Final[dict[int, str]] = {
     ReasonCode.NOT_AUTHORIZED: "check the broker's access rules for '{client_id}', and username, "
     "password_file "
     "and cert",
-    ReasonCode.SERVER_UNAVAILABLE: f"the broker is running but not ready: {_AGAIN}",
-    ReasonCode.SERVER_BUSY: f"the broker is busy: {_AGAIN}",
+    ReasonCode.SERVER_UNAVAILABLE: f"the broker is running but not ready: {_RETRYING}",
+    ReasonCode.SERVER_BUSY: f"the broker is busy: {_RETRYING}",
     ReasonCode.BANNED: "the broker has banned this client: ask its administrator to lift the ban",
-    ReasonCode.SERVER_SHUTTING_DOWN: f"the broker is shutting down: {_AGAIN}",
+    ReasonCode.SERVER_SHUTTING_DOWN: f"the broker is shutting down: {_RETRYING}",
     ReasonCode.BAD_AUTHENTICATION_METHOD: "the broker requires an authentication method other than a user "
     "name, a "
     "password or a "
@@ -51,11 +51,11 @@ _ADVICE: Final[dict[int, str]] = {
     ReasonCode.ADMINISTRATIVE_ACTION: "an administrator closed the connection at the broker",
     ReasonCode.RETAIN_NOT_SUPPORTED: "the broker does not support retained messages: set status: false",
     ReasonCode.QOS_NOT_SUPPORTED: "the broker does not support QoS 1: set qos: 0 and status: false",
-    ReasonCode.CONNECTION_RATE_EXCEEDED: f"too many connections in a short time: {_AGAIN} with "
+    ReasonCode.CONNECTION_RATE_EXCEEDED: f"too many connections in a short time: {_RETRYING} with "
     "increasing delays",
     ReasonCode.MAXIMUM_CONNECT_TIME: "the credentials have expired: reconnecting",
 }
-_ELSEWHERE: Final = frozenset({ReasonCode.USE_ANOTHER_SERVER, ReasonCode.SERVER_MOVED})
+_REDIRECTS: Final = frozenset({ReasonCode.USE_ANOTHER_SERVER, ReasonCode.SERVER_MOVED})
 
 
 def explain(reason: int, reason_string: str, *, client_id: str, server_reference: str = "") -> str:
@@ -63,7 +63,7 @@ def explain(reason: int, reason_string: str, *, client_id: str, server_reference
     description = describe(reason)
     if reason_string:
         description = f'{description}, "{reason_string}"'
-    if reason in _ELSEWHERE:
+    if reason in _REDIRECTS:
         return f"{description}: set url to {server_reference or 'the server that took over'}"
     advice = _ADVICE.get(reason, "")
     return f"{description}: {advice.format(client_id=client_id)}" if advice else description

@@ -13,7 +13,7 @@ from gateway.uplink.mqtt.wire.packets import RetainHandling, Subscription
 REMOVED_MAX: Final = 10_000  # maximum number of our stale topics cleared per connection
 
 
-class Audience(msgspec.Struct, frozen=True):
+class DiscoveryConsumer(msgspec.Struct, frozen=True):
     """The topics of a discovery consumer.
 
     `own` matches every topic that the gateway ever announced on. The consumer reports a restart on `birth`.
@@ -32,17 +32,17 @@ class Announcements:
         that are not retained.
         """
         self._on_birth = on_birth
-        self._wanted: Mapping[str, bytes] = {}
+        self._current: Mapping[str, bytes] = {}
         self._due: dict[str, bytes] = {}  # an empty payload clears a topic
-        self._audience: Audience | None = None
+        self._audience: DiscoveryConsumer | None = None
 
-    def set(self, messages: Mapping[str, bytes], audience: Audience | None) -> None:
+    def set(self, messages: Mapping[str, bytes], audience: DiscoveryConsumer | None) -> None:
         """Replace the retained messages, keyed by topic. Topics that are no longer included are cleared."""
-        self._due |= {topic: b"" for topic in self._wanted if topic not in messages}
+        self._due |= {topic: b"" for topic in self._current if topic not in messages}
         self._due |= {
-            topic: payload for topic, payload in messages.items() if self._wanted.get(topic) != payload
+            topic: payload for topic, payload in messages.items() if self._current.get(topic) != payload
         }
-        self._wanted = messages
+        self._current = messages
         self._audience = audience
 
     def subscriptions(self) -> tuple[Subscription, ...]:
@@ -54,28 +54,28 @@ class Announcements:
             Subscription(filter=self._audience.birth, retain_handling=RetainHandling.DO_NOT_SEND),
         )
 
-    def say_all(self) -> None:
+    def queue_all(self) -> None:
         """Queue all announcements again, after a connect or a consumer restart."""
-        self._due |= self._wanted
+        self._due |= self._current
 
-    def hears(self, message: Message) -> bool:
+    def handle_message(self, message: Message) -> bool:
         """Return whether a message concerns announcements, and queue any resulting messages."""
         if self._audience is None:
             return False
         topic = message.topic
         if topic == self._audience.birth:
             if message.payload == self._audience.born:
-                self.say_all()
+                self.queue_all()
                 self._on_birth()
             return True
         if not _covers(self._audience.own, topic):
             return False
-        is_old = message.retain and message.payload and topic not in self._wanted
-        if is_old and len(self._due) < len(self._wanted) + REMOVED_MAX:
+        is_old = message.retain and message.payload and topic not in self._current
+        if is_old and len(self._due) < len(self._current) + REMOVED_MAX:
             self._due[topic] = b""
         return True
 
-    def say(self, publish: Callable[..., bool]) -> bool:
+    def publish_pending(self, publish: Callable[..., bool]) -> bool:
         """Publish pending announcements until `publish` declines. Return whether all were published."""
         while self._due:
             topic = next(iter(self._due))

@@ -10,8 +10,8 @@ from gateway.core.command import Arrival
 from gateway.core.driver import LinkState
 from gateway.pipeline.flow.uplink import Counters, UplinkReport
 from gateway.uplink.bandwidth import BandwidthEstimate
-from gateway.uplink.mqtt.access import Access
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
+from gateway.uplink.mqtt.credentials import Credentials
 from gateway.uplink.mqtt.wire.events import Message
 from gateway.uplink.mqtt.wire.packets import Will
 from gateway.uplink.mqtt.wire.session import ClientSession
@@ -19,7 +19,7 @@ from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, Version
 
 
-def endpoint_of(name: str, model: BrokerUplink, opener: Opener, clock: Clock) -> Endpoint:
+def create_endpoint(name: str, model: BrokerUplink, opener: Opener, clock: Clock) -> Endpoint:
     """Create the endpoint of an uplink without opening it."""
     return Endpoint(
         name,
@@ -31,13 +31,18 @@ def endpoint_of(name: str, model: BrokerUplink, opener: Opener, clock: Clock) ->
     )
 
 
-def opener_of(url: BrokerUrl, access: Access) -> Opener:
+def create_opener(url: BrokerUrl, access: Credentials) -> Opener:
     """Return an opener for connections to a broker."""
     return TcpOpener(url.address.host, url.address.port, tls=access.tls)
 
 
-def session_of(
-    model: BrokerUplink, access: Access, *, client_id: str, will: Will | None, username: str | None = None
+def create_session(
+    model: BrokerUplink,
+    access: Credentials,
+    *,
+    client_id: str,
+    will: Will | None,
+    username: str | None = None,
 ) -> ClientSession:
     """Create a session that starts clean on each connection.
 
@@ -72,7 +77,7 @@ def arrival_of(message: Message) -> Arrival:
     )
 
 
-def report_of(
+def build_report(
     endpoint: Endpoint,
     session: ClientSession,
     counters: Counters,
@@ -111,5 +116,5 @@ def report_of(
         ip_bytes=endpoint.ip_bytes,
         carries=bandwidth.bytes_per_s,
         is_carries_exact=bandwidth.is_exact,
-        line_full_ns=line.full_ns,
+        line_full_ns=line.saturated_ns,
     )

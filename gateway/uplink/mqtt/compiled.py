@@ -13,27 +13,27 @@ from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CommandMessage, UplinkPorts
 from gateway.uplink.mqtt import sas
-from gateway.uplink.mqtt.access import Access, FreshAccess, open_access
-from gateway.uplink.mqtt.broker import arrival_of, endpoint_of, opener_of, session_of
+from gateway.uplink.mqtt.broker import arrival_of, create_endpoint, create_opener, create_session
 from gateway.uplink.mqtt.config import MqttUplink as Model
-from gateway.uplink.mqtt.home_assistant import told
+from gateway.uplink.mqtt.credentials import Credentials, RereadingOpener, load_credentials
+from gateway.uplink.mqtt.home_assistant import build_discovery
 from gateway.uplink.mqtt.presets import PRESETS
 from gateway.uplink.mqtt.uplink import MqttUplink
 from gateway.uplink.mqtt.wire.events import Message
 from gateway.uplink.mqtt.wire.packets import RetainHandling, Subscription, Will
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
 
 
 def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledMqtt:
     """Compile an uplink, reading its credentials so that errors are found before anything is stopped."""
-    return CompiledMqtt(site, spec, *open_access(site, spec))
+    return CompiledMqtt(site, spec, *load_credentials(site, spec))
 
 
 class CompiledMqtt:
     """The `CompiledUplink` of an MQTT uplink."""
 
     def __init__(
-        self, site: Site, spec: UplinkSpec, access: Access | None, problems: Sequence[Problem]
+        self, site: Site, spec: UplinkSpec, access: Credentials | None, problems: Sequence[Problem]
     ) -> None:
         assert isinstance(spec.model, Model)
         commands = [(rule.model.topic, rule.model.qos) for rule in site.commands if rule.uplink == spec.name]
@@ -50,7 +50,7 @@ class CompiledMqtt:
         """Create the MQTT uplink. See `CompiledUplink`."""
         name, model, access = self._name, self._model, self._access
         assert access is not None
-        opener = FreshAccess(access, lambda now: opener_of(model.url, now), ports.run_in_thread)
+        opener = RereadingOpener(access, lambda now: create_opener(model.url, now), ports.run_in_thread)
         is_azure = model.cloud is PRESETS["azure-iot-hub"]  # IoT Hub uses the device ID as the client ID
         client_id = model.client_id or (self._gateway[0] if is_azure else f"gateway-{self._gateway[0]}")
         limits = model.limits
@@ -67,8 +67,8 @@ class CompiledMqtt:
 
         return MqttUplink(
             name=name,
-            endpoint=endpoint_of(name, model, opener, ports.clock),
-            session=session_of(
+            endpoint=create_endpoint(name, model, opener, ports.clock),
+            session=create_session(
                 model,
                 access,
                 client_id=client_id,
@@ -82,7 +82,7 @@ class CompiledMqtt:
             status_topic=status_topic.encode(),
             status=ports.status,
             status_every_ns=model.status_every_ns,
-            pace=Pace(messages_per_s=limits.messages, bytes_per_s=limits.bytes),
+            pace=RateLimiter(messages_per_s=limits.messages, bytes_per_s=limits.bytes),
             filters_max=limits.filters,
             password=password,
             password_ends_ns=None
@@ -91,7 +91,7 @@ class CompiledMqtt:
             refused=ports.refused,
             caught_up=ports.caught_up,
             tell_again=ports.tell_again,
-            announcing=lambda feed: told(feed.site, feed.layouts, name),
+            announcing=lambda feed: build_discovery(feed.site, feed.layouts, name),
         )
 
 
@@ -103,8 +103,8 @@ def _subscriptions(filters: Sequence[tuple[str, int]]) -> list[Subscription]:
     """
     needed: list[tuple[str, int]] = []
     for topic, qos in sorted(filters, key=lambda entry: -entry[1]):
-        if not any(_finds(other, topic) for other, _ in needed):
-            needed = [entry for entry in needed if entry[1] > qos or not _finds(topic, entry[0])]
+        if not any(_covers(other, topic) for other, _ in needed):
+            needed = [entry for entry in needed if entry[1] > qos or not _covers(topic, entry[0])]
             needed.append((topic, qos))
     return [
         Subscription(
@@ -114,7 +114,7 @@ def _subscriptions(filters: Sequence[tuple[str, int]]) -> list[Subscription]:
     ]
 
 
-def _finds(wider: str, other: str) -> bool:
+def _covers(wider: str, other: str) -> bool:
     """Return whether the filter `wider` matches every topic that `other` matches."""
     first, second = wider.split("/"), other.split("/")
     if (wider[:1] == "$" or other[:1] == "$") and first[0] != second[0]:  # wildcards do not match `$` topics

@@ -13,14 +13,21 @@ from pydantic_core import CoreSchema, core_schema
 from gateway.config.certificate_keys import pair_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Uplink
-from gateway.config.scalars import shown
+from gateway.config.scalars import format_value
 from gateway.config.secret_marks import SecretInUrl
 from gateway.config.slow_lines import Budget, Traffic, traffic_problems
 from gateway.config.values import Duration, FileRef, HostPort, Size, Text, duration_text, fault, url
 from gateway.core.errors import Problem
-from gateway.uplink.mqtt.presets import PRESETS, Preset, PresetName, counted, preset_of_host, with_preset
+from gateway.uplink.mqtt.presets import (
+    PRESETS,
+    Preset,
+    PresetName,
+    counted_topic_part,
+    preset_of_host,
+    with_preset,
+)
 
-_HERE: Final = frozenset({"127.0.0.1", "::1", "localhost"})  # assumed to be an encrypting tunnel
+_LOOPBACK_HOSTS: Final = frozenset({"127.0.0.1", "::1", "localhost"})  # assumed to be an encrypting tunnel
 PORTS: Final = {"mqtt": 1883, "mqtts": 8883}  # IANA: mqtt, secure-mqtt
 
 
@@ -55,7 +62,7 @@ def _version(value: object) -> object:
     if value == "5" or (value == 5 and not isinstance(value, bool)):
         return "5"
     if value != "3.1.1":
-        raise fault(shown(value), '5 or "3.1.1"')
+        raise fault(format_value(value), '5 or "3.1.1"')
     return value
 
 
@@ -204,7 +211,7 @@ class BrokerUplink(Uplink):
         has_shape = cloud is not None and cloud.topics
         if not has_shape and limits.topic_levels is None and limits.topic_bytes is None:
             return None  # fast path for most brokers: there may be very many topics
-        part = counted(topic)
+        part = counted_topic_part(topic)
         levels, size_bytes = part.count("/") + 1, len(part.encode())
         if cloud is not None and cloud.topics and not re.fullmatch(cloud.topics, topic):
             if purpose == "commands":
@@ -236,7 +243,7 @@ class BrokerUplink(Uplink):
         cloud = None if self.preset is None else PRESETS.get(self.preset)
         if cloud is None:
             return
-        if not self.url.is_tls and self.url.address.host not in _HERE:
+        if not self.url.is_tls and self.url.address.host not in _LOOPBACK_HOSTS:
             yield Problem(("url",), f"{self.url} for {cloud.label}", "mqtts://, which this broker requires")
         if cloud.needs_password and (self.username is None or self.password_file is None):
             found = f"{cloud.label} without username and password_file"

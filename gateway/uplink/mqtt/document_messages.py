@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.errors import LinkError
-from gateway.uplink.mqtt.hangups import BY_PEER, REFUSED_AFTER
+from gateway.uplink.mqtt.hangups import BY_PEER, REJECTED_AFTER
 from gateway.uplink.mqtt.wire.session import ClientSession
 
 
@@ -20,12 +20,12 @@ class DocumentMessage:
         self.payload: Final = payload
         self.done: Final[asyncio.Future[str | None]] = asyncio.get_running_loop().create_future()
 
-    def settle(self, rejection: str | None = None) -> None:
+    def complete(self, rejection: str | None = None) -> None:
         """Complete the message as acknowledged or, if a reason is given, as permanently rejected."""
         if not self.done.done():
             self.done.set_result(rejection)
 
-    def lose(self, reason: str) -> None:
+    def fail(self, reason: str) -> None:
         """Fail the message with `LinkError`, so that the sender retries it."""
         if not self.done.done():
             self.done.set_exception(LinkError(reason))
@@ -40,7 +40,7 @@ class DocumentMessages:
     def __init__(self) -> None:
         self._waiting: Final[deque[DocumentMessage]] = deque()
         self._suspect: tuple[bytes, bytes] | None = None  # topic and payload in flight at the last disconnect
-        self._times = 0  # consecutive disconnects with that message in flight
+        self._disconnects = 0  # consecutive disconnects with that message in flight
 
     def add(self, topic: bytes, payload: bytes) -> DocumentMessage:
         """Queue a document for publishing and return its message."""
@@ -48,7 +48,7 @@ class DocumentMessages:
         self._waiting.append(message)
         return message
 
-    def say(self, publish: Callable[..., bool]) -> bool:
+    def publish_pending(self, publish: Callable[..., bool]) -> bool:
         """Publish queued documents until `publish` declines. Return whether all were published."""
         while self._waiting:
             message = self._waiting[0]
@@ -65,18 +65,18 @@ class DocumentMessages:
             message = entry[0]
             if not isinstance(message, DocumentMessage):
                 continue
-            session.give_up(packet_id)
+            session.abandon(packet_id)
             content = message.topic, message.payload
-            self._times = self._times + 1 if content == self._suspect else 1
+            self._disconnects = self._disconnects + 1 if content == self._suspect else 1
             self._suspect = content
-            if reason.startswith(BY_PEER) and self._times >= REFUSED_AFTER:
+            if reason.startswith(BY_PEER) and self._disconnects >= REJECTED_AFTER:
                 self._suspect = None
-                message.settle("the broker closes the connection each time it receives this message")
+                message.complete("the broker closes the connection each time it receives this message")
             else:
-                message.lose(reason)
-        self.end(reason)
+                message.fail(reason)
+        self.fail_all(reason)
 
-    def end(self, reason: str) -> None:
+    def fail_all(self, reason: str) -> None:
         """Fail all queued documents with `reason`."""
         while self._waiting:
-            self._waiting.popleft().lose(reason)
+            self._waiting.popleft().fail(reason)

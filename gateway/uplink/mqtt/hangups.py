@@ -10,7 +10,7 @@ from gateway.uplink.mqtt.wire.outgoing import Entry
 
 K = TypeVar("K")
 
-REFUSED_AFTER: Final = 3  # times that the broker hung up while this message alone was in flight
+REJECTED_AFTER: Final = 3  # times that the broker hung up while this message alone was in flight
 BY_PEER: Final = ("closed by peer", "connection reset", "connection closed by peer", "broker disconnects")
 """Prefixes of the reasons passed to `link_down` when the broker closed the connection."""
 HANG_UP: Final = "the broker closes the connection each time it receives this message"
@@ -27,7 +27,7 @@ class Hangups:
     """
 
     def __init__(self) -> None:
-        self.is_careful = False
+        self.is_one_at_a_time = False
         self._series = 0  # hang-ups without a stable connection between them
         self._has_found = False  # whether a cause was identified in this series
         self._alone: Entry | None = None  # the only message in flight
@@ -41,41 +41,41 @@ class Hangups:
         return self._series > 1
 
     @property
-    def has_found(self) -> bool:
+    def has_identified_cause(self) -> bool:
         """Whether a message was identified as the cause of a hang-up in this series."""
         return self._has_found
 
     @property
     def is_persistent(self) -> bool:
         """Whether the hang-ups outlast the search of `DocumentMessages`, so that documents must wait too."""
-        return self._series >= REFUSED_AFTER
+        return self._series >= REJECTED_AFTER
 
-    def connected(self, now_ns: int) -> None:
+    def on_connected(self, now_ns: int) -> None:
         """Record a new connection."""
         self._connected_ns = self._progress_ns = now_ns
         self._alone = None
 
     def watch(self, alone: Entry | None, now_ns: int) -> None:
-        """Record the only message in flight, while `is_careful` is set."""
+        """Record the only message in flight, while `is_one_at_a_time` is set."""
         if alone is not self._alone:
             self._alone, self._progress_ns = alone, now_ns
 
-    def taken(self, *, has_more: bool) -> None:
+    def acknowledged(self, *, has_more: bool) -> None:
         """Record an acknowledged value. `has_more` means that earlier messages still have to be resent."""
         if not (has_more and self.is_repeated):
-            self.is_careful = False
+            self.is_one_at_a_time = False
 
     def check(self, now_ns: int) -> None:
         """End the search if the connection holds. Call it every second while connected."""
         if now_ns - self._connected_ns >= STABLE_NS:
             self._series, self._has_found = 0, False
         if now_ns - self._progress_ns >= QUIET_NS and (self._alone is None or self._alone[0] is None):
-            self.is_careful = False
+            self.is_one_at_a_time = False
 
     @property
     def alone(self) -> Entry | None:
         """The only message in flight, if messages are sent one at a time."""
-        return self._alone if self.is_careful else None
+        return self._alone if self.is_one_at_a_time else None
 
     def hung_up(self, alone: Entry | None, *, is_known: bool) -> bool:
         """Handle a disconnect by the broker, and return whether the message `alone` is certain to be its
@@ -83,7 +83,7 @@ class Hangups:
 
         `is_known` means that the broker has rejected its topic before.
         """
-        self.is_careful = True
+        self.is_one_at_a_time = True
         self._series += 1
         if alone is None:
             return False
@@ -92,7 +92,7 @@ class Hangups:
         suspect = topic if token is None else (token, topic, payload)
         self._times = self._times + 1 if suspect == self._suspect else 1
         self._suspect = suspect
-        if self._times < REFUSED_AFTER and not (is_known or self._has_found):
+        if self._times < REJECTED_AFTER and not (is_known or self._has_found):
             return False
         self._suspect, self._has_found = None, True
         return True

@@ -8,17 +8,19 @@ from gateway.config.publish import Publish
 from gateway.config.site import Site
 from gateway.core.point import Layout
 from gateway.pipeline.commands.dispatcher import command_spec
-from gateway.pipeline.plan.rules import map_of
-from gateway.pipeline.plan.subscriptions import kept_rule
+from gateway.pipeline.plan.rules import map_input_of
+from gateway.pipeline.plan.subscriptions import rule_subscription
 from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery
 from gateway.pipeline.translate.match import attributes_of
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.translator import TranslationMap, compile_map
-from gateway.uplink.mqtt.announcements import Audience
+from gateway.uplink.mqtt.announcements import DiscoveryConsumer
 from gateway.uplink.mqtt.config import MqttUplink
 
 
-def told(site: Site, layouts: Sequence[Layout], uplink: str) -> tuple[dict[str, bytes], Audience | None]:
+def build_discovery(
+    site: Site, layouts: Sequence[Layout], uplink: str
+) -> tuple[dict[str, bytes], DiscoveryConsumer | None]:
     """Return the retained discovery messages by topic, and the consumer's topics.
 
     The result is empty if no rule of the uplink enables discovery.
@@ -35,7 +37,7 @@ def told(site: Site, layouts: Sequence[Layout], uplink: str) -> tuple[dict[str, 
     messages: dict[str, bytes] = {}
     seen: set[str] = set()
     for rule in rules:
-        translator, selection = compile_map(map_of(site, rule)), kept_rule(rule)
+        translator, selection = compile_map(map_input_of(site, rule)), rule_subscription(rule)
         for layout in layouts:
             plan = translator.plan(layout)
             topics = () if plan is None else plan.topics()
@@ -61,7 +63,9 @@ def told(site: Site, layouts: Sequence[Layout], uplink: str) -> tuple[dict[str, 
                 if message is not None and point.name not in seen:
                     messages[message[0]] = message[1]
                 seen.add(point.name)
-    return messages, Audience(own=f"{settings.prefix}/+/{settings.node}/+/config", birth=listener.birth)
+    return messages, DiscoveryConsumer(
+        own=f"{settings.prefix}/+/{settings.node}/+/config", birth=listener.birth
+    )
 
 
 def _field(model: Publish, source: str) -> str:

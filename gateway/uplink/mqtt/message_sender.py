@@ -12,9 +12,9 @@ from gateway.core.bounded import Bound
 from gateway.core.clock import Clock
 from gateway.uplink.mqtt.announcements import Announcements
 from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
-from gateway.uplink.mqtt.flow import Flow
-from gateway.uplink.mqtt.record_sender import AROUND_BYTES
-from gateway.uplink.mqtt.refusals import Refusals
+from gateway.uplink.mqtt.flow import FlowControl
+from gateway.uplink.mqtt.record_sender import OVERHEAD_BYTES
+from gateway.uplink.mqtt.rejections import RejectionHandler
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.wire.session import ClientSession
 
@@ -43,8 +43,8 @@ class MessageSender:
         *,
         session: ClientSession,
         clock: Clock,
-        flow: Flow,
-        refusals: Refusals,
+        flow: FlowControl,
+        refusals: RejectionHandler,
         announcements: Announcements,
         documents: DocumentMessages,
         status_topic: bytes,
@@ -71,9 +71,9 @@ class MessageSender:
         self._rule_counts: Final = rule_counts
         self._later: Final = later
 
-    def connected(self, now_ns: int) -> None:
+    def on_connected(self, now_ns: int) -> None:
         """Make the status and all announcements due on a new connection."""
-        self._announcements.say_all()
+        self._announcements.queue_all()
         self._status_due_ns = now_ns if self.status_topic else None
 
     def publish_status(self, state: str, *, reason: str = "") -> bool:
@@ -91,7 +91,7 @@ class MessageSender:
     @property
     def must_wait(self) -> bool:
         """Whether packets go one at a time, to find the cause of a hang-up, and one is in flight."""
-        return self._hangups.is_careful and (
+        return self._hangups.is_one_at_a_time and (
             self._subscriptions.is_pending or self._session.in_flight > self._session.waiting
         )
 
@@ -112,7 +112,9 @@ class MessageSender:
             if not self.publish(topic, payload, qos=qos, retain=False, token=None):
                 return False
             replies.popleft()
-        return self._announcements.say(self._announce) and self._documents.say(self._announce)
+        return self._announcements.publish_pending(self._announce) and self._documents.publish_pending(
+            self._announce
+        )
 
     def publish(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
         """Publish a single message within the limits of the broker. Return False if it must wait."""
@@ -124,7 +126,7 @@ class MessageSender:
         qos, retain = min(qos, server.maximum_qos), retain and server.retain_available
         if not self._session.publish(topic, payload, qos=qos, retain=retain, token=token):
             return False
-        size_bytes = len(topic) + len(payload) + AROUND_BYTES
+        size_bytes = len(topic) + len(payload) + OVERHEAD_BYTES
         self._flow.sent(1, size_bytes, self._clock.monotonic_ns(), is_confirmed=qos > 0)
         return True
 
@@ -132,6 +134,6 @@ class MessageSender:
         """Publish within the rate and window limits, because there may be thousands of these messages."""
         now_ns = self._clock.monotonic_ns()
         if min(self._flow.budget(now_ns)) <= 0 or self._flow.quota <= 0:
-            self._later(now_ns + max(GATHER_NS, self._flow.pace.wait_ns()))
+            self._later(now_ns + max(GATHER_NS, self._flow.rate_limiter.wait_ns()))
             return False
         return self.publish(topic, payload, qos=qos, retain=retain, token=token)

@@ -95,6 +95,6 @@ def with_preset(name: str, written: Mapping[str, Any]) -> dict[str, Any]:
     return merged
 
 
-def counted(topic: str) -> str:
+def counted_topic_part(topic: str) -> str:
     """Return the part of a topic that counts against a broker's limits."""
     return _UNLIMITED.sub("", topic, count=1)

@@ -22,7 +22,7 @@ session:
   server redirection: {status: todo, why: "the reason is shown, but the gateway does not connect to the other server"}
 
 publishing:
-  qos 0 and 1 by rule: {status: done, proof: [tests/uplink/mqtt/test_uplink_refusals.py, tests/system/test_delivery.py]}
+  qos 0 and 1 by rule: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py, tests/system/test_delivery.py]}
   qos 2: {status: exempt, why: "the session supports it, but rules do not need it: receivers drop duplicates by epoch and number"}
   window within receive maximum: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/test_uplink_flow.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
   topic alias: {status: done, proof: [tests/uplink/mqtt/wire/test_mqtt_publishing.py, tests/uplink/mqtt/wire/test_mqtt_mosquitto.py]}
@@ -31,14 +31,14 @@ publishing:
   message expiry of values: {status: todo, why: "not written yet"}
 
 slow lines:
-  ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a drop or a message sent twice: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py, tests/system/test_slow_lines.py]}
+  ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a drop or a message sent twice: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py, tests/system/test_slow_lines.py]}
   what a line carries, from acknowledgements: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   a line that got slower and longer is used in full: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   an alarm is the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
   an alarm overtakes what TCP has under way when a line gets slow: {status: exempt, why: "TCP delivers in order; on a second uplink alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
-  new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/pipeline/delivery/test_field_cases_of_lines.py]}
+  new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/pipeline/delivery/test_slow_network_field_cases.py]}
   classes of traffic share by bytes: {status: done, proof: [tests/pipeline/flow/test_byte_shares.py]}
-  rules that send less on a slow line, or wait: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_sparing.py]}
+  rules that send less on a slow line, or wait: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_throttling.py]}
   budgets of a month or a day, as providers count data: {status: done, proof: [tests/pipeline/delivery/test_budget.py, tests/pipeline/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
   compressed payloads: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
 
@@ -47,27 +47,27 @@ cloud brokers:
   tokens of azure iot hub from a device key, renewed: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
   passwords, keys and certificates are read again for each connection: {status: done, proof: [tests/uplink/mqtt/test_presets.py]}
   commands through azure iot hub: {status: todo, why: "its topics do not name tags"}
-  two gateways with one client id: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py]}
+  two gateways with one client id: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
 
 faults:
   broker killed, path cut, nothing lost, duplicates counted: {status: done, proof: [tests/system/test_delivery.py]}
   reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/system/test_outage.py]}
-  a refused or too large message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_refused_messages.py, tests/system/test_refused.py]}
-  a forbidden topic or subscription delays others only while the cause of a hang-up is searched: {status: done, proof: [tests/uplink/mqtt/test_refused_messages.py, tests/uplink/mqtt/test_hang_ups.py]}
+  a refused or too large message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/system/test_rejected.py]}
+  a forbidden topic or subscription delays others only while the cause of a hang-up is searched: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/uplink/mqtt/test_hang_ups.py]}
   allowed topics flow during that search: {status: todo, why: "they pause for about two connections for each forbidden topic"}
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
   refused documents are retried without a command: {status: todo, why: "they are set aside in their own queue until `gateway documents retry`"}
-  refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/pipeline/delivery/test_refused_transfer.py]}
+  refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
   refused messages follow a corrected topic: {status: todo, why: "they keep their topic until `gateway uplinks resend --to`"}
-  a record that cannot be written is set aside and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_faults.py]}
+  a record that cannot be written is set aside and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
   refused credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}
-  acknowledgements that are late, in bursts or missing: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py]}
-  a broker that drops messages above a rate: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py]}
-  lines with 8 kbit/s and more, and seconds of latency: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py]}
-  a broker that closes the connection because of one message: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py]}
-  a quota that is used up, no retained messages, no qos 1: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py]}
+  acknowledgements that are late, in bursts or missing: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  a broker that drops messages above a rate: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  lines with 8 kbit/s and more, and seconds of latency: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  a broker that closes the connection because of one message: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
+  a quota that is used up, no retained messages, no qos 1: {status: done, proof: [tests/uplink/mqtt/test_slow_links_and_brokers.py]}
 
 commands:
   retained ones are refused: {status: done, proof: [tests/system/test_commands_end_to_end.py]}
-  a limited number of answers waits for the broker: {status: done, proof: [tests/uplink/mqtt/test_uplink_refusals.py]}
+  a limited number of answers waits for the broker: {status: done, proof: [tests/uplink/mqtt/test_uplink_rejections.py]}
   response topic and correlation data of 5.0: {status: todo, why: "answers go to the rule's `reply` topic"}

@@ -13,15 +13,15 @@ from gateway.core.batch import Cause
 from gateway.core.point import Layout
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry, Position
-from gateway.pipeline.flow.refused import RefusedStore, Rejection
+from gateway.pipeline.flow.rejected import RejectedStore, Rejection
 from gateway.pipeline.flow.uplink import Route, Routes
 from gateway.uplink.mqtt.wire.session import ClientSession
-from gateway.uplink.set_aside import SetAside
+from gateway.uplink.undeliverable import UndeliverableRecords
 
-AROUND_BYTES: Final = 10  # overhead per message, in addition to topic and payload
+OVERHEAD_BYTES: Final = 10  # overhead per message, in addition to topic and payload
 
 
-def compressed(payload: bytes) -> bytes:
+def compress_if_smaller(payload: bytes) -> bytes:
     """Return the payload gzipped if that is smaller. The output has no timestamp, so it is deterministic."""
     import gzip
 
@@ -47,16 +47,22 @@ class RecordSender:
     """Sends the records of one uplink. Messages of one record and rule share the token `(entry, rule)`."""
 
     def __init__(
-        self, session: ClientSession, feed: DeliveryQueue, set_aside: SetAside, store: RefusedStore | None
+        self,
+        session: ClientSession,
+        feed: DeliveryQueue,
+        set_aside: UndeliverableRecords,
+        store: RejectedStore | None,
     ) -> None:
         self.routes: Routes = _no_routes
         self.qos_min = 0  # 1 during the search for the cause of hang-ups, which needs acknowledgements
         self.refused_topics: Final[Collection[bytes]] = () if store is None else store.topics
         self._store: Final = store
-        self._past: tuple[Entry, Route, dict[tuple[bytes, bytes], bytes]] | None = None  # see `_as_past`
+        self._past: tuple[Entry, Route, dict[tuple[bytes, bytes], bytes]] | None = (
+            None  # see `_historical_payloads`
+        )
         self._session: Final = session
         self._feed: Final = feed
-        self._set_aside: Final = set_aside
+        self._undeliverable: Final = set_aside
         self._blocks: deque[_Block] = deque()  # blocks of the records being sent
         self._last = (0, 1, 1)  # value, message and byte counts of the last block sent in one call
         self._overtaking: Final[dict[bytes, Position]] = {}  # by topic: position of the newest live value
@@ -71,12 +77,12 @@ class RecordSender:
         """Whether alarms are sent next."""
         return bool(self._blocks) and self._blocks[0].is_urgent
 
-    def fitting(self, messages: int, room_bytes: int) -> int:
+    def estimate_values(self, messages: int, room_bytes: int) -> int:
         """Estimate how many values fit in the given message and byte budget. Return at least 1."""
         values, of_messages, of_bytes = self._last
         return max(1, min(messages * values // of_messages, room_bytes * values // of_bytes))
 
-    def begin(self, entries: Sequence[Entry]) -> None:
+    def enqueue(self, entries: Sequence[Entry]) -> None:
         """Encode records and queue their messages ahead of any partly sent record.
 
         A record that no longer matches any rule is acknowledged at once.
@@ -89,14 +95,14 @@ class RecordSender:
                 for route in self.routes(entry.stream, batch.layout):
                     if messages := route.messages(batch, historical=is_past):
                         if entry.outbox.is_compressing:
-                            messages = [(topic, compressed(payload)) for topic, payload in messages]
+                            messages = [(topic, compress_if_smaller(payload)) for topic, payload in messages]
                         blocks.append(_Block(entry, route, messages, is_urgent))
                         entry.waiting += len(messages)
             # a record that cannot be encoded must not block the next
             except Exception as error:  # noqa: BLE001
                 del blocks[before:]
                 entry.waiting = 0
-                self._set_aside.unsaid(entry, error)
+                self._undeliverable.encoding_failed(entry, error)
             if not entry.waiting:
                 entry.acknowledge()
         self._blocks.extendleft(reversed(blocks))
@@ -125,7 +131,7 @@ class RecordSender:
         if store is not None:
             for topic, _ in waiting[:count]:
                 store.count_sent(topic)
-        size_bytes += count * AROUND_BYTES
+        size_bytes += count * OVERHEAD_BYTES
         if count == len(block.messages):
             self._last = (len(entry.batch.values), count, size_bytes)
         block.sent += count
@@ -149,7 +155,7 @@ class RecordSender:
             self._blocks.popleft()
         return block.sent > before
 
-    def refuse(
+    def store_rejected(
         self,
         entry: Entry,
         rule: int,
@@ -158,9 +164,9 @@ class RecordSender:
         *,
         in_flight: int,
     ) -> None:
-        """Store a message that the broker rejected. See `RefusedStore.keep`."""
+        """Store a message that the broker rejected. See `RejectedStore.keep`."""
         if self._store is None:
-            self._set_aside.refused(entry, "" if rejection is None else rejection.reason, rule=rule)
+            self._undeliverable.rejected(entry, "" if rejection is None else rejection.reason, rule=rule)
             entry.waiting -= 1
             if not entry.waiting:
                 entry.acknowledge()
@@ -178,23 +184,23 @@ class RecordSender:
         in_flight: int = 1,
     ) -> None:
         assert self._store is not None
-        self._set_aside.count()
+        self._undeliverable.count()
         topic, payload = message
         qos, retain = (1, False) if route is None else (route.qos, route.retain)
         if route is not None and not entry.is_historical:
-            payload = self._as_past(entry, route).get(message, payload)
+            payload = self._historical_payloads(entry, route).get(message, payload)
         self._store.keep(entry, topic, payload, rejection, qos=qos, retain=retain, in_flight=in_flight)
 
-    def _as_past(self, entry: Entry, route: Route) -> dict[tuple[bytes, bytes], bytes]:
+    def _historical_payloads(self, entry: Entry, route: Route) -> dict[tuple[bytes, bytes], bytes]:
         """Map the live messages of a record to the payloads that they have in a backlog."""
         if self._past is None or self._past[0] is not entry or self._past[1] is not route:
             live, past = (route.messages(entry.batch, historical=flag) for flag in (False, True))
-            pack = compressed if entry.outbox.is_compressing else bytes
+            pack = compress_if_smaller if entry.outbox.is_compressing else bytes
             pairs = zip(live, past, strict=True) if len(live) == len(past) else ()
             self._past = entry, route, {(new[0], pack(new[1])): pack(old[1]) for new, old in pairs}
         return self._past[2]
 
-    def forget(self, entry: Entry) -> None:
+    def discard(self, entry: Entry) -> None:
         """Discard the queued messages of a record that will be resent from its start."""
         self._blocks = deque(block for block in self._blocks if block.entry is not entry)
 

@@ -19,7 +19,7 @@ RENEW_BEFORE_S: Final = 300  # margin before expiry, to allow for clock skew
 API_VERSION: Final = "2021-04-12"
 
 
-def key_of(content: bytes) -> bytes:
+def parse_key(content: bytes) -> bytes:
     """Parse a Base64 key or a device connection string and return the key. Raises `ValueError`."""
     text = content.decode("utf-8-sig", errors="replace").strip()
     if match := re.search(r"(?:^|;)\s*SharedAccessKey=([^;]+)", text, re.IGNORECASE):

@@ -14,7 +14,7 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 
 _log = logging.getLogger("gateway.uplink")
 
-REFUSED_AFTER: Final = 2  # hang-ups on subscribing to a single filter before it counts as rejected
+REJECTED_AFTER: Final = 2  # hang-ups on subscribing to a single filter before it counts as rejected
 
 
 class Subscriptions:
@@ -37,7 +37,7 @@ class Subscriptions:
         self.is_searching = False
         self.deferred: Final[list[Subscription]] = []  # each may cause a disconnect; see `resume`
         self._accepted: set[str] = set()
-        self._wanted: dict[str, Subscription] = {}
+        self._desired: dict[str, Subscription] = {}
         self._queued: list[Subscription] = []
         self._requested: tuple[Subscription, ...] = ()
         self._suspect = ("", 0)  # the suspected filter and its number of hang-ups
@@ -47,16 +47,18 @@ class Subscriptions:
         """Whether a request has no response yet."""
         return bool(self._requested)
 
-    def connected(self, subscriptions: Iterable[Subscription], now_ns: int, *, defer: bool = False) -> None:
+    def on_connected(
+        self, subscriptions: Iterable[Subscription], now_ns: int, *, defer: bool = False
+    ) -> None:
         """Subscribe on a new connection.
 
         With `defer`, a search requests only the filters that the broker has accepted before. The others wait
         for `resume`, so that the connection can deliver messages first.
         """
-        self._queued, self._requested, self._wanted = [], (), {}
+        self._queued, self._requested, self._desired = [], (), {}
         self.deferred.clear()
         self._enqueue(subscriptions)
-        self._accepted.intersection_update(self._wanted)
+        self._accepted.intersection_update(self._desired)
         if defer and self.is_searching:
             self.deferred.extend(
                 subscription for subscription in self._queued if subscription.filter not in self._accepted
@@ -65,7 +67,7 @@ class Subscriptions:
                 subscription for subscription in self._queued if subscription.filter in self._accepted
             ]
         self._request_next(now_ns)
-        self.denied.retain(self._wanted)
+        self.denied.retain(self._desired)
 
     def resume(self, now_ns: int) -> None:
         """Request the deferred filters."""
@@ -80,11 +82,11 @@ class Subscriptions:
 
     def _enqueue(self, subscriptions: Iterable[Subscription]) -> None:
         for subscription in subscriptions:
-            self._wanted[subscription.filter] = subscription
+            self._desired[subscription.filter] = subscription
             if not (self.denied.is_disruptive(subscription.filter) or subscription.filter in self._omitted):
                 self._queued.append(subscription)
 
-    def subscribed(self, event: Subscribed, now_ns: int) -> None:
+    def on_subscribed(self, event: Subscribed, now_ns: int) -> None:
         """Handle the response, and send the next request."""
         for subscription, result in zip(self._requested, event.results, strict=False):
             if result >= FAILURE:
@@ -106,7 +108,7 @@ class Subscriptions:
         if self.denied.reasons and not self._requested and not self.deferred:
             due = self.denied.next_due(now_ns)
             if due is not None:
-                self._queued.append(self._wanted[due])
+                self._queued.append(self._desired[due])
                 self._request_next(now_ns)
 
     def hung_up(self, now_ns: int, *, was_alone: bool) -> bool:
@@ -134,7 +136,7 @@ class Subscriptions:
             )
         elif was_alone:
             self._suspect = first, self._suspect[1] + 1 if self._suspect[0] == first else 1
-            if self._suspect[1] >= REFUSED_AFTER:
+            if self._suspect[1] >= REJECTED_AFTER:
                 self._deny(first, HANG_UP, now_ns, is_disruptive=True)
         return was_alone
 

@@ -13,17 +13,17 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Outbox
-from gateway.pipeline.flow.refused import RefusedMessage, RefusedStore
+from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed, UplinkReport
 from gateway.uplink.bandwidth import Bandwidth
-from gateway.uplink.mqtt.announcements import Announcements, Audience
-from gateway.uplink.mqtt.broker import report_of
+from gateway.uplink.mqtt.announcements import Announcements, DiscoveryConsumer
+from gateway.uplink.mqtt.broker import build_report
+from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
-from gateway.uplink.mqtt.entrance import Entrance
-from gateway.uplink.mqtt.flow import LOOK_EVERY_NS, Flow
+from gateway.uplink.mqtt.flow import CHECK_INTERVAL_NS, FlowControl
 from gateway.uplink.mqtt.message_sender import GATHER_NS, REPLIES, REPLIES_MAX, MessageSender
 from gateway.uplink.mqtt.record_sender import RecordSender
-from gateway.uplink.mqtt.refusals import OwnRetry, Refusals
+from gateway.uplink.mqtt.rejections import InternalRetry, RejectionHandler
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.value_sender import ValueSender
 from gateway.uplink.mqtt.wire.events import (
@@ -40,9 +40,9 @@ from gateway.uplink.mqtt.wire.events import (
 from gateway.uplink.mqtt.wire.packets import Subscription
 from gateway.uplink.mqtt.wire.reasons import ReasonCode
 from gateway.uplink.mqtt.wire.session import ClientSession, State
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.send_scheduler import SendScheduler
-from gateway.uplink.set_aside import SetAside
+from gateway.uplink.undeliverable import UndeliverableRecords
 
 __all__ = ["GATHER_NS", "REPLIES_MAX", "STATUS_EVERY_NS", "Announcing", "MqttUplink"]
 
@@ -51,11 +51,11 @@ PROBE_AFTER_NS: Final = 5_000_000_000  # the longest that a backlog defers the s
 GATHERED_MIN: Final = 32  # messages in flight from which acknowledgements are read in batches
 GATHER_READING_S: Final = 0.002  # how long to let acknowledgements accumulate before reading them
 
-Announcing: TypeAlias = Callable[[UplinkFeed], tuple[Mapping[str, bytes], Audience | None]]
+Announcing: TypeAlias = Callable[[UplinkFeed], tuple[Mapping[str, bytes], DiscoveryConsumer | None]]
 """A function that returns the retained discovery messages by topic, and the consumer's topics."""
 
 
-def _nothing_announced(_feed: UplinkFeed) -> tuple[Mapping[str, bytes], Audience | None]:
+def _nothing_announced(_feed: UplinkFeed) -> tuple[Mapping[str, bytes], DiscoveryConsumer | None]:
     return {}, None
 
 
@@ -77,12 +77,12 @@ class MqttUplink:
         status_every_ns: int = STATUS_EVERY_NS,
         caught_up: Callable[[], bool] = lambda: True,
         tell_again: Callable[[], None] = lambda: None,
-        pace: Pace | None = None,
+        pace: RateLimiter | None = None,
         filters_max: int = 100,
         password: Callable[[], bytes | None] = lambda: None,
         password_ends_ns: int | None = None,
         announcing: Announcing = _nothing_announced,
-        refused: RefusedStore | None = None,
+        refused: RejectedStore | None = None,
     ) -> None:
         """Initialise the uplink.
 
@@ -96,10 +96,12 @@ class MqttUplink:
         self.session: Final = session
         self.counters: Final = Counters()
         self.rule_counts: Final[dict[int, int]] = {}  # messages acknowledged or dead-lettered, by rule
-        self._entrance: Final = Entrance(name, endpoint, session, clock, has_retained_will=bool(status_topic))
-        self._set_aside: Final = SetAside(name, self.counters)
+        self._monitor: Final = ConnectionMonitor(
+            name, endpoint, session, clock, has_retained_will=bool(status_topic)
+        )
+        self._undeliverable: Final = UndeliverableRecords(name, self.counters)
         self._clock = clock
-        self._wanted = tuple(subscriptions)
+        self._command_subscriptions = tuple(subscriptions)
         self._on_command = on_command
         self._password = password
         self._password_ends_ns = password_ends_ns
@@ -107,9 +109,9 @@ class MqttUplink:
         self._announcing: Final = announcing
         self._subscriptions: Final = Subscriptions(name, session, filters_max)
         self._feed: Final = DeliveryQueue()
-        self._records: Final = RecordSender(session, self._feed, self._set_aside, refused)
+        self._records: Final = RecordSender(session, self._feed, self._undeliverable, refused)
         self._store: Final = refused
-        self._refusals: Final = Refusals(
+        self._rejections: Final = RejectionHandler(
             name,
             session=session,
             clock=clock,
@@ -118,21 +120,21 @@ class MqttUplink:
             store=refused,
         )
         self._documents: Final = DocumentMessages()
-        self._turn: Final = SendScheduler(endpoint, self._send)
-        self._flow: Final = Flow(name, session, pace or Pace())
-        self._hangups: Final = self._refusals.hangups
+        self._scheduler: Final = SendScheduler(endpoint, self._send)
+        self._flow: Final = FlowControl(name, session, pace or RateLimiter())
+        self._hangups: Final = self._rejections.hangups
         self._messages: Final = MessageSender(
             session=session,
             clock=clock,
             flow=self._flow,
-            refusals=self._refusals,
+            refusals=self._rejections,
             announcements=self._announcements,
             documents=self._documents,
             status_topic=status_topic,
             status=status,
             status_every_ns=status_every_ns,
             rule_counts=self.rule_counts,
-            later=self._later,
+            later=self._send_at,
             subscriptions=self._subscriptions,
         )
         self._values: Final = ValueSender(
@@ -145,15 +147,15 @@ class MqttUplink:
             flow=self._flow,
             hangups=self._hangups,
             store=refused,
-            turn=self._turn,
-            later=self._later,
+            turn=self._scheduler,
+            later=self._send_at,
             caught_up=caught_up,
         )
-        self._asked_ns = 0  # when CONNECT was sent
+        self._connect_sent_ns = 0  # when CONNECT was sent
         self._is_connected = False
         self._is_v5 = is_v5
-        self._alarm: DeadlineTimer | None = None  # timer for the periodic check of messages in flight
-        self._soon: DeadlineTimer | None = None  # timer for deferred sending
+        self._check_timer: DeadlineTimer | None = None  # timer for the periodic check of messages in flight
+        self._send_timer: DeadlineTimer | None = None  # timer for deferred sending
 
     # Lifecycle
 
@@ -168,13 +170,13 @@ class MqttUplink:
         self._values.is_drained = False
         self._feed.connect(lanes)
 
-    def announce(self, messages: Mapping[str, bytes], audience: Audience | None) -> None:
+    def announce(self, messages: Mapping[str, bytes], audience: DiscoveryConsumer | None) -> None:
         """Retain these discovery messages at the broker, keyed by topic, and clear our other ones."""
         before = self._announcements.subscriptions()
         self._announcements.set(messages, audience)
         if self._is_connected and self._announcements.subscriptions() != before:
             self._subscriptions.add(
-                self._adapted(self._announcements.subscriptions()), self._clock.monotonic_ns()
+                self._adapt_subscriptions(self._announcements.subscriptions()), self._clock.monotonic_ns()
             )
         self.wake()
 
@@ -184,15 +186,17 @@ class MqttUplink:
 
     async def run(self) -> None:
         """Maintain the connection until cancelled. Acknowledgements received by then are recorded."""
-        self._turn.begin()
-        self._alarm = self._turn.alarm(self._clock, self._look)
-        self._soon = self._turn.alarm(self._clock, lambda _now_ns: self._turn.send_now())
+        self._scheduler.start()
+        self._check_timer = self._scheduler.create_timer(self._clock, self._periodic_check)
+        self._send_timer = self._scheduler.create_timer(
+            self._clock, lambda _now_ns: self._scheduler.send_now()
+        )
         try:
-            await self.endpoint.keep(self)
+            await self.endpoint.keep_connected(self)
         finally:
-            self._alarm.cancel()
-            self._soon.cancel()
-            self._documents.end("the uplink is stopping")
+            self._check_timer.cancel()
+            self._send_timer.cancel()
+            self._documents.fail_all("the uplink is stopping")
 
     def wake(self) -> None:
         """Schedule sending because an outbox has new records.
@@ -205,7 +209,7 @@ class MqttUplink:
     def flush_soon(self) -> None:
         """Schedule queued replies and acknowledgements to be sent together in this event loop iteration."""
         if self._is_connected:
-            self._turn.ask()
+            self._scheduler.schedule()
 
     @property
     def is_connected(self) -> bool:
@@ -213,9 +217,9 @@ class MqttUplink:
         return self._is_connected
 
     @property
-    def refusal(self) -> str:
+    def rejection_reason(self) -> str:
         """The reason why the broker rejects the connection, or an empty string."""
-        return self._entrance.refusal
+        return self._monitor.refusal
 
     @property
     def in_flight(self) -> int:
@@ -235,7 +239,7 @@ class MqttUplink:
     @property
     def bandwidth(self) -> Bandwidth:
         """The estimated bandwidth of the network link."""
-        return self._flow.line.bandwidth.now()
+        return self._flow.congestion_window.bandwidth.now()
 
     @property
     def is_idle(self) -> bool:
@@ -244,16 +248,16 @@ class MqttUplink:
 
     def report(self) -> UplinkReport:
         """Return the uplink's state and counters."""
-        return report_of(
+        return build_report(
             self.endpoint,
             self.session,
             self.counters,
             is_connected=self._is_connected,
-            refusal=self._entrance.refusal,
+            refusal=self._monitor.refusal,
             in_flight=self.in_flight,
             in_flight_max=self.in_flight_max,
-            line=self._flow.line.bandwidth,
-            restrictions=self._refusals.describe(),
+            line=self._flow.congestion_window.bandwidth,
+            restrictions=self._rejections.describe(),
         )
 
     def levels(self) -> tuple[Level, ...]:
@@ -274,7 +278,7 @@ class MqttUplink:
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
         """Publish a document. Return None once it is acknowledged, or the reason for its rejection."""
         if not self._is_connected:
-            raise LinkError(self._entrance.refusal or "not connected to the broker")
+            raise LinkError(self._monitor.refusal or "not connected to the broker")
         message = self._documents.add(topic, payload)
         self.wake()
         return await message.done
@@ -283,8 +287,8 @@ class MqttUplink:
 
     def link_up(self) -> None:
         """Send CONNECT on the new connection."""
-        self._asked_ns = self._clock.monotonic_ns()
-        self.session.connect(self._asked_ns, password=self._password())
+        self._connect_sent_ns = self._clock.monotonic_ns()
+        self.session.connect(self._connect_sent_ns, password=self._password())
 
     def link_closing(self) -> None:
         """Publish the offline status and send DISCONNECT. If the window is full, rely on the will instead."""
@@ -297,9 +301,11 @@ class MqttUplink:
 
     def link_down(self, reason: str) -> None:
         """Handle a lost connection. Records accumulate in the journal until the next one."""
-        is_explained = self._is_connected and self._refusals.lost(reason)
+        is_explained = self._is_connected and self._rejections.lost(reason)
         self._documents.link_down(reason, self.session)
-        self._entrance.lost(reason, is_explained=is_explained, has_forbidden=self._hangups.has_found)
+        self._monitor.lost(
+            reason, is_explained=is_explained, has_forbidden=self._hangups.has_identified_cause
+        )
         self._is_connected = False
         self._feed.offline()
 
@@ -307,25 +313,25 @@ class MqttUplink:
         """Handle session events, then send whatever is due."""
         for event in events:
             if event.__class__ is Acknowledged:
-                self._acknowledged(event.tokens)
+                self._on_acknowledged(event.tokens)
             elif event.__class__ is RoundTrip:
-                self._flow.returned(self._clock.monotonic_ns())
+                self._flow.round_trip_completed(self._clock.monotonic_ns())
             elif isinstance(event, Message):
-                self._heard(event)
+                self._on_message(event)
             else:
-                self._seldom(event)
+                self._handle_other_event(event)
         self._send()
         if self.session.in_flight >= GATHERED_MIN:
             self.endpoint.gather(GATHER_READING_S)
 
-    def _heard(self, message: Message) -> None:
-        if self._announcements.hears(message):
+    def _on_message(self, message: Message) -> None:
+        if self._announcements.handle_message(message):
             self.session.acknowledge(message)
             return
         self.counters.commands += 1
         self._on_command(self, message)
 
-    def _acknowledged(self, tokens: list[object]) -> None:
+    def _on_acknowledged(self, tokens: list[object]) -> None:
         counts, has_values = self.rule_counts, False
         for token, same in groupby(tokens):  # the messages of a block share one token
             if token.__class__ is tuple:
@@ -337,56 +343,58 @@ class MqttUplink:
                 if not entry.waiting:
                     entry.outbox.acknowledge(entry)
             elif token.__class__ is DocumentMessage:
-                token.settle()
-            elif token.__class__ is RefusedMessage and self._store is not None:
+                token.complete()
+            elif token.__class__ is RejectedMessage and self._store is not None:
                 has_values = True
                 self._store.accepted(token)
             else:
-                if token.__class__ is OwnRetry:
-                    self._refusals.own_accepted(token.topic)
+                if token.__class__ is InternalRetry:
+                    self._rejections.internal_accepted(token.topic)
                 self.counters.own_acknowledged += len(list(same))
         self.counters.acknowledged += len(tokens)
-        self._flow.acknowledged(len(tokens), self._clock.monotonic_ns())
-        if self._hangups.is_careful and has_values:
-            self._hangups.taken(has_more=bool(self.session.waiting))
+        self._flow.on_acknowledged(len(tokens), self._clock.monotonic_ns())
+        if self._hangups.is_one_at_a_time and has_values:
+            self._hangups.acknowledged(has_more=bool(self.session.waiting))
 
-    def _seldom(self, event: Event) -> None:
+    def _handle_other_event(self, event: Event) -> None:
         if isinstance(event, Connected):
-            self._connected()
+            self._on_connected()
         elif isinstance(event, Rejected | TooLarge):
-            self._refusals.handle(event)
+            self._rejections.handle(event)
         elif isinstance(event, Unsent):
-            self._values.send_again(event.tokens)
+            self._values.requeue(event.tokens)
         elif isinstance(event, Subscribed):
-            self._subscriptions.subscribed(event, self._clock.monotonic_ns())
+            self._subscriptions.on_subscribed(event, self._clock.monotonic_ns())
         else:
-            self._entrance.closed(event)
+            self._monitor.on_closed(event)
 
     # Connection handling
 
-    def _connected(self) -> None:
-        self._entrance.accepted()
-        self.endpoint.settled()
+    def _on_connected(self) -> None:
+        self._monitor.on_accepted()
+        self.endpoint.mark_established()
         self._is_connected = True
         now_ns = self._clock.monotonic_ns()
-        self._hangups.connected(now_ns)
-        self._subscriptions.connected(
-            self._adapted((*self._wanted, *self._announcements.subscriptions())), now_ns, defer=True
+        self._hangups.on_connected(now_ns)
+        self._subscriptions.on_connected(
+            self._adapt_subscriptions((*self._command_subscriptions, *self._announcements.subscriptions())),
+            now_ns,
+            defer=True,
         )
         self._set_minimum_qos()
-        self._flow.connected(now_ns - self._asked_ns)
-        self._messages.connected(now_ns)
+        self._flow.on_connected(now_ns - self._connect_sent_ns)
+        self._messages.on_connected(now_ns)
         self.session.put_first(self._values.is_urgent)
         self._feed.online()
-        self._values.connected()
-        if self._alarm is not None:
-            self._alarm.set(now_ns + LOOK_EVERY_NS)
+        self._values.on_connected()
+        if self._check_timer is not None:
+            self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
 
     def _set_minimum_qos(self) -> None:
         """While hang-ups are expected, only an acknowledgement shows that a value arrived and caused none."""
         self._records.qos_min = int(self._hangups.is_repeated or self._subscriptions.is_searching)
 
-    def _adapted(self, subscriptions: Sequence[Subscription]) -> Sequence[Subscription]:
+    def _adapt_subscriptions(self, subscriptions: Sequence[Subscription]) -> Sequence[Subscription]:
         """Remove the options that MQTT 3.1.1 lacks. Retained commands then arrive and are rejected."""
         if self._is_v5:
             return subscriptions
@@ -394,29 +402,29 @@ class MqttUplink:
             Subscription(filter=subscription.filter, qos=subscription.qos) for subscription in subscriptions
         ]
 
-    def _look(self, now_ns: int) -> None:
+    def _periodic_check(self, now_ns: int) -> None:
         """Check for timeouts, due retries and password expiry. Runs every second while connected."""
         if not self._is_connected:
             return
-        self._entrance.kept(now_ns)
-        if self._password_ends_ns is not None and now_ns >= self._asked_ns + self._password_ends_ns:
+        self._monitor.check_stable(now_ns)
+        if self._password_ends_ns is not None and now_ns >= self._connect_sent_ns + self._password_ends_ns:
             self.endpoint.drop("the password expires soon: reconnecting with a new one")
             return
-        for message, rejection in self._flow.look(now_ns):
-            self._refusals.refuse(message, rejection)
-        if self._flow.is_used_up:
+        for message, rejection in self._flow.check_timeouts(now_ns):
+            self._rejections.handle_rejected(message, rejection)
+        if self._flow.needs_reconnect:
             self.endpoint.drop("too many unacknowledged messages: reconnecting")
             return
         self._hangups.check(now_ns)
         self._set_minimum_qos()
         if self.session.state is State.CONNECTED and not self._messages.must_wait:
-            self._refusals.retry_own(self._messages.publish, now_ns)
+            self._rejections.retry_internal(self._messages.publish, now_ns)
             if not self._messages.must_wait:
                 self._subscriptions.retry(now_ns)
         self._values.is_drained = False
-        self._turn.send_now()
-        if self._alarm is not None:
-            self._alarm.set(now_ns + LOOK_EVERY_NS)
+        self._scheduler.send_now()
+        if self._check_timer is not None:
+            self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
 
     # Sending
 
@@ -429,20 +437,20 @@ class MqttUplink:
             self._send_then_probe(now_ns)
         else:
             self._values.send_due(now_ns)
-        if self._hangups.is_careful and self.session.state is State.CONNECTED:
+        if self._hangups.is_one_at_a_time and self.session.state is State.CONNECTED:
             sent = list(self.session.unacknowledged().values())
             self._hangups.watch(sent[0] if len(sent) == 1 else None, now_ns)
 
     def _send_then_probe(self, now_ns: int) -> None:
         """Deliver the backlog, then request the deferred filters with nothing else in flight."""
-        is_overdue = now_ns >= self._asked_ns + PROBE_AFTER_NS
+        is_overdue = now_ns >= self._connect_sent_ns + PROBE_AFTER_NS
         if self._values.is_catching_up and not is_overdue:
             self._values.send_due(now_ns)
         if (is_overdue or not self._values.is_catching_up) and self.session.state is State.CONNECTED:
-            self._hangups.is_careful = True
+            self._hangups.is_one_at_a_time = True
             if not self._messages.must_wait:
                 self._subscriptions.resume(now_ns)
 
-    def _later(self, at_ns: int) -> None:
-        if self._soon is not None:
-            self._soon.set(at_ns)
+    def _send_at(self, at_ns: int) -> None:
+        if self._send_timer is not None:
+            self._send_timer.set(at_ns)

@@ -8,10 +8,10 @@ from typing import Final
 from gateway.aio.endpoint import Endpoint
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
-from gateway.pipeline.flow.refused import RefusedMessage, RefusedStore
+from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.document_messages import DocumentMessage
-from gateway.uplink.mqtt.flow import Flow
+from gateway.uplink.mqtt.flow import FlowControl
 from gateway.uplink.mqtt.hangups import Hangups
 from gateway.uplink.mqtt.message_sender import GATHER_NS, MessageSender
 from gateway.uplink.mqtt.record_sender import RecordSender
@@ -31,9 +31,9 @@ class ValueSender:
         feed: DeliveryQueue,
         records: RecordSender,
         messages: MessageSender,
-        flow: Flow,
+        flow: FlowControl,
         hangups: Hangups,
-        store: RefusedStore | None,
+        store: RejectedStore | None,
         turn: SendScheduler,
         later: Callable[[int], None],
         caught_up: Callable[[], bool],
@@ -49,10 +49,10 @@ class ValueSender:
         self._flow: Final = flow
         self._hangups: Final = hangups
         self._store: Final = store
-        self._turn: Final = turn
+        self._scheduler: Final = turn
         self._later: Final = later
         self._caught_up: Final = caught_up
-        self._stored: Final[Collection[RefusedMessage]] = () if store is None else store.ready
+        self._stored: Final[Collection[RejectedMessage]] = () if store is None else store.ready
         self._is_stored_first = False  # previously rejected messages and new values alternate in going first
         self._is_catching_up = False
         self._sent_ns = 0  # when values were last sent
@@ -62,7 +62,7 @@ class ValueSender:
         """Whether part of the backlog is still to be sent."""
         return self._is_catching_up
 
-    def connected(self) -> None:
+    def on_connected(self) -> None:
         """Start sending the backlog on a new connection."""
         self._is_catching_up, self.is_drained = True, False
 
@@ -79,7 +79,9 @@ class ValueSender:
             messages, room_bytes = self._resend_waiting(messages, room_bytes, now_ns, is_all=False)
         if messages > 0 < room_bytes:
             messages, room_bytes = self._send_alarms(messages, room_bytes, now_ns)
-        room_bytes = min(room_bytes, self._flow.line.at_once_bytes - self._endpoint.unsent_bytes)
+        room_bytes = min(
+            room_bytes, self._flow.congestion_window.write_buffer_bytes - self._endpoint.unsent_bytes
+        )
         if messages > 0 < room_bytes and self._session.waiting:
             messages, room_bytes = self._resend_waiting(messages, room_bytes, now_ns)
         if messages > 0 < room_bytes and not self._session.waiting:
@@ -87,7 +89,7 @@ class ValueSender:
                 self._send_values_and_stored(messages, room_bytes, now_ns)
             else:
                 self._send_values(messages, room_bytes, now_ns)
-        if wait_ns := self._flow.pace.wait_ns():
+        if wait_ns := self._flow.rate_limiter.wait_ns():
             self._later(now_ns + wait_ns)
 
     def _resend_waiting(
@@ -97,7 +99,7 @@ class ValueSender:
 
         Return how many messages and bytes may still be sent.
         """
-        if self._hangups.is_careful:
+        if self._hangups.is_one_at_a_time:
             messages = 0 if self._session.unacknowledged() else 1
         while self._session.waiting and messages > 0 < room_bytes:
             if not is_all and not self.is_urgent(self._session.next_waiting):
@@ -137,19 +139,19 @@ class ValueSender:
         if quota < self._session.in_flight and now_ns < self._sent_ns + GATHER_NS:
             self._later(self._sent_ns + GATHER_NS)
             return  # wait for more acknowledgements, to avoid one TCP segment per message
-        if self._hangups.is_careful:
+        if self._hangups.is_one_at_a_time:
             quota = 0 if self._session.in_flight else 1
         messages = min(messages, quota)
         left, left_bytes = self._send_records(messages, room_bytes, now_ns, self._has_record)
         if left < messages:
-            if left > 0 >= left_bytes and self._flow.line.room_bytes() > 0:
-                self._turn.ask()  # continue with the next part of the congestion window
+            if left > 0 >= left_bytes and self._flow.congestion_window.available_bytes() > 0:
+                self._scheduler.schedule()  # continue with the next part of the congestion window
             else:
-                self._flow.line.bandwidth.held_up(is_so=not left)
+                self._flow.congestion_window.bandwidth.set_blocked(is_so=not left)
 
     def _send_alarms(self, messages: int, room_bytes: int, now_ns: int) -> tuple[int, int]:
         """Send alarms ahead of partly sent records and retransmissions. Return the remaining budget."""
-        if self._hangups.is_careful or (self._records.is_idle and not self._session.waiting):
+        if self._hangups.is_one_at_a_time or (self._records.is_idle and not self._session.waiting):
             return messages, room_bytes
         capacity = min(messages, self._session.quota)
         left, left_bytes = self._send_records(capacity, room_bytes, now_ns, self._has_alarm)
@@ -180,21 +182,23 @@ class ValueSender:
     def _has_record(self, messages: int, room_bytes: int) -> bool:
         if self._records.refused_topics and self._store is not None and self._store.is_full:
             return False
-        return not self._records.is_idle or self._take_records(self._records.fitting(messages, room_bytes))
+        return not self._records.is_idle or self._dequeue_records(
+            self._records.estimate_values(messages, room_bytes)
+        )
 
     def _has_alarm(self, _messages: int, _room_bytes: int) -> bool:
         while not self._records.is_urgent:
             entry = self._feed.take_urgent()
             if entry is None:
                 return False
-            self._records.begin((entry,))
+            self._records.enqueue((entry,))
         return True
 
     def is_urgent(self, token: object) -> bool:
         """Return whether a token belongs to an alarm."""
         return isinstance(token, tuple) and self._feed.is_urgent(token[0])
 
-    def _take_records(self, values: int) -> bool:
+    def _dequeue_records(self, values: int) -> bool:
         """Dequeue and encode records with about `values` values. Return False if there are none."""
         entries = self._feed.take_some(values)
         if not entries:
@@ -204,21 +208,21 @@ class ValueSender:
                 self.is_drained = True
             return False
         self._is_catching_up |= entries[-1].is_historical
-        self._records.begin(entries)
+        self._records.enqueue(entries)
         return True
 
-    def send_again(self, tokens: list[object]) -> None:
+    def requeue(self, tokens: list[object]) -> None:
         """Return messages that the session did not send to their sources."""
         entries: dict[int, Entry] = {}
         for token in tokens:
             if isinstance(token, tuple):
                 entries[id(token[0])] = token[0]
             elif isinstance(token, DocumentMessage):
-                token.lose("the broker did not keep the session")
-            elif isinstance(token, RefusedMessage) and self._store is not None:
+                token.fail("the broker did not keep the session")
+            elif isinstance(token, RejectedMessage) and self._store is not None:
                 self._store.rejected(token, None)
         for entry in entries.values():
             self._counters.sent_again += 1
-            self._records.forget(entry)
+            self._records.discard(entry)
             entry.waiting = -1  # late acknowledgements of its other messages change nothing
-            entry.outbox.send_again(entry)
+            entry.outbox.requeue(entry)

@@ -16,15 +16,15 @@ import msgspec
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.uplink.sparkplug.echo import NO_ECHO, TIMEOUT_NS, Echoes
 from gateway.uplink.sparkplug.wire.topics import Address, MessageType
 
 _log = logging.getLogger("gateway.uplink")
 
 FIRST_TIMEOUT_NS: Final = NS_PER_S // 2  # for the echo of NBIRTH from a broker that has never sent one
-_WAY_OUT: Final = "; if the rules are as intended, set `echo: false`"
+_DISABLE_HINT: Final = "; if the rules are as intended, set `echo: false`"
 
 
 class EchoHistory:
@@ -33,7 +33,7 @@ class EchoHistory:
     def __init__(
         self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread, launch: Launch
     ) -> None:
-        self._file: Final = WholeFile(filesystem, path.with_name(f"{path.name}.echoed"))
+        self._file: Final = AtomicFile(filesystem, path.with_name(f"{path.name}.echoed"))
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
@@ -82,7 +82,7 @@ class EchoHistory:
 class BirthEchoes(Echoes):
     """Expects echoes of births only, and only from a broker that lets the node read them."""
 
-    no_echo = NO_ECHO + _WAY_OUT
+    no_echo = NO_ECHO + _DISABLE_HINT
 
     def __init__(self, address: Address, history: EchoHistory) -> None:
         super().__init__(address, has_data=False)
@@ -90,16 +90,16 @@ class BirthEchoes(Echoes):
         self._death: Final = address.topic(MessageType.NDEATH)
         self._writable: Final[set[str]] = set()  # brokers that accepted the NDEATH of their last connection
         self._broker = ""
-        self._can_ask = False
+        self._has_reason_codes = False
         self._is_expecting = True
 
     async def load(self) -> None:
         """Load the history of brokers that have echoed NBIRTH."""
         await self._history.load()
 
-    def connected(self, broker: str, *, has_reason_codes: bool) -> None:
+    def on_connected(self, broker: str, *, has_reason_codes: bool) -> None:
         """Start a connection, choosing the echo timeout from the broker's history."""
-        self._broker, self._can_ask = f"{broker} {self._birth}", has_reason_codes
+        self._broker, self._has_reason_codes = f"{broker} {self._birth}", has_reason_codes
         self._is_expecting = self._broker not in self._writable
         self._writable.discard(self._broker)
         self._timeout_ns = TIMEOUT_NS if self._broker in self._history else FIRST_TIMEOUT_NS
@@ -125,9 +125,9 @@ class BirthEchoes(Echoes):
         self._writable.add(self._broker)
         self._history.record(self._broker, has_echoed=False)
         self.refusal = ""
-        self.remark = self._unverified("it accepts NDEATH, but does not echo births")
+        self.remark = self._unverified_warning("it accepts NDEATH, but does not echo births")
 
-    def death_refused(self, reason: str) -> None:
+    def death_rejected(self, reason: str) -> None:
         """Handle a rejected NDEATH, which shows that the node lacks write access."""
         self.refusal = (
             f"{self._birth}: no echo from the broker, which rejects {self._death}: {reason}; allow this "
@@ -135,7 +135,7 @@ class BirthEchoes(Echoes):
         )
 
     def _birth_missing(self) -> bool:
-        if self._can_ask:
+        if self._has_reason_codes:
             self.needs_death = True
         elif self._broker in self._history:
             self.refusal = f"{self._birth}: the echo used to arrive, but now there is {self.no_echo}"
@@ -143,11 +143,11 @@ class BirthEchoes(Echoes):
             self._sent.clear()
             self._due.clear()
             self._is_expecting = self.is_birth_pending = False
-            self.refusal, self.remark = "", self._unverified("it does not echo births")
+            self.refusal, self.remark = "", self._unverified_warning("it does not echo births")
             return False
         return True
 
-    def _unverified(self, finding: str) -> str:
+    def _unverified_warning(self, finding: str) -> str:
         return (
             f"delivery is not verified, and the broker may drop data silently: {finding};"
             " to verify it, allow this client to read its own topics and set `echo: true`"

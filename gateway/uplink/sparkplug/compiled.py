@@ -7,24 +7,24 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.turns import TurnOpener
+from gateway.aio.round_robin import RoundRobinOpener
 from gateway.config.site import PublishRule, Site, UplinkSpec
 from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality, describe
 from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
-from gateway.pipeline.plan.subscriptions import columns_of, kept_rule
-from gateway.uplink.mqtt.access import Access, FreshAccess, open_access
-from gateway.uplink.mqtt.broker import endpoint_of, opener_of, session_of
+from gateway.pipeline.plan.subscriptions import columns_of, rule_subscription
+from gateway.uplink.mqtt.broker import create_endpoint, create_opener, create_session
+from gateway.uplink.mqtt.credentials import Credentials, RereadingOpener, load_credentials
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
+from gateway.uplink.sparkplug.bd_seq import BdSeqCounter, BdSeqOpener
 from gateway.uplink.sparkplug.birth_echo import EchoHistory
 from gateway.uplink.sparkplug.config import SparkplugUplink as Model
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED
 from gateway.uplink.sparkplug.metric_commands import MetricCommands
-from gateway.uplink.sparkplug.number import ConnectionNumber, NumberedOpener
 from gateway.uplink.sparkplug.plant import GatewayPlant
 from gateway.uplink.sparkplug.uplink import SparkplugUplink
 from gateway.uplink.sparkplug.wire.catalogue import Catalogue
@@ -40,21 +40,21 @@ from gateway.uplink.sparkplug.wire.payload import Metric, decode_payload, value_
 from gateway.uplink.sparkplug.wire.topics import MessageType
 
 # subdirectory of the state directory for each uplink's files, such as its last bdSeq
-NUMBERS: Final = "sparkplug"
+STATE_SUBDIR: Final = "sparkplug"
 # sample timestamp with the same encoded size as a current one
-_SOME_TIME_NS: Final = 1_700_000_000_000_000_000
+_SAMPLE_TIME_NS: Final = 1_700_000_000_000_000_000
 
 
 def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledSparkplug:
     """Compile an uplink, reading its credentials so that errors are found before anything is stopped."""
-    return CompiledSparkplug(site, spec, *open_access(site, spec))
+    return CompiledSparkplug(site, spec, *load_credentials(site, spec))
 
 
 class CompiledSparkplug:
-    """Implements `CompiledUplink`, `OwnMessages` and `HasRemark`."""
+    """Implements `CompiledUplink`, `CustomMessages` and `HasRemark`."""
 
     def __init__(
-        self, site: Site, spec: UplinkSpec, access: Access | None, problems: Sequence[Problem]
+        self, site: Site, spec: UplinkSpec, access: Credentials | None, problems: Sequence[Problem]
     ) -> None:
         assert isinstance(spec.model, Model)
         self.made_from: Final = (spec, site.name, site.site, "" if access is None else access.digest)
@@ -69,35 +69,35 @@ class CompiledSparkplug:
         name, model, access, address = self._name, self._model, self._access, self._address
         assert access is not None
         urls = (model.url, *model.more_brokers)
-        rotating_opener: TurnOpener
+        rotating_opener: RoundRobinOpener
 
-        def make_opener(current: Access) -> TurnOpener:
+        def make_opener(current: Credentials) -> RoundRobinOpener:
             nonlocal rotating_opener
-            rotating_opener = TurnOpener([opener_of(url, current) for url in urls])
+            rotating_opener = RoundRobinOpener([create_opener(url, current) for url in urls])
             return rotating_opener
 
-        opener = FreshAccess(access, make_opener, ports.run_in_thread)
-        number = ConnectionNumber(
-            ports.state / NUMBERS / name, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread
+        opener = RereadingOpener(access, make_opener, ports.run_in_thread)
+        number = BdSeqCounter(
+            ports.state / STATE_SUBDIR / name, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread
         )
         commands = MetricCommands(name, commands=ports.commands, launch=ports.launch)
         plant = GatewayPlant(ports)
 
         def changed(feed: UplinkFeed) -> None:
             commands.set_rules(feed.site, feed.layouts)
-            plant.use(feed)
+            plant.set_feed(feed)
 
         return SparkplugUplink(
             name=name,
-            endpoint=endpoint_of(name, model, NumberedOpener(opener, number), ports.clock),
-            session=session_of(model, access, client_id=f"{address.group}-{address.node}", will=None),
+            endpoint=create_endpoint(name, model, BdSeqOpener(opener, number), ports.clock),
+            session=create_session(model, access, client_id=f"{address.group}-{address.node}", will=None),
             is_v5=model.version == "5",
             clock=ports.clock,
             node=EdgeNode(address, primary_host=model.primary_host, layouts={}, uses_aliases=model.aliases),
-            number=number.take,
+            number=number.consume,
             plant=plant,
             store=DeadDeviceStore(
-                ports.state / NUMBERS / name,
+                ports.state / STATE_SUBDIR / name,
                 filesystem=ports.filesystem,
                 run_in_thread=ports.run_in_thread,
                 launch=ports.launch,
@@ -108,13 +108,13 @@ class CompiledSparkplug:
             hold_ns=0 if model.primary_host is None else model.host_silence_ns,
             has_more_brokers=bool(model.more_brokers),
             password=lambda: opener.access.password,
-            pace=Pace(messages_per_s=model.limits.messages, bytes_per_s=model.limits.bytes)
+            pace=RateLimiter(messages_per_s=model.limits.messages, bytes_per_s=model.limits.bytes)
             if model.limits.messages or model.limits.bytes
             else None,
             changed=changed,
             needs_echo=model.echo is True,
             echo_history=EchoHistory(
-                ports.state / NUMBERS / name,
+                ports.state / STATE_SUBDIR / name,
                 filesystem=ports.filesystem,
                 run_in_thread=ports.run_in_thread,
                 launch=ports.launch,
@@ -136,7 +136,7 @@ class CompiledSparkplug:
             )
         return ""
 
-    # The `OwnMessages` protocol
+    # The `CustomMessages` protocol
 
     def reports(self, site: Site, layouts: Sequence[Layout]) -> str:
         """Return a one-line summary of the node, including its largest birth, which the
@@ -145,7 +145,7 @@ class CompiledSparkplug:
         metrics: dict[Layout, set[int]] = {}
         for rule in site.publish:
             if rule.uplink == self._name:
-                for columns in columns_of(kept_rule(rule), layouts).values():
+                for columns in columns_of(rule_subscription(rule), layouts).values():
                     for layout, rule_columns in columns.items():
                         metrics.setdefault(layout, set()).update(rule_columns)
         catalogue = Catalogue(
@@ -177,7 +177,7 @@ class CompiledSparkplug:
             preview[definition.name] = value if good else {"value": value, "quality": quality}
         return self._address.topic(MessageType.DDATA, layout.device), msgspec.json.encode(preview)
 
-    def said_of(self, device: str, name: str, value: str, quality: Quality) -> tuple[str, str]:
+    def describe_message(self, device: str, name: str, value: str, quality: Quality) -> tuple[str, str]:
         """Return the DDATA topic and a description of one metric, since real payloads combine many."""
         quality_suffix = "" if quality == GOOD else f", Quality {quality_code(quality)} ({describe(quality)})"
         return self._address.topic(MessageType.DDATA, device), f"metric {name} = {value}{quality_suffix}"
@@ -197,4 +197,4 @@ def _quality(metric: Metric) -> str:
 
 
 def _unread(layout: Layout) -> Iterable[BirthRow]:
-    return [BirthRow(column, None, BAD | NOT_YET_READ, _SOME_TIME_NS) for column in range(len(layout))]
+    return [BirthRow(column, None, BAD | NOT_YET_READ, _SAMPLE_TIME_NS) for column in range(len(layout))]

@@ -12,7 +12,7 @@ from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
-from gateway.uplink.sparkplug.wire.topics import Address, MessageType, name_fault
+from gateway.uplink.sparkplug.wire.topics import Address, MessageType, name_error
 
 _RULE_KEYS: Final = {
     "publish": frozenset(
@@ -91,6 +91,6 @@ class SparkplugUplink(BrokerUplink):
                 expected = f"{self.url.scheme}://, the same as in url"
                 yield Problem(("more_brokers", index), str(url), expected)
         for key in ("group", "node", "primary_host"):
-            if problem := name_fault(getattr(self, key) or "x"):
+            if problem := name_error(getattr(self, key) or "x"):
                 found, _, expected = problem.partition(", expected ")
                 yield Problem((key,), found, expected)

@@ -14,9 +14,9 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.errors import StorageError
 from gateway.core.point import Layout
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Entry as DiskRecord
-from gateway.disk.whole import WholeFile
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.journal.codec import (
     LAYOUT_ID_BYTES,
@@ -53,8 +53,8 @@ class DeadDeviceStore:
         self._filesystem = filesystem
         self._run_in_thread = run_in_thread
         self._launch = launch
-        self._deaths_file = WholeFile(filesystem, path.with_name(f"{path.name}.dead"))
-        self._records_file = WholeFile(filesystem, path.with_name(f"{path.name}.deferred"))
+        self._deaths_file = AtomicFile(filesystem, path.with_name(f"{path.name}.dead"))
+        self._records_file = AtomicFile(filesystem, path.with_name(f"{path.name}.deferred"))
         self._deaths: Deaths = {}  # last saved state
         self._version = 0  # version of the saved records
         self._due_ns = 0  # earliest time to write the records again
@@ -72,11 +72,13 @@ class DeadDeviceStore:
             try:
                 records.extend(decode_records(self._records_file.read()))
             except (StorageError, msgspec.MsgspecError, ValueError) as error:
-                _log.error("the deferred values of dead Sparkplug devices are lost", extra=_why(error))
+                _log.error(
+                    "the deferred values of dead Sparkplug devices are lost", extra=_log_context(error)
+                )
             try:
                 self._deaths = self._deaths_file.read_json(dict[str, Position], default={})
             except StorageError as error:
-                _log.error("cannot read which Sparkplug devices are dead", extra=_why(error))
+                _log.error("cannot read which Sparkplug devices are dead", extra=_log_context(error))
 
         await self._run_in_thread(read)
         self._is_loaded = True
@@ -108,17 +110,19 @@ class DeadDeviceStore:
             await self._run_in_thread(write)
         except (StorageError, OSError) as error:
             if not self._has_failed:
-                _log.error("cannot save the state of dead Sparkplug devices; retrying", extra=_why(error))
+                _log.error(
+                    "cannot save the state of dead Sparkplug devices; retrying", extra=_log_context(error)
+                )
             self._has_failed = True
         else:
             self._version, self._has_failed = version, False
             if deferred is not None and records is not None:
-                deferred.saved(records)
+                deferred.on_saved(records)
         finally:
             self._is_saving = False
 
 
-def _why(error: Exception) -> dict[str, str]:
+def _log_context(error: Exception) -> dict[str, str]:
     return {"reason": str(error)}
 
 

@@ -95,7 +95,7 @@ class DeferredBatches:
 
     def _remove(self, key: Key) -> None:
         del self._records[key]
-        self.saved([key])
+        self.on_saved([key])
         self.version += 1
 
     # Saving
@@ -110,7 +110,7 @@ class DeferredBatches:
             self._records[key] = batch
             self._waiting.setdefault(batch.layout.device, {})[key] = None
 
-    def saved(self, keys: Iterable[Key]) -> None:
+    def on_saved(self, keys: Iterable[Key]) -> None:
         """Acknowledge records in the journal, which need not keep them any longer."""
         for key in keys:
             if (original := self._unsaved.pop(key, None)) is not None:
@@ -125,7 +125,7 @@ class DeferredBatches:
         """Remove a delivered record."""
         self._remove((entry.position, entry.stream))
 
-    def send_again(self, entry: Entry) -> None:
+    def requeue(self, entry: Entry) -> None:
         """Queue a record for retransmission."""
         key = entry.position, entry.stream
         self.restore([(key, self._records[key])])

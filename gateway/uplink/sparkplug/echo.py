@@ -53,7 +53,7 @@ class Echoes:
     async def load(self) -> None:
         """Load what earlier runs recorded about the brokers. This base class stores nothing."""
 
-    def connected(self, broker: str, *, has_reason_codes: bool) -> None:
+    def on_connected(self, broker: str, *, has_reason_codes: bool) -> None:
         """Start a connection.
 
         `has_reason_codes` is whether the broker can report the rejection of a QoS 1 message.
@@ -62,7 +62,7 @@ class Echoes:
     def death_accepted(self) -> None:
         """Handle the acknowledgement of the NDEATH that `needs_death` requested."""
 
-    def death_refused(self, reason: str) -> None:
+    def death_rejected(self, reason: str) -> None:
         """Handle the rejection of the NDEATH that `needs_death` requested."""
 
     def sent(self, topic: bytes, payload: bytes) -> None:
@@ -83,7 +83,7 @@ class Echoes:
         self._due.discard(key)
         return True
 
-    def round_trip_began(self) -> None:
+    def round_trip_started(self) -> None:
         """Make the confirmation of this round trip depend on all messages sent so far."""
         self._due.update(self._sent)
         self._sent.clear()
@@ -92,7 +92,7 @@ class Echoes:
         """Start the timeout. Some brokers answer a PINGREQ before they forward earlier messages."""
         self._returned_ns = now_ns
 
-    def take_confirmation(self) -> bool:
+    def consume_confirmation(self) -> bool:
         """Return True once for each round trip, when it and all its echoes have arrived."""
         if self._returned_ns is None or self._due:
             return False

@@ -11,19 +11,19 @@ from gateway.aio.endpoint import Endpoint
 from gateway.core.clock import Clock
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
-from gateway.pipeline.flow.refused import RefusedStore
+from gateway.pipeline.flow.rejected import RejectedStore
 from gateway.pipeline.flow.uplink import Counters
-from gateway.uplink.line import Line
+from gateway.uplink.congestion_window import CongestionWindow
 from gateway.uplink.mqtt.wire.session import ClientSession, State
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.sparkplug.echo import Echoes
-from gateway.uplink.sparkplug.held import HeldDeliveries
-from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, room
+from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, metric_bytes_max
 from gateway.uplink.sparkplug.record_encoder import MessageQueue, RecordEncoder
-from gateway.uplink.sparkplug.refusals import ForbiddenDevices
+from gateway.uplink.sparkplug.rejections import ForbiddenDevices
+from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries
 from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
 
-BIRTH_BYTES_AT_ONCE: Final = 65_536  # per event loop iteration, so that other tasks run in between
+BIRTH_BYTES_PER_ITERATION: Final = 65_536  # per event loop iteration, so that other tasks run in between
 ROUND_TRIP_EVERY_NS: Final = 10_000_000  # minimum interval, unless `in_flight_max` is reached
 
 
@@ -40,12 +40,12 @@ class MessageSender:
         node: EdgeNode,
         publisher: MetricPublisher,
         feed: DeliveryQueue,
-        held: HeldDeliveries,
+        held: UnconfirmedDeliveries,
         forbidden: ForbiddenDevices,
-        refused: RefusedStore | None,
+        refused: RejectedStore | None,
         echoes: Echoes | None,
         is_data_echoed: bool,
-        pace: Pace | None,
+        pace: RateLimiter | None,
         counters: Counters,
         in_flight_max: int,
         packet_bytes_max: int,
@@ -54,9 +54,9 @@ class MessageSender:
         """`wake()` schedules another call of `send`."""
         self.out: Final[MessageQueue] = deque()  # encoded, not yet published
         self.unconfirmed: Final[deque[Entry]] = deque()  # published, not yet confirmed
-        self.line: Final = Line()
+        self.congestion_window: Final = CongestionWindow()
         self.timer: DeadlineTimer | None = None  # calls `send`; the uplink sets it while it runs
-        self.has_left = False  # an NDEATH of QoS 1 was sent on this connection, so nothing may follow
+        self.has_sent_death = False  # an NDEATH of QoS 1 was sent on this connection, so nothing may follow
         self.refusal = ""  # why the births cannot be sent
         self._endpoint: Final = endpoint
         self._session: Final = session
@@ -68,7 +68,7 @@ class MessageSender:
         self._forbidden: Final = forbidden
         self._echoes: Final = echoes
         self._is_data_echoed: Final = is_data_echoed
-        self._pace: Final = pace
+        self._rate_limiter: Final = pace
         self._counters: Final = counters
         self._in_flight_max: Final = in_flight_max
         self._packet_bytes_max: Final = packet_bytes_max
@@ -91,16 +91,16 @@ class MessageSender:
 
     def send(self) -> None:
         """Publish as much as the session accepts, followed by a round trip."""
-        if self._session.state is not State.CONNECTED or self.has_left:
+        if self._session.state is not State.CONNECTED or self.has_sent_death:
             return
         if self._node.births_due:
-            self._begin_births()
+            self._start_births()
         birth_bytes = 0
         while self._publish_queued():
             if self._births is not None:
                 if self._echoes is not None and self._echoes.is_birth_pending:
                     break
-                if birth_bytes >= BIRTH_BYTES_AT_ONCE:
+                if birth_bytes >= BIRTH_BYTES_PER_ITERATION:
                     self._wake()
                     break
                 size = self._next_birth()
@@ -111,7 +111,7 @@ class MessageSender:
                 break
         if not self._is_round_trip_pending and (
             self.unconfirmed
-            or self.line.wants_mark
+            or self.congestion_window.needs_probe
             or self._forbidden.alone
             or (self._echoes is not None and self._echoes.needs_round_trip)
         ):
@@ -128,36 +128,38 @@ class MessageSender:
                 now_ns,
                 True,
             )
-            self.line.mark(now_ns)
+            self.congestion_window.start_probe(now_ns)
             if self._echoes is not None:
-                self._echoes.round_trip_began()
+                self._echoes.round_trip_started()
 
     def _publish_queued(self) -> bool:
         """Publish the queued messages, and return whether the session and the link accepted all of them."""
         while self.out:
             (topic, payload), entry = self.out[0]
-            if self.line.room_bytes() <= 0 or (self._pace is not None and not self._is_due(self._pace)):
+            if self.congestion_window.available_bytes() <= 0 or (
+                self._rate_limiter is not None and not self._is_due(self._rate_limiter)
+            ):
                 return False
-            if self._forbidden.is_careful and (self._forbidden.alone or self._is_round_trip_pending):
+            if self._forbidden.is_one_at_a_time and (self._forbidden.alone or self._is_round_trip_pending):
                 return False
             if not self._session.publish(topic, payload, qos=0, retain=False, token=None):
                 return False
-            if self._forbidden.is_careful:
+            if self._forbidden.is_one_at_a_time:
                 self._forbidden.alone = topic
             if (entry is None or self._is_data_echoed) and self._echoes is not None:
                 self._echoes.sent(topic, payload)
             self.out.popleft()
             now_ns = self._clock.monotonic_ns()
-            self.line.sent(len(topic) + len(payload), now_ns)
-            if self._pace is not None:
-                self._pace.spend(1, len(topic) + len(payload), now_ns)
+            self.congestion_window.sent(len(topic) + len(payload), now_ns)
+            if self._rate_limiter is not None:
+                self._rate_limiter.spend(1, len(topic) + len(payload), now_ns)
             self._counters.published += 1
             if entry is not None:
                 entry.outbox.sent_bytes += len(topic) + len(payload)
                 self.unconfirmed.append(entry)
         return self._session.state is State.CONNECTED
 
-    def _is_due(self, rate_limiter: Pace) -> bool:
+    def _is_due(self, rate_limiter: RateLimiter) -> bool:
         """Return whether the rate limit allows another message now. Otherwise set the timer."""
         now_ns = self._clock.monotonic_ns()
         if min(rate_limiter.allowance(now_ns)) > 0:
@@ -166,8 +168,8 @@ class MessageSender:
             self.timer.set(now_ns + rate_limiter.wait_ns())
         return False
 
-    def _begin_births(self) -> None:
-        self._feed.send_again(self._held.host(self._node.host_since))
+    def _start_births(self) -> None:
+        self._feed.send_again(self._held.set_host(self._node.host_since))
         self._births = self._publisher.births()
 
     def _next_birth(self) -> int | None:
@@ -178,10 +180,10 @@ class MessageSender:
             self._births = None
             self.refusal = ""
             if not self._feed.is_online:
-                self._endpoint.settled()
+                self._endpoint.mark_established()
                 self._feed.online()
             return 0
-        size, limit = len(birth[1]), room(birth[0], self._packet_max())
+        size, limit = len(birth[1]), metric_bytes_max(birth[0], self._packet_max())
         if size > limit:
             problem = f"{birth[0].decode()} is {size} bytes, the broker's limit is {limit}"
             self.refusal = f"{problem}: publish fewer tags or raise the limit"
@@ -204,7 +206,7 @@ class MessageSender:
         self._counters.acknowledged += self._covered
         self._covered, self._is_round_trip_pending = 0, False
         self._forbidden.alone = b""
-        self.line.returned(now_ns)
+        self.congestion_window.complete_probe(now_ns)
 
     def reset(self) -> None:
         """Return all unconfirmed records to the feed, after the connection has ended."""

@@ -9,14 +9,14 @@ from gateway.config.site import Site
 from gateway.core.command import Policy
 from gateway.core.point import Layout
 from gateway.core.tasks import Launch
-from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, command_spec, policy_of
+from gateway.pipeline.commands.dispatcher import IN_FLIGHT_WITH_REJECTED_MAX, command_spec, policy_of
 from gateway.pipeline.flow.uplink import UplinkCommands
-from gateway.pipeline.translate.command import Refusal
+from gateway.pipeline.translate.command import RejectedCommand
 from gateway.pipeline.translate.match import Match, select
 from gateway.uplink.mqtt.broker import arrival_of
 from gateway.uplink.mqtt.wire.events import Message
-from gateway.uplink.sparkplug.uplink import Told
-from gateway.uplink.sparkplug.wire.commands import MetricRefused
+from gateway.uplink.sparkplug.uplink import MetricRequest
+from gateway.uplink.sparkplug.wire.commands import RejectedMetric
 
 
 class MetricCommands:
@@ -33,7 +33,7 @@ class MetricCommands:
         self._commands: Final = commands
         self._launch: Final = launch
         self._policies: dict[str, Policy] = {}  # by device/tag
-        self._under_way = 0
+        self._in_progress = 0
 
     def set_rules(self, site: Site, layouts: Sequence[Layout]) -> None:
         """Use the rules of `site` from now on."""
@@ -48,26 +48,26 @@ class MetricCommands:
                 for column in range(len(layout)) if columns is None else columns:
                     self._policies.setdefault(layout.points[column].name, policy)
 
-    def on_command(self, request: Told, message: Message) -> None:
+    def on_command(self, request: MetricRequest, message: Message) -> None:
         """Start handling a metric write or an invalid metric, unless too many are in progress."""
-        if self._under_way >= REFUSED_AT_ONCE_MAX:
+        if self._in_progress >= IN_FLIGHT_WITH_REJECTED_MAX:
             self._commands.flooded()
             return
-        self._under_way += 1
+        self._in_progress += 1
         self._launch("command", self._execute(request, message))
 
-    async def _execute(self, request: Told, message: Message) -> None:
+    async def _execute(self, request: MetricRequest, message: Message) -> None:
         issuer = f"uplink:{self._uplink}"
         try:
-            if isinstance(request, MetricRefused):
+            if isinstance(request, RejectedMetric):
                 target = f"{message.topic} {request.metric}".strip()
-                await self._commands.refuse(_refusal(request.reason, target), issuer=issuer)
+                await self._commands.refuse(_rejection(request.reason, target), issuer=issuer)
                 return
             target = f"{request.device}/{request.tag}"
             policy = self._policies.get(target)
             if policy is None:
                 reason = f"no rule of `commands` covers {target} for uplink {self._uplink}"
-                await self._commands.refuse(_refusal(reason, target), issuer=issuer)
+                await self._commands.refuse(_rejection(reason, target), issuer=issuer)
                 return
             await self._commands.command(
                 request.device,
@@ -79,8 +79,8 @@ class MetricCommands:
                 policy=policy,
             )
         finally:
-            self._under_way -= 1
+            self._in_progress -= 1
 
 
-def _refusal(reason: str, target: str) -> Refusal:
-    return Refusal(reason=reason, target=target, reply_topic=None)
+def _rejection(reason: str, target: str) -> RejectedCommand:
+    return RejectedCommand(reason=reason, target=target, reply_topic=None)

@@ -17,12 +17,12 @@ from gateway.uplink.sparkplug.wire.columns import BirthRow
 from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.uplink.sparkplug.wire.parts import parts
 
-_AROUND_BYTES: Final = 32  # overhead per message besides topic and metrics: headers, timestamp, seq
+_OVERHEAD_BYTES: Final = 32  # overhead per message besides topic and metrics: headers, timestamp, seq
 
 
-def room(topic: bytes, packet_bytes_max: int) -> int:
+def metric_bytes_max(topic: bytes, packet_bytes_max: int) -> int:
     """Return how many bytes of metrics fit in one message."""
-    return packet_bytes_max - len(topic) - _AROUND_BYTES
+    return packet_bytes_max - len(topic) - _OVERHEAD_BYTES
 
 
 class MetricPublisher:
@@ -41,32 +41,36 @@ class MetricPublisher:
         self._newest: Final = NewestPublished()
         # Devices whose last message was DDEATH, on any connection, with the journal's position at that time.
         self.dead: Final[dict[str, Position]] = {}
-        self._unheard: Final[set[str]] = set()  # dead before the restart, and without a response since
+        self._awaiting_response: Final[set[str]] = (
+            set()
+        )  # dead before the restart, and without a response since
         self.deferred: Final = DeferredBatches()
 
     @property
-    def owes_births(self) -> bool:
+    def needs_rebirth(self) -> bool:
         """Whether a rebirth is needed once the backlog has been sent. See `NewestPublished`."""
-        return self._newest.owes_births
+        return self._newest.needs_rebirth
 
     def restore(self, dead: dict[str, Position]) -> None:
         """Set the devices that were dead before the restart. They stay dead until they respond."""
         self.dead.update(dead)
-        self._unheard.update(dead)
+        self._awaiting_response.update(dead)
 
     def births(self) -> Iterator[Outgoing]:
         """Return the birth messages, like `EdgeNode.births`. Dead devices are omitted until they recover."""
         self._newest.clear()
         now_ns = self._clock.monotonic_ns()
         devices = set(self._node.devices)
-        for device in [device for device in self.dead if device not in devices or not self._is_gone(device)]:
+        for device in [
+            device for device in self.dead if device not in devices or not self._is_unreachable(device)
+        ]:
             del self.dead[device]
         self.deferred.retain(devices)
         return self._node.births(
-            self._known,
+            self._birth_values,
             now_ns=now_ns,
             now_ms=self._now_ms(),
-            about=self._plant.about(),
+            about=self._plant.node_metrics(),
             dead=self.dead.keys() | self.forbidden if self.forbidden else self.dead,
         )
 
@@ -76,7 +80,7 @@ class MetricPublisher:
         for device in self._node.devices:
             if device in self.forbidden:
                 continue
-            is_gone = self._is_gone(device)
+            is_gone = self._is_unreachable(device)
             if not self._node.is_device_alive(device):
                 if is_gone and device != overflowing:
                     continue
@@ -85,9 +89,9 @@ class MetricPublisher:
                 self.dead[device] = self._plant.position()
                 yield self._node.device_death(device, now_ms=self._now_ms())
 
-    def about(self) -> Outgoing | None:
+    def node_data(self) -> Outgoing | None:
         """Return an NDATA message with the node's changed metrics, or None."""
-        return self._node.about(self._plant.about(), now_ms=self._now_ms())
+        return self._node.about(self._plant.node_metrics(), now_ms=self._now_ms())
 
     def defer(self, entry: Entry) -> bool:
         """Queue a record of a dead device for its next DBIRTH. Return whether it was queued."""
@@ -103,26 +107,28 @@ class MetricPublisher:
         batch, device = entry.batch, entry.batch.layout.device
         if self._node.is_device_alive(device) or not self._node.data_topic(device):
             return False
-        return self._is_gone(device) and (
+        return self._is_unreachable(device) and (
             self._plant.is_calculated(batch.layout)
             or not _has_reading(batch)
             or (device in self.dead and entry.position <= self.dead[device])
         )
 
-    def _is_gone(self, device: str) -> bool:
-        if device in self._unheard:  # a driver needs some failed attempts to report it offline
+    def _is_unreachable(self, device: str) -> bool:
+        if device in self._awaiting_response:  # a driver needs some failed attempts to report it offline
             if not self._plant.has_responded(device):
                 return True
-            self._unheard.discard(device)
+            self._awaiting_response.discard(device)
         # A connection that opens is no proof that a dead device is back.
-        return self._plant.is_gone(device) or (device in self.dead and not self._plant.has_responded(device))
+        return self._plant.is_unreachable(device) or (
+            device in self.dead and not self._plant.has_responded(device)
+        )
 
     def check_size(self, entry: Entry, packet_bytes_max: int) -> str:
         """Return why a metric of a past record is too large for the broker, or an empty string."""
         topic = self._node.data_topic(entry.batch.layout.device)
         if not topic:
             return ""
-        limit = room(topic, packet_bytes_max)
+        limit = metric_bytes_max(topic, packet_bytes_max)
         size = max(map(len, parts(self._node.metrics(entry.batch, historical=True), limit)), default=0)
         return _too_large(size, limit) if size > limit else ""
 
@@ -147,7 +153,7 @@ class MetricPublisher:
         if self._node.is_retyped(device):
             yield self._device_birth(device)
             metrics = self._node.metrics(batch, historical=historical or self._newest.is_historical(entry))
-        limit = room(topic, packet_bytes_max)
+        limit = metric_bytes_max(topic, packet_bytes_max)
         for part in (metrics,) if len(metrics) <= limit else parts(metrics, limit):
             if len(part) > limit:
                 self.too_large.append(_too_large(len(part), limit))
@@ -156,11 +162,11 @@ class MetricPublisher:
 
     def _device_birth(self, device: str) -> Outgoing:
         self.dead.pop(device, None)
-        return self._node.device_birth(device, self._known, now_ms=self._now_ms())
+        return self._node.device_birth(device, self._birth_values, now_ms=self._now_ms())
 
-    def _known(self, layout: Layout) -> Iterable[BirthRow]:
-        self._newest.born(layout.device, self._plant.position())
-        return self._plant.known(layout)
+    def _birth_values(self, layout: Layout) -> Iterable[BirthRow]:
+        self._newest.record_birth(layout.device, self._plant.position())
+        return self._plant.current_values(layout)
 
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000

@@ -16,15 +16,17 @@ class NewestPublished:
     def __init__(self) -> None:
         self._births: dict[str, Position] = {}  # by device
         self._overtaking: dict[Outbox, Position] = {}
-        self.owes_births = False  # a current value may have been flagged historical; a rebirth corrects that
+        self.needs_rebirth = (
+            False  # a current value may have been flagged historical; a rebirth corrects that
+        )
 
     def clear(self) -> None:
         """Reset the state before all births are republished."""
         self._births.clear()
         self._overtaking.clear()
-        self.owes_births = False
+        self.needs_rebirth = False
 
-    def born(self, device: str, position: Position) -> None:
+    def record_birth(self, device: str, position: Position) -> None:
         """Record that a device's DBIRTH reflects all records up to `position`."""
         self._births[device] = position
 
@@ -33,10 +35,10 @@ class NewestPublished:
         if entry.position <= self._births.get(entry.batch.layout.device, _NEVER):
             return True
         if not entry.is_historical:
-            if entry.outbox.is_behind:
+            if entry.outbox.has_backlog:
                 self._overtaking[entry.outbox] = entry.position
             return False
         if entry.position < self._overtaking.get(entry.outbox, _NEVER):
-            self.owes_births = True  # the newer record may not have included all of its points
+            self.needs_rebirth = True  # the newer record may not have included all of its points
             return True
         return False

@@ -19,13 +19,13 @@ from gateway.core.quality import (
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
 from gateway.uplink.sparkplug.wire.columns import BirthRow
-from gateway.uplink.sparkplug.wire.node import About
+from gateway.uplink.sparkplug.wire.node import NodeMetrics
 
 
 class Plant(Protocol):
     """The gateway state that an edge node needs. Methods run on the event loop and do no I/O."""
 
-    def known(self, layout: Layout) -> Iterable[BirthRow]:
+    def current_values(self, layout: Layout) -> Iterable[BirthRow]:
         """Return the current values of a layout's points."""
         ...
 
@@ -33,7 +33,7 @@ class Plant(Protocol):
         """Return the journal position up to which `known` reflects all records."""
         ...
 
-    def is_gone(self, device: str) -> bool:
+    def is_unreachable(self, device: str) -> bool:
         """Return whether a device is unreachable."""
         ...
 
@@ -47,7 +47,7 @@ class Plant(Protocol):
         """
         ...
 
-    def about(self) -> About:
+    def node_metrics(self) -> NodeMetrics:
         """Return the node's own metrics, always with the same names and types."""
         ...
 
@@ -60,14 +60,14 @@ class GatewayPlant:
         self._feed: UplinkFeed
         self._layouts: dict[str, list[Layout]] = {}  # by device
 
-    def use(self, feed: UplinkFeed) -> None:
+    def set_feed(self, feed: UplinkFeed) -> None:
         """Apply a new configuration. It must be called before any other method."""
         self._feed = feed
         self._layouts = {}
         for layout in feed.layouts:
             self._layouts.setdefault(layout.device, []).append(layout)
 
-    def known(self, layout: Layout) -> Iterable[BirthRow]:
+    def current_values(self, layout: Layout) -> Iterable[BirthRow]:
         """Return a layout's current values from the process image.
 
         Arrival times are converted with the current wall clock, which may have been adjusted since.
@@ -107,7 +107,7 @@ class GatewayPlant:
         """Return the journal position up to which `known` reflects all records."""
         return self._ports.position()
 
-    def is_gone(self, device: str) -> bool:
+    def is_unreachable(self, device: str) -> bool:
         """Return whether a device is unreachable or removed.
 
         A purely calculated device is always reachable.
@@ -122,7 +122,7 @@ class GatewayPlant:
         read = [layout for layout in self._layouts.get(device, ()) if not self.is_calculated(layout)]
         no_response_flags = NOT_YET_READ | COMM_LOST | STALE | SUBSTITUTED
         return not read or any(
-            not row.quality & no_response_flags for layout in read for row in self.known(layout)
+            not row.quality & no_response_flags for layout in read for row in self.current_values(layout)
         )
 
     def is_calculated(self, layout: Layout) -> bool:
@@ -130,7 +130,7 @@ class GatewayPlant:
         spec = self._feed.site.devices.get(layout.device)
         return spec is not None and layout.index.keys().isdisjoint(spec.as_read().tags)
 
-    def about(self) -> About:
+    def node_metrics(self) -> NodeMetrics:
         """Return the node's metrics: the gateway's identity and its delivery progress."""
         status = self._ports.status()
         return {

@@ -9,7 +9,7 @@ uplink:
   bdSeq kept over restarts and power cuts: {status: done, proof: [tests/uplink/sparkplug/test_connection_number.py, tests/system/test_sparkplug_node.py]}
   store and forward from the journal: {status: done, proof: [tests/system/test_sparkplug_node.py]}
   the cursor moves on after a broker round trip: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
-  data sent between the failure of the primary host and its STATE offline are sent again: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_held.py]}
+  data sent between the failure of the primary host and its STATE offline are sent again: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
   a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/test_sparkplug_host.py]}
   nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would show it, see docs/sparkplug.md"}
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
@@ -18,7 +18,7 @@ uplink:
   without read access, a single forbidden topic is detected: {status: exempt, why: "only NDEATH may have QoS 1, and only MQTT 5 can refuse it; the status says that delivery is not verified"}
   with MQTT 3.1.1, rules that never allowed an echo are detected by default: {status: exempt, why: "they look the same as write-only access; `gateway status` and `gateway check` say that delivery is not verified"}
   a reload that changes tags announces them: {status: done, proof: [tests/system/test_sparkplug_node.py]}
-  several brokers: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/aio/test_turns.py]}
+  several brokers: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/aio/test_address_rotation.py]}
   data above the broker's largest packet go in several messages: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py]}
   a birth above the broker's largest packet: {status: exempt, why: "the standard requires one message for DBIRTH; the uplink reports its size and sends nothing"}
   over MQTT 3.1.1: {status: done, proof: [tests/system/test_sparkplug_node.py]}
@@ -45,7 +45,7 @@ node:
   aliases stay the same: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
   aliases can be switched off, and integers from 2^63 are UInt64: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_births.py]}
   a dead device stays dead over a restart, and its calculated values survive: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_dead_devices.py]}
-  a forbidden device or subscription delays no other, and refused values stay on disk: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_refusals.py]}
+  a forbidden device or subscription delays no other, and refused values stay on disk: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_rejections.py]}
   rebirth on request: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node_commands.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
   STATE of the primary host: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
   STATE in the form of Sparkplug 2.2: {status: exempt, why: "its ONLINE has no timestamp, so an old message cannot be recognised"}

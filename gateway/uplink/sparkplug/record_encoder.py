@@ -8,13 +8,13 @@ from typing import Final, TypeAlias
 
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
-from gateway.pipeline.flow.refused import RefusalScope, RefusedStore, Rejection
+from gateway.pipeline.flow.rejected import RejectedStore, Rejection, RejectionScope
 from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.hangups import HANG_UP
-from gateway.uplink.set_aside import SetAside
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
-from gateway.uplink.sparkplug.refusals import RefusedRecords
+from gateway.uplink.sparkplug.rejections import RejectedRecords
 from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
+from gateway.uplink.undeliverable import UndeliverableRecords
 
 MessageQueue: TypeAlias = deque[tuple[Outgoing, Entry | None]]  # only a record's last message has its entry
 
@@ -29,7 +29,7 @@ class RecordEncoder:
         node: EdgeNode,
         publisher: MetricPublisher,
         feed: DeliveryQueue,
-        refused: RefusedStore | None,
+        refused: RejectedStore | None,
         counters: Counters,
         out: MessageQueue,
         packet_max: Callable[[], int],
@@ -39,24 +39,24 @@ class RecordEncoder:
         self._node: Final = node
         self._publisher: Final = publisher
         self._feed: Final = feed
-        self._refused: Final = None if refused is None else RefusedRecords(refused)
+        self._rejected: Final = None if refused is None else RejectedRecords(refused)
         self._counters: Final = counters
         self._out: Final = out
         self._packet_max: Final = packet_max
         self._wake: Final = wake
-        self._set_aside: Final = SetAside(name, counters)
-        self._is_refused_first = False  # previously rejected records and new ones alternate
+        self._undeliverable: Final = UndeliverableRecords(name, counters)
+        self._is_rejected_first = False  # previously rejected records and new ones alternate
 
     def encode_next(self) -> bool:
         """Append the next record's messages to the queue. Return False if there is nothing to send now."""
         if not self._node.is_alive:
             return False
-        rejected = self._refused if self._refused is not None and self._refused.store.topics else None
+        rejected = self._rejected if self._rejected is not None and self._rejected.store.topics else None
         entry = self._publisher.deferred.take(self._node.is_device_alive) or (
-            self._feed.take() if rejected is None else self._take_in_turn(rejected)
+            self._feed.take() if rejected is None else self._take_alternately(rejected)
         )
         if entry is None:
-            if self._publisher.owes_births and not self._feed.is_behind:
+            if self._publisher.needs_rebirth and not self._feed.is_behind:
                 self._node.renew()
                 self._wake()
             return False
@@ -69,12 +69,12 @@ class RecordEncoder:
             for message in self._publisher.record(entry, self._packet_max(), is_past=is_past):
                 self._out.append((message, None))
         except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next
-            self._set_aside.unsaid(entry, error)
+            self._undeliverable.encoding_failed(entry, error)
         if self._publisher.too_large:
             reason, *others = self._publisher.too_large
             self._publisher.too_large.clear()
             self._counters.quarantined += len(others)
-            if self._refuse(entry, Rejection(reason)):
+            if self._store_rejected(entry, Rejection(reason)):
                 return True
         if self._out:
             self._out[-1] = (self._out[-1][0], entry)  # the record counts as sent with its last message
@@ -82,12 +82,12 @@ class RecordEncoder:
             entry.acknowledge()
         return True
 
-    def _take_in_turn(self, rejected: RefusedRecords) -> Entry | None:
+    def _take_alternately(self, rejected: RejectedRecords) -> Entry | None:
         """Return a previously rejected record or a new one, alternately."""
-        self._is_refused_first = not self._is_refused_first
+        self._is_rejected_first = not self._is_rejected_first
         if rejected.store.is_full:
             return rejected.take()
-        if self._is_refused_first:
+        if self._is_rejected_first:
             return rejected.take() or self._feed.take()
         return self._feed.take() or rejected.take()
 
@@ -95,23 +95,23 @@ class RecordEncoder:
         """Move a record to the store if it cannot be sent now, and return whether it was moved."""
         device = entry.batch.layout.device
         if device in self._publisher.forbidden:
-            if not self._refuse(entry, Rejection(HANG_UP, RefusalScope.TOPIC)):
+            if not self._store_rejected(entry, Rejection(HANG_UP, RejectionScope.TOPIC)):
                 entry.acknowledge()
             return True
         if is_past:
             if not self._node.data_topic(device):
-                return self._refuse(entry, Rejection("no rule of this uplink publishes the device"))
+                return self._store_rejected(entry, Rejection("no rule of this uplink publishes the device"))
             reason = self._publisher.check_size(entry, self._packet_max())
-            return bool(reason) and self._refuse(entry, Rejection(reason))
-        is_held = self._refused is not None and self._refused.store.holds(self._node.data_topic(device))
-        return is_held and self._refuse(entry, None)
+            return bool(reason) and self._store_rejected(entry, Rejection(reason))
+        is_held = self._rejected is not None and self._rejected.store.holds(self._node.data_topic(device))
+        return is_held and self._store_rejected(entry, None)
 
-    def _refuse(self, entry: Entry, rejection: Rejection | None) -> bool:
+    def _store_rejected(self, entry: Entry, rejection: Rejection | None) -> bool:
         """Count a rejected record, and return whether the store accepted it."""
-        if self._refused is None:
-            self._set_aside.refused(entry, "" if rejection is None else rejection.reason)
+        if self._rejected is None:
+            self._undeliverable.rejected(entry, "" if rejection is None else rejection.reason)
             return False
-        if not self._refused.owns(entry):
-            self._set_aside.count()
-        self._refused.refuse(entry, self._node.data_topic(entry.batch.layout.device), rejection)
+        if not self._rejected.owns(entry):
+            self._undeliverable.count()
+        self._rejected.store_rejected(entry, self._node.data_topic(entry.batch.layout.device), rejection)
         return True

@@ -15,13 +15,13 @@ from gateway.aio.endpoint import Endpoint
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Outbox
-from gateway.pipeline.flow.refused import RefusedStore
+from gateway.pipeline.flow.rejected import RejectedStore
 from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkReport
-from gateway.uplink.mqtt.broker import report_of
-from gateway.uplink.mqtt.entrance import Entrance
+from gateway.uplink.mqtt.broker import build_report
+from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.hangups import BY_PEER
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.wire.events import (
@@ -37,31 +37,33 @@ from gateway.uplink.mqtt.wire.events import (
 from gateway.uplink.mqtt.wire.packets import Subscription, Will
 from gateway.uplink.mqtt.wire.reasons import ReasonCode, describe
 from gateway.uplink.mqtt.wire.session import ClientSession, State
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.sparkplug.birth_echo import BirthEchoes, EchoHistory
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED, Echoes
-from gateway.uplink.sparkplug.held import HeldDeliveries
 from gateway.uplink.sparkplug.message_sender import MessageSender
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
 from gateway.uplink.sparkplug.metrics import metrics_of, names_of
 from gateway.uplink.sparkplug.plant import Plant
-from gateway.uplink.sparkplug.refusals import ForbiddenDevices
+from gateway.uplink.sparkplug.rejections import ForbiddenDevices
+from gateway.uplink.sparkplug.unconfirmed import UnconfirmedDeliveries
 from gateway.uplink.sparkplug.wire.columns import NO_NAMES
-from gateway.uplink.sparkplug.wire.commands import MetricCommand, MetricRefused
+from gateway.uplink.sparkplug.wire.commands import MetricCommand, RejectedMetric
 from gateway.uplink.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
 
 _log = logging.getLogger("gateway.uplink")
 
-LOOK_EVERY_NS: Final = 1_000_000_000  # interval of the check for devices that went offline or recovered
-ABOUT_EVERY_LOOKS: Final = 60  # checks between updates of the node's own metrics
-HOST_LOOKS: Final = 6  # checks to wait for the primary host before trying another broker
-LEAVE_NS: Final = 1_000_000_000  # how long the broker has to close the connection after DISCONNECT
+CHECK_INTERVAL_NS: Final = 1_000_000_000  # interval of the check for devices that went offline or recovered
+NODE_DATA_EVERY_CHECKS: Final = 60  # checks between updates of the node's own metrics
+HOST_WAIT_CHECKS: Final = 6  # checks to wait for the primary host before trying another broker
+DISCONNECT_TIMEOUT_NS: Final = (
+    1_000_000_000  # how long the broker has to close the connection after DISCONNECT
+)
 DEATH_TIMEOUT_NS: Final = 10_000_000_000  # timeout for the response to an NDEATH of QoS 1
 _DEATH: Final = "NDEATH"  # session token of that NDEATH
 
-Told: TypeAlias = MetricCommand | MetricRefused
+MetricRequest: TypeAlias = MetricCommand | RejectedMetric
 
 
 class SparkplugUplink:
@@ -79,15 +81,15 @@ class SparkplugUplink:
         number: Callable[[], int],
         plant: Plant,
         store: DeadDeviceStore | None = None,
-        on_command: Callable[[Told, Message], None],
+        on_command: Callable[[MetricRequest, Message], None],
         in_flight_max: int,
         packet_bytes_max: int,
         hold_ns: int = 0,
         has_more_brokers: bool = False,
         password: Callable[[], bytes | None] = lambda: None,
-        pace: Pace | None = None,
+        pace: RateLimiter | None = None,
         changed: Callable[[UplinkFeed], None] = lambda _feed: None,
-        refused: RefusedStore | None = None,
+        refused: RejectedStore | None = None,
         needs_echo: bool = False,
         echo_history: EchoHistory | None = None,
         broker: Callable[[], str] = str,
@@ -109,7 +111,7 @@ class SparkplugUplink:
         self.node: Final = node
         self.counters: Final = Counters()
         self.in_flight_max: Final = in_flight_max
-        self._entrance: Final = Entrance(name, endpoint, session, clock)
+        self._monitor: Final = ConnectionMonitor(name, endpoint, session, clock)
         self._is_v5 = is_v5
         self._clock = clock
         self._number = number
@@ -129,10 +131,10 @@ class SparkplugUplink:
             name, session, len(self._filters), optional=() if needs_echo or births is None else births.filters
         )
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
-        self._held: Final = HeldDeliveries(hold_ns)
+        self._held: Final = UnconfirmedDeliveries(hold_ns)
         self._is_accepted = False  # the broker accepted this connection and the node has not disconnected
-        self._looks = 0
-        self._waiting_looks = 0  # checks without the primary host on this connection
+        self._checks = 0
+        self._checks_without_host = 0  # checks without the primary host on this connection
         self._sender: Final = MessageSender(
             name=name,
             endpoint=endpoint,
@@ -152,8 +154,8 @@ class SparkplugUplink:
             packet_bytes_max=packet_bytes_max,
             wake=self.wake,
         )
-        self._turn: Final = SendScheduler(endpoint, self._sender.send)
-        self._alarm: DeadlineTimer | None = None
+        self._scheduler: Final = SendScheduler(endpoint, self._sender.send)
+        self._check_timer: DeadlineTimer | None = None
 
     # Lifecycle
 
@@ -185,19 +187,21 @@ class SparkplugUplink:
             self._publisher.deferred.restore(records)
         if self._echoes is not None:
             await self._echoes.load()
-        self._turn.begin()
-        self._alarm = self._turn.alarm(self._clock, self._look)
-        self._sender.timer = self._turn.alarm(self._clock, lambda _now_ns: self._turn.send_now())
+        self._scheduler.start()
+        self._check_timer = self._scheduler.create_timer(self._clock, self._periodic_check)
+        self._sender.timer = self._scheduler.create_timer(
+            self._clock, lambda _now_ns: self._scheduler.send_now()
+        )
         try:
-            await self.endpoint.keep(self)
+            await self.endpoint.keep_connected(self)
         finally:
-            self._alarm.cancel()
+            self._check_timer.cancel()
             self._sender.timer.cancel()
 
     def wake(self) -> None:
         """Schedule sending. Calls in one event loop iteration are coalesced."""
         if self.session.state is State.CONNECTED:
-            self._turn.ask()
+            self._scheduler.schedule()
 
     @property
     def is_connected(self) -> bool:
@@ -205,13 +209,13 @@ class SparkplugUplink:
         return self._feed.is_online
 
     @property
-    def refusal(self) -> str:
+    def rejection_reason(self) -> str:
         """The reason why nothing is sent although the broker is reachable, or an empty string."""
-        if self._entrance.refusal or self._sender.refusal:
-            return self._entrance.refusal or self._sender.refusal
+        if self._monitor.refusal or self._sender.refusal:
+            return self._monitor.refusal or self._sender.refusal
         if self._echoes is not None and self._echoes.refusal:
             return self._echoes.refusal
-        waits_for = self.node.waits_for if self.session.state is State.CONNECTED else ""
+        waits_for = self.node.waiting_reason if self.session.state is State.CONNECTED else ""
         return f"waiting for {waits_for}" if waits_for else ""
 
     @property
@@ -231,15 +235,15 @@ class SparkplugUplink:
 
     def report(self) -> UplinkReport:
         """Return the uplink's state and counters."""
-        return report_of(
+        return build_report(
             self.endpoint,
             self.session,
             self.counters,
             is_connected=self.is_connected,
-            refusal=self.refusal,
+            refusal=self.rejection_reason,
             in_flight=self.in_flight,
             in_flight_max=self.in_flight_max,
-            line=self._sender.line.bandwidth,
+            line=self._sender.congestion_window.bandwidth,
             restrictions="; ".join(
                 filter(None, (self._subscriptions.describe(), self._forbidden.describe()))
             ),
@@ -260,7 +264,7 @@ class SparkplugUplink:
     def link_up(self) -> None:
         """Send CONNECT with this connection's NDEATH as the will."""
         self._connecting_ns = self._clock.monotonic_ns()
-        topic, payload = self.node.begin(self._number(), self._now_ms())
+        topic, payload = self.node.start_session(self._number(), self._now_ms())
         will = Will(topic=topic.decode(), payload=payload, qos=1, retain=False)
         self.session.connect(self._clock.monotonic_ns(), will=will, password=self._password())
 
@@ -271,7 +275,7 @@ class SparkplugUplink:
         if self.session.state is not State.CONNECTED:
             return
         self._is_accepted = False
-        if self._sender.has_left:
+        if self._sender.has_sent_death:
             self.session.disconnect()
             return
         topic, payload = self.node.death(self._now_ms())
@@ -286,9 +290,9 @@ class SparkplugUplink:
         self._is_accepted = False
         is_explained = is_hang_up and self._subscriptions.hung_up(now_ns, was_alone=not self.node.is_alive)
         is_explained |= self._forbidden.lost(now_ns, is_hang_up=is_hang_up and not is_explained)
-        is_explained |= self._sender.has_left and not self.refusal
-        self._sender.has_left = False
-        self._entrance.lost(reason, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
+        is_explained |= self._sender.has_sent_death and not self.rejection_reason
+        self._sender.has_sent_death = False
+        self._monitor.lost(reason, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
         if self._echoes is not None:
             self._echoes.clear()
         self._feed.offline()
@@ -300,8 +304,8 @@ class SparkplugUplink:
         should_send = bool(self._sender.out)  # drained output matters only if messages are waiting for space
         for event in events:
             if event.__class__ is Acknowledged:
-                if self._sender.has_left and _DEATH in event.tokens:
-                    self._death_answered("")
+                if self._sender.has_sent_death and _DEATH in event.tokens:
+                    self._on_death_response("")
                 continue
             should_send = True
             if isinstance(event, RoundTrip):
@@ -310,53 +314,53 @@ class SparkplugUplink:
                 else:
                     self._echoes.round_trip_returned(self._clock.monotonic_ns())
             elif not isinstance(event, Message):
-                self._seldom(event)
+                self._handle_other_event(event)
             elif self._echoes is not None and self._echoes.receive(event.topic, event.payload):
                 self.session.acknowledge(event)
             else:
-                self._heard(event)
-        if self._echoes is not None and self._echoes.take_confirmation():
+                self._on_message(event)
+        if self._echoes is not None and self._echoes.consume_confirmation():
             self._sender.confirm()
         if should_send:
             self._sender.send()
 
-    def _seldom(self, event: Event) -> None:
+    def _handle_other_event(self, event: Event) -> None:
         if isinstance(event, Connected):
-            self._entrance.accepted()
-            self._waiting_looks = 0
+            self._monitor.on_accepted()
+            self._checks_without_host = 0
             now_ns = self._clock.monotonic_ns()
-            self._sender.line.begin(now_ns - self._connecting_ns)
+            self._sender.congestion_window.reset(now_ns - self._connecting_ns)
             if self._echoes is not None:
                 has_reason_codes = self._is_v5 and event.server.maximum_qos > 0
-                self._echoes.connected(self._broker(), has_reason_codes=has_reason_codes)
+                self._echoes.on_connected(self._broker(), has_reason_codes=has_reason_codes)
             subscriptions = [Subscription(filter=name, qos=1) for name in self._filters]
             self._is_accepted = True
-            self._subscriptions.connected(subscriptions, now_ns)
+            self._subscriptions.on_connected(subscriptions, now_ns)
             self._check_subscribed()
-            if self._alarm is not None:
-                self._alarm.set(now_ns + LOOK_EVERY_NS)
+            if self._check_timer is not None:
+                self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
         elif isinstance(event, Subscribed):
-            self._subscriptions.subscribed(event, self._clock.monotonic_ns())
+            self._subscriptions.on_subscribed(event, self._clock.monotonic_ns())
             self._check_subscribed()
         elif isinstance(event, Rejected) and event.token is _DEATH:
-            self._death_answered(describe(event.reason))
+            self._on_death_response(describe(event.reason))
         # births are checked beforehand, so a single device's DBIRTH has grown
         elif isinstance(event, TooLarge):
             self.endpoint.drop(
                 f"message too large: {event.size_bytes} bytes, the broker's limit is {event.limit_bytes}"
             )
         else:
-            self._entrance.closed(event)
+            self._monitor.on_closed(event)
 
     def _check_subscribed(self) -> None:
         """Allow the births once each subscription is accepted or rejected."""
         if self._subscriptions.is_pending:
             return
-        self.node.subscribed()
-        if waits_for := self.node.waits_for:
+        self.node.on_subscribed()
+        if waits_for := self.node.waiting_reason:
             _log.info("waiting before publishing births", extra={"uplink": self.name, "for": waits_for})
 
-    def _heard(self, message: Message) -> None:
+    def _on_message(self, message: Message) -> None:
         """Handle a command or the primary host's STATE, and acknowledge it at once, as no response is due."""
         now_ns = self._clock.monotonic_ns()
         try:
@@ -364,11 +368,11 @@ class SparkplugUplink:
                 events = self.node.receive(
                     message.topic, message.payload, retained=message.retain, now_ns=now_ns
                 )
-        except PoisonInput as error:
-            events = [MetricRefused("", str(error))]
+        except PoisonInputError as error:
+            events = [RejectedMetric("", str(error))]
         for event in events:
             if isinstance(event, HostOffline):
-                self._leave()
+                self._on_host_offline()
             elif isinstance(event, Ignored):
                 _log.info("Sparkplug message ignored", extra={"topic": event.topic, "reason": event.reason})
             else:
@@ -376,7 +380,7 @@ class SparkplugUplink:
                 self._on_command(event, message)
         self.session.acknowledge(message)
 
-    def _leave(self) -> None:
+    def _on_host_offline(self) -> None:
         """Disconnect because the primary host is offline. The endpoint then reconnects.
 
         See tck-id-operational-behavior-edge-node-termination-host-offline.
@@ -389,54 +393,54 @@ class SparkplugUplink:
         self.link_closing()
         if self.session.state is State.CONNECTED:  # NDEATH could not be queued, so rely on the will
             self.endpoint.drop("the primary host is offline")
-        elif self._alarm is not None:
-            self._alarm.set(self._clock.monotonic_ns() + LEAVE_NS)
+        elif self._check_timer is not None:
+            self._check_timer.set(self._clock.monotonic_ns() + DISCONNECT_TIMEOUT_NS)
 
     def _echo_missing(self, echoes: Echoes, topics: list[str], now_ns: int) -> None:
         """End the connection, because hosts need new births after the gap in `seq`."""
         if echoes.needs_death:
             self._feed.offline()
-            self._sender.has_left, self._is_accepted = True, False
+            self._sender.has_sent_death, self._is_accepted = True, False
             topic, payload = self.node.death(self._now_ms())
-            if self.session.publish(topic, payload, qos=1, retain=False, token=_DEATH) and self._alarm:
-                self._alarm.set(now_ns + DEATH_TIMEOUT_NS)
+            if self.session.publish(topic, payload, qos=1, retain=False, token=_DEATH) and self._check_timer:
+                self._check_timer.set(now_ns + DEATH_TIMEOUT_NS)
                 self.endpoint.flush()
                 return
         elif not echoes.refusal:
-            self._forbidden.dropped(topics, echoes.no_echo, now_ns)
+            self._forbidden.on_dropped(topics, echoes.no_echo, now_ns)
         self.endpoint.drop(f"{topics[0]}: {echoes.no_echo}")
 
-    def _death_answered(self, rejection: str) -> None:
+    def _on_death_response(self, rejection: str) -> None:
         """Handle the response to an NDEATH of QoS 1. The endpoint then reconnects."""
         assert self._echoes is not None
         if rejection:
-            self._echoes.death_refused(rejection)
+            self._echoes.death_rejected(rejection)
             self.endpoint.drop(self._echoes.refusal)
             return
         _log.info("the broker sends no echo but accepts NDEATH; reconnecting", extra={"uplink": self.name})
         self._echoes.death_accepted()
-        self.endpoint.settled()
+        self.endpoint.mark_established()
         self.link_closing()
-        if self._alarm is not None:
-            self._alarm.set(self._clock.monotonic_ns() + LEAVE_NS)
+        if self._check_timer is not None:
+            self._check_timer.set(self._clock.monotonic_ns() + DISCONNECT_TIMEOUT_NS)
 
     # Periodic checks
 
-    def _look(self, now_ns: int) -> None:
+    def _periodic_check(self, now_ns: int) -> None:
         if self.session.state is State.OVER:
             self.endpoint.drop("the broker did not close the connection after DISCONNECT")
         if self.session.state is not State.CONNECTED:
             return
-        if self._sender.has_left:
+        if self._sender.has_sent_death:
             self.endpoint.drop("the broker did not acknowledge NDEATH")
             return
         if self._echoes is not None:
             if missing := self._echoes.overdue(now_ns):
                 self._echo_missing(self._echoes, missing, now_ns)
                 return
-            if self._echoes.take_confirmation():  # the echo is no longer expected
+            if self._echoes.consume_confirmation():  # the echo is no longer expected
                 self._sender.confirm()
-        self._entrance.kept(now_ns)
+        self._monitor.check_stable(now_ns)
         self.node.on_deadline(now_ns)
         self._subscriptions.retry(now_ns)
         if self._feed.is_online and self.node.is_alive:
@@ -448,17 +452,19 @@ class SparkplugUplink:
             )
             if self._store is not None:
                 self._store.save(self._publisher.dead, self._publisher.deferred, now_ns)
-            self._looks += 1
-            if self._looks % ABOUT_EVERY_LOOKS == 0 and (message := self._publisher.about()):
+            self._checks += 1
+            if self._checks % NODE_DATA_EVERY_CHECKS == 0 and (message := self._publisher.node_data()):
                 self._sender.out.append((message, None))
-        if self._has_more_brokers and self.node.waits_for:
-            self._waiting_looks += 1
-            if self._waiting_looks >= HOST_LOOKS:
-                self.endpoint.drop(f"still waiting for {self.node.waits_for}: trying the next broker")
+        if self._has_more_brokers and self.node.waiting_reason:
+            self._checks_without_host += 1
+            if self._checks_without_host >= HOST_WAIT_CHECKS:
+                self.endpoint.drop(f"still waiting for {self.node.waiting_reason}: trying the next broker")
                 return
-        self._turn.send_now()
-        if self._alarm is not None:
-            self._alarm.set(min(now_ns + LOOK_EVERY_NS, self.node.deadline_ns() or now_ns + LOOK_EVERY_NS))
+        self._scheduler.send_now()
+        if self._check_timer is not None:
+            self._check_timer.set(
+                min(now_ns + CHECK_INTERVAL_NS, self.node.deadline_ns() or now_ns + CHECK_INTERVAL_NS)
+            )
 
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000

@@ -18,21 +18,21 @@ from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.management.configuration_secrets import SecretsResource
 from gateway.api.management.configuration_setup import configuration_resource
 from gateway.api.management.router import Router
-from gateway.api.request import Answer, Caller, Refused, Request
+from gateway.api.request import ApiError, Caller, Request, Response
 from gateway.api.route import Route
 from gateway.config.credentials import credential_path
-from gateway.disk.audit.access import AccessAudit, AccessLine
+from gateway.disk.audit.access import AccessAudit, AccessRecord
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.plan.trial import TrialResult
+from gateway.pipeline.plan.config_dry_run import ConfigDryRunResult
 from tests.aio.memory import LoopClock
-from tests.change.stand_in import StandIn
+from tests.change.fake_gateway import FakeGateway
 from tests.disk.faulty import FaultyFileSystem
 from tests.virtual_time import run
 
 PASSWORD = "long enough 1"
 
 
-class Calendar(SystemClock):
+class OffsetClock(SystemClock):
     """The system clock, advanced by `days`."""
 
     def __init__(self) -> None:
@@ -42,44 +42,44 @@ class Calendar(SystemClock):
         return super().wall_ns() + int(self.days * 86_400e9)
 
 
-class Gate:
+class AccessRig:
     """Sends requests to the access routes in the same way as the console."""
 
     def __init__(self, state: Path) -> None:
         self.disk = FaultyFileSystem()
-        self.clock = Calendar()
+        self.clock = OffsetClock()
         self.access = Access(state, clock=self.clock, filesystem=self.disk)
         self.router = Router(self.access.routes())
 
-    async def ask(
+    async def request(
         self, route: str, content: object = None, *, credential: str = "", peer: str = "10.0.0.7"
     ) -> tuple[int, Any]:
         method, path = route.split()
         try:
             caller = await self.access.caller(credential, peer)
-        except Refused as rejection:
+        except ApiError as rejection:
             return rejection.problem.status, msgspec.to_builtins(rejection.problem)
         body = b"" if content is None else json.dumps(content).encode()
-        response: Answer = await self.router.answer(
+        response: Response = await self.router.respond(
             Request(caller=caller, method=method, path=path, body=body)
         )
         return response.code, json.loads(response.body or b"null")
 
     async def log_in(self, name: str) -> str:
-        code, session = await self.ask("POST /session", {"name": name, "password": PASSWORD})
+        code, session = await self.request("POST /session", {"name": name, "password": PASSWORD})
         assert code == 200, session
         return str(session["secret"])
 
-    def audited(self, stem: str = "access") -> list[AccessLine]:
+    def audit_records(self, stem: str = "access") -> list[AccessRecord]:
         texts = [
             bytes(inode.content)
             for path, inode in self.disk.entries.items()
             if path.name.startswith(f"{stem}-0")
         ]
-        return [msgspec.json.decode(line, type=AccessLine) for text in texts for line in text.splitlines()]
+        return [msgspec.json.decode(line, type=AccessRecord) for text in texts for line in text.splitlines()]
 
 
-class ClockOfThreads(LoopClock):
+class FixedWallClock(LoopClock):
     """A virtual clock with a fixed wall time, which worker threads can also read."""
 
     def wall_ns(self) -> int:
@@ -103,10 +103,10 @@ class Rig:
 
         They are rebuilt for each run's event loop.
         """
-        clock, worker = ClockOfThreads(), Worker("test")
+        clock, worker = FixedWallClock(), Worker("test")
         log = AccessLog(self.audit, clock=SystemClock(), worker=Worker("audit"))
-        self.gateway = StandIn(self.home, self.state, clock)
-        ports = self.gateway.configuration_ports(self.try_out)
+        self.gateway = FakeGateway(self.home, self.state, clock)
+        ports = self.gateway.configuration_ports(self.dry_run)
         configuration = configuration_resource(ports, lambda: self.files, worker=worker, log=log)
         secrets = SecretsResource(
             self.home, self.state, worker=worker, take_over=configuration.change_secret, environ=self.environ
@@ -114,17 +114,17 @@ class Rig:
         apply = next(route for route in configuration.routes() if route.path == "/config/apply")
         return {**{route.method: route for route in secrets.routes()}, "apply": apply}
 
-    async def try_out(self, _files: Mapping[str, bytes | None]) -> TrialResult:
-        return TrialResult(errors=(), warnings=(), version="1", effect=None)
+    async def dry_run(self, _files: Mapping[str, bytes | None]) -> ConfigDryRunResult:
+        return ConfigDryRunResult(errors=(), warnings=(), version="1", effect=None)
 
-    def ask(self, method: str, name: str = "", value: str = "", **body: object) -> Answer:
+    def request(self, method: str, name: str = "", value: str = "", **body: object) -> Response:
         """Send a request and return the response once no change is pending confirmation."""
         data = msgspec.json.encode(body or {"value": value})
         request = Request(
             caller=Caller(name="erik"), method=method, path="", variables={"name": name}, body=data
         )
 
-        async def main() -> Answer:
+        async def main() -> Response:
             response = await self.routes()[method].handle(request)
             await asyncio.gather(*self.gateway.tasks)
             return response

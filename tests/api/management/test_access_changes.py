@@ -13,10 +13,10 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_changes import AccessChanges
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_setup import configuration_resource
-from gateway.api.request import Answer, Caller, Refused, Request
+from gateway.api.request import ApiError, Caller, Request, Response
 from gateway.core.role import Role
-from tests.api.management.management_rig import ClockOfThreads, Rig
-from tests.change.stand_in import StandIn
+from tests.api.management.management_rig import FixedWallClock, Rig
+from tests.change.fake_gateway import FakeGateway
 from tests.virtual_time import run
 
 ENGINEER = Caller(name="erik", role=Role.ENGINEER)
@@ -61,7 +61,7 @@ def access(rig: Rig) -> AccessChanges:
 )
 def test_a_new_include_cannot_change_access_or_reach_its_files(rig: Rig, text: str, key: str) -> None:
     changes = {"parts/new.yaml": text.encode()}
-    with pytest.raises(Refused, match=key) as raised:
+    with pytest.raises(ApiError, match=key) as raised:
         access(rig).check_writing(ENGINEER, changes)
     assert raised.value.problem.status == 403
     access(rig).check_writing(ADMINISTRATOR, changes)
@@ -84,45 +84,45 @@ def test_a_shared_secret_cannot_be_sent_to_another_host(rig: Rig) -> None:
     shared = SITE + UPLINK % "credential:mes"
     (rig.home / "gateway.yaml").write_text(shared)
     access(rig).check_writing(ENGINEER, {"gateway.yaml": f"# A comment\n{shared}".encode()})
-    with pytest.raises(Refused, match=r"uplinks\.u\.password_file"):
+    with pytest.raises(ApiError, match=r"uplinks\.u\.password_file"):
         access(rig).check_writing(ENGINEER, {"gateway.yaml": shared.replace("host: h", "host: x").encode()})
 
 
 def test_secret_of_an_access_setting_requires_an_administrator(rig: Rig) -> None:
     for method in ("PUT", "DELETE"):
-        with pytest.raises(Refused, match=r"http\.commands\.mes\.token_file"):
-            rig.ask(method, "mes", "b" * 32)
+        with pytest.raises(ApiError, match=r"http\.commands\.mes\.token_file"):
+            rig.request(method, "mes", "b" * 32)
     assert rig.path("mes").read_text() == "a" * 32
-    assert rig.ask("PUT", "broker", "x").code == 204
+    assert rig.request("PUT", "broker", "x").code == 204
 
 
 def test_an_engineer_cannot_undo_a_revocation(rig: Rig) -> None:
     async def main() -> None:
-        clock = ClockOfThreads()
-        gateway = StandIn(rig.home, rig.state, clock)
+        clock = FixedWallClock()
+        gateway = FakeGateway(rig.home, rig.state, clock)
         resource = configuration_resource(
-            gateway.configuration_ports(rig.try_out),
+            gateway.configuration_ports(rig.dry_run),
             lambda: rig.files,
             worker=Worker("test"),
             log=AccessLog(rig.audit, clock=SystemClock(), worker=Worker("audit")),
         )
         routes = {route.path: route for route in resource.routes()}
 
-        async def post(caller: Caller, action: str, **body: object) -> Answer:
+        async def post(caller: Caller, action: str, **body: object) -> Response:
             data = msgspec.json.encode(body)
             request = Request(caller=caller, method="POST", path="", body=data, if_match="*")
             return await routes[f"/config/{action}"].handle(request)
 
         for action in ("check", "diff", "apply"):
-            with pytest.raises(Refused, match=r"include\.mes"):
+            with pytest.raises(ApiError, match=r"include\.mes"):
                 await post(ENGINEER, action, files={"parts/a.yaml": "include: [../link]"})
         await post(ADMINISTRATOR, "apply", files={"gateway.yaml": PLAIN})
-        with pytest.raises(Refused, match=r"administrator may change http\.commands\.mes"):
+        with pytest.raises(ApiError, match=r"administrator may change http\.commands\.mes"):
             await post(ENGINEER, "rollback")
         await gateway.transaction.confirm("anna", is_forced=True)
         await asyncio.gather(*gateway.tasks)
-        with pytest.raises(Refused, match=r"administrator may change http\.commands\.mes"):
-            await post(ENGINEER, "apply", revision=rig.files.revisions.listed()[-1].number)
+        with pytest.raises(ApiError, match=r"administrator may change http\.commands\.mes"):
+            await post(ENGINEER, "apply", revision=rig.files.revisions.list_all()[-1].number)
 
     run(main())
     assert (rig.home / "gateway.yaml").read_text() == PLAIN

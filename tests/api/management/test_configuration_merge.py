@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.api.management.configuration_merge import merged
+from gateway.api.management.configuration_merge import three_way_merge
 
 BASE = "a\nb\nc\nd\ne\nf"
 
@@ -17,7 +17,7 @@ def kinds(base: str | None, mine: str, theirs: str) -> list[tuple[str, str, str]
     my_lines, others = mine.split("\n"), theirs.split("\n")
     return [
         (kind, " ".join(my_lines[a:b]), " ".join(others[c:d]))
-        for kind, a, b, c, d in map(msgspec.structs.astuple, merged(base, mine, theirs))
+        for kind, a, b, c, d in map(msgspec.structs.astuple, three_way_merge(base, mine, theirs))
         if kind != "same"
     ]
 
@@ -49,7 +49,7 @@ TEXTS = st.lists(st.sampled_from("abc"), max_size=12).map("\n".join)
 
 @given(st.none() | TEXTS, TEXTS, TEXTS)
 def test_chunks_cover_both_texts_completely(base: str | None, mine: str, theirs: str) -> None:
-    chunks = merged(base, mine, theirs)
+    chunks = three_way_merge(base, mine, theirs)
     my_lines, others = mine.split("\n"), theirs.split("\n")
     assert [line for chunk in chunks for line in my_lines[chunk.mine_first : chunk.mine_end]] == my_lines
     assert [line for chunk in chunks for line in others[chunk.theirs_first : chunk.theirs_end]] == others
@@ -62,4 +62,4 @@ def test_chunks_cover_both_texts_completely(base: str | None, mine: str, theirs:
 
 @given(TEXTS, TEXTS)
 def test_unchanged_side_never_conflicts(base: str, theirs: str) -> None:
-    assert {chunk.kind for chunk in merged(base, base, theirs)} <= {"same", "theirs"}
+    assert {chunk.kind for chunk in three_way_merge(base, base, theirs)} <= {"same", "theirs"}

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from gateway.api.management.configuration_diff import diff_of
-from gateway.api.management.configuration_texts import Secrets, bytes_of, text_of
-from gateway.api.request import Refused
+from gateway.api.management.configuration_texts import SecretMasker, decode_text, encode_text
+from gateway.api.request import ApiError
 
 
 def in_browser(data: bytes) -> str:
-    return text_of(data).replace("\r\n", "\n")
+    return decode_text(data).replace("\r\n", "\n")
 
 
 @pytest.mark.parametrize(
@@ -25,23 +25,23 @@ def in_browser(data: bytes) -> str:
     ],
 )
 def test_encoding_and_line_endings_are_preserved(data: bytes) -> None:
-    assert bytes_of("x.yaml", in_browser(data), data) == data
+    assert encode_text("x.yaml", in_browser(data), data) == data
 
 
 def test_changed_lines_get_the_most_common_line_ending_and_others_keep_theirs() -> None:
     before = b"a: 1\nb: 2\r\nc: 3\nd: 4\r\ne: 5\r\n"
-    assert bytes_of("x", "a: 1\nnew: 0\nb: 2\nc: 3\nd: 5\ne: 5\n", before) == (
+    assert encode_text("x", "a: 1\nnew: 0\nb: 2\nc: 3\nd: 5\ne: 5\n", before) == (
         b"a: 1\nnew: 0\r\nb: 2\r\nc: 3\nd: 5\r\ne: 5\r\n"
     )
 
 
 def test_unencodable_character_is_reported_with_its_line() -> None:
-    with pytest.raises(Refused, match=r"x\.yaml:2: found 'Ω'"):
-        bytes_of("x.yaml", "a: 1\nunit: kΩ\n", b"unit: \xb0C\n")
+    with pytest.raises(ApiError, match=r"x\.yaml:2: found 'Ω'"):
+        encode_text("x.yaml", "a: 1\nunit: kΩ\n", b"unit: \xb0C\n")
 
 
 def test_secrets_are_hidden_and_restored() -> None:
-    secrets = Secrets(b"key")
+    secrets = SecretMasker(b"key")
     text = 'url: mqtt://gw:s3cret@broker\npassword: "a b"  # comment\npassword_file: credential:mqtt\n'
     hidden = secrets.hide(text)
     assert "s3cret" not in hidden
@@ -49,8 +49,8 @@ def test_secrets_are_hidden_and_restored() -> None:
     assert "# comment\npassword_file: credential:mqtt\n" in hidden
     edited = hidden.replace("broker", "other")
     assert secrets.restore("x", edited, [text.encode()]) == text.replace("broker", "other")
-    with pytest.raises(Refused, match=r"x:1: found .hidden-.*enter it again"):
-        Secrets(b"other").restore("x", hidden, [text.encode()])
+    with pytest.raises(ApiError, match=r"x:1: found .hidden-.*enter it again"):
+        SecretMasker(b"other").restore("x", hidden, [text.encode()])
 
 
 def test_diff_shows_changed_lines_with_context() -> None:

@@ -18,7 +18,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.threads import Worker
 from gateway.api.management.job import EndedJob, Job
 from gateway.api.management.jobs import Jobs
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.core.role import Role
 
 
@@ -26,7 +26,7 @@ def open_files() -> int:
     return len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - only the count is needed
 
 
-def ended(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[Job, int]:
+def run_job(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[Job, int]:
     """Run the job `gateway ARGUMENT`, and return it with the number of file descriptors that it leaked."""
 
     async def work() -> tuple[Job, int]:
@@ -50,20 +50,20 @@ def ended(folder: Path, argument: str, *, is_stopped: bool = False) -> tuple[Job
 def test_overlong_output_line_does_not_hang_the_job(tmp_path: Path, monkeypatch) -> None:
     # if set, a stopped process writes only part of the line
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
-    job, _ = ended(tmp_path, "x" * 100_000)
+    job, _ = run_job(tmp_path, "x" * 100_000)
     assert job.state == "failed"
     assert "(line too long to show)" in job.lines
 
 
 def test_job_can_be_cancelled_before_its_process_starts(tmp_path: Path) -> None:
-    job, _ = ended(tmp_path, "--version", is_stopped=True)
+    job, _ = run_job(tmp_path, "--version", is_stopped=True)
     assert job.state == "cancelled"
     assert job.process is not None
     assert job.process.returncode != 0
 
 
 def test_job_that_cannot_start_closes_its_secret_files(tmp_path: Path) -> None:
-    job, left = ended(tmp_path, "x" * 3_000_000)  # exceeds the system's argument limit
+    job, left = run_job(tmp_path, "x" * 3_000_000)  # exceeds the system's argument limit
     assert (job.state, left) == ("failed", 0)
 
 
@@ -94,7 +94,7 @@ def test_restore_cannot_be_cancelled_during_restart_and_reports_its_result(
         request: Any = SimpleNamespace(
             variables={"id": job.id}, caller=SimpleNamespace(role=Role.ADMINISTRATOR)
         )
-        with pytest.raises(Refused, match="can no longer be stopped"):
+        with pytest.raises(ApiError, match="can no longer be stopped"):
             await jobs._cancel(request)
 
         fields = {"about": "", "by": "anna", "begun_ms": 1, "ended_ms": 2, "lines": ("damaged",)}

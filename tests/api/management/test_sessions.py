@@ -8,7 +8,7 @@ import pytest
 
 from gateway.api.management.sessions import SESSIONS_MAX, Sessions
 from gateway.config.inventory import Inventory
-from gateway.disk.state_directory import is_ours
+from gateway.disk.state_directory import is_gateway_data
 from gateway.features.backup.collect import Collected, collect_state
 from gateway.pipeline.plan.kinds import kinds
 from tests.declared_limits import reaches
@@ -31,20 +31,20 @@ class Clock:
         return False
 
 
-def begin(sessions: Sessions, user: str = "anna") -> str:
-    return sessions.begin(user, key="k", peer="10.0.0.7", agent="Firefox")
+def start_session(sessions: Sessions, user: str = "anna") -> str:
+    return sessions.create(user, key="k", peer="10.0.0.7", agent="Firefox")
 
 
 def test_session_locks_when_idle_and_then_expires(tmp_path: Path) -> None:
     clock = Clock()
     sessions = Sessions(clock, tmp_path)
-    secret = begin(sessions)
+    secret = start_session(sessions)
     for _ in range(4):
         clock.running_ns += 29 * MINUTE
         session = sessions.find(secret)
         assert session is not None
         assert not session.is_locked
-        sessions.use(session.id)
+        sessions.touch(session.id)
     clock.running_ns += 31 * MINUTE
     assert sessions.find(secret).is_locked
     clock.running_ns += 10 * HOUR
@@ -55,7 +55,7 @@ def test_session_locks_when_idle_and_then_expires(tmp_path: Path) -> None:
 def test_wall_clock_jump_has_no_effect(tmp_path: Path, jump: int) -> None:
     clock = Clock()
     sessions = Sessions(clock, tmp_path)
-    secret = begin(sessions)
+    secret = start_session(sessions)
     clock.wall += jump
     assert not sessions.find(secret).is_locked
 
@@ -63,9 +63,9 @@ def test_wall_clock_jump_has_no_effect(tmp_path: Path, jump: int) -> None:
 def test_restart_keeps_sessions_and_their_elapsed_time(tmp_path: Path) -> None:
     clock = Clock()
     before = Sessions(clock, tmp_path)
-    secret, device = begin(before), before.device_for("anna")
+    secret, device = start_session(before), before.device_token_for("anna")
     clock.running_ns += 20 * MINUTE
-    before.write(before.encoded())
+    before.write(before.serialize())
     assert secret not in (tmp_path / "sessions.json").read_text()
     assert (tmp_path / "sessions.json").stat().st_mode & 0o777 == 0o600
 
@@ -84,7 +84,7 @@ def test_corrupt_session_file_requires_a_new_login(tmp_path: Path, caplog: pytes
     sessions = Sessions(Clock(), tmp_path)
     sessions.load()
     assert "all users must log in again" in caplog.text
-    assert sessions.find(begin(sessions))
+    assert sessions.find(start_session(sessions))
 
 
 @reaches("gateway.api.management.sessions.SESSIONS_MAX")
@@ -94,7 +94,7 @@ def test_least_recently_used_session_is_evicted_at_the_limit(tmp_path: Path) -> 
     secrets = []
     for _ in range(SESSIONS_MAX + 1):
         clock.running_ns += 1
-        secrets.append(begin(sessions))
+        secrets.append(start_session(sessions))
     assert sessions.find(secrets[0]) is None
     assert sessions.find(secrets[1])
 
@@ -111,4 +111,4 @@ def test_backups_exclude_sessions_and_codes_and_treat_tokens_as_secrets(tmp_path
         into.close()
     assert names[True] == {"state/tokens.json", "state/users.json", "state/other.json"}
     assert names[False] == {"state/other.json"}
-    assert not is_ours("sessions.json")
+    assert not is_gateway_data("sessions.json")

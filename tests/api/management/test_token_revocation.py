@@ -14,15 +14,15 @@ from gateway.api.management.tokens import Tokens
 from gateway.api.users import passwords
 from gateway.api.users.store import Role, UserStore
 from gateway.cli.user import user
-from tests.api.management.management_rig import PASSWORD, Gate
+from tests.api.management.management_rig import PASSWORD, AccessRig
 
 
 @pytest.fixture
-def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
+def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[AccessRig]:
     monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
     for name in ("anna", "bert"):
         UserStore(tmp_path).add(name, Role.ADMINISTRATOR, PASSWORD)
-    rig = Gate(tmp_path)
+    rig = AccessRig(tmp_path)
     yield rig
     rig.access.close()
 
@@ -30,7 +30,7 @@ def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
 @pytest.mark.parametrize("by_terminal", [False, True])
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_tokens_are_revoked_when_the_owner_is_removed_or_demoted(
-    gate: Gate, tmp_path: Path, by_terminal, is_removed
+    gate: AccessRig, tmp_path: Path, by_terminal, is_removed
 ) -> None:
     released = Tokens(SystemClock(), tmp_path)  # earlier releases recorded no owner
     tokens = {
@@ -41,7 +41,7 @@ def test_tokens_are_revoked_when_the_owner_is_removed_or_demoted(
     assert '"owner"' not in (tmp_path / "tokens.json").read_text()
 
     async def create(name: str, role: str, credential: str) -> None:
-        _, body = await gate.ask("POST /tokens", {"name": name, "role": role}, credential=credential)
+        _, body = await gate.request("POST /tokens", {"name": name, "role": role}, credential=credential)
         tokens[name] = body["token"]
 
     async def main() -> None:
@@ -49,15 +49,15 @@ def test_tokens_are_revoked_when_the_owner_is_removed_or_demoted(
         await create("parent", "administrator", bert)
         await create("child", "administrator", tokens["parent"])
         await create("wall", "viewer", bert)
-        await gate.ask("DELETE /tokens/parent", credential=bert)
+        await gate.request("DELETE /tokens/parent", credential=bert)
         if by_terminal:
             arguments = ["remove", "bert"] if is_removed else ["role", "bert", "operator"]
             result = await asyncio.to_thread(CliRunner().invoke, user, [*arguments, "--state", str(tmp_path)])
             assert "revoked the token child" in result.output, result.exception
         elif is_removed:
-            await gate.ask("DELETE /users/bert", credential=anna)
+            await gate.request("DELETE /users/bert", credential=anna)
         else:
-            await gate.ask("PATCH /users/bert", {"role": "operator"}, credential=anna)
+            await gate.request("PATCH /users/bert", {"role": "operator"}, credential=anna)
         if is_removed:
             UserStore(tmp_path).add("bert", Role.ADMINISTRATOR)
         else:

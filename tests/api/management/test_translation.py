@@ -11,7 +11,7 @@ import pytest
 
 from gateway.aio.threads import Worker
 from gateway.api.management.translation import TranslationResource
-from gateway.api.request import Caller, Refused, Request
+from gateway.api.request import ApiError, Caller, Request
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
@@ -48,7 +48,7 @@ class Rig:
         resource = TranslationResource(home, compiled=lambda: compiled, worker=Worker("test"))
         self.routes = {route.path: route for route in resource.routes()}
 
-    def ask(self, path: str, body: object = None, **variables: str) -> Any:
+    def request(self, path: str, body: object = None, **variables: str) -> Any:
         route = self.routes[path]
         request = Request(
             caller=Caller(), method="", path="", variables=variables, body=msgspec.json.encode(body)
@@ -66,7 +66,7 @@ def rig(tmp_path: Path) -> Rig:
 
 
 def test_registers_are_translated_to_tags_and_messages(rig: Rig) -> None:
-    result = rig.ask("/translate/registers", {"device": "oven", "given": {"hr:100": [77]}})
+    result = rig.request("/translate/registers", {"device": "oven", "given": {"hr:100": [77]}})
     assert [(tag["tag"], tag["value"], tag["unit"]) for tag in result["tags"]] == [("sp", 77, "°C")]
     (message,) = result["messages"]
     assert (message["uplink"], message["topic"]) == ("broker", "plant/oven/sp")
@@ -74,19 +74,19 @@ def test_registers_are_translated_to_tags_and_messages(rig: Rig) -> None:
 
 
 def test_message_is_translated_to_requests_or_rejected(rig: Rig) -> None:
-    result = rig.ask("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 80}'})
+    result = rig.request("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 80}'})
     assert (result["tag"], result["value"], result["sent"]) == ("oven/sp", 80, ["06 00 64 00 50"])
-    with pytest.raises(Refused, match="200"):
-        rig.ask("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 300}'})
+    with pytest.raises(ApiError, match="200"):
+        rig.request("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 300}'})
 
 
 def test_failing_cases_are_reported_with_their_position(rig: Rig) -> None:
-    custom = next(entry for entry in rig.ask("/maps") if entry["name"] == "mine")
+    custom = next(entry for entry in rig.request("/maps") if entry["name"] == "mine")
     assert (custom["is_own"], custom["cases"]) == (True, 1)
-    result = rig.ask("/maps/{name}/cases", name="mine")
+    result = rig.request("/maps/{name}/cases", name="mine")
     assert result["cases"] == 1
     assert "mine.yaml:4:5: wrong: found t = 1, good, expected 2" in result["faults"][0]
-    assert rig.ask("/maps/{name}/cases", name="adt-to-json")["faults"] == []
+    assert rig.request("/maps/{name}/cases", name="adt-to-json")["faults"] == []
 
 
 @pytest.mark.parametrize(
@@ -94,5 +94,5 @@ def test_failing_cases_are_reported_with_their_position(rig: Rig) -> None:
     [{"hr:100": "xyz"}, {"hr:100": [70000]}, {"hr:100": []}, {}, {"zz:1": "0001"}, {"hr:101": "0001"}],
 )
 def test_invalid_registers_are_rejected(rig: Rig, given: dict[str, Any]) -> None:
-    with pytest.raises(Refused, match="expected"):
-        rig.ask("/translate/registers", {"device": "oven", "given": given})
+    with pytest.raises(ApiError, match="expected"):
+        rig.request("/translate/registers", {"device": "oven", "given": given})

@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 
 from gateway.api.users.guessable import why_guessable
-from gateway.api.users.passwords import hashed
-from gateway.api.users.store import Conflict, Role, UnfitText, UserStore
+from gateway.api.users.passwords import hash_password
+from gateway.api.users.store import InvalidCredentialError, Role, UserConflictError, UserStore
 
 
 @pytest.mark.parametrize("name", ["Admin", "ADMIN", " admiN ", "\uff41dmin"])
 def test_a_name_that_differs_only_in_case_or_width_is_rejected(tmp_path: Path, name: str) -> None:
     users = UserStore(tmp_path)
     users.add("admin", Role.ADMINISTRATOR)
-    for create in (users.add, users.admit):
-        with pytest.raises(Conflict, match="too similar to the existing user admin"):
+    for create in (users.add, users.upsert_external):
+        with pytest.raises(UserConflictError, match="too similar to the existing user admin"):
             create(name, Role.VIEWER)
     assert list(users.read()) == ["admin"]
 
@@ -31,10 +31,10 @@ def test_a_name_that_differs_only_in_case_or_width_is_rejected(tmp_path: Path, n
 )
 def test_a_guessable_password_is_rejected(tmp_path: Path, password: str) -> None:
     users = UserStore(tmp_path)
-    with pytest.raises(UnfitText, match="hard to guess"):
+    with pytest.raises(InvalidCredentialError, match="hard to guess"):
         users.add("johanna", Role.VIEWER, password)
     users.add("johanna", Role.VIEWER)
-    with pytest.raises(UnfitText, match="hard to guess"):
+    with pytest.raises(InvalidCredentialError, match="hard to guess"):
         users.set_password("johanna", password)
 
 
@@ -48,10 +48,10 @@ def test_other_passwords_are_accepted(password: str) -> None:
 def test_stored_users_keep_working(tmp_path: Path) -> None:
     users = UserStore(tmp_path)
     stored = {
-        "admin": {"role": "administrator", "password": hashed("password")},
+        "admin": {"role": "administrator", "password": hash_password("password")},
         "Admin": {"role": "viewer", "is_external": True},
     }
     users.path.write_text(json.dumps({"version": 1, "users": stored}))
     assert users.role_by_password("admin", "password") is Role.ADMINISTRATOR
-    users.admit("Admin", Role.OPERATOR)
+    users.upsert_external("Admin", Role.OPERATOR)
     assert users.roles() == {"admin": Role.ADMINISTRATOR, "Admin": Role.OPERATOR}

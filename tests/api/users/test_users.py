@@ -150,14 +150,14 @@ def test_scrypt_passwords_still_work_and_are_rehashed(users):
 
 
 def test_password_hashing_follows_owasp():
-    stored = passwords.hashed("long enough")
+    stored = passwords.hash_password("long enough")
     assert stored.startswith("$argon2id$v=19$m=19456,t=2,p=1$")
-    assert not passwords.is_outdated(stored)
+    assert not passwords.needs_rehash(stored)
 
 
 def test_unknown_user_costs_as_much_as_a_known_one(users, monkeypatch):
     verified = []
-    monkeypatch.setattr(store, "is_password", lambda _, kept: verified.append(kept[:10]))
+    monkeypatch.setattr(store, "verify_password", lambda _, kept: verified.append(kept[:10]))
     for name in ("ann", "bob"):
         users.log_in(name, "wrong")
     assert verified == ["$argon2id$", "$argon2id$"]

@@ -32,7 +32,7 @@ class Running(NamedTuple):
         """The port of the first link."""
         return int(self.addresses[0].rpartition(":")[2])
 
-    def tell(self, line: str) -> str:
+    def send(self, line: str) -> str:
         """Send a line to the simulator and return its response."""
         assert self.process.stdin is not None
         assert self.process.stdout is not None
@@ -61,7 +61,7 @@ def simulator(
             process.kill()
 
 
-class Done(NamedTuple):
+class CommandOutput(NamedTuple):
     """The exit code and output of a command."""
 
     returncode: int
@@ -69,7 +69,7 @@ class Done(NamedTuple):
     stderr: str
 
 
-def gateway(*arguments: str, columns: int = 80) -> Done:
+def gateway(*arguments: str, columns: int = 80) -> CommandOutput:
     """Run `gateway ARGUMENTS` in this process, without a terminal."""
     out, err = io.StringIO(), io.StringIO()
     environment = {"COLUMNS": str(columns), "TERM": "dumb"}
@@ -85,4 +85,4 @@ def gateway(*arguments: str, columns: int = 80) -> Done:
             main()
         except SystemExit as end:
             code = int(end.code or 0)
-    return Done(code, out.getvalue(), err.getvalue())
+    return CommandOutput(code, out.getvalue(), err.getvalue())

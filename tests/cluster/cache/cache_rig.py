@@ -8,7 +8,7 @@ from gateway.aio.threads import Worker
 from gateway.cluster.cache.file import CacheFile
 from gateway.cluster.cache.store import CachedStore, Settings
 from gateway.core.errors import GatewayError
-from tests.cluster.credentials import a_member, client_of
+from tests.cluster.credentials import make_client, running_member
 
 
 class Site:
@@ -17,23 +17,23 @@ class Site:
     def __init__(self, folder, certificates):
         self.folder, self.certificates = folder, certificates
         self.member = None
-        self.asked = 0
+        self.reads = 0
 
     @asynccontextmanager
-    async def reached(self):
-        async with a_member(self.folder / "member", self.certificates) as self.member:
-            yield client_of(self.member, self.certificates, patience_s=20)
+    async def connect(self):
+        async with running_member(self.folder / "member", self.certificates) as self.member:
+            yield make_client(self.member, self.certificates, patience_s=20)
         self.member = None
 
     @asynccontextmanager
     async def _connect(self):
         if self.member is None:
             raise GatewayError("nobody is there")
-        async with client_of(self.member, self.certificates, patience_s=20) as client:
+        async with make_client(self.member, self.certificates, patience_s=20) as client:
             original = client.look
 
             async def counted(*range_):
-                self.asked += 1
+                self.reads += 1
                 return await original(*range_)
 
             client.look = counted

@@ -7,8 +7,8 @@ import pytest
 
 from gateway.cluster import watchers
 from gateway.cluster.cache import store as store_module
-from gateway.cluster.cache.file import CacheFile, Copy, KnownRevision
-from gateway.cluster.cache.store import Unreached
+from gateway.cluster.cache.file import CachedValue, CacheFile, SyncedRevision
+from gateway.cluster.cache.store import StoreUnreachableError
 from gateway.core.errors import GatewayError, StorageError
 from tests.cluster.cache.cache_rig import Site, until, value_of
 from tests.cluster.credentials import certificates
@@ -18,8 +18,8 @@ __all__ = ["certificates"]
 
 @pytest.fixture(autouse=True)
 def _in_a_hurry(monkeypatch):
-    monkeypatch.setattr(watchers, "WORD_NS", 20_000_000)
-    monkeypatch.setattr(store_module, "PAUSE_S", 0.02)
+    monkeypatch.setattr(watchers, "IDLE_TIMEOUT_NS", 20_000_000)
+    monkeypatch.setattr(store_module, "RETRY_DELAY_S", 0.02)
 
 
 @pytest.fixture
@@ -29,17 +29,17 @@ def site(tmp_path, certificates):
 
 def test_key_is_fetched_once_and_then_follows_the_store(site):
     async def go():
-        async with site.reached() as client, site.cache() as cache:
+        async with site.connect() as client, site.cache() as cache:
             await client.put(b"recipe", b"1")
             await until(lambda: cache.is_fresh)
-            before = site.asked
+            before = site.reads
             results = await asyncio.gather(*[cache.get(b"recipe") for _ in range(50)])
             assert {value_of(result) for result in results} == {b"1"}
             assert value_of(await cache.get(b"none")) is None
             for _ in range(10):
                 assert value_of(await cache.get(b"recipe")) == b"1"
                 assert value_of(await cache.get(b"none")) is None
-            assert site.asked == before + 2  # once per key, including the missing one
+            assert site.reads == before + 2  # once per key, including the missing one
             await client.put(b"recipe", b"2")
             revision = await client.put(b"none", b"3")
             await until(lambda: cache.revision >= revision)
@@ -54,7 +54,7 @@ def test_key_is_fetched_once_and_then_follows_the_store(site):
 def test_copies_survive_a_disconnect_and_a_restart_and_report_their_age(site):
     async def go():
         async with AsyncExitStack() as stack:
-            client = await stack.enter_async_context(site.reached())
+            client = await stack.enter_async_context(site.connect())
             for number in range(3):
                 await client.put(b"recipe/%d" % number, b"%d" % number)
             await client.put(b"other", b"x")
@@ -66,11 +66,11 @@ def test_copies_survive_a_disconnect_and_a_restart_and_report_their_age(site):
             assert (value_of(result), result.age_s > 0) == (b"1", True)
             copies, age_s, is_all = await cache.find(b"recipe/")
             assert ([copy.value for copy in copies], age_s > 0, is_all) == ([b"0", b"1", b"2"], True, True)
-            with pytest.raises(Unreached, match="nobody is there"):
+            with pytest.raises(StoreUnreachableError, match="nobody is there"):
                 await cache.get(b"other")
-            with pytest.raises(Unreached, match="nobody is there"):
+            with pytest.raises(StoreUnreachableError, match="nobody is there"):
                 await cache.change(b"recipe/1", b"new")
-            async with site.reached():
+            async with site.connect():
                 await until(lambda: cache.is_fresh)
                 assert value_of(await cache.get(b"other")) == b"x"
                 assert (await cache.get(b"recipe/1")).age_s == 0
@@ -89,7 +89,7 @@ def test_offline_changes_are_delivered_in_order_after_a_restart(site):
             assert value_of(await cache.get(b"setpoint")) == b"4"
             with pytest.raises(GatewayError, match="1 to 1024"):
                 await cache.change(b"", b"1")
-        async with site.reached() as client, site.cache(is_back=True) as cache:
+        async with site.connect() as client, site.cache(is_back=True) as cache:
             await until(lambda: cache.is_fresh and not cache.waiting)
             assert (await client.get(b"setpoint")).value == b"4"
             assert await client.get(b"old") is None
@@ -104,7 +104,7 @@ def test_copies_are_refetched_after_a_long_disconnect(site, monkeypatch):
     monkeypatch.setattr("gateway.cluster.store.CHANGES_MAX", 3)
 
     async def go():
-        async with site.reached() as client:
+        async with site.connect() as client:
             await client.put(b"recipe", b"1")
             async with site.cache() as cache:
                 await until(lambda: cache.is_fresh)
@@ -122,7 +122,7 @@ def test_restart_soon_after_a_long_disconnect_serves_no_stale_copy(site, monkeyp
     monkeypatch.setattr("gateway.cluster.store.CHANGES_MAX", 3)
 
     async def go():
-        async with site.reached() as client:
+        async with site.connect() as client:
             await client.put(b"recipe", b"1")
             async with site.cache(pinned=(b"pinned",)) as cache:
                 await until(lambda: cache.is_fresh)
@@ -148,14 +148,14 @@ def test_restart_soon_after_a_long_disconnect_serves_no_stale_copy(site, monkeyp
 
 def test_age_of_a_copy_includes_the_gateways_downtime(site):
     async def go():
-        async with site.reached() as client, site.cache() as cache:
+        async with site.connect() as client, site.cache() as cache:
             await client.put(b"recipe", b"1")
             await until(lambda: cache.is_fresh)
             await cache.get(b"recipe")
         file = CacheFile(site.folder / "cache")
         position, _, _ = file.open()
         file.keep(
-            (), gone=(), heard=KnownRevision(position.revision, position.at_s - 86_400), now_s=position.at_s
+            (), gone=(), heard=SyncedRevision(position.revision, position.at_s - 86_400), now_s=position.at_s
         )
         file.close()
         async with site.cache() as cache:
@@ -167,25 +167,25 @@ def test_age_of_a_copy_includes_the_gateways_downtime(site):
 
 def test_full_disk_drops_copies_but_responses_stay_correct(site):
     async def go():
-        async with site.reached() as client, site.cache() as cache:
+        async with site.connect() as client, site.cache() as cache:
             await client.put(b"recipe", b"1")
             await client.put(b"other", b"1")
             await until(lambda: cache.is_fresh)
             await cache.get(b"recipe")
             await cache._in_thread(lambda: cache._file._file.execute("PRAGMA query_only = 1"))
             revision = await client.put(b"recipe", b"2")
-            await until(lambda: cache.revision >= revision and cache.disk_trouble)
+            await until(lambda: cache.revision >= revision and cache.disk_error)
             assert value_of(await cache.get(b"recipe")) == b"2"
             assert value_of(await cache.get(b"other")) == b"1"
             assert await cache.change(b"other", b"3") > revision
-            assert "readonly database" in cache.disk_trouble
+            assert "readonly database" in cache.disk_error
             assert cache.is_fresh
             await cache._in_thread(lambda: cache._file._file.execute("PRAGMA query_only = 0"))
             await cache.get(b"nothing")
-            assert not cache.disk_trouble
+            assert not cache.disk_error
         async with site.cache() as cache:  # no stale copy was left on disk
             await until(lambda: cache.revision)
-            with pytest.raises(Unreached):
+            with pytest.raises(StoreUnreachableError):
                 await cache.get(b"recipe")
 
     asyncio.run(go())
@@ -197,7 +197,7 @@ def test_write_queue_is_limited_in_bytes_and_needs_a_writable_disk(site):
             await until(lambda: cache.trouble == "nobody is there")
             await cache.change(b"a", bytes(1500))
             with pytest.raises(
-                Unreached, match="the write queue has reached `max` with 1501 bytes of changes"
+                StoreUnreachableError, match="the write queue has reached `max` with 1501 bytes of changes"
             ):
                 await cache.change(b"b", bytes(1500))
             await cache._in_thread(lambda: cache._file._file.execute("PRAGMA query_only = 1"))
@@ -214,14 +214,14 @@ def test_polling_for_changes_reuses_one_watch_and_returns_each_once(site, monkey
     async def go():
         async with site.cache() as cache:
             await until(lambda: cache.trouble == "nobody is there")
-            with pytest.raises(Unreached, match="nobody is there"):
+            with pytest.raises(StoreUnreachableError, match="nobody is there"):
                 await cache.changes(b"a", b"b", after=None)
-            async with site.reached() as client:
+            async with site.connect() as client:
                 await until(lambda: cache.is_fresh)
                 after, received = cache.revision, []
                 watches = []
-                watch = cache._followers._watch
-                cache._followers._watch = lambda *arguments: watches.append(arguments) or watch(*arguments)
+                watch = cache._watch_pool._watch
+                cache._watch_pool._watch = lambda *arguments: watches.append(arguments) or watch(*arguments)
                 for number in range(5):
                     last = await client.put(b"a%d" % number, b"x")
                     await client.put(b"b", b"x")
@@ -233,14 +233,14 @@ def test_polling_for_changes_reuses_one_watch_and_returns_each_once(site, monkey
                 assert len(watches) == 1
                 for start in range(4):
                     await cache.changes(b"a", b"b", after=start)
-                assert len(cache._followers._idle) <= 2
+                assert len(cache._watch_pool._idle) <= 2
 
     asyncio.run(go())
 
 
 def test_cache_respects_its_size_and_expires_unused_keys(site):
     async def go():
-        async with site.reached() as client, site.cache(bytes_max=10_000, keep_s=-10.0) as cache:
+        async with site.connect() as client, site.cache(bytes_max=10_000, keep_s=-10.0) as cache:
             await until(lambda: cache.is_fresh)
             for number in range(50):
                 await client.put(b"%02d" % number, bytes(998))
@@ -249,7 +249,7 @@ def test_cache_respects_its_size_and_expires_unused_keys(site):
             assert cache.sieve.evicted == 40
             stored = await cache._in_thread(lambda: cache._file.read_range(b"", b"\xff", 100))
             assert len(stored) == 10
-            await cache._forget_old()
+            await cache._evict_unused()
             assert len(cache.sieve) == 0
 
     asyncio.run(go())
@@ -258,19 +258,19 @@ def test_cache_respects_its_size_and_expires_unused_keys(site):
 def test_corrupt_file_is_renamed_and_other_errors_name_the_file(tmp_path):
     (tmp_path / "cache").write_bytes(b"no database" * 100)
     file = CacheFile(tmp_path / "cache")
-    assert file.open() == (KnownRevision(0, 0), [], [])
-    assert file.set_aside == tmp_path / "cache.damaged"
-    assert file.set_aside.read_bytes() == b"no database" * 100
+    assert file.open() == (SyncedRevision(0, 0), [], [])
+    assert file.damaged_path == tmp_path / "cache.damaged"
+    assert file.damaged_path.read_bytes() == b"no database" * 100
     assert (tmp_path / "cache").stat().st_mode & 0o7 == 0
     file.close()
     (tmp_path / "folder").mkdir()
     with pytest.raises(GatewayError, match=r"folder: .*Is a directory"):
         CacheFile(tmp_path / "folder").open()
     file = CacheFile(tmp_path / "other")
-    assert file.open() == (KnownRevision(0, 0), [], [])
-    file.keep([Copy(b"k", b"v", 3)], gone=[], heard=KnownRevision(4, 5), now_s=0)
+    assert file.open() == (SyncedRevision(0, 0), [], [])
+    file.keep([CachedValue(b"k", b"v", 3)], gone=[], heard=SyncedRevision(4, 5), now_s=0)
     file.close()
-    assert file.open() == (KnownRevision(4, 5), [(b"k", 2, 3)], [])
+    assert file.open() == (SyncedRevision(4, 5), [(b"k", 2, 3)], [])
     file.close()
     with pytest.raises(GatewayError, match="other is not open"):
-        file.wait(b"k", b"v")
+        file.enqueue(b"k", b"v")

@@ -30,10 +30,10 @@ __all__ = ["certificates"]
 
 @pytest.fixture(autouse=True)
 def _in_a_hurry(monkeypatch):
-    monkeypatch.setattr(watchers, "WORD_NS", 20_000_000)
-    monkeypatch.setattr(store_module, "PAUSE_S", 0.02)
-    monkeypatch.setattr(file_exchange, "PATIENCE_S", 0.2)
-    monkeypatch.setattr(file_exchange, "AGAIN_S", 0.01)
+    monkeypatch.setattr(watchers, "IDLE_TIMEOUT_NS", 20_000_000)
+    monkeypatch.setattr(store_module, "RETRY_DELAY_S", 0.02)
+    monkeypatch.setattr(file_exchange, "STALL_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(file_exchange, "RETRY_DELAY_S", 0.01)
 
 
 class FileSite(Site):
@@ -67,11 +67,11 @@ def site(tmp_path, certificates):
     return FileSite(tmp_path, certificates)
 
 
-def data_of(number, size=300_000):
+def make_data(number, size=300_000):
     return hashlib.sha256(b"%d" % number).digest() * (size // 32)
 
 
-async def new(cache, data):
+async def upload(cache, data):
     """Add a file as an upload would, and return its reference."""
     content = await cache.files.worker.run(cache.files.contents.new)
     await cache.files.worker.run(lambda: content.add(data))
@@ -82,12 +82,12 @@ async def new(cache, data):
 
 def test_file_is_written_through_and_fetched_once_by_another_cache(site, tmp_path):
     async def go():
-        async with site.reached(), site.cache() as cache:
+        async with site.connect(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
-            reference = await new(cache, data_of(1))
+            reference = await upload(cache, make_data(1))
             assert await cache.change(b"file", reference.line().encode()) > 0
             stored = site.member.files.contents.path(reference.digest)
-            assert stored.read_bytes() == data_of(1)
+            assert stored.read_bytes() == make_data(1)
             site.folder = tmp_path / "other"
             async with site.cache() as other:
                 await until(lambda: other.is_fresh)
@@ -95,9 +95,9 @@ def test_file_is_written_through_and_fetched_once_by_another_cache(site, tmp_pat
                 fetched = []
                 pull = other.files.exchange.fetch
                 other.files.exchange.fetch = lambda file: fetched.append(file) or pull(file)
-                await asyncio.gather(*[other.files.have(reference) for _ in range(20)])
+                await asyncio.gather(*[other.files.ensure_local(reference) for _ in range(20)])
                 assert fetched == [reference]
-                assert other.files.contents.read(reference.digest, 0, 400_000) == data_of(1)
+                assert other.files.contents.read(reference.digest, 0, 400_000) == make_data(1)
 
     asyncio.run(go())
 
@@ -106,7 +106,7 @@ def test_queued_file_stays_on_disk_and_does_not_block_other_changes(site):
     async def go():
         async with site.cache(is_back=True) as cache:
             await until(lambda: cache.trouble == "nobody is there")
-            reference = await new(cache, data_of(1))
+            reference = await upload(cache, make_data(1))
             assert await cache.change(b"file", reference.line().encode()) == 0
             await cache.change(b"setpoint", b"1")
             with pytest.raises(GatewayError, match="the write queue has reached `max`"):
@@ -119,16 +119,16 @@ def test_queued_file_stays_on_disk_and_does_not_block_other_changes(site):
                 await deliver(file)
 
             cache.files.exchange.deliver = slow
-            async with site.reached() as client:
+            async with site.connect() as client:
                 await until(lambda: list(cache.waiting) == [b"file"])
                 assert (await client.get(b"setpoint")).value == b"1"
                 cache.files.sieve.bytes_max = 0
-                assert cache.files.sieve.make_room() == []  # this is the only copy
+                assert cache.files.sieve.evict() == []  # this is the only copy
                 may_go.set()
                 await until(lambda: not cache.waiting)
                 assert (await client.get(b"file")).value == reference.line().encode()
                 assert site.member.files.contents.size(reference.digest) == reference.size
-                assert cache.files.sieve.make_room() == [reference.digest.encode()]
+                assert cache.files.sieve.evict() == [reference.digest.encode()]
 
     asyncio.run(go())
 
@@ -139,14 +139,14 @@ def test_older_queued_file_does_not_overwrite_a_newer_value(site):
     async def go():
         async with site.cache(is_back=True) as cache:
             await until(lambda: cache.trouble == "nobody is there")
-            reference = await new(cache, data_of(1))
+            reference = await upload(cache, make_data(1))
             await cache.change(b"key", reference.line().encode())
             await cache.change(b"key", b"newer")
             cache._changes._lanes[True].clear()  # the file is never sent
-            async with site.reached() as client:
+            async with site.connect() as client:
                 await until(lambda: not cache.waiting)
                 assert (await client.get(b"key")).value == b"newer"
-        async with site.reached() as client, site.cache(is_back=True) as cache:
+        async with site.connect() as client, site.cache(is_back=True) as cache:
             await until(lambda: cache.is_fresh and not cache.waiting)
             assert (await client.get(b"key")).value == b"newer"
 
@@ -155,11 +155,11 @@ def test_older_queued_file_does_not_overwrite_a_newer_value(site):
 
 def test_cache_on_a_member_shares_the_members_copy(site, tmp_path):
     async def go():
-        async with site.reached():
+        async with site.connect():
             site.beside = site.member.files.contents
             async with site.cache() as cache:
                 await until(lambda: cache.is_fresh)
-                reference = await new(cache, data_of(1))
+                reference = await upload(cache, make_data(1))
                 await cache.change(b"file", reference.line().encode())
                 cached, original = (
                     cache.files.contents.path(reference.digest),
@@ -169,7 +169,7 @@ def test_cache_on_a_member_shares_the_members_copy(site, tmp_path):
                 site.folder = tmp_path / "again"
                 async with site.cache() as second:
                     second.files.exchange = None  # nothing may be fetched
-                    await second.files.have(reference)
+                    await second.files.ensure_local(reference)
                     assert second.files.contents.path(reference.digest).samefile(original)
                     second.files.exchange = cache.files.exchange
 
@@ -178,22 +178,22 @@ def test_cache_on_a_member_shares_the_members_copy(site, tmp_path):
 
 def test_copies_respect_the_size_and_age_limits(site):
     async def go():
-        async with site.reached(), site.cache(bytes_max=1_000_000) as cache:
+        async with site.connect(), site.cache(bytes_max=1_000_000) as cache:
             await until(lambda: cache.is_fresh)
             references = []
             for number in range(5):
-                references.append(await new(cache, data_of(number)))
+                references.append(await upload(cache, make_data(number)))
                 await cache.change(b"%d" % number, references[-1].line().encode())
-                await cache.files.make_room()
+                await cache.files.evict()
             folder = cache.files.contents.directory
             assert sum([path.stat().st_size for path in folder.iterdir()]) <= 1_000_000
-            await cache.files.have(references[0])  # fetched again from the members
+            await cache.files.ensure_local(references[0])  # fetched again from the members
             with pytest.raises(GatewayError, match="expected at most the cache's `max` size"):
-                await new(cache, data_of(9, 1_200_000))
+                await upload(cache, make_data(9, 1_200_000))
             for entry in cache.files.sieve:
                 entry.is_visited = False
                 os.utime(folder / entry.key.decode(), (1, 1))
-            await cache.files.forget_old(2)
+            await cache.files.evict_unused(2)
             assert list(folder.iterdir()) == []
 
     asyncio.run(go())
@@ -201,29 +201,29 @@ def test_copies_respect_the_size_and_age_limits(site):
 
 def test_pinned_files_are_fetched_automatically_and_released_with_their_key(site, tmp_path):
     async def go():
-        async with site.reached(), site.cache() as cache:
+        async with site.connect(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
-            first, second = await new(cache, data_of(1)), await new(cache, data_of(2))
+            first, second = await upload(cache, make_data(1)), await upload(cache, make_data(2))
             await cache.change(b"manual/a", first.line().encode())
             site.folder = tmp_path / "other"
             async with site.cache(pinned=(b"manual/",)) as other:
-                await until(lambda: other.files.is_here(first))
+                await until(lambda: other.files.is_cached(first))
                 await cache.change(b"manual/a", second.line().encode())
-                await until(lambda: other.files.is_here(second))
+                await until(lambda: other.files.is_cached(second))
                 other.files.sieve.bytes_max = 0
-                assert other.files.sieve.make_room() == [first.digest.encode()]
+                assert other.files.sieve.evict() == [first.digest.encode()]
 
     asyncio.run(go())
 
 
 def test_content_that_no_member_has_is_reported(site):
     async def go():
-        async with site.reached(), site.cache() as cache:
+        async with site.connect(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
             with pytest.raises(NoAnswer, match="no reachable member has an intact copy"):
-                await cache.files.have(FileReference("a" * 64, 10))
+                await cache.files.ensure_local(FileReference("a" * 64, 10))
         async with site.cache() as cache:
-            reference = await new(cache, b"x")
+            reference = await upload(cache, b"x")
             with pytest.raises(
                 NoAnswer, match="no member has the file, but a majority is needed: member 1: nobody"
             ):

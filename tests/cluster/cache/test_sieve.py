@@ -6,23 +6,23 @@ from gateway.cluster.cache.sieve import Sieve
 from tests.declared_limits import reaches
 
 
-def filled(sieve, *keys, size=1):
+def fill(sieve, *keys, size=1):
     evicted = []
     for key in keys:
         sieve.put(key, size, 1)
-        evicted += sieve.make_room()
+        evicted += sieve.evict()
     return evicted
 
 
 def test_hand_skips_visited_entries_and_resumes_from_there():
     sieve = Sieve(7)
-    assert filled(sieve, *"ABCDEFG") == []
+    assert fill(sieve, *"ABCDEFG") == []
     for key in "ABG":
         sieve.get(key).is_visited = True
-    assert filled(sieve, "H") == ["C"]
+    assert fill(sieve, "H") == ["C"]
     sieve.get("A").is_visited = True
     sieve.get("D").is_visited = True
-    assert filled(sieve, "I") == ["E"]
+    assert fill(sieve, "I") == ["E"]
     assert [entry.key for entry in sieve] == [*"ABDFGHI"]
 
 
@@ -42,7 +42,7 @@ def test_size_is_bounded_and_held_entries_are_never_evicted():
             continue
         sizes[key] = dice.randrange(1, 60)
         sieve.put(key, sizes[key], number)
-        for evicted in sieve.make_room():
+        for evicted in sieve.evict():
             sizes.pop(evicted)
         assert sieve.size == sum(sizes.values()) + 200 <= 1000
         assert len(sieve) == len(sizes) + 20
@@ -52,7 +52,7 @@ def test_eviction_terminates_if_all_entries_are_held():
     sieve = Sieve(5)
     for number in range(10):
         sieve.put(number, 1, 1).is_held = True
-    assert sieve.make_room() == []
+    assert sieve.evict() == []
 
 
 def test_popular_keys_miss_less_often_than_with_fifo():
@@ -65,7 +65,7 @@ def test_popular_keys_miss_less_often_than_with_fifo():
                 entry.is_visited = visits
             else:
                 missed += 1
-                filled(sieve, key)
+                fill(sieve, key)
         return missed
 
     assert misses(visits=True) < 0.7 * misses(visits=False)

@@ -11,15 +11,15 @@ from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.algorithms.raft import RaftAlgorithm
 from gateway.cluster.consensus.paxos import messages as paxos_messages
 from gateway.cluster.consensus.paxos.slots import ENDLESS, leader_of, round_of
-from gateway.cluster.consensus.raft.messages import Append, Appended, TakeOver, Vote, Voted
+from gateway.cluster.consensus.raft.messages import Append, Appended, TimeoutNow, Vote, Voted
 from gateway.cluster.consensus.raft.saved import Promise
 from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, NodeId, Record
 from gateway.cluster.consensus.zab import messages as zab_messages
 from gateway.cluster.consensus.zab.saved import Accepted
-from tests.cluster.consensus.laws import Laws, RaftLaws
-from tests.cluster.consensus.laws_of_paxos import PaxosLaws
-from tests.cluster.consensus.laws_of_zab import ZabLaws
+from tests.cluster.consensus.invariants import Invariants, RaftInvariants
+from tests.cluster.consensus.paxos_invariants import PaxosInvariants
+from tests.cluster.consensus.zab_invariants import ZabInvariants
 from tests.simulation.algorithms import paxos, zab
 
 
@@ -27,7 +27,7 @@ class Dialect(NamedTuple):
     """The algorithm-specific parts of a `Stage`."""
 
     algorithm: Callable[..., Algorithm]
-    laws: Callable[..., Laws]  # builds the invariant checker from a name and the settings
+    laws: Callable[..., Invariants]  # builds the invariant checker from a name and the settings
     say: Callable[[Any], str]  # formats a message
     state: Callable[[Record], str]  # formats a `Kind.STATE` record
     election: tuple[type, ...]  # message types used in leader election
@@ -70,12 +70,12 @@ def raft_text(message: Any) -> str:
         if message.is_refused:
             return f"refused, perhaps behind {message.index}/{message.hint_term}, term {message.term}"
         return f"have {message.index}, term {message.term}"
-    if isinstance(message, TakeOver):
+    if isinstance(message, TimeoutNow):
         return f"take over, term {message.term}"
     return str(message)
 
 
-def _laws(kind: Callable[..., Laws], *keys: str) -> Callable[..., Laws]:
+def _laws(kind: Callable[..., Invariants], *keys: str) -> Callable[..., Invariants]:
     """Return a factory for `kind` that passes on only the settings named in `keys`."""
     return lambda name, **given: kind(name, **{key: given[key] for key in keys if key in given})
 
@@ -89,7 +89,7 @@ def _raft_state(record: Record) -> str:
 
 RAFT = Dialect(
     lambda **settings: RaftAlgorithm(Settings(**settings)),
-    _laws(RaftLaws),
+    _laws(RaftInvariants),
     raft_text,
     _raft_state,
     (Vote, Voted),
@@ -127,7 +127,7 @@ def paxos_text(message: Any) -> str:
 
 PAXOS = Dialect(
     paxos,
-    _laws(PaxosLaws, "window"),
+    _laws(PaxosInvariants, "window"),
     paxos_text,
     lambda record: f"ballot {ballot_text(record.term)}",
     (paxos_messages.Prepare, paxos_messages.Promise),
@@ -139,7 +139,7 @@ def zab_text(message: Any) -> str:
     """Format a Zab message (phases 0 to 3)."""
     if isinstance(message, zab_messages.Notification):
         vote = message.vote
-        if message.standing is not zab_messages.Standing.LOOKING:
+        if message.standing is not zab_messages.PeerState.LOOKING:
             return f"{message.standing.name.lower()}, leader is {vote.leader}"
         return f"round {message.round}: {vote.leader} should lead, who has {vote.index}/{vote.epoch}"
     if isinstance(message, zab_messages.FollowerInfo):
@@ -169,7 +169,7 @@ def _zab_state(record: Record) -> str:
 
 ZAB = Dialect(
     zab,
-    _laws(ZabLaws, "counter_max"),
+    _laws(ZabInvariants, "counter_max"),
     zab_text,
     _zab_state,
     (zab_messages.Notification, zab_messages.FollowerInfo, zab_messages.NewEpoch, zab_messages.AckEpoch),

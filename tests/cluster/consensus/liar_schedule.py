@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.cluster.consensus.pbft import changes, sizes
-from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.keys import sign_message
 from gateway.cluster.consensus.pbft.messages import (
     DECODER,
     NULL,
@@ -34,13 +34,13 @@ from gateway.cluster.consensus.pbft.messages import (
     digest_of,
 )
 from gateway.cluster.consensus.strategy import NodeId
-from tests.cluster.consensus.council import Council
+from tests.cluster.consensus.pbft_group import PbftGroup
 
 LIE: Final = digest_of(b"a state that never was")
-CALM_ROUNDS: Final = 300
+RECOVERY_ROUNDS: Final = 300
 
 
-class LiarSchedule(Council):
+class LiarSchedule(PbftGroup):
     """One random schedule. `run` raises `Broken` if an invariant is violated."""
 
     def __init__(self, seed: int) -> None:
@@ -57,12 +57,12 @@ class LiarSchedule(Council):
         # member that temporarily receives nothing, so that the others need the liar's votes
         self.deaf: NodeId = 0
 
-    def _tell(self, sender: str, to: NodeId, message: Sealed, arrow: str) -> None:
+    def _record_delivery(self, sender: str, to: NodeId, message: Sealed, arrow: str) -> None:
         """Do nothing: random schedules keep no transcript."""
 
     # Network events
 
-    def bring(self) -> None:
+    def deliver_one(self) -> None:
         """Deliver one message, usually the oldest."""
         positions = [position for position, (_, to, _) in enumerate(self.waiting) if to != self.deaf]
         if positions:
@@ -73,26 +73,28 @@ class LiarSchedule(Council):
 
     def arrive(self, sender: NodeId, to: NodeId, message: Sealed) -> None:
         if to == self.liar:
-            self.hear(sender, DECODER.decode(message.body))
+            self.liar_receive(sender, DECODER.decode(message.body))
         else:
             self.cores[to].step(sender, message, self.now_ns)
             self.pump()
-            self.look(to)
+            self.check_no_false_state(to)
 
-    def look(self, node: NodeId) -> None:
+    def check_no_false_state(self, node: NodeId) -> None:
         """Check that a member would not accept a state that no honest member has."""
         for slot in self.signed:
             later = slot + self.settings.interval
             if self.cores[node].is_vouched(slot, LIE) or self.cores[node].is_vouched(
                 later, b"state %d" % slot
             ):
-                raise self.laws.broken(f"member {node} would take a state after slot {slot} that nobody has")
+                raise self.laws.violation(
+                    f"member {node} would take a state after slot {slot} that nobody has"
+                )
 
     def repeat(self) -> None:
         if self.past:
             self.arrive(*self.chance.choice(self.past))
 
-    def lose_one(self) -> None:
+    def drop_message(self) -> None:
         if self.waiting:
             del self.waiting[self.chance.randrange(len(self.waiting))]
 
@@ -101,11 +103,11 @@ class LiarSchedule(Council):
     def honest(self) -> NodeId:
         return self.chance.choice(sorted(self.cores))
 
-    def want(self) -> None:
+    def submit_request(self) -> None:
         self.count += 1
         self.ask(self.honest(), b"%d" % self.count)
 
-    def deafen(self) -> None:
+    def toggle_isolation(self) -> None:
         """Cut off a random honest member, or reconnect the one that is cut off."""
         self.deaf = 0 if self.deaf else self.honest()
         self.waiting = [delivery for delivery in self.waiting if delivery[1] != self.deaf]
@@ -135,7 +137,7 @@ class LiarSchedule(Council):
 
     # Actions of the liar
 
-    def hear(self, sender: NodeId, message: Message) -> None:
+    def liar_receive(self, sender: NodeId, message: Message) -> None:
         """Let the liar receive a message and keep it for later use."""
         if isinstance(message, PrePrepare):
             self.requests += decode_batch(message.batch).requests
@@ -149,7 +151,7 @@ class LiarSchedule(Council):
         elif isinstance(message, Checkpoint):
             self.signed.setdefault(message.slot, {})[sender] = message
             if self.deaf:
-                self.lie(Proof(self.proof_of(message.slot)), self.deaf)
+                self.lie(Proof(self.forge_proof(message.slot)), self.deaf)
         elif isinstance(message, Proof):
             for checkpoint in message.checkpoints:
                 self.signed.setdefault(checkpoint.slot, {})[checkpoint.member] = checkpoint
@@ -158,8 +160,8 @@ class LiarSchedule(Council):
 
     def lie(self, message: Message, *to: NodeId) -> None:
         for node in to or tuple(self.cores):
-            self.say(self.liar, node, message)
-            self.look(node)
+            self.inject(self.liar, node, message)
+            self.check_no_false_state(node)
 
     def propose(self) -> None:
         """Propose a mix of new and already executed requests, sometimes differently to different members."""
@@ -185,13 +187,13 @@ class LiarSchedule(Council):
             message: Any = Done(slot, digest) if self.chance.random() < 0.2 else kind(view, slot, digest)
             self.lie(message, *self.chance.sample(sorted(self.cores), self.chance.randrange(1, 4)))
 
-    def proof_of(self, slot: int) -> tuple[Checkpoint, ...]:
+    def forge_proof(self, slot: int) -> tuple[Checkpoint, ...]:
         """Return a checkpoint proof that mixes genuine checkpoints with a false one."""
-        forged = signed(Checkpoint(slot, LIE, self.liar), self.keys[self.liar])
+        forged = sign_message(Checkpoint(slot, LIE, self.liar), self.keys[self.liar])
         others = [checkpoint for by_member in self.signed.values() for checkpoint in by_member.values()]
         same = list(self.signed.get(slot, {}).values())
         moved = Checkpoint(slot + self.settings.interval, b"state %d" % slot, self.liar)
-        later = signed(moved, self.keys[self.liar])
+        later = sign_message(moved, self.keys[self.liar])
         parts = self.chance.choice(
             (
                 [forged, *same],
@@ -206,14 +208,14 @@ class LiarSchedule(Council):
 
     def prove(self) -> None:
         if self.signed:
-            self.lie(Proof(self.proof_of(self.chance.choice(sorted(self.signed)[-3:]))))
+            self.lie(Proof(self.forge_proof(self.chance.choice(sorted(self.signed)[-3:]))))
 
     def leave(self) -> ViewChange:
         """Return a view-change with fabricated claims."""
         audit = self.cores[self.honest()].audit()
         view = audit.term + self.chance.choice((0, 1, 1))
         stable = self.chance.choice([0, *sorted(self.signed)[-2:]])
-        proof = self.proof_of(stable) if stable else ()
+        proof = self.forge_proof(stable) if stable else ()
         claims = tuple(
             {
                 slot: Claim(slot, max(0, view - 1), self.chance.choice((digest, LIE, NULL)))
@@ -223,12 +225,12 @@ class LiarSchedule(Council):
         )
         prepared = claims if self.chance.random() < 0.6 else ()
         change = ViewChange(view, self.liar, stable, proof, prepared, prepared)
-        return signed(change, self.keys[self.liar])
+        return sign_message(change, self.keys[self.liar])
 
     def leave_view(self) -> None:
         self.lie(self.leave())
 
-    def begin_view(self) -> None:
+    def send_new_view(self) -> None:
         """Send a new-view built from received view-changes, possibly with a duplicate or a forged one."""
         if not self.left:
             return
@@ -236,28 +238,28 @@ class LiarSchedule(Council):
         received = [*self.left[view].values()]
         forged = msgspec.structs.replace(self.leave(), view=view, signature=b"")
         parts = self.chance.choice(
-            ([*received, signed(forged, self.keys[self.liar])], received, [*received, received[0]])
+            ([*received, sign_message(forged, self.keys[self.liar])], received, [*received, received[0]])
         )
         view_changes = tuple(parts[-self.chance.choice((2, 3, 3, 4)) :])
-        beginning = changes.begin(view_changes, quorum=sizes.quorum_of(4), faults=1)
+        beginning = changes.compute_view_start(view_changes, quorum=sizes.quorum_size(4), faults=1)
         chosen = () if beginning is None else beginning.chosen
         if self.chance.random() < 0.3:
             chosen = tuple(NULL for _ in chosen)
-        self.lie(signed(NewView(view, view_changes, chosen), self.keys[self.liar]))
+        self.lie(sign_message(NewView(view, view_changes, chosen), self.keys[self.liar]))
 
     # Running a schedule
 
     def run(self, steps: int) -> None:
         for event in self.chance.choices(list(EVENTS), list(EVENTS.values()), k=steps):
             event(self)
-        self.calm()
+        self.check_recovery()
 
-    def calm(self) -> None:
+    def check_recovery(self) -> None:
         """Silence the liar and check that the honest members, which now all have to vote, make progress."""
         self.deaf = 0
         for node in self.cores:
             self.ask(node, b"the last of %d" % node)
-        for _ in range(CALM_ROUNDS):
+        for _ in range(RECOVERY_ROUNDS):
             self.deliver()
             self.pass_time(100)
             audits = [core.audit() for core in self.cores.values()]
@@ -266,21 +268,21 @@ class LiarSchedule(Council):
             executed = set().union(*done)
             if lasts <= executed and len({(audit.committed, audit.term) for audit in audits}) == 1:
                 return
-        raise self.laws.broken(f"after all lies they do not get on: {audits}")
+        raise self.laws.violation(f"after all lies they do not get on: {audits}")
 
 
 EVENTS: Final[dict[Callable[[LiarSchedule], None], int]] = {
-    LiarSchedule.bring: 110,
-    LiarSchedule.want: 5,
+    LiarSchedule.deliver_one: 110,
+    LiarSchedule.submit_request: 5,
     LiarSchedule.wait: 6,
     LiarSchedule.repeat: 5,
-    LiarSchedule.lose_one: 1,
+    LiarSchedule.drop_message: 1,
     LiarSchedule.restart: 1,
     LiarSchedule.lose_power: 2,
-    LiarSchedule.deafen: 1,
+    LiarSchedule.toggle_isolation: 1,
     LiarSchedule.propose: 8,
     LiarSchedule.vote: 12,
     LiarSchedule.prove: 4,
     LiarSchedule.leave_view: 1,
-    LiarSchedule.begin_view: 1,
+    LiarSchedule.send_new_view: 1,
 }

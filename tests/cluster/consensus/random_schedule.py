@@ -2,7 +2,7 @@
 
 Any message can arrive at any time, repeatedly and long after its term. A member can crash right after
 sending, lose any suffix of its unsynced writes, and restart from a compacted log. Several members can
-campaign at once. The invariants in `tests.cluster.consensus.laws` are checked throughout.
+campaign at once. The invariants in `tests.cluster.consensus.invariants` are checked throughout.
 
 Finally the faults stop, and all members must converge.
 """
@@ -29,16 +29,22 @@ from gateway.cluster.consensus.strategy import (
     Transfer,
     WantsSnapshot,
 )
-from tests.cluster.consensus.laws import Book, Laws, RaftLaws, Watched, has_quorum
-from tests.cluster.consensus.laws_of_paxos import PaxosLaws
-from tests.cluster.consensus.laws_of_zab import ZabLaws
-from tests.cluster.consensus.questions import QUESTIONS, from_the_past, term_in
+from tests.cluster.consensus.invariants import (
+    CheckedStrategy,
+    Invariants,
+    LogModel,
+    RaftInvariants,
+    has_quorum,
+)
+from tests.cluster.consensus.paxos_invariants import PaxosInvariants
+from tests.cluster.consensus.probes import PROBES, stale_variant, term_in
+from tests.cluster.consensus.zab_invariants import ZabInvariants
 from tests.simulation.algorithms import paxos, zab
 
 MS: Final = 1_000_000
 REMEMBERED: Final = 600  # past messages kept for redelivery
-UNDER_WAY_MAX: Final = 60  # beyond this, the oldest messages are dropped
-CALM_ROUNDS: Final = 400
+IN_FLIGHT_MAX: Final = 60  # beyond this, the oldest messages are dropped
+RECOVERY_ROUNDS: Final = 400
 
 
 def raft(**settings: Any) -> Algorithm:
@@ -47,10 +53,10 @@ def raft(**settings: Any) -> Algorithm:
     return RaftAlgorithm(Settings(**(fast | settings)))
 
 
-ALGORITHMS: Final[dict[str, tuple[Callable[[], Algorithm], Callable[[str], Laws]]]] = {
-    "raft": (raft, RaftLaws),
-    "paxos": (paxos, PaxosLaws),
-    "zab": (zab, ZabLaws),
+ALGORITHMS: Final[dict[str, tuple[Callable[[], Algorithm], Callable[[str], Invariants]]]] = {
+    "raft": (raft, RaftInvariants),
+    "paxos": (paxos, PaxosInvariants),
+    "zab": (zab, ZabInvariants),
 }
 
 
@@ -69,17 +75,17 @@ class SimulatedMember:
     def start(self) -> None:
         schedule = self.schedule
         fold = schedule.algorithm.fold(schedule.members)
-        schedule.laws.forget(self.number)
+        schedule.laws.on_replay_start(self.number)
         for record in self.log:
             fold.add(record)
-            schedule.laws.found(self.number, record)
+            schedule.laws.on_record_replayed(self.number, record)
         if self.snapshot is not None:
-            fold.settle(self.snapshot)
+            fold.apply_snapshot(self.snapshot)
         self.applied = 0 if self.snapshot is None else self.snapshot.index
-        schedule.laws.began(self.number, self.snapshot)
+        schedule.laws.on_started(self.number, self.snapshot)
         seed = schedule.chance.getrandbits(60)
         strategy = schedule.algorithm.start(self.number, fold, seed=seed, now_ns=self.now_ns)
-        self.strategy = Watched(strategy, self.number, schedule.laws)
+        self.strategy = CheckedStrategy(strategy, self.number, schedule.laws)
         self.pump()
 
     def die(self) -> None:
@@ -100,10 +106,10 @@ class SimulatedMember:
         if self.waiting and self.strategy is not None:
             ready = self.waiting.popleft()
             self.write(ready)
-            self.strategy.persisted(ready.id)
+            self.strategy.on_persisted(ready.id)
             for envelope in ready.send_durable:
                 self.schedule.post(self.number, envelope.to, envelope.message)
-            if ready.send_durable and self.schedule.chance.random() < self.schedule.dies_after_a_word:
+            if ready.send_durable and self.schedule.chance.random() < self.schedule.crash_after_send_chance:
                 self.die()
                 self.start()
             self.pump()
@@ -117,26 +123,26 @@ class SimulatedMember:
                 self.applied = ready.snapshot.index
             for entry in ready.committed:
                 if entry.index != self.applied + 1:
-                    raise self.schedule.laws.broken(
+                    raise self.schedule.laws.violation(
                         f"member {self.number} applies {entry} after {self.applied}"
                     )
                 self.applied = entry.index
             if ready.committed:
-                self.strategy.applied(self.applied)
+                self.strategy.on_applied(self.applied)
             for event in ready.events:
                 if isinstance(event, WantsSnapshot):
                     self.schedule.wanted.append((self.number, event.to, event.after))
             for load in ready.loads:
                 self.load(load)
 
-    def book(self) -> Book:
-        book = self.schedule.laws.new_book()
+    def book(self) -> LogModel:
+        book = self.schedule.laws.new_log_model()
         for record in self.log:
             book.add(record)
         return book
 
     def load(self, load: Load) -> None:
-        book = self.schedule.laws.new_book()
+        book = self.schedule.laws.new_log_model()
         for record in (*self.log, *(record for ready in self.waiting for record in ready.records)):
             book.add(record)
         entries: list[Record] = []
@@ -153,14 +159,14 @@ class SimulatedMember:
         schedule = self.schedule
         ghost = SimulatedMember(schedule, self.number)
         ghost.log, ghost.snapshot, ghost.now_ns = list(self.log), self.snapshot, self.now_ns
-        before, posted, dies = schedule.laws, schedule.post, schedule.dies_after_a_word
-        schedule.dies_after_a_word = 0
+        before, posted, dies = schedule.laws, schedule.post, schedule.crash_after_send_chance
+        schedule.crash_after_send_chance = 0
         laws = schedule.laws = before.fork()
         schedule.post = laws.sent
         try:
             ghost.start()
             others = [number for number in schedule.present if number != self.number]
-            for sender, probe in QUESTIONS[schedule.name](
+            for sender, probe in PROBES[schedule.name](
                 ghost.strategy.audit(), others, schedule.newest_term()
             ):
                 ghost.do(ghost.strategy.step, sender, probe, ghost.now_ns)
@@ -168,7 +174,7 @@ class SimulatedMember:
                     ghost.persist()
         finally:
             schedule.laws, schedule.post = before, posted
-            schedule.dies_after_a_word = dies
+            schedule.crash_after_send_chance = dies
 
     def compact(self) -> None:
         """Take a snapshot and keep only the entries after it, plus the records that the strategy carries
@@ -206,13 +212,13 @@ class RandomSchedule:
         self.name = algorithm
         self.algorithm = make()
         self.laws = laws(f"schedule {seed} of {algorithm}")
-        self.laws.on_decided = self._look_at_disks
+        self.laws.on_decided = self._check_durable_quorum
         self.members = Members(tuple(range(1, members + 1)))
-        self.under_way: list[tuple[NodeId, NodeId, Any]] = []
+        self.in_flight: list[tuple[NodeId, NodeId, Any]] = []
         self.past: deque[tuple[NodeId, NodeId, Any]] = deque(maxlen=REMEMBERED)
         self.wanted: deque[tuple[NodeId, NodeId, int]] = deque(maxlen=4)
         self.count = 0
-        self.dies_after_a_word = 0.03
+        self.crash_after_send_chance = 0.03
         self.present = {number: SimulatedMember(self, number) for number in self.members.voters}
         for member in self.present.values():
             member.start()
@@ -221,46 +227,48 @@ class RandomSchedule:
         self.laws.sent(sender, to, message)
         message = self.algorithm.decode(self.algorithm.encode(message))
         self.past.append((sender, to, message))
-        self.under_way.append((sender, to, message))
-        if len(self.under_way) > UNDER_WAY_MAX:
-            del self.under_way[0]
+        self.in_flight.append((sender, to, message))
+        if len(self.in_flight) > IN_FLIGHT_MAX:
+            del self.in_flight[0]
 
-    def _look_at_disks(self, index: int, term: int | None, members: Members) -> None:
+    def _check_durable_quorum(self, index: int, term: int | None, members: Members) -> None:
         holders = {
             number
             for number, member in self.present.items()
             if member.book().has(index, term) or (member.snapshot and member.snapshot.index >= index)
         }
         if not has_quorum(members, holders):
-            raise self.laws.broken(f"entry {index} is decided, and durable only on {sorted(holders)}")
+            raise self.laws.violation(f"entry {index} is decided, and durable only on {sorted(holders)}")
 
     # Events
 
-    def someone(self) -> SimulatedMember:
+    def random_member(self) -> SimulatedMember:
         return self.chance.choice(list(self.present.values()))
 
     def deliver(self) -> None:
         """Deliver one message, usually the oldest, as a connection would."""
-        if self.under_way:
+        if self.in_flight:
             late = self.chance.random() < 0.2
-            self.bring(*self.under_way.pop(self.chance.randrange(len(self.under_way)) if late else 0))
+            self.deliver_message(
+                *self.in_flight.pop(self.chance.randrange(len(self.in_flight)) if late else 0)
+            )
 
     def repeat(self) -> None:
         """Redeliver a random past message."""
         if self.past:
-            self.bring(*self.chance.choice(self.past))
+            self.deliver_message(*self.chance.choice(self.past))
 
-    def bring_back(self) -> None:
+    def redeliver_stale(self) -> None:
         """Redeliver a message from an earlier term between the current leader and one of its followers."""
         for sender, to, message in self.chance.sample(list(self.past), min(len(self.past), 30)):
             sender_strategy, recipient = (self.present[number].strategy for number in (sender, to))
             if sender_strategy is not None and recipient is not None:
                 leaders = {sender_strategy.audit().leader, recipient.audit().leader}
                 if leaders <= {sender, to} and 0 < term_in(message) < recipient.audit().term:
-                    self.bring(sender, to, message)
+                    self.deliver_message(sender, to, message)
                     return
 
-    def bring_worse(self) -> None:
+    def deliver_worst_stale(self) -> None:
         """Deliver the worst-case variant of a recent message, backdated to an earlier term."""
         for sender, to, message in self.chance.sample(list(self.past), min(len(self.past), 10)):
             recipient = self.present[to].strategy
@@ -271,9 +279,9 @@ class RandomSchedule:
                     last = max(
                         member.strategy.audit().last for member in self.present.values() if member.strategy
                     )
-                    worst = from_the_past(message, self.chance.choice(earlier), last)
+                    worst = stale_variant(message, self.chance.choice(earlier), last)
                     if worst is not None:
-                        self.bring(sender, to, worst)
+                        self.deliver_message(sender, to, worst)
                         return
 
     def newest_term(self) -> int:
@@ -283,9 +291,9 @@ class RandomSchedule:
         )
 
     def examine(self) -> None:
-        self.someone().examine()
+        self.random_member().examine()
 
-    def bring(self, sender: NodeId, to: NodeId, message: Any) -> None:
+    def deliver_message(self, sender: NodeId, to: NodeId, message: Any) -> None:
         recipient = self.present[to]
         if recipient.strategy is not None:
             recipient.do(recipient.strategy.step, sender, message, recipient.now_ns)
@@ -293,7 +301,7 @@ class RandomSchedule:
                 recipient.persist()
 
     def persist(self) -> None:
-        self.someone().persist()
+        self.random_member().persist()
 
     def pass_time(self) -> None:
         """Advance a clock: usually a leader's, for a heartbeat, and rarely that of a random member."""
@@ -303,11 +311,11 @@ class RandomSchedule:
             if member.strategy and member.strategy.audit().role == "leader"
         ]
         if leads and self.chance.random() < 0.95:
-            self.let_time_pass(self.chance.choice(leads))
+            self.advance_time(self.chance.choice(leads))
         else:
-            self.let_time_pass(self.someone())
+            self.advance_time(self.random_member())
 
-    def let_time_pass(self, member: SimulatedMember) -> None:
+    def advance_time(self, member: SimulatedMember) -> None:
         if member.strategy is not None:
             member.now_ns = max(member.now_ns, member.strategy.deadline_ns() or 0)
             member.do(member.strategy.tick, member.now_ns)
@@ -317,7 +325,7 @@ class RandomSchedule:
         for member in self.present.values():
             member.now_ns += 700 * MS
         for member in self.chance.sample(list(self.present.values()), 2):
-            self.let_time_pass(member)
+            self.advance_time(member)
             member.persist()
 
     def propose(self, data: bytes = b"") -> None:
@@ -328,40 +336,40 @@ class RandomSchedule:
                 member.do(member.strategy.propose, text, self.count, member.now_ns)
 
     def read(self) -> None:
-        member = self.someone()
+        member = self.random_member()
         if member.strategy is not None:
             self.count += 1
             member.do(member.strategy.read_index, self.count, member.now_ns)
 
     def die(self) -> None:
         """Crash a random member, and usually restart it immediately."""
-        member = self.someone()
+        member = self.random_member()
         member.die()
         if self.chance.random() < 0.8:
             member.start()
 
-    def come_back(self) -> None:
+    def restart_crashed(self) -> None:
         for member in self.present.values():
             if member.strategy is None:
                 member.start()
 
     def lose(self) -> None:
-        if self.under_way:
-            del self.under_way[self.chance.randrange(len(self.under_way))]
+        if self.in_flight:
+            del self.in_flight[self.chance.randrange(len(self.in_flight))]
 
     def compact(self) -> None:
         """Compact a random member's log, and check that its promises survive."""
-        member = self.someone()
+        member = self.random_member()
         member.compact()
         member.examine()
 
     def hand_over(self) -> None:
-        member = self.someone()
+        member = self.random_member()
         if member.strategy is not None:
             to = self.chance.choice(self.members.voters)
             member.do(member.strategy.reconfigure, Transfer(to), 0, member.now_ns)
 
-    def bring_snapshot(self) -> None:
+    def deliver_snapshot(self) -> None:
         if not self.wanted:
             return
         sender, to, after = self.wanted.popleft()
@@ -385,37 +393,37 @@ class RandomSchedule:
     def run(self, steps: int) -> None:
         """Run `steps` events in phases, each with its own random mix of faults."""
         for _ in range(0, steps, PHASE_STEPS):
-            often = [count * self.chance.choice(HOW_OFTEN) for count in FAULTS.values()]
+            often = [count * self.chance.choice(FAULT_WEIGHTS) for count in FAULTS.values()]
             kinds = [*USUAL, *FAULTS]
             for happening in self.chance.choices(kinds, [*USUAL.values(), *often], k=PHASE_STEPS):
                 happening(self)
-        self.calm()
+        self.check_recovery()
 
-    def calm(self) -> None:
+    def check_recovery(self) -> None:
         """Stop all faults and check that the members converge."""
-        self.dies_after_a_word = 0
-        self.come_back()
-        for number in range(CALM_ROUNDS):
+        self.crash_after_send_chance = 0
+        self.restart_crashed()
+        for number in range(RECOVERY_ROUNDS):
             for member in self.present.values():
                 while member.waiting:
                     member.persist()
-            self.bring_snapshot()
-            for _ in range(len(self.under_way)):
-                if self.under_way:
-                    self.bring(*self.under_way.pop(0))
+            self.deliver_snapshot()
+            for _ in range(len(self.in_flight)):
+                if self.in_flight:
+                    self.deliver_message(*self.in_flight.pop(0))
             for member in self.present.values():
                 member.now_ns += 25 * MS
                 deadline_ns = member.strategy.deadline_ns()
                 if deadline_ns is not None and deadline_ns <= member.now_ns:
                     member.do(member.strategy.tick, member.now_ns)
-            if number == CALM_ROUNDS // 4:
+            if number == RECOVERY_ROUNDS // 4:
                 self.propose(b"the last")
-            elif number > CALM_ROUNDS // 3 and self.is_agreed():
+            elif number > RECOVERY_ROUNDS // 3 and self.is_agreed():
                 if not any(data == b"the last" for _, data in self.laws.applied.values()):
-                    raise self.laws.broken("after all faults a command is not carried out")
+                    raise self.laws.violation("after all faults a command is not carried out")
                 return
         audits = [member.strategy.audit() for member in self.present.values()]
-        raise self.laws.broken(f"after all faults they do not agree: {audits}")
+        raise self.laws.violation(f"after all faults they do not agree: {audits}")
 
     def is_agreed(self) -> bool:
         """Return whether there is a leader and all members have applied all entries."""
@@ -433,14 +441,14 @@ USUAL: Final[dict[Callable[[RandomSchedule], None], int]] = {
     RandomSchedule.persist: 30,
     RandomSchedule.propose: 6,
     RandomSchedule.pass_time: 6,
-    RandomSchedule.come_back: 3,
-    RandomSchedule.bring_snapshot: 4,
+    RandomSchedule.restart_crashed: 3,
+    RandomSchedule.deliver_snapshot: 4,
     RandomSchedule.read: 1,
 }
 FAULTS: Final[dict[Callable[[RandomSchedule], None], int]] = {
     RandomSchedule.repeat: 4,
-    RandomSchedule.bring_back: 6,
-    RandomSchedule.bring_worse: 6,
+    RandomSchedule.redeliver_stale: 6,
+    RandomSchedule.deliver_worst_stale: 6,
     RandomSchedule.examine: 2,
     RandomSchedule.rival: 2,
     RandomSchedule.die: 2,
@@ -448,5 +456,5 @@ FAULTS: Final[dict[Callable[[RandomSchedule], None], int]] = {
     RandomSchedule.compact: 2,
     RandomSchedule.hand_over: 1,
 }
-HOW_OFTEN: Final = (0, 0, 0.5, 1, 4)
+FAULT_WEIGHTS: Final = (0, 0, 0.5, 1, 4)
 PHASE_STEPS: Final = 80

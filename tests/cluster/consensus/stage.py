@@ -23,19 +23,25 @@ from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import (
     Event,
     Kind,
-    Led,
+    LeaderChanged,
     Load,
     Members,
     NodeId,
     Ready,
     Record,
-    Refused,
+    RequestRejected,
     Snapshot,
     Transfer,
     WantsSnapshot,
 )
 from tests.cluster.consensus.dialects import PAXOS, RAFT, ZAB, Dialect
-from tests.cluster.consensus.laws import Book, Laws, RaftLaws, Watched, has_quorum
+from tests.cluster.consensus.invariants import (
+    CheckedStrategy,
+    Invariants,
+    LogModel,
+    RaftInvariants,
+    has_quorum,
+)
 
 MS = 1_000_000
 ELECTION_NS = 300 * MS
@@ -57,15 +63,15 @@ class Actor:
         """Start the member from its stored log and snapshot."""
         stage = self.stage
         fold = stage.algorithm.fold(stage.members)
-        stage.laws.forget(self.number)
+        stage.laws.on_replay_start(self.number)
         for record in self.log:
             fold.add(record)
-            stage.laws.found(self.number, record)
+            stage.laws.on_record_replayed(self.number, record)
         if self.snapshot is not None:
-            fold.settle(self.snapshot)
-        stage.laws.began(self.number, self.snapshot)
+            fold.apply_snapshot(self.snapshot)
+        stage.laws.on_started(self.number, self.snapshot)
         strategy = stage.algorithm.start(self.number, fold, seed=self.number, now_ns=stage.now_ns)
-        self.strategy = Watched(strategy, self.number, stage.laws)
+        self.strategy = CheckedStrategy(strategy, self.number, stage.laws)
 
     def stop(self) -> None:
         """Cut the power, losing all pending writes."""
@@ -76,17 +82,17 @@ class Actor:
     def pump(self) -> Iterator[str]:
         """Process the member's pending output and yield transcript lines."""
         while self.strategy is not None and (ready := self.strategy.ready(self.stage.now_ns)) is not None:
-            yield from map(self._tell_record, ready.records)
+            yield from map(self._format_record, ready.records)
             self.waiting.append(ready)
             for envelope in ready.send:
                 self.stage.post(self.number, envelope.to, envelope.message)
             for entry in ready.committed:
                 yield f"{self.number} applies {self.stage.dialect.entry(entry)}"
             if ready.committed:
-                self.strategy.applied(ready.committed[-1].index)
+                self.strategy.on_applied(ready.committed[-1].index)
             for read in ready.reads:
                 yield f"{self.number} reads #{read.id} at {read.index}"
-            yield from filter(None, map(self._tell_event, ready.events))
+            yield from filter(None, map(self._format_event, ready.events))
             for load in ready.loads:
                 self._load(load)
             if not self.is_held:
@@ -98,13 +104,13 @@ class Actor:
             ready = self.waiting.popleft()
             self.snapshot = ready.snapshot or self.snapshot
             self.log += ready.records
-            self.strategy.persisted(ready.id)
+            self.strategy.on_persisted(ready.id)
             for envelope in ready.send_durable:
                 self.stage.post(self.number, envelope.to, envelope.message)
 
-    def book(self) -> Book:
+    def book(self) -> LogModel:
         """Return the log as it would be read after a power cut."""
-        book = self.stage.laws.new_book()
+        book = self.stage.laws.new_log_model()
         for record in self.log:
             book.add(record)
         return book
@@ -114,7 +120,7 @@ class Actor:
         loaded = [entries[index] for index in range(load.first, load.upto + 1) if index in entries]
         self.strategy.entries_loaded(load, loaded, self.stage.now_ns)
 
-    def _tell_record(self, record: Record) -> str:
+    def _format_record(self, record: Record) -> str:
         if record.kind == Kind.STATE:
             return f"{self.number} writes {self.stage.dialect.state(record)}"
         if record.kind == Kind.TRUNCATE:
@@ -123,10 +129,10 @@ class Actor:
             return f"{self.number} begins behind {record.index}/{record.term}"
         return f"{self.number} writes {self.stage.dialect.entry(record)}"
 
-    def _tell_event(self, event: Event) -> str:
-        if isinstance(event, Refused):
+    def _format_event(self, event: Event) -> str:
+        if isinstance(event, RequestRejected):
             return f"{self.number} refuses #{event.id}: {event.reason}"
-        if isinstance(event, Led):
+        if isinstance(event, LeaderChanged):
             term = self.stage.dialect.term(event.term)
             if event.leader == self.number:
                 return f"{self.number} leads term {term}"
@@ -143,27 +149,29 @@ class Stage:
         self.now_ns = 0
         self.name = name
         self.dialect = RAFT
-        self.laws: Laws = RaftLaws(name)
-        self.laws.on_decided = self._look_at_disks
+        self.laws: Invariants = RaftInvariants(name)
+        self.laws.on_decided = self._check_durable_quorum
         self.actors: dict[NodeId, Actor] = {}
-        self.under_way: list[tuple[NodeId, NodeId, Any]] = []
+        self.in_flight: list[tuple[NodeId, NodeId, Any]] = []
         self.delayed: list[tuple[NodeId, NodeId, Any]] = []
         self.members = Members(())
         self.algorithm: Algorithm = RaftAlgorithm(Settings())
 
     # Members
 
-    def begin_with(self, dialect: Dialect, *voters: NodeId, **settings: Any) -> Iterator[str]:
+    def start_with(self, dialect: Dialect, *voters: NodeId, **settings: Any) -> Iterator[str]:
         """Start the initial members with an algorithm other than Raft."""
         self.dialect = dialect
         self.laws = dialect.laws(self.name, **settings)
-        self.laws.on_decided = self._look_at_disks
+        self.laws.on_decided = self._check_durable_quorum
         self.algorithm = dialect.algorithm(**settings)
         self.members = Members(voters)
         for number in voters:
             yield from self.start(number)
 
-    def begin(self, *voters: NodeId, witnesses: tuple[NodeId, ...] = (), **settings: Any) -> Iterator[str]:
+    def start_members(
+        self, *voters: NodeId, witnesses: tuple[NodeId, ...] = (), **settings: Any
+    ) -> Iterator[str]:
         """Start the initial members with Raft."""
         every = {"heartbeat_ns": 50 * MS, "election_ns": ELECTION_NS}
         self.algorithm = RaftAlgorithm(Settings(**(every | settings)))
@@ -199,7 +207,7 @@ class Stage:
         self.now_ns += 2 * ELECTION_NS
         return self.tick(number)
 
-    def lose_patience(self, number: NodeId) -> Iterator[str]:
+    def expire_election_timeout(self, number: NodeId) -> Iterator[str]:
         """Tick a member at the earliest time at which its randomised election timeout can expire."""
         actor = self.actors[number]
         actor.strategy.tick(self.now_ns + ELECTION_NS)
@@ -215,12 +223,12 @@ class Stage:
             lines = [*self.campaign(number)]
             while actor.strategy.audit().role != "leader":
                 election_messages = [
-                    delivery for delivery in self.under_way if self._is_of_election(delivery, number, voters)
+                    delivery for delivery in self.in_flight if self._is_of_election(delivery, number, voters)
                 ]
                 if not election_messages:
                     break
-                self.under_way.remove(election_messages[0])
-                lines += self._bring(*election_messages[0])
+                self.in_flight.remove(election_messages[0])
+                lines += self._deliver_message(*election_messages[0])
             if actor.strategy.audit().role == "leader":
                 return iter([line for line in lines if " leads " in line])
         return iter([f"{number} is not elected"])
@@ -236,7 +244,7 @@ class Stage:
         """Exchange heartbeats between a leader and `subjects` only, for the given time."""
         until_ns = self.now_ns + milliseconds * MS
         while self.now_ns < until_ns:
-            for _ in (*self.beat(number), *self.settle(number, *subjects)):
+            for _ in (*self.send_heartbeat(number), *self.deliver_all(number, *subjects)):
                 pass
         return iter(())
 
@@ -259,7 +267,7 @@ class Stage:
             for actor in alive:
                 if actor.strategy.deadline_ns() <= self.now_ns:
                     actor.strategy.tick(self.now_ns)
-                lines = [*actor.pump(), *self.settle(*participants)]
+                lines = [*actor.pump(), *self.deliver_all(*participants)]
                 yield from (
                     line
                     for line in lines
@@ -275,7 +283,7 @@ class Stage:
         actor.strategy.tick(self.now_ns)
         return actor.pump()
 
-    def beat(self, number: NodeId) -> Iterator[str]:
+    def send_heartbeat(self, number: NodeId) -> Iterator[str]:
         """Let a leader send its next heartbeat."""
         self.now_ns = max(self.now_ns, self.actors[number].strategy.deadline_ns())
         return self.tick(number)
@@ -339,51 +347,51 @@ class Stage:
 
     def post(self, sender: NodeId, to: NodeId, message: Any) -> None:
         self.laws.sent(sender, to, message)
-        self.under_way.append((sender, to, message))
+        self.in_flight.append((sender, to, message))
 
     def deliver(self, *routes: str) -> Iterator[str]:
         """Deliver messages in flight: `1-2` from 1 to 2, `1-` from 1, `-2` to 2, or all if no
         route is given.
         """
-        for delivery in self._take(routes):
-            yield from self._bring(*delivery)
+        for delivery in self._pop_messages(routes):
+            yield from self._deliver_message(*delivery)
 
     def repeat(self, *routes: str) -> Iterator[str]:
         """Deliver messages, and keep copies for `late`."""
-        copies = self._take(routes)
+        copies = self._pop_messages(routes)
         self.delayed += copies
         for delivery in copies:
-            yield from self._bring(*delivery)
+            yield from self._deliver_message(*delivery)
 
     def delay(self, *routes: str) -> Iterator[str]:
         """Hold messages back for `late`."""
-        self.delayed += self._take(routes)
+        self.delayed += self._pop_messages(routes)
         return iter(())
 
     def late(self, *routes: str) -> Iterator[str]:
         """Deliver delayed and duplicated messages."""
-        self.under_way, waiting = self.delayed, self.under_way
-        selected = self._take(routes)
-        self.under_way, self.delayed = waiting, self.under_way
+        self.in_flight, waiting = self.delayed, self.in_flight
+        selected = self._pop_messages(routes)
+        self.in_flight, self.delayed = waiting, self.in_flight
         for delivery in selected:
-            yield from self._bring(*delivery)
+            yield from self._deliver_message(*delivery)
 
     def lose_messages(self, *routes: str) -> Iterator[str]:
         """Drop messages, reporting those that carry or acknowledge entries."""
-        for sender, to, message in self._take(routes):
+        for sender, to, message in self._pop_messages(routes):
             if isinstance(message, Appended) or (hasattr(message, "entries") and message.entries):
                 yield f"lost: {sender} to {to}: {self.dialect.say(message)}"
 
-    def settle(self, *among: NodeId) -> Iterator[str]:
+    def deliver_all(self, *among: NodeId) -> Iterator[str]:
         """Deliver messages among the given members until none is left. Other messages stay in flight."""
         participants = among or tuple(self.actors)
         while deliveries := [
             delivery
-            for delivery in self.under_way
+            for delivery in self.in_flight
             if delivery[0] in participants and delivery[1] in participants
         ]:
-            self.under_way.remove(deliveries[0])
-            yield from self._bring(*deliveries[0])
+            self.in_flight.remove(deliveries[0])
+            yield from self._deliver_message(*deliveries[0])
 
     def snapshot(self, sender: NodeId, to: NodeId) -> Iterator[str]:
         """Deliver the snapshot that is currently on the sender's disk."""
@@ -402,16 +410,16 @@ class Stage:
         self.actors[to].snapshot = self.actors[sender].snapshot
         return iter(())
 
-    def _take(self, routes: tuple[str, ...]) -> list[tuple[NodeId, NodeId, Any]]:
+    def _pop_messages(self, routes: tuple[str, ...]) -> list[tuple[NodeId, NodeId, Any]]:
         def is_meant(sender: NodeId, to: NodeId) -> bool:
             pairs = [route.split("-") for route in routes]
             return not pairs or any(a in {"", str(sender)} and b in {"", str(to)} for a, b in pairs)
 
-        selected = [delivery for delivery in self.under_way if is_meant(delivery[0], delivery[1])]
-        self.under_way = [delivery for delivery in self.under_way if not is_meant(delivery[0], delivery[1])]
+        selected = [delivery for delivery in self.in_flight if is_meant(delivery[0], delivery[1])]
+        self.in_flight = [delivery for delivery in self.in_flight if not is_meant(delivery[0], delivery[1])]
         return selected
 
-    def _bring(self, sender: NodeId, to: NodeId, message: Any) -> Iterator[str]:
+    def _deliver_message(self, sender: NodeId, to: NodeId, message: Any) -> Iterator[str]:
         actor = self.actors[to]
         if actor.strategy is None:
             return
@@ -421,7 +429,7 @@ class Stage:
 
     # Invariants
 
-    def _look_at_disks(self, index: int, term: int | None, members: Members) -> None:
+    def _check_durable_quorum(self, index: int, term: int | None, members: Members) -> None:
         holders = {
             number
             for number, actor in self.actors.items()
@@ -430,21 +438,21 @@ class Stage:
             or (actor.snapshot is not None and actor.snapshot.index >= index)
         }
         if not has_quorum(members, holders):
-            raise self.laws.broken(f"entry {index} is decided, and durable only on {sorted(holders)}")
+            raise self.laws.violation(f"entry {index} is decided, and durable only on {sorted(holders)}")
 
 
 def run(script: str, name: str) -> str:
     """Run a script and return it with each command's output below it. Raises `Broken` on a violation."""
     stage = Stage(name)
     commands: dict[str, Callable[..., Iterator[str]]] = {
-        "members": stage.begin,
-        "paxos": partial(stage.begin_with, PAXOS),
-        "zab": partial(stage.begin_with, ZAB),
+        "members": stage.start_members,
+        "paxos": partial(stage.start_with, PAXOS),
+        "zab": partial(stage.start_with, ZAB),
         "run": stage.pass_time,
         "drop": stage.lose_messages,
         "lose-log": stage.lose,
         "snapshot-file": stage.snapshot_file,
-        "lose-patience": stage.lose_patience,
+        "lose-patience": stage.expire_election_timeout,
     }
     lines: list[str] = []
     for line in script.splitlines():

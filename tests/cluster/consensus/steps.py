@@ -11,17 +11,17 @@ from gateway.cluster.consensus.zab.zab import Zab
 from tests.cluster.consensus.stage import Actor, Stage
 
 
-def staged(*voters: int, **settings: Any) -> Stage:
+def make_stage(*voters: int, **settings: Any) -> Stage:
     stage = Stage("paper")
-    do(stage.begin(*voters, **settings))
+    do(stage.start_members(*voters, **settings))
     return stage
 
 
-def led(*voters: int, **settings: Any) -> Stage:
+def with_leader(*voters: int, **settings: Any) -> Stage:
     """Return a stage on which member 1 leads term 1 and its first entry is committed."""
-    stage = staged(*voters, **settings)
+    stage = make_stage(*voters, **settings)
     do(stage.elect(1, *voters[1:]))
-    do(stage.settle())
+    do(stage.deliver_all())
     return stage
 
 
@@ -29,7 +29,7 @@ def do(lines: Iterable[str]) -> list[str]:
     return list(lines)
 
 
-def told(stage: Stage, number: int) -> Audit:
+def audit_of(stage: Stage, number: int) -> Audit:
     audit: Audit = stage.actors[number].strategy.audit()
     return audit
 
@@ -39,7 +39,7 @@ def send(stage: Stage, sender: int, to: int, message: object) -> None:
     do(stage.actors[to].pump())
 
 
-def begin_with(stage: Stage, number: int, terms: Sequence[int]) -> None:
+def start_with_log(stage: Stage, number: int, terms: Sequence[int]) -> None:
     """Start a member whose log has entries with the given terms."""
     actor = stage.actors.setdefault(number, Actor(stage, number))
     actor.log = [Record(Kind.COMMAND, index, term, b"%d" % term) for index, term in enumerate(terms, 1)]
@@ -50,11 +50,11 @@ MEMBERS = Members((1, 2, 3))
 SETTINGS = Settings()
 
 
-def say(member: Zab, now_ns: int = 0) -> list[Any]:
+def drain_messages(member: Zab, now_ns: int = 0) -> list[Any]:
     """Return all messages that the member sends, persisting its writes immediately."""
     messages = []
     while (ready := member.ready(now_ns)) is not None:
-        member.persisted(ready.id)
+        member.on_persisted(ready.id)
         messages += [(envelope.to, envelope.message) for envelope in (*ready.send, *ready.send_durable)]
     return messages
 

@@ -33,7 +33,7 @@ APPLY_BYTES = 250
 SEEDS = range(12)
 
 
-def entries_behind(entries: list[Record], chance: random.Random, *, term: int = 0) -> tuple[Record, ...]:
+def next_entries(entries: list[Record], chance: random.Random, *, term: int = 0) -> tuple[Record, ...]:
     """Return a few entries that continue `entries`, sometimes with a later term or a membership change."""
     last = entries[-1] if entries else Record(Kind.NOTHING, 0, 0)
     new_entries = []
@@ -65,7 +65,7 @@ def check_view(view: LogView, entries: list[Record], base: int) -> None:
         for term in range(view.last_term + 2):
             below = [at for at in known_terms if at <= index and known_terms[at] <= term]
             agreed = max(below, default=min(index, base - 1))
-            assert view.agrees_below(index, term) == (agreed, known_terms.get(agreed, 0))
+            assert view.last_possible_match(index, term) == (agreed, known_terms.get(agreed, 0))
     memory = entries[view.first - 1 :]
     assert view.bytes == size_of(memory)
     assert view.read(view.first - 1, view.last, 1000) is None
@@ -86,7 +86,7 @@ def test_view_reports_terms_and_returns_entries_in_memory(seed: int) -> None:
     for _ in range(60):
         draw = chance.random()
         if draw < 0.5:
-            more = entries_behind(entries, chance)
+            more = next_entries(entries, chance)
             view.append(more)
             entries += more
         elif draw < 0.65 and len(entries) > base:
@@ -134,7 +134,7 @@ def test_membership_takes_effect_at_its_log_index(seed: int) -> None:
         else:
             index = chance.randrange(min(expected), last + 2)
             members = expected[max(at for at in expected if at <= index)]
-            membership.begin_at(index, members)
+            membership.restore_at(index, members)
             expected = {index: members} | {at: members for at, members in expected.items() if at > index}
         last = max(expected)
         assert membership.now == expected[last]
@@ -149,7 +149,7 @@ def test_membership_takes_effect_at_its_log_index(seed: int) -> None:
 # A member's log across restarts
 
 
-class Life:
+class LogSimulation:
     """A replicated log, its simulated disk, and the reference list that it must equal."""
 
     def __init__(self, seed: int) -> None:
@@ -158,7 +158,9 @@ class Life:
         self.disk: list[Record] = []  # durable
         self.writes: list[Ready] = []  # writes that are not durable yet
         self.snapshot = Snapshot(0, 0, FIRST)  # the newest durable snapshot
-        self.behind: dict[tuple[int, int], list[Record]] = {(0, 0): []}  # entries that each snapshot covers
+        self.snapshot_entries: dict[tuple[int, int], list[Record]] = {
+            (0, 0): []
+        }  # entries that each snapshot covers
         self.written: dict[tuple[int, int], Record] = {}  # by index and term
         self.start()
 
@@ -166,39 +168,39 @@ class Life:
         """Restart from disk, as a member does. Writes that were not durable are lost."""
         self.writes = []
         self.agenda = Agenda[Mark]()
-        self.replicated_log = ReplicatedLog(self.found(), self.agenda, apply_bytes=APPLY_BYTES)
+        self.replicated_log = ReplicatedLog(self.recover(), self.agenda, apply_bytes=APPLY_BYTES)
         view = self.replicated_log.view
-        self.applied = list(self.behind[self.snapshot.index, self.snapshot.term])
+        self.applied = list(self.snapshot_entries[self.snapshot.index, self.snapshot.term])
         terms = [(index, view.term_of(index) or 0) for index in range(view.base + 1, view.last + 1)]
         self.entries = [*self.applied, *(self.written[position] for position in terms)]
         self.committed = view.base
         self.loads: list[Load] = []
         self.loaded = 1  # number of entries in the last load from disk
 
-    def more(self, before: list[Record]) -> tuple[Record, ...]:
+    def new_entries(self, before: list[Record]) -> tuple[Record, ...]:
         """Return new entries in terms that have not been used before."""
         term = 1 + max((term for _, term in self.written), default=0)
-        more = entries_behind(before, self.chance, term=term)
+        more = next_entries(before, self.chance, term=term)
         self.written |= {(entry.index, entry.term): entry for entry in more}
         return more
 
-    def found(self) -> RecoveredLog:
+    def recover(self) -> RecoveredLog:
         folded = RecoveredLog(FIRST, memory_bytes_max=MEMORY)
         for record in self.disk:
             folded.add(record)
-        folded.settle(self.snapshot)
+        folded.apply_snapshot(self.snapshot)
         return folded
 
-    def take(self) -> None:
+    def collect_ready(self) -> None:
         """Collect the pending writes, committed entries and load requests."""
-        committed = self.replicated_log.take_committed()
+        committed = self.replicated_log.pop_committed()
         assert size_of(committed) <= APPLY_BYTES or len(committed) <= self.loaded
         assert self.applied + list(committed) == self.entries[: len(self.applied) + len(committed)]
         assert not committed or committed[-1].index <= min(self.committed, self.durable())
         self.applied += committed
         if self.agenda.is_empty():
             return
-        ready = self.agenda.take(committed, Mark(self.replicated_log.view.last))
+        ready = self.agenda.pop_ready(committed, Mark(self.replicated_log.view.last))
         self.writes.append(ready)
         self.loads += ready.loads
 
@@ -206,12 +208,12 @@ class Life:
         """Make the next pending write durable."""
         ready = self.writes.pop(0)
         self.disk += ready.records
-        for mark in self.agenda.persisted(ready.id):
-            self.replicated_log.persisted(mark)
+        for mark in self.agenda.on_persisted(ready.id):
+            self.replicated_log.on_persisted(mark)
 
     def durable(self) -> int:
         """Return the length of the current log's prefix that would survive a crash now."""
-        recovered_view = self.found().view
+        recovered_view = self.recover().view
         equal = recovered_view.base
         while equal < min(recovered_view.last, len(self.entries)) and (
             recovered_view.term_of(equal + 1) == self.entries[equal].term
@@ -222,16 +224,16 @@ class Life:
     def step(self) -> None:
         draw, chance, replicated_log = self.chance.random(), self.chance, self.replicated_log
         if draw < 0.25:
-            more = self.more(self.entries)
+            more = self.new_entries(self.entries)
             replicated_log.append(more)
             self.entries += more
         elif draw < 0.4:
-            self.hear(chance.randrange(self.committed, len(self.entries) + 1))
+            self.receive_entries(chance.randrange(self.committed, len(self.entries) + 1))
         elif draw < 0.55:
             self.committed = chance.randrange(self.committed, len(self.entries) + 1)
             replicated_log.committed = self.committed
         elif draw < 0.85:
-            self.take()
+            self.collect_ready()
             if self.writes and chance.random() < 0.7:
                 self.sync()
             if self.loads and chance.random() < 0.7:
@@ -245,7 +247,7 @@ class Life:
         else:
             self.start()
 
-    def hear(self, previous: int) -> None:
+    def receive_entries(self, previous: int) -> None:
         """Receive a leader's entries after `previous`: some are duplicates, and others may replace local
         ones.
         """
@@ -253,9 +255,9 @@ class Life:
         received = duplicates
         if self.chance.random() < 0.6:
             before = self.entries[: previous + len(duplicates)]
-            received = [*duplicates, *self.more(before)]
+            received = [*duplicates, *self.new_entries(before)]
             self.entries = before + received[len(duplicates) :]
-        self.replicated_log.take(received)
+        self.replicated_log.merge(received)
 
     def load(self) -> None:
         """Complete a load request with a random number of entries."""
@@ -263,7 +265,7 @@ class Life:
         assert load.reader == NOBODY
         assert load.upto <= self.committed
         self.loaded = self.chance.randrange(1, 4)
-        self.replicated_log.fetched(load, self.entries[load.first - 1 : load.upto][: self.loaded])
+        self.replicated_log.on_fetched(load, self.entries[load.first - 1 : load.upto][: self.loaded])
 
     def save(self) -> None:
         """Snapshot the applied entries and delete old segments."""
@@ -272,7 +274,7 @@ class Life:
             return
         term = self.entries[index - 1].term
         self.snapshot = Snapshot(index, term, self.replicated_log.membership.at(index))
-        self.behind[index, term] = list(self.applied)
+        self.snapshot_entries[index, term] = list(self.applied)
         self.replicated_log.view.compact(index)
         deleted = self.chance.randrange(len(self.disk) + 1)
         top = max(
@@ -287,9 +289,9 @@ class Life:
         The snapshot is durable before the log records it, so a crash can occur in between.
         """
         before = self.entries[: self.committed]
-        self.entries = [*before, *self.more(before)]
+        self.entries = [*before, *self.new_entries(before)]
         last = self.entries[-1]
-        self.behind[last.index, last.term] = list(self.entries)
+        self.snapshot_entries[last.index, last.term] = list(self.entries)
         self.snapshot = Snapshot(last.index, last.term, Members((1, 2, 3, 4, 5)))
         self.replicated_log.replace(self.snapshot)
         self.committed, self.applied = last.index, list(self.entries)
@@ -302,7 +304,7 @@ class Life:
         assert replicated_log.durable <= self.durable()
         if not self.writes and self.agenda.is_empty():
             assert replicated_log.durable == len(self.entries)
-            recovered = self.found()
+            recovered = self.recover()
             assert (recovered.view.last, recovered.view.last_term) == (
                 replicated_log.view.last,
                 replicated_log.view.last_term,
@@ -322,7 +324,7 @@ def fold(records: list[Record], snapshot: Snapshot) -> RecoveredLog:
     recovered = RecoveredLog(FIRST, memory_bytes_max=MEMORY)
     for record in records:
         recovered.add(record)
-    recovered.settle(snapshot)
+    recovered.apply_snapshot(snapshot)
     return recovered
 
 
@@ -331,19 +333,19 @@ def test_log_that_starts_right_after_the_snapshot_is_kept(term: int) -> None:
     """The segment with the snapshot's term was deleted, for example because another group filled it."""
     recovered = fold([Record(Kind.COMMAND, 8, 3), Record(Kind.COMMAND, 9, 3)], Snapshot(7, term, FIRST))
     assert (recovered.view.base, recovered.view.last, recovered.view.term_of(7)) == (7, 9, term)
-    assert not recovered.is_void
+    assert not recovered.is_superseded
 
 
 def test_entries_of_older_term_after_a_snapshot_are_void() -> None:
     recovered = fold([Record(Kind.COMMAND, 8, 1)], Snapshot(7, 2, FIRST))
-    assert (recovered.is_void, recovered.view.last, recovered.view.last_term) == (True, 7, 2)
+    assert (recovered.is_superseded, recovered.view.last, recovered.view.last_term) == (True, 7, 2)
 
 
 def test_membership_in_a_void_log_is_ignored() -> None:
     """A snapshot with a different history was saved, and power failed before the log recorded that."""
     change = Record(Kind.MEMBERS, 2, 1, encode_members(Members((1,))))
     recovered = fold([Record(Kind.COMMAND, 1, 1), change], Snapshot(1, 2, FIRST))
-    assert recovered.is_void
+    assert recovered.is_superseded
     assert recovered.view.last == 1
     assert recovered.membership.now == FIRST
 
@@ -355,22 +357,22 @@ def test_late_load_is_not_applied_after_a_snapshot() -> None:
     agenda = Agenda[Mark]()
     replicated_log = ReplicatedLog(recovered, agenda, apply_bytes=APPLY_BYTES)
     replicated_log.committed = 3
-    assert replicated_log.take_committed() == ()
+    assert replicated_log.pop_committed() == ()
     (load,) = agenda.loads
     assert (load.first, load.upto) == (1, 3)
     with pytest.raises(InvariantError, match="is neither in a snapshot nor in the log"):
-        replicated_log.fetched(load, ())
+        replicated_log.on_fetched(load, ())
     replicated_log.replace(Snapshot(9, 2, FIRST))
-    replicated_log.fetched(load, [Record(Kind.COMMAND, 1, 1)])
+    replicated_log.on_fetched(load, [Record(Kind.COMMAND, 1, 1)])
     replicated_log.append([Record(Kind.COMMAND, 10, 2)])
-    replicated_log.persisted(Mark(10))
+    replicated_log.on_persisted(Mark(10))
     replicated_log.committed = 10
-    assert replicated_log.take_committed() == (Record(Kind.COMMAND, 10, 2),)
+    assert replicated_log.pop_committed() == (Record(Kind.COMMAND, 10, 2),)
 
 
 @seeds(8, of=25)
 def test_log_matches_the_model_across_restarts(seed: int) -> None:
-    life = Life(seed)
+    life = LogSimulation(seed)
     for _ in range(150):
         life.step()
         life.check()

@@ -18,10 +18,10 @@ from gateway.core.errors import InvariantError, LocalProtocolError
 
 MEMBERS = Members((1, 2, 3))
 SECOND = 1_000_000_000
-OF_2 = ballot_of(1, 2)
+BALLOT_OF_2 = ballot_of(1, 2)
 
 
-def begin(saved: Saved | None = None) -> MultiPaxos:
+def start_member(saved: Saved | None = None) -> MultiPaxos:
     algorithm = PaxosAlgorithm(Settings())
     return algorithm.start(1, saved or algorithm.fold(MEMBERS), seed=1, now_ns=0)
 
@@ -57,32 +57,32 @@ def test_pending_membership_change_survives_a_snapshot() -> None:
     from_change = Record(Kind.MEMBERS, 3, 1, b"\x95\x93\x01\x02\x05\x90\x90\x90\x90")
     rosters.decide(from_change)
     assert (rosters.at(6).voters, rosters.at(7).voters) == (MEMBERS.voters, new.voters)
-    saved.settle(Snapshot(4, 1, MEMBERS, rosters.save(4)))
-    assert (saved.rosters.at(6).voters, saved.rosters.at(7).voters) == (MEMBERS.voters, new.voters)
+    saved.apply_snapshot(Snapshot(4, 1, MEMBERS, rosters.save(4)))
+    assert (saved.memberships.at(6).voters, saved.memberships.at(7).voters) == (MEMBERS.voters, new.voters)
     assert rosters.save(2) == SlotMemberships(MEMBERS, 4).save(2), "at slot 2 the change was not decided"
-    assert saved.rosters.may_lead(3, 7), "it may have to tell 5"
+    assert saved.memberships.may_lead(3, 7), "it may have to tell 5"
 
 
 def test_prepare_for_compacted_slots_gets_no_response() -> None:
     saved = Saved(MEMBERS, window=4)
-    saved.settle(Snapshot(5, 1, MEMBERS))
-    member = begin(saved)
-    member.step(2, Prepare(OF_2, 5), 9 * SECOND)
+    saved.apply_snapshot(Snapshot(5, 1, MEMBERS))
+    member = start_member(saved)
+    member.step(2, Prepare(BALLOT_OF_2, 5), 9 * SECOND)
     assert member.ready(0) is None
-    member.step(2, Prepare(OF_2, 6), 9 * SECOND)
+    member.step(2, Prepare(BALLOT_OF_2, 6), 9 * SECOND)
     ready = member.ready(0)
     assert ready is not None
-    assert [envelope.message for envelope in ready.send_durable] == [Promise(OF_2, 5, 6, ENDLESS, ())]
+    assert [envelope.message for envelope in ready.send_durable] == [Promise(BALLOT_OF_2, 5, 6, ENDLESS, ())]
 
 
 def test_snapshot_is_accepted_only_with_current_ballot_and_newer_index() -> None:
-    member = begin()
-    member.step(2, Accept(OF_2, 0, 1), 0)
+    member = start_member()
+    member.step(2, Accept(BALLOT_OF_2, 0, 1), 0)
     member.snapshot_received(3, Snapshot(7, 1, MEMBERS), ballot_of(0, 3), 0)
     assert member.audit().committed == 0
-    member.snapshot_received(3, Snapshot(7, 1, MEMBERS), OF_2, 0)
+    member.snapshot_received(3, Snapshot(7, 1, MEMBERS), BALLOT_OF_2, 0)
     assert (member.audit().committed, member.audit().leader) == (7, 2)
-    member.snapshot_received(2, Snapshot(6, 1, MEMBERS), OF_2, 0)
+    member.snapshot_received(2, Snapshot(6, 1, MEMBERS), BALLOT_OF_2, 0)
     assert member.audit().committed == 7
     with pytest.raises(LocalProtocolError, match="no snapshot can be made of slot 8"):
         member.snapshot_at(8)
@@ -100,7 +100,7 @@ def test_leader_tracks_contiguous_slots_of_each_member(seed: int) -> None:
         elif chance.random() < 0.5:
             decided += chance.randrange(3)
         has = {slot for slot in has.union(slots) if slot > decided}
-        peer.take(slots, decided)
+        peer.record_progress(slots, decided)
         contiguous = next(slot for slot in itertools.count(decided) if slot + 1 not in has)
         assert peer.held == contiguous
         assert peer.ahead == {slot for slot in has if slot > contiguous}
@@ -109,12 +109,12 @@ def test_leader_tracks_contiguous_slots_of_each_member(seed: int) -> None:
 def test_partial_promises_keep_a_candidate_from_timing_out() -> None:
     """A candidate times out if no majority responds, but not because the responses are long."""
     for is_responding in (True, False):
-        member = begin()
+        member = start_member()
         member.tick(3 * SECOND)
         ballot = member.audit().term
         if is_responding:
             for slot in range(1, 4):
-                part = (Record(0, slot, OF_2, b"x"),)
+                part = (Record(0, slot, BALLOT_OF_2, b"x"),)
                 member.step(2, Promise(ballot, 0, slot, slot, part), 3 * SECOND + slot * SECOND // 4)
         member.tick(4 * SECOND)
         assert (member.audit().role == "candidate") == is_responding
@@ -122,14 +122,14 @@ def test_partial_promises_keep_a_candidate_from_timing_out() -> None:
 
 def test_compaction_keeps_requested_and_unapplied_slots() -> None:
     """They are kept for members that lag slightly."""
-    member = begin()
-    records = tuple(Record(0, slot, OF_2, b"%d" % slot) for slot in range(1, 6))
-    member.step(2, Accept(OF_2, 5, 1, records), 0)
+    member = start_member()
+    records = tuple(Record(0, slot, BALLOT_OF_2, b"%d" % slot) for slot in range(1, 6))
+    member.step(2, Accept(BALLOT_OF_2, 5, 1, records), 0)
     ready = member.ready(0)
     assert ready is not None
-    member.persisted(ready.id)
+    member.on_persisted(ready.id)
     assert member.ready(0) is not None
     for applied, kept_from in ((1, 2), (5, 4)):
-        member.applied(applied)
+        member.on_applied(applied)
         member.compact(3)
         assert [record.index for record in member._slots.since(1)] == list(range(kept_from, 6))

@@ -62,7 +62,7 @@ class Acceptor:
         for first in (self.base + 1, self.committed + 1):
             expected = [self.accepted[slot] for slot in sorted(self.accepted) if slot >= first]
             assert list(slots.since(first)) == expected
-            batch, upto = slots.part(first, 150)
+            batch, upto = slots.chunk(first, 150)
             assert list(batch) == expected[: len(batch)]
             assert len(batch) == 1 or sum(map(size_of, batch)) <= 150
             rest = expected[len(batch) :]
@@ -79,7 +79,7 @@ def test_acceptor_recovers_accepted_values_and_promise(seed: int) -> None:
         saved = Saved(FIRST, window=WINDOW)
         for record in acceptor.log:
             saved.add(record)
-        saved.settle(acceptor.snapshot)
+        saved.apply_snapshot(acceptor.snapshot)
         assert saved.promised == acceptor.ballot
         acceptor.check(saved.slots)
 

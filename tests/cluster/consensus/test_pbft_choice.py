@@ -7,7 +7,7 @@ import random
 import pytest
 
 from gateway.cluster.consensus.pbft import changes, sizes
-from gateway.cluster.consensus.pbft.changes import Beginning
+from gateway.cluster.consensus.pbft.changes import ViewStart
 from gateway.cluster.consensus.pbft.messages import NULL, Claim, ViewChange
 
 SLOTS = (1, 2)
@@ -32,7 +32,7 @@ class Views:
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
         self.members = self.chance.choice((4, 5, 7))
-        self.faults, self.quorum = sizes.faults_of(self.members), sizes.quorum_of(self.members)
+        self.faults, self.quorum = sizes.max_faulty_of(self.members), sizes.quorum_size(self.members)
         self.honest = {number: Member() for number in range(self.faults + 1, self.members + 1)}
         self.decided: dict[int, bytes] = {}
         self.digests = {slot: [b"%d" % slot] for slot in SLOTS}
@@ -56,7 +56,7 @@ class Views:
         prepared = tuple(chance.choice(claims(slot)) for slot in SLOTS if chance.random() < 0.8)
         return ViewChange(view, number, 0, (), prepared, (*prepared, *claims(1), *claims(2)))
 
-    def begin(self, view: int) -> Beginning:
+    def start_view(self, view: int) -> ViewStart:
         """Begin a view from the first view-changes to arrive, adding more until they suffice."""
         numbers = list(range(1, self.members + 1))
         self.chance.shuffle(numbers)
@@ -65,14 +65,14 @@ class Views:
             is_honest = number in self.honest
             received.append(self.honest[number].change(number, view) if is_honest else self.lie(number, view))
             if len(received) >= self.quorum and self.chance.random() < 0.9:
-                beginning = changes.begin(received, quorum=self.quorum, faults=self.faults)
+                beginning = changes.compute_view_start(received, quorum=self.quorum, faults=self.faults)
                 if beginning is not None:
                     return beginning
-        beginning = changes.begin(received, quorum=self.quorum, faults=self.faults)
+        beginning = changes.compute_view_start(received, quorum=self.quorum, faults=self.faults)
         assert beginning is not None, "all honest ones are always enough"
         return beginning
 
-    def hold(self, view: int, chosen: tuple[bytes, ...]) -> None:
+    def run_view(self, view: int, chosen: tuple[bytes, ...]) -> None:
         """Run a view with random message loss. A free slot gets conflicting proposals."""
         chance = self.chance
         for slot in SLOTS:
@@ -101,9 +101,9 @@ class Views:
 def test_possibly_committed_batch_is_chosen_again(first: int) -> None:
     for seed in range(first, first + 20):
         views = Views(seed)
-        views.hold(0, ())
+        views.run_view(0, ())
         for view in range(1, VIEWS):
-            views.hold(view, views.begin(view).chosen)
+            views.run_view(view, views.start_view(view).chosen)
 
 
 def test_only_members_that_saw_a_request_vouch_for_it() -> None:
@@ -126,8 +126,8 @@ def test_view_change_is_sound_only_if_a_correct_member_could_send_it() -> None:
     def change(prepared: tuple[Claim, ...], seen: tuple[Claim, ...] = ()) -> ViewChange:
         return ViewChange(3, 1, 5, (), prepared, seen)
 
-    assert changes.is_sound(change((good, Claim(9, 0, b"d")), (good, Claim(6, 1, b"e"))), 4)
+    assert changes.is_well_formed(change((good, Claim(9, 0, b"d")), (good, Claim(6, 1, b"e"))), 4)
     for invalid in (Claim(5, 2, b"d"), Claim(10, 2, b"d"), Claim(6, 3, b"d"), Claim(6, -1, b"d")):
-        assert not changes.is_sound(change((invalid,)), 4), invalid
-        assert not changes.is_sound(change((), (good, invalid)), 4), invalid
-    assert not changes.is_sound(change((good, Claim(6, 1, b"e"))), 4), "two in one slot"
+        assert not changes.is_well_formed(change((invalid,)), 4), invalid
+        assert not changes.is_well_formed(change((), (good, invalid)), 4), invalid
+    assert not changes.is_well_formed(change((good, Claim(6, 1, b"e"))), 4), "two in one slot"

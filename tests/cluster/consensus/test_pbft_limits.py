@@ -9,7 +9,7 @@ import pytest
 
 from gateway.cluster.consensus.pbft.agreement import RESENT_BYTES
 from gateway.cluster.consensus.pbft.clients import Clients
-from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.keys import sign_message
 from gateway.cluster.consensus.pbft.messages import (
     ENCODER,
     NULL,
@@ -28,12 +28,12 @@ from gateway.cluster.consensus.pbft.requests import Requests
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.pbft.slots import SEEN_MAX, Slot
 from gateway.core.errors import LocalProtocolError
-from tests.cluster.consensus.council import CLIENT, Council
+from tests.cluster.consensus.pbft_group import CLIENT, PbftGroup
 from tests.simulation.liars import ToyKeys
 
 
 def test_messages_for_slots_outside_the_window_use_no_memory() -> None:
-    council = Council(puppets=(1,))
+    council = PbftGroup(puppets=(1,))
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
     slots = council.cores[2]._era.slots
@@ -44,60 +44,60 @@ def test_messages_for_slots_outside_the_window_use_no_memory() -> None:
             Commit(0, number, digest),
             Done(number, digest),
         ):
-            council.say(1, 2, message)
+            council.inject(1, 2, message)
             assert (slots.get(number) is not None) == is_open, message
 
 
 @pytest.mark.parametrize("settings", [Settings(requests_max=2), Settings(client_bytes=600)])
 def test_client_limit_ignores_executed_requests(settings: Settings) -> None:
     """Only pending requests count."""
-    council = Council()
+    council = PbftGroup()
     requests, clients = Requests(1, 0, settings, ToyKeys(1, council.made)), Clients()
     for number in range(1, 20, 2):
         names = [(CLIENT, number), (CLIENT, number + 1)]
         for name in names:
-            assert requests.take(council.request(b"x" * 100, timestamp=name[1]), clients), name
-        assert not requests.take(council.request(b"x", timestamp=99), clients), "two wait already"
+            assert requests.add(council.request(b"x" * 100, timestamp=name[1]), clients), name
+        assert not requests.add(council.request(b"x", timestamp=99), clients), "two wait already"
         for name in names:
-            requests.executed(*name)
+            requests.mark_executed(*name)
 
 
 def test_oversized_request_is_rejected() -> None:
-    council = Council()
+    council = PbftGroup()
     requests = Requests(1, 0, Settings(request_bytes=300), ToyKeys(1, council.made))
     accepted = [
-        requests.take(council.request(b"x" * size, timestamp=size), Clients()) for size in (100, 200, 101)
+        requests.add(council.request(b"x" * size, timestamp=size), Clients()) for size in (100, 200, 101)
     ]
     assert accepted == [True, False, True]
 
 
 def test_lagging_member_is_sent_missed_slots_in_parts() -> None:
-    council = Council()
+    council = PbftGroup()
     for number in range(6):
         council.cores[1]._era.agreement.propose(
             number + 1, council.batch(council.request(b"x" * (400 << 10), timestamp=number + 1))
         )
     council.pump()
-    council.lose()
+    council.drop_messages()
     council.cores[1]._era.agreement.resend(4, 0)
     council.pump()
-    sent = [len(message.batch) for message in council.heard(1, PrePrepare)]
+    sent = [len(message.batch) for message in council.queued_from(1, PrePrepare)]
     assert RESENT_BYTES < sum(sent) < 2 * RESENT_BYTES
 
 
 def test_batch_falsely_reported_as_executed_does_not_replace_proposal() -> None:
     """This holds even with more Byzantine members than the group tolerates."""
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     missing, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
     claim = Claim(1, 0, digest_of(missing))
     view_changes = tuple(council.view_change(node, 1, claim) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, view_changes, (digest_of(missing),)), council.keys[2]))
+    council.inject(2, 1, sign_message(NewView(1, view_changes, (digest_of(missing),)), council.keys[2]))
     for node in (3, 4):
-        council.say(node, 1, Done(1, digest_of(other)))
-    council.say(3, 1, GotBatch(1, other))
-    assert not council.heard(1, Prepare)
-    council.say(3, 1, GotBatch(1, missing))
-    assert {message.digest for message in council.heard(1, Prepare)} == {digest_of(missing)}
+        council.inject(node, 1, Done(1, digest_of(other)))
+    council.inject(3, 1, GotBatch(1, other))
+    assert not council.queued_from(1, Prepare)
+    council.inject(3, 1, GotBatch(1, missing))
+    assert {message.digest for message in council.queued_from(1, Prepare)} == {digest_of(missing)}
 
 
 def test_pending_commands_are_batched_up_to_the_size_limit() -> None:
@@ -105,7 +105,7 @@ def test_pending_commands_are_batched_up_to_the_size_limit() -> None:
     requests = Requests(1, 0, settings, ToyKeys(1, {}))
     for size in (100, 100, 100, 300, 10):
         requests.propose(b"x" * size)
-    created = [requests.make(0) for _ in range(5)]
+    created = [requests.next_request(0) for _ in range(5)]
     sizes = [[len(command) for command in request.commands] for request in created if request is not None]
     assert sizes == [[100, 100], [100], [300], [10]]
 
@@ -116,72 +116,72 @@ def test_requests_in_flight_are_limited() -> None:
     created = []
     for _ in range(3):
         requests.propose(b"x")
-        created.append(requests.make(0))
+        created.append(requests.next_request(0))
     assert [request is not None for request in created] == [True, True, False]
     requests.propose(b"x")
-    requests.executed(1, created[0].timestamp)
-    assert requests.make(0).commands == (b"x", b"x")
+    requests.mark_executed(1, created[0].timestamp)
+    assert requests.next_request(0).commands == (b"x", b"x")
 
 
 def test_retry_of_an_executed_request_does_not_stay_pending() -> None:
     """Otherwise members would keep suspecting the primary because of it."""
-    council = Council()
+    council = PbftGroup()
     request = council.request(b"x")
     for _ in range(2):
-        council.say(2, 3, request)
-        council.settle()
+        council.inject(2, 3, request)
+        council.deliver_all()
         assert council.done[3] == {1: (b"x",)}
         assert not council.cores[3]._requests.pending
 
 
 def test_primary_respects_batch_and_memory_limits() -> None:
     """It limits both the size of a batch and the total size of uncommitted batches."""
-    council = Council()
+    council = PbftGroup()
     council.settings = msgspec.structs.replace(council.settings, batch_bytes=500, memory_bytes=1500)
     for node in council.members.voters:
         council.start(node)
-    council.lose()
+    council.drop_messages()
     for number in range(60):
-        council.say(2, 1, council.request(b"x" * 200, timestamp=number + 1))
+        council.inject(2, 1, council.request(b"x" * 200, timestamp=number + 1))
     assert council.cores[1]._era.slots.bytes < 1500 + 500
-    council.settle()
+    council.deliver_all()
     assert sum(map(len, council.done[3].values())) == 60
     batches = [len(batch) for slot in council.cores[1]._era.slots.above(0) for batch in slot.batches.values()]
     assert max(batches) < 500 + 500
 
 
 def test_batches_left_by_failed_views_do_not_block_the_primary() -> None:
-    council = Council()
+    council = PbftGroup()
     council.settings = msgspec.structs.replace(council.settings, memory_bytes=1000)
     council.start(1)
     council.cores[1]._era.slots.at(1).batches[b"digest"] = b"x" * 1500
     council.ask(1, b"x")
-    council.settle()
+    council.deliver_all()
     assert council.done[3] == {1: (b"x",)}
 
 
 def test_primary_waits_for_a_checkpoint_when_the_window_is_full() -> None:
     """No member accepts slots more than one window beyond the last checkpoint."""
-    council = Council()
+    council = PbftGroup()
     for number in range(9):
         council.ask(1, b"%d" % number)
-        council.settle(lambda *said: not isinstance(said[2], Checkpoint))
+        council.deliver_all(lambda *said: not isinstance(said[2], Checkpoint))
     assert council.cores[1].audit().last == 8
-    council.settle()
+    council.deliver_all()
     assert len(council.done[3]) == 9
-    assert not council.cores[1]._era.agreement.fresh
+    assert not council.cores[1]._era.agreement.unpersisted_commits
 
 
 def test_large_values_do_not_stall_the_group() -> None:
     """Memory fills up before the next regular checkpoint, so an early one is taken."""
-    council = Council(interval=16)
+    council = PbftGroup(interval=16)
     council.settings = msgspec.structs.replace(council.settings, memory_bytes=2000, batch_bytes=500)
     for node in council.members.voters:
         council.start(node)
-    council.lose()
+    council.drop_messages()
     for number in range(12):
         council.ask(2, b"%d" % number + b"x" * 400)
-        council.settle()
+        council.deliver_all()
         states = {snapshot.index for snapshot in council.snapshots.values()}
         assert states == ({(number + 1) // 3 * 3} if number > 1 else set()), (
             "when they are due, and only then"
@@ -190,20 +190,20 @@ def test_large_values_do_not_stall_the_group() -> None:
             council.start(3)
             council.pass_time(100)
             council.pass_time(100)
-            council.settle()
+            council.deliver_all()
     assert [len(done) for done in council.done.values()] == [12] * 4
     assert {core.audit().durable for core in council.cores.values()} == {12}
 
 
 def test_backup_rejects_batches_beyond_its_memory_limit() -> None:
-    council = Council(puppets=(1,))
+    council = PbftGroup(puppets=(1,))
     council.settings = msgspec.structs.replace(council.settings, memory_bytes=1000)
     council.start(2)
-    council.lose()
+    council.drop_messages()
     for number in range(1, 9):
         batch = council.batch(council.request(b"x" * 500, timestamp=number))
-        council.say(1, 2, PrePrepare(0, number, digest_of(batch), batch))
-    assert {message.slot for message in council.heard(2, Prepare)} == {1, 2, 3, 4}
+        council.inject(1, 2, PrePrepare(0, number, digest_of(batch), batch))
+    assert {message.slot for message in council.queued_from(2, Prepare)} == {1, 2, 3, 4}
 
 
 def test_slot_keeps_only_the_newest_proposals() -> None:
@@ -213,32 +213,32 @@ def test_slot_keeps_only_the_newest_proposals() -> None:
         batch = b"%d" % view if view else b""
         slot.batches[digest_of(batch)] = batch
         slot.propose(view, digest_of(batch))
-        slot.take()
+        slot.accept()
     assert sorted(slot.seen.values()) == list(range(2 * SEEN_MAX, 3 * SEEN_MAX))
     assert slot.batches.keys() == {NULL, *slot.seen}
 
 
 def test_invalid_request_and_unavailable_snapshot_are_rejected() -> None:
-    council = Council()
-    for invalid in (b"nonsense", ENCODER.encode(signed(Request(2, 1, (b"x",)), council.keys[2]))):
+    council = PbftGroup()
+    for invalid in (b"nonsense", ENCODER.encode(sign_message(Request(2, 1, (b"x",)), council.keys[2]))):
         assert council.cores[1].submit(invalid) == "not a valid client request"
     with pytest.raises(LocalProtocolError, match="cannot snapshot slot 7"):
         council.cores[1].snapshot_at(7)
 
 
 def test_requests_of_a_removed_member_are_rejected() -> None:
-    council, clients = Council(), Clients()
+    council, clients = PbftGroup(), Clients()
     clients.roll.gone.append(3)
     requests = Requests(1, 0, Settings(), council.keys[1])
     accepted = [
-        requests.take(signed(Request(node, 1, (b"x",)), council.keys[node]), clients) for node in (2, 3)
+        requests.add(sign_message(Request(node, 1, (b"x",)), council.keys[node]), clients) for node in (2, 3)
     ]
     assert accepted == [True, False]
 
 
 def decided(quorum: int, faults: int, commits: tuple[Claim, ...], done: tuple[bytes, ...]) -> bytes | None:
     slot = Slot(1, commits=dict(enumerate(commits)), done=dict(enumerate(done)))
-    return slot.decided(quorum, faults)
+    return slot.decided_digest(quorum, faults)
 
 
 def test_slot_is_decided_by_quorum_in_one_view_or_f_plus_1_reports() -> None:

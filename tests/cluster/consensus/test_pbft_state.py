@@ -10,27 +10,27 @@ import pytest
 from gateway.cluster.consensus.agenda import Agenda
 from gateway.cluster.consensus.pbft import clients as clients_module
 from gateway.cluster.consensus.pbft import replies as replies_module
-from gateway.cluster.consensus.pbft.checkpoints import KEPT, Checkpoints
+from gateway.cluster.consensus.pbft.checkpoints import CHECKPOINTS_KEPT, Checkpoints
 from gateway.cluster.consensus.pbft.clients import Clients
-from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.keys import sign_message
 from gateway.cluster.consensus.pbft.messages import Batch, Checkpoint, Proof, Request
 from gateway.cluster.consensus.pbft.replies import Replies
 from gateway.cluster.consensus.pbft.requests import Requests
 from gateway.cluster.consensus.pbft.settings import Settings
-from gateway.cluster.consensus.pbft.view_change_timer import Since, ViewChangeTimer
+from gateway.cluster.consensus.pbft.view_change_timer import ValueAge, ViewChangeTimer
 from gateway.cluster.consensus.pbft.view_change_votes import ViewChangeVotes
 from gateway.cluster.consensus.strategy import Replied
-from tests.cluster.consensus.council import Council
+from tests.cluster.consensus.pbft_group import PbftGroup
 from tests.simulation.liars import ToyKeys
 
 MEMBERS = (1, 2, 3, 4)
 
 
-def said(member: int, slot: int = 8, digest: bytes = b"d") -> Checkpoint:
-    return signed(Checkpoint(slot, digest, member), ToyKeys(member, {}))
+def signed_checkpoint(member: int, slot: int = 8, digest: bytes = b"d") -> Checkpoint:
+    return sign_message(Checkpoint(slot, digest, member), ToyKeys(member, {}))
 
 
-def known(*checkpoints: Checkpoint) -> Checkpoints:
+def checkpoints_with(*checkpoints: Checkpoint) -> Checkpoints:
     tracker = Checkpoints(MEMBERS, 3, ToyKeys(1, {}), origin=0)
     for checkpoint in checkpoints:
         assert tracker.add(checkpoint)
@@ -38,60 +38,67 @@ def known(*checkpoints: Checkpoint) -> Checkpoints:
 
 
 def test_proof_requires_a_quorum_of_signatures_on_the_same_state() -> None:
-    good = (said(2), said(3), said(4))
-    assert known().is_proof(8, good)
-    assert known(said(2)).is_proof(8, good)
-    assert known().is_proof(8, (said(1), *good))
+    good = (signed_checkpoint(2), signed_checkpoint(3), signed_checkpoint(4))
+    assert checkpoints_with().is_proof(8, good)
+    assert checkpoints_with(signed_checkpoint(2)).is_proof(8, good)
+    assert checkpoints_with().is_proof(8, (signed_checkpoint(1), *good))
     for invalid in (
         (),
         good[:2],
-        (said(2), said(3), said(3)),
-        (said(2), said(3), said(5)),
-        (said(2), said(3), said(4, digest=b"other")),
-        (said(2), said(3), said(4, slot=12)),
-        (said(2), said(3), Checkpoint(8, b"d", 4, said(2).signature)),
-        (said(2), said(3), Checkpoint(8, b"d", 4)),
+        (signed_checkpoint(2), signed_checkpoint(3), signed_checkpoint(3)),
+        (signed_checkpoint(2), signed_checkpoint(3), signed_checkpoint(5)),
+        (signed_checkpoint(2), signed_checkpoint(3), signed_checkpoint(4, digest=b"other")),
+        (signed_checkpoint(2), signed_checkpoint(3), signed_checkpoint(4, slot=12)),
+        (signed_checkpoint(2), signed_checkpoint(3), Checkpoint(8, b"d", 4, signed_checkpoint(2).signature)),
+        (signed_checkpoint(2), signed_checkpoint(3), Checkpoint(8, b"d", 4)),
     ):
-        assert not known().is_proof(8, invalid), invalid
-        assert not known().learn(invalid)
-    assert not known().is_proof(12, good)
-    assert known().is_proof(0, ())
-    assert not known().is_proof(0, (said(2, 0), said(3, 0), said(4, 0)))
+        assert not checkpoints_with().is_proof(8, invalid), invalid
+        assert not checkpoints_with().add_proof(invalid)
+    assert not checkpoints_with().is_proof(12, good)
+    assert checkpoints_with().is_proof(0, ())
+    assert not checkpoints_with().is_proof(
+        0, (signed_checkpoint(2, 0), signed_checkpoint(3, 0), signed_checkpoint(4, 0))
+    )
 
 
 def test_state_is_vouched_for_by_f_plus_1_and_proven_by_a_quorum() -> None:
-    tracker = known(said(2), said(3, digest=b"lie"))
-    assert (tracker.vouched(8), tracker.proof(8), tracker.reachable()) == (None, (), 0)
-    assert not tracker.add(said(3)), "he said something else of that slot"
+    tracker = checkpoints_with(signed_checkpoint(2), signed_checkpoint(3, digest=b"lie"))
+    assert (tracker.attested_digest(8), tracker.proof(8), tracker.reachable()) == (None, (), 0)
+    assert not tracker.add(signed_checkpoint(3)), "he said something else of that slot"
     assert not tracker.add(Checkpoint(8, b"d", 4, b"forged"))
-    assert not tracker.add(said(5))
-    tracker.add(said(4))
-    assert (tracker.vouched(8), tracker.proof(8), tracker.reachable(), tracker.newest()) == (b"d", (), 8, 0)
-    tracker.add(said(1))
+    assert not tracker.add(signed_checkpoint(5))
+    tracker.add(signed_checkpoint(4))
+    assert (tracker.attested_digest(8), tracker.proof(8), tracker.reachable(), tracker.newest()) == (
+        b"d",
+        (),
+        8,
+        0,
+    )
+    tracker.add(signed_checkpoint(1))
     assert {checkpoint.member for checkpoint in tracker.proof(8)} == {1, 2, 4}
     assert tracker.newest() == 8
-    full_proof = tuple(said(member, 12) for member in (1, 2, 4))
-    assert tracker.learn(full_proof)
-    assert not tracker.learn(full_proof), "the proof is already known"
-    assert (tracker.newest(), tracker.reachable(), tracker.vouched(12)) == (12, 12, b"d")
+    full_proof = tuple(signed_checkpoint(member, 12) for member in (1, 2, 4))
+    assert tracker.add_proof(full_proof)
+    assert not tracker.add_proof(full_proof), "the proof is already known"
+    assert (tracker.newest(), tracker.reachable(), tracker.attested_digest(12)) == (12, 12, b"d")
 
 
 def test_only_the_newest_checkpoints_of_each_member_are_kept() -> None:
-    slots = range(10, 10 + 2 * KEPT)
-    tracker = known(*(said(2, slot) for slot in slots))
-    assert [checkpoint.slot for checkpoint in tracker.of(2, 0)] == list(slots[KEPT:])
-    assert [checkpoint.slot for checkpoint in tracker.of(2, slots[-2])] == [slots[-1]]
-    assert not tracker.add(said(2, 1))
-    assert tracker.of(9, 0) == ()
+    slots = range(10, 10 + 2 * CHECKPOINTS_KEPT)
+    tracker = checkpoints_with(*(signed_checkpoint(2, slot) for slot in slots))
+    assert [checkpoint.slot for checkpoint in tracker.for_member(2, 0)] == list(slots[CHECKPOINTS_KEPT:])
+    assert [checkpoint.slot for checkpoint in tracker.for_member(2, slots[-2])] == [slots[-1]]
+    assert not tracker.add(signed_checkpoint(2, 1))
+    assert tracker.for_member(9, 0) == ()
     for slot in slots:
-        assert tracker.learn(tuple(said(member, slot) for member in (1, 3, 4)))
+        assert tracker.add_proof(tuple(signed_checkpoint(member, slot) for member in (1, 3, 4)))
     assert tracker.proof(slots[0]) == ()
-    assert len(tracker.proof(slots[KEPT])) == 3
+    assert len(tracker.proof(slots[CHECKPOINTS_KEPT])) == 3
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_request_is_executed_once_in_any_order(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(clients_module, "REMEMBERED", 8)
+    monkeypatch.setattr(clients_module, "TIMESTAMPS_KEPT", 8)
     chance = random.Random(seed)
     clients, done, time_ms = Clients(), set(), 0
     for step in range(400):
@@ -107,7 +114,7 @@ def test_request_is_executed_once_in_any_order(seed: int, monkeypatch: pytest.Mo
         assert not done.intersection(first)
         done.update(first)
         assert all(clients.is_done(*name) for name in done)
-        assert all(len(client.above) <= 8 for client in clients._book.clients.values())
+        assert all(len(client.above) <= 8 for client in clients._table.clients.values())
         newest = {client: sorted(at for owner, at in done if owner == client)[-8:] for client in range(2)}
         assert not any(clients.is_done(client, at[-1] + 1) for client, at in newest.items() if at)
         if step % 50 == 0:
@@ -118,24 +125,24 @@ def test_request_is_executed_once_in_any_order(seed: int, monkeypatch: pytest.Mo
 
 def test_newest_reply_to_a_client_is_cached() -> None:
     clients = Clients()
-    assert clients.answer_to(7, 3) is None
-    clients.answer(7, 3, b"three")
-    clients.answer(7, 2, b"two, which was late")
-    assert [clients.answer_to(7, at) for at in (2, 3, 4)] == [None, b"three", None]
+    assert clients.cached_reply(7, 3) is None
+    clients.cache_reply(7, 3, b"three")
+    clients.cache_reply(7, 2, b"two, which was late")
+    assert [clients.cached_reply(7, at) for at in (2, 3, 4)] == [None, b"three", None]
 
 
 def test_view_change_requires_enough_votes() -> None:
     view_change_votes = ViewChangeVotes(3, 1)
     for member, view in ((1, 5), (2, 3), (2, 1)):
-        view_change_votes.hear(member, view)
+        view_change_votes.record(member, view)
     assert (
-        view_change_votes.vouched(),
-        view_change_votes.agreed(),
-        view_change_votes.of(2),
-        view_change_votes.of(3),
+        view_change_votes.attested_view(),
+        view_change_votes.quorum_view(),
+        view_change_votes.last_vote(2),
+        view_change_votes.last_vote(3),
     ) == (3, 0, 3, 0)
-    view_change_votes.hear(4, 4)
-    assert (view_change_votes.vouched(), view_change_votes.agreed()) == (4, 3)
+    view_change_votes.record(4, 4)
+    assert (view_change_votes.attested_view(), view_change_votes.quorum_view()) == (4, 3)
 
 
 def test_timeout_doubles_on_failure_and_halves_on_success() -> None:
@@ -145,7 +152,7 @@ def test_timeout_doubles_on_failure_and_halves_on_success() -> None:
         timer.watch("a request", 0)
         timer.watch("a request", 50)  # the timer is not restarted
         waits.append(timer.due_ns)
-        timer.fail()
+        timer.back_off()
         assert timer.due_ns is None
     assert waits == [100, 200, 400, 800, 1600, 3200, 6400, 6400]
     timer.watch("one", 0)
@@ -158,12 +165,12 @@ def test_timeout_doubles_on_failure_and_halves_on_success() -> None:
 
 
 def test_duration_is_measured_from_the_first_observation() -> None:
-    since = Since(0)
+    since = ValueAge(0)
     assert not since.has_lasted(0, 100), "nothing never does"
-    since.note("view 1", 10)
-    since.note("view 1", 50)
+    since.update("view 1", 10)
+    since.update("view 1", 50)
     assert [since.has_lasted(100, at) for at in (109, 110)] == [False, True]
-    since.note("view 2", 120)
+    since.update("view 2", 120)
     assert not since.has_lasted(100, 200)
 
 
@@ -178,21 +185,21 @@ def test_client_gets_each_expected_reply_and_again_on_retry(
         agenda.events.clear()
         return [(reply.view, reply.client, reply.timestamp, reply.result) for reply in sent]
 
-    replies.answer(7, 1, b"one", 0)
+    replies.send_reply(7, 1, b"one", 0)
     assert not take_replies(), "he asked elsewhere"
     replies.expect(Request(7, 2, (b"x",)), clients, 0)
     assert not take_replies()
     for _ in range(2):
-        replies.answer(7, 2, b"two", 3)
+        replies.send_reply(7, 2, b"two", 3)
     assert take_replies() == [(3, 7, 2, b"two")]
-    clients.answer(7, 2, b"two")
+    clients.cache_reply(7, 2, b"two")
     replies.expect(Request(7, 2, (b"x",)), clients, 4)
     assert take_replies() == [(4, 7, 2, b"two")]
     monkeypatch.setattr(replies_module, "EXPECTED_MAX", 2)
     for timestamp in (3, 4, 5):
         replies.expect(Request(7, timestamp, (b"x",)), clients, 4)
     for timestamp in (3, 4, 5):
-        replies.answer(7, timestamp, b"x", 4)
+        replies.send_reply(7, timestamp, b"x", 4)
     assert [reply[2] for reply in take_replies()] == [4, 5], "whoever asked longest ago hears nothing"
 
 
@@ -202,12 +209,12 @@ def test_snapshot_completes_only_the_requests_that_it_covers() -> None:
     created = []
     for read in (5, 6):
         assert requests.read(read) == ""
-        created.append(requests.make(0))
+        created.append(requests.next_request(0))
     clients = Clients()
     clients.execute(Batch(0, (created[0],)))
-    assert requests.skip(clients) == (5,)
+    assert requests.remove_executed(clients) == (5,)
     assert list(requests.pending.values()) == created[1:]
-    assert requests.executed(1, created[1].timestamp) == (6,)
+    assert requests.mark_executed(1, created[1].timestamp) == (6,)
 
 
 def test_late_request_is_executed() -> None:
@@ -222,18 +229,18 @@ def test_request_of_another_member_does_not_complete_a_local_read() -> None:
     """This holds even if the timestamps are equal."""
     requests = Requests(1, 0, Settings(), ToyKeys(1, {}))
     requests.read(5)
-    created = requests.make(0)
+    created = requests.next_request(0)
     assert created is not None
     assert created.commands == (b"",), "none at all would ask for a checkpoint"
-    assert requests.executed(2, created.timestamp) == ()
-    assert requests.executed(1, created.timestamp) == (5,)
+    assert requests.mark_executed(2, created.timestamp) == ()
+    assert requests.mark_executed(1, created.timestamp) == (5,)
 
 
 def test_checkpoint_is_requested_even_with_pending_commands() -> None:
     requests = Requests(1, 0, Settings(), ToyKeys(1, {}))
     requests.want_checkpoint()
     requests.propose(b"x")
-    created = [requests.make(0) for _ in range(3)]
+    created = [requests.next_request(0) for _ in range(3)]
     assert [request and request.commands for request in created] == [(b"x",), (), None]
 
 
@@ -251,10 +258,10 @@ def test_requests_of_a_removed_member_are_never_executed() -> None:
 
 
 def test_proof_is_accepted_despite_earlier_conflicting_checkpoint() -> None:
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     for is_liar_known in (True, False):
         slot = 4 if is_liar_known else 8
         for digest in (b"lie", b"d") if is_liar_known else (b"d",):
-            council.say(2, 1, said(2, slot, digest))
-        council.say(3, 1, Proof(tuple(said(member, slot) for member in (2, 3, 4))))
+            council.inject(2, 1, signed_checkpoint(2, slot, digest))
+        council.inject(3, 1, Proof(tuple(signed_checkpoint(member, slot) for member in (2, 3, 4))))
         assert council.cores[1]._era.checkpoints.newest() == slot

@@ -6,16 +6,16 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.cluster.consensus.council import Council
-from tests.cluster.consensus.laws import Broken
-from tests.cluster.consensus.mutants_of_pbft import MUTANTS, Mutant
-from tests.cluster.consensus.stories_of_pbft import STORIES, TRANSCRIPTS, tell
+from tests.cluster.consensus.invariants import InvariantViolationError
+from tests.cluster.consensus.pbft_group import PbftGroup
+from tests.cluster.consensus.pbft_mutants import MUTANTS, Mutant
+from tests.cluster.consensus.stories_of_pbft import STORIES, TRANSCRIPTS, render_transcript
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_scenario_matches_its_transcript(story: Callable[[], Council]) -> None:
+def test_scenario_matches_its_transcript(story: Callable[[], PbftGroup]) -> None:
     path = TRANSCRIPTS / f"{story.__name__.replace('_', '-')}.txt"
-    assert tell(story) == path.read_text(), (
+    assert render_transcript(story) == path.read_text(), (
         "python -m tests.cluster.consensus.stories_of_pbft writes what is new"
     )
 
@@ -23,5 +23,5 @@ def test_scenario_matches_its_transcript(story: Callable[[], Council]) -> None:
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.patch.__name__)
 def test_mutant_is_detected(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant.patch(monkeypatch)
-    with pytest.raises(Broken):
+    with pytest.raises(InvariantViolationError):
         mutant.story()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.keys import sign_message
 from gateway.cluster.consensus.pbft.messages import (
     NULL,
     Checkpoint,
@@ -22,33 +22,33 @@ from gateway.cluster.consensus.pbft.messages import (
     digest_of,
 )
 from gateway.cluster.consensus.strategy import Snapshot
-from tests.cluster.consensus.council import Council
+from tests.cluster.consensus.pbft_group import PbftGroup
 from tests.simulation.liars import ToyKeys
 
 
-def leave(council: Council, view: int, *nodes: int) -> None:
+def request_view(council: PbftGroup, view: int, *nodes: int) -> None:
     for node in nodes or tuple(council.cores):
-        council.cores[node]._era.want_view(view)
+        council.cores[node]._era.start_view_change(view)
     council.pump()
 
 
-def live(council: Council, steps: int) -> None:
+def run_steps(council: PbftGroup, steps: int) -> None:
     for _ in range(steps):
         council.pass_time(100)
-        council.settle()
+        council.deliver_all()
 
 
 @pytest.mark.parametrize("is_started_again", [False, True])
 def test_view_starts_although_first_view_changes_were_lost(*, is_started_again: bool) -> None:
-    council = Council()
-    leave(council, 1)
+    council = PbftGroup()
+    request_view(council, 1)
     if is_started_again:
         for node in council.members.voters:
             council.start(node)
     roles = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
     assert roles == [("candidate", 0)] * 4, "there is no leader during a view change"
-    council.lose()
-    live(council, 7)
+    council.drop_messages()
+    run_steps(council, 7)
     roles = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
     assert roles == [("follower", 2), ("leader", 2), ("follower", 2), ("follower", 2)]
 
@@ -57,239 +57,239 @@ def test_view_starts_although_first_view_changes_were_lost(*, is_started_again: 
 @pytest.mark.parametrize("lost", [Commit, Prepare])
 def test_restart_during_a_view_causes_no_view_change(view: int, lost: type) -> None:
     """The view's initial slots count as proposed, and the accepted and prepared ones are in the log."""
-    council = Council()
+    council = PbftGroup()
     council.ask(1, b"x")
-    council.settle(lambda *said: not isinstance(said[2], Commit | lost))
-    council.lose()
+    council.deliver_all(lambda *said: not isinstance(said[2], Commit | lost))
+    council.drop_messages()
     if view:
-        leave(council, view)
-        council.settle(lambda *said: isinstance(said[2], ViewChange | NewView))
-        council.lose()
+        request_view(council, view)
+        council.deliver_all(lambda *said: isinstance(said[2], ViewChange | NewView))
+        council.drop_messages()
     for node in council.members.voters:
         council.start(node)
-    live(council, 5)
+    run_steps(council, 5)
     assert {core.audit().term for core in council.cores.values()} == {view}
     assert {council.done[node][1] for node in council.members.voters} == {(b"x",)}
 
 
 def test_batch_prepared_by_one_member_survives_view_change_and_restart() -> None:
     """All members resend their votes, although the batch is not proposed again."""
-    council = Council()
+    council = PbftGroup()
     council.ask(1, b"x")
-    council.settle(
+    council.deliver_all(
         lambda _, to, message: isinstance(message, PrePrepare) or (to, type(message)) == (3, Prepare)
     )
-    council.lose()
-    leave(council, 1)
-    council.settle(lambda *said: isinstance(said[2], ViewChange | NewView))
-    council.lose()
+    council.drop_messages()
+    request_view(council, 1)
+    council.deliver_all(lambda *said: isinstance(said[2], ViewChange | NewView))
+    council.drop_messages()
     for node in council.members.voters:
         council.start(node)
-    live(council, 5)
+    run_steps(council, 5)
     assert {core.audit().term for core in council.cores.values()} == {1}
     assert {council.done[node][1] for node in council.members.voters} == {(b"x",)}
 
 
 def test_restarted_member_counts_its_own_vote() -> None:
     """That vote is needed when another member is down."""
-    council = Council()
+    council = PbftGroup()
     council.ask(1, b"x")
-    council.settle(lambda *said: isinstance(said[2], PrePrepare))
-    council.lose()
+    council.deliver_all(lambda *said: isinstance(said[2], PrePrepare))
+    council.drop_messages()
     for node in (1, 2, 3):
         council.start(node)
     for _ in range(5):
         council.pass_time(100)
-        council.settle(lambda sender, to, _: 4 not in {sender, to})
+        council.deliver_all(lambda sender, to, _: 4 not in {sender, to})
     assert [council.done[node] for node in (1, 2, 3)] == [{1: (b"x",)}] * 3
 
 
 def test_missing_batch_of_a_new_view_is_requested() -> None:
     """It is requested before the others commit it, because they may need this member's vote."""
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     digest = digest_of(b"x")
     claims = (Claim(1, 0, NULL), Claim(2, 0, digest))
     view_changes = tuple(council.view_change(node, 1, *claims) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, view_changes, (NULL, digest)), council.keys[2]))
-    council.say(3, 1, Commit(0, 3, digest))  # for a slot without a proposal
+    council.inject(2, 1, sign_message(NewView(1, view_changes, (NULL, digest)), council.keys[2]))
+    council.inject(3, 1, Commit(0, 3, digest))  # for a slot without a proposal
     council.pass_time(100)
-    assert set(council.heard(1, WantBatch)) == {WantBatch(2, digest)}
+    assert set(council.queued_from(1, WantBatch)) == {WantBatch(2, digest)}
 
 
 def test_primary_cannot_change_the_initial_slots_of_its_view() -> None:
     """This also holds while the batch is missing, and after a restart."""
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     missing, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
     chosen = (digest_of(missing),)
     view_changes = tuple(council.view_change(node, 1, Claim(1, 0, *chosen)) for node in (2, 3, 4))
-    leave(council, 1, 1)
-    council.say(2, 1, PrePrepare(1, 1, digest_of(other), other))
-    assert not council.heard(1, Prepare), "that view has not begun"
-    council.say(2, 1, signed(NewView(1, view_changes, chosen), council.keys[2]))
+    request_view(council, 1, 1)
+    council.inject(2, 1, PrePrepare(1, 1, digest_of(other), other))
+    assert not council.queued_from(1, Prepare), "that view has not begun"
+    council.inject(2, 1, sign_message(NewView(1, view_changes, chosen), council.keys[2]))
     for _ in range(2):
-        council.say(2, 1, PrePrepare(1, 1, digest_of(other), other))
-        assert not council.heard(1, Prepare)
+        council.inject(2, 1, PrePrepare(1, 1, digest_of(other), other))
+        assert not council.queued_from(1, Prepare)
         assert council.cores[1].audit().last == 1
         council.start(1)
-    council.say(2, 1, PrePrepare(1, 1, *chosen, missing))
-    assert {message.digest for message in council.heard(1, Prepare)} == set(chosen)
+    council.inject(2, 1, PrePrepare(1, 1, *chosen, missing))
+    assert {message.digest for message in council.queued_from(1, Prepare)} == set(chosen)
 
 
 def test_votes_of_one_view_do_not_count_in_another() -> None:
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
     council.ask(1, b"mine")
     (slot,) = council.cores[1]._era.slots.above(0)
     for node in (2, 3, 4):
-        council.say(node, 1, Prepare(1, 1, slot.digest))
-    assert not council.heard(1, Commit), "of a view that has not begun"
+        council.inject(node, 1, Prepare(1, 1, slot.digest))
+    assert not council.queued_from(1, Commit), "of a view that has not begun"
     view_changes = tuple(council.view_change(node, 1) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, view_changes, ()), council.keys[2]))
+    council.inject(2, 1, sign_message(NewView(1, view_changes, ()), council.keys[2]))
     for node in (3, 4):
-        council.say(node, 1, Prepare(1, 1, slot.digest))
-    assert not council.heard(1, Commit), "it was proposed in the view before, and not again"
-    council.say(3, 1, GotBatch(1, batch))
-    council.say(2, 1, PrePrepare(1, 1, digest, batch))
-    assert {message.view for message in council.heard(1, Prepare)} == {1}
+        council.inject(node, 1, Prepare(1, 1, slot.digest))
+    assert not council.queued_from(1, Commit), "it was proposed in the view before, and not again"
+    council.inject(3, 1, GotBatch(1, batch))
+    council.inject(2, 1, PrePrepare(1, 1, digest, batch))
+    assert {message.view for message in council.queued_from(1, Prepare)} == {1}
 
 
 def test_batch_arriving_after_its_view_triggers_no_vote() -> None:
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     batch = council.batch(council.request(b"x"))
     claim = Claim(1, 0, digest_of(batch))
     for view, by, claims in ((1, 2, (claim,)), (2, 3, ())):
         view_changes = tuple(council.view_change(node, view, *claims) for node in (2, 3, 4))
         chosen = tuple(prepared.digest for prepared in claims)
-        council.say(by, 1, signed(NewView(view, view_changes, chosen), council.keys[by]))
+        council.inject(by, 1, sign_message(NewView(view, view_changes, chosen), council.keys[by]))
         assert council.cores[1].audit().term == view
-    council.say(3, 1, GotBatch(1, batch))
-    assert not council.heard(1, Prepare)
+    council.inject(3, 1, GotBatch(1, batch))
+    assert not council.queued_from(1, Prepare)
 
 
 def test_votes_from_non_members_are_ignored() -> None:
     """The senders may be former or future members."""
-    council = Council(puppets=(1, 3, 4))
+    council = PbftGroup(puppets=(1, 3, 4))
     council.keys[9] = ToyKeys(9, council.made)
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
-    council.say(1, 2, PrePrepare(0, 1, digest, batch))
+    council.inject(1, 2, PrePrepare(0, 1, digest, batch))
     for node, is_counted in ((9, False), (3, True)):
-        council.say(node, 2, Prepare(0, 1, digest))
-        assert bool(council.heard(2, Commit)) == is_counted
+        council.inject(node, 2, Prepare(0, 1, digest))
+        assert bool(council.queued_from(2, Commit)) == is_counted
 
 
 def test_late_slot_does_not_lower_the_last_slot_number() -> None:
     """Otherwise this member's next proposal would reuse an occupied slot."""
-    council = Council(puppets=(1,))
+    council = PbftGroup(puppets=(1,))
     for number in (2, 1):
         batch = council.batch(council.request(b"x", timestamp=number))
-        council.say(1, 2, PrePrepare(0, number, digest_of(batch), batch))
+        council.inject(1, 2, PrePrepare(0, number, digest_of(batch), batch))
         assert council.cores[2].audit().last == 2
 
 
 def test_request_lost_in_a_view_change_is_reproposed_by_same_primary() -> None:
-    council = Council()
+    council = PbftGroup()
     council.ask(1, b"x")
-    council.lose()
-    leave(council, 4)
-    live(council, 5)
+    council.drop_messages()
+    request_view(council, 4)
+    run_steps(council, 5)
     assert {core.audit().term for core in council.cores.values()} == {4}
     assert all((b"x",) in council.done[node].values() for node in council.cores)
 
 
 def test_new_primary_gets_the_full_timeout_for_a_pending_request() -> None:
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     council.ask(1, b"x")
     view_changes = tuple(council.view_change(node, 1) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, view_changes, ()), council.keys[2]))
+    council.inject(2, 1, sign_message(NewView(1, view_changes, ()), council.keys[2]))
     council.pass_time(900)
     later = tuple(council.view_change(node, 2) for node in (2, 3, 4))
-    council.say(3, 1, signed(NewView(2, later, ()), council.keys[3]))
+    council.inject(3, 1, sign_message(NewView(2, later, ()), council.keys[3]))
     for after_ms, requested_view in ((900, 2), (200, 3)):
         council.pass_time(after_ms)
-        assert council.cores[1]._era.view_change_votes.of(1) == requested_view
+        assert council.cores[1]._era.view_change_votes.last_vote(1) == requested_view
 
 
 def test_primary_does_not_suspect_itself() -> None:
-    council = Council()
+    council = PbftGroup()
     council.ask(1, b"x")
     for _ in range(30):
-        council.lose()
+        council.drop_messages()
         council.pass_time(100)
-    assert council.cores[1]._era.view_change_votes.of(1) == 0
+    assert council.cores[1]._era.view_change_votes.last_vote(1) == 0
 
 
 def test_view_starts_although_one_member_requests_a_later_one() -> None:
-    council = Council()
-    leave(council, 5, 1)
-    council.settle()
-    leave(council, 1, 2, 3, 4)
-    council.settle()
+    council = PbftGroup()
+    request_view(council, 5, 1)
+    council.deliver_all()
+    request_view(council, 1, 2, 3, 4)
+    council.deliver_all()
     assert [core.audit().leader for core in council.cores.values()] == [0, 2, 2, 2]
 
 
 def test_view_change_with_a_slot_beyond_the_window_is_rejected() -> None:
-    council = Council(puppets=(3, 4))
+    council = PbftGroup(puppets=(3, 4))
     for slot, is_taken in ((9, False), (8, True)):
-        council.say(3, 1, council.view_change(3, 1, Claim(slot, 0, b"d")))
-        assert (council.cores[1]._era.views.own(3) is not None) == is_taken
+        council.inject(3, 1, council.view_change(3, 1, Claim(slot, 0, b"d")))
+        assert (council.cores[1]._era.views.latest_change(3) is not None) == is_taken
 
 
 def test_missed_new_view_is_resent_once() -> None:
-    council = Council()
-    leave(council, 1, 1, 2, 3)
-    council.settle(lambda sender, to, _: 4 not in {sender, to})
-    council.lose()
+    council = PbftGroup()
+    request_view(council, 1, 1, 2, 3)
+    council.deliver_all(lambda sender, to, _: 4 not in {sender, to})
+    council.drop_messages()
     assert council.cores[4].audit().leader == 1
-    live(council, 2)
+    run_steps(council, 2)
     assert council.cores[4].audit().leader == 2
     council.pass_time(100)
     council.deliver()
-    assert not any(council.heard(node, NewView) for node in council.cores)
+    assert not any(council.queued_from(node, NewView) for node in council.cores)
 
 
 def test_late_view_change_does_not_replace_a_newer_one() -> None:
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     for view in (7, 5):
-        council.say(3, 1, council.view_change(3, view))
-    assert council.cores[1]._era.views.own(3).view == 7
+        council.inject(3, 1, council.view_change(3, view))
+    assert council.cores[1]._era.views.latest_change(3).view == 7
 
 
 def test_primary_cannot_skip_more_views_than_there_are_members() -> None:
     """Otherwise Byzantine members could exhaust the view numbers."""
-    council = Council(puppets=(1,))
-    live(council, 11)
+    council = PbftGroup(puppets=(1,))
+    run_steps(council, 11)
     for node in (2, 3, 4):
-        council.say(1, node, Status(0, True, 0, 0, 1 << 30))
-    assert {core._era.view_change_votes.of(node) for node, core in council.cores.items()} == {4}
+        council.inject(1, node, Status(0, True, 0, 0, 1 << 30))
+    assert {core._era.view_change_votes.last_vote(node) for node, core in council.cores.items()} == {4}
 
 
 def test_late_older_checkpoint_is_ignored() -> None:
-    council = Council()
+    council = PbftGroup()
     for number in range(8):
         council.ask(1, b"%d" % number)
-        council.settle(lambda sender, _, message: (sender, type(message)) != (4, Checkpoint))
+        council.deliver_all(lambda sender, _, message: (sender, type(message)) != (4, Checkpoint))
     assert council.cores[1].audit().durable == 8
-    council.settle(lambda *said: getattr(said[2], "slot", 0) == 4)
+    council.deliver_all(lambda *said: getattr(said[2], "slot", 0) == 4)
     assert {core.audit().durable for core in council.cores.values()} == {8}
 
 
 def test_member_without_its_snapshot_proposes_after_stable_checkpoint() -> None:
-    council = Council()
+    council = PbftGroup()
     for number in range(4):
         council.ask(1, b"%d" % number)
-        council.settle()
+        council.deliver_all()
     del council.snapshots[1]
     council.start(1)
     assert (council.cores[1].audit().applied, council.cores[1].audit().last) == (0, 4)
 
 
 def test_member_with_snapshot_ahead_of_its_log_proposes_after_it() -> None:
-    council = Council()
+    council = PbftGroup()
     for number in range(3):
         council.ask(1, b"%d" % number)
-        council.settle()
+        council.deliver_all()
     council.snapshots[1] = Snapshot(5, 0, council.members)
     council.laws._reached[1] = 5
     council.start(1)
@@ -298,27 +298,27 @@ def test_member_with_snapshot_ahead_of_its_log_proposes_after_it() -> None:
 
 def test_member_keeps_its_checkpoint_while_fetching_a_newer_state() -> None:
     """A newer state is held by f + 1 members, but not yet by a quorum."""
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     for node in (2, 3, 4):
-        council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
+        council.inject(node, 1, sign_message(Checkpoint(4, b"state", node), council.keys[node]))
     council.cores[1].snapshot_received(2, Snapshot(4, 0, council.members), 0, 0)
     council.laws._reached = dict.fromkeys((2, 3, 4), 8)
     council.pump()
     council.cores[1]._era.checkpoints._proofs.clear()
     for node in (2, 3):
-        council.say(node, 1, signed(Checkpoint(8, b"state", node), council.keys[node]))
+        council.inject(node, 1, sign_message(Checkpoint(8, b"state", node), council.keys[node]))
     for _ in range(12):
         council.pass_time(100)
-    assert council.heard(1, WantState)
+    assert council.queued_from(1, WantState)
     assert council.cores[1].audit().durable == 4
     council.cores[1].snapshot_received(2, Snapshot(3, 0, council.members), 0, 0)
     assert council.cores[1].audit().applied == 4, "an older state comes late"
 
 
 def test_lagging_member_resumes_after_the_newest_stable_checkpoint() -> None:
-    council = Council(puppets=(2, 3, 4))
+    council = PbftGroup(puppets=(2, 3, 4))
     for node in (2, 3, 4):
-        council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
+        council.inject(node, 1, sign_message(Checkpoint(4, b"state", node), council.keys[node]))
     council.laws._reached = dict.fromkeys((2, 3, 4), 4)
     for _ in range(12):
         council.pass_time(100)
@@ -328,55 +328,55 @@ def test_lagging_member_resumes_after_the_newest_stable_checkpoint() -> None:
 
 def test_read_completes_although_its_slot_was_missed() -> None:
     """The snapshot that arrives instead contains everything that the read must see."""
-    council = Council()
+    council = PbftGroup()
     council.cores[4].read_index(7, 0)
     council.pump()
-    council.settle(lambda sender, to, message: to != 4 and (sender != 4 or isinstance(message, Request)))
+    council.deliver_all(lambda sender, to, message: to != 4 and (sender != 4 or isinstance(message, Request)))
     for number in range(4):
         council.ask(1, b"%d" % number)
-        council.settle(lambda sender, to, _: 4 not in {sender, to})
-    council.lose()
+        council.deliver_all(lambda sender, to, _: 4 not in {sender, to})
+    council.drop_messages()
     assert council.reads == []
-    live(council, 25)
+    run_steps(council, 25)
     assert council.reads == [(4, 7)]
 
 
 @pytest.mark.parametrize("missed_by", [(1,), (1, 2, 3, 4)])
 def test_missed_checkpoints_are_resent_on_the_next_status(missed_by: tuple[int, ...]) -> None:
-    council = Council()
+    council = PbftGroup()
     for number in range(4):
         council.ask(1, b"%d" % number)
-        council.settle(lambda _, to, message: not (to in missed_by and isinstance(message, Checkpoint)))
+        council.deliver_all(lambda _, to, message: not (to in missed_by and isinstance(message, Checkpoint)))
     assert {council.cores[node].audit().durable for node in missed_by} == {0}
-    council.lose()
+    council.drop_messages()
     council.pass_time(100)
-    council.settle()
+    council.deliver_all()
     assert {core.audit().durable for core in council.cores.values()} == {4}
 
 
 def test_log_is_kept_until_the_member_has_its_own_snapshot() -> None:
     """The snapshots of other members do not help after a restart."""
-    council = Council()
+    council = PbftGroup()
     council.is_saving = False
     for number in range(4):
         council.ask(1, b"%d" % number)
-        council.settle()
+        council.deliver_all()
     for node in (2, 3, 4):
-        council.cores[node].checkpointed(4, b"state 4")
+        council.cores[node].on_checkpointed(4, b"state 4")
     council.pump()
-    council.settle()
+    council.deliver_all()
     assert council.cores[1].audit().durable == 4
     assert council.disposable == dict.fromkeys((2, 3, 4), 4)
 
 
 def test_primary_is_not_suspected_while_an_era_ends() -> None:
     """It accepts no new requests then, because members wait for a quorum to have the final state."""
-    council = Council(5)
-    council.agree((1, 2, 3, 4), 1, 2, 3, 4)
-    council.settle(lambda *said: not isinstance(said[2], Checkpoint))
+    council = PbftGroup(5)
+    council.request_membership((1, 2, 3, 4), 1, 2, 3, 4)
+    council.deliver_all(lambda *said: not isinstance(said[2], Checkpoint))
     council.ask(2, b"x")
     for _ in range(30):
         council.pass_time(100)
-        council.lose()
-    assert council.cores[2]._next is not None
-    assert council.cores[2]._era.view_change_votes.of(2) == 0
+        council.drop_messages()
+    assert council.cores[2]._next_members is not None
+    assert council.cores[2]._era.view_change_votes.last_vote(2) == 0

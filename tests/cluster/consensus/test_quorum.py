@@ -51,7 +51,7 @@ def test_reached_returns_the_highest_value_held_by_a_quorum(members: Members) ->
             for value in range(6)
             if quorum.is_quorum(members, {node for node in ALL if has[node] >= value})
         ]
-        assert quorum.reached(members, has.__getitem__) == max(reached)
+        assert quorum.quorum_value(members, has.__getitem__) == max(reached)
 
 
 def test_voter_change_goes_through_a_joint_configuration() -> None:
@@ -59,39 +59,39 @@ def test_voter_change_goes_through_a_joint_configuration() -> None:
     assert quorum.transition(Members((3, 2, 1), learners=(4,)), now) == Members((3, 2, 1), learners=(4,))
     joint = quorum.transition(Members((1, 2, 3, 4)), now)
     assert joint == Members((1, 2, 3, 4), outgoing=(1, 2, 3))
-    assert quorum.settled(joint) == Members((1, 2, 3, 4))
-    assert quorum.settled(now) is None
-    assert quorum.everybody(Members((1, 2), outgoing=(2, 3), learners=(4,))) == {1, 2, 3, 4}
+    assert quorum.leave_joint(joint) == Members((1, 2, 3, 4))
+    assert quorum.leave_joint(now) is None
+    assert quorum.all_members(Members((1, 2), outgoing=(2, 3), learners=(4,))) == {1, 2, 3, 4}
 
 
 def test_read_waits_for_a_heartbeat_sent_after_it() -> None:
     reads = Reads(3)
-    assert not reads.begin(1, 10)
-    assert [reads.take(1, 7), reads.begin(1, 10), reads.begin(2, 10)] == [True, True, False]
-    assert [reads.take(2, 8), reads.take(3, 7), reads.take(4, 7)] == [True, True, False]
-    assert [read.id for read in reads.confirmed(1)] == [1]
-    assert not list(reads.confirmed(9))  # no heartbeat was sent since the other reads arrived
-    assert reads.begin(2, 12)
-    assert reads.of(7) == [3]
-    assert not list(reads.confirmed(1))
-    assert [(read.id, read.by, read.index) for read in reads.confirmed(2)] == [(2, 8, 12), (3, 7, 12)]
+    assert not reads.start_round(1, 10)
+    assert [reads.add(1, 7), reads.start_round(1, 10), reads.start_round(2, 10)] == [True, True, False]
+    assert [reads.add(2, 8), reads.add(3, 7), reads.add(4, 7)] == [True, True, False]
+    assert [read.id for read in reads.pop_confirmed(1)] == [1]
+    assert not list(reads.pop_confirmed(9))  # no heartbeat was sent since the other reads arrived
+    assert reads.start_round(2, 12)
+    assert reads.pending_ids(7) == [3]
+    assert not list(reads.pop_confirmed(1))
+    assert [(read.id, read.by, read.index) for read in reads.pop_confirmed(2)] == [(2, 8, 12), (3, 7, 12)]
     assert not reads
 
 
 def test_read_is_not_delayed_by_later_reads() -> None:
     reads = Reads(3)
     for round_ in (1, 2, 3):
-        assert reads.take(round_, 7)
-        assert reads.begin(round_, 10 * round_)
-    assert [(read.id, read.index) for read in reads.confirmed(1)] == [(1, 10)]
-    assert [(read.id, read.index) for read in reads.confirmed(3)] == [(2, 20), (3, 30)]
+        assert reads.add(round_, 7)
+        assert reads.start_round(round_, 10 * round_)
+    assert [(read.id, read.index) for read in reads.pop_confirmed(1)] == [(1, 10)]
+    assert [(read.id, read.index) for read in reads.pop_confirmed(3)] == [(2, 20), (3, 30)]
 
 
 def test_forwarded_read_times_out_exactly_once() -> None:
     pending = PendingReads(2, 100)
-    assert [pending.take(1, 0), pending.take(2, 50), pending.take(3, 50)] == [True, True, False]
-    assert list(pending.late(99)) == []
-    assert list(pending.late(100)) == [1]
+    assert [pending.add(1, 0), pending.add(2, 50), pending.add(3, 50)] == [True, True, False]
+    assert list(pending.expired(99)) == []
+    assert list(pending.expired(100)) == [1]
     assert [pending.end(1), pending.end(2), pending.end(2)] == [False, True, False]
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cluster.consensus.arena import MS, Arena
+from tests.cluster.consensus.raft_simulation import MS, RaftSimulation
 from tests.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 
 
-def shake(arena: Arena, rounds: int) -> None:
+def inject_faults(arena: RaftSimulation, rounds: int) -> None:
     chance = arena.chance
     ids = list(arena.nodes)
     for number in range(rounds):
@@ -35,7 +35,7 @@ def shake(arena: Arena, rounds: int) -> None:
         arena.run(chance.randrange(400 * MS))
 
 
-def heal(arena: Arena) -> None:
+def heal(arena: RaftSimulation) -> None:
     arena.loss = arena.duplicate = 0.0
     arena.cut = set()
     arena.delay_ns = 10 * MS
@@ -47,8 +47,8 @@ def heal(arena: Arena) -> None:
 
 @seeds(12, of=60)
 def test_members_converge_after_random_faults(seed: int) -> None:
-    arena = Arena(seed, nodes=3 + 2 * (seed % 2))
-    shake(arena, 60)
+    arena = RaftSimulation(seed, nodes=3 + 2 * (seed % 2))
+    inject_faults(arena, 60)
     heal(arena)
     leader = arena.leader()
     assert leader is not None

@@ -19,5 +19,5 @@ def test_invariants_hold_in_any_order_of_events(algorithm: str, seed: int) -> No
 
 @seeds(6, of=60)
 def test_invariants_hold_with_one_byzantine_member(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(clients, "REMEMBERED", REMEMBERED)
+    monkeypatch.setattr(clients, "TIMESTAMPS_KEPT", REMEMBERED)
     LiarSchedule(seed).run(1000)

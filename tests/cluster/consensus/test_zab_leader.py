@@ -8,21 +8,29 @@ import msgspec
 import pytest
 
 from gateway.cluster.algorithms.zab import ZabAlgorithm
-from gateway.cluster.consensus.strategy import Kind, Members, Read, Record, Refused, Snapshot, Transfer
+from gateway.cluster.consensus.strategy import (
+    Kind,
+    Members,
+    Read,
+    Record,
+    RequestRejected,
+    Snapshot,
+    Transfer,
+)
 from gateway.cluster.consensus.zab.messages import (
     Ack,
     AckEpoch,
     FollowerInfo,
     NewEpoch,
     Notification,
-    Standing,
+    PeerState,
     Vote,
 )
 from gateway.cluster.consensus.zab.saved import Accepted
 from gateway.cluster.consensus.zab.zab import Zab
 from tests.cluster.consensus.dialects import ZAB
 from tests.cluster.consensus.stage import Stage
-from tests.cluster.consensus.steps import MEMBERS, SETTINGS, begin_with, do, say, told
+from tests.cluster.consensus.steps import MEMBERS, SETTINGS, audit_of, do, drain_messages, start_with_log
 
 HISTORY = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
 
@@ -42,20 +50,20 @@ HISTORY = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
 def test_follower_is_synchronised_with_the_leaders_history(epochs: tuple[int, ...]) -> None:
     """The point of divergence is found at one step per message, not one per heartbeat."""
     stage = Stage("histories")
-    do(stage.begin_with(ZAB, 1, 2, 3))
+    do(stage.start_with(ZAB, 1, 2, 3))
     do(stage.lose_messages())
     for number, history in ((1, HISTORY), (3, HISTORY), (2, epochs)):
-        begin_with(stage, number, history)
+        start_with_log(stage, number, history)
         stage.actors[number].log.append(Record(Kind.STATE, 0, 6, msgspec.msgpack.encode(Accepted())))
         do(stage.start(number))
     do(stage.pass_time(190))
     entries = {number: stage.actors[number].book().entries for number in (2, 3)}
-    assert told(stage, 3).role == "leader"
+    assert audit_of(stage, 3).role == "leader"
     assert entries[2] == entries[3]
     assert entries[2][11].kind == Kind.NOTHING
 
 
-def elected(members: Members = MEMBERS, *, history: int = 0) -> Zab:
+def elected_leader(members: Members = MEMBERS, *, history: int = 0) -> Zab:
     """Return member 1 as the elected leader, having announced epoch 1, or 2 if it has `history` entries."""
     algorithm = ZabAlgorithm(SETTINGS)
     fold = algorithm.fold(members)
@@ -64,48 +72,50 @@ def elected(members: Members = MEMBERS, *, history: int = 0) -> Zab:
     accepted = min(history, 1)
     fold.add(Record(Kind.STATE, 0, accepted, msgspec.msgpack.encode(Accepted())))
     member = algorithm.start(1, fold, seed=1, now_ns=0)
-    say(member)
+    drain_messages(member)
     for node in members.voters[1:]:
-        member.step(node, Notification(1, Vote(accepted, history, 1), Standing.LOOKING), 0)
+        member.step(node, Notification(1, Vote(accepted, history, 1), PeerState.LOOKING), 0)
     member.tick(SETTINGS.settle_ns)
     for node in (*members.voters[1:], *members.learners):
         member.step(node, FollowerInfo(accepted), 0)
-    assert (members.voters[-1], NewEpoch(accepted + 1)) in say(member)
+    assert (members.voters[-1], NewEpoch(accepted + 1)) in drain_messages(member)
     return member
 
 
-def hear(member: Zab, sender: int, message: Any) -> list[Any]:
+def deliver(member: Zab, sender: int, message: Any) -> list[Any]:
     """Deliver a message and return everything that the member sends, to any recipient."""
     member.step(sender, message, 0)
-    return say(member)
+    return drain_messages(member)
 
 
 def test_no_entries_are_sent_before_a_majority_accepts_the_epoch() -> None:
     """One of the remaining members may still have a newer history."""
-    member = elected(Members((1, 2, 3, 4, 5)), history=2)
-    assert not hear(member, 2, AckEpoch(2, 0, 0))
+    member = elected_leader(Members((1, 2, 3, 4, 5)), history=2)
+    assert not deliver(member, 2, AckEpoch(2, 0, 0))
     member.tick(SETTINGS.heartbeat_ns * 5)
-    assert not say(member)
-    assert {to for to, message in hear(member, 3, AckEpoch(2, 0, 0)) if message.entries} == {2, 3}
+    assert not drain_messages(member)
+    assert {to for to, message in deliver(member, 3, AckEpoch(2, 0, 0)) if message.entries} == {2, 3}
 
 
 def test_proposals_are_rejected_until_a_majority_has_the_history() -> None:
-    member = elected()
-    hear(member, 2, AckEpoch(1, 0, 0))
+    member = elected_leader()
+    deliver(member, 2, AckEpoch(1, 0, 0))
     member.propose(b"x", 1, 0)
     member.reconfigure(Transfer(2), 2, 0)
     ready = member.ready(0)
     assert ready is not None
-    assert ready.events == tuple(Refused(id_, "this member is not the leader yet", 0) for id_ in (1, 2))
+    assert ready.events == tuple(
+        RequestRejected(id_, "this member is not the leader yet", 0) for id_ in (1, 2)
+    )
     assert (member.audit().role, member.audit().leader) == ("candidate", 0)
-    hear(member, 2, Ack(1, 1, 1))
+    deliver(member, 2, Ack(1, 1, 1))
     assert (member.audit().role, member.audit().leader) == ("leader", 1)
 
 
 def test_read_waits_until_a_majority_has_the_history() -> None:
     """Until then, more entries may be committed than this leader knows."""
-    member = elected()
-    hear(member, 2, AckEpoch(1, 0, 0))
+    member = elected_leader()
+    deliver(member, 2, AckEpoch(1, 0, 0))
     member.read_index(7, 0)
     for index, reads in ((0, ()), (1, (Read(7, 1),))):
         completed: tuple[Read, ...] = ()
@@ -113,53 +123,53 @@ def test_read_waits_until_a_majority_has_the_history() -> None:
             member.tick(SETTINGS.heartbeat_ns * 4)
             member.step(2, Ack(1, index, round_), 0)
             while (ready := member.ready(0)) is not None:
-                member.persisted(ready.id)
+                member.on_persisted(ready.id)
                 completed += ready.reads
         assert completed == reads
 
 
 def test_earlier_epochs_commit_with_the_first_entry_of_the_new_epoch() -> None:
     """A majority alone is not enough: a leader with a later epoch could still overwrite the entries."""
-    member = elected(history=2)
-    hear(member, 2, AckEpoch(2, 0, 0))
+    member = elected_leader(history=2)
+    deliver(member, 2, AckEpoch(2, 0, 0))
     for index, committed in ((2, 0), (3, 3)):
-        hear(member, 2, Ack(2, index, 1))
+        deliver(member, 2, Ack(2, index, 1))
         assert member.audit().committed == committed
 
 
 def test_late_follower_does_not_end_the_epoch() -> None:
     """This covers a member that accepted the epoch from another leader, and a learner with a longer log."""
-    member = elected(Members((1, 2, 3), learners=(4,)))
-    hear(member, 4, AckEpoch(1, 0, 9))
-    hear(member, 2, AckEpoch(1, 0, 0))
-    hear(member, 2, Ack(1, 1, 1))
-    assert hear(member, 3, AckEpoch(1, 0, 0, is_promise=False))[0][1].entries
+    member = elected_leader(Members((1, 2, 3), learners=(4,)))
+    deliver(member, 4, AckEpoch(1, 0, 9))
+    deliver(member, 2, AckEpoch(1, 0, 0))
+    deliver(member, 2, Ack(1, 1, 1))
+    assert deliver(member, 3, AckEpoch(1, 0, 0, is_promise=False))[0][1].entries
     assert member.audit().role == "leader"
 
 
 def test_earlier_write_does_not_count_as_the_new_epoch_being_durable() -> None:
     algorithm = ZabAlgorithm(SETTINGS)
     fold = algorithm.fold(MEMBERS)
-    fold.settle(Snapshot(5, 1, MEMBERS))  # the first write records the start of the log
+    fold.apply_snapshot(Snapshot(5, 1, MEMBERS))  # the first write records the start of the log
     member = algorithm.start(1, fold, seed=1, now_ns=0)
     earlier = member.ready(0)
     assert earlier is not None
-    member.step(2, Notification(1, Vote(0, 0, 1), Standing.LOOKING), 0)
-    member.step(2, Notification(1, Vote(1, 5, 1), Standing.LOOKING), 0)
+    member.step(2, Notification(1, Vote(0, 0, 1), PeerState.LOOKING), 0)
+    member.step(2, Notification(1, Vote(1, 5, 1), PeerState.LOOKING), 0)
     member.tick(SETTINGS.settle_ns)
-    member.persisted(earlier.id)
+    member.on_persisted(earlier.id)
     member.step(2, FollowerInfo(0), 0)
     epoch_write = member.ready(0)
     assert epoch_write is not None
     member.step(2, AckEpoch(1, 0, 0), 0)
     assert member.audit().last == 5
-    member.persisted(epoch_write.id)
+    member.on_persisted(epoch_write.id)
     assert member.audit().last == 6
 
 
 def test_witnesses_are_rejected() -> None:
-    member = elected()
+    member = elected_leader()
     member.reconfigure(Members((1, 2, 3), witnesses=(3,)), 1, 0)
     ready = member.ready(0)
     assert ready is not None
-    assert ready.events == (Refused(1, "this algorithm does not support witnesses", 0),)
+    assert ready.events == (RequestRejected(1, "this algorithm does not support witnesses", 0),)

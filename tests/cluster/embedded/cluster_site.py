@@ -21,7 +21,7 @@ def site(folder: Path, *, member: int = 1, name: str = "plant", members: str = T
     return folder
 
 
-def section_of(config: Path) -> tuple[Site, ClusterSection]:
+def load_section(config: Path) -> tuple[Site, ClusterSection]:
     loaded = load(config, kinds())
     section = loaded.section(ClusterSection)
     assert section is not None

@@ -18,7 +18,7 @@ DAY_S = 24 * HOUR_S
 DAYS = 28
 
 
-class Line(msgspec.Struct, frozen=True, kw_only=True):
+class NetworkLink(msgspec.Struct, frozen=True, kw_only=True):
     """A network link between two sites."""
 
     name: str = "fibre"
@@ -100,12 +100,12 @@ def mostly_writes(seed: int, days: int = DAYS) -> list[Access]:
     return demand(seed, days, lambda hour, site, group: (0.02, 0.2))
 
 
-def one_site(seed: int, days: int = DAYS) -> list[Access]:
+def single_site_demand(seed: int, days: int = DAYS) -> list[Access]:
     """Return demand in which only one site has clients."""
     return demand(seed, days, lambda hour, site, group: (0.5, 0.1) if site == "south" else (0.0, 0.0))
 
 
-def changing_sides(seed: int, days: int = DAYS) -> list[Access]:
+def alternating_sites(seed: int, days: int = DAYS) -> list[Access]:
     """Return demand in which a different site is busy each day."""
     return demand(
         seed, days, lambda hour, site, group: (0.6, 0.1) if SITES[(hour // 24) % 3] == site else (0.01, 0.02)
@@ -115,12 +115,12 @@ def changing_sides(seed: int, days: int = DAYS) -> list[Access]:
 OTHERS: Mapping[str, Demand] = {
     "uniform": uniform,
     "mostly writes": mostly_writes,
-    "one site": one_site,
-    "changing sides": changing_sides,
+    "one site": single_site_demand,
+    "changing sides": alternating_sites,
 }
 
 
-def moving_heat(seed: int, days: int = 2 * DAYS) -> list[Access]:
+def moving_hotspots(seed: int, days: int = 2 * DAYS) -> list[Access]:
     """Return demand with writes mostly at one site, and each group's readers moving every week or two."""
 
     def rate(hour: int, site: str, group: int) -> tuple[float, float]:

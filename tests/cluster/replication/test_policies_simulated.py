@@ -8,12 +8,12 @@ import random
 import pytest
 
 from gateway.cluster.replication.auto_tune import Setting, Tuner
-from gateway.cluster.replication.cost import LineOffer, Waiting, choose_line
-from gateway.cluster.replication.priority import Turns
-from gateway.cluster.replication.rivals import POLICY, Rivals
+from gateway.cluster.replication.cost import LinkOffer, SiteBacklog, choose_link
+from gateway.cluster.replication.priority import WeightedRoundRobin
+from gateway.cluster.replication.rivals import POLICY, CostComparison
 from tests.cluster.replication import trials
 from tests.cluster.replication.simulator import OTHERS
-from tests.cluster.replication.trials import GOALS, OTHER_MOST
+from tests.cluster.replication.trials import GOALS, OTHER_DEMAND_RATIO_MAX
 
 LONG = {"auto_tune"}
 
@@ -22,7 +22,7 @@ LONG = {"auto_tune"}
     "name", [pytest.param(policy, marks=[pytest.mark.long] * (policy in LONG)) for policy in GOALS]
 )
 def test_policy_beats_any_fixed_choice_on_its_intended_demand(name) -> None:
-    results = trials.made_for(name)
+    results = trials.on_intended_demand(name)
     for metric, most in GOALS[name].items():
         assert results[metric] <= most, results
 
@@ -30,20 +30,20 @@ def test_policy_beats_any_fixed_choice_on_its_intended_demand(name) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("demand", OTHERS)
 def test_policies_are_only_slightly_worse_on_other_demand(demand) -> None:
-    results = trials.on_other(demand)
-    assert {name: cost for name, cost in results.items() if cost > OTHER_MOST} == {}
+    results = trials.on_other_demand(demand)
+    assert {name: cost for name, cost in results.items() if cost > OTHER_DEMAND_RATIO_MAX} == {}
 
 
 def test_exhausted_budget_stops_non_urgent_traffic() -> None:
-    lte = LineOffer(name="lte", price=4, bytes_per_s=1e6)
-    waiting = Waiting(size=10**9, oldest_s=3600)
-    assert choose_line(waiting, [lte], rpo_s=3600, budget=5) == lte
-    assert choose_line(waiting, [lte], rpo_s=3600, budget=3) is None
-    assert choose_line(Waiting(size=10**9, oldest_s=0, is_urgent=True), [lte], budget=0) == lte
+    lte = LinkOffer(name="lte", price=4, bytes_per_s=1e6)
+    waiting = SiteBacklog(size=10**9, oldest_s=3600)
+    assert choose_link(waiting, [lte], rpo_s=3600, budget=5) == lte
+    assert choose_link(waiting, [lte], rpo_s=3600, budget=3) is None
+    assert choose_link(SiteBacklog(size=10**9, oldest_s=0, is_urgent=True), [lte], budget=0) == lte
 
 
 def test_nan_infinite_and_negative_costs_are_ignored() -> None:
-    rivals, tuner = Rivals(["fixed"]), Tuner([Setting(name="batch", low=1, high=9, start=3)])
+    rivals, tuner = CostComparison(["fixed"]), Tuner([Setting(name="batch", low=1, high=9, start=3)])
     for cost in (math.nan, math.inf, -1.0):
         rivals.add({POLICY: cost, "fixed": 1.0})
         tuner.measure(cost)
@@ -74,7 +74,7 @@ def test_the_tuner_is_not_misled_by_noise_and_changing_traffic(seed) -> None:
         )
         tuner.measure(cost)
         tuned, best, fixed = tuned + cost, best + least, fixed + first
-    assert tuned < OTHER_MOST * best
+    assert tuned < OTHER_DEMAND_RATIO_MAX * best
     assert fixed > 1.8 * best  # shows that there was room for improvement
 
 
@@ -86,7 +86,7 @@ def test_tuner_reverts_to_the_fixed_choice_if_that_is_cheaper() -> None:
 
 
 def test_link_scheduling_starves_no_priority_class() -> None:
-    turns, sent = Turns(), [0, 0, 0]
+    turns, sent = WeightedRoundRobin(), [0, 0, 0]
     for _ in range(1200):
         sent[turns.next([True, True, True])] += 1
     assert sent == [900, 200, 100]

@@ -15,10 +15,10 @@ import msgspec
 
 from gateway.cluster.replication.adaptive import CopyChoice
 from gateway.cluster.replication.auto_tune import Setting, Tuner
-from gateway.cluster.replication.cost import LineOffer, Waiting, choose_line
-from gateway.cluster.replication.latency import LeadChoice, waits_s
-from gateway.cluster.replication.predictive import Cache, Prefetch, Reads
-from gateway.cluster.replication.priority import Turns
+from gateway.cluster.replication.cost import LinkOffer, SiteBacklog, choose_link
+from gateway.cluster.replication.latency import LeaderChoice, total_latency_s
+from gateway.cluster.replication.predictive import Cache, Prefetch, ReadForecaster
+from gateway.cluster.replication.priority import WeightedRoundRobin
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.features.forecasts.forecast import autoregressive
 from tests.cluster.replication.simulator import (
@@ -28,10 +28,10 @@ from tests.cluster.replication.simulator import (
     OTHERS,
     SITES,
     Access,
-    Line,
+    NetworkLink,
     by_hour,
     follow_the_sun,
-    moving_heat,
+    moving_hotspots,
     outages,
     shifts,
 )
@@ -73,15 +73,15 @@ def adaptive(accesses: list[Access]) -> tuple[float, float]:
 
 def latency(accesses: list[Access]) -> tuple[float, float]:
     """Return the seconds that clients wait with the policy and with the best fixed leading site."""
-    choice, leader, waited = LeadChoice(SITES, HOME), HOME, 0.0
+    choice, leader, waited = LeaderChoice(SITES, HOME), HOME, 0.0
     fixed = dict.fromkeys(SITES, 0.0)
     for hour, now in by_hour(accesses):
         writes = {
             site: float(sum(access.is_write for access in now if access.site == site)) for site in SITES
         }
-        waited += waits_s(leader, writes, DELAYS)
+        waited += total_latency_s(leader, writes, DELAYS)
         for site in SITES:
-            fixed[site] += waits_s(site, writes, DELAYS)
+            fixed[site] += total_latency_s(site, writes, DELAYS)
         new = choice.measure(writes, DELAYS)
         if new != leader:
             waited += sum(writes.values()) * 2 / 3600 * 1
@@ -101,16 +101,16 @@ def predictive(
     sizes = {access.key: float(access.size) for access in accesses}
     size = next(iter(sizes.values()))
     prefetch = Prefetch(
-        room * size, Reads(other=lambda past, ahead: autoregressive(past, ahead, differences=0))
+        room * size, ReadForecaster(other=lambda past, ahead: autoregressive(past, ahead, differences=0))
     )
     prefetching, baseline, before = Cache(room * size), Cache(room * size), (0, 0.0, 0, 0.0)
     for hour, now in by_hour(accesses):
         shift = hour // 8
         if hour % 8 == 0:
-            for name in reversed(prefetch.begin_shift(shift % 21, sizes)):
+            for name in reversed(prefetch.start_shift(shift % 21, sizes)):
                 prefetching.fetch(name, sizes[name])
             if shift == learn:
-                before = prefetching.waits, prefetching.fetched, baseline.waits, baseline.fetched
+                before = prefetching.misses, prefetching.fetched, baseline.misses, baseline.fetched
         for access in now:
             if access.site == site and not access.is_write:
                 prefetch.read(access.key, access.size)
@@ -118,13 +118,13 @@ def predictive(
                 baseline.read(access.key, access.size)
             elif access.is_write and access.site != site:
                 for cache in (prefetch, prefetching, baseline):
-                    (cache.changed if isinstance(cache, Prefetch) else cache.forget)(access.key)
+                    (cache.record_change if isinstance(cache, Prefetch) else cache.evict)(access.key)
         if hour % 8 == 7:
             prefetch.end_shift(shift % 21)
             if shift % 3 == 2:
                 prefetch.rivals.end_day()
     return {
-        "first reads that wait": (prefetching.waits - before[0]) / max(1, baseline.waits - before[2]),
+        "first reads that wait": (prefetching.misses - before[0]) / max(1, baseline.misses - before[2]),
         "bytes": (prefetching.fetched - before[1]) / max(1.0, baseline.fetched - before[3]),
     }
 
@@ -157,7 +157,7 @@ def priority(*, seed: int = 1, load: float = 0.9) -> dict[str, float]:
     for arrived_s, urgency, slices in jobs:
         free_s = max(free_s, arrived_s) + slices * slice_s
         baseline[urgency].append(free_s - arrived_s)
-    prioritised, turns, queues, now_s, at = ([], [], []), Turns(), ([], [], []), 0.0, 0
+    prioritised, turns, queues, now_s, at = ([], [], []), WeightedRoundRobin(), ([], [], []), 0.0, 0
     while at < len(jobs) or any(queues):
         while at < len(jobs) and jobs[at][0] <= now_s:
             queues[jobs[at][1]].append([jobs[at][2], jobs[at][0]])
@@ -189,7 +189,7 @@ def cost(accesses: list[Access], *, rpo_s: float = 4 * HOUR_S, step_s: float = 3
     Also check that no pending change gets older than the RPO.
     """
     down = outages(7, days=int(accesses[-1].at_s // DAY_S) + 1)
-    fibre, lte = Line(outages=down), Line(name="lte", bytes_per_s=2e5, price=4.0)
+    fibre, lte = NetworkLink(outages=down), NetworkLink(name="lte", bytes_per_s=2e5, price=4.0)
     writes = [access for access in accesses if access.is_write]
     money = at_once = 0.0
     waiting: dict[str, Access] = {}
@@ -210,12 +210,12 @@ def cost(accesses: list[Access], *, rpo_s: float = 4 * HOUR_S, step_s: float = 3
             assert oldest_s <= rpo_s
             size = sum(access.size for access in waiting.values())
             offers = [
-                LineOffer(
+                LinkOffer(
                     name=link.name, price=link.price, bytes_per_s=link.bytes_per_s, is_up=link.is_up(now_s)
                 )
                 for link in (fibre, lte)
             ]
-            line = choose_line(Waiting(size=size, oldest_s=oldest_s), offers, rpo_s=rpo_s)
+            line = choose_link(SiteBacklog(size=size, oldest_s=oldest_s), offers, rpo_s=rpo_s)
             if line is not None:
                 money += line.price * size / 1e9
                 waiting.clear()
@@ -224,7 +224,7 @@ def cost(accesses: list[Access], *, rpo_s: float = 4 * HOUR_S, step_s: float = 3
 
 def stream_delay_s(seed: int, rate: float, batch: float, *, size: int = 1000, for_s: float = 20.0) -> float:
     """Return the mean replication delay with one message in flight, where longer messages fail more often."""
-    chance, line, most = random.Random(seed).random, Line(delay_s=0.05, bytes_per_s=1e6), int(batch)
+    chance, line, most = random.Random(seed).random, NetworkLink(delay_s=0.05, bytes_per_s=1e6), int(batch)
     count = max(20, int(rate * for_s))
     now_s = total = takes_s = fails = 0.0
     sent = before = 0
@@ -280,7 +280,7 @@ GOALS = {
     "predictive": {"first reads that wait": 0.3, "bytes": 1.3},
     "auto_tune": {"beside 32": 0.6, "beside the best": 1.05},
 }
-OTHER_MOST = 1.15
+OTHER_DEMAND_RATIO_MAX = 1.15
 
 
 def ratio(costs: tuple[float, float]) -> float:
@@ -288,7 +288,7 @@ def ratio(costs: tuple[float, float]) -> float:
     return costs[0] / costs[1] if costs[1] else 1.0 + costs[0]
 
 
-def made_for(name: str, seed: int = 1) -> dict[str, float]:
+def on_intended_demand(name: str, seed: int = 1) -> dict[str, float]:
     """Return a policy's metrics on its intended demand, keyed as in `GOALS`."""
     match name:
         case "intelligent":
@@ -300,14 +300,14 @@ def made_for(name: str, seed: int = 1) -> dict[str, float]:
         case "latency":
             return {"waiting": ratio(latency(follow_the_sun(seed)))}
         case "adaptive":
-            return {"bytes": ratio(adaptive(moving_heat(seed)))}
+            return {"bytes": ratio(adaptive(moving_hotspots(seed)))}
         case "predictive":
             return predictive(shifts(seed))
         case _:
             return auto_tune(follow_the_sun(seed, 14), seed)
 
 
-def on_other(demand: str, seed: int = 1) -> dict[str, float]:
+def on_other_demand(demand: str, seed: int = 1) -> dict[str, float]:
     """Return each policy's cost relative to the best fixed choice, on demand that it was not designed for."""
     accesses = OTHERS[demand](seed, 2 * DAYS)
     ahead = predictive(accesses)
@@ -335,9 +335,9 @@ def main() -> None:
     for seed in seeds:
         print(f"seed {seed}")
         for name in GOALS:
-            show(name, made_for(name, seed))
+            show(name, on_intended_demand(name, seed))
         for demand in OTHERS:
-            show(demand, on_other(demand, seed))
+            show(demand, on_other_demand(demand, seed))
     if len(seeds) > 1:
         print("the worst of them")
         for label, results in list(worst.items()):

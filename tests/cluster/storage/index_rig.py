@@ -12,7 +12,7 @@ from gateway.cluster.storage.generated import storage_service_pb2 as schema
 from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.queries import Query
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @asynccontextmanager
@@ -22,7 +22,7 @@ async def following(path: Path) -> AsyncIterator[tuple[StoreEngine, Indexer]]:
     indexer = Indexer(path, copy)
     tasks = [asyncio.create_task(copy.run()), asyncio.create_task(indexer.run())]
     try:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             yield engine, indexer
     finally:
         for task in tasks:

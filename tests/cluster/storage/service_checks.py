@@ -17,14 +17,14 @@ from gateway.cluster.storage.generated import error_pb2 as errors
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.objects.retention import Retention
 from gateway.cluster.wire.commands import Delete, Put
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 
 
 def write(key: str, value: bytes = b"1", **more: Any) -> m.Write:
     return m.Write(key=key, value=value, **more)
 
 
-def check_a_value_comes_back_with_everything_that_was_said_of_it() -> None:
+def check_value_round_trips_with_its_metadata() -> None:
     labels = {
         "line": e.LabelValue(integer=3),
         "failed": e.LabelValue(truth=True),
@@ -75,36 +75,36 @@ def check_as_many_conditions_as_writes_fit_a_call() -> None:
         async with serving(make_replacing=lambda copy: Retention(copy, clock=clock)) as rig:
             writes = [write(f"k{number}", if_revision=0) for number in range(100)]
             await rig.storage.WriteMany(m.WriteManyRequest(writes=writes))
-            fault = (await refusal(rig.storage.WriteMany(m.WriteManyRequest(writes=writes))))[2]
+            fault = (await expect_error(rig.storage.WriteMany(m.WriteManyRequest(writes=writes))))[2]
             assert fault.field == "writes[0].if_revision"
 
     asyncio.run(run())
 
 
-def check_a_write_holds_to_its_condition() -> None:
+def check_conditional_write() -> None:
     async def run() -> None:
         async with serving() as rig:
             first = await rig.storage.Write(m.WriteRequest(write=write("k", if_revision=0)))
-            code, text, fault = await refusal(
+            code, text, fault = await expect_error(
                 rig.storage.Write(m.WriteRequest(write=write("k", if_revision=0)))
             )
             assert (code, fault.reason) == (grpc.StatusCode.ABORTED, errors.REASON_CHANGED)
             assert text == f"k has changed: found revision {first.revision}, expected no such key"
             assert fault.field == "write.if_revision"
             await rig.storage.Write(m.WriteRequest(write=write("k", b"2", if_revision=first.revision)))
-            code, _, fault = await refusal(
+            code, _, fault = await expect_error(
                 rig.storage.Delete(m.DeleteRequest(key="k", if_revision=first.revision))
             )
             assert (code, fault.field) == (grpc.StatusCode.ABORTED, "if_revision")
             assert (await rig.storage.Delete(m.DeleteRequest(key="k"))).was_there
             assert not (await rig.storage.Delete(m.DeleteRequest(key="k"))).was_there
-            code, _, fault = await refusal(rig.storage.Read(m.ReadRequest(key="k")))
+            code, _, fault = await expect_error(rig.storage.Read(m.ReadRequest(key="k")))
             assert (code, fault.reason) == (grpc.StatusCode.NOT_FOUND, errors.REASON_NOT_FOUND)
 
     asyncio.run(run())
 
 
-def check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction() -> None:
+def check_unseen_lock_aborts_either_transaction_branch() -> None:
     async def run() -> None:
         lagging_copy = StoreCopy(None)  # a copy that has not seen the lock yet
         async with serving(make_replacing=lambda _copy: Retention(lagging_copy, clock=SystemClock())) as rig:
@@ -122,7 +122,7 @@ def check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transactio
                         otherwise=otherwise,
                         identity=identity,
                     )
-                    code, _, fault = await refusal(rig.storage.Transact(request))
+                    code, _, fault = await expect_error(rig.storage.Transact(request))
                     assert (code, fault.reason) == (grpc.StatusCode.ABORTED, errors.REASON_CHANGED)
                 response = await rig.storage.ReadMany(m.ReadManyRequest(keys=["film", "other"]))
                 assert [entry.HasField("value") for entry in response.entries] == [False, False]
@@ -134,7 +134,7 @@ def check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transactio
     asyncio.run(run())
 
 
-def check_a_transaction_does_one_or_the_other() -> None:
+def check_transaction_runs_exactly_one_branch() -> None:
     async def run() -> None:
         async with serving() as rig:
             request = m.TransactRequest(
@@ -177,12 +177,12 @@ def check_pages_stay_valid_while_others_write() -> None:
             assert len((await rig.storage.List(m.ListRequest(range=bounds))).entries) == 3  # and "other"
             first = await rig.storage.List(m.ListRequest(range=m.KeyRange(prefix="list/"), page_size=1))
             mismatched = m.ListRequest(range=m.KeyRange(prefix="l"), page_token=first.next_page_token)
-            assert (await refusal(rig.storage.List(mismatched)))[2].field == "page_token"
+            assert (await expect_error(rig.storage.List(mismatched)))[2].field == "page_token"
 
     asyncio.run(run())
 
 
-def check_a_repeated_write_is_done_once() -> None:
+def check_retried_write_is_applied_once() -> None:
     """See etcd-io/etcd#18424: the response was lost, and the client retries."""
 
     async def run() -> None:
@@ -195,13 +195,13 @@ def check_a_repeated_write_is_done_once() -> None:
             assert (await rig.storage.Read(m.ReadRequest(key="k"))).entry.value == b"newer"
             for invalid in (f"{session}0", session.replace("-", "-0", 1), "", "7", "x-1"):
                 request.identity.session = invalid
-                code, _, fault = await refusal(rig.storage.Write(request))
+                code, _, fault = await expect_error(rig.storage.Write(request))
                 assert (code, fault.field) == (grpc.StatusCode.INVALID_ARGUMENT, "identity.session")
 
     asyncio.run(run())
 
 
-def check_keys_go_with_their_lease() -> None:
+def check_keys_are_deleted_with_their_lease() -> None:
     async def run() -> None:
         async with serving() as rig:
             lease = (await rig.storage.GrantLease(m.GrantLeaseRequest(ttl=Duration(seconds=10)))).lease
@@ -210,8 +210,10 @@ def check_keys_go_with_their_lease() -> None:
             renewed = await rig.storage.RenewLeases(m.RenewLeasesRequest(leases=[lease, 999]))
             assert list(renewed.ended) == [999]
             await rig.storage.RevokeLeases(m.RevokeLeasesRequest(leases=[lease]))
-            assert (await refusal(rig.storage.Read(m.ReadRequest(key="k"))))[0] is grpc.StatusCode.NOT_FOUND
-            fault = (await refusal(rig.storage.Write(m.WriteRequest(write=write("k", lease=lease)))))[2]
+            assert (await expect_error(rig.storage.Read(m.ReadRequest(key="k"))))[
+                0
+            ] is grpc.StatusCode.NOT_FOUND
+            fault = (await expect_error(rig.storage.Write(m.WriteRequest(write=write("k", lease=lease)))))[2]
             assert (fault.reason, fault.field) == (errors.REASON_NOT_FOUND, "lease")
 
     asyncio.run(run())

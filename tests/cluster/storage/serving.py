@@ -13,15 +13,15 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.errors import fault_of
+from gateway.cluster.storage.errors import fault_from_trailers
 from gateway.cluster.storage.generated.error_pb2 import Fault
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.server import RpcServer
 from gateway.cluster.storage.storage_service import StorageService
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @asynccontextmanager
@@ -36,10 +36,13 @@ async def serving(
     following = asyncio.create_task(copy.run())
     service = StorageService(engine, copy, clock=SystemClock(), replacing=make_replacing(copy))
     health = HealthService(engine, copy, (service.descriptor.full_name,))
-    server = RpcServer([service], judge=judge or LocalJudge(), open_services=[health])
+    server = RpcServer([service], judge=judge or LocalAuthorizer(), open_services=[health])
     port = await server.start("127.0.0.1:0")
     try:
-        async with asyncio.timeout(patience(20)), grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+        async with (
+            asyncio.timeout(scaled_timeout(20)),
+            grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel,
+        ):
             stub = StorageServiceStub(channel)
             yield SimpleNamespace(
                 engine=engine,
@@ -57,10 +60,10 @@ async def serving(
             await engine.close()
 
 
-async def refusal(call: Any) -> tuple[grpc.StatusCode, str, Fault]:
+async def expect_error(call: Any) -> tuple[grpc.StatusCode, str, Fault]:
     """Await a call that must fail, and return its status code, message and error details."""
     with pytest.raises(grpc.aio.AioRpcError) as failed:
         await call
-    fault = fault_of(failed.value.trailing_metadata())
+    fault = fault_from_trailers(failed.value.trailing_metadata())
     assert fault is not None, failed.value.details()
     return failed.value.code(), failed.value.details() or "", fault

@@ -16,9 +16,9 @@ import grpc
 from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
 from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from tests.client.simulate.simulator import gateway as say
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, STOP_S, until
+from tests.timeouts import scaled_timeout
 
 Metadata: TypeAlias = tuple[tuple[str, str], ...]
 EVERYTHING: Final = "everything"
@@ -70,9 +70,9 @@ class Storage:
                 env={**os.environ, "PYTHONPATH": str(ROOT)},
                 start_new_session=self.is_apart,
             )
-        self.find()
+        self.read_address()
 
-    def find(self, which: int = -1) -> None:
+    def read_address(self, which: int = -1) -> None:
         """Read the listen address from the log. `which` selects among all logged addresses."""
 
         def logged_addresses() -> list[str]:
@@ -84,7 +84,7 @@ class Storage:
         """Send SIGTERM and return the exit code."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(patience(STOP_S + 10))
+        code = self.process.wait(scaled_timeout(STOP_S + 10))
         self.process = None
         return code
 
@@ -111,7 +111,7 @@ class Storage:
     def _new_token(self, name: str) -> Metadata:
         with grpc.insecure_channel(self.address) as channel:
             request = GetTokenRequest(id=name, secret=self._secrets[name])
-            token = ApplicationServiceStub(channel).GetToken(request, timeout=patience(10)).token
+            token = ApplicationServiceStub(channel).GetToken(request, timeout=scaled_timeout(10)).token
         return (("authorization", f"Bearer {token}"),)
 
     def await_applications(self) -> None:

@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 
-from gateway.cluster.client import Found
-from gateway.cluster.queries import FOUND_MAX, look_back, look_up
-from gateway.cluster.storage.embedded_engine import refusal_of
+from gateway.cluster.client import RangeResult
+from gateway.cluster.queries import RESULT_KEYS_MAX, look_up, read_changes
+from gateway.cluster.storage.embedded_engine import error_from_text
 from gateway.cluster.storage.engine import Gather, NoAnswer, WriteIdentity
 from gateway.cluster.store import Store
 from gateway.cluster.wire.changes import Change, Follow
-from gateway.cluster.wire.commands import Open, Operation, Outcome, Request, problem_of
-from gateway.cluster.wire.frames import Look, Reply
-from gateway.cluster.wire.watch import Course, Update
+from gateway.cluster.wire.commands import Open, Operation, Outcome, Request, operation_error
+from gateway.cluster.wire.frames import RangeRequest, Reply
+from gateway.cluster.wire.watch import Update, WatchCursor
 from gateway.core.errors import GatewayError
 
 
@@ -35,11 +35,11 @@ class StoreEngine:
         if self.trouble:
             raise NoAnswer(self.trouble, may_have_happened=False)
 
-    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         await asyncio.sleep(0)
         self._check()
-        items, is_all = look_up(self.store, Look(first, end, limit))
-        return Found(self.store.revision, items, is_all, self.store.changed)
+        items, is_all = look_up(self.store, RangeRequest(first, end, limit))
+        return RangeResult(self.store.revision, items, is_all, self.store.last_change_revision)
 
     async def confirm(self) -> int:
         self.confirmations += 1
@@ -48,19 +48,19 @@ class StoreEngine:
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         await asyncio.sleep(0)
         self._check()
-        if problem := problem_of(operation):
+        if problem := operation_error(operation):
             raise GatewayError(problem)
         request = Request(0, operation)
         if identity is not None:
             request = Request(0, operation, identity.session, identity.serial, identity.settled)
         revision = self.store.revision
-        outcome = self.store.apply(self.store.applied + 1, request)
+        outcome = self.store.apply(self.store.applied_index + 1, request)
         if self.on_changes is not None:
             self.on_changes(self.store.changes_after(revision) or ())
         self._changed.set()
         self._changed = asyncio.Event()
         if outcome.error:
-            raise refusal_of(outcome.error)
+            raise error_from_text(outcome.error)
         return outcome
 
     async def probe(self) -> None:
@@ -75,16 +75,16 @@ class StoreEngine:
     async def watch(
         self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
     ) -> AsyncGenerator[Update, None]:
-        course = Course(first, end, after=from_revision - 1)
+        course = WatchCursor(first, end, after=from_revision - 1)
         while True:
             self._check()
-            follow_request = course.question()
+            follow_request = course.next_request()
             changed = self._changed
-            outcome, changes = look_back(
+            outcome, changes = read_changes(
                 self.store, Follow(first, end, follow_request.after, follow_request.begun)
             )
             if changes or outcome.error or outcome.revision > follow_request.after:
-                for update in course.take(Reply(0, outcome, changes=changes)):
+                for update in course.advance(Reply(0, outcome, changes=changes)):
                     yield update
                 if gather is not None:
                     await gather()

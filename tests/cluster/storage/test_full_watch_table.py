@@ -9,7 +9,7 @@ from gateway.api.management.wire import StorageState
 from gateway.cluster.storage.components import SiteProgress, storage_components
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.core.components import ListenerLoad
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 from tests.pipeline.status.status_rig import Plant
 
 
@@ -20,7 +20,7 @@ def test_rejected_watch_degrades_the_server(monkeypatch: pytest.MonkeyPatch) -> 
         async with serving() as rig:
             responses = aiter(rig.storage.Watch(m.WatchRequest()))
             await anext(responses)
-            await refusal(anext(responses))
+            await expect_error(anext(responses))
             listeners = {"grpc": ListenerLoad(connections=1, limit=64)}
             return StorageState(listeners=listeners, tables=(rig.copy.watch_load(),))
 

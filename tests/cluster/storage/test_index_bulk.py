@@ -17,7 +17,7 @@ from gateway.cluster.wire.commands import Put, Transaction
 from gateway.cluster.wire.watch import Update
 from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.objects.site import until
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @pytest.mark.parametrize(("behind", "comparisons"), [(10, 0), (40, 1)])
@@ -25,28 +25,28 @@ def test_a_lagging_index_compares_all_keys_only_after_an_eighth_has_changed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, behind: int, comparisons: int
 ) -> None:
     monkeypatch.setattr(copy_module, "CHANGES_MAX", 2)
-    original_begin, rebuilds = EntryIndex.begin, []
+    original_begin, rebuilds = EntryIndex.sync, []
 
     async def main() -> None:
         async with following(tmp_path / "labels") as (engine, indexer):
             many = Transaction((), tuple(Put(b"old/%d" % number, b"1") for number in range(100)))
-            await indexer.reach((await engine.change(many)).revision)
-            monkeypatch.setattr(
-                EntryIndex, "begin", lambda *args: (rebuilds.append(1), original_begin(*args))
-            )
+            await indexer.wait_for_revision((await engine.change(many)).revision)
+            monkeypatch.setattr(EntryIndex, "sync", lambda *args: (rebuilds.append(1), original_begin(*args)))
             started, disk = threading.Event(), threading.Event()
-            hanging = asyncio.create_task(indexer.ask(lambda _: (started.set(), disk.wait(patience(20)))))
+            hanging = asyncio.create_task(
+                indexer.call(lambda _: (started.set(), disk.wait(scaled_timeout(20))))
+            )
             try:
                 await until(started.is_set)
                 revision = (await engine.change(Put(b"old/0", b"2"))).revision
                 await until(lambda: indexer._copy.holds[indexer] == revision)  # it now waits for the disk
                 for number in range(behind):
                     revision = (await engine.change(Put(b"new/%d" % number, b"1"))).revision
-                await indexer._copy.reach(revision)
+                await indexer._copy.wait_for_revision(revision)
             finally:
                 disk.set()
             await hanging
-            await indexer.reach(revision)
+            await indexer.wait_for_revision(revision)
             assert (await count(indexer), len(rebuilds)) == (100 + behind, comparisons)
 
     asyncio.run(main())

@@ -12,7 +12,7 @@ from gateway.cluster.storage import indexer as module
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.index_rig import following
 from tests.cluster.storage.objects.site import until
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def test_a_lagging_index_warns_until_it_has_caught_up(
@@ -22,14 +22,14 @@ def test_a_lagging_index_warns_until_it_has_caught_up(
 
     async def main() -> None:
         async with following(tmp_path / "labels") as (engine, indexer):
-            await indexer.reach(0)
+            await indexer.wait_for_revision(0)
             started, disk = threading.Event(), threading.Event()
 
             def hang(_index: object) -> None:
                 started.set()
-                disk.wait(patience(20))
+                disk.wait(scaled_timeout(20))
 
-            hanging = asyncio.create_task(indexer.ask(hang))
+            hanging = asyncio.create_task(indexer.call(hang))
             try:
                 await until(started.is_set)
                 revision = (await engine.change(Put(b"k", b"1"))).revision
@@ -37,7 +37,7 @@ def test_a_lagging_index_warns_until_it_has_caught_up(
             finally:
                 disk.set()
             await hanging
-            await indexer.reach(revision)
+            await indexer.wait_for_revision(revision)
             assert not indexer.warning
 
     asyncio.run(main())

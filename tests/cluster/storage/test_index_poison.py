@@ -11,15 +11,15 @@ import pytest
 
 from gateway.cluster.storage import indexer as indexer_module
 from gateway.cluster.storage.entries import DETAILS, Details, Time, version_key
-from gateway.cluster.storage.entry_messages import labels_of
+from gateway.cluster.storage.entry_messages import parse_labels
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import entry_pb2
 from gateway.cluster.storage.generated import storage_service_pb2 as schema
 from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.storage.queries import Query
 from gateway.cluster.wire.commands import Delete, Put, Transaction
+from tests.cluster.storage.direct_store import DirectStore
 from tests.cluster.storage.index_rig import count, following
-from tests.cluster.storage.plain_store import PlainStore
 from tests.declared_limits import reaches
 
 
@@ -36,15 +36,15 @@ def entry(key: bytes, details: bytes) -> Transaction:
 @pytest.mark.parametrize(("year", "nanos"), [(9999, 0), (2555, 0), (1677, 0), (1, 0), (2026, -1)])
 def test_a_time_that_cannot_be_stored_is_invalid(year: int, nanos: int) -> None:
     with pytest.raises(Failure, match=r"labels\[until\]"):
-        labels_of({"until": time_label(year, nanos)}, "labels")
+        parse_labels({"until": time_label(year, nanos)}, "labels")
 
 
 def test_distant_times_are_compared_and_sorted_exactly(tmp_path: Path) -> None:
-    store = PlainStore()
+    store = DirectStore()
     for key, label in ((b"c", time_label(2026)), (b"b", time_label(2300)), (b"a", time_label(2300, 1))):
-        store.write(entry(key, msgspec.msgpack.encode(Details(labels=labels_of({"until": label}, "")))))
+        store.write(entry(key, msgspec.msgpack.encode(Details(labels=parse_labels({"until": label}, "")))))
     index = EntryIndex(tmp_path / "index")
-    index.begin(store.revision, store.items())
+    index.sync(store.revision, store.items())
     reader = index.reader()
 
     def keys(comparison: int, value: entry_pb2.LabelValue) -> bytes:
@@ -66,19 +66,19 @@ def test_entry_that_raises_is_skipped_even_after_a_restart(tmp_path: Path) -> No
 
     async def main() -> None:
         async with following(tmp_path / "index") as (engine, indexer):
-            await indexer.ask(lambda index: index.unused_since(range(1), {chunk}, 1))
+            await indexer.call(lambda index: index.unused_since(range(1), {chunk}, 1))
             for change in (entry(b"a", overflow), entry(b"b", b"\xc1"), Put(version_key(b"c", 1), b"?")):
                 await engine.change(change)
             await engine.change(Put(b"good", b""))
-            await indexer.reach(4)
-            assert (await count(indexer), indexer.trouble) == (1, "")
+            await indexer.wait_for_revision(4)
+            assert (await count(indexer), indexer.error) == (1, "")
             assert "3 of the entries" in indexer.warning
-            assert await indexer.ask(lambda index: index.unused_since(range(1), {chunk}, 9)) == {chunk: 9}
-            await indexer._begin()
+            assert await indexer.call(lambda index: index.unused_since(range(1), {chunk}, 9)) == {chunk: 9}
+            await indexer._build()
             assert "3 of the entries" in indexer.warning
             for key in (b"a", b"b", version_key(b"c", 1)):
                 await engine.change(Delete(key))
-            await indexer.reach(7)
+            await indexer.wait_for_revision(7)
             assert indexer.warning == ""
 
     asyncio.run(main())
@@ -90,14 +90,14 @@ def test_the_index_is_rebuilt_after_an_unexpected_error(
     def fail(*_arguments: object, **_options: object) -> None:
         raise MemoryError
 
-    monkeypatch.setattr(indexer_module, "AGAIN_S", 0.01)
+    monkeypatch.setattr(indexer_module, "RETRY_S", 0.01)
     monkeypatch.setattr(EntryIndex, "apply", fail)
 
     async def main() -> None:
         async with following(tmp_path / "index") as (engine, indexer):
-            await indexer.reach(0)
+            await indexer.wait_for_revision(0)
             await engine.change(Put(b"a", b""))
-            await indexer.reach(1)
+            await indexer.wait_for_revision(1)
             assert await count(indexer) == 1
 
     asyncio.run(main())

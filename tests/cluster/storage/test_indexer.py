@@ -14,19 +14,19 @@ from gateway.cluster.wire.commands import Put
 from gateway.core.errors import StorageError, StorageFull
 from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.objects.site import until
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def test_file_corrupted_while_in_use_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "AGAIN_S", 0.01)
+    monkeypatch.setattr(module, "RETRY_S", 0.01)
     path = tmp_path / "labels"
 
     async def main() -> None:
         async with following(path) as (engine, indexer):
             for number in range(300):
                 await engine.change(Put(b"%d" % number, bytes(1000)))
-            await indexer.reach(300)
-            await indexer.ask(lambda index: index._database.execute("PRAGMA wal_checkpoint(TRUNCATE)"))
+            await indexer.wait_for_revision(300)
+            await indexer.call(lambda index: index._database.execute("PRAGMA wal_checkpoint(TRUNCATE)"))
             size = path.stat().st_size
             with path.open("r+b") as file:
                 file.seek(4096)
@@ -40,13 +40,13 @@ def test_file_corrupted_while_in_use_is_rebuilt(tmp_path: Path, monkeypatch: pyt
                     entries = await count(indexer)
                 except StorageError:
                     await asyncio.sleep(0.01)
-            assert indexer.trouble == ""
+            assert indexer.error == ""
 
     asyncio.run(main())
 
 
 def test_full_disk_only_pauses_indexing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "FULL_S", 0.01)
+    monkeypatch.setattr(module, "DISK_FULL_RETRY_S", 0.01)
     apply, full = EntryIndex.apply, [True]
 
     def fail(self: EntryIndex, updates: object) -> None:
@@ -56,16 +56,16 @@ def test_full_disk_only_pauses_indexing(tmp_path: Path, monkeypatch: pytest.Monk
 
     async def main() -> None:
         async with following(tmp_path / "labels") as (engine, indexer):
-            await indexer.reach(0)
+            await indexer.wait_for_revision(0)
             monkeypatch.setattr(EntryIndex, "apply", fail)
-            monkeypatch.setattr(EntryIndex, "begin", lambda self, *_: fail(self, ()))
+            monkeypatch.setattr(EntryIndex, "sync", lambda self, *_: fail(self, ()))
             await engine.change(Put(b"a", b"1"))
-            await until(lambda: indexer.trouble)
+            await until(lambda: indexer.error)
             assert await count(indexer) == 0  # queries still work on the existing index
             full[0] = False
             monkeypatch.undo()
-            await indexer.reach(1)
-            assert (await count(indexer), indexer.trouble) == (1, "")
+            await indexer.wait_for_revision(1)
+            assert (await count(indexer), indexer.error) == (1, "")
 
     asyncio.run(main())
 
@@ -79,7 +79,7 @@ def test_shutdown_during_initial_build_closes_the_file(
 
     def slow_begin(index: EntryIndex, *_: object) -> None:
         started.append(index)
-        ends.wait(patience(20))
+        ends.wait(scaled_timeout(20))
         if fault:
             raise fault
 
@@ -88,7 +88,7 @@ def test_shutdown_during_initial_build_closes_the_file(
             await until(lambda: started)
             ends.set()
 
-    monkeypatch.setattr(EntryIndex, "begin", slow_begin)
+    monkeypatch.setattr(EntryIndex, "sync", slow_begin)
     asyncio.run(main())
     with pytest.raises(StorageError, match="closed database"):
         assert started[0].revision

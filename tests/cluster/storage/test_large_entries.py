@@ -12,7 +12,7 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.limits import PAGE_BYTES
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 
 LABELS = {f"label{number}": {"text": "x" * 1000} for number in range(60)}
 KEYS = [f"k/{number:02}" for number in range(75)]
@@ -37,7 +37,7 @@ async def test_labels_count_towards_the_response_size(tmp_path: Path) -> None:
                 keys += [entry.address.key for entry in page.entries]
                 request.page_token = page.next_page_token
             assert keys == KEYS
-        code, _, fault = await refusal(storage.ReadMany(m.ReadManyRequest(keys=KEYS)))
+        code, _, fault = await expect_error(storage.ReadMany(m.ReadManyRequest(keys=KEYS)))
         assert (code, fault.field) == (grpc.StatusCode.INVALID_ARGUMENT, "keys")
         assert fault.expected == "fewer keys in one call"
         assert len((await storage.ReadMany(m.ReadManyRequest(keys=KEYS[:65]))).entries) == 65
@@ -47,15 +47,15 @@ async def test_labels_count_towards_the_response_size(tmp_path: Path) -> None:
 async def test_a_value_larger_than_a_message_is_invalid() -> None:
     async with serving() as rig:
         request = m.WriteRequest(write={"key": "k", "value": bytes(5_000_000)})
-        code, text, _ = await refusal(rig.storage.Write(request))
+        code, text, _ = await expect_error(rig.storage.Write(request))
         assert code is grpc.StatusCode.INVALID_ARGUMENT
         assert "store larger data as an object" in text
 
 
 @in_loop
 async def test_a_watch_has_heartbeats_while_only_other_keys_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.copy.WORD_S", 3600)  # the subscription is never idle
-    monkeypatch.setattr("gateway.cluster.storage.storage_service.WORD_S", 0)
+    monkeypatch.setattr("gateway.cluster.storage.copy.HEARTBEAT_S", 3600)  # the subscription is never idle
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.HEARTBEAT_S", 0)
     async with serving() as rig:
         watch = rig.storage.Watch(m.WatchRequest(ranges=[{"prefix": "a"}, {"prefix": "c"}]))
         await watch.read()

@@ -22,7 +22,7 @@ from gateway.cluster.storage.generated import storage_service_pb2 as schema
 from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.storage.queries import CONDITIONS_MAX, Page, Query
 from gateway.cluster.wire.commands import Delete, Put, Transaction
-from tests.cluster.storage.plain_store import PlainStore
+from tests.cluster.storage.direct_store import DirectStore
 from tests.declared_limits import reaches
 from tests.system.waiting import ROOT
 
@@ -45,7 +45,7 @@ class Site:
     """A store and its index."""
 
     def __init__(self, path: Path) -> None:
-        self.store = PlainStore()
+        self.store = DirectStore()
         self.index = EntryIndex(path)
         self.labels: dict[str, dict[str, LabelValue]] = {}
 
@@ -111,7 +111,7 @@ def kind_of(value: LabelValue) -> int:
     return next((kind for type_, kind in kinds if isinstance(value, type_)), 2 if value == value else 5)
 
 
-def plain(value: LabelValue) -> Any:
+def comparable(value: LabelValue) -> Any:
     return value.ns if isinstance(value, Time) else 0 if value != value else value
 
 
@@ -128,16 +128,16 @@ def meets(filter_: schema.Filter, labels: dict[str, LabelValue]) -> bool:
     if filter_.label.value.HasField("time"):
         expected = Time(expected.seconds * 10**9 + expected.nanos)
     return kind_of(actual) == kind_of(expected) and COMPARISONS[filter_.label.comparison](
-        plain(actual), plain(expected)
+        comparable(actual), comparable(expected)
     )
 
 
-def ranked(labels: dict[str, dict[str, LabelValue]], sort_keys: list[tuple[str, bool]]) -> list[str]:
+def sort_by_labels(labels: dict[str, dict[str, LabelValue]], sort_keys: list[tuple[str, bool]]) -> list[str]:
     ordered = sorted(labels)
     for label, descending in reversed(sort_keys):
         labelled = [key for key in ordered if label in labels[key]]
         labelled.sort(
-            key=lambda key: (kind_of(labels[key][label]), plain(labels[key][label])), reverse=descending
+            key=lambda key: (kind_of(labels[key][label]), comparable(labels[key][label])), reverse=descending
         )
         ordered = labelled + [key for key in ordered if label not in labels[key]]
     return ordered
@@ -176,7 +176,7 @@ def test_results_and_order_match_the_reference_model(site: Site) -> None:
             request.sort.add(label=label, descending=descending)
         listed = [key for page in site.pages(request) for key in keys(page.entries)]
         matching = {key: labels for key, labels in site.labels.items() if meets(request.filter, labels)}
-        assert listed == ranked(matching, sort_keys), request
+        assert listed == sort_by_labels(matching, sort_keys), request
         sizes.add(len(listed))
     assert len(sizes) > 20  # the filters vary in selectivity
 
@@ -244,7 +244,7 @@ def test_page_is_limited_by_bytes(site: Site) -> None:
     assert [len(page.entries) for page in site.pages(schema.QueryRequest())] == [9, 3]
 
 
-def nested(levels: int) -> schema.Filter:
+def nested_filter(levels: int) -> schema.Filter:
     result = condition("line", schema.COMPARISON_EXISTS)
     for _ in range(levels):
         result = schema.Filter(**{"not": result})
@@ -262,7 +262,7 @@ def wide() -> schema.Filter:
     [
         (schema.QueryRequest(filter=schema.Filter()), "filter"),
         (schema.QueryRequest(filter=schema.Filter(all=schema.Filters())), "filter.all.filters"),
-        (schema.QueryRequest(filter=nested(16)), "filter" + ".not" * 16),
+        (schema.QueryRequest(filter=nested_filter(16)), "filter" + ".not" * 16),
         (schema.QueryRequest(filter=wide()), "filter"),
         (schema.QueryRequest(filter=condition("", schema.COMPARISON_EXISTS)), "filter.label.label"),
         (schema.QueryRequest(filter=condition("@age", schema.COMPARISON_EXISTS)), "filter.label.label"),

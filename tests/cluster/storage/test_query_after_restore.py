@@ -13,19 +13,19 @@ from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.objects.site import until
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def test_a_query_does_not_return_keys_of_the_replaced_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.cluster.storage.copy.AGAIN_S", 0.01)
+    monkeypatch.setattr("gateway.cluster.storage.copy.RETRY_S", 0.01)
     monkeypatch.setattr("gateway.cluster.storage.indexer.LAG_S", 0)
-    original_begin, is_rebuilding, may_finish = EntryIndex.begin, threading.Event(), threading.Event()
+    original_begin, is_rebuilding, may_finish = EntryIndex.sync, threading.Event(), threading.Event()
 
     def begin_slowly(index: EntryIndex, *arguments: object) -> None:
         is_rebuilding.set()
-        may_finish.wait(patience(20))
+        may_finish.wait(scaled_timeout(20))
         original_begin(index, *arguments)
 
     async def run() -> None:
@@ -33,11 +33,11 @@ def test_a_query_does_not_return_keys_of_the_replaced_store(
             engine.word_s = 0.01
             await engine.change(Put(b"kept", b"1"))
             backup = engine.store.encode()
-            await indexer.reach((await engine.change(Put(b"lost", b"1"))).revision)
+            await indexer.wait_for_revision((await engine.change(Put(b"lost", b"1"))).revision)
             assert not indexer.warning
-            monkeypatch.setattr(EntryIndex, "begin", begin_slowly)
+            monkeypatch.setattr(EntryIndex, "sync", begin_slowly)
             engine.store, engine.trouble = Store.decode(backup), "restoring"
-            await until(lambda: indexer._copy.trouble == "restoring")
+            await until(lambda: indexer._copy.error == "restoring")
             engine.trouble = ""
             await until(is_rebuilding.is_set)
             query = asyncio.create_task(count(indexer))

@@ -30,7 +30,7 @@ from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 WRITE_MANY = "/edgegateway.v1.StorageService/WriteMany"
 JUNK = b"\xff\xff\xff"
@@ -78,7 +78,7 @@ async def running() -> AsyncIterator[Platform]:
     url = f"http://127.0.0.1:{platform.http.start('127.0.0.1:0', None)}"
     try:
         async with (
-            asyncio.timeout(patience(20)),
+            asyncio.timeout(scaled_timeout(20)),
             grpc.aio.insecure_channel(f"127.0.0.1:{await rpc.start('127.0.0.1:0')}") as platform.channel,
             httpx.AsyncClient(base_url=url, timeout=None, verify=False) as platform.client,
         ):

@@ -17,7 +17,7 @@ from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.etcd_rig import restore_etcd
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.site import until
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 
 
 async def write(engine, count):
@@ -31,20 +31,20 @@ def resume(served, after):
 
 
 async def is_compacted(responses):
-    return (await refusal(anext(responses)))[2].reason == REASON_COMPACTED
+    return (await expect_error(anext(responses)))[2].reason == REASON_COMPACTED
 
 
 @asynccontextmanager
-async def restored():
+async def serve_restored_store():
     """Serve a store that was restored from revision 10 to revision 3."""
     async with serving() as served:
         engine = served.engine
         engine.word_s = 0.01
         await write(engine, 3)
         backup = engine.store.encode()
-        await served.copy.reach(await write(engine, 7))
+        await served.copy.wait_for_revision(await write(engine, 7))
         engine.store, engine.trouble = Store.decode(backup), "restoring"
-        await until(lambda: served.copy.trouble == "restoring")
+        await until(lambda: served.copy.error == "restoring")
         engine.trouble = ""
         await until(lambda: served.copy.loads == 2)
         yield served
@@ -52,12 +52,12 @@ async def restored():
 
 @pytest.fixture(autouse=True)
 def retry_quickly(monkeypatch):
-    monkeypatch.setattr("gateway.cluster.storage.copy.AGAIN_S", 0.01)
+    monkeypatch.setattr("gateway.cluster.storage.copy.RETRY_S", 0.01)
 
 
 def test_old_revisions_are_rejected_and_a_new_listing_can_be_watched():
     async def run():
-        async with restored() as served:
+        async with serve_restored_store() as served:
             for old in (2, 4, 10):
                 assert await is_compacted(resume(served, old))
             assert (await anext(resume(served, 3))).revision == 3
@@ -71,7 +71,7 @@ def test_old_revisions_are_rejected_and_a_new_listing_can_be_watched():
 
 def test_a_watch_from_a_repeated_revision_ends_when_the_store_passes_the_old_one():
     async def run():
-        async with restored() as served:
+        async with serve_restored_store() as served:
             responses = resume(served, await write(served.engine, 2))
             await anext(responses)
             await write(served.engine, 6)
@@ -80,7 +80,7 @@ def test_a_watch_from_a_repeated_revision_ends_when_the_store_passes_the_old_one
                 async for _ in responses:
                     pass
 
-            assert (await refusal(read_all()))[2].reason == REASON_COMPACTED
+            assert (await expect_error(read_all()))[2].reason == REASON_COMPACTED
 
     asyncio.run(run())
 
@@ -90,7 +90,7 @@ async def check_real_restore(engine, save, restore):
         await write(engine, 1)
         save()
         old = await write(engine, 5)
-        await served.copy.reach(old)
+        await served.copy.wait_for_revision(old)
         restore()
         await served.copy.catch_up()
         new = await write(engine, 10)
@@ -104,7 +104,7 @@ async def check_real_restore(engine, save, restore):
 def test_with_a_restored_etcd(tmp_path):
     async def run(etcd):
         file = tmp_path / "saved.db"
-        async with etcd_rig.opened(etcd) as engine:
+        async with etcd_rig.open_engine(etcd) as engine:
             await check_real_restore(
                 engine, lambda: etcd.control("snapshot", "save", str(file)), lambda: restore_etcd(etcd, file)
             )
@@ -125,7 +125,7 @@ def test_with_a_restored_nats(tmp_path):
             shutil.copytree(source, target)
             nats.start(0)
 
-        async with nats_rig.opened(nats, "plant") as engine:
+        async with nats_rig.open_engine(nats, "plant") as engine:
             await check_real_restore(engine, lambda: replace(data, backup), lambda: replace(backup, data))
 
     with NatsServers(tmp_path) as nats:

@@ -16,8 +16,8 @@ from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageSe
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.kills
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Members, Storage]]:
     members = Members(tmp_path_factory.mktemp("site"), 1, site={"storage": {"listen": "127.0.0.1:0"}})
-    members.begin()
+    members.start_all()
     storage = Storage(members.gateways[1])
     storage.start()
     yield members, storage
@@ -39,10 +39,12 @@ def test_grpc_and_command_line_see_each_others_writes(
     members, storage = site
     with storage.channel() as channel:
         stub = StorageServiceStub(channel)
-        written = stub.Write(m.WriteRequest(write=m.Write(key="recipe", value=b"42")), timeout=patience(10))
+        written = stub.Write(
+            m.WriteRequest(write=m.Write(key="recipe", value=b"42")), timeout=scaled_timeout(10)
+        )
         assert members.cluster(1, "get", "recipe").split()[:1] == ["42"]
         members.cluster(1, "put", "recipe", "43")
-        response = stub.Read(m.ReadRequest(key="recipe"), timeout=patience(10))
+        response = stub.Read(m.ReadRequest(key="recipe"), timeout=scaled_timeout(10))
         assert response.entry.value == b"43"
         assert response.entry.address.revision > written.revision
         assert "details" not in members.cluster(1, "get", "*")
@@ -84,7 +86,7 @@ def test_objects_and_cluster_files_are_read_the_same_way(
         condition = m.LabelCondition(label="@size", comparison=m.COMPARISON_EQUAL)
         condition.value.integer = 3_000_000
         query = m.QueryRequest(filter=m.Filter(label=condition))
-        entries = StorageServiceStub(channel).Query(query, timeout=patience(10)).entries
+        entries = StorageServiceStub(channel).Query(query, timeout=scaled_timeout(10)).entries
         assert [(entry.address.key, entry.object.size) for entry in entries] == [
             ("film", 3_000_000),
             ("manual", 3_000_000),
@@ -96,11 +98,11 @@ def test_platform_recovers_after_the_gateway_is_killed(site: tuple[Members, Stor
     members, storage = site
     with storage.channel() as channel:
         stub = StorageServiceStub(channel)
-        stub.Write(m.WriteRequest(write=m.Write(key="before", value=b"1")), timeout=patience(10))
-        stub.Read(m.ReadRequest(key="before"), timeout=patience(10))  # now the copy has it too
+        stub.Write(m.WriteRequest(write=m.Write(key="before", value=b"1")), timeout=scaled_timeout(10))
+        stub.Read(m.ReadRequest(key="before"), timeout=scaled_timeout(10))  # now the copy has it too
         members.gateways[1].kill()
         old = m.ReadRequest(key="before", freshness=m.FRESHNESS_MAY_BE_OLD)
-        assert stub.Read(old, timeout=patience(10)).entry.value == b"1"
+        assert stub.Read(old, timeout=scaled_timeout(10)).entry.value == b"1"
         members.gateways[1].start()
         members.leader()
 
@@ -108,7 +110,7 @@ def test_platform_recovers_after_the_gateway_is_killed(site: tuple[Members, Stor
 
         def write() -> bool:
             try:
-                stub.Write(m.WriteRequest(write=m.Write(key="after", value=b"2")), timeout=patience(10))
+                stub.Write(m.WriteRequest(write=m.Write(key="after", value=b"2")), timeout=scaled_timeout(10))
             except grpc.RpcError as error:
                 error_codes.append(error.code())  # type: ignore[attr-defined]  # every call has one
                 return False
@@ -116,7 +118,7 @@ def test_platform_recovers_after_the_gateway_is_killed(site: tuple[Members, Stor
 
         until(write, "a write after the gateway has come again")
         assert set(error_codes) <= {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN}
-        assert stub.Read(m.ReadRequest(key="after"), timeout=patience(10)).entry.value == b"2"
+        assert stub.Read(m.ReadRequest(key="after"), timeout=scaled_timeout(10)).entry.value == b"2"
 
 
 def test_gateway_process_does_not_load_grpc(site: tuple[Members, Storage]) -> None:

@@ -16,9 +16,9 @@ from gateway.cluster.storage import health, storage_service
 from gateway.cluster.storage.generated import error_pb2 as errors
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.server import RpcServer
-from tests.cluster.storage.local_judge import LocalJudge
-from tests.cluster.storage.serving import refusal, serving
-from tests.patience import patience
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
+from tests.cluster.storage.serving import expect_error, serving
+from tests.timeouts import scaled_timeout
 
 Status = h.HealthCheckResponse
 SERVICE = "edgegateway.v1.StorageService"
@@ -40,7 +40,7 @@ def test_health_is_not_serving_while_writes_fail(monkeypatch: pytest.MonkeyPatch
             assert [await status(name) for name in ("read", "write", "", SERVICE)] == [
                 Status.SERVING, Status.NOT_SERVING, Status.NOT_SERVING, Status.NOT_SERVING
             ]  # fmt: skip
-            code, _, fault = await refusal(stub.Check(h.HealthCheckRequest(service="else")))
+            code, _, fault = await expect_error(stub.Check(h.HealthCheckRequest(service="else")))
             assert (code, fault.field) == (grpc.StatusCode.NOT_FOUND, "service")
             watch = aiter(stub.Watch(h.HealthCheckRequest(service="write")))
             assert (await anext(watch)).status == Status.NOT_SERVING
@@ -52,8 +52,8 @@ def test_health_is_not_serving_while_writes_fail(monkeypatch: pytest.MonkeyPatch
 
 def test_watch_ends_when_its_member_loses_contact_with_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
     """See etcd-io/etcd#8980: heartbeats from a stalled member would keep the client waiting forever."""
-    monkeypatch.setattr("gateway.cluster.storage.copy.WORD_S", 0.05)
-    monkeypatch.setattr(storage_service, "SILENT_S", 600)
+    monkeypatch.setattr("gateway.cluster.storage.copy.HEARTBEAT_S", 0.05)
+    monkeypatch.setattr(storage_service, "CONTACT_TIMEOUT_S", 600)
 
     async def run() -> None:
         async with serving() as rig:
@@ -61,13 +61,13 @@ def test_watch_ends_when_its_member_loses_contact_with_the_store(monkeypatch: py
             responses = aiter(rig.storage.Watch(m.WatchRequest()))
             await anext(responses)
             assert (await anext(responses)).changes == []  # heartbeats continue for a while
-            monkeypatch.setattr(storage_service, "SILENT_S", 0.3)
+            monkeypatch.setattr(storage_service, "CONTACT_TIMEOUT_S", 0.3)
 
             async def to_the_end() -> None:
                 async for _ in responses:
                     pass
 
-            code, text, fault = await refusal(to_the_end())
+            code, text, fault = await expect_error(to_the_end())
             assert (code, fault.reason) == (grpc.StatusCode.UNAVAILABLE, errors.REASON_UNAVAILABLE)
             assert "no contact with the store" in text
 
@@ -82,7 +82,7 @@ def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -
             async def confirm() -> int:
                 return 10**9  # the copy never reaches this revision
 
-            real = rig.copy.reach
+            real = rig.copy.wait_for_revision
 
             waited: list[int] = []
 
@@ -94,7 +94,7 @@ def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -
                     ended.set()
 
             monkeypatch.setattr(rig.engine, "confirm", confirm)
-            monkeypatch.setattr(rig.copy, "reach", reach)
+            monkeypatch.setattr(rig.copy, "wait_for_revision", reach)
             while not waited:  # on a busy machine, the deadline may pass before the handler runs
                 call = rig.storage.Read(m.ReadRequest(key="k"), timeout=0.2)
                 assert await call.code() is grpc.StatusCode.DEADLINE_EXCEEDED
@@ -141,7 +141,7 @@ def test_server_supports_reflection() -> None:
 def test_port_in_use_is_reported() -> None:
     async def run() -> None:
         async with serving() as rig:
-            other = RpcServer([], judge=LocalJudge())
+            other = RpcServer([], judge=LocalAuthorizer())
             with pytest.raises(Exception, match=f"cannot listen on 127.0.0.1:{rig.port}"):
                 await other.start(f"127.0.0.1:{rig.port}")
             await other.stop()
@@ -159,7 +159,7 @@ def test_internal_error_leaks_no_details(
                 raise KeyError("secret")
 
             monkeypatch.setattr(rig.copy, "get", get)
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 with pytest.raises(grpc.aio.AioRpcError) as failed:
                     await rig.storage.Read(m.ReadRequest(key="k"))
             assert failed.value.code() is grpc.StatusCode.INTERNAL

@@ -15,23 +15,23 @@ from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.cluster.wire.files import FileReference
 from tests.cluster.storage.service_checks import (
-    check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction,
-    check_a_repeated_write_is_done_once,
-    check_a_transaction_does_one_or_the_other,
-    check_a_value_comes_back_with_everything_that_was_said_of_it,
-    check_a_write_holds_to_its_condition,
     check_as_many_conditions_as_writes_fit_a_call,
-    check_keys_go_with_their_lease,
+    check_conditional_write,
+    check_keys_are_deleted_with_their_lease,
     check_many_are_read_and_written_at_once,
     check_pages_stay_valid_while_others_write,
+    check_retried_write_is_applied_once,
+    check_transaction_runs_exactly_one_branch,
+    check_unseen_lock_aborts_either_transaction_branch,
+    check_value_round_trips_with_its_metadata,
     write,
 )
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 from tests.declared_limits import reaches
 
 
 def test_value_round_trips_with_its_metadata() -> None:
-    check_a_value_comes_back_with_everything_that_was_said_of_it()
+    check_value_round_trips_with_its_metadata()
 
 
 def test_values_written_outside_the_api_are_readable() -> None:
@@ -61,15 +61,15 @@ def test_as_many_conditions_as_writes_fit_a_call() -> None:
 
 
 def test_conditional_write() -> None:
-    check_a_write_holds_to_its_condition()
+    check_conditional_write()
 
 
 def test_unseen_lock_aborts_either_transaction_branch() -> None:
-    check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction()
+    check_unseen_lock_aborts_either_transaction_branch()
 
 
 def test_transaction_runs_exactly_one_branch() -> None:
-    check_a_transaction_does_one_or_the_other()
+    check_transaction_runs_exactly_one_branch()
 
 
 def test_pages_stay_valid_while_others_write() -> None:
@@ -130,14 +130,14 @@ def test_watch_from_a_revision_of_another_store_is_rejected(monkeypatch: pytest.
     async def run() -> None:
         async with serving() as rig:
             watch = rig.storage.Watch(m.WatchRequest(from_revision=1000))
-            code, _, fault = await refusal(anext(aiter(watch)))
+            code, _, fault = await expect_error(anext(aiter(watch)))
             assert (code, fault.reason) == (grpc.StatusCode.OUT_OF_RANGE, errors.REASON_COMPACTED)
 
     asyncio.run(run())
 
 
 def test_retried_write_is_applied_once() -> None:
-    check_a_repeated_write_is_done_once()
+    check_retried_write_is_applied_once()
 
 
 def test_write_each_applies_or_rejects_writes_independently() -> None:
@@ -156,7 +156,7 @@ def test_write_each_applies_or_rejects_writes_independently() -> None:
                 request.writes.append(m.WriteRequest(write=item, identity=identity))
             request.writes.append(m.WriteRequest(write=write("nameless")))
             results = (await rig.storage.WriteEach(request)).results
-            details = [fault_in(result.error) for result in results]
+            details = [error_detail(result.error) for result in results]
             assert [(detail.reason, detail.field) for detail in details] == [
                 (errors.REASON_UNSPECIFIED, ""), (errors.REASON_CHANGED, "write.if_revision"),
                 (errors.REASON_INVALID, "write.key"), (errors.REASON_UNSPECIFIED, ""),
@@ -170,12 +170,12 @@ def test_write_each_applies_or_rejects_writes_independently() -> None:
             entries = (await rig.storage.ReadMany(m.ReadManyRequest(keys=["a", "there", "nameless"]))).entries
             assert [entry.value for entry in entries] == [b"newest", b"3", b""]
             request.writes.extend([request.writes[0]] * 100)
-            assert (await refusal(rig.storage.WriteEach(request)))[2].field == "writes"
+            assert (await expect_error(rig.storage.WriteEach(request)))[2].field == "writes"
 
     asyncio.run(run())
 
 
-def fault_in(status: errors.ErrorStatus) -> errors.Fault:
+def error_detail(status: errors.ErrorStatus) -> errors.Fault:
     fault = errors.Fault()
     for detail in status.details:
         assert detail.Unpack(fault)
@@ -183,10 +183,10 @@ def fault_in(status: errors.ErrorStatus) -> errors.Fault:
 
 
 def test_keys_are_deleted_with_their_lease() -> None:
-    check_keys_go_with_their_lease()
+    check_keys_are_deleted_with_their_lease()
 
 
-REFUSED: tuple[tuple[str, Any, str, str], ...] = (
+INVALID_REQUESTS: tuple[tuple[str, Any, str, str], ...] = (
     ("Read", m.ReadRequest(), "key", "0 bytes"),
     ("Read", m.ReadRequest(key="k" * 1001), "key", "1001 bytes"),
     ("Read", m.ReadRequest(key="\x00details/k"), "key", "details"),
@@ -219,8 +219,8 @@ REFUSED: tuple[tuple[str, Any, str, str], ...] = (
 def test_invalid_request_reports_field_found_and_expected_and_writes_nothing() -> None:
     async def run() -> None:
         async with serving() as rig:
-            for method, request, field, found_text in REFUSED:
-                code, text, fault = await refusal(getattr(rig.storage, method)(request))
+            for method, request, field, found_text in INVALID_REQUESTS:
+                code, text, fault = await expect_error(getattr(rig.storage, method)(request))
                 assert code is grpc.StatusCode.INVALID_ARGUMENT, method
                 assert (fault.reason, fault.field) == (errors.REASON_INVALID, field)
                 assert found_text in fault.found
@@ -239,7 +239,7 @@ def test_exceeding_a_limit_is_rejected_with_the_limit(monkeypatch: pytest.Monkey
         async with serving() as rig:
             responses = aiter(rig.storage.Watch(m.WatchRequest()))
             await anext(responses)
-            code, text, fault = await refusal(anext(responses))
+            code, text, fault = await expect_error(anext(responses))
             assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, errors.REASON_FULL)
             assert "watches" in text
             request = m.WriteManyRequest(
@@ -266,7 +266,7 @@ def test_only_stale_reads_work_while_the_store_is_unavailable() -> None:
                 rig.storage.Read(m.ReadRequest(key="k")),
                 rig.storage.Write(m.WriteRequest(write=write("k"))),
             ):
-                code, text, fault = await refusal(call)
+                code, text, fault = await expect_error(call)
                 assert (code, fault.reason) == (grpc.StatusCode.UNAVAILABLE, errors.REASON_UNAVAILABLE)
                 assert text == "no majority"
 

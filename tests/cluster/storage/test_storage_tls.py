@@ -11,8 +11,8 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 
@@ -22,7 +22,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Members, St
     members = Members(
         tmp_path_factory.mktemp("site"), 1, site={"storage": {"listen": "127.0.0.1:0", "tls": "always"}}
     )
-    members.begin()
+    members.start_all()
     storage = Storage(members.gateways[1])
     storage.start()
     yield members, storage
@@ -40,7 +40,7 @@ def channel_to(storage: Storage, authority: bytes, name: str) -> grpc.Channel:
 def is_served(channel: grpc.Channel) -> bool:
     """Return whether the TLS handshake succeeds. A failed one ends the call immediately with UNAVAILABLE."""
     try:
-        StorageServiceStub(channel).List(m.ListRequest(), timeout=patience(10))
+        StorageServiceStub(channel).List(m.ListRequest(), timeout=scaled_timeout(10))
     except grpc.RpcError as error:
         return error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]  # every call has one
     return True

@@ -15,7 +15,7 @@ from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @asynccontextmanager
@@ -23,7 +23,7 @@ async def following(engine: StoreEngine) -> AsyncIterator[StoreCopy]:
     copy = StoreCopy(engine)
     task = asyncio.create_task(copy.run())
     try:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             await copy.catch_up()
             yield copy
     finally:
@@ -31,7 +31,7 @@ async def following(engine: StoreEngine) -> AsyncIterator[StoreCopy]:
 
 
 def test_copy_matches_the_store_despite_writes_while_loading(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.cluster.queries.FOUND_MAX", 7)  # many pages
+    monkeypatch.setattr("gateway.cluster.queries.RESULT_KEYS_MAX", 7)  # many pages
 
     async def run() -> None:
         engine, chance = StoreEngine(), random.Random(5)
@@ -70,7 +70,7 @@ def test_subscriber_gets_each_revision_of_its_keys_once_and_atomically() -> None
 
 
 def test_idle_subscriber_gets_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(store_copy, "WORD_S", 0.01)
+    monkeypatch.setattr(store_copy, "HEARTBEAT_S", 0.01)
 
     async def run() -> None:
         engine = StoreEngine()
@@ -149,7 +149,7 @@ def test_store_replaced_by_an_older_one_is_reloaded() -> None:
         engine.store = StoreEngine().store
         await engine.change(Put(b"new", b"1"))
         task = asyncio.create_task(copy.run())
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             with pytest.raises(Compacted):
                 await next_update
         assert [key for key, _ in copy.range(b"", LAST)] == [b"new"]
@@ -159,17 +159,17 @@ def test_store_replaced_by_an_older_one_is_reloaded() -> None:
 
 
 def test_changes_are_batched_unless_a_reader_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(store_copy, "GATHER_S", 3600.0)
+    monkeypatch.setattr(store_copy, "BATCH_DELAY_S", 3600.0)
 
     async def run() -> None:
         engine = StoreEngine()
         async with following(engine) as copy:
             first = (await engine.change(Put(b"a", b"1"))).revision
-            await copy.reach(first)  # batching starts here
+            await copy.wait_for_revision(first)  # batching starts here
             await engine.change(Put(b"a", b"2"))
             await asyncio.sleep(0.05)
             assert copy.revision == first
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 await copy.catch_up()
             item = copy.get(b"a")
             assert item is not None

@@ -11,7 +11,7 @@ from gateway.cluster.storage import limits
 from gateway.cluster.storage.generated import entry_pb2 as e
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from tests.cluster.storage.service_checks import write
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 from tests.declared_limits import reaches
 
 
@@ -35,7 +35,7 @@ def test_writes_above_a_limit_are_rejected() -> None:
     async def run() -> None:
         async with serving() as server:
             for writes, limit in cases:
-                _, _, fault = await refusal(server.storage.WriteMany(m.WriteManyRequest(writes=writes)))
+                _, _, fault = await expect_error(server.storage.WriteMany(m.WriteManyRequest(writes=writes)))
                 assert f"at most {limit}" in fault.expected
             assert server.engine.store.revision == 0
 

@@ -39,7 +39,7 @@ class Clock:
         return True
 
 
-class Shown:
+class RecordedReadings:
     """A `Readings` implementation that records the current value of each tag of a device."""
 
     def __init__(self, layout: Layout) -> None:
@@ -47,7 +47,7 @@ class Shown:
         self.now: dict[str, tuple[Value, str]] = {}
         self.events: list[dict[str, Value]] = []
 
-    def take(
+    def accept(
         self,
         columns: Sequence[int],
         values: Sequence[Value],
@@ -67,7 +67,7 @@ class Shown:
         quality: Sequence[Quality] | Quality,
         time_ns: int,
     ) -> None:
-        self.take(columns, values, quality, time_ns)
+        self.accept(columns, values, quality, time_ns)
         self.events.append(
             {self._names[column]: value for column, value in zip(columns, values, strict=True)}
         )
@@ -82,7 +82,7 @@ class Shown:
             self.now[self._names[column]] = value, describe(quality)
 
 
-def compiled(folder: Path, text: str) -> tuple[CanopenParts, dict[str, Layout]]:
+def compile_canopen(folder: Path, text: str) -> tuple[CanopenParts, dict[str, Layout]]:
     """Compile the CANopen part of the link `bus`. `text` holds its devices as YAML."""
     config = folder / "gateway.yaml"
     link = "links: {bus: {driver: can, channel: can0}}\n" if "links:" not in text else ""
@@ -101,11 +101,11 @@ class Network:
     """A bus that connects the gateway's protocol to simulated nodes."""
 
     def __init__(self, folder: Path, text: str, *nodes: SimulatedNode) -> None:
-        parts, layouts = compiled(folder, text)
+        parts, layouts = compile_canopen(folder, text)
         assert not parts.problems, parts.problems
         self.clock = Clock()
         self.nodes = list(nodes)
-        self.shown = {name: Shown(layout) for name, layout in layouts.items()}
+        self.shown = {name: RecordedReadings(layout) for name, layout in layouts.items()}
         self.reasons: dict[str, str] = {}
         self.faults: dict[str, list[Fault]] = {}
         self.identified: dict[str, tuple[Mapping[str, str], str]] = {}
@@ -130,7 +130,7 @@ class Network:
         )
         for node in nodes:
             node.start(self.clock.now_ns)  # the boot-up message is lost: the gateway is not listening yet
-        self.protocol.opened(self.clock.now_ns)
+        self.protocol.on_open(self.clock.now_ns)
 
     # Sender
 
@@ -152,7 +152,7 @@ class Network:
         """Deliver frames while advancing the clock by `seconds`."""
         end_ns = self.clock.now_ns + round(seconds * SECOND)
         while True:
-            self._carry()
+            self._deliver_frames()
             due = [node.deadline_ns() for node in self.nodes]
             own_ns = self.protocol.deadline_ns()
             next_ns = max(min([*due, own_ns or 1 << 62]), self.clock.now_ns)
@@ -167,7 +167,7 @@ class Network:
                 self.protocol.on_deadline(next_ns)
                 self.clock.now_ns += 1000  # always advance, or a deadline that stays due would loop forever
 
-    def _carry(self) -> None:
+    def _deliver_frames(self) -> None:
         while self._queue:
             identifier, data, _ = self._queue.pop(0)
             if self.drops(identifier, data):
@@ -212,7 +212,7 @@ class Network:
         return task.result()
 
 
-def of(node: Mapping[str, tuple[Value, str]], *names: str) -> list[Value]:
+def good_values(node: Mapping[str, tuple[Value, str]], *names: str) -> list[Value]:
     """Return the values of the named tags, asserting that their quality is good."""
     assert [node[name][1] for name in names] == ["good"] * len(names), node
     return [node[name][0] for name in names]

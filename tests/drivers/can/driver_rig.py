@@ -51,7 +51,7 @@ class LoopClock(SystemClock):
         return int(asyncio.get_running_loop().time() * 1e9)
 
 
-def within(transmitter: Transmitter, identifier: int, wait_ms: int) -> Coroutine[object, object, None]:
+def send_within(transmitter: Transmitter, identifier: int, wait_ms: int) -> Coroutine[object, object, None]:
     deadline_ns = LoopClock().monotonic_ns() + wait_ms * MS
     return transmitter.send((identifier, b"", 0), deadline_ns=deadline_ns)
 

@@ -40,7 +40,7 @@ class Clock:
         return True
 
 
-class Shown:
+class RecordedReadings:
     """The readings of one device: the current value of each tag, and the events."""
 
     def __init__(self, tags: Sequence[str]) -> None:
@@ -48,7 +48,7 @@ class Shown:
         self.now: dict[str, tuple[Value, str]] = {}
         self.events: list[tuple[str, Value]] = []
 
-    def take(
+    def accept(
         self,
         columns: Collection[int],
         values: Collection[Value],
@@ -66,7 +66,7 @@ class Shown:
         quality: Collection[int] | int,
         time_ns: int,
     ) -> None:
-        self.take(columns, values, quality, time_ns)
+        self.accept(columns, values, quality, time_ns)
         self.events += [(tag, value) for tag, value, _ in self._rows(columns, values, quality)]
 
     def mark(self, columns: Collection[int], quality: int) -> None:
@@ -104,7 +104,7 @@ class Bench:
         compiled = parts.protocols["j1939"]
         assert isinstance(compiled, CompiledJ1939)
         self.compiled = compiled
-        self.devices = {name: Shown(list(device.tags)) for name, device in site.devices.items()}
+        self.devices = {name: RecordedReadings(list(device.tags)) for name, device in site.devices.items()}
         self.host = ProtocolHost(
             sender=self,
             readings=dict(self.devices),
@@ -123,7 +123,7 @@ class Bench:
         self.sent.clear()
         self.receivers.clear()
         self.protocol: J1939Bus = self.compiled.make(self.host)
-        self.protocol.opened(0)
+        self.protocol.on_open(0)
 
     # The sender
 
@@ -146,9 +146,9 @@ class Bench:
         """Receive frames, given one per line in the form `18FEEE00 5AFFFFFFFFFFFFFF`."""
         for line in text.strip().splitlines():
             number, _, data = line.strip().partition(" ")
-            self.take((int(number, 16) | EXTENDED, bytes.fromhex(data), self.clock.now_ns))
+            self.receive_frame((int(number, 16) | EXTENDED, bytes.fromhex(data), self.clock.now_ns))
 
-    def take(self, frame: Frame) -> None:
+    def receive_frame(self, frame: Frame) -> None:
         """Pass a frame to the protocol, as the driver does."""
         key = frame[0] & MESSAGE_MASK
         if key not in self.receivers:
@@ -164,7 +164,7 @@ class Bench:
             self.protocol.on_deadline(self.clock.now_ns)
         self.clock.now_ns = until_ns
 
-    def said(self) -> list[str]:
+    def pop_sent(self) -> list[str]:
         """Return the frames sent since the last call, as text."""
         lines = [f"{identifier & 0x1FFFFFFF:08X} {data.hex().upper()}" for identifier, data, _ in self.sent]
         self.sent.clear()

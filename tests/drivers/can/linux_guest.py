@@ -19,8 +19,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.patience import patience
 from tests.peers import ROOT
+from tests.timeouts import scaled_timeout
 
 QEMU = "qemu-system-x86_64"
 MODULES = (
@@ -59,7 +59,7 @@ def run_in_guest(module: str, folder: Path) -> str:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=patience(RUN_S),
+            timeout=scaled_timeout(RUN_S),
             check=False,
         )
         errors = done.stderr

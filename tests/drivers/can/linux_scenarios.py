@@ -20,7 +20,7 @@ from tempfile import TemporaryDirectory
 
 from drivers.can.assemble import compile_link
 from drivers.can.bus.network_interface import read_interface
-from drivers.can.bus.opening import interface_fault
+from drivers.can.bus.opening import interface_problem
 from drivers.can.driver import CanDriver
 from drivers.can.models import CanLink
 from gateway.config.load import load
@@ -113,16 +113,16 @@ class RawPeer:
         self._socket = socket.socket(socket.AF_CAN, socket.SOCK_RAW, socket.CAN_RAW)
         self._socket.bind((interface,))
         self._socket.setblocking(False)
-        self._wishes: list[int] = []
+        self._setpoints: list[int] = []
 
     def send_speed(self, speed: int) -> None:
         self._socket.send(struct.pack("=IB3xH6x", 385, 2, speed))
 
-    def wishes(self) -> list[int]:
+    def setpoints(self) -> list[int]:
         with suppress(BlockingIOError):
             while True:
-                self._wishes.append(struct.unpack("=8xH6x", self._socket.recv(16))[0])
-        return self._wishes
+                self._setpoints.append(struct.unpack("=8xH6x", self._socket.recv(16))[0])
+        return self._setpoints
 
 
 async def values_and_commands_pass_a_controller_and_vcan() -> None:
@@ -134,7 +134,7 @@ async def values_and_commands_pass_a_controller_and_vcan() -> None:
             await until(lambda: gateway.last("speed") == (1500, "good"))
             results = [await gateway.write("pump/wish", value) for value in (1, 2, 2)]
             assert [result.outcome for result in results] == [Outcome.SENT] * 3, results
-            assert peer.wishes() == [1, 2, 2]
+            assert peer.setpoints() == [1, 2, 2]
             # echoes are not counted as received frames
             assert gateway.report().counters["frames received"] == 1
 
@@ -149,11 +149,11 @@ async def a_stuck_frame_is_unknown_and_nothing_is_queued_behind_it() -> None:
             results.append(await gateway.write("pump/wish", value, within_s=1))
         assert [result.outcome for result in results] == [Outcome.UNKNOWN, *[Outcome.EXPIRED] * 3], results
         assert "not been transmitted" in gateway.report().warning
-        await until(lambda: peer.wishes() and not gateway.report().warning)
+        await until(lambda: peer.setpoints() and not gateway.report().warning)
         shell("tc -s qdisc show dev can0 | grep 'backlog 0b 0p'")
         shell("tc qdisc del dev can0 root")
         assert (await gateway.write("pump/wish", 5)).outcome is Outcome.SENT
-        assert peer.wishes() == [1, 5]
+        assert peer.setpoints() == [1, 5]
 
 
 async def a_frame_that_linux_discards_does_not_block_the_link() -> None:
@@ -163,7 +163,7 @@ async def a_frame_that_linux_discards_does_not_block_the_link() -> None:
         assert (await gateway.write("pump/wish", 1, within_s=1)).outcome is Outcome.UNKNOWN
         shell("tc qdisc del dev can0 root")
         assert (await gateway.write("pump/wish", 2)).outcome is Outcome.SENT
-        assert peer.wishes() == [2]
+        assert peer.setpoints() == [2]
 
 
 async def an_interface_that_goes_down_is_reopened() -> None:
@@ -178,7 +178,7 @@ async def an_interface_that_goes_down_is_reopened() -> None:
         shell("ip link set can0 up")
         await until(lambda: gateway.last("speed") == (7, "good"), lambda: peer.send_speed(7))
         assert (await gateway.write("pump/wish", 2)).outcome is Outcome.SENT
-        assert peer.wishes() == [2]
+        assert peer.setpoints() == [2]
 
 
 async def a_rounded_bit_rate_is_accepted() -> None:
@@ -218,8 +218,8 @@ async def interfaces_come_up_with_and_without_restart_after_bus_off() -> None:
         state = read_interface(name)
         assert (state.is_up, state.bitrate, state.restart_ms) == (True, 250_000, restart_ms), state
         link = CanLink.model_validate({"driver": "can", "channel": name, "bitrate": 125_000})
-        shell(interface_fault(link, state).partition(": ")[2])
-        assert interface_fault(link, read_interface(name)) == ""
+        shell(interface_problem(link, state).partition(": ")[2])
+        assert interface_problem(link, read_interface(name)) == ""
     os.close(line)
 
 

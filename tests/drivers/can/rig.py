@@ -18,7 +18,7 @@ from gateway.core.point import Value
 from gateway.core.quality import describe
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
-from tests.patience import Limit
+from tests.timeouts import Deadline
 
 
 class SystemClock:
@@ -110,7 +110,7 @@ def command(device: str, tag: str, value: Value, *, within_s: float = 5.0) -> Co
 
 async def until(condition: Callable[[], object]) -> None:
     """Poll until the condition is true, to wait for another thread or process."""
-    limit = Limit(10)
+    limit = Deadline(10)
     while not condition():
-        assert not limit.passed()
+        assert not limit.has_expired()
         await asyncio.sleep(0.005)

@@ -20,9 +20,9 @@ class ScriptedProtocol:
 
     def __init__(self, devices: Sequence[ProtocolDevice]) -> None:
         self.tags: dict[tuple[str, str], tuple[int, int, int]] = {}  # identifier, byte, column
-        self.asked: list[int] = []
+        self.requested_identifiers: list[int] = []
         self.each: set[int] = set()
-        self.said: list[str] = []
+        self.calls: list[str] = []
         self.seen: list[Frame] = []
         self.due_ns: int | None = None
         for device in devices:
@@ -40,33 +40,33 @@ class ScriptedProtocol:
         return self
 
     def receiver(self, identifier: int) -> Receive | None:
-        self.asked.append(identifier)
+        self.requested_identifiers.append(identifier)
         matching = {name: location for name, location in self.tags.items() if location[0] == identifier}
 
         def receive(frame: Frame) -> None:
             self.seen.append(frame)
             for (device, _), (_, byte, column) in matching.items():
-                self.host.readings[device].take((column,), (frame[1][byte],), 0, frame[2])
+                self.host.readings[device].accept((column,), (frame[1][byte],), 0, frame[2])
 
         return receive if matching else None
 
-    def needs_each(self, identifier: int) -> bool:
+    def needs_every_frame(self, identifier: int) -> bool:
         return identifier in self.each
 
-    def opened(self, now_ns: int) -> None:
-        self.said.append("opened")
+    def on_open(self, now_ns: int) -> None:
+        self.calls.append("opened")
 
     def lost(self) -> None:
-        self.said.append("lost")
+        self.calls.append("lost")
 
     def deadline_ns(self) -> int | None:
         return self.due_ns
 
     def on_deadline(self, now_ns: int) -> None:
         self.due_ns = None
-        self.said.append("deadline")
+        self.calls.append("deadline")
 
-    def objection(self, device: str, tag: str, value: Value) -> str:
+    def rejection_reason(self, device: str, tag: str, value: Value) -> str:
         return "" if isinstance(value, int | float) and 0 <= value <= 255 else "one byte"
 
     async def write(self, command: Command) -> CommandResult | None:

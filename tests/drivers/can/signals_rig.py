@@ -43,7 +43,7 @@ class Rig:
                 forget_receivers=lambda: None, deadline_changed=lambda: None,
             )  # fmt: skip
             self.protocol = self.parts.protocols["signals"].make(host)
-            self.protocol.opened(0)
+            self.protocol.on_open(0)
 
     # Clock
 
@@ -80,7 +80,7 @@ class Rig:
 
     # Readings
 
-    def take(
+    def accept(
         self, columns: Sequence[int], values: Sequence[Value], quality: Sequence[int] | int, time_ns: int
     ) -> None:
         self.taken += 1
@@ -88,7 +88,7 @@ class Rig:
         for column, value, tag_quality in zip(columns, values, qualities, strict=True):
             self.values[column] = value, tag_quality
 
-    event = take
+    event = accept
 
     def mark(self, columns: Collection[int], quality: int) -> None:
         for column in columns:
@@ -104,7 +104,7 @@ class Rig:
         assert receive is not None
         receive((identifier, bytes.fromhex(data), self.wall_ns()))
 
-    def shown(self, tag: str) -> tuple[Value, str]:
+    def reading(self, tag: str) -> tuple[Value, str]:
         """Return the value and quality of a tag."""
         value, quality = self.values[[*self.device.tags].index(tag)]
         return value, q.describe(quality)

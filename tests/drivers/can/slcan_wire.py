@@ -22,7 +22,7 @@ def slcan_wire() -> Iterator[tuple[str, str]]:
         tty.setraw(end)
     stop, stopped = os.pipe()
     (first, _), (second, _) = pairs
-    thread = threading.Thread(target=_carry, args=({first: second, second: first}, stop), daemon=True)
+    thread = threading.Thread(target=_forward, args=({first: second, second: first}, stop), daemon=True)
     thread.start()
     try:
         yield os.ttyname(pairs[0][1]), os.ttyname(pairs[1][1])
@@ -33,7 +33,7 @@ def slcan_wire() -> Iterator[tuple[str, str]]:
             os.close(descriptor)
 
 
-def _carry(routes: dict[int, int], stop: int) -> None:
+def _forward(routes: dict[int, int], stop: int) -> None:
     while True:
         ready, _, _ = select.select([*routes, stop], [], [])
         if stop in ready:

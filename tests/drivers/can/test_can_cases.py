@@ -28,7 +28,7 @@ DRIVE = """
 """
 
 
-def parts_of(folder, device):
+def compile_parts(folder, device):
     config = folder / "gateway.yaml"
     link = "links: {bus: {driver: can, channel: can0, address: 0xF9}}"
     config.write_text(f"version: 1\ngateway: {{name: gw}}\n{link}\ndevices:\n  one:\n    link: bus{device}")
@@ -55,7 +55,7 @@ def parts_of(folder, device):
     ],
 )
 def test_frames_give_values(tmp_path, device, given, expected):
-    values = cases.read_case(parts_of(tmp_path, device), given)
+    values = cases.read_case(compile_parts(tmp_path, device), given)
     assert {tag: (values[tag][0], describe(values[tag][1])) for tag in expected} == expected
 
 
@@ -68,26 +68,26 @@ def test_frames_give_values(tmp_path, device, given, expected):
     ],
 )
 def test_a_command_gives_frames(tmp_path, device, command, given, expected):
-    sent = cases.write_case(parts_of(tmp_path, device), *command, given)
+    sent = cases.write_case(compile_parts(tmp_path, device), *command, given)
     assert [f"{frame[:4].hex()} {frame[4:].hex()}" for frame in sent] == expected
 
 
 @pytest.mark.parametrize("device", [ENGINE, DRIVE, ENGINE.replace("source: 3", "name: engine@0x00")])
 def test_explain_logs_nothing(tmp_path, device, caplog):
     caplog.set_level("DEBUG")
-    parts = parts_of(tmp_path, device)
+    parts = compile_parts(tmp_path, device)
     tag = next(iter(parts.devices[0].tags))
     explain.read_steps(parts, "one", tag, bytes(8))
     assert caplog.messages == []
 
 
 def test_j1939_message_is_described_by_name_and_pgn(tmp_path):
-    explanation = explain.read_steps(parts_of(tmp_path, ENGINE), "one", "speed", bytes(8))
+    explanation = explain.read_steps(compile_parts(tmp_path, ENGINE), "one", "speed", bytes(8))
     assert explanation.steps[0].how.startswith("EEC1 (PGN 61444), 8 bytes")
 
 
 def test_invalid_cases_are_rejected(tmp_path):
-    parts = parts_of(tmp_path, MACHINE)
+    parts = compile_parts(tmp_path, MACHINE)
     with pytest.raises(ValueError, match="found 'hr:5', expected an identifier such as 0x181"):
         cases.read_case(parts, {"hr:5": b"\0"})
     with pytest.raises(ValueError, match="found no frame of 0x181 yet"):
@@ -97,7 +97,7 @@ def test_invalid_cases_are_rejected(tmp_path):
 
 
 def test_the_bits_of_a_big_endian_signal_are_drawn(tmp_path):
-    explanation = explain.read_steps(parts_of(tmp_path, MACHINE), "one", "state", b"\x52\x00")
+    explanation = explain.read_steps(compile_parts(tmp_path, MACHINE), "one", "state", b"\x52\x00")
     bits = next(step for step in explanation.steps if step.name == "bits")
     assert bits.how.splitlines() == [
         "4 bits, big-endian, unsigned: the highest is bit 7 of byte 0",

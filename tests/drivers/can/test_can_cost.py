@@ -24,7 +24,7 @@ print(json.dumps([sorted(names), threading.active_count()]))
 """
 
 
-def loaded(folder: Path, site: str) -> tuple[set[str], int]:
+def loaded_modules(folder: Path, site: str) -> tuple[set[str], int]:
     """Return the CAN modules that a gateway with this site imports, and its thread count."""
     (folder / "gateway.yaml").write_text(f"version: 1\ngateway: {{name: g}}\n{site}")
     done = subprocess.run(
@@ -40,7 +40,7 @@ def loaded(folder: Path, site: str) -> tuple[set[str], int]:
 
 def test_a_site_without_can_imports_nothing_and_starts_no_thread(tmp_path: Path) -> None:
     device = '{link: p, unit: 1, tags: {t: {at: "hr:0", type: uint16}}}'
-    names, threads = loaded(
+    names, threads = loaded_modules(
         tmp_path,
         f'links: {{p: {{driver: modbus, host: "10.0.0.1"}}}}\ndevices: {{d: {device}}}',
     )
@@ -51,7 +51,9 @@ def test_a_site_without_can_imports_nothing_and_starts_no_thread(tmp_path: Path)
 def test_a_network_interface_needs_neither_python_can_nor_cantools(tmp_path: Path) -> None:
     (tmp_path / "a.dbc").write_text('BU_: A\nBO_ 1 A: 8 A\n SG_ S : 0|8@1+ (1,0) [0|0] "" Vector__XXX\n')
     link = "links: {b: {driver: can, channel: can0, database: a.dbc}}"
-    names, threads = loaded(tmp_path, f"{link}\ndevices: {{d: {{link: b, tags: {{t: {{at: A.S}}}}}}}}")
+    names, threads = loaded_modules(
+        tmp_path, f"{link}\ndevices: {{d: {{link: b, tags: {{t: {{at: A.S}}}}}}}}"
+    )
     assert "drivers.can.driver" in names
     assert not {name for name in names if not name.startswith("drivers.")}
     assert_not_loaded(["drivers.can.canopen.protocol", "drivers.can.tools"], names)

@@ -15,7 +15,7 @@ from drivers.can.bus import network_interface, socketcan
 from drivers.can.bus.network_interface import InterfaceState
 from drivers.can.database.dbc import read_dbc
 from drivers.can.driver import CanDriver
-from drivers.can.frame_words import FrameWords
+from drivers.can.frame_formatter import FrameFormatter
 from drivers.can.wire.frame import EXTENDED
 from gateway.core import quality as q
 from gateway.core.batch import Kind
@@ -91,8 +91,8 @@ def test_values_come_from_an_adapter_and_commands_go_to_it() -> None:
 def test_identifiers_of_11_and_29_bits_are_two_messages(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, sink: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
-        can0.wires[0].say(0x123 | EXTENDED, b"\x07")
-        can0.wires[0].say(0x123, b"\x01\x02")
+        can0.wires[0].send_frame(0x123 | EXTENDED, b"\x07")
+        can0.wires[0].send_frame(0x123, b"\x01\x02")
         await until(lambda: sink.last("speed") and sink.last("level") and sink.last("speed-2"))
 
     sink = on_can0(scenario)
@@ -112,10 +112,10 @@ def test_lost_bus_marks_all_tags_bad_and_is_reopened_when_up(
         driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, sink: Received
     ) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
-        can0.wires[0].say(0x123, b"\x01\x02")
+        can0.wires[0].send_frame(0x123, b"\x01\x02")
         await until(lambda: sink.last("speed-2") == (2, "good"))
         can0.state = msgspec.structs.replace(CAN0, is_up=False)
-        can0.wires[0].say(0x2000_0040, bytes(8))
+        can0.wires[0].send_frame(0x2000_0040, bytes(8))
         await until(lambda: sink.last("speed-2") == (None, "bad/comm-lost"))
         await until(lambda: "can0 is down" in driver.report(0).reason)
         assert "ip link set can0 up" in driver.offline_reason("fan")
@@ -128,10 +128,10 @@ def test_lost_bus_marks_all_tags_bad_and_is_reopened_when_up(
         assert (await driver.execute(command("pump", "speed", 1), lambda: None)).outcome.value == "sent"
         quiet = driver.report(time.monotonic_ns() + 10_000_000_000).devices
         assert [device.reason for device in quiet] == ["no message received from it yet"] * 2
-        can0.wires[1].say(0x123, b"\x01\x03")
+        can0.wires[1].send_frame(0x123, b"\x01\x03")
         await until(lambda: sink.last("speed-2") == (3, "good"))
         assert [device.state for device in driver.report(0).devices] == ["ok", "ok"]
-        assert protocol.said == ["opened", "lost", "opened"]
+        assert protocol.calls == ["opened", "lost", "opened"]
 
     sink = on_can0(scenario)
     assert sink.history("speed-2") == [(2, "good"), (None, "bad/comm-lost"), (3, "good")]
@@ -167,8 +167,8 @@ def test_scan_class_is_sampled_and_continuous_tags_update_immediately(
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, sink: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         for number in range(200):
-            can0.wires[0].say(0x123, bytes([number, number]))
-            can0.wires[0].say(0x124, bytes([0, 1]))
+            can0.wires[0].send_frame(0x123, bytes([number, number]))
+            can0.wires[0].send_frame(0x124, bytes([0, 1]))
             await asyncio.sleep(0.001)
         await until(lambda: sink.last("speed") == (199, "good"))
 
@@ -189,7 +189,7 @@ def test_events_keep_their_order_and_their_times_while_storage_is_full(
         readings.event((0,), (1,), 0, 1000)
         sink.is_full = True
         readings.event((0,), (2,), 0, 2000)
-        readings.take((0,), (9,), 0, 2500)
+        readings.accept((0,), (9,), 0, 2500)
         await asyncio.sleep(0.3)
         sink.is_full = False
         readings.event((0,), (3,), 0, 3000)
@@ -209,7 +209,7 @@ def test_quality_marked_by_protocol_is_reported_promptly(on_can0: Callable[[Scen
         driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, sink: Received
     ) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
-        can0.wires[0].say(0x123, b"\x05\x06")
+        can0.wires[0].send_frame(0x123, b"\x05\x06")
         await until(lambda: sink.last("speed-2") == (6, "good"))
         readings = protocol.host.readings["fan"]
         readings.mark((0,), q.UNCERTAIN | q.STALE)
@@ -242,7 +242,7 @@ def test_random_identifiers_use_bounded_memory(on_can0: Callable[[Scenario], Rec
             can0.wires[0].far.send(frame)
             if number % 100 == 0:
                 await asyncio.sleep(0)
-        await until(lambda: len(protocol.asked) > 8192)
+        await until(lambda: len(protocol.requested_identifiers) > 8192)
         assert len(driver._router._receivers) <= 8192
 
     on_can0(scenario)
@@ -256,7 +256,7 @@ def test_frames_are_described_as_text() -> None:
         ' SG_ Mode : 16|8@1+ (1,0) [0|0] "" Vector__XXX\n',
         "pump.dbc",
     )
-    describe_frame = FrameWords(lambda: database)
+    describe_frame = FrameFormatter(lambda: database)
     assert describe_frame("received", 0x123, b"\x64\x00\x03") == (
         "640003",
         "0x123  Pump: Speed 50 rpm, Mode 3",
@@ -268,7 +268,7 @@ def test_frames_are_captured_while_watched(on_can0: Callable[[Scenario], Receive
     async def scenario(driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, _s: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         driver.frames.watch(time.monotonic_ns(), 60_000_000_000)
-        can0.wires[0].say(0x123, b"\x01\x02")
+        can0.wires[0].send_frame(0x123, b"\x01\x02")
         await until(lambda: protocol.seen)
         await driver.execute(command("pump", "speed", 7), lambda: None)
         captured, missed = driver.frames.read(0)
@@ -290,16 +290,16 @@ def test_a_row_of_good_values_does_not_hide_a_bad_one(on_can0: Callable[[Scenari
         await until(lambda: can0.wires and driver.report(0).is_up)
         readings, columns = protocol.host.readings["pump"], (0, 1)
         for value in range(3):
-            readings.take(columns, (value, 1), 0, 1000)
-        readings.take((1,), (None,), q.BAD | q.INVALID, 1000)
+            readings.accept(columns, (value, 1), 0, 1000)
+        readings.accept((1,), (None,), q.BAD | q.INVALID, 1000)
         await until(lambda: sink.last("run") == (None, "bad/invalid"))
-        readings.take(columns, (7, 0), 0, 1000)
+        readings.accept(columns, (7, 0), 0, 1000)
         await until(lambda: (sink.last("speed"), sink.last("run")) == ((7, "good"), (False, "good")))
         # the second signal is not in this frame
-        readings.take(columns, (8, None), (0, q.BAD | q.NOT_YET_READ), 1000)
+        readings.accept(columns, (8, None), (0, q.BAD | q.NOT_YET_READ), 1000)
         await until(lambda: sink.last("speed") == (8, "good"))
         assert sink.last("run") == (False, "good")
-        readings.take(columns, (9, 1), 0, 1000)
+        readings.accept(columns, (9, 1), 0, 1000)
         await until(lambda: (sink.last("speed"), sink.last("run")) == ((9, "good"), (True, "good")))
 
     on_can0(scenario)
@@ -309,12 +309,12 @@ def test_loss_is_reported_later_if_storage_was_full(on_can0: Callable[[Scenario]
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, sink: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         for identifier, data in ((0x123, b"\x01\x02"), (0x124, b"\0\1"), (0x123 | EXTENDED, b"\x05")):
-            can0.wires[0].say(identifier, data)
+            can0.wires[0].send_frame(identifier, data)
         await until(lambda: sink.last("level") == (5, "good") and sink.last("speed") == (1, "good"))
         sink.is_full = True
-        can0.wires[0].say(0x2000_0040, bytes(8))
+        can0.wires[0].send_frame(0x2000_0040, bytes(8))
         await until(lambda: len(can0.wires) == 2 and driver.report(0).is_up)
-        can0.wires[1].say(0x123, b"\x03\x04")
+        can0.wires[1].send_frame(0x123, b"\x03\x04")
         await until(lambda: driver.report(0).devices and next(iter(driver.report(0).devices)).state == "ok")
         sink.is_full = False
         await until(lambda: sink.last("speed") == (3, "good"))

@@ -29,24 +29,24 @@ class Alarms:
     """Implements `ReportedAlarms`."""
 
     def __init__(self) -> None:
-        self.said: list[tuple[str, list[str]]] = []
+        self.reports: list[tuple[str, list[str]]] = []
 
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
         assert part == ""
-        self.said.append((device, [fault.code for fault in faults]))
+        self.reports.append((device, [fault.code for fault in faults]))
 
     def lost(self, device: str) -> None:
-        self.said.append((device, ["lost"]))
+        self.reports.append((device, ["lost"]))
 
 
-def compiled(folder: Path) -> LinkParts:
+def compile_bus(folder: Path) -> LinkParts:
     (folder / "gateway.yaml").write_text(SITE)
     site = load(folder / "gateway.yaml", kinds())
     return compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
 
 
 def test_emergencies_are_reported_until_the_node_is_gone(tmp_path: Path) -> None:
-    asyncio.run(_report(compiled(tmp_path)))
+    asyncio.run(_report(compile_bus(tmp_path)))
 
 
 async def _report(parts: LinkParts) -> None:
@@ -58,7 +58,7 @@ async def _report(parts: LinkParts) -> None:
     with can.Bus(interface="virtual", channel="faults") as peer:
         async with running(driver):
             await until(lambda: driver.report(0).is_up)
-            alarms.said.clear()
+            alarms.reports.clear()
 
             def send(identifier: int, data: str) -> None:
                 peer.send(
@@ -70,6 +70,6 @@ async def _report(parts: LinkParts) -> None:
             send(0x085, "10 42 09 00 00 00 00 00")
             send(0x085, "30 81 19 00 00 00 00 00")
             send(0x085, "00 00 00 00 00 00 00 00")
-            await until(lambda: ("drive", ["lost"]) in alarms.said)
-    reports = [report for report in alarms.said if report != ("drive", ["lost"])]
+            await until(lambda: ("drive", ["lost"]) in alarms.reports)
+    reports = [report for report in alarms.reports if report != ("drive", ["lost"])]
     assert reports == [("drive", ["emcy 4210"]), ("drive", ["emcy 4210", "emcy 8130"]), ("drive", [])]

@@ -25,11 +25,11 @@ def test_periodic_message_needs_no_configured_cycle(tmp_path, period_ms, count, 
     rig = pump(tmp_path)
     for _ in range(2):  # repeat after the message has resumed
         send(rig, count, period_ms, counts=counts)
-        assert rig.shown("speed") == (7, "good")
+        assert rig.reading("speed") == (7, "good")
         rig.pass_ms(max(4800, 4 * period_ms))
-        assert rig.shown("speed") == (7, "uncertain/stale")
+        assert rig.reading("speed") == (7, "uncertain/stale")
         rig.pass_ms(max(7000, 7 * period_ms))
-        assert rig.shown("speed") == (None, "bad/stale")
+        assert rig.reading("speed") == (None, "bad/stale")
         assert rig.states["pump"]
         count = min(count, 12)
 
@@ -39,7 +39,7 @@ def test_a_periodic_message_may_arrive_unevenly(tmp_path):
     for pause_ms in [250, 1500] * 5:
         send(rig, 1, pause_ms)
     rig.pass_ms(7000)
-    assert rig.shown("speed") == (7, "uncertain/stale")
+    assert rig.reading("speed") == (7, "uncertain/stale")
 
 
 def test_a_periodic_message_may_also_be_sent_on_change(tmp_path):
@@ -47,9 +47,9 @@ def test_a_periodic_message_may_also_be_sent_on_change(tmp_path):
     send(rig, 5, 5000)
     send(rig, 100, 100, counts=True)
     rig.pass_ms(5000)
-    assert rig.shown("speed") == (7, "good")
+    assert rig.reading("speed") == (7, "good")
     rig.pass_ms(20_000)
-    assert rig.shown("speed") == (7, "uncertain/stale")
+    assert rig.reading("speed") == (7, "uncertain/stale")
 
 
 @pytest.mark.parametrize("repeats", [1, 3])
@@ -60,7 +60,7 @@ def test_a_message_that_is_sent_on_change_stays_good(tmp_path, repeats):
             rig.receive(0x101, f"{number:02x}")
             rig.pass_ms(100)
         rig.pass_ms(dice.choice([0, 300, 2000, 9000, 60_000]))
-        assert rig.shown("speed") == (number, "good")
+        assert rig.reading("speed") == (number, "good")
     assert not rig.states
 
 
@@ -68,30 +68,30 @@ def test_on_change_overrides_what_the_traffic_suggests(tmp_path):
     rig = pump(tmp_path, "on_change: true")
     send(rig, 100, 100)
     rig.pass_ms(60_000)
-    assert rig.shown("speed") == (7, "good")
+    assert rig.reading("speed") == (7, "good")
 
 
 def test_event_tags_go_stale_only_when_entire_device_is_silent(tmp_path):
     rig = pump(tmp_path)
     rig.receive(0x102, "01")
     send(rig, 300, 100)
-    assert rig.shown("door") == (1, "good")
+    assert rig.reading("door") == (1, "good")
     rig.pass_ms(10_000)
-    assert rig.shown("door") == (1, "uncertain/stale")
+    assert rig.reading("door") == (1, "uncertain/stale")
     rig.receive(0x102, "00")
     rig.pass_ms(60_000)
-    assert (rig.shown("door"), rig.states) == ((0, "good"), {"pump": ""})
+    assert (rig.reading("door"), rig.states) == ((0, "good"), {"pump": ""})
 
 
 def test_cycle_applies_to_message_with_writable_signal(tmp_path):
     rig = pump(tmp_path, "cycle: 500ms", 'limit: {at: "0x101:8|8@1+", write: {}}')
     send(rig, 1, 2500)
-    assert rig.shown("speed") == (7, "uncertain/stale")
+    assert rig.reading("speed") == (7, "uncertain/stale")
     assert "too old to resend" in rig.write("limit", 5).reason
     send(rig, 1, 0)
     assert rig.write("limit", 5) is None
     rig.pass_ms(10_000)
-    assert (rig.shown("speed"), rig.shown("limit")) == ((None, "bad/stale"), (5, "good"))
+    assert (rig.reading("speed"), rig.reading("limit")) == ((None, "bad/stale"), (5, "good"))
 
 
 def engine(tags):
@@ -104,7 +104,7 @@ def run(bench, seconds, response="", unrequested=""):
     count = 0
     for _ in range(10 * seconds):
         bench.wait(bench.clock.now_ns + 100 * MS)
-        requests = sum(frame.startswith("18EA00F9") for frame in bench.said())
+        requests = sum(frame.startswith("18EA00F9") for frame in bench.pop_sent())
         bench.receive("\n".join([response] * requests + [unrequested]))
         count += requests
     return count
@@ -168,7 +168,7 @@ def send_pdo(network, value=7):
     network.send_soon([(0x185, value.to_bytes(8, "little"), 0)])
 
 
-def beat(network, seconds):
+def send_heartbeats(network, seconds):
     for _ in range(seconds):
         network.send_soon([(0x705, b"\x05", 0)])
         network.run(1)
@@ -183,9 +183,9 @@ def test_a_cyclic_pdo_that_stops_is_stale(tmp_path, transmission, timer_ms, with
         send_pdo(network)
         network.run(2)
         assert readings["position"] == (7, "good")
-        beat(network, within_s - 2) if has_heartbeat else network.run(within_s - 2)
+        send_heartbeats(network, within_s - 2) if has_heartbeat else network.run(within_s - 2)
         assert readings["position"][1] == "uncertain/stale"
-        beat(network, 30) if has_heartbeat else network.run(30)
+        send_heartbeats(network, 30) if has_heartbeat else network.run(30)
         assert readings["position"][1] == "bad/stale"
         assert bool(network.reasons.get("encoder")) is not has_heartbeat
 
@@ -200,10 +200,10 @@ def test_an_object_that_a_float_would_round_is_not_good(tmp_path):
 def test_on_change_pdo_stays_good_with_heartbeats_but_not_after_outage(tmp_path):
     network = encoder(tmp_path, 254, 0)
     send_pdo(network)
-    beat(network, 60)
+    send_heartbeats(network, 60)
     assert network.shown["encoder"].now["position"] == (7, "good")
     network.run(10)
-    beat(network, 3)
+    send_heartbeats(network, 3)
     assert network.shown["encoder"].now["position"] == (None, "bad/comm-lost")
 
 

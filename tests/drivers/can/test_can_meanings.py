@@ -18,7 +18,7 @@ def node(folder, tags, database=""):
     return bench, bench.devices["node"].now
 
 
-def plain(folder, tags, database=""):
+def raw_can_rig(folder, tags, database=""):
     rig = Rig(folder, f"devices: {{node: {{link: bus, tags: {{{tags}}}}}}}", database)
     assert rig.problems == []
     return rig
@@ -73,10 +73,10 @@ def test_reserved_values_of_j1939(tmp_path, signal, unit, table, keys, raw, expe
 @pytest.mark.parametrize(("kind", "value"), [("string", "Outside"), ("int", 2), ("float", 2)])
 def test_a_named_state_beyond_the_range_is_a_value(tmp_path, kind, value):
     database = message(264, "Fence", "0|8@1+ (1,0) [0|1]", table='0 "Searching" 1 "Inside" 2 "Outside"')
-    rig = plain(tmp_path, f"place: {{at: Fence.Value, type: {kind}, write: {{}}}}", database)
+    rig = raw_can_rig(tmp_path, f"place: {{at: Fence.Value, type: {kind}, write: {{}}}}", database)
     rig.receive(264, "02")
-    assert (rig.shown("place"), rig.parts.warnings) == ((value, "good"), ())
-    assert rig.protocol.objection("node", "place", value) == ""
+    assert (rig.reading("place"), rig.parts.warnings) == ((value, "good"), ())
+    assert rig.protocol.rejection_reason("node", "place", value) == ""
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_a_named_state_beyond_the_range_is_a_value(tmp_path, kind, value):
     ],
 )
 def test_check_warns_of_tags_that_will_lack_values(tmp_path, database, warning):
-    (text,) = plain(tmp_path, "level: {at: Tank.Value}", database).parts.warnings
+    (text,) = raw_can_rig(tmp_path, "level: {at: Tank.Value}", database).parts.warnings
     assert text.startswith("devices.node.tags.level.at: ")
     assert warning in text
 
@@ -98,9 +98,9 @@ def test_check_warns_of_tags_that_will_lack_values(tmp_path, database, warning):
 def test_a_signal_has_its_short_and_its_long_name(tmp_path, name):
     long_name = 'BA_ "SystemSignalLongSymbol" SG_ 264 Short "Requested Speed/Limit -  (1.5 %)";\n'
     database = message(264, "Drive", unit="rpm").replace("Value", "Short") + long_name
-    rig = plain(tmp_path, f'speed: {{at: "Drive.{name}"}}', database)
+    rig = raw_can_rig(tmp_path, f'speed: {{at: "Drive.{name}"}}', database)
     rig.receive(264, "05")
-    assert (rig.shown("speed"), rig.parts.layouts[0].points[0].unit) == ((5, "good"), "rpm")
+    assert (rig.reading("speed"), rig.parts.layouts[0].points[0].unit) == ((5, "good"), "rpm")
 
 
 @pytest.mark.parametrize(
@@ -117,9 +117,9 @@ def test_a_signal_has_its_short_and_its_long_name(tmp_path, name):
     ],
 )
 def test_wide_integers_are_good_only_if_their_type_holds_them(tmp_path, keys, raw, expected):
-    rig = plain(tmp_path, f"count: {{{keys}}}")
+    rig = raw_can_rig(tmp_path, f"count: {{{keys}}}")
     rig.receive(0x100, raw.to_bytes(8, "little").hex())
-    assert rig.shown("count") == expected
+    assert rig.reading("count") == expected
     assert bool(rig.parts.warnings) is ("type: int" not in keys)
 
 
@@ -145,10 +145,10 @@ def test_fast_packets_are_reassembled(tmp_path, tags, database):
 
 def test_fast_packets_work_with_database_not_marked_j1939(tmp_path):
     database = message(0x19F21227, "Status", "24|8@1+ (1,0) [0|0]", length=11)
-    rig = plain(tmp_path, "charge: {at: Status.Value}", database)
+    rig = raw_can_rig(tmp_path, "charge: {at: Status.Value}", database)
     for line in FAST.splitlines():
         rig.receive(0x19F21227 | EXTENDED, line.split()[1])
-    assert rig.shown("charge") == (81, "good")
+    assert rig.reading("charge") == (81, "good")
 
 
 def test_a_fast_packet_is_not_completed_by_a_much_later_frame():
@@ -159,11 +159,11 @@ def test_a_fast_packet_is_not_completed_by_a_much_later_frame():
 
 def test_responses_to_another_tester(tmp_path):
     tags = 'speed: {at: "0x7E8:8|8@1+=65:16|8@1+=13:24|8@1+"}, any: {at: "0x7E8:24|8@1+"}'
-    rig = plain(tmp_path, tags)
+    rig = raw_can_rig(tmp_path, tags)
     assert [text.split(":")[0] for text in rig.parts.warnings] == ["devices.node.tags.any.at"]
     rig.receive(0x7E8, "03 41 0D 32 55 55 55 55")
     rig.receive(0x7E8, "10 14 49 02 01 57 44 42")
     rig.receive(0x7E8, "21 41 0D 39 36 33 34 30")  # a part of the VIN
-    assert (rig.shown("speed"), rig.shown("any")) == ((50, "good"), (50, "uncertain/config-fault"))
+    assert (rig.reading("speed"), rig.reading("any")) == ((50, "good"), (50, "uncertain/config-fault"))
     rig.pass_ms(19_000)
-    assert rig.shown("speed") == (50, "uncertain/stale")
+    assert rig.reading("speed") == (50, "uncertain/stale")

@@ -7,12 +7,12 @@ import pytest
 from click.testing import CliRunner
 
 from drivers.can.assemble import compile_link
-from drivers.can.frame_words import FrameWords
+from drivers.can.frame_formatter import FrameFormatter
 from drivers.can.wire.frame import EXTENDED
 from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.presentation import as_now
+from gateway.pipeline.plan.presentation import with_current_labels
 
 DATABASE = """BO_ 1 Door: 8 X
  SG_ State : 0|8@1+ (1,0) [0|10] "" X
@@ -36,7 +36,7 @@ devices: {{door: {{link: bus, {keys} tags: {{one: {{{tag}}}}}}}}}
     parts = compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
     assert not parts.problems
     (layout,) = parts.layouts
-    (published,) = as_now(layout, site).points
+    (published,) = with_current_labels(layout, site).points
     assert layout.points == (published,)
     return published
 
@@ -81,7 +81,7 @@ devices: {engine: {link: bus, source: 0x00, tags: {speed: {at: "spn:190"}}}}
 """)
     site = load(tmp_path / "gateway.yaml", kinds())
     parts = compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
-    _, text = FrameWords(parts.described)(
+    _, text = FrameFormatter(parts.known_messages)(
         "received", 0x0CF00400 | EXTENDED, bytes.fromhex("F1FFFF0419FFFFFF")
     )
     assert text == "0x0CF00400x  EEC1 from 0x00: EngineTorqueMode 1, EngineSpeed 800.5 rpm"

@@ -20,7 +20,7 @@ from hypothesis import strategies as st
 
 from drivers.can import driver as driver_module
 from drivers.can.assemble import LinkParts, compile_link
-from drivers.can.bus.interface import BusReport, TakeFrames
+from drivers.can.bus.interface import BusReport, FramesCallback
 from drivers.can.routing import RECEIVERS_MAX
 from drivers.can.wire.frame import BIT_RATE_SWITCH, EXTENDED, FD, REMOTE, Frame
 from gateway.config.load import load
@@ -83,7 +83,7 @@ class RandomBus:
         self.chance = random.Random(seed)
         self.is_over = asyncio.Event()
 
-    async def receive(self, on_frames: TakeFrames) -> None:
+    async def receive(self, on_frames: FramesCallback) -> None:
         for _ in range(FRAMES // 20):
             on_frames([random_frame(self.chance) for _ in range(20)])
             await asyncio.sleep(0)

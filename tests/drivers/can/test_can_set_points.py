@@ -46,7 +46,7 @@ def test_each_set_point_expires_independently(tmp_path):
     rig.write("lamp", 1)
     rig.pass_ms(1000)
     assert sent(rig) == ["180000", "180100", "000100"]
-    assert [rig.shown(tag)[1] for tag in ("speed", "lamp", "heat")] == [
+    assert [rig.reading(tag)[1] for tag in ("speed", "lamp", "heat")] == [
         "uncertain/stale",
         "good",
         "bad/not-yet-read",
@@ -109,12 +109,12 @@ def engine(tags, *, keys="", link=""):
     )
     assert bench.problems == []
     bench.wait(S)
-    bench.said()
+    bench.pop_sent()
     return bench
 
 
 def write(bench, tag, value):
-    assert bench.protocol.objection("engine", tag, value) == ""
+    assert bench.protocol.rejection_reason("engine", tag, value) == ""
     assert asyncio.run(bench.protocol.write(command("engine", tag, value))) is None
 
 
@@ -123,14 +123,14 @@ def test_j1939_neighbours_are_not_available_whatever_their_start_value(tmp_path)
     (tmp_path / "a.dbc").write_text(database)
     bench = engine("speed: {at: Command.Speed, write: {}}", link=f"database: {tmp_path}/a.dbc")
     write(bench, "speed", 1)
-    assert bench.said() == ["0C000027 01FFFFFFFFFFFFFF"]
+    assert bench.pop_sent() == ["0C000027 01FFFFFFFFFFFFFF"]
 
 
 def test_the_status_of_a_device_is_not_sent_back_to_it():
     bench = engine('current: {at: "pgn:61184:16|8@1+"}, target: {at: "pgn:61184:0|16@1+", write: {}}')
     bench.receive("18EF2700 2C0137055A112233")
     write(bench, "target", 500)
-    assert bench.said() == ["18EF0027 F401FFFFFFFFFFFF"]
+    assert bench.pop_sent() == ["18EF0027 F401FFFFFFFFFFFF"]
     assert bench.devices["engine"].now["current"] == (0x37, "good")
 
 
@@ -140,7 +140,7 @@ def test_a_single_j1939_command_does_not_repeat_an_old_one():
     write(bench, "b", 2)
     bench.wait(20 * S)
     write(bench, "b", 3)
-    assert [frame[9:13] for frame in bench.said()] == ["01FF", "0102", "FF03"]
+    assert [frame[9:13] for frame in bench.pop_sent()] == ["01FF", "0102", "FF03"]
 
 
 TSC1 = """mode: {at: "pgn:0:0|2@1+", type: int, invalid: [], write: {}},
@@ -152,9 +152,9 @@ def test_an_expired_j1939_set_point_is_not_available():
     bench = engine(TSC1)
     write(bench, "speed", 1200)
     bench.wait(2 * S)
-    bench.said()
+    bench.pop_sent()
     write(bench, "mode", 2)
-    assert bench.said() == ["18000027 FEFFFFFFFFFFFFFF"]
+    assert bench.pop_sent() == ["18000027 FEFFFFFFFFFFFFFF"]
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_tsc1_has_its_priority_counter_and_checksum(profile, first, counters):
     keys = PROTECTED.replace("PROFILE", profile)
     bench = engine(TSC1, keys=keys)
     write(bench, "mode", 1)
-    bench.said()
+    bench.pop_sent()
     write(bench, "speed", 1200)
     bench.wait(S + 200 * MS)
     assert {(identifier, data[:7].hex()) for identifier, data, _ in bench.sent} == {
@@ -183,6 +183,6 @@ def test_tsc1_has_its_priority_counter_and_checksum(profile, first, counters):
         f"devices: {{controller: {{link: bus, source: 0x27, {keys} tags: {tags}}}}}"
     )
     for frame in bench.sent:
-        listener.take(frame)
-    listener.take((bench.sent[0][0], bytes.fromhex("fd0000ffffffff") + bench.sent[2][1][7:], 0))
+        listener.receive_frame(frame)
+    listener.receive_frame((bench.sent[0][0], bytes.fromhex("fd0000ffffffff") + bench.sent[2][1][7:], 0))
     assert listener.devices["controller"].now["speed"] == (1200, "good")

@@ -27,20 +27,20 @@ class Device:
             due=lambda: None,
             heard=lambda _: None,
         )
-        self.readings.opened(self.clock.now_ns)
+        self.readings.on_open(self.clock.now_ns)
 
     def run(self, seconds, *messages):
         for _ in range(10 * seconds):
             self.rig.run_until(self.clock.now_ns + 100 * MS)
             for columns in messages:
-                self.readings.take(columns, [7], q.GOOD, self.clock.now_ns - columns[0])
+                self.readings.accept(columns, [7], q.GOOD, self.clock.now_ns - columns[0])
             self.readings.on_deadline(self.clock.now_ns)
 
     def time_of(self, tag):
         return self.rig.hub.image.find("d", tag).received_ns
 
     def reported(self, tag):
-        batches = [batch for _, _, batch in self.rig.paper.records]
+        batches = [batch for _, _, batch in self.rig.journal.records]
         return [(batch.received_ns, row[2]) for batch in batches for row in batch.rows() if row[0].tag == tag]
 
 
@@ -62,7 +62,7 @@ def test_a_message_that_stops_keeps_its_time_while_another_continues(every_ns, p
 def test_values_that_arrive_in_each_scan_stay_in_one_batch():
     device = Device(on=ReportOn.SCAN)
     device.run(5, FIRST, SECOND)
-    assert {len(batch.values) for _, _, batch in device.rig.paper.records} == {2}
+    assert {len(batch.values) for _, _, batch in device.rig.journal.records} == {2}
 
 
 def test_confirmation_is_not_a_new_reading():
@@ -70,7 +70,7 @@ def test_confirmation_is_not_a_new_reading():
     device.run(2, FIRST)
     arrived_ns = device.clock.now_ns
     for _ in range(5):
-        device.readings.take(SECOND, [7], q.GOOD, arrived_ns)
+        device.readings.accept(SECOND, [7], q.GOOD, arrived_ns)
         device.run(1, FIRST)
     assert arrived_ns <= device.time_of("t1") <= arrived_ns + S
 

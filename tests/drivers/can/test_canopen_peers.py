@@ -23,8 +23,8 @@ from tests.drivers.can.canopen_data_sheet import data_sheet_of
 from tests.drivers.can.rig import Received, SystemClock, command, until
 from tests.drivers.can.slcan_wire import slcan_wire
 from tests.line_peer import LinePeer, line_peer
-from tests.patience import Limit
 from tests.peers import require
+from tests.timeouts import Deadline
 
 pytestmark = pytest.mark.interop
 
@@ -56,7 +56,7 @@ class CanopenPeer(LinePeer):
 
     def do(self, *order: object) -> Any:
         """Send a command and return the response. Fail if the package raises an exception."""
-        response = self.ask(json.dumps(order))
+        response = self.send_request(json.dumps(order))
         assert not isinstance(response, dict) or "error" not in response, response
         return response
 
@@ -159,19 +159,19 @@ def test_a_master_of_another_stack_works_with_our_node(tmp_path: Path) -> None:
             assert master.do("read", 0x2000, 1) == pytest.approx(25, abs=1)
             master.do("write", 0x60FF, -1500)
             assert running.node[TARGET_VELOCITY] == -1500
-            rejected = master.ask(json.dumps(["write", 0x6041, 1]))
+            rejected = master.send_request(json.dumps(["write", 0x6041, 1]))
             assert "0x06010002" in rejected["error"]
             assert master.do("order", "OPERATIONAL") == "OPERATIONAL"
             master.do("listen")
             master.do("set_by_pdo", 1, "Controlword", 15)
-            limit = Limit(10)
+            limit = Deadline(10)
             while running.node[CONTROL_WORD] != 15:
-                assert not limit.passed()
+                assert not limit.has_expired()
             while master.do("pdo", 1)["Statusword"] != 0x0237:
-                assert not limit.passed()
+                assert not limit.has_expired()
             running.send(running.node.emergency(0x8130, 0x11, b"\x01\x02\x03\x04\x05"))
             while not (emergencies := master.do("emergencies")):
-                assert not limit.passed()
+                assert not limit.has_expired()
             assert emergencies == [[0x8130, 0x11, "0102030405"]]
             assert master.do("order", "STOPPED") == "STOPPED"
         finally:

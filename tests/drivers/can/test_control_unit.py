@@ -22,7 +22,7 @@ class Bench:
     def __init__(self):
         self.truck = Truck(seed=1)
         self.now_ns = 0
-        self.heard = []  # (time, PGN, source, data)
+        self.received = []  # (time, PGN, source, data)
         self.tester = Transport()
         self.tester.set_address(TESTER)
         for unit in self.truck.units:
@@ -36,10 +36,10 @@ class Bench:
             if header.pgn in PGNS and header.source != TESTER:
                 for message in self.tester.receive(header, frame[1], self.now_ns, self.now_ns):
                     if isinstance(message, Message):
-                        self.heard.append((self.now_ns, message.pgn, message.source, message.data))
+                        self.received.append((self.now_ns, message.pgn, message.source, message.data))
                 frames += self.tester.to_send()
             else:
-                self.heard.append((self.now_ns, header.pgn, header.source, frame[1]))
+                self.received.append((self.now_ns, header.pgn, header.source, frame[1]))
             for unit in self.truck.units:  # each unit also receives its own frames
                 frames += unit.receive(frame, self.now_ns)
 
@@ -52,21 +52,21 @@ class Bench:
                 if self.now_ns >= unit.deadline_ns():
                     self.deliver(unit.on_deadline(self.now_ns))
 
-    def ask(self, pgn, destination):
-        self.heard.clear()
+    def request_pgn(self, pgn, destination):
+        self.received.clear()
         identifier = join(pgns.REQUEST, source=TESTER, destination=destination)
         self.deliver([(identifier, pgn_bytes(pgn), 0)])
         self.run(0.5)
         return [
             data
-            for _, received_pgn, source, data in self.heard
+            for _, received_pgn, source, data in self.received
             if received_pgn == pgn and source == destination
         ]
 
     def values(self, name, signal):
         message = common_parameters().by_name[name]
         decode = compile_decoder(message, [signal])
-        return [decode(data)[0][0] for _, pgn, _, data in self.heard if pgn == message.pgn]
+        return [decode(data)[0][0] for _, pgn, _, data in self.received if pgn == message.pgn]
 
 
 @pytest.fixture
@@ -76,29 +76,31 @@ def bench():
 
 def test_messages_are_sent_at_their_cycle_times(bench):
     bench.run(10.3)
-    counts = {pgn: sum(1 for message in bench.heard if message[1] == pgn) for pgn in (61444, 65262, 65253)}
+    counts = {pgn: sum(1 for message in bench.received if message[1] == pgn) for pgn in (61444, 65262, 65253)}
     assert 99 <= counts[61444] <= 101  # EEC1, 100 ms, once the address is claimed
     assert 10 <= counts[65262] <= 11  # ET1, 1 s
     assert counts[65253] == 0  # HOURS: on request
-    [hours] = bench.ask(65253, 0x00)
+    [hours] = bench.request_pgn(65253, 0x00)
     assert int.from_bytes(hours[:4], "little") * 0.05 == pytest.approx(1234.5, abs=0.1)
 
 
 def test_long_text_is_sent_to_requester(bench):
     bench.run(0.5)
-    assert bench.ask(pgns.COMPONENT, 0x03) == [b"EDGEGATEWAY*TRANSMISSION*0002**"]
+    assert bench.request_pgn(pgns.COMPONENT, 0x03) == [b"EDGEGATEWAY*TRANSMISSION*0002**"]
 
 
 def test_request_for_unknown_pgn_is_rejected(bench):
     bench.run(0.5)
-    bench.ask(0xFEB1, 0x00)
-    [nack] = [data for _, pgn, _, data in bench.heard if pgn == pgns.ACKNOWLEDGEMENT]
+    bench.request_pgn(0xFEB1, 0x00)
+    [nack] = [data for _, pgn, _, data in bench.received if pgn == pgns.ACKNOWLEDGEMENT]
     assert nack == bytes((1, 255, 255, 255, TESTER, 0xB1, 0xFE, 0))
 
 
 def test_faults_are_raised_and_cleared(bench):
     bench.run(FAULT_EVERY_S / 2 + FAULT_FOR_S + 2)
-    sets = [len(parse(data).codes) for _, pgn, source, data in bench.heard if (pgn, source) == (pgns.DM1, 0)]
+    sets = [
+        len(parse(data).codes) for _, pgn, source, data in bench.received if (pgn, source) == (pgns.DM1, 0)
+    ]
     assert sets == sorted(sets[:21]) + sets[21:]
     assert {0, 1} == set(sets)
     assert sets[-1] == 0

@@ -13,11 +13,11 @@ from drivers.can.assemble import compile_link
 from drivers.can.database.load import read_database
 from drivers.can.protocol import ProtocolHost
 from drivers.can.signals.encoding import put_raw
-from drivers.can.signals.reserved import reserved_of
+from drivers.can.signals.reserved import reserved_ranges
 from drivers.can.tools.import_database import read_messages
 from drivers.can.tools.import_eds import read_eds
 from drivers.can.wire.frame import EXTENDED
-from gateway.cli.importing import faults_of, texts, write
+from gateway.cli.importing import render_files, validate_files, write
 from gateway.config.draft import Draft
 from gateway.config.load import load
 from gateway.core import quality as q
@@ -33,7 +33,7 @@ class ImportedDevice(Rig):
 
     def __init__(self, folder: Path, draft: Draft, name: str) -> None:
         folder = folder / name
-        write({f"maps/{name}.yaml": texts(draft, driver="can")[f"maps/{name}.yaml"]}, folder)
+        write({f"maps/{name}.yaml": render_files(draft, driver="can")[f"maps/{name}.yaml"]}, folder)
         (folder / "gateway.yaml").write_text(
             "version: 1\ngateway: {name: gw}\nlinks: {bus: {driver: can, channel: can0, fd: true}}\n"
             f'devices: {{unit: {{link: bus, use: "{name}"}}}}'
@@ -50,7 +50,7 @@ class ImportedDevice(Rig):
         )  # fmt: skip
         self.protocols = [compiled.make(host) for compiled in parts.protocols.values()]
         for protocol in self.protocols:
-            protocol.opened(0)
+            protocol.on_open(0)
 
     def receive(self, identifier: int, data: str) -> None:
         for protocol in self.protocols:
@@ -58,9 +58,9 @@ class ImportedDevice(Rig):
                 receive((identifier, bytes.fromhex(data), self.wall_ns()))
 
 
-def imported(text: str) -> Draft:
+def import_draft(text: str) -> Draft:
     draft = read_messages(text.encode(), "plant.dbc", kind="dbc")
-    assert faults_of(texts(draft, driver="can")) == []
+    assert validate_files(render_files(draft, driver="can")) == []
     return draft
 
 
@@ -69,7 +69,7 @@ def message(identifier: int, name: str, *signals: str, sender: str = "Ecu") -> s
     return f"BO_ {number} {name}: 8 {sender}\n" + "".join(f' SG_ {signal} [0|0] "" X\n' for signal in signals)
 
 
-def guessed(draft: Draft) -> dict[str, tuple[str, ...]]:
+def guessed_fields(draft: Draft) -> dict[str, tuple[str, ...]]:
     tags = [tag for template in draft.templates.values() for tag in template.tags.values()]
     return {tag.name: tag.guessed for tag in tags if tag.guessed}
 
@@ -78,7 +78,7 @@ def test_a_signal_is_read_under_each_of_its_multiplexer_values(tmp_path: Path) -
     text = message(
         768, "Report", "Phase M : 0|8@1+ (1,0)", "Sub m1M : 8|8@1+ (1,0)", "Amps m1 : 16|8@1+ (1,0)"
     )
-    draft = imported(
+    draft = import_draft(
         text
         + "SG_MUL_VAL_ 768 Sub Phase 1-3, 7-7;\n"
         + "SG_MUL_VAL_ 768 Amps Sub 1-1;\nSG_MUL_VAL_ 768 Amps Sub 4-5;\n"
@@ -87,33 +87,33 @@ def test_a_signal_is_read_under_each_of_its_multiplexer_values(tmp_path: Path) -
     device = ImportedDevice(tmp_path, draft, "Ecu")
     for data, expected in (("010101", 1), ("030402", 2), ("070503", 3), ("040104", 3), ("020205", 3)):
         device.receive(768, data + "00" * 5)
-        assert device.shown("Amps") == (expected, "good")
+        assert device.reading("Amps") == (expected, "good")
 
 
 def test_each_source_address_has_its_own_map(tmp_path: Path) -> None:
     text = message(0x18FF0000, "Left", "Level : 0|8@1+ (1,0)") + message(
         0x18FF0021, "Right", "Level : 8|8@1+ (1,0)"
     )
-    draft = imported(text + J1939)
+    draft = import_draft(text + J1939)
     assert {name: template.keys for name, template in draft.templates.items()} == {
         "Ecu_00": {"source": 0},
         "Ecu_21": {"source": 0x21},
     }
-    assert guessed(draft) == {}
+    assert guessed_fields(draft) == {}
     device = ImportedDevice(tmp_path, draft, "Ecu_21")
     device.receive(0x18FF0021 | EXTENDED, "0102ffffffffffff")
     device.receive(0x18FF0000 | EXTENDED, "0304ffffffffffff")
-    assert device.shown("Level") == (2, "good")
+    assert device.reading("Level") == (2, "good")
 
 
 def test_messages_of_one_pgn_to_two_destinations_are_distinct(tmp_path: Path) -> None:
     text = message(0x18EF1005, "ToLeft", "Left : 0|8@1+ (1,0)") + message(
         0x18EF2005, "ToRight", "Right : 0|8@1+ (1,0)"
     )
-    device = ImportedDevice(tmp_path, imported(text + J1939), "Ecu")
+    device = ImportedDevice(tmp_path, import_draft(text + J1939), "Ecu")
     device.receive(0x18EF1005 | EXTENDED, "01" + "ff" * 7)
     device.receive(0x18EF2005 | EXTENDED, "02" + "ff" * 7)
-    assert (device.shown("Left"), device.shown("Right")) == ((1, "good"), (2, "good"))
+    assert (device.reading("Left"), device.reading("Right")) == ((1, "good"), (2, "good"))
 
 
 @pytest.mark.parametrize(
@@ -130,19 +130,19 @@ def test_messages_of_one_pgn_to_two_destinations_are_distinct(tmp_path: Path) ->
 def test_the_value_table_decides_which_values_j1939_reserves(
     tmp_path: Path, bits: str, table: str, expected: dict[int, float | None]
 ) -> None:
-    draft = imported(
+    draft = import_draft(
         message(0x18FF0003, "Box", f"Gear : {bits}") + J1939 + f"VAL_ {0x18FF0003 | EXTENDED} Gear {table};"
     )
     assert draft.remarks == []
     device = ImportedDevice(tmp_path, draft, "Ecu")
     for raw, value in expected.items():
         device.receive(0x18FF0003 | EXTENDED, raw.to_bytes(8, "little").hex())
-        assert device.shown("Gear")[0] == value
+        assert device.reading("Gear")[0] == value
 
 
 def test_signals_with_one_name_are_all_kept() -> None:
     text = message(1, "Cell", "Volts : 0|8@1+ (1,0)") + message(2, "Cell", "Volts : 0|8@1+ (1,0)")
-    assert [*imported(text).templates["Ecu"].tags] == ["Cell.Volts", "Cell.Volts_2"]
+    assert [*import_draft(text).templates["Ecu"].tags] == ["Cell.Volts", "Cell.Volts_2"]
 
 
 @pytest.mark.parametrize(
@@ -167,8 +167,8 @@ def test_signals_with_one_name_are_all_kept() -> None:
 def test_a_guess_of_the_dbc_importer_is_on_the_row_and_in_the_remarks(
     text: str, guess: str, line: int
 ) -> None:
-    draft = imported(text)
-    assert guessed(draft) == {"X": (guess,)}
+    draft = import_draft(text)
+    assert guessed_fields(draft) == {"X": (guess,)}
     (remark,) = draft.remarks
     assert str(remark).startswith(f"plant.dbc:{line}:1: ")
     assert f"guessed the {guess}" in remark.text
@@ -199,7 +199,7 @@ def test_a_guess_of_the_eds_importer_is_on_the_row_and_in_the_remarks(
     assert [remark.text.split(": ")[1] for remark in draft.remarks] == [
         f"guessed the {guess}" for guess in guesses
     ]
-    assert faults_of(texts(draft, driver="can")) == []
+    assert validate_files(render_files(draft, driver="can")) == []
 
 
 def test_write_only_object_is_reported_as_skipped() -> None:
@@ -242,8 +242,8 @@ def test_imported_maps_give_the_values_of_cantools(tmp_path: Path, file: Path) -
                     continue
                 device, tag = devices[tags[signal.name][0]], tags[signal.name][1]
                 device.receive(our_message.identifier, data.hex())
-                actual, expected = device.shown(tag)[0], values[signal.name]
-                reserved = reserved_of(
+                actual, expected = device.reading(tag)[0], values[signal.name]
+                reserved = reserved_ranges(
                     signal, is_j1939=our_message.is_j1939, kind=signal.type, pgn=our_message.pgn
                 )
                 if not math.isfinite(expected) or any(raws[signal.name] in span for span, _ in reserved):

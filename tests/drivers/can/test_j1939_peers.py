@@ -50,7 +50,7 @@ class Node(LinePeer):
     """One node of can-j1939."""
 
     def do(self, method: str, *arguments: object) -> Any:
-        return self.ask(json.dumps([method, *arguments]))
+        return self.send_request(json.dumps([method, *arguments]))
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def wire() -> Iterator[tuple[Node, str]]:
         yield node, local_channel
 
 
-def driver_of(channel: str, sink: Received, *, name: int = HIGH) -> CanDriver:
+def make_driver(channel: str, sink: Received, *, name: int = HIGH) -> CanDriver:
     with TemporaryDirectory() as folder:
         config = Path(folder) / "gateway.yaml"
         config.write_text(SITE.format(channel=channel, name=name))
@@ -82,7 +82,7 @@ def test_long_messages_and_faults_are_received(wire: tuple[Node, str]) -> None:
 
 async def _both_ways(node: Node, channel: str) -> None:
     sink, data = Received(), bytes(range(100))
-    async with running(driver_of(channel, sink)) as _:
+    async with running(make_driver(channel, sink)) as _:
         await asyncio.to_thread(node.do, "claim", ENGINE, 7)
         await until(lambda: node.do("state") == [ENGINE, 2])
         await until(lambda: sink.last("address") == (0, "good"))
@@ -107,7 +107,7 @@ def test_commands_of_100_bytes_arrive(wire: tuple[Node, str]) -> None:
 
 async def _commands(node: Node, channel: str) -> None:
     sink = Received()
-    driver = driver_of(channel, sink)
+    driver = make_driver(channel, sink)
     async with running(driver):
         await asyncio.to_thread(node.do, "claim", ENGINE, 7)
         await until(lambda: sink.last("address") == (0, "good"))
@@ -127,7 +127,7 @@ def test_the_lower_name_keeps_an_address(wire: tuple[Node, str], name: int, stat
 async def _contention(node: Node, channel: str, name: int, state: int) -> None:
     """Let the peer claim the gateway's address. States: 2 is normal, 3 is cannot claim."""
     sink = Received()
-    driver = driver_of(channel, sink, name=name)
+    driver = make_driver(channel, sink, name=name)
     async with running(driver):
         await until(lambda: driver.report(0).is_up)
         await asyncio.to_thread(node.do, "claim", GATEWAY, 7)

@@ -9,10 +9,10 @@ from tests.drivers.can.rig import Received, command, make, until
 
 
 def test_silent_device_accepts_commands() -> None:
-    asyncio.run(_silent())
+    asyncio.run(_run_silent_device())
 
 
-async def _silent() -> None:
+async def _run_silent_device() -> None:
     driver, protocol = make(SITE.format(link="interface: virtual, channel: silent"), Received())
     assert driver.offline_reason("pump")
     with can.Bus(interface="virtual", channel="silent") as peer:

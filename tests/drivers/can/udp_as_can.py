@@ -9,7 +9,7 @@ import socket
 import struct
 
 from drivers.can.bus.network_interface import InterfaceState
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 CAN0 = InterfaceState(name="can0", is_up=True, kind="can", mtu=16, bitrate=500_000, state="error active")
 
@@ -22,9 +22,9 @@ class UdpWire:
         self.far = _bound()
         self.near.connect(self.far.getsockname())
         self.far.connect(self.near.getsockname())
-        self.far.settimeout(patience(10))
+        self.far.settimeout(scaled_timeout(10))
 
-    def say(self, identifier: int, data: bytes, *, length: int | None = None) -> None:
+    def send_frame(self, identifier: int, data: bytes, *, length: int | None = None) -> None:
         """Send a frame to the gateway, in the layout of linux/can.h."""
         self.far.send(struct.pack("=IB3x8s", identifier, len(data) if length is None else length, data))
 

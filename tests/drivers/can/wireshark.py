@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 SOCKETCAN = 227  # link type of a capture
 
@@ -25,13 +25,13 @@ def dissect(folder: Path, frames: Iterable[tuple[int, bytes]], fields: Sequence[
         input="".join(f"000000 {packet.hex(' ')}\n" for packet in octets).encode(),
         check=True,
         capture_output=True,
-        timeout=patience(30),
+        timeout=scaled_timeout(30),
     )
     names = [option for field in fields for option in ("-e", field)]
     output = subprocess.run(
         [require("tshark"), "-r", str(capture), "-d", f"can.subdissector,{protocol}", "-T", "fields", *names],
         check=True,
         capture_output=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     ).stdout.decode()
     return [line.split("\t") for line in output.splitlines()]

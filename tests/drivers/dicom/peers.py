@@ -10,8 +10,8 @@ from typing import Any
 
 from pydicom.filereader import read_file_meta_info
 
-from tests.patience import patience
 from tests.system.process import Gateway
+from tests.timeouts import scaled_timeout
 
 PORT, ARCHIVE = 11112, 11113
 
@@ -51,13 +51,13 @@ class Archive:
 
     def objects(self) -> dict[str, bytes]:
         """Return the data set of each stored object, keyed by SOP instance UID."""
-        return {instance_of(path): behind_header(path.read_bytes()) for path in self._whole()}
+        return {instance_uid(path): data_set_bytes(path.read_bytes()) for path in self._complete_files()}
 
     def objects_by_syntax(self) -> dict[tuple[str, str], bytes]:
         """Return the data set of each stored object, keyed by SOP instance UID and transfer syntax."""
-        return {name_of(path): behind_header(path.read_bytes()) for path in self._whole()}
+        return {uid_and_syntax(path): data_set_bytes(path.read_bytes()) for path in self._complete_files()}
 
-    def _whole(self) -> list[Path]:
+    def _complete_files(self) -> list[Path]:
         # smaller ones are incomplete
         return [path for path in self.folder.iterdir() if path.stat().st_size > 200]
 
@@ -74,18 +74,18 @@ def start_orthanc(folder: Path) -> subprocess.Popen[bytes]:
         return subprocess.Popen(["Orthanc", str(folder / "orthanc.json")], stdout=log, stderr=log)
 
 
-def instance_of(path: Path) -> str:
+def instance_uid(path: Path) -> str:
     """Return the SOP instance UID of a file."""
     return str(read_file_meta_info(path).MediaStorageSOPInstanceUID)
 
 
-def name_of(path: Path) -> tuple[str, str]:
+def uid_and_syntax(path: Path) -> tuple[str, str]:
     """Return the SOP instance UID and the transfer syntax of a file."""
     meta = read_file_meta_info(path)
     return str(meta.MediaStorageSOPInstanceUID), str(meta.TransferSyntaxUID)
 
 
-def behind_header(data: bytes) -> bytes:
+def data_set_bytes(data: bytes) -> bytes:
     """Return the data set that follows the file meta group (group 2), whose first element
     gives its length.
     """
@@ -97,7 +97,7 @@ def images() -> list[Path]:
     """Return pydicom's sample files that are complete and have meta information, one per object."""
     paths: dict[str, Path] = {}
     for path in images_in_each_syntax():
-        paths.setdefault(instance_of(path), path)
+        paths.setdefault(instance_uid(path), path)
     return list(paths.values())
 
 
@@ -125,7 +125,7 @@ def send(*files: Path, title: str = "GATEWAY", port: int = PORT) -> subprocess.C
     """Send files with dcmsend, each in its own transfer syntax."""
     command = ["dcmsend", "-v", "--decompress-never", "-aec", title, "127.0.0.1", str(port)]
     return subprocess.run(
-        [*command, *map(str, files)], capture_output=True, text=True, check=False, timeout=patience(60)
+        [*command, *map(str, files)], capture_output=True, text=True, check=False, timeout=scaled_timeout(60)
     )
 
 
@@ -157,7 +157,7 @@ def send_unchanged(
 def echo(title: str = "GATEWAY", *more: str, port: int = PORT) -> str:
     done = subprocess.run(
         ["echoscu", *more, "-aec", title, "127.0.0.1", str(port)],
-        capture_output=True, text=True, check=False, timeout=patience(60),
+        capture_output=True, text=True, check=False, timeout=scaled_timeout(60),
     )  # fmt: skip
     return "" if done.returncode == 0 else done.stdout + done.stderr
 
@@ -173,7 +173,7 @@ def children_of(parent: int) -> list[int]:
 
 def run(folder: Path, *command: str) -> str:
     done = subprocess.run(
-        command, capture_output=True, text=True, check=False, cwd=folder, timeout=patience(60)
+        command, capture_output=True, text=True, check=False, cwd=folder, timeout=scaled_timeout(60)
     )  # fmt: skip
     return done.stdout + done.stderr
 

@@ -55,7 +55,7 @@ def image(name: str, number: str, instance: str) -> Dataset:
     return dcmread(file)
 
 
-def refusal(status: int, comment: str) -> Dataset:
+def failure_status(status: int, comment: str) -> Dataset:
     dataset = Dataset()
     dataset.Status, dataset.ErrorComment = status, comment
     return dataset
@@ -89,9 +89,9 @@ def archive(name: str, number: str) -> None:
             (evt.EVT_C_FIND, find),
             (evt.EVT_C_GET, get),
             (evt.EVT_C_MOVE, move),
-            (evt.EVT_C_STORE, lambda _event: refusal(0xC000, patient)),
-            (evt.EVT_N_CREATE, lambda _event: (refusal(0x0110, patient), None)),
-            (evt.EVT_N_SET, lambda _event: (refusal(0x0110, patient), None)),
+            (evt.EVT_C_STORE, lambda _event: failure_status(0xC000, patient)),
+            (evt.EVT_N_CREATE, lambda _event: (failure_status(0x0110, patient), None)),
+            (evt.EVT_N_SET, lambda _event: (failure_status(0x0110, patient), None)),
         ],
     )
     assert server is not None

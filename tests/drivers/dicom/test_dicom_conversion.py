@@ -14,7 +14,7 @@ from pydicom.filereader import dcmread
 from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.negotiation import EXPLICIT
 from drivers.dicom.wire.dataset import BIG_ENDIAN, DEFLATED, IMPLICIT
-from tests.drivers.dicom.peers import behind_header, enlarge
+from tests.drivers.dicom.peers import data_set_bytes, enlarge
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 FILES = Path(pydicom.data.__file__).with_name("test_files")
@@ -40,7 +40,7 @@ def convert(folder, body, source, target):
     uid = source.encode() + bytes(len(source) % 2)
     (folder / "in").write_bytes(bytes(128) + b"DICM\2\0\x10\0UI" + struct.pack("<H", len(uid)) + uid + body)
     write_converted(folder / "in", folder / "out", target)
-    return behind_header((folder / "out").read_bytes())
+    return data_set_bytes((folder / "out").read_bytes())
 
 
 @pytest.mark.parametrize("syntax", [IMPLICIT, EXPLICIT, DEFLATED])

@@ -12,7 +12,7 @@ from pydicom.filereader import dcmread
 
 from drivers.dicom.documents import KIND
 from drivers.dicom.wire.association import REQUEST_HEAD_BYTES, Rejection, read_request, reject
-from drivers.dicom.wire.attributes import ATTRIBUTES, parse_place
+from drivers.dicom.wire.attributes import ATTRIBUTES, parse_attribute_path
 from drivers.dicom.wire.dataset import read
 from gateway.core.document import ABSENT
 
@@ -52,7 +52,7 @@ def test_attributes_are_selected_by_keyword_and_by_tag() -> None:
     assert KIND.select("ImageType[9]")(part) is ABSENT
     assert KIND.title(part) == "CT from CT01_OC0"
     with pytest.raises(ValueError, match="expected an attribute such as Modality"):
-        parse_place("Modalty")
+        parse_attribute_path("Modalty")
 
 
 def test_corrupt_objects_are_parsed_or_rejected() -> None:

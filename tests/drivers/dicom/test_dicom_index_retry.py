@@ -9,7 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.index_keeper import IndexKeeper
+from drivers.dicom.index_updater import IndexUpdater
 from gateway.core.components import ComponentState
 from gateway.core.document_transport import ArchivedDocument
 from tests.torture.virtual import LoopWorker
@@ -19,14 +19,14 @@ UNENCODABLE = "\ud800"
 
 
 def start(path: Path, uids: dict[str, str]) -> tuple[ComponentState, list[tuple[str, str]]]:
-    """Run an `IndexKeeper` over these documents. Return its state and the content of the index."""
+    """Run an `IndexUpdater` over these documents. Return its state and the content of the index."""
 
     def archived(*, after: str) -> Iterator[ArchivedDocument]:
         return (ArchivedDocument(id=id_, fields={"SOPInstanceUID": uids[id_]}) for id_ in uids if id_ > after)
 
     async def main() -> ComponentState:
-        indexer = IndexKeeper(LoopWorker("index"))
-        task = asyncio.create_task(indexer.run(path, SimpleNamespace(archived=archived)))
+        indexer = IndexUpdater(LoopWorker("index"))
+        task = asyncio.create_task(indexer.run(path, SimpleNamespace(read_archive=archived)))
         await asyncio.sleep(1)
         task.cancel()
         return indexer.component("ct").state

@@ -14,7 +14,7 @@ from drivers.dicom.documents import KIND
 from gateway.cli.map_cases import check_document_map
 from gateway.config.documents import load_document_map
 from gateway.core.document import ABSENT, Document
-from gateway.features.documents.translation import Translation, unfit, written
+from gateway.features.documents.translation import Translation, inapplicable_maps, translate_document
 from gateway.pipeline.plan.documents import document_translator
 
 MAP = """
@@ -66,8 +66,8 @@ def test_only_the_head_of_a_large_image_is_read(path: Path) -> None:
         requested.append(most)
         return data
 
-    assert unfit(large, [("m", translator)], load) == frozenset()
-    messages = written(large, Translation(maps=("m",)), {"m": translator}, load)
+    assert inapplicable_maps(large, [("m", translator)], load) == frozenset()
+    messages = translate_document(large, Translation(maps=("m",)), {"m": translator}, load)
     assert requested == [KIND.head_bytes] * 2
     assert messages[1].topic == b"images/clinic/CT"
     assert json.loads(messages[1].document.data) == {

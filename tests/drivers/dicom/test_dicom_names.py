@@ -13,7 +13,7 @@ from pydicom.filereader import dcmread
 
 from drivers.dicom.child.chinese import handle_gb2312_escapes
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.reindexing import decoded_again
+from drivers.dicom.reindexing import redecode
 from drivers.dicom.wire.character_sets import initial_codec
 from drivers.dicom.wire.dataset import DataSet, Element, read
 from drivers.dicom.wire.names import is_name_match
@@ -125,7 +125,7 @@ def test_an_index_of_an_older_release_is_rebuilt_once(index):
     index.upgrade()
     assert index.last() == ""
     assert len(index.documents({"PatientName": "Hong*"})) == 1  # also during the rebuild
-    index.add([decoded_again(archive, garbled)])
+    index.add([redecode(archive, garbled)])
     index.upgrade()
     assert index.last() == "1/9"
     assert index.documents({"PatientName": "홍*"}) == index.documents({"PatientName": "Hong*"}) != []

@@ -17,8 +17,8 @@ from drivers.dicom.child.archive import ArchiveAE, StoredObject
 from drivers.dicom.child.negotiation import EXPLICIT
 from drivers.dicom.child.sending import Sending
 from drivers.dicom.wire.dataset import BIG_ENDIAN, IMPLICIT
-from tests.drivers.dicom.peers import behind_header
-from tests.patience import patience
+from tests.drivers.dicom.peers import data_set_bytes
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 FILES = Path(pydicom.data.__file__).with_name("test_files")
@@ -37,7 +37,7 @@ class Peer:
             1
         ]
         settings = {"host": "127.0.0.1", "port": self.port, "called": "ARCHIVE", "calling": "GW", "tls": None}
-        settings |= {"timeout_s": patience(30), "idle_s": 1, "commit": False, "deidentify": False}
+        settings |= {"timeout_s": scaled_timeout(30), "idle_s": 1, "commit": False, "deidentify": False}
         self.sending = Sending(settings, lambda _: None)
 
     def _store(self, event):
@@ -84,7 +84,7 @@ def test_an_accepted_syntax_is_not_converted(archive):
     peer = archive([MRImageStorage], [IMPLICIT, EXPLICIT, BIG_ENDIAN])
     for name in ("MR_small_bigendian", "MR_small_implicit", "MR_small"):
         assert peer.send(name) == STORED
-        assert peer.received[-1][1] == behind_header((FILES / f"{name}.dcm").read_bytes())
+        assert peer.received[-1][1] == data_set_bytes((FILES / f"{name}.dcm").read_bytes())
 
 
 def test_malformed_object_is_rejected(archive):

@@ -46,7 +46,7 @@ def test_a_correction_waits_for_the_earlier_version(tmp_path: Path) -> None:
         destination = DicomDestination(
             Model.model_validate({"driver": "dicom", "host": host, "title": "ARCHIVE"})
         )
-        destination.store_in(tmp_path)
+        destination.set_state_dir(tmp_path)
         outcomes = []
         for patient in "aaabab":
             try:

@@ -14,6 +14,6 @@ def test_address_at_its_limit_is_rejected_while_others_are_admitted() -> None:
     with socket.socket() as unused:
         for number in (1, 2):
             assert table.admit(number, unused, "modality", 0)
-            assert table.heard(number, 0)
+            assert table.request_received(number, 0)
         assert not table.admit(3, unused, "modality", 0)
         assert table.admit(4, unused, "other", 0)

@@ -15,27 +15,27 @@ from pydicom.dataset import Dataset
 from pydicom.uid import ImplicitVRLittleEndian
 
 from drivers.dicom.child import worklist as worklist_module
-from drivers.dicom.child.__main__ import answer
+from drivers.dicom.child.__main__ import handle_request
 from drivers.dicom.config import DicomDestination as DestinationModel
 from drivers.dicom.config import DicomSource as SourceModel
 from drivers.dicom.destination import DicomDestination
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.index_keeper import IndexKeeper
+from drivers.dicom.index_updater import IndexUpdater
 from drivers.dicom.receiver import DicomReceiver
 from drivers.dicom.worklist.attributes import STATE
-from gateway.aio.patient_thread import PatientThread
+from gateway.aio.detached_worker import DetachedWorker
 from gateway.core.components import ComponentState
 from gateway.core.document import Document
 from gateway.core.document_transport import ArchivedDocument, OutgoingDocument
-from gateway.core.poison import PoisonInput
+from gateway.core.poison import PoisonInputError
 from gateway.features.documents.components import source_components
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 IMAGE = Path(pydicom.data.__file__).parent / "test_files/CT_small.dcm"
 
 
 async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(patience(30)):
+    async with asyncio.timeout(scaled_timeout(30)):
         while not condition():  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(0.01)
 
@@ -68,7 +68,7 @@ def test_c_store_gets_a700_while_no_file_can_be_created(tmp_path: Path) -> None:
 
     async def main() -> None:
         receiver = DicomReceiver(SourceModel.model_validate({"driver": "dicom", "listen": "127.0.0.1:0"}))
-        receiver.store_in(tmp_path)
+        receiver.set_state_dir(tmp_path)
         async with running(receiver.run(SimpleNamespace(accept=accept))):
             await until(lambda: receiver.bound)
             folder = tmp_path / "dicom" / "0"
@@ -96,11 +96,11 @@ def test_a_crash_of_the_process_counts_against_the_object(tmp_path: Path) -> Non
     async def main(archive: socket.socket) -> None:
         keys = {"driver": "dicom", "host": f"127.0.0.1:{archive.getsockname()[1]}", "title": "ARCHIVE"}
         destination = DicomDestination(DestinationModel.model_validate(keys))
-        destination.store_in(tmp_path)
+        destination.set_state_dir(tmp_path)
         sending = asyncio.create_task(destination.send(image))
-        async with asyncio.timeout(patience(30)):
+        async with asyncio.timeout(scaled_timeout(30)):
             connection, _ = await asyncio.get_running_loop().sock_accept(archive)
-        with connection, pytest.raises(PoisonInput, match="crashed"):  # noqa: PT012 - both steps cause it
+        with connection, pytest.raises(PoisonInputError, match="crashed"):  # noqa: PT012 - both steps cause it
             destination._process._process.kill()
             await sending
         destination.close()
@@ -119,7 +119,7 @@ def test_the_process_reports_whether_the_object_is_at_fault(error: Exception, is
         raise error
 
     responses: list[dict[str, object]] = []
-    answer(SimpleNamespace(tell=responses.append), work, {"number": 1})
+    handle_request(SimpleNamespace(notify=responses.append), work, {"number": 1})
     assert ("poison" in responses[0]) == is_poison
 
 
@@ -130,9 +130,9 @@ def test_an_object_that_cannot_be_indexed_is_skipped(tmp_path: Path) -> None:
         return (ArchivedDocument(id=id_, fields={"SOPInstanceUID": uids[id_]}) for id_ in uids if id_ > after)
 
     async def main() -> None:
-        thread = PatientThread("test")
-        indexer = IndexKeeper(thread)
-        async with running(indexer.run(tmp_path / "index", SimpleNamespace(archived=archived))):
+        thread = DetachedWorker("test")
+        indexer = IndexUpdater(thread)
+        async with running(indexer.run(tmp_path / "index", SimpleNamespace(read_archive=archived))):
             await until(lambda: indexer.component("ct").progress == 3 and not thread.waiting)
         thread.close()
         component = indexer.component("ct")
@@ -157,8 +157,8 @@ def test_unencodable_worklist_entry_does_not_hide_others(
         SimpleNamespace(
             entries=lambda: [{STATE: "SCHEDULED", "PatientID": patient_id} for patient_id in ids]
         ),
-        SimpleNamespace(may_work=lambda _caller: True),
-        SimpleNamespace(tell=messages.append),
+        SimpleNamespace(may_use_worklist=lambda _caller: True),
+        SimpleNamespace(notify=messages.append),
     )
     query = Dataset()
     query.PatientID = ""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.drivers.dicom.apart import run_apart
+from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import services
 from tests.peers import require
 
@@ -23,18 +23,18 @@ def _peers() -> None:
 
 
 def test_every_service_with_dcmtk(tmp_path: Path) -> None:
-    run_apart(services.dcmtk, tmp_path)
+    run_in_namespace(services.dcmtk, tmp_path)
 
 
 def test_every_service_with_dcmtk_and_tls(tmp_path: Path) -> None:
-    run_apart(services.dcmtk_with_tls, tmp_path)
+    run_in_namespace(services.dcmtk_with_tls, tmp_path)
 
 
 def test_every_service_with_orthanc(tmp_path: Path) -> None:
     require("Orthanc")
-    run_apart(services.orthanc, tmp_path)
+    run_in_namespace(services.orthanc, tmp_path)
 
 
 def test_every_service_with_orthanc_and_tls(tmp_path: Path) -> None:
     require("Orthanc")
-    run_apart(services.orthanc_with_tls, tmp_path)
+    run_in_namespace(services.orthanc_with_tls, tmp_path)

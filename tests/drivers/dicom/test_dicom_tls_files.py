@@ -37,7 +37,7 @@ def test_a_destination_names_the_file(keys: dict[str, Any], tmp_path: Path) -> N
 
     async def send() -> None:
         destination = DicomDestination(model)
-        destination.store_in(tmp_path)
+        destination.set_state_dir(tmp_path)
         try:
             await destination.send(image)
         finally:
@@ -52,7 +52,7 @@ def test_a_destination_names_the_file(keys: dict[str, Any], tmp_path: Path) -> N
 def test_a_source_names_the_file(keys: dict[str, Any], tmp_path: Path) -> None:
     async def listen() -> str:
         receiver = DicomReceiver(SourceModel.model_validate({**keys, "listen": "127.0.0.1:0"}))
-        receiver.store_in(tmp_path)
+        receiver.set_state_dir(tmp_path)
         task = asyncio.create_task(receiver.run(None))
         await asyncio.sleep(0)  # the first attempt is immediate
         task.cancel()

@@ -14,7 +14,7 @@ from drivers.dicom.validation import validate
 FILES = Path(pydicom.data.__file__).parent / "test_files"
 
 
-def found(data: bytes) -> list[tuple[str, str]]:
+def findings_of(data: bytes) -> list[tuple[str, str]]:
     return [(finding.place, finding.found) for finding in validate(data).findings]
 
 
@@ -40,11 +40,11 @@ def test_invalid_value_is_reported_with_its_attribute(keyword: str, value: str, 
     image, data = dcmread(FILES / "CT_small.dcm"), BytesIO()
     image[keyword]._value = value
     image.save_as(data)
-    assert (keyword, told) in found(data.getvalue())
+    assert (keyword, told) in findings_of(data.getvalue())
 
 
 def test_non_dicom_file_is_reported() -> None:
-    assert found(b"%PDF-1.4") == [("", "no DICM after the preamble")]
+    assert findings_of(b"%PDF-1.4") == [("", "no DICM after the preamble")]
 
 
 @pytest.mark.parametrize("size", range(0, 4000, 37))

@@ -9,10 +9,10 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.transport import segments
 from gateway.aio.clock import SystemClock
 from gateway.core.batch import Batch, Cause
-from tests.drivers.dnp3.far import Rig, parts_of
 from tests.drivers.dnp3.link_frames import data_frame
-from tests.drivers.dnp3.pump import News
-from tests.drivers.iec104.plant import Shown
+from tests.drivers.dnp3.pump import Notifier
+from tests.drivers.dnp3.remote_end import Rig, compile_parts
+from tests.drivers.iec104.plant import RecordingSink
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5}}
@@ -37,7 +37,7 @@ devices:
 """
 
 
-def say(rig: Rig, fragment: Fragment, *, spoil: bool = False) -> None:
+def inject_fragment(rig: Rig, fragment: Fragment, *, spoil: bool = False) -> None:
     """Inject a fragment from the outstation, bypassing its session. `spoil` corrupts one octet."""
     frames = [
         data_frame(from_master=False, destination=1, source=10, segment=segment)
@@ -49,27 +49,27 @@ def say(rig: Rig, fragment: Fragment, *, spoil: bool = False) -> None:
     rig.far.network.wire.feed(bytes(octets))
 
 
-class Trusted(SystemClock):
+class SynchronisedClock(SystemClock):
     """Clock that always reports being synchronised, regardless of the host."""
 
     def is_synchronised(self) -> bool:
         return True
 
 
-class Seen(Shown, News):
+class NotifyingSink(RecordingSink, Notifier):
     """Sink that notifies waiters of each batch."""
 
     def __init__(self) -> None:
-        Shown.__init__(self)
-        News.__init__(self)
+        RecordingSink.__init__(self)
+        Notifier.__init__(self)
 
     def put(self, batch):  # type: ignore[no-untyped-def]  # like the base class
-        paper = Shown.put(self, batch)
-        self.tell()
+        paper = RecordingSink.put(self, batch)
+        self.notify()
         return paper
 
 
-PARTS = parts_of(
+PARTS = compile_parts(
     """
 links: {line: {driver: dnp3, host: 10.0.0.5}}
 devices:
@@ -88,8 +88,8 @@ devices:
 )
 
 
-def taken(*objects: Objects, cause: Cause = Cause.INTEGRITY) -> list[Batch]:
+def batches_from(*objects: Objects, cause: Cause = Cause.INTEGRITY) -> list[Batch]:
     intake = make_intake(PARTS.remotes[0])
     for header in objects:
-        intake.take(header, cause=cause, has_time=True, received_ns=1, monotonic_ns=1)
+        intake.add(header, cause=cause, has_time=True, received_ns=1, monotonic_ns=1)
     return intake.gathered.batches(received_ns=1, monotonic_ns=1)

@@ -24,7 +24,7 @@ FILES = {"a.txt": b"a file of more than one block"}
 _LOCK = threading.Lock()
 
 
-def tell(**fields: Any) -> None:
+def emit(**fields: Any) -> None:
     with _LOCK:
         sys.stdout.write(json.dumps(fields) + "\n")
         sys.stdout.flush()
@@ -34,7 +34,7 @@ def seconds(count: float) -> Any:
     return dnp3.TimeDuration.Milliseconds(int(count * 1000))
 
 
-def command_words(command: Any) -> dict[str, Any]:
+def command_fields(command: Any) -> dict[str, Any]:
     if isinstance(command, dnp3.ControlRelayOutputBlock):
         return {
             "operation": command.opType.name,
@@ -53,11 +53,11 @@ class Commands(dnp3.ICommandHandler):
     def End(self) -> None: ...
 
     def Select(self, command: Any, index: int) -> Any:
-        tell(select=index, **command_words(command))
+        emit(select=index, **command_fields(command))
         return dnp3.CommandStatus.OUT_OF_RANGE if index == 4 else dnp3.CommandStatus.SUCCESS
 
     def Operate(self, command: Any, index: int, handler: Any, operate_type: Any) -> Any:
-        tell(operate=index, how=operate_type.name, **command_words(command))
+        emit(operate=index, how=operate_type.name, **command_fields(command))
         return dnp3.CommandStatus.LOCAL if index == 4 else dnp3.CommandStatus.SUCCESS
 
 
@@ -67,7 +67,7 @@ class Files(dnp3.IFileHandler):
     def OpenFile(
         self, name: str, key: int, permissions: Any, mode: Any, block_size: int, request: int
     ) -> Any:
-        tell(opened=name, mode=mode.name, key=key)
+        emit(opened=name, mode=mode.name, key=key)
         result = dnp3.FileOpenResult()
         result.status = dnp3.FileStatus.SUCCESS if name in FILES else dnp3.FileStatus.FILE_NOT_FOUND
         result.fileHandle, result.fileSize, result.maxBlockSize = 7, len(FILES.get(name, b"")), 10
@@ -81,11 +81,11 @@ class Files(dnp3.IFileHandler):
         return result
 
     def CloseFile(self, handle: int, request: int) -> Any:
-        tell(closed=handle)
+        emit(closed=handle)
         return dnp3.FileStatus.SUCCESS
 
     def DeleteFile(self, name: str) -> Any:
-        tell(deleted=name)
+        emit(deleted=name)
         return dnp3.FileStatus.PERMISSION_DENIED
 
     def GetFileInfo(self, name: str) -> Any:
@@ -116,7 +116,7 @@ class OutstationApplication(dnp3.IOutstationApplication):
         return True
 
     def WriteAbsoluteTime(self, timestamp: Any) -> bool:
-        tell(time_ms=timestamp.msSinceEpoch, at_ms=int(time.time() * 1000))
+        emit(time_ms=timestamp.msSinceEpoch, at_ms=int(time.time() * 1000))
         self.needs_time = False
         return True
 
@@ -124,7 +124,7 @@ class OutstationApplication(dnp3.IOutstationApplication):
         return True
 
     def RecordClassAssignment(self, kind: Any, event_class: Any, start: int, stop: int) -> None:
-        tell(assigned=event_class.name, kind=kind.name, start=start, stop=stop)
+        emit(assigned=event_class.name, kind=kind.name, start=start, stop=stop)
 
     def GetApplicationIIN(self) -> Any:
         indications = dnp3.ApplicationIIN()
@@ -144,7 +144,7 @@ class OutstationApplication(dnp3.IOutstationApplication):
         return 250
 
     def OnConfirmProcessed(self, is_unsolicited: bool, *left: int) -> None:
-        tell(confirmed=is_unsolicited, left=left)
+        emit(confirmed=is_unsolicited, left=left)
 
     def Now(self) -> Any:
         return dnp3.DNPTime(int(time.time() * 1000))
@@ -160,7 +160,7 @@ MEASUREMENTS = {
 }
 
 
-def channel_of(manager: Any, port: int, transport: str, *, is_called: bool) -> Any:
+def add_channel(manager: Any, port: int, transport: str, *, is_called: bool) -> Any:
     kind, _, more = transport.partition("=")
     endpoint = dnp3.IPEndpoint("127.0.0.1", port)
     common = ("wire", dnp3.levels.NOTHING)
@@ -184,7 +184,7 @@ def channel_of(manager: Any, port: int, transport: str, *, is_called: bool) -> A
 
 def run_outstation(port: int, transport: str = "tcp") -> None:
     manager = dnp3.DNP3Manager(1)
-    channel = channel_of(manager, port, transport, is_called=transport != "calling")
+    channel = add_channel(manager, port, transport, is_called=transport != "calling")
     config = dnp3.OutstationStackConfig(dnp3.DatabaseConfig(POINTS))
     config.outstation.eventBufferConfig = dnp3.EventBufferConfig.AllTypes(EVENTS_MAX)
     config.outstation.params.allowUnsolicited = True
@@ -195,7 +195,7 @@ def run_outstation(port: int, transport: str = "tcp") -> None:
     commands, application, files = Commands(), OutstationApplication(), Files()
     outstation = channel.AddOutstation("outstation", commands, application, config, files)
     outstation.Enable()
-    tell(ready=True)
+    emit(ready=True)
     for line in sys.stdin:
         order, *rest = line.split()
         if order == "set":  # kind index value flags time_ms, repeated
@@ -226,7 +226,7 @@ class Values(dnp3.ISOEHandler):
     def OnDeviceAttribute(self, info: Any, number: int, variation: int, value: Any) -> None:
         names = {1: "stringValue", 2: "unsignedValue", 3: "signedValue", 4: "floatValue", 5: "rawValue"}
         content = getattr(value, names[value.type.value])
-        tell(attribute=variation, is_=content if isinstance(content, int | float | str) else list(content))
+        emit(attribute=variation, is_=content if isinstance(content, int | float | str) else list(content))
 
     def Process(self, info: Any, values: Any) -> None:
         for item in values:
@@ -239,7 +239,7 @@ class Values(dnp3.ISOEHandler):
             elif hasattr(content, "value"):
                 content = content.value
             timestamp = getattr(value, "time", None)
-            tell(
+            emit(
                 value=type(value).__name__, gv=str(info.gv), index=item.index, is_event=info.isEventVariation,
                 is_=content, flags=value.flags.value if hasattr(value, "flags") else None,
                 time_ms=getattr(timestamp, "value", None),
@@ -251,12 +251,12 @@ class MasterApplication(dnp3.IMasterApplication):
     """Master application that prints task results and the outstation's internal indications."""
 
     def OnReceiveIIN(self, iin: Any) -> None:
-        tell(iin=[iin.LSB, iin.MSB])
+        emit(iin=[iin.LSB, iin.MSB])
 
     def OnTaskStart(self, kind: Any, identity: Any) -> None: ...
 
     def OnTaskComplete(self, info: Any) -> None:
-        tell(task=info.type.name, result=info.result.name)
+        emit(task=info.type.name, result=info.result.name)
 
     def OnOpen(self) -> None: ...
     def OnClose(self) -> None: ...
@@ -278,7 +278,7 @@ def control(kind: str, value: str) -> Any:
 
 def run_master(port: int, transport: str = "tcp", address: str = str(MASTER)) -> None:
     manager = dnp3.DNP3Manager(1)
-    channel = channel_of(manager, port, transport, is_called=transport == "called")
+    channel = add_channel(manager, port, transport, is_called=transport == "called")
     config = dnp3.MasterStackConfig()
     config.master.responseTimeout = seconds(20)  # generous for a busy machine; no test waits for it
     config.master.timeSyncMode = dnp3.TimeSyncMode.LAN
@@ -291,7 +291,7 @@ def run_master(port: int, transport: str = "tcp", address: str = str(MASTER)) ->
     def done(order: str) -> Any:
         def call(result: Any) -> None:
             points = [[point.index, point.state.name, point.status.name] for point in result.to_list()]
-            tell(done=order, summary=result.summary.name, points=points)
+            emit(done=order, summary=result.summary.name, points=points)
 
         callbacks.append(call)
         return call
@@ -309,13 +309,13 @@ def run_master(port: int, transport: str = "tcp", address: str = str(MASTER)) ->
                 *([attributes["info"]] if "info" in attributes else ()),
             ]
             fields["entries"] = [[entry.fileName, entry.type.name, entry.size] for entry in entries]
-            tell(done=order, summary=result.summary.name, status=result.statusCode.name, **fields)
+            emit(done=order, summary=result.summary.name, status=result.statusCode.name, **fields)
 
         callbacks.append(call)
         return call
 
     def restarted(result: Any) -> None:
-        tell(done="restart", summary=result.summary.name)
+        emit(done="restart", summary=result.summary.name)
 
     def write_deadband(point: str, value: str) -> None:
         deadband = dnp3.IndexedAnalogInputDeadband(dnp3.AnalogInputDeadband(float(value)), int(point))
@@ -344,7 +344,7 @@ def run_master(port: int, transport: str = "tcp", address: str = str(MASTER)) ->
         ),
     }
     master.Enable()
-    tell(ready=True)
+    emit(ready=True)
     for line in sys.stdin:
         order, *rest = line.split()
         if order in {"sbo", "direct"}:

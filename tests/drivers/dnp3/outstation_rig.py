@@ -12,7 +12,7 @@ from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.link import DIR, PRM, Frame, encode
 from drivers.dnp3.wire.master import Request
@@ -24,10 +24,10 @@ from gateway.config.load import load
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.dnp3.link_frames import data_frame
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.drivers.dnp3.pair import KEY, Pair
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 SITE = """
@@ -58,7 +58,7 @@ POINTS = (
 )
 
 
-def compiled(folder: Path, *points: str, more: str = "", entries: str = "") -> Compiled:
+def compile_config(folder: Path, *points: str, more: str = "", entries: str = "") -> Compiled:
     text = SITE.replace("MORE", more) + "".join(f"      {point}\n" for point in points) + entries
     (folder / "gateway.yaml").write_text(text)
     return compile_site(load(folder, kinds()))
@@ -67,12 +67,12 @@ def compiled(folder: Path, *points: str, more: str = "", entries: str = "") -> C
 def freeze_at(utc_ms: int, interval_ms: int, *points: Objects) -> Request:
     """Build a request to freeze at `utc_ms` and then every `interval_ms`, unless that is 0."""
     schedule = codec.single(50, 2, utc_ms, interval_ms)
-    return Request(function=Function.FREEZE_AT_TIME, objects=(schedule, *(points or (codec.everything(20),))))
+    return Request(function=Function.FREEZE_AT_TIME, objects=(schedule, *(points or (codec.all_points(20),))))
 
 
-def served(
+def run_with_server(
     tmp_path: Path,
-    work: Callable[[OutstationSite, Centre], Awaitable[None]],
+    work: Callable[[OutstationSite, ControlCentre], Awaitable[None]],
     outstation: str = "",
     **more: Any,
 ) -> None:
@@ -81,7 +81,7 @@ def served(
 
     async def main() -> None:
         async with site.serving():
-            centre = Centre(site)
+            centre = ControlCentre(site)
             await centre.start()
             await centre.until(lambda: len(centre.events_of(22, 0)) > 2)
             await work(site, centre)
@@ -89,12 +89,12 @@ def served(
     run(main())
 
 
-def is_whole(counts: list[int]) -> bool:
+def is_consecutive(counts: list[int]) -> bool:
     """Return whether the counts are consecutive, without gaps or duplicates."""
     return counts == list(range(counts[0], counts[0] + len(counts)))
 
 
-def once(counts: list[int]) -> list[int]:
+def without_duplicates(counts: list[int]) -> list[int]:
     """Remove duplicates, which come from a report in flight when the master disabled
     unsolicited responses.
     """
@@ -115,10 +115,10 @@ AUTHORITY = Authority(bytes(range(32)), b"Bay 7")
 ALICE = Credential((KEY,), b"Alice")
 
 
-def controls(pair: Pair) -> bool:
+def can_control(pair: Pair) -> bool:
     """Return whether the master can still authenticate a control."""
-    events = pair.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
-    return any(isinstance(event, Answered) for event in events)
+    events = pair.request(requests.direct_operate(crob(1, Operation.LATCH_ON)))
+    return any(isinstance(event, ResponseComplete) for event in events)
 
 
 def dissect(folder: Path, octets: list[bytes]) -> list[str]:
@@ -136,13 +136,13 @@ def dissect(folder: Path, octets: list[bytes]) -> list[str]:
         input="".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames).encode(),
         check=True,
         capture_output=True,
-        timeout=patience(30),
+        timeout=scaled_timeout(30),
     )
     output = subprocess.run(
         [require("tshark"), "-r", str(capture), "-V", "-O", "dnp3"],
         check=True,
         capture_output=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     ).stdout.decode()
     packets = re.split(r"(?m)^Frame \d+:", output)[1:]
     assert len(packets) == len(octets)

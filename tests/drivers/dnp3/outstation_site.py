@@ -17,7 +17,7 @@ from drivers.dnp3.server import Dnp3Server
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.channel import Channel
 from drivers.dnp3.wire.controls import statuses
-from drivers.dnp3.wire.events import Answered, Event, Failed, Received
+from drivers.dnp3.wire.events import Event, Failed, Received, ResponseComplete
 from drivers.dnp3.wire.layouts import EVENTS_OF
 from drivers.dnp3.wire.master import MasterSession, MasterSettings, Request
 from drivers.dnp3.wire.objects import Objects
@@ -72,7 +72,7 @@ class Value(msgspec.Struct):
         return self.group in _EVENTS
 
 
-class Centre:
+class ControlCentre:
     """A simulated master. `told` lists all received values in order."""
 
     def __init__(
@@ -91,7 +91,7 @@ class Centre:
         self.session = session or MasterSession(MasterSettings(**settings))
         self.channel = Channel()
         self.channel.join(self.session, local=local, remote=remote, now_ns=0)
-        self.told: list[Value] = []
+        self.received_values: list[Value] = []
         self.events: list[Event] = []
         self.octets = b""  # all received octets
         self.delay_s: Callable[[], float] = lambda: 0.001
@@ -106,12 +106,12 @@ class Centre:
         listener = self.site.outstation.listener
         assert listener is not None
         connection = listener._admit((self.host, self._port))
-        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]  # only used for TLS info
+        pump = None if connection is None else listener._attach_owner(connection, _NoTls())  # type: ignore[arg-type]  # only used for TLS info
         if pump is None:
             return False
         self.is_held = False
         self.wire = Wire(pump, self._on_data)
-        self.channel.connected(now_ns())
+        self.channel.on_connect(now_ns())
         pump.connection_made(self.wire)
         self.flush()
         return True
@@ -119,21 +119,21 @@ class Centre:
     async def start(self) -> None:
         """Connect and run the usual master startup sequence."""
         assert self.connect()
-        await self.ask(requests.disable_unsolicited())
-        await self.ask(requests.clear_restart())
-        await self.ask(requests.integrity())
-        await self.ask(requests.enable_unsolicited())
+        await self.request(requests.disable_unsolicited())
+        await self.request(requests.clear_restart())
+        await self.request(requests.integrity())
+        await self.request(requests.enable_unsolicited())
 
     async def start_without_confirming(self) -> None:
         """Connect and enable unsolicited responses, for tests that leave events unconfirmed."""
         assert self.connect()
         await self.rest(1)
-        await self.ask(requests.enable_unsolicited())
+        await self.request(requests.enable_unsolicited())
 
     def cut(self) -> None:
         """Reset the connection."""
         wire, self.wire = self.wire, None
-        self._take(self.channel.lost(now_ns()))
+        self._handle_events(self.channel.lost(now_ns()))
         if wire is not None and wire.is_open:
             wire.reset()
 
@@ -142,37 +142,39 @@ class Centre:
         """Whether the gateway closed the connection."""
         return self.wire is None or not self.wire.is_open
 
-    async def ask(self, request: Request) -> Answered:
+    async def request(self, request: Request) -> ResponseComplete:
         """Send a request and wait for the response."""
         token = object()
-        self.session.ask(request, token=token)
+        self.session.submit(request, token=token)
         self.flush()
 
-        def outcomes() -> list[Answered | Failed]:
+        def outcomes() -> list[ResponseComplete | Failed]:
             return [
                 event
                 for event in self.events
-                if isinstance(event, Answered | Failed) and event.token is token
+                if isinstance(event, ResponseComplete | Failed) and event.token is token
             ]
 
         await self.until(outcomes)
         (response,) = outcomes()
-        assert isinstance(response, Answered), response
+        assert isinstance(response, ResponseComplete), response
         return response
 
     async def operate(self, *controls: Objects, select: bool = False) -> list[Status] | None:
         """Operate controls and return the status of each point."""
         if not select:
-            return statuses(controls, (await self.ask(requests.direct_operate(*controls))).objects)
+            return statuses(controls, (await self.request(requests.direct_operate(*controls))).objects)
         token = object()
-        self.session.ask(requests.select(*controls), token=token)
+        self.session.submit(requests.select(*controls), token=token)
         self.flush()
-        await self.until(lambda: any(isinstance(e, Answered) and e.token is token for e in self.events))
-        response = next(e for e in self.events if isinstance(e, Answered) and e.token is token)
+        await self.until(
+            lambda: any(isinstance(e, ResponseComplete) and e.token is token for e in self.events)
+        )
+        response = next(e for e in self.events if isinstance(e, ResponseComplete) and e.token is token)
         select_statuses = statuses(controls, response.objects)
         if select_statuses is None or any(select_statuses):
             return select_statuses
-        return statuses(controls, (await self.ask(requests.operate(*controls, selection=token))).objects)
+        return statuses(controls, (await self.request(requests.operate(*controls, selection=token))).objects)
 
     async def until(self, is_so: Callable[[], object], *, within_s: float = 60.0) -> None:
         """Wait until `is_so` returns true, servicing the session's timers meanwhile."""
@@ -189,10 +191,10 @@ class Centre:
             due_ns = left_ns if deadline_ns is None else max(1_000_000, deadline_ns - now_ns())
             await asyncio.sleep(min(due_ns, left_ns) / 1e9)
             if deadline_ns is not None and deadline_ns <= now_ns():
-                self._take(self.channel.on_deadline(now_ns()))
+                self._handle_events(self.channel.on_deadline(now_ns()))
             self.flush()
 
-    def say(self, data: bytes) -> None:
+    def send_raw(self, data: bytes) -> None:
         """Send raw octets to the gateway."""
         if self.wire is not None and not self.is_held:
             self.wire.feed(data)
@@ -202,11 +204,11 @@ class Centre:
         if self.wire is not None and self.wire.is_open:
             data = b"".join(self.channel.to_send(now_ns()))
             if data:
-                self.say(data)
+                self.send_raw(data)
 
     def events_of(self, group: int, index: int) -> list[Any]:
         """Return the values received for one point in order, or the flags where these hold the state."""
-        values = [value for value in self.told if (value.group, value.index) == (group, index)]
+        values = [value for value in self.received_values if (value.group, value.index) == (group, index)]
         return [item.fields[1] if len(item.fields) > 1 and item.fields[1] != item.time_ms else item.fields[0]
                 for item in values]  # fmt: skip
 
@@ -220,17 +222,17 @@ class Centre:
         if wire is not self.wire or self.is_held:
             return
         self.octets += data
-        self._take(self.channel.receive(data, now_ns()))
+        self._handle_events(self.channel.receive(data, now_ns()))
         self.flush()
 
-    def _take(self, events: list[Any]) -> None:
+    def _handle_events(self, events: list[Any]) -> None:
         for _session, event in events:
             self.events.append(event)
             if isinstance(event, Received):
                 for header in event.objects:
                     times = header.times_ms() or (None,) * len(header.indexes)
                     rows = zip(header.indexes, zip(*header.columns, strict=True), times, strict=True)
-                    self.told += [
+                    self.received_values += [
                         Value(header.group, index, fields, time_ms) for index, fields, time_ms in rows
                     ]
 

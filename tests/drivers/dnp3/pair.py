@@ -7,7 +7,7 @@ from typing import Any
 
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire.controls import crob, with_statuses
-from drivers.dnp3.wire.events import Asked, Event, KeysChanged
+from drivers.dnp3.wire.events import Event, KeysChanged, RequestReceived
 from drivers.dnp3.wire.master import MasterSession, Request
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
@@ -30,79 +30,81 @@ class Pair:
     def __init__(self, master: MasterSession, outstation: OutstationSession) -> None:
         self.master, self.outstation = master, outstation
         self.now_ns = S
-        self.told: list[Event] = []
+        self.events: list[Event] = []
         self.done: list[int] = []  # functions passed to the outstation's application
         self.wire: list[tuple[str, bytes]] = []
-        self.kept: list[KeysChanged] = []
+        self.key_changes: list[KeysChanged] = []
         self.is_disk_good: Callable[[bool], bool] = lambda _at_master: True
         self.is_disk_awaited = False
         self.is_lost: Callable[[str, bytes], bool] = lambda _direction, _octets: False
         self.connect()
 
     def connect(self) -> None:
-        self.master.connected(self.now_ns)
-        self.outstation.connected(self.now_ns)
-        self.talk()
+        self.master.on_connect(self.now_ns)
+        self.outstation.on_connect(self.now_ns)
+        self.exchange()
 
-    def ask(self, *requests: Request) -> list[Event]:
+    def request(self, *requests: Request) -> list[Event]:
         """Send requests, each with its function as the token, and return the resulting events."""
         for request in requests:
-            self.master.ask(request, token=request.function)
-        return self.talk()
+            self.master.submit(request, token=request.function)
+        return self.exchange()
 
-    def talk(self) -> list[Event]:
-        before = len(self.told)
+    def exchange(self) -> list[Event]:
+        before = len(self.events)
         while True:
             down = self.master.to_send(self.now_ns)
             for octets in down:
                 self.wire.append((">", octets))
                 if not self.is_lost(">", octets):
-                    self.take(self.carry(self.outstation, octets))
+                    self.handle_events(self.deliver(self.outstation, octets))
             up = self.outstation.to_send(self.now_ns)
             for octets in up:
                 self.wire.append(("<", octets))
                 if not self.is_lost("<", octets):
-                    self.take(self.carry(self.master, octets))
+                    self.handle_events(self.deliver(self.master, octets))
             if not down and not up:
-                return self.told[before:]
+                return self.events[before:]
 
-    def carry(self, station: MasterSession | OutstationSession, octets: bytes) -> list[Event]:
+    def deliver(self, station: MasterSession | OutstationSession, octets: bytes) -> list[Event]:
         """Pass a fragment to `station` and return the resulting events."""
         return station.receive(octets, self.now_ns)
 
-    def take(self, events: list[Event]) -> None:
-        self.told += events
+    def handle_events(self, events: list[Event]) -> None:
+        self.events += events
         for event in events:
             if isinstance(event, KeysChanged):
-                self.kept.append(event)
+                self.key_changes.append(event)
                 if event.is_awaited and not self.is_disk_awaited:
-                    self.keep()
-            elif isinstance(event, Asked):
+                    self.persist_keys()
+            elif isinstance(event, RequestReceived):
                 self.done.append(event.function)
                 if event.wants_answer:
                     objects = with_statuses(event.objects, [Status.SUCCESS])
-                    self.outstation.answer(event.number, self.now_ns, objects)
+                    self.outstation.respond(event.number, self.now_ns, objects)
 
-    def keep(self) -> None:
+    def persist_keys(self) -> None:
         """Report the result of persisting the new key to whichever station is waiting for it."""
         assert isinstance(self.master, SecureMasterSession)
         assert isinstance(self.outstation, SecureOutstationSession)
-        self.take(self.master.keys_kept(self.kept[-1], self.now_ns, is_kept=self.is_disk_good(True)))
-        self.outstation.keys_kept(self.kept[-1], self.now_ns, is_kept=self.is_disk_good(False))
+        self.handle_events(
+            self.master.on_keys_stored(self.key_changes[-1], self.now_ns, is_kept=self.is_disk_good(True))
+        )
+        self.outstation.on_keys_stored(self.key_changes[-1], self.now_ns, is_kept=self.is_disk_good(False))
 
     def wait(self, seconds: float) -> list[Event]:
         """Advance time, firing every timer that falls due, and return the resulting events."""
-        before, end_ns = len(self.told), self.now_ns + int(seconds * S)
+        before, end_ns = len(self.events), self.now_ns + int(seconds * S)
         while True:
             due = [session.deadline_ns() for session in (self.master, self.outstation)]
             next_ns = min((deadline for deadline in due if deadline is not None), default=end_ns + 1)
             if next_ns > end_ns:
                 self.now_ns = end_ns
-                return self.told[before:]
+                return self.events[before:]
             self.now_ns = max(self.now_ns, next_ns)
-            self.take(self.master.on_deadline(self.now_ns))
-            self.take(self.outstation.on_deadline(self.now_ns))
-            self.talk()
+            self.handle_events(self.master.on_deadline(self.now_ns))
+            self.handle_events(self.outstation.on_deadline(self.now_ns))
+            self.exchange()
 
 
 def outstation(**options: Any) -> SecureOutstationSession:

@@ -12,7 +12,7 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.points import static_objects
 from drivers.dnp3.wire.terms import Flag, Indications
 
-FAVOURITE = {1: 2, 3: 2, 10: 2, 20: 1, 21: 5, 30: 5, 40: 3}  # default variation of each group
+DEFAULT_VARIATIONS = {1: 2, 3: 2, 10: 2, 20: 1, 21: 5, 30: 5, 40: 3}  # default variation of each group
 ONLINE = int(Flag.ONLINE)
 
 
@@ -37,7 +37,10 @@ class Plant:
     def read(self, group: int, variation: int, indexes: Sequence[int] | None) -> list[Objects] | Indications:
         self.reads += 1
         if group == 60:
-            return [self._part(key, FAVOURITE[key], range(len(self.points[key][0]))) for key in self.points]
+            return [
+                self._part(key, DEFAULT_VARIATIONS[key], range(len(self.points[key][0])))
+                for key in self.points
+            ]
         if group == 0:
             selected = self.attributes if variation == ALL else self.attributes.keys() & {variation}
             return [attribute(key, self.attributes[key]) for key in selected] or Indications.OBJECT_UNKNOWN
@@ -48,7 +51,7 @@ class Plant:
         requested = available if indexes is None else range(indexes[0], min(indexes[-1] + 1, available.stop))
         if not requested:
             return Indications.PARAMETER_ERROR
-        return [self._part(group, variation or FAVOURITE[group], requested)]
+        return [self._part(group, variation or DEFAULT_VARIATIONS[group], requested)]
 
     def _part(self, group: int, variation: int, requested: range) -> Objects:
         flags, values, times = (column[requested.start : requested.stop] for column in self.points[group])

@@ -12,33 +12,33 @@ from pathlib import Path
 from typing import Any
 
 from drivers.dnp3.wire.channel import Channel, StationEvent
-from drivers.dnp3.wire.events import Answered, Event, Received
+from drivers.dnp3.wire.events import Event, Received, ResponseComplete
 from drivers.dnp3.wire.master import MasterSession, Request
-from tests.patience import patience
 from tests.peers import LOOPBACK
+from tests.timeouts import scaled_timeout
 
 PEER = Path(__file__).parent / "opendnp3_peer.py"
-PATIENCE_S = 15.0
+TIMEOUT_S = 15.0
 
 
-class News:
+class Notifier:
     """Change notification that tasks can wait on."""
 
     def __init__(self) -> None:
         self._changed = asyncio.Event()
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         self._changed.set()
 
     async def until(self, is_so: Callable[[], Any]) -> None:
         """Wait until `is_so` returns true, checking after each notification. Raise TimeoutError otherwise."""
-        async with asyncio.timeout(patience(PATIENCE_S)):
+        async with asyncio.timeout(scaled_timeout(TIMEOUT_S)):
             while not is_so():
                 self._changed.clear()
                 await self._changed.wait()
 
 
-class Pump(News):
+class Pump(Notifier):
     """Runs a channel over one connection: reads, writes, timers, and events passed to `heard`
     and `answer`.
     """
@@ -58,8 +58,8 @@ class Pump(News):
 
     async def run(self) -> None:
         """Run until the connection closes."""
-        self.channel.connected(time.monotonic_ns())
-        self.tell()
+        self.channel.on_connect(time.monotonic_ns())
+        self.notify()
         reading = asyncio.create_task(self._reader.read(65_536))
         try:
             while True:
@@ -70,13 +70,13 @@ class Pump(News):
                 await asyncio.wait({reading, poked}, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
                 poked.cancel()
                 self._poked.clear()
-                self._take(self.channel.on_deadline(time.monotonic_ns()))
+                self._handle_events(self.channel.on_deadline(time.monotonic_ns()))
                 if reading.done():
                     data = reading.result()
                     if not data:
-                        self._take(self.channel.lost(time.monotonic_ns()))
+                        self._handle_events(self.channel.lost(time.monotonic_ns()))
                         return
-                    self._take(self.channel.receive(data, time.monotonic_ns()))
+                    self._handle_events(self.channel.receive(data, time.monotonic_ns()))
                     reading = asyncio.create_task(self._reader.read(65_536))
         finally:
             reading.cancel()
@@ -91,38 +91,38 @@ class Pump(News):
         with contextlib.suppress(OSError):
             await self._writer.wait_closed()
 
-    def of(self, kind: type[Any]) -> list[Any]:
+    def events_of_type(self, kind: type[Any]) -> list[Any]:
         """Return the events of one type received so far."""
         return [event for event in self.heard if isinstance(event, kind)]
 
-    def _take(self, events: list[StationEvent]) -> None:
+    def _handle_events(self, events: list[StationEvent]) -> None:
         for _, event in events:
             self.heard.append(event)
             self._answer(event)
-        self.tell()
+        self.notify()
 
 
-class Peer(News):
+class Peer(Notifier):
     """An opendnp3 subprocess and its output."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         super().__init__()
         self._process = process
-        self.said: list[dict[str, Any]] = []
+        self.output: list[dict[str, Any]] = []
 
     async def listen(self) -> None:
         assert self._process.stdout is not None
         async for line in self._process.stdout:
-            self.said.append(json.loads(line))
-            self.tell()
+            self.output.append(json.loads(line))
+            self.notify()
 
-    def order(self, command: str) -> None:
+    def send_command(self, command: str) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write(f"{command}\n".encode())
 
-    def told(self, *names: str) -> list[dict[str, Any]]:
+    def records_with(self, *names: str) -> list[dict[str, Any]]:
         """Return the output records that have all of these keys."""
-        return [record for record in self.said if all(name in record for name in names)]
+        return [record for record in self.output if all(name in record for name in names)]
 
 
 @contextlib.asynccontextmanager
@@ -135,7 +135,7 @@ async def opendnp3(role: str, port: int, *transport: str) -> AsyncIterator[Peer]
     peer = Peer(process)
     listening = asyncio.create_task(peer.listen())
     try:
-        await peer.until(lambda: bool(peer.said))
+        await peer.until(lambda: bool(peer.output))
         yield peer
     finally:
         with contextlib.suppress(ProcessLookupError):
@@ -159,7 +159,7 @@ async def running(pump: Pump) -> AsyncIterator[Pump]:
 
 async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect with retries, because the peer reports ready shortly before it listens."""
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(scaled_timeout(10)):
         while True:
             with contextlib.suppress(ConnectionRefusedError):
                 return await asyncio.open_connection(LOOPBACK, port)
@@ -172,21 +172,23 @@ class OneShotClient:
     def __init__(self, session: MasterSession, pump: Pump) -> None:
         self.session, self.pump = session, pump
 
-    async def ask(self, request: Request, token: object = None) -> Answered:
+    async def request(self, request: Request, token: object = None) -> ResponseComplete:
         """Send a request and return the response. Raise TimeoutError if there is none."""
         token = token or object()
-        self.session.ask(request, token=token)
+        self.session.submit(request, token=token)
         self.pump.flush()
-        await self.pump.until(lambda: self.answers(token))
-        return self.answers(token)[0]
+        await self.pump.until(lambda: self.responses(token))
+        return self.responses(token)[0]
 
-    def answers(self, token: object) -> list[Answered]:
-        return [response for response in self.pump.of(Answered) if response.token is token]
+    def responses(self, token: object) -> list[ResponseComplete]:
+        return [
+            response for response in self.pump.events_of_type(ResponseComplete) if response.token is token
+        ]
 
     def values(self, *, unsolicited: bool) -> dict[tuple[int, int], list[tuple[Any, ...]]]:
         """Return all received values, keyed by group and index."""
         values: dict[tuple[int, int], list[tuple[Any, ...]]] = {}
-        for received in self.pump.of(Received):
+        for received in self.pump.events_of_type(Received):
             if received.unsolicited == unsolicited:
                 for header in received.objects:
                     for index, *fields in zip(header.indexes, *header.columns, strict=True):

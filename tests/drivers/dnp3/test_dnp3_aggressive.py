@@ -9,10 +9,10 @@ from drivers.dnp3.wire import authentication as security
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.aggressive import Prover, close_fragment, is_aggressive, open_fragment
-from drivers.dnp3.wire.authentication import Challenge, Fault, Mac, Refusal, Statistic
+from drivers.dnp3.wire.aggressive import Prover, add_mac, is_aggressive, split_mac
+from drivers.dnp3.wire.authentication import AuthErrorCode, AuthErrorMessage, Challenge, Mac, Statistic
 from drivers.dnp3.wire.describe import describe_fragment
-from drivers.dnp3.wire.events import Answered, Event, Failed, Received, Sent
+from drivers.dnp3.wire.events import Event, Failed, Received, ResponseComplete, Sent
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.key_master import KEYS_S
 from drivers.dnp3.wire.secure_master import SecureMasterSession
@@ -36,7 +36,7 @@ def aggressive_pair(*, accepts: bool = True) -> Pair:
         SecureMasterSession(7, USER, CIPHER, aggressive_mode=True),
         outstation(aggressive=accepts),
     )
-    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
     return link
 
 
@@ -45,36 +45,36 @@ def station(link: Pair) -> SecureOutstationSession:
     return link.outstation
 
 
-def said(link: Pair, direction: str = ">") -> list[bytes]:
+def sent_fragments(link: Pair, direction: str = ">") -> list[bytes]:
     return [octets for sent_direction, octets in link.wire if sent_direction == direction]
 
 
 def control(link: Pair) -> bytes:
     """Return an aggressive mode control request that has not been delivered yet."""
-    link.master.ask(requests.direct_operate(LATCH), token="control")
+    link.master.submit(requests.direct_operate(LATCH), token="control")
     (octets,) = link.master.to_send(link.now_ns)
     assert is_aggressive(octets)
     return octets
 
 
-def give(link: Pair, *octets: bytes) -> list[Event]:
+def deliver(link: Pair, *octets: bytes) -> list[Event]:
     """Deliver fragments to the outstation and return its events."""
-    before = len(link.told)
+    before = len(link.events)
     for fragment in octets:
-        link.take(link.outstation.receive(fragment, link.now_ns))
-    return link.told[before:]
+        link.handle_events(link.outstation.receive(fragment, link.now_ns))
+    return link.events[before:]
 
 
 def test_aggressive_request_matches_test_vector() -> None:
     speaker = Prover(1, VECTOR_KEY, Mac.SHA256_16, CHALLENGE)
-    assert close_fragment(PLAIN, 8, speaker) == SEALED
-    parsed = open_fragment(SEALED, Mac.SHA256_16)
+    assert add_mac(PLAIN, 8, speaker) == SEALED
+    parsed = split_mac(SEALED, Mac.SHA256_16)
     assert parsed is not None
     assert (parsed.sequence, parsed.user, parsed.plain) == (8, 1, PLAIN)
-    assert security.is_proven(Mac.SHA256_16, VECTOR_KEY, parsed.proof, CHALLENGE, parsed.covered)
-    assert open_fragment(SEALED, Mac.SHA1_8) is None
+    assert security.is_valid_mac(Mac.SHA256_16, VECTOR_KEY, parsed.proof, CHALLENGE, parsed.covered)
+    assert split_mac(SEALED, Mac.SHA1_8) is None
     response = fragments.encode(Fragment(Function.RESPONSE, 3, b"\x01\x02\x00\x00\x00\x81"))
-    opened = open_fragment(close_fragment(response, 1, speaker), Mac.SHA256_16)
+    opened = split_mac(add_mac(response, 1, speaker), Mac.SHA256_16)
     assert opened is not None
     assert opened.plain == response
 
@@ -82,14 +82,14 @@ def test_aggressive_request_matches_test_vector() -> None:
 def test_requests_use_aggressive_mode_after_first_challenge() -> None:
     link = aggressive_pair()
     before = len(link.wire)
-    events = link.ask(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
-    assert [event.token for event in events if isinstance(event, Answered)] == [
+    events = link.request(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
+    assert [event.token for event in events if isinstance(event, ResponseComplete)] == [
         Function.SELECT,
         Function.OPERATE,
     ]
-    link.ask(requests.direct_operate_no_ack(LATCH))
+    link.request(requests.direct_operate_no_ack(LATCH))
     only(link.wait(0), Sent)  # no challenge is awaited
-    only(link.ask(requests.events()), Answered)  # not a critical request
+    only(link.request(requests.events()), ResponseComplete)  # not a critical request
     assert [is_aggressive(octets) for _, octets in link.wire[before:]] == [1, 0, 1, 0, 1, 0, 0]
     assert link.done == [
         Function.DIRECT_OPERATE, Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE_NO_ACK
@@ -104,45 +104,47 @@ def test_new_keys_and_new_connections_start_with_a_challenge() -> None:
     link = aggressive_pair()
     link.wait(KEYS_S + 1)
     for _ in range(2):
-        only(link.ask(requests.direct_operate(LATCH)), Answered)
+        only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
     link.master.lost(link.now_ns)
     link.outstation.lost(link.now_ns)
     link.connect()
     for _ in range(2):
-        only(link.ask(requests.direct_operate(LATCH)), Answered)
-    controls = [octets for octets in said(link) if octets[1] == Function.DIRECT_OPERATE]
+        only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
+    controls = [octets for octets in sent_fragments(link) if octets[1] == Function.DIRECT_OPERATE]
     assert [is_aggressive(octets) for octets in controls] == [False, False, True, False, True]
 
 
 def test_master_falls_back_when_aggressive_mode_is_rejected() -> None:
     link = aggressive_pair(accepts=False)
     for _ in range(3):
-        only(link.ask(requests.clear_restart()), Answered)
-    assert [is_aggressive(fragment) for fragment in said(link) if fragment[1] == Function.WRITE] == [
+        only(link.request(requests.clear_restart()), ResponseComplete)
+    assert [
+        is_aggressive(fragment) for fragment in sent_fragments(link) if fragment[1] == Function.WRITE
+    ] == [
         1,
         0,
         0,
         0,
     ]
-    replies = [security.only_object(fragments.decode(fragment)) for fragment in said(link, "<")]
-    assert Fault(2, 7, 0, Refusal.NO_AGGRESSIVE_MODE, 0) in replies
+    replies = [security.only_object(fragments.decode(fragment)) for fragment in sent_fragments(link, "<")]
+    assert AuthErrorMessage(2, 7, 0, AuthErrorCode.NO_AGGRESSIVE_MODE, 0) in replies
 
 
 def test_outstation_restart_on_open_connection_renews_keys_before_control() -> None:
     link = aggressive_pair()
-    only(link.ask(requests.clear_restart()), Answered)
-    only(link.ask(requests.events()), Answered)
+    only(link.request(requests.clear_restart()), ResponseComplete)
+    only(link.request(requests.events()), ResponseComplete)
     link.outstation = outstation(aggressive=True)
-    link.outstation.connected(link.now_ns)
-    only(link.ask(requests.events()), Answered)
-    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    link.outstation.on_connect(link.now_ns)
+    only(link.request(requests.events()), ResponseComplete)
+    only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
 
 
 def test_rejected_control_is_not_retried_because_rejection_may_be_forged() -> None:
     link = aggressive_pair(accepts=False)
     reason = "the outstation rejected it: no aggressive mode"
-    assert only(link.ask(requests.direct_operate(LATCH)), Failed) == Failed(5, False, reason)
-    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    assert only(link.request(requests.direct_operate(LATCH)), Failed) == Failed(5, False, reason)
+    only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
 
 
 def test_any_modified_octet_fails_authentication() -> None:
@@ -151,7 +153,7 @@ def test_any_modified_octet_fails_authentication() -> None:
     octets = control(link)
     for at in range(2, len(octets)):
         spoiled = octets[:at] + bytes((octets[at] ^ 1,)) + octets[at + 1 :]
-        give(link, spoiled)
+        deliver(link, spoiled)
     assert not link.done
 
 
@@ -159,13 +161,13 @@ def test_duplicate_request_is_answered_but_not_executed_again() -> None:
     link = aggressive_pair()
     link.done.clear()
     octets = control(link)
-    give(link, octets)
+    deliver(link, octets)
     (response,) = link.outstation.to_send(link.now_ns)
-    assert give(link, octets) == []
+    assert deliver(link, octets) == []
     assert link.outstation.to_send(link.now_ns) == [response]
-    only(link.master.receive(response, link.now_ns), Answered)
-    only(link.ask(requests.events()), Answered)
-    assert "no valid aggressive mode MAC for user 7" in str(give(link, octets)), (
+    only(link.master.receive(response, link.now_ns), ResponseComplete)
+    only(link.request(requests.events()), ResponseComplete)
+    assert "no valid aggressive mode MAC for user 7" in str(deliver(link, octets)), (
         "recorded, and said again later"
     )
     assert link.done == [Function.DIRECT_OPERATE]
@@ -175,13 +177,13 @@ def test_delayed_request_is_invalid_after_next_request_or_challenge() -> None:
     link = aggressive_pair()
     delayed = control(link)
     link.wait(6)  # times out without a retry, because it may have been executed
-    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
     link.done.clear()
-    assert "no valid aggressive mode MAC for user 7" in str(give(link, delayed))
+    assert "no valid aggressive mode MAC for user 7" in str(deliver(link, delayed))
     delayed = control(link)
-    give(link, fragments.encode(Fragment(Function.COLD_RESTART, 9)))
+    deliver(link, fragments.encode(Fragment(Function.COLD_RESTART, 9)))
     link.outstation.to_send(link.now_ns)
-    assert "no valid aggressive mode MAC for user 7" in str(give(link, delayed))
+    assert "no valid aggressive mode MAC for user 7" in str(deliver(link, delayed))
     assert not link.done
 
 
@@ -189,12 +191,14 @@ def test_possibly_executed_request_is_not_retried_without_aggressive_mode() -> N
     link = aggressive_pair()
     link.done.clear()
     repeated = requests.direct_operate(LATCH)
-    link.master.ask(type(repeated)(function=repeated.function, objects=repeated.objects, repeats=1), token=1)
+    link.master.submit(
+        type(repeated)(function=repeated.function, objects=repeated.objects, repeats=1), token=1
+    )
     (octets,) = link.master.to_send(link.now_ns)
-    give(link, octets)
+    deliver(link, octets)
     link.outstation.to_send(link.now_ns)  # the response is lost
     link.outstation.lost(link.now_ns)
-    link.outstation.connected(link.now_ns)
+    link.outstation.on_connect(link.now_ns)
     failed = only(link.wait(6), Failed)
     assert failed == Failed(1, True, "the outstation rejected it: authentication failed")
     assert link.done == [Function.DIRECT_OPERATE]
@@ -203,11 +207,11 @@ def test_possibly_executed_request_is_not_retried_without_aggressive_mode() -> N
 def test_broadcast_can_be_authenticated() -> None:
     link = aggressive_pair()
     link.done.clear()
-    link.master.ask(requests.direct_operate_no_ack(LATCH), token=1)
+    link.master.submit(requests.direct_operate_no_ack(LATCH), token=1)
     (octets,) = link.master.to_send(link.now_ns)
-    link.take(link.outstation.receive(octets, link.now_ns, Broadcast.NO_CONFIRM))
+    link.handle_events(link.outstation.receive(octets, link.now_ns, Broadcast.NO_CONFIRM))
     assert link.done == [Function.DIRECT_OPERATE_NO_ACK]
-    link.take(link.outstation.receive(octets, link.now_ns, Broadcast.NO_CONFIRM))
+    link.handle_events(link.outstation.receive(octets, link.now_ns, Broadcast.NO_CONFIRM))
     assert link.done == [Function.DIRECT_OPERATE_NO_ACK]
     assert link.outstation.to_send(link.now_ns) == []
 
@@ -219,8 +223,8 @@ def test_aggressive_mode_works_with_every_mac_algorithm(mac: Mac) -> None:
         outstation(aggressive=True, mac=mac),
     )
     for _ in range(2):
-        only(link.ask(requests.direct_operate(LATCH)), Answered)
-    assert is_aggressive(said(link)[-1])
+        only(link.request(requests.direct_operate(LATCH)), ResponseComplete)
+    assert is_aggressive(sent_fragments(link)[-1])
     assert len(link.done) == 2
 
 
@@ -228,11 +232,11 @@ def test_aggressive_mode_works_with_every_mac_algorithm(mac: Mac) -> None:
 def test_response_can_require_an_authenticated_confirm(unsolicited: bool) -> None:
     cipher = CIPHER._replace(random=bytes)  # session keys of zeros
     link = Pair(SecureMasterSession(7, USER, cipher), outstation())
-    event = codec.encode_one(codec.indexed(32, 5, [1], [1], [7.5]))
-    challenge = codec.encode_one(security.objects_of(Challenge(41, 0, Mac.SHA256_16, 1, b"chance")))
+    event = codec.encode_one(codec.indexed_objects(32, 5, [1], [1], [7.5]))
+    challenge = codec.encode_one(security.wrap_object(Challenge(41, 0, Mac.SHA256_16, 1, b"chance")))
     function, sequence = Function.UNSOLICITED_RESPONSE, 9
     if not unsolicited:
-        link.master.ask(requests.events(), token="poll")
+        link.master.submit(requests.events(), token="poll")
         (request,) = link.master.to_send(link.now_ns)
         function, sequence = Function.RESPONSE, request[0] % 16
     response = Fragment(function, sequence, event + challenge, confirm=True, unsolicited=unsolicited)
@@ -241,8 +245,8 @@ def test_response_can_require_an_authenticated_confirm(unsolicited: bool) -> Non
     assert isinstance(received, Received)
     assert [header.group for header in received.objects] == [32]
     (confirm,) = link.master.to_send(link.now_ns)
-    parsed = open_fragment(confirm, Mac.SHA256_16)
+    parsed = split_mac(confirm, Mac.SHA256_16)
     assert parsed is not None
     assert parsed.plain == fragments.confirmation(sequence, unsolicited=unsolicited)
     assert (parsed.sequence, parsed.user) == (41, 7)
-    assert security.is_proven(Mac.SHA256_16, bytes(16), parsed.proof, octets, parsed.covered)
+    assert security.is_valid_mac(Mac.SHA256_16, bytes(16), parsed.proof, octets, parsed.covered)

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from drivers.dnp3.assemble_server import make_server
 from drivers.dnp3.server import Dnp3Server
 from drivers.dnp3.wire import fragment as fragments
-from drivers.dnp3.wire.events import Asked
+from drivers.dnp3.wire.events import RequestReceived
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import FUNCTIONS, Function, Qualifier
 from gateway.aio.clock import SystemClock
@@ -25,8 +25,8 @@ from gateway.core.batch import Batch
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Priority, Value
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.plan.subscriptions import columns_of, kept_of
-from tests.drivers.dnp3.outstation_rig import POINTS, compiled
+from gateway.pipeline.plan.subscriptions import columns_of, subscriptions_of
+from tests.drivers.dnp3.outstation_rig import POINTS, compile_config
 
 FAULTS: dict[str, tuple[str, ...]] = {
     "p2/speed at ai:1, which p1/speed already uses, expected a unique index": ('p*/speed: {at: "ai:1"}',),
@@ -56,19 +56,19 @@ LINKS = {
 @pytest.mark.parametrize("said", FAULTS)
 def test_index_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, said: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, *FAULTS[said])
+        compile_config(tmp_path, *FAULTS[said])
     assert f"found {said}" in "\n".join(caught.value.errors)
 
 
 @pytest.mark.parametrize("more", LINKS)
 def test_invalid_link_settings_are_rejected(tmp_path: Path, more: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, *POINTS, more=more)
+        compile_config(tmp_path, *POINTS, more=more)
     assert f"found {LINKS[more]}" in "\n".join(caught.value.errors)
 
 
 def test_each_event_class_of_each_master_has_its_own_backlog(tmp_path: Path) -> None:
-    result = compiled(
+    result = compile_config(
         tmp_path, *POINTS, 'p1/speed: {at: "ai:0", event_class: 1}', more=", masters: {a: 1, b: 2}"
     )
     backlogs = {
@@ -78,7 +78,7 @@ def test_each_event_class_of_each_master_has_its_own_backlog(tmp_path: Path) -> 
             for layout, layout_columns in columns.items()
             for column in layout_columns
         ]
-        for backlog in kept_of(result.site)
+        for backlog in subscriptions_of(result.site)
     }
     assert set(backlogs) == {f"server scada {name}/{number}" for name in "ab" for number in (1, 2, 3)}
     assert {name for _lane, name in backlogs["server scada a/2"]} == {"p1/speed", "p2/speed"}
@@ -91,7 +91,7 @@ def test_each_event_class_of_each_master_has_its_own_backlog(tmp_path: Path) -> 
 def test_points_of_unknown_outstation_are_rejected(tmp_path: Path) -> None:
     more = "  - {link: scada, outstation: bay-3, points: {p1/on: {at: 'bi:0'}}}\n"
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, *POINTS, more=", outstations: {bay-2: 11}", entries=more)
+        compile_config(tmp_path, *POINTS, more=", outstations: {bay-2: 11}", entries=more)
     assert "found bay-3, expected bay-2" in "\n".join(caught.value.errors)
 
 
@@ -115,13 +115,13 @@ class FakeCommandService:
     async def cancel(self, selection: str) -> None: ...
 
 
-class Unheard:
+class StubConnection:
     """Stub connection that ignores wake-ups."""
 
     def wake(self) -> None: ...
 
 
-def at_once(_name: str, work: Coroutine[Any, Any, None]) -> None:
+def run_synchronously(_name: str, work: Coroutine[Any, Any, None]) -> None:
     """Run a coroutine that must complete without suspending."""
     with pytest.raises(StopIteration):
         work.send(None)
@@ -130,9 +130,12 @@ def at_once(_name: str, work: Coroutine[Any, Any, None]) -> None:
 def outstation() -> Dnp3Server:
     """Build a server that allows every function and has a value for every point."""
     with TemporaryDirectory() as folder:
-        result = compiled(Path(folder), *POINTS, more=", clock: accept, restart: accept")
+        result = compile_config(Path(folder), *POINTS, more=", clock: accept, restart: accept")
     server = make_server(
-        result.servers["scada"], command_service=FakeCommandService(), launch=at_once, clock=SystemClock()
+        result.servers["scada"],
+        command_service=FakeCommandService(),
+        launch=run_synchronously,
+        clock=SystemClock(),
     )
     image = Image(result.layouts)
     for layout in result.layouts:
@@ -160,20 +163,24 @@ def test_any_request_is_answered_or_counted(said: list[tuple[int, int, bytes]]) 
     """The fake command service also asserts that every command has a value."""
     (master,) = SERVER.masters.values()
     session = master.session
-    master.line = Unheard()  # type: ignore[assignment]  # partial stub
-    session.connected(0)
+    master.line = StubConnection()  # type: ignore[assignment]  # partial stub
+    session.on_connect(0)
     try:
         for function, sequence, octets in said:
             request = bytes((0xC0 | sequence, function)) + octets
             for event in session.receive(request, 1):
-                master.take(event)
-                assert not isinstance(event, Asked) or not event.wants_answer or session._open is None
+                master.handle_event(event)
+                assert (
+                    not isinstance(event, RequestReceived)
+                    or not event.wants_answer
+                    or session._pending_request is None
+                )
             for response in session.to_send(1):
                 decoded: Fragment = fragments.decode(response)
                 assert len(response) <= session.settings.fragment_size
                 assert decoded.function in {Function.RESPONSE, Function.UNSOLICITED_RESPONSE}
     finally:
         for event in session.lost(2):
-            master.take(event)
-    assert not master.operator.under_way
+            master.handle_event(event)
+    assert not master.operator.in_progress
     assert not master.operator._selections

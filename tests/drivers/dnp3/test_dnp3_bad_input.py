@@ -13,10 +13,10 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Function, Indications
 from gateway.core.command import Outcome
 from tests.declared_limits import reaches
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
 from tests.drivers.dnp3.link_frames import data_frame
-from tests.drivers.dnp3.master_rig import say
+from tests.drivers.dnp3.master_rig import inject_fragment
 from tests.drivers.dnp3.plant import ONLINE
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, run_driver
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5, unsolicited: [1, 2, 3]}}
@@ -29,21 +29,21 @@ devices:
 
 
 def unsolicited(sequence: int, value: float, objects: bytes = b"") -> Fragment:
-    events = codec.encode_one(codec.indexed(32, 5, (2,), (ONLINE,), (value,)))
+    events = codec.encode_one(codec.indexed_objects(32, 5, (2,), (ONLINE,), (value,)))
     return Fragment(Function.UNSOLICITED_RESPONSE, sequence, events + objects, confirm=True, unsolicited=True)
 
 
 def test_frames_with_wrong_checksum_are_ignored() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        say(rig, unsolicited(5, 7.0), spoil=True)
+        inject_fragment(rig, unsolicited(5, 7.0), spoil=True)
         await asyncio.sleep(1)
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")
-        say(rig, unsolicited(5, 7.0))
+        inject_fragment(rig, unsolicited(5, 7.0))
         await asyncio.sleep(1)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_unparsable_objects_are_logged_and_trigger_an_integrity_poll(
         rtu = rig.driver.devices["rtu"]
         for scans, sequence in ((2, 5), (2, 6)):  # the second integrity poll is delayed
             rig.shown.history.clear()
-            say(rig, unsolicited(sequence, 7.0, bytes.fromhex(rest)))
+            inject_fragment(rig, unsolicited(sequence, 7.0, bytes.fromhex(rest)))
             await asyncio.sleep(0.0005)
             assert ("voltage", 7.0, "good") in rig.shown.history, "what stands in front of it counts"
             stale = {tag for tag, _value, text in rig.shown.history if text == "uncertain/stale"}
@@ -90,7 +90,7 @@ def test_unparsable_objects_are_logged_and_trigger_an_integrity_poll(
         assert rtu.failure_count == 2
 
     with caplog.at_level(logging.ERROR):
-        driven(SITE, script)
+        run_driver(SITE, script)
     records = [record for record in caplog.records if "cannot parse frame" in record.message]
     assert len(records) == 2
     assert all(record.octets and rest.endswith(record.octets) for record in records)  # type: ignore[attr-defined]  # set through extra
@@ -100,13 +100,13 @@ def test_repeated_parse_errors_do_not_flood_the_log(caplog: pytest.LogCaptureFix
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         for number in range(500):
-            say(rig, unsolicited(number % 16, float(number), b"\xc8\x01\x06\x00"))
+            inject_fragment(rig, unsolicited(number % 16, float(number), b"\xc8\x01\x06\x00"))
             await asyncio.sleep(1)
         assert rig.shown.points["rtu/voltage"] == (499.0, "good")
         assert rig.driver.devices["rtu"].scan_count == 2
 
     with caplog.at_level(logging.ERROR):
-        driven(SITE, script)
+        run_driver(SITE, script)
     assert len([record for record in caplog.records if "cannot parse frame" in record.message]) == 10
 
 
@@ -114,13 +114,15 @@ def test_fragment_larger_than_the_mandatory_size_is_accepted() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         points, count = (2,) * 200, 200
-        many = codec.encode_one(codec.indexed(32, 8, points, (ONLINE,) * count, range(count), (1,) * count))
+        many = codec.encode_one(
+            codec.indexed_objects(32, 8, points, (ONLINE,) * count, range(count), (1,) * count)
+        )
         assert len(many) > 3000
-        say(rig, unsolicited(5, 7.0, many))
+        inject_fragment(rig, unsolicited(5, 7.0, many))
         await asyncio.sleep(0.0005)
         assert rig.shown.points["rtu/voltage"] == (199.0, "good")
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_unsolicited_response_with_truncated_header_is_confirmed_and_logged(
@@ -138,7 +140,7 @@ def test_unsolicited_response_with_truncated_header_is_confirmed_and_logged(
         assert rig.driver.devices["rtu"].scan_count == 2
 
     with caplog.at_level(logging.ERROR):
-        driven(SITE, script)
+        run_driver(SITE, script)
     assert "cannot parse frame" in caplog.text
 
 
@@ -166,7 +168,7 @@ def test_trailing_octet_in_every_response_is_tolerated(
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")
 
     with caplog.at_level(logging.ERROR):
-        driven(SITE, script, far=lambda: Far(Chatty()))
+        run_driver(SITE, script, far=lambda: RemoteEnd(Chatty()))
 
 
 def test_flood_uses_bounded_memory_and_does_not_block_commands() -> None:
@@ -174,12 +176,12 @@ def test_flood_uses_bounded_memory_and_does_not_block_commands() -> None:
         await asyncio.sleep(1)
         rig.shown.commits = False
         for number in range(5000):
-            say(rig, unsolicited(number % 16, float(number)))
+            inject_fragment(rig, unsolicited(number % 16, float(number)))
         await asyncio.sleep(1)
         assert len(rig.shown.batches) <= 3  # one awaits its commit; the rest were never confirmed
         assert (await rig.command("lamp", True)).outcome is Outcome.SENT
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 @reaches("drivers.dnp3.journal_writer.HELD_MAX")
@@ -188,7 +190,7 @@ def test_overflow_while_storage_is_blocked_triggers_an_integrity_poll() -> None:
         await asyncio.sleep(1)
         rig.shown.blocked = True
         for number in range(600):  # no confirmation requested, so there is no flow control
-            say(rig, unsolicited(number % 16, float(number))._replace(confirm=False))
+            inject_fragment(rig, unsolicited(number % 16, float(number))._replace(confirm=False))
         await asyncio.sleep(1)
         (buffered,) = [level for level in rig.driver.levels() if level.bound is HELD]
         assert (buffered.depth, buffered.limit, buffered.lost) == (HELD_MAX, HELD_MAX, 600 - HELD_MAX)
@@ -198,15 +200,15 @@ def test_overflow_while_storage_is_blocked_triggers_an_integrity_poll() -> None:
         assert rig.shown.points["rtu/voltage"] == (42.0, "good")
         assert rig.driver.devices["rtu"].scan_count == 2
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_unrequested_or_foreign_response_is_ignored() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        static = codec.encode_one(codec.ranged(30, 5, 2, (ONLINE,), (9.0,)))
+        static = codec.encode_one(codec.range_objects(30, 5, 2, (ONLINE,), (9.0,)))
         for sequence in range(16):
-            say(rig, Fragment(Function.RESPONSE, sequence, static))  # no request is in flight
+            inject_fragment(rig, Fragment(Function.RESPONSE, sequence, static))  # no request is in flight
         frame = data_frame(from_master=False, destination=1, source=11, segment=b"\xc0\xc0\x81\0\0" + static)
         rig.far.network.wire.feed(frame)
         await asyncio.sleep(1)
@@ -214,7 +216,7 @@ def test_unrequested_or_foreign_response_is_ignored() -> None:
         counts = rig.driver.counts(0)
         assert (counts.late, counts.mismatched) == (16, 1)
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_non_dnp3_data_closes_the_connection() -> None:
@@ -226,7 +228,7 @@ def test_non_dnp3_data_closes_the_connection() -> None:
         assert "expected DNP3" in rig.driver.endpoint.last_error
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_outstation_restart_during_a_poll_repeats_the_startup() -> None:
@@ -236,19 +238,19 @@ def test_outstation_restart_during_a_poll_repeats_the_startup() -> None:
         for number in range(400):
             station.event(number, point=2)
         await asyncio.sleep(0.01)  # the poll has many fragments
-        rig.far.is_deaf = True
+        rig.far.is_unresponsive = True
         await asyncio.sleep(1)
         station.session.lost(0)
-        station.session.connected(0)
+        station.session.on_connect(0)
         station.session.restart()
-        rig.far.is_deaf = False
+        rig.far.is_unresponsive = False
         await asyncio.sleep(30)
         assert station.confirmed[-1] == 400
         assert set(station.confirmed) == set(range(1, 401))
         assert station.session.enabled == {1, 2, 3}
         assert not rig.driver.remotes["rtu"].session.indications
 
-    driven(SITE, script, far=lambda: Far(station))
+    run_driver(SITE, script, far=lambda: RemoteEnd(station))
 
 
 def test_outstation_that_rejects_everything_is_not_flooded() -> None:
@@ -260,4 +262,4 @@ def test_outstation_that_rejects_everything_is_not_flooded() -> None:
         assert rig.driver.devices["rtu"].state == "degraded"
         assert refusing.session.counters.requests < 40
 
-    driven(SITE, script)
+    run_driver(SITE, script)

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from drivers.dnp3.blocks import blocks_of
-from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.blocks import split_into_blocks
+from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.wire.points import static_objects
 from gateway.core import quality as q
 from gateway.core.batch import Batch
@@ -30,7 +30,7 @@ LAYOUT = Layout(
 )
 
 
-def shown(column: int, scale: float, *, has_native: bool) -> ServedPoint:
+def served_point(column: int, scale: float, *, has_native: bool) -> ServedPoint:
     return ServedPoint(
         point=LAYOUT.points[column], layout=LAYOUT, column=column, family=FAMILIES[KEYS[column]],
         index=100 + column, variation=0, event_variation=2, event_class=1, scale=scale, has_native=has_native,
@@ -55,32 +55,32 @@ def batches(draw: st.DrawFn) -> Batch:
 
 @given(batches(), st.sampled_from((1.0, 0.1)), st.booleans())
 def test_block_conversion_matches_per_point_conversion(batch: Batch, scale: float, has_native: bool) -> None:
-    by_column = {column: (shown(column, scale, has_native=has_native),) for column in range(len(KEYS))}
+    by_column = {column: (served_point(column, scale, has_native=has_native),) for column in range(len(KEYS))}
     columns = range(len(KEYS)) if batch.columns is None else batch.columns
     converted = []
-    for block in blocks_of(by_column, columns, class_of=lambda _: 1, deadband_of=lambda _: 0.0):
-        flags, values = block.said(batch)
+    for block in split_into_blocks(by_column, columns, class_of=lambda _: 1, deadband_of=lambda _: 0.0):
+        flags, values = block.flags_and_values(batch)
         converted += zip(block.points, flags, values, strict=True)
     quality = batch.quality_column()
     native = batch.native if isinstance(batch.native, tuple) else (batch.native,) * len(batch.values)
     assert converted == [
-        (100 + column, *by_column[column][0].said(batch.values[row], quality[row], native[row]))
+        (100 + column, *by_column[column][0].to_wire(batch.values[row], quality[row], native[row]))
         for row, column in enumerate(columns)
     ]
 
 
 def test_negative_counter_is_reported_offline() -> None:
-    counter = shown(KEYS.index("ctr"), 1.0, has_native=False)
-    assert counter.said(-1, q.GOOD, None) == (0, 0), "not ONLINE, and never 4294967295"
+    counter = served_point(KEYS.index("ctr"), 1.0, has_native=False)
+    assert counter.to_wire(-1, q.GOOD, None) == (0, 0), "not ONLINE, and never 4294967295"
 
 
 def test_scaled_counter_loses_no_count_to_rounding() -> None:
-    flags, steps = shown(KEYS.index("ctr"), 1.1, has_native=False).said(33, q.GOOD, None)
+    flags, steps = served_point(KEYS.index("ctr"), 1.1, has_native=False).to_wire(33, q.GOOD, None)
     assert steps < 30, "33 / 1.1 is 29.999999999999996"
     assert [*static_objects(20, 1, 0, [flags], [steps], [0]).column("value")] == [30]
 
 
 def test_long_string_is_truncated_at_a_character_boundary() -> None:
-    text = shown(KEYS.index("os"), 1.0, has_native=False)
-    assert text.said("ü" * 200, q.GOOD, None)[1].decode() == "ü" * 127
-    assert text.said("", q.GOOD, None)[1] == b"\0", "there is no empty one"
+    text = served_point(KEYS.index("os"), 1.0, has_native=False)
+    assert text.to_wire("ü" * 200, q.GOOD, None)[1].decode() == "ü" * 127
+    assert text.to_wire("", q.GOOD, None)[1] == b"\0", "there is no empty one"

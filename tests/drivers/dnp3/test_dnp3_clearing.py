@@ -12,10 +12,10 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Flag, Function, Indications
 from gateway.core.errors import StorageError
-from gateway.disk.whole import WholeFile
+from gateway.disk.atomic_file import AtomicFile
 from gateway.pipeline.delivery.server_event_log import FILE
-from tests.drivers.dnp3.outstation_rig import frame, served
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_rig import frame, run_with_server
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.virtual_time import run
 
 COUNTERS = """\
@@ -28,27 +28,27 @@ expose:
 EXPOSED = COUNTERS % ", clear: accept"
 
 
-async def read(centre: Centre, group: int) -> tuple[int, int]:
+async def read(centre: ControlCentre, group: int) -> tuple[int, int]:
     """Return the flags and value of the first counter: current (group 20) or frozen (group 21)."""
-    centre.told.clear()
-    await centre.ask(requests.read(codec.span(group, 0, 0)))
-    (value,) = [item for item in centre.told if item.group == group]
+    centre.received_values.clear()
+    await centre.request(requests.read(codec.span(group, 0, 0)))
+    (value,) = [item for item in centre.received_values if item.group == group]
     return value.fields[0], value.fields[1]
 
 
 def test_freeze_clear_resets_the_counter_for_every_master(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        other = Centre(site, "10.0.0.6", local=2)
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        other = ControlCentre(site, "10.0.0.6", local=2)
         await other.start()
         await centre.rest(30)
         before = site.plant.counts[1]
-        assert not (await centre.ask(requests.freeze(clear=True))).refusal
+        assert not (await centre.request(requests.freeze(clear=True))).rejection
         cleared_at = site.plant.counts[1]
         flags, frozen = await read(centre, 21)
         assert flags == Flag.ONLINE
         assert before - 1 <= frozen <= cleared_at
-        centre.told.clear()
-        other.told.clear()
+        centre.received_values.clear()
+        other.received_values.clear()
         await centre.rest(10)
         for master in (centre, other):
             counts = master.events_of(22, 0)[1:]
@@ -59,15 +59,15 @@ def test_freeze_clear_resets_the_counter_for_every_master(tmp_path: Path) -> Non
         reading = site.gateway.hub.image.find("d1", "count")
         assert reading is not None
         assert reading.value == now + frozen, "the device's counter is as it was"
-        request = Fragment(Function.FREEZE_CLEAR, 5, codec.encode([codec.everything(20)]))
-        centre.say(frame(request))
+        request = Fragment(Function.FREEZE_CLEAR, 5, codec.encode([codec.all_points(20)]))
+        centre.send_raw(frame(request))
         await centre.rest(3)
-        centre.say(frame(request))  # retry, as if the response was lost
+        centre.send_raw(frame(request))  # retry, as if the response was lost
         await centre.rest(0.5)
         _flags, frozen = await read(centre, 21)
         assert frozen >= now, "answered, and not done again"
 
-    served(tmp_path, work, "masters: {main: 1, backup: 2}", exposed=EXPOSED)
+    run_with_server(tmp_path, work, "masters: {main: 1, backup: 2}", exposed=EXPOSED)
 
 
 def test_clear_and_frozen_value_survive_a_restart(tmp_path: Path) -> None:
@@ -75,16 +75,16 @@ def test_clear_and_frozen_value_survive_a_restart(tmp_path: Path) -> None:
 
     async def before() -> tuple[int, int]:
         async with site.serving():
-            centre = Centre(site)
+            centre = ControlCentre(site)
             await centre.start()
             await centre.until(lambda: len(centre.events_of(22, 0)) > 20)
-            await centre.ask(requests.freeze(clear=True))
+            await centre.request(requests.freeze(clear=True))
             await centre.rest(5)
             return (await read(centre, 21))[1], (await read(centre, 20))[1]
 
     async def after() -> tuple[int, int, int]:
         async with site.serving():
-            centre = Centre(site)
+            centre = ControlCentre(site)
             assert centre.connect()
             await centre.rest(3)
             return (await read(centre, 21))[1], *await read(centre, 20)
@@ -103,13 +103,13 @@ def test_lost_clear_state_is_flagged_as_discontinuity(
 
     async def serve(*, is_first: bool) -> list[tuple[int, int]]:
         async with site.serving():
-            centre = Centre(site)
+            centre = ControlCentre(site)
             await centre.start()
             await centre.rest(20)
             if is_first:
-                await centre.ask(requests.freeze(clear=True))
+                await centre.request(requests.freeze(clear=True))
                 await centre.rest(2)
-            return [item.fields[:2] for item in centre.told if (item.group, item.index) == (22, 0)]
+            return [item.fields[:2] for item in centre.received_values if (item.group, item.index) == (22, 0)]
 
     assert run(serve(is_first=True))[-1][1] < 5
     file = site.state / FILE
@@ -123,48 +123,50 @@ def test_lost_clear_state_is_flagged_as_discontinuity(
 
 
 def test_device_counter_reset_is_flagged_as_discontinuity(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         await centre.rest(20)
-        await centre.ask(requests.freeze(clear=True))
+        await centre.request(requests.freeze(clear=True))
         await centre.rest(10)
-        centre.told.clear()
+        centre.received_values.clear()
         await centre.rest(3)
         site.plant.counts[1] = 0
         await centre.rest(10)
-        events = [item.fields[:2] for item in centre.told if (item.group, item.index) == (22, 0)]
+        events = [item.fields[:2] for item in centre.received_values if (item.group, item.index) == (22, 0)]
         falls = [after for before, after in pairwise(events) if after[1] < before[1]]
         assert falls == [event for event in events if event[0] & Flag.DISCONTINUITY]
         assert len(falls) == 1
         assert (await read(centre, 20))[1] == pytest.approx(site.plant.counts[1], abs=1)
-        await centre.ask(requests.freeze(clear=True))
+        await centre.request(requests.freeze(clear=True))
         assert (await read(centre, 21))[0] == Flag.ONLINE | Flag.DISCONTINUITY, "it counted more than this"
-        await centre.ask(requests.freeze(clear=True))
+        await centre.request(requests.freeze(clear=True))
         assert (await read(centre, 21))[0] == Flag.ONLINE
 
-    served(tmp_path, work, exposed=EXPOSED)
+    run_with_server(tmp_path, work, exposed=EXPOSED)
 
 
 def test_all_counters_are_cleared_or_none(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         await centre.rest(10)
-        everything = await centre.ask(requests.freeze(clear=True))
-        assert everything.refusal == Indications.PARAMETER_ERROR
+        everything = await centre.request(requests.freeze(clear=True))
+        assert everything.rejection == Indications.PARAMETER_ERROR
         assert abs((await read(centre, 20))[1] - site.plant.counts[1]) <= 1
-        assert not (await centre.ask(requests.freeze(codec.span(20, 0, 0), clear=True))).refusal
+        assert not (await centre.request(requests.freeze(codec.span(20, 0, 0), clear=True))).rejection
         assert (await read(centre, 20))[1] <= 2
 
-    served(tmp_path, work, exposed=COUNTERS % "")
+    run_with_server(tmp_path, work, exposed=COUNTERS % "")
 
 
 def test_clear_is_rejected_if_it_cannot_be_persisted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        def write(_self: WholeFile, _body: bytes) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        def write(_self: AtomicFile, _body: bytes) -> None:
             raise StorageError("the disk is full")
 
         await centre.rest(10)
         with monkeypatch.context() as patched:
-            patched.setattr(WholeFile, "write", write)
-            assert (await centre.ask(requests.freeze(clear=True))).refusal == Indications.PARAMETER_ERROR
+            patched.setattr(AtomicFile, "write", write)
+            assert (
+                await centre.request(requests.freeze(clear=True))
+            ).rejection == Indications.PARAMETER_ERROR
         assert abs((await read(centre, 20))[1] - site.plant.counts[1]) <= 1
 
-    served(tmp_path, work, exposed=EXPOSED)
+    run_with_server(tmp_path, work, exposed=EXPOSED)

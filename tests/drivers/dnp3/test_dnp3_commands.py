@@ -9,13 +9,13 @@ import asyncio
 import pytest
 
 from drivers.dnp3.command import COMMANDS, COMMANDS_MAX
-from drivers.dnp3.control import REFUSALS
+from drivers.dnp3.control import STATUS_FAILURES
 from drivers.dnp3.wire.terms import Function, Indications, Status
 from gateway.core.command import Outcome
 from tests.declared_limits import reaches
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
 from tests.drivers.dnp3.master_rig import SITE
 from tests.drivers.dnp3.plant import ONLINE
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, run_driver
 from tests.drivers.iec104.plant import command
 
 
@@ -41,7 +41,7 @@ def test_select_before_operate_uses_all_configured_fields() -> None:
         assert (await rig.command("trip", False)).outcome is Outcome.SENT
         assert crobs(rig)[3] == ("OPERATE", (2,), [0x81, 1, 400, 100])
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_direct_operate_of_relays_and_of_analog_outputs_in_every_size() -> None:
@@ -54,22 +54,22 @@ def test_direct_operate_of_relays_and_of_analog_outputs_in_every_size() -> None:
         assert rig.station.names() == ["DIRECT_OPERATE", "DIRECT_OPERATE", "SELECT", "OPERATE"]
         assert variations == [1, 3, 2, 2]
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 @pytest.mark.parametrize("status", [status for status in Status if status is not Status.SUCCESS])
 def test_every_error_status_gives_an_outcome_and_reason(status: Status) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.judge = lambda _request: status
+        rig.station.control_status = lambda _request: status
         result = await rig.command("lamp", True)
-        assert result.outcome is REFUSALS[status][0]
+        assert result.outcome is STATUS_FAILURES[status][0]
         assert status.name in result.reason
         result = await rig.command("trip", True)
         assert result.outcome is Outcome.REJECTED  # nothing was operated
         assert rig.station.names()[1:] == ["SELECT"]
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_invalid_value_is_rejected_before_sending() -> None:
@@ -84,7 +84,7 @@ def test_invalid_value_is_rejected_before_sending() -> None:
             assert result.reason
         assert rig.station.asked == []
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_error_indication_rejects_control_and_wrong_echo_is_unknown() -> None:
@@ -96,7 +96,7 @@ def test_error_indication_rejects_control_and_wrong_echo_is_unknown() -> None:
         rig.station.answers = lambda request: (request.objects * 2, Indications(0))
         assert (await rig.command("lamp", True)).outcome is Outcome.UNKNOWN  # not a valid echo
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_control_without_response_has_unknown_outcome() -> None:
@@ -109,7 +109,7 @@ def test_control_without_response_has_unknown_outcome() -> None:
         result = await rig.command("trip", True)
         assert result.outcome is Outcome.REJECTED  # only the SELECT was sent, so nothing changed
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_no_ack_control_has_unknown_outcome() -> None:
@@ -120,7 +120,7 @@ def test_no_ack_control_has_unknown_outcome() -> None:
         await asyncio.sleep(0.1)
         assert rig.station.names() == ["DIRECT_OPERATE_NO_ACK"]
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_command_that_expires_in_the_queue_is_not_sent() -> None:
@@ -135,7 +135,7 @@ def test_command_that_expires_in_the_queue_is_not_sent() -> None:
         await asyncio.sleep(10)
         assert rig.station.names() == ["DIRECT_OPERATE"]
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_command_is_verified_by_reading_back_another_point() -> None:
@@ -151,7 +151,7 @@ def test_command_is_verified_by_reading_back_another_point() -> None:
         rig.station.plant.points[40][1][3] = 0.1
         assert (await rig.command("exact", 0.1)).outcome is Outcome.VERIFIED
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_commands_are_sent_in_order_and_before_polls() -> None:
@@ -165,7 +165,7 @@ def test_commands_are_sent_in_order_and_before_polls() -> None:
         assert [request.objects[0].columns[0][0] for request in rig.station.asked] == list(range(8))
         assert rig.station.plant.reads == reads
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 @reaches("drivers.dnp3.command.COMMANDS_MAX")
@@ -178,7 +178,7 @@ def test_command_beyond_the_queue_limit_is_rejected() -> None:
         (commands,) = [level for level in rig.driver.levels() if level.bound is COMMANDS]
         assert (commands.depth, commands.limit, commands.lost) == (0, COMMANDS_MAX, 1)
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_two_commands_can_share_a_read_back_point() -> None:
@@ -191,7 +191,7 @@ def test_two_commands_can_share_a_read_back_point() -> None:
         rig.station.plant.points[3][0][1] = ONLINE | 0x80
         assert {(await task).outcome for task in pending} == {Outcome.VERIFIED}
 
-    driven(text, script)
+    run_driver(text, script)
 
 
 # Forwarded selections: a control centre's SELECT is confirmed only after the outstation's
@@ -211,19 +211,19 @@ def test_existing_selection_is_operated_without_a_second_select() -> None:
             True,
         )
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_selection_rejected_by_outstation_is_rejected() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.judge = lambda _request: Status.LOCAL
+        rig.station.control_status = lambda _request: Status.LOCAL
         rejected = await rig.driver.select(command("trip", True, name="s"))
         assert (rejected.outcome, "local control" in rejected.reason) == (Outcome.REJECTED, True)
         direct = await rig.driver.select(command("lamp", True, name="d"))
         assert direct.outcome is Outcome.ACCEPTED  # direct mode needs no SELECT
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_cancelled_or_expired_selection_is_not_operated() -> None:
@@ -239,7 +239,7 @@ def test_cancelled_or_expired_selection_is_not_operated() -> None:
         assert (late.outcome, "selection is no longer active" in late.reason) == (Outcome.REJECTED, True)
         assert "OPERATE" not in rig.station.names()
 
-    driven(SITE, script)
+    run_driver(SITE, script)
 
 
 def test_connection_loss_ends_command_with_unknown_outcome() -> None:
@@ -252,4 +252,4 @@ def test_connection_loss_ends_command_with_unknown_outcome() -> None:
         result = await pending
         assert (result.outcome, "connection lost" in result.reason) == (Outcome.UNKNOWN, True)
 
-    driven(SITE, script, far=lambda: Far(Outstation()))
+    run_driver(SITE, script, far=lambda: RemoteEnd(Outstation()))

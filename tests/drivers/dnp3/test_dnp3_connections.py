@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from tests.drivers.dnp3.far import Rig, driven
+from tests.drivers.dnp3.remote_end import Rig, run_driver
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5%s}}
@@ -40,7 +40,7 @@ def test_outstation_that_closes_idle_connections_stays_good(idle_s: float, keys:
         assert {text for _tag, _value, text in rig.shown.history} == {"good"}
         assert rig.driver.offline_reason("rtu") == ""
 
-    driven(SITE % keys, script)
+    run_driver(SITE % keys, script)
 
 
 def test_reconnect_backs_off_if_peer_closes_immediately() -> None:
@@ -54,30 +54,30 @@ def test_reconnect_backs_off_if_peer_closes_immediately() -> None:
                 network.wire.close_by_peer()
         assert len(network.wires) < 12
 
-    driven(SITE % "", script)
+    run_driver(SITE % "", script)
 
 
 def test_unanswered_infrequent_poll_is_retried_twice_immediately() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(590)
-        rig.far.is_deaf = True
+        rig.far.is_unresponsive = True
         await asyncio.sleep(10 + 16)
         assert {text for _value, text in rig.shown.points.values()} == {"bad/comm-lost"}
 
-    driven(SITE % ", poll: {class1: 10m}, keep_alive: 0s", script)
+    run_driver(SITE % ", poll: {class1: 10m}, keep_alive: 0s", script)
 
 
 @pytest.mark.parametrize("keys", ["", ", unsolicited: [1, 2, 3]"])
 def test_unresponsive_connection_is_replaced(keys: str) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
-        first, rig.far.is_deaf = rig.far.network.wire, True
+        first, rig.far.is_unresponsive = rig.far.network.wire, True
         while rig.far.network.wire is first:
             await asyncio.sleep(0.1)
             assert asyncio.get_running_loop().time() < 1000 + 100
-        rig.far.is_deaf = False
+        rig.far.is_unresponsive = False
         rig.station.plant.points[30][1][2] = 9.0
         await asyncio.sleep(31)
         assert rig.shown.points["rtu/voltage"] == (9.0, "good")
 
-    driven(SITE % keys, script)
+    run_driver(SITE % keys, script)

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.dnp3.database import StaticData
-from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.shown import ServedPoint
+from drivers.dnp3.point_address import FAMILIES
+from drivers.dnp3.served_point import ServedPoint
 from drivers.dnp3.wire.objects import Objects, span
-from drivers.dnp3.wire.reading import Reading
+from drivers.dnp3.wire.reading import ReadResponseBuilder
 from drivers.dnp3.wire.terms import Qualifier
 from gateway.core import quality as q
 from gateway.core.batch import Batch
@@ -23,7 +23,7 @@ from gateway.pipeline.flow.image import Image
 HEADERS = 400  # number of headers that fit in one request
 
 
-def data_of(points: int) -> StaticData:
+def frozen_database(points: int) -> StaticData:
     """Return a database of counters that have all been frozen once."""
     layout = Layout(
         device="d",
@@ -45,7 +45,7 @@ def data_of(points: int) -> StaticData:
     return data
 
 
-def found(data: StaticData, header: Objects) -> list[tuple[int, int]]:
+def read_points(data: StaticData, header: Objects) -> list[tuple[int, int]]:
     """Read the points that a header selects and return the index and value of each."""
     blocks = data.read(header.group, header.variation, header.indexes)
     assert isinstance(blocks, list)
@@ -54,22 +54,26 @@ def found(data: StaticData, header: Objects) -> list[tuple[int, int]]:
 
 @pytest.mark.parametrize("group", [20, 21])
 def test_points_are_found_by_list_and_by_range(group: int) -> None:
-    data = data_of(100)
-    assert found(data, Objects(group, 1, Qualifier.INDEX_8, (6, 7, 2, 6, 250))) == [(6, 3), (2, 1), (6, 3)]
-    assert found(data, span(group, 5, 10, 1)) == [(6, 3), (8, 4), (10, 5)]
+    data = frozen_database(100)
+    assert read_points(data, Objects(group, 1, Qualifier.INDEX_8, (6, 7, 2, 6, 250))) == [
+        (6, 3),
+        (2, 1),
+        (6, 3),
+    ]
+    assert read_points(data, span(group, 5, 10, 1)) == [(6, 3), (8, 4), (10, 5)]
 
 
 @pytest.mark.parametrize("group", [20, 21])
 @pytest.mark.parametrize("indexes", [(4,), range(4, 6)])
 def test_many_small_reads_do_not_scan_every_point(group: int, indexes: tuple[int, ...] | range) -> None:
-    few, many = data_of(50), data_of(10_000)
+    few, many = frozen_database(50), frozen_database(10_000)
     request = [Objects(group, 1, Qualifier.INDEX_8, indexes)] * HEADERS
 
     def cost_s(data: StaticData) -> float:
         costs = []
         for _ in range(5):
             before = time.process_time()
-            Reading(request, data)
+            ReadResponseBuilder(request, data)
             costs.append(time.process_time() - before)
         return min(costs)
 
@@ -87,7 +91,7 @@ LAYOUTS = [
 
 
 @st.composite
-def shown_points(draw: st.DrawFn) -> list[ServedPoint]:
+def served_points(draw: st.DrawFn) -> list[ServedPoint]:
     """Generate served points from two layouts, in any order, with index gaps and varied settings."""
     columns = [(layout, column) for layout in LAYOUTS for column in range(len(layout.points))]
     chosen = draw(st.lists(st.sampled_from(columns), min_size=1, unique=True))
@@ -103,7 +107,7 @@ def shown_points(draw: st.DrawFn) -> list[ServedPoint]:
     ]  # fmt: skip
 
 
-@given(shown_points(), st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST)), st.integers(0, 2))
+@given(served_points(), st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST)), st.integers(0, 2))
 def test_reading_all_points_matches_reading_by_list_and_range(
     shown: list[ServedPoint], quality: int, variation: int
 ) -> None:

@@ -14,7 +14,7 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.channel import Channel
 from drivers.dnp3.wire.controls import analog_output, crob, statuses, with_statuses
 from drivers.dnp3.wire.event_buffer import EventBuffer
-from drivers.dnp3.wire.events import Asked, Confirmed, Event, Received
+from drivers.dnp3.wire.events import Confirmed, Event, Received, RequestReceived
 from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
@@ -29,7 +29,7 @@ MASTER, OUTSTATION = 1, 10
 
 
 @contextlib.asynccontextmanager
-async def their_outstation() -> AsyncIterator[tuple[Any, int, list[tuple[Any, ...]]]]:
+async def dnp3py_outstation() -> AsyncIterator[tuple[Any, int, list[tuple[Any, ...]]]]:
     """Run a dnp3py outstation and yield it, its port and the commands it received. Point 1 is blocked."""
     from dnp3.outstation import (
         CommandResult,
@@ -80,22 +80,24 @@ def test_master_against_dnp3py_outstation(confirmed: bool) -> None:
     require("dnp3py")
 
     async def run() -> None:
-        async with their_outstation() as (station, port, done):
+        async with dnp3py_outstation() as (station, port, done):
             reader, writer = await connect(port)
             session, channel = MasterSession(), Channel()
             link = LinkSettings(confirmed=confirmed)
             channel.join(session, local=MASTER, remote=OUTSTATION, now_ns=0, link=link)
             async with running(Pump(channel, reader, writer)) as pump:
                 await pump.until(lambda: session.is_connected)
-                send_request = OneShotClient(session, pump).ask
-                assert not (await send_request(requests.clear_restart())).refusal
+                send_request = OneShotClient(session, pump).request
+                assert not (await send_request(requests.clear_restart())).rejection
                 station.database.update_binary_input(1, True)
                 station.database.update_analog_input(2, 12.0)
                 await send_request(requests.integrity())
-                groups = {header.group for received in pump.of(Received) for header in received.objects}
+                groups = {
+                    header.group for received in pump.events_of_type(Received) for header in received.objects
+                }
                 assert {1, 2, 30, 32, 10, 40} <= groups
                 response = await send_request(requests.write_time(lambda _: time.time_ns() // 1_000_000))
-                assert not response.refusal
+                assert not response.rejection
                 assert not response.indications & Indications.NEED_TIME
                 for index, expected in ((0, Status.SUCCESS), (1, Status.BLOCKED)):
                     latch = crob(index, Operation.LATCH_ON, on_ms=5, off_ms=7)
@@ -137,10 +139,10 @@ def test_dnp3py_master_against_outstation() -> None:
         done: list[int] = []
 
         def on_event(event: Event) -> None:
-            if isinstance(event, Asked):
+            if isinstance(event, RequestReceived):
                 done.append(event.function)
                 objects = with_statuses(event.objects, [Status.SUCCESS])
-                session.answer(event.number, time.monotonic_ns(), objects)
+                session.respond(event.number, time.monotonic_ns(), objects)
 
         async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             pump = Pump(channel, reader, writer, on_event)
@@ -163,8 +165,8 @@ def test_dnp3py_master_against_outstation() -> None:
             session.buffer.add(1, [event], time.monotonic_ns())
             await runner.class_poll()
             assert received == [("binary", 3, True, True)]
-            await pump.until(lambda: pump.of(Confirmed))
-            assert pump.of(Confirmed)[-1].tokens == ["event"]
+            await pump.until(lambda: pump.events_of_type(Confirmed))
+            assert pump.events_of_type(Confirmed)[-1].tokens == ["event"]
             latch = CommandBuilder().latch_on(2)
             await runner.request(master.build_select(latch.build_select()))
             await runner.request(master.build_operate(latch.build_operate()))

@@ -9,9 +9,9 @@ import pytest
 
 from drivers.dnp3.wire.terms import STATE, Flag, Function, Indications, Status
 from gateway.core.batch import Cause
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
 from tests.drivers.dnp3.plant import ONLINE, point_event
-from tests.drivers.iec104.plant import Shown
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, run_driver
+from tests.drivers.iec104.plant import RecordingSink
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5%s}}
@@ -35,13 +35,13 @@ def site(link: str = "", device: str = "") -> str:
     return SITE % (f", {link}" if link else "", device)
 
 
-def with_values() -> Far:
+def with_values() -> RemoteEnd:
     station = Outstation()
     station.plant.points[1][0][4] = ONLINE | 0x80
     station.plant.points[30][1][2] = 230.5
     station.plant.points[20][1][1] = 77
     station.plant.points[3][0][1] = ONLINE | 0x80
-    return Far(station)
+    return RemoteEnd(station)
 
 
 def test_unmapped_points_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
@@ -52,7 +52,7 @@ def test_unmapped_points_are_logged_once(caplog: pytest.LogCaptureFixture) -> No
         assert rig.driver.devices["rtu"].scan_count == 3
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
 
-    driven(site(), script, far=with_values)
+    run_driver(site(), script, far=with_values)
     (line,) = [
         vars(record)
         for record in caplog.records
@@ -78,7 +78,7 @@ def test_startup_reads_all_points_and_sets_the_clock() -> None:
         assert not rig.driver.remotes["rtu"].session.indications
         assert rig.driver.devices["rtu"].state == "ok"
 
-    driven(site(), script, far=with_values)
+    run_driver(site(), script, far=with_values)
 
 
 def test_events_keep_their_time_flags_and_order() -> None:
@@ -94,13 +94,13 @@ def test_events_keep_their_time_flags_and_order() -> None:
         assert batch.cause is Cause.EVENT
         assert batch.source_time_ns == tuple((WHEN_MS + number) * 1_000_000 for number in range(4))
         assert batch.native == (1, 0x11, 1, 4)
-        assert rig.shown.of("voltage")[1:] == [
+        assert rig.shown.for_tag("voltage")[1:] == [
             (1.5, "good"), (2.5, "uncertain/substituted"), (501.0, "uncertain/out-of-range"),
             (None, "bad/comm-lost"),
         ]  # fmt: skip
         assert rig.station.confirmed == [1, 2, 3, 4]
 
-    driven(site(), script)
+    run_driver(site(), script)
 
 
 def test_command_events_report_their_status_and_survive_connection_loss() -> None:
@@ -119,16 +119,16 @@ def test_command_events_report_their_status_and_survive_connection_loss() -> Non
         ]
         rig.station.buffer.add(1, events, 0)
         await asyncio.sleep(6)
-        assert rig.shown.of("ordered") == [(True, "good"), (False, "uncertain/blocked")]
-        assert rig.shown.of("wanted") == [(12.5, "good"), (13.5, "uncertain")]
+        assert rig.shown.for_tag("ordered") == [(True, "good"), (False, "uncertain/blocked")]
+        assert rig.shown.for_tag("wanted") == [(12.5, "good"), (13.5, "uncertain")]
         assert rig.shown.batches[-1].native == (0, Status.LOCAL, 0, Status.UNDEFINED)
-        rig.far.is_deaf = True
+        rig.far.is_unresponsive = True
         rig.far.cut()
         await asyncio.sleep(30)
         assert rig.shown.points["rtu/trip"] == (None, "bad/comm-lost")
         assert rig.shown.points["rtu/ordered"] == (False, "uncertain/blocked")
 
-    driven(site() + tags, script)
+    run_driver(site() + tags, script)
 
 
 def test_timestamps_of_unsynchronised_outstation_are_uncertain() -> None:
@@ -144,7 +144,7 @@ def test_timestamps_of_unsynchronised_outstation_are_uncertain() -> None:
         await asyncio.sleep(70)
         assert rig.station.names() == ["WRITE"]
 
-    driven(site(), script)
+    run_driver(site(), script)
 
 
 def test_unsolicited_responses_are_enabled_last_and_need_no_poll() -> None:
@@ -159,7 +159,7 @@ def test_unsolicited_responses_are_enabled_last_and_need_no_poll() -> None:
         assert rig.station.confirmed == [1]
         assert rig.station.plant.reads == reads
 
-    driven(site("unsolicited: [1, 2, 3]"), script)
+    run_driver(site("unsolicited: [1, 2, 3]"), script)
 
 
 def test_classes_are_polled_if_unsolicited_is_rejected() -> None:
@@ -170,7 +170,7 @@ def test_classes_are_polled_if_unsolicited_is_rejected() -> None:
         await asyncio.sleep(11)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 
-    driven(site("unsolicited: [1, 2, 3]"), script, far=lambda: Far(Outstation(unsolicited=False)))
+    run_driver(site("unsolicited: [1, 2, 3]"), script, far=lambda: RemoteEnd(Outstation(unsolicited=False)))
 
 
 def test_outstation_restart_repeats_the_startup() -> None:
@@ -186,7 +186,7 @@ def test_outstation_restart_repeats_the_startup() -> None:
         assert rig.station.session.enabled == set()
 
     text = site().replace('"ai:2",', '"ai:2", event_class: 2,')
-    driven(text, script)
+    run_driver(text, script)
 
 
 def test_lost_events_are_logged_and_all_values_read_again(caplog: pytest.LogCaptureFixture) -> None:
@@ -200,7 +200,7 @@ def test_lost_events_are_logged_and_all_values_read_again(caplog: pytest.LogCapt
         assert rig.station.confirmed == list(range(201, 1201))
 
     with caplog.at_level(logging.ERROR):
-        driven(site(), script)
+        run_driver(site(), script)
     assert "buffer overflowed" in caplog.text
 
 
@@ -219,23 +219,23 @@ def test_broken_connection_marks_points_bad_and_reconnects() -> None:
         assert rig.shown.points["rtu/breaker"] == (True, "good")
         assert rig.driver.offline_reason("rtu") == ""
 
-    driven(site(), script, far=with_values)
+    run_driver(site(), script, far=with_values)
 
 
 def test_unresponsive_outstation_is_demoted_and_connection_reopened() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.far.is_deaf = True
+        rig.far.is_unresponsive = True
         await asyncio.sleep(30)
         assert "demoted" in rig.driver.devices["rtu"].state
-        assert rig.shown.of("breaker")[-1] == (None, "bad/comm-lost")
+        assert rig.shown.for_tag("breaker")[-1] == (None, "bad/comm-lost")
         assert len(rig.far.network.wires) > 1
-        rig.far.is_deaf = False
+        rig.far.is_unresponsive = False
         await asyncio.sleep(70)
         assert rig.shown.points["rtu/breaker"] == (True, "good")
         assert rig.driver.devices["rtu"].state == "ok"
 
-    driven(site(), script, far=with_values)
+    run_driver(site(), script, far=with_values)
 
 
 def test_unresponsive_outstation_does_not_delay_the_others() -> None:
@@ -250,7 +250,7 @@ def test_unresponsive_outstation_does_not_delay_the_others() -> None:
         await asyncio.sleep(5.1)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 
-    driven(site() + more, script)
+    run_driver(site() + more, script)
 
 
 def test_offline_outstations_use_little_time_on_a_shared_line() -> None:
@@ -267,7 +267,7 @@ def test_offline_outstations_use_little_time_on_a_shared_line() -> None:
         assert 0 < silent_s <= 36_000 / 30
         assert rig.driver.devices["rtu"].state == "ok"
 
-    driven(site("shared_line: true, integrity: 0s, poll: {class1: 1m}, keep_alive: 0s") + more, script)
+    run_driver(site("shared_line: true, integrity: 0s, poll: {class1: 1m}, keep_alive: 0s") + more, script)
 
 
 def test_outstation_with_unresponsive_link_layer_is_still_retried() -> None:
@@ -282,7 +282,7 @@ def test_outstation_with_unresponsive_link_layer_is_still_retried() -> None:
         assert rig.driver.devices["late"].state == "ok"
 
     more = '  late: {link: line, remote: 11, demote: {retry: 5m}, tags: {a: {at: "ai:0"}}}\n'
-    driven(site("keep_alive: 10s") + more, script)
+    run_driver(site("keep_alive: 10s") + more, script)
 
 
 def test_device_trouble_indication_appears_in_the_status() -> None:
@@ -296,7 +296,7 @@ def test_device_trouble_indication_appears_in_the_status() -> None:
         await asyncio.sleep(5)
         assert rig.driver.devices["rtu"].state == "ok"
 
-    driven(site(), script)
+    run_driver(site(), script)
 
 
 @pytest.mark.parametrize("says", [True, False])
@@ -309,7 +309,7 @@ def test_device_attributes_appear_in_the_status(says: bool) -> None:
         assert rig.driver.devices["rtu"].identity == (expected if says else {})
         assert rig.driver.devices["rtu"].state == "ok"
 
-    driven(site(device="identify: true"), script)
+    run_driver(site(device="identify: true"), script)
 
 
 # Periodic tasks and outstation settings
@@ -325,11 +325,11 @@ def test_ranges_are_read_periodically_and_only_changes_reported() -> None:
         await asyncio.sleep(10)
         rig.station.plant.points[30][1][2] = 1.6  # change is within the deadband
         await asyncio.sleep(10)
-        assert rig.shown.of("voltage")[1:] == [(1.2, "good")]
+        assert rig.shown.for_tag("voltage")[1:] == [(1.2, "good")]
         assert {batch.cause for batch in rig.shown.batches} == {Cause.CYCLIC}
 
     text = site(device='read: [{points: "ai:0-5", every: 10s}]').replace('"ai:2",', '"ai:2", deadband: 0.5,')
-    driven(text, script)
+    run_driver(text, script)
 
 
 def test_counters_are_frozen_on_the_quarter_hour() -> None:
@@ -345,7 +345,7 @@ def test_counters_are_frozen_on_the_quarter_hour() -> None:
     text = site(device="freeze: {every: 15m, clear: true}").replace(
         "      energy:", '      last: {at: "fctr:1"}\n      energy:'
     )
-    driven(text, script)
+    run_driver(text, script)
 
 
 def test_deadbands_and_classes_are_written_once_as_ranges() -> None:
@@ -369,7 +369,7 @@ def test_deadbands_and_classes_are_written_once_as_ranges() -> None:
             "      energy:", '      more: {at: "ai:3", event_class: 1, event_deadband: 2}\n      energy:'
         )
     )
-    driven(text, script)
+    run_driver(text, script)
 
 
 @pytest.mark.parametrize("procedure", ["lan", "serial", "plain"])
@@ -387,7 +387,7 @@ def test_clock_is_set_with_each_time_procedure(procedure: str) -> None:
         await asyncio.sleep(3600)
         assert len([request for request in rig.station.asked if request.function == Function.WRITE]) == 2
 
-    driven(site(f"time_procedure: {procedure}, time_every: 1h"), script)
+    run_driver(site(f"time_procedure: {procedure}, time_every: 1h"), script)
 
 
 # Storage
@@ -405,7 +405,7 @@ def test_events_are_confirmed_once_they_are_on_disk() -> None:
         await asyncio.sleep(0.1)
         assert rig.station.confirmed == [1]
 
-    driven(site(), script)
+    run_driver(site(), script)
 
 
 def test_stalled_journal_stops_polls_and_unsolicited_responses() -> None:
@@ -433,7 +433,7 @@ def test_stalled_journal_stops_polls_and_unsolicited_responses() -> None:
         assert rig.station.session.enabled == {1, 2, 3}
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")  # the static value, read last
 
-    driven(site("unsolicited: [1, 2, 3]"), script)
+    run_driver(site("unsolicited: [1, 2, 3]"), script)
 
 
 def test_blocked_storage_defers_values_and_confirmations() -> None:
@@ -445,7 +445,7 @@ def test_blocked_storage_defers_values_and_confirmations() -> None:
         assert rig.station.confirmed == []
         rig.shown.blocked = False
         await asyncio.sleep(1)
-        assert rig.shown.of("voltage")[1] == (7.0, "good")
+        assert rig.shown.for_tag("voltage")[1] == (7.0, "good")
         assert rig.station.confirmed == [1]
         rig.shown.blocked = True
         rig.station.event(8, point=2)
@@ -453,9 +453,9 @@ def test_blocked_storage_defers_values_and_confirmations() -> None:
         rig.shown.blocked = False
         await asyncio.sleep(1)
         assert rig.station.confirmed == [1, 2]
-        assert [value for value, _ in rig.shown.of("voltage") if value] == [7.0, 8.0]
+        assert [value for value, _ in rig.shown.for_tag("voltage") if value] == [7.0, 8.0]
 
-    driven(site(), script, shown=Shown())
+    run_driver(site(), script, shown=RecordingSink())
 
 
 def test_reconnected_link_waits_for_blocked_storage() -> None:
@@ -471,7 +471,7 @@ def test_reconnected_link_waits_for_blocked_storage() -> None:
         assert rig.driver.devices["rtu"].scan_count == 2
         assert rig.shown.points["rtu/breaker"] == (True, "good")
 
-    driven(site(), script, far=with_values)
+    run_driver(site(), script, far=with_values)
 
 
 def test_read_now_reconnects_a_down_link_immediately() -> None:
@@ -485,4 +485,4 @@ def test_read_now_reconnects_a_down_link_immediately() -> None:
         await asyncio.sleep(0.5)
         assert rig.shown.points["rtu/breaker"] == (True, "good")
 
-    driven(site(), script, far=with_values)
+    run_driver(site(), script, far=with_values)

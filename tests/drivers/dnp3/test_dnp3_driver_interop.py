@@ -16,12 +16,12 @@ from gateway.core.command import Command, Outcome
 from gateway.core.point import Value
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.drivers.dnp3.far import parts_of
-from tests.drivers.dnp3.master_rig import Seen, Trusted
+from tests.drivers.dnp3.master_rig import NotifyingSink, SynchronisedClock
 from tests.drivers.dnp3.pump import Peer, opendnp3
-from tests.patience import patience
+from tests.drivers.dnp3.remote_end import compile_parts
 from tests.peers import require
 from tests.system.remote_peers import Line
+from tests.timeouts import scaled_timeout
 
 WHEN_MS = 1_772_600_767_890
 SITE = """
@@ -47,7 +47,7 @@ devices:
 
 
 class Rig:
-    def __init__(self, driver: Dnp3Driver, peer: Peer, shown: Seen) -> None:
+    def __init__(self, driver: Dnp3Driver, peer: Peer, shown: NotifyingSink) -> None:
         self.driver, self.peer, self.shown = driver, peer, shown
 
     async def write(self, tag: str, value: Value) -> tuple[Outcome, str]:
@@ -69,11 +69,11 @@ async def rig(
     `wire` is the gateway's transport configuration and `way` is opendnp3's.
     """
     require("opendnp3")
-    port, sink = free_port(), Seen()
-    parts = parts_of(SITE.replace("WIRE", wire).replace("PORT", str(port)).replace("MORE", more))
+    port, sink = free_port(), NotifyingSink()
+    parts = compile_parts(SITE.replace("WIRE", wire).replace("PORT", str(port)).replace("MORE", more))
     assert not parts.problems
     async with opendnp3("outstation", port, way) as peer:
-        driver = make_driver(parts, sink=sink, clock=Trusted())
+        driver = make_driver(parts, sink=sink, clock=SynchronisedClock())
         running = asyncio.create_task(driver.run())
         try:
             await sink.until(lambda: sink.points.get("rtu/text", ("", "bad"))[1] == "good")
@@ -97,17 +97,17 @@ CHANGED = {
 def test_driver_starts_up_sets_clock_assigns_classes_and_polls_events() -> None:
     async def body() -> None:
         async with rig("poll: {class1: 100ms, class2: 100ms, class3: 100ms}") as at:
-            await at.peer.until(lambda: at.peer.told("time_ms") and at.peer.told("assigned"))
-            (record,) = at.peer.told("time_ms")
-            assert abs(record["time_ms"] - record["at_ms"]) < patience(1) * 1000
-            (assigned,) = at.peer.told("assigned")
+            await at.peer.until(lambda: at.peer.records_with("time_ms") and at.peer.records_with("assigned"))
+            (record,) = at.peer.records_with("time_ms")
+            assert abs(record["time_ms"] - record["at_ms"]) < scaled_timeout(1) * 1000
+            (assigned,) = at.peer.records_with("assigned")
             assert (assigned["assigned"], assigned["start"], assigned["stop"]) == ("Class2", 2, 2)
-            at.peer.order(f"set {events()}")
+            at.peer.send_command(f"set {events()}")
             await at.shown.until(lambda: at.shown.points["rtu/analog_output"][0] == 6.0)
             texts = {name.removeprefix("rtu/"): reading for name, reading in at.shown.points.items()}
             assert {name: texts[name][0] for name in CHANGED} == CHANGED
             assert {texts[name][1] for name in CHANGED} == {"uncertain/comm-lost"}  # ONLINE and COMM_LOST
-            await at.peer.until(lambda: at.peer.told("confirmed")[-1]["left"] == [0, 0, 0])
+            await at.peer.until(lambda: at.peer.records_with("confirmed")[-1]["left"] == [0, 0, 0])
             assert at.driver.devices["rtu"].state == "ok"
 
     asyncio.run(body())
@@ -118,15 +118,15 @@ def test_unsolicited_events_continue_after_restart_and_overflow() -> None:
     async def body() -> None:
         async with rig("unsolicited: [1, 2, 3], poll: {class1: 1h}") as at:
             remote = at.driver.devices["rtu"]
-            await at.peer.until(lambda: bool(at.peer.told("time_ms")))
-            at.peer.order(f"set {events()}")
+            await at.peer.until(lambda: bool(at.peer.records_with("time_ms")))
+            at.peer.send_command(f"set {events()}")
             await at.shown.until(lambda: at.shown.points["rtu/analog_output"][0] == 6.0)
-            at.peer.order("restart")
-            at.peer.order(f"set analog 2 7 1 {WHEN_MS}")  # the next response indicates the restart
+            at.peer.send_command("restart")
+            at.peer.send_command(f"set analog 2 7 1 {WHEN_MS}")  # the next response indicates the restart
             await at.shown.until(lambda: remote.scan_count == 2)
             await at.shown.until(lambda: at.shown.points["rtu/analog"] == (7.0, "good"))
             many = " ".join(f"analog 2 {value} 1 {WHEN_MS}" for value in range(100))  # buffer holds 40
-            at.peer.order(f"set {many}")
+            at.peer.send_command(f"set {many}")
             await at.shown.until(lambda: remote.scan_count == 3 and at.shown.points["rtu/analog"][0] == 99.0)
             assert at.driver.remotes["rtu"].events_lost == 1
 
@@ -139,13 +139,14 @@ def test_outputs_are_controlled_as_configured_and_rejections_reported() -> None:
         async with rig() as at:
             assert await at.write("binary_output", True) == (Outcome.SENT, "")
             crob = {"operation": "PULSE_ON", "trip_close": "CLOSE", "count": 2, "on_ms": 300, "off_ms": 100}
-            select, operate = (at.peer.told(name, "operation")[0] for name in ("select", "operate"))
+            select, operate = (at.peer.records_with(name, "operation")[0] for name in ("select", "operate"))
             assert select == {"select": 2, **crob}
             assert operate == {"operate": 2, "how": "SelectBeforeOperate", **crob}
             assert await at.write("analog_output", 0.1) == (Outcome.SENT, "")
             assert await at.write("whole", -70_000) == (Outcome.SENT, "")
             done = [
-                (record["kind"], record["value"], record["how"]) for record in at.peer.told("operate", "kind")
+                (record["kind"], record["value"], record["how"])
+                for record in at.peer.records_with("operate", "kind")
             ]
             assert done == [
                 ("AnalogOutputDouble64", 0.1, "DirectOperate"),
@@ -164,8 +165,8 @@ def test_outputs_are_controlled_as_configured_and_rejections_reported() -> None:
 def test_events_and_controls_work_over_every_other_transport(tmp_path: Path, way: str) -> None:
     async def body(wire: str, peer_transport: str) -> None:
         async with rig("unsolicited: [1, 2, 3]", wire=wire, way=peer_transport) as at:
-            await at.peer.until(lambda: bool(at.peer.told("time_ms")))
-            at.peer.order(f"set analog 2 7 1 {WHEN_MS}")
+            await at.peer.until(lambda: bool(at.peer.records_with("time_ms")))
+            at.peer.send_command(f"set analog 2 7 1 {WHEN_MS}")
             await at.shown.until(lambda: at.shown.points["rtu/analog"] == (7.0, "good"))
             assert await at.write("whole", 5) == (Outcome.SENT, "")
 

@@ -7,9 +7,9 @@ import pytest
 from drivers.dnp3.explain import read_steps, write_steps
 from drivers.dnp3.wire import objects as codec
 from gateway.core.quality import describe
-from tests.drivers.dnp3.far import parts_of
+from tests.drivers.dnp3.remote_end import compile_parts
 
-PARTS = parts_of(
+PARTS = compile_parts(
     """
 links: {line: {driver: dnp3, host: 10.0.0.5, unsolicited: [1], poll: {class2: 10s}, integrity: 0s}}
 devices:
@@ -26,13 +26,13 @@ devices:
 
 
 def test_decoding_steps_from_objects_to_value_are_shown() -> None:
-    data = codec.encode_one(codec.indexed(32, 5, (7, 2), (1, 0x11), (1.0, 100.5)))
+    data = codec.encode_one(codec.indexed_objects(32, 5, (7, 2), (1, 0x11), (1.0, 100.5)))
     read = read_steps(PARTS, "rtu", "voltage", data)
     assert (read.value, describe(read.quality)) == (100.5, "uncertain/out-of-range+substituted")
     assert [step.name for step in read.steps] == ["objects", "analog input"]
     assert read.steps[1].value == 100.5
     assert (
-        read_steps(PARTS, "rtu", "text", codec.encode_one(codec.ranged(110, 2, 0, (b"\1\2",)))).value
+        read_steps(PARTS, "rtu", "text", codec.encode_one(codec.range_objects(110, 2, 0, (b"\1\2",)))).value
         == b"\1\2"
     )
 

@@ -17,12 +17,12 @@ from gateway.aio.tls import TlsFiles, client_context
 from gateway.features.demo.ports import free_port
 from gateway.runtime.link_components import link_component
 from tests.certificates import Authority
-from tests.client.shown import Shown
+from tests.client.recording_sink import RecordingSink
 from tests.declared_limits import reaches
-from tests.drivers.dnp3.far import parts_of
+from tests.drivers.dnp3.remote_end import compile_parts
 from tests.drivers.dnp3.wiring_rig import SITE, Station
-from tests.patience import patience
 from tests.peers import LOOPBACK
+from tests.timeouts import scaled_timeout
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -32,29 +32,29 @@ async def until(condition: Callable[[], object]) -> None:
 
 class Site:
     def __init__(self, keys: str) -> None:
-        self.port, self.shown, self.stack = free_port(), Shown(), AsyncExitStack()
-        parts = parts_of(SITE.replace("LINK", f"listen: '{LOOPBACK}:{self.port}'{keys}"))
+        self.port, self.shown, self.stack = free_port(), RecordingSink(), AsyncExitStack()
+        parts = compile_parts(SITE.replace("LINK", f"listen: '{LOOPBACK}:{self.port}'{keys}"))
         self.driver = make_driver(parts, sink=self.shown, clock=SystemClock())
 
     def start(self, task: asyncio.Task[None]) -> None:
         self.stack.push_async_callback(asyncio.wait, [task])
         self.stack.callback(task.cancel)
 
-    async def stranger(self, data: bytes = b"") -> asyncio.StreamReader:
+    async def connect_unknown_peer(self, data: bytes = b"") -> asyncio.StreamReader:
         reader, writer = await asyncio.open_connection(LOOPBACK, self.port, local_addr=("127.0.0.2", 0))
         self.stack.enter_context(closing(writer)).write(data)
         return reader
 
     async def outstation(self, opener: TcpOpener) -> None:
         station = Station(opener)
-        self.start(asyncio.create_task(station.endpoint.keep(station)))
+        self.start(asyncio.create_task(station.endpoint.keep_connected(station)))
         await until(lambda: self.shown.points.get("rtu/a") == (1.5, "good"))
 
 
 @asynccontextmanager
 async def running(keys: str = "") -> AsyncIterator[Site]:
     site = Site(keys)
-    async with site.stack, asyncio.timeout(patience(8)):
+    async with site.stack, asyncio.timeout(scaled_timeout(8)):
         site.start(asyncio.create_task(site.driver.run()))
         await until(lambda: site.driver.endpoint.state.value == "connecting")
         yield site
@@ -65,10 +65,10 @@ def test_unknown_peer_is_evicted_but_outstation_is_not(monkeypatch: pytest.Monke
     async def run() -> None:
         async with running() as site:
             monkeypatch.setattr(incoming, "FIRST_REQUEST_NS", 0)
-            await site.stranger(data)
+            await site.connect_unknown_peer(data)
             await until(lambda: site.driver.endpoint.traffic.connects)
             await site.outstation(TcpOpener(LOOPBACK, site.port))
-            first, *_ = [await site.stranger() for _ in range(incoming.WAITING_MAX + 1)]
+            first, *_ = [await site.connect_unknown_peer() for _ in range(incoming.WAITING_MAX + 1)]
             assert await first.read() == b""
             assert site.driver.endpoint.traffic.connects == 2
             assert site.driver.endpoint.state.value == "up"
@@ -84,7 +84,7 @@ def test_stalled_tls_handshakes_are_evicted_and_reported(tmp_path: Path) -> None
 
     async def run() -> None:
         async with running(f", transport: tls, ca: {authority.file}, cert: {cert}, key_file: {key}") as site:
-            first, *_ = [await site.stranger() for _ in range(incoming.WAITING_MAX + 1)]
+            first, *_ = [await site.connect_unknown_peer() for _ in range(incoming.WAITING_MAX + 1)]
             with suppress(ConnectionResetError):
                 assert await first.read() == b""
             await site.outstation(TcpOpener(LOOPBACK, site.port, tls=context))

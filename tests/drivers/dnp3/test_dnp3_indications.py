@@ -14,9 +14,9 @@ from drivers.dnp3.wire.events import Event
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Broadcast, Function, Indications
 from gateway.core import quality as q
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
-from tests.drivers.dnp3.master_rig import say
+from tests.drivers.dnp3.master_rig import inject_fragment
 from tests.drivers.dnp3.plant import ONLINE
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, run_driver
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5%s}}
@@ -35,7 +35,7 @@ def unsolicited(sequence: int, indications: Indications, objects: bytes = b"") -
 
 def alarm(state: int) -> bytes:
     """Encode an event without a timestamp, so that its octets are identical each time."""
-    return codec.encode_one(codec.indexed(2, 1, (0,), (ONLINE | state,)))
+    return codec.encode_one(codec.indexed_objects(2, 1, (0,), (ONLINE | state,)))
 
 
 # --- restarts -----------------------------------------------------------------------------------------------
@@ -50,14 +50,14 @@ def test_restart_identical_to_the_previous_one_is_detected(objects: bytes) -> No
             rig.station.session.restart()  # behind a device server, so the connection stays open
             rig.station.session.enabled.clear()
             rig.shown.history.clear()
-            say(rig, unsolicited(0, Indications.DEVICE_RESTART, objects))
+            inject_fragment(rig, unsolicited(0, Indications.DEVICE_RESTART, objects))
             await asyncio.sleep(2)
             assert rtu.scan_count == scans
             assert rig.station.session.enabled == {1, 2, 3}
             events = [value for tag, value, _text in rig.shown.history if tag == "alarm"]
             assert events == ([True, False] if objects else [False])
 
-    driven(UNSOLICITED, script)
+    run_driver(UNSOLICITED, script)
 
 
 def test_duplicate_unsolicited_response_yields_one_event() -> None:
@@ -65,14 +65,14 @@ def test_duplicate_unsolicited_response_yields_one_event() -> None:
         await asyncio.sleep(1)
         rig.shown.history.clear()
         for _ in range(3):  # its CONFIRM was lost
-            say(rig, unsolicited(5, Indications(0), alarm(0x80)))
+            inject_fragment(rig, unsolicited(5, Indications(0), alarm(0x80)))
             await asyncio.sleep(1)
-        assert rig.shown.of("alarm") == [(True, "good")]
+        assert rig.shown.for_tag("alarm") == [(True, "good")]
 
-    driven(UNSOLICITED, script)
+    run_driver(UNSOLICITED, script)
 
 
-class Standing(Outstation):
+class StuckIndicationsOutstation(Outstation):
     """Outstation that sets the given indications in its next `times` responses, whatever the master does."""
 
     def __init__(self, indications: Indications, times: int) -> None:
@@ -81,11 +81,11 @@ class Standing(Outstation):
         original = self.session.to_send
 
         def to_send(now_ns: int) -> list[bytes]:
-            return [self._say(fragment) for fragment in original(now_ns)]
+            return [self._add_indications(fragment) for fragment in original(now_ns)]
 
         self.session.to_send = to_send  # type: ignore[method-assign]  # test stub
 
-    def _say(self, octets: bytes) -> bytes:
+    def _add_indications(self, octets: bytes) -> bytes:
         if octets[1] < Function.RESPONSE or self.times <= 0:
             return octets
         self.times -= 1
@@ -100,7 +100,11 @@ def test_restart_before_previous_one_is_cleared_is_detected_without_looping(time
         assert rig.driver.devices["rtu"].scan_count == scans
         assert rig.shown.points["rtu/voltage"] == (0.0, "good")
 
-    driven(SITE % "", script, far=lambda: Far(Standing(Indications.DEVICE_RESTART, times)))
+    run_driver(
+        SITE % "",
+        script,
+        far=lambda: RemoteEnd(StuckIndicationsOutstation(Indications.DEVICE_RESTART, times)),
+    )
 
 
 def test_stuck_events_lost_triggers_an_integrity_poll_every_ten_minutes() -> None:
@@ -109,7 +113,9 @@ def test_stuck_events_lost_triggers_an_integrity_poll_every_ten_minutes() -> Non
         assert 6 <= rig.driver.devices["rtu"].scan_count <= 9
         assert rig.driver.remotes["rtu"].events_lost <= 2
 
-    driven(SITE % "", script, far=lambda: Far(Standing(Indications.EVENTS_LOST, 1 << 30)))
+    run_driver(
+        SITE % "", script, far=lambda: RemoteEnd(StuckIndicationsOutstation(Indications.EVENTS_LOST, 1 << 30))
+    )
 
 
 def test_each_event_loss_triggers_an_integrity_poll() -> None:
@@ -117,11 +123,11 @@ def test_each_event_loss_triggers_an_integrity_poll() -> None:
         rtu = rig.driver.devices["rtu"]
         await asyncio.sleep(1)
         for scans in (2, 3, 4):
-            say(rig, unsolicited(scans, Indications.EVENTS_LOST))
+            inject_fragment(rig, unsolicited(scans, Indications.EVENTS_LOST))
             await asyncio.sleep(1)
             assert rtu.scan_count == scans
 
-    driven(UNSOLICITED, script)
+    run_driver(UNSOLICITED, script)
 
 
 # Pending events
@@ -140,7 +146,7 @@ def test_events_of_other_classes_are_fetched_when_indicated(event_class: int) ->
         await asyncio.sleep(40)
         assert rig.station.session.counters.requests <= requests + 2
 
-    driven(SITE % ", unsolicited: [1]", script)
+    run_driver(SITE % ", unsolicited: [1]", script)
 
 
 def test_classes_neither_polled_nor_unsolicited_are_requested_every_minute() -> None:
@@ -150,7 +156,7 @@ def test_classes_neither_polled_nor_unsolicited_are_requested_every_minute() -> 
         await asyncio.sleep(60)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 
-    driven(SITE % ", unsolicited: [1]", script)
+    run_driver(SITE % ", unsolicited: [1]", script)
 
 
 def test_configured_poll_interval_is_kept_despite_pending_events() -> None:
@@ -164,7 +170,7 @@ def test_configured_poll_interval_is_kept_despite_pending_events() -> None:
         await asyncio.sleep(600)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 
-    driven(SITE % ", poll: {class1: 5s, class3: 10m}", script)
+    run_driver(SITE % ", poll: {class1: 5s, class3: 10m}", script)
 
 
 def test_pending_events_are_polled_if_unsolicited_report_is_missing() -> None:
@@ -172,11 +178,11 @@ def test_pending_events_are_polled_if_unsolicited_report_is_missing() -> None:
         await asyncio.sleep(10)
         rig.station.session.enabled.clear()  # another master disabled them
         rig.station.event(7, point=2)
-        say(rig, unsolicited(3, Indications.CLASS_1_EVENTS))
+        inject_fragment(rig, unsolicited(3, Indications.CLASS_1_EVENTS))
         await asyncio.sleep(12)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
 
-    driven(UNSOLICITED, script)
+    run_driver(UNSOLICITED, script)
 
 
 # Outstation clock
@@ -186,25 +192,29 @@ def test_event_time_quality_follows_indications_of_its_own_response() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.batches.clear()
-        timed = codec.encode_one(codec.indexed(2, 2, (0,), (ONLINE,), (WHEN_MS,)))
-        common = codec.encode([codec.single(51, 2, WHEN_MS), codec.indexed(2, 3, (0,), (ONLINE,), (5,))])
+        timed = codec.encode_one(codec.indexed_objects(2, 2, (0,), (ONLINE,), (WHEN_MS,)))
+        common = codec.encode(
+            [codec.single(51, 2, WHEN_MS), codec.indexed_objects(2, 3, (0,), (ONLINE,), (5,))]
+        )
         untimed = alarm(0)
         for sequence, (indications, objects) in enumerate(
             [(Indications.NEED_TIME, timed), (Indications(0), timed), (Indications(0), common),
              (Indications.NEED_TIME, untimed)]
         ):  # fmt: skip
-            say(rig, unsolicited(sequence, indications, objects))
+            inject_fragment(rig, unsolicited(sequence, indications, objects))
         await asyncio.sleep(0.0005)
         doubts = [
-            quality for batch in rig.shown.batches for quality in each(batch.time_quality, len(batch.values))
+            quality
+            for batch in rig.shown.batches
+            for quality in per_row(batch.time_quality, len(batch.values))
         ]
         doubted = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
         assert doubts == [doubted, q.GOOD, doubted, q.GOOD], "the last one has no time of the outstation"
 
-    driven(UNSOLICITED, script)
+    run_driver(UNSOLICITED, script)
 
 
-def each(value: int | tuple[int, ...], count: int) -> tuple[int, ...]:
+def per_row(value: int | tuple[int, ...], count: int) -> tuple[int, ...]:
     return value if isinstance(value, tuple) else (value,) * count
 
 
@@ -222,7 +232,7 @@ def test_timestamps_from_before_clock_was_set_stay_uncertain() -> None:
         (batch,) = rig.shown.batches
         assert batch.time_quality == (q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED, q.GOOD)
 
-    driven(SITE % "", script)
+    run_driver(SITE % "", script)
 
 
 def test_time_is_written_directly_if_lan_procedure_is_unsupported(
@@ -246,5 +256,5 @@ def test_time_is_written_directly_if_lan_procedure_is_unsupported(
         assert not station.session.state
 
     with caplog.at_level(logging.INFO):
-        driven(SITE % "", script, far=lambda: Far(station))
+        run_driver(SITE % "", script, far=lambda: RemoteEnd(station))
     assert "time_procedure: plain" in caplog.text

@@ -15,7 +15,7 @@ from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.channel import Channel
 from drivers.dnp3.wire.controls import analog_output, crob, statuses, with_statuses
 from drivers.dnp3.wire.event_buffer import EventBuffer
-from drivers.dnp3.wire.events import Asked, Confirmed, Event, Indicated, Received
+from drivers.dnp3.wire.events import Confirmed, Event, IndicationsChanged, Received, RequestReceived
 from drivers.dnp3.wire.file_transfer import Download
 from drivers.dnp3.wire.files import Block, BlockState, Command, Credentials, Entry, FileStatus, State
 from drivers.dnp3.wire.link_layer import LinkSettings
@@ -26,8 +26,8 @@ from drivers.dnp3.wire.terms import Function, Indications, Operation, Status, Tr
 from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.plant import Plant, point_event
 from tests.drivers.dnp3.pump import OneShotClient, Peer, Pump, connect, opendnp3, running
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
+from tests.timeouts import scaled_timeout
 
 POINTS, EVENTS_MAX, MASTER, OUTSTATION = 5, 40, 1, 10  # as in opendnp3_peer, which is never imported
 WHEN_MS = 1_772_600_767_890
@@ -42,7 +42,7 @@ def utc_ms(_now_ns: int) -> int:
 
 
 @contextlib.asynccontextmanager
-async def asking(**settings: Any) -> AsyncIterator[tuple[OneShotClient, Peer]]:
+async def connected_master(**settings: Any) -> AsyncIterator[tuple[OneShotClient, Peer]]:
     """Connect the gateway's master to opendnp3's outstation."""
     require("opendnp3")
     port = free_port()
@@ -52,42 +52,44 @@ async def asking(**settings: Any) -> AsyncIterator[tuple[OneShotClient, Peer]]:
         channel = Channel()
         channel.join(session, local=MASTER, remote=OUTSTATION, now_ns=0)
         async with running(Pump(channel, reader, writer)) as pump:
-            await pump.until(lambda: pump.of(Indicated))  # opendnp3's initial null response
+            await pump.until(
+                lambda: pump.events_of_type(IndicationsChanged)
+            )  # opendnp3's initial null response
             yield OneShotClient(session, pump), peer
 
 
-async def ask_until(client: OneShotClient, indication: Indications) -> None:
+async def poll_until(client: OneShotClient, indication: Indications) -> None:
     """Poll until the outstation sets `indication`, because commands on stdin take effect asynchronously."""
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(scaled_timeout(10)):
         while not client.session.indications & indication:
-            await client.ask(requests.measure_delay())
+            await client.request(requests.measure_delay())
 
 
 @pytest.mark.interop
 def test_master_starts_up_sets_the_clock_and_reads_everything() -> None:
     async def body() -> None:
-        async with asking() as (client, peer):
-            await client.ask(requests.disable_unsolicited())
-            restarted = client.pump.of(Indicated)[0].indications
+        async with connected_master() as (client, peer):
+            await client.request(requests.disable_unsolicited())
+            restarted = client.pump.events_of_type(IndicationsChanged)[0].indications
             assert restarted == Indications.DEVICE_RESTART | Indications.NEED_TIME
-            await client.ask(requests.clear_restart())
+            await client.request(requests.clear_restart())
             assert client.session.indications == Indications.NEED_TIME
-            await client.ask(requests.integrity())
+            await client.request(requests.integrity())
             static = client.values(unsolicited=False)
             assert {group for group, _ in static} == {1, 3, 10, 20, 21, 30, 40, 50, 110}
             assert len(static) == 9 * POINTS
-            recorded = await client.ask(requests.record_time())
-            await client.ask(requests.write_recorded_time(utc_ms(0)))
-            delay = await client.ask(requests.measure_delay())
+            recorded = await client.request(requests.record_time())
+            await client.request(requests.write_recorded_time(utc_ms(0)))
+            delay = await client.request(requests.measure_delay())
             delay_ms = requests.propagation_ms(delay)
             assert delay_ms is not None
-            assert 0 <= delay_ms < patience(1) * 1000
-            await client.ask(requests.write_time(utc_ms, delay_ms))
+            assert 0 <= delay_ms < scaled_timeout(1) * 1000
+            await client.request(requests.write_time(utc_ms, delay_ms))
             assert client.session.indications == Indications(0)
             assert recorded.received_ns > recorded.sent_ns
-            await peer.until(lambda: len(peer.told("time_ms")) == 2)
-            for record in peer.told("time_ms"):
-                assert abs(record["time_ms"] - record["at_ms"]) < patience(1) * 1000
+            await peer.until(lambda: len(peer.records_with("time_ms")) == 2)
+            for record in peer.records_with("time_ms"):
+                assert abs(record["time_ms"] - record["at_ms"]) < scaled_timeout(1) * 1000
 
     asyncio.run(body())
 
@@ -95,12 +97,12 @@ def test_master_starts_up_sets_the_clock_and_reads_everything() -> None:
 @pytest.mark.interop
 def test_all_event_types_arrive_unsolicited_and_polled_with_flags_and_time() -> None:
     async def body() -> None:
-        async with asking() as (client, peer):
-            await client.ask(requests.disable_unsolicited())
+        async with connected_master() as (client, peer):
+            await client.request(requests.disable_unsolicited())
             kinds = ("binary", "double", "analog", "counter", "binary_output", "analog_output")
             order = " ".join(f"{kind} 2 {value} 5 {WHEN_MS}" for value, kind in enumerate(kinds, 1))
-            await client.ask(requests.enable_unsolicited())
-            peer.order(f"set {order}")
+            await client.request(requests.enable_unsolicited())
+            peer.send_command(f"set {order}")
             await client.pump.until(lambda: len(client.values(unsolicited=True)) == 6)
             unsolicited = client.values(unsolicited=True)
             assert unsolicited[2, 2] == [(0x85,)]  # opendnp3's default variations have no time
@@ -109,14 +111,14 @@ def test_all_event_types_arrive_unsolicited_and_polled_with_flags_and_time() -> 
             assert unsolicited[22, 2] == [(5, 4)]
             assert unsolicited[11, 2] == [(0x85,)]
             assert unsolicited[42, 2] == [(5, 6)]
-            await peer.until(lambda: peer.told("confirmed")[-1]["left"] == [0, 0, 0])
-            await client.ask(requests.disable_unsolicited())
-            peer.order(f"set {order}")
-            await ask_until(client, Indications.CLASS_1_EVENTS)
+            await peer.until(lambda: peer.records_with("confirmed")[-1]["left"] == [0, 0, 0])
+            await client.request(requests.disable_unsolicited())
+            peer.send_command(f"set {order}")
+            await poll_until(client, Indications.CLASS_1_EVENTS)
             timed = [
-                codec.everything(group, variation) for group, variation in ((2, 2), (4, 2), (32, 7), (22, 5))
+                codec.all_points(group, variation) for group, variation in ((2, 2), (4, 2), (32, 7), (22, 5))
             ]
-            await client.ask(requests.read(*timed))
+            await client.request(requests.read(*timed))
             polled = client.values(unsolicited=False)
             assert polled[2, 2] == [(0x85, WHEN_MS)]
             assert polled[4, 2] == [(0x85, WHEN_MS)]
@@ -129,18 +131,18 @@ def test_all_event_types_arrive_unsolicited_and_polled_with_flags_and_time() -> 
 @pytest.mark.interop
 def test_events_stay_at_outstation_until_application_acknowledges() -> None:
     async def body() -> None:
-        async with asking(acknowledgement=Acknowledgement.BY_OWNER) as (client, peer):
-            await client.ask(requests.enable_unsolicited())
-            peer.order(f"set analog 1 7 1 {WHEN_MS}")
+        async with connected_master(acknowledgement=Acknowledgement.BY_OWNER) as (client, peer):
+            await client.request(requests.enable_unsolicited())
+            peer.send_command(f"set analog 1 7 1 {WHEN_MS}")
             await client.pump.until(lambda: client.values(unsolicited=True))
-            confirmed = len(peer.told("confirmed"))
+            confirmed = len(peer.records_with("confirmed"))
             await client.pump.until(lambda: client.session.counters.repeated)  # the confirm timeout expired
-            assert len(peer.told("confirmed")) == confirmed
-            (received,) = client.pump.of(Received)
+            assert len(peer.records_with("confirmed")) == confirmed
+            (received,) = client.pump.events_of_type(Received)
             client.session.acknowledge(received.number, time.monotonic_ns())
             client.pump.flush()
-            await peer.until(lambda: len(peer.told("confirmed")) > confirmed)
-            assert len(client.pump.of(Received)) == 1
+            await peer.until(lambda: len(peer.records_with("confirmed")) > confirmed)
+            assert len(client.pump.events_of_type(Received)) == 1
 
     asyncio.run(body())
 
@@ -148,30 +150,30 @@ def test_events_stay_at_outstation_until_application_acknowledges() -> None:
 @pytest.mark.interop
 def test_all_control_types_are_executed() -> None:
     async def body() -> None:
-        async with asking() as (client, peer):
+        async with connected_master() as (client, peer):
             pulse = crob(2, Operation.PULSE_ON, trip_close=TripClose.TRIP, count=3, on_ms=250, off_ms=750)
-            selected = await client.ask(requests.select(pulse), "selection")
-            operated = await client.ask(requests.operate(pulse, selection="selection"))
+            selected = await client.request(requests.select(pulse), "selection")
+            operated = await client.request(requests.operate(pulse, selection="selection"))
             for response in (selected, operated):
                 assert statuses([pulse], response.objects) == [Status.SUCCESS]
             fields = {
                 "operation": "PULSE_ON", "trip_close": "TRIP", "count": 3, "on_ms": 250, "off_ms": 750
             }  # fmt: skip
-            assert peer.told("select")[-1] == {"select": 2, **fields}
-            assert peer.told("operate")[-1] == {"operate": 2, "how": "SelectBeforeOperate", **fields}
+            assert peer.records_with("select")[-1] == {"select": 2, **fields}
+            assert peer.records_with("operate")[-1] == {"operate": 2, "how": "SelectBeforeOperate", **fields}
             for variation, value in ((1, -70_000), (2, -300), (3, 2.5), (4, 1e300)):
                 command = analog_output(variation, value, variation)
-                response = await client.ask(requests.direct_operate(command))
+                response = await client.request(requests.direct_operate(command))
                 expected = Status.LOCAL if variation == 4 else Status.SUCCESS
                 assert statuses([command], response.objects) == [expected]
-                assert peer.told("operate")[-1]["value"] == value
-            rejected = await client.ask(requests.select(crob(4, Operation.LATCH_ON)))
+                assert peer.records_with("operate")[-1]["value"] == value
+            rejected = await client.request(requests.select(crob(4, Operation.LATCH_ON)))
             assert statuses([crob(4, Operation.LATCH_ON)], rejected.objects) == [Status.OUT_OF_RANGE]
-            before = len(peer.told("operate"))
-            client.session.ask(requests.direct_operate_no_ack(crob(1, Operation.LATCH_OFF)), token="quiet")
+            before = len(peer.records_with("operate"))
+            client.session.submit(requests.direct_operate_no_ack(crob(1, Operation.LATCH_OFF)), token="quiet")
             client.pump.flush()
-            await peer.until(lambda: len(peer.told("operate")) > before)
-            assert peer.told("operate")[-1]["operation"] == "LATCH_OFF"
+            await peer.until(lambda: len(peer.records_with("operate")) > before)
+            assert peer.records_with("operate")[-1]["operation"] == "LATCH_OFF"
 
     asyncio.run(body())
 
@@ -179,30 +181,30 @@ def test_all_control_types_are_executed() -> None:
 @pytest.mark.interop
 def test_restart_freeze_classes_and_lost_events() -> None:
     async def body() -> None:
-        async with asking() as (client, peer):
-            await client.ask(requests.disable_unsolicited())
+        async with connected_master() as (client, peer):
+            await client.request(requests.disable_unsolicited())
             cold, warm = [
-                await client.ask(make_request())
+                await client.request(make_request())
                 for make_request in (requests.cold_restart, requests.warm_restart)
             ]
             assert [reply.objects[0].columns for reply in (cold, warm)] == [((7,),), ((250,),)]
-            await client.ask(requests.clear_restart())
-            peer.order("restart")
-            peer.order(f"set counter 1 99 1 {WHEN_MS}")
+            await client.request(requests.clear_restart())
+            peer.send_command("restart")
+            peer.send_command(f"set counter 1 99 1 {WHEN_MS}")
             await asyncio.sleep(0)
-            assert not (await client.ask(requests.freeze())).refusal
-            assert not (await client.ask(requests.assign_class(3, [codec.span(30, 0, 2)]))).refusal
-            await peer.until(lambda: peer.told("assigned"))
-            assert peer.told("assigned") == [
+            assert not (await client.request(requests.freeze())).rejection
+            assert not (await client.request(requests.assign_class(3, [codec.span(30, 0, 2)]))).rejection
+            await peer.until(lambda: peer.records_with("assigned"))
+            assert peer.records_with("assigned") == [
                 {"assigned": "Class3", "kind": "AnalogInput", "start": 0, "stop": 2}
             ]
             many = " ".join(f"analog 4 {value} 1 {WHEN_MS}" for value in range(EVENTS_MAX + 5))
-            peer.order(f"set {many}")
-            await ask_until(client, Indications.EVENTS_LOST)
-            await client.ask(requests.events())
+            peer.send_command(f"set {many}")
+            await poll_until(client, Indications.EVENTS_LOST)
+            await client.request(requests.events())
             values = [value for _, value, *_ in client.values(unsolicited=False)[32, 4]]
             assert values == list(range(5, EVENTS_MAX + 5))
-            await client.ask(requests.measure_delay())
+            await client.request(requests.measure_delay())
             assert client.session.indications == Indications.NEED_TIME | Indications.DEVICE_RESTART
 
     asyncio.run(body())
@@ -211,11 +213,11 @@ def test_restart_freeze_classes_and_lost_events() -> None:
 @pytest.mark.interop
 def test_unknown_object_and_unknown_function_are_rejected() -> None:
     async def body() -> None:
-        async with asking() as (client, _):
-            unknown = await client.ask(requests.read(codec.everything(99)))
-            assert unknown.refusal == Indications.OBJECT_UNKNOWN
-            strange = await client.ask(Request(function=Function.INITIALIZE_DATA))
-            assert strange.refusal == Indications.NO_FUNCTION
+        async with connected_master() as (client, _):
+            unknown = await client.request(requests.read(codec.all_points(99)))
+            assert unknown.rejection == Indications.OBJECT_UNKNOWN
+            strange = await client.request(Request(function=Function.INITIALIZE_DATA))
+            assert strange.rejection == Indications.NO_FUNCTION
 
     asyncio.run(body())
 
@@ -223,24 +225,26 @@ def test_unknown_object_and_unknown_function_are_rejected() -> None:
 @pytest.mark.interop
 def test_master_reads_a_file_from_opendnp3() -> None:
     async def body() -> None:
-        async with asking() as (client, peer):
-            allowed = file_transfer.answer(await client.ask(file_transfer.authenticate("me", "secret")))
+        async with connected_master() as (client, peer):
+            allowed = file_transfer.response_object(
+                await client.request(file_transfer.authenticate("me", "secret"))
+            )
             assert isinstance(allowed, Credentials)
             assert allowed.key == 99
             download = Download("a.txt", key=allowed.key)
-            request: Request | None = download.begin()
+            request: Request | None = download.start()
             while request is not None:
-                request = download.take(await client.ask(request))
+                request = download.handle_response(await client.request(request))
             assert (download.status, download.data) == (FileStatus.SUCCESS, b"a file of more than one block")
-            await peer.until(lambda: peer.told("closed"))
-            assert peer.told("opened") == [{"opened": "a.txt", "mode": "READ", "key": 99}]
+            await peer.until(lambda: peer.records_with("closed"))
+            assert peer.records_with("opened") == [{"opened": "a.txt", "mode": "READ", "key": 99}]
             missing = Download("b.txt")
-            assert missing.take(await client.ask(missing.begin())) is None
+            assert missing.handle_response(await client.request(missing.start())) is None
             assert missing.status is FileStatus.FILE_NOT_FOUND
-            info = file_transfer.answer(await client.ask(file_transfer.information("a.txt")))
+            info = file_transfer.response_object(await client.request(file_transfer.information("a.txt")))
             assert isinstance(info, Entry)
             assert (info.name, info.is_directory, info.size) == ("a.txt", False, 29)
-            deleted = file_transfer.answer(await client.ask(file_transfer.delete("a.txt")))
+            deleted = file_transfer.response_object(await client.request(file_transfer.delete("a.txt")))
             assert file_transfer.status_of(deleted) is FileStatus.PERMISSION_DENIED
 
     asyncio.run(body())
@@ -251,7 +255,7 @@ def test_master_reads_a_file_from_opendnp3() -> None:
 
 @contextlib.asynccontextmanager
 async def serving(
-    plant: Plant, handle_request: Callable[[OutstationSession, Asked], None], **settings: Any
+    plant: Plant, handle_request: Callable[[OutstationSession, RequestReceived], None], **settings: Any
 ) -> AsyncIterator[tuple[OutstationSession, Pump, Peer]]:
     """Serve an outstation and wait until opendnp3's master has started up, because it rejects commands
     before.
@@ -264,7 +268,7 @@ async def serving(
     connected: asyncio.Future[Pump] = asyncio.get_running_loop().create_future()
 
     def on_event(event: Event) -> None:
-        if isinstance(event, Asked) and event.wants_answer:
+        if isinstance(event, RequestReceived) and event.wants_answer:
             handle_request(session, event)
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -276,19 +280,21 @@ async def serving(
     server = await asyncio.start_server(accept, LOOPBACK, 0)
     async with server, opendnp3("master", server.sockets[0].getsockname()[1]) as peer:
         pump = await connected
-        await peer.until(lambda: "ENABLE_UNSOLICITED" in [record["task"] for record in peer.told("task")])
+        await peer.until(
+            lambda: "ENABLE_UNSOLICITED" in [record["task"] for record in peer.records_with("task")]
+        )
         yield session, pump, peer
 
 
-def obey(session: OutstationSession, request: Asked) -> None:
+def execute_request(session: OutstationSession, request: RequestReceived) -> None:
     """Execute every request immediately, but reject controls for point 1."""
     now_ns = time.monotonic_ns()
     if request.function in CONTROLS:
         status = Status.BLOCKED if request.objects[0].indexes[0] == 1 else Status.SUCCESS
-        session.answer(request.number, now_ns, with_statuses(request.objects, [status]))
+        session.respond(request.number, now_ns, with_statuses(request.objects, [status]))
     else:
         session.state = Indications(0)
-        session.answer(request.number, now_ns)
+        session.respond(request.number, now_ns)
 
 
 @pytest.mark.interop
@@ -297,18 +303,20 @@ def test_opendnp3_starts_up_with_outstation_and_reads_everything() -> None:
         plant = Plant(g1=10, g3=4, g10=3, g20=4, g21=1, g30=600, g40=2)
         plant.points[30][1][599] = -2.5
         plant.points[1][0][9] = 0x81
-        async with serving(plant, obey) as (session, pump, peer):
-            assert {record["result"] for record in peer.told("task")} == {"SUCCESS"}
+        async with serving(plant, execute_request) as (session, pump, peer):
+            assert {record["result"] for record in peer.records_with("task")} == {"SUCCESS"}
             assert session.enabled == {1, 2, 3}
-            (written, *_) = [event for event in pump.of(Asked) if event.function == Function.WRITE]
+            (written, *_) = [
+                event for event in pump.events_of_type(RequestReceived) if event.function == Function.WRITE
+            ]
             assert abs(written.objects[0].columns[0][0] - utc_ms(0)) < 10_000
             assert 0 < written.recorded_ns < written.at_ns  # opendnp3 uses the LAN procedure
-            values = peer.told("value")
+            values = peer.records_with("value")
             assert len(values) == 624
             by_index = {(record["value"], record["index"]): record["is_"] for record in values}
             assert by_index["Analog", 599] == -2.5
             assert by_index["Binary", 9] is True
-            assert peer.told("iin")[-1]["iin"] == [0, 0]
+            assert peer.records_with("iin")[-1]["iin"] == [0, 0]
 
     asyncio.run(body())
 
@@ -316,7 +324,7 @@ def test_opendnp3_starts_up_with_outstation_and_reads_everything() -> None:
 @pytest.mark.interop
 def test_events_reach_opendnp3_and_leave_buffer_once_confirmed() -> None:
     async def body() -> None:
-        async with serving(Plant(g1=10, g30=10), obey) as (session, pump, peer):
+        async with serving(Plant(g1=10, g30=10), execute_request) as (session, pump, peer):
             events = [
                 point_event(2, 1, 1, 0x81, token="a"), point_event(2, 2, 2, 0x81, 0, WHEN_MS, "b"),
                 point_event(2, 3, 3, 0x01, 0, WHEN_MS, "c"), point_event(4, 3, 4, 0x85, 0, WHEN_MS + 5, "d"),
@@ -327,11 +335,13 @@ def test_events_reach_opendnp3_and_leave_buffer_once_confirmed() -> None:
             ]  # fmt: skip
             assert not session.buffer.add(1, events, time.monotonic_ns())
             pump.flush()
-            await pump.until(lambda: pump.of(Confirmed))
-            assert [token for event in pump.of(Confirmed) for token in event.tokens] == list("abcdefghijk")
+            await pump.until(lambda: pump.events_of_type(Confirmed))
+            assert [token for event in pump.events_of_type(Confirmed) for token in event.tokens] == list(
+                "abcdefghijk"
+            )
             assert session.buffer.capacity(1) == 20
-            await peer.until(lambda: len(peer.told("value")) == 20 + len(events))
-            received = peer.told("value")[20:]
+            await peer.until(lambda: len(peer.records_with("value")) == 20 + len(events))
+            received = peer.records_with("value")[20:]
             assert [(record["gv"].split(".")[1], record["index"], record["is_"]) for record in received] == [
                 ("Group2Var1", 1, True), ("Group2Var2", 2, True), ("Group2Var3", 3, False),
                 ("Group4Var3", 4, 2), ("Group11Var2", 5, True), ("Group22Var5", 6, 7), ("Group23Var6", 7, 1),
@@ -346,17 +356,17 @@ def test_events_reach_opendnp3_and_leave_buffer_once_confirmed() -> None:
 @pytest.mark.interop
 def test_opendnp3_controls_and_lost_events() -> None:
     async def body() -> None:
-        async with serving(Plant(g1=10, g10=3), obey) as (session, pump, peer):
+        async with serving(Plant(g1=10, g10=3), execute_request) as (session, pump, peer):
             for order in ("sbo crob 0 3", "sbo crob 1 3", "direct AnalogOutputFloat32 2 2.25", "restart"):
-                peer.order(order)
-            await peer.until(lambda: len(peer.told("done")) == 4)
-            assert [(record["summary"], record.get("points")) for record in peer.told("done")] == [
+                peer.send_command(order)
+            await peer.until(lambda: len(peer.records_with("done")) == 4)
+            assert [(record["summary"], record.get("points")) for record in peer.records_with("done")] == [
                 ("SUCCESS", [[0, "SUCCESS", "SUCCESS"]]),
                 ("SUCCESS", [[1, "SELECT_FAIL", "BLOCKED"]]),
                 ("SUCCESS", [[2, "SUCCESS", "SUCCESS"]]),
                 ("FAILURE_BAD_RESPONSE", None),
             ]
-            controls = [event for event in pump.of(Asked) if event.function in CONTROLS]
+            controls = [event for event in pump.events_of_type(RequestReceived) if event.function in CONTROLS]
             functions = [Function.SELECT, Function.OPERATE, Function.SELECT, Function.DIRECT_OPERATE]
             assert [event.function for event in controls] == functions
             assert controls[1].selection == controls[0].number
@@ -364,12 +374,14 @@ def test_opendnp3_controls_and_lost_events() -> None:
             many = [point_event(2, 1, 1, 0x81, token=number) for number in range(25)]
             session.enabled.clear()  # force the master to poll
             assert session.buffer.add(1, many, 0) == [0, 1, 2, 3, 4]
-            seen = len(peer.told("iin"))
-            peer.order("scan")
-            await pump.until(lambda: pump.of(Confirmed))
-            assert pump.of(Confirmed)[-1].tokens == list(range(5, 25))
+            seen = len(peer.records_with("iin"))
+            peer.send_command("scan")
+            await pump.until(lambda: pump.events_of_type(Confirmed))
+            assert pump.events_of_type(Confirmed)[-1].tokens == list(range(5, 25))
             # wait for EVENTS_LOST; earlier indications may still be printed first
-            await peer.until(lambda: any(record["iin"] == [0, 8] for record in peer.told("iin")[seen:]))
+            await peer.until(
+                lambda: any(record["iin"] == [0, 8] for record in peer.records_with("iin")[seen:])
+            )
 
     asyncio.run(body())
 
@@ -379,22 +391,30 @@ def test_opendnp3_freezes_and_writes_deadbands_and_intervals() -> None:
     functions = frozenset({Function.WRITE, Function.FREEZE_CLEAR})
 
     async def body() -> None:
-        async with serving(Plant(g1=1, g20=1, g30=3), obey, functions=functions) as (_, pump, peer):
+        async with serving(Plant(g1=1, g20=1, g30=3), execute_request, functions=functions) as (
+            _,
+            pump,
+            peer,
+        ):
             for order in ("deadband 2 12.5", f"interval 4 {WHEN_MS} 15", "freeze"):
-                peer.order(order)
+                peer.send_command(order)
             await pump.until(
-                lambda: [event for event in pump.of(Asked) if event.function == Function.FREEZE_CLEAR]
+                lambda: [
+                    event
+                    for event in pump.events_of_type(RequestReceived)
+                    if event.function == Function.FREEZE_CLEAR
+                ]
             )
-            await peer.until(lambda: peer.told("done"))
-            assert peer.told("done")[0]["summary"] == "SUCCESS"
-            headers = [event.objects[0] for event in pump.of(Asked)]
+            await peer.until(lambda: peer.records_with("done"))
+            assert peer.records_with("done")[0]["summary"] == "SUCCESS"
+            headers = [event.objects[0] for event in pump.events_of_type(RequestReceived)]
             assert [
                 (header.variation, header.indexes, header.columns) for header in headers if header.group == 34
             ] == [(3, (2,), ((12.5,),))]
             assert [header.columns for header in headers if header.variation == 4] == [
                 ((WHEN_MS,), (15,), (3,))
             ]
-            assert headers[-1] == codec.everything(20)
+            assert headers[-1] == codec.all_points(20)
 
     asyncio.run(body())
 
@@ -406,15 +426,17 @@ class FileServer:
         self.written = b""
         self._name = ""
 
-    def answer(self, session: OutstationSession, request: Asked) -> None:
+    def respond(self, session: OutstationSession, request: RequestReceived) -> None:
         now_ns = time.monotonic_ns()
         if not request.objects or request.objects[0].group != 70:
-            obey(session, request)
+            execute_request(session, request)
             return
         file_object = files.decode(request.objects[0].variation, request.objects[0].columns[0][0])
         reply = self.do(request.function, file_object)
-        session.answer(
-            request.number, now_ns, [codec.sized(70, files.VARIATIONS[type(reply)], files.encode(reply))]
+        session.respond(
+            request.number,
+            now_ns,
+            [codec.sized_objects(70, files.VARIATIONS[type(reply)], files.encode(reply))],
         )
 
     def do(self, function: int, file_object: files.Object) -> files.Object:
@@ -449,14 +471,14 @@ def test_opendnp3_reads_and_writes_files_on_the_outstation() -> None:
                 Function.GET_FILE_INFO, Function.AUTHENTICATE_FILE,
             }
         )  # fmt: skip
-        async with serving(Plant(g1=1), shelf.answer, functions=functions) as (_, _, peer):
+        async with serving(Plant(g1=1), shelf.respond, functions=functions) as (_, _, peer):
             for order in (
                 "ReadFile log.txt", "ReadDirectory logs", "GetFileInfo log.txt", "DeleteFile log.txt",
                 "AuthenticateFile me secret", "WriteFile new.txt content",
             ):  # fmt: skip
-                peer.order(order)
-            await peer.until(lambda: len(peer.told("done")) == 6)
-            done = {record["done"]: record for record in peer.told("done")}
+                peer.send_command(order)
+            await peer.until(lambda: len(peer.records_with("done")) == 6)
+            done = {record["done"]: record for record in peer.records_with("done")}
             assert {record["summary"] for record in done.values()} == {"SUCCESS"}
             assert done["ReadFile"]["data"] == "hello"
             assert done["ReadDirectory"]["entries"] == [["log.txt", "SIMPLE_FILE", 5]]
@@ -476,10 +498,10 @@ def test_opendnp3_reads_device_attributes() -> None:
             252: "Edge Gateway", 240: 2048, 239: 200, 205: -33.25, 217: -70_000, 200: b"\x01\x02",
             241: 1 << 31,
         }  # fmt: skip
-        async with serving(plant, obey) as (_, _, peer):
-            peer.order("attributes")
-            await peer.until(lambda: len(peer.told("attribute")) == len(plant.attributes))
-            attributes = {record["attribute"]: record["is_"] for record in peer.told("attribute")}
+        async with serving(plant, execute_request) as (_, _, peer):
+            peer.send_command("attributes")
+            await peer.until(lambda: len(peer.records_with("attribute")) == len(plant.attributes))
+            attributes = {record["attribute"]: record["is_"] for record in peer.records_with("attribute")}
             assert attributes == {**plant.attributes, 200: [1, 2]}
 
     asyncio.run(body())

@@ -22,21 +22,21 @@ from drivers.dnp3.wire.channel import Channel, ChannelSettings, StationEvent
 from drivers.dnp3.wire.controls import are_all_accepted, crob, with_statuses
 from drivers.dnp3.wire.event_buffer import EventBuffer
 from drivers.dnp3.wire.events import (
-    Answered,
-    Asked,
     Confirmed,
     Event,
     Failed,
-    Indicated,
+    IndicationsChanged,
     KeysChanged,
     Received,
+    RequestReceived,
+    ResponseComplete,
     Unconfirmed,
 )
-from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings, Request
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
+from drivers.dnp3.wire.response_challenge import ResponseKind
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.security_settings import SecuritySettings
@@ -52,10 +52,10 @@ EVENTS: Final = 120  # per run
 COMMANDS: Final = 12
 USER: Final = Credential((bytes(range(16)),), b"Alice")
 AUTHORITY: Final = Authority(bytes(32), b"Bay 7")
-GIVE_UP_NS: Final = 3 * 3600 * 1000 * MS
+TIME_LIMIT_NS: Final = 3 * 3600 * 1000 * MS
 
 
-class Line:
+class LinkSimulation:
     """An outstation that keeps events until confirmed, and a master that commits them after a random delay.
 
     The wire preserves order and delivers a byte stream in chunks. With `is_noisy`, frames may also be lost or
@@ -106,7 +106,7 @@ class Line:
         self.written: dict[object, int] = {}  # when each station's latest keys reach its disk
         self.arrives = [0, 0]  # arrival time of the last chunk, per sender
         self.uses_unsolicited = dice.random() < 0.6
-        self.made = 0
+        self.produced = 0
         self.taken: list[int] = []  # events received by the master's application
         self.confirmed: list[object] = []
         self.repeatable: set[object] = set()
@@ -119,9 +119,9 @@ class Line:
         self.later(0, self.connect)
         self.later(1, self.produce)
         self.later(2 * MS, self.poll)
-        while self.made < EVENTS or len(self.confirmed) < EVENTS or self.commands < COMMANDS:
+        while self.produced < EVENTS or len(self.confirmed) < EVENTS or self.commands < COMMANDS:
             self.now, _, action = heapq.heappop(self.agenda)
-            assert self.now < GIVE_UP_NS, "it does not come to rest"
+            assert self.now < TIME_LIMIT_NS, "it does not come to rest"
             action()
 
     def later(self, delay_ns: int, action: Callable[[], None]) -> None:
@@ -133,7 +133,7 @@ class Line:
         self.connections += 1
         self.link = self.connections
         for end in self.ends:
-            end.connected(self.now)
+            end.on_connect(self.now)
         self.arrives = [self.now, self.now]
         self.start_up()
         if self.connections < 12 and self.dice.random() < 0.8:
@@ -145,7 +145,7 @@ class Line:
         if self.link == link:
             self.link = 0
             for end in self.ends:
-                self.note(end.lost(self.now))
+                self.handle_events(end.lost(self.now))
             self.later(self.dice.randint(1, 500) * MS, self.connect)
 
     def pump(self) -> None:
@@ -163,7 +163,7 @@ class Line:
     def expire(self, sender: int, link: int) -> None:
         deadline_ns = self.ends[sender].deadline_ns()
         if self.link == link and deadline_ns is not None and deadline_ns <= self.now:
-            self.note(self.ends[sender].on_deadline(self.now))
+            self.handle_events(self.ends[sender].on_deadline(self.now))
             self.pump()
 
     def carry(self, sender: int, frame: bytes) -> None:
@@ -185,43 +185,43 @@ class Line:
 
     def arrive(self, receiver: int, chunk: bytes, link: int) -> None:
         if self.link == link:
-            self.note(self.ends[receiver].receive(chunk, self.now))
+            self.handle_events(self.ends[receiver].receive(chunk, self.now))
             self.pump()
 
     # Station activity
 
     def produce(self) -> None:
         dice = self.dice
-        for _ in range(min(dice.randint(1, 10), EVENTS - self.made)):
+        for _ in range(min(dice.randint(1, 10), EVENTS - self.produced)):
             event = point_event(
-                32, dice.choice((1, 3)), self.made % 8, 1, self.made, self.now // MS, self.made
+                32, dice.choice((1, 3)), self.produced % 8, 1, self.produced, self.now // MS, self.produced
             )
             self.outstation.buffer.add(dice.randint(1, 3), [event], self.now)
-            self.made += 1
+            self.produced += 1
         self.pump()
-        if self.made < EVENTS:
+        if self.produced < EVENTS:
             self.later(dice.randint(1, 700) * MS, self.produce)
 
     def start_up(self) -> None:
-        self.ask("start", requests.disable_unsolicited())
-        self.ask("start", requests.integrity())
+        self.request("start", requests.disable_unsolicited())
+        self.request("start", requests.integrity())
         if self.uses_unsolicited:
-            self.ask("enable", requests.enable_unsolicited())
+            self.request("enable", requests.enable_unsolicited())
 
-    def ask(self, token: object, request: Request) -> None:
+    def request(self, token: object, request: Request) -> None:
         if self.master.is_connected and self.master.capacity():
-            self.master.ask(request, token=token)
+            self.master.submit(request, token=token)
 
     def poll(self) -> None:
-        self.ask("poll", requests.events(*self.dice.choice(((), (1,), (2, 3)))))
+        self.request("poll", requests.events(*self.dice.choice(((), (1,), (2, 3)))))
         if self.commands < COMMANDS and self.master.is_connected and self.dice.random() < 0.5:
             number = self.commands
             self.commands += 1
             control = crob(number, Operation.PULSE_ON)
             if self.dice.random() < 0.5:
-                self.ask(number, requests.direct_operate(control, repeats=2))
+                self.request(number, requests.direct_operate(control, repeats=2))
             else:
-                self.ask(("select", number), requests.select(control, repeats=2))
+                self.request(("select", number), requests.select(control, repeats=2))
         if self.is_wary and isinstance(self.master, SecureMasterSession) and self.dice.random() < 0.4:
             self.master.change_update_key(AUTHORITY, self.now // MS)
         self.pump()
@@ -232,29 +232,29 @@ class Line:
             self.master.acknowledge(number, self.now)
             self.pump()
 
-    def repeated(self) -> set[int]:
+    def duplicate_events(self) -> set[int]:
         """Return the events that were received more than once."""
         return {number for number, times in Counter(self.taken).items() if times > 1}
 
     # Event handling
 
-    def note(self, events: list[StationEvent]) -> None:
+    def handle_events(self, events: list[StationEvent]) -> None:
         for session, event in events:
             if isinstance(event, KeysChanged):
                 delay = self.dice.choice((0, 20, 1000, 3000)) * MS
                 at = self.written[session] = max(self.written.get(session, 0), self.now + delay)
-                self.later(at - self.now, lambda s=session, e=event: self.keep(s, e))
+                self.later(at - self.now, lambda s=session, e=event: self.persist_keys(s, e))
             elif session is self.master:
-                self.note_master(event)
+                self.handle_master_event(event)
             elif isinstance(event, Confirmed):
                 self.confirmed += event.tokens
             elif isinstance(event, Unconfirmed):
                 self.repeatable.update(event.tokens)
-            elif isinstance(event, Asked) and event.wants_answer:
+            elif isinstance(event, RequestReceived) and event.wants_answer:
                 link, delay = self.link, self.dice.choice((0, 0, 300, 1500)) * MS
-                self.later(delay, lambda e=event, n=link: self.answer(e, n))
+                self.later(delay, lambda e=event, n=link: self.respond(e, n))
 
-    def keep(self, session: object, changed: KeysChanged) -> None:
+    def persist_keys(self, session: object, changed: KeysChanged) -> None:
         """Persist new update keys, and check that a power cut would leave both stations with a
         key in common.
         """
@@ -263,21 +263,23 @@ class Line:
         if not changed.is_awaited:
             return
         if session is self.master and isinstance(self.master, SecureMasterSession):
-            self.note(
-                [StationEvent(self.master, event) for event in self.master.keys_kept(changed, self.now)]
+            self.handle_events(
+                [StationEvent(self.master, event) for event in self.master.on_keys_stored(changed, self.now)]
             )
         elif isinstance(self.outstation, SecureOutstationSession):
-            self.outstation.keys_kept(changed, self.now)
+            self.outstation.on_keys_stored(changed, self.now)
         self.pump()
 
-    def answer(self, request: Asked, link: int) -> None:
+    def respond(self, request: RequestReceived, link: int) -> None:
         if self.link == link:
             if request.function != Function.SELECT:
                 self.done.append(request.objects[0].indexes[0])
-            self.outstation.answer(request.number, self.now, with_statuses(request.objects, [Status.SUCCESS]))
+            self.outstation.respond(
+                request.number, self.now, with_statuses(request.objects, [Status.SUCCESS])
+            )
             self.pump()
 
-    def note_master(self, event: Event) -> None:
+    def handle_master_event(self, event: Event) -> None:
         if isinstance(event, Received):
             numbers = [
                 int(value)
@@ -292,28 +294,28 @@ class Line:
             if event.number:
                 link = self.link
                 self.later(self.dice.choice((0, 50, 500, 1200)) * MS, lambda: self.commit(event.number, link))
-        elif isinstance(event, Answered) and isinstance(event.token, int):
+        elif isinstance(event, ResponseComplete) and isinstance(event.token, int):
             if are_all_accepted([crob(event.token, Operation.PULSE_ON)], event.objects):
                 self.successes.append(event.token)
-        elif isinstance(event, Answered) and isinstance(event.token, tuple):
+        elif isinstance(event, ResponseComplete) and isinstance(event.token, tuple):
             control = crob(event.token[1], Operation.PULSE_ON)
-            self.ask(event.token[1], requests.operate(control, selection=event.token, repeats=2))
+            self.request(event.token[1], requests.operate(control, selection=event.token, repeats=2))
         elif isinstance(event, Failed) and event.token == "enable":
-            self.ask("enable", requests.enable_unsolicited())
+            self.request("enable", requests.enable_unsolicited())
         elif isinstance(event, Failed) and not event.sent:
             self.refused.append(event.token)
-        elif isinstance(event, Indicated) and event.indications & Indications.DEVICE_RESTART:
-            self.ask("clear", requests.clear_restart())
+        elif isinstance(event, IndicationsChanged) and event.indications & Indications.DEVICE_RESTART:
+            self.request("clear", requests.clear_restart())
 
 
-def ran(seed: int, **options: bool) -> Line:
+def simulate(seed: int, **options: bool) -> LinkSimulation:
     """Run a simulation to completion, check its invariants and return it."""
-    line = Line(seed, **options)
+    line = LinkSimulation(seed, **options)
     try:
         line.run()
         assert sorted(map(int, line.confirmed)) == list(range(EVENTS))
         assert set(line.taken) == set(range(EVENTS))
-        assert line.repeated() <= line.repeatable
+        assert line.duplicate_events() <= line.repeatable
         assert len(line.done) == len(set(line.done))
         assert set(line.successes) <= set(line.done)
         assert not set(line.refused) & set(line.done)
@@ -326,9 +328,9 @@ def ran(seed: int, **options: bool) -> Line:
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @seeds(1, of=5, name="block")
 def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int, is_noisy: bool) -> None:
-    lines = [ran(seed, is_noisy=is_noisy) for seed in range(block * 20, block * 20 + 20)]
+    lines = [simulate(seed, is_noisy=is_noisy) for seed in range(block * 20, block * 20 + 20)]
     assert sum(line.connections - 1 for line in lines) > 10
-    assert any(line.repeated() for line in lines)
+    assert any(line.duplicate_events() for line in lines)
     assert sum(len(line.successes) for line in lines) > 60
 
 
@@ -336,7 +338,7 @@ def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @pytest.mark.parametrize("is_wary", [False, True], ids=["plain", "wary"])
 def test_no_event_is_lost_with_secure_authentication(is_noisy: bool, is_wary: bool) -> None:
-    lines = [ran(seed, is_noisy=is_noisy, is_secure=True, is_wary=is_wary) for seed in range(20)]
+    lines = [simulate(seed, is_noisy=is_noisy, is_secure=True, is_wary=is_wary) for seed in range(20)]
     assert sum(len(line.successes) for line in lines) > 60
     changes = [line.outstation.statistics[Statistic.UPDATE_KEY_CHANGES] for line in lines
                if isinstance(line.outstation, SecureOutstationSession)]  # fmt: skip
@@ -348,4 +350,4 @@ def test_no_event_is_lost_with_secure_authentication(is_noisy: bool, is_wary: bo
 def test_no_event_is_lost_with_random_seeds_and_options(
     seed: int, is_noisy: bool, is_secure: bool, is_wary: bool
 ) -> None:
-    ran(seed, is_noisy=is_noisy, is_secure=is_secure, is_wary=is_wary)
+    simulate(seed, is_noisy=is_noisy, is_secure=is_secure, is_wary=is_wary)

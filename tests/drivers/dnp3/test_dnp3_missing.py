@@ -11,9 +11,9 @@ import pytest
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function, Indications
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
-from tests.drivers.dnp3.master_rig import say
+from tests.drivers.dnp3.master_rig import inject_fragment
 from tests.drivers.dnp3.plant import ONLINE
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, run_driver
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5%s}}
@@ -60,7 +60,7 @@ def test_point_outside_class_0_is_read_by_index() -> None:
         assert rig.shown.points["rtu/flow"] == (6.0, "good")
         assert station_of(rig).named == [(2, 3)]
 
-    driven(PLAIN, script, far=lambda: Far(Module()))
+    run_driver(PLAIN, script, far=lambda: RemoteEnd(Module()))
 
 
 def test_missing_point_is_bad_and_logged_once_and_recovers(
@@ -80,7 +80,7 @@ def test_missing_point_is_bad_and_logged_once_and_recovers(
         assert rig.shown.points["rtu/level"] == (5.0, "good"), "within a minute, not with the next full read"
 
     with caplog.at_level(logging.INFO, "drivers.dnp3"):
-        driven(PLAIN, script, far=lambda: Far(Module()))
+        run_driver(PLAIN, script, far=lambda: RemoteEnd(Module()))
     (line,) = [record for record in caplog.records if "not found in the outstation" in record.message]
     assert line.points == "ai:2-3"  # type: ignore[attr-defined]  # a fact of the line
     assert [record.points for record in caplog.records if "points are available again" in record.message] == [
@@ -111,7 +111,7 @@ def test_points_rejected_together_are_retried_separately() -> None:
         assert rig.shown.points["rtu/alarm"] == (None, "bad/no-such-address")
         assert rig.shown.points["rtu/level"] == (5.0, "good")
 
-    driven(PLAIN, script, far=lambda: Far(Strict()))
+    run_driver(PLAIN, script, far=lambda: RemoteEnd(Strict()))
 
 
 def test_polled_range_turns_bad_when_omitted_later() -> None:
@@ -122,7 +122,9 @@ def test_polled_range_turns_bad_when_omitted_later() -> None:
         await asyncio.sleep(12)
         assert rig.shown.points["rtu/level"] == (None, "bad/no-such-address")
 
-    driven(SITE % ("", "read: [{points: 'ai:0-7', every: 10s}], "), script, far=lambda: Far(Module()))
+    run_driver(
+        SITE % ("", "read: [{points: 'ai:0-7', every: 10s}], "), script, far=lambda: RemoteEnd(Module())
+    )
 
 
 @pytest.mark.parametrize("silence_s", [600, 4], ids=["for good", "each time again"])
@@ -153,7 +155,7 @@ def test_silence_in_mid_response_marks_all_points_comm_lost(
         assert sorted(lost) == ["alarm", "flow", "level"], "all of them together"
         assert {text for _tag, _value, text in rig.shown.history} <= {"good", "bad/comm-lost"}
 
-    driven(PLAIN, script, far=lambda: Far(Module(points=400, fragment_size=300)))
+    run_driver(PLAIN, script, far=lambda: RemoteEnd(Module(points=400, fragment_size=300)))
 
 
 LEVEL = "1e 05 00 02 02 01 00 00 a0 40"  # 5.0
@@ -171,12 +173,14 @@ LEVEL = "1e 05 00 02 02 01 00 00 a0 40"  # 5.0
 def test_values_after_ignored_objects_are_read(other: str) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        say(rig, Fragment(Function.UNSOLICITED_RESPONSE, 3, bytes.fromhex(other + LEVEL), unsolicited=True))
+        inject_fragment(
+            rig, Fragment(Function.UNSOLICITED_RESPONSE, 3, bytes.fromhex(other + LEVEL), unsolicited=True)
+        )
         await asyncio.sleep(0.0005)
         assert rig.shown.points["rtu/level"] == (5.0, "good")
         assert rig.driver.devices["rtu"].failure_count == 0
 
-    driven(PLAIN, script)
+    run_driver(PLAIN, script)
 
 
 @pytest.mark.parametrize("is_named", [True, False], ids=["read by name", "told by nobody"])
@@ -212,7 +216,7 @@ def test_points_after_object_of_unknown_size_are_read_by_index(
         assert rig.shown.points["rtu/level"] == ((8.0, "good") if is_named else (5.0, "uncertain/stale"))
 
     with caplog.at_level(logging.WARNING):
-        driven(PLAIN, script, far=lambda: Far(Private()))
+        run_driver(PLAIN, script, far=lambda: RemoteEnd(Private()))
     assert "c8 01 00 00 00 07" in str([getattr(record, "octets", "") for record in caplog.records])
     assert any("ai:2-3" in str(getattr(record, "points", "")) for record in caplog.records) is not is_named
 
@@ -230,7 +234,7 @@ def test_point_reported_only_by_events_stays_good() -> None:
         assert rig.shown.points["rtu/level"] == (7.5, "good")
         assert rig.shown.points["rtu/flow"] == (None, "bad/no-such-address")
 
-    driven(PLAIN, script, far=lambda: Far(Module()))
+    run_driver(PLAIN, script, far=lambda: RemoteEnd(Module()))
 
 
 def test_missing_point_is_marked_again_after_reconnect() -> None:
@@ -248,4 +252,4 @@ def test_missing_point_is_marked_again_after_reconnect() -> None:
         assert len(reads) <= 5
         assert Function.READ not in {request.function for request in station_of(rig).asked}
 
-    driven(PLAIN, script, far=lambda: Far(Module()))
+    run_driver(PLAIN, script, far=lambda: RemoteEnd(Module()))

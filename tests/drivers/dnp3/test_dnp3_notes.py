@@ -13,7 +13,7 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Function, Indications, Operation, Status, TripClose
 from gateway.core.command import Outcome
 from tests.drivers.dnp3.outstation_rig import frame
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.virtual_time import run
 
 EXPOSED = """\
@@ -27,9 +27,9 @@ expose:
 """
 
 
-def commands(centre: Centre, group: int) -> list[tuple[int, Any]]:
+def commands(centre: ControlCentre, group: int) -> list[tuple[int, Any]]:
     """Return the index and status of each command event, with its state or value."""
-    events = [event for event in centre.told if event.group == group]
+    events = [event for event in centre.received_values if event.group == group]
     assert all(event.time_ms for event in events)
     return [(event.index, event.fields[0] if group == 13 else event.fields[:2]) for event in events]
 
@@ -39,7 +39,7 @@ def test_every_control_produces_a_command_event_with_its_status(tmp_path: Path) 
 
     async def main() -> None:
         async with site.serving() as gateway:
-            centre, other = Centre(site), Centre(site, "10.0.0.6", local=2)
+            centre, other = ControlCentre(site), ControlCentre(site, "10.0.0.6", local=2)
             await centre.start()
             await other.start()
             await centre.until(lambda: gateway.hub.image.find("d1", "flag").value is not None)  # type: ignore[union-attr]  # it is there
@@ -48,7 +48,7 @@ def test_every_control_produces_a_command_event_with_its_status(tmp_path: Path) 
             await centre.operate(crob(1, Operation.PULSE_OFF))
             await centre.operate(crob(7, Operation.LATCH_ON))
             operate = Fragment(Function.OPERATE, 9, codec.encode([crob(1, Operation.LATCH_ON)]))
-            centre.say(frame(operate))
+            centre.send_raw(frame(operate))
             await centre.operate(analog_output(2, 1))
             await centre.operate(analog_output(3, 1000), analog_output(3, 25))
             by_others = [
@@ -82,25 +82,25 @@ def test_generated_events_survive_a_restart(tmp_path: Path) -> None:
 
     async def before() -> int:
         async with site.serving() as gateway:
-            centre = Centre(site)
+            centre = ControlCentre(site)
             await centre.start()
             await centre.until(lambda: gateway.hub.image.find("d1", "count").value)  # type: ignore[union-attr]  # it is there
-            await centre.ask(requests.disable_unsolicited())
-            await centre.ask(requests.freeze())
-            await centre.ask(requests.read(codec.everything(21)))
+            await centre.request(requests.disable_unsolicited())
+            await centre.request(requests.freeze())
+            await centre.request(requests.read(codec.all_points(21)))
             await centre.operate(crob(1, Operation.LATCH_ON))
             centre.cut()
             await asyncio.sleep(1)
             (frozen,) = centre.events_of(21, 0)
             return int(frozen)
 
-    async def after() -> tuple[Centre, Indications]:
+    async def after() -> tuple[ControlCentre, Indications]:
         async with site.serving():
-            centre = Centre(site)
+            centre = ControlCentre(site)
             assert centre.connect()
-            await centre.ask(requests.disable_unsolicited())
+            await centre.request(requests.disable_unsolicited())
             await centre.rest(1)
-            indications = (await centre.ask(requests.events())).indications
+            indications = (await centre.request(requests.events())).indications
             return centre, indications
 
     frozen = run(before())

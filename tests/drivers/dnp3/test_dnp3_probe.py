@@ -54,7 +54,7 @@ def test_probe_polls_controls_and_downloads_files(tmp_path: Path) -> None:
             await asked(port, peer)
 
     async def asked(port: int, peer: Peer) -> None:
-        peer.order("set analog 2 2 1 1772600767890")
+        peer.send_command("set analog 2 2 1 1772600767890")
         code, output = await probe(port, "integrity")
         assert code == 0
         assert "> READ: class 1 | class 2 | class 3 | class 0" in output
@@ -67,8 +67,10 @@ def test_probe_polls_controls_and_downloads_files(tmp_path: Path) -> None:
             port, "control", "bo:2", "on", "--select", "--op", "pulse_on", "--on-ms", "300"
         )
         assert (code, "SELECT" in output, "OPERATE" in output) == (0, True, True)
-        await peer.until(lambda: bool(peer.told("operate")))  # the peer reports it from another thread
-        assert peer.told("operate")[0]["on_ms"] == 300
+        await peer.until(
+            lambda: bool(peer.records_with("operate"))
+        )  # the peer reports it from another thread
+        assert peer.records_with("operate")[0]["on_ms"] == 300
         code, output = await probe(port, "control", "ao:4", "1.5")
         assert (code, "local control" in output) == (1, True)
         code, output = await probe(port, "file", "a.txt", "--file", str(tmp_path / "a.txt"))

@@ -15,10 +15,10 @@ import pytest
 from drivers.dnp3.assemble import make_driver
 from gateway.core.command import Command, Outcome
 from tests.client.simulate.simulator import simulator
-from tests.drivers.dnp3.far import parts_of
-from tests.drivers.dnp3.master_rig import Seen, Trusted
-from tests.patience import patience
+from tests.drivers.dnp3.master_rig import NotifyingSink, SynchronisedClock
+from tests.drivers.dnp3.remote_end import compile_parts
 from tests.peers import LOOPBACK, require
+from tests.timeouts import scaled_timeout
 
 if TYPE_CHECKING:
     from py1815.master import Outstation
@@ -85,7 +85,7 @@ def test_master_reads_controls_sets_time_and_receives_events(port: int) -> None:
             assert (await bay.synchronize_time("lan")).accepted
             assert (await bay.synchronize_time("non_lan")).accepted
             assert (await bay.enable_unsolicited(1, 2, 3)).complete
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 while not bay.unsolicited:  # noqa: ASYNC110 - it keeps them in a list
                     await asyncio.sleep(0.05)
 
@@ -167,8 +167,10 @@ def test_py1815_outstation_finds_no_anomalies_in_our_requests() -> None:
     async def body() -> None:
         server = OutstationServer(session, bind=f"{LOOPBACK}:0")
         await server.start()
-        sink = Seen()
-        driver = make_driver(parts_of(OURS.replace("PORT", str(server.port))), sink=sink, clock=Trusted())
+        sink = NotifyingSink()
+        driver = make_driver(
+            compile_parts(OURS.replace("PORT", str(server.port))), sink=sink, clock=SynchronisedClock()
+        )
         running = asyncio.create_task(driver.run())
         try:
             await sink.until(lambda: sink.points.get("rtu/second") == (8.0, "good"))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from drivers.dnp3.cipher import CIPHER
-from drivers.dnp3.keys import KeyFault, UserKey, read_authorities, read_keys, write_keys
+from drivers.dnp3.keys import KeyFileError, UserKey, read_authorities, read_keys, write_keys
 from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.events import Event, KeysChanged
 from drivers.dnp3.wire.secure_master import SecureMasterSession
@@ -19,9 +19,9 @@ from drivers.dnp3.wire.update_keys import Authority, Credential
 from gateway.config.load import ConfigErrors
 from gateway.core.command import Outcome
 from gateway.core.errors import ConfigError
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven, parts_of
-from tests.drivers.dnp3.outstation_rig import POINTS, compiled
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_rig import POINTS, compile_config
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, compile_parts, run_driver
 from tests.virtual_time import now_ns, run
 
 KEY = bytes(range(16))
@@ -51,11 +51,11 @@ class Renewable(Outstation):
         )  # fmt: skip
         self.session = self.secure
 
-    def take(self, event: Event) -> None:
-        super().take(event)
+    def handle_event(self, event: Event) -> None:
+        super().handle_event(event)
         if isinstance(event, KeysChanged):
             self.changed.append(event)
-            self.secure.keys_kept(event, now_ns())
+            self.secure.on_keys_stored(event, now_ns())
 
 
 def files(folder: Path, keys: str, *, authority: int = 10) -> str:
@@ -84,7 +84,7 @@ def test_update_key_is_renewed_after_key_age(tmp_path: Path) -> None:
         assert not rig.driver.devices["rtu"].reason
 
     text = files(tmp_path, f"# ours\n10 7 {KEY.hex()} name=Alice  # of the bay\n")
-    driven(text, script, far=lambda: Far(Renewable()))
+    run_driver(text, script, far=lambda: RemoteEnd(Renewable()))
     assert (tmp_path / "keys").read_text().startswith("# ours\n10 7 ")
     assert (tmp_path / "keys").read_text().endswith("# of the bay\n")
 
@@ -100,7 +100,7 @@ def test_key_dated_in_future_is_renewed_only_with_synchronised_clock(
         assert len(rig.station.changed) == (2 if is_synchronised else 0)
 
     text = files(tmp_path, f"10 7 {KEY.hex()} name=Alice since=2100-01-01T00:00:00Z\n")
-    driven(text, script, far=lambda: Far(Renewable()))
+    run_driver(text, script, far=lambda: RemoteEnd(Renewable()))
 
 
 def test_key_that_cannot_be_stored_is_not_sent(tmp_path: Path) -> None:
@@ -112,7 +112,7 @@ def test_key_that_cannot_be_stored_is_not_sent(tmp_path: Path) -> None:
         assert "it could not be stored locally" in rig.driver.devices["rtu"].reason
         assert (await rig.command("trip", True)).outcome is Outcome.SENT
 
-    driven(files(tmp_path, f"10 7 {KEY.hex()} name=Alice\n"), script, far=lambda: Far(Renewable()))
+    run_driver(files(tmp_path, f"10 7 {KEY.hex()} name=Alice\n"), script, far=lambda: RemoteEnd(Renewable()))
 
 
 # --- as an outstation ---------------------------------------------------------------------------------------
@@ -127,13 +127,13 @@ def test_new_key_from_master_is_stored_before_use(tmp_path: Path, is_kept: bool)
     async def main() -> None:
         async with site.serving():
             session = SecureMasterSession(7, ALICE, CIPHER)
-            centre = Centre(site, session=session)
+            centre = ControlCentre(site, session=session)
             await centre.start()
             if not is_kept:
                 (tmp_path / "keys").write_text("")
             session.change_update_key(AUTHORITY, 1)
-            await centre.until(lambda: changed_of(centre))
-            centre.events += session.keys_kept(changed_of(centre)[0], now_ns())
+            await centre.until(lambda: key_changes(centre))
+            centre.events += session.on_keys_stored(key_changes(centre)[0], now_ns())
             centre.flush()
             await centre.until(lambda: len(session.credential.keys) == 1)
             assert (session.credential.keys != (KEY,)) is is_kept
@@ -146,7 +146,7 @@ def test_new_key_from_master_is_stored_before_use(tmp_path: Path, is_kept: bool)
     run(main())
 
 
-def changed_of(centre: Centre) -> list[KeysChanged]:
+def key_changes(centre: ControlCentre) -> list[KeysChanged]:
     return [event for event in centre.events if isinstance(event, KeysChanged)]
 
 
@@ -167,10 +167,10 @@ def test_key_file_round_trip(tmp_path: Path) -> None:
         assert read_keys(path)[1] == (UserKey(7, confirmed, 1_900_000_000_000),)
     assert path.read_text().splitlines()[1:] == ["", f"2 7 {KEY.hex()}"]
     assert sorted(entry.name for entry in tmp_path.iterdir()) == ["keys"]
-    with pytest.raises(KeyFault, match="the line for user 8 of station 1 no longer exists"):
+    with pytest.raises(KeyFileError, match="the line for user 8 of station 1 no longer exists"):
         write_keys(path, 1, 8, new, 0)
     (tmp_path / "keys.new").mkdir()
-    with pytest.raises(KeyFault, match="cannot write keys"):
+    with pytest.raises(KeyFileError, match="cannot write keys"):
         write_keys(path, 1, 7, new, 0)
 
 
@@ -184,7 +184,7 @@ def test_key_file_round_trip(tmp_path: Path) -> None:
 )
 def test_key_attributes_are_validated(tmp_path: Path, more: str, found: str) -> None:
     (tmp_path / "keys").write_text(f"10 7 {KEY.hex()} {more}")
-    with pytest.raises(KeyFault, match=f"line 1 of keys: {found}"):
+    with pytest.raises(KeyFileError, match=f"line 1 of keys: {found}"):
         read_keys(tmp_path / "keys")
 
 
@@ -198,22 +198,22 @@ def test_key_attributes_are_validated(tmp_path: Path, more: str, found: str) -> 
 )
 def test_authority_file_is_validated(tmp_path: Path, text: str, found: str) -> None:
     (tmp_path / "trust").write_text(text)
-    with pytest.raises(KeyFault, match=found) as caught:
+    with pytest.raises(KeyFileError, match=found) as caught:
         read_authorities(tmp_path / "trust")
     assert AUTHORITY.key.hex() not in str(caught.value)
 
 
 def test_authority_requires_user_names_and_matching_outstation(tmp_path: Path) -> None:
-    (problem,) = parts_of(files(tmp_path, f"10 7 {KEY.hex()}\n")).problems
+    (problem,) = compile_parts(files(tmp_path, f"10 7 {KEY.hex()}\n")).problems
     assert problem.found == "outstation 10, whose user has no name in the security file"
     files(tmp_path, f"1 7 {KEY.hex()} name=Alice\n", authority=11)
     more = f", security: {tmp_path / 'keys'}, authority: {tmp_path / 'trust'}"
     with pytest.raises(
         ConfigErrors, match=r"found lines for \[11\], expected one line for the local address 10"
     ):
-        compiled(tmp_path, *POINTS, more=more)
+        compile_config(tmp_path, *POINTS, more=more)
     with pytest.raises(ConfigError, match="found authority without keys"):
-        parts_of(SITE.replace("security: KEYS, ", ""))
+        compile_parts(SITE.replace("security: KEYS, ", ""))
     more = f", security: {tmp_path / 'keys'}, authority: {tmp_path / 'trust'}, outstations: {{bay-2: 11}}"
     with pytest.raises(ConfigErrors, match="found authority with several outstations"):
-        compiled(tmp_path, *POINTS, more=more)
+        compile_config(tmp_path, *POINTS, more=more)

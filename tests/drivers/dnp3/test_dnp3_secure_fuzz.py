@@ -8,14 +8,14 @@ from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.events import Event
-from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
+from drivers.dnp3.wire.response_challenge import ResponseKind
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function, Operation
-from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, controls
+from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, can_control
 from tests.drivers.dnp3.pair import Pair
 from tests.drivers.dnp3.plant import Plant
 from tests.seeds import seeds
@@ -37,7 +37,7 @@ class Meddled(Pair):
             ),
         )  # fmt: skip
 
-    def carry(self, station: MasterSession | OutstationSession, octets: bytes) -> list[Event]:
+    def deliver(self, station: MasterSession | OutstationSession, octets: bytes) -> list[Event]:
         """Deliver a fragment, sometimes preceded by a corrupted one."""
         events: list[Event] = []
         if self.is_meddled and self.dice.random() < 0.3:
@@ -61,9 +61,9 @@ def test_no_unrequested_control_runs_and_stations_recover(block: int) -> None:
         for number in range(4):
             if number % 2:
                 stations.master.change_update_key(AUTHORITY, number)
-            stations.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
+            stations.request(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
             stations.wait(3)
         assert stations.done.count(Function.DIRECT_OPERATE) <= 4, f"seed {seed}"
         stations.is_meddled = False
         stations.wait(120)
-        assert controls(stations) or controls(stations), f"seed {seed}"
+        assert can_control(stations) or can_control(stations), f"seed {seed}"

@@ -11,9 +11,9 @@ from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
-from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import decode, encode_one
+from drivers.dnp3.wire.response_challenge import ResponseKind
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.security_settings import SecuritySettings
@@ -38,7 +38,7 @@ def everything() -> list[bytes]:
     stations = Pair(master, outstation)
     master.change_update_key(AUTHORITY, 1)
     for _ in range(3):
-        stations.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
+        stations.request(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
     return [octets for _, octets in stations.wire]
 
 

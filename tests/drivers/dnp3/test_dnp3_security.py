@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from drivers.dnp3.cipher import CIPHER
-from drivers.dnp3.keys import KeyFault, read_keys
+from drivers.dnp3.keys import KeyFileError, read_keys
 from drivers.dnp3.wire.authentication import Statistic
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.update_keys import Credential
 from gateway.core.command import Outcome
 from gateway.core.errors import ConfigError
-from tests.drivers.dnp3.far import Far, Outstation, Rig, driven, parts_of
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, Rig, compile_parts, run_driver
 
 KEY = bytes(range(16))
 USER = Credential((KEY,))
@@ -30,7 +30,7 @@ devices:
 """
 
 
-def wary() -> Far:
+def wary() -> RemoteEnd:
     station = Outstation()
     station.session = SecureOutstationSession(
         station.plant,
@@ -39,7 +39,7 @@ def wary() -> Far:
         settings=station.session.settings,
         buffer=station.buffer,
     )
-    return Far(station)
+    return RemoteEnd(station)
 
 
 def site(folder: Path, key: bytes) -> str:
@@ -55,7 +55,7 @@ def test_outstation_that_requires_authentication_accepts_commands(tmp_path: Path
         assert (await rig.command("trip", True)).outcome is Outcome.SENT
         assert rig.station.names()[-2:] == ["SELECT", "OPERATE"]
 
-    driven(site(tmp_path, KEY), script, far=wary)
+    run_driver(site(tmp_path, KEY), script, far=wary)
 
 
 def test_master_can_require_authentication(tmp_path: Path) -> None:
@@ -74,14 +74,14 @@ def test_master_can_require_authentication(tmp_path: Path) -> None:
         assert not rig.driver.devices["rtu"].reason
 
     more = "aggressive_mode: true, unsolicited: [1, 2, 3], proven: [polls, commands, unsolicited]"
-    driven(site(tmp_path, KEY).replace("host:", f"{more}, host:"), script, far=wary)
+    run_driver(site(tmp_path, KEY).replace("host:", f"{more}, host:"), script, far=wary)
 
 
 @pytest.mark.parametrize("more", ["aggressive_mode: true", "proven: [polls]"])
 def test_security_options_require_keys(more: str) -> None:
     text = SITE.replace("security: FILE", more)
     with pytest.raises(ConfigError, match=f"found {more.partition(':')[0]} without keys"):
-        parts_of(text)
+        compile_parts(text)
 
 
 def test_wrong_key_blocks_controls_and_status_gives_the_reason(tmp_path: Path) -> None:
@@ -92,7 +92,7 @@ def test_wrong_key_blocks_controls_and_status_gives_the_reason(tmp_path: Path) -
         assert "session keys of user 7" in rig.driver.devices["rtu"].reason
         assert "OPERATE" not in rig.station.names()
 
-    driven(site(tmp_path, KEY[::-1]), script, far=wary)
+    run_driver(site(tmp_path, KEY[::-1]), script, far=wary)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_wrong_key_blocks_controls_and_status_gives_the_reason(tmp_path: Path) -
 )
 def test_invalid_key_file_is_rejected_without_revealing_a_key(tmp_path: Path, text: str, found: str) -> None:
     (tmp_path / "keys").write_text(text)
-    with pytest.raises(KeyFault) as caught:
+    with pytest.raises(KeyFileError) as caught:
         read_keys(tmp_path / "keys")
     assert found in str(caught.value)
     assert KEY.hex() not in str(caught.value)
@@ -122,5 +122,5 @@ def read_some(folder: Path) -> object:
 
 def test_key_for_unknown_outstation_is_an_error(tmp_path: Path) -> None:
     text = site(tmp_path, KEY).replace("remote: 10", "remote: 11")
-    (problem,) = parts_of(text).problems
+    (problem,) = compile_parts(text).problems
     assert problem.found == "a key for the unknown outstation 10"

@@ -23,30 +23,32 @@ from drivers.dnp3.wire.terms import (
     TripClose,
 )
 from drivers.dnp3.wire.transport import FIR
-from tests.drivers.dnp3.outstation_rig import frame, is_whole, once, served
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_rig import frame, is_consecutive, run_with_server, without_duplicates
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.virtual_time import now_ns
 
 
 def test_master_receives_every_change_in_order_after_startup(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         await centre.rest(20)
         counts = centre.events_of(22, 0)
         assert counts == list(range(counts[0], counts[0] + len(counts)))
         assert len(counts) > 20
         assert not centre.events_of(32, 0), "without a class it has no events"
-        centre.told.clear()
-        response = await centre.ask(requests.integrity())
-        static = {(point.group, point.index): point.fields for point in centre.told if not point.is_event}
+        centre.received_values.clear()
+        response = await centre.request(requests.integrity())
+        static = {
+            (point.group, point.index): point.fields for point in centre.received_values if not point.is_event
+        }
         assert set(static) == {(20, 0), (20, 7), (30, 0), (10, 1), (40, 2), (40, 3)}
         assert static[30, 0] == (1, 2 * static[20, 0][1] % 65536), "both of one scan"
         assert response.indications == Indications(0)
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_controls_become_commands_and_return_their_status(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         plant = site.plant
         assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
         assert plant.registers[1][20]
@@ -63,124 +65,124 @@ def test_controls_become_commands_and_return_their_status(tmp_path: Path) -> Non
         assert await centre.operate(analog_output(9, 1)) == [Status.NOT_SUPPORTED]
         assert await centre.operate(crob(1, Operation.PULSE_ON)) == [Status.NOT_SUPPORTED]
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 @pytest.mark.parametrize(("size", "count"), [(300, 23), (2048, 157)])
 def test_controls_whose_echo_does_not_fit_are_rejected(tmp_path: Path, size: int, count: int) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         before = site.plant.registers[1][20]
         fields = [column * count for column in crob(1, Operation.LATCH_ON).columns]
-        many = codec.indexed(12, 1, [*[1] * (count - 1), 300], *fields)
-        response = await centre.ask(requests.direct_operate(many))
-        assert response.refusal == Indications.PARAMETER_ERROR
+        many = codec.indexed_objects(12, 1, [*[1] * (count - 1), 300], *fields)
+        response = await centre.request(requests.direct_operate(many))
+        assert response.rejection == Indications.PARAMETER_ERROR
         assert site.plant.registers[1][20] == before
         assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
 
-    served(tmp_path, work, f"fragment: {size}")
+    run_with_server(tmp_path, work, f"fragment: {size}")
 
 
 # --- nothing is lost ----------------------------------------------------------------------------------------
 
 
 def test_unconfirmed_events_are_resent_after_reconnect(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         for _ in range(5):
             centre.is_held = True  # half-open: it neither receives nor sends
             await centre.rest(7)
             before = centre.wire
             centre.channel.lost(now_ns())
             assert centre.connect()
-            await centre.ask(requests.enable_unsolicited())
+            await centre.request(requests.enable_unsolicited())
             await centre.rest(3)
             assert before is not None
             assert not before.is_open, "the older connection is closed"
         counts = centre.events_of(22, 0)
-        assert is_whole(sorted(set(counts)))
+        assert is_consecutive(sorted(set(counts)))
         assert len(counts) - len(set(counts)) <= 5, "only what was under way when it was cut"
         assert counts[-1] > site.plant.counts[1] - 3
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 @pytest.mark.long
 def test_master_receives_backlog_after_an_hour_offline(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
         await centre.rest(3600)
         await centre.start()
         await centre.until(lambda: centre.events_of(22, 0)[-1] > site.plant.counts[1] - 3)
-        assert is_whole(once(centre.events_of(22, 0)))
+        assert is_consecutive(without_duplicates(centre.events_of(22, 0)))
         assert len(centre.events_of(22, 0)) > 360
 
-    served(tmp_path, work, scan="10s")
+    run_with_server(tmp_path, work, scan="10s")
 
 
 @pytest.mark.long
 def test_master_that_connects_for_one_poll_gets_its_events(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         for _ in range(3):
             centre.cut()
             await centre.rest(600)
             assert centre.connect()
-            centre.told.clear()
-            await centre.ask(requests.integrity())
+            centre.received_values.clear()
+            await centre.request(requests.integrity())
             counts = centre.events_of(22, 0)
-            assert is_whole(counts)
+            assert is_consecutive(counts)
             assert counts[-1] > site.plant.counts[1] - 3
 
-    served(tmp_path, work, scan="5s")
+    run_with_server(tmp_path, work, scan="5s")
 
 
 def test_unpolled_class_does_not_block_other_classes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.dnp3.peer.WINDOW", 50)
 
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        await centre.ask(requests.disable_unsolicited())
-        centre.told.clear()
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        await centre.request(requests.disable_unsolicited())
+        centre.received_values.clear()
         for _ in range(12):
             await centre.rest(10)
             site.plant.registers[1][20] ^= 1
             await centre.rest(2)
-            response = await centre.ask(requests.events(1))
+            response = await centre.request(requests.events(1))
             assert response.indications == Indications.CLASS_3_EVENTS
         assert len(centre.events_of(11, 1)) == 12
         assert not centre.events_of(22, 0)
-        response = await centre.ask(requests.events(3))
+        response = await centre.request(requests.events(3))
         assert response.indications == Indications.CLASS_3_EVENTS, "there are more than fit in memory"
-        while (await centre.ask(requests.events(3))).indications:
+        while (await centre.request(requests.events(3))).indications:
             pass
-        assert is_whole(centre.events_of(22, 0))
+        assert is_consecutive(centre.events_of(22, 0))
         assert len(centre.events_of(22, 0)) > 12 * 10
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_each_master_receives_all_events(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        other = Centre(site, "10.2.0.5", local=2)
-        disallowed = Centre(site, "10.3.0.5", local=2)
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        other = ControlCentre(site, "10.2.0.5", local=2)
+        disallowed = ControlCentre(site, "10.3.0.5", local=2)
         await other.start()
         assert disallowed.connect()
-        disallowed.session.ask(requests.integrity(), token=None)
+        disallowed.session.submit(requests.integrity(), token=None)
         disallowed.flush()
         centre.cut()
         await other.rest(10)
         await centre.start()
         await centre.rest(10)
         await other.rest(1)
-        assert is_whole(once(centre.events_of(22, 0)))
-        assert is_whole(other.events_of(22, 0))
+        assert is_consecutive(without_duplicates(centre.events_of(22, 0)))
+        assert is_consecutive(other.events_of(22, 0))
         assert set(centre.events_of(22, 0)) <= {*other.events_of(22, 0), centre.events_of(22, 0)[-1]}
         assert not disallowed.events, "not from there"
         assert site.outstation.exceptions["unknown address"]
 
-    served(tmp_path, work, outstation="masters: {main: 1, backup: {remote: 2, allow: 10.2.0.0/16}}")
+    run_with_server(tmp_path, work, outstation="masters: {main: 1, backup: {remote: 2, allow: 10.2.0.0/16}}")
 
 
 def test_unconfirmed_unsolicited_response_is_retried_with_pauses(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, _centre: Centre) -> None:
-        centre = Centre(site, acknowledgement=Acknowledgement.BY_OWNER, acknowledge_s=600)
+    async def work(site: OutstationSite, _centre: ControlCentre) -> None:
+        centre = ControlCentre(site, acknowledgement=Acknowledgement.BY_OWNER, acknowledge_s=600)
         await centre.start_without_confirming()
         centre.octets = b""
         await centre.rest(60)
@@ -192,19 +194,19 @@ def test_unconfirmed_unsolicited_response_is_retried_with_pauses(tmp_path: Path)
         assert max(map(sent.count, sent)) == 3, "octet for octet the same"
         assert site.outstation.exceptions["events not confirmed in time"] >= 4
 
-    served(tmp_path, work, outstation="confirm: 1s, retries: 2, pause: 10s")
+    run_with_server(tmp_path, work, outstation="confirm: 1s, retries: 2, pause: 10s")
 
 
 @pytest.mark.long
 def test_events_in_memory_survive_expiry_on_disk(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
         await centre.rest(3600)
         assert centre.connect()
-        assert not (await centre.ask(requests.events())).indications & Indications.EVENTS_LOST
-        assert is_whole(once(centre.events_of(22, 0)))
+        assert not (await centre.request(requests.events())).indications & Indications.EVENTS_LOST
+        assert is_consecutive(without_duplicates(centre.events_of(22, 0)))
 
-    served(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
+    run_with_server(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
 
 
 @pytest.mark.long
@@ -212,28 +214,28 @@ def test_events_expired_on_disk_set_events_lost(tmp_path: Path, monkeypatch: pyt
     for module in ("peer", "reporting"):  # events in memory would survive expiry on disk
         monkeypatch.setattr(f"drivers.dnp3.{module}.WINDOW", 50)
 
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
         await centre.rest(3600)
         assert centre.connect()
-        response = await centre.ask(requests.disable_unsolicited())
+        response = await centre.request(requests.disable_unsolicited())
         assert response.indications & Indications.EVENTS_LOST
-        while (await centre.ask(requests.events())).indications:
+        while (await centre.request(requests.events())).indications:
             pass
-        counts = once(centre.events_of(22, 0))
-        assert not is_whole(counts)
+        counts = without_duplicates(centre.events_of(22, 0))
+        assert not is_consecutive(counts)
         assert counts == sorted(set(counts))
         assert counts[-1] > site.plant.counts[1] - 3
 
-    served(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
+    run_with_server(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
 
 
 # --- misbehaving masters ---
 
 
 def test_two_masters_with_one_address(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        other = Centre(site, "10.0.0.6")
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        other = ControlCentre(site, "10.0.0.6")
         await other.start()
         assert centre.is_cut, "the newer one takes its place"
         await other.rest(5)
@@ -241,70 +243,70 @@ def test_two_masters_with_one_address(tmp_path: Path, caplog: pytest.LogCaptureF
         for _ in range(20):
             centre.cut()
             assert centre.connect()
-            await centre.ask(requests.events(1))
+            await centre.request(requests.events(1))
             other.cut()
             assert other.connect()
-            await other.ask(requests.events(1))
+            await other.request(requests.events(1))
         assert site.outstation.exceptions["two masters with one address"] > 20
         assert caplog.text.count("a second master with the same address") == 1, "said once"
         await other.rest(5)
         together = centre.events_of(22, 0) + other.events_of(22, 0)
-        assert is_whole(sorted(set(together)))
+        assert is_consecutive(sorted(set(together)))
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_master_that_waits_for_outstation_to_send_is_identified(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        other = Centre(site, local=2)
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        other = ControlCentre(site, local=2)
         assert other.connect()
         await other.until(lambda: other.session.counters.unsolicited)  # the outstation announces its restart
         centre.is_held = True
-        reconnected = Centre(site)
+        reconnected = ControlCentre(site)
         assert reconnected.connect()
         await reconnected.until(lambda: reconnected.session.counters.unsolicited)
 
-    served(tmp_path, work, outstation="masters: {main: 1, backup: 2}")
+    run_with_server(tmp_path, work, outstation="masters: {main: 1, backup: 2}")
 
 
 def test_idle_connections_do_not_disturb_the_master(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        probes = [Centre(site, "10.0.0.9", local=77) for _ in range(3)]
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        probes = [ControlCentre(site, "10.0.0.9", local=77) for _ in range(3)]
         for probe in probes:
             assert probe.connect()
         await centre.rest(5)
         assert not centre.is_cut
         assert all(len(probe.octets) == 10 for probe in probes), "asked who they are, no more"
-        assert is_whole(centre.events_of(22, 0))
+        assert is_consecutive(centre.events_of(22, 0))
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_broadcasts_are_executed_and_self_address_is_answered(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        await centre.ask(requests.disable_unsolicited())
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        await centre.request(requests.disable_unsolicited())
         on = Fragment(Function.DIRECT_OPERATE_NO_ACK, 3, codec.encode([crob(1, Operation.LATCH_ON)]))
         centre.octets = b""
-        centre.say(frame(on, to=Broadcast.NO_CONFIRM))
+        centre.send_raw(frame(on, to=Broadcast.NO_CONFIRM))
         await centre.rest(1)
         assert site.plant.registers[1][20] == 1
         assert not centre.octets
-        assert (await centre.ask(requests.events(1))).indications & Indications.BROADCAST
+        assert (await centre.request(requests.events(1))).indications & Indications.BROADCAST
         centre.octets = b""
-        centre.say(frame(Fragment(Function.DELAY_MEASURE, 7), to=SELF_ADDRESS))
+        centre.send_raw(frame(Fragment(Function.DELAY_MEASURE, 7), to=SELF_ADDRESS))
         await centre.rest(1)
         assert fragments.decode(centre.octets[11:-2]).sequence == 7
 
-    served(tmp_path, work, outstation="self_address: true")
+    run_with_server(tmp_path, work, outstation="self_address: true")
 
 
 def test_request_flood_without_reading_responses_is_bounded(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         assert centre.wire is not None
         centre.wire.is_stalled = True
         (master,) = site.outstation.masters.values()
         for number in range(1000):
-            centre.say(
+            centre.send_raw(
                 frame(
                     Fragment(Function.READ, number % 16, codec.encode(requests.integrity().objects)), number
                 )
@@ -315,7 +317,7 @@ def test_request_flood_without_reading_responses_is_bounded(tmp_path: Path) -> N
         assert centre.wire.get_write_buffer_size() < 1 << 20
         assert len(master.session._out) <= 32
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 @pytest.mark.parametrize(
@@ -345,36 +347,36 @@ def test_request_flood_without_reading_responses_is_bounded(tmp_path: Path) -> N
 def test_invalid_or_forbidden_request_is_rejected(
     tmp_path: Path, function: Function, octets: str, refusal: Indications
 ) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        await centre.ask(requests.disable_unsolicited())
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
+        await centre.request(requests.disable_unsolicited())
         centre.octets = b""
-        centre.say(frame(Fragment(function, 9, bytes.fromhex(octets))))
+        centre.send_raw(frame(Fragment(function, 9, bytes.fromhex(octets))))
         await centre.rest(0.5)
         response = fragments.decode(centre.octets[11:-2])
         assert (response.sequence, response.indications & 0x700) == (9, refusal)
-        await centre.ask(requests.integrity())
+        await centre.request(requests.integrity())
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 # --- selections ---------------------------------------------------------------------------------------------
 
 
 def test_selection_expires_and_operate_must_match_it(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
+    async def work(site: OutstationSite, centre: ControlCentre) -> None:
         on, off = (
             codec.encode([crob(1, operation)]) for operation in (Operation.LATCH_ON, Operation.LATCH_OFF)
         )
 
         async def operate(select: bytes, operate: bytes, sequence: int, wait_s: float = 0.5) -> int:
-            centre.say(frame(Fragment(Function.SELECT, 3, select)))
+            centre.send_raw(frame(Fragment(Function.SELECT, 3, select)))
             await centre.rest(wait_s)
             centre.octets = b""
-            centre.say(frame(Fragment(Function.OPERATE, sequence, operate)))
+            centre.send_raw(frame(Fragment(Function.OPERATE, sequence, operate)))
             await centre.rest(0.5)
             return fragments.decode(centre.octets[11:-2]).objects[-1]
 
-        await centre.ask(requests.disable_unsolicited())
+        await centre.request(requests.disable_unsolicited())
         before = site.plant.registers[1][20]
         assert await operate(on, off, 4) == Status.NO_SELECT
         assert await operate(on, on, 5) == Status.NO_SELECT
@@ -384,9 +386,9 @@ def test_selection_expires_and_operate_must_match_it(tmp_path: Path) -> None:
         assert site.plant.registers[1][20] == 1
         site.plant.registers[1][20] = 0
         centre.octets = b""
-        centre.say(frame(Fragment(Function.OPERATE, 4, on)))  # as if the response was lost
+        centre.send_raw(frame(Fragment(Function.OPERATE, 4, on)))  # as if the response was lost
         await centre.rest(0.5)
         assert fragments.decode(centre.octets[11:-2]).objects[-1] == Status.SUCCESS
         assert site.plant.registers[1][20] == 0, "answered, and not done again"
 
-    served(tmp_path, work, outstation="select_timeout: 2s")
+    run_with_server(tmp_path, work, outstation="select_timeout: 2s")

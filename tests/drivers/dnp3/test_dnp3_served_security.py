@@ -14,14 +14,14 @@ from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.terms import Operation, Status
 from drivers.dnp3.wire.update_keys import Credential
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.virtual_time import run
 
 KEY = bytes(range(16))
 USER = Credential((KEY,))
 
 
-def site_of(folder: Path, more: str = "") -> OutstationSite:
+def make_site(folder: Path, more: str = "") -> OutstationSite:
     """Return a site in which master 1 has user 7."""
     keys = folder / "keys.txt"
     keys.write_text(f"1 7 {KEY.hex()}  # the control room\n")
@@ -30,21 +30,21 @@ def site_of(folder: Path, more: str = "") -> OutstationSite:
 
 
 def test_only_authenticated_master_can_control(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    site = site_of(tmp_path)
+    site = make_site(tmp_path)
 
     async def main() -> None:
         async with site.serving():
-            centre = Centre(site, session=SecureMasterSession(7, USER, CIPHER))
+            centre = ControlCentre(site, session=SecureMasterSession(7, USER, CIPHER))
             await centre.start()
             assert await centre.operate(crob(1, Operation.LATCH_ON), select=True) == [Status.SUCCESS]
             assert site.plant.registers[1][20] == 1
             wrong_key_sessions = [SecureMasterSession(7, Credential((bytes(16),)), CIPHER) for _ in range(2)]
             for session in (*wrong_key_sessions, MasterSession()):
-                other = Centre(site, session=session)
+                other = ControlCentre(site, session=session)
                 assert other.connect()
-                await other.ask(requests.events(1, 2))
+                await other.request(requests.events(1, 2))
                 request = requests.direct_operate(crob(1, Operation.LATCH_OFF))
-                other.session.ask(request, token=other)
+                other.session.submit(request, token=other)
                 other.flush()
                 await other.until(lambda other=other: any(isinstance(e, Failed) for e in other.events))  # type: ignore[misc]  # bound now
             assert site.plant.registers[1][20] == 1, "nobody else did anything"
@@ -55,11 +55,11 @@ def test_only_authenticated_master_can_control(tmp_path: Path, caplog: pytest.Lo
 
 
 def test_aggressive_mode_needs_no_challenge_when_accepted(tmp_path: Path) -> None:
-    site = site_of(tmp_path, ", aggressive_mode: accept")
+    site = make_site(tmp_path, ", aggressive_mode: accept")
 
     async def main() -> None:
         async with site.serving():
-            centre = Centre(site, session=SecureMasterSession(7, USER, CIPHER, aggressive_mode=True))
+            centre = ControlCentre(site, session=SecureMasterSession(7, USER, CIPHER, aggressive_mode=True))
             await centre.start()
             received_before = len(centre.octets)
             assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]

@@ -9,24 +9,24 @@ from pathlib import Path
 import pytest
 
 from drivers.dnp3.exposed import VARIATIONS
-from drivers.dnp3.place import FAMILIES
+from drivers.dnp3.point_address import FAMILIES
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.attributes import ALL
 from drivers.dnp3.wire.controls import analog_output, crob
 from drivers.dnp3.wire.crc import BLOCK_SIZE
 from drivers.dnp3.wire.link import HEADER_SIZE
-from drivers.dnp3.wire.objects import everything
+from drivers.dnp3.wire.objects import all_points
 from drivers.dnp3.wire.terms import Operation
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.patience import patience
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 UNKNOWN = {31, 33}  # Wireshark 4.0 cannot decode these groups as integers
 UNKNOWN_EVENT = (4, 3)  # Wireshark 4.0 cannot decode this variation
 
 
-def exposed() -> str:
+def expose_section() -> str:
     """Return an `expose` section with every point type and variation; the index selects the variation."""
     lines = []
     for key, family in FAMILIES.items():
@@ -64,32 +64,32 @@ def dissect(folder: Path, octets: bytes) -> str:
     text = "".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames(octets))
     subprocess.run(
         [require("text2pcap"), "-q", "-D", "-T", "20000,40000", "-", str(capture)],
-        input=text.encode(), check=True, capture_output=True, timeout=patience(30),
+        input=text.encode(), check=True, capture_output=True, timeout=scaled_timeout(30),
     )  # fmt: skip
     done = subprocess.run(
         [require("tshark"), "-r", str(capture), "-V", "-O", "dnp3"],
-        check=True, capture_output=True, timeout=patience(60),
+        check=True, capture_output=True, timeout=scaled_timeout(60),
     )  # fmt: skip
     return done.stdout.decode()
 
 
 @pytest.mark.interop
 def test_wireshark_decodes_every_point_type_with_valid_checksums(tmp_path: Path) -> None:
-    site = OutstationSite(tmp_path, exposed=exposed(), outstation=", clock: accept")
+    site = OutstationSite(tmp_path, exposed=expose_section(), outstation=", clock: accept")
 
     async def main() -> bytes:
         async with site.serving():
-            centre = Centre(site)
+            centre = ControlCentre(site)
             await centre.start()
             await centre.rest(3)
             site.plant.registers[1][20] ^= 1
             await centre.rest(3)
-            await centre.ask(requests.integrity())
-            await centre.ask(requests.freeze())
-            await centre.ask(requests.integrity())
+            await centre.request(requests.integrity())
+            await centre.request(requests.freeze())
+            await centre.request(requests.integrity())
             await centre.operate(crob(0, Operation.LATCH_ON), analog_output(1, 2.5))
             await centre.rest(1)
-            await centre.ask(requests.read(everything(0, ALL), everything(34), everything(50)))
+            await centre.request(requests.read(all_points(0, ALL), all_points(34), all_points(50)))
             return centre.octets
 
     dissection = dissect(tmp_path, run(main()))

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from drivers.dnp3.place import FAMILIES
+from drivers.dnp3.point_address import FAMILIES
 from gateway.cli.main import cli
 from gateway.config.load import ConfigErrors, check, load
 from gateway.pipeline.plan.compiled import compile_site

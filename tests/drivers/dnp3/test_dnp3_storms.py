@@ -31,8 +31,8 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.runtime.store import Store
 from tests.config.kinds import kinds
-from tests.drivers.dnp3.far import Far, Outstation, parts_of
 from tests.drivers.dnp3.plant import ONLINE, point_event
+from tests.drivers.dnp3.remote_end import Outstation, RemoteEnd, compile_parts
 from tests.drivers.iec104.plant import Disk, PlantClock
 from tests.seeds import seeds
 from tests.system.process import dump_journal
@@ -61,7 +61,7 @@ journal: {unsynchronised: trust, history: {}}
 """
 
 
-class Keeper(Outstation):
+class TrackingOutstation(Outstation):
     """An outstation with numbered events that records which ones were unconfirmed and may be repeated."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -78,8 +78,8 @@ class Keeper(Outstation):
     def happen(self, number: int) -> None:
         self.buffer.add(1 + number % 2, [point_event(22, 1, 1, ONLINE, number, token=number)], now_ns())
 
-    def take(self, event: Event) -> None:
-        super().take(event)
+    def handle_event(self, event: Event) -> None:
+        super().handle_event(event)
         if isinstance(event, Unconfirmed):
             self.doubtful.update(event.tokens)
 
@@ -89,8 +89,8 @@ class Weather:
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.station = Keeper(self.rng)
-        self.far = Far(self.station)
+        self.station = TrackingOutstation(self.rng)
+        self.far = RemoteEnd(self.station)
         self.far.network.install()
         self.disk = SmallDisk()
         self.link = self.rng.choice(("", ", unsolicited: [1, 2]", ", unsolicited: [1], poll: {class2: 3s}"))
@@ -110,7 +110,7 @@ class Weather:
             if chance < 0.08 and remote.network.wires:
                 remote.cut()
             elif chance < 0.10:
-                remote.is_deaf = not remote.is_deaf
+                remote.is_unresponsive = not remote.is_unresponsive
             elif chance < 0.13:
                 remote.network.is_listening = not remote.network.is_listening
             elif chance < 0.2:
@@ -123,11 +123,16 @@ class Weather:
                 start()
             elif chance < 0.3:
                 self.disk.is_full = not self.disk.is_full
-        remote.network.is_listening, remote.delay_s, remote.loss, remote.is_deaf = True, 0.01, 0.0, False
+        remote.network.is_listening, remote.delay_s, remote.loss, remote.is_unresponsive = (
+            True,
+            0.01,
+            0.0,
+            False,
+        )
         self.disk.is_full = False
         await asyncio.sleep(100)
 
-    def judge(self, committed: list[int]) -> None:
+    def check_committed(self, committed: list[int]) -> None:
         """Check that all events were committed in order, and only unconfirmed ones twice."""
         assert self.station.buffer.capacity(1) == self.station.buffer.capacity(2) == 1000
         firsts = list(dict.fromkeys(committed))
@@ -156,7 +161,7 @@ def test_random_seeds_lose_no_event(seed: int) -> None:
 
 @cache
 def site(link: str) -> LinkParts:
-    return parts_of(SITE % link)
+    return compile_parts(SITE % link)
 
 
 def weather(seed: int) -> None:
@@ -184,7 +189,7 @@ def weather(seed: int) -> None:
         await asyncio.wait([*running, writing])
         for task in running:
             assert task.cancelled(), task.exception()
-        sky.judge(disk.committed)
+        sky.check_committed(disk.committed)
 
     with patch("gateway.aio.backoff.random", waits):
         run(main())
@@ -227,7 +232,7 @@ def journal_weather(seed: int) -> None:
             for point, value, *_ in record.batch.rows()
             if point.tag == "count" and isinstance(value, int) and value
         ]
-        sky.judge(committed)
+        sky.check_committed(committed)
 
     waits = SimpleNamespace(Random=partial(random.Random, seed))
     with (

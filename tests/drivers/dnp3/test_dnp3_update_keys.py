@@ -10,7 +10,7 @@ from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import authentication as security
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import update_keys
-from drivers.dnp3.wire.authentication import KeyState, Refusal, Statistic
+from drivers.dnp3.wire.authentication import AuthErrorCode, KeyState, Statistic
 from drivers.dnp3.wire.events import Event, Unauthenticated
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects, encode_one
@@ -29,7 +29,7 @@ from drivers.dnp3.wire.update_keys import (
     UserStatus,
 )
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, controls
+from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, can_control
 from tests.drivers.dnp3.pair import KEY, Pair
 from tests.drivers.dnp3.plant import Plant
 
@@ -47,7 +47,7 @@ def pair(authority: Authority | None = AUTHORITY, credential: Credential = ALICE
 def change(stations: Pair, authority: Authority = AUTHORITY, sequence: int = 1) -> list[Event]:
     assert isinstance(stations.master, SecureMasterSession)
     stations.master.change_update_key(authority, sequence)
-    return stations.talk()
+    return stations.exchange()
 
 
 def keys(stations: Pair) -> tuple[bytes, ...]:
@@ -60,10 +60,10 @@ def count(stations: Pair, statistic: Statistic) -> int:
     return stations.outstation.statistics[statistic]
 
 
-def refusals(stations: Pair) -> list[int]:
+def rejections(stations: Pair) -> list[int]:
     objects = [security.only_object(fragments.decode(octets)) for direction, octets in stations.wire
                if direction == "<" and octets[1] == Function.AUTHENTICATION_RESPONSE]  # fmt: skip
-    return [item.reason for item in objects if isinstance(item, security.Fault)]
+    return [item.reason for item in objects if isinstance(item, security.AuthErrorMessage)]
 
 
 # --- the complete exchange ---
@@ -74,49 +74,51 @@ def test_new_key_is_stored_on_both_sides_before_it_replaces_the_old() -> None:
     assert not [event for event in change(stations) if isinstance(event, Unauthenticated)]
     (new,) = keys(stations)
     assert (len(new), new != KEY) == (32, True)
-    awaited = [(event.is_awaited, event.credential.keys) for event in stations.kept]
+    awaited = [(event.is_awaited, event.credential.keys) for event in stations.key_changes]
     assert awaited == [(True, (new, KEY)), (True, (new, KEY)), (False, (new,)), (False, (new,))]
-    assert controls(stations)
+    assert can_control(stations)
     stations.outstation.lost(stations.now_ns)
     stations.master.lost(stations.now_ns)
     stations.connect()
-    assert controls(stations)
+    assert can_control(stations)
     assert count(stations, Statistic.UPDATE_KEY_CHANGES) == 1
     change(stations, sequence=2)
     assert keys(stations) != (new,), "and another one after it"
-    assert controls(stations)
+    assert can_control(stations)
 
 
 def test_keys_do_not_change_without_an_authority() -> None:
     stations = pair(authority=None)
     errors = [str(event) for event in change(stations) if isinstance(event, Unauthenticated)]
     assert "new update key of user 7: the outstation rejected it" in errors[-1]
-    assert refusals(stations) == [Refusal.KEY_CHANGE_NOT_PERMITTED]
-    assert (keys(stations), controls(stations)) == ((KEY,), True)
+    assert rejections(stations) == [AuthErrorCode.KEY_CHANGE_NOT_PERMITTED]
+    assert (keys(stations), can_control(stations)) == ((KEY,), True)
 
 
 @pytest.mark.parametrize(
     ("authority", "reason"),
     [
-        (Authority(bytes(32), b"Bay 7"), Refusal.INVALID_CERTIFICATION),
-        (Authority(AUTHORITY.key, b"Bay 8"), Refusal.AUTHENTICATION_FAILED),
+        (Authority(bytes(32), b"Bay 7"), AuthErrorCode.INVALID_CERTIFICATION),
+        (Authority(AUTHORITY.key, b"Bay 8"), AuthErrorCode.AUTHENTICATION_FAILED),
     ],
 )
-def test_wrong_authority_key_or_outstation_name_is_rejected(authority: Authority, reason: Refusal) -> None:
+def test_wrong_authority_key_or_outstation_name_is_rejected(
+    authority: Authority, reason: AuthErrorCode
+) -> None:
     stations = pair()
     change(stations, authority)
-    assert refusals(stations) == [reason]
-    assert (keys(stations), controls(stations)) == ((KEY,), True)
+    assert rejections(stations) == [reason]
+    assert (keys(stations), can_control(stations)) == ((KEY,), True)
 
 
 def test_unknown_or_mismatched_user_name_changes_no_key() -> None:
-    for name, reason in ((b"Carol", Refusal.UNKNOWN_USER), (b"Bob", None)):
+    for name, reason in ((b"Carol", AuthErrorCode.UNKNOWN_USER), (b"Bob", None)):
         stations = pair()
         assert isinstance(stations.master, SecureMasterSession)
         stations.master.credential = ALICE._replace(name=name)
         change(stations)
-        assert refusals(stations) == ([] if reason is None else [reason])
-        assert (keys(stations), controls(stations)) == ((KEY,), True)
+        assert rejections(stations) == ([] if reason is None else [reason])
+        assert (keys(stations), can_control(stations)) == ((KEY,), True)
 
 
 def test_a_master_needs_a_name_for_its_user() -> None:
@@ -135,13 +137,13 @@ def test_stations_share_a_key_whichever_message_is_lost(lost: int) -> None:
     stations.is_lost = lambda _direction, _octets: len(stations.wire) - before == lost + 1
     change(stations)
     stations.wait(60)
-    assert controls(stations)
+    assert can_control(stations)
     assert (len(keys(stations)), keys(stations) != (KEY,)) == (1, lost == 5), (
         "the confirmation alone may be missing"
     )
     assert isinstance(stations.outstation, SecureOutstationSession)
     change(stations, sequence=2)
-    assert (len(keys(stations)), keys(stations) != (KEY,), controls(stations)) == (1, True, True)
+    assert (len(keys(stations)), keys(stations) != (KEY,), can_control(stations)) == (1, True, True)
 
 
 def test_connection_lost_while_key_is_being_stored() -> None:
@@ -150,9 +152,9 @@ def test_connection_lost_while_key_is_being_stored() -> None:
     change(stations)
     for station in (stations.master, stations.outstation):
         station.lost(stations.now_ns)
-    stations.keep()
+    stations.persist_keys()
     stations.connect()
-    assert (keys(stations), controls(stations)) == ((KEY,), True)
+    assert (keys(stations), can_control(stations)) == ((KEY,), True)
 
 
 @pytest.mark.parametrize("is_master", [True, False])
@@ -161,7 +163,7 @@ def test_key_that_cannot_be_stored_is_not_used(is_master: bool) -> None:
     stations.is_disk_good = lambda at_master: at_master is not is_master
     errors = [str(event) for event in change(stations) if isinstance(event, Unauthenticated)]
     assert "new update key of user 7" in errors[-1]
-    assert (keys(stations), controls(stations)) == ((KEY,), True)
+    assert (keys(stations), can_control(stations)) == ((KEY,), True)
 
 
 # --- forged and replayed messages ---
@@ -169,14 +171,14 @@ def test_key_that_cannot_be_stored_is_not_used(is_master: bool) -> None:
 
 def send(stations: Pair, *objects: security.Object) -> None:
     """Send objects to the outstation, bypassing the master session."""
-    octets = b"".join(encode_one(security.objects_of(item)) for item in objects)
+    octets = b"".join(encode_one(security.wrap_object(item)) for item in objects)
     stations.outstation.receive(
         fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, 3, octets)), stations.now_ns
     )
     stations.wire += [("<", octets) for octets in stations.outstation.to_send(stations.now_ns)]
 
 
-def certified(**others: object) -> UserStatus:
+def certified_status(**others: object) -> UserStatus:
     status = UserStatus(4, 3, 9, update_keys.SINGLE_USER, 30, b"Alice")._replace(**others)
     return status._replace(proof=update_keys.certify(AUTHORITY.key, status))
 
@@ -187,54 +189,54 @@ def test_replayed_exchange_changes_nothing() -> None:
     change(stations)
     sent = [octets for direction, octets in stations.wire[before:] if direction == ">"]
     for octets in sent:
-        stations.take(stations.outstation.receive(octets, stations.now_ns))
+        stations.handle_events(stations.outstation.receive(octets, stations.now_ns))
         stations.outstation.to_send(stations.now_ns)
     assert count(stations, Statistic.UPDATE_KEY_CHANGES) == 1
     stations.wait(3)
-    assert controls(stations)
+    assert can_control(stations)
 
 
 @pytest.mark.parametrize(
     ("others", "reason"),
     [
-        ({"method": 3}, Refusal.KEY_CHANGE_NOT_PERMITTED),
-        ({"method": 68}, Refusal.KEY_CHANGE_NOT_PERMITTED),
-        ({"operation": 2}, Refusal.KEY_CHANGE_NOT_PERMITTED),
-        ({"role": 0}, Refusal.NOT_AUTHORIZED),
-        ({"name": b"Eve"}, Refusal.UNKNOWN_USER),
+        ({"method": 3}, AuthErrorCode.KEY_CHANGE_NOT_PERMITTED),
+        ({"method": 68}, AuthErrorCode.KEY_CHANGE_NOT_PERMITTED),
+        ({"operation": 2}, AuthErrorCode.KEY_CHANGE_NOT_PERMITTED),
+        ({"role": 0}, AuthErrorCode.NOT_AUTHORIZED),
+        ({"name": b"Eve"}, AuthErrorCode.UNKNOWN_USER),
     ],
 )
-def test_unsupported_user_status_change_is_rejected(others: dict[str, object], reason: Refusal) -> None:
+def test_unsupported_user_status_change_is_rejected(others: dict[str, object], reason: AuthErrorCode) -> None:
     stations = pair()
-    send(stations, certified(**others))
-    assert refusals(stations) == [reason]
+    send(stations, certified_status(**others))
+    assert rejections(stations) == [reason]
 
 
 def test_older_certification_is_rejected_and_repeated_one_accepted() -> None:
     stations = pair()
     for _ in range(2):
-        send(stations, certified())
-    assert not refusals(stations)
-    send(stations, certified(sequence=8))
-    send(stations, certified(days=9999))
-    assert refusals(stations) == [Refusal.INVALID_CERTIFICATION] * 2
+        send(stations, certified_status())
+    assert not rejections(stations)
+    send(stations, certified_status(sequence=8))
+    send(stations, certified_status(days=9999))
+    assert rejections(stations) == [AuthErrorCode.INVALID_CERTIFICATION] * 2
 
 
 def test_unrequested_or_mismatched_key_change_is_rejected() -> None:
     stations = pair()
     send(stations, KeyRequest(4, b"Alice", bytes(32)))
-    assert refusals(stations) == [Refusal.UNKNOWN_USER], "she was not certified"
-    send(stations, certified())
+    assert rejections(stations) == [AuthErrorCode.UNKNOWN_USER], "she was not certified"
+    send(stations, certified_status())
     send(stations, KeyRequest(3, b"Alice", bytes(32)))
     send(stations, KeyRequest(4, b"Alice", b"123"))
     send(stations, NewKey(1, 7, bytes(80)), Confirmation(bytes(32)))
-    assert len(refusals(stations)) == 4
+    assert len(rejections(stations)) == 4
     send(stations, KeyRequest(4, b"Alice", bytes(32)))
     reply = security.only_object(fragments.decode(stations.wire[-1][1]))
     assert isinstance(reply, KeyReply)
     send(stations, NewKey(reply.sequence, 8, bytes(80)), Confirmation(bytes(32)))
-    assert refusals(stations)[4:] == [Refusal.AUTHENTICATION_FAILED]
-    assert not stations.kept
+    assert rejections(stations)[4:] == [AuthErrorCode.AUTHENTICATION_FAILED]
+    assert not stations.key_changes
 
 
 def test_key_expires_with_its_user() -> None:
@@ -242,29 +244,29 @@ def test_key_expires_with_its_user() -> None:
     errand = UpdateKeyChange(b"Alice", AUTHORITY, 1, CIPHER)
     stations = pair()
     assert isinstance(stations.outstation, SecureOutstationSession)
-    send(stations, certified())
+    send(stations, certified_status())
     setup = UpdateKeyReceiver(AUTHORITY, {b"Alice": 7}, CIPHER)
-    assert setup.certify(certified()) is None
-    (request,) = security.objects_in(as_request(errand.request()))
+    assert setup.certify(certified_status()) is None
+    (request,) = security.extract_objects(as_request(errand.request()))
     assert isinstance(request, KeyRequest)
-    reply = setup.begin(request, 5)
+    reply = setup.start(request, 5)
     assert isinstance(reply, KeyReply)
-    errand.meet(reply)
-    new, proof = security.objects_in(as_request(*errand.change()))
+    errand.record_reply(reply)
+    new, proof = security.extract_objects(as_request(*errand.change()))
     assert isinstance(new, NewKey)
     assert isinstance(proof, Confirmation)
-    offer = setup.take(new, proof)
+    offer = setup.receive_key(new, proof)
     assert offer is not None
     assert (offer.user, offer.key, offer.days) == (7, errand.key, 30)
     assert errand.is_confirmed(offer.confirmation)
-    assert setup.take(new, proof) is None, "it comes again"
+    assert setup.receive_key(new, proof) is None, "it comes again"
     over = pair(credential=ALICE._replace(until_ms=2_000))
-    assert controls(over)
+    assert can_control(over)
     assert isinstance(over.outstation, SecureOutstationSession)
     assert over.outstation.key_state(7, over.now_ns) is KeyState.OK
     over.wait(2)
     assert over.outstation.key_state(7, over.now_ns) is KeyState.NOT_SET
-    assert not controls(over)
+    assert not can_control(over)
 
 
 def as_request(*objects: Objects) -> Fragment:

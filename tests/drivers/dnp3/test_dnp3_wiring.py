@@ -21,19 +21,22 @@ from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.aio.udp import UdpOpener
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.drivers.dnp3.far import parts_of
+from tests.drivers.dnp3.remote_end import compile_parts
 from tests.drivers.dnp3.wiring_rig import SITE, Station
-from tests.drivers.iec104.plant import Shown
-from tests.patience import patience
+from tests.drivers.iec104.plant import RecordingSink
 from tests.peers import LOOPBACK
+from tests.timeouts import scaled_timeout
 
 
 @contextlib.asynccontextmanager
-async def both(link: str, opener: Opener) -> AsyncIterator[tuple[Dnp3Driver, Shown]]:
-    sink = Shown()
-    driver = make_driver(parts_of(SITE.replace("LINK", link)), sink=sink, clock=SystemClock())
+async def both(link: str, opener: Opener) -> AsyncIterator[tuple[Dnp3Driver, RecordingSink]]:
+    sink = RecordingSink()
+    driver = make_driver(compile_parts(SITE.replace("LINK", link)), sink=sink, clock=SystemClock())
     station = Station(opener)
-    tasks = [asyncio.create_task(coroutine) for coroutine in (driver.run(), station.endpoint.keep(station))]
+    tasks = [
+        asyncio.create_task(coroutine)
+        for coroutine in (driver.run(), station.endpoint.keep_connected(station))
+    ]
     try:
         yield driver, sink
     finally:
@@ -44,7 +47,7 @@ async def both(link: str, opener: Opener) -> AsyncIterator[tuple[Dnp3Driver, Sho
 
 def reads(link: str, opener: Callable[[], Opener]) -> None:
     async def body() -> None:
-        async with both(link, opener()) as (driver, sink), asyncio.timeout(patience(20)):
+        async with both(link, opener()) as (driver, sink), asyncio.timeout(scaled_timeout(20)):
             while sink.points.get("rtu/a") != (1.5, "good"):  # noqa: ASYNC110 - the sink tells nobody
                 await asyncio.sleep(0.01)
             assert driver.endpoint.state.value == "up"
@@ -104,7 +107,7 @@ def test_address_outside_allow_list_is_rejected(caplog: pytest.LogCaptureFixture
 
 
 async def until_open(connect: Callable[[], Awaitable[Any]]) -> Any:
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(scaled_timeout(10)):
         while True:
             with contextlib.suppress(ConnectionRefusedError):
                 return await connect()

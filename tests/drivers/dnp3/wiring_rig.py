@@ -27,7 +27,7 @@ class Station:
         self.endpoint = Endpoint("station", opener, clock=SystemClock())
 
     def link_up(self) -> None:
-        self.session.connected(time.monotonic_ns())
+        self.session.on_connect(time.monotonic_ns())
 
     def link_events(self, events: list[StationEvent]) -> None: ...
     def link_closing(self) -> None: ...

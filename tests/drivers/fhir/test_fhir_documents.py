@@ -66,6 +66,6 @@ def test_reference_resolves_despite_a_malformed_entry() -> None:
     patient = {"resourceType": "Patient", "id": "1", "gender": "female"}
     entries = [{"fullUrl": ["x"], "resource": {}}, {"fullUrl": "urn:uuid:1", "resource": patient}]
     result = {"resourceType": "Bundle", "entry": entries, "subject": {"reference": "urn:uuid:1"}}
-    (node,) = KIND.nodes_of(json.dumps(result).encode(), "")
+    (node,) = KIND.parse_nodes(json.dumps(result).encode(), "")
     (gender,) = KIND.nodes("subject.resolve().gender")(node)
     assert KIND.value(gender) == "female"

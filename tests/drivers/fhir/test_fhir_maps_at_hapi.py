@@ -15,7 +15,7 @@ from gateway.core.document import BinaryKind, Document
 from gateway.core.patients import Patient
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import as_bytes, document_translator
-from tests.drivers.fhir.hapi_peer.engine import ask, missing
+from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.verdict_cases import US_CORE
 
 ROOT = Path(__file__).parents[3]
@@ -58,7 +58,9 @@ def outputs(map_: DocumentMap) -> Iterator[tuple[str, Document]]:
                 yield f"case {case.name!r}", written.document
     for name, data in corpus(map_.read.type):
         try:
-            several = translator.forward(Document.of(map_.read.type, data)) if translator.takes(data) else ()
+            several = (
+                translator.forward(Document.of(map_.read.type, data)) if translator.applies_to(data) else ()
+            )
         except ValueError:
             continue  # The message is dead-lettered, so nothing is written.
         yield from ((name, written.document) for written in several)
@@ -89,7 +91,9 @@ def test_hapi_accepts_what_the_maps_write(tmp_path: Path) -> None:
         file.write_bytes(data)
 
     errors: dict[str, list[str]] = {}
-    for file, (stem, name), verdict in zip(files, origins.values(), ask(tmp_path, files), strict=True):
+    for file, (stem, name), verdict in zip(
+        files, origins.values(), validate_files(tmp_path, files), strict=True
+    ):
         for id_, text in sorted(verdict.errors):
             if any(re.fullmatch(pattern, text) for pattern in NOT_OURS):
                 continue

@@ -21,8 +21,8 @@ from gateway.core.validation import Finding
 from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.unpacked import unpack
 from tests.drivers.fhir.verdict_cases import US_CORE
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 Clauses = Mapping[str, str]
 
@@ -72,7 +72,7 @@ THEY_ARE_WRONG: Mapping[str, Clauses] = {
 """False errors that a peer reports."""
 
 
-def clause_of(clauses: Clauses, texts: Iterable[str]) -> str:
+def first_unexplained(clauses: Clauses, texts: Iterable[str]) -> str:
     """Return the first text that no clause explains, or an empty string."""
     for text in texts:
         if not any(re.fullmatch(pattern, text) for pattern in clauses):
@@ -84,9 +84,9 @@ def left_over(peer: str, our_errors: Sequence[Finding], peer_errors: Sequence[st
     """Return an unexplained error if only one of the two validators reports errors."""
     if bool(our_errors) == bool(peer_errors):
         return ""
-    return clause_of(THEY_PASS_OVER[peer], [finding.rule for finding in our_errors]) or clause_of(
-        THEY_ARE_WRONG[peer], peer_errors
-    )
+    return first_unexplained(
+        THEY_PASS_OVER[peer], [finding.rule for finding in our_errors]
+    ) or first_unexplained(THEY_ARE_WRONG[peer], peer_errors)
 
 
 @pytest.mark.interop
@@ -97,9 +97,10 @@ def test_each_difference_to_these_validators_has_a_clause(tmp_path: Path) -> Non
         pytest.skip("the official examples are not there")
     cases = {file.name: file.read_bytes() for file in verdict_cases.examples()}
     cases |= {
-        f"{case.example.name}, {case.act}": write_json(case.resource) for case in verdict_cases.planted()
+        f"{case.example.name}, {case.act}": write_json(case.resource)
+        for case in verdict_cases.injected_fault_cases()
     }
-    cases |= {name: json.dumps(resource).encode() for name, resource in verdict_cases.profiled()}
+    cases |= {name: json.dumps(resource).encode() for name, resource in verdict_cases.profile_cases()}
     unpack(US_CORE, tmp_path)
     done = subprocess.run(
         ["node", "verdicts.js", *map(str, (tmp_path / "package").glob("StructureDefinition-*.json"))],
@@ -107,7 +108,7 @@ def test_each_difference_to_these_validators_has_a_clause(tmp_path: Path) -> Non
         input=b"\n".join(json.dumps(data.decode()).encode() for data in cases.values()),
         capture_output=True,
         check=True,
-        timeout=patience(120),
+        timeout=scaled_timeout(120),
     )
     validator = Validator(load_definitions([US_CORE]).definitions)
     different: dict[str, str] = {}

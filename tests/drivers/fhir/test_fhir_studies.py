@@ -17,7 +17,7 @@ from drivers.fhir import study_batcher
 from drivers.fhir.config import FhirDestination
 from drivers.fhir.rest import delivery
 from drivers.fhir.rest.destinations import make_destination
-from drivers.fhir.server.keeping import KeepingDestination
+from drivers.fhir.server.local_destination import LocalStoreDestination
 from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.studies import OTHER_PATIENT
@@ -28,7 +28,14 @@ from gateway.core.document_transport import ConfirmationFollows, DocumentDestina
 from gateway.core.errors import LinkError
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import document_translator
-from tests.drivers.fhir.rest.fhir_servers import Asked, Said, destination, outcome, outgoing, serving
+from tests.drivers.fhir.rest.fhir_servers import (
+    ReceivedRequest,
+    StubResponse,
+    destination,
+    outcome,
+    outgoing,
+    serving,
+)
 from tests.drivers.fhir.updates.update_rig import Server
 
 MAP = Path(__file__).parents[3] / "translation_maps" / "documents" / "dicom" / "study-to-fhir.yaml"
@@ -69,10 +76,10 @@ def check(study: dict[str, Any]) -> None:
 def _brief_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(study_batcher, "PAUSE_S", 0.02)
     monkeypatch.setattr(study_batcher, "PAUSE_FACTOR", 0)
-    monkeypatch.setattr(delivery, "SETTLE_S", 0.02)
+    monkeypatch.setattr(delivery, "RESEND_DELAY_S", 0.02)
 
 
-async def arrived(client: DocumentDestination, documents: Iterable[bytes]) -> list[str | None]:
+async def deliver_documents(client: DocumentDestination, documents: Iterable[bytes]) -> list[str | None]:
     """Send each document until it is accepted or rejected, as a queue does."""
     waiting = deque(outgoing(data, number) for number, data in enumerate(documents))
     results, unconfirmed = [], []
@@ -92,8 +99,8 @@ def test_study_grows_even_if_responses_are_lost(lost: set[int]) -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port) as client:
             server.cut_after = lost
-            assert await arrived(client, [*bundles(), bundles()[0]]) == [None] * 5
-            (study,) = server.of("ImagingStudy")
+            assert await deliver_documents(client, [*bundles(), bundles()[0]]) == [None] * 5
+            (study,) = server.resources_of_type("ImagingStudy")
             check(study)
             assert study["meta"]["versionId"] == "2"  # the first object, then all others together
 
@@ -101,14 +108,14 @@ def test_study_grows_even_if_responses_are_lost(lost: set[int]) -> None:
 
 
 def test_rejected_object_does_not_block_the_others() -> None:
-    def refuse(request: Asked) -> Said | None:
-        return Said(422, outcome("invalid")) if b"1.2.3.1.2" in request.body else None
+    def refuse(request: ReceivedRequest) -> StubResponse | None:
+        return StubResponse(422, outcome("invalid")) if b"1.2.3.1.2" in request.body else None
 
     async def work() -> None:
         async with serving(refuse) as server, destination(server.port) as client:
-            results = await arrived(client, bundles())
+            results = await deliver_documents(client, bundles())
             assert sorted(map(bool, results)) == [False] * 3 + [True]
-            (study,) = server.of("ImagingStudy")
+            (study,) = server.resources_of_type("ImagingStudy")
             instances = {instance["uid"] for series in study["series"] for instance in series["instance"]}
             assert instances == {"1.2.3.1.1", "1.2.3.1.3", "1.2.3.2.0"}
 
@@ -120,9 +127,9 @@ def test_concurrent_objects_all_reach_the_study() -> None:
 
     async def work() -> None:
         async with serving() as server, destination(server.port, connections=4) as client:
-            sent = [arrived(client, [data]) for data in bundles()]
+            sent = [deliver_documents(client, [data]) for data in bundles()]
             assert await asyncio.gather(*sent) == [[None]] * 4
-            (study,) = server.of("ImagingStudy")
+            (study,) = server.resources_of_type("ImagingStudy")
             assert study["numberOfInstances"] == 4
 
     asyncio.run(work())
@@ -132,11 +139,11 @@ def test_values_set_by_the_server_are_preserved() -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port) as client:
             first, second, *_ = bundles()
-            assert await arrived(client, [first]) == [None]
-            (study,) = server.of("ImagingStudy")
+            assert await deliver_documents(client, [first]) == [None]
+            (study,) = server.resources_of_type("ImagingStudy")
             study |= {"description": "Head", "numberOfInstances": 90}
-            assert await arrived(client, [second]) == [None]
-            (study,) = server.of("ImagingStudy")
+            assert await deliver_documents(client, [second]) == [None]
+            (study,) = server.resources_of_type("ImagingStudy")
             assert (study["description"], study["numberOfInstances"]) == ("Head", 90)
             assert len(study["series"][0]["instance"]) == 2
 
@@ -149,11 +156,13 @@ def test_duplicate_study_does_not_block_the_queue() -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port) as client:
             first, second, *_ = bundles()
-            assert await arrived(client, [first]) == [None]
-            (study,) = server.of("ImagingStudy")
+            assert await deliver_documents(client, [first]) == [None]
+            (study,) = server.resources_of_type("ImagingStudy")
             server.resources["ImagingStudy/twin"] = {**study, "id": "twin"}
-            server.instead = lambda request: Said(200, {"resourceType": "Bundle"}) if request.body else None
-            (rejection,) = await arrived(client, [second])
+            server.instead = lambda request: (
+                StubResponse(200, {"resourceType": "Bundle"}) if request.body else None
+            )
+            (rejection,) = await deliver_documents(client, [second])
             assert "several resources" in (rejection or "")
 
     asyncio.run(work())
@@ -162,10 +171,10 @@ def test_duplicate_study_does_not_block_the_queue() -> None:
 def test_built_in_server_builds_the_same_study(tmp_path: Path) -> None:
     async def work() -> list[str | None]:
         client = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        assert isinstance(client, KeepingDestination)
-        client.store_in(tmp_path)
+        assert isinstance(client, LocalStoreDestination)
+        client.set_state_dir(tmp_path)
         try:
-            return await arrived(client, [*bundles(), bundles()[0]])
+            return await deliver_documents(client, [*bundles(), bundles()[0]])
         finally:
             client.close()
 
@@ -182,14 +191,14 @@ def test_an_object_never_joins_the_study_of_another_patient(tmp_path: Path) -> N
 
     server = Server()
     assert [server.send(document) for document in documents] == [[None], [OTHER_PATIENT], [None]]
-    assert server.of("ImagingStudy")[0]["numberOfInstances"] == 2
+    assert server.resources_of_type("ImagingStudy")[0]["numberOfInstances"] == 2
 
     async def work() -> None:
         built_in = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        assert isinstance(built_in, KeepingDestination)
-        built_in.store_in(tmp_path)
+        assert isinstance(built_in, LocalStoreDestination)
+        built_in.set_state_dir(tmp_path)
         try:
-            assert await arrived(built_in, documents) == [None, OTHER_PATIENT, None]
+            assert await deliver_documents(built_in, documents) == [None, OTHER_PATIENT, None]
         finally:
             built_in.close()
 

@@ -63,7 +63,9 @@ async def at_once(work: Callable[[], bytes]) -> bytes:
     return work()
 
 
-async def answer_of(gathering: StudyBatcher, data: bytes, name: str) -> Awaitable[str | None] | str | None:
+async def send_document(
+    gathering: StudyBatcher, data: bytes, name: str
+) -> Awaitable[str | None] | str | None:
     parsed = study_bundle(data)
     assert parsed is not None
     try:
@@ -72,11 +74,11 @@ async def answer_of(gathering: StudyBatcher, data: bytes, name: str) -> Awaitabl
         return later.answer
 
 
-async def settled(results: Sequence[object]) -> list[object]:
+async def await_results(results: Sequence[object]) -> list[object]:
     return [await result if isinstance(result, asyncio.Future) else result for result in results]
 
 
-def written_for(count: int, *, every_s: float) -> int:
+def count_written(count: int, *, every_s: float) -> int:
     """Return the total number of objects written for a study of `count` objects."""
 
     async def main() -> int:
@@ -84,9 +86,9 @@ def written_for(count: int, *, every_s: float) -> int:
         gathering = StudyBatcher(server.write, at_once)
         results = []
         for number in range(count):
-            results.append(await answer_of(gathering, bundle(number), str(number)))
+            results.append(await send_document(gathering, bundle(number), str(number)))
             await asyncio.sleep(every_s)
-        assert await settled(results) == [None] * count
+        assert await await_results(results) == [None] * count
         assert len(server.objects) == count
         gathering.close()
         return server.written
@@ -97,7 +99,7 @@ def written_for(count: int, *, every_s: float) -> int:
 @pytest.mark.long
 @pytest.mark.parametrize("every_s", [0.0, 0.01, 0.1])
 def test_work_for_a_study_is_not_quadratic(every_s: float) -> None:
-    small, large = (written_for(count, every_s=every_s) for count in (500, 2000))
+    small, large = (count_written(count, every_s=every_s) for count in (500, 2000))
     assert small < 500 * 500 / 10  # writing one by one would cost half the square
     assert large < small * 8
 
@@ -106,10 +108,10 @@ def test_single_object_is_sent_without_delay() -> None:
     async def main() -> None:
         server = Server()
         gathering = StudyBatcher(server.write, at_once)
-        assert await answer_of(gathering, bundle(1), "1") is None
-        assert await answer_of(gathering, bundle(1, "1.2.4"), "2") is None  # another study
+        assert await send_document(gathering, bundle(1), "1") is None
+        assert await send_document(gathering, bundle(1, "1.2.4"), "2") is None  # another study
         await asyncio.sleep(5)
-        assert await answer_of(gathering, bundle(2), "3") is None
+        assert await send_document(gathering, bundle(2), "3") is None
         assert server.got == [1, 1, 1]
 
     run(main())
@@ -119,7 +121,7 @@ def test_all_objects_are_retried_when_the_server_is_down() -> None:
     async def main() -> None:
         server = Server()
         gathering = StudyBatcher(server.write, at_once)
-        results = [await answer_of(gathering, bundle(number), str(number)) for number in range(5)]
+        results = [await send_document(gathering, bundle(number), str(number)) for number in range(5)]
         server.is_down = True
         for result in results[1:]:
             with pytest.raises(LinkError, match="down"):
@@ -127,10 +129,10 @@ def test_all_objects_are_retried_when_the_server_is_down() -> None:
         await asyncio.sleep(0)
         # it is tried at once, so that the queue reports why it waits
         with pytest.raises(LinkError, match="down"):
-            await answer_of(gathering, bundle(1), "1")
+            await send_document(gathering, bundle(1), "1")
         server.is_down = False
-        retried = [await answer_of(gathering, bundle(number), str(number)) for number in range(1, 5)]
-        assert await settled(retried) == [None] * 4
+        retried = [await send_document(gathering, bundle(number), str(number)) for number in range(1, 5)]
+        assert await await_results(retried) == [None] * 4
         assert len(server.objects) == 5
 
     run(main())
@@ -141,8 +143,8 @@ def test_invalid_object_is_isolated_in_a_batch() -> None:
         server = Server()
         server.wrong = {"1.2.3.1.37"}
         gathering = StudyBatcher(server.write, at_once)
-        results = [await answer_of(gathering, bundle(number), str(number)) for number in range(100)]
-        outcomes = await settled(results)
+        results = [await send_document(gathering, bundle(number), str(number)) for number in range(100)]
+        outcomes = await await_results(results)
         assert [number for number, rejection in enumerate(outcomes) if rejection] == [37]
         assert len(server.got) < 20
 
@@ -152,7 +154,7 @@ def test_invalid_object_is_isolated_in_a_batch() -> None:
 def test_close_fails_pending_objects() -> None:
     async def main() -> None:
         gathering = StudyBatcher(Server().write, at_once)
-        _, second = [await answer_of(gathering, bundle(number), str(number)) for number in range(2)]
+        _, second = [await send_document(gathering, bundle(number), str(number)) for number in range(2)]
         gathering.close()
         with pytest.raises(LinkError, match="is closing"):
             await second

@@ -10,7 +10,15 @@ from typing import Any
 import pytest
 
 from gateway.config.documents import load_document_map
-from tests.drivers.fhir.v2_tables import PUBLISHED, Row, is_covered, rows, tables_of, used, writes
+from tests.drivers.fhir.v2_tables import (
+    PUBLISHED,
+    Row,
+    is_covered,
+    referenced_tables,
+    rows,
+    tables_of,
+    writes,
+)
 from tests.drivers.fhir.v2_tables import table as table_of
 
 MAPS = Path(__file__).parents[3] / "translation_maps" / "documents" / "hl7"
@@ -120,7 +128,7 @@ def test_every_table_of_the_messages_is_covered_or_listed() -> None:
     """This includes the segment tables and all data type and code tables that they refer to."""
     left = {table for table, fields in left_out().items() if fields == {"*"}}
     segments = tables_of("ADT_*") | tables_of("ORU_R01") | tables_of("ORM_O01")
-    types, codes = used(SEGMENTS)
+    types, codes = referenced_tables(SEGMENTS)
     values = {
         type_name
         for type_name in types

@@ -20,7 +20,7 @@ from drivers.fhir.validation.validator import Validator
 from gateway.core.validation import Finding
 from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.hapi_peer import slices
-from tests.drivers.fhir.hapi_peer.engine import ask, missing
+from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
 from tests.drivers.fhir.hapi_peer.us_core import GOOD
 from tests.drivers.fhir.verdict_cases import US_CORE
 
@@ -85,12 +85,12 @@ def test_the_official_engine_gives_the_same_verdicts(tmp_path: Path) -> None:
     if not US_CORE.is_file():
         pytest.skip("the official examples are not there")
     planted: dict[Path, tuple[Path, str]] = {}
-    for number, one in enumerate(verdict_cases.planted()):
+    for number, one in enumerate(verdict_cases.injected_fault_cases()):
         written = tmp_path / f"{number}.json"
         written.write_bytes(write_json(one.resource))
         planted[written] = (one.example, one.act)
     profiled: dict[Path, tuple[str, bool]] = {}  # name, and whether it conforms to its profile
-    us_core = [(name, name in GOOD, resource) for name, resource in verdict_cases.profiled()]
+    us_core = [(name, name in GOOD, resource) for name, resource in verdict_cases.profile_cases()]
     for number, (name, is_right, resource) in enumerate([*us_core, *slices.CASES]):
         written = tmp_path / f"profiled{number}.json"
         written.write_text(json.dumps(resource))
@@ -102,7 +102,7 @@ def test_the_official_engine_gives_the_same_verdicts(tmp_path: Path) -> None:
 
     examples = verdict_cases.examples()
     files = [*planted, *profiled, *examples]  # the first files warm up the JIT compiler
-    verdicts = dict(zip(files, ask(tmp_path, files, custom), strict=True))
+    verdicts = dict(zip(files, validate_files(tmp_path, files, custom), strict=True))
     validator = Validator(load_definitions([US_CORE, custom]).definitions)
 
     def find(file: Path) -> list[Finding]:

@@ -54,14 +54,14 @@ def names(folder: str) -> dict[str, str]:
     table_names = [
         file.name.partition("_-_")[0].removesuffix(".csv") for file in (PUBLISHED / folder).glob("*.csv")
     ]
-    return {_plain(table_name): table_name for table_name in table_names}
+    return {_normalise_name(table_name): table_name for table_name in table_names}
 
 
-def _plain(name: str) -> str:
+def _normalise_name(name: str) -> str:
     return re.sub(r"[ /]", "", name).lower()
 
 
-def used(segments: Iterable[str]) -> tuple[set[str], set[str]]:
+def referenced_tables(segments: Iterable[str]) -> tuple[set[str], set[str]]:
     """Return the data type and code tables that these segment tables refer to, directly or indirectly."""
     types, codes = names("datatypes"), names("codesystems")
     waiting = [("segments", segment) for segment in segments]
@@ -69,8 +69,8 @@ def used(segments: Iterable[str]) -> tuple[set[str], set[str]]:
     found_codes: set[str] = set()
     while waiting:
         for row in rows(*waiting.pop()):
-            found_codes |= {codes[key] for key in [_plain(row.codes)] if key in codes}
-            name = types.get(_plain(row.data_type), "")
+            found_codes |= {codes[key] for key in [_normalise_name(row.codes)] if key in codes}
+            name = types.get(_normalise_name(row.data_type), "")
             if name and name not in type_tables:
                 type_tables.add(name)
                 waiting.append(("datatypes", name))

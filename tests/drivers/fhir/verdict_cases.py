@@ -30,13 +30,13 @@ def examples() -> list[Path]:
     return sorted((MEDICAL / "examples").glob("*.json"))
 
 
-def planted() -> Iterator[Planted]:
+def injected_fault_cases() -> Iterator[Planted]:
     for number, file in enumerate(examples()):
         if file.stat().st_size <= BYTES_MAX:
             yield Planted(file, *plant(read_json(file.read_bytes()), Random(number)))
 
 
-def profiled() -> Iterator[tuple[str, Any]]:
+def profile_cases() -> Iterator[tuple[str, Any]]:
     """Yield (name, resource) for the valid resources, then for copies with one error each."""
     yield from GOOD.items()
     for name, path, value in FAULTS:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from drivers.folder.config import FolderSource as FolderSourceModel
 from drivers.folder.source import FolderSource
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class Intake:
@@ -41,7 +41,7 @@ async def run_until(folder: Path, intake: Intake, true: Callable[[FolderSource],
     source = FolderSource(FolderSourceModel.model_validate(config))
     task = asyncio.create_task(source.run(intake))
     try:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             while not true(source):
                 assert not task.done(), task.exception()
                 await asyncio.sleep(0.001)

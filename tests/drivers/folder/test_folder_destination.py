@@ -27,7 +27,7 @@ def outgoing(data: bytes, *, name: str = "", chunks=None, id_: str = "17-4") -> 
     )
 
 
-def made(folder: Path, **more: object) -> FolderDestination:
+def create_destination(folder: Path, **more: object) -> FolderDestination:
     config = {"driver": "folder", "path": str(folder), **more}
     return FolderDestination(FolderDestinationModel.model_validate(config))
 
@@ -44,7 +44,7 @@ def made(folder: Path, **more: object) -> FolderDestination:
     ],
 )
 def test_each_document_gets_a_unique_name(tmp_path: Path, came_as: str, suffix: str, name: str) -> None:
-    destination = made(tmp_path, **({"suffix": suffix} if suffix else {}))
+    destination = create_destination(tmp_path, **({"suffix": suffix} if suffix else {}))
     for _ in range(2):  # a resend writes the same file
         assert asyncio.run(destination.send(outgoing(b"MSH|", name=came_as))) is None
     assert [path.name for path in tmp_path.iterdir()] == [name]
@@ -56,7 +56,7 @@ def test_file_permissions_follow_the_folder(tmp_path: Path, folder: int, file: i
     tmp_path.chmod(folder)
     before = os.umask(0o077)  # as a service
     try:
-        asyncio.run(made(tmp_path).send(outgoing(b"1")))
+        asyncio.run(create_destination(tmp_path).send(outgoing(b"1")))
     finally:
         os.umask(before)
     (path,) = tmp_path.iterdir()
@@ -72,7 +72,7 @@ def test_file_appears_atomically(tmp_path: Path) -> None:
         raise StorageError("its object is damaged")
 
     with pytest.raises(StorageError):
-        asyncio.run(made(tmp_path).send(outgoing(b"half and half", chunks=chunks)))
+        asyncio.run(create_destination(tmp_path).send(outgoing(b"half and half", chunks=chunks)))
     assert seen == [[]]
     assert list(tmp_path.iterdir()) == []
 
@@ -80,7 +80,7 @@ def test_file_appears_atomically(tmp_path: Path) -> None:
 def test_missing_folder_is_reported_and_not_created(tmp_path: Path) -> None:
     folder = tmp_path / "not-mounted"
     with pytest.raises(LinkError, match=rf"^{folder}: No such file or directory$"):
-        asyncio.run(made(folder).send(outgoing(b"1", name="JANE_DOE.hl7")))
+        asyncio.run(create_destination(folder).send(outgoing(b"1", name="JANE_DOE.hl7")))
     assert not folder.exists()
 
 
@@ -92,7 +92,7 @@ def test_hanging_folder_blocks_only_one_thread(tmp_path: Path) -> None:
         yield b"late"
 
     async def main() -> None:
-        destination = made(tmp_path)
+        destination = create_destination(tmp_path)
         first = asyncio.create_task(destination.send(outgoing(b"late", chunks=chunks)))
         await asyncio.sleep(0)
         first.cancel()

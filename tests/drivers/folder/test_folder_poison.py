@@ -14,7 +14,7 @@ from tests.drivers.folder.source_rig import Intake, run_until, write
 
 @pytest.fixture(autouse=True)
 def _hurry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(source_module, "LOOK_EVERY_S", 0.001)
+    monkeypatch.setattr(source_module, "POLL_INTERVAL_S", 0.001)
     monkeypatch.setattr(source_module, "RETRY_S", 0.001)
 
 

@@ -13,12 +13,12 @@ from drivers.folder import source as source_module
 from drivers.folder.source import FolderSource
 from gateway.core.errors import StorageFull
 from tests.drivers.folder.source_rig import Intake, run_until, write
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @pytest.fixture(autouse=True)
 def hurry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(source_module, "LOOK_EVERY_S", 0.001)
+    monkeypatch.setattr(source_module, "POLL_INTERVAL_S", 0.001)
     monkeypatch.setattr(source_module, "RETRY_S", 0.001)
 
 
@@ -112,12 +112,12 @@ def test_missing_folder_is_reported_and_awaited(tmp_path: Path) -> None:
 
 
 def test_hanging_folder_is_reported_without_blocking(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(source_module, "ANSWER_S", 0.01)
+    monkeypatch.setattr(source_module, "SCAN_TIMEOUT_S", 0.01)
     scans: list[int] = []
 
     def hang(_source: FolderSource) -> list[Path]:
         scans.append(1)
-        threading.Event().wait(patience(2))
+        threading.Event().wait(scaled_timeout(2))
         return []
 
     monkeypatch.setattr(FolderSource, "_left_over", hang)

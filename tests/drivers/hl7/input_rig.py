@@ -10,9 +10,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from drivers.hl7.inbound import MessageSender
+from drivers.hl7.inbound import InboundConnection
 from drivers.hl7.receiver import Hl7Receiver
-from drivers.hl7.wire.mllp import framed
+from drivers.hl7.wire.mllp import frame_message
 from gateway.aio.pump import Pump, Traffic
 from tests.aio.memory import Wire
 from tests.drivers.hl7.receivers import message
@@ -20,7 +20,7 @@ from tests.drivers.hl7.receivers import message
 FOLDER = Path(__file__).resolve().parents[4] / "shared" / "medical" / "hl7"
 
 
-def listed() -> list[dict[str, str]]:
+def read_index() -> list[dict[str, str]]:
     if not FOLDER.is_dir():
         return []
     with (FOLDER / "index.tsv").open(newline="") as file:
@@ -51,13 +51,13 @@ class Store:
 
 
 class Line:
-    """An in-memory connection, as the listener passes it to `MessageSender`."""
+    """An in-memory connection, as the listener passes it to `InboundConnection`."""
 
     peer, is_valid = SimpleNamespace(host="10.0.0.1"), True
 
     def __init__(self, source: Hl7Receiver, store: Store, tasks: asyncio.TaskGroup) -> None:
         self.is_read = True
-        self.sender = MessageSender(source, self, store, tasks)
+        self.sender = InboundConnection(source, self, store, tasks)
         self.pump = Pump(self.sender, clock=STOPPED, loop=asyncio.get_running_loop(), traffic=Traffic())
         self.wire = Wire(self.pump, lambda _wire, _data: None)
         self.pump.connection_made(self.wire)
@@ -81,7 +81,7 @@ class Line:
         while data := self.offer(data):
             await until(lambda: self.is_read)
 
-    def answers(self, code: bytes = b"AA") -> list[bytes]:
+    def acknowledged_ids(self, code: bytes = b"AA") -> list[bytes]:
         return re.findall(rb"\rMSA\|%s\|(\w*)" % code, b"".join(self.wire.sent))
 
 
@@ -91,7 +91,7 @@ async def until(condition: Callable[[], Any]) -> None:
 
 
 def large(number: int, size: int) -> bytes:
-    return framed(message(number, rest="NTE|" + "x" * size))
+    return frame_message(message(number, rest="NTE|" + "x" * size))
 
 
 class Intake:

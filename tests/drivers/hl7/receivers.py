@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 from drivers.hl7.config import Hl7Destination as Model
 from drivers.hl7.destination import Hl7Destination
-from drivers.hl7.wire.answers import make_answer
+from drivers.hl7.wire.acks import make_ack
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.mllp import MllpSession
 from gateway.core.document import Document
@@ -23,13 +23,13 @@ class Caller:
     def __init__(self, writer: asyncio.StreamWriter) -> None:
         self.writer = writer
 
-    def answer(self, message: bytes, code: str = "AA", *, to: str | None = None) -> None:
+    def acknowledge(self, message: bytes, code: str = "AA", *, to: str | None = None) -> None:
         header = read_header(message)
         if to is not None:
             header = header._replace(control_id=to)
-        self.say(make_answer(header, code, control_id="R1", time="20260101"))
+        self.send_message(make_ack(header, code, control_id="R1", time="20260101"))
 
-    def say(self, message: bytes) -> None:
+    def send_message(self, message: bytes) -> None:
         session = MllpSession(size_max=1)
         session.send(message)
         self.writer.write(b"".join(session.to_send(0)))

@@ -11,12 +11,12 @@ import pytest
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.destination import Hl7Destination
 from drivers.hl7.receiver import Hl7Receiver
-from drivers.hl7.wire.answers import read_answer
-from drivers.hl7.wire.message import codec_of, parse
+from drivers.hl7.wire.acks import read_ack
+from drivers.hl7.wire.message import lookup_codec, parse
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 T = TypeVar("T")
 
@@ -26,23 +26,23 @@ def short_silence(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.hl7.connection.SILENCE_S", 0.02)
 
 
-async def bounded(work: Awaitable[T]) -> T:
-    async with asyncio.timeout(patience(10)):
+async def with_timeout(work: Awaitable[T]) -> T:
+    async with asyncio.timeout(scaled_timeout(10)):
         return await work
 
 
-async def deferred(sender: Hl7Destination, data: bytes, number: int = 0) -> Awaitable[str | None]:
+async def send_deferred(sender: Hl7Destination, data: bytes, number: int = 0) -> Awaitable[str | None]:
     with pytest.raises(ConfirmationFollows) as later:
         await sender.send(outgoing(data, number))
     return later.value.answer
 
 
-async def silent(_caller: Caller, _data: bytes) -> None:
+async def never_acknowledge(_caller: Caller, _data: bytes) -> None:
     """Send no acknowledgement."""
 
 
 async def commits(caller: Caller, data: bytes) -> None:
-    caller.answer(data, "CA")
+    caller.acknowledge(data, "CA")
 
 
 @pytest.mark.parametrize(
@@ -51,31 +51,31 @@ async def commits(caller: Caller, data: bytes) -> None:
 def test_late_rejection_applies_to_its_message_while_sending_continues(accept: str, application: str) -> None:
     async def refuses_late(caller: Caller, data: bytes) -> None:
         if b"|C3|" in data:
-            caller.answer(data, "AA", to="C2")
-            caller.answer(data, "AE", to="C1")
-            caller.answer(data)
+            caller.acknowledge(data, "AA", to="C2")
+            caller.acknowledge(data, "AE", to="C1")
+            caller.acknowledge(data)
         elif accept in {"AL", "SU"}:
-            caller.answer(data, "CA")
+            caller.acknowledge(data, "CA")
 
     async def work() -> None:
         async with receiving(refuses_late) as lab, destination(lab.port, timeout="1h") as sender:
             first, second = [
-                await deferred(sender, message(number, accept=accept, application=application))
+                await send_deferred(sender, message(number, accept=accept, application=application))
                 for number in (1, 2)
             ]
             assert await sender.send(outgoing(message(3))) is None
             assert (await first, await second) == ("the receiver responded with AE", None)
             assert len(lab.messages) == 3
 
-    asyncio.run(bounded(work()))
+    asyncio.run(with_timeout(work()))
 
 
 def test_no_ack_is_success_after_timeout_and_reused_id_waits() -> None:
     async def work() -> None:
-        async with receiving(silent) as lab, destination(lab.port, timeout="100ms") as sender:
+        async with receiving(never_acknowledge) as lab, destination(lab.port, timeout="100ms") as sender:
             data = message(1, accept="NE", application="ER")
-            first = asyncio.ensure_future(await deferred(sender, data, 1))
-            second = await deferred(sender, data, 2)
+            first = asyncio.ensure_future(await send_deferred(sender, data, 1))
+            second = await send_deferred(sender, data, 2)
             assert first.done()
             assert (await first, await second) == (None, None)
 
@@ -85,7 +85,7 @@ def test_no_ack_is_success_after_timeout_and_reused_id_waits() -> None:
 def test_closing_destination_fails_pending_message() -> None:
     async def work() -> None:
         async with receiving(commits) as lab, destination(lab.port, timeout="1h") as sender:
-            result = await deferred(sender, message(1, accept="AL", application="ER"))
+            result = await send_deferred(sender, message(1, accept="AL", application="ER"))
         with pytest.raises(LinkError):
             await result
 
@@ -94,9 +94,9 @@ def test_closing_destination_fails_pending_message() -> None:
 
 def test_hold_on_rejection_waits_for_application_ack() -> None:
     async def slow(caller: Caller, data: bytes) -> None:
-        caller.answer(data, "CA")
+        caller.acknowledge(data, "CA")
         await asyncio.sleep(0.1)
-        caller.answer(data, "AE")
+        caller.acknowledge(data, "AE")
 
     async def work() -> None:
         async with receiving(slow) as lab, destination(lab.port, timeout="1h", refused="hold") as sender:
@@ -112,7 +112,7 @@ def test_commit_only_receiver_stalls_holding_queue_only_once() -> None:
             destination(lab.port, timeout="500ms", refused="hold") as sender,
         ):
             assert await sender.send(outgoing(message(1, accept="AL", application="AL"))) is None
-            assert await (await deferred(sender, message(2, accept="AL", application="AL"))) is None
+            assert await (await send_deferred(sender, message(2, accept="AL", application="AL"))) is None
 
     asyncio.run(work())
 
@@ -121,10 +121,10 @@ def test_commit_only_receiver_stalls_holding_queue_only_once() -> None:
 def test_only_committed_and_unrejected_message_counts_as_stored(accept: str, is_stored: bool) -> None:
     async def refuses_late(caller: Caller, data: bytes) -> None:
         if b"|C2|" in data:
-            caller.answer(data, "AE", to="C1")
-            caller.answer(data)
+            caller.acknowledge(data, "AE", to="C1")
+            caller.acknowledge(data)
         elif is_stored:
-            caller.answer(data, "CA")
+            caller.acknowledge(data, "CA")
 
     async def work() -> None:
         async with receiving(refuses_late) as lab, destination(lab.port, timeout="1h") as sender:
@@ -134,13 +134,16 @@ def test_only_committed_and_unrejected_message_counts_as_stored(accept: str, is_
             assert await sender.send(outgoing(message(2))) is None
             assert not later.value.is_stored()
 
-    asyncio.run(bounded(work()))
+    asyncio.run(with_timeout(work()))
 
 
 @pytest.mark.parametrize(("asked", "mode"), [("SU", "auto"), ("NE", "original"), ("ER", "commit")])
 def test_missing_ack_is_a_failure_if_success_is_acknowledged(asked: str, mode: str) -> None:
     async def work() -> None:
-        async with receiving(silent) as lab, destination(lab.port, timeout="100ms", ack_mode=mode) as sender:
+        async with (
+            receiving(never_acknowledge) as lab,
+            destination(lab.port, timeout="100ms", ack_mode=mode) as sender,
+        ):
             with pytest.raises(TimeoutError):
                 await sender.send(outgoing(message(1, accept="NE", application=asked)))
 
@@ -150,14 +153,14 @@ def test_missing_ack_is_a_failure_if_success_is_acknowledged(asked: str, mode: s
 @pytest.mark.parametrize("mode", ["commit", "none"])
 def test_modes_that_need_no_application_acknowledgement(mode: str) -> None:
     async def work() -> None:
-        behave = commits if mode == "commit" else silent
+        behave = commits if mode == "commit" else never_acknowledge
         async with receiving(behave) as lab, destination(lab.port, timeout="1h", ack_mode=mode) as sender:
             sent = [message(number, accept="AL", application="AL") for number in range(20)]
             assert [await sender.send(outgoing(data)) for data in sent] == [None] * 20
             while lab.messages != sent:  # noqa: ASYNC110 - bounded by the caller
                 await asyncio.sleep(0.01)
 
-    asyncio.run(bounded(work()))
+    asyncio.run(with_timeout(work()))
 
 
 def test_a_receiver_that_does_not_read_is_noticed_without_acknowledgements() -> None:
@@ -176,9 +179,9 @@ def test_a_receiver_that_does_not_read_is_noticed_without_acknowledgements() -> 
 def test_an_empty_msa_2_counts_only_if_configured_and_never_for_the_next_message() -> None:
     async def anonymous(caller: Caller, data: bytes) -> None:
         if b"|C1|" in data:  # an AA that the message did not ask for follows
-            caller.answer(data, "CA", to="")
+            caller.acknowledge(data, "CA", to="")
             await asyncio.sleep(0.05)
-        caller.answer(data, "AE" if b"|C2|" in data else "AA", to="")
+        caller.acknowledge(data, "AE" if b"|C2|" in data else "AA", to="")
 
     async def work() -> None:
         async with receiving(anonymous) as lab, destination(lab.port, empty_msa_2="accept") as sender:
@@ -223,8 +226,8 @@ def sent_to_source(data: bytes, **keys: str) -> tuple[list[str], list[bytes]]:
         return received
 
     intake = Intake()
-    frames = asyncio.run(bounded(work())).split(b"\x0b")[1:]
-    return [f"{ack.code} {ack.control_id}" for ack in map(read_answer, frames)], intake.stored
+    frames = asyncio.run(with_timeout(work())).split(b"\x0b")[1:]
+    return [f"{ack.code} {ack.control_id}" for ack in map(read_ack, frames)], intake.stored
 
 
 @pytest.mark.parametrize(
@@ -275,7 +278,7 @@ def test_any_character_set_is_passed_on_and_common_names_are_decoded(name: str, 
     assert sent_to_source(data) == (["AA C1"], [data])
     if codec:
         assert parse(data).first("NTE")[1] == "µ"
-        assert "µ".encode(codec_of(name)) == "µ".encode(codec)  # for maps that copy MSH-18
+        assert "µ".encode(lookup_codec(name)) == "µ".encode(codec)  # for maps that copy MSH-18
     else:
         with pytest.raises(ValueError, match="MSH-18"):
             parse(data)

@@ -13,7 +13,7 @@ from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, 
 
 
 async def accepts(caller: Caller, data: bytes) -> None:
-    caller.answer(data)
+    caller.acknowledge(data)
 
 
 def test_messages_arrive_in_order_over_one_connection() -> None:
@@ -33,7 +33,7 @@ def test_each_connection_has_its_own_message_in_flight() -> None:
     async def stuck(caller: Caller, data: bytes) -> None:
         callers.setdefault(caller, []).append(data)
         if b"|C1|" not in data or lab.messages.count(data) == 2:
-            caller.answer(data)
+            caller.acknowledge(data)
 
     async def work() -> None:
         nonlocal lab
@@ -46,7 +46,7 @@ def test_each_connection_has_its_own_message_in_flight() -> None:
             sends = sender.send(outgoing(message(5))), sender.send(outgoing(message(1)))
             assert await asyncio.gather(*sends) == [None, None]
             assert sorted(callers.values()) == [[message(1)] * 2, [message(index) for index in (2, 3, 4, 5)]]
-            assert (lab.connections, sender.strangers) == (2, 0)
+            assert (lab.connections, sender.unmatched_acks) == (2, 0)
 
     lab, callers = None, {}
     asyncio.run(work())
@@ -60,7 +60,7 @@ def test_reconnects_immediately_if_receiver_closes_after_each_message() -> None:
             caller.writer.transport.abort()
             return
         greeted.append(caller)
-        caller.answer(data)
+        caller.acknowledge(data)
 
     async def work() -> None:
         nonlocal lab
@@ -80,10 +80,10 @@ def test_late_ack_applies_only_to_its_own_message() -> None:
         if lab.messages.count(data) == 1 and b"|C1|" in data:
             return
         if b"|C2|" in data:
-            caller.answer(data, to="C1")
-            caller.answer(data, "AE")
+            caller.acknowledge(data, to="C1")
+            caller.acknowledge(data, "AE")
         else:
-            caller.answer(data)
+            caller.acknowledge(data)
 
     async def work() -> None:
         nonlocal lab
@@ -92,7 +92,7 @@ def test_late_ack_applies_only_to_its_own_message() -> None:
                 await sender.send(outgoing(message(1)))
             assert await sender.send(outgoing(message(1))) is None
             assert "AE" in str(await sender.send(outgoing(message(2))))
-            assert sender.strangers == 1
+            assert sender.unmatched_acks == 1
             assert lab.connections == 1
 
     lab = None
@@ -102,7 +102,7 @@ def test_late_ack_applies_only_to_its_own_message() -> None:
 def test_ack_before_retry_prevents_resend() -> None:
     async def slow(caller: Caller, data: bytes) -> None:
         await asyncio.sleep(0.3)
-        caller.answer(data)
+        caller.acknowledge(data)
 
     async def work() -> None:
         async with receiving(slow) as lab, destination(lab.port, timeout="100ms") as sender:
@@ -136,7 +136,7 @@ def test_queue_is_held_after_unacknowledged_copies() -> None:
 
 def test_ack_with_wrong_control_id_is_distinguished_from_no_ack() -> None:
     async def other(caller: Caller, data: bytes) -> None:
-        caller.answer(data, to="X9")
+        caller.acknowledge(data, to="X9")
 
     async def work() -> None:
         async with receiving(other) as lab, destination(lab.port, timeout="100ms", copies=1) as sender:
@@ -154,7 +154,7 @@ def test_ack_with_wrong_control_id_is_distinguished_from_no_ack() -> None:
 
 def test_a_connection_that_was_closed_is_noticed_before_the_next_message() -> None:
     async def closes(caller: Caller, data: bytes) -> None:
-        caller.answer(data)
+        caller.acknowledge(data)
         await caller.writer.drain()
         caller.writer.close()
 
@@ -173,7 +173,7 @@ def test_message_is_resent_after_connection_loss() -> None:
         if len(lab.messages) == 1:
             caller.writer.transport.abort()
         else:
-            caller.answer(data)
+            caller.acknowledge(data)
 
     async def work() -> None:
         nonlocal lab
@@ -189,9 +189,9 @@ def test_message_is_resent_after_connection_loss() -> None:
 
 def test_commit_ack_is_not_final_if_application_ack_is_requested() -> None:
     async def enhanced(caller: Caller, data: bytes) -> None:
-        caller.answer(data, "CA")
+        caller.acknowledge(data, "CA")
         await asyncio.sleep(0.1)
-        caller.answer(data, "AR")
+        caller.acknowledge(data, "AR")
 
     async def work() -> None:
         async with receiving(enhanced) as lab, destination(lab.port) as sender:
@@ -204,7 +204,7 @@ def test_commit_ack_is_not_final_if_application_ack_is_requested() -> None:
 
 def test_all_negative_ack_codes_are_rejections() -> None:
     async def refuses(caller: Caller, data: bytes) -> None:
-        caller.answer(data, codes[len(lab.messages) - 1])
+        caller.acknowledge(data, codes[len(lab.messages) - 1])
 
     async def work() -> None:
         nonlocal lab
@@ -220,7 +220,7 @@ def test_all_negative_ack_codes_are_rejections() -> None:
 
 def test_committed_message_is_not_resent() -> None:
     async def forgets(caller: Caller, data: bytes) -> None:
-        caller.answer(data, "CA")
+        caller.acknowledge(data, "CA")
 
     async def work() -> None:
         async with receiving(forgets) as lab, destination(lab.port, timeout="100ms") as sender:
@@ -246,7 +246,7 @@ def test_message_requesting_no_ack_is_sent_once(monkeypatch: pytest.MonkeyPatch)
 
 def test_ack_with_other_delimiters() -> None:
     async def other(caller: Caller, _data: bytes) -> None:
-        caller.say(b"MSH:;~\\&:LAB::GW::2026::ACK:9:P:2.5\rMSA:AA:C1\r")
+        caller.send_message(b"MSH:;~\\&:LAB::GW::2026::ACK:9:P:2.5\rMSA:AA:C1\r")
 
     async def work() -> None:
         async with receiving(other) as lab, destination(lab.port) as sender:

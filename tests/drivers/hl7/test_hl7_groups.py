@@ -26,9 +26,9 @@ TWO_PATIENTS = "\r".join([
 ]).encode()  # fmt: skip
 
 
-def found(path: str, *inner: str) -> list[object]:
+def values_at(path: str, *inner: str) -> list[object]:
     """Return the values at `path`, applying each `inner` path to the previous results."""
-    nodes = list(KIND.nodes_of(TWO_PATIENTS, ""))
+    nodes = list(KIND.parse_nodes(TWO_PATIENTS, ""))
     for step in (path, *inner):
         find = KIND.nodes(step)
         nodes = [child for node in nodes for child in find(node)]
@@ -57,7 +57,7 @@ def found(path: str, *inner: str) -> list[object]:
     ],
 )
 def test_inner_path_is_resolved_within_the_group(path: str, inner: str, expected: list[str]) -> None:
-    assert found(path, inner) == expected
+    assert values_at(path, inner) == expected
 
 
 @pytest.mark.parametrize("path", ["PID-0", "pid-3", "PID-3.1.1.1", "", "CX.0"])

@@ -19,13 +19,13 @@ from drivers.hl7.receiver import Hl7Receiver
 from drivers.hl7.wire import batches, blocks
 from drivers.hl7.wire import message as wire
 from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
-from drivers.hl7.wire.mllp import MllpSession, framed
+from drivers.hl7.wire.mllp import MllpSession, frame_message
 from gateway.aio import pacing
-from gateway.core.document import DocumentTooLarge
+from gateway.core.document import DocumentTooLargeError
 from tests.declared_limits import reaches
 from tests.drivers.hl7.input_rig import Line, Store, large, until
 from tests.drivers.hl7.receivers import message
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PIECES = [
     b"MSH|",
@@ -36,7 +36,7 @@ PIECES = [
     b"\n",
     b"\x0b",
     b"\x1c",
-    blocks.MARK,
+    blocks.BYTE_ORDER_MARK,
     b"|",
     b"x",
     b"x" * 9,
@@ -51,7 +51,7 @@ def test_block_boundaries_change_nothing(data: bytes, block: int, chunk: int) ->
     heads = [match.start() for match in HEAD.finditer(data)]
     parts = [data[start:end] for start, end in zip(heads, [*heads[1:], None], strict=False)]
     messages = [
-        re.split(rb"\x1c(?=[\r\n\x0b]|\Z)", part.removesuffix(blocks.MARK))[0]
+        re.split(rb"\x1c(?=[\r\n\x0b]|\Z)", part.removesuffix(blocks.BYTE_ORDER_MARK))[0]
         for part in parts
         if part[:3] == b"MSH"
     ]
@@ -64,16 +64,16 @@ def test_block_boundaries_change_nothing(data: bytes, block: int, chunk: int) ->
         assert (
             list(batches.split_chunks(data[at : at + chunk] for at in range(0, len(data), chunk))) == messages
         )
-        assert blocks.with_one_end(full_message) == re.sub(
+        assert blocks.normalise_terminators(full_message) == re.sub(
             rb"(?<!\r)\n(?=[A-Z][A-Z0-9]{2}\|)", b"\r", full_message
         )
         assert b"".join(blocks.segment_blocks(data, b"\r")) == data
         assert blocks.with_short_fields(full_message) == b"|".join(
-            shortened(field, block) for field in full_message.split(b"|")
+            truncate_field(field, block) for field in full_message.split(b"|")
         )
 
 
-def shortened(field: bytes, size: int) -> bytes:
+def truncate_field(field: bytes, size: int) -> bytes:
     end = max(field.rfind(b"\r"), field.rfind(b"\n"))
     return field[:size] + (field[end:] if end >= size else b"")
 
@@ -84,7 +84,7 @@ def test_parsing_stops_at_the_segment_limit() -> None:
     assert wire.parse(most).count("NTE") == wire.SEGMENTS_MAX - 2
     with pytest.raises(ValueError, match=f"invalid bytes in segment {wire.SEGMENTS_MAX + 1}"):
         wire.parse(most + b"NTE|\xff\r")
-    with pytest.raises(DocumentTooLarge, match="more than 100000 segments"):
+    with pytest.raises(DocumentTooLargeError, match="more than 100000 segments"):
         wire.parse(most + b"NTE|\r" * 50_000 + b"NTE|\xff\r")  # the last segment is never decoded
 
 
@@ -98,13 +98,13 @@ def test_only_the_start_of_an_endless_header_is_read() -> None:
 def test_many_kinds_of_segments_do_not_multiply_the_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.hl7.documents.PART_SEGMENTS_MAX", 1000)
     assert len(KIND.parts(message(1, rest="OBX|\r" * 50), "OBX")) == 50
-    with pytest.raises(DocumentTooLarge, match="segment types"):
+    with pytest.raises(DocumentTooLargeError, match="segment types"):
         KIND.parts(message(1, rest="".join(f"Z{number:02}|\rOBX|\r" for number in range(50))), "OBX")
 
 
 def test_control_characters_in_a_text_do_not_end_the_frame() -> None:
     text = b"MSH|" + b"\x1c" * 1000 + b"x"
-    assert MllpSession(size_max=10_000).receive(framed(text) * 2, 0) == [text, text]
+    assert MllpSession(size_max=10_000).receive(frame_message(text) * 2, 0) == [text, text]
 
 
 @asynccontextmanager
@@ -113,7 +113,7 @@ async def source() -> AsyncIterator[tuple[Store, Callable[[], Line]]]:
         Hl7Receiver(Hl7Source.model_validate({"driver": "hl7", "listen": "127.0.0.1:0"})),
         Store(),
     )
-    async with asyncio.timeout(patience(5)), asyncio.TaskGroup() as tasks:
+    async with asyncio.timeout(scaled_timeout(5)), asyncio.TaskGroup() as tasks:
         yield store, lambda: Line(receiver, store, tasks)
     assert receiver.read_ahead.held_bytes == 0
     receiver.close()
@@ -135,7 +135,7 @@ def test_messages_wait_at_the_sender_while_the_disk_is_stopped(
             assert len(data) - len(rest) < read_max * len(data) / total
             store.is_running.set()
             await line.send(rest)
-            await until(lambda: line.answers() == ids(total))
+            await until(lambda: line.acknowledged_ids() == ids(total))
 
     asyncio.run(work())
 
@@ -150,12 +150,12 @@ def test_connections_share_one_budget_for_large_messages(monkeypatch: pytest.Mon
             rests = [line.offer(large(0, 2 << 20)) for line in lines]
             assert not rests[0]  # the oldest may exceed the budget
             assert all(len(rest) > 3 << 19 for rest in rests[1:])
-            assert not connect().offer(framed(message(0)))
+            assert not connect().offer(frame_message(message(0)))
             await until(lambda: store.arrived == 2)
             lines.pop(1).wire.reset()  # a disconnected sender must leave the queue
             store.is_running.set()
             await asyncio.gather(*map(Line.send, lines[1:], rests[2:]))
-            await until(lambda: all(line.answers() for line in lines))
+            await until(lambda: all(line.acknowledged_ids() for line in lines))
 
     asyncio.run(work())
 
@@ -169,11 +169,11 @@ def test_sender_that_does_not_read_acks_is_paused(monkeypatch: pytest.MonkeyPatc
             store.is_running.set()
             line = connect()
             line.pump.pause_writing()
-            line.offer(b"".join(framed(message(number)) for number in range(30)))
+            line.offer(b"".join(frame_message(message(number)) for number in range(30)))
             await asyncio.sleep(0)
             assert 0 < len(store.stored) < 10
             line.pump.resume_writing()
-            await until(lambda: line.answers() == ids(30))
+            await until(lambda: line.acknowledged_ids() == ids(30))
 
     asyncio.run(work())
 
@@ -185,7 +185,7 @@ def test_many_repeated_messages_in_one_read_do_not_recurse() -> None:
             line = connect()
             line.sender.link_events([message(number) for number in range(1000)])
             assert len(store.stored) < 100  # other callbacks get to run
-            await until(lambda: line.answers() == ids(1000))
+            await until(lambda: line.acknowledged_ids() == ids(1000))
 
     asyncio.run(work())
 
@@ -196,8 +196,8 @@ def test_the_messages_of_a_batch_do_not_wait_for_the_disk_one_by_one() -> None:
             store.is_running.set()
             line, messages = connect(), [message(number) for number in range(10)]
             messages[7] = message(7).replace(b"|C7|", b"||")  # without a control id it takes the slow path
-            line.offer(framed(b"".join(messages)))
-            await until(lambda: len(line.answers()) == len(messages))
+            line.offer(frame_message(b"".join(messages)))
+            await until(lambda: len(line.acknowledged_ids()) == len(messages))
             assert (store.stored, store.arrived) == (messages, 3)
 
     asyncio.run(work())
@@ -212,15 +212,15 @@ def test_rejected_batch_yields_and_is_logged_once(
     async def work() -> None:
         async with source() as (store, connect):
             line, turns = connect(), count()
-            line.offer(framed(invalid + message(0)))
+            line.offer(frame_message(invalid + message(0)))
             while not store.arrived:
                 next(turns)
                 await asyncio.sleep(0)
             assert next(turns) > 1200
             assert not line.wire.sent  # no ACK before the whole frame is on disk
             store.is_running.set()
-            await until(line.answers)
-            assert line.answers(b"AR") == ids(1200)
+            await until(line.acknowledged_ids)
+            assert line.acknowledged_ids(b"AR") == ids(1200)
 
     asyncio.run(work())
     assert [record.message for record in caplog.records] == ["an HL7 message was rejected"]

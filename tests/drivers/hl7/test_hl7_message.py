@@ -14,9 +14,9 @@ from drivers.hl7.wire import timestamps
 from drivers.hl7.wire.message import (
     DEFAULT,
     Delimiters,
-    as_sent,
     escape,
     parse,
+    prepare_for_sending,
     unescape,
     with_character_set,
 )
@@ -170,7 +170,7 @@ def test_mixed_segment_terminators_are_normalised() -> None:
     assert [KIND.select(path)(part) for path in ("MSH-12", "PID-3", "NTE-3", "OBR-1")] == [
         "2.5", "4711", "one\nline", "1",
     ]  # fmt: skip
-    assert as_sent(raw) == b"MSH|^~\\&|A|B||||||1|P|2.5\rPID|||4711\rNTE|1||one\nline\rOBR|1 \r"
+    assert prepare_for_sending(raw) == b"MSH|^~\\&|A|B||||||1|P|2.5\rPID|||4711\rNTE|1||one\nline\rOBR|1 \r"
     named = with_character_set(raw, DEFAULT, "8859/1")
     assert named == raw.replace(b"2.5\n", b"2.5||||||8859/1\n")
 

@@ -11,7 +11,7 @@ from drivers.hl7.receiver import Hl7Receiver
 from gateway.core.errors import StorageError
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import message
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 Then = Callable[[StorageError | None], None]
 
@@ -39,14 +39,14 @@ async def connected(disk: Disk) -> AsyncIterator[tuple[asyncio.StreamReader, asy
     while source.listener is None or source.listener.bound is None:  # noqa: ASYNC110 - soon
         await asyncio.sleep(0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(scaled_timeout(10)):
         yield reader, writer
     writer.close()
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
 
 
-def framed(*numbers: int) -> bytes:
+def mllp_frames(*numbers: int) -> bytes:
     return b"".join(b"\x0b" + message(number) + b"\x1c\r" for number in numbers)
 
 
@@ -54,7 +54,7 @@ def test_message_is_acknowledged_once_on_disk_and_the_next_waits() -> None:
     async def work() -> None:
         disk = Disk()
         async with connected(disk) as (reader, writer):
-            writer.write(framed(1, 2))
+            writer.write(mllp_frames(1, 2))
             stored, on_stored = await disk.short.get()
             assert stored == message(1)
             ack = asyncio.create_task(reader.readuntil(b"\x1c\r"))
@@ -71,7 +71,7 @@ def test_message_is_retried_after_storage_error() -> None:
     async def work() -> None:
         disk = Disk()
         async with connected(disk) as (reader, writer):
-            writer.write(framed(1))
+            writer.write(mllp_frames(1))
             _, on_stored = await disk.short.get()
             on_stored(StorageError("no room"))
             assert b"MSA|AA" in await reader.readuntil(b"\x1c\r")
@@ -84,11 +84,11 @@ def test_half_closed_sender_still_gets_acks() -> None:
     async def work() -> None:
         disk = Disk()
         async with connected(disk) as (reader, writer):
-            writer.write(framed(1, 2))
+            writer.write(mllp_frames(1, 2))
             writer.write_eof()  # like `nc -N`
             _, on_stored = await disk.short.get()
             _, other = await asyncio.open_connection(*writer.get_extra_info("peername"))
-            other.write(framed(3))
+            other.write(mllp_frames(3))
             await disk.short.get()  # by now the EOF of the first connection has arrived too
             on_stored(None)
             (await disk.short.get())[1](None)

@@ -10,12 +10,12 @@ import pytest
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @pytest.fixture(autouse=True)
 def long_silence(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("drivers.hl7.connection.SILENCE_S", patience(10))
+    monkeypatch.setattr("drivers.hl7.connection.SILENCE_S", scaled_timeout(10))
 
 
 @pytest.mark.parametrize(("mode", "application"), [("commit", "AL"), ("auto", "NE"), ("original", "")])
@@ -24,9 +24,9 @@ def test_ack_does_not_apply_to_next_message_with_same_id(mode: str, application:
 
     async def answers_late(caller: Caller, data: bytes) -> None:
         if caller in committed:
-            caller.answer(data, "AA")  # for the previous message
+            caller.acknowledge(data, "AA")  # for the previous message
         committed.add(caller)
-        caller.answer(data, "CE" if b"BAD" in data else "CA")
+        caller.acknowledge(data, "CE" if b"BAD" in data else "CA")
 
     async def work() -> list[str | None]:
         async with (
@@ -41,7 +41,7 @@ def test_ack_does_not_apply_to_next_message_with_same_id(mode: str, application:
 
 def test_constant_id_keeps_the_connection_if_each_ack_is_final() -> None:
     async def accepts(caller: Caller, data: bytes) -> None:
-        caller.answer(data)
+        caller.acknowledge(data)
 
     async def work() -> None:
         async with receiving(accepts) as lab, destination(lab.port, timeout="1h") as sender:
@@ -75,7 +75,7 @@ def test_receiver_that_closes_without_ack_gets_each_message_once(
 def test_a_peer_that_closes_without_reading_has_not_received_the_message(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("drivers.hl7.connection.ADMISSION_S", patience(10))
+    monkeypatch.setattr("drivers.hl7.connection.ADMISSION_S", scaled_timeout(10))
 
     async def work() -> None:
         server = await asyncio.start_server(lambda _reader, writer: writer.close(), "127.0.0.1", 0)
@@ -94,7 +94,7 @@ def test_ack_for_skipped_message_does_not_apply_to_next_with_same_id() -> None:
             if not unanswered.done():
                 unanswered.set_result(caller)
             else:
-                caller.answer(data, "AA" if caller is unanswered.result() else "AE")
+                caller.acknowledge(data, "AA" if caller is unanswered.result() else "AE")
 
         async with receiving(answers_late) as lab, destination(lab.port, timeout="1h") as sender:
             skipped = asyncio.create_task(sender.send(outgoing(message(1), 1)))

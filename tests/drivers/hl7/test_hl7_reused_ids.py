@@ -11,15 +11,15 @@ from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 ORDER = message(1, accept="AL", application="AL")
 AA = b"MSH|^~\\&|LAB||GW||20260101||ACK|X1|P|2.5\rMSA|AA|C1\r"
 
 
-async def opened(sender: Hl7Destination, data: bytes, number: int) -> asyncio.Future[str | None]:
+async def send_deferred(sender: Hl7Destination, data: bytes, number: int) -> asyncio.Future[str | None]:
     with pytest.raises(ConfirmationFollows) as later:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             await sender.send(outgoing(data, number))
     return asyncio.ensure_future(later.value.answer)
 
@@ -40,7 +40,7 @@ def test_late_aa_at_source_applies_to_earlier_message_to_named_host() -> None:
 
         async def commits_first(caller: Caller, data: bytes) -> None:
             if len(lab.messages) == 1:
-                caller.answer(data, "CA")
+                caller.acknowledge(data, "CA")
             else:
                 second.set_result(caller)
 
@@ -55,7 +55,7 @@ def test_late_aa_at_source_applies_to_earlier_message_to_named_host() -> None:
             assert match is not None
             assert match.is_same_host
             match.apply()
-            caller.answer(ORDER, "CE")
+            caller.acknowledge(ORDER, "CE")
             assert await sending == "the receiver responded with CE"
 
     asyncio.run(work())
@@ -67,15 +67,15 @@ def test_constant_id_does_not_stall_after_ca_or_lose_rejections() -> None:
 
     async def commits(caller: Caller, data: bytes) -> None:
         callers.append(caller)
-        caller.answer(data, "CE" if b"BAD" in data else "CA")
+        caller.acknowledge(data, "CE" if b"BAD" in data else "CA")
 
     async def work() -> None:
         async with receiving(commits) as lab, destination(lab.port, timeout="1h") as sender:
-            results = [await opened(sender, data, number) for number in (1, 2)]
+            results = [await send_deferred(sender, data, number) for number in (1, 2)]
             assert await sender.send(outgoing(data + b"BAD", 3)) == "the receiver responded with CE"
-            results.append(await opened(sender, data, 4))
+            results.append(await send_deferred(sender, data, 4))
             assert not any(result.done() for result in results)
-            callers[0].answer(data, "AE")
+            callers[0].acknowledge(data, "AE")
             assert all("same control ID" in str(reason) for reason in await asyncio.gather(*results))
 
     asyncio.run(work())

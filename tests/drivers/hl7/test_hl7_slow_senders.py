@@ -13,7 +13,7 @@ from drivers.hl7.receiver import Hl7Receiver
 from gateway.aio.read_ahead import ReadAheadBudget
 from tests.declared_limits import reaches
 from tests.drivers.hl7.input_rig import Line, Store, large, until
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 MIB = 1 << 20
 
@@ -24,12 +24,12 @@ async def running_source() -> AsyncIterator[tuple[Hl7Receiver, Callable[[], Line
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("drivers.hl7.receiver.READ_AHEAD_BYTES_MAX", MIB)
         patch.setattr("drivers.hl7.receiver.SLOW_BYTES_MAX", 6_000_000)
-        patch.setattr("drivers.hl7.receiver.LOOK_S", 0.005)
+        patch.setattr("drivers.hl7.receiver.POLL_INTERVAL_S", 0.005)
         keys = {"driver": "hl7", "listen": "127.0.0.1:0", "message_max": "3MB"}
         receiver, store = Hl7Receiver(Hl7Source.model_validate(keys)), Store()
         store.is_running.set()
         try:
-            async with asyncio.timeout(patience(5)), asyncio.TaskGroup() as tasks:
+            async with asyncio.timeout(scaled_timeout(5)), asyncio.TaskGroup() as tasks:
                 running = tasks.create_task(receiver.run(store))
                 yield receiver, lambda: Line(receiver, store, tasks)
                 running.cancel()
@@ -46,11 +46,11 @@ def test_a_large_message_overtakes_slow_senders(sent_bytes: list[int]) -> None:
                 await line.send(data[:size])
             fast = connect()
             await fast.send(large(1, 2 * MIB))
-            await until(fast.answers)
+            await until(fast.acknowledged_ids)
             assert not receiver.trouble
             for line, size in zip(slow, sent_bytes, strict=True):
                 await line.send(data[size:])
-                await until(line.answers)
+                await until(line.acknowledged_ids)
 
     asyncio.run(work())
 
@@ -68,7 +68,7 @@ def test_the_source_reports_when_slow_senders_fill_its_memory() -> None:
             assert not last.is_read
             await slow[0].send(data[2 * MIB :])
             await sending
-            await until(lambda: last.answers() and not receiver.trouble)
+            await until(lambda: last.acknowledged_ids() and not receiver.trouble)
 
     asyncio.run(work())
 

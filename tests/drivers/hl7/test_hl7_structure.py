@@ -13,7 +13,7 @@ HEAD = "MSH|^~\\&|HIS|WARD|LAB|CLINIC|20260101080000||{}|C1|P|2.5\n"
 WHOLE = HEAD.format("ADT^A01^ADT_A01") + "EVN||20260101\nPID|1||4711||DOE^JANE\nPV1|1|I\n"
 
 
-def said(folder: Path, text: str) -> list[str]:
+def structure_output(folder: Path, text: str) -> list[str]:
     file = folder / "message.hl7"
     file.write_text(text)
     done = CliRunner().invoke(cli, ["hl7", "structure", str(file)])
@@ -23,12 +23,12 @@ def said(folder: Path, text: str) -> list[str]:
 
 @pytest.mark.interop
 def test_missing_parts_and_unparsable_messages_are_reported(tmp_path: Path) -> None:
-    assert said(tmp_path, WHOLE) == ["nothing is missing"]
-    assert said(tmp_path, WHOLE.replace("EVN||20260101\n", "").replace("PV1|1|I", "PV1|1")) == [
+    assert structure_output(tmp_path, WHOLE) == ["nothing is missing"]
+    assert structure_output(tmp_path, WHOLE.replace("EVN||20260101\n", "").replace("PV1|1|I", "PV1|1")) == [
         "EVN is missing (warning)",
         "PV1-2 is missing (warning)",
     ]
-    assert said(tmp_path, WHOLE.replace("|2.5\n", "|9.9\n")) == [
+    assert structure_output(tmp_path, WHOLE.replace("|2.5\n", "|9.9\n")) == [
         "cannot check the structure: hl7apy cannot parse the message"
     ]
 

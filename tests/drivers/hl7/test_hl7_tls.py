@@ -10,7 +10,7 @@ import pytest
 
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
@@ -74,8 +74,8 @@ def test_third_party_receiver_sees_client_certificate(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
-async def ask_without_certificate(port: int, authority: Authority) -> None:
-    unknown = trusting(file=authority.file)
+async def send_without_certificate(port: int, authority: Authority) -> None:
+    unknown = verifying_context(file=authority.file)
     reader, writer = await asyncio.open_connection("localhost", port, ssl=unknown)
     try:
         writer.write(b"\x0b" + message(2) + b"\x1c\r")
@@ -98,7 +98,7 @@ def test_senders_need_a_client_certificate(tmp_path: Path) -> None:
         assert b"MSA|AA" in await reader.readuntil(b"\x1c\r")
         writer.close()
         with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
-            await ask_without_certificate(port, authority)
+            await send_without_certificate(port, authority)
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

@@ -17,7 +17,7 @@ MSH = r"MSH|^~\&|LAB|HOSP|GW|SITE|20260131080000||ORU^R01|C1|P|2.5"
 SHARED = Path(__file__).parents[4] / "shared" / "medical" / "hl7"
 
 
-def told(*segments: str | bytes, end: bytes = b"\r") -> list[str]:
+def findings_of(*segments: str | bytes, end: bytes = b"\r") -> list[str]:
     """Return each finding formatted as `2 PID-7: found …, expected …`."""
     lines = [segment if isinstance(segment, bytes) else segment.encode() for segment in segments]
     return [
@@ -75,7 +75,7 @@ def test_valid_message_passes_with_any_line_end_and_framing(end: bytes, frame: t
     ],
 )
 def test_each_error_is_reported_with_its_field_path(segments: list[str], expected: list[str]) -> None:
-    findings = told(MSH, *segments)
+    findings = findings_of(MSH, *segments)
     assert len(findings) == len(expected), findings
     for text, start in zip(findings, expected, strict=True):
         assert text.startswith(start), text
@@ -111,7 +111,7 @@ def test_each_error_is_reported_with_its_field_path(segments: list[str], expecte
     ],
 )
 def test_header_is_validated(header: str, expected: list[str]) -> None:
-    findings = told(header, "EVN")
+    findings = findings_of(header, "EVN")
     assert len(findings) == len(expected), findings
     for text, start in zip(findings, expected, strict=True):
         assert text.startswith(f"1 {start}"), text
@@ -119,17 +119,17 @@ def test_header_is_validated(header: str, expected: list[str]) -> None:
 
 def test_character_set_is_taken_from_the_message() -> None:
     latin, utf = "PID|1||||M\u00fcller".encode("latin-1"), "PID|1||||M\u00fcller".encode()
-    assert told(f"{MSH}||||||8859/1", latin) == []
-    assert told(f"{MSH}||||||UNICODE UTF-8", utf) == []
-    assert told(f"{MSH}||||||UNICODE UTF-8", latin)[0].startswith(
+    assert findings_of(f"{MSH}||||||8859/1", latin) == []
+    assert findings_of(f"{MSH}||||||UNICODE UTF-8", utf) == []
+    assert findings_of(f"{MSH}||||||UNICODE UTF-8", latin)[0].startswith(
         "2 PID-5: found the byte FC, which is not UNICODE"
     )
 
 
 def test_batch_trailer_count_is_checked() -> None:
     batch = [r"FHS|^~\&", r"BHS|^~\&", MSH, MSH]
-    assert told(*batch, "BTS|2", "FTS|1") == []
-    assert told(*batch, "BTS|3", "FTS") == ["5 BTS-1: found '3', expected 2, the number of messages"]
+    assert findings_of(*batch, "BTS|2", "FTS|1") == []
+    assert findings_of(*batch, "BTS|3", "FTS") == ["5 BTS-1: found '3', expected 2, the number of messages"]
 
 
 @pytest.mark.parametrize(

@@ -13,20 +13,21 @@ import pytest
 
 from drivers.hl7.documents import KIND, Part
 from drivers.hl7.wire.batches import split
+from drivers.hl7.wire.blocks import BYTE_ORDER_MARK
 from drivers.hl7.wire.header import read_header
-from drivers.hl7.wire.message import MARK, as_sent, parse
+from drivers.hl7.wire.message import parse, prepare_for_sending
 from gateway.core.document import ABSENT
-from tests.drivers.hl7.input_rig import FOLDER, listed
+from tests.drivers.hl7.input_rig import FOLDER, read_index
 
 pytestmark = pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing")
 
 
-@pytest.mark.parametrize("row", listed(), ids=lambda row: row["file"])
+@pytest.mark.parametrize("row", read_index(), ids=lambda row: row["file"])
 def test_every_message_is_parsed_fully_and_sent_unchanged(row: dict[str, str]) -> None:
     data = (FOLDER / row["file"]).read_bytes()
     messages = split(data)
     assert len(messages) == int(row["messages"])
-    assert b"".join(messages) == data.removeprefix(MARK)
+    assert b"".join(messages) == data.removeprefix(BYTE_ORDER_MARK)
     parsed = [parse(message, is_lenient=True) for message in messages]
     names = [segment[0] for message in parsed for segment in message.segments]
     segments = [name for name in names if re.fullmatch("[A-Z][A-Z0-9]{2}", name)]
@@ -41,9 +42,9 @@ def test_every_message_is_parsed_fully_and_sent_unchanged(row: dict[str, str]) -
     headers = data.count(b"MSH|")
     assert headers == len(messages)
     if b"\n" not in data and not row["mark"]:
-        assert as_sent(data) == data
+        assert prepare_for_sending(data) == data
     if len(messages) == 1:
-        normalised = as_sent(data)
+        normalised = prepare_for_sending(data)
         assert b"\n" not in normalised
         assert parse(normalised, is_lenient=True).segments == parsed[0].segments
         assert KIND.select("MSH-9.1")(KIND.look(data)) == row["type"].split("^")[0]
@@ -80,7 +81,7 @@ def texts_of(path: str, node: Any, *, joint: str) -> Iterator[tuple[str, str]]:
         yield path, str(node)
 
 
-def one_segment(part: Part) -> Iterator[Part]:
+def single_segment_fields(part: Part) -> Iterator[Part]:
     """Yield the fields as HAPI parsed a message whose segments end with LF: as one long MSH.
 
     A segment's last field, the line end and the next segment's name form one field.
@@ -97,7 +98,7 @@ def one_segment(part: Part) -> Iterator[Part]:
 def test_hapi_reads_the_same_fields(path: Path) -> None:
     data = path.with_name(path.name[: -len(".tree.json")]).read_bytes()
     part = KIND.look(data)
-    flat_fields = list(one_segment(part)) if b"\r" not in data else []
+    flat_fields = list(single_segment_fields(part)) if b"\r" not in data else []
     counts: Counter[str] = Counter()
     compared = 0
     for name, fields in segments_of(json.loads(path.read_text())):

@@ -23,13 +23,13 @@ PATIENCE_S = 4.0
 _LOCK = threading.Lock()
 
 
-def tell(**fields: Any) -> None:
+def emit(**fields: Any) -> None:
     with _LOCK:
         sys.stdout.write(json.dumps(fields) + "\n")
         sys.stdout.flush()
 
 
-def plain(value: Any) -> Any:
+def to_json_value(value: Any) -> Any:
     """Convert a c104 value to a JSON value."""
     if value is None or isinstance(value, bool | int | float | str):
         return value
@@ -40,14 +40,16 @@ def plain(value: Any) -> Any:
     return int(value.value) if hasattr(value, "value") else int(value)
 
 
-def told(info: Any) -> dict[str, Any]:
+def info_attributes(info: Any) -> dict[str, Any]:
     """Return the attributes of a c104 information object."""
     attributes: dict[str, Any] = {}
     for name in dir(info):
         if name.startswith("_") or name in {"is_readonly", "processed_at", "value"}:
             continue
         value = getattr(info, name)
-        attributes[name] = value.isoformat()[:23] if isinstance(value, datetime.datetime) else plain(value)
+        attributes[name] = (
+            value.isoformat()[:23] if isinstance(value, datetime.datetime) else to_json_value(value)
+        )
     return attributes
 
 
@@ -95,17 +97,17 @@ COMMANDS = [
 def on_command(
     point: c104.Point, previous_info: c104.Information, message: c104.IncomingMessage
 ) -> c104.ResponseState:
-    tell(
+    emit(
         command=point.type.name,
         address=point.io_address,
         select=message.is_select_command,
-        **told(message.info),
+        **info_attributes(message.info),
     )
     return c104.ResponseState.FAILURE if point.io_address == 2999 else c104.ResponseState.SUCCESS
 
 
 def on_clock_sync(server: c104.Server, ip: str, date_time: datetime.datetime) -> c104.ResponseState:
-    tell(clock=date_time.isoformat()[:23])
+    emit(clock=date_time.isoformat()[:23])
     return c104.ResponseState.SUCCESS
 
 
@@ -139,30 +141,35 @@ def serve(port: int, *files: str) -> None:
     )
     careful.on_receive(callable=on_command)
     server.start()
-    tell(ready=True)
+    emit(ready=True)
     for line in sys.stdin:
         order, *arguments = line.split()
         if order == "spontaneous":
             for name in MONITOR:
-                tell(sent=name, ok=points[name].transmit(cause=c104.Cot.SPONTANEOUS))
+                emit(sent=name, ok=points[name].transmit(cause=c104.Cot.SPONTANEOUS))
         elif order == "good":
             for name, kind in MONITOR.items():
                 has_time = 30 <= int(getattr(c104.Type, name).value) <= 40
                 points[name].info = informations(WHEN if has_time else None, c104.Quality())[kind]
-            tell(good=True)
+            emit(good=True)
         elif order == "count":
             point = points["M_ME_NC_1"]
             for number in range(int(arguments[0])):
                 point.value = float(number)
                 point.transmit(cause=c104.Cot.SPONTANEOUS)
-            tell(counted=int(arguments[0]))
+            emit(counted=int(arguments[0]))
     server.stop()
 
 
 def on_value(
     point: c104.Point, previous_info: c104.Information, message: c104.IncomingMessage
 ) -> c104.ResponseState:
-    tell(value=point.type.name, address=point.io_address, cause=int(message.cot.value), **told(message.info))
+    emit(
+        value=point.type.name,
+        address=point.io_address,
+        cause=int(message.cot.value),
+        **info_attributes(message.info),
+    )
     return c104.ResponseState.SUCCESS
 
 
@@ -186,7 +193,7 @@ def went_well(order: Callable[[], bool]) -> bool:
     return order() or (time.monotonic() - started >= PATIENCE_S and order())
 
 
-def ask(port: int, t3_s: str = "60") -> None:
+def run_client(port: int, t3_s: str = "60") -> None:
     """Run a client.
 
     `t3_s` is the seconds between test frames; c104 disconnects after three unconfirmed ones.
@@ -233,12 +240,12 @@ def ask(port: int, t3_s: str = "60") -> None:
         **{name: partial(point.transmit, cause=c104.Cot.ACTIVATION) for name, point in points.items()},
     }
     client.start()
-    tell(ready=True)
+    emit(ready=True)
     for line in sys.stdin:
         order = line.strip()
-        tell(order=order, done=went_well(actions[order]))
+        emit(order=order, done=went_well(actions[order]))
     client.stop()
 
 
 if __name__ == "__main__":
-    {"server": serve, "client": ask}[sys.argv[1]](int(sys.argv[2]), *sys.argv[3:])
+    {"server": serve, "client": run_client}[sys.argv[1]](int(sys.argv[2]), *sys.argv[3:])

@@ -28,11 +28,11 @@ devices:
 """
 
 
-async def started(rig: Rig) -> None:
+async def wait_until_started(rig: Rig) -> None:
     await until(lambda: not rig.driver.offline_reason("rtu"))
 
 
-def with_answers(respond: Callable[[Asdu], list[Asdu]]) -> Callable[[], Station]:
+def station_factory(respond: Callable[[Asdu], list[Asdu]]) -> Callable[[], Station]:
     def make() -> Station:
         station = Station()
         station.answers = respond

@@ -24,8 +24,8 @@ from gateway.aio.listener import Listener
 from gateway.core.errors import RemoteProtocolError
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import Wire, until
-from tests.patience import patience
 from tests.running import server_of
+from tests.timeouts import scaled_timeout
 from tests.torture.virtual import VirtualSite
 from tests.virtual_time import now_ns
 
@@ -90,7 +90,7 @@ class ControlledSite(VirtualSite):
 
         with patch.object(Listener, "serve", serve):
             async with self.running() as gateway:
-                async with asyncio.timeout(patience(10)):  # expires if the server task has failed
+                async with asyncio.timeout(scaled_timeout(10)):  # expires if the server task has failed
                     await until(lambda: getattr(server_of(gateway, "scada"), "is_up", False))
                 yield gateway
 
@@ -121,13 +121,13 @@ class Master:
         """Open a connection; return False if the gateway rejects it."""
         listener = self.site.server.listener
         connection = listener._admit((self.host, 40_000))
-        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]  # asked for its TLS only
+        pump = None if connection is None else listener._attach_owner(connection, _NoTls())  # type: ignore[arg-type]  # asked for its TLS only
         if pump is None:
             return False
         self.is_held = False
         self._first = len(self.told)
         self.wire = Wire(pump, self._on_data)
-        self.session.connected(now_ns())
+        self.session.on_connect(now_ns())
         pump.connection_made(self.wire)
         return True
 
@@ -138,7 +138,7 @@ class Master:
         self.flush()
         await self.until(lambda: self.session.state is State.STARTED)
 
-    async def start_again(self) -> None:
+    async def reconnect(self) -> None:
         """Reconnect and start if the connection was closed."""
         if self.is_cut:
             self.events += self.session.lost(now_ns())
@@ -173,27 +173,27 @@ class Master:
         self.session.send(asdu, token=asdu)
         self.flush()
 
-    def ask(self, type_id: int, *columns: Any, address: int = 0, **more: Any) -> None:
+    def request(self, type_id: int, *columns: Any, address: int = 0, **more: Any) -> None:
         """Send an ASDU with one object, by default an activation for the test station."""
         cause, station = more.pop("cause", Cause.ACTIVATION), more.pop("station", STATION)
         self.send(Asdu(type_id, cause, station, (address,), tuple((element,) for element in columns), **more))
 
     def interrogate(self, qualifier: int = 20, **more: Any) -> None:
         """Send C_IC_NA_1."""
-        self.ask(TypeId.C_IC_NA_1, qualifier, **more)
+        self.request(TypeId.C_IC_NA_1, qualifier, **more)
 
     def interrogate_counters(self, **more: Any) -> None:
         """Send C_CI_NA_1."""
-        self.ask(TypeId.C_CI_NA_1, counter_interrogation(**more))
+        self.request(TypeId.C_CI_NA_1, counter_interrogation(**more))
 
     def switch(
         self, address: int, state: int, *, select: bool = False, double: bool = False, **more: Any
     ) -> None:
         """Send C_SC_NA_1 or C_DC_NA_1."""
         type_id = TypeId.C_DC_NA_1 if double else TypeId.C_SC_NA_1
-        self.ask(type_id, command(state, select=select), address=address, **more)
+        self.request(type_id, command(state, select=select), address=address, **more)
 
-    async def answer(self, type_id: int, *causes: int) -> list[Asdu]:
+    async def wait_for_responses(self, type_id: int, *causes: int) -> list[Asdu]:
         """Wait for an ASDU of this type with each cause; remove them from `told` and return them."""
         responses: list[Asdu] = []
         for cause in causes:
@@ -211,7 +211,7 @@ class Master:
             return
         data = b"".join(self.session.to_send(now_ns()))
         if data and not self.is_held:
-            received_count = self._first + self.session._incoming.told
+            received_count = self._first + self.session._incoming.acknowledgement_sent
             asyncio.get_running_loop().call_soon(self._deliver, self.wire, data, received_count)
 
     def _deliver(self, wire: Wire, data: bytes, received_count: int) -> None:

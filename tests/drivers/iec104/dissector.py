@@ -13,8 +13,8 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import Cause, TypeId
 from drivers.iec104.wire.timetag import Cp24Time2a, Cp56Time2a, encode_cp56
 from tests.drivers.iec104.octets import codes, encode_cp24
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 CODEC = Codec()
 CP56 = Cp56Time2a(59_999, 59, 23, 31, 12, 26, 4, invalid=True, substituted=True, summer=True)
@@ -37,7 +37,7 @@ HEAD_ONLY = {  # types whose objects it does not decode
 }  # fmt: skip
 
 
-def asdu_of(type_id: int) -> Asdu:
+def sample_asdu(type_id: int) -> Asdu:
     """Return an ASDU with two objects of this type, or one for commands and system functions."""
     layout = LAYOUTS[type_id]
     objects = 1 if type_id >= TypeId.C_SC_NA_1 else 2
@@ -65,14 +65,14 @@ def dissect(folder: Path, frames: list[bytes]) -> list[dict[str, Any]]:
         input=dump.encode(),
         check=True,
         capture_output=True,
-        timeout=patience(30),
+        timeout=scaled_timeout(30),
     )
     output = subprocess.run(
         [require("tshark"), "-r", str(capture), "-T", "json", "-J",
          "iec60870_104 iec60870_asdu _ws.malformed _ws.expert"],
         check=True,
         capture_output=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     ).stdout  # fmt: skip
     layers = [packet["_source"]["layers"] for packet in json.loads(output)]
     assert len(layers) == len(frames)

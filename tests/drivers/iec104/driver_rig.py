@@ -40,7 +40,7 @@ def breaker(*, on: bool, cause: int = Cause.SPONTANEOUS) -> Asdu:
     return Asdu(TypeId.M_SP_NA_1, cause, 3, (1,), ((int(on),),))
 
 
-async def started(rig: Rig) -> None:
+async def wait_until_started(rig: Rig) -> None:
     """Wait until data transfer has started and the first interrogation is complete."""
     await until(lambda: bool(rig.station.asked))
     await asyncio.sleep(0.1)
@@ -69,7 +69,7 @@ T 68 11 10 00 22 00 7c 01 0d 00 01 00 00 00 00 01 00 01 01
 CON, TERM = Cause.ACTIVATION_CONFIRMATION, Cause.ACTIVATION_TERMINATION
 
 
-def served(
+def run_with_server(
     tmp_path: Path,
     work: Callable[[ControlledSite, Master], Awaitable[None]],
     server: str = "",

@@ -80,10 +80,10 @@ def asdus(draw: st.DrawFn, codec: Codec, types: st.SearchStrategy[int] | None = 
     columns: tuple[tuple[object, ...], ...] = ()
     if type_id == TypeId.F_SG_NA_1:
         addresses = (draw(st.integers(0, address_max)),)
-        data = draw(st.binary(max_size=min(255, codec.segment_room())))
+        data = draw(st.binary(max_size=min(255, codec.segment_capacity())))
         columns = ((draw(st.integers(0, 0xFFFF)),), (draw(st.integers(0, 0xFF)),), (data,))
     elif type_id in LAYOUTS:
-        objects = draw(st.integers(0, min(codec.room(type_id, sequence=sequence), OBJECTS_DRAWN_MAX)))
+        objects = draw(st.integers(0, min(codec.capacity(type_id, sequence=sequence), OBJECTS_DRAWN_MAX)))
         if sequence:
             first = draw(st.integers(0, address_max - objects)) if objects else 0
             addresses = range(first, first + objects)

@@ -24,7 +24,7 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from tests.aio.memory import LoopClock, Network, Wire
-from tests.client.shown import Paper, Shown
+from tests.client.recording_sink import FakeReceipt, RecordingSink
 from tests.config.kinds import kinds
 from tests.virtual_time import now_ns, run
 
@@ -38,14 +38,14 @@ class Peer:
 
     def __init__(self, station: Station, wire: Wire) -> None:
         self.session = Session(Role.CONTROLLED, station.settings)
-        self.session.connected(now_ns())
+        self.session.on_connect(now_ns())
         self.wire = wire
         self.station = station
         self._timer: asyncio.TimerHandle | None = None
         # timers with equal deadlines fire in any order, so queue the data
         self._on_way: deque[bytes] = deque()
 
-    def take(self, data: bytes) -> None:
+    def receive(self, data: bytes) -> None:
         try:
             events = self.session.receive(data, now_ns())
         except RemoteProtocolError as error:
@@ -137,7 +137,7 @@ class Station:
         peer = self.peers.get(wire)
         if peer is None:
             peer = self.peers[wire] = Peer(self, wire)
-        peer.take(data)
+        peer.receive(data)
 
 
 class Disk:
@@ -146,16 +146,16 @@ class Disk:
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
         self.committed: list[int] = []
-        self.waiting: list[tuple[list[int], Paper]] = []
+        self.waiting: list[tuple[list[int], FakeReceipt]] = []
         self.is_blocked_now = False
         self.is_dead = False
 
-    def put(self, batch: Batch) -> Paper:
+    def put(self, batch: Batch) -> FakeReceipt:
         assert not self.is_blocked_now
         numbers = (
             [value for value in batch.values if isinstance(value, int)] if batch.cause is Why.EVENT else []
         )
-        paper = Paper()
+        paper = FakeReceipt()
         self.waiting.append((numbers, paper))
         return paper
 
@@ -185,7 +185,9 @@ class Disk:
 class Rig:
     """A running driver with its station, sink and clock."""
 
-    def __init__(self, driver: Iec104Driver, station: Station, shown: Shown, clock: PlantClock) -> None:
+    def __init__(
+        self, driver: Iec104Driver, station: Station, shown: RecordingSink, clock: PlantClock
+    ) -> None:
         self.driver = driver
         self.station = station
         self.shown = shown
@@ -221,7 +223,7 @@ class PlantClock(LoopClock):
         return self.synchronised
 
 
-def parts_of(text: str) -> LinkParts:
+def compile_parts(text: str) -> LinkParts:
     """Compile the link `line`; `text` is the configuration without its header."""
     head = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n"
     with TemporaryDirectory() as folder:
@@ -237,14 +239,14 @@ def driven(
     script: Callable[[Rig], Awaitable[None]],
     *,
     station: Callable[[], Station] = Station,
-    shown: Shown | None = None,
+    shown: RecordingSink | None = None,
 ) -> Rig:
     """Run a driver in virtual time until `script` finishes."""
-    parts = parts_of(text)
+    parts = compile_parts(text)
     assert parts.problems == ()
 
     async def main() -> Rig:
-        peer, sink, clock = station(), shown or Shown(), PlantClock()
+        peer, sink, clock = station(), shown or RecordingSink(), PlantClock()
         peer.network.install()
         rig = Rig(make_driver(parts, sink=sink, clock=clock), peer, sink, clock)
         try:

@@ -15,7 +15,7 @@ from typing import Any
 
 from drivers.iec104.wire.events import Event
 from drivers.iec104.wire.session import Session
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PEER = Path(__file__).parent / "c104_peer.py"
 PATIENCE_S = 15.0
@@ -39,7 +39,7 @@ class Pump:
 
     async def run(self) -> None:
         """Run until the connection ends."""
-        self.session.connected(time.monotonic_ns())
+        self.session.on_connect(time.monotonic_ns())
         self.flush()
         while True:
             deadline_ns = self.session.deadline_ns()
@@ -48,12 +48,12 @@ class Pump:
                 async with asyncio.timeout(left_s):
                     data = await self._reader.read(65_536)
             except TimeoutError:
-                self._take(self.session.on_deadline(time.monotonic_ns()))
+                self._handle_events(self.session.on_deadline(time.monotonic_ns()))
             else:
                 if not data:
-                    self._take(self.session.lost(time.monotonic_ns()))
+                    self._handle_events(self.session.lost(time.monotonic_ns()))
                     return
-                self._take(self.session.receive(data, time.monotonic_ns()))
+                self._handle_events(self.session.receive(data, time.monotonic_ns()))
             self.flush()
 
     def flush(self) -> None:
@@ -69,12 +69,12 @@ class Pump:
 
     async def until(self, is_so: Callable[[], bool]) -> None:
         """Wait until the condition holds, checking after each event. Raises TimeoutError."""
-        async with asyncio.timeout(patience(PATIENCE_S)):
+        async with asyncio.timeout(scaled_timeout(PATIENCE_S)):
             while not is_so():
                 self._news.clear()
                 await self._news.wait()
 
-    def _take(self, events: list[Event]) -> None:
+    def _handle_events(self, events: list[Event]) -> None:
         for event in events:
             self.heard.append(event)
             self._answer(event)
@@ -105,7 +105,7 @@ class Peer:
 
     async def until(self, is_so: Callable[[], bool]) -> None:
         """Wait until the condition holds, checking after each output line. Raises TimeoutError."""
-        async with asyncio.timeout(patience(PATIENCE_S)):
+        async with asyncio.timeout(scaled_timeout(PATIENCE_S)):
             while not is_so():
                 self._news.clear()
                 await self._news.wait()

@@ -9,12 +9,12 @@ import sys
 from scapy.contrib.scada.iec104 import IEC104_APDU
 
 
-def shown(value: object) -> object:
+def to_json_value(value: object) -> object:
     """Convert a value for JSON."""
     return value.hex() if isinstance(value, bytes) else value
 
 
 for line in sys.stdin:
     frame = IEC104_APDU(bytes.fromhex(line))
-    found = [{name: shown(value) for name, value in element.fields.items()} for element in frame.io]
+    found = [{name: to_json_value(value) for name, value in element.fields.items()} for element in frame.io]
     print(json.dumps({"type": frame.type_id, "rest": bytes(frame.payload).hex(), "objects": found}))

@@ -16,7 +16,7 @@ from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.session import State
 from gateway.core.command import Outcome
 from tests.aio.memory import Network, Wire
-from tests.drivers.iec104.plant import PlantClock, Shown, command, parts_of
+from tests.drivers.iec104.plant import PlantClock, RecordingSink, command, compile_parts
 from tests.virtual_time import run
 
 TYPES = st.sampled_from([*LAYOUTS, 125, 0, 200])
@@ -30,7 +30,7 @@ def site() -> LinkParts:
         f"      {name.replace('_', '-')}: {{at: {at}, type: {name}{write.get(name, '')}}}\n"
         for at, name in enumerate(FAMILIES, 1)
     )
-    return parts_of(
+    return compile_parts(
         "links: {line: {driver: iec104, host: 10.0.0.5}}\n"
         "devices:\n  rtu:\n    link: line\n    common_address: 3\n    clock: {every: 1m}\n    tags:\n" + tags
     )
@@ -64,7 +64,7 @@ def test_driver_survives_any_asdu(said: list[bytes]) -> None:
                 wires.append(wire)
 
         Network(respond).install()
-        sink = Shown()
+        sink = RecordingSink()
         driver = make_driver(site(), sink=sink, clock=PlantClock())
         running = asyncio.get_running_loop().create_task(driver.run())
         await asyncio.sleep(0.1)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from drivers.iec104.wire import apci, elements
 from drivers.iec104.wire.asdu import Asdu, Codec, Sizes, confirmation
-from drivers.iec104.wire.describe import describe_frame, frame_words
+from drivers.iec104.wire.describe import describe_for_frame_log, describe_frame
 from drivers.iec104.wire.elements import LAYOUTS, Freeze, Pulse, Quality
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
@@ -23,7 +23,7 @@ SIZES = [
 ]
 
 
-def asdu_of(frame: str) -> Asdu:
+def asdu_from_hex(frame: str) -> Asdu:
     """Decode the ASDU of an I frame given in hexadecimal."""
     return CODEC.decode(apci.decode(bytes.fromhex(frame)).asdu)
 
@@ -44,13 +44,13 @@ def test_captured_frame_round_trips_exactly(where: str, frame: bytes) -> None:
 
 def test_captured_values() -> None:
     # iec104-diverse packet 1; values as Wireshark 4.0.17 prints them
-    asdu = asdu_of("681a9a0028000d02010003001405000000f041001505000000314400")
+    asdu = asdu_from_hex("681a9a0028000d02010003001405000000f041001505000000314400")
     assert (asdu.type_id, asdu.cause, asdu.common_address, asdu.originator) == (13, Cause.PERIODIC, 3, 0)
     assert asdu.addresses == (1300, 1301)
     assert asdu.column("value") == (30.0, 708.0)
     assert asdu.column("qds") == (0, 0)
     # iec104-dissect packet 134: negative confirmation of a test, originator 2
-    asdu = asdu_of("680e14000a002d01c7020d91ce560081")
+    asdu = asdu_from_hex("680e14000a002d01c7020d91ce560081")
     assert (asdu.cause, asdu.negative, asdu.test, asdu.originator) == (7, True, True, 2)
     assert (asdu.common_address, asdu.addresses, asdu.column("sco")) == (37133, (22222,), (0x81,))
     with pytest.raises(KeyError, match="C_SC_NA_1 has no field siq"):
@@ -156,12 +156,12 @@ def test_length_mismatch_raises_remote_protocol_error(octets: str, fault: str) -
     ],
 )
 def test_addresses_are_extracted_from_undecodable_asdu(octets: str, addresses: list[int]) -> None:
-    assert list(CODEC.named(CODEC.outline(bytes.fromhex(octets)))) == addresses
+    assert list(CODEC.apparent_addresses(CODEC.outline(bytes.fromhex(octets)))) == addresses
 
 
 @given(st.binary(max_size=251))
 def test_any_octets_have_an_outline_and_few_objects(octets: bytes) -> None:
-    assert len(CODEC.named(CODEC.outline(octets))) <= 127
+    assert len(CODEC.apparent_addresses(CODEC.outline(octets))) <= 127
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def test_sizes_are_checked() -> None:
 
 def test_object_capacity_is_exact() -> None:
     for type_id, sequence in itertools.product(LAYOUTS, (False, True)):
-        capacity = CODEC.room(type_id, sequence=sequence)
+        capacity = CODEC.capacity(type_id, sequence=sequence)
         columns = tuple(
             ((bytes(int(code[:-1])) if code.endswith("s") else 0),) * (capacity + 1)
             for code in codes(LAYOUTS[type_id].format)
@@ -212,19 +212,19 @@ def test_object_capacity_is_exact() -> None:
         assert len(CODEC.encode(fits)) <= 249
         with pytest.raises(LocalProtocolError):
             CODEC.encode(Asdu(type_id, 3, 1, tuple(range(capacity + 1)), columns, sequence=sequence))
-    assert CODEC.room(TypeId.M_ME_NC_1) == 30
-    assert CODEC.room(TypeId.M_SP_NA_1, sequence=True) == 127
+    assert CODEC.capacity(TypeId.M_ME_NC_1) == 30
+    assert CODEC.capacity(TypeId.M_SP_NA_1, sequence=True) == 127
     with pytest.raises(LocalProtocolError, match="F_SG_NA_1"):
-        CODEC.room(TypeId.F_SG_NA_1)
+        CODEC.capacity(TypeId.F_SG_NA_1)
 
 
 def test_a_confirmation_mirrors_its_command() -> None:
     # iec104-diverse packets 25 and 27: select of C_SC_NA_1 and its confirmation
-    command = asdu_of("680e2c00a2002d010600030094110081")
-    assert confirmation(command) == asdu_of("680ea2002e002d010700030094110081")
+    command = asdu_from_hex("680e2c00a2002d010600030094110081")
+    assert confirmation(command) == asdu_from_hex("680ea2002e002d010700030094110081")
     # iec104-dissect packets 117 and 118: rejected
-    command = asdu_of("680e02000a002e0106010d91983a0082")
-    assert confirmation(command, negative=True) == asdu_of("680e0a0004002e0147010d91983a0082")
+    command = asdu_from_hex("680e02000a002e0106010d91983a0082")
+    assert confirmation(command, negative=True) == asdu_from_hex("680e0a0004002e0147010d91983a0082")
     assert confirmation(command, cause=Cause.ACTIVATION_TERMINATION).cause == 10
     with pytest.raises(LocalProtocolError, match="cause 7"):
         confirmation(confirmation(command))
@@ -236,8 +236,8 @@ def test_bits_of_elements() -> None:
     ]  # fmt: skip
     with pytest.raises(ValueError, match="step position: found 64"):
         elements.vti(64)
-    assert elements.normalized(-32768) == -1.0
-    assert elements.nva(elements.normalized(12345)) == 12345
+    assert elements.nva_to_fraction(-32768) == -1.0
+    assert elements.nva(elements.nva_to_fraction(12345)) == 12345
     for invalid in (1.0, -1.1):
         with pytest.raises(ValueError, match="normalized value"):
             elements.nva(invalid)
@@ -299,5 +299,11 @@ def test_frame_descriptions(frame: str, words: str) -> None:
 
 
 def test_frame_log_descriptions() -> None:
-    assert frame_words("sent", bytes.fromhex("680443000000"), CODEC, "") == ("680443000000", "TESTFR act")
-    assert frame_words("fault", b"", CODEC, "no STARTDT con in time") == ("", "no STARTDT con in time")
+    assert describe_for_frame_log("sent", bytes.fromhex("680443000000"), CODEC, "") == (
+        "680443000000",
+        "TESTFR act",
+    )
+    assert describe_for_frame_log("fault", b"", CODEC, "no STARTDT con in time") == (
+        "",
+        "no STARTDT con in time",
+    )

@@ -11,7 +11,7 @@ from gateway.core.point import Priority
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.costs import server_lines
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.subscriptions import columns_of, kept_of
+from gateway.pipeline.plan.subscriptions import columns_of, subscriptions_of
 
 SITE = """
 version: 1
@@ -35,7 +35,7 @@ expose:
 """
 
 
-def compiled(folder: Path, *points: str) -> Compiled:
+def compile_config(folder: Path, *points: str) -> Compiled:
     (folder / "gateway.yaml").write_text(SITE + "".join(f"      {point}\n" for point in points))
     return compile_site(load(folder, kinds()))
 
@@ -60,12 +60,12 @@ FAULTS = {
 @pytest.mark.parametrize("said", FAULTS)
 def test_address_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, said: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, *FAULTS[said])
+        compile_config(tmp_path, *FAULTS[said])
     assert f"found {said}" in "\n".join(caught.value.errors)
 
 
 def test_pattern_points_get_strided_addresses_and_each_group_a_buffer(tmp_path: Path) -> None:
-    result = compiled(
+    result = compile_config(
         tmp_path,
         "p*/speed: {at: 100, stride: 10, type: float}",
         "p*/state: {at: 101, stride: 10, type: double, write: true, command_at: 5000}",
@@ -77,7 +77,7 @@ def test_pattern_points_get_strided_addresses_and_each_group_a_buffer(tmp_path: 
         "p1/speed": (100, 0), "p2/speed": (110, 0), "p1/state": (101, 5000), "p2/state": (111, 5010)
     }  # fmt: skip
     assert server_lines(result) == ["server scada (10.0.0.9:2404): station 1 with 4 points"]
-    retained = {stream.taker: columns_of(stream, result.layouts) for stream in kept_of(result.site)}
+    retained = {stream.taker: columns_of(stream, result.layouts) for stream in subscriptions_of(result.site)}
     assert set(retained) == {"server scada one", "server scada two"}
     for columns in retained.values():
         assert [len(indexes) for indexes in columns[Priority.ALARM].values()] == [1, 1]
@@ -85,5 +85,7 @@ def test_pattern_points_get_strided_addresses_and_each_group_a_buffer(tmp_path: 
 
 
 def test_request_only_points_are_not_buffered(tmp_path: Path) -> None:
-    result = compiled(tmp_path, "p1/speed: {at: 100, type: float, send: request}")
-    assert not any(columns_of(stream, result.layouts)[Priority.NORMAL] for stream in kept_of(result.site))
+    result = compile_config(tmp_path, "p1/speed: {at: 100, type: float, send: request}")
+    assert not any(
+        columns_of(stream, result.layouts)[Priority.NORMAL] for stream in subscriptions_of(result.site)
+    )

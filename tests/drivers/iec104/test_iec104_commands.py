@@ -10,17 +10,17 @@ from msgspec.structs import replace
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.command import CommandResult, Outcome, RefusalCause
-from tests.drivers.iec104.command_rig import SITE, started, with_answers
+from tests.drivers.iec104.command_rig import SITE, station_factory, wait_until_started
 from tests.drivers.iec104.plant import Rig, command, driven
 
 Told = tuple[Outcome, str]
 
 
-def told(result: CommandResult) -> Told:
+def outcome_and_reason(result: CommandResult) -> Told:
     return result.outcome, result.reason
 
 
-def asked(rig: Rig) -> list[tuple[str, int, tuple[int, ...] | range, tuple[object, ...]]]:
+def received_commands(rig: Rig) -> list[tuple[str, int, tuple[int, ...] | range, tuple[object, ...]]]:
     """Return (type, cause, addresses, first element) for every command."""
     return [
         (TypeId(asdu.type_id).name, asdu.cause, asdu.addresses, tuple(column[0] for column in asdu.columns))
@@ -38,10 +38,10 @@ def ending(asdu: Asdu) -> list[Asdu]:
 
 def test_each_tag_kind_is_sent_as_its_command_type() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for tag, value in (("breaker", 2), ("tap", 1), ("bits", 0xFFFF0001), ("share", -0.5), ("trip", True)):
-            assert told(await rig.command(tag, value)) == (Outcome.SENT, ""), tag
-        requests = asked(rig)
+            assert outcome_and_reason(await rig.command(tag, value)) == (Outcome.SENT, ""), tag
+        requests = received_commands(rig)
         tap = requests.pop(1)
         assert requests == [
             ("C_DC_NA_1", 6, (5001,), (2 | 1 << 2,)),
@@ -58,18 +58,21 @@ def test_each_tag_kind_is_sent_as_its_command_type() -> None:
 
 def test_select_before_operate_with_termination_in_same_segment() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
-        assert told(await rig.command("isolator", value=True)) == (Outcome.SENT, "")
-        assert [elements for _type, _cause, _at, elements in asked(rig)] == [(0x81,), (0x01,)]
+        await wait_until_started(rig)
+        assert outcome_and_reason(await rig.command("isolator", value=True)) == (Outcome.SENT, "")
+        assert [elements for _type, _cause, _at, elements in received_commands(rig)] == [(0x81,), (0x01,)]
 
-    driven(SITE % "", script, station=with_answers(ending))
+    driven(SITE % "", script, station=station_factory(ending))
 
 
 def test_missing_termination_gives_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         result = await rig.command("isolator", value=True)
-        assert told(result) == (Outcome.UNKNOWN, "confirmed, but then: timed out waiting for a response")
+        assert outcome_and_reason(result) == (
+            Outcome.UNKNOWN,
+            "confirmed, but then: timed out waiting for a response",
+        )
 
     driven(SITE % "", script)
 
@@ -81,11 +84,14 @@ def test_late_termination_of_previous_command_is_ignored() -> None:
         return [end, confirmation(asdu)]
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         result = await rig.command("isolator", value=True)
-        assert told(result) == (Outcome.UNKNOWN, "confirmed, but then: timed out waiting for a response")
+        assert outcome_and_reason(result) == (
+            Outcome.UNKNOWN,
+            "confirmed, but then: timed out waiting for a response",
+        )
 
-    driven(SITE % "", script, station=with_answers(late))
+    driven(SITE % "", script, station=station_factory(late))
 
 
 @pytest.mark.parametrize(
@@ -108,23 +114,23 @@ def test_late_termination_of_previous_command_is_ignored() -> None:
 )
 def test_rejection_names_the_setting_to_check(cause: Cause | None, reason: str, way_out: str) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
-        outcome, message = told(await rig.command("breaker", 1))
+        await wait_until_started(rig)
+        outcome, message = outcome_and_reason(await rig.command("breaker", 1))
         assert (outcome, message.startswith(reason)) == (Outcome.REJECTED, True)
         assert way_out in message
-        outcome, message = told(await rig.command("isolator", value=True))
+        outcome, message = outcome_and_reason(await rig.command("isolator", value=True))
         assert (outcome, message.startswith(f"select failed: {reason}")) == (Outcome.REJECTED, True)
         assert len(rig.station.asked) == 2  # nothing is executed after a rejected select
 
-    refusing = with_answers(lambda asdu: [confirmation(asdu, negative=True, cause=cause)])
+    refusing = station_factory(lambda asdu: [confirmation(asdu, negative=True, cause=cause)])
     driven(SITE % "", script, station=refusing)
 
 
 def test_timeout_is_unknown_and_late_response_is_ignored() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         result = await rig.command("breaker", 1)
-        assert told(result) == (Outcome.UNKNOWN, "sent, timed out waiting for a response")
+        assert outcome_and_reason(result) == (Outcome.UNKNOWN, "sent, timed out waiting for a response")
         first = rig.station.asked[0][1]
         running = asyncio.get_running_loop().create_task(rig.command("breaker", 2))
         await asyncio.sleep(1)
@@ -134,30 +140,33 @@ def test_timeout_is_unknown_and_late_response_is_ignored() -> None:
         rig.station.peer.send(confirmation(rig.station.asked[1][1], negative=True))
         assert (await running).outcome is Outcome.REJECTED
 
-    driven(SITE % "", script, station=with_answers(lambda _asdu: []))
+    driven(SITE % "", script, station=station_factory(lambda _asdu: []))
 
 
 def test_lost_link_is_reported_immediately() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         running = asyncio.get_running_loop().create_task(rig.command("breaker", 1))
         await asyncio.sleep(1)
         rig.station.network.is_listening = False
         rig.station.network.wire.reset()
         result = await running
-        assert told(result) == (Outcome.UNKNOWN, "sent, the link went down before the response arrived")
+        assert outcome_and_reason(result) == (
+            Outcome.UNKNOWN,
+            "sent, the link went down before the response arrived",
+        )
         retry = await rig.command("breaker", 1)
         assert retry.outcome is Outcome.REJECTED
         assert retry.reason.startswith("link line is down: ")
 
-    driven(SITE % "", script, station=with_answers(lambda _asdu: []))
+    driven(SITE % "", script, station=station_factory(lambda _asdu: []))
 
 
 def test_expired_command_is_not_sent() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         late = await rig.command("breaker", 1, within_s=0)
-        assert told(late) == (Outcome.EXPIRED, "the command expired before it was sent")
+        assert outcome_and_reason(late) == (Outcome.EXPIRED, "the command expired before it was sent")
         assert rig.station.asked == []
 
     driven(SITE % "", script)
@@ -165,22 +174,22 @@ def test_expired_command_is_not_sent() -> None:
 
 def test_concurrent_commands_are_limited() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         loop = asyncio.get_running_loop()
         running = [loop.create_task(rig.command(tag, 1)) for tag in ("breaker", "trip", "bits", "breaker")]
         await asyncio.sleep(1)
-        assert told(running[2].result()) == (
+        assert outcome_and_reason(running[2].result()) == (
             Outcome.REJECTED, "rtu has 2 commands in progress, expected at most 2",
         )  # fmt: skip
         await asyncio.sleep(60)
         assert (await rig.command("bits", 1)).outcome is Outcome.UNKNOWN  # a slot is free again
 
-    driven(SITE % "commands_at_once: 2", script, station=with_answers(lambda _asdu: []))
+    driven(SITE % "commands_at_once: 2", script, station=station_factory(lambda _asdu: []))
 
 
 def test_set_point_waits_for_a_slot_until_its_deadline() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.answers = lambda _asdu: []
         loop = asyncio.get_running_loop()
         requests = ("breaker", 1, 8), ("share", 0.5, 3), ("level", 5, 20), ("trip", 1, 9)
@@ -217,8 +226,8 @@ def test_set_point_waits_for_a_slot_until_its_deadline() -> None:
 )
 def test_invalid_write_is_not_sent(tag: str, value: float | str, reason: str) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
-        assert told(await rig.command(tag, value)) == (Outcome.REJECTED, reason)
+        await wait_until_started(rig)
+        assert outcome_and_reason(await rig.command(tag, value)) == (Outcome.REJECTED, reason)
         assert rig.station.asked == []
 
     driven(SITE % "", script)
@@ -226,7 +235,7 @@ def test_invalid_write_is_not_sent(tag: str, value: float | str, reason: str) ->
 
 def test_a_time_tag_needs_a_clock() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.clock.synchronised = False
         result = await rig.command("tap", 1)
         assert result.outcome is Outcome.REJECTED
@@ -245,32 +254,32 @@ def test_read_back_uses_the_reported_value() -> None:
         return [confirmation(asdu)]
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         result = await rig.command("level", 42.1, on_sent=lambda: sent.append(True))
         assert (result.outcome, result.value, sent) == (Outcome.VERIFIED, 42.1, [True])
         other = await rig.command("level", 43)
-        assert told(other) == (
+        assert outcome_and_reason(other) == (
             Outcome.UNKNOWN, "confirmed by the station, but 43 was not read back in time",
         )  # fmt: skip
         assert rig.station.asked[0][1].columns[1] == (3,)
 
-    driven(SITE % "", script, station=with_answers(reporting))
+    driven(SITE % "", script, station=station_factory(reporting))
 
 
 def test_remote_selection_is_passed_to_the_station() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         first = await rig.driver.select(command("breaker", 2, name="s1"))
         assert first.outcome is Outcome.ACCEPTED
         mismatch = await rig.command("breaker", 1, selection="s1")
-        assert told(mismatch) == (Outcome.REJECTED, "the station no longer has this selection")
+        assert outcome_and_reason(mismatch) == (Outcome.REJECTED, "the station no longer has this selection")
         await rig.driver.select(command("breaker", 2, name="s2"))
         assert (await rig.command("breaker", 2, selection="s2")).outcome is Outcome.SENT
         await rig.driver.select(command("isolator", value=True, name="s3"))
         await rig.driver.cancel("s3")
         await rig.driver.cancel("s3")  # already cancelled
         assert (await rig.command("isolator", value=True, selection="s3")).outcome is Outcome.REJECTED
-        causes = [(cause, elements[0]) for _type, cause, _at, elements in asked(rig)]
+        causes = [(cause, elements[0]) for _type, cause, _at, elements in received_commands(rig)]
         assert causes == [(6, 0x86), (6, 0x86), (6, 0x06), (6, 0x81), (8, 0x81)]
 
     driven(SITE % "", script)
@@ -278,7 +287,7 @@ def test_remote_selection_is_passed_to_the_station() -> None:
 
 def test_command_is_unaffected_by_loss_of_standby_connection() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(30)
         carrier, standby = rig.station.network.wires
         running = asyncio.get_running_loop().create_task(rig.command("breaker", 1))
@@ -290,16 +299,16 @@ def test_command_is_unaffected_by_loss_of_standby_connection() -> None:
         assert (await running).outcome is Outcome.SENT
 
     two = (SITE % "").replace("originator: 7", "originator: 7, standby: [10.0.0.6]")
-    driven(two, script, station=with_answers(lambda _asdu: []))
+    driven(two, script, station=station_factory(lambda _asdu: []))
 
 
 def test_selection_is_lost_with_its_link() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await rig.driver.select(command("breaker", 2, name="s1"))
         rig.station.network.wire.reset()
         await asyncio.sleep(5)
-        await started(rig)
+        await wait_until_started(rig)
         assert (await rig.command("breaker", 2, selection="s1")).outcome is Outcome.REJECTED
 
     driven(SITE % "", script)
@@ -319,9 +328,9 @@ def test_only_a_confirmation_of_the_same_command_counts(tag, value, echo, outcom
         return [replace(confirmation(asdu), columns=echo)]
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         result = await rig.command(tag, value)
         assert result.outcome is outcome
         assert not result.reason.startswith("confirmed")
 
-    driven(SITE % "", script, station=with_answers(respond))
+    driven(SITE % "", script, station=station_factory(respond))

@@ -15,7 +15,7 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
 from tests.drivers.iec104.dissector import clean, dissect
-from tests.drivers.iec104.driver_rig import CON, TERM, served, spontaneous
+from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server, spontaneous
 from tests.virtual_time import now_ns, run
 
 POINT = "{{d1/level: {{at: {}, type: float}}}}"
@@ -32,8 +32,8 @@ def test_interrogation_is_a_snapshot_and_events_wait_for_its_end(tmp_path: Path)
     async def work(site: ControlledSite, master: Master) -> None:
         master.delay_s = lambda: 0.4  # one-way delay, during which values change several times
         master.interrogate(originator=9)
-        (confirmed,) = await master.answer(TypeId.C_IC_NA_1, CON)
-        (ended,) = await master.answer(TypeId.C_IC_NA_1, TERM)
+        (confirmed,) = await master.wait_for_responses(TypeId.C_IC_NA_1, CON)
+        (ended,) = await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
         assert (confirmed.negative, confirmed.originator, ended.originator) == (False, 9, 9)
         await master.rest(5)
         causes = [item.cause for item in master.told]
@@ -54,7 +54,7 @@ def test_interrogation_is_a_snapshot_and_events_wait_for_its_end(tmp_path: Path)
         assert after == list(range(after[0], after[0] + len(after)))
         assert len(after) > 3
 
-    served(tmp_path, work, server="k: 1, sizes: {asdu: 32}", settings=Settings(w=1))
+    run_with_server(tmp_path, work, server="k: 1, sizes: {asdu: 32}", settings=Settings(w=1))
 
 
 def test_interrogation_response_that_starts_early_is_not_interrupted(
@@ -65,40 +65,42 @@ def test_interrogation_response_that_starts_early_is_not_interrupted(
     async def work(site: ControlledSite, master: Master) -> None:
         master.delay_s = lambda: 0.3
         master.interrogate()
-        await master.answer(TypeId.C_IC_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
         causes = [item.cause for item in master.told]
         first, count = causes.index(Cause.INTERROGATED_BY_STATION), causes.count(20)
         assert count > 20
         assert set(causes[first : first + count]) == {Cause.INTERROGATED_BY_STATION}
 
-    served(tmp_path, work, server="k: 1, sizes: {asdu: 32}", settings=Settings(w=1), exposed=EXPOSED + MANY)
+    run_with_server(
+        tmp_path, work, server="k: 1, sizes: {asdu: 32}", settings=Settings(w=1), exposed=EXPOSED + MANY
+    )
 
 
 def test_group_interrogation_and_deactivation(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         master.interrogate(22)
-        await master.answer(TypeId.C_IC_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
         addresses = [item.addresses for item in master.told if item.cause == Cause.INTERROGATED_BY_GROUP_2]
         assert addresses == [(2,), (3,)]
         master.interrogate(36)
-        await master.answer(TypeId.C_IC_NA_1, CON, CON, TERM)
+        await master.wait_for_responses(TypeId.C_IC_NA_1, CON, CON, TERM)
         master.interrogate(37)
-        (rejection,) = await master.answer(TypeId.C_IC_NA_1, CON)
+        (rejection,) = await master.wait_for_responses(TypeId.C_IC_NA_1, CON)
         assert rejection.negative, "there are 16 groups"
         master.interrogate(cause=Cause.DEACTIVATION)
-        (rejection,) = await master.answer(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
+        (rejection,) = await master.wait_for_responses(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
         assert rejection.negative, "there is none to end"
         master.delay_s = lambda: 0.5
         master.interrogate()
         master.interrogate(cause=Cause.DEACTIVATION)
-        (ended,) = await master.answer(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
+        (ended,) = await master.wait_for_responses(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
         assert not ended.negative
         await master.rest(20)
         assert not [item for item in master.told if item.cause == TERM]
         assert len([item for item in master.told if item.cause == Cause.INTERROGATED_BY_STATION]) < 20
 
     server = "k: 1, sizes: {asdu: 32}"
-    served(tmp_path, work, server=server, settings=Settings(w=1), exposed=EXPOSED + MANY)
+    run_with_server(tmp_path, work, server=server, settings=Settings(w=1), exposed=EXPOSED + MANY)
 
 
 def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
@@ -113,35 +115,35 @@ def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
         site.plant.registers[1] |= {24: 0, 25: 1000}
         await master.rest(2)
         master.interrogate_counters()
-        await master.answer(TypeId.C_CI_NA_1, CON, TERM)
+        await master.wait_for_responses(TypeId.C_CI_NA_1, CON, TERM)
         assert reading() == 1000
         master.interrogate_counters(freeze=Freeze.FREEZE)
-        await master.answer(TypeId.C_CI_NA_1, CON, TERM)
+        await master.wait_for_responses(TypeId.C_CI_NA_1, CON, TERM)
         site.plant.registers[1][25] = 2000
         await master.rest(2)
         master.told.clear()
         master.interrogate_counters()
-        await master.answer(TypeId.C_CI_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         assert reading() == 1000, "as it was frozen"
         other = Master(site, "10.0.0.6")
         await other.start()
         other.interrogate_counters()
-        await other.answer(TypeId.C_CI_NA_1, TERM)
+        await other.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         live = [item.columns[0] for item in other.told if item.type_id == TypeId.M_IT_NA_1]
         assert live == [(2000,)], "who froze nothing reads what is"
         master.interrogate_counters(freeze=Freeze.FREEZE)
-        await master.answer(TypeId.C_CI_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         master.interrogate_counters(request=3)
-        await master.answer(TypeId.C_CI_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_CI_NA_1, TERM)
         (group,) = [item for item in master.told if item.cause == Cause.REQUESTED_BY_COUNTER_GROUP_3]
         assert group.columns[0] == (2000,)
         master.told.clear()
         for freeze in (Freeze.RESET, Freeze.FREEZE_AND_RESET):
             master.interrogate_counters(freeze=freeze)
-            (rejection,) = await master.answer(TypeId.C_CI_NA_1, CON)
+            (rejection,) = await master.wait_for_responses(TypeId.C_CI_NA_1, CON)
             assert rejection.negative, "the counters are the device's"
 
-    served(tmp_path, work, server="clients: {main: 10.0.0.5, backup: 10.0.0.6}")
+    run_with_server(tmp_path, work, server="clients: {main: 10.0.0.5, backup: 10.0.0.6}")
 
 
 # Parameters of measured values
@@ -168,8 +170,10 @@ def test_threshold_is_a_deadband_per_client_group(tmp_path: Path) -> None:
 
         async def request(type_id: int, *columns: float, address: int = 3, off: bool = False) -> Asdu:
             cause = Cause.DEACTIVATION if off else Cause.ACTIVATION
-            master.ask(type_id, *columns, address=address, cause=cause)
-            (back,) = await master.answer(type_id, Cause.DEACTIVATION_CONFIRMATION if off else CON)
+            master.request(type_id, *columns, address=address, cause=cause)
+            (back,) = await master.wait_for_responses(
+                type_id, Cause.DEACTIVATION_CONFIRMATION if off else CON
+            )
             return back
 
         load, activate = TypeId.P_ME_NC_1, TypeId.P_AC_NA_1
@@ -189,7 +193,7 @@ def test_threshold_is_a_deadband_per_client_group(tmp_path: Path) -> None:
         )
         assert await reported(108, 109) == [10.8, 10.9]
 
-    served(tmp_path, work, server="clients: {main: 10.0.0.5, backup: 10.0.0.6}")
+    run_with_server(tmp_path, work, server="clients: {main: 10.0.0.5, backup: 10.0.0.6}")
 
 
 # Rejections and their causes
@@ -226,7 +230,7 @@ def test_threshold_is_a_deadband_per_client_group(tmp_path: Path) -> None:
 def test_unsupported_request_is_mirrored_with_negative_cause(tmp_path: Path, asked: Asdu, cause: int) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         master.send(asked)
-        (back,) = await master.answer(asked.type_id, cause)
+        (back,) = await master.wait_for_responses(asked.type_id, cause)
         assert back.negative
         assert (back.common_address, back.addresses, back.columns, back.raw) == (
             asked.common_address, asked.addresses, asked.columns, asked.raw,
@@ -234,76 +238,76 @@ def test_unsupported_request_is_mirrored_with_negative_cause(tmp_path: Path, ask
         assert sum(site.server.exceptions.values()) == 1
         assert not master.is_cut
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_read_and_test_commands(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         site.plant.registers[1][22] = 0x10000 - 15
         await master.rest(2)
-        master.ask(TypeId.C_RD_NA_1, address=3, cause=Cause.REQUEST)
-        (read,) = await master.answer(TypeId.M_ME_NC_1, Cause.REQUEST)
+        master.request(TypeId.C_RD_NA_1, address=3, cause=Cause.REQUEST)
+        (read,) = await master.wait_for_responses(TypeId.M_ME_NC_1, Cause.REQUEST)
         assert (read.addresses, read.columns[0][0], read.columns[1]) == ((3,), pytest.approx(-1.5), (0,))
         now = Zone().write(site.clock.wall_ns())
-        master.ask(TypeId.C_TS_TA_1, 0x1234, now)
-        (back,) = await master.answer(TypeId.C_TS_TA_1, CON)
+        master.request(TypeId.C_TS_TA_1, 0x1234, now)
+        (back,) = await master.wait_for_responses(TypeId.C_TS_TA_1, CON)
         assert (back.columns, back.negative) == (((0x1234,), (now,)), False)
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_bad_value_of_type_without_quality_is_not_sent(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         site.plant.registers[1][22] = 5
         await master.rest(2)
-        master.ask(TypeId.C_RD_NA_1, address=9, cause=Cause.REQUEST)
-        (read,) = await master.answer(TypeId.M_ME_ND_1, Cause.REQUEST)
+        master.request(TypeId.C_RD_NA_1, address=9, cause=Cause.REQUEST)
+        (read,) = await master.wait_for_responses(TypeId.M_ME_ND_1, Cause.REQUEST)
         assert read.columns == ((0x4000,),)
         site.plant.silent.add(1)
         await master.rest(30)
-        master.ask(TypeId.C_RD_NA_1, address=9, cause=Cause.REQUEST)
-        (rejection,) = await master.answer(TypeId.C_RD_NA_1, Cause.REQUEST)
+        master.request(TypeId.C_RD_NA_1, address=9, cause=Cause.REQUEST)
+        (rejection,) = await master.wait_for_responses(TypeId.C_RD_NA_1, Cause.REQUEST)
         assert rejection.negative
         master.interrogate()
-        await master.answer(TypeId.C_IC_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
         snapshot = [item for item in master.told if item.cause == Cause.INTERROGATED_BY_STATION]
         assert snapshot
         assert TypeId.M_ME_ND_1 not in {item.type_id for item in snapshot}
 
-    served(tmp_path, work, exposed=EXPOSED + "      d1/lev*: {at: 9, type: M_ME_ND_1}\n")
+    run_with_server(tmp_path, work, exposed=EXPOSED + "      d1/lev*: {at: 9, type: M_ME_ND_1}\n")
 
 
 def test_clock_sync_and_reset_are_accepted_if_allowed(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         before_ns = site.clock.step_ns
-        master.ask(TypeId.C_CS_NA_1, Zone().write(site.clock.wall_ns() + 90 * 10**9), station=0xFFFF)
-        (back,) = await master.answer(TypeId.C_CS_NA_1, CON)
+        master.request(TypeId.C_CS_NA_1, Zone().write(site.clock.wall_ns() + 90 * 10**9), station=0xFFFF)
+        (back,) = await master.wait_for_responses(TypeId.C_CS_NA_1, CON)
         assert (back.negative, back.common_address) == (False, STATION)
-        apart_ns = site.server.plant.clock_apart_ns
+        apart_ns = site.server.state.clock_apart_ns
         assert apart_ns is not None
         assert abs(apart_ns - 90 * 10**9) < 10**9
         assert site.clock.step_ns == before_ns, "our clock is nobody else's"
         master.switch(2, 1, select=True, double=True)
-        await master.answer(TypeId.C_DC_NA_1, CON)
-        master.ask(TypeId.C_RP_NA_1, 1)
-        await master.answer(TypeId.C_RP_NA_1, CON)
-        (initialised,) = await master.answer(TypeId.M_EI_NA_1, Cause.INITIALIZED)
+        await master.wait_for_responses(TypeId.C_DC_NA_1, CON)
+        master.request(TypeId.C_RP_NA_1, 1)
+        await master.wait_for_responses(TypeId.C_RP_NA_1, CON)
+        (initialised,) = await master.wait_for_responses(TypeId.M_EI_NA_1, Cause.INITIALIZED)
         assert initialised.columns == ((2,),), "by a remote reset"
         master.switch(2, 1, double=True)
-        (rejection,) = await master.answer(TypeId.C_DC_NA_1, CON)
+        (rejection,) = await master.wait_for_responses(TypeId.C_DC_NA_1, CON)
         assert rejection.negative, "the selection went with it"
-        master.ask(TypeId.C_RP_NA_1, 2)
-        (rejection,) = await master.answer(TypeId.C_RP_NA_1, CON)
+        master.request(TypeId.C_RP_NA_1, 2)
+        (rejection,) = await master.wait_for_responses(TypeId.C_RP_NA_1, CON)
         assert rejection.negative, "events that wait are not given up"
 
-    served(tmp_path, work, server="clock: accept, reset: accept")
+    run_with_server(tmp_path, work, server="clock: accept, reset: accept")
 
 
 def test_frames_are_described_and_backlog_is_counted(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         assert site.gateway.status.watch_frames("scada", 10**11) is not None
         master.interrogate()
-        await master.answer(TypeId.C_IC_NA_1, TERM)
+        await master.wait_for_responses(TypeId.C_IC_NA_1, TERM)
         frame_log = site.gateway.status.frames("scada", 0)
         assert frame_log is not None
         assert any("C_IC_NA_1" in frame.text and "10.0.0.5:40000" in frame.text for frame in frame_log.frames)
@@ -313,7 +317,7 @@ def test_frames_are_described_and_backlog_is_counted(tmp_path: Path) -> None:
         (server,) = site.gateway.status.status().servers
         assert (server.connections, server.backlog >= 20, server.points) == (0, True, 6)
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 @pytest.mark.interop
@@ -325,16 +329,16 @@ def test_wireshark_decodes_all_station_output(tmp_path: Path) -> None:
         master.interrogate_counters()
         master.switch(5001, 1)
         master.switch(2, 2, select=True, double=True)
-        master.ask(TypeId.C_SE_NC_1, 1.5, 0, address=3)
-        master.ask(TypeId.C_RD_NA_1, address=100, cause=Cause.REQUEST)
-        master.ask(TypeId.C_CS_NA_1, Zone().write(site.clock.wall_ns()))
-        master.ask(TypeId.P_ME_NC_1, 1.0, 1, address=3)
-        master.ask(TypeId.P_AC_NA_1, 2, address=3)
-        master.ask(TypeId.C_IC_NA_1, 20, station=9)
+        master.request(TypeId.C_SE_NC_1, 1.5, 0, address=3)
+        master.request(TypeId.C_RD_NA_1, address=100, cause=Cause.REQUEST)
+        master.request(TypeId.C_CS_NA_1, Zone().write(site.clock.wall_ns()))
+        master.request(TypeId.P_ME_NC_1, 1.0, 1, address=3)
+        master.request(TypeId.P_AC_NA_1, 2, address=3)
+        master.request(TypeId.C_IC_NA_1, 20, station=9)
         await master.rest(30)
         Framer().feed(master.octets, frames)
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
     layers = dissect(tmp_path, frames)
     data = [clean(layer) for layer, frame in zip(layers, frames, strict=True) if not frame[2] & 1]
     types = {int(layer["iec60870_asdu.typeid"]) for layer in data}
@@ -368,7 +372,7 @@ def test_each_group_gets_all_events_over_its_started_connection(tmp_path: Path) 
         await other.rest(3)
         assert {address for item in spontaneous(other) for address in item.addresses} >= {1, 2, 3, 100, 200}
 
-    served(tmp_path, work, server="clients: {main: [10.0.0.5, 10.0.0.6], other: 10.9.0.0/16}")
+    run_with_server(tmp_path, work, server="clients: {main: [10.0.0.5, 10.0.0.6], other: 10.9.0.0/16}")
 
 
 def test_second_unnamed_control_centre_cannot_take_over_events(
@@ -391,7 +395,7 @@ def test_second_unnamed_control_centre_cannot_take_over_events(
         reconnected.cut()
         await other.start()
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
     (record,) = [record for record in caplog.records if "second control centre" in record.message]
     assert (record.client, record.has_it) == ("10.0.0.6", "10.0.0.5")  # type: ignore[attr-defined]  # of `extra`
 
@@ -444,7 +448,7 @@ def test_while_stopped_events_wait_and_a_command_ends_the_connection(tmp_path: P
         await master.until(lambda: master.is_cut)
         assert site.plant.registers[1][20] == 7, "nothing was switched"
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_request_flood_without_reading_ends_the_connection(tmp_path: Path) -> None:
@@ -464,9 +468,9 @@ def test_request_flood_without_reading_ends_the_connection(tmp_path: Path) -> No
         reconnected = Master(site)
         await reconnected.start()
         reconnected.interrogate()
-        await reconnected.answer(TypeId.C_IC_NA_1, CON, TERM)
+        await reconnected.wait_for_responses(TypeId.C_IC_NA_1, CON, TERM)
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_vanished_client_is_disconnected_and_missed_events_are_resent(tmp_path: Path) -> None:
@@ -484,7 +488,7 @@ def test_vanished_client_is_disconnected_and_missed_events_are_resent(tmp_path: 
         assert after[0] <= before[-1] + 1
         assert after == list(range(after[0], after[0] + len(after)))
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_connection_storm_leaks_nothing(tmp_path: Path) -> None:
@@ -505,7 +509,7 @@ def test_connection_storm_leaks_nothing(tmp_path: Path) -> None:
         counts = [n for item in last.told if 100 in item.addresses for n in item.columns[0]]
         assert counts == list(range(counts[0], counts[0] + len(counts)))
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 @pytest.mark.parametrize(
@@ -531,10 +535,10 @@ def test_malformed_asdu_does_not_end_the_connection(
         assert [(item.cause, item.negative) for item in master.told if item.type_id == type_id] == answers
         assert master.session.in_flight == 0, "acknowledged: else it would come again"
         master.interrogate()
-        await master.answer(TypeId.C_IC_NA_1, CON, TERM)
+        await master.wait_for_responses(TypeId.C_IC_NA_1, CON, TERM)
         assert not master.is_cut
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
     logged = [record for record in caplog.records if "cannot parse frame" in record.message]
     assert len(logged) == (type_id != 200)  # an unknown type gets a response instead
     assert all(bytes.fromhex(body).hex(" ") in record.octets for record in logged)  # type: ignore[attr-defined]  # of `extra`

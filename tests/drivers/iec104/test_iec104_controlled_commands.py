@@ -11,7 +11,7 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.elements import command
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.drivers.iec104.controlled import ControlledSite, Master
-from tests.drivers.iec104.driver_rig import CON, TERM, served
+from tests.drivers.iec104.driver_rig import CON, TERM, run_with_server
 
 
 def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
@@ -19,33 +19,33 @@ def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
         registers = site.plant.registers[1]
         registers[20] = 0
         master.switch(5001, 1)
-        await master.answer(TypeId.C_SC_NA_1, CON, TERM)
+        await master.wait_for_responses(TypeId.C_SC_NA_1, CON, TERM)
         assert registers[20] & 1, "written before it was confirmed"
         await master.rest(2.5)
         master.switch(5001, 0)
-        await master.answer(TypeId.C_SC_NA_1, CON, TERM)
+        await master.wait_for_responses(TypeId.C_SC_NA_1, CON, TERM)
         await master.rest(2.5)
         registers[20] = 1
         await master.rest(2.5)
         causes = [asdu.cause for asdu in master.told if asdu.addresses == (1,)]
         assert causes == [Cause.RETURN_REMOTE, Cause.SPONTANEOUS], "off by command, on by itself"
-        master.ask(TypeId.C_SE_NC_1, 12.5, 0, address=3)
-        await master.answer(TypeId.C_SE_NC_1, CON, TERM)
+        master.request(TypeId.C_SE_NC_1, 12.5, 0, address=3)
+        await master.wait_for_responses(TypeId.C_SE_NC_1, CON, TERM)
         assert registers[22] == 125
-        master.ask(TypeId.C_SE_NC_1, 100.5, 0, address=3)
-        (rejection,) = await master.answer(TypeId.C_SE_NC_1, CON)
+        master.request(TypeId.C_SE_NC_1, 100.5, 0, address=3)
+        (rejection,) = await master.wait_for_responses(TypeId.C_SE_NC_1, CON)
         assert rejection.negative, "above the tag's max"
-        master.ask(TypeId.C_SE_NC_1, 1.5, 0, address=3, test=True)
-        (tested,) = await master.answer(TypeId.C_SE_NC_1, CON)
+        master.request(TypeId.C_SE_NC_1, 1.5, 0, address=3, test=True)
+        (tested,) = await master.wait_for_responses(TypeId.C_SE_NC_1, CON)
         assert (tested.test, tested.negative, registers[22]) == (True, False, 125), "a test does nothing"
         site.plant.silent.add(1)
         master.switch(5001, 0)
-        (rejection,) = await master.answer(TypeId.C_SC_NA_1, CON)
+        (rejection,) = await master.wait_for_responses(TypeId.C_SC_NA_1, CON)
         assert rejection.negative, "nobody knows whether the device took it"
         await master.rest(5)
         assert not [asdu for asdu in master.told if asdu.cause == TERM]
 
-    served(tmp_path, work)
+    run_with_server(tmp_path, work)
 
 
 def test_select_before_operate(tmp_path: Path) -> None:
@@ -54,7 +54,7 @@ def test_select_before_operate(tmp_path: Path) -> None:
 
         async def is_done(state: int, *, select: bool = False, cause: int = Cause.ACTIVATION) -> bool:
             master.switch(2, state, select=select, double=True, cause=cause)
-            (back,) = await master.answer(TypeId.C_DC_NA_1, cause + 1)
+            (back,) = await master.wait_for_responses(TypeId.C_DC_NA_1, cause + 1)
             return not back.negative
 
         registers[21] = 0
@@ -78,8 +78,8 @@ def test_select_before_operate(tmp_path: Path) -> None:
         other = Master(site, "10.0.0.6")
         await other.start()
         other.switch(2, 1, select=True, double=True)
-        await other.answer(TypeId.C_DC_NA_1, CON)
-        await master.start_again()
+        await other.wait_for_responses(TypeId.C_DC_NA_1, CON)
+        await master.reconnect()
         assert not await is_done(1, select=True), "another client has selected it"
         other.cut()
         await master.rest(1)
@@ -88,17 +88,19 @@ def test_select_before_operate(tmp_path: Path) -> None:
         assert registers[21] == 1
         assert await is_done(2, select=True), "the gateway ends with a point selected"
 
-    served(tmp_path, work, server="select_timeout: 5s, clients: {one: 10.0.0.5, two: [10.0.0.6, 10.0.0.7]}")
+    run_with_server(
+        tmp_path, work, server="select_timeout: 5s, clients: {one: 10.0.0.5, two: [10.0.0.6, 10.0.0.7]}"
+    )
 
 
 def test_time_tagged_commands_are_accepted_if_clock_is_trusted(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         site.clock.synchronised = False
-        master.ask(TypeId.C_SC_TA_1, command(1), Zone().write(site.clock.wall_ns()), address=5001)
-        (back,) = await master.answer(TypeId.C_SC_TA_1, CON)
+        master.request(TypeId.C_SC_TA_1, command(1), Zone().write(site.clock.wall_ns()), address=5001)
+        (back,) = await master.wait_for_responses(TypeId.C_SC_TA_1, CON)
         assert not back.negative
 
-    served(tmp_path, work, server="command_age: 10s", unsynchronised="trust")
+    run_with_server(tmp_path, work, server="command_age: 10s", unsynchronised="trust")
 
 
 def test_old_commands_are_rejected(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -106,8 +108,8 @@ def test_old_commands_are_rejected(tmp_path: Path, caplog: pytest.LogCaptureFixt
         async def is_done(age_s: float, *, invalid: bool = False) -> bool:
             time = bytearray(Zone().write(site.clock.wall_ns() - int(age_s * 1e9)))
             time[2] |= 0x80 if invalid else 0
-            master.ask(TypeId.C_SC_TA_1, command(1), bytes(time), address=5001)
-            (back,) = await master.answer(TypeId.C_SC_TA_1, CON)
+            master.request(TypeId.C_SC_TA_1, command(1), bytes(time), address=5001)
+            (back,) = await master.wait_for_responses(TypeId.C_SC_TA_1, CON)
             return not back.negative
 
         assert await is_done(1)
@@ -127,4 +129,4 @@ def test_old_commands_are_rejected(tmp_path: Path, caplog: pytest.LogCaptureFixt
         reason = caplog.records[-1].reason
         assert "unsynchronised: trust" in reason
 
-    served(tmp_path, work, server="command_age: 10s")
+    run_with_server(tmp_path, work, server="command_age: 10s")

@@ -10,12 +10,12 @@ from drivers.iec104.file_server import OPEN_MAX
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.file_transfer import FileSender
-from drivers.iec104.wire.files import AcknowledgeQualifier, Call, Fetch
+from drivers.iec104.wire.files import AcknowledgeQualifier, Call, FileReceiver
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.declared_limits import reaches
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
-from tests.drivers.iec104.driver_rig import served, spontaneous
-from tests.patience import patience
+from tests.drivers.iec104.driver_rig import run_with_server, spontaneous
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import now_ns
 
 
@@ -26,15 +26,15 @@ def test_events_continue_during_file_transfer(tmp_path: Path) -> None:
     )
 
     async def work(site: ControlledSite, master: Master) -> None:
-        fetch = Fetch(common_address=STATION, address=0, name=7)
-        master.send(fetch.begin())
+        fetch = FileReceiver(common_address=STATION, address=0, name=7)
+        master.send(fetch.start())
         master.delay_s = lambda: 0.2
         events = 0
         while not fetch.is_done:
             await master.until(lambda: master.told)
             events += len(spontaneous(master))
             received, master.told = master.told, []
-            for response in [response for asdu in received for response in fetch.take(asdu)]:
+            for response in [response for asdu in received for response in fetch.handle(asdu)]:
                 master.send(response)
         assert fetch.data == bytes(range(256)) * 200
         assert events > 3
@@ -43,12 +43,12 @@ def test_events_continue_during_file_transfer(tmp_path: Path) -> None:
             master.told.clear()
             await master.until(lambda: spontaneous(master))
             requested_ns = now_ns()
-            master.send(Fetch(common_address=STATION, address=0, name=name).begin())
-            (back,) = await master.answer(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
+            master.send(FileReceiver(common_address=STATION, address=0, name=name).start())
+            (back,) = await master.wait_for_responses(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
             assert back.column("frq") == (0x80,), "not ready"
             assert now_ns() - requested_ns < 300_000_000, "it does not wait for the next event"
 
-    served(tmp_path, work, exposed=exposed)
+    run_with_server(tmp_path, work, exposed=exposed)
 
 
 def test_a_directory_has_the_files_that_can_be_fetched(tmp_path: Path) -> None:
@@ -62,21 +62,21 @@ def test_a_directory_has_the_files_that_can_be_fetched(tmp_path: Path) -> None:
     )
 
     async def work(site: ControlledSite, master: Master) -> None:
-        master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
+        master.request(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
         await master.until(lambda: sum(len(item.addresses) for item in entries(master)) == 30)
         rows = [row for item in entries(master) for row in zip(*item.columns, strict=True)]
         time = Zone().write(1_771_000_000 * 10**9)
         assert rows == [(n, bytes([n, 0, 0]), 0x20 if n == 30 else 0, time) for n in range(1, 31)]
         for number in range(1, 31):
             (tmp_path / f"{number}").unlink()
-        master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
-        (back,) = await master.answer(TypeId.F_SC_NA_1, Cause.REQUEST)
+        master.request(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
+        (back,) = await master.wait_for_responses(TypeId.F_SC_NA_1, Cause.REQUEST)
         assert back.negative, "there is none"
 
     def entries(master: Master) -> list[Asdu]:
         return [item for item in master.told if item.type_id == TypeId.F_DR_TA_1]
 
-    served(tmp_path, work, exposed=exposed)
+    run_with_server(tmp_path, work, exposed=exposed)
 
 
 def test_query_log_returns_archive_files_in_time_range(tmp_path: Path) -> None:
@@ -94,32 +94,34 @@ def test_query_log_returns_archive_files_in_time_range(tmp_path: Path) -> None:
         async def fetched(name: int, *days: float) -> bytes | None:
             """Return the data, or None if the file is not ready."""
             start, end = (zone.write((1_771_000_000 + int(day * 86_400)) * 10**9) for day in days)
-            fetch = Fetch(common_address=STATION, address=0, name=name)
+            fetch = FileReceiver(common_address=STATION, address=0, name=name)
             master.told.clear()
-            master.send(fetch.begin((start, end)))
-            async with asyncio.timeout(patience(60)):  # events keep arriving even if the transfer stalls
+            master.send(fetch.start((start, end)))
+            async with asyncio.timeout(
+                scaled_timeout(60)
+            ):  # events keep arriving even if the transfer stalls
                 while not fetch.is_done:
                     await master.until(lambda: master.told)
                     received, master.told = master.told, []
                     for asdu in received:
                         if asdu.type_id == TypeId.F_FR_NA_1 and asdu.column("frq")[0]:
                             return None
-                        for response in fetch.take(asdu):
+                        for response in fetch.handle(asdu):
                             master.send(response)
             return bytes(fetch.data)
 
         assert await fetched(3, 2, 4.5) == b"day 2\nday 3\nday 4\n"
         for name in single:  # files that are selected but never called do not block others
-            master.send(Fetch(common_address=STATION, address=0, name=name).begin())
-            await master.answer(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
+            master.send(FileReceiver(common_address=STATION, address=0, name=name).start())
+            await master.wait_for_responses(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
         assert await fetched(3, 4.5, 6) == b"day 5\n"
         assert await fetched(3, 6, 7) is None
         assert await fetched(4, 1, 7) is None
-        master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
-        (entries,) = await master.answer(TypeId.F_DR_TA_1, Cause.REQUEST)
+        master.request(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
+        (entries,) = await master.wait_for_responses(TypeId.F_DR_TA_1, Cause.REQUEST)
         assert entries.column("nof") == tuple(single), "a folder is no file"
 
-    served(tmp_path, work, exposed=exposed)
+    run_with_server(tmp_path, work, exposed=exposed)
 
 
 @reaches("drivers.iec104.server_link.Iec104ServerLink.inbox_max")
@@ -133,7 +135,7 @@ def test_uploaded_file_is_confirmed_once_stored(tmp_path: Path) -> None:
             master.told.clear()
             size = (len(data) if announced is None else announced).to_bytes(3, "little")
             offer = FileSender(data, segment_size=200)
-            master.ask(TypeId.F_FR_NA_1, name, size, 0, cause=Cause.FILE_TRANSFER)
+            master.request(TypeId.F_FR_NA_1, name, size, 0, cause=Cause.FILE_TRANSFER)
             while True:
                 await master.until(lambda: any(item.cause == Cause.FILE_TRANSFER for item in master.told))
                 received, master.told = master.told, []
@@ -141,7 +143,7 @@ def test_uploaded_file_is_confirmed_once_stored(tmp_path: Path) -> None:
                     last = int(request.columns[2][0])
                     if request.type_id == TypeId.F_FR_NA_1 or (request.type_id, last) in ENDS:
                         return last
-                    for asdu in offer.take(request) or ():
+                    for asdu in offer.handle(request) or ():
                         master.send(asdu)
 
         data = bytes(range(256)) * 70
@@ -158,7 +160,7 @@ def test_uploaded_file_is_confirmed_once_stored(tmp_path: Path) -> None:
         folder.rename(tmp_path / "away")
         assert await sent(7, b"newer") == AcknowledgeQualifier.FILE_REFUSED, "nowhere to put it"
 
-    served(tmp_path, work, server=f"inbox: {folder}, inbox_max: 20kB")
+    run_with_server(tmp_path, work, server=f"inbox: {folder}, inbox_max: 20kB")
 
 
 ENDS = {(TypeId.F_AF_NA_1, AcknowledgeQualifier.FILE), (TypeId.F_AF_NA_1, AcknowledgeQualifier.FILE_REFUSED)}

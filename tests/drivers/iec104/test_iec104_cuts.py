@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.iec104.server_link import ANYBODY
+from drivers.iec104.server_link import DEFAULT_GROUP
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause
-from gateway.pipeline.plan.subscriptions import taker_name
+from gateway.pipeline.plan.subscriptions import consumer_name
 from tests.aio.memory import until
 from tests.drivers.iec104.controlled import ControlledSite, Master
 from tests.seeds import seeds
@@ -37,12 +37,12 @@ def counts_of(master: Master, first: int = 0) -> list[int]:
     ]
 
 
-def committed(state: Path) -> list[int]:
+def committed_counts(state: Path) -> list[int]:
     """Return the counting register's values in the control centre's journal stream."""
     return [
         int(value or 0)
         for record in dump_journal(state)
-        if record.stream == taker_name("scada", ANYBODY)
+        if record.stream == consumer_name("scada", DEFAULT_GROUP)
         for point, value, *_ in record.batch.rows()
         if point.tag == "count"
     ]
@@ -116,7 +116,7 @@ def break_it(folder: Path, seed: int) -> None:
                 breaking.repeatable |= set(counts_of(master, master.acknowledged))
                 last = site.plant.counts[1]
                 master.cut()
-        journalled = committed(site.state)
+        journalled = committed_counts(site.state)
         assert last - journalled[-1] <= 1
         seen: set[int] = set()
         for count in counts_of(master):
@@ -153,8 +153,8 @@ def test_a_reload_that_changes_the_server_loses_nothing(tmp_path: Path) -> None:
                 await master.start()
             await master.rest(3)
         received = [count for n, count in enumerate(counts_of(master)) if count not in counts_of(master)[:n]]
-        assert received == committed(site.state)[: len(received)]
-        assert len(committed(site.state)) - len(received) <= 4
+        assert received == committed_counts(site.state)[: len(received)]
+        assert len(committed_counts(site.state)) - len(received) <= 4
 
     run(main())
 
@@ -175,7 +175,7 @@ def test_cuts_lose_nothing_with_spill_durability(tmp_path: Path) -> None:
             received = list(dict.fromkeys(counts_of(master)))
             assert received == list(range(received[0], received[-1] + 1))
             assert site.plant.counts[1] - received[-1] <= 2
-            assert 0 < len(committed(site.state)) < len(received), (
+            assert 0 < len(committed_counts(site.state)) < len(received), (
                 "what was confirmed in time was never written"
             )
 

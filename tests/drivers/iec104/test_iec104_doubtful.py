@@ -9,7 +9,7 @@ import pytest
 
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.terms import Cause, TypeId
-from tests.drivers.iec104.driver_rig import breaker, site, started, voltage, with_values
+from tests.drivers.iec104.driver_rig import breaker, site, voltage, wait_until_started, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
 
 GI = Cause.INTERROGATED_BY_STATION
@@ -18,7 +18,7 @@ CUT_SHORT = Asdu(TypeId.M_SP_NA_1, 3, 3, raw=bytes.fromhex("010000 01"), count=5
 PRIVATE = Asdu(200, 3, 3, raw=bytes.fromhex("150500 0102"), count=1)
 
 
-def words(caplog: pytest.LogCaptureFixture, part: str) -> list[logging.LogRecord]:
+def matching_logs(caplog: pytest.LogCaptureFixture, part: str) -> list[logging.LogRecord]:
     return [record for record in caplog.records if part in record.message]
 
 
@@ -34,7 +34,7 @@ def test_undecodable_asdu_affects_only_its_own_points(
     wrong: Asdu, tag: str, doubted: object, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.answers = lambda _asdu: []  # a slow station
         rig.station.peer.send(wrong, Asdu(TypeId.M_IT_NA_1, 3, 3, (4001,), ((7,), (0,))))
         await asyncio.sleep(0.5)
@@ -51,7 +51,7 @@ def test_undecodable_asdu_affects_only_its_own_points(
         assert rig.station.peer.session.in_flight == 0, "it is acknowledged"
 
     driven(site(), script, station=with_values)
-    (record,) = words(caplog, "cannot parse frame")
+    (record,) = matching_logs(caplog, "cannot parse frame")
     assert record.reason.startswith(reason)  # type: ignore[attr-defined]  # of `extra`, as below
     assert wrong.raw is not None
     assert wrong.raw.hex(" ") in record.octets  # type: ignore[attr-defined]  # of `extra`
@@ -59,7 +59,7 @@ def test_undecodable_asdu_affects_only_its_own_points(
 
 def test_reinterrogation_happens_at_most_every_ten_minutes(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for _ in range(1200):
             rig.station.peer.send(ONE_TOO_MANY)
             await asyncio.sleep(1)
@@ -69,12 +69,12 @@ def test_reinterrogation_happens_at_most_every_ten_minutes(caplog: pytest.LogCap
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
 
     driven(site(), script, station=with_values)
-    assert len(words(caplog, "cannot parse frame")) <= 30
+    assert len(matching_logs(caplog, "cannot parse frame")) <= 30
 
 
 def test_undecodable_asdu_does_not_confirm_a_command() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.answers = lambda asdu: [Asdu(asdu.type_id, 7, 3, raw=b"\1\0\0\1\1", count=1)]
         result = await rig.command("breaker", True, within_s=5)
         assert result.outcome.value == "unknown"
@@ -84,7 +84,7 @@ def test_undecodable_asdu_does_not_confirm_a_command() -> None:
 
 def test_point_missing_from_interrogation_is_bad(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.values = [breaker(on=True, cause=GI)]
         rig.station.peer.send(Asdu(TypeId.M_EI_NA_1, Cause.INITIALIZED, 3, (0,), ((0,),)))
         await asyncio.sleep(1)
@@ -98,7 +98,7 @@ def test_point_missing_from_interrogation_is_bad(caplog: pytest.LogCaptureFixtur
         assert rig.shown.points["rtu/voltage"] == (5.0, "good"), "it is there, and in no interrogation"
 
     driven(site(), script, station=with_values)
-    (record,) = words(caplog, "no longer reports these points")
+    (record,) = matching_logs(caplog, "no longer reports these points")
     assert record.tags == "voltage (1301)"  # type: ignore[attr-defined]  # of `extra`
 
 
@@ -106,7 +106,7 @@ def without_an_end(asdu: Asdu) -> list[Asdu]:
     return [confirmation(asdu), breaker(on=True, cause=GI)]
 
 
-def refused_at_its_end(asdu: Asdu) -> list[Asdu]:
+def reject_at_termination(asdu: Asdu) -> list[Asdu]:
     end = confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION, negative=True)
     return [confirmation(asdu), breaker(on=True, cause=GI), end]
 
@@ -122,16 +122,16 @@ def with_an_event(asdu: Asdu) -> list[Asdu]:
     return [confirmation(asdu), voltage(230.5), confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)]
 
 
-def refused(asdu: Asdu) -> list[Asdu]:
+def reject_activation(asdu: Asdu) -> list[Asdu]:
     return [confirmation(asdu, negative=True)]
 
 
 @pytest.mark.parametrize(
-    "answer", [without_an_end, refused_at_its_end, with_something_else, with_an_event, refused]
+    "answer", [without_an_end, reject_at_termination, with_something_else, with_an_event, reject_activation]
 )
 def test_incomplete_interrogation_does_not_mark_points_missing(answer: object) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.answers = lambda asdu: answer(asdu) if asdu.type_id == TypeId.C_IC_NA_1 else []  # type: ignore[operator]  # by name
         await asyncio.sleep(3700)
         assert len(rig.station.asked) > 1
@@ -151,7 +151,7 @@ def test_missing_points_are_tracked_per_group() -> None:
     station.answers = respond
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(3601)
         assert rig.shown.points == {"rtu/breaker": (True, "good"), "rtu/voltage": (230.5, "good")}
         members[25] = []
@@ -164,7 +164,7 @@ def test_missing_points_are_tracked_per_group() -> None:
 
 def test_never_reported_point_is_not_marked_lost_after_reconnect() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.network.wire.reset()
         await asyncio.sleep(5)
         assert rig.shown.points == {
@@ -181,7 +181,7 @@ def test_unmapped_objects_are_logged_once(caplog: pytest.LogCaptureFixture) -> N
     caplog.set_level(logging.INFO)
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for _ in range(3):
             many = Asdu(TypeId.M_SP_NA_1, 3, 3, (99, 7, 1, 8), ((1, 1, 1, 1),))
             rig.station.peer.send(many, Asdu(TypeId.M_ME_NB_1, 3, 3, (2000,), ((1,), (0,))))
@@ -189,7 +189,7 @@ def test_unmapped_objects_are_logged_once(caplog: pytest.LogCaptureFixture) -> N
         assert rig.shown.points["rtu/breaker"] == (True, "good"), "the one among them that has"
 
     driven(site(), script)
-    (record,) = words(caplog, "points that are not mapped to a tag")
+    (record,) = matching_logs(caplog, "points that are not mapped to a tag")
     assert record.addresses == "7-8, 99, 2000"  # type: ignore[attr-defined]  # of `extra`
 
 
@@ -198,7 +198,7 @@ OTHER = "  other: {link: line, common_address: 4, tags: {a: {at: 1, type: single
 
 def test_unresponsive_station_among_several_turns_all_its_points_bad() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.answers = lambda asdu: (
             [confirmation(asdu), confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)]
             if asdu.common_address == 4
@@ -216,7 +216,7 @@ def test_unresponsive_station_among_several_turns_all_its_points_bad() -> None:
 
 def test_unresponsive_connection_is_replaced_once() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         first = rig.station.network.wire
         respond, rig.station.answers = rig.station.answers, lambda _asdu: []  # test frames are confirmed
         await asyncio.sleep(3600 + 120)
@@ -234,7 +234,7 @@ def test_unresponsive_connection_is_replaced_once() -> None:
 
 def test_unknown_common_address_turns_all_points_bad() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.answers = lambda asdu: [
             confirmation(asdu, negative=True, cause=Cause.UNKNOWN_COMMON_ADDRESS)
         ]
@@ -246,7 +246,7 @@ def test_unknown_common_address_turns_all_points_bad() -> None:
 
 def test_idle_close_keeps_quality_good_while_reconnects_succeed() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for _ in range(5):
             await asyncio.sleep(15)
             rig.station.network.wire.close_by_peer()

@@ -15,8 +15,8 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core import quality as q
 from gateway.core.batch import Cause as Why
 from tests.aio.memory import until
-from tests.drivers.iec104.driver_rig import breaker, site, started, voltage, with_values
-from tests.drivers.iec104.plant import Rig, Shown, Station, driven
+from tests.drivers.iec104.driver_rig import breaker, site, voltage, wait_until_started, with_values
+from tests.drivers.iec104.plant import RecordingSink, Rig, Station, driven
 
 UTC = Zone("UTC")
 DAY_NS = 86_400_000_000_000
@@ -24,7 +24,7 @@ DAY_NS = 86_400_000_000_000
 
 def test_general_interrogation_at_start() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         assert rig.station.names() == ["C_IC_NA_1"]
         assert rig.shown.points == {"rtu/breaker": (True, "good"), "rtu/voltage": (230.5, "good")}
         assert {batch.cause for batch in rig.shown.batches} == {Why.INTERROGATION}
@@ -35,7 +35,7 @@ def test_general_interrogation_at_start() -> None:
 
 def test_events_have_their_time_and_quality() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         at_ns = rig.clock.wall_ns() // 1_000_000 * 1_000_000 - 5_000_000_000
         tag = UTC.write(at_ns)
         rig.station.peer.send(
@@ -44,14 +44,14 @@ def test_events_have_their_time_and_quality() -> None:
         await asyncio.sleep(0.1)
         (batch,) = rig.shown.batches
         assert (batch.cause, batch.source_time_ns, batch.native) == (Why.EVENT, at_ns, (0, 0x10))
-        assert rig.shown.of("voltage") == [(1.0, "good"), (2.5, "uncertain/blocked")]
+        assert rig.shown.for_tag("voltage") == [(1.0, "good"), (2.5, "uncertain/blocked")]
 
     driven(site(), script)
 
 
 def test_short_and_invalid_time_tags() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         wall_ns = rig.clock.wall_ns()
         short = UTC.write(wall_ns, q.CLOCK_NOT_SYNCHRONISED)[
             :3
@@ -77,7 +77,7 @@ def test_value_before_startdt_confirmation_is_kept() -> None:
         await until(lambda: bool(rig.station.network.wires and rig.station.network.wire.sent))
         rig.station.network.wire.feed(i_frame(0, 0, Codec().encode(voltage(7.0))))
         await asyncio.sleep(0.1)
-        assert rig.shown.of("voltage") == [(7.0, "good")]
+        assert rig.shown.for_tag("voltage") == [(7.0, "good")]
 
     driven(site(), script, station=lambda: station)
 
@@ -97,7 +97,7 @@ def test_interrogation_response_without_confirmation_is_accepted(
 
 def test_several_frames_of_one_segment_are_one_batch() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.peer.send(*[voltage(float(number)) for number in range(8)])
         await asyncio.sleep(0.1)
         (batch,) = rig.shown.batches
@@ -108,7 +108,7 @@ def test_several_frames_of_one_segment_are_one_batch() -> None:
 
 def test_out_of_range_value_is_uncertain() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.peer.send(voltage(501.0))
         await asyncio.sleep(0.1)
         assert rig.shown.points["rtu/voltage"] == (501.0, "uncertain/out-of-range")
@@ -133,9 +133,9 @@ def test_an_interrogation_never_overwrites_a_newer_event() -> None:
 
     async def script(rig: Rig) -> None:
         rig.station.answers = overtaken
-        await started(rig)
-        assert rig.shown.of("breaker") == [(True, "good")]
-        assert rig.shown.of("voltage") == [(1.0, "good")]
+        await wait_until_started(rig)
+        assert rig.shown.for_tag("breaker") == [(True, "good")]
+        assert rig.shown.for_tag("voltage") == [(1.0, "good")]
 
     driven(site(), script, station=lambda: station)
 
@@ -145,8 +145,8 @@ def test_read_response_overrides_earlier_event() -> None:
         rig.station.answers = lambda asdu: [
             confirmation(asdu), breaker(on=True), breaker(on=False, cause=Cause.REQUEST),
         ]  # fmt: skip
-        await started(rig)
-        assert rig.shown.of("breaker") == [(True, "good"), (False, "good")]
+        await wait_until_started(rig)
+        assert rig.shown.for_tag("breaker") == [(True, "good"), (False, "good")]
 
     driven(site(), script)
 
@@ -160,7 +160,7 @@ def test_interrogates_again_after_buffered_events() -> None:
         await asyncio.sleep(5)
         assert rig.station.names() == ["C_IC_NA_1", "C_IC_NA_1"]
         assert rig.shown.points["rtu/breaker"] == (True, "good")
-        assert rig.shown.of("breaker")[0] == (False, "good")
+        assert rig.shown.for_tag("breaker")[0] == (False, "good")
 
     driven(site(), script, station=with_values)
 
@@ -189,7 +189,7 @@ def test_all_stations_on_a_link_are_interrogated() -> None:
     )
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(30)
         assert {asdu.common_address for _at, asdu in rig.station.asked} == {3, *range(10, 60)}
         assert {station.state for station in rig.driver.devices.values()} == {"ok"}
@@ -199,7 +199,7 @@ def test_all_stations_on_a_link_are_interrogated() -> None:
 
 def test_interrogates_periodically_and_after_initialisation() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(3601)
         assert rig.station.names() == ["C_IC_NA_1"] * 2
         rig.station.peer.send(Asdu(TypeId.M_EI_NA_1, Cause.INITIALIZED, 3, (0,), ((0,),)))
@@ -211,7 +211,7 @@ def test_interrogates_periodically_and_after_initialisation() -> None:
 
 def test_groups_are_interrogated_in_sequence() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         assert [asdu.column("qoi") for _at, asdu in rig.station.asked] == [(22,), (25,)]
 
     driven(site(device="interrogation: {groups: [2, 5]}"), script)
@@ -219,7 +219,7 @@ def test_groups_are_interrogated_in_sequence() -> None:
 
 def test_counters_are_frozen_and_read_on_the_quarter_of_an_hour() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(1800)
         requests = [(at, asdu) for at, asdu in rig.station.asked if asdu.type_id == TypeId.C_CI_NA_1]
         assert [asdu.column("qcc")[0] for _at, asdu in requests] == [0x45, 0x05] * 2
@@ -235,7 +235,7 @@ def test_counters_are_frozen_and_read_on_the_quarter_of_an_hour() -> None:
 def test_station_clock_is_set_only_while_gateway_is_synchronised(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         rig.clock.synchronised = False
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(200)
         assert "C_CS_NA_1" not in rig.station.names()
         rig.clock.synchronised = True
@@ -255,7 +255,7 @@ def test_rejected_interrogation_is_reported_and_retried() -> None:
         rig.station.answers = lambda asdu: [
             confirmation(asdu, negative=True, cause=Cause.UNKNOWN_COMMON_ADDRESS)
         ]
-        await started(rig)
+        await wait_until_started(rig)
         station = rig.driver.devices["rtu"]
         assert (station.state, station.reason) == (
             "degraded", "interrogation: unknown common address: check the device's common_address",
@@ -270,7 +270,7 @@ def test_rejected_interrogation_is_reported_and_retried() -> None:
 def test_unterminated_interrogation_is_retried() -> None:
     async def script(rig: Rig) -> None:
         rig.station.answers = lambda asdu: [confirmation(asdu)]
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(61)
         assert rig.driver.devices["rtu"].reason == "interrogation: timed out waiting for termination"
 
@@ -279,11 +279,11 @@ def test_unterminated_interrogation_is_retried() -> None:
 
 def test_type_mismatch_makes_tag_bad(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for _ in range(3):
             rig.station.peer.send(Asdu(TypeId.M_ME_NB_1, Cause.SPONTANEOUS, 3, (1301,), ((7,), (0,))))
         await asyncio.sleep(0.1)
-        assert rig.shown.of("voltage") == [(None, "bad/config-fault")]
+        assert rig.shown.for_tag("voltage") == [(None, "bad/config-fault")]
 
     driven(site(), script)
     (record,) = [record for record in caplog.records if "does not match the tag" in record.message]
@@ -294,13 +294,13 @@ def test_unmapped_objects_and_stations_are_logged_and_acknowledged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         unmapped = Asdu(TypeId.M_SP_NA_1, Cause.SPONTANEOUS, 3, (99,), ((1,),))
         rig.station.peer.send(unmapped, voltage(1.0, ca=4), Asdu(200, 3, 3, raw=b"xyz", count=1))
         rig.station.peer.send(voltage(2.0, ca=4))
         await asyncio.sleep(15)
         assert rig.driver.stations[3].intake.unmapped.count == 1
-        assert rig.driver.strangers == {4: 2}
+        assert rig.driver.unknown_stations == {4: 2}
         assert rig.station.peer.session.in_flight == 0
 
     driven(site(), script)
@@ -311,7 +311,7 @@ def test_unmapped_objects_and_stations_are_logged_and_acknowledged(
 def test_tags_missing_from_interrogation_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         rig.station.values = [breaker(on=True, cause=Cause.INTERROGATED_BY_STATION)]
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(3601)  # a second interrogation
 
     driven(site(), script)
@@ -320,11 +320,11 @@ def test_tags_missing_from_interrogation_are_logged_once(caplog: pytest.LogCaptu
 
 
 def test_no_warning_if_interrogation_has_every_tag(caplog: pytest.LogCaptureFixture) -> None:
-    driven(site(), started, station=with_values)
+    driven(site(), wait_until_started, station=with_values)
 
     async def script(rig: Rig) -> None:  # some stations omit values that they send periodically
         rig.station.values = [voltage(1.0, cause=Cause.PERIODIC), breaker(on=True, cause=20)]
-        await started(rig)
+        await wait_until_started(rig)
 
     driven(site(), script)
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
@@ -332,11 +332,11 @@ def test_no_warning_if_interrogation_has_every_tag(caplog: pytest.LogCaptureFixt
 
 def test_deadband_applies_to_periodic_values() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for value in (100.0, 100.5, 101.5, 101.0):
             rig.station.peer.send(voltage(value, cause=Cause.PERIODIC))
         await asyncio.sleep(0.1)
-        assert rig.shown.of("voltage") == [(100.0, "good"), (101.5, "good")]
+        assert rig.shown.for_tag("voltage") == [(100.0, "good"), (101.5, "good")]
 
     driven(site().replace("range: [0, 500]", "deadband: 1"), script)
 
@@ -344,32 +344,32 @@ def test_deadband_applies_to_periodic_values() -> None:
 # --- acknowledgement ---------------------------------------------------------------------------------------
 
 
-def acknowledged(station: Station) -> int:
+def acknowledged_count(station: Station) -> int:
     return sum(len(event.tokens) for event in station.events if isinstance(event, Confirmed))
 
 
 def test_frames_are_acknowledged_when_the_journal_has_them() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.peer.send(*[voltage(float(number)) for number in range(20)])
         await asyncio.sleep(1)
-        assert acknowledged(rig.station) == 2  # a confirmation and a termination, which need no disk
+        assert acknowledged_count(rig.station) == 2  # a confirmation and a termination, which need no disk
         assert rig.shown.hurries
         rig.shown.commit()
         await asyncio.sleep(0.1)
-        assert acknowledged(rig.station) >= 10
+        assert acknowledged_count(rig.station) >= 10
         rig.shown.commit()
         await asyncio.sleep(0.1)
-        assert rig.shown.of("voltage") == [(float(number), "good") for number in range(20)]
+        assert rig.shown.for_tag("voltage") == [(float(number), "good") for number in range(20)]
 
-    driven(site(), script, shown=Shown(commits=False))
+    driven(site(), script, shown=RecordingSink(commits=False))
 
 
 def test_slow_journal_stops_data_transfer_and_loses_nothing(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.peer.send(*[voltage(float(number)) for number in range(30)])
         await asyncio.sleep(11)  # t2
         assert [type(event) for event in rig.station.events if isinstance(event, Stopping)] == [Stopping]
@@ -379,24 +379,24 @@ def test_slow_journal_stops_data_transfer_and_loses_nothing(
         for _ in range(10):
             rig.shown.commit()
             await asyncio.sleep(0.1)
-        assert rig.shown.of("voltage") == [(float(number), "good") for number in range(30)]
+        assert rig.shown.for_tag("voltage") == [(float(number), "good") for number in range(30)]
         assert len(rig.station.network.wires) == 1
 
-    driven(site(), script, shown=Shown(commits=False))
+    driven(site(), script, shown=RecordingSink(commits=False))
     levels = [record.levelno for record in caplog.records if "journal" in record.message]
     assert levels.count(logging.ERROR) == 1
 
 
 def test_storage_backpressure_delays_values_and_keeps_the_link() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.shown.blocked = True
         rig.station.peer.send(*[voltage(float(number)) for number in range(5)])
         await asyncio.sleep(5)
-        assert rig.shown.of("voltage") == []
+        assert rig.shown.for_tag("voltage") == []
         rig.shown.blocked = False
         await asyncio.sleep(1)
-        assert rig.shown.of("voltage") == [(float(number), "good") for number in range(5)]
+        assert rig.shown.for_tag("voltage") == [(float(number), "good") for number in range(5)]
         rig.shown.blocked = True
         rig.station.peer.send(voltage(5.0))
         await asyncio.sleep(60)  # past t2 and t1: the station has timed out and keeps the value
@@ -411,7 +411,7 @@ def test_storage_backpressure_delays_values_and_keeps_the_link() -> None:
 
 def test_acknowledge_on_receipt_never_waits_for_the_disk() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.shown.batches.clear()
         rig.station.delay_s = 0.0001
         for number in range(0, 60, 6):
@@ -422,15 +422,15 @@ def test_acknowledge_on_receipt_never_waits_for_the_disk() -> None:
         confirmed = [event for event in rig.station.events if isinstance(event, Confirmed)]
         acknowledged = sum(len(event.tokens) for event in confirmed) - 2  # responses to the interrogation
         assert acknowledged > 40
-        assert rig.shown.of("voltage")[:60] == [(float(number), "good") for number in range(60)]
+        assert rig.shown.for_tag("voltage")[:60] == [(float(number), "good") for number in range(60)]
         assert len(rig.shown.batches) < 8, "what comes within a millisecond is put away together"
 
-    driven(site("acknowledge: received"), script, shown=Shown(commits=False))
+    driven(site("acknowledge: received"), script, shown=RecordingSink(commits=False))
 
 
 def test_acknowledge_on_receipt_waits_while_storage_is_blocked() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.shown.blocked = True
         rig.station.peer.send(*[voltage(float(number)) for number in range(12)])
         await asyncio.sleep(5)
@@ -438,14 +438,14 @@ def test_acknowledge_on_receipt_waits_while_storage_is_blocked() -> None:
         rig.shown.blocked = False
         await asyncio.sleep(1)
         assert rig.station.peer.session.in_flight == 0
-        assert rig.shown.of("voltage") == [(float(number), "good") for number in range(12)]
+        assert rig.shown.for_tag("voltage") == [(float(number), "good") for number in range(12)]
 
-    driven(site("acknowledge: received"), script, shown=Shown(commits=False))
+    driven(site("acknowledge: received"), script, shown=RecordingSink(commits=False))
 
 
 def test_read_now_interrogates_immediately() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.driver.read_now("rtu")
         await asyncio.sleep(0.1)
         assert rig.station.names() == ["C_IC_NA_1"] * 2

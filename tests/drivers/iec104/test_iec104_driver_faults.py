@@ -12,7 +12,7 @@ from drivers.iec104.wire.session import State
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Function
 from tests.aio.memory import Wire, until
-from tests.drivers.iec104.driver_rig import site, started, voltage, with_values
+from tests.drivers.iec104.driver_rig import site, voltage, wait_until_started, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
 
 # --- loss and redundancy -------------------------------------------------------------------------------
@@ -20,7 +20,7 @@ from tests.drivers.iec104.plant import Rig, Station, driven
 
 def test_values_are_bad_while_link_is_down_and_recover() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.network.is_listening = False
         rig.station.network.wire.reset()
         await asyncio.sleep(1)
@@ -45,7 +45,7 @@ def test_unreachable_station_has_bad_values() -> None:
 
 def test_unresponsive_station_is_dropped_after_t1() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.network.wire.is_stalled = True  # nothing reaches it
         await asyncio.sleep(36)  # t3 and t1
         assert rig.station.network.wires[0].closed_by == "abort"
@@ -57,7 +57,7 @@ def test_silent_switchover_to_another_master_is_detected() -> None:
     """Like lib60870: no notification, test frames are confirmed, and an S frame ends the connection."""
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.peer.session.state = State.STOPPED
         await asyncio.sleep(25)  # t3
         assert len(rig.station.network.wires) == 2
@@ -68,7 +68,7 @@ def test_silent_switchover_to_another_master_is_detected() -> None:
 
 def test_another_connection_takes_over_without_a_bad_value() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(50)  # test frames on the standby connection
         first, second = rig.station.network.wires
         assert [rig.station.peers[wire].session.state.value for wire in (first, second)] == [
@@ -80,7 +80,7 @@ def test_another_connection_takes_over_without_a_bad_value() -> None:
         assert rig.station.peers[second].session.state.value == "started"
         rig.station.peers[second].send(voltage(7.0))
         await asyncio.sleep(50)
-        assert rig.shown.of("voltage") == [(230.5, "good"), (230.5, "good"), (7.0, "good")]
+        assert rig.shown.for_tag("voltage") == [(230.5, "good"), (230.5, "good"), (7.0, "good")]
         assert len(rig.station.network.wires) == 3  # the first has reconnected as standby
         third = rig.station.peers[rig.station.network.wires[2]]
         assert third.session.state.value == "stopped"
@@ -90,7 +90,7 @@ def test_another_connection_takes_over_without_a_bad_value() -> None:
 
 def test_values_are_bad_if_failover_times_out() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         await asyncio.sleep(1)
         rig.station.network.is_listening = False
         for wire in rig.station.network.wires:
@@ -103,12 +103,12 @@ def test_values_are_bad_if_failover_times_out() -> None:
 
 def test_protocol_error_drops_connection_but_keeps_earlier_values() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         peer = rig.station.peer
         peer.session.send(voltage(9.0), token=0)
         rig.station.network.wire.feed(b"".join(peer.session.to_send(0)) + b"\x16garbage")
         await asyncio.sleep(0.5)
-        assert rig.shown.of("voltage") == [(9.0, "good"), (None, "bad/comm-lost")]
+        assert rig.shown.for_tag("voltage") == [(9.0, "good"), (None, "bad/comm-lost")]
         assert "expected it to start with 68" in rig.driver.offline_reason("rtu")
 
     driven(site(), script)
@@ -119,10 +119,10 @@ def test_small_station_window_does_not_stall() -> None:
     station.settings = Settings(k=3)  # the driver normally acknowledges 8 frames at a time
 
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.peer.send(*[voltage(float(number)) for number in range(30)])
         await asyncio.sleep(1.5)
-        assert rig.shown.of("voltage") == [(float(number), "good") for number in range(30)]
+        assert rig.shown.for_tag("voltage") == [(float(number), "good") for number in range(30)]
 
     driven(site(), script, station=lambda: station)
 
@@ -130,7 +130,7 @@ def test_small_station_window_does_not_stall() -> None:
 def test_frames_can_be_inspected() -> None:
     async def script(rig: Rig) -> None:
         rig.driver.frames.watch(rig.clock.monotonic_ns(), 60 * 10**9)
-        await started(rig)
+        await wait_until_started(rig)
         frames, _ = rig.driver.frames.read(0)
         assert [frame.text for frame in frames][:3] == [
             "STARTDT act",
@@ -168,7 +168,7 @@ def test_backs_off_from_station_that_closes_each_connection(
 
 def test_a_flood_ends_the_connection_before_it_fills_the_memory() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.shown.blocked = True
         wire = rig.station.network.wire
         asdu = Codec().encode(voltage(1.0))
@@ -201,7 +201,7 @@ def test_a_flood_ends_the_connection_before_it_fills_the_memory() -> None:
 )  # fmt: skip
 def test_protocol_error_ends_connection_with_its_reason(octets: bytes, reason: str) -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         rig.station.network.wire.feed(octets)
         await asyncio.sleep(0.1)
         assert reason in rig.driver.offline_reason("rtu")
@@ -225,7 +225,7 @@ def test_link_that_fails_at_start_reports_the_reason(caplog: pytest.LogCaptureFi
 
     async def script(rig: Rig) -> None:
         await until(lambda: bool(rig.driver.offline_reason("rtu").startswith(reason)))
-        assert rig.driver.ask(voltage(1.0)).startswith(f"link line is down: {reason}")
+        assert rig.driver.request(voltage(1.0)).startswith(f"link line is down: {reason}")
         await asyncio.sleep(60)
         messages = {record.message for record in caplog.records if record.levelname == "WARNING"}
         assert messages == {"link is down, reconnecting"}, "and nothing of the station"

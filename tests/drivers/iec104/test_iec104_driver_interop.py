@@ -22,14 +22,14 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import inspect_journal, journal_directory
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.runtime.store import Store
 from tests.config.kinds import kinds
 from tests.drivers.iec104.pump import Peer, c104
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 VALUES = 20_000
 AT_ONCE = 500  # the peer's queue silently drops values when full
@@ -114,13 +114,13 @@ class Plant:
     def _fail(self, error: BaseException) -> None:
         raise AssertionError(error)
 
-    def shown(self, tag: str) -> tuple[Value, str]:
+    def current_value(self, tag: str) -> tuple[Value, str]:
         reading = self.hub.image.find("rtu", tag)
         assert reading is not None
         return reading.value, describe(reading.quality)
 
     async def until(self, is_so: Callable[[], bool]) -> None:
-        async with asyncio.timeout(patience(PATIENCE_S)):
+        async with asyncio.timeout(scaled_timeout(PATIENCE_S)):
             while not is_so():  # noqa: ASYNC110 - the image tells nobody
                 await asyncio.sleep(0.01)
 
@@ -132,11 +132,11 @@ class Plant:
         result = await self.driver.execute(command, lambda: None)
         return result.outcome, result.reason
 
-    def recorded(self, tag: str) -> list[Value]:
+    def recorded_values(self, tag: str) -> list[Value]:
         """Return the tag's values in the journal, in order."""
         filesystem = RealFileSystem()
         values: list[Value] = []
-        for view in look(journal_directory(self.state), filesystem):
+        for view in inspect_journal(journal_directory(self.state), filesystem):
             for record in view.records(filesystem):
                 values += [value for point, value, _, _ in record.batch.rows() if point.tag == tag]
         return values
@@ -163,7 +163,7 @@ def test_every_c104_type_is_published_and_commands_are_executed(tmp_path: Path) 
     async def body() -> None:
         async with plant(tmp_path) as (gateway, peer):
             await gateway.until(lambda: gateway.driver.devices["rtu"].state == "ok")
-            await gateway.until(lambda: gateway.shown("me-c") == (None, "bad/invalid+substituted"))
+            await gateway.until(lambda: gateway.current_value("me-c") == (None, "bad/invalid+substituted"))
             await peer.until(lambda: any("clock" in record for record in peer.said))
             (clock_text,) = [record["clock"] for record in peer.said if "clock" in record]
             ahead = datetime.datetime.now(datetime.UTC) - datetime.datetime.fromisoformat(
@@ -173,7 +173,7 @@ def test_every_c104_type_is_published_and_commands_are_executed(tmp_path: Path) 
 
             peer.order("good")
             peer.order("spontaneous")
-            await gateway.until(lambda: gateway.shown("ep-f")[1] == "good")
+            await gateway.until(lambda: gateway.current_value("ep-f")[1] == "good")
             (view,) = gateway.hub.image.views()
             native: Any = view.native
             for reading in view.readings():
@@ -207,7 +207,7 @@ def test_20000_spontaneous_values_of_c104_are_in_the_journal_once_and_in_order(t
     async def body() -> None:
         async with plant(tmp_path) as (gateway, peer):
             await gateway.until(lambda: gateway.driver.devices["rtu"].state == "ok")
-            await gateway.until(lambda: gateway.shown("me-c") == (None, "bad/invalid+substituted"))
+            await gateway.until(lambda: gateway.current_value("me-c") == (None, "bad/invalid+substituted"))
             peer.order("good")
             before = gateway.driver.points_read
             for start in range(0, VALUES, AT_ONCE):
@@ -215,8 +215,8 @@ def test_20000_spontaneous_values_of_c104_are_in_the_journal_once_and_in_order(t
                 # awaited here
                 await gateway.until(lambda: gateway.driver.points_read >= before + start + AT_ONCE)  # noqa: B023
             # The count may include the end of the first interrogation.
-            await gateway.until(lambda: gateway.shown("me-c") == (AT_ONCE - 1, "good"))
-        recorded.extend(gateway.recorded("me-c"))
+            await gateway.until(lambda: gateway.current_value("me-c") == (AT_ONCE - 1, "good"))
+        recorded.extend(gateway.recorded_values("me-c"))
 
     asyncio.run(body())
     counted = [value for value in recorded if value is not None]

@@ -9,7 +9,7 @@ from drivers.iec104.wire.terms import Cause
 from gateway.core.command import Outcome
 from tests.aio.memory import Wire
 from tests.drivers.iec104 import command_rig as commands
-from tests.drivers.iec104.driver_rig import site, started, voltage, with_values
+from tests.drivers.iec104.driver_rig import site, voltage, wait_until_started, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
 from tests.virtual_time import now_ns
 
@@ -53,7 +53,7 @@ def test_link_is_not_up_until_interrogation_succeeds() -> None:
 
 def test_a_periodic_value_that_stops_becomes_stale_and_good_again() -> None:
     async def script(rig: Rig) -> None:
-        await started(rig)
+        await wait_until_started(rig)
         for _ in range(2):
             for _ in range(20):
                 rig.station.peer.send(voltage(7.0, cause=Cause.PERIODIC))
@@ -72,10 +72,10 @@ def test_a_periodic_value_that_stops_becomes_stale_and_good_again() -> None:
 
 def test_rejection_that_may_belong_to_earlier_command_is_unknown() -> None:
     async def script(rig: Rig) -> None:
-        await commands.started(rig)
+        await commands.wait_until_started(rig)
         assert (await rig.command("breaker", 1)).outcome is Outcome.UNKNOWN
         rig.station.answers = lambda asdu: [confirmation(asdu, negative=True)]
         assert (await rig.command("breaker", 1)).outcome is Outcome.UNKNOWN
         assert (await rig.command("breaker", 1)).outcome is Outcome.REJECTED
 
-    driven(commands.SITE % "", script, station=commands.with_answers(lambda _asdu: []))
+    driven(commands.SITE % "", script, station=commands.station_factory(lambda _asdu: []))

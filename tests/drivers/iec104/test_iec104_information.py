@@ -23,7 +23,7 @@ def fields_of(family: Family) -> tuple[int, tuple[str, ...]]:
     return type_id, tuple(name for name in LAYOUTS[type_id].fields if name != "time")
 
 
-def one(read: Read) -> tuple[object, int, int]:
+def first_reading(read: Read) -> tuple[object, int, int]:
     quality = read.quality[0] if isinstance(read.quality, tuple) else read.quality
     return read.values[0], quality, read.native[0] if isinstance(read.native, tuple) else read.native
 
@@ -50,7 +50,7 @@ def test_elements_round_trip(name: str, data: st.DataObject) -> None:
             continue
         low, high = RANGES[field]
         row.append(data.draw(st.integers(low, high), label=field) & ~RESERVED.get(field, 0))
-    value, quality, native = one(family.read(tuple((element,) for element in row)))
+    value, quality, native = first_reading(family.read(tuple((element,) for element in row)))
     assert (value is None) == q.is_bad(quality)
     written = family.write(value, quality, native)  # type: ignore[arg-type]  # a value, as `read` gave it
     if value is None:  # invalid: the value is undefined, everything else is preserved
@@ -75,14 +75,14 @@ def test_elements_round_trip(name: str, data: st.DataObject) -> None:
     ],
 )
 def test_each_flag_maps_to_a_quality(octet: int, words: str) -> None:
-    _, quality, native = one(FAMILIES["scaled"].read(((7,), (octet,))))
+    _, quality, native = first_reading(FAMILIES["scaled"].read(((7,), (octet,))))
     assert q.describe(quality) == words
     assert native == octet
 
 
 def test_largest_float_round_trips() -> None:
     largest = struct.unpack("<f", b"\xff\xff\x7f\x7f")[0]
-    value, quality, native = one(FAMILIES["float"].read(((largest,), (0,))))
+    value, quality, native = first_reading(FAMILIES["float"].read(((largest,), (0,))))
     assert value == 3.4028235e38
     (written, _) = FAMILIES["float"].write(3.4028235e38, quality, native)
     assert struct.pack("<f", written) == b"\xff\xff\x7f\x7f"
@@ -101,14 +101,14 @@ def test_nan_and_infinity_are_bad_without_a_value() -> None:
 def test_uncertain_or_bad_quality_is_never_sent_as_good(reasons: int, level: int) -> None:
     for name, family in FAMILIES.items():
         fields = family.write(None, level | reasons, 0)
-        _, quality, _ = one(family.read(tuple((element,) for element in fields)))
+        _, quality, _ = first_reading(family.read(tuple((element,) for element in fields)))
         assert not q.is_good(quality), name
 
 
 def test_unsynchronised_clock_affects_only_the_time_tag() -> None:
     for name, family in FAMILIES.items():
         fields = family.write(None, q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED, 0)
-        assert one(family.read(tuple((element,) for element in fields)))[1] == q.GOOD, name
+        assert first_reading(family.read(tuple((element,) for element in fields)))[1] == q.GOOD, name
 
 
 def test_a_lost_device_is_invalid_and_not_topical() -> None:

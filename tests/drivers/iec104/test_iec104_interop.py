@@ -22,8 +22,8 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from drivers.iec104.wire.timetag import cp56_of_civil_ms, decode_cp56, encode_cp56
 from gateway.features.demo.ports import free_port
 from tests.drivers.iec104.pump import PATIENCE_S, Pump, c104
-from tests.patience import patience, slowness
 from tests.peers import LOOPBACK, require
+from tests.timeouts import scaled_timeout, slowness
 
 T = TypeId
 STATION = 47
@@ -62,16 +62,16 @@ COMMANDS: dict[TypeId, tuple[Any, ...]] = {
 }  # fmt: skip
 
 
-def one(type_id: int, cause: int, address: int, row: tuple[Any, ...], **flags: Any) -> Asdu:
+def single_asdu(type_id: int, cause: int, address: int, row: tuple[Any, ...], **flags: Any) -> Asdu:
     return Asdu(type_id, cause, STATION, (address,), tuple((value,) for value in row), **flags)
 
 
-def held(type_id: TypeId, cause: int, values: dict[str, tuple[Any, ...]] = VALUES) -> Asdu:
+def station_object(type_id: TypeId, cause: int, values: dict[str, tuple[Any, ...]] = VALUES) -> Asdu:
     """Return the object of this type that both stations hold."""
     row = values[KINDS[type_id]]
     if "time" in LAYOUTS[type_id].fields:
         row = (*row, WHEN_OF_C104 if values is FROM_C104 else WHEN)
-    return one(type_id, cause, 1000 + type_id, row)
+    return single_asdu(type_id, cause, 1000 + type_id, row)
 
 
 @contextlib.asynccontextmanager
@@ -88,19 +88,19 @@ async def running(pump: Pump) -> AsyncIterator[Pump]:
             await pump.close()
 
 
-def received(pump: Pump, **like: Any) -> list[Asdu]:
+def received_asdus(pump: Pump, **like: Any) -> list[Asdu]:
     """Return the received ASDUs whose attributes match `like`."""
     asdus = [event.asdu for event in pump.heard if isinstance(event, Received)]
     return [asdu for asdu in asdus if all(getattr(asdu, name) == value for name, value in like.items())]
 
 
-async def asked(pump: Pump, asdu: Asdu, cause: int) -> Asdu:
+async def request_mirror(pump: Pump, asdu: Asdu, cause: int) -> Asdu:
     """Send an ASDU and wait for its mirror with this cause."""
-    seen = len(received(pump, type_id=asdu.type_id, cause=cause))
+    seen = len(received_asdus(pump, type_id=asdu.type_id, cause=cause))
     pump.session.send(asdu, token=asdu)
     pump.flush()
-    await pump.until(lambda: len(received(pump, type_id=asdu.type_id, cause=cause)) > seen)
-    return received(pump, type_id=asdu.type_id, cause=cause)[-1]
+    await pump.until(lambda: len(received_asdus(pump, type_id=asdu.type_id, cause=cause)) > seen)
+    return received_asdus(pump, type_id=asdu.type_id, cause=cause)[-1]
 
 
 # --- as controlling station ---
@@ -126,39 +126,41 @@ def test_our_controlling_station_interrogates_commands_and_sets_the_clock_of_c10
 
     async def body() -> None:
         async with controlling() as (pump, peer):
-            station = one(T.C_IC_NA_1, Cause.ACTIVATION, 0, (elements.QOI_STATION,))
-            await asked(pump, station, Cause.ACTIVATION_TERMINATION)
-            assert received(pump, type_id=T.C_IC_NA_1, cause=Cause.ACTIVATION_CONFIRMATION) == [
+            station = single_asdu(T.C_IC_NA_1, Cause.ACTIVATION, 0, (elements.QOI_STATION,))
+            await request_mirror(pump, station, Cause.ACTIVATION_TERMINATION)
+            assert received_asdus(pump, type_id=T.C_IC_NA_1, cause=Cause.ACTIVATION_CONFIRMATION) == [
                 confirmation(station)
             ]
             responses = {
                 (asdu.type_id, address): tuple(column[n] for column in asdu.columns)
-                for asdu in received(pump, cause=Cause.INTERROGATED_BY_STATION)
+                for asdu in received_asdus(pump, cause=Cause.INTERROGATED_BY_STATION)
                 for n, address in enumerate(asdu.addresses)
             }
             for type_id in (1, 3, 5, 7, 9, 11, 13):
-                asdu = held(T(type_id), 20, FROM_C104)
+                asdu = station_object(T(type_id), 20, FROM_C104)
                 assert responses[type_id, 1000 + type_id] == tuple(c[0] for c in asdu.columns), type_id
-            await asked(pump, one(T.C_CI_NA_1, Cause.ACTIVATION, 0, (5,)), Cause.ACTIVATION_TERMINATION)
-            counters = received(pump, type_id=T.M_IT_NA_1, cause=Cause.REQUESTED_BY_GENERAL_COUNTER)
+            await request_mirror(
+                pump, single_asdu(T.C_CI_NA_1, Cause.ACTIVATION, 0, (5,)), Cause.ACTIVATION_TERMINATION
+            )
+            counters = received_asdus(pump, type_id=T.M_IT_NA_1, cause=Cause.REQUESTED_BY_GENERAL_COUNTER)
             assert [(list(asdu.addresses), asdu.columns) for asdu in counters] == [
-                ([1015], held(T.M_IT_NA_1, 37).columns)
+                ([1015], station_object(T.M_IT_NA_1, 37).columns)
             ]
-            clock = one(T.C_CS_NA_1, Cause.ACTIVATION, 0, (WHEN,))
-            assert not (await asked(pump, clock, Cause.ACTIVATION_CONFIRMATION)).negative
+            clock = single_asdu(T.C_CS_NA_1, Cause.ACTIVATION, 0, (WHEN,))
+            assert not (await request_mirror(pump, clock, Cause.ACTIVATION_CONFIRMATION)).negative
             await peer.until(lambda: any("clock" in record for record in peer.said))
             assert [record["clock"] for record in peer.said if "clock" in record] == [
                 "2026-03-04T05:06:07.890"
             ]
-            test = one(T.C_TS_TA_1, Cause.ACTIVATION, 0, (0x1234, WHEN))
-            assert await asked(pump, test, Cause.ACTIVATION_CONFIRMATION) == confirmation(test)
-            read = one(T.C_RD_NA_1, Cause.REQUEST, 1013, ())
+            test = single_asdu(T.C_TS_TA_1, Cause.ACTIVATION, 0, (0x1234, WHEN))
+            assert await request_mirror(pump, test, Cause.ACTIVATION_CONFIRMATION) == confirmation(test)
+            read = single_asdu(T.C_RD_NA_1, Cause.REQUEST, 1013, ())
             pump.session.send(read, token=read)
             pump.flush()
-            await pump.until(lambda: bool(received(pump, cause=Cause.REQUEST)))
-            assert received(pump, cause=Cause.REQUEST) == [held(T.M_ME_NC_1, Cause.REQUEST)]
-            unknown = one(T.C_SC_NA_1, Cause.ACTIVATION, 4711, (1,))
-            assert (await asked(pump, unknown, Cause.UNKNOWN_OBJECT_ADDRESS)).addresses == (4711,)
+            await pump.until(lambda: bool(received_asdus(pump, cause=Cause.REQUEST)))
+            assert received_asdus(pump, cause=Cause.REQUEST) == [station_object(T.M_ME_NC_1, Cause.REQUEST)]
+            unknown = single_asdu(T.C_SC_NA_1, Cause.ACTIVATION, 4711, (1,))
+            assert (await request_mirror(pump, unknown, Cause.UNKNOWN_OBJECT_ADDRESS)).addresses == (4711,)
 
     asyncio.run(body())
 
@@ -170,26 +172,26 @@ def test_c104_accepts_all_our_commands() -> None:
     async def body() -> None:
         async with controlling() as (pump, peer):
             for type_id, row in COMMANDS.items():
-                command = one(type_id, Cause.ACTIVATION, 2000 + type_id, row, originator=3)
-                response = await asked(pump, command, Cause.ACTIVATION_CONFIRMATION)
+                command = single_asdu(type_id, Cause.ACTIVATION, 2000 + type_id, row, originator=3)
+                response = await request_mirror(pump, command, Cause.ACTIVATION_CONFIRMATION)
                 assert response == confirmation(command)
                 # awaited here
                 await peer.until(lambda: peer.said[-1].get("command") == type_id.name)  # noqa: B023
-                check_told(type_id, row, peer.said[-1])
-            rejected = one(T.C_SC_NA_1, Cause.ACTIVATION, 2999, (1,))
-            assert (await asked(pump, rejected, Cause.ACTIVATION_CONFIRMATION)) == confirmation(
+                check_reported_command(type_id, row, peer.said[-1])
+            rejected = single_asdu(T.C_SC_NA_1, Cause.ACTIVATION, 2999, (1,))
+            assert (await request_mirror(pump, rejected, Cause.ACTIVATION_CONFIRMATION)) == confirmation(
                 rejected, negative=True
             )
-            early = one(T.C_DC_NA_1, Cause.ACTIVATION, 2998, (elements.command(2),))
-            assert (await asked(pump, early, Cause.ACTIVATION_CONFIRMATION)).negative
-            select = one(T.C_DC_NA_1, Cause.ACTIVATION, 2998, (elements.command(2, select=True),))
-            assert not (await asked(pump, select, Cause.ACTIVATION_CONFIRMATION)).negative
-            assert not (await asked(pump, early, Cause.ACTIVATION_CONFIRMATION)).negative
+            early = single_asdu(T.C_DC_NA_1, Cause.ACTIVATION, 2998, (elements.command(2),))
+            assert (await request_mirror(pump, early, Cause.ACTIVATION_CONFIRMATION)).negative
+            select = single_asdu(T.C_DC_NA_1, Cause.ACTIVATION, 2998, (elements.command(2, select=True),))
+            assert not (await request_mirror(pump, select, Cause.ACTIVATION_CONFIRMATION)).negative
+            assert not (await request_mirror(pump, early, Cause.ACTIVATION_CONFIRMATION)).negative
 
     asyncio.run(body())
 
 
-def check_told(type_id: TypeId, row: tuple[Any, ...], reported: dict[str, Any]) -> None:
+def check_reported_command(type_id: TypeId, row: tuple[Any, ...], reported: dict[str, Any]) -> None:
     """Compare c104's report of a command with the fields that were sent."""
     values = dict(zip(LAYOUTS[type_id].fields, row, strict=True))
     if "sco" in values:
@@ -203,7 +205,7 @@ def check_told(type_id: TypeId, row: tuple[Any, ...], reported: dict[str, Any]) 
     else:
         expected = values.get("value", values.get("sva"))
         if "nva" in values:
-            expected = pytest.approx(elements.normalized(values["nva"]), abs=1e-4)
+            expected = pytest.approx(elements.nva_to_fraction(values["nva"]), abs=1e-4)
         assert (reported["target"], reported["qualifier"]) == (expected, values["qos"])
     if "time" in values:
         assert reported["recorded_at"] == "2026-03-04T05:06:07.890"
@@ -218,18 +220,18 @@ def test_spontaneous_values_of_c104_arrive_once_and_in_order(acknowledgement: Ac
         async with controlling(acknowledgement=acknowledgement) as (pump, peer):
             commit(pump, acknowledgement)
             peer.order("spontaneous")
-            await pump.until(lambda: len(received(pump, cause=Cause.SPONTANEOUS)) == len(KINDS))
-            assert received(pump, cause=Cause.SPONTANEOUS) == [
-                held(kind, Cause.SPONTANEOUS, FROM_C104) for kind in KINDS
+            await pump.until(lambda: len(received_asdus(pump, cause=Cause.SPONTANEOUS)) == len(KINDS))
+            assert received_asdus(pump, cause=Cause.SPONTANEOUS) == [
+                station_object(kind, Cause.SPONTANEOUS, FROM_C104) for kind in KINDS
             ]
             for type_id, names in NAMED.items():
-                (asdu,) = received(pump, type_id=type_id)
+                (asdu,) = received_asdus(pump, type_id=type_id)
                 assert {name: asdu.column(name)[0] for name in names} == names
             pump.heard.clear()
             for start in range(0, SPONTANEOUS, 100):  # c104's queue silently drops values when full
                 peer.order("count 100")
-                await pump.until(lambda: len(received(pump)) == start + 100)  # noqa: B023 - awaited here
-            values = [asdu.column("value")[0] for asdu in received(pump, type_id=T.M_ME_NC_1)]
+                await pump.until(lambda: len(received_asdus(pump)) == start + 100)  # noqa: B023 - awaited here
+            values = [asdu.column("value")[0] for asdu in received_asdus(pump, type_id=T.M_ME_NC_1)]
             assert values == [float(n) for n in range(100)] * (SPONTANEOUS // 100)
             assert pump.session.counters.s_sent >= SPONTANEOUS // 12  # c104's window
 
@@ -270,8 +272,8 @@ def test_c104_confirms_test_frames_stopdt_and_startdt() -> None:
             pump.session.start()
             pump.flush()
             await pump.until(lambda: Started() in pump.heard)
-            station = one(T.C_IC_NA_1, Cause.ACTIVATION, 0, (elements.QOI_STATION,))
-            await asked(pump, station, Cause.ACTIVATION_TERMINATION)
+            station = single_asdu(T.C_IC_NA_1, Cause.ACTIVATION, 0, (elements.QOI_STATION,))
+            await request_mirror(pump, station, Cause.ACTIVATION_TERMINATION)
 
     asyncio.run(body())
 
@@ -302,7 +304,7 @@ class Station:
         self.commands: list[Asdu] = []
         self.flush: Callable[[], None] = lambda: None
 
-    def answer(self, event: Event) -> None:
+    def respond(self, event: Event) -> None:
         if not isinstance(event, Received):
             return
         # c104 sometimes misses a response that arrives before it starts waiting
@@ -314,9 +316,9 @@ class Station:
         if asdu.type_id == T.C_IC_NA_1:
             for type_id, kind in KINDS.items():
                 if kind != "IT" and "time" not in LAYOUTS[type_id].fields:
-                    send(held(type_id, Cause.INTERROGATED_BY_STATION))
+                    send(station_object(type_id, Cause.INTERROGATED_BY_STATION))
         elif asdu.type_id == T.C_CI_NA_1:
-            send(held(T.M_IT_NA_1, Cause.REQUESTED_BY_GENERAL_COUNTER))
+            send(station_object(T.M_IT_NA_1, Cause.REQUESTED_BY_GENERAL_COUNTER))
         elif asdu not in self.commands[-1:]:  # otherwise it is a retry because c104 missed the response
             self.commands.append(asdu)
         fields = LAYOUTS[asdu.type_id].fields
@@ -328,13 +330,13 @@ class Station:
 
 
 @contextlib.asynccontextmanager
-async def controlled(*t3_s: int) -> AsyncIterator[tuple[Pump, Station, Any]]:
+async def controlled_station(*t3_s: int) -> AsyncIterator[tuple[Pump, Station, Any]]:
     """Yield our controlled station and c104 as the controlling station, connected and started."""
     station, pumps = Station(), []
     connected, over = asyncio.Event(), asyncio.Event()
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        pump = Pump(station.session, reader, writer, station.answer)
+        pump = Pump(station.session, reader, writer, station.respond)
         pumps.append(pump)
         station.flush = pump.flush
         connected.set()
@@ -345,7 +347,7 @@ async def controlled(*t3_s: int) -> AsyncIterator[tuple[Pump, Station, Any]]:
     port = server.sockets[0].getsockname()[1]
     try:
         async with c104("client", port, *t3_s) as peer:
-            async with asyncio.timeout(patience(PATIENCE_S)):
+            async with asyncio.timeout(scaled_timeout(PATIENCE_S)):
                 await connected.wait()
                 while Started() not in pumps[-1].heard:  # c104 sometimes stays muted, or connects again
                     await peer.done("unmute")
@@ -363,7 +365,7 @@ def test_c104_interrogates_and_sets_the_clock_of_our_controlled_station() -> Non
     require("c104")
 
     async def body() -> None:
-        async with controlled() as (_, station, peer):
+        async with controlled_station() as (_, station, peer):
             assert await peer.done("interrogation")
             assert await peer.done("counters")
             values = {record["value"]: record for record in peer.said if "value" in record}
@@ -386,7 +388,7 @@ def test_our_controlled_station_accepts_every_c104_command() -> None:
     require("c104")
 
     async def body() -> None:
-        async with controlled() as (_, station, peer):
+        async with controlled_station() as (_, station, peer):
             for type_id in COMMANDS:
                 assert await peer.done(type_id.name), type_id.name
             for asdu, (type_id, row) in zip(station.commands, COMMANDS.items(), strict=True):
@@ -431,10 +433,10 @@ def test_c104_handles_spontaneous_values_test_frames_and_stopdt() -> None:
     require("c104")
 
     async def body() -> None:
-        async with controlled(math.ceil(slowness())) as (pump, station, peer):
+        async with controlled_station(math.ceil(slowness())) as (pump, station, peer):
             session = station.session
             for type_id in KINDS:
-                session.send(held(type_id, Cause.SPONTANEOUS), token=type_id)
+                session.send(station_object(type_id, Cause.SPONTANEOUS), token=type_id)
             pump.flush()
             await peer.until(lambda: sum("value" in record for record in peer.said) == len(KINDS))
             for record, (type_id, kind) in zip(
@@ -448,7 +450,7 @@ def test_c104_handles_spontaneous_values_test_frames_and_stopdt() -> None:
             sent = 0
             while sent < SPONTANEOUS:
                 while session.capacity() and sent < SPONTANEOUS:
-                    session.send(one(T.M_ME_NC_1, 3, 1013, (float(sent), 0)), token=sent)
+                    session.send(single_asdu(T.M_ME_NC_1, 3, 1013, (float(sent), 0)), token=sent)
                     sent += 1
                 pump.flush()
                 await pump.until(lambda: session.capacity() > 0)

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from drivers.iec104.inbox import Inbox
-from drivers.iec104.tools.probe import Question
+from drivers.iec104.tools.probe import ProbeRequest
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.events import Event, Received
 from drivers.iec104.wire.file_transfer import directory
@@ -28,7 +28,7 @@ from tests.peers import LOOPBACK, require
 STATION: Final = ("--station", "47")
 
 
-def said(*arguments: str) -> str:
+def probe_output(*arguments: str) -> str:
     return CliRunner().invoke(cli, ["probe", "iec104", *arguments]).output
 
 
@@ -65,17 +65,17 @@ def said(*arguments: str) -> str:
     ],
 )
 def test_invalid_arguments_are_reported(words: str, expected: str) -> None:
-    assert expected in said(*words.split())
+    assert expected in probe_output(*words.split())
 
 
 def test_frames_are_decoded_without_a_station() -> None:
     """Use a frame from captures.txt, and a truncated frame."""
     segment = next(candidate for candidate in segments() if len(candidate.payload) > 20)
-    assert said("decode", segment.payload.hex(" ")).startswith("I ")
+    assert probe_output("decode", segment.payload.hex(" ")).startswith("I ")
     done = CliRunner().invoke(cli, ["probe", "iec104", "decode", "68:04:07:00:00:00", "6804 01"])
     assert done.output.splitlines() == ["STARTDT act", "malformed: not exactly one complete frame: 68 04 01"]
     assert done.exit_code == 1
-    assert "expected octets in hex" in said("decode", "frame")
+    assert "expected octets in hex" in probe_output("decode", "frame")
 
 
 def test_probe_still_defaults_to_modbus() -> None:
@@ -86,7 +86,7 @@ def test_probe_still_defaults_to_modbus() -> None:
 
 def test_directory_ends_with_last_file_or_rejection() -> None:
     call = Asdu(TypeId.F_SC_NA_1, Cause.REQUEST, 3, (0,), ((0,), (0,), (int(Call.DIRECTORY),)))
-    request = Question(asdus=(call,))
+    request = ProbeRequest(asdus=(call,))
     entries = list(directory(call, [(n, 5, bytes(7)) for n in range(20)], room=14))
     assert [request.is_end(entry) for entry in entries] == [False, True]
     assert request.is_end(confirmation(call, cause=Cause.REQUEST, negative=True))
@@ -171,7 +171,7 @@ def test_a_file_is_sent(tmp_path: Path, *, is_kept: bool) -> None:
 
         def on_event(event: Event) -> None:
             if isinstance(event, Received):
-                assert inbox.take(event.asdu)
+                assert inbox.handle(event.asdu)
 
         pump = Pump(Session(Role.CONTROLLED), reader, writer, on_event)
         await pump.run()

@@ -9,13 +9,13 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from drivers.iec104.file_server import FileServer, Listed
+from drivers.iec104.file_server import FileServer, Listing
 from drivers.iec104.inbox import Inbox
 from drivers.iec104.information import FAMILIES
-from drivers.iec104.operating import Operator
+from drivers.iec104.operating import CommandHandler
 from drivers.iec104.parameters import Parameters
 from drivers.iec104.requests import Policy, Requests, ServerState
-from drivers.iec104.served import ServedObject, ServedStation, event_type_of, plain_type_of
+from drivers.iec104.served import ServedObject, ServedStation, event_type_of, type_without_timestamp
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause, TypeId
@@ -23,7 +23,7 @@ from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Layout, Point, Value
 from gateway.pipeline.flow.image import Image
 from tests.drivers.iec104.octets import asdus
-from tests.pipeline.flow.hub_rig import Told
+from tests.pipeline.flow.hub_rig import ManualClock
 
 CODEC = Codec()
 ASKED = (*range(45, 52), *range(58, 65), *range(100, 108), *range(110, 114), 122)
@@ -39,7 +39,7 @@ class Host:
     def send(self, asdu: Asdu) -> None:
         self.sent.append(asdu)
 
-    def begin(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
+    def queue_response(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
         self.answers[name] = asdus
         return True
 
@@ -90,7 +90,7 @@ async def keep(name: str, data: bytes) -> bool:
     return True
 
 
-async def look(common_address: int) -> Listed:
+async def no_objects(common_address: int) -> Listing:
     return []
 
 
@@ -102,7 +102,7 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
     served = [
         ServedObject(
             point=points[n], layout=layout, column=n, common_address=1, address=n + 1, family=family,
-            event_type=event_type_of(family, None), plain_type=plain_type_of(family, None),
+            event_type=event_type_of(family, None), plain_type=type_without_timestamp(family, None),
             command_address=0 if family.command is None else n + 1,
         )
         for n, family in enumerate(kinds)
@@ -116,15 +116,21 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
         files={(1, 1): Path("one")},
         look=Image([layout]).snapshot,
     )
-    host, commands, clock = Host(), FakeCommandService(), Told()
+    host, commands, clock = Host(), FakeCommandService(), ManualClock()
     requests: Requests
-    operator = Operator(
+    operator = CommandHandler(
         command_service=commands, launch=launch, issuer="x", now_ns=clock.monotonic_ns, select_ns=10**9,
         returns={},
         reply=lambda asdu, cause, **said: requests.reply(asdu, cause, **said),  # noqa: PLW0108 - made below
     )  # fmt: skip
     shelf = FileServer(
-        plant.files, host, read=read, look=look, launch=launch, segment_size=CODEC.segment_room(), entries=14
+        plant.files,
+        host,
+        read=read,
+        look=no_objects,
+        launch=launch,
+        segment_size=CODEC.segment_capacity(),
+        entries=14,
     )
     inbox = Inbox(host, keep=keep, launch=launch, bytes_max=1000)
     requests = Requests(plant, host, operator, shelf, inbox, Parameters(), clock=clock)
@@ -156,7 +162,7 @@ def test_every_request_gets_an_encodable_response(asked: list[Asdu]) -> None:
     host, commands, requests = station()
     for request in asked:
         before = len(host.sent)
-        requests.take(request)
+        requests.handle(request)
         assert len(host.sent) > before, request
     for asdu in host.sent:
         CODEC.encode(asdu)

@@ -17,9 +17,9 @@ from drivers.iec104.wire import apci
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TypeId
 from drivers.iec104.wire.timetag import decode_cp24, decode_cp56
-from tests.drivers.iec104.dissector import CODEC, HEAD_ONLY, asdu_of
-from tests.patience import patience
+from tests.drivers.iec104.dissector import CODEC, HEAD_ONLY, sample_asdu
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 READER = Path(__file__).parent / "scapy_reader.py"
 QDP = ("iv", "nt", "sb", "bl", "ei")  # from bit 7 downwards, as in a single event
@@ -89,11 +89,11 @@ ELAPSED = {  # scapy's name prefixes for durations, which are not time tags
 def test_scapy_reads_what_wireshark_does_not() -> None:
     require("scapy")
     left_out = {TypeId.M_PS_NA_1, TypeId.F_SG_NA_1}  # scapy orders the bits of type 20 differently from c104
-    sent = [asdu_of(type_id) for type_id in sorted(HEAD_ONLY - left_out)]
+    sent = [sample_asdu(type_id) for type_id in sorted(HEAD_ONLY - left_out)]
     frames = [apci.i_frame(1, 2, CODEC.encode(asdu)).hex() for asdu in sent]
     output = subprocess.run(
         [sys.executable, str(READER)], input="\n".join(frames), capture_output=True, text=True, check=True,
-        timeout=patience(50),
+        timeout=scaled_timeout(50),
     ).stdout  # fmt: skip
     for asdu, line in zip(sent, output.splitlines(), strict=True):
         decoded = json.loads(line)

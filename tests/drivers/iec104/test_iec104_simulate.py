@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.client.simulate.simulator import COMMAND, gateway, simulator
-from tests.patience import patience
 from tests.peers import require
 from tests.system.control_centre import ControlCentre
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 SITE = """
 version: 1
@@ -51,12 +51,12 @@ def test_c104_receives_changes_and_sends_commands(tmp_path: Path) -> None:
             assert client.order("interrogation")
             assert client.order("counters")
             assert (
-                running.tell("set bay1/voltage 99.5") == "bay1/voltage = 99.5, until `release bay1/voltage`"
+                running.send("set bay1/voltage 99.5") == "bay1/voltage = 99.5, until `release bay1/voltage`"
             )
             until(lambda: client.values(100)[-1]["actual"] == 99.5, "as it is held")
-            assert running.tell("release bay1/voltage") == "bay1/voltage is simulated again"
-            assert "expected bay1/voltage" in running.tell("set bay1/volt 1")
-            assert "expected set" in running.tell("open bay1/breaker")
+            assert running.send("release bay1/voltage") == "bay1/voltage is simulated again"
+            assert "expected bay1/voltage" in running.send("set bay1/volt 1")
+            assert "expected set" in running.send("open bay1/breaker")
         finally:
             client.close()
 
@@ -77,7 +77,7 @@ def test_port_in_use_is_reported_while_retrying(tmp_path: Path) -> None:
         address = f"127.0.0.1:{occupied.getsockname()[1]}"
         done = subprocess.run(
             [*COMMAND, "iec104", str(tmp_path), "--listen", address, "--for", "200ms"],
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=patience(60),
+            stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=scaled_timeout(60),
         )  # fmt: skip
     assert f"cannot listen on {address}" in done.stderr
     assert done.returncode == 0

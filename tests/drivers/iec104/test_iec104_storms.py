@@ -23,7 +23,7 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.events import Confirmed, Event, Started, Stopping
 from drivers.iec104.wire.session import State
 from drivers.iec104.wire.terms import Cause, TypeId
-from tests.drivers.iec104.plant import Disk, Peer, PlantClock, Station, parts_of
+from tests.drivers.iec104.plant import Disk, Peer, PlantClock, Station, compile_parts
 from tests.seeds import seeds
 from tests.virtual_time import run
 
@@ -40,7 +40,7 @@ devices: {rtu: {link: line, common_address: 3, tags: {count: {at: 1, type: bitst
 """
 
 
-class Keeper(Station):
+class RetainingStation(Station):
     """A station that retains events until they are confirmed and sends them on one connection at a time."""
 
     def __init__(self) -> None:
@@ -85,7 +85,7 @@ class Keeper(Station):
 
 
 async def storm(
-    station: Keeper, rng: random.Random, start: Callable[[], None], end: Callable[[], None]
+    station: RetainingStation, rng: random.Random, start: Callable[[], None], end: Callable[[], None]
 ) -> None:
     """Generate events while links break, slow down and stall, and the gateway crashes."""
     loop = asyncio.get_running_loop()
@@ -123,7 +123,7 @@ async def storm(
 def test_events_are_committed_in_order_and_only_unconfirmed_ones_repeat(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:
-            weather(seed)
+            run_storm(seed)
         except BaseException as failure:
             failure.add_note(f"seed {seed}")
             raise
@@ -133,7 +133,7 @@ def test_events_are_committed_in_order_and_only_unconfirmed_ones_repeat(block: i
 def test_acknowledge_on_receipt_loses_nothing_without_a_crash(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:
-            weather(seed, falls=False)
+            run_storm(seed, falls=False)
         except BaseException as failure:
             failure.add_note(f"seed {seed}")
             raise
@@ -142,15 +142,15 @@ def test_acknowledge_on_receipt_loses_nothing_without_a_crash(block: int) -> Non
 @given(st.integers(min_value=SEEDS, max_value=1 << 32))
 @settings(max_examples=5, deadline=None)
 def test_random_seeds_lose_no_event(seed: int) -> None:
-    weather(seed)
+    run_storm(seed)
 
 
 @cache
 def site(link: str) -> LinkParts:
-    return parts_of(SITE % link)
+    return compile_parts(SITE % link)
 
 
-def weather(seed: int, *, falls: bool = True) -> None:
+def run_storm(seed: int, *, falls: bool = True) -> None:
     """Run one simulation.
 
     With `falls`, the gateway crashes and acknowledges on commit; otherwise it acknowledges on receipt.
@@ -160,7 +160,7 @@ def weather(seed: int, *, falls: bool = True) -> None:
     parts = site(rng.choice(("", ", standby: [10.0.0.6]")) + ("" if falls else ", acknowledge: received"))
 
     async def main() -> None:
-        station, disk = Keeper(), Disk(rng)
+        station, disk = RetainingStation(), Disk(rng)
         station.network.install()
         loop = asyncio.get_running_loop()
         writing = loop.create_task(disk.work())

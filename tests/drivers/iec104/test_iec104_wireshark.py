@@ -11,7 +11,7 @@ from drivers.iec104.wire import apci
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import Function, TypeId
-from tests.drivers.iec104.dissector import CODEC, CP24, CP56, HEAD_ONLY, asdu_of, clean, dissect
+from tests.drivers.iec104.dissector import CODEC, CP24, CP56, HEAD_ONLY, clean, dissect, sample_asdu
 
 SHOWN = {
     "siq": ("siq", 16), "diq": ("diq", 16), "vti": ("vti", 16), "qds": ("qds", 16), "sva": ("scalval", 10),
@@ -51,7 +51,7 @@ def check_field(decoded: dict[str, Any], name: str, value: Any) -> None:
 
 @pytest.mark.interop
 def test_wireshark_reads_every_type_with_the_same_values(tmp_path: Path) -> None:
-    sent = [asdu_of(type_id) for type_id in LAYOUTS]
+    sent = [sample_asdu(type_id) for type_id in LAYOUTS]
     frames = [apci.i_frame(n, 32_767 - n, CODEC.encode(asdu)) for n, asdu in enumerate(sent)]
     for number, (asdu, layers) in enumerate(zip(sent, dissect(tmp_path, frames), strict=True)):
         decoded = clean(layers)

@@ -19,7 +19,7 @@ from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 MAP = """
 links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 200ms, attempts: 3, max_in_flight: %d}}
@@ -76,7 +76,7 @@ class Last:
         callback()
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(patience(PATIENCE_S)):
+        async with asyncio.timeout(scaled_timeout(PATIENCE_S)):
             while not condition():
                 self.changed.clear()
                 await self.changed.wait()
@@ -109,5 +109,5 @@ HOLDING = Table.HOLDING_REGISTERS
 orders = st.sampled_from(list(ORDERS.values()))
 
 
-def swapped(data: bytes) -> bytes:
+def swap_bytes(data: bytes) -> bytes:
     return b"".join(data[i : i + 2][::-1] for i in range(0, len(data), 2))

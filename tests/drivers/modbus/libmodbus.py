@@ -11,8 +11,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 LOOPBACK = b"127.0.0.1"
 ITEMS = 112  # size of each server table
@@ -92,7 +92,7 @@ def server() -> Iterator[int]:
         finally:
             stopping.set()
             socket.create_connection(("127.0.0.1", port)).close()
-            thread.join(patience(10))
+            thread.join(scaled_timeout(10))
             lib.modbus_mapping_free(mapping)
             lib.modbus_free(context)
 

@@ -74,9 +74,9 @@ class Meters:
             size = 9 + received[6] if len(received) > 6 and received[1] == 16 else 8
             if len(received) >= size:
                 frame, received = received[:size], b""
-                self._answer(frame, at_ns)
+                self._respond(frame, at_ns)
 
-    def _answer(self, frame: bytes, at_ns: int) -> None:
+    def _respond(self, frame: bytes, at_ns: int) -> None:
         if checksum(frame[:-2]) != frame[-2:]:
             self.damaged += 1
             return

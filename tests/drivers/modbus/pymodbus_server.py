@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PATIENCE_S = 10.0
 LOOPBACK = "127.0.0.1"
@@ -31,11 +31,11 @@ def serving(start: Callable[[], Any]) -> Iterator[Any]:
     thread = threading.Thread(target=asyncio.run, args=(serve(),))
     thread.start()
     try:
-        assert ready.wait(patience(PATIENCE_S))
+        assert ready.wait(scaled_timeout(PATIENCE_S))
         yield state["server"]
     finally:
         state["loop"].call_soon_threadsafe(state["stop"].set)
-        thread.join(patience(PATIENCE_S))
+        thread.join(scaled_timeout(PATIENCE_S))
 
 
 @contextmanager

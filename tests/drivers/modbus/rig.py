@@ -43,7 +43,7 @@ class Plc:
         self.asked: list[tuple[int, int, bytes]] = []  # (time, unit, PDU)
         self.delay_s = 0.0
         self.silent: set[int] = set()
-        self.reply: Callable[[Plc, Request], bytes] = Plc.answer
+        self.reply: Callable[[Plc, Request], bytes] = Plc.normal_response
         self.pieces: Callable[[bytes], list[bytes]] = lambda data: [data]
         self.network = Network(self._on_data)
         self.under_way = 0
@@ -68,14 +68,14 @@ class Plc:
             if unit in self.silent:
                 continue
             response = self.reply(self, (transaction, unit, pdu))
-            asyncio.get_running_loop().call_later(self.delay_s, self._say, wire, response)
+            asyncio.get_running_loop().call_later(self.delay_s, self._send_response, wire, response)
 
-    def _say(self, wire: Wire, response: bytes) -> None:
+    def _send_response(self, wire: Wire, response: bytes) -> None:
         self.under_way -= 1
         for number, chunk in enumerate(self.pieces(response) if response else []):
             wire.feed_later(chunk, number * 0.001)
 
-    def answer(self, request: Request) -> bytes:
+    def normal_response(self, request: Request) -> bytes:
         """Return the normal response frame."""
         transaction, unit, pdu = request
         return frame(transaction, unit, self.respond(unit, pdu))
@@ -108,7 +108,7 @@ class Plc:
         return pdu[:5]
 
 
-class Shown:
+class RecordingSink:
     """A sink that records every batch, and the last value and quality of every point."""
 
     def __init__(self) -> None:
@@ -119,7 +119,7 @@ class Shown:
         self.hurried = False
         self.fault: Exception | None = None
 
-    def put(self, batch: Batch) -> Shown:
+    def put(self, batch: Batch) -> RecordingSink:
         if self.fault is not None:
             raise self.fault
         self.batches.append(batch)
@@ -152,7 +152,7 @@ class Shown:
     def on_commit(self, callback: Callable[[], None]) -> None:
         callback()
 
-    def of(self, point: str) -> list[tuple[int, Value, str]]:
+    def history_of(self, point: str) -> list[tuple[int, Value, str]]:
         """Return the history of one point."""
         return [(at, value, text) for at, name, value, text in self.history if name == point]
 
@@ -160,7 +160,7 @@ class Shown:
 class Rig:
     """A running driver with its device, sink and clock."""
 
-    def __init__(self, driver: ModbusDriver, plc: Plc, shown: Shown, clock: LoopClock) -> None:
+    def __init__(self, driver: ModbusDriver, plc: Plc, shown: RecordingSink, clock: LoopClock) -> None:
         self.driver = driver
         self.plc = plc
         self.shown = shown
@@ -180,7 +180,7 @@ class Rig:
         return await self.driver.execute(command, on_sent or (lambda: None))
 
 
-def parts_of(text: str, link: str = "plc") -> LinkParts:
+def compile_link_parts(text: str, link: str = "plc") -> LinkParts:
     """Compile a link; `text` is the configuration without its header."""
     head = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n"
     with TemporaryDirectory() as folder:
@@ -192,14 +192,18 @@ def parts_of(text: str, link: str = "plc") -> LinkParts:
 
 
 def driven(
-    text: str, script: Callable[[Rig], Awaitable[None]], *, plc: Plc | None = None, shown: Shown | None = None
+    text: str,
+    script: Callable[[Rig], Awaitable[None]],
+    *,
+    plc: Plc | None = None,
+    shown: RecordingSink | None = None,
 ) -> Rig:
     """Run a driver in virtual time until `script` finishes."""
-    parts = parts_of(text)
+    parts = compile_link_parts(text)
     assert parts.problems == ()
 
     async def main() -> Rig:
-        device, sink, clock = plc or Plc(), shown or Shown(), LoopClock()
+        device, sink, clock = plc or Plc(), shown or RecordingSink(), LoopClock()
         device.network.install()
         rig = Rig(make_driver(parts, sink=sink, clock=clock), device, sink, clock)
         try:

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 
 from drivers.modbus.link import TransportName
 from drivers.modbus.tools.simulator.faults import Faults, parse
-from drivers.modbus.tools.simulator.serve import Place, Server
+from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.session import FaultySession
 from drivers.modbus.tools.simulator.units import Units, make_units
 from gateway.aio.deadline_timer import DeadlineTimer
@@ -41,7 +41,7 @@ class SimulatedPlc(Plc):
         self.exchanges: list[tuple[int, bytes, bytes | None]] = []
         self.network = Network(self._arrived)
         self._sessions: dict[Wire, tuple[FaultySession, DeadlineTimer]] = {}
-        self._place = Place(transport=transport, host="plc")
+        self._place = ServeAddress(transport=transport, host="plc")
 
     def fault(self, text: str) -> None:
         """Add a fault rule."""

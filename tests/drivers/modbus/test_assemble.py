@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from drivers.modbus.assemble import decoders_of, make_driver, write_targets
+from drivers.modbus.assemble import decoder_factory, make_driver, write_targets
 from drivers.modbus.wire.pdu import Table
 from gateway.config.load import check, load
 from tests.aio.memory import LoopClock
 from tests.config.kinds import kinds
-from tests.drivers.modbus.rig import Shown, parts_of
+from tests.drivers.modbus.rig import RecordingSink, compile_link_parts
 
 ROOT = Path(__file__).parents[3]
 HERE = ROOT / "drivers" / "modbus"
@@ -34,7 +34,7 @@ devices:
 
 
 def test_one_layout_per_device_and_scan_class_in_address_order() -> None:
-    parts = parts_of(SITE)
+    parts = compile_link_parts(SITE)
     assert parts.problems == ()
     assert [(layout.device, layout.scan, [p.tag for p in layout.points]) for layout in parts.layouts] == [
         ("d1", "fast", ["c", "a", "b"]),
@@ -47,7 +47,7 @@ def test_one_layout_per_device_and_scan_class_in_address_order() -> None:
 def test_device_limits_override_link_limits() -> None:
     spans = {
         part.device.name: [(block.table, block.start, block.count) for block in part.plan.blocks]
-        for part in parts_of(SITE).scans
+        for part in compile_link_parts(SITE).scans
         if part.scan.name == "fast"
     }
     holding = Table.HOLDING_REGISTERS
@@ -57,12 +57,14 @@ def test_device_limits_override_link_limits() -> None:
 
 
 def test_scan_cost_is_summed_over_the_devices_of_a_class() -> None:
-    costs = {cost.name: (cost.every_ns, cost.devices, cost.requests) for cost in parts_of(SITE).costs()}
+    costs = {
+        cost.name: (cost.every_ns, cost.devices, cost.requests) for cost in compile_link_parts(SITE).costs()
+    }
     assert costs == {"fast": (200_000_000, 2, 6), "slow": (60_000_000_000, 2, 2)}
 
 
 def test_a_driver_has_one_device_for_all_its_scan_classes_and_opens_nothing() -> None:
-    driver = make_driver(parts_of(SITE), sink=Shown(), clock=LoopClock())
+    driver = make_driver(compile_link_parts(SITE), sink=RecordingSink(), clock=LoopClock())
     assert {name: (device.unit, len(device.scans)) for name, device in driver.units.items()} == {
         "d1": (1, 2),
         "d2": (2, 2),
@@ -74,7 +76,7 @@ def test_a_driver_has_one_device_for_all_its_scan_classes_and_opens_nothing() ->
 
 
 def test_value_too_large_for_a_request_is_a_device_problem() -> None:
-    parts = parts_of(
+    parts = compile_link_parts(
         "links: {plc: {driver: modbus, host: a, max_registers: 2}}\nscan: {normal: 1s}\n"
         'devices: {d: {link: plc, unit: 1, tags: {x: {at: "hr:0", type: float64}}}}\n'
     )
@@ -138,12 +140,12 @@ devices:
 
 
 def test_shift_moves_every_tag_its_scale_factor_and_what_is_written() -> None:
-    parts = parts_of(SHIFTED)
+    parts = compile_link_parts(SHIFTED)
     assert parts.problems == ()
     (part,) = parts.scans
     spans = [(block.start, block.count) for block in part.plan.blocks]
     assert spans == [(84, 2), (100, 1)]
-    decode = decoders_of(part)(part.plan.blocks[0])[0]
+    decode = decoder_factory(part)(part.plan.blocks[0])[0]
     assert decode(bytes.fromhex("0019 FFFF")) == ((2.5,), 0)
     ((name, target),) = write_targets(part)
     assert (name, target.start) == (("d", "limit"), 100)
@@ -151,5 +153,5 @@ def test_shift_moves_every_tag_its_scale_factor_and_what_is_written() -> None:
 
 def test_out_of_range_shift_is_reported_with_the_tag() -> None:
     for shift, tag in (("-40085", "power at hr:40084"), ("30000", "power at hr:40084")):
-        (problem,) = parts_of(SHIFTED.replace("-40000", shift)).problems
+        (problem,) = compile_link_parts(SHIFTED.replace("-40000", shift)).problems
         assert problem.found == f"{tag} shifted by {shift}, which is outside 0 to 65535"

@@ -54,14 +54,16 @@ TCP = "listen: 127.0.0.1:0"
 N = "d/n: {at: 'hr:0', type: uint16, write: true}"
 
 
-def compiled(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1, high: int = 10) -> Compiled:
+def compile_config(
+    folder: Path, points: str = N, *, link: str = TCP, unit: int = 1, high: int = 10
+) -> Compiled:
     (folder / "gateway.yaml").write_text(SITE % (link, high, unit, points))
     return compile_site(load(folder, kinds()))
 
 
 def problems(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1) -> str:
     try:
-        result = compiled(folder, points, link=link, unit=unit)
+        result = compile_config(folder, points, link=link, unit=unit)
     except ConfigErrors as errors:
         return str(errors)
     return str(result.servers["hmi"].problems)
@@ -107,7 +109,7 @@ def test_serial_line_allows_units_1_to_247(tmp_path: Path) -> None:
 
 
 def test_the_plan_names_each_server(tmp_path: Path) -> None:
-    assert server_lines(compiled(tmp_path, link="listen: 0.0.0.0:1502", unit=7)) == [
+    assert server_lines(compile_config(tmp_path, link="listen: 0.0.0.0:1502", unit=7)) == [
         "server hmi (0.0.0.0:1502): unit 7 with 1 points"
     ]
 
@@ -143,7 +145,7 @@ class Setup:
     """A server and one client, without a transport."""
 
     def __init__(self, folder: Path, points: str, service: FakeCommandService, *, link: str = TCP) -> None:
-        parts = compiled(folder, points, link=link).servers["hmi"]
+        parts = compile_config(folder, points, link=link).servers["hmi"]
         self.works: list[Coroutine[Any, Any, None]] = []
         self.server = make_server(
             parts,
@@ -155,7 +157,7 @@ class Setup:
         self.server.bind(Image(layouts).snapshot)
         self.client = Client(self.server, "10.0.0.9", Permission())
 
-    def ask(self, pdu: str, *, unit: int = 1) -> str:
+    def send_request(self, pdu: str, *, unit: int = 1) -> str:
         """Send a PDU and return the response once all commands have finished; empty if there is none."""
         self.client.session.receive(mbap.encode(1, unit, bytes.fromhex(pdu)), 0)
         for work in self.works:
@@ -182,15 +184,17 @@ def test_first_failed_command_ends_the_request_with_an_exception(
     outcomes: tuple[Outcome, ...], offline: str, answer: str, commands: int, tmp_path: Path
 ) -> None:
     service = FakeCommandService(*outcomes, offline=offline)
-    assert Setup(tmp_path, TWO, service).ask("10 0000 0002 04 0005 0006") == answer
+    assert Setup(tmp_path, TWO, service).send_request("10 0000 0002 04 0005 0006") == answer
     assert service.commands == [("d/n", 5, "hmi:10.0.0.9"), ("d/m", 6, "hmi:10.0.0.9")][:commands]
 
 
 def test_a_value_that_cannot_be_written_is_exception_3(tmp_path: Path) -> None:
     unfit = FakeCommandService(Outcome.REJECTED, cause=RefusalCause.VALUE)
-    assert Setup(tmp_path, TWO, unfit).ask("06 0000 000b") == "86 03"
+    assert Setup(tmp_path, TWO, unfit).send_request("06 0000 000b") == "86 03"
     busy = FakeCommandService(Outcome.REJECTED, cause=RefusalCause.BUSY)
-    assert Setup(tmp_path, TWO, busy).ask("06 0000 000a") == "86 04", "never 6: it invites to try again"
+    assert Setup(tmp_path, TWO, busy).send_request("06 0000 000a") == "86 04", (
+        "never 6: it invites to try again"
+    )
 
 
 @reaches("drivers.modbus.server.WRITES_MAX")
@@ -198,16 +202,16 @@ def test_write_with_too_many_points_is_rejected(tmp_path: Path) -> None:
     bits = "\n      ".join(f"d/b{n}: {{at: 'co:{n}', write: true}}" for n in range(WRITES_MAX + 1))
     service = FakeCommandService()
     setup = Setup(tmp_path, bits, service)
-    assert setup.ask(f"0f 0000 {WRITES_MAX + 1:04x} 09" + "ff" * 9) == "8f 03"
+    assert setup.send_request(f"0f 0000 {WRITES_MAX + 1:04x} 09" + "ff" * 9) == "8f 03"
     assert service.commands == []
-    assert setup.ask(f"0f 0000 {WRITES_MAX:04x} 08" + "ff" * 8) == f"0f 00 00 00 {WRITES_MAX:02x}"
+    assert setup.send_request(f"0f 0000 {WRITES_MAX:04x} 08" + "ff" * 8) == f"0f 00 00 00 {WRITES_MAX:02x}"
     assert len(service.commands) == WRITES_MAX
 
 
 def test_unknown_unit_gets_no_response_if_configured(tmp_path: Path) -> None:
-    assert Setup(tmp_path, TWO, FakeCommandService()).ask("03 0000 0001", unit=9) == "83 0b"
+    assert Setup(tmp_path, TWO, FakeCommandService()).send_request("03 0000 0001", unit=9) == "83 0b"
     assert (
-        Setup(tmp_path, TWO, FakeCommandService(), link=f"{TCP}, unknown_unit: silence").ask(
+        Setup(tmp_path, TWO, FakeCommandService(), link=f"{TCP}, unknown_unit: silence").send_request(
             "03 0000 0001", unit=9
         )
         == ""
@@ -229,7 +233,7 @@ def test_settings_reach_the_listener_and_the_serial_line(tmp_path: Path) -> None
 
 def test_device_identification(tmp_path: Path) -> None:
     setup = Setup(tmp_path, TWO, FakeCommandService())
-    assert bytes.fromhex(setup.ask("2b 0e 01 00")).startswith(
+    assert bytes.fromhex(setup.send_request("2b 0e 01 00")).startswith(
         bytes.fromhex("2b 0e 01 82 00 00 03 00 0c") + b"Edge Gateway\x01\x0cedge-gateway"
     )
-    assert bytes.fromhex(setup.ask("2b 0e 04 06")).endswith(b"\x06\x03hmi")
+    assert bytes.fromhex(setup.send_request("2b 0e 04 06")).endswith(b"\x06\x03hmi")

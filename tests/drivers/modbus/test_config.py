@@ -23,7 +23,7 @@ from gateway.core.point import ValueType
 from tests.drivers.modbus.driver_rig import tag
 
 
-def said(**keys: Any) -> list[str]:
+def problem_paths(**keys: Any) -> list[str]:
     """Return the paths of a tag's cross-field errors."""
     return [".".join(map(str, problem.path)) for problem in tag(**keys).problems()]
 
@@ -109,7 +109,7 @@ def test_bits_need_no_type() -> None:
     ],
 )
 def test_cross_field_errors(keys: dict[str, Any], paths: list[str]) -> None:
-    assert said(**keys) == paths
+    assert problem_paths(**keys) == paths
 
 
 def test_codec_accepts_what_the_model_accepts() -> None:

@@ -12,7 +12,7 @@ import pytest
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer
+from drivers.modbus.wire.client import Response
 from gateway.aio.endpoint import LinkState
 from tests.aio.memory import LoopClock
 from tests.drivers.modbus.rig import Plc, Request, Rig, S, driven, frame
@@ -27,16 +27,16 @@ class SlowAfterConnect(Plc):
 
     def __init__(self) -> None:
         super().__init__()
-        self.reply = SlowAfterConnect.answer_the_patient
+        self.reply = SlowAfterConnect.respond_if_client_waited
         self._connected_ns: dict[int, int] = {}
         self._mute: set[int] = set()
 
-    def answer_the_patient(self, request: Request) -> bytes:
+    def respond_if_client_waited(self, request: Request) -> bytes:
         """Respond only if the client waited after connecting."""
         number = len(self.network.wires)
         if now_ns() - self.network.attempts_ns[-1] < S:
             self._mute.add(number)
-        return b"" if number in self._mute else self.answer(request)
+        return b"" if number in self._mute else self.normal_response(request)
 
 
 def test_no_request_during_pause_after_connect() -> None:
@@ -69,8 +69,8 @@ def test_tools_keep_the_pause_after_connect_too() -> None:
         plc.network.install()
         async with OneShotClient(ModbusLink.model_validate(keys), clock=LoopClock()) as client:
             request = pdu.read(pdu.Table.HOLDING_REGISTERS, start=0, count=1)
-            exchange = await client.ask(1, request, timeout_ns=S)
-            assert isinstance(exchange.event, Answer)
+            exchange = await client.request(1, request, timeout_ns=S)
+            assert isinstance(exchange.event, Response)
 
     run(main())
 
@@ -90,9 +90,9 @@ class Closing(Plc):
         self.idle_s = idle_s
         self.answers = 0  # on the newest connection
         self._known = 0
-        self.reply = Closing.answer_and_close
+        self.reply = Closing.respond_and_close
 
-    def answer_and_close(self, request: Request) -> bytes:
+    def respond_and_close(self, request: Request) -> bytes:
         """Respond normally, then schedule the close."""
         loop, wire = asyncio.get_running_loop(), self.network.wire
         if self._known != len(self.network.wires):
@@ -104,7 +104,7 @@ class Closing(Plc):
             loop.call_later(self.delay_s + 0.002, lambda: wire.is_open and wire.close_by_peer())
         if self.idle_s:
             loop.call_later(self.idle_s, self._close_idle, len(self.asked))
-        return self.answer(request)
+        return self.normal_response(request)
 
     def _close_idle(self, request_count: int) -> None:
         """Close the connection if it is idle, even if it never had a request."""
@@ -126,7 +126,7 @@ def test_device_that_closes_after_some_responses_stays_good(
     async def script(rig: Rig) -> None:
         await asyncio.sleep(20.5)
         assert qualities(rig) == {"good"}
-        assert len(rig.shown.of("d/a")) == 21
+        assert len(rig.shown.history_of("d/a")) == 21
         assert rig.driver.devices["d"].failure_count == 0
         assert rig.driver.endpoint.state is LinkState.UP
 
@@ -197,7 +197,7 @@ def test_peer_that_closes_without_responding_is_down_and_not_flooded() -> None:
         assert rig.driver.devices["d"].reason == rig.driver.endpoint.last_error == reason
         await asyncio.sleep(300)
         assert len(plc.network.wires) < 20
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         await asyncio.sleep(61)
         assert rig.shown.points["d/a"] == (7, "good")
 
@@ -217,8 +217,8 @@ def test_dead_unit_is_demoted_although_connections_keep_closing() -> None:
         before = len(plc.times(2))
         await asyncio.sleep(90)
         assert len(plc.times(2)) - before <= 6
-        assert {text for _at, _value, text in rig.shown.of("d1/a")} == {"good"}
-        assert len(rig.shown.of("d1/a")) > 95
+        assert {text for _at, _value, text in rig.shown.history_of("d1/a")} == {"good"}
+        assert len(rig.shown.history_of("d1/a")) > 95
 
     driven(LINK % "" + "devices:\n" + site, script, plc=plc)
 
@@ -233,17 +233,17 @@ def test_gateway_that_closes_for_a_dead_unit_does_not_affect_others() -> None:
         if request[1] == 2:
             device.network.wire.close_by_peer()
             return b""
-        return device.answer(request)
+        return device.normal_response(request)
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3.5)
         plc.reply = close_for_2
         await asyncio.sleep(120)
         assert rig.shown.points == {"d1/a": (7, "good"), "d2/a": (None, "bad/comm-lost")}
-        assert {text for _at, _value, text in rig.shown.of("d1/a")} == {"good"}
-        assert len(rig.shown.of("d1/a")) >= 115
+        assert {text for _at, _value, text in rig.shown.history_of("d1/a")} == {"good"}
+        assert len(rig.shown.history_of("d1/a")) >= 115
         assert rig.driver.devices["d2"].reason == "connection closed without a response"
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         await asyncio.sleep(31)
         assert rig.shown.points["d2/a"] == (7, "good")
 
@@ -260,7 +260,9 @@ class Mute(Plc):
 
     def __init__(self, *units: int) -> None:
         super().__init__(*units)
-        self.reply = lambda plc, request: plc.answer(request) if len(plc.network.wires) >= self.alive else b""
+        self.reply = lambda plc, request: (
+            plc.normal_response(request) if len(plc.network.wires) >= self.alive else b""
+        )
 
 
 @pytest.mark.parametrize("depth", [1, 4])
@@ -296,7 +298,7 @@ def test_another_unit_is_probed_before_the_connection_is_replaced() -> None:
         assert len(plc.network.wires) == 1, "unit 2 answers"
         assert rig.shown.points["d1/a"] == (None, "bad/comm-lost")
         assert rig.shown.points["d2/a"] == (7, "good")
-        assert len(rig.shown.of("d2/a")) == 1, "what it was asked for to learn that is not shown"
+        assert len(rig.shown.history_of("d2/a")) == 1, "what it was asked for to learn that is not shown"
         plc.silent = set()
         await asyncio.sleep(31)
         assert rig.shown.points["d1/a"] == (7, "good")
@@ -348,12 +350,12 @@ def test_device_that_starts_responding_is_polled_immediately() -> None:
     """Like a device that serves one client at a time."""
     plc = Plc()
     waiting: list[bytes] = []
-    plc.reply = lambda device, request: waiting.append(device.answer(request)) or b""
+    plc.reply = lambda device, request: waiting.append(device.normal_response(request)) or b""
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(20)
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         plc.network.wire.feed(waiting[-1])
         await asyncio.sleep(1.1)
         assert rig.shown.points["d/a"] == (7, "good")
@@ -402,12 +404,12 @@ def test_all_tags_turn_bad_when_device_stops_responding_during_a_scan(attempts: 
         await asyncio.sleep(5.5)
         request_count = len(plc.asked)
         plc.reply = lambda device, request: (
-            device.answer(request) if len(device.asked) < request_count + 5 else b""
+            device.normal_response(request) if len(device.asked) < request_count + 5 else b""
         )
         while "bad/comm-lost" not in {text for _value, text in rig.shown.points.values()}:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         await asyncio.sleep(31)
         assert set(rig.shown.points.values()) == {(7, "good")}, "the slow one, too"
 
@@ -486,7 +488,7 @@ def test_late_or_duplicate_responses_are_not_reported_as_wrong_ids() -> None:
         await asyncio.sleep(3)
         assert rig.driver.devices["d"].reason == "no response within 500 ms"
         plc.delay_s = 0
-        plc.reply = lambda device, request: 2 * device.answer(request)
+        plc.reply = lambda device, request: 2 * device.normal_response(request)
         await asyncio.sleep(60)
         assert rig.shown.points["d/a"] == (7, "good")
         plc.reply = lambda _device, _request: b""
@@ -531,9 +533,9 @@ def test_bad_response_for_one_register_does_not_affect_others() -> None:
         await asyncio.sleep(60)
         bad = {name: text for name, (_value, text) in rig.shown.points.items() if text != "good"}
         assert bad == {"d/b2": "bad/device-failure"}
-        assert {text for _at, _value, text in rig.shown.of("d/a")} == {"good"}
+        assert {text for _at, _value, text in rig.shown.history_of("d/a")} == {"good"}
         assert "hr:40: unexpected response" in rig.driver.devices["d"].reason
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         await asyncio.sleep(61)
         assert set(rig.shown.points.values()) == {(7, "good")}
 

@@ -58,7 +58,7 @@ def test_no_bad_values_while_connecting_and_slow_scans_start_immediately() -> No
         assert rig.driver.offline_reason("d") == "the link is not open yet"
         plc.network.is_reachable = True
         await asyncio.sleep(3)
-        first = {point: texts[0][2] for point in ("d/a", "d/s") if (texts := rig.shown.of(point))}
+        first = {point: texts[0][2] for point in ("d/a", "d/s") if (texts := rig.shown.history_of(point))}
         assert first == {"d/a": "bad/comm-lost", "d/s": "bad/comm-lost"}  # the attempt took longer than 1 s
         assert rig.shown.points["d/s"] == (7, "good")
 
@@ -66,8 +66,8 @@ def test_no_bad_values_while_connecting_and_slow_scans_start_immediately() -> No
 
     async def quick(rig: Rig) -> None:
         await asyncio.sleep(3000)
-        assert [text for _at, _value, text in rig.shown.of("d/s")] == ["good"]
-        assert {text for _at, _value, text in rig.shown.of("d/a")} == {"good"}
+        assert [text for _at, _value, text in rig.shown.history_of("d/s")] == ["good"]
+        assert {text for _at, _value, text in rig.shown.history_of("d/a")} == {"good"}
 
     driven(ONE, quick)
 
@@ -137,7 +137,7 @@ def test_partial_frame_gives_no_value(is_rest_sent: bool) -> None:
     rest: list[bytes] = []
 
     def half(device: Plc, request: Request) -> bytes:
-        response = Plc.answer(device, request)
+        response = Plc.normal_response(device, request)
         if len(device.asked) == 1:
             rest.append(response[10:])
             return response[:10]
@@ -153,7 +153,7 @@ def test_partial_frame_gives_no_value(is_rest_sent: bool) -> None:
         counters = rig.driver.session.counters
         assert (counters.timeouts, counters.late, counters.garbage) == (1, 1, 0 if is_rest_sent else 1)
         assert rig.shown.points["d/a"] == (8, "good")
-        assert {value for _at, value, text in rig.shown.of("d/a") if text == "good"} == {8}
+        assert {value for _at, value, text in rig.shown.history_of("d/a") if text == "good"} == {8}
 
     driven(ONE, script, plc=plc)
 
@@ -167,7 +167,7 @@ def test_late_response_is_dropped_counted_and_never_mismatched() -> None:
                 frame(request[0], 1, b"\x03\x06" + struct.pack(">3H", 666, 666, 666)), 0.8
             )
             return b""
-        return Plc.answer(device, request)
+        return Plc.normal_response(device, request)
 
     plc.reply = late
     plc.delay_s = 0.35  # the second request is pending when the first response arrives
@@ -175,13 +175,13 @@ def test_late_response_is_dropped_counted_and_never_mismatched() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         assert rig.driver.session.counters.late == 1
-        assert {value for _at, value, text in rig.shown.of("d/a") if text == "good"} == {7}
+        assert {value for _at, value, text in rig.shown.history_of("d/a") if text == "good"} == {7}
         assert 666 not in {value for _at, _point, value, _text in rig.shown.history}
 
     driven(ONE, script, plc=plc)
 
 
-RUDE = {
+BAD_RESPONSES = {
     "wrong unit": (
         lambda t, u, pdu: frame(t, u + 1, pdu),
         "unexpected response: found unit 2, 8 bytes 03 06 00 07 00 07 00 07, expected unit 1, 8 bytes",
@@ -204,9 +204,9 @@ RUDE = {
 }
 
 
-@pytest.mark.parametrize("how", list(RUDE))
+@pytest.mark.parametrize("how", list(BAD_RESPONSES))
 def test_invalid_responses_turn_device_bad_with_a_reason_until_it_recovers(how: str) -> None:
-    corrupt, reason = RUDE[how]
+    corrupt, reason = BAD_RESPONSES[how]
     plc = Plc()
     plc.reply = lambda device, request: corrupt(
         request[0], request[1], device.respond(request[1], request[2])
@@ -218,7 +218,7 @@ def test_invalid_responses_turn_device_bad_with_a_reason_until_it_recovers(how: 
         (device,) = rig.driver.devices.values()
         assert reason in device.reason
         assert device.failure_count >= 3 or how == "garbage"
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         await asyncio.sleep(61)
         assert rig.shown.points["d/a"] == (7, "good")
         assert rig.shown.points["d/s"] == (7, "good")
@@ -232,17 +232,17 @@ def test_reset_during_response_loses_no_value_if_reconnect_works() -> None:
 
     def cut(device: Plc, request: Request) -> bytes:
         if len(device.asked) == 4:
-            device.network.wire.feed(Plc.answer(device, request)[:10])
+            device.network.wire.feed(Plc.normal_response(device, request)[:10])
             asyncio.get_running_loop().call_soon(device.network.wire.reset)
             return b""
-        return Plc.answer(device, request)
+        return Plc.normal_response(device, request)
 
     plc.reply = cut
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         assert len(plc.network.wires) == 2
-        assert {(value, text) for _at, value, text in rig.shown.of("d/a")} == {(7, "good")}
+        assert {(value, text) for _at, value, text in rig.shown.history_of("d/a")} == {(7, "good")}
 
     driven(ONE, script, plc=plc)
 
@@ -251,7 +251,7 @@ def test_responses_before_garbage_are_counted() -> None:
     plc = Plc()
 
     def respond_with_garbage(device: Plc, request: Request) -> bytes:
-        return Plc.answer(device, request) + b"\xff" * 20
+        return Plc.normal_response(device, request) + b"\xff" * 20
 
     plc.reply = respond_with_garbage
 
@@ -302,9 +302,9 @@ def test_exception_response_followed_by_link_loss_leaves_no_requests(code: int) 
         await asyncio.sleep(0.2)
         assert rig.driver.session.to_send(now_ns()) == []
         assert rig.driver.session.capacity() == 1
-        assert not rig.driver._queue.take_reads()
+        assert not rig.driver._queue.drain_reads()
         assert set(rig.shown.points.values()) == {LOST}
-        plc.reply = Plc.answer
+        plc.reply = Plc.normal_response
         await asyncio.sleep(12)
         assert set(rig.shown.points.values()) == {(7, "good"), (7 << 16 | 7, "good")}
 

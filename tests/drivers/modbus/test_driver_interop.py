@@ -18,7 +18,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.loop import loop_factory
 from gateway.core.point import Value
 from tests.drivers.modbus.driver_rig import Last, command
-from tests.drivers.modbus.rig import parts_of
+from tests.drivers.modbus.rig import compile_link_parts
 from tests.peers import LOOPBACK, require
 
 pytestmark = pytest.mark.interop
@@ -37,7 +37,7 @@ VALUES: dict[str, tuple[str, Value]] = {  # type → big-endian `struct` format 
 ORDERS = ("ABCD", "CDAB", "BADC", "DCBA")
 
 
-def words(code: str, value: Value, order: str) -> list[int]:
+def encode_registers(code: str, value: Value, order: str) -> list[int]:
     """Encode a value as registers with plain slices: CDAB swaps words, BADC swaps bytes, DCBA swaps both."""
     data = struct.pack(code, value)
     pairs = [data[at : at + 2] for at in range(0, len(data), 2)]
@@ -57,7 +57,7 @@ def layout() -> tuple[str, dict[str, Value], list[int]]:
     for name, (code, value) in VALUES.items():
         for order in ORDERS:
             tag = f"{name}-{order}".lower()
-            encoded = words(code, value, order)
+            encoded = encode_registers(code, value, order)
             registers[at : at + len(encoded)] = encoded
             lines.append(
                 f'{tag}: {{at: "hr:{at}", type: {name}, order: {order}, write: {{verify: readback}}}}'
@@ -125,7 +125,7 @@ def driven(
                 f"devices:\n  d:\n    link: plc\n    unit: {UNIT}\n{options}    tags:\n{tags}\n"
             )
             last = Last()
-            driver = make_driver(parts_of(site), sink=last, clock=SystemClock())
+            driver = make_driver(compile_link_parts(site), sink=last, clock=SystemClock())
             task = asyncio.get_running_loop().create_task(driver.run())
             try:
                 await script(driver, last, server, make)
@@ -170,7 +170,7 @@ def test_writes_every_type_and_order_to_pymodbus(function: str) -> None:
         at = 0
         for name, (code, _value) in VALUES.items():
             for order in ORDERS:
-                expected = words(code, changed[name], order)
+                expected = encode_registers(code, changed[name], order)
                 assert stored[at : at + len(expected)] == expected, (name, order)
                 at += len(expected)
         assert stored[at : at + 3] == [0x1234, 0x1234, 0x5678]  # its neighbours are untouched

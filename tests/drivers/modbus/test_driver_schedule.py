@@ -11,7 +11,7 @@ import pytest
 
 from drivers.modbus.assemble import make_driver
 from tests.aio.memory import LoopClock
-from tests.drivers.modbus.rig import Plc, Rig, S, Shown, driven, parts_of
+from tests.drivers.modbus.rig import Plc, RecordingSink, Rig, S, compile_link_parts, driven
 
 ONE = """
 links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 500ms%s}}
@@ -60,7 +60,7 @@ def test_scan_classes_of_one_device_never_overlap() -> None:
         await asyncio.sleep(100)
         assert plc.under_way_max == 1
         assert all(later - sooner >= 300 for sooner, later in pairwise(plc.times()))
-        assert len(rig.shown.of("d/s")) == 10
+        assert len(rig.shown.history_of("d/s")) == 10
 
     driven(ONE % (", max_in_flight: 8", "1s", TWO_CLASSES), script, plc=plc)
 
@@ -71,8 +71,8 @@ def test_continuous_scan_runs_at_device_speed_without_starving_others() -> None:
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
-        assert 650 <= len(rig.shown.of("d/a")) <= 1000  # 10 ms for the response, 1 ms in transit
-        assert len(rig.shown.of("d/s")) == 1
+        assert 650 <= len(rig.shown.history_of("d/a")) <= 1000  # 10 ms for the response, 1 ms in transit
+        assert len(rig.shown.history_of("d/s")) == 1
         assert plc.under_way_max == 1
 
     driven(ONE % ("", "continuous", TWO_CLASSES), script, plc=plc)
@@ -111,9 +111,9 @@ def test_storage_backpressure_pauses_and_resumes_scans() -> None:
         rig.shown.blocked = False
         await asyncio.sleep(0.3)
         # its slot passed during the pause: the scan is run late, not skipped
-        assert len(rig.shown.of("d/s")) == 2
+        assert len(rig.shown.history_of("d/s")) == 2
         await asyncio.sleep(10)
-        assert len(rig.shown.of("d/a")) >= 16
+        assert len(rig.shown.history_of("d/a")) >= 16
 
     driven(ONE % ("", "1s", TWO_CLASSES), script)
 
@@ -229,7 +229,7 @@ def test_closely_spaced_devices_start_in_groups_on_pipelined_links(
     text += f"scan: {{normal: {{every: {every}, spread: true}}}}\ndevices:\n"
     for n in range(20):
         text += f"  d{n}: {{link: plc, unit: {n}, tags: {{a: {{at: 'hr:0', type: uint16}}}}}}\n"
-    driver = make_driver(parts_of(text), sink=Shown(), clock=LoopClock())
+    driver = make_driver(compile_link_parts(text), sink=RecordingSink(), clock=LoopClock())
     offsets_ns = [offset_ns for _scan, _every_ns, offset_ns in driver.scanning._times]
     assert len(set(offsets_ns)) == groups
     assert max(offsets_ns) >= 0.75 * driver.scanning._times[0][1]  # over the whole period
@@ -242,7 +242,7 @@ def test_groups_of_several_links_start_in_two_phases(in_flight: int, firsts_ms: 
         text += "scan: {normal: {every: 1s, spread: true}}\ndevices:\n"
         for n in range(20):
             text += f"  d{n}: {{link: {link}, unit: {n}, tags: {{a: {{at: 'hr:0', type: uint16}}}}}}\n"
-        driver = make_driver(parts_of(text, link), sink=Shown(), clock=LoopClock())
+        driver = make_driver(compile_link_parts(text, link), sink=RecordingSink(), clock=LoopClock())
         return min(offset_ns for _scan, _every_ns, offset_ns in driver.scanning._times) / 1e6
 
     assert [first_ms(f"plc{number}") for number in (1, 2, 3, 4)] == firsts_ms
@@ -250,7 +250,7 @@ def test_groups_of_several_links_start_in_two_phases(in_flight: int, firsts_ms: 
 
 def test_unchanged_values_are_the_same_objects_across_scans() -> None:
     """Later pipeline stages compare by identity first."""
-    sink = Shown()
+    sink = RecordingSink()
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3.5)
@@ -273,7 +273,7 @@ def test_multi_request_scan_has_the_timestamp_of_its_first_response() -> None:
         batch = rig.shown.batches[1]
         answered_ms = request_times[0] + 300
         assert (batch.monotonic_ns - 1000 * S) // 10**6 == answered_ms
-        published_ms = rig.shown.of("d/a")[1][0]
+        published_ms = rig.shown.history_of("d/a")[1][0]
         assert published_ms - answered_ms == 4 * 300
         wall_ns = rig.clock.wall_ns() - rig.clock.monotonic_ns() + batch.monotonic_ns
         assert batch.received_ns == wall_ns

@@ -151,9 +151,9 @@ def test_adaptive_timeout_stays_within_bounds(history: list[int | None]) -> None
     timeout = AdaptiveTimeout(least_ns=10 * MS, most_ns=1000 * MS)
     for took_ns in history:
         if took_ns is None:
-            timeout.silent()
+            timeout.record_timeout()
         else:
-            timeout.answered(took_ns)
+            timeout.record_response(took_ns)
         assert 10 * MS <= timeout.timeout_ns <= 1000 * MS
 
 
@@ -177,9 +177,9 @@ def test_write_is_retried_only_if_read_back_is_unchanged(
         if request[2][0] == 6 and left[0]:
             left[0] -= 1
             if is_done:
-                plc.answer(request)
+                plc.normal_response(request)
             return b""
-        return plc.answer(request)
+        return plc.normal_response(request)
 
     plc = Plc()
     plc.reply = reply
@@ -196,7 +196,7 @@ def test_write_is_retried_only_if_read_back_is_unchanged(
 def test_rejected_retry_of_a_timed_out_write_has_unknown_outcome() -> None:
     def reply(plc: Plc, request: Request) -> bytes:
         if request[2][0] != 6:
-            return plc.answer(request)
+            return plc.normal_response(request)
         if len(plc.requests(6)) == 1:
             return b""
         return frame(request[0], 1, b"\x86\x02")
@@ -230,7 +230,7 @@ def test_response_to_a_retry_does_not_update_the_timeout() -> None:
         await asyncio.sleep(60)
         assert device.timeout_ns < 50 * MS
         is_answered = itertools.cycle((False, True))
-        plc.reply = lambda plc, request: plc.answer(request) if next(is_answered) else b""
+        plc.reply = lambda plc, request: plc.normal_response(request) if next(is_answered) else b""
         plc.delay_s = 0.001
         await asyncio.sleep(10)
         assert device.timeout_ns == 500 * MS, "doubled by each silence, and taken back by no second answer"
@@ -250,6 +250,6 @@ def test_stopped_counter_marks_slow_scans_stale_immediately() -> None:
         registers[0] += 1
         await asyncio.sleep(1.5)
         assert rig.shown.points["d/s"] == (7, "good")
-        assert len(rig.shown.of("d/s")) == 3
+        assert len(rig.shown.history_of("d/s")) == 3
 
     driven(LINK % "" + COUNTER.replace("slow: 5s", "slow: 1h"), script)

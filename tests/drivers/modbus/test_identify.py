@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from drivers.modbus.identify import text_of
+from drivers.modbus.identify import format_value
 from drivers.modbus.wire.pdu_identity import Identity
 from tests.drivers.modbus.rig import Plc, Request, Rig, driven, frame
 
@@ -28,7 +28,7 @@ class Speaking(Plc):
     def respond(self, unit: int, pdu: bytes) -> bytes:
         if pdu[0] == 43:
             if isinstance(self.identification, Identity):
-                response = self.identification.answer(pdu)
+                response = self.identification.respond(pdu)
                 assert isinstance(response, bytes)
                 return response
             return bytes((0xAB, self.identification or 1))
@@ -78,7 +78,7 @@ def test_missing_or_malformed_identification_does_not_affect_values() -> None:
             transaction, unit, pdu = request
             if pdu[0] == 43:
                 return frame(transaction, unit, response) if response else b""
-            return plc.answer(request)
+            return plc.normal_response(request)
 
         plc.reply = reply
 
@@ -106,6 +106,6 @@ def test_device_is_identified_again_after_reconnect() -> None:
 
 
 def test_binary_identification_is_shown_as_hex() -> None:
-    assert text_of(b"ABC \0") == "ABC"
-    assert text_of(b"") == ""
-    assert text_of(b"\xff\x01") == "ff 01"
+    assert format_value(b"ABC \0") == "ABC"
+    assert format_value(b"") == ""
+    assert format_value(b"\xff\x01") == "ff 01"

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from drivers.modbus.decode import compile_block
 from drivers.modbus.field import ORDERS, DataType, Field
-from drivers.modbus.lanes import lanes_of
+from drivers.modbus.lanes import build_lanes
 from drivers.modbus.scale import Scale
 from drivers.modbus.scan import BlockRead
 from drivers.modbus.wire.pdu import Table
@@ -26,7 +26,7 @@ def block_of(fields):
     count = last.start + last.extent - 7
     decode = compile_block(fields, table=Table.HOLDING_REGISTERS, start=7, count=count)
     columns = tuple(range(len(fields)))
-    lanes = lanes_of(fields, start=7)
+    lanes = build_lanes(fields, start=7)
     return BlockRead(block=None, pdu=b"", decode=decode, columns=columns, lanes=lanes), 2 * count
 
 
@@ -77,5 +77,5 @@ def test_unlike_is_unset_after_a_failure_or_a_bad_value():
     ],
 )
 def test_other_blocks_are_compared_by_value(fields):
-    assert lanes_of(fields, start=7) is None
+    assert build_lanes(fields, start=7) is None
     assert Fraction(SCALE.shift, SCALE.denominator) == -40

@@ -18,10 +18,10 @@ from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters as WireCounters
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_client import LineClientSession
-from drivers.modbus.wire.rtu import Framer, Hears
+from drivers.modbus.wire.rtu import FrameKinds, Framer
 from gateway.core.command import Command, Outcome
 from tests.aio.memory import LoopClock, Network, Wire
-from tests.drivers.modbus.rig import Shown, parts_of
+from tests.drivers.modbus.rig import RecordingSink, compile_link_parts
 from tests.virtual_time import now_ns, run
 
 S = 1_000_000_000
@@ -48,7 +48,7 @@ class SharedWire:
         self.answered: Counter[int] = Counter()
         self.asked: Counter[int] = Counter()
         self._free_ns = 0
-        self._framer = Framer(Hears.ALL, WireCounters(), own=range(256))
+        self._framer = Framer(FrameKinds.ALL, WireCounters(), own=range(256))
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
         frames: list[rtu.Frame] = []
@@ -79,7 +79,7 @@ class SharedWire:
         self.answered[unit] += since_ns >= SETTLED_NS and not is_write
 
 
-def polled(
+def poll_units(
     units: list[int],
     *,
     every: str,
@@ -94,13 +94,13 @@ def polled(
             f"t{at}: {{at: 'hr:{at}', type: uint16, write: {{verify: none}}}}" for at in range(10)
         )
         text += f"  d{unit}: {{link: plc, unit: {unit}, tags: {{{tags}}}}}\n"
-    parts = parts_of(text)
+    parts = compile_link_parts(text)
     assert parts.problems == ()
     wire = shared or SharedWire()
 
     async def main() -> None:
         wire.network.install()
-        driver = make_driver(parts, sink=Shown(), clock=LoopClock())
+        driver = make_driver(parts, sink=RecordingSink(), clock=LoopClock())
         driver.session = LineClientSession(mode=Mode.RTU, timing=wire.timing)  # type: ignore[misc,assignment]  # a Final
         driver._queue._session = driver.session  # type: ignore[misc]  # as above
         task = asyncio.get_running_loop().create_task(driver.run())
@@ -121,8 +121,8 @@ def polled(
 @pytest.mark.parametrize("every", ["500ms", "continuous"])
 def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str) -> None:
     # 100 s cover one full round of retries, one for each dead slave.
-    undisturbed = polled([*LIVING], every=every, seconds=110)
-    shared = polled([*LIVING, *DEAD], every=every, seconds=110)
+    undisturbed = poll_units([*LIVING], every=every, seconds=110)
+    shared = poll_units([*LIVING, *DEAD], every=every, seconds=110)
     for unit in LIVING:
         assert shared.answered[unit] >= 0.95 * undisturbed.answered[unit] > 0, unit
     assert all(3 <= shared.asked[unit] <= 4 for unit in DEAD)
@@ -130,7 +130,7 @@ def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str)
 
 @pytest.mark.long
 def test_dead_slaves_are_retried_immediately_when_one_recovers() -> None:
-    shared = polled([*LIVING, *DEAD], every="1s", seconds=130, shared=SharedWire(30 * S))
+    shared = poll_units([*LIVING, *DEAD], every="1s", seconds=130, shared=SharedWire(30 * S))
     back = [shared.first_ns[unit] for unit in DEAD]
     assert max(back) <= 30 * S + 91 * S
     assert max(back) - min(back) <= S
@@ -157,7 +157,7 @@ def test_ten_meters_at_9600_baud_one_of_them_dead() -> None:
             written.append(issued_ns - START_NS)
 
     shared = SharedWire(dead={10}, timing=timing)
-    polled([*range(1, 11)], every="continuous", seconds=100, shared=shared, commands=write)
+    poll_units([*range(1, 11)], every="continuous", seconds=100, shared=shared, commands=write)
     sent = [at for at, request in shared.requests if request[0] in {6, 16}]
     assert len(sent) == len(written) == 60
     for issued_ns, sent_ns in zip(written, sent, strict=True):

@@ -44,7 +44,9 @@ def assert_never_wrong(rig: Rig) -> None:
 
 def beyond(limit: int, instead: Callable[[Plc, Request], bytes]) -> Callable[[Plc, Request], bytes]:
     """Return a reply function that calls `instead` when more than `limit` requests are in flight."""
-    return lambda plc, request: instead(plc, request) if plc.under_way > limit else Plc.answer(plc, request)
+    return lambda plc, request: (
+        instead(plc, request) if plc.under_way > limit else Plc.normal_response(plc, request)
+    )
 
 
 def test_concurrent_device_gets_many_requests_in_flight() -> None:
@@ -63,7 +65,7 @@ def test_sequential_device_gets_one_request_in_flight() -> None:
         now_s = asyncio.get_running_loop().time()
         free_s[0] = max(free_s[0], now_s) + 0.005
         plc.delay_s = free_s[0] - now_s
-        return Plc.answer(plc, request)
+        return Plc.normal_response(plc, request)
 
     plc.reply = sequential
     in_flight_max, rig = at_once(SITE, plc)

@@ -15,8 +15,8 @@ from drivers.modbus.planner import (
     Cost,
     Options,
     Plan,
+    RequestedValue,
     Span,
-    WantedValue,
     cost,
     make_plan,
 )
@@ -25,8 +25,8 @@ from drivers.modbus.wire.pdu import Table
 HR, IR, CO = Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS, Table.COILS
 
 
-def registers(*spans: tuple[int, int]) -> list[WantedValue]:
-    return [WantedValue(column, HR, start, count) for column, (start, count) in enumerate(spans)]
+def registers(*spans: tuple[int, int]) -> list[RequestedValue]:
+    return [RequestedValue(column, HR, start, count) for column, (start, count) in enumerate(spans)]
 
 
 def ranges(plan: Plan) -> list[tuple[int, int]]:
@@ -57,10 +57,10 @@ def test_a_value_is_never_split_by_the_limit() -> None:
 
 def test_atomic_group_is_read_in_one_request_including_gaps() -> None:
     fields = [
-        WantedValue(0, HR, 0, 1, "g"),
-        WantedValue(1, HR, 100, 2, "g"),
-        WantedValue(2, HR, 50, 1),
-        WantedValue(3, HR, 110, 20),
+        RequestedValue(0, HR, 0, 1, "g"),
+        RequestedValue(1, HR, 100, 2, "g"),
+        RequestedValue(2, HR, 50, 1),
+        RequestedValue(3, HR, 110, 20),
     ]
     plan = make_plan(fields, Options(max_hole=0))
     assert plan.blocks == (Block(HR, 0, 102, (0, 1, 2)), Block(HR, 110, 20, (3,)))
@@ -73,7 +73,11 @@ def test_forbidden_ranges_are_never_bridged() -> None:
 
 
 def test_tables_are_planned_separately_and_bits_have_their_own_limit() -> None:
-    fields = [WantedValue(0, HR, 0), WantedValue(1, IR, 1), *(WantedValue(2 + i, CO, i) for i in range(2001))]
+    fields = [
+        RequestedValue(0, HR, 0),
+        RequestedValue(1, IR, 1),
+        *(RequestedValue(2 + i, CO, i) for i in range(2001)),
+    ]
     plan = make_plan(fields, Options())
     assert [(b.table, b.start, b.count) for b in plan.blocks] == [
         (CO, 0, 2000),
@@ -87,7 +91,7 @@ def test_tables_are_planned_separately_and_bits_have_their_own_limit() -> None:
 
 
 def test_bits_of_one_register_share_one_address() -> None:
-    fields = [WantedValue(bit, HR, 109) for bit in range(16)]
+    fields = [RequestedValue(bit, HR, 109) for bit in range(16)]
     assert make_plan(fields, Options()).blocks == (Block(HR, 109, 1, tuple(range(16))),)
 
 
@@ -119,17 +123,17 @@ def test_no_values_give_no_requests() -> None:
             "hr:4..5: found an overlap with the forbidden range hr:5..7",
         ),
         (
-            [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, HR, 125, 1, "g")],
+            [RequestedValue(0, HR, 0, 1, "g"), RequestedValue(1, HR, 125, 1, "g")],
             Options(),
             "126 registers that must be read together",
         ),
         (
-            [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, IR, 1, 1, "g")],
+            [RequestedValue(0, HR, 0, 1, "g"), RequestedValue(1, IR, 1, 1, "g")],
             Options(),
             "atomic group 'g': found holding",
         ),
         (
-            [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, HR, 9, 1, "g")],
+            [RequestedValue(0, HR, 0, 1, "g"), RequestedValue(1, HR, 9, 1, "g")],
             Options(forbidden=(Span(HR, 5, 1),)),
             "forbidden",
         ),
@@ -139,14 +143,14 @@ def test_no_values_give_no_requests() -> None:
     ],
 )
 def test_unreadable_values_and_invalid_options_are_rejected(
-    fields: list[WantedValue], options: Options, message: str
+    fields: list[RequestedValue], options: Options, message: str
 ) -> None:
     with pytest.raises(ValueError, match=message):
         make_plan(fields, options)
 
 
 @st.composite
-def small_problems(draw: st.DrawFn) -> tuple[list[WantedValue], Options]:
+def small_problems(draw: st.DrawFn) -> tuple[list[RequestedValue], Options]:
     """Generate up to eight disjoint values with forbidden addresses between some of them."""
     fields, forbidden = [], []
     position = 0
@@ -155,7 +159,7 @@ def small_problems(draw: st.DrawFn) -> tuple[list[WantedValue], Options]:
         if gap and draw(st.integers(0, 5)) == 0:
             forbidden.append(Span(HR, position + draw(st.integers(0, gap - 1)), 1))
         count = draw(st.integers(1, 4))
-        fields.append(WantedValue(column, HR, position + gap, count))
+        fields.append(RequestedValue(column, HR, position + gap, count))
         position += gap + count
     limits = Options(
         max_hole=draw(st.integers(0, 4)), max_registers=draw(st.integers(4, 20)), forbidden=tuple(forbidden)
@@ -163,7 +167,7 @@ def small_problems(draw: st.DrawFn) -> tuple[list[WantedValue], Options]:
     return fields, limits
 
 
-def is_allowed(block: list[WantedValue], options: Options) -> bool:
+def is_allowed(block: list[RequestedValue], options: Options) -> bool:
     start, end = block[0].start, block[-1].start + block[-1].count
     gaps = [(a.start + a.count, b.start) for a, b in itertools.pairwise(block)]
     return (
@@ -175,7 +179,7 @@ def is_allowed(block: list[WantedValue], options: Options) -> bool:
 
 @settings(deadline=None)  # a shared machine may stall
 @given(small_problems())
-def test_plan_is_as_short_as_the_best_partition(problem: tuple[list[WantedValue], Options]) -> None:
+def test_plan_is_as_short_as_the_best_partition(problem: tuple[list[RequestedValue], Options]) -> None:
     fields, options = problem
     plan = make_plan(fields[::-1], options)
     assert sorted(c for block in plan.blocks for c in block.columns) == [field.column for field in fields]
@@ -183,7 +187,7 @@ def test_plan_is_as_short_as_the_best_partition(problem: tuple[list[WantedValue]
         assert is_allowed([fields[column] for column in block.columns], options)
     best = math.inf if fields else 0
     for cuts in range(1 << max(0, len(fields) - 1)):
-        parts: list[list[WantedValue]] = []
+        parts: list[list[RequestedValue]] = []
         for index, field in enumerate(fields):
             if not parts or cuts >> (index - 1) & 1:
                 parts.append([])
@@ -194,23 +198,25 @@ def test_plan_is_as_short_as_the_best_partition(problem: tuple[list[WantedValue]
 
 
 @st.composite
-def any_problem(draw: st.DrawFn) -> list[WantedValue]:
+def any_problem(draw: st.DrawFn) -> list[RequestedValue]:
     """Generate possibly overlapping values in two tables, some of them in groups."""
     fields = []
     for column in range(draw(st.integers(1, 40))):
         table = draw(st.sampled_from([HR, CO]))
         start, count = draw(st.integers(0, 150)), draw(st.integers(1, 4))
-        fields.append(WantedValue(column, table, start, count))
+        fields.append(RequestedValue(column, table, start, count))
     for name in ("a", "b"):
         start = draw(st.integers(0, 150))
         for _ in range(draw(st.integers(0, 3))):
-            fields.append(WantedValue(len(fields), HR, start + draw(st.integers(0, 9)), 1, name))
+            fields.append(RequestedValue(len(fields), HR, start + draw(st.integers(0, 9)), 1, name))
     return fields
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(any_problem(), st.integers(0, 10), st.integers(13, 125))
-def test_every_field_lies_entirely_in_one_block(fields: list[WantedValue], max_hole: int, limit: int) -> None:
+def test_every_field_lies_entirely_in_one_block(
+    fields: list[RequestedValue], max_hole: int, limit: int
+) -> None:
     plan = make_plan(fields, Options(max_hole=max_hole, max_registers=limit, max_bits=limit))
     seen: list[int] = []
     for block in plan.blocks:
@@ -263,10 +269,10 @@ def scan(plan: Plan, device: Device) -> tuple[Plan, set[int], bool]:
         if device.accepts(block):
             read |= set(block.columns)
             if plan.is_learning:
-                plan = plan.accepted(block)
+                plan = plan.after_success(block)
         else:
             clean = False
-            plan = plan.refused(block)
+            plan = plan.after_rejection(block)
     return plan, read, clean
 
 
@@ -317,10 +323,10 @@ def test_reads_are_shortened_if_device_rejects_long_requests() -> None:
 
 def test_atomic_group_fails_as_a_whole() -> None:
     fields = [
-        WantedValue(0, HR, 0),
-        WantedValue(1, HR, 1, 1, "g"),
-        WantedValue(2, HR, 3, 1, "g"),
-        WantedValue(3, HR, 4),
+        RequestedValue(0, HR, 0),
+        RequestedValue(1, HR, 1, 1, "g"),
+        RequestedValue(2, HR, 3, 1, "g"),
+        RequestedValue(3, HR, 4),
     ]
     plan, read = learn(make_plan(fields, Options()), Device({(HR, 3)}))
     assert plan.dead_columns == {1, 2}
@@ -372,16 +378,16 @@ def test_no_probe_is_due_if_nothing_was_rejected() -> None:
 def test_results_for_outdated_blocks_are_ignored() -> None:
     plan = make_plan(registers((0, 1), (1, 1)), Options())
     (block,) = plan.blocks
-    halves = plan.refused(block)
-    assert halves.refused(block) is halves
-    assert halves.accepted(block) is halves
-    assert plan.accepted(block) is plan
+    halves = plan.after_rejection(block)
+    assert halves.after_rejection(block) is halves
+    assert halves.after_success(block) is halves
+    assert plan.after_success(block) is plan
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(any_problem(), st.sets(st.tuples(st.sampled_from([HR, CO]), st.integers(0, 160)), max_size=8), LONGEST)
 def test_learning_converges_and_reads_all_legal_values_in_few_requests(
-    fields: list[WantedValue], illegal: set[tuple[Table, int]], longest: int
+    fields: list[RequestedValue], illegal: set[tuple[Table, int]], longest: int
 ) -> None:
     device = Device(illegal, longest)
     first = make_plan(fields, Options())
@@ -394,7 +400,7 @@ def test_learning_converges_and_reads_all_legal_values_in_few_requests(
         # Each search finds one illegal address, with one rejection per bisection level.
         culprits = len(plan._dead) + len(plan._cuts)
         levels = math.ceil(math.log2(len(fields) + 1)) + 1
-        assert refusals(first, Device(illegal)) <= culprits * levels
+        assert count_rejections(first, Device(illegal)) <= culprits * levels
     # After convergence the plan is stable and minimal for these holes and cuts.
     next_plan, _, clean = scan(plan, device)
     assert clean
@@ -405,16 +411,16 @@ def touches(table: Table, start: int, end: int, illegal: set[tuple[Table, int]])
     return any((table, item) in illegal for item in range(start, end))
 
 
-def refusals(plan: Plan, device: Device) -> int:
+def count_rejections(plan: Plan, device: Device) -> int:
     count = 0
     while True:
         before, clean = plan, True
         for block in plan.blocks:
             if device.accepts(block):
-                plan = plan.accepted(block)
+                plan = plan.after_success(block)
             else:
                 count, clean = count + 1, False
-                plan = plan.refused(block)
+                plan = plan.after_rejection(block)
         if clean and plan == before:
             return count
 

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from drivers.modbus.decode import compile_block
 from drivers.modbus.device_scan import Device, ReadJob, Scan
 from drivers.modbus.field import DataType, Field
-from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Options, WantedValue, make_plan
+from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Options, RequestedValue, make_plan
 from drivers.modbus.scan import Assembly, BlockRead, Decode
-from drivers.modbus.wire.client import Answer, Event, Lost, Refused
+from drivers.modbus.wire.client import Event, ExceptionResponse, Lost, Response
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core import quality as q
 from gateway.core.batch import Batch
@@ -37,7 +37,7 @@ class Bench:
             for start, count in places
         )
         values = [
-            WantedValue(column=column, table=TABLE, start=start, count=count)
+            RequestedValue(column=column, table=TABLE, start=start, count=count)
             for column, (start, count) in enumerate(places)
         ]
         self.places = places
@@ -55,12 +55,12 @@ class Bench:
         fields = tuple(self.fields[column] for column in block.columns)
         return compile_block(fields, table=block.table, start=block.start, count=block.count), (), None
 
-    def answer(self, job: ReadJob) -> Event:
+    def respond(self, job: ReadJob) -> Event:
         _function, start, count = struct.unpack(">BHH", job.block.pdu)
         self.asked += 1
         if self.illegal.intersection(range(start, start + count)):
-            return Refused(job, ExceptionCode.ILLEGAL_DATA_ADDRESS, 0)
-        return Answer(job, struct.pack(f">{count}H", *range(start, start + count)), 0)
+            return ExceptionResponse(job, ExceptionCode.ILLEGAL_DATA_ADDRESS, 0)
+        return Response(job, struct.pack(f">{count}H", *range(start, start + count)), 0)
 
     def run(self, now_ns: int, order: list[int]) -> Batch:
         """Run the scan once. `order` selects which pending request gets the next response."""
@@ -74,14 +74,14 @@ class Bench:
             step += 1
             assert step < 2000
             job = jobs.pop(order[step % len(order)] % len(jobs) if order else 0)
-            verdict = self.scan.take(job, self.answer(job), now_ns)
+            verdict = self.scan.handle_result(job, self.respond(job), now_ns)
             jobs += verdict.now
             if verdict.is_complete:
                 assert not jobs
                 break
         self.scan.finish()
         batch = self.scan.assembly.batch(received_ns=0, monotonic_ns=now_ns)
-        self.scan.settle()
+        self.scan.apply_plan()
         return batch
 
     def expected(self) -> list[tuple[Value, int]]:
@@ -113,7 +113,7 @@ def test_only_illegal_tags_are_bad_in_the_run_that_detects_them(
     for illegal in (set(), first, second):
         bench.illegal = illegal
         if not illegal:
-            bench.scan.link_back()
+            bench.scan.on_reconnect()
         for run in range(4):
             now_ns += 10**9
             rows = [(value, quality) for _point, value, quality, _time in bench.run(now_ns, order).rows()]
@@ -150,8 +150,8 @@ def test_unchanged_response_returns_identical_values_object() -> None:
 def test_link_loss_keeps_received_values_and_marks_the_rest_bad() -> None:
     bench = Bench([(0, 1), (40, 1)], max_hole=0)
     first, second = bench.scan.start(0)
-    bench.scan.take(first, bench.answer(first), 0)
-    assert bench.scan.take(second, Lost(second, was_sent=True), 0).is_complete
+    bench.scan.handle_result(first, bench.respond(first), 0)
+    assert bench.scan.handle_result(second, Lost(second, was_sent=True), 0).is_complete
     bench.scan.finish()
     batch = bench.scan.assembly.batch(received_ns=0, monotonic_ns=0)
     assert [(v, qual) for _p, v, qual, _t in batch.rows()] == [(0, q.GOOD), (None, q.BAD | q.COMM_LOST)]
@@ -171,14 +171,14 @@ def test_unreadable_value_is_none_and_never_the_previous_value() -> None:
     assembly = Assembly(layout(3))
     first, second = block((0, 1)), block((2,))
     assembly.set_blocks([first, second], missing={})
-    first.take(b"\x01\x02")
-    second.take(b"\x03")
+    first.decode_response(b"\x01\x02")
+    second.decode_response(b"\x03")
     assert assembly.batch(received_ns=0, monotonic_ns=0).values == (1, 2, 3)
     first.fail(q.BAD | q.DEVICE_FAILURE)
     batch = assembly.batch(received_ns=0, monotonic_ns=0)
     assert batch.values == (None, None, 3)
     assert batch.quality == (q.BAD | q.DEVICE_FAILURE, q.BAD | q.DEVICE_FAILURE, q.GOOD)
-    first.take(b"\x01\x02")  # the same bytes as before the failure
+    first.decode_response(b"\x01\x02")  # the same bytes as before the failure
     assert assembly.batch(received_ns=0, monotonic_ns=0).values == (1, 2, 3)
     lost = assembly.lost(received_ns=0, monotonic_ns=0, quality=q.BAD | q.COMM_LOST)
     assert (lost.values, lost.quality) == ((None, None, None), q.BAD | q.COMM_LOST)
@@ -188,8 +188,8 @@ def test_columns_out_of_order_and_unread_columns() -> None:
     assembly = Assembly(layout(4))
     first, second = block((3, 0)), block((1,), quality=(q.UNCERTAIN | q.OUT_OF_RANGE,))
     assembly.set_blocks([first, second], missing={2: NO_SUCH})
-    first.take(b"\x09\x08")
-    second.take(b"\x07")
+    first.decode_response(b"\x09\x08")
+    second.decode_response(b"\x07")
     batch = assembly.batch(received_ns=5, monotonic_ns=6)
     assert batch.values == (8, 7, None, 9)
     assert batch.quality == (q.GOOD, q.UNCERTAIN | q.OUT_OF_RANGE, NO_SUCH, q.GOOD)
@@ -200,8 +200,8 @@ def test_uniform_quality_stays_a_single_number() -> None:
     assembly = Assembly(layout(2))
     first, second = block((0,)), block((1,))
     assembly.set_blocks([first, second], missing={})
-    first.take(b"\x01")
-    second.take(b"\x02")
+    first.decode_response(b"\x01")
+    second.decode_response(b"\x02")
     assert assembly.batch(received_ns=0, monotonic_ns=0).quality == q.GOOD
     second.fail(q.BAD)
     assert assembly.batch(received_ns=0, monotonic_ns=0).quality == (q.GOOD, q.BAD)

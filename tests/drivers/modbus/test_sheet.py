@@ -22,7 +22,7 @@ from gateway.core.point import Layout, Point, Value, ValueType
 HOLDING = Table.HOLDING_REGISTERS
 
 
-class Known:
+class FakeSnapshot:
     """A snapshot that tests can modify."""
 
     def __init__(self, count: int) -> None:
@@ -40,7 +40,7 @@ def layout_of(count: int) -> Layout:
     return Layout(device="d", scan="s", points=points)
 
 
-def served(layout: Layout, column: int, field: Field, **keys: Any) -> Served:
+def served_point(layout: Layout, column: int, field: Field, **keys: Any) -> Served:
     return Served(
         point=layout.points[column], layout=layout, column=column, table=HOLDING, field=field, **keys
     )
@@ -50,17 +50,17 @@ def uint16(start: int, **keys: Any) -> Field:
     return Field(type=DataType.UINT16, start=start, **keys)
 
 
-def words(result: object) -> object:
+def unpack_registers(result: object) -> object:
     return list(struct.unpack(f">{len(result) // 2}H", result)) if isinstance(result, bytearray) else result
 
 
 def test_unread_and_bad_values_give_the_matching_exception() -> None:
-    layout, snapshot = layout_of(2), Known(2)
-    sheet = RegisterMap(HOLDING, [served(layout, 0, uint16(0)), served(layout, 1, uint16(1))])
+    layout, snapshot = layout_of(2), FakeSnapshot(2)
+    sheet = RegisterMap(HOLDING, [served_point(layout, 0, uint16(0)), served_point(layout, 1, uint16(1))])
     no_response = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
 
     def read(start: int, count: int) -> object:
-        return words(sheet.read(start, count, lambda _layout: snapshot, 0))
+        return unpack_registers(sheet.read(start, count, lambda _layout: snapshot, 0))
 
     assert read(0, 2) is no_response
     snapshot.show((5, 6))
@@ -76,12 +76,12 @@ def test_unread_and_bad_values_give_the_matching_exception() -> None:
 
 
 def test_sentinel_held_value_and_quality_register() -> None:
-    layout, snapshot = layout_of(2), Known(2)
+    layout, snapshot = layout_of(2), FakeSnapshot(2)
     sheet = RegisterMap(
         HOLDING,
         [
-            served(layout, 0, uint16(0), sentinel=b"\xff\xff", quality_at=1),
-            served(layout, 1, uint16(2), holds=True, quality_at=3),
+            served_point(layout, 0, uint16(0), sentinel=b"\xff\xff", quality_at=1),
+            served_point(layout, 1, uint16(2), holds=True, quality_at=3),
         ],
     )
     seen = []
@@ -93,7 +93,10 @@ def test_sentinel_held_value_and_quality_register() -> None:
     ):
         snapshot.show(values, quality)
         seen.append(
-            (words(sheet.read(0, 2, lambda _: snapshot, 0)), words(sheet.read(2, 2, lambda _: snapshot, 0)))
+            (
+                unpack_registers(sheet.read(0, 2, lambda _: snapshot, 0)),
+                unpack_registers(sheet.read(2, 2, lambda _: snapshot, 0)),
+            )
         )
     assert seen == [
         ([0xFFFF, 2], ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND),
@@ -104,15 +107,17 @@ def test_sentinel_held_value_and_quality_register() -> None:
 
 
 def test_stale_value_is_never_served_as_fresh() -> None:
-    layout, snapshot = layout_of(2), Known(2)
-    items = [served(layout, 0, uint16(0)), served(layout, 1, uint16(1), quality_at=2)]
+    layout, snapshot = layout_of(2), FakeSnapshot(2)
+    items = [served_point(layout, 0, uint16(0)), served_point(layout, 1, uint16(1), quality_at=2)]
     sheet = RegisterMap(HOLDING, items, stale_ns={layout: 100})
     no_response = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
     snapshot.show((5, 6))
 
     def read(now_ns: int) -> tuple[object, object]:
         get_snapshot = lambda _layout: snapshot  # noqa: E731 - twice in a line
-        return words(sheet.read(0, 1, get_snapshot, now_ns)), words(sheet.read(1, 2, get_snapshot, now_ns))
+        return unpack_registers(sheet.read(0, 1, get_snapshot, now_ns)), unpack_registers(
+            sheet.read(1, 2, get_snapshot, now_ns)
+        )
 
     assert read(100) == ([5], [6, 0])
     assert read(101) == (no_response, [6, 1]), "no longer polled: only the quality register shows that"
@@ -124,18 +129,20 @@ def test_stale_value_is_never_served_as_fresh() -> None:
 
 
 def test_points_that_share_a_register_keep_their_bits() -> None:
-    layout, snapshot = layout_of(3), Known(3)
+    layout, snapshot = layout_of(3), FakeSnapshot(3)
     fields = [
         Field(type=DataType.BOOL, start=4, bit=0),
         uint16(4, bits=(4, 7)),
         Field(type=DataType.UINT8, start=4, half=Half.HIGH),
     ]
-    items = [served(layout, n, field, is_writable=True) for n, field in enumerate(fields)]
+    items = [served_point(layout, n, field, is_writable=True) for n, field in enumerate(fields)]
     assert overlap(items) is None
-    assert overlap([*items, served(layout, 0, uint16(3)), served(layout, 0, uint16(4))]) is not None
+    assert (
+        overlap([*items, served_point(layout, 0, uint16(3)), served_point(layout, 0, uint16(4))]) is not None
+    )
     sheet = RegisterMap(HOLDING, items)
     snapshot.show((True, 5, 0xAB))
-    assert words(sheet.read(4, 1, lambda _: snapshot, 0)) == [0xAB51]
+    assert unpack_registers(sheet.read(4, 1, lambda _: snapshot, 0)) == [0xAB51]
 
     def decode(item: Served, data: bytes) -> Value:
         block = compile_block([item.field], table=HOLDING, start=item.start, count=1)
@@ -156,10 +163,10 @@ def test_points_that_share_a_register_keep_their_bits() -> None:
 
 
 def test_sentinel_is_not_written_back() -> None:
-    layout, snapshot = layout_of(2), Known(2)
+    layout, snapshot = layout_of(2), FakeSnapshot(2)
     items = [
-        served(layout, 0, uint16(0), sentinel=b"\x80\x00", is_writable=True),
-        served(layout, 1, uint16(1), is_writable=True),
+        served_point(layout, 0, uint16(0), sentinel=b"\x80\x00", is_writable=True),
+        served_point(layout, 1, uint16(1), is_writable=True),
     ]
     sheet = RegisterMap(HOLDING, items)
     snapshot.show((None, 7), (q.BAD | q.COMM_LOST, 0))
@@ -178,14 +185,14 @@ def test_sentinel_is_not_written_back() -> None:
 
 
 def test_gaps_read_as_zero_only_if_configured() -> None:
-    layout, snapshot = layout_of(2), Known(2)
-    items = [served(layout, 0, uint16(10)), served(layout, 1, uint16(13))]
+    layout, snapshot = layout_of(2), FakeSnapshot(2)
+    items = [served_point(layout, 0, uint16(10)), served_point(layout, 1, uint16(13))]
     snapshot.show((1, 2))
     assert (
         RegisterMap(HOLDING, items).read(10, 4, lambda _: snapshot, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
     )
     filled = RegisterMap(HOLDING, items, fills_gaps=True)
-    assert words(filled.read(10, 4, lambda _: snapshot, 0)) == [1, 0, 0, 2]
+    assert unpack_registers(filled.read(10, 4, lambda _: snapshot, 0)) == [1, 0, 0, 2]
     assert filled.read(9, 2, lambda _: snapshot, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
 
 

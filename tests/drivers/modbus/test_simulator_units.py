@@ -27,7 +27,7 @@ class Time:
     now = 0.0
 
 
-def made(tags: str, *, time: Time, seed: int = 1, more: str = "", fills: bool = False) -> Units:
+def build_units(tags: str, *, time: Time, seed: int = 1, more: str = "", fills: bool = False) -> Units:
     devices = devices_of(f"devices:\n  d: {{host: 10.0.0.1, unit: 5{more}, tags: {{{tags}}}}}\n")
     return make_units(
         devices, seed=seed, start_ns=1_700_000_000 * 10**9, second=lambda: time.now, fills_holes=fills
@@ -45,7 +45,7 @@ def reader(tags: str, name: str) -> tuple[Table, Field, Decoder]:
     return model.at.table, field, decode
 
 
-def shown(units: Units, tags: str, name: str) -> object:
+def read_tag(units: Units, tags: str, name: str) -> object:
     """Read a tag with the gateway's decoder."""
     table, field, decode = reader(tags, name)
     data = units.read_registers(5, table, field.first, field.extent)
@@ -59,11 +59,11 @@ def shown(units: Units, tags: str, name: str) -> object:
 def test_numbers_of_every_type_vary_within_their_range(kind: str, more: str) -> None:
     time = Time()
     tags = f'v: {{at: "hr:0", type: {kind}{more}}}'
-    units = made(tags, time=time)
+    units = build_units(tags, time=time)
     values = []
     for second in range(0, 2000, 11):
         time.now = float(second)
-        values.append(shown(units, tags, "v"))
+        values.append(read_tag(units, tags, "v"))
     assert None not in values
     assert len(set(values)) > 2, "it moves"
     if "range" in more:
@@ -79,42 +79,42 @@ def test_texts_times_states_and_flags() -> None:
       t: {at: "hr:10", type: unix32}, y: {at: "hr:12", type: ymdhms},
       m: {at: "hr:20", type: uint16, enum: {0: "off", 4: auto, 9: hand}}, x: {at: "hr:22", bit: 3},
       w: {at: "hr:22", bit: 4, write: {}}, b: {at: "hr:23", type: bits, length: 12}"""
-    units = made(tags, time=time, more=", bit_write: mask")
-    assert shown(units, tags, "s") == "SIM-s"
-    assert shown(units, tags, "t") == "2023-11-14T22:13:20Z"
+    units = build_units(tags, time=time, more=", bit_write: mask")
+    assert read_tag(units, tags, "s") == "SIM-s"
+    assert read_tag(units, tags, "t") == "2023-11-14T22:13:20Z"
     states, bits = set(), set()
     for second in range(300):
         time.now = float(second)
-        states.add(shown(units, tags, "m"))
-        bits.add(shown(units, tags, "x"))
-        assert shown(units, tags, "w") is False
-        assert shown(units, tags, "b").bit_count() == 1  # type: ignore[attr-defined]  # a number
+        states.add(read_tag(units, tags, "m"))
+        bits.add(read_tag(units, tags, "x"))
+        assert read_tag(units, tags, "w") is False
+        assert read_tag(units, tags, "b").bit_count() == 1  # type: ignore[attr-defined]  # a number
     assert states == {0, 4, 9}
     assert bits == {True, False}
-    assert shown(units, tags, "y") == "2023-11-14T22:18:19"
+    assert read_tag(units, tags, "y") == "2023-11-14T22:18:19"
 
 
 def test_simulated_scale_factor_matches_its_values() -> None:
     """In SunSpec, a value is meaningless without its scale factor register."""
     time = Time()
     tags = 'v: {at: "hr:0", type: int16, unit: W, scale: {power: "hr:3"}}, f: {at: "hr:3", type: int16}'
-    units = made(tags, time=time)
+    units = build_units(tags, time=time)
     for second in (0, 50, 100):
         time.now = float(second)
-        assert 300 <= shown(units, tags, "v") <= 3700  # type: ignore[operator]  # a number
-    assert shown(units, tags, "f") in range(-2, 4)
+        assert 300 <= read_tag(units, tags, "v") <= 3700  # type: ignore[operator]  # a number
+    assert read_tag(units, tags, "f") in range(-2, 4)
     alone = tags.partition(", f:")[0]
-    assert 300 <= shown(made(alone, time=time), alone, "v") <= 3700  # type: ignore[operator]  # as above
+    assert 300 <= read_tag(build_units(alone, time=time), alone, "v") <= 3700  # type: ignore[operator]  # as above
 
 
 def test_watched_counter_never_stops() -> None:
     time = Time()
     tags = 'c: {at: "hr:0", type: uint16}'
-    units = made(tags, time=time, more=", watch: {tag: c, within: 1s}")
+    units = build_units(tags, time=time, more=", watch: {tag: c, within: 1s}")
     values = []
     for second in range(200):
         time.now = second / 2
-        values.append(shown(units, tags, "c"))
+        values.append(read_tag(units, tags, "c"))
     assert all(after != before for before, after in pairwise(values))
 
 
@@ -123,7 +123,7 @@ def test_values_are_determined_by_the_seed() -> None:
     tags = ", ".join(f'v{n}: {{at: "hr:{2 * n}", type: float32}}' for n in range(20))
 
     def story(seed: int) -> list[object]:
-        units = made(tags, time=time, seed=seed)
+        units = build_units(tags, time=time, seed=seed)
         samples: list[object] = []
         for second in (0, 3, 60):
             time.now = float(second)
@@ -138,13 +138,13 @@ def test_writes_persist_and_read_only_addresses_are_rejected() -> None:
     time = Time()
     tags = """sp: {at: "hr:0", type: float32, write: {min: 0, max: 100}}, r: {at: "hr:2", type: uint16},
       c: {at: "co:1", write: {}}"""
-    units = made(tags, time=time)
-    assert shown(units, tags, "sp") == 50.0, "a set-point is in the middle of what may be written"
+    units = build_units(tags, time=time)
+    assert read_tag(units, tags, "sp") == 50.0, "a set-point is in the middle of what may be written"
     assert units.write_registers(5, 0, struct.pack(">f", 12.5)) is None
     time.now = 500.0
-    assert shown(units, tags, "sp") == 12.5
+    assert read_tag(units, tags, "sp") == 12.5
     assert units.write_registers(5, 1, b"\0\0") is None, "half of it too: a device is registers"
-    assert shown(units, tags, "sp") == 12.5
+    assert read_tag(units, tags, "sp") == 12.5
     assert units.write_registers(5, 1, b"\0\0\0\0") is ExceptionCode.ILLEGAL_DATA_ADDRESS
     assert units.write_registers(5, 2, b"\0\0") is ExceptionCode.ILLEGAL_DATA_ADDRESS
     assert units.write_bits(5, 1, 1, b"\1") is None
@@ -153,15 +153,15 @@ def test_writes_persist_and_read_only_addresses_are_rejected() -> None:
     assert units.read_registers(5, T, 0, 4) is ExceptionCode.ILLEGAL_DATA_ADDRESS
     assert units.read_registers(5, Table.INPUT_REGISTERS, 0, 1) is ExceptionCode.ILLEGAL_DATA_ADDRESS
     units.hold("d/r", 777)
-    assert shown(units, tags, "r") == 777
+    assert read_tag(units, tags, "r") == 777
     units.release("d/r")
-    assert shown(units, tags, "r") != 777
+    assert read_tag(units, tags, "r") != 777
 
 
 def test_holes_are_rejected_unless_filled() -> None:
     tags = 'a: {at: "hr:0", type: uint16}, b: {at: "hr:9", type: uint16}'
-    assert made(tags, time=Time()).read_registers(5, T, 0, 10) is ExceptionCode.ILLEGAL_DATA_ADDRESS
-    data = made(tags, time=Time(), fills=True).read_registers(5, T, 0, 10)
+    assert build_units(tags, time=Time()).read_registers(5, T, 0, 10) is ExceptionCode.ILLEGAL_DATA_ADDRESS
+    data = build_units(tags, time=Time(), fills=True).read_registers(5, T, 0, 10)
     assert isinstance(data, bytes)
     assert data[2:18] == bytes(16)
 
@@ -186,7 +186,7 @@ def test_written_values_survive_any_reads_and_writes(
     """Compare with a simple model: the last write wins, and each write is atomic."""
     time = Time()
     tags = ", ".join(f'w{n}: {{at: "hr:{3 * n}", type: uint32, write: {{}}}}' for n in range(20))
-    units = made(tags, time=time)
+    units = build_units(tags, time=time)
     model: dict[int, int] = {}
     mapped = {3 * n + offset for n in range(20) for offset in (0, 1)}
     for is_write, start, payload in operations:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.modbus.scan import BlockRead
-from gateway.core.single import shortest_floats, shortest_singles
+from gateway.core.float32 import shortest_floats, shortest_singles
 
 SINGLES = st.floats(width=32, allow_nan=False, allow_infinity=False)
 
@@ -41,12 +41,12 @@ def test_shortening_handles_changed_and_lost_values() -> None:
         return tuple(None if v != v else v for v in struct.unpack("<2f", data)), 0
 
     block = BlockRead(block=None, pdu=b"", decode=decode, columns=(0, 1), singles=(0, 1))
-    block.take(struct.pack("<2f", 0.1, 0.2))
+    block.decode_response(struct.pack("<2f", 0.1, 0.2))
     assert block.values == (0.1, 0.2)
-    block.take(struct.pack("<2f", 0.1, 0.3))
+    block.decode_response(struct.pack("<2f", 0.1, 0.3))
     assert block.values == (0.1, 0.3)
-    block.take(struct.pack("<2f", float("nan"), 0.3))
+    block.decode_response(struct.pack("<2f", float("nan"), 0.3))
     assert block.values == (None, 0.3)
     block.fail(1)
-    block.take(struct.pack("<2f", 0.1, 0.3))
+    block.decode_response(struct.pack("<2f", 0.1, 0.3))
     assert block.values == (0.1, 0.3)

@@ -23,8 +23,8 @@ from tests.aio.ports import Port
 from tests.certificates import Authority
 from tests.config.kinds import kinds
 from tests.drivers.modbus.driver_rig import Last, command
-from tests.drivers.modbus.rig import parts_of
-from tests.patience import patience
+from tests.drivers.modbus.rig import compile_link_parts
+from tests.timeouts import scaled_timeout
 
 HEAD = "version: 1\ngateway: {name: g}\n"
 ONE = "\ndevices: {d: {link: plc, unit: %s, tags: {%s}}}\n"
@@ -46,10 +46,10 @@ def port(tmp_path: Path) -> Iterator[Port]:
 def driven(site: str, script: Callable[[ModbusDriver, Last], Awaitable[None]]) -> None:
     async def main() -> None:
         last = Last()
-        driver = make_driver(parts_of(site), sink=last, clock=SystemClock())
+        driver = make_driver(compile_link_parts(site), sink=last, clock=SystemClock())
         task = asyncio.get_running_loop().create_task(driver.run())
         try:
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 await script(driver, last)
         finally:
             task.cancel()
@@ -95,7 +95,8 @@ LINE = "links: {plc: {driver: modbus, transport: rtu, port: %s, serial: 115200-8
 
 def problems_of(device: str) -> list[str]:
     return [
-        str(problem) for problem in parts_of(LINE % "/dev/no-such-port" + "\ndevices: " + device).problems
+        str(problem)
+        for problem in compile_link_parts(LINE % "/dev/no-such-port" + "\ndevices: " + device).problems
     ]
 
 
@@ -112,7 +113,7 @@ def test_write_to_unit_0_is_broadcast_and_unit_0_is_never_read(port: Port) -> No
         )
 
     driven(LINE % port.path + ONE % (0, tag), script)
-    assert port.heard() == rtu.encode(0, bytes.fromhex("06 0010 0007"))
+    assert port.receive() == rtu.encode(0, bytes.fromhex("06 0010 0007"))
 
 
 def test_tag_on_unit_0_that_needs_a_read_is_rejected() -> None:
@@ -126,7 +127,7 @@ def test_tag_on_unit_0_that_needs_a_read_is_rejected() -> None:
     (message,) = problems_of(device)
     assert "cannot be read before the write" in message
     tcp = "links: {plc: {driver: modbus, host: 10.0.0.1}}" + ONE % (0, WORD)
-    assert parts_of(tcp).problems == ()  # over TCP, unit 0 is an ordinary unit
+    assert compile_link_parts(tcp).problems == ()  # over TCP, unit 0 is an ordinary unit
 
 
 # Serial ports

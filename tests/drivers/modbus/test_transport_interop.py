@@ -25,9 +25,9 @@ from gateway.features.demo.ports import free_port
 from tests.aio.memory import until
 from tests.certificates import Authority
 from tests.drivers.modbus.driver_rig import Last, command
-from tests.drivers.modbus.rig import parts_of
-from tests.patience import patience
+from tests.drivers.modbus.rig import compile_link_parts
 from tests.peers import LOOPBACK, READY_S, require
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -76,7 +76,7 @@ class Cable:
         """Unplug both adapters."""
         if self._process is not None:
             self._process.terminate()
-            self._process.communicate(timeout=patience(READY_S))
+            self._process.communicate(timeout=scaled_timeout(READY_S))
             self._process = None
 
 
@@ -148,7 +148,7 @@ async def driving(
         f"scan: {{normal: 20ms}}\ndevices:\n  d:\n    link: plc\n    unit: {UNIT}\n    max_hole: 0\n"
         f"    tags:{tags}"
     )
-    parts = parts_of(site)
+    parts = compile_link_parts(site)
     assert parts.problems == ()
     last = Last()
     driver = make_driver(parts, sink=last, clock=SystemClock())
@@ -164,7 +164,7 @@ async def driving(
 
 def run(main: Callable[[], Awaitable[None]]) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             await main()
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.modbus.cell import FAR_BEYOND, NOT_A_VALUE
+from drivers.modbus.cell import BAD_OUT_OF_RANGE, NOT_A_VALUE
 from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode, raw_span, wire_mask
 from drivers.modbus.field import ORDERS, Charset, DataType, Family, Field, Half, Padding
@@ -18,7 +18,7 @@ from drivers.modbus.scale import ScalePower, ScaleTable
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Value
 from tests.drivers.modbus.driver_rig import tag
-from tests.drivers.modbus.rig import parts_of
+from tests.drivers.modbus.rig import compile_link_parts
 
 CDAB = ORDERS["CDAB"]
 
@@ -112,7 +112,7 @@ def test_a_sunspec_scale_factor_is_read_with_its_value() -> None:
 def test_scale_table_interpolates_linearly() -> None:
     level = field("uint16", scale=ScaleTable.from_points([(0, 10), (100, 20), (300, 0.5 + 59.5)]))
     assert [read(level, raw) for raw in (0, 50, 100, 200, 300)] == [10, 15.0, 20, 40.0, 60.0]
-    assert read(level, 301) == (None, FAR_BEYOND), "the table says nothing there"
+    assert read(level, 301) == (None, BAD_OUT_OF_RANGE), "the table says nothing there"
     assert encode(level, 40) == b"\x00\xc8"
     with pytest.raises(ValueError, match="expected 10 to 60, the range of the table"):
         encode(level, 61)
@@ -208,7 +208,7 @@ def test_partial_register_write_requires_bit_write() -> None:
             "links: {plc: {driver: modbus, host: 10.0.0.1}}\n"
             f"devices: {{d: {{link: plc, unit: 1, {device} tags: {{x: {{{tag}, write: {{}}}}}}}}}}\n"
         )
-        return [problem.found for problem in parts_of(site).problems]
+        return [problem.found for problem in compile_link_parts(site).problems]
 
     assert problems("at: 'hr:4', type: int8, byte: high") == ["write for the high byte of hr:4"]
     assert problems("at: 'hr:4', type: uint16, bits: 4-7") == ["write for bits 4-7 of hr:4"]

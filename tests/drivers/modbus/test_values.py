@@ -12,14 +12,14 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from pymodbus.client import ModbusTcpClient
 
-from drivers.modbus.cell import BEYOND_RANGE, NOT_A_VALUE
+from drivers.modbus.cell import NOT_A_VALUE, UNCERTAIN_OUT_OF_RANGE
 from drivers.modbus.decode import BlockKey, Decoder, compile_block
 from drivers.modbus.encode import encode, wire_mask
 from drivers.modbus.field import ABCD, ORDERS, Charset, DataType, Endian, Field, Order
 from drivers.modbus.scale import Scale
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Value, ValueType
-from tests.drivers.modbus.driver_rig import HOLDING, orders, swapped
+from tests.drivers.modbus.driver_rig import HOLDING, orders, swap_bytes
 
 JUDGE = {
     DataType.INT16: ModbusTcpClient.DATATYPE.INT16,
@@ -40,13 +40,13 @@ def decode_one(field: Field, data: bytes) -> tuple[Value, int]:
     return value, quality if isinstance(quality, int) else quality[0]
 
 
-def words(data: bytes) -> list[int]:
+def unpack_registers(data: bytes) -> list[int]:
     return list(struct.unpack(f">{len(data) // 2}H", data))
 
 
 def in_judges_terms(order: Order, data: bytes) -> tuple[list[int], Any]:
     """Return the registers and word order for pymodbus, undoing the byte order, which it does not support."""
-    return words(data if order.byte is Endian.BIG else swapped(data)), order.word.value
+    return unpack_registers(data if order.byte is Endian.BIG else swap_bytes(data)), order.word.value
 
 
 @st.composite
@@ -111,7 +111,7 @@ def test_strings_round_trip_trimmed_and_match_pymodbus(text: str, length: int, o
         return
     registers = encode(field, text)
     assert decode_one(field, registers) == (text.rstrip(" "), 0)
-    big_endian = words(registers if order.byte is Endian.BIG else swapped(registers))
+    big_endian = unpack_registers(registers if order.byte is Endian.BIG else swap_bytes(registers))
     assert ModbusTcpClient.convert_from_registers(big_endian, ModbusTcpClient.DATATYPE.STRING) == text
 
 
@@ -278,8 +278,8 @@ def test_a_sentinel_is_raw_and_a_range_is_in_engineering_units() -> None:
         500: (None, NOT_A_VALUE),
         0: (0.0, 0),
         1005: (100.5, 0),
-        1006: (100.6, BEYOND_RANGE),
-        -1: (-0.1, BEYOND_RANGE),
+        1006: (100.6, UNCERTAIN_OUT_OF_RANGE),
+        -1: (-0.1, UNCERTAIN_OUT_OF_RANGE),
     }
 
 

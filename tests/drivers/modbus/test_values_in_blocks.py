@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.modbus.cell import BEYOND_RANGE, FAR_BEYOND, NOT_A_VALUE
+from drivers.modbus.cell import BAD_OUT_OF_RANGE, NOT_A_VALUE, UNCERTAIN_OUT_OF_RANGE
 from drivers.modbus.decode import compile_block
 from drivers.modbus.field import Charset, DataType, Endian, Field, Half, OutOfRangeRule
 from drivers.modbus.scale import Scale, ScalePower, ScaleTable
 from drivers.modbus.wire.pdu import Table, pack_bits
 from gateway.core.point import Value
-from tests.drivers.modbus.driver_rig import HOLDING, orders, swapped
+from tests.drivers.modbus.driver_rig import HOLDING, orders, swap_bytes
 
 
 @st.composite
@@ -119,20 +119,20 @@ def reference(  # noqa: C901 - said slowly
     elif field.high is not None and value > field.high:
         rule = field.above
     if rule is OutOfRangeRule.BAD:
-        return None, FAR_BEYOND
-    return value, BEYOND_RANGE if rule is OutOfRangeRule.UNCERTAIN else 0
+        return None, BAD_OUT_OF_RANGE
+    return value, UNCERTAIN_OUT_OF_RANGE if rule is OutOfRangeRule.UNCERTAIN else 0
 
 
 def registers(field: Field, block: bytes, start: int, count: int) -> bytes:
     data = block[2 * (start - 100) :][: 2 * count]
-    return swapped(data) if field.order.byte is Endian.LITTLE else data
+    return swap_bytes(data) if field.order.byte is Endian.LITTLE else data
 
 
 def scaled(field: Field, raw: float, block: bytes) -> tuple[float | None, int]:
     scale = field.scale
     if isinstance(scale, ScaleTable):
         if not 0 <= raw <= 20_000:
-            return None, FAR_BEYOND
+            return None, BAD_OUT_OF_RANGE
         return (raw * 50.0 / 100 if raw < 100 else 50 + (raw - 100) * (1000 - 50) / (20_000 - 100)), 0
     if isinstance(scale, ScalePower):
         power = int.from_bytes(registers(field, block, scale.register, 1), "big", signed=True)

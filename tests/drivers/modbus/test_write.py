@@ -9,7 +9,7 @@ import pytest
 
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.write import WriteTarget
-from tests.drivers.modbus.rig import Plc, Request, Rig, driven, frame, parts_of
+from tests.drivers.modbus.rig import Plc, Request, Rig, compile_link_parts, driven, frame
 
 SITE = """
 links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 500ms%s}}
@@ -88,7 +88,7 @@ def test_the_bit_that_is_written_is_the_bit_that_is_read(order: str, how: str) -
             verified.append(result.outcome.value)
         await asyncio.sleep(1.5)
         for bit in range(16):
-            history = rig.shown.of(f"d/b{bit}")
+            history = rig.shown.history_of(f"d/b{bit}")
             assert history[-1][1] is (not history[0][1])
 
     tags = ", ".join(f"b{bit}: {{at: 'hr:4', bit: {bit}, order: {order}, {VERIFIED}}}" for bit in range(16))
@@ -98,12 +98,14 @@ def test_the_bit_that_is_written_is_the_bit_that_is_read(order: str, how: str) -
 
 
 def test_conflicting_tag_and_device_settings_fail_validation() -> None:
-    parts = parts_of(SITE % ("", "1s", "", "b: {at: 'hr:4', bit: 3, write: {}}"))
+    parts = compile_link_parts(SITE % ("", "1s", "", "b: {at: 'hr:4', bit: 3, write: {}}"))
     (problem,) = parts.problems
     assert problem.path[-1] == "write"
     assert problem.found == "write for bit 3 of hr:4"
     assert "bit_write: mask (FC 22) or rmw" in problem.expected
-    single = parts_of(SITE % ("", "1s", "write_function: single,", "b: {at: 'hr:4', type: int32, write: {}}"))
+    single = compile_link_parts(
+        SITE % ("", "1s", "write_function: single,", "b: {at: 'hr:4', type: int32, write: {}}")
+    )
     assert [error.found for error in single.problems] == [
         "write for 2 registers of a device with write_function: single"
     ]
@@ -113,7 +115,7 @@ def test_conflicting_tag_and_device_settings_fail_validation() -> None:
         "write_function: single,",
         "b: {at: 'hr:4', type: int32, write: {function: multiple}}",
     )
-    assert parts_of(valid_site).problems == ()
+    assert compile_link_parts(valid_site).problems == ()
 
 
 def test_bit_write_without_mask_or_rmw_is_rejected_at_run_time() -> None:
@@ -130,7 +132,7 @@ def test_bit_write_without_mask_or_rmw_is_rejected_at_run_time() -> None:
         target.steps(True)
 
 
-def ask(
+def run_command(
     value: object,
     *,
     reply: object = None,
@@ -159,14 +161,14 @@ def refusing(code: int) -> object:
     def reply(device: Plc, request: Request) -> bytes:
         if request[2][0] in {5, 6, 15, 16, 22}:
             return frame(request[0], 1, bytes((request[2][0] | 0x80, code)))
-        return Plc.answer(device, request)
+        return Plc.normal_response(device, request)
 
     return reply
 
 
 @pytest.mark.parametrize("code", [1, 2, 3, 6, 10])
 def test_exception_response_rejects_the_write_with_its_meaning(code: int) -> None:
-    outcome, reason, _value = ask(1, reply=refusing(code))
+    outcome, reason, _value = run_command(1, reply=refusing(code))
     assert outcome == "rejected"
     assert reason.startswith(f"exception {code} (")
 
@@ -184,7 +186,7 @@ def test_exception_response_rejects_the_write_with_its_meaning(code: int) -> Non
 def test_illegal_function_suggests_an_alternative_setting(
     device: str, tag: str, value: object, way_out: str
 ) -> None:
-    outcome, reason, _value = ask(value, reply=refusing(1), tag=f"{tag}, write: {{}}", device=device)
+    outcome, reason, _value = run_command(value, reply=refusing(1), tag=f"{tag}, write: {{}}", device=device)
     assert outcome == "rejected"
     assert reason.startswith("exception 1 (illegal function")
     assert reason.partition("; ")[2].startswith(way_out)
@@ -193,7 +195,7 @@ def test_illegal_function_suggests_an_alternative_setting(
 
 @pytest.mark.parametrize("code", [4, 5, 11])
 def test_exception_that_may_follow_execution_has_unknown_outcome(code: int) -> None:
-    outcome, reason, _value = ask(1, reply=refusing(code))
+    outcome, reason, _value = run_command(1, reply=refusing(code))
     assert outcome == "unknown"
     assert reason.startswith(f"exception {code} (")
 
@@ -237,7 +239,10 @@ def test_link_loss_after_sending_has_unknown_outcome() -> None:
         asyncio.get_running_loop().call_soon(device.network.wire.reset)
         return b""
 
-    assert ask(1, reply=reset)[:2] == ("unknown", "sent, but the link went down before the response arrived")
+    assert run_command(1, reply=reset)[:2] == (
+        "unknown",
+        "sent, but the link went down before the response arrived",
+    )
 
 
 def test_write_is_rejected_immediately_while_link_is_down() -> None:
@@ -263,14 +268,14 @@ def test_unexpected_response_to_a_write_has_unknown_outcome() -> None:
     def wrong_reply(device: Plc, request: Request) -> bytes:
         return frame(request[0], 1, request[2][:-1] + b"\x63")
 
-    outcome, reason, _value = ask(1, reply=wrong_reply)
+    outcome, reason, _value = run_command(1, reply=wrong_reply)
     assert outcome == "unknown"
     assert "unexpected response: found unit 1, 5 bytes 06 00 00 00 63, expected unit 1, 5 bytes" in reason
 
 
 @pytest.mark.parametrize("value", [70_000, -1, 1.5, "full", None])
 def test_value_that_does_not_fit_is_rejected_and_not_sent(value: object) -> None:
-    outcome, reason, _value = ask(value)
+    outcome, reason, _value = run_command(value)
     assert outcome == "rejected"
     assert "expected" in reason
 
@@ -295,16 +300,16 @@ def test_slow_device_is_read_back_until_the_value_matches() -> None:
             address_and_value = struct.unpack(">HH", request[2][1:])
             asyncio.get_running_loop().call_later(0.4, device.registers[1].__setitem__, *address_and_value)
             return frame(*request)
-        return Plc.answer(device, request)
+        return Plc.normal_response(device, request)
 
-    assert ask(9, reply=slow, tag=f"at: 'hr:0', type: uint16, {VERIFIED}") == ("verified", "", 9)
+    assert run_command(9, reply=slow, tag=f"at: 'hr:0', type: uint16, {VERIFIED}") == ("verified", "", 9)
 
 
 def test_read_back_mismatch_is_unknown_and_reports_both_values() -> None:
     def forgets(device: Plc, request: Request) -> bytes:
-        return frame(*request) if request[2][0] == 6 else Plc.answer(device, request)
+        return frame(*request) if request[2][0] == 6 else Plc.normal_response(device, request)
 
-    assert ask(9, reply=forgets, tag=f"at: 'hr:0', type: uint16, {VERIFIED}") == (
+    assert run_command(9, reply=forgets, tag=f"at: 'hr:0', type: uint16, {VERIFIED}") == (
         "unknown",
         "confirmed by the device, but the read-back is 7, expected 9",
         7,
@@ -317,7 +322,7 @@ def test_failed_read_back_has_unknown_outcome() -> None:
             return frame(*request)
         return frame(request[0], 1, bytes((request[2][0] | 0x80, 4)))
 
-    outcome, reason, value = ask(9, reply=write_only, tag=f"at: 'hr:0', type: uint16, {VERIFIED}")
+    outcome, reason, value = run_command(9, reply=write_only, tag=f"at: 'hr:0', type: uint16, {VERIFIED}")
     assert (outcome, value) == ("unknown", None)
     assert reason.startswith("confirmed by the device, but the read-back failed: exception 4")
 
@@ -326,7 +331,7 @@ def test_failed_read_back_has_unknown_outcome() -> None:
 @pytest.mark.parametrize("value", [True, False])
 def test_a_bit_is_verified_by_that_bit_alone(how: str, value: bool) -> None:
     tag = f"at: 'hr:0', bit: 1, {VERIFIED}"
-    assert ask(value, tag=tag, device=f"bit_write: {how},") == ("verified", "", value)
+    assert run_command(value, tag=tag, device=f"bit_write: {how},") == ("verified", "", value)
 
 
 def test_failed_read_in_rmw_rejects_and_writes_nothing() -> None:
@@ -411,11 +416,11 @@ def test_write_uses_the_scale_factor_read_from_the_device(factor: int, value: fl
     def reply(device: Plc, request: Request) -> bytes:
         device.registers[1][22] = factor & 0xFFFF
         registers.update(device.registers[1])
-        response = Plc.answer(device, request)
+        response = Plc.normal_response(device, request)
         registers.update(device.registers[1])
         return response
 
-    assert ask(value, tag=SCALED, reply=reply) == ("verified", "", value)
+    assert run_command(value, tag=SCALED, reply=reply) == ("verified", "", value)
     assert registers[20] == raw
 
 
@@ -426,9 +431,9 @@ def test_invalid_or_unreadable_scale_factor_writes_nothing() -> None:
         device.registers[1][22] = 0x8000
         if request[2][0] in {6, 16}:
             written.append(request)
-        return Plc.answer(device, request)
+        return Plc.normal_response(device, request)
 
-    outcome, reason, _value = ask(5, tag=SCALED, reply=reply)
+    outcome, reason, _value = run_command(5, tag=SCALED, reply=reply)
     assert (outcome, reason) == (
         "rejected",
         "the scale factor is 0x8000, which is not an exponent from -10 to 10",
@@ -439,9 +444,9 @@ def test_invalid_or_unreadable_scale_factor_writes_nothing() -> None:
             return frame(request[0], 1, b"\x83\x04")
         return reply(device, request)
 
-    outcome, reason, _value = ask(5, tag=SCALED, reply=refuses)
+    outcome, reason, _value = run_command(5, tag=SCALED, reply=refuses)
     assert outcome == "rejected"
     assert reason.startswith("cannot read the scale factor: exception 4")
-    outcome, reason, _value = ask(5000, tag=SCALED, reply=reply)
+    outcome, reason, _value = run_command(5000, tag=SCALED, reply=reply)
     assert outcome == "rejected"
     assert written == []

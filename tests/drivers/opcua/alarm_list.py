@@ -18,7 +18,7 @@ class AlarmList:
     def __init__(self, *states: AlarmState, now_ns: Callable[[], int]) -> None:
         self._states = {state.name: state for state in states}
         self._now_ns = now_ns
-        self._told: list[Callable[[AlarmState], None]] = []
+        self._subscribers: list[Callable[[AlarmState], None]] = []
         self.sequence = 0
         self.seen: list[tuple[str, str, str]] = []  # (action, user, comment)
 
@@ -31,7 +31,7 @@ class AlarmList:
             self._states[name], changed_ns=self._now_ns(), sequence=self.sequence, **changes
         )
         self._states[name] = state
-        for callback in self._told:
+        for callback in self._subscribers:
             callback(state)
         return state
 
@@ -45,8 +45,8 @@ class AlarmList:
         return list(self._states.values())
 
     def subscribe(self, callback: Callable[[AlarmState], None]) -> Callable[[], None]:
-        self._told.append(callback)
-        return lambda: self._told.remove(callback)
+        self._subscribers.append(callback)
+        return lambda: self._subscribers.remove(callback)
 
     def _do(self, action: str, name: str, by: str, comment: str, **changes: Any) -> str:
         self.seen.append((action, by, comment))

@@ -108,7 +108,7 @@ class AttachedServer:
         certificate = certificate_of("server", uri=SERVER_URI)
         client = ScriptedClient(policy_uri=policy_uri, mode=mode, server=certificate, **more)
         attached = AttachedClient(self, client, host)
-        attached.say(client.hello(), client.open())
+        attached.exchange(client.hello(), client.open())
         return attached
 
     def finish(self) -> None:
@@ -140,26 +140,26 @@ class AttachedClient:
         self.link: Final = server.server.accept(self.connection)  # type: ignore[arg-type] # all that it needs
         self._server: Final = server
 
-    def say(self, *messages: bytes) -> list[Any]:
+    def exchange(self, *messages: bytes) -> list[Any]:
         """Send messages and return the server's immediate responses."""
         now_ns = self._server.clock.now_ns
         for message in messages:
             events = self.link.session.receive(message, now_ns)
             if events:
                 self.link.link_events(events)
-        return self.heard()
+        return self.receive_messages()
 
-    def heard(self) -> list[Any]:
+    def receive_messages(self) -> list[Any]:
         """Return the server's messages since the last call."""
         now_ns = self._server.clock.now_ns
-        return self.client.take(b"".join(self.link.session.to_send(now_ns)), now_ns)
+        return self.client.receive(b"".join(self.link.session.to_send(now_ns)), now_ns)
 
-    def ask(self, request: Any) -> Any:
+    def send_request(self, request: Any) -> Any:
         """Send a request and return its response, or the status code if the service failed."""
-        responses = self.say(self.client.ask(request))
+        responses = self.exchange(self.client.encode_request(request))
         if not responses and self._server.tasks:
             self._server.finish()
-            responses = self.heard()
+            responses = self.receive_messages()
         if not responses:
             raise GatewayError(f"no response: {self.client.errors} {self.connection.dropped}")
         (response,) = responses
@@ -167,11 +167,11 @@ class AttachedClient:
 
     def log_in(self, token: Any = None, **changes: Any) -> Any:
         """Create and activate a session, and return the ActivateSession response."""
-        created = self.ask(self.client.create_session(**changes))
+        created = self.send_request(self.client.create_session(**changes))
         if isinstance(created, int):
             return created
-        self.client.created(created)
-        return self.ask(self.client.activate_session(token))
+        self.client.on_session_created(created)
+        return self.send_request(self.client.activate_session(token))
 
     def leave(self) -> None:
         """Drop the connection."""

@@ -35,8 +35,8 @@ class Cable:
             server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.port)
             self._open.add(server_writer)
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._pass_on(reader, server_writer))
-                tasks.create_task(self._pass_on(server_reader, writer))
+                tasks.create_task(self._forward(reader, server_writer))
+                tasks.create_task(self._forward(server_reader, writer))
         except* (OSError, asyncio.CancelledError):
             pass
         finally:
@@ -46,7 +46,7 @@ class Cable:
                     self._open.discard(stream)
             self._tasks.discard(task)
 
-    async def _pass_on(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(1 << 16):
             if self.delay_s:
                 await asyncio.sleep(self.delay_s)
@@ -63,7 +63,7 @@ class Cable:
 
 
 @asynccontextmanager
-async def cable_to(port: int) -> AsyncIterator[Cable]:
+async def proxy_to(port: int) -> AsyncIterator[Cable]:
     """Yield a proxy to the server on this loopback port."""
     cable = Cable(port)
     server = await asyncio.start_server(cable.carry, "127.0.0.1", 0)

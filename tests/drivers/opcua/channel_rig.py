@@ -59,7 +59,7 @@ def client_of(uri: str = NONE_URI, mode: SecurityMode = SecurityMode.NONE, **mor
     return ScriptedClient(policy_uri=uri, mode=mode, server=certificate_of("server"), **more)
 
 
-def opened(
+def open_channel_pair(
     uri: str = NONE_URI, mode: SecurityMode = SecurityMode.NONE, **more: Any
 ) -> tuple[ScriptedClient, Server]:
     client, server = client_of(uri, mode), Server(**more)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from gateway.core.batch import Batch
-from tests.client.shown import Paper
+from tests.client.recording_sink import FakeReceipt
 from tests.drivers.opcua.costs import running
 from tests.drivers.opcua.reading_client import reading
 
@@ -29,10 +29,10 @@ class Counting:
 
     def __init__(self) -> None:
         self.count = 0
-        self._receipt = Paper()
+        self._receipt = FakeReceipt()
         self._receipt.commit()
 
-    def put(self, batch: Batch) -> Paper:
+    def put(self, batch: Batch) -> FakeReceipt:
         self.count += len(batch.values)
         return self._receipt
 
@@ -45,7 +45,7 @@ async def ours(url: str, window_s: float) -> float:
     with tempfile.TemporaryDirectory() as folder:
         sink = Counting()
         async with reading(Path(folder), url, tags, sink=sink):
-            return await _measured(sink, window_s)
+            return await _measure_cpu_per_value(sink, window_s)
 
 
 async def theirs(url: str, window_s: float) -> float:
@@ -61,10 +61,10 @@ async def theirs(url: str, window_s: float) -> float:
         nodes = [client.get_node(ua.NodeId(f"plant/t{n}", 1)) for n in range(POINTS)]
         for first in range(0, POINTS, REQUEST):
             await subscription.subscribe_data_change(nodes[first : first + REQUEST])
-        return await _measured(handler, window_s)
+        return await _measure_cpu_per_value(handler, window_s)
 
 
-async def _measured(sink: Counting, window_s: float) -> float:
+async def _measure_cpu_per_value(sink: Counting, window_s: float) -> float:
     """Return this process's CPU time per value, in µs."""
     while sink.count < 5 * POINTS:  # noqa: ASYNC110 - there is nothing to wait on
         await asyncio.sleep(0.05)

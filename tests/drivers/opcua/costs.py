@@ -27,7 +27,7 @@ from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import NodeId
 from tests.drivers.opcua.live_plant import PLANT, live_plant
 from tests.drivers.opcua.scripted_client import ScriptedClient, der
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PERIOD_S = 0.1
 ENCRYPTED = "http://opcfoundation.org/UA/SecurityPolicy#Basic256Sha256"
@@ -52,7 +52,7 @@ async def serve_ours(points: int, folder: Path) -> None:
     ).replace("plant/Ramp", "*/*")
     scans = [tuple(float(n + cycle) for n in range(points)) for cycle in range(7)]
     async with live_plant(folder, text, lambda count: scans[count % 7], PERIOD_S) as server:
-        say(server.listener.bound[1])
+        print_port(server.listener.bound[1])
         await asyncio.Event().wait()
 
 
@@ -73,7 +73,7 @@ async def serve_asyncua(points: int, *, is_idle: bool = False) -> None:
         node = await folder.add_variable(ua.NodeId(f"plant/t{n}", space), f"t{n}", 0.0)
         nodes.append(node.nodeid)
     async with server:
-        say(port)
+        print_port(port)
         if is_idle:
             await asyncio.Event().wait()
         cycle, due_s = 0, time.monotonic()
@@ -86,7 +86,7 @@ async def serve_asyncua(points: int, *, is_idle: bool = False) -> None:
             await asyncio.sleep(due_s - time.monotonic())
 
 
-def say(port: int) -> None:
+def print_port(port: int) -> None:
     sys.stdout.write(f"{port}\n")
     sys.stdout.flush()
 
@@ -99,13 +99,13 @@ class CountingClient(ScriptedClient):
     the bottleneck.
     """
 
-    def published(self, data: bytes) -> list[tuple[int, int, int]]:
+    def parse_publish_responses(self, data: bytes) -> list[tuple[int, int, int]]:
         """Return (subscription, sequence number, value count) for each Publish response."""
-        bodies = [self.conversation.receive(chunk, 0) for chunk in self._reader.take(data)]
-        return [_published(message.body) for message in bodies if message is not None]
+        bodies = [self.conversation.receive(chunk, 0) for chunk in self._reader.feed(data)]
+        return [_parse_publish_response(message.body) for message in bodies if message is not None]
 
 
-def _published(body: bytes) -> tuple[int, int, int]:
+def _parse_publish_response(body: bytes) -> tuple[int, int, int]:
     """Parse a Publish response (Part 4, 5.14.5.2) with an empty string table and at most one notification."""
     at = 28
     subscription, available = struct.unpack_from("<Ii", body, at)
@@ -120,7 +120,7 @@ class ConnectedClient:
 
     def __init__(self, port: int, space: int, certificate: x509.Certificate | None = None) -> None:
         self.space = space
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=patience(10))
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10))
         secure = {"policy_uri": ENCRYPTED, "mode": SecurityMode.SIGN_AND_ENCRYPT, "server": certificate}
         self.client = CountingClient(**secure) if certificate else CountingClient(policy_uri=NONE_URI)
         self.url = f"opc.tcp://127.0.0.1:{port}/"
@@ -130,12 +130,12 @@ class ConnectedClient:
         self.wait(1)
         # The timeout must outlast the start-up of all clients, during which the first ones are idle.
         session = self.client.create_session(endpoint_url=self.url, requested_session_timeout=3_600_000.0)
-        self.client.created(self.ask(session))
+        self.client.on_session_created(self.send_request(session))
         identity = structures.AnonymousIdentityToken(policy_id="anonymous")
-        self.ask(self.client.activate_session(identity))
+        self.send_request(self.client.activate_session(identity))
 
-    def ask(self, request: Any) -> Any:
-        self.socket.sendall(self.client.ask(request))
+    def send_request(self, request: Any) -> Any:
+        self.socket.sendall(self.client.encode_request(request))
         (response,) = self.wait(1)
         assert not response.response_header.service_result, response
         return response
@@ -145,13 +145,13 @@ class ConnectedClient:
         while len(messages) < count:
             data = self.socket.recv(1 << 20)
             assert data, self.client.errors
-            messages += self.client.take(data)
+            messages += self.client.receive(data)
         return messages
 
     def close(self) -> None:
         """Close the session, deleting its subscriptions, and then the connection."""
         request = structures.CloseSessionRequest(delete_subscriptions=True)
-        self.socket.sendall(self.client.ask(request))
+        self.socket.sendall(self.client.encode_request(request))
         while not any(isinstance(message, structures.CloseSessionResponse) for message in self.wait(1)):
             pass
         self.socket.close()
@@ -159,7 +159,7 @@ class ConnectedClient:
     def read(self, names: Sequence[str]) -> Any:
         """Read the values of the named nodes in one request."""
         nodes = [structures.ReadValueId(node_id=NodeId(self.space, name), attribute_id=13) for name in names]
-        return self.ask(structures.ReadRequest(nodes_to_read=nodes, timestamps_to_return=2)).results
+        return self.send_request(structures.ReadRequest(nodes_to_read=nodes, timestamps_to_return=2)).results
 
 
 class Subscriber(ConnectedClient):
@@ -180,7 +180,7 @@ class Subscriber(ConnectedClient):
         """
         super().__init__(port, space, certificate)
         self.count = 0
-        created = self.ask(
+        created = self.send_request(
             structures.CreateSubscriptionRequest(
                 requested_publishing_interval=PERIOD_S * 1000,
                 requested_lifetime_count=10_000,
@@ -199,32 +199,32 @@ class Subscriber(ConnectedClient):
                 )
                 for n, name in enumerate(names[first : first + 1000])
             ]
-            results = self.ask(
+            results = self.send_request(
                 structures.CreateMonitoredItemsRequest(
                     subscription_id=created.subscription_id, timestamps_to_return=2, items_to_create=items
                 )
             ).results
             assert not any(result.status_code for result in results)
         if is_begun:
-            self.begin()
+            self.start()
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Send the initial Publish requests so that the server can deliver notifications."""
         for _ in range(3):
             self.publish()
 
     def publish(self, *acknowledged: structures.SubscriptionAcknowledgement) -> None:
         request = structures.PublishRequest(subscription_acknowledgements=list(acknowledged))
-        self.socket.sendall(self.client.ask(request))
+        self.socket.sendall(self.client.encode_request(request))
 
-    def take(self) -> None:
+    def consume_notifications(self) -> None:
         """Count and acknowledge the notifications received so far, without blocking."""
         self.socket.setblocking(False)
         try:
-            published = self.client.published(self.socket.recv(1 << 22))
+            published = self.client.parse_publish_responses(self.socket.recv(1 << 22))
         except BlockingIOError:
             published = []
-        self.socket.settimeout(patience(10))
+        self.socket.settimeout(scaled_timeout(10))
         for subscription, sequence, count in published:
             self.count += count
             self.publish(
@@ -275,7 +275,7 @@ def cpu_while(process: subprocess.Popen[str], window_s: float, subscribers: list
     before_s, until_s = cpu_s(process.pid), time.monotonic() + window_s
     while time.monotonic() < until_s:
         for subscriber in subscribers:
-            subscriber.take()
+            subscriber.consume_notifications()
         time.sleep(0.01)
     return cpu_s(process.pid) - before_s
 

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 HERE: Final = Path(__file__).parent
 USER, PASSWORD = "anna", "open the press"
@@ -54,7 +54,7 @@ def build(name: str, folder: Path) -> Stack:
 
 
 def _run(*command: str | Path) -> None:
-    subprocess.run(command, check=True, timeout=patience(120))
+    subprocess.run(command, check=True, timeout=scaled_timeout(120))
 
 
 def key_files(folder: Path, name: str, uri: str = CLIENT_URI) -> list[str]:
@@ -76,7 +76,7 @@ def serving(stack: Stack, folder: Path) -> Iterator[str]:
     ):
         try:
             assert process.stdout is not None
-            has_output = select.select([process.stdout], [], [], patience(60))[0]
+            has_output = select.select([process.stdout], [], [], scaled_timeout(60))[0]
             assert has_output and process.stdout.readline() == b"READY\n", log.read_text()  # noqa: PT018
             yield f"opc.tcp://127.0.0.1:{port}"
         finally:

@@ -55,7 +55,7 @@ SESSION_REQUESTS = [
 ]
 
 
-def filled(name: str, dice: random.Random, depth: int = 0) -> Structure:
+def random_structure(name: str, dice: random.Random, depth: int = 0) -> Structure:
     """Return a structure with random values in its fields."""
     definition = find_definition(name)
     assert definition is not None
@@ -67,7 +67,7 @@ def filled(name: str, dice: random.Random, depth: int = 0) -> Structure:
             fields[field.name] = LIKELY[field.name]
             continue
         if field.is_structure:
-            value: Any = filled(field.type, dice, depth + 1)
+            value: Any = random_structure(field.type, dice, depth + 1)
         else:
             value = dice.choice(values_of(field.type, min(depth, 3)))
         fields[field.name] = [value] * dice.choice((1, 1, 2, 3)) if field.is_array else value
@@ -94,7 +94,7 @@ def values_of(kind: str, depth: int) -> list[Any]:
     extensions: list[Any] = [None]
     if depth < 3:
         dice = random.Random(depth)
-        extensions += [filled(name, dice, 3) for name in EXTENSIONS]
+        extensions += [random_structure(name, dice, 3) for name in EXTENSIONS]
     return {
         "Boolean": [True, False],
         "Double": [0.0, 100.0, -1.0, float("nan"), 1e300],
@@ -119,4 +119,4 @@ def messages() -> tuple[bytes, ...]:
     """Return encoded samples of every request and response type."""
     dice = random.Random(4840)
     names = [name for name in names_by_encoding().values() if name.endswith(("Request", "Response"))]
-    return tuple(structures.encode(filled(name, dice)) for name in names for _ in range(3))
+    return tuple(structures.encode(random_structure(name, dice)) for name in names for _ in range(3))

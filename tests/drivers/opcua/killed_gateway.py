@@ -13,7 +13,7 @@ import msgspec
 
 from drivers.opcua.client.unread_history import FILE
 from gateway.core.batch import Batch, Cause
-from gateway.core.history import Question
+from gateway.core.history import HistoryQuery
 from gateway.core.point import Priority, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD
@@ -24,7 +24,7 @@ from gateway.pipeline.journal.settings import JournalSettings
 from tests.aio.memory import LoopClock
 from tests.disk.faulty import FaultyFileSystem
 from tests.drivers.opcua.reading_client import ReadingClient
-from tests.pipeline.journal.historian_model import drive
+from tests.pipeline.journal.historian_model import complete_page
 from tests.pipeline.journal.support import Bench
 
 SETTINGS = JournalSettings(segment_bytes=50_000, compression=Compression.ZSTD)
@@ -64,14 +64,16 @@ class KilledGateway:
             await asyncio.wait([task, committing])
             self._disk = self._disk.after_crash(self._dice.randrange(1 << 30))
 
-    def kept(self, tag: str) -> list[tuple[Value, Cause]]:
+    def stored_values(self, tag: str) -> list[tuple[Value, Cause]]:
         """Return a tag's good values from the journal, in recording order."""
         journal = Bench(self._disk, settings=SETTINGS, boot_id="the last").journal
         values: list[tuple[Value, Cause]] = []
         after = None
         while after != "":
-            query = Question(wanted=_everything, from_ns=0, to_ns=1 << 62, limit=LIMIT_MAX, after=after or "")
-            page = drive(journal.historian().ask(query, RunningEpoch(1 << 62, 0)))
+            query = HistoryQuery(
+                wanted=_everything, from_ns=0, to_ns=1 << 62, limit=LIMIT_MAX, after=after or ""
+            )
+            page = complete_page(journal.historian().query(query, RunningEpoch(1 << 62, 0)))
             values += [
                 (row.value, self._causes[row.key[:2]])
                 for row in page.rows
@@ -107,18 +109,18 @@ class _JournalSink:
             await asyncio.sleep(COMMIT_S)
             self.journal.commit()
 
-    def ask(self, query: Question, *, done: Any, failed: Any) -> Any:
-        """Implement `PastValues.ask`."""
+    def query(self, query: HistoryQuery, *, done: Any, failed: Any) -> Any:
+        """Implement `PastValues.query`."""
         self.journal.commit()
-        page = drive(
-            self.journal.historian().ask(query, RunningEpoch(LoopClock().wall_ns(), self.journal.epoch))
+        page = complete_page(
+            self.journal.historian().query(query, RunningEpoch(LoopClock().wall_ns(), self.journal.epoch))
         )
         asyncio.get_running_loop().call_soon(done, page)
         return lambda: None
 
     def put(self, batch: Batch) -> Receipt:
         if self.is_dead:
-            return _Nobody()
+            return _LostReceipt()
         self.seq += 1
         batch = msgspec.structs.replace(batch, epoch=self.journal.epoch, seq=self.seq)
         self.causes[batch.epoch, batch.seq] = batch.cause
@@ -138,7 +140,7 @@ class _JournalSink:
         return 0
 
 
-class _Nobody:
+class _LostReceipt:
     """The receipt for a batch that is put after the gateway was killed."""
 
     def is_committed(self) -> bool:

@@ -80,7 +80,7 @@ class LastingServer(Server):
                 yield session
             finally:
                 publishing.cancel()
-                if session.is_cut or session.is_silent:
+                if session.is_cut or session.is_unresponsive:
                     left.keep(session)
                 else:
                     self.subscriptions.clear()
@@ -93,7 +93,7 @@ class LastingServer(Server):
         assert isinstance(self.session, LastingSession)
         self.session.is_cut = True
         while self.session.waiting:
-            self.session.answer(ConnectionResetError("cut"))
+            self.session.respond(ConnectionResetError("cut"))
 
     def set(self, name: str, value: float | DataValue) -> None:
         if not isinstance(value, DataValue):
@@ -124,15 +124,15 @@ class LastingSession(Session):
         self.waiting: deque[asyncio.Future[Any]] = deque()
         self.is_cut = False
 
-    async def ask(self, request: Any, *, timeout_s: float | None = None) -> Any:
+    async def send(self, request: Any, *, timeout_s: float | None = None) -> Any:
         if self.is_cut:
             raise ConnectionResetError("cut")
         if self.server.is_silent and timeout_s is None:
             await asyncio.sleep(self.timeout_s)
             raise TimeoutError
-        return await super().ask(request, timeout_s=timeout_s)
+        return await super().send(request, timeout_s=timeout_s)
 
-    def answer(self, response: Any) -> None:
+    def respond(self, response: Any) -> None:
         future = self.waiting.popleft()
         if not future.done() and not self.server.is_silent:
             (future.set_exception if isinstance(response, Exception) else future.set_result)(response)
@@ -143,7 +143,7 @@ class LastingSession(Session):
             for number, subscription in self.server.subscriptions.items():
                 if self.waiting and subscription.is_due() and number not in self.server.mute:
                     message = subscription.message()
-                    self.answer(
+                    self.respond(
                         structures.PublishResponse(
                             subscription_id=number,
                             notification_message=message,
@@ -165,7 +165,7 @@ class LastingSession(Session):
         future = asyncio.get_running_loop().create_future()
         self.waiting.append(future)
         if len(self.waiting) > self.server.publish_limit:
-            self.answer(ua.UaStatusCodeError(StatusCode.BadTooManyPublishRequests))
+            self.respond(ua.UaStatusCodeError(StatusCode.BadTooManyPublishRequests))
         return await future
 
     def RepublishRequest(self, parameters: Any) -> Any:

@@ -108,7 +108,7 @@ async def live_plant(
         server: Any = compiled.servers["mes"].make_server(
             command_service=commands or Commands(), launch=launch, clock=clock
         )
-        server.store_in(folder)
+        server.set_state_dir(folder)
         if bench is not None:
             server.recall_from(HistoryService(bench.journal, clock=clock))
         server.bind(image.snapshot)

@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from gateway.features.demo.ports import free_port
-from tests.patience import within
 from tests.peers import PORT_TRIES, require
+from tests.timeouts import within
 
 
 @asynccontextmanager

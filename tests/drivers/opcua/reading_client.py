@@ -13,9 +13,9 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Command, CommandResult
 from gateway.pipeline.plan.compiled import compile_site
-from tests.client.shown import Shown
+from tests.client.recording_sink import RecordingSink
 from tests.config.kinds import kinds
-from tests.patience import patience, slowness
+from tests.timeouts import scaled_timeout, slowness
 
 SITE = """\
 version: 1
@@ -52,13 +52,13 @@ class ReadingClient:
         (self.folder / "gateway.yaml").write_text(SITE.format(url=url, tags=tags, more=more, waits=waits))
         compiled = compile_site(load(self.folder, kinds()))
         assert not compiled.links["press"].problems
-        self.shown = Shown()  # stays empty if the test passes its own sink
+        self.shown = RecordingSink()  # stays empty if the test passes its own sink
         self.parts: Any = compiled.links["press"]
         self.driver: Any = self.parts.make_driver(sink=sink or self.shown, clock=clock or SystemClock())
-        self.driver.store_in(self.folder)
+        self.driver.set_state_dir(self.folder)
 
     @property
-    def trusted(self) -> Path:
+    def trusted_dir(self) -> Path:
         """The directory of trusted server certificates."""
         return self.folder / "opcua" / "press" / "trusted"
 
@@ -69,7 +69,7 @@ class ReadingClient:
     async def until(self, condition: Callable[[], object], seconds: float = 10) -> None:
         """Wait for `condition`. On timeout, fail with the points and the driver's report."""
         try:
-            async with asyncio.timeout(patience(seconds)):
+            async with asyncio.timeout(scaled_timeout(seconds)):
                 while not condition():  # noqa: ASYNC110 - there is nothing to wait on
                     await asyncio.sleep(0.01)
         except TimeoutError:

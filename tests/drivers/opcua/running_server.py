@@ -101,7 +101,7 @@ def make_server(
         ),
         **more,
     )
-    server.store_in(folder)
+    server.set_state_dir(folder)
     return server
 
 
@@ -120,10 +120,10 @@ class Nodes:
     def adapt(self, parts: Any) -> None:
         """Do nothing: the stub is never reloaded."""
 
-    def tell_refusals(self, callback: Any) -> None:
+    def set_rejection_callback(self, callback: Any) -> None:
         """Do nothing: the stub handles no writes."""
 
-    def tell_timers(self, callback: Any) -> None:
+    def set_timer_callback(self, callback: Any) -> None:
         """Do nothing: the stub has no timers."""
 
     def close(self) -> None:

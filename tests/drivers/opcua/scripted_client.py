@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from drivers.opcua import structures
-from drivers.opcua.own_certificate import make_certificate
+from drivers.opcua.application_certificate import make_certificate
 from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, POLICIES, DerivedKeys, RsaEnvelope, sign
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.chunks import (
@@ -24,7 +24,7 @@ from drivers.opcua.wire.chunks import (
     ChunkReader,
     Hello,
     Sizes,
-    error_of,
+    format_error,
 )
 from drivers.opcua.wire.conversation import Conversation, Token, open_header
 from drivers.opcua.wire.security import SecurityMode
@@ -116,15 +116,15 @@ class ScriptedClient:
         body = structures.encode(request)
         return self.conversation.send_open(self._count, body, self.policy_uri, self.envelope)
 
-    def ask(self, request: Any) -> bytes:
+    def encode_request(self, request: Any) -> bytes:
         """Encode a request for any service, with the session's token."""
         self._count += 1
         request.request_header.request_handle = self._count
         if request.request_header.authentication_token == NULL_NODE_ID:
             request.request_header.authentication_token = self.token
-        return self.ask_raw(structures.encode(request))
+        return self.encode_raw_request(structures.encode(request))
 
-    def ask_raw(self, body: bytes) -> bytes:
+    def encode_raw_request(self, body: bytes) -> bytes:
         """Encode arbitrary bytes as a message."""
         self._count += 1
         return b"".join(self.conversation.send(MESSAGE, self._count, body))
@@ -134,24 +134,24 @@ class ScriptedClient:
             self.conversation.send(CLOSE, 0, structures.encode(structures.CloseSecureChannelRequest()))
         )
 
-    def take(self, data: bytes, now_ns: int = 0) -> list[Any]:
+    def receive(self, data: bytes, now_ns: int = 0) -> list[Any]:
         """Decode the server's bytes and return the responses and any Acknowledge message."""
         messages: list[Any] = []
-        for chunk in self._reader.take(data):
+        for chunk in self._reader.feed(data):
             if chunk[:3] == ERROR:
-                self.errors.append(error_of(chunk))
+                self.errors.append(format_error(chunk))
             elif chunk[:3] == ACKNOWLEDGE:
                 messages.append(Acknowledge.decode(chunk))
                 self.conversation.send_chunk_size = messages[-1].sizes.receive_buffer
             elif chunk[:3] == OPEN:
-                messages.append(self._opened(chunk, now_ns))
+                messages.append(self._on_channel_opened(chunk, now_ns))
             else:
                 message = self.conversation.receive(chunk, now_ns)
                 if message is not None:
                     messages.append(structures.decode(message.body))
         return messages
 
-    def _opened(self, chunk: bytes, now_ns: int) -> Structure:
+    def _on_channel_opened(self, chunk: bytes, now_ns: int) -> Structure:
         message = self.conversation.receive_open(chunk, open_header(chunk), self.envelope)
         response = structures.decode(message.body)
         assert isinstance(response, structures.OpenSecureChannelResponse)
@@ -180,7 +180,7 @@ class ScriptedClient:
         }
         return structures.CreateSessionRequest(**(fields | changes))
 
-    def created(self, response: structures.CreateSessionResponse) -> None:
+    def on_session_created(self, response: structures.CreateSessionResponse) -> None:
         """Use the response's token and nonce from now on."""
         self.token = response.authentication_token
         self.server_nonce = response.server_nonce or b""
@@ -201,4 +201,4 @@ def talk(client: ScriptedClient, server: Any, *messages: bytes, now_ns: int = 0)
     """
     for message in messages:
         server.events += server.channel.receive(message, now_ns)
-    return client.take(b"".join(server.channel.to_send(now_ns)), now_ns)
+    return client.receive(b"".join(server.channel.to_send(now_ns)), now_ns)

@@ -28,7 +28,7 @@ pytest.importorskip("asyncua", reason="the client runs on it")
 from asyncua import ua
 
 from drivers.opcua.client import driver as driver_module
-from drivers.opcua.client.session import ServerSession, read_answer
+from drivers.opcua.client.session import ServerSession, decode_response
 
 NAMES = ["http://opcfoundation.org/UA/", "urn:acme"]
 Script = Callable[[ReadingClient, "Server"], Awaitable[None]]
@@ -96,7 +96,7 @@ class Session(ServerSession):
     async def renew(self) -> None:
         await asyncio.get_running_loop().create_future()
 
-    async def ask(self, request: Any, *, timeout_s: float | None = None) -> Any:
+    async def send(self, request: Any, *, timeout_s: float | None = None) -> Any:
         name = type(request).__name__
         await asyncio.sleep(1 if name == "HistoryReadRequest" and self.server.history else 0.001)
         self.server.requests.append(request)
@@ -108,7 +108,7 @@ class Session(ServerSession):
         octets = bytearray(structures.encode(response))
         for _ in range(dice.randrange(1, 4)):
             octets[dice.randrange(4, len(octets))] = dice.randrange(256)
-        return read_answer(request, bytes(octets[: dice.choice([None, None, len(octets) - 1])]))
+        return decode_response(request, bytes(octets[: dice.choice([None, None, len(octets) - 1])]))
 
     def ReadRequest(self, parameters: Any) -> Any:
         if len(parameters.NodesToRead) > self.server.request_max:

@@ -68,7 +68,7 @@ class Session:
         self.role = role
         self.answers: list[Any] = []
 
-    def answer(self, request: Any, response: Any) -> bool:
+    def respond(self, request: Any, response: Any) -> bool:
         self.answers.append(response)
         return True
 
@@ -164,7 +164,7 @@ class ServedSite:
             )
         )
 
-    def ask(self, request: Any, session: Session | None = None) -> Any:
+    def call_service(self, request: Any, session: Session | None = None) -> Any:
         """Call a service and return its response, or the status code if the whole service fails."""
         session = session or Session()
         try:
@@ -196,7 +196,7 @@ class ServedSite:
             for node in nodes
         ]
         request = structures.ReadRequest(nodes_to_read=items, **({"timestamps_to_return": 2} | more))
-        response = self.ask(request)
+        response = self.call_service(request)
         return response if isinstance(response, int) else list(response.results)
 
     def browse(self, node: NodeId, *, session: Session | None = None, most: int = 0, **more: Any) -> Any:
@@ -207,7 +207,7 @@ class ServedSite:
         request = structures.BrowseRequest(
             nodes_to_browse=[description], requested_max_references_per_node=most
         )
-        response = self.ask(request, session)
+        response = self.call_service(request, session)
         return response if isinstance(response, int) else response.results[0]
 
     def names(self, node: NodeId, **more: Any) -> list[str]:
@@ -225,4 +225,6 @@ class ServedSite:
         path = structures.BrowsePath(
             starting_node=start, relative_path=structures.RelativePath(elements=elements)
         )
-        return self.ask(structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path])).results[0]
+        return self.call_service(
+            structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path])
+        ).results[0]

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from drivers.opcua.quality import built_in_type
-from drivers.opcua.subscriptions.clients import BothClocks, Published
+from drivers.opcua.subscriptions.clients import ClockTimes, Published
 from drivers.opcua.subscriptions.encoding import SERVER_TIME, SOURCE_TIME
 from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode
 from drivers.opcua.subscriptions.limits import Limits
@@ -37,10 +37,10 @@ class Plant:
         self.server = Subscriptions(limits or Limits(), **more)
 
     @property
-    def now(self) -> BothClocks:
-        return BothClocks(int(self.now_ms * MS), WALL_NS + int(self.now_ms * MS))
+    def now(self) -> ClockTimes:
+        return ClockTimes(int(self.now_ms * MS), WALL_NS + int(self.now_ms * MS))
 
-    def pass_to(self, ms) -> None:
+    def advance_to(self, ms) -> None:
         """Advance the time to `ms`, running each publishing cycle when it is due."""
         while True:
             due_ns = self.server.next_ns()
@@ -128,15 +128,15 @@ class Client:
         server.add(subscription, item)
         return item
 
-    def ask(self, times=1, *, acknowledges: Sequence[tuple[int, int]] = (), expires_ms=0) -> None:
+    def send_publish(self, times=1, *, acknowledges: Sequence[tuple[int, int]] = (), expires_ms=0) -> None:
         """Send Publish requests."""
         for _ in range(times):
             self.plant.server.publish(
-                self.name, acknowledges, self._take, expires_ns=expires_ms * MS, now=self.plant.now
+                self.name, acknowledges, self._on_response, expires_ns=expires_ms * MS, now=self.plant.now
             )
             acknowledges = ()
 
-    def _take(self, response) -> bool:
+    def _on_response(self, response) -> bool:
         if not self.connected:
             return False
         if isinstance(response, Published):

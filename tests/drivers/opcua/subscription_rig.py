@@ -20,8 +20,8 @@ class Client(Session):
         self.site = site
         self.user = user
 
-    def ask(self, request):
-        return self.site.ask(request, self)
+    def call_service(self, request):
+        return self.site.call_service(request, self)
 
     def subscribe(self, **more):
         settings = {
@@ -30,11 +30,11 @@ class Client(Session):
             "requested_max_keep_alive_count": 10,
             "publishing_enabled": True,
         }
-        return self.ask(structures.CreateSubscriptionRequest(**(settings | more)))
+        return self.call_service(structures.CreateSubscriptionRequest(**(settings | more)))
 
     def monitor(self, subscription, *nodes, **more):
         """Create monitored items. Return their results, or the status code of a failed request."""
-        response = self.ask(self.items(subscription, *nodes, **more))
+        response = self.call_service(self.items(subscription, *nodes, **more))
         return response if isinstance(response, int) else response.results
 
     def items(self, subscription, *nodes, times=2, mode=2, attribute=VALUE, index_range=None, **parameters):
@@ -87,7 +87,7 @@ class _Message:
 def pass_time(site, seconds):
     for _ in range(seconds):
         site.clock.now_ns += S
-        site.server.look_at_timers()
+        site.server.check_timers()
         for timer_set in site.server._sets:
             due_ns = timer_set.next_timer_ns()
             if due_ns is not None and due_ns <= site.clock.monotonic_ns():
@@ -107,7 +107,7 @@ class Plant(AttachedServer):
                 command_service=self.site.commands, launch=launch, clock=clock
             )
             server.bind(self.site.image.snapshot)
-            server.store_in(folder)
+            server.set_state_dir(folder)
             return server
 
         super().__init__(folder, make=make)
@@ -117,7 +117,7 @@ class Plant(AttachedServer):
         """Return a logged-in client that has subscribed to `press-1/temp`."""
         client = self.connect()
         client.log_in()
-        created = client.ask(
+        created = client.send_request(
             structures.CreateSubscriptionRequest(
                 requested_publishing_interval=1000.0,
                 requested_lifetime_count=lifetime,
@@ -133,14 +133,14 @@ class Plant(AttachedServer):
         request = structures.CreateMonitoredItemsRequest(
             subscription_id=created.subscription_id, timestamps_to_return=2, items_to_create=[item]
         )
-        assert client.ask(request).results[0].status_code == 0
+        assert client.send_request(request).results[0].status_code == 0
         return client
 
-    def again(self, lost):
+    def reconnect(self, lost):
         """Reconnect the client `lost` and activate its session on the new connection."""
         client = self.connect()
         client.client.token, client.client.server_nonce = lost.client.token, lost.client.server_nonce
-        assert not isinstance(client.ask(client.client.activate_session()), int)
+        assert not isinstance(client.send_request(client.client.activate_session()), int)
         return client
 
     def read(self, value):
@@ -151,5 +151,5 @@ def publish(client, times=1):
     return [
         response
         for _ in range(times)
-        for response in client.say(client.client.ask(structures.PublishRequest()))
+        for response in client.exchange(client.client.encode_request(structures.PublishRequest()))
     ]

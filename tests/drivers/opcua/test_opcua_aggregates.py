@@ -45,7 +45,7 @@ class Watching:
             self.client.publish()
 
     @property
-    def told(self):
+    def published_values(self):
         return [
             value
             for response in self.client.answers
@@ -55,7 +55,7 @@ class Watching:
 
     @property
     def values(self):
-        return [data.value and data.value.value for data in self.told]
+        return [data.value and data.value.value for data in self.published_values]
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_each_interval_is_reported_once_when_it_ends(tmp_path, aggregate, expect
     watching = Watching(tmp_path, aggregate)
     watching.read(*map(float, range(1, 30)))
     assert watching.values == expected
-    ends = [(data.server_time_ns - NOW) / S for data in watching.told]
+    ends = [(data.server_time_ns - NOW) / S for data in watching.published_values]
     assert ends == [10.0, 20.0]
 
 
@@ -104,7 +104,7 @@ def test_an_interval_is_never_shorter_than_the_scan(tmp_path):
 def test_bad_values_are_excluded_and_make_result_uncertain(tmp_path):
     watching = Watching(tmp_path, AVERAGE)
     watching.read(*[10.0] * 5, None, *[20.0] * 5)
-    (result,) = watching.told
+    (result,) = watching.published_values
     assert result.value.value == pytest.approx((5 * 10 + 3 * 20) / 8)
     assert result.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
 
@@ -112,7 +112,7 @@ def test_bad_values_are_excluded_and_make_result_uncertain(tmp_path):
 def test_interval_without_good_value_is_bad_no_data(tmp_path):
     watching = Watching(tmp_path, MAXIMUM)
     watching.read(None, *[None] * 10)
-    assert [data.status for data in watching.told] == [StatusCode.BadNoData]
+    assert [data.status for data in watching.published_values] == [StatusCode.BadNoData]
 
 
 def test_interval_with_disabled_period_is_uncertain(tmp_path):
@@ -124,10 +124,10 @@ def test_interval_with_disabled_period_is_uncertain(tmp_path):
             monitoring_mode=mode,
             monitored_item_ids=[watching.result.monitored_item_id],
         )
-        assert watching.client.ask(request).results == [0]
+        assert watching.client.call_service(request).results == [0]
         watching.read(*[10.0] * 2)
     watching.read(*[10.0] * 5)
-    (result,) = watching.told
+    (result,) = watching.published_values
     assert result.value.value == 10.0
     assert result.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
 
@@ -137,12 +137,12 @@ def test_clock_step_neither_floods_nor_stops_notifications(tmp_path):
     watching.read(*[1.0] * 11)
     watching.site.clock.now_ns += 86_400 * S
     watching.read(*[1.0] * 11)
-    assert len(watching.told) <= 1 + 4 + 1
-    before = len(watching.told)
+    assert len(watching.published_values) <= 1 + 4 + 1
+    before = len(watching.published_values)
     wall = watching.site.clock.wall_ns
     watching.site.clock.wall_ns = lambda: wall() - 3600 * S
     watching.read(*[1.0] * 25)
-    assert len(watching.told) >= before + 2
+    assert len(watching.published_values) >= before + 2
 
 
 def test_switching_to_data_change_filter_and_back(tmp_path):
@@ -162,7 +162,7 @@ def test_switching_to_data_change_filter_and_back(tmp_path):
                 )
             ],
         )
-        (result,) = watching.client.ask(request).results
+        (result,) = watching.client.call_service(request).results
         assert result.status_code == 0
         watching.read(*map(float, range(3, 20)))
     assert watching.values[-3:] == [7.0, 12.0, 17.0]
@@ -192,8 +192,8 @@ def test_tag_removed_by_reload_has_no_data(tmp_path):
     watching.site.reload('{"press-2/*": {}}')
     watching.client.publish()
     pass_time(watching.site, 20)
-    assert watching.told[-1].status == StatusCode.BadNoData
+    assert watching.published_values[-1].status == StatusCode.BadNoData
     watching.site.reload('{"press-1/*": {}}')
     watching.read(*[3.0] * 25)
     assert watching.values[-1] == 3.0
-    assert watching.told[-1].value.type is BuiltInType.DOUBLE
+    assert watching.published_values[-1].value.type is BuiltInType.DOUBLE

@@ -133,7 +133,7 @@ def test_pages_add_up_to_full_result(site):
     paged = list(page.references)
     while page.continuation_point:
         request = structures.BrowseNextRequest(continuation_points=[page.continuation_point])
-        (page,) = site.ask(request, session).results
+        (page,) = site.call_service(request, session).results
         assert len(page.references) == 1
         paged += page.references
     assert paged == list(all_references)
@@ -145,10 +145,12 @@ def test_continuation_points_are_released_limited_and_per_session(site):
     session, other = Session(), Session()
     first = site.browse(OBJECTS, session=session, most=1).continuation_point
     request = structures.BrowseNextRequest(continuation_points=[first])
-    assert site.ask(request, other).results[0].status_code == StatusCode.BadContinuationPointInvalid
+    assert site.call_service(request, other).results[0].status_code == StatusCode.BadContinuationPointInvalid
     release = structures.BrowseNextRequest(continuation_points=[first], release_continuation_points=True)
-    assert site.ask(release, session).results[0].status_code == 0
-    assert site.ask(request, session).results[0].status_code == StatusCode.BadContinuationPointInvalid
+    assert site.call_service(release, session).results[0].status_code == 0
+    assert (
+        site.call_service(request, session).results[0].status_code == StatusCode.BadContinuationPointInvalid
+    )
     results = [site.browse(OBJECTS, session=session, most=1).status_code for _ in range(17)]
     assert results == [0] * 16 + [StatusCode.BadNoContinuationPoints]
 
@@ -179,7 +181,7 @@ def test_only_exposed_points_have_nodes(tmp_path):
 def test_large_response_is_sliced_and_bounded(tmp_path):
     site = ServedSite(tmp_path, '{"*/*": {}}', MANY)
     device = structures.BrowseDescription(node_id=point("d"), result_mask=63, include_subtypes=True)
-    response = site.ask(structures.BrowseRequest(nodes_to_browse=[device] * 20))
+    response = site.call_service(structures.BrowseRequest(nodes_to_browse=[device] * 20))
     counts = [(result.status_code, len(result.references)) for result in response.results]
     assert counts[:10] == [(0, 1000)] * 10
     assert counts[10:] == [(StatusCode.BadNoContinuationPoints, 0)] * 10
@@ -193,15 +195,18 @@ def test_large_response_is_sliced_and_bounded(tmp_path):
     path = structures.BrowsePath(
         starting_node=OBJECTS, relative_path=structures.RelativePath(elements=elements)
     )
-    response = site.ask(structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path] * 1000))
+    response = site.call_service(structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path] * 1000))
     assert {result.targets[0].target_id.node_id for result in response.results} == {point("d/t1400")}
 
 
 def test_registered_nodes_keep_their_names(site):
     nodes = [point("press-1/temp"), OBJECTS]
-    assert site.ask(structures.RegisterNodesRequest(nodes_to_register=nodes)).registered_node_ids == nodes
-    assert site.ask(structures.UnregisterNodesRequest(nodes_to_unregister=nodes)) is not None
-    assert site.ask(structures.RegisterNodesRequest()) == StatusCode.BadNothingToDo
+    assert (
+        site.call_service(structures.RegisterNodesRequest(nodes_to_register=nodes)).registered_node_ids
+        == nodes
+    )
+    assert site.call_service(structures.UnregisterNodesRequest(nodes_to_unregister=nodes)) is not None
+    assert site.call_service(structures.RegisterNodesRequest()) == StatusCode.BadNothingToDo
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from drivers.opcua import structures
-from drivers.opcua.methods import ready
+from drivers.opcua.methods import built_in
 from drivers.opcua.methods.method import Result
 from drivers.opcua.services import Role
 from drivers.opcua.wire.status_codes import StatusCode
@@ -26,7 +26,7 @@ METHODS = """\
 TEXT = SITE.replace("  - {link: mes, points: %s}", "  - link: mes\n    points: %s") + METHODS
 
 
-def served(tmp_path, text=TEXT):
+def served_site(tmp_path, text=TEXT):
     return ServedSite(tmp_path, text=text)
 
 
@@ -38,7 +38,7 @@ def call(site, name, *arguments, owner="press-1", role=Role.OPERATOR):
             )
         ]
     )
-    (result,) = site.ask(request, Session(role)).results
+    (result,) = site.call_service(request, Session(role)).results
     return result
 
 
@@ -47,7 +47,7 @@ def commands(site):
 
 
 def test_method_writes_in_order_and_returns_computed_outputs(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     result = call(site, "press-1/start()", Variant(DOUBLE, 40.0), Variant(INT32, 2))
     assert (result.status_code, result.output_arguments) == (
         0,
@@ -67,14 +67,14 @@ def test_method_writes_in_order_and_returns_computed_outputs(tmp_path):
     ],
 )  # fmt: skip
 def test_arguments_are_checked_before_anything_runs(tmp_path, arguments, status, each):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     result = call(site, "press-1/start()", *arguments)
     assert (result.status_code, result.input_argument_results) == (status, each)
     assert site.commands.seen == []
 
 
 def test_method_stops_at_first_failed_command(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     site.commands.result = {"outcome": Outcome.REJECTED, "cause": RefusalCause.OFFLINE}
     result = call(site, "press-1/start()", Variant(DOUBLE, 40.0), Variant(INT32, 2))
     assert (result.status_code, result.output_arguments) == (StatusCode.BadNoCommunication, [])
@@ -82,13 +82,13 @@ def test_method_stops_at_first_failed_command(tmp_path):
 
 
 def test_evaluation_error_returns_out_of_range(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     assert call(site, "press-1/divide()", Variant(DOUBLE, 0.0)).status_code == StatusCode.BadOutOfRange
     assert call(site, "press-1/divide()", Variant(DOUBLE, 2.0)).output_arguments == [Variant(DOUBLE, 0.5)]
 
 
 def test_objects_methods_and_roles_are_checked(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     assert call(site, "press-1/stop()").status_code == StatusCode.BadMethodInvalid
     assert call(site, "press-1/start()", owner="press-2").status_code == StatusCode.BadMethodInvalid
     assert call(site, "press-1/start()", owner="press-9").status_code == StatusCode.BadNodeIdUnknown
@@ -98,7 +98,7 @@ def test_objects_methods_and_roles_are_checked(tmp_path):
 
 
 def test_methods_are_nodes_of_their_device_with_their_arguments(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     methods = {"start", "divide", "Write", "ReadDiagnostics"}
     assert methods <= set(site.names(point("press-1")))
     assert site.names(point("press-1/start()")) == ["InputArguments", "OutputArguments"]
@@ -114,7 +114,7 @@ def test_methods_are_nodes_of_their_device_with_their_arguments(tmp_path):
 
 
 def test_every_device_has_write_method_that_returns_outcome(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     result = call(site, "press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
     assert (result.status_code, result.output_arguments) == (0, [Variant(STRING, "verified")])
     assert commands(site) == [("press-1/sp", 12.0)]
@@ -128,8 +128,8 @@ def test_every_device_has_write_method_that_returns_outcome(tmp_path):
 
 
 def test_a_written_value_is_verified_once_it_is_read(tmp_path, monkeypatch):
-    monkeypatch.setattr(ready, "VERIFY_S", 0.1)
-    site = served(tmp_path)
+    monkeypatch.setattr(built_in, "VERIFY_S", 0.1)
+    site = served_site(tmp_path)
     site.commands.result = {"outcome": Outcome.SENT}
     arguments = ("press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
     assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")]
@@ -142,7 +142,7 @@ def test_a_written_value_is_verified_once_it_is_read(tmp_path, monkeypatch):
 
 
 def test_every_device_has_read_diagnostics_method(tmp_path):
-    site = served(tmp_path)
+    site = served_site(tmp_path)
     site.put("press-1/temp", 20.0)
     result = call(site, "press-1/ReadDiagnostics()", role=Role.VIEWER)
     assert [argument.value for argument in result.output_arguments] == ["", 1, 0, 5]
@@ -152,8 +152,8 @@ def test_undeclared_method_output_is_logged_as_internal_error(tmp_path, monkeypa
     async def diagnose(self, device):
         return Result(outputs=[Variant(DOUBLE, 1.0)])
 
-    monkeypatch.setattr(ready.ReadyMethods, "_diagnose", diagnose)
-    assert call(served(tmp_path), "press-1/ReadDiagnostics()").status_code == StatusCode.BadInternalError
+    monkeypatch.setattr(built_in.BuiltInMethods, "_diagnose", diagnose)
+    assert call(served_site(tmp_path), "press-1/ReadDiagnostics()").status_code == StatusCode.BadInternalError
     assert "does not match its declared outputs" in caplog.text
 
 
@@ -173,4 +173,4 @@ def test_undeclared_method_output_is_logged_as_internal_error(tmp_path, monkeypa
 def test_invalid_method_is_rejected_with_line_number(tmp_path, method, expected):
     text = TEXT.partition("    methods:\n")[0] + f"    methods:\n      {method}\n"
     with pytest.raises(ConfigErrors, match=rf"gateway\.yaml:24:.*{expected}"):
-        served(tmp_path, text)
+        served_site(tmp_path, text)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.config.maps import load_map
-from gateway.pipeline.maps.trial import run_cases, try_map, untested
+from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 
 MAP = """\
 map:
@@ -36,7 +36,7 @@ cases:
 
 def test_cases_give_data_values_as_bytes(tmp_path):
     (tmp_path / "press.yaml").write_text(MAP)
-    dry_run = try_map(load_map(tmp_path / "press.yaml"))
+    dry_run = compile_test_map(load_map(tmp_path / "press.yaml"))
     (failure,) = run_cases(dry_run)
     assert (failure.case, failure.found) == ("a wrong one", "temp = 21.0, good")
-    assert [name for name in untested(dry_run) if name != "sp"] == []
+    assert [name for name in untested_tags(dry_run) if name != "sp"] == []

@@ -12,9 +12,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
+from drivers.opcua.application_certificate import make_certificate
 from drivers.opcua.certificates import REJECTED_MAX, CertificateFolder, application_uris
-from drivers.opcua.own_certificate import make_certificate
-from drivers.opcua.own_names import own_names
+from drivers.opcua.host_names import local_host_names
 from drivers.opcua.tools.commands import opcua
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
@@ -44,10 +44,12 @@ def status_of(folder: CertificateFolder, sent: bytes, now_ns: int | None = WALL_
 
 def authority(name: str, issuer: str = "") -> x509.Certificate:
     """Return a CA certificate."""
-    return signed(name, issuer or name, is_authority=True)
+    return signed_certificate(name, issuer or name, is_authority=True)
 
 
-def signed(name: str, issuer: str, *, is_authority: bool = False, signs: bool = True) -> x509.Certificate:
+def signed_certificate(
+    name: str, issuer: str, *, is_authority: bool = False, signs: bool = True
+) -> x509.Certificate:
     names = [
         x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]) for common_name in (name, issuer)
     ]
@@ -87,10 +89,10 @@ def test_certificate_created_with_clock_at_1970_is_valid_today(folder):
 
 
 def test_a_new_certificate_is_for_the_addresses_of_the_machine():
-    name, *addresses = own_names("0.0.0.0")
+    name, *addresses = local_host_names("0.0.0.0")
     assert name == socket.gethostname()
     assert "127.0.0.1" not in addresses
-    assert own_names("10.1.2.3") == [name, "10.1.2.3"]
+    assert local_host_names("10.1.2.3") == [name, "10.1.2.3"]
 
 
 def test_mismatched_or_missing_key_is_an_error(folder):
@@ -129,23 +131,29 @@ def test_number_of_rejected_certificates_is_limited(folder):
 
 
 def test_certificates_issued_by_trusted_ca_are_accepted(folder):
-    root, between, client = authority("root"), authority("plant", "root"), signed("client", "plant")
+    root, between, client = (
+        authority("root"),
+        authority("plant", "root"),
+        signed_certificate("client", "plant"),
+    )
     (folder.folder / "trusted/root.pem").write_bytes(root.public_bytes(PEM))
     assert status_of(folder, der(client)) == StatusCode.BadCertificateUntrusted
     # the client sends the intermediate certificate
     assert status_of(folder, der(client) + der(between)) is None
     (folder.folder / "issuers/plant.der").write_bytes(der(between))
     assert status_of(folder, der(client)) is None
-    assert status_of(folder, der(signed("client", "stranger"))) == StatusCode.BadCertificateUntrusted
+    assert (
+        status_of(folder, der(signed_certificate("client", "stranger"))) == StatusCode.BadCertificateUntrusted
+    )
 
 
 def test_issuer_without_ca_flag_is_not_trusted(folder):
-    (folder.folder / "trusted/root.der").write_bytes(der(signed("root", "root")))
-    assert status_of(folder, der(signed("client", "root"))) == StatusCode.BadCertificateUntrusted
+    (folder.folder / "trusted/root.der").write_bytes(der(signed_certificate("root", "root")))
+    assert status_of(folder, der(signed_certificate("client", "root"))) == StatusCode.BadCertificateUntrusted
 
 
 def test_revoked_certificate_is_rejected(folder):
-    root, client = authority("root"), signed("client", "root")
+    root, client = authority("root"), signed_certificate("client", "root")
     (folder.folder / "trusted/root.der").write_bytes(der(root))
     assert status_of(folder, der(client)) is None
     start = datetime.datetime.fromtimestamp(WALL_NS / 1e9, datetime.UTC)
@@ -179,7 +187,7 @@ def test_validity_period_key_usage_and_key_size_are_checked(folder):
     for now_ns in (WALL_NS - YEAR_NS, WALL_NS + 21 * YEAR_NS):
         assert status_of(folder, der(client), now_ns) == StatusCode.BadCertificateTimeInvalid
     assert status_of(folder, der(client), None) is None  # the current time is unknown
-    only_reads = signed("client", "client", signs=False)
+    only_reads = signed_certificate("client", "client", signs=False)
     assert status_of(folder, der(only_reads)) == StatusCode.BadCertificateUseNotAllowed
     small = make_certificate(key_of("small", 1024), CLIENT_URI, [], WALL_NS)
     assert status_of(folder, der(small)) == StatusCode.BadCertificatePolicyCheckFailed

@@ -9,8 +9,8 @@ import pytest
 from drivers.opcua import structures
 from drivers.opcua.channel import (
     CHUNK_SIZE_MAX,
-    OPEN_NS,
-    STRANGER_SIZE_MAX,
+    OPEN_TIMEOUT_NS,
+    UNAUTHENTICATED_SIZE_MAX,
     Closed,
     Failed,
     Request,
@@ -21,7 +21,7 @@ from drivers.opcua.wire.conversation import WRAP_AFTER
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from tests.declared_limits import reaches
-from tests.drivers.opcua.channel_rig import Server, client_of, opened, read
+from tests.drivers.opcua.channel_rig import Server, client_of, open_channel_pair, read
 from tests.drivers.opcua.scripted_client import (
     URL,
     ScriptedClient,
@@ -37,17 +37,17 @@ NAMES = [f"{uri.partition('#')[2]}-{mode.name}" for uri, mode in WAYS]
 
 @pytest.mark.parametrize(("uri", "mode"), WAYS, ids=NAMES)
 def test_messages_of_any_length_go_both_ways(uri, mode):
-    client, server = opened(uri, mode)
+    client, server = open_channel_pair(uri, mode)
     for size in (0, 1, 15, 16, 17, 70_000, 200_000):
         request = read(size)
-        talk(client, server, client.ask(request))
+        talk(client, server, client.encode_request(request))
         event = server.events.pop()
         assert isinstance(event, Request)
         assert structures.decode(event.body) == request
         server.channel.send(event.id, event.body)
         sent = server.channel.to_send(0)
         assert max(map(len, sent)) <= CHUNK_SIZE_MAX
-        assert client.take(b"".join(sent)) == [request]
+        assert client.receive(b"".join(sent)) == [request]
 
 
 @pytest.mark.parametrize(("uri", "mode"), WAYS, ids=NAMES)
@@ -55,7 +55,7 @@ def test_messages_can_arrive_byte_by_byte(uri, mode):
     client, server = client_of(uri, mode), Server()
     responses = talk(client, server, *(bytes((byte,)) for byte in client.hello() + client.open()))
     assert len(responses) == 2
-    talk(client, server, *(bytes((byte,)) for byte in client.ask(read())))
+    talk(client, server, *(bytes((byte,)) for byte in client.encode_request(read())))
     assert len(server.events) == 1
 
 
@@ -89,17 +89,17 @@ def test_buffers_are_the_smaller_of_both_sides():
 
 
 def test_server_uses_renewed_token_after_client_does():
-    client, server = opened(*WAYS[2])
+    client, server = open_channel_pair(*WAYS[2])
     old = client.conversation.token
     renewal = client.open(renew=True)
-    late = client.ask(read())  # uses the old token, and is in flight when the new one is issued
+    late = client.encode_request(read())  # uses the old token, and is in flight when the new one is issued
     server.events += server.channel.receive(renewal + late, 0)
     before = server.channel.to_send(0)
     server.channel.send(5, structures.encode(read()))
     assert token_of(server.channel.to_send(0)[0]) == 1
-    client.take(b"".join(before))
+    client.receive(b"".join(before))
     assert client.conversation.token != old
-    talk(client, server, client.ask(read()))
+    talk(client, server, client.encode_request(read()))
     server.channel.send(6, structures.encode(read()))
     assert token_of(server.channel.to_send(0)[0]) == 2
     assert len(server.events) == 2
@@ -110,18 +110,18 @@ def token_of(chunk: bytes) -> int:
 
 
 def test_repeated_renewal_keeps_few_tokens():
-    client, server = opened(*WAYS[2])
+    client, server = open_channel_pair(*WAYS[2])
     for count in range(50):
         now_ns = count * SECOND
         talk(client, server, client.open(renew=True, lifetime_ms=3_000), now_ns=now_ns)
-        talk(client, server, client.ask(read()), now_ns=now_ns)
+        talk(client, server, client.encode_request(read()), now_ns=now_ns)
         assert len(server.channel.conversation._tokens) <= 3
     assert len(server.events) == 50
     assert client.errors == []
 
 
 def test_a_token_that_is_not_renewed_ends_the_channel():
-    client, server = opened(*WAYS[2])
+    client, server = open_channel_pair(*WAYS[2])
     assert client.lifetime_ms == 60_000
     deadline_ns = server.channel.deadline_ns()
     assert deadline_ns == 75 * SECOND
@@ -131,16 +131,16 @@ def test_a_token_that_is_not_renewed_ends_the_channel():
 
 
 def test_expired_token_is_rejected():
-    client, server = opened(*WAYS[2])
-    talk(client, server, client.ask(read()), now_ns=76 * SECOND)
+    client, server = open_channel_pair(*WAYS[2])
+    talk(client, server, client.encode_request(read()), now_ns=76 * SECOND)
     assert client.errors == ["BadSecureChannelTokenUnknown: security token 1 has expired"]
 
 
 def test_client_that_opens_no_channel_times_out():
     server = Server()
     assert server.channel.to_send(5) == []
-    assert server.channel.deadline_ns() == OPEN_NS + 5
-    (failed,) = server.channel.on_deadline(OPEN_NS + 5)
+    assert server.channel.deadline_ns() == OPEN_TIMEOUT_NS + 5
+    (failed,) = server.channel.on_deadline(OPEN_TIMEOUT_NS + 5)
     assert failed.status == StatusCode.BadTimeout
 
 
@@ -148,24 +148,24 @@ def test_client_that_opens_no_channel_times_out():
 
 
 def test_sequence_numbers_wrap():
-    client, server = opened(*WAYS[2])
+    client, server = open_channel_pair(*WAYS[2])
     for conversation in (client.conversation, server.channel.conversation):
         conversation._sent = conversation._received = WRAP_AFTER - 1
     for _ in range(4):
-        talk(client, server, client.ask(read()))
+        talk(client, server, client.encode_request(read()))
         server.channel.send(5, structures.encode(read()))
         assert len(talk(client, server)) == 1
     assert client.conversation._sent == 2
 
 
 def test_a_repeated_message_ends_the_channel():
-    client, server = opened(*WAYS[2])
-    message = client.ask(read())
+    client, server = open_channel_pair(*WAYS[2])
+    message = client.encode_request(read())
     talk(client, server, message, message)
     assert isinstance(server.events[0], Request)
     assert server.events[1].status == StatusCode.BadSequenceNumberInvalid
     assert len(client.errors) == 1
-    assert server.channel.receive(client.ask(read()), 0) == []
+    assert server.channel.receive(client.encode_request(read()), 0) == []
 
 
 # Protocol violations
@@ -173,10 +173,10 @@ def test_a_repeated_message_ends_the_channel():
 
 @pytest.mark.parametrize(("uri", "mode"), WAYS[1:], ids=NAMES[1:])
 def test_modified_byte_is_detected_at_any_offset(uri, mode):
-    length = len(opened(uri, mode)[0].ask(read()))
+    length = len(open_channel_pair(uri, mode)[0].encode_request(read()))
     for offset in {16, 24, length // 2, length - 33, length - 1}:
-        client, server = opened(uri, mode)
-        message = bytearray(client.ask(read()))
+        client, server = open_channel_pair(uri, mode)
+        message = bytearray(client.encode_request(read()))
         message[offset] ^= 1
         talk(client, server, bytes(message))
         assert [event.status for event in server.events] == [StatusCode.BadSecurityChecksFailed]
@@ -210,19 +210,19 @@ def _unknown_mode(client: ScriptedClient) -> bytes:
 
 def _other_channel(client: ScriptedClient) -> bytes:
     client.conversation.channel_id += 1
-    return client.ask(read())
+    return client.encode_request(read())
 
 
 def _unknown_token(client: ScriptedClient) -> bytes:
     assert client.conversation.token is not None
     client.conversation.token = client.conversation.token._replace(id=99)
-    return client.ask(read())
+    return client.encode_request(read())
 
 
 def _other_request_within(client: ScriptedClient) -> bytes:
     first = client.conversation.send(MESSAGE, 5, bytes(70_000))[0]
     client.conversation._sent -= 1
-    return first + client.ask(read())
+    return first + client.encode_request(read())
 
 
 @pytest.mark.parametrize(
@@ -244,7 +244,7 @@ def _other_request_within(client: ScriptedClient) -> bytes:
     ],
 )
 def test_protocol_violation_returns_status(say, status):
-    client, server = opened(*WAYS[2])
+    client, server = open_channel_pair(*WAYS[2])
     talk(client, server, say(client))
     assert [event.status for event in server.events] == [status]
     assert client.errors[0].startswith(status.name)
@@ -253,16 +253,16 @@ def test_protocol_violation_returns_status(say, status):
 @pytest.mark.parametrize("first", ["open", "ask"])
 def test_hello_must_be_first_message(first):
     client, server = client_of(), Server()
-    other = opened()[0]
-    talk(client, server, client.open() if first == "open" else other.ask(read()))
+    other = open_channel_pair()[0]
+    talk(client, server, client.open() if first == "open" else other.encode_request(read()))
     assert client.errors[0].startswith("BadTcpMessageTypeInvalid")
 
 
-@reaches("drivers.opcua.channel.STRANGER_SIZE_MAX")
+@reaches("drivers.opcua.channel.UNAUTHENTICATED_SIZE_MAX")
 def test_message_size_is_limited_for_unauthenticated_clients():
     client, server = client_of(), Server()
     talk(client, server, client.hello(), client.open())
-    talk(client, server, client.ask(read(STRANGER_SIZE_MAX)))
+    talk(client, server, client.encode_request(read(UNAUTHENTICATED_SIZE_MAX)))
     assert client.errors[0].startswith("BadTcpMessageTooLarge")
 
 
@@ -275,7 +275,7 @@ def test_oversized_open_secure_channel_message_is_rejected():
 
 @reaches("drivers.opcua.server.MESSAGE_SIZE_MAX")
 def test_endless_chunks_are_rejected():
-    client, server = opened(message_size_max=100_000)
+    client, server = open_channel_pair(message_size_max=100_000)
     endless = client.conversation.send(MESSAGE, 5, bytes(3_000_000))[:-1]
     talk(client, server, b"".join(endless))
     assert client.errors[0].startswith("BadTcpMessageTooLarge")
@@ -284,7 +284,7 @@ def test_endless_chunks_are_rejected():
 
 
 def test_number_of_empty_chunks_is_limited():
-    client, server = opened(message_size_max=100_000)
+    client, server = open_channel_pair(message_size_max=100_000)
     conversation = client.conversation
     assert conversation.token is not None
     for _ in range(server.channel.sizes.chunks_max + 1):
@@ -295,17 +295,17 @@ def test_number_of_empty_chunks_is_limited():
 
 
 def test_aborted_message_is_discarded():
-    client, server = opened()
+    client, server = open_channel_pair()
     first, *_ = client.conversation.send(MESSAGE, 5, bytes(200_000))
     client.conversation._sent = 2
-    abort = bytearray(client.ask_raw(b"gave up"))
+    abort = bytearray(client.encode_raw_request(b"gave up"))
     abort[3:4] = b"A"
-    talk(client, server, first, bytes(abort), client.ask(read()))
+    talk(client, server, first, bytes(abort), client.encode_request(read()))
     assert [type(event) for event in server.events] == [Request]
 
 
 def test_closing_channel_emits_event():
-    client, server = opened(*WAYS[2])
+    client, server = open_channel_pair(*WAYS[2])
     talk(client, server, client.close())
     assert server.events == [Closed()]
     assert server.channel.deadline_ns() is None

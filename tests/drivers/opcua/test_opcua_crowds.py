@@ -14,7 +14,7 @@ from drivers.opcua.server import OpcUaServer
 from tests.aio.memory import until
 from tests.drivers.opcua.running_server import CONNECTIONS_MAX, VALUE, Reading, running
 from tests.drivers.opcua.scripted_client import ScriptedClient
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 ATTEMPTS = 1000
 AT_ONCE = 100  # the size of the kernel's accept queue
@@ -28,28 +28,30 @@ class SocketClient:
         self._reader = reader
         self._writer = writer
 
-    async def say(self, octets: bytes) -> Any:
+    async def exchange(self, octets: bytes) -> Any:
         """Send `octets` and return the response."""
         self._writer.write(octets)
-        async with asyncio.timeout(patience(5)):
-            while not (responses := self.client.take(await self._reader.read(65_536))):
+        async with asyncio.timeout(scaled_timeout(5)):
+            while not (responses := self.client.receive(await self._reader.read(65_536))):
                 assert not self._reader.at_eof(), self.client.errors
         return responses[0]
 
     async def read(self) -> object:
         request = structures.ReadRequest(nodes_to_read=[structures.ReadValueId(attribute_id=13)])
-        return (await self.say(self.client.ask(request))).results[0].value.value
+        return (await self.exchange(self.client.encode_request(request))).results[0].value.value
 
 
 @asynccontextmanager
-async def logged_in(server: OpcUaServer) -> AsyncIterator[SocketClient]:
+async def logged_in_client(server: OpcUaServer) -> AsyncIterator[SocketClient]:
     assert server.listener.bound is not None
     reader, writer = await asyncio.open_connection(*server.listener.bound)
     client = SocketClient(reader, writer)
-    await client.say(client.client.hello())
-    await client.say(client.client.open())
-    client.client.created(await client.say(client.client.ask(client.client.create_session())))
-    await client.say(client.client.ask(client.client.activate_session()))
+    await client.exchange(client.client.hello())
+    await client.exchange(client.client.open())
+    client.client.on_session_created(
+        await client.exchange(client.client.encode_request(client.client.create_session()))
+    )
+    await client.exchange(client.client.encode_request(client.client.activate_session()))
     try:
         yield client
     finally:
@@ -63,7 +65,7 @@ async def attempt(server: OpcUaServer, data: bytes) -> asyncio.StreamWriter | No
         reader, writer = await asyncio.open_connection(*server.listener.bound)
         try:
             writer.write(data)
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(scaled_timeout(10)):
                 if await reader.read(100):
                     return writer
         except OSError:
@@ -78,7 +80,7 @@ def test_thousand_connection_attempts_do_not_disturb_active_client(tmp_path, cap
     kinds = (ScriptedClient().hello(), b"GET / HTTP/1.1\r\n\r\n")
 
     async def scenario() -> None:
-        async with running(tmp_path, Reading()) as server, logged_in(server) as working:
+        async with running(tmp_path, Reading()) as server, logged_in_client(server) as working:
             accepted: list[asyncio.StreamWriter] = []
             for _ in range(ATTEMPTS // AT_ONCE):
                 flood = [attempt(server, kinds[number % 2]) for number in range(AT_ONCE)]
@@ -91,7 +93,7 @@ def test_thousand_connection_attempts_do_not_disturb_active_client(tmp_path, cap
             for writer in accepted:
                 writer.close()
             await until(lambda: len(server.listener.connections) < CONNECTIONS_MAX)
-            async with logged_in(server) as another:
+            async with logged_in_client(server) as another:
                 assert await another.read() == VALUE
 
     asyncio.run(scenario())

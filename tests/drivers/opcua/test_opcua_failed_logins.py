@@ -3,7 +3,7 @@
 import pytest
 
 from drivers.opcua import failed_logins, structures
-from drivers.opcua.failed_logins import GUESSES, FailedLogins
+from drivers.opcua.failed_logins import FAILURES_BEFORE_DELAY, FailedLogins
 from drivers.opcua.security_policies import POLICIES
 from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.security import SecurityMode
@@ -18,7 +18,9 @@ HOST = "10.0.0.5"
 def test_an_outdated_password_does_not_lock_out_another_user_of_the_host(tmp_path, caplog):
     client = AttachedServer(tmp_path, Reading()).connect(next(iter(POLICIES)), SecurityMode.SIGN_AND_ENCRYPT)
     outdated = structures.UserNameIdentityToken(user_name="historian", password=b"last year's")
-    assert {client.log_in(outdated) for _ in range(GUESSES + 2)} == {StatusCode.BadUserAccessDenied}
+    assert {client.log_in(outdated) for _ in range(FAILURES_BEFORE_DELAY + 2)} == {
+        StatusCode.BadUserAccessDenied
+    }
     right = structures.UserNameIdentityToken(user_name=USER[0], password=USER[1].encode())
     assert client.log_in(right).server_nonce
     [line] = [record for record in caplog.records if "even with the correct password" in record.message]
@@ -27,7 +29,7 @@ def test_an_outdated_password_does_not_lock_out_another_user_of_the_host(tmp_pat
 
 def test_another_users_login_does_not_reset_the_wait():
     logins = FailedLogins("mes")
-    for _ in range(GUESSES):
+    for _ in range(FAILURES_BEFORE_DELAY):
         logins.record(HOST, "admin", 0, is_right=False)
     logins.record(HOST, "viewer", 0, is_right=True)
     with pytest.raises(ServiceError, match="'admin': too many wrong passwords"):
@@ -37,7 +39,7 @@ def test_another_users_login_does_not_reset_the_wait():
 def test_trying_many_names_delays_new_names_but_not_known_users():
     logins = FailedLogins("mes")
     logins.record(HOST, "scada", 0, is_right=True)
-    for number in range(GUESSES + 3):
+    for number in range(FAILURES_BEFORE_DELAY + 3):
         logins.record(HOST, f"user{number}", 0, is_right=False)
     with pytest.raises(ServiceError, match="too many wrong user names"):
         logins.check(HOST, "another", 7 * S)

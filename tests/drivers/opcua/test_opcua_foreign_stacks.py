@@ -10,7 +10,7 @@ import pytest
 
 from drivers.opcua.one_shot_client import Login
 from drivers.opcua.security_policies import NONE_URI, POLICIES
-from drivers.opcua.tools.import_nodes import draft_of
+from drivers.opcua.tools.import_nodes import build_draft
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.api.users.store import Role, UserStore
@@ -20,7 +20,7 @@ from tests.drivers.opcua.live_plant import PLANT, live_plant
 from tests.drivers.opcua.reading_client import reading
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.served import Commands
-from tests.patience import within
+from tests.timeouts import within
 
 pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -115,7 +115,7 @@ def test_our_client_logs_in_with_each_policy(url, tmp_path, policy, security):
 @pytest.mark.parametrize("mode", SecurityMode)
 def test_import_logs_in_and_finds_the_types(stack, url, tmp_path, monkeypatch, mode):
     monkeypatch.chdir(tmp_path)
-    draft = asyncio.run(draft_of(url, Login(USER, PASSWORD), mode=mode))
+    draft = asyncio.run(build_draft(url, Login(USER, PASSWORD), mode=mode))
     types = {tag.name: tag.keys.get("type", "float") for tag in draft.devices["Press"].tags.values()}
     assert types == {name: kind for tag, (name, kind, _, _) in TAGS[stack.name].items() if tag != "odd_float"}
 

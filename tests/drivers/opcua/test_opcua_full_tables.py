@@ -25,7 +25,7 @@ def server(tmp_path):
         parts: ServerParts = site.parts
         server = parts.make_server(command_service=site.commands, launch=launch, clock=clock)
         server.bind(site.image.snapshot)
-        server.store_in(folder)
+        server.set_state_dir(folder)
         return server
 
     return AttachedServer(tmp_path, make=make)
@@ -35,7 +35,7 @@ def log_in(client, *, subscribes=False):
     client.client.token = NULL_NODE_ID
     assert not isinstance(client.log_in(), int)
     if subscribes:
-        assert not isinstance(client.ask(structures.CreateSubscriptionRequest()), int)
+        assert not isinstance(client.send_request(structures.CreateSubscriptionRequest()), int)
     return client
 
 
@@ -48,7 +48,7 @@ def leak(server, count, *, host="10.0.0.5", subscribes=False):
 
 def is_served(client):
     node = structures.ReadValueId(node_id=NodeId(0, 2259), attribute_id=13)
-    return not isinstance(client.ask(structures.ReadRequest(nodes_to_read=[node])), int)
+    return not isinstance(client.send_request(structures.ReadRequest(nodes_to_read=[node])), int)
 
 
 def findings(server):
@@ -84,48 +84,48 @@ def test_the_only_subscribed_session_of_a_peer_is_never_closed(server):
     assert "turns sessions away" in findings(server)[0]
 
 
-@reaches("drivers.opcua.sessions.RESERVE_MAX", "drivers.opcua.sessions.UNACTIVATED_NS")
+@reaches("drivers.opcua.sessions.RESERVE_MAX", "drivers.opcua.sessions.ACTIVATION_TIMEOUT_NS")
 def test_sessions_that_never_log_in_displace_no_user(server):
     leak(server, sessions.SESSIONS_MAX)
     unauthenticated, table = server.connect(host="10.0.0.9"), server.server.sessions
     for _ in range(3 * sessions.RESERVE_MAX):
-        unauthenticated.ask(unauthenticated.client.create_session())
+        unauthenticated.send_request(unauthenticated.client.create_session())
     assert len(table) == sessions.SESSIONS_MAX + sessions.RESERVE_MAX
     assert sum(session.is_activated for session in table) == sessions.SESSIONS_MAX
     assert is_served(log_in(server.connect(host="10.0.0.6")))
-    server.pass_time(sessions.UNACTIVATED_NS / 1e9 + 1)
+    server.pass_time(sessions.ACTIVATION_TIMEOUT_NS / 1e9 + 1)
     assert len(table) == sessions.SESSIONS_MAX
 
 
 @reaches("drivers.opcua.sessions.TIMEOUT_MAX_MS")
 def test_a_long_session_timeout_is_revised(server):
     client = server.connect()
-    created = client.ask(client.client.create_session(requested_session_timeout=1e12))
+    created = client.send_request(client.client.create_session(requested_session_timeout=1e12))
     assert created.revised_session_timeout == sessions.TIMEOUT_MAX_MS
 
 
-@reaches("drivers.opcua.sessions.WAITING_MAX")
+@reaches("drivers.opcua.sessions.PENDING_REQUESTS_MAX")
 def test_too_many_pending_requests_are_rejected(server):
     client = log_in(server.connect(), subscribes=True)
-    for _ in range(sessions.WAITING_MAX):
-        assert client.say(client.client.ask(structures.PublishRequest())) == []
-    assert client.ask(structures.ReadRequest()) == StatusCode.BadTooManyOperations
+    for _ in range(sessions.PENDING_REQUESTS_MAX):
+        assert client.exchange(client.client.encode_request(structures.PublishRequest())) == []
+    assert client.send_request(structures.ReadRequest()) == StatusCode.BadTooManyOperations
 
 
 def test_rejected_subscriptions_and_items_show_in_health(server):
     client = log_in(server.connect())
     for _ in range(101):
-        response = client.ask(structures.CreateSubscriptionRequest())
+        response = client.send_request(structures.CreateSubscriptionRequest())
     assert response == StatusCode.BadTooManySubscriptions
     (finding,) = findings(server)
     assert "turned subscriptions away" in finding
     subscriptions = server.server._point_services.subscribing.subscriptions
     subscriptions.items = subscriptions.limits.items_max
     request = structures.CreateMonitoredItemsRequest(
-        subscription_id=next(subscriptions.owned())[1].id,
+        subscription_id=next(subscriptions.with_sessions())[1].id,
         items_to_create=[structures.MonitoredItemCreateRequest()],
     )
-    assert client.ask(request).results[0].status_code == StatusCode.BadTooManyMonitoredItems
+    assert client.send_request(request).results[0].status_code == StatusCode.BadTooManyMonitoredItems
     assert "is full and turns monitored items away" in findings(server)[0]
 
 

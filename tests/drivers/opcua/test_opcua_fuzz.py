@@ -23,8 +23,8 @@ from gateway.core.alarms import AlarmState
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.attached import AttachedServer
-from tests.drivers.opcua.channel_rig import opened, read
-from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, filled, messages
+from tests.drivers.opcua.channel_rig import open_channel_pair, read
+from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, messages, random_structure
 from tests.drivers.opcua.served import SITE, ServedSite
 
 SPOILED = 100_000
@@ -33,7 +33,7 @@ CHANNELS = 1_000
 REQUESTS = 5_000
 
 
-def spoiled(dice: random.Random, octets: bytes) -> bytes:
+def corrupt(dice: random.Random, octets: bytes) -> bytes:
     """Return `octets` with some bytes changed, removed or inserted."""
     data = bytearray(octets)
     for _ in range(dice.randint(1, 4)):
@@ -60,7 +60,7 @@ def test_many_corrupted_messages_are_decoded_or_rejected():
     dice = random.Random(1)
     decoded = rejected = 0
     for _ in range(SPOILED):
-        octets = spoiled(dice, dice.choice(messages()))
+        octets = corrupt(dice, dice.choice(messages()))
         try:
             structures.decode(octets)
         except RemoteProtocolError:
@@ -84,12 +84,12 @@ def test_arbitrary_bytes_are_decoded_or_rejected(octets):
 def test_corrupted_bytes_are_decoded_as_requests_or_rejected(seed):
     """Corrupt either the message or its chunk, and pass it through a channel to the decoder."""
     dice = random.Random(seed)
-    client, server = opened()
+    client, server = open_channel_pair()
     for _ in range(SPOILED_EACH):
         body = dice.choice(messages())
         is_chunk_spoiled = dice.random() < 0.5
-        data = client.ask_raw(body if is_chunk_spoiled else spoiled(dice, body))
-        events = server.channel.receive(spoiled(dice, data) if is_chunk_spoiled else data, 0)
+        data = client.encode_raw_request(body if is_chunk_spoiled else corrupt(dice, body))
+        events = server.channel.receive(corrupt(dice, data) if is_chunk_spoiled else data, 0)
         assert server.channel.conversation._size <= server.channel.sizes.message_max
         for event in events:
             if isinstance(event, Request):
@@ -97,7 +97,7 @@ def test_corrupted_bytes_are_decoded_as_requests_or_rejected(seed):
                     structures.decode(event.body)
             else:
                 assert isinstance(event, Failed | Closed)
-                client, server = opened()
+                client, server = open_channel_pair()
 
 
 @pytest.mark.parametrize("way", [(NONE_URI, SecurityMode.NONE), (next(iter(POLICIES)), SecurityMode.SIGN)])
@@ -105,10 +105,10 @@ def test_corrupted_chunks_produce_only_events(way):
     dice = random.Random(2)
     failures = 0
     for _ in range(CHANNELS if way[0] == NONE_URI else CHANNELS // 10):
-        client, server = opened(*way)
-        message = client.ask(read(dice.choice((3, 70_000))))
+        client, server = open_channel_pair(*way)
+        message = client.encode_request(read(dice.choice((3, 70_000))))
         data = dice.choice((client.hello(), client.open(renew=True), message))
-        server.events += server.channel.receive(spoiled(dice, data), 0)
+        server.events += server.channel.receive(corrupt(dice, data), 0)
         server.events += server.channel.receive(dice.randbytes(40), 0)
         failures += hasattr(server.events[-1], "status") if server.events else 0
         assert server.channel.conversation._size <= server.channel.sizes.message_max
@@ -119,10 +119,10 @@ def test_corrupted_chunks_produce_only_events(way):
 def requests() -> list[Any]:
     """Return requests for the services that require a session."""
     dice = random.Random(5)
-    return [filled(name, dice) for name in SESSION_REQUESTS for _ in range(10)]
+    return [random_structure(name, dice) for name in SESSION_REQUESTS for _ in range(10)]
 
 
-def asked(dice: random.Random, token: NodeId, subscription_id: int) -> bytes:
+def random_request(dice: random.Random, token: NodeId, subscription_id: int) -> bytes:
     """Return an encoded request for this session, either intact or corrupted."""
     header = structures.RequestHeader(authentication_token=token, request_handle=7)
     request = dice.choice(requests())
@@ -133,7 +133,7 @@ def asked(dice: random.Random, token: NodeId, subscription_id: int) -> bytes:
     start = len(structures.encode(header))  # both start with a four-byte type ID
     if len(octets) == start or dice.random() < 0.5:
         return octets
-    return octets[:start] + spoiled(dice, octets[start:])
+    return octets[:start] + corrupt(dice, octets[start:])
 
 
 def test_services_handle_arbitrary_requests(tmp_path, caplog):
@@ -145,7 +145,7 @@ def test_services_handle_arbitrary_requests(tmp_path, caplog):
         site.put("press-1/temp", 21.5)
         server = site.parts.make_server(command_service=site.commands, launch=launch, clock=clock)
         server.bind(site.image.snapshot)
-        server.store_in(folder)
+        server.set_state_dir(folder)
         alarms = AlarmList(AlarmState(source="press-1/temp", condition="high"), now_ns=clock.wall_ns)
         alarms.change(ALARM, is_active=True)
         server.serve_alarms(alarms)
@@ -159,13 +159,17 @@ def test_services_handle_arbitrary_requests(tmp_path, caplog):
             client = server.connect()
             assert not isinstance(client.log_in(), int)
         if number % 10 == 0:
-            subscription = client.ask(structures.CreateSubscriptionRequest(publishing_enabled=True))
-        client.say(client.client.ask_raw(asked(dice, client.client.token, subscription.subscription_id)))
+            subscription = client.send_request(structures.CreateSubscriptionRequest(publishing_enabled=True))
+        client.exchange(
+            client.client.encode_raw_request(
+                random_request(dice, client.client.token, subscription.subscription_id)
+            )
+        )
         if number % 50 == 0:
             server.finish()
             server.pass_time(dice.choice((0.1, 1, 5)))
-            client.heard()
+            client.receive_messages()
     server.finish()
     errors = [record for record in caplog.records if record.exc_info]
     assert not errors, f"{len(errors)}: {errors[0].getMessage()} {errors[0].exc_info}"
-    assert len(server.server._refusals) > 5
+    assert len(server.server._rejections) > 5

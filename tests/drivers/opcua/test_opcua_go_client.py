@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
-from tests.patience import patience, within
+from tests.timeouts import scaled_timeout, within
 
 GOOD = "The operation succeeded. StatusGood (0x0)"
 PROGRAM = Path(__file__).with_name("go_peer")
@@ -29,7 +29,7 @@ def test_gopcua_browses_writes_calls_subscribes_and_reads_history(tmp_path):
     if go is None:
         pytest.skip("go is missing")
     peer = tmp_path / "peer"
-    subprocess.run([go, "build", "-o", str(peer), "."], cwd=PROGRAM, check=True, timeout=patience(120))
+    subprocess.run([go, "build", "-o", str(peer), "."], cwd=PROGRAM, check=True, timeout=scaled_timeout(120))
     key = key_of("client").private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,

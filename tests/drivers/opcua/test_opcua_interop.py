@@ -16,8 +16,8 @@ from drivers.opcua.wire.security import SecurityMode
 from gateway.api.users.store import Role
 from tests.drivers.opcua.running_server import USER, VALUE, Reading, running, url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
-from tests.patience import patience, slowness, within
 from tests.peers import require
+from tests.timeouts import scaled_timeout, slowness, within
 
 pytestmark = pytest.mark.interop
 
@@ -46,7 +46,7 @@ async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: 
     from asyncua.crypto import security_policies
 
     logging.getLogger("asyncua").setLevel(logging.ERROR)
-    client = Client(url, timeout=patience(4))
+    client = Client(url, timeout=scaled_timeout(4))
     client.application_uri = CLIENT_URI
     if login == "password":
         client.set_user(USER[0])
@@ -139,7 +139,9 @@ def test_wireshark_decodes_server_messages(tmp_path, files):
     async def scenario() -> None:
         async with running(tmp_path / "pki", Reading(), modes=[SecurityMode.NONE]) as server:
             port = server.listener.bound[1]
-            relay = await asyncio.start_server(lambda *near: relayed(*near, port, sent), "127.0.0.1", 0)
+            relay = await asyncio.start_server(
+                lambda *near: relay_connection(*near, port, sent), "127.0.0.1", 0
+            )
             async with relay:
                 host, near_port = relay.sockets[0].getsockname()
                 url = f"opc.tcp://{host}:{near_port}/"
@@ -163,7 +165,7 @@ def test_wireshark_decodes_server_messages(tmp_path, files):
     assert f"Double: {VALUE:g}" in output
 
 
-async def relayed(
+async def relay_connection(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, port: int, sent: list[bytes]
 ) -> None:
     """Relay a connection to the server, and append the server's data to `sent`."""

@@ -10,7 +10,7 @@ from asyncua import Client, ua
 from drivers.opcua import structures
 from gateway.aio.ordered_parsing import INLINE_BYTES_MAX
 from tests.drivers.opcua.running_server import VALUE, Reading, running, url_of
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def test_a_large_request_is_decoded_on_a_thread_and_not_overtaken(
@@ -24,7 +24,7 @@ def test_a_large_request_is_decoded_on_a_thread_and_not_overtaken(
 
     async def main() -> None:
         async with running(tmp_path, Reading()) as server:
-            client = Client(url_of(server), timeout=patience(10), watchdog_intervall=3600)
+            client = Client(url_of(server), timeout=scaled_timeout(10), watchdog_intervall=3600)
             async with client:
                 monkeypatch.setattr(structures, "decode", recording_decode)
                 nodes = [client.get_node(ua.NodeId("x" * size, 1)) for size in (INLINE_BYTES_MAX, 1)]

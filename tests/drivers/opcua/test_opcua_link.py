@@ -4,7 +4,7 @@ import pytest
 
 from drivers.opcua.wire.security import SecurityMode
 from gateway.config.load import check
-from gateway.pipeline.plan.open_doors import open_doors
+from gateway.pipeline.plan.security_warnings import security_warnings
 from tests.config.kinds import kinds
 from tests.drivers.opcua.served import ServedSite
 
@@ -20,13 +20,13 @@ expose: [{link: mes, points: {%s}}]
 WRITABLE = "d/a: {write: true}"
 
 
-def checked(folder, link, points=WRITABLE):
+def check_config(folder, link, points=WRITABLE):
     (folder / "gateway.yaml").write_text(SITE % (link, points))
     return check(folder, kinds())
 
 
 def test_default_requires_security_and_rejects_anonymous(tmp_path):
-    offer = ServedSite(tmp_path).server._offer
+    offer = ServedSite(tmp_path).server._endpoint_settings
     assert offer.anonymous is None
     assert {*offer.modes} == {SecurityMode.SIGN, SecurityMode.SIGN_AND_ENCRYPT}
 
@@ -45,9 +45,9 @@ def test_default_requires_security_and_rejects_anonymous(tmp_path):
     ],
 )
 def test_server_writable_by_any_client_gets_warning(tmp_path, link, points, is_open):
-    report = checked(tmp_path, link, points)
+    report = check_config(tmp_path, link, points)
     assert not report.errors
-    warnings = [problem.found for problem in open_doors(report.site)]
+    warnings = [problem.found for problem in security_warnings(report.site)]
     assert warnings == (["a server on 0.0.0.0:4840 that accepts writes from any client"] if is_open else [])
 
 
@@ -63,12 +63,12 @@ def test_server_writable_by_any_client_gets_warning(tmp_path, link, points, is_o
     ],
 )
 def test_invalid_key_error_names_expected_value(tmp_path, link, error):
-    (message,) = checked(tmp_path, link).errors
+    (message,) = check_config(tmp_path, link).errors
     assert error in message
 
 
 def test_a_point_has_no_stride(tmp_path):
-    (message,) = checked(tmp_path, "listen: 0.0.0.0", "d/a: {stride: 2}").errors
+    (message,) = check_config(tmp_path, "listen: 0.0.0.0", "d/a: {stride: 2}").errors
     assert "no stride: OPC UA points have names, not addresses" in message
 
 

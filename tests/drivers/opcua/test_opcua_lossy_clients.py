@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.point import ValueType
 from tests.drivers.opcua.subscribing import Client, Plant, values_of
@@ -32,7 +32,7 @@ class LossyClient(Client):
         self.lost = 0
         self.republished = 0
 
-    def _take(self, response):
+    def _on_response(self, response):
         self.under_way -= 1
         if not self.connected:
             return False
@@ -63,7 +63,7 @@ class LossyClient(Client):
         while self.connected and self.under_way < ASKED_AHEAD:
             self.under_way += 1
             read, self.read = self.read, []
-            self.ask(acknowledges=read)
+            self.send_publish(acknowledges=read)
 
 
 @seeds(20, of=400)
@@ -74,7 +74,7 @@ def test_every_value_arrives_once_and_in_order(seed):
     client = LossyClient(plant, chance)
     expected = [[0.0] for _ in range(POINTS)]
     for step in range(1, 300):
-        plant.pass_to(step * 30)
+        plant.advance_to(step * 30)
         client.step()
         if step < 250 and chance.random() < 0.5:
             column = chance.randrange(POINTS)
@@ -83,7 +83,7 @@ def test_every_value_arrives_once_and_in_order(seed):
     client.connected, client.chance = True, random.Random()
     client.chance.random = lambda: 1.0  # nothing is lost any more
     for step in range(300, 400):
-        plant.pass_to(step * 30)
+        plant.advance_to(step * 30)
         client.step()
     assert client.told == expected
     assert client.lost
@@ -94,6 +94,6 @@ def test_republish_of_unavailable_message_is_rejected():
     plant = Plant()
     client = Client(plant)
     subscription = client.subscribe()
-    with pytest.raises(Refused) as raised:
+    with pytest.raises(SubscriptionError) as raised:
         plant.server.republish("mes", subscription.id, 1)
     assert raised.value.status is StatusCode.BadMessageNotAvailable

@@ -3,7 +3,7 @@
 import gc
 import tracemalloc
 
-from drivers.opcua.nodes.served_points import ServedPoints, ShownColumns
+from drivers.opcua.nodes.served_points import ExposedColumns, ServedPoints
 from drivers.opcua.quality import built_in_type
 from gateway.core.point import Layout, Point, ValueType
 
@@ -33,7 +33,7 @@ def size_of_server(device_layouts):
     try:
         points = ServedPoints(
             {
-                layout: ShownColumns(bytes(bytearray(kinds)), bytes(TAGS_OF_DEVICE))
+                layout: ExposedColumns(bytes(bytearray(kinds)), bytes(TAGS_OF_DEVICE))
                 for layout in device_layouts
             },
             calculated={},

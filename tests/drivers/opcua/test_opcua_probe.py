@@ -14,12 +14,12 @@ from click.testing import CliRunner
 from drivers.opcua import structures
 from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client_channel import ClientChannel, Security
-from drivers.opcua.one_shot_client import Login, choose
+from drivers.opcua.one_shot_client import Login, choose_security
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.commands import probe as probe_command
 from drivers.opcua.tools.probe import APPLICATION_URI, Options, probe, write_value
-from drivers.opcua.tools.typed import parse_value, parse_variant
-from drivers.opcua.wire.chunks import error_message, error_of
+from drivers.opcua.tools.value_parsing import parse_value, parse_variant
+from drivers.opcua.wire.chunks import error_message, format_error
 from drivers.opcua.wire.conversation import Token
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType, DataValue, LocalizedText, NodeId, Variant
@@ -29,8 +29,8 @@ from tests.drivers.opcua.attached import server_identity
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import WALL_NS
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 
@@ -40,7 +40,9 @@ class Probe:
     def __init__(self, folder: Path, url: str, **options: Any) -> None:
         self.folder = folder / "probe"
         values = {"mode": None, "login": Login(), "depth": 1, "for_s": 0.5, "is_sure": True}
-        self._options = {"url": url, "certificates": self.folder, "within_s": patience(5)} | values | options
+        self._options = (
+            {"url": url, "certificates": self.folder, "within_s": scaled_timeout(5)} | values | options
+        )
 
     @property
     def certificate(self) -> bytes:
@@ -113,7 +115,7 @@ def test_probe_actions_against_own_server(tmp_path):
 
     async def scenario() -> None:
         async with live_plant(tmp_path) as server:
-            server.store_in(tmp_path)
+            server.set_state_dir(tmp_path)
             await run_actions(server)
 
     asyncio.run(scenario())
@@ -124,7 +126,7 @@ class SlowDevice:
 
     values = iter([1.0, 1.0, 1.0, 2.5])
 
-    async def ask(self, request: Any) -> Any:
+    async def send(self, request: Any) -> Any:
         if isinstance(request, structures.WriteRequest):
             return structures.WriteResponse(results=[0])
         value = DataValue(Variant(BuiltInType.DOUBLE, next(self.values)))
@@ -254,18 +256,18 @@ def test_usage_errors_are_reported_before_connecting(words, fault):
 
 def test_server_without_usable_endpoint_is_reported():
     with pytest.raises(GatewayError, match="no suitable endpoint; the server offers: none"):
-        choose([], server_identity(), mode=None)
+        choose_security([], server_identity(), mode=None)
 
 
 def test_status_of_error_or_aborted_response_is_reported():
     """Many servers send only the status code, without a reason text."""
     status = (0x80B90000).to_bytes(4, "little")  # BadResponseTooLarge
-    assert error_of(b"ERRF\x10\0\0\0" + status + b"\xff\xff\xff\xff") == "BadResponseTooLarge"
-    assert error_of(error_message(0x80B90000, "é" * 4096)).startswith("BadResponseTooLarge: éé")
+    assert format_error(b"ERRF\x10\0\0\0" + status + b"\xff\xff\xff\xff") == "BadResponseTooLarge"
+    assert format_error(error_message(0x80B90000, "é" * 4096)).startswith("BadResponseTooLarge: éé")
     assert len(error_message(0x80B90000, "é" * 4096)) == 16 + 4096
     client = ClientChannel("opc.tcp://server", Security(), bytes)
     client._conversation.add_token(Token(1, SecurityMode.NONE, None, None, 10), use_now=True, now_ns=0)
     body = (1).to_bytes(4, "little") * 2 + status + b"\xff\xff\xff\xff"
     chunk = b"MSGA" + (16 + len(body)).to_bytes(4, "little") + bytes(4) + (1).to_bytes(4, "little") + body
     with pytest.raises(RemoteProtocolError, match=r"aborted its response: BadResponseTooLarge$"):
-        client.take(chunk, 0)
+        client.receive(chunk, 0)

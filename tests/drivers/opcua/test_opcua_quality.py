@@ -2,7 +2,7 @@
 
 import pytest
 
-from drivers.opcua.quality import built_in_type, data_value, quality_of, status_of, value_type
+from drivers.opcua.quality import built_in_type, data_value, quality_to_status, status_to_quality, value_type
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core import quality as q
@@ -28,14 +28,16 @@ from gateway.core.point import ValueType
     ],
 )
 def test_quality_and_status_round_trip(quality, status):
-    assert status_of(q.parse(quality)) == status
-    assert q.describe(quality_of(status)) == quality
+    assert quality_to_status(q.parse(quality)) == status
+    assert q.describe(status_to_quality(status)) == quality
 
 
 def test_every_quality_maps_to_status_of_same_severity():
     reasons = sum(q.REASON_NAMES)
     for level, severity in ((q.GOOD, 0), (q.UNCERTAIN, 1), (q.BAD, 2)):
-        assert {status_of(level | reason) >> 30 for reason in (*q.REASON_NAMES, reasons)} - {severity} == (
+        assert {quality_to_status(level | reason) >> 30 for reason in (*q.REASON_NAMES, reasons)} - {
+            severity
+        } == (
             {0} if level == q.UNCERTAIN else set()  # the value is good if only the clock is uncertain
         )
 
@@ -52,7 +54,7 @@ def test_every_quality_maps_to_status_of_same_severity():
     ],
 )
 def test_third_party_status_codes_keep_their_severity(status, quality):
-    assert q.describe(quality_of(status)) == quality
+    assert q.describe(status_to_quality(status)) == quality
 
 
 def test_a_bad_reading_has_no_value_and_an_uncertain_one_has():

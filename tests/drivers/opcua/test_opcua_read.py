@@ -86,8 +86,13 @@ def test_access_depends_on_configuration_and_user(site):
         ],
         timestamps_to_return=3,
     )
-    assert [data.value.value for data in site.ask(request).results] == [3, 3, 1, 1]
-    assert [data.value.value for data in site.ask(request, Session(Role.VIEWER)).results] == [3, 1, 1, 1]
+    assert [data.value.value for data in site.call_service(request).results] == [3, 3, 1, 1]
+    assert [data.value.value for data in site.call_service(request, Session(Role.VIEWER)).results] == [
+        3,
+        1,
+        1,
+        1,
+    ]
 
 
 def test_every_attribute_of_every_class(site):
@@ -173,7 +178,7 @@ def test_invalid_read_requests_are_rejected(site):
     read_value_id = structures.ReadValueId(
         node_id=TEMP, attribute_id=13, data_encoding=QualifiedName(0, "Default XML")
     )
-    response = site.ask(structures.ReadRequest(nodes_to_read=[read_value_id]))
+    response = site.call_service(structures.ReadRequest(nodes_to_read=[read_value_id]))
     assert response.results[0].status == StatusCode.BadDataEncodingInvalid
 
 

@@ -33,7 +33,7 @@ class Plant(ServedSite):
             id="1", device="press-1", tag="sp", value=value, issuer="test", received_ns=NOW,
             deadline_monotonic_ns=0,
         )  # fmt: skip
-        self.server.commanded(command, command.result(outcome))
+        self.server.on_command_result(command, command.result(outcome))
 
     def finish(self):
         async def main():

@@ -36,7 +36,7 @@ def server(tmp_path, reading) -> AttachedServer:
 
 def read(client: AttachedClient) -> Any:
     """Read a value. Return 21.5 if the client is served, otherwise the status code."""
-    response = client.ask(READ(nodes_to_read=VALUES))
+    response = client.send_request(READ(nodes_to_read=VALUES))
     return response if isinstance(response, int) else response.results[0].value.value
 
 
@@ -50,7 +50,7 @@ def test_session_resumes_on_new_connection(server, reading):
     second = server.connect(*ENCRYPTED)
     second.client.token, second.client.server_nonce = first.client.token, session.nonce
     assert read(second) == StatusCode.BadSessionIdInvalid  # it must first be activated on this connection
-    assert second.ask(second.client.activate_session()).server_nonce == session.nonce
+    assert second.send_request(second.client.activate_session()).server_nonce == session.nonce
     assert read(second) == 21.5
     assert reading.closed == []
 
@@ -62,13 +62,13 @@ def test_a_session_belongs_to_one_certificate_and_user(server):
     (server.trusted / "other.der").write_bytes(der(certificate_of("other")))
     thief = server.connect(*ENCRYPTED, name="other")
     thief.client.token, thief.client.server_nonce = first.client.token, session.nonce
-    assert thief.ask(thief.client.activate_session()) == StatusCode.BadSecurityChecksFailed
+    assert thief.send_request(thief.client.activate_session()) == StatusCode.BadSecurityChecksFailed
     assert read(thief) == StatusCode.BadSessionIdInvalid
     reconnected = server.connect(*ENCRYPTED)
     reconnected.client.token, reconnected.client.server_nonce = first.client.token, session.nonce
     other_user = structures.UserNameIdentityToken(user_name=USER[0], password=USER[1].encode())
     assert (
-        reconnected.ask(reconnected.client.activate_session(other_user))
+        reconnected.send_request(reconnected.client.activate_session(other_user))
         == StatusCode.BadIdentityTokenRejected
     )
     assert read(first) == 21.5
@@ -90,7 +90,7 @@ def test_idle_session_times_out_and_services_are_notified(server, reading):
 def test_a_closed_session_is_closed(server, reading):
     client = server.connect()
     client.log_in()
-    client.ask(structures.CloseSessionRequest(delete_subscriptions=True))
+    client.send_request(structures.CloseSessionRequest(delete_subscriptions=True))
     ((_, deletes),) = reading.closed
     assert deletes
     assert read(client) == StatusCode.BadSessionIdInvalid
@@ -99,7 +99,7 @@ def test_a_closed_session_is_closed(server, reading):
 @pytest.mark.parametrize(("asked_ms", "given_ms"), [(1.0, 10_000.0), (1e12, 3_600_000.0), (0.0, 3_600_000.0)])
 def test_session_timeout_is_clamped(server, asked_ms, given_ms):
     client = server.connect()
-    created = client.ask(client.client.create_session(requested_session_timeout=asked_ms))
+    created = client.send_request(client.client.create_session(requested_session_timeout=asked_ms))
     assert created.revised_session_timeout == given_ms
     assert created.max_request_message_size == MESSAGE_SIZE_MAX
 
@@ -109,7 +109,7 @@ def test_unactivated_sessions_are_evicted(server):
     working.log_in()
     for _ in range(20):
         idle = server.connect()
-        idle.ask(idle.client.create_session())
+        idle.send_request(idle.client.create_session())
         assert len(server.server.sessions) <= 5
     assert read(working) == 21.5
     server.pass_time(11)
@@ -135,28 +135,30 @@ def test_pending_request_can_be_cancelled(server):
     late = []
     server.server.services[READ] = lambda session, request, _: late.append((session, request))
     (handle,) = {client.client._count + 1}
-    assert client.say(client.client.ask(READ())) == []
-    service_fault, response = client.say(client.client.ask(structures.CancelRequest(request_handle=handle)))
+    assert client.exchange(client.client.encode_request(READ())) == []
+    service_fault, response = client.exchange(
+        client.client.encode_request(structures.CancelRequest(request_handle=handle))
+    )
     assert service_fault.response_header.service_result == StatusCode.BadRequestCancelledByClient
     assert service_fault.response_header.request_handle == handle
     assert response.cancel_count == 1
     ((session, request),) = late
-    assert not session.answer(request, structures.ReadResponse())
+    assert not session.respond(request, structures.ReadResponse())
 
 
 def test_request_on_unactivated_session_fails_and_closes_it(server):
     client = server.connect()
-    client.client.created(client.ask(client.client.create_session()))
+    client.client.on_session_created(client.send_request(client.client.create_session()))
     assert read(client) == StatusCode.BadSessionNotActivated
-    assert client.ask(client.client.activate_session()) == StatusCode.BadSessionIdInvalid
+    assert client.send_request(client.client.activate_session()) == StatusCode.BadSessionIdInvalid
 
 
 def test_invalid_client_signature_is_rejected(server):
     client = server.connect(*ENCRYPTED)
-    client.client.created(client.ask(client.client.create_session()))
+    client.client.on_session_created(client.send_request(client.client.create_session()))
     request = client.client.activate_session()
     request.client_signature.signature = sign(POLICIES[BASIC], key_of("client"), b"something else")
-    assert client.ask(request) == StatusCode.BadApplicationSignatureInvalid
+    assert client.send_request(request) == StatusCode.BadApplicationSignatureInvalid
 
 
 @pytest.mark.parametrize(
@@ -187,7 +189,7 @@ def test_correct_password_is_accepted_after_wrong_one(server):
     client = server.connect(*ENCRYPTED)
     for wrong_token in (password_token(password=b"wrong"), password_token(user_name="nobody")):
         assert client.log_in(wrong_token) == StatusCode.BadUserAccessDenied
-    assert client.ask(client.client.activate_session(password_token())).server_nonce
+    assert client.send_request(client.client.activate_session(password_token())).server_nonce
 
 
 def test_repeated_wrong_passwords_increase_delay(server):
@@ -210,7 +212,7 @@ def test_repeated_wrong_passwords_increase_delay(server):
 
 def test_role_change_and_user_removal_apply_to_open_session(server, tmp_path, reading):
     client = server.connect(*ENCRYPTED)
-    client.say(client.client.open(renew=True, lifetime_ms=600_000))
+    client.exchange(client.client.open(renew=True, lifetime_ms=600_000))
     client.log_in(password_token())
     assert read(client) == 21.5
     (session,) = reading.sessions
@@ -270,7 +272,7 @@ def test_invalid_identity_token_returns_status(server, way, token, status):
 def test_an_encrypted_password_cannot_be_used_again(server):
     """An encrypted password contains the nonce of its session."""
     client = server.connect(BASIC, SecurityMode.SIGN)
-    client.client.created(client.ask(client.client.create_session()))
+    client.client.on_session_created(client.send_request(client.client.create_session()))
     envelope = client.client.envelope
     assert envelope is not None
     secret = USER[1].encode() + client.client.server_nonce
@@ -278,7 +280,7 @@ def test_an_encrypted_password_cannot_be_used_again(server):
         encryption_algorithm=POLICIES[BASIC].encryption_algorithm,
         password=envelope.encrypt(len(secret).to_bytes(4, "little") + secret),
     )
-    assert client.ask(client.client.activate_session(token)).server_nonce
+    assert client.send_request(client.client.activate_session(token)).server_nonce
     assert server.connect(BASIC, SecurityMode.SIGN).log_in(token) == StatusCode.BadIdentityTokenInvalid
 
 
@@ -289,22 +291,22 @@ def test_endpoints_have_the_host_that_the_client_asked_for(server):
     """Behind NAT and in containers, only the client knows the host name."""
     client = server.connect()
     for url in ("opc.tcp://plant.example:14840/gw", None):
-        response = client.ask(structures.GetEndpointsRequest(endpoint_url=url))
+        response = client.send_request(structures.GetEndpointsRequest(endpoint_url=url))
         assert {endpoint.endpoint_url for endpoint in response.endpoints} == {url or URL}
         assert len(response.endpoints) == 7
         assert all(
             endpoint.server_certificate == server_identity().certificate for endpoint in response.endpoints
         )
-        (application,) = client.ask(structures.FindServersRequest(endpoint_url=url)).servers
+        (application,) = client.send_request(structures.FindServersRequest(endpoint_url=url)).servers
         assert (application.application_uri, list(application.discovery_urls)) == (SERVER_URI, [url or URL])
-    assert client.ask(structures.GetEndpointsRequest(profile_uris=["https"])).endpoints == []
-    assert client.ask(structures.FindServersRequest(server_uris=["urn:other"])).servers == []
+    assert client.send_request(structures.GetEndpointsRequest(profile_uris=["https"])).endpoints == []
+    assert client.send_request(structures.FindServersRequest(server_uris=["urn:other"])).servers == []
 
 
 def test_unsecured_channel_allows_only_discovery(tmp_path):
     server = AttachedServer(tmp_path, Reading(), modes=[SecurityMode.SIGN_AND_ENCRYPT])
     client = server.connect()
-    assert len(client.ask(structures.GetEndpointsRequest()).endpoints) == 3
+    assert len(client.send_request(structures.GetEndpointsRequest()).endpoints) == 3
     assert client.log_in() == StatusCode.BadSecurityPolicyRejected
     signing = server.connect(BASIC, SecurityMode.SIGN)
     assert signing.client.errors[0].startswith("BadSecurityModeRejected")
@@ -332,7 +334,7 @@ def test_untrusted_client_is_rejected_and_disconnected(server):
 def test_unsupported_or_malformed_request_returns_status(server, caplog):
     client = server.connect()
     client.log_in()
-    assert client.ask(structures.QueryFirstRequest()) == StatusCode.BadServiceUnsupported
+    assert client.send_request(structures.QueryFirstRequest()) == StatusCode.BadServiceUnsupported
     request = READ(nodes_to_read=VALUES)
     request.request_header.request_handle = 99
     broken = structures.encode(request)[:-3]
@@ -342,7 +344,7 @@ def test_unsupported_or_malformed_request_returns_status(server, caplog):
         (b"", StatusCode.BadServiceUnsupported, 0),
         (b"\1\4\xff\xff", StatusCode.BadServiceUnsupported, 0),
     ):
-        (response,) = client.say(client.client.ask_raw(body))
+        (response,) = client.exchange(client.client.encode_raw_request(body))
         assert isinstance(response, structures.ServiceFault)
         assert (response.response_header.service_result, response.response_header.request_handle) == (
             status,
@@ -354,7 +356,7 @@ def test_unsupported_or_malformed_request_returns_status(server, caplog):
     server.pass_time(3_601)
     client = server.connect()
     caplog.clear()
-    client.say(client.client.ask_raw(b""))
+    client.exchange(client.client.encode_raw_request(b""))
     assert len(caplog.records) == 1
 
 
@@ -370,7 +372,7 @@ def test_response_too_large_for_client_is_service_fault(server):
     client = server.connect()
     client.log_in()
     client.link.session.conversation.send_message_size_max = 1000
-    assert client.ask(READ(nodes_to_read=VALUES * 100)) == StatusCode.BadResponseTooLarge
+    assert client.send_request(READ(nodes_to_read=VALUES * 100)) == StatusCode.BadResponseTooLarge
     assert read(client) == 21.5
 
 
@@ -381,7 +383,7 @@ def test_client_that_does_not_read_responses_is_dropped(server, monkeypatch):
     client.log_in()
     request = READ(nodes_to_read=VALUES * 500)
     for _ in range(200):
-        client.link.link_events(client.link.session.receive(client.client.ask(request), 0))
+        client.link.link_events(client.link.session.receive(client.client.encode_request(request), 0))
         if client.connection.dropped:
             break
     assert client.connection.dropped == "the client sends requests but does not read responses"
@@ -394,7 +396,7 @@ def test_anonymous_login_is_rejected_unless_allowed(tmp_path, reading):
         client = server.connect(*ENCRYPTED)
         assert client.log_in(token) == StatusCode.BadIdentityTokenRejected
         assert read(client) == StatusCode.BadSessionNotActivated
-    (endpoint, *_) = client.ask(structures.GetEndpointsRequest()).endpoints
+    (endpoint, *_) = client.send_request(structures.GetEndpointsRequest()).endpoints
     assert [policy.policy_id for policy in endpoint.user_identity_tokens] == ["username", "certificate"]
     user = structures.UserNameIdentityToken(user_name=USER[0], password=USER[1].encode())
     assert not isinstance(server.connect(*ENCRYPTED).log_in(user), int)
@@ -420,9 +422,9 @@ def test_frame_monitor_decodes_encrypted_channel_without_secrets(server):
     client = server.connect(*ENCRYPTED)
     client.log_in(password_token())
     values = [structures.ReadValueId(node_id=NodeId(1, "press-1/temp"), attribute_id=13)]
-    client.ask(READ(nodes_to_read=values * 20))
-    client.ask(structures.QueryFirstRequest())
-    client.say(b"GET / HTTP/1.1\r\n")
+    client.send_request(READ(nodes_to_read=values * 20))
+    client.send_request(structures.QueryFirstRequest())
+    client.exchange(b"GET / HTTP/1.1\r\n")
     frames, _ = server.server.frames.read(0)
     texts = [frame.text.partition(": ")[2] for frame in frames]
     assert [text.split()[1] for text in texts[:4]] == [

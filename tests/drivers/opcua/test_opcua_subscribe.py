@@ -4,7 +4,7 @@ import pytest
 
 from drivers.opcua import structures
 from drivers.opcua.services import ServiceError
-from drivers.opcua.subscriptions.monitoring import ITEMS_MAX, TURN
+from drivers.opcua.subscriptions.monitoring import BATCH_SIZE, ITEMS_MAX
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 from gateway.pipeline.flow.image import Image
@@ -25,7 +25,7 @@ def site(tmp_path):
 def test_many_items_are_created_in_slices_and_report_after_response(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
-    request = client.items(subscription, *[point("press-1/temp")] * (2 * TURN + 1))
+    request = client.items(subscription, *[point("press-1/temp")] * (2 * BATCH_SIZE + 1))
     create = site.services[structures.CreateMonitoredItemsRequest]
     assert create(client, request, site.clock.wall_ns()) is None
     client.publish()
@@ -34,16 +34,16 @@ def test_many_items_are_created_in_slices_and_report_after_response(site):
     assert client.values == []
     site.finish()
     results = structures.decode(structures.encode(client.answers[-1])).results
-    assert [result.status_code for result in results] == [0] * (2 * TURN + 1)
+    assert [result.status_code for result in results] == [0] * (2 * BATCH_SIZE + 1)
     client.publish()
     pass_time(site, 1)
-    assert client.values == [20.0] * (2 * TURN + 1)
+    assert client.values == [20.0] * (2 * BATCH_SIZE + 1)
 
 
 def test_many_items_are_modified_in_slices(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
-    created = client.monitor(subscription, *[point("press-1/temp")] * (TURN + 1))
+    created = client.monitor(subscription, *[point("press-1/temp")] * (BATCH_SIZE + 1))
     request = structures.ModifyMonitoredItemsRequest(
         subscription_id=subscription,
         timestamps_to_return=2,
@@ -62,19 +62,19 @@ def test_many_items_are_modified_in_slices(site):
     site.put("press-1/temp", 22.0)
     site.finish()
     results = structures.decode(structures.encode(client.answers[-1])).results
-    assert [result.revised_sampling_interval for result in results] == [5000.0] * (TURN + 1)
+    assert [result.revised_sampling_interval for result in results] == [5000.0] * (BATCH_SIZE + 1)
     client.publish()
     pass_time(site, 6)
-    assert sorted(client.values) == [20.0] * (TURN + 1) + [21.0] + [22.0] * (TURN + 1)
+    assert sorted(client.values) == [20.0] * (BATCH_SIZE + 1) + [21.0] + [22.0] * (BATCH_SIZE + 1)
 
 
 def test_a_subscription_may_be_deleted_while_its_items_are_created(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
-    request = client.items(subscription, *[point("press-1/temp")] * (TURN + 1))
+    request = client.items(subscription, *[point("press-1/temp")] * (BATCH_SIZE + 1))
     create = site.services[structures.CreateMonitoredItemsRequest]
     assert create(client, request, site.clock.wall_ns()) is None
-    client.ask(structures.DeleteSubscriptionsRequest(subscription_ids=[subscription]))
+    client.call_service(structures.DeleteSubscriptionsRequest(subscription_ids=[subscription]))
     site.finish()
     (error,) = [response for response in client.answers if isinstance(response, ServiceError)]
     assert error.status == StatusCode.BadSubscriptionIdInvalid
@@ -156,7 +156,7 @@ def test_invalid_requests_fail_with_service_fault(site):
         structures.SetMonitoringModeRequest(subscription_id=subscription),
         structures.ModifyMonitoredItemsRequest(subscription_id=subscription),
     ):
-        assert client.ask(request) == StatusCode.BadNothingToDo
+        assert client.call_service(request) == StatusCode.BadNothingToDo
 
 
 def test_oversized_lists_are_rejected(site):
@@ -173,8 +173,10 @@ def test_oversized_lists_are_rejected(site):
             subscription_acknowledgements=[structures.SubscriptionAcknowledgement()] * 10_001
         ),
     ):
-        assert client.ask(request) == StatusCode.BadTooManyOperations
-    assert client.ask(structures.DeleteSubscriptionsRequest(subscription_ids=[subscription])).results == [0]
+        assert client.call_service(request) == StatusCode.BadTooManyOperations
+    assert client.call_service(
+        structures.DeleteSubscriptionsRequest(subscription_ids=[subscription])
+    ).results == [0]
 
 
 def test_items_are_modified_linked_switched_and_deleted(site):
@@ -185,7 +187,7 @@ def test_items_are_modified_linked_switched_and_deleted(site):
         monitored_item_id=first.monitored_item_id,
         requested_parameters=structures.MonitoringParameters(sampling_interval=5000.0, queue_size=3),
     )
-    (changed,) = client.ask(
+    (changed,) = client.call_service(
         structures.ModifyMonitoredItemsRequest(
             subscription_id=subscription, timestamps_to_return=0, items_to_modify=[modify]
         )
@@ -195,7 +197,7 @@ def test_items_are_modified_linked_switched_and_deleted(site):
         5000,
         3,
     )
-    linked = client.ask(
+    linked = client.call_service(
         structures.SetTriggeringRequest(
             subscription_id=subscription,
             triggering_item_id=first.monitored_item_id,
@@ -205,7 +207,7 @@ def test_items_are_modified_linked_switched_and_deleted(site):
     )
     invalid_id = StatusCode.BadMonitoredItemIdInvalid
     assert (linked.remove_results, linked.add_results) == ([invalid_id], [0, invalid_id])
-    switched = client.ask(
+    switched = client.call_service(
         structures.SetMonitoringModeRequest(
             subscription_id=subscription, monitoring_mode=2, monitored_item_ids=[first.monitored_item_id, 99]
         )
@@ -218,7 +220,7 @@ def test_items_are_modified_linked_switched_and_deleted(site):
     client.publish()
     pass_time(site, 5)
     assert sorted(client.values[1:]) == [21.0, 50.0]
-    deleted = client.ask(
+    deleted = client.call_service(
         structures.DeleteMonitoredItemsRequest(
             subscription_id=subscription, monitored_item_ids=[first.monitored_item_id] * 2
         )
@@ -231,12 +233,12 @@ def test_only_same_user_can_transfer_subscription(site):
     subscription = owner.subscribe().subscription_id
     transfer = structures.TransferSubscriptionsRequest(subscription_ids=[subscription, 99])
     for other_client in (other, anonymous):
-        results = other_client.ask(transfer).results
+        results = other_client.call_service(transfer).results
         assert [result.status_code for result in results] == [
             StatusCode.BadUserAccessDenied,
             StatusCode.BadSubscriptionIdInvalid,
         ]
-    assert Client(site).ask(transfer).results[0].status_code == 0
+    assert Client(site).call_service(transfer).results[0].status_code == 0
 
 
 def test_anonymous_transfer_requires_same_application(site):
@@ -244,8 +246,8 @@ def test_anonymous_transfer_requires_same_application(site):
     transfer = structures.TransferSubscriptionsRequest(subscription_ids=[subscription])
     other = Client(site, "")
     other.certificate = b"of another one"
-    assert other.ask(transfer).results[0].status_code == StatusCode.BadUserAccessDenied
-    assert Client(site, "").ask(transfer).results[0].status_code == 0
+    assert other.call_service(transfer).results[0].status_code == StatusCode.BadUserAccessDenied
+    assert Client(site, "").call_service(transfer).results[0].status_code == 0
 
 
 def test_publish_returns_acknowledgement_results_and_republish_resends(site):
@@ -254,7 +256,7 @@ def test_publish_returns_acknowledgement_results_and_republish_resends(site):
     client.monitor(subscription, point("press-1/temp"))
     client.publish()
     pass_time(site, 1)
-    republished = client.ask(
+    republished = client.call_service(
         structures.RepublishRequest(subscription_id=subscription, retransmit_sequence_number=1)
     )
     assert republished.notification_message.sequence_number == 1
@@ -264,7 +266,7 @@ def test_publish_returns_acknowledgement_results_and_republish_resends(site):
     assert client.answers[-1].results == [0, StatusCode.BadSequenceNumberUnknown]
     assert client.answers[-1].available_sequence_numbers == [2]
     missing = structures.RepublishRequest(subscription_id=subscription, retransmit_sequence_number=1)
-    assert client.ask(missing) == StatusCode.BadMessageNotAvailable
+    assert client.call_service(missing) == StatusCode.BadMessageNotAvailable
 
 
 def test_publish_request_times_out(site):
@@ -322,7 +324,7 @@ def call(client, method, subscription, kind=BuiltInType.UINT32):
     method_request = structures.CallMethodRequest(
         object_id=SERVER, method_id=method, input_arguments=[Variant(kind, subscription)]
     )
-    (result,) = client.ask(structures.CallRequest(methods_to_call=[method_request])).results
+    (result,) = client.send_request(structures.CallRequest(methods_to_call=[method_request])).results
     return result
 
 

@@ -21,8 +21,8 @@ from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
 from tests.drivers.opcua.served import Commands
-from tests.patience import patience, within
 from tests.peers import ROOT, require
+from tests.timeouts import scaled_timeout, within
 
 pytestmark = pytest.mark.interop
 
@@ -50,7 +50,7 @@ async def work_with_asyncua(url: str, folder: Path, policy: str) -> tuple[Seen, 
     from asyncua.crypto import security_policies
 
     logging.getLogger("asyncua").setLevel(logging.ERROR)
-    client = Client(url, timeout=patience(4))
+    client = Client(url, timeout=scaled_timeout(4))
     client.application_uri = CLIENT_URI
     if policy:
         key = key_of("client").private_bytes(
@@ -74,7 +74,7 @@ async def work_with_asyncua(url: str, folder: Path, policy: str) -> tuple[Seen, 
         await subscription.delete()
         setpoint = client.get_node("ns=1;s=plant/Setpoint")
         await setpoint.write_value(ua.Variant(7.5, ua.VariantType.Double))
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             while await setpoint.read_value() != 7.5:  # noqa: ASYNC110 - until the plant is read again
                 await asyncio.sleep(0.02)
         product = await client.get_node("ns=1;s=plant").call_method(

@@ -19,7 +19,7 @@ def site(tmp_path_factory):
     return ServedSite(tmp_path_factory.mktemp("site"), text=SITE.replace("    tags:\n", f"    tags:\n{TAGS}"))
 
 
-def answer(site, request, session, monkeypatch):
+def respond_and_count_lookups(site, request, session, monkeypatch):
     """Return the response, and the largest number of node lookups in one event loop iteration."""
     lookups, find = [0], AddressSpace.find
 
@@ -45,8 +45,8 @@ def test_browse_is_sliced_whether_or_not_references_match(site, monkeypatch, nod
         node_id=point("press-1"), result_mask=63, node_class_mask=node_class_mask
     )
     request = structures.BrowseRequest(nodes_to_browse=[node] * 10)
-    response, most = answer(site, request, Session(), monkeypatch)
-    assert most <= browsing.TURN
+    response, most = respond_and_count_lookups(site, request, Session(), monkeypatch)
+    assert most <= browsing.REFERENCES_PER_BATCH
     assert isinstance(response.results, EncodedArray), "encoding is part of the turns"
     results = structures.decode(structures.encode(response)).results
     assert results == [site.browse(point("press-1"), node_class_mask=node_class_mask)] * 10
@@ -57,8 +57,8 @@ def test_browse_next_is_sliced(site, monkeypatch):
     session = Session()
     points = [site.browse(point("press-1"), session=session, most=150).continuation_point for _ in range(16)]
     request = structures.BrowseNextRequest(continuation_points=points)
-    response, most = answer(site, request, session, monkeypatch)
-    assert most <= browsing.TURN
+    response, most = respond_and_count_lookups(site, request, session, monkeypatch)
+    assert most <= browsing.REFERENCES_PER_BATCH
     results = structures.decode(structures.encode(response)).results
     assert [len(result.references) for result in results] == [150] * 16
 
@@ -81,7 +81,7 @@ def test_new_items_do_not_report_while_their_response_is_encoded(site):
     node = structures.ReadValueId(node_id=point("press-1/count"), attribute_id=13)
     items = [structures.MonitoredItemCreateRequest(item_to_monitor=node, monitoring_mode=2)] * 1500
     request = structures.CreateMonitoredItemsRequest(subscription_id=number, items_to_create=items)
-    created = site.server._point_services.subscribing.subscriptions.known(number).items
+    created = site.server._point_services.subscribing.subscriptions.get_by_id(number).items
 
     async def main():
         assert site.services[type(request)](client, request, NOW) is None

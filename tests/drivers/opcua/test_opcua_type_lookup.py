@@ -16,8 +16,8 @@ from drivers.opcua import structures
 from drivers.opcua.client.encodable import encodable
 from drivers.opcua.client.type_dictionary import TypeName, build_structure, parse_dictionary
 from drivers.opcua.client.type_finder import BROWSE_NAME, DATA_TYPE, DEFINITION, VALUE, TypeFinder
-from drivers.opcua.client.values import plain, shown
-from drivers.opcua.one_shot_client import Refused
+from drivers.opcua.client.values import to_python_value, to_tag_value
+from drivers.opcua.one_shot_client import ServerStatusError
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_ENCODING, HAS_SUBTYPE, HIERARCHICAL
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import (
@@ -85,7 +85,7 @@ def document(fields: str, more: str = "", namespace: str = "urn:a") -> bytes:
 def test_layouts_of_a_dictionary_are_read_and_written(fields, more, octets, value):
     kind = build_structure(TypeName("urn:a", "Recipe"), [parse_dictionary(document(fields, more))])
     encoded = ExtensionObject(ENCODING, bytes.fromhex(octets))
-    assert plain(B.EXTENSION_OBJECT, encoded, {ENCODING: kind}) == value
+    assert to_python_value(B.EXTENSION_OBJECT, encoded, {ENCODING: kind}) == value
     assert encodable(kind.with_encoding(ENCODING), value) == encoded
 
 
@@ -157,7 +157,7 @@ class AddressSpace:
 def look_up(space: AddressSpace, variable: NodeId | None = VARIABLE):
     finder = TypeFinder(space, {})
     asyncio.run(finder.learn_variables([(variable, SAMPLE)]))
-    return shown(ValueType.STRUCTURE, SAMPLE, finder.types)
+    return to_tag_value(ValueType.STRUCTURE, SAMPLE, finder.types)
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_a_dictionary_may_use_types_of_another():
         (document(STAGE).replace(b"Target", b'DefaultByteOrder="BigEndian" Target'), "big-endian"),
         (b"<!DOCTYPE a []>" + document(STAGE), "DOCTYPE"),
         (b"<a", "not well-formed"),
-        (Refused("Read", StatusCode.BadResponseTooLarge), "BadResponseTooLarge"),
+        (ServerStatusError("Read", StatusCode.BadResponseTooLarge), "BadResponseTooLarge"),
     ],
 )
 def test_unusable_dictionary_is_reported_as_tag_reason(dictionary, reason):
@@ -204,7 +204,9 @@ def test_no_task_gets_a_structure_that_lacks_fields():
     finder = TypeFinder(AddressSpace().define(NodeId(0, B.INT16), NodeId(2, 99)), {})
 
     async def scenario():
-        return await asyncio.gather(finder.kind_of(RECIPE), finder.kind_of(RECIPE), return_exceptions=True)
+        return await asyncio.gather(
+            finder.resolve_encoding(RECIPE), finder.resolve_encoding(RECIPE), return_exceptions=True
+        )
 
     assert [type(result) for result in asyncio.run(scenario())] == [ValueError, ValueError]
 

@@ -24,7 +24,7 @@ def write(site, *values, session=None, **more):
         structures.WriteValue(**({"node_id": node, "attribute_id": 13, "value": value} | more))
         for node, value in values
     ]
-    response = site.ask(structures.WriteRequest(nodes_to_write=nodes), session)
+    response = site.call_service(structures.WriteRequest(nodes_to_write=nodes), session)
     return response if isinstance(response, int) else list(response.results)
 
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.rtos.flash_memory import read_hex, write_and_start
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 RELEASE = "zephyr_4.4.0_smp_server_0eae053d"
 MICROBIT = f"{RELEASE}_qemu_cortex_m0_serial"
@@ -19,7 +19,7 @@ _PORT = re.compile(r"pseudotty: (\S+)")
 
 
 @contextmanager
-def _started(command, folder):
+def _run_process(command, folder):
     """Run `command`, and yield the path of the file that receives its output."""
     log = folder / "board.log"
     with log.open("wb") as out:
@@ -30,7 +30,7 @@ def _started(command, folder):
         yield log
     finally:
         board.kill()
-        board.wait(patience(10))
+        board.wait(scaled_timeout(10))
 
 
 @contextmanager
@@ -41,7 +41,7 @@ def linux_board(kind, folder):
     """
     program = Path(require("zephyr-native")) / f"{RELEASE}_native_sim_{kind}.exe"
     program.chmod(0o755)
-    with _started([str(program)], folder) as log:
+    with _run_process([str(program)], folder) as log:
         port_match = until(
             lambda: _PORT.search(log.read_text(errors="replace")), "the board prints its serial port"
         )
@@ -61,7 +61,7 @@ def microbit(folder):
         "-monitor", "none", "-chardev", serial, "-serial", "chardev:serial",
         "-S", "-gdb", f"tcp:{LOOPBACK}:{debugger}", "-qmp", f"tcp:{LOOPBACK}:{control},server=on,wait=off",
     ]  # fmt: skip
-    with _started(command, folder):
+    with _run_process(command, folder):
         until(lambda: is_open(debugger), "the board waits for its program")
         write_and_start((LOOPBACK, debugger), (LOOPBACK, control), parts)
         yield f"{LOOPBACK}:{port}"
@@ -84,7 +84,7 @@ def probe(*args):
         capture_output=True,
         text=True,
         check=False,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
         stdin=subprocess.DEVNULL,
     )
     return done.returncode, done.stdout + done.stderr

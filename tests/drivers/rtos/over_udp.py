@@ -1,9 +1,11 @@
-"""Zephyr's program binds port 1337 on all addresses, so `run_apart` runs this in an isolated network."""
+"""Zephyr's program binds port 1337 on all addresses, so `run_in_namespace` runs this in
+an isolated network.
+"""
 
 from tests.drivers.rtos.boards import linux_board, probe
 
 
-def ask_over_udp(folder):
+def probe_over_udp(folder):
     with linux_board("udp", folder):
         code, output = probe("--host", "127.0.0.1", "tasks")
         assert code == 0, output

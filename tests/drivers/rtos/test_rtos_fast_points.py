@@ -28,7 +28,7 @@ def test_scan_ends_and_next_scan_resumes():
     agent = BusyAgent()
     points = BoardPoints(agent, SystemClock())
     asyncio.run(points.refresh())
-    assert len(points.shown) == POINTS
+    assert len(points.readings) == POINTS
     assert agent.asked < 30
     before = points.value_of("p5")
     asyncio.run(points.refresh())

@@ -4,7 +4,7 @@ import pytest
 
 from drivers.rtos.condition import Condition
 from firmware_bridge.agent_entries import TASK, entries
-from firmware_bridge.interface import Task, load_percent, ranked
+from firmware_bridge.interface import Task, load_percent, rank_tasks
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.quality import BAD, GOOD
 
@@ -23,7 +23,7 @@ def test_restart_between_samples_gives_no_load():
 
 
 def test_tasks_with_same_name_get_unique_names():
-    ranking = ranked([Task(name="worker", number=3), Task(name="worker", number=5)], lower_is_urgent=True)
+    ranking = rank_tasks([Task(name="worker", number=3), Task(name="worker", number=5)], lower_is_urgent=True)
     assert [task.name for task in ranking] == ["worker#3", "worker#5"]
 
 
@@ -44,4 +44,4 @@ def test_malformed_entry_is_rejected(entry):
 )
 def test_restart_requires_condition_known_to_be_true(found, objection):
     condition = Condition("", "running", is_not=True)
-    assert condition.objection("boiler", lambda _device, _tag: found) == objection
+    assert condition.unmet_reason("boiler", lambda _device, _tag: found) == objection

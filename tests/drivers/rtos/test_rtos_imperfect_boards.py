@@ -5,14 +5,14 @@ import math
 
 import pytest
 
-from drivers.rtos.address import read_address
+from drivers.rtos.address import parse_address
 from drivers.rtos.figures import FigureReader
 from drivers.rtos.firmware import Firmware
 from drivers.rtos.health_tags import HealthTagFinder
 from drivers.rtos.points import BoardPoints
 from drivers.rtos.tools.actions import statistics
 from firmware_bridge.agent_client import ABOUT, GROUP, POINTS, SET, TASKS, VALUES, AgentClient
-from firmware_bridge.board import BoardRefusal, NoAnswer, NotSentInTime, OutcomeUnknown
+from firmware_bridge.board import BoardRejectedError, NoResponseError, NotSentInTimeError, OutcomeUnknownError
 from firmware_bridge.standard import read_tasks
 from firmware_bridge.wire import errors
 from firmware_bridge.wire.message import read_message
@@ -20,7 +20,7 @@ from firmware_bridge.wire.session import Request
 from gateway.core import quality as q
 from gateway.core.errors import GatewayError
 from tests.aio.memory import LoopClock
-from tests.firmware_bridge.board_rig import ABOUT_IT, ForgetfulBoard, asked, simulated
+from tests.firmware_bridge.board_rig import ABOUT_RESPONSE, ForgetfulBoard, run_with_board, simulated_board
 from tests.virtual_time import run
 
 TASKSTAT, STATISTIC, STATISTIC_LIST = (0, 2), (2, 0), (2, 1)
@@ -32,16 +32,18 @@ class ScriptedBoard:
     def __init__(self, responses):
         self.responses = responses
 
-    async def ask(self, group, command, body=None, **_options):
+    async def request(self, group, command, body=None, **_options):
         response = self.responses.get((group, command), errors.NOT_SUPPORTED)
         response = response(body) if callable(response) else response
         if isinstance(response, int):
-            raise BoardRefusal(Request(group=group, command=command, error=(response, None), times_sent=1))
+            raise BoardRejectedError(
+                Request(group=group, command=command, error=(response, None), times_sent=1)
+            )
         return response
 
 
 def with_agent(responses, **about):
-    return {(GROUP, ABOUT): {**ABOUT_IT, "nonce": "1", "sessions": 0, **about}, **responses}
+    return {(GROUP, ABOUT): {**ABOUT_RESPONSE, "nonce": "1", "sessions": 0, **about}, **responses}
 
 
 def read(responses, *addresses, float_points=()):
@@ -50,7 +52,7 @@ def read(responses, *addresses, float_points=()):
         agent = AgentClient(board)
         firmware = Firmware("boiler", board, agent, clock)
         reader = FigureReader(board, agent, firmware, BoardPoints(agent, clock), str, float_points)
-        return await reader.read([read_address(at) for at in addresses])
+        return await reader.read([parse_address(at) for at in addresses])
 
     return run(main())
 
@@ -138,14 +140,14 @@ def test_extreme_values_affect_only_their_own_tags():
 
 def test_health_tags_are_discovered_when_board_starts_responding():
     def no_response(_body):
-        raise NoAnswer("no answer")
+        raise NoResponseError("no answer")
 
     async def main():
         board, tags = ScriptedBoard({TASKSTAT: no_response}), {}
         agent = AgentClient(board)
         finder = HealthTagFinder("boiler", board, agent, Firmware("boiler", board, agent, LoopClock()))
         finder.take_tags = lambda _device, found: tags.update(found)
-        finder.ask()
+        finder.request_discovery()
         task = asyncio.create_task(finder.run())
         await asyncio.sleep(1)
         board.responses = {TASKSTAT: {"tasks": {"a": {"stksiz": 8, "stkuse": 2}}}}
@@ -159,11 +161,11 @@ def test_health_tags_are_discovered_when_board_starts_responding():
 @pytest.mark.parametrize(
     ("code", "times_sent", "error"),
     [
-        (errors.TOO_LONG, 1, OutcomeUnknown),
-        (errors.TIMED_OUT, 1, OutcomeUnknown),
-        (errors.NOT_SUPPORTED, 2, OutcomeUnknown),
-        (errors.NOT_SUPPORTED, 1, BoardRefusal),
-        (257, 2, BoardRefusal),
+        (errors.TOO_LONG, 1, OutcomeUnknownError),
+        (errors.TIMED_OUT, 1, OutcomeUnknownError),
+        (errors.NOT_SUPPORTED, 2, OutcomeUnknownError),
+        (errors.NOT_SUPPORTED, 1, BoardRejectedError),
+        (257, 2, BoardRejectedError),
     ],
 )
 def test_an_error_that_does_not_rule_out_the_change_leaves_it_unknown(code, times_sent, error):
@@ -173,20 +175,22 @@ def test_an_error_that_does_not_rule_out_the_change_leaves_it_unknown(code, time
 
 def test_a_repeated_change_is_unknown_if_the_board_denies_it_and_falls_silent():
     class Restarting(ForgetfulBoard):
-        async def ask(self, *request, **options):
+        async def request(self, *request, **options):
             if self.changes:
-                raise NoAnswer("no answer")
-            return await super().ask(*request, **options)
+                raise NoResponseError("no answer")
+            return await super().request(*request, **options)
 
-    with pytest.raises(OutcomeUnknown):
+    with pytest.raises(OutcomeUnknownError):
         run(AgentClient(Restarting(errors.ACCESS_DENIED, times_sent=2, starts_anew=True)).set_point(0, 5))
 
 
-@pytest.mark.parametrize(("lost", "error", "sent"), [(SET, OutcomeUnknown, 2), (ABOUT, NotSentInTime, 0)])
+@pytest.mark.parametrize(
+    ("lost", "error", "sent"), [(SET, OutcomeUnknownError, 2), (ABOUT, NotSentInTimeError, 0)]
+)
 def test_an_expired_change_is_neither_repeated_nor_sent(lost, error, sent):
     """The first two requests of one kind are lost, which takes 4 s."""
-    board, commands = simulated(), []
-    respond = board.answer
+    board, commands = simulated_board(), []
+    respond = board.handle
 
     def lossy(request, now_us):
         commands.append(read_message(request).command)
@@ -197,5 +201,5 @@ def test_an_expired_change_is_neither_repeated_nor_sent(lost, error, sent):
             await agent.set_point(1, 50, within_s=3)
         assert commands.count(SET) == sent
 
-    board.answer = lossy
-    asked(work, board)
+    board.handle = lossy
+    run_with_board(work, board)

@@ -7,18 +7,18 @@ import asyncio
 
 from msgspec.structs import replace
 
-from drivers.rtos.address import read_address
+from drivers.rtos.address import parse_address
 from drivers.rtos.figures import FigureReader
 from drivers.rtos.firmware import Firmware
 from drivers.rtos.health_tags import HealthTagFinder
 from drivers.rtos.points import BoardPoints
-from firmware_bridge.agent_client import NoAgent
+from firmware_bridge.agent_client import NoAgentError
 from firmware_bridge.interface import Heap
 from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import BOILER
 from gateway.core import quality as q
 from tests.aio.memory import LoopClock
-from tests.firmware_bridge.board_rig import asked
+from tests.firmware_bridge.board_rig import run_with_board
 
 HEAP = Heap(name="main", size_bytes=65_536, free_bytes=900, lowest_free_bytes=None, largest_free_bytes=500)
 VXWORKS = replace(BOILER, system="VxWorks 7", interrupts=(), heaps=(HEAP,))
@@ -31,7 +31,7 @@ def test_unsupported_figure_is_config_fault_with_remedy():
         reader = FigureReader(board, agent, firmware, BoardPoints(agent, clock), lambda: "no update")
 
         async def read(*addresses):
-            return await reader.read([read_address(address) for address in addresses])
+            return await reader.read([parse_address(address) for address in addresses])
 
         temperature, free, lowest, count, load = await read(
             "point:temperature",
@@ -57,12 +57,12 @@ def test_unsupported_figure_is_config_fault_with_remedy():
         (load,) = await read("task:radio.load")
         assert load.quality == q.GOOD
 
-    asked(work, SimulatedBoard(VXWORKS, random_bytes=bytes), key=None)
+    run_with_board(work, SimulatedBoard(VXWORKS, random_bytes=bytes), key=None)
 
 
 class WithoutAgent:
     async def about(self):
-        raise NoAgent("the firmware has none")
+        raise NoAgentError("the firmware has none")
 
 
 def test_health_tags_are_limited_to_supported_figures():
@@ -72,7 +72,7 @@ def test_health_tags_are_limited_to_supported_figures():
         finder = HealthTagFinder("boiler", board, agent, Firmware("boiler", board, agent, LoopClock()))
         discovered = {}
         finder.take_tags = lambda _device, tags: discovered.update(tags)
-        finder.ask()
+        finder.request_discovery()
         task = asyncio.create_task(finder.run())
         await asyncio.sleep(5)
         task.cancel()
@@ -87,4 +87,4 @@ def test_health_tags_are_limited_to_supported_figures():
         assert with_agent >= {*of_all, "restarts", "reset_reason", "heap.main.free", "job.control.missed"}
         assert "heap.main.lowest_free" not in with_agent
 
-    asked(work, SimulatedBoard(VXWORKS, random_bytes=bytes), key=None)
+    run_with_board(work, SimulatedBoard(VXWORKS, random_bytes=bytes), key=None)

@@ -9,10 +9,10 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from tests.drivers.dicom.apart import run_apart
+from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.rtos.boards import MICROBIT, linux_board, microbit, probe
 from tests.drivers.rtos.commands import ALLOWED, TOKEN, write
-from tests.drivers.rtos.over_udp import ask_over_udp
+from tests.drivers.rtos.over_udp import probe_over_udp
 from tests.firmware_bridge.agent_board import boiler_board
 from tests.peers import LOOPBACK, require
 from tests.system.conftest import make_gateway  # noqa: F401 - a fixture
@@ -65,7 +65,7 @@ def test_files_are_uploaded_and_downloaded(tmp_path):
 @pytest.mark.long
 def test_probe_over_udp(tmp_path):
     require("zephyr-native")
-    run_apart(ask_over_udp, tmp_path)
+    run_in_namespace(probe_over_udp, tmp_path)
 
 
 def test_board_statistics_are_read_as_tags(tmp_path, make_gateway):  # noqa: F811 - as above
@@ -152,7 +152,7 @@ def test_new_firmware_rolls_back_unless_confirmed(tmp_path):
         until(lambda: slots()[:1] == [["0/0", "3.0.0", "runs,"]], "it stays")
 
 
-def signed(image, key):
+def sign_image(image, key):
     """Return the image with an Ed25519 signature for MCUboot after its hash."""
     header, protected, size = struct.unpack_from("<HHI", image, 8)
     program = image[: header + size + protected]
@@ -169,7 +169,7 @@ def test_firmware_update_command_waits_for_restart_condition(tmp_path, make_gate
     key = Ed25519PrivateKey.generate()
     image = with_version((Path(require("zephyr")) / f"{MICROBIT}.signed.bin").read_bytes(), 3)
     (tmp_path / "images").mkdir()
-    (tmp_path / "images" / "new.bin").write_bytes(signed(image, key))
+    (tmp_path / "images" / "new.bin").write_bytes(sign_image(image, key))
     (tmp_path / "images" / "foreign.bin").write_bytes(with_version(image, 4))
     keys = {
         "folder": str(tmp_path / "images"),

@@ -37,7 +37,7 @@ class MemoryPlc:
         record = bytes.fromhex("04240000 00140001 5144ff") + bytes([self.mode]) + bytes(16)
         return self.user_data(reference, struct.pack(">BBH", 0xFF, 9, len(record)) + record)
 
-    def mode_refusal(self, reference):
+    def mode_error_response(self, reference):
         return self.user_data(reference, b"\x0a\0\0\0", error=0xD406)
 
     def user_data(self, reference, data, error=0):

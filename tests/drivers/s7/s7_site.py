@@ -12,8 +12,8 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Command
 from gateway.pipeline.plan.kinds import kinds
-from tests.client.shown import Shown
-from tests.patience import patience
+from tests.client.recording_sink import RecordingSink
+from tests.timeouts import scaled_timeout
 
 
 def parts_of(folder, tags, port=102, timeout="30s", scan="50ms"):
@@ -32,7 +32,7 @@ def parts_of(folder, tags, port=102, timeout="30s", scan="50ms"):
 
 class RunningDriver:
     def __init__(self, parts, clock=None):
-        self.shown = Shown()
+        self.shown = RecordingSink()
         self.clock = clock or SystemClock()
         self.driver = parts.make_driver(sink=self.shown, clock=self.clock)
 
@@ -45,7 +45,7 @@ class RunningDriver:
             f"mixer/{tag}": value if isinstance(value, tuple) else (value, "good")
             for tag, value in expected.items()
         }
-        give_up = time.monotonic() + patience(10)
+        give_up = time.monotonic() + scaled_timeout(10)
         while (actual := {name: self.shown.points.get(name) for name in expected_points}) != expected_points:
             assert time.monotonic() < give_up, actual
             await asyncio.sleep(0.01)

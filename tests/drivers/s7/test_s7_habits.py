@@ -57,7 +57,7 @@ def hang_up(plc, reference):
         pytest.param(hang_up, id="hangs up, as LOGO!"),
         pytest.param(lambda plc, reference: None, id="silent"),
         pytest.param(lambda plc, reference: b"nonsense", id="nonsense"),
-        pytest.param(MemoryPlc.mode_refusal, id="refuses"),
+        pytest.param(MemoryPlc.mode_error_response, id="refuses"),
     ],
 )
 def test_a_cpu_that_hides_its_mode_is_read_without_a_gap(tmp_path, habit):
@@ -65,7 +65,7 @@ def test_a_cpu_that_hides_its_mode_is_read_without_a_gap(tmp_path, habit):
 
     async def scenario(site):
         await sleep(200)
-        assert set(site.shown.of("speed")[1:]) == {GOOD}
+        assert set(site.shown.for_tag("speed")[1:]) == {GOOD}
         assert plc.connections <= 5
         assert site.link.is_up
         assert site.link.warning == "the CPU does not report its mode: STOP is not detected"
@@ -77,7 +77,7 @@ def test_a_cpu_that_hangs_up_after_refusing_its_mode_is_read(tmp_path):
     class Small(MemoryPlc):
         def mode_response(self, reference):
             self.refused_on = self.connections
-            return self.mode_refusal(reference)
+            return self.mode_error_response(reference)
 
         def access(self, *request):
             if self.refused_on == self.connections:
@@ -86,12 +86,12 @@ def test_a_cpu_that_hangs_up_after_refusing_its_mode_is_read(tmp_path):
 
     async def scenario(site):
         await sleep(30)
-        assert set(site.shown.of("speed")[-10:]) == {GOOD}
+        assert set(site.shown.for_tag("speed")[-10:]) == {GOOD}
 
     simulate(tmp_path, Small(BLOCKS), SPEED, scenario)
 
 
-@pytest.mark.parametrize("habit", [MemoryPlc.mode_refusal, hang_up])
+@pytest.mark.parametrize("habit", [MemoryPlc.mode_error_response, hang_up])
 @pytest.mark.parametrize("failing", [{1}, {3}, {1, 2}, {3, 4, 5, 6}])
 def test_stop_is_noticed_after_requests_for_the_mode_have_failed(tmp_path, habit, failing):
     class Busy(MemoryPlc):
@@ -115,9 +115,9 @@ def test_a_cpu_in_stop_does_not_become_good_by_refusing_its_mode(tmp_path):
     plc.mode = STOP
 
     async def scenario(site):
-        plc.mode_response = plc.mode_refusal
+        plc.mode_response = plc.mode_error_response
         await sleep(20)
-        assert GOOD not in site.shown.of("speed")
+        assert GOOD not in site.shown.for_tag("speed")
         del plc.mode_response
         plc.mode = RUN
         await sleep(1)
@@ -136,11 +136,11 @@ def test_controller_that_connects_but_ignores_reads_is_not_up(tmp_path):
         for _ in range(100):
             assert not site.link.is_up
             await sleep(0.3)
-        plc.is_mute, count_before = False, len(site.shown.of("speed"))
+        plc.is_mute, count_before = False, len(site.shown.for_tag("speed"))
         await sleep(35)
         assert site.link.is_up
         assert site.tag("speed") == FROZEN
-        assert site.shown.of("speed")[count_before:].count(GOOD) == 0
+        assert site.shown.for_tag("speed")[count_before:].count(GOOD) == 0
 
     simulate(tmp_path, plc, SPEED, scenario)
 
@@ -165,7 +165,7 @@ def test_busy_controller_is_retried_in_next_scan(tmp_path, error):
     async def scenario(site):
         plc.errors[4] = [error]
         await sleep(2)
-        assert site.shown.of("speed")[-2:] == [(None, "bad/device-failure"), GOOD]
+        assert site.shown.for_tag("speed")[-2:] == [(None, "bad/device-failure"), GOOD]
 
     simulate(tmp_path, plc, SPEED, scenario)
 

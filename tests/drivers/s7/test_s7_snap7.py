@@ -13,8 +13,8 @@ from drivers.s7 import driver
 from gateway.features.demo.ports import free_port
 from tests.drivers.s7.s7_site import parts_of, running
 from tests.line_peer import LinePeer, line_peer
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -51,7 +51,7 @@ def plc():
         LinePeer, [require("snap7"), str(Path(__file__).with_name("snap7_server.py")), str(port)]
     ) as peer:
         peer.port = port
-        peer.ask("mode 8")
+        peer.send_request("mode 8")
         yield peer
 
 
@@ -93,14 +93,14 @@ async def test_each_type_is_read_and_written_with_the_right_bytes(plc, tmp_path)
         f"t{n}": {"at": f"DB10.{10 * n}.0", "type": kind, **WRITE} for n, (kind, _, _) in enumerate(VALUES)
     }
     for number, (_, _, data) in enumerate(VALUES):
-        plc.ask(f"set DB10 {10 * number} {data}")
+        plc.send_request(f"set DB10 {10 * number} {data}")
     async with running(parts_of(tmp_path, tags, plc.port)) as site:
         await site.shows(**{f"t{number}": value for number, (_, value, _) in enumerate(VALUES)})
-        plc.ask(f"set DB10 0 {'00' * 100}0800")
+        plc.send_request(f"set DB10 0 {'00' * 100}0800")
         await site.shows(t0=0)
         for number, (_, value, data) in enumerate(VALUES):
             assert await site.write(f"t{number}", value) == "verified"
-            assert plc.ask(f"get DB10 {10 * number} {len(data) // 2}") == data
+            assert plc.send_request(f"get DB10 {10 * number} {len(data) // 2}") == data
 
 
 @in_a_loop
@@ -111,13 +111,13 @@ async def test_inputs_outputs_flags_and_single_bit_write(plc, tmp_path):
         "count": {"at": "MD20", "type": "dint", "range": [0, 5]},
     }
     for line in ("set I 0 08", "set Q 1 c3", "set M 20 00000007"):
-        plc.ask(line)
+        plc.send_request(line)
     requests = []
     async with proxy(plc.port, lambda request, answer: requests.append(request) or answer) as port:  # noqa: SIM117
         async with running(parts_of(tmp_path, tags, port)) as site:
             await site.shows(lid=True, valve=False, count=(7, "uncertain/out-of-range"))
             assert await site.write("valve", True) == "verified"
-    assert plc.ask("get Q 1 1") == "e3"
+    assert plc.send_request("get Q 1 1") == "e3"
     [write] = [request for request in requests if function_of(request) == 5]
     assert (
         write[19:].hex() == "120a10010001000082" + "00000d" + "0003000101"
@@ -126,7 +126,7 @@ async def test_inputs_outputs_flags_and_single_bit_write(plc, tmp_path):
 
 @in_a_loop
 async def test_missing_address_affects_only_its_tag_and_recovers(plc, tmp_path, monkeypatch):
-    monkeypatch.setattr(driver, "REFUSED_NS", 10**8)
+    monkeypatch.setattr(driver, "REJECTED_RETRY_NS", 10**8)
     tags = {
         "last": {"at": "DB10.DBW1998", "type": "int"},
         "beyond": {"at": "DB10.DBW2000", "type": "int", **WRITE},
@@ -134,7 +134,7 @@ async def test_missing_address_affects_only_its_tag_and_recovers(plc, tmp_path, 
         "nan": {"at": "DB10.DBD1990", "type": "real"},
         "text": {"at": "DB10.1980.0", "type": "string[4]", **WRITE},
     }
-    plc.ask("set DB10 1980 0203414243 0000000000 7fc00000 00000000 002a")
+    plc.send_request("set DB10 1980 0203414243 0000000000 7fc00000 00000000 002a")
     missing, invalid = (None, "bad/no-such-address"), (None, "bad/invalid")
     async with running(parts_of(tmp_path, tags, plc.port)) as site:
         await site.shows(last=42, beyond=missing, later=missing, nan=invalid, text=invalid)
@@ -146,7 +146,7 @@ async def test_missing_address_affects_only_its_tag_and_recovers(plc, tmp_path, 
         assert await site.write("text", "ABCD") == "rejected DB10.1980.0: found String[2], expected String[4]"
         assert await site.write("beyond", 40_000) == "rejected found 40000, which the type int cannot hold"
         assert (await site.write("beyond", 1, within_s=-1)).startswith("expired")
-        plc.ask("add DB11 2")
+        plc.send_request("add DB11 2")
         await site.shows(later=0)
         wire = site.driver.report(0).wire
         assert wire.requests > wire.errors >= 3, "two addresses and a write were refused"
@@ -155,13 +155,13 @@ async def test_missing_address_affects_only_its_tag_and_recovers(plc, tmp_path, 
 @in_a_loop
 async def test_values_of_a_cpu_in_stop_are_not_good(plc, tmp_path, monkeypatch):
     monkeypatch.setattr(driver, "MODE_NS", 0)
-    plc.ask("set M 0 05")
+    plc.send_request("set M 0 05")
     async with running(parts_of(tmp_path, {"step": {"at": "MB0"}}, plc.port)) as site:
         await site.shows(step=5)
-        plc.ask("mode 4")
+        plc.send_request("mode 4")
         await site.shows(step=(5, "uncertain/stale"))
         assert site.reason == "the CPU is in STOP"
-        plc.ask("mode 8")
+        plc.send_request("mode 8")
         await site.shows(step=5)
 
 
@@ -190,13 +190,13 @@ async def test_cpu_without_put_get_reports_remedy(plc, tmp_path):
 )
 @in_a_loop
 async def test_invalid_response_loses_connection_and_recovers(plc, tmp_path, spoil):
-    plc.ask("set M 0 05")
+    plc.send_request("set M 0 05")
     is_spoiled = False
 
     def change(request, response):
         return spoil(response) if is_spoiled and function_of(request) == 4 else response
 
-    tags, timeout = {"step": {"at": "MB0"}}, f"{min(patience(0.2), 10):.1f}s"
+    tags, timeout = {"step": {"at": "MB0"}}, f"{min(scaled_timeout(0.2), 10):.1f}s"
     async with proxy(plc.port, change) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
         await site.shows(step=5)
         is_spoiled = True
@@ -212,8 +212,8 @@ async def test_write_without_response_is_unknown_and_not_retried(plc, tmp_path):
     def swallow(request, response):
         return writes.append(request) or b"" if function_of(request) == 5 else response
 
-    plc.ask("set M 1 00")
-    tags, timeout = {"step": {"at": "MB1", **WRITE}}, f"{min(patience(0.5), 10):.1f}s"
+    plc.send_request("set M 1 00")
+    tags, timeout = {"step": {"at": "MB1", **WRITE}}, f"{min(scaled_timeout(0.5), 10):.1f}s"
     async with proxy(plc.port, swallow) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
         await site.shows(step=0)
         assert (await site.write("step", 9)).startswith("unknown no response within")

@@ -25,7 +25,7 @@ from tests.pipeline.flow.hub_rig import Rig, S
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "alarms.md"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
-AROUND = """version: 1
+BASE_CONFIG = """version: 1
 gateway: {name: gw1, site: north}
 links: {plc1: {driver: modbus, host: 10.0.0.99}}
 uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
@@ -60,12 +60,12 @@ devices:
 PUBLISH = 'alarms: {publish: [{uplink: cloud, topic: "a/{device}/{tag}/{condition}", priority: medium}]}\n'
 
 
-def compiled(tmp_path: Path, text: str = SITE + PUBLISH) -> Compiled:
+def compile_config(tmp_path: Path, text: str = SITE + PUBLISH) -> Compiled:
     (tmp_path / "gateway.yaml").write_text(text)
     return compile_site(load(tmp_path, kinds()))
 
 
-class Room:
+class AlarmRig:
     """An alarm service with its hub and a fault-injecting file system."""
 
     def __init__(self, disk: FaultyFileSystem) -> None:
@@ -82,7 +82,7 @@ class Room:
             launch=self._launch,
         )
 
-    async def started(self, site: Compiled) -> Room:
+    async def start(self, site: Compiled) -> AlarmRig:
         self.use(site)
         await self.service.start(self.plan)
         return self
@@ -105,7 +105,7 @@ class Room:
     def _launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
         self.tasks.add(asyncio.get_running_loop().create_task(work))
 
-    async def settle(self) -> None:
+    async def wait_for_tasks(self) -> None:
         await asyncio.gather(*self.tasks)
         self.tasks.clear()
 
@@ -120,15 +120,15 @@ class Room:
         for _ in range(count):
             self.rig.clock.now_ns += S
             self.service.each_second()
-            await self.settle()
+            await self.wait_for_tasks()
 
-    def listed(self) -> dict[str, AlarmState]:
+    def alarms_by_name(self) -> dict[str, AlarmState]:
         return {alarm.name: alarm for alarm in self.service.current()}
 
     async def sent(self) -> list[Any]:
         await asyncio.sleep(0)  # events are stored only after the hub has processed the values
         return [
             msgspec.json.decode(str(value))
-            for _lane, _stream, batch in self.rig.paper.records
+            for _lane, _stream, batch in self.rig.journal.records
             for value in batch.values
         ]

@@ -11,12 +11,12 @@ import pytest
 
 from gateway.config.load import check
 from gateway.core.alarms import AlarmPriority, AlarmState
-from gateway.features.alarms.cli import lines_of
+from gateway.features.alarms.cli import format_alarms
 from gateway.features.alarms.payloads import AlarmList, alarm_view
 from gateway.features.alarms.plan import AlarmPlan
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.features.alarms.alarm_rig import AROUND, DEVICES, blocks
+from tests.features.alarms.alarm_rig import BASE_CONFIG, DEVICES, blocks
 
 ONSET_NS = 1_777_619_451_317_000_000
 HIGH = AlarmState(
@@ -37,7 +37,7 @@ HIGH = AlarmState(
 
 @pytest.mark.parametrize("text", blocks("yaml"))
 def test_every_yaml_example_is_valid(text: str, tmp_path: Path) -> None:
-    (tmp_path / "gateway.yaml").write_text(AROUND + text + ("" if "devices:" in text else DEVICES))
+    (tmp_path / "gateway.yaml").write_text(BASE_CONFIG + text + ("" if "devices:" in text else DEVICES))
     for name in re.findall(r"credential:(\w+)", text):
         (tmp_path / "credentials").mkdir(exist_ok=True)
         (tmp_path / "credentials" / name).write_text("secret")
@@ -68,4 +68,6 @@ def test_alarm_list_matches_the_documented_output() -> None:
     )
     seen = msgspec.structs.replace(HIGH, is_acknowledged=True, comment="valve V3 is open", changed_by="anna")
     [text] = blocks("console")
-    assert text.splitlines()[1:] == list(lines_of(AlarmList(alarms=(alarm_view(urgent), alarm_view(seen)))))
+    assert text.splitlines()[1:] == list(
+        format_alarms(AlarmList(alarms=(alarm_view(urgent), alarm_view(seen))))
+    )

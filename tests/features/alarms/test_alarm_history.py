@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from gateway.features.alarms.history_routes import summed_up
+from gateway.features.alarms.history_routes import summarise_history
 
 MINUTE = 60_000
 
@@ -27,12 +27,12 @@ def onset(minute: float, name: str = "tank/level:high", **fields: Any) -> Any:
     ],
 )
 def test_peak_alarm_count_uses_a_sliding_ten_minute_window(minutes: list[float], most: int) -> None:
-    assert summed_up(map(onset, minutes), 24, now_ms=0).most_in_ten_minutes == most
+    assert summarise_history(map(onset, minutes), 24, now_ms=0).most_in_ten_minutes == most
 
 
 def test_summary_sorts_alarms_by_frequency_and_changes_newest_first() -> None:
     changes = [onset(1), onset(2, active=False), onset(3, "pump:silent"), onset(4)]
-    summary = summed_up(changes, 24, now_ms=13 * MINUTE)
+    summary = summarise_history(changes, 24, now_ms=13 * MINUTE)
     assert summary.last_ten_minutes == 1
     assert [(alarm.name, alarm.count) for alarm in summary.frequent] == [
         ("tank/level:high", 2),

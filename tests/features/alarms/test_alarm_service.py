@@ -12,44 +12,44 @@ from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.features.alarms.api import routes
-from gateway.features.alarms.config import alarms_of
+from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.events import AlarmMessages
 from gateway.features.alarms.payloads import AlarmList, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan
-from tests.api.v1_rig import ports_with, router_of, send
+from tests.api.v1_rig import make_ports, make_router, send
 from tests.disk.faulty import Crash, FaultyFileSystem
-from tests.features.alarms.alarm_rig import PUBLISH, SITE, STATE, Room, compiled
+from tests.features.alarms.alarm_rig import PUBLISH, SITE, STATE, AlarmRig, compile_config
 from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
 from tests.virtual_time import run
 
 
 def test_configured_alarms_are_raised_listed_and_published(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         notified: list[str] = []
         end = rig.service.subscribe(lambda state: notified.append(state.name))
         rig.scan()
         rig.scan(level=91, mode=2, door=True)
-        assert list(rig.listed()) == ["tank/mode:state", "tank/door:state", "tank/level:high"]
-        assert rig.listed()["tank/level:high"].text == "Feed tank above 90 %"
+        assert list(rig.alarms_by_name()) == ["tank/mode:state", "tank/door:state", "tank/level:high"]
+        assert rig.alarms_by_name()["tank/level:high"].text == "Feed tank above 90 %"
         rig.scan(level=89)
         rig.scan(quality=BAD | COMM_LOST)
-        assert rig.listed()["tank/level:high"].is_active
-        assert not rig.listed()["tank/mode:state"].is_active
+        assert rig.alarms_by_name()["tank/level:high"].is_active
+        assert not rig.alarms_by_name()["tank/mode:state"].is_active
         end()
         await rig.seconds(31)
-        assert next(iter(rig.listed())) == "tank:silent"
+        assert next(iter(rig.alarms_by_name())) == "tank:silent"
         rig.scan(level=50)
         await rig.seconds(1)
-        assert not rig.listed()["tank:silent"].is_active
+        assert not rig.alarms_by_name()["tank:silent"].is_active
         assert [event["name"] for event in (await rig.sent())][: len(notified)] == notified
-        assert {lane for lane, _, _ in rig.rig.paper.records} == {Priority.ALARM}
-        [rule] = alarms_of(site.site).rules
+        assert {lane for lane, _, _ in rig.rig.journal.records} == {Priority.ALARM}
+        [rule] = alarms_section(site.site).rules
         encode = AlarmMessages(rule, {"gateway": "gw", "site": "north"}).messages
         topics = [
-            topic for _, _, batch in rig.rig.paper.records for topic, _ in encode(batch, historical=False)
+            topic for _, _, batch in rig.rig.journal.records for topic, _ in encode(batch, historical=False)
         ]
         assert b"a/tank/level/high" in topics
         assert b"a/tank/silent" in topics  # a device alarm has no tag level in its topic
@@ -58,22 +58,22 @@ def test_configured_alarms_are_raised_listed_and_published(tmp_path: Path) -> No
 
 
 def test_successful_acknowledgement_survives_any_power_cut(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
-    async def acknowledge(rig: Room) -> str:
+    async def acknowledge(rig: AlarmRig) -> str:
         rig.scan(level=95)
         await rig.seconds(2)  # long enough for the alarm itself to be saved
         return await rig.service.acknowledge("tank/level:high", by="anna", comment="seen")
 
     async def after(disk: FaultyFileSystem, *, is_confirmed: bool) -> None:
         for seed in range(4):
-            state = (await Room(disk.after_crash(seed)).started(site)).listed()["tank/level:high"]
+            state = (await AlarmRig(disk.after_crash(seed)).start(site)).alarms_by_name()["tank/level:high"]
             assert state.is_active
             assert state.is_acknowledged or not is_confirmed
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        assert await acknowledge(await Room(disk).started(site)) == ""
+        assert await acknowledge(await AlarmRig(disk).start(site)) == ""
         await after(disk, is_confirmed=True)
         saved = next(at for at, path in disk.renamed if path == STATE / "alarms")
         assert saved + 2 < len(disk.operations)
@@ -81,29 +81,29 @@ def test_successful_acknowledgement_survives_any_power_cut(tmp_path: Path) -> No
             broken = FaultyFileSystem()
             broken.crash_at = crash_at
             with pytest.raises(Crash):
-                await acknowledge(await Room(broken).started(site))
+                await acknowledge(await AlarmRig(broken).start(site))
             await after(broken, is_confirmed=False)
 
     run(main())
 
 
 def test_full_disk_rejects_operator_actions_but_alarms_are_still_evaluated(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        rig = await Room(disk).started(site)
+        rig = await AlarmRig(disk).start(site)
         rig.scan(level=95)
         disk.sync_error = errno.ENOSPC
         reason = await rig.service.acknowledge("tank/level:high", by="anna")
         assert "nothing was changed" in reason
-        assert not rig.listed()["tank/level:high"].is_acknowledged
+        assert not rig.alarms_by_name()["tank/level:high"].is_acknowledged
         await rig.seconds(1)
         assert "cannot save the alarm list" in rig.service.health().warnings[0]
         rig.scan(level=50)
         disk.sync_error = 0
         assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
-        assert rig.listed() == {}
+        assert rig.alarms_by_name() == {}
         await rig.seconds(2)
         assert rig.service.health().warnings == ()
 
@@ -111,14 +111,14 @@ def test_full_disk_rejects_operator_actions_but_alarms_are_still_evaluated(tmp_p
 
 
 def test_onset_during_the_disk_write_is_not_acknowledged(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         rig.scan(level=95)
         rig.before_write = lambda: rig.scan(level=50)
         assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
-        assert rig.listed() == {}
+        assert rig.alarms_by_name() == {}
 
         rig.scan(level=95)
 
@@ -128,23 +128,23 @@ def test_onset_during_the_disk_write_is_not_acknowledged(tmp_path: Path) -> None
 
         rig.before_write = comes_again
         assert "again" in await rig.service.acknowledge("tank/level:high", by="anna")
-        assert not rig.listed()["tank/level:high"].is_acknowledged
+        assert not rig.alarms_by_name()["tank/level:high"].is_acknowledged
 
     run(main())
 
 
 def test_events_are_queued_while_the_journal_is_blocked(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         rig.scan(level=95)
         await rig.sent()
-        rig.rig.paper.blocked = True
+        rig.rig.journal.blocked = True
         assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
         assert await rig.service.comment("tank/level:high", "valve stuck", by="ben") == ""
         assert [event["state"] for event in (await rig.sent())] == ["active"]
-        rig.rig.paper.blocked = False
+        rig.rig.journal.blocked = False
         await rig.seconds(1)
         assert [event["state"] for event in (await rig.sent())] == ["active", "acknowledged", "acknowledged"]
         assert ((await rig.sent())[-1]["comment"], (await rig.sent())[-1]["by"]) == ("valve stuck", "ben")
@@ -153,7 +153,7 @@ def test_events_are_queued_while_the_journal_is_blocked(tmp_path: Path) -> None:
 
 
 def test_device_faults_are_active_alarms_while_they_are_reported(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
     assert site.plan(AlarmPlan) is not None
     site.plans = {
         "alarms": msgspec.structs.replace(site.plan(AlarmPlan), fault_devices=frozenset({"engine"}))
@@ -163,22 +163,22 @@ def test_device_faults_are_active_alarms_while_they_are_reported(tmp_path: Path)
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        rig = await Room(disk).started(site)
+        rig = await AlarmRig(disk).start(site)
         for _ in range(3):
             rig.service.report("engine", [hot, low], part="ecu 0")
             rig.service.report("engine", [low], part="ecu 3")
-        assert list(rig.listed()) == [
+        assert list(rig.alarms_by_name()) == [
             "engine:ecu 0 spn 110 fmi 0",
             "engine:ecu 0 spn 100 fmi 1",
             "engine:ecu 3 spn 100 fmi 1",
         ]
         assert len(await rig.sent()) == 3
         rig.service.lost("engine")
-        assert {alarm.quality for alarm in rig.listed().values()} == {BAD | COMM_LOST}
+        assert {alarm.quality for alarm in rig.alarms_by_name().values()} == {BAD | COMM_LOST}
         await rig.seconds(2)
-        after = await Room(disk.after_crash(1)).started(site)
+        after = await AlarmRig(disk.after_crash(1)).start(site)
         after.service.report("engine", [low], part="ecu 0")
-        is_active = {name: alarm.is_active for name, alarm in after.listed().items()}
+        is_active = {name: alarm.is_active for name, alarm in after.alarms_by_name().items()}
         assert is_active == {
             "engine:ecu 0 spn 110 fmi 0": False,
             "engine:ecu 0 spn 100 fmi 1": True,
@@ -187,25 +187,27 @@ def test_device_faults_are_active_alarms_while_they_are_reported(tmp_path: Path)
         assert await after.service.acknowledge("engine:ecu 0 spn 110 fmi 0", by="anna") == ""
         await after.seconds(1)
         assert after.service.find("engine:ecu 0 spn 110 fmi 0") is None
-        after.use(compiled(tmp_path))  # a configuration without the device "engine"
+        after.use(compile_config(tmp_path))  # a configuration without the device "engine"
         await after.service.reload(after.plan)
-        assert after.listed() == {}
+        assert after.alarms_by_name() == {}
 
     run(main())
 
 
 def test_reload_keeps_alarm_states_and_clears_removed_alarms(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         rig.scan(level=95, door=True)
         await rig.service.acknowledge("tank/level:high", by="anna")
         (tmp_path / "gateway.yaml").write_text((SITE + PUBLISH).replace("when: true, ", "when: false, "))
         text = (SITE + PUBLISH).replace("high: 90, ", "high: {limit: 90, priority: urgent}, ")
-        rig.use(compiled(tmp_path, text.replace(", alarm: {when: true, text: Door open, latch: true}", "")))
+        rig.use(
+            compile_config(tmp_path, text.replace(", alarm: {when: true, text: Door open, latch: true}", ""))
+        )
         await rig.service.reload(rig.plan)
-        [state] = rig.listed().values()
+        [state] = rig.alarms_by_name().values()
         assert (state.name, state.is_acknowledged, state.priority) == (
             "tank/level:high",
             True,
@@ -219,16 +221,16 @@ def test_reload_keeps_alarm_states_and_clears_removed_alarms(tmp_path: Path) -> 
 
 
 def test_operator_actions_over_the_socket_apply_to_one_or_many_alarms(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         rig.scan(level=95, door=True, mode=2)
 
         async def request(method: bytes, query: str = "", who: str = "anna") -> tuple[int, bytes]:
-            router = router_of(routes(ports_with(rig.service)))
+            router = make_router(routes(make_ports(rig.service)))
             response = send(router, method.decode(), f"/v1/alarms?{query}", who=who)
-            await rig.settle()
+            await rig.wait_for_tasks()
             return (await response).code, (await response).body
 
         code, body = await request(b"GET", who="")
@@ -269,24 +271,26 @@ def test_a_site_without_alarms_has_no_engine(tmp_path: Path) -> None:
         line.split(", alarm:")[0] + "}" if ", alarm:" in line else line for line in SITE.splitlines()
     )
     assert (
-        compiled(tmp_path, text.replace("    alarm: {silent: 30s, priority: urgent}\n", "")).plan(AlarmPlan)
+        compile_config(tmp_path, text.replace("    alarm: {silent: 30s, priority: urgent}\n", "")).plan(
+            AlarmPlan
+        )
         is None
     )
 
 
 def test_damaged_file_is_reported_and_the_alarm_list_starts_empty(tmp_path: Path) -> None:
-    site = compiled(tmp_path)
+    site = compile_config(tmp_path)
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        rig = await Room(disk).started(site)
+        rig = await AlarmRig(disk).start(site)
         rig.scan(level=95)
         await rig.seconds(2)
         disk.entries[STATE / "alarms"].content[-3] ^= 1
-        after = await Room(disk).started(site)
+        after = await AlarmRig(disk).start(site)
         assert "corrupt" in after.service.health().warnings[0]
         after.scan(level=95)
-        assert list(after.listed()) == ["tank/level:high"]
+        assert list(after.alarms_by_name()) == ["tank/level:high"]
 
     run(main())
 
@@ -307,14 +311,14 @@ scan: {fast: 1s}
 devices:
   meter: {link: plc, unit: 1, alarm: {silent: 30s}, tags: {one: {at: "ir:1", type: uint16, scan: fast}}}
 """
-    site = compiled(tmp_path, text)
+    site = compile_config(tmp_path, text)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         await rig.seconds(25)
-        assert rig.listed() == {}
+        assert rig.alarms_by_name() == {}
         await rig.seconds(20)
-        assert list(rig.listed()) == ["meter:silent"]
+        assert list(rig.alarms_by_name()) == ["meter:silent"]
 
     run(main())
 
@@ -333,28 +337,30 @@ devices:
     defaults: {scan: slow, type: uint16}
     tags: {one: {at: "ir:1", alarm: {silent: 5s}}, two: {at: "ir:2"}}
 """
-    site = compiled(tmp_path, text)
+    site = compile_config(tmp_path, text)
 
     async def main() -> None:
-        rig = await Room(FaultyFileSystem()).started(site)
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         [layout] = site.layouts
         for _ in range(3):  # the device is only scanned once a minute
             rig.rig.put(layout, 1, 2)
             await rig.seconds(60)
-        assert rig.listed() == {}
+        assert rig.alarms_by_name() == {}
         rig.rig.put(layout, None, 2, quality=(BAD | COMM_LOST, 0))
         await rig.seconds(6)
-        assert list(rig.listed()) == ["meter/one:silent"]
+        assert list(rig.alarms_by_name()) == ["meter/one:silent"]
         rig.rig.put(layout, None, None, quality=BAD | COMM_LOST)
         await rig.seconds(9)
-        assert len(rig.listed()) == 1
+        assert len(rig.alarms_by_name()) == 1
         await rig.seconds(2)
-        assert set(rig.listed()) == {"meter/one:silent", "meter:silent"}
+        assert set(rig.alarms_by_name()) == {"meter/one:silent", "meter:silent"}
         rig.rig.put(layout, 1, 2)
         await rig.seconds(190)  # scanning has stopped, so the last value becomes stale
-        assert {name: alarm.is_active for name, alarm in rig.listed().items()}["meter:silent"] is False
+        assert {name: alarm.is_active for name, alarm in rig.alarms_by_name().items()}[
+            "meter:silent"
+        ] is False
         await rig.seconds(10)
-        assert rig.listed()["meter:silent"].is_active
+        assert rig.alarms_by_name()["meter:silent"].is_active
 
     run(main())
 
@@ -362,7 +368,7 @@ devices:
 def test_default_alarm_text_names_its_source(tmp_path: Path) -> None:
     """A pager shows only the text."""
     text = (SITE + PUBLISH).replace(", description: Feed tank", "").replace("text: Door open, ", "")
-    plan = compiled(tmp_path, text).plan(AlarmPlan)
+    plan = compile_config(tmp_path, text).plan(AlarmPlan)
     assert plan is not None
     texts = {spec.name: spec.text for spec in plan.specs()}
     assert texts["tank/level:high"] == "tank/level above 90 %"

@@ -28,7 +28,7 @@ class Counts:
 
 def get(path: str, caller: Caller, alarms: Counts | None) -> tuple[int, Any]:
     routes = AlarmRoutes(alarms=lambda: alarms, notifying=lambda: None, clock=SystemClock()).routes()
-    response = asyncio.run(Router(routes).answer(Request(caller=caller, method="GET", path=path)))
+    response = asyncio.run(Router(routes).respond(Request(caller=caller, method="GET", path=path)))
     return response.code, json.loads(response.body)
 
 

@@ -41,10 +41,10 @@ def specs(column: int, on_delay_ns: int = 0) -> list[AlarmSpec]:
     ]
 
 
-class Room:
+class LayoutRig:
     def __init__(self, on_delay_ns: int) -> None:
-        self.told: list[tuple[str, bool, Any, int]] = []
-        self.register = AlarmRegister(self._tell)
+        self.changes: list[tuple[str, bool, Any, int]] = []
+        self.register = AlarmRegister(self._on_change)
         specs_by_column = [specs(column, on_delay_ns) for column in range(COUNT)]
         self.register.set(
             [spec for column_specs in specs_by_column for spec in column_specs], ClockReading(0, 0)
@@ -52,17 +52,17 @@ class Room:
         alarms = [[self.register.get(spec.name) for spec in column_specs] for column_specs in specs_by_column]
         self.layout = LayoutAlarms(self.register, range(COUNT), alarms)
 
-    def _tell(self, state: AlarmState, _before: AlarmState) -> None:
-        self.told.append((state.name, state.is_active, state.value, state.quality))
+    def _on_change(self, state: AlarmState, _before: AlarmState) -> None:
+        self.changes.append((state.name, state.is_active, state.value, state.quality))
 
 
-class EachByItself(Room):
+class ReferenceRig(LayoutRig):
     """The reference implementation, which evaluates every value of every scan."""
 
-    def take(self, batch: Batch, now: ClockReading) -> None:
+    def process(self, batch: Batch, now: ClockReading) -> None:
         columns = batch.columns or range(COUNT)
         for row, column in enumerate(columns):
-            self.layout._look(column, reading_at(batch, row), now)
+            self.layout._evaluate(column, reading_at(batch, row), now)
 
 
 VALUES = st.integers(0, 10)
@@ -73,7 +73,7 @@ EVENT = st.tuples(st.integers(0, COUNT - 1), VALUES, QUALITIES).map(lambda cell:
 
 @given(st.lists(st.one_of(SCAN, SCAN, EVENT), max_size=25), st.sampled_from([0, S]))
 def test_range_comparison_matches_evaluating_every_value(steps: list[Any], on_delay_ns: int) -> None:
-    quick, slow = Room(on_delay_ns), EachByItself(on_delay_ns)
+    quick, slow = LayoutRig(on_delay_ns), ReferenceRig(on_delay_ns)
     for number, (kind, payload) in enumerate(steps, 1):
         now = ClockReading(number * S, number * S)
         if kind == "scan":
@@ -92,9 +92,9 @@ def test_range_comparison_matches_evaluating_every_value(steps: list[Any], on_de
         )
         quick.register.due(now)
         slow.register.due(now)
-        quick.layout.take(batch, lambda now=now: now)
-        slow.take(batch, now)
-        assert quick.told == slow.told
+        quick.layout.process(batch, lambda now=now: now)
+        slow.process(batch, now)
+        assert quick.changes == slow.changes
 
 
 def test_string_state_alarm_tolerates_values_of_other_types() -> None:
@@ -105,7 +105,7 @@ def test_string_state_alarm_tolerates_values_of_other_types() -> None:
     layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
     for number, value in enumerate(["ok", "fault", "ok", 5, "fault", float("nan"), float("nan"), None, ""]):
         batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, quality=LOST if value is None else 0)
-        layout.take(batch, lambda number=number: ClockReading(number, number))
+        layout.process(batch, lambda number=number: ClockReading(number, number))
     assert len(changes) == 5  # consecutive bad values are reported once
     assert [(change.value, change.is_active) for change in changes[:4]] == [
         ("fault", True), ("ok", False), ("fault", True), ("fault", True)
@@ -121,7 +121,7 @@ def test_rate_alarm_clears_when_the_value_is_steady_for_its_window() -> None:
 
     def event(value: float, seconds: int) -> None:
         batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, kind=Kind.EVENT, columns=(0,))
-        layout.take(batch, lambda: ClockReading(seconds * S, seconds * S))
+        layout.process(batch, lambda: ClockReading(seconds * S, seconds * S))
 
     for second in range(0, 120, 10):
         event(second * 0.05, second)  # 3 per minute
@@ -143,8 +143,8 @@ def test_slow_change_during_an_outage_raises_no_rate_alarm() -> None:
     for at_s, value, quality in ((0, 80, 0), (10, None, LOST), (3600, 60, 0), (3610, 60, 0)):
         now = ClockReading(at_s * S, at_s * S)
         batch = Batch(layout=LAYOUT, values=(value, 0, 0), received_ns=now.wall_ns, quality=quality)
-        alarms.take(batch, lambda now=now: now)
+        alarms.process(batch, lambda now=now: now)
         assert not register.get(spec.name).state.is_active
     now = ClockReading(3620 * S, 3620 * S)
-    alarms.take(Batch(layout=LAYOUT, values=(66, 0, 0), received_ns=now.wall_ns), lambda: now)
+    alarms.process(Batch(layout=LAYOUT, values=(66, 0, 0), received_ns=now.wall_ns), lambda: now)
     assert register.get(spec.name).state.is_active

@@ -12,9 +12,9 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup.restore import Restored, restore
 from gateway.features.backup.save import Saved, save
 from gateway.pipeline.journal.cursor import OverflowPolicy
-from gateway.pipeline.journal.journal import Journal, Writing
+from gateway.pipeline.journal.journal import Journal, WriteMode
 from gateway.pipeline.journal.settings import JournalSettings
-from tests.pipeline.journal.support import LAYOUT, ToldClock
+from tests.pipeline.journal.support import LAYOUT, ManualClock
 
 NOW_NS = 1_700_000_100 * 1_000_000_000
 CONFIG = """\
@@ -76,7 +76,7 @@ BOUNDS: dict[str, Any] = {"keep_ns": 10**18, "max_bytes": 10**7, "full": Overflo
 def open_journal(state: Path, *, first_epoch: int = 1000) -> Journal:
     journal = Journal(
         state / "journal", filesystem=RealFileSystem(), lanes=(Priority.NORMAL,), config_version="v",
-        notify=lambda call: call(), clock=ToldClock(), boot_id="b", writing=Writing.CALLER,
+        notify=lambda call: call(), clock=ManualClock(), boot_id="b", writing=WriteMode.CALLER,
         settings=JournalSettings(segment_bytes=1600), first_epoch=first_epoch,
     )  # fmt: skip
     journal.open()
@@ -111,32 +111,37 @@ def tree(directory: Path) -> dict[str, bytes]:
     }
 
 
-PLAIN = "version: 1\ngateway: {name: gw}\nhttp: {listen: '127.0.0.1:0'}\n"
-BROKER = PLAIN + "uplinks: {up: {kind: mqtt, url: 'mqtt://127.0.0.1:1', username: gw, password_file: '%s'}}\n"
+MINIMAL_CONFIG = "version: 1\ngateway: {name: gw}\nhttp: {listen: '127.0.0.1:0'}\n"
+BROKER = (
+    MINIMAL_CONFIG
+    + "uplinks: {up: {kind: mqtt, url: 'mqtt://127.0.0.1:1', username: gw, password_file: '%s'}}\n"
+)
 
 
 class Machine:
     """A gateway's directories, with a minimal configuration and stub state files."""
 
     def __init__(self, base_dir: Path) -> None:
-        self.home, self.config, self.state = base_dir, base_dir / "config", base_dir / "state"
-        self.write({"config/gateway.yaml": PLAIN, "state/journal/x": "", "state/audit/a.jsonl": ""})
+        self.base_dir, self.config, self.state = base_dir, base_dir / "config", base_dir / "state"
+        self.write({"config/gateway.yaml": MINIMAL_CONFIG, "state/journal/x": "", "state/audit/a.jsonl": ""})
 
     def write(self, files: dict[str, str]) -> None:
         for name, text in files.items():
-            (self.home / name).parent.mkdir(parents=True, exist_ok=True)
-            (self.home / name).write_text(text)
+            (self.base_dir / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.base_dir / name).write_text(text)
 
     def read(self, *names: str) -> dict[str, str]:
-        return {name: (self.home / name).read_text() for name in names}
+        return {name: (self.base_dir / name).read_text() for name in names}
 
     def files(self) -> dict[Path, bytes]:
         return {
-            path: path.read_bytes() for path in self.home.rglob("*") if path.is_file() and path.name != "lock"
+            path: path.read_bytes()
+            for path in self.base_dir.rglob("*")
+            if path.is_file() and path.name != "lock"
         }
 
     def save(self, *, with_secrets: bool = False) -> Path:
-        file = self.home.with_suffix(".backup")
+        file = self.base_dir.with_suffix(".backup")
         save(file, config=self.config, state=self.state, with_secrets=with_secrets, version="1")
         return file
 

@@ -25,7 +25,7 @@ from click.testing import CliRunner
 from gateway.cli.main import cli
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup import collect, swap
-from gateway.features.backup.archive import ArchiveReader, ArchiveWriter, BackupError, Head
+from gateway.features.backup.archive import ArchiveReader, ArchiveWriter, BackupError, BackupMetadata
 from gateway.features.backup.restore import EPOCHS_SPARE, next_epoch, restore, verify
 from gateway.features.backup.save import save
 from tests.features.backup.backup_rig import CONFIG, NOW_NS, Box, open_journal, seqs, tree
@@ -203,12 +203,14 @@ def test_restored_epoch_is_higher_than_any_used_since_the_backup(box: Box, other
 def test_next_epoch_with_correct_and_wrong_clocks(
     epoch: int, created_s: int, now_s: int, expected: int
 ) -> None:
-    head = Head(version="", gateway="", created_ns=created_s * 10**9, epoch=epoch, journal_directory=None)
+    head = BackupMetadata(
+        version="", gateway="", created_ns=created_s * 10**9, epoch=epoch, journal_directory=None
+    )
     assert next_epoch(head, now_s * 10**9) == expected + EPOCHS_SPARE
 
 
 def test_clock_beyond_the_maximum_epoch_is_an_error() -> None:
-    head = Head(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
+    head = BackupMetadata(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
     with pytest.raises(BackupError, match="correct this machine's clock"):
         next_epoch(head, (1 << 32) * 10**9)
 
@@ -388,7 +390,7 @@ def test_a_segment_of_a_newer_format_changes_nothing(
     assert tree(other.state) == {}
 
 
-class Stopping(RealFileSystem):
+class CrashingFileSystem(RealFileSystem):
     """A file system that simulates a power cut at the n-th change."""
 
     def __init__(self, at: int) -> None:
@@ -421,7 +423,7 @@ def test_crash_at_any_step_leaves_the_old_or_the_new_state(
         other.fill(batches=3)
         (other.config / "gateway.yaml").write_text("old: 1\n")
         with monkeypatch.context() as patch:
-            stopping = Stopping(at)
+            stopping = CrashingFileSystem(at)
             patch.setattr(swap, "_files", stopping)
             try:
                 other.restore(file, force=True)
@@ -430,7 +432,7 @@ def test_crash_at_any_step_leaves_the_old_or_the_new_state(
                 is_done = False
         if is_done:
             break
-        swap.finish_if_begun(other.state)
+        swap.finish_interrupted(other.state)
         config = (other.config / "gateway.yaml").read_text()
         outcome = {"old: 1\n": "old", CONFIG: "new"}[config]
         assert (other.state / "audit/commands-000001.jsonl").exists()

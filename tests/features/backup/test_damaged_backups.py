@@ -12,14 +12,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from gateway.features.backup import archive
-from gateway.features.backup.archive import ArchiveWriter, BackupError, Head, name_problem
+from gateway.features.backup.archive import ArchiveWriter, BackupError, BackupMetadata, name_problem
 from gateway.features.backup.restore import verify
 from tests.features.backup.backup_rig import Box, tree
 
 
 def small_backup(path: Path) -> bytes:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
-    head = Head(version="1", gateway="gw", created_ns=0, epoch=1, journal_directory=None)
+    head = BackupMetadata(version="1", gateway="gw", created_ns=0, epoch=1, journal_directory=None)
     writer = ArchiveWriter(descriptor, head)
     writer.add("config/gateway.yaml", 5, 0o644, [b"a: 1\n"])
     writer.add("journal/normal/00000001-00000000.log", 700, 0o640, [bytes(range(256)) * 2, bytes(188)])
@@ -60,7 +60,7 @@ def test_arbitrary_content_is_rejected_with_backup_error(tmp_path: Path, data: s
     header = info.tobuf(tarfile.USTAR_FORMAT) if info.name else b""
     inner = header + b"".join(blocks)
     content = zstandard.ZstdCompressor().compress(inner) if data.draw(st.booleans()) else inner
-    path.write_bytes(sealed(content))
+    path.write_bytes(wrap_as_backup(content))
     with pytest.raises(BackupError):
         verify(path)
     path.write_bytes(inner)
@@ -68,7 +68,7 @@ def test_arbitrary_content_is_rejected_with_backup_error(tmp_path: Path, data: s
         verify(path)
 
 
-def sealed(content: bytes) -> bytes:
+def wrap_as_backup(content: bytes) -> bytes:
     """Wrap `content` in a valid backup header and footer."""
     before = archive._head(archive.FORMAT) + content
     digest = archive.hashlib.sha256(before).digest()
@@ -78,13 +78,15 @@ def sealed(content: bytes) -> bytes:
 
 def test_decompression_bomb_is_rejected_at_the_first_header(tmp_path: Path) -> None:
     """The bombs are a long run of zeros, and a first member of several gigabytes."""
-    (tmp_path / "bomb").write_bytes(sealed(zstandard.ZstdCompressor(level=19).compress(bytes(64 << 20))))
+    (tmp_path / "bomb").write_bytes(
+        wrap_as_backup(zstandard.ZstdCompressor(level=19).compress(bytes(64 << 20)))
+    )
     with pytest.raises(BackupError, match=r"backup\.json"):
         verify(tmp_path / "bomb")
     info = tarfile.TarInfo("backup.json")
     info.size = 7 << 30
     (tmp_path / "bomb").write_bytes(
-        sealed(zstandard.ZstdCompressor().compress(info.tobuf(tarfile.USTAR_FORMAT)))
+        wrap_as_backup(zstandard.ZstdCompressor().compress(info.tobuf(tarfile.USTAR_FORMAT)))
     )
     with pytest.raises(BackupError, match="expected at most"):
         verify(tmp_path / "bomb")
@@ -118,7 +120,7 @@ def test_unsafe_member_names_are_rejected(name: str, tmp_path: Path, monkeypatch
     path = tmp_path / "evil"
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT)
     writer = ArchiveWriter(
-        descriptor, Head(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
+        descriptor, BackupMetadata(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
     )
     with monkeypatch.context() as patch:
         patch.setattr(archive, "name_problem", lambda _name: "")
@@ -164,7 +166,7 @@ def test_invalid_archive_layout_is_rejected(
     path = tmp_path / "odd"
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT)
     writer = ArchiveWriter(
-        descriptor, Head(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
+        descriptor, BackupMetadata(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
     )
     for name in members:
         writer.add(name, 1, 0o644, [b"x"])

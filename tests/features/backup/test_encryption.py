@@ -23,7 +23,7 @@ from gateway.features.backup.encryption import (
 from gateway.features.backup.restore import verify
 from tests.features.backup.backup_rig import Box, seqs, tree
 
-WORDS = "correct horse"
+PASSPHRASE = "correct horse"
 PATIENT = b"Quimbleford, Ottoline"
 
 
@@ -40,16 +40,16 @@ def box(tmp_path: Path) -> Box:
     return filled
 
 
-def encrypted(path: Path, data: bytes) -> bytes:
+def write_encrypted(path: Path, data: bytes) -> bytes:
     with path.open("wb") as file:
-        output = EncryptedOutput(file.write, WORDS)
+        output = EncryptedOutput(file.write, PASSPHRASE)
         for start in range(0, len(data), 50_000):
             output.write(data[start : start + 50_000])
         output.finish()
     return path.read_bytes()
 
 
-def decrypted(path: Path, passphrase: str = WORDS) -> bytes:
+def read_decrypted(path: Path, passphrase: str = PASSPHRASE) -> bytes:
     with path.open("rb") as file:
         reader = EncryptedInput(file.fileno(), passphrase, fault=ValueError)
         parts = [reader.read_at(70_000, at) for at in range(0, reader.size, 70_000)]
@@ -61,43 +61,43 @@ def decrypted(path: Path, passphrase: str = WORDS) -> bytes:
 @pytest.mark.parametrize("size", [5, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES])
 def test_encrypted_data_can_be_read_at_any_offset(tmp_path: Path, size: int) -> None:
     data = os.urandom(size)
-    first, second = encrypted(tmp_path / "a", data), encrypted(tmp_path / "b", data)
-    assert decrypted(tmp_path / "a") == data
+    first, second = write_encrypted(tmp_path / "a", data), write_encrypted(tmp_path / "b", data)
+    assert read_decrypted(tmp_path / "a") == data
     assert data[:16] not in first
     assert first[HEAD_BYTES:-16] != second[HEAD_BYTES:-16], "each file has a key of its own"
 
 
 def test_truncation_and_damage_are_distinguished_from_a_wrong_passphrase(tmp_path: Path) -> None:
     path = tmp_path / "a"
-    intact = encrypted(path, bytes(100))
+    intact = write_encrypted(path, bytes(100))
     for cut in range(8, len(intact)):
         path.write_bytes(intact[:cut])
         with pytest.raises(ValueError, match="truncated or incomplete"):
-            decrypted(path)
+            read_decrypted(path)
     for at in range(8, len(intact) - 16):
         path.write_bytes(intact[:at] + bytes((intact[at] ^ 1,)) + intact[at + 1 :])
         with pytest.raises(ValueError, match="damaged"):
-            decrypted(path)
+            read_decrypted(path)
 
 
 def test_chunks_cannot_be_reordered_omitted_or_appended(tmp_path: Path) -> None:
     path, step = tmp_path / "a", CHUNK_BYTES + TAG_BYTES
-    intact = encrypted(path, os.urandom(3 * CHUNK_BYTES))
+    intact = write_encrypted(path, os.urandom(3 * CHUNK_BYTES))
     head, parts = intact[:HEAD_BYTES], [intact[HEAD_BYTES + n * step :][:step] for n in range(3)]
     for order in ((1, 0, 2), (0, 2), (0, 1), (0, 1, 2, 2)):
         body = head + b"".join(parts[number] for number in order)
         path.write_bytes(body + encryption._FOOT.pack(encryption._FOOT_MAGIC, len(body)))
         with pytest.raises(ValueError, match="modified or damaged"):
-            decrypted(path)
+            read_decrypted(path)
 
 
 def test_excessive_key_derivation_cost_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(encryption, "COST", (4, 1, 1))
     head = encryption._HEAD.pack(encryption.MAGIC, 1, 30, 8, 1, bytes(32)) + bytes(16)
-    body = head + encryption._sum(head) + bytes(99)
+    body = head + encryption._checksum(head) + bytes(99)
     (tmp_path / "a").write_bytes(body + encryption._FOOT.pack(encryption._FOOT_MAGIC, len(body)))
     with pytest.raises(ValueError, match="too much memory"):
-        decrypted(tmp_path / "a")
+        read_decrypted(tmp_path / "a")
 
 
 # Commands
@@ -113,7 +113,7 @@ def run(*args: str | Path, typed: str = "") -> Result:
     return CliRunner().invoke(cli, [*map(str, args)], input=typed)
 
 
-def at(box: Box) -> tuple[str | Path, ...]:
+def directory_options(box: Box) -> tuple[str | Path, ...]:
     return "--config", box.config, "--state", box.state
 
 
@@ -121,41 +121,45 @@ def test_encrypted_documents_are_restored_only_with_the_passphrase(box: Box, tmp
     put_documents(box)
     file, passphrase_file, other = tmp_path / "gw.backup", tmp_path / "words.txt", Box(tmp_path / "b")
     # with a BOM and CRLF, as an editor may save it
-    passphrase_file.write_bytes(b"\xef\xbb\xbf" + WORDS.encode() + b"\r\n")
-    result = run("backup", file, "--passphrase-file", passphrase_file, *at(box))
+    passphrase_file.write_bytes(b"\xef\xbb\xbf" + PASSPHRASE.encode() + b"\r\n")
+    result = run("backup", file, "--passphrase-file", passphrase_file, *directory_options(box))
     assert result.exit_code == 0, result.output
     assert "the backup is encrypted" in result.output
     assert "warning" not in result.output
-    assert "all verified" in run("backup", "--list", file, typed=f"{WORDS}\n").output
+    assert "all verified" in run("backup", "--list", file, typed=f"{PASSPHRASE}\n").output
     for typed, expected in (
         ("another one\n", "wrong passphrase"),
         ("", "the backup is encrypted: enter its passphrase"),
     ):
-        rejected = run("restore", file, *at(other), typed=typed)
+        rejected = run("restore", file, *directory_options(other), typed=typed)
         assert rejected.exit_code == 1
         assert f"{file}: {expected}" in str(rejected.exception)
         assert not other.config.exists()
-    assert run("restore", file, *at(other), "--passphrase-file", passphrase_file).exit_code == 0
+    assert (
+        run("restore", file, *directory_options(other), "--passphrase-file", passphrase_file).exit_code == 0
+    )
     assert (other.state / "journal" / DOCUMENTS / "spool" / "one").read_bytes() == PATIENT
     assert seqs(other.state) == seqs(box.state)
-    assert run("backup", file, "--encrypt", *at(box), typed=f"{WORDS}\n").exit_code == 0, "in its place"
+    assert (
+        run("backup", file, "--encrypt", *directory_options(box), typed=f"{PASSPHRASE}\n").exit_code == 0
+    ), "in its place"
 
 
 def test_damaged_encrypted_backup_is_reported_as_damaged(box: Box, tmp_path: Path) -> None:
     file = tmp_path / "gw.backup"
-    box.save(file, passphrase=WORDS)
+    box.save(file, passphrase=PASSPHRASE)
     intact = file.read_bytes()
-    verify(file, passphrase=WORDS)
+    verify(file, passphrase=PASSPHRASE)
     file.write_bytes(intact[:-1])
     with pytest.raises(BackupError, match="truncated or incomplete"):
-        verify(file, passphrase=WORDS)
+        verify(file, passphrase=PASSPHRASE)
     file.write_bytes(intact[:500] + bytes((intact[500] ^ 1,)) + intact[501:])
     with pytest.raises(BackupError, match="modified or damaged: bytes"):
-        verify(file, passphrase=WORDS)
+        verify(file, passphrase=PASSPHRASE)
 
 
 def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -> None:
-    result = run("backup", tmp_path / "values", *at(box))
+    result = run("backup", tmp_path / "values", *directory_options(box))
     assert "warning" not in result.output
     put_documents(box)
     (box.state / "patients").write_bytes(PATIENT)
@@ -164,13 +168,13 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
     (box.state / "dicom/pseudonyms.key").write_text(f"{'ab' * 32}\n")
     before = tree(box.state)
     file, other = tmp_path / "gw.backup", Box(tmp_path / "b")
-    result = run("backup", file, *at(box))
+    result = run("backup", file, *directory_options(box))
     assert result.exit_code == 0, "scheduled ones go on"
     assert "state/dicom/pseudonyms.key (is a secret key)" in result.stdout
     assert (
         f"warning: documents and patient data are not in {file}, because it is not encrypted" in result.output
     )
-    for done in run("backup", "--list", file), run("restore", file, *at(other)):
+    for done in run("backup", "--list", file), run("restore", file, *directory_options(other)):
         assert (
             "documents and patient data are not included, because the backup was not encrypted" in done.stdout
         )
@@ -178,11 +182,11 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
     assert seqs(other.state) == seqs(box.state)
     assert not (other.state / "dicom").exists()
 
-    run("backup", file, *at(box), "--with-secrets")
-    run("restore", file, *at(other), "--force")
+    run("backup", file, *directory_options(box), "--with-secrets")
+    run("restore", file, *directory_options(other), "--force")
     assert {name for name in tree(other.state) if name.startswith("dicom")} == {"dicom/pseudonyms.key"}
-    run("backup", file, "--encrypt", "--with-secrets", *at(box), typed=f"{WORDS}\n")
-    run("restore", file, *at(other), "--force", typed=f"{WORDS}\n")
+    run("backup", file, "--encrypt", "--with-secrets", *directory_options(box), typed=f"{PASSPHRASE}\n")
+    run("restore", file, *directory_options(other), "--force", typed=f"{PASSPHRASE}\n")
     names = {name for name in before if not name.endswith("epoch")}
     assert {name: tree(other.state)[name] for name in names} == {name: before[name] for name in names}
 
@@ -198,7 +202,9 @@ def test_unencrypted_backup_contains_no_patient_data(box: Box, tmp_path: Path) -
 )
 def test_invalid_passphrase_file_is_rejected(box: Box, tmp_path: Path, content: bytes, said: str) -> None:
     (tmp_path / "words").write_bytes(content)
-    rejected = run("backup", tmp_path / "gw", "--passphrase-file", tmp_path / "words", *at(box))
+    rejected = run(
+        "backup", tmp_path / "gw", "--passphrase-file", tmp_path / "words", *directory_options(box)
+    )
     assert isinstance(rejected.exception, GatewayError)
     assert said in str(rejected.exception)
     assert not (tmp_path / "gw").exists()

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.features.backup.archive import ArchiveWriter, BackupError, Head
+from gateway.features.backup.archive import ArchiveWriter, BackupError, BackupMetadata
 from gateway.features.backup.objects import FILES_MAX
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
@@ -82,7 +82,7 @@ def test_omitted_objects_are_reported_with_their_size(box: Box, tmp_path: Path) 
 )
 def test_invalid_chunk_is_rejected(name: str, content: bytes, says: str, tmp_path: Path) -> None:
     descriptor = os.open(tmp_path / "odd", os.O_WRONLY | os.O_CREAT)
-    head = Head(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
+    head = BackupMetadata(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
     writer = ArchiveWriter(descriptor, head)
     for member, data in (("config/a", b"1"), ("journal/a", b"1"), (name, content)):
         writer.add(member, len(data), 0o644, [data])
@@ -112,7 +112,7 @@ def test_object_of_a_single_gateway_site_is_restored(tmp_path: Path) -> None:
     gateway = members.gateways[1]
     storage = Storage(gateway)
     try:
-        members.begin()
+        members.start_all()
         storage.start()
         asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
         args = ["--config", str(gateway.config_dir), "--state", str(gateway.state)]

@@ -13,7 +13,7 @@ import pytest
 import yaml
 import zstandard
 
-from gateway.aio.logs import JsonLines, TerminalLines, words
+from gateway.aio.logs import JsonLines, TerminalLines, format_message
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.cli.support import write_support
 from gateway.config.load import check
@@ -25,7 +25,7 @@ from gateway.features.shadows.storage import SavedShadows, ShadowStorage
 from gateway.fleet.repository.configuration_check import ConfigurationChecker
 from gateway.fleet.repository.configurations import ConfigurationFolder
 from gateway.pipeline.plan.kinds import kinds, state_secrets
-from tests.config.planted_secrets import MARKER, plant, planted, schema_fields
+from tests.config.planted_secrets import MARKER, config_with_secrets, plant, schema_fields
 from tests.dead_port import dead_port
 
 WEBHOOK = f"notify: {{to: {{chat: {{webhook: 'https://127.0.0.1:1/{MARKER}-in-a-copy'}}}}}}\n"
@@ -43,7 +43,7 @@ def markers(data: bytes | str) -> set[str]:
 @pytest.fixture
 def config(tmp_path: Path) -> Path:
     """Create a configuration whose main file includes all sections from a file without a suffix."""
-    tree, files = planted()
+    tree, files = config_with_secrets()
     main_keys = {key: tree.pop(key) for key in ("version", "gateway")}
     files |= {
         "gateway.yaml": yaml.safe_dump({**main_keys, "include": "more/sections"}),
@@ -94,7 +94,7 @@ def test_no_marker_is_in_a_support_file(
     config: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The log simulates a plug-in that logs its secrets."""
-    tree, files = planted()
+    tree, files = config_with_secrets()
     quoted = [*files.values(), f"{MARKER}-credential", *re.findall(r"https://127\S+", yaml.safe_dump(tree))]
     write(tmp_path / "log", "\n".join(["failed with", *quoted]))
     monkeypatch.setattr("gateway.cli.support._COMMANDS", {"log.txt": ("cat", str(tmp_path / "log"))})
@@ -118,12 +118,12 @@ def test_no_marker_is_in_an_error(config: Path) -> None:
 
 @pytest.mark.parametrize("is_flow", [False, True])
 def test_no_marker_is_in_the_editor(tmp_path: Path, is_flow: bool) -> None:
-    write(tmp_path / "gateway.yaml", yaml.safe_dump(planted()[0], default_flow_style=is_flow))
+    write(tmp_path / "gateway.yaml", yaml.safe_dump(config_with_secrets()[0], default_flow_style=is_flow))
     files = ConfigurationFiles(RealFileSystem(), tmp_path, tmp_path / "state")
     displayed = files.text("gateway.yaml")
     assert markers(msgspec.json.encode([displayed, files.versions("gateway.yaml", "", "")])) == set()
     on_disk = files.read()
-    assert files.wanted({"gateway.yaml": displayed.text + "# new\n"}, on_disk) == {
+    assert files.changed_files({"gateway.yaml": displayed.text + "# new\n"}, on_disk) == {
         "gateway.yaml": on_disk["gateway.yaml"] + b"# new\n"
     }
 
@@ -138,13 +138,17 @@ def test_any_single_inline_secret_marks_a_configuration_as_secret(tmp_path: Path
             folder = ConfigurationFolder(
                 tmp_path / "site", None, ConfigurationChecker(tmp_path, tmp_path, ())
             )
-            assert folder.secret() == "gateway.yaml contains a secret", field.path
+            assert folder.encryption_reason() == "gateway.yaml contains a secret", field.path
 
 
 def test_the_log_hides_logins_and_tokens_in_urls() -> None:
     url = f"https://gw:{MARKER}@host/path?sig={MARKER}"
     error = OSError(url)
     record = logging.makeLogRecord({"msg": url, "reason": url, "exc_info": (OSError, error, None)})
-    for line in (JsonLines().format(record), TerminalLines(has_colour=False).format(record), words(record)):
+    for line in (
+        JsonLines().format(record),
+        TerminalLines(has_colour=False).format(record),
+        format_message(record),
+    ):
         assert "host/path" in line
         assert markers(line) == set()

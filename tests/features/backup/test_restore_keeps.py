@@ -25,15 +25,15 @@ from gateway.disk.state_directory import RESTORE_RESULT
 from gateway.features.backup import swap
 from gateway.features.backup.api import RestoreRequest, write_request
 from gateway.features.backup.archive import ArchiveWriter, BackupError
-from gateway.features.backup.contents import contents_of
+from gateway.features.backup.contents import read_contents
 from gateway.features.backup.machine import service_user
-from gateway.features.backup.restore import CannotStart, Check
+from gateway.features.backup.restore import CannotStartError, Check
 from gateway.features.backup.restore_at_start import restore_at_start
-from tests.features.backup.backup_rig import BROKER, PLAIN, Machine
+from tests.features.backup.backup_rig import BROKER, MINIMAL_CONFIG, Machine
 
 KEY = "-----BEGIN PRIVATE KEY-----\n"
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root restores owners")
-both_ways = pytest.mark.parametrize("in_place", [False, True])
+with_and_without_in_place = pytest.mark.parametrize("in_place", [False, True])
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ LEFT_OUT = {
 }
 
 
-@both_ways
+@with_and_without_in_place
 @pytest.mark.parametrize("existed", [True, False], ids=["older than the backup", "newer"])
 def test_restore_on_the_same_gateway_keeps_files_that_the_backup_lacks(
     old: Machine, *, in_place: bool, existed: bool
@@ -82,7 +82,7 @@ def test_restore_on_the_same_gateway_keeps_files_that_the_backup_lacks(
     done = old.restore(file, in_place=in_place)
     assert old.read(*LEFT_OUT, *site) == LEFT_OUT | site
     assert (old.config / "certs/password").stat().st_mode & 0o777 == 0o600
-    assert not [name for name in newer if (old.home / name).exists()]
+    assert not [name for name in newer if (old.base_dir / name).exists()]
     assert (done.missing, done.warnings) == ((), ())
 
 
@@ -99,16 +99,16 @@ def test_a_kept_key_keeps_its_certificate(old: Machine) -> None:
 
 def test_symlink_to_a_secrets_directory_stays_a_symlink(old: Machine) -> None:
     old.write({"vault/password": "secret", "config/gateway.yaml": BROKER % "secrets/password"})
-    (old.config / "secrets").symlink_to(old.home / "vault")
+    (old.config / "secrets").symlink_to(old.base_dir / "vault")
     old.restore(old.save())
-    assert (old.config / "secrets").readlink() == old.home / "vault"
+    assert (old.config / "secrets").readlink() == old.base_dir / "vault"
 
 
 def test_accounts_are_merged_and_restored_access_is_reported(old: Machine) -> None:
     old.write(accounts("users", anna="1", fired="1") | accounts("tokens", leaked="1", rotated="1"))
     file = old.save(with_secrets=True)
     old.write(accounts("users", anna="2", hired="1") | accounts("tokens", rotated="2", new="1"))
-    preview = contents_of(file, "", told=lambda _done, _size: None, state=old.state).warnings
+    preview = read_contents(file, "", told=lambda _done, _size: None, state=old.state).warnings
     done = old.restore(file)
     for expected in (
         accounts("users", anna="1", fired="1", hired="1"),
@@ -125,7 +125,7 @@ def test_accounts_are_merged_and_restored_access_is_reported(old: Machine) -> No
 
 
 def test_inline_secrets_are_restored_only_on_the_same_gateway(old: Machine, spare: Machine) -> None:
-    text = PLAIN + "notify: {to: {chat: {webhook: 'https://chat.example/hooks/%s'}}}\n"
+    text = MINIMAL_CONFIG + "notify: {to: {chat: {webhook: 'https://chat.example/hooks/%s'}}}\n"
     old.write({"config/gateway.yaml": text % "T0PSECRET"})
     spare.write({"config/gateway.yaml": text.replace("name: gw", "name: other") % "OTHER"})
     file = old.save()
@@ -152,7 +152,7 @@ def test_restore_on_a_replacement_lists_the_missing_secrets(
     assert "the fleet identity" in missing
     for description in ("credentials/mail", "the console's certificate", "the fleet (its"):
         assert (description in missing) != with_secrets
-    assert [(spare.home / name).exists() for name in secrets] == [with_secrets] * len(secrets)
+    assert [(spare.base_dir / name).exists() for name in secrets] == [with_secrets] * len(secrets)
 
 
 @pytest.mark.parametrize("options", [[], ["--with-secrets"]])
@@ -161,7 +161,15 @@ def test_fleet_server_backup_without_secrets_warns(
 ) -> None:
     monkeypatch.setattr("gateway.features.backup.cli.NICE", 0)
     old.write({"state/fleet-server/records.sqlite": "the registry"})
-    args = ["backup", str(old.home / "b"), "--config", str(old.config), "--state", str(old.state), *options]
+    args = [
+        "backup",
+        str(old.base_dir / "b"),
+        "--config",
+        str(old.config),
+        "--state",
+        str(old.state),
+        *options,
+    ]
     output = CliRunner().invoke(cli, args, catch_exceptions=False).output
     assert ("cannot restore the fleet" in output) == (not options)
 
@@ -203,7 +211,7 @@ def test_a_console_restore_that_would_not_start_changes_nothing(old: Machine, sp
 
 
 @pytest.mark.long
-@both_ways
+@with_and_without_in_place
 def test_start_check_uses_the_restored_files(old: Machine, *, in_place: bool) -> None:
     text = (
         BROKER % "credential:broker" + f"include: [parts/**/*.yaml, ../shared.yaml, {old.config}/more.yaml]\n"
@@ -240,7 +248,7 @@ def test_restore_command_accepts_missing_secrets_but_rejects_other_errors(
     output = CliRunner().invoke(cli, args, catch_exceptions=False).output
     assert "still missing:\n  state/credentials/broker" in output
     assert "will not start until" in output
-    old.write({"config/gateway.yaml": PLAIN + "unknown: 1\n"})
+    old.write({"config/gateway.yaml": MINIMAL_CONFIG + "unknown: 1\n"})
     old.save()
     before = spare.files()
     assert "--no-check" in str(CliRunner().invoke(cli, args).exception)
@@ -250,7 +258,7 @@ def test_restore_command_accepts_missing_secrets_but_rejects_other_errors(
 
 @pytest.mark.long
 def test_a_fleet_server_without_its_repository_is_reported(old: Machine, spare: Machine) -> None:
-    old.write({"config/gateway.yaml": PLAIN + "fleet: {server: {repository: ../repo}}\n"})
+    old.write({"config/gateway.yaml": MINIMAL_CONFIG + "fleet: {server: {repository: ../repo}}\n"})
     [missing] = spare.restore(old.save(with_secrets=True), check=Check.STARTS).missing
     assert f"copy it to {spare.config}/../repo" in missing
 
@@ -258,8 +266,8 @@ def test_a_fleet_server_without_its_repository_is_reported(old: Machine, spare: 
 @pytest.mark.long
 def test_an_address_in_use_stops_a_console_restore(old: Machine, spare: Machine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
-        old.write({"config/gateway.yaml": PLAIN.replace(":0", f":{other.getsockname()[1]}")})
-        with pytest.raises(CannotStart, match="http: cannot listen"):
+        old.write({"config/gateway.yaml": MINIMAL_CONFIG.replace(":0", f":{other.getsockname()[1]}")})
+        with pytest.raises(CannotStartError, match="http: cannot listen"):
             spare.restore(old.save(), check=Check.STARTS)
 
 
@@ -288,8 +296,8 @@ def test_owners_and_modes_are_restored(
     installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch, *, has_owners: bool
 ) -> None:
     def rights(machine: Machine) -> dict[Path, tuple[int, int, int]]:
-        paths = [path for path in machine.home.rglob("*") if ".before-" not in str(path)]
-        stats = {path.relative_to(machine.home): path.stat() for path in paths}
+        paths = [path for path in machine.base_dir.rglob("*") if ".before-" not in str(path)]
+        stats = {path.relative_to(machine.base_dir): path.stat() for path in paths}
         return {name: (status.st_uid, status.st_gid, status.st_mode) for name, status in stats.items()}
 
     old, spare = installed
@@ -304,13 +312,13 @@ def test_owners_and_modes_are_restored(
 @pytest.mark.long
 def test_start_check_runs_as_the_service_user(installed: tuple[Machine, Machine]) -> None:
     old, spare = installed
-    if not service_user(spare.state).is_another:
+    if not service_user(spare.state).needs_switch:
         pytest.skip("the user nobody cannot run this Python")
     old.write({"config/gateway.yaml": BROKER % "credential:broker"})
     assert spare.restore(old.save(with_secrets=True), check=Check.STARTS).errors == ()
     old.write({"config/gateway.yaml": BROKER % "password", "config/password": "secret"})
     (old.config / "password").chmod(0o600)
-    with pytest.raises(CannotStart, match="cannot be read"):
+    with pytest.raises(CannotStartError, match="cannot be read"):
         spare.restore(old.save(with_secrets=True), check=Check.REPAIRABLE)
 
 
@@ -321,4 +329,4 @@ def test_service_user_cannot_make_the_check_run_as_root(
     state = installed[0].state
     monkeypatch.setattr("gateway.features.backup.machine.INSTALLED_STATE", state)
     state.chmod(0)
-    assert service_user(state).is_another
+    assert service_user(state).needs_switch

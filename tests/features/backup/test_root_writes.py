@@ -9,12 +9,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.disk.state_directory import INTENT, RESET_REQUEST
+from gateway.disk.state_directory import RESET_REQUEST, RESTORE_INTENT
 from gateway.features.backup.archive import BackupError
-from gateway.features.backup.as_delivered import back_to_as_delivered, finish_reset
-from gateway.features.backup.root_writes import UNSAFE_LINK, make_link, open_file, pinned, real_path
+from gateway.features.backup.as_delivered import factory_reset, finish_reset
+from gateway.features.backup.root_writes import UNSAFE_LINK, make_link, open_file, pinned_path, real_path
 from gateway.features.backup.staging import Staging
-from gateway.features.backup.swap import Intent, Swap, finish_if_begun
+from gateway.features.backup.swap import Intent, Swap, finish_interrupted
 from gateway.fleet.locations import Locations
 from tests.disk.user_links import USER, link
 from tests.features.backup.backup_rig import Machine
@@ -67,12 +67,12 @@ def test_symlink_in_place_of_a_top_level_directory_is_rejected(
     machine: Machine, private: Path, name: str
 ) -> None:
     file = machine.save()
-    (machine.home / name).rename(machine.home / "moved")
-    link(machine.home / name, private)
+    (machine.base_dir / name).rename(machine.base_dir / "moved")
+    link(machine.base_dir / name, private)
     with pytest.raises(BackupError, match=f"{name}: {UNSAFE_LINK}"):
         machine.restore(file)
     with pytest.raises((BackupError, PermissionError), match=UNSAFE_LINK):
-        back_to_as_delivered(machine.config, machine.state)
+        factory_reset(machine.config, machine.state)
 
 
 @pytest.mark.parametrize("staged", ["audit", "audit/old", "journal"])
@@ -83,9 +83,9 @@ def test_staged_directory_replaced_by_a_symlink_is_rejected(
 
     def make_and_replace(staging: Staging, name: str) -> None:
         make(staging, name)
-        path = staging._layout.staged(name)
+        path = staging._layout.staging_path(name)
         if name.removeprefix("state/") == staged and not path.is_symlink():
-            path.rename(machine.home / "moved")
+            path.rename(machine.base_dir / "moved")
             link(path, private)
 
     file = machine.save()
@@ -95,7 +95,7 @@ def test_staged_directory_replaced_by_a_symlink_is_rejected(
 
 
 def test_pinned_path_is_unaffected_by_a_later_symlink(machine: Machine, private: Path) -> None:
-    with pinned(machine.state / "audit/new") as alias:
+    with pinned_path(machine.state / "audit/new") as alias:
         (machine.state / "audit").rename(machine.state / "moved")
         link(machine.state / "audit", private)
         alias.mkdir()
@@ -106,18 +106,18 @@ def test_pinned_path_is_unaffected_by_a_later_symlink(machine: Machine, private:
 
 def test_user_owned_restore_intent_runs_with_the_users_permissions(machine: Machine, private: Path) -> None:
     swap = Swap(place=str(private / "file"), aside=str(machine.state / "taken"), staged=None)
-    (machine.state / INTENT).write_bytes(msgspec.json.encode(Intent(backup="b", swaps=(swap,))))
-    os.chown(machine.state / INTENT, USER, USER)
+    (machine.state / RESTORE_INTENT).write_bytes(msgspec.json.encode(Intent(backup="b", swaps=(swap,))))
+    os.chown(machine.state / RESTORE_INTENT, USER, USER)
     with pytest.raises(BackupError, match="Permission denied"):
-        finish_if_begun(machine.state)
+        finish_interrupted(machine.state)
 
 
 def test_reset_by_root_follows_only_trusted_symlinks(
     machine: Machine, private: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    base_dir = machine.home
+    base_dir = machine.base_dir
     locations = Locations(programs=base_dir / "opt", updates=base_dir / "updates", state=machine.state)
-    monkeypatch.setattr(Locations, "of", lambda _state: locations)
+    monkeypatch.setattr(Locations, "from_state_dir", lambda _state: locations)
     monkeypatch.setattr(Locations, "is_installed", True)
     monkeypatch.setattr("gateway.features.backup.as_delivered.is_installed", lambda _state: True)
     monkeypatch.setattr("os.sync", lambda: None)
@@ -136,14 +136,14 @@ def test_state_directory_may_be_a_safe_symlink_to_another_disk(
     machine: Machine, owner: int, target: str
 ) -> None:
     file = machine.save()
-    machine.state.rename(machine.home / "disk")
-    link(machine.state, target.format(machine.home), owner)
+    machine.state.rename(machine.base_dir / "disk")
+    link(machine.state, target.format(machine.base_dir), owner)
     (machine.state / "audit/old/b.jsonl").unlink()
     machine.restore(file)
     assert machine.state.is_symlink()
-    assert (machine.home / "disk/audit/old/b.jsonl").stat().st_uid == USER
-    assert back_to_as_delivered(machine.config, machine.state) == []
-    assert [path.name for path in (machine.home / "disk").iterdir()] == ["lock"]
+    assert (machine.base_dir / "disk/audit/old/b.jsonl").stat().st_uid == USER
+    assert factory_reset(machine.config, machine.state) == []
+    assert [path.name for path in (machine.base_dir / "disk").iterdir()] == ["lock"]
 
 
 def test_untrusted_symlinks_and_loops_are_rejected(machine: Machine, private: Path) -> None:

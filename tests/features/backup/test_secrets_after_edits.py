@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.config.left_out_secrets import leave_out, put_back
+from gateway.config.left_out_secrets import leave_out, restore_secrets
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup import missing
-from gateway.features.backup.as_delivered import back_to_as_delivered
+from gateway.features.backup.as_delivered import factory_reset
 from gateway.pipeline.plan.kinds import kinds
-from tests.features.backup.backup_rig import BROKER, PLAIN, Machine
+from tests.features.backup.backup_rig import BROKER, MINIMAL_CONFIG, Machine
 
 MAIN = "config/gateway.yaml"
 HOOK = "notify:\n  to:\n    a:\n      webhook: https://h/s3cret\n      headers: {X-Auth: s3cond}\n"
@@ -38,7 +38,7 @@ LEAKS = [
 def test_inline_secret_is_removed_and_restored(text: str) -> None:
     saved, _keys = leave_out(text.encode(), kinds())
     assert b"s3cret" not in saved
-    restored, keys = put_back(saved, [b"version: 1\n" + text.encode()], kinds())
+    restored, keys = restore_secrets(saved, [b"version: 1\n" + text.encode()], kinds())
     assert (restored.count(b"s3cret"), keys) == (text.count("s3cret"), ())
 
 
@@ -51,44 +51,44 @@ def test_placeholders_and_non_secret_body_entries_are_kept() -> None:
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setattr(missing, "origin", lambda _state: "")  # only its name identifies the gateway
     machine = Machine(tmp_path / "site")
-    machine.write({MAIN: PLAIN + HOOK})
+    machine.write({MAIN: MINIMAL_CONFIG + HOOK})
     return machine
 
 
 @pytest.mark.parametrize(
     "edited",
     [
-        PLAIN + HOOK + "devices: [\n",
-        "devices: [\n" + PLAIN + HOOK,
-        PLAIN + HOOK.replace("  to:", "  x: [\n  to:"),
-        PLAIN + HOOK + "include: [absent.yaml]\n",
+        MINIMAL_CONFIG + HOOK + "devices: [\n",
+        "devices: [\n" + MINIMAL_CONFIG + HOOK,
+        MINIMAL_CONFIG + HOOK.replace("  to:", "  x: [\n  to:"),
+        MINIMAL_CONFIG + HOOK + "include: [absent.yaml]\n",
     ],
 )
 def test_a_restore_recovers_secrets_after_an_edit(site: Machine, edited: str) -> None:
     file = site.save()
     site.write({MAIN: edited})
     done = site.restore(file)
-    assert site.read(MAIN) == {MAIN: PLAIN + HOOK}
+    assert site.read(MAIN) == {MAIN: MINIMAL_CONFIG + HOOK}
     assert (done.missing, len(done.warnings)) == ((), 0)
 
 
 def test_a_restore_recovers_secrets_from_a_revision(site: Machine) -> None:
     file = site.save()
     files = ConfigurationFiles(RealFileSystem(), site.config, site.state)
-    files.revisions.note(files.read(), by="anna", why="", at_ms=0)
+    files.revisions.record(files.read(), by="anna", why="", at_ms=0)
     site.write({MAIN: "["})
     assert "revision 1" in site.restore(file).warnings[0]
-    assert site.read(MAIN) == {MAIN: PLAIN + HOOK}
+    assert site.read(MAIN) == {MAIN: MINIMAL_CONFIG + HOOK}
 
 
 @pytest.mark.parametrize("in_place", [False, True])
 @pytest.mark.parametrize(
     "edited",
     [
-        PLAIN + HOOK.replace(" a:", " vendor:"),  # a renamed recipient may be a different party
-        PLAIN + HOOK.replace(" a:", " b:") + "    c: {webhook: 'https://h/other'}\n",
-        PLAIN.replace("gw", "other") + HOOK + "devices: [\n",
-        PLAIN + HOOK.replace("https", '"https') + '    c: {webhook: "https://h/other"}\n',
+        MINIMAL_CONFIG + HOOK.replace(" a:", " vendor:"),  # a renamed recipient may be a different party
+        MINIMAL_CONFIG + HOOK.replace(" a:", " b:") + "    c: {webhook: 'https://h/other'}\n",
+        MINIMAL_CONFIG.replace("gw", "other") + HOOK + "devices: [\n",
+        MINIMAL_CONFIG + HOOK.replace("https", '"https') + '    c: {webhook: "https://h/other"}\n',
     ],
 )
 def test_ambiguous_secret_is_reported_with_the_path_of_the_previous_file(
@@ -127,11 +127,11 @@ def test_a_factory_reset_deletes_copies_and_the_secrets_of_a_broken_configuratio
     )
     site.write({f"config/{name}": "s3cret" for name in (*names, "notes.txt")})
     site.write({MAIN: BROKER % "pw" + "devices: [\n"})
-    assert back_to_as_delivered(site.config, site.state) == []
+    assert factory_reset(site.config, site.state) == []
     assert sorted(path.name for path in site.config.iterdir()) == ["gateway.yaml", "notes.txt"]
 
 
 def test_backup_of_a_broken_configuration_fails_with_advice(site: Machine) -> None:
-    site.write({MAIN: PLAIN + "devices: [\n"})
+    site.write({MAIN: MINIMAL_CONFIG + "devices: [\n"})
     with pytest.raises(GatewayError, match=r"(?s)gateway.yaml:\d.*no backup was made.*correct"):
         site.save()

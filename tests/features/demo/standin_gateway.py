@@ -48,17 +48,17 @@ class StandIn:
             self.broker.subscribe(f"{ROOT}+/+/set")
         self.seq = 0
         self.view: list[PointView] = []
-        self.began = time.monotonic()
+        self.started_s = time.monotonic()
 
-    def ask(self, unit: int, pdu: bytes) -> bytes:
+    def request(self, unit: int, pdu: bytes) -> bytes:
         self.plant.sendall(struct.pack(">HHHB", 1, 0, len(pdu) + 1, unit) + pdu)
         head = self.plant.recv(7, socket.MSG_WAITALL)
         return self.plant.recv(int.from_bytes(head[4:6], "big") - 1, socket.MSG_WAITALL)
 
     def scan(self) -> None:
         self.seq += 1
-        water = struct.unpack(">h", self.ask(1, struct.pack(">BHH", 4, 1, 1))[2:])[0] / 10
-        setpoint = struct.unpack(">h", self.ask(1, struct.pack(">BHH", 3, 0, 1))[2:])[0] / 10
+        water = struct.unpack(">h", self.request(1, struct.pack(">BHH", 4, 1, 1))[2:])[0] / 10
+        setpoint = struct.unpack(">h", self.request(1, struct.pack(">BHH", 3, 0, 1))[2:])[0] / 10
         values = {"water_temp": water, "setpoint": setpoint}
         self.view = [
             PointView(
@@ -77,7 +77,7 @@ class StandIn:
     def command(self, topic: str, fields: dict[str, object]) -> None:
         if self.mode != "late":
             raw = round(float(str(fields["v"])) * 10)
-            self.ask(1, struct.pack(">BHH", 6, 0, raw))
+            self.request(1, struct.pack(">BHH", 6, 0, raw))
         for outcome in ("accepted", "sent", "verified"):
             ack = {"id": fields["id"], "outcome": outcome}
             self.broker.publish(topic.removesuffix("set") + "ack", json.dumps(ack).encode())
@@ -100,7 +100,7 @@ class StandIn:
             time="2026-05-01T12:00:00.000Z",
             time_synchronised=False,
             started="2026-05-01T12:00:00.000Z",
-            uptime_s=time.monotonic() - self.began,
+            uptime_s=time.monotonic() - self.started_s,
             points=PointCounts(good=len(self.view)),
             links=(LinkStatus(name="plc", driver="modbus", peer=f"127.0.0.1:{self.modbus}", state="up"),),
             uplinks=(UplinkStatus(name="local", kind="mqtt", peer=f"127.0.0.1:{self.mqtt}", state="up"),),
@@ -122,7 +122,7 @@ async def main() -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     while not stop.is_set():
         standin.scan()
-        if standin.mode == "die" and time.monotonic() - standin.began > 1.0:
+        if standin.mode == "die" and time.monotonic() - standin.started_s > 1.0:
             sys.stderr.write("standin: giving up, as told\n")
             sys.exit(3)
         try:

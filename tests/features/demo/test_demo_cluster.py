@@ -12,7 +12,7 @@ from rich.console import Console
 
 from gateway.features.demo import cluster as running
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 SECONDS = 6
@@ -37,7 +37,7 @@ def run_for(seconds: float) -> tuple[int, str]:
 def test_writes_survive_the_kill_of_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 2.0)
-    monkeypatch.setattr(running, "START_S", patience(30))
+    monkeypatch.setattr(running, "START_S", scaled_timeout(30))
     code, text = run_for(SECONDS)
     assert code == 0, text
     assert "killed with kill -9" in text
@@ -64,8 +64,8 @@ def test_demo_succeeds_if_the_machine_stalls_past_the_end_time(
     """The overdue kill happens after the end time, so writing and checking must still be running then."""
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 1.0)
-    monkeypatch.setattr(running, "START_S", patience(30))
-    picture = running._Demo.picture
+    monkeypatch.setattr(running, "START_S", scaled_timeout(30))
+    picture = running._Demo.render
     stood_still = []
 
     def late(demo):
@@ -74,7 +74,7 @@ def test_demo_succeeds_if_the_machine_stalls_past_the_end_time(
             time.sleep(SECONDS)
         return picture(demo)
 
-    monkeypatch.setattr(running._Demo, "picture", late)
+    monkeypatch.setattr(running._Demo, "render", late)
     code, text = run_for(SECONDS)
     assert stood_still
     assert code == 0, text

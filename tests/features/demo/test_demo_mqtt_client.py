@@ -16,8 +16,8 @@ from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.features.demo import broker as brokers
 from gateway.features.demo.mqtt_client import Level, Message, MqttClient, _variable_length
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 
 def client_with(data: bytes) -> tuple[MqttClient, socket.socket]:
@@ -94,7 +94,7 @@ def test_connect_fails_without_a_successful_connack(
         with pytest.raises(error, match=words):
             client.connect(timeout_s=0.3)
         client.close()
-        thread.join(patience(5))
+        thread.join(scaled_timeout(5))
 
 
 @given(st.binary(max_size=200))

@@ -16,10 +16,10 @@ from rich.console import Console
 
 from gateway.features.demo import run as running
 from gateway.features.demo.broker import BrokerKind, choose
-from gateway.features.demo.child import Child, ChildFailed
+from gateway.features.demo.child import Child, ChildFailedError
 from gateway.features.demo.run import demo
-from tests.patience import Limit, slowness
 from tests.peers import require
+from tests.timeouts import Deadline, slowness
 
 STANDIN = Path(__file__).parent / "standin_gateway.py"
 pytestmark = pytest.mark.kills
@@ -41,11 +41,13 @@ def run_demo(mode: str, *, for_s: float, broker: BrokerKind | None = None) -> tu
 def _own_ports_and_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Avoid the ports of a demo that may be running, and keep all files in `tmp_path`."""
     monkeypatch.setattr("gateway.features.demo.ports._is_free", lambda _port: False)
-    monkeypatch.setattr(running.tempfile, "mkdtemp", lambda prefix: _made(tmp_path / f"{prefix}test"))
+    monkeypatch.setattr(
+        running.tempfile, "mkdtemp", lambda prefix: _make_directory(tmp_path / f"{prefix}test")
+    )
     monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
 
 
-def _made(path: Path) -> str:
+def _make_directory(path: Path) -> str:
     path.mkdir()
     return str(path)
 
@@ -118,8 +120,8 @@ while not Path(sys.argv[1]).read_text().strip():
 print("ready", flush=True)
 time.sleep(600)
 """
-POLITE = "import os, time; print(os.getpid(), flush=True); time.sleep(600)"
-STUBBORN = (
+EXITS_ON_SIGTERM = "import os, time; print(os.getpid(), flush=True); time.sleep(600)"
+IGNORES_SIGTERM = (
     "import os, signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(os.getpid(), flush=True);"
     "time.sleep(600)"
 )
@@ -127,16 +129,16 @@ STUBBORN = (
 
 def test_no_orphan_even_after_kill_9(tmp_path: Path) -> None:
     log = tmp_path / "sleeper.log"
-    code = PARENT.replace("CODE", repr(POLITE))
+    code = PARENT.replace("CODE", repr(EXITS_ON_SIGTERM))
     with subprocess.Popen([sys.executable, "-c", code, str(log)], stdout=subprocess.PIPE) as parent:
         assert parent.stdout is not None
         assert parent.stdout.readline() == b"ready\n"
         pid = int(log.read_text())
-        assert _lives(pid)
+        assert _is_alive(pid)
         parent.send_signal(signal.SIGKILL)
-    limit = Limit(5.0)
-    while _lives(pid):
-        assert not limit.passed(), "the child outlived its parent"
+    limit = Deadline(5.0)
+    while _is_alive(pid):
+        assert not limit.has_expired(), "the child outlived its parent"
         time.sleep(0.02)
 
 
@@ -149,7 +151,7 @@ def test_child_that_ignores_sigterm_is_killed_after_the_grace_period(
     guard.write_text(source.replace("GRACE_S: Final = 6.0", "GRACE_S: Final = 0.2"))
     monkeypatch.setattr("gateway.features.demo.child.guard.__file__", str(guard))
     log = tmp_path / "stubborn.log"
-    child = Child("stubborn", [sys.executable, "-c", STUBBORN], log=log)
+    child = Child("stubborn", [sys.executable, "-c", IGNORES_SIGTERM], log=log)
     while not log.read_text().strip():
         time.sleep(0.01)
     assert child.stop() == 128 + signal.SIGKILL
@@ -159,10 +161,10 @@ def test_child_that_exits_is_reported_with_its_last_output(tmp_path: Path) -> No
     child = Child(
         "brief", [sys.executable, "-c", "print('last words'); raise SystemExit(3)"], log=tmp_path / "log"
     )
-    limit = Limit(10.0)
-    while child.is_running and not limit.passed():
+    limit = Deadline(10.0)
+    while child.is_running and not limit.has_expired():
         time.sleep(0.01)
-    with pytest.raises(ChildFailed, match=r"brief exited with code 3:\n  brief \| last words"):
+    with pytest.raises(ChildFailedError, match=r"brief exited with code 3:\n  brief \| last words"):
         child.require_running()
     assert child.stop() == 3
 
@@ -170,10 +172,10 @@ def test_child_that_exits_is_reported_with_its_last_output(tmp_path: Path) -> No
 def test_missing_command_is_reported(tmp_path: Path) -> None:
     child = Child("ghost", [str(tmp_path / "no-such-program")], log=tmp_path / "log")
     assert child.stop() == 127
-    assert "No such file" in child.last_words()
+    assert "No such file" in child.log_tail()
 
 
-def _lives(pid: int) -> bool:
+def _is_alive(pid: int) -> bool:
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

@@ -16,8 +16,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.patience import Limit, patience
 from tests.peers import require
+from tests.timeouts import Deadline, scaled_timeout
 
 COMMAND = [sys.executable, "-m", "gateway.features.demo.server", "--seed", "1", "--port"]
 
@@ -37,11 +37,11 @@ def plant() -> Iterator[tuple[subprocess.Popen[bytes], int]]:
 
 def mbpoll(port: int, *arguments: str) -> str:
     command = ["mbpoll", "-m", "tcp", "-0", "-1", "-q", "-p", str(port), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=patience(20), check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=scaled_timeout(20), check=False)
     return done.stdout + done.stderr
 
 
-def ask(connection: socket.socket, unit: int, pdu: bytes) -> bytes:
+def send_request(connection: socket.socket, unit: int, pdu: bytes) -> bytes:
     connection.sendall(struct.pack(">HHHB", 7, 0, len(pdu) + 1, unit) + pdu)
     head = connection.recv(7, socket.MSG_WAITALL)
     return connection.recv(int.from_bytes(head[4:6], "big") - 1, socket.MSG_WAITALL)
@@ -62,25 +62,25 @@ def test_mbpoll_reads_and_writes_the_plant() -> None:
 def test_the_water_follows_a_written_setpoint() -> None:
     with (
         plant() as (_process, port),
-        socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as connection,
+        socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as connection,
     ):
         read = struct.pack(">BHH", 4, 1, 1)
-        before = int.from_bytes(ask(connection, 1, read)[2:], "big")
+        before = int.from_bytes(send_request(connection, 1, read)[2:], "big")
         write = struct.pack(">BHH", 6, 0, 900)
-        assert ask(connection, 1, write) == write
-        limit = Limit(20)
-        while int.from_bytes(ask(connection, 1, read)[2:], "big") < before + 5:
-            assert not limit.passed(), "the water did not warm by half a degree"
+        assert send_request(connection, 1, write) == write
+        limit = Deadline(20)
+        while int.from_bytes(send_request(connection, 1, read)[2:], "big") < before + 5:
+            assert not limit.has_expired(), "the water did not warm by half a degree"
             time.sleep(0.05)
 
 
 def test_garbage_closes_one_connection_and_no_other() -> None:
     with (
         plant() as (_process, port),
-        socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as good,
+        socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as good,
     ):
-        assert ask(good, 1, struct.pack(">BHH", 3, 0, 1))[:2] == b"\x03\x02"
-        with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as bad:
+        assert send_request(good, 1, struct.pack(">BHH", 3, 0, 1))[:2] == b"\x03\x02"
+        with socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(10)) as bad:
             request = bytes.fromhex("0001 0000 0006 01 03 0000 0001".replace(" ", ""))
             bad.sendall(request + b"\xff" * 300)
             responses = b""
@@ -88,23 +88,23 @@ def test_garbage_closes_one_connection_and_no_other() -> None:
                 while data := bad.recv(1024):
                     responses += data
             assert responses[:2] == b"\x00\x01", "what came before the garbage is answered"
-        assert ask(good, 2, struct.pack(">BHH", 3, 0, 1))[:2] == b"\x03\x02"
-        assert ask(good, 9, struct.pack(">BHH", 3, 0, 1)) == b"\x83\x0b"
+        assert send_request(good, 2, struct.pack(">BHH", 3, 0, 1))[:2] == b"\x03\x02"
+        assert send_request(good, 9, struct.pack(">BHH", 3, 0, 1)) == b"\x83\x0b"
 
 
 def test_sigterm_exits_with_0() -> None:
     with plant() as (process, port):
         process.send_signal(signal.SIGTERM)
-        assert process.wait(patience(10)) == 0
+        assert process.wait(scaled_timeout(10)) == 0
         with pytest.raises(ConnectionRefusedError):
-            socket.create_connection(("127.0.0.1", port), timeout=patience(1))
+            socket.create_connection(("127.0.0.1", port), timeout=scaled_timeout(1))
 
 
 def test_busy_port_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as occupied:
         port = occupied.getsockname()[1]
         done = subprocess.run(
-            [*COMMAND, str(port)], capture_output=True, text=True, timeout=patience(20), check=False
+            [*COMMAND, str(port)], capture_output=True, text=True, timeout=scaled_timeout(20), check=False
         )
     assert done.returncode == 1
     assert f"127.0.0.1:{port}" in done.stderr

@@ -47,7 +47,7 @@ class Bench:
             "e": 1,
             "n": self.number,
         }
-        self.checker.take(f"plant/riverside/{name}", json.dumps(payload | fields).encode())
+        self.checker.on_message(f"plant/riverside/{name}", json.dumps(payload | fields).encode())
 
     def event(self, value: float, *, arrives: bool = True) -> None:
         self.now_ms += 1000
@@ -107,7 +107,7 @@ def test_published_value_must_match_the_device(value, later_ms, fields, is_right
     bench.now_ms += later_ms
     bench.publish("boiler-1/flow_temp", value, **fields)
     assert (bench.checker.values.right, bench.checker.values.wrong) == (is_right, not is_right)
-    assert bool(bench.checker.faults) != is_right
+    assert bool(bench.checker.errors) != is_right
 
 
 @pytest.mark.parametrize(("scan_ms", "is_right"), [(9000, True), (22_000, False)])
@@ -162,7 +162,7 @@ def test_sums_and_windows_are_recomputed(name: str, right: float, wrong: float) 
         bench.publish("campus/power", 400.0 + power)
         bench.now_ms += held_ms
     bench.publish(name, right, t=began_ms)
-    assert (bench.checker.values.right, bench.checker.faults) == (3, [])
+    assert (bench.checker.values.right, bench.checker.errors) == (3, [])
     bench.publish(name, wrong, t=began_ms)
     bench.publish("campus/power", 1101.0)
     assert bench.checker.values.wrong == 2
@@ -171,8 +171,8 @@ def test_sums_and_windows_are_recomputed(name: str, right: float, wrong: float) 
 def test_late_value_may_count_from_its_source_time() -> None:
     bench = Bench()
     began_ms = bench.now_ms
-    bench.checker.calculations.take("campus/power", 1000.0, at_ms=began_ms - 10, received_ms=began_ms - 10)
-    bench.checker.calculations.take(
+    bench.checker.calculations.record("campus/power", 1000.0, at_ms=began_ms - 10, received_ms=began_ms - 10)
+    bench.checker.calculations.record(
         "campus/power", 1100.0, at_ms=began_ms + 4000, received_ms=began_ms + 6000
     )
     for mean in (1060.0, 1040.0, 1030.0):
@@ -194,7 +194,7 @@ def test_an_alarm_needs_a_value_of_the_device_beyond_its_limit(value, limit, wro
     checker.shows("boiler-1/flow_temp", 89.0)
     payload = {"name": "a", "device": "boiler-1", "tag": "flow_temp", "condition": "high", "sequence": 1}
     payload |= {"value": value, "limit": limit, "since": time, "changed": time, "active": True}
-    checker.take("alarms/riverside/boiler-1", json.dumps(payload).encode())
+    checker.on_message("alarms/riverside/boiler-1", json.dumps(payload).encode())
     assert (checker.alarms.right, checker.alarms.wrong) == (1 - wrong, wrong)
 
 

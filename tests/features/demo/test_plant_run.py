@@ -14,16 +14,16 @@ from pathlib import Path
 import pytest
 
 from gateway.features.demo.ports import demo_config
-from tests.patience import Limit
-from tests.slow_machine import stand_and_run
+from tests.slow_machine import pause_and_resume
 from tests.system.waiting import until
+from tests.timeouts import Deadline
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
 COMMAND = (sys.executable, "-m", "gateway.cli.main", "demo", "plant")
 
 
 @contextlib.contextmanager
-def started(folder: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
+def start_command(folder: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
     """Start a command with its output in `folder/output` and its temporary files in `folder/tmp`."""
     (folder / "tmp").mkdir()
     with (folder / "output").open("wb") as output:
@@ -35,7 +35,7 @@ def started(folder: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
                 process.terminate()
 
 
-def right(output: str, title: str) -> int:
+def correct_count(output: str, title: str) -> int:
     match = re.search(rf"^  {title} +([\d,]+) right, 0 wrong", output, re.MULTILINE)
     assert match, output
     return int(match[1].replace(",", ""))
@@ -43,16 +43,16 @@ def right(output: str, title: str) -> int:
 
 def test_plant_runs_with_a_quarter_of_the_cpu_and_cleans_up(tmp_path: Path) -> None:
     """All of its processes are suspended for three quarters of the time."""
-    seen, limit = set(), Limit(200)
-    with started(tmp_path, *COMMAND, "--for", "60s") as plant:
-        while plant.poll() is None and not limit.passed():
-            seen.update(stand_and_run(plant.pid))
+    seen, limit = set(), Deadline(200)
+    with start_command(tmp_path, *COMMAND, "--for", "60s") as plant:
+        while plant.poll() is None and not limit.has_expired():
+            seen.update(pause_and_resume(plant.pid))
     output = (tmp_path / "output").read_text()
     print(output)
     assert plant.returncode == 0
-    assert right(output, "values") > 600, "of about 1,500 that the devices make in a minute"
-    assert right(output, "documents") > 50
-    assert right(output, "bridged") > 5
+    assert correct_count(output, "values") > 600, "of about 1,500 that the devices make in a minute"
+    assert correct_count(output, "documents") > 50
+    assert correct_count(output, "bridged") > 5
     assert list((tmp_path / "tmp").iterdir()) == []
     until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in seen), "the end of its processes")
 
@@ -64,7 +64,7 @@ def test_demo_exits_with_1_if_the_gateway_alters_a_value(tmp_path: Path) -> None
     program = "import sys, pathlib, gateway.features.demo.whole_plant.run as run; "
     program += "sys.exit(run.whole_plant(config=pathlib.Path(sys.argv[1])))"
     output = tmp_path / "output"
-    with started(tmp_path, sys.executable, "-c", program, str(tmp_path / "plant")) as plant:
+    with start_command(tmp_path, sys.executable, "-c", program, str(tmp_path / "plant")) as plant:
         until(
             lambda: re.search(r"values: \S+ right, [1-9]", output.read_text()), output.read_text, within_s=60
         )

@@ -16,13 +16,13 @@ class Peer:
     """A destination with scripted responses."""
 
     def __init__(self, *answers: object) -> None:
-        self.answers = list(answers)  # an exception or a rejection; None or an empty list accepts
-        self.got: list[tuple[str, bool]] = []
+        self.responses = list(answers)  # an exception or a rejection; None or an empty list accepts
+        self.received: list[tuple[str, bool]] = []
         self.at_s: list[float] = []
 
     async def send(self, delivery) -> str | None:
-        response = self.answers.pop(0) if self.answers else None
-        self.got.append((delivery.stored.document.data.decode(), delivery.may_be_repeated))
+        response = self.responses.pop(0) if self.responses else None
+        self.received.append((delivery.stored.document.data.decode(), delivery.may_be_repeated))
         self.at_s.append(asyncio.get_running_loop().time())
         if isinstance(response, Exception):
             raise response
@@ -55,21 +55,21 @@ class SlowPeer:
     """A destination that takes an hour per document, unless the test responds earlier."""
 
     def __init__(self) -> None:
-        self.got: list[str] = []
-        self.open: dict[str, asyncio.Future[str | None]] = {}
+        self.received: list[str] = []
+        self.in_flight: dict[str, asyncio.Future[str | None]] = {}
         self.repeated: list[str] = []
 
     async def send(self, delivery) -> str | None:
         text = delivery.stored.document.data.decode()
-        self.got.append(text)
+        self.received.append(text)
         if delivery.may_be_repeated:
             self.repeated.append(text)
-        response = self.open[text] = asyncio.Future()
+        response = self.in_flight[text] = asyncio.Future()
         try:
             async with asyncio.timeout(3600):
                 return await response
         finally:
-            del self.open[text]
+            del self.in_flight[text]
 
 
 def sending(texts: str, work, **more: object) -> tuple[Bench, SlowPeer]:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from drivers.folder.config import FolderSource
 from gateway.aio.clock import SystemClock
-from gateway.config.document_models import EndSpec
-from gateway.features.documents.ends import RunningSource
+from gateway.config.document_models import EndpointSpec
+from gateway.features.documents.endpoints import RunningSource
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
@@ -24,7 +24,7 @@ def service(directory: Path) -> DocumentService:
 
 def source_of(service: DocumentService, *field_paths: str) -> RunningSource:
     settings = {"driver": "folder", "path": "/nowhere", "type": "hl7v2", "split": True}
-    spec = EndSpec(name="ward", driver="folder", model=FolderSource.model_validate(settings))
+    spec = EndpointSpec(name="ward", driver="folder", model=FolderSource.model_validate(settings))
     reader = FieldReader(DocumentKinds()["hl7v2"], field_paths)
     return RunningSource(spec, service, lambda: reader, DocumentTranslations({}))
 

@@ -29,7 +29,7 @@ SMALL = DocumentSettings(
 )
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     os.write(1, text.encode() + b"\n")  # a single write is atomic
 
 
@@ -46,11 +46,11 @@ async def main(directory: Path) -> None:
 
     async def send(name, delivery) -> None:
         text = b"".join(service.store.spool.chunks(delivery.stored.document)).decode()
-        say(f"{name} {text}{' ?' if delivery.may_be_repeated else ''}")
+        print_line(f"{name} {text}{' ?' if delivery.may_be_repeated else ''}")
 
     async def accept(text: str) -> None:
         await service.accept(Document.of("hl7v2", text.encode()), fields={}, repeated_within_ns=600 * 10**9)
-        say(f"ok {text}")
+        print_line(f"ok {text}")
 
     threading.Thread(target=listen, daemon=True).start()
     tasks = [asyncio.create_task(service.run())]

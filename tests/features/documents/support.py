@@ -6,9 +6,9 @@ from gateway.core.document import Document
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.queue import DocumentQueue
 from gateway.features.documents.store import Destination, DocumentSettings, DocumentStore
-from gateway.pipeline.journal.jobs import Writing
+from gateway.pipeline.journal.jobs import WriteMode
 from gateway.pipeline.journal.settings import JournalSettings
-from tests.pipeline.journal.support import HERE, ToldClock
+from tests.pipeline.journal.support import JOURNAL_DIR, ManualClock
 
 SMALL = DocumentSettings(
     inline_bytes_max=200,
@@ -26,21 +26,21 @@ class Bench:
         self,
         disk: FileSystem,
         *,
-        clock: ToldClock | None = None,
+        clock: ManualClock | None = None,
         settings: DocumentSettings = SMALL,
         destinations=BOTH,
         max_bytes: int = 1 << 30,
     ):
-        self.clock = clock or ToldClock()
+        self.clock = clock or ManualClock()
         self.disk = disk
         self.store = DocumentStore(
-            HERE,
+            JOURNAL_DIR,
             filesystem=disk,
             notify=lambda call: call(),
             clock=self.clock,
             settings=settings,
             boot_id="boot-1",
-            writing=Writing.CALLER,
+            writing=WriteMode.CALLER,
         )
         self.messages = self.store.open(
             [Destination(name=name, max_bytes=max_bytes) for name in destinations]
@@ -52,9 +52,9 @@ class Bench:
         self.store.journal.commit()
         assert receipt.is_committed()
 
-    def keep(self, data: bytes) -> Document:
+    def spool_object(self, data: bytes) -> Document:
         """Write an object to the spool, without a record that refers to it."""
-        incoming = self.store.spool.begin("dicom")
+        incoming = self.store.spool.start_object("dicom")
         incoming.write(data[:100])
         incoming.write(data[100:])
         return incoming.finish()

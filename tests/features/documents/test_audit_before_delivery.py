@@ -16,7 +16,7 @@ from gateway.features.documents.router import QueueStatus
 from tests.features.documents.audit_rig import Site, lines, run
 
 
-def answers(folder: Path) -> list[str]:
+def audited_outcomes(folder: Path) -> list[str]:
     return [line["did"] for line in lines(folder) if "destination" in line]
 
 
@@ -49,12 +49,12 @@ def test_crash_loses_no_audit_record_of_a_completed_document(
         while waiting:
             await asyncio.sleep(0.001)
             waiting = site.service.status()[0].waiting
-            assert len(answers(tmp_path)) >= 5 - waiting
+            assert len(audited_outcomes(tmp_path)) >= 5 - waiting
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
     run(tmp_path, body)  # the audit is not closed, as in a crash
-    assert sorted(answers(tmp_path)) == ["delivered"] * 4 + ["refused"]
+    assert sorted(audited_outcomes(tmp_path)) == ["delivered"] * 4 + ["refused"]
 
 
 @pytest.mark.parametrize("at_once", [1, 4])
@@ -85,4 +85,4 @@ def test_a_document_waits_for_the_audit_and_is_not_sent_twice(
         assert site.service.status()[0].delivered == 1
 
     run(tmp_path, body)
-    assert (sent, answers(tmp_path)) == (["ADT 1"], ["delivered"])
+    assert (sent, audited_outcomes(tmp_path)) == (["ADT 1"], ["delivered"])

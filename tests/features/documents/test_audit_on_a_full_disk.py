@@ -39,7 +39,7 @@ def test_deliveries_are_recorded_until_the_reserve_is_used_up(
     trail = AuditTrail(disk, STATE, clock=SystemClock())
 
     async def deliver() -> None:
-        trail.answered(StoredDocument(position=(1, 1), document=Document.of("any", b"")), "lab", None)
+        trail.record_response(StoredDocument(position=(1, 1), document=Document.of("any", b"")), "lab", None)
         await trail.sync()
 
     async def main() -> None:
@@ -85,7 +85,7 @@ def test_received_records_are_restored_if_the_newest_file_has_only_deliveries(
     async def crash(site: Site) -> None:
         await site.accept("1")
         await site.trail.sync()
-        site.trail.answered(next(site.service.documents()), "lab", None)
+        site.trail.record_response(next(site.service.documents()), "lab", None)
         await site.trail.sync()
         await site.accept("2")
 

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.features.documents.catalogue import DocumentCatalogue
 from gateway.features.documents.records import LANE
-from gateway.features.documents.search import DocumentQuery, FoundDocument
+from gateway.features.documents.search import DocumentMatch, DocumentQuery
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import SMALL, Bench, deliver
 
@@ -24,7 +24,7 @@ def closed_afterwards():
         yield
 
 
-class Reading:
+class CountingCatalogue:
     """A catalogue of a store's documents that counts how many journal files it reads."""
 
     def __init__(self, bench: Bench) -> None:
@@ -37,11 +37,11 @@ class Reading:
         self.files += 1
         return self.bench.store.journal.reader(LANE, after)
 
-    def find(self, limit: int = 1000, **query: Any) -> list[FoundDocument]:
+    def find(self, limit: int = 1000, **query: Any) -> list[DocumentMatch]:
         store = self.bench.store
         store.journal.commit()
         done = {name: queue.acknowledged() for name, queue in store.queues.items()}
-        self.catalogue.read_on(store.journal.segments(LANE), done, is_wanted=lambda: True)
+        self.catalogue.index_new(store.journal.segments(LANE), done, is_wanted=lambda: True)
         return self.catalogue.find(DocumentQuery(**query), limit)
 
     def labels(self, limit: int = 1000, **query: Any) -> list[str]:
@@ -63,7 +63,7 @@ def bench() -> Bench:
     deliver_to(filled, "archive", 20)
     deliver_to(filled, "lab", 2)
     queue = filled.store.queues["lab"]
-    filled.store.refuse(queue, queue.read(), "AE: unknown")
+    filled.store.dead_letter(queue, queue.read(), "AE: unknown")
     filled.store.journal.commit()
     assert len(filled.store.journal.segments(LANE)) > 4
     return filled
@@ -76,12 +76,12 @@ def deliver_to(bench: Bench, name: str, count: int) -> None:
         bench.store.journal.commit()
 
 
-def states(document: FoundDocument) -> dict[str, str]:
+def states(document: DocumentMatch) -> dict[str, str]:
     return {name: outcome.state for name, outcome in document.outcomes.items()}
 
 
 def test_first_page_reads_only_the_newest_files(bench: Bench) -> None:
-    reading = Reading(bench)
+    reading = CountingCatalogue(bench)
     assert reading.labels(2) == ["ADT^A29 of LAB", "ADT^A28 of his"]
     files = len(bench.store.journal.segments(LANE))
     assert reading.files <= files / 2
@@ -90,14 +90,14 @@ def test_first_page_reads_only_the_newest_files(bench: Bench) -> None:
 
 
 def test_background_read_is_harmless_after_a_query_has_read_all_files(bench: Bench) -> None:
-    reading = Reading(bench)
+    reading = CountingCatalogue(bench)
     assert len(reading.labels()) == 30
-    reading.catalogue.read_back()
+    reading.catalogue.index_older()
     assert len(reading.labels()) == 30
 
 
 def test_outcome_of_a_document_comes_from_its_last_record(bench: Bench) -> None:
-    documents = Reading(bench).find()[::-1]
+    documents = CountingCatalogue(bench).find()[::-1]
     assert states(documents[0]) == {"archive": "delivered", "lab": "delivered"}
     assert states(documents[2]) == {"archive": "delivered", "lab": "refused"}
     assert documents[2].outcomes["lab"].reason == "AE: unknown"
@@ -105,7 +105,7 @@ def test_outcome_of_a_document_comes_from_its_last_record(bench: Bench) -> None:
 
 
 def test_rejected_document_is_complete_even_if_only_its_last_record_was_read(bench: Bench) -> None:
-    [document] = Reading(bench).find(state="refused")
+    [document] = CountingCatalogue(bench).find(state="refused")
     assert (document.label, states(document)) == (
         "ADT^A02 of his",
         {"archive": "delivered", "lab": "refused"},
@@ -113,7 +113,7 @@ def test_rejected_document_is_complete_even_if_only_its_last_record_was_read(ben
 
 
 def test_paging_continues_after_the_last_document_while_new_ones_arrive(bench: Bench) -> None:
-    reading = Reading(bench)
+    reading = CountingCatalogue(bench)
     first = reading.find(5)
     bench.put("new", label="new")
     second = reading.find(5, before=first[-1].id)
@@ -124,11 +124,11 @@ def test_paging_continues_after_the_last_document_while_new_ones_arrive(bench: B
 
 
 def test_later_deliveries_and_retries_are_reflected(bench: Bench) -> None:
-    reading = Reading(bench)
+    reading = CountingCatalogue(bench)
     assert len(reading.find(state="waiting", destination="archive")) == 10
     deliver_to(bench, "archive", 10)
     assert reading.find(state="waiting", destination="archive") == []
-    dead_letters = bench.store.refused("lab")
+    dead_letters = bench.store.dead_letter_queue("lab")
     bench.store.move(dead_letters, dead_letters.read(), "lab")
     assert reading.find(state="refused") == []
     assert states(reading.find(ids=(reading.find()[-3].id,))[0])["lab"] == "waiting"
@@ -149,11 +149,11 @@ def test_later_deliveries_and_retries_are_reflected(bench: Bench) -> None:
     ],
 )
 def test_text_filters_match_user_input(bench: Bench, query: dict[str, Any], count: int) -> None:
-    assert len(Reading(bench).find(**query)) == count
+    assert len(CountingCatalogue(bench).find(**query)) == count
 
 
 def test_time_filter_does_not_read_older_files(bench: Bench) -> None:
-    reading = Reading(bench)
+    reading = CountingCatalogue(bench)
     newest = reading.find(1)[0].received_ns
     assert len(reading.find(since_ns=newest - 10**9)) == 2
     assert reading.files < len(bench.store.journal.segments(LANE))
@@ -161,7 +161,7 @@ def test_time_filter_does_not_read_older_files(bench: Bench) -> None:
 
 
 def test_documents_deleted_from_disk_are_no_longer_listed(bench: Bench) -> None:
-    reading = Reading(bench)
+    reading = CountingCatalogue(bench)
     assert len(reading.find()) == 30
     bench.clock.now_ns += 2 * KEPT.keep_ns
     bench.clock.now_wall_ns += 2 * KEPT.keep_ns

@@ -9,24 +9,24 @@ import pytest
 
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.features.documents.support import BOTH, Bench, message
-from tests.pipeline.journal.support import SECOND_NS, ToldClock
+from tests.pipeline.journal.support import SECOND_NS, ManualClock
 
 
-class Story:
+class Scenario:
     """The view of the senders and destinations across all runs on one disk."""
 
     def __init__(self) -> None:
         self.offered: dict[str, tuple[str, ...]] = {}  # text → destinations
-        self.promised: set[str] = set()
+        self.acknowledged: set[str] = set()
         self.arrived: dict[str, list[str]] = defaultdict(list)  # destination → texts
         self.repeated: Counter[str] = Counter()
 
     def run(self, disk: FaultyFileSystem, seed: int, rounds: int) -> None:
         """Run the store once, in an order determined by the seed. May raise `Crash`."""
         chance = random.Random(seed)
-        bench = Bench(disk, clock=ToldClock(seed * SECOND_NS))
+        bench = Bench(disk, clock=ManualClock(seed * SECOND_NS))
         assert not [note for note in bench.messages if "missing" in note or "quarantined" in note]
-        for text in [candidate for candidate in self.offered if candidate not in self.promised]:
+        for text in [candidate for candidate in self.offered if candidate not in self.acknowledged]:
             self.send(bench, text)  # its sender got no acknowledgement
         for number in range(rounds):
             text = f"{seed}/{number}"
@@ -41,11 +41,11 @@ class Story:
         bench.close()
 
     def send(self, bench: Bench, text: str) -> None:
-        document = bench.keep(text.encode()) if len(text) > 200 else message(text)
+        document = bench.spool_object(text.encode()) if len(text) > 200 else message(text)
         receipt = bench.store.put(
             document, destinations=self.offered[text], repeated_within_ns=60 * SECOND_NS
         )
-        receipt.on_commit(lambda: self.promised.add(text))
+        receipt.on_commit(lambda: self.acknowledged.add(text))
         bench.store.journal.commit()
 
     def deliver(self, bench: Bench, name: str, count: int) -> None:
@@ -67,7 +67,7 @@ class Story:
     def finish(self, disk: FaultyFileSystem) -> None:
         """Run the store a last time and deliver the remaining documents."""
         bench = Bench(disk)
-        assert self.promised == set(self.offered)
+        assert self.acknowledged == set(self.offered)
         for name in BOTH:
             self.deliver(bench, name, 1 << 30)
             assert bench.store.queues[name].waiting == bench.store.queues[name].waiting_bytes == 0
@@ -83,10 +83,10 @@ def test_a_crash_at_every_operation_loses_no_document(seed: int, monkeypatch: py
 
     disk = FaultyFileSystem(seed)
     salts()
-    Story().run(disk, seed, rounds=8)
+    Scenario().run(disk, seed, rounds=8)
     crash_points: Counter[str] = Counter()
     for crash_at in range(1, len(disk.operations) + 1):
-        story, disk = Story(), FaultyFileSystem(seed)
+        story, disk = Scenario(), FaultyFileSystem(seed)
         disk.crash_at = crash_at
         salts()
         with pytest.raises(Crash):

@@ -13,14 +13,14 @@ import pytest
 from drivers.hl7.config import Hl7Destination, Hl7Source
 from gateway.aio.clock import SystemClock
 from gateway.aio.supervisor import Supervisor
-from gateway.config.document_models import DocumentRoute, DocumentsSpec, EndSpec
+from gateway.config.document_models import DocumentRoute, DocumentsSpec, EndpointSpec
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
 from gateway.features.documents.api import DocumentsView
 from gateway.features.documents.service import Documents
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.drivers.hl7.receivers import Caller, Receiver, message, receiving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 ORDER = message(1, accept="AL", application="AL")
 DAY_NS = 86_400 * 10**9
@@ -58,15 +58,15 @@ class Site:
         self.spec = DocumentsSpec(
             keep_ns=DAY_NS,
             max_bytes=1 << 30,
-            sources={"his": EndSpec(name="his", driver="hl7", model=source)},
-            destinations={name: EndSpec(name=name, driver="hl7", model=model) for name in names},
+            sources={"his": EndpointSpec(name="his", driver="hl7", model=source)},
+            destinations={name: EndpointSpec(name=name, driver="hl7", model=model) for name in names},
             routes=(DocumentRoute.model_validate({"to": list(names)}),),
         )
         await self.documents.start(self.spec)
 
     async def commit(self, caller: Caller, data: bytes) -> None:
         self.callers.append(caller)
-        caller.answer(data, "CA")
+        caller.acknowledge(data, "CA")
 
     async def send(self, data: bytes) -> None:
         while True:
@@ -92,13 +92,13 @@ async def running(folder: Path, names: tuple[str, ...] = ("lab",), **keys: objec
     """Yield the site once each destination has read the CA for `ORDER`."""
     supervisor = Supervisor()
     site = Site(folder, supervisor)
-    async with asyncio.timeout(patience(20)), supervisor, receiving(site.commit) as lab:
+    async with asyncio.timeout(scaled_timeout(20)), supervisor, receiving(site.commit) as lab:
         await site.start(lab, names, keys)
         try:
             await site.send(ORDER)
             await until(lambda: len(site.callers) == len(names))
             for caller in site.callers:
-                caller.answer(ORDER, "AE", to="unknown")  # counted, and follows the CA
+                caller.acknowledge(ORDER, "AE", to="unknown")  # counted, and follows the CA
             await until(lambda: all(destination.counters for destination in site.status.destinations))
             yield site
         finally:
@@ -114,7 +114,7 @@ def test_late_rejection_is_recorded_after_a_reload_of_the_limits(
             spec = msgspec.structs.replace(site.spec, **change)
             await site.documents.reload(spec)
             assert site.status.limit_bytes == spec.max_bytes
-            site.callers[0].answer(ORDER, "AE")
+            site.callers[0].acknowledge(ORDER, "AE")
             await until(lambda: not site.totals()[0][0])
             assert site.totals() == [(0, 1)]
 

@@ -15,7 +15,12 @@ from gateway.aio.clock import SystemClock
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.features.documents.api import ContentForbidden, ContentRequest, DocumentRefusal, DocumentsView
+from gateway.features.documents.api import (
+    ContentForbiddenError,
+    ContentRequest,
+    DocumentRefusal,
+    DocumentsView,
+)
 from gateway.features.documents.cli.log import log_lines
 from gateway.features.documents.cli.queues import as_text
 from gateway.features.documents.fields import FieldReader
@@ -54,13 +59,13 @@ async def documents(
     audit.close()
 
 
-async def looks(folder: Path) -> list[bytes | GatewayError]:
+async def request_contents(folder: Path) -> list[bytes | GatewayError]:
     """Return the responses to content requests from several users."""
     responses: list[bytes | GatewayError] = []
     async with documents(folder) as (service, requests):
         for data in (SECRET, bytes(DOCUMENT_BYTES_MAX + 1)):
             await service.accept(await service.receive("hl7v2", data, thread=service._spooler), fields={})
-        epoch = service.opened()[0].journal.epoch
+        epoch = service.require_open()[0].journal.epoch
         for number, reader in ((1, "anna"), (1, "joe"), (2, "anna"), (9, "anna")):
             by = f"{reader} (root)"
             request = ContentRequest(id=(epoch, number), reader=reader, by=by, why="it was refused")
@@ -75,14 +80,14 @@ def test_reader_of_a_document_sees_its_rejection_reasons(tmp_path: Path) -> None
     async def work() -> None:
         async with documents(tmp_path) as (service, requests):
             await service.accept(Document.of("text", b"x"), fields={})
-            id_ = service.opened()[0].journal.epoch, 1
+            id_ = service.require_open()[0].journal.epoch, 1
             request = ContentRequest(id=id_, reader="anna", by="anna", why="")
             view = await requests.readable(request, may_look=True)
             assert view.text == "x"
             assert [(rejection.destination, rejection.text) for rejection in view.refusals] == [
                 ("emr", f"{id_[0]}/1: Jane Doe is not there")
             ]
-            with pytest.raises(ContentForbidden):
+            with pytest.raises(ContentForbiddenError):
                 await requests.readable(request, may_look=False)
 
     asyncio.run(work())
@@ -108,9 +113,9 @@ def test_terminal_output_is_text_lines_or_an_error() -> None:
 
 
 def test_only_readers_get_content_and_each_access_is_audited(tmp_path: Path) -> None:
-    content, forbidden, large, missing = asyncio.run(looks(tmp_path))
+    content, forbidden, large, missing = asyncio.run(request_contents(tmp_path))
     assert content == SECRET
-    assert isinstance(forbidden, ContentForbidden)
+    assert isinstance(forbidden, ContentForbiddenError)
     assert "joe is not allowed to read documents, expected a user listed in `documents: readers`" in str(
         forbidden
     )
@@ -132,7 +137,9 @@ def test_large_original_is_read_in_parts_and_audited_once(tmp_path: Path) -> Non
     async def load() -> bytes:
         async with documents(tmp_path) as (service, requests):
             await service.accept(await service.receive("dicom", data, thread=service._spooler), fields={})
-            request = ContentRequest(id=(service.opened()[0].journal.epoch, 1), reader="anna", by="anna")
+            request = ContentRequest(
+                id=(service.require_open()[0].journal.epoch, 1), reader="anna", by="anna"
+            )
             content, size = b"", 1
             while len(content) < size:
                 part, size = await requests.original(request, may_look=True, begin=len(content))
@@ -141,7 +148,7 @@ def test_large_original_is_read_in_parts_and_audited_once(tmp_path: Path) -> Non
             assert size == len(data)
             # does not continue an earlier read
             await requests.original(request, may_look=True, begin=PART_BYTES)
-            with pytest.raises(ContentForbidden):
+            with pytest.raises(ContentForbiddenError):
                 await requests.original(request, may_look=False, begin=PART_BYTES)
             return content
 
@@ -157,7 +164,7 @@ def test_damaged_original_is_rejected_before_its_first_byte(tmp_path: Path) -> N
             await service.accept(
                 await service.receive("dicom", bytes(DOCUMENT_BYTES_MAX), thread=service._spooler), fields={}
             )
-            store, _ = service.opened()
+            store, _ = service.require_open()
             [name] = store.spool.present()
             with (store.spool.directory / name).open("r+b") as file:
                 file.seek(-1, 2)

@@ -21,7 +21,7 @@ documents:
 """
 
 
-def checked(folder: Path, text: str) -> str:
+def check_output(folder: Path, text: str) -> str:
     (folder / "gateway.yaml").write_text(text.replace("DISK", str(folder / "disk")))
     result = CliRunner().invoke(cli, ["check", str(folder)])
     assert result.exit_code == 0, result.output
@@ -38,10 +38,10 @@ def test_documents_on_an_unencrypted_disk_cause_a_warning(
         return "/dev/sda2"
 
     monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", device_of)
-    assert "(warning)" not in checked(tmp_path, SITE)
-    output = checked(tmp_path, SITE + DOCUMENTS)
+    assert "(warning)" not in check_output(tmp_path, SITE)
+    output = check_output(tmp_path, SITE + DOCUMENTS)
     assert f"gateway.yaml:6:1: found documents in {tmp_path}/disk on /dev/sda2, which Linux" in output
     assert "expected an encrypted disk (LUKS), if they contain patient data (warning)" in output
     assert queried == [tmp_path / "disk"]
     monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", lambda _path: "")
-    assert "(warning)" not in checked(tmp_path, SITE + DOCUMENTS)
+    assert "(warning)" not in check_output(tmp_path, SITE + DOCUMENTS)

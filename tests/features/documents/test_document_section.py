@@ -11,7 +11,7 @@ from gateway.config.inventory import read_inventory
 from gateway.config.load import Report, check
 from tests.config.kinds import kinds
 
-ENDS = """
+ENDPOINTS = """
 version: 1
 gateway: {name: gw}
 documents:
@@ -24,7 +24,7 @@ documents:
 """
 
 
-def checked(directory: Path, text: str) -> Report:
+def check_config(directory: Path, text: str) -> Report:
     (directory / "gateway.yaml").write_text(text)
     report = check(directory, kinds())
     assert report.errors == ()
@@ -32,7 +32,7 @@ def checked(directory: Path, text: str) -> Report:
 
 
 def test_without_routes_everything_goes_everywhere(tmp_path: Path) -> None:
-    report = checked(tmp_path, ENDS)
+    report = check_config(tmp_path, ENDPOINTS)
     assert report.warnings == ()
     assert report.site is not None
     section = report.site.section(DocumentsSpec)
@@ -43,7 +43,7 @@ def test_without_routes_everything_goes_everywhere(tmp_path: Path) -> None:
 
 
 def test_unrouted_source_or_destination_gets_a_warning(tmp_path: Path) -> None:
-    report = checked(tmp_path, f"{ENDS}  routes: [{{from: ward, where: {{PID-3: 1*}}, to: lab}}]\n")
+    report = check_config(tmp_path, f"{ENDPOINTS}  routes: [{{from: ward, where: {{PID-3: 1*}}, to: lab}}]\n")
     warnings = [line.removeprefix(f"{tmp_path}/").partition(", expected ")[0] for line in report.warnings]
     assert warnings == [
         "gateway.yaml:7:5: found source scans, whose documents match no route",
@@ -52,7 +52,7 @@ def test_unrouted_source_or_destination_gets_a_warning(tmp_path: Path) -> None:
 
 
 def test_a_site_without_the_section_has_no_documents(tmp_path: Path) -> None:
-    report = checked(tmp_path, "version: 1\ngateway: {name: gw}\ndocuments:\n")
+    report = check_config(tmp_path, "version: 1\ngateway: {name: gw}\ndocuments:\n")
     assert report.site is not None
     assert report.site.section(DocumentsSpec) is None
 
@@ -62,7 +62,7 @@ def test_backup_includes_the_maps_of_routes_and_treats_tokens_as_secrets(tmp_pat
     custom_map.parent.mkdir(parents=True)
     custom_map.write_text("map: {}\n")
     (tmp_path / "gateway.yaml").write_text(
-        f"{ENDS}  routes: [{{to: lab, map: results}}, {{to: lab, map: oru-r01-to-observation}}]\n"
+        f"{ENDPOINTS}  routes: [{{to: lab, map: results}}, {{to: lab, map: oru-r01-to-observation}}]\n"
         "http: {commands: {hmi: {token_file: hmi.token}}}\n"
     )
     inventory = read_inventory(tmp_path, kinds())
@@ -87,8 +87,8 @@ documents:
 
 @pytest.mark.parametrize("name", ["value-to-fhir", "value-to-oru-r01"])
 def test_values_without_quality_get_a_warning_where_a_map_reads_it(tmp_path: Path, name: str) -> None:
-    report = checked(tmp_path, VALUES.format(more="t: time, u: unit", map=name))
+    report = check_config(tmp_path, VALUES.format(more="t: time, u: unit", map=name))
     expected = f"found fields without quality, while the map '{name}' reads q, expected a quality field"
     assert [line for line in report.warnings if f"gateway.yaml:9:6: {expected}" in line], report.warnings
-    report = checked(tmp_path, VALUES.format(more="t: time, u: unit, q: quality", map=name))
+    report = check_config(tmp_path, VALUES.format(more="t: time, u: unit, q: quality", map=name))
     assert not [line for line in report.warnings if "quality" in line]

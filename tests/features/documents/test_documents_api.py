@@ -26,19 +26,19 @@ class Source:
     """A fake that records the requests it receives."""
 
     def __init__(self) -> None:
-        self.listed: list[tuple[DocumentQuery, int]] = []
+        self.list_page: list[tuple[DocumentQuery, int]] = []
         self.done: list[DocumentRequest] = []
-        self.looked: list[ContentRequest] = []
+        self.content_requests: list[ContentRequest] = []
 
     def view(self) -> DocumentsView:
         return DocumentsView(limit_bytes=7)
 
     async def list(self, query, limit, *, by) -> DocumentList:
-        self.listed.append((query, limit, by))
+        self.list_page.append((query, limit, by))
         return DocumentList(documents=())
 
     async def content(self, request) -> bytes:
-        self.looked.append(request)
+        self.content_requests.append(request)
         return b'"MSH|"'
 
     async def execute(self, request) -> DocumentsDone:
@@ -46,26 +46,28 @@ class Source:
         return DocumentsDone(done="so it is")
 
 
-def ask(source: Source, method: str, path: str, query: str = "", who: str = "joe") -> tuple[int, dict]:
+def send_request(
+    source: Source, method: str, path: str, query: str = "", who: str = "joe"
+) -> tuple[int, dict]:
     service, clock = SimpleNamespace(documents_source=lambda: source), SimpleNamespace(wall_ns=lambda: NOW_NS)
-    router = v1_rig.router_of(routes(v1_rig.ports_with(service, clock=clock)))
-    response = v1_rig.ask(router, method, f"{PATH}{path}?{query}", who=who)
+    router = v1_rig.make_router(routes(v1_rig.make_ports(service, clock=clock)))
+    response = v1_rig.send_sync(router, method, f"{PATH}{path}?{query}", who=who)
     return response.code, msgspec.json.decode(response.body)
 
 
 def test_queues_are_public_but_documents_need_the_control_socket() -> None:
     source = Source()
-    assert ask(source, "GET", "", who="")[1]["limit_bytes"] == 7
+    assert send_request(source, "GET", "", who="")[1]["limit_bytes"] == 7
     for method, path in (("GET", "/list"), ("GET", "/content"), ("PUT", "/lab"), ("DELETE", "/lab")):
-        assert ask(source, method, path, "do=hold", who="")[0] == 403
-    assert (source.listed, source.done, source.looked) == ([], [], [])
+        assert send_request(source, method, path, "do=hold", who="")[0] == 403
+    assert (source.list_page, source.done, source.content_requests) == ([], [], [])
 
 
 def test_content_is_read_as_the_user_named_over_the_socket() -> None:
     source = Source()
-    assert ask(source, "GET", "/content", "id=17/4") == (200, "MSH|")
-    assert ask(source, "GET", "/content", "id=17/4&by=anna&why=refused", who="root") == (200, "MSH|")
-    assert source.looked == [
+    assert send_request(source, "GET", "/content", "id=17/4") == (200, "MSH|")
+    assert send_request(source, "GET", "/content", "id=17/4&by=anna&why=refused", who="root") == (200, "MSH|")
+    assert source.content_requests == [
         ContentRequest(id=(17, 4), reader="joe", by="joe"),
         ContentRequest(id=(17, 4), reader="anna", by="anna (root)", why="refused"),
     ]
@@ -74,8 +76,8 @@ def test_content_is_read_as_the_user_named_over_the_socket() -> None:
 def test_query_parameters_select_the_documents() -> None:
     source = Source()
     query = "type=hl7v2&from=-1h&to=now&where=PID-3%3D4711&where=PID-3%3D!x&for=lab&outcome=refused"
-    assert ask(source, "GET", "/list", f"{query}&limit=5&id=17/4")[0] == 200
-    assert source.listed == [
+    assert send_request(source, "GET", "/list", f"{query}&limit=5&id=17/4")[0] == 200
+    assert source.list_page == [
         (
             DocumentQuery(
                 ids=((17, 4),),
@@ -94,7 +96,7 @@ def test_query_parameters_select_the_documents() -> None:
 
 def test_action_is_attributed_to_the_user_of_the_socket() -> None:
     source = Source()
-    assert ask(source, "PUT", "/new%20lab", "do=hold&why=moving&by=Jane")[0] == 200
+    assert send_request(source, "PUT", "/new%20lab", "do=hold&why=moving&by=Jane")[0] == 200
     (request,) = source.done
     assert (request.action, request.destination, request.by, request.why) == (
         "hold", "new lab", "Jane (joe)", "moving",
@@ -122,7 +124,7 @@ def test_action_is_attributed_to_the_user_of_the_socket() -> None:
 )
 def test_invalid_request_is_rejected_with_a_reason(method: str, path: str, query: str, said: str) -> None:
     source = Source()
-    code, body = ask(source, method, path, query)
+    code, body = send_request(source, method, path, query)
     assert code == 400
     assert said in body["error"]
-    assert (source.listed, source.done) == ([], [])
+    assert (source.list_page, source.done) == ([], [])

@@ -14,7 +14,7 @@ import pytest
 from gateway.aio.threads import Worker
 from gateway.features.documents.fatal_attempts import FILE_NAME, KILLS_MAX, FatalAttempts
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 ATTEMPT = ("lab", (1, 1))
 GATEWAY = """
@@ -48,7 +48,7 @@ async def main(journal, where, is_first):
     task.cancel()
     await asyncio.wait([task])
     aside = service.store.refused("lab")
-    notes = await service.look_up(lambda _: [found.stored.note for found in aside.each_waiting()])
+    notes = await service.query_catalogue(lambda _: [found.stored.note for found in aside.each_waiting()])
     print(service.status()[0].delivered, *notes)
     await service.stop()
 
@@ -62,7 +62,7 @@ def test_document_that_kills_the_process_is_dead_lettered(tmp_path: Path, where:
     runs = [
         subprocess.run(
             [sys.executable, "-c", GATEWAY, str(tmp_path), where, str(number)],
-            capture_output=True, text=True, timeout=patience(60), check=False,
+            capture_output=True, text=True, timeout=scaled_timeout(60), check=False,
         )
         for number in range(KILLS_MAX + 2)
     ]  # fmt: skip
@@ -94,7 +94,7 @@ def test_power_cuts_never_count(tmp_path: Path) -> None:
         for number in range(KILLS_MAX + 2):
             fatal = restarts.start(f"boot {number}")
             assert not fatal.is_watched(ATTEMPT[1])
-            assert not fatal.refusal(ATTEMPT)
+            assert not fatal.rejection_reason(ATTEMPT)
             await restarts.kill_during(fatal, ATTEMPT)
         os.truncate(restarts.path, 5)
         assert not restarts.start().is_watched(ATTEMPT[1])
@@ -129,8 +129,8 @@ def test_document_in_flight_with_the_fatal_one_is_not_blamed(tmp_path: Path) -> 
                 await asyncio.wait([task])
             await restarts.worker.run(lambda found=snapshot: restarts.path.write_bytes(found))
         fatal = restarts.start()
-        assert fatal.refusal(ATTEMPT)
-        assert not fatal.refusal(other)
+        assert fatal.rejection_reason(ATTEMPT)
+        assert not fatal.rejection_reason(other)
         restarts.worker.close()
 
     asyncio.run(main())

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[3]
-LIVES = 5
+RUNS = 5
 
 
 def start(directory: Path) -> subprocess.Popen[str]:
@@ -29,7 +29,7 @@ def test_every_document_reaches_both_destinations_despite_repeated_kills(tmp_pat
     chance = random.Random(7)
     offered: list[str] = []
     output: list[str] = []
-    for life in range(LIVES):
+    for life in range(RUNS):
         acknowledged = {line.removeprefix("ok ") for line in output if line.startswith("ok ")}
         resent = [text for text in offered if text not in acknowledged]
         fresh = [f"{life}/{number}".ljust(chance.choice([10, 300]), ".") for number in range(40)]
@@ -37,7 +37,7 @@ def test_every_document_reaches_both_destinations_despite_repeated_kills(tmp_pat
         with start(tmp_path) as process:
             process.stdin.write("".join(f"{text}\n" for text in (*resent, *fresh)))
             process.stdin.flush()  # all of it fits into the pipe
-            if life < LIVES - 1:
+            if life < RUNS - 1:
                 output += [process.stdout.readline().rstrip("\n") for _ in range(chance.randrange(1, 100))]
                 process.kill()
             else:
@@ -48,7 +48,7 @@ def test_every_document_reaches_both_destinations_despite_repeated_kills(tmp_pat
         arrived = Counter(line.split()[1] for line in output if line.startswith(f"{name} "))
         assert set(arrived) == {text.split()[0] for text in offered}
         # each kill may duplicate the document in flight
-        assert sum(arrived.values()) - len(arrived) <= LIVES - 1
+        assert sum(arrived.values()) - len(arrived) <= RUNS - 1
         seen: set[str] = set()
         for line in output:
             if line.startswith(f"{name} "):

@@ -12,17 +12,17 @@ import pytest
 from drivers.fhir.conversions import CONVERSIONS
 from drivers.folder.config import FolderSource
 from gateway.aio.clock import SystemClock
-from gateway.config.document_models import DocumentsSpec, EndSpec
+from gateway.config.document_models import DocumentsSpec, EndpointSpec
 from gateway.config.documents import load_document_map
-from gateway.core.document import Document, DocumentTooLarge, NotSeveral
+from gateway.core.document import Document, DocumentTooLargeError, SingleDocumentError
 from gateway.features.documents import split_files as document_files
-from gateway.features.documents.ends import RunningSource
+from gateway.features.documents.endpoints import RunningSource
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.store import Destination
-from gateway.features.documents.translation import Translation, written
+from gateway.features.documents.translation import Translation, translate_document
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.declared_limits import reaches
 from tests.drivers.fhir.validation.map_rig import MAPS, translator
@@ -61,7 +61,9 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_message_with_a_large_attachment_is_translated_completely() -> None:
     data = report(3 * LIMIT)
     spooled = Document(type="hl7v2", digest="0" * 64, size_bytes=len(data), spool="x")
-    outputs = written(spooled, Translation(maps=("m",)), {"m": translator(MAP)}, lambda _most: data)
+    outputs = translate_document(
+        spooled, Translation(maps=("m",)), {"m": translator(MAP)}, lambda _most: data
+    )
     assert b"2823-3" in outputs[1].document.data
     assert b'"%s"' % (b"QU/D" * (3 * LIMIT // 4)) in outputs[1].document.data
 
@@ -88,7 +90,7 @@ def test_source_rejects_documents_that_no_route_can_deliver(
         service = DocumentService(tmp_path, clock=SystemClock())
         ends, mapped = [Destination(name="lab"), Destination(name="archive")], Route(to=("lab",), map="m")
         await service.start(ends, [mapped])
-        spec = EndSpec(name="in", driver="folder", model=model)
+        spec = EndpointSpec(name="in", driver="folder", model=model)
         source = RunningSource(spec, service, lambda: reader, translations)
         try:
             await source.accept(report(3 * LIMIT))
@@ -114,7 +116,7 @@ def test_a_file_above_the_limit_of_documents_is_split_in_order(
     messages[20] += b"NTE|" + b"x" * 1000 + b"\r"  # through the spool
 
     async def work(service: DocumentService) -> None:
-        source, store = source_of(service, "MSH-9.2"), service.opened()[0]
+        source, store = source_of(service, "MSH-9.2"), service.require_open()[0]
         with pytest.raises(ValueError, match="document 51 of the file"):
             await source.accept([*messages, b"MSH|||||||\r"], may_be_several=True)
         await source.accept(messages, may_be_several=True)
@@ -129,13 +131,13 @@ def test_a_file_above_the_limit_of_documents_is_split_in_order(
 def test_json_lines_are_split_across_chunks(type_: str) -> None:
     split = DocumentKinds()[type_].split_chunks
     assert list(split([b'{"a"', b": 1}\r", b'\n\n{"a": 2}'])) == [b'{"a": 1}', b'{"a": 2}']
-    with pytest.raises(NotSeveral):
+    with pytest.raises(SingleDocumentError):
         list(split([b'{"a":\n', b"1}"]))
 
 
 @pytest.mark.parametrize("type_", ["json", "hl7v2"])
 def test_one_document_of_a_file_cannot_fill_the_memory(type_: str) -> None:
-    with pytest.raises(DocumentTooLarge, match="the limit for `split`"):
+    with pytest.raises(DocumentTooLargeError, match="the limit for `split`"):
         list(DocumentKinds()[type_].split_chunks([b"MSH|", *[b"x" * LIMIT] * 5]))
 
 
@@ -161,7 +163,7 @@ def test_references_do_not_search_the_whole_bundle() -> None:
     kind = DocumentKinds()["fhir"]
     entries = [{"resource": {"resourceType": "Patient", "id": str(number)}} for number in range(20)]
     links = [{"reference": f"Patient/{number}"} for number in range(20)]
-    (node,) = kind.nodes_of(json.dumps({"entry": entries, "link": links}).encode(), "")
+    (node,) = kind.parse_nodes(json.dumps({"entry": entries, "link": links}).encode(), "")
     node.root["entry"] = counted = Entries(node.root["entry"])
     assert [match.item for match in kind.nodes("link[*].resolve().id")(node)] == [str(n) for n in range(20)]
     assert counted.passes == 1

@@ -9,17 +9,17 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.core import figures
+from gateway.core import formatting
 from gateway.core.document import Document
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup import encryption
 from gateway.features.backup.restore import restore
 from gateway.features.backup.save import save
 from gateway.features.documents.store import Destination, DocumentStore
-from gateway.pipeline.journal.jobs import Writing
+from gateway.pipeline.journal.jobs import WriteMode
 from tests.features.documents.support import SMALL
 from tests.pipeline.journal.sample_journal import real_journal
-from tests.pipeline.journal.support import N, ToldClock
+from tests.pipeline.journal.support import ManualClock, N
 
 SECRET = "PID|1||4711^^^CLINIC||DOE^JANE"
 SCAN = b"DICM" + b"DOE^JANE" * 100
@@ -30,16 +30,16 @@ def open_store(state: Path) -> DocumentStore:
         state / "journal",
         filesystem=RealFileSystem(),
         notify=lambda call: call(),
-        clock=ToldClock(),
+        clock=ManualClock(),
         settings=SMALL,
         boot_id="boot",
-        writing=Writing.CALLER,
+        writing=WriteMode.CALLER,
     )
     assert store.open([Destination(name="archive"), Destination(name="lab")]) == ()
     return store
 
 
-def take(store: DocumentStore, name: str) -> list[bytes]:
+def drain(store: DocumentStore, name: str) -> list[bytes]:
     contents, queue = [], store.queues[name]
     while (delivery := queue.read()) is not None:
         contents.append(b"".join(store.spool.chunks(delivery.stored.document)))
@@ -59,9 +59,9 @@ def state(tmp_path: Path) -> Path:
     fields = {"patient": "4711"}
     store.put(Document.of("hl7v2", b"MSH|1"), destinations=["archive", "lab"], label="ADT^A01", fields=fields)
     store.journal.commit()
-    assert take(store, "lab") == [b"MSH|1"]
+    assert drain(store, "lab") == [b"MSH|1"]
     store.put(Document.of("hl7v2", SECRET.encode()), destinations=["archive", "lab"], label="ADT^A08")
-    incoming = store.spool.begin("dicom")
+    incoming = store.spool.start_object("dicom")
     incoming.write(SCAN)
     store.put(incoming.finish(), destinations=["lab"], label="CT")
     store.hold("lab", "the laboratory is moving")
@@ -81,7 +81,7 @@ def run(*args: object, code: int = 0) -> str:
 def test_stat_shows_the_backlog_of_each_destination(state: Path) -> None:
     output = run("journal", "stat", state)
     assert "documents: 3 records" in output
-    assert f"1 large objects totalling {figures.size(len(SCAN))}" in output
+    assert f"1 large objects totalling {formatting.size(len(SCAN))}" in output
     size = len(SECRET)
     assert f"  for archive: 2 waiting, {5 + size} B (as last saved)" in output
     assert (
@@ -125,7 +125,7 @@ def test_restored_backup_delivers_the_queued_documents(
     store = open_store(other / "state")
     assert store.queues["lab"].held == "the laboratory is moving"
     store.release("lab")
-    assert take(store, "archive") == [b"MSH|1", SECRET.encode()]
-    assert take(store, "lab") == [SECRET.encode(), SCAN]
+    assert drain(store, "archive") == [b"MSH|1", SECRET.encode()]
+    assert drain(store, "lab") == [SECRET.encode(), SCAN]
     # never reuses an epoch of the original
     assert store.journal.epoch > open_store(state).journal.epoch + 1000

@@ -15,14 +15,14 @@ from gateway.aio.clock import SystemClock
 from gateway.core.document import Document
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.catalogue import DocumentCatalogue
-from gateway.features.documents.operations import DocumentOperations, Refused
-from gateway.features.documents.records import id_of, id_text
+from gateway.features.documents.operations import DocumentOperationError, DocumentOperations
+from gateway.features.documents.records import id_text, parse_id
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.store import Destination
 from tests.features.documents.site import SMALL
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class Site:
@@ -30,16 +30,16 @@ class Site:
 
     def __init__(self, directory: Path) -> None:
         self.service = DocumentService(directory, clock=SystemClock(), settings=SMALL)
-        self.do = DocumentOperations(
+        self.operations = DocumentOperations(
             self.service, look=lambda stored, _: {"text": stored.document.data.decode()}
         )
         self.lab: list[str] = []
         self.archive: list[str] = []
-        self.answer: Callable[[str], str | None] = lambda _: None
+        self.respond: Callable[[str], str | None] = lambda _: None
 
     async def send_lab(self, delivery) -> str | None:
         text = delivery.stored.document.data.decode()
-        rejection = self.answer(text)
+        rejection = self.respond(text)
         if rejection is None:
             self.lab.append(text)
         return rejection
@@ -53,7 +53,7 @@ class Site:
             await self.service.accept(document, fields={}, label=f"label {text}", source="ward")
 
     async def until(self, true: Callable[[], bool]) -> None:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             while not true():  # noqa: ASYNC110 - test code
                 await asyncio.sleep(0.001)
 
@@ -61,7 +61,7 @@ class Site:
         return next(queue.waiting for queue in self.service.status() if queue.name == name)
 
     async def outcomes(self, **query) -> list[tuple[str, str, str]]:
-        documents, _ = await self.do.find(DocumentQuery(**query))
+        documents, _ = await self.operations.find(DocumentQuery(**query))
         return [
             (
                 document.label.removeprefix("label "),
@@ -72,7 +72,7 @@ class Site:
         ]
 
 
-def at_work(directory: Path, work: Callable[[Site], Awaitable[None]]) -> None:
+def run_with_site(directory: Path, work: Callable[[Site], Awaitable[None]]) -> None:
     async def main() -> None:
         site = Site(directory)
         service = site.service
@@ -104,18 +104,18 @@ def test_undeliverable_document_can_be_dead_lettered_to_unblock_the_queue(tmp_pa
         def respond(text: str) -> str | None:
             return unreachable(text) if text == "bad" else None
 
-        site.answer = respond
+        site.respond = respond
         await site.put("bad", "good")
         await site.until(lambda: any(queue.trouble for queue in site.service.status()))
-        stored = await site.do.set_aside("lab", "by joe: broken")
+        stored = await site.operations.dead_letter("lab", "by joe: broken")
         assert stored.label == "label bad"
         await site.until(lambda: site.lab == ["good"])
         assert await site.outcomes() == [("bad", "refused", "by joe: broken"), ("good", "delivered", "")]
         assert await site.outcomes(state="refused") == [("bad", "refused", "by joe: broken")]
-        with pytest.raises(Refused, match="no document is waiting for lab"):
-            await site.do.set_aside("lab", "")
-        site.answer = lambda _: None
-        assert await site.do.retry("lab") == 1
+        with pytest.raises(DocumentOperationError, match="no document is waiting for lab"):
+            await site.operations.dead_letter("lab", "")
+        site.respond = lambda _: None
+        assert await site.operations.retry("lab") == 1
         await site.until(lambda: site.lab == ["good", "bad"])
         assert [outcome[:2] for outcome in await site.outcomes()] == [
             ("bad", "delivered"),
@@ -124,7 +124,7 @@ def test_undeliverable_document_can_be_dead_lettered_to_unblock_the_queue(tmp_pa
         assert site.archive == ["bad", "good"]
         assert sorted(queue.delivered for queue in site.service.status()) == [2, 2]
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 def test_catalogue_is_rebuilt_after_a_disk_full_error(tmp_path: Path) -> None:
@@ -134,106 +134,112 @@ def test_catalogue_is_rebuilt_after_a_disk_full_error(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         await site.put("one")
         await site.until(lambda: site.lab == ["one"])
-        before = await site.service.look_up(lambda catalogue: catalogue)
+        before = await site.service.query_catalogue(lambda catalogue: catalogue)
         with pytest.raises(StorageError, match="temporary directory: database or disk is full"):
-            await site.service.look_up(fail)
+            await site.service.query_catalogue(fail)
         assert await site.outcomes() == [("one", "delivered", "")]
-        assert await site.service.look_up(lambda catalogue: catalogue) is not before
+        assert await site.service.query_catalogue(lambda catalogue: catalogue) is not before
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 def test_first_document_of_a_held_queue_can_be_dead_lettered(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
-        await site.do.hold("lab", "moving")
+        await site.operations.hold("lab", "moving")
         await site.put("1", "2", "3")
-        assert (await site.do.set_aside("lab", "by joe")).label == "label 1"
+        assert (await site.operations.dead_letter("lab", "by joe")).label == "label 1"
         assert (site.lab, site.waiting()) == ([], 2)
-        await site.do.release("lab")
+        await site.operations.release("lab")
         await site.until(lambda: site.lab == ["2", "3"])
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 def test_a_release_does_not_wait_for_the_next_attempt(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
-        site.answer = unreachable
+        site.respond = unreachable
         await site.put("1")
         await site.until(lambda: any(queue.trouble for queue in site.service.status()))
         began_s = asyncio.get_running_loop().time()
-        site.answer = lambda _: None
+        site.respond = lambda _: None
         site.service.senders["lab"]._backoff = Backoff(first_s=7200, limit_s=7200)
-        await site.do.release("lab")
+        await site.operations.release("lab")
         await site.until(lambda: site.lab == ["1"])
         assert asyncio.get_running_loop().time() - began_s < 3600
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 def test_repeatedly_rejected_documents_are_sent_once_per_retry(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
-        site.answer = lambda text: f"AR {text}"
+        site.respond = lambda text: f"AR {text}"
         await site.put("1", "2", "3")
         await site.until(lambda: site.waiting() == 0)
-        assert await site.do.retry("lab") == 3
+        assert await site.operations.retry("lab") == 3
         await site.until(lambda: site.waiting() == 0)
-        documents, _ = await site.do.find(DocumentQuery())
+        documents, _ = await site.operations.find(DocumentQuery())
         assert [document.outcomes["lab"].reason for document in documents] == ["AR 1", "AR 2", "AR 3"]
         second = documents[1].id
-        assert await site.do.delete("lab", (second,)) == 1
+        assert await site.operations.delete("lab", (second,)) == 1
         assert [outcome[1] for outcome in await site.outcomes()] == ["refused", "deleted", "refused"]
         with pytest.raises(
-            Refused, match=f"{id_text(second)} is not dead-lettered for lab; 0 other documents were processed"
+            DocumentOperationError,
+            match=f"{id_text(second)} is not dead-lettered for lab; 0 other documents were processed",
         ):
-            await site.do.retry("lab", (second,))
-        site.answer = lambda _: None
-        assert await site.do.retry("lab", (documents[2].id,)) == 1
+            await site.operations.retry("lab", (second,))
+        site.respond = lambda _: None
+        assert await site.operations.retry("lab", (documents[2].id,)) == 1
         await site.until(lambda: site.lab == ["3"])
-        assert await site.do.delete("lab") == 1
-        with pytest.raises(Refused, match="lab has no dead-lettered documents"):
-            await site.do.delete("lab")
+        assert await site.operations.delete("lab") == 1
+        with pytest.raises(DocumentOperationError, match="lab has no dead-lettered documents"):
+            await site.operations.delete("lab")
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 def test_replay_keeps_the_order_and_does_not_duplicate_list_entries(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         await site.put(*"123456")
         await site.until(lambda: len(site.lab) == len(site.archive) == 6)
-        assert await site.do.replay("lab", DocumentQuery(where={"text": ("!3",)}, labels=("!label 6",))) == 4
+        assert (
+            await site.operations.replay("lab", DocumentQuery(where={"text": ("!3",)}, labels=("!label 6",)))
+            == 4
+        )
         await site.until(lambda: site.lab == [*"123456", *"1245"])
-        documents, left_out = await site.do.find(DocumentQuery())
+        documents, left_out = await site.operations.find(DocumentQuery())
         assert ([document.label[-1] for document in documents], left_out) == ([*"123456"], 0)
-        assert await site.do.replay("archive", DocumentQuery(ids=(documents[1].id,))) == 1
+        assert await site.operations.replay("archive", DocumentQuery(ids=(documents[1].id,))) == 1
         await site.until(lambda: site.archive == [*"123456", "2"])
-        assert await site.do.replay("lab", DocumentQuery(ids=((1, 1),))) == 0
-        with pytest.raises(Refused, match="found no destination 'lib', expected one of: archive, lab"):
-            await site.do.replay("lib", DocumentQuery())
+        assert await site.operations.replay("lab", DocumentQuery(ids=((1, 1),))) == 0
+        with pytest.raises(
+            DocumentOperationError, match="found no destination 'lib', expected one of: archive, lab"
+        ):
+            await site.operations.replay("lib", DocumentQuery())
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 def test_queue_of_a_removed_destination_can_be_discarded(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
-        site.answer = unreachable
+        site.respond = unreachable
         await site.put("1", "2")
-        with pytest.raises(Refused, match="lab is still configured"):
-            await site.do.forget("lab")
+        with pytest.raises(DocumentOperationError, match="lab is still configured"):
+            await site.operations.discard_queue("lab")
         site.service.reload([Destination(name="archive")], [Route(to=("archive",))])
         assert [(queue.name, queue.is_configured) for queue in site.service.status()] == [
             ("lab", False),
             ("archive", True),
         ]
-        with pytest.raises(Refused, match="its sender has not stopped yet"):
-            await site.do.forget("lab")
+        with pytest.raises(DocumentOperationError, match="its sender has not stopped yet"):
+            await site.operations.discard_queue("lab")
         (sending,) = [task for task in asyncio.all_tasks() if task.get_name() == "to lab"]
         sending.cancel()  # as a real reload does next
         await asyncio.wait([sending])
-        assert await site.do.forget("lab") == 2
+        assert await site.operations.discard_queue("lab") == 2
         assert [queue.name for queue in site.service.status()] == ["archive"]
         assert [outcome[1] for outcome in await site.outcomes()] == ["deleted", "deleted"]
 
-    at_work(tmp_path, work)
+    run_with_site(tmp_path, work)
 
 
 @pytest.mark.parametrize(
@@ -241,4 +247,4 @@ def test_queue_of_a_removed_destination_can_be_discarded(tmp_path: Path) -> None
 )
 def test_invalid_document_id_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="expected a document ID"):
-        id_of(text)
+        parse_id(text)

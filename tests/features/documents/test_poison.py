@@ -13,13 +13,13 @@ from gateway.core.components import ComponentState
 from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import InvariantError
-from gateway.core.poison import PoisonInput, isolated
+from gateway.core.poison import PoisonInputError, isolated
 from gateway.features.documents.components import destination_component, source_components
 from gateway.features.documents.crashes import CRASHES_MAX
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.router import QueueStatus
 from gateway.features.documents.sender import DocumentSender
-from gateway.features.documents.translation import Translation, unfit, written
+from gateway.features.documents.translation import Translation, inapplicable_maps, translate_document
 from gateway.features.documents.views import queue_view
 from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
@@ -69,9 +69,9 @@ def test_document_that_crashes_the_driver_is_dead_lettered(
 ) -> None:
     peer = PoisonedPeer(kind("JANE"), is_late=is_late)
     bench = deliver(peer, at_once=at_once)
-    assert sorted(text for text, _ in peer.got) == ["2", *["JANE"] * CRASHES_MAX]
+    assert sorted(text for text, _ in peer.received) == ["2", *["JANE"] * CRASHES_MAX]
     assert bench.store.queues["lab"].waiting == 0
-    (dead_letter,) = bench.store.refused("lab").each_waiting()
+    (dead_letter,) = bench.store.dead_letter_queue("lab").each_waiting()
     assert kind.__name__ in dead_letter.stored.note
     assert "JANE" not in dead_letter.stored.note + str([vars(record) for record in caplog.records])
     assert re.fullmatch(
@@ -81,7 +81,7 @@ def test_document_that_crashes_the_driver_is_dead_lettered(
 
 def test_network_error_is_not_blamed_on_the_document() -> None:
     bench = deliver(PoisonedPeer(ConnectionResetError()))
-    assert (bench.store.queues["lab"].waiting, bench.store.refused("lab")) == (2, None)
+    assert (bench.store.queues["lab"].waiting, bench.store.dead_letter_queue("lab")) == (2, None)
 
 
 def test_a_queue_that_must_keep_its_order_is_held() -> None:
@@ -95,8 +95,8 @@ def test_a_document_whose_order_is_unknown_is_not_sent() -> None:
         return frozenset({1 // (delivery.stored.document.data != b"JANE")})
 
     peer = Peer()
-    assert deliver(peer, at_once=3, keys_of=keys_of).store.refused("lab").waiting == 1
-    assert peer.got == [("2", False)]
+    assert deliver(peer, at_once=3, keys_of=keys_of).store.dead_letter_queue("lab").waiting == 1
+    assert peer.received == [("2", False)]
 
 
 @pytest.mark.parametrize("kind", ERRORS)
@@ -105,14 +105,14 @@ def test_parser_or_map_that_raises_rejects_the_document(kind: type[Exception]) -
         raise kind("JANE")
 
     with pytest.raises(
-        PoisonInput, match=f"raised {kind.__name__} in gateway.features.documents.fields, line"
+        PoisonInputError, match=f"raised {kind.__name__} in gateway.features.documents.fields, line"
     ):
         FieldReader(KIND, ["PID-3"]).read(MESSAGE, fail)
     assert FieldReader(KIND, []).read(MESSAGE, fail) == ("", {})  # no route needs its content
-    translator = SimpleNamespace(spec=SimpleNamespace(type="hl7v2"), kind=KIND, takes=fail, forward=fail)
-    assert not unfit(MESSAGE, [("lab", translator)], lambda _most: b"")
+    translator = SimpleNamespace(spec=SimpleNamespace(type="hl7v2"), kind=KIND, applies_to=fail, forward=fail)
+    assert not inapplicable_maps(MESSAGE, [("lab", translator)], lambda _most: b"")
     with pytest.raises(ValueError, match=f"map lab: processing it raised {kind.__name__}"):
-        written(MESSAGE, Translation(maps=("lab",)), {"lab": translator}, fail)
+        translate_document(MESSAGE, Translation(maps=("lab",)), {"lab": translator}, fail)
 
 
 @pytest.mark.parametrize("kind", [InvariantError, asyncio.CancelledError, FileNotFoundError])

@@ -9,7 +9,7 @@ from gateway.core.document import Document
 from gateway.features.documents.records import LANE
 from gateway.features.documents.renamed import Rename, find_renames, move_back
 from gateway.features.documents.routes import Route
-from gateway.features.documents.sender import committed
+from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import Destination
 from tests.features.documents.service_rig import service
 
@@ -26,7 +26,7 @@ def test_only_documents_accepted_since_the_rename_move_back_in_order(tmp_path: P
     async def main() -> None:
         documents = service(tmp_path)
         await documents.start([], [])
-        store, _ = documents.opened()
+        store, _ = documents.require_open()
 
         async def accept(name: str, *contents: bytes) -> None:
             documents.reload([Destination(name=name)], [Route(to=(name,))])
@@ -38,7 +38,7 @@ def test_only_documents_accepted_since_the_rename_move_back_in_order(tmp_path: P
         rename = Rename(old="lab", new="lab2", since=store.journal.end(LANE))
         await accept("lab2", b"1", b"2")
         await asyncio.gather(move_back(documents, rename), accept("lab2", b"3"))
-        await committed(store.journal.save_cursors(LANE), store)
+        await wait_committed(store.journal.save_cursors(LANE), store)
         assert {
             name: [delivery.stored.document.data for delivery in queue.each_waiting()]
             for name, queue in store.queues.items()

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.change.trial_record import TrialRecord, TrialState
+from gateway.change.transaction_record import TransactionRecord, TransactionState
 from gateway.core.document import Document
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import DOCUMENT_ROUTING
@@ -21,7 +21,7 @@ from gateway.features.documents.records import LANE, StoredDocument
 from gateway.features.documents.rollback import DocumentRollback, Routed
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.sender import committed
+from gateway.features.documents.sender import wait_committed
 from gateway.features.documents.store import Destination, DocumentStore
 from gateway.features.documents.translation import Translation
 from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
@@ -33,7 +33,7 @@ GOOD = {"lab": "text", "archive": "text"}  # the type that is routed to each des
 LARGE = b"2" * 5_000_000  # goes to the spool
 
 
-def routed(types: Mapping[str, str]) -> Routed:
+def make_router(types: Mapping[str, str]) -> Routed:
     routes = [Route(to=(name,), types=(type_,)) for name, type_ in types.items()]
 
     def route(_store: DocumentStore, stored: StoredDocument) -> Mapping[str, Translation]:
@@ -47,13 +47,13 @@ class Site:
 
     def __init__(self, folder: Path) -> None:
         self.state = folder
-        self.record = TrialRecord(RealFileSystem(), folder)
+        self.record = TransactionRecord(RealFileSystem(), folder)
         self.service: DocumentService | None = None
 
     async def start(self, types: Mapping[str, str], journal: str = "first") -> None:
         if self.service is not None:
             await self.service.stop()
-        self.service, routing = service(self.state / journal), routed(types)
+        self.service, routing = service(self.state / journal), make_router(types)
         await self.service.start(routing.destinations, routing.routes)
         self.rollback = DocumentRollback(
             journal=self.state / journal / "journal",
@@ -65,12 +65,12 @@ class Site:
 
     async def reload(self, types: Mapping[str, str]) -> None:
         assert self.service is not None
-        routing = routed(types)
+        routing = make_router(types)
         async with self.rollback.switching(self.service, routing):
             self.service.reload(routing.destinations, routing.routes)
 
-    def begin_trial(self) -> None:
-        pending = TrialState(by="erik", why="", files=(), applied_ms=7, confirm_s=5, baseline=b"{}")
+    def start_pending_change(self) -> None:
+        pending = TransactionState(by="erik", why="", files=(), applied_ms=7, confirm_s=5, baseline=b"{}")
         self.record.files.replace(self.state, {"gateway.yaml": b""}, pending.about())
 
     async def accept(self, content: bytes, *not_to: str) -> None:
@@ -80,8 +80,8 @@ class Site:
     async def deliver(self) -> dict[str, bytes]:
         """Empty all queues, and return the first byte of each document."""
         assert self.service is not None
-        store, _ = self.service.opened()
-        await committed(store.journal.save_cursors(LANE), store)
+        store, _ = self.service.require_open()
+        await wait_committed(store.journal.save_cursors(LANE), store)
         delivered: dict[str, bytes] = {}
         for name, queue in store.queues.items():
             for delivery in list(queue.each_waiting()):
@@ -115,7 +115,7 @@ def test_a_rollback_after_a_restart(
         await site.start(GOOD)
         await site.accept(b"0")
         await site.deliver()
-        site.begin_trial()
+        site.start_pending_change()
         await site.reload(tried)
         await site.accept(b"1")
         await site.start(tried, journal)
@@ -135,7 +135,7 @@ def test_a_crash_during_the_rollback_duplicates_nothing(tmp_path: Path) -> None:
     async def main() -> None:
         site, bad_routes = Site(tmp_path), GOOD | {"lab": "json"}
         await site.start(GOOD)
-        site.begin_trial()
+        site.start_pending_change()
         await site.reload(bad_routes)
         await site.accept(b"1")
         await site.start(bad_routes, "second")
@@ -160,7 +160,7 @@ def test_a_crash_during_the_rollback_duplicates_nothing(tmp_path: Path) -> None:
 )
 def test_only_a_rollback_reroutes_documents(tmp_path: Path, end: str, expected: bytes) -> None:
     def publish(reason: str, *installed: Installed) -> None:
-        path = Locations.of(tmp_path).installer_status
+        path = Locations.from_state_dir(tmp_path).installer_status
         path.parent.mkdir(exist_ok=True)
         update = Update(rollout=4, phase="installing", reason=reason, attempt=1)
         path.write_bytes(msgspec.json.encode(InstallerStatus(installed=installed, updates=(update,))))
@@ -168,7 +168,7 @@ def test_only_a_rollback_reroutes_documents(tmp_path: Path, end: str, expected: 
     async def main() -> None:
         site = Site(tmp_path)
         await site.start(GOOD)
-        publish("") if end.startswith("fleet") else site.begin_trial()
+        publish("") if end.startswith("fleet") else site.start_pending_change()
         await site.reload(GOOD | {"lab": "json"})
         await site.accept(b"1")
         await site.accept(b"2", "lab")  # an acknowledgement that came from there
@@ -176,7 +176,7 @@ def test_only_a_rollback_reroutes_documents(tmp_path: Path, end: str, expected: 
         installed = Installed(kind="configuration", name="site", version="2", rollout=4)
         ends: dict[str, Callable[[], object]] = {
             "rollback": lambda: site.record.roll_back("nobody confirmed it"),
-            "keep": site.record.keep,
+            "keep": site.record.commit,
             "fleet rollback": lambda: publish(ROLLING_BACK + "no route takes documents"),
             "fleet undo": lambda: publish(ROLLING_BACK + "root said so", installed),
         }
@@ -194,7 +194,7 @@ def test_documents_delivered_to_a_removed_destination_are_not_resent(
     async def main() -> None:
         site = Site(tmp_path)
         await site.start({"lab": "text"})
-        site.begin_trial()
+        site.start_pending_change()
         await site.reload({"lab2": "*"})
         await site.accept(b"1")
         await site.deliver()

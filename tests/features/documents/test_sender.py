@@ -12,7 +12,7 @@ import pytest
 
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError, StorageError
-from gateway.features.documents.sender import DocumentSender, committed
+from gateway.features.documents.sender import DocumentSender, wait_committed
 from tests.disk.faulty import FaultyFile, FaultyFileSystem
 from tests.features.documents.sending_rig import Peer, while_sending
 from tests.features.documents.support import Bench, message
@@ -25,11 +25,11 @@ def test_documents_are_sent_in_order_of_arrival() -> None:
 
         async def work(_sender: DocumentSender) -> None:
             for text in "123":
-                await committed(bench.store.put(message(text), destinations=["lab"]), bench.store)
+                await wait_committed(bench.store.put(message(text), destinations=["lab"]), bench.store)
                 await asyncio.sleep(1)
 
         await while_sending(bench, peer, work)
-        assert peer.got == [("1", False), ("2", False), ("3", False)]
+        assert peer.received == [("1", False), ("2", False), ("3", False)]
         assert bench.store.queues["lab"].waiting == 0
 
     run(main())
@@ -48,7 +48,7 @@ def test_same_document_is_retried_after_a_lost_connection(caplog: pytest.LogCapt
             assert sender.trouble == ""
 
         await while_sending(bench, peer, work)
-        assert peer.got == [("1", False), ("1", True), ("1", True), ("2", False)]
+        assert peer.received == [("1", False), ("1", True), ("1", True), ("2", False)]
 
     with caplog.at_level("INFO", logger="gateway.documents"):
         run(main())
@@ -82,7 +82,7 @@ def test_rejected_document_does_not_block_the_queue(caplog: pytest.LogCaptureFix
 
         async def work(_sender: DocumentSender) -> None:
             await asyncio.sleep(1)
-            assert [text for text, _ in peer.got] == ["JANE DOE", "2"]
+            assert [text for text, _ in peer.received] == ["JANE DOE", "2"]
 
         await while_sending(bench, peer, work)
 
@@ -95,7 +95,7 @@ def test_damaged_object_does_not_block_the_queue() -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
         bench, peer = Bench(disk), Peer()
-        document = bench.keep(b"x" * 300)
+        document = bench.spool_object(b"x" * 300)
         bench.store.put(document, destinations=["lab"])
         bench.put("2", "lab")
         next(inode for path, inode in disk.entries.items() if path.name == document.digest).content[7] ^= 1
@@ -110,8 +110,11 @@ def test_damaged_object_does_not_block_the_queue() -> None:
             await asyncio.sleep(1)
 
         await while_sending(bench, peer, work)
-        assert peer.got == [("2", False)]
-        assert "is damaged: found 300 bytes with SHA-256" in bench.store.refused("lab").read().stored.note
+        assert peer.received == [("2", False)]
+        assert (
+            "is damaged: found 300 bytes with SHA-256"
+            in bench.store.dead_letter_queue("lab").read().stored.note
+        )
 
     run(main())
 
@@ -131,7 +134,7 @@ def test_temporary_read_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> Non
             assert "Input/output error" in sender.trouble
             monkeypatch.undo()
             await asyncio.sleep(10)
-            assert (sender.trouble, peer.got) == ("", [("1", False)])
+            assert (sender.trouble, peer.received) == ("", [("1", False)])
 
         await while_sending(bench, peer, work)
 
@@ -144,12 +147,12 @@ def test_a_held_queue_sends_nothing_until_it_is_released() -> None:
         bench.store.hold("lab", "moving")
 
         async def work(_sender: DocumentSender) -> None:
-            await committed(bench.store.put(message("1"), destinations=["lab"]), bench.store)
+            await wait_committed(bench.store.put(message("1"), destinations=["lab"]), bench.store)
             await asyncio.sleep(1)
-            assert peer.got == []
+            assert peer.received == []
             bench.store.release("lab")
             await asyncio.sleep(1)
-            assert peer.got == [("1", False)]
+            assert peer.received == [("1", False)]
 
         await while_sending(bench, peer, work)
 
@@ -165,14 +168,14 @@ def test_disk_failure_is_raised_to_the_source_and_stops_delivery() -> None:
 
         async def work(_sender: DocumentSender) -> None:
             with pytest.raises(StorageError, match="check the disk"):
-                await committed(bench.store.put(message("2"), destinations=["archive"]), bench.store)
+                await wait_committed(bench.store.put(message("2"), destinations=["archive"]), bench.store)
             with pytest.raises(StorageError, match="check the disk"):
                 bench.store.put(message("3"), destinations=["archive"])
             await asyncio.sleep(60)
 
         with pytest.raises(StorageError, match="check the disk"):
             await while_sending(bench, peer, work)
-        assert [text for text, _ in peer.got] == ["1"]  # sent once, although that could not be recorded
+        assert [text for text, _ in peer.received] == ["1"]  # sent once, although that could not be recorded
 
     run(main())
 
@@ -189,7 +192,7 @@ def test_pending_confirmation_does_not_block_the_queue(caplog: pytest.LogCapture
         async def work(sender: DocumentSender) -> None:
             await asyncio.sleep(600)
             bench.maintain()
-            assert [text for text, _ in peer.got] == ["1", "2", "3"]
+            assert [text for text, _ in peer.received] == ["1", "2", "3"]
             assert (queue.waiting, queue.unconfirmed, queue.lost) == (3, 3, 0)
             confirmations[1].set_result(None)
             confirmations[2].set_result("it has another one with this number")
@@ -197,7 +200,7 @@ def test_pending_confirmation_does_not_block_the_queue(caplog: pytest.LogCapture
             assert (queue.waiting, queue.delivered) == (1, 1)
             confirmations[0].set_exception(LinkError("the archive lost it"))
             await asyncio.sleep(2)
-            assert [text for text, _ in peer.got] == ["1", "2", "3", "1"]
+            assert [text for text, _ in peer.received] == ["1", "2", "3", "1"]
             assert sender.unconfirmed_reason == "the archive lost it"
             bench.maintain()
             confirmations[3].set_result(None)
@@ -210,8 +213,8 @@ def test_pending_confirmation_does_not_block_the_queue(caplog: pytest.LogCapture
         await while_sending(bench, peer, work)
         assert queue.unconfirmed == 0
         await while_sending(bench, peer, lambda _sender: asyncio.sleep(1))  # as after a reload
-        assert [text for text, _ in peer.got] == ["1", "2", "3", "1", "4", "4"]
-        assert bench.store.refused("lab").waiting == 1
+        assert [text for text, _ in peer.received] == ["1", "2", "3", "1", "4", "4"]
+        assert bench.store.dead_letter_queue("lab").waiting == 1
 
     run(main())
     assert "documents were not confirmed and will be resent" in caplog.text
@@ -229,7 +232,7 @@ def test_documents_whose_confirmations_fail_together_are_resent_together() -> No
             for confirmation in confirmations:
                 confirmation.set_exception(LinkError("the server lost them"))
             await asyncio.sleep(2)  # there is no growing backoff per document
-            assert len(peer.got) == 100
+            assert len(peer.received) == 100
             assert bench.store.queues["lab"].waiting == 0
 
         await while_sending(bench, peer, work)
@@ -258,7 +261,7 @@ def test_error_while_waiting_for_a_confirmation_loses_nothing() -> None:
             await go_on(sender)
 
         await while_sending(bench, peer, work)
-        assert [text for text, _ in peer.got] == ["1", "1"]
+        assert [text for text, _ in peer.received] == ["1", "1"]
         assert bench.store.queues["lab"].waiting == 0
 
     run(main())
@@ -273,7 +276,7 @@ def test_direct_response_to_a_retry_clears_the_failed_confirmation_reason() -> N
 
         async def work(sender: DocumentSender) -> None:
             await asyncio.sleep(5)
-            assert [text for text, _ in peer.got] == ["1", "1"]
+            assert [text for text, _ in peer.received] == ["1", "1"]
             assert sender.unconfirmed_reason == ""
 
         await while_sending(bench, peer, work)

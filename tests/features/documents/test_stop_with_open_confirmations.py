@@ -29,7 +29,7 @@ def test_a_stored_document_is_delivered_and_any_other_is_sent_again() -> None:
 
         await while_sending(bench, peer, wait)
         await while_sending(bench, peer, wait)
-        assert [text for text, _ in peer.got] == ["1", "2", "2"]
+        assert [text for text, _ in peer.received] == ["1", "2", "2"]
         assert (bench.store.queues["lab"].waiting, bench.store.queues["lab"].delivered) == (0, 2)
 
     run(main())

@@ -14,12 +14,12 @@ from gateway.pipeline.journal.reader import Reader
 from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import SMALL, Bench, deliver, message
-from tests.pipeline.journal.support import HERE, SECOND_NS
+from tests.pipeline.journal.support import JOURNAL_DIR, SECOND_NS
 
 SCAN = b"\0" * 128 + b"DICM" + b"pixels" * 100
 
 
-def spooled(disk: FaultyFileSystem) -> list[str]:
+def spooled_files(disk: FaultyFileSystem) -> list[str]:
     return sorted(path.name for path in disk.entries if path.parent.name == "spool")
 
 
@@ -118,11 +118,11 @@ def test_rejected_document_is_dead_lettered_with_its_reason_and_can_be_retried()
     bench.put("bad", "lab", label="ORU^R01")
     bench.put("good", "lab")
     store, queue = bench.store, bench.store.queues["lab"]
-    store.refuse(queue, queue.read(), "AR: unknown test code")
+    store.dead_letter(queue, queue.read(), "AR: unknown test code")
     assert deliver(bench, "lab") == ["good"]
     bench.close()
     bench = Bench(disk)
-    store, dead_letters = bench.store, bench.store.refused("lab")
+    store, dead_letters = bench.store, bench.store.dead_letter_queue("lab")
     delivery = dead_letters.read()
     assert (delivery.stored.note, delivery.stored.label) == ("AR: unknown test code", "ORU^R01")
     store.move(dead_letters, delivery, "lab")
@@ -168,9 +168,9 @@ def test_size_limit_evicts_delivered_documents_but_not_queued_ones() -> None:
 def test_large_object_stays_in_the_spool_while_it_is_referenced() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
-    document = bench.keep(SCAN)
+    document = bench.spool_object(SCAN)
     digest = hashlib.sha256(SCAN).hexdigest()
-    assert (document.digest, document.size_bytes, spooled(disk)) == (digest, len(SCAN), [digest])
+    assert (document.digest, document.size_bytes, spooled_files(disk)) == (digest, len(SCAN), [digest])
     bench.store.put(document, destinations=["lab", "archive"])
     bench.store.journal.commit()
     bench.maintain()
@@ -179,18 +179,18 @@ def test_large_object_stays_in_the_spool_while_it_is_referenced() -> None:
     assert deliver(bench, "lab") == [SCAN.decode()]
     bench.store.journal.seal(0)
     bench.maintain()
-    assert spooled(disk) == [digest]
+    assert spooled_files(disk) == [digest]
     archive = bench.store.queues["archive"]
     delivery = archive.read()
-    archive.pass_over(delivery)  # sent, with its confirmation still pending
+    archive.mark_in_flight(delivery)  # sent, with its confirmation still pending
     bench.clock.now_ns += 86_400 * SECOND_NS
     bench.maintain()
-    assert spooled(disk) == [digest]
+    assert spooled_files(disk) == [digest]
     archive.acknowledge(delivery)
     bench.put("more")
     bench.store.journal.seal(0)
     bench.maintain()
-    assert spooled(disk) == []
+    assert spooled_files(disk) == []
     assert list(bench.store.documents()) != []
 
 
@@ -199,11 +199,13 @@ def test_spooled_objects_count_towards_the_retention_limit() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
     for number in range(20):
-        bench.store.put(bench.keep(SCAN * 40 + b"%d" % number), destinations=["lab"])
+        bench.store.put(bench.spool_object(SCAN * 40 + b"%d" % number), destinations=["lab"])
         bench.store.journal.commit()
         deliver(bench, "lab")
         bench.maintain()
-    size = sum(len(disk.entries[HERE / "documents" / "spool" / name].content) for name in spooled(disk))
+    size = sum(
+        len(disk.entries[JOURNAL_DIR / "documents" / "spool" / name].content) for name in spooled_files(disk)
+    )
     assert 140_000 < size < 200_000
 
 
@@ -212,18 +214,18 @@ def test_delivered_objects_are_evicted_when_the_disk_is_full() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
     for number in range(10):
-        bench.store.put(bench.keep(b"%d" % number * 5000), destinations=["lab"])
+        bench.store.put(bench.spool_object(b"%d" % number * 5000), destinations=["lab"])
         bench.store.journal.seal(0)
         bench.store.journal.commit()
     deliver(bench, "lab")
     disk.room = 20_000
-    incoming = bench.store.spool.begin("dicom")
+    incoming = bench.store.spool.start_object("dicom")
     with pytest.raises(StorageFull, match="No space left"):
         incoming.write(b"x" * 30_000)
     incoming.abandon()
     bench.maintain()
     assert disk.room > 30_000
-    bench.store.put(bench.keep(b"x" * 30_000), destinations=["lab"])
+    bench.store.put(bench.spool_object(b"x" * 30_000), destinations=["lab"])
     bench.store.journal.commit()
     assert deliver(bench, "lab") == ["x" * 30_000]
 
@@ -234,34 +236,34 @@ def test_small_disk_evicts_only_as_many_delivered_objects_as_needed() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
     for number in range(20):
-        bench.store.put(bench.keep(b"%02d" % number * 5000), destinations=["lab"])
+        bench.store.put(bench.spool_object(b"%02d" % number * 5000), destinations=["lab"])
         bench.store.journal.commit()
         deliver(bench, "lab")
     disk.room = 18_000
     for _ in range(50):
         bench.maintain()
-    assert len(spooled(disk)) == 20
+    assert len(spooled_files(disk)) == 20
     assert len(list(bench.store.documents())) > 10
     for _ in range(30):
         bench.maintain()
-    assert 10 < len(spooled(disk)) < 20
+    assert 10 < len(spooled_files(disk)) < 20
     assert disk.room >= 20_000  # twice the size of one object
 
 
 def test_an_object_without_a_record_is_removed_at_the_next_start() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
-    bench.keep(SCAN)
-    bench.store.spool.begin("dicom").write(b"half")
-    assert len(spooled(disk)) == 2
+    bench.spool_object(SCAN)
+    bench.store.spool.start_object("dicom").write(b"half")
+    assert len(spooled_files(disk)) == 2
     Bench(disk)
-    assert spooled(disk) == []
+    assert spooled_files(disk) == []
 
 
 def test_a_document_whose_object_is_gone_is_not_accepted() -> None:
     bench = Bench(FaultyFileSystem())
-    document = bench.keep(SCAN)
-    bench.store.spool.settle(document.digest)
+    document = bench.spool_object(SCAN)
+    bench.store.spool.release(document.digest)
     with pytest.raises(StorageError, match="send it again"):
         bench.store.put(document, destinations=["lab"])
 
@@ -301,20 +303,20 @@ def test_full_queue_rejects_before_anything_is_stored() -> None:
 def test_rejected_object_uses_no_space() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, max_bytes=1000)
-    bench.store.put(bench.keep(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
+    bench.store.put(bench.spool_object(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
     with pytest.raises(StorageFull):
-        bench.store.put(bench.keep(SCAN * 2), destinations=["lab"])
+        bench.store.put(bench.spool_object(SCAN * 2), destinations=["lab"])
     bench.store.journal.commit()
-    assert spooled(disk) == [hashlib.sha256(SCAN).hexdigest()]
-    bench.store.put(bench.keep(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
+    assert spooled_files(disk) == [hashlib.sha256(SCAN).hexdigest()]
+    bench.store.put(bench.spool_object(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
     bench.store.journal.commit()
     assert deliver(bench, "lab") == [SCAN.decode()]  # the duplicate did not delete the object
     bench.store.journal.seal(0)
     bench.maintain()
-    assert spooled(disk) == []
-    bench.store.put(bench.keep(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
+    assert spooled_files(disk) == []
+    bench.store.put(bench.spool_object(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
     bench.store.journal.commit()
-    assert spooled(disk) == []
+    assert spooled_files(disk) == []
     assert deliver(bench, "lab") == []
 
 
@@ -343,8 +345,8 @@ def test_queue_of_a_removed_destination_is_reported_and_kept() -> None:
     bench.store.configure([Destination(name="lab")])
     assert deliver(bench, "lab") == ["1"]
     with pytest.raises(ConfigError, match="lab is still configured"):
-        bench.store.forget("lab")
-    bench.store.forget("archive")
+        bench.store.discard_queue("lab")
+    bench.store.discard_queue("archive")
     assert "archive" not in bench.store.queues
 
 
@@ -417,8 +419,8 @@ def test_dead_lettered_documents_can_be_discarded() -> None:
     bench = Bench(disk)
     bench.put("bad", "lab")
     queue = bench.store.queues["lab"]
-    bench.store.refuse(queue, queue.read(), "AR")
-    bench.store.forget("lab (refused)")
-    assert bench.store.refused("lab") is None
+    bench.store.dead_letter(queue, queue.read(), "AR")
+    bench.store.discard_queue("lab (refused)")
+    assert bench.store.dead_letter_queue("lab") is None
     bench.close()
-    assert Bench(disk).store.refused("lab") is None
+    assert Bench(disk).store.dead_letter_queue("lab") is None

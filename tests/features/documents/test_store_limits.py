@@ -16,12 +16,12 @@ from gateway.features.documents.routes import Route
 from gateway.features.documents.store import Destination
 from tests.declared_limits import reaches
 from tests.features.documents.site import SMALL
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 DAY_NS = 86_400 * 10**9
 
 
-async def take(_delivery: object) -> None:
+async def accept(_delivery: object) -> None:
     """Accept the document."""
 
 
@@ -34,8 +34,8 @@ def test_retention_starts_and_stops_when_the_limits_change(
         settings = msgspec.structs.replace(SMALL, keep_ns=0)
         service = DocumentService(tmp_path, clock=SystemClock(), settings=settings)
         await service.start([Destination(name="lab")], [Route(to=("lab",))])
-        store, _ = service.opened()
-        sender = asyncio.create_task(service.deliver("lab", take))
+        store, _ = service.require_open()
+        sender = asyncio.create_task(service.deliver("lab", accept))
 
         def retained_bytes() -> int:
             store.maintain()
@@ -43,7 +43,7 @@ def test_retention_starts_and_stops_when_the_limits_change(
             return store.journal.retention.stats().kept_bytes
 
         store.set_limits(keep_ns=DAY_NS, max_bytes=1 << 30)
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             while not retained_bytes():
                 await service.accept(Document.of("hl7v2", b"MSH|"), fields={})
                 store.journal.seal(LANE)

@@ -12,7 +12,7 @@ from gateway.core.errors import LinkError
 from gateway.features.documents.records import REFUSED, StoredDocument
 from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.translation import AS_IT_IS, Translation, unfit, written
+from gateway.features.documents.translation import NO_MAP, Translation, inapplicable_maps, translate_document
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from gateway.pipeline.translate.document import DocumentTranslator, compile_document_map
 from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, OutputSpec
@@ -34,7 +34,7 @@ def translator(*, kind: str = "a", topic: str = "t/{n}") -> DocumentTranslator:
 
 
 def texts(maps: tuple[str, ...], parts: tuple[int, ...] = ()) -> dict[int, bytes]:
-    outputs = written(
+    outputs = translate_document(
         DOCUMENT, Translation(maps=maps, parts=parts), {"m": translator()}, lambda _most: DOCUMENT.data
     )
     return {number: output.document.data for number, output in outputs.items()}
@@ -42,8 +42,8 @@ def texts(maps: tuple[str, ...], parts: tuple[int, ...] = ()) -> dict[int, bytes
 
 def test_output_includes_each_map_and_optionally_the_original() -> None:
     assert texts(("m",)) == {1: b'{"n":1}', 2: b'{"n":2}', 3: b'{"n":3}'}
-    assert texts((AS_IT_IS, "m"))[1] == DOCUMENT.data
-    assert texts((AS_IT_IS, "m"), parts=(1, 4)) == {1: DOCUMENT.data, 4: b'{"n":3}'}
+    assert texts((NO_MAP, "m"))[1] == DOCUMENT.data
+    assert texts((NO_MAP, "m"), parts=(1, 4)) == {1: DOCUMENT.data, 4: b'{"n":3}'}
 
 
 def test_all_parts_are_sent_if_the_map_now_produces_fewer() -> None:
@@ -64,10 +64,10 @@ def test_translation_without_a_route_or_map_is_an_error(maps: tuple[str, ...], r
 
 def test_maps_that_do_not_match_a_document_are_unfit() -> None:
     maps = [("m", translator()), ("other", translator(kind="b"))]
-    assert unfit(DOCUMENT, maps, lambda _most: DOCUMENT.data) == {"other"}
-    assert unfit(Document.of("hl7v2", b""), maps, lambda _most: b"") == {"m", "other"}
+    assert inapplicable_maps(DOCUMENT, maps, lambda _most: DOCUMENT.data) == {"other"}
+    assert inapplicable_maps(Document.of("hl7v2", b""), maps, lambda _most: b"") == {"m", "other"}
     broken = Document.of("json", b"{")  # its error is reported at the destination
-    assert unfit(broken, maps, lambda _most: b"{") == set()
+    assert inapplicable_maps(broken, maps, lambda _most: b"{") == set()
 
 
 def test_long_message_of_another_type_does_not_match_the_map() -> None:
@@ -76,7 +76,7 @@ def test_long_message_of_another_type_does_not_match_the_map() -> None:
     pages = b"J" * DOCUMENT_BYTES_MAX
     for kind, expected in (b"ORU", {"adt"}), (b"ADT", set()):
         data = b"MSH|^~\\&|||||||" + kind + b"\rOBX|1|ED|a||" + pages + b"\r"
-        assert unfit(Document.of("hl7v2", data), maps, lambda _most, data=data: data) == expected
+        assert inapplicable_maps(Document.of("hl7v2", data), maps, lambda _most, data=data: data) == expected
 
 
 def test_routes_determine_the_maps_of_each_destination() -> None:
@@ -89,19 +89,24 @@ def test_routes_determine_the_maps_of_each_destination() -> None:
         "all": ("",),
         "lab": ("", "m"),
     }
-    assert [routes.takes_whole(name) for name in ("all", "lab", "some", "other")] == [True, True, False, True]
+    assert [routes.accepts_unmapped(name) for name in ("all", "lab", "some", "other")] == [
+        True,
+        True,
+        False,
+        True,
+    ]
 
 
 class _Peer:
     """A destination with scripted responses."""
 
     def __init__(self, *responses: str | Exception | None) -> None:
-        self.answers = list(responses)
-        self.got: list[tuple[str, bool]] = []
+        self.responses = list(responses)
+        self.received: list[tuple[str, bool]] = []
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        self.got.append((document.id, document.may_be_repeated))
-        response = self.answers.pop(0)
+        self.received.append((document.id, document.may_be_repeated))
+        response = self.responses.pop(0)
         if isinstance(response, Exception):
             raise response
         return response
@@ -128,7 +133,7 @@ def test_after_an_interruption_only_the_rest_is_sent() -> None:
         asyncio.run(delivery.send(peer))
     assert delivery.left == (2, 3)
     assert asyncio.run(delivery.send(peer)) is None
-    assert peer.got == [("1", False), ("2", False), ("2", True), ("3", False)]
+    assert peer.received == [("1", False), ("2", False), ("2", True), ("3", False)]
 
 
 def test_other_parts_are_delivered_if_one_is_rejected() -> None:
@@ -136,9 +141,9 @@ def test_other_parts_are_delivered_if_one_is_rejected() -> None:
     peer = _Peer(None, "no such code", None, None)
     assert asyncio.run(delivery.send(peer)) == "1 of 3 parts: no such code"
     assert delivery.left == (2,)
-    assert peer.got == [("1", True), ("2", True), ("3", True)]
+    assert peer.received == [("1", True), ("2", True), ("3", True)]
     assert asyncio.run(delivery.send(peer)) is None  # the queue was held for this part, then released
-    assert peer.got[3:] == [("2", True)]
+    assert peer.received[3:] == [("2", True)]
 
 
 def test_unconfirmed_parts_do_not_block_others_and_are_resent_individually() -> None:
@@ -151,14 +156,19 @@ def test_unconfirmed_parts_do_not_block_others_and_are_resent_individually() -> 
             await delivery.send(peer)
         with pytest.raises(ConfirmationFollows) as later:
             await delivery.send(peer)
-        assert [name for name, _ in peer.got] == ["1", "2", "2", "3"]  # the first was sent but is unconfirmed
+        assert [name for name, _ in peer.received] == [
+            "1",
+            "2",
+            "2",
+            "3",
+        ]  # the first was sent but is unconfirmed
         confirmations[0].set_exception(LinkError("lost"))
         confirmations[1].set_result("no such code")
         with pytest.raises(LinkError, match="lost"):
             await later.value.answer
         assert delivery.left == (1, 2)
         assert await delivery.send(peer) == "1 of 3 parts: no such code"
-        assert peer.got[4:] == [("1", True)]
+        assert peer.received[4:] == [("1", True)]
         assert delivery.left == (2,)
 
     asyncio.run(main())
@@ -176,7 +186,7 @@ def test_unsent_parts_survive_a_restart_and_a_retry() -> None:
     queue = bench.store.queues["lab"]
     delivery = queue.read()
     assert delivery.stored.translations == {"lab": Translation(maps=("m",))}
-    bench.store.refuse(queue, delivery, "no such code", parts=(2,))
+    bench.store.dead_letter(queue, delivery, "no such code", parts=(2,))
     bench.close()
 
     bench = Bench(disk)
@@ -197,7 +207,7 @@ def test_large_document_is_sent_in_chunks_alongside_the_map_output() -> None:
     async def main() -> dict[int, OutgoingDocument]:
         try:
             return await translations.written(
-                stored, Translation(maps=(AS_IT_IS, "m"), parts=(1, 2)), lambda: iter(chunks)
+                stored, Translation(maps=(NO_MAP, "m"), parts=(1, 2)), lambda: iter(chunks)
             )
         finally:
             translations.close()

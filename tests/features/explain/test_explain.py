@@ -15,7 +15,7 @@ from drivers.modbus.tag import ModbusTag
 from gateway.cli.main import cli
 from gateway.config.maps import is_equal, load_map
 from gateway.core.quality import describe
-from gateway.pipeline.maps.trial import DEVICE, Trial, try_map
+from gateway.pipeline.maps.device_cases import DEVICE, CompiledTestMap, compile_test_map
 from tests.dead_port import dead_port
 
 ROOT = Path(__file__).parents[3]
@@ -50,13 +50,13 @@ commands: [{uplink: cloud, topic: "a/{device}/{tag}/set"}, {match: "*/mode", upl
 """
 
 
-def ask(directory: Path, *args: str) -> Result:
+def run_explain(directory: Path, *args: str) -> Result:
     (directory / "gateway.yaml").write_text(SITE)
     return CliRunner().invoke(cli, ["explain", args[0], str(directory), *args[1:]])
 
 
-def asked(directory: Path, *args: str) -> Any:
-    done = ask(directory, *args, "--json")
+def explain_json(directory: Path, *args: str) -> Any:
+    done = run_explain(directory, *args, "--json")
     assert done.exception is None or isinstance(done.exception, SystemExit), done.exception
     return json.loads(done.output)
 
@@ -67,7 +67,7 @@ def steps(explanation: Any) -> list[tuple[Any, ...]]:
 
 @pytest.mark.parametrize("file", MAPS, ids=lambda file: file.stem)
 def test_trace_matches_the_test_cases_of_every_map(file: Path) -> None:
-    dry_run = try_map(load_map(file))
+    dry_run = compile_test_map(load_map(file))
     followed = 0
     for case, position in dry_run.map.cases:
         registers = Registers(case.given)
@@ -86,7 +86,7 @@ def test_trace_matches_the_test_cases_of_every_map(file: Path) -> None:
     assert followed
 
 
-def _data(dry_run: Trial, tag: str, registers: Registers) -> bytes:
+def _data(dry_run: CompiledTestMap, tag: str, registers: Registers) -> bytes:
     model = dry_run.device.tags[tag].model
     assert isinstance(model, ModbusTag)
     (field,) = [
@@ -96,7 +96,7 @@ def _data(dry_run: Trial, tag: str, registers: Registers) -> bytes:
 
 
 def test_registers_become_a_payload_step_by_step(tmp_path: Path) -> None:
-    explanation = asked(tmp_path, "pump/flow", "--raw", "0x00 0x02")
+    explanation = explain_json(tmp_path, "pump/flow", "--raw", "0x00 0x02")
     assert steps(explanation) == [
         ("register", "00 02"), ("raw", 2), ("expression", 120), ("quality", "good"),
     ]  # fmt: skip
@@ -104,41 +104,41 @@ def test_registers_become_a_payload_step_by_step(tmp_path: Path) -> None:
     (message,) = explanation["messages"]
     assert (message["topic"], json.loads(message["payload"])) == ("a/pump/flow", {"v": 120.0, "x": None})
     assert (message["retain"], message["report"]) == (True, "when it changes")
-    assert asked(tmp_path, "pump/speed", "--value", "1.5")["messages"][0]["report"] == (
+    assert explain_json(tmp_path, "pump/speed", "--value", "1.5")["messages"][0]["report"] == (
         "when it changes by more than 0.5 rpm"
     )
 
 
 def test_every_matching_rule_is_shown_with_binary_payloads_in_hex(tmp_path: Path) -> None:
-    explanation = asked(tmp_path, "pump/mode", "--value", "auto")
+    explanation = explain_json(tmp_path, "pump/mode", "--value", "auto")
     assert ("text", "auto") in steps(explanation)
     assert [message["topic"] for message in explanation["messages"]] == ["a/pump/mode", "b/pump/mode"]
     assert explanation["messages"][1]["payload"] == "81 A1 76 01"
 
 
 def test_a_metric_is_shown_with_the_topic_of_its_device(tmp_path: Path) -> None:
-    metric = asked(tmp_path, "pump/speed", "--value", "1.5")["messages"][1]
+    metric = explain_json(tmp_path, "pump/speed", "--value", "1.5")["messages"][1]
     assert (metric["topic"], metric["payload"]) == ("spBv1.0/north/DDATA/gw1/pump", "metric speed = 1.5")
-    metric = asked(tmp_path, "pump/speed", "--raw", "7FC00000")["messages"][1]
+    metric = explain_json(tmp_path, "pump/speed", "--raw", "7FC00000")["messages"][1]
     assert metric["payload"] == "metric speed = null, Quality 0 (bad/invalid)"
-    topics = asked(tmp_path, "pump/mode", "--write", "auto")["topics"]
+    topics = explain_json(tmp_path, "pump/mode", "--write", "auto")["topics"]
     assert topics == ["a/pump/mode/set", "spBv1.0/north/DCMD/gw1/pump"]
 
 
 def test_invalid_marker_value_is_explained(tmp_path: Path) -> None:
-    explanation = asked(tmp_path, "pump/flow", "--raw", "FFFF")
+    explanation = explain_json(tmp_path, "pump/flow", "--raw", "FFFF")
     assert steps(explanation)[1] == ("raw", 65535)
     assert {"name": "invalid", "how": 'the raw values 0xffff mean "no value"'} in explanation["steps"]
     assert (explanation.get("value"), explanation["quality"]) == (None, "bad/invalid")
 
 
 def test_write_is_traced_to_its_requests_and_nothing_is_sent(tmp_path: Path) -> None:
-    explanation = asked(tmp_path, "pump/flow", "--write", "120")
+    explanation = explain_json(tmp_path, "pump/flow", "--write", "120")
     assert steps(explanation) == [
         ("checks", "passed"), ("expression", 2), ("raw", 2), ("request", "06 00 02 00 02"),
     ]  # fmt: skip
     assert explanation["topics"] == ["a/pump/flow/set"]
-    result = ask(tmp_path, "pump/flow", "--write", "120")
+    result = run_explain(tmp_path, "pump/flow", "--write", "120")
     assert result.exit_code == 0
     assert "function 06: write register 2 = 0002" in result.output
     assert result.output.endswith("nothing was sent\n")
@@ -156,8 +156,8 @@ def test_write_is_traced_to_its_requests_and_nothing_is_sent(tmp_path: Path) -> 
 def test_write_that_would_be_rejected_shows_the_reason(
     words: tuple[str, ...], reason: str, tmp_path: Path
 ) -> None:
-    assert reason in asked(tmp_path, *words)["refused"]
-    assert ask(tmp_path, *words).exit_code == 1
+    assert reason in explain_json(tmp_path, *words)["refused"]
+    assert run_explain(tmp_path, *words).exit_code == 1
 
 
 @pytest.mark.parametrize(
@@ -177,7 +177,7 @@ def test_write_that_would_be_rejected_shows_the_reason(
 def test_invalid_arguments_are_reported_with_what_was_expected(
     words: tuple[str, ...], reason: str, tmp_path: Path
 ) -> None:
-    assert reason in str(ask(tmp_path, *words).exception)
+    assert reason in str(run_explain(tmp_path, *words).exception)
 
 
 def test_unreachable_gateway_is_reported_with_advice() -> None:

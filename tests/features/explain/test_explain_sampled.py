@@ -11,8 +11,8 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.quality import GOOD
 from gateway.core.snapshot import Reading
-from gateway.features.explain.guide import Guide
-from gateway.features.explain.payloads import Question
+from gateway.features.explain.guide import ValueTracer
+from gateway.features.explain.payloads import ExplainRequest
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 
@@ -55,11 +55,11 @@ def test_message_newer_than_the_last_scan_is_shown_separately(
         source_time_ns=None, scan="normal", change=1,
     )  # fmt: skip
     monkeypatch.setattr(explain, "held", lambda *_args: b"\x05\x00")
-    guide = Guide(
+    guide = ValueTracer(
         compiled, clock=SystemClock(), routes=lambda *_rule: (), objection=lambda _command: "",
         command_topics=lambda _tag: (), live=Running(reading),  # type: ignore[arg-type]  # a partial fake
     )  # fmt: skip
-    explanation = guide.explain(Question(tag="pump/speed"))
+    explanation = guide.explain(ExplainRequest(tag="pump/speed"))
     assert explanation.value == value
     steps = {step.name: step.value for step in explanation.steps}
     assert steps["raw"] == 5

@@ -10,8 +10,8 @@ from gateway.cli.main import cli
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.features.explain.what_if import Change, what_if
 from tests.api.fake_source import FakeSource, point
-from tests.pipeline.plan.virtual_rig import SITE, compiled
-from tests.terminal.table_rig import served
+from tests.pipeline.plan.virtual_rig import SITE, compile_config
+from tests.terminal.table_rig import serve_http
 
 TAGS = (
     "sum: {expr: pump-1/u + pump-2/u}",
@@ -39,7 +39,7 @@ NOW = {
 
 
 def test_dependent_tags_are_recalculated(tmp_path: Path) -> None:
-    plan = compiled(tmp_path, *TAGS).virtual
+    plan = compile_config(tmp_path, *TAGS).virtual
     result = what_if(plan, NOW, {"pump-1/u": 5})
     assert set(result.changes) == {
         Change("hall/sum", (3.0, 0), (7.0, 0)),
@@ -50,13 +50,13 @@ def test_dependent_tags_are_recalculated(tmp_path: Path) -> None:
 
 
 def test_calculated_tags_can_be_overridden(tmp_path: Path) -> None:
-    plan = compiled(tmp_path, *TAGS).virtual
+    plan = compile_config(tmp_path, *TAGS).virtual
     assert what_if(plan, NOW, {"hall/sum": 8.0}).changes == (Change("hall/half", (1.5, 0), (4.0, 0)),)
     assert what_if(plan, NOW, {"hall/energy": 1.0}).changes == (Change("hall/cost", (100.0, 0), (2.0, 0)),)
 
 
 def test_bad_values_stay_bad(tmp_path: Path) -> None:
-    plan, lost = compiled(tmp_path, *TAGS).virtual, (None, BAD | COMM_LOST)
+    plan, lost = compile_config(tmp_path, *TAGS).virtual, (None, BAD | COMM_LOST)
     now = NOW | {"pump-2/u": lost, "hall/sum": lost, "hall/half": lost}
     assert [change.tag for change in what_if(plan, now, {"pump-1/u": 5}).changes] == ["hall/rarely"]
 
@@ -72,7 +72,7 @@ OVER_TIME = (
 
 
 def test_window_tags_and_their_dependents_are_listed_as_unknown(tmp_path: Path) -> None:
-    site = compiled(tmp_path, *OVER_TIME)
+    site = compile_config(tmp_path, *OVER_TIME)
     result = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
     assert (result.changes, set(result.unknown)) == (
         (),
@@ -87,7 +87,7 @@ def test_window_tags_and_their_dependents_are_listed_as_unknown(tmp_path: Path) 
 
 def test_bridge_output_is_shown(tmp_path: Path) -> None:
     bridge = "bridge: [{from: pump-1/u, to: pump-2/max, expr: value * 2}]\n"
-    site = compiled(
+    site = compile_config(
         tmp_path,
         *OVER_TIME,
         site=bridge + SITE.replace('"hr:1", type: uint16', '"hr:1", type: uint16, write: {}'),
@@ -99,10 +99,10 @@ def test_bridge_output_is_shown(tmp_path: Path) -> None:
 
 
 def test_command_queries_a_running_gateway(tmp_path: Path) -> None:
-    compiled(tmp_path, *TAGS, *OVER_TIME)
+    compile_config(tmp_path, *TAGS, *OVER_TIME)
     source = FakeSource()
     source.point_list = [point(name, value) for name, (value, _) in NOW.items()]
-    with served(source) as url:
+    with serve_http(source) as url:
 
         def run_what_if(assignment: str) -> Result:
             return CliRunner().invoke(cli, ["what-if", assignment, "--config", str(tmp_path), "--url", url])

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from gateway.cluster.replication.predictive import NEWEST, Reads
+from gateway.cluster.replication.predictive import SMOOTHING_WEIGHT, ReadForecaster
 from gateway.features.forecasts.forecast import autoregressive
 from tests.peers import require
 
@@ -37,11 +37,11 @@ def test_forecasts_match_statsmodels() -> None:
     values = [0.0, 0.0]
     while len(values) < 320:
         values.append(1.2 * values[-1] - 0.5 * values[-2] + dice.gauss(0, 1))
-    request = {"weeks": weeks, "newest": NEWEST, "values": values, "origins": list(ORIGINS)}
+    request = {"weeks": weeks, "newest": SMOOTHING_WEIGHT, "values": values, "origins": list(ORIGINS)}
     program = [require("statsmodels"), "-c", PROGRAM]
     done = subprocess.run(program, input=json.dumps(request), capture_output=True, text=True, check=True)
     reference = json.loads(done.stdout)
-    reads = Reads()
+    reads = ReadForecaster()
     reads.end_shift(0, {"recipes"})  # registers the key
     reads.habits["recipes"].shifts.clear()
     for was in weeks:
@@ -49,8 +49,8 @@ def test_forecasts_match_statsmodels() -> None:
     assert reads.expect(0)["recipes"] == pytest.approx(reference["smoothed"])
     forecasts = [autoregressive(values[:end], 1, differences=0) for end in ORIGINS]
     truth = [values[end] for end in ORIGINS]
-    assert off(forecasts, truth) <= 1.1 * off(reference["arima"], truth)
+    assert total_error(forecasts, truth) <= 1.1 * total_error(reference["arima"], truth)
 
 
-def off(guesses, truth):
+def total_error(guesses, truth):
     return sum(abs(guess - actual) for guess, actual in zip(guesses, truth, strict=True))

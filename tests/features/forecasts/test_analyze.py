@@ -16,11 +16,11 @@ from gateway.core.point import Point, ValueType
 from gateway.core.role import Role
 from gateway.core.snapshot import Reading
 from gateway.features.forecasts import service as analyze
-from gateway.features.forecasts.api import SERIES_PATH, SeriesQuestion, routes
+from gateway.features.forecasts.api import SERIES_PATH, SeriesRequest, routes
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.forecasts.service import Analysis
 from gateway.pipeline.flow.uplink import CommandMessage
-from tests.api.v1_rig import ports_with, router_of, send
+from tests.api.v1_rig import make_ports, make_router, send
 
 LEVEL = Point(device="tank", tag="level", type=ValueType.FLOAT, unit="%", low=0.0, high=100.0)
 MINUTE_NS = 60_000_000_000
@@ -31,8 +31,8 @@ class Site:
     """A fake history, and an uplink whose remote analyst responds with the result of `answer`."""
 
     def __init__(self, values, answer=None, **section):
-        self.values, self.answer, self.asked = values, answer, []
-        self.was_asked = asyncio.Event()
+        self.values, self.answer, self.requests = values, answer, []
+        self.request_sent = asyncio.Event()
         self.analysis = Analysis(
             history=self,
             read=lambda device, tag: self.reading() if (device, tag) == ("tank", "level") else None,
@@ -48,7 +48,7 @@ class Site:
     def wall_ns(self):
         return 1_000_000 * MINUTE_NS
 
-    def ask(self, query, *, done, failed):
+    def query(self, query, *, done, failed):
         end = query.to_ns // query.every_ns * query.every_ns
         done(
             Page(
@@ -66,8 +66,8 @@ class Site:
         return lambda: None
 
     async def publish(self, uplink, topic, payload):
-        self.asked.append((uplink, topic.decode(), json.loads(payload)))
-        self.was_asked.set()
+        self.requests.append((uplink, topic.decode(), json.loads(payload)))
+        self.request_sent.set()
         if self.answer is not None and (response := self.answer(payload)) is not None:
             message = CommandMessage(
                 uplink=uplink,
@@ -77,7 +77,7 @@ class Site:
                 acknowledge=lambda: None,
                 reply=None,
             )
-            asyncio.get_running_loop().call_soon(self.analysis.hear, message)
+            asyncio.get_running_loop().call_soon(self.analysis.on_message, message)
 
     def forecast(self, tag="tank/level", ahead_s=3600.0):
         async def go():
@@ -107,7 +107,7 @@ def test_remote_analyst_is_preferred_and_the_example_analyst_works():
     advice = site.forecast()
     assert advice.by == "cloud, example"
     assert 50 < advice.value < 51
-    [(uplink, topic, request)] = site.asked
+    [(uplink, topic, request)] = site.requests
     assert (uplink, topic, request["every_s"], request["unit"]) == ("cloud", "plant/gw1/analyze", 300, "%")
     assert request["values"][-3:] == [50.0, None, 51.0]
 
@@ -147,7 +147,7 @@ def test_impossible_forecast_is_rejected_with_the_reason(values, tag, ahead_s, w
 
 
 def over_http(site, query="tag=tank/level&ahead=1h"):
-    return send(router_of(routes(ports_with(site.analysis))), "GET", f"/v1/analyze?{query}")
+    return send(make_router(routes(make_ports(site.analysis))), "GET", f"/v1/analyze?{query}")
 
 
 def test_http_allows_only_two_concurrent_forecasts():
@@ -157,7 +157,7 @@ def test_http_allows_only_two_concurrent_forecasts():
         await asyncio.sleep(0)
         third = over_http(site).result()
         assert (third.code, b"try again" in third.body) == (503, True)
-        async with asyncio.timeout(analyze.LOCAL_S):
+        async with asyncio.timeout(analyze.LOCAL_TIMEOUT_S):
             response, _ = await asyncio.gather(*pending)
         assert msgspec.json.decode(response.body)["value"] == 50.0
         assert over_http(site, "tag=tank/level").result().code == 400
@@ -170,9 +170,9 @@ def test_pending_remote_forecast_fails_when_the_gateway_stops():
         site = Site([50.0] * 50, uplink="cloud", topic="t", within="30s")
         await site.analysis.start(site.section)
         pending = over_http(site)
-        await site.was_asked.wait()
+        await site.request_sent.wait()
         await site.analysis.stop()
-        async with asyncio.timeout(analyze.LOCAL_S):
+        async with asyncio.timeout(analyze.LOCAL_TIMEOUT_S):
             response = await pending
         assert (response.code, b"the gateway is stopping" in response.body) == (503, True)
 
@@ -183,7 +183,7 @@ def advise_on(site, values, choices=()):
     async def go():
         await site.analysis.start(site.section)
         return await site.analysis.advise_on(
-            SeriesQuestion(
+            SeriesRequest(
                 name="sites/lag/a/*",
                 unit="s",
                 every_s=3600,
@@ -200,18 +200,18 @@ def test_only_applications_can_request_a_series_forecast():
     async def go():
         site = Site([1.0] * 30)
         await site.analysis.start(site.section)
-        router = Router(routes(ports_with(site.analysis)))
+        router = Router(routes(make_ports(site.analysis)))
         body = msgspec.json.encode(
-            SeriesQuestion(name="a", unit="s", every_s=60, values=[2.0] * 30, choices=[], within_s=60)
+            SeriesRequest(name="a", unit="s", every_s=60, values=[2.0] * 30, choices=[], within_s=60)
         )
         application = Caller(name="sites", role=Role.VIEWER, kind=APPLICATION)
         request = Request(
             caller=application, method="POST", path=SERIES_PATH, listener=Listener.APPLICATION, body=body
         )
-        assert msgspec.json.decode((await router.answer(request)).body)["value"] == 2.0
+        assert msgspec.json.decode((await router.respond(request)).body)["value"] == 2.0
         administrator = Caller(name="anna", role=Role.ADMINISTRATOR)
         request = msgspec.structs.replace(request, caller=administrator, listener=Listener.API)
-        assert (await router.answer(request)).code == 404
+        assert (await router.respond(request)).code == 404
 
     asyncio.run(go())
 
@@ -225,7 +225,7 @@ def test_policies_get_the_choice_of_the_remote_analyst():
     advice = advise_on(site, [1.0], ["later", "wait"])
     assert (advice.value, advice.choice, advice.by) == (3, "wait", "cloud")
     site.forecast()
-    assert [request.get("choices") for _, _, request in site.asked] == [["later", "wait"], None]
+    assert [request.get("choices") for _, _, request in site.requests] == [["later", "wait"], None]
 
 
 def test_local_forecast_predicts_the_hour_in_which_a_site_reads():

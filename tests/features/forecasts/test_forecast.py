@@ -6,7 +6,7 @@ import random
 import numpy
 import pytest
 
-from gateway.features.forecasts.forecast import autoregressive, filled, forecast, smoothed
+from gateway.features.forecasts.forecast import autoregressive, fill_gaps, forecast, holt_forecast
 
 DAY = 96
 
@@ -47,10 +47,10 @@ def test_forecast_beats_the_naive_last_value_forecast():
         truth = [values[end + 11] for end in range(300, 480, 9)]
         forecasts = [forecast(values[:end], 12, day=DAY).value for end in range(300, 480, 9)]
         same = [values[end - 1] for end in range(300, 480, 9)]
-        assert off(forecasts, truth) < 0.5 * off(same, truth), kind
+        assert total_error(forecasts, truth) < 0.5 * total_error(same, truth), kind
 
 
-def off(guesses, truth):
+def total_error(guesses, truth):
     return sum(abs(guess - actual) for guess, actual in zip(guesses, truth, strict=True))
 
 
@@ -72,8 +72,8 @@ def test_autoregressive_weights_solve_the_yule_walker_equations():
 
 
 def test_gaps_are_forward_filled_and_short_series_give_no_forecast():
-    assert filled([None, math.nan, 1.0, None, 3.0]) == [1.0, 1.0, 3.0]
+    assert fill_gaps([None, math.nan, 1.0, None, 3.0]) == [1.0, 1.0, 3.0]
     assert forecast([None] * 100 + [1.0] * 20, 1) is None
     assert forecast([1.0] * 40, 20) is None
     assert forecast([5.0] * 100, 12).value == 5.0
-    assert smoothed([5.0, 5.0], 3) == 5.0
+    assert holt_forecast([5.0, 5.0], 3) == 5.0

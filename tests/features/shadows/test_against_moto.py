@@ -14,7 +14,7 @@ from gateway.core.point import Point, ValueType
 from gateway.core.quality import GOOD
 from gateway.core.replica import State
 from gateway.features.shadows.messages import DesiredChange, decode
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.features.shadows.shadow import Shadow, SyncedTag
 from tests.peers import require
 
@@ -43,14 +43,14 @@ def test_shadow_matches_aws_iot() -> None:
     tags = {
         tag: SyncedTag(point=Point(device="d", tag=tag, type=ValueType.INT, writable=True)) for tag in TAGS
     }
-    shadow = Shadow("d", OtherSide(SavedSide(State(site="gw/1")), new_site=str), tags)
+    shadow = Shadow("d", PeerSync(SavedSide(State(site="gw/1")), new_site=str), tags)
     for number, (update, expected) in enumerate(zip(history, moto_states, strict=True)):
         if "desired" in update:
             change = decode(json.dumps(update).encode())
             assert isinstance(change, DesiredChange)
-            shadow.desire(change, 1_000 + number, site="cloud")
+            shadow.apply_desired_change(change, 1_000 + number, site="cloud")
         for tag, value in update.get("reported", {}).items():
-            shadow.read(tag, value, GOOD)
+            shadow.store_reading(tag, value, GOOD)
         actual: dict[str, Any] = {
             "desired": {tag: entry.value for tag, entry in shadow.desired()},
             "reported": {tag: reading[0] for tag in TAGS if (reading := shadow.reading(tag)) is not None},

@@ -13,17 +13,17 @@ from gateway.cluster.api import (
     ChangesView,
     ChangeView,
     ClusterRequest,
-    Interest,
     KeysView,
     KeyView,
     LargeValues,
+    WatchRequest,
 )
 from gateway.config.load import check
 from gateway.core.errors import GatewayError
-from gateway.core.replica import News, State
+from gateway.core.replica import ReplicaUpdate, State
 from gateway.features.shadows import cluster
 from gateway.features.shadows.cluster import ClusterExchange
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 from gateway.pipeline.plan.kinds import kinds
 
 
@@ -69,7 +69,7 @@ class Store:
             latest = {change.key: KeyView(key=change.key, value=change.value) for change in self.changes}
             done(KeysView(revision=len(self.changes), keys=tuple(latest.values()), is_all=True))
 
-    def follow(self, interest: Interest, *, done: Callable[[ChangesView], None], refused: object) -> None:
+    def follow(self, interest: WatchRequest, *, done: Callable[[ChangesView], None], refused: object) -> None:
         async def wait() -> None:
             after = interest.after or 0
             while len(self.changes) <= after:
@@ -84,18 +84,18 @@ class Gateway:
     """A gateway that responds to every update it receives, as the service does."""
 
     def __init__(self, name: str, store: Store) -> None:
-        self.side = OtherSide(SavedSide(State(site=f"{name}/1")), new_site=str)
+        self.side = PeerSync(SavedSide(State(site=f"{name}/1")), new_site=str)
         self.tasks: set[asyncio.Task[None]] = set()
         self.exchange = ClusterExchange(
             cluster=lambda: store,
             gateway=name,
             launch=lambda _name, work: self.tasks.add(asyncio.get_running_loop().create_task(work)),
-            heard=self.heard,
+            heard=self.on_update,
         )
-        self.exchange.use(["recipes"])
+        self.exchange.set_topics(["recipes"])
 
-    def heard(self, topic: str, update: News) -> None:
-        self.side.hear(update)
+    def on_update(self, topic: str, update: ReplicaUpdate) -> None:
+        self.side.receive(update)
         self.exchange.send(topic, self.side)
 
 
@@ -132,7 +132,7 @@ def test_each_change_is_sent_once_and_then_traffic_stops() -> None:
 
 
 def test_state_too_large_for_a_value_is_stored_as_a_file(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cluster, "AGAIN_S", 0.0)
+    monkeypatch.setattr(cluster, "RETRY_S", 0.0)
 
     async def go() -> None:
         store = Store()
@@ -150,11 +150,11 @@ def test_state_too_large_for_a_value_is_stored_as_a_file(monkeypatch: pytest.Mon
         first.exchange.send("recipes", first.side)
         store.lost.add("file 0")
         await pass_time()
-        assert second.exchange.trouble == "recipes/gw-1: no member has it"
+        assert second.exchange.last_error == "recipes/gw-1: no member has it"
         store.lost.clear()
         await pass_time()
         assert len(second.side.replica) == 30
-        assert second.exchange.trouble == ""
+        assert second.exchange.last_error == ""
         # needs the whole file again, which is rate-limited
         first.side.replica.write({"documents/0": 1}, 2_000)
         first.exchange.send("recipes", first.side)

@@ -9,14 +9,14 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.core.both_changed import BothChanged
+from gateway.core.conflict_resolution import BothChanged
 from gateway.core.replica import State
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.configuration import SharedConfiguration
 from gateway.features.shadows.messages import DesiredChange
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.features.shadows.other_side import PeerSync, SavedSide
+from gateway.pipeline.plan.config_dry_run import dry_run_config
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.trial import try_out
 from tests.virtual_time import run
 
 SITE = "version: 1\ngateway: {name: gw}\ninclude: more/*.yaml\n"
@@ -27,11 +27,11 @@ class Rig:
     """A configuration with the state directory inside it, as in a development setup."""
 
     def __init__(self, home: Path, rule: BothChanged = "newest") -> None:
-        self.home = home
+        self.config_dir = home
         (home / "more").mkdir(parents=True)
         (home / "gateway.yaml").write_text(SITE)
         (home / "more" / "scan.yaml").write_text(MORE)
-        self.side = OtherSide(SavedSide(State(site="gw/1")), new_site=str)
+        self.side = PeerSync(SavedSide(State(site="gw/1")), new_site=str)
         self.now_ms = 1_000
         self.shared = SharedConfiguration(
             home,
@@ -50,20 +50,24 @@ class Rig:
         return self.now_ms
 
     async def _check(self, files: Mapping[str, str]) -> Sequence[str]:
-        instead = {self.home / name: text.encode() for name, text in files.items()}
-        return try_out(self.home, instead, state=self.home / "state").below(self.home).errors
+        instead = {self.config_dir / name: text.encode() for name, text in files.items()}
+        return (
+            dry_run_config(self.config_dir, instead, state=self.config_dir / "state")
+            .relative_to(self.config_dir)
+            .errors
+        )
 
     async def _run(self, work: Callable[[], None]) -> None:
         work()
 
-    async def want(self, at_ms: int | None = None, **files: str) -> dict[str, str]:
+    async def set_desired(self, at_ms: int | None = None, **files: str) -> dict[str, str]:
         """Set the desired contents of files, and return the delta."""
         values = {f"desired/{name}": text for name, text in files.items()}
-        self.shared.hear(DesiredChange(values=values, at_ms=at_ms))
-        await self.shared.look()
-        return self.told("delta")
+        self.shared.receive(DesiredChange(values=values, at_ms=at_ms))
+        await self.shared.poll()
+        return self.published("delta")
 
-    def told(self, part: str) -> dict[str, str]:
+    def published(self, part: str) -> dict[str, str]:
         replica = self.side.replica
         last = {path: replica.changes(path)[-1] for path in replica if path.startswith(f"{part}/")}
         return {
@@ -78,16 +82,16 @@ def test_desired_configuration_is_validated_and_applied_by_an_operator(
 ) -> None:
     async def main() -> None:
         rig = Rig(tmp_path)
-        await rig.shared.look()
-        assert rig.told("reported") == {"gateway.yaml": SITE, "more/scan.yaml": MORE}
-        delta = await rig.want(**{"more/scan.yaml": "scan: {fast: 1 second}\n"})
+        await rig.shared.poll()
+        assert rig.published("reported") == {"gateway.yaml": SITE, "more/scan.yaml": MORE}
+        delta = await rig.set_desired(**{"more/scan.yaml": "scan: {fast: 1 second}\n"})
         assert delta["more/scan.yaml"].startswith(
             "more/scan.yaml:1:14: found '1 second', expected a duration"
         )
-        delta = await rig.want(**{"../elsewhere.yaml": "x"})
+        delta = await rig.set_desired(**{"../elsewhere.yaml": "x"})
         assert "not a valid name" in delta["../elsewhere.yaml"]
         rig.shared.discard()
-        delta = await rig.want(**{"more/scan.yaml": "scan: {fast: 2s}\n"})
+        delta = await rig.set_desired(**{"more/scan.yaml": "scan: {fast: 2s}\n"})
         assert delta == {"more/scan.yaml": "no errors: apply it with `gateway shadow confirm configuration`"}
         assert (tmp_path / "more" / "scan.yaml").read_text() == MORE
 
@@ -96,9 +100,9 @@ def test_desired_configuration_is_validated_and_applied_by_an_operator(
         assert done.exit_code == 0, done.output
         assert (tmp_path / "more" / "scan.yaml").read_text() == "scan: {fast: 2s}\n"
         rig.now_ms += 10_000
-        await rig.shared.look()
-        assert rig.told("delta") == {}
-        assert rig.told("reported")["more/scan.yaml"] == "scan: {fast: 2s}\n"
+        await rig.shared.poll()
+        assert rig.published("delta") == {}
+        assert rig.published("reported")["more/scan.yaml"] == "scan: {fast: 2s}\n"
         assert "there is no valid desired configuration" in str(
             CliRunner().invoke(cli, ["shadow", "confirm", "configuration"]).exception
         )
@@ -114,12 +118,12 @@ def test_conflict_rule_decides_when_both_sides_change_a_file(
 ) -> None:
     async def main() -> None:
         rig = Rig(tmp_path, rule)
-        await rig.shared.look()
+        await rig.shared.poll()
         before_ms = rig.now_ms
         (tmp_path / "more" / "scan.yaml").write_text("scan: {fast: 3s}\n")
         rig.now_ms += 10_000
-        await rig.shared.look()
-        delta = await rig.want(before_ms, **{"more/scan.yaml": "scan: {fast: 2s}\n"})
+        await rig.shared.poll()
+        delta = await rig.set_desired(before_ms, **{"more/scan.yaml": "scan: {fast: 2s}\n"})
         staged = tmp_path / "state" / "shared" / "configuration" / "more" / "scan.yaml"
         assert staged.exists() is (counts == "there")
         assert bool(delta) is (counts != "here")
@@ -132,9 +136,9 @@ def test_conflict_rule_decides_when_both_sides_change_a_file(
             ]
             assert "expected" in rig.shared.choose("more/scan.yaml", "me")
             assert rig.shared.choose("more/scan.yaml", "cloud") == ""
-            await rig.shared.look()
+            await rig.shared.poll()
             assert staged.read_text() == "scan: {fast: 2s}\n"
-            assert rig.told("delta")["more/scan.yaml"].startswith("no errors")
+            assert rig.published("delta")["more/scan.yaml"].startswith("no errors")
         assert (tmp_path / "more" / "scan.yaml").read_text() == "scan: {fast: 3s}\n"
 
     run(main())
@@ -145,14 +149,14 @@ def test_secrets_stay_on_the_gateway_and_survive_a_change_by_the_cloud(tmp_path:
         rig = Rig(tmp_path)
         text = SITE + "notify: {to: {chat: {webhook: 'https://chat.example/s3cret'}}}\n"
         (tmp_path / "gateway.yaml").write_text(text)
-        await rig.shared.look()
-        reported = rig.told("reported")["gateway.yaml"]
-        assert "s3cret" not in str(rig.side.saved())
+        await rig.shared.poll()
+        reported = rig.published("reported")["gateway.yaml"]
+        assert "s3cret" not in str(rig.side.to_saved())
         for same in (reported, text):
-            assert await rig.want(**{"gateway.yaml": same}) == {}
-        moved = await rig.want(**{"gateway.yaml": reported.replace("webhook", "ca")})
+            assert await rig.set_desired(**{"gateway.yaml": same}) == {}
+        moved = await rig.set_desired(**{"gateway.yaml": reported.replace("webhook", "ca")})
         assert "where its secret would be visible" in moved["gateway.yaml"]
-        delta = await rig.want(**{"gateway.yaml": reported + "# new\n"})
+        delta = await rig.set_desired(**{"gateway.yaml": reported + "# new\n"})
         assert delta["gateway.yaml"].startswith("no errors")
         assert (rig.shared.directory / "gateway.yaml").read_text() == text + "# new\n"
 

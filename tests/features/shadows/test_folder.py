@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from examples.shadow import Shadow
-from gateway.core.both_changed import BothChanged
-from gateway.core.replica import News, State
+from gateway.core.conflict_resolution import BothChanged
+from gateway.core.replica import ReplicaUpdate, State
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.folder import SharedFolder
-from gateway.features.shadows.messages import decode, encode_news
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.features.shadows.messages import decode, encode_update
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 from tests.virtual_time import run
 
 
@@ -31,7 +31,7 @@ class Rig:
         saved = SavedSide(State(site="gw/1")) if before is None else before.folder.side.saved()
         self.folder = SharedFolder(
             path,
-            OtherSide(saved, new_site=lambda: "gw/2"),
+            PeerSync(saved, new_site=lambda: "gw/2"),
             rule,
             known={} if before is None else before.folder.known,
             filesystem=RealFileSystem(),
@@ -53,18 +53,18 @@ class Rig:
     def files(self) -> dict[str, Any]:
         return {path.stem: json.loads(path.read_text()) for path in self.path.iterdir()}
 
-    async def talk(self) -> None:
+    async def synchronise(self) -> None:
         """Exchange updates until both sides are idle."""
         for _ in range(10):
-            await self.folder.look()
-            while (update := self.folder.side.next_news()) is not None:
+            await self.folder.poll()
+            while (update := self.folder.side.next_update()) is not None:
                 self.folder.side.sent(update)
-                self.cloud.hear(encode_news(update))
+                self.cloud.hear(encode_update(update))
             message = self.cloud.next_message()
             if message is not None:
                 decoded = decode(message.encode())
-                assert isinstance(decoded, News)
-                self.folder.hear(decoded)
+                assert isinstance(decoded, ReplicaUpdate)
+                self.folder.receive(decoded)
 
 
 def test_both_ends_have_the_same_documents(tmp_path: Path) -> None:
@@ -72,11 +72,11 @@ def test_both_ends_have_the_same_documents(tmp_path: Path) -> None:
         rig = Rig(tmp_path / "recipes")
         rig.put("steel", {"speed": 3})
         rig.cloud.want({"brass": {"speed": 5}}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 3}, "brass": {"speed": 5}}
         rig.cloud.want({"steel": None}, "documents")
         (rig.path / "brass.json").write_text('\ufeff{"speed": 6}')  # as some editors save it
-        await rig.talk()
+        await rig.synchronise()
         assert rig.cloud.documents == {"brass": {"speed": 6}}
         assert [path.name for path in rig.path.iterdir()] == ["brass.json"]
 
@@ -87,10 +87,10 @@ def test_changes_of_both_ends_are_merged(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 3, "heat": 1})
-        await rig.talk()
+        await rig.synchronise()
         rig.put("steel", {"speed": 4, "heat": 1})
         rig.cloud.want({"steel/heat": 2}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4, "heat": 2}}
 
     run(main())
@@ -113,10 +113,10 @@ def test_conflict_rule_decides_concurrent_changes_of_a_document(
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", rule)
         rig.put("steel", before)
-        await rig.talk()
+        await rig.synchronise()
         assert rig.cloud.documents == {"steel": before}
         rig.put("steel", here)
-        await rig.folder.look()
+        await rig.folder.poll()
         if rule == "sum":
             rig.cloud.add({f"steel/{name}": more for name, more in there.items()})
         elif rule == "fields":
@@ -125,7 +125,7 @@ def test_conflict_rule_decides_concurrent_changes_of_a_document(
             rig.cloud.want({'steel/who/~2"d"': "d"}, "documents")
         else:
             rig.cloud.want({"steel": there}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": expected}
 
     run(main())
@@ -135,13 +135,13 @@ def test_both_versions_are_kept_until_the_conflict_is_resolved(tmp_path: Path) -
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "ask")
         rig.put("steel", {"speed": 1})
-        await rig.talk()
+        await rig.synchronise()
         rig.put("steel", {"speed": 2})
-        await rig.folder.look()
+        await rig.folder.poll()
         rig.cloud.want({"steel": {"speed": 3}}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         rig.put("steel", {"speed": 4})  # a further local edit does not resolve the conflict
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == {"steel": {"speed": 4}}
         versions = tmp_path / "recipes.undecided"
         assert {path.name: json.loads(path.read_text()) for path in versions.iterdir()} == {
@@ -152,7 +152,7 @@ def test_both_versions_are_kept_until_the_conflict_is_resolved(tmp_path: Path) -
         assert rig.cloud.versions("steel") == {"gw/1": {"speed": 4}, "cloud": {"speed": 3}}
         assert "expected recipes/steel=cloud or recipes/steel=gw" in rig.folder.choose("steel", "")
         assert rig.folder.choose("steel", "cloud") == ""
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 3}}
         assert (rig.cloud.delta, versions.exists()) == ({}, False)
         assert rig.folder.choose("steel", "cloud") == "there is no conflict to resolve"
@@ -166,10 +166,10 @@ def test_documents_stay_intact_when_the_rule_changes(tmp_path: Path, rule: BothC
         value = {"good": 3, "who": ["a"], "more": {"x": None}}
         rig = Rig(tmp_path / "recipes", rule)
         rig.put("steel", value)
-        await rig.talk()
+        await rig.synchronise()
         restarted = Rig(tmp_path / "recipes", "newest", before=rig)
         restarted.cloud.both_changed = "newest"
-        await restarted.talk()
+        await restarted.synchronise()
         assert restarted.files() == restarted.cloud.documents == {"steel": value}
 
     run(main())
@@ -179,11 +179,11 @@ def test_document_removed_at_one_end_is_removed_completely(tmp_path: Path) -> No
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 1, "heat": 1})
-        await rig.talk()
+        await rig.synchronise()
         (rig.path / "steel.json").unlink()
-        await rig.folder.look()
+        await rig.folder.poll()
         rig.cloud.want({"steel/speed": 2}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {}
 
     run(main())
@@ -193,9 +193,9 @@ def test_file_keeps_the_order_of_its_fields(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 1, "heat": 1})
-        await rig.talk()
+        await rig.synchronise()
         rig.cloud.want({"steel/speed": 2, "steel/air": 0}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert list(rig.files()["steel"].items()) == [("speed", 2), ("heat", 1), ("air", 0)]
 
     run(main())
@@ -205,14 +205,14 @@ def test_file_that_is_being_edited_is_not_replaced(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes")
         rig.put("steel", {"speed": 3})
-        await rig.talk()
+        await rig.synchronise()
         rig.put("steel", '{"speed": 4')
         rig.cloud.want({"steel": {"speed": 9}}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert (rig.path / "steel.json").read_text() == '{"speed": 4'
         assert "not JSON" in rig.cloud.delta["steel"]
         rig.put("steel", {"speed": 4})
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4}}
         assert rig.cloud.delta == {}
 
@@ -235,7 +235,7 @@ def test_edit_right_after_the_gateway_writes_a_file_is_detected(tmp_path: Path) 
         rig = Rig(tmp_path / "recipes")
         rig.folder._filesystem = Quick()  # type: ignore[misc]  # inject the file system
         rig.cloud.want({"steel": {"speed": 3}}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4}}
 
     run(main())
@@ -248,7 +248,7 @@ def test_file_that_cannot_be_shared_is_reported_with_the_reason(tmp_path: Path) 
         rig.put("long", "x" * 50_000)
         rig.put(".half", 1)
         (rig.path / "loud.JSON").write_text("1")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.cloud.documents == {}
         assert {name: reason.split()[0] for name, reason in rig.cloud.delta.items()} == {
             "two words": "the", "long": "found", "loud": "found",
@@ -262,13 +262,13 @@ def test_changes_made_while_the_gateway_was_stopped_are_synchronised(tmp_path: P
         rig = Rig(tmp_path / "recipes")
         rig.put("steel", {"speed": 3})
         rig.put("old", 1)
-        await rig.talk()
+        await rig.synchronise()
         rig.put("steel", {"speed": 4})
         (rig.path / "old.json").unlink()
         rig.cloud.want({"brass": 1}, "documents")
         restarted = Rig(tmp_path / "recipes", before=rig)
         restarted.cloud.greet()
-        await restarted.talk()
+        await restarted.synchronise()
         assert restarted.files() == restarted.cloud.documents == {"steel": {"speed": 4}, "brass": 1}
 
     run(main())
@@ -278,12 +278,12 @@ def test_peer_may_replace_a_whole_document(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 9, "heat": 1})
-        await rig.talk()
+        await rig.synchronise()
         rig.cloud.want({"steel": {"speed": 9}}, "documents")
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 9}}
         rig.put("steel", {"speed": 9, "air": 2})
-        await rig.talk()
+        await rig.synchronise()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 9, "air": 2}}
 
     run(main())

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import msgspec
 import pytest
 
-from gateway.core.replica import News, Replica, State
+from gateway.core.replica import Replica, ReplicaUpdate, State
 from tests.seeds import seeds
 
 HISTORIES = 100  # per seed
@@ -22,14 +22,16 @@ class World:
         self.dice = dice
         names = ["gw-1", "cloud", "gw-2", "gw-3"][: dice.choice([2, 2, 3, 4])]
         self.sites = {name: Replica(State(site=name)) for name in names}
-        self.told: dict[tuple[str, str], dict[str, int]] = {}  # (site, peer) → the peer's reported `seen`
-        self.under_way: list[tuple[str, News]] = []
+        self.peer_seen: dict[
+            tuple[str, str], dict[str, int]
+        ] = {}  # (site, peer) → the peer's reported `seen`
+        self.in_flight: list[tuple[str, ReplicaUpdate]] = []
         self.loses_disks = loses_disks
         # With three or more sites, one may learn that a change was replaced although the replacement is lost.
         self.comes_in_parts = len(names) == 2 or not loses_disks
         self.now_ms = 1_000_000
         # Ground truth: every change that was made, and those that a later writer knew of and replaced.
-        self.made: dict[str, set[tuple[str, int]]] = {path: set() for path in PATHS}
+        self.written: dict[str, set[tuple[str, int]]] = {path: set() for path in PATHS}
         self.replaced: dict[str, set[tuple[str, int]]] = {path: set() for path in PATHS}
         self.removed: set[tuple[str, int]] = set()
 
@@ -41,16 +43,18 @@ class World:
         if roll < 0.35:
             self.write(replica)
         elif roll < 0.7:
-            self.tell(name, self.dice.choice([peer for peer in self.sites if peer != name]))
-        elif roll < 0.95 and self.under_way:
-            index = self.dice.randrange(len(self.under_way))  # in any order
-            to, update = self.under_way[index]
+            self.send(name, self.dice.choice([peer for peer in self.sites if peer != name]))
+        elif roll < 0.95 and self.in_flight:
+            index = self.dice.randrange(len(self.in_flight))  # in any order
+            to, update = self.in_flight[index]
             if self.dice.random() < 0.8:  # otherwise it is delivered again
-                del self.under_way[index]
+                del self.in_flight[index]
             if self.dice.random() < 0.8:
-                self.hear(to, update)
+                self.receive(to, update)
         elif roll < 0.97:
-            replica.forget_removed([self.told.get((name, peer), {}) for peer in self.sites if peer != name])
+            replica.discard_tombstones(
+                [self.peer_seen.get((name, peer), {}) for peer in self.sites if peer != name]
+            )
             state = msgspec.msgpack.decode(msgspec.msgpack.encode(replica.state()), type=State)
             self.sites[name] = Replica(state)  # a restart
         elif self.loses_disks:
@@ -63,36 +67,38 @@ class World:
             observed = {(change.site, change.number) for change in replica.changes(path)}
             # forgotten tombstones
             observed |= {removal for removal in self.removed if removal[1] <= replica.seen.get(removal[0], 0)}
-            self.replaced[path] |= observed & self.made[path]
+            self.replaced[path] |= observed & self.written[path]
         removed = paths if self.dice.random() < 0.3 else []
         values = {path: self.dice.randrange(9) for path in paths if path not in removed}
         now_ms = self.dice.choice([self.now_ms, 0])
         number = replica.write(values, now_ms, removed=removed)
         self.removed |= {(replica.site, number)} if removed else set()
         for path in paths:
-            self.made[path].add((replica.site, number))
+            self.written[path].add((replica.site, number))
 
-    def tell(self, name: str, to: str) -> None:
+    def send(self, name: str, to: str) -> None:
         """Send all or part of the changes that the peer is not known to have seen."""
         parts = self.dice.choice([None, None, 1, 2]) if self.comes_in_parts else None
-        self.under_way.append((to, self.sites[name].news_for(self.told.get((name, to), {}), paths_max=parts)))
+        self.in_flight.append(
+            (to, self.sites[name].update_for(self.peer_seen.get((name, to), {}), paths_max=parts))
+        )
 
-    def hear(self, to: str, news: News) -> None:
+    def receive(self, to: str, news: ReplicaUpdate) -> None:
         """Merge an update, and record what its sender has seen."""
         self.sites[to].merge(news)
-        self.told[to, news.sender.partition("/")[0]] = dict(news.seen)
+        self.peer_seen[to, news.sender.partition("/")[0]] = dict(news.seen)
 
-    def settle(self) -> None:
+    def converge(self) -> None:
         """Exchange updates without loss until no site has anything to send."""
         for _ in range(200):
             is_quiet = True
             for name, replica in self.sites.items():
                 for to, other in self.sites.items():
                     parts = self.dice.choice([None, 1, 3]) if self.comes_in_parts else None
-                    update = replica.news_for(other.seen, paths_max=parts)
+                    update = replica.update_for(other.seen, paths_max=parts)
                     if to != name and (update.paths or update.is_everything):
                         is_quiet = False
-                        self.hear(to, update)
+                        self.receive(to, update)
             if is_quiet:
                 return
         raise AssertionError("they never agree")
@@ -112,7 +118,7 @@ def _histories(seed: int, *, loses_disks: bool) -> Iterator[World]:
         world = World(random.Random(f"{seed}/{number}"), loses_disks=loses_disks)
         for _ in range(world.dice.choice([5, 20, 60])):
             world.step()
-        world.settle()
+        world.converge()
         yield world
 
 
@@ -122,7 +128,7 @@ def test_all_sites_converge_on_the_changes_that_were_not_replaced(seed: int) -> 
         first, *others = [_alive(replica) for replica in world.sites.values()]
         assert all(other == first for other in others)
         for path in PATHS:
-            expected = world.made[path] - world.replaced[path]
+            expected = world.written[path] - world.replaced[path]
             for replica in world.sites.values():
                 actual = {(change.site, change.number) for change in replica.changes(path)}
                 assert actual == expected or (not actual and path not in first)

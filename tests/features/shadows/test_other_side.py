@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import itertools
 
-from gateway.core.replica import News, State
-from gateway.features.shadows.messages import decode, encode_news
-from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.core.replica import ReplicaUpdate, State
+from gateway.features.shadows.messages import decode, encode_update
+from gateway.features.shadows.other_side import PeerSync, SavedSide
 
 _numbers = itertools.count(1)
 
 
-def end(name: str, saved: SavedSide | None = None) -> OtherSide:
-    return OtherSide(saved or SavedSide(State(site=name)), new_site=lambda: f"{name}-{next(_numbers)}")
+def end(name: str, saved: SavedSide | None = None) -> PeerSync:
+    return PeerSync(saved or SavedSide(State(site=name)), new_site=lambda: f"{name}-{next(_numbers)}")
 
 
-def talk(*ends: OtherSide, lost: int = 0) -> int:
+def synchronise(*ends: PeerSync, lost: int = 0) -> int:
     """Exchange messages until both ends are idle, dropping the first `lost`. Return the number sent."""
     count = 0
     while True:
-        updates = [side.next_news() for side in ends]
+        updates = [side.next_update() for side in ends]
         if not any(updates):
             return count
         for side, other, update in zip(ends, reversed(ends), updates, strict=True):
@@ -27,13 +27,13 @@ def talk(*ends: OtherSide, lost: int = 0) -> int:
                 count += 1
                 side.sent(update)
                 if count > lost:
-                    received = decode(encode_news(update))
-                    assert isinstance(received, News)
-                    other.hear(received)
+                    received = decode(encode_update(update))
+                    assert isinstance(received, ReplicaUpdate)
+                    other.receive(received)
         assert count < 100
 
 
-def values(side: OtherSide) -> dict[str, object]:
+def values(side: PeerSync) -> dict[str, object]:
     return {
         path: last.value for path in side.replica if not (last := side.replica.changes(path)[-1]).is_removed
     }
@@ -43,48 +43,48 @@ def test_both_ends_converge_and_then_stop_sending() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     cloud.replica.write({"desired/sp": 80}, 1_000)
     gateway.replica.write({"reported/sp": 78.5}, 1_001)
-    assert talk(gateway, cloud) <= 8
+    assert synchronise(gateway, cloud) <= 8
     assert values(gateway) == values(cloud) == {"desired/sp": 80, "reported/sp": 78.5}
-    assert gateway.next_news() is None
-    assert cloud.next_news() is None
+    assert gateway.next_update() is None
+    assert cloud.next_update() is None
 
 
 def test_only_newer_changes_are_sent() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     gateway.replica.write({f"reported/t{number}": number for number in range(100)}, 1_000)
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     gateway.replica.write({"reported/t7": 8}, 2_000)
-    update = gateway.next_news()
+    update = gateway.next_update()
     assert update is not None
     assert set(update.paths) == {"reported/t7"}
 
 
 def test_lost_changes_are_resent_after_the_next_handshake() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     gateway.replica.write({"reported/sp": 1}, 1_000)
-    talk(gateway, cloud, lost=1)
+    synchronise(gateway, cloud, lost=1)
     assert values(cloud) == {}
-    cloud.connected()
-    talk(gateway, cloud)
+    cloud.on_connected()
+    synchronise(gateway, cloud)
     assert values(cloud) == {"reported/sp": 1}
 
 
 def test_many_paths_are_sent_in_parts_and_resume_after_a_disconnect() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     for number in range(1_000):
         gateway.replica.write({f"reported/t{number}": number}, 1_000 + number)
-    first = gateway.next_news()
+    first = gateway.next_update()
     assert first is not None
     assert len(first.paths) == 200
     gateway.sent(first)
-    cloud.hear(first)
-    gateway.connected()  # reconnected
-    rest = gateway.next_news()
+    cloud.receive(first)
+    gateway.on_connected()  # reconnected
+    rest = gateway.next_update()
     assert rest is not None
     assert not set(rest.paths) & set(first.paths)
-    assert talk(gateway, cloud) <= 4 + 5  # parts and responses cross, but nothing is sent twice
+    assert synchronise(gateway, cloud) <= 4 + 5  # parts and responses cross, but nothing is sent twice
     assert len(values(cloud)) == 1_000
 
 
@@ -92,34 +92,34 @@ def test_shadow_recreated_after_deletion_is_kept() -> None:
     """Greengrass deleted it again immediately, on both sides (shadow-manager#98)."""
     gateway, cloud = end("gw/1"), end("cloud")
     cloud.replica.write({"desired/sp": 80}, 1_000)
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     cloud.replica.write({}, 2_000, removed=["desired/sp"])
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     assert values(gateway) == {}
     cloud.replica.write({"desired/sp": 60}, 3_000)
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     assert values(gateway) == values(cloud) == {"desired/sp": 60}
 
 
 def test_gateway_with_a_new_disk_recovers_the_desired_values() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     gateway.replica.write({"desired/sp": 70}, 1_000)
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     new = end("gw/2")
-    talk(new, cloud)
+    synchronise(new, cloud)
     assert values(new) == {"desired/sp": 70}
 
 
 def test_gateway_restored_from_an_old_disk_recovers_its_later_changes() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     gateway.replica.write({"reported/a": 1, "desired/a": 1}, 1_000)
-    talk(gateway, cloud)
-    copy = gateway.saved()
+    synchronise(gateway, cloud)
+    copy = gateway.to_saved()
     gateway.replica.write({"reported/a": 2, "desired/b": 2}, 2_000)
-    talk(gateway, cloud)
+    synchronise(gateway, cloud)
     restored = end("gw/1", copy)
     restored.replica.write({"reported/c": 3}, 3_000)
-    talk(restored, cloud)
+    synchronise(restored, cloud)
     expected = {"reported/a": 2, "desired/a": 1, "desired/b": 2, "reported/c": 3}
     assert values(restored) == values(cloud) == expected
     assert restored.replica.site != "gw/1"

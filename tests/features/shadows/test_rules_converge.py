@@ -8,7 +8,7 @@ from typing import Any, get_args
 
 import pytest
 
-from gateway.core.both_changed import BothChanged, is_alike, read, read_all, write
+from gateway.core.conflict_resolution import BothChanged, is_equal_under_rule, read, read_all, write
 from gateway.core.replica import Replica, State
 from tests.seeds import seeds
 
@@ -31,13 +31,13 @@ def document(dice: random.Random, depth: int = 2) -> Any:
     return scalar(dice)
 
 
-def edited(dice: random.Random, value: Any) -> Any:
+def random_edit(dice: random.Random, value: Any) -> Any:
     """Return the value after a typical manual edit, which mostly changes a single field."""
     if isinstance(value, dict) and value and dice.random() < 0.8:
         name = dice.choice(sorted(value))
         if dice.random() < 0.2:
             return {key: child for key, child in value.items() if key != name}
-        return {**value, name: edited(dice, value[name])}
+        return {**value, name: random_edit(dice, value[name])}
     if isinstance(value, list) and dice.random() < 0.8:
         return [element for element in value if dice.random() < 0.8] + [scalar(dice)]
     return None if dice.random() < 0.1 else document(dice)
@@ -66,26 +66,26 @@ class World:
             decides = self.dice.random() < 0.5
             write(replica, PATH, value, self.rule, now_ms, decides=decides)
             if decides or self.rule in {"fields", "sum", "set"}:
-                self.wrote(replica, value)
+                self.check_read_back(replica, value)
             return
-        update = replica.news_for(self.dice.choice([{}, other.seen]))
+        update = replica.update_for(self.dice.choice([{}, other.seen]))
         self.late.append((other, update))
         if self.dice.random() < 0.7:
             to, update = self.dice.choice(self.late)
             to.merge(update)
 
-    def wrote(self, replica: Replica, value: Any) -> None:
+    def check_read_back(self, replica: Replica, value: Any) -> None:
         """Check that the writer reads back its own value, unless the rule prefers another site."""
         if self.rule not in {"gateway", "cloud"}:
             actual = self.value(replica)
-            assert actual == value or is_alike(_set_like(actual), _set_like(value), self.rule)
+            assert actual == value or is_equal_under_rule(_set_like(actual), _set_like(value), self.rule)
 
-    def settle(self) -> None:
+    def converge(self) -> None:
         for _ in range(2 * len(self.sites)):
             for replica in self.sites:
                 for other in self.sites:
                     if replica is not other:
-                        other.merge(replica.news_for(other.seen))
+                        other.merge(replica.update_for(other.seen))
 
 
 def _set_like(value: Any) -> Any:
@@ -99,10 +99,10 @@ def _set_like(value: Any) -> Any:
 @seeds(1, of=100)
 def test_all_sites_converge(seed: int, rule: BothChanged) -> None:
     for number in range(HISTORIES):
-        world = World(random.Random(f"{seed}/{number}/{rule}"), rule, edited)
+        world = World(random.Random(f"{seed}/{number}/{rule}"), rule, random_edit)
         for _ in range(world.dice.choice([5, 20, 40])):
             world.step()
-        world.settle()
+        world.converge()
         first, *others = [read(replica, PATH, rule) for replica in world.sites]
         assert all(repr(other) == repr(first) for other in others)
         assert dict(read_all(world.sites[0], "documents", rule)) == (
@@ -122,10 +122,10 @@ def test_sum_rule_neither_loses_nor_duplicates_increments(seed: int) -> None:
 
         world = World(random.Random(f"{seed}/{number}"), "sum", count)
         write(world.sites[0], PATH, counted, "sum", 1_000)
-        world.settle()
+        world.converge()
         for _ in range(40):
             world.step()
-        world.settle()
+        world.converge()
         assert [world.value(replica) for replica in world.sites] == [counted] * len(world.sites)
 
 
@@ -145,8 +145,8 @@ def test_set_rule_keeps_added_elements_and_drops_removed_ones(seed: int) -> None
 
         world = World(random.Random(f"{seed}/{number}"), "set", change)
         write(world.sites[0], PATH, [], "set", 1_000)
-        world.settle()
+        world.converge()
         for _ in range(40):
             world.step()
-        world.settle()
+        world.converge()
         assert [world.value(replica) for replica in world.sites] == [sorted(expected)] * len(world.sites)

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.replica import News
+from gateway.core.replica import ReplicaUpdate
 from gateway.features.shadows.api import ShadowView
 from gateway.features.shadows.cli import _row
-from gateway.features.shadows.messages import decode, encode_news
+from gateway.features.shadows.messages import decode, encode_update
 from gateway.terminal.text import table
 from tests.pipeline.plan.site_errors import errors_in
 
 PAGE = (Path(__file__).parents[3] / "docs" / "shadow.md").read_text()
-AROUND = """
+BASE_CONFIG = """
 version: 1
 gateway: {name: gw}
 links: {plc: {driver: modbus, host: 10.0.0.1}}
@@ -28,15 +28,15 @@ cluster: {name: plant, member: 1, members: {1: "10.0.0.1:7400", 2: "10.0.0.2:740
 
 @pytest.mark.parametrize("example", re.findall(r"```yaml\n(sync:.*?)```", PAGE, re.DOTALL))
 def test_example_has_no_error(example: str, tmp_path: Path) -> None:
-    (tmp_path / "gateway.yaml").write_text(AROUND + example)
+    (tmp_path / "gateway.yaml").write_text(BASE_CONFIG + example)
     assert errors_in(tmp_path) == ()
 
 
 def test_example_message_round_trips() -> None:
     [example] = re.findall(r"```json\n(\{\"from\".*?)```", PAGE, re.DOTALL)
     update = decode(example.encode())
-    assert isinstance(update, News)
-    assert json.loads(encode_news(update)) == json.loads(example)
+    assert isinstance(update, ReplicaUpdate)
+    assert json.loads(encode_update(update)) == json.loads(example)
 
 
 def test_example_table_matches_the_real_output() -> None:

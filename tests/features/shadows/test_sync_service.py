@@ -36,12 +36,12 @@ SET_70 = Command(
 )
 
 
-def compiled(tmp_path: Path, rule: str = "newest") -> Compiled:
+def compile_config(tmp_path: Path, rule: str = "newest") -> Compiled:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("RULE", rule))
     return compile_site(load(tmp_path, kinds()))
 
 
-class Room:
+class SyncRig:
     """A sync service with its hub, a fake device that accepts commands, and a fake uplink."""
 
     def __init__(self, site: Compiled, disk: FaultyFileSystem | None = None) -> None:
@@ -52,13 +52,13 @@ class Room:
         self.connection = 1
         self.is_leading = True
         self.sent: list[dict[str, Any]] = []
-        self.asked: list[tuple[str, Any]] = []  # commands that reached the device
-        self.refuses: tuple[Outcome, RefusalCause, str] | None = None
+        self.writes: list[tuple[str, Any]] = []  # commands that reached the device
+        self.rejection: tuple[Outcome, RefusalCause, str] | None = None
         self.values: dict[str, Any] = {"sp": 50, "mode": 1, "temp": 20}
         self.tasks: set[asyncio.Task[None]] = set()
         self.acknowledged = 0
 
-    async def start(self) -> Room:
+    async def start(self) -> SyncRig:
         self.service = SyncService(
             commands=self,
             read=self._read,
@@ -87,10 +87,10 @@ class Room:
             self.rig.put(layout, *values, quality=quality)
 
     async def execute(self, command: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
-        if self.refuses is not None:
-            outcome, cause, reason = self.refuses
+        if self.rejection is not None:
+            outcome, cause, reason = self.rejection
             return CommandResult(id="", outcome=outcome, cause=cause, reason=reason)
-        self.asked.append((command.tag, command.value))
+        self.writes.append((command.tag, command.value))
         self.values[command.tag] = command.value
         return CommandResult(id="", outcome=Outcome.SENT)
 
@@ -129,12 +129,12 @@ class Room:
     def now_ms(self, ago_s: float = 0) -> int:
         return self.rig.clock.now_ns // 1_000_000 - int(ago_s * 1000)
 
-    def hear(self, message: object, *, retained: bool = False) -> None:
+    def receive(self, message: object, *, retained: bool = False) -> None:
         def acknowledge() -> None:
             self.acknowledged += 1
 
         payload = message if isinstance(message, bytes) else msgspec.json.encode(message)
-        self.service.hear(
+        self.service.on_message(
             CommandMessage(
                 uplink="cloud",
                 topic=f"{TOPIC}/set",
@@ -145,13 +145,15 @@ class Room:
             )
         )
 
-    def shown(self, tag: str = "sp") -> Any:
+    def view(self, tag: str = "sp") -> Any:
         [view] = [
-            candidate for candidate in self.service._pages.listed().tags if candidate.name == f"press/{tag}"
+            candidate
+            for candidate in self.service._pages.list_page().tags
+            if candidate.name == f"press/{tag}"
         ]
         return view
 
-    def told(self, part: str) -> dict[str, Any]:
+    def published(self, part: str) -> dict[str, Any]:
         """Return one section of the shadow as the peer sees it, by replaying all sent messages."""
         section: dict[str, Any] = {}
         for message in self.sent:
@@ -164,16 +166,16 @@ class Room:
 
 def test_recent_desired_value_is_written_and_old_one_is_not(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
-        assert rig.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
-        rig.hear({"t": rig.now_ms(5), "desired": {"sp": 80, "mode": "off"}})
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        assert rig.published("reported") == {"sp": 50, "mode": 1, "temp": 20}
+        rig.receive({"t": rig.now_ms(5), "desired": {"sp": 80, "mode": "off"}})
         await rig.seconds(3)
-        assert sorted(rig.asked) == [("mode", 0), ("sp", 80)]
-        assert rig.told("delta") == {}
-        rig.hear({"t": rig.now_ms(31), "desired": {"sp": 90}})
+        assert sorted(rig.writes) == [("mode", 0), ("sp", 80)]
+        assert rig.published("delta") == {}
+        rig.receive({"t": rig.now_ms(31), "desired": {"sp": 90}})
         await rig.seconds(2)
-        assert rig.shown().desired == 80  # a newer change takes precedence
-        rig.hear(
+        assert rig.view().desired == 80  # a newer change takes precedence
+        rig.receive(
             {
                 "from": "cloud",
                 "has": {"cloud": 5},
@@ -181,7 +183,7 @@ def test_recent_desired_value_is_written_and_old_one_is_not(tmp_path: Path) -> N
             }
         )
         await rig.seconds(2)
-        assert "read-only" in rig.shown("temp").delta
+        assert "read-only" in rig.view("temp").delta
         assert rig.acknowledged == 3
 
     run(main())
@@ -189,89 +191,89 @@ def test_recent_desired_value_is_written_and_old_one_is_not(tmp_path: Path) -> N
 
 def test_desired_value_for_an_offline_device_is_written_only_while_recent(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
-        rig.refuses = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        rig.rejection = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
         await rig.seconds(3)
-        assert rig.shown().delta == "press is offline: no answer"
-        rig.refuses = None
+        assert rig.view().delta == "press is offline: no answer"
+        rig.rejection = None
         await rig.seconds(8)
-        assert rig.asked == [("sp", 80)]
-        rig.refuses = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 90}})
+        assert rig.writes == [("sp", 80)]
+        rig.rejection = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 90}})
         await rig.seconds(40)
-        rig.refuses = None
+        rig.rejection = None
         await rig.seconds(40)
-        assert rig.asked == [("sp", 80)]
-        assert "confirm it" in rig.told("delta")["sp"]
+        assert rig.writes == [("sp", 80)]
+        assert "confirm it" in rig.published("delta")["sp"]
 
     run(main())
 
 
 def test_command_with_an_unknown_outcome_is_not_retried(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
-        rig.refuses = (Outcome.UNKNOWN, RefusalCause.DEVICE, "no answer in time")
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        rig.rejection = (Outcome.UNKNOWN, RefusalCause.DEVICE, "no answer in time")
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
         await rig.seconds(2)
-        rig.refuses = None
+        rig.rejection = None
         await rig.seconds(10)
-        assert rig.asked == []
-        assert rig.shown().delta == "no answer in time"
+        assert rig.writes == []
+        assert rig.view().delta == "no answer in time"
 
     run(main())
 
 
 def test_local_command_becomes_the_desired_value_and_is_not_written_twice(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
+        rig = await SyncRig(compile_config(tmp_path)).start()
         rig.service.commanded(SET_70, SET_70.result(Outcome.SENT))
         await asyncio.sleep(0.5)  # the device has not been read again yet
-        assert rig.told("desired") == {"sp": 70}
+        assert rig.published("desired") == {"sp": 70}
         rig.values["sp"] = 70
         await rig.seconds(2)
-        assert (rig.asked, rig.told("delta")) == ([], {})
+        assert (rig.writes, rig.published("delta")) == ([], {})
 
     run(main())
 
 
 def test_value_that_the_device_changes_later_is_a_delta(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
         await rig.seconds(3)
         rig.values["sp"] = 70  # changed by an operator at the machine
         await rig.seconds(3)
-        assert rig.asked == [("sp", 80)]
-        assert "now reports a different one" in rig.told("delta")["sp"]
-        assert rig.told("reported")["sp"] == 70
+        assert rig.writes == [("sp", 80)]
+        assert "now reports a different one" in rig.published("delta")["sp"]
+        assert rig.published("reported")["sp"] == 70
 
     run(main())
 
 
 def test_bad_value_is_not_reported_as_a_value(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
+        rig = await SyncRig(compile_config(tmp_path)).start()
         rig.scan(BAD | COMM_LOST)
         await asyncio.sleep(0.5)
         await asyncio.gather(*rig.tasks)
-        assert rig.told("quality") == dict.fromkeys(["sp", "mode", "temp"], "bad/comm-lost")
-        assert rig.told("reported") == {}
+        assert rig.published("quality") == dict.fromkeys(["sp", "mode", "temp"], "bad/comm-lost")
+        assert rig.published("reported") == {}
         await rig.seconds(1)
-        assert (rig.told("quality"), rig.told("reported")["sp"]) == ({}, 50)
+        assert (rig.published("quality"), rig.published("reported")["sp"]) == ({}, 50)
 
     run(main())
 
 
 def test_shadow_can_be_emptied_and_filled_again(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
+        rig = await SyncRig(compile_config(tmp_path)).start()
         for desired in (80, None, 90):
-            rig.hear({"t": rig.now_ms(), "desired": None if desired is None else {"sp": desired}})
+            rig.receive({"t": rig.now_ms(), "desired": None if desired is None else {"sp": desired}})
             await rig.seconds(3)
-            assert rig.told("desired") == ({} if desired is None else {"sp": desired})
-        assert rig.asked == [("sp", 80), ("sp", 90)]
-        rig.hear({"t": rig.now_ms() // 1000, "desired": {"sp": 1}})
+            assert rig.published("desired") == ({} if desired is None else {"sp": desired})
+        assert rig.writes == [("sp", 80), ("sp", 90)]
+        rig.receive({"t": rig.now_ms() // 1000, "desired": {"sp": 1}})
         assert "may be seconds" in rig.service.status().last_unusable
 
     run(main())
@@ -279,17 +281,17 @@ def test_shadow_can_be_emptied_and_filled_again(tmp_path: Path) -> None:
 
 def test_duplicate_message_is_executed_once(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
+        rig = await SyncRig(compile_config(tmp_path)).start()
         at = rig.now_ms()
         changes = [{"at": at, "desired": {"sp": 80}}, {"at": at, "by": "other", "reported": {"sp": 999}}]
         message = {"from": "cloud", "has": {"cloud": at, "other": at}, "changes": changes}
-        rig.hear(message)
-        rig.hear(message)
+        rig.receive(message)
+        rig.receive(message)
         await rig.seconds(2)
-        rig.hear(message)
+        rig.receive(message)
         await rig.seconds(2)
-        assert rig.asked == [("sp", 80)]
-        assert rig.told("reported")["sp"] == 80  # only the gateway may set reported values
+        assert rig.writes == [("sp", 80)]
+        assert rig.published("reported")["sp"] == 80  # only the gateway may set reported values
 
     run(main())
 
@@ -297,9 +299,9 @@ def test_duplicate_message_is_executed_once(tmp_path: Path) -> None:
 def test_message_is_acknowledged_once_it_is_on_disk(tmp_path: Path) -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
-        rig = await Room(compiled(tmp_path), disk).start()
+        rig = await SyncRig(compile_config(tmp_path), disk).start()
         disk.write_error = errno.EIO
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
         await rig.seconds(2)
         assert rig.acknowledged == 0
         assert "cannot be written" in rig.service.health().warnings[0]
@@ -312,14 +314,14 @@ def test_message_is_acknowledged_once_it_is_on_disk(tmp_path: Path) -> None:
 
 def test_desired_value_is_written_once_the_clock_is_synchronised(tmp_path: Path) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
-        rig.refuses = (Outcome.REJECTED, RefusalCause.AGE, "our clock is not synchronised")
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        rig = await SyncRig(compile_config(tmp_path)).start()
+        rig.rejection = (Outcome.REJECTED, RefusalCause.AGE, "our clock is not synchronised")
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
         await rig.seconds(3)
-        assert rig.shown().delta == "our clock is not synchronised"
-        rig.refuses = None
+        assert rig.view().delta == "our clock is not synchronised"
+        rig.rejection = None
         await rig.seconds(5)
-        assert rig.asked == [("sp", 80)]
+        assert rig.writes == [("sp", 80)]
 
     run(main())
 
@@ -328,7 +330,7 @@ def test_invalid_messages_are_logged_once_per_reason(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def main() -> None:
-        rig = await Room(compiled(tmp_path)).start()
+        rig = await SyncRig(compile_config(tmp_path)).start()
         before = rig.service.status()
         for message in (
             b'{"desired":{"sp"', b'{"desired":{"sp"', b"\xff", b"[]", b"{}", b'{"desired":1}',
@@ -338,8 +340,8 @@ def test_invalid_messages_are_logged_once_per_reason(
             b'{"from":"c","has":{"c":7},"changes":[{"by":"c","at":7,"other":{}}, 5]}',
             b'{"from":"c","has":{"c":1e999}}', b'{"t":9000000000000,"desired":{"sp":1}}', b"[]",
         ):  # fmt: skip
-            rig.hear(message)
-        rig.hear({"desired": {"sp": 1}}, retained=True)
+            rig.receive(message)
+        rig.receive({"desired": {"sp": 1}}, retained=True)
         await rig.seconds(1)
         reasons = [
             record.reason for record in caplog.records if "invalid shadow message ignored" in record.message
@@ -347,7 +349,7 @@ def test_invalid_messages_are_logged_once_per_reason(
         assert len(reasons) == len(set(reasons)) > 10, "the log has each once"
         assert rig.service.status().unusable_messages_total == 18
         assert rig.acknowledged == 18
-        assert (rig.asked, rig.shown().desired) == ([], None)
+        assert (rig.writes, rig.view().desired) == ([], None)
         assert before.differing == rig.service.status().differing == 0
 
     run(main())
@@ -355,53 +357,53 @@ def test_invalid_messages_are_logged_once_per_reason(
 
 def test_desired_value_survives_a_restart_but_is_not_written_automatically(tmp_path: Path) -> None:
     async def main() -> None:
-        disk, site = FaultyFileSystem(), compiled(tmp_path)
-        rig = await Room(site, disk).start()
-        rig.hear({"desired": {"sp": 80}})  # no timestamp, so its age is unknown
+        disk, site = FaultyFileSystem(), compile_config(tmp_path)
+        rig = await SyncRig(site, disk).start()
+        rig.receive({"desired": {"sp": 80}})  # no timestamp, so its age is unknown
         await rig.seconds(1)
         assert rig.acknowledged == 1
-        restarted = await Room(site, disk).start()  # as after a power cut
+        restarted = await SyncRig(site, disk).start()  # as after a power cut
         await restarted.seconds(2)
-        assert restarted.shown().desired == 80
-        assert "confirm it" in restarted.shown().delta
-        assert restarted.asked == []
+        assert restarted.view().desired == 80
+        assert "confirm it" in restarted.view().delta
+        assert restarted.writes == []
 
     run(main())
 
 
 def test_no_delta_before_the_device_is_read(tmp_path: Path) -> None:
     async def main() -> None:
-        disk, site = FaultyFileSystem(), compiled(tmp_path)
-        rig = await Room(site, disk).start()
-        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        disk, site = FaultyFileSystem(), compile_config(tmp_path)
+        rig = await SyncRig(site, disk).start()
+        rig.receive({"t": rig.now_ms(), "desired": {"sp": 80}})
         await rig.seconds(3)
         await rig.service.stop()
-        restarted = Room(site, disk)
+        restarted = SyncRig(site, disk)
         restarted.rig.clock.now_ns += 3600 * S
         restarted.values["sp"] = None  # not read yet
         await restarted.start()
         await restarted.seconds(2)
-        assert restarted.shown().delta == ""
+        assert restarted.view().delta == ""
         restarted.values["sp"] = 80
         await restarted.seconds(2)
         assert not any("delta" in group for message in restarted.sent for group in message.get("changes", []))
-        assert restarted.asked == []
+        assert restarted.writes == []
 
     run(main())
 
 
 def test_local_command_is_not_written_again_after_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
-        disk, site = FaultyFileSystem(), compiled(tmp_path)
-        rig = await Room(site, disk).start()
+        disk, site = FaultyFileSystem(), compile_config(tmp_path)
+        rig = await SyncRig(site, disk).start()
         rig.service.commanded(SET_70, SET_70.result(Outcome.SENT))
         await rig.seconds(1)
-        restarted = Room(site, disk)
+        restarted = SyncRig(site, disk)
         restarted.values["sp"] = 60  # changed by an operator at the machine
         await restarted.start()
         await restarted.seconds(3)
-        assert restarted.asked == []
-        assert "now reports a different one" in restarted.shown().delta
+        assert restarted.writes == []
+        assert "now reports a different one" in restarted.view().delta
 
     run(main())
 
@@ -409,13 +411,13 @@ def test_local_command_is_not_written_again_after_a_restart(tmp_path: Path) -> N
 def test_damaged_state_file_is_reported_and_the_shadow_is_rebuilt(tmp_path: Path) -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
-        rig = await Room(compiled(tmp_path), disk).start()
+        rig = await SyncRig(compile_config(tmp_path), disk).start()
         await rig.service.stop()
         disk.entries[STATE / "shadows"].content[20] ^= 1
-        restarted = await Room(compiled(tmp_path), disk).start()
+        restarted = await SyncRig(compile_config(tmp_path), disk).start()
         await restarted.seconds(2)
         assert "is corrupt" in restarted.service.health().warnings[0]
-        assert restarted.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
+        assert restarted.published("reported") == {"sp": 50, "mode": 1, "temp": 20}
         assert restarted.sent[0]["from"] != rig.sent[0]["from"]
 
     run(main())
@@ -423,15 +425,15 @@ def test_damaged_state_file_is_reported_and_the_shadow_is_rebuilt(tmp_path: Path
 
 def test_conflict_rule_decides_when_both_sides_changed_while_disconnected(tmp_path: Path) -> None:
     async def resolve(rule: str) -> tuple[Any, Any]:
-        rig = await Room(compiled(tmp_path, rule)).start()
+        rig = await SyncRig(compile_config(tmp_path, rule)).start()
         [site] = [message["from"] for message in rig.sent[-1:]]
         rig.connection = 0
         await rig.seconds(1)
         address, shadow = next(iter(rig.service._devices.shadows()))
-        shadow.want("sp", 70, rig.now_ms())
+        shadow.set_desired("sp", 70, rig.now_ms())
         await rig.seconds(1)
         at = rig.now_ms()
-        rig.hear(
+        rig.receive(
             {
                 "from": "cloud",
                 "has": {"cloud": at},
@@ -440,7 +442,7 @@ def test_conflict_rule_decides_when_both_sides_changed_while_disconnected(tmp_pa
         )
         await rig.seconds(2)
         assert (site.startswith("gw/"), address.uplink) == (True, "cloud")
-        return rig.shown().desired, rig.shown().choices
+        return rig.view().desired, rig.view().choices
 
     async def main() -> None:
         assert await resolve("newest") == (90, ())

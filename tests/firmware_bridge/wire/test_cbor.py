@@ -6,17 +6,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from firmware_bridge.wire.cbor import DEPTH_MAX, CborError, decode, encode, pairs_of
+from firmware_bridge.wire.cbor import DEPTH_MAX, CborError, decode, encode, map_entries
 from tests.declared_limits import reaches
 
-BOTH_WAYS = [
+ROUND_TRIP_VECTORS = [
     ("00", 0), ("17", 23), ("1818", 24), ("1903e8", 1000), ("1b000000e8d4a51000", 10**12),
     ("1bffffffffffffffff", 2**64 - 1), ("3863", -100), ("3bffffffffffffffff", -(2**64)),
     ("f4", False), ("f5", True), ("f6", None), ("fb3ff199999999999a", 1.1),
     ("4401020304", b"\x01\x02\x03\x04"), ("62c3bc", "ü"), ("80", []), ("83010203", [1, 2, 3]),
     ("a26161016162820203", {"a": 1, "b": [2, 3]}),
 ]  # fmt: skip
-READ = [
+DECODE_ONLY_VECTORS = [
     ("f93c00", 1.0), ("f97bff", 65504.0), ("f90001", 5.960464477539063e-8), ("fa47c35000", 100000.0),
     ("f7", None), ("9f018202039f0405ffff", [1, [2, 3], [4, 5]]),
     ("bf61610161629f0203ffff", {"a": 1, "b": [2, 3]}),
@@ -25,13 +25,13 @@ READ = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("octets", "value"), BOTH_WAYS)
+@pytest.mark.parametrize(("octets", "value"), ROUND_TRIP_VECTORS)
 def test_vectors_encode_and_decode(octets, value):
     assert decode(bytes.fromhex(octets)) == value
     assert encode(value).hex() == octets
 
 
-@pytest.mark.parametrize(("octets", "value"), READ)
+@pytest.mark.parametrize(("octets", "value"), DECODE_ONLY_VECTORS)
 def test_other_encodings_from_boards_are_decoded(octets, value):
     assert decode(bytes.fromhex(octets)) == value
 
@@ -43,13 +43,13 @@ def test_half_precision_nan_is_decoded():
 def test_unnamed_tasks_are_all_kept():
     """Zephyr sends unnamed tasks as a map with duplicate keys."""
     tasks = decode(bytes.fromhex("a3600160026161f5"))
-    assert pairs_of(tasks) == [("", 1), ("", 2), ("a", True)]
+    assert map_entries(tasks) == [("", 1), ("", 2), ("a", True)]
 
 
 @pytest.mark.parametrize("tasks", ["a260016002", "b80260016002", "bf60016002ff", "d863a260016002"])
 def test_duplicate_keys_are_kept_at_any_level(tasks):
     message = decode(bytes.fromhex(f"bf61749f{tasks}f7ff6272630aff"))
-    assert pairs_of(message["t"][0]) == [("", 1), ("", 2)]
+    assert map_entries(message["t"][0]) == [("", 1), ("", 2)]
     assert message == {"t": [{"": 2}, None], "rc": 10}
 
 

@@ -43,7 +43,7 @@ def test_console_output_inside_a_line_corrupts_only_that_message():
     reader = LineReader()
     assert reader.receive(first + b"[00:01] <inf> motor: on\n" + second) == [bytes(150)]
     assert reader.receive(first[:40] + b"<err> hot\r\n" + second) == []
-    assert reader.spoiled == 1
+    assert reader.corrupt == 1
     assert reader.receive(b"uart:~$ " + write_lines(ECHO)[0]) == [ECHO]
 
 
@@ -52,7 +52,7 @@ def test_message_after_an_incomplete_one_is_parsed():
     reader = LineReader()
     assert reader.receive(first) == []
     assert reader.receive(write_lines(ECHO)[0]) == [ECHO]
-    assert reader.spoiled == 1
+    assert reader.corrupt == 1
     assert reader.receive(second) == []
 
 
@@ -61,7 +61,7 @@ def test_wrong_checksum_or_length_is_discarded():
     assert reader.receive(write_lines(ECHO)[0].replace(b"ABAK", b"ABAL")) == []
     assert reader.receive(b"\x06\x09//8A\n") == []
     assert reader.receive(b"\x06\x09AAEA\n") == []
-    assert reader.spoiled == 3
+    assert reader.corrupt == 3
 
 
 @reaches("firmware_bridge.wire.serial_lines.LINE_BYTES_MAX")

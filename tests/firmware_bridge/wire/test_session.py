@@ -13,11 +13,11 @@ from gateway.core.errors import RemoteProtocolError
 S = 1_000_000_000
 
 
-def question(**keys):
+def echo_request(**keys):
     return Request(group=0, command=0, body={"d": "ho"}, **keys)
 
 
-def answer(sent, body, **changed):
+def response_to(sent, body, **changed):
     request = read_message(sent)
     fields = request._replace(operation=request.operation + 1, body=body, **changed)
     return write_message(fields, version=1)
@@ -29,7 +29,7 @@ def test_echo_request_encoding():
     Lengths and groups are big-endian.
     """
     session = SmpSession(first_number=6)
-    session.ask(question(is_write=True))
+    session.enqueue(echo_request(is_write=True))
     (sent,) = session.to_send(0)
     assert sent.hex() == "0a00000600000700" + "a1616462686f"
     (done,) = session.receive(bytes.fromhex("0b00000600000700" + "a1617262686f"), 1)
@@ -38,32 +38,32 @@ def test_echo_request_encoding():
 
 def test_one_request_at_a_time():
     session = SmpSession()
-    first, second = question(), question()
-    session.ask(first)
-    session.ask(second)
+    first, second = echo_request(), echo_request()
+    session.enqueue(first)
+    session.enqueue(second)
     (sent,) = session.to_send(0)
     assert session.to_send(0) == []
-    assert session.receive(answer(sent, {}), 1) == [first]
+    assert session.receive(response_to(sent, {}), 1) == [first]
     assert len(session.to_send(1)) == 1
 
 
 def test_late_response_is_not_matched_to_the_next_request():
     session = SmpSession()
-    session.ask(first := question(may_repeat=False, timeout_ns=S))
+    session.enqueue(first := echo_request(may_repeat=False, timeout_ns=S))
     (late,) = session.to_send(0)
     assert session.on_deadline(S) == [first]
     assert first.reason == "no response within 1 s"
-    session.ask(second := question())
+    session.enqueue(second := echo_request())
     (sent,) = session.to_send(S)
-    assert session.receive(answer(late, {"r": "late"}), S) == []
-    assert session.receive(answer(sent, {"r": "ho"}), S) == [second]
+    assert session.receive(response_to(late, {"r": "late"}), S) == []
+    assert session.receive(response_to(sent, {"r": "ho"}), S) == [second]
     assert second.answer == {"r": "ho"}
     assert session.late == 1
 
 
 def test_read_is_retried_unchanged_and_write_is_never_retried():
     session = SmpSession()
-    session.ask(request := question(timeout_ns=S, attempts=3))
+    session.enqueue(request := echo_request(timeout_ns=S, attempts=3))
     sent = session.to_send(0)
     assert session.on_deadline(S) == []
     assert session.to_send(S) == sent
@@ -71,7 +71,7 @@ def test_read_is_retried_unchanged_and_write_is_never_retried():
     assert session.to_send(2 * S) == sent
     assert session.on_deadline(3 * S) == [request]
     assert request.reason == "no response within 1 s, sent 3 times"
-    session.ask(change := question(is_write=True, may_repeat=False, timeout_ns=S))
+    session.enqueue(change := echo_request(is_write=True, may_repeat=False, timeout_ns=S))
     session.to_send(3 * S)
     assert session.on_deadline(4 * S) == [change]
     assert change.times_sent
@@ -79,12 +79,12 @@ def test_read_is_retried_unchanged_and_write_is_never_retried():
 
 def test_response_corrupted_by_console_output_is_counted_and_retried():
     session = SmpSession(line_byte_ns=1)
-    session.ask(request := question(timeout_ns=S))
+    session.enqueue(request := echo_request(timeout_ns=S))
     (line,) = session.to_send(0)
     (message,) = LineReader().receive(line)
-    (reply,) = write_lines(answer(message, {"r": "ho"}))
+    (reply,) = write_lines(response_to(message, {"r": "ho"}))
     assert session.receive(reply[:9] + b"<err> motor: hot\r\n" + reply[9:], 1) == []
-    assert session.spoiled == 1
+    assert session.corrupt == 1
     again_ns = session.deadline_ns()
     assert session.on_deadline(again_ns) == []
     assert session.to_send(again_ns) == [line]
@@ -99,67 +99,67 @@ def test_errors_of_both_protocol_versions_are_described():
         ({"err": {"group": 77, "rc": 3}}, "error 3 of group 77"),
         ({"rc": 300}, "error 300"),
     ):
-        session.ask(request := question())
+        session.enqueue(request := echo_request())
         (sent,) = session.to_send(0)
-        assert session.receive(answer(sent, body), 0) == [request]
-        assert request.refusal() == description
+        assert session.receive(response_to(sent, body), 0) == [request]
+        assert request.error_text() == description
         assert request.answer is None
 
 
 def test_return_code_zero_is_not_an_error():
     session = SmpSession()
-    session.ask(request := question())
+    session.enqueue(request := echo_request())
     (sent,) = session.to_send(0)
-    session.receive(answer(sent, {"rc": 0, "off": 3}), 0)
+    session.receive(response_to(sent, {"rc": 0, "off": 3}), 0)
     assert request.answer == {"rc": 0, "off": 3}
 
 
 def test_session_falls_back_to_the_original_protocol_version():
     session = SmpSession()
-    session.ask(request := question())
+    session.enqueue(request := echo_request())
     (sent,) = session.to_send(0)
     assert sent[0] >> 3 == 1
-    assert session.receive(answer(sent, {"rc": 13}), 0) == []
+    assert session.receive(response_to(sent, {"rc": 13}), 0) == []
     (sent,) = session.to_send(0)
     assert sent[0] >> 3 == 0
-    assert session.receive(answer(sent, {"r": "ho"}), 0) == [request]
+    assert session.receive(response_to(sent, {"r": "ho"}), 0) == [request]
 
 
 def test_request_to_a_busy_board_is_retried():
     session = SmpSession()
-    session.ask(request := question(is_write=True, may_repeat=False))
+    session.enqueue(request := echo_request(is_write=True, may_repeat=False))
     (sent,) = session.to_send(0)
-    assert session.receive(answer(sent, {"rc": 10}), 0) == []
+    assert session.receive(response_to(sent, {"rc": 10}), 0) == []
     assert session.deadline_ns() == BUSY_WAIT_NS
     assert session.on_deadline(BUSY_WAIT_NS) == []
     assert session.to_send(BUSY_WAIT_NS) == [sent]
-    assert session.receive(answer(sent, {}), BUSY_WAIT_NS) == [request]
+    assert session.receive(response_to(sent, {}), BUSY_WAIT_NS) == [request]
 
 
 def test_lost_connection_fails_all_requests():
     session = SmpSession()
-    session.ask(first := question())
-    session.ask(second := question())
+    session.enqueue(first := echo_request())
+    session.enqueue(second := echo_request())
     session.to_send(0)
     assert session.lost(0) == [first, second]
     assert (first.is_lost, first.times_sent, second.times_sent) == (True, 1, 0)
     assert session.deadline_ns() is None
-    assert session.held == 0
+    assert session.pending_count == 0
 
 
 def test_cancelled_request_is_not_sent():
     session = SmpSession()
-    session.ask(first := question())
-    session.ask(second := question())
+    session.enqueue(first := echo_request())
+    session.enqueue(second := echo_request())
     session.to_send(0)
-    session.give_up(second)
-    session.give_up(first)
+    session.abandon(second)
+    session.abandon(first)
     assert session.to_send(0) == []
 
 
 def test_lines_are_sent_at_the_serial_line_rate():
     session = SmpSession(line_byte_ns=86_806)
-    session.ask(Request(group=0, command=0, body={"d": "x" * 200}, timeout_ns=S))
+    session.enqueue(Request(group=0, command=0, body={"d": "x" * 200}, timeout_ns=S))
     lines, now_ns = session.to_send(0), 0
     while session._lines:
         assert session.to_send(now_ns) == []
@@ -174,13 +174,13 @@ def test_lines_are_sent_at_the_serial_line_rate():
 @given(st.binary(max_size=300), st.booleans())
 def test_arbitrary_bytes_do_not_break_the_session(octets, is_serial):
     session = SmpSession(line_byte_ns=1 if is_serial else None)
-    session.ask(request := question())
+    session.enqueue(request := echo_request())
     (sent,) = session.to_send(0)
     received = b"".join(write_lines(octets)) if is_serial else octets
     assert session.receive(received, 0) in ([], [request])
     if is_serial:
         (sent,) = LineReader().receive(sent)
-    reply = answer(sent, {"r": "ho"})
+    reply = response_to(sent, {"r": "ho"})
     if request.answer is None and request.error is None:
         assert session.receive(b"".join(write_lines(reply)) if is_serial else reply, 0) == [request]
 

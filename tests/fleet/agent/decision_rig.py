@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from gateway.fleet.agent.decisions import Situation, next_request, note_orders, updates_of
+from gateway.fleet.agent.decisions import Situation, next_request, record_orders, updates_of
 from gateway.fleet.agent.memory import InboxContents, RolloutNotes
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.manifest import Manifest, Needs
@@ -34,17 +34,17 @@ class Case:
     def change(self, **fields: Any) -> None:
         self.situation = replace(self.situation, **fields)
 
-    def installer_says(self, phase: Any, number: int = 1, attempt: int = 1) -> None:
+    def set_installer_phase(self, phase: Any, number: int = 1, attempt: int = 1) -> None:
         update = Update(rollout=number, phase=phase, attempt=attempt, since_ms=self.situation.now_ms)
         self.change(installer=InstallerStatus(updates=(update,)))
 
     @property
-    def said(self) -> list[str]:
+    def statuses(self) -> list[str]:
         return [f"{update.phase}: {update.reason}".strip(": ") for update in updates_of(self.situation)]
 
     def request(self, orders: Orders | None = None, *, is_unreached: bool = False) -> InstallRequest | None:
         if orders is not None:
-            note_orders(self.notes, updates_of(self.situation), orders)
+            record_orders(self.notes, updates_of(self.situation), orders)
         return next_request(self.situation, updates_of(self.situation), orders, is_unreached=is_unreached)
 
     def check_in(self, fleet: CoordinatedFleet, name: str) -> InstallRequest | None:

@@ -26,7 +26,7 @@ from gateway.fleet.agent.views import AgentView
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.joining import join, read_identity
-from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.report import Installed, Phase, Update
@@ -34,8 +34,8 @@ from gateway.fleet.rollout import Rollout
 from gateway.fleet.settings import FleetSettings
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import RunningServer
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 Fault = Callable[[BaseHTTPRequestHandler, bytes], bool]
 """A fault injector.
@@ -80,7 +80,7 @@ class WebServer(ThreadingHTTPServer):
             super().handle_error(request, client_address)
 
     @property
-    def pieces(self) -> list[tuple[str, int]]:
+    def chunk_requests(self) -> list[tuple[str, int]]:
         return [request for request in self.requests if request[0].startswith("/pieces/")]
 
 
@@ -98,21 +98,21 @@ class _Handler(BaseHTTPRequestHandler):
         if self.server.fault(self, data):
             return
         if not path.is_file():
-            answer(self, 404)
+            respond(self, 404)
         elif range_match:
-            answer(self, 206, data[first:], f"Content-Range: bytes {first}-{len(data) - 1}/{len(data)}")
+            respond(self, 206, data[first:], f"Content-Range: bytes {first}-{len(data) - 1}/{len(data)}")
         else:
-            answer(self, 200, data)
+            respond(self, 200, data)
 
     def do_POST(self) -> None:
         if not self.server.fault(self, self.rfile.read(int(self.headers["Content-Length"]))):
-            answer(self, 405)
+            respond(self, 405)
 
     def log_message(self, *_: Any) -> None:
         pass
 
 
-def answer(request: BaseHTTPRequestHandler, status: int, body: bytes = b"", *fields: str) -> bool:
+def respond(request: BaseHTTPRequestHandler, status: int, body: bytes = b"", *fields: str) -> bool:
     lines = [f"HTTP/1.1 {status} Test", f"Content-Length: {len(body)}", *fields, "", ""]
     request.wfile.write("\r\n".join(lines).encode() + body)
     return True
@@ -148,7 +148,7 @@ class JoinedGateway:
 
         `settings` are `FleetSettings` fields.
         """
-        self.locations = Locations.of(state)
+        self.locations = Locations.from_state_dir(state)
         if repository is not None:
             state.mkdir(parents=True, exist_ok=True)
             identity = Identity(gateway=state.name, group="plants", url=url)
@@ -187,12 +187,12 @@ class JoinedGateway:
         with self.log_path.open("ab") as log:
             process = self.process = subprocess.Popen([sys.executable, *args], stdout=log, stderr=log)
         try:
-            until(self.answers, lambda: f"the agent answers\n{self.log}")
+            until(self.is_responding, lambda: f"the agent answers\n{self.log}")
             yield self
         finally:
             process.terminate()
             try:
-                process.wait(patience(10))
+                process.wait(scaled_timeout(10))
             finally:
                 process.kill()
                 process.wait()
@@ -203,12 +203,14 @@ class JoinedGateway:
     def log(self) -> str:
         return self.log_path.read_text()
 
-    def ask(self, action: str = "status", **arguments: str) -> AgentView:
-        request = Question(action=action, by="anna", arguments=arguments)
-        return asyncio.run(ask(self.locations.agent_socket, request, AgentView, within_s=patience(30)))
+    def send_request(self, action: str = "status", **arguments: str) -> AgentView:
+        request = LocalRequest(action=action, by="anna", arguments=arguments)
+        return asyncio.run(
+            send_request(self.locations.agent_socket, request, AgentView, within_s=scaled_timeout(30))
+        )
 
     def update(self, rollout: Rollout) -> Update | None:
-        report = self.ask().report
+        report = self.send_request().report
         return (
             next((update for update in report.updates if update.rollout == rollout.number), None)
             if report
@@ -228,7 +230,7 @@ class JoinedGateway:
         assert update is not None
         return update
 
-    def take_request(self) -> InstallRequest:
+    def consume_request(self) -> InstallRequest:
         """Wait for an install request and consume it, as the installer does."""
         path = self.locations.request
         request = until(
@@ -238,7 +240,7 @@ class JoinedGateway:
         assert request is not None
         return request
 
-    def installer_says(self, rollout: Rollout, phase: Phase, reason: str = "", attempt: int = 1) -> None:
+    def set_installer_phase(self, rollout: Rollout, phase: Phase, reason: str = "", attempt: int = 1) -> None:
         """Write the installer's status file. The real installer needs a running gateway."""
         installed = Installed(
             kind=rollout.kind, name=rollout.name, version=rollout.version, rollout=rollout.number
@@ -247,18 +249,18 @@ class JoinedGateway:
         status = InstallerStatus(installed=(installed,) if phase == "kept" else (), updates=(update,))
         write_record(self.locations.installer_status, status)
 
-    def inbox_pieces(self) -> set[str]:
+    def inbox_chunks(self) -> set[str]:
         return {path.name for path in self.locations.inbox.glob("pieces/*/*")}
 
-    def answers(self) -> bool:
-        with contextlib.suppress(NotRunning):
-            return self.ask().report is not None
+    def is_responding(self) -> bool:
+        with contextlib.suppress(NotRunningError):
+            return self.send_request().report is not None
         return False
 
 
-def paired(server: RunningServer, name: str, url: str = "", **settings: Any) -> JoinedGateway:
+def paired_gateway(server: RunningServer, name: str, url: str = "", **settings: Any) -> JoinedGateway:
     """Return a gateway paired with a real fleet server. `url` overrides the server's own URL."""
-    pairing = server.begin_pairing(name, url=url)
+    pairing = server.start_pairing(name, url=url)
     server.admit(pairing.code)
     pairing.result()
     return JoinedGateway(pairing.locations.state, None, **settings)

@@ -30,12 +30,12 @@ def test_only_the_gateway_with_a_permit_starts() -> None:
 
 def test_server_reports_the_time_until_a_later_stage() -> None:
     fleet = CoordinatedFleet(["a", "b"], rollout(stages=("1", "all"), pause_s=86_400))
-    assert fleet.says("b", "fetching").turn_in_s == {}
+    assert fleet.report_phase("b", "fetching").turn_in_s == {}
     assert fleet.may_start("a")
-    assert fleet.says("b", "fetching").turn_in_s == {1: 86_400}
-    fleet.says("a", "kept")
+    assert fleet.report_phase("b", "fetching").turn_in_s == {1: 86_400}
+    fleet.report_phase("a", "kept")
     fleet.wait(400)
-    assert fleet.says("b", "waiting").turn_in_s == {1: 86_000}
+    assert fleet.report_phase("b", "waiting").turn_in_s == {1: 86_000}
 
 
 def test_unstaged_rollout_starts_offline_unless_the_server_withheld_it() -> None:
@@ -51,7 +51,10 @@ def test_stick_or_web_server_needs_no_permit_but_respects_the_window() -> None:
     assert Case(STAGED, is_paired=False).request() == install()
     case = Case(rollout(stages=("1",), windows=SUNDAYS))
     case.notes[1].is_imported = True
-    assert (case.said, case.request()) == (["waiting: its window opens on Sun 2027-01-03 02:00 UTC"], None)
+    assert (case.statuses, case.request()) == (
+        ["waiting: its window opens on Sun 2027-01-03 02:00 UTC"],
+        None,
+    )
     case.change(now_ms=MONDAY_MS - 22 * 3_600_000)
     assert case.request() == install()
 
@@ -68,11 +71,11 @@ def test_operator_overrides_stage_and_window_but_not_the_start_time() -> None:
 def test_failed_update_is_retried_only_with_a_higher_attempt_number(phase: str) -> None:
     fleet, case = CoordinatedFleet(["a", "b"], STAGED), Case(STAGED)
     assert case.check_in(fleet, "a") == install()
-    case.installer_says(phase)
+    case.set_installer_phase(phase)
     case.change(now_ms=MONDAY_MS + 10**9)
     assert case.request(Orders(start=(Permit(rollout=1),))) is None
-    assert (case.check_in(fleet, "a"), case.said) == (None, [phase])
-    fleet.ask("resume", rollout="1", retry="yes")
+    assert (case.check_in(fleet, "a"), case.statuses) == (None, [phase])
+    fleet.send_request("resume", rollout="1", retry="yes")
     assert case.check_in(fleet, "a") == install(attempt=2)
 
 
@@ -80,9 +83,9 @@ def test_retrying_update_becomes_ready_after_an_increasing_backoff() -> None:
     case = Case(rollout(), is_paired=False)
     for requests, pause_s in ((1, 600), (2, 1200), (30, 86_400)):
         case.notes[1].requests = requests
-        case.installer_says("retrying")
+        case.set_installer_phase("retrying")
         case.change(now_ms=case.situation.now_ms + 1000 * pause_s - 1)
-        assert (case.said, case.request()) == (["retrying"], None)
+        assert (case.statuses, case.request()) == (["retrying"], None)
         case.change(now_ms=case.situation.now_ms + 1)
         assert case.request() == install()
 
@@ -90,42 +93,43 @@ def test_retrying_update_becomes_ready_after_an_increasing_backoff() -> None:
 def test_updates_install_one_at_a_time_ordered_by_kind() -> None:
     case = Case(rollout(1, kind="firmware"), rollout(2, kind="release"), is_paired=False)
     assert case.request() == install(2)
-    case.installer_says("watching", 2)
+    case.set_installer_phase("watching", 2)
     assert case.request() is None
     case.change(
         installer=InstallerStatus(installed=(Installed(kind="release", name="r", version="2", rollout=2),))
     )
-    assert (case.said, case.request()) == (["kept", "ready"], install(1))
+    assert (case.statuses, case.request()) == (["kept", "ready"], install(1))
 
 
 def test_update_waits_only_for_its_dependencies() -> None:
     release, maps = rollout(1, kind="release", name="gw", windows=SUNDAYS), rollout(2, windows=SUNDAYS)
     configuration = rollout(3, kind="configuration")
-    assert Case(release, configuration, needs="1.0").said[1] == "ready"
+    assert Case(release, configuration, needs="1.0").statuses[1] == "ready"
     assert (
-        Case(release, configuration, needs="1.4").said[1] == "waiting: release gw 1.4 must be installed first"
+        Case(release, configuration, needs="1.4").statuses[1]
+        == "waiting: release gw 1.4 must be installed first"
     )
-    assert Case(maps, configuration).said[1] == "waiting: maps meters 1.4 must be installed first"
-    assert Case(replace(maps, number=4), configuration).said[1] == "ready"
+    assert Case(maps, configuration).statuses[1] == "waiting: maps meters 1.4 must be installed first"
+    assert Case(replace(maps, number=4), configuration).statuses[1] == "ready"
 
 
 def test_rollback_applies_to_an_installed_update_which_is_not_reinstalled() -> None:
     case, orders = Case(rollout()), Orders(go_back=(1,))
     assert case.request(orders) is None
     for phase in ("watching", "kept"):
-        case.installer_says(phase)
+        case.set_installer_phase(phase)
         assert case.request(orders) == InstallRequest(action="go_back", rollout=1)
-    case.installer_says("returned")
+    case.set_installer_phase("returned")
     case.change(is_paired=False)
     assert case.request(orders) is None
 
 
 def test_update_dropped_from_the_plan_is_reported_only_while_in_progress() -> None:
     case = Case(rollout(2), is_paired=False)
-    case.installer_says("watching", 1)
-    assert (case.said, case.request()) == (["watching", "ready"], None)
-    case.installer_says("failed", 1)
-    assert case.said == ["ready"]
+    case.set_installer_phase("watching", 1)
+    assert (case.statuses, case.request()) == (["watching", "ready"], None)
+    case.set_installer_phase("failed", 1)
+    assert case.statuses == ["ready"]
 
 
 def test_incomplete_download_reports_the_reason() -> None:
@@ -137,9 +141,13 @@ def test_incomplete_download_reports_the_reason() -> None:
         (InboxContents(trouble="altered", is_refused=True), "refused: altered"),
     ):
         case.notes[1].stock = stock
-        assert (case.said, case.request(Orders(start=(Permit(rollout=1),)))) == ([status], None)
-    assert Case(rollout(), offers=(Offer(rollout(), None, "x" * 9000),)).said == ["refused: " + "x" * 2000]
-    assert Case(rollout(), expires_ms=MONDAY_MS).said == ["waiting: the repository's signatures have expired"]
+        assert (case.statuses, case.request(Orders(start=(Permit(rollout=1),)))) == ([status], None)
+    assert Case(rollout(), offers=(Offer(rollout(), None, "x" * 9000),)).statuses == [
+        "refused: " + "x" * 2000
+    ]
+    assert Case(rollout(), expires_ms=MONDAY_MS).statuses == [
+        "waiting: the repository's signatures have expired"
+    ]
 
 
 def test_cluster_members_without_a_server_never_update_concurrently() -> None:
@@ -153,4 +161,4 @@ def test_cluster_members_without_a_server_never_update_concurrently() -> None:
     assert all(may_begin)
     assert min(apart_s) > 600 + 200
     away = Case(rollout(), is_paired=False, cluster=ClusterSeat(members=3, away=(2,)))
-    assert away.said == ["waiting: member 2 of its cluster is unreachable"]
+    assert away.statuses == ["waiting: member 2 of its cluster is unreachable"]

@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from gateway.aio.clock import SystemClock
-from gateway.fleet.agent import agent, process, supply
+from gateway.fleet.agent import agent, inbox_manager, process
 from gateway.fleet.agent.jobs import Import
 from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_view
 from gateway.fleet.cli.group import fleet
@@ -35,11 +35,11 @@ from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import verify
 from gateway.fleet.window_waiver import is_granted
 from tests.fleet import coordinated_fleet
-from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
+from tests.fleet.agent.support import JoinedGateway, WebServer, cut_after, noise, respond
 from tests.fleet.repositories import SignedRepository
 from tests.loaded_modules import assert_not_loaded, modules_loaded_by
-from tests.patience import within
 from tests.system.waiting import until
+from tests.timeouts import within
 
 MAPS = {"meter.yaml": b"tags: {}"}
 
@@ -66,26 +66,26 @@ def test_update_from_a_web_server_reaches_the_installer_and_inbox_is_cleaned(
     rollout = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("5", "all")))
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     with gateway.running():
-        gateway.ask("ask-now")
+        gateway.send_request("ask-now")
         # A plain web server issues no permits, so stages do not delay the update.
-        assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number)
+        assert gateway.consume_request() == InstallRequest(action="install", rollout=rollout.number)
         inbox, verified = FolderSource(gateway.locations.inbox), verify_as_installer(gateway)
         assert verified.offers[0].manifest
         assert verified.offers[0].manifest.content
         tree = unpack(verified.offers[0].manifest.content, FileStore(gateway.locations.store), inbox)
         assert [entry.path for entry in tree.entries] == ["meter.yaml"]
 
-        gateway.installer_says(rollout, "watching")
+        gateway.set_installer_phase(rollout, "watching")
         gateway.await_update(rollout, "watching")
-        assert gateway.inbox_pieces()
+        assert gateway.inbox_chunks()
         assert f"{rollout.number}         maps meters 1.4  watching" in command(gateway, "local").output
-        gateway.installer_says(rollout, "kept")
-        until(lambda: not gateway.inbox_pieces(), "the inbox is cleaned")
+        gateway.set_installer_phase(rollout, "kept")
+        until(lambda: not gateway.inbox_chunks(), "the inbox is cleaned")
         result = command(gateway, "local")
         assert (result.exit_code, result.output.splitlines()[-1]) == (0, "no pending updates")
         assert not gateway.locations.request.exists()
 
-    gateway.installer_says(rollout, "failed", "no values reach the broker")
+    gateway.set_installer_phase(rollout, "failed", "no values reach the broker")
     report = current_view(gateway.locations).report
     assert report is not None
     assert [entry.phase for entry in report.updates] == ["failed"]
@@ -110,17 +110,17 @@ def test_agent_exits_for_a_new_release_once_probation_ends(
     gateway = JoinedGateway(tmp_path / "pump-1", repository)
     programs, release = gateway.locations.programs, coordinated_fleet.rollout(kind="release")
     monkeypatch.setattr(process, "sys", SimpleNamespace(prefix=str(programs / "releases/old")))
-    monkeypatch.setattr(process, "LOOK_S", 0.01)
-    monkeypatch.setattr(agent, "STEP_S", 0.01)
-    gateway.installer_says(release, "watching")
+    monkeypatch.setattr(process, "POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(agent, "STEP_INTERVAL_S", 0.01)
+    gateway.set_installer_phase(release, "watching")
 
     async def main() -> None:
         task = asyncio.create_task(process.AgentProcess(gateway.locations, SystemClock()).run())
-        await asyncio.to_thread(until, gateway.answers, "the agent answers")
+        await asyncio.to_thread(until, gateway.is_responding, "the agent answers")
         programs.mkdir()
         (programs / "current").symlink_to("releases/new")
         assert not (await asyncio.wait([task], timeout=0.2))[0]
-        gateway.installer_says(release, "kept")
+        gateway.set_installer_phase(release, "kept")
         await within(10, task)
 
     asyncio.run(main())
@@ -134,8 +134,8 @@ def test_stick_import_survives_a_settings_change(
     gateway, stick = JoinedGateway(tmp_path / "pump-1", repository), tmp_path / "stick"
     stick.mkdir()
     export(repository.folder, stick, now_ms=repository.now_ms)
-    monkeypatch.setattr(process, "LOOK_S", 0.01)
-    run_job = supply.run_job
+    monkeypatch.setattr(process, "POLL_INTERVAL_S", 0.01)
+    run_job = inbox_manager.run_job
 
     async def slowly(job, *more):
         if job.gateway.settings.site == "north" and isinstance(job.task, Import):
@@ -143,13 +143,13 @@ def test_stick_import_survives_a_settings_change(
             await asyncio.sleep(0.5)
         return await run_job(job, *more)
 
-    monkeypatch.setattr(supply, "run_job", slowly)
+    monkeypatch.setattr(inbox_manager, "run_job", slowly)
 
     async def main() -> None:
         task = asyncio.create_task(process.AgentProcess(gateway.locations, SystemClock()).run())
         try:
-            await asyncio.to_thread(until, gateway.answers, "the agent answers")
-            view = await asyncio.to_thread(gateway.ask, "import", folder=str(update_folder(stick)))
+            await asyncio.to_thread(until, gateway.is_responding, "the agent answers")
+            view = await asyncio.to_thread(gateway.send_request, "import", folder=str(update_folder(stick)))
             assert [offer.rollout for offer in view.offers] == [rollout.number]
             assert view.report.site == "south"
         finally:
@@ -173,15 +173,15 @@ def test_download_resumes_after_disconnects_and_a_kill(
     server.fault = cut_after(400_000)
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     with gateway.running():
-        gateway.ask("ask-now")
+        gateway.send_request("ask-now")
         update = gateway.await_update(rollout, "waiting", "connection closed after 400.0 kB")
         assert 400_000 <= update.fetched_bytes < update.total_bytes
         assert gateway.process
         gateway.process.kill()
     with gateway.running():
-        assert gateway.take_request().rollout == rollout.number
-    large = server.pieces[-1][0]
-    assert [first for path, first in server.pieces if path == large] == [0, 400_000, 800_000]
+        assert gateway.consume_request().rollout == rollout.number
+    large = server.chunk_requests[-1][0]
+    assert [first for path, first in server.chunk_requests if path == large] == [0, 400_000, 800_000]
 
 
 @pytest.mark.long
@@ -196,7 +196,7 @@ def test_update_awaiting_its_window_downloads_off_peak_unless_requested(
         tmp_path / "pump-1", repository, server.url, cheap_minutes=(start_minute, start_minute + 60)
     )
     with gateway.running():
-        gateway.ask("ask-now")
+        gateway.send_request("ask-now")
         gateway.await_update(small, "waiting", "its window opens on")
         until(lambda: (entry := gateway.update(rollout)) and entry.total_bytes > 300_000, "it is sized up")
         assert (
@@ -205,14 +205,16 @@ def test_update_awaiting_its_window_downloads_off_peak_unless_requested(
         )
         assert not gateway.locations.request.exists()
         with pytest.raises(FleetError, match=f"found the roll-out '77', expected .*{rollout.number}"):
-            gateway.ask("install", rollout="77")
+            gateway.send_request("install", rollout="77")
 
-        gateway.ask("install", rollout=str(rollout.number))
-        assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number, by="anna")
-        gateway.installer_says(rollout, "failed", "the board is silent")
+        gateway.send_request("install", rollout=str(rollout.number))
+        assert gateway.consume_request() == InstallRequest(
+            action="install", rollout=rollout.number, by="anna"
+        )
+        gateway.set_installer_phase(rollout, "failed", "the board is silent")
         gateway.await_update(rollout, "failed")
         assert "ready" in command(gateway, "update-now", str(rollout.number)).output
-        assert gateway.take_request().by
+        assert gateway.consume_request().by
         assert is_granted(gateway.locations, rollout.number, time.time_ns() // 1_000_000)
 
 
@@ -224,25 +226,25 @@ def test_bad_input_is_rejected_with_a_reason_and_later_good_input_accepted(
     rollout = repository.roll_out("maps", "meters", "1.4", MAPS)
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     with gateway.running():
-        server.fault = lambda request, data: "timestamp" in request.path and answer(request, 200, data[:-9])
-        report = gateway.ask("ask-now").report
+        server.fault = lambda request, data: "timestamp" in request.path and respond(request, 200, data[:-9])
+        report = gateway.send_request("ask-now").report
         assert report
         assert "metadata/timestamp.json is corrupt" in report.trouble
 
-        server.fault = lambda request, data: "pieces" in request.path and answer(request, 200, data[::-1])
-        gateway.ask("ask-now")
+        server.fault = lambda request, data: "pieces" in request.path and respond(request, 200, data[::-1])
+        gateway.send_request("ask-now")
         gateway.await_update(unfit, "refused", "is built for riscv64")
         gateway.await_update(rollout, "refused", "is altered")
-        assert not gateway.inbox_pieces()
+        assert not gateway.inbox_chunks()
 
-        server.fault = lambda request, _: answer(request, 503)
+        server.fault = lambda request, _: respond(request, 503)
         result = command(gateway, "ask-now")
         assert result.exit_code == 1
         assert "last attempt failed" in result.output
 
         server.fault = lambda *_: False
-        assert not gateway.ask("ask-now").contact_trouble
-        assert gateway.take_request().rollout == rollout.number
+        assert not gateway.send_request("ask-now").contact_trouble
+        assert gateway.consume_request().rollout == rollout.number
 
 
 @pytest.mark.long
@@ -252,18 +254,18 @@ def test_new_keys_and_a_move_are_passed_to_the_installer(
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     repository.renew("root")
     with gateway.running():
-        gateway.ask("ask-now")
-        assert gateway.take_request().action == "refresh"
+        gateway.send_request("ask-now")
+        assert gateway.consume_request().action == "refresh"
         verify_as_installer(gateway)
     repository.roll_out("maps", "meters", "1.4", MAPS)
     repository.move("pump-1", source="plants", destination="labs")
     of_labs = repository.roll_out("maps", "meters", "2.0", MAPS, to="labs")
     with gateway.running():
-        gateway.ask("ask-now")
-        assert gateway.take_request().action == "refresh"  # and no update from its old group
+        gateway.send_request("ask-now")
+        assert gateway.consume_request().action == "refresh"  # and no update from its old group
         identity = gateway.locations.identity
         identity.write_text(identity.read_text().replace("plants", "labs"))
-        assert gateway.take_request().rollout == of_labs.number
+        assert gateway.consume_request().rollout == of_labs.number
 
 
 @pytest.mark.long
@@ -278,24 +280,24 @@ def test_stick_is_imported_according_to_the_setting_and_receives_reports(
     with gateway.running():
         if rule == "never":
             with pytest.raises(FleetError, match="does not accept USB sticks"):
-                gateway.ask("import", folder=str(folder))
-            assert not gateway.ask().sticks
+                gateway.send_request("import", folder=str(folder))
+            assert not gateway.send_request().sticks
             return
         if rule == "ask":
-            (stick,) = until(lambda: gateway.ask().sticks, "the stick is seen")
+            (stick,) = until(lambda: gateway.send_request().sticks, "the stick is seen")
             assert (stick.folder, stick.is_imported, gateway.update(rollout)) == (str(folder), False, None)
             with pytest.raises(FleetError, match="found no updates"):
-                gateway.ask("import", folder=str(repository.keys))
-            assert gateway.ask("import", folder=stick.folder).sticks[0].is_imported
-        assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number)
-        gateway.installer_says(rollout, "kept")
+                gateway.send_request("import", folder=str(repository.keys))
+            assert gateway.send_request("import", folder=stick.folder).sticks[0].is_imported
+        assert gateway.consume_request() == InstallRequest(action="install", rollout=rollout.number)
+        gateway.set_installer_phase(rollout, "kept")
 
         def phases() -> list[str]:
             return [entry.phase for signed in read_reports(folder).reports for entry in signed.report.updates]
 
         until(lambda: phases() == ["kept"], "the stick has the last report")
         shutil.rmtree(folder.parent)
-        until(lambda: not gateway.ask().sticks, "the stick is gone")
+        until(lambda: not gateway.send_request().sticks, "the stick is gone")
 
 
 @pytest.mark.long
@@ -309,9 +311,12 @@ def test_only_one_agent_runs_and_it_exits_after_leaving_the_fleet(
         second = subprocess.run(args, capture_output=True, text=True, check=False)
         assert (second.returncode, "another agent is running" in second.stderr) == (1, True)
         gateway.configure(site="south")
-        until(lambda: (report := gateway.ask().report) and report.site == "south", "new settings are taken")
+        until(
+            lambda: (report := gateway.send_request().report) and report.site == "south",
+            "new settings are taken",
+        )
         leave(gateway.locations)
-        until(lambda: gateway.ask().identity is None, "it has left")
+        until(lambda: gateway.send_request().identity is None, "it has left")
         gateway.locations.settings.unlink()
         assert gateway.process
         until(lambda: gateway.process and gateway.process.poll() == 0, "it ends")

@@ -10,13 +10,13 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from gateway.fleet.agent.upstream import certificate_end_ms
-from gateway.fleet.errors import SourceUnavailable
+from gateway.fleet.errors import SourceUnavailableError
 from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.report import Report
 from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ShareSettings
-from tests.fleet.agent.support import noise, paired
+from tests.fleet.agent.support import noise, paired_gateway
 from tests.fleet.server.servers import RunningServer
 from tests.system.waiting import LOOPBACK, until
 
@@ -33,27 +33,27 @@ def keeper(tmp_path: Path) -> Iterator[RunningServer]:
 def phases(server: RunningServer) -> dict[str, list[str]]:
     return {
         report.gateway: [update.phase for update in report.updates]
-        for report in server.ask("reports", list[Report])
+        for report in server.send_request("reports", list[Report])
     }
 
 
 def await_published(server: RunningServer, rollout: Rollout) -> None:
     until(
-        lambda: rollout.number in [view.number for view in server.ask("status", FleetView).rollouts],
+        lambda: rollout.number in [view.number for view in server.send_request("status", FleetView).rollouts],
         "published",
     )
 
 
 def test_certificate_is_renewed_before_and_after_expiry(keeper: RunningServer) -> None:
-    gateway = paired(keeper, "pump-1")
+    gateway = paired_gateway(keeper, "pump-1")
     first_ms, report = certificate_end_ms(gateway.locations), Report(gateway="pump-1", group="plants")
     with gateway.upstream() as upstream:
         for days, later_days in ((50, 0), (70, 70), (400, 400)):
             keeper.clock.shift_s = days * DAY_S
             assert upstream.check_in(report).publication
             assert round((certificate_end_ms(gateway.locations) - first_ms) / 1000 / DAY_S) == later_days
-        keeper.ask("shut-out", gateway="pump-1")
-        with pytest.raises(SourceUnavailable, match="pump-1 is shut out of this fleet"):
+        keeper.send_request("shut-out", gateway="pump-1")
+        with pytest.raises(SourceUnavailableError, match="pump-1 is shut out of this fleet"):
             upstream.check_in(report)
 
 
@@ -61,12 +61,14 @@ def test_certificate_is_renewed_before_and_after_expiry(keeper: RunningServer) -
 def test_two_gateways_share_a_download_update_in_turn_and_roll_back(keeper: RunningServer) -> None:
     stream = Address(LOOPBACK, int(keeper.view().stream.rpartition(":")[2]))
     first, second = (
-        paired(keeper, name, stream=stream, share=ShareSettings(listen=Address(LOOPBACK, free_port())))
+        paired_gateway(
+            keeper, name, stream=stream, share=ShareSettings(listen=Address(LOOPBACK, free_port()))
+        )
         for name in ("pump-1", "pump-2")
     )
     with first.running(), second.running():
         for gateway in (first, second):
-            gateway.ask("ask-now")
+            gateway.send_request("ask-now")
         image, policy = {"image.bin": noise(300_000)}, Policy(stages=("1", "all"))
         rollout = keeper.repository.roll_out("firmware", "board", "2", image, policy=policy)
         # The test does not make them poll: the stream notifies them.
@@ -78,20 +80,23 @@ def test_two_gateways_share_a_download_update_in_turn_and_roll_back(keeper: Runn
         until(lambda: first.locations.request.exists() or second.locations.request.exists(), "one begins")
         if second.locations.request.exists():
             first, second = second, first
-        assert sum(gateway.ask().line_bytes_total for gateway in (first, second)) < 1.2 * 300_000
-        assert first.take_request() == InstallRequest(action="install", rollout=rollout.number)
-        first.installer_says(rollout, "watching")
+        assert sum(gateway.send_request().line_bytes_total for gateway in (first, second)) < 1.2 * 300_000
+        assert first.consume_request() == InstallRequest(action="install", rollout=rollout.number)
+        first.set_installer_phase(rollout, "watching")
         until(lambda: ["watching"] in phases(keeper).values(), "the server hears of the trial")
-        second.ask("ask-now")
+        second.send_request("ask-now")
         assert not second.locations.request.exists()
 
-        first.installer_says(rollout, "kept")
-        assert second.take_request().rollout == rollout.number
-        second.installer_says(rollout, "failed", "the board is silent")
-        until(lambda: keeper.ask("status", FleetView).rollouts[0].state == "stopped", "the roll-out stops")
-        keeper.ask("return", rollout=str(rollout.number))
-        first.ask("ask-now")
-        assert first.take_request() == InstallRequest(action="go_back", rollout=rollout.number)
+        first.set_installer_phase(rollout, "kept")
+        assert second.consume_request().rollout == rollout.number
+        second.set_installer_phase(rollout, "failed", "the board is silent")
+        until(
+            lambda: keeper.send_request("status", FleetView).rollouts[0].state == "stopped",
+            "the roll-out stops",
+        )
+        keeper.send_request("return", rollout=str(rollout.number))
+        first.send_request("ask-now")
+        assert first.consume_request() == InstallRequest(action="go_back", rollout=rollout.number)
 
 
 @pytest.mark.long
@@ -101,18 +106,18 @@ def test_result_during_a_server_outage_is_reported_later(keeper: RunningServer) 
     keeper.configure(listen=Address(LOOPBACK, free_port()))
     keeper.start()
     keeper.await_serving()
-    gateway = paired(keeper, "pump-1", ask_s=2)
+    gateway = paired_gateway(keeper, "pump-1", ask_s=2)
     rollout = keeper.repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("1",)))
     await_published(keeper, rollout)
     with gateway.running():
-        assert gateway.take_request().rollout == rollout.number
+        assert gateway.consume_request().rollout == rollout.number
         keeper.stop()
-        gateway.installer_says(rollout, "kept")
-        until(lambda: gateway.ask().unreached_s, "it misses the server")
-        assert keeper.url in gateway.ask().contact_trouble
+        gateway.set_installer_phase(rollout, "kept")
+        until(lambda: gateway.send_request().unreached_s, "it misses the server")
+        assert keeper.url in gateway.send_request().contact_trouble
     keeper.start()
     with gateway.running():
         keeper.await_serving()
         until(lambda: phases(keeper) == {"pump-1": ["kept"]}, "the server is told")
-        until(lambda: not gateway.ask().unreached_s, "it has reached the server")
+        until(lambda: not gateway.send_request().unreached_s, "it has reached the server")
         assert not gateway.locations.request.exists()

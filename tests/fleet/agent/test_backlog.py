@@ -7,11 +7,11 @@ import pytest
 
 from gateway.features.documents.router import QueueStatus
 from gateway.features.documents.views import queue_view
-from gateway.fleet.agent.backlog import Component, RefusedMessages
+from gateway.fleet.agent.backlog import Component, RejectedMessages
 from gateway.fleet.agent.observation import Status, _condition_of
 from gateway.fleet.condition import Condition
 from gateway.fleet.condition_text import format_condition
-from gateway.pipeline.views.refused import RefusedList, RefusedTopicView
+from gateway.pipeline.views.rejected import RejectedList, RejectedTopicView
 
 NOW = "2026-01-01T12:00:00.123456789Z"
 
@@ -32,9 +32,9 @@ def documents(waiting: int, refused: int, held: str | None = None) -> dict[str, 
     return {"documents": {"destinations": [queue_view(queue, driver="hl7", now_ns=10**12, counters={})]}}
 
 
-def condition(*topics: RefusedTopicView, **fields: object) -> Condition:
+def condition(*topics: RejectedTopicView, **fields: object) -> Condition:
     status = msgspec.json.decode(msgspec.json.encode({"time": NOW, **fields}), type=Status)
-    rejected = msgspec.json.decode(msgspec.json.encode(RefusedList(topics=topics)), type=RefusedMessages)
+    rejected = msgspec.json.decode(msgspec.json.encode(RejectedList(topics=topics)), type=RejectedMessages)
     return _condition_of(status, rejected)
 
 
@@ -56,7 +56,7 @@ def test_each_queue_is_shown(fields, text) -> None:
 
 def test_nothing_is_counted_twice() -> None:
     since = "2026-01-01T11:00:00Z"
-    topic = RefusedTopicView(
+    topic = RejectedTopicView(
         uplink="cloud", topic="a", messages=4, size_bytes=40, since=since, reason="", is_resending=False
     )
     pending = {"uplink": 5, "destination": 20, "server": 300, "journal": 1}
@@ -72,7 +72,7 @@ def test_nothing_is_counted_twice() -> None:
 
 
 def test_rejected_messages_are_requested_only_if_there_may_be_any() -> None:
-    assert Component("uplink", "degraded").may_have_refused_messages
-    assert Component("uplink", "down", 2, "batches and messages").may_have_refused_messages
-    assert not Component("uplink", "ok", 2, "batches").may_have_refused_messages
+    assert Component("uplink", "degraded").may_have_rejected_messages
+    assert Component("uplink", "down", 2, "batches and messages").may_have_rejected_messages
+    assert not Component("uplink", "ok", 2, "batches").may_have_rejected_messages
     assert format_condition(_condition_of(Status(), None)).backlog == "unknown"

@@ -33,9 +33,9 @@ from tests.fleet.coordinated_fleet import rollout
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import Pairing, RunningServer
-from tests.patience import patience
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 INSTALLED = InstallerStatus(installed=(Installed(kind="configuration", name="site", version="2"),))
 
@@ -45,7 +45,7 @@ def digest(text):
 
 
 def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
-    locations, config_dir = Locations.of(tmp_path / "state"), tmp_path / "config"
+    locations, config_dir = Locations.from_state_dir(tmp_path / "state"), tmp_path / "config"
     locations.updates.mkdir(parents=True)
     config_dir.mkdir()
     detector, main = DriftDetector(locations), config_dir / "gateway.yaml"
@@ -87,8 +87,8 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
 @pytest.mark.parametrize("published_ms", [MONDAY_MS, MONDAY_MS - 21 * 3_600_000], ids=["closed", "open"])
 def test_a_window_cannot_open_while_the_clock_says_1970(published_ms):
     situation = {"now_ms": published_ms, "is_clock_behind": is_clock_behind(0, published_ms)}
-    assert Case(rollout(windows=SUNDAYS), **situation).said == [f"waiting: {CLOCK_IS_BEHIND}"]
-    assert Case(rollout(), **situation).said == ["ready"]
+    assert Case(rollout(windows=SUNDAYS), **situation).statuses == [f"waiting: {CLOCK_IS_BEHIND}"]
+    assert Case(rollout(), **situation).statuses == ["ready"]
 
 
 def test_a_small_configuration_is_fetched_onto_a_nearly_full_disk(tmp_path, monkeypatch):
@@ -120,14 +120,14 @@ def config(plant):  # noqa: F811
 def test_real_gateway_is_observed_through_an_update_an_edit_and_a_kill(make_gateway, config, tmp_path):  # noqa: F811
     gateway = make_gateway(config)
     site = JoinedSite(
-        Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
+        Locations.from_state_dir(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
     )
     observer = Observer(site.locations)
     gateway.start()
     until(lambda: observer.observe().condition.good_tags == 1, "a good tag")
     sent = f"# only a comment is new\n{json.dumps(config)}"
     site.offer("configuration", "site", "2", {"gateway.yaml": sent}, Policy(watch_s=1))
-    Installer(Machine.of(site.locations)).run()
+    Installer(Machine.from_locations(site.locations)).run()
     assert (site.installed(), observer.observe().condition.drift) == (["configuration site 2"], ())
     gateway.configure(config | {"fleet": {"ask": "2s"}})
     gateway.reload()
@@ -146,19 +146,19 @@ def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tm
     gateway = make_gateway(config)
     gateway.start()
     with contextlib.closing(RunningServer(tmp_path / "keeper")) as server:
-        pairing = Pairing(Locations.of(gateway.state), server.url, "gw")
+        pairing = Pairing(Locations.from_state_dir(gateway.state), server.url, "gw")
         server.admit(pairing.code)
         pairing.result()
         agent, state = JoinedGateway(gateway.state, None, ask_s=1), server.locations.state
 
         def view():
-            return server.ask("status", FleetView).gateways[0]
+            return server.send_request("status", FleetView).gateways[0]
 
         with agent.running():
             until(lambda: view().condition and view().condition.good_tags, "a report")
             assert view().attention == ()
-            assert b"gateway runs" in fetch_file(state, "gw", "log", patience(30))
-            save_support_file(state, "gw", tmp_path / "support.zip", patience(60))
+            assert b"gateway runs" in fetch_file(state, "gw", "log", scaled_timeout(30))
+            save_support_file(state, "gw", tmp_path / "support.zip", scaled_timeout(60))
             with zipfile.ZipFile(tmp_path / "support.zip") as archive:
                 assert "configuration/gateway.yaml" in archive.namelist()
                 assert b"gateway runs" in archive.read("log.txt")
@@ -167,11 +167,11 @@ def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tm
             gateway.kill()
             until(lambda: view().attention == ("the gateway is not running",), "the server shows it")
             with pytest.raises(FleetError, match="does not provide its log"):
-                fetch_file(state, "gw", "log", patience(30))
-            save_support_file(state, "gw", tmp_path / "stopped.zip", patience(60))
+                fetch_file(state, "gw", "log", scaled_timeout(30))
+            save_support_file(state, "gw", tmp_path / "stopped.zip", scaled_timeout(60))
             with zipfile.ZipFile(tmp_path / "stopped.zip") as archive:
                 assert b"There is no log: the gateway does not provide" in archive.read("log.txt")
             agent.configure(ask_s=1, remote_support=False)
             until(lambda: view().remote_support is False, "it is turned off")
             with pytest.raises(FleetError, match="remote_support: false"):
-                fetch_file(state, "gw", "log", patience(30))
+                fetch_file(state, "gw", "log", scaled_timeout(30))

@@ -22,12 +22,12 @@ from gateway.fleet.agent import web
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.web import StallLimits, WebClient
-from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import FleetError, NotPublishedError, SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.settings import Address, ProxySettings
 from tests.certificates import Authority
 from tests.fleet.agent import support
-from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
+from tests.fleet.agent.support import JoinedGateway, WebServer, cut_after, noise, respond
 from tests.fleet.repositories import SignedRepository
 
 TIMESTAMP = "metadata/timestamp.json"
@@ -50,13 +50,13 @@ def gateway(tmp_path: Path, repository: SignedRepository, server: WebServer) -> 
 
 def offsets(server: WebServer) -> list[int]:
     """Return the start offsets of the requests for the last piece."""
-    return [first for path, first in server.pieces if path == server.pieces[-1][0]]
+    return [first for path, first in server.chunk_requests if path == server.chunk_requests[-1][0]]
 
 
-def fetch_cut(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> Path:
+def fetch_interrupted(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> Path:
     """Run a download that is interrupted, and return the partial file that it leaves."""
     server.fault = cut_after(100_000)
-    with pytest.raises(SourceUnavailable, match="connection closed after"):
+    with pytest.raises(SourceUnavailableError, match="connection closed after"):
         gateway.fetch(manifest)
     server.fault = lambda *_: False
     (partial,) = gateway.locations.inbox.glob("partial/*")
@@ -64,12 +64,12 @@ def fetch_cut(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> 
 
 
 def test_interrupted_download_resumes(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> None:
-    fetch_cut(gateway, server, manifest)
-    fetch_cut(gateway, server, manifest)
+    fetch_interrupted(gateway, server, manifest)
+    fetch_interrupted(gateway, server, manifest)
     state = gateway.fetch(manifest)
     assert offsets(server) == [0, 100_000, 200_000]
     assert state.stock
-    assert (state.stock.is_complete, set(state.stock.pieces)) == (True, gateway.inbox_pieces())
+    assert (state.stock.is_complete, set(state.stock.pieces)) == (True, gateway.inbox_chunks())
     assert state.stock.fetched_bytes == state.stock.total_bytes
     assert 50_000 < state.line_bytes < 52_000
 
@@ -77,7 +77,7 @@ def test_interrupted_download_resumes(gateway: JoinedGateway, server: WebServer,
 def test_corrupt_partial_file_is_downloaded_again_from_the_start(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest
 ) -> None:
-    fetch_cut(gateway, server, manifest).write_bytes(bytes(100_000))
+    fetch_interrupted(gateway, server, manifest).write_bytes(bytes(100_000))
     assert gateway.fetch(manifest).stock.is_complete
     assert offsets(server) == [0, 100_000, 0]
 
@@ -85,11 +85,11 @@ def test_corrupt_partial_file_is_downloaded_again_from_the_start(
 def test_server_with_wrong_or_no_range_support(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest
 ) -> None:
-    fetch_cut(gateway, server, manifest)
-    server.fault = lambda request, data: answer(request, 206, data[5:], "Content-Range: bytes 5-9/*")
-    with pytest.raises(SourceUnavailable, match="expected one from byte 100000"):
+    fetch_interrupted(gateway, server, manifest)
+    server.fault = lambda request, data: respond(request, 206, data[5:], "Content-Range: bytes 5-9/*")
+    with pytest.raises(SourceUnavailableError, match="expected one from byte 100000"):
         gateway.fetch(manifest)
-    server.fault = lambda request, data: answer(request, 200, data)
+    server.fault = lambda request, data: respond(request, 200, data)
     assert gateway.fetch(manifest).stock.is_complete
     assert len(offsets(server)) == 3
 
@@ -115,7 +115,7 @@ def test_free_space_is_checked_before_downloading(
     monkeypatch.setattr(RealFileSystem, "free_bytes", lambda *_: (256 << 20) + 100_000)
     with pytest.raises(FleetError, match=r"there is no room for it: .* 256 MB are reserved"):
         gateway.fetch(manifest)
-    assert len(server.pieces) == 2  # only the recipe and the file list
+    assert len(server.chunk_requests) == 2  # only the recipe and the file list
 
 
 def endless(head: bytes, data: bytes, pause_s: float = 0.0) -> support.Fault:
@@ -133,33 +133,33 @@ def test_altered_oversized_or_missing_piece_never_enters_the_inbox(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest
 ) -> None:
     for fault, error, message in (
-        (lambda request, data: answer(request, 200, data[::-1]), UpdateRefused, "is altered"),
-        (lambda request, data: answer(request, 200, data[:-1]), UpdateRefused, "is altered"),
-        (endless(b"HTTP/1.1 200 OK\r\n\r\n", bytes(99_000)), UpdateRefused, "found more than"),
+        (lambda request, data: respond(request, 200, data[::-1]), UpdateRejectedError, "is altered"),
+        (lambda request, data: respond(request, 200, data[:-1]), UpdateRejectedError, "is altered"),
+        (endless(b"HTTP/1.1 200 OK\r\n\r\n", bytes(99_000)), UpdateRejectedError, "found more than"),
         (
             endless(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 1000),
-            SourceUnavailable,
+            SourceUnavailableError,
             "the response is too large",
         ),
-        (endless(b"", b"SSH-2.0\r\n" * 9000), SourceUnavailable, "not valid HTTP"),
-        (lambda request, _: answer(request, 403), NotPublished, "has no file pieces/"),
+        (endless(b"", b"SSH-2.0\r\n" * 9000), SourceUnavailableError, "not valid HTTP"),
+        (lambda request, _: respond(request, 403), NotPublishedError, "has no file pieces/"),
         (
-            lambda request, _: answer(request, 301, b"", "Location: /new"),
-            SourceUnavailable,
+            lambda request, _: respond(request, 301, b"", "Location: /new"),
+            SourceUnavailableError,
             "has moved to /new",
         ),
     ):
         server.fault = fault
         with pytest.raises(error, match=message):
             gateway.fetch(manifest)
-        assert not gateway.inbox_pieces()
+        assert not gateway.inbox_chunks()
 
 
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: "])
 def test_too_slow_download_times_out(server: WebServer, head: bytes) -> None:
     server.fault = endless(head, b"x", 0.02)
     client = WebClient(server.url, patience=StallLimits(silent_s=0.2, bytes_per_s_min=1000))
-    with pytest.raises(SourceUnavailable, match="little or no data"):
+    with pytest.raises(SourceUnavailableError, match="little or no data"):
         client.download("any", lambda *_: None, offset=0, bytes_max=10**6)
 
 
@@ -187,7 +187,7 @@ def test_unsynchronised_clock_does_not_prevent_tls(tmp_path: Path, repository: S
         ):
             gateway = JoinedGateway(tmp_path / name, repository, url, trusted.file.read_bytes())
             expected = (
-                pytest.raises(SourceUnavailable, match=message) if message else contextlib.nullcontext()
+                pytest.raises(SourceUnavailableError, match=message) if message else contextlib.nullcontext()
             )
             with gateway.upstream(clock) as upstream, expected:
                 upstream.prefer_newer_protocols()
@@ -200,7 +200,7 @@ def test_tls_session_is_resumed_on_reconnect(tmp_path: Path) -> None:
     def hang_up(request: BaseHTTPRequestHandler, _: bytes) -> bool:
         resumed.append(request.connection.session_reused)
         request.close_connection = True
-        return answer(request, 200, b"yes")
+        return respond(request, 200, b"yes")
 
     with WebServer(tmp_path, authority.issue("web")) as server:
         server.fault, context = hang_up, ssl.create_default_context(cafile=authority.file)
@@ -219,7 +219,7 @@ def test_download_through_a_proxy_with_authentication(
     def connect(request: BaseHTTPRequestHandler) -> None:
         request.close_connection = True
         if request.headers["Proxy-Authorization"] != "Basic Z3c6cMOkc3M6MQ==":  # gw:päss:1
-            answer(request, 407)
+            respond(request, 407)
             return
         tunnels.append(request.path)
         with socket.create_connection(("127.0.0.1", server.server_port)) as target:
@@ -233,7 +233,7 @@ def test_download_through_a_proxy_with_authentication(
         gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url, authority.file.read_bytes())
         address = Address("127.0.0.1", proxy.server_port)
         for password, expected in (
-            ("wrong", pytest.raises(SourceUnavailable, match=f"through the proxy {address}: .*407")),
+            ("wrong", pytest.raises(SourceUnavailableError, match=f"through the proxy {address}: .*407")),
             ("päss:1", contextlib.nullcontext()),
         ):
             gateway.configure(proxy=ProxySettings(address=address, username="gw", password=password))
@@ -249,7 +249,7 @@ def test_http_proxy_is_instructed_not_to_cache_the_timestamp(
     gateway: JoinedGateway, server: WebServer, tmp_path: Path
 ) -> None:
     with WebServer(tmp_path) as proxy:
-        proxy.fault = lambda request, _: answer(request, 200, request.headers["Cache-Control"].encode())
+        proxy.fault = lambda request, _: respond(request, 200, request.headers["Cache-Control"].encode())
         gateway.configure(proxy=ProxySettings(address=Address("127.0.0.1", proxy.server_port)))
         with gateway.upstream() as upstream:
             assert upstream.read(TIMESTAMP, 99) == b"no-cache"
@@ -268,7 +268,7 @@ def test_certificate_expiry_matches_the_cryptography_package(
 
 
 def test_cleanup_keeps_needed_pieces_and_recent_ones_for_neighbours(tmp_path: Path) -> None:
-    needed, recent, old = (Piece.of(data) for data in (b"needed", b"recent", b"old"))
+    needed, recent, old = (Piece.from_bytes(data) for data in (b"needed", b"recent", b"old"))
     retained = {needed.path, recent.path, "partial/begun", "metadata/2.snapshot.json"}
     for path in (*retained, old.path, "partial/dropped", "metadata/1.snapshot.json", "targets/maps/a/1.json"):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)

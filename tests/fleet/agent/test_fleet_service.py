@@ -113,7 +113,7 @@ def test_warnings_list_what_needs_operator_attention() -> None:
 
 def test_joined_gateway_warns_if_the_agent_is_not_running(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(f"{SITE}fleet:\n")
-    clock, locations = SteppedClock(), Locations.of(tmp_path)
+    clock, locations = SteppedClock(), Locations.from_state_dir(tmp_path)
     locations.updates.mkdir()
     locations.identity.touch()
 
@@ -153,7 +153,7 @@ def test_agent_reads_cluster_and_traffic_from_the_gateway_status(tmp_path: Path)
         Memory(),
     )
     identity, settings = Identity(gateway="gw1", group="plants"), FleetSettings(line="cloud")
-    gateway = Gateway(locations=Locations.of(tmp_path), identity=identity, settings=settings)
+    gateway = Gateway(locations=Locations.from_state_dir(tmp_path), identity=identity, settings=settings)
     watch = GatewayWatch(gateway, memory, clock, UTC)
 
     async def serve_status(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -180,12 +180,12 @@ def test_agent_reads_cluster_and_traffic_from_the_gateway_status(tmp_path: Path)
             backlog=1,
         ):
             for _ in range(13):
-                await watch.look()
+                await watch.poll()
                 clock.now_s += 600
         assert watch.presence == ClusterPresence(name="north/hall", away=(3,))
         assert (watch.seat, watch.line.is_congested) == (ClusterSeat(position=1, members=3, away=(3,)), True)
         assert set(memory.traffic.bytes_per_s.values()) == {300}
-        await watch.look()  # the gateway has stopped
+        await watch.poll()  # the gateway has stopped
         assert watch.presence == ClusterPresence(name="north/hall")
 
     asyncio.run(main())
@@ -219,27 +219,27 @@ def test_gateway_hosts_a_fleet_and_receives_its_own_mqtt_notification(
         gateway = make_gateway(config)
         gateway.start()
         gateway.await_connected()
-        locations = Locations.of(gateway.state)
+        locations = Locations.from_state_dir(gateway.state)
         assert gateway.status()["services"]["fleet"]["is_running"] is False
         settings = locations.settings.read_bytes()
         background.launch(ServerProcess(locations, clock=SystemClock(), tick_s=0.05).run())
         keeper = ServerClient(locations, tmp_path / "gateway")
         keeper.await_serving()
-        pairing = keeper.begin_pairing("gw1", folder="state")
+        pairing = keeper.start_pairing("gw1", folder="state")
         keeper.admit(pairing.code)
         pairing.result()
         agent = JoinedGateway(gateway.state, None)
         locations.settings.write_bytes(settings)
         watch = GatewayWatch(agent.gateway, Memory(), SystemClock(), UTC)
-        asyncio.run(watch.look())
+        asyncio.run(watch.poll())
         assert 0 < watch.line.budget_left_bytes <= 1_000_000
 
         with agent.running(), contextlib.closing(PahoListener(broker.port, "fleet/#")) as listener:
-            assert agent.ask("ask-now").report.site == "north"
+            assert agent.send_request("ask-now").report.site == "north"
             rollout = repository.roll_out("maps", "meters", "1.4", {"meter.yaml": "tags: {}"})
             listener.wait_for(lambda heard: heard.topic == "fleet/north/news", "the news")
-            assert agent.take_request().rollout == rollout.number
-            agent.installer_says(rollout, "failed", "no values")
+            assert agent.consume_request().rollout == rollout.number
+            agent.set_installer_phase(rollout, "failed", "no values")
             warning = "fleet: maps meters 1.4 has failed: no values"
             until(lambda: warning in gateway.status()["health"]["warnings"], "the warning", within_s=30)
             assert gateway.get("/healthz").code == 200

@@ -13,20 +13,20 @@ from gateway.fleet.agent import sharing
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.settings import Address, ShareSettings
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 @reaches("gateway.fleet.agent.sharing.CONNECTIONS_MAX")
 def test_idle_connection_is_evicted_for_a_new_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sharing, "CONNECTIONS_MAX", 3)
-    monkeypatch.setattr(sharing, "SILENT_S", 3600)
+    monkeypatch.setattr(sharing, "IDLE_TIMEOUT_S", 3600)
 
     async def scenario() -> None:
         port = free_port()
         settings = ShareSettings(listen=Address("127.0.0.1", port))
         server = sharing.ShareServer(settings, Inbox(tmp_path), lambda: None)
         await server.start()
-        async with asyncio.timeout(patience(10)), contextlib.AsyncExitStack() as stack:
+        async with asyncio.timeout(scaled_timeout(10)), contextlib.AsyncExitStack() as stack:
             stack.callback(server.close)
             links = [await asyncio.open_connection("127.0.0.1", port) for _ in range(4)]
             reader, writer = links[-1]

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from gateway.fleet.agent.fetch_plan import FetchPlan
 from gateway.fleet.agent.memory import InboxContents, RolloutNotes
-from gateway.fleet.agent.staging import Line, Traffic
+from gateway.fleet.agent.staging import NetworkLink, Traffic
 from gateway.fleet.rollout import Window
 from gateway.fleet.trust.verified import Offer
 from tests.fleet.coordinated_fleet import rollout
@@ -22,7 +22,7 @@ HOUR_MS, DAY_MS, STEP_S = 3_600_000, 86_400_000, 900
 PUBLISHED_MS = int(datetime(2027, 1, 19, 10, tzinfo=ZONE).timestamp() * 1000)  # a Tuesday
 FRIDAY_NIGHT = (Window(days=(4,), start_minute=22 * 60, end_minute=0),)
 FRIDAY_NIGHT_MS = PUBLISHED_MS + 3 * DAY_MS + 12 * HOUR_MS
-CARRIES = 10_000  # bytes per second
+LINK_BYTES_PER_S = 10_000  # bytes per second
 UPDATE_BYTES = 18_000_000  # a complete release
 
 
@@ -35,7 +35,7 @@ def values_per_s(time_ms: int) -> float:
     return (7500 if is_busy else 500) * random.Random(time_ms).uniform(0.8, 1.2)
 
 
-def learned(days: int) -> Traffic:
+def learned_traffic(days: int) -> Traffic:
     traffic = Traffic()
     for time_ms in range(PUBLISHED_MS - days * DAY_MS, PUBLISHED_MS, 1000 * STEP_S):
         traffic.add(time_ms, ZONE, int(values_per_s(time_ms) * STEP_S), STEP_S)
@@ -49,7 +49,12 @@ class Outcome(NamedTuple):
 
 
 def fetch(
-    line: Line, *, turn_in_s: int = 0, down_ms: int = 0, gets: int = CARRIES // 2, **policy: Any
+    line: NetworkLink,
+    *,
+    turn_in_s: int = 0,
+    down_ms: int = 0,
+    gets: int = LINK_BYTES_PER_S // 2,
+    **policy: Any,
 ) -> Outcome:
     """Simulate a download. By default it gets half the bandwidth, as one of two TCP connections does.
 
@@ -63,17 +68,17 @@ def fetch(
         if not plan.postponed([offer], notes, {1}, line, now_ms) and now_ms >= down_ms:
             fetched += gets * STEP_S
             hours.add(datetime.fromtimestamp(now_ms / 1000, ZONE).hour)
-            held_up += max(0, values_per_s(now_ms) + gets - CARRIES) * STEP_S
+            held_up += max(0, values_per_s(now_ms) + gets - LINK_BYTES_PER_S) * STEP_S
         now_ms += 1000 * STEP_S
     return Outcome(hours, int(held_up), now_ms)
 
 
 @pytest.fixture(scope="module")
-def line() -> Line:
-    return Line(traffic=learned(14), bytes_per_s=CARRIES // 2)
+def line() -> NetworkLink:
+    return NetworkLink(traffic=learned_traffic(14), bytes_per_s=LINK_BYTES_PER_S // 2)
 
 
-def test_scheduled_download_delays_no_values_but_an_immediate_one_does(line: Line) -> None:
+def test_scheduled_download_delays_no_values_but_an_immediate_one_does(line: NetworkLink) -> None:
     at_once, staged = fetch(line), fetch(line, not_before_ms=FRIDAY_NIGHT_MS)
     assert at_once.hours == {10}
     assert 8_000_000 < at_once.held_up_bytes < 10_000_000  # as stated in docs/fleet-updates.md
@@ -81,41 +86,44 @@ def test_scheduled_download_delays_no_values_but_an_immediate_one_does(line: Lin
     assert staged.ended_ms < PUBLISHED_MS + DAY_MS
 
 
-def test_download_uses_the_quietest_off_peak_hours(line: Line) -> None:
+def test_download_uses_the_quietest_off_peak_hours(line: NetworkLink) -> None:
     cheap = replace(line, cheap_minutes=(60, 300))
     assert fetch(cheap, not_before_ms=PUBLISHED_MS + 2 * DAY_MS).hours == {3}
     assert fetch(replace(line, cheap_minutes=(23 * 60, 120)), turn_in_s=86_400).hours == {23}
 
 
-def test_one_day_of_history_suffices_and_no_history_downloads_immediately(line: Line) -> None:
-    assert fetch(replace(line, traffic=learned(1)), not_before_ms=FRIDAY_NIGHT_MS).held_up_bytes == 0
+def test_one_day_of_history_suffices_and_no_history_downloads_immediately(line: NetworkLink) -> None:
+    assert fetch(replace(line, traffic=learned_traffic(1)), not_before_ms=FRIDAY_NIGHT_MS).held_up_bytes == 0
     assert fetch(replace(line, traffic=Traffic()), windows=FRIDAY_NIGHT).hours == {10}
 
 
 @pytest.mark.parametrize("hours", [4, 13, 30])
-def test_download_finishes_in_time_at_half_the_expected_speed(line: Line, hours: int) -> None:
+def test_download_finishes_in_time_at_half_the_expected_speed(line: NetworkLink, hours: int) -> None:
     needed_ms = PUBLISHED_MS + hours * HOUR_MS
-    assert fetch(line, gets=CARRIES // 4, not_before_ms=needed_ms).ended_ms <= needed_ms
+    assert fetch(line, gets=LINK_BYTES_PER_S // 4, not_before_ms=needed_ms).ended_ms <= needed_ms
 
 
-def test_off_peak_hours_that_are_too_short_and_too_late_are_skipped(line: Line) -> None:
+def test_off_peak_hours_that_are_too_short_and_too_late_are_skipped(line: NetworkLink) -> None:
     needed_ms = PUBLISHED_MS + 20 * HOUR_MS  # at 06:00
     cheap = replace(line, cheap_minutes=(4 * 60 + 30, 5 * 60))
-    assert fetch(cheap, gets=CARRIES // 4, not_before_ms=needed_ms).ended_ms <= needed_ms
+    assert fetch(cheap, gets=LINK_BYTES_PER_S // 4, not_before_ms=needed_ms).ended_ms <= needed_ms
 
 
-def test_overnight_outage_is_made_up_for_during_the_day(line: Line) -> None:
+def test_overnight_outage_is_made_up_for_during_the_day(line: NetworkLink) -> None:
     needed_ms = PUBLISHED_MS + 30 * HOUR_MS
     assert fetch(line, down_ms=PUBLISHED_MS + 21 * HOUR_MS, not_before_ms=needed_ms).ended_ms <= needed_ms
 
 
 def test_congestion_and_spent_budget_delay_only_large_unrequested_downloads() -> None:
-    def reason(line: Line, size_bytes: int, by: str = "", **policy: Any) -> str:
+    def reason(line: NetworkLink, size_bytes: int, by: str = "", **policy: Any) -> str:
         notes = {1: RolloutNotes(stock=InboxContents(total_bytes=size_bytes), demanded_by=by)}
         offers = [Offer(rollout(**policy), None)]
         return FetchPlan(ZONE).postponed(offers, notes, {1}, line, PUBLISHED_MS).get(1, "")
 
-    full, spent = Line(traffic=Traffic(), is_congested=True), Line(traffic=Traffic(), budget_left_bytes=5000)
+    full, spent = (
+        NetworkLink(traffic=Traffic(), is_congested=True),
+        NetworkLink(traffic=Traffic(), budget_left_bytes=5000),
+    )
     assert reason(full, 10**6, windows=FRIDAY_NIGHT).startswith("it will be downloaded on Tue 10:15")
     assert reason(spent, 10**6) == "its download exceeds the uplink's remaining data budget (1.0 MB)"
     assert reason(full, 10**6) == reason(spent, 50_000) == reason(spent, 10**6, "anna") == ""

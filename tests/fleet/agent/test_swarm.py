@@ -22,20 +22,20 @@ from gateway.fleet.agent.swarm import (
     Claim,
     Claims,
     Swarm,
-    SwarmPatience,
+    SwarmTimeouts,
     arbiter_of,
     usable_neighbours,
 )
 from gateway.fleet.agent.web import StallLimits, WebClient
-from gateway.fleet.errors import SourceUnavailable
+from gateway.fleet.errors import SourceUnavailableError
 from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.settings import Address, ShareSettings
 from gateway.fleet.trust.verify import verify
 from tests.dead_port import dead_port
-from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
+from tests.fleet.agent.support import JoinedGateway, WebServer, cut_after, noise, respond
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
 from tests.system.waiting import LOOPBACK, Background
+from tests.timeouts import scaled_timeout
 
 
 class Site:
@@ -52,7 +52,7 @@ class Site:
         settings = ShareSettings(listen=Address(LOOPBACK, free_port()), bytes_per_s=bytes_per_s)
         state = self._folder / f"pump-{len(self.gateways)}"
         gateway = JoinedGateway(state, self._repository, self._server.url, share=settings)
-        share = ShareServer(settings, Inbox(gateway.locations.inbox), self._notified)
+        share = ShareServer(settings, Inbox(gateway.locations.inbox), self._on_notification)
         self.background.call(share.start())
         self.background.at_end.append(lambda: self.background.do(share.close))
         self.gateways.append(gateway)
@@ -60,10 +60,10 @@ class Site:
         return gateway
 
     def swarm(self, gateway: JoinedGateway) -> Swarm:
-        slow = SwarmPatience(transfer=StallLimits(silent_s=patience(10)))
+        slow = SwarmTimeouts(transfer=StallLimits(silent_s=scaled_timeout(10)))
         return Swarm(gateway.gateway.shares_at, [share.url for share in self.shares], slow)
 
-    def _notified(self) -> None:
+    def _on_notification(self) -> None:
         self.notifications += 1
 
 
@@ -94,7 +94,7 @@ def test_each_piece_is_downloaded_from_upstream_only_once(
         states = list(pool.map(lambda gateway: gateway.fetch(manifest, site.swarm(gateway)), early))
     states.append(late.fetch(manifest, site.swarm(late)))
     assert all(state.stock.is_complete for state in states)
-    assert Counter(server.pieces) == dict.fromkeys(server.pieces, 1)
+    assert Counter(server.chunk_requests) == dict.fromkeys(server.chunk_requests, 1)
     assert (states[-1].line_bytes, states[-1].neighbour_bytes) == (0, states[-1].stock.total_bytes)
 
 
@@ -103,13 +103,13 @@ def test_neighbour_takes_over_an_interrupted_download(
 ) -> None:
     first, *others = (site.add() for _ in range(4))
     server.fault = cut_after(10_000)
-    with pytest.raises(SourceUnavailable):
+    with pytest.raises(SourceUnavailableError):
         first.fetch(manifest, site.swarm(first))
     server.fault = lambda *_: False
     server.requests.clear()
     for gateway in (*others, first):
         assert gateway.fetch(manifest, site.swarm(gateway)).stock.is_complete
-    assert len(server.pieces) == 1
+    assert len(server.chunk_requests) == 1
 
 
 def test_metadata_except_the_timestamp_is_downloaded_once(
@@ -146,13 +146,15 @@ def test_misbehaving_neighbour_only_delays_the_download(
 
         def fault(request: Any, data: bytes) -> bool:
             if request.command == "POST":
-                return answer(request, 200, (outsider if misdeed == "names a stranger" else bad).url.encode())
+                return respond(
+                    request, 200, (outsider if misdeed == "names a stranger" else bad).url.encode()
+                )
             bodies = {"altered": (200, data[::-1]), "too long": (200, data + b"!"), "always soon": (503, b"")}
-            return answer(request, *bodies.get(misdeed, (404, b"")))
+            return respond(request, *bodies.get(misdeed, (404, b"")))
 
         bad.fault = fault
         port = {"dead": dead_port(), "silent": unresponsive.getsockname()[1]}.get(misdeed, bad.server_port)
-        short = SwarmPatience(transfer=StallLimits(silent_s=0.2), soon_s=0.1, line_bytes_per_s_min=1e9)
+        short = SwarmTimeouts(transfer=StallLimits(silent_s=0.2), soon_s=0.1, line_bytes_per_s_min=1e9)
         url, gateway = f"http://{LOOPBACK}:{port}", site.add()
         monkeypatch.setattr("gateway.fleet.agent.swarm.arbiter_of", lambda *_: url)
         state = gateway.fetch(manifest, Swarm(site.shares[0].url, [url], short))
@@ -175,13 +177,19 @@ def test_share_server_serves_only_pieces_and_a_webhook(site: Site, manifest: Man
     share, recipe = site.shares[0], manifest.content.recipe
 
     def status(data: str) -> bytes:
-        with socket.create_connection((LOOPBACK, share.settings.listen.port), patience(10)) as link:
+        with socket.create_connection((LOOPBACK, share.settings.listen.port), scaled_timeout(10)) as link:
             link.sendall(data.encode())
             with contextlib.suppress(ConnectionResetError):
                 return link.recv(12)[9:]
             return b""
 
-    for target in ("/", "/pieces/", "/pieces/../../key.pem", f"/{Piece.of(b'other').path}", "/notify"):
+    for target in (
+        "/",
+        "/pieces/",
+        "/pieces/../../key.pem",
+        f"/{Piece.from_bytes(b'other').path}",
+        "/notify",
+    ):
         assert status(f"GET {target} HTTP/1.1\r\nHost: a\r\n\r\n") == b"404"
     assert (
         status(f"POST /claims/{recipe.sha256} HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n{{") == b"400"

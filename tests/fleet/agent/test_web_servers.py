@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from gateway.features.demo.ports import free_port
-from gateway.fleet.errors import NotPublished, UpdateRefused
+from gateway.fleet.errors import NotPublishedError, UpdateRejectedError
 from tests.certificates import Authority
 from tests.fleet.agent.support import JoinedGateway, noise
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
@@ -64,7 +64,7 @@ def serving(command: list[str], port: int) -> Iterator[None]:
             yield
         finally:
             process.kill()
-            process.wait(patience(10))
+            process.wait(scaled_timeout(10))
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_download_resumes_with_a_range_over_the_newest_protocol(
         assert fetched.protocol == protocol
         with gateway.upstream() as upstream:
             upstream.prefer_newer_protocols()
-            with pytest.raises(NotPublished):
+            with pytest.raises(NotPublishedError):
                 upstream.read("metadata/9.root.json", 1000)
-            with pytest.raises(UpdateRefused, match="found more than 1,000 bytes"):
+            with pytest.raises(UpdateRejectedError, match="found more than 1,000 bytes"):
                 upstream.read(str(large.relative_to(repository.folder)), 1000)

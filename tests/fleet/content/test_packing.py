@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from gateway.fleet.content import bundling
 from gateway.fleet.content.packing import all_pieces, pack
-from gateway.fleet.content.unpacking import needed_pieces, room_needed
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.content.unpacking import needed_pieces, space_needed
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.source import FolderSource
 from tests.fleet.content.trees import Gateway, files_in, make_folder, noise
@@ -72,7 +72,7 @@ def test_adopted_folder_is_a_base_for_patches(tmp_path, repository, gateway):
 def small_bundles(monkeypatch):
     monkeypatch.setattr(bundling, "BUNDLE_BYTES_MAX", 32_000)
     monkeypatch.setattr(bundling, "BASE_BYTES_MAX", 64_000)
-    monkeypatch.setattr(bundling, "BUNDLE_BYTES_USUAL", 8000)
+    monkeypatch.setattr(bundling, "BUNDLE_BYTES_TYPICAL", 8000)
 
 
 @pytest.mark.parametrize("damaged", ["lib/changed.so", "lib/same.so"])
@@ -118,7 +118,7 @@ def test_small_files_share_pieces_and_large_files_are_split(tmp_path, repository
     assert set(fetched) == set(all_pieces(content, FolderSource(repository)))
     assert {piece.path for piece in fetched} == set(files_in(repository))
     in_blocks = 300 * 4096 + 2_500_000  # plus the store's 256 directories and the directory entries
-    assert 0 < room_needed(content, gateway.store, gateway.source) - in_blocks < 256 * 4096
+    assert 0 < space_needed(content, gateway.store, gateway.source) - in_blocks < 256 * 4096
 
 
 def test_versions_share_the_pieces_of_unchanged_files(tmp_path, repository, small_bundles):
@@ -147,10 +147,10 @@ def test_any_tree_can_be_updated_to_any_other(tmp_path_factory, small_bundles, v
 
 
 def test_a_configuration_needs_the_gateways_own_piece(gateway):
-    specific, common = Piece.of(b"own"), Piece.of(b"common")
+    specific, common = Piece.from_bytes(b"own"), Piece.from_bytes(b"common")
     manifest = Manifest(kind="configuration", name="site", version="1", configurations={"pump-1": specific})
     assert needed_pieces(manifest, "pump-1", gateway.store, gateway.source) == (specific,)
-    with pytest.raises(UpdateRefused, match="configuration site 1 has nothing for the gateway pump-2"):
+    with pytest.raises(UpdateRejectedError, match="configuration site 1 has nothing for the gateway pump-2"):
         needed_pieces(manifest, "pump-2", gateway.store, gateway.source)
     assert needed_pieces(
         replace(manifest, configuration=common), "pump-2", gateway.store, gateway.source

@@ -13,8 +13,8 @@ import pytest
 from gateway.fleet.content import store as stores
 from gateway.fleet.content.packing import pack
 from gateway.fleet.content.store import FileStore
-from gateway.fleet.content.unpacking import needed_pieces, room_needed, unpack
-from gateway.fleet.errors import NotPublished, UpdateRefused
+from gateway.fleet.content.unpacking import needed_pieces, space_needed, unpack
+from gateway.fleet.errors import NotPublishedError, UpdateRejectedError
 from gateway.fleet.source import FolderSource
 from tests.fleet.content.trees import Gateway, files_in, make_folder, manifest_of, noise
 
@@ -102,9 +102,9 @@ def test_full_disk_during_sync_changes_nothing(gateway, new, monkeypatch):
     gateway.fetch(new)
     before = files_in(gateway.folder)
     monkeypatch.setattr(stores, "sync_file_system", full)
-    with pytest.raises(UpdateRefused, match="store: the disk is full"):
+    with pytest.raises(UpdateRejectedError, match="store: the disk is full"):
         unpack(new, gateway.store, gateway.source)
-    with pytest.raises(UpdateRefused, match="copy: the disk is full"):
+    with pytest.raises(UpdateRejectedError, match="copy: the disk is full"):
         gateway.store.link(gateway.store.tree(*new.deltas), gateway.folder / "copy")
     assert files_in(gateway.folder) == before
 
@@ -124,7 +124,7 @@ def test_full_disk_during_sync_changes_nothing(gateway, new, monkeypatch):
 )
 def test_modified_folder_is_detected_and_repaired_by_the_next_attempt(gateway, old, spoil, words):
     spoil(gateway.folder / "old")
-    with pytest.raises(UpdateRefused, match=words):
+    with pytest.raises(UpdateRejectedError, match=words):
         gateway.store.verify(gateway.store.tree(old.tree), gateway.folder / "old")
     gateway.install(old, "again")
     assert files_in(gateway.folder / "again") == OLD
@@ -138,7 +138,7 @@ def test_reader_sees_corruption_that_the_writer_detected(gateway, old):
     path.write_bytes(bytes(9000))
     # like a failing SD card, which leaves the timestamps unchanged
     os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))
-    with pytest.raises(NotPublished):
+    with pytest.raises(NotPublishedError):
         unpack(old, gateway.store, gateway.source)
     assert needed_pieces(manifest_of(old), "pump-1", reader, gateway.source) == (old.recipe,)
 
@@ -160,7 +160,7 @@ def test_collect_removes_unused_files_and_never_retained_ones(gateway, old, new)
 
 def test_existing_folder_is_not_written_into(gateway, old):
     existing = make_folder(gateway.folder / "taken", {"bin": "../elsewhere"})
-    with pytest.raises(UpdateRefused, match="taken cannot be written"):
+    with pytest.raises(UpdateRejectedError, match="taken cannot be written"):
         gateway.store.link(gateway.store.tree(old.tree), existing)
     assert files_in(existing) == {"bin": "../elsewhere"}
 
@@ -190,7 +190,7 @@ def test_corruption_on_a_real_disk_is_detected_despite_the_page_cache(tmp_path, 
             file.seek(file.read().index(OLD["own"][:100]))
             file.write(b"wrong")
         assert files_in(mounted / "release") == OLD
-        with pytest.raises(UpdateRefused, match="own has different content on disk"):
+        with pytest.raises(UpdateRejectedError, match="own has different content on disk"):
             store.verify(tree, mounted / "release")
         store.link(unpack(old, store, source), mounted / "again")
         store.verify(tree, mounted / "again")
@@ -207,10 +207,10 @@ def test_full_real_disk_changes_nothing_and_the_space_estimate_suffices(tmp_path
         unpack(old, store, source)
         before, filler = files_in(store.path), mounted / "filler"
         filler.write_bytes(bytes(shutil.disk_usage(mounted).free - 500_000))
-        with pytest.raises(UpdateRefused, match="the disk is full"):
+        with pytest.raises(UpdateRejectedError, match="the disk is full"):
             unpack(large, store, source)
         assert files_in(store.path) == before
         filler.unlink()
-        used, estimate = shutil.disk_usage(mounted).used, room_needed(large, store, source)
+        used, estimate = shutil.disk_usage(mounted).used, space_needed(large, store, source)
         store.link(unpack(large, store, source), mounted / "release")
         assert 0.7 * estimate < shutil.disk_usage(mounted).used - used <= estimate

@@ -59,7 +59,7 @@ class WatchedDisk:
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
         with (
-            mock.patch.multiple(os, **{name: self._watched(name) for name in _CHANGES}),
+            mock.patch.multiple(os, **{name: self._wrap_call(name) for name in _CHANGES}),
             mock.patch.object(store, "sync_file_system", self._sync_all),
         ):
             yield
@@ -87,19 +87,19 @@ class WatchedDisk:
                 image[str(path)] = before
         yield image
 
-    def _watched(self, name: str) -> Callable[..., Any]:
+    def _wrap_call(self, name: str) -> Callable[..., Any]:
         real = getattr(os, name)
 
         def call(*arguments: Any, **options: Any) -> Any:
             path = _path_of(arguments[_CHANGES[name]], options.get("dir_fd"))
             if path.is_relative_to(self._top):
                 self._before(name)
-                self._note(name, path, arguments[0])
+                self._record_call(name, path, arguments[0])
             return real(*arguments, **options)
 
         return call
 
-    def _note(self, name: str, path: Path, first: Any) -> None:
+    def _record_call(self, name: str, path: Path, first: Any) -> None:
         if name == "pwrite":
             self._unsynced.add(os.fstat(first).st_ino)
         elif "sync" in name:

@@ -16,11 +16,11 @@ from gateway.change.snapshot import GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.change.startup import prepare_start
 from gateway.config.load import check
 from gateway.core.firmware import FirmwareState
-from gateway.fleet.installer.check import CheckResult, Question, answer
+from gateway.fleet.installer.check import CheckRequest, CheckResult, run_check
 from gateway.fleet.installer.checker import Checker
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
-from gateway.fleet.installer.running_gateway import NoAnswer
+from gateway.fleet.installer.running_gateway import GatewayRequestError
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Kind
 from gateway.fleet.releases import launcher
@@ -59,7 +59,7 @@ def device(**registers: int) -> dict[str, Any]:
 
 
 # results by file contents, cached per test because power cut tests repeat the same checks
-_KNOWN: dict[object, Any] = {}
+_CHECK_CACHE: dict[object, Any] = {}
 
 
 def _content_of(folder: Path) -> frozenset[tuple[Path, bytes]]:
@@ -108,7 +108,7 @@ class SimulatedGateway:
         self.release: str | None = None
         self.loaded: list[str] = []  # version of each configuration that it has applied
         self.is_broker_up = self.are_devices_up = True
-        self.is_deaf = False  # if true, reloads and restarts are ignored
+        self.ignores_commands = False  # if true, reloads and restarts are ignored
         self.cluster_trouble: str | None = None
         self.board = FirmwareState(version="1.0.0")
         self._site: Any = None
@@ -116,13 +116,13 @@ class SimulatedGateway:
         self._started_s = 0.0
 
     def restart(self) -> None:
-        if self.is_deaf:
+        if self.ignores_commands:
             return
         self._site = None
         while True:
             self.starts += 1
             if self._locations.programs.is_dir():
-                launcher.count(str(self._locations.programs))
+                launcher.count_start(str(self._locations.programs))
             self.release = Releases(self._locations).state().current
             if "crashes" not in self.version:
                 break
@@ -133,7 +133,7 @@ class SimulatedGateway:
     def reload(self) -> None:
         if self._site is None:
             self.restart()
-        elif not self.is_deaf:
+        elif not self.ignores_commands:
             self.reloads += 1
             self._load()
 
@@ -146,16 +146,16 @@ class SimulatedGateway:
 
     def _load(self) -> None:
         config_dir = self._locations.configuration
-        if (content := _content_of(config_dir)) not in _KNOWN:
-            _KNOWN[content] = check(config_dir, kinds(state=self._locations.state)).site
-        site = _KNOWN[content]
+        if (content := _content_of(config_dir)) not in _CHECK_CACHE:
+            _CHECK_CACHE[content] = check(config_dir, kinds(state=self._locations.state)).site
+        site = _CHECK_CACHE[content]
         self._site, self._version = site or self._site, self.version
         self.loaded.append("faults" if site is None else site.version)
 
-    def look(self, _probing: Probing = Probing.NONE) -> GatewaySnapshot:
+    def snapshot(self, _probing: Probing = Probing.NONE) -> GatewaySnapshot:
         site, age_s = self._site, self._time.now_s - self._started_s
         if site is None or age_s < 0 or "hangs" in self._version:
-            raise NoAnswer("the gateway is not running")
+            raise GatewayRequestError("the gateway is not running")
         tags = {
             f"{device.name}/{name}": tag
             for device in site.devices.values()
@@ -180,7 +180,7 @@ class SimulatedGateway:
         )
 
     def firmware(self, device: str) -> FirmwareState:
-        self.look()
+        self.snapshot()
         return self.board
 
     def send_firmware(self, device: str, version: str) -> None:
@@ -203,10 +203,10 @@ class _SimulatedReleases(Releases):
         return self.gateway.release
 
 
-class _CheckerHere(Checker):
+class _InProcessChecker(Checker):
     """A `Checker` that runs in the test process, to avoid starting a subprocess."""
 
-    def _ask(self, python: Path, request: Question, secrets: Path) -> CheckResult:
+    def _run_subprocess(self, python: Path, request: CheckRequest, secrets: Path) -> CheckResult:
         # to the system's Python, which may differ from the one that runs the tests
         assert python.is_symlink()
         with mock.patch.dict(os.environ, CREDENTIALS_DIRECTORY=str(secrets)):
@@ -216,9 +216,9 @@ class _CheckerHere(Checker):
                 request.images,
                 bool(request.maps),
             )
-            checked = _KNOWN.get(key) or msgspec.structs.replace(answer(request), release="1.4.0")
+            checked = _CHECK_CACHE.get(key) or msgspec.structs.replace(run_check(request), release="1.4.0")
         if not checked.errors:  # errors contain the directory of this check, so they cannot be cached
-            _KNOWN[key] = checked
+            _CHECK_CACHE[key] = checked
         return checked
 
 
@@ -226,7 +226,7 @@ class SimulatedSite(JoinedSite):
     """A site whose gateway has been running for a while. All its files are below `top`."""
 
     def __init__(self, folder: Path, files: Files | None = None, **joining: Any) -> None:
-        _KNOWN.clear()
+        _CHECK_CACHE.clear()
         self.top, self.home, self.work = folder / "machine", folder / "machine/config", folder
         locations = Locations(
             programs=self.top / "programs",
@@ -266,13 +266,13 @@ class SimulatedSite(JoinedSite):
     def install_package(self, **more: Any) -> None:
         """Install release 1 as the Debian package does."""
         write_release(self.locations.programs / f"lib/python{SERIES}/site-packages", "1", **more)
-        Releases(self.locations).begin()
+        Releases(self.locations).ensure_first_release()
         self.boot()
 
     def installer(self, **parts: Any) -> Installer:
-        machine, releases = Machine.of(self.locations), _SimulatedReleases(self.locations)
+        machine, releases = Machine.from_locations(self.locations), _SimulatedReleases(self.locations)
         releases.gateway = self.gateway
-        checker = _CheckerHere(self.locations, machine.user, machine.credentials)
+        checker = _InProcessChecker(self.locations, machine.user, machine.credentials)
         simulated = {"gateway": self.gateway, "clock": self.time, "sleep": self.time.sleep}
         return Installer(
             msgspec.structs.replace(machine, releases=releases, checker=checker, **simulated | parts)
@@ -292,6 +292,6 @@ class SimulatedSite(JoinedSite):
         return self.install("configuration", "plant", version, files, policy)
 
     def request(self, action: str, rollout: int, **fields: Any) -> Update:
-        self.ask(action, rollout, **fields)
+        self.write_request(action, rollout, **fields)
         self.installer().run()
         return self.update(rollout)

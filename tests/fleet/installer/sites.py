@@ -15,7 +15,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
-from tests.firmware_bridge.agent_rig import call
+from tests.firmware_bridge.agent_rig import run_imgtool
 from tests.fleet.repositories import Files, SignedRepository
 
 MAP = """\
@@ -47,13 +47,13 @@ class JoinedSite:
         """Publish and download an update, and request its installation. Return the roll-out number."""
         rollout = self.repository.roll_out(kind, name, version, files, policy=policy, **fields)
         self.fetch()
-        self.ask("install", rollout.number)
+        self.write_request("install", rollout.number)
         return rollout.number
 
     def fetch(self) -> None:
         shutil.copytree(self.repository.folder, self.locations.inbox, dirs_exist_ok=True)
 
-    def ask(self, action: Any, rollout: int = 0, **fields: Any) -> None:
+    def write_request(self, action: Any, rollout: int = 0, **fields: Any) -> None:
         request = InstallRequest(action=action, rollout=rollout, **fields)
         new = self.locations.request.with_suffix(".new")
         new.write_bytes(msgspec.json.encode(request))
@@ -81,13 +81,15 @@ class ImageMaker:
     def __init__(self, folder: Path) -> None:
         folder.mkdir()
         self._folder = folder
-        call("keygen", "--key", folder / "key.pem", "--type", "ed25519")
-        call("getpub", "--key", folder / "key.pem", "--encoding", "pem", "--output", folder / "public.pem")
+        run_imgtool("keygen", "--key", folder / "key.pem", "--type", "ed25519")
+        run_imgtool(
+            "getpub", "--key", folder / "key.pem", "--encoding", "pem", "--output", folder / "public.pem"
+        )
         self.public = (folder / "public.pem").read_bytes()
 
     def image(self, version: str) -> bytes:
         program, image = self._folder / "in.bin", self._folder / "out.bin"
         program.write_bytes(version.encode() * 300)
         size = ("--header-size", 32, "--pad-header", "--slot-size", 65_536)
-        call("sign", "--key", self._folder / "key.pem", "--version", version, *size, program, image)
+        run_imgtool("sign", "--key", self._folder / "key.pem", "--version", version, *size, program, image)
         return image.read_bytes()

@@ -86,7 +86,7 @@ def test_unconfirmed_console_change_defers_the_update(site: SimulatedSite) -> No
         "retrying",
         "a configuration change in the console is pending confirmation",
     )
-    console.keep()
+    console.confirm()
     assert site.request("install", update.rollout).phase == "kept"
 
 
@@ -110,7 +110,7 @@ def test_configuration_repairs_a_gateway_that_does_not_start(site: SimulatedSite
     site.write({"gateway.yaml": "version: one"})
     site.boot()
     assert site.configure().phase == "kept"
-    assert len(site.gateway.look().good) == 2
+    assert len(site.gateway.snapshot().good) == 2
 
 
 @pytest.mark.long
@@ -168,7 +168,7 @@ def test_a_backup_has_the_maps_and_an_update_replaces_them_after_a_restore(site:
         site.install("maps", "acme", "2", {"meter.yaml": MAP.format(address=NO_SUCH_REGISTER)}).phase
         == "failed"
     )
-    assert site.gateway.look().good == {"meter/power"}
+    assert site.gateway.snapshot().good == {"meter/power"}
     assert site.install("maps", "acme", "3", {"meter.yaml": MAP.format(address=3)}).phase == "kept"
 
 
@@ -179,7 +179,7 @@ def test_only_the_current_and_rollback_versions_stay_on_disk(site: SimulatedSite
         site.install("maps", "acme", str(number), {"meter.yaml": MAP.format(address=number)})
         trees.append(site.status().installed[0].tree)
         site.configure(scan={"slow": f"{number + 2}s"})
-    assert {path.name for path in site.locations.unpacked.iterdir()} == set(trees[2:])
+    assert {path.name for path in site.locations.unpacked_dir.iterdir()} == set(trees[2:])
     assert FileStore(site.locations.store).trees() == set(trees[2:])
     assert len(list(site.locations.store.glob("files/*/*"))) == 2
     assert len(list((site.locations.installer / "configurations").iterdir())) <= 3
@@ -246,7 +246,7 @@ def test_broken_release_is_rolled_back(site: SimulatedSite, version: str, reason
 @pytest.mark.long
 def test_drivers_are_carried_over_to_each_release(site: SimulatedSite) -> None:
     def drivers() -> list[str]:
-        assert not Releases(site.locations).state().is_on_trial
+        assert not Releases(site.locations).state().is_on_probation
         folder = site.locations.programs / "releases" / site.gateway.release
         return sorted(path.read_text() for path in folder.glob("drivers/*/*.py"))
 

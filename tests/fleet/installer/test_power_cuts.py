@@ -72,12 +72,12 @@ CASES = [
 ]
 
 
-def what_runs(site: SimulatedSite) -> tuple[object, ...]:
+def running_state(site: SimulatedSite) -> tuple[object, ...]:
     site.time.sleep(30)
     link, releases = site.locations.firmware / "boiler", Releases(site.locations).state()
     return (
         {name: data for name, data in site.files().items() if not name.endswith(UNFINISHED)},
-        site.gateway.look().configuration,
+        site.gateway.snapshot().configuration,
         site.gateway.release,
         (releases.current, releases.last_good),
         site.gateway.board.version,
@@ -86,13 +86,13 @@ def what_runs(site: SimulatedSite) -> tuple[object, ...]:
     )
 
 
-def begin(site: SimulatedSite, scenario: Scenario, outcome: str) -> int:
+def prepare_scenario(site: SimulatedSite, scenario: Scenario, outcome: str) -> int:
     """Run `scenario` up to the request that is expected to end with `outcome`. Return the roll-out number."""
     number = scenario(site, is_good=outcome != "failed")
     site.boot()
     if outcome == "returned":
         site.installer().run()
-        site.ask("go_back", number)
+        site.write_request("go_back", number)
     return number
 
 
@@ -112,12 +112,12 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
             finished = frozenset(item for item in image.items() if not item[0].endswith(UNFINISHED))
             cuts[finished, site.gateway.board.version] = image
 
-    number, cuts = begin(site, scenario, outcome), {}
-    before, disk = what_runs(site), WatchedDisk(site.top, note_cut)
+    number, cuts = prepare_scenario(site, scenario, outcome), {}
+    before, disk = running_state(site), WatchedDisk(site.top, note_cut)
     with disk.watching():
         site.installer().run()
     note_cut("")
-    complete_versions, after = set(site.gateway.loaded), what_runs(site)
+    complete_versions, after = set(site.gateway.loaded), running_state(site)
     assert (site.update(number).phase, after == before) == (outcome, outcome == "failed")
     assert len(cuts) > 12
     for count, ((_, firmware_version), image) in enumerate(cuts.items()):
@@ -126,7 +126,7 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
         assert set(site.gateway.loaded) <= complete_versions, (
             f"cut {count}: the gateway ran half a configuration"
         )
-        assert (site.update(number).phase, what_runs(site)) == (outcome, after), (
+        assert (site.update(number).phase, running_state(site)) == (outcome, after), (
             f"cut {count}: {site.update(number)}"
         )
         assert not site.locations.request.exists()
@@ -137,11 +137,11 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
 def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
     site: SimulatedSite, scenario: Scenario, outcome: str
 ) -> None:
-    number, writes = begin(site, scenario, outcome), FailingWrite(0)
-    image, before = image_of(site.top), what_runs(site)
+    number, writes = prepare_scenario(site, scenario, outcome), FailingWrite(0)
+    image, before = image_of(site.top), running_state(site)
     with WatchedDisk(site.top, writes).watching():
         site.installer().run()
-    after, ends = what_runs(site), set()
+    after, ends = running_state(site), set()
     for at in range(1, writes.count + 1):
         switch_on(site, image, "1.0.0")
         with WatchedDisk(site.top, FailingWrite(at)).watching(), contextlib.suppress(FleetError):
@@ -149,7 +149,7 @@ def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
         site.installer().run()  # as systemd would restart it
         update = site.update(number)
         ends.add(update.phase)
-        assert what_runs(site) == (after if update.phase == "kept" else before), f"write {at}: {update}"
+        assert running_state(site) == (after if update.phase == "kept" else before), f"write {at}: {update}"
         assert update.phase == outcome or "Input/output error" in update.reason, f"write {at}: {update}"
     assert ends == {outcome, "refused", "failed"}
 

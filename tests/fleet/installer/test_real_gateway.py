@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from gateway.change import trial
+from gateway.change import evaluation
 from gateway.features.demo.ports import free_port
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
@@ -29,10 +29,10 @@ from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
 from tests.fleet.installer.update_rig import config, start
 from tests.fleet.releases.packages import SERIES, write_release
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 __all__ = ["config"]  # fixtures
 
@@ -50,7 +50,7 @@ def gateway(make_gateway: Any, config: dict[str, Any]) -> Gateway:  # noqa: F811
 @pytest.fixture
 def site(gateway: Gateway, tmp_path: Path) -> JoinedSite:
     return JoinedSite(
-        Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
+        Locations.from_state_dir(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
     )
 
 
@@ -66,11 +66,13 @@ def command(site: JoinedSite, *args: str) -> list[str]:
 
 def run(site: JoinedSite, *args: str) -> subprocess.CompletedProcess[str]:
     args = command(site, "gateway.cli.main", "fleet", *args)
-    return subprocess.run(args, capture_output=True, text=True, check=False, timeout=patience(120), cwd=ROOT)
+    return subprocess.run(
+        args, capture_output=True, text=True, check=False, timeout=scaled_timeout(120), cwd=ROOT
+    )
 
 
 def install(site: JoinedSite, *restart: str) -> None:
-    Installer(Machine.of(site.locations, restart_command=restart)).run()
+    Installer(Machine.from_locations(site.locations, restart_command=restart)).run()
 
 
 @pytest.mark.long
@@ -129,7 +131,7 @@ def test_killed_installer_resumes_and_a_concurrent_one_is_rejected(
         try:
             until(lambda: f" {third.pid} " in Path("/proc/locks").read_text(), "it has the lock")
             assert run(site, "go-back", "configuration").returncode == 0
-            assert third.wait(patience(30)) == 0
+            assert third.wait(scaled_timeout(30)) == 0
         finally:
             third.kill()
     assert (site.update(number).phase, site.update(number).reason) == (
@@ -144,7 +146,7 @@ def test_killed_installer_resumes_and_a_concurrent_one_is_rejected(
 def test_configuration_with_a_wrong_broker_is_rolled_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trial, "PATIENCE_S_MIN", patience(6))
+    monkeypatch.setattr(evaluation, "HEALTH_TIMEOUT_S_MIN", scaled_timeout(6))
     start(gateway)
     version = gateway.status()["config_version"]
     config["uplinks"]["broker"]["url"] = f"mqtt://127.0.0.1:{free_port()}"
@@ -181,7 +183,7 @@ def test_firmware_is_installed_on_the_simulated_board_and_rolled_back(
             install(site)
             assert site.update(number).phase == "kept", site.update(number)
             assert gateway.points()["boiler/firmware"]["value"] == version
-        site.ask("go_back", number)
+        site.write_request("go_back", number)
         install(site)
         assert gateway.points()["boiler/firmware"]["value"] == "1.4.0"
     assert site.installed() == ["firmware boiler 1.4.0"]
@@ -192,18 +194,19 @@ def test_firmware_is_installed_on_the_simulated_board_and_rolled_back(
 def test_cluster_member_updates_only_while_the_others_are_online(tmp_path: Path) -> None:
     members = Members(tmp_path / "cluster")
     try:
-        members.begin()
+        members.start_all()
         local, other = (number for number in members.numbers if number != members.leader())
         gateway = members.gateways[local]
         site = JoinedSite(
-            Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
+            Locations.from_state_dir(gateway.state, gateway.config_dir),
+            SignedRepository(tmp_path / "repository"),
         )
         text = (
             (gateway.config_dir / "gateway.yaml")
             .read_text()
             .replace("{", '{"journal": {"commit": "30ms"},', 1)
         )
-        snapshot = Machine.of(site.locations).gateway.look
+        snapshot = Machine.from_locations(site.locations).gateway.snapshot
         members.gateways[other].kill()
         until(lambda: snapshot().cluster_trouble, "it misses the other member")
         number = site.offer("configuration", "plant", "2", {"gateway.yaml": text}, BRIEF)
@@ -211,7 +214,7 @@ def test_cluster_member_updates_only_while_the_others_are_online(tmp_path: Path)
         assert (site.update(number).phase, str(other) in site.update(number).reason) == ("retrying", True)
         members.launch(other)
         until(lambda: not snapshot().cluster_trouble, "all members are there", within_s=60)
-        site.ask("install", number)
+        site.write_request("install", number)
         install(site)
         assert (site.update(number).phase, gateway.log.count("gateway runs")) == ("kept", 2), site.update(
             number
@@ -269,16 +272,16 @@ def test_working_release_is_kept_and_crashing_release_is_rolled_back(
     locations, releases = site.locations, Releases(site.locations)
     real_release(locations.programs / f"lib/python{SERIES}/site-packages", "1")
     shutil.copy(launcher.__file__, locations.programs)
-    releases.begin()
-    supervisor, gateway = Supervisor(locations), Machine.of(locations).gateway
+    releases.ensure_first_release()
+    supervisor, gateway = Supervisor(locations), Machine.from_locations(locations).gateway
 
     def running() -> str:
-        return releases.describe(releases.release_of(gateway.look().pid)).version
+        return releases.describe(releases.release_of(gateway.snapshot().pid)).version
 
     supervisor.start()
     try:
         until((locations.state / "control").exists, "the gateway starts", within_s=60)
-        until(lambda: gateway.look().uplinks["broker"].is_sending, "values reach the broker")
+        until(lambda: gateway.snapshot().uplinks["broker"].is_sending, "values reach the broker")
         good = site.offer("release", "gateway", "2", real_release(tmp_path / "2", "2"), BRIEF)
         install(site, *supervisor.restart)
         assert (site.update(good).phase, running()) == ("kept", "2"), site.update(good)
@@ -286,9 +289,13 @@ def test_working_release_is_kept_and_crashing_release_is_rolled_back(
         install(site, *supervisor.restart)
         assert (site.update(bad).phase, running()) == ("failed", "2")
         assert site.update(bad).reason == "the gateway was started 3 times and did not keep running"
-        site.ask("go_back", good)
+        site.write_request("go_back", good)
         install(site, *supervisor.restart)
-        assert (site.update(good).phase, running(), releases.state().is_on_trial) == ("returned", "1", False)
+        assert (site.update(good).phase, running(), releases.state().is_on_probation) == (
+            "returned",
+            "1",
+            False,
+        )
     finally:
         supervisor.end()
 
@@ -330,7 +337,7 @@ def test_root_accesses_the_gateways_folders_as_the_gateway_user(config: dict[str
         (config_dir / "moved").rename(config_dir / "credentials")
         locations.inbox.rename(private / "inbox")
         locations.inbox.symlink_to(private / "inbox")
-        site.ask("install", number, attempt=2)
+        site.write_request("install", number, attempt=2)
         install(site)
         assert "Permission denied" in site.update(number).reason
         locations.inbox.unlink()
@@ -345,7 +352,7 @@ def test_root_accesses_the_gateways_folders_as_the_gateway_user(config: dict[str
         script = (
             f"cd /; CREDENTIALS_DIRECTORY={credentials} setpriv {args} >/dev/null 2>&1 & echo $! > {top}/pid"
         )
-        site.ask("install", number, attempt=3)
+        site.write_request("install", number, attempt=3)
         try:
             install(site, "sh", "-c", script)
         finally:

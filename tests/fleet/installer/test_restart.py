@@ -21,8 +21,8 @@ def gateway_whose_systemctl_fails(times, folder, monkeypatch):
     )
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(folder), prepend=os.pathsep)
-    monkeypatch.setattr(running_gateway, "AGAIN_S", 0)
-    return RunningGateway(Locations(), GatewayUser.of(folder))
+    monkeypatch.setattr(running_gateway, "RETRY_DELAY_S", 0)
+    return RunningGateway(Locations(), GatewayUser.from_state_dir(folder))
 
 
 def test_restart_is_retried_if_systemd_drops_the_connection(tmp_path, monkeypatch):

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 SERIES = f"{sys.version_info[0]}.{sys.version_info[1]}"
-SAYS_WHO_IT_IS = "import sys\nprint({version!r}, *sys.argv[1:])\n"
+PRINTS_VERSION = "import sys\nprint({version!r}, *sys.argv[1:])\n"
 
 
 def write_release(
@@ -26,7 +26,7 @@ def write_release(
     """
     (folder / "gateway").mkdir(parents=True)
     (folder / "gateway/__init__.py").write_text("")
-    (folder / "gateway/__main__.py").write_text(program or SAYS_WHO_IT_IS.format(version=version))
+    (folder / "gateway/__main__.py").write_text(program or PRINTS_VERSION.format(version=version))
     about = {"version": version, "machine": platform.machine(), "python": SERIES, "formats": formats or {}}
     (folder / "edge-gateway.json").write_text(json.dumps(about))
     return folder

@@ -15,7 +15,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.releases import launcher
 from gateway.fleet.releases.releases import Releases
 from tests.fleet.releases.packages import SERIES, write_release
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 MODULES = f"lib/python{SERIES}/site-packages"
 
@@ -25,7 +25,7 @@ class Programs:
 
     def __init__(self, work: Path, **package: Any) -> None:
         self.work = work
-        self.locations = Locations.of(work / "state")
+        self.locations = Locations.from_state_dir(work / "state")
         self.home = self.locations.programs
         write_release(self.home / MODULES, "1", **package)
         shutil.copy(launcher.__file__, self.home)
@@ -35,8 +35,8 @@ class Programs:
     def tree(self, version: str, **release: Any) -> Tree:
         return self.store.adopt(write_release(self.work / version, version, **release))
 
-    def on_trial(self, version: str, **release: Any) -> str:
-        self.releases.begin()
+    def start_probation(self, version: str, **release: Any) -> str:
+        self.releases.ensure_first_release()
         prepared = self.releases.prepare(self.tree(version, **release))
         self.releases.switch(prepared)
         return prepared
@@ -54,7 +54,7 @@ class Programs:
             check=False,
             cwd=self.work,
             env=os.environ | environment,
-            timeout=patience(60),
+            timeout=scaled_timeout(60),
         )
 
     def runs(self, which: str = "run") -> str:

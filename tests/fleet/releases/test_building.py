@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.fleet.content.tree import tree_of
+from gateway.fleet.content.tree import scan_tree
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Needs
 from gateway.fleet.releases import building
@@ -34,7 +34,7 @@ def test_a_package_gives_the_tree_that_it_installs(tmp_path: Path) -> None:
     subprocess.run(["dpkg-deb", "--build", stage, tmp_path / "a b.deb"], check=True, capture_output=True)
     folder, *description = describe_release(tmp_path / "a b.deb", tmp_path / "work")
     assert description == ["2.0~rc1", Needs(machine=platform.machine(), python=SERIES), {"log": (1, 2)}]
-    assert tree_of(folder) == tree_of(modules)
+    assert scan_tree(folder) == scan_tree(modules)
 
 
 @needs_dpkg
@@ -54,10 +54,10 @@ def test_wheels_are_laid_out_as_pip_would_and_compiled(tmp_path: Path) -> None:
     write_wheel(tmp_path / "hwmon-1.0-py3-none-any.whl", plugin)
     folder, version, needs, _ = describe_driver(tmp_path, tmp_path / "one")
     assert (version, needs) == ("1.0", Needs(machine="aarch64", python="3.11"))
-    paths = [entry.path for entry in tree_of(folder).entries]
+    paths = [entry.path for entry in scan_tree(folder).entries]
     assert {path for path in paths if not path.endswith(".pyc")} == {"alib.py", *plugin}
     assert sum(path.endswith(".pyc") for path in paths) == 2
-    assert tree_of(describe_driver(tmp_path, tmp_path / "two")[0]) == tree_of(folder)
+    assert scan_tree(describe_driver(tmp_path, tmp_path / "two")[0]) == scan_tree(folder)
 
 
 @reaches("gateway.fleet.releases.building.DRIVER_BYTES_MAX")

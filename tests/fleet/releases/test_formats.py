@@ -10,10 +10,10 @@ import pytest
 
 import gateway
 from gateway.cluster.wire import sessions
-from gateway.cluster.wire.commands import Check, Put, Transaction, version_of
+from gateway.cluster.wire.commands import Check, Put, Transaction, min_format_version
 from gateway.cluster.wire.frames import FrameReader, Hello, Welcome, encode_frame
 from gateway.core.formats import FORMATS, Versions
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from tests.fleet.releases.packages import write_release
 from tests.fleet.releases.programs import MODULES, Programs
 
@@ -63,19 +63,19 @@ def test_last_good_release_reads_the_log_written_during_probation(tmp_path: Path
     programs = Programs(tmp_path, program=program, formats={"log": (OLDEST, NEWEST)})
     with_real_log(programs.home / MODULES, NEWEST)
     newer = write_release(tmp_path / "2", "2", program=program, formats={"log": (OLDEST, NEWEST + 1)})
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     second = programs.releases.prepare(programs.store.adopt(with_real_log(newer, NEWEST + 1)))
 
     programs.releases.switch(second)
     assert programs.runs() == f"0 {NEWEST}"
-    programs.releases.go_back()
+    programs.releases.roll_back()
     assert programs.runs() == f"1 {NEWEST}"
 
     programs.releases.switch(second)
     programs.releases.keep()
     assert programs.runs() == f"2 {NEWEST + 1}"
     # the older release could not read that log
-    with pytest.raises(UpdateRefused, match="publish a newer one"):
+    with pytest.raises(UpdateRejectedError, match="publish a newer one"):
         programs.releases.prepare(
             programs.store.tree(programs.releases.describe(programs.releases.state().previous or "").base)
         )
@@ -102,6 +102,6 @@ def test_members_accept_each_other_if_they_share_a_protocol_version(
 
 def test_operations_that_need_store_version_2() -> None:
     put = Put(b"k", b"v")
-    assert [version_of(operation) for operation in (put, Transaction((), (put,) * 128))] == [1, 1]
+    assert [min_format_version(operation) for operation in (put, Transaction((), (put,) * 128))] == [1, 1]
     newer = (Transaction((), (put,) * 129), Transaction((), (), otherwise_needs=(Check(b"k", 0),)))
-    assert [version_of(operation) for operation in newer] == [2, 2]
+    assert [min_format_version(operation) for operation in newer] == [2, 2]

@@ -37,7 +37,7 @@ CHANGES: dict[str, tuple[str, Callable[[Path], object], str]] = {
 
 @pytest.mark.parametrize("change", CHANGES)
 def test_unsigned_code_does_not_run(programs: Programs, change: str) -> None:
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     path, alter, message = CHANGES[change]
     alter(programs.file(path))
     done = programs.launch("run")
@@ -48,22 +48,22 @@ def test_unsigned_code_does_not_run(programs: Programs, change: str) -> None:
 def test_files_are_verified_once_per_boot_and_after_any_change(
     programs: Programs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release, read = programs.on_trial("2"), []
+    release, read = programs.start_probation("2"), []
     time.sleep(0.06)  # file timestamps come from the kernel's coarse clock
-    assert programs.releases.faults(release) == []
-    content, real_read = launcher._content, launcher.read
-    monkeypatch.setattr(launcher, "_content", lambda *file: read.append(file) or content(*file))
-    assert (programs.releases.faults(release), read) == ([], [])
+    assert programs.releases.verify_files(release) == []
+    content, real_read = launcher._fingerprint, launcher.read
+    monkeypatch.setattr(launcher, "_fingerprint", lambda *file: read.append(file) or content(*file))
+    assert (programs.releases.verify_files(release), read) == ([], [])
     with monkeypatch.context() as booted:
         booted.setattr(launcher, "read", lambda path: "2" if path.endswith("boot_id") else real_read(path))
-        assert programs.releases.faults(release) == []
+        assert programs.releases.verify_files(release) == []
         assert read
-    assert programs.releases.faults(release) == []
+    assert programs.releases.verify_files(release) == []
     file = programs.file(MAIN)
     before = file.stat()
     file.write_text(file.read_text().replace("2", "3"))
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))  # same size, same modification time
-    assert programs.releases.faults(release) == [f"{MAIN} was altered"]
+    assert programs.releases.verify_files(release) == [f"{MAIN} was altered"]
 
 
 def test_environment_and_working_directory_cannot_inject_code(programs: Programs) -> None:
@@ -71,7 +71,7 @@ def test_environment_and_working_directory_cannot_inject_code(programs: Programs
     source = programs.home / MODULES
     (source / "gateway/__main__.py").write_text(child)
     (source / "gateway/child.py").write_text("print('signed')")
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     (programs.work / "gateway").mkdir()
     for name in ("gateway/__init__.py", "sitecustomize.py"):
         (programs.work / name).write_text(OTHER_CODE)
@@ -80,12 +80,12 @@ def test_environment_and_working_directory_cannot_inject_code(programs: Programs
 
 
 def test_arguments_are_passed_unchanged(programs: Programs) -> None:
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     assert programs.launch("run", "-c", "a  b", "count").stdout == "1 -c a  b count\n"
 
 
 def test_administrator_can_allow_unsigned_code_temporarily(programs: Programs) -> None:
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     programs.file(MAIN).write_text(OTHER_CODE)
     now, allowance = time.time(), programs.home / launcher.ALLOWANCE
     allowance.write_text(json.dumps({"by": "erik", "from": now - 1, "until": now + 3600}))
@@ -98,7 +98,7 @@ def test_administrator_can_allow_unsigned_code_temporarily(programs: Programs) -
 
 
 def test_release_is_rolled_back_after_three_starts_on_probation(programs: Programs) -> None:
-    release = programs.on_trial("2", program="raise SystemExit(1)")
+    release = programs.start_probation("2", program="raise SystemExit(1)")
     for start in (1, 2, 3):
         programs.launch("count")
         programs.releases.switch(release)  # the installer repeats the switch after a power cut
@@ -107,25 +107,25 @@ def test_release_is_rolled_back_after_three_starts_on_probation(programs: Progra
     assert programs.runs() == "1"
     with pytest.raises(FleetError, match="started 3 times and did not keep running"):
         programs.releases.keep()
-    programs.on_trial("3")
+    programs.start_probation("3")
     assert (programs.releases.state().starts, programs.releases.state().returned) == (0, "")
 
 
 def test_other_users_cannot_block_a_start_with_the_lock_file(programs: Programs) -> None:
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     assert (programs.home / "lock").stat().st_mode & 0o077 == 0
 
 
 def test_starts_of_a_kept_release_are_not_counted(programs: Programs) -> None:
-    programs.on_trial("2")
+    programs.start_probation("2")
     programs.releases.keep()
     for _ in range(launcher.STARTS_MAX + 1):
-        launcher.count(str(programs.home))
+        launcher.count_start(str(programs.home))
     assert programs.runs() == "2"
 
 
 def test_altered_release_on_probation_is_rolled_back_immediately(programs: Programs) -> None:
-    programs.on_trial("2")
+    programs.start_probation("2")
     programs.file(MAIN).write_text(OTHER_CODE)
     programs.launch("count")
     assert programs.runs() == "1"

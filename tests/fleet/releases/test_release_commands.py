@@ -7,11 +7,11 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.service_install import Answer, HostSystem
-from gateway.cli.service_status import look
-from gateway.config.installing import how_to_install
+from gateway.cli.service_install import CommandOutput, HostSystem
+from gateway.cli.service_status import service_report
+from gateway.config.installing import install_instructions
 from gateway.fleet.cli import releases as commands
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.releases import launcher, releases
 from tests.fleet.releases.programs import Programs
 
@@ -23,42 +23,42 @@ def _here(programs: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commands, "_locations", lambda: programs.locations)
 
 
-def said(*args: str) -> tuple[int, str]:
+def run_release(*args: str) -> tuple[int, str]:
     result = CliRunner().invoke(commands.release, args, catch_exceptions=False)
     return result.exit_code, result.output
 
 
 def test_status_shows_probation_and_why_it_ended(programs: Programs) -> None:
-    assert said("status") == (0, "release   none: the gateway runs as originally installed\n")
-    second, first = programs.on_trial("2")[:12], (programs.releases.state().last_good or "")[:12]
-    launcher.count(str(programs.home))
-    assert said("status") == (
+    assert run_release("status") == (0, "release   none: the gateway runs as originally installed\n")
+    second, first = programs.start_probation("2")[:12], (programs.releases.state().last_good or "")[:12]
+    launcher.count_start(str(programs.home))
+    assert run_release("status") == (
         0,
         f"release   2 ({second}), on probation: 1 of 3 starts\nbefore    1 ({first})\n",
     )
     for _ in range(3):
-        launcher.count(str(programs.home))
+        launcher.count_start(str(programs.home))
     assert (
         "rollback  the last release on probation was rolled back because the gateway was started 3 times"
-        in said("status")[1]
+        in run_release("status")[1]
     )
 
 
 def test_unsigned_code_is_allowed_temporarily_and_shown_in_status(programs: Programs) -> None:
-    assert "version 1 is now the current release" in said("adopt")[1]
+    assert "version 1 is now the current release" in run_release("adopt")[1]
     programs.file("extra").touch()
-    said("allow-unsigned", "--by", "erik")
-    code, text = said("status")
+    run_release("allow-unsigned", "--by", "erik")
+    code, text = run_release("status")
     assert (code, "extra was added" in text, "erik allowed it" in text) == (1, True, True)
     assert programs.launch("run").returncode == 0
-    said("forbid-unsigned")
+    run_release("forbid-unsigned")
     assert programs.launch("run").returncode == launcher.EXIT_UNSIGNED
     with pytest.raises(FleetError, match="expected 1s to 7d"):
-        said("allow-unsigned", "--for", "8d")
+        run_release("allow-unsigned", "--for", "8d")
 
 
 def test_service_status_shows_the_release_and_a_failing_unit(programs: Programs) -> None:
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     (programs.work / "var/lib/edge-gateway-updates").mkdir(parents=True)
     (programs.work / "opt").mkdir()
     (programs.work / "opt/edge-gateway").symlink_to(programs.home)
@@ -67,7 +67,9 @@ def test_service_status_shows_the_release_and_a_failing_unit(programs: Programs)
         "edge-gateway-installer.service": "",
         "edge-gateway-enrol.service": "",
     }
-    report = look(HostSystem(programs.work, lambda *command: Answer(0, states.get(command[2], RUNS))))
+    report = service_report(
+        HostSystem(programs.work, lambda *command: CommandOutput(0, states.get(command[2], RUNS)))
+    )
     assert report.lines[-2].startswith("  release   1 (")
     assert report.lines[-1] == "  fleet     running: fleet server"
     assert [finding.found for finding in report.findings] == ["the agent is failing"]
@@ -78,14 +80,14 @@ def test_service_without_the_launcher_rejects_releases(
 ) -> None:
     monkeypatch.setattr(releases, "INSTALLED_PROGRAMS", programs.home)
     (programs.home / "launcher.py").unlink()
-    with pytest.raises(UpdateRefused, match="runs from a virtual environment"):
+    with pytest.raises(UpdateRejectedError, match="runs from a virtual environment"):
         releases.Releases(programs.locations).prepare(programs.tree("2"))
 
 
 def test_install_hint_never_suggests_pip_inside_a_release(
     programs: Programs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert how_to_install("can").startswith("pip --python ")
-    programs.releases.begin()
+    assert install_instructions("can").startswith("pip --python ")
+    programs.releases.ensure_first_release()
     monkeypatch.setattr(sys, "prefix", str(programs.file("")))
-    assert how_to_install("can").startswith("install a Debian package that was built with can ")
+    assert install_instructions("can").startswith("install a Debian package that was built with can ")

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.fleet.content.tree import Tree, tree_of
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.content.tree import Tree, scan_tree
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.releases.building import describe_driver, describe_release
 from gateway.fleet.releases.releases import Releases
 from tests.fleet.releases.packages import write_release, write_wheel
@@ -23,37 +23,37 @@ USES_DRIVER = "import hwmon\nprint(hwmon.NAME)\n"
 
 
 def test_the_package_is_the_first_good_release_and_the_base_of_deltas(programs: Programs) -> None:
-    published = tree_of(describe_release(programs.home, programs.work)[0])
-    programs.releases.begin()
+    published = scan_tree(describe_release(programs.home, programs.work)[0])
+    programs.releases.ensure_first_release()
     state = programs.releases.state()
     assert state.current == state.last_good
-    assert not state.is_on_trial
+    assert not state.is_on_probation
     assert programs.releases.trees_in_use() == {published.digest}
     assert published.digest in programs.store.trees()
     assert programs.runs() == "1"
 
 
 def test_a_prepared_release_runs_only_after_the_switch(programs: Programs) -> None:
-    programs.releases.begin()
+    programs.releases.ensure_first_release()
     second = programs.releases.prepare(programs.tree("2"))
     assert programs.runs() == "1"
     programs.releases.switch(second)
-    assert programs.releases.state().is_on_trial
+    assert programs.releases.state().is_on_probation
     assert (programs.runs(), programs.runs("last-good")) == ("2", "1")
     programs.releases.keep()
-    programs.releases.go_back()  # no effect: the probation is over
+    programs.releases.roll_back()  # no effect: the probation is over
     assert (programs.runs(), programs.runs("last-good")) == ("2", "2")
 
 
 def test_rollback_ends_probation(programs: Programs) -> None:
-    programs.on_trial("2")
-    programs.releases.go_back()
-    assert not programs.releases.state().is_on_trial
+    programs.start_probation("2")
+    programs.releases.roll_back()
+    assert not programs.releases.state().is_on_probation
     assert programs.runs() == "1"
 
 
 def test_identical_files_of_two_releases_are_stored_once(programs: Programs) -> None:
-    programs.on_trial("2")
+    programs.start_probation("2")
     old = programs.home / "last-good" / MODULES / "gateway"
     assert (old / "__init__.py").samefile(programs.file(f"{MODULES}/gateway/__init__.py"))
     assert not (old / "__main__.py").samefile(programs.file(f"{MODULES}/gateway/__main__.py"))
@@ -93,7 +93,7 @@ def test_each_step_can_be_repeated_after_a_power_cut_at_any_rename(
         releases, tree = programs.releases, programs.tree("2")
         left[0] = number
         steps = (
-            releases.begin,
+            releases.ensure_first_release,
             partial(prepare_and_switch, releases, tree),
             getattr(releases, last_step),
         )
@@ -102,10 +102,10 @@ def test_each_step_can_be_repeated_after_a_power_cut_at_any_rename(
                 step()
             except PowerCut:
                 current = releases.state().current
-                assert current is None or releases.faults(current) == [], number
+                assert current is None or releases.verify_files(current) == [], number
                 step()
         state = releases.state()
-        assert not state.is_on_trial
+        assert not state.is_on_probation
         assert releases.describe(state.current or "").version == ("2" if last_step == "keep" else "1")
         if left[0] > 0:
             break
@@ -140,15 +140,15 @@ def test_adopting_the_package_repairs_any_corruption(
 
 
 def test_adopting_the_package_ends_probation(programs: Programs) -> None:
-    programs.on_trial("2")
+    programs.start_probation("2")
     programs.releases.adopt()
-    assert not programs.releases.state().is_on_trial
+    assert not programs.releases.state().is_on_probation
     assert programs.runs() == "1"
 
 
 def test_old_releases_are_removed_unless_running(programs: Programs) -> None:
     releases = programs.releases
-    waits = programs.on_trial("2", program="print(flush=True)\ninput()\n")
+    waits = programs.start_probation("2", program="print(flush=True)\ninput()\n")
     command = [releases.python_of(waits), "-m", "gateway"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=programs.work) as child:
         assert child.stdout is not None
@@ -156,7 +156,7 @@ def test_old_releases_are_removed_unless_running(programs: Programs) -> None:
         assert (releases.release_of(child.pid), releases.release_of(os.getpid())) == (waits, None)
         for version in "345":
             releases.keep()
-            programs.on_trial(version)
+            programs.start_probation(version)
         releases.collect()
         assert versions(programs) == ["2", "3", "4", "5"]
         child.communicate(b"\n")
@@ -176,7 +176,7 @@ def test_altered_release_is_not_activated_and_is_rewritten(programs: Programs) -
     tree = programs.tree("2")
     second = programs.releases.prepare(tree)
     (programs.home / "releases" / second / "bin/extra").write_text("")
-    with pytest.raises(UpdateRefused, match="cannot start: bin/extra was added"):
+    with pytest.raises(UpdateRejectedError, match="cannot start: bin/extra was added"):
         programs.releases.switch(second)
     programs.releases.switch(programs.releases.prepare(tree))
     assert programs.runs() == "2"
@@ -189,14 +189,16 @@ def test_release_must_support_the_formats_that_the_last_good_one_writes(
     tmp_path: Path, known: tuple[int, int], advice: str
 ) -> None:
     programs = Programs(tmp_path, formats={"log": (1, 3)})
-    with pytest.raises(UpdateRefused, match=f"format 'log', but release 1 writes version 3: .*{advice}"):
-        programs.on_trial("2", formats={"log": known})
+    with pytest.raises(
+        UpdateRejectedError, match=f"format 'log', but release 1 writes version 3: .*{advice}"
+    ):
+        programs.start_probation("2", formats={"log": known})
 
 
 def test_without_a_package_there_is_nothing_to_adopt(programs: Programs) -> None:
     shutil.rmtree(programs.home / "lib")
     with pytest.raises(FleetError, match="expected the files of the Debian package"):
         programs.releases.adopt()
-    programs.on_trial("2")
-    programs.releases.go_back()
+    programs.start_probation("2")
+    programs.releases.roll_back()
     assert programs.releases.state().current is None

@@ -13,11 +13,11 @@ from tests.fleet.server.servers import RunningServer
 
 def create(server: RunningServer, group: str = "plants", **arguments: object) -> EnrolmentToken:
     texts = {name: str(value) for name, value in arguments.items()}
-    return parse_token(server.ask("token-create", group=group, **texts)["token"].encode())
+    return parse_token(server.send_request("token-create", group=group, **texts)["token"].encode())
 
 
-def listed(server: RunningServer) -> list[EnrolmentTokenView]:
-    return server.ask("tokens", list[EnrolmentTokenView])
+def list_tokens(server: RunningServer) -> list[EnrolmentTokenView]:
+    return server.send_request("tokens", list[EnrolmentTokenView])
 
 
 def run(locations: Locations, *args: object, stdin: str = "") -> Result:

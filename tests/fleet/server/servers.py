@@ -25,7 +25,7 @@ import msgspec
 from gateway.aio.clock import SystemClock
 from gateway.fleet.identity import Member
 from gateway.fleet.joining import read_identity
-from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.local_socket import LocalRequest, NotRunningError, send_request
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.code import PairingCode
 from gateway.fleet.pairing.pair import pair
@@ -36,14 +36,14 @@ from gateway.fleet.server.process import ServerProcess
 from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.settings import Address, ServerSettings
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
+from tests.timeouts import scaled_timeout
 
 TICK_S = 0.05
 
 
-class Answer(NamedTuple):
+class HttpReply(NamedTuple):
     status: int
     body: bytes
     fields: http.client.HTTPMessage
@@ -62,7 +62,7 @@ class ShiftedClock(SystemClock):
         return time.time_ns() + int(self.shift_s * 1e9)
 
 
-def stranger_context() -> ssl.SSLContext:
+def anonymous_context() -> ssl.SSLContext:
     """Return a TLS context that presents no client certificate and accepts any server certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -72,7 +72,7 @@ def stranger_context() -> ssl.SSLContext:
 
 def new_gateway(folder: Path) -> Locations:
     folder.mkdir(parents=True, exist_ok=True)
-    return Locations.of(folder)
+    return Locations.from_state_dir(folder)
 
 
 class Pairing:
@@ -83,14 +83,14 @@ class Pairing:
         codes: queue.Queue[PairingCode | None] = queue.Queue()
         pool = ThreadPoolExecutor(1)
         self.end: Future[Member] = pool.submit(
-            pair, locations, url, name, show=codes.put, ask_s=0.01, valid_s=valid_s or patience(10)
+            pair, locations, url, name, show=codes.put, ask_s=0.01, valid_s=valid_s or scaled_timeout(10)
         )
         self.end.add_done_callback(lambda _: codes.put(None))
         pool.shutdown(wait=False)
-        self.code = codes.get(timeout=patience(10)) or self.result()
+        self.code = codes.get(timeout=scaled_timeout(10)) or self.result()
 
     def result(self) -> Member:
-        return self.end.result(patience(10))
+        return self.end.result(scaled_timeout(10))
 
 
 class ServerClient:
@@ -100,14 +100,16 @@ class ServerClient:
         self.locations = locations
         self._gateways = gateways
 
-    def ask(self, action: str, result: Any = Any, **arguments: str) -> Any:
-        request = Question(action=action, by="anna", arguments=arguments)
-        return asyncio.run(ask(self.locations.server_socket, request, result, within_s=patience(30)))
+    def send_request(self, action: str, result: Any = Any, **arguments: str) -> Any:
+        request = LocalRequest(action=action, by="anna", arguments=arguments)
+        return asyncio.run(
+            send_request(self.locations.server_socket, request, result, within_s=scaled_timeout(30))
+        )
 
     def view(self) -> ServerView:
         try:
-            return self.ask("server", ServerView)
-        except NotRunning as error:
+            return self.send_request("server", ServerView)
+        except NotRunningError as error:
             return ServerView(troubles=(str(error),))
 
     def await_serving(self) -> None:
@@ -115,35 +117,35 @@ class ServerClient:
         self.url = f"https://{self.address}"
         self.port = int(self.address.rpartition(":")[2])
 
-    def await_trouble(self, message: str) -> None:
+    def await_error(self, message: str) -> None:
         until(lambda: message in " ".join(self.view().troubles), lambda: str(self.view()))
 
-    def begin_pairing(self, name: str, *, folder: str = "", url: str = "", valid_s: float = 0.0) -> Pairing:
+    def start_pairing(self, name: str, *, folder: str = "", url: str = "", valid_s: float = 0.0) -> Pairing:
         return Pairing(new_gateway(self._gateways / (folder or name)), url or self.url, name, valid_s=valid_s)
 
     def admit(self, code: object, group: str = "plants", **arguments: str) -> Member:
-        return self.ask("admit", Member, code=str(code), group=group, **arguments)
+        return self.send_request("admit", Member, code=str(code), group=group, **arguments)
 
     def pair(self, name: str, group: str = "plants") -> Locations:
-        pairing = self.begin_pairing(name)
+        pairing = self.start_pairing(name)
         self.admit(pairing.code, group)
         pairing.result()
         return pairing.locations
 
     def connect(self, gateway: Locations | None) -> http.client.HTTPSConnection:
-        context = stranger_context() if gateway is None else client_context(gateway)
-        return http.client.HTTPSConnection(self.address, context=context, timeout=patience(10))
+        context = anonymous_context() if gateway is None else client_context(gateway)
+        return http.client.HTTPSConnection(self.address, context=context, timeout=scaled_timeout(10))
 
     def request(
         self, gateway: Locations | None, method: str, path: str, body: bytes | None = None, **fields: str
-    ) -> Answer:
+    ) -> HttpReply:
         """Send an HTTPS request. `fields` are headers with `_` for `-`: `If_Range="…"` sets If-Range."""
         with closing(self.connect(gateway)) as connection:
             connection.request(method, path, body, {k.replace("_", "-"): v for k, v in fields.items()})
             with connection.getresponse() as response:
-                return Answer(response.status, response.read(), response.headers)
+                return HttpReply(response.status, response.read(), response.headers)
 
-    def report(self, gateway: Locations, **fields: Any) -> Answer:
+    def report(self, gateway: Locations, **fields: Any) -> HttpReply:
         identity = read_identity(gateway)
         report = Report(**{"gateway": identity.gateway, "group": identity.group, **fields})
         return self.request(gateway, "POST", "/v1/check-in", msgspec.json.encode(report))
@@ -168,7 +170,7 @@ class RunningServer(ServerClient):
         limits: Limits | None = None,
         **settings: Any,
     ) -> None:
-        super().__init__(Locations.of(folder / "keeper"), folder / "gateways")
+        super().__init__(Locations.from_state_dir(folder / "keeper"), folder / "gateways")
         self.repository = repository or SignedRepository(folder / "repository")
         self.clock = ShiftedClock()
         self._limits = limits
@@ -195,7 +197,7 @@ class RunningServer(ServerClient):
 
     def stop(self) -> None:
         self.background.do(self._process.stop)
-        self.end.result(patience(10))
+        self.end.result(scaled_timeout(10))
 
     def close(self) -> None:
         try:

@@ -22,24 +22,24 @@ from gateway.fleet.rollout import Policy
 from gateway.fleet.server.cluster_records import COORDINATOR, cluster_records, local_client
 from gateway.fleet.server.opening import IN_CLUSTER, open_records
 from gateway.fleet.settings import ClusterSettings
-from gateway.fleet.store_socket import StoreOffer
+from gateway.fleet.store_socket import StoreSocketServer
+from tests.cluster.in_process_cluster import NAME, InProcessCluster
 from tests.cluster.members import Members
-from tests.cluster.one_process import NAME, Together
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import ServerClient, fleet_server, new_gateway
-from tests.patience import patience
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 AUTHORITY = {"authority/authority.pem": b"certificate", "authority/authority.key": b"key"}
 
 
 async def offer_store(folder: Path, at_end: AsyncExitStack) -> Locations:
     """Start a single-member cluster and serve its store on the fleet server's store socket."""
-    together = await at_end.enter_async_context(Together(folder, count=1))
+    together = await at_end.enter_async_context(InProcessCluster(folder, count=1))
     together.start()
-    locations = Locations.of(folder)
+    locations = Locations.from_state_dir(folder)
     locations.server.mkdir()
-    offer = StoreOffer(locations.server_store, lambda: together.running[1].incoming)
+    offer = StoreSocketServer(locations.server_store, lambda: together.running[1].incoming)
     await offer.open()
     at_end.callback(offer.close)
     return locations
@@ -47,12 +47,12 @@ async def offer_store(folder: Path, at_end: AsyncExitStack) -> Locations:
 
 def test_server_whose_lease_has_expired_cannot_write(tmp_path: Path) -> None:
     async def main() -> None:
-        async with asyncio.timeout(patience(15)), AsyncExitStack() as at_end:
+        async with asyncio.timeout(scaled_timeout(15)), AsyncExitStack() as at_end:
             socket = (await offer_store(tmp_path, at_end)).server_store
             client = await at_end.enter_async_context(local_client(socket, NAME, 1, SystemClock()))
             waits_for: asyncio.Queue[int] = asyncio.Queue()
             first = cluster_records(client, 1, standing_by=waits_for.put_nowait, lease_s=600)
-            second = cluster_records(client, 2, standing_by=waits_for.put_nowait, lease_s=patience(1))
+            second = cluster_records(client, 2, standing_by=waits_for.put_nowait, lease_s=scaled_timeout(1))
             old = await first.__aenter__()
             many = {f"members/{number:04}": b"%d" % number for number in range(1200)}  # more than one page
             for start in range(0, 1200, 100):
@@ -67,10 +67,10 @@ def test_server_whose_lease_has_expired_cannot_write(tmp_path: Path) -> None:
             ending = asyncio.create_task(end_lease())
             async with second as new:
                 await ending
-                assert old.is_held  # as a suspended process would still assume
+                assert old.is_owner  # as a suspended process would still assume
                 with pytest.raises(StorageError, match="has taken over") as raised:
                     await old.write({"reports/a": b"2"})
-                assert (old.is_held, new.is_held) == (False, True)
+                assert (old.is_owner, new.is_owner) == (False, True)
                 assert await new.load("members/") == many
                 assert await new.load("reports/") == {"reports/a": b"1"}
             assert await client.get(COORDINATOR) is None
@@ -88,7 +88,7 @@ def test_gateway_that_joins_a_cluster_migrates_its_fleet_records(tmp_path: Path)
         return open_records(locations, cluster, clock=SystemClock(), standing_by=print, lease_s=600)
 
     async def main() -> None:
-        async with asyncio.timeout(patience(15)), AsyncExitStack() as at_end:
+        async with asyncio.timeout(scaled_timeout(15)), AsyncExitStack() as at_end:
             locations, cluster = await offer_store(tmp_path, at_end), ClusterSettings(name=NAME, member=1)
             async with records_of(locations, None) as records:
                 await records.write(fleet)
@@ -119,13 +119,13 @@ def test_failover_keeps_registry_permits_and_certificate_authority(tmp_path: Pat
     members = Members(tmp_path, site=section)
     with ExitStack() as at_end:
         at_end.callback(members.stop)
-        members.begin()
+        members.start_all()
         processes = {
             member: at_end.enter_context(fleet_server(gateway))
             for member, gateway in members.gateways.items()
         }
         servers = {
-            member: ServerClient(Locations.of(gateway.state), tmp_path / "gateways")
+            member: ServerClient(Locations.from_state_dir(gateway.state), tmp_path / "gateways")
             for member, gateway in members.gateways.items()
         }
 
@@ -143,10 +143,12 @@ def test_failover_keeps_registry_permits_and_certificate_authority(tmp_path: Pat
         others = [member for member in servers if member != first]
         until(lambda: all(servers[member].view().stands_by_for == first for member in others), "two stand by")
         with pytest.raises(FleetError, match=f"the server of member {first} serves"):
-            servers[others[0]].ask("status")
+            servers[others[0]].send_request("status")
         early, late, lost = (servers[first].pair(name) for name in ("early", "late", "lost"))
-        servers[first].ask("shut-out", gateway="lost")
-        token = parse_token(servers[first].ask("token-create", group="wells", uses="2")["token"].encode())
+        servers[first].send_request("shut-out", gateway="lost")
+        token = parse_token(
+            servers[first].send_request("token-create", group="wells", uses="2")["token"].encode()
+        )
 
         def enrol_at(member: int, name: str) -> None:
             enrol(new_gateway(tmp_path / name), token, url=servers[member].url, template=name)
@@ -176,7 +178,7 @@ def test_failover_keeps_registry_permits_and_certificate_authority(tmp_path: Pat
             enrol_at(third, "well-3")
 
         processes[third].terminate()
-        assert processes[third].wait(patience(5)) == 0
+        assert processes[third].wait(scaled_timeout(5)) == 0
         (last,) = servers.keys() - {second, third}
         has_everything(servers[serving(last)])
-        assert len(servers[last].ask("members")) == 6
+        assert len(servers[last].send_request("members")) == 6

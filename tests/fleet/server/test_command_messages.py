@@ -10,7 +10,7 @@ import pytest
 from gateway.fleet import local_socket
 from gateway.fleet.cli import server as server_commands
 from gateway.fleet.cli import status, token_pairing
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.enrolment import retry_while_unavailable
 from gateway.fleet.pairing.token import format_token
@@ -39,9 +39,9 @@ def test_pairing_gives_up_at_the_timeout() -> None:
     delays: list[float] = []
 
     def attempt():
-        raise SourceUnavailable("no server")
+        raise SourceUnavailableError("no server")
 
-    with pytest.raises(SourceUnavailable):
+    with pytest.raises(SourceUnavailableError):
         retry_while_unavailable(
             attempt, on_new_error=print, timeout_s=100, sleep=delays.append, monotonic=lambda: sum(delays)
         )
@@ -50,7 +50,7 @@ def test_pairing_gives_up_at_the_timeout() -> None:
 
 @pytest.mark.parametrize("words", ["token list", "token create --group plants", "log gw"])
 def test_an_older_server_must_be_updated(tmp_path, words) -> None:
-    locations = Locations.of(tmp_path)
+    locations = Locations.from_state_dir(tmp_path)
     locations.server_socket.parent.mkdir(parents=True, exist_ok=True)
 
     async def request() -> None:

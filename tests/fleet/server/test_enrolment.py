@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from gateway.core.errors import StorageError
 from gateway.fleet import joining
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Member
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import enrolment, names
@@ -38,19 +38,19 @@ from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX
 from gateway.fleet.trust.verify import trusted_root
 from tests.declared_limits import reaches
 from tests.fleet.repositories import SignedRepository
-from tests.fleet.server.enrolment_rig import create, listed, run
-from tests.fleet.server.servers import Answer, RunningServer, new_gateway
+from tests.fleet.server.enrolment_rig import create, list_tokens, run
+from tests.fleet.server.servers import HttpReply, RunningServer, new_gateway
 
 
 def audit(server: RunningServer) -> list[tuple[str, str]]:
-    return [(line["by"], line["did"]) for line in server.ask("audit")]
+    return [(line["by"], line["did"]) for line in server.send_request("audit")]
 
 
 def enrol(locations: Locations, token: EnrolmentToken, name: str = "pump-1", url: str = "") -> Member:
     return enrolment.enrol(locations, token, url=url or token.url, template=name)
 
 
-def post(server: RunningServer, token: EnrolmentToken, name: str, keys: Any) -> Answer:
+def post(server: RunningServer, token: EnrolmentToken, name: str, keys: Any) -> HttpReply:
     request = EnrolmentRequest(
         secret=token.secret, gateway=name, signing_key=keys.signing_key, encryption_key=keys.encryption_key
     )
@@ -129,12 +129,12 @@ def test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart(server,
     for token, reason in ((expired, "is expired"), (revoked, "is revoked"), (unknown, "does not recognise")):
         with pytest.raises(FleetError, match=reason) as raised:
             enrol(machine("a"), token, url=server.url)
-        assert not isinstance(raised.value, SourceUnavailable)
-    assert server.ask("members") == []
+        assert not isinstance(raised.value, SourceUnavailableError)
+    assert server.send_request("members") == []
     asyncio.run(revoke_enrolment_tokens(server.locations, created_by="otto", by="root"))
-    assert sorted(view.state for view in listed(server)) == ["expired", "revoked", "valid"]
+    assert sorted(view.state for view in list_tokens(server)) == ["expired", "revoked", "valid"]
     asyncio.run(revoke_enrolment_tokens(server.locations, created_by="anna", by="root"))
-    assert {view.state for view in listed(server)} == {"revoked"}
+    assert {view.state for view in list_tokens(server)} == {"revoked"}
 
 
 def test_concurrent_gateways_get_exactly_the_tokens_uses(server, machine) -> None:
@@ -143,18 +143,18 @@ def test_concurrent_gateways_get_exactly_the_tokens_uses(server, machine) -> Non
     with ThreadPoolExecutor(8) as pool:
         statuses = pool.map(lambda index: post(server, token, f"g{index}", keys[index]).status, range(8))
     assert sorted(statuses) == [200] * 3 + [403] * 5
-    assert len(server.ask("members")) == listed(server)[0].used == 3
+    assert len(server.send_request("members")) == list_tokens(server)[0].used == 3
 
 
 def test_a_lost_response_does_not_waste_the_token(server, machine, machine_id, monkeypatch) -> None:
     def lose(*_: object) -> None:
-        raise SourceUnavailable("lost")
+        raise SourceUnavailableError("lost")
 
     token, pump = create(server, valid_s=3600), machine("a")
     with monkeypatch.context() as patch:
         patch.setattr(enrolment, "_parse_response", lose)
         patch.setattr(socket, "gethostname", lambda: "first")
-        with pytest.raises(SourceUnavailable, match="lost"):
+        with pytest.raises(SourceUnavailableError, match="lost"):
             enrol(pump, token, "{hostname}")
     pending = joining.enrolment_files(pump)[1]
     assert pending.stat().st_mode & 0o777 == 0o600
@@ -188,17 +188,17 @@ def test_a_failed_write_does_not_waste_the_token(server, machine, monkeypatch, f
     with monkeypatch.context() as patch:
         patch.setattr(FileRecords, "write", fail)
         for _ in range(2):
-            with pytest.raises(SourceUnavailable, match="the disk is full"):
+            with pytest.raises(SourceUnavailableError, match="the disk is full"):
                 enrol(machine("a"), token)
     enrol(machine("a"), token)
     restart(server)
-    assert len(server.ask("members")) == listed(server)[0].used == 1
+    assert len(server.send_request("members")) == list_tokens(server)[0].used == 1
 
 
 def test_the_secret_is_not_sent_to_another_server(server, other_server, machine, monkeypatch) -> None:
     token, pump = create(server), machine("a")
     monkeypatch.setattr(tokens.TokenStore, "by_secret", lambda *_: pytest.fail("it was sent"))
-    with pytest.raises(SourceUnavailable, match="is not the server that issued the token"):
+    with pytest.raises(SourceUnavailableError, match="is not the server that issued the token"):
         enrol(pump, token, url=other_server.url)
     with pytest.raises(FleetError, match="is not paired with the token's server"):
         run(other_server.pair("pump-2"), "pair", "--token-file", "-", stdin=format_token(token))
@@ -216,16 +216,16 @@ def test_the_token_pins_the_root_also_across_a_rotation(server, machine, tmp_pat
 
     root_file = server.repository.folder / "metadata/1.root.json"
     root_file.unlink()
-    with pytest.raises(SourceUnavailable, match="cannot read the repository's root 1"):
+    with pytest.raises(SourceUnavailableError, match="cannot read the repository's root 1"):
         enrol(machine("b"), token, "b")
     root_file.write_bytes(SignedRepository(tmp_path / "another").root)
     with pytest.raises(FleetError, match="was created for another repository"):
         enrol(machine("b"), token, "b")
-    assert listed(server)[0].used == 1
+    assert list_tokens(server)[0].used == 1
 
 
 def test_a_token_never_changes_a_member(server, gateway, machine) -> None:
-    token, before = create(server, uses=5), server.ask("members")
+    token, before = create(server, uses=5), server.send_request("members")
     keys = joining.keys_for_joining(gateway)
     new_keys = joining.keys_for_joining(machine("a"))
     for used_token, name, used_keys, reason in (
@@ -240,19 +240,19 @@ def test_a_token_never_changes_a_member(server, gateway, machine) -> None:
         assert (response.status, reason in response.text) == (403, True), response.text
     assert server.request(None, "POST", ENROLMENT_PATH, b'{"secret": ""}').status == 400
     run(gateway, "pair", "--token-file", "-", "--again", stdin=format_token(token))
-    assert server.ask("members") == before
-    assert [view.used for view in listed(server)] == [0, 0]
-    server.ask("shut-out", gateway="pump-7")
+    assert server.send_request("members") == before
+    assert [view.used for view in list_tokens(server)] == [0, 0]
+    server.send_request("shut-out", gateway="pump-7")
     assert "is shut out" in post(server, token, "pump-7", keys).text
 
 
 def test_a_changed_encryption_key_needs_an_administrator(server, gateway) -> None:
     identity = json.loads(gateway.identity.read_text())
     gateway.identity.write_text(json.dumps(identity | {"encryption_key": "ab" * 32}))
-    pairing = server.begin_pairing("pump-7")
+    pairing = server.start_pairing("pump-7")
     with pytest.raises(FleetError, match="the encryption key of pump-7 has changed"):
         server.admit(pairing.code)
-    assert server.ask("members")[0]["encryption_key"] == identity["encryption_key"]
+    assert server.send_request("members")[0]["encryption_key"] == identity["encryption_key"]
     assert server.admit(pairing.code, replace="yes").encryption_key == "ab" * 32
     pairing.result()
     assert audit(server)[-1] == ("anna", "accepted a new encryption key for pump-7")
@@ -315,7 +315,7 @@ def test_invalid_parameters_and_too_many_tokens_are_rejected(server, machine, mo
     enrol(machine("a"), oldest)
     create(server)
     restart(server)
-    assert [view.state for view in listed(server)] == ["valid", "valid"]
+    assert [view.state for view in list_tokens(server)] == ["valid", "valid"]
 
 
 TOKEN = EnrolmentToken(

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.aio.http.server_session import BadRequest
+from gateway.aio.http.server_session import BadRequestError
 from gateway.fleet.server.http_messages import HEAD_BYTES_MAX, FleetSession, Request
 from tests.declared_limits import reaches
 
@@ -57,7 +57,7 @@ NOT_SIZED = (411, "found Transfer-Encoding, expected Content-Length")
     ids=lambda value: str(value)[:70],
 )
 def test_ambiguous_requests_are_rejected(head: bytes, expected: tuple[int, str]) -> None:
-    with pytest.raises(BadRequest) as raised:
+    with pytest.raises(BadRequestError) as raised:
         read(head + b"\r\n\r\n")
     assert (raised.value.status, str(raised.value)) == expected
 
@@ -67,7 +67,7 @@ def test_header_size_is_limited_whether_complete_or_not() -> None:
     longest = (GET + b"X: ").ljust(HEAD_BYTES_MAX - 4, b"x")
     assert len(read((longest + b"\r\n\r\n") * 2)) == 2
     for too_long in (longest + b"x\r\n\r\n", longest + b"xxxxx"):
-        with pytest.raises(BadRequest, match="too large, expected at most 8,192 bytes") as raised:
+        with pytest.raises(BadRequestError, match="too large, expected at most 8,192 bytes") as raised:
             read(too_long)
         assert raised.value.status == 431
 
@@ -78,7 +78,7 @@ def test_corrupt_request_is_rejected_or_split_at_its_empty_line(at: int, cut: in
     data = POST[:at] + put + POST[at + cut :]
     try:
         requests = read(data)
-    except BadRequest:
+    except BadRequestError:
         return
     head, _, rest = data.partition(b"\r\n\r\n")
     for request in requests[:1]:

@@ -19,13 +19,13 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.renewal import client_context, renew_certificate
 from gateway.fleet.pairing.tls import fleet_context
 from gateway.fleet.server import routes
-from gateway.fleet.server.authority import DAY_S, Authority, holder_of
+from gateway.fleet.server.authority import DAY_S, Authority, parse_subject
 from gateway.fleet.server.https import Limits
 from tests.declared_limits import reaches
-from tests.fleet.server.servers import RunningServer, stranger_context
-from tests.patience import patience
+from tests.fleet.server.servers import RunningServer, anonymous_context
 from tests.peers import require
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 TIMESTAMP = "/metadata/timestamp.json"
 PIECE = "/pieces/ab/abcdef"
@@ -41,8 +41,10 @@ def put(server: RunningServer, path: str, data: bytes = DATA) -> Path:
 
 
 def open_tls(server: RunningServer, gateway: Locations | None, **options: object) -> ssl.SSLSocket:
-    context = stranger_context() if gateway is None else client_context(gateway)
-    return context.wrap_socket(socket.create_connection((LOOPBACK, server.port), patience(10)), **options)
+    context = anonymous_context() if gateway is None else client_context(gateway)
+    return context.wrap_socket(
+        socket.create_connection((LOOPBACK, server.port), scaled_timeout(10)), **options
+    )
 
 
 def read_to_end(link: socket.socket) -> bytes:
@@ -164,9 +166,11 @@ def test_certificates_are_valid_only_for_their_fleet_and_role(
     server: RunningServer, gateway: Locations, tmp_path: Path
 ) -> None:
     def get(certificate: Path, key: Path) -> bytes:
-        context = stranger_context()
+        context = anonymous_context()
         context.load_cert_chain(certificate, key)
-        with context.wrap_socket(socket.create_connection((LOOPBACK, server.port), patience(10))) as link:
+        with context.wrap_socket(
+            socket.create_connection((LOOPBACK, server.port), scaled_timeout(10))
+        ) as link:
             with suppress(OSError):
                 link.sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
             return read_to_end(link)
@@ -176,7 +180,7 @@ def test_certificates_are_valid_only_for_their_fleet_and_role(
     server_dir = server.locations.server
     assert get(gateway.certificate, gateway.signing_key).startswith(b"HTTP/1.1 200")
     assert get(tmp_path / "foreign.pem", gateway.signing_key) == b""
-    assert get(server_dir / certificates.SELF_MADE, server_dir / certificates.SELF_MADE_KEY) == b""
+    assert get(server_dir / certificates.GENERATED, server_dir / certificates.GENERATED_KEY) == b""
 
     # A gateway cannot impersonate the server, although host names are not checked.
     posing = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -201,17 +205,17 @@ def test_a_gateway_reports_only_for_itself(server: RunningServer, gateway: Locat
     for body in (b"", b"{", b'{"gateway": "\xff"}', b'{"a":' + b"[" * 100_000):
         assert server.request(gateway, "POST", "/v1/check-in", body).status == 400
     server.check_in(gateway, machine="aarch64")
-    assert [(report["gateway"], report["machine"]) for report in server.ask("reports")] == [
+    assert [(report["gateway"], report["machine"]) for report in server.send_request("reports")] == [
         ("pump-7", "aarch64")
     ]
 
 
 @pytest.mark.long
-@reaches("gateway.fleet.server.routes.POSTS_A_SECOND_MAX")
+@reaches("gateway.fleet.server.routes.POSTS_PER_SECOND_MAX")
 def test_gateway_that_reports_too_often_is_rate_limited(
     server: RunningServer, gateway: Locations, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(routes, "POSTS_A_SECOND_MAX", 1)
+    monkeypatch.setattr(routes, "POSTS_PER_SECOND_MAX", 1)
     request = b"POST /v1/certificate HTTP/1.1\r\nHost: a\r\n\r\n"
     with open_tls(server, gateway) as link:
         link.sendall(request * 100 + b"GET / HTTP/1.0\r\n\r\n")
@@ -222,7 +226,7 @@ def test_gateway_that_reports_too_often_is_rate_limited(
 def test_blocking_a_gateway_aborts_its_download(server: RunningServer, gateway: Locations) -> None:
     other = server.pair("pump-8")
     with stalled_download(server, gateway) as download, open_tls(server, other) as bystander:
-        server.ask("shut-out", gateway="pump-7")
+        server.send_request("shut-out", gateway="pump-7")
         assert open_files(server.repository.folder) == []
         assert len(read_to_end(download)) < LARGE_BYTES // 10
         bystander.sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
@@ -237,20 +241,20 @@ def test_resumed_tls_session_is_authorised_like_a_new_one(server: RunningServer,
     context = client_context(gateway)
 
     def get(session: ssl.SSLSession | None) -> tuple[bytes, ssl.SSLSession, bool]:
-        tcp_socket = socket.create_connection((LOOPBACK, server.port), patience(10))
+        tcp_socket = socket.create_connection((LOOPBACK, server.port), scaled_timeout(10))
         with context.wrap_socket(tcp_socket, session=session) as link:
             link.sendall(b"HEAD /metadata/timestamp.json HTTP/1.1\r\nHost: a\r\n\r\n")
             return link.recv(4096)[9:12], link.session, link.session_reused
 
     status, session, is_resumed = get(get(None)[1])
     assert (status, is_resumed) == (b"200", True)
-    server.ask("shut-out", gateway="pump-7")
+    server.send_request("shut-out", gateway="pump-7")
     assert get(session)[::2] == (b"403", True)
 
 
 @pytest.mark.long
 def test_slow_peers_block_no_one_and_time_out(tmp_path: Path) -> None:
-    short_s = patience(0.15)
+    short_s = scaled_timeout(0.15)
     limits = Limits(handshake_s=short_s, request_s=short_s, idle_s=short_s, stalled_s=short_s)
     with closing(RunningServer(tmp_path, limits=limits)) as server, ExitStack() as links:
         gateway = server.pair("pump-7")
@@ -312,7 +316,7 @@ def test_unauthenticated_peer_is_limited_to_small_tls_requests(
     server, _ = shared
     assert server.request(None, "POST", "/v1/pairing/hello", Content_Length="5000").status == 413
     assert server.request(None, "POST", "/v1/pairing/hello", b"[]").status == 400
-    with socket.create_connection((LOOPBACK, server.port), patience(10)) as tcp_socket:
+    with socket.create_connection((LOOPBACK, server.port), scaled_timeout(10)) as tcp_socket:
         tcp_socket.sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
         assert b"HTTP" not in read_to_end(tcp_socket)
 
@@ -321,7 +325,7 @@ def test_unauthenticated_peer_is_limited_to_small_tls_requests(
 
 
 def days_left(server: RunningServer, gateway: Locations) -> int:
-    holder = holder_of(ssl.PEM_cert_to_DER_cert(gateway.certificate.read_text()))
+    holder = parse_subject(ssl.PEM_cert_to_DER_cert(gateway.certificate.read_text()))
     return round((holder.ends_s - server.clock.wall_ns() / 1e9) / DAY_S)
 
 
@@ -365,7 +369,7 @@ def test_gateway_accepts_its_server_regardless_of_its_own_clock(
     """A gateway whose clock shows 1970 or 2045 sees the server's certificate as out of date,
     like this one.
     """
-    monkeypatch.setattr(certificates, "_CLOCK_WRONG", certificates.LIFE * 10)
+    monkeypatch.setattr(certificates, "_CLOCK_SKEW", certificates.VALIDITY * 10)
     authority = Authority(tmp_path, ())
     shake_hands(fleet_context(ssl.PROTOCOL_TLS_CLIENT, authority.certificate), authority.context)
     strict = ssl.create_default_context(cadata=authority.certificate)

@@ -53,14 +53,14 @@ def well(tmp_path: Path) -> Locations:
     return new_gateway(tmp_path / "well")
 
 
-def say(locations: Locations, *args: object) -> str:
+def run_fleet(locations: Locations, *args: object) -> str:
     command = [*map(str, args), "--state", str(locations.state)]
     return CliRunner().invoke(fleet, command, catch_exceptions=False).output
 
 
 def join(locations: Locations, source: object, root: bytes, *args: object) -> str:
     options = ("--group", "wells", "--name", "well-3", "--fingerprint", root_fingerprint(root).upper())
-    return say(locations, "join", source, *options, *args)
+    return run_fleet(locations, "join", source, *options, *args)
 
 
 def test_a_gateway_joins_by_stick_and_leaves(repository: SignedRepository, well: Locations) -> None:
@@ -76,8 +76,8 @@ def test_a_gateway_joins_by_stick_and_leaves(repository: SignedRepository, well:
     assert joining.read_member(well) == member
 
     with pytest.raises(FleetError, match="expected --yes"):
-        say(well, "leave")
-    assert "has left" in say(well, "leave", "--yes")
+        run_fleet(well, "leave")
+    assert "has left" in run_fleet(well, "leave", "--yes")
     assert [path for path in well.state.rglob("*") if path.is_file()] == []
     join(well, stick, repository.root)
     assert joining.read_member(well).signing_key != member.signing_key
@@ -87,7 +87,7 @@ def test_nothing_is_trusted_without_its_fingerprint(repository: SignedRepository
     with pytest.raises(FleetError, match="this is not your repository"):
         join(well, repository.folder, b"another root")
     with pytest.raises(FleetError, match="expected --fingerprint"):
-        say(well, "join", repository.folder, "--group", "wells", "--name", "a")
+        run_fleet(well, "join", repository.folder, "--group", "wells", "--name", "a")
     assert joining.read_identity(well) is None
 
 
@@ -214,8 +214,8 @@ def test_pair_and_admit_commands_work_together(server: RunningServer, well: Loca
     ) as pair:
         try:
             code = next(line for line in pair.stdout if re.fullmatch(r" +\w{4}-\w{4}-\w{4}\n", line)).strip()
-            assert re.search(rf"well-3 +{LOOPBACK} +{code[:4]}", say(server.locations, "admit"))
-            admitted = say(server.locations, "admit", *code.lower().split("-"), "--group", "wells")
+            assert re.search(rf"well-3 +{LOOPBACK} +{code[:4]}", run_fleet(server.locations, "admit"))
+            admitted = run_fleet(server.locations, "admit", *code.lower().split("-"), "--group", "wells")
             paired = pair.stdout.read()
             assert pair.wait() == 0
         finally:

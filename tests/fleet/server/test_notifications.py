@@ -16,16 +16,16 @@ from typing import Any
 
 import pytest
 
-from gateway.api.certificates import SELF_MADE
+from gateway.api.certificates import GENERATED
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
 from gateway.fleet.server import service, webhooks
 from gateway.fleet.settings import Address, WebhookSettings
 from tests.fleet.server.servers import TICK_S, RunningServer, ShiftedClock
 from tests.loaded_modules import assert_not_loaded, modules_loaded_by
-from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
+from tests.timeouts import scaled_timeout
 
 KEY = bytes(range(32))
 MAPS = {"meter.yaml": "a"}
@@ -59,7 +59,7 @@ class Receiver(http.server.ThreadingHTTPServer):
         super().__init__((LOOPBACK, 0), Handler)
         self.url = f"http://{LOOPBACK}:{self.server_port}"
 
-    def taken(self) -> list[Any]:
+    def accepted(self) -> list[Any]:
         return [json.loads(body) for status, _, body in self.posts if status == 200]
 
 
@@ -92,7 +92,7 @@ def test_webhook_gets_publication_and_stop_signed_per_standard_webhooks(
         number = server.repository.roll_out("maps", "meters", "1", MAPS, policy=Policy(stages=("1",))).number
         until(lambda: server.view().groups, "the publication")
         until(
-            lambda: server.view().publication in [message["publication"] for message in receiver.taken()],
+            lambda: server.view().publication in [message["publication"] for message in receiver.accepted()],
             "news",
         )
 
@@ -101,10 +101,10 @@ def test_webhook_gets_publication_and_stop_signed_per_standard_webhooks(
         server.check_in(
             gateway, updates=(Update(rollout=number, phase="failed", attempt=1, reason="no values"),)
         )
-        server.await_trouble("webhook delivery failed: 127.0.0.1 returned 503")
+        server.await_error("webhook delivery failed: 127.0.0.1 returned 503")
         receiver.status = 200
         (stop,) = until(
-            lambda: [message for message in receiver.taken() if message["event"] == "stopped"], "the stop"
+            lambda: [message for message in receiver.accepted() if message["event"] == "stopped"], "the stop"
         )
         until(lambda: not server.view().troubles, "no trouble")
 
@@ -124,34 +124,37 @@ def test_only_the_latest_queued_publication_is_sent(receiver: Receiver) -> None:
 
     with closing(Background()) as background:
         background.launch(deliver())
-        assert until(receiver.taken, "a message")[0]["publication"] == 499
+        assert until(receiver.accepted, "a message")[0]["publication"] == 499
     assert "webhook-signature" not in receiver.posts[0][1]
 
 
-def stream_of(server: RunningServer) -> Address:
+def stream_address(server: RunningServer) -> Address:
     return Address(LOOPBACK, int(server.view().stream.rpartition(":")[2]))
 
 
 def test_stream_notifies_until_the_gateway_is_blocked(tmp_path: Path) -> None:
     import grpc
 
-    from gateway.fleet.agent.news_stream import follow_news, watch_news
+    from gateway.fleet.agent.announcement_stream import follow_announcements, stream_announcements
 
     with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
-        gateway, address = server.pair("pump-7"), stream_of(server)
+        gateway, address = server.pair("pump-7"), stream_address(server)
         server.repository.add("maps", "meters", "1", MAPS)
 
         async def listen() -> None:
             notified = asyncio.Event()
-            following = asyncio.create_task(follow_news(gateway, address, notified.set))
-            async with asyncio.timeout(patience(10)), aclosing(watch_news(gateway, address)) as marks:
+            following = asyncio.create_task(follow_announcements(gateway, address, notified.set))
+            async with (
+                asyncio.timeout(scaled_timeout(10)),
+                aclosing(stream_announcements(gateway, address)) as marks,
+            ):
                 first = await anext(marks)
                 while not notified.is_set():  # the subscriber may still be connecting
                     await asyncio.to_thread(server.repository.renew)
                     assert await anext(marks) != first
                 following.cancel()
-                await asyncio.to_thread(server.ask, "shut-out", gateway="pump-7")
-                for stream in (marks, watch_news(gateway, address)):
+                await asyncio.to_thread(server.send_request, "shut-out", gateway="pump-7")
+                for stream in (marks, stream_announcements(gateway, address)):
                     with pytest.raises(grpc.aio.AioRpcError, match="PERMISSION_DENIED"):
                         _ = [mark async for mark in stream]
 
@@ -164,17 +167,19 @@ def test_handshakes_overlap_while_the_servers_certificate_is_renewed(
 ) -> None:
     import grpc
 
-    from gateway.fleet.agent.news_stream import watch_news
+    from gateway.fleet.agent.announcement_stream import stream_announcements
 
-    monkeypatch.setattr("gateway.fleet.agent.news_stream.FIRST_ANSWER_S", patience(0.5))
-    monkeypatch.setattr(service, "CERTIFICATE_LOOK_S", TICK_S)
+    monkeypatch.setattr(
+        "gateway.fleet.agent.announcement_stream.FIRST_RESPONSE_TIMEOUT_S", scaled_timeout(0.5)
+    )
+    monkeypatch.setattr(service, "CERTIFICATE_CHECK_S", TICK_S)
     with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
-        gateway, address = server.pair("pump-7"), stream_of(server)
-        mark, certificate = server.ask("await-news", seen=""), server.locations.server / SELF_MADE
+        gateway, address = server.pair("pump-7"), stream_address(server)
+        mark, certificate = server.send_request("await-news", seen=""), server.locations.server / GENERATED
 
         async def first_mark() -> str | None:
             with suppress(grpc.aio.AioRpcError, TimeoutError):
-                async with aclosing(watch_news(gateway, address)) as marks:
+                async with aclosing(stream_announcements(gateway, address)) as marks:
                     return await anext(marks, None)
 
         async def connect_in_bursts() -> None:
@@ -199,14 +204,14 @@ def test_handshakes_overlap_while_the_servers_certificate_is_renewed(
 def test_grpcurl_reads_the_stream_with_a_certificate_and_not_without(tmp_path: Path) -> None:
     with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
         gateway = server.pair("pump-7")
-        command = [require("grpcurl"), "-max-time", patience(1), "-cacert", gateway.authority]
+        command = [require("grpcurl"), "-max-time", scaled_timeout(1), "-cacert", gateway.authority]
         command += ["-import-path", ROOT / "proto", "-proto", "edgegateway/fleet/v1/news_service.proto"]
 
         def watch(*tls_options: object) -> str:
-            args = [*command, *tls_options, stream_of(server), "edgegateway.fleet.v1.NewsService/Watch"]
+            args = [*command, *tls_options, stream_address(server), "edgegateway.fleet.v1.NewsService/Watch"]
             return subprocess.run(list(map(str, args)), capture_output=True, text=True, check=False).stdout
 
-        mark = server.ask("await-news", seen="")
+        mark = server.send_request("await-news", seen="")
         assert json.loads(watch("-cert", gateway.certificate, "-key", gateway.signing_key)) == {"mark": mark}
         assert watch() == ""
 

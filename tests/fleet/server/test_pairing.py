@@ -18,16 +18,16 @@ import pytest
 
 from gateway.api import certificates
 from gateway.fleet import joining
-from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.errors import FleetError, SourceUnavailableError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.locations import Locations
-from gateway.fleet.pairing.code import ALPHABET, PairingCode, new_code, read_code
+from gateway.fleet.pairing.code import ALPHABET, PairingCode, new_code, parse_code
 from gateway.fleet.pairing.exchange import (
     CONFIRMATION_PATH,
     HELLO_PATH,
     Confirmation,
     GatewaySide,
-    NotProved,
+    PairingProofError,
 )
 from gateway.fleet.server import pairings
 from gateway.fleet.trust.verify import trusted_root
@@ -44,7 +44,7 @@ def with_other_secret(code: PairingCode) -> PairingCode:
     body = code.public_part + ("22222" if code.characters[6:11] == "11111" else "11111")
     for last in ALPHABET:
         try:
-            return read_code(body + last)
+            return parse_code(body + last)
         except FleetError:
             continue
     raise AssertionError("no check character fits")
@@ -59,8 +59,8 @@ def hello_of(code: PairingCode, folder: Path, **changes: Any) -> bytes:
 
 
 def test_a_paired_gateway_has_the_root_and_is_known_by_its_keys(server: RunningServer) -> None:
-    pairing = server.begin_pairing("pump-7")
-    (waiting,) = server.ask("pairings")
+    pairing = server.start_pairing("pump-7")
+    (waiting,) = server.send_request("pairings")
     assert (waiting["gateway"], waiting["address"]) == ("pump-7", LOOPBACK)
     assert waiting["code_begins"] == str(pairing.code)[:4]
 
@@ -68,27 +68,27 @@ def test_a_paired_gateway_has_the_root_and_is_known_by_its_keys(server: RunningS
 
     member, gateway = pairing.result(), pairing.locations
     assert (admitted.signing_key, admitted.encryption_key) == (member.signing_key, member.encryption_key)
-    assert server.ask("members", list[Member]) == [admitted]
+    assert server.send_request("members", list[Member]) == [admitted]
     assert admitted.admitted_by == "anna"
     assert joining.read_identity(gateway) == Identity(
         gateway="pump-7", group="plants", url=server.url, is_paired=True, encryption_key=member.encryption_key
     )
     assert trusted_root(gateway.trust) == server.repository.root
     assert server.check_in(gateway).publication == server.view().publication > 0
-    assert server.ask("pairings") == []
+    assert server.send_request("pairings") == []
     with pytest.raises(FleetError, match="was already used"):
         server.admit(pairing.code)
 
 
 def test_wrong_code_gets_one_guess_and_both_sides_report_it(server: RunningServer) -> None:
-    pairing = server.begin_pairing("pump-7")
+    pairing = server.start_pairing("pump-7")
     with pytest.raises(FleetError, match="have different codes"):
         server.admit(with_other_secret(pairing.code))
-    with pytest.raises(NotProved, match="did not prove that it knows the code"):
+    with pytest.raises(PairingProofError, match="did not prove that it knows the code"):
         pairing.result()
     with pytest.raises(FleetError, match="was already used"):
         server.admit(pairing.code)
-    assert server.ask("members") == []
+    assert server.send_request("members") == []
     assert joining.read_identity(pairing.locations) is None
     assert not pairing.locations.signing_key.exists()
 
@@ -108,7 +108,7 @@ def test_eavesdropper_with_the_public_part_gets_one_guess(
         assert "no pairing" in server.request(None, "POST", CONFIRMATION_PATH, confirmation).text
         with pytest.raises(FleetError, match="have different codes"):
             typed.result()
-    assert server.ask("members") == []
+    assert server.send_request("members") == []
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def relay(server: RunningServer, files: Path, change: Callable[[dict[str, Any]],
             pass
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(files / certificates.SELF_MADE, files / certificates.SELF_MADE_KEY)
+    context.load_cert_chain(files / certificates.GENERATED, files / certificates.GENERATED_KEY)
     with http.server.HTTPServer((LOOPBACK, 0), Handler) as between:
         between.socket = context.wrap_socket(between.socket, server_side=True)
         thread = threading.Thread(target=between.serve_forever, args=(0.01,))
@@ -168,12 +168,12 @@ def relay(server: RunningServer, files: Path, change: Callable[[dict[str, Any]],
 def test_passive_man_in_the_middle_is_detected(server: RunningServer, tmp_path: Path) -> None:
     certificates.prepare(tmp_path / "between", ())
     with relay(server, tmp_path / "between", lambda _: None) as url:
-        pairing = server.begin_pairing("pump-7", url=url)
+        pairing = server.start_pairing("pump-7", url=url)
         with pytest.raises(FleetError, match="the connection is intercepted"):
             server.admit(pairing.code)
-        with pytest.raises(NotProved, match="a TLS proxy"):
+        with pytest.raises(PairingProofError, match="a TLS proxy"):
             pairing.result()
-    assert server.ask("members") == []
+    assert server.send_request("members") == []
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_man_in_the_middle_with_the_server_certificate_cannot_alter_messages(
             message[field] = forged[field]
 
     with relay(server, server.locations.server, change) as url:
-        pairing = server.begin_pairing("pump-7", url=url)
+        pairing = server.start_pairing("pump-7", url=url)
         if field in forged:
             with pytest.raises(FleetError, match="the connection is intercepted"):
                 server.admit(pairing.code)
@@ -202,7 +202,7 @@ def test_man_in_the_middle_with_the_server_certificate_cannot_alter_messages(
         if field == "nothing":
             assert pairing.result().gateway == "pump-7"
         else:
-            with pytest.raises(NotProved):
+            with pytest.raises(PairingProofError):
                 pairing.result()
             assert joining.read_identity(pairing.locations) is None
 
@@ -210,16 +210,16 @@ def test_man_in_the_middle_with_the_server_certificate_cannot_alter_messages(
 def test_pending_unknown_peers_do_not_block_pairing(server: RunningServer, tmp_path: Path) -> None:
     hello = json.loads(hello_of(new_code(), tmp_path / "intruder"))
     with closing(server.connect(None)) as connection:
-        for number in range(pairings.SHOWN_MAX + 50):
+        for number in range(pairings.LISTED_MAX + 50):
             connection.request("POST", HELLO_PATH, json.dumps({**hello, "code": f"{number:06}"}))
             with connection.getresponse() as response:
                 assert response.status == 204
-    assert len(server.ask("pairings")) <= pairings.SHOWN_OF_ONE_ADDRESS_MAX
+    assert len(server.send_request("pairings")) <= pairings.LISTED_PER_ADDRESS_MAX
     server.check_in(server.pair("pump-7"))
 
 
 def test_existing_name_is_reused_only_with_replace(server: RunningServer, gateway: Locations) -> None:
-    pairing = server.begin_pairing("pump-7", folder="spare")
+    pairing = server.start_pairing("pump-7", folder="spare")
     with pytest.raises(FleetError, match=r"belongs to another gateway.*--replace"):
         server.admit(pairing.code)
     with pytest.raises(FleetError, match="only in case"):
@@ -239,11 +239,11 @@ def test_existing_name_is_reused_only_with_replace(server: RunningServer, gatewa
 def test_operator_chooses_name_and_group_and_the_gateway_keeps_its_keys(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="plants")
     until(lambda: server.view().groups, "the publication")
-    first = server.begin_pairing("raspberrypi")
+    first = server.start_pairing("raspberrypi")
     before = server.admit(first.code, " Plants ", name="well-3")
     assert (first.result().gateway, before.group) == ("well-3", "plants")
 
-    second = server.begin_pairing("well-4", folder="raspberrypi")
+    second = server.start_pairing("well-4", folder="raspberrypi")
     with pytest.raises(FleetError, match="has the key of well-3"):
         server.admit(second.code)
     after = server.admit(second.code, "wells", name="well-3")
@@ -251,7 +251,7 @@ def test_operator_chooses_name_and_group_and_the_gateway_keeps_its_keys(server: 
 
 
 def test_blocked_key_is_not_admitted(server: RunningServer, gateway: Locations) -> None:
-    server.ask("shut-out", gateway="pump-7")
+    server.send_request("shut-out", gateway="pump-7")
     code = new_code()
     hello = hello_of(code, gateway.state)
     with ThreadPoolExecutor(1) as person:
@@ -261,22 +261,22 @@ def test_blocked_key_is_not_admitted(server: RunningServer, gateway: Locations) 
             typed.result()
 
     joining.leave(gateway)
-    new_pairing = server.begin_pairing("pump-7")
+    new_pairing = server.start_pairing("pump-7")
     server.admit(new_pairing.code, replace="yes")
     new_pairing.result()
     server.check_in(gateway)
 
 
 def test_pairing_code_expires(server: RunningServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    pairing = server.begin_pairing("pump-7", valid_s=0.05)
+    pairing = server.start_pairing("pump-7", valid_s=0.05)
     with pytest.raises(FleetError, match="the pairing code has expired"):
         pairing.result()
-    monkeypatch.setattr(pairings, "TYPED_S", 0.05)
+    monkeypatch.setattr(pairings, "INVITATION_TIMEOUT_S", 0.05)
     with pytest.raises(FleetError, match=f"no gateway with the code {pairing.code} connected within"):
         server.admit(pairing.code)
 
 
 def test_no_code_is_shown_if_the_server_is_unreachable(server: RunningServer) -> None:
     server.stop()
-    with pytest.raises(SourceUnavailable, match=r"cannot reach .*: Connection refused"):
-        server.begin_pairing("pump-7")
+    with pytest.raises(SourceUnavailableError, match=r"cannot reach .*: Connection refused"):
+        server.start_pairing("pump-7")

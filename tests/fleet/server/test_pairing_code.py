@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.pairing.code import ALPHABET, LENGTH, new_code, read_code
+from gateway.fleet.pairing.code import ALPHABET, LENGTH, new_code, parse_code
 from gateway.fleet.pairing.connection import fleet_server_url, web_server_url
 
 CODE = "10VK-7Q2M-X9D3"
@@ -24,7 +24,7 @@ CODE = "10VK-7Q2M-X9D3"
     ],
 )
 def test_a_code_is_read_however_it_is_typed(typed: str) -> None:
-    assert str(read_code(typed)) == CODE
+    assert str(parse_code(typed)) == CODE
 
 
 @pytest.mark.parametrize(
@@ -38,17 +38,17 @@ def test_a_code_is_read_however_it_is_typed(typed: str) -> None:
 )
 def test_invalid_code_is_rejected_with_a_reason(typed: str, why: str) -> None:
     with pytest.raises(FleetError, match=why):
-        read_code(typed)
+        parse_code(typed)
 
 
 def test_typos_and_swaps_are_detected_before_the_guess_is_used() -> None:
     right = new_code().characters
-    assert read_code(right).characters == right
+    assert parse_code(right).characters == right
     mistyped = {right[:at] + other + right[at + 1 :] for at in range(LENGTH) for other in ALPHABET}
     mistyped |= {right[:at] + right[at + 1] + right[at] + right[at + 2 :] for at in range(LENGTH - 1)}
     for typed in mistyped - {right}:
         with pytest.raises(FleetError, match="typing error"):
-            read_code(typed)
+            parse_code(typed)
 
 
 @pytest.mark.parametrize(

@@ -20,8 +20,8 @@ from gateway.fleet.server.process import ServerProcess
 from gateway.fleet.settings import Address
 from gateway.fleet.stick.reports import member_fingerprint, write_report
 from tests.fleet.server.servers import RunningServer, new_gateway
-from tests.patience import patience
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 MAPS = {"meter.yaml": "a"}
 ONE_FIRST = Policy(stages=("1", "all"))
@@ -31,12 +31,12 @@ def test_publication_is_detected_and_its_permits_survive_a_restart(
     server: RunningServer, gateway: Locations
 ) -> None:
     other, before = server.pair("pump-8"), server.check_in(gateway).publication
-    mark = server.ask("await-news", seen="")
+    mark = server.send_request("await-news", seen="")
 
     number = server.repository.roll_out("maps", "meters", "1", MAPS, policy=ONE_FIRST).number
 
     until(lambda: server.view().groups == ("plants",), "the publication")
-    assert server.ask("await-news", seen=mark) != mark
+    assert server.send_request("await-news", seen=mark) != mark
     ready = (Update(rollout=number, phase="ready"),)
     orders = server.check_in(gateway, updates=ready)
     assert (orders.publication > before, orders.start) == (True, (Permit(rollout=number),))
@@ -52,7 +52,7 @@ def test_rollout_awaiting_approval_is_detected(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", MAPS)
     server.repository.require_approval("plants")
     server.repository.roll_out("maps", "meters", "2", MAPS)
-    until(lambda: "meters 2" in str(server.ask("status")), "the proposal")
+    until(lambda: "meters 2" in str(server.send_request("status")), "the proposal")
 
 
 def test_an_older_or_half_copied_repository_changes_no_roll_out(
@@ -63,36 +63,36 @@ def test_an_older_or_half_copied_repository_changes_no_roll_out(
     older = timestamp.read_bytes()
     server.repository.roll_out("maps", "meters", "1", MAPS, policy=ONE_FIRST)
     until(lambda: server.view().groups, "the publication")
-    newer, rollouts = timestamp.read_bytes(), server.ask("status")["rollouts"]
+    newer, rollouts = timestamp.read_bytes(), server.send_request("status")["rollouts"]
 
     timestamp.write_bytes(newer[:100])
-    server.await_trouble("timestamp.json is corrupt")
+    server.await_error("timestamp.json is corrupt")
     timestamp.write_bytes(older)
-    server.await_trouble("found publication 1, expected")
-    assert server.ask("status")["rollouts"] == rollouts
-    assert "copy the newest repository" in server.ask("status")["troubles"][0]
+    server.await_error("found publication 1, expected")
+    assert server.send_request("status")["rollouts"] == rollouts
+    assert "copy the newest repository" in server.send_request("status")["troubles"][0]
 
     server.stop()
     server.start()
-    server.await_trouble("copy the newest repository here")
+    server.await_error("copy the newest repository here")
     with pytest.raises(FleetError, match=r"is not serving: .*found publication 1"):
-        server.ask("status")
+        server.send_request("status")
     timestamp.write_bytes(newer)
     server.await_serving()
-    assert server.ask("status")["rollouts"] == rollouts
+    assert server.send_request("status")["rollouts"] == rollouts
     shutil.move(folder, tmp_path / "elsewhere")
-    server.await_trouble("No such file or directory. `fleet: server: repository` must be a folder")
+    server.await_error("No such file or directory. `fleet: server: repository` must be a folder")
 
 
 def test_server_waits_for_its_port_and_exits_when_its_settings_are_removed(server: RunningServer) -> None:
     with socket.create_server((LOOPBACK, 0)) as occupied:
         port = occupied.getsockname()[1]
         server.configure(listen=Address(LOOPBACK, port))
-        server.await_trouble(f"cannot listen on {LOOPBACK}:{port}")
+        server.await_error(f"cannot listen on {LOOPBACK}:{port}")
     server.await_serving()
     assert server.port == port
     server.locations.server_settings.unlink()
-    server.end.result(patience(10))
+    server.end.result(scaled_timeout(10))
     assert not server.locations.server_socket.exists()
 
 
@@ -100,7 +100,7 @@ def test_server_waits_for_its_port_and_exits_when_its_settings_are_removed(serve
 def test_server_exits_if_a_restore_replaces_its_state(tmp_path: Path) -> None:
     server = RunningServer(tmp_path)
     server.locations.server_socket.unlink()
-    server.end.exception(patience(10))
+    server.end.exception(scaled_timeout(10))
     with pytest.raises(FleetError, match="for example by a restore"):
         server.close()
 
@@ -109,7 +109,7 @@ def test_server_exits_if_a_restore_replaces_its_state(tmp_path: Path) -> None:
 def test_second_or_unconfigured_server_exits_with_a_reason(server: RunningServer, tmp_path: Path) -> None:
     for locations, reason in (
         (server.locations, "another fleet server is already using"),
-        (Locations.of(tmp_path), "is not a fleet server"),
+        (Locations.from_state_dir(tmp_path), "is not a fleet server"),
     ):
         with pytest.raises(FleetError, match=reason):
             asyncio.run(ServerProcess(locations, clock=SystemClock()).run())
@@ -123,6 +123,6 @@ def test_a_report_on_a_stick_admits_its_gateway_by_its_fingerprint(
     locations = new_gateway(tmp_path / "well")
     member = joining.join(locations, Identity(gateway="well", group="plants"), root=server.repository.root)
     report = write_report(tmp_path, Report(gateway="well", group="plants", serial=1), locations).read_text()
-    assert server.ask("hand-in", report=report) == "unknown"
-    assert server.ask("hand-in", report=report, fingerprint=member_fingerprint(member)) == "admitted"
-    assert [entry["gateway"] for entry in server.ask("reports")] == ["well"]
+    assert server.send_request("hand-in", report=report) == "unknown"
+    assert server.send_request("hand-in", report=report, fingerprint=member_fingerprint(member)) == "admitted"
+    assert [entry["gateway"] for entry in server.send_request("reports")] == ["well"]

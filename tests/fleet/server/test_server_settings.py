@@ -67,7 +67,7 @@ def test_gateway_health_includes_its_fleet_server(tmp_path: Path) -> None:
     server = {"listen": f"{LOOPBACK}:0", "repository": str(tmp_path / "repository")}
     site = {"version": 1, "gateway": {"name": "keeper"}, "http": {"listen": f"{LOOPBACK}:0"}}
     gateway = Gateway(tmp_path / "keeper", {**site, "fleet": {"server": server}})
-    client = ServerClient(Locations.of(gateway.state), tmp_path)
+    client = ServerClient(Locations.from_state_dir(gateway.state), tmp_path)
 
     def health() -> str:
         return gateway.get("/healthz").body.decode()

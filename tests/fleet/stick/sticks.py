@@ -19,13 +19,13 @@ from tests.fleet.content.trees import files_in
 class OfflineGateway:
     def __init__(self, state, repository, name="pump-1", group="plants"):
         state.mkdir()
-        self.locations = Locations.of(state)
+        self.locations = Locations.from_state_dir(state)
         self.repository = repository
         self.member = join(self.locations, Identity(gateway=name, group=group), root=repository.root)
         self.installed = {}
         self.serial = 0
 
-    def offered(self):
+    def verified_offers(self):
         """Return the verified offers in the inbox."""
         return verify(
             FolderSource(self.locations.inbox),
@@ -39,7 +39,7 @@ class OfflineGateway:
     def install(self):
         """Install every offer in the inbox, and return the files of each by name."""
         store, files_by_name = FileStore(self.locations.store), {}
-        for offer in self.offered():
+        for offer in self.verified_offers():
             rollout = offer.rollout
             tree = unpack(offer.manifest.content, store, FolderSource(self.locations.inbox))
             folder = self.locations.programs / rollout.name

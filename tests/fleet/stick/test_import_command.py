@@ -23,9 +23,9 @@ from tests.fleet.installer.update_rig import (
     config,  # noqa: F401 - a fixture
     start,
 )
-from tests.patience import patience
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(400)]
 
@@ -42,12 +42,12 @@ def site(make_gateway, config, repository):  # noqa: F811
     gateway = make_gateway(config | {"fleet": {"stick": "automatic"}})
     site = JoinedGateway(gateway.state, repository)
     start(gateway)
-    locations, has_ended = Locations.of(gateway.state, gateway.config_dir), threading.Event()
+    locations, has_ended = Locations.from_state_dir(gateway.state, gateway.config_dir), threading.Event()
 
     def path_unit():
         while not has_ended.wait(0.1):
             if locations.request.exists():
-                Installer(Machine.of(locations)).run()
+                Installer(Machine.from_locations(locations)).run()
 
     thread = threading.Thread(target=path_unit)
     thread.start()
@@ -57,7 +57,7 @@ def site(make_gateway, config, repository):  # noqa: F811
         yield stack.enter_context(site.running())
 
 
-def carry(repository, stick, site, *options):
+def export_and_import(repository, stick, site, *options):
     export(repository.folder, stick, now_ms=repository.now_ms)
     return run_import(site, stick, *options)
 
@@ -65,13 +65,13 @@ def carry(repository, stick, site, *options):
 def run_import(site, *args):
     command = [sys.executable, "-m", "gateway.cli.main", "fleet", "import", "--state", site.locations.state]
     done = subprocess.run(
-        [*command, *args], capture_output=True, text=True, cwd=ROOT, timeout=patience(120), check=False
+        [*command, *args], capture_output=True, text=True, cwd=ROOT, timeout=scaled_timeout(120), check=False
     )
     print(done.stdout, done.stderr)
     return done.returncode, done.stdout + done.stderr
 
 
-def runs(stick):
+def reported_versions(stick):
     return {
         f"{entry.name} {entry.version}"
         for signed in read_reports(stick).reports
@@ -82,24 +82,24 @@ def runs(stick):
 def test_import_shows_each_update_as_kept_waiting_or_rejected(repository, stick, site):
     assert "found no stick with updates" in run_import(site)[1]
     repository.roll_out("maps", "acme", "1", MAPS, policy=Policy(watch_s=3, stages=("1", "all")))
-    code, output = carry(repository, stick, site)
+    code, output = export_and_import(repository, stick, site)
     assert code == 0
     assert re.search(
         r"acme 1 is on probation.*acme 1 was kept\nThis gateway's report was written to the stick",
         output,
         re.DOTALL,
     )
-    assert "acme 1" in runs(stick)
+    assert "acme 1" in reported_versions(stick)
     assert not list(site.locations.agent.glob("stick-copy-*"))
 
     later = Window(days=((time.gmtime().tm_wday + 3) % 7,), start_minute=0, end_minute=60)
     repository.roll_out(
         "maps", "acme", "2", MAPS | {"NOTES.md": "2"}, policy=Policy(watch_s=1, windows=(later,))
     )
-    code, output = carry(repository, stick, site)
-    assert (code, "acme 2 waits" in output, "acme 1" in runs(stick)) == (0, True, True)
+    code, output = export_and_import(repository, stick, site)
+    assert (code, "acme 2 waits" in output, "acme 1" in reported_versions(stick)) == (0, True, True)
     code, output = run_import(site, stick, "--now")
-    assert (code, "acme 2 was kept" in output, "acme 2" in runs(stick)) == (0, True, True)
+    assert (code, "acme 2 was kept" in output, "acme 2" in reported_versions(stick)) == (0, True, True)
 
     repository.roll_out("configuration", "plant", "3", {"gateway.yaml": "devices: 7"}, policy=BRIEF)
     export(repository.folder, stick, now_ms=repository.now_ms)
@@ -107,7 +107,7 @@ def test_import_shows_each_update_as_kept_waiting_or_rejected(repository, stick,
         os.truncate(piece, 1)
     code, output = run_import(site, stick)
     assert (code, "the stick is corrupt" in output) == (1, True)
-    code, output = carry(repository, stick, site)
+    code, output = export_and_import(repository, stick, site)
     assert code == 1
     assert re.search(r"configuration plant 3 was rejected: .*\n  gateway\.yaml:1", output)
     assert "refused" in {update.phase for update in read_reports(stick).reports[0].report.updates}
@@ -118,10 +118,14 @@ def test_stick_installs_automatically_and_another_moves_the_gateway(repository, 
     export(repository.folder, stick, now_ms=repository.now_ms)
     site.locations.sticks.mkdir()
     plugged = stick.rename(site.locations.sticks / "sda1")
-    until(lambda: "acme 1" in runs(plugged), lambda: site.log, within_s=60)
+    until(lambda: "acme 1" in reported_versions(plugged), lambda: site.log, within_s=60)
     shutil.move(plugged, stick)
 
     repository.move(site.locations.state.name, source="plants", destination="pumps")
     repository.roll_out("maps", "acme", "2", MAPS | {"NOTES.md": "2"}, to="pumps", policy=BRIEF)
-    code, output = carry(repository, stick, site)
-    assert (code, "has moved to the group pumps" in output, "acme 2" in runs(stick)) == (0, True, True)
+    code, output = export_and_import(repository, stick, site)
+    assert (code, "has moved to the group pumps" in output, "acme 2" in reported_versions(stick)) == (
+        0,
+        True,
+        True,
+    )

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from gateway.fleet.settings import FleetSettings
-from gateway.fleet.stick.mounting import BlockDevice, mount_stick, why_left_alone
+from gateway.fleet.stick.mounting import BlockDevice, mount_stick, reason_to_ignore
 from tests.peers import require
 
 STICKS = Path("/media/edge-gateway")
@@ -42,7 +42,7 @@ def part(number, at=None, below=()):
     ],
 )
 def test_only_a_stick_that_nothing_else_uses_is_mounted(found, in_fstab, reason):
-    assert why_left_alone("/dev/sda1", (found,), in_fstab, STICKS) == reason
+    assert reason_to_ignore("/dev/sda1", (found,), in_fstab, STICKS) == reason
 
 
 def test_no_stick_is_mounted_if_sticks_are_disabled(gateway):
@@ -63,7 +63,7 @@ def test_unit_named_by_the_udev_rule_passes_systemd_analyze(tmp_path):
 
 
 # Runs in a separate mount namespace, with exFAT from FUSE because not every kernel supports it.
-STORY = """
+SCRIPT = """
 set -eu
 mount -t overlay -o lowerdir=helpers:/usr/sbin overlay /usr/sbin
 trap 'umount -q "$PLACE" by-hand || true' EXIT
@@ -114,7 +114,7 @@ def test_real_exfat_stick_mounts_only_with_updates_and_receives_reports(tmp_path
         "PYTHON": sys.executable,
         "GATEWAY": f"{sys.executable} -m gateway.cli.main fleet",
     }
-    script = "".join(f"{name}={shlex.quote(str(value))}\n" for name, value in names.items()) + STORY
+    script = "".join(f"{name}={shlex.quote(str(value))}\n" for name, value in names.items()) + SCRIPT
     try:
         done = subprocess.run(
             ["unshare", "--mount", "sh", "-c", script],

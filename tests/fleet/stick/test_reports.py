@@ -59,21 +59,21 @@ def test_a_gateway_that_joined_by_stick_is_admitted_by_its_fingerprint(server, g
     code, output = hand_in("--admit", "0000-1111")
     assert (code, "found no report with the fingerprint '0000-1111'" in output) == (1, True)
     with pytest.raises(FleetError, match="pump-1 was not admitted"):
-        server.ask("hand-in", report=read_reports(stick).reports[0].text, fingerprint="")
-    assert server.ask("members") == []
+        server.send_request("hand-in", report=read_reports(stick).reports[0].text, fingerprint="")
+    assert server.send_request("members") == []
 
     typed = f" {member_fingerprint(gateway.member).upper().replace('-', ' ')} "
     assert hand_in("--admit", typed) == (
         0,
         "pump-1: admitted to the group plants; report accepted; it runs maps meters 1\n",
     )
-    assert server.ask("members", list[Member])[0].encryption_key == gateway.member.encryption_key
+    assert server.send_request("members", list[Member])[0].encryption_key == gateway.member.encryption_key
     assert hand_in() == (0, "pump-1: the server already has this report, or a newer one\n")
     write_report(folder, gateway.report(), gateway.locations)
     assert hand_in() == (0, "pump-1: taken; it runs maps meters 1\n")
-    assert [report.serial for report in server.ask("reports", list[Report])] == [2]
+    assert [report.serial for report in server.send_request("reports", list[Report])] == [2]
 
-    server.ask("shut-out", gateway="pump-1")
+    server.send_request("shut-out", gateway="pump-1")
     assert hand_in("--admit", typed) == (1, "pump-1: pump-1 is shut out of this fleet\n")
 
 
@@ -86,7 +86,7 @@ def test_another_machine_cannot_report_under_a_known_name(
     write_report(folder, replace(twin.report(), serial=9), twin.locations)
     code, output = run("hand-in", stick, state=server.locations.state)
     assert (code, "a gateway with this name is registered with a different key" in output) == (1, True)
-    assert [report.serial for report in server.ask("reports", list[Report])] == [1]
+    assert [report.serial for report in server.send_request("reports", list[Report])] == [1]
 
 
 def test_export_takes_the_last_report_from_the_stick_or_from_the_server(

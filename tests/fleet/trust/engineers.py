@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from gateway.core.errors import GatewayError
 from gateway.fleet.cli.group import fleet
-from gateway.fleet.repository.editor import read_waiting
+from gateway.fleet.repository.editor import read_pending
 from gateway.fleet.repository.inputs import write_folder
 from gateway.fleet.repository.state import RepositoryState
 from gateway.fleet.source import FolderSource
@@ -39,7 +39,7 @@ class Engineer:
             args += ["--code", self.codes()[0]]
         return CliRunner().invoke(fleet, args, catch_exceptions=False, standalone_mode=False).output
 
-    def refusal(self, line: str) -> str:
+    def run_failing(self, line: str) -> str:
         """Run a command that must fail, and return its error message.
 
         Check that the publication is unchanged.
@@ -52,7 +52,7 @@ class Engineer:
         return error.format_message() if isinstance(error, click.UsageError) else str(error)
 
     def codes(self) -> list[str]:
-        return [change.code for change in read_waiting(RepositoryState.load(self.folder / "repo"))]
+        return [change.code for change in read_pending(RepositoryState.load(self.folder / "repo"))]
 
     def write(self, files: Mapping[str, str | bytes]) -> None:
         write_folder(
@@ -60,7 +60,7 @@ class Engineer:
             self.folder,
         )
 
-    def hand_over(self, name: str, folder: str) -> None:
+    def move_key(self, name: str, folder: str) -> None:
         """Move the key `name` out of the key directory into `folder`, as if to another machine."""
         (self.folder / folder).mkdir(exist_ok=True)
         for file in self.keys.glob(f"{name}.*"):

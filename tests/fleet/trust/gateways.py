@@ -7,7 +7,7 @@ from pathlib import Path
 
 from gateway.fleet.source import Source
 from gateway.fleet.trust.verified import Verified
-from gateway.fleet.trust.verify import begin_trust, verify
+from gateway.fleet.trust.verify import reset_trust, verify
 
 DAY_MS = 86_400_000
 METER = {"meter.yaml": "tags: {}\n"}
@@ -24,7 +24,7 @@ class TrustingGateway:
     def __init__(self, trust: Path, root: bytes, *, group: str = "plants", now_ms: int = TODAY_MS) -> None:
         self.trust, self.group, self.now_ms = trust, group, now_ms
         self.machine, self.python = "x86_64", "3.11"
-        begin_trust(trust, root)
+        reset_trust(trust, root)
 
     def verify(self, source: Source, mirror: Path | None = None) -> Verified:
         return verify(
@@ -37,7 +37,7 @@ class TrustingGateway:
             mirror=mirror,
         )
 
-    def offered(self, source: Source) -> list[str]:
+    def offered_titles(self, source: Source) -> list[str]:
         """Return the titles of the updates that the gateway would install."""
         return [offer.rollout.title for offer in self.verify(source).offers if offer.manifest is not None]
 

@@ -22,7 +22,7 @@ from gateway.aio.clock import SystemClock
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
-from gateway.fleet.errors import SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Manifest
@@ -59,27 +59,27 @@ def source(request, repository, tmp_path, monkeypatch) -> Iterator[Source]:
     with serving(repository.folder) as url:
         identity = Identity(gateway="pump-07", group="plants", url=url)
         with contextlib.closing(
-            Upstream(Locations.of(tmp_path), identity, FleetSettings(), SystemClock())
+            Upstream(Locations.from_state_dir(tmp_path), identity, FleetSettings(), SystemClock())
         ) as upstream:
             yield upstream
 
 
-def refusal(gateway: TrustingGateway, source: Source) -> str:
+def rejection_reason(gateway: TrustingGateway, source: Source) -> str:
     """Return the reason why `source` is rejected, and check that the gateway's trust state is unchanged."""
     before = files_in(gateway.trust)
-    with pytest.raises(UpdateRefused) as raised:
+    with pytest.raises(UpdateRejectedError) as raised:
         gateway.verify(source)
     assert files_in(gateway.trust) | {"lock": b""} == before | {"lock": b""}
     return str(raised.value)
 
 
-def replace_by(folder: Path, other: Path) -> None:
+def replace_folder(folder: Path, other: Path) -> None:
     shutil.rmtree(folder)
     shutil.copytree(other, folder)
 
 
 @contextlib.contextmanager
-def restored(repository: SignedRepository, pattern: str) -> Iterator[list[Path]]:
+def restore_afterwards(repository: SignedRepository, pattern: str) -> Iterator[list[Path]]:
     before = {path: path.read_bytes() for path in repository.folder.glob(pattern)}
     assert before
     yield list(before)
@@ -91,7 +91,7 @@ def test_arbitrary_installation_any_altered_file_is_rejected(repository, gateway
     gateway.verify(source)
     repository.roll_out("maps", "meters", "1.5", {"meter.yaml": "new"})
     for name, pattern in NEWEST.items():
-        with restored(repository, pattern) as paths:
+        with restore_afterwards(repository, pattern) as paths:
             for path in paths:
                 path.write_bytes(
                     path.read_bytes()
@@ -100,35 +100,35 @@ def test_arbitrary_installation_any_altered_file_is_rejected(repository, gateway
                     .replace(b"1.5", b"1.6")
                 )
             expected = "invalid or too few signatures" if name == "timestamp" else "was altered"
-            assert expected in refusal(gateway, source), name
-    assert gateway.offered(source) == ["maps meters 1.5"]
+            assert expected in rejection_reason(gateway, source), name
+    assert gateway.offered_titles(source) == ["maps meters 1.5"]
 
 
 def test_arbitrary_installation_altered_pieces_are_rejected(repository, gateway, source, tmp_path):
     content = gateway.verify(source).offers[0].manifest.content
     for path in repository.folder.glob("pieces/*/*"):
         path.write_bytes(path.read_bytes()[::-1])
-    with pytest.raises(UpdateRefused, match="pieces/"):
+    with pytest.raises(UpdateRejectedError, match="pieces/"):
         unpack(content, FileStore(tmp_path / "store"), source)
 
 
 def test_arbitrary_installation_another_fleet_is_rejected(repository, gateway, source, tmp_path):
     other = SignedRepository(tmp_path / "other", now_ms=repository.now_ms)
-    replace_by(repository.folder, other.folder)
-    assert "timestamp.json has invalid or too few signatures" in refusal(gateway, source)
+    replace_folder(repository.folder, other.folder)
+    assert "timestamp.json has invalid or too few signatures" in rejection_reason(gateway, source)
     other.renew("root")
-    replace_by(repository.folder, other.folder)
-    assert "2.root.json has invalid or too few signatures" in refusal(gateway, source)
+    replace_folder(repository.folder, other.folder)
+    assert "2.root.json has invalid or too few signatures" in rejection_reason(gateway, source)
 
 
 def test_endless_data_is_cut_off(repository, gateway, source):
     repository.roll_out("maps", "meters", "1.5", METER)
     (repository.folder / "metadata/2.root.json").touch()
     for pattern in ("metadata/2.root.json", *NEWEST.values()):
-        with restored(repository, pattern) as paths:
+        with restore_afterwards(repository, pattern) as paths:
             for path in paths:
                 os.truncate(path, 10**10)
-            assert "bytes, expected at most that size" in refusal(gateway, source), pattern
+            assert "bytes, expected at most that size" in rejection_reason(gateway, source), pattern
         (repository.folder / "metadata/2.root.json").unlink(missing_ok=True)
 
 
@@ -158,21 +158,21 @@ def test_fast_forward_attack_is_undone_by_new_keys(repository, gateway, source, 
     forger.change("snapshot", lambda snapshot: setattr(snapshot.meta["firmware.json"], "version", 2**62))
     gateway.verify(source)
     honest.roll_out("maps", "meters", "1.5", METER)
-    replace_by(repository.folder, honest.folder)
-    assert "the repository is older" in refusal(gateway, source)
+    replace_folder(repository.folder, honest.folder)
+    assert "the repository is older" in rejection_reason(gateway, source)
 
     new = read_public(make_key(repository.keys, "online-2"))
     with repository.editing() as editor:
         roles.change_keys(editor, ONLINE, add=[new], revoke=ONLINE)
 
-    assert gateway.offered(source) == ["maps meters 1.5"]
+    assert gateway.offered_titles(source) == ["maps meters 1.5"]
     assert gateway.verify(source).published_ms == repository.now_ms
 
 
 def test_indefinite_freeze_is_noticed(gateway, source):
     gateway.verify(source)
     gateway.now_ms += 183 * DAY_MS
-    assert refusal(gateway, source).startswith(
+    assert rejection_reason(gateway, source).startswith(
         "the signature of timestamp expired on 2027-08-30, and this gateway's clock shows 2027-08-31"
     )
 
@@ -183,27 +183,27 @@ def test_indefinite_freeze_with_a_stolen_timestamp_key_ends_with_the_snapshot(re
     Forger(repository, ["timestamp"]).change(
         "timestamp", lambda timestamp: setattr(timestamp, "expires", timestamp.expires.replace(year=2040))
     )
-    assert "the signature of snapshot expired on 2027-08-30" in refusal(gateway, source)
+    assert "the signature of snapshot expired on 2027-08-30" in rejection_reason(gateway, source)
 
 
 def test_a_malicious_mirror_does_not_prevent_updates_from_a_good_one(repository, gateway, source, tmp_path):
     good = repository.copy(tmp_path / "good")
     good.roll_out("maps", "meters", "1.5", METER)
     Forger(repository, []).change("timestamp", lambda timestamp: setattr(timestamp, "version", 999))
-    assert "invalid or too few signatures" in refusal(gateway, source)
+    assert "invalid or too few signatures" in rejection_reason(gateway, source)
     shutil.rmtree(repository.folder / "metadata")
-    with pytest.raises(SourceUnavailable):
+    with pytest.raises(SourceUnavailableError):
         gateway.verify(source)
 
-    assert gateway.offered(good.source) == ["maps meters 1.5"]
+    assert gateway.offered_titles(good.source) == ["maps meters 1.5"]
 
 
 def test_mix_and_match_of_two_publications_is_rejected(repository, gateway, source):
     repository.roll_out("maps", "meters", "1.5", METER)
     for new, old in (("snapshot", "4.snapshot"), ("group", "1.group-plants"), ("kind", "2.maps")):
-        with restored(repository, NEWEST[new]) as (path,):
+        with restore_afterwards(repository, NEWEST[new]) as (path,):
             shutil.copy(repository.folder / f"metadata/{old}.json", path)
-            assert f"{NEWEST[new]} was altered" in refusal(gateway, source)
+            assert f"{NEWEST[new]} was altered" in rejection_reason(gateway, source)
 
 
 @pytest.mark.parametrize("clock_ms", [0, None], ids=["in 1970", "today"])
@@ -213,8 +213,8 @@ def test_rollback_to_an_older_publication_is_rejected(repository, gateway, sourc
     repository.now_ms += DAY_MS
     repository.roll_out("maps", "meters", "1.5", METER)
     gateway.verify(source)
-    replace_by(repository.folder, old.folder)
-    assert refusal(gateway, source) == (
+    replace_folder(repository.folder, old.folder)
+    assert rejection_reason(gateway, source) == (
         "the repository is older than one that this gateway has already seen: found publication 3 of "
         "2027-03-01, expected 5 of 2027-03-02 or newer"
     )
@@ -225,7 +225,7 @@ def test_rollback_of_one_role_with_stolen_online_keys_is_rejected(repository, ga
     gateway.verify(source)
     old = Metadata.from_file(str(repository.folder / "metadata/1.group-plants.json"))
     Forger(repository, ONLINE).write("group-plants", old)
-    assert "6.snapshot.json is outdated" in refusal(gateway, source)
+    assert "6.snapshot.json is outdated" in rejection_reason(gateway, source)
 
 
 @pytest.mark.parametrize(
@@ -238,20 +238,20 @@ def test_rollback_of_one_role_with_stolen_online_keys_is_rejected(repository, ga
 )
 def test_key_compromise_of_fewer_keys_than_a_plan_needs(repository, gateway, source, stolen, fails):
     Forger(repository, stolen).change_rollout("plants", policy=Policy(watch_s=0))
-    assert f"{fails}.json has invalid or too few signatures" in refusal(gateway, source)
+    assert f"{fails}.json has invalid or too few signatures" in rejection_reason(gateway, source)
 
 
 def test_key_compromise_of_one_root_key(repository, gateway, source):
     Forger(repository, ["root-1"]).change(
         "root", lambda root: root.add_key(CryptoSigner.generate_ed25519().public_key, "targets")
     )
-    assert "(root was signed by 1/2 keys)" in refusal(gateway, source)
+    assert "(root was signed by 1/2 keys)" in rejection_reason(gateway, source)
 
 
 def test_key_compromise_of_the_publisher_does_not_replace_the_approver(repository, gateway, source):
     repository.require_approval("plants")
     Forger(repository, [*ONLINE, "publisher", "maps"]).change_rollout("plants", policy=Policy(watch_s=0))
-    assert "(group-plants was signed by 1/2 keys)" in refusal(gateway, source)
+    assert "(group-plants was signed by 1/2 keys)" in rejection_reason(gateway, source)
 
 
 def test_key_compromise_ends_when_the_key_is_revoked(repository, gateway, source):
@@ -259,7 +259,7 @@ def test_key_compromise_ends_when_the_key_is_revoked(repository, gateway, source
     with repository.editing() as editor:
         roles.change_keys(editor, ["publisher"], add=[new], revoke=["publisher"])
     Forger(repository, [*ONLINE, "publisher"]).change_rollout("plants", policy=Policy(watch_s=0))
-    assert "(group-plants was signed by 0/1 keys)" in refusal(gateway, source)
+    assert "(group-plants was signed by 0/1 keys)" in rejection_reason(gateway, source)
 
 
 def test_wrong_software_is_not_offered(repository, gateway, source):
@@ -288,7 +288,7 @@ def test_wrong_software_the_plan_of_another_group_is_rejected(repository, gatewa
     repository.roll_out("maps", "meters", "1.5", METER, to="wells")
     forger = Forger(repository, [*ONLINE, "publisher"])
     forger.put("group-plants", "groups/plants.json", forger.state.plan("wells"))
-    assert "found the plan of the group wells, expected plants" in refusal(gateway, source)
+    assert "found the plan of the group wells, expected plants" in rejection_reason(gateway, source)
 
 
 JSON = st.recursive(
@@ -319,4 +319,4 @@ def test_any_value_in_unsigned_metadata_is_rejected_with_a_message(original, gat
                 else super().read(requested, bytes_max)
             )
 
-    refusal(gateway, Altered(original.folder))
+    rejection_reason(gateway, Altered(original.folder))

@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.config.reader import read
-from gateway.config.tree import plain
+from gateway.config.tree import to_python
 from gateway.fleet.content.pieces import read_piece
-from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.errors import FleetError, UpdateRejectedError
 from gateway.fleet.repository.configurations import read_members
 from gateway.fleet.repository.state import RepositoryState
 from gateway.fleet.repository.template import FileTemplate
@@ -28,7 +28,7 @@ from gateway.fleet.trust.configurations import (
 )
 from tests.fleet.server.servers import RunningServer
 from tests.fleet.trust.engineers import MAP, Engineer
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 SITE = """\
 version: 1
@@ -41,7 +41,7 @@ TABLE = "gateway,address,unit\npump-07,10.0.7.5,1\npump-08,10.0.8.5,2\n"
 ADD = "add repo configuration site --version 1 --values values.csv"
 
 
-def pieces(engineer: Engineer) -> dict[str, bytes]:
+def configurations_by_gateway(engineer: Engineer) -> dict[str, bytes]:
     (manifest,) = RepositoryState.load(Path("repo")).manifests("configuration")
     by_gateway = manifest.configurations or {"": manifest.configuration}
     return {gateway: read_piece(engineer.source, piece) for gateway, piece in by_gateway.items()}
@@ -85,21 +85,21 @@ def test_table_errors_are_reported_with_their_line(tmp_path, saved, words):
     assert words in str(raised.value)
 
 
-def filled(template: str, value: str, *, has_decimal_comma: bool = False) -> object:
+def fill_template(template: str, value: str, *, has_decimal_comma: bool = False) -> object:
     data = FileTemplate("a.yaml", template.encode(), "a.yaml").fill(
         Row("t.csv:2", {"v": value, "gateway": value}, has_decimal_comma)
     )
     node, errors = read(data, "a.yaml")
     assert not errors
     assert data.count(b"\n") == template.count("\n")
-    return plain(node)
+    return to_python(node)
 
 
 @given(st.text(min_size=1) | st.text(":,{}[]#&*!|>'\"%@`\\\n\r -?a\x85\u2028", min_size=1))
 def test_a_value_never_changes_the_structure(value):
     template = "\ufeffä: x${v}\r\nb: {c: '${v}', d: [\"it's ${V}\", x${v}${v}]}\ne: 1\n"
     expected = {"ä": f"x{value}", "b": {"c": value, "d": [f"it's {value}", f"x{value}{value}"]}, "e": 1}
-    assert filled(template, value) == expected
+    assert fill_template(template, value) == expected
 
 
 def test_only_plain_numbers_and_booleans_are_converted():
@@ -113,9 +113,9 @@ def test_only_plain_numbers_and_booleans_are_converted():
         "[1]": "[1]",
         "1,5": "1,5",
     }
-    assert {text: filled("a: ${v}", text)["a"] for text in values} == values
-    assert filled("a: '${v}'\nb: ${gateway}", "12") == {"a": "12", "b": "12"}
-    assert filled("a: '${v}'", "") == {"a": ""}
+    assert {text: fill_template("a: ${v}", text)["a"] for text in values} == values
+    assert fill_template("a: '${v}'\nb: ${gateway}", "12") == {"a": "12", "b": "12"}
+    assert fill_template("a: '${v}'", "") == {"a": ""}
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_only_plain_numbers_and_booleans_are_converted():
 )
 def test_ambiguous_substitution_is_rejected(template, value, words):
     with pytest.raises(FleetError) as raised:
-        filled(template, value, has_decimal_comma=True)
+        fill_template(template, value, has_decimal_comma=True)
     assert words in str(raised.value)
 
 
@@ -144,7 +144,10 @@ def test_each_gateway_gets_its_values_but_not_the_table(publisher):
     output = publisher.run("add repo configuration site --version 1 --values site/values.csv")
 
     assert "It is not encrypted" in output
-    files = {gateway: open_configuration(data, b"", gateway) for gateway, data in pieces(publisher).items()}
+    files = {
+        gateway: open_configuration(data, b"", gateway)
+        for gateway, data in configurations_by_gateway(publisher).items()
+    }
     assert {gateway: sorted(contents) for gateway, contents in files.items()} == {
         "pump-07": ["gateway.yaml", "note.txt"],
         "pump-08": ["gateway.yaml"],
@@ -154,20 +157,20 @@ def test_each_gateway_gets_its_values_but_not_the_table(publisher):
 
 def test_errors_are_reported_with_file_line_and_row(publisher):
     publisher.write({"site/gateway.yaml": SITE + "htpp: {}\n", "values.csv": TABLE.replace(",2", ",999")})
-    first, second, last = publisher.refusal(ADD).splitlines()
+    first, second, last = publisher.run_failing(ADD).splitlines()
     assert first.startswith("site/gateway.yaml:5:1: found unknown section 'htpp'")
     assert "(for" not in first
     assert second.startswith("site/gateway.yaml:4:")
     assert second.endswith("found the number 999, expected at most 255 (for pump-08 in values.csv:3)")
     assert last == "Nothing was added."
     publisher.write({"site/gateway.yaml": SITE.replace("unit}", "unti}")})
-    assert "site/gateway.yaml:4: found ${unti}, expected a column of the table" in publisher.refusal(ADD)
+    assert "site/gateway.yaml:4: found ${unti}, expected a column of the table" in publisher.run_failing(ADD)
 
 
 def test_check_uses_repository_maps_and_reports_what_it_cannot_verify(publisher):
     site = SITE.replace("abb-b23", "our-io").replace("${gateway}", "pump")
     publisher.write({"site/gateway.yaml": site, "values.csv": TABLE, "maps/our-io.yaml": MAP})
-    assert "our-io" in publisher.refusal(ADD)
+    assert "our-io" in publisher.run_failing(ADD)
     publisher.run("add repo maps maps --version 1")
     assert "several gateways would be named pump" in publisher.run(ADD)
 
@@ -188,7 +191,7 @@ def test_check_uses_repository_maps_and_reports_what_it_cannot_verify(publisher)
 )
 def test_configuration_with_a_secret_is_never_added_unencrypted(publisher, files):
     publisher.write({"site/gateway.yaml": SITE, "values.csv": TABLE} | files)
-    assert "contains a secret, but no fleet server" in publisher.refusal(f"{ADD} --state state")
+    assert "contains a secret, but no fleet server" in publisher.run_failing(f"{ADD} --state state")
 
 
 def test_only_its_gateway_opens_an_encrypted_configuration(publisher):
@@ -202,11 +205,11 @@ def test_only_its_gateway_opens_an_encrypted_configuration(publisher):
         {"p1": "plants", "p2": "plants", "lost": "plants", "w1": "wells"}, shut_out="lost"
     )
     add = "add repo configuration site --version 1 --members members.json"
-    assert "specify which gateways may read" in publisher.refusal(add)
+    assert "specify which gateways may read" in publisher.run_failing(add)
 
     publisher.run(f"{add} --for plants")
 
-    by_gateway = pieces(publisher)
+    by_gateway = configurations_by_gateway(publisher)
     assert list(by_gateway) == ["p1", "p2"]
     assert all(map(is_encrypted, by_gateway.values()))
     assert open_configuration(by_gateway["p1"], keys["p1"], "p1")["credentials/a"] == b"${x} hunter2"
@@ -215,7 +218,7 @@ def test_only_its_gateway_opens_an_encrypted_configuration(publisher):
         (by_gateway["p1"], keys["p1"], "p2"),
         (by_gateway["p1"][:-1], keys["p1"], "p1"),
     ):
-        with pytest.raises(UpdateRefused, match=f"not encrypted for {gateway}"):
+        with pytest.raises(UpdateRejectedError, match=f"not encrypted for {gateway}"):
             open_configuration(data, key, gateway)
 
 
@@ -226,14 +229,17 @@ def test_keys_come_from_the_local_fleet_server_or_a_members_file(publisher, tmp_
         publisher.write({"members.json": publisher.run(f"members --state {state}")})
         publisher.run(f"add repo configuration site --version 1 --for plants --state {state}")
 
-    assert b'"pump-7"' in open_configuration(pieces(publisher)["pump-7"], key, "pump-7")["gateway.yaml"]
+    assert (
+        b'"pump-7"'
+        in open_configuration(configurations_by_gateway(publisher)["pump-7"], key, "pump-7")["gateway.yaml"]
+    )
     assert [member.gateway for member in read_members(Path("members.json"))] == ["pump-7"]
 
 
 def test_rows_of_unknown_and_blocked_gateways_are_rejected(publisher):
     publisher.write({"site/gateway.yaml": SITE, "values.csv": TABLE})
     publisher.write_members({"pump-7": "plants", "pump-08": "plants"}, shut_out="pump-08")
-    unknown, lost, _ = publisher.refusal(f"{ADD} --members members.json").splitlines()
+    unknown, lost, _ = publisher.run_failing(f"{ADD} --members members.json").splitlines()
     assert unknown.startswith("values.csv:2: found pump-07, expected a gateway that has joined")
     assert lost.startswith("values.csv:3: found pump-08, which is shut out")
 
@@ -241,7 +247,7 @@ def test_rows_of_unknown_and_blocked_gateways_are_rejected(publisher):
 @pytest.mark.parametrize("paths", [["../x"], ["/etc/x"], ["a//b"], ["a\nb"], ["a", "a/b"]])
 def test_configuration_with_an_unsafe_path_is_rejected(paths):
     head = pack_configuration({}).partition(b"\n")[0] + b"\n"
-    with pytest.raises(UpdateRefused, match="found the path"):
+    with pytest.raises(UpdateRejectedError, match="found the path"):
         open_configuration(
             head + zstandard.compress(msgspec.msgpack.encode(dict.fromkeys(paths, b""))), b"", "p1"
         )
@@ -249,13 +255,13 @@ def test_configuration_with_an_unsafe_path_is_rejected(paths):
 
 def test_configuration_that_unpacks_too_large_is_rejected():
     head = pack_configuration({}).partition(b"\n")[0] + b"\n"
-    with pytest.raises(UpdateRefused, match="exceeds 64,000,000 bytes"):
+    with pytest.raises(UpdateRejectedError, match="exceeds 64,000,000 bytes"):
         open_configuration(head + zstandard.compress(bytes(64_000_001), 1), b"", "p1")
 
 
 @given(st.sampled_from([b"", b"EGC1 plain\n", b"EGC1 hpke\n"]), st.binary())
 def test_arbitrary_bytes_are_rejected_with_a_message(head, rest):
-    with pytest.raises(UpdateRefused):
+    with pytest.raises(UpdateRejectedError):
         open_configuration(head + rest, make_decryption_key()[0], "p1")
 
 
@@ -276,8 +282,10 @@ def test_a_thousand_gateways_are_checked_and_encrypted_within_a_minute_of_cpu(pu
 
     used_s = time.process_time() - began_s
     print(f"{used_s:.1f} s of CPU")
-    assert used_s < patience(60)
+    assert used_s < scaled_timeout(60)
     assert (
-        open_configuration(pieces(publisher)["p999"], keys["p999"], "p999")["credentials/broker"]
+        open_configuration(configurations_by_gateway(publisher)["p999"], keys["p999"], "p999")[
+            "credentials/broker"
+        ]
         == b"word999"
     )

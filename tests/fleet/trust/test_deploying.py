@@ -77,8 +77,8 @@ def test_changed_key_is_rejected_until_it_is_accepted(site):
     key, public = join(site, "pump-1")
     assert "present key" in why_not_included(offer(site).manifest, "pump-1", public)
     for command in (f"add repo configuration site {OPTIONS} --version 2", f"{DEPLOY} 2", EXTEND):
-        assert f"pump-1: found the encryption key {public[:32]}" in site.refusal(command)
-    assert "--accept-key: found 'pump1'" in site.refusal(f"{EXTEND} --accept-key pump1")
+        assert f"pump-1: found the encryption key {public[:32]}" in site.run_failing(command)
+    assert "--accept-key: found 'pump1'" in site.run_failing(f"{EXTEND} --accept-key pump1")
 
     site.run(f"{EXTEND} --accept-key pump-1")
 
@@ -90,14 +90,14 @@ def test_accepted_keys_are_remembered_after_their_version_is_removed(site):
     site.run(f"add repo configuration site {OPTIONS} --version 1")
     site.run("remove repo configuration site 1")
     join(site, "pump-1")
-    assert "--accept-key pump-1" in site.refusal(f"{DEPLOY} 2")
+    assert "--accept-key pump-1" in site.run_failing(f"{DEPLOY} 2")
 
 
 def test_a_version_is_extended_only_from_its_own_files(site):
     site.run(f"{DEPLOY} 1")
     join(site, "pump-2")
     site.write({"values.csv": TABLE.replace("MARKER-1", "other")})
-    assert "pump-1: found credentials/broker different from" in site.refusal(EXTEND)
+    assert "pump-1: found credentials/broker different from" in site.run_failing(EXTEND)
     shutil.rmtree(site.keys / "sent")
     assert "was not added on this machine" in site.run(EXTEND)
 
@@ -108,7 +108,9 @@ def test_an_extension_waits_for_the_approver(site):
     site.run("approve repo --keys anna")
     site.run(f"{DEPLOY} 1")
     join(site, "pump-1")
-    assert "a change to group-plants is pending" in site.refusal(f"{EXTEND} --version 1 --accept-key pump-1")
+    assert "a change to group-plants is pending" in site.run_failing(
+        f"{EXTEND} --version 1 --accept-key pump-1"
+    )
     site.run("approve repo --keys anna")
     site.run(f"{EXTEND} --accept-key pump-1")
     before = offer(site).manifest
@@ -162,7 +164,7 @@ def test_a_dry_run_of_maps(publisher):
     ],
 )
 def test_nothing_is_added_if_it_cannot_be_published_or_copied(site, more, words):
-    assert words in site.refusal(f"{DEPLOY} 1 {more}")
+    assert words in site.run_failing(f"{DEPLOY} 1 {more}")
 
 
 @pytest.mark.parametrize("host", ["", pytest.param("keeper:", marks=pytest.mark.interop)])
@@ -176,16 +178,16 @@ def test_copy_mirrors_the_repository_and_is_never_downgraded(site, monkeypatch, 
 
     site.run(f"{DEPLOY} 1 --copy {host}served")
 
-    assert site.gateway().offered(FolderSource(Path("served")))[-1] == "configuration site 1"
+    assert site.gateway().offered_titles(FolderSource(Path("served")))[-1] == "configuration site 1"
     site.write({"served/index.html": "ours"})
     site.run("renew repo")
     site.run("remove repo")
     site.run(f"copy repo {host}served")
     expected = {path: data for path, data in files_in(Path("repo")).items() if "/" in path}
     assert files_in(Path("served")) == expected | {"index.html": b"ours"}
-    assert "which old does not have" in site.refusal(f"copy old {host}served")
+    assert "which old does not have" in site.run_failing(f"copy old {host}served")
     site.write({"served/metadata/1.root.json": "{}"})
-    assert "found a different repository" in site.refusal(f"copy repo {host}served")
+    assert "found a different repository" in site.run_failing(f"copy repo {host}served")
 
 
 def test_a_plan_keeps_the_last_roll_outs_for_gateways_that_join(site):
@@ -231,4 +233,4 @@ def test_row_that_is_read_as_a_comment_is_reported(tmp_path, text, words):
 
 def test_a_repeated_deployment_names_the_copy_command(site):
     site.run(f"{DEPLOY} 1")
-    assert "only the copy: gateway fleet copy repo served" in site.refusal(f"{DEPLOY} 1 --copy served")
+    assert "only the copy: gateway fleet copy repo served" in site.run_failing(f"{DEPLOY} 1 --copy served")

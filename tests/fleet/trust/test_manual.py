@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from gateway.fleet.content.pieces import read_piece
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.repository.keys import read_public
 from gateway.fleet.repository.state import RepositoryState
 from gateway.fleet.rollout import Policy, Window
@@ -19,8 +19,8 @@ from gateway.fleet.trust.configurations import open_configuration
 from gateway.fleet.trust.verify import trusted_root
 from tests.fleet.trust.engineers import MAP, Engineer
 from tests.fleet.trust.gateways import DAY_MS
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "fleet-repository.md").read_text()
@@ -65,7 +65,7 @@ def test_examples_in_the_repository_documentation(engineer):
     files = open_configuration(piece, keys["pump-08"], "pump-08")
     assert files["credentials/broker"] == b"Zr8-ma2"
     assert b'meter: {host: "10.0.8.5", unit: 2, use: abb-b23}' in files["gateway.yaml"]
-    assert engineer.gateway("hospital").offered(engineer.source) == ["maps meters 1.4"]
+    assert engineer.gateway("hospital").offered_titles(engineer.source) == ["maps meters 1.4"]
 
 
 @pytest.fixture
@@ -74,14 +74,14 @@ def site(publisher: Engineer) -> Engineer:
     hospital's approver.
     """
     for number in "123":
-        publisher.hand_over(f"root-{number}", f"usb-{number}")
+        publisher.move_key(f"root-{number}", f"usb-{number}")
     publisher.run("key new anna --keys anna")
     publisher.run("group repo hospital --approver anna/anna.pub")
     publisher.run("approve repo --keys anna")
     return publisher
 
 
-def follow(engineer: Engineer, title: str) -> None:
+def run_recipe(engineer: Engineer, title: str) -> None:
     for line in RECIPES[title]:
         engineer.run(line)
     assert engineer.codes() == []
@@ -102,14 +102,14 @@ def test_lost_key_is_replaced_and_gateways_accept_the_new_one(site, title):
     for public in lost:
         public.with_suffix(".key").unlink()
 
-    follow(site, title)
+    run_recipe(site, title)
 
     site.write({"maps/io.yaml": MAP})
     keys = " ".join(f"--keys {name}" for name in ("new", "ben", "anna") if (site.folder / name).exists())
     site.run(f"add repo maps maps --name meters --version 2 {keys}")
     site.run(f"publish repo maps meters 2 --to plants,hospital {keys}")
     site.run(f"approve repo {keys}")
-    assert [gateway.offered(site.source) for gateway in gateways] == [["maps meters 2"]] * 2
+    assert [gateway.offered_titles(site.source) for gateway in gateways] == [["maps meters 2"]] * 2
     state = RepositoryState.load(site.folder / "repo")
     trusted = {keyid for role in state.roles for keyid in state.keys_of(role).keyids}
     assert not trusted & {read_public(public).key.keyid for public in lost}
@@ -120,13 +120,13 @@ def test_renewing_each_month_keeps_a_repository_valid(site):
     for _ in range(5):
         gateway.now_ms = site.now_ms = site.now_ms + 170 * DAY_MS
         site.run(RECIPES["Renew before signatures expire"][0])
-        assert gateway.offered(site.source) == ["maps meters 1.4"]
+        assert gateway.offered_titles(site.source) == ["maps meters 1.4"]
     assert "group-hospital must be signed by anna" in site.run("list repo")
 
 
 def test_the_root_is_renewed_by_two_holders(site):
     gateway = site.gateway()
-    follow(site, "Renew the root on other machines")
+    run_recipe(site, "Renew the root on other machines")
     gateway.verify(site.source)
     assert trusted_root(gateway.trust) == (site.folder / "repo/metadata/2.root.json").read_bytes()
 
@@ -154,10 +154,10 @@ def test_restored_repository_is_accepted_again(site):
     gateway.verify(site.source)
     shutil.rmtree("repo")
     shutil.move("copy", "repo")
-    with pytest.raises(UpdateRefused, match="older"):
+    with pytest.raises(UpdateRejectedError, match="older"):
         gateway.verify(site.source)
 
-    follow(site, "The repository is lost")
+    run_recipe(site, "The repository is lost")
 
     assert gateway.verify(site.source).offers[0].rollout.number == 1000
 
@@ -198,19 +198,21 @@ def test_a_key_in_softhsm_signs(publisher, monkeypatch, curve):
     module = re.search('path=(.*)"', register)[1]
     subprocess.check_call(
         [tool, "--init-token", "--free", "--label", "fleet", "--pin", "4711", "--so-pin", "1234"],
-        timeout=patience(30),
+        timeout=scaled_timeout(30),
     )
-    subprocess.check_call([sys.executable, "-c", MAKE_IN_TOKEN, module, curve], timeout=patience(30))
+    subprocess.check_call([sys.executable, "-c", MAKE_IN_TOKEN, module, curve], timeout=scaled_timeout(30))
     try:
-        assert publisher.refusal(register.replace("token=fleet", "token=other")).endswith(
+        assert publisher.run_failing(register.replace("token=fleet", "token=other")).endswith(
             "no such token is plugged in"
         )
-        assert publisher.refusal(register.replace("object=release", "object=x")).endswith(
+        assert publisher.run_failing(register.replace("object=release", "object=x")).endswith(
             "the token has no such key"
         )
-        assert "cannot open shared object" in publisher.refusal(register.replace("libsofthsm2", "missing"))
+        assert "cannot open shared object" in publisher.run_failing(
+            register.replace("libsofthsm2", "missing")
+        )
         publisher.run(register)
-        assert publisher.refusal(change.replace("-file pin", "-file wrong")).endswith("incorrect PIN")
+        assert publisher.run_failing(change.replace("-file pin", "-file wrong")).endswith("incorrect PIN")
         publisher.run(change)
     finally:
         import pkcs11

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from tuf.ngclient import Updater
 
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import UpdateRejectedError
 from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.repository import roles
 from gateway.fleet.repository.inputs import write_folder
@@ -21,7 +21,7 @@ from gateway.fleet.source import FolderSource
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.gateways import METER, TrustingGateway
 from tests.fleet.trust.web_servers import serving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 TARGETS = ("groups/plants.json", "maps/meters/1.4~rc1/any.json")
 
@@ -44,7 +44,7 @@ def used_repository(tmp_path, monkeypatch) -> SignedRepository:
 
 
 def assert_same(repository: SignedRepository, plan: bytes, manifest: bytes) -> None:
-    verified = repository.verified()
+    verified = repository.verified_offers()
     assert msgspec.json.decode(plan, type=GroupPlan) == verified.plan
     assert msgspec.json.decode(manifest, type=Manifest) == verified.offers[0].manifest
 
@@ -67,7 +67,7 @@ def go_tuf(tmp_path_factory) -> Path:
         [go, "build", "-o", peer, "."],
         cwd=Path(__file__).with_name("go_peer"),
         check=True,
-        timeout=patience(300),
+        timeout=scaled_timeout(300),
     )
     return peer
 
@@ -79,7 +79,9 @@ def test_go_tuf_reads_our_repository(go_tuf, used_repository, tmp_path):
     with serving(used_repository.folder) as url:
         root = used_repository.folder / "metadata/1.root.json"
         command = [go_tuf, "read", root, url, tmp_path / "cache", *TARGETS]
-        printed = subprocess.run(command, stdout=subprocess.PIPE, check=True, timeout=patience(30)).stdout
+        printed = subprocess.run(
+            command, stdout=subprocess.PIPE, check=True, timeout=scaled_timeout(30)
+        ).stdout
     assert_same(used_repository, *printed.splitlines())
 
 
@@ -89,13 +91,13 @@ def test_go_tuf_reads_our_repository(go_tuf, used_repository, tmp_path):
 def test_we_read_a_repository_that_go_tuf_made(go_tuf, tmp_path):
     manifest = Manifest(kind="maps", name="meters", version="1.4")
     encoded = msgspec.json.encode(manifest)
-    reference = ManifestReference(path=manifest.path, sha256=Piece.of(encoded).sha256)
+    reference = ManifestReference(path=manifest.path, sha256=Piece.from_bytes(encoded).sha256)
     rollout = Rollout(
         number=1, kind="maps", name="meters", version="1.4", manifests=(reference,), published_ms=0
     )
     plan = msgspec.json.encode(GroupPlan(group="plants", rollouts=(rollout,)))
     files = write_folder({manifest.path: encoded, "groups/plants.json": plan}, tmp_path / "files")
-    subprocess.run([go_tuf, "make", files, tmp_path / "theirs"], check=True, timeout=patience(30))
+    subprocess.run([go_tuf, "make", files, tmp_path / "theirs"], check=True, timeout=scaled_timeout(30))
     root, source = (tmp_path / "theirs/metadata/1.root.json").read_bytes(), FolderSource(tmp_path / "theirs")
 
     gateway = TrustingGateway(tmp_path / "trust", root, now_ms=time.time_ns() // 1_000_000)
@@ -104,5 +106,5 @@ def test_we_read_a_repository_that_go_tuf_made(go_tuf, tmp_path):
     # its snapshot has no hashes, so only the signature detects a change
     role = tmp_path / "theirs/metadata/1.devices.json"
     role.write_bytes(role.read_bytes().replace(b"1.4", b"1.5"))
-    with pytest.raises(UpdateRefused, match="invalid or too few signatures"):
+    with pytest.raises(UpdateRejectedError, match="invalid or too few signatures"):
         TrustingGateway(tmp_path / "trust", root, now_ms=gateway.now_ms).verify(source)

@@ -31,10 +31,10 @@ from tests.peers import require
 
 
 def test_private_keys_are_never_stored_in_the_repository(engineer):
-    assert "would be inside the repository" in engineer.refusal("init repo --keys repo/keys")
+    assert "would be inside the repository" in engineer.run_failing("init repo --keys repo/keys")
     engineer.run("init repo --algorithm ecdsa --months 3")
-    assert "would be inside the repository" in engineer.refusal("key new anna --keys repo/metadata/anna")
-    assert "is not empty" in engineer.refusal("init repo")
+    assert "would be inside the repository" in engineer.run_failing("key new anna --keys repo/metadata/anna")
+    assert "is not empty" in engineer.run_failing("init repo")
 
     assert not any(b"PRIVATE" in data for data in files_in(Path("repo")).values())
     assert {file.stat().st_mode & 0o777 for file in engineer.keys.glob("*.key")} == {0o600}
@@ -45,10 +45,10 @@ def test_keys_with_a_passphrase(engineer, monkeypatch):
     monkeypatch.setattr(keys, "PASSPHRASE_ROUNDS", 200)
     engineer.write({"phrase": "\ufeffgrüne Wiese\r\n", "wrong": "grune Wiese"})
     engineer.run("init repo --passphrase-file phrase")
-    assert engineer.refusal("renew repo --passphrase-file wrong").endswith(
+    assert engineer.run_failing("renew repo --passphrase-file wrong").endswith(
         "snapshot.key: incorrect passphrase"
     )
-    assert engineer.refusal("renew repo").endswith("incorrect passphrase")
+    assert engineer.run_failing("renew repo").endswith("incorrect passphrase")
     assert "Publication 2" in engineer.run("renew repo --passphrase-file phrase")
 
 
@@ -79,7 +79,7 @@ def test_each_kind_is_added_with_its_embedded_metadata(publisher):
     assert (driver.needs.release_min, driver.groups) == ("2.0", ("plants",))
     assert (firmware.content.files, firmware.needs) == (1, Needs())
     publisher.run("group repo wells")
-    assert "is only for plants, not for wells" in publisher.refusal(
+    assert "is only for plants, not for wells" in publisher.run_failing(
         "publish repo driver hwmon 1.0 --to wells"
     )
 
@@ -125,13 +125,13 @@ def test_each_kind_is_added_with_its_embedded_metadata(publisher):
 )
 def test_bad_input_is_rejected_with_a_reason(publisher, files, line, words):
     publisher.write(files)
-    assert words in publisher.refusal(line)
+    assert words in publisher.run_failing(line)
 
 
 def test_each_kind_needs_its_own_key(publisher):
     publisher.write({"maps/io.yaml": MAP})
-    publisher.hand_over("maps", "colleague")
-    assert "found no key for maps" in publisher.refusal("add repo maps maps --version 2")
+    publisher.move_key("maps", "colleague")
+    assert "found no key for maps" in publisher.run_failing("add repo maps maps --version 2")
     publisher.run("add repo maps maps --version 2 --keys colleague")
 
 
@@ -208,7 +208,7 @@ def test_removing_frees_what_only_old_versions_needed(publisher, tmp_path):
         MAP
     )
     publisher.run("withdraw repo maps meters --from plants")
-    assert publisher.gateway().offered(publisher.source) == []
+    assert publisher.gateway().offered_titles(publisher.source) == []
 
 
 def test_a_gateway_moves_to_another_group_and_back(publisher):
@@ -221,7 +221,7 @@ def test_a_gateway_moves_to_another_group_and_back(publisher):
 
 def test_concurrent_commands_are_rejected(publisher):
     with locked(Path("repo")):
-        assert "another command is changing repo" in publisher.refusal("renew repo")
+        assert "another command is changing repo" in publisher.run_failing("renew repo")
 
 
 @pytest.mark.long
@@ -257,9 +257,9 @@ def test_publication_interrupted_at_any_write_is_atomic(repository, tmp_path, mo
         gateway = TrustingGateway(tmp_path / "trust", copy.root)
         # otherwise the next command completes the change
         if not (copy.folder / "metadata/2.root.json").exists():
-            assert gateway.offered(copy.source) == ["maps meters 1.4"]
+            assert gateway.offered_titles(copy.source) == ["maps meters 1.4"]
         copy.publish("maps", "meters", "1.5")
-        assert gateway.offered(copy.source) == ["maps meters 1.5"]
+        assert gateway.offered_titles(copy.source) == ["maps meters 1.5"]
     assert allowed >= 5
 
 
@@ -272,7 +272,7 @@ def test_tampered_metadata_in_the_folder_is_not_signed(repository):
 def test_key_does_not_sign_for_another_repository(publisher):
     publisher.run("init forged --keys forger")
     shutil.copy(publisher.keys / "maps.pub", "ours.pub")
-    assert "it was forged" in publisher.refusal(
+    assert "it was forged" in publisher.run_failing(
         "key change forged maps --add ours.pub --revoke maps --keys forger"
     )
 
@@ -283,7 +283,7 @@ def test_publication_with_a_wrong_date_is_corrected_by_a_new_key(publisher):
     publisher.run("renew repo")
     gateway.verify(publisher.source)
     publisher.now_ms -= 365 * DAY_MS
-    assert "the last publication is dated 2028-02-29. Set the clock" in publisher.refusal("renew repo")
+    assert "the last publication is dated 2028-02-29. Set the clock" in publisher.run_failing("renew repo")
 
     publisher.run("key new online --keys new")
     publisher.run("key change repo timestamp --add new/online.pub --revoke timestamp --keys new")
@@ -313,11 +313,11 @@ def test_a_roll_out_waits_for_its_approver_and_other_groups_do_not(hospital, mon
     hospital.run(
         "publish repo maps meters 2 --to plants,hospital --by ben --keys anna"
     )  # her key is not used
-    assert hospital.gateway().offered(hospital.source) == ["maps meters 2"]
-    assert hospital.gateway("hospital").offered(hospital.source) == ["maps meters 1.4"]
+    assert hospital.gateway().offered_titles(hospital.source) == ["maps meters 2"]
+    assert hospital.gateway("hospital").offered_titles(hospital.source) == ["maps meters 1.4"]
     assert read_published(Path("repo")).awaiting["hospital"].rollouts[0].version == "2"
-    assert "no pending change needs any of your keys" in hospital.refusal("approve repo")
-    assert "no terminal for the confirmation prompt" in hospital.refusal("approve repo --keys anna")
+    assert "no pending change needs any of your keys" in hospital.run_failing("approve repo")
+    assert "no terminal for the confirmation prompt" in hospital.run_failing("approve repo --keys anna")
 
     with monkeypatch.context() as machine:
         machine.setenv("HOME", str(hospital.folder / "elsewhere"))
@@ -339,7 +339,7 @@ def test_a_roll_out_waits_for_its_approver_and_other_groups_do_not(hospital, mon
         "        removed: meter.yaml",
         "  signed by: publisher",
     ]
-    assert hospital.gateway("hospital").offered(hospital.source) == ["maps meters 2"]
+    assert hospital.gateway("hospital").offered_titles(hospital.source) == ["maps meters 2"]
     assert read_published(Path("repo")).awaiting == {}
 
 
@@ -347,10 +347,12 @@ def test_approval_applies_only_to_the_change_that_was_shown(hospital):
     hospital.run("publish repo maps meters 1.4 --to hospital")
     (seen,) = hospital.codes()
     hospital.run("move repo pump-07 --from hospital --to plants")
-    assert f"no pending change with the code {seen}" in hospital.refusal(
+    assert f"no pending change with the code {seen}" in hospital.run_failing(
         f"approve repo --keys anna --code {seen}"
     )
-    assert "a change to group-hospital is pending" in hospital.refusal("group repo hospital --no-approver")
+    assert "a change to group-hospital is pending" in hospital.run_failing(
+        "group repo hospital --no-approver"
+    )
 
     output = hospital.run("approve repo --keys anna")
 
@@ -364,7 +366,7 @@ def test_the_publisher_does_not_build_on_a_plan_that_others_proposed(hospital):
     pending = json.loads(file.read_bytes())
     pending["group-hospital"]["signatures"] = []
     file.write_text(json.dumps(pending))
-    assert "a change to group-hospital is pending" in hospital.refusal(
+    assert "a change to group-hospital is pending" in hospital.run_failing(
         "move repo a --from hospital --to plants"
     )
 
@@ -387,7 +389,7 @@ def test_old_copy_of_a_pending_change_is_ignored(hospital):
 
 def test_holders_of_root_keys_see_a_key_that_is_listed_twice(publisher):
     for number in "123":
-        publisher.hand_over(f"root-{number}", f"usb-{number}")
+        publisher.move_key(f"root-{number}", f"usb-{number}")
     publisher.run("renew repo root")
     file = Path("repo/pending/root.json")
     pending = json.loads(file.read_bytes())
@@ -403,10 +405,12 @@ def test_holders_of_root_keys_see_a_key_that_is_listed_twice(publisher):
 def test_one_key_cannot_be_both_publisher_and_approver(hospital):
     shutil.copy(hospital.keys / "publisher.pub", "renamed.pub")
     hospital.run("key new second --keys new")
-    assert "renamed is a key for publisher" in hospital.refusal("group repo plants --approver renamed.pub")
-    assert "is an approver's key" in hospital.refusal(
+    assert "renamed is a key for publisher" in hospital.run_failing(
+        "group repo plants --approver renamed.pub"
+    )
+    assert "is an approver's key" in hospital.run_failing(
         "key change repo publisher --add anna/anna.pub --revoke publisher"
     )
-    assert "could approve each other's changes" in hospital.refusal(
+    assert "could approve each other's changes" in hospital.run_failing(
         "key change repo publisher --add new/second.pub"
     )

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import FleetError, SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.manifest import Needs
 from gateway.fleet.repository.plans import FALLBACKS_EACH_MAX
 from gateway.fleet.repository.published import read_published
 from gateway.fleet.source import FolderSource
-from gateway.fleet.trust.verify import begin_trust, trusted_root
+from gateway.fleet.trust.verify import reset_trust, trusted_root
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.gateways import DAY_MS, METER, TODAY_MS, TrustingGateway, date_ms
 from tests.loaded_modules import assert_not_loaded, modules_loaded_by
@@ -21,11 +21,11 @@ from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 class CountingSource(FolderSource):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
-        self.asked: list[str] = []
+        self.requested: list[str] = []
         self.read_bytes = 0
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        self.asked.append(path)
+        self.requested.append(path)
         data = super().read(path, bytes_max)
         self.read_bytes += len(data)
         return data
@@ -59,7 +59,7 @@ def test_when_nothing_is_new_only_the_timestamp_is_fetched_and_nothing_written(r
 
     assert gateway.verify(source, tmp_path / "inbox") == first
 
-    assert source.asked == ["metadata/2.root.json", "metadata/timestamp.json"]
+    assert source.requested == ["metadata/2.root.json", "metadata/timestamp.json"]
     assert source.read_bytes < 600
     assert {path: path.stat().st_ino for path in tmp_path.rglob("*")} == written
 
@@ -72,7 +72,7 @@ def test_a_publication_for_another_group_costs_only_the_snapshot(repository, gat
 
     publication = gateway.verify(source).publication
 
-    assert source.asked[2:] == [f"metadata/{publication}.snapshot.json"]
+    assert source.requested[2:] == [f"metadata/{publication}.snapshot.json"]
 
 
 def test_trust_directory_does_not_grow(repository, gateway):
@@ -115,10 +115,10 @@ def test_each_architecture_gets_its_own_manifest_and_others_are_rejected(reposit
 def test_clock_in_1970_accepts_newer_publications(repository, gateway):
     """rauc/rauc#353."""
     gateway.now_ms = 0
-    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+    assert gateway.offered_titles(repository.source) == ["maps meters 1.4"]
     repository.now_ms += 400 * DAY_MS
     repository.roll_out("maps", "meters", "1.5", METER)
-    assert gateway.offered(repository.source) == ["maps meters 1.5"]
+    assert gateway.offered_titles(repository.source) == ["maps meters 1.5"]
 
 
 def test_clock_in_1970_rejects_metadata_expired_before_the_publication(repository, gateway):
@@ -127,20 +127,20 @@ def test_clock_in_1970_rejects_metadata_expired_before_the_publication(repositor
     repository.renew("timestamp")  # but not the other roles, which are valid for two years
 
     with pytest.raises(
-        UpdateRefused, match=r"targets expired on 2029-02-28, .* a publication dated 2029-06-01"
+        UpdateRejectedError, match=r"targets expired on 2029-02-28, .* a publication dated 2029-06-01"
     ):
         gateway.verify(repository.source)
 
     repository.renew()
-    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+    assert gateway.offered_titles(repository.source) == ["maps meters 1.4"]
 
 
 def test_clock_years_ahead_is_reported_and_has_no_lasting_effect(repository, gateway):
     gateway.now_ms = date_ms(2045, 6, 1)
-    with pytest.raises(UpdateRefused, match=r"^this gateway's clock shows 2045-06-01, 18 years after"):
+    with pytest.raises(UpdateRejectedError, match=r"^this gateway's clock shows 2045-06-01, 18 years after"):
         gateway.verify(repository.source)
     gateway.now_ms = TODAY_MS
-    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+    assert gateway.offered_titles(repository.source) == ["maps meters 1.4"]
 
 
 def test_an_expired_root_is_renewed_in_steps(repository, gateway):
@@ -150,7 +150,7 @@ def test_an_expired_root_is_renewed_in_steps(repository, gateway):
         repository.renew()
     gateway.now_ms = date_ms(2045, 2, 1)
 
-    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+    assert gateway.offered_titles(repository.source) == ["maps meters 1.4"]
     assert trusted_root(gateway.trust) == (repository.folder / "metadata/4.root.json").read_bytes()
 
 
@@ -159,10 +159,10 @@ def test_unplugged_stick_changes_nothing(repository, gateway, tmp_path):
     repository.roll_out("maps", "meters", "1.5", METER)
     shutil.rmtree(repository.folder / "targets/maps/meters/1.5")
 
-    with pytest.raises(SourceUnavailable, match=r"has no file targets/maps/meters/1\.5/"):
+    with pytest.raises(SourceUnavailableError, match=r"has no file targets/maps/meters/1\.5/"):
         gateway.verify(repository.source, tmp_path / "inbox")
 
-    assert gateway.offered(FolderSource(tmp_path / "inbox")) == ["maps meters 1.4"]
+    assert gateway.offered_titles(FolderSource(tmp_path / "inbox")) == ["maps meters 1.4"]
 
 
 def test_corrupt_trust_files_are_fetched_again(repository, gateway):
@@ -177,10 +177,10 @@ def test_joining_another_fleet_discards_the_old_trust_state(repository, gateway,
     repository.renew("root")
     gateway.verify(repository.source)
     other = SignedRepository(tmp_path / "other", now_ms=TODAY_MS)
-    with pytest.raises(UpdateRefused, match="the root is corrupt"):
-        begin_trust(gateway.trust, b"<html>")
+    with pytest.raises(UpdateRejectedError, match="the root is corrupt"):
+        reset_trust(gateway.trust, b"<html>")
 
-    begin_trust(gateway.trust, other.root)
+    reset_trust(gateway.trust, other.root)
 
     assert gateway.verify(other.source).publication == 1
 

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from drivers.can.wire.canopen.emergency import describe_code, emergency_of
-from drivers.can.wire.canopen.network import state_of
+from drivers.can.wire.canopen.emergency import describe_code, parse_emergency
+from drivers.can.wire.canopen.network import parse_state
 from drivers.can.wire.canopen.sdo_client import SdoClient
 from drivers.can.wire.canopen.sdo_server import SdoServer
 from drivers.can.wire.j1939 import trouble_codes
 from drivers.can.wire.j1939.fast_packet import FastPacketAssembler
 from drivers.can.wire.j1939.identifier import split
 from drivers.can.wire.j1939.transport import Transport
-from tests.parsers.entry import Entry, joined, pieces
+from tests.parsers.entry import Entry, join_chunks, split_chunks
 
 COVERS = ("drivers/can/wire",)
 VALUE = b"Pump drive, second floor"
 
 
 def _frames(data: bytes) -> list[bytes]:
-    return [chunk[:8] for chunk in pieces(data)]
+    return [chunk[:8] for chunk in split_chunks(data)]
 
 
 def _sdo_server() -> SdoServer:
@@ -40,15 +40,15 @@ def _sdo_transfers() -> Iterator[bytes]:
             requests.append(frames[0])
             responses.append(server.receive(frames[0]) or b"")
             client.receive(responses[-1], 0)
-        yield from (joined(requests), joined(responses))
+        yield from (join_chunks(requests), join_chunks(responses))
 
 
 def canopen(data: bytes) -> None:
     server, clients = _sdo_server(), _sdo_clients()
     for frame in _frames(data):
         server.receive(frame)
-        state_of(frame)
-        if emergency := emergency_of(frame):
+        parse_state(frame)
+        if emergency := parse_emergency(frame):
             describe_code(emergency.code)
         for client in clients:
             client.receive(frame, 0)
@@ -60,7 +60,7 @@ def j1939(data: bytes) -> None:
     transport, now_ns = Transport(), 0
     transport.set_address(1)
     transport.send(0xEF00, VALUE, destination=2, now_ns=0)
-    for chunk in pieces(data):
+    for chunk in split_chunks(data):
         now_ns += 100_000_000
         transport.receive(split(int.from_bytes(chunk[:4]) & 0x1FFF_FFFF), chunk[4:12], now_ns, now_ns)
         if (deadline_ns := transport.deadline_ns()) is not None and deadline_ns <= now_ns:
@@ -83,8 +83,8 @@ TRANSFERS = (
 )
 ENTRIES = [
     Entry(canopen, list(_sdo_transfers())),
-    Entry(j1939, [joined(map(bytes.fromhex, transfer.split())) for transfer in TRANSFERS]),
-    Entry(fast_packets, [joined([b"\x20\x09abcdef", b"\x21ghi\xff\xff\xff\xff"])]),
+    Entry(j1939, [join_chunks(map(bytes.fromhex, transfer.split())) for transfer in TRANSFERS]),
+    Entry(fast_packets, [join_chunks([b"\x20\x09abcdef", b"\x21ghi\xff\xff\xff\xff"])]),
     Entry(
         trouble_codes.parse, [trouble_codes.encode([trouble_codes.TroubleCode(spn=100, fmi=1, count=2)] * 2)]
     ),

@@ -19,7 +19,7 @@ from gateway.cluster.wire.sessions import Receiver, Sender
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError, InvariantError, RemoteProtocolError
 from tests.parsers.consensus_group import ALGORITHMS, consensus, consensus_seeds
-from tests.parsers.entry import Entry, drive, joined, pieces
+from tests.parsers.entry import Entry, drive, join_chunks, split_chunks
 from tests.parsers.site_exchange import exchange, exchange_seeds
 
 COVERS = ("gateway/cluster/wire", "gateway/cluster/storage/sites/wire", "gateway/api/management/wire.py")
@@ -29,33 +29,33 @@ CHANGE = commands.Transaction(checks=(commands.Check(key=b"k", revision=1),), th
 
 
 def _stream(*sent: Any) -> bytes:
-    return joined(map(frames.encode_frame, sent))
+    return join_chunks(map(frames.encode_frame, sent))
 
 
 def member(data: bytes) -> None:
-    drive(Receiver(lambda _: "", 0), pieces(data))
+    drive(Receiver(lambda _: "", 0), split_chunks(data))
 
 
 def connecting(make: Callable[[], Any], data: bytes) -> None:
     session = make()
     session.connect()
-    drive(session, pieces(data))
+    drive(session, split_chunks(data))
 
 
 def request(data: bytes) -> None:
-    commands.problem_of(commands.decode_request(data).operation)
+    commands.operation_error(commands.decode_request(data).operation)
 
 
 def _site() -> line_session.LineSession:
     session = line_session.LineSession()
-    session.greet(site_frames.Hello(version=line_session.VERSION, site="a", to="b", line="main"))
-    session.ask("greet", b"body", 1)
+    session.send_hello(site_frames.Hello(version=line_session.VERSION, site="a", to="b", line="main"))
+    session.send_request("greet", b"body", 1)
     return session
 
 
 def site(data: bytes) -> None:
     session = _site()
-    for chunk in pieces(data):
+    for chunk in split_chunks(data):
         session.receive(chunk, 0)
         session.to_send(0)
     session.lost(0)
@@ -80,7 +80,7 @@ def site_changes(data: bytes) -> None:
 
 def own_process(data: bytes) -> None:
     reader = management.FrameReader()
-    for chunk in pieces(data):
+    for chunk in split_chunks(data):
         list(reader.receive(chunk))
 
 
@@ -103,8 +103,8 @@ MEMBER_STREAMS = [
     _stream(HELLO, frames.Messages(messages=((0, b"m"),), condition=frames.Condition(applied=1))),
     _stream(msgspec.structs.replace(HELLO, size=4, term=1), frames.Part(data=b"ab"), frames.Part(data=b"cd")),
     _stream(
-        frames.Greeting(version=frames.VERSION, cluster="plant"),
-        frames.Asks(asks=(frames.Ask(id=1, what=CHANGE),)),
+        frames.ClientHello(version=frames.VERSION, cluster="plant"),
+        frames.Asks(asks=(frames.ClientRequest(id=1, what=CHANGE),)),
     ),
 ]
 REPLIES = frames.Replies(replies=(frames.Reply(id=1, outcome=commands.Outcome(revision=1)),))
@@ -117,11 +117,11 @@ ENTRIES = [
         (RemoteProtocolError,),
     ),
     Entry(request, [commands.encode_request(commands.Request(id=1, operation=CHANGE))], DECODE_ERRORS),
-    Entry(site, [joined(_site().to_send(0))], (RemoteProtocolError,)),
+    Entry(site, [join_chunks(_site().to_send(0))], (RemoteProtocolError,)),
     Entry(site_changes, [encode_units([], is_compressed=is_compressed) for is_compressed in (False, True)]),
     Entry(
         own_process,
-        [management.frame_of(management.Ask(number=1, method="GET", path="/"))],
+        [management.encode_frame(management.WireRequest(number=1, method="GET", path="/"))],
         (RemoteProtocolError,),
     ),
     *(entry for name in ALGORITHMS for entry in _group(name)),

@@ -9,7 +9,7 @@ from drivers.dicom.documents import KIND
 from drivers.dicom.validation import validate
 from drivers.dicom.wire import association, dataset
 from drivers.dicom.wire.names import is_name_match
-from tests.parsers.entry import SEPARATOR, Entry, joined, text
+from tests.parsers.entry import SEPARATOR, Entry, join_chunks, text
 
 COVERS = ("drivers/dicom/wire", "drivers/dicom/documents.py")
 START = bytes(128) + b"DICM"
@@ -61,5 +61,5 @@ ENTRIES = [
         [b"\1\0\0\0\0\x44\0\1\0\0" + b"GATEWAY".ljust(16) + b"CT".ljust(48)],
         (ValueError,),
     ),
-    Entry(name_match, [joined([b"D?E*^J*", b"DOE^JANE"])]),
+    Entry(name_match, [join_chunks([b"D?E*^J*", b"DOE^JANE"])]),
 ]

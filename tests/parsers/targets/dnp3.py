@@ -21,11 +21,11 @@ from drivers.dnp3.wire.terms import Function
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.dnp3.pair import LATCH, USER, Pair
 from tests.drivers.dnp3.plant import Plant
-from tests.parsers.entry import Entry, drive, joined, pieces
+from tests.parsers.entry import Entry, drive, join_chunks, split_chunks
 
 COVERS = ("drivers/dnp3/wire",)
 REPEATABLE = CIPHER._replace(random=bytes)  # so that recorded challenges stay valid
-ASKED = (
+REQUESTS = (
     requests.integrity(),
     requests.direct_operate(LATCH),
     requests.enable_unsolicited(1, 2),
@@ -47,9 +47,9 @@ def master(*, is_secure: bool) -> MasterSession:
     return SecureMasterSession(7, USER, REPEATABLE) if is_secure else MasterSession()
 
 
-def _recorded(wanted_direction: str, *, is_secure: bool) -> list[bytes]:
+def _record_traffic(wanted_direction: str, *, is_secure: bool) -> list[bytes]:
     pair = Pair(master(is_secure=is_secure), outstation(is_secure=is_secure))
-    pair.ask(*ASKED)
+    pair.request(*REQUESTS)
     return [octets for direction, octets in pair.wire if direction == wanted_direction]
 
 
@@ -57,21 +57,21 @@ def application(make: Callable[..., Any], data: bytes, *, is_secure: bool) -> No
     session = make(is_secure=is_secure)
     session.connected(0)
     if make is master:
-        for request in ASKED:
-            session.ask(request, token=0)
-    drive(session, pieces(data))
+        for request in REQUESTS:
+            session.submit(request, token=0)
+    drive(session, split_chunks(data))
 
 
 def channel(data: bytes) -> None:
     link_channel = Channel()
     link_channel.join(outstation(is_secure=False), local=10, remote=1, now_ns=0)
-    link_channel.connected(0)
-    drive(link_channel, pieces(data))
+    link_channel.on_connect(0)
+    drive(link_channel, split_chunks(data))
 
 
 def link_frames(data: bytes) -> None:
     """Add the checksums, which the fuzzer cannot guess. Each chunk is a control octet and user data."""
-    frames = [link.Frame(chunk[0], 10, 1, chunk[1:251]) for chunk in pieces(data)]
+    frames = [link.Frame(chunk[0], 10, 1, chunk[1:251]) for chunk in split_chunks(data)]
     for frame in frames:
         describe_frame(frame)
     channel(b"".join(map(link.encode, frames)))
@@ -94,7 +94,7 @@ def free_format(data: bytes) -> None:
         ):
             with contextlib.suppress(RemoteProtocolError):
                 parse(data[1:])
-        attributes.value_of(data[0], data[1:])
+        attributes.decode_value(data[0], data[1:])
 
 
 def _responses() -> Iterator[bytes]:
@@ -107,12 +107,15 @@ def _responses() -> Iterator[bytes]:
                 break
 
 
-SEGMENTS = [transport.segments(fragment, 0)[0] for fragment in _recorded(">", is_secure=False)]
+SEGMENTS = [transport.segments(fragment, 0)[0] for fragment in _record_traffic(">", is_secure=False)]
 ENTRIES = [
     *(
         Entry(
             partial(application, make, is_secure=is_secure),
-            [joined(_recorded(direction, is_secure=is_secure)), *_recorded(direction, is_secure=is_secure)],
+            [
+                join_chunks(_record_traffic(direction, is_secure=is_secure)),
+                *_record_traffic(direction, is_secure=is_secure),
+            ],
         )
         for make, direction in ((outstation, ">"), (master, "<"))
         for is_secure in (False, True)
@@ -120,7 +123,7 @@ ENTRIES = [
     Entry(channel, link.encode_all(0xC4, 10, 1, SEGMENTS), (RemoteProtocolError,)),
     Entry(
         link_frames,
-        [joined([b"\xc0", b"\xf3" + segment, b"\xc9"]) for segment in SEGMENTS],
+        [join_chunks([b"\xc0", b"\xf3" + segment, b"\xc9"]) for segment in SEGMENTS],
         (RemoteProtocolError,),
     ),
     Entry(object_headers, list(_responses()), (RemoteProtocolError,)),

@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 
 from drivers.fhir.definitions.definitions import Definitions
-from drivers.fhir.definitions.resource import UnreadableResource, read_json
-from drivers.fhir.server.queries import WrongQuery, read_query
+from drivers.fhir.definitions.resource import UnreadableResourceError, read_json
+from drivers.fhir.server.queries import InvalidSearchError, read_query
 from drivers.fhir.server.search_parameters import time_range
 from drivers.fhir.validation.validator import Validator
 from drivers.fhir.xml.reading import read_xml
-from drivers.fhir.xml.writing import UnwritableResource, write_xml
+from drivers.fhir.xml.writing import UnwritableResourceError, write_xml
 from tests.parsers.entry import Entry, text
 
 COVERS = ("drivers/fhir/xml", "drivers/fhir/server/queries.py", "drivers/fhir/definitions/resource.py")
@@ -37,17 +37,17 @@ ENTRIES = [
     Entry(
         lambda data: read_xml(data, DEFINITIONS),
         [write_xml(read_json(resource), DEFINITIONS) for resource in RESOURCES],
-        (UnreadableResource,),
+        (UnreadableResourceError,),
     ),
     Entry(
         lambda data: write_xml(read_json(data), DEFINITIONS),
         RESOURCES,
-        (UnreadableResource, UnwritableResource),
+        (UnreadableResourceError, UnwritableResourceError),
     ),
     Entry(
         partial(search, "Patient"),
         [b"family:exact=DOE&birthdate=ge1980-01&_count=5", b"identifier=urn:x|1,2&_id=p"],
-        (WrongQuery,),
+        (InvalidSearchError,),
     ),
     Entry(
         partial(search, "Observation"),
@@ -55,8 +55,8 @@ ENTRIES = [
             b"code=urn:c|1&date=lt2026-01-02T03:04:05Z&_sort=-date",
             b"subject=Patient/p&_lastUpdated=gt2026&_summary=count",
         ],
-        (WrongQuery,),
+        (InvalidSearchError,),
     ),
     Entry(lambda data: time_range(text(data)), [b"2026-01-02T03:04:05.678+01:00"]),
-    Entry(lambda data: VALIDATOR.examine(read_json(data)), RESOURCES, (UnreadableResource,)),
+    Entry(lambda data: VALIDATOR.examine(read_json(data)), RESOURCES, (UnreadableResourceError,)),
 ]

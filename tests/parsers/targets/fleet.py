@@ -15,17 +15,24 @@ import msgspec
 import zstandard
 from msgspec.json import encode
 
-from gateway.aio.http.server_session import BadRequest
+from gateway.aio.http.server_session import BadRequestError
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.agent.shared_metadata import SharedMetadata
 from gateway.fleet.agent.swarm import Claim, Claims, usable_neighbours
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.content import tree
 from gateway.fleet.content.recipe import Bundle, Extent, Recipe, read_recipe
-from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
+from gateway.fleet.errors import FleetError, SourceUnavailableError, UpdateRejectedError
 from gateway.fleet.manifest import Content, Manifest, Needs, Piece
-from gateway.fleet.pairing.code import PairingCode, read_code
-from gateway.fleet.pairing.exchange import Challenge, Confirmation, GatewaySide, Hello, NotProved, ServerSide
+from gateway.fleet.pairing.code import PairingCode, parse_code
+from gateway.fleet.pairing.exchange import (
+    Challenge,
+    Confirmation,
+    GatewaySide,
+    Hello,
+    PairingProofError,
+    ServerSide,
+)
 from gateway.fleet.pairing.token import EnrolmentToken, format_token, parse_token
 from gateway.fleet.report import ClusterPresence, Installed, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, ManifestReference, Window, plan_path
@@ -34,7 +41,7 @@ from gateway.fleet.server.pairings import Pairings
 from gateway.fleet.trust.configurations import open_configuration, pack_configuration
 from gateway.fleet.trust.offers import read_offers
 from tests.fleet.coordinated_fleet import CoordinatedFleet, SteppedClock, rollout
-from tests.parsers.entry import Entry, joined, pieces, text
+from tests.parsers.entry import Entry, join_chunks, split_chunks, text
 
 COVERS = (
     "gateway/fleet/server/http_messages.py",
@@ -64,7 +71,7 @@ ROLLOUT = msgspec.structs.replace(
 )
 
 
-def _decoded(data: bytes, kind: Any) -> Any:
+def _decode_body(data: bytes, kind: Any) -> Any:
     """Decode a body as its receiver does. Return None where the receiver responds with an error."""
     try:
         return msgspec.json.decode(data, type=kind)
@@ -78,7 +85,7 @@ def _source(data: bytes) -> Any:
 
 def requests(data: bytes) -> None:
     session = FleetSession(1000)
-    for chunk in filter(None, pieces(data)):
+    for chunk in filter(None, split_chunks(data)):
         session.receive(chunk)
         while not session.is_over and session.next_request():
             session.respond(204, ())
@@ -87,8 +94,8 @@ def requests(data: bytes) -> None:
 def reports(data: bytes) -> None:
     """Check in the reports. The server must also be able to display them and to reload its stored state."""
     fleet = CoordinatedFleet(["g1", "g2"], rollout(stages=("1", "all")))
-    for chunk in pieces(data):
-        if report := _decoded(chunk, Report):
+    for chunk in split_chunks(data):
+        if report := _decode_body(chunk, Report):
             encode(fleet.check_in(report))
             fleet.wait(1000)
     encode(fleet.coordinator.view())
@@ -111,7 +118,7 @@ def _report(gateway: str, phase: Any) -> bytes:
 
 
 def hello(data: bytes) -> None:
-    if message := _decoded(data, Hello):
+    if message := _decode_body(data, Hello):
         uninvited: Any = None
         Pairings(SteppedClock(), check=uninvited, admit=uninvited).hello(message, "127.0.0.1", b"")
         if message.code == CODE.public_part:
@@ -129,18 +136,18 @@ SERVER = ServerSide(CODE, HELLO, b"")
 def proof(data: bytes) -> None:
     """Check that each proof is rejected, because no stored proof is valid for a new exchange."""
     try:
-        if message := _decoded(data, Challenge):
+        if message := _decode_body(data, Challenge):
             _gateway().confirm(message, b"")
-        elif message := _decoded(data, Confirmation):
+        elif message := _decode_body(data, Confirmation):
             SERVER.check(message)
-    except NotProved:
+    except PairingProofError:
         return
     assert message is None
 
 
 def offers(data: bytes) -> None:
     """Read offers. The first chunk is the group's plan; the second is used for each of its manifests."""
-    plan, manifest, *_ = *pieces(data), b"", b""
+    plan, manifest, *_ = *split_chunks(data), b"", b""
     signed: Any = SimpleNamespace(
         find=lambda path: SimpleNamespace(path=path, hashes={"sha256": HASH}),
         read=lambda target, _: plan if target.path == plan_path("plants") else manifest,
@@ -150,8 +157,8 @@ def offers(data: bytes) -> None:
 
 def recipe(data: bytes) -> None:
     frame = zstandard.compress(data)
-    for bundle in read_recipe(_source(frame), Piece.of(frame)).bundles:
-        bundle.makes_any(TREE, {HASH})
+    for bundle in read_recipe(_source(frame), Piece.from_bytes(frame)).bundles:
+        bundle.contains_any(TREE, {HASH})
         list(bundle.output.spans(TREE))
         list(bundle.base.spans(TREE))
 
@@ -166,8 +173,8 @@ def orders(data: bytes) -> None:
 
 def claims(data: bytes) -> None:
     registry = Claims()
-    for chunk in pieces(data):
-        if claim := _decoded(chunk, Claim):
+    for chunk in split_chunks(data):
+        if claim := _decode_body(chunk, Claim):
             registry.holder(HASH, claim).encode()
 
 
@@ -185,46 +192,54 @@ ENTRIES = [
     Entry(
         requests,
         [
-            joined(
+            join_chunks(
                 [
                     b"POST /v1/check-in HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n",
                     b"{}GET /a?b HTTP/1.0\r\n\r\n",
                 ]
             )
         ],
-        (BadRequest,),
+        (BadRequestError,),
     ),
     Entry(
         reports,
         [
-            joined([*(_report("g1", phase) for phase in ("ready", "watching", end)), _report("g2", "ready")])
+            join_chunks(
+                [*(_report("g1", phase) for phase in ("ready", "watching", end)), _report("g2", "ready")]
+            )
             for end in ("kept", "failed", "retrying", "returned")
         ],
         (FleetError,),
     ),
-    Entry(hello, [encode(HELLO), encode(msgspec.structs.replace(HELLO, code="ABCDEF"))], (NotProved,)),
+    Entry(
+        hello, [encode(HELLO), encode(msgspec.structs.replace(HELLO, code="ABCDEF"))], (PairingProofError,)
+    ),
     Entry(proof, [encode(SERVER.challenge), encode(Confirmation(code=CODE.public_part, proof=bytes(32)))]),
-    Entry(lambda data: read_code(text(data)), [str(CODE).encode()], (FleetError,)),
+    Entry(lambda data: parse_code(text(data)), [str(CODE).encode()], (FleetError,)),
     Entry(parse_token, [format_token(TOKEN).encode()], (FleetError,)),
     Entry(
         offers,
-        [joined([encode(GroupPlan(group="plants", rollouts=(ROLLOUT,))), encode(MANIFEST)])],
-        (UpdateRefused,),
+        [join_chunks([encode(GroupPlan(group="plants", rollouts=(ROLLOUT,))), encode(MANIFEST)])],
+        (UpdateRejectedError,),
     ),
     Entry(
         recipe,
         [encode(Recipe((PIECE,), (Bundle((PIECE,), Extent((0, 2), 1, 9), Extent((), 0, 0)),)))],
-        (UpdateRefused,),
+        (UpdateRejectedError,),
     ),
-    Entry(tree.Tree.from_listing, [TREE.listing()], (UpdateRefused,)),
-    Entry(partial(open_configuration, key=b"", gateway="g1"), [pack_configuration(FILES)], (UpdateRefused,)),
+    Entry(tree.Tree.from_listing, [TREE.listing()], (UpdateRejectedError,)),
+    Entry(
+        partial(open_configuration, key=b"", gateway="g1"),
+        [pack_configuration(FILES)],
+        (UpdateRejectedError,),
+    ),
     Entry(
         lambda data: open_configuration(b"EGC1 plain\n" + zstandard.compress(data), b"", "g1"),
         [msgspec.msgpack.encode(FILES)],
-        (UpdateRefused,),
+        (UpdateRejectedError,),
     ),
-    Entry(orders, [encode(ORDERS)], (SourceUnavailable,)),
-    Entry(claims, [joined([encode(Claim(by="a")), encode(Claim(by="b", instead_of="a"))])]),
+    Entry(orders, [encode(ORDERS)], (SourceUnavailableError,)),
+    Entry(claims, [join_chunks([encode(Claim(by="a")), encode(Claim(by="b", instead_of="a"))])]),
     Entry(
         metadata,
         [encode({"signed": {"meta": {"a": {"version": 1, "length": 2, "hashes": {"sha256": HASH}}}}})],

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from drivers.hl7.documents import KIND
 from drivers.hl7.validation import validate
-from drivers.hl7.wire import answers, batches, timestamps
+from drivers.hl7.wire import acks, batches, timestamps
 from drivers.hl7.wire.header import read_header, salvage_header
-from drivers.hl7.wire.mllp import MllpSession, framed
+from drivers.hl7.wire.mllp import MllpSession, frame_message
 from gateway.core.errors import RemoteProtocolError
-from tests.parsers.entry import Entry, drive, joined, pieces, text
+from tests.parsers.entry import Entry, drive, join_chunks, split_chunks, text
 
 COVERS = ("drivers/hl7/wire", "drivers/hl7/documents.py", "drivers/hl7/validation.py")
 HEAD = b"MSH|^~\\&|LAB|H|GW|H|20260102030405+0100||%s|7|P|2.5|||AL|NE||%s\r"
@@ -16,23 +16,23 @@ BODY = b"PID|1||12^^^H^MR~13||DOE^JANE\\T\\\\X41\\\rOBR|1||9|GLU\rOBX|1|NM|GLU^G
 MESSAGES = [
     HEAD % (b"ORU^R01^ORU_R01", name) + BODY for name in (b"", b"8859/1", b"UNICODE UTF-8", b"~ISO IR87")
 ]
-ANSWER = HEAD % (b"ACK", b"") + b"MSA|AE|7|no\rERR||PID^1^3|101^Missing^HL70357|E\r"
+ACK = HEAD % (b"ACK", b"") + b"MSA|AE|7|no\rERR||PID^1^3|101^Missing^HL70357|E\r"
 SELECTIONS = [KIND.select(path) for path in ("MSH-18", "PID-3.4", "PID-5.2", "OBX-5")]
 
 
 def mllp(data: bytes) -> None:
-    drive(MllpSession(size_max=1024), pieces(data))
+    drive(MllpSession(size_max=1024), split_chunks(data))
 
 
 def acknowledge(data: bytes) -> None:
     if (header := salvage_header(data)) is not None:
-        for code in answers.codes_for(header, "error"):
-            answers.make_answer(header, code, control_id="1", time="20260101", fault=answers.Fault("no"))
+        for code in acks.ack_codes(header, "error"):
+            acks.make_ack(header, code, control_id="1", time="20260101", fault=acks.ErrorDetail("no"))
 
 
 def answer(data: bytes) -> None:
-    answers.read_application_answer(data)
-    answers.read_answer(data)
+    acks.read_application_ack(data)
+    acks.read_ack(data)
 
 
 def message(data: bytes) -> None:
@@ -45,13 +45,13 @@ def message(data: bytes) -> None:
 
 
 ENTRIES = [
-    Entry(mllp, [framed(MESSAGES[0]) + framed(ANSWER)], (RemoteProtocolError,)),
+    Entry(mllp, [frame_message(MESSAGES[0]) + frame_message(ACK)], (RemoteProtocolError,)),
     Entry(read_header, MESSAGES, (ValueError,)),
     Entry(acknowledge, MESSAGES),
-    Entry(answer, [ANSWER], (ValueError,)),
+    Entry(answer, [ACK], (ValueError,)),
     Entry(
-        lambda data: list(batches.split_chunks(pieces(data))),
-        [b"FHS|^~\\&\rBHS|^~\\&\r" + joined(MESSAGES[:2]) + b"BTS|2\rFTS|1\r"],
+        lambda data: list(batches.split_chunks(split_chunks(data))),
+        [b"FHS|^~\\&\rBHS|^~\\&\r" + join_chunks(MESSAGES[:2]) + b"BTS|2\rFTS|1\r"],
         (ValueError,),
     ),
     Entry(message, MESSAGES[:3], (ValueError,)),

@@ -6,7 +6,7 @@ import asyncio
 
 from drivers.fhir.server.http_session import Response, ServerSession
 from gateway.aio.http.client_session import ClientSession
-from gateway.aio.http.server_session import BadRequest
+from gateway.aio.http.server_session import BadRequestError
 from gateway.aio.threads import Worker
 from gateway.api.http_connection import HttpConnection
 from gateway.config import time_parsing
@@ -16,7 +16,7 @@ from gateway.fleet.server.http_messages import FleetSession
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import status_router
 from tests.api.web_rig import _Wire
-from tests.parsers.entry import Entry, drive, joined, pieces, text
+from tests.parsers.entry import Entry, drive, join_chunks, split_chunks, text
 
 COVERS = (
     "gateway/api/http_connection.py",
@@ -36,7 +36,7 @@ PATHS = (
 GETS = [b"GET %s HTTP/1.1\r\nHost: localhost\r\nAccept-Encoding: gzip\r\n\r\n" % path for path in PATHS]
 POST = b"POST /v1/a HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer a\r\nContent-Length: 2\r\n\r\n{}"
 CHUNKS = b"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"
-REQUESTS = [*GETS, joined([POST, GETS[0]])]
+REQUESTS = [*GETS, join_chunks([POST, GETS[0]])]
 CHUNKED = b"POST /Patient HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n" + CHUNKS
 
 
@@ -47,7 +47,7 @@ async def status_api(data: bytes) -> None:
     )
     try:
         connection.connection_made(wire)
-        for chunk in pieces(data):
+        for chunk in split_chunks(data):
             if not wire.is_closed:
                 connection.data_received(chunk)
         assert not wire.written or wire.written.startswith(b"HTTP/1.1 ")
@@ -59,7 +59,7 @@ async def status_api(data: bytes) -> None:
 
 def fleet(data: bytes) -> None:
     session = FleetSession(1024)
-    for chunk in filter(None, pieces(data)):
+    for chunk in filter(None, split_chunks(data)):
         session.receive(chunk)
         while not session.is_over and session.next_request():
             session.respond(204, ())
@@ -67,11 +67,11 @@ def fleet(data: bytes) -> None:
 
 def fhir_server(data: bytes) -> None:
     session = ServerSession()
-    for chunk in pieces(data):
+    for chunk in split_chunks(data):
         requests = session.receive(chunk, 0)
         while requests:
             request = requests.pop(0)
-            requests += session.answer(Response(status=request.fault or 200))
+            requests += session.respond(Response(status=request.fault or 200))
         session.to_send(0)
     session.lost(0)
 
@@ -79,12 +79,12 @@ def fhir_server(data: bytes) -> None:
 def fhir_client(data: bytes) -> None:
     session = ClientSession(body_bytes_max=1024)
     session.request("GET", "/metadata", [("Host", "localhost")], b"")
-    drive(session, pieces(data))
+    drive(session, split_chunks(data))
 
 
 ENTRIES = [
     Entry(lambda data: asyncio.run(status_api(data)), [*REQUESTS, CHUNKED]),
-    Entry(fleet, REQUESTS, (BadRequest,)),
+    Entry(fleet, REQUESTS, (BadRequestError,)),
     Entry(fhir_server, [*REQUESTS, CHUNKED], (RemoteProtocolError,)),
     Entry(
         fhir_client,
@@ -92,9 +92,9 @@ ENTRIES = [
         (RemoteProtocolError,),
     ),
     Entry(
-        lambda data: time_parsing.moment_ns(text(data), 1 << 60),
+        lambda data: time_parsing.parse_time_ns(text(data), 1 << 60),
         [b"-1h", b"2026-01-02T03:04:05Z", b"2026-01-02"],
         (ValueError,),
     ),
-    Entry(lambda data: time_parsing.length_ns(text(data)), [b"15m"], (ValueError,)),
+    Entry(lambda data: time_parsing.parse_length_ns(text(data)), [b"15m"], (ValueError,)),
 ]

@@ -9,11 +9,11 @@ from functools import partial
 from drivers.iec104.wire import apci
 from drivers.iec104.wire.asdu import Codec, Sizes
 from drivers.iec104.wire.describe import describe_frame
-from drivers.iec104.wire.files import Fetch
+from drivers.iec104.wire.files import FileReceiver
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.terms import TypeId
 from gateway.core.errors import RemoteProtocolError
-from tests.parsers.entry import Entry, drive, joined, pieces
+from tests.parsers.entry import Entry, drive, join_chunks, split_chunks
 
 COVERS = ("drivers/iec104/wire",)
 CODEC, SHORT_CODEC = Codec(), Codec(Sizes(cause=1, common_address=1, object_address=2))
@@ -35,10 +35,10 @@ ASDUS = list(_shortest_asdus())
 
 def session(role: Role, data: bytes) -> None:
     endpoint = Session(role, gathers=role is Role.CONTROLLING)
-    endpoint.connected(0)
+    endpoint.on_connect(0)
     if role is Role.CONTROLLING:
         endpoint.start()
-    drive(endpoint, pieces(data))
+    drive(endpoint, split_chunks(data))
 
 
 def asdu(data: bytes) -> None:
@@ -49,16 +49,16 @@ def asdu(data: bytes) -> None:
 
 
 def file_transfer(data: bytes) -> None:
-    fetch = Fetch(common_address=1, address=1, name=0)
-    fetch.begin()
-    for chunk in pieces(data):
-        for response in fetch.take(CODEC.decode(chunk)):
+    fetch = FileReceiver(common_address=1, address=1, name=0)
+    fetch.start()
+    for chunk in split_chunks(data):
+        for response in fetch.handle(CODEC.decode(chunk)):
             CODEC.encode(response)
 
 
 def _streams(start: bytes) -> list[bytes]:
     return [
-        joined([start, apci.i_frame(0, 0, octets) + apci.i_frame(1, 0, octets), apci.s_frame(0)])
+        join_chunks([start, apci.i_frame(0, 0, octets) + apci.i_frame(1, 0, octets), apci.s_frame(0)])
         for octets in ASDUS
     ]
 

@@ -8,8 +8,8 @@ from drivers.modbus.wire.line import Mode
 from drivers.modbus.wire.server import ServerSession
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.modbus.wire.line_rig import OURS, fuzz_line_client, fuzz_line_server
-from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, SERVER, fuzz_identity, fuzz_sizes, fuzz_words
-from tests.parsers.entry import SEPARATOR, Entry, drive, joined, pieces
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, SERVER, fuzz_description, fuzz_identity, fuzz_sizes
+from tests.parsers.entry import SEPARATOR, Entry, drive, join_chunks, split_chunks
 
 COVERS = ("drivers/modbus/wire",)
 PAIRS = [(bytes.fromhex(request), bytes.fromhex(response)) for request, response in EXAMPLES.values()]
@@ -17,8 +17,8 @@ REQUESTS = [mbap.encode(1, 1, request) for request, _ in PAIRS]
 
 
 def server(data: bytes) -> None:
-    drive(ServerSession(SERVER, has_datagrams=True), pieces(data))
-    drive(ServerSession(SERVER), pieces(data))
+    drive(ServerSession(SERVER, has_datagrams=True), split_chunks(data))
+    drive(ServerSession(SERVER), split_chunks(data))
 
 
 def client(data: bytes) -> None:
@@ -27,14 +27,14 @@ def client(data: bytes) -> None:
         for has_datagrams in (True, False):
             session = ClientSession(has_datagrams=has_datagrams)
             session.request(1, PAIRS[data[0] % len(PAIRS)][0], token=0, timeout_ns=10**9, now_ns=0)
-            drive(session, pieces(data[1:]))
+            drive(session, split_chunks(data[1:]))
 
 
 def descriptions(data: bytes) -> None:
     request, _, response = data.partition(SEPARATOR)
-    fuzz_words(request, response)
+    fuzz_description(request, response)
     fuzz_sizes(response)
-    fuzz_identity(pieces(response))
+    fuzz_identity(split_chunks(response))
 
 
 ENTRIES = [
@@ -46,5 +46,5 @@ ENTRIES = [
     ),
     Entry(fuzz_line_server, [mode.encode(OURS, request) for mode in Mode for request, _ in PAIRS]),
     Entry(fuzz_line_client, [mode.encode(1, response) for mode in Mode for _, response in PAIRS]),
-    Entry(descriptions, [joined(pair) for pair in PAIRS]),
+    Entry(descriptions, [join_chunks(pair) for pair in PAIRS]),
 ]

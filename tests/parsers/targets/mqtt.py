@@ -12,7 +12,7 @@ from gateway.uplink.mqtt.wire.properties import Properties
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import PacketType, Version
-from tests.parsers.entry import Entry, drive, joined, pieces
+from tests.parsers.entry import Entry, drive, join_chunks, split_chunks
 from tests.uplink.mqtt.wire.session_rig import busy
 
 COVERS = ("gateway/uplink/mqtt/wire",)
@@ -38,11 +38,11 @@ def packet(version: Version, data: bytes) -> None:
 def connecting(version: Version, data: bytes) -> None:
     session = ClientSession(Settings(client_id="a", version=version))
     session.connect(0)
-    drive(session, pieces(data))
+    drive(session, split_chunks(data))
 
 
 def connected(version: Version, data: bytes) -> None:
-    drive(busy(version), pieces(data))
+    drive(busy(version), split_chunks(data))
 
 
 def _entries(version: Version) -> list[Entry]:
@@ -51,7 +51,7 @@ def _entries(version: Version) -> list[Entry]:
     return [
         Entry(partial(packet, version), [*traffic, connack, connect], (RemoteProtocolError,)),
         Entry(partial(connecting, version), [connack + traffic[0]], (RemoteProtocolError,)),
-        Entry(partial(connected, version), [joined(traffic), *traffic[:3]], (RemoteProtocolError,)),
+        Entry(partial(connected, version), [join_chunks(traffic), *traffic[:3]], (RemoteProtocolError,)),
     ]
 
 

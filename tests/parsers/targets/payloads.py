@@ -9,14 +9,14 @@ from typing import Any
 import cbor2
 import msgpack
 
-from gateway.cluster.storage.applications.tokens import Claims, WrongToken, sign
+from gateway.cluster.storage.applications.tokens import Claims, InvalidTokenError, sign
 from gateway.cluster.storage.generated import storage_service_pb2 as storage
 from gateway.cluster.storage.http import message_pack
 from gateway.core.jwt import base64url
 from gateway.features.shadows import messages as shadows
 from gateway.pipeline.translate.payload import Format
-from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, checked
-from tests.parsers.entry import SEPARATOR, Entry, joined, text
+from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, verify_token
+from tests.parsers.entry import SEPARATOR, Entry, join_chunks, text
 from tests.pipeline.translate.command_rig import MAPS, TAGS, parse
 
 COVERS = (
@@ -37,7 +37,9 @@ COMMAND_SEEDS = {
     Format.RAW: [b"1.5e3", b"true", b"auto"],
 }
 TOKEN = sign(Claims(**CLAIMS), KEY, "k1")
-NEWS = b'{"from":"a","has":{"a":1},"upto":1,"changes":[{"at":1,"desired":{"sp":1},"removed":["desired/x"]}]}'
+SHADOW_UPDATE = (
+    b'{"from":"a","has":{"a":1},"upto":1,"changes":[{"at":1,"desired":{"sp":1},"removed":["desired/x"]}]}'
+)
 
 
 def command(form: Format, data: bytes) -> None:
@@ -49,7 +51,7 @@ def signed_token(data: bytes) -> None:
     """Encode and sign a header and claims, so that the fuzzer gets past the signature."""
     header, _, claims = data.partition(SEPARATOR)
     signed = f"{base64url(header)}.{base64url(claims)}"
-    checked(f"{signed}.{base64url(KEY.sign(signed.encode()))}")
+    verify_token(f"{signed}.{base64url(KEY.sign(signed.encode()))}")
 
 
 def storage_request(kind: Any, data: bytes) -> None:
@@ -58,22 +60,24 @@ def storage_request(kind: Any, data: bytes) -> None:
 
 ENTRIES = [
     *(Entry(partial(command, form), seeds) for form, seeds in COMMAND_SEEDS.items()),
-    Entry(shadows.decode, [NEWS, b'{"desired":{"sp":1,"a":{"b":null}}}'], (shadows.WrongMessage,)),
-    Entry(lambda data: checked(text(data)), [TOKEN.encode()], (WrongToken,)),
+    Entry(
+        shadows.decode, [SHADOW_UPDATE, b'{"desired":{"sp":1,"a":{"b":null}}}'], (shadows.ShadowMessageError,)
+    ),
+    Entry(lambda data: verify_token(text(data)), [TOKEN.encode()], (InvalidTokenError,)),
     Entry(
         signed_token,
-        [joined([b'{"alg":"EdDSA","typ":"JWT","kid":"k1"}', json.dumps(CLAIMS).encode()])],
-        (WrongToken,),
+        [join_chunks([b'{"alg":"EdDSA","typ":"JWT","kid":"k1"}', json.dumps(CLAIMS).encode()])],
+        (InvalidTokenError,),
     ),
     Entry(
         partial(storage_request, storage.QueryRequest),
         [message_pack.encode(storage.QueryRequest(page_size=5, page_token="a"))],
-        (message_pack.WrongMessage,),
+        (message_pack.InvalidMessageError,),
     ),
     Entry(
         partial(storage_request, storage.WriteRequest),
         [message_pack.encode(storage.WriteRequest(write={"key": "k", "value": b"v"}))],
-        (message_pack.WrongMessage,),
+        (message_pack.InvalidMessageError,),
     ),
-    Entry(message_pack.check_size, COMMAND_SEEDS[Format.MSGPACK], (message_pack.WrongMessage,)),
+    Entry(message_pack.check_size, COMMAND_SEEDS[Format.MSGPACK], (message_pack.InvalidMessageError,)),
 ]

@@ -18,14 +18,14 @@ from snap7.error import S7Error
 
 from drivers.s7.blocks import plan_blocks
 from drivers.s7.client import S7Client
+from drivers.s7.errors import ControllerError
 from drivers.s7.iso import IsoConnection
 from drivers.s7.mode import ModeWatch
-from drivers.s7.refusal import Refusal
 from drivers.s7.scanning import Scan
 from drivers.s7.variable import CODES, Area, Variable
 from gateway.core.errors import LinkError
 from tests.drivers.opcua.attached import Clock
-from tests.parsers.entry import Entry, joined, pieces
+from tests.parsers.entry import Entry, join_chunks, split_chunks
 
 COVERS = tuple(f"drivers/s7/{name}.py" for name in ("iso", "client", "refusal", "mode", "scanning", "blocks"))
 CONFIRM = bytes.fromhex("0300000e 09d0 0001 0001 00 c00107")  # packets of 128 bytes
@@ -86,7 +86,7 @@ def converse(requests: Callable[[S7Client], Awaitable[object]], received: bytes)
 
 
 def responses(requests: Callable[[S7Client], Awaitable[object]], data: bytes) -> None:
-    converse(requests, CONFIRM + _packets(pieces(data)))
+    converse(requests, CONFIRM + _packets(split_chunks(data)))
 
 
 async def scan(variables: list[Variable], client: S7Client) -> None:
@@ -97,7 +97,7 @@ async def scan(variables: list[Variable], client: S7Client) -> None:
 
 async def write(client: S7Client) -> None:
     for variable, value in ((VARIABLES[0], True), (LONG_STRING, "x" * 254)):
-        with contextlib.suppress(Refusal):
+        with contextlib.suppress(ControllerError):
             await client.write(variable, variable.encode(value), lambda: None)
 
 
@@ -140,11 +140,11 @@ ENTRIES = [
     Entry(partial(converse, mode), [CONFIRM + _packets([SETUP, *[_mode(8)] * 3])], (LinkError,)),
     Entry(
         partial(responses, partial(scan, VARIABLES)),
-        [joined([SETUP, *rest]) for rest in ([VALUES, VALUES], [DENIED, VALUES], [NO_BLOCK] * 4)],
+        [join_chunks([SETUP, *rest]) for rest in ([VALUES, VALUES], [DENIED, VALUES], [NO_BLOCK] * 4)],
         (LinkError,),
     ),
-    Entry(partial(responses, partial(scan, [LONG_STRING])), [joined([SETUP, *TEXT * 4])], (LinkError,)),
-    Entry(partial(responses, write), [joined([SETUP, *[WRITTEN] * 3])], (LinkError,)),
-    Entry(partial(responses, mode), [joined([SETUP, _mode(8), _mode(4), DENIED])], (LinkError,)),
+    Entry(partial(responses, partial(scan, [LONG_STRING])), [join_chunks([SETUP, *TEXT * 4])], (LinkError,)),
+    Entry(partial(responses, write), [join_chunks([SETUP, *[WRITTEN] * 3])], (LinkError,)),
+    Entry(partial(responses, mode), [join_chunks([SETUP, _mode(8), _mode(4), DENIED])], (LinkError,)),
     Entry(values, [b"\6\3abc", b"\x7f\xf8"]),
 ]

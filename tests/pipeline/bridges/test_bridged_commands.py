@@ -9,7 +9,7 @@ from gateway.core.point import Value
 from gateway.core.role import Role
 from gateway.pipeline.bridges.bridged_commands import BridgedCommandService
 from gateway.pipeline.bridges.route import InverseMapping
-from gateway.pipeline.translate.command import Refusal
+from gateway.pipeline.translate.command import RejectedCommand
 from tests.virtual_time import run
 
 
@@ -41,11 +41,11 @@ class Commands:
     async def cancel(self, selection: str) -> None:
         self.seen.append(("cancel", selection))
 
-    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+    async def refuse(self, rejection: RejectedCommand, *, issuer: str) -> None:
         self.refused.append((rejection.target, rejection.reason, issuer))
 
 
-def halved(value: Value) -> Value:
+def halve(value: Value) -> Value:
     if not isinstance(value, int):
         raise ArithmeticError("no number")
     return value // 2
@@ -55,7 +55,7 @@ def test_select_operate_and_cancel_go_to_the_tag() -> None:
     async def script() -> None:
         commands = Commands()
         bridged = BridgedCommandService(commands)
-        bridged.set({("bridge:a", "x = value * 2"): InverseMapping("a", "x", halved)})
+        bridged.set({("bridge:a", "x = value * 2"): InverseMapping("a", "x", halve)})
         assert (await bridged.select("bridge:a", "x = value * 2", 10, issuer="hmi")).id == "s"
         result = await bridged.command("bridge:a", "x = value * 2", 10, issuer="hmi", selection="s")
         assert result.outcome is Outcome.SENT

@@ -17,8 +17,8 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.snapshot import Reading
 from gateway.pipeline.bridges.bridges import Bridges
-from gateway.pipeline.bridges.echo import SUSPECT_AFTER
 from gateway.pipeline.bridges.lane import TRIES_MAX
+from gateway.pipeline.bridges.loop_detector import SUSPECT_AFTER
 from gateway.pipeline.bridges.route import Bridge, Route
 from tests.aio.memory import LoopClock
 from tests.declared_limits import reaches
@@ -32,22 +32,22 @@ class Commands:
 
     def __init__(self) -> None:
         self.written: list[tuple[str, Value]] = []
-        self.away: set[str] = set()
-        self.takes_s: dict[str, float] = {}
-        self.answers: list[CommandResult] = []
-        self.asked = 0
+        self.offline: set[str] = set()
+        self.duration_s: dict[str, float] = {}
+        self.results: list[CommandResult] = []
+        self.offline_checks = 0
 
     def offline_reason(self, device: str) -> str:
-        self.asked += 1
-        return "no answer" if device in self.away else ""
+        self.offline_checks += 1
+        return "no answer" if device in self.offline else ""
 
     async def command_automatically(
         self, device: str, tag: str, value: Value, *, issuer: str
     ) -> CommandResult:
         assert issuer.startswith("bridge:")
-        await asyncio.sleep(self.takes_s.get(device, 0.01))
+        await asyncio.sleep(self.duration_s.get(device, 0.01))
         self.written.append((f"{device}/{tag}", value))
-        return self.answers.pop(0) if self.answers else CommandResult(id="", outcome=Outcome.SENT)
+        return self.results.pop(0) if self.results else CommandResult(id="", outcome=Outcome.SENT)
 
 
 RESULTS = {
@@ -107,12 +107,12 @@ SOURCE = Point(device="a", tag="x", type=ValueType.INT)
 OTHER = Point(device="a", tag="y", type=ValueType.INT)
 
 
-def to(name: str, kind: ValueType = ValueType.INT, source: Point = SOURCE, **options: Any) -> Route:
+def route_to(name: str, kind: ValueType = ValueType.INT, source: Point = SOURCE, **options: Any) -> Route:
     device, _, tag = name.partition("/")
     return Route(source=source, target=Point(device=device, tag=tag, type=kind, writable=True), **options)
 
 
-def played(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
+def run_script(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
     async def main() -> Rig:
         rig = Rig(*routes)
         await script(rig)
@@ -125,7 +125,7 @@ def played(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
 
 def test_only_the_newest_value_is_queued_for_a_slow_target() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.takes_s["b"] = 1.0
+        rig.commands.duration_s["b"] = 1.0
         for value in range(10):
             rig.report(value)
             await asyncio.sleep(0.05)
@@ -134,36 +134,36 @@ def test_only_the_newest_value_is_queued_for_a_slow_target() -> None:
         (level,) = rig.bridges.levels()
         assert (level.depth, level.limit, level.lost) == (0, 1, 8)
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_offline_target_blocks_no_other_and_gets_the_latest_value_on_return() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.away.add("b")
+        rig.commands.offline.add("b")
         for value in (1, 2, 3):
             rig.report(value)
             await asyncio.sleep(1)
         assert rig.commands.written == [("c/t", 1), ("c/t", 2), ("c/t", 3)]
         assert rig.state() == ["waiting", "sent"]
-        rig.commands.away.clear()
+        rig.commands.offline.clear()
         await asyncio.sleep(2)
         assert rig.commands.written[3:] == [("b/t", 3)]
         assert rig.state() == ["sent", "sent"]
 
-    played(script, to("b/t"), to("c/t"))
+    run_script(script, route_to("b/t"), route_to("c/t"))
 
 
 def test_outdated_value_is_not_written_when_the_target_returns() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.away.add("b")
+        rig.commands.offline.add("b")
         rig.report(1)
         rig.report(None, q.BAD | q.COMM_LOST)
-        rig.commands.away.clear()
+        rig.commands.offline.clear()
         await asyncio.sleep(5)
         assert rig.commands.written == []
         assert rig.state() == ["held"]
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_nothing_is_written_before_the_bridges_are_opened() -> None:
@@ -171,7 +171,7 @@ def test_nothing_is_written_before_the_bridges_are_opened() -> None:
 
     async def script(rig: Rig) -> None:
         early = Bridges(commands=rig.commands, read=rig.read, clock=rig.clock, launch=rig.launch)
-        early.set([Bridge("b", {rig.layout: {0: [to("b/t"), to("c/t")]}})])
+        early.set([Bridge("b", {rig.layout: {0: [route_to("b/t"), route_to("c/t")]}})])
         early.offer(Batch(layout=rig.layout, values=(5,), columns=(0,), received_ns=0), "b")
         await asyncio.sleep(1)
         assert not rig.tasks
@@ -179,13 +179,13 @@ def test_nothing_is_written_before_the_bridges_are_opened() -> None:
         await asyncio.sleep(1)
         assert sorted(rig.commands.written) == [("b/t", 5), ("c/t", 5)]
 
-    played(script)
+    run_script(script)
 
 
 @pytest.mark.parametrize(("takes_s", "passed_s"), [(0.2, 0.2), (5.0, 0.5)])
 def test_close_waits_briefly_for_a_command_in_flight(takes_s: float, passed_s: float) -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.takes_s["b"] = takes_s
+        rig.commands.duration_s["b"] = takes_s
         rig.report(1)
         await asyncio.sleep(0)
         rig.report(2)
@@ -195,71 +195,71 @@ def test_close_waits_briefly_for_a_command_in_flight(takes_s: float, passed_s: f
         await asyncio.sleep(10)
         assert rig.commands.written == [("b/t", 1)]
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 @pytest.mark.parametrize("end", ["bad", "reload"])
 def test_busy_command_is_not_retried_once_it_is_outdated(end: str) -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.takes_s["b"] = 1.0
-        rig.commands.answers = [RESULTS["busy"]]
+        rig.commands.duration_s["b"] = 1.0
+        rig.commands.results = [RESULTS["busy"]]
         rig.report(1)
         await asyncio.sleep(0.5)
         if end == "bad":
             rig.report(None, q.BAD)
         else:
-            rig.use(to("c/t"))
+            rig.use(route_to("c/t"))
         await asyncio.sleep(20)
         assert rig.commands.written == [("b/t", 1)], "asked once, and refused"
         assert rig.state() == (["held"] if end == "bad" else ["idle"])
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_a_source_that_goes_bad_during_its_command_is_held() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.takes_s["b"] = 1.0
+        rig.commands.duration_s["b"] = 1.0
         rig.report(1)
         await asyncio.sleep(0.5)
         rig.report(None, q.BAD)
         await asyncio.sleep(20)
         assert rig.state() == ["held"]
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_queued_value_expires() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.away.add("b")
+        rig.commands.offline.add("b")
         rig.report(1)
         await asyncio.sleep(10)
-        rig.commands.away.clear()
+        rig.commands.offline.clear()
         await asyncio.sleep(5)
         assert rig.commands.written == []
         assert rig.state() == ["expired"]
 
-    played(script, to("b/t", within_ns=5 * S))
+    run_script(script, route_to("b/t", within_ns=5 * S))
 
 
 @pytest.mark.parametrize(
     ("route", "value", "quality", "written"),
     [
-        (to("b/t"), 5, 0, 5),
-        (to("b/t"), 5, q.UNCERTAIN | q.STALE, None),
-        (to("b/t", takes_uncertain=True), 5, q.UNCERTAIN | q.STALE, 5),
-        (to("b/t", takes_uncertain=True), None, q.BAD, None),
-        (to("b/t", substitute=-1), None, q.BAD, -1),
-        (to("b/t", substitute=-1), 5, q.UNCERTAIN, -1),
-        (to("b/t", ValueType.FLOAT), 5, 0, 5.0),
-        (to("b/t", shows_quality=True), 5, 0, 0),
-        (to("b/t", shows_quality=True), 5, q.UNCERTAIN | q.STALE, 1),
-        (to("b/t", shows_quality=True), None, q.BAD | q.COMM_LOST, 2),
-        (to("b/t", ValueType.BOOL, shows_quality=True), 5, 0, True),
-        (to("b/t", ValueType.BOOL, shows_quality=True), 5, q.UNCERTAIN, False),
+        (route_to("b/t"), 5, 0, 5),
+        (route_to("b/t"), 5, q.UNCERTAIN | q.STALE, None),
+        (route_to("b/t", takes_uncertain=True), 5, q.UNCERTAIN | q.STALE, 5),
+        (route_to("b/t", takes_uncertain=True), None, q.BAD, None),
+        (route_to("b/t", substitute=-1), None, q.BAD, -1),
+        (route_to("b/t", substitute=-1), 5, q.UNCERTAIN, -1),
+        (route_to("b/t", ValueType.FLOAT), 5, 0, 5.0),
+        (route_to("b/t", shows_quality=True), 5, 0, 0),
+        (route_to("b/t", shows_quality=True), 5, q.UNCERTAIN | q.STALE, 1),
+        (route_to("b/t", shows_quality=True), None, q.BAD | q.COMM_LOST, 2),
+        (route_to("b/t", ValueType.BOOL, shows_quality=True), 5, 0, True),
+        (route_to("b/t", ValueType.BOOL, shows_quality=True), 5, q.UNCERTAIN, False),
     ],
 )
 def test_value_to_write_depends_on_quality(route: Route, value: Value, quality: int, written: Value) -> None:
-    result = route.wanted(value, quality)
+    result = route.target_value(value, quality)
     assert result == written
     assert type(result) is type(written)
 
@@ -271,12 +271,12 @@ def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> 
             await asyncio.sleep(1)
         assert rig.commands.written == [("b/ok", 0), ("b/ok", 1), ("b/ok", 1)], "the last one is a heartbeat"
 
-    played(script, to("b/ok", shows_quality=True))
+    run_script(script, route_to("b/ok", shows_quality=True))
 
 
 def test_only_commands_that_were_never_sent_are_retried(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.answers = [
+        rig.commands.results = [
             CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True),
             CommandResult(id="", outcome=Outcome.EXPIRED, reason="its time ran out"),
             CommandResult(id="", outcome=Outcome.UNKNOWN, reason="no answer"),
@@ -295,7 +295,7 @@ def test_only_commands_that_were_never_sent_are_retried(caplog: pytest.LogCaptur
         assert rig.state() == ["sent"]
 
     with caplog.at_level(logging.INFO, "gateway.bridge"):
-        played(script, to("b/t"))
+        run_script(script, route_to("b/t"))
     assert [record.message for record in caplog.records] == [
         "bridge cannot write to its target",
         "bridge can write to its target again",
@@ -307,21 +307,21 @@ def test_superseded_command_is_not_an_error_and_is_not_retried(
 ) -> None:
     async def script(rig: Rig) -> None:
         overtaken = CommandResult(id="", outcome=Outcome.REJECTED, cause=RefusalCause.OVERTAKEN)
-        rig.commands.answers = [overtaken]
+        rig.commands.results = [overtaken]
         rig.report(1)
         await asyncio.sleep(20)
         assert rig.commands.written == [("b/t", 1)]
         (active,) = rig.bridges.active_routes.values()
-        assert (active.state, active.trouble, active.replaced) == ("idle", "", 1)
+        assert (active.state, active.error, active.replaced) == ("idle", "", 1)
         assert not caplog.records
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_read_back_decides_on_retry_after_an_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
         rig.scan("b/t", 0)
-        rig.commands.answers = [RESULTS["unknown"]]
+        rig.commands.results = [RESULTS["unknown"]]
         rig.report(1)
         await asyncio.sleep(5)
         assert rig.commands.written == [("b/t", 1)], "a reading from before says nothing"
@@ -330,7 +330,7 @@ def test_read_back_decides_on_retry_after_an_unknown_outcome() -> None:
         await asyncio.sleep(2)
         assert rig.commands.written == [("b/t", 1)] * 2, "it was not carried out"
         assert rig.state() == ["sent"]
-        rig.commands.answers = [RESULTS["unknown"]]
+        rig.commands.results = [RESULTS["unknown"]]
         rig.report(2)
         await asyncio.sleep(1)
         rig.scan("b/t", 2)
@@ -339,32 +339,32 @@ def test_read_back_decides_on_retry_after_an_unknown_outcome() -> None:
         assert rig.state() == ["verified"]
         assert all(task.done() for task in rig.tasks)
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_target_that_disconnects_during_a_command_is_read_back_on_return() -> None:
     async def script(rig: Rig) -> None:
         rig.scan("b/t", 0)
-        rig.commands.answers = [RESULTS["unknown"]]
+        rig.commands.results = [RESULTS["unknown"]]
         rig.report(1)
         await asyncio.sleep(0.5)
-        rig.commands.away.add("b")
+        rig.commands.offline.add("b")
         rig.scan("b/t", None, q.BAD | q.COMM_LOST)
         await asyncio.sleep(3600)
         assert len(rig.commands.written) == 1
-        rig.commands.away.clear()
+        rig.commands.offline.clear()
         await asyncio.sleep(2)
         rig.scan("b/t", 0)
         await asyncio.sleep(2)
         assert rig.commands.written == [("b/t", 1)] * 2
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 @reaches("gateway.pipeline.bridges.lane.TRIES_MAX")
 def test_retries_stop_at_the_limit_if_the_target_never_responds() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.answers = [RESULTS["unknown"]] * 100
+        rig.commands.results = [RESULTS["unknown"]] * 100
         rig.scan("b/t", 0)
         rig.report(1)
         for _ in range(300):
@@ -376,24 +376,24 @@ def test_retries_stop_at_the_limit_if_the_target_never_responds() -> None:
         await asyncio.sleep(0.5)
         assert rig.commands.written[-1] == ("b/t", 2)
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_busy_tag_does_not_block_other_tags_of_its_device() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.answers = [
+        rig.commands.results = [
             CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True)
         ]
         rig.report(1)
         rig.report(2, tag="y")
         await asyncio.sleep(0.5)
         assert rig.commands.written == [("b/t", 1), ("b/u", 2)]
-        assert [active.trouble for active in rig.bridges.active_routes.values()] == ["busy", ""]
+        assert [active.error for active in rig.bridges.active_routes.values()] == ["busy", ""]
         await asyncio.sleep(1)
         assert rig.commands.written[2:] == [("b/t", 1)]
-        assert [active.trouble for active in rig.bridges.active_routes.values()] == ["", ""]
+        assert [active.error for active in rig.bridges.active_routes.values()] == ["", ""]
 
-    played(script, to("b/t"), to("b/u", source=OTHER))
+    run_script(script, route_to("b/t"), route_to("b/u", source=OTHER))
 
 
 def test_events_are_always_written_and_poll_responses_only_on_change() -> None:
@@ -406,22 +406,22 @@ def test_events_are_always_written_and_poll_responses_only_on_change() -> None:
         await asyncio.sleep(1)
         assert rig.commands.written[2:] == [("b/t", 2)]
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_reload_keeps_the_queued_values_of_an_unchanged_route() -> None:
     async def script(rig: Rig) -> None:
-        rig.commands.away = {"b", "c"}
+        rig.commands.offline = {"b", "c"}
         rig.report(1)
-        rig.use(to("b/t"), to("d/t"))
-        rig.commands.away.clear()
+        rig.use(route_to("b/t"), route_to("d/t"))
+        rig.commands.offline.clear()
         await asyncio.sleep(2)
         assert rig.commands.written == [("b/t", 1)]
         rig.report(2)
         await asyncio.sleep(1)
         assert rig.commands.written[1:] == [("b/t", 2), ("d/t", 2)]
 
-    played(script, to("b/t"), to("c/t"))
+    run_script(script, route_to("b/t"), route_to("c/t"))
 
 
 def test_feedback_loop_stops_its_bridge(
@@ -440,17 +440,22 @@ def test_feedback_loop_stops_its_bridge(
                 rig.report(value + 1)
         assert rig.state() == ["loop"]
         assert SUSPECT_AFTER < len(rig.commands.written) < SUSPECT_AFTER + 10
-        rig.use(to("b/t"))
+        rig.use(route_to("b/t"))
         rig.report(7)
         await asyncio.sleep(1)
         assert rig.commands.written[-1] == ("b/t", 7), "a reload gives it another chance"
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
     assert "feedback loop from its target to its source" in caplog.text
 
 
 @pytest.mark.parametrize(
-    "route", [to("b/t", has_feedback=True), to("b/t", shows_quality=True), to("b/t", ValueType.BOOL)]
+    "route",
+    [
+        route_to("b/t", has_feedback=True),
+        route_to("b/t", shows_quality=True),
+        route_to("b/t", ValueType.BOOL),
+    ],
 )
 def test_control_loop_is_never_delayed(route: Route) -> None:
     """This applies where the source is allowed to react, and to states, such as a pump that is switched by a
@@ -463,19 +468,19 @@ def test_control_loop_is_never_delayed(route: Route) -> None:
             await asyncio.sleep(0.1)
             assert len(rig.commands.written) == step + 1
 
-    played(script, route)
+    run_script(script, route)
 
 
 def test_device_is_not_polled_while_no_value_is_queued() -> None:
     async def script(rig: Rig) -> None:
         rig.report(1)
         await asyncio.sleep(1)
-        checks = rig.commands.asked
+        checks = rig.commands.offline_checks
         await asyncio.sleep(3600)
-        assert rig.commands.asked == checks
+        assert rig.commands.offline_checks == checks
         assert all(task.done() for task in rig.tasks)
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 STEPS = st.one_of(
@@ -493,19 +498,19 @@ def test_target_always_ends_with_the_newest_value_and_gets_no_duplicates(
     """A command is retried only if it was never sent, and the last value reported is the last one written."""
 
     async def script(rig: Rig) -> None:
-        rig.commands.takes_s["b"] = takes_ms / 1000
+        rig.commands.duration_s["b"] = takes_ms / 1000
         reported: list[int] = []
         for kind, value in steps:
             if kind == "report":
                 reported.append(value)
                 rig.report(value)
             elif kind == "answer":
-                rig.commands.answers.append(RESULTS[value])
+                rig.commands.results.append(RESULTS[value])
             elif kind == "away":
-                rig.commands.away = {"b"} if value else set()
+                rig.commands.offline = {"b"} if value else set()
             else:
                 await asyncio.sleep(value / 1000)
-        rig.commands.away.clear()
+        rig.commands.offline.clear()
         await asyncio.sleep(100)
         written = [value for _target, value in rig.commands.written]
         assert written[-1:] == reported[-1:]
@@ -515,7 +520,7 @@ def test_target_always_ends_with_the_newest_value_and_gets_no_duplicates(
         assert active.state not in {"waiting", "held"}
         assert all(task.done() for task in rig.tasks)
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))
 
 
 def test_historical_values_are_not_written() -> None:
@@ -526,4 +531,4 @@ def test_historical_values_are_not_written() -> None:
         await asyncio.sleep(1)
         assert rig.commands.written == [("b/t", 1)]
 
-    played(script, to("b/t"))
+    run_script(script, route_to("b/t"))

@@ -10,8 +10,8 @@ from typing import Any
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Point, Value, ValueType
 from gateway.pipeline.commands.audit import Audit
+from gateway.pipeline.commands.checks import Writable
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
-from gateway.pipeline.commands.judgement import Writable
 from tests.disk.faulty import FaultyFileSystem
 
 SECOND = 1_000_000_000

@@ -47,7 +47,7 @@ def test_audit_lines_are_human_readable_json(tmp_path: Path) -> None:
     assert audit.open(NOW).problems == []
     audit.accept(command("a", b"\xff"), NOW)
     audit.finish(command("a", b"\xff"), result("a"), NOW + 1_000_000)
-    audit.refuse(command("b", 0.0), CommandResult(id="b", outcome=Outcome.REJECTED, reason="read-only"), NOW)
+    audit.reject(command("b", 0.0), CommandResult(id="b", outcome=Outcome.REJECTED, reason="read-only"), NOW)
     audit.close()
     accepted_lines = (tmp_path / "audit" / "commands-000001.jsonl").read_text().splitlines()
     assert accepted_lines == [
@@ -152,7 +152,7 @@ def test_files_rotate_and_a_flood_of_rejections_evicts_no_command() -> None:
     audit.accept(command("a"), NOW)
     audit.finish(command("a"), result("a"), NOW)
     for number in range(200):
-        audit.refuse(command(f"r{number}"), result(f"r{number}", Outcome.REJECTED, "no"), NOW)
+        audit.reject(command(f"r{number}"), result(f"r{number}", Outcome.REJECTED, "no"), NOW)
     names = sorted(path.name for path in disk.entries if path.name.startswith("refused"))
     assert len(names) == 3
     assert all(len(inode.content) <= 1_000 for inode in disk.entries.values())

@@ -27,12 +27,12 @@ class Steps:
 
     def __init__(self) -> None:
         self.seen: list[tuple[int, str]] = []
-        self._turn: int | None = None  # None while not counting
+        self._iteration: int | None = None  # None while not counting
         self._jobs: list[Callable[[], None]] = []
 
-    def note(self, event: str) -> None:
-        if self._turn is not None:
-            self.seen.append((self._turn, event))
+    def record(self, event: str) -> None:
+        if self._iteration is not None:
+            self.seen.append((self._iteration, event))
 
     async def count(self, turns: int) -> None:
         """Record events for `turns` loop iterations.
@@ -40,17 +40,17 @@ class Steps:
         Jobs submitted to the thread run at the end of each iteration.
         """
         for iteration in range(turns):
-            self._turn = iteration
+            self._iteration = iteration
             await asyncio.sleep(0)
             while self._jobs:
                 self._jobs.pop(0)()
-        self._turn = None
+        self._iteration = None
 
     def submit(self, work, *arguments) -> Future:
-        self.note("to the thread")
+        self.record("to the thread")
         job = Future()
         self._jobs.append(lambda: job.set_result(work(*arguments)))
-        if self._turn is None:
+        if self._iteration is None:
             self._jobs.pop()()
         return job
 
@@ -63,12 +63,12 @@ def watch(site: virtual.VirtualSite, steps: Steps) -> None:
     write = broker.write
 
     def on_request(frame: bytes) -> None:
-        steps.note(f"to the device: {frame[7:].hex(' ')}")
+        steps.record(f"to the device: {frame[7:].hex(' ')}")
         device.feed(frame)  # the response to function 6 echoes the request
 
     def written(data: bytes) -> None:
         outcomes = [outcome for outcome in ("accepted", "sent") if f'"{outcome}"'.encode() in data]
-        steps.note("to the broker: " + ", ".join(["PUBACK"] * data.startswith(b"\x40\2") + outcomes))
+        steps.record("to the broker: " + ", ".join(["PUBACK"] * data.startswith(b"\x40\2") + outcomes))
         write(data)
 
     device.write, broker.write = on_request, written

@@ -10,10 +10,10 @@ from unittest import mock
 
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.role import Role
-from gateway.pipeline.commands.dispatcher import AT_ONCE_MAX, REFUSED_AT_ONCE_MAX, CommandDispatcher
+from gateway.pipeline.commands.checks import Rejection, rejection
+from gateway.pipeline.commands.dispatcher import IN_FLIGHT_MAX, IN_FLIGHT_WITH_REJECTED_MAX, CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Progress
-from gateway.pipeline.commands.judgement import Objection, rejection
-from gateway.pipeline.translate.command import ParsedCommand, Refusal
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
 from tests.virtual_time import run
 
 
@@ -21,9 +21,9 @@ class Gate:
     """A fake gatekeeper that records rejections and executes all other commands."""
 
     def __init__(self) -> None:
-        self.refused: list[Refusal] = []
+        self.refused: list[RejectedCommand] = []
 
-    async def refuse(self, rejection: Refusal, *, issuer: str) -> CommandResult:
+    async def reject(self, rejection: RejectedCommand, *, issuer: str) -> CommandResult:
         await asyncio.sleep(0)  # simulates the disk write
         self.refused.append(rejection)
         return CommandResult(id=rejection.id or "", outcome=Outcome.REJECTED, reason=rejection.reason)
@@ -49,10 +49,10 @@ def test_excess_commands_are_rejected_and_audited_and_a_flood_is_counted() -> No
         device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=b"ack"
     )
     message = mock.MagicMock(uplink="u", skipped_bytes=0)
-    with mock.patch.object(dispatcher, "understood", return_value=(rule, parsed)):
-        for _ in range(REFUSED_AT_ONCE_MAX + 3):
+    with mock.patch.object(dispatcher, "parse", return_value=(rule, parsed)):
+        for _ in range(IN_FLIGHT_WITH_REJECTED_MAX + 3):
             dispatcher.on_message(message)
-    assert len(launched) == dispatcher.under_way == REFUSED_AT_ONCE_MAX
+    assert len(launched) == dispatcher.in_flight == IN_FLIGHT_WITH_REJECTED_MAX
     assert dispatcher.unaudited == message.reply.call_count == message.acknowledge.call_count == 3
 
     async def main() -> None:
@@ -60,8 +60,8 @@ def test_excess_commands_are_rejected_and_audited_and_a_flood_is_counted() -> No
             await work
 
     run(main())
-    assert dispatcher.under_way == 0
-    assert len(gate.refused) == REFUSED_AT_ONCE_MAX - AT_ONCE_MAX
+    assert dispatcher.in_flight == 0
+    assert len(gate.refused) == IN_FLIGHT_WITH_REJECTED_MAX - IN_FLIGHT_MAX
     assert {(rejected.target, rejected.id) for rejected in gate.refused} == {("d/t", "a")}
     assert "256 commands" in gate.refused[0].reason
 
@@ -77,7 +77,7 @@ def test_reading_continues_while_a_server_command_waits_for_a_slow_device() -> N
             on_progress(CommandResult(id="a", outcome=Outcome.ACCEPTED))
             on_progress(CommandResult(id="a", outcome=Outcome.SENT))
             assert sum(holds) == 0
-            assert dispatcher.under_way == 1
+            assert dispatcher.in_flight == 1
             return CommandResult(id="a", outcome=Outcome.SENT)
 
     dispatcher = CommandDispatcher(
@@ -124,15 +124,15 @@ def test_selection_by_a_server_client_is_watched_for_expiry() -> None:
     run(main())
     assert calls == [("t", "server:hmi"), ("other", "server:hmi"), ("watch", "s1")]
     assert holds == [1, -1, 1, -1]
-    assert dispatcher.under_way == 0
+    assert dispatcher.in_flight == 0
 
 
 def test_user_with_too_low_a_role_is_rejected_unless_the_id_was_executed() -> None:
     class Judge(Gate):
-        def known(self, identity: str, *, issuer: str) -> CommandResult | None:
+        def result_of(self, identity: str, *, issuer: str) -> CommandResult | None:
             return CommandResult(id=identity, outcome=Outcome.SENT) if identity == "old" else None
 
-        def objection_to_role(self, target: str, role: Role) -> Objection | None:
+        def check_role(self, target: str, role: Role) -> Rejection | None:
             return (
                 rejection(f"{target}: not for {role.word}", RefusalCause.ROLE)
                 if role < Role.ENGINEER

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from gateway.config.load import load
-from gateway.pipeline.commands.judgement import Queue
+from gateway.pipeline.commands.checks import Queue
 from gateway.pipeline.commands.writables import Writables
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds

@@ -13,8 +13,8 @@ from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outc
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
 from gateway.pipeline.commands.audit import INTERRUPTED
-from gateway.pipeline.commands.judgement import Writable
-from gateway.pipeline.translate.command import ParsedCommand, Refusal
+from gateway.pipeline.commands.checks import Writable
+from gateway.pipeline.translate.command import ParsedCommand, RejectedCommand
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, WALL, Site
 
 TTL = Policy(ttl_ns=5 * SECOND)
@@ -394,15 +394,15 @@ def test_stricter_ttl_applies_and_a_missing_id_is_generated() -> None:
 
 def test_malformed_command_is_audited() -> None:
     site = Site()
-    rejection = Refusal(reason="p1/sp: found 'x', expected a number", target="p1/sp", id="z")
-    result = asyncio.run(site.gatekeeper.refuse(rejection, issuer="uplink:cloud"))
+    rejection = RejectedCommand(reason="p1/sp: found 'x', expected a number", target="p1/sp", id="z")
+    result = asyncio.run(site.gatekeeper.reject(rejection, issuer="uplink:cloud"))
     assert result == CommandResult(id="z", outcome=Outcome.REJECTED, reason=rejection.reason)
     assert b"expected a number" in bytes(site.disk.entries[DIRECTORY / "refused-000001.jsonl"].content)
 
 
 def test_oldest_ids_are_evicted_but_never_one_in_flight() -> None:
     site = Site()
-    site.gatekeeper._taken.limit = 3
+    site.gatekeeper._accepted.limit = 3
     for number in range(5):
         site.do(site.command(id=str(number)))
     site.do(site.command(id="4"))
@@ -433,8 +433,8 @@ def test_point_role_restricts_users_but_not_programs() -> None:
     )
     other = Writable(point=Point(device="p1", tag="sp", type=ValueType.INT, writable=True))
     site.gatekeeper.use_points({"p1/kp": restricted, "p1/sp": other})
-    rejection = site.gatekeeper.objection_to_role("p1/kp", Role.OPERATOR)
+    rejection = site.gatekeeper.check_role("p1/kp", Role.OPERATOR)
     assert rejection is not None
     assert rejection.reason == "p1/kp: found the role operator, expected engineer or above"
     for target, role in (("p1/kp", Role.ENGINEER), ("p1/kp", None), ("p1/sp", Role.OPERATOR)):
-        assert site.gatekeeper.objection_to_role(target, role) is None
+        assert site.gatekeeper.check_role(target, role) is None

@@ -16,11 +16,11 @@ from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.commands.interventions import FILE, Intervention, InterventionFile, Interventions
 from gateway.pipeline.commands.interventions import Kind as Done
-from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, substituted
+from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, mark_substituted
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.flow.hub_rig import Rig, S, layout, stream
 
-HELD = q.UNCERTAIN | q.SUBSTITUTED
+SUBSTITUTED_QUALITY = q.UNCERTAIN | q.SUBSTITUTED
 D = layout()
 
 
@@ -30,44 +30,47 @@ def rig() -> Rig:
     return hub_rig
 
 
-def shown(hub_rig: Rig, tag: str) -> tuple[Any, int]:
+def value_and_quality(hub_rig: Rig, tag: str) -> tuple[Any, int]:
     reading = hub_rig.hub.image.find("d", tag)
     assert reading is not None
     return reading.value, reading.quality
 
 
-def said(hub_rig: Rig) -> list[tuple[Any, ...]]:
+def recorded_rows(hub_rig: Rig) -> list[tuple[Any, ...]]:
     return [
         (point.tag, value, quality, batch.kind)
-        for _, _, batch in hub_rig.paper.records[1:]
+        for _, _, batch in hub_rig.journal.records[1:]
         for point, value, quality, _ in batch.rows()
     ]
 
 
 def test_substitute_applies_at_once_and_release_restores_the_latest_device_value() -> None:
     hub_rig = rig()
-    hub_rig.hub.override({"d/t0": substituted(9)})
-    assert shown(hub_rig, "t0") == (9, HELD)
+    hub_rig.hub.override({"d/t0": mark_substituted(9)})
+    assert value_and_quality(hub_rig, "t0") == (9, SUBSTITUTED_QUALITY)
     hub_rig.put(D, 5, 2)
     hub_rig.put(D, 6, 3)
-    assert (shown(hub_rig, "t0"), shown(hub_rig, "t1")) == ((9, HELD), (3, 0))
+    assert (value_and_quality(hub_rig, "t0"), value_and_quality(hub_rig, "t1")) == (
+        (9, SUBSTITUTED_QUALITY),
+        (3, 0),
+    )
     hub_rig.hub.override({"d/t0": OUT_OF_SERVICE})
-    assert shown(hub_rig, "t0") == (None, q.BAD | q.BLOCKED)
+    assert value_and_quality(hub_rig, "t0") == (None, q.BAD | q.BLOCKED)
     hub_rig.hub.override({})
-    assert shown(hub_rig, "t0") == (6, 0)
-    assert said(hub_rig) == [
-        ("t0", 9, HELD, Kind.EVENT),
+    assert value_and_quality(hub_rig, "t0") == (6, 0)
+    assert recorded_rows(hub_rig) == [
+        ("t0", 9, SUBSTITUTED_QUALITY, Kind.EVENT),
         ("t1", 3, 0, Kind.SCAN),
         ("t0", None, q.BAD | q.BLOCKED, Kind.EVENT),
         ("t0", 6, 0, Kind.EVENT),
     ]
     hub_rig.put(D, 6, 3)
-    assert len(said(hub_rig)) == 4
+    assert len(recorded_rows(hub_rig)) == 4
 
 
 def test_substitute_does_not_carry_the_device_timestamp() -> None:
     hub_rig = rig()
-    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.hub.override({"d/t0": mark_substituted(9)})
     hub_rig.hub.put(
         Batch(layout=D, values=(5, 3), source_time_ns=7 * S, native=4, received_ns=1, monotonic_ns=1)
     )
@@ -77,32 +80,32 @@ def test_substitute_does_not_carry_the_device_timestamp() -> None:
 
 def test_device_events_are_dropped_while_the_point_is_overridden() -> None:
     hub_rig = rig()
-    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.hub.override({"d/t0": mark_substituted(9)})
     event: dict[str, Any] = {"layout": D, "received_ns": 1, "monotonic_ns": 1, "kind": Kind.EVENT}
     hub_rig.hub.put(Batch(values=(5, 7, 6), columns=(0, 1, 0), **event))
     receipt = hub_rig.hub.put(Batch(values=(8,), columns=(0,), quality=q.UNCERTAIN, **event))
     assert receipt.is_committed()  # there is nothing to store
-    assert said(hub_rig)[1:] == [("t1", 7, 0, Kind.EVENT)]
+    assert recorded_rows(hub_rig)[1:] == [("t1", 7, 0, Kind.EVENT)]
     hub_rig.hub.override({})
-    assert shown(hub_rig, "t0") == (8, q.UNCERTAIN)
+    assert value_and_quality(hub_rig, "t0") == (8, q.UNCERTAIN)
 
 
 def test_override_applies_again_when_a_removed_tag_returns() -> None:
     hub_rig = rig()
     other = layout("e")
-    hub_rig.hub.override({"d/t0": substituted(9), "x/y": substituted(1)})
+    hub_rig.hub.override({"d/t0": mark_substituted(9), "x/y": mark_substituted(1)})
     hub_rig.connect(stream("all", other), layouts=(other,))
-    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.hub.override({"d/t0": mark_substituted(9)})
     hub_rig.connect(stream("all", D), layouts=(D,))
-    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.hub.override({"d/t0": mark_substituted(9)})
     hub_rig.put(D, 5, 2)
-    assert shown(hub_rig, "t0") == (9, HELD)
+    assert value_and_quality(hub_rig, "t0") == (9, SUBSTITUTED_QUALITY)
 
 
 # --- storage ------------------------------------------------------------------------------------------------
 
 
-def one(tag: str, kind: Done = Done.INHIBITED, **more: Any) -> Intervention:
+def make_intervention(tag: str, kind: Done = Done.INHIBITED, **more: Any) -> Intervention:
     return Intervention(tag=tag, kind=kind, by="anna", since_ns=1_767_225_600 * S, **more)
 
 
@@ -114,7 +117,7 @@ VALUES = (
     | st.floats(allow_nan=False, allow_infinity=False)
     | TEXT
 )
-SOME = st.builds(
+INTERVENTIONS = st.builds(
     Intervention,
     tag=TEXT,
     kind=st.sampled_from(Done),
@@ -126,7 +129,7 @@ SOME = st.builds(
 )  # fmt: skip
 
 
-@given(st.lists(SOME, max_size=5))
+@given(st.lists(INTERVENTIONS, max_size=5))
 def test_overrides_round_trip_through_the_file(
     tmp_path_factory: pytest.TempPathFactory, some: list[Intervention]
 ) -> None:
@@ -139,7 +142,10 @@ def test_overrides_round_trip_through_the_file(
 
 @pytest.mark.parametrize("crash_at", range(1, 9))
 def test_power_cut_at_any_step_leaves_the_old_or_the_new_overrides(crash_at: int) -> None:
-    old, new = Interventions([one("d/a")]), Interventions([one("d/a"), one("d/b")])
+    old, new = (
+        Interventions([make_intervention("d/a")]),
+        Interventions([make_intervention("d/a"), make_intervention("d/b")]),
+    )
     state_dir = Path("/state")
     for seed in range(20):
         disk = FaultyFileSystem(seed)
@@ -160,11 +166,11 @@ def test_power_cut_at_any_step_leaves_the_old_or_the_new_overrides(crash_at: int
 def test_a_full_disk_changes_nothing() -> None:
     disk = FaultyFileSystem()
     file = InterventionFile(disk, Path("/state"))
-    file.write(Interventions([one("d/a")]))
+    file.write(Interventions([make_intervention("d/a")]))
     disk.room = 10
     with pytest.raises(StorageError, match="interventions: cannot be written: No space left"):
         file.write(Interventions())
-    assert file.read().all() == (one("d/a"),)
+    assert file.read().all() == (make_intervention("d/a"),)
 
 
 @pytest.mark.parametrize(
@@ -178,12 +184,16 @@ def test_damaged_file_raises_instead_of_reading_as_empty(tmp_path: Path, data: b
 
 def test_tag_has_at_most_one_value_override_and_one_control_override() -> None:
     overrides = Interventions()
-    overrides = overrides.with_one(one("d/a", Done.SUBSTITUTED, value=4)).with_one(one("d/a", why="open"))
-    assert overrides.objection("d/a") == "d/a is inhibited by anna since 2026-01-01T00:00:00Z: open"
-    assert overrides.shown() == {"d/a": (4, HELD)}
-    overrides = overrides.with_one(one("d/a", Done.OUT_OF_SERVICE, until_ns=1_767_225_660 * S))
+    overrides = overrides.with_added(make_intervention("d/a", Done.SUBSTITUTED, value=4)).with_added(
+        make_intervention("d/a", why="open")
+    )
+    assert overrides.rejection_reason("d/a") == "d/a is inhibited by anna since 2026-01-01T00:00:00Z: open"
+    assert overrides.overridden_values() == {"d/a": (4, SUBSTITUTED_QUALITY)}
+    overrides = overrides.with_added(
+        make_intervention("d/a", Done.OUT_OF_SERVICE, until_ns=1_767_225_660 * S)
+    )
     assert [override.kind for override in overrides.all()] == [Done.INHIBITED, Done.OUT_OF_SERVICE]
-    overrides = overrides.without([one("d/a")])
+    overrides = overrides.without([make_intervention("d/a")])
     until = "out-of-service by anna since 2026-01-01T00:00:00Z until 2026-01-01T00:01:00Z"
-    assert overrides.objection("d/a") == f"d/a is {until}"
-    assert overrides.objection("d/b") == ""
+    assert overrides.rejection_reason("d/a") == f"d/a is {until}"
+    assert overrides.rejection_reason("d/b") == ""

@@ -17,8 +17,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.aio.control_socket import SOCKET
-from gateway.api.operators import intervention_routes, override_request_of
-from gateway.cli.operators import ask
+from gateway.api.operators import intervention_routes, parse_override_request
+from gateway.cli.operators import request_overrides
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN
@@ -29,10 +29,10 @@ from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.views.interventions import InterventionList, OverrideRequest
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import http_server
-from tests.patience import patience
 from tests.pipeline.flow.hub_rig import Rig, S, stream
+from tests.timeouts import scaled_timeout
 
-HELD = UNCERTAIN | SUBSTITUTED
+SUBSTITUTED_QUALITY = UNCERTAIN | SUBSTITUTED
 POINTS = (
     Point(device="d", tag="t", type=ValueType.FLOAT),
     Point(device="d", tag="mode", type=ValueType.INT, writable=True, labels=((0, "off"), (1, "auto"))),
@@ -61,7 +61,7 @@ class Setup:
             launch=self._launch,
         )
         self.setup.open()
-        self.setup.show()
+        self.setup.apply_to_hub()
 
     async def _run(self, work: Callable[[], None]) -> None:
         await asyncio.to_thread(work)
@@ -69,22 +69,22 @@ class Setup:
     def _launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
         self.tasks.add(asyncio.get_running_loop().create_task(work))
 
-    async def settle(self) -> None:
+    async def wait_for_tasks(self) -> None:
         """Wait for all pending tasks."""
         await asyncio.gather(*self.tasks)
         self.tasks.clear()
 
-    def shown(self, tag: str) -> tuple[Any, int]:
+    def value_and_quality(self, tag: str) -> tuple[Any, int]:
         reading = self.rig.hub.image.find("d", tag)
         assert reading is not None
         return reading.value, reading.quality
 
-    def audited(self) -> list[Any]:
+    def audit_records(self) -> list[Any]:
         files = sorted((self.state / "audit").glob("interventions-*.jsonl"))
         return [json.loads(line) for file in files for line in file.read_text().splitlines()]
 
 
-def served(
+def run_with_server(
     state: Path, talk: Callable[[Setup, Callable[..., Awaitable[list[str]]]], Awaitable[None]]
 ) -> None:
     """Run `talk(setup, request)` against a server, where `request` sends a request as the
@@ -97,10 +97,10 @@ def served(
         await server.start()
 
         async def request(method: str, tag: str | None, **fields: str) -> list[str]:
-            return await asyncio.to_thread(ask, method, tag, state, fields)
+            return await asyncio.to_thread(request_overrides, method, tag, state, fields)
 
         try:
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 await talk(setup, request)
         finally:
             await server.close()
@@ -118,15 +118,15 @@ def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> 
         assert await request("GET", None) == ["no manual overrides"]
         [line] = await request("PUT", "d/mode", do="substitute", value="auto", by="anna", why="test")
         assert line.startswith(f"d/mode substituted as 1 by anna ({USER}) since ")
-        assert setup.shown("mode") == (1, HELD)
+        assert setup.value_and_quality("mode") == (1, SUBSTITUTED_QUALITY)
         await request("PUT", "d/t", do="block", by=USER)
-        assert setup.shown("t") == (None, BAD | BLOCKED)
+        assert setup.value_and_quality("t") == (None, BAD | BLOCKED)
         assert len(await request("GET", None)) == 2
         assert await request("DELETE", "*/*") == ["no manual overrides"]
-        assert (setup.shown("t"), setup.shown("mode")) == ((1.5, 0), (1, 0))
-        assert [line["by"] for line in setup.audited()] == [f"anna ({USER})", USER, USER, USER]
+        assert (setup.value_and_quality("t"), setup.value_and_quality("mode")) == ((1.5, 0), (1, 0))
+        assert [line["by"] for line in setup.audit_records()] == [f"anna ({USER})", USER, USER, USER]
 
-    served(state, talk)
+    run_with_server(state, talk)
 
 
 @pytest.mark.parametrize(
@@ -153,10 +153,10 @@ def test_invalid_request_gets_its_reason_and_changes_nothing(
         with pytest.raises(GatewayError) as raised:
             await request(method, tag, **fields)
         assert reason in str(raised.value)
-        assert setup.audited() == []
+        assert setup.audit_records() == []
         assert not (tmp_path / FILE).exists()
 
-    served(tmp_path, talk)
+    run_with_server(tmp_path, talk)
 
 
 def test_overrides_cannot_be_changed_over_the_network(tmp_path: Path) -> None:
@@ -177,7 +177,7 @@ def test_overrides_cannot_be_changed_over_the_network(tmp_path: Path) -> None:
         await server.close()
         setup.audit.close()
         assert statuses == [b"403", b"403", b"200"]
-        assert setup.shown("t") == (1.5, 0)
+        assert setup.value_and_quality("t") == (1.5, 0)
 
     asyncio.run(main())
 
@@ -186,19 +186,19 @@ def test_error_suggests_state_option_if_no_gateway_responds(tmp_path: Path) -> N
     with pytest.raises(
         GatewayError, match=r"no gateway is responding .*: specify its state directory with --state"
     ):
-        ask("GET", None, tmp_path, {})
+        request_overrides("GET", None, tmp_path, {})
 
 
-def wish(action: Any, tag: str = "d/t", **more: Any) -> OverrideRequest:
+def override_request(action: Any, tag: str = "d/t", **more: Any) -> OverrideRequest:
     return OverrideRequest(action=action, tag=tag, by="anna", **more)
 
 
-async def fulfilled(setup: Setup, request: OverrideRequest) -> InterventionList | tuple[int, str]:
+async def execute_request(setup: Setup, request: OverrideRequest) -> InterventionList | tuple[int, str]:
     responses: list[Any] = []
     setup.setup.execute(
         request, done=responses.append, refused=lambda code, why: responses.append((code, why))
     )
-    await setup.settle()
+    await setup.wait_for_tasks()
     [response] = responses
     return response  # type: ignore[no-any-return]  # a list or an error
 
@@ -206,19 +206,19 @@ async def fulfilled(setup: Setup, request: OverrideRequest) -> InterventionList 
 def test_override_expires_automatically_even_across_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
-        await fulfilled(setup, wish("substitute", value="9", for_ns=60 * S))
+        await execute_request(setup, override_request("substitute", value="9", for_ns=60 * S))
         setup.audit.close()
         setup = Setup(tmp_path)
-        assert setup.shown("t") == (9.0, HELD)
+        assert setup.value_and_quality("t") == (9.0, SUBSTITUTED_QUALITY)
         setup.rig.clock.now_ns += 59 * S
         setup.setup.expire()
         assert not setup.tasks
         setup.rig.clock.now_ns += S
         setup.setup.expire()
-        await setup.settle()
-        assert setup.shown("t") == (1.5, 0)
-        assert setup.setup.held().interventions == ()
-        last = setup.audited()[-1]
+        await setup.wait_for_tasks()
+        assert setup.value_and_quality("t") == (1.5, 0)
+        assert setup.setup.active_interventions().interventions == ()
+        last = setup.audit_records()[-1]
         assert (last["by"], last["did"], last["why"]) == (
             "gateway",
             "released from substituted",
@@ -232,17 +232,17 @@ def test_override_expires_automatically_even_across_a_restart(tmp_path: Path) ->
 def test_clock_step_does_not_expire_an_override_early(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
-        await fulfilled(setup, wish("substitute", value="9", for_ns=60 * S))
+        await execute_request(setup, override_request("substitute", value="9", for_ns=60 * S))
         set_ns = setup.rig.clock.now_ns + 1000 * S
         setup.rig.clock.wall_ns = lambda: set_ns  # type: ignore[method-assign]  # the wall clock is stepped
-        await fulfilled(setup, wish("inhibit", "d/mode"))
+        await execute_request(setup, override_request("inhibit", "d/mode"))
         setup.rig.clock.now_ns += 59 * S
         setup.setup.expire()
         assert not setup.tasks
         setup.rig.clock.now_ns += S
         setup.setup.expire()
-        await setup.settle()
-        assert setup.shown("t") == (1.5, 0)
+        await setup.wait_for_tasks()
+        assert setup.value_and_quality("t") == (1.5, 0)
         setup.audit.close()
 
     asyncio.run(main())
@@ -252,12 +252,12 @@ def test_override_that_cannot_be_stored_is_not_applied(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
         (tmp_path / f"{FILE}.new").mkdir()  # so that the file cannot be written
-        response = await fulfilled(setup, wish("inhibit", "d/mode"))
+        response = await execute_request(setup, override_request("inhibit", "d/mode"))
         assert isinstance(response, tuple)
         assert response[0] == 503
         assert "nothing was changed" in response[1]
-        assert setup.setup.objection("d/mode") == ""
-        assert [line["did"] for line in setup.audited()] == [
+        assert setup.setup.rejection_reason("d/mode") == ""
+        assert [line["did"] for line in setup.audit_records()] == [
             "inhibited",
             "not inhibited: it could not be stored",
         ]
@@ -270,14 +270,19 @@ def test_damaged_override_file_blocks_all_writes(tmp_path: Path) -> None:
     async def main() -> None:
         (tmp_path / FILE).write_bytes(b"torn")
         setup = Setup(tmp_path)
-        assert "cannot determine whether d/mode is inhibited" in setup.setup.objection("d/mode")
-        assert await fulfilled(setup, wish("release")) == (404, "d/t has no manual override")
-        rejection = await fulfilled(setup, wish("inhibit", "d/mode"))
+        assert "cannot determine whether d/mode is inhibited" in setup.setup.rejection_reason("d/mode")
+        assert await execute_request(setup, override_request("release")) == (
+            404,
+            "d/t has no manual override",
+        )
+        rejection = await execute_request(setup, override_request("inhibit", "d/mode"))
         assert isinstance(rejection, tuple)
         assert rejection[0] == 409
-        assert await fulfilled(setup, wish("release", "*/*")) == InterventionList(interventions=())
-        assert setup.setup.objection("d/mode") == ""
-        assert setup.audited()[-1]["did"] == "released from unknown overrides"
+        assert await execute_request(setup, override_request("release", "*/*")) == InterventionList(
+            interventions=()
+        )
+        assert setup.setup.rejection_reason("d/mode") == ""
+        assert setup.audit_records()[-1]["did"] == "released from unknown overrides"
         setup.audit.close()
 
     asyncio.run(main())
@@ -286,6 +291,6 @@ def test_damaged_override_file_blocks_all_writes(tmp_path: Path) -> None:
 @given(st.sampled_from(["PUT", "DELETE"]), st.text(max_size=40), st.text(max_size=80))
 def test_any_request_is_parsed_or_rejected(method: str, path: str, query: str) -> None:
     with contextlib.suppress(ValueError):
-        request = override_request_of(method, path, query, who="anna")
+        request = parse_override_request(method, path, query, who="anna")
         assert request.tag.count("/") == 1
         assert "anna" in request.by

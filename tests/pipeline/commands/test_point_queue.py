@@ -12,7 +12,7 @@ import pytest
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Point, Value, ValueType
 from gateway.pipeline.commands.audit import NEVER_SENT
-from gateway.pipeline.commands.judgement import Queue, Writable
+from gateway.pipeline.commands.checks import Queue, Writable
 from gateway.pipeline.commands.point_queue import WAITING_MAX
 from gateway.pipeline.translate.command import ParsedCommand
 from tests.declared_limits import reaches
@@ -26,8 +26,8 @@ class SlowPlant(Site):
     def __init__(self, **options: Any) -> None:
         super().__init__(clock=LoopClock(), **options)
         self.written: list[Value] = []
-        self.answers: list[CommandResult] = []
-        self.room = 1000.0
+        self.updates: list[CommandResult] = []
+        self.value_max = 1000.0
         self.configure()
         self.route.execute = self.write  # type: ignore[method-assign]  # a slow device
         self.route.value_objection = self.value_objection  # type: ignore[attr-defined]  # with a value limit
@@ -45,19 +45,19 @@ class SlowPlant(Site):
         )
 
     def value_objection(self, command: Command) -> str:
-        return "" if command.value <= self.room else "found too much"  # type: ignore[operator]  # numbers here
+        return "" if command.value <= self.value_max else "found too much"  # type: ignore[operator]  # numbers here
 
     async def write(self, command: Command, _on_sent: Callable[[], None]) -> CommandResult:
         self.written.append(command.value)
         await asyncio.sleep(1)
         return command.result(Outcome.SENT)
 
-    async def ask(self, tag: str, value: float, within_s: float = 10, **options: Any) -> CommandResult:
+    async def submit(self, tag: str, value: float, within_s: float = 10, **options: Any) -> CommandResult:
         deadline_ns = self.clock.monotonic_ns() + round(within_s * SECOND)
         command = self.command(tag, value, id=f"{value:g}", deadline_monotonic_ns=deadline_ns, **options)
-        return await self.gatekeeper.execute(command, self.route, self.answers.append)
+        return await self.gatekeeper.execute(command, self.route, self.updates.append)
 
-    async def carry(self, tag: str, value: float) -> CommandResult:
+    async def submit_from_bridge(self, tag: str, value: float) -> CommandResult:
         parsed = ParsedCommand(
             device="p1", tag=tag, value=value, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
@@ -69,7 +69,7 @@ class SlowPlant(Site):
         return [(record["id"], record["outcome"], record.get("reason", "")) for record in records]
 
 
-def played(script: Callable[[SlowPlant], Awaitable[None]]) -> SlowPlant:
+def run_script(script: Callable[[SlowPlant], Awaitable[None]]) -> SlowPlant:
     async def main() -> SlowPlant:
         plant = SlowPlant()
         await script(plant)
@@ -82,14 +82,14 @@ def played(script: Callable[[SlowPlant], Awaitable[None]]) -> SlowPlant:
 
 def test_every_set_point_is_sent_in_order_and_audited() -> None:
     async def script(plant: SlowPlant) -> None:
-        results = await asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
+        results = await asyncio.gather(*(plant.submit("every", value) for value in (20, 21, 22)))
         assert [(result.id, result.outcome) for result in results] == [
             ("20", Outcome.SENT), ("21", Outcome.SENT), ("22", Outcome.SENT),
         ]  # fmt: skip
 
-    plant = played(script)
+    plant = run_script(script)
     assert plant.written == [20, 21, 22]
-    assert [(result.id, result.outcome, result.reason) for result in plant.answers] == [
+    assert [(result.id, result.outcome, result.reason) for result in plant.updates] == [
         ("20", Outcome.ACCEPTED, ""),
         ("21", Outcome.ACCEPTED, "waiting for the command 20"),
         ("22", Outcome.ACCEPTED, "waiting for the command 21"),
@@ -103,7 +103,7 @@ def test_every_set_point_is_sent_in_order_and_audited() -> None:
 
 def test_newest_queued_command_supersedes_the_others_and_is_named_in_the_reason() -> None:
     async def script(plant: SlowPlant) -> None:
-        results = await asyncio.gather(*(plant.ask("latest", value) for value in (20, 21, 22, 23)))
+        results = await asyncio.gather(*(plant.submit("latest", value) for value in (20, 21, 22, 23)))
         overtaken = "superseded by the newer command {} before it was sent"
         assert [(result.outcome, result.reason) for result in results] == [
             (Outcome.SENT, ""),
@@ -113,32 +113,32 @@ def test_newest_queued_command_supersedes_the_others_and_is_named_in_the_reason(
         ]
         assert results[1].cause is RefusalCause.OVERTAKEN
 
-    assert played(script).written == [20, 23]
+    assert run_script(script).written == [20, 23]
 
 
 def test_invalid_command_supersedes_nothing() -> None:
     async def script(plant: SlowPlant) -> None:
-        results = await asyncio.gather(*(plant.ask("latest", value) for value in (20, 21, 70_000)))
+        results = await asyncio.gather(*(plant.submit("latest", value) for value in (20, 21, 70_000)))
         assert [result.outcome for result in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
         assert (results[2].reason, results[2].cause) == ("p1/latest: found too much", RefusalCause.VALUE)
 
-    assert played(script).written == [20, 21]
+    assert run_script(script).written == [20, 21]
 
 
 def test_switching_command_is_rejected_as_busy_and_never_queued() -> None:
     async def script(plant: SlowPlant) -> None:
-        results = await asyncio.gather(*(plant.ask("switch", value) for value in (1, 2)))
+        results = await asyncio.gather(*(plant.submit("switch", value) for value in (1, 2)))
         assert [result.outcome for result in results] == [Outcome.SENT, Outcome.REJECTED]
         assert (results[1].reason, results[1].cause) == (
             "p1/switch is busy with the command 1", RefusalCause.BUSY,
         )  # fmt: skip
 
-    assert played(script).written == [1]
+    assert run_script(script).written == [1]
 
 
 def test_point_with_a_running_command_cannot_be_selected() -> None:
     async def script(plant: SlowPlant) -> None:
-        running = asyncio.create_task(plant.ask("every", 20))
+        running = asyncio.create_task(plant.submit("every", 20))
         await asyncio.sleep(0.5)
         parsed = ParsedCommand(
             device="p1", tag="every", value=1.0, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
@@ -147,33 +147,33 @@ def test_point_with_a_running_command_cannot_be_selected() -> None:
         assert (selected.outcome, selected.cause) == (Outcome.REJECTED, RefusalCause.BUSY)
         await running
 
-    played(script)
+    run_script(script)
 
 
 def test_queued_command_expires_and_the_next_one_proceeds() -> None:
     async def script(plant: SlowPlant) -> None:
-        pending = plant.ask("every", 20), plant.ask("every", 21, 0.5), plant.ask("every", 22, 5)
+        pending = plant.submit("every", 20), plant.submit("every", 21, 0.5), plant.submit("every", 22, 5)
         results = await asyncio.gather(*pending)
         assert [result.outcome for result in results] == [Outcome.SENT, Outcome.EXPIRED, Outcome.SENT]
         assert results[1].reason == "expired while waiting: p1/every is busy with the command 20"
 
-    assert played(script).written == [20, 22]
+    assert run_script(script).written == [20, 22]
 
 
 @reaches("gateway.pipeline.commands.point_queue.WAITING_MAX")
 def test_queue_per_point_is_bounded_and_the_rejection_suggests_queue_latest() -> None:
     async def script(plant: SlowPlant) -> None:
         values = range(WAITING_MAX + 2)
-        *_, last = await asyncio.gather(*(plant.ask("every", value, 60) for value in values))
+        *_, last = await asyncio.gather(*(plant.submit("every", value, 60) for value in values))
         assert (last.outcome, last.cause) == (Outcome.REJECTED, RefusalCause.CROWDED)
         assert "queue: latest" in last.reason
 
-    assert played(script).written == [*range(WAITING_MAX + 1)]
+    assert run_script(script).written == [*range(WAITING_MAX + 1)]
 
 
 def test_queued_commands_are_rejected_when_the_device_goes_offline() -> None:
     async def script(plant: SlowPlant) -> None:
-        pending = asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
+        pending = asyncio.gather(*(plant.submit("every", value) for value in (20, 21, 22)))
         await asyncio.sleep(0.5)
         plant.offline = "connection reset by peer"
         results = await pending
@@ -181,37 +181,37 @@ def test_queued_commands_are_rejected_when_the_device_goes_offline() -> None:
             (Outcome.REJECTED, "p1 is offline: connection reset by peer")
         ] * 2
 
-    assert played(script).written == [20]
+    assert run_script(script).written == [20]
 
 
 def test_reloaded_limits_apply_to_queued_commands() -> None:
     async def script(plant: SlowPlant) -> None:
-        pending = asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
+        pending = asyncio.gather(*(plant.submit("every", value) for value in (20, 21, 22)))
         await asyncio.sleep(0.5)
         plant.configure(high=21)
         results = await pending
         assert [result.outcome for result in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
         assert results[2].reason == "p1/every: 22 is above 21, the maximum"
 
-    assert played(script).written == [20, 21]
+    assert run_script(script).written == [20, 21]
 
 
 def test_duplicate_of_a_queued_command_gets_the_same_result() -> None:
     async def script(plant: SlowPlant) -> None:
-        results = await asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 21)))
+        results = await asyncio.gather(*(plant.submit("every", value) for value in (20, 21, 21)))
         assert results[1] == results[2]
 
-    assert played(script).written == [20, 21]
+    assert run_script(script).written == [20, 21]
 
 
 def test_queued_command_is_reported_as_never_sent_after_a_crash() -> None:
     async def main() -> None:
         plant = SlowPlant()
-        pending = asyncio.gather(*(plant.ask("every", value) for value in (20, 21)))
+        pending = asyncio.gather(*(plant.submit("every", value) for value in (20, 21)))
         await asyncio.sleep(0.5)
         crashed = SlowPlant(disk=plant.disk.after_crash(1))
-        assert (await crashed.ask("every", 20)).outcome is Outcome.UNKNOWN
-        waited = await crashed.ask("every", 21)
+        assert (await crashed.submit("every", 20)).outcome is Outcome.UNKNOWN
+        waited = await crashed.submit("every", 21)
         assert (waited.outcome, waited.reason) == (Outcome.REJECTED, NEVER_SENT)
         assert crashed.written == []
         await pending
@@ -222,9 +222,11 @@ def test_queued_command_is_reported_as_never_sent_after_a_crash() -> None:
 @pytest.mark.parametrize(("tag", "written"), [("every", [1, 2, 3]), ("latest", [1, 3])])
 def test_bridge_commands_share_the_queue(tag: str, written: list[float]) -> None:
     async def script(plant: SlowPlant) -> None:
-        first, bridge, last = await asyncio.gather(plant.ask(tag, 1), plant.carry(tag, 2), plant.ask(tag, 3))
+        first, bridge, last = await asyncio.gather(
+            plant.submit(tag, 1), plant.submit_from_bridge(tag, 2), plant.submit(tag, 3)
+        )
         assert (first.outcome, last.outcome) == (Outcome.SENT, Outcome.SENT)
         if tag == "latest":  # final, because a retry a second later would undo the newer command
             assert (bridge.cause, bridge.is_passing) == (RefusalCause.OVERTAKEN, False)
 
-    assert played(script).written == written
+    assert run_script(script).written == written

@@ -28,7 +28,7 @@ class Selecting(Route):
         self.answer = Outcome.ACCEPTED
         self.selected: list[tuple[str, Value]] = []
         self.cancelled: list[str] = []
-        self.is_deaf = False
+        self.is_unresponsive = False
 
     async def select(self, command: Command) -> CommandResult:
         self.selected.append((command.id, command.value))
@@ -38,7 +38,7 @@ class Selecting(Route):
 
     async def cancel(self, selection: str) -> None:
         self.cancelled.append(selection)
-        if self.is_deaf:
+        if self.is_unresponsive:
             await asyncio.Event().wait()
 
 
@@ -52,7 +52,7 @@ class Plant(Site):
         self.route = Selecting()
 
     async def select(self, tag: str = "sp", value: Value = 5.0, *, issuer: str = "hmi") -> CommandResult:
-        return await self.gatekeeper.select(said(tag, value), self.route, issuer=issuer)
+        return await self.gatekeeper.select(parsed_command(tag, value), self.route, issuer=issuer)
 
     async def operate(
         self, selection: str, tag: str = "sp", value: Value = 5.0, *, issuer: str = "hmi", **options: Any
@@ -69,13 +69,13 @@ class Plant(Site):
         return [msgspec.json.decode(line) for line in data.splitlines()]
 
 
-def said(tag: str, value: Value) -> ParsedCommand:
+def parsed_command(tag: str, value: Value) -> ParsedCommand:
     return ParsedCommand(
         device="p1", tag=tag, value=value, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
     )
 
 
-def played(script: Callable[[Plant], Awaitable[None]]) -> Plant:
+def run_script(script: Callable[[Plant], Awaitable[None]]) -> Plant:
     async def main() -> Plant:
         plant = Plant()
         await script(plant)
@@ -105,7 +105,7 @@ def test_select_then_operate_once_and_every_step_is_in_the_audit_file() -> None:
         ]
         assert plant.lines()[1]["selection"] == selected.id
 
-    played(script)
+    run_script(script)
 
 
 def test_selection_is_bound_to_its_issuer_and_value() -> None:
@@ -120,7 +120,7 @@ def test_selection_is_bound_to_its_issuer_and_value() -> None:
         assert (await plant.operate("", "level", 1)).outcome is Outcome.SENT  # another point is free
         assert (await plant.operate(selected.id)).outcome is Outcome.SENT
 
-    played(script)
+    run_script(script)
 
 
 def test_selection_is_validated_like_a_command_and_its_rejection_is_audited() -> None:
@@ -133,7 +133,7 @@ def test_selection_is_validated_like_a_command_and_its_rejection_is_audited() ->
         assert (await plant.select()).reason == "p1 is offline: no answer"
         assert not plant.route.selected
 
-    plant = played(script)
+    plant = run_script(script)
     assert [line["step"] for line in plant.lines("refused")] == ["select"] * 3
 
 
@@ -149,7 +149,7 @@ def test_unused_selection_expires_and_is_cancelled_at_the_device() -> None:
         assert (await plant.operate(selected.id)).outcome is Outcome.REJECTED
         assert (await plant.select(issuer="other")).outcome is Outcome.ACCEPTED
 
-    played(script)
+    run_script(script)
 
 
 def test_the_watch_ends_with_the_operate_and_cancels_nothing() -> None:
@@ -163,13 +163,13 @@ def test_the_watch_ends_with_the_operate_and_cancels_nothing() -> None:
         assert plant.clock.monotonic_ns() == began_ns
         assert not plant.route.cancelled
 
-    played(script)
+    run_script(script)
 
 
 def test_cancel_reaches_the_device_and_is_idempotent() -> None:
     async def script(plant: Plant) -> None:
         selected = await plant.select()
-        plant.route.is_deaf = True
+        plant.route.is_unresponsive = True
         began_ns = plant.clock.monotonic_ns()
         await plant.gatekeeper.cancel(selected.id)
         # an unresponsive device delays it only until the timeout
@@ -178,7 +178,7 @@ def test_cancel_reaches_the_device_and_is_idempotent() -> None:
         assert plant.route.cancelled == [selected.id]
         assert (await plant.operate(selected.id)).outcome is Outcome.REJECTED
 
-    played(script)
+    run_script(script)
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_selection_fails_unless_the_device_confirms_it(answer: Outcome, cancelle
         assert plant.lines()[-1]["outcome"] == answer.value
         assert (await plant.operate("")).outcome is Outcome.SENT
 
-    played(script)
+    run_script(script)
 
 
 def test_a_route_that_fails_selects_nothing() -> None:
@@ -204,18 +204,18 @@ def test_a_route_that_fails_selects_nothing() -> None:
         plant.route.fault = None
         assert (await plant.select()).outcome is Outcome.ACCEPTED
 
-    played(script)
+    run_script(script)
 
 
 def test_selection_is_kept_in_the_gateway_if_the_device_cannot_select() -> None:
     async def script(plant: Plant) -> None:
         direct_route = Route(Outcome.SENT)
-        selected = await plant.gatekeeper.select(said("sp", 5.0), direct_route, issuer="hmi")
+        selected = await plant.gatekeeper.select(parsed_command("sp", 5.0), direct_route, issuer="hmi")
         assert selected.outcome is Outcome.ACCEPTED
         assert (await plant.operate("", issuer="other")).reason == "p1/sp is selected by hmi"
         assert (await plant.operate(selected.id)).outcome is Outcome.SENT
 
-    played(script)
+    run_script(script)
 
 
 def test_an_operate_that_is_never_sent_leaves_no_selection_behind() -> None:
@@ -227,7 +227,7 @@ def test_an_operate_that_is_never_sent_leaves_no_selection_behind() -> None:
         assert plant.route.cancelled == [selected.id]
         assert not plant.route.seen
 
-    played(script)
+    run_script(script)
 
 
 def test_selection_is_not_recovered_as_an_interrupted_command() -> None:
@@ -236,7 +236,7 @@ def test_selection_is_not_recovered_as_an_interrupted_command() -> None:
         opened = plant.audit.open(0)
         assert opened.taken == []
 
-    played(script)
+    run_script(script)
 
 
 @reaches("gateway.pipeline.commands.selections.SELECTIONS_MAX")
@@ -251,15 +251,15 @@ def test_number_of_selections_is_limited(monkeypatch: pytest.MonkeyPatch) -> Non
         level = plant.gatekeeper.levels()[-1]
         assert (level.depth, level.lost) == (1, 1)
 
-    played(script)
+    run_script(script)
 
 
 def test_selected_value_is_converted_for_a_tag_with_an_expression() -> None:
     async def script(plant: Plant) -> None:
         scaled = ScaledTarget(plant.route, {"p1/sp": lambda _value: 50.0}, {})
-        selected = await plant.gatekeeper.select(said("sp", 5.0), scaled, issuer="hmi")
+        selected = await plant.gatekeeper.select(parsed_command("sp", 5.0), scaled, issuer="hmi")
         assert plant.route.selected == [(selected.id, 50.0)]
         await plant.gatekeeper.cancel(selected.id)
         assert plant.route.cancelled == [selected.id]
 
-    played(script)
+    run_script(script)

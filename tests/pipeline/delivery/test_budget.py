@@ -11,7 +11,7 @@ import pytest
 
 from gateway.config.slow_lines import Budget
 from gateway.pipeline.delivery.budget import BudgetMeter, bounds_ns
-from gateway.pipeline.delivery.sparing import Sparing
+from gateway.pipeline.delivery.throttling import ThrottlingLevel
 
 H = 3600 * 10**9
 MB = 1_000_000
@@ -45,10 +45,12 @@ def test_excess_traffic_is_throttled_so_that_the_monthly_budget_lasts():
     meter = BudgetMeter(budget(month="300MB"), UTC)
     now, seen = at("2024-04-01T00:00"), set()
     for _ in range(30 * 24 * 10):
-        seen.add(state := meter.sparing(now) if meter.use.end_ns else Sparing.NOTHING)
-        meter.add(MB // 10 if state is Sparing.NOTHING else MB // 100, now)  # 720 MB without throttling
+        seen.add(state := meter.throttling_level(now) if meter.use.end_ns else ThrottlingLevel.NOTHING)
+        meter.add(
+            MB // 10 if state is ThrottlingLevel.NOTHING else MB // 100, now
+        )  # 720 MB without throttling
         now += H // 10
-    assert seen == {Sparing.NOTHING, Sparing.AS_RULES_SAY}
+    assert seen == {ThrottlingLevel.NOTHING, ThrottlingLevel.AS_RULES_SAY}
     assert 290 * MB < meter.use.used < 310 * MB
 
 
@@ -56,17 +58,17 @@ def test_traffic_within_the_monthly_budget_is_never_throttled():
     meter = BudgetMeter(budget(month="300MB"), UTC)
     for hour in range(30 * 24):
         meter.add(400_000, at("2024-04-01T00:00") + hour * H)
-        assert meter.sparing(at("2024-04-01T00:00") + hour * H) is Sparing.NOTHING
-    assert meter.is_short, "288 MB are used"
+        assert meter.throttling_level(at("2024-04-01T00:00") + hour * H) is ThrottlingLevel.NOTHING
+    assert meter.is_nearly_used, "288 MB are used"
 
 
 def test_exhausted_budget_allows_only_alarms_until_the_next_period():
     meter = BudgetMeter(budget(day="1MB"), UTC)
     assert meter.add(0, at("2024-04-01T08:00"))
     assert not meter.add(MB, at("2024-04-01T09:00"))
-    assert meter.sparing(at("2024-04-01T09:00")) is Sparing.ALL_BUT_ALARMS
+    assert meter.throttling_level(at("2024-04-01T09:00")) is ThrottlingLevel.ALL_BUT_ALARMS
     assert meter.add(10, at("2024-04-02T00:00"))
-    assert meter.sparing(at("2024-04-02T00:00")) is Sparing.NOTHING
+    assert meter.throttling_level(at("2024-04-02T00:00")) is ThrottlingLevel.NOTHING
     assert meter.use.used == 10
 
 
@@ -91,9 +93,9 @@ def test_setting_the_clock_back_does_not_reset_usage():
 
 def test_traffic_classes_are_closed_outside_their_hours():
     meter = BudgetMeter(budget(month="1GB", hours={"bulk": "22:00-06:00"}), ZoneInfo("Europe/Berlin"))
-    assert meter.closed(at("2024-07-01T19:59")) == {"bulk"}  # 21:59 in Berlin
-    assert meter.closed(at("2024-07-01T20:00")) == frozenset()
-    assert meter.closed(at("2024-07-02T04:00")) == {"bulk"}
+    assert meter.classes_outside_hours(at("2024-07-01T19:59")) == {"bulk"}  # 21:59 in Berlin
+    assert meter.classes_outside_hours(at("2024-07-01T20:00")) == frozenset()
+    assert meter.classes_outside_hours(at("2024-07-02T04:00")) == {"bulk"}
 
 
 def test_unsynchronised_clock_does_not_reset_usage():
@@ -101,7 +103,7 @@ def test_unsynchronised_clock_does_not_reset_usage():
     meter.add(900 * MB, at("2024-04-20T00:00"))
     meter = BudgetMeter(budget(month="1GB"), UTC, meter.use)
     meter.add(MB, at("1970-01-01T00:01"), is_sure=False)
-    assert meter.sparing(at("1970-01-01T00:01")) is Sparing.AS_RULES_SAY
+    assert meter.throttling_level(at("1970-01-01T00:01")) is ThrottlingLevel.AS_RULES_SAY
     meter.add(MB, at("2024-04-20T00:10"))
     assert meter.use.used == 902 * MB
 

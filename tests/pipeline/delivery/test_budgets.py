@@ -9,7 +9,7 @@ from gateway.config.slow_lines import Budget
 from gateway.core.driver import LinkState
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.budgets import Budgets
-from gateway.pipeline.delivery.sparing import Sparing
+from gateway.pipeline.delivery.throttling import ThrottlingLevel
 from gateway.pipeline.flow.uplink import UplinkReport
 
 DAY = 86_400 * 10**9
@@ -22,7 +22,7 @@ class Site:
         self.now_ns, self.state, self.budget = 20_000 * DAY, state, Budget.model_validate(budget)
         self.alarms, self.moved = {}, 0
         self.box = SimpleNamespace(
-            is_behind=False, thinning=None, backlog=0, offered=0, sent=100, sent_bytes=50_000
+            has_backlog=False, thinning=None, backlog=0, offered=0, sent=100, sent_bytes=50_000
         )
 
     async def start(self):
@@ -54,7 +54,7 @@ class Site:
     def use(self, size):
         self.moved += size
         report = UplinkReport(state=LinkState.UP, address="", ip_bytes=self.moved)
-        return self.budgets.look("u", report, [self.box])[0]
+        return self.budgets.update("u", report, [self.box])[0]
 
 
 def test_usage_survives_a_restart_and_is_reported_from_80_percent(tmp_path):
@@ -62,19 +62,19 @@ def test_usage_survives_a_restart_and_is_reported_from_80_percent(tmp_path):
         site = Site(tmp_path, {"day": "1MB"})
         await site.start()
         site.now_ns += DAY * 9 // 10
-        assert site.use(790_000) is Sparing.NOTHING
+        assert site.use(790_000) is ThrottlingLevel.NOTHING
         assert not site.alarms.get("uplink u")
-        assert site.use(20_000) is Sparing.NOTHING
+        assert site.use(20_000) is ThrottlingLevel.NOTHING
         assert site.alarms == {"uplink u": ["budget"]}
         assert "81% of its budget of 1.0 MB" in site.budgets.warnings()[0]
         await site.budgets.save()
         site.moved = 0
         await site.start()
-        assert site.use(10_000) is Sparing.NOTHING
+        assert site.use(10_000) is ThrottlingLevel.NOTHING
         assert site.budgets.status("u").used_bytes == 820_000
-        assert site.use(200_000) is Sparing.ALL_BUT_ALARMS
+        assert site.use(200_000) is ThrottlingLevel.ALL_BUT_ALARMS
         site.now_ns += DAY
-        assert site.use(0) is Sparing.NOTHING
+        assert site.use(0) is ThrottlingLevel.NOTHING
         assert site.alarms == {"uplink u": []}
 
     asyncio.run(main())
@@ -84,12 +84,12 @@ def test_backlog_gets_a_tenth_of_the_next_budget(tmp_path):
     async def main():
         site = Site(tmp_path, {"day": "1MB"})
         await site.start()
-        assert site.use(1_000_000) is Sparing.ALL_BUT_ALARMS
-        site.box.is_behind, site.box.backlog, site.box.offered = True, 1_000, 1_100  # 500 kB as messages
+        assert site.use(1_000_000) is ThrottlingLevel.ALL_BUT_ALARMS
+        site.box.has_backlog, site.box.backlog, site.box.offered = True, 1_000, 1_100  # 500 kB as messages
         site.now_ns += DAY
         site.use(0)
         assert site.box.thinning.keep_one_of == 5
-        site.box.is_behind = False
+        site.box.has_backlog = False
         site.use(0)
         assert site.box.thinning is None
 

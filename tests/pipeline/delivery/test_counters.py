@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.delivery.counters import SAVE_EVERY_NS, CounterKeeper
+from gateway.pipeline.delivery.counters import SAVE_EVERY_NS, CounterStore
 from gateway.pipeline.flow.counters import FILE, Count, CounterFile
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.plan.virtual_rig import Plant
@@ -28,13 +28,13 @@ class Restarted:
     def __init__(self, folder: Path, *tags: str) -> None:
         self.plant = Plant(folder, *(tags or TAGS))
         self.tasks: list[Coroutine[Any, Any, None]] = []
-        self.keeper = CounterKeeper(
+        self.keeper = CounterStore(
             CounterFile(RealFileSystem(), folder),
             clock=self.plant.clock,
             run_in_thread=self.run,
             launch=lambda _name, work: self.tasks.append(work),
         )
-        self.plant.hub.derive(self.plant.compiled.virtual, self.keeper.read())
+        self.plant.hub.set_calculated_tags(self.plant.compiled.virtual, self.keeper.read())
 
     async def run(self, work: Callable[[], None]) -> None:
         work()
@@ -51,22 +51,22 @@ def test_counters_resume_after_a_restart(tmp_path: Path) -> None:
     first = Restarted(tmp_path)
     for value in (1, 2, 3):
         first.read(value, is_on=value == 2)
-    assert first.plant.shown("hall/energy") == (105.0, 0)
+    assert first.plant.current("hall/energy") == (105.0, 0)
     first.close()
     second = Restarted(tmp_path)
     second.read(50)  # the downtime is not counted
-    assert second.plant.shown("hall/energy") == (105.0, 0)
-    assert second.plant.shown("hall/seen") == (True, 0)
+    assert second.plant.current("hall/energy") == (105.0, 0)
+    assert second.plant.current("hall/seen") == (True, 0)
     second.read(7)
     second.close()
     third = Restarted(tmp_path)
     third.close()  # nothing was read, and the stored counts must be kept
     changed = Restarted(tmp_path, TAGS[0].replace("100", "7"), TAGS[1])
     changed.read(1)
-    assert changed.plant.shown("hall/energy") == (7.0, 0)
+    assert changed.plant.current("hall/energy") == (7.0, 0)
     fourth = Restarted(tmp_path)
     fourth.read(1)
-    assert fourth.plant.shown("hall/energy") == (112.0, 0)
+    assert fourth.plant.current("hall/energy") == (112.0, 0)
 
 
 def test_counters_are_saved_each_minute_and_only_if_changed(tmp_path: Path) -> None:
@@ -84,7 +84,7 @@ def test_counters_are_saved_each_minute_and_only_if_changed(tmp_path: Path) -> N
     assert (tmp_path / FILE).stat() == written
     killed = Restarted(tmp_path)
     killed.read(1)
-    assert killed.plant.shown("hall/energy") == (100.0, 0)
+    assert killed.plant.current("hall/energy") == (100.0, 0)
 
 
 def test_collecting_many_counters_yields_to_other_tasks(tmp_path: Path) -> None:
@@ -162,7 +162,7 @@ def test_damaged_file_is_logged_and_counters_restart(
     (tmp_path / FILE).write_bytes(b"torn")
     rig = Restarted(tmp_path)
     rig.read(1)
-    assert rig.plant.shown("hall/energy") == (100.0, 0)
+    assert rig.plant.current("hall/energy") == (100.0, 0)
     assert "cannot read the saved calculated counters: they restart" in caplog.text
 
 
@@ -173,11 +173,11 @@ def test_reload_that_adds_tags_to_a_pattern_keeps_the_count(tmp_path: Path) -> N
         plant.clock.now_ns += S
         plant.read("pump-1", 3, 1, True)
         plant.read("pump-2", 4, 1)
-    assert plant.shown("hall/energy") == (7.0, 0)
+    assert plant.current("hall/energy") == (7.0, 0)
     plant.reload(tag, "u: {expr: pump-1/u}")
     plant.clock.now_ns += S
     plant.read("pump-1", 3, 1, True)
-    assert plant.shown("hall/energy") == (17.0, 0)
+    assert plant.current("hall/energy") == (17.0, 0)
 
 
 def test_a_rare_change_is_saved_at_once_but_not_during_another_save(tmp_path: Path) -> None:

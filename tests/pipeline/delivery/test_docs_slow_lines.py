@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.uplinks import lines_of
-from gateway.pipeline.views.lines import LineView
+from gateway.cli.uplinks import format_uplinks
+from gateway.pipeline.views.network_links import LineView
 from tests.pipeline.plan.site_errors import errors_in
 
 PAGE = (Path(__file__).parents[3] / "docs" / "slow-lines.md").read_text()
-AROUND = "version: 1\ngateway: {name: gw}\n"
+HEADER = "version: 1\ngateway: {name: gw}\n"
 DEVICES = """
 devices:
   press:
@@ -27,7 +27,7 @@ UPLINKS = '\nuplinks: {cloud: {kind: mqtt, url: "mqtt://broker.example"}}\n'
 def test_example_has_no_error(example: str, tmp_path: Path) -> None:
     devices = "" if "devices:" in example else DEVICES
     uplinks = "" if "uplinks:" in example else UPLINKS
-    (tmp_path / "gateway.yaml").write_text(AROUND + devices + uplinks + example)
+    (tmp_path / "gateway.yaml").write_text(HEADER + devices + uplinks + example)
     assert errors_in(tmp_path) == ()
 
 
@@ -37,5 +37,5 @@ def test_table_matches_the_command_output() -> None:
         LineView(name="cloud", line="bad", carries=2_500, need=4_100),
         LineView(name="hall", line="good", carries=90_000, at_least=True, need=1_200),
     )
-    output = [line.rstrip() for line in lines_of(views, width=80, is_unicode=True)]
+    output = [line.rstrip() for line in format_uplinks(views, width=80, is_unicode=True)]
     assert output == example.splitlines()

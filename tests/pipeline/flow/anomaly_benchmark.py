@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-FALSE_COSTS = 0.11
-MISSED_COSTS = 1.0
+FALSE_ALARM_COST = 0.11
+MISS_COST = 1.0
 LEARNING = 0.15  # initial fraction of a series (of at most 5,000 values) that is not scored
 
 
@@ -44,28 +44,28 @@ def _seconds(text: str) -> float:
 def score(series: dict[str, Series], alarms: dict[str, list[int]]) -> float:
     """Return the score. `alarms` holds, for each series, the indexes at which alarms start."""
     windows = sum(len(data.windows) for data in series.values())
-    total = sum(_of_one(data, alarms[name]) for name, data in series.items())
-    return 100 * (total + MISSED_COSTS * windows) / ((1 + MISSED_COSTS) * windows)
+    total = sum(_series_score(data, alarms[name]) for name, data in series.items())
+    return 100 * (total + MISS_COST * windows) / ((1 + MISS_COST) * windows)
 
 
-def _of_one(series: Series, alarms: list[int]) -> float:
+def _series_score(series: Series, alarms: list[int]) -> float:
     count = len(series.values)
-    total, window_scores = 0.0, dict.fromkeys(series.windows, -MISSED_COSTS)
+    total, window_scores = 0.0, dict.fromkeys(series.windows, -MISS_COST)
     for index in alarms:
         if index < LEARNING * min(count, 5000):
             continue
         within = next((window for window in series.windows if window[0] <= index <= window[1]), None)
         if within is not None:
             first, last = within
-            worth = _worth(-(last - index + 1) / (last - first + 1)) / _worth(-1)
+            worth = _position_score(-(last - index + 1) / (last - first + 1)) / _position_score(-1)
             window_scores[within] = max(window_scores[within], worth)
             continue
         before = [window for window in series.windows if window[1] < index]
         distance = (index - before[-1][1]) / (before[-1][1] - before[-1][0]) if before else math.inf
-        total += FALSE_COSTS * _worth(distance)
+        total += FALSE_ALARM_COST * _position_score(distance)
     return total + sum(window_scores.values())
 
 
-def _worth(position: float) -> float:
+def _position_score(position: float) -> float:
     """Return the score of an alarm at `position`, where -1 is the start of a window and 0 is its end."""
     return -1.0 if position > 3 else 2 / (1 + math.exp(5 * position)) - 1

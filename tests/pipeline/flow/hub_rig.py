@@ -17,7 +17,7 @@ MS = 1_000_000
 S = 1_000_000_000
 
 
-class Told:
+class ManualClock:
     """A clock whose time is set by the test."""
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class Receipt:
             callback()
 
 
-class Paper:
+class FakeJournal:
     """A fake journal that records the appended batches and their receipts."""
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class Paper:
         return self.blocked
 
 
-class Box:
+class FakeOutbox:
     """A fake outbox that records what is offered to it."""
 
     def __init__(self) -> None:
@@ -95,13 +95,13 @@ class Rig:
     """A hub with a simulated timer. `run_until` acts as the event loop."""
 
     def __init__(self, *streams: Stream, layouts: tuple[Layout, ...]) -> None:
-        self.clock = Told()
-        self.paper = Paper()
+        self.clock = ManualClock()
+        self.journal = FakeJournal()
         self.alarm: int | None = None
-        self.looks = 0
-        self.box = Box()
+        self.wakeups = 0
+        self.box = FakeOutbox()
         self.hub = Hub(
-            clock=self.clock, journal=self.paper, epoch=7, image=Image(()), set_alarm=self._set_alarm
+            clock=self.clock, journal=self.journal, epoch=7, image=Image(()), set_alarm=self._set_alarm
         )
         self.connect(*streams, layouts=layouts)
 
@@ -124,7 +124,7 @@ class Rig:
     def run_until(self, target_ns: int) -> None:
         while self.alarm is not None and self.alarm <= target_ns:
             self.clock.now_ns = max(self.clock.now_ns, self.alarm)
-            self.looks += 1
+            self.wakeups += 1
             self.hub.on_deadline(self.clock.now_ns)
         self.clock.now_ns = target_ns
 

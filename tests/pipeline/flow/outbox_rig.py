@@ -8,16 +8,16 @@ from typing import Any
 
 from gateway.core.batch import Batch
 from gateway.core.point import Priority
-from gateway.pipeline.delivery.deliveries import SpoolCursor, settled
+from gateway.pipeline.delivery.deliveries import SpoolCursor, safe_position
 from gateway.pipeline.flow.outbox import Entry, Outbox, Position, Replay
 from gateway.pipeline.flow.spool import Spool
 from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.reader import Reader
 from tests.disk.faulty import FaultyFileSystem
-from tests.pipeline.journal.support import LAYOUT, Bench, N, ToldClock
+from tests.pipeline.journal.support import LAYOUT, Bench, ManualClock, N
 
 
-class Later:
+class ManualThread:
     """A fake reader thread that runs a submitted job only when the test calls `step`."""
 
     def __init__(self) -> None:
@@ -44,12 +44,12 @@ class Setup:
         self.readers: list[Reader] = []
         self.open_files = 0
         self.failures: list[BaseException] = []
-        self._begin()
+        self._start()
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         journal = self.bench.journal
         self.cursor: Cursor = self.bench.cursor()
-        self.thread = Later()
+        self.thread = ManualThread()
         self.wakes = 0
         self.receipt: Any = None
         end = journal.end(N)
@@ -66,7 +66,7 @@ class Setup:
             fail=self.failures.append,
         )
 
-    def _bench(self, clock: ToldClock | None = None) -> Bench:
+    def _bench(self, clock: ManualClock | None = None) -> Bench:
         return Bench(self.disk, clock=clock)
 
     def _open(self, after: Position) -> Reader:
@@ -106,7 +106,7 @@ class Setup:
         """Restart cleanly: all offered records and the cursor are persisted."""
         self.bench.journal.close()
         self.bench = self._bench(self.bench.clock)
-        self._begin()
+        self._start()
 
     def drain(self) -> list[Entry]:
         """Take and acknowledge all available entries, and return them."""
@@ -137,11 +137,11 @@ def missing(cursor: Cursor, end: Position) -> Sequence[tuple[Position, Position]
 class SpillSetup(Setup):
     """A setup in which records that are not acknowledged in time spill to a separate lane."""
 
-    def _bench(self, clock: ToldClock | None = None) -> Bench:
+    def _bench(self, clock: ManualClock | None = None) -> Bench:
         return Bench(self.disk, clock=clock, lanes=(N, Priority.SPILLED))
 
-    def _begin(self) -> None:
-        super()._begin()
+    def _start(self) -> None:
+        super()._start()
         journal, clock = self.bench.journal, self.bench.clock
         self.cursor = self.bench.cursor("s", lane=Priority.SPILLED)
         self.spool = Spool(append=self._spill, monotonic_ns=clock.monotonic_ns, max_bytes=20_000)
@@ -149,8 +149,8 @@ class SpillSetup(Setup):
         self.outbox = Outbox(
             cursor=SpoolCursor(self.cursor, self.spool),
             open_reader=self._open,
-            committed=lambda: settled(journal, self.spool),
-            on_commit=self.spool.settle,
+            committed=lambda: safe_position(journal, self.spool),
+            on_commit=self.spool.flush,
             background=self.thread,
             holes=missing(self.cursor, end),
             end=end,

@@ -6,8 +6,8 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import GOOD
 from gateway.pipeline.flow.bends import BendReporter
-from gateway.pipeline.flow.detection import Setting
-from gateway.pipeline.flow.detectors import DetectorAtWork
+from gateway.pipeline.flow.detection import DetectorSettings
+from gateway.pipeline.flow.detectors import DetectorRunner
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 
 S = 1_000_000_000
@@ -22,7 +22,7 @@ def scan(layout, at_s, *values, quality=GOOD):
     return Batch(layout=layout, values=values, received_ns=at_s * S, monotonic_ns=at_s * S, quality=quality)
 
 
-def reported(layout, rows, **policy):
+def reported_values(layout, rows, **policy):
     """Offer one scan per second, as the hub does, and return (second, tag, value) for each reported value."""
     reporter = BendReporter(layout, policy=ReportPolicy(on=ReportOn.BEND, **policy))
     reports = []
@@ -41,8 +41,8 @@ DAY_S, SECOND_NS = 86_400, 1_000_000_000
 
 def scores(function, rows, *, every_s, learn_s=7 * DAY_S, deadband=0.0):
     """Yield the detector's result for each row, or None while its quality is not good."""
-    at_work = DetectorAtWork(Setting(function, learn_s, deadband))
+    at_work = DetectorRunner(DetectorSettings(function, learn_s, deadband))
     for number, row in enumerate(rows):
         now_ns = int(number * every_s * SECOND_NS)
-        value, quality = at_work.judge(row, now_ns, now_ns)
+        value, quality = at_work.evaluate(row, now_ns, now_ns)
         yield None if quality else value

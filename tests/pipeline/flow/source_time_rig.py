@@ -65,22 +65,22 @@ class Site:
             self.hub.each_second()
             self.requests += len(list(self.hub.source_times.devices_to_read()))
 
-    def shown(self, column: int = 0) -> tuple[Value, int]:
+    def current(self, column: int = 0) -> tuple[Value, int]:
         reading = self.hub.image.find("d", f"t{column}")
         assert reading is not None
         return reading.value, reading.quality
 
-    def stored(self, tag: str = "t0") -> list[tuple[Value, int, int, Cause]]:
+    def stored_records(self, tag: str = "t0") -> list[tuple[Value, int, int, Cause]]:
         """Return value, quality, time and cause of each record of a tag."""
         return [
             (value, quality, batch.received_ns if at is None else at, batch.cause)
-            for _, _, batch in self.rig.paper.records
+            for _, _, batch in self.rig.journal.records
             for point, value, quality, at in batch.rows()
             if point.tag == tag
         ]
 
     def latest_in_history(self) -> tuple[Value, int]:
-        return max(reversed(self.stored()), key=lambda record: record[2])[:2]
+        return max(reversed(self.stored_records()), key=lambda record: record[2])[:2]
 
     def warning(self) -> str:
         return "".join(self.hub.source_times.warnings().get("rtu", ()))

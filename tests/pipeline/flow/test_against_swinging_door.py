@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 from tests.peers import require
-from tests.pipeline.flow.series_rig import layout, reported
+from tests.pipeline.flow.series_rig import layout, reported_values
 
 pytestmark = pytest.mark.interop
 
@@ -46,7 +46,9 @@ def test_corner_count_is_close_to_the_classic_swinging_door_at_equal_error():
     )
     reference_corners = json.loads(done.stdout)
     band = worst_error(reference_corners, values)
-    corners = [(at, value) for at, _tag, value in reported(layout(band), [(value,) for value in values])]
+    corners = [
+        (at, value) for at, _tag, value in reported_values(layout(band), [(value,) for value in values])
+    ]
     assert worst_error(corners, values) <= band + 1e-9
     # 127 and 114: the gateway sends only values that were actually read
     assert len(corners) <= 1.2 * len(reference_corners)

@@ -8,8 +8,8 @@ import random
 import pytest
 
 from gateway.core.quality import BAD, INVALID, PARTIAL, UNCERTAIN
-from gateway.pipeline.flow.detection import Setting
-from gateway.pipeline.flow.detectors import DetectorAtWork
+from gateway.pipeline.flow.detection import DetectorSettings
+from gateway.pipeline.flow.detectors import DetectorRunner
 from tests.pipeline.flow.series_rig import DAY_S, scores
 
 STEP_S = 600
@@ -63,15 +63,15 @@ def test_a_lasting_extreme_level_becomes_normal(function: str) -> None:
 @pytest.mark.parametrize("function", ["outlier", "season", "unusual", "despike"])
 @pytest.mark.parametrize("wrong", [math.inf, -math.inf, math.nan])
 def test_a_value_that_is_not_finite_is_invalid_and_not_learned(function: str, wrong: float) -> None:
-    detector = DetectorAtWork(Setting(function, DAY_S, 0.0))
-    before = detector.kept()
-    assert detector.judge((wrong,), 0, 0) == (None, BAD | INVALID)
-    assert detector.kept() == before
+    detector = DetectorRunner(DetectorSettings(function, DAY_S, 0.0))
+    before = detector.saved_state()
+    assert detector.evaluate((wrong,), 0, 0) == (None, BAD | INVALID)
+    assert detector.saved_state() == before
 
 
 @pytest.mark.parametrize("at", range(8))
 def test_despike_never_reports_an_early_spike_as_good(at: int) -> None:
-    detector = DetectorAtWork(Setting("despike", DAY_S, 0.0))
-    results = [detector.judge((999.0 if index == at else 5.0,), 0, index) for index in range(8)]
+    detector = DetectorRunner(DetectorSettings("despike", DAY_S, 0.0))
+    results = [detector.evaluate((999.0 if index == at else 5.0,), 0, index) for index in range(8)]
     assert [quality for _, quality in results] == [UNCERTAIN | PARTIAL] * 6 + [0] * 2
     assert {value for value, _ in results[2:]} == {5.0}

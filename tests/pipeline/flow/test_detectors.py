@@ -9,8 +9,8 @@ from statistics import fmean
 import pytest
 
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
-from gateway.pipeline.flow.detection import Setting
-from gateway.pipeline.flow.detectors import DetectorAtWork
+from gateway.pipeline.flow.detection import DetectorSettings
+from gateway.pipeline.flow.detectors import DetectorRunner
 from tests.pipeline.flow import anomaly_benchmark
 from tests.pipeline.flow.series_rig import DAY_S, SECOND_NS, scores
 
@@ -19,7 +19,7 @@ HELD_OUT = DATA.parent / "corpora" / "data"  # only for reports: never choose a 
 needs_data = pytest.mark.skipif(not DATA.exists(), reason=f"the labelled data of {DATA} is not here")
 
 
-def begins(results):
+def alarm_starts(results):
     """Yield the indexes at which an alarm with `high: 1` starts."""
     before = 0.0
     for index, value in enumerate(results):
@@ -31,10 +31,12 @@ def begins(results):
 def numenta_score(series):
     alarms = {}
     for name, data in series.items():
-        at_work = DetectorAtWork(Setting("outlier", 7 * DAY_S, 0.0))
+        at_work = DetectorRunner(DetectorSettings("outlier", 7 * DAY_S, 0.0))
         times = [int(second * SECOND_NS) for second in data.seconds]
-        results = [at_work.judge((value,), ns, ns)[0] for value, ns in zip(data.values, times, strict=True)]
-        alarms[name] = list(begins(results))
+        results = [
+            at_work.evaluate((value,), ns, ns)[0] for value, ns in zip(data.values, times, strict=True)
+        ]
+        alarms[name] = list(alarm_starts(results))
     return anomaly_benchmark.score(series, alarms)
 
 
@@ -74,14 +76,14 @@ def test_faults_of_a_chemical_process_are_detected_with_few_false_alarms(data, f
     if not data.exists():
         pytest.skip(f"the labelled data of {data} is not here")
     normal = process("d00")
-    learned = DetectorAtWork(Setting("unusual", (len(normal) - 2) * 180, 0.0))
+    learned = DetectorRunner(DetectorSettings("unusual", (len(normal) - 2) * 180, 0.0))
     for number, row in enumerate(normal):
-        learned.judge(row, 0, number * 180 * SECOND_NS)
+        learned.evaluate(row, 0, number * 180 * SECOND_NS)
 
     def alarm_states(rows):
-        at_work = DetectorAtWork(learned.setting)
-        at_work.restore(learned.kept())
-        return [at_work.judge(row, 0, number * 180 * SECOND_NS)[0] > 1 for number, row in enumerate(rows)]
+        at_work = DetectorRunner(learned.setting)
+        at_work.restore(learned.saved_state())
+        return [at_work.evaluate(row, 0, number * 180 * SECOND_NS)[0] > 1 for number, row in enumerate(rows)]
 
     # each fault begins at sample 160
     runs = [alarm_states(process(f"d{fault:02d}_te", data)) for fault in faults]
@@ -98,11 +100,11 @@ def test_faults_of_a_chemical_process_are_detected_with_few_false_alarms(data, f
 
 def test_marginal_score_raises_an_alarm_only_if_it_lasts():
     dice = random.Random(6)
-    at_work = DetectorAtWork(Setting("unusual", 500 * 180, 0.0))
+    at_work = DetectorRunner(DetectorSettings("unusual", 500 * 180, 0.0))
     times = iter(range(0, 10**18, 180 * SECOND_NS))
     for _ in range(600):
-        at_work.judge((dice.gauss(0, 1), dice.gauss(0, 1)), 0, next(times))
-    results = [at_work.judge((5.5, 0.0), 0, next(times))[0] for _ in range(20)]
+        at_work.evaluate((dice.gauss(0, 1), dice.gauss(0, 1)), 0, next(times))
+    results = [at_work.evaluate((5.5, 0.0), 0, next(times))[0] for _ in range(20)]
     assert 1 < at_work._detector.latest < 1.5
     assert max(results[:3]) < 1 < results[-1]
 
@@ -132,12 +134,14 @@ def alarms_of(rows, every_s=300):
     ]
     looked_at.append(("unusual", (1, 2, 3)))
     return {
-        (function, columns): list(begins(scores(function, picked(rows, columns), every_s=every_s)))
+        (function, columns): list(
+            alarm_starts(scores(function, select_columns(rows, columns), every_s=every_s))
+        )
         for function, columns in looked_at
     }
 
 
-def picked(rows, columns):
+def select_columns(rows, columns):
     return [[row[column] for column in columns] for row in rows]
 
 
@@ -156,7 +160,7 @@ def test_each_injected_fault_is_found_by_the_matching_detector():
         rows = [list(row) for row in plant(3, days=24)]
         for row in rows[start:]:
             change(row)
-        alarms = list(begins(scores(function, picked(rows, columns), every_s=300)))
+        alarms = list(alarm_starts(scores(function, select_columns(rows, columns), every_s=300)))
         return [index for index in alarms if index < start], [index for index in alarms if index >= start]
 
     def leaks(row):
@@ -185,12 +189,12 @@ def test_intermittent_anomaly_raises_one_alarm():
     for index in range(9 * 288, 9 * 288 + 48, 8):  # for 20 minutes out of every 40
         for offset in range(4):
             rows[index + offset] = [40.0]
-    assert len(list(begins(scores("outlier", rows, every_s=300)))) == 1
+    assert len(list(alarm_starts(scores("outlier", rows, every_s=300)))) == 1
 
 
 def test_quality_improves_as_the_detector_learns():
-    at_work = DetectorAtWork(Setting("outlier", DAY_S, 0.0))
-    results = {hour: at_work.judge((5.0,), 0, hour * 3600 * SECOND_NS) for hour in range(120)}
+    at_work = DetectorRunner(DetectorSettings("outlier", DAY_S, 0.0))
+    results = {hour: at_work.evaluate((5.0,), 0, hour * 3600 * SECOND_NS) for hour in range(120)}
     assert results[1] == (None, BAD | NOT_YET_READ)
     qualities = [quality for _, quality in results.values()]
     assert qualities == sorted(qualities, reverse=True)

@@ -44,7 +44,7 @@ def block(source: str, *, given: ValueType = ValueType.FLOAT, shown: ValueType =
     return layout, BlockExpressions(layout, {"a": TagExpression(points[0], given, expression, **beyond)})
 
 
-def shown(setup: tuple[Layout, BlockExpressions], *values: Value, **columns: Any) -> tuple[Any, Any]:
+def evaluate(setup: tuple[Layout, BlockExpressions], *values: Value, **columns: Any) -> tuple[Any, Any]:
     batch = Batch(**{"layout": setup[0], "values": values, "received_ns": 5 * SECOND} | columns)
     setup[1].apply(batch)
     return batch.values, batch.quality
@@ -52,17 +52,17 @@ def shown(setup: tuple[Layout, BlockExpressions], *values: Value, **columns: Any
 
 def test_result_replaces_the_value_and_other_tags_are_unchanged() -> None:
     setup = block("value / 60")
-    assert shown(setup, 90.0, 7.0) == ((1.5, 7.0), 0)
-    assert shown(setup, 7.0, 90.0, 30.0, columns=(1, 0, 0)) == ((7.0, 1.5, 0.5), 0)
-    assert shown(setup, 7.0, columns=(1,)) == ((7.0,), 0)
-    assert shown(setup, columns=()) == ((), 0)
+    assert evaluate(setup, 90.0, 7.0) == ((1.5, 7.0), 0)
+    assert evaluate(setup, 7.0, 90.0, 30.0, columns=(1, 0, 0)) == ((7.0, 1.5, 0.5), 0)
+    assert evaluate(setup, 7.0, columns=(1,)) == ((7.0,), 0)
+    assert evaluate(setup, columns=()) == ((), 0)
 
 
 def test_bad_and_uncertain_qualities_are_preserved() -> None:
     setup = block("value / 60")
-    assert shown(setup, None, None, quality=LOST) == ((None, None), LOST)
-    assert shown(setup, 90.0, 7.0, quality=(LOST, 0)) == ((None, 7.0), (LOST, 0))
-    assert shown(setup, 90.0, 7.0, quality=(UNCERTAIN | STALE, 0)) == ((1.5, 7.0), (UNCERTAIN | STALE, 0))
+    assert evaluate(setup, None, None, quality=LOST) == ((None, None), LOST)
+    assert evaluate(setup, 90.0, 7.0, quality=(LOST, 0)) == ((None, 7.0), (LOST, 0))
+    assert evaluate(setup, 90.0, 7.0, quality=(UNCERTAIN | STALE, 0)) == ((1.5, 7.0), (UNCERTAIN | STALE, 0))
 
 
 @pytest.mark.parametrize(
@@ -79,44 +79,44 @@ def test_bad_and_uncertain_qualities_are_preserved() -> None:
 def test_failed_evaluation_gives_bad_quality_and_affects_no_other_tag(
     source: str, value: Value, quality: int
 ) -> None:
-    assert shown(block(source), value, 7.0) == ((None, 7.0), (quality, 0))
+    assert evaluate(block(source), value, 7.0) == ((None, 7.0), (quality, 0))
 
 
 def test_integers_beyond_64_bits_are_bad() -> None:
     setup = block("value * 2", given=ValueType.INT, shown=ValueType.INT)
-    assert shown(setup, 2**63 - 1, 7.0) == ((2**64 - 2, 7.0), 0)
-    assert shown(setup, 2**63, 7.0) == ((None, 7.0), (BAD | OVERFLOW, 0))
-    assert shown(block("value", given=ValueType.INT), 3, 7.0)[0] == (3.0, 7.0)
+    assert evaluate(setup, 2**63 - 1, 7.0) == ((2**64 - 2, 7.0), 0)
+    assert evaluate(setup, 2**63, 7.0) == ((None, 7.0), (BAD | OVERFLOW, 0))
+    assert evaluate(block("value", given=ValueType.INT), 3, 7.0)[0] == (3.0, 7.0)
 
 
 def test_range_is_checked_after_the_expression() -> None:
     setup = block("value / 60", low=0.0, high=1.0, below="bad", above="uncertain")
-    assert shown(setup, 60.0, 7.0) == ((1.0, 7.0), 0)
-    assert shown(setup, 61.0 * 60, 7.0) == ((61.0, 7.0), (UNCERTAIN | OUT_OF_RANGE, 0))
-    assert shown(setup, -1.0, 7.0) == ((None, 7.0), (BAD | OUT_OF_RANGE, 0))
-    assert shown(block("value", low=0.0, high=1.0, above="good"), 2.0, 7.0) == ((2.0, 7.0), 0)
+    assert evaluate(setup, 60.0, 7.0) == ((1.0, 7.0), 0)
+    assert evaluate(setup, 61.0 * 60, 7.0) == ((61.0, 7.0), (UNCERTAIN | OUT_OF_RANGE, 0))
+    assert evaluate(setup, -1.0, 7.0) == ((None, 7.0), (BAD | OUT_OF_RANGE, 0))
+    assert evaluate(block("value", low=0.0, high=1.0, above="good"), 2.0, 7.0) == ((2.0, 7.0), 0)
 
 
 def test_rate_has_no_value_until_the_second_sample() -> None:
     setup = block("(value - prev) / dt")
-    assert shown(setup, 10.0, 7.0, monotonic_ns=SECOND) == ((None, 7.0), (BAD | NOT_YET_READ, 0))
-    assert shown(setup, 30.0, 7.0, monotonic_ns=3 * SECOND) == ((10.0, 7.0), 0)
-    assert shown(setup, None, 7.0, quality=(LOST, 0), monotonic_ns=4 * SECOND) == ((None, 7.0), (LOST, 0))
-    assert shown(setup, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((0.5, 7.0), 0)  # since the last good value
-    assert shown(setup, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))  # dt is 0
-    assert shown(setup, "text", 7.0, monotonic_ns=6 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))
-    assert shown(setup, 33.0, 7.0, monotonic_ns=7 * SECOND) == ((1.0, 7.0), 0)
+    assert evaluate(setup, 10.0, 7.0, monotonic_ns=SECOND) == ((None, 7.0), (BAD | NOT_YET_READ, 0))
+    assert evaluate(setup, 30.0, 7.0, monotonic_ns=3 * SECOND) == ((10.0, 7.0), 0)
+    assert evaluate(setup, None, 7.0, quality=(LOST, 0), monotonic_ns=4 * SECOND) == ((None, 7.0), (LOST, 0))
+    assert evaluate(setup, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((0.5, 7.0), 0)  # since the last good value
+    assert evaluate(setup, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))  # dt is 0
+    assert evaluate(setup, "text", 7.0, monotonic_ns=6 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))
+    assert evaluate(setup, 33.0, 7.0, monotonic_ns=7 * SECOND) == ((1.0, 7.0), 0)
 
 
 def test_dt_and_now_use_the_device_timestamp() -> None:
     setup = block("(value - prev) / dt")
-    shown(setup, 10.0, 7.0, source_time_ns=SECOND, monotonic_ns=50 * SECOND)
-    result = shown(
+    evaluate(setup, 10.0, 7.0, source_time_ns=SECOND, monotonic_ns=50 * SECOND)
+    result = evaluate(
         setup, 10.0, 12.0, source_time_ns=(3 * SECOND, 7 * SECOND), columns=(0, 0), monotonic_ns=51 * SECOND
     )
     assert result == ((0.0, 0.5), 0)
-    assert shown(block("value + now"), 1.0, 7.0) == ((6.0, 7.0), 0)
-    assert shown(block("value + now"), 1.0, 7.0, source_time_ns=9 * SECOND) == ((10.0, 7.0), 0)
+    assert evaluate(block("value + now"), 1.0, 7.0) == ((6.0, 7.0), 0)
+    assert evaluate(block("value + now"), 1.0, 7.0, source_time_ns=9 * SECOND) == ((10.0, 7.0), 0)
 
 
 VALUES = st.floats() | st.integers(-(2**70), 2**70) | st.none() | st.text(max_size=2)
@@ -142,12 +142,12 @@ def test_whole_block_and_per_column_evaluation_agree(values: list[Value], source
             for point, kind, text in zip(points, types, sources, strict=True)
         },
     )
-    at_once = shown((layout, expressions), *values)
+    at_once = evaluate((layout, expressions), *values)
     columns = tuple(range(4))
-    per_column = shown((layout, expressions), *values, columns=columns)
+    per_column = evaluate((layout, expressions), *values, columns=columns)
     assert repr(at_once) == repr(per_column)
     good = (1.5, 2, 3.5, True)
-    assert shown((layout, expressions), *good) == shown((layout, expressions), *good, columns=columns)
+    assert evaluate((layout, expressions), *good) == evaluate((layout, expressions), *good, columns=columns)
 
 
 def test_equivalent_expressions_compare_as_alike() -> None:

@@ -46,7 +46,7 @@ def test_sequence_numbers_increase_by_one_and_are_never_reused(
         kind = Kind.EVENT if value == 3 else Kind.SCAN
         rig.put(layouts[index], value, value, kind=kind)
         rig.run_until(rig.clock.now_ns + wait_ms * MS)
-    numbered = [(record[2].epoch, record[2].seq) for record in rig.paper.records]
+    numbered = [(record[2].epoch, record[2].seq) for record in rig.journal.records]
     assert numbered == [(7, seq) for seq in range(1, len(numbered) + 1)]
     assert rig.box.offered == numbered
     assert rig.hub.position == (7, len(numbered))
@@ -72,7 +72,7 @@ def test_put_all_reports_the_same_as_separate_puts(scans: list[tuple[int, int]],
                 for block, values in batches[start:end]
             ]
         )
-    assert sorted(together.paper.records, key=lambda record: record[2].seq) == alone.paper.records
+    assert sorted(together.journal.records, key=lambda record: record[2].seq) == alone.journal.records
     assert together.box.offered == alone.box.offered
     assert together.hub.position == alone.hub.position
 
@@ -86,13 +86,13 @@ def test_several_scans_cost_the_journal_one_call_for_each_lane() -> None:
     )
     committed: list[str] = []
     rig.hub.put_all([Batch(layout=block, values=(1, 2), received_ns=1, monotonic_ns=1) for block in layouts])
-    assert len(rig.paper.records) == 6
-    assert len(rig.paper.receipts) == 2
+    assert len(rig.journal.records) == 6
+    assert len(rig.journal.receipts) == 2
     rig.hub.on_commit(Priority.NORMAL, lambda: committed.append("normal"))
-    for receipt in rig.paper.receipts:
+    for receipt in rig.journal.receipts:
         assert not committed
         receipt.commit()
-        if rig.paper.receipts[0] is receipt:
+        if rig.journal.receipts[0] is receipt:
             break
     assert committed == ["normal"]
 
@@ -108,7 +108,7 @@ def test_put_all_is_committed_once_the_journal_has_written_it() -> None:
 
     rig.hub.put_all(scans())
     assert not committed
-    rig.paper.receipts[-1].commit()
+    rig.journal.receipts[-1].commit()
     assert committed == ["the first"]
 
 
@@ -119,7 +119,7 @@ def test_delayed_change_and_heartbeat_are_sent_when_due() -> None:
     rig.run_until(104 * S)
     rig.put(block, 2)
     rig.run_until(300 * S)
-    assert [record[2].values for record in rig.paper.records] == [
+    assert [record[2].values for record in rig.journal.records] == [
         (1,),
         *[(2,)] * 4,
     ]
@@ -133,8 +133,8 @@ def test_timer_memory_and_wakeups_are_bounded_by_the_deadlines() -> None:
         rig.put(block, number)
         rig.run_until(rig.clock.now_ns + 50 * MS)
         assert len(rig.hub._heap) <= 3
-    assert rig.looks <= 2 * len(rig.paper.records)
-    assert len(rig.paper.records) >= 2400
+    assert rig.wakeups <= 2 * len(rig.journal.records)
+    assert len(rig.journal.records) >= 2400
 
 
 def test_reload_keeps_the_report_state_of_unchanged_rules_only() -> None:
@@ -143,18 +143,18 @@ def test_reload_keeps_the_report_state_of_unchanged_rules_only() -> None:
     rig = Rig(stays, changes, layouts=(block, other))
     rig.put(block, 1, 1)
     rig.put(other, 1, 1)
-    before = len(rig.paper.records)
+    before = len(rig.journal.records)
     rig.clock.now_ns += 10 * S
     after = (stream("stays", block, heartbeat_ns=60 * S), stream("changes", other, min_ns=S))
     rig.connect(*after, layouts=(block, other))
     rig.put(block, 1, 1)
     rig.put(other, 1, 1)
-    assert [record[1] for record in rig.paper.records[before:]] == ["changes"]
+    assert [record[1] for record in rig.journal.records[before:]] == ["changes"]
     reading = rig.hub.image.find("d", "t0")
     assert reading is not None
     assert reading.value == 1
     rig.run_until(161 * S)
-    assert [record[1] for record in rig.paper.records[before + 1 :]] == ["stays"]  # its heartbeat, at 60 s
+    assert [record[1] for record in rig.journal.records[before + 1 :]] == ["stays"]  # its heartbeat, at 60 s
 
 
 def test_delayed_change_survives_a_reload() -> None:
@@ -164,7 +164,7 @@ def test_delayed_change_survives_a_reload() -> None:
     rig.put(block, 2)
     rig.connect(stream("a", block, min_ns=10 * S), layouts=(block,))
     rig.run_until(120 * S)
-    assert [record[2].values for record in rig.paper.records] == [(1,), (2,)]
+    assert [record[2].values for record in rig.journal.records] == [(1,), (2,)]
 
 
 def test_timers_wait_under_back_pressure_and_lose_nothing() -> None:
@@ -172,16 +172,16 @@ def test_timers_wait_under_back_pressure_and_lose_nothing() -> None:
     rig = Rig(stream("a", block, min_ns=S, heartbeat_ns=10 * S), layouts=(block,))
     rig.put(block, 1)
     rig.put(block, 2)
-    rig.paper.blocked = True
+    rig.journal.blocked = True
     rig.run_until(150 * S)
-    assert len(rig.paper.records) == 1
-    assert rig.looks <= 60  # once a second, not in a busy loop
+    assert len(rig.journal.records) == 1
+    assert rig.wakeups <= 60  # once a second, not in a busy loop
     assert rig.hub.is_blocked()
-    rig.paper.blocked = False
+    rig.journal.blocked = False
     rig.run_until(152 * S)
-    assert [record[2].values for record in rig.paper.records] == [(1,), (2,)]
+    assert [record[2].values for record in rig.journal.records] == [(1,), (2,)]
     rig.run_until(165 * S)
-    assert len(rig.paper.records) == 3
+    assert len(rig.journal.records) == 3
 
 
 def test_image_is_updated_even_if_nothing_is_reported() -> None:
@@ -206,9 +206,9 @@ def test_a_receipt_of_several_records_is_committed_when_all_are() -> None:
     receipt = rig.put(block, 1, 2)
     called: list[int] = []
     receipt.on_commit(lambda: called.append(1))
-    rig.paper.receipts[1].commit()
+    rig.journal.receipts[1].commit()
     assert (receipt.is_committed(), called) == (False, [])
-    rig.paper.receipts[0].commit()
+    rig.journal.receipts[0].commit()
     assert (receipt.is_committed(), called) == (True, [1])
 
 
@@ -221,10 +221,10 @@ def test_on_commit_waits_for_the_newest_record_of_its_lane() -> None:
     rig.put(block, 2, 2)
     rig.put(other, 1, 1)
     rig.hub.on_commit(Priority.NORMAL, lambda: called.append("normal"))
-    rig.paper.receipts[0].commit()
-    rig.paper.receipts[2].commit()
+    rig.journal.receipts[0].commit()
+    rig.journal.receipts[2].commit()
     assert called == ["nothing yet"]
-    rig.paper.receipts[1].commit()
+    rig.journal.receipts[1].commit()
     assert called == ["nothing yet", "normal"]
 
 
@@ -237,19 +237,19 @@ def test_expressions_run_before_reporting_and_keep_state_across_a_reload() -> No
         return BlockExpressions(block_layout, {"t0": TagExpression(point, ValueType.INT, expression)})
 
     rig = Rig(stream("a", block_layout), layouts=(block_layout,))
-    rig.hub.calculate({block_layout: block("value - prev")})
+    rig.hub.set_expressions({block_layout: block("value - prev")})
     rig.put(block_layout, 10)
     rig.put(block_layout, 17)
-    rig.hub.calculate({block_layout: block("value - prev")})
+    rig.hub.set_expressions({block_layout: block("value - prev")})
     rig.put(block_layout, 30)
     rig.put(block_layout, 43)  # 13 again: nothing to report
-    assert [batch.values for _, _, batch in rig.paper.records] == [(None,), (7,), (13,)]
-    rig.hub.calculate({block_layout: block("prev - value")})
+    assert [batch.values for _, _, batch in rig.journal.records] == [(None,), (7,), (13,)]
+    rig.hub.set_expressions({block_layout: block("prev - value")})
     rig.put(block_layout, 50)
-    assert rig.paper.records[-1][2].values == (None,)
-    rig.hub.calculate({})
+    assert rig.journal.records[-1][2].values == (None,)
+    rig.hub.set_expressions({})
     rig.put(block_layout, 51)
-    assert rig.paper.records[-1][2].values == (51,)
+    assert rig.journal.records[-1][2].values == (51,)
 
 
 def test_stream_without_a_lane_is_delivered_but_not_numbered_or_stored() -> None:
@@ -259,7 +259,7 @@ def test_stream_without_a_lane_is_delivered_but_not_numbered_or_stored() -> None
     rig.put(block, 1)
     rig.put(block, 1)
     rig.run_until(rig.clock.now_ns + 70 * S)
-    assert [record[1] for record in rig.paper.records] == ["a"]
+    assert [record[1] for record in rig.journal.records] == ["a"]
     assert rig.box.offered == [(0, 0), (7, 1), (0, 0)]
 
 
@@ -276,12 +276,12 @@ def test_values_that_a_stream_may_have_lost_are_republished() -> None:
             quality=q.UNCERTAIN,
         )  # fmt: skip
         rig.hub.put(event)
-    before = len(rig.paper.records)
+    before = len(rig.journal.records)
     for block in (scanned, evented):
-        rig.hub.tell_again(stream("a", block))
+        rig.hub.resend(stream("a", block))
     records = [
         (name, batch.layout.device, batch.columns, batch.values, batch.received_ns // S, batch.kind)
-        for _, name, batch in rig.paper.records[before:]
+        for _, name, batch in rig.journal.records[before:]
     ]
     expected = [
         ("a", "d", None, (1, 3), 100, Kind.SNAPSHOT),
@@ -289,9 +289,9 @@ def test_values_that_a_stream_may_have_lost_are_republished() -> None:
         ("a", "e", (2,), (7,), 102, Kind.SNAPSHOT),
     ]
     assert records == expected * 2
-    assert rig.paper.records[-1][2].quality_column() == (q.UNCERTAIN,)
+    assert rig.journal.records[-1][2].quality_column() == (q.UNCERTAIN,)
     rig.put(scanned, 1, 3)
-    assert len(rig.paper.records) == before + len(records)
+    assert len(rig.journal.records) == before + len(records)
 
 
 def test_historical_values_are_reported_but_do_not_update_the_image() -> None:
@@ -300,7 +300,7 @@ def test_historical_values_are_reported_but_do_not_update_the_image() -> None:
     rig.put(block, 5, 5)
     past = Batch(layout=block, values=(3, 3), received_ns=1, kind=Kind.EVENT, cause=Cause.HISTORY)
     rig.hub.put(past)
-    assert [record[2].values for record in rig.paper.records] == [(5, 5), (3, 3)]
+    assert [record[2].values for record in rig.journal.records] == [(5, 5), (3, 3)]
     reading = rig.hub.image.find("d", "t0")
     assert reading is not None
     assert reading.value == 5

@@ -10,7 +10,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Value
 from gateway.pipeline.flow.source_times import TimePolicy
 from tests.disk.faulty import FaultyFileSystem
-from tests.features.alarms.alarm_rig import Room, compiled
+from tests.features.alarms.alarm_rig import AlarmRig, compile_config
 from tests.pipeline.flow.hub_rig import MS, S
 from tests.virtual_time import run
 
@@ -35,15 +35,15 @@ devices:
 """
 
 
-class Bay(Room):
+class Bay(AlarmRig):
     """A station with alarms and calculated tags that has just responded to an interrogation."""
 
     async def open(self, folder: Path) -> Bay:
-        site, hub = compiled(folder, SITE), self.rig.hub
+        site, hub = compile_config(folder, SITE), self.rig.hub
         self.rig.clock.now_ns = 56 * YEAR
-        await self.started(site)
+        await self.start(site)
         hub.source_times.configure({self.layouts["bay/trip"]: TimePolicy(link="rtu")}, hub.image)
-        hub.derive(site.virtual)
+        hub.set_calculated_tags(site.virtual)
         self.changes: list[tuple[str, bool]] = []
         self.service.subscribe(lambda state: self.changes.append((state.name, state.is_active)))
         for tag, value in {"trip": False, "slow": False, "u": 10.0, "meter": 100.0}.items():
@@ -81,7 +81,7 @@ def test_a_short_trip_raises_its_alarm_and_is_counted(tmp_path: Path, age_ns: in
         bay.rig.clock.now_ns += 300 * MS
         bay.put("trip", value=False, age_ns=age_ns)
         assert bay.activity("trip") == [True, False]
-        assert [state.is_acknowledged for state in bay.listed().values()] == [False]
+        assert [state.is_acknowledged for state in bay.alarms_by_name().values()] == [False]
         assert (bay.value("trip"), bay.value("starts")) == (False, 1)
 
     run(main())

@@ -103,7 +103,7 @@ class Delivery(RuleBasedStateMachine):
         requeued = self.flying[start : start + count]
         del self.flying[start : start + count]
         for entry in requeued:
-            self.setup.outbox.send_again(entry)
+            self.setup.outbox.requeue(entry)
 
     @rule()
     def restart(self) -> None:
@@ -154,7 +154,7 @@ class Delivery(RuleBasedStateMachine):
             assert self.setup.cursor.low >= self.offered[-1]
             assert self.setup.cursor.ranges == ()
         outbox = self.setup.outbox
-        assert (outbox.window, outbox.in_flight, outbox.is_behind, outbox.backlog) == (0, 0, False, 0)
+        assert (outbox.window, outbox.in_flight, outbox.has_backlog, outbox.backlog) == (0, 0, False, 0)
 
 
 class LiveFirst(Delivery):
@@ -213,7 +213,7 @@ def test_requeued_entries_are_resent_in_order_before_newer_ones() -> None:
     flying = [setup.outbox.take() for _ in range(6)]
     for entry in flying[2:5]:
         assert entry is not None
-        setup.outbox.send_again(entry)
+        setup.outbox.requeue(entry)
     assert positions(setup.drain()) == [3, 4, 5, 7, 8, 9, 10]
 
 
@@ -229,8 +229,8 @@ def test_requeue_during_a_backlog_read_keeps_order_and_leaks_no_file() -> None:
     second = setup.outbox.take()
     assert first is not None
     assert second is not None
-    setup.outbox.send_again(first)
-    setup.outbox.send_again(second)
+    setup.outbox.requeue(first)
+    setup.outbox.requeue(second)
     assert setup.outbox.take() is None
     assert positions(setup.drain()) == [1, 2, 3, 4, 5, 6]
     assert [reader for reader in setup.readers if reader._file is not None] == []

@@ -16,7 +16,7 @@ from tests.pipeline.flow.outbox_rig import Setup
 from tests.pipeline.journal.support import LAYOUT
 
 
-def taken(setup: Setup) -> list[tuple[int, int]]:
+def take_all(setup: Setup) -> list[tuple[int, int]]:
     entries: list[Entry] = []
     for _ in range(20):
         setup.thread.step()
@@ -35,7 +35,7 @@ def test_stored_and_live_records_are_sent_and_the_rest_is_counted_as_lost(*, liv
     setup.disk.sync_error = errno.EIO
     assert not setup.bench.journal.commit()
     setup.outbox.online()
-    before = taken(setup)
+    before = take_all(setup)
     assert before == stored  # the gap stays open, waiting for the commit
     setup.outbox.disk_failed()
     with contextlib.suppress(StorageError):
@@ -44,10 +44,10 @@ def test_stored_and_live_records_are_sent_and_the_rest_is_counted_as_lost(*, liv
     setup.bench.seq = batch
     live = (setup.bench.journal.epoch, batch)
     setup.outbox.offer(Batch(layout=LAYOUT, values=(1, 2), received_ns=0, epoch=live[0], seq=live[1]), "a")
-    assert taken(setup) == [live]
+    assert take_all(setup) == [live]
     assert unkept not in before
-    assert setup.outbox.unkept == 1
-    assert not setup.outbox.is_behind
+    assert setup.outbox.unstored == 1
+    assert not setup.outbox.has_backlog
 
 
 def test_records_for_an_offline_uplink_are_counted_as_lost() -> None:
@@ -58,4 +58,4 @@ def test_records_for_an_offline_uplink_are_counted_as_lost() -> None:
             Batch(layout=LAYOUT, values=(1, 2), received_ns=0, epoch=setup.bench.journal.epoch, seq=number),
             "a",
         )
-    assert (setup.outbox.unkept, setup.outbox.is_behind) == (2, False)
+    assert (setup.outbox.unstored, setup.outbox.has_backlog) == (2, False)

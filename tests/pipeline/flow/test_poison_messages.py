@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.core.command import Arrival
-from gateway.features.shadows.messages import WrongMessage, decode
-from gateway.pipeline.commands.beside_commands import BesideCommands
+from gateway.features.shadows.messages import ShadowMessageError, decode
+from gateway.pipeline.commands.topic_diverter import TopicDiverter
 from gateway.pipeline.flow.uplink import CommandMessage
 from tests.declared_limits import reaches
 
@@ -24,7 +24,7 @@ def test_a_message_that_raises_is_acknowledged_once(
 
     acknowledged: list[int] = []
     commands = SimpleNamespace(offline_reason=None, command=None, refuse=None, flooded=None)
-    handler = BesideCommands(commands, on_message, {"alarms"}, ())
+    handler = TopicDiverter(commands, on_message, {"alarms"}, ())
     message = CommandMessage(
         uplink="cloud", topic="alarms", payload=b"", arrival=Arrival(),
         acknowledge=lambda: acknowledged.append(1), reply=lambda *_: None,
@@ -39,5 +39,5 @@ def test_a_message_that_raises_is_acknowledged_once(
 @reaches("gateway.features.shadows.messages.LEVELS_MAX")
 @pytest.mark.parametrize("value", [rb'"\ud800"', rb'{"\udfff": 1}', b"[" * 300 + b"]" * 300], ids=range(3))
 def test_a_shadow_rejects_a_value_that_it_could_not_save(value: bytes) -> None:
-    with pytest.raises(WrongMessage, match=r"surrogate|200 levels"):
+    with pytest.raises(ShadowMessageError, match=r"surrogate|200 levels"):
         decode(b'{"desired": {"sp": %b}}' % value)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.pipeline.flow.schedule import ScanSchedule, on_grid, staggered
+from gateway.pipeline.flow.schedule import ScanSchedule, on_grid, staggered_start
 
 MS = 1_000_000
 
@@ -101,12 +101,12 @@ def test_one_scan_per_device_at_a_time_and_none_starves(
 
 def test_device_starts_are_staggered_on_a_common_grid() -> None:
     starts = [
-        staggered(now_ns=0, every_ns=1000 * MS, index=i, count=4, over_whole_period=False) // MS
+        staggered_start(now_ns=0, every_ns=1000 * MS, index=i, count=4, over_whole_period=False) // MS
         for i in range(4)
     ]
     assert starts == [0, 0, 50, 50]
     spread = [
-        staggered(now_ns=0, every_ns=1000 * MS, index=i, count=3, over_whole_period=True) // MS
+        staggered_start(now_ns=0, every_ns=1000 * MS, index=i, count=3, over_whole_period=True) // MS
         for i in range(3)
     ]
     assert spread == [0, 300, 650]

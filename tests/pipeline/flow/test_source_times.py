@@ -7,7 +7,7 @@ import pytest
 from gateway.client.device_clock import report_clock
 from gateway.core import quality as q
 from gateway.core.batch import Cause
-from gateway.pipeline.flow.overrides import substituted
+from gateway.pipeline.flow.overrides import mark_substituted
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 from gateway.pipeline.flow.staleness import Staleness
 from tests.pipeline.flow.hub_rig import MS, S
@@ -25,15 +25,15 @@ def test_buffered_event_that_arrives_after_the_response_is_history(is_response_t
     site.respond(10, site.now if is_response_timed else None)
     old = site.now - HOUR
     site.put((0, 5, old), (1, 6, old))
-    assert (site.shown(0), site.shown(1)) == ((10, 0), (6, 0))
-    assert site.stored()[-1] == (5, 0, old, Cause.HISTORY)
+    assert (site.current(0), site.current(1)) == ((10, 0), (6, 0))
+    assert site.stored_records()[-1] == (5, 0, old, Cause.HISTORY)
     site.wait(10)
     assert site.requests == 1
     site.respond(10)
     site.wait(2)
-    assert (site.shown(), site.warning()) == ((10, 0), "")
+    assert (site.current(), site.warning()) == ((10, 0), "")
     site.event(11, site.now)
-    assert site.shown() == (11, 0)
+    assert site.current() == (11, 0)
 
 
 def test_events_within_a_batch_are_ordered_by_time() -> None:
@@ -41,8 +41,8 @@ def test_events_within_a_batch_are_ordered_by_time() -> None:
     site.event(0, site.now)
     site.wait(5)
     site.put((0, 2, site.now), (0, 1, site.now - MS))
-    assert site.shown() == (2, 0)
-    assert sorted(value for value, *_ in site.stored()) == [0, 1, 2]  # type: ignore[type-var]  # numbers
+    assert site.current() == (2, 0)
+    assert sorted(value for value, *_ in site.stored_records()) == [0, 1, 2]  # type: ignore[type-var]  # numbers
 
 
 def test_a_heartbeat_does_not_repeat_an_older_event() -> None:
@@ -50,16 +50,16 @@ def test_a_heartbeat_does_not_repeat_an_older_event() -> None:
     site.scan(10, 20)
     site.event(5, site.now - HOUR)
     site.wait(6)
-    assert site.stored()[-1][0] == 10
+    assert site.stored_records()[-1][0] == 10
 
 
 def test_releasing_an_override_does_not_expose_an_older_event() -> None:
     site = Site()
     site.respond(10)
-    site.hub.override({"d/t0": substituted(7)})
+    site.hub.override({"d/t0": mark_substituted(7)})
     site.put((0, 5, site.now - HOUR), cause=Cause.HISTORY)
     site.hub.override({})
-    assert site.shown() == (10, 0)
+    assert site.current() == (10, 0)
 
 
 @pytest.mark.parametrize("step", [10 * S, HOUR, 20 * YEAR])
@@ -72,7 +72,7 @@ def test_a_clock_that_is_set_back_does_not_freeze_a_busy_tag(step: int) -> None:
     for value in range(4, 8):
         site.wait(1)
         site.event(value, site.now - step)
-        assert site.shown() == (value, DOUBTED if step > 300 * S else 0)
+        assert site.current() == (value, DOUBTED if step > 300 * S else 0)
 
 
 def test_a_single_event_after_a_clock_was_set_back_is_verified_by_a_request() -> None:
@@ -84,10 +84,10 @@ def test_a_single_event_after_a_clock_was_set_back_is_verified_by_a_request() ->
     assert site.requests == 1
     site.respond(1)
     site.wait(1)
-    assert site.shown() == (1, 0)
+    assert site.current() == (1, 0)
     assert "60 min behind" in site.warning()
     site.event(2, site.now - HOUR)
-    assert site.shown() == (2, DOUBTED)
+    assert site.current() == (2, DOUBTED)
 
 
 @pytest.mark.parametrize("ahead", [60 * S, HOUR, 70 * YEAR])
@@ -96,14 +96,14 @@ def test_a_time_in_the_future_does_not_freeze_a_tag(ahead: int) -> None:
     site.event(1, site.now + ahead)
     site.wait(1)
     site.event(2, site.now)
-    assert (site.shown(), site.warning()) == ((2, 0), "")
+    assert (site.current(), site.warning()) == ((2, 0), "")
 
 
 def test_the_last_notification_of_a_subscription_is_current_whatever_its_time() -> None:
     site = Site(is_always_current=True)
     site.event(1, site.now)
     site.event(2, site.now - HOUR)
-    assert site.shown() == (2, 0)
+    assert site.current() == (2, 0)
 
 
 # Outages
@@ -122,9 +122,9 @@ def test_a_tag_is_good_in_the_history_after_an_outage(is_always_current: bool, h
         back, value, at = site.now, 1 + has_changed, first + has_changed * S
         site.event(value, at)
         site.wait(5)
-        assert site.shown() == site.latest_in_history() == (value, 0)
-        assert site.stored()[-1][2] == back
-        assert (value, 0, at, Cause.EVENT) in site.stored()
+        assert site.current() == site.latest_in_history() == (value, 0)
+        assert site.stored_records()[-1][2] == back
+        assert (value, 0, at, Cause.EVENT) in site.stored_records()
     assert not site.warning()
 
 
@@ -138,10 +138,10 @@ def test_an_unchanged_value_is_published_once_after_an_outage() -> None:
     site.event(1, at)
     back = site.now
     site.wait(5)
-    assert [record[:3] for record in site.stored()[2:]] == [(1, 0, back)]
+    assert [record[:3] for record in site.stored_records()[2:]] == [(1, 0, back)]
     site.event(2, site.now - 100 * MS)
     site.wait(5)
-    assert [record[0] for record in site.stored()[3:]] == [2]
+    assert [record[0] for record in site.stored_records()[3:]] == [2]
 
 
 def test_a_late_point_with_an_old_time_is_good_in_the_history_at_once() -> None:
@@ -151,9 +151,9 @@ def test_a_late_point_with_an_old_time_is_good_in_the_history_at_once() -> None:
     site.wait(5)
     site.event(1, at)
     expected = [(1, 0, at, Cause.EVENT), (1, 0, site.now, Cause.INTEGRITY)]
-    assert site.stored()[1:] == expected
+    assert site.stored_records()[1:] == expected
     site.wait(5)
-    assert site.stored()[1:] == expected
+    assert site.stored_records()[1:] == expected
 
 
 def test_history_is_good_after_a_server_ends_an_outage_with_an_old_time() -> None:
@@ -177,10 +177,10 @@ def test_scans_with_an_unchanged_device_time_get_arrival_time_after_an_outage() 
     for _ in range(3):
         site.wait(1)
         site.scan(1, 2, at=at)
-        assert site.stored()[-1][:3] == (1, 0, site.now)
+        assert site.stored_records()[-1][:3] == (1, 0, site.now)
     site.wait(1)
     site.scan(3, 4, at=site.now - MS)
-    assert site.stored()[-1][:3] == (3, 0, site.now - MS)
+    assert site.stored_records()[-1][:3] == (3, 0, site.now - MS)
 
 
 def test_buffered_events_keep_their_times_and_raise_no_clock_warning() -> None:
@@ -194,7 +194,9 @@ def test_buffered_events_keep_their_times_and_raise_no_clock_warning() -> None:
         site.event(value, start + value * 10 * S)
         site.wait(1)
     site.wait(5)
-    assert site.stored()[2:] == [(value, 0, start + value * 10 * S, Cause.EVENT) for value in range(1, 10)]
+    assert site.stored_records()[2:] == [
+        (value, 0, start + value * 10 * S, Cause.EVENT) for value in range(1, 10)
+    ]
     assert (site.warning(), site.requests) == ("", 0)
 
 
@@ -210,14 +212,14 @@ def test_a_clock_that_is_far_off_is_reported_until_it_is_set(
     for value in range(6):
         site.event(value, site.now + offset)
         site.wait(1)
-    assert site.shown() == (5, DOUBTED)
-    assert site.stored()[-1][2] == site.now - S + offset
+    assert site.current() == (5, DOUBTED)
+    assert site.stored_records()[-1][2] == site.now - S + offset
     assert ("ahead" if offset > 0 else "behind") in site.warning()
     assert "the clock of d is" in site.warning()
     assert "timestamps: gateway" in site.warning()
     assert [record.message for record in caplog.records] == ["device clock has a large offset"]
     site.event(6, site.now)
-    assert (site.shown(), site.warning()) == ((6, 0), "")
+    assert (site.current(), site.warning()) == ((6, 0), "")
 
 
 def test_a_wrong_time_does_not_leave_the_previous_value_good_in_the_history() -> None:
@@ -227,14 +229,14 @@ def test_a_wrong_time_does_not_leave_the_previous_value_good_in_the_history() ->
     now, wrong_time = site.now, site.now + 70 * YEAR
     site.event(2, wrong_time)
     site.event(3, wrong_time + S)
-    records = [record[:3] for record in site.stored()[1:]]
+    records = [record[:3] for record in site.stored_records()[1:]]
     assert records == [(2, DOUBTED, now), (2, DOUBTED, wrong_time), (3, DOUBTED, wrong_time + S)]
 
 
 def test_a_wrong_time_affects_only_its_own_tag() -> None:
     site = Site()
     site.put((0, 1, site.now + 100 * YEAR), (1, 2, site.now))
-    assert (site.shown(0), site.shown(1)) == ((1, DOUBTED), (2, 0))
+    assert (site.current(0), site.current(1)) == ((1, DOUBTED), (2, 0))
 
 
 def test_old_times_of_unchanged_values_raise_no_clock_warning() -> None:
@@ -243,14 +245,14 @@ def test_old_times_of_unchanged_values_raise_no_clock_warning() -> None:
     for _ in range(10):
         site.scan(1, 2, at=at)
         site.wait(1)
-    assert (site.shown(), site.warning()) == ((1, 0), "")
+    assert (site.current(), site.warning()) == ((1, 0), "")
 
 
 def test_a_reported_clock_applies_to_the_first_value() -> None:
     site = Site(is_always_current=True)
     report_clock(site.hub, ["d"], site.now - 14 * YEAR)
     site.event(1, site.now - 14 * YEAR)
-    assert site.shown() == (1, DOUBTED)
+    assert site.current() == (1, DOUBTED)
     assert "14.0 years behind" in site.warning()
     report_clock(site.hub, ["d"], site.now)
     assert not site.warning()
@@ -261,7 +263,10 @@ def test_gateway_time_replaces_device_time_but_not_that_of_recorded_values() -> 
     report_clock(site.hub, ["d"], site.now - 14 * YEAR)
     site.event(1, site.now - 14 * YEAR)
     site.put((0, 2, site.now - HOUR), cause=Cause.HISTORY)
-    assert site.stored() == [(1, 0, site.now, Cause.EVENT), (2, DOUBTED, site.now - HOUR, Cause.HISTORY)]
+    assert site.stored_records() == [
+        (1, 0, site.now, Cause.EVENT),
+        (2, DOUBTED, site.now - HOUR, Cause.HISTORY),
+    ]
     assert not site.warning()
 
 
@@ -274,19 +279,19 @@ def test_a_stale_value_is_published_once_with_its_time(on: ReportOn, has_event: 
     site = Site(ReportPolicy(on=on))
     site.hub.staleness = Staleness({site.layout: 13 * S})
     site.wait(20)
-    assert not site.stored()
+    assert not site.stored_records()
     site.scan(1, 2)
     read = site.now
     if has_event:
         site.event(3, None, column=1)
     site.wait(13)
-    assert site.shown() == (1, 0)
+    assert site.current() == (1, 0)
     site.wait(1)
-    assert site.shown() == (1, STALE)
+    assert site.current() == (1, STALE)
     site.wait(60)
-    assert [record[:3] for record in site.stored()] == [(1, 0, read), (1, STALE, read)]
+    assert [record[:3] for record in site.stored_records()] == [(1, 0, read), (1, STALE, read)]
     site.scan(1, 2)
-    assert site.stored()[-1][:3] == (1, 0, site.now)
+    assert site.stored_records()[-1][:3] == (1, 0, site.now)
 
 
 def test_an_event_does_not_change_the_time_of_a_neighbour_in_a_heartbeat() -> None:
@@ -296,5 +301,5 @@ def test_an_event_does_not_change_the_time_of_a_neighbour_in_a_heartbeat() -> No
     site.wait(2)
     site.event(3, None, column=1)
     site.wait(10)
-    assert [at for _, _, at, _ in site.stored("t0")] == [read] * 3
-    assert site.stored("t1")[-1][2] == read + 2 * S
+    assert [at for _, _, at, _ in site.stored_records("t0")] == [read] * 3
+    assert site.stored_records("t1")[-1][2] == read + 2 * S

@@ -7,17 +7,17 @@ from __future__ import annotations
 from gateway.core.batch import Batch
 from gateway.core.point import Priority
 from gateway.pipeline.flow.outbox import Replay
-from gateway.pipeline.flow.spool import AFTER_NS, Spool
+from gateway.pipeline.flow.spool import SPILL_AFTER_NS, Spool
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.flow.outbox_rig import SpillSetup, positions
-from tests.pipeline.journal.support import LAYOUT, Bench, N, everything, numbers
+from tests.pipeline.journal.support import LAYOUT, Bench, N, numbers, read_all
 
 S = Priority.SPILLED
 
 
-def lane_of(bench: Bench) -> list[tuple[int, int]]:
+def spilled_positions(bench: Bench) -> list[tuple[int, int]]:
     bench.journal.commit()
-    return numbers(everything(bench.journal.reader(S, (0, 0))))
+    return numbers(read_all(bench.journal.reader(S, (0, 0))))
 
 
 def test_records_acknowledged_in_time_cause_no_write_or_sync() -> None:
@@ -29,15 +29,20 @@ def test_records_acknowledged_in_time_cause_no_write_or_sync() -> None:
         entry = setup.outbox.take()
         assert entry is not None
         entry.acknowledge()
-        setup.bench.clock.now_ns += AFTER_NS // 2
+        setup.bench.clock.now_ns += SPILL_AFTER_NS // 2
         setup.spool.spill_late()
         journal.maintain()
         journal.commit()
         if iteration == 2:
             syncs = disk.syncs
     assert disk.syncs == syncs  # cursors that refer to nothing on disk are not saved
-    assert lane_of(setup.bench) == []
-    assert (setup.spool.spared, setup.spool.spilled, len(setup.spool), setup.spool.bytes) == (50, 0, 0, 0)
+    assert spilled_positions(setup.bench) == []
+    assert (setup.spool.writes_avoided, setup.spool.spilled, len(setup.spool), setup.spool.bytes) == (
+        50,
+        0,
+        0,
+        0,
+    )
 
 
 def test_late_records_of_all_rules_are_written_in_sequence_order() -> None:
@@ -49,10 +54,10 @@ def test_late_records_of_all_rules_are_written_in_sequence_order() -> None:
     first = setup.outbox.take()
     assert first is not None
     first.acknowledge()  # the second record offered; it need not be written
-    setup.bench.clock.now_ns += AFTER_NS
+    setup.bench.clock.now_ns += SPILL_AFTER_NS
     setup.offer()  # too recent to spill
     setup.spool.spill_late()
-    assert lane_of(setup.bench) == [(1, seq) for seq in (1, 3, 4, 5, 6, 7, 8)]
+    assert spilled_positions(setup.bench) == [(1, seq) for seq in (1, 3, 4, 5, 6, 7, 8)]
     assert len(setup.spool) == 1
     assert positions(setup.drain()) == [4, 6, 8, 9]
 
@@ -99,7 +104,7 @@ def test_a_crash_at_every_operation_loses_only_what_was_in_memory() -> None:
         acknowledged: set[tuple[int, int]] = set()
         offered: set[tuple[int, int]] = set()
         try:
-            live(disk, promised, acknowledged, offered)
+            simulate_run(disk, promised, acknowledged, offered)
         except Crash:
             disk = disk.after_crash(crash_at)
         else:
@@ -113,7 +118,7 @@ def test_a_crash_at_every_operation_loses_only_what_was_in_memory() -> None:
     assert lost_in_memory > 0  # `spill` can lose these records, unlike `always`
 
 
-def live(
+def simulate_run(
     disk: FaultyFileSystem,
     promised: set[tuple[int, int]],
     acknowledged: set[tuple[int, int]],
@@ -140,9 +145,9 @@ def live(
         if seq % 3 == 0:
             acknowledged.add(position)
             cursor.acknowledge(after, position)
-            spool.acknowledged(position)
+            spool.on_acknowledged(position)
         after = position
-        bench.clock.now_ns += AFTER_NS // 4
+        bench.clock.now_ns += SPILL_AFTER_NS // 4
         if seq % 4 == 0:
             spool.spill_late()
         bench.journal.maintain()

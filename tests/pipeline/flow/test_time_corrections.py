@@ -17,7 +17,7 @@ def test_a_live_event_of_a_slow_clock_is_current_at_once_and_last_in_the_history
     for value in range(10, 16):
         site.wait(1)
         site.event(value, site.now - lag)
-        assert site.shown() == (value, 0)
+        assert site.current() == (value, 0)
     site.wait(3)
     assert site.latest_in_history() == (15, 0)
 
@@ -28,7 +28,7 @@ def test_repetitions_for_a_slow_clock_are_bounded() -> None:
     for value in range(1, 30):
         site.wait(5)
         site.event(value, site.now - 30 * S)
-    assert 0 < [cause for *_, cause in site.stored()].count(Cause.INTEGRITY) <= 3
+    assert 0 < [cause for *_, cause in site.stored_records()].count(Cause.INTEGRITY) <= 3
     assert site.latest_in_history() == (29, 0)
 
 
@@ -40,7 +40,7 @@ def test_an_outage_is_last_in_the_history_of_a_fast_clock(is_always_current: boo
     site.lose()
     site.wait(30)
     assert site.latest_in_history() == (None, LOST)
-    assert len(site.stored()) == 3
+    assert len(site.stored_records()) == 3
 
 
 def test_a_response_after_an_event_of_a_fast_clock_is_read_again() -> None:
@@ -59,15 +59,15 @@ def test_an_unchanged_value_is_good_once_the_device_clock_is_set(offset: int) ->
     report_clock(site.hub, ["d"], at)
     site.event(1, at)
     site.wait(10)
-    assert site.shown() == (1, DOUBTED)
+    assert site.current() == (1, DOUBTED)
     report_clock(site.hub, ["d"], site.now)
     site.wait(1)
-    assert site.shown() == (1, 0)
-    assert 0 <= site.stored()[-1][2] - arrival < S
+    assert site.current() == (1, 0)
+    assert 0 <= site.stored_records()[-1][2] - arrival < S
     site.lose()
     site.wait(1)
     site.event(1, at)
-    assert (site.shown(), site.warning()) == ((1, 0), "")
+    assert (site.current(), site.warning()) == ((1, 0), "")
 
 
 def test_an_unchanged_value_is_good_once_the_gateway_clock_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,10 +75,10 @@ def test_an_unchanged_value_is_good_once_the_gateway_clock_is_set(monkeypatch: p
     at = site.now + 24 * HOUR
     site.event(1, at)
     site.wait(5)
-    assert site.shown() == (1, DOUBTED)
+    assert site.current() == (1, DOUBTED)
     monkeypatch.setattr(site.rig.clock, "wall_ns", lambda: site.now + 24 * HOUR)
     site.wait(1)
-    assert (site.shown(), site.latest_in_history(), site.warning()) == ((1, 0), (1, 0), "")
+    assert (site.current(), site.latest_in_history(), site.warning()) == ((1, 0), (1, 0), "")
 
 
 @pytest.mark.parametrize(("delay", "warning"), [(HOUR // 3, ""), (2 * HOUR, "the clock of d/t1 is")])
@@ -90,11 +90,11 @@ def test_a_delayed_tag_does_not_affect_others_if_the_clock_is_right(delay: int, 
     for value in range(2, 8):
         site.wait(1)
         site.event(value, site.now - delay, column=1)
-    assert site.shown(1) == (7, DOUBTED if warning else 0)
+    assert site.current(1) == (7, DOUBTED if warning else 0)
     site.lose()
     site.wait(4)
     site.event(1, at)
-    assert site.shown() == site.latest_in_history() == (1, 0)
+    assert site.current() == site.latest_in_history() == (1, 0)
     assert site.warning().startswith(warning)
     assert bool(site.warning()) == bool(warning)
 
@@ -110,6 +110,6 @@ def test_a_value_is_good_in_the_history_after_a_restart_during_an_outage(is_lost
     site.rig.clock.now_ns = before.now + 60 * S
     site.hub.source_times.restore(before.hub.counts())
     site.event(42, at)
-    assert site.stored()[-1][:3] == (42, 0, site.now if is_lost else at)
+    assert site.stored_records()[-1][:3] == (42, 0, site.now if is_lost else at)
     site.event(7, at, column=1)
     assert not list(site.hub.counts())

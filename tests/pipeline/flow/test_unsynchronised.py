@@ -16,41 +16,43 @@ from gateway.pipeline.translate.rule import RuleSpec
 from gateway.uplink.sparkplug.wire.columns import MetricColumns
 from tests.pipeline.flow.hub_rig import Rig, layout, stream
 
-DOUBT = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
-WORDS = b"uncertain/clock-not-synchronised"
-THEN = 1_700_000_000_000_000_000
-WHERE = layout()
+UNSYNCHRONISED = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+QUALITY_TEXT = b"uncertain/clock-not-synchronised"
+TIME_NS = 1_700_000_000_000_000_000
+LAYOUT = layout()
 
 
-def passed_on(**more: object) -> tuple[Rig, Batch]:
+def put_through_hub(**more: object) -> tuple[Rig, Batch]:
     """Put two device values into a hub. Return the rig and the batch that the hub passes to the uplinks."""
-    rig = Rig(stream("all", WHERE), layouts=(WHERE,))
-    rig.hub.put(Batch(layout=WHERE, values=(1, 2), received_ns=THEN, kind=Kind.EVENT, **more))  # type: ignore[arg-type]  # by name
-    return rig, rig.paper.records[-1][2]
+    rig = Rig(stream("all", LAYOUT), layouts=(LAYOUT,))
+    rig.hub.put(Batch(layout=LAYOUT, values=(1, 2), received_ns=TIME_NS, kind=Kind.EVENT, **more))  # type: ignore[arg-type]  # by name
+    return rig, rig.journal.records[-1][2]
 
 
 @pytest.mark.parametrize(
     ("source_ns", "time_quality", "qualities"),
     [
-        (THEN, DOUBT, (DOUBT, DOUBT)),
-        (THEN, q.GOOD, (q.GOOD, q.GOOD)),
-        (None, DOUBT, (q.GOOD, q.GOOD)),  # the gateway's timestamp is used, as the time origin shows
-        ((THEN, None), DOUBT, (DOUBT, q.GOOD)),
-        (THEN, (q.GOOD, DOUBT), (q.GOOD, DOUBT)),
-        (THEN, q.UNCERTAIN | q.SUBSTITUTED, (q.GOOD, q.GOOD)),  # the time was substituted, not the value
+        (TIME_NS, UNSYNCHRONISED, (UNSYNCHRONISED, UNSYNCHRONISED)),
+        (TIME_NS, q.GOOD, (q.GOOD, q.GOOD)),
+        (None, UNSYNCHRONISED, (q.GOOD, q.GOOD)),  # the gateway's timestamp is used, as the time origin shows
+        ((TIME_NS, None), UNSYNCHRONISED, (UNSYNCHRONISED, q.GOOD)),
+        (TIME_NS, (q.GOOD, UNSYNCHRONISED), (q.GOOD, UNSYNCHRONISED)),
+        (TIME_NS, q.UNCERTAIN | q.SUBSTITUTED, (q.GOOD, q.GOOD)),  # the time was substituted, not the value
     ],
 )
 def test_unsynchronised_device_clock_is_shown_in_the_quality(
     source_ns: object, time_quality: object, qualities: tuple[int, int]
 ) -> None:
-    rig, batch = passed_on(source_time_ns=source_ns, time_quality=time_quality)
+    rig, batch = put_through_hub(source_time_ns=source_ns, time_quality=time_quality)
     assert batch.quality_column() == qualities
     assert tuple(reading.quality for reading in rig.hub.image.readings()) == qualities
 
 
 def test_existing_quality_flags_are_preserved() -> None:
-    _, batch = passed_on(
-        quality=(q.BAD | q.INVALID, q.UNCERTAIN | q.BLOCKED), source_time_ns=THEN, time_quality=DOUBT
+    _, batch = put_through_hub(
+        quality=(q.BAD | q.INVALID, q.UNCERTAIN | q.BLOCKED),
+        source_time_ns=TIME_NS,
+        time_quality=UNSYNCHRONISED,
     )
     assert [q.describe(quality) for quality in batch.quality_column()] == [
         "bad/invalid+clock-not-synchronised",
@@ -62,22 +64,24 @@ def test_existing_quality_flags_are_preserved() -> None:
 @pytest.mark.parametrize("topic", ["{device}", "{device}/{tag}"])
 def test_every_format_with_a_quality_includes_the_flag(form: Format, topic: str) -> None:
     rule = RuleSpec(topic=topic, format=form, fields=(("v", "value"), ("q", "quality")))
-    plan = compile_rule(rule, WHERE, gateway="g", site="s")
+    plan = compile_rule(rule, LAYOUT, gateway="g", site="s")
     assert plan is not None
-    _, doubted = passed_on(source_time_ns=THEN, time_quality=DOUBT)
-    _, sure = passed_on(source_time_ns=THEN)
-    assert all(WORDS in payload for _, payload in plan.messages(doubted))
+    _, doubted = put_through_hub(source_time_ns=TIME_NS, time_quality=UNSYNCHRONISED)
+    _, sure = put_through_hub(source_time_ns=TIME_NS)
+    assert all(QUALITY_TEXT in payload for _, payload in plan.messages(doubted))
     assert not any(b"uncertain" in payload for _, payload in plan.messages(sure))
 
 
 def test_sparkplug_includes_the_flag() -> None:
-    _, doubted = passed_on(source_time_ns=THEN, time_quality=DOUBT)
-    assert MetricColumns(WHERE, (1, 2)).data(doubted, historical=False).count(WORDS) == 2
+    _, doubted = put_through_hub(source_time_ns=TIME_NS, time_quality=UNSYNCHRONISED)
+    assert MetricColumns(LAYOUT, (1, 2)).data(doubted, historical=False).count(QUALITY_TEXT) == 2
 
 
 def test_bridge_ignores_the_flag_because_it_writes_no_timestamp() -> None:
     target = Point(device="e", tag="x", type=ValueType.INT)
-    route = Route(source=WHERE.points[0], target=target)
-    assert route.wanted(1, DOUBT) == 1
-    assert route.wanted(1, DOUBT | q.BLOCKED) is None
-    assert Route(source=WHERE.points[0], target=target, shows_quality=True).wanted(1, DOUBT) == 0
+    route = Route(source=LAYOUT.points[0], target=target)
+    assert route.target_value(1, UNSYNCHRONISED) == 1
+    assert route.target_value(1, UNSYNCHRONISED | q.BLOCKED) is None
+    assert (
+        Route(source=LAYOUT.points[0], target=target, shows_quality=True).target_value(1, UNSYNCHRONISED) == 0
+    )

@@ -21,7 +21,7 @@ def put_past(site: Site, *times: int, is_late: bool) -> list[tuple[int, int]]:
             received_ns=site.now, monotonic_ns=site.now,
         )
     )  # fmt: skip
-    return [record[1:3] for record in site.stored()[-len(times) :]]
+    return [record[1:3] for record in site.stored_records()[-len(times) :]]
 
 
 @pytest.mark.parametrize("is_late", [False, True])
@@ -78,13 +78,13 @@ def test_changes_with_a_stuck_timestamp_get_the_time_of_arrival(age: int) -> Non
     for value in (1, 2, 3):
         site.wait(1)
         site.event(value, stuck)
-        assert site.stored()[-1][:3] == (value, 0, site.now)
+        assert site.stored_records()[-1][:3] == (value, 0, site.now)
     assert "the timestamp of d/t0 does not advance" in site.warning()
     assert put_past(site, stuck, is_late=True) == [(DOUBTED, stuck)]
     site.wait(1)
     site.event(4, site.now - MS)
     site.wait(1)
-    assert (site.stored()[-1][:3], site.warning()) == ((4, 0, site.now - S - MS), "")
+    assert (site.stored_records()[-1][:3], site.warning()) == ((4, 0, site.now - S - MS), "")
 
 
 def test_a_timestamp_that_stops_later_is_noticed_at_the_next_change() -> None:
@@ -93,7 +93,7 @@ def test_a_timestamp_that_stops_later_is_noticed_at_the_next_change() -> None:
     site.event(0, stuck)
     site.wait(400)
     site.event(1, stuck)
-    assert site.stored()[-1][:3] == (1, 0, site.now)
+    assert site.stored_records()[-1][:3] == (1, 0, site.now)
 
 
 def test_an_unchanged_value_is_not_stuck() -> None:
@@ -102,7 +102,7 @@ def test_an_unchanged_value_is_not_stuck() -> None:
     site.event(1, old)
     site.wait(3)
     site.respond(1, old)
-    assert {record[2] for record in site.stored()} == {old}
+    assert {record[2] for record in site.stored_records()} == {old}
     site.event(None, old, quality=LOST)
     site.wait(3)
     site.event(1, old)
@@ -114,5 +114,5 @@ def test_equal_timestamps_of_a_slow_coarse_clock_are_not_stuck() -> None:
     report_clock(site.hub, ["d"], site.now - DAY)
     site.event(1, site.now - DAY)
     site.event(2, site.now - DAY)
-    assert site.shown() == (2, DOUBTED)
+    assert site.current() == (2, DOUBTED)
     assert "does not advance" not in site.warning()

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 
 from gateway.core.batch import Batch
-from gateway.core.history import Bucket, Page, Question
+from gateway.core.history import Bucket, HistoryQuery, Page
 from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.quality import GOOD, Quality, is_good
 from gateway.core.samples import Gap, Sample
@@ -17,7 +17,7 @@ from gateway.pipeline.journal.historian import Historian, Pages, RunningEpoch
 from gateway.pipeline.journal.lane_scan import HistoryLane
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
-from tests.pipeline.journal.support import SECOND_NS, Bench, N, ToldClock
+from tests.pipeline.journal.support import SECOND_NS, Bench, ManualClock, N
 
 A = Priority.ALARM
 SETTINGS = JournalSettings(
@@ -34,10 +34,10 @@ def layout(device: str, tags: int) -> Layout:
 
 
 PUMP, FAN = layout("pump", 2), layout("fan", 1)
-WHERE = {PUMP: N, FAN: A}
+LANE_BY_LAYOUT = {PUMP: N, FAN: A}
 
 
-def drive(pages: Pages) -> Page:
+def complete_page(pages: Pages) -> Page:
     """Run all steps of one page and return the page."""
 
     def steps() -> Generator[None, None, None]:
@@ -49,12 +49,12 @@ def drive(pages: Pages) -> Page:
     return result[0]
 
 
-class Past:
+class HistoryModel:
     """A journal on one disk across several runs, with a reference list of its samples."""
 
     def __init__(self) -> None:
         self.disk = FaultyFileSystem()
-        self.clock = ToldClock()
+        self.clock = ManualClock()
         self.samples: list[Sample] = []
         self.runs: list[tuple[int, int, int]] = []  # epoch, start time, last time known to be running
         self.boots = 0
@@ -109,7 +109,7 @@ class Past:
                 monotonic_ns=self.clock.monotonic_ns(), source_time_ns=source_ns, columns=columns,
                 epoch=bench.journal.epoch, seq=bench.seq, missing=missing, time_quality=time_quality,
             )  # fmt: skip
-            bench.journal.append(batch, lane=WHERE[block], stream=stream)
+            bench.journal.append(batch, lane=LANE_BY_LAYOUT[block], stream=stream)
             for row, column in enumerate(columns if columns is not None else range(len(block))):
                 sample = Sample(
                     key=(batch.epoch, batch.seq, row), point=block.points[column],
@@ -127,14 +127,16 @@ class Past:
     def historian(self) -> Historian:
         return Historian(
             [
-                HistoryLane(lane.priority.name.lower(), lane.log, lane.places, self.bench.journal._boots)
+                HistoryLane(
+                    lane.priority.name.lower(), lane.log, lane.segment_indexes, self.bench.journal._boots
+                )
                 for lane in self.bench.journal._each_lane
             ],
             filesystem=self.disk,
             report=self.bench.journal._report,
         )
 
-    def ask(self, *, remembers: bool = True, **query: object) -> list[Sample | Gap | Bucket]:
+    def query(self, *, remembers: bool = True, **query: object) -> list[Sample | Gap | Bucket]:
         """Return the rows of all pages. Unless `remembers` is set, each page uses a new historian."""
         params: dict[str, object] = {"wanted": lambda _device, _tag: True} | query
         rows: list[Sample | Gap | Bucket] = []
@@ -142,7 +144,7 @@ class Past:
         while True:
             if not remembers:
                 historian = self.historian()
-            page = drive(historian.ask(Question(**params), self.now))  # type: ignore[arg-type]  # keywords
+            page = complete_page(historian.query(HistoryQuery(**params), self.now))  # type: ignore[arg-type]  # keywords
             assert len(page.rows) <= int(str(params.get("limit", 1000)))
             rows += page.rows
             if not page.after:
@@ -186,10 +188,10 @@ class Past:
 def _is_late(earlier: list[Sample], sample: Sample) -> bool:
     current: Sample | None = None
     for candidate in earlier:
-        if current is None or current.key[0] != candidate.key[0] or not _goes_back(current, candidate):
+        if current is None or current.key[0] != candidate.key[0] or not _is_out_of_order(current, candidate):
             current = candidate
-    return current is not None and current.key[0] == sample.key[0] and _goes_back(current, sample)
+    return current is not None and current.key[0] == sample.key[0] and _is_out_of_order(current, sample)
 
 
-def _goes_back(current: Sample, sample: Sample) -> bool:
+def _is_out_of_order(current: Sample, sample: Sample) -> bool:
     return sample.is_device_time and sample.time_ns < current.time_ns

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from gateway.core.point import Priority
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.journal import Journal, Writing
-from tests.pipeline.journal.support import SMALL, N, ToldClock
+from gateway.pipeline.journal.journal import Journal, WriteMode
+from tests.pipeline.journal.support import SMALL, ManualClock, N
 
 
 def real_journal(state: Path) -> Journal:
@@ -18,9 +18,9 @@ def real_journal(state: Path) -> Journal:
         config_version="v1",
         settings=SMALL,
         notify=lambda call: call(),
-        clock=ToldClock(),
+        clock=ManualClock(),
         boot_id="boot",
-        writing=Writing.CALLER,
+        writing=WriteMode.CALLER,
         first_epoch=7,
     )
     journal.open()

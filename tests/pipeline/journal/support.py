@@ -8,12 +8,12 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Priority, ValueType
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
-from gateway.pipeline.journal.journal import Journal, Recovery, Writing
+from gateway.pipeline.journal.journal import Journal, Recovery, WriteMode
 from gateway.pipeline.journal.reader import Reader, Record
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 
-HERE = Path("/journal")
+JOURNAL_DIR = Path("/journal")
 SECOND_NS = 1_000_000_000
 DAY_NS = 86_400 * SECOND_NS
 N = Priority.NORMAL
@@ -27,7 +27,7 @@ def points(count: int = 2) -> list[Point]:
 LAYOUT = Layout(device="d", scan="fast", points=points(), attributes={"site": "north"})
 
 
-class ToldClock:
+class ManualClock:
     def __init__(self, monotonic_ns: int = 50 * SECOND_NS, wall_ns: int = 1_700_000_000 * SECOND_NS) -> None:
         self.now_ns = monotonic_ns
         self.now_wall_ns = wall_ns
@@ -49,7 +49,7 @@ class Bench:
         self,
         disk: FileSystem,
         *,
-        clock: ToldClock | None = None,
+        clock: ManualClock | None = None,
         settings: JournalSettings = SMALL,
         boot_id: str = "boot-1",
         config_version: str = "v1",
@@ -58,9 +58,9 @@ class Bench:
         first_epoch: int = 1,
     ) -> None:
         self.disk = disk
-        self.clock = clock or ToldClock()
+        self.clock = clock or ManualClock()
         self.journal = Journal(
-            HERE,
+            JOURNAL_DIR,
             filesystem=disk,
             lanes=lanes,
             settings=settings,
@@ -68,7 +68,7 @@ class Bench:
             notify=lambda call: call(),
             clock=self.clock,
             boot_id=boot_id,
-            writing=Writing.CALLER,
+            writing=WriteMode.CALLER,
             first_epoch=first_epoch,
         )
         self.recovery: Recovery = self.journal.open()
@@ -123,7 +123,7 @@ class Bench:
 
     def backlog(self, cursor: Cursor, **more: int) -> list[Record]:
         reader = self.journal.reader(cursor, cursor.low)
-        records = everything(reader, skip=cursor.ranges, **more)
+        records = read_all(reader, skip=cursor.ranges, **more)
         reader.close()
         return records
 
@@ -133,7 +133,7 @@ def rewritten(disk: FaultyFileSystem) -> list[int]:
     return [at for at, path in disk.renamed if path.suffix == ".log"]
 
 
-def everything(reader: Reader, **more: object) -> list[Record]:
+def read_all(reader: Reader, **more: object) -> list[Record]:
     records: list[Record] = []
     while True:
         records += reader.read(**more)  # type: ignore[arg-type]  # keywords passed on as they are
@@ -148,9 +148,9 @@ def numbers(records: list[Record]) -> list[tuple[int, int]]:
     return [record.position for record in records]
 
 
-def again(bench: Bench, **more: object) -> Bench:
+def reopen(bench: Bench, **more: object) -> Bench:
     return Bench(bench.disk, **({"clock": bench.clock} | more))  # type: ignore[arg-type]  # keyword overrides
 
 
-def up_to(epoch: int, count: int, first: int = 1) -> list[tuple[int, int]]:
+def positions_up_to(epoch: int, count: int, first: int = 1) -> list[tuple[int, int]]:
     return [(epoch, seq) for seq in range(first, count + 1)]

@@ -22,10 +22,10 @@ class Ranges(RuleBasedStateMachine):
 
     @rule(after=st.integers(0, TOP), count=st.integers(-2, 8))
     def acknowledge(self, after: int, count: int) -> None:
-        forgotten = self.real.forgotten
+        forgotten = self.real.discarded_ranges
         self.real.add((1, after), (1, after + count))
         self.naive |= set(range(after + 1, after + count + 1))
-        if self.real.forgotten > forgotten:
+        if self.real.discarded_ranges > forgotten:
             remaining = {seq for seq in self.naive if (1, seq) in self.real}
             top = max((upto[1] for _, upto in self.real.ranges), default=self.real.low[1])
             # only the highest range was discarded
@@ -34,7 +34,7 @@ class Ranges(RuleBasedStateMachine):
 
     @rule(to=st.integers(0, TOP))
     def drop(self, to: int) -> None:
-        self.real.raise_to((1, to))
+        self.real.advance_to((1, to))
         self.naive |= set(range(to + 1))
 
     @invariant()

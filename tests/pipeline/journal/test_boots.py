@@ -13,14 +13,14 @@ from gateway.pipeline.journal.boots import BOOTS_MAX, Boot, Boots
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
-from tests.pipeline.journal.support import DAY_NS, LAYOUT, SECOND_NS, Bench, N, ToldClock, everything
+from tests.pipeline.journal.support import DAY_NS, LAYOUT, SECOND_NS, Bench, ManualClock, N, read_all
 
-DOUBT = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
+UNSYNCHRONISED = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
 DATED = UNCERTAIN | DATED_LATER
 TRUE_NS = 1_750_000_000 * SECOND_NS  # the true time at monotonic time 0
 
 
-class Clock(ToldClock):
+class Clock(ManualClock):
     """A clock that starts in 1970 and is set later."""
 
     def __init__(self, monotonic_ns: int = 0) -> None:
@@ -54,7 +54,7 @@ def put(bench: Bench, source: int | tuple[int | None, ...] | None = None) -> Non
 
 
 def read(bench: Bench) -> list[Batch]:
-    return [record.batch for record in everything(bench.journal.reader(N, (0, 0)))]
+    return [record.batch for record in read_all(bench.journal.reader(N, (0, 0)))]
 
 
 def test_records_from_before_the_clock_was_set_are_dated_on_read() -> None:
@@ -63,7 +63,7 @@ def test_records_from_before_the_clock_was_set_are_dated_on_read() -> None:
     for _ in range(3):
         put(bench)
     bench.journal.maintain()
-    assert [(batch.time_quality, batch.dated_ns) for batch in read(bench)] == [(DOUBT, None)] * 3
+    assert [(batch.time_quality, batch.dated_ns) for batch in read(bench)] == [(UNSYNCHRONISED, None)] * 3
     clock.is_set = True
     bench.journal.maintain()
     put(bench)
@@ -91,7 +91,7 @@ def test_time_correction_survives_a_restart_and_a_reboot(is_closed: bool) -> Non
     put(third)
     batches = read(third)
     assert [batch.dated_ns for batch in batches] == [TRUE_NS + SECOND_NS, TRUE_NS + 2 * SECOND_NS, None]
-    assert batches[2].time_quality == DOUBT  # from another boot, whose true time is unknown
+    assert batches[2].time_quality == UNSYNCHRONISED  # from another boot, whose true time is unknown
 
 
 def test_only_gateway_timestamps_are_marked_and_corrected() -> None:
@@ -111,7 +111,7 @@ def test_only_gateway_timestamps_are_marked_and_corrected() -> None:
 def test_boots_are_bounded_and_the_first_anchor_counts() -> None:
     boots = Boots()
     for number in range(1, BOOTS_MAX + 10):
-        boots.begin(f"b{number}", number)
+        boots.start_epoch(f"b{number}", number)
     assert len(boots.known) == BOOTS_MAX
     last = f"b{BOOTS_MAX + 9}"
     boots.anchor(last, monotonic_ns=5, wall_ns=100)
@@ -121,7 +121,7 @@ def test_boots_are_bounded_and_the_first_anchor_counts() -> None:
     assert boots.known[-1] == Boot(last, BOOTS_MAX + 9, BOOTS_MAX + 12, 5, 100)
 
 
-@pytest.mark.parametrize("step_ns", [DAY_NS, -DAY_NS, -ToldClock().now_wall_ns])
+@pytest.mark.parametrize("step_ns", [DAY_NS, -DAY_NS, -ManualClock().now_wall_ns])
 @pytest.mark.parametrize("full", list(OverflowPolicy))
 def test_no_step_of_the_clock_deletes_or_reorders_anything(step_ns: int, full: OverflowPolicy) -> None:
     bench = Bench(FaultyFileSystem())

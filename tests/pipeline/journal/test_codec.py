@@ -64,7 +64,7 @@ def batches(draw: st.DrawFn) -> Batch:
     )
 
 
-def through(batch: Batch) -> Batch:
+def round_trip(batch: Batch) -> Batch:
     body = codec.encode_batch(batch, b"abcd")
     return codec.decode_batch(Entry(5, (batch.epoch, batch.seq), 1, batch.received_ns, body, 0), batch.layout)
 
@@ -72,7 +72,7 @@ def through(batch: Batch) -> Batch:
 @settings(deadline=None)
 @given(batches())
 def test_batch_round_trips_with_the_same_types(batch: Batch) -> None:
-    back = through(batch)
+    back = round_trip(batch)
     assert back == batch
     assert [type(value) for value in back.values] == [type(value) for value in batch.values]
     assert back.layout is batch.layout
@@ -93,14 +93,14 @@ def test_structure_layout_round_trips_and_older_versions_read_it_as_strings() ->
 @pytest.mark.parametrize("value", [-0.0, math.inf, -math.inf, 5e-324, 1 << 64, -(1 << 63) - 1, True, 1, 1.0])
 def test_edge_values_keep_their_bits(value: Value) -> None:
     layout = Layout(device="d", scan="", points=[Point(device="d", tag="t", type=ValueType.FLOAT)])
-    back = through(Batch(layout=layout, values=(value,), received_ns=1)).values[0]
+    back = round_trip(Batch(layout=layout, values=(value,), received_ns=1)).values[0]
     assert type(back) is type(value)
     assert repr(back) == repr(value)
 
 
 def test_nan_round_trips() -> None:
     layout = Layout(device="d", scan="", points=[Point(device="d", tag="t", type=ValueType.FLOAT)])
-    back = through(Batch(layout=layout, values=(math.nan,), received_ns=1)).values[0]
+    back = round_trip(Batch(layout=layout, values=(math.nan,), received_ns=1)).values[0]
     assert isinstance(back, float)
     assert math.isnan(back)
 

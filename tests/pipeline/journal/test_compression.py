@@ -14,7 +14,7 @@ from gateway.disk.record import BLOCK, STARTS, Entry, encode
 from gateway.disk.segment import FORMAT, HEADER_BYTES
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem, Inode
-from tests.pipeline.journal.support import SMALL, Bench, N, everything, numbers
+from tests.pipeline.journal.support import SMALL, Bench, N, numbers, read_all
 
 PACKED = msgspec.structs.replace(SMALL, compression=Compression.ZSTD, segment_bytes=1 << 20)
 SALT = 77
@@ -30,11 +30,11 @@ def groups(sizes: tuple[int, ...], settings: JournalSettings = PACKED) -> Faulty
     return disk
 
 
-def only(disk: FaultyFileSystem) -> Inode:
+def segment_inode(disk: FaultyFileSystem) -> Inode:
     return next(inode for path, inode in disk.entries.items() if path.suffix == ".log")
 
 
-def tops(inode: Inode, salt: int) -> list[Entry]:
+def top_level_entries(inode: Inode, salt: int) -> list[Entry]:
     return list(record.entries(bytes(inode.content), HEADER_BYTES, salt, 0))
 
 
@@ -45,11 +45,11 @@ def salt_of(disk: FaultyFileSystem) -> int:
 
 def test_group_is_one_block_and_reads_back_unchanged() -> None:
     disk = groups((20, 30))
-    inode = only(disk)
-    blocks = [entry for entry in tops(inode, salt_of(disk)) if entry.type == BLOCK]
+    inode = segment_inode(disk)
+    blocks = [entry for entry in top_level_entries(inode, salt_of(disk)) if entry.type == BLOCK]
     assert len(blocks) >= 2
     assert blocks[-1].position == (1, 21)
-    uncompressed = only(groups((20, 30), SMALL))
+    uncompressed = segment_inode(groups((20, 30), SMALL))
     assert len(inode.content) < len(uncompressed.content) * 0.6
     bench = Bench(disk, settings=PACKED)
     assert numbers(bench.backlog(bench.cursor())) == [(1, seq) for seq in range(1, 51)]
@@ -58,18 +58,18 @@ def test_group_is_one_block_and_reads_back_unchanged() -> None:
 @pytest.mark.long
 def test_truncated_compressed_log_keeps_every_complete_group() -> None:
     disk = groups((3, 4, 5))
-    original, salt = bytes(only(disk).content), salt_of(disk)
+    original, salt = bytes(segment_inode(disk).content), salt_of(disk)
     unpacker = Unpacker()
     ends = []
-    for entry in tops(only(disk), salt):
+    for entry in top_level_entries(segment_inode(disk), salt):
         inner = unpacker.unpack(entry, salt) if entry.type == BLOCK else [entry]
         assert inner is not None
         ends.append((entry.end, max([item.position[1] for item in inner if item.stream], default=0)))
     for size in range(len(original) + 1):
-        only(disk).content = bytearray(original[:size])
+        segment_inode(disk).content = bytearray(original[:size])
         bench = Bench(copy_of(disk), settings=PACKED)
         last_seq = max([seq for end, seq in ends if end <= size], default=0)
-        positions = numbers(everything(bench.journal.reader(N, (0, 0))))
+        positions = numbers(read_all(bench.journal.reader(N, (0, 0))))
         assert positions == [(1, seq) for seq in range(1, last_seq + 1)], size
         assert bench.journal.stats().quarantined_ranges == 0
         assert bench.put(1)  # and writing continues
@@ -84,28 +84,28 @@ def copy_of(disk: FaultyFileSystem) -> FaultyFileSystem:
 @pytest.mark.long
 def test_flipped_bit_loses_at_most_its_group_and_is_reported() -> None:
     disk = groups((3, 4, 5))
-    original, salt = bytes(only(disk).content), salt_of(disk)
+    original, salt = bytes(segment_inode(disk).content), salt_of(disk)
     unpacker = Unpacker()
     for bit in range(HEADER_BYTES * 8, len(original) * 8, 3):
         content = bytearray(original)
         content[bit // 8] ^= 1 << bit % 8
-        only(disk).content = content
+        segment_inode(disk).content = content
         bench = Bench(copy_of(disk), settings=PACKED)
-        positions = numbers(everything(bench.journal.reader(N, (0, 0))))
-        only(disk).content = bytearray(original)
+        positions = numbers(read_all(bench.journal.reader(N, (0, 0))))
+        segment_inode(disk).content = bytearray(original)
         hit: set[tuple[int, int]] = set()
-        for entry in tops(only(disk), salt):
+        for entry in top_level_entries(segment_inode(disk), salt):
             if entry.offset <= bit // 8 < entry.end:
                 inner = unpacker.unpack(entry, salt) if entry.type == BLOCK else [entry]
                 assert inner is not None
                 hit = {item.position for item in inner if item.stream}
         lost = {(1, seq) for seq in range(1, 13)} - set(positions)
-        assert lost <= hit or lost - hit == set() or not_defined(positions), bit
+        assert lost <= hit or lost - hit == set() or is_definition_lost(positions), bit
         reported = bench.recovery.messages or bench.journal.stats().quarantined_ranges
         assert reported, bit
 
 
-def not_defined(positions: list[tuple[int, int]]) -> bool:
+def is_definition_lost(positions: list[tuple[int, int]]) -> bool:
     """Return whether the damage hit a layout or stream definition, so that all later records
     are quarantined.
     """
@@ -171,7 +171,7 @@ def test_format_1_log_stays_readable_and_continues_in_a_new_segment(
         older.setenv("EDGE_GATEWAY_FORMATS", "log=1")
         older.setattr("gateway.disk.log.STARTS", 0)
         disk = groups((5, 5), msgspec.structs.replace(PACKED, compression=Compression.NONE))
-    assert only(disk).content[8] == 1
+    assert segment_inode(disk).content[8] == 1
     bench = Bench(disk, settings=PACKED)
     cursor = bench.cursor()
     bench.put(5)
@@ -190,9 +190,9 @@ def test_seeking_works_in_compressed_segments() -> None:
         bench.put(100, stream="a")
     disk.bytes_read = 0
     reader = bench.journal.reader(cursor, (1, 39_900))
-    assert numbers(everything(reader))[0] == (1, 39_901)
+    assert numbers(read_all(reader))[0] == (1, 39_901)
     seek_bytes = disk.bytes_read
-    everything(bench.journal.reader(N, (0, 0)))
+    read_all(bench.journal.reader(N, (0, 0)))
     assert seek_bytes < (disk.bytes_read - seek_bytes) / 8
     assert bench.journal.stats().lanes[0].size_bytes == sum(
         len(inode.content) for path, inode in disk.entries.items() if path.suffix == ".log"

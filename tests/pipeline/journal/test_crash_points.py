@@ -18,10 +18,10 @@ from tests.pipeline.journal.support import (
     SECOND_NS,
     SMALL,
     Bench,
+    ManualClock,
     N,
-    ToldClock,
-    everything,
     numbers,
+    read_all,
     rewritten,
 )
 from tests.seeds import seeds
@@ -38,7 +38,7 @@ def salts(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
     return lambda seed: monkeypatch.setattr("os.urandom", random.Random(seed).randbytes)
 
 
-class Story:
+class Scenario:
     """The externally observed state of all runs on one disk."""
 
     def __init__(self, settings: JournalSettings = SMALL) -> None:
@@ -55,7 +55,7 @@ class Story:
         May raise `Crash`.
         """
         chance = random.Random(seed)
-        bench = Bench(disk, clock=ToldClock(seed * SECOND_NS), settings=self.settings)
+        bench = Bench(disk, clock=ManualClock(seed * SECOND_NS), settings=self.settings)
         journal = bench.journal
         assert journal.epoch > max(self.epochs, default=0)
         self.epochs.append(journal.epoch)
@@ -90,9 +90,7 @@ class Story:
     def check(self, bench: Bench) -> None:
         """Check after a crash that all committed records are present, and no unknown ones."""
         cursor = bench.journal._lanes[N].cursors["c"]
-        everything_there = {
-            r.position for r in everything(bench.journal.reader(N, (0, 0))) if r.stream == "a"
-        }
+        everything_there = {r.position for r in read_all(bench.journal.reader(N, (0, 0))) if r.stream == "a"}
         delivered = numbers(bench.backlog(cursor))
         assert delivered == sorted(set(delivered))
         assert set(delivered) <= self.accepted
@@ -104,10 +102,10 @@ class Story:
         assert cursor.low <= bench.journal.end(N)
 
 
-def lives(seed: int, settings: JournalSettings, rounds: int) -> int:
+def count_operations(seed: int, settings: JournalSettings, rounds: int) -> int:
     """Return the number of disk operations in one run of this seed without a crash."""
     disk = FaultyFileSystem(seed)
-    Story(settings).run(disk, seed, rounds=rounds)
+    Scenario(settings).run(disk, seed, rounds=rounds)
     return len(disk.operations)
 
 
@@ -131,8 +129,8 @@ def test_a_crash_at_every_operation_loses_nothing_committed(
     crash_counts: Counter[str] = Counter()
     rounds = ROUNDS if settings is SMALL else ROUNDS // 2  # small segments need fewer rounds
     salts(seed)
-    for crash_at in range(1, lives(seed, settings, rounds) + 1):
-        story, disk = Story(settings), FaultyFileSystem(seed)
+    for crash_at in range(1, count_operations(seed, settings, rounds) + 1):
+        story, disk = Scenario(settings), FaultyFileSystem(seed)
         disk.crash_at = crash_at
         salts(seed)
         with pytest.raises(Crash):
@@ -145,7 +143,7 @@ def test_a_crash_at_every_operation_loses_nothing_committed(
     assert min(crash_counts[kind] for kind in kinds) > 0
 
 
-class ThinStory:
+class ThinningScenario:
     """An outage whose backlog fits on the disk only with thinning."""
 
     def __init__(self, disk: FaultyFileSystem, settings: JournalSettings) -> None:
@@ -204,11 +202,11 @@ def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
 ) -> None:
     disk = FaultyFileSystem(5)
     salts(5)
-    ThinStory(disk, settings).run(140)
+    ThinningScenario(disk, settings).run(140)
     first = max(1, rewritten(disk)[0] - 30)
     crash_counts: Counter[str] = Counter()
     for crash_at in range(first, min(len(disk.operations), first + 160)):
-        story = ThinStory(FaultyFileSystem(5), settings)
+        story = ThinningScenario(FaultyFileSystem(5), settings)
         story.disk.crash_at = crash_at
         salts(5)
         with pytest.raises(Crash):
@@ -225,7 +223,7 @@ def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
 
 @seeds(2, of=20)
 def test_many_crashes_on_one_disk(seed: int) -> None:
-    story, disk, chance = Story(), FaultyFileSystem(seed), random.Random(seed)
+    story, disk, chance = Scenario(), FaultyFileSystem(seed), random.Random(seed)
     for life in range(12):
         disk.crash_at = chance.randrange(1, 90)
         try:

@@ -13,12 +13,12 @@ from tests.pipeline.journal.support import (
     SECOND_NS,
     SMALL,
     Bench,
+    ManualClock,
     N,
-    ToldClock,
-    again,
-    everything,
     numbers,
-    up_to,
+    positions_up_to,
+    read_all,
+    reopen,
 )
 
 
@@ -33,7 +33,7 @@ def test_segments_that_every_cursor_passed_are_deleted_and_no_others() -> None:
     slow.acknowledge((1, 0), (1, 100))
     bench.journal.maintain()
     bench.journal.commit()
-    assert numbers(bench.backlog(slow)) == up_to(1, 200, 101)
+    assert numbers(bench.backlog(slow)) == positions_up_to(1, 200, 101)
     assert before // 3 < bench.journal.stats().lanes[0].segments < before - before // 3
     slow.acknowledge((1, 100), (1, 200))
     bench.journal.maintain()
@@ -42,7 +42,7 @@ def test_segments_that_every_cursor_passed_are_deleted_and_no_others() -> None:
     assert isinstance(bench.disk, FaultyFileSystem)
     assert len([path for path in bench.disk.entries if path.suffix == ".log"]) == 1
     bench.journal.close()
-    second_run = again(bench)
+    second_run = reopen(bench)
     assert second_run.cursor("fast").low >= (1, 200)
     assert second_run.backlog(second_run.cursor("slow")) == []
 
@@ -67,7 +67,7 @@ def test_new_cursor_starts_at_the_end_and_survives_an_immediate_crash() -> None:
     first_run.put(5)
     assert isinstance(first_run.disk, FaultyFileSystem)
     second_run = Bench(first_run.disk.after_crash(1))  # no maintain, no close
-    assert numbers(second_run.backlog(second_run.cursor("late"))) == up_to(1, 10, 6)
+    assert numbers(second_run.backlog(second_run.cursor("late"))) == positions_up_to(1, 10, 6)
 
 
 @pytest.mark.parametrize(("is_precise", "left"), [(True, 3), (False, 4)])
@@ -81,7 +81,7 @@ def test_cursor_is_saved_along_with_other_writes(is_precise: bool, left: int) ->
     first_run.put()
     assert isinstance(first_run.disk, FaultyFileSystem)
     second_run = Bench(first_run.disk.after_crash(1), clock=first_run.clock)
-    assert numbers(second_run.backlog(second_run.cursor())) == up_to(1, 13, 14 - left)
+    assert numbers(second_run.backlog(second_run.cursor())) == positions_up_to(1, 13, 14 - left)
 
 
 @pytest.mark.parametrize("phase_ms", [10, 500, 990])
@@ -114,7 +114,7 @@ def test_orphaned_cursor_is_kept_until_it_is_removed() -> None:
     first_run.cursor("old", full=OverflowPolicy.BLOCK, max_bytes=2000)
     first_run.put(10)
     first_run.journal.close()
-    second_run = again(first_run)
+    second_run = reopen(first_run)
     assert second_run.journal.orphans() == ((N, "old"),)
     second_run.put(100)
     assert not second_run.journal.is_blocked()  # an orphaned cursor must not block writers
@@ -122,9 +122,9 @@ def test_orphaned_cursor_is_kept_until_it_is_removed() -> None:
     stats = second_run.journal.stats().lanes[0].cursors[0]
     assert stats.dropped_records > 50
     assert stats.lag_bytes <= 2000 + 8 * SMALL.mark_bytes  # allow for the records at the start of a segment
-    second_run.journal.forget("old", lane=N)
+    second_run.journal.remove_cursor("old", lane=N)
     second_run.journal.close()
-    assert again(second_run).journal.orphans() == ()
+    assert reopen(second_run).journal.orphans() == ()
 
 
 @reaches("gateway.config.publish.Buffer.max_bytes")
@@ -136,13 +136,13 @@ def test_drop_oldest_discards_and_counts_the_oldest_and_respects_max_bytes() -> 
         assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= 5000 + 3 * SMALL.mark_bytes
     remaining = numbers(bench.backlog(cursor))
     stats = bench.journal.stats().lanes[0].cursors[0]
-    assert remaining == up_to(1, 300, cursor.low[1] + 1)
+    assert remaining == positions_up_to(1, 300, cursor.low[1] + 1)
     assert stats.dropped_records == 300 - len(remaining)
     assert stats.dropped_upto == cursor.low
     assert 10 < len(remaining) <= 60
     assert not bench.journal.is_blocked()
     bench.journal.close()
-    second_run = again(bench)
+    second_run = reopen(bench)
     still = numbers(second_run.backlog(second_run.cursor(max_bytes=5000)))
     assert still == remaining[-len(still) :]
     assert len(still) >= len(remaining) - 5  # the new epoch's own records take some space
@@ -177,7 +177,7 @@ def test_block_applies_back_pressure_until_a_tenth_below_the_limit_without_drops
     while not bench.journal.is_blocked():
         count += len(bench.put(1))
     assert 200 < count < 400
-    assert numbers(bench.backlog(cursor)) == up_to(1, count)
+    assert numbers(bench.backlog(cursor)) == positions_up_to(1, count)
     cursor.acknowledge((1, 0), (1, 1))
     assert bench.journal.is_blocked()
     cursor.acknowledge((1, 1), (1, count // 2))
@@ -186,7 +186,7 @@ def test_block_applies_back_pressure_until_a_tenth_below_the_limit_without_drops
 
 
 def test_age_uses_running_time_and_wall_clock_steps_delete_nothing() -> None:
-    clock = ToldClock()
+    clock = ManualClock()
     bench = Bench(FaultyFileSystem(), clock=clock, settings=JournalSettings(mark_ms=1000))
     cursor = bench.cursor(keep_ns=100 * SECOND_NS)
     bench.put(10)
@@ -202,7 +202,7 @@ def test_age_uses_running_time_and_wall_clock_steps_delete_nothing() -> None:
     assert len(bench.backlog(cursor)) == 20  # the first mark was taken after 60 s: never too early
     clock.now_ns += 41 * SECOND_NS
     bench.journal.maintain()
-    assert numbers(bench.backlog(cursor)) == up_to(1, 20, 11)
+    assert numbers(bench.backlog(cursor)) == positions_up_to(1, 20, 11)
     assert bench.journal.stats().lanes[0].cursors[0].dropped_records == 10
 
 
@@ -214,11 +214,11 @@ def test_downtime_counts_as_age_within_a_boot_but_not_across_a_reboot(
     bench.cursor(keep_ns=100 * SECOND_NS)
     bench.put(100)
     bench.journal.close()
-    clock = ToldClock(bench.clock.now_ns + 200 * SECOND_NS)  # meaningless if it is from another boot
+    clock = ManualClock(bench.clock.now_ns + 200 * SECOND_NS)  # meaningless if it is from another boot
     second_run = Bench(bench.disk, clock=clock, boot_id=boot)
     cursor = second_run.cursor(keep_ns=100 * SECOND_NS)
     backlog = numbers(second_run.backlog(cursor))
-    assert backlog == up_to(1, 100)[-len(backlog) :]
+    assert backlog == positions_up_to(1, 100)[-len(backlog) :]
     assert (len(backlog) == 100) is everything_kept
     assert len(backlog) > 0  # a last segment without a footer is treated as recent
     clock.now_ns += 101 * SECOND_NS
@@ -234,12 +234,12 @@ def test_a_power_cut_that_is_longer_than_keep_loses_no_backlog() -> None:
     bench.put(100)
     bench.clock.now_ns += 60 * SECOND_NS
     bench.journal.maintain()
-    clock = ToldClock(wall_ns=bench.clock.now_wall_ns + 4 * hour_ns)
+    clock = ManualClock(wall_ns=bench.clock.now_wall_ns + 4 * hour_ns)
     after = Bench(bench.disk.after_crash(0), clock=clock, boot_id="boot-2")
     cursor = after.cursor(keep_ns=2 * hour_ns)
     clock.now_ns += 60 * SECOND_NS
     after.journal.maintain()
-    assert numbers(after.backlog(cursor)) == up_to(1, 100)
+    assert numbers(after.backlog(cursor)) == positions_up_to(1, 100)
 
 
 def test_a_reader_does_not_deliver_what_was_dropped_meanwhile() -> None:
@@ -252,8 +252,8 @@ def test_a_reader_does_not_deliver_what_was_dropped_meanwhile() -> None:
     bench.put(50)
     bench.journal.maintain()
     bench.journal.commit()
-    rest = numbers(everything(reader))
-    assert rest == up_to(1, 110, cursor.low[1] + 1)
+    rest = numbers(read_all(reader))
+    assert rest == positions_up_to(1, 110, cursor.low[1] + 1)
     assert len(first) < cursor.dropped
 
 
@@ -276,10 +276,10 @@ def test_backlog_skips_records_that_were_acknowledged_live() -> None:
     for seq in range(11, 31):
         cursor.acknowledge((1, seq - 1), (1, seq))
     assert cursor.low == (1, 0)
-    expected = up_to(1, 10) + up_to(1, 40, 31)
+    expected = positions_up_to(1, 10) + positions_up_to(1, 40, 31)
     assert numbers(bench.backlog(cursor)) == expected
     bench.journal.close()
-    second_run = again(bench)
+    second_run = reopen(bench)
     cursor = second_run.cursor()
     records = second_run.backlog(cursor)
     assert numbers(records) == expected
@@ -294,6 +294,8 @@ def test_range_overflow_causes_duplicates_but_no_loss() -> None:
     bench.put(40)
     for seq in range(2, 41, 2):
         cursor.acknowledge((1, seq - 1), (1, seq))
-    missing = [position for position in up_to(1, 40) if position not in numbers(bench.backlog(cursor))]
+    missing = [
+        position for position in positions_up_to(1, 40) if position not in numbers(bench.backlog(cursor))
+    ]
     assert missing == [(1, 2), (1, 4), (1, 6), (1, 8)]
-    assert cursor.forgotten == 16
+    assert cursor.discarded_ranges == 16

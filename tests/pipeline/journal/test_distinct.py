@@ -7,7 +7,7 @@ import pytest
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import GOOD
 from gateway.core.samples import Sample
-from gateway.pipeline.journal.distinct import Distinct
+from gateway.pipeline.journal.distinct import DuplicateFilter
 
 POINT = Point(device="plc", tag="motor", type=ValueType.STRUCTURE)
 
@@ -30,7 +30,7 @@ def sample(value: Value, *, seq: int, at: int = 5) -> Sample:
     ("first", "second"), [(1, 2), ([1, 2], [1, 3]), ({"speed": [1.5]}, {"speed": [2.5]}), ([], {})]
 )
 def test_duplicate_values_are_dropped_and_different_values_are_kept(first: Value, second: Value) -> None:
-    distinct = Distinct()
+    distinct = DuplicateFilter()
     samples = [sample(first, seq=1), sample(first, seq=2), sample(second, seq=3), sample(first, seq=4, at=9)]
-    unique = [result for item in samples for result in distinct.take([item])]
+    unique = [result for item in samples for result in distinct.filter([item])]
     assert [result.key[1] for result in unique] == [1, 3, 4]

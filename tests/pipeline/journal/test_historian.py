@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from gateway.core.history import Bucket, Question
+from gateway.core.history import Bucket, HistoryQuery
 from gateway.core.quality import BAD, CLOCK_NOT_SYNCHRONISED, COMM_LOST, GOOD, UNCERTAIN
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.time_functions import FunctionCall
@@ -16,8 +16,8 @@ from gateway.disk.block import Compression
 from gateway.pipeline.journal import historian, segment_index
 from gateway.pipeline.journal.historian import HistoryError, Pages
 from gateway.pipeline.journal.settings import JournalSettings
-from tests.pipeline.journal.historian_model import FAN, PUMP, Past, drive
-from tests.pipeline.journal.support import SECOND_NS, N, everything
+from tests.pipeline.journal.historian_model import FAN, PUMP, HistoryModel, complete_page
+from tests.pipeline.journal.support import SECOND_NS, N, read_all
 
 S = SECOND_NS
 
@@ -40,12 +40,12 @@ steps = st.one_of(
 )
 
 
-def lived(moves: list[tuple[str, int, object]]) -> Past:
+def build_history(moves: list[tuple[str, int, object]]) -> HistoryModel:
     """Apply `moves` to a new model and return it.
 
     Some records share a commit and are therefore compressed together.
     """
-    past = Past()
+    past = HistoryModel()
     for verb, number, more in moves:
         if verb == "pump":
             past.put(PUMP, (float(number), float(-number)), quality=more, is_committed=False)  # type: ignore[arg-type]  # as drawn
@@ -80,10 +80,10 @@ def lived(moves: list[tuple[str, int, object]]) -> Past:
 def test_every_value_in_the_range_is_returned_once_in_recording_order(
     moves: list[tuple[str, int, object]], start: int, length: int, limit: int
 ) -> None:
-    past = lived(moves)
+    past = build_history(moves)
     origin_ns = 1_700_000_000 * S
     low, high = origin_ns + start * S, origin_ns + (start + length) * S
-    rows = past.ask(from_ns=low, to_ns=high, limit=limit)
+    rows = past.query(from_ns=low, to_ns=high, limit=limit)
     assert [row for row in rows if isinstance(row, Sample)] == past.values(low, high)
     keys = [row.key for row in rows if isinstance(row, (Sample, Gap))]
     assert keys == sorted(keys)
@@ -99,10 +99,12 @@ def test_aggregates_match_the_reference_model(
     moves: list[tuple[str, int, object]], start: int, length: int, every: int, limit: int
 ) -> None:
     # A clock step makes times ambiguous, which the model ignores. Separate tests cover those cases.
-    past = lived([move for move in moves if move[0] != "step" and (move[0] != "restart" or move[1] >= 0)])
+    past = build_history(
+        [move for move in moves if move[0] != "step" and (move[0] != "restart" or move[1] >= 0)]
+    )
     origin_ns = 1_700_000_000 * S
     low, high = origin_ns + start * S, origin_ns + (start + length) * S
-    for row in past.ask(from_ns=low, to_ns=high, every_ns=every * S, limit=max(limit, 3)):
+    for row in past.query(from_ns=low, to_ns=high, every_ns=every * S, limit=max(limit, 3)):
         assert isinstance(row, Bucket)
         good, not_good, good_ns, area = past.aggregate(row.point.name, row.start_ns, row.end_ns)
         assert (row.count, row.not_good) == (good, not_good)
@@ -136,11 +138,11 @@ def test_aggregates_match_the_reference_model(
 def test_state_cached_between_pages_does_not_change_the_result(
     moves: list[tuple[str, int, object]], start: int, length: int, every: int, tags: str
 ) -> None:
-    past = lived(moves)
+    past = build_history(moves)
     low = (1_700_000_000 + start) * S
     params = {"from_ns": low, "to_ns": low + length * S, "every_ns": every * S, "limit": 9}
     params["wanted"] = lambda _device, tag: tags in ("*", tag)
-    assert past.ask(**params) == past.ask(remembers=False, **params)
+    assert past.query(**params) == past.query(remembers=False, **params)
 
 
 spans = st.tuples(st.integers(-60, 300), st.integers(1, 300))
@@ -152,7 +154,9 @@ def test_per_device_ranges_give_the_same_result_together_and_separately(
     moves: list[tuple[str, int, object]], pump: tuple[int, int], fan: tuple[int, int]
 ) -> None:
     # After a clock step, how long a value is assumed to hold depends on how far the query reads.
-    past = lived([move for move in moves if move[0] != "step" and (move[0] != "restart" or move[1] >= 0)])
+    past = build_history(
+        [move for move in moves if move[0] != "step" and (move[0] != "restart" or move[1] >= 0)]
+    )
     origin_ns = past.samples[0].time_ns if past.samples else past.clock.wall_ns()
     ranges = {
         device: (origin_ns + first * S, origin_ns + (first + length) * S)
@@ -162,7 +166,7 @@ def test_per_device_ranges_give_the_same_result_together_and_separately(
     def buckets(*devices: str) -> list[Bucket]:
         from_ns = min([ranges[device][0] for device in devices])
         to_ns = max([ranges[device][1] for device in devices])
-        query = Question(
+        query = HistoryQuery(
             wanted=lambda device, _tag: device in devices,
             from_ns=from_ns,
             to_ns=to_ns,
@@ -170,14 +174,14 @@ def test_per_device_ranges_give_the_same_result_together_and_separately(
             functions=(FunctionCall("mean"), FunctionCall("delta"), FunctionCall("std")),
             own_ns=ranges,
         )
-        rows = drive(past.historian().ask(query, past.now)).rows
+        rows = complete_page(past.historian().query(query, past.now)).rows
         return [row for row in rows if isinstance(row, Bucket)]
 
     assert buckets("fan", "pump") == [*buckets("fan"), *buckets("pump")]
 
 
 def test_aggregate_pages_read_earlier_data_once_even_for_a_tag_without_values() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     past.put(PUMP, (7.0,), columns=(1,))
     for number in range(1500):
@@ -185,26 +189,26 @@ def test_aggregate_pages_read_earlier_data_once_even_for_a_tag_without_values() 
         past.wait(S)
     total_bytes = sum(segment.size for segment in past.bench.journal._lanes[0].log.segments())
     past.disk.bytes_read = 0
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 1500 * S, every_ns=10 * S, limit=10)
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 1500 * S, every_ns=10 * S, limit=10)
     assert sum(row.count for row in rows if isinstance(row, Bucket)) == 1501
     assert {(row.good, row.mean) for row in rows if row.point.tag == "t1"} == {(1.0, 7.0)}
     assert past.disk.bytes_read < 6 * total_bytes  # in 30 pages
 
 
 def test_records_without_the_requested_tag_do_not_affect_its_aggregates() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(40):
         past.put(PUMP, (float(number),), columns=(number % 2,))
         past.wait(S)
     params = {"from_ns": origin_ns, "to_ns": origin_ns + 40 * S, "every_ns": S, "limit": 3}
-    rows = past.ask(wanted=lambda _device, tag: tag == "t1", **params)
+    rows = past.query(wanted=lambda _device, tag: tag == "t1", **params)
     assert [row.last for row in rows if isinstance(row, Bucket) and row.count] == list(range(1, 40, 2))
 
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 7, 100])
 def test_pages_of_any_size_add_up_to_the_full_result(limit: int) -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(40):
         past.put(FAN, (float(number),), streams="ab")
@@ -212,13 +216,13 @@ def test_pages_of_any_size_add_up_to_the_full_result(limit: int) -> None:
         past.wait(S)
         if number == 20:
             past.restart(5 * S)
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 100 * S, limit=limit)
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 100 * S, limit=limit)
     assert [row for row in rows if isinstance(row, Sample)] == past.samples
     assert [row.why for row in rows if isinstance(row, Gap)] == [GapReason.OFF]
 
 
 def test_unchanged_value_holds_only_while_the_gateway_runs() -> None:
-    past = Past()
+    past = HistoryModel()
     past.put(PUMP, (10.0, 0.0))
     for _ in range(10):
         past.wait(60 * S)
@@ -226,18 +230,18 @@ def test_unchanged_value_holds_only_while_the_gateway_runs() -> None:
     origin_ns = past.samples[0].time_ns
     past.restart(300 * S)  # off for five of the last ten minutes of the range
     past.wait(300 * S)  # running again, but the device reports nothing
-    rows = past.ask(from_ns=origin_ns + 300 * S, to_ns=origin_ns + 1200 * S, every_ns=300 * S)
+    rows = past.query(from_ns=origin_ns + 300 * S, to_ns=origin_ns + 1200 * S, every_ns=300 * S)
     pump = [row for row in rows if isinstance(row, Bucket) and row.point.name == "pump/t0"]
     assert [(row.mean, row.minimum, row.good, row.count) for row in pump] == [
         (10.0, 10.0, 1.0, 0), (None, None, 0.0, 0), (None, None, 0.0, 0),
     ]  # fmt: skip
-    [gap] = past.ask(from_ns=origin_ns + 300 * S, to_ns=origin_ns + 1200 * S)
+    [gap] = past.query(from_ns=origin_ns + 300 * S, to_ns=origin_ns + 1200 * S)
     assert isinstance(gap, Gap)
     assert (gap.why, gap.from_ns - origin_ns, gap.to_ns - origin_ns) == (GapReason.OFF, 600 * S, 900 * S)
 
 
 def test_after_a_power_cut_values_hold_until_the_last_mark_on_disk() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     past.put(PUMP, (10.0, 0.0))
     for _ in range(100):
@@ -249,17 +253,17 @@ def test_after_a_power_cut_values_hold_until_the_last_mark_on_disk() -> None:
     past.wait(3600 * S)
     past.clock.now_ns = S
     past.start()
-    [gap] = past.ask(from_ns=origin_ns + 50 * S, to_ns=origin_ns + 3700 * S)
+    [gap] = past.query(from_ns=origin_ns + 50 * S, to_ns=origin_ns + 3700 * S)
     assert isinstance(gap, Gap)
     assert origin_ns + 99 * S <= gap.from_ns <= origin_ns + 100 * S
     assert gap.to_ns == origin_ns + 3700 * S + S // 2
-    [bucket, *_] = past.ask(from_ns=origin_ns, to_ns=origin_ns + 200 * S, every_ns=200 * S)
+    [bucket, *_] = past.query(from_ns=origin_ns, to_ns=origin_ns + 200 * S, every_ns=200 * S)
     assert isinstance(bucket, Bucket)
     assert 99 / 200 <= bucket.good <= 100 / 200
 
 
 def test_forward_clock_step_is_a_gap_and_a_backward_step_repeats_the_hour() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     past.put(FAN, (1.0,))
     past.wait(60 * S)
@@ -269,7 +273,7 @@ def test_forward_clock_step_is_a_gap_and_a_backward_step_repeats_the_hour() -> N
     past.clock.now_wall_ns -= 3600 * S
     past.put(FAN, (4.0,))
     past.wait(60 * S)
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 7200 * S)
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 7200 * S)
     assert [row.value if isinstance(row, Sample) else row.why for row in rows] == [
         1.0, GapReason.STEPPED, 2.0, GapReason.STEPPED, 4.0,
     ]  # fmt: skip
@@ -277,7 +281,7 @@ def test_forward_clock_step_is_a_gap_and_a_backward_step_repeats_the_hour() -> N
     assert [(gap.from_ns - origin_ns, gap.to_ns - origin_ns) for gap in gaps] == [
         (60 * S, 3660 * S), (3720 * S, 120 * S),
     ]  # fmt: skip
-    buckets = past.ask(from_ns=origin_ns, to_ns=origin_ns + 3780 * S, every_ns=60 * S)
+    buckets = past.query(from_ns=origin_ns, to_ns=origin_ns + 3780 * S, every_ns=60 * S)
     means = {
         (row.start_ns - origin_ns) // S: (row.mean, row.good) for row in buckets if isinstance(row, Bucket)
     }
@@ -288,7 +292,7 @@ def test_forward_clock_step_is_a_gap_and_a_backward_step_repeats_the_hour() -> N
 
 
 def test_damaged_record_is_a_gap_and_no_value_holds_across_it() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(60):
         past.put(PUMP, (float(number), 0.0))
@@ -297,7 +301,7 @@ def test_damaged_record_is_a_gap_and_no_value_holds_across_it() -> None:
     segment = lane.log.segments()[1]
     content = past.disk.entries[segment.path].content
     content[len(content) // 2] ^= 0x10
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 60 * S, wanted=lambda _device, tag: tag == "t0")
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 60 * S, wanted=lambda _device, tag: tag == "t0")
     values = [row.value for row in rows if isinstance(row, Sample)]
     lost = [number for number in range(60) if float(number) not in values]
     assert len(lost) == 1
@@ -307,7 +311,7 @@ def test_damaged_record_is_a_gap_and_no_value_holds_across_it() -> None:
     index = rows.index(gap)
     assert rows[index - 1].value == lost[0] - 1  # type: ignore[union-attr]  # that row is a sample
     assert past.bench.journal.stats().quarantined_ranges == 1
-    buckets = past.ask(
+    buckets = past.query(
         from_ns=origin_ns, to_ns=origin_ns + 60 * S, every_ns=S, wanted=lambda _, tag: tag == "t0"
     )
     not_good = [
@@ -317,7 +321,7 @@ def test_damaged_record_is_a_gap_and_no_value_holds_across_it() -> None:
 
 
 def test_query_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch: pytest.MonkeyPatch) -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(300):
         past.put(PUMP, (float(number), 0.0))
@@ -327,7 +331,7 @@ def test_query_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch: pyt
     most, pages, after = 0, 0, ""
     row_count = 0
     while after or not pages:
-        query = Question(
+        query = HistoryQuery(
             wanted=lambda d, t: (d, t) == ("pump", "t9"),
             from_ns=origin_ns,
             to_ns=origin_ns + 300 * S,
@@ -346,7 +350,7 @@ def test_query_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch: pyt
                     most = max(most, past.disk.bytes_read - before)
                 yield
 
-        page = drive(watched(past.historian().ask(query, past.now)))
+        page = complete_page(watched(past.historian().query(query, past.now)))
         row_count += len(page.rows)
         after = page.after
         pages += 1
@@ -356,31 +360,31 @@ def test_query_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch: pyt
 
 
 def test_short_query_over_a_long_history_reads_little() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(2000):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
     total_bytes = sum(segment.size for segment in past.bench.journal._lanes[0].log.segments())
     past.disk.bytes_read = 0
-    rows = past.ask(
+    rows = past.query(
         from_ns=origin_ns + 1000 * S, to_ns=origin_ns + 1003 * S, wanted=lambda _, tag: tag == "t0"
     )
     assert [row.value for row in rows if isinstance(row, Sample)] == [1000.0, 1001.0, 1002.0]
     assert past.disk.bytes_read < 20_000 < total_bytes // 5
     past.disk.bytes_read = 0
-    past.ask(from_ns=origin_ns + 1000 * S, to_ns=origin_ns + 1003 * S, every_ns=S)
+    past.query(from_ns=origin_ns + 1000 * S, to_ns=origin_ns + 1003 * S, every_ns=S)
     assert past.disk.bytes_read < 40_000
 
 
 def test_late_device_events_are_aggregated_at_their_source_time() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     past.wait(100 * S)
     past.put(FAN, (1.0,), source_ns=origin_ns + 80 * S)
     past.put(FAN, (9.0,), source_ns=origin_ns + 20 * S)
     past.wait(20 * S)
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 120 * S, every_ns=60 * S)
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 120 * S, every_ns=60 * S)
     assert [(row.count, row.maximum, row.good) for row in rows if isinstance(row, Bucket)] == [
         (1, 9.0, 0.0), (1, 1.0, pytest.approx(40 / 60)),
     ]  # fmt: skip
@@ -388,7 +392,7 @@ def test_late_device_events_are_aggregated_at_their_source_time() -> None:
 
 def test_query_can_filter_by_recording_time() -> None:
     """Values that were backfilled late are found by recording time, whatever their own timestamps."""
-    past = Past()
+    past = HistoryModel()
     for number in range(200):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
@@ -396,40 +400,40 @@ def test_query_can_filter_by_recording_time() -> None:
     for number in range(20):
         past.put(PUMP, (float(-number),), source_ns=since_ns - (150 - number) * S, columns=(0,))
         past.wait(S)
-    query = Question(
+    query = HistoryQuery(
         wanted=lambda _device, tag: tag == "t0",
         from_ns=since_ns - 145 * S,
         to_ns=since_ns,
         recorded_from_ns=since_ns,
     )
     historian = past.bench.journal.historian()
-    page = drive(historian.ask(query, past.now))
+    page = complete_page(historian.query(query, past.now))
     assert [row.value for row in page.rows if isinstance(row, Sample)] == [float(-n) for n in range(5, 20)]
 
 
 def test_values_thinned_from_a_backlog_are_reported_as_missing() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     past.put(FAN, (1.0,))
     past.wait(30 * S)
     past.put(FAN, (2.0,), missing=7)
     past.wait(30 * S)
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 60 * S)
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 60 * S)
     assert [row.missing for row in rows if isinstance(row, Sample)] == [0, 7]
-    [bucket] = past.ask(from_ns=origin_ns, to_ns=origin_ns + 60 * S, every_ns=60 * S)
+    [bucket] = past.query(from_ns=origin_ns, to_ns=origin_ns + 60 * S, every_ns=60 * S)
     assert isinstance(bucket, Bucket)
     # the value before the second sample is unknown
     assert (bucket.count, bucket.good, bucket.mean) == (2, 0.5, 2.0)
 
 
 def test_records_from_before_the_clock_was_set_are_found_at_their_true_time() -> None:
-    past = Past()
+    past = HistoryModel()
     true_ns = past.clock.wall_ns()
     past.clock.now_wall_ns = 1000 * S  # no battery-backed clock
     past.clock.is_synchronised = lambda: False  # type: ignore[method-assign]  # for this test
     past.put(FAN, (1.0,), time_quality=CLOCK_NOT_SYNCHRONISED)
     past.wait(60 * S)
-    assert [row.time_ns for row in past.ask(from_ns=0, to_ns=2000 * S) if isinstance(row, Sample)] == [
+    assert [row.time_ns for row in past.query(from_ns=0, to_ns=2000 * S) if isinstance(row, Sample)] == [
         1000 * S
     ]
     past.clock.now_wall_ns = true_ns + 60 * S
@@ -437,12 +441,12 @@ def test_records_from_before_the_clock_was_set_are_found_at_their_true_time() ->
     past.bench.journal.maintain()
     past.put(FAN, (2.0,))
     past.wait(60 * S)
-    rows = past.ask(from_ns=true_ns, to_ns=true_ns + 120 * S)
+    rows = past.query(from_ns=true_ns, to_ns=true_ns + 120 * S)
     assert [(row.value, row.time_ns - true_ns) for row in rows if isinstance(row, Sample)] == [
         (1.0, 0), (2.0, 60 * S),
     ]  # fmt: skip
-    assert [row for row in past.ask(from_ns=0, to_ns=2000 * S) if isinstance(row, Sample)] == []
-    means = [row.mean for row in past.ask(from_ns=true_ns, to_ns=true_ns + 120 * S, every_ns=60 * S)]  # type: ignore[union-attr]  # spans
+    assert [row for row in past.query(from_ns=0, to_ns=2000 * S) if isinstance(row, Sample)] == []
+    means = [row.mean for row in past.query(from_ns=true_ns, to_ns=true_ns + 120 * S, every_ns=60 * S)]  # type: ignore[union-attr]  # spans
     assert means == [1.0, 2.0]
 
 
@@ -450,7 +454,7 @@ def test_query_reads_only_what_it_needs_before_and_after_the_clock_is_set(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("gateway.pipeline.journal.segment_index.CHUNK_BYTES", 1000)
-    past = Past()
+    past = HistoryModel()
     true_ns = past.clock.wall_ns()
     past.clock.now_wall_ns = 1000 * S
     past.clock.is_synchronised = lambda: False  # type: ignore[method-assign]  # for this test
@@ -461,11 +465,11 @@ def test_query_reads_only_what_it_needs_before_and_after_the_clock_is_set(
 
     def fan_values(begin_ns: int) -> list[object]:
         past.disk.bytes_read = 0
-        rows = past.ask(from_ns=begin_ns, to_ns=begin_ns + 120 * S)
+        rows = past.query(from_ns=begin_ns, to_ns=begin_ns + 120 * S)
         return [row.value for row in rows if isinstance(row, Sample) and row.point.device == "fan"]
 
     past.disk.bytes_read = 0
-    assert len(past.ask(from_ns=0, to_ns=true_ns + 1000 * 60 * S)) > 1000
+    assert len(past.query(from_ns=0, to_ns=true_ns + 1000 * 60 * S)) > 1000
     total_bytes = past.disk.bytes_read
     assert fan_values(1000 * S + 300 * 60 * S) == [300.0, 301.0]
     assert past.disk.bytes_read < total_bytes // 5
@@ -484,7 +488,7 @@ def test_history_is_the_same_with_and_without_compression(
         "tests.pipeline.journal.historian_model.SETTINGS",
         JournalSettings(segment_bytes=30_000, mark_ms=1000, compression=compression),
     )
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(60):  # many records per commit, so that they are compressed together
         for more in range(20):
@@ -492,16 +496,16 @@ def test_history_is_the_same_with_and_without_compression(
             past.wait(S // 20)
         past.bench.journal.commit()
     for low, high in ((0, 60), (7, 8), (31, 33), (59, 60)):
-        rows = past.ask(from_ns=origin_ns + low * S, to_ns=origin_ns + high * S, limit=17)
+        rows = past.query(from_ns=origin_ns + low * S, to_ns=origin_ns + high * S, limit=17)
         assert rows == past.values(origin_ns + low * S, origin_ns + high * S)
-    for row in past.ask(from_ns=origin_ns + 20 * S, to_ns=origin_ns + 40 * S, every_ns=S):
+    for row in past.query(from_ns=origin_ns + 20 * S, to_ns=origin_ns + 40 * S, every_ns=S):
         assert isinstance(row, Bucket)
         assert row.count == 20
         assert row.good == 1.0
 
 
 def test_compressed_block_returns_only_records_in_range_and_each_once() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for hours in (10, -10, 0):  # the clock is wrong for a while, all within one commit
         for number in range(12):
@@ -509,34 +513,34 @@ def test_compressed_block_returns_only_records_in_range_and_each_once() -> None:
             past.wait(S)
         past.clock.now_wall_ns += hours * 3600 * S
     past.bench.journal.commit()
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 100 * S)
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 100 * S)
     values = [row for row in rows if isinstance(row, Sample)]
     assert len(values) == 24
     assert values == past.values(origin_ns, origin_ns + 100 * S)
 
 
 def test_query_restarts_if_segments_are_deleted_while_it_reads() -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(300):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
-    query = Question(wanted=lambda _, tag: tag == "t0", from_ns=origin_ns, to_ns=origin_ns + 300 * S)
-    pages = past.historian().ask(query, past.now)
+    query = HistoryQuery(wanted=lambda _, tag: tag == "t0", from_ns=origin_ns, to_ns=origin_ns + 300 * S)
+    pages = past.historian().query(query, past.now)
     next(pages)
     next(pages)
     next(pages)
-    past.bench.journal._lanes[N].delete_passed(10)
+    past.bench.journal._lanes[N].delete_delivered(10)
     past.bench.journal.commit()
-    values = [row.value for row in drive(pages).rows if isinstance(row, Sample)]
+    values = [row.value for row in complete_page(pages).rows if isinstance(row, Sample)]
     left = numbers_of(past)
     assert values == left
     assert 0 < len(left) < 300
 
 
-def numbers_of(past: Past) -> list[float]:
+def numbers_of(past: HistoryModel) -> list[float]:
     reader = past.bench.journal.reader(N, (0, 0))
-    return [record.batch.values[0] for record in everything(reader)]  # type: ignore[misc]  # floats
+    return [record.batch.values[0] for record in read_all(reader)]  # type: ignore[misc]  # floats
 
 
 @pytest.mark.parametrize(
@@ -553,16 +557,16 @@ def numbers_of(past: Past) -> list[float]:
     ],
 )
 def test_invalid_query_is_rejected_with_a_reason(words: dict[str, int], said: str) -> None:
-    past = Past()
-    query = Question(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # keywords
+    past = HistoryModel()
+    query = HistoryQuery(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # keywords
     with pytest.raises(HistoryError, match=said):
-        drive(past.historian().ask(query, past.now))
+        complete_page(past.historian().query(query, past.now))
 
 
 def test_segment_of_an_older_version_without_an_index_is_scanned_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    past = Past()
+    past = HistoryModel()
     origin_ns = past.clock.wall_ns()
     for number in range(100):
         past.put(PUMP, (float(number), 0.0))
@@ -570,8 +574,8 @@ def test_segment_of_an_older_version_without_an_index_is_scanned_only_once(
     lane = past.bench.journal._lanes[0]
     for segment in lane.log.segments()[:-1]:
         segment.note = b""
-    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 100 * S, wanted=lambda _, tag: tag == "t0")
+    rows = past.query(from_ns=origin_ns, to_ns=origin_ns + 100 * S, wanted=lambda _, tag: tag == "t0")
     assert [row.value for row in rows if isinstance(row, Sample)] == [float(n) for n in range(100)]
     past.disk.bytes_read = 0
-    past.ask(from_ns=origin_ns, to_ns=origin_ns + S)
+    past.query(from_ns=origin_ns, to_ns=origin_ns + S)
     assert past.disk.bytes_read < 12_000

@@ -13,19 +13,19 @@ from gateway.cli.main import cli
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, UNCERTAIN
-from gateway.pipeline.journal.inspection import LaneView, journal_directory, look
+from gateway.pipeline.journal.inspection import LaneView, inspect_journal, journal_directory
 from gateway.pipeline.journal.reader import Record
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.sample_journal import real_journal
-from tests.pipeline.journal.support import HERE, LAYOUT, Bench, N, ToldClock
+from tests.pipeline.journal.support import JOURNAL_DIR, LAYOUT, Bench, ManualClock, N
 
 
 def contents(disk: FaultyFileSystem) -> dict[Path, bytes]:
     return {path: bytes(inode.content) for path, inode in disk.entries.items()}
 
 
-def normal(disk: FaultyFileSystem) -> LaneView:
-    return next(view for view in look(HERE, disk) if view.priority is N)
+def normal_lane(disk: FaultyFileSystem) -> LaneView:
+    return next(view for view in inspect_journal(JOURNAL_DIR, disk) if view.priority is N)
 
 
 def test_everything_is_read_over_many_segments_and_runs() -> None:
@@ -37,7 +37,7 @@ def test_everything_is_read_over_many_segments_and_runs() -> None:
         expected += [(bench.journal.epoch, seq) for seq in bench.put(40)]
         bench.journal.close()
     before = contents(disk)
-    view = normal(disk)
+    view = normal_lane(disk)
     assert len(view.files) > 3
     assert [record.position for record in view.records(disk)] == expected
     assert [record.position for record in view.records(disk, after=expected[50])] == expected[51:]
@@ -59,7 +59,7 @@ def test_torn_end_and_damaged_middle_are_reported_but_not_repaired() -> None:
     del last.content[-3:]
     first.content[first.content.index(b"\xe9\x67", 700) + 40] ^= 1
     before = contents(disk)
-    view = normal(disk)
+    view = normal_lane(disk)
     read = [record.position[1] for record in view.records(disk)]
     assert view.torn is not None
     assert len(view.damage) == 1
@@ -71,7 +71,7 @@ def test_torn_end_and_damaged_middle_are_reported_but_not_repaired() -> None:
 @pytest.fixture
 def state(tmp_path: Path) -> Path:
     bench = Bench.__new__(Bench)
-    bench.journal, bench.clock, bench.seq = real_journal(tmp_path), ToldClock(), 0
+    bench.journal, bench.clock, bench.seq = real_journal(tmp_path), ManualClock(), 0
     bench.cursor()
     bench.put(20)
     bench.journal.close()

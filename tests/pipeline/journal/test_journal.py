@@ -19,24 +19,24 @@ from gateway.disk.record import OVERHEAD_BYTES
 from gateway.disk.segment import HEADER_BYTES, parse_name
 from gateway.pipeline.journal.codec import RecordType
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
-from gateway.pipeline.journal.journal import Journal, Writing
+from gateway.pipeline.journal.journal import Journal, WriteMode
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem, Inode
-from tests.patience import Limit
 from tests.pipeline.journal.support import (
     DAY_NS,
-    HERE,
+    JOURNAL_DIR,
     LAYOUT,
     SMALL,
     Bench,
+    ManualClock,
     N,
-    ToldClock,
-    again,
-    everything,
     numbers,
     points,
-    up_to,
+    positions_up_to,
+    read_all,
+    reopen,
 )
+from tests.timeouts import Deadline
 
 
 def test_a_backlog_is_delivered_once_in_order_after_a_restart() -> None:
@@ -45,17 +45,17 @@ def test_a_backlog_is_delivered_once_in_order_after_a_restart() -> None:
     first_run.put(50)
     cursor.acknowledge((1, 0), (1, 20))
     first_run.journal.close()
-    second_run = again(first_run)
+    second_run = reopen(first_run)
     cursor = second_run.cursor()
     assert cursor.low == (1, 20)
     records = second_run.backlog(cursor)
-    assert numbers(records) == up_to(1, 50, 21)
+    assert numbers(records) == positions_up_to(1, 50, 21)
     assert all(item.batch.layout is LAYOUT for item in records)
     for item in records:
         cursor.acknowledge(item.after, item.position)
     assert cursor.low == (1, 50)
     second_run.journal.close()
-    third_run = again(second_run)
+    third_run = reopen(second_run)
     assert third_run.backlog(third_run.cursor()) == []
     assert third_run.recovery.messages == ()
 
@@ -64,7 +64,7 @@ def test_each_run_has_a_new_epoch_and_rejects_invalid_positions() -> None:
     first_run = Bench(FaultyFileSystem())
     first_run.put(1)
     first_run.journal.close()
-    second_run = again(first_run)
+    second_run = reopen(first_run)
     assert (first_run.journal.epoch, second_run.journal.epoch) == (1, 2)
     assert second_run.journal.end(N) == (2, 0)
     for epoch, seq in ((1, 2), (3, 1), (2, 0)):
@@ -80,10 +80,10 @@ def test_lost_epoch_file_never_causes_an_epoch_to_be_reused(damage: str) -> None
     for _ in range(4):
         bench.put(3)
         bench.journal.close()
-        bench = again(bench)
+        bench = reopen(bench)
     assert bench.journal.epoch == 5
     bench.journal.close()
-    disk, path = bench.disk, HERE / "epoch"
+    disk, path = bench.disk, JOURNAL_DIR / "epoch"
     assert isinstance(disk, FaultyFileSystem)
     content = bytes(disk.entries[path].content)
     if damage == "gone":
@@ -91,24 +91,24 @@ def test_lost_epoch_file_never_causes_an_epoch_to_be_reused(damage: str) -> None
     else:
         new = {"zeros": bytes(8192), "one slot": bytes(4096) + content[4096:], "junk": content[:7]}[damage]
         disk.entries[path] = Inode(new)
-    after = again(bench)
+    after = reopen(bench)
     assert after.journal.epoch == 6
-    assert again(after).journal.epoch == 7
+    assert reopen(after).journal.epoch == 7
     if damage != "one slot":
         assert "using the log's epoch" in after.recovery.messages[0]
 
 
 def test_epoch_file_alone_prevents_epoch_reuse_when_the_log_is_lost() -> None:
-    bench = again(again(Bench(FaultyFileSystem())))
+    bench = reopen(reopen(Bench(FaultyFileSystem())))
     assert isinstance(bench.disk, FaultyFileSystem)
-    bench.disk.entries = {HERE / "epoch": bench.disk.entries[HERE / "epoch"]}
-    assert again(bench).journal.epoch == 4
+    bench.disk.entries = {JOURNAL_DIR / "epoch": bench.disk.entries[JOURNAL_DIR / "epoch"]}
+    assert reopen(bench).journal.epoch == 4
 
 
 def test_a_first_epoch_can_be_given_for_a_new_disk_only() -> None:
     first_run = Bench(FaultyFileSystem(), first_epoch=1000)
     assert first_run.journal.epoch == 1000
-    assert again(first_run, first_epoch=5000).journal.epoch == 1001
+    assert reopen(first_run, first_epoch=5000).journal.epoch == 1001
 
 
 def test_start_on_a_full_disk_gets_an_epoch_and_writes_once_space_is_free() -> None:
@@ -118,17 +118,17 @@ def test_start_on_a_full_disk_gets_an_epoch_and_writes_once_space_is_free() -> N
     first_run.journal.close()
     assert isinstance(first_run.disk, FaultyFileSystem)
     first_run.disk.room = 0
-    second_run = again(first_run)
+    second_run = reopen(first_run)
     cursor = second_run.cursor()
     assert second_run.journal.epoch == 2
     second_run.put(2)
     assert second_run.journal.is_blocked()
     assert second_run.journal.is_full
-    assert numbers(second_run.backlog(cursor)) == up_to(1, 3)
+    assert numbers(second_run.backlog(cursor)) == positions_up_to(1, 3)
     first_run.disk.room = None
     assert second_run.journal.commit()
     assert not second_run.journal.is_blocked()
-    assert numbers(second_run.backlog(cursor)) == up_to(1, 3) + up_to(2, 2)
+    assert numbers(second_run.backlog(cursor)) == positions_up_to(1, 3) + positions_up_to(2, 2)
 
 
 def test_removed_points_drain_under_the_definition_they_were_recorded_with() -> None:
@@ -137,11 +137,11 @@ def test_removed_points_drain_under_the_definition_they_were_recorded_with() -> 
     first_run.put(3)
     first_run.journal.close()
     changed = Layout(device="d", scan="fast", points=points(3), attributes={"site": "north"})
-    second_run = again(first_run, config_version="v2", layouts=(changed,))
+    second_run = reopen(first_run, config_version="v2", layouts=(changed,))
     cursor = second_run.cursor()
     second_run.put(3, layout=changed)
     records = second_run.backlog(cursor)
-    assert numbers(records) == up_to(1, 3) + up_to(2, 3)
+    assert numbers(records) == positions_up_to(1, 3) + positions_up_to(2, 3)
     old, new = records[0], records[-1]
     assert (old.config_version, new.config_version) == ("v1", "v2")
     assert new.batch.layout is changed
@@ -157,14 +157,14 @@ def test_streams_are_separate_and_acknowledgements_span_other_streams() -> None:
         bench.put(1, stream="a")
         bench.put(2, stream="b")
     assert numbers(bench.backlog(cursor_a)) == [(1, seq) for seq in range(1, 91, 3)]
-    assert numbers(bench.backlog(cursor_ab)) == up_to(1, 90)
+    assert numbers(bench.backlog(cursor_ab)) == positions_up_to(1, 90)
     reader = bench.journal.reader(cursor_a, cursor_a.low)
-    for item in everything(reader):
+    for item in read_all(reader):
         assert item.stream == "a"
         cursor_a.acknowledge(item.after, item.position)
-    cursor_a.acknowledge(*reader.scanned())
+    cursor_a.acknowledge(*reader.skipped_range())
     assert cursor_a.low == (1, 90)
-    assert len(everything(bench.journal.reader(N, (1, 45)))) == 45
+    assert len(read_all(bench.journal.reader(N, (1, 45)))) == 45
 
 
 def test_lanes_are_separate() -> None:
@@ -186,10 +186,10 @@ def test_damage_in_the_middle_is_counted_and_the_rest_delivered() -> None:
     victim = sorted(path for path in first_run.disk.entries if path.suffix == ".log")[1]
     content = first_run.disk.entries[victim].content
     content[len(content) // 2] ^= 0x10
-    second_run = again(first_run)
+    second_run = reopen(first_run)
     cursor = second_run.cursor()
     positions = numbers(second_run.backlog(cursor))
-    lost = [position for position in up_to(1, 60) if position not in positions]
+    lost = [position for position in positions_up_to(1, 60) if position not in positions]
     assert len(lost) == 1
     stats = second_run.journal.stats()
     assert stats.quarantined_ranges == 1
@@ -210,7 +210,7 @@ def test_records_whose_definition_is_damaged_are_quarantined_never_guessed() -> 
     path = next(path for path in first_run.disk.entries if path.suffix == ".log")
     content = first_run.disk.entries[path].content
     content[content.find(b"rpm")] ^= 1
-    second_run = again(first_run, settings=JournalSettings())
+    second_run = reopen(first_run, settings=JournalSettings())
     second_run.put(2)
     assert numbers(second_run.backlog(second_run.cursor())) == [(2, 1), (2, 2)]
     reasons = [str(damage) for damage in second_run.journal.stats().quarantined]
@@ -236,8 +236,8 @@ def test_a_new_cursor_whose_first_save_is_damaged_does_not_lose_its_start() -> N
     assert isinstance(first_run.disk, FaultyFileSystem)
     inode, entry = saves(first_run.disk)[-1]
     inode.content[entry.end - 1] ^= 1
-    second_run = again(first_run, settings=JournalSettings())
-    assert set(up_to(1, 10, 6)) <= set(numbers(second_run.backlog(second_run.cursor("late"))))
+    second_run = reopen(first_run, settings=JournalSettings())
+    assert set(positions_up_to(1, 10, 6)) <= set(numbers(second_run.backlog(second_run.cursor("late"))))
 
 
 def test_everything_is_redelivered_if_the_cursors_are_lost() -> None:
@@ -249,10 +249,10 @@ def test_everything_is_redelivered_if_the_cursors_are_lost() -> None:
     assert isinstance(first_run.disk, FaultyFileSystem)
     for inode, entry in saves(first_run.disk):
         inode.content[entry.end - 1] ^= 1
-    second_run = again(first_run, settings=JournalSettings())
+    second_run = reopen(first_run, settings=JournalSettings())
     assert second_run.recovery.lanes[0].is_cursors_lost
     assert "delivered again" in second_run.recovery.messages[-1]
-    assert numbers(second_run.backlog(second_run.cursor())) == up_to(1, 5)
+    assert numbers(second_run.backlog(second_run.cursor())) == positions_up_to(1, 5)
 
 
 def test_append_after_a_disk_failure_raises_with_the_reason() -> None:
@@ -273,15 +273,15 @@ def test_append_after_a_disk_failure_raises_with_the_reason() -> None:
 def test_failure_callback_is_called_once() -> None:
     disk, failures = FaultyFileSystem(), []
     journal = Journal(
-        HERE,
+        JOURNAL_DIR,
         filesystem=disk,
         lanes=(N,),
         config_version="v1",
         notify=lambda call: call(),
-        clock=ToldClock(),
+        clock=ManualClock(),
         on_failure=failures.append,
         boot_id="boot-1",
-        writing=Writing.CALLER,
+        writing=WriteMode.CALLER,
     )
     journal.open()
     disk.write_error = errno.EROFS
@@ -315,7 +315,7 @@ def test_opening_a_large_backlog_reads_only_footers_and_the_last_segment() -> No
     assert isinstance(disk, FaultyFileSystem)
     files = len([path for path in disk.entries if path.suffix == ".log"])
     disk.reads = 0
-    second_run = again(first_run)
+    second_run = reopen(first_run)
     assert files >= 150
     assert disk.reads <= files + 10  # one for each footer
     assert second_run.recovery.lanes[0].end == (1, 3000)
@@ -333,7 +333,7 @@ class Run:
             settings=settings,
             config_version="v1",
             notify=lambda call: call(),
-            clock=ToldClock(),
+            clock=ManualClock(),
             boot_id="boot-1",
         )
         self.journal.open()
@@ -351,8 +351,8 @@ def test_concurrent_reader_sees_every_committed_record_once_in_order(tmp_path: P
 
     def follow() -> None:
         reader = run.journal.reader(cursor, cursor.low)
-        limit = Limit(30)
-        while len(positions) < count and not limit.passed():
+        limit = Deadline(30)
+        while len(positions) < count and not limit.has_expired():
             positions.extend(numbers(reader.read(3000)))
         reader.close()
 
@@ -362,7 +362,7 @@ def test_concurrent_reader_sees_every_committed_record_once_in_order(tmp_path: P
         batch = Batch(layout=LAYOUT, values=(seq, 1), received_ns=seq, epoch=1, seq=seq)
         run.journal.append(batch, lane=N, stream="a")
     thread.join()
-    assert positions == up_to(1, count)
+    assert positions == positions_up_to(1, count)
     cursor.acknowledge((1, 0), (1, count))
     run.journal.maintain()
     run.journal.close()
@@ -384,7 +384,7 @@ def test_append_all_stores_the_same_as_separate_appends(together: int) -> None:
         receipt = several.journal.append_all(batches[first : first + together], lane=N)
         several.journal.commit()
         assert receipt.is_committed()
-    assert numbers(everything(several.journal.reader(N, (0, 0)))) == up_to(1, 200)
+    assert numbers(read_all(several.journal.reader(N, (0, 0)))) == positions_up_to(1, 200)
     expected, other = (
         [(segment.after, segment.last, segment.size) for segment in bench.journal.segments(N)]
         for bench in (alone, several)
@@ -401,7 +401,7 @@ def test_closed_reader_resumes_at_its_position() -> None:
     while not reader.is_at_end:
         positions += numbers(reader.read(OVERHEAD_BYTES * 4))
         reader.close()
-    assert positions == up_to(1, 40)
+    assert positions == positions_up_to(1, 40)
 
 
 def test_small_settings_have_the_assumed_mark_size() -> None:

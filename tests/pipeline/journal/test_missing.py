@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from gateway.core.history import Question
+from gateway.core.history import HistoryQuery
 from gateway.core.point import Priority
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.historian import RunningEpoch
-from gateway.pipeline.journal.inspection import look
-from gateway.pipeline.journal.inventory import Missing
+from gateway.pipeline.journal.inspection import inspect_journal
+from gateway.pipeline.journal.inventory import MissingRange
 from tests.disk.faulty import FaultyFileSystem, Inode
-from tests.pipeline.journal.support import HERE, SECOND_NS, Bench, N, numbers
+from tests.pipeline.journal.support import JOURNAL_DIR, SECOND_NS, Bench, N, numbers
 
 Files = list[Path]
 STREAMS = "ab"
@@ -43,7 +43,7 @@ def segments(disk: FaultyFileSystem) -> Files:
     return sorted(path for path in disk.entries if path.suffix == ".log")
 
 
-def reopened(disk: FaultyFileSystem) -> tuple[Bench, list[Missing]]:
+def reopen(disk: FaultyFileSystem) -> tuple[Bench, list[MissingRange]]:
     bench = Bench(disk)
     return bench, [entry for lane in bench.recovery.lanes for entry in lane.missing]
 
@@ -80,7 +80,7 @@ def test_missing_records_are_reported_and_counted(
     before = fill(disk, is_closed=is_closed)
     assert len(segments(disk)) >= 4
     harm(disk)
-    bench, missing = reopened(disk)
+    bench, missing = reopen(disk)
     left = numbers(bench.backlog(cursor := bench.cursor("c", streams="a")))
     lost = {(1, seq) for seq in range(1, before.seq + 1, 2)} - set(left)
     assert lost
@@ -98,7 +98,7 @@ def test_missing_records_are_reported_and_counted(
     assert all(entry.name in line for entry, line in zip(missing, messages, strict=True))
     bench.put(40)
     bench.journal.close()
-    restarted, missing = reopened(disk)
+    restarted, missing = reopen(disk)
     assert not missing  # it is reported only once
     cursor = restarted.cursor("c", streams="a")
     assert cursor.dropped == len(lost)
@@ -116,7 +116,7 @@ def test_an_older_copy_of_all_files_of_a_lane_is_noticed() -> None:
     remove_all(disk)
     for path, content in copy.items():
         disk.entries[path] = Inode(content)
-    after, missing = reopened(disk)
+    after, missing = reopen(disk)
     assert sum(entry.count_of("a") for entry in missing) == 50
     cursor = after.cursor("c", streams="a")
     assert len(after.backlog(cursor)) == 5
@@ -132,7 +132,7 @@ def test_missing_file_with_only_delivered_records_counts_as_no_drop() -> None:
     cursor.acknowledge((1, 0), (1, 60))
     bench.journal.close()
     remove(1)(disk)
-    after, missing = reopened(disk)
+    after, missing = reopen(disk)
     assert [entry.reason for entry in missing] == ["the file is missing"]
     assert after.cursor("c", streams="a").dropped == 0
 
@@ -142,7 +142,7 @@ def test_deliberately_deleted_segments_are_not_reported_as_missing(seed: int) ->
     disk, chance = FaultyFileSystem(seed), random.Random(seed)
     last = (0, 0)
     for _ in range(5):
-        bench, missing = reopened(disk)
+        bench, missing = reopen(disk)
         assert not missing
         cursor = bench.cursor("c", streams="a")
         for _ in range(chance.randrange(80)):
@@ -170,7 +170,7 @@ def test_a_run_of_an_older_version_in_between_raises_no_alarm() -> None:
     fill(fresh)
     for path in contents:  # an older version leaves the inventory of the previous run unchanged
         disk.entries[path] = fresh.entries[path]
-    _, missing = reopened(disk)
+    _, missing = reopen(disk)
     assert not missing
 
 
@@ -180,12 +180,12 @@ def test_without_an_inventory_a_gap_between_two_files_is_noticed_once() -> None:
     for path in [path for path in disk.entries if path.name.startswith("normal.")]:
         del disk.entries[path]
     remove(1)(disk)
-    bench, missing = reopened(disk)
+    bench, missing = reopen(disk)
     assert len(missing) == 1
     assert missing[0].records is None
     assert bench.cursor("c", streams="a").dropped == 1
     bench.journal.close()
-    assert not reopened(disk)[1]
+    assert not reopen(disk)[1]
 
 
 def test_deletion_on_a_full_disk_raises_no_alarm_later() -> None:
@@ -199,7 +199,7 @@ def test_deletion_on_a_full_disk_raises_no_alarm_later() -> None:
     bench.journal.maintain()
     bench.journal.commit()
     assert (disk.room or 0) > 0
-    _, missing = reopened(disk)
+    _, missing = reopen(disk)
     assert not missing
 
 
@@ -207,7 +207,7 @@ def test_inspection_reports_missing_files() -> None:
     disk = FaultyFileSystem()
     fill(disk)
     remove(1)(disk)
-    view = next(view for view in look(HERE, disk) if view.priority is Priority.NORMAL)
+    view = next(view for view in inspect_journal(JOURNAL_DIR, disk) if view.priority is Priority.NORMAL)
     assert [entry.reason for entry in view.missing] == ["the file is missing"]
 
 
@@ -221,8 +221,8 @@ def test_history_reports_a_gap_for_a_missing_file() -> None:
     before.journal.close()
     remove(1)(disk)
     bench = Bench(disk)
-    query = Question(wanted=lambda device, tag: tag == "t0", from_ns=0, to_ns=1 << 62)
-    pages = bench.journal.historian().ask(query, RunningEpoch(before.clock.now_wall_ns, 2))
+    query = HistoryQuery(wanted=lambda device, tag: tag == "t0", from_ns=0, to_ns=1 << 62)
+    pages = bench.journal.historian().query(query, RunningEpoch(before.clock.now_wall_ns, 2))
     try:
         while True:
             next(pages)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.core.history import Question
+from gateway.core.history import HistoryQuery
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.journal.historian import RunningEpoch
@@ -15,13 +15,13 @@ from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
-from tests.pipeline.journal.historian_model import drive
-from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N, everything, numbers
+from tests.pipeline.journal.historian_model import complete_page
+from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N, numbers, read_all
 
 SETTINGS = JournalSettings(segment_bytes=1600, cursor_save_ms=1000, mark_ms=1000)
 
 
-class Keeping(Bench):
+class HistoryBench(Bench):
     """A bench whose journal keeps history."""
 
     def __init__(self, disk: FaultyFileSystem, *, keep_ns: int, max_bytes: int, **more: object) -> None:
@@ -34,17 +34,17 @@ class Keeping(Bench):
             patch.setattr(Journal, "__init__", init)
             super().__init__(disk, settings=SETTINGS, **more)  # type: ignore[arg-type]  # passed on
 
-    def live(self, seconds: int) -> None:
+    def run_for(self, seconds: int) -> None:
         """Each second, put one record, deliver it and run the journal's maintenance."""
         for _ in range(seconds):
             self.clock.now_ns += SECOND_NS
             self.clock.now_wall_ns += SECOND_NS
             self.put()
             for cursor in self.journal._lanes[N].cursors.values():
-                cursor.pass_by(self.journal.end(N))
-            self.care()
+                cursor.skip_to(self.journal.end(N))
+            self.maintain()
 
-    def care(self) -> None:
+    def maintain(self) -> None:
         self.journal.maintain()
         self.journal.commit()
 
@@ -55,7 +55,7 @@ class Keeping(Bench):
         return stats
 
     def oldest(self) -> int:
-        return numbers(everything(self.journal.reader(N, (0, 0))))[0][1]
+        return numbers(read_all(self.journal.reader(N, (0, 0))))[0][1]
 
 
 def on_disk(disk: FaultyFileSystem) -> int:
@@ -63,11 +63,11 @@ def on_disk(disk: FaultyFileSystem) -> int:
 
 
 def test_delivered_records_are_retained_until_they_are_too_old() -> None:
-    bench = Keeping(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
+    bench = HistoryBench(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
     bench.cursor()
-    bench.live(90)
+    bench.run_for(90)
     assert bench.oldest() == 1
-    bench.live(300)
+    bench.run_for(300)
     oldest = bench.oldest()
     # segments span several seconds and are deleted whole, never too early
     assert 390 - 100 - 20 <= oldest <= 390 - 100
@@ -76,40 +76,40 @@ def test_delivered_records_are_retained_until_they_are_too_old() -> None:
 
 
 def test_segment_of_unknown_age_does_not_block_deletion_of_others() -> None:
-    bench = Keeping(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
-    bench.live(90)
+    bench = HistoryBench(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
+    bench.run_for(90)
     bench.journal._lanes[N].log.segments()[1].note = b""
-    bench.live(300)
+    bench.run_for(300)
     assert bench.oldest() >= 390 - 100 - 20
 
 
 def test_clock_steps_and_downtime_delete_nothing() -> None:
     disk = FaultyFileSystem()
-    bench = Keeping(disk, keep_ns=1000 * SECOND_NS, max_bytes=1 << 30)
-    bench.live(50)
+    bench = HistoryBench(disk, keep_ns=1000 * SECOND_NS, max_bytes=1 << 30)
+    bench.run_for(50)
     for step_ns in (400 * DAY_NS, -800 * DAY_NS, -bench.clock.now_wall_ns):
         bench.clock.now_wall_ns += step_ns
-        bench.live(5)
+        bench.run_for(5)
     assert bench.oldest() == 1
     bench.journal.close()
     bench.clock.now_wall_ns += 4000 * DAY_NS  # switched off for years
     bench.clock.now_ns = SECOND_NS
-    restarted = Keeping(
+    restarted = HistoryBench(
         disk, keep_ns=1000 * SECOND_NS, max_bytes=1 << 30, clock=bench.clock, boot_id="boot-2"
     )
-    restarted.live(50)
+    restarted.run_for(50)
     assert restarted.oldest() == 1
-    restarted.live(1000)
+    restarted.run_for(1000)
     assert restarted.oldest() > 1
 
 
 @reaches("gateway.config.journal.HistorySection.max_bytes")
 def test_history_stays_within_max_bytes() -> None:
     disk = FaultyFileSystem()
-    bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)
     bench.cursor()
     for _ in range(10):
-        bench.live(60)
+        bench.run_for(60)
         assert on_disk(disk) <= 20_000 + 2 * 1600
     assert on_disk(disk) >= 15_000
     assert bench.history.deleted_segments > 0
@@ -119,13 +119,13 @@ def test_history_stays_within_max_bytes() -> None:
 
 def test_backlog_displaces_history_and_loses_nothing() -> None:
     disk = FaultyFileSystem()
-    bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)
     cursor = bench.cursor()
-    bench.live(100)
+    bench.run_for(100)
     low = cursor.low
     for _ in range(400):  # the uplink is offline
         bench.put()
-        bench.care()
+        bench.maintain()
     assert on_disk(disk) > 30_000
     assert cursor.low == low
     assert cursor.dropped == 0
@@ -135,15 +135,15 @@ def test_backlog_displaces_history_and_loses_nothing() -> None:
 
 def test_low_disk_space_deletes_history_first_and_logs_it(caplog: pytest.LogCaptureFixture) -> None:
     disk = FaultyFileSystem()
-    bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     cursor = bench.cursor()
     disk.room = 60_000
-    bench.live(300)
+    bench.run_for(300)
     low = cursor.low
     for _ in range(400):  # offline; the disk cannot hold both this backlog and the history
         bench.put()
         assert not bench.journal.is_full  # history was deleted before the disk filled up
-        bench.care()
+        bench.maintain()
     assert bench.history.gave_way_segments > 0
     assert bench.history.gave_way_bytes > 0
     assert cursor.low == low
@@ -158,12 +158,12 @@ def test_suddenly_full_disk_gets_space_by_deleting_history(
     disk = FaultyFileSystem()
     if not is_told:  # for example a quota: free space is reported but cannot be used
         monkeypatch.setattr(disk, "free_bytes", lambda _directory: 1 << 40)
-    bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
-    bench.live(300)
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench.run_for(300)
     disk.room = 0  # another process filled the disk
     bench.put()
     assert bench.journal.is_full
-    bench.care()
+    bench.maintain()
     bench.journal.commit()
     assert not bench.journal.is_full
     assert bench.history.gave_way_segments > 0
@@ -171,25 +171,25 @@ def test_suddenly_full_disk_gets_space_by_deleting_history(
 
 def test_thinning_spares_delivered_history_and_counts_removed_values() -> None:
     disk = FaultyFileSystem()
-    bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     cursor = bench.cursor(full=OverflowPolicy.THIN, max_bytes=20_000)
-    bench.live(200)
+    bench.run_for(200)
     assert cursor.low == (1, 200)
     for _ in range(600):  # the uplink is offline
         bench.clock.now_ns += SECOND_NS
         bench.clock.now_wall_ns += SECOND_NS
         bench.put()
-        bench.care()
-    left = everything(bench.journal.reader(N, (0, 0)))
+        bench.maintain()
+    left = read_all(bench.journal.reader(N, (0, 0)))
     assert numbers([record for record in left if record.position <= (1, 200)]) == [
         (1, seq) for seq in range(1, 201)
     ]
     assert len(left) < 700
-    pages = bench.journal.historian().ask(
-        Question(wanted=lambda _, tag: tag == "t0", from_ns=0, to_ns=1 << 62, limit=10_000),
+    pages = bench.journal.historian().query(
+        HistoryQuery(wanted=lambda _, tag: tag == "t0", from_ns=0, to_ns=1 << 62, limit=10_000),
         RunningEpoch(bench.clock.wall_ns(), bench.journal.epoch),
     )
-    rows = [row for row in drive(pages).rows if isinstance(row, Sample)]
+    rows = [row for row in complete_page(pages).rows if isinstance(row, Sample)]
     assert [row.value for row in rows] == [record.batch.values[0] for record in left]
     assert sum(1 + row.missing for row in rows) == 800  # each value is present or counted
 
@@ -199,7 +199,7 @@ def test_without_retention_segments_are_deleted_once_delivered() -> None:
     bench = Bench(disk, settings=SETTINGS)
     cursor = bench.cursor()
     bench.put(200)
-    cursor.pass_by(bench.journal.end(N))
+    cursor.skip_to(bench.journal.end(N))
     bench.journal.maintain()
     bench.journal.commit()
     assert on_disk(disk) < 2 * 1600
@@ -209,25 +209,25 @@ def test_without_retention_segments_are_deleted_once_delivered() -> None:
 @pytest.mark.long
 def test_a_start_with_a_long_history_reads_no_sealed_segment() -> None:
     disk = FaultyFileSystem()
-    bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     bench.cursor()
-    bench.live(1500)
+    bench.run_for(1500)
     bench.journal.close()
     files = sum(path.suffix == ".log" for path in disk.entries)
     assert files > 100
     disk.reads = disk.bytes_read = 0
-    restarted = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30, clock=bench.clock)
+    restarted = HistoryBench(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30, clock=bench.clock)
     restarted.cursor()
     assert disk.reads <= files + 10  # one for each footer
     disk.reads = 0
-    restarted.live(1)
+    restarted.run_for(1)
     assert disk.reads == 0  # and none before the first live value
     assert restarted.oldest() == 1
 
 
 def test_memory_does_not_grow_with_the_length_of_history() -> None:
-    bench = Keeping(FaultyFileSystem(), keep_ns=365 * DAY_NS, max_bytes=1 << 30)
+    bench = HistoryBench(FaultyFileSystem(), keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     bench.cursor()
-    bench.live(500)
+    bench.run_for(500)
     assert len(bench.journal._lanes[N]._marks) < 5
-    assert len(bench.journal._lanes[N].places._builders) <= 2
+    assert len(bench.journal._lanes[N].segment_indexes._builders) <= 2

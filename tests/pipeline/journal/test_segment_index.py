@@ -10,10 +10,15 @@ from gateway.core.batch import Batch
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START
 from gateway.pipeline.journal import segment_index
 from gateway.pipeline.journal.boots import Boots
-from gateway.pipeline.journal.segment_index import ANY_TIME, SegmentIndexBuilder, times_and_doubt, value_times
+from gateway.pipeline.journal.segment_index import (
+    ANY_TIME,
+    SegmentIndexBuilder,
+    span_and_undated_times,
+    value_times,
+)
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
-from tests.pipeline.journal.support import LAYOUT, SECOND_NS, Bench, N, everything, numbers
+from tests.pipeline.journal.support import LAYOUT, SECOND_NS, Bench, N, numbers, read_all
 
 BIG = JournalSettings(segment_bytes=200_000)
 
@@ -40,31 +45,31 @@ def written(*, runs: int = 2, records: int = 3000) -> tuple[Bench, FaultyFileSys
 def test_reader_from_any_position_reads_the_same_as_from_the_start(where: tuple[int, int]) -> None:
     bench, disk = written()
     bench.journal._lanes[N].keeps_history = True
-    every = numbers(everything(bench.journal.reader(N, (0, 0))))
+    every = numbers(read_all(bench.journal.reader(N, (0, 0))))
     disk.bytes_read = 0
     reader = bench.journal.reader(N, where)
     first = reader.read(4096)
     assert numbers(first)[0] == next(position for position in every if position > where)
     assert disk.bytes_read < 6 * 4096  # a chunk, its definitions, and not the segment from its start
-    assert numbers(first + everything(reader)) == [position for position in every if position > where]
+    assert numbers(first + read_all(reader)) == [position for position in every if position > where]
     assert {record.stream for record in first} == {"a"}
 
 
 def test_segment_without_an_index_is_read_from_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
     bench, _ = written()
-    monkeypatch.setattr(bench.journal._lanes[N].places, "of", lambda _segment: None)
-    assert numbers(everything(bench.journal.reader(N, (2, 1500)))) == [(2, seq) for seq in range(1501, 3001)]
+    monkeypatch.setattr(bench.journal._lanes[N].segment_indexes, "for_segment", lambda _segment: None)
+    assert numbers(read_all(bench.journal.reader(N, (2, 1500)))) == [(2, seq) for seq in range(1501, 3001)]
 
 
 def test_damage_at_the_seek_position_loses_only_that_record() -> None:
     bench, disk = written(runs=1)
     lane = bench.journal._lanes[N]
     segment = lane.log.segments()[0]
-    index = lane.places.of(segment)
+    index = lane.segment_indexes.for_segment(segment)
     assert index is not None
     chunk = index.chunks[5]
     disk.entries[segment.path].content[chunk.offset + 50] ^= 1
-    positions = numbers(everything(bench.journal.reader(N, chunk.after)))
+    positions = numbers(read_all(bench.journal.reader(N, chunk.after)))
     lost = (1, chunk.after[1] + 1)
     assert positions == [(1, seq) for seq in range(chunk.after[1] + 2, 3001)]
     [damage] = bench.journal.stats().quarantined
@@ -76,12 +81,14 @@ def test_every_value_lies_in_the_time_range_of_its_chunk() -> None:
     bench, _ = written()
     lane = bench.journal._lanes[N]
     for segment in lane.log.segments():
-        index = lane.places.of(segment)
+        index = lane.segment_indexes.for_segment(segment)
         assert index is not None
         assert len(index.chunks) >= segment.size // 8192
         for chunk in index.chunks:
             assert chunk.low_ns <= bench.clock.wall_ns() <= chunk.high_ns
-    runs = [run.epoch for segment in lane.log.segments() for run in lane.places.of(segment).runs]  # type: ignore[union-attr]  # seen above
+    runs = [
+        run.epoch for segment in lane.log.segments() for run in lane.segment_indexes.for_segment(segment).runs
+    ]  # type: ignore[union-attr]  # seen above
     assert sorted(set(runs)) == [1, 2]
 
 
@@ -122,7 +129,7 @@ def test_batches_added_together_are_indexed_as_if_added_separately(
         for seq, (received_ns, monotonic_ns, source, quality) in enumerate(batches, 1)
     ]  # fmt: skip
     for batch in built:
-        span, uncertain = times_and_doubt(
+        span, uncertain = span_and_undated_times(
             batch.source_time_ns, batch.time_quality, batch.received_ns, batch.monotonic_ns, 3
         )
         alone.add_batch(100, (3, 0), span, 3, batch.received_ns, uncertain)
@@ -141,22 +148,22 @@ def test_batches_added_together_are_indexed_as_if_added_separately(
 def test_chunk_range_covers_the_corrected_time_of_an_uncertain_value(
     rows: list[tuple[int | None, int]], is_each: bool, monotonic_ns: int, is_anchored: bool
 ) -> None:
-    """Check one batch after `Boots.date` has corrected it."""
+    """Check one batch after `Boots.correct_time` has corrected it."""
     sources, qualities = tuple([time for time, _ in rows]), tuple([flags for _, flags in rows])
     source, quality = (sources, qualities) if is_each else (sources[0], qualities[0])
     batch = Batch(
         layout=LAYOUT, values=(1,) * len(rows), received_ns=7000, monotonic_ns=monotonic_ns, epoch=3,
         source_time_ns=source, time_quality=quality,
     )  # fmt: skip
-    span, uncertain = times_and_doubt(source, quality, 7000, monotonic_ns, 3)
+    span, uncertain = span_and_undated_times(source, quality, 7000, monotonic_ns, 3)
     builder = SegmentIndexBuilder()
     builder.add_batch(0, (3, 0), span, 3, 7000, uncertain)
     boots = Boots()
-    boots.begin("b", 3)
+    boots.start_epoch("b", 3)
     if is_anchored:
         boots.anchor("b", monotonic_ns=100, wall_ns=10**9)
-    [chunk] = builder.build().dated(boots.started_ns).chunks
-    boots.date(batch)
+    [chunk] = builder.build().with_corrected_times(boots.started_ns).chunks
+    boots.correct_time(batch)
     received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
     times = batch.source_time_ns if isinstance(batch.source_time_ns, tuple) else (batch.source_time_ns,)
     for time in times:

@@ -15,17 +15,17 @@ from gateway.core.time_functions import FUNCTIONS, FunctionCall, Times
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.report import ReportOn
 from gateway.pipeline.journal.historian import HistoryError
-from tests.pipeline.journal.historian_model import FAN, A, Past
+from tests.pipeline.journal.historian_model import FAN, A, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S
-from tests.pipeline.plan.virtual_rig import SITE, compiled
+from tests.pipeline.plan.virtual_rig import SITE, compile_config
 
 
-def spans(past: Past, start_ns: int, every_s: int, **more: Any) -> list[Any]:
-    return past.ask(from_ns=start_ns, to_ns=past.clock.wall_ns(), every_ns=every_s * S, **more)
+def spans(past: HistoryModel, start_ns: int, every_s: int, **more: Any) -> list[Any]:
+    return past.query(from_ns=start_ns, to_ns=past.clock.wall_ns(), every_ns=every_s * S, **more)
 
 
 def test_pages_of_local_days() -> None:
-    past, calendar = Past(), Calendar(Every("day"), ZoneInfo("Europe/Berlin"))
+    past, calendar = HistoryModel(), Calendar(Every("day"), ZoneInfo("Europe/Berlin"))
     start_ns = past.clock.wall_ns()
     past.put(FAN, (7.0,))
     past.wait(366 * 86_400 * S)
@@ -36,7 +36,7 @@ def test_pages_of_local_days() -> None:
 
 
 def test_a_counter_continues_from_before_a_restart_and_the_query() -> None:
-    past = Past()
+    past = HistoryModel()
     past.put(FAN, (10.0,))
     past.wait(S)
     past.restart(100 * S)
@@ -48,7 +48,7 @@ def test_a_counter_continues_from_before_a_restart_and_the_query() -> None:
 
 
 def test_a_window_gets_the_level_of_a_counter_from_before_a_crash() -> None:
-    past, delta = Past(), FUNCTIONS["delta"]
+    past, delta = HistoryModel(), FUNCTIONS["delta"]
     past.put(FAN, (10.0,))
     past.wait(S)
     past.restart(100 * S)
@@ -62,7 +62,7 @@ def test_a_window_gets_the_level_of_a_counter_from_before_a_crash() -> None:
 def test_time_that_the_clock_skipped_is_not_good_on_any_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.pipeline.journal.segment_index.CHUNK_BYTES", 1)
     monkeypatch.setattr("gateway.disk.segment._PACKED_STEP_BYTES", 1)
-    past = Past()
+    past = HistoryModel()
     start_ns = past.clock.wall_ns()
     past.put(FAN, (1.0,))
     past.wait(2 * S)
@@ -72,7 +72,7 @@ def test_time_that_the_clock_skipped_is_not_good_on_any_page(monkeypatch: pytest
 
 
 def test_buffered_events_that_arrive_late_fill_the_gap() -> None:
-    past = Past()
+    past = HistoryModel()
     start_ns = past.clock.wall_ns()
     past.put(FAN, (0.0,))
     past.wait(10 * S)
@@ -100,7 +100,7 @@ def test_buffered_events_that_arrive_late_fill_the_gap() -> None:
 
 @pytest.mark.parametrize("name", ["share", "hours", "starts"])
 def test_a_boolean_function_is_rejected_for_a_number(name: str) -> None:
-    past = Past()
+    past = HistoryModel()
     start_ns = past.clock.wall_ns()
     past.put(FAN, (25.0,))
     past.wait(S)
@@ -118,7 +118,7 @@ def test_each_reading_that_a_window_counts_is_recorded(
     tags = "a: {expr: count(pump-1/u), every: 1m}", "b: {expr: mean(pump-1/i), every: 1m}"
     each_scan = [
         layout.points[column].name
-        for stream in compiled(tmp_path, *tags, site=site).history
+        for stream in compile_config(tmp_path, *tags, site=site).history
         if stream.policy.on is ReportOn.SCAN
         for layout, columns in stream.columns.items()
         for column in columns

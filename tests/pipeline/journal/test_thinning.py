@@ -17,17 +17,17 @@ from gateway.disk.block import Compression
 from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
 from gateway.pipeline.journal.reader import Record
 from tests.disk.faulty import FaultyFile, FaultyFileSystem, Inode
-from tests.pipeline.journal.support import LAYOUT, SECOND_NS, SMALL, Bench, N, everything, numbers, rewritten
+from tests.pipeline.journal.support import LAYOUT, SECOND_NS, SMALL, Bench, N, numbers, read_all, rewritten
 
 PLAIN = msgspec.structs.replace(SMALL, segment_bytes=4000, cursor_save_ms=10_000)
 PACKED = msgspec.structs.replace(PLAIN, compression=Compression.ZSTD)
-BOUND = 30_000
+MAX_BYTES = 30_000
 BOTH = pytest.mark.parametrize("settings", [PLAIN, PACKED])
 
 
 def open_thin(disk: FaultyFileSystem, settings: object = PLAIN) -> tuple[Bench, Cursor]:
     bench = Bench(disk, settings=settings)  # type: ignore[arg-type]  # a parameter of pytest
-    return bench, bench.cursor(full=OverflowPolicy.THIN, max_bytes=BOUND)
+    return bench, bench.cursor(full=OverflowPolicy.THIN, max_bytes=MAX_BYTES)
 
 
 def missing(record: Record, column: int) -> int:
@@ -45,7 +45,7 @@ def run(bench: Bench, count: int, *, stream: str = "a") -> None:
         bench.put(1, stream=stream)
 
 
-def live(bench: Bench, count: int) -> None:
+def run_timed(bench: Bench, count: int) -> None:
     """Like `run`, but with one second and the journal's maintenance between records."""
     for _ in range(count):
         bench.put(1)
@@ -68,7 +68,7 @@ def test_outage_is_covered_evenly_and_each_gap_has_a_count(settings: object) -> 
         assert missing(record, 0) == missing(record, 1) == seq - before - 1, seq
         before = seq
     stats = bench.journal.stats().lanes[0]
-    assert stats.size_bytes <= BOUND + settings.segment_bytes  # type: ignore[attr-defined]  # a parameter of pytest
+    assert stats.size_bytes <= MAX_BYTES + settings.segment_bytes  # type: ignore[attr-defined]  # a parameter of pytest
     assert (cursor.dropped, cursor.thinned) == (0, 2 * (6000 - len(records)))
     old = positions[1 : len(positions) // 2]
     steps = [b - a for a, b in itertools.pairwise(old)]
@@ -125,7 +125,7 @@ def test_thinning_spares_other_cursors_records_and_removes_unneeded_ones() -> No
         if step < 60:
             bench.put(1, stream="b")
     remaining = [
-        record.position for record in everything(bench.journal.reader(N, (0, 0))) if record.stream == "z"
+        record.position for record in read_all(bench.journal.reader(N, (0, 0))) if record.stream == "z"
     ]
     assert len(bench.backlog(full)) == 60
     assert thin.dropped == 0
@@ -142,8 +142,8 @@ def test_events_alone_cannot_be_thinned_and_the_oldest_are_dropped() -> None:
         bench.journal.commit()
     assert cursor.dropped > 0
     assert cursor.thinned == 0
-    assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= BOUND + 8 * PLAIN.mark_bytes
-    assert bench.journal.stats().lanes[0].size_bytes <= BOUND + 2 * PLAIN.segment_bytes
+    assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= MAX_BYTES + 8 * PLAIN.mark_bytes
+    assert bench.journal.stats().lanes[0].size_bytes <= MAX_BYTES + 2 * PLAIN.segment_bytes
 
 
 @BOTH
@@ -158,7 +158,7 @@ def test_reader_inside_a_rewritten_segment_misses_nothing(settings: object) -> N
             reader.close()  # it closes its file and has to find it again
         positions += numbers(reader.read(700))
     run(bench, 500)
-    positions += numbers(everything(reader))
+    positions += numbers(read_all(reader))
     assert positions == sorted(set(positions))
     remaining = numbers(bench.backlog(cursor))
     assert set(remaining) <= set(positions) | {position for position in remaining if position <= positions[0]}
@@ -180,15 +180,15 @@ def test_thinning_falls_back_to_dropping_until_the_disk_has_space(
         return create(path)
 
     disk.create = refuse  # type: ignore[method-assign]  # a test double
-    live(bench, 1000)
+    run_timed(bench, 1000)
     assert cursor.dropped > 0
     assert cursor.thinned == 0
     assert bench.journal.failure is None
     assert not [path for path in disk.entries if path.suffix == ".tmp"]
-    assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= BOUND + 8 * PLAIN.mark_bytes
+    assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= MAX_BYTES + 8 * PLAIN.mark_bytes
     assert [record.levelname for record in caplog.records] == ["WARNING"]
     disk.create = create  # type: ignore[method-assign]  # restore the original
-    live(bench, 5)
+    run_timed(bench, 5)
     assert cursor.thinned > 0
 
 
@@ -197,7 +197,7 @@ def test_thinning_does_not_start_without_enough_space_to_finish() -> None:
     disk = bench.disk
     assert isinstance(disk, FaultyFileSystem)
     disk.free_bytes = lambda directory: 4000  # type: ignore[method-assign]  # a test double
-    live(bench, 1000)
+    run_timed(bench, 1000)
     assert cursor.dropped > 0
     assert not rewritten(disk)
 
@@ -216,7 +216,7 @@ def test_inconsistent_reads_abort_thinning_without_changes(caplog: pytest.LogCap
         return file
 
     disk.open_read = other  # type: ignore[method-assign]  # a test double
-    live(bench, 600)
+    run_timed(bench, 600)
     assert cursor.thinned == 0
     assert not rewritten(disk)
     assert not [path for path in disk.entries if path.suffix == ".tmp"]
@@ -243,7 +243,7 @@ def test_thinning_keeps_acknowledged_records_for_history() -> None:
     run(bench, 200)
     cursor.acknowledge((1, 0), (1, 150))
     run(bench, 2000)
-    remaining = [seq for _, seq in numbers(everything(bench.journal.reader(N, (0, 0))))]
+    remaining = [seq for _, seq in numbers(read_all(bench.journal.reader(N, (0, 0))))]
     assert remaining[0] == 1
     assert sum(seq <= 150 for seq in remaining) > 30
     assert remaining[-1] == 2200

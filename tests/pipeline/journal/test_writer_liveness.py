@@ -9,9 +9,9 @@ from gateway.core.point import Priority
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.settings import JournalSettings
-from tests.patience import patience
-from tests.pipeline.journal.support import ToldClock
+from tests.pipeline.journal.support import ManualClock
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 
 def test_only_a_writer_stuck_in_file_io_is_unresponsive(tmp_path: Path) -> None:
@@ -22,7 +22,7 @@ def test_only_a_writer_stuck_in_file_io_is_unresponsive(tmp_path: Path) -> None:
         settings=JournalSettings(commit_interval_ms=3_600_000),
         config_version="v1",
         notify=lambda _call: None,
-        clock=ToldClock(),
+        clock=ManualClock(),
         boot_id="boot",
     )
     journal.open()
@@ -34,15 +34,15 @@ def test_only_a_writer_stuck_in_file_io_is_unresponsive(tmp_path: Path) -> None:
 
     try:
         for _ in range(3):
-            journal.ask()
-            until(lambda: not journal.silent(), "an answer within the commit interval")
+            journal.ping()
+            until(lambda: not journal.unresponsive_lanes(), "an answer within the commit interval")
         journal.run_soon(Priority.NORMAL, hang)
         journal._lanes[Priority.NORMAL].log.writer.flush()
-        assert is_stuck.wait(patience(10))
-        journal.ask()
-        assert journal.silent() == ["normal"]
+        assert is_stuck.wait(scaled_timeout(10))
+        journal.ping()
+        assert journal.unresponsive_lanes() == ["normal"]
         is_repaired.set()
-        until(lambda: not journal.silent(), "an answer after the disk has recovered")
+        until(lambda: not journal.unresponsive_lanes(), "an answer after the disk has recovered")
     finally:
         is_repaired.set()
         journal.close()

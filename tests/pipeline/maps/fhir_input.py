@@ -24,7 +24,7 @@ def translator(name: str) -> DocumentTranslator:
     return document_translator(document_map, gateway="gw", site="site", patients=PatientsOfCase())
 
 
-def translated(name: str, source: Any) -> list[bytes]:
+def translate_fhir(name: str, source: Any) -> list[bytes]:
     data = source if isinstance(source, bytes) else json.dumps(source).encode()
     written = translator(name).forward(Document.of(translator(name).spec.type, data))
     return [output.document.data or b"" for output in written]
@@ -32,7 +32,10 @@ def translated(name: str, source: Any) -> list[bytes]:
 
 def segments(name: str, source: Any, *types: str) -> list[str]:
     return [
-        line for data in translated(name, source) for line in data.decode().split("\r") if line[:3] in types
+        line
+        for data in translate_fhir(name, source)
+        for line in data.decode().split("\r")
+        if line[:3] in types
     ]
 
 

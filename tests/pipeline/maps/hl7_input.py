@@ -21,7 +21,7 @@ def translator(name: str) -> DocumentTranslator:
     return document_translator(load_document_map(MAPS / f"{name}.yaml"), gateway="gw", site="s")
 
 
-def translated(
+def translate_hl7(
     name: str, event: str, *segments: str, sent: str = "20260131080000+0100", zone: SourceZone = NO_ZONE
 ) -> list[tuple[str, Any]]:
     message = as_bytes([f"MSH|^~\\&|LAB||GW||{sent}||{event}|1|P|2.5", *segments])
@@ -30,7 +30,7 @@ def translated(
 
 
 def result(obx: str, obr: str = "OBR|1") -> tuple[Any, Any]:
-    (_, short), (_, resource) = translated("oru-r01-to-observation", "ORU^R01", obr, f"OBX|1|{obx}")
+    (_, short), (_, resource) = translate_hl7("oru-r01-to-observation", "ORU^R01", obr, f"OBX|1|{obx}")
     return short, resource
 
 
@@ -38,5 +38,5 @@ PID = "PID|||1^^^H"
 
 
 def resource(type_: str, *lines: str, name: str = "oru-to-fhir", event: str = "ORU^R01") -> Any:
-    ((_, written),) = translated(name, event, *lines)
+    ((_, written),) = translate_hl7(name, event, *lines)
     return next(entry["resource"] for entry in written["entry"] if entry["resource"]["resourceType"] == type_)

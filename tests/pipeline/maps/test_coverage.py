@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from drivers.hl7.values import populated_values
 from gateway.cli.main import cli
 from gateway.config.documents import load_document_map
-from gateway.core.document_values import PlacePattern
+from gateway.core.document_values import FieldPathPattern
 from gateway.core.errors import ConfigError
 from gateway.pipeline.maps.coverage import MapCoverage
 
@@ -42,7 +42,7 @@ MESSAGE = (
 )
 
 
-def own_map(folder: Path, ignored: str = IGNORED) -> Path:
+def write_custom_map(folder: Path, ignored: str = IGNORED) -> Path:
     file = folder / "own.yaml"
     file.write_text(MAP.replace("IGNORED", ignored))
     return file
@@ -54,7 +54,7 @@ def run(folder: Path, *arguments: object) -> tuple[int, str]:
 
 
 def test_outcomes_follow_from_what_the_map_does(tmp_path: Path) -> None:
-    findings = MapCoverage(load_document_map(own_map(tmp_path))).check(MESSAGE.encode())
+    findings = MapCoverage(load_document_map(write_custom_map(tmp_path))).check(MESSAGE.encode())
     outcomes = {finding.value.place: finding.outcome.value for finding in findings}
     expected = {
         "OBX-3": "ignored",
@@ -69,7 +69,7 @@ def test_outcomes_follow_from_what_the_map_does(tmp_path: Path) -> None:
         "OBX[2]-5.2": "ignored",
     }
     assert {path: outcomes[path] for path in expected} == expected
-    other_event = MapCoverage(load_document_map(own_map(tmp_path))).check(
+    other_event = MapCoverage(load_document_map(write_custom_map(tmp_path))).check(
         MESSAGE.replace("R01", "R30").encode()
     )
     assert [finding.why for finding in other_event if finding.value.place == "OBX-14"] == [
@@ -100,7 +100,7 @@ def test_replacing_a_value_changes_only_its_own_field() -> None:
 )  # fmt: skip
 def test_field_path_patterns_match_the_expected_values(pattern: str, texts: str) -> None:
     values = populated_values(b"MSH|^~\\&|\rPID|a^b&c~d|||||||||e\rZX1|f\r")
-    assert "".join(item.text for item in values if PlacePattern(pattern).matches(item.steps)) == texts
+    assert "".join(item.text for item in values if FieldPathPattern(pattern).matches(item.steps)) == texts
 
 
 @pytest.mark.parametrize(
@@ -115,28 +115,28 @@ def test_field_path_patterns_match_the_expected_values(pattern: str, texts: str)
 )
 def test_an_invalid_entry_is_reported_with_its_line(ignored: str, error: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=rf"own\.yaml:4:\d+: .*{error}"):
-        load_document_map(own_map(tmp_path, ignored))
+        load_document_map(write_custom_map(tmp_path, ignored))
 
 
 def test_the_command_shows_what_a_map_and_its_shapes_ignore(tmp_path: Path) -> None:
-    code, output = run(tmp_path, own_map(tmp_path))
+    code, output = run(tmp_path, write_custom_map(tmp_path))
     assert code == 0, output
     assert "OBX-5 (parts 2) if OBX-2 is CE\n           The code is enough." in output
     assert "Insurance and billing" in run(tmp_path, "adt-to-fhir")[1]
-    assert "none listed" in run(tmp_path, own_map(tmp_path, ""))[1]
+    assert "none listed" in run(tmp_path, write_custom_map(tmp_path, ""))[1]
 
 
 def test_the_command_lists_dropped_field_paths_without_their_values(tmp_path: Path) -> None:
     file = tmp_path / "results.hl7"
     file.write_text(MESSAGE + MESSAGE.replace("|F|", "|Z|") + MESSAGE.replace("ORU", "ADT"))
-    code, output = run(tmp_path, own_map(tmp_path), file)
+    code, output = run(tmp_path, write_custom_map(tmp_path), file)
     assert code == 1
     assert "dropped  OBX-4 OBX-5.2 OBX-5[2] OBX-14\n" in output
     assert "document 2: rejected: OBX-11" in output
     assert "document 3: the map does not apply" in output
     assert "secret" not in output
     file.write_text(f"{HEADER}\rOBX|2|CE|b||x^y\r")
-    assert run(tmp_path, own_map(tmp_path), file)[0] == 0
+    assert run(tmp_path, write_custom_map(tmp_path), file)[0] == 0
 
 
 def test_the_command_uses_the_systems_of_the_configuration(tmp_path: Path) -> None:

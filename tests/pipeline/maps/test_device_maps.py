@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from gateway.config.maps import load_map
-from gateway.pipeline.maps.trial import run_cases, try_map, untested
+from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 
 ROOT = Path(__file__).parents[3]
 FILES = sorted((ROOT / "translation_maps").glob("*/*.yaml"))
@@ -19,9 +19,9 @@ KEBA = ROOT / "translation_maps" / "modbus" / "keba-p30.yaml"
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
 def test_map_cases_pass_and_cover_every_tag_and_every_write(file: Path) -> None:
-    runner = try_map(load_map(file))
+    runner = compile_test_map(load_map(file))
     assert [str(failure) for failure in run_cases(runner)] == []
-    assert untested(runner) == []
+    assert untested_tags(runner) == []
     assert runner.map.about.driver == file.parent.name
 
 

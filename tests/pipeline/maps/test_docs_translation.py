@@ -26,7 +26,7 @@ from tests.pipeline.plan.virtual_rig import Plant
 
 ROOT = Path(__file__).parents[3]
 EXPLAIN = (ROOT / "docs" / "explain.md").read_text()
-SHOWN = re.findall(r"^```console\n\$ gateway (.*?)\n(.*?)^```$", EXPLAIN, re.DOTALL | re.MULTILINE)
+CONSOLE_EXAMPLES = re.findall(r"^```console\n\$ gateway (.*?)\n(.*?)^```$", EXPLAIN, re.DOTALL | re.MULTILINE)
 PUMPS = """\
 version: 1
 gateway: {name: gw1}
@@ -44,7 +44,7 @@ def blocks(page: str, kind: str) -> list[str]:
     )
 
 
-def plain(output: str) -> str:
+def normalised(output: str) -> str:
     """Return the output without timestamps and trailing spaces."""
     return re.sub(r"\d{13}", "TIME", "\n".join(line.rstrip() for line in output.splitlines()))
 
@@ -68,17 +68,19 @@ def test_documented_raw_bytes_decode_to_the_documented_value(name: str, device: 
     assert result.output.startswith(f"{device}/voltage  {number}.0  good"), result.output
 
 
-@pytest.mark.parametrize(("command", "output"), SHOWN, ids=[command for command, _ in SHOWN])
+@pytest.mark.parametrize(
+    ("command", "output"), CONSOLE_EXAMPLES, ids=[command for command, _ in CONSOLE_EXAMPLES]
+)
 def test_explain_output_matches_the_documentation(
     command: str, output: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(ROOT)
     done = CliRunner().invoke(cli, shlex.split(command), env={"COLUMNS": "80"})
-    assert plain(done.output) == plain(output)
+    assert normalised(done.output) == normalised(output)
 
 
 def test_three_console_examples_are_found() -> None:
-    assert len(SHOWN) == 3
+    assert len(CONSOLE_EXAMPLES) == 3
 
 
 def test_documented_site_cases_pass_for_the_demo(tmp_path: Path) -> None:
@@ -96,7 +98,7 @@ def test_several_devices_are_in_one_message(tmp_path: Path) -> None:
     plant.read("pump-1", 1480)
     plant.read("pump-2", None, quality=BAD | COMM_LOST)
     plant.run_until(plant.clock.now_ns + S)
-    (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "hall"]
+    (batch,) = [batch for _, _, batch in plant.journal.records if batch.layout.device == "hall"]
     site = plant.compiled.site
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)
     assert [f"{topic.decode()} {payload.decode()}" for topic, payload in route.messages(batch)] == [expected]
@@ -119,7 +121,7 @@ def test_documented_device_values_become_fhir_resources(tmp_path: Path) -> None:
     translator = document_translator(
         site.section(DocumentsSpec).maps["value-to-fhir"], gateway="gw1", site="", patients=PatientsOfCase()
     )
-    (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "pump-1"]
+    (batch,) = [batch for _, _, batch in plant.journal.records if batch.layout.device == "pump-1"]
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)
     ((_, payload),) = route.messages(batch)
     (written,) = translator.forward(Document.of("json", payload))
@@ -137,6 +139,6 @@ def test_documented_device_values_become_fhir_resources(tmp_path: Path) -> None:
     (result,) = results.forward(Document.of("json", payload))
     assert b"\rPID|||4711\r" in (result.document.data or b"")
     plant.read("pump-1", None, quality=BAD | COMM_LOST)
-    (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "pump-1"][1:]
+    (batch,) = [batch for _, _, batch in plant.journal.records if batch.layout.device == "pump-1"][1:]
     ((_, payload),) = route.messages(batch)
     assert results.forward(Document.of("json", payload)) == []

@@ -43,13 +43,15 @@ def messages() -> dict[bytes, str]:
     return {message: file.name for file in files for message in split(file.read_bytes())}
 
 
-def unlisted(name: str, bytes_max: float = math.inf) -> Iterator[tuple[bytes, list[PopulatedValue]]]:
+def translatable_messages(
+    name: str, bytes_max: float = math.inf
+) -> Iterator[tuple[bytes, list[PopulatedValue]]]:
     """Yield each message that the map translates, with the values that it has to carry over."""
     checker = coverage(name)
     rejected = []
     for message, file in messages().items():
         try:
-            if len(message) > bytes_max or not checker.translator.takes(message):
+            if len(message) > bytes_max or not checker.translator.applies_to(message):
                 continue
             checker.check(message, [])
         except ValueError:
@@ -64,7 +66,7 @@ def check(name: str, is_chosen: Callable[[int], bool], bytes_max: float = math.i
     counts: Counter[Outcome] = Counter()
     dropped = []
     start = 0
-    for message, values in unlisted(name, bytes_max):
+    for message, values in translatable_messages(name, bytes_max):
         chosen = [value for number, value in enumerate(values, start) if is_chosen(number)]
         start += len(values)
         for value, outcome, _ in coverage(name).check(message, chosen) if chosen else ():

@@ -18,7 +18,7 @@ from tests.pipeline.maps.fhir_input import (
     report,
     segments,
     subject,
-    translated,
+    translate_fhir,
     translator,
 )
 
@@ -56,7 +56,7 @@ def test_a_relative_reference_stays_on_its_server() -> None:
     source = {"resourceType": "Bundle", "entry": entries}
     assert segments("bundle-to-orm", source, "PID") == ["PID|||north", "PID|||south"]
     with pytest.raises(ValueError, match="subject: expected a patient"):  # without addresses it is ambiguous
-        translated("bundle-to-orm", bundle(*(entry["resource"] for entry in entries)))
+        translate_fhir("bundle-to-orm", bundle(*(entry["resource"] for entry in entries)))
 
 
 def test_a_result_is_accepted_if_it_names_the_same_patient_in_another_way() -> None:
@@ -130,7 +130,7 @@ TWO_UNITS = {"low": {"value": 900, "unit": "mg"}, "high": {"value": 2, "unit": "
 )
 def test_input_that_would_change_its_meaning_is_rejected(name: str, given: Any, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
-        translated(name, given)
+        translate_fhir(name, given)
 
 
 @pytest.mark.parametrize(("status", "code"), [("preliminary", "P"), ("entered-in-error", "W")])
@@ -209,7 +209,7 @@ def test_json_keeps_units_flags_and_times() -> None:
 
 
 def valid_resources(name: str, source: Any) -> list[Any]:
-    (data,) = translated(name, source)
+    (data,) = translate_fhir(name, source)
     assert [finding for finding in validate(data).findings if not finding.is_warning] == []
     return [entry["resource"] for entry in json.loads(data)["entry"]]
 

@@ -46,7 +46,7 @@ def check(name: str, documents: Iterable[tuple[str, bytes]], *, is_complete: boo
     tried: set[object] = set()
     for title, data in documents:
         try:
-            if not checker.translator.takes(data):
+            if not checker.translator.applies_to(data):
                 continue
         except ValueError:  # the corpora have malformed files, which a source rejects
             continue

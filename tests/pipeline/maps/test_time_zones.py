@@ -11,11 +11,11 @@ import pytest
 
 from drivers.dicom.documents import KIND as DICOM
 from drivers.hl7.documents import KIND as HL7
-from gateway.config.document_models import EndSpec, SourceModel
+from gateway.config.document_models import EndpointSpec, SourceModel
 from gateway.core.document import Document
 from gateway.features.documents.source_zones import SourceZones
 from gateway.pipeline.translate.document_zone import SourceZone
-from tests.pipeline.maps.hl7_input import translated, translator
+from tests.pipeline.maps.hl7_input import translate_hl7, translator
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,9 @@ def test_time_zone_precedence(
 ) -> None:
     warnings: list[str] = []
     segments = ("PID|||1^^^C", "OBR|1||S1|K", f"OBX|1|NM|K||4.1||||||F|||{time}")
-    output = translated(name, "ORU^R01", *segments, sent=sent, zone=SourceZone(zone, warnings.append))[-1][1]
+    output = translate_hl7(name, "ORU^R01", *segments, sent=sent, zone=SourceZone(zone, warnings.append))[-1][
+        1
+    ]
     resources = [entry.get("resource", {}) for entry in output["entry"]] if "entry" in output else [output]
     times = [
         resource["effectiveDateTime"]
@@ -70,12 +72,16 @@ def test_a_source_without_a_zone_is_logged_once(caplog: pytest.LogCaptureFixture
     keys = {"lab": {}, "ward": {"time_zone": "Asia/Tokyo"}}
     zones = SourceZones(
         {
-            name: EndSpec(name=name, driver="x", model=SourceModel.model_validate({"driver": "x", **options}))
+            name: EndpointSpec(
+                name=name, driver="x", model=SourceModel.model_validate({"driver": "x", **options})
+            )
             for name, options in keys.items()
         }
     )
     times = [
-        translated("adt-to-json", "ADT^A01", "EVN||202601310755", "PID|||1", sent="", zone=zones.of(name))
+        translate_hl7(
+            "adt-to-json", "ADT^A01", "EVN||202601310755", "PID|||1", sent="", zone=zones.for_source(name)
+        )
         for name in ("lab", "ward", "lab")
     ]
     assert [outputs[0][1]["time"][10:] for outputs in times] == ["T07:55", "T07:55+09:00", "T07:55"]

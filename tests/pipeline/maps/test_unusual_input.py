@@ -8,49 +8,51 @@ from typing import Any
 import pytest
 
 from tests.pipeline.maps.fhir_input import bundle, observation, report, segments, subject
-from tests.pipeline.maps.fhir_input import translated as from_fhir
-from tests.pipeline.maps.hl7_input import PID, resource, result, translated
+from tests.pipeline.maps.fhir_input import translate_fhir as from_fhir
+from tests.pipeline.maps.hl7_input import PID, resource, result, translate_hl7
 from tests.pipeline.maps.shipped import coverage
 
 OBR = "OBR|1||7|x|||202601310700"
 
 
-def observed(obx: str) -> Any:
+def observation_from(obx: str) -> Any:
     return resource("Observation", PID, OBR, f"OBX|1|{obx}")
 
 
 def test_an_ampersand_does_not_truncate_text() -> None:
-    assert observed("CE|a||E. coli & Proteus")["valueCodeableConcept"] == {
+    assert observation_from("CE|a||E. coli & Proteus")["valueCodeableConcept"] == {
         "coding": [{"code": "E. coli & Proteus"}]
     }
-    assert observed("NM|a^T3&T4&&||5")["code"] == {"coding": [{"code": "a", "display": "T3&T4"}]}
-    assert observed("TX|71020&IMP||x")["code"] == {"coding": [{"code": "71020"}, {"code": "71020&IMP"}]}
+    assert observation_from("NM|a^T3&T4&&||5")["code"] == {"coding": [{"code": "a", "display": "T3&T4"}]}
+    assert observation_from("TX|71020&IMP||x")["code"] == {
+        "coding": [{"code": "71020"}, {"code": "71020&IMP"}]
+    }
     lines = f"{PID}||Smith & Sons^A&B||||||Main & 5th^B&B", "PV1||E|A&E^1"
     patient = resource("Patient", *lines)
     assert patient["name"] == [{"family": "Smith & Sons", "given": ["A&B"]}]
     assert patient["address"] == [{"line": ["Main & 5th", "B&B"]}]
     assert resource("Encounter", *lines)["location"][0]["location"]["display"] == "A&E 1"
-    assert translated("adt-to-json", "ADT^A01", *lines)[0][1]["unit"] == "A&E"
+    assert translate_hl7("adt-to-json", "ADT^A01", *lines)[0][1]["unit"] == "A&E"
 
 
 @pytest.mark.parametrize(("sent", "values"), [("1~~3", [1, 3]), ("~~3", [3]), ("1~ ~3", [1, 3])])
 def test_repetitions_after_an_empty_one_are_kept(sent: str, values: list[int]) -> None:
-    parts = observed(f"NM|a||{sent}")["component"]
+    parts = observation_from(f"NM|a||{sent}")["component"]
     assert [part["valueQuantity"]["value"] for part in parts if "valueQuantity" in part] == values
 
 
 @pytest.mark.parametrize("unit", ["10^3/mm^3", "10^9/L", "g/m^2.7", "mL/min/1.73m^2", "m^2/s^2", "a&b"])
 def test_a_unit_with_powers_is_kept_intact(unit: str) -> None:
     for sent in (unit, f"{unit}^{unit}", f"{unit}^^UCUM", unit.replace("^", "\\S\\")):
-        assert observed(f"NM|a||5|{sent}")["valueQuantity"]["unit"] == unit
+        assert observation_from(f"NM|a||5|{sent}")["valueQuantity"]["unit"] == unit
         assert result(f"NM|a||5|{sent}")[0]["u"] == unit
-    assert observed(f"NM|a||5|10*9/L^{unit}^UCUM")["valueQuantity"]["code"] == "10*9/L"
+    assert observation_from(f"NM|a||5|10*9/L^{unit}^UCUM")["valueQuantity"]["code"] == "10*9/L"
 
 
 @pytest.mark.parametrize("data", ["BASE64^JVBERi0=", "base64^JVBERi0=", "HEX^255044462D"])
 def test_the_case_of_an_encoding_does_not_matter(data: str) -> None:
     expected = {"contentType": "application/pdf", "data": "JVBERi0="}
-    assert observed(f"ED|a||^AP^Pdf^{data}")["extension"][0]["valueAttachment"] == expected
+    assert observation_from(f"ED|a||^AP^Pdf^{data}")["extension"][0]["valueAttachment"] == expected
     if data.endswith("="):
         assert (
             expected.items() <= result(f"ED|a||^AP^Pdf^{data}")[1]["extension"][0]["valueAttachment"].items()
@@ -59,7 +61,7 @@ def test_the_case_of_an_encoding_does_not_matter(data: str) -> None:
 
 @pytest.mark.parametrize(("key", "pointer"), [("title", "my report.pdf"), ("url", "http://s/r?a=1&b=2")])
 def test_a_pointer_keeps_its_address(key: str, pointer: str) -> None:
-    assert observed(f"RP|a||{pointer}")["extension"][0]["valueAttachment"] == {key: pointer}
+    assert observation_from(f"RP|a||{pointer}")["extension"][0]["valueAttachment"] == {key: pointer}
 
 
 def test_every_timing_of_an_order_is_kept() -> None:
@@ -70,10 +72,10 @@ def test_every_timing_of_an_order_is_kept() -> None:
 
 def test_every_result_status_has_a_fhir_status() -> None:
     for code in "ABCDFINOPRSUVWXf":
-        assert observed(f"NM|a||5||||||{code}")["status"] != "unknown"
+        assert observation_from(f"NM|a||5||||||{code}")["status"] != "unknown"
     for code in "OISAPCRFXMNf":
         assert resource("DiagnosticReport", PID, OBR + "|" * 18 + code)["status"] != "unknown"
-    assert observed("NM|a||5||||||Q")["note"] == [{"text": "Result status: Q"}]
+    assert observation_from("NM|a||5||||||Q")["note"] == [{"text": "Result status: Q"}]
 
 
 @pytest.mark.parametrize("zeros", ["00000000", "00000000000000+0000"])

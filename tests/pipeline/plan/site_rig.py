@@ -32,14 +32,14 @@ bridge:
 """
 
 
-def compiled(folder: Path, *bridges: str) -> Compiled:
+def compile_config(folder: Path, *bridges: str) -> Compiled:
     (folder / "gateway.yaml").write_text(HEAD + "".join(f"  - {bridge}\n" for bridge in bridges))
     return compile_site(load(folder, kinds()))
 
 
-def fault(folder: Path, *bridges: str) -> str:
+def compile_error(folder: Path, *bridges: str) -> str:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(folder, *bridges)
+        compile_config(folder, *bridges)
     (line,) = caught.value.errors
     return line.replace(f"{folder}/", "")
 

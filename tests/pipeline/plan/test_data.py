@@ -9,16 +9,16 @@ from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.costs import link_costs
-from gateway.pipeline.plan.data import by_uplink, data_of, packets_bytes
+from gateway.pipeline.plan.data_volume import estimate_data_rates, monthly_bytes_by_uplink, packets_bytes
 from gateway.pipeline.plan.kinds import kinds
 from tests.pipeline.plan.site_rig import config
 
 
 def month(folder, *, share=1.0, **changes):
     compiled = compile_site(load(config(folder, **changes), kinds()))
-    data = data_of(compiled, link_costs(compiled), share=share)
+    data = estimate_data_rates(compiled, link_costs(compiled), share=share)
     status, rule = data
-    assert dict(by_uplink(data)) == {"broker": status.bytes_per_month + rule.bytes_per_month}
+    assert dict(monthly_bytes_by_uplink(data)) == {"broker": status.bytes_per_month + rule.bytes_per_month}
     return rule.bytes_per_month
 
 
@@ -50,7 +50,7 @@ def test_status_volume_scales_with_its_interval(tmp_path):
         file = config(tmp_path) / "gateway.yaml"
         file.write_text(file.read_text().replace('"url": ', f'"status_every": "{every}", "url": '))
         compiled = compile_site(load(tmp_path, kinds()))
-        return data_of(compiled, link_costs(compiled), share=1.0)[0].bytes_per_month
+        return estimate_data_rates(compiled, link_costs(compiled), share=1.0)[0].bytes_per_month
 
     assert status_bytes("1m") == pytest.approx(23e6, rel=0.05)
     assert status_bytes("1h") == pytest.approx(status_bytes("1m") / 60)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from drivers.dnp3.quality import QUALITIES as DNP3_QUALITIES
-from drivers.dnp3.quality import Flags, flags_of
+from drivers.dnp3.quality import Flags, quality_to_flags
 from drivers.iec104.quality import QUALITIES, descriptor
 from drivers.iec104.wire.elements import Quality as Flag
 from drivers.modbus.address import parse
@@ -25,10 +25,10 @@ from gateway.pipeline.bridges.route import Route
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.pipeline.plan.site_rig import fault
+from tests.pipeline.plan.site_rig import compile_error
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "bridges.md"
-SHOWN = (
+TABLE_QUALITIES = (
     q.GOOD,
     q.UNCERTAIN | q.STALE,
     q.UNCERTAIN | q.OUT_OF_RANGE,
@@ -60,7 +60,7 @@ ANALOG_FLAGS = (
     (0x01, "ONLINE"), (0x02, "RESTART"), (0x04, "COMM_LOST"), (0x08, "REMOTE_FORCED"),
     (0x10, "LOCAL_FORCED"), (0x20, "OVER_RANGE"), (0x40, "REFERENCE_ERROR"),
 )  # fmt: skip
-AROUND = """
+BASE_CONFIG = """
 version: 1
 gateway: {name: g}
 links:
@@ -101,12 +101,12 @@ def on_iec104(quality: int) -> str:
 
 def on_dnp3(quality: int) -> str:
     """Return the flags of an analog input with this quality."""
-    flags = flags_of(quality, Flags.ANALOG)
+    flags = quality_to_flags(quality, Flags.ANALOG)
     return ", ".join(name for bit, name in ANALOG_FLAGS if flags & bit) or "not ONLINE"
 
 
 def to_a_device(quality: int) -> str:
-    written = Route(source=POINT, target=TARGET).wanted(None if quality & q.BAD else 7, quality)
+    written = Route(source=POINT, target=TARGET).target_value(None if quality & q.BAD else 7, quality)
     return "yes" if written == 7 else "no"
 
 
@@ -121,15 +121,15 @@ def with_tables(text: str) -> str:
     )
     rows = [
         (q.describe(quality), on_modbus(quality), on_iec104(quality), on_dnp3(quality), to_a_device(quality))
-        for quality in SHOWN
+        for quality in TABLE_QUALITIES
     ]
     origins = [(label, q.describe(QUALITIES[int(flag)])) for flag, label in FLAGS]
     origins += [(label, q.describe(DNP3_QUALITIES[kind][octet])) for kind, octet, label in DNP3_FLAGS]
-    text = text.replace(found(text, "qualities"), table(title, *rows))
-    return text.replace(found(text, "origins"), table(("device flags", "quality"), *origins))
+    text = text.replace(table_after(text, "qualities"), table(title, *rows))
+    return text.replace(table_after(text, "origins"), table(("device flags", "quality"), *origins))
 
 
-def found(text: str, name: str) -> str:
+def table_after(text: str, name: str) -> str:
     """Return the table that follows the marker `name`."""
     match = re.search(rf"<!-- {name} -->\n((?:\|.*\n)+)", text)
     assert match is not None
@@ -152,13 +152,16 @@ def test_tables_match_the_code() -> None:
 
 def test_example_compiles(tmp_path: Path) -> None:
     [block] = re.findall(r"```yaml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
-    (tmp_path / "gateway.yaml").write_text(AROUND + block)
+    (tmp_path / "gateway.yaml").write_text(BASE_CONFIG + block)
     compiled = compile_site(load(tmp_path, kinds()))
     assert (len(compiled.bridges.bridges), len(compiled.site.expose)) == (1, 1)
 
 
 def test_documented_cycle_error_matches_the_actual_error(tmp_path: Path) -> None:
-    assert fault(tmp_path, "{from: a-1/x, to: b-1/x}", "{from: b-1/x, to: a-1/x}") in DOCUMENT.read_text()
+    assert (
+        compile_error(tmp_path, "{from: a-1/x, to: b-1/x}", "{from: b-1/x, to: a-1/x}")
+        in DOCUMENT.read_text()
+    )
 
 
 if __name__ == "__main__":

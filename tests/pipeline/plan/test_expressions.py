@@ -26,7 +26,7 @@ devices:
 """
 
 
-def compiled(tmp_path: Path, tag: str) -> Compiled:
+def compile_config(tmp_path: Path, tag: str) -> Compiled:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("TAG", tag))
     return compile_site(load(tmp_path, kinds()))
 
@@ -45,7 +45,7 @@ def compiled(tmp_path: Path, tag: str) -> Compiled:
     ],
 )
 def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: ValueType) -> None:
-    [layout] = compiled(tmp_path, tag).layouts
+    [layout] = compile_config(tmp_path, tag).layouts
     assert layout.points[layout.index["t"]].type is kind
     assert layout.points[layout.index["other"]].type is ValueType.INT
 
@@ -96,25 +96,27 @@ def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: Va
 )
 def test_errors_are_reported_with_their_location(tmp_path: Path, tag: str, found: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, tag)
+        compile_config(tmp_path, tag)
     assert "gateway.yaml:11:" in str(caught.value)
     assert found.removeprefix("10:41: ") in str(caught.value)
 
 
 def test_command_value_is_converted_for_the_device(tmp_path: Path) -> None:
-    writes = compiled(
+    writes = compile_config(
         tmp_path, "type: int16, expr: value / 10 - 40, write: {min: -40, max: 4000}"
     ).expressions.writes
     assert writes["p1/t"](20.5) == 605
     tag = "type: uint16, expr: sqrt(value), write: {expr: round(value ** 2)}"
-    assert compiled(tmp_path, tag).expressions.writes["p1/t"](12.0) == 144
+    assert compile_config(tmp_path, tag).expressions.writes["p1/t"](12.0) == 144
     tag = "type: float32, expr: sqrt(value), write: {expr: round(value)}"
-    written = compiled(tmp_path, tag).expressions.writes["p1/t"](12.0)
+    written = compile_config(tmp_path, tag).expressions.writes["p1/t"](12.0)
     assert (written, type(written)) == (12.0, float)
 
 
 def test_converted_tag_uses_the_target_unit_for_values_and_commands(tmp_path: Path) -> None:
-    result = compiled(tmp_path, "type: int16, scale: 0.1, convert: {from: °F, to: °C}, write: {max: 100}")
+    result = compile_config(
+        tmp_path, "type: int16, scale: 0.1, convert: {from: °F, to: °C}, write: {max: 100}"
+    )
     [layout] = result.layouts
     assert layout.points[layout.index["t"]].unit == "°C"
     assert result.expressions.writes["p1/t"](100.0) == 212.0

@@ -18,8 +18,8 @@ from gateway.core.point import ValueType
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.plugins import driver_names, plugin_faults
-from tests.plugins import installed
+from gateway.pipeline.plan.plugins import driver_names, plugin_errors
+from tests.plugins import install_drivers
 
 ROOT = Path(__file__).parents[3]
 SITE = """
@@ -92,9 +92,9 @@ NO_CLIENT, OLD, CRASHING, NO_PLUGIN = NoClient(), Old(), Crashing(), 5
 )
 def test_a_broken_package_is_reported_and_the_other_links_run(tmp_path: Path, name: str, reason: str) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE % "foo")
-    with installed(foo=f"{__name__}:{name}"):
+    with install_drivers(foo=f"{__name__}:{name}"):
         report = check(tmp_path, kinds())
-        (problem,) = plugin_faults()
+        (problem,) = plugin_errors()
     assert report.errors == ()
     assert report.site is not None
     assert (list(report.site.links), [*report.site.devices][:1]) == (["line", "scada"], ["pump"])
@@ -116,7 +116,7 @@ def test_a_broken_package_is_reported_and_the_other_links_run(tmp_path: Path, na
 def test_a_package_that_cannot_plan_its_link_is_reported(tmp_path: Path, name: str, reason: str) -> None:
     text = "version: 1\ngateway: {name: gw1}\nlinks: {other: {driver: foo}}\n"
     (tmp_path / "gateway.yaml").write_text(text + "devices: {rtu: {link: other, tags: {level: {}}}}\n")
-    with installed(foo=f"{__name__}:{name}"), pytest.raises(ConfigErrors) as caught:
+    with install_drivers(foo=f"{__name__}:{name}"), pytest.raises(ConfigErrors) as caught:
         compile_site(load(tmp_path, kinds()))
     (error,) = caught.value.errors
     assert "gateway.yaml:3:25: found driver 'foo': package of " in error
@@ -124,9 +124,9 @@ def test_a_package_that_cannot_plan_its_link_is_reported(tmp_path: Path, name: s
 
 
 def test_a_package_cannot_override_a_built_in_driver() -> None:
-    with installed(modbus=f"{__name__}:NO_CLIENT"):
+    with install_drivers(modbus=f"{__name__}:NO_CLIENT"):
         assert "modbus" in kinds().drivers
-        (problem,) = plugin_faults()
+        (problem,) = plugin_errors()
     assert problem.endswith("is ignored: the gateway has a built-in driver modbus")
 
 

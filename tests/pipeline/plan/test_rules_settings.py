@@ -13,7 +13,7 @@ from gateway.config.site import Site
 from gateway.core.point import Priority
 from gateway.disk.block import Compression
 from gateway.disk.record import Position
-from gateway.pipeline.delivery.deliveries import missing
+from gateway.pipeline.delivery.deliveries import unacknowledged_ranges
 from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_rule import history_streams
@@ -21,12 +21,12 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.subscriptions import (
     LANES,
     buffer_bytes,
-    full_of,
     is_spilling,
     keep_ns,
     lane_bytes,
-    replay_of,
+    overflow_policy,
     segment_bytes,
+    to_replay,
 )
 from gateway.runtime.store import _settings
 
@@ -49,9 +49,9 @@ def site(tmp_path: Path, journal: str = "", buffer: str = "") -> Site:
 
 def test_replay_share_is_parsed_as_a_fraction(tmp_path: Path) -> None:
     buffer = site(tmp_path, buffer=", replay: {live_first: true, share: 40%}").publish[0].model.buffer
-    assert replay_of(buffer).live_first
-    assert replay_of(buffer).share == pytest.approx(0.4)
-    assert replay_of(site(tmp_path).publish[0].model.buffer).share == pytest.approx(0.3)
+    assert to_replay(buffer).live_first
+    assert to_replay(buffer).share == pytest.approx(0.4)
+    assert to_replay(site(tmp_path).publish[0].model.buffer).share == pytest.approx(0.3)
 
 
 def test_lanes_divide_the_journal_and_a_rule_stays_within_its_lane(tmp_path: Path) -> None:
@@ -70,7 +70,10 @@ def test_lanes_divide_the_journal_and_a_rule_stays_within_its_lane(tmp_path: Pat
 def test_thin_uses_small_segments_and_does_not_apply_to_alarms(tmp_path: Path) -> None:
     thin = site(tmp_path, buffer=", full: thin")
     buffer = thin.publish[0].model.buffer
-    assert [full_of(buffer, lane) for lane in LANES] == [OverflowPolicy.DROP_OLDEST, OverflowPolicy.THIN]
+    assert [overflow_policy(buffer, lane) for lane in LANES] == [
+        OverflowPolicy.DROP_OLDEST,
+        OverflowPolicy.THIN,
+    ]
     assert segment_bytes(thin, buffer, Priority.NORMAL) == buffer.max_bytes // 16
     assert _settings(thin).segment_bytes == buffer.max_bytes // 16
 
@@ -98,7 +101,7 @@ def test_after_a_restart_only_unacknowledged_ranges_are_sent(
 ) -> None:
     acknowledged = (ranges,) if ranges else ()
     cursor: Any = SimpleNamespace(low=(1, 4), ranges=acknowledged)
-    assert missing(cursor, end) == left
+    assert unacknowledged_ranges(cursor, end) == left
 
 
 def test_journal_section_is_applied_to_the_journal_settings(tmp_path: Path) -> None:

@@ -38,7 +38,7 @@ expose:
 """
 
 
-def listed(tmp_path: Path, *args: str) -> bytes:
+def signal_list_output(tmp_path: Path, *args: str) -> bytes:
     (tmp_path / "gateway.yaml").write_text(SITE)
     result = CliRunner().invoke(cli, ["points", str(tmp_path), *args])
     assert result.exit_code == 0, result.output
@@ -46,7 +46,7 @@ def listed(tmp_path: Path, *args: str) -> bytes:
 
 
 def test_each_tag_has_its_source_and_its_address_on_each_server(tmp_path: Path) -> None:
-    rows = list(csv.DictReader(listed(tmp_path).decode().splitlines()))
+    rows = list(csv.DictReader(signal_list_output(tmp_path).decode().splitlines()))
     assert [row["tag"] for row in rows] == ["pump/speed", "pump/speed", "pump/mode", "pump/starts"]
     speed, speed_second, mode, starts = rows
     expected = {
@@ -73,10 +73,10 @@ def test_each_tag_has_its_source_and_its_address_on_each_server(tmp_path: Path) 
 
 
 def test_a_description_is_not_exported_as_a_formula(tmp_path: Path) -> None:
-    (row, *_) = csv.DictReader(listed(tmp_path).decode().splitlines())
+    (row, *_) = csv.DictReader(signal_list_output(tmp_path).decode().splitlines())
     assert row["description"] == "'=Feed pump, speed"
     out = tmp_path / "points.xlsx"
-    listed(tmp_path, "--format", "xlsx", "--out", str(out))
+    signal_list_output(tmp_path, "--format", "xlsx", "--out", str(out))
     heads, first, *_ = CalamineWorkbook.from_path(out).get_sheet_by_index(0).to_python()
     cells = dict(zip(heads, first, strict=True))
     assert (cells["description"], cells["high"]) == ("=Feed pump, speed", 3000.0)

@@ -19,12 +19,12 @@ from gateway.config.load import ConfigErrors, check, load
 from gateway.pipeline.plan import uplink_plugins
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.uplink_plugins import uplink_faults
+from gateway.pipeline.plan.uplink_plugins import uplink_errors
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.dead_port import dead_port
 from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 PACKAGE = "tests.uplink_package"
 SITE = """
@@ -42,7 +42,7 @@ publish:
 
 
 @contextmanager
-def installed(**plugins: str) -> Iterator[None]:
+def install_uplinks(**plugins: str) -> Iterator[None]:
     """Register an object of the test package for each KIND=OBJECT, alongside the built-in uplinks."""
     entries = [EntryPoint(kind, f"{PACKAGE}:{name}", uplink_plugins.GROUP) for kind, name in plugins.items()]
 
@@ -70,7 +70,7 @@ async def running(folder: Path) -> AsyncIterator[Gateway]:
     gateway = Gateway(folder, state=folder / "state", clock=SystemClock())
     task = asyncio.create_task(gateway.run(load(folder, kinds())))
     try:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(scaled_timeout(10)):
             await until(lambda: task.done() or "maintenance" in gateway._supervisor._tasks)
             yield gateway
     finally:
@@ -92,7 +92,7 @@ def test_plugin_uplink_gets_values_and_appears_in_the_status(tmp_path: Path) -> 
             assert uplink.acknowledged_total == len(out.read_text().splitlines())
             assert uplink.backlog == 0
 
-    with installed(lines="PLUGIN"):
+    with install_uplinks(lines="PLUGIN"):
         site(tmp_path, dead_port())
         asyncio.run(main())
 
@@ -109,7 +109,7 @@ def test_unacknowledged_values_go_to_the_replacement_uplink(tmp_path: Path) -> N
             assert later.read_text().splitlines()[0] == out.read_text().splitlines()[0]
             await until(lambda: gateway.status.status().uplinks[-1].backlog == 0)
 
-    with installed(lines="PLUGIN"):
+    with install_uplinks(lines="PLUGIN"):
         site(tmp_path, dead_port(), file="out.jsonl, acknowledge: false")
         asyncio.run(main())
 
@@ -122,7 +122,7 @@ def test_uplink_that_cannot_be_created_is_reported_and_the_others_run(tmp_path: 
             assert other.reason.startswith("uplink kind lines failed: OSError: ")
             assert f"uplink other is rejected: {other.reason}" in gateway.status.health().warnings
 
-    with installed(lines="PLUGIN"):
+    with install_uplinks(lines="PLUGIN"):
         site(tmp_path, dead_port(), file="never")
         asyncio.run(main())
 
@@ -136,7 +136,7 @@ def test_uplink_that_raises_stops_no_driver(tmp_path: Path) -> None:
             await until(lambda: gateway.status.status().points.good == 1)  # values keep flowing
             assert not any(gateway._supervisor.crashes.values())
 
-    with installed(lines="PLUGIN"):
+    with install_uplinks(lines="PLUGIN"):
         site(tmp_path, dead_port(), file="asleep")
         asyncio.run(main())
 
@@ -155,9 +155,9 @@ def test_a_broken_package_is_reported_and_the_other_uplinks_run(
     tmp_path: Path, name: str, reason: str
 ) -> None:
     site(tmp_path)
-    with installed(lines=name):
+    with install_uplinks(lines=name):
         report = check(tmp_path, kinds())
-        (problem,) = uplink_faults()
+        (problem,) = uplink_errors()
         result = CliRunner().invoke(cli, ["check", str(tmp_path)])
     assert report.errors == ()
     assert report.site is not None
@@ -181,7 +181,7 @@ def test_a_broken_package_is_reported_and_the_other_uplinks_run(
 )
 def test_a_package_that_cannot_plan_its_uplink_is_reported(tmp_path: Path, name: str, reason: str) -> None:
     site(tmp_path)
-    with installed(lines=name), pytest.raises(ConfigErrors) as caught:
+    with install_uplinks(lines=name), pytest.raises(ConfigErrors) as caught:
         compile_site(load(tmp_path, kinds()))
     (error,) = caught.value.errors
     assert "gateway.yaml:7:17: found kind 'lines': package of " in error
@@ -189,8 +189,8 @@ def test_a_package_that_cannot_plan_its_uplink_is_reported(tmp_path: Path, name:
 
 
 def test_a_package_cannot_override_a_built_in_uplink() -> None:
-    with installed(mqtt="PLUGIN"):
-        (problem,) = uplink_faults()
+    with install_uplinks(mqtt="PLUGIN"):
+        (problem,) = uplink_errors()
         assert kinds().uplinks["mqtt"].__name__ == "MqttUplink"
     assert problem.endswith("is ignored: the gateway has a built-in uplink mqtt")
 

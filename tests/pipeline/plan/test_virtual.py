@@ -27,11 +27,11 @@ from gateway.core.quality import (
     UNCERTAIN,
     worst,
 )
-from gateway.pipeline.flow.overrides import substituted
+from gateway.pipeline.flow.overrides import mark_substituted
 from gateway.pipeline.plan.costs import link_costs
 from gateway.pipeline.plan.wear import wear
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.plan.virtual_rig import SITE, Plant, compiled
+from tests.pipeline.plan.virtual_rig import SITE, Plant, compile_config
 
 LOST = BAD | COMM_LOST
 UPLINK = """\
@@ -43,8 +43,8 @@ publish: [{uplink: cloud, topic: "x/{device}"}]
 def test_each_tag_is_calculated_once_per_batch_in_dependency_order(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "double: {expr: power * 2}", "power: {expr: pump-1/u * pump-1/i, unit: W}")
     plant.read("pump-1", 230, 2, True)
-    assert plant.shown("hall/power") == (460.0, 0)
-    assert plant.shown("hall/double") == (920.0, 0)
+    assert plant.current("hall/power") == (460.0, 0)
+    assert plant.current("hall/double") == (920.0, 0)
     [record] = plant.records("hall")
     assert record.values == (920.0, 460.0)
     assert record.seq == 2  # directly after its inputs
@@ -56,7 +56,7 @@ def test_calculated_tags_of_a_device_are_kept_out_of_its_driver_layout(tmp_path:
     site = SITE.replace('      on: {at: "co:1", type: bool}', "      power: {expr: u * i, unit: W}").replace(
         "  hall:\n    tags:\n", ""
     )
-    result = compiled(tmp_path, site=site)
+    result = compile_config(tmp_path, site=site)
     layouts = {layout.points[0].tag: layout for layout in result.layouts if layout.device == "pump-1"}
     assert [point.tag for point in layouts["u"].points] == ["u", "i"]
     [power] = layouts["power"].points
@@ -68,15 +68,15 @@ def test_calculated_tags_of_a_device_are_kept_out_of_its_driver_layout(tmp_path:
 def test_quality_is_the_worst_of_the_inputs_with_all_reasons(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
     plant.read("pump-1", 1, 1, True)
-    assert plant.shown("hall/sum") == (None, BAD | NOT_YET_READ)
+    assert plant.current("hall/sum") == (None, BAD | NOT_YET_READ)
     assert plant.records("hall") == []  # inputs that have not been read yet produce no record
     plant.read("pump-2", 2, 0, quality=UNCERTAIN | STALE)
-    assert plant.shown("hall/sum") == (3.0, UNCERTAIN | STALE)
+    assert plant.current("hall/sum") == (3.0, UNCERTAIN | STALE)
     plant.read("pump-1", None, None, None, quality=LOST)
-    assert plant.shown("hall/sum") == (None, LOST | STALE)
+    assert plant.current("hall/sum") == (None, LOST | STALE)
     plant.read("pump-2", 2, 0)
     plant.read("pump-1", 5, 1, True, quality=(0, LOST, 0))
-    assert plant.shown("hall/sum") == (7.0, 0)
+    assert plant.current("hall/sum") == (7.0, 0)
     assert [batch.values for batch in plant.records("hall")] == [(3.0,), (None,), (None,), (7.0,)]
 
 
@@ -90,21 +90,21 @@ def test_redundant_sensors_tolerate_one_failure(tmp_path: Path) -> None:
         "high: {expr: pump-2/u > 10, result: bool}",
     )
     plant.read("pump-2", 12, 0)
-    assert plant.shown("hall/middle") == (None, BAD | NOT_YET_READ)
+    assert plant.current("hall/middle") == (None, BAD | NOT_YET_READ)
     plant.read("pump-1", 10, 13, True)
-    assert plant.shown("hall/middle") == (12.0, 0)
-    assert plant.shown("hall/most") == (True, 0)
+    assert plant.current("hall/middle") == (12.0, 0)
+    assert plant.current("hall/most") == (True, 0)
     plant.read("pump-1", 1, 13, False)
-    assert plant.shown("hall/middle") == (12.0, UNCERTAIN | DISAGREE)
+    assert plant.current("hall/middle") == (12.0, UNCERTAIN | DISAGREE)
     plant.read("pump-2", None, None, quality=LOST)
-    assert plant.shown("hall/middle") == (7.0, UNCERTAIN | DISAGREE | COMM_LOST)
-    assert plant.shown("hall/longer") == (None, LOST)
-    assert plant.shown("hall/most") == (None, LOST | DISAGREE)  # one true, one false and one unknown
+    assert plant.current("hall/middle") == (7.0, UNCERTAIN | DISAGREE | COMM_LOST)
+    assert plant.current("hall/longer") == (None, LOST)
+    assert plant.current("hall/most") == (None, LOST | DISAGREE)  # one true, one false and one unknown
     plant.read("pump-1", 1, 3, True)
-    assert plant.shown("hall/middle") == (2.0, UNCERTAIN | COMM_LOST)
-    assert plant.shown("hall/most") == (True, UNCERTAIN | COMM_LOST)
+    assert plant.current("hall/middle") == (2.0, UNCERTAIN | COMM_LOST)
+    assert plant.current("hall/most") == (True, UNCERTAIN | COMM_LOST)
     plant.read("pump-1", None, 3, True, quality=(LOST, 0, 0))
-    assert plant.shown("hall/middle") == (None, LOST)
+    assert plant.current("hall/middle") == (None, LOST)
 
 
 def test_detector_state_survives_a_reload_and_a_restart(tmp_path: Path) -> None:
@@ -118,14 +118,14 @@ def test_detector_state_survives_a_reload_and_a_restart(tmp_path: Path) -> None:
         for minute in range(minutes):
             plant.clock.now_ns += 60 * S
             plant.read("pump-1", value + minute % 3, 2, True)
-        return plant.shown("hall/strange")
+        return plant.current("hall/strange")
 
     assert read_for(3, 100) == (None, BAD | NOT_YET_READ)
     assert read_for(10, 100)[1] == UNCERTAIN | PARTIAL
     value, quality = read_for(100, 100)
     assert (quality, value < 1) == (0, True)
     plant.read("pump-1", None, 2, True, quality=(LOST, 0, 0))
-    assert plant.shown("hall/strange") == (None, LOST)
+    assert plant.current("hall/strange") == (None, LOST)
     plant.reload(*tags, "more: {expr: pump-1/u}")
     value, quality = read_for(1, 100)
     assert (quality, value < 1) == (0, True)
@@ -141,10 +141,10 @@ def test_a_detector_applies_a_new_deadband(tmp_path: Path) -> None:
     plant = Plant(tmp_path, tag % 100)
     for value in (50, 51, 50, 51, 50, 51, 50, 80):
         plant.read("pump-1", value, 2, True)
-    assert plant.shown("hall/smooth") == (80.0, 0)
+    assert plant.current("hall/smooth") == (80.0, 0)
     plant.reload(tag % 1)
     plant.read("pump-1", 90, 2, True)
-    assert plant.shown("hall/smooth") == (51.0, 0)
+    assert plant.current("hall/smooth") == (51.0, 0)
 
 
 def test_pattern_matches_every_tag_except_the_calculated_tag_itself(tmp_path: Path) -> None:
@@ -157,14 +157,14 @@ def test_pattern_matches_every_tag_except_the_calculated_tag_itself(tmp_path: Pa
     )
     plant.read("pump-1", 1, 1, True)
     plant.read("pump-2", 4, 9)
-    values = [plant.shown(f"hall/{tag}")[0] for tag in ("u", "mean", "max", "running")]
+    values = [plant.current(f"hall/{tag}")[0] for tag in ("u", "mean", "max", "running")]
     assert values == [5.0, 2.5, 9.0, 1]
 
 
 def test_pattern_does_not_match_tags_internal_to_a_bridge(tmp_path: Path) -> None:
     site = SITE.replace("devices:\n", "bridge: [{from: pump-1/u, to: pump-2/u, expr: value * 2}]\ndevices:\n")
     site = site.replace('u: {at: "hr:0", type: uint16}', 'u: {at: "hr:0", type: uint16, write: {}}')
-    points = compiled(tmp_path, "u: {expr: sum(*/*u*)}", site=site).virtual.points
+    points = compile_config(tmp_path, "u: {expr: sum(*/*u*)}", site=site).virtual.points
     [hall] = [point for point in points if point.shown.point.device == "hall"]
     assert len(points) == 2
     assert [source.tag for source in hall.inputs] == ["pump-1/u", "pump-2/u"]
@@ -200,16 +200,16 @@ def test_calculating_many_tags_together_matches_each_alone(
                 expected = (None, worst(worse, BAD | INVALID)) if not b else (a / b, worse)
                 if b and a / b > 2:
                     expected = (a / b, worst(worse, UNCERTAIN | OUT_OF_RANGE))
-            assert plant.shown(f"hall/p{i}") == expected
+            assert plant.current(f"hall/p{i}") == expected
 
 
 def test_failed_evaluation_is_bad_and_out_of_range_is_uncertain(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "r: {expr: pump-1/u / pump-1/i, range: [0, 100]}")
     plant.read("pump-1", 230, 0, True)
-    assert plant.shown("hall/r") == (None, BAD | INVALID)
+    assert plant.current("hall/r") == (None, BAD | INVALID)
     plant.read("pump-1", 230, 1, True)
-    assert plant.shown("hall/r")[0] == 230.0
-    assert plant.shown("hall/r")[1] & UNCERTAIN
+    assert plant.current("hall/r")[0] == 230.0
+    assert plant.current("hall/r")[1] & UNCERTAIN
 
 
 def test_result_has_the_newest_device_time_if_all_inputs_have_one(tmp_path: Path) -> None:
@@ -250,22 +250,22 @@ def test_counter_accumulates_and_survives_a_reload(tmp_path: Path) -> None:
     )
     plant = Plant(tmp_path, *tags)
     plant.read("pump-1", 10, 1, True)
-    assert plant.shown("hall/energy") == (100.0, 0)
-    assert plant.shown("hall/rate") == (None, BAD | NOT_YET_READ)
+    assert plant.current("hall/energy") == (100.0, 0)
+    assert plant.current("hall/rate") == (None, BAD | NOT_YET_READ)
     plant.clock.now_ns += 2 * S
     plant.read("pump-1", 20, 1, True)
-    assert plant.shown("hall/energy") == (140.0, 0)
-    assert plant.shown("hall/rate") == (5.0, 0)
+    assert plant.current("hall/energy") == (140.0, 0)
+    assert plant.current("hall/rate") == (5.0, 0)
     plant.reload(*tags, "more: {expr: pump-1/u + 1}")
-    assert plant.shown("hall/energy") == (140.0, 0)
+    assert plant.current("hall/energy") == (140.0, 0)
     plant.clock.now_ns += S
     plant.read("pump-1", 20, 1, True)
-    assert plant.shown("hall/energy") == (160.0, 0)
-    assert plant.shown("hall/rate") == (0.0, 0)
-    assert plant.shown("hall/more") == (21.0, 0)
+    assert plant.current("hall/energy") == (160.0, 0)
+    assert plant.current("hall/rate") == (0.0, 0)
+    assert plant.current("hall/more") == (21.0, 0)
     plant.reload(tags[0].replace("100", "7"), tags[1])
     plant.read("pump-1", 20, 1, True)
-    assert plant.shown("hall/energy") == (7.0, 0)  # the definition changed, so it restarts
+    assert plant.current("hall/energy") == (7.0, 0)  # the definition changed, so it restarts
 
 
 def test_each_input_event_produces_a_result_event(tmp_path: Path) -> None:
@@ -288,31 +288,31 @@ def test_scan_class_sets_the_calculation_time_and_dependent_tags_follow(tmp_path
     plant.read("pump-1", 3, 0, True)
     assert plant.records("hall") == []
     plant.run_until(plant.clock.now_ns + 10 * S)
-    assert plant.shown("hall/mean") == (3.0, 0)
-    assert plant.shown("hall/twice") == (6.0, 0)
+    assert plant.current("hall/mean") == (3.0, 0)
+    assert plant.current("hall/twice") == (6.0, 0)
     plant.read("pump-1", 4, 0, True)
     plant.run_until(plant.clock.now_ns + 9 * S)
-    assert plant.shown("hall/twice") == (6.0, 0)
+    assert plant.current("hall/twice") == (6.0, 0)
     plant.run_until(plant.clock.now_ns + S)
-    assert plant.shown("hall/twice") == (8.0, 0)
+    assert plant.current("hall/twice") == (8.0, 0)
 
 
 def test_stale_inputs_make_stale_results(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "sum: {expr: pump-1/u + 1}")
     plant.read("pump-1", 3, 0, True)
     plant.run_until(plant.clock.now_ns + 10 * S)
-    assert plant.shown("hall/sum") == (4.0, 0)
+    assert plant.current("hall/sum") == (4.0, 0)
     plant.run_until(plant.clock.now_ns + 2 * S)
-    assert plant.shown("hall/sum") == (4.0, UNCERTAIN | STALE)
+    assert plant.current("hall/sum") == (4.0, UNCERTAIN | STALE)
     assert plant.records("hall")[-1].quality == UNCERTAIN | STALE
     plant.read("pump-1", 3, 0, True)
-    assert plant.shown("hall/sum") == (4.0, 0)
+    assert plant.current("hall/sum") == (4.0, 0)
 
 
 def test_disk_wear_plan_accounts_for_the_calculation_rate(tmp_path: Path) -> None:
     site = SITE.replace("devices:\n", UPLINK + "devices:\n")
-    result = compiled(tmp_path, "u: {expr: pump-1/u}", "slow: {expr: pump-1/u, scan: slow}", site=site)
-    alone = compiled(tmp_path, "slow: {expr: pump-1/u, scan: slow}", site=site)
+    result = compile_config(tmp_path, "u: {expr: pump-1/u}", "slow: {expr: pump-1/u, scan: slow}", site=site)
+    alone = compile_config(tmp_path, "slow: {expr: pump-1/u, scan: slow}", site=site)
     more, less = (
         wear(variant, link_costs(variant), share=1.0).disk_bytes_per_day for variant in (result, alone)
     )
@@ -322,13 +322,13 @@ def test_disk_wear_plan_accounts_for_the_calculation_rate(tmp_path: Path) -> Non
 def test_nothing_is_put_under_storage_back_pressure(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "u: {expr: pump-1/u, scan: fast}")
     plant.read("pump-1", 3, 0, True)
-    plant.paper.blocked = True
+    plant.journal.blocked = True
     plant.run_until(plant.clock.now_ns + 5 * S)
     assert plant.records("hall") == []
-    assert plant.looks < 10
-    plant.paper.blocked = False
+    assert plant.wakeups < 10
+    plant.journal.blocked = False
     plant.run_until(plant.clock.now_ns + 2 * S)
-    assert plant.shown("hall/u") == (3.0, 0)
+    assert plant.current("hall/u") == (3.0, 0)
 
 
 @pytest.mark.parametrize(
@@ -371,7 +371,7 @@ def test_errors_are_reported_at_load_with_their_location(
     tmp_path: Path, tags: tuple[str, ...], found: str
 ) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, *tags)
+        compile_config(tmp_path, *tags)
     [error] = caught.value.errors
     assert found in error
     assert ":23:" in error or "in device hall" in error
@@ -387,26 +387,31 @@ def test_substitute_value_propagates_immediately_to_dependent_tags(tmp_path: Pat
     plant = Plant(tmp_path, *tags, "later: {expr: sum, scan: slow}")
     plant.read("pump-1", 1, 2, True, source_time_ns=9)
     plant.read("pump-2", 10, 20, source_time_ns=9)
-    before = len(plant.paper.records)
+    before = len(plant.journal.records)
 
-    overrides = {"hall/sum": substituted(100), "hall/count": substituted(50)}
+    overrides = {"hall/sum": mark_substituted(100), "hall/count": mark_substituted(50)}
     plant.hub.override(overrides)
-    assert plant.shown("hall/sum") == (100, UNCERTAIN | SUBSTITUTED)
-    assert plant.shown("hall/double") == (200, UNCERTAIN | SUBSTITUTED)
-    assert plant.shown("hall/more") == (201, UNCERTAIN | SUBSTITUTED)
-    assert plant.shown("hall/later")[1] & NOT_YET_READ, "its time has not come"
-    events = [batch for _, _, batch in plant.paper.records[before:]]
+    assert plant.current("hall/sum") == (100, UNCERTAIN | SUBSTITUTED)
+    assert plant.current("hall/double") == (200, UNCERTAIN | SUBSTITUTED)
+    assert plant.current("hall/more") == (201, UNCERTAIN | SUBSTITUTED)
+    assert plant.current("hall/later")[1] & NOT_YET_READ, "its time has not come"
+    events = [batch for _, _, batch in plant.journal.records[before:]]
     assert [batch.values for batch in events] == [(100,), (50,), (200, 201)], "each once, and nothing else"
     assert all(batch.kind is Kind.EVENT and batch.source_time_ns is None for batch in events)
 
     plant.reload(*tags, "new: {expr: sum * 3}")
-    assert [plant.shown(f"hall/{tag}")[0] for tag in ("sum", "double", "new", "count")] == [100, 200, 300, 50]
-    published = {value for _, _, batch in plant.paper.records[before:] for value in batch.values}
+    assert [plant.current(f"hall/{tag}")[0] for tag in ("sum", "double", "new", "count")] == [
+        100,
+        200,
+        300,
+        50,
+    ]
+    published = {value for _, _, batch in plant.journal.records[before:] for value in batch.values}
     assert published <= {None, 100, 50, 200, 201, 300}, "what the devices' values would make is never shown"
 
     plant.hub.override({})
-    assert [plant.shown(f"hall/{tag}") for tag in ("sum", "double", "more")] == [(11, 0), (22, 0), (23, 0)]
-    assert plant.shown("hall/count") == (6, 0)
+    assert [plant.current(f"hall/{tag}") for tag in ("sum", "double", "more")] == [(11, 0), (22, 0), (23, 0)]
+    assert plant.current("hall/count") == (6, 0)
 
 
 def test_input_of_an_unsupported_type_is_reported_with_its_type(
@@ -415,7 +420,7 @@ def test_input_of_an_unsupported_type_is_reported_with_its_type(
     monkeypatch.setattr(ModbusTag, "value_type", lambda _: ValueType.STRUCTURE)
     for expr in ("pump-1/u + 1", "1 if pump-1/u else 0"):
         with pytest.raises(ConfigErrors, match=r"found the name 'pump-1/u' .* a string, not structure"):
-            compiled(tmp_path, f'x: {{expr: "{expr}"}}')
+            compile_config(tmp_path, f'x: {{expr: "{expr}"}}')
 
 
 @pytest.mark.parametrize(

@@ -31,12 +31,12 @@ def test_an_accumulator_advances_at_scans_and_counts_events_between_them(tmp_pat
     run_to(plant, 4)
     report(plant, 100)
     wait(plant, 17)
-    assert plant.shown("hall/energy") == (1600.0, 0)
+    assert plant.current("hall/energy") == (1600.0, 0)
     report(plant, 1000)
     wait(plant, 2)
     report(plant, 0)
     wait(plant, 30)
-    assert plant.shown("hall/energy") == (3700.0, 0)
+    assert plant.current("hall/energy") == (3700.0, 0)
 
 
 @pytest.mark.parametrize("expr", INTEGRALS)
@@ -51,7 +51,7 @@ def test_only_the_outage_is_excluded(tmp_path: Path, expr: str, outage_s: int, c
     wait(plant, outage_s)
     plant.read("pump-1", 10, 0, True, cause=cause)
     wait(plant, 6)
-    assert plant.shown("hall/energy") == (180.0, 0)
+    assert plant.current("hall/energy") == (180.0, 0)
 
 
 def test_products_rates_and_counters_see_the_period_of_the_scan(tmp_path: Path) -> None:
@@ -65,10 +65,10 @@ def test_products_rates_and_counters_see_the_period_of_the_scan(tmp_path: Path) 
     report(plant, 5)
     run_to(plant, 0)
     wait(plant, 21)
-    assert (plant.shown("hall/slice"), plant.shown("hall/rate")) == ((50.0, 0), (0.0, 0))
+    assert (plant.current("hall/slice"), plant.current("hall/rate")) == ((50.0, 0), (0.0, 0))
     report(plant, 25)
     wait(plant, 10)
-    assert (plant.shown("hall/rate"), plant.shown("hall/scans")) == ((2.0, 0), (4.0, 0))
+    assert (plant.current("hall/rate"), plant.current("hall/scans")) == ((2.0, 0), (4.0, 0))
 
 
 def test_a_trapezoid_without_a_scan_holds_the_value_between_events(tmp_path: Path) -> None:
@@ -76,4 +76,4 @@ def test_a_trapezoid_without_a_scan_holds_the_value_between_events(tmp_path: Pat
     for seconds, value in ((20, 100), (10, 0)):
         wait(plant, seconds)
         report(plant, value)
-    assert plant.shown("hall/energy") == (1000.0, 0)
+    assert plant.current("hall/energy") == (1000.0, 0)

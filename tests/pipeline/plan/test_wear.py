@@ -15,14 +15,14 @@ from gateway.core.batch import Batch
 from gateway.core.point import Priority
 from gateway.disk.block import Compression
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.journal.jobs import Writing
+from gateway.pipeline.journal.jobs import WriteMode
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.costs import link_costs
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.wear import DAY_S, Wear, wear
-from tests.pipeline.journal.support import ToldClock
+from tests.pipeline.journal.support import ManualClock
 from tests.pipeline.plan.site_rig import TAGS, config
 
 
@@ -40,7 +40,7 @@ def test_estimated_sizes_match_a_real_journal(tmp_path: Path, compression: str, 
     chance = random.Random(7)
     journal = Journal(
         tmp_path / "journal", filesystem=RealFileSystem(), lanes=(Priority.NORMAL,), config_version="v",
-        notify=lambda call: call(), clock=ToldClock(), writing=Writing.CALLER, boot_id="b",
+        notify=lambda call: call(), clock=ManualClock(), writing=WriteMode.CALLER, boot_id="b",
         settings=JournalSettings(compression=Compression(compression)),
     )  # fmt: skip
     journal.open()

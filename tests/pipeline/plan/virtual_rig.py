@@ -52,9 +52,9 @@ class Plant(Rig):
 
     def __init__(self, directory: Path, *tags: str, site: str = SITE, counts: Iterable[Count] = ()) -> None:
         self.directory = directory
-        self.compiled = compiled(directory, *tags, site=site)
+        self.compiled = compile_config(directory, *tags, site=site)
         super().__init__(self._stream(), layouts=tuple(self.compiled.layouts))
-        self.hub.derive(self.compiled.virtual, counts)
+        self.hub.set_calculated_tags(self.compiled.virtual, counts)
 
     def reload(self, *tags: str, site: str = SITE) -> None:
         """Reload as the gateway does: unchanged links keep their layouts."""
@@ -66,7 +66,7 @@ class Plant(Rig):
         after.virtual, _ = compile_virtual(after.site, read, known=before.virtual.layouts)
         self.compiled = after
         self.connect(self._stream(), layouts=tuple(after.layouts))
-        self.hub.derive(after.virtual)
+        self.hub.set_calculated_tags(after.virtual)
 
     def _stream(self) -> Stream:
         columns = {layout: tuple(range(len(layout))) for layout in self.compiled.layouts}
@@ -97,16 +97,16 @@ class Plant(Rig):
         }
         self.hub.put(Batch(**(columns | more)))
 
-    def shown(self, name: str) -> tuple[Value, int]:
+    def current(self, name: str) -> tuple[Value, int]:
         reading = self.hub.image.find(*name.split("/"))
         assert reading is not None
         return reading.value, reading.quality
 
     def records(self, device: str) -> list[Batch]:
-        return [batch for _, _, batch in self.paper.records if batch.layout.device == device]
+        return [batch for _, _, batch in self.journal.records if batch.layout.device == device]
 
 
-def compiled(directory: Path, *tags: str, site: str = SITE) -> Compiled:
+def compile_config(directory: Path, *tags: str, site: str = SITE) -> Compiled:
     (directory / "gateway.yaml").write_text(site + "".join(f"      {tag}\n" for tag in tags))
     return compile_site(load(directory, kinds()))
 

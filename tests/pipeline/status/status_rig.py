@@ -17,7 +17,7 @@ from gateway.core.components import JOURNAL_NAME, Component
 from gateway.core.components import ComponentKind as Kind
 from gateway.core.components import ComponentState as State
 from gateway.core.service import Part, ServiceHealth
-from gateway.features.alarms.own_alarms import OwnAlarms
+from gateway.features.alarms.system_alarms import SystemAlarms
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.model import HealthModel, HealthReport
@@ -58,7 +58,7 @@ class Plant(Part):
         """Return the state of each component that is a finding after this time."""
         self.now_ns += seconds * S
         self.last = self.model.report()
-        return {verdict.facts.id: verdict.state for verdict in self.last.verdicts if verdict.state.is_finding}
+        return {verdict.facts.id: verdict.state for verdict in self.last.verdicts if verdict.state.is_problem}
 
 
 def uplink(name: str = "cloud", **fields: Any) -> Component:
@@ -86,7 +86,7 @@ class Surroundings(Part):
         self.sites = SitesState()
         self.reported: dict[tuple[str, str], set[str]] = {}
         model = HealthModel(parts=lambda: [("surroundings", self)], crashes=tuple, clock=self)
-        self.own = OwnAlarms(
+        self.own = SystemAlarms(
             site=lambda: site,
             report=model.report,
             uplinks=tuple,

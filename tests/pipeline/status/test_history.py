@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import load
-from gateway.core.history import Page, Question
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Priority
 from gateway.core.samples import Sample
 from gateway.pipeline.flow.report import ReportOn
@@ -20,39 +20,39 @@ from gateway.pipeline.plan.history_plan import history_lines
 from gateway.pipeline.plan.history_rule import STREAM, history_streams
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status import history as desk_module
-from gateway.pipeline.status.history import AT_ONCE_MAX, HistoryService
+from gateway.pipeline.status.history import CONCURRENT_QUERIES_MAX, HistoryService
 from tests.declared_limits import reaches
-from tests.patience import patience
-from tests.pipeline.journal.historian_model import PUMP, Past
+from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS
+from tests.timeouts import scaled_timeout
 
 S = SECOND_NS
 
 
-def lived() -> Past:
-    past = Past()
+def sample_history() -> HistoryModel:
+    past = HistoryModel()
     for number in range(50):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
     return past
 
 
-def question(past: Past, **more: object) -> Question:
+def make_query(past: HistoryModel, **more: object) -> HistoryQuery:
     origin_ns = past.samples[0].time_ns
     defaults: dict[str, object] = {
         "wanted": lambda *_: True,
         "from_ns": origin_ns,
         "to_ns": origin_ns + 60 * S,
     }
-    return Question(**(defaults | more))  # type: ignore[arg-type]  # keywords
+    return HistoryQuery(**(defaults | more))  # type: ignore[arg-type]  # keywords
 
 
-def run(scenario: Callable[[HistoryService, Past], object]) -> None:
+def run(scenario: Callable[[HistoryService, HistoryModel], object]) -> None:
     async def main() -> None:
-        past = lived()
+        past = sample_history()
         service = HistoryService(past.bench.journal, clock=past.clock)
         try:
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 await scenario(service, past)  # type: ignore[misc]  # a coroutine
         finally:
             service.close()
@@ -66,19 +66,19 @@ async def until(condition: Callable[[], bool]) -> None:
         await asyncio.sleep(0.001)
 
 
-async def answer(service: HistoryService, query: Question) -> Page | str:
+async def run_query(service: HistoryService, query: HistoryQuery) -> Page | str:
     done: asyncio.Future[Page | str] = asyncio.get_running_loop().create_future()
-    assert service.ask(
+    assert service.query(
         query, done=done.set_result, failed=lambda code, why: done.set_result(f"{code}: {why}")
     )
     return await done
 
 
 def test_query_runs_in_a_thread_and_includes_all_values_accepted_before_it() -> None:
-    async def scenario(service: HistoryService, past: Past) -> None:
+    async def scenario(service: HistoryService, past: HistoryModel) -> None:
         past.bench.append(layout=PUMP)  # accepted and not on disk yet
         asyncio.get_running_loop().call_later(0.01, past.bench.journal.commit)
-        page = await answer(service, question(past))
+        page = await run_query(service, make_query(past))
         assert isinstance(page, Page)
         values = [row.value for row in page.rows if isinstance(row, Sample) and row.point.tag == "t0"]
         assert values[:50] == [float(number) for number in range(50)]
@@ -87,26 +87,30 @@ def test_query_runs_in_a_thread_and_includes_all_values_accepted_before_it() -> 
     run(scenario)
 
 
-@reaches("gateway.pipeline.status.history.AT_ONCE_MAX")
+@reaches("gateway.pipeline.status.history.CONCURRENT_QUERIES_MAX")
 def test_number_of_concurrent_queries_is_limited() -> None:
-    async def scenario(service: HistoryService, past: Past) -> None:
+    async def scenario(service: HistoryService, past: HistoryModel) -> None:
         pages: list[Page] = []
-        for _ in range(AT_ONCE_MAX):
-            assert service.ask(question(past), done=pages.append, failed=lambda *_: None)
-        assert service.ask(question(past), done=pages.append, failed=lambda *_: None) is None
+        for _ in range(CONCURRENT_QUERIES_MAX):
+            assert service.query(make_query(past), done=pages.append, failed=lambda *_: None)
+        assert service.query(make_query(past), done=pages.append, failed=lambda *_: None) is None
         at_work = service.levels()[0]
-        assert (at_work.depth, at_work.limit, at_work.lost) == (AT_ONCE_MAX, AT_ONCE_MAX, 1)
-        await until(lambda: len(pages) == AT_ONCE_MAX)
-        assert isinstance(await answer(service, question(past)), Page)
+        assert (at_work.depth, at_work.limit, at_work.lost) == (
+            CONCURRENT_QUERIES_MAX,
+            CONCURRENT_QUERIES_MAX,
+            1,
+        )
+        await until(lambda: len(pages) == CONCURRENT_QUERIES_MAX)
+        assert isinstance(await run_query(service, make_query(past)), Page)
 
     run(scenario)
 
 
 def test_slow_query_times_out_with_a_message(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(desk_module, "STEPS_AT_ONCE", 1)
+    monkeypatch.setattr(desk_module, "STEPS_PER_SLICE", 1)
 
-    async def scenario(service: HistoryService, past: Past) -> None:
-        pending = asyncio.ensure_future(answer(service, question(past)))
+    async def scenario(service: HistoryService, past: HistoryModel) -> None:
+        pending = asyncio.ensure_future(run_query(service, make_query(past)))
         await asyncio.sleep(0)
         past.clock.now_ns += 31 * S
         assert "503: query timed out after 30 s" in str(await pending)
@@ -116,10 +120,10 @@ def test_slow_query_times_out_with_a_message(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_cancelled_query_frees_its_slot() -> None:
-    async def scenario(service: HistoryService, past: Past) -> None:
+    async def scenario(service: HistoryService, past: HistoryModel) -> None:
         callbacks: list[object] = []
-        give_up = service.ask(
-            question(past), done=callbacks.append, failed=lambda *why: callbacks.append(why)
+        give_up = service.query(
+            make_query(past), done=callbacks.append, failed=lambda *why: callbacks.append(why)
         )
         assert give_up is not None
         give_up()
@@ -130,15 +134,15 @@ def test_cancelled_query_frees_its_slot() -> None:
 
 
 def test_errors_are_reported_with_status_and_reason(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario(service: HistoryService, past: Past) -> None:
-        assert "400: after: found 'x'" in str(await answer(service, question(past, after="x")))
-        assert "400: limit: found 0" in str(await answer(service, question(past, limit=0)))
+    async def scenario(service: HistoryService, past: HistoryModel) -> None:
+        assert "400: after: found 'x'" in str(await run_query(service, make_query(past, after="x")))
+        assert "400: limit: found 0" in str(await run_query(service, make_query(past, limit=0)))
 
         def broken(path: Path) -> None:
             raise OSError(5, "Input/output error", str(path))
 
         monkeypatch.setattr(past.disk, "open_read", broken)
-        error_text = str(await answer(service, question(past)))
+        error_text = str(await run_query(service, make_query(past)))
         assert error_text.startswith("500: ")
         assert "Input/output error" in error_text
 

@@ -125,12 +125,12 @@ def test_a_journal_whose_disk_hangs_stalls_and_then_fails_liveness(
     async def main() -> None:
         async with running(tmp_path, PLANT % dead_port()) as gateway:
             store = gateway._store
-            await until(lambda: not store.waiting_lanes())
+            await until(lambda: not store.uncommitted_lanes())
             monkeypatch.setattr("os.fdatasync", lambda _descriptor: released.wait())
             try:
                 clock, layout = gateway._clock, gateway.compiled.layouts[0]
                 gateway.hub.put(Batch(layout=layout, values=(1,), received_ns=clock.wall_ns()))
-                await until(store.waiting_lanes)
+                await until(store.uncommitted_lanes)
                 assert "journal/values" not in findings(gateway)
                 clock.skipped_ns += 35_000_000_000
                 assert findings(gateway)["journal/values"] == "degraded"

@@ -59,7 +59,7 @@ class Plant:
             )
             self.image.update(batch)
 
-    def shown(self, since: int = 0) -> dict[str, tuple[object, str]]:
+    def current(self, since: int = 0) -> dict[str, tuple[object, str]]:
         return {point.name: (point.value, point.quality) for point in self.status.points(since)().points}
 
 
@@ -72,23 +72,23 @@ def plant() -> Iterator[Plant]:
 
 
 def test_value_becomes_stale_relative_to_its_own_scan_period(plant: Plant) -> None:
-    assert plant.shown() == {"d/fast": (None, "bad/not-yet-read"), "d/slow": (None, "bad/not-yet-read")}
+    assert plant.current() == {"d/fast": (None, "bad/not-yet-read"), "d/slow": (None, "bad/not-yet-read")}
     plant.read(7)
     plant.clock.now_ns += 13 * S
-    assert plant.shown() == {"d/fast": (7, "good"), "d/slow": (7, "good")}
+    assert plant.current() == {"d/fast": (7, "good"), "d/slow": (7, "good")}
     counter = plant.status.points(0)().counter
     plant.clock.now_ns += S
-    assert plant.shown(counter) == {"d/fast": (7, "uncertain/stale")}  # it changed, though nothing was read
+    assert plant.current(counter) == {"d/fast": (7, "uncertain/stale")}  # it changed, though nothing was read
     counts = plant.status._board.counts(plant.image.views())
     assert (counts.good, counts.uncertain, counts.bad) == (1, 1, 0)
     plant.read(7)
-    assert plant.shown(counter)["d/fast"] == (7, "good")
+    assert plant.current(counter)["d/fast"] == (7, "good")
 
 
 def test_bad_stays_bad_however_old(plant: Plant) -> None:
     plant.read(None, BAD | COMM_LOST)
     plant.clock.now_ns += 100_000 * S
-    assert set(plant.shown().values()) == {(None, "bad/comm-lost")}
+    assert set(plant.current().values()) == {(None, "bad/comm-lost")}
 
 
 def test_forward_clock_step_does_not_affect_the_uptime(plant: Plant) -> None:

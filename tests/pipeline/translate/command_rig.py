@@ -7,7 +7,7 @@ from gateway.pipeline.translate.command import (
     CommandMap,
     CommandSpec,
     ParsedCommand,
-    Refusal,
+    RejectedCommand,
     compile_command_rule,
 )
 from gateway.pipeline.translate.payload import Format
@@ -46,6 +46,6 @@ MAPS = {
 } | {Format.RAW: RAW_MAP, Format.JSON: MAP}
 
 
-def parse(tag: str, payload: bytes, using: CommandMap = MAP) -> ParsedCommand | Refusal:
+def parse(tag: str, payload: bytes, using: CommandMap = MAP) -> ParsedCommand | RejectedCommand:
     topic = f"plant/north/p1/{tag}/set" if using is MAP else f"p1/{tag}"
-    return using.backward(topic.encode(), payload)
+    return using.parse(topic.encode(), payload)

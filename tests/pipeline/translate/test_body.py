@@ -10,10 +10,10 @@ import pytest
 from gateway.core.document import Document
 from gateway.pipeline.translate.document import compile_document_map
 from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.json_document import KIND
 
-GIVEN = {
+INPUT = {
     "id": "7",
     "name": "Johnson",
     "codes": ["a", "b", "x"],
@@ -23,11 +23,11 @@ GIVEN = {
 }
 
 
-def made(body: Any, *, given: Any = None, **spec: Any) -> Any:
+def translate(body: Any, *, given: Any = None, **spec: Any) -> Any:
     """Translate `given` with `body` and return the decoded result, or None if nothing is written."""
     document_spec = DocumentSpec(type="json", outputs=(OutputSpec(topic="t", body=body),), **spec)
     translator = compile_document_map(document_spec, {"json": KIND}, gateway="gw", site="clinic")
-    written = translator.forward(Document.of("json", json.dumps(given or GIVEN).encode()))
+    written = translator.forward(Document.of("json", json.dumps(given or INPUT).encode()))
     return json.loads(written[0].document.data or b"") if written else None
 
 
@@ -58,7 +58,7 @@ def made(body: Any, *, given: Any = None, **spec: Any) -> Any:
     ],
 )
 def test_empty_values_are_omitted(body: Any, expected: Any) -> None:
-    assert made(body) == expected
+    assert translate(body) == expected
 
 
 def test_shape_is_applied_to_each_list_item() -> None:
@@ -66,7 +66,7 @@ def test_shape_is_applied_to_each_list_item() -> None:
         "Person": {"number": "{#}", "called": "{.first}", "mails": "{.mail[*] | Mail}", "of": "{name}"},
         "Mail": {"$then": "{.to}"},
     }
-    assert made({"people": "{people[*] | Person}"}, shapes=shapes) == {
+    assert translate({"people": "{people[*] | Person}"}, shapes=shapes) == {
         "people": [
             {"number": 1, "called": "Ann", "mails": ["a@b"], "of": "Johnson"},
             {"number": 2, "called": "Bo", "of": "Johnson"},
@@ -77,14 +77,14 @@ def test_shape_is_applied_to_each_list_item() -> None:
 
 def test_list_shape_is_spliced_into_the_enclosing_list() -> None:
     shapes = {"Both": ["{.first}", "{.last}"]}
-    assert made({"a": ["{id}", "{people[*] | Both}"]}, shapes=shapes) == {"a": ["7", "Ann", "Bo", "Doe"]}
+    assert translate({"a": ["{id}", "{people[*] | Both}"]}, shapes=shapes) == {"a": ["7", "Ann", "Bo", "Doe"]}
 
 
 def test_include_merges_another_object() -> None:
     shapes = {"Base": {"id": "{id}", "list": ["{codes[0]}"]}}
-    assert made({"$include": "Base", "id": "own"}, shapes=shapes) == {"id": "own", "list": ["a"]}
+    assert translate({"$include": "Base", "id": "own"}, shapes=shapes) == {"id": "own", "list": ["a"]}
     body = {"$include": "{. | Base}", "list": ["{name}"], "id": "own"}
-    assert made(body, shapes=shapes) == {"id": "own", "list": ["Johnson", "a"]}
+    assert translate(body, shapes=shapes) == {"id": "own", "list": ["Johnson", "a"]}
 
 
 def test_a_table_translates_codes_and_rejects_others() -> None:
@@ -94,14 +94,14 @@ def test_a_table_translates_codes_and_rejects_others() -> None:
         "same": ["a", "b"],
     }
     body = {"first": "{codes[*] | known}", "all": "{codes[*] | all}", "same": "{codes[*] | same?}"}
-    assert made(body, tables=tables) == {
+    assert translate(body, tables=tables) == {
         "first": ["alpha", {"deep": True}, "<>"],
         "all": ["other", "other"],
         "same": ["a", "b"],
     }
     # the message must not contain the value
     with pytest.raises(ValueError, match=r"^name: expected one of a, b$"):
-        made({"a": "{name | same}"}, tables=tables)
+        translate({"a": "{name | same}"}, tables=tables)
 
 
 def test_numbers_keep_their_digits() -> None:
@@ -109,19 +109,19 @@ def test_numbers_keep_their_digits() -> None:
         type="json", outputs=(OutputSpec(topic="t", body={"v": "{value | number}"}),)
     )
     translator = compile_document_map(document_spec, {"json": KIND}, gateway="gw", site="s")
-    (written,) = translator.forward(Document.of("json", json.dumps(GIVEN).encode()))
+    (written,) = translator.forward(Document.of("json", json.dumps(INPUT).encode()))
     assert written.document.data == b'{"v":4.10}'
 
 
 def test_identities_are_stable_and_links_are_unique_to_a_document() -> None:
     body = {"uuid": "{people[*] | Numbered}", "link": {"$link": "{id}"}}
     shapes = {"Numbered": {"$identity": "person {name}"}}
-    first, other = (made(body, shapes=shapes, given={**GIVEN, "more": more}) for more in (1, 2))
+    first, other = (translate(body, shapes=shapes, given={**INPUT, "more": more}) for more in (1, 2))
     assert first["uuid"] == other["uuid"]
     assert len(set(first["uuid"])) == 3  # equal strings from different items get different IDs
     assert first["link"] != other["link"]
-    assert first == made(body, shapes=shapes, given={**GIVEN, "more": 1})
-    assert made({"a": "{people[*] | Numbered}"}, shapes={"Numbered": {"$uuid": "person {name}"}}) == {
+    assert first == translate(body, shapes=shapes, given={**INPUT, "more": 1})
+    assert translate({"a": "{people[*] | Numbered}"}, shapes={"Numbered": {"$uuid": "person {name}"}}) == {
         "a": [first["uuid"][0]] * 3
     }
     assert first["uuid"][0].startswith("urn:uuid:")
@@ -130,15 +130,15 @@ def test_identities_are_stable_and_links_are_unique_to_a_document() -> None:
 
 def test_object_with_only_a_link_is_omitted() -> None:
     body = {"a": "{id}", "entry": {"to": {"$link": "x"}, "content": {"b": "{absent}"}}}
-    assert made(body) == {"a": "7"}
+    assert translate(body) == {"a": "7"}
     reference = {"a": "{id}", "entry": {"to": {"$link": "{absent}"}, "kind": "fixed"}}
-    assert made(reference) == {"a": "7"}
+    assert translate(reference) == {"a": "7"}
 
 
 def test_a_map_can_reject_a_document() -> None:
     body = {"a": {"$first": ["{absent}", {"$refuse": "absent: expected a number"}]}}
     with pytest.raises(ValueError, match=r"^absent: expected a number$"):
-        made(body)
+        translate(body)
 
 
 def test_received_time_is_available_to_a_map() -> None:
@@ -149,7 +149,7 @@ def test_received_time_is_available_to_a_map() -> None:
     translator = compile_document_map(
         DocumentSpec(type="json", outputs=outputs), {"json": KIND}, gateway="g", site=""
     )
-    data = json.dumps(GIVEN).encode()
+    data = json.dumps(INPUT).encode()
     payloads = [
         output.document.data for output in translator.forward(Document.of("json", data, received_ns=10**18))
     ]
@@ -160,13 +160,13 @@ def test_received_time_is_available_to_a_map() -> None:
 def test_fields_can_be_used_like_field_paths() -> None:
     fields = (FieldSpec(name="when", at="at", form=Form.TIME), FieldSpec(name="who", at="name"))
     body = {"a": "{who | lower}", "t": "{when}"}
-    assert made(body, fields=fields, given={**GIVEN, "at": "2026-01-31"}) == {
+    assert translate(body, fields=fields, given={**INPUT, "at": "2026-01-31"}) == {
         "a": "johnson",
         "t": "2026-01-31",
     }
 
 
-ENDLESS = {
+RECURSIVE_SHAPES = {
     "Loop": {"a": "{. | Loop}"},
     "Twice": {"a": {"$include": "Twice"}, "b": {"$include": "Twice"}},
     "Here": {"$include": "There"},
@@ -193,10 +193,10 @@ ENDLESS = {
 )
 def test_invalid_body_is_rejected_at_compile_time(body: Any, said: str) -> None:
     with pytest.raises(RuleError, match=said):
-        made(body, shapes=ENDLESS)
+        translate(body, shapes=RECURSIVE_SHAPES)
 
 
 def test_a_shape_may_be_included_again_in_a_nested_object() -> None:
     common = {"Common": {"id": "{id}"}}
     body = {"$include": "Common", "inner": {"$include": "Common", "more": {"$include": "Common"}}}
-    assert made(body, shapes=common) == {"id": "7", "inner": {"id": "7", "more": {"id": "7"}}}
+    assert translate(body, shapes=common) == {"id": "7", "inner": {"id": "7", "more": {"id": "7"}}}

@@ -18,13 +18,13 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.pipeline.translate.command import (
     CommandSpec,
     ParsedCommand,
-    Refusal,
+    RejectedCommand,
     build_reply,
     check_command_rule,
 )
-from gateway.pipeline.translate.command_value import Refused, value_from_json, value_from_text
-from gateway.pipeline.translate.faults import RuleError
-from gateway.pipeline.translate.payload import OBJECTS, Format, label_of
+from gateway.pipeline.translate.command_value import InvalidPayloadError, value_from_json, value_from_text
+from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format, label_of
 from gateway.pipeline.translate.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec
 from tests.pipeline.translate.command_rig import LAYOUT, MAP, MAPS, RAW_MAP, SPEC, TAGS, command_map, parse
@@ -73,7 +73,9 @@ def test_flag_labels_are_converted_to_a_number(text: str, value: int) -> None:
 
 @pytest.mark.parametrize("text", ["cold", "hot,", "hot low", "bit 64", "low, oil"])
 def test_unknown_or_ambiguous_flag_labels_are_rejected(text: str) -> None:
-    with pytest.raises(Refused, match=r"expected flag labels \('hot', 'low, oil', 'low'\) joined by"):
+    with pytest.raises(
+        InvalidPayloadError, match=r"expected flag labels \('hot', 'low, oil', 'low'\) joined by"
+    ):
         value_from_json(FLAGS, text)
 
 
@@ -87,7 +89,7 @@ def test_flag_labels_round_trip_or_are_rejected(texts: dict[int, str], value: in
     assert label is not None
     try:
         assert value_from_json(point, label) == value
-    except Refused:
+    except InvalidPayloadError:
         assert len({*texts.values()}) < len(texts) or any(
             "," in text or "bit" in text for text in texts.values()
         )
@@ -170,7 +172,7 @@ def test_invalid_command_error_says_what_was_found_and_expected(
     tag: str, payload: bytes, reason: str
 ) -> None:
     parsed = parse(tag, payload)
-    assert isinstance(parsed, Refusal), parsed
+    assert isinstance(parsed, RejectedCommand), parsed
     assert reason in parsed.reason
     assert parsed.reason.startswith(f"p1/{tag}: ")
     assert parsed.reply_topic == f"plant/north/p1/{tag}/ack".encode()
@@ -178,18 +180,18 @@ def test_invalid_command_error_says_what_was_found_and_expected(
 
 def test_rejection_keeps_the_id_for_the_reply() -> None:
     parsed = parse("level", b'{"id":"a-1","v":5.5}')
-    assert isinstance(parsed, Refusal)
+    assert isinstance(parsed, RejectedCommand)
     assert parsed.id == "a-1"
 
 
 def test_unknown_tag_gets_a_reply_but_another_gateways_device_does_not() -> None:
-    unknown_tag = MAP.backward(b"plant/north/p1/levle/set", b"1")
-    assert isinstance(unknown_tag, Refusal)
+    unknown_tag = MAP.parse(b"plant/north/p1/levle/set", b"1")
+    assert isinstance(unknown_tag, RejectedCommand)
     assert unknown_tag.reply_topic == b"plant/north/p1/levle/ack"
     assert "did you mean 'level'?" in unknown_tag.reason
     for topic in (b"plant/north/p2/sp/set", b"elsewhere", b"\xff\xfe"):
-        foreign = MAP.backward(topic, b"1")
-        assert isinstance(foreign, Refusal)
+        foreign = MAP.parse(topic, b"1")
+        assert isinstance(foreign, RejectedCommand)
         assert foreign.reply_topic is None
 
 
@@ -214,7 +216,7 @@ def test_raw_payloads(tag: str, payload: bytes, value: Value) -> None:
     ("tag", "payload"), [("sp", b""), ("name", b""), ("sp", b"x"), ("sp", b"\xff"), ("on", b"[]")]
 )
 def test_invalid_raw_payloads_are_rejected(tag: str, payload: bytes) -> None:
-    assert isinstance(parse(tag, payload, RAW_MAP), Refusal)
+    assert isinstance(parse(tag, payload, RAW_MAP), RejectedCommand)
 
 
 def test_number_takes_precedence_over_a_numeric_label() -> None:
@@ -236,8 +238,8 @@ def test_invalid_rules_are_rejected() -> None:
 def test_device_in_two_scan_classes_accepts_all_its_tags() -> None:
     slow = Layout(device="p1", scan="slow", points=[Point(device="p1", tag="hours", type=ValueType.INT)])
     commands = command_map(SPEC, LAYOUT, slow)
-    parsed = commands.backward(b"plant/north/p1/huors/set", b"1")
-    assert isinstance(parsed, Refusal)
+    parsed = commands.parse(b"plant/north/p1/huors/set", b"1")
+    assert isinstance(parsed, RejectedCommand)
     assert "did you mean 'hours'?" in parsed.reason
     assert len(commands) == len(TAGS) + 1
 
@@ -267,7 +269,7 @@ JSON = st.recursive(
 def test_any_bytes_give_a_command_or_a_rejection(tag: str, payload: bytes) -> None:
     for using in MAPS.values():
         parsed = parse(tag, payload, using)
-        if isinstance(parsed, Refusal):
+        if isinstance(parsed, RejectedCommand):
             assert parsed.reason
             assert len(parsed.reason) < 700
         else:
@@ -283,7 +285,9 @@ VALUES: dict[ValueType, st.SearchStrategy[Any]] = {
 }
 
 
-@given(st.data(), st.sampled_from(sorted(TAGS)), st.sampled_from(sorted({Format.RAW, *OBJECTS}, key=str)))
+@given(
+    st.data(), st.sampled_from(sorted(TAGS)), st.sampled_from(sorted({Format.RAW, *OBJECT_FORMATS}, key=str))
+)
 def test_published_value_parses_as_a_command(data: st.DataObject, tag: str, form: Format) -> None:
     value = data.draw(VALUES[TAGS[tag]])
     if form is Format.RAW and value in ("", b""):
@@ -295,7 +299,7 @@ def test_published_value_parses_as_a_command(data: st.DataObject, tag: str, form
     [(_, payload)] = plan.messages(Batch(layout=LAYOUT, values=(value,), columns=(column,), received_ns=0))
     if form is Format.JSON:
         payload = json.dumps({"v": json.loads(payload)["v"]}, ensure_ascii=data.draw(st.booleans())).encode()
-    elif form in OBJECTS:
+    elif form in OBJECT_FORMATS:
         fields = {"v": READERS[form](payload)["v"]}
         payload = cbor2.dumps(fields) if form is Format.CBOR else msgpack.packb(fields)
     parsed = parse(tag, payload, MAPS[form])
@@ -324,7 +328,7 @@ def test_published_value_parses_as_a_command(data: st.DataObject, tag: str, form
 )
 def test_invalid_binary_payloads_are_rejected(form: Format, payload: str, reason: str) -> None:
     parsed = parse("level", bytes.fromhex(payload), MAPS[form])
-    assert isinstance(parsed, Refusal)
+    assert isinstance(parsed, RejectedCommand)
     assert reason in parsed.reason
 
 

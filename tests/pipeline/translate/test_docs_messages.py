@@ -68,7 +68,7 @@ def rule_of(text: str) -> dict[str, object]:
     return written
 
 
-def published(written: dict[str, object], name: str) -> list[str]:
+def published_lines(written: dict[str, object], name: str) -> list[str]:
     fields, form = written.get("fields"), Format(written.get("format", "json"))
     tags = written.get("tags")
     rule = RuleSpec(
@@ -90,13 +90,13 @@ def published(written: dict[str, object], name: str) -> list[str]:
     ]
 
 
-def commanded(written: dict[str, object], lines: list[str]) -> list[str]:
+def command_lines(written: dict[str, object], lines: list[str]) -> list[str]:
     spec = CommandSpec(topic=str(written["topic"]), reply=str(written["reply"]))
     commands = compile_command_rule(spec, [LAYOUT, SETPOINTS], gateway="gw1", site="north")
     transcript: list[str] = []
     for line in lines[::2]:
         topic, _, payload = line.partition(" ")
-        parsed = commands.backward(topic.encode(), payload.encode())
+        parsed = commands.parse(topic.encode(), payload.encode())
         outcome = (
             f"= {parsed.tag} {parsed.value!r}" if isinstance(parsed, ParsedCommand) else f"! {parsed.reason}"
         )
@@ -114,9 +114,9 @@ def test_every_example_matches_the_actual_output() -> None:
         lines = block["lines"].splitlines()
         seen.append(block["name"])
         if block["name"] == "batch":
-            assert published(written, block["batch"]) == lines
+            assert published_lines(written, block["batch"]) == lines
         elif block["name"] == "commands":
-            assert commanded(written, lines) == lines
+            assert command_lines(written, lines) == lines
         else:
             result = CommandResult(id="a-17", outcome=Outcome.VERIFIED, value=1500.5)
             assert [build_reply(result, now_ns=1_700_000_000_200_000_000).decode()] == lines

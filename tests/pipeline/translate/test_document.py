@@ -16,7 +16,7 @@ from gateway.core.document import ABSENT, DOCUMENT_BYTES_MAX, Document
 from gateway.pipeline.translate import document
 from gateway.pipeline.translate.document import DocumentTranslator, compile_document_map
 from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.json_document import KIND
 from tests.declared_limits import reaches
 
@@ -51,7 +51,7 @@ def message(*results: dict[str, Any], name: Any = SECRET) -> Document:
     return Document.of("json", json.dumps({"patient": {"name": name}, "results": results}).encode())
 
 
-def made(compiled: DocumentTranslator, source: Document) -> list[tuple[str, str]]:
+def translate(compiled: DocumentTranslator, source: Document) -> list[tuple[str, str]]:
     return [(topic.decode(), (out.data or b"").decode()) for topic, out in compiled.forward(source)]
 
 
@@ -59,7 +59,7 @@ def test_each_part_becomes_a_message_with_its_own_and_the_shared_fields() -> Non
     source = message(
         {"code": "A", "type": "number", "value": 1.5}, {"code": "B", "type": "text", "value": "x"}
     )
-    assert made(translator(), source) == [
+    assert translate(translator(), source) == [
         ("lab/alpha", '{"name":"Johnson","code":"alpha","v":1.5}'),
         ("lab/beta", '{"name":"Johnson","code":"beta","text":"x"}'),
     ]
@@ -67,9 +67,9 @@ def test_each_part_becomes_a_message_with_its_own_and_the_shared_fields() -> Non
 
 def test_numbers_keep_every_digit() -> None:
     raw = b'{"patient":{},"results":[{"code":"A","type":"number","value":0.10}]}'
-    assert made(translator(), Document.of("json", raw)) == [("lab/alpha", '{"code":"alpha","v":0.10}')]
+    assert translate(translator(), Document.of("json", raw)) == [("lab/alpha", '{"code":"alpha","v":0.10}')]
     source = message({"code": "A", "type": "number", "value": "12345678901234567890.10"}, name=None)
-    assert made(translator(), source)[0][1] == '{"name":null,"code":"alpha","v":12345678901234567890.10}'
+    assert translate(translator(), source)[0][1] == '{"name":null,"code":"alpha","v":12345678901234567890.10}'
 
 
 def test_entry_without_its_field_is_omitted_and_the_first_available_wins() -> None:
@@ -87,7 +87,7 @@ def test_entry_without_its_field_is_omitted_and_the_first_available_wins() -> No
     source = message(
         {"code": "A", "type": "text", "value": "x"}, {"code": "A", "type": "number", "value": 1}, name=None
     )
-    assert made(translator(output), source) == [
+    assert translate(translator(output), source) == [
         ("gw/north/alpha", '{"kind":"result","list":[{"who":"!"}],"value":"x","is_new":true}'),
         ("gw/north/alpha", '{"kind":"result","list":[{"who":"!"}],"unit":"V","value":1,"is_new":true}'),
     ]
@@ -106,15 +106,15 @@ def test_when_can_match_a_prefix() -> None:
         {"code": "A", "type": "text", "value": number, "quality": quality}
         for number, quality in enumerate(qualities)
     ]
-    assert [json.loads(text)["text"] for _, text in made(compiled, message(*several))] == [0, 1, 2, 5]
+    assert [json.loads(text)["text"] for _, text in translate(compiled, message(*several))] == [0, 1, 2, 5]
 
 
 def test_map_can_require_at_least_one_of_several_fields() -> None:
     compiled = translator(one_of=("v", "text"))
     empty, other = {"code": "A", "type": "none"}, {"code": "A", "type": "number", "value": None}
     assert compiled.forward(message(empty, other)) == []
-    assert not compiled.takes(message(empty, other).data)
-    assert compiled.takes(message(empty, {"code": "B", "type": "text", "value": "x"}).data)
+    assert not compiled.applies_to(message(empty, other).data)
+    assert compiled.applies_to(message(empty, {"code": "B", "type": "text", "value": "x"}).data)
     with pytest.raises(RuleError, match="found no field 'texts', expected one of name, code, v, text"):
         translator(one_of=("texts",))
 

@@ -209,7 +209,7 @@ FORMS = ["({0} + {1})", "({1} + {0})", "({0} - {1})", "({1} - {0})", "({0} * {1}
 
 
 @st.composite
-def lines(draw: st.DrawFn) -> str:
+def linear_expressions(draw: st.DrawFn) -> str:
     source = "value"
     for _ in range(draw(st.integers(1, 5))):
         number = draw(NUMBERS)
@@ -218,7 +218,7 @@ def lines(draw: st.DrawFn) -> str:
     return source
 
 
-@given(lines(), st.integers(-(2**31), 2**31))
+@given(linear_expressions(), st.integers(-(2**31), 2**31))
 def test_linear_expression_is_inverted(source: str, raw: int) -> None:
     expression = compile_expression(source, value=Kind.INT)
     back = invert(expression, into=ValueType.INT)

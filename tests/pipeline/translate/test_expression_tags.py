@@ -104,13 +104,26 @@ def test_a_pattern_excludes_the_tag_itself_and_may_match_many() -> None:
 # --- random sources -----------------------------------------------------------------------------------------
 
 SOURCES_EACH = 500
-SOUND = ["value", "prev", "dt", "now", "1", "0", "2.5", "1e308", "a", "on", "18446744073709551616", "prev(a)"]
-ODD = [
+VALID_ATOMS = [
+    "value",
+    "prev",
+    "dt",
+    "now",
+    "1",
+    "0",
+    "2.5",
+    "1e308",
+    "a",
+    "on",
+    "18446744073709551616",
+    "prev(a)",
+]
+UNUSUAL_ATOMS = [
     "True", "'a'", "'x' * 9", "10**10**10", "1 << 63", "pump-1/power", "s", "sum(*/power)", "lambda: 1",
     "__import__('os')", "().__class__", "[1]", "{}", "(yield)", "f'{a}'", "...", "None", "1j", "_0_", "b''",
     "é", "\x00",
 ]  # fmt: skip
-JOINTS = [
+OPERATORS = [
     " + ", " - ", " * ", " / ", " // ", " % ", " ** ", " == ", " < ", " and ", " if on else ", ", ",
     " << 3 ", " >> ", " & ", " | ", " ^ ", " or ", " != ", " is ", " in ", " := ", ".", "/", "-",
 ]  # fmt: skip
@@ -118,10 +131,10 @@ CALLS = [*FUNCTIONS, "eval", "exec", "getattr", "open", "type", "breakpoint", "n
 
 
 def atom(chance: random.Random) -> str:
-    return chance.choice(SOUND if chance.random() < 0.9 else ODD)
+    return chance.choice(VALID_ATOMS if chance.random() < 0.9 else UNUSUAL_ATOMS)
 
 
-def source_of(chance: random.Random) -> str:
+def random_source(chance: random.Random) -> str:
     """Return a random source that mixes valid and forbidden syntax."""
     parts = [atom(chance)]
     for _ in range(chance.randrange(5)):
@@ -131,7 +144,7 @@ def source_of(chance: random.Random) -> str:
         elif kind == 1:
             parts = ["(" * (deep := chance.choice([1, 1, 45, 300])), *parts, ")" * deep]
         else:
-            parts += [chance.choice(JOINTS), atom(chance)]
+            parts += [chance.choice(OPERATORS), atom(chance)]
     return "".join(parts)
 
 
@@ -142,7 +155,7 @@ def test_ten_thousand_sources_never_hang_and_never_escape(seed: int) -> None:
     chance = random.Random(seed)
     positions: list[tuple[int, int]] = []
     for _ in range(SOURCES_EACH):
-        source = source_of(chance)
+        source = random_source(chance)
         try:
             if chance.random() < 0.5:
                 expression = compile_expression(source, value=Kind.FLOAT)

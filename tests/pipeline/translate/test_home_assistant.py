@@ -50,7 +50,7 @@ def entity(tag: str, *, is_written: bool = False, form: Format = Format.JSON, **
     return Entity(**(defaults | changes))
 
 
-def told(subject: Entity) -> tuple[str, dict[str, Any]]:
+def discovery_message(subject: Entity) -> tuple[str, dict[str, Any]]:
     message = discovery(HOME, subject)
     assert message is not None
     topic, payload = message
@@ -59,7 +59,7 @@ def told(subject: Entity) -> tuple[str, dict[str, Any]]:
 
 def test_sensor_discovery_has_all_expected_fields() -> None:
     node, device = identifier("gw1"), identifier("p 7")
-    topic, config = told(entity("temp", quality_field="q"))
+    topic, config = discovery_message(entity("temp", quality_field="q"))
     assert topic == f"homeassistant/sensor/{node}/{identifier('p 7/temp')}/config"
     assert config == {
         "name": "temp",
@@ -96,37 +96,37 @@ def test_ids_use_only_allowed_characters_and_are_unique() -> None:
     ],
 )  # fmt: skip
 def test_component_depends_on_type_and_writability(tag: str, is_written: bool, component: str) -> None:
-    assert told(entity(tag, is_written=is_written))[0].split("/")[1] == component
+    assert discovery_message(entity(tag, is_written=is_written))[0].split("/")[1] == component
 
 
 def test_classes_follow_units() -> None:
-    assert told(entity("temp"))[1]["state_class"] == "measurement"
-    assert "device_class" not in told(entity("rpm"))[1]
+    assert discovery_message(entity("temp"))[1]["state_class"] == "measurement"
+    assert "device_class" not in discovery_message(entity("rpm"))[1]
     assert discovery(HOME, entity("blob")) is None
 
 
 def test_counter_is_total_increasing_so_that_it_may_reset() -> None:
     """With `total`, each reset at midnight would count as exported energy."""
-    assert told(entity("meter"))[1]["state_class"] == "total_increasing"
+    assert discovery_message(entity("meter"))[1]["state_class"] == "total_increasing"
     net = Point(device="p 7", tag="net", type=ValueType.FLOAT, unit="kWh", low=-1e6, high=1e6)
-    assert told(entity("meter", point=net))[1]["state_class"] == "total"
-    assert told(entity("meter", state_class="total"))[1]["state_class"] == "total"
+    assert discovery_message(entity("meter", point=net))[1]["state_class"] == "total"
+    assert discovery_message(entity("meter", state_class="total"))[1]["state_class"] == "total"
     litres = Point(device="p 7", tag="used", type=ValueType.INT, unit="L")
-    config = told(entity("meter", point=litres, device_class="water"))[1]
+    config = discovery_message(entity("meter", point=litres, device_class="water"))[1]
     assert (config["device_class"], config["state_class"]) == ("water", "total_increasing")
 
 
 def test_tag_description_becomes_the_entity_name() -> None:
     described = msgspec.structs.replace(POINTS["rpm"], attributes=(("description", "Feed pump, speed"),))
-    topic, config = told(entity("rpm", point=described))
+    topic, config = discovery_message(entity("rpm", point=described))
     assert config["name"] == "Feed pump, speed"
-    assert topic == told(entity("rpm"))[0]
+    assert topic == discovery_message(entity("rpm"))[0]
 
 
 def test_a_number_always_has_bounds() -> None:
-    config = told(entity("rpm", is_written=True, low=0.0, high=3000.0))[1]
+    config = discovery_message(entity("rpm", is_written=True, low=0.0, high=3000.0))[1]
     assert (config["min"], config["max"], config["step"]) == (0, 3000, 1)
-    config = told(entity("temp", is_written=True))[1]
+    config = discovery_message(entity("temp", is_written=True))[1]
     assert (config["min"], config["max"], config["step"]) == (-NUMBER_MAX, NUMBER_MAX, 0.001)
 
 
@@ -142,7 +142,7 @@ def translator(form: Format) -> Translator:
     )
 
 
-def rendered(template: str, payload: bytes) -> str:
+def render_template(template: str, payload: bytes) -> str:
     """Render a template as Home Assistant does: `value` is the text and `value_json` its parsed form."""
     text = payload.decode()
     try:
@@ -152,14 +152,14 @@ def rendered(template: str, payload: bytes) -> str:
     return jinja2.Environment(autoescape=False).from_string(template).render(value=text, value_json=decoded)
 
 
-def shown(tag: str, value: Value, form: Format, *, is_written: bool, quality: int = 0) -> str:
+def entity_state(tag: str, value: Value, form: Format, *, is_written: bool, quality: int = 0) -> str:
     """Return the state of the entity after a message."""
-    config = told(entity(tag, is_written=is_written, form=form))[1]
+    config = discovery_message(entity(tag, is_written=is_written, form=form))[1]
     batch = Batch(
         layout=LAYOUT, values=(value,), columns=(LAYOUT.index[tag],), received_ns=0, quality=quality
     )
     [(_, payload)] = translator(form).forward(batch)
-    state = rendered(config["value_template"], payload)
+    state = render_template(config["value_template"], payload)
     if tag == "on":
         on, off = ("state_on", "state_off") if is_written else ("payload_on", "payload_off")
         return {config[on]: "ON", config[off]: "OFF"}.get(state, state)
@@ -174,8 +174,8 @@ def test_states_match_the_values_read(form: Format, is_written: bool) -> None:
         ("on", False, "OFF"),
         ("mode", 1, 'au"to'), ("mode", 0, "off"), ("mode", 7, "7"), ("name", "a 'b' \"c\"", "a 'b' \"c\""),
     ):  # fmt: skip
-        assert shown(tag, value, form, is_written=is_written) == state
-        lost = shown(tag, value, form, is_written=is_written, quality=BAD | COMM_LOST)
+        assert entity_state(tag, value, form, is_written=is_written) == state
+        lost = entity_state(tag, value, form, is_written=is_written, quality=BAD | COMM_LOST)
         assert lost == "None", "unknown, never the value from before"
 
 
@@ -188,10 +188,10 @@ def test_commands_from_home_assistant_are_parsed(form: Format) -> None:
         assert isinstance(parsed, ParsedCommand), parsed
         return parsed.value
 
-    switch = told(entity("on", is_written=True, form=form))[1]
+    switch = discovery_message(entity("on", is_written=True, form=form))[1]
     assert (sent("on", switch["payload_on"]), sent("on", switch["payload_off"])) == (True, False)
-    select = told(entity("mode", is_written=True, form=form))[1]
+    select = discovery_message(entity("mode", is_written=True, form=form))[1]
     assert select["options"] == ["off", 'au"to']
-    chosen = [rendered(select["command_template"], option.encode()) for option in select["options"]]
+    chosen = [render_template(select["command_template"], option.encode()) for option in select["options"]]
     assert [sent("mode", payload) for payload in chosen] == [0, 1]
     assert (sent("rpm", "1500.0"), sent("temp", "20.5")) == (1500, 20.5)  # a number is sent unchanged

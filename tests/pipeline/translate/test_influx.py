@@ -23,9 +23,9 @@ from gateway.core.quality import (
     describe,
     worst,
 )
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.influx import INTEGER_MAX
-from gateway.pipeline.translate.payload import Format, TimeUnit, honest
+from gateway.pipeline.translate.payload import Format, TimeUnit, sanitise
 from gateway.pipeline.translate.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import INFLUX_FIELDS, RuleSpec
 
@@ -204,7 +204,7 @@ def test_output_is_read_back_by_an_independent_parser(
             fields |= parsed["fields"]
     expected: dict[str, Any] = {}
     for point, value, flags, _ in given_batch.rows():
-        published, flags = honest(value, flags)
+        published, flags = sanitise(value, flags)
         if isinstance(published, int) and published > INTEGER_MAX:
             published, flags = None, worst(flags, BAD | OVERFLOW)
         if isinstance(published, bytes):

@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 
 from drivers.fhir.definitions import resource
 from gateway.api.management.router import Router
-from gateway.api.request import VALUES_MAX, Answer, Caller, Request, answer
+from gateway.api.request import VALUES_MAX, Caller, Request, Response, json_response
 from gateway.api.route import ANYBODY, Route
 from gateway.core import large_json
-from gateway.core.document import DocumentTooLarge
+from gateway.core.document import DocumentTooLargeError
 from gateway.core.large_json import SLICE_BYTES, count_values, decode_in_slices
 from gateway.pipeline.translate import json_document
 from tests.declared_limits import reaches
@@ -30,10 +30,10 @@ VALUES = st.recursive(
 )
 
 
-def counted(value: Any) -> int:
+def count_items(value: Any) -> int:
     if not isinstance(value, list | dict):
         return 0
-    return max(1, len(value)) + sum(map(counted, value.values() if isinstance(value, dict) else value))
+    return max(1, len(value)) + sum(map(count_items, value.values() if isinstance(value, dict) else value))
 
 
 @settings(max_examples=100, deadline=None)
@@ -43,7 +43,7 @@ def test_the_size_of_a_slice_does_not_matter(value: Any, indent: int | None) -> 
     for size in (1, 2, 3, 7, 20, 1000):
         with patch.multiple(large_json, SLICE_BYTES=size, WHOLE_BYTES_MAX=0):
             assert decode_in_slices(data, msgspec.json.decode) == value
-            assert sum(count_values(data)) == counted(value)
+            assert sum(count_values(data)) == count_items(value)
 
 
 def test_large_documents_are_decoded_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -65,28 +65,28 @@ def test_large_documents_are_decoded_in_slices(monkeypatch: pytest.MonkeyPatch) 
         (data[:-1] + b',"a":1}', "twice"),
         (b"[" * 10**6, "levels"),
     ):
-        with pytest.raises(resource.UnreadableResource, match=reason):
+        with pytest.raises(resource.UnreadableResourceError, match=reason):
             resource.read_json(invalid)
 
 
 @reaches("gateway.pipeline.translate.json_document.CONTAINERS_MAX")
 def test_too_many_containers_are_rejected_but_can_be_split() -> None:
     data = b'{"a":[' + b"[]," * json_document.CONTAINERS_MAX + b"1]}"
-    with pytest.raises(DocumentTooLarge, match="objects and lists"):
+    with pytest.raises(DocumentTooLargeError, match="objects and lists"):
         json_document.KIND.look(data)
     assert json_document.KIND.split(data + b"\n{}") == [data, b"{}"]
 
 
 @reaches("gateway.api.request.VALUES_MAX")
 def test_the_api_rejects_too_many_values_before_it_decodes_them() -> None:
-    async def handle(request: Request) -> Answer:
-        return answer(len(request.json(list[Any])))
+    async def handle(request: Request) -> Response:
+        return json_response(len(request.json(list[Any])))
 
     router = Router([Route(method="POST", path="/session", role=ANYBODY, handle=handle, summary="")])
 
     def code(value: object) -> int:
         request = Request(caller=Caller(), method="POST", path="/session", body=msgspec.json.encode(value))
-        return asyncio.run(router.answer(request)).code
+        return asyncio.run(router.respond(request)).code
 
     assert code([0] * VALUES_MAX) == code(["[," * VALUES_MAX]) == 200
     assert code([0] * (VALUES_MAX + 1)) == 400

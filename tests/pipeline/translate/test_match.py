@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.match import Match, check_match, select
 
 TAGS = ("speed", "speed.max", "mode")

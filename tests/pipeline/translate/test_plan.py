@@ -26,8 +26,8 @@ from gateway.core.quality import (
     UNCERTAIN,
     describe,
 )
-from gateway.pipeline.translate.faults import RuleError
-from gateway.pipeline.translate.payload import OBJECTS, Format, TimeUnit, honest, rfc3339
+from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format, TimeUnit, rfc3339, sanitise
 from gateway.pipeline.translate.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec, check_rule
 from tests.pipeline.translate.payload_rig import DEVICE, LAYOUT, RECEIVED, TAG, batch, plan, points
@@ -387,7 +387,7 @@ def read(form: Format, payload: bytes) -> Any:
     batches(),
     st.sampled_from(TimeUnit),
     st.sampled_from([("*/*",), ("*/*", "!*/mode")]),
-    st.sampled_from(sorted(OBJECTS, key=str)),
+    st.sampled_from(sorted(OBJECT_FORMATS, key=str)),
 )
 def test_no_row_is_lost_invented_or_changed(
     given_batch: Batch, unit: TimeUnit, match: tuple[str, ...], form: Format
@@ -398,7 +398,7 @@ def test_no_row_is_lost_invented_or_changed(
     expected = []
     for point, value, quality, time in given_batch.rows():
         if point.tag != "mode" or len(match) == 1:
-            published, flags = honest(value, quality)
+            published, flags = sanitise(value, quality)
             expected.append(
                 (point.tag, as_decoded(published), describe(flags), "gateway" if time is None else "device")
             )
@@ -456,7 +456,7 @@ def test_numbers_keep_every_bit(number: float, whole: int) -> None:
 NESTED = Layout(device="m1", scan="fast", points=points("motor.speed", "motor.temp", "on", "x.y.z%"))
 
 
-@pytest.mark.parametrize("form", sorted(OBJECTS, key=str))
+@pytest.mark.parametrize("form", sorted(OBJECT_FORMATS, key=str))
 def test_nested_tags_are_published_by_path(form: Format) -> None:
     for layout, values in (
         (NESTED, (1.5, 2, True, "a")),

@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.pipeline.translate.binary import FORMS
-from gateway.pipeline.translate.command import COMMAND_FORMATS, CommandSpec, ParsedCommand, Refusal
+from gateway.pipeline.translate.command import COMMAND_FORMATS, CommandSpec, ParsedCommand, RejectedCommand
 from gateway.pipeline.translate.expression import Kind, compile_expression
 from gateway.pipeline.translate.expression_inverse import invert
-from gateway.pipeline.translate.payload import OBJECTS, Format
+from gateway.pipeline.translate.payload import OBJECT_FORMATS, Format
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
 
@@ -66,14 +66,14 @@ def translator(form: Format, *, binary: str = "", match: tuple[str, ...] = ("*/*
 
 
 @functools.cache
-def of_bytes(form: str) -> Translator:
+def binary_translator(form: str) -> Translator:
     return translator(Format.RAW, binary=form, match=("*/bool", "*/int", "*/float"))
 
 
 TRANSLATORS = {form: translator(form) for form in COMMAND_FORMATS}
 
 
-def there_and_back(compiled: Translator, tag: str, value: Value) -> ParsedCommand | Refusal | None:
+def round_trip(compiled: Translator, tag: str, value: Value) -> ParsedCommand | RejectedCommand | None:
     """Publish a value and parse the message as a command.
 
     Return None if the payload cannot represent the value.
@@ -94,7 +94,7 @@ def test_every_two_way_format_is_covered() -> None:
 @given(kind=st.sampled_from(list(ValueType)), data=st.data())
 def test_value_round_trips(form: Format, kind: ValueType, data: st.DataObject) -> None:
     value = data.draw(VALUES[kind])
-    parsed = there_and_back(TRANSLATORS[form], kind.value, value)
+    parsed = round_trip(TRANSLATORS[form], kind.value, value)
     if parsed is None:
         assert form is Format.RAW
         assert value in (
@@ -114,10 +114,10 @@ def test_binary_numbers_round_trip(form: str, kind: ValueType, data: st.DataObje
 
     Floats are rounded to the precision of the type.
     """
-    compiled = of_bytes(form)
+    compiled = binary_translator(form)
     small = st.integers(-300, 300).map({ValueType.FLOAT: float, ValueType.INT: int}.get(kind, bool))
     value = data.draw(VALUES[kind] | small)
-    parsed = there_and_back(compiled, kind.value, value)
+    parsed = round_trip(compiled, kind.value, value)
     if parsed is None:
         assert not fits(form, value)
         return
@@ -152,12 +152,12 @@ def test_register_value_round_trips_through_scaling(
     )
     back = invert(scale, into=ValueType.INT)
     assert back is not None
-    parsed = there_and_back(TRANSLATORS[form], "float", float(scale.call(raw)))
+    parsed = round_trip(TRANSLATORS[form], "float", float(scale.call(raw)))
     assert isinstance(parsed, ParsedCommand)
     assert back(parsed.value) == raw
 
 
-@pytest.mark.parametrize("form", [form for form in COMMAND_FORMATS if form in OBJECTS])
+@pytest.mark.parametrize("form", [form for form in COMMAND_FORMATS if form in OBJECT_FORMATS])
 @given(
     labels=st.dictionaries(st.integers(-5, 300), st.text(min_size=1, max_size=5), min_size=1), data=st.data()
 )
@@ -175,7 +175,7 @@ def test_labels_round_trip(form: Format, labels: dict[int, str], data: st.DataOb
         assert isinstance(parsed, ParsedCommand), parsed
         assert parsed.value == value
     else:
-        assert isinstance(parsed, Refusal)
+        assert isinstance(parsed, RejectedCommand)
         assert "expected the number" in parsed.reason
 
 

@@ -21,11 +21,11 @@ from gateway.pipeline.translate.command import (
     CommandMap,
     CommandSpec,
     ParsedCommand,
-    Refusal,
+    RejectedCommand,
     compile_command_rule,
 )
-from gateway.pipeline.translate.faults import RuleError
-from gateway.pipeline.translate.payload import Format, TimeUnit, honest
+from gateway.pipeline.translate.errors import RuleError
+from gateway.pipeline.translate.payload import Format, TimeUnit, sanitise
 from gateway.pipeline.translate.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import INFLUX_FIELDS, RuleSpec
 
@@ -56,7 +56,7 @@ def batch(*values: Value, layout: Layout = LAYOUT, **columns: Any) -> Batch:
     return Batch(**(fields | columns))
 
 
-def resolved(payload: bytes, form: Format = Format.SENML) -> list[tuple[str, Any, str, float]]:
+def resolve_records(payload: bytes, form: Format = Format.SENML) -> list[tuple[str, Any, str, float]]:
     """Return (name, value, unit, time) for each record, resolved according to §4.6."""
     if form is Format.SENML:
         records = json.loads(payload)
@@ -77,7 +77,7 @@ def resolved(payload: bytes, form: Format = Format.SENML) -> list[tuple[str, Any
 
 def test_units_come_from_the_registry_and_percent_is_omitted() -> None:
     [(_, payload)] = plan().messages(batch(21.5, 40, True))
-    assert resolved(payload) == [
+    assert resolve_records(payload) == [
         ("gw1/p1/temp", 21.5, "Cel", 1700000000.123),
         ("gw1/p1/load", 40, "", 1700000000.123),  # in SenML, "%" is a ratio, so 40 would mean 4,000 %
         ("gw1/p1/on", True, "", 1700000000.123),
@@ -94,18 +94,18 @@ def test_each_record_has_its_own_time_at_the_requested_precision() -> None:
 
 def test_time_is_omitted_if_the_clock_was_never_set() -> None:
     [(_, payload)] = plan().messages(batch(1.0, 2, True, received_ns=5 * 10**9))
-    assert {time for _, _, _, time in resolved(payload)} == {0}
+    assert {time for _, _, _, time in resolve_records(payload)} == {0}
 
 
 def test_bytes_and_strings_are_encoded() -> None:
     for form, octets in ((Format.SENML, "-_8"), (Format.SENML_CBOR, b"\xfb\xff")):
         [(_, payload)] = plan(MIXED, format=form).messages(batch(1.0, 'a"b', b"\xfb\xff", layout=MIXED))
-        assert [value for _, value, _, _ in resolved(payload, form)] == [1.0, 'a"b', octets, "gateway"]
+        assert [value for _, value, _, _ in resolve_records(payload, form)] == [1.0, 'a"b', octets, "gateway"]
 
 
 def test_names_come_from_a_template_and_obey_senml() -> None:
     [(_, payload)] = plan(base_name="urn:dev:ops:{gateway}-{area}:").messages(batch(1.0, 2, True))
-    assert resolved(payload)[0][0] == "urn:dev:ops:gw1-h1:temp"
+    assert resolve_records(payload)[0][0] == "urn:dev:ops:gw1-h1:temp"
     for base_name, message in (("{device} ", "'p1 temp'"), ("{no}", "{no} in '{no}'"), ("/", "'/temp'")):
         with pytest.raises(RuleError, match=re.escape(message)):
             plan(base_name=base_name)
@@ -140,11 +140,11 @@ def test_no_row_is_lost_invented_or_changed(
     messages = plan(topic=topic, format=form).messages(
         batch(*values, columns=columns, quality=qualities, source_time_ns=times)
     )
-    records = [record for _, payload in messages for record in resolved(payload, form)]
+    records = [record for _, payload in messages for record in resolve_records(payload, form)]
     expected_values: list[tuple[str, Any]] = []
     for column, value, quality, _ in rows:
         name = f"gw1/p1/{LAYOUT.points[column].tag}"
-        value, quality = honest(value, quality)
+        value, quality = sanitise(value, quality)
         expected_values += [] if value is None else [(name, value)]
         expected_values += [(f"{name}_q", describe(quality))] if quality or "{tag}" in topic else []
     assert [(name, value) for name, value, _, _ in records if not name.endswith("ts")] == expected_values
@@ -170,7 +170,7 @@ def commands(form: Format = Format.SENML) -> CommandMap:
 
 def test_a_record_is_a_command() -> None:
     payload = b'[{"bn":"urn:dev:ow:10e2073a:","n":"sp","u":"Cel","v":23.1,"t":1700000000.5,"id":"a","ttl":5}]'
-    parsed = commands().backward(b"p1/sp", payload)
+    parsed = commands().parse(b"p1/sp", payload)
     assert isinstance(parsed, ParsedCommand)
     assert (parsed.value, parsed.id, parsed.issued_ns, parsed.ttl_ns) == (
         23.1,
@@ -178,7 +178,7 @@ def test_a_record_is_a_command() -> None:
         1_700_000_000_500_000_000,
         5 * 10**9,
     )
-    packed = commands(Format.SENML_CBOR).backward(b"p1/sp", cbor2.dumps([{-5: 20, 0: "sp", 2: 3.1}]))
+    packed = commands(Format.SENML_CBOR).parse(b"p1/sp", cbor2.dumps([{-5: 20, 0: "sp", 2: 3.1}]))
     assert isinstance(packed, ParsedCommand)
     assert packed.value == 23.1
 
@@ -204,8 +204,8 @@ def test_a_record_is_a_command() -> None:
     ],
 )
 def test_invalid_records_are_rejected(payload: str, reason: str) -> None:
-    parsed = commands().backward(b"p1/sp", payload.encode())
-    assert isinstance(parsed, Refusal)
+    parsed = commands().parse(b"p1/sp", payload.encode())
+    assert isinstance(parsed, RejectedCommand)
     assert reason in parsed.reason
 
 
@@ -225,11 +225,11 @@ def test_a_record_for_another_point_is_rejected() -> None:
         ("gw/p1/sp", True), ("p1-sp", True), ("urn:dev:ow:10:sp", True), ("sp", True),
         ("gw/p1/max_sp", False), ("tsp", False), ("gw/p2/sp", False),
     ):  # fmt: skip
-        parsed = compiled.backward(b"p1/sp", json.dumps([{"n": name, "v": 1}]).encode())
+        parsed = compiled.parse(b"p1/sp", json.dumps([{"n": name, "v": 1}]).encode())
         assert isinstance(parsed, ParsedCommand) is is_meant, name
 
 
 def test_duplicate_labels_in_cbor_are_rejected() -> None:
-    parsed = commands(Format.SENML_CBOR).backward(b"p1/sp", cbor2.dumps([{2: 1, "v": 2}]))
-    assert isinstance(parsed, Refusal)
+    parsed = commands(Format.SENML_CBOR).parse(b"p1/sp", cbor2.dumps([{2: 1, "v": 2}]))
+    assert isinstance(parsed, RejectedCommand)
     assert "a duplicate key" in parsed.reason

@@ -12,7 +12,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.translate import template_text
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import RuleSpec

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.topic import TopicTemplate, check_topic
 
 NAMES = {"site": "north", "gateway": "gw1", "device": "pump-07", "tag": "sp", "link": "plc1"}

@@ -9,8 +9,8 @@ import pytest
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.translate.command import CommandSpec, ParsedCommand, Refusal
-from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.command import CommandSpec, ParsedCommand, RejectedCommand
+from gateway.pipeline.translate.errors import RuleError
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
@@ -39,7 +39,7 @@ def translator(
     return compile_map(translation_map, layouts)
 
 
-def said(compiled: Translator, *values: int) -> list[tuple[str, Any]]:
+def published(compiled: Translator, *values: int) -> list[tuple[str, Any]]:
     messages = compiled.forward(Batch(layout=FAST, values=values, received_ns=0))
     return [(topic.decode(), json.loads(payload)["v"]) for topic, payload in messages]
 
@@ -58,14 +58,14 @@ def said(compiled: Translator, *values: int) -> list[tuple[str, Any]]:
     ],
 )
 def test_points_are_selected_by_attribute(where: dict[str, tuple[str, ...]], tags: set[str]) -> None:
-    messages = said(translator(topic="{device}/{tag}", where=tuple(where.items())), 1, 2, 3)
+    messages = published(translator(topic="{device}/{tag}", where=tuple(where.items())), 1, 2, 3)
     assert {topic.partition("/")[2] for topic, _ in messages} == tags
 
 
 def test_tag_attribute_in_a_multi_tag_topic_gives_a_message_per_value() -> None:
     compiled = translator(topic="{area}/{device}")
-    assert said(compiled, 1, 2, 3) == [("hall1/p7", {"speed": 1, "mode": 2}), ("hall2/p7", {"trip": 3})]
-    assert said(translator(topic="{area}/{tag}"), 1, 2, 3) == [
+    assert published(compiled, 1, 2, 3) == [("hall1/p7", {"speed": 1, "mode": 2}), ("hall2/p7", {"trip": 3})]
+    assert published(translator(topic="{area}/{tag}"), 1, 2, 3) == [
         ("hall1/speed", 1), ("hall1/mode", 2), ("hall2/trip", 3),
     ]  # fmt: skip
 
@@ -85,7 +85,7 @@ RENAMED = (
 
 def test_renaming_applies_to_topics_and_payloads() -> None:
     compiled = translator(topic="{site}/{area}/{device}", rename=RENAMED, match=("*/speed", "*/mode"))
-    assert said(compiled, 1, 2, 3) == [("N/H1/Pumpe 7", {"n1": 1, "speed": 2})]
+    assert published(compiled, 1, 2, 3) == [("N/H1/Pumpe 7", {"n1": 1, "speed": 2})]
     influx = translator(topic="{device}", rename=RENAMED, format=Format.INFLUX, match=("*/speed",))
     (message,) = influx.forward(Batch(layout=FAST, values=(1, 2, 3), received_ns=5))
     assert message == (b"Pumpe 7", rb"Pumpe\ 7 n1=1i 0")
@@ -104,7 +104,7 @@ def test_commands_use_the_renamed_names() -> None:
         b"Pumpe 7/speed/ack",
     )
     rejection = compiled.backward(b"H1/Pumpe 7/mode/set", b"4")
-    assert isinstance(rejection, Refusal)
+    assert isinstance(rejection, RejectedCommand)
     assert rejection.reason == "Pumpe 7 has no tag 'mode' that accepts commands"
 
 
@@ -147,7 +147,7 @@ def test_devices_may_share_a_topic_if_the_message_names_the_device() -> None:
 
 def test_one_way_map_does_nothing_in_the_other_direction() -> None:
     assert translator().forward(Batch(layout=FAST, values=(1, 2, 3), received_ns=0)) == []
-    assert translator(topic="{device}").backward(b"\xff", b"") == Refusal(
+    assert translator(topic="{device}").backward(b"\xff", b"") == RejectedCommand(
         reason="commands are not configured", target="�"
     )
     assert translator().filters == ()

@@ -15,16 +15,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.api.http import HttpServer
-from gateway.config.time_parsing import moment_ns
-from gateway.core.history import Page, Question
+from gateway.config.time_parsing import parse_time_ns
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.views.history import HistoryAnswer, QuestionError, SpanRow, answer_of, question_of
+from gateway.pipeline.views.history import (
+    HistoryAnswer,
+    HistoryQueryError,
+    SpanRow,
+    build_response,
+    parse_query,
+)
 from tests.api.fake_source import FakeSource
 from tests.api.v1_rig import http_server
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 S = 1_000_000_000
 NOW_NS = 1_777_636_800 * S  # 2026-05-01T12:00:00Z
@@ -50,13 +56,13 @@ def _berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ],
 )  # fmt: skip
 def test_common_time_formats_are_parsed(text: str, offset_s: float) -> None:
-    assert moment_ns(text, NOW_NS) == NOW_NS + round(offset_s * S)
+    assert parse_time_ns(text, NOW_NS) == NOW_NS + round(offset_s * S)
 
 
 @given(st.text(max_size=40))
 def test_any_text_is_parsed_as_a_time_or_rejected_with_a_reason(text: str) -> None:
     try:
-        moment_ns(text, NOW_NS)
+        parse_time_ns(text, NOW_NS)
     except ValueError as error:
         assert "expected" in str(error)  # noqa: PT017 - both outcomes are valid
 
@@ -64,13 +70,13 @@ def test_any_text_is_parsed_as_a_time_or_rejected_with_a_reason(text: str) -> No
 @given(st.text(max_size=80))
 def test_any_query_string_is_parsed_or_rejected_with_a_reason(text: str) -> None:
     try:
-        question_of(f"tag=a/b&{text}", NOW_NS)
-    except QuestionError as error:
+        parse_query(f"tag=a/b&{text}", NOW_NS)
+    except HistoryQueryError as error:
         assert "expected" in str(error)  # noqa: PT017 - both outcomes are valid
 
 
 def test_query_with_all_parameters_is_parsed() -> None:
-    query = question_of(
+    query = parse_query(
         "tag=pump-*/speed&tag=!pump-7/*&from=-2h&to=-1h&every=1m&limit=50&after=7", NOW_NS + 5 * S
     )
     assert query.wanted("pump-1", "speed")
@@ -81,7 +87,7 @@ def test_query_with_all_parameters_is_parsed() -> None:
 
 
 def test_end_time_is_clamped_to_now() -> None:
-    assert question_of("tag=a/b&to=2027-01-01", NOW_NS).to_ns == NOW_NS
+    assert parse_query("tag=a/b&to=2027-01-01", NOW_NS).to_ns == NOW_NS
 
 
 @pytest.mark.parametrize(
@@ -104,8 +110,8 @@ def test_end_time_is_clamped_to_now() -> None:
     ],
 )  # fmt: skip
 def test_invalid_query_is_rejected(query: str, said: str) -> None:
-    with pytest.raises(QuestionError) as caught:
-        question_of(query, NOW_NS)
+    with pytest.raises(HistoryQueryError) as caught:
+        parse_query(query, NOW_NS)
     assert said in str(caught.value)
 
 
@@ -130,7 +136,7 @@ def test_aggregates_of_every_value_type_can_be_encoded(
     track = Track(Spans(NOW_NS, NOW_NS + 2 * S, 2 * S), POINT)
     for number, value in enumerate(values):
         at_ns = NOW_NS + number * S
-        track.take(
+        track.add_sample(
             Sample(
                 key=(1, number, 0), point=POINT, time_ns=at_ns, is_device_time=False, received_ns=at_ns,
                 monotonic_ns=0, value=value, quality=GOOD, time_quality=GOOD,
@@ -139,8 +145,8 @@ def test_aggregates_of_every_value_type_can_be_encoded(
     track.hold_until(NOW_NS + 2 * S)
     bucket = track.bucket(0)
     assert (bucket.minimum, bucket.maximum, bucket.count) == (low, high, 2)
-    query = question_of("tag=pump/state&from=-1h&every=2s", NOW_NS)
-    body = msgspec.json.encode(answer_of(query, Page(rows=[bucket], after="")))
+    query = parse_query("tag=pump/state&from=-1h&every=2s", NOW_NS)
+    body = msgspec.json.encode(build_response(query, Page(rows=[bucket], after="")))
     (row,) = msgspec.json.decode(body, type=HistoryAnswer).rows
     assert isinstance(row, SpanRow)
     assert row.min == (None if low is None else float(low))
@@ -148,22 +154,22 @@ def test_aggregates_of_every_value_type_can_be_encoded(
 
 
 def test_with_parameter_offers_the_window_functions() -> None:
-    query = question_of("tag=pump/state&from=-1h&every=1h&with=delta,percentile(95),stuck", NOW_NS)
+    query = parse_query("tag=pump/state&from=-1h&every=1h&with=delta,percentile(95),stuck", NOW_NS)
     track = Track(Spans(NOW_NS, NOW_NS + 3600 * S, 3600 * S), POINT, [call.name for call in query.functions])
     for number in range(60):
         at_ns = NOW_NS + number * 60 * S
-        track.take(msgspec.structs.replace(sample(number), time_ns=at_ns, received_ns=at_ns, missing=0))
+        track.add_sample(msgspec.structs.replace(sample(number), time_ns=at_ns, received_ns=at_ns, missing=0))
     track.hold_until(NOW_NS + 3600 * S)
-    body = msgspec.json.encode(answer_of(query, Page(rows=[track.bucket(0)], after="")))
+    body = msgspec.json.encode(build_response(query, Page(rows=[track.bucket(0)], after="")))
     (row,) = msgspec.json.decode(body, type=HistoryAnswer).rows
     assert isinstance(row, SpanRow)
     assert row.more == {"delta": 59.0, "percentile(95)": 56.0, "stuck": False}
 
 
 def test_response_has_quality_and_time_origin_per_value_and_reports_gaps() -> None:
-    query = question_of("tag=pump/state&from=-1h", NOW_NS)
+    query = parse_query("tag=pump/state&from=-1h", NOW_NS)
     gap = Gap(key=(5, 10, -1), from_ns=NOW_NS, to_ns=NOW_NS + 60 * S, why=GapReason.OFF)
-    response = answer_of(query, Page(rows=[sample(1), sample(1, BAD | COMM_LOST), gap], after="5-9-2"))
+    response = build_response(query, Page(rows=[sample(1), sample(1, BAD | COMM_LOST), gap], after="5-9-2"))
     decoded = msgspec.json.decode(msgspec.json.encode(response))
     assert decoded["after"] == "5-9-2"
     assert decoded["rows"][0] == {
@@ -179,16 +185,16 @@ def test_response_has_quality_and_time_origin_per_value_and_reports_gaps() -> No
 # Over HTTP
 
 
-class Oracle:
+class FakeHistory:
     """A fake history service that responds only when the test calls its callbacks."""
 
     def __init__(self) -> None:
-        self.asked: list[tuple[Question, Callable[[Page], None], Callable[[int, str], None]]] = []
-        self.given_up = 0
+        self.queries: list[tuple[HistoryQuery, Callable[[Page], None], Callable[[int, str], None]]] = []
+        self.cancelled = 0
         self.is_busy = False
         self._change = asyncio.Event()
 
-    async def changed(self, until: Callable[[], bool]) -> None:
+    async def wait_until(self, until: Callable[[], bool]) -> None:
         """Wait until `until` returns True."""
         while not until():
             self._change.clear()
@@ -197,28 +203,28 @@ class Oracle:
     def wall_ns(self) -> int:
         return NOW_NS
 
-    def ask(
-        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+    def query(
+        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
         if self.is_busy:
             return None
-        self.asked.append((query, done, failed))
+        self.queries.append((query, done, failed))
         self._change.set()
 
         def give_up() -> None:
-            self.given_up += 1
+            self.cancelled += 1
             self._change.set()
 
         return give_up
 
 
-def serve(scenario: Callable[[HttpServer, Oracle], Awaitable[None]]) -> None:
+def serve(scenario: Callable[[HttpServer, FakeHistory], Awaitable[None]]) -> None:
     async def main() -> None:
-        history = Oracle()
+        history = FakeHistory()
         server = http_server(FakeSource(), history=history)
         await server.start()
         try:
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 await scenario(server, history)
         finally:
             await server.close()
@@ -230,20 +236,20 @@ def request(path: str) -> bytes:
     return f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
 
 
-async def asked(history: Oracle, count: int) -> None:
-    await history.changed(lambda: len(history.asked) >= count)
+async def wait_for_queries(history: FakeHistory, count: int) -> None:
+    await history.wait_until(lambda: len(history.queries) >= count)
 
 
 def test_pipelined_requests_wait_for_an_asynchronous_response() -> None:
-    async def scenario(server: HttpServer, history: Oracle) -> None:
+    async def scenario(server: HttpServer, history: FakeHistory) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b") + request("/healthz"))
-        await asked(history, 1)
+        await wait_for_queries(history, 1)
         writer.write(request("/v1/history?tag=c/d"))
         await writer.drain()
-        history.asked[0][1](Page(rows=[sample(1)], after=""))
-        await asked(history, 2)
-        history.asked[1][2](500, "the disk says no")
+        history.queries[0][1](Page(rows=[sample(1)], after=""))
+        await wait_for_queries(history, 2)
+        history.queries[1][2](500, "the disk says no")
         received = b""
         while received.count(b"HTTP/1.1 ") < 3 or not received.endswith(b"}"):
             received += await reader.read(65536)
@@ -264,13 +270,13 @@ def test_page_is_formatted_in_a_thread_and_a_failure_there_is_reported(
         assert threading.current_thread() is not threading.main_thread()
         raise RuntimeError("no words")
 
-    monkeypatch.setattr("gateway.api.monitoring.answer_of", fail)
+    monkeypatch.setattr("gateway.api.monitoring.build_response", fail)
 
-    async def scenario(server: HttpServer, history: Oracle) -> None:
+    async def scenario(server: HttpServer, history: FakeHistory) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(history, 1)
-        history.asked[0][1](Page(rows=[], after=""))
+        await wait_for_queries(history, 1)
+        history.queries[0][1](Page(rows=[], after=""))
         assert b"500" in await reader.readline()
         writer.close()
 
@@ -279,13 +285,13 @@ def test_page_is_formatted_in_a_thread_and_a_failure_there_is_reported(
 
 
 def test_pending_query_is_cancelled_when_the_server_closes() -> None:
-    async def scenario(server: HttpServer, history: Oracle) -> None:
+    async def scenario(server: HttpServer, history: FakeHistory) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(history, 1)
+        await wait_for_queries(history, 1)
         closing = asyncio.ensure_future(server.close())
         await asyncio.sleep(0)
-        assert history.given_up
+        assert history.cancelled
         await closing
         assert not await reader.read()
         writer.close()
@@ -294,19 +300,19 @@ def test_pending_query_is_cancelled_when_the_server_closes() -> None:
 
 
 def test_query_is_cancelled_when_its_client_disconnects() -> None:
-    async def scenario(server: HttpServer, history: Oracle) -> None:
+    async def scenario(server: HttpServer, history: FakeHistory) -> None:
         _, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(history, 1)
+        await wait_for_queries(history, 1)
         writer.transport.abort()
-        await history.changed(lambda: history.given_up == 1)
-        history.asked[0][1](Page(rows=[], after=""))  # too late: nothing happens
+        await history.wait_until(lambda: history.cancelled == 1)
+        history.queries[0][1](Page(rows=[], after=""))  # too late: nothing happens
 
     serve(scenario)
 
 
 def test_busy_service_gives_503_and_an_invalid_query_never_reaches_it() -> None:
-    async def scenario(server: HttpServer, history: Oracle) -> None:
+    async def scenario(server: HttpServer, history: FakeHistory) -> None:
         history.is_busy = True
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b") + request("/v1/history"))
@@ -315,21 +321,21 @@ def test_busy_service_gives_503_and_an_invalid_query_never_reaches_it() -> None:
         assert b"HTTP/1.1 503" in received
         assert b"Retry-After: 1" in received
         assert b"HTTP/1.1 400" in received
-        assert not history.asked
+        assert not history.queries
         writer.close()
 
     serve(scenario)
 
 
 def test_client_that_floods_while_waiting_is_disconnected() -> None:
-    async def scenario(server: HttpServer, history: Oracle) -> None:
+    async def scenario(server: HttpServer, history: FakeHistory) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(history, 1)
+        await wait_for_queries(history, 1)
         writer.write(bytes(100_000))
         with contextlib.suppress(ConnectionResetError, BrokenPipeError):
             assert await reader.read() == b""
-        await history.changed(lambda: history.given_up == 1)
+        await history.wait_until(lambda: history.cancelled == 1)
         writer.close()
         with contextlib.suppress(ConnectionResetError, BrokenPipeError):
             await writer.wait_closed()

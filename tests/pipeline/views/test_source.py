@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD, OUT_OF_RANGE, UNCERTAIN, Quality
 from gateway.pipeline.views.source import point_view

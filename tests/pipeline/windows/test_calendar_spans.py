@@ -11,8 +11,8 @@ import pytest
 from gateway.config.load import ConfigErrors
 from gateway.core.time_spans import Every
 from gateway.pipeline.journal.buckets import Spans
-from gateway.pipeline.views.history import QuestionError, question_of
-from tests.pipeline.plan.virtual_rig import compiled
+from gateway.pipeline.views.history import HistoryQueryError, parse_query
+from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import BERLIN, SECOND, Site, at
 
 HOUR = 3600
@@ -39,10 +39,10 @@ def test_windows_start_at_local_times(
     tmp_path: Path, keys: str, start: tuple[int, ...], expected: list[str]
 ) -> None:
     site = Site(tmp_path, f"peak: {{expr: max(rtu/u), {keys}}}", start_ns=at(*start))
-    site.happen(("u", 1, site.now_ns))
+    site.put_events(("u", 1, site.now_ns))
     for _ in expected:
         site.wait((site.windows._groups[0].end_ns - site.now_ns) / SECOND)
-    assert [local(time_ns) for _, _, time_ns in site.told["hall/peak"]] == expected
+    assert [local(time_ns) for _, _, time_ns in site.published["hall/peak"]] == expected
 
 
 @pytest.mark.parametrize("step_s", [900, 2400, HOUR, 5400, 2 * HOUR, 8 * HOUR, 24 * HOUR])
@@ -71,7 +71,7 @@ def test_spans_follow_each_other_without_gap_or_overlap(step_s: int, zone: str, 
 )
 def test_an_invalid_offset_is_rejected(tmp_path: Path, keys: str, message: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, f"a: {{expr: max(pump-1/u), {keys}}}")
+        compile_config(tmp_path, f"a: {{expr: max(pump-1/u), {keys}}}")
     assert message in caught.value.errors[0]
 
 
@@ -94,7 +94,7 @@ DAYS = ["10-24 00:00", "10-25 00:00", "10-26 00:00"]
     ],
 )
 def test_the_history_has_the_same_spans(query: str, expected: list[str]) -> None:
-    parsed = question_of(f"tag=a/b&{query}", at(2026, 10, 26, 12), "Europe/Berlin")
+    parsed = parse_query(f"tag=a/b&{query}", at(2026, 10, 26, 12), "Europe/Berlin")
     assert parsed.every_ns is not None
     spans = Spans(parsed.from_ns, parsed.to_ns, parsed.every_ns, parsed.calendar)
     assert [local(spans.bounds(index)[0]) for index in range(spans.count)] == expected
@@ -113,5 +113,5 @@ def test_the_history_has_the_same_spans(query: str, expected: list[str]) -> None
     ],
 )
 def test_bad_spans_of_the_history_are_rejected(query: str, message: str) -> None:
-    with pytest.raises(QuestionError, match=message):
-        question_of(f"tag=a/b&{query}", at(2026, 10, 26, 12))
+    with pytest.raises(HistoryQueryError, match=message):
+        parse_query(f"tag=a/b&{query}", at(2026, 10, 26, 12))

@@ -10,7 +10,7 @@ from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, PARTIAL, S
 from gateway.pipeline.journal.boots import Boot, Boots
 from tests.pipeline.windows.windows_rig import SECOND, START, Site, at
 
-PARTLY = UNCERTAIN | PARTIAL
+PARTIAL_QUALITY = UNCERTAIN | PARTIAL
 
 
 def run(site: Site, seconds: int, step: int = 10) -> None:
@@ -28,11 +28,11 @@ def test_backward_clock_step_gives_two_partial_spans_with_distinct_times(tmp_pat
     site.read(10, 0, True)
     run(site, 2400)
     site.now_ns -= 1200 * SECOND
-    site.apart_ns -= 1200 * SECOND
+    site.wall_offset_ns -= 1200 * SECOND
     run(site, 2400)
-    first, second = site.told["hall/seconds"]
-    assert first == (pytest.approx(2410 / 3600, abs=0.01), PARTLY, START)
-    assert second[1:] == (PARTLY, START + 1210 * SECOND)
+    first, second = site.published["hall/seconds"]
+    assert first == (pytest.approx(2410 / 3600, abs=0.01), PARTIAL_QUALITY, START)
+    assert second[1:] == (PARTIAL_QUALITY, START + 1210 * SECOND)
     assert second[0] == pytest.approx(2390 / 3600, abs=0.01)
 
 
@@ -44,11 +44,11 @@ def test_a_clock_that_jumps_a_day_ahead_adds_nothing_to_running_hours(tmp_path: 
     site.read(10, 0, True)
     run(site, 60)
     site.now_ns += 86_400 * SECOND
-    site.apart_ns += 86_400 * SECOND
+    site.wall_offset_ns += 86_400 * SECOND
     run(site, 60)
-    while len(site.told["hall/run"]) < 2:
+    while len(site.published["hall/run"]) < 2:
         run(site, 600)
-    (first, _, began_ns), (second, _, since_ns) = site.told["hall/run"]
+    (first, _, began_ns), (second, _, since_ns) = site.published["hall/run"]
     assert first == pytest.approx(70 / 3600, abs=0.01)
     assert second == pytest.approx((at(2026, 3, 30) - since_ns) / SECOND / 3600, abs=0.01)
     assert began_ns == at(2026, 3, 28)
@@ -62,7 +62,7 @@ def test_spans_before_the_clock_is_synchronised_are_dated_later(tmp_path: Path) 
     site.read(10, 0, True)
     run(site, 90)
     site.now_ns += 10 * SECOND
-    [batch] = site.windows.due(site.now_ns, site.now_ns - site.apart_ns, is_sure=False)
+    [batch] = site.windows.due(site.now_ns, site.now_ns - site.wall_offset_ns, is_sure=False)
     assert batch.source_time_ns == 0
     assert batch.time_quality == SPAN_START | UNCERTAIN | CLOCK_NOT_SYNCHRONISED
     batch.epoch = 7
@@ -71,7 +71,7 @@ def test_spans_before_the_clock_is_synchronised_are_dated_later(tmp_path: Path) 
     boots.known = (
         Boot(boot_id="boot", first_epoch=7, last_epoch=7, monotonic_ns=monotonic_ns, wall_ns=START),
     )
-    boots.date(batch)
+    boots.correct_time(batch)
     assert batch.source_time_ns == START - 360 * SECOND, "it began 300 s before its end"
     assert batch.time_quality == SPAN_START | UNCERTAIN | DATED_LATER
 
@@ -98,8 +98,8 @@ def test_repeated_hour_at_the_end_of_summer_time_is_reported_separately(tmp_path
         for _ in range(5):
             site.read(0, number, True)
     times = [at(2026, 10, 25, 1), at(2026, 10, 25, 2), at(2026, 10, 25, 2, fold=1), at(2026, 10, 25, 3)]
-    assert [result[2] for result in site.told["hall/energy"]] == times
-    assert [result[0] for result in site.told["hall/energy"]] == [59.0, 60.0, 60.0, 60.0]
+    assert [result[2] for result in site.published["hall/energy"]] == times
+    assert [result[0] for result in site.published["hall/energy"]] == [59.0, 60.0, 60.0, 60.0]
 
 
 def test_span_after_a_suspend_is_marked_partial(tmp_path: Path) -> None:
@@ -108,5 +108,5 @@ def test_span_after_a_suspend_is_marked_partial(tmp_path: Path) -> None:
     run(site, 290)
     site.wait(3000)
     run(site, 600)
-    assert [result[1] for result in site.told["hall/mean"]][:2] == [0, PARTLY]
-    assert [result[2] for result in site.told["hall/mean"]][1] == START + 3000 * SECOND
+    assert [result[1] for result in site.published["hall/mean"]][:2] == [0, PARTIAL_QUALITY]
+    assert [result[2] for result in site.published["hall/mean"]][1] == START + 3000 * SECOND

@@ -23,15 +23,15 @@ devices: {pump: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16}, b: {e
 """
 
 
-def loaded(directory: Path, more: str) -> set[str]:
+def loaded_modules(directory: Path, more: str) -> set[str]:
     (directory / "gateway.yaml").write_text(SITE % more)
     return modules_loaded_by(COMPILE_SITE, directory)
 
 
 def test_window_modules_are_loaded_only_if_used(tmp_path: Path) -> None:
     windows = [f"gateway.{package}.windows" for package in ("config", "pipeline", "pipeline.plan")]
-    assert_not_loaded(windows, loaded(tmp_path, ""))
-    assert loaded(tmp_path, "}, c: {expr: max(a), every: 1h").issuperset(windows)
+    assert_not_loaded(windows, loaded_modules(tmp_path, ""))
+    assert loaded_modules(tmp_path, "}, c: {expr: max(a), every: 1h").issuperset(windows)
 
 
 def test_devices_of_a_template_share_their_tag_definitions(tmp_path: Path) -> None:

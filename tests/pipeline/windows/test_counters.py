@@ -12,11 +12,18 @@ import pytest
 
 from gateway.core.history import Bucket
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
-from gateway.core.time_functions import FUNCTIONS, FunctionCall, Times, is_doubtful, joined, upgraded
-from tests.pipeline.journal.historian_model import FAN, Past
+from gateway.core.time_functions import (
+    FUNCTIONS,
+    FunctionCall,
+    Times,
+    is_doubtful,
+    join_states,
+    upgrade_state,
+)
+from tests.pipeline.journal.historian_model import FAN, HistoryModel
 from tests.pipeline.windows.windows_rig import SECOND, Site
 
-PARTLY = UNCERTAIN | PARTIAL
+PARTIAL_QUALITY = UNCERTAIN | PARTIAL
 LATE = pytest.mark.parametrize("late", ["", ", late: 1h"])
 
 
@@ -26,7 +33,7 @@ def results(directory: Path, keys: str, readings: list[Any], function: str = "de
     for value in readings:
         site.read(value, 0, bool(value), quality=BAD | COMM_LOST if value is None else 0)
         site.wait(2)
-    return [result[:2] for result in site.told["hall/made"]]
+    return [result[:2] for result in site.published["hall/made"]]
 
 
 @LATE
@@ -50,13 +57,17 @@ def test_a_jump_gives_an_estimate_that_is_not_good(
     tmp_path: Path, readings: list[int], rise: int, late: str
 ) -> None:
     actual = results(tmp_path, f"every: 10s{late}", [*readings, *[readings[-1]] * 5])
-    assert actual == [(rise, PARTLY), (0, 0)]
+    assert actual == [(rise, PARTIAL_QUALITY), (0, 0)]
 
 
 @LATE
 def test_a_dropout_across_a_boundary_is_no_rise(tmp_path: Path, late: str) -> None:
     readings = [*[50_000] * 4, *[0] * 7, *[50_002] * 4]
-    assert results(tmp_path, f"every: 10s{late}", readings) == [(0, PARTLY), (0, 0), (2, PARTLY)]
+    assert results(tmp_path, f"every: 10s{late}", readings) == [
+        (0, PARTIAL_QUALITY),
+        (0, 0),
+        (2, PARTIAL_QUALITY),
+    ]
 
 
 @LATE
@@ -80,7 +91,10 @@ def test_neither_side_of_an_implausible_jump_is_good(
     tmp_path: Path, before: list[float], after: float, rises: tuple[float, float], late: str
 ) -> None:
     readings = [*[before[0]] * (5 - len(before)), *before, *[after] * 10]
-    assert results(tmp_path, f"every: 10s{late}", readings) == [*[(rise, PARTLY) for rise in rises], (0, 0)]
+    assert results(tmp_path, f"every: 10s{late}", readings) == [
+        *[(rise, PARTIAL_QUALITY) for rise in rises],
+        (0, 0),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -100,7 +114,7 @@ def test_ordinary_changes_are_good(tmp_path: Path, readings: list[int]) -> None:
 
 def test_a_counter_that_counts_past_its_level_before_a_reset_is_good(tmp_path: Path) -> None:
     readings = [100, 100, 0, 1, 2, 5, 40, 80, 101, 130]
-    assert results(tmp_path, "every: 10s", readings) == [(2, PARTLY), (128, 0)]
+    assert results(tmp_path, "every: 10s", readings) == [(2, PARTIAL_QUALITY), (128, 0)]
 
 
 def test_a_sliding_window_undoes_a_restart_once(tmp_path: Path) -> None:
@@ -110,14 +124,14 @@ def test_a_sliding_window_undoes_a_restart_once(tmp_path: Path) -> None:
 
 
 def test_the_history_finds_a_drop_before_the_query() -> None:
-    past, delta = Past(), FUNCTIONS["delta"]
+    past, delta = HistoryModel(), FUNCTIONS["delta"]
     for value in (50_000, 0, *range(1, 20), 50_020):
         past.put(FAN, (float(value),))
         past.wait(SECOND)
         past.restart(0)
     end_ns = past.clock.wall_ns()
     query: dict[str, Any] = {"from_ns": end_ns - SECOND, "to_ns": end_ns, "every_ns": SECOND}
-    [span] = past.ask(**query, functions=(FunctionCall("delta"),))
+    [span] = past.query(**query, functions=(FunctionCall("delta"),))
     assert isinstance(span, Bucket)
     assert (delta.result(span.states[0], 0), is_doubtful(delta, span.states[0])) == (1, True)
 
@@ -132,13 +146,13 @@ def test_a_sliding_window_that_starts_in_a_dropout_shows_no_false_rise(tmp_path:
 def test_rise_during_an_outage_counts_in_the_span_in_which_it_ends(tmp_path: Path, late: str) -> None:
     readings = [10, 10, 10, *[None] * 9, 110, 110, 110]
     actual = results(tmp_path, f"every: 10s{late}", readings)
-    assert actual == [(0, PARTLY), (None, BAD | COMM_LOST), (100, PARTLY)]
+    assert actual == [(0, PARTIAL_QUALITY), (None, BAD | COMM_LOST), (100, PARTIAL_QUALITY)]
     actual = results(tmp_path, f"every: 10s{late}", [10, 10, 10, None, None, *[110] * 5])
-    assert actual == [(0, PARTLY), (100, PARTLY)], "the rise may be of the first span"
+    assert actual == [(0, PARTIAL_QUALITY), (100, PARTIAL_QUALITY)], "the rise may be of the first span"
     actual = results(
         tmp_path, f"every: 10s{late}", [0, 0, 0, None, None, None, *[1] * 4], "starts(pump-1/on)"
     )
-    assert actual == [(0, PARTLY), (1, PARTLY)]
+    assert actual == [(0, PARTIAL_QUALITY), (1, PARTIAL_QUALITY)]
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -150,8 +164,8 @@ def test_the_state_does_not_depend_on_how_the_values_are_split(seed: int) -> Non
     cuts = [0, *sorted(dice.sample(range(1, 30), 12)), 30]
     states = [delta.of(values[start:end], Times(()), ()) for start, end in pairwise(cuts)]
     unsplit = delta.of(values, Times(()), ())
-    assert reduce(partial(joined, delta), states) == unsplit
-    assert reduce(lambda newer, older: joined(delta, older, newer), reversed(states)) == unsplit
+    assert reduce(partial(join_states, delta), states) == unsplit
+    assert reduce(lambda newer, older: join_states(delta, older, newer), reversed(states)) == unsplit
 
 
 @pytest.mark.parametrize(
@@ -160,5 +174,5 @@ def test_the_state_does_not_depend_on_how_the_values_are_split(seed: int) -> Non
 )
 def test_states_of_the_previous_format_continue(name: str, stored: tuple[int, ...], result: int) -> None:
     function = FUNCTIONS[name]
-    state = joined(function, upgraded(function, stored), function.of((160,), Times((1.0,)), (160,)))
+    state = join_states(function, upgrade_state(function, stored), function.of((160,), Times((1.0,)), (160,)))
     assert function.result(state, 0) == result

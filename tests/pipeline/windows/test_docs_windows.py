@@ -51,17 +51,17 @@ def example(name: str) -> str:
     return str(block)
 
 
-def made(directory: Path, text: str) -> Compiled:
+def compile_text(directory: Path, text: str) -> Compiled:
     (directory / "gateway.yaml").write_text(HEAD + text)
     return compile_site(load(directory, kinds()))
 
 
 def test_examples_compile(tmp_path: Path) -> None:
     text = example("plant").replace("  plant:\n", "  plant:\n    link: plc\n    unit: 2\n") + READ + FEEDER
-    windows = made(tmp_path, text).windows
+    windows = compile_text(tmp_path, text).windows
     assert windows is not None
     assert sum(len(group.tags) for group in windows.groups) == text.count("{expr:")
-    windows = made(tmp_path, example("late") + FEEDER).windows
+    windows = compile_text(tmp_path, example("late") + FEEDER).windows
     assert windows is not None
     assert windows.groups[0].late_ns == 7200 * S
 
@@ -79,7 +79,7 @@ class Press(Plant):
         super().__init__(directory, site=site)
         assert self.compiled.windows is not None
         self.clock.now_ns = 86_400 * S
-        self.hub.watch(TimeWindows(self.compiled.windows, wall_ns=86_400 * S, monotonic_ns=86_400 * S))
+        self.hub.set_windows(TimeWindows(self.compiled.windows, wall_ns=86_400 * S, monotonic_ns=86_400 * S))
 
     def read_press(self, *, is_shift: bool, is_running: bool, parts: int, scrap: int) -> None:
         readings = {"shift": is_shift, "running": is_running, "parts": parts, "scrap": scrap}
@@ -114,5 +114,5 @@ def test_oee_of_a_day(tmp_path: Path) -> None:
                 "oee": 0.75 * 0.8 * 0.9375,
             }
             for tag, value in expected.items():
-                assert press.shown(f"press/{tag}") == (pytest.approx(value), 0)
-    assert press.shown("press/oee") == (None, BAD | INVALID)
+                assert press.current(f"press/{tag}") == (pytest.approx(value), 0)
+    assert press.current("press/oee") == (None, BAD | INVALID)

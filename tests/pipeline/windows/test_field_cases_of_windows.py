@@ -23,7 +23,7 @@ def test_a_value_that_is_too_old_for_its_window_is_still_published(tmp_path: Pat
     plant.run(600, 1, 0, False)
     rows = [row for batch in plant.records("pump-1") for row in batch.rows()]
     assert [time for _, value, _, time in rows if value == 99] == [60 * S]
-    assert [value for value, _, _ in plant.told("peak")] == [1.0], "it is not of these ten minutes"
+    assert [value for value, _, _ in plant.published("peak")] == [1.0], "it is not of these ten minutes"
 
 
 def test_old_events_that_arrive_together_are_each_reported_in_their_span(tmp_path: Path) -> None:
@@ -31,9 +31,9 @@ def test_old_events_that_arrive_together_are_each_reported_in_their_span(tmp_pat
     site = Site(tmp_path, "count: {expr: count(rtu/u), every: 1m, late: 1h}")
     for _ in range(10):
         site.wait(60)
-    site.happen(("u", 17, START + 47 * SECOND), ("u", 26, START + 116 * SECOND))
+    site.put_events(("u", 17, START + 47 * SECOND), ("u", 26, START + 116 * SECOND))
     site.wait(10)
-    counts = {time: value for value, _, time in site.told["hall/count"] if value}
+    counts = {time: value for value, _, time in site.published["hall/count"] if value}
     assert counts == {START: 1.0, START + 60 * SECOND: 1.0}
 
 
@@ -42,10 +42,10 @@ def test_event_from_the_future_does_not_cause_older_events_to_be_dropped(tmp_pat
     site = Site(tmp_path, "count: {expr: count(rtu/u), every: 5m, late: 1h}")
     site.wait(300)
     site.wait(10)
-    site.happen(("u", 1, START + 86_400 * SECOND))
-    site.happen(("u", 2, START + 100 * SECOND), ("u", 3, START + 200 * SECOND))
+    site.put_events(("u", 1, START + 86_400 * SECOND))
+    site.put_events(("u", 2, START + 100 * SECOND), ("u", 3, START + 200 * SECOND))
     site.wait(290)
-    counts = {time: value for value, _, time in site.told["hall/count"]}
+    counts = {time: value for value, _, time in site.published["hall/count"]}
     assert counts == {START: 2.0, START + 300 * SECOND: 1.0}
 
 
@@ -54,17 +54,17 @@ def test_start_of_summer_time_does_not_create_a_one_hour_month(tmp_path: Path) -
     site = Site(tmp_path, "energy: {expr: delta(rtu/u), every: month}", start_ns=at(2024, 3, 30))
     reported_at = []
     for hour in range(50):
-        site.happen(("u", hour, site.now_ns))
+        site.put_events(("u", hour, site.now_ns))
         site.wait(3600)
-        reported_at += [site.now_ns] * (len(site.told.get("hall/energy", [])) - len(reported_at))
+        reported_at += [site.now_ns] * (len(site.published.get("hall/energy", [])) - len(reported_at))
     assert reported_at == [at(2024, 4, 1)]
-    assert [(value, time) for value, _, time in site.told["hall/energy"]] == [(46.0, at(2024, 3, 1))]
+    assert [(value, time) for value, _, time in site.published["hall/energy"]] == [(46.0, at(2024, 3, 1))]
 
 
 def test_counter_reset_never_gives_a_negative_rise(tmp_path: Path) -> None:
     """influxdata/telegraf#10668: the device was restarted, and its counter restarted from zero."""
     site = Site(tmp_path, "rise: {expr: delta(rtu/u), every: 1m}")
     for counter in (1_000, 1_010, 1_020, 3, 13, 23):
-        site.happen(("u", counter, site.now_ns))
+        site.put_events(("u", counter, site.now_ns))
         site.wait(10)
-    assert site.told["hall/rise"][0][0] == 20 + 23
+    assert site.published["hall/rise"][0][0] == 20 + 23

@@ -11,10 +11,10 @@ import pytest
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.time_functions import FUNCTIONS, Times
-from gateway.pipeline.windows.missing import Known
+from gateway.pipeline.windows.missing import TagHistory
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
-PARTLY = UNCERTAIN | PARTIAL
+PARTIAL_QUALITY = UNCERTAIN | PARTIAL
 LATE = pytest.mark.parametrize("late", ["", ", late: 1h"])
 
 
@@ -32,8 +32,10 @@ def test_a_span_that_ends_during_a_restart_is_reported(tmp_path: Path, late: str
     run(site, 30, 1040)
     site.restart(off_s)
     run(site, 60, 1047)
-    assert site.told["hall/used"][0] == (40, PARTLY, START)
-    assert site.told["hall/used"][1][:2] == (7, PARTLY), "nothing that the counter counted is lost"
+    assert site.published["hall/used"][0] == (40, PARTIAL_QUALITY, START)
+    assert site.published["hall/used"][1][:2] == (7, PARTIAL_QUALITY), (
+        "nothing that the counter counted is lost"
+    )
 
 
 def test_an_outer_span_gets_the_inner_one_that_ended_with_it(tmp_path: Path) -> None:
@@ -42,12 +44,12 @@ def test_an_outer_span_gets_the_inner_one_that_ended_with_it(tmp_path: Path) -> 
     run(site, 40, 90)
     site.restart(30)
     run(site, 110, 5)
-    assert [result[0] for result in site.told["hall/peak"]] == [90, 5]
+    assert [result[0] for result in site.published["hall/peak"]] == [90, 5]
 
 
-def crashed(site: Site, *, unsaved_s: int, value: int, off_s: int) -> None:
+def crash_and_restart(site: Site, *, unsaved_s: int, value: int, off_s: int) -> None:
     """Save, run for `unsaved_s` more seconds, lose power, and restart with history enabled."""
-    saved = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
+    saved = tuple(site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns))
     run(site, unsaved_s, value)
     plan = site.windows.plan
     recorded = {source: range(len(source)) for source in plan.groups[0].sources}
@@ -56,7 +58,7 @@ def crashed(site: Site, *, unsaved_s: int, value: int, off_s: int) -> None:
     )
     stopped_ns = site.now_ns
     site.now_ns += off_s * SECOND
-    site.windows = site.made(counts=saved, stopped_ns=stopped_ns)
+    site.windows = site.create_windows(counts=saved, stopped_ns=stopped_ns)
     site.wait(0)
 
 
@@ -64,43 +66,43 @@ def crashed(site: Site, *, unsaved_s: int, value: int, off_s: int) -> None:
 def test_an_old_saved_state_does_not_replace_a_published_result(tmp_path: Path, late: str) -> None:
     site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: 1m{late}}}")
     run(site, 40, 5)
-    crashed(site, unsaved_s=25, value=90, off_s=5)
-    assert site.told["hall/peak"] == [(90, 0, START)]
+    crash_and_restart(site, unsaved_s=25, value=90, off_s=5)
+    assert site.published["hall/peak"] == [(90, 0, START)]
 
 
 @LATE
 def test_a_superseded_result_is_not_published_again(tmp_path: Path, late: str) -> None:
     site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: 1m{late}}}")
     run(site, 100, 5)
-    crashed(site, unsaved_s=25, value=90, off_s=5)
-    assert site.told["hall/peak"] == [(5, 0, START), (90, 0, START + 60 * SECOND)]
+    crash_and_restart(site, unsaved_s=25, value=90, off_s=5)
+    assert site.published["hall/peak"] == [(5, 0, START), (90, 0, START + 60 * SECOND)]
 
 
 @LATE
 def test_a_span_that_ends_during_a_restart_requests_a_save(tmp_path: Path, late: str) -> None:
     site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: day{late}}}")
     run(site, 5, 90)
-    assert site.windows.take_finished_ns() == 0
+    assert site.windows.pop_finished_ns() == 0
     site.restart(86_400)
     site.wait(0)
-    assert site.windows.take_finished_ns() == 86_400 * SECOND
-    assert site.windows.take_finished_ns() == 0
-    crashed(site, unsaved_s=15, value=5, off_s=5)
-    first, repeated = site.told["hall/peak"]
+    assert site.windows.pop_finished_ns() == 86_400 * SECOND
+    assert site.windows.pop_finished_ns() == 0
+    crash_and_restart(site, unsaved_s=15, value=5, off_s=5)
+    first, repeated = site.published["hall/peak"]
     assert first == repeated
-    assert repeated[:2] == (90, PARTLY)
+    assert repeated[:2] == (90, PARTIAL_QUALITY)
 
 
 @LATE
 def test_the_history_completes_the_span_of_a_crash(tmp_path: Path, late: str) -> None:
     site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: 1m{late}}}")
     run(site, 20, 5)
-    crashed(site, unsaved_s=25, value=90, off_s=30)
+    crash_and_restart(site, unsaved_s=25, value=90, off_s=30)
     [missing] = site.windows.missing(100)
     assert (missing.from_ns, missing.to_ns) == (START + 20 * SECOND, START + 60 * SECOND)
-    missing.put({0: Known([FUNCTIONS["max"].of((90,), Times((25.0,)), ())], [25 * SECOND])})
+    missing.put({0: TagHistory([FUNCTIONS["max"].of((90,), Times((25.0,)), ())], [25 * SECOND])})
     site.wait(1)
-    assert site.told["hall/peak"] == [(5, PARTLY, START), (90, PARTLY, START)]
+    assert site.published["hall/peak"] == [(5, PARTIAL_QUALITY, START), (90, PARTIAL_QUALITY, START)]
 
 
 def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = False) -> dict[str, Any]:
@@ -120,11 +122,12 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
             values = tuple([value if point.tag == "u" else None for point in station.points])
             site.put(
                 Batch(layout=station, values=values, quality=quality, received_ns=site.now_ns,
-                      monotonic_ns=site.now_ns - site.apart_ns, kind=Kind.SCAN, cause=Cause.INTERROGATION)
+                      monotonic_ns=site.now_ns - site.wall_offset_ns, kind=Kind.SCAN,
+                      cause=Cause.INTERROGATION)
             )  # fmt: skip
         else:
-            site.happen(("u", value, time_ns), quality=quality)
-        site.happen(("starts", value and value > 50, time_ns), quality=quality, device=inner.device)
+            site.put_events(("u", value, time_ns), quality=quality)
+        site.put_events(("starts", value and value > 50, time_ns), quality=quality, device=inner.device)
 
     current(0, 0)
     site.wait(10)
@@ -137,11 +140,11 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
     if not stored_first:
         site.wait(3)
         # aggregates the values received so far
-        tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
-        site.happen(("u", 100, START + 10 * SECOND), cause=Cause.HISTORY)
-        site.happen(("u", 0, START + 25 * SECOND), cause=Cause.HISTORY)
+        tuple(site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns))
+        site.put_events(("u", 100, START + 10 * SECOND), cause=Cause.HISTORY)
+        site.put_events(("u", 0, START + 25 * SECOND), cause=Cause.HISTORY)
     site.wait((START + 60 * SECOND - site.now_ns) / SECOND)
-    return {name: site.told[f"hall/{name}"][0][0] for name in (*names, "starts")}
+    return {name: site.published[f"hall/{name}"][0][0] for name in (*names, "starts")}
 
 
 @LATE
@@ -155,16 +158,20 @@ def test_stored_events_fill_the_gap_in_either_order(
 
 def test_stored_events_correct_a_finished_span(tmp_path: Path) -> None:
     site = Site(tmp_path, "mean: {expr: mean(rtu/u), every: 1m, late: 1h}")
-    site.happen(("u", 0, START))
+    site.put_events(("u", 0, START))
     site.wait(40)
-    site.happen(("u", None, site.now_ns), quality=BAD | COMM_LOST)  # noticed 10 s after the change
+    site.put_events(("u", None, site.now_ns), quality=BAD | COMM_LOST)  # noticed 10 s after the change
     site.wait(20)
     site.wait(30)
-    site.happen(("u", 100, site.now_ns))
-    site.happen(("u", 100, START + 30 * SECOND), cause=Cause.HISTORY)
+    site.put_events(("u", 100, site.now_ns))
+    site.put_events(("u", 100, START + 30 * SECOND), cause=Cause.HISTORY)
     site.wait(5)
     site.wait(25)
-    assert site.told["hall/mean"] == [(0, PARTLY, START), (50, 0, START), (100, 0, START + 60 * SECOND)]
+    assert site.published["hall/mean"] == [
+        (0, PARTIAL_QUALITY, START),
+        (50, 0, START),
+        (100, 0, START + 60 * SECOND),
+    ]
 
 
 @LATE
@@ -172,7 +179,7 @@ def test_first_and_last_of_a_value_that_does_not_change(tmp_path: Path, late: st
     site = Site(
         tmp_path, *(f"{name}: {{expr: {name}(rtu/u), every: 1m{late}}}" for name in ("first", "last"))
     )
-    site.happen(("u", 7, START))
+    site.put_events(("u", 7, START))
     site.wait(60)
     site.wait(60)
-    assert site.told["hall/first"][1][:2] == site.told["hall/last"][1][:2] == (7, 0)
+    assert site.published["hall/first"][1][:2] == site.published["hall/last"][1][:2] == (7, 0)

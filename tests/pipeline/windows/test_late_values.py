@@ -16,40 +16,40 @@ HOUR = 3600 * SECOND
 def test_finished_span_is_republished_when_late_values_change_it(tmp_path: Path) -> None:
     """A machine stopped at 12:50, and the device reports this at 13:10."""
     site = Site(tmp_path, "run: {expr: hours(rtu/on), every: 1h, late: 2h}")
-    site.happen(("on", True, START))
+    site.put_events(("on", True, START))
     site.wait(3600)
-    assert site.told["hall/run"] == [(1.0, 0, START)]
+    assert site.published["hall/run"] == [(1.0, 0, START)]
     site.wait(600)
-    site.happen(("on", False, START + 3000 * SECOND))
+    site.put_events(("on", False, START + 3000 * SECOND))
     site.wait(10)
-    assert site.told["hall/run"][1:] == [(pytest.approx(5 / 6), 0, START)], "under its own time"
+    assert site.published["hall/run"][1:] == [(pytest.approx(5 / 6), 0, START)], "under its own time"
     site.wait(3000)
-    assert site.told["hall/run"][2:] == [(0.0, 0, START + HOUR)]
+    assert site.published["hall/run"][2:] == [(0.0, 0, START + HOUR)]
 
 
 @pytest.mark.parametrize("cause", [Cause.EVENT, Cause.HISTORY])
 def test_values_buffered_by_a_device_during_an_outage_fill_the_gap(tmp_path: Path, cause: Cause) -> None:
     site = Site(tmp_path, "mean: {expr: mean(rtu/u), every: 1h, late: 1h}")
-    site.happen(("u", 10, START))
+    site.put_events(("u", 10, START))
     site.wait(1800)
-    site.happen(("u", None, site.now_ns), quality=BAD | COMM_LOST)
+    site.put_events(("u", None, site.now_ns), quality=BAD | COMM_LOST)
     site.wait(1800)
-    assert site.told["hall/mean"] == [(10.0, UNCERTAIN | PARTIAL, START)]
+    assert site.published["hall/mean"] == [(10.0, UNCERTAIN | PARTIAL, START)]
     site.wait(60)
-    site.happen(("u", 30, START + 1800 * SECOND), ("u", 50, START + 2700 * SECOND), cause=cause)
+    site.put_events(("u", 30, START + 1800 * SECOND), ("u", 50, START + 2700 * SECOND), cause=cause)
     site.wait(10)
-    assert site.told["hall/mean"][1:] == [(25.0, 0, START)]
+    assert site.published["hall/mean"][1:] == [(25.0, 0, START)]
 
 
 def test_span_is_final_once_late_has_passed(tmp_path: Path) -> None:
     site = Site(tmp_path, "peak: {expr: max(rtu/u), every: 15m, late: 30m}")
-    site.happen(("u", 10, START))
+    site.put_events(("u", 10, START))
     for _ in range(5):
         site.wait(900)
-    before = list(site.told["hall/peak"])
-    site.happen(("u", 99, START + SECOND))
+    before = list(site.published["hall/peak"])
+    site.put_events(("u", 99, START + SECOND))
     site.wait(10)
-    assert site.told["hall/peak"] == before
+    assert site.published["hall/peak"] == before
 
 
 def test_values_from_a_device_history_count_in_their_own_span(tmp_path: Path) -> None:
@@ -58,13 +58,13 @@ def test_values_from_a_device_history_count_in_their_own_span(tmp_path: Path) ->
         "count: {expr: count(rtu/u), every: 1h, late: 1h}",
         "peak: {expr: max(rtu/u), every: 1h}",
     )
-    site.happen(("u", 10, START))
+    site.put_events(("u", 10, START))
     site.wait(3600)
-    site.happen(("u", 99, START + 60 * SECOND), ("u", 98, START + 90 * SECOND), cause=Cause.HISTORY)
+    site.put_events(("u", 99, START + 60 * SECOND), ("u", 98, START + 90 * SECOND), cause=Cause.HISTORY)
     site.wait(10)
-    assert [result[0] for result in site.told["hall/count"]] == [1.0, 3.0]
+    assert [result[0] for result in site.published["hall/count"]] == [1.0, 3.0]
     site.wait(3600)
-    assert [result[0] for result in site.told["hall/peak"]] == [10.0, 10.0], "it says nothing of now"
+    assert [result[0] for result in site.published["hall/peak"]] == [10.0, 10.0], "it says nothing of now"
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])
@@ -76,12 +76,14 @@ def test_out_of_order_values_are_in_their_own_span(tmp_path: Path, late: str) ->
             for name in ("count", "max", "last", "mean", "delta")
         ),
     )
-    site.happen(("u", 1, START))
+    site.put_events(("u", 1, START))
     site.wait(200)
-    site.happen(("u", 3, START + 100 * SECOND))
-    site.happen(("u", 90, START + 50 * SECOND))  # from another buffer of the same device
+    site.put_events(("u", 3, START + 100 * SECOND))
+    site.put_events(("u", 90, START + 50 * SECOND))  # from another buffer of the same device
     site.wait(100)
-    results = {name: site.told[f"hall/{name}"][0][0] for name in ("count", "max", "last", "mean", "delta")}
+    results = {
+        name: site.published[f"hall/{name}"][0][0] for name in ("count", "max", "last", "mean", "delta")
+    }
     assert results["count"] == 3
     assert results["max"] == 90
     assert results["last"] == 3, "it holds nothing: something newer is known"
@@ -93,22 +95,24 @@ def test_out_of_order_values_are_in_their_own_span(tmp_path: Path, late: str) ->
 def test_future_device_time_closes_no_span_and_makes_no_value_late(tmp_path: Path, late: str) -> None:
     """One value is dated tomorrow and the later ones are correct. None of them is dropped."""
     site = Site(tmp_path, f"mean: {{expr: mean(rtu/u), every: 5m{late}}}")
-    site.happen(("u", 10, START + 86_400 * SECOND))
+    site.put_events(("u", 10, START + 86_400 * SECOND))
     site.wait(150)
-    assert "hall/mean" not in site.told
-    site.happen(("u", 30, site.now_ns))
+    assert "hall/mean" not in site.published
+    site.put_events(("u", 30, site.now_ns))
     site.wait(150)
-    assert site.told["hall/mean"] == [(20.0, 0, START)]
+    assert site.published["hall/mean"] == [(20.0, 0, START)]
 
 
 def test_values_of_a_device_with_a_slow_clock_still_count(tmp_path: Path) -> None:
     """Its timestamps fall in spans that are already published, but its latest value holds now."""
     site = Site(tmp_path, "mean: {expr: mean(rtu/u), every: 5m}", "count: {expr: count(rtu/u), every: 5m}")
     for number in range(4):
-        site.happen(("u", number, site.now_ns - 7200 * SECOND))
+        site.put_events(("u", number, site.now_ns - 7200 * SECOND))
         site.wait(300)
-    assert [result[0] for result in site.told["hall/mean"]] == [0.0, 1.0, 2.0, 3.0]
-    assert [result[0] for result in site.told["hall/count"]] == [0.0, 0.0, 0.0, 0.0], "none happened in them"
+    assert [result[0] for result in site.published["hall/mean"]] == [0.0, 1.0, 2.0, 3.0]
+    assert [result[0] for result in site.published["hall/count"]] == [0.0, 0.0, 0.0, 0.0], (
+        "none happened in them"
+    )
 
 
 def test_nested_span_uses_the_latest_result_of_each_inner_span(tmp_path: Path) -> None:
@@ -118,16 +122,16 @@ def test_nested_span_uses_the_latest_result_of_each_inner_span(tmp_path: Path) -
         "peak: {expr: max(quarter), every: 1h, late: 1h}",
         "number: {expr: count(quarter), every: 1h}",
     )
-    site.happen(("u", 100, START))
+    site.put_events(("u", 100, START))
     for _ in range(4):
         site.wait(900)
-    assert site.told["hall/peak"] == [(100.0, 0, START)]
-    site.happen(("u", 20, START + SECOND))  # it was 100 for a second only
+    assert site.published["hall/peak"] == [(100.0, 0, START)]
+    site.put_events(("u", 20, START + SECOND))  # it was 100 for a second only
     for _ in range(3):
         site.wait(10)
-    assert site.told["hall/quarter"][-1][0] == 20.0
-    assert site.told["hall/peak"][-1][0] == pytest.approx((100 + 899 * 20) / 900)
-    assert [result[0] for result in site.told["hall/number"]] == [4.0]
+    assert site.published["hall/quarter"][-1][0] == 20.0
+    assert site.published["hall/peak"][-1][0] == pytest.approx((100 + 899 * 20) / 900)
+    assert [result[0] for result in site.published["hall/number"]] == [4.0]
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])
@@ -138,10 +142,10 @@ def test_event_at_the_exact_start_of_a_span_belongs_to_it(tmp_path: Path, late: 
         f"rise: {{expr: delta(rtu/u), every: 5m{late}}}",
         f"low: {{expr: min(rtu/u), every: 5m{late}}}",
     )
-    site.happen(("u", 10, START), ("on", False, START))
+    site.put_events(("u", 10, START), ("on", False, START))
     site.wait(300)
-    site.happen(("u", 17, site.now_ns), ("on", True, site.now_ns))
+    site.put_events(("u", 17, site.now_ns), ("on", True, site.now_ns))
     site.wait(300)
-    assert [result[0] for result in site.told["hall/starts"]] == [0.0, 1.0]
-    assert [result[0] for result in site.told["hall/rise"]] == [0.0, 7.0]
-    assert [result[0] for result in site.told["hall/low"]] == [10.0, 17.0]
+    assert [result[0] for result in site.published["hall/starts"]] == [0.0, 1.0]
+    assert [result[0] for result in site.published["hall/rise"]] == [0.0, 7.0]
+    assert [result[0] for result in site.published["hall/low"]] == [10.0, 17.0]

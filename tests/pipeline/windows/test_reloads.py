@@ -10,8 +10,8 @@ import pytest
 from gateway.core.batch import Batch, Cause
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.time_functions import FUNCTIONS, Times
-from gateway.pipeline.windows.missing import Known
-from tests.pipeline.plan.virtual_rig import compiled
+from gateway.pipeline.windows.missing import TagHistory
+from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import SECOND, START, ZONED, Site
 
 U = '      u: {at: "hr:0"}\n'
@@ -20,9 +20,9 @@ HISTORY = "journal: {history: {keep: 1d}}\n"
 
 
 def reload(site: Site, directory: Path, tags: list[str], text: str) -> None:
-    site.compiled = compiled(directory, *tags, site=text)
-    windows = site.made()
-    windows.adopt(site.windows, site.now_ns - site.apart_ns)
+    site.compiled = compile_config(directory, *tags, site=text)
+    windows = site.create_windows()
+    windows.adopt(site.windows, site.now_ns - site.wall_offset_ns)
     site.windows = windows
 
 
@@ -35,14 +35,17 @@ def scan(site: Site, seconds: int, value: int) -> None:
                 now_ns = site.now_ns
                 site.put(
                     Batch(
-                        layout=layout, values=values, received_ns=now_ns, monotonic_ns=now_ns - site.apart_ns
+                        layout=layout,
+                        values=values,
+                        received_ns=now_ns,
+                        monotonic_ns=now_ns - site.wall_offset_ns,
                     )
                 )
         site.wait(0.5)
 
 
 def last(site: Site, tag: str) -> tuple[Any, int]:
-    return site.told[f"hall/{tag}"][-1][:2]
+    return site.published[f"hall/{tag}"][-1][:2]
 
 
 @pytest.mark.parametrize(
@@ -88,11 +91,11 @@ def test_a_sliding_window_keeps_its_peak(tmp_path: Path) -> None:
 def test_an_event_holds_across_the_reload(tmp_path: Path) -> None:
     tags = ["mean: {expr: mean(rtu/u), every: 20s}"]
     site = Site(tmp_path, *tags)
-    site.happen(("u", 10, START))
+    site.put_events(("u", 10, START))
     site.wait(10)
     reload(site, tmp_path, tags, ADDED)
     site.wait(5)
-    site.happen(("u", 50, site.now_ns))
+    site.put_events(("u", 50, site.now_ns))
     site.wait(5)
     assert last(site, "mean") == (20, 0)
 
@@ -100,14 +103,14 @@ def test_an_event_holds_across_the_reload(tmp_path: Path) -> None:
 def test_stored_events_fill_an_outage_that_lasts_across_the_reload(tmp_path: Path) -> None:
     tags = ["mean: {expr: mean(rtu/u), every: 20s}"]
     site = Site(tmp_path, *tags)
-    site.happen(("u", 10, START))
+    site.put_events(("u", 10, START))
     site.wait(5)
-    site.happen(("u", None, site.now_ns), quality=BAD | COMM_LOST)
+    site.put_events(("u", None, site.now_ns), quality=BAD | COMM_LOST)
     site.wait(5)
     reload(site, tmp_path, tags, ADDED)
     site.wait(5)
-    site.happen(("u", 10, site.now_ns))
-    site.happen(("u", 50, START + 5 * SECOND), cause=Cause.HISTORY)
+    site.put_events(("u", 10, site.now_ns))
+    site.put_events(("u", 50, START + 5 * SECOND), cause=Cause.HISTORY)
     site.wait(5)
     assert last(site, "mean")[0] == 30
 
@@ -129,12 +132,12 @@ def test_a_redefined_input_makes_the_span_partial(tmp_path: Path, keys: str, spa
 def test_a_sliding_window_is_published_when_the_journal_has_filled_it(tmp_path: Path) -> None:
     tags = ["peak: {expr: max(pump-1/u), over: 31d}"]
     site = Site(tmp_path, *tags)
-    site.compiled = compiled(tmp_path, *tags, site=HISTORY + ZONED)
-    site.windows = site.made()
+    site.compiled = compile_config(tmp_path, *tags, site=HISTORY + ZONED)
+    site.windows = site.create_windows()
     scan(site, 1, 5)
     [missing] = site.windows.missing(1000)
     state = FUNCTIONS["max"].of([900], Times([1.0], ()), [900])
-    missing.put({0: Known([None] * (missing.steps - 1) + [state], [0] * missing.steps)})
+    missing.put({0: TagHistory([None] * (missing.steps - 1) + [state], [0] * missing.steps)})
     site.wait(0)
     assert last(site, "peak") == (900, UNCERTAIN | PARTIAL)
 

@@ -12,15 +12,15 @@ import pytest
 from drivers.opcua.history.history_reading import HistoryReading
 from drivers.opcua.wire.status_codes import SEVERITY_MASK
 from drivers.opcua.wire.values import NodeId
-from gateway.core.history import Page, Question
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.quality import BAD, COMM_LOST, OUT_OF_RANGE, UNCERTAIN, describe, level
 from gateway.core.time_functions import FunctionCall
 from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.views.history import SpanRow, answer_of
+from gateway.pipeline.views.history import SpanRow, build_response
 from tests.drivers.opcua.history.history_rig import Client, Space
-from tests.patience import patience
-from tests.pipeline.journal.historian_model import PUMP, Past
+from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.windows.windows_rig import SECOND, Site
+from tests.timeouts import scaled_timeout
 
 EVERY_S, SPANS = 20, 12
 CALLS = {
@@ -55,16 +55,18 @@ def readings(seed: int) -> list[tuple[int, Any, int]]:
     return result
 
 
-async def opc_ua_results(past: Past, aggregates: dict[str, tuple[int, int]] = OPC_UA) -> dict[str, list[Any]]:
+async def opc_ua_results(
+    past: HistoryModel, aggregates: dict[str, tuple[int, int]] = OPC_UA
+) -> dict[str, list[Any]]:
     service = HistoryService(past.bench.journal, clock=past.clock)
     reading = HistoryReading(Space(), launch=lambda _, work: client.tasks.append(asyncio.ensure_future(work)))
     reading.recall_from(service)
     client = Client(reading, past)
     try:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(scaled_timeout(20)):
             return {
                 name: (
-                    await client.processed(NodeId(0, node), 0, EVERY_S * SPANS, EVERY_S)
+                    await client.read_processed(NodeId(0, node), 0, EVERY_S * SPANS, EVERY_S)
                 ).history_data.data_values
                 for name, (node, _) in aggregates.items()
             }
@@ -74,7 +76,7 @@ async def opc_ua_results(past: Past, aggregates: dict[str, tuple[int, int]] = OP
 
 def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
     """Part 13 §5.4.3.27 has no notion of counters: the result is negative and Good across a reset."""
-    past = Past()
+    past = HistoryModel()
     for value in (5_000, 5_010, 0, 4):
         past.put(PUMP, (value, 0.0))
         past.wait(EVERY_S // 4 * SECOND)
@@ -89,10 +91,10 @@ def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int) -> None:
         for name, call in CALLS.items()
         for suffix, late in (("", ""), ("-late", ", late: 1m"))
     ]
-    site, past = Site(tmp_path, *tags), Past()
+    site, past = Site(tmp_path, *tags), HistoryModel()
     start_ns = past.clock.wall_ns()
     for seconds, value, quality in readings(seed):
-        site.happen(("u", value, site.now_ns), quality=quality)
+        site.put_events(("u", value, site.now_ns), quality=quality)
         past.put(PUMP, (value, 0.0), quality=quality)
         past.wait(seconds * SECOND)
         for _ in range(seconds):
@@ -104,17 +106,19 @@ def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int) -> None:
         "every_ns": EVERY_S * SECOND,
         "functions": tuple(CALLS.values()),
     }
-    buckets = past.ask(**query, limit=(1, 5, 1000)[seed % 3])  # each page continues from the preceding values
-    rows = answer_of(Question(**query), Page(rows=buckets, after="")).rows
+    buckets = past.query(
+        **query, limit=(1, 5, 1000)[seed % 3]
+    )  # each page continues from the preceding values
+    rows = build_response(HistoryQuery(**query), Page(rows=buckets, after="")).rows
     opc_ua = asyncio.run(opc_ua_results(past))
     assert len(rows) == SPANS
     for index, row in enumerate(rows):
         assert isinstance(row, SpanRow)
         assert isinstance(row.more, dict)
         for name, call in CALLS.items():
-            value, quality, _ = site.told[f"hall/{name}"][index]
+            value, quality, _ = site.published[f"hall/{name}"][index]
             expected = None if value is None else pytest.approx(value, rel=1e-5, abs=1e-3)
-            assert site.told[f"hall/{name}-late"][index][:2] == (expected, quality), (index, name)
+            assert site.published[f"hall/{name}-late"][index][:2] == (expected, quality), (index, name)
             assert row.more[str(call)] == expected, (index, name)
             if name == "delta":
                 assert row.quality == describe(BAD if quality & BAD else quality), index

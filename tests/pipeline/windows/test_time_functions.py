@@ -8,21 +8,21 @@ import random
 import pytest
 
 from gateway.core.samples import Sample
-from gateway.core.time_functions import FUNCTIONS, State, Times, joined
+from gateway.core.time_functions import FUNCTIONS, State, Times, join_states
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.windows.sliding import Sliding
+from gateway.pipeline.windows.sliding import SlidingWindow
 
 SECOND = 1_000_000_000
 
 
-def folded(name: str, values: list[float], seconds: list[float], parts: int = 1) -> State:
+def fold_in_parts(name: str, values: list[float], seconds: list[float], parts: int = 1) -> State:
     """Return the function's state for `values`, computed in `parts` parts and joined."""
     begins = [sum(seconds[:index]) + 1.7e9 for index in range(len(values))]
     function, state = FUNCTIONS[name], None
     length = math.ceil(len(values) / parts)
     for at in range(0, len(values), length):
         part = slice(at, at + length)
-        state = joined(
+        state = join_states(
             function, state, function.of(values[part], Times(seconds[part], begins[part]), values[part])
         )
     return state
@@ -32,7 +32,7 @@ def result(
     name: str, values: list[float], seconds: list[float], argument: float = 0, parts: int = 1
 ) -> float:
     """Return the function's final result."""
-    outcome = FUNCTIONS[name].result(folded(name, values, seconds, parts), argument)
+    outcome = FUNCTIONS[name].result(fold_in_parts(name, values, seconds, parts), argument)
     assert outcome is not None
     return outcome
 
@@ -89,7 +89,7 @@ def test_the_history_has_the_same_states(name: str, seed: int) -> None:
     track = Track(Spans(0, end_ns, end_ns), None, (name,))  # type: ignore[arg-type]  # unused here
     time_ns = 0
     for value, length in zip(values, seconds, strict=True):
-        track.take(
+        track.add_sample(
             Sample(
                 key=(1, 0, 0), point=None, time_ns=time_ns, is_device_time=False, received_ns=time_ns,
                 monotonic_ns=0, value=value, quality=0, time_quality=0,
@@ -97,8 +97,8 @@ def test_the_history_has_the_same_states(name: str, seed: int) -> None:
         )  # fmt: skip
         time_ns += int(length) * SECOND
     argument = {"percentile": 80.0, "until": 7.0}.get(name, 0.0)
-    [state] = track.so_far(end_ns).states
-    expected = FUNCTIONS[name].result(folded(name, values, seconds, parts=3), argument)
+    [state] = track.partial_bucket(end_ns).states
+    expected = FUNCTIONS[name].result(fold_in_parts(name, values, seconds, parts=3), argument)
     assert FUNCTIONS[name].result(state, argument) == pytest.approx(expected)
 
 
@@ -110,10 +110,10 @@ def test_small_decrease_of_a_counter_is_not_a_reset() -> None:
 
 @pytest.mark.parametrize("count", range(1, 14))
 def test_state_from_before_the_first_step_never_joins_a_later_step(count: int) -> None:
-    sliding = Sliding(FUNCTIONS["max"], 3)
+    sliding = SlidingWindow(FUNCTIONS["max"], 3)
     for _ in range(count):
         sliding.add(FUNCTIONS["max"].of((1.0,), Times((1.0,)), (1.0,)))
-    sliding.put_before([], FUNCTIONS["max"].of((9.0,), Times((1.0,)), (9.0,)))
+    sliding.prepend([], FUNCTIONS["max"].of((9.0,), Times((1.0,)), (9.0,)))
     assert FUNCTIONS["max"].result(sliding.all(), 0.0) == (9.0 if count <= 3 else 1.0)
 
 

@@ -17,7 +17,7 @@ from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.samples import Sample
 from gateway.core.time_spans import Every
 from gateway.pipeline.journal.buckets import Spans, Track
-from tests.pipeline.plan.virtual_rig import compiled
+from tests.pipeline.plan.virtual_rig import compile_config
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
 
@@ -31,9 +31,9 @@ def test_each_span_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path
         site.wait(1)
         site.read(10 if number < 900 else 40, 0, True)
     quarter = 900 * SECOND
-    assert [result[0] for result in site.told["hall/power"]] == [10.0, 40.0]
-    assert [result[2] for result in site.told["hall/power"]] == [START, START + quarter]
-    assert [result[1] for result in site.told["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
+    assert [result[0] for result in site.published["hall/power"]] == [10.0, 40.0]
+    assert [result[2] for result in site.published["hall/power"]] == [START, START + quarter]
+    assert [result[1] for result in site.published["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
         "nobody knows what was before"
     )
     assert site.kinds == {Kind.EVENT}
@@ -50,20 +50,20 @@ def test_results_match_the_history(tmp_path: Path, seed: int) -> None:
         is_bad = dice.random() < 0.02
         value, quality = (None, BAD | COMM_LOST) if is_bad else (dice.randrange(100), 0)
         site.read(value, 0, True, quality={"u": quality})
-        track.take(
+        track.add_sample(
             Sample(
                 key=(1, number, 0), point=point, time_ns=site.now_ns, is_device_time=False,
-                received_ns=site.now_ns, monotonic_ns=site.now_ns - site.apart_ns, value=value,
+                received_ns=site.now_ns, monotonic_ns=site.now_ns - site.wall_offset_ns, value=value,
                 quality=quality, time_quality=0,
             )
         )  # fmt: skip
         site.wait(dice.choice([0.5, 1, 4, 9]))
-    count = len(site.told["hall/mean"])
+    count = len(site.published["hall/mean"])
     assert count > 5
     for index in range(count):
         bucket = track.bucket(index)
         expected = (bucket.mean, bucket.minimum, bucket.maximum, bucket.count, bucket.first, bucket.last)
-        assert [site.told[f"hall/{name}"][index][0] for name in names] == pytest.approx(expected)
+        assert [site.published[f"hall/{name}"][index][0] for name in names] == pytest.approx(expected)
 
 
 def test_sliding_window_covers_the_last_hour(tmp_path: Path) -> None:
@@ -75,10 +75,10 @@ def test_sliding_window_covers_the_last_hour(tmp_path: Path) -> None:
         site.wait(10)
         if number > 400 and number % 6 == 5:
             past = values[-360:]
-            assert site.told["hall/high"][-1][0] == max(past)
-            assert site.told["hall/spread"][-1][0] == pytest.approx(statistics.pstdev(past))
-    assert site.told["hall/high"][0][1] == UNCERTAIN | PARTIAL
-    assert site.told["hall/high"][-1][1] == 0
+            assert site.published["hall/high"][-1][0] == max(past)
+            assert site.published["hall/spread"][-1][0] == pytest.approx(statistics.pstdev(past))
+    assert site.published["hall/high"][0][1] == UNCERTAIN | PARTIAL
+    assert site.published["hall/high"][-1][1] == 0
     assert site.kinds == {Kind.SCAN}
 
 
@@ -102,7 +102,7 @@ def test_hours_starts_share_and_a_wrapping_counter(tmp_path: Path) -> None:
         counter = (counter + 10) % 65_500 if counter < 65_500 else 0
         site.read(0, counter, minute % 20 < 5)
         [moment] = [layout for layout in site.compiled.layouts if layout.device == "bridge:hall"]
-        monotonic_ns = site.now_ns - site.apart_ns
+        monotonic_ns = site.now_ns - site.wall_offset_ns
         site.put(
             Batch(
                 layout=moment, values=(minute % 4 == 0,), received_ns=site.now_ns, monotonic_ns=monotonic_ns
@@ -111,10 +111,10 @@ def test_hours_starts_share_and_a_wrapping_counter(tmp_path: Path) -> None:
         for _ in range(6):
             site.wait(10)
             site.read(0, counter, minute % 20 < 5)
-    assert site.told["hall/run"][1][0] == pytest.approx(0.25)
-    assert site.told["hall/starts"][1][0] == 3
-    assert site.told["hall/busy"][1][0] == pytest.approx(0.25)
-    assert site.told["hall/energy"][1][0] == 600
+    assert site.published["hall/run"][1][0] == pytest.approx(0.25)
+    assert site.published["hall/starts"][1][0] == 3
+    assert site.published["hall/busy"][1][0] == pytest.approx(0.25)
+    assert site.published["hall/energy"][1][0] == 600
 
 
 def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
@@ -127,12 +127,12 @@ def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
     )
     [layout] = [candidate for candidate in site.compiled.layouts if "level" in candidate.index]
     for number in range(121):
-        monotonic_ns = site.now_ns - site.apart_ns
+        monotonic_ns = site.now_ns - site.wall_offset_ns
         value = math.nan if number in {0, 7, 8, 59} else float(number % 60)
         site.put(Batch(layout=layout, values=(value,), received_ns=site.now_ns, monotonic_ns=monotonic_ns))
         site.wait(1)
     valid = [number for number in range(60) if number not in {0, 7, 8, 59}]
-    results = {name: site.told[f"hall/{name}"][0][:2] for name in names}
+    results = {name: site.published[f"hall/{name}"][0][:2] for name in names}
     partly = UNCERTAIN | PARTIAL
     assert results["count"] == (60.0, partly)
     assert results["mean"] == (pytest.approx(statistics.fmean(valid)), partly)
@@ -144,7 +144,7 @@ def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
         (58.0, partly),
         (57.0, partly),
     ]
-    assert {site.told[f"hall/{name}"][1][1] for name in names} == {0}
+    assert {site.published[f"hall/{name}"][1][1] for name in names} == {0}
 
 
 def test_day_has_the_highest_quarter_hour_and_counts_each_once(tmp_path: Path) -> None:
@@ -159,9 +159,9 @@ def test_day_has_the_highest_quarter_hour_and_counts_each_once(tmp_path: Path) -
             site.read(hour, 0, True)
             site.wait(10)
     first, second = START, int(datetime(2026, 3, 29, tzinfo=ZoneInfo("Europe/Berlin")).timestamp()) * SECOND
-    assert [result[0] for result in site.told["hall/demand"]] == [11.0, 34.0], "the night has 23 hours"
-    assert [result[0] for result in site.told["hall/quarters"]] == [48.0, 92.0]
-    assert site.told["hall/demand"][1][1:] == (0, second)
+    assert [result[0] for result in site.published["hall/demand"]] == [11.0, 34.0], "the night has 23 hours"
+    assert [result[0] for result in site.published["hall/quarters"]] == [48.0, 92.0]
+    assert site.published["hall/demand"][1][1:] == (0, second)
     assert first < second
 
 
@@ -175,7 +175,7 @@ def test_nested_spans_are_evaluated_from_the_innermost(tmp_path: Path) -> None:
     for _ in range(13 * 360):
         site.read(5, 0, True)
         site.wait(10)
-    assert [result[0] for result in site.told["hall/hours"]] == [12.0]
+    assert [result[0] for result in site.published["hall/hours"]] == [12.0]
 
 
 def test_span_is_complete_even_if_its_end_is_noticed_late(tmp_path: Path) -> None:
@@ -185,9 +185,13 @@ def test_span_is_complete_even_if_its_end_is_noticed_late(tmp_path: Path) -> Non
         site.now_ns += SECOND
         site.read(1 if second % 300 < 299 else 100, 0, True)  # the last value belongs to the next span
         if second % 64 < 32:
-            tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))  # as when it is saved
+            tuple(
+                site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns)
+            )  # as when it is saved
         site.wait(0)
-    assert [result[:2] for result in site.told["hall/mean"][1:]] == [(pytest.approx(1 + 99 / 300), 0)] * 3
+    assert [result[:2] for result in site.published["hall/mean"][1:]] == [
+        (pytest.approx(1 + 99 / 300), 0)
+    ] * 3
 
 
 def test_span_continues_after_a_restart_and_is_marked_partial(tmp_path: Path) -> None:
@@ -195,12 +199,12 @@ def test_span_continues_after_a_restart_and_is_marked_partial(tmp_path: Path) ->
     site.wait(3600)
     site.read(90, 0, True)
     site.wait(600)
-    saved = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
-    site.windows = site.made(counts=saved)
+    saved = tuple(site.windows.states_to_save(lambda: site.now_ns - site.wall_offset_ns))
+    site.windows = site.create_windows(counts=saved)
     for _ in range(300):
         site.wait(10)
         site.read(10, 0, True)
-    assert site.told["hall/high"][-1][:2] == (90.0, UNCERTAIN | PARTIAL)
+    assert site.published["hall/high"][-1][:2] == (90.0, UNCERTAIN | PARTIAL)
 
 
 def test_reload_does_not_affect_unchanged_tags(tmp_path: Path) -> None:
@@ -210,12 +214,12 @@ def test_reload_does_not_affect_unchanged_tags(tmp_path: Path) -> None:
         site.wait(10)
         site.read(10, 0, True)
         if number == 500:
-            after = site.made()
-            after.adopt(site.windows, site.now_ns - site.apart_ns)
+            after = site.create_windows()
+            after.adopt(site.windows, site.now_ns - site.wall_offset_ns)
             site.windows = after
     site.wait(10)
-    assert site.told["hall/high"][-1][:2] == (10.0, 0)
-    assert {result[1] for result in site.told["hall/past"][80:]} == {0}
+    assert site.published["hall/high"][-1][:2] == (10.0, 0)
+    assert {result[1] for result in site.published["hall/past"][80:]} == {0}
 
 
 def test_clock_step_ends_the_span(tmp_path: Path) -> None:
@@ -225,9 +229,9 @@ def test_clock_step_ends_the_span(tmp_path: Path) -> None:
         site.wait(10)
         site.read(10, 0, True)
     site.now_ns += 1800 * SECOND
-    site.apart_ns += 1800 * SECOND
+    site.wall_offset_ns += 1800 * SECOND
     site.wait(0)
-    assert site.told["hall/high"][-1] == (10.0, UNCERTAIN | PARTIAL, START + 3600 * SECOND)
+    assert site.published["hall/high"][-1] == (10.0, UNCERTAIN | PARTIAL, START + 3600 * SECOND)
 
 
 def test_no_values_are_invented_for_an_unresponsive_device(tmp_path: Path) -> None:
@@ -239,10 +243,10 @@ def test_no_values_are_invented_for_an_unresponsive_device(tmp_path: Path) -> No
     site.read(10, 0, True)
     site.wait(899)
     site.wait(1)
-    assert site.told["hall/mean"][-1][:2] == (10.0, UNCERTAIN | PARTIAL)
+    assert site.published["hall/mean"][-1][:2] == (10.0, UNCERTAIN | PARTIAL)
     site.wait(900)
-    assert site.told["hall/mean"][-1][0] is None
-    assert site.told["hall/now"][-1] == (10.0, UNCERTAIN | PARTIAL, None), "of this moment"
+    assert site.published["hall/mean"][-1][0] is None
+    assert site.published["hall/now"][-1] == (10.0, UNCERTAIN | PARTIAL, None), "of this moment"
 
 
 def test_days_and_months_follow_the_time_zone() -> None:
@@ -303,7 +307,7 @@ def test_days_and_months_follow_the_time_zone() -> None:
 )
 def test_errors_are_reported_at_load_with_their_location(tmp_path: Path, tag: str, found: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, tag)
+        compile_config(tmp_path, tag)
     [error] = caught.value.errors
     assert found in error
     assert ":23:" in error

@@ -9,7 +9,7 @@ import pytest
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
-PARTLY = UNCERTAIN | PARTIAL
+PARTIAL_QUALITY = UNCERTAIN | PARTIAL
 
 
 def test_each_run_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path) -> None:
@@ -22,11 +22,11 @@ def test_each_run_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path)
         is_on = 100 <= second < 200 or 250 <= second < 300
         site.read(second if is_on else 9999, 0, is_on)
         site.wait(1)
-    assert site.told["hall/load"] == [
+    assert site.published["hall/load"] == [
         (149.5, 0, START + 100 * SECOND),
         (274.5, 0, START + 250 * SECOND),
     ]
-    assert [result[0] for result in site.told["hall/long"]] == pytest.approx([100 / 3600, 50 / 3600])
+    assert [result[0] for result in site.published["hall/long"]] == pytest.approx([100 / 3600, 50 / 3600])
 
 
 def test_the_condition_may_be_calculated_and_a_run_is_shown_while_it_lasts(tmp_path: Path) -> None:
@@ -40,7 +40,7 @@ def test_run_that_is_in_progress_at_start_up_is_partial(tmp_path: Path) -> None:
     for second in range(20):
         site.read(second, 0, second < 10)
         site.wait(1)
-    assert site.told["hall/peak"] == [(9.0, PARTLY, START)]
+    assert site.published["hall/peak"] == [(9.0, PARTIAL_QUALITY, START)]
 
 
 def test_a_device_that_is_lost_meanwhile_makes_a_run_partial(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_a_device_that_is_lost_meanwhile_makes_a_run_partial(tmp_path: Path) -> 
         else:
             site.read(second, 0, 10 <= second < 40)
         site.wait(1)
-    assert site.told["hall/peak"] == [(39.0, PARTLY, START + 10 * SECOND)]
+    assert site.published["hall/peak"] == [(39.0, PARTIAL_QUALITY, START + 10 * SECOND)]
 
 
 def test_a_run_continues_across_a_restart(tmp_path: Path) -> None:
@@ -61,4 +61,4 @@ def test_a_run_continues_across_a_restart(tmp_path: Path) -> None:
         site.wait(1)
         if second == 20:
             site.restart(2)
-    assert site.told["hall/peak"] == [(99.0, PARTLY, START + 10 * SECOND)]
+    assert site.published["hall/peak"] == [(99.0, PARTIAL_QUALITY, START + 10 * SECOND)]

@@ -10,19 +10,19 @@ import pytest
 
 from gateway.core.batch import Batch, Cause
 from gateway.core.batch import Kind as BatchKind
-from gateway.core.history import Page, Question
+from gateway.core.history import HistoryQuery, Page
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.windows.backfill import WindowBackfill
 from gateway.pipeline.windows.engine import TimeWindows
-from gateway.pipeline.windows.filling import WindowFilling
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.journal.historian_model import FAN, PUMP, Past, drive
+from tests.pipeline.journal.historian_model import FAN, PUMP, HistoryModel, complete_page
 from tests.pipeline.windows.window_rig import WindowPlant
 
-PARTLY = UNCERTAIN | PARTIAL
+PARTIAL_QUALITY = UNCERTAIN | PARTIAL
 
 
 def test_spans_are_stored_published_as_events_and_restored_after_a_restart(tmp_path: Path) -> None:
@@ -37,32 +37,32 @@ def test_spans_are_stored_published_as_events_and_restored_after_a_restart(tmp_p
     plant.run(20, 7, 0, False)
     plant.run(50, 5, 0, True)
     plant.run(10, 1, 0, False)
-    assert plant.told("peak") == [(7.0, PARTLY, 60 * S), (5.0, 0, 120 * S)]
-    assert plant.told("late") == plant.told("peak")
-    assert plant.told("run") == [(5.0, 0, 120 * S)]
-    saved = tuple(plant.windows.counts(plant.clock.monotonic_ns))
+    assert plant.published("peak") == [(7.0, PARTIAL_QUALITY, 60 * S), (5.0, 0, 120 * S)]
+    assert plant.published("late") == plant.published("peak")
+    assert plant.published("run") == [(5.0, 0, 120 * S)]
+    saved = tuple(plant.windows.states_to_save(plant.clock.monotonic_ns))
     plant.watch(saved)
     plant.run(1, 1, 0, False)
     for tag, value in (("peak", 5.0), ("late", 5.0), ("run", 5.0)):
-        assert plant.told(tag)[-1] == (value, 0, 120 * S)
-        assert plant.shown(f"hall/{tag}") == (value, 0)
+        assert plant.published(tag)[-1] == (value, 0, 120 * S)
+        assert plant.current(f"hall/{tag}") == (value, 0)
 
 
-class PastHistory:
+class JournalHistory:
     """A history service with the gateway's `ask` interface, backed by an in-memory journal."""
 
-    def __init__(self, past: Past, devices_max: int = 100) -> None:
+    def __init__(self, past: HistoryModel, devices_max: int = 100) -> None:
         self.past, self.devices_max = past, devices_max
-        self.questions: list[Question] = []
+        self.queries: list[HistoryQuery] = []
 
-    def ask(
-        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+    def query(
+        self, query: HistoryQuery, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
-        self.questions.append(query)
+        self.queries.append(query)
         if len(query.own_ns) > self.devices_max:
             failed(503, "not answered within 30 s")
             return lambda: None
-        done(drive(self.past.historian().ask(query, self.past.now)))
+        done(complete_page(self.past.historian().query(query, self.past.now)))
         return lambda: None
 
 
@@ -111,7 +111,7 @@ def windows_of(
 )
 def test_new_tag_is_filled_from_the_history(function: str, argument: float, wanted: float) -> None:
     """The first half of the hour is only in the journal; the tag exists from the second half on."""
-    past = Past()
+    past = HistoryModel()
     clock = past.clock
     start_ns = (clock.wall_ns() // (3600 * S) + 1) * 3600 * S
     past.wait(start_ns - clock.wall_ns())
@@ -130,11 +130,11 @@ def test_new_tag_is_filled_from_the_history(function: str, argument: float, want
         assert list(windows.after(batch)) == []
 
     read(20.0)
-    history = PastHistory(past)
-    filling = WindowFilling(lambda: windows, history)
+    history = JournalHistory(past)
+    filling = WindowBackfill(lambda: windows, history)
     filling.each_second()
     filling.each_second()
-    assert len(history.questions) == 1, "each is asked once"
+    assert len(history.queries) == 1, "each is asked once"
     past.wait(1800 * S)
     [result] = windows.due(clock.wall_ns(), clock.monotonic_ns())
     assert result.source_time_ns == start_ns
@@ -144,7 +144,7 @@ def test_new_tag_is_filled_from_the_history(function: str, argument: float, want
 
 def test_after_a_power_cut_the_journal_fills_what_was_not_saved() -> None:
     """The span was saved after ten minutes. The next twenty minutes are only in the journal."""
-    past = Past()
+    past = HistoryModel()
     clock = past.clock
     past.wait(3600 * S - clock.wall_ns() % (3600 * S))
 
@@ -157,12 +157,12 @@ def test_after_a_power_cut_the_journal_fills_what_was_not_saved() -> None:
     before = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns())
     read(before, 10.0)
     past.wait(600 * S)
-    saved = tuple(before.counts(clock.monotonic_ns))
+    saved = tuple(before.states_to_save(clock.monotonic_ns))
     read(before, 40.0)
     past.wait(1200 * S)
     after = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns(), counts=saved)
     read(after, 20.0)
-    filling = WindowFilling(lambda: after, PastHistory(past))
+    filling = WindowBackfill(lambda: after, JournalHistory(past))
     filling.each_second()
     filling.each_second()
     past.wait(1800 * S)
@@ -176,7 +176,7 @@ def test_one_pass_over_the_journal_serves_many_devices(devices_max: int, questio
 
     If the query times out, the devices are queried one by one.
     """
-    past = Past()
+    past = HistoryModel()
     clock = past.clock
     start_ns = (clock.wall_ns() // (3600 * S) + 1) * 3600 * S
     past.wait(start_ns - clock.wall_ns())
@@ -190,11 +190,11 @@ def test_one_pass_over_the_journal_serves_many_devices(devices_max: int, questio
         batch = Batch(layout=layout, values=values, received_ns=now_ns, monotonic_ns=monotonic_ns)
         assert list(windows.after(batch)) == []
         past.wait(900 * S)
-    history = PastHistory(past, devices_max)
-    filling = WindowFilling(lambda: windows, history)
+    history = JournalHistory(past, devices_max)
+    filling = WindowBackfill(lambda: windows, history)
     for _ in range(5):
         filling.each_second()
-    assert len(history.questions) == questions
+    assert len(history.queries) == questions
     results = [
         (result.values, result.quality) for result in windows.due(clock.wall_ns(), clock.monotonic_ns())
     ]
@@ -207,7 +207,7 @@ def test_republished_older_span_does_not_replace_the_current_value(tmp_path: Pat
     plant.run(20, 7, 0, True)
     plant.run(65, 5, 0, True)
     plant.run(60, 4, 0, True)
-    assert plant.shown("hall/peak") == (5.0, 0)
+    assert plant.current("hall/peak") == (5.0, 0)
     now_ns, layout = plant.clock.now_ns, plant.layout("pump-1")
     plant.hub.put(
         Batch(
@@ -222,5 +222,5 @@ def test_republished_older_span_does_not_replace_the_current_value(tmp_path: Pat
         )
     )
     plant.run(12, 4, 0, True)
-    assert plant.told("peak")[-1] == (99.0, PARTLY, 60 * S)
-    assert plant.shown("hall/peak") == (5.0, 0)
+    assert plant.published("peak")[-1] == (99.0, PARTIAL_QUALITY, 60 * S)
+    assert plant.current("hall/peak") == (5.0, 0)

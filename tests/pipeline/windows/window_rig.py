@@ -19,14 +19,14 @@ class WindowPlant(Plant):
         assert self.compiled.windows is not None
         now_ns = self.clock.now_ns
         self.windows = TimeWindows(self.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns, counts=counts)
-        self.hub.watch(self.windows)
+        self.hub.set_windows(self.windows)
 
     def run(self, seconds: int, *values: Value) -> None:
         for _ in range(seconds):
             self.read("pump-1", *values)
             self.run_until(self.clock.now_ns + S)
 
-    def told(self, tag: str) -> list[tuple[Any, int, int | None]]:
+    def published(self, tag: str) -> list[tuple[Any, int, int | None]]:
         rows = [row for batch in self.records("hall") for row in batch.rows()]
         return [(value, quality, time) for point, value, quality, time in rows if point.tag == tag]
 

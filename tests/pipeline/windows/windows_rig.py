@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.pipeline.windows.engine import TimeWindows
-from tests.pipeline.plan.virtual_rig import SITE, compiled
+from tests.pipeline.plan.virtual_rig import SITE, compile_config
 
 SECOND = 1_000_000_000
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -37,17 +37,17 @@ class Site:
     """A site that records each published (value, quality, time) by tag."""
 
     def __init__(self, directory: Path, *tags: str, start_ns: int = START) -> None:
-        self.compiled = compiled(directory, *tags, site=ZONED)
+        self.compiled = compile_config(directory, *tags, site=ZONED)
         assert self.compiled.windows is not None
-        self.now_ns, self.apart_ns = start_ns, start_ns - 5_000 * SECOND
-        self.windows = self.made()
-        self.told: dict[str, list[tuple[Any, int, int | None]]] = {}
+        self.now_ns, self.wall_offset_ns = start_ns, start_ns - 5_000 * SECOND
+        self.windows = self.create_windows()
+        self.published: dict[str, list[tuple[Any, int, int | None]]] = {}
         self.kinds: set[Kind] = set()
         self.is_sure = True
 
-    def made(self, **more: Any) -> TimeWindows:
+    def create_windows(self, **more: Any) -> TimeWindows:
         return TimeWindows(
-            self.compiled.windows, wall_ns=self.now_ns, monotonic_ns=self.now_ns - self.apart_ns, **more
+            self.compiled.windows, wall_ns=self.now_ns, monotonic_ns=self.now_ns - self.wall_offset_ns, **more
         )
 
     def read(self, *values: Any, quality: Any = 0, device: str = "pump-1") -> None:
@@ -63,11 +63,11 @@ class Site:
                 values=values,
                 quality=quality,
                 received_ns=self.now_ns,
-                monotonic_ns=self.now_ns - self.apart_ns,
+                monotonic_ns=self.now_ns - self.wall_offset_ns,
             )
         )
 
-    def happen(
+    def put_events(
         self,
         *events: tuple[str, Any, int],
         quality: int = 0,
@@ -84,7 +84,7 @@ class Site:
                 columns=tuple([layout.index[tag] for tag, _, _ in events]),
                 source_time_ns=tuple([time_ns for _, _, time_ns in events]),
                 received_ns=self.now_ns,
-                monotonic_ns=self.now_ns - self.apart_ns,
+                monotonic_ns=self.now_ns - self.wall_offset_ns,
                 kind=Kind.EVENT,
                 cause=cause,
             )
@@ -92,7 +92,7 @@ class Site:
 
     def put(self, batch: Batch) -> None:
         for point, value, quality, time in batch.rows():
-            self.told.setdefault(point.name, []).append((value, quality, time))
+            self.published.setdefault(point.name, []).append((value, quality, time))
         for result in self.windows.after(batch):
             self.kinds.add(result.kind)
             self.put(result)
@@ -100,12 +100,12 @@ class Site:
     def wait(self, seconds: float) -> None:
         """Advance the clock and publish the spans that are due."""
         self.now_ns += int(seconds * SECOND)
-        for batch in self.windows.due(self.now_ns, self.now_ns - self.apart_ns, is_sure=self.is_sure):
+        for batch in self.windows.due(self.now_ns, self.now_ns - self.wall_offset_ns, is_sure=self.is_sure):
             self.kinds.add(batch.kind)
             self.put(batch)
 
     def restart(self, off_s: float = 0.0) -> None:
         """Stop cleanly, and start again after `off_s`."""
-        saved = tuple(self.windows.counts(lambda: self.now_ns - self.apart_ns))
+        saved = tuple(self.windows.states_to_save(lambda: self.now_ns - self.wall_offset_ns))
         self.now_ns += int(off_s * SECOND)
-        self.windows = self.made(counts=saved)
+        self.windows = self.create_windows(counts=saved)

@@ -22,7 +22,7 @@ from homeassistant.setup import async_setup_component
 NOT_NEEDED = {"file_upload", "http"}  # needed only for the MQTT integration's dialogs
 
 
-class Complaints(logging.Handler):
+class WarningCollector(logging.Handler):
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self.lines: list[str] = []
@@ -33,7 +33,7 @@ class Complaints(logging.Handler):
 
 
 async def main(folder: str, port: int) -> None:
-    complaints = Complaints()
+    complaints = WarningCollector()
     logging.getLogger().addHandler(complaints)
     hass = HomeAssistant(folder)
     hass.config.skip_pip = True

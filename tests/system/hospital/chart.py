@@ -36,7 +36,7 @@ class Chart:
             for fact in readers[resource["resourceType"]](resource)
         )
 
-    def edited(self, edit: Edit) -> tuple[Resource, str]:
+    def apply_edit(self, edit: Edit) -> tuple[Resource, str]:
         """Return a resource as the other system writes it, and its Type/id."""
         type_, number = ("Encounter", edit.visit) if edit.visit else ("Patient", edit.patient)
         ((path, resource),) = [
@@ -78,15 +78,16 @@ class Chart:
                 "^".join([human_name.get("family", ""), *human_name.get("given", ())])
                 for human_name in patient.get("name", ())
             ],
-            "born": [value.replace("-", "") for value in _listed(patient, "birthDate")],
-            "sex": [value[0].upper() for value in _listed(patient, "gender")],
+            "born": [value.replace("-", "") for value in _optional_as_list(patient, "birthDate")],
+            "sex": [value[0].upper() for value in _optional_as_list(patient, "gender")],
             "address": [
                 f"{' '.join(address.get('line', ()))}^^{address.get('city')}"
                 for address in patient.get("address", ())
             ],
             "phone": [telecom.get("value") for telecom in patient.get("telecom", ())],
             "organization": [
-                organization["display"] for organization in _listed(patient, ORGANIZATION["Patient"])
+                organization["display"]
+                for organization in _optional_as_list(patient, ORGANIZATION["Patient"])
             ],
         }
         yield from (("patient", number, name, value) for name, values in fields.items() for value in values)
@@ -100,15 +101,16 @@ class Chart:
             if location.get("status") != "completed"
         ]
         fields = {
-            "start": [_minute(value) for value in _listed(period, "start")],
-            "end": [_minute(value) for value in _listed(period, "end")],
+            "start": [_minute(value) for value in _optional_as_list(period, "start")],
+            "end": [_minute(value) for value in _optional_as_list(period, "end")],
             "bed": [location.get("display", "").replace(" ", "^") for location in beds],
             "doctor": [
                 participant.get("individual", {}).get("identifier", {}).get("value")
                 for participant in visit.get("participant", ())
             ],
             "organization": [
-                organization["display"] for organization in _listed(visit, ORGANIZATION["Encounter"])
+                organization["display"]
+                for organization in _optional_as_list(visit, ORGANIZATION["Encounter"])
             ],
         }
         yield from (("visit", number, name, value) for name, values in fields.items() for value in values)
@@ -131,7 +133,7 @@ class Chart:
             yield "result", self._subject(result), code, minute, result["status"], line, unit, flag
 
 
-def _listed(node: Resource, key: str) -> list[Any]:
+def _optional_as_list(node: Resource, key: str) -> list[Any]:
     return [node[key]] if key in node else []
 
 

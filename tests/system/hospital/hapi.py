@@ -13,10 +13,10 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.features.demo.ports import free_port
-from tests.drivers.fhir.rest.fhir_servers import BASE, Asked, Said
-from tests.patience import patience
+from tests.drivers.fhir.rest.fhir_servers import BASE, ReceivedRequest, StubResponse
 from tests.system.hospital.server import Resource, Server
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 PEER: Final = Path(__file__).parent / "hapi_peer"
 TYPES: Final = ("Patient", "Encounter", "DiagnosticReport", "Observation")
@@ -27,20 +27,24 @@ class HapiServer(Server):
     def __init__(self, port: int) -> None:
         super().__init__()
         self._port = port
-        self.begin()
+        self.start_history()
 
-    def process(self, request: Asked) -> Said:
-        with closing(http.client.HTTPConnection(LOOPBACK, self._port, timeout=patience(60))) as connection:
+    def process(self, request: ReceivedRequest) -> StubResponse:
+        with closing(
+            http.client.HTTPConnection(LOOPBACK, self._port, timeout=scaled_timeout(60))
+        ) as connection:
             connection.request(request.method, request.target, request.body or None, request.headers)
             response = connection.getresponse()
             body = response.read()
         headers = tuple(
             header for header in response.getheaders() if header[0].lower() in {"etag", "location"}
         )
-        return Said(response.status, json.loads(body) if body else None, headers)
+        return StubResponse(response.status, json.loads(body) if body else None, headers)
 
     def store(self, resource: Resource, path: str) -> None:
-        response = self.process(Asked("PUT", f"{BASE}/{path}", HEADERS, json.dumps(resource).encode()))
+        response = self.process(
+            ReceivedRequest("PUT", f"{BASE}/{path}", HEADERS, json.dumps(resource).encode())
+        )
         assert response.status == 200, response
 
     def read(self) -> dict[str, Resource]:
@@ -49,13 +53,15 @@ class HapiServer(Server):
     def _search(self, type_: str) -> Iterator[Resource]:
         targets = [f"{BASE}/{type_}?_lastUpdated=gt{self._since}&_count=50"]
         while targets:
-            response = self.process(Asked("GET", targets[0], {**HEADERS, "cache-control": "no-cache"}, b""))
+            response = self.process(
+                ReceivedRequest("GET", targets[0], {**HEADERS, "cache-control": "no-cache"}, b"")
+            )
             assert response.status == 200, response
             yield from (entry["resource"] for entry in response.body.get("entry", ()))
             links = [urlsplit(link["url"]) for link in response.body["link"] if link["relation"] == "next"]
             targets = [f"{link.path}?{link.query}" for link in links]
 
-    def begin(self) -> None:
+    def start_history(self) -> None:
         self._since = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -63,10 +69,10 @@ class HapiServer(Server):
 def hapi_server(folder: Path) -> Iterator[HapiServer]:
     """Build and run the server in `folder`. This needs Maven and a JDK."""
     copy = ["mvn", "-q", "-B", "-f", PEER, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/lib"]
-    subprocess.run(copy, check=True, timeout=patience(400))
+    subprocess.run(copy, check=True, timeout=scaled_timeout(400))
     path, port, output = f"{folder}/lib/*:{folder}", free_port(), folder / "hapi.txt"
     compile_ = ["javac", "-proc:none", "-cp", path, "-d", folder, PEER / "HapiDatabase.java"]
-    subprocess.run(compile_, check=True, timeout=patience(60))
+    subprocess.run(compile_, check=True, timeout=scaled_timeout(60))
     command = [
         "java",
         "-XX:TieredStopAtLevel=1",

@@ -140,7 +140,7 @@ class Generator:
 
     # Results
 
-    def measured(self, like: Observation, status: str) -> Observation:
+    def new_measurement(self, like: Observation, status: str) -> Observation:
         """Return new values for an observation."""
         if like.unit:
             return replace(like, status=status, lines=(f"{self.next_serial()}.5",), flag=self.pick(["", "H"]))
@@ -153,7 +153,7 @@ class Generator:
             own_minute = self.pick([None, None, minute, minute + 1])
             has_sub_ids = not UNITS[code] and self.pick([False, True])
             like = Observation(code, status, unit=UNITS[code], minute=own_minute, has_sub_ids=has_sub_ids)
-            observations.append(self.measured(like, status))
+            observations.append(self.new_measurement(like, status))
         return [Oru(patient, sample, minute, tuple(observations))]
 
     def result(self) -> list[Event]:
@@ -180,7 +180,11 @@ class Generator:
     def correct(self) -> list[Event]:
         report, named = self.report("FC")
         text = self.pick(["Result", "Result", "Revised result"])
-        return [about(report, [self.measured(replace(observation, text=text), "C") for observation in named])]
+        return [
+            about(
+                report, [self.new_measurement(replace(observation, text=text), "C") for observation in named]
+            )
+        ]
 
     def correct_time(self) -> list[Event]:
         report, named = self.report("FC")
@@ -208,7 +212,7 @@ class Generator:
                     ],
                 )
             ]
-        return [about(report, [self.measured(observation, "F") for observation in named])]
+        return [about(report, [self.new_measurement(observation, "F") for observation in named])]
 
     def add(self) -> list[Event]:
         """More results of a sample arrive, or a deleted one is measured again."""

@@ -13,7 +13,7 @@ from itertools import count
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlencode
 
-from tests.drivers.fhir.rest.fhir_servers import BASE, CUT, Asked, Said, outcome
+from tests.drivers.fhir.rest.fhir_servers import BASE, CUT, ReceivedRequest, StubResponse, outcome
 
 Resource = dict[str, Any]
 PAGE: Final = 3  # A server may return fewer resources than `_count` asks for.
@@ -35,23 +35,23 @@ class Server(ABC):
 
     def __init__(self) -> None:
         self.before_write: list[Callable[[], None]] = []  # each is called once, when the next write arrives
-        self.loses_answer = False  # drop the response to the next write
+        self.loses_response = False  # drop the response to the next write
         self.errors: list[str] = []
 
-    def answer(self, request: Asked) -> Said:
+    def respond(self, request: ReceivedRequest) -> StubResponse:
         is_write = any(entry["request"]["method"] != "GET" for entry in _entries(request))
         while is_write and self.before_write:
             self.before_write.pop(0)()
         response = self.process(request)
         if response.status >= 400:
             self.errors.append(f"{response.status} {response.body}")
-        elif is_write and self.loses_answer:
-            self.loses_answer = False
+        elif is_write and self.loses_response:
+            self.loses_response = False
             return CUT
         return response
 
     @abstractmethod
-    def process(self, request: Asked) -> Said:
+    def process(self, request: ReceivedRequest) -> StubResponse:
         """Execute a request from the gateway."""
 
     @abstractmethod
@@ -63,11 +63,11 @@ class Server(ABC):
         """Return the resources written since `begin`, by Type/id."""
 
     @abstractmethod
-    def begin(self) -> None:
+    def start_history(self) -> None:
         """Start a new history, hiding the resources of earlier ones."""
 
 
-def _entries(http_request: Asked) -> list[Resource]:
+def _entries(http_request: ReceivedRequest) -> list[Resource]:
     """Return the entries of a Bundle, or any other request as one entry."""
     request = {
         "method": http_request.method,
@@ -88,23 +88,23 @@ class MemoryServer(Server):
         self._ids = count(1)
         self._base = ""
 
-    def process(self, request: Asked) -> Said:
+    def process(self, request: ReceivedRequest) -> StubResponse:
         self._base = f"http://{request.headers['host']}{BASE}"
         try:
             responses = self._transaction(_entries(request))
         except RequestError as error:
-            return Said(
+            return StubResponse(
                 error.status, outcome("conflict" if error.status == 412 else "processing", str(error))
             )
         if request.target.rstrip("/") == BASE:
             type_ = f"{request.resource['type']}-response"
-            return Said(200, {"resourceType": "Bundle", "type": type_, "entry": responses})
-        return Said(int(responses[0]["response"]["status"]), responses[0].get("resource"))
+            return StubResponse(200, {"resourceType": "Bundle", "type": type_, "entry": responses})
+        return StubResponse(int(responses[0]["response"]["status"]), responses[0].get("resource"))
 
     def read(self) -> dict[str, Resource]:
         return self.resources
 
-    def begin(self) -> None:
+    def start_history(self) -> None:
         self.resources = {}
 
     def store(self, resource: Resource, path: str) -> None:
@@ -120,7 +120,7 @@ class MemoryServer(Server):
             raise RequestError(400, "a transaction changes a resource twice")
         names = {entry.get("fullUrl"): path for entry, (path, _) in zip(entries, targets, strict=True)}
         writes = [
-            (path, self._resolved(entry.get("resource"), names))
+            (path, self._resolve_references(entry.get("resource"), names))
             for entry, (path, changes) in zip(entries, targets, strict=True)
             if changes
         ]
@@ -166,13 +166,13 @@ class MemoryServer(Server):
             raise RequestError(412, f"{path} has another version")
         return path, True
 
-    def _resolved(self, node: Any, names: dict[str, str]) -> Any:
+    def _resolve_references(self, node: Any, names: dict[str, str]) -> Any:
         """Replace references to other entries, and conditional references, with Type/id."""
         if isinstance(node, list):
-            return [self._resolved(child, names) for child in node]
+            return [self._resolve_references(child, names) for child in node]
         if not isinstance(node, dict):
             return node
-        node = {key: self._resolved(child, names) for key, child in node.items()}
+        node = {key: self._resolve_references(child, names) for key, child in node.items()}
         if any(child in (None, "", [], {}) for child in node.values()):
             raise RequestError(400, f"an element is empty: {node}")
         reference = node.get("reference")

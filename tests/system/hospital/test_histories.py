@@ -9,9 +9,9 @@ import pytest
 
 from tests.seeds import seeds
 from tests.system.hospital.events import NULL, Adt, Edit, Merge, Oru, Repeat
+from tests.system.hospital.harness import Hospital, hospital
 from tests.system.hospital.histories import STEPS, Generator, with_failures
 from tests.system.hospital.server import MemoryServer
-from tests.system.hospital.trial import Hospital, hospital
 
 QUICK = 3  # seeds
 

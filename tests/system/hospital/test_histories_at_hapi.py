@@ -8,8 +8,8 @@ import pytest
 
 from tests.drivers.fhir.hapi_peer.engine import missing
 from tests.system.hospital.hapi import hapi_server
+from tests.system.hospital.harness import hospital
 from tests.system.hospital.histories import STEPS, Generator, with_failures
-from tests.system.hospital.trial import hospital
 
 SEEDS = 8
 

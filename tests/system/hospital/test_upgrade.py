@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.release import unpack_release
+from tests.system.hospital.harness import hospital
 from tests.system.hospital.histories import STEPS, Generator
 from tests.system.hospital.server import MemoryServer
-from tests.system.hospital.trial import hospital
 from tests.system.process import Gateway
 
 HISTORIES = 12
@@ -33,7 +33,7 @@ def test_histories_continue_across_the_upgrade(tmp_path: Path) -> None:
         started = []
         for seed in range(HISTORIES):
             generator = Generator(seed)
-            site.begin()
+            site.start_history()
             mismatch = site.play(generator.before_upgrade(8))
             assert mismatch is None, f"seed {seed}, before the upgrade:\n{mismatch}"
             started.append((generator, site.records, server.resources))

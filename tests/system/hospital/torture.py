@@ -8,9 +8,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.system.hospital.harness import hospital
 from tests.system.hospital.histories import STEPS, Generator, with_failures
 from tests.system.hospital.server import MemoryServer
-from tests.system.hospital.trial import hospital
 
 FAILURES_EVERY = 5  # seeds; a restart takes as long as a whole history
 

@@ -40,7 +40,7 @@ class FakeEndpoint:
 
     def flush(self) -> None: ...
 
-    def settled(self) -> None: ...
+    def mark_established(self) -> None: ...
 
     def drop(self, reason: str) -> None:
         self.dropped.append(reason)
@@ -52,7 +52,7 @@ class FakeEndpoint:
 class FakeOutbox:
     """An outbox that returns the records that a test queues."""
 
-    is_behind = True
+    has_backlog = True
     is_compressing = False
     traffic, sent_bytes = ("", 1.0), 0
 

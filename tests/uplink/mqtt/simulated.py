@@ -44,7 +44,7 @@ class Wire:
         self.pump, self.broker, self.line = pump, broker, line
         self.loop = asyncio.get_running_loop()
         self.free_s = self.loop.time()  # when the queued data has been transmitted
-        self.arrives_s = self.answers_s = 0.0  # last arrival time in each direction
+        self.arrives_s = self.responses_s = 0.0  # last arrival time in each direction
         self.sizes = deque()  # (transmission time, bytes)
         self.is_open = True
         self.is_read = True
@@ -64,15 +64,15 @@ class Wire:
         if self.is_open and not self.line.is_cut:
             self.broker.receive(self, data)
 
-    def answer(self, data, after_s=0.0):
+    def respond(self, data, after_s=0.0):
         """Send data from the broker to the client."""
         if after_s:
-            self.loop.call_later(after_s, self.answer, data)
+            self.loop.call_later(after_s, self.respond, data)
             return
-        self.answers_s = max(self.answers_s + NEXT_S, self.loop.time() + self.line.latency_s)
-        self.loop.call_at(self.answers_s, self._answered, data)
+        self.responses_s = max(self.responses_s + NEXT_S, self.loop.time() + self.line.latency_s)
+        self.loop.call_at(self.responses_s, self._deliver_response, data)
 
-    def _answered(self, data):
+    def _deliver_response(self, data):
         if self.is_open and not self.line.is_cut:
             self.unread += data
             self._read()
@@ -122,10 +122,10 @@ class Wire:
             self.loop.call_soon(self.pump.connection_lost, None)
 
 
-class Line:
+class NetworkLink:
     """A simulated network link that opens connections to a broker."""
 
-    address, awaited = "broker:1883", "connection"
+    address, waiting_for = "broker:1883", "connection"
 
     def __init__(self, broker, *, bits_per_s=1e9, latency_s=0.001, buffer_bytes=0):
         """`buffer_bytes` is the buffer of a proxy that accepts data at once and forwards it at link speed."""
@@ -155,7 +155,7 @@ class Broker:
         self.messages = []  # (seconds since the first connection, topic, payload)
         self.connects = []
         self.subscribes = []  # the filters of each request
-        self.begun_s = None
+        self.started_s = None
         self.wire = None
         self.retained = {}
 
@@ -180,11 +180,11 @@ class Broker:
         kind = first >> 4
         if kind == 1:
             wire.version = body[6]
-            self.begun_s = self.begun_s or wire.loop.time()
+            self.started_s = self.started_s or wire.loop.time()
             self.connects.append(body)
-            code = self.refusal(body)
+            code = self.connack_code(body)
             properties = bytes([len(self.connack)]) + self.connack if wire.version == 5 else b""
-            wire.answer(bytes([0x20, 2 + len(properties), 0, code]) + properties)
+            wire.respond(bytes([0x20, 2 + len(properties), 0, code]) + properties)
             if code:
                 wire.hang_up()
             self.wire = wire
@@ -193,7 +193,7 @@ class Broker:
         elif kind == 8:
             self.subscribe(wire, body)
         elif kind == 12:
-            wire.answer(b"\xd0\0")
+            wire.respond(b"\xd0\0")
 
     def publish(self, wire, first, body):
         length = struct.unpack(">H", body[:2])[0]
@@ -202,8 +202,8 @@ class Broker:
         if wire.version == 5:
             assert body[0] == 0, "a topic alias, though none is allowed"
             body = body[1:]
-        if self.is_taken(wire, topic, body):
-            self.messages.append((wire.loop.time() - self.begun_s, topic, body))
+        if self.accepts(wire, topic, body):
+            self.messages.append((wire.loop.time() - self.started_s, topic, body))
             if first & 1:
                 self.retained[topic] = body
             if number:
@@ -218,22 +218,22 @@ class Broker:
             body = body[3 + length :]
         self.subscribes.append(filters)
         none = b"\0" if wire.version == 5 else b""
-        wire.answer(bytes([0x90, 2 + len(none) + len(filters)]) + number + none + b"\1" * len(filters))
+        wire.respond(bytes([0x90, 2 + len(none) + len(filters)]) + number + none + b"\1" * len(filters))
 
-    def refusal(self, connect):
+    def connack_code(self, connect):
         return 0
 
-    def is_taken(self, wire, topic, payload):
+    def accepts(self, wire, topic, payload):
         return True
 
     def acknowledge(self, wire, number):
-        wire.answer(b"\x40\2" + number)
+        wire.respond(b"\x40\2" + number)
 
     def send(self, topic, payload=b"1"):
         """Publish a message to the client."""
         none = b"\0" if self.wire.version == 5 else b""
         body = struct.pack(">H", len(topic)) + topic.encode() + none + payload
-        self.wire.answer(bytes([0x30, len(body)]) + body)
+        self.wire.respond(bytes([0x30, len(body)]) + body)
 
     def values(self):
         """Return the received tag values by topic, in order of arrival."""
@@ -243,7 +243,7 @@ class Broker:
                 by_topic.setdefault(topic, []).append(int(payload.split()[0]))
         return by_topic
 
-    def delivered(self):
+    def delivered_count(self):
         """Return the number of distinct values received."""
         return sum(len(set(numbers)) for numbers in self.values().values())
 
@@ -251,7 +251,7 @@ class Broker:
 class Outbox:
     """A fake outbox of a publish rule, with values for several tags in rotation."""
 
-    is_behind = False
+    has_backlog = False
     is_compressing = False
     traffic, sent_bytes = ("", 1.0), 0
 
@@ -292,7 +292,7 @@ class Outbox:
     def acknowledge(self, entry):
         self.acknowledged.add(entry.position[1])
 
-    def send_again(self, entry):
+    def requeue(self, entry):
         bisect.insort(self.waiting, entry.position[1])
 
     def message(self, batch, *, historical):
@@ -327,7 +327,7 @@ class Rig:
         **line,
     ):
         self.broker = broker
-        self.line = Line(broker, **line)
+        self.line = NetworkLink(broker, **line)
         self.outbox = Outbox(tags, size_bytes, per_record=per_record)
         self.alarms = Outbox(1, 90, stream="alarm")
         self.commands = []  # arrival times
@@ -396,7 +396,7 @@ class Rig:
             await asyncio.sleep(0.1)
         return (now_ns() - start_ns) / S
 
-    async def command_takes(self):
+    async def command_latency(self):
         """Send a command, and return its latency in seconds."""
         count, start_ns = len(self.commands), now_ns()
         self.broker.send("c/x")

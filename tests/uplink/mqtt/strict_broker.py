@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 
 from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.uplink.refused_store import refused_store
+from tests.uplink.rejected_store import rejected_store
 
 
 class Strict(Broker):
@@ -16,14 +16,14 @@ class Strict(Broker):
         super().__init__()
         self.forbidden, self.filters_max = set(forbidden), filters_max
         self.poison = ()
-        self.left = None
+        self.closed_wire = None
 
     def packet(self, wire, first, body):
-        if wire is not self.left:
+        if wire is not self.closed_wire:
             super().packet(wire, first, body)
 
-    def leave(self, wire):
-        self.left = wire
+    def disconnect(self, wire):
+        self.closed_wire = wire
         wire.hang_up()
 
     def publish(self, wire, first, body):
@@ -31,20 +31,20 @@ class Strict(Broker):
         if body[2:end].decode() not in self.forbidden and not body[end + 2 :].startswith(self.poison):
             super().publish(wire, first, body)
         elif wire.version == 5:
-            wire.answer(b"\x40\3" + body[end : end + 2] + b"\x87")
+            wire.respond(b"\x40\3" + body[end : end + 2] + b"\x87")
         else:
-            self.leave(wire)
+            self.disconnect(wire)
 
     def subscribe(self, wire, body):
         if body.count(b"c/") > self.filters_max or any(name.encode() in body for name in self.forbidden):
-            self.leave(wire)
+            self.disconnect(wire)
         else:
             super().subscribe(wire, body)
 
 
 @contextlib.asynccontextmanager
 async def site(path, broker, buffer=None, **options):
-    async with refused_store(path) as store:
+    async with rejected_store(path) as store:
         rig = Rig(broker, refused=store, **{"tags": 2, **options})
         store.attach(rig.uplink.wake, {} if buffer is None else {rig.outbox: buffer})
         async with rig:

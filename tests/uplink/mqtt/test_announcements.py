@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from gateway.uplink.mqtt.announcements import REMOVED_MAX, Announcements, Audience
+from gateway.uplink.mqtt.announcements import REMOVED_MAX, Announcements, DiscoveryConsumer
 from gateway.uplink.mqtt.wire.events import Message
 
-AUDIENCE = Audience(own="ha/+/gw/+/config", birth="ha/status")
+AUDIENCE = DiscoveryConsumer(own="ha/+/gw/+/config", birth="ha/status")
 
 
 def message(topic: str, payload: bytes = b"x", *, retain: bool = True) -> Message:
@@ -16,72 +16,72 @@ class Broker:
     """A fake broker that accepts up to `room` messages and records what it retains."""
 
     def __init__(self, room: int = 1000) -> None:
-        self.room = room
+        self.capacity = room
         self.retained: dict[str, bytes] = {}
-        self.taken: list[str] = []
+        self.published: list[str] = []
 
     def publish(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
         assert (qos, retain, token) == (1, True, None)
-        if not self.room:
+        if not self.capacity:
             return False
-        self.room -= 1
+        self.capacity -= 1
         self.retained[topic.decode()] = payload
-        self.taken.append(topic.decode())
+        self.published.append(topic.decode())
         return True
 
 
 def test_changes_are_published_and_removed_topics_are_cleared() -> None:
     announcements, broker = Announcements(), Broker()
     announcements.set({"ha/a": b"1", "ha/b": b"1"}, AUDIENCE)
-    assert announcements.say(broker.publish)
+    assert announcements.publish_pending(broker.publish)
     announcements.set({"ha/a": b"1", "ha/c": b"2"}, AUDIENCE)
-    assert announcements.say(broker.publish)
-    assert broker.taken == ["ha/a", "ha/b", "ha/b", "ha/c"]
+    assert announcements.publish_pending(broker.publish)
+    assert broker.published == ["ha/a", "ha/b", "ha/b", "ha/c"]
     assert broker.retained == {"ha/a": b"1", "ha/b": b"", "ha/c": b"2"}
     announcements.set({}, None)
-    announcements.say(broker.publish)
+    announcements.publish_pending(broker.publish)
     assert {*broker.retained.values()} == {b""}
 
 
 def test_publishing_resumes_after_a_full_window() -> None:
     announcements, broker = Announcements(), Broker(room=2)
     announcements.set({f"ha/{number}": b"1" for number in range(5)}, AUDIENCE)
-    assert not announcements.say(broker.publish)
-    broker.room = 9
-    assert announcements.say(broker.publish)
-    assert broker.taken == [f"ha/{number}" for number in range(5)]
+    assert not announcements.publish_pending(broker.publish)
+    broker.capacity = 9
+    assert announcements.publish_pending(broker.publish)
+    assert broker.published == [f"ha/{number}" for number in range(5)]
 
 
 def test_birth_message_republishes_and_stale_retained_topics_are_cleared() -> None:
     announcements, broker = Announcements(), Broker()
     current, old = "ha/sensor/gw/a/config", "ha/sensor/gw/old/config"
     announcements.set({current: b"1"}, AUDIENCE)
-    announcements.say(broker.publish)
-    assert announcements.hears(message("ha/status", b"offline"))
-    assert announcements.hears(message(old, retain=False)), "somebody says it now: not ours to clear"
-    assert announcements.hears(message(old, b""))
-    assert announcements.hears(message(current))
-    announcements.say(broker.publish)
-    assert broker.taken == [current]
-    assert announcements.hears(message("ha/status", b"online", retain=False))
-    assert announcements.hears(message(old))
-    announcements.say(broker.publish)
-    assert broker.taken == [current, current, old]
+    announcements.publish_pending(broker.publish)
+    assert announcements.handle_message(message("ha/status", b"offline"))
+    assert announcements.handle_message(message(old, retain=False)), "somebody says it now: not ours to clear"
+    assert announcements.handle_message(message(old, b""))
+    assert announcements.handle_message(message(current))
+    announcements.publish_pending(broker.publish)
+    assert broker.published == [current]
+    assert announcements.handle_message(message("ha/status", b"online", retain=False))
+    assert announcements.handle_message(message(old))
+    announcements.publish_pending(broker.publish)
+    assert broker.published == [current, current, old]
     assert broker.retained[old] == b""
 
 
 def test_unrelated_messages_are_ignored() -> None:
     announcements = Announcements()
-    assert not announcements.hears(message("ha/status", b"online"))
+    assert not announcements.handle_message(message("ha/status", b"online"))
     announcements.set({}, AUDIENCE)
-    assert not announcements.hears(message("plant/d1/sp/set"))
-    assert not announcements.hears(message("ha/sensor/other/a/config"))
+    assert not announcements.handle_message(message("plant/d1/sp/set"))
+    assert not announcements.handle_message(message("ha/sensor/other/a/config"))
 
 
 def test_number_of_stale_topics_to_clear_is_limited() -> None:
     announcements, broker = Announcements(), Broker(room=2 * REMOVED_MAX)
     announcements.set({}, AUDIENCE)
     for number in range(REMOVED_MAX + 5):
-        announcements.hears(message(f"ha/sensor/gw/{number}/config"))
-    announcements.say(broker.publish)
-    assert len(broker.taken) == REMOVED_MAX
+        announcements.handle_message(message(f"ha/sensor/gw/{number}/config"))
+    announcements.publish_pending(broker.publish)
+    assert len(broker.published) == REMOVED_MAX

@@ -7,7 +7,7 @@ import gzip
 
 import pytest
 
-from gateway.uplink.mqtt.record_sender import compressed
+from gateway.uplink.mqtt.record_sender import compress_if_smaller
 from tests.uplink.mqtt.simulated import Broker, Rig
 from tests.virtual_time import now_ns, run
 
@@ -15,7 +15,7 @@ S = 1_000_000_000
 GPRS, EDGE, UMTS, LTE = (20_000, 0.35), (120_000, 0.2), (2_000_000, 0.05), (20_000_000, 0.025)
 
 
-async def carried(rig, for_s):
+async def throughput(rig, for_s):
     """Measure the throughput at the broker, in bytes per second."""
     before, start_ns = len(rig.broker.messages), now_ns()
     await asyncio.sleep(for_s)
@@ -23,7 +23,7 @@ async def carried(rig, for_s):
     return sum(len(topic) + len(payload) + 6 for _, topic, payload in received) * S / (now_ns() - start_ns)
 
 
-class Groups(Broker):
+class BatchingBroker(Broker):
     """A broker that acknowledges in batches, every 0.2 s."""
 
     held = b""
@@ -35,7 +35,7 @@ class Groups(Broker):
 
     def burst(self, wire):
         acks, self.held = self.held, b""
-        wire.answer(acks)
+        wire.respond(acks)
 
 
 async def offer(rig):
@@ -57,7 +57,7 @@ async def offer(rig):
             id="2G to LTE and back",
         ),
         pytest.param(Broker, 1, (GPRS, EDGE, GPRS), id="2G to EDGE and back"),
-        pytest.param(Groups, 1, (GPRS, EDGE, UMTS, LTE, EDGE), id="acknowledged in groups"),
+        pytest.param(BatchingBroker, 1, (GPRS, EDGE, UMTS, LTE, EDGE), id="acknowledged in groups"),
         pytest.param(Broker, 0, (GPRS, UMTS, EDGE), id="QoS 0"),
     ],
 )
@@ -70,7 +70,7 @@ def test_estimate_matches_the_throughput_ten_seconds_after_each_change(broker, q
                 await asyncio.sleep(10)
                 estimate = rig.uplink.bandwidth
                 assert estimate.is_exact
-                assert estimate.bytes_per_s == pytest.approx(await carried(rig, 10), rel=0.15)
+                assert estimate.bytes_per_s == pytest.approx(await throughput(rig, 10), rel=0.15)
             task.cancel()
 
     run(main())
@@ -84,7 +84,7 @@ def test_link_is_fully_used_after_its_speed_drops_and_latency_grows(latency_s):
             await asyncio.sleep(2)
             rig.line.bytes_per_s, rig.line.latency_s = 2_500, latency_s
             await asyncio.sleep(90)
-            assert await carried(rig, 30) > 0.85 * 2_500
+            assert await throughput(rig, 30) > 0.85 * 2_500
             task.cancel()
 
     run(main())
@@ -148,4 +148,4 @@ def test_payloads_are_compressed_while_their_rule_requests_it():
 
 
 def test_payload_that_compression_would_enlarge_is_unchanged():
-    assert compressed(b"21.5") == b"21.5"
+    assert compress_if_smaller(b"21.5") == b"21.5"

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from gateway.core.errors import LinkError
-from gateway.uplink.mqtt.hangups import REFUSED_AFTER
+from gateway.uplink.mqtt.hangups import REJECTED_AFTER
 from gateway.uplink.mqtt.uplink import MqttUplink
-from tests.uplink.mqtt.refusal_rig import (
+from tests.uplink.mqtt.rejection_rig import (
     SMALL,
     FakeOutbox,
     connect,
@@ -25,7 +25,7 @@ from tests.virtual_time import now_ns, run
 TOPIC = b"lab/K"
 
 
-async def begun(uplink: MqttUplink, payload: bytes = b"4.1") -> asyncio.Task[str | None]:
+async def start_publishing(uplink: MqttUplink, payload: bytes = b"4.1") -> asyncio.Task[str | None]:
     """Start publishing a document, and send as much as the connection allows."""
     task = asyncio.create_task(uplink.publish_document(TOPIC, payload))
     await asyncio.sleep(0)
@@ -51,7 +51,7 @@ def with_uplink(
 
 def test_document_is_delivered_when_the_broker_acknowledges_it() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
-        task = await begun(uplink)
+        task = await start_publishing(uplink)
         (number,) = sent(uplink)
         assert not task.done()
         receive(uplink, puback(number))
@@ -62,7 +62,7 @@ def test_document_is_delivered_when_the_broker_acknowledges_it() -> None:
 
 def test_rejection_by_the_broker_is_permanent() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
-        task = await begun(uplink)
+        task = await start_publishing(uplink)
         receive(uplink, puback(sent(uplink)[0], 0x87))
         assert "not authorized" in str(await task).lower()
 
@@ -71,7 +71,7 @@ def test_rejection_by_the_broker_is_permanent() -> None:
 
 def test_reason_string_is_omitted_because_it_may_quote_the_topic() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
-        task = await begun(uplink)
+        task = await start_publishing(uplink)
         reason = b"\x1f\x00\x05lab/K"  # Reason String
         receive(uplink, b"\x40\x0c" + sent(uplink)[0].to_bytes(2, "big") + b"\x87\x08" + reason)
         assert str(await task).lower() == "not authorized (0x87)"
@@ -81,7 +81,7 @@ def test_reason_string_is_omitted_because_it_may_quote_the_topic() -> None:
 
 def test_document_too_large_for_the_broker_is_rejected() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
-        task = await begun(uplink, bytes(100))
+        task = await start_publishing(uplink, bytes(100))
         receive(uplink, b"\xd0\x00")  # any packet, to trigger event processing
         assert "payload too large" in str(await task)
 
@@ -98,7 +98,7 @@ def test_publishing_while_disconnected_raises_link_error() -> None:
 
 def test_lost_connection_fails_the_document_and_does_not_resend_it() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
-        task = await begun(uplink)
+        task = await start_publishing(uplink)
         assert len(sent(uplink)) == 1
         uplink.link_down("cut")
         uplink.session.lost(now_ns())
@@ -111,12 +111,12 @@ def test_lost_connection_fails_the_document_and_does_not_resend_it() -> None:
 
 def test_document_that_always_makes_the_broker_disconnect_is_rejected() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
-        for number in range(1, REFUSED_AFTER + 1):
-            task = await begun(uplink)
+        for number in range(1, REJECTED_AFTER + 1):
+            task = await start_publishing(uplink)
             assert len(sent(uplink)) == 1
             uplink.link_down("closed by peer")
             uplink.session.lost(now_ns())
-            if number < REFUSED_AFTER:
+            if number < REJECTED_AFTER:
                 with pytest.raises(LinkError):
                     await task
                 connect(uplink)
@@ -127,7 +127,7 @@ def test_document_that_always_makes_the_broker_disconnect_is_rejected() -> None:
 
 def test_acknowledgement_of_a_cancelled_document_is_ignored() -> None:
     async def body(uplink: MqttUplink, outbox: FakeOutbox) -> None:
-        task = await begun(uplink)
+        task = await start_publishing(uplink)
         (number,) = sent(uplink)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

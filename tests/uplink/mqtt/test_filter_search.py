@@ -20,7 +20,7 @@ def test_values_are_delivered_between_probes(qos, tmp_path):
             for _ in range(20):
                 offered = rig.outbox.offered
                 await scan(rig, 3)
-                assert broker.delivered() >= offered
+                assert broker.delivered_count() >= offered
             assert "c/no00 and 19 more" in rig.uplink.report().restrictions
             assert ["c/z"] in broker.subscribes
             assert not store.topics
@@ -35,7 +35,7 @@ def test_a_long_backlog_does_not_stop_the_search(tmp_path):
             rig.outbox.offer(2000)
             await asyncio.sleep(40)
             assert ["c/z"] in broker.subscribes
-            assert 200 < broker.delivered() < 2000
+            assert 200 < broker.delivered_count() < 2000
             assert not store.topics
 
     run(main())

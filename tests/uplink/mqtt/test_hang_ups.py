@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from gateway.uplink.mqtt import entrance
+from gateway.uplink.mqtt import connection_monitor
 from tests.declared_limits import reaches
 from tests.uplink.mqtt.simulated import Broker, Rig
 from tests.uplink.mqtt.strict_broker import Strict, scan, site, unique
@@ -29,9 +29,9 @@ def test_many_forbidden_topics_pause_an_allowed_one_only_briefly(tmp_path):
     run(main())
 
 
-@reaches("gateway.uplink.mqtt.entrance.IMMEDIATE_RECONNECTS_MAX")
+@reaches("gateway.uplink.mqtt.connection_monitor.IMMEDIATE_RECONNECTS_MAX")
 def test_reconnects_without_a_delay_are_limited(tmp_path, monkeypatch):
-    monkeypatch.setattr(entrance, "IMMEDIATE_RECONNECTS_MAX", 10)
+    monkeypatch.setattr(connection_monitor, "IMMEDIATE_RECONNECTS_MAX", 10)
 
     async def main():
         broker = Strict(*FORBIDDEN)
@@ -51,7 +51,7 @@ def test_disconnect_at_connect_mentions_the_retained_will_if_there_is_one(status
     async def main():
         async with Rig(Closing(), status_topic=status_topic) as rig:
             await asyncio.sleep(5)
-            assert "TLS" in rig.uplink.refusal
-            assert ("retained will" in rig.uplink.refusal) == bool(status_topic)
+            assert "TLS" in rig.uplink.rejection_reason
+            assert ("retained will" in rig.uplink.rejection_reason) == bool(status_topic)
 
     run(main())

@@ -10,7 +10,7 @@ import pytest
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.uplink.mqtt.home_assistant import told
+from gateway.uplink.mqtt.home_assistant import build_discovery
 
 SITE = """
 version: 1
@@ -38,8 +38,8 @@ def test_tag_is_settable_only_if_its_topic_accepts_plain_values(
 ) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("RULE", rule))
     compiled = compile_site(load(tmp_path, kinds()))
-    messages, _audience = told(compiled.site, compiled.layouts, "home")
+    messages, _audience = build_discovery(compiled.site, compiled.layouts, "home")
     [(topic, payload)] = messages.items()
     assert topic.split("/")[1] == component
     assert json.loads(payload).get("command_topic") == ("pump/sp/set" if component == "number" else None)
-    assert told(compiled.site, compiled.layouts, "other") == ({}, None)
+    assert build_discovery(compiled.site, compiled.layouts, "other") == ({}, None)

@@ -15,10 +15,10 @@ import pytest
 from gateway.config.load import check
 from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt import sas
-from gateway.uplink.mqtt.access import FreshAccess, open_access
 from gateway.uplink.mqtt.config import MqttUplink as Model
+from gateway.uplink.mqtt.credentials import RereadingOpener, load_credentials
 from gateway.uplink.mqtt.wire.terms import Version
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
 from tests.uplink.mqtt.simulated import Broker, Rig
 from tests.virtual_time import run
 
@@ -45,33 +45,33 @@ class Cloud(Broker):
     def __init__(self):
         super().__init__()
         self.seconds = {}
-        self.unanswered = 0
-        self.broken = []
+        self.unacknowledged = 0
+        self.violations = []
 
-    def is_taken(self, wire, topic, payload):
-        second = int(wire.loop.time() - self.begun_s)
+    def accepts(self, wire, topic, payload):
+        second = int(wire.loop.time() - self.started_s)
         self.seconds[second] = self.seconds.get(second, 0) + 1
-        self.unanswered += 1
+        self.unacknowledged += 1
         if not re.fullmatch(self.topic, topic):
-            self.break_off(wire, topic)
-        if self.unanswered > self.in_flight_max:
-            self.break_off(wire, f"{self.unanswered} in flight")
+            self.disconnect(wire, topic)
+        if self.unacknowledged > self.in_flight_max:
+            self.disconnect(wire, f"{self.unacknowledged} in flight")
         return not self.rate or self.seconds[second] <= self.rate
 
     def acknowledge(self, wire, number):
         def on_acknowledged():
-            self.unanswered -= 1
+            self.unacknowledged -= 1
 
         wire.loop.call_later(self.ack_after_s, on_acknowledged)
-        wire.answer(b"\x40\2" + number, self.ack_after_s)
+        wire.respond(b"\x40\2" + number, self.ack_after_s)
 
     def subscribe(self, wire, body):
         super().subscribe(wire, body)
         if len(self.subscribes[-1]) > self.filters_max:
-            self.break_off(wire, self.subscribes[-1])
+            self.disconnect(wire, self.subscribes[-1])
 
-    def break_off(self, wire, reason):
-        self.broken.append(reason)
+    def disconnect(self, wire, reason):
+        self.violations.append(reason)
         wire.hang_up()
 
 
@@ -111,15 +111,15 @@ def test_preset_delivers_everything_without_violating_the_documented_limits(pres
             broker,
             version=Version.V5 if model.version == "5" else Version.V311,
             in_flight=model.max_in_flight,
-            pace=Pace(messages_per_s=model.limits.messages, bytes_per_s=model.limits.bytes),
+            pace=RateLimiter(messages_per_s=model.limits.messages, bytes_per_s=model.limits.bytes),
             filters_max=model.limits.filters,
             subscriptions=[f"c{number}/+" for number in range(20)],
             status_topic=model.status_topic("gw1", "").encode(),
         ) as rig:
             rig.outbox.offer(600)
             await rig.until_delivered(100)
-            assert broker.broken == []
-            assert broker.delivered() == 600
+            assert broker.violations == []
+            assert broker.delivered_count() == 600
             assert len(broker.messages) < 610  # no duplicates
             assert sum(map(len, broker.subscribes)) == 20
             assert rig.line.opened == 1
@@ -134,7 +134,7 @@ def test_explicit_settings_override_the_preset():
     assert Model.model_validate({"kind": "mqtt", "url": "mqtt://ec2.compute.amazonaws.com"}).cloud is None
 
 
-def faults(tmp_path, uplink, rules):
+def check_config(tmp_path, uplink, rules):
     (tmp_path / "gateway.yaml").write_text(f"""version: 1
 gateway: {{name: gw1}}
 devices: {{meter: {{host: 127.0.0.1, unit: 1, tags: {{u: {{at: "hr:0", type: uint16, write: {{}}}}}}}}}}
@@ -176,12 +176,14 @@ uplinks:
     ],
 )
 def test_rules_are_validated_against_the_limits_of_the_broker(tmp_path, uplink, rules, found):
-    assert any(found in line for line in faults(tmp_path, uplink, rules).errors)
+    assert any(found in line for line in check_config(tmp_path, uplink, rules).errors)
 
 
 def test_preset_inferred_from_the_host_only_causes_warnings(tmp_path):
     uplink = f'{{kind: mqtt, url: "mqtts://{HOSTS["aws-iot-core"]}"}}'
-    report = faults(tmp_path, uplink, 'publish: [{uplink: cloud, topic: "a/b/c/d/e/f/g/{device}/{tag}"}]')
+    report = check_config(
+        tmp_path, uplink, 'publish: [{uplink: cloud, topic: "a/b/c/d/e/f/g/{device}/{tag}"}]'
+    )
     assert not report.errors
     assert any("9 levels" in line for line in report.warnings)
 
@@ -208,7 +210,7 @@ def test_documentation_examples_are_valid(number, tmp_path):
     "content", [KEY, KEY + b"\r\n", b"HostName=h;DeviceId=gw1;SharedAccessKey=" + KEY, b"\xef\xbb\xbf" + KEY]
 )
 def test_a_token_is_signed_as_azure_documents(content):
-    key = sas.key_of(content)
+    key = sas.parse_key(content)
     token = sas.token(key, host="contoso.azure-devices.net", client_id="gw1", now_s=1_700_000_000).decode()
     name, _, fields = token.partition(" ")
     parts = dict(part.split("=", 1) for part in fields.split("&"))
@@ -238,12 +240,12 @@ def test_token_is_renewed_before_it_expires():
 def test_a_password_is_read_again_for_each_connection(tmp_path):
     (tmp_path / "password").write_text("old\n")
     uplink = '{kind: mqtt, url: "mqtt://broker.example", username: u, password_file: password}'
-    site = faults(tmp_path, uplink, "").site
-    access, problems = open_access(site, site.uplinks["cloud"])
+    site = check_config(tmp_path, uplink, "").site
+    access, problems = load_credentials(site, site.uplinks["cloud"])
     assert problems == []
 
     class Opener:
-        address = awaited = ""
+        address = waiting_for = ""
 
         async def open(self, new_pump):
             raise OSError("away")
@@ -252,7 +254,7 @@ def test_a_password_is_read_again_for_each_connection(tmp_path):
         work()
 
     async def main():
-        opener = FreshAccess(access, lambda _access: Opener(), at_once)
+        opener = RereadingOpener(access, lambda _access: Opener(), at_once)
         seen = []
         for content in ("old", "new", None):
             if content is None:

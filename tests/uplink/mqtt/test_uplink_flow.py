@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from gateway.pipeline.flow.uplink import Route
-from gateway.uplink.line import AT_ONCE_BYTES
+from gateway.uplink.congestion_window import WRITE_BUFFER_BYTES
 from gateway.uplink.mqtt.uplink import GATHER_NS, MqttUplink
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
@@ -59,7 +59,7 @@ def receive(uplink: MqttUplink, data: bytes) -> bytes:
     return b"".join(uplink.session.to_send(now_ns()))
 
 
-def connected(uplink: MqttUplink) -> bytes:
+def complete_connect(uplink: MqttUplink) -> bytes:
     uplink.link_up()
     uplink.session.to_send(now_ns())
     return receive(uplink, CONNACK)
@@ -90,7 +90,7 @@ def test_window_leaves_room_for_replies_and_is_refilled_when_half_empty() -> Non
         outbox = FakeOutbox()
         outbox.waiting.extend(range(1, 101))
         uplink = uplink_with(outbox)
-        first = publishes(connected(uplink))
+        first = publishes(complete_connect(uplink))
         assert uplink.session.in_flight == 15  # of 20, so a command's reply need not wait
         assert len(first) == 14
         for packet_id in range(1, 8):
@@ -106,9 +106,9 @@ def test_window_leaves_room_for_replies_and_is_refilled_when_half_empty() -> Non
 def test_reply_does_not_poll_outboxes_that_were_empty() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
-        outbox.is_behind = False
+        outbox.has_backlog = False
         uplink = uplink_with(outbox)
-        connected(uplink)
+        complete_connect(uplink)
         receive(uplink, puback(1))
         outbox.waiting.append(1)
         uplink.reply(b"answers", b"accepted", qos=1)
@@ -126,7 +126,7 @@ def test_window_is_refilled_soon_if_acknowledgements_arrive_singly() -> None:
         outbox = FakeOutbox()
         outbox.waiting.extend(range(1, 101))
         uplink = uplink_with(outbox)
-        connected(uplink)
+        complete_connect(uplink)
         assert publishes(receive(uplink, puback(1))) == []
         await asyncio.sleep(GATHER_NS / SECOND_NS)
         uplink._send()
@@ -139,7 +139,7 @@ def test_every_record_is_acknowledged_and_light_traffic_is_not_delayed() -> None
     async def main() -> None:
         outbox = FakeOutbox()
         uplink = uplink_with(outbox)
-        connected(uplink)
+        complete_connect(uplink)
         receive(uplink, puback(1))
         for number in range(1, 6):
             outbox.waiting.append(number)
@@ -161,8 +161,8 @@ def test_values_stay_in_the_outbox_while_the_connection_has_unsent_data() -> Non
     async def main() -> None:
         outbox = FakeOutbox()
         uplink = uplink_with(outbox)
-        connected(uplink)
-        uplink.endpoint.unsent_bytes = AT_ONCE_BYTES
+        complete_connect(uplink)
+        uplink.endpoint.unsent_bytes = WRITE_BUFFER_BYTES
         outbox.waiting.append(1)
         uplink._send()
         assert publishes(b"".join(uplink.session.to_send(now_ns()))) == []
@@ -177,7 +177,7 @@ def test_newest_value_is_retained_even_if_live_values_overtake_the_backlog() -> 
     async def main() -> None:
         outbox = FakeOutbox()
         uplink = uplink_with(outbox, live_first=True, retain=True)
-        connected(uplink)
+        complete_connect(uplink)
         retain_flags = {}
         for number, is_historical in (
             (3, True),  # the newest change so far
@@ -200,7 +200,7 @@ def test_oversized_message_for_a_3_1_1_broker_is_skipped_and_the_rest_is_sent() 
         outbox = FakeOutbox()
         outbox.waiting.extend([1, 2, 3])
         uplink = uplink_with(outbox, packet_max=64)
-        sent = publishes(connected(uplink))
+        sent = publishes(complete_connect(uplink))
         uplink.link_events(uplink.session.on_deadline(now_ns()))
         assert len(sent) == 2
         assert uplink.counters.quarantined == 1

@@ -23,23 +23,25 @@ class Host:
         self.mqtt = Paho(port, "host")
         self.mqtt.subscribe("spBv1.0/#", 1)
         self._program = program
-        self.said: list[dict[str, Any]] = []
+        self.decoded: list[dict[str, Any]] = []
 
-    def follow(self, last: str) -> list[dict[str, Any]]:
+    def receive_until(self, last: str) -> list[dict[str, Any]]:
         """Wait for the next message of type `last`, and return all messages decoded until then."""
-        start, fed = len(self.said), 0
+        start, fed = len(self.decoded), 0
 
         def arrived() -> bool:
             nonlocal fed
             for message in self.mqtt.messages[fed:]:
                 fed += 1
                 if not message.topic.startswith("spBv1.0/STATE/"):
-                    self.said.append(self._program.ask(f"{message.topic} {message.payload.hex()}"))
-            return any(decoded["kind"] == last for decoded in self.said[start:])
+                    self.decoded.append(
+                        self._program.send_request(f"{message.topic} {message.payload.hex()}")
+                    )
+            return any(decoded["kind"] == last for decoded in self.decoded[start:])
 
         self.mqtt.until(arrived)
         self.mqtt.messages.clear()
-        return self.said[start:]
+        return self.decoded[start:]
 
     def state(self, *, online: bool, timestamp: int) -> None:
         payload = msgspec.json.encode({"online": online, "timestamp": timestamp})
@@ -52,11 +54,11 @@ class Host:
 
     @property
     def faults(self) -> list[str]:
-        return [error for decoded in self.said for error in decoded["faults"]]
+        return [error for decoded in self.decoded for error in decoded["faults"]]
 
 
 @contextmanager
-def followed(folder: Path) -> Iterator[tuple[int, Host, NodePeer]]:
+def running_host(folder: Path) -> Iterator[tuple[int, Host, NodePeer]]:
     """Start a broker and a host, and yield the broker's port, the host and the codec."""
     with mosquitto(folder) as broker, node_peer("host.js") as program, node_peer("peer.js") as codec:
         host = Host(broker.port, program)

@@ -17,7 +17,7 @@ class NodePeer(LinePeer):
 
     def request(self, **request: Any) -> Any:
         """Send a request to `peer.js` and return its result. Raise `ValueError` if it reports an error."""
-        response = self.ask(msgspec.json.encode(request).decode())
+        response = self.send_request(msgspec.json.encode(request).decode())
         if "error" in response:
             raise ValueError(response["error"])
         return response.get("ok")

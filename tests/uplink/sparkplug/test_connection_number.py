@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from gateway.uplink.sparkplug.number import ConnectionNumber
+from gateway.uplink.sparkplug.bd_seq import BdSeqCounter
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.virtual_time import run
 
@@ -16,16 +16,16 @@ async def at_once(work: Callable[[], None]) -> None:
     work()
 
 
-def number_on(disk: FaultyFileSystem) -> ConnectionNumber:
-    return ConnectionNumber(PATH, filesystem=disk, run_in_thread=at_once)
+def number_on(disk: FaultyFileSystem) -> BdSeqCounter:
+    return BdSeqCounter(PATH, filesystem=disk, run_in_thread=at_once)
 
 
-async def connections(number: ConnectionNumber, count: int) -> list[int]:
+async def connections(number: BdSeqCounter, count: int) -> list[int]:
     numbers = []
     for _ in range(count):
         await number.reserve()
         await number.reserve()  # a failed connection attempt
-        numbers.append(number.take())
+        numbers.append(number.consume())
     return numbers
 
 

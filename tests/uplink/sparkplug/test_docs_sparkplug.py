@@ -15,7 +15,7 @@ from gateway.core.quality import BAD, COMM_LOST, GOOD, OUT_OF_RANGE, UNCERTAIN
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.costs import uplink_lines
 from gateway.pipeline.plan.kinds import kinds
-from gateway.uplink.sparkplug.uplink import HOST_LOOKS, LOOK_EVERY_NS
+from gateway.uplink.sparkplug.uplink import CHECK_INTERVAL_NS, HOST_WAIT_CHECKS
 from gateway.uplink.sparkplug.wire.columns import DETAIL, TIME_ORIGIN
 from gateway.uplink.sparkplug.wire.commands import REBIRTH
 from gateway.uplink.sparkplug.wire.node import EdgeNode
@@ -24,7 +24,7 @@ from tests.uplink.sparkplug.node_peer import node_peer
 
 ROOT = Path(__file__).parents[3]
 TEXT = (ROOT / "docs" / "sparkplug.md").read_text()
-AROUND = """\
+BASE_CONFIG = """\
 version: 1
 gateway: {name: gw1}
 links: {plc: {driver: modbus, host: 10.0.0.11}}
@@ -38,7 +38,7 @@ devices:
 
 def test_example_configures_a_sparkplug_node(tmp_path: Path) -> None:
     [example] = re.findall(r"```yaml\n(.*?)```", TEXT, re.DOTALL)
-    (tmp_path / "gateway.yaml").write_text(AROUND + example)
+    (tmp_path / "gateway.yaml").write_text(BASE_CONFIG + example)
     compiled = compile_site(load(tmp_path, kinds()))
     [line] = uplink_lines(compiled)
     assert "Sparkplug node north/gw1, 1 devices, 2 metrics" in line
@@ -65,5 +65,5 @@ def test_example_message_matches_what_a_host_decodes() -> None:
 
 def test_documented_names_and_times_match_the_code() -> None:
     assert all(f"`{name}`" in TEXT for name in (DETAIL, TIME_ORIGIN, REBIRTH))
-    assert (HOST_LOOKS, LOOK_EVERY_NS) == (6, 10**9)
+    assert (HOST_WAIT_CHECKS, CHECK_INTERVAL_NS) == (6, 10**9)
     assert "for six seconds" in " ".join(TEXT.split())

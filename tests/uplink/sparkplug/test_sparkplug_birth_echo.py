@@ -11,8 +11,8 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.runtime.uplink_health import assess
 from gateway.uplink.sparkplug.birth_echo import EchoHistory
 from tests.uplink.mqtt.simulated import Broker
-from tests.uplink.refused_store import stored
-from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, Silent, has, node
+from tests.uplink.rejected_store import stored_counts
+from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, DroppingBroker, has_received, node
 from tests.virtual_time import run
 
 
@@ -29,12 +29,12 @@ def checking_node(path, broker):
     return node(path, broker, echo_history=history)
 
 
-class RefusesReading(Broker):
+class RejectsSubscriptions(Broker):
     def subscribe(self, wire, body):
-        wire.answer(b"\x90\6" + body[:2] + b"\1\1\x80\x80")
+        wire.respond(b"\x90\6" + body[:2] + b"\1\1\x80\x80")
 
 
-class HangsUpAtReading(Broker):
+class DisconnectsOnSubscribe(Broker):
     def subscribe(self, wire, body):
         if b"BIRTH" in body:
             wire.hang_up()
@@ -42,14 +42,16 @@ class HangsUpAtReading(Broker):
             super().subscribe(wire, body)
 
 
-@pytest.mark.parametrize(("kind", "connects"), [(Broker, 1), (RefusesReading, 1), (HangsUpAtReading, 2)])
+@pytest.mark.parametrize(
+    ("kind", "connects"), [(Broker, 1), (RejectsSubscriptions, 1), (DisconnectsOnSubscribe, 2)]
+)
 def test_write_only_access_is_healthy_with_a_remark(kind, connects, tmp_path):
     async def main():
         broker = kind()
         async with checking_node(tmp_path, broker) as (uplink, outbox, store):
             outbox.put(1, text="value")
             await asyncio.sleep(60)
-            assert has(broker, PUMP_DATA, "value")
+            assert has_received(broker, PUMP_DATA, "value")
             assert outbox.acknowledged == [1]
             assert len(broker.connects) == connects
             state, remark = assess(uplink.report(), 0, store)
@@ -62,7 +64,7 @@ def test_write_only_access_is_healthy_with_a_remark(kind, connects, tmp_path):
 
 def test_an_echo_that_worked_before_a_restart_is_required(tmp_path):
     async def main():
-        broker = Silent()
+        broker = DroppingBroker()
         async with checking_node(tmp_path, broker) as (uplink, outbox, store):
             outbox.put(1)
             await asyncio.sleep(2)
@@ -77,7 +79,7 @@ def test_an_echo_that_worked_before_a_restart_is_required(tmp_path):
             assert "used to arrive" in assess(uplink.report(), 0, store)[1]
             broker.forbidden = ()
             await asyncio.sleep(60)
-            assert has(broker, PUMP_DATA, "value")
+            assert has_received(broker, PUMP_DATA, "value")
             assert assess(uplink.report(), 0, store) == (ComponentState.OK, "")
 
     run(main())
@@ -85,16 +87,16 @@ def test_an_echo_that_worked_before_a_restart_is_required(tmp_path):
 
 def test_values_of_a_device_whose_birth_is_dropped_are_stored(tmp_path):
     async def main():
-        broker = Silent(PUMP_DATA, "spBv1.0/g/DBIRTH/n/pump")
+        broker = DroppingBroker(PUMP_DATA, "spBv1.0/g/DBIRTH/n/pump")
         async with checking_node(tmp_path, broker) as (uplink, outbox, store):
             outbox.put(1, text="value")
             outbox.put(2, of=VALVE, text="value")
             await asyncio.sleep(12)
-            assert has(broker, VALVE_DATA, "value")
+            assert has_received(broker, VALVE_DATA, "value")
             assert "pump: no echo" in uplink.report().restrictions
-            assert stored(store) == {PUMP_DATA: 1}
+            assert stored_counts(store) == {PUMP_DATA: 1}
             broker.forbidden = ()
             await asyncio.sleep(120)
-            assert has(broker, PUMP_DATA, "value")
+            assert has_received(broker, PUMP_DATA, "value")
 
     run(main())

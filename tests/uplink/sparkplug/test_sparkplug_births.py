@@ -19,14 +19,14 @@ from gateway.uplink.sparkplug.wire.payload import (
     value_of,
 )
 from gateway.uplink.sparkplug.wire.topics import Address
-from tests.uplink.sparkplug.uplink_rig import Stage
+from tests.uplink.sparkplug.uplink_rig import UplinkRig
 from tests.virtual_time import run
 
 LARGEST = 2**64 - 1
 METER = Layout(device="meter", scan="s", points=[Point(device="meter", tag="count", type=ValueType.INT)])
 
 
-def as_a_host_reads(packets: list[Packet], datatype: DataType) -> list[tuple[str, DataType, object]]:
+def decode_as_host(packets: list[Packet], datatype: DataType) -> list[tuple[str, DataType, object]]:
     messages = []
     for packet in packets:
         if isinstance(packet, Publish) and packet.topic.endswith("/meter"):
@@ -38,7 +38,7 @@ def as_a_host_reads(packets: list[Packet], datatype: DataType) -> list[tuple[str
 
 def test_an_integer_is_declared_uint64_when_int64_cannot_hold_it() -> None:
     async def main() -> None:
-        stage = Stage(in_flight_max=10)
+        stage = UplinkRig(in_flight_max=10)
         stage.uplink.connect_outboxes([[stage.outbox]], {METER: (0,)})
 
         def send(seq: int, value: int) -> list[Packet]:
@@ -48,10 +48,10 @@ def test_an_integer_is_declared_uint64_when_int64_cannot_hold_it() -> None:
 
         signed, unsigned = DataType.INT64, DataType.UINT64
         stage.plant.value = LARGEST
-        assert as_a_host_reads(stage.connect(), signed) == [("DBIRTH", unsigned, LARGEST)]
-        assert as_a_host_reads(send(1, 5), unsigned) == [("DDATA", unsigned, 5)]
-        assert as_a_host_reads(send(2, -1), unsigned) == [("DBIRTH", signed, -1), ("DDATA", signed, -1)]
-        assert as_a_host_reads(send(3, 2**63), signed) == [
+        assert decode_as_host(stage.connect(), signed) == [("DBIRTH", unsigned, LARGEST)]
+        assert decode_as_host(send(1, 5), unsigned) == [("DDATA", unsigned, 5)]
+        assert decode_as_host(send(2, -1), unsigned) == [("DBIRTH", signed, -1), ("DDATA", signed, -1)]
+        assert decode_as_host(send(3, 2**63), signed) == [
             ("DBIRTH", unsigned, 2**63),
             ("DDATA", unsigned, 2**63),
         ]
@@ -66,8 +66,8 @@ def test_an_integer_is_declared_uint64_when_int64_cannot_hold_it() -> None:
 def test_without_aliases_births_and_data_have_names(name: str) -> None:
     layout = Layout(device="tank", scan="s", points=[Point(device="tank", tag=name, type=ValueType.FLOAT)])
     node = EdgeNode(Address("g", "n"), primary_host=None, layouts={layout: (0,)}, uses_aliases=False)
-    node.begin(0, 0)
-    node.subscribed()
+    node.start_session(0, 0)
+    node.on_subscribed()
     _, (_, birth) = node.births(lambda _: [BirthRow(0, 1.5, 0, 1)], now_ns=0, now_ms=0)
     data = node.metrics(Batch(layout=layout, values=(1.5,), received_ns=1), historical=False)
     for payload in (birth, data):

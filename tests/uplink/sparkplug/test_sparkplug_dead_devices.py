@@ -14,7 +14,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.uplink.mqtt.wire.packets import Pingresp
 from gateway.uplink.sparkplug import deferred
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
-from tests.uplink.sparkplug.uplink_rig import PUMP, Stage, told
+from tests.uplink.sparkplug.uplink_rig import PUMP, UplinkRig, summarise
 from tests.virtual_time import run
 
 
@@ -23,7 +23,7 @@ async def run_inline(work: Callable[[], None]) -> None:
 
 
 @contextlib.asynccontextmanager
-async def started(state: Path) -> AsyncIterator[Stage]:
+async def running_uplink(state: Path) -> AsyncIterator[UplinkRig]:
     """Run an uplink with its state in a directory, and stop it abruptly."""
     async with asyncio.TaskGroup() as tasks:
         store = DeadDeviceStore(
@@ -32,29 +32,29 @@ async def started(state: Path) -> AsyncIterator[Stage]:
             run_in_thread=run_inline,
             launch=lambda _name, coroutine: tasks.create_task(coroutine),
         )
-        stage = Stage(in_flight_max=10, store=store)
+        stage = UplinkRig(in_flight_max=10, store=store)
         task = tasks.create_task(stage.uplink.run())
         await asyncio.sleep(0)
         yield stage
         task.cancel()
 
 
-async def after(stage: Stage, seconds: int) -> list[str]:
+async def after(stage: UplinkRig, seconds: int) -> list[str]:
     """Wait for `seconds`, and return the device messages sent meanwhile."""
     await asyncio.sleep(seconds + 0.001)
-    return [message for message in told(stage.out()) if message.startswith("D")]
+    return [message for message in summarise(stage.out()) if message.startswith("D")]
 
 
-async def kill_pump(stage: Stage) -> None:
+async def kill_pump(stage: UplinkRig) -> None:
     stage.connect()
     stage.plant.gone.add("pump")
     assert await after(stage, 1) == ["DDEATH pump"]
     stage.outbox.put(1, text="stale", quality=UNCERTAIN | STALE)
-    assert told(stage.send()) == []
+    assert summarise(stage.send()) == []
     stage.plant.calculated.add(PUMP)
     stage.outbox.put(2, text="mean")
     stage.outbox.put(3, quality=BAD | PARTIAL)
-    assert told(stage.send()) == []
+    assert summarise(stage.send()) == []
     assert stage.outbox.acknowledged == [3]
 
 
@@ -63,29 +63,29 @@ RETURN = ["DBIRTH pump", "DDATA pump stale old", "DDATA pump mean old"]
 
 def test_values_wait_across_restarts_until_their_delivery_is_confirmed(tmp_path: Path) -> None:
     async def main() -> None:
-        async with started(tmp_path) as stage:
+        async with running_uplink(tmp_path) as stage:
             await kill_pump(stage)
             assert await after(stage, 1) == []
             assert stage.outbox.acknowledged == [3, 1, 2]
             stage.lose()
-            assert told(stage.connect()) == ["NBIRTH", "DBIRTH valve"]
-        async with started(tmp_path) as stage:
+            assert summarise(stage.connect()) == ["NBIRTH", "DBIRTH valve"]
+        async with running_uplink(tmp_path) as stage:
             stage.plant.silent.add("pump")  # its driver has not timed out yet
             stage.plant.calculated.add(PUMP)
-            assert told(stage.connect()) == ["NBIRTH", "DBIRTH valve"]
+            assert summarise(stage.connect()) == ["NBIRTH", "DBIRTH valve"]
             stage.outbox.put(2, text="mean", stored=True)  # the cursor was not saved
             assert await after(stage, 5) == []
             stage.plant.silent.clear()
             assert await after(stage, 1) == RETURN
             stage.lose()
-            assert told(stage.connect()) == ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
+            assert summarise(stage.connect()) == ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
             assert await after(stage, 1) == RETURN[1:]
             for _ in range(3):
                 await after(stage, 11)
-                stage.say(Pingresp())
-        async with started(tmp_path) as stage:
+                stage.receive(Pingresp())
+        async with running_uplink(tmp_path) as stage:
             stage.plant.silent.add("pump")
-            assert told(stage.connect()) == ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
+            assert summarise(stage.connect()) == ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
             assert await after(stage, 2) == []
 
     run(main())
@@ -93,15 +93,15 @@ def test_values_wait_across_restarts_until_their_delivery_is_confirmed(tmp_path:
 
 def test_only_a_reading_from_after_the_death_causes_a_birth(tmp_path: Path) -> None:
     async def main() -> None:
-        async with started(tmp_path) as stage:
+        async with running_uplink(tmp_path) as stage:
             stage.connect()
             stage.plant.at = (1, 5)
             stage.plant.gone.add("pump")
             assert await after(stage, 1) == ["DDEATH pump"]
             stage.outbox.put(5, stored=True)
-            assert told(stage.send()) == []
+            assert summarise(stage.send()) == []
             stage.outbox.put(6, stored=True)
-            assert told(stage.send())[0] == "DBIRTH pump"
+            assert summarise(stage.send())[0] == "DBIRTH pump"
 
     run(main())
 
@@ -110,7 +110,7 @@ def test_a_full_queue_is_delivered(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(deferred, "DEFERRED_MAX", 2)
 
     async def main() -> None:
-        async with started(tmp_path) as stage:
+        async with running_uplink(tmp_path) as stage:
             await kill_pump(stage)
             assert await after(stage, 3) == [*RETURN, "DDEATH pump"]
 
@@ -121,7 +121,7 @@ def test_the_journal_keeps_values_that_cannot_be_saved(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def main() -> None:
-        async with started(tmp_path) as stage:
+        async with running_uplink(tmp_path) as stage:
             (tmp_path / "sparkplug").touch()
             await kill_pump(stage)
             await after(stage, 10)
@@ -136,7 +136,7 @@ def test_the_journal_keeps_values_that_cannot_be_saved(
 
 def test_a_connection_that_opens_without_a_response_causes_no_birth(tmp_path: Path) -> None:
     async def main() -> None:
-        async with started(tmp_path) as stage:
+        async with running_uplink(tmp_path) as stage:
             stage.connect()
             stage.plant.gone.add("pump")
             stage.plant.silent.add("pump")

@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from tests.uplink.refused_store import stored
-from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, Silent, has, node
+from tests.uplink.rejected_store import stored_counts
+from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, DroppingBroker, has_received, node
 from tests.virtual_time import run
 
 
 def test_the_backlog_is_kept_while_the_broker_drops_everything(tmp_path):
     async def main():
-        broker = Silent("spBv1.0/")
+        broker = DroppingBroker("spBv1.0/")
         async with node(tmp_path, broker, needs_echo=True) as (uplink, outbox, _):
             outbox.put(1, text="value")
             await asyncio.sleep(7)
@@ -23,7 +23,7 @@ def test_the_backlog_is_kept_while_the_broker_drops_everything(tmp_path):
             assert not outbox.acknowledged
             broker.forbidden = ()
             await asyncio.sleep(10)
-            assert has(broker, PUMP_DATA, "value")
+            assert has_received(broker, PUMP_DATA, "value")
             assert outbox.acknowledged == [1]
             assert not uplink.report().refusal
 
@@ -33,18 +33,18 @@ def test_the_backlog_is_kept_while_the_broker_drops_everything(tmp_path):
 @pytest.mark.parametrize("forbidden", [PUMP_DATA, "spBv1.0/g/DBIRTH/n/pump"])
 def test_values_of_a_dropped_device_are_stored_and_arrive_later(forbidden, tmp_path):
     async def main():
-        broker = Silent(forbidden)
+        broker = DroppingBroker(forbidden)
         async with node(tmp_path, broker, needs_echo=True) as (uplink, outbox, store):
             outbox.put(1, text="value")
             outbox.put(2, of=VALVE, text="value")
             await asyncio.sleep(12)
-            assert has(broker, VALVE_DATA, "value")
+            assert has_received(broker, VALVE_DATA, "value")
             assert "pump: no echo" in uplink.report().restrictions
             await asyncio.sleep(30)
-            assert stored(store) == {PUMP_DATA: 1}
+            assert stored_counts(store) == {PUMP_DATA: 1}
             broker.forbidden, broker.messages = (), []
             await asyncio.sleep(120)
-            assert has(broker, PUMP_DATA, "value")
+            assert has_received(broker, PUMP_DATA, "value")
             assert not store.topics
             assert not uplink.report().restrictions
 
@@ -53,7 +53,7 @@ def test_values_of_a_dropped_device_are_stored_and_arrive_later(forbidden, tmp_p
 
 def test_access_that_is_revoked_during_a_connection_loses_nothing(tmp_path):
     async def main():
-        broker = Silent()
+        broker = DroppingBroker()
         async with node(tmp_path, broker, needs_echo=True) as (uplink, outbox, _):
             await asyncio.sleep(3)
             broker.forbidden = ("spBv1.0/",)
@@ -62,14 +62,14 @@ def test_access_that_is_revoked_during_a_connection_loses_nothing(tmp_path):
             assert uplink.report().refusal
             broker.forbidden = ()
             await asyncio.sleep(60)
-            assert has(broker, PUMP_DATA, "value")
+            assert has_received(broker, PUMP_DATA, "value")
 
     run(main())
 
 
 def test_echoes_may_arrive_after_the_round_trip(tmp_path):
     async def main():
-        broker = Silent(delay_s=2)
+        broker = DroppingBroker(delay_s=2)
         async with node(tmp_path, broker, needs_echo=True) as (uplink, outbox, _):
             for number in range(1, 31):
                 outbox.put(number)
@@ -83,7 +83,7 @@ def test_echoes_may_arrive_after_the_round_trip(tmp_path):
 
 def test_by_default_the_node_subscribes_only_to_commands(tmp_path):
     async def main():
-        broker = Silent()
+        broker = DroppingBroker()
         async with node(tmp_path, broker) as (_, outbox, _):
             outbox.put(1)
             await asyncio.sleep(2)

@@ -19,7 +19,7 @@ from gateway.uplink.sparkplug.wire.columns import BirthRow
 from gateway.uplink.sparkplug.wire.node import REBIRTH_EVERY_NS, EdgeNode, HostOffline, Outgoing
 from gateway.uplink.sparkplug.wire.topics import Address
 from tests.uplink.mqtt.wire.pump import Pump
-from tests.uplink.sparkplug.host import T_MS, followed
+from tests.uplink.sparkplug.host import T_MS, running_host
 
 pytestmark = pytest.mark.interop
 
@@ -39,7 +39,7 @@ def values(of: Layout, samples: tuple[Value, ...]) -> tuple[Value, ...]:
     return tuple(samples[column % 4] for column in range(len(of)))
 
 
-def known(of: Layout) -> Iterable[BirthRow]:
+def birth_rows(of: Layout) -> Iterable[BirthRow]:
     return [BirthRow(column, FIRST[column % 4], 0, T_MS * 10**6) for column in range(len(of))]
 
 
@@ -50,7 +50,7 @@ class Link:
     """
 
     def __init__(self, port: int, node: EdgeNode, *, bd_seq: int) -> None:
-        topic, will = node.begin(bd_seq, T_MS)
+        topic, will = node.start_session(bd_seq, T_MS)
         self.node = node
         self.pump = Pump(
             port,
@@ -67,7 +67,7 @@ class Link:
             self.pump.now_ns(),
         )
         assert max(self.pump.until_event(Subscribed).results) <= 1
-        node.subscribed()
+        node.on_subscribed()
 
     def round_trip(self) -> None:
         """Wait for a ping response, which shows that the broker has received everything sent before."""
@@ -77,26 +77,26 @@ class Link:
     def publish(self, outgoing: Iterable[Outgoing | None]) -> None:
         for topic, payload in filter(None, outgoing):
             assert self.pump.session.publish(topic, payload, qos=0, retain=False, token=topic)
-            self.pump.turn(0)
+            self.pump.step(0)
 
-    def be_born(self) -> None:
+    def publish_births(self) -> None:
         assert self.node.births_due
-        self.publish(self.node.births(known, now_ns=self.pump.now_ns(), now_ms=T_MS))
+        self.publish(self.node.births(birth_rows, now_ns=self.pump.now_ns(), now_ms=T_MS))
 
     def data(self, of: Layout, *, quality: int = 0, historical: bool = False) -> None:
         batch = Batch(layout=of, values=values(of, SECOND), received_ns=T_MS * 10**6, quality=quality)
         metrics = self.node.metrics(batch, historical=historical)
         self.publish([self.node.data(of.device, metrics, now_ms=T_MS)])
 
-    def hear(self, topic: str) -> list[object]:
+    def receive(self, topic: str) -> list[object]:
         """Wait for the next message on a topic, and return the node's events for it."""
         self.pump.until(lambda: any(message.topic == topic for message in self.pump.messages()))
         message = next(message for message in self.pump.messages() if message.topic == topic)
         self.pump.events.remove(message)
         self.pump.session.acknowledge(message)
-        return self.understand(message)
+        return self.handle(message)
 
-    def understand(self, message: Message) -> list[object]:
+    def handle(self, message: Message) -> list[object]:
         return list(
             self.node.receive(
                 message.topic, message.payload, retained=message.retain, now_ns=self.pump.now_ns()
@@ -113,29 +113,29 @@ def test_host_sees_no_gap_across_a_rebirth_and_a_restart(
     tmp_path: Path,
 ) -> None:
     layouts = [make_layout(f"d{n}", TAGS) for n in range(DEVICES)]
-    with followed(tmp_path) as (port, host, codec):
+    with running_host(tmp_path) as (port, host, codec):
         link = Link(port, node(layouts), bd_seq=254)
-        link.be_born()
+        link.publish_births()
         for _ in range(3):
             for device_layout in layouts:
                 link.data(device_layout)
         host.rebirth(codec)
         link.pump.forward_ns += REBIRTH_EVERY_NS
-        assert link.hear("spBv1.0/north/NCMD/gw1") == []
-        link.be_born()
+        assert link.receive("spBv1.0/north/NCMD/gw1") == []
+        link.publish_births()
         link.data(layouts[0], historical=True)
         link.round_trip()
         link.pump.cut()  # no DISCONNECT: the broker publishes the will
-        first = host.follow("NDEATH")
+        first = host.receive_until("NDEATH")
 
         restarted = Link(port, node(layouts), bd_seq=255)  # only bdSeq survives a restart
-        restarted.be_born()
+        restarted.publish_births()
         for device_layout in layouts * 30:  # wraps seq past 255
             restarted.data(device_layout)
         restarted.round_trip()
         restarted.pump.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
-        restarted.pump.turn()
-        second = host.follow("NDEATH")
+        restarted.pump.step()
+        second = host.receive_until("NDEATH")
         restarted.pump.close()
 
     assert host.faults == []
@@ -159,33 +159,33 @@ def test_host_sees_no_gap_across_a_rebirth_and_a_restart(
 
 def test_node_disconnects_and_waits_when_the_primary_host_goes_offline(tmp_path: Path) -> None:
     pump = make_layout("pump", 4)
-    with followed(tmp_path) as (port, host, _codec):
+    with running_host(tmp_path) as (port, host, _codec):
         edge = node([pump], primary_host="h1")
         link = Link(port, edge, bd_seq=0)
         assert not edge.births_due
         host.state(online=True, timestamp=T_MS)
-        assert link.hear("spBv1.0/STATE/h1") == []
-        link.be_born()
+        assert link.receive("spBv1.0/STATE/h1") == []
+        link.publish_births()
         link.data(pump, quality=UNCERTAIN)
         link.data(pump, quality=BAD | COMM_LOST)
         link.publish([edge.device_death("pump", now_ms=T_MS)])
-        link.publish([edge.device_birth("pump", known, now_ms=T_MS)])
+        link.publish([edge.device_birth("pump", birth_rows, now_ms=T_MS)])
         link.data(pump)
         host.state(online=False, timestamp=T_MS)
-        assert link.hear("spBv1.0/STATE/h1") == [HostOffline()]
+        assert link.receive("spBv1.0/STATE/h1") == [HostOffline()]
         link.publish([edge.death(T_MS)])
-        first = host.follow("NDEATH")
+        first = host.receive_until("NDEATH")
         link.pump.session.disconnect()
-        link.pump.turn()
+        link.pump.step()
         link.pump.close()
 
         reconnected = Link(port, edge, bd_seq=1)
-        assert reconnected.hear("spBv1.0/STATE/h1") == []  # retained
-        assert edge.waits_for == "primary host h1, which is offline"
+        assert reconnected.receive("spBv1.0/STATE/h1") == []  # retained
+        assert edge.waiting_reason == "primary host h1, which is offline"
         host.state(online=True, timestamp=T_MS + 1)
-        assert reconnected.hear("spBv1.0/STATE/h1") == []
-        reconnected.be_born()
-        second = host.follow("DBIRTH")
+        assert reconnected.receive("spBv1.0/STATE/h1") == []
+        reconnected.publish_births()
+        second = host.receive_until("DBIRTH")
         reconnected.pump.close()
 
     assert host.faults == []
@@ -201,13 +201,13 @@ def test_node_disconnects_and_waits_when_the_primary_host_goes_offline(tmp_path:
 def test_host_detects_a_sequence_gap(tmp_path: Path) -> None:
     """Check that the host used in the tests above can report an error."""
     pump = make_layout("pump", 4)
-    with followed(tmp_path) as (port, host, _codec):
+    with running_host(tmp_path) as (port, host, _codec):
         link = Link(port, node([pump]), bd_seq=3)
-        link.be_born()
+        link.publish_births()
         link.node.device_death("pump", now_ms=T_MS)  # uses a seq but is never sent
-        link.node.device_birth("pump", known, now_ms=T_MS)
+        link.node.device_birth("pump", birth_rows, now_ms=T_MS)
         link.data(pump)
-        link.pump.turn()
-        host.follow("DDATA")
+        link.pump.step()
+        host.receive_until("DDATA")
         link.pump.close()
     assert host.faults == ["gap: 4 after 1"]

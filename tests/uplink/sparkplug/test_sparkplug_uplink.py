@@ -12,11 +12,11 @@ from gateway.uplink.mqtt.wire.packets import (
     Publish,
 )
 from gateway.uplink.mqtt.wire.properties import Properties
-from gateway.uplink.pace import Pace
-from gateway.uplink.sparkplug.uplink import LEAVE_NS, LOOK_EVERY_NS
+from gateway.uplink.rate_limiter import RateLimiter
+from gateway.uplink.sparkplug.uplink import CHECK_INTERVAL_NS, DISCONNECT_TIMEOUT_NS
 from gateway.uplink.sparkplug.wire.payload import decode_payload
 from tests.uplink.mqtt.flow_rig import SECOND_NS
-from tests.uplink.sparkplug.uplink_rig import PUMP, VALVE, Stage, layout, told
+from tests.uplink.sparkplug.uplink_rig import PUMP, VALVE, UplinkRig, layout, summarise
 from tests.virtual_time import run
 
 BIRTHS = ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
@@ -24,20 +24,20 @@ BIRTHS = ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
 
 def test_records_count_as_delivered_when_the_next_ping_is_answered() -> None:
     async def main() -> None:
-        stage = Stage()
+        stage = UplinkRig()
         for seq in range(1, 6):
             stage.outbox.put(seq)
-        assert told(stage.connect()) == [*BIRTHS, "DDATA pump x", "DDATA pump x", "DDATA pump x", "?"]
+        assert summarise(stage.connect()) == [*BIRTHS, "DDATA pump x", "DDATA pump x", "DDATA pump x", "?"]
         assert stage.outbox.is_online
         assert stage.uplink.in_flight == 3
         assert stage.outbox.acknowledged == []
-        assert told(stage.say(Pingresp())) == ["DDATA pump x", "DDATA pump x", "?"]
+        assert summarise(stage.receive(Pingresp())) == ["DDATA pump x", "DDATA pump x", "?"]
         assert stage.outbox.acknowledged == [1, 2, 3]
         stage.outbox.put(6)
-        assert told(stage.send()) == ["DDATA pump x"]  # the pending ping was sent before this record
-        assert told(stage.say(Pingresp())) == ["?"]
+        assert summarise(stage.send()) == ["DDATA pump x"]  # the pending ping was sent before this record
+        assert summarise(stage.receive(Pingresp())) == ["?"]
         assert stage.outbox.acknowledged == [1, 2, 3, 4, 5]
-        assert told(stage.say(Pingresp())) == []
+        assert summarise(stage.receive(Pingresp())) == []
         assert stage.outbox.acknowledged == [1, 2, 3, 4, 5, 6]
         assert stage.uplink.is_idle
 
@@ -46,16 +46,16 @@ def test_records_count_as_delivered_when_the_next_ping_is_answered() -> None:
 
 def test_unconfirmed_records_are_resent_and_bdseq_increments_on_reconnect() -> None:
     async def main() -> None:
-        stage = Stage()
+        stage = UplinkRig()
         stage.outbox.put(1)
         stage.outbox.put(2)
         stage.connect()
         first = stage.connected.will
         stage.lose()
         assert not stage.outbox.is_online
-        assert stage.outbox.again == [1, 2]
+        assert stage.outbox.resent == [1, 2]
         assert stage.uplink.counters.sent_again == 2
-        assert told(stage.connect()) == BIRTHS
+        assert summarise(stage.connect()) == BIRTHS
         wills = [decode_payload(will.payload).metrics[0].long_value for will in (first, stage.connected.will)]
         assert wills == [0, 1]
         assert (first.qos, first.retain) == (1, False)
@@ -67,12 +67,12 @@ def test_records_older_than_the_birth_are_historical_and_newer_ones_are_not() ->
     """This also applies to records from the journal, which may hold the latest change."""
 
     async def main() -> None:
-        stage = Stage(in_flight_max=10)
+        stage = UplinkRig(in_flight_max=10)
         stage.plant.at = (1, 5)
         stage.outbox.put(4, stored=True)
         stage.outbox.put(5)
         stage.outbox.put(6, stored=True)
-        sent = told(stage.connect())
+        sent = summarise(stage.connect())
         assert sent[3:] == ["DDATA pump x old", "DDATA pump x old", "DDATA pump x", "?"]
 
     run(main())
@@ -80,41 +80,41 @@ def test_records_older_than_the_birth_are_historical_and_newer_ones_are_not() ->
 
 def test_values_from_a_devices_own_history_are_historical() -> None:
     async def main() -> None:
-        stage = Stage(in_flight_max=10)
+        stage = UplinkRig(in_flight_max=10)
         stage.connect()
         stage.outbox.put(7, cause=Cause.HISTORY)
         stage.outbox.put(8)
-        assert told(stage.send()) == ["DDATA pump x old", "DDATA pump x", "?"]
+        assert summarise(stage.send()) == ["DDATA pump x old", "DDATA pump x", "?"]
 
     run(main())
 
 
 def test_births_are_republished_after_live_values_overtook_a_backlog() -> None:
     async def main() -> None:
-        stage = Stage(in_flight_max=10)
+        stage = UplinkRig(in_flight_max=10)
         stage.connect()
-        stage.outbox.is_behind = True
+        stage.outbox.has_backlog = True
         stage.outbox.put(7)
-        assert told(stage.send()) == ["DDATA pump x", "?"]
+        assert summarise(stage.send()) == ["DDATA pump x", "?"]
         stage.outbox.put(6, stored=True)
-        assert told(stage.send()) == ["DDATA pump x old"]
-        stage.outbox.is_behind = False
-        assert told(stage.send()) == []
-        assert told(stage.send()) == BIRTHS
-        assert told(stage.send()) == []
+        assert summarise(stage.send()) == ["DDATA pump x old"]
+        stage.outbox.has_backlog = False
+        assert summarise(stage.send()) == []
+        assert summarise(stage.send()) == BIRTHS
+        assert summarise(stage.send()) == []
 
     run(main())
 
 
 def test_oversized_payload_is_split_and_oversized_metric_is_quarantined() -> None:
     async def main() -> None:
-        stage = Stage(in_flight_max=10)
+        stage = UplinkRig(in_flight_max=10)
         stage.connect(Properties(maximum_packet_size=400))
         stage.outbox.put(1, text="y" * 250)
-        assert [summary[:10] for summary in told(stage.send())] == ["DDATA pump", "DDATA pump", "?"]
+        assert [summary[:10] for summary in summarise(stage.send())] == ["DDATA pump", "DDATA pump", "?"]
         stage.outbox.put(2, text="z" * 500)
-        assert told(stage.send()) == []
-        stage.say(Pingresp())
+        assert summarise(stage.send()) == []
+        stage.receive(Pingresp())
         assert stage.outbox.acknowledged == [2, 1]
         assert stage.uplink.counters.quarantined == 2
         assert stage.endpoint.dropped == []
@@ -124,11 +124,11 @@ def test_oversized_payload_is_split_and_oversized_metric_is_quarantined() -> Non
 
 def test_oversized_birth_closes_the_connection_with_a_reason() -> None:
     async def main() -> None:
-        stage = Stage()
+        stage = UplinkRig()
         stage.plant.value = "v" * 300
-        assert told(stage.connect(Properties(maximum_packet_size=400))) == ["NBIRTH"]
-        assert "DBIRTH/n/pump is " in stage.uplink.refusal
-        assert stage.endpoint.dropped == [stage.uplink.refusal]
+        assert summarise(stage.connect(Properties(maximum_packet_size=400))) == ["NBIRTH"]
+        assert "DBIRTH/n/pump is " in stage.uplink.rejection_reason
+        assert stage.endpoint.dropped == [stage.uplink.rejection_reason]
         assert not stage.uplink.is_connected
 
     run(main())
@@ -136,24 +136,24 @@ def test_oversized_birth_closes_the_connection_with_a_reason() -> None:
 
 def test_device_death_and_rebirth_do_not_republish_comm_lost_values() -> None:
     async def main() -> None:
-        stage = Stage(in_flight_max=10)
+        stage = UplinkRig(in_flight_max=10)
         task = asyncio.get_running_loop().create_task(stage.uplink.run())
         await asyncio.sleep(0)
         stage.connect()
         stage.plant.gone.add("pump")
-        await asyncio.sleep(LOOK_EVERY_NS / SECOND_NS)
-        assert told(stage.out()) == ["DDEATH pump"]
+        await asyncio.sleep(CHECK_INTERVAL_NS / SECOND_NS)
+        assert summarise(stage.out()) == ["DDEATH pump"]
         stage.outbox.put(1, quality=BAD | COMM_LOST)  # for example a heartbeat
-        assert told(stage.send()) == []
+        assert summarise(stage.send()) == []
         assert stage.outbox.acknowledged == [1]
         stage.outbox.put(2)
-        assert told(stage.send()) == ["DBIRTH pump", "DDATA pump x", "?"]
+        assert summarise(stage.send()) == ["DBIRTH pump", "DDATA pump x", "?"]
         stage.plant.gone.clear()
-        await asyncio.sleep(LOOK_EVERY_NS / SECOND_NS)
-        assert told(stage.out()) == []
+        await asyncio.sleep(CHECK_INTERVAL_NS / SECOND_NS)
+        assert summarise(stage.out()) == []
         stage.plant.backlog = 5
         await asyncio.sleep(60)
-        assert told(stage.out()) == ["NDATA"]
+        assert summarise(stage.out()) == ["NDATA"]
         task.cancel()
         await asyncio.wait([task])
 
@@ -162,21 +162,24 @@ def test_device_death_and_rebirth_do_not_republish_comm_lost_values() -> None:
 
 def test_node_sends_ndeath_and_disconnects_when_the_primary_host_goes_offline() -> None:
     async def main() -> None:
-        stage = Stage(primary_host="h")
+        stage = UplinkRig(primary_host="h")
         task = asyncio.get_running_loop().create_task(stage.uplink.run())
         await asyncio.sleep(0)
         stage.outbox.put(1)
-        assert told(stage.connect()) == []
+        assert summarise(stage.connect()) == []
         assert not stage.outbox.is_online
-        assert stage.uplink.refusal == "waiting for primary host h, which has not reported that it is online"
+        assert (
+            stage.uplink.rejection_reason
+            == "waiting for primary host h, which has not reported that it is online"
+        )
         online = Publish(topic="spBv1.0/STATE/h", payload=b'{"online":true,"timestamp":1}', qos=0)
-        assert told(stage.say(online)) == [*BIRTHS, "DDATA pump x", "?"]
+        assert summarise(stage.receive(online)) == [*BIRTHS, "DDATA pump x", "?"]
         offline = Publish(topic="spBv1.0/STATE/h", payload=b'{"online":false,"timestamp":1}', qos=0)
-        assert told(stage.say(offline)) == ["NDEATH", "Disconnect"]
-        await asyncio.sleep(LEAVE_NS / SECOND_NS)
+        assert summarise(stage.receive(offline)) == ["NDEATH", "Disconnect"]
+        await asyncio.sleep(DISCONNECT_TIMEOUT_NS / SECOND_NS)
         assert len(stage.endpoint.dropped) == 1
         stage.lose()
-        assert stage.outbox.again == [1]
+        assert stage.outbox.resent == [1]
         assert stage.commands == []
         task.cancel()
         await asyncio.wait([task])
@@ -186,19 +189,19 @@ def test_node_sends_ndeath_and_disconnects_when_the_primary_host_goes_offline() 
 
 def test_births_are_republished_only_if_the_metrics_change() -> None:
     async def main() -> None:
-        stage = Stage()
+        stage = UplinkRig()
         stage.connect()
         stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]  # a stand-in
-        assert told(stage.send()) == []
+        assert summarise(stage.send()) == []
         stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0,)})  # type: ignore[list-item]  # a stand-in
-        assert told(stage.send()) == ["DDEATH valve", "NBIRTH", "DBIRTH pump"]
+        assert summarise(stage.send()) == ["DDEATH valve", "NBIRTH", "DBIRTH pump"]
 
     run(main())
 
 
 def test_message_rate_limit_is_respected() -> None:
     async def main() -> None:
-        stage = Stage(in_flight_max=100, pace=Pace(messages_per_s=10))
+        stage = UplinkRig(in_flight_max=100, pace=RateLimiter(messages_per_s=10))
         task = asyncio.get_running_loop().create_task(stage.uplink.run())
         await asyncio.sleep(1)
         for seq in range(1, 31):
@@ -208,7 +211,9 @@ def test_message_rate_limit_is_respected() -> None:
         for _ in range(6):
             for _ in range(20):
                 await asyncio.sleep(0.05)
-                sent += stage.say(*[Pingresp()] * sum(isinstance(packet, Pingreq) for packet in sent[-9:]))
+                sent += stage.receive(
+                    *[Pingresp()] * sum(isinstance(packet, Pingreq) for packet in sent[-9:])
+                )
             seconds.append(sum(isinstance(packet, Publish) for packet in sent))
             sent.clear()
         assert max(seconds) <= 10
@@ -221,16 +226,16 @@ def test_message_rate_limit_is_respected() -> None:
 
 def test_large_births_yield_to_the_event_loop() -> None:
     async def main() -> None:
-        stage = Stage()
+        stage = UplinkRig()
         stage.plant.value = "v" * 5_000
         many = {layout(f"d{n}"): (0, 1) for n in range(40)}
         stage.uplink.connect_outboxes([[stage.outbox]], many)  # type: ignore[list-item]  # a stand-in
-        stage.uplink._turn.begin()
+        stage.uplink._scheduler.start()
         sent = stage.connect()
         assert len(sent) < 5  # a few seconds' worth on a slow link
         while not stage.uplink.is_connected:
             assert any(isinstance(packet, Pingreq) for packet in sent)
-            sent = stage.say(Pingresp())
+            sent = stage.receive(Pingresp())
             assert len(sent) < 20
             await asyncio.sleep(0.011)
             sent = [*sent, *stage.send()]

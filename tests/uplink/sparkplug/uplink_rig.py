@@ -19,17 +19,17 @@ from gateway.uplink.mqtt.wire.properties import NONE, Properties
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, Version
-from gateway.uplink.pace import Pace
+from gateway.uplink.rate_limiter import RateLimiter
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.uplink import SparkplugUplink
 from gateway.uplink.sparkplug.wire.columns import BirthRow
-from gateway.uplink.sparkplug.wire.node import About, EdgeNode
+from gateway.uplink.sparkplug.wire.node import EdgeNode, NodeMetrics
 from gateway.uplink.sparkplug.wire.payload import decode_payload
 from gateway.uplink.sparkplug.wire.topics import Address
 from tests.uplink.mqtt.flow_rig import FakeClock, FakeEndpoint
-from tests.uplink.mqtt.simulated import Broker, Clock, Line
+from tests.uplink.mqtt.simulated import Broker, Clock, NetworkLink
 from tests.uplink.mqtt.wire.script import packets_in
-from tests.uplink.refused_store import refused_store
+from tests.uplink.rejected_store import rejected_store
 from tests.virtual_time import now_ns
 
 
@@ -52,13 +52,13 @@ class FakePlant:
         self.value = "now"
         self.backlog = 0
 
-    def known(self, layout: Layout) -> Iterable[BirthRow]:
+    def current_values(self, layout: Layout) -> Iterable[BirthRow]:
         return [BirthRow(column, self.value, 0, 1) for column in range(len(layout))]
 
     def position(self) -> tuple[int, int]:
         return self.at
 
-    def is_gone(self, device: str) -> bool:
+    def is_unreachable(self, device: str) -> bool:
         return device in self.gone
 
     def has_responded(self, device: str) -> bool:
@@ -67,7 +67,7 @@ class FakePlant:
     def is_calculated(self, layout: Layout) -> bool:
         return layout in self.calculated
 
-    def about(self) -> About:
+    def node_metrics(self) -> NodeMetrics:
         return {"Gateway/Backlog": self.backlog}
 
 
@@ -77,9 +77,9 @@ class FakeOutbox:
     def __init__(self) -> None:
         self.waiting: deque[tuple[Batch, bool]] = deque()
         self.acknowledged: list[int] = []
-        self.again: list[int] = []
+        self.resent: list[int] = []
         self.is_online = False
-        self.is_behind = False
+        self.has_backlog = False
         self.traffic, self.sent_bytes = ("", 1.0), 0
 
     def put(
@@ -122,11 +122,11 @@ class FakeOutbox:
     def acknowledge(self, entry: Entry) -> None:
         self.acknowledged.append(entry.position[1])
 
-    def send_again(self, entry: Entry) -> None:
-        self.again.append(entry.position[1])
+    def requeue(self, entry: Entry) -> None:
+        self.resent.append(entry.position[1])
 
 
-class Stage:
+class UplinkRig:
     """An uplink and the broker's side of its connection."""
 
     def __init__(
@@ -134,7 +134,7 @@ class Stage:
         *,
         primary_host: str | None = None,
         in_flight_max: int = 3,
-        pace: Pace | None = None,
+        pace: RateLimiter | None = None,
         store: DeadDeviceStore | None = None,
     ) -> None:
         self.endpoint = FakeEndpoint()
@@ -168,7 +168,7 @@ class Stage:
             packets += packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
         return packets
 
-    def say(self, *packets: Packet) -> list[Packet]:
+    def receive(self, *packets: Packet) -> list[Packet]:
         """Feed packets from the broker to the uplink, and return the packets that it sends in response."""
         data = b"".join(encode(packet, Version.V5) for packet in packets)
         events = self.uplink.session.receive(data, now_ns())
@@ -181,10 +181,10 @@ class Stage:
         self.uplink.link_up()
         (self.connected,) = self.out()
         assert isinstance(self.connected, Connect)
-        (subscribe,) = self.say(Connack(session_present=False, reason=0, properties=properties))
+        (subscribe,) = self.receive(Connack(session_present=False, reason=0, properties=properties))
         assert isinstance(subscribe, Subscribe)
         results = (1,) * len(subscribe.subscriptions)
-        return self.say(Suback(packet_id=subscribe.packet_id, reasons=results))
+        return self.receive(Suback(packet_id=subscribe.packet_id, reasons=results))
 
     def send(self) -> list[Packet]:
         """Wake the uplink and return the packets that it sends."""
@@ -196,7 +196,7 @@ class Stage:
         self.uplink.session.lost(now_ns())
 
 
-def told(packets: Iterable[Packet]) -> list[str]:
+def summarise(packets: Iterable[Packet]) -> list[str]:
     """Summarise each packet as text, such as `DDATA pump x`. A ping is `?`."""
     summaries = []
     for packet in packets:
@@ -211,20 +211,20 @@ def told(packets: Iterable[Packet]) -> list[str]:
     return summaries
 
 
-class Silent(Broker):
+class DroppingBroker(Broker):
     """A broker that silently drops topics with a forbidden prefix, and echoes the others if subscribed."""
 
     def __init__(self, *forbidden, delay_s=0.0):
         super().__init__()
         self.forbidden, self.delay_s = forbidden, delay_s
 
-    def is_taken(self, wire, topic, payload):
+    def accepts(self, wire, topic, payload):
         if topic.startswith(self.forbidden):
             return False
         if any(topic.startswith(name.removesuffix("+")) for name in self.subscribes[-1]):
             body = len(topic).to_bytes(2) + topic.encode() + payload
             size = [len(body)] if len(body) < 128 else [len(body) & 127 | 128, len(body) >> 7]
-            wire.answer(bytes([0x30, *size]) + body, self.delay_s)
+            wire.respond(bytes([0x30, *size]) + body, self.delay_s)
         return True
 
 
@@ -232,18 +232,23 @@ PUMP_DATA, VALVE_DATA = "spBv1.0/g/DDATA/n/pump", "spBv1.0/g/DDATA/n/valve"
 
 
 class Journal(FakeOutbox):
-    def send_again(self, entry):
+    def requeue(self, entry):
         self.waiting.append((entry.batch, True))
 
 
 @contextlib.asynccontextmanager
 async def node(path, broker, packet_bytes_max=100_000, **options):
-    async with refused_store(path) as store:
+    async with rejected_store(path) as store:
         backoff, outbox = Backoff(first_s=1, limit_s=60), Journal()
         uplink = SparkplugUplink(
             name="u",
             endpoint=Endpoint(
-                "u", Line(broker), clock=Clock(), open_timeout_s=10, backoff=backoff, back=RestoredWhen.OWNER
+                "u",
+                NetworkLink(broker),
+                clock=Clock(),
+                open_timeout_s=10,
+                backoff=backoff,
+                back=RestoredWhen.OWNER,
             ),
             session=ClientSession(Settings(client_id="n", version=Version.V311, clean_start=True)),
             is_v5=False,
@@ -267,5 +272,5 @@ async def node(path, broker, packet_bytes_max=100_000, **options):
             await asyncio.wait([task])
 
 
-def has(broker, topic, text):
+def has_received(broker, topic, text):
     return any(name == topic and text.encode() in payload for _, name, payload in broker.messages)

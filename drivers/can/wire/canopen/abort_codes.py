@@ -24,7 +24,7 @@ class AbortCode(enum.IntEnum):
 
 ABSENT: Final = frozenset({0x0601_0000, AbortCode.NO_OBJECT, AbortCode.NO_SUBINDEX})
 """The abort codes that mean the node has no such object."""
-UNWRITTEN: Final = frozenset(
+WRITE_REJECTED: Final = frozenset(
     {
         *(0x0504_0001, 0x0504_0005, 0x0601_0000, 0x0601_0001, 0x0601_0002, 0x0602_0000, 0x0604_0041),
         *(0x0604_0042, 0x0604_0043, 0x0607_0010, 0x0607_0012, 0x0607_0013, 0x0609_0011, 0x0609_0030),
@@ -36,7 +36,7 @@ UNWRITTEN: Final = frozenset(
 With other codes, the node may have applied the value before failing.
 """
 
-_WORDS: Final = {
+_DESCRIPTIONS: Final = {
     0x0503_0000: "toggle bit not alternated",
     0x0504_0000: "SDO protocol timed out",
     0x0504_0001: "command specifier not valid or unknown",
@@ -73,4 +73,4 @@ _WORDS: Final = {
 
 def describe_abort(code: int) -> str:
     """Describe an abort code, such as `no such object (0x06020000)`."""
-    return f"{_WORDS.get(code, 'aborted')} (0x{code:08X})"
+    return f"{_DESCRIPTIONS.get(code, 'aborted')} (0x{code:08X})"

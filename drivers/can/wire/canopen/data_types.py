@@ -44,7 +44,7 @@ class DataType(msgspec.Struct, frozen=True):
                 raise ValueError(
                     f"{len(data)} bytes ({data.hex(' ')}) for a {self.name}, which has {self.size}"
                 )
-            return self.of_bits(int.from_bytes(data[: self.size], "little"))
+            return self.from_bits(int.from_bytes(data[: self.size], "little"))
         if self.kind == "string":
             return _text(data)
         if self.kind == "unicode":
@@ -55,7 +55,7 @@ class DataType(msgspec.Struct, frozen=True):
         extra = set(data[self.size :])
         return extra == {0} or (extra == {0xFF} and self.kind == "int" and data[self.size - 1] >= 0x80)
 
-    def of_bits(self, raw: int) -> bool | int | float:
+    def from_bits(self, raw: int) -> bool | int | float:
         """Convert a raw unsigned integer of `bits` bits to a value. Higher bits must be 0."""
         if self.kind == "bool":
             return raw != 0
@@ -71,7 +71,7 @@ class DataType(msgspec.Struct, frozen=True):
     def encode(self, value: object) -> bytes:
         """Encode a value for an SDO. Raises ValueError with a user-facing message if it does not fit."""
         if self.kind == "string" and isinstance(value, str):
-            return _bytes_of(value)
+            return _encode_latin1(value)
         if self.kind == "unicode" and isinstance(value, str):
             return value.encode("utf-16-le")
         if self.kind == "bytes" and isinstance(value, bytes):
@@ -81,7 +81,7 @@ class DataType(msgspec.Struct, frozen=True):
         return self.to_bits(value).to_bytes(self.size, "little")
 
     def to_bits(self, value: float) -> int:
-        """Convert a value to its raw bits, the inverse of `of_bits`.
+        """Convert a value to its raw bits, the inverse of `from_bits`.
 
         Raises ValueError with a user-facing message.
         """
@@ -111,14 +111,14 @@ def _text(data: bytes) -> str:
         return data.decode("latin-1")
 
 
-def _bytes_of(text: str) -> bytes:
+def _encode_latin1(text: str) -> bytes:
     try:
         return text.encode("latin-1")
     except UnicodeEncodeError:
         raise ValueError(f"found {text!r}, expected only Latin-1 characters") from None
 
 
-_WHOLE: Final = (
+_INTEGER_CODES: Final = (
     ("int", {8: 0x02, 16: 0x03, 24: 0x10, 32: 0x04, 40: 0x12, 48: 0x13, 56: 0x14, 64: 0x15}),
     ("uint", {8: 0x05, 16: 0x06, 24: 0x16, 32: 0x07, 40: 0x18, 48: 0x19, 56: 0x1A, 64: 0x1B}),
 )
@@ -129,7 +129,7 @@ DATA_TYPES: Final = {
         DataType("bool", 0x01, "bool", 1),
         *(
             DataType(f"{kind}{bits}", code, kind, bits)  # type: ignore[arg-type] # "int" and "uint" are kinds
-            for kind, codes in _WHOLE
+            for kind, codes in _INTEGER_CODES
             for bits, code in codes.items()
         ),
         DataType("float32", 0x08, "float", 32),

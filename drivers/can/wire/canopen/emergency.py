@@ -96,7 +96,7 @@ def describe_code(code: int) -> str:
     return _CODES.get(code) or _GROUPS.get(group) or _GROUPS.get(group & 0xF0) or "unknown error"
 
 
-def emergency_of(data: bytes) -> EmergencyMessage | None:
+def parse_emergency(data: bytes) -> EmergencyMessage | None:
     """Parse the data of an EMCY frame, or return None if it is too short."""
     if len(data) < 3:  # the standard requires 8, but devices often omit the manufacturer's part
         return None

@@ -10,7 +10,7 @@ NODE_MAX: Final = 127
 NMT: Final = 0x000  # base identifiers; all except NMT have the node ID added
 EMERGENCY: Final = 0x080
 PDO_FIRST: Final = 0x180
-SDO_ANSWER: Final = 0x580
+SDO_RESPONSE: Final = 0x580
 SDO_REQUEST: Final = 0x600
 HEARTBEAT: Final = 0x700
 
@@ -44,7 +44,7 @@ def nmt_data(command: NmtCommand, node: int) -> bytes:
     return bytes((command, node))
 
 
-def state_of(data: bytes) -> State | None:
+def parse_state(data: bytes) -> State | None:
     """Return the state in a heartbeat or node guarding response, or None if the data is invalid."""
     try:
         return State(data[0] & 0x7F) if len(data) == 1 else None
@@ -70,7 +70,7 @@ class HeartbeatConsumer:
         self._floor_ns = self.LEARNING_NS
         self._last_ns: int | None = None
         self._first_ns: int | None = None
-        self._is_alone = False  # the last heartbeat was the first after a loss
+        self._is_first_after_loss = False  # the last heartbeat was the first after a loss
         self._boot_ups = 0  # consecutive boot-up messages
         self._is_guarded = False  # it only responds to node guarding requests and sends no heartbeats
         self.deadline_ns: int | None = None
@@ -88,10 +88,10 @@ class HeartbeatConsumer:
         """Whether the node is known to send heartbeats, rather than having just booted several times."""
         return self._configured_ns is not None or not self._boot_ups
 
-    def begin(self, now_ns: int) -> None:
+    def start(self, now_ns: int) -> None:
         """Reset when the bus comes up. If a time is configured, a heartbeat is expected within it."""
         self.state = self._first_ns = self._last_ns = self._learnt_ns = None
-        self._is_alone = False
+        self._is_first_after_loss = False
         self._boot_ups, self._is_guarded = 0, False
         self.deadline_ns = None if self._configured_ns is None else now_ns + self._configured_ns
 
@@ -110,7 +110,7 @@ class HeartbeatConsumer:
             self._last_ns is not None and not has_restarted and now_ns - self._last_ns <= self.INTERVAL_MAX_NS
         ):
             self._learnt_ns = max(self._learnt_ns or 0, self.INTERVALS * (now_ns - self._last_ns))
-        self._is_alone = self._last_ns is None and self._first_ns is not None
+        self._is_first_after_loss = self._last_ns is None and self._first_ns is not None
         self._first_ns = now_ns if self._first_ns is None else self._first_ns
         self._floor_ns = self.LEARNING_NS if now_ns - self._first_ns < self.LEARNING_NS else 0
         self._last_ns = now_ns
@@ -124,6 +124,6 @@ class HeartbeatConsumer:
             return False
         self.deadline_ns = self.state = None
         # otherwise the node has slowed down, and the next heartbeat gives its interval
-        if not self._is_alone:
+        if not self._is_first_after_loss:
             self._last_ns = None
         return True

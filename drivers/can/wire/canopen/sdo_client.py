@@ -76,13 +76,13 @@ class SdoClient:
 
     def read(self, index: int, subindex: int, now_ns: int) -> None:
         """Start reading an object."""
-        self._begin(_Step.READ, index, subindex, now_ns)
+        self._start_transfer(_Step.READ, index, subindex, now_ns)
         self._outgoing.append(frames.with_index(frames.READ, index, subindex))
 
     def write(self, index: int, subindex: int, value: bytes, now_ns: int) -> None:
         """Start writing an object."""
-        self._begin(_Step.WRITE, index, subindex, now_ns)
-        first = frames.value_begun(frames.WRITE, index, subindex, value)
+        self._start_transfer(_Step.WRITE, index, subindex, now_ns)
+        first = frames.initiate(frames.WRITE, index, subindex, value)
         self._is_all_sent = frames.is_expedited(first[0])
         self._value += value
         self._outgoing.append(first)
@@ -127,14 +127,14 @@ class SdoClient:
         self._last = data
         self._deadline_ns = now_ns + self._timeout_ns
         if self._step is _Step.READ:
-            return self._read_begun(data)
+            return self._on_read_response(data)
         if self._step is _Step.READ_SEGMENT:
-            return self._segment_read(data)
-        return self._write_taken(data[0])
+            return self._on_read_segment(data)
+        return self._on_write_response(data[0])
 
     # Helpers
 
-    def _begin(self, step: _Step, index: int, subindex: int, now_ns: int) -> None:
+    def _start_transfer(self, step: _Step, index: int, subindex: int, now_ns: int) -> None:
         if self._step is not _Step.IDLE:
             raise LocalProtocolError("an SDO transfer is already in progress")
         self._step, self._index, self._subindex = step, index, subindex
@@ -164,28 +164,28 @@ class SdoClient:
         self._outgoing.append(frames.abort(self._index, self._subindex, code))
         return self._end(abort=code)
 
-    def _read_begun(self, data: bytes) -> SdoResult | None:
-        if data[0] & frames.SPECIFIER != frames.READ_BEGUN:
+    def _on_read_response(self, data: bytes) -> SdoResult | None:
+        if data[0] & frames.SPECIFIER != frames.READ_RESPONSE:
             return self._abort(AbortCode.COMMAND)
         if frames.is_expedited(data[0]):
-            value = frames.expedited(data)
+            value = frames.expedited_value(data)
             if value is None:
                 return self._abort(AbortCode.LENGTH)
             self._value += value
             return self._end(has_size=bool(data[0] & 1))
-        self._size = frames.size_of(data)
+        self._size = frames.indicated_size(data)
         if self._size is not None and self._size > frames.VALUE_BYTES_MAX:
             return self._abort(AbortCode.MEMORY)
         self._step = _Step.READ_SEGMENT
         self._outgoing.append(frames.without_index(frames.READ_SEGMENT))
         return None
 
-    def _segment_read(self, data: bytes) -> SdoResult | None:
-        if data[0] & frames.SPECIFIER != frames.SEGMENT_OF_VALUE:
+    def _on_read_segment(self, data: bytes) -> SdoResult | None:
+        if data[0] & frames.SPECIFIER != frames.READ_SEGMENT_RESPONSE:
             return self._abort(AbortCode.COMMAND)
         if data[0] & frames.TOGGLE != self._toggle:
             return self._abort(AbortCode.TOGGLE)
-        part = frames.part_of(data)
+        part = frames.segment_data(data)
         if part is None:
             return self._abort(AbortCode.LENGTH)
         self._value += part
@@ -199,9 +199,11 @@ class SdoClient:
         self._outgoing.append(frames.without_index(frames.READ_SEGMENT | self._toggle))
         return None
 
-    def _write_taken(self, command: int) -> SdoResult | None:
+    def _on_write_response(self, command: int) -> SdoResult | None:
         is_first = self._step is _Step.WRITE
-        if command & frames.SPECIFIER != (frames.WRITE_TAKEN if is_first else frames.SEGMENT_TAKEN):
+        if command & frames.SPECIFIER != (
+            frames.WRITE_RESPONSE if is_first else frames.WRITE_SEGMENT_RESPONSE
+        ):
             return self._abort(AbortCode.COMMAND)
         if not is_first:
             if command & frames.TOGGLE != self._toggle:

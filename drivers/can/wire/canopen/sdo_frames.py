@@ -19,10 +19,10 @@ READ: Final = 0x40
 WRITE_SEGMENT: Final = 0x00
 READ_SEGMENT: Final = 0x60
 
-WRITE_TAKEN: Final = 0x60  # responses
-READ_BEGUN: Final = 0x40
-SEGMENT_TAKEN: Final = 0x20
-SEGMENT_OF_VALUE: Final = 0x00
+WRITE_RESPONSE: Final = 0x60  # responses
+READ_RESPONSE: Final = 0x40
+WRITE_SEGMENT_RESPONSE: Final = 0x20
+READ_SEGMENT_RESPONSE: Final = 0x00
 
 
 def with_index(command: int, index: int, subindex: int, data: bytes = b"") -> bytes:
@@ -40,7 +40,7 @@ def abort(index: int, subindex: int, code: int) -> bytes:
     return with_index(ABORT, index, subindex, code.to_bytes(4, "little"))
 
 
-def value_begun(command: int, index: int, subindex: int, value: bytes) -> bytes:
+def initiate(command: int, index: int, subindex: int, value: bytes) -> bytes:
     """Build the initiate frame for a value: expedited if it has 1 to 4 bytes, otherwise with its size."""
     if 0 < len(value) <= 4:
         return with_index(command | (4 - len(value)) << 2 | 3, index, subindex, value)
@@ -53,13 +53,13 @@ def segment(part: bytes, *, toggle: int, is_last: bool) -> bytes:
     return bytes((command,)) + part.ljust(SEGMENT_BYTES, b"\0")
 
 
-def part_of(data: bytes) -> bytes | None:
+def segment_data(data: bytes) -> bytes | None:
     """Return the value bytes in a segment, or None if the frame is too short."""
     size = SEGMENT_BYTES - (data[0] >> 1 & 7)
     return data[1 : 1 + size] if len(data) > size else None
 
 
-def expedited(data: bytes) -> bytes | None:
+def expedited_value(data: bytes) -> bytes | None:
     """Return the value in an expedited frame, or None if the frame is too short."""
     size = 4 - (data[0] >> 2 & 3) if data[0] & 1 else len(data) - 4
     return data[4 : 4 + size] if len(data) >= 4 + size else None
@@ -70,6 +70,6 @@ def is_expedited(command: int) -> bool:
     return bool(command & 2)
 
 
-def size_of(data: bytes) -> int | None:
+def indicated_size(data: bytes) -> int | None:
     """Return the size indicated in the initiate frame of a segmented transfer, or None if there is none."""
     return int.from_bytes(data[4:8], "little") if data[0] & 1 else None

@@ -106,12 +106,12 @@ def parse(data: bytes, *, is_extended: bool) -> Control | None:
     if is_extended:
         return Control(kind=kind, pgn=pgn, size=int.from_bytes(data[1:5], "little"), packets=_FILL)
     size = int.from_bytes(data[1:3], "little")
-    if data[3] != packets_of(size) or size > MESSAGE_BYTES_MAX:
+    if data[3] != packet_count(size) or size > MESSAGE_BYTES_MAX:
         return None
     return Control(kind=kind, pgn=pgn, size=size, packets=data[4] or _FILL)
 
 
-def packets_of(size: int) -> int:
+def packet_count(size: int) -> int:
     """Return the number of packets needed for a message of `size` bytes."""
     return -(-size // PACKET_BYTES)
 
@@ -130,7 +130,7 @@ def encode(control: Control, *, is_extended: bool) -> bytes:
         middle = control.size.to_bytes(4, "little")
     else:
         most = control.packets if control.kind is Kind.REQUEST_TO_SEND else _FILL
-        middle = control.size.to_bytes(2, "little") + bytes((packets_of(control.size), most))
+        middle = control.size.to_bytes(2, "little") + bytes((packet_count(control.size), most))
     return bytes((code,)) + middle + pgn_bytes(control.pgn)
 
 

@@ -22,7 +22,7 @@ from drivers.can.wire.j1939.control import (
     Kind,
     Reason,
     encode,
-    packets_of,
+    packet_count,
 )
 from drivers.can.wire.j1939.identifier import (
     ADDRESS_MAX,
@@ -45,7 +45,7 @@ LONG_MESSAGE_BYTES_MAX: Final = 64 * 1024
 """The maximum size of a message received by ETP."""
 WINDOW: Final = 16
 """The maximum number of packets granted in one clear-to-send."""
-_REPEATS_MAX: Final = 2
+_RETRIES_MAX: Final = 2
 _BYTES_MIN: Final = 9
 
 
@@ -95,7 +95,7 @@ class Receiver:
         return len(self._receptions)
 
     @property
-    def most(self) -> int:
+    def capacity(self) -> int:
         """The maximum number of concurrent receptions."""
         return ADDRESS_MAX + 1 + CONNECTIONS_MAX
 
@@ -103,7 +103,7 @@ class Receiver:
         """Return the number of bytes buffered for incomplete messages."""
         return sum(len(reception.data) for reception in self._receptions.values())
 
-    def announced(
+    def on_announcement(
         self, control: Control, source: int, destination: int, now_ns: int, *, is_extended: bool = False
     ) -> None:
         """Handle a broadcast announcement (BAM) or a request-to-send."""
@@ -118,11 +118,11 @@ class Receiver:
             if existing.pgn == control.pgn and existing.next == 1 and now_ns - existing.began_ns < TR_NS:
                 return  # duplicate frame
             self._end(key, is_complete=False)
-        rejection = self._refusal(control, destination, is_extended=is_extended)
+        rejection = self._rejection_reason(control, destination, is_extended=is_extended)
         if rejection is not None:
             self.counts.refused += 1
             if is_to_us:
-                self._answer(
+                self._send_control(
                     source,
                     Control(kind=Kind.ABORT, pgn=control.pgn, reason=rejection),
                     is_extended=is_extended,
@@ -140,7 +140,7 @@ class Receiver:
         self._receptions[key] = reception
         self._wake(reception.deadline_ns)
         if is_to_us:
-            self._ask(reception, source, now_ns, is_extended=is_extended)
+            self._send_clear_to_send(reception, source, now_ns, is_extended=is_extended)
 
     def offset(self, control: Control, source: int, destination: int, now_ns: int) -> None:
         """Handle an ETP data packet offset, which gives the number of packets before the following ones."""
@@ -149,10 +149,10 @@ class Receiver:
         if reception is None or control.pgn != reception.pgn:
             return
         if reception.is_to_us and control.first != reception.next - 1:
-            self._give_up(key, reception, Reason.BAD_OFFSET)
+            self._abort(key, reception, Reason.BAD_OFFSET)
             return
         if now_ns >= reception.began_ns + TRANSFER_NS_MAX + transfer_ns(reception.size):
-            self._give_up(key, reception, Reason.TIMEOUT)
+            self._abort(key, reception, Reason.TIMEOUT)
             return
         reception.offset = control.first
         reception.deadline_ns = now_ns + T1_NS
@@ -170,7 +170,7 @@ class Receiver:
         if number < reception.next:
             return None  # duplicate frame
         if number > reception.next or len(data) <= missing:
-            self._missed(key, reception, number, now_ns)
+            self._on_missing_packet(key, reception, number, now_ns)
             return None
         reception.data += data[1 : 1 + missing]
         reception.next += 1
@@ -179,13 +179,13 @@ class Receiver:
             self._end(key, is_complete=True)
             if reception.is_to_us:
                 done = Control(kind=Kind.END_OF_MESSAGE, pgn=reception.pgn, size=reception.size)
-                self._answer(source, done, is_extended=is_extended)
+                self._send_control(source, done, is_extended=is_extended)
             return Message(reception.pgn, source, destination, bytes(reception.data), received_ns)
         if reception.is_to_us and reception.next > reception.end:
-            self._ask(reception, source, now_ns, is_extended=is_extended)
+            self._send_clear_to_send(reception, source, now_ns, is_extended=is_extended)
         return None
 
-    def aborted(self, pgn: int, source: int, destination: int, *, is_extended: bool) -> None:
+    def on_abort(self, pgn: int, source: int, destination: int, *, is_extended: bool) -> None:
         """Drop a transfer that either end has aborted."""
         for key in ((source, destination, is_extended), (destination, source, is_extended)):
             reception = self._receptions.get(key)
@@ -196,7 +196,7 @@ class Receiver:
         """Drop the transfers whose next packet has timed out."""
         for key, reception in [*self._receptions.items()]:
             if now_ns >= reception.deadline_ns:
-                self._give_up(key, reception, Reason.TIMEOUT)
+                self._abort(key, reception, Reason.TIMEOUT)
         self.wake_ns = min((pending.deadline_ns for pending in self._receptions.values()), default=None)
 
     def clear(self) -> None:
@@ -205,7 +205,7 @@ class Receiver:
         self._receptions.clear()
         self.wake_ns = None
 
-    def _refusal(self, control: Control, destination: int, *, is_extended: bool) -> Reason | None:
+    def _rejection_reason(self, control: Control, destination: int, *, is_extended: bool) -> Reason | None:
         if control.size < _BYTES_MIN:
             return Reason.OTHER
         if control.size > (LONG_MESSAGE_BYTES_MAX if is_extended else MESSAGE_BYTES_MAX):
@@ -218,29 +218,33 @@ class Receiver:
             return Reason.BUSY
         return None
 
-    def _missed(self, key: tuple[int, int, bool], reception: _Reception, number: int, now_ns: int) -> None:
+    def _on_missing_packet(
+        self, key: tuple[int, int, bool], reception: _Reception, number: int, now_ns: int
+    ) -> None:
         source, destination, is_extended = key
         if destination == GLOBAL:
             self._end(key, is_complete=False)
         elif reception.is_to_us and number >= reception.end:  # an earlier request would disturb the sender
             reception.repeats += 1
-            if reception.repeats > _REPEATS_MAX:
-                self._give_up(key, reception, Reason.RETRANSMISSIONS)
+            if reception.repeats > _RETRIES_MAX:
+                self._abort(key, reception, Reason.RETRANSMISSIONS)
             else:
-                self._ask(reception, source, now_ns, is_extended=is_extended)
+                self._send_clear_to_send(reception, source, now_ns, is_extended=is_extended)
 
-    def _ask(self, reception: _Reception, source: int, now_ns: int, *, is_extended: bool) -> None:
-        left = packets_of(reception.size) - reception.next + 1
+    def _send_clear_to_send(
+        self, reception: _Reception, source: int, now_ns: int, *, is_extended: bool
+    ) -> None:
+        left = packet_count(reception.size) - reception.next + 1
         packets = min(left, reception.most, WINDOW)
         reception.end = reception.next + packets - 1
         reception.deadline_ns = now_ns + T2_NS
         clear = Control(kind=Kind.CLEAR_TO_SEND, pgn=reception.pgn, packets=packets, first=reception.next)
-        self._answer(source, clear, is_extended=is_extended)
+        self._send_control(source, clear, is_extended=is_extended)
 
-    def _give_up(self, key: tuple[int, int, bool], reception: _Reception, reason: Reason) -> None:
+    def _abort(self, key: tuple[int, int, bool], reception: _Reception, reason: Reason) -> None:
         self._end(key, is_complete=False)
         if reception.is_to_us:
-            self._answer(
+            self._send_control(
                 key[0], Control(kind=Kind.ABORT, pgn=reception.pgn, reason=reason), is_extended=key[2]
             )
 
@@ -251,7 +255,7 @@ class Receiver:
         else:
             self.counts.incomplete += 1
 
-    def _answer(self, destination: int, control: Control, *, is_extended: bool) -> None:
+    def _send_control(self, destination: int, control: Control, *, is_extended: bool) -> None:
         if self.address is None:
             return
         pgn = EXTENDED_CONTROL if is_extended else TRANSPORT_CONTROL

@@ -20,7 +20,7 @@ from drivers.can.wire.j1939.control import (
     Kind,
     Reason,
     encode,
-    packets_of,
+    packet_count,
     reason_text,
 )
 from drivers.can.wire.j1939.identifier import (
@@ -39,7 +39,7 @@ WAITING_MAX: Final = 64
 LONG_MESSAGE_BYTES_MAX: Final = ((1 << 24) - 1) * PACKET_BYTES
 WINDOW: Final = 16
 """The maximum number of packets that a receiver may request at once."""
-_DOUBT_NS: Final = 100_000_000
+_DUPLICATE_WAIT_NS: Final = 100_000_000
 """A clear-to-send repeated within this time may be a duplicate frame, so it is served only if nothing else
 follows.
 """
@@ -128,7 +128,7 @@ class Sender:
         if destination in self._active:
             self._waiting.append(message)
         else:
-            self._begin(message, now_ns)
+            self._start_transfer(message, now_ns)
         return self._number, []
 
     def withdraw(self, number: int) -> bool:
@@ -145,9 +145,9 @@ class Sender:
             self.unexpected += control.kind is not Kind.ABORT
             return []
         if control.kind is Kind.CLEAR_TO_SEND:
-            return self._cleared(message, control, now_ns)
+            return self._on_clear_to_send(message, control, now_ns)
         if control.kind is Kind.END_OF_MESSAGE:
-            if message.sent < packets_of(len(message.data)):
+            if message.sent < packet_count(len(message.data)):
                 return self._abort(message, Reason.OTHER, "acknowledged an incomplete message", now_ns)
             return self._end(message, Sent(message.number, is_confirmed=True), now_ns)
         if control.kind is Kind.ABORT:
@@ -166,12 +166,12 @@ class Sender:
             if now_ns < message.deadline_ns:
                 continue
             if message.state is _State.BROADCASTING:
-                self._packet(message, message.sent + 1)
+                self._send_packet(message, message.sent + 1)
                 message.deadline_ns = now_ns + BROADCAST_GAP_NS
-                if message.sent == packets_of(len(message.data)):
+                if message.sent == packet_count(len(message.data)):
                     outcomes += self._end(message, Sent(message.number, is_confirmed=False), now_ns)
             elif message.again:
-                self._packets(message, message.first, message.again, now_ns)
+                self._send_packets(message, message.first, message.again, now_ns)
             else:
                 outcomes += self._abort(message, Reason.TIMEOUT, "did not respond", now_ns)
         return outcomes
@@ -183,7 +183,7 @@ class Sender:
         self._waiting.clear()
         return [NotSent(message.number, reason) for message in messages]
 
-    def _begin(self, message: _Transmission, now_ns: int) -> None:
+    def _start_transfer(self, message: _Transmission, now_ns: int) -> None:
         self._active[message.destination] = message
         if message.destination == GLOBAL:
             message.state, message.deadline_ns = _State.BROADCASTING, now_ns + BROADCAST_GAP_NS
@@ -192,12 +192,14 @@ class Sender:
             message.deadline_ns = now_ns + T3_NS
             message.limit_ns = now_ns + TRANSFER_NS_MAX + transfer_ns(len(message.data))
             kind = Kind.REQUEST_TO_SEND
-        self._say(message, Control(kind=kind, pgn=message.pgn, size=len(message.data), packets=WINDOW))
+        self._send_control(
+            message, Control(kind=kind, pgn=message.pgn, size=len(message.data), packets=WINDOW)
+        )
 
-    def _cleared(self, message: _Transmission, control: Control, now_ns: int) -> list[Outcome]:
+    def _on_clear_to_send(self, message: _Transmission, control: Control, now_ns: int) -> list[Outcome]:
         if message.destination != GLOBAL and now_ns >= message.limit_ns:
             return self._abort(message, Reason.TIMEOUT, "did not accept the complete message in time", now_ns)
-        packets = min(control.packets, WINDOW, packets_of(len(message.data)) - control.first + 1)
+        packets = min(control.packets, WINDOW, packet_count(len(message.data)) - control.first + 1)
         if control.packets == 0:
             message.state, message.deadline_ns, message.again = _State.HELD, now_ns + T4_NS, 0
         elif control.first < 1 or packets < 1 or control.first > message.sent + 1:
@@ -205,25 +207,25 @@ class Sender:
         elif (
             message.state is _State.ANSWER_DUE
             and control.first == message.first
-            and now_ns < message.cleared_ns + _DOUBT_NS
+            and now_ns < message.cleared_ns + _DUPLICATE_WAIT_NS
         ):
             # Some adapters deliver the frame twice, but a receiver that lost packets sends the same request.
             # Wait to see what follows.
-            message.again, message.deadline_ns = packets, now_ns + _DOUBT_NS
+            message.again, message.deadline_ns = packets, now_ns + _DUPLICATE_WAIT_NS
         else:
-            self._packets(message, control.first, packets, now_ns)
+            self._send_packets(message, control.first, packets, now_ns)
         return []
 
-    def _packets(self, message: _Transmission, first: int, packets: int, now_ns: int) -> None:
+    def _send_packets(self, message: _Transmission, first: int, packets: int, now_ns: int) -> None:
         if message.is_extended:
             offset = Control(kind=Kind.PACKET_OFFSET, pgn=message.pgn, packets=packets, first=first - 1)
-            self._say(message, offset)
+            self._send_control(message, offset)
         for number in range(first, first + packets):
-            self._packet(message, number, offset=first - 1 if message.is_extended else 0)
+            self._send_packet(message, number, offset=first - 1 if message.is_extended else 0)
         message.state, message.first, message.cleared_ns = _State.ANSWER_DUE, first, now_ns
         message.again, message.deadline_ns = 0, now_ns + T3_NS
 
-    def _packet(self, message: _Transmission, number: int, *, offset: int = 0) -> None:
+    def _send_packet(self, message: _Transmission, number: int, *, offset: int = 0) -> None:
         start = (number - 1) * PACKET_BYTES
         data = message.data[start : start + PACKET_BYTES].ljust(PACKET_BYTES, b"\xff")
         self._put(
@@ -233,7 +235,7 @@ class Sender:
         )
         message.sent = max(message.sent, number)
 
-    def _say(self, message: _Transmission, control: Control) -> None:
+    def _send_control(self, message: _Transmission, control: Control) -> None:
         pgn = EXTENDED_CONTROL if message.is_extended else TRANSPORT_CONTROL
         self._put(message, pgn, encode(control, is_extended=message.is_extended))
 
@@ -243,7 +245,7 @@ class Sender:
             self._outbox.append((identifier, data, 0))
 
     def _abort(self, message: _Transmission, reason: Reason, description: str, now_ns: int) -> list[Outcome]:
-        self._say(message, Control(kind=Kind.ABORT, pgn=message.pgn, reason=reason))
+        self._send_control(message, Control(kind=Kind.ABORT, pgn=message.pgn, reason=reason))
         return self._end(message, NotSent(message.number, f"the device {description}"), now_ns)
 
     def _end(self, message: _Transmission, outcome: Outcome, now_ns: int) -> list[Outcome]:
@@ -251,6 +253,6 @@ class Sender:
         for following in self._waiting:
             if following.destination == message.destination:
                 self._waiting.remove(following)
-                self._begin(following, now_ns)
+                self._start_transfer(following, now_ns)
                 break
         return [outcome]

@@ -58,12 +58,12 @@ class Transport:
         if control is None:
             return []
         if control.kind in (Kind.BROADCAST, Kind.REQUEST_TO_SEND):
-            self.receiver.announced(control, source, destination, now_ns, is_extended=is_extended)
+            self.receiver.on_announcement(control, source, destination, now_ns, is_extended=is_extended)
         elif control.kind is Kind.PACKET_OFFSET:
             self.receiver.offset(control, source, destination, now_ns)
         else:
             if control.kind is Kind.ABORT:
-                self.receiver.aborted(control.pgn, source, destination, is_extended=is_extended)
+                self.receiver.on_abort(control.pgn, source, destination, is_extended=is_extended)
             if destination == self.sender.address:
                 return [*self.sender.control(control, source, now_ns, is_extended=is_extended)]
         return []

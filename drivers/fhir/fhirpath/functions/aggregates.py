@@ -10,14 +10,14 @@ from typing import Any, Final
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import compare
-from drivers.fhir.fhirpath.errors import Undecidable
+from drivers.fhir.fhirpath.errors import UndecidableError
 from drivers.fhir.fhirpath.model import system_value
 from drivers.fhir.fhirpath.operators import add, divide
 
 
 def _aggregate(call: Invocation) -> Compiled:
     run, step, spread = call.source.run, call.on_items(0).run, call.spread()
-    start = call.outside(1).run if len(call.arguments) > 1 else None
+    start = call.at_call_site(1).run if len(call.arguments) > 1 else None
 
     def aggregate(this: Items, context: Context) -> Items:
         outer = context.total
@@ -33,7 +33,7 @@ def _aggregate(call: Invocation) -> Compiled:
     return Compiled(aggregate)
 
 
-def _of_all(calculate: Callable[[list[Any]], Any]) -> Function:
+def _aggregate_function(calculate: Callable[[list[Any]], Any]) -> Function:
     def build(call: Invocation) -> Compiled:
         run = call.source.run
 
@@ -51,7 +51,7 @@ def _extreme(sign: int) -> Callable[[list[Any]], Any]:
     def choose(best: Any, item: Any) -> Any:
         order = compare(item, best)
         if order is None:
-            raise Undecidable("the order of these values is indeterminate")
+            raise UndecidableError("the order of these values is indeterminate")
         return item if order == sign else best
 
     return lambda items: reduce(choose, items)
@@ -63,8 +63,8 @@ def _average(items: list[Any]) -> Any:
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
     "aggregate": Function(_aggregate, 1, 2, is_iterating=True),
-    "sum": _of_all(lambda items: reduce(add, items)),
-    "min": _of_all(_extreme(-1)),
-    "max": _of_all(_extreme(1)),
-    "avg": _of_all(_average),
+    "sum": _aggregate_function(lambda items: reduce(add, items)),
+    "min": _aggregate_function(_extreme(-1)),
+    "max": _aggregate_function(_extreme(1)),
+    "avg": _aggregate_function(_average),
 }

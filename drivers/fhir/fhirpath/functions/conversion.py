@@ -7,10 +7,18 @@ from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, of_truth, single, truth_of
+from drivers.fhir.fhirpath.closures import (
+    Compiled,
+    Function,
+    Invocation,
+    Items,
+    as_predicate,
+    of_truth,
+    single,
+)
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import is_number
-from drivers.fhir.fhirpath.functions.strings import function
+from drivers.fhir.fhirpath.functions.strings import scalar_function
 from drivers.fhir.fhirpath.model import TypedValue
 from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, Quantity, in_unit
 from drivers.fhir.fhirpath.temporal import Temporal
@@ -91,7 +99,7 @@ def _iif(call: Invocation) -> Compiled:
     Its arguments are evaluated on the input, and only the selected branch is evaluated.
     """
     condition, *branches = (call.on_items(number) for number in range(len(call.arguments)))
-    is_true, run = truth_of(condition), call.source.run
+    is_true, run = as_predicate(condition), call.source.run
 
     def iif(this: Items, context: Context) -> Items:
         items = run(this, context)
@@ -107,7 +115,7 @@ def _iif(call: Invocation) -> Compiled:
 def _can_convert(convert: Callable[..., Any]) -> Function:
     def build(call: Invocation) -> Compiled:
         run = call.source.run
-        arguments = [call.outside(number).run for number in range(len(call.arguments))]
+        arguments = [call.at_call_site(number).run for number in range(len(call.arguments))]
 
         def can_convert(this: Items, context: Context) -> bool | None:
             value = single(run(this, context))
@@ -133,7 +141,7 @@ _CONVERSIONS: Final[Mapping[str, Callable[..., Any]]] = {
 FUNCTIONS: Final[Mapping[str, Function]] = {
     "iif": Function(_iif, 2, 3, is_iterating=True),
     **{
-        f"to{name}": function(convert, 0, name == "Quantity", wants=object)
+        f"to{name}": scalar_function(convert, 0, name == "Quantity", wants=object)
         for name, convert in _CONVERSIONS.items()
     },
     **{f"convertsTo{name}": _can_convert(convert) for name, convert in _CONVERSIONS.items()},

@@ -5,27 +5,27 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, of_truth, truth_of
+from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, as_predicate, of_truth
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import equality_key
-from drivers.fhir.fhirpath.errors import EvaluationError, Undecidable
+from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
 from drivers.fhir.fhirpath.model import system_value
-from drivers.fhir.fhirpath.operators import negated
+from drivers.fhir.fhirpath.operators import compile_not
 
 
 def _exists(call: Invocation) -> Compiled:
     run = call.source.run
     if not call.arguments:
         return of_truth(lambda this, context: bool(run(this, context)))
-    matches, spread = truth_of(call.on_items(0)), call.spread()
+    matches, spread = as_predicate(call.on_items(0)), call.spread()
 
     def exists(this: Items, context: Context) -> bool:
-        undecidable: Undecidable | None = None
+        undecidable: UndecidableError | None = None
         for item in spread(run(this, context)):
             try:
                 if matches(item, context):
                     return True
-            except Undecidable as reason:
+            except UndecidableError as reason:
                 undecidable = reason
         if undecidable is not None:
             raise undecidable
@@ -40,19 +40,19 @@ def _empty(call: Invocation) -> Compiled:
 
 
 def _not(call: Invocation) -> Compiled:
-    return of_truth(negated(truth_of(call.source)))
+    return of_truth(compile_not(as_predicate(call.source)))
 
 
 def _all(call: Invocation) -> Compiled:
-    run, matches, spread = call.source.run, truth_of(call.on_items(0)), call.spread()
+    run, matches, spread = call.source.run, as_predicate(call.on_items(0)), call.spread()
 
     def every(this: Items, context: Context) -> bool:
-        undecidable: Undecidable | None = None
+        undecidable: UndecidableError | None = None
         for item in spread(run(this, context)):
             try:
                 if not matches(item, context):
                     return False
-            except Undecidable as reason:
+            except UndecidableError as reason:
                 undecidable = reason
         if undecidable is not None:
             raise undecidable
@@ -101,7 +101,7 @@ def _is_distinct(call: Invocation) -> Compiled:
 
 def _subset(*, is_superset: bool) -> Function:
     def build(call: Invocation) -> Compiled:
-        run, other = call.source.run, call.outside(0).run
+        run, other = call.source.run, call.at_call_site(0).run
 
         def contained(this: Items, context: Context) -> bool:
             keys, other_keys = (

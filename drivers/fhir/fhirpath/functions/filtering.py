@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, truth_of
+from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, as_predicate
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.equality import equality_key
 from drivers.fhir.fhirpath.errors import ExpressionError
@@ -18,7 +18,7 @@ from drivers.fhir.fhirpath.syntax import Literal
 
 
 def _where(call: Invocation) -> Compiled:
-    run, matches, spread = call.source.run, truth_of(call.on_items(0)), call.spread()
+    run, matches, spread = call.source.run, as_predicate(call.on_items(0)), call.spread()
 
     def where(this: Items, context: Context) -> Items:
         return [item[0] for item in spread(run(this, context)) if matches(item, context)]
@@ -63,7 +63,7 @@ def _repeat(*, is_distinct: bool) -> Function:
 
 def _extension(call: Invocation) -> Compiled:
     """Compile `extension('http://…')`, which is short for `extension.where(url = 'http://…')`."""
-    run, run_url, types = call.source.run, call.outside(0).run, call.types
+    run, run_url, types = call.source.run, call.at_call_site(0).run, call.types
 
     def extension(this: Items, context: Context) -> Items:
         urls = run_url(this, context)
@@ -75,7 +75,7 @@ def _extension(call: Invocation) -> Compiled:
                 add_named(types, extensions, item, "extension")
         return [candidate for candidate in extensions if candidate.value.get("url") == urls[0]]
 
-    kind = call.types.named("Extension")
+    kind = call.types.find_by_name("Extension")
     return Compiled(extension, None if kind is None else frozenset({kind}))
 
 

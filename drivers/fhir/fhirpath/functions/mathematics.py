@@ -10,13 +10,13 @@ from typing import Any, Final
 from drivers.fhir.fhirpath.closures import Function
 from drivers.fhir.fhirpath.equality import is_number
 from drivers.fhir.fhirpath.errors import EvaluationError
-from drivers.fhir.fhirpath.functions.strings import function
+from drivers.fhir.fhirpath.functions.strings import scalar_function
 from drivers.fhir.fhirpath.quantity import Quantity
 
 DIGITS_MAX: Final = 28
 
 
-def _of_number(calculate: Callable[..., Any], least: int = 0, most: int = 0) -> Function:
+def _numeric_function(calculate: Callable[..., Any], least: int = 0, most: int = 0) -> Function:
     """Build a function of an Integer or Decimal. An undefined or non-finite result becomes `{}`."""
 
     def calculated(value: Any, *arguments: Any) -> Any:
@@ -28,7 +28,7 @@ def _of_number(calculate: Callable[..., Any], least: int = 0, most: int = 0) -> 
             return None
         return None if isinstance(result, Decimal) and not result.is_finite() else result
 
-    return function(calculated, least, most, wants=object)
+    return scalar_function(calculated, least, most, wants=object)
 
 
 def _abs(value: Any) -> Any:
@@ -53,14 +53,14 @@ def _round(value: Any, digits: int = 0) -> Any:
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
-    "abs": function(_abs, wants=object),
-    "ceiling": _of_number(math.ceil),
-    "floor": _of_number(math.floor),
-    "truncate": _of_number(math.trunc),
-    "round": _of_number(_round, 0, 1),
-    "exp": _of_number(lambda value: Decimal(value).exp()),
-    "ln": _of_number(lambda value: Decimal(value).ln()),
-    "log": _of_number(lambda value, base: Decimal(value).ln() / Decimal(base).ln(), 1, 1),
-    "power": _of_number(_power, 1, 1),
-    "sqrt": _of_number(lambda value: Decimal(value).sqrt()),
+    "abs": scalar_function(_abs, wants=object),
+    "ceiling": _numeric_function(math.ceil),
+    "floor": _numeric_function(math.floor),
+    "truncate": _numeric_function(math.trunc),
+    "round": _numeric_function(_round, 0, 1),
+    "exp": _numeric_function(lambda value: Decimal(value).exp()),
+    "ln": _numeric_function(lambda value: Decimal(value).ln()),
+    "log": _numeric_function(lambda value, base: Decimal(value).ln() / Decimal(base).ln(), 1, 1),
+    "power": _numeric_function(_power, 1, 1),
+    "sqrt": _numeric_function(lambda value: Decimal(value).sqrt()),
 }

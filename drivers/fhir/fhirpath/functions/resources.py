@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items, of_truth, single
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import EvaluationError, Undecidable
+from drivers.fhir.fhirpath.errors import EvaluationError, UndecidableError
 from drivers.fhir.fhirpath.model import TypedValue, system_value
 from drivers.fhir.fhirpath.narrative import is_narrative
 from drivers.fhir.fhirpath.navigation import children, descendants
@@ -60,7 +60,7 @@ def _resolve(call: Invocation) -> Compiled:
         for item in run(this, context):
             value = item.value if type(item) is TypedValue else item
             reference = value.get("reference") if isinstance(value, dict) else value
-            resource = _resolved(reference, context) if isinstance(reference, str) else None
+            resource = _resolve_reference(reference, context) if isinstance(reference, str) else None
             if resource is not None:
                 targets.append(TypedValue(types.actual(any_resource, resource), resource))
         return targets
@@ -68,7 +68,7 @@ def _resolve(call: Invocation) -> Compiled:
     return Compiled(resolve)
 
 
-def _resolved(reference: str, context: Context) -> Mapping[str, Any] | None:
+def _resolve_reference(reference: str, context: Context) -> Mapping[str, Any] | None:
     if not reference.startswith("#"):
         return context.resolve(reference)
     if reference == "#":
@@ -86,7 +86,7 @@ def _resolved(reference: str, context: Context) -> Mapping[str, Any] | None:
 
 
 def _member_of(call: Invocation) -> Compiled:
-    run, value_set = call.source.run, call.outside(0).run
+    run, value_set = call.source.run, call.at_call_site(0).run
 
     def member_of(this: Items, context: Context) -> bool | None:
         items, url = run(this, context), single(value_set(this, context))
@@ -97,14 +97,14 @@ def _member_of(call: Invocation) -> Compiled:
         item = items[0]
         result = context.is_member(url, item.value if type(item) is TypedValue else item)
         if result is None:
-            raise Undecidable(f"the codes of {url} are not available")
+            raise UndecidableError(f"the codes of {url} are not available")
         return result
 
     return of_truth(member_of)
 
 
 def _conforms_to(call: Invocation) -> Compiled:
-    run, profile = call.source.run, call.outside(0).run
+    run, profile = call.source.run, call.at_call_site(0).run
 
     def conforms_to(this: Items, context: Context) -> bool | None:
         items, url = run(this, context), single(profile(this, context))
@@ -114,7 +114,7 @@ def _conforms_to(call: Invocation) -> Compiled:
             raise EvaluationError("expected one element or resource before conformsTo()")
         result = context.conforms(items[0].value, url)
         if result is None:
-            raise Undecidable(f"the profile {url} is not available")
+            raise UndecidableError(f"the profile {url} is not available")
         return result
 
     return of_truth(conforms_to)

@@ -15,7 +15,9 @@ from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.patterns import has_match, is_full_match, replace_matches
 
 
-def function(change: Callable[..., Any], least: int = 0, most: int = 0, *, wants: type = str) -> Function:
+def scalar_function(
+    change: Callable[..., Any], least: int = 0, most: int = 0, *, wants: type = str
+) -> Function:
     """Build a function whose input and arguments are single values.
 
     If any of them is empty, the result is `{}`.
@@ -23,7 +25,7 @@ def function(change: Callable[..., Any], least: int = 0, most: int = 0, *, wants
 
     def build(call: Invocation) -> Compiled:
         run = call.source.run
-        arguments = [call.outside(number).run for number in range(len(call.arguments))]
+        arguments = [call.at_call_site(number).run for number in range(len(call.arguments))]
 
         def changed(this: Items, context: Context) -> Items:
             value = single(run(this, context))
@@ -84,7 +86,7 @@ def _unescape(text: str, kind: str) -> str | None:
 
 def _join(call: Invocation) -> Compiled:
     run = call.source.run
-    separator = call.outside(0).run if call.arguments else lambda _this, _context: ("",)
+    separator = call.at_call_site(0).run if call.arguments else lambda _this, _context: ("",)
 
     def join(this: Items, context: Context) -> Items:
         texts = [single((item,)) for item in run(this, context)]
@@ -95,25 +97,27 @@ def _join(call: Invocation) -> Compiled:
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
-    "indexOf": function(lambda text, part: text.find(part), 1, 1),
-    "lastIndexOf": function(lambda text, part: text.rfind(part), 1, 1),
-    "substring": function(_substring, 1, 2),
-    "startsWith": function(lambda text, part: text.startswith(part), 1, 1),
-    "endsWith": function(lambda text, part: text.endswith(part), 1, 1),
-    "contains": function(lambda text, part: part in text, 1, 1),
-    "upper": function(lambda text: text.upper()),
-    "lower": function(lambda text: text.lower()),
-    "replace": function(lambda text, part, new: text.replace(part, new), 2, 2),
-    "matches": function(has_match, 1, 2),
-    "matchesFull": function(is_full_match, 1, 2),
-    "replaceMatches": function(replace_matches, 2, 2),
-    "length": function(len),
-    "toChars": function(list),
-    "trim": function(lambda text: text.strip()),
-    "split": function(lambda text, separator: text.split(separator) if separator else list(text), 1, 1),
+    "indexOf": scalar_function(lambda text, part: text.find(part), 1, 1),
+    "lastIndexOf": scalar_function(lambda text, part: text.rfind(part), 1, 1),
+    "substring": scalar_function(_substring, 1, 2),
+    "startsWith": scalar_function(lambda text, part: text.startswith(part), 1, 1),
+    "endsWith": scalar_function(lambda text, part: text.endswith(part), 1, 1),
+    "contains": scalar_function(lambda text, part: part in text, 1, 1),
+    "upper": scalar_function(lambda text: text.upper()),
+    "lower": scalar_function(lambda text: text.lower()),
+    "replace": scalar_function(lambda text, part, new: text.replace(part, new), 2, 2),
+    "matches": scalar_function(has_match, 1, 2),
+    "matchesFull": scalar_function(is_full_match, 1, 2),
+    "replaceMatches": scalar_function(replace_matches, 2, 2),
+    "length": scalar_function(len),
+    "toChars": scalar_function(list),
+    "trim": scalar_function(lambda text: text.strip()),
+    "split": scalar_function(
+        lambda text, separator: text.split(separator) if separator else list(text), 1, 1
+    ),
     "join": Function(_join, 0, 1),
-    "encode": function(_encode, 1, 1),
-    "decode": function(_decode, 1, 1),
-    "escape": function(_escape, 1, 1),
-    "unescape": function(_unescape, 1, 1),
+    "encode": scalar_function(_encode, 1, 1),
+    "decode": scalar_function(_decode, 1, 1),
+    "escape": scalar_function(_escape, 1, 1),
+    "unescape": scalar_function(_unescape, 1, 1),
 }

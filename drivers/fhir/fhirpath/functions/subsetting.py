@@ -25,9 +25,9 @@ def _single(items: Items) -> Items:
     return items
 
 
-def _counted(choose: Callable[[Items, int], Items]) -> Function:
+def _count_function(choose: Callable[[Items, int], Items]) -> Function:
     def build(call: Invocation) -> Compiled:
-        run, run_count = call.source.run, call.outside(0).run
+        run, run_count = call.source.run, call.at_call_site(0).run
 
         def counted(this: Items, context: Context) -> Items:
             number = single(run_count(this, context))
@@ -40,9 +40,9 @@ def _counted(choose: Callable[[Items, int], Items]) -> Function:
     return Function(build, 1, 1)
 
 
-def _combined(choose: Callable[[Items, Items], Items]) -> Function:
+def _combining_function(choose: Callable[[Items, Items], Items]) -> Function:
     def build(call: Invocation) -> Compiled:
-        run, other = call.source, call.outside(0)
+        run, other = call.source, call.at_call_site(0)
         kinds = None if run.kinds is None or other.kinds is None else run.kinds | other.kinds
 
         def combined(this: Items, context: Context) -> Items:
@@ -55,14 +55,14 @@ def _combined(choose: Callable[[Items, Items], Items]) -> Function:
     return Function(build, 1, 2)
 
 
-def _compared(choose: Callable[[Items, frozenset[Any]], Items]) -> Function:
+def _comparing_function(choose: Callable[[Items, frozenset[Any]], Items]) -> Function:
     """Build a function that matches items against the keys of its argument.
 
     The keys are cached, because the argument is often the same across many evaluations.
     """
 
     def build(call: Invocation) -> Compiled:
-        run, other = call.source.run, call.outside(0).run
+        run, other = call.source.run, call.at_call_site(0).run
 
         def compared(this: Items, context: Context) -> Items:
             others = other(this, context)
@@ -100,10 +100,10 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     "tail": _part(lambda items: items[1:]),
     "single": _part(_single),
     "distinct": _part(distinct),
-    "skip": _counted(lambda items, number: items[number:]),
-    "take": _counted(lambda items, number: items[:number]),
-    "intersect": _compared(_intersect),
-    "exclude": _compared(_exclude),
-    "union": _combined(union),
-    "combine": _combined(_combine),
+    "skip": _count_function(lambda items, number: items[number:]),
+    "take": _count_function(lambda items, number: items[:number]),
+    "intersect": _comparing_function(_intersect),
+    "exclude": _comparing_function(_exclude),
+    "union": _combining_function(union),
+    "combine": _combining_function(_combine),
 }

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from drivers.fhir.fhirpath.closures import Compiled, Function, Invocation, Items
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import Undecidable
-from drivers.fhir.fhirpath.functions.strings import function
+from drivers.fhir.fhirpath.errors import UndecidableError
+from drivers.fhir.fhirpath.functions.strings import scalar_function
 from drivers.fhir.fhirpath.quantity import Quantity
 from drivers.fhir.fhirpath.temporal import ZONE_MINUTES_MAX, Temporal
 
@@ -24,13 +24,13 @@ _DIGITS_MAX: Final = 15
 _FIELDS: Final = {4: 1, 6: 2, 8: 3, 10: 4, 12: 5}  # number of fields in a date and time with this many digits
 
 
-def _present(part: Callable[[Temporal], Temporal]) -> Function:
+def _current_time_function(part: Callable[[Temporal], Temporal]) -> Function:
     """Build a function of the current time. The time comes from the context; no clock is read here."""
 
     def build(_call: Invocation) -> Compiled:
         def present(_this: Items, context: Context) -> Items:
             if context.now is None:
-                raise Undecidable("the current time is not available")
+                raise UndecidableError("the current time is not available")
             return (part(context.now),)
 
         return Compiled(present, frozenset())
@@ -44,7 +44,7 @@ def _field(kinds: str, number: int) -> Function:
             return None
         return int(value.fields[number])
 
-    return function(of_time, wants=Temporal)
+    return scalar_function(of_time, wants=Temporal)
 
 
 def _boundary(*, is_high: bool) -> Function:
@@ -61,7 +61,7 @@ def _boundary(*, is_high: bool) -> Function:
         limit = limit.quantize(Decimal(1).scaleb(-decimals), ROUND_CEILING if is_high else ROUND_FLOOR)
         return Quantity(limit, value.unit) if isinstance(value, Quantity) else limit
 
-    return function(boundary, 0, 1, wants=object)
+    return scalar_function(boundary, 0, 1, wants=object)
 
 
 def _time_boundary(value: Temporal, field_count: int, *, is_high: bool) -> Temporal:
@@ -86,12 +86,12 @@ def _precision(value: Any) -> Any:
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
-    "now": _present(lambda now: now),
-    "today": _present(lambda now: Temporal("Date", now.fields[:3])),
-    "timeOfDay": _present(lambda now: Temporal("Time", (0, 0, 0, *now.fields[3:]))),
+    "now": _current_time_function(lambda now: now),
+    "today": _current_time_function(lambda now: Temporal("Date", now.fields[:3])),
+    "timeOfDay": _current_time_function(lambda now: Temporal("Time", (0, 0, 0, *now.fields[3:]))),
     "lowBoundary": _boundary(is_high=False),
     "highBoundary": _boundary(is_high=True),
-    "precision": function(_precision, wants=object),
+    "precision": scalar_function(_precision, wants=object),
     "yearOf": _field("Date DateTime", 0),
     "monthOf": _field("Date DateTime", 1),
     "dayOf": _field("Date DateTime", 2),

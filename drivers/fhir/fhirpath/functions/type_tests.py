@@ -24,7 +24,7 @@ def type_test(types: Types, name: str) -> tuple[Callable[[Any], bool], frozenset
     A name without `FHIR.` or `System.` refers to the FHIR type if there is one.
     """
     namespace, _, short_name = name.rpartition(".")
-    kind = types.named(short_name) if namespace in {"", "FHIR"} else None
+    kind = types.find_by_name(short_name) if namespace in {"", "FHIR"} else None
     if kind is not None:
         fhir_type = kind
 

@@ -40,7 +40,7 @@ class DraftBuilder:
 
     def __init__(self, source_kind: str, file: str) -> None:
         self.draft = Draft(f"{source_kind} {PurePath(file).name}")
-        self._said: set[tuple[str, str]] = set()
+        self._remarked: set[tuple[str, str]] = set()
         self._guessed: dict[FilePosition, dict[str, None]] = {}  # ordered sets, by row or entry
 
     def remark(self, position: FilePosition, text: str) -> None:
@@ -52,8 +52,8 @@ class DraftBuilder:
 
         `about` identifies duplicates whose texts differ.
         """
-        if (position.file, about or text) not in self._said:
-            self._said.add((position.file, about or text))
+        if (position.file, about or text) not in self._remarked:
+            self._remarked.add((position.file, about or text))
             self.remark(position, text)
 
     def guess(self, position: FilePosition, kind: str, text: str) -> None:
@@ -81,7 +81,7 @@ class DraftBuilder:
         for name, existing in self.draft.links.items():
             if existing == keys:
                 return name
-        name = unique(name_of(source_name, "link"), self.draft.links)
+        name = unique(make_valid_name(source_name, "link"), self.draft.links)
         self.draft.links[name] = dict(keys)
         return name
 
@@ -99,7 +99,7 @@ class DraftBuilder:
         for device in self.draft.devices.values():
             if (device.keys["link"], device.keys["unit"]) == (link, unit):
                 return device
-        name = unique(name_of(source_name, f"unit-{unit}"), self.draft.devices)
+        name = unique(make_valid_name(source_name, f"unit-{unit}"), self.draft.devices)
         device = DraftDevice(
             name, {"link": link, "unit": unit}, comment=source_name if source_name != name else ""
         )
@@ -108,7 +108,7 @@ class DraftBuilder:
 
     def template(self, source_name: str, *, comment: str = "") -> DraftDevice:
         """Add a template, for a file that describes a device type rather than a site."""
-        name = unique(name_of(source_name, "device"), self.draft.templates)
+        name = unique(make_valid_name(source_name, "device"), self.draft.templates)
         self.draft.templates[name] = DraftDevice(name, {}, comment=comment or source_name)
         return self.draft.templates[name]
 
@@ -125,11 +125,11 @@ class DraftBuilder:
         If the driver would reject it, add a remark with the reason and return None.
         """
         settings = {key: value for key, value in keys.items() if value is not None}
-        error = _fault(settings)
+        error = _validation_error(settings)
         if error is not None:
             self.remark(position, f"'{source_name}' is skipped: {error}")
             return None
-        preferred = name_of(source_name, "tag") + ("-{n}" if "repeat" in settings else "")
+        preferred = make_valid_name(source_name, "tag") + ("-{n}" if "repeat" in settings else "")
         name = unique(preferred, device.tags)
         if name != preferred:
             self.remark(position, f"tag '{preferred}' already exists: this one is renamed to '{name}'")
@@ -156,7 +156,7 @@ class DraftBuilder:
         return draft
 
 
-def _fault(keys: Mapping[str, Any]) -> str | None:
+def _validation_error(keys: Mapping[str, Any]) -> str | None:
     nowhere = Tree(FilePosition("", 1, 1))
     data = {key: value for key, value in keys.items() if key not in _REPEATED}
     model, problems = validate(ModbusTag, nowhere, data, nowhere.place)
@@ -180,7 +180,7 @@ def at(table: Table, offset: int) -> str:
     return str(Address(table, offset))
 
 
-def name_of(text: str, otherwise: str) -> str:
+def make_valid_name(text: str, otherwise: str) -> str:
     """Derive a valid name from `text`.
 
     Unless it is already valid, it is lower-cased and accents are removed.
@@ -218,20 +218,20 @@ def factor(value: float) -> float | int | None:
     return int(value) if value == int(value) and abs(value) < 1e15 else value
 
 
-def scale_of(multiplier: float, offset: float) -> float | int | dict[str, float] | None:
+def scale_setting(multiplier: float, offset: float) -> float | int | dict[str, float] | None:
     """Return the `scale` setting for a factor and an offset."""
     if not offset:
         return factor(multiplier)
     return {"factor": multiplier, "offset": offset}
 
 
-def serial_of(baud: object, bits: object, parity: object, stop: object) -> str:
+def serial_setting(baud: object, bits: object, parity: object, stop: object) -> str:
     """Return the `serial` setting, such as 9600-8N1."""
     letter = str(parity or "N").strip()[:1].upper()
-    return f"{_whole(baud, 9600)}-{_whole(bits, 8)}{letter}{_whole(stop, 1)}"
+    return f"{_to_int(baud, 9600)}-{_to_int(bits, 8)}{letter}{_to_int(stop, 1)}"
 
 
-def _whole(value: object, otherwise: int) -> int:
+def _to_int(value: object, otherwise: int) -> int:
     try:
         return int(str(value)) if value is not None else otherwise
     except ValueError:

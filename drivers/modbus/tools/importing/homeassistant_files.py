@@ -73,7 +73,7 @@ class HomeAssistantFiles:
                 self._level -= 1
         if isinstance(node, Sequence):
             return Sequence(node.place, [self.follow(item) for item in node.items])
-        return self._merged(node) if isinstance(node, Mapping) else node
+        return self._apply_merge_keys(node) if isinstance(node, Mapping) else node
 
     def open(self, node: Node) -> Node:
         """Resolve the node's own tag, if it has one, without resolving its children."""
@@ -83,15 +83,15 @@ class HomeAssistantFiles:
         if node.tag == "!secret":
             return self._secret(node, value)
         if node.tag == "!include":
-            return self._included(_joined(folder, value), node.place) or Scalar(None, node.place)
+            return self._load_include(_join_path(folder, value), node.place) or Scalar(None, node.place)
         if node.tag.startswith("!include_dir_"):
-            return self._folder(_joined(folder, value), node)
+            return self._folder(_join_path(folder, value), node)
         self._builder.remark(
             node.place, f"cannot resolve '{node.tag} {clip(value)}': replace it with the value"
         )
         return Scalar(f"{node.tag} {value}", node.place)
 
-    def _merged(self, node: Mapping) -> Mapping:
+    def _apply_merge_keys(self, node: Mapping) -> Mapping:
         merged = Mapping(node.place)
         for key, child in node.items.items():
             if key != _MERGE:
@@ -125,14 +125,14 @@ class HomeAssistantFiles:
         )
         return Scalar(f"!secret {name}", node.place)
 
-    def _included(self, path: Path, position: FilePosition) -> Node | None:
+    def _load_include(self, path: Path, position: FilePosition) -> Node | None:
         """Return the tree of an included file, or None with a remark if it cannot be read."""
-        if not self._is_ours(path.resolve()):
+        if not self._is_inside_root(path.resolve()):
             self._builder.remark(position, f"'{path}' is not read: it is outside {self._root}")
             return None
         return self._tree(path, position)
 
-    def _is_ours(self, real: Path) -> bool:
+    def _is_inside_root(self, real: Path) -> bool:
         return self._root in real.parents or real == self._root
 
     def _tree(self, path: Path, position: FilePosition) -> Node | None:
@@ -154,7 +154,7 @@ class HomeAssistantFiles:
         `list` and `named` give one entry per file; the merge variants combine the entries of all files.
         """
         files = list(self._yaml_files(folder, node.place))
-        trees = [(path, tree) for path in files if (tree := self._included(path, node.place)) is not None]
+        trees = [(path, tree) for path in files if (tree := self._load_include(path, node.place)) is not None]
         if node.tag.endswith("_named"):
             merged = Mapping(node.place)
             for path, tree in trees:
@@ -173,7 +173,7 @@ class HomeAssistantFiles:
         return Sequence(node.place, listed)
 
     def _yaml_files(self, folder: Path, position: FilePosition) -> Iterator[Path]:
-        if not self._is_ours(folder.resolve()) or not folder.is_dir():
+        if not self._is_inside_root(folder.resolve()) or not folder.is_dir():
             self._builder.remark(
                 position,
                 f"directory '{folder}' is not read: it does not exist or is outside the configuration",
@@ -185,5 +185,5 @@ class HomeAssistantFiles:
                 yield path
 
 
-def _joined(folder: Path, value: str) -> Path:
+def _join_path(folder: Path, value: str) -> Path:
     return Path(os.path.normpath(folder / value))

@@ -7,7 +7,7 @@ from typing import Any, Final
 import yaml
 
 from gateway.config.scalars import clip
-from gateway.config.syntax import mistake_of
+from gateway.config.syntax import describe_yaml_error
 from gateway.config.tree import Atom, FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
@@ -30,7 +30,7 @@ def read_yaml(text: str, file: str) -> Node | None:
     try:
         return reader.document()
     except yaml.YAMLError as error:
-        line, column, actual, expected = mistake_of(error, text)
+        line, column, actual, expected = describe_yaml_error(error, text)
         raise ConfigError(
             f"{FilePosition(file, line + 1, column + 1)}: found {actual}, expected {expected}"
         ) from None
@@ -43,7 +43,7 @@ class _Reader:
         self._text = text
         self._file = file
         self._plain = yaml.SafeLoader("")
-        self._known: dict[str, Any] = {}
+        self._resolved_cache: dict[str, Any] = {}
         self._anchors: dict[str, Node] = {}
         self._open: list[tuple[Mapping | Sequence, str | None]] = []  # open collections and their anchors
         self._keys: list[
@@ -59,20 +59,20 @@ class _Reader:
             elif isinstance(event, yaml.AliasEvent):
                 if event.anchor not in self._anchors:
                     raise ConfigError(
-                        f"{self._place(event)}: found the alias '*{clip(str(event.anchor))}', expected an "
+                        f"{self._position(event)}: found the alias '*{clip(str(event.anchor))}', expected an "
                         "earlier '&' anchor with that name"
                     )
                 self._attach(self._anchors[event.anchor], None)
             elif isinstance(event, yaml.CollectionStartEvent):
-                self._begin(event)
+                self._start_collection(event)
             elif isinstance(event, yaml.MappingEndEvent | yaml.SequenceEndEvent):
                 node, anchor = self._open.pop()
                 self._keys.pop()
                 self._attach(node, anchor)
         return self._root
 
-    def _begin(self, event: Any) -> None:
-        position = self._place(event)
+    def _start_collection(self, event: Any) -> None:
+        position = self._position(event)
         if len(self._open) >= _DEPTH_MAX:
             raise ConfigError(
                 f"{position}: found more than {_DEPTH_MAX} nesting levels, expected a flatter file"
@@ -82,14 +82,14 @@ class _Reader:
         self._keys.append(None)
 
     def _scalar(self, event: Any) -> Scalar:
-        position = self._place(event)
+        position = self._position(event)
         if event.tag is not None and event.tag.startswith("!") and event.tag != "!":
             return Tagged(event.value, position, event.tag)
-        return Scalar(event.value if event.style else self._resolved(event.value), position)
+        return Scalar(event.value if event.style else self._resolve_scalar(event.value), position)
 
-    def _resolved(self, text: str) -> Atom:
+    def _resolve_scalar(self, text: str) -> Atom:
         """Resolve numbers, booleans and null by the rules of YAML 1.1: `on` is true and 0x10 is 16."""
-        value = self._known.get(text, _UNKNOWN)
+        value = self._resolved_cache.get(text, _UNKNOWN)
         if value is _UNKNOWN:
             tag = self._plain.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]  # of PyYAML
             try:
@@ -97,7 +97,9 @@ class _Reader:
             # invalid literals such as 0b or 99999-99-99 are kept as text
             except (ValueError, yaml.YAMLError):
                 value = text
-            self._known[text] = value = value if isinstance(value, str | int | float | None) else text
+            self._resolved_cache[text] = value = (
+                value if isinstance(value, str | int | float | None) else text
+            )
         return value  # type: ignore[no-any-return]  # _UNKNOWN is gone
 
     def _attach(self, node: Node, anchor: str | None) -> None:
@@ -116,5 +118,5 @@ class _Reader:
             value = node.value if isinstance(node, Scalar) else ""
             self._keys[-1] = (value if isinstance(value, str | int) else str(value), node.place)
 
-    def _place(self, event: Any) -> FilePosition:
+    def _position(self, event: Any) -> FilePosition:
         return FilePosition(self._file, event.start_mark.line + 1, event.start_mark.column + 1)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, at, factor, serial_of
+from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, at, factor, serial_setting
 from drivers.modbus.tools.importing.fields import Fields
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
@@ -80,7 +80,9 @@ class _Plugin:
             if len(self.builder.draft.devices) > devices_before:
                 device.keys["attributes"] = attributes
             elif device.keys.get("attributes", {}) != attributes:
-                self.builder.remark(tags.where, f"different tags for the same slave {unit} are not imported")
+                self.builder.remark(
+                    tags.position, f"different tags for the same slave {unit} are not imported"
+                )
         return device
 
     def add(self, device: DraftDevice, field: Fields, table: Table, keys: dict[str, Any]) -> None:
@@ -88,30 +90,30 @@ class _Plugin:
         name = field.text("name")
         field.ignore("output", "data_type")
         if not name:
-            self.builder.remark(field.where, "a field without a name is skipped")
+            self.builder.remark(field.position, "a field without a name is skipped")
             return
         if name in device.tags and (measurement := field.text("measurement")):
             name = f"{measurement}-{name}"
         address = keys.pop("address")
         if address is None:
-            self.builder.remark(field.where, f"'{name}' is skipped: it has no address")
+            self.builder.remark(field.position, f"'{name}' is skipped: it has no address")
             return
         try:
             address_text = at(table, address)
         except ValueError as error:
-            self.builder.remark(field.where, f"'{name}' is skipped: {error}")
+            self.builder.remark(field.position, f"'{name}' is skipped: {error}")
             return
         field.ignore("measurement")
-        self.builder.tag(device, name, {"at": address_text, **keys, "scan": self.scan}, field.where)
+        self.builder.tag(device, name, {"at": address_text, **keys, "scan": self.scan}, field.position)
         field.close()
 
 
 def _plugin(fields: Fields, builder: DraftBuilder, interval: str) -> None:
     plugin = _Plugin(fields, builder, interval)
     kind = fields.text("configuration_type", default="register")
-    unit = fields.whole("slave_id")
+    unit = fields.integer("slave_id")
     if kind == "register" and unit is None:
-        builder.remark(fields.where, f"'{plugin.name}' is skipped: it has no slave_id")
+        builder.remark(fields.position, f"'{plugin.name}' is skipped: it has no slave_id")
         return
     if kind == "register":
         device = plugin.device(unit or 0, fields)
@@ -120,20 +122,20 @@ def _plugin(fields: Fields, builder: DraftBuilder, interval: str) -> None:
                 _register_field(plugin, device, field, table)
     elif kind in {"request", "metric"}:
         for holder in fields.lists(kind):
-            _holder(plugin, holder, unit)
+            _request_or_metric(plugin, holder, unit)
     else:
-        builder.remark(fields.place("configuration_type"), f"unknown configuration_type '{kind}'")
+        builder.remark(fields.position_of("configuration_type"), f"unknown configuration_type '{kind}'")
     fields.ignore("debug_connection", "busy_retries", "busy_retries_wait", "exclude_register_type_tag")
     fields.close()
 
 
 def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: Table) -> None:
-    node = field.node_of("address")
+    node = field.get_node("address")
     listed = [item.value for item in getattr(node, "items", ()) if isinstance(item, Scalar)] if node else []
     addresses = [value for value in listed if isinstance(value, int)]
     if not addresses or addresses != list(range(addresses[0], addresses[0] + len(addresses))):
         plugin.builder.remark(
-            field.where, f"'{field.text('name')}' is skipped: its registers are not consecutive"
+            field.position, f"'{field.text('name')}' is skipped: its registers are not consecutive"
         )
         return
     keys: dict[str, Any] = {"address": addresses[0]}
@@ -149,16 +151,16 @@ def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: 
         if kind == "STRING":
             keys["length"] = 2 * len(addresses)
         if kind == "BIT":
-            keys["bit"] = field.whole("bit")
+            keys["bit"] = field.integer("bit")
     plugin.add(device, field, table, keys)
 
 
-def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
+def _request_or_metric(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
     """Import one request or metric section."""
-    slave_id = holder.whole("slave_id")
+    slave_id = holder.integer("slave_id")
     slave = unit if slave_id is None else slave_id
     if slave is None:
-        plugin.builder.remark(holder.where, "a request without slave_id is skipped")
+        plugin.builder.remark(holder.position, "a request without slave_id is skipped")
         return
     device = plugin.device(slave, holder)
     order, register = holder.text("byte_order"), holder.text("register")
@@ -169,18 +171,22 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
         name = field.text("register", default=register or "holding")
         table = TABLES.get(name)
         if table is None:
-            plugin.builder.remark(field.where, f"'{field.text('name')}' is skipped: unknown table '{name}'")
+            plugin.builder.remark(
+                field.position, f"'{field.text('name')}' is skipped: unknown table '{name}'"
+            )
             continue
         if measurement and "measurement" not in field.node.items:
-            field.node.put("measurement", holder.place("measurement"), Scalar(measurement, holder.where))
-        keys: dict[str, Any] = {"address": field.whole("address")}
+            field.node.put(
+                "measurement", holder.position_of("measurement"), Scalar(measurement, holder.position)
+            )
+        keys: dict[str, Any] = {"address": field.integer("address")}
         if not table.has_bits:
             kind = field.text("type").upper()
             keys |= _coding(plugin.builder, field, kind, order)
             if kind == "STRING":
-                keys["length"] = 2 * (field.whole("length") or 1)
+                keys["length"] = 2 * (field.integer("length") or 1)
             if kind == "BIT":
-                keys["bit"] = field.whole("bit")
+                keys["bit"] = field.integer("bit")
         field.ignore("type", "scale")
         plugin.add(device, field, table, keys)
     holder.ignore("optimization", "optimization_max_register_fill")
@@ -191,7 +197,7 @@ def _coding(builder: DraftBuilder, field: Fields, kind: str, order: str) -> dict
     order_name = _ORDERS.get(order.upper())
     if order_name is None:
         builder.guess(
-            field.where,
+            field.position,
             "byte order",
             f"'{field.text('name')}': unknown byte order '{order}'; assuming ABCD",
         )
@@ -215,7 +221,9 @@ def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
     controller = fields.text("controller")
     mode = _MODES.get(fields.text("transmission_mode").lower())
     if mode is None:
-        builder.remark(fields.place("transmission_mode"), "unknown transmission_mode; using the default")
+        builder.remark(
+            fields.position_of("transmission_mode"), "unknown transmission_mode; using the default"
+        )
     scheme, _, rest = controller.partition("://")
     link: dict[str, Any] = {"driver": "modbus"}
     if scheme in {"tcp", "udp"}:
@@ -226,8 +234,8 @@ def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
         link["transport"] = mode or "rtu"
         link["port"] = rest if scheme == "file" else controller
         keys = ("baud_rate", "data_bits", "parity", "stop_bits")
-        link["serial"] = serial_of(*(fields.value(key) for key in keys))
-        rs485 = fields.node_of("rs485")
+        link["serial"] = serial_setting(*(fields.value(key) for key in keys))
+        rs485 = fields.get_node("rs485")
         if rs485 is not None:
             builder.remark(rs485.place, "rs485 is not imported: see rs485 in docs/configuration.md")
     fields.ignore("baud_rate", "data_bits", "parity", "stop_bits")
@@ -256,7 +264,7 @@ def _duration(fields: Fields, key: str, builder: DraftBuilder) -> str | None:
     if found_ns := _duration_ns(text):
         return duration_text(found_ns)
     builder.remark(
-        fields.place(key), f"{key} is '{text}', expected a duration such as 500ms: it is not imported"
+        fields.position_of(key), f"{key} is '{text}', expected a duration such as 500ms: it is not imported"
     )
     return None
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from drivers.modbus.tools.importing.draft_builder import DraftBuilder, at, factor, serial_of
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder, at, factor, serial_setting
 from drivers.modbus.tools.importing.fields import Fields
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice, DraftTag
@@ -40,7 +40,7 @@ _ORDERS: Final = {
     ("BIG", "BIG"): "ABCD", ("BIG", "LITTLE"): "CDAB", ("LITTLE", "BIG"): "BADC",
     ("LITTLE", "LITTLE"): "DCBA",
 }  # fmt: skip
-_OURS: Final = (
+_IGNORED_KEYS: Final = (
     "retries", "retryOnEmpty", "retryOnInvalid", "connectAttemptTimeMs", "connectAttemptCount",
     "waitAfterFailedAttemptsMs", "sendDataOnlyOnChange", "sendDataToThingsBoard", "deviceType",
     "strict", "ignoreSequentialErrors", "uplinkConverter",
@@ -72,9 +72,9 @@ def read(data: bytes, file: str) -> Draft:
         for slave in server.lists("devices"):
             _slave(slave, server, builder)
         _link(server, builder)  # marks the connection keys as used
-        server.ignore("byteOrder", "wordOrder", "pollPeriod", *_OURS)
+        server.ignore("byteOrder", "wordOrder", "pollPeriod", *_IGNORED_KEYS)
         server.close()
-    if (slave_node := root.node_of("slave")) is not None:
+    if (slave_node := root.get_node("slave")) is not None:
         builder.remark(
             slave_node.place, "slave: serving registers to other clients is not imported: see expose"
         )
@@ -85,14 +85,14 @@ def read(data: bytes, file: str) -> Draft:
 
 def _slave(fields: Fields, wire: Fields, builder: DraftBuilder) -> None:
     """Import one device. `wire` holds the connection settings, either the device's own or the shared ones."""
-    unit = fields.whole("unitId")
+    unit = fields.integer("unitId")
     name = fields.text("deviceName", default=f"unit-{unit}")
     if unit is None:
-        builder.remark(fields.where, f"'{name}' is skipped: it has no unitId")
+        builder.remark(fields.position, f"'{name}' is skipped: it has no unitId")
         return
     device = builder.device(name, link=_link(wire, builder), unit=unit)
-    periods = [fields.whole(key) for key in ("pollPeriod", "timeseriesPollPeriod", "attributesPollPeriod")]
-    every_ms = next((period_ms for period_ms in periods if period_ms), None) or wire.whole("pollPeriod")
+    periods = [fields.integer(key) for key in ("pollPeriod", "timeseriesPollPeriod", "attributesPollPeriod")]
+    every_ms = next((period_ms for period_ms in periods if period_ms), None) or wire.integer("pollPeriod")
     scan = builder.scan(every_ms * 10**6) if every_ms else None
     order = _order(fields, wire, builder)
     for section in ("timeseries", "attributes"):
@@ -101,7 +101,7 @@ def _slave(fields: Fields, wire: Fields, builder: DraftBuilder) -> None:
     for section in ("attributeUpdates", "rpc"):
         for tag in _written(fields, section):
             _written_tag(device, tag, builder, order, scan)
-    fields.ignore("byteOrder", "wordOrder", "reportStrategy", *_OURS)
+    fields.ignore("byteOrder", "wordOrder", "reportStrategy", *_IGNORED_KEYS)
     fields.close()
 
 
@@ -115,7 +115,7 @@ def _written(fields: Fields, section: str) -> list[Fields]:
         write = named.inner(str(key)) if named is not None else None
         if write is not None:
             if not write.has("tag"):
-                write.node.put("tag", write.where, Scalar(str(key), write.where))
+                write.node.put("tag", write.position, Scalar(str(key), write.position))
             writes.append(write)
     return writes
 
@@ -128,52 +128,52 @@ def _order(fields: Fields, wire: Fields, builder: DraftBuilder) -> _Order:
     for key, configured, default in (("byteOrder", byte, "LITTLE"), ("wordOrder", word, default_word)):
         if not configured:
             message = f"no {key}: assuming {default}, but ThingsBoard's default depends on its version"
-            builder.remark_once(wire.where, f"{message}; verify the values")
+            builder.remark_once(wire.position, f"{message}; verify the values")
     order = _ORDERS.get((byte or "LITTLE", word or default_word))
     if order is None:
         builder.remark(
-            fields.place("byteOrder"), f"unknown byteOrder {byte} and wordOrder {word}; assuming ABCD"
+            fields.position_of("byteOrder"), f"unknown byteOrder {byte} and wordOrder {word}; assuming ABCD"
         )
     return _Order(order or "ABCD", is_byte_guessed=not byte or order is None, is_word_guessed=not word)
 
 
 def _coding(tag: Fields, builder: DraftBuilder, order: _Order) -> dict[str, Any] | None:
     """Return a tag's address and encoding settings, or None with a remark if they cannot be determined."""
-    name, function = tag.text("tag"), tag.whole("functionCode")
+    name, function = tag.text("tag"), tag.integer("functionCode")
     table = _TABLES.get(function or 0)
-    address = tag.whole("address")
-    given_count = tag.whole("objectsCount", "registerCount")
+    address = tag.integer("address")
+    given_count = tag.integer("objectsCount", "registerCount")
     count = given_count or 1
     kind = tag.text("type").lower()
     tag.ignore("bitTargetType", "value", "reportStrategy")
     if table is None or address is None:
         actual = f"function code {function}" if table is None else "no address"
         builder.remark(
-            tag.where, f"'{name}' is skipped: found {actual}, expected 1 to 6, 15 or 16 and an address"
+            tag.position, f"'{name}' is skipped: found {actual}, expected 1 to 6, 15 or 16 and an address"
         )
         return None
     try:
         keys: dict[str, Any] = {"at": at(table, address)}
     except ValueError as error:
-        builder.remark(tag.where, f"'{name}' is skipped: {error}")
+        builder.remark(tag.position, f"'{name}' is skipped: {error}")
         return None
     if table.has_bits:
         return keys | ({"type": "bits", "length": count} if count > 1 else {})
     type_name = _BY_COUNT.get(kind, {}).get(given_count or 0) or _TYPES.get(kind)
     if type_name is None:
-        builder.remark(tag.place("type"), f"'{name}' is skipped: type '{kind}' is not supported")
+        builder.remark(tag.position_of("type"), f"'{name}' is skipped: type '{kind}' is not supported")
         return None
     if kind in _BY_COUNT and given_count not in _BY_COUNT[kind]:
         builder.guess(
-            tag.where, "type", f"'{name}': type '{kind}' does not specify a width: assuming {type_name}"
+            tag.position, "type", f"'{name}': type '{kind}' does not specify a width: assuming {type_name}"
         )
-    bit = tag.whole("bit")
+    bit = tag.integer("bit")
     if type_name == "bits" and bit is not None:
         message = (
             f"'{name}': ThingsBoard numbers bits differently; bit {bit} is counted from the least "
             "significant bit here"
         )
-        builder.guess(tag.where, "address", message)
+        builder.guess(tag.position, "address", message)
         return keys | {"type": "bool", "bit": bit}
     keys["type"] = type_name
     if type_name in {"string", "bits"}:
@@ -181,7 +181,7 @@ def _coding(tag: Fields, builder: DraftBuilder, order: _Order) -> dict[str, Any]
     if type_name in {"int8", "uint8"}:  # ThingsBoard decodes the first byte on the wire, whatever the order
         return keys | {"byte": "high", "scale": _scale(tag)}
     if order.is_byte_guessed or (order.is_word_guessed and type_name.endswith(("32", "64"))):
-        builder.mark_guessed(tag.where, "byte order")
+        builder.mark_guessed(tag.position, "byte order")
     keys["order"] = order.name if order.name != "ABCD" else None
     return keys | {"scale": _scale(tag)}
 
@@ -198,16 +198,16 @@ def _read_tag(
 ) -> None:
     keys = _coding(tag, builder, order)
     if keys is not None:
-        builder.tag(device, tag.text("tag"), {**keys, "scan": scan}, tag.where)
+        builder.tag(device, tag.text("tag"), {**keys, "scan": scan}, tag.position)
         tag.close()
 
 
 def _written_tag(
     device: DraftDevice, tag: Fields, builder: DraftBuilder, order: _Order, scan: str | None
 ) -> None:
-    if tag.whole("functionCode") in _READ:
+    if tag.integer("functionCode") in _READ:
         builder.remark(
-            tag.where,
+            tag.position,
             f"'{tag.text('tag')}' is an on-demand read and is not imported: the gateway polls values "
             "continuously",
         )
@@ -219,7 +219,7 @@ def _written_tag(
     if existing is not None:
         existing.keys["write"] = {}
     else:
-        builder.tag(device, tag.text("tag"), {**keys, "scan": scan, "write": {}}, tag.where)
+        builder.tag(device, tag.text("tag"), {**keys, "scan": scan, "write": {}}, tag.position)
     tag.close()
 
 
@@ -235,7 +235,7 @@ def _link(fields: Fields, builder: DraftBuilder) -> str:
     if kind == "serial":
         link["transport"] = "ascii" if method == "ascii" else "rtu"
         link["port"] = port
-        link["serial"] = serial_of(*settings)
+        link["serial"] = serial_setting(*settings)
     else:
         transport = {"rtu": "rtu_over_tcp", "ascii": "ascii_over_tcp"}.get(method, kind)
         link |= {"transport": transport} if transport != "tcp" else {}
@@ -245,6 +245,6 @@ def _link(fields: Fields, builder: DraftBuilder) -> str:
     if (pause_ms := fields.number("delayBetweenRequestsMs")) and pause_ms > 0:
         link["gap"] = duration_text(int(min(pause_ms, 10_000)) * 10**6)
     for key in ("security", "tls"):
-        if (node := fields.node_of(key)) is not None:
+        if (node := fields.get_node(key)) is not None:
             builder.remark_once(node.place, f"{key} is not imported: see transport: tls")
     return builder.link(fields.text("name", "deviceName", default=host or port), link)

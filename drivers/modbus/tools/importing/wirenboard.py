@@ -10,8 +10,14 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, at, scale_of, serial_of
-from drivers.modbus.tools.importing.fields import Fields, number_of
+from drivers.modbus.tools.importing.draft_builder import (
+    TABLES,
+    DraftBuilder,
+    at,
+    scale_setting,
+    serial_setting,
+)
+from drivers.modbus.tools.importing.fields import Fields, to_number
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
 from gateway.config.jsonc import read_json
@@ -32,7 +38,7 @@ _UNITS: Final = {
 }
 _SINGLE: Final = {"holding_single": "single", "holding_multi": "multiple"}
 _PART: Final = re.compile(r"(0[xX][0-9a-fA-F]+|[0-9]+):([0-9]+):([0-9]+)")
-_SHOWN: Final = (
+_DISPLAY_KEYS: Final = (
     "group", "groups", "title", "order", "translations", "hidden", "round_to", "description",
     "sporadic", "semi_sporadic", "condition", "id", "enum_titles", "read_rate_limit_ms",
 )  # fmt: skip
@@ -77,22 +83,22 @@ def _template(root: Fields, builder: DraftBuilder) -> None:
 
 def _port(port: Fields, builder: DraftBuilder) -> None:
     if not port.flag("enabled", default=True):
-        builder.remark(port.where, "a disabled port is skipped")
+        builder.remark(port.position, "a disabled port is skipped")
         return
     kind = port.text("port_type", default="serial")
     host = f"{port.text('address')}:{port.text('port')}"
     settings = [port.value(key) for key in ("baud_rate", "data_bits", "parity", "stop_bits")]
     link: dict[str, Any] = {"driver": "modbus"}
     if kind == "serial":
-        link |= {"transport": "rtu", "port": port.text("path"), "serial": serial_of(*settings)}
+        link |= {"transport": "rtu", "port": port.text("path"), "serial": serial_setting(*settings)}
     elif kind == "modbus tcp":
         link["host"] = host
     else:
         link |= {"transport": "rtu_over_tcp", "host": host}
-    timeout_ms = port.whole("response_timeout_ms")
+    timeout_ms = port.integer("response_timeout_ms")
     if timeout_ms and timeout_ms > 0:
         link["timeout"] = duration_text(timeout_ms * 10**6)
-    if (guard_us := port.whole("guard_interval_us")) and guard_us > 0:  # delay before each request
+    if (guard_us := port.integer("guard_interval_us")) and guard_us > 0:  # delay before each request
         link["gap"] = duration_text(min(guard_us, 10_000_000) * 1000)
     name = builder.link(port.text("path").rpartition("/")[2] or host, link)
     for fields in port.lists("devices"):
@@ -103,26 +109,28 @@ def _port(port: Fields, builder: DraftBuilder) -> None:
 
 def _port_device(fields: Fields, link: str, builder: DraftBuilder) -> None:
     device_name = fields.text("id") or fields.text("name") or fields.text("device_type")
-    unit = number_of(fields.value("slave_id"))
+    unit = to_number(fields.value("slave_id"))
     protocol = fields.text("protocol", default="modbus")
     if not fields.flag("enabled", default=True) or not protocol.startswith("modbus"):
         reason = "is disabled" if protocol.startswith("modbus") else f"uses the {protocol} protocol"
-        builder.remark(fields.where, f"device '{device_name}' {reason} and is skipped")
+        builder.remark(fields.position, f"device '{device_name}' {reason} and is skipped")
         return
     if unit is None or not 0 <= unit <= 255:
-        builder.remark(fields.where, f"device '{device_name}' is skipped: it has no slave_id from 0 to 255")
+        builder.remark(
+            fields.position, f"device '{device_name}' is skipped: it has no slave_id from 0 to 255"
+        )
         return
     if not fields.has("channels"):
         kind = fields.text("device_type")
         builder.remark(
-            fields.where,
+            fields.position,
             f"'{device_name}' is skipped: its channels are defined in the template '{kind}': import that too",
         )
         return
     if fields.has("device_type"):
         kind = fields.text("device_type")
         builder.remark(
-            fields.where, f"'{device_name}': the settings from the template '{kind}' are not in this file"
+            fields.position, f"'{device_name}': the settings from the template '{kind}' are not in this file"
         )
     _device(fields, builder.device(device_name or f"unit-{int(unit)}", link=link, unit=int(unit)), builder)
 
@@ -133,13 +141,13 @@ def _device(fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
         ("max_reg_hole", "max_hole", 124),
         ("max_read_registers", "max_registers", 125),
     ):
-        number = fields.whole(source_key)
+        number = fields.integer(source_key)
         if number is not None and (number or target_key == "max_hole"):
             device.keys[target_key] = min(max(number, 0), most)
     for channel in fields.lists("channels"):
         _channel(channel, device, builder)
     for key, description in (("setup", "values written at start-up"), ("parameters", "settings")):
-        node = fields.node_of(key)
+        node = fields.get_node(key)
         if node is not None:
             builder.remark(
                 node.place,
@@ -154,13 +162,13 @@ def _device(fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
 def _channel(channel: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
     name = channel.text("name") or channel.text("id")
     if not channel.flag("enabled", default=True):
-        builder.remark(channel.where, f"'{name}' is skipped: it is disabled")
+        builder.remark(channel.position, f"'{name}' is skipped: it is disabled")
         return
     register = channel.text("reg_type", default="holding")
     table = TABLES.get(register.partition("_")[0] if register in _SINGLE else register)
     if table is None or channel.has("consists_of") or not channel.has("address"):
         reason = f"reg_type '{register}'" if table is None else "it has no single address"
-        builder.remark(channel.where, f"'{name}' is skipped: {reason}")
+        builder.remark(channel.position, f"'{name}' is skipped: {reason}")
         return
     keys = _coding(channel, name, table, builder)
     if keys is None:
@@ -170,22 +178,22 @@ def _channel(channel: Fields, device: DraftDevice, builder: DraftBuilder) -> Non
         keys["write"] = write | ({"function": _SINGLE[register]} if register in _SINGLE else {})
         if keys.get("bit") is not None or "bits" in keys or keys.get("type") in {"uint8", "int8"}:
             device.keys["bit_write"] = "rmw"
-    every_ms = channel.whole("read_period_ms")
+    every_ms = channel.integer("read_period_ms")
     if every_ms and "link" in device.keys:  # a device map has no scan classes
         keys["scan"] = builder.scan(every_ms * 10**6)
-    channel.ignore("min", "max", "type", "readonly", *_SHOWN)
-    if builder.tag(device, name, keys, channel.where) is not None:
+    channel.ignore("min", "max", "type", "readonly", *_DISPLAY_KEYS)
+    if builder.tag(device, name, keys, channel.position) is not None:
         channel.close()
 
 
 def _coding(channel: Fields, name: str, table: Table, builder: DraftBuilder) -> dict[str, Any] | None:
     address = channel.value("address")
     part = _PART.fullmatch(address) if isinstance(address, str) else None
-    number = number_of(part[1] if part else address)
+    number = to_number(part[1] if part else address)
     try:
         keys: dict[str, Any] = {"at": at(table, int(number) if number is not None else -1)}
     except ValueError as error:
-        builder.remark(channel.place("address"), f"'{name}' is skipped: {error}")
+        builder.remark(channel.position_of("address"), f"'{name}' is skipped: {error}")
         return None
     is_switch = channel.text("type") in {"switch", "wo-switch", "pushbutton"}
     on, off = channel.number("on_value"), channel.number("off_value")
@@ -198,18 +206,22 @@ def _coding(channel: Fields, name: str, table: Table, builder: DraftBuilder) -> 
         return keys | {"type": "bool", "bit": int(part[2])}
     type_name = _TYPES.get(kind)
     if type_name is None:
-        builder.remark(channel.place("format"), f"'{name}' is skipped: format '{kind}' is not supported")
+        builder.remark(
+            channel.position_of("format"), f"'{name}' is skipped: format '{kind}' is not supported"
+        )
         return None
     keys["type"] = type_name
     if part is not None:
         keys["bits"] = f"{part[2]}-{int(part[2]) + int(part[3]) - 1}"
     if type_name == "string":
         if not channel.has("string_data_size"):
-            builder.guess(channel.where, "type", f"'{name}' has no string_data_size: assuming one character")
-        return keys | {"length": channel.whole("string_data_size") or 1, "encoding": "utf-16"}
+            builder.guess(
+                channel.position, "type", f"'{name}' has no string_data_size: assuming one character"
+            )
+        return keys | {"length": channel.integer("string_data_size") or 1, "encoding": "utf-16"}
     if type_name not in {"uint8", "int8"} and (order := _order(channel)) != "ABCD":
         keys["order"] = order
-    keys["scale"] = scale_of(channel.number("scale") or 1, channel.number("offset") or 0)
+    keys["scale"] = scale_setting(channel.number("scale") or 1, channel.number("offset") or 0)
     invalid = [channel.number(key) for key in ("error_value", "unsupported_value")]
     keys["invalid"] = [sentinel for sentinel in invalid if sentinel is not None] or None
     keys["unit"] = channel.text("units") or _UNITS.get(channel.text("type"))

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 from pydantic_core import PydanticCustomError
 
-from gateway.config.scalars import choice, one_of
+from gateway.config.scalars import choice, format_choices
 from gateway.config.values import duration_ns, duration_text
 
 RULES_MAX: Final = 64
@@ -54,7 +54,7 @@ MEANINGS: Final = {
     Kind.WRONG_TRANSACTION: "the response has a wrong transaction identifier (only with tcp, tls and udp)",
     Kind.CLOSE: "the connection is closed instead of responding (not on a serial port)",
 }
-OF_REQUEST: Final = frozenset({Kind.SILENCE, Kind.EXCEPTION})
+REQUEST_FAULTS: Final = frozenset({Kind.SILENCE, Kind.EXCEPTION})
 """The kinds that prevent the request from being executed. All others affect only the response."""
 
 _DEFAULTS: Final[dict[Kind, dict[str, int]]] = {
@@ -100,7 +100,7 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True):
         return ",".join(parts)
 
 
-def _whole(text: str, low: int, high: int) -> int:
+def _parse_int(text: str, low: int, high: int) -> int:
     try:
         number = int(text, 0)
     except ValueError:
@@ -110,7 +110,7 @@ def _whole(text: str, low: int, high: int) -> int:
     return number
 
 
-def _share(text: str) -> float:
+def _parse_probability(text: str) -> float:
     try:
         share = float(text[:-1]) / 100 if text.endswith("%") else float(text)
     except ValueError:
@@ -137,17 +137,17 @@ def _kind(text: str) -> Kind:
 _KEYS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
     "kind": ("kind", _kind),
     "link": ("link", str),
-    "unit": ("unit", lambda text: _whole(text, 0, 255)),
-    "function": ("function", lambda text: _whole(text, 1, 127)),
-    "probability": ("probability", _share),
-    "count": ("count", lambda text: _whole(text, 1, 10**9)),
+    "unit": ("unit", lambda text: _parse_int(text, 0, 255)),
+    "function": ("function", lambda text: _parse_int(text, 1, 127)),
+    "probability": ("probability", _parse_probability),
+    "count": ("count", lambda text: _parse_int(text, 1, 10**9)),
     "for": ("for_ns", _time),
-    "code": ("code", lambda text: _whole(text, 1, 255)),
+    "code": ("code", lambda text: _parse_int(text, 1, 255)),
     "time": ("time_ns", _time),
-    "bytes": ("size", lambda text: _whole(text, 1, _BYTES_MAX)),
-    "pieces": ("pieces", lambda text: _whole(text, 2, _PIECES_MAX)),
+    "bytes": ("size", lambda text: _parse_int(text, 1, _BYTES_MAX)),
+    "pieces": ("pieces", lambda text: _parse_int(text, 2, _PIECES_MAX)),
 }
-_OF_SOME: Final = frozenset({"code", "time_ns", "size", "pieces"})
+_KIND_SPECIFIC_KEYS: Final = frozenset({"code", "time_ns", "size", "pieces"})
 
 
 def parse(text: str) -> Fault:
@@ -171,9 +171,11 @@ def parse(text: str) -> Fault:
             raise ValueError(f"{key}: found {error}") from None
     kind = settings.get("kind")
     if not isinstance(kind, Kind):
-        raise ValueError(f"found no kind in {text!r}, expected kind={one_of([kind.value for kind in Kind])}")
+        raise ValueError(
+            f"found no kind in {text!r}, expected kind={format_choices([kind.value for kind in Kind])}"
+        )
     defaults = _DEFAULTS.get(kind, {})
-    for name in _OF_SOME & settings.keys() - defaults.keys():
+    for name in _KIND_SPECIFIC_KEYS & settings.keys() - defaults.keys():
         key = next(key for key, (field, _read) in _KEYS.items() if field == name)
         raise ValueError(f"found {key} with kind={kind.value}, expected no {key}: {MEANINGS[kind]}")
     return msgspec.convert({**defaults, **settings}, Fault, strict=True)
@@ -182,19 +184,19 @@ def parse(text: str) -> Fault:
 class Rule:
     """An active fault rule. `number` identifies it for removal."""
 
-    __slots__ = ("ends_ns", "fault", "number", "struck")
+    __slots__ = ("ends_ns", "fault", "injected", "number")
 
     def __init__(self, number: int, fault: Fault, now_ns: int) -> None:
         self.number: Final = number
         self.fault: Final = fault
         self.ends_ns: Final = None if fault.for_ns is None else now_ns + fault.for_ns
-        self.struck = 0
+        self.injected = 0
 
-    def is_over(self, now_ns: int) -> bool:
+    def is_expired(self, now_ns: int) -> bool:
         """Return whether the rule has expired or reached its count."""
         fault = self.fault
         is_late = self.ends_ns is not None and now_ns >= self.ends_ns
-        return is_late or (fault.count is not None and self.struck >= fault.count)
+        return is_late or (fault.count is not None and self.injected >= fault.count)
 
 
 class Faults:
@@ -213,7 +215,7 @@ class Faults:
         self.total = 0  # total number of injected faults
         self.random: Final = random.Random(seed)  # noqa: S311 - not security-related
         self._now_ns: Final = now_ns
-        self._struck: Final = struck
+        self._on_injected: Final = struck
         self._last = 0
         for fault in faults:
             self.add(fault)
@@ -233,16 +235,16 @@ class Faults:
         self.rules = remaining
         return removed
 
-    def strike(self, link: str, unit: int, function: int, *, of_request: bool) -> list[Fault]:
+    def inject(self, link: str, unit: int, function: int, *, of_request: bool) -> list[Fault]:
         """Return the faults to inject into this request, or into its response."""
         if not self.rules:
             return []
         now_ns = self._now_ns()
-        self.rules = [rule for rule in self.rules if not rule.is_over(now_ns)]
+        self.rules = [rule for rule in self.rules if not rule.is_expired(now_ns)]
         injected: list[Fault] = []
         for rule in self.rules:
             fault = rule.fault
-            if (fault.kind in OF_REQUEST) is not of_request:
+            if (fault.kind in REQUEST_FAULTS) is not of_request:
                 continue
             if fault.link not in (None, link):
                 continue
@@ -250,8 +252,8 @@ class Faults:
                 continue
             if fault.probability < 1 and self.random.random() >= fault.probability:
                 continue
-            rule.struck += 1
+            rule.injected += 1
             self.total += 1
             injected.append(fault)
-            self._struck(link, fault, unit)
+            self._on_injected(link, fault, unit)
         return injected

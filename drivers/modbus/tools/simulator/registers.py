@@ -11,7 +11,7 @@ from drivers.modbus.encode import wire_mask
 from drivers.modbus.field import Field
 from drivers.modbus.pack import Pack, compile_pack
 from drivers.modbus.wire.pdu import ExceptionCode, Table, pack_bits, unpack_bits
-from gateway.client.simulated_values import Motion
+from gateway.client.simulated_values import ValueGenerator
 from gateway.core.point import Point, Value
 
 _EXTENT_MAX: Final = 128  # maximum size of one value, which bounds how far before a range to search
@@ -20,16 +20,16 @@ _EXTENT_MAX: Final = 128  # maximum size of one value, which bounds how far befo
 class Item:
     """One simulated value: its location and how it changes over time."""
 
-    __slots__ = ("field", "is_held", "motion", "moved", "pack", "point", "table")
+    __slots__ = ("field", "is_held", "motion", "pack", "point", "table", "updated_s")
 
-    def __init__(self, point: Point, table: Table, field: Field, motion: Motion) -> None:
+    def __init__(self, point: Point, table: Table, field: Field, motion: ValueGenerator) -> None:
         self.point: Final = point
         self.table: Final = table
         self.field: Final = field
         self.motion: Final = motion
         self.pack: Final[Pack] = compile_pack(field)
         self.is_held = False  # the value was written or set, and no longer changes
-        self.moved = -1.0  # simulation time, in seconds, of the value in its registers
+        self.updated_s = -1.0  # simulation time, in seconds, of the value in its registers
 
     @property
     def start(self) -> int:
@@ -42,7 +42,7 @@ class Item:
         return self.field.start + self.field.count
 
 
-class _Sheet:
+class _TableStorage:
     """The storage of one table: one byte per bit, or two per register."""
 
     def __init__(self, table: Table, items: Iterable[Item], filled: Iterable[tuple[int, int]]) -> None:
@@ -51,13 +51,13 @@ class _Sheet:
         self.size: Final = max((item.end for item in self.items), default=0)
         self.width: Final = 1 if table.has_bits else 2
         self.data: Final = bytearray(self.size * self.width)
-        self.is_there: Final = bytearray(self.size)
+        self.is_mapped: Final = bytearray(self.size)
         self.is_writable: Final = bytearray(self.size)
         for start, end in filled:
-            self.is_there[start:end] = b"\1" * (min(end, self.size) - start)
+            self.is_mapped[start:end] = b"\1" * (min(end, self.size) - start)
         for item in self.items:
             flags = b"\1" * (item.end - item.start)
-            self.is_there[item.start : item.end] = flags
+            self.is_mapped[item.start : item.end] = flags
             if item.point.writable:
                 self.is_writable[item.start : item.end] = flags
 
@@ -90,8 +90,8 @@ class Registers:
         self.items: Final = {item.point.name: item for item in all_items}
         self._second: Final = second
         self._decoders: Final[dict[BlockKey, Decoder]] = {}
-        self._sheets: Final = {
-            table: _Sheet(
+        self._tables: Final = {
+            table: _TableStorage(
                 table,
                 [item for item in all_items if item.table is table],
                 [(start, end) for span_table, start, end in spans if span_table is table],
@@ -99,18 +99,18 @@ class Registers:
             for table in Table
         }
         if fills_holes:
-            for sheet in self._sheets.values():
-                sheet.is_there[:] = b"\1" * sheet.size
+            for sheet in self._tables.values():
+                sheet.is_mapped[:] = b"\1" * sheet.size
 
     def read(self, table: Table, start: int, count: int) -> bytes | ExceptionCode:
         """Return registers in wire format, packed bits, or an exception code."""
-        sheet, end = self._sheets[table], start + count
-        if end > sheet.size or not all(sheet.is_there[start:end]):
+        sheet, end = self._tables[table], start + count
+        if end > sheet.size or not all(sheet.is_mapped[start:end]):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         second = self._second()
         for item in sheet.within(start, end):
-            if not item.is_held and item.moved != second:
-                self._move(sheet, item, second)
+            if not item.is_held and item.updated_s != second:
+                self._update(sheet, item, second)
         data = sheet.data[start * sheet.width : end * sheet.width]
         return pack_bits(map(bool, data)) if table.has_bits else bytes(data)
 
@@ -122,11 +122,11 @@ class Registers:
         """Store a client's write to coils. The affected values stop changing."""
         return self._write(Table.COILS, start, bytes(unpack_bits(data, count)))
 
-    def shown(self, name: str) -> Value:
+    def current_value(self, name: str) -> Value:
         """Return the value that was last read or written. Raises KeyError for an unknown name."""
         item = self.items[name]
         if not item.is_held:
-            return item.motion(item.moved)
+            return item.motion(item.updated_s)
         count = item.end - item.start
         data = self.read(item.table, item.start, count)
         assert isinstance(data, bytes)  # an item's own registers always exist
@@ -138,35 +138,35 @@ class Registers:
     def hold(self, name: str, value: Value) -> None:
         """Fix an item at `value`. Raises ValueError if it does not fit, and KeyError for an unknown name."""
         item = self.items[name]
-        self._put(self._sheets[item.table], item, item.pack(value))
+        self._put(self._tables[item.table], item, item.pack(value))
         item.is_held = True
 
     def release(self, name: str) -> None:
         """Let an item change again. Raises KeyError for an unknown name."""
         item = self.items[name]
-        item.is_held, item.moved = False, -1.0
+        item.is_held, item.updated_s = False, -1.0
 
     def _write(self, table: Table, start: int, data: bytes) -> ExceptionCode | None:
-        sheet = self._sheets[table]
+        sheet = self._tables[table]
         end = start + len(data) // sheet.width
         if end > sheet.size or not all(sheet.is_writable[start:end]):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         for item in sheet.within(start, end):
             if not item.is_held:  # the unwritten part of a value keeps its current contents
-                self._move(sheet, item, self._second())
+                self._update(sheet, item, self._second())
                 item.is_held = True
         sheet.data[start * sheet.width : end * sheet.width] = data
         return None
 
-    def _move(self, sheet: _Sheet, item: Item, second: float) -> None:
-        item.moved = second
+    def _update(self, sheet: _TableStorage, item: Item, second: float) -> None:
+        item.updated_s = second
         try:
             data = item.pack(item.motion(second))
         except ValueError:  # for example a sentinel: keep the previous value for one more step
             return
         self._put(sheet, item, data)
 
-    def _put(self, sheet: _Sheet, item: Item, data: bytes) -> None:
+    def _put(self, sheet: _TableStorage, item: Item, data: bytes) -> None:
         at = item.start * sheet.width
         if item.table.has_bits:
             sheet.data[item.start : item.end] = bytes(unpack_bits(data, item.field.count))

@@ -9,10 +9,10 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from drivers.modbus.link import LINES, TransportName
+from drivers.modbus.link import SERIAL_FRAMING, TransportName
 from drivers.modbus.tools.simulator.faults import Faults
 from drivers.modbus.tools.simulator.session import FaultySession
-from drivers.modbus.tools.simulator.station import FaultyResponder, FaultyStation, Gate, Seen
+from drivers.modbus.tools.simulator.station import FaultGate, FaultyResponder, FaultyStation, OnExchange
 from drivers.modbus.wire.line import ADDRESS_MAX, Mode, Timing
 from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.line_server_session import LineServerSession
@@ -27,12 +27,12 @@ from gateway.aio.serial import SerialOpener
 from gateway.aio.tcp import socket_address
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
-from gateway.core.line import SerialLine
+from gateway.core.serial_line import SerialLine
 
-_OVER: Final = {"tls": Medium.TLS, "udp": Medium.UDP}  # all other network transports use TCP
+_MEDIA: Final = {"tls": Medium.TLS, "udp": Medium.UDP}  # all other network transports use TCP
 
 
-class Place(msgspec.Struct, frozen=True, kw_only=True):
+class ServeAddress(msgspec.Struct, frozen=True, kw_only=True):
     """Where a link is served.
 
     Port 0 selects a free port. Without a host or serial port, a pseudo-terminal is used.
@@ -53,7 +53,7 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def mode(self) -> Mode | None:
         """The serial framing mode, or None for tcp, tls and udp."""
-        if self.transport not in LINES:
+        if self.transport not in SERIAL_FRAMING:
             return None
         return Mode.ASCII if self.transport.startswith("ascii") else Mode.RTU
 
@@ -99,11 +99,11 @@ class Server:
         self,
         name: str,
         units: Units,
-        place: Place,
+        place: ServeAddress,
         *,
         faults: Faults,
         clock: Clock,
-        seen: Seen = lambda _unit, _request, _response: None,
+        seen: OnExchange = lambda _unit, _request, _response: None,
         unknown_unit: UnknownUnit = UnknownUnit.EXCEPTION,
         connections_max: int = 64,
     ) -> None:
@@ -113,7 +113,7 @@ class Server:
         self._faults: Final = faults
         self._clock: Final = clock
         self._unknown_unit: Final = unknown_unit
-        self._gate: Final = Gate(name, faults, seen)
+        self._gate: Final = FaultGate(name, faults, seen)
         identity = Identity(
             {0: b"Edge Gateway", 1: b"simulator", 2: b"1", 4: name.encode()[:100]},
             server_id=b"\x01\xffsimulator",
@@ -141,7 +141,7 @@ class Server:
         if self.place.is_network:
             await self._listen(ready)
         else:
-            await self._keep_line(ready)
+            await self._serve_serial(ready)
 
     async def _listen(self, ready: Callable[[], None]) -> None:
         place = self.place
@@ -151,7 +151,7 @@ class Server:
             place.port,
             accept=lambda connection: _Owner(self.session(connection.drop)),
             clock=self._clock,
-            over=_OVER.get(place.transport, Medium.TCP),
+            over=_MEDIA.get(place.transport, Medium.TCP),
             tls=place.tls,
             limits=self._limits,
         )
@@ -165,7 +165,7 @@ class Server:
                 ready()
         raise LinkError(listener.last_error)  # reached only on failure; otherwise it listens until cancelled
 
-    async def _keep_line(self, ready: Callable[[], None]) -> None:
+    async def _serve_serial(self, ready: Callable[[], None]) -> None:
         place = self.place
         opener: SerialOpener | PtyOpener
         if place.serial_port:
@@ -176,7 +176,7 @@ class Server:
         owner = _Owner(self.session(endpoint.drop), ready)
         try:
             async with asyncio.TaskGroup() as group:
-                endpoint_task = group.create_task(endpoint.keep(owner))
+                endpoint_task = group.create_task(endpoint.keep_connected(owner))
                 # the endpoint tells nobody
                 while not owner.was_up and not endpoint.last_error:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)

@@ -56,7 +56,7 @@ class FaultySession:
         try:
             return self._inner.receive(data, now_ns, source)
         except RemoteProtocolError as error:
-            self._put_off(self._inner.to_send(now_ns), now_ns)
+            self._schedule(self._inner.to_send(now_ns), now_ns)
             if not self._waiting:
                 raise
             self._garbage = str(error)
@@ -67,7 +67,7 @@ class FaultySession:
         frames = self._inner.to_send(now_ns)
         if not self._waiting and not self._faults.rules:
             return frames
-        self._put_off(frames, now_ns)
+        self._schedule(frames, now_ns)
         out: list[bytes] = []
         while self._waiting and self._waiting[0][0] <= now_ns:
             out.append(self._waiting.pop(0)[2])
@@ -98,16 +98,16 @@ class FaultySession:
         inner_ns = self._inner.deadline_ns()
         return self._inner.on_deadline(now_ns) if inner_ns is not None and inner_ns <= now_ns else []
 
-    def _put_off(self, frames: list[bytes], now_ns: int) -> None:
+    def _schedule(self, frames: list[bytes], now_ns: int) -> None:
         for frame in frames:
-            for when_ns, data in self._spoiled(frame, now_ns):
+            for when_ns, data in self._apply_faults(frame, now_ns):
                 if len(self._waiting) < WAITING_MAX:
                     self._order += 1
                     insort(self._waiting, (when_ns, self._order, data))
 
-    def _spoiled(self, frame: bytes, now_ns: int) -> list[tuple[int, bytes]]:
+    def _apply_faults(self, frame: bytes, now_ns: int) -> list[tuple[int, bytes]]:
         unit, pdu = self._parse(frame)
-        faults = self._faults.strike(self._link, unit, pdu[0] & ~EXCEPTION_FLAG, of_request=False)
+        faults = self._faults.inject(self._link, unit, pdu[0] & ~EXCEPTION_FLAG, of_request=False)
         data, when_ns = frame, now_ns
         split: Fault | None = None
         for fault in faults:
@@ -122,14 +122,14 @@ class FaultySession:
                 case Kind.SPLIT:
                     split = fault
                 case _:
-                    data = self._changed(data, unit, pdu, fault)
+                    data = self._corrupt(data, unit, pdu, fault)
         if split is None:
             return [(when_ns, data)]
         size = -(-len(data) // split.pieces)
         cuts = range(0, len(data), size)
         return [(when_ns + number * split.time_ns, data[at : at + size]) for number, at in enumerate(cuts)]
 
-    def _changed(self, data: bytes, unit: int, pdu: bytes, fault: Fault) -> bytes:
+    def _corrupt(self, data: bytes, unit: int, pdu: bytes, fault: Fault) -> bytes:
         match fault.kind:
             case Kind.GARBAGE:
                 return self._faults.random.randbytes(fault.size)

@@ -9,23 +9,23 @@ from drivers.modbus.tools.simulator.faults import Faults, Kind
 from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.model import DataModel
 from drivers.modbus.wire.pdu import exception_response
-from drivers.modbus.wire.respond import Answers, Reply
+from drivers.modbus.wire.respond import Reply, RequestHandler
 
-Seen: TypeAlias = Callable[[int, bytes, bytes | None], None]
+OnExchange: TypeAlias = Callable[[int, bytes, bytes | None], None]
 """A callback for every exchange: (unit, request, response or None)."""
 
 
-class Gate:
+class FaultGate:
     """Applies request faults to each request and reports the exchange."""
 
-    def __init__(self, link: str, faults: Faults, seen: Seen) -> None:
+    def __init__(self, link: str, faults: Faults, seen: OnExchange) -> None:
         self._link: Final = link
         self._faults: Final = faults
-        self._seen: Final = seen
+        self._on_exchange: Final = seen
 
-    def answer(self, unit: int, pdu: bytes, execute: Callable[[int, bytes], Reply | None]) -> Reply | None:
+    def respond(self, unit: int, pdu: bytes, execute: Callable[[int, bytes], Reply | None]) -> Reply | None:
         """Return the response, an injected exception response, or None for no response."""
-        injected = self._faults.strike(self._link, unit, pdu[0], of_request=True)
+        injected = self._faults.inject(self._link, unit, pdu[0], of_request=True)
         reply: Reply | None
         if any(fault.kind is Kind.SILENCE for fault in injected):
             reply = None
@@ -33,14 +33,14 @@ class Gate:
             reply = exception_response(pdu[0], injected[-1].code)
         else:
             reply = execute(unit, pdu)
-        self._seen(unit, pdu, reply if isinstance(reply, bytes) else None)
+        self._on_exchange(unit, pdu, reply if isinstance(reply, bytes) else None)
         return reply
 
 
 class FaultyResponder:
     """A responder with fault injection, for tcp, tls and udp."""
 
-    def __init__(self, responder: Answers, gate: Gate) -> None:
+    def __init__(self, responder: RequestHandler, gate: FaultGate) -> None:
         self._responder: Final = responder
         self._gate: Final = gate
 
@@ -49,34 +49,34 @@ class FaultyResponder:
         """The data model of the wrapped responder."""
         return self._responder.model
 
-    def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """Respond to a request through the gate; see `Answers`."""
-        return self._gate.answer(unit, pdu, self._responder.answer)
+    def respond(self, unit: int, pdu: bytes) -> Reply | None:
+        """Respond to a request through the gate; see `RequestHandler`."""
+        return self._gate.respond(unit, pdu, self._responder.respond)
 
     def may_broadcast(self, pdu: bytes) -> bool:
-        """Delegate to the wrapped responder; see `Answers`."""
+        """Delegate to the wrapped responder; see `RequestHandler`."""
         return self._responder.may_broadcast(pdu)
 
     def may_write(self, pdu: bytes) -> bool:
-        """Delegate to the wrapped responder; see `Answers`."""
+        """Delegate to the wrapped responder; see `RequestHandler`."""
         return self._responder.may_write(pdu)
 
 
 class FaultyStation:
     """The slaves of a serial line, with fault injection."""
 
-    def __init__(self, server: LineServer, gate: Gate) -> None:
+    def __init__(self, server: LineServer, gate: FaultGate) -> None:
         self._server: Final = server
         self._gate: Final = gate
 
-    def answer(self, unit: int, pdu: bytes) -> Reply | None:
+    def respond(self, unit: int, pdu: bytes) -> Reply | None:
         """Respond to a request through the gate; see `Station`."""
-        return self._gate.answer(unit, pdu, self._server.answer)
+        return self._gate.respond(unit, pdu, self._server.respond)
 
     def overheard(self) -> None:
         """Delegate to the wrapped server; see `Station`."""
         self._server.overheard()
 
-    def damaged(self) -> None:
+    def count_bad_frame(self) -> None:
         """Delegate to the wrapped server; see `Station`."""
-        self._server.damaged()
+        self._server.count_bad_frame()

@@ -11,11 +11,11 @@ from drivers.modbus.config import ModbusDevice
 from drivers.modbus.field import DataType, Field
 from drivers.modbus.scale import Scale, ScalePower
 from drivers.modbus.tag import ModbusTag
+from drivers.modbus.tools.simulator.limits import value_limits
 from drivers.modbus.tools.simulator.registers import Item, Registers
-from drivers.modbus.tools.simulator.room import room_of
 from drivers.modbus.wire.line import BROADCAST
 from drivers.modbus.wire.pdu import ExceptionCode, Table
-from gateway.client.simulated_values import Motion, motion_of
+from gateway.client.simulated_values import ValueGenerator, generator_for
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import ConfigError
 from gateway.core.point import Point, Value, ValueType
@@ -58,13 +58,13 @@ class Units:
 
     def hold(self, name: str, value: Value) -> None:
         """Fix `device/tag` at a value. Raises ValueError or KeyError."""
-        self._of(name).hold(name, value)
+        self._registers_of(name).hold(name, value)
 
     def release(self, name: str) -> None:
         """Let `device/tag` change again. Raises KeyError."""
-        self._of(name).release(name)
+        self._registers_of(name).release(name)
 
-    def _of(self, name: str) -> Registers:
+    def _registers_of(self, name: str) -> Registers:
         return next(registers for registers in self.units.values() if name in registers.items)
 
 
@@ -106,7 +106,7 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
     entries: list[tuple[Table, Point, Field]] = []
     for spec in device.tags.values():
         tag = _tag(spec)
-        point, field = _ranged(spec.point, tag), tag.field()
+        point, field = _with_default_range(spec.point, tag), tag.field()
         if isinstance(field.scale, ScalePower):
             key = (tag.at.table, field.scale.register)
             powers[key] = max(powers.get(key, _POWERS[0]), _power(point, field, seed=seed))
@@ -122,7 +122,9 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
         if isinstance(field.scale, ScalePower):
             field = _with_power(field, powers[table, field.scale.register])
         is_watched = point.tag == watched
-        motion = motion_of(point, room_of(field), seed=seed, start_ns=start_ns, is_watched=is_watched)
+        motion = generator_for(
+            point, value_limits(field), seed=seed, start_ns=start_ns, is_watched=is_watched
+        )
         items.append(Item(point, table, field, motion))
     for table, register in powers.keys() - tagged_factors:
         items.append(_factor(device.name, table, register, powers[table, register]))
@@ -146,7 +148,7 @@ def _tag(spec: TagSpec) -> ModbusTag:
     return spec.model
 
 
-def _ranged(point: Point, tag: ModbusTag) -> Point:
+def _with_default_range(point: Point, tag: ModbusTag) -> Point:
     """Return the point with its write limits as the range, for any end that has none."""
     write = tag.write
     if write is None:
@@ -156,7 +158,7 @@ def _ranged(point: Point, tag: ModbusTag) -> Point:
     return msgspec.structs.replace(point, low=low, high=high)
 
 
-def _constant(value: Value) -> Motion:
+def _constant(value: Value) -> ValueGenerator:
     return lambda _second: value
 
 
@@ -167,10 +169,10 @@ def _with_power(field: Field, power: int) -> Field:
 def _power(point: Point, field: Field, *, seed: int) -> int:
     """Return the smallest power of ten at which the value's natural range fits its registers."""
     free = msgspec.structs.replace(field, scale=Scale.from_factor(1e9))
-    motion = motion_of(point, room_of(free), seed=seed, start_ns=0)
+    motion = generator_for(point, value_limits(free), seed=seed, start_ns=0)
     values = [value for probe in _PROBES if isinstance(value := motion(probe), int | float)]
     for power in _POWERS:
-        limits = room_of(_with_power(field, power))
+        limits = value_limits(_with_power(field, power))
         if all(limits.low <= value <= limits.high for value in values):
             return power
     return _POWERS[-1]

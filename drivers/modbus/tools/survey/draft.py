@@ -8,7 +8,7 @@ from typing import Final
 from drivers.modbus.address import PREFIXES
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.tools.survey.ranges import Range
-from drivers.modbus.tools.survey.survey import TableFound, UnitFound
+from drivers.modbus.tools.survey.survey import TableResult, UnitResult
 from drivers.modbus.wire.pdu import READ_REGISTERS_MAX
 
 _NAMES: Final = {table: prefix for prefix, table in PREFIXES.items()}
@@ -20,7 +20,9 @@ _WORDS_PER_LINE: Final = 8
 _BITS_PER_LINE: Final = 50
 
 
-def draft(link: ModbusLink, name: str, units: Sequence[UnitFound], notes: Iterable[str], *, made: str) -> str:
+def draft(
+    link: ModbusLink, name: str, units: Sequence[UnitResult], notes: Iterable[str], *, made: str
+) -> str:
     """Return YAML that `gateway check` accepts.
 
     `name` is the link's name and `made` the creation time as text.
@@ -44,22 +46,22 @@ def draft(link: ModbusLink, name: str, units: Sequence[UnitFound], notes: Iterab
     return "\n".join(lines) + "\n"
 
 
-def _link(link: ModbusLink, units: Sequence[UnitFound]) -> Iterable[str]:
+def _link(link: ModbusLink, units: Sequence[UnitResult]) -> Iterable[str]:
     yield "driver: modbus"
     yield f"transport: {link.transport}"
     if link.host is not None:
         yield f'host: "{link.host}"'
     if link.port is not None:
-        yield f"port: {_quoted(link.port)}"
+        yield f"port: {_quote(link.port)}"
         yield f"serial: {link.serial}"
     for key in ("ca", "cert", "key_file", "server_name"):
         if (value := getattr(link, key)) is not None:
-            yield f"{key}: {_quoted(value)}"
+            yield f"{key}: {_quote(value)}"
     if len(units) == 1 and units[0].at_once > 1:
         yield f"max_in_flight: {units[0].at_once}"
 
 
-def _device(unit: UnitFound, link: str) -> Iterable[str]:
+def _device(unit: UnitResult, link: str) -> Iterable[str]:
     yield f"  unit-{unit.unit}:"
     yield f"    # responds in {unit.answer_ns / 1e6:.1f} ms"
     for key, value in unit.identity:
@@ -86,7 +88,7 @@ def _device(unit: UnitFound, link: str) -> Iterable[str]:
             yield f"      # {_TITLES[prefix]}: {table_result.note}"
 
 
-def _registers(table_result: TableFound, address_range: Range, prefix: str) -> Iterable[str]:
+def _registers(table_result: TableResult, address_range: Range, prefix: str) -> Iterable[str]:
     words = [table_result.data[at] for at in range(address_range.first, address_range.last + 1)]
     if sum(map(bool, words)) > LINES_MAX:
         yield _array(prefix, address_range.first, address_range.size, "type: uint16")
@@ -106,7 +108,7 @@ def _registers(table_result: TableFound, address_range: Range, prefix: str) -> I
         at += 1
 
 
-def _bits(table_result: TableFound, address_range: Range, prefix: str) -> Iterable[str]:
+def _bits(table_result: TableResult, address_range: Range, prefix: str) -> Iterable[str]:
     bits = [table_result.data[at] for at in range(address_range.first, address_range.last + 1)]
     if len(bits) <= _BITS_EACH_MAX:
         for number, bit in enumerate(bits, address_range.first):
@@ -140,5 +142,5 @@ def _comment(text: str) -> str:
     return "".join(character if character.isprintable() else "·" for character in text)
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 NEAR: Final = 40  # addresses after the start or a range that are probed individually
 
 
-class Verdict(enum.Enum):
+class ReadOutcome(enum.Enum):
     """The outcome of a read."""
 
     THERE = "there"
@@ -43,7 +43,7 @@ class Range(NamedTuple):
         return self.last - self.first + 1
 
 
-Search: TypeAlias = Generator[Read, Verdict, list[Range]]
+Search: TypeAlias = Generator[Read, ReadOutcome, list[Range]]
 """A generator that yields reads, is sent their outcomes, and returns the sorted ranges."""
 
 
@@ -60,24 +60,24 @@ class _Searcher:
         self.found: list[Range] = []
         self._near = first + NEAR
 
-    def run(self) -> Generator[Read, Verdict, None]:
+    def run(self) -> Generator[Read, ReadOutcome, None]:
         at = self._first
         while at <= self._last:
             count = min(self.read_max, self._last - at + 1)
-            if (yield from self._is_there(at, count)):
+            if (yield from self._is_readable(at, count)):
                 low = yield from self._grow_down(at, self._floor(at))
                 self._add(low, at + count - 1)
                 at += count
             elif count <= self.read_max:  # rejected, and not because of its size
-                at = yield from self._within(at, at + count)
+                at = yield from self._search_block(at, at + count)
 
-    def _within(self, start: int, end: int) -> Generator[Read, Verdict, int]:
+    def _search_block(self, start: int, end: int) -> Generator[Read, ReadOutcome, int]:
         """Search a rejected block and return the address at which to continue."""
         step = self._step
         if start < self._near:  # probe every address near the start or a known range
             end, step = min(end, self._near), 1
         for at in _coarse_to_fine(start, end, step):
-            if (yield from self._is_there(at, 1)):
+            if (yield from self._is_readable(at, 1)):
                 break
         else:
             return end
@@ -96,12 +96,12 @@ class _Searcher:
         )
         return max(previous_end, start - self._step + 1, self._first)
 
-    def _rest(self, start: int, end: int) -> Generator[Read, Verdict, None]:
+    def _rest(self, start: int, end: int) -> Generator[Read, ReadOutcome, None]:
         at = start
         while at < end:
-            at = yield from self._within(at, end)
+            at = yield from self._search_block(at, end)
 
-    def _grow_up(self, at: int, end: int) -> Generator[Read, Verdict, int]:
+    def _grow_up(self, at: int, end: int) -> Generator[Read, ReadOutcome, int]:
         """Return the last address of the range that contains `at`.
 
         The block up to `end` is known to be rejected.
@@ -109,34 +109,34 @@ class _Searcher:
         good, bad = at, end
         while bad - good > 1:
             middle = (good + bad) // 2
-            if (yield from self._is_there(good + 1, middle - good)):
+            if (yield from self._is_readable(good + 1, middle - good)):
                 good = middle
             else:
                 bad = middle
         return good
 
-    def _grow_down(self, at: int, start: int) -> Generator[Read, Verdict, int]:
+    def _grow_down(self, at: int, start: int) -> Generator[Read, ReadOutcome, int]:
         """Return the first address of the range that contains `at`, no lower than `start`."""
         good, bad = at, start - 1
         while good - bad > 1:
             middle = (good + bad) // 2
-            if (yield from self._is_there(middle, good - middle)):
+            if (yield from self._is_readable(middle, good - middle)):
                 good = middle
             else:
                 bad = middle
         return good
 
-    def _is_there(self, start: int, count: int) -> Generator[Read, Verdict, bool]:
+    def _is_readable(self, start: int, count: int) -> Generator[Read, ReadOutcome, bool]:
         """Return whether a range is readable, splitting the read if the device has a lower size limit."""
         while count:
             size = min(count, self.read_max)
             verdict = yield Read(start, size)
-            if verdict is Verdict.STOP:
+            if verdict is ReadOutcome.STOP:
                 raise _Stop
-            if verdict is Verdict.TOO_MANY and size > 1:
+            if verdict is ReadOutcome.TOO_MANY and size > 1:
                 self.read_max = max(1, size // 2)
                 continue
-            if verdict is not Verdict.THERE:
+            if verdict is not ReadOutcome.THERE:
                 return False
             start, count = start + size, count - size
         return True
@@ -158,10 +158,10 @@ def search(first: int, last: int, *, read_max: int, step: int) -> Search:
         yield from searcher.run()
     except _Stop:
         pass
-    return _joined(searcher.found)
+    return _merge_ranges(searcher.found)
 
 
-def _joined(ranges: list[Range]) -> list[Range]:
+def _merge_ranges(ranges: list[Range]) -> list[Range]:
     joined: list[Range] = []
     for address_range in sorted(ranges):
         if joined and address_range.first <= joined[-1].last + 1:

@@ -12,7 +12,14 @@ import msgspec
 
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.agenda import Agenda
-from gateway.cluster.consensus.paxos.messages import Accept, Accepted, Prepare, Promise, ReadAt, TakeOver
+from gateway.cluster.consensus.paxos.messages import (
+    Accept,
+    Accepted,
+    Prepare,
+    Promise,
+    ReadIndexResponse,
+    TransferLeadership,
+)
 from gateway.cluster.consensus.paxos.settings import Settings
 from gateway.cluster.consensus.paxos.slots import ENDLESS, SlotMemberships, Slots, size_of
 from gateway.cluster.consensus.reads import Reads
@@ -40,7 +47,7 @@ class _Peer(msgspec.Struct):
     round: int = 0
     wants_snapshot: bool = False
 
-    def take(self, slots: tuple[int, ...], committed: int) -> None:
+    def record_progress(self, slots: tuple[int, ...], committed: int) -> None:
         """Record the progress that the member reported.
 
         `committed` can go backwards after a restart, because the commit index is not persisted.
@@ -76,19 +83,19 @@ class Leader:
         self.ballot: Final = ballot
         self._node: Final = node
         self._slots: Final = slots
-        self._rosters: Final = rosters
+        self._memberships: Final = rosters
         self._settings: Final = settings
         self._agenda: Final = agenda
         self._is_transfer: Final = is_transfer
         self._followers: set[NodeId] = set()  # members that have reported all their accepted proposals
-        self._found: dict[int, Record] = {}  # highest-ballot proposal previously accepted in each slot
-        self._found_last = 0
+        self._recovered: dict[int, Record] = {}  # highest-ballot proposal previously accepted in each slot
+        self._last_recovered_slot = 0
         self._next = slots.committed + 1
-        self._old = self._next  # slots before this one should have been acknowledged by now
+        self._overdue_before = self._next  # slots before this one should have been acknowledged by now
         # first slot after all that earlier leaders may have decided; 0 until it is proposed
         self._own_slot = 0
         self._acks: dict[int, set[NodeId]] = {}
-        self._fresh: list[Record] = []  # proposed but not yet sent
+        self._unsent: list[Record] = []  # proposed but not yet sent
         self._waiting: deque[tuple[Kind, bytes, int]] = deque()  # (kind, data, request ID)
         self._undecided_bytes = 0  # total size of queued and proposed entries
         self._peers: dict[NodeId, _Peer] = {}
@@ -96,40 +103,40 @@ class Leader:
         self._reads: Final = Reads(settings.reads_max)
         self._transfer = NOBODY
         self._transfer_until_ns = 0
-        self.beat_ns = now_ns
+        self.next_heartbeat_ns = now_ns
         self._quorum_ns = now_ns + settings.election_ns
 
     # Phase 1
 
-    def promised(self, sender: NodeId, promise: Promise, now_ns: int) -> None:
+    def on_promise(self, sender: NodeId, promise: Promise, now_ns: int) -> None:
         """Handle a member's promise for this ballot, which holds all or part of its accepted proposals."""
         peer = self._peer(sender)
         peer.heard_ns = now_ns
-        if promise.first > self._untold(peer) or promise.upto <= peer.told:
+        if promise.first > self._first_unreported_slot(peer) or promise.upto <= peer.told:
             return  # an earlier part is missing, or this is a duplicate
-        peer.take((), max(promise.committed, peer.committed))
+        peer.record_progress((), max(promise.committed, peer.committed))
         for record in promise.accepted:
             if record.index >= self._next:
-                self._found_last = max(self._found_last, record.index)
-                self._find(record)
+                self._last_recovered_slot = max(self._last_recovered_slot, record.index)
+                self._keep_highest(record)
         peer.told = promise.upto
         if peer.told == ENDLESS:
             self._followers.add(sender)
         else:
             self._prepare(sender, peer)
 
-    def _find(self, record: Record) -> None:
+    def _keep_highest(self, record: Record) -> None:
         """Keep the accepted value with the highest ballot for the record's slot (rule P2c)."""
-        highest = self._found.get(record.index)
+        highest = self._recovered.get(record.index)
         if highest is None or highest.term < record.term:
-            self._found[record.index] = record
+            self._recovered[record.index] = record
 
-    def _untold(self, peer: _Peer) -> int:
+    def _first_unreported_slot(self, peer: _Peer) -> int:
         """Return the first undecided slot that the member has not yet reported on."""
         return max(peer.told, self._slots.committed) + 1
 
     def _prepare(self, node: NodeId, peer: _Peer) -> None:
-        self._agenda.say(node, Prepare(self.ballot, self._untold(peer), self._is_transfer))
+        self._agenda.send(node, Prepare(self.ballot, self._first_unreported_slot(peer), self._is_transfer))
 
     def follows(self, node: NodeId) -> bool:
         """Return whether phase 1 is complete with member `node`."""
@@ -142,7 +149,7 @@ class Leader:
         if slot > self._slots.committed + self._settings.window:
             return False
         reported = [node for node, peer in self._peers.items() if peer.told >= slot]
-        return quorum.is_quorum(self._rosters.at(slot), reported)
+        return quorum.is_quorum(self._memberships.at(slot), reported)
 
     @property
     def is_elected(self) -> bool:
@@ -151,7 +158,7 @@ class Leader:
 
     # Phase 2
 
-    def take(self, kind: Kind, data: bytes, id_: int) -> str:
+    def enqueue(self, kind: Kind, data: bytes, id_: int) -> str:
         """Queue a command or membership change for the next free slot.
 
         Return the rejection reason, or an empty string if it was queued.
@@ -169,37 +176,37 @@ class Leader:
         while self.may_propose(self._next):
             slot = self._next
             kind, data = Kind.NOTHING, b""
-            if (recovered := self._found.pop(slot, None)) is not None:
+            if (recovered := self._recovered.pop(slot, None)) is not None:
                 kind, data = Kind(recovered.kind), recovered.data
                 self._undecided_bytes += len(data)
-            elif slot <= self._found_last:
+            elif slot <= self._last_recovered_slot:
                 pass  # a gap: no value can have been chosen in this slot
             elif not self._own_slot:
-                if quorum.is_quorum(self._rosters.at(slot), self._followers):
+                if quorum.is_quorum(self._memberships.at(slot), self._followers):
                     self._own_slot = slot
             elif self._waiting:
                 kind, data, _ = self._waiting.popleft()
             # otherwise fill with no-ops, so that a new membership takes effect soon
-            elif slot > self._rosters.newest_from():
+            elif slot > self._memberships.newest_from():
                 return
             record = Record(kind, slot, self.ballot, data)
             self._slots.accept(record)
             self._agenda.records.append(record)
-            self._fresh.append(record)
+            self._unsent.append(record)
             self._acks[slot] = set()
             self._next = slot + 1
 
-    def send_fresh(self) -> None:
+    def send_new_entries(self) -> None:
         """Send the entries proposed since the last call to all other members."""
-        if self._fresh:
-            for node in self._everybody():
-                self._send(node, self._fresh)
-            self._fresh = []
+        if self._unsent:
+            for node in self._other_members():
+                self._send(node, self._unsent)
+            self._unsent = []
 
-    def _everybody(self) -> frozenset[NodeId]:
+    def _other_members(self) -> frozenset[NodeId]:
         """Return the other members of the current and the upcoming membership."""
-        now = quorum.everybody(self._rosters.at(self._slots.committed + 1))
-        return (now | quorum.everybody(self._rosters.newest)) - {self._node}
+        now = quorum.all_members(self._memberships.at(self._slots.committed + 1))
+        return (now | quorum.all_members(self._memberships.newest)) - {self._node}
 
     def _send(self, node: NodeId, entries: list[Record]) -> None:
         """Send `entries` to `node`, split into messages of bounded size."""
@@ -207,14 +214,14 @@ class Leader:
         size = 0
         for entry in entries:
             if part and size + size_of(entry) > self._settings.message_bytes:
-                self._say(node, part)
+                self._send_accept(node, part)
                 part, size = [], 0
             part.append(entry)
             size += size_of(entry)
-        self._say(node, part)
+        self._send_accept(node, part)
 
-    def _say(self, node: NodeId, entries: list[Record]) -> None:
-        self._agenda.say(node, Accept(self.ballot, self._slots.committed, self._round, tuple(entries)))
+    def _send_accept(self, node: NodeId, entries: list[Record]) -> None:
+        self._agenda.send(node, Accept(self.ballot, self._slots.committed, self._round, tuple(entries)))
 
     def durable(self, slots: tuple[int, ...]) -> None:
         """Count this member's own acceptance of `slots` in this ballot, now that they are durable."""
@@ -222,12 +229,12 @@ class Leader:
             if slot in self._acks:
                 self._acks[slot].add(self._node)
 
-    def accepted(self, sender: NodeId, response: Accepted, now_ns: int) -> None:
+    def on_accepted(self, sender: NodeId, response: Accepted, now_ns: int) -> None:
         """Handle an `Accepted` message (phase 2b)."""
         peer = self._peer(sender)
         peer.heard_ns = now_ns
         peer.round = max(peer.round, response.round)
-        peer.take(response.slots, response.committed)
+        peer.record_progress(response.slots, response.committed)
         for slot in response.slots:
             if slot in self._acks:
                 self._acks[slot].add(sender)
@@ -244,7 +251,7 @@ class Leader:
         """
         slots = self._slots
         while (slot := slots.committed + 1) in self._acks:
-            if not quorum.is_quorum(self._rosters.at(slot), self._acks[slot]):
+            if not quorum.is_quorum(self._memberships.at(slot), self._acks[slot]):
                 break
             del self._acks[slot]
             record = slots.get(slot)
@@ -267,14 +274,14 @@ class Leader:
         part: list[Record] = []
         size = 0
         for record in self._slots.since(peer.held + 1):
-            if record.index >= self._old or size > self._settings.message_bytes:
+            if record.index >= self._overdue_before or size > self._settings.message_bytes:
                 break
             if record.index not in peer.ahead:
                 part.append(msgspec.structs.replace(record, term=self.ballot))
                 size += size_of(record)
         if part:
             peer.repaired = part[-1].index
-            self._say(node, part)
+            self._send_accept(node, part)
 
     def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:  # noqa: ARG002 - rechecked either way
         """Record that a snapshot transfer has ended.
@@ -300,37 +307,39 @@ class Leader:
                 for node, peer in self._peers.items()
                 if peer.heard_ns is not None and peer.heard_ns >= since_ns
             }
-            if not quorum.is_quorum(self._rosters.at(self._slots.committed + 1), responsive | {self._node}):
+            if not quorum.is_quorum(
+                self._memberships.at(self._slots.committed + 1), responsive | {self._node}
+            ):
                 return False
-        if now_ns >= self.beat_ns:
-            self._beat(now_ns)
+        if now_ns >= self.next_heartbeat_ns:
+            self._send_heartbeat(now_ns)
         return True
 
     def deadline_ns(self) -> int:
         """Return the time of the next heartbeat or quorum check."""
-        return min(self.beat_ns, self._quorum_ns)
+        return min(self.next_heartbeat_ns, self._quorum_ns)
 
-    def _beat(self, now_ns: int) -> None:
+    def _send_heartbeat(self, now_ns: int) -> None:
         """Send a heartbeat and resend messages that may have been lost since the last one."""
         every_ns = self._settings.heartbeat_ns
-        self.beat_ns = (now_ns // every_ns + 1) * every_ns
+        self.next_heartbeat_ns = (now_ns // every_ns + 1) * every_ns
         if self._node not in self._followers:
             return  # the ballot is not durable yet and could be reused after a restart
-        for node in self._everybody():
+        for node in self._other_members():
             peer = self._peer(node)
             if node not in self._followers:
                 self._prepare(node, peer)
-            if self.is_elected and peer.held + 1 < self._old:
+            if self.is_elected and peer.held + 1 < self._overdue_before:
                 self._repair(node, peer)
-        self._old = self._next
+        self._overdue_before = self._next
         if self.is_elected:
-            self._ask_round()
+            self._start_round()
 
-    def _ask_round(self) -> None:
+    def _start_round(self) -> None:
         self._round += 1
-        for node in self._everybody():
-            self._say(node, [])
-        self.count_rounds()
+        for node in self._other_members():
+            self._send_accept(node, [])
+        self.complete_reads()
 
     # Reads
 
@@ -339,32 +348,32 @@ class Leader:
 
         Return False if too many reads are pending.
         """
-        return self._reads.take(id_, by)
+        return self._reads.add(id_, by)
 
-    def ask_rounds(self) -> None:
+    def start_read_round(self) -> None:
         """Send one heartbeat round for all reads that arrived since the last round."""
-        if self._has_decided() and self._reads.begin(self._round + 1, self._slots.committed):
-            self._ask_round()
+        if self._has_decided() and self._reads.start_round(self._round + 1, self._slots.committed):
+            self._start_round()
 
     def _has_decided(self) -> bool:
         """Return whether this leader has decided a slot of its own, and so knows all earlier decisions."""
         return 0 < self._own_slot <= self._slots.committed
 
-    def count_rounds(self) -> None:
+    def complete_reads(self) -> None:
         """Complete the reads whose heartbeat round a majority has acknowledged."""
-        confirmed = quorum.reached(self._rosters.at(self._slots.committed + 1), self._round_of)
-        for request in self._reads.confirmed(confirmed):
+        confirmed = quorum.quorum_value(self._memberships.at(self._slots.committed + 1), self._round_of)
+        for request in self._reads.pop_confirmed(confirmed):
             if request.by == self._node:
                 self._agenda.reads.append(Read(request.id, request.index))
             else:
-                self._agenda.say(request.by, ReadAt(self.ballot, request.id, request.index))
+                self._agenda.send(request.by, ReadIndexResponse(self.ballot, request.id, request.index))
 
     def _round_of(self, node: NodeId) -> int:
         return self._round if node == self._node else self._peer(node).round
 
-    def unanswered(self) -> list[int]:
+    def pending_request_ids(self) -> list[int]:
         """Return the IDs of local requests that will not complete: reads, and commands without a slot."""
-        reads = self._reads.of(self._node)
+        reads = self._reads.pending_ids(self._node)
         return [*reads, *(id_ for _, _, id_ in self._waiting if id_)]
 
     # Members and transfer
@@ -376,15 +385,15 @@ class Leader:
         """
         if members.witnesses:
             return "this algorithm does not support witnesses"
-        if problem := quorum.problem_of(members):
+        if problem := quorum.membership_error(members):
             return problem
         if not self._has_decided():
             return "this leader has not decided any entry yet, try again"
         undecided = [record.kind for record in self._slots.since(self._slots.committed + 1)]
         undecided += [kind for kind, _, _ in self._waiting]
-        if Kind.MEMBERS in undecided or self._rosters.newest_from() > self._slots.committed:
+        if Kind.MEMBERS in undecided or self._memberships.newest_from() > self._slots.committed:
             return "another membership change is in progress"
-        return self.take(Kind.MEMBERS, data, id_)
+        return self.enqueue(Kind.MEMBERS, data, id_)
 
     def transfer(self, change: Transfer, now_ns: int) -> str:
         """Start transferring leadership to another member.
@@ -393,7 +402,7 @@ class Leader:
         """
         if change.to == self._node:
             return f"member {change.to} is already the leader"
-        if change.to not in self._rosters.at(self._slots.committed + 1).voters:
+        if change.to not in self._memberships.at(self._slots.committed + 1).voters:
             return f"member {change.to} cannot lead: it is not a voter"
         self._transfer = change.to
         self._transfer_until_ns = now_ns + self._settings.election_ns
@@ -401,23 +410,27 @@ class Leader:
         return ""
 
     def _hand_over(self) -> None:
-        """Send `TakeOver` once the transfer target has all entries. New proposals are rejected meanwhile."""
+        """Send `TransferLeadership` once the transfer target has all entries. New proposals are rejected
+        meanwhile.
+        """
         if self._peer(self._transfer).held + 1 == self._next:
-            self._agenda.say(self._transfer, TakeOver(self.ballot))
+            self._agenda.send(self._transfer, TransferLeadership(self.ballot))
 
     def leave(self) -> None:
         """Hand leadership to the most up-to-date voter."""
-        voters = self._rosters.at(self._slots.committed + 1).voters
-        self._agenda.say(max(voters, key=lambda node: self._peer(node).held), TakeOver(self.ballot))
+        voters = self._memberships.at(self._slots.committed + 1).voters
+        self._agenda.send(
+            max(voters, key=lambda node: self._peer(node).held), TransferLeadership(self.ballot)
+        )
 
     @property
     def may_leave(self) -> bool:
         """Whether the current membership excludes this member and a majority knows that it is in effect."""
         slot = self._slots.committed + 1
-        members = self._rosters.at(slot)
+        members = self._memberships.at(slot)
         if self._node in members.voters:
             return False
-        previous_slot = self._rosters.start(slot) - 1
+        previous_slot = self._memberships.start(slot) - 1
         return quorum.is_quorum(
             members, [node for node, peer in self._peers.items() if peer.committed >= previous_slot]
         )

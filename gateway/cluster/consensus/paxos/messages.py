@@ -59,25 +59,27 @@ class Outbid(msgspec.Struct, frozen=True, array_like=True, tag=5):
     ballot: int
 
 
-class TakeOver(msgspec.Struct, frozen=True, array_like=True, tag=6):
+class TransferLeadership(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """Leadership transfer: the receiver should start phase 1 immediately."""
 
     ballot: int
 
 
-class AskRead(msgspec.Struct, frozen=True, array_like=True, tag=7):
+class ReadIndexRequest(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """A member's request to the leader for a read index."""
 
     ballot: int
     id: int
 
 
-class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Response to `AskRead`. Index 0 means that the read cannot be served now."""
+class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """Response to `ReadIndexRequest`. Index 0 means that the read cannot be served now."""
 
     ballot: int
     id: int
     index: int
 
 
-Message: TypeAlias = Prepare | Promise | Accept | Accepted | Outbid | TakeOver | AskRead | ReadAt
+Message: TypeAlias = (
+    Prepare | Promise | Accept | Accepted | Outbid | TransferLeadership | ReadIndexRequest | ReadIndexResponse
+)

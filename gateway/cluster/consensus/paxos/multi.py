@@ -19,12 +19,12 @@ from gateway.cluster.consensus.paxos.leader import Leader
 from gateway.cluster.consensus.paxos.messages import (
     Accept,
     Accepted,
-    AskRead,
     Outbid,
     Prepare,
     Promise,
-    ReadAt,
-    TakeOver,
+    ReadIndexRequest,
+    ReadIndexResponse,
+    TransferLeadership,
 )
 from gateway.cluster.consensus.paxos.settings import Settings
 from gateway.cluster.consensus.paxos.slots import ENDLESS, Saved, Slots, ballot_of, leader_of, round_of
@@ -34,14 +34,14 @@ from gateway.cluster.consensus.strategy import (
     NOBODY,
     Audit,
     Kind,
-    Led,
+    LeaderChanged,
     Load,
     Members,
     NodeId,
     Read,
     Ready,
     Record,
-    Refused,
+    RequestRejected,
     Snapshot,
     Transfer,
 )
@@ -58,18 +58,18 @@ class MultiPaxos:
         """
         self._id: Final = id
         self._settings: Final = settings
-        self._chance: Final = SplitMix64(seed)
+        self._random: Final = SplitMix64(seed)
         self._slots: Slots = saved.slots
-        self._rosters: Final = saved.rosters
+        self._memberships: Final = saved.memberships
         self._promised = saved.promised
         self._agenda: Final = Agenda[tuple[int, tuple[int, ...]]]()
         self._leader: Leader | None = None
-        self._followed = NOBODY  # the current leader, as far as this member knows
-        self._handed = saved.slots.base  # last slot handed out to be applied
+        self._leader_id = NOBODY  # the current leader, as far as this member knows
+        self._delivered = saved.slots.base  # last slot handed out to be applied
         self._applied = saved.slots.base
         self._writing: dict[int, int] = {}  # slot → number of its writes that are not yet durable
-        self._errands: Final = PendingReads(settings.reads_max, settings.election_ns)
-        self._heard_ns = now_ns
+        self._forwarded_reads: Final = PendingReads(settings.reads_max, settings.election_ns)
+        self._leader_contact_ns = now_ns
         self._election_ns = 0
         self._wait_for_leader(now_ns)
 
@@ -87,29 +87,29 @@ class MultiPaxos:
     def _on_prepare(self, sender: NodeId, message: Prepare, now_ns: int) -> None:
         """Respond to a Prepare with a Promise (phase 1b), in several parts if it is large."""
         if message.ballot < self._promised:
-            self._agenda.say(sender, Outbid(self._promised))
+            self._agenda.send(sender, Outbid(self._promised))
             return
-        if message.ballot > self._promised and not message.is_transfer and self._hears_leader(now_ns):
+        if message.ballot > self._promised and not message.is_transfer and self._has_live_leader(now_ns):
             return
         if message.first <= self._slots.base:
             return  # these decided slots exist only in a snapshot
         self._follow(message.ballot, now_ns)
-        accepted, upto = self._slots.part(message.first, self._settings.message_bytes)
+        accepted, upto = self._slots.chunk(message.first, self._settings.message_bytes)
         promise = Promise(message.ballot, self._slots.committed, message.first, upto, accepted)
-        self._agenda.promise(sender, promise)
+        self._agenda.send_when_durable(sender, promise)
 
     def _on_promise(self, sender: NodeId, message: Promise, now_ns: int) -> None:
         if self._leader is not None and message.ballot == self._leader.ballot:
-            self._leader.promised(sender, message, now_ns)
+            self._leader.on_promise(sender, message, now_ns)
 
     def _on_accept(self, sender: NodeId, message: Accept, now_ns: int) -> None:
         """Accept all entries of the message and acknowledge them (phase 2b)."""
         if message.ballot < self._promised:
-            self._agenda.say(sender, Outbid(self._promised))
+            self._agenda.send(sender, Outbid(self._promised))
             return
         self._follow(message.ballot, now_ns)
-        self._set_followed(sender)
-        self._heard_ns = now_ns
+        self._set_leader_id(sender)
+        self._leader_contact_ns = now_ns
         for record in message.entries:
             if record.index > self._slots.committed:
                 self._slots.accept(record)
@@ -118,9 +118,9 @@ class MultiPaxos:
         slots = tuple(record.index for record in message.entries)
         response = Accepted(message.ballot, slots, self._slots.committed, message.round)
         if slots:
-            self._agenda.promise(sender, response)
+            self._agenda.send_when_durable(sender, response)
         else:
-            self._agenda.say(sender, response)
+            self._agenda.send(sender, response)
 
     def _learn(self, message: Accept) -> None:
         """Advance the commit index towards the leader's.
@@ -132,17 +132,17 @@ class MultiPaxos:
             record = slots.get(slots.committed + 1)
             if record is None or record.term != message.ballot:
                 return  # a gap: the leader fills it when it learns this member's progress
-            self._decided(record)
+            self._mark_decided(record)
 
-    def _decided(self, record: Record) -> None:
+    def _mark_decided(self, record: Record) -> None:
         self._slots.committed = record.index
         if record.kind == Kind.MEMBERS:
-            self._rosters.decide(record)
+            self._memberships.decide(record)
 
     def _on_accepted(self, sender: NodeId, message: Accepted, now_ns: int) -> None:
         if self._leader is not None and message.ballot == self._leader.ballot:
-            self._leader.accepted(sender, message, now_ns)
-            self._leader.count_rounds()
+            self._leader.on_accepted(sender, message, now_ns)
+            self._leader.complete_reads()
 
     def _on_outbid(self, sender: NodeId, message: Outbid, now_ns: int) -> None:
         """Handle a higher ballot.
@@ -151,34 +151,34 @@ class MultiPaxos:
         """
         if message.ballot <= self._promised:
             return
-        if self._followed == self._id and sender == leader_of(message.ballot) and self._may_lead():
+        if self._leader_id == self._id and sender == leader_of(message.ballot) and self._may_lead():
             self._campaign(now_ns, above=message.ballot, is_transfer=True)
         else:
             self._follow(message.ballot, now_ns)
 
-    def _on_take_over(self, sender: NodeId, message: TakeOver, now_ns: int) -> None:
-        if message.ballot == self._promised and sender == self._followed and self._may_lead():
+    def _on_transfer_leadership(self, sender: NodeId, message: TransferLeadership, now_ns: int) -> None:
+        if message.ballot == self._promised and sender == self._leader_id and self._may_lead():
             self._campaign(now_ns, above=self._promised, is_transfer=True)
 
-    def _on_ask_read(self, sender: NodeId, message: AskRead, now_ns: int) -> None:  # noqa: ARG002
+    def _on_read_index_request(self, sender: NodeId, message: ReadIndexRequest, now_ns: int) -> None:  # noqa: ARG002
         if self._leader is None or not self._leader.read(message.id, sender):
-            self._agenda.say(sender, ReadAt(self._promised, message.id, 0))
+            self._agenda.send(sender, ReadIndexResponse(self._promised, message.id, 0))
 
-    def _on_read_at(self, sender: NodeId, message: ReadAt, now_ns: int) -> None:  # noqa: ARG002
-        if not self._errands.end(message.id):
+    def _on_read_index_response(self, sender: NodeId, message: ReadIndexResponse, now_ns: int) -> None:  # noqa: ARG002
+        if not self._forwarded_reads.end(message.id):
             return
         if message.index:
             self._agenda.reads.append(Read(message.id, message.index))
         else:
-            self._refuse(message.id, "the leader cannot serve the read now")
+            self._reject(message.id, "the leader cannot serve the read now")
 
     # Leadership
 
-    def _hears_leader(self, now_ns: int) -> bool:
-        return self._followed == self._id or now_ns < self._heard_ns + self._settings.election_ns
+    def _has_live_leader(self, now_ns: int) -> bool:
+        return self._leader_id == self._id or now_ns < self._leader_contact_ns + self._settings.election_ns
 
     def _may_lead(self) -> bool:
-        return self._rosters.may_lead(self._id, self._slots.committed + 1)
+        return self._memberships.may_lead(self._id, self._slots.committed + 1)
 
     def _campaign(self, now_ns: int, *, above: int, is_transfer: bool = False) -> None:
         """Start phase 1a with a new ballot, which is made durable before it is used."""
@@ -188,40 +188,40 @@ class MultiPaxos:
             self._id,
             ballot,
             slots=self._slots,
-            rosters=self._rosters,
+            rosters=self._memberships,
             settings=self._settings,
             agenda=self._agenda,
             now_ns=now_ns,
             is_transfer=is_transfer,
         )
         first = self._slots.committed + 1
-        for node in sorted(quorum.all_voters(self._rosters.at(first)) - {self._id}):
-            self._agenda.promise(node, Prepare(ballot, first, is_transfer))
+        for node in sorted(quorum.all_voters(self._memberships.at(first)) - {self._id}):
+            self._agenda.send_when_durable(node, Prepare(ballot, first, is_transfer))
 
     def _follow(self, ballot: int, now_ns: int) -> None:
         """Promise `ballot`, and step down if this member leads with a lower one."""
         if ballot > self._promised:
             self._promised = ballot
             self._agenda.records.append(Record(Kind.STATE, 0, ballot))
-            self._set_followed(NOBODY)
+            self._set_leader_id(NOBODY)
         if self._leader is not None and self._leader.ballot < ballot:
             self._step_down()
         self._wait_for_leader(now_ns)
 
     def _step_down(self) -> None:
         assert self._leader is not None
-        for id_ in self._leader.unanswered():
-            self._refuse(id_, "this member is no longer the leader")
+        for id_ in self._leader.pending_request_ids():
+            self._reject(id_, "this member is no longer the leader")
         self._leader = None
 
-    def _set_followed(self, leader: NodeId) -> None:
-        if leader != self._followed:
-            self._followed = leader
-            self._agenda.events.append(Led(leader, self._promised))
+    def _set_leader_id(self, leader: NodeId) -> None:
+        if leader != self._leader_id:
+            self._leader_id = leader
+            self._agenda.events.append(LeaderChanged(leader, self._promised))
 
     def _wait_for_leader(self, now_ns: int) -> None:
-        alone = quorum.all_voters(self._rosters.at(self._slots.committed + 1)) == {self._id}
-        timeout_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
+        alone = quorum.all_voters(self._memberships.at(self._slots.committed + 1)) == {self._id}
+        timeout_ns = self._settings.election_ns + self._random.below(self._settings.election_ns)
         self._election_ns = now_ns + (0 if alone else timeout_ns)
 
     # Time
@@ -235,45 +235,45 @@ class MultiPaxos:
         if self._leader is not None:
             if not self._leader.tick(now_ns):
                 self._step_down()
-                self._set_followed(NOBODY)
+                self._set_leader_id(NOBODY)
                 self._wait_for_leader(now_ns)
         elif now_ns >= self._election_ns:
-            self._give_up(now_ns)
+            self._expire_reads(now_ns)
             if self._may_lead():
                 self._campaign(now_ns, above=self._promised)
             else:
-                self._set_followed(NOBODY)
+                self._set_leader_id(NOBODY)
                 self._wait_for_leader(now_ns)
 
     # Requests
 
-    def _refuse(self, id: int, reason: str) -> None:  # noqa: A002 - matches the field name
-        self._agenda.events.append(Refused(id, reason, self._followed))
+    def _reject(self, id: int, reason: str) -> None:  # noqa: A002 - matches the field name
+        self._agenda.events.append(RequestRejected(id, reason, self._leader_id))
 
     def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - Strategy signature
         """As `Strategy.propose`."""
-        leader = self._leader if self._followed == self._id else None
-        reason = "this member is not the leader" if leader is None else leader.take(Kind.COMMAND, data, id)
+        leader = self._leader if self._leader_id == self._id else None
+        reason = "this member is not the leader" if leader is None else leader.enqueue(Kind.COMMAND, data, id)
         if reason:
-            self._refuse(id, reason)
+            self._reject(id, reason)
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`."""
         too_many = f"{self._settings.reads_max} reads are already pending"
-        self._give_up(now_ns)
+        self._expire_reads(now_ns)
         if self._leader is not None:
             if not self._leader.read(id, self._id):
-                self._refuse(id, too_many)
-        elif self._followed == NOBODY:
-            self._refuse(id, "there is no leader")
-        elif not self._errands.take(id, now_ns):
-            self._refuse(id, too_many)
+                self._reject(id, too_many)
+        elif self._leader_id == NOBODY:
+            self._reject(id, "there is no leader")
+        elif not self._forwarded_reads.add(id, now_ns):
+            self._reject(id, too_many)
         else:
-            self._agenda.say(self._followed, AskRead(self._promised, id))
+            self._agenda.send(self._leader_id, ReadIndexRequest(self._promised, id))
 
-    def _give_up(self, now_ns: int) -> None:
-        for id_ in self._errands.late(now_ns):
-            self._refuse(id_, "the leader did not respond")
+    def _expire_reads(self, now_ns: int) -> None:
+        for id_ in self._forwarded_reads.expired(now_ns):
+            self._reject(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
@@ -284,13 +284,13 @@ class MultiPaxos:
         else:
             reason = self._leader.change(change, msgspec.msgpack.encode(change), id)
         if reason:
-            self._refuse(id, reason)
+            self._reject(id, reason)
 
     # Completion callbacks
 
-    def persisted(self, ready_id: int) -> None:
-        """As `Strategy.persisted`."""
-        for ballot, slots in self._agenda.persisted(ready_id):
+    def on_persisted(self, ready_id: int) -> None:
+        """As `Strategy.on_persisted`."""
+        for ballot, slots in self._agenda.on_persisted(ready_id):
             for slot in slots:
                 left = self._writing[slot] - 1
                 if left:
@@ -299,18 +299,18 @@ class MultiPaxos:
                     del self._writing[slot]
             if self._leader is not None and ballot == self._leader.ballot:
                 if not self._leader.follows(self._id):
-                    self._promise_own(ballot)
+                    self._deliver_local_promise(ballot)
                 self._leader.durable(slots)
 
-    def _promise_own(self, ballot: int) -> None:
+    def _deliver_local_promise(self, ballot: int) -> None:
         """Deliver this member's own promise (phase 1b) once the ballot is durable."""
         assert self._leader is not None
         committed = self._slots.committed
         accepted = tuple(self._slots.since(committed + 1))
-        self._leader.promised(self._id, Promise(ballot, committed, committed + 1, ENDLESS, accepted), 0)
+        self._leader.on_promise(self._id, Promise(ballot, committed, committed + 1, ENDLESS, accepted), 0)
 
-    def applied(self, upto: int) -> None:
-        """As `Strategy.applied`."""
+    def on_applied(self, upto: int) -> None:
+        """As `Strategy.on_applied`."""
         self._applied = max(self._applied, upto)
 
     def compact(self, upto: int) -> None:
@@ -323,15 +323,15 @@ class MultiPaxos:
             return
         self._follow(term, now_ns)
         if sender == leader_of(term):
-            self._set_followed(sender)
-            self._heard_ns = now_ns
+            self._set_leader_id(sender)
+            self._leader_contact_ns = now_ns
         if snapshot.index > self._slots.committed:
             self._slots.compact(snapshot.index)
-            self._rosters.load(snapshot)
-            self._handed = self._applied = snapshot.index
+            self._memberships.load(snapshot)
+            self._delivered = self._applied = snapshot.index
             self._agenda.snapshot = snapshot
             self._agenda.records.append(Record(Kind.BASE, snapshot.index, snapshot.term))
-        self._agenda.promise(sender, Accepted(term, (), self._slots.committed, 0))
+        self._agenda.send_when_durable(sender, Accepted(term, (), self._slots.committed, 0))
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:
         """Do nothing. Entries are in memory or in a snapshot, so a load is never requested."""
@@ -346,7 +346,7 @@ class MultiPaxos:
         if index > self._applied or (record is None and index != self._slots.base):
             raise LocalProtocolError(f"paxos: no snapshot can be made of slot {index}")
         term = 0 if record is None else record.term
-        return Snapshot(index, term, self._rosters.at(index + 1), self._rosters.save(index))
+        return Snapshot(index, term, self._memberships.at(index + 1), self._memberships.save(index))
 
     def snapshot_sent(self, peer: NodeId, *, is_taken: bool) -> None:
         """As `Strategy.snapshot_sent`."""
@@ -363,53 +363,53 @@ class MultiPaxos:
         leader = self._leader
         if leader is not None:
             for record in leader.decide():
-                self._decided(record)
+                self._mark_decided(record)
             leader.propose()
             if leader.is_elected:
-                self._set_followed(self._id)
-                leader.ask_rounds()
-                leader.send_fresh()
+                self._set_leader_id(self._id)
+                leader.start_read_round()
+                leader.send_new_entries()
             if leader.may_leave:
                 leader.leave()
                 self._step_down()
-                self._set_followed(NOBODY)
-        committed = self._take_committed()
+                self._set_leader_id(NOBODY)
+        committed = self._pop_committed()
         if self._agenda.is_empty() and not committed:
             return None
         slots = tuple(record.index for record in self._agenda.records if record.kind in _ENTRIES)
         for slot in slots:
             self._writing[slot] = self._writing.get(slot, 0) + 1
-        return self._agenda.take(committed, (self._promised, slots))
+        return self._agenda.pop_ready(committed, (self._promised, slots))
 
-    def _take_committed(self) -> tuple[Record, ...]:
+    def _pop_committed(self) -> tuple[Record, ...]:
         """Return the next entries to apply: decided, contiguous and locally durable."""
         entries: list[Record] = []
-        if self._handed == self._slots.committed:
+        if self._delivered == self._slots.committed:
             return ()
         fresh = {record.index for record in self._agenda.records}
-        while self._handed < self._slots.committed and len(entries) < self._settings.apply_entries:
-            record = self._slots.get(self._handed + 1)
+        while self._delivered < self._slots.committed and len(entries) < self._settings.apply_entries:
+            record = self._slots.get(self._delivered + 1)
             assert record is not None  # decided slots are kept until a snapshot covers them
             if record.index in self._writing or record.index in fresh:
                 break
-            self._handed = record.index
+            self._delivered = record.index
             entries.append(record)
         return tuple(entries)
 
     def audit(self) -> Audit:
         """As `Strategy.audit`."""
-        leads = self._leader is not None and self._followed == self._id
+        leads = self._leader is not None and self._leader_id == self._id
         return Audit(
             id=self._id,
             role="leader" if leads else "follower" if self._leader is None else "candidate",
             term=self._promised,
-            leader=self._followed,
+            leader=self._leader_id,
             voted_for=leader_of(self._promised),
             committed=self._slots.committed,
             applied=self._applied,
-            durable=self._handed,
+            durable=self._delivered,
             last=self._slots.last,
-            members=self._rosters.newest,
+            members=self._memberships.newest,
         )
 
     _HANDLERS: Final[dict[type, Callable[[Any, NodeId, Any, int], None]]] = {
@@ -418,9 +418,9 @@ class MultiPaxos:
         Accept: _on_accept,
         Accepted: _on_accepted,
         Outbid: _on_outbid,
-        TakeOver: _on_take_over,
-        AskRead: _on_ask_read,
-        ReadAt: _on_read_at,
+        TransferLeadership: _on_transfer_leadership,
+        ReadIndexRequest: _on_read_index_request,
+        ReadIndexResponse: _on_read_index_response,
     }
 
 

@@ -11,7 +11,7 @@ agreement:
   "changed members take effect a fixed number of slots later (3)": {status: done, proof: [tests/cluster/consensus/test_paxos_members.py, tests/simulation/test_mutants_of_paxos_and_zab.py]}
   snapshots, and members that are behind: {status: done, proof: [tests/simulation/test_simulated_paxos_and_zab.py]}
   reads that a majority confirms: {status: done, proof: [tests/cluster/consensus/test_transcripts.py, tests/simulation/test_simulated_paxos_and_zab.py]}
-  what was said in another ballot does not count: {status: done, proof: [tests/cluster/consensus/test_paxos_words.py]}
+  what was said in another ballot does not count: {status: done, proof: [tests/cluster/consensus/test_paxos_messages.py]}
   a leader hands over: {status: done, proof: [tests/cluster/consensus/test_transcripts.py, tests/simulation/test_simulated_paxos_and_zab.py]}
   entries read back from the log: {status: todo, why: "all entries since the last snapshot are in memory: up to 50,000, or 32 MB"}
   a member that lost a part of its log: {status: exempt, why: "the others cannot know everything that it has promised, so it joins with a new number"}

@@ -126,7 +126,7 @@ class Slots:
             return range(first, last + 1)
         return sorted(slot for slot in self._accepted if first <= slot <= last)
 
-    def part(self, first: int, bytes_max: int) -> tuple[tuple[Record, ...], int]:
+    def chunk(self, first: int, bytes_max: int) -> tuple[tuple[Record, ...], int]:
         """Return accepted proposals from slot `first`, up to `bytes_max` bytes but at least one.
 
         Also return the last slot that the result covers completely.
@@ -149,12 +149,12 @@ class Slots:
 
 
 class Saved:
-    """Paxos state recovered from a member's log. Implements `Fold`."""
+    """Paxos state recovered from a member's log. Implements `LogReplay`."""
 
     def __init__(self, members: Members, *, window: int) -> None:
         self.promised = 0
         self.slots = Slots()
-        self.rosters = SlotMemberships(members, window)
+        self.memberships = SlotMemberships(members, window)
 
     def add(self, record: Record) -> None:
         """Replay one record, oldest first. Raise `InvariantError` if it is not a Paxos record."""
@@ -169,7 +169,7 @@ class Saved:
         else:
             raise InvariantError(f"paxos log: unexpected record of kind {record.kind} in slot {record.index}")
 
-    def settle(self, snapshot: Snapshot) -> None:
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
         """Apply the newest durable snapshot to the recovered state."""
         self.slots.compact(snapshot.index)
-        self.rosters.load(snapshot)
+        self.memberships.load(snapshot)

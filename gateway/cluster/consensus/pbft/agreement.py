@@ -43,12 +43,12 @@ class Agreement:
     ) -> None:
         """Initialise the protocol. `judge(batch)` returns whether a primary may propose the batch."""
         self.slots: Final = slots
-        self.fresh: list[Claim] = []  # this member's commits that are not yet durable
+        self.unpersisted_commits: list[Claim] = []  # this member's commits that are not yet durable
         self._member: Final = member
         self._views: Final = views
         self._authenticator: Final = authenticator
         self._agenda: Final = agenda
-        self._judge: Final = judge
+        self._is_valid_batch: Final = judge
         self._has_vote: Final = member in views.members
         for slot in slots.above(slots.stable):  # votes cast before a restart remain binding
             if slot.prepared is not None:
@@ -69,8 +69,8 @@ class Agreement:
         digest = digest_of(batch)
         slot.propose(self._views.view, digest)
         slot.batches[digest] = batch
-        self._take(slot)
-        self._authenticator.promise(PrePrepare(slot.view, number, digest, batch))
+        self._accept_pre_prepare(slot)
+        self._authenticator.send_when_durable(PrePrepare(slot.view, number, digest, batch))
 
     def on_pre_prepare(self, sender: NodeId, message: PrePrepare) -> None:
         """Accept a pre-prepare as a backup if it meets the four conditions of section 4.2."""
@@ -85,16 +85,16 @@ class Agreement:
             return
         slot = self.slots.at(message.slot)
         if slot.view != message.view:
-            if not self._judge(message.batch):
+            if not self._is_valid_batch(message.batch):
                 return
             slot.propose(message.view, message.digest)
         elif slot.digest != message.digest or slot.is_taken:
             # already accepted a pre-prepare "for view v and sequence number n containing a different digest"
             return
         slot.batches[message.digest] = message.batch
-        self._take(slot)
+        self._accept_pre_prepare(slot)
 
-    def begin(self, first: int, chosen: Sequence[bytes]) -> None:
+    def start_view(self, first: int, chosen: Sequence[bytes]) -> None:
         """Start a new view whose primary has pre-prepared the digests `chosen`, from slot `first`."""
         slots = self.slots
         for slot in slots.above(slots.stable):
@@ -105,9 +105,9 @@ class Agreement:
                 slot = slots.at(number)
                 slot.propose(self._views.view, digest)
                 if digest in slot.batches:
-                    self._take(slot)
+                    self._accept_pre_prepare(slot)
 
-    def recall(self, first: int, chosen: Sequence[bytes]) -> None:
+    def restore_view(self, first: int, chosen: Sequence[bytes]) -> None:
         """Restore the current view's initial digests after a restart, so that its primary
         cannot change them.
         """
@@ -116,18 +116,18 @@ class Agreement:
                 self.slots.at(number).propose(self._views.view, digest)
                 self.slots.last = max(self.slots.last, number)
 
-    def _take(self, slot: Slot) -> None:
+    def _accept_pre_prepare(self, slot: Slot) -> None:
         claim = Claim(slot.number, slot.view, slot.digest)
         if slot.digest in slot.seen:  # the batch is already in the local log
-            self._agenda.records.append(saved.seen(claim))
+            self._agenda.records.append(saved.seen_record(claim))
         else:
             batch = slot.batches[slot.digest]
             self._agenda.records.append(Record(Kind.BATCH, slot.number, slot.view, batch))
-        slot.take()
+        slot.accept()
         self.slots.last = max(self.slots.last, slot.number)
         if self._has_vote and self._member != self._views.primary():
             slot.prepares[self._member] = slot.digest
-            self._authenticator.promise(Prepare(slot.view, slot.number, slot.digest))
+            self._authenticator.send_when_durable(Prepare(slot.view, slot.number, slot.digest))
         self._advance(slot)
 
     # Prepare and commit
@@ -151,9 +151,9 @@ class Agreement:
             and slot.is_prepared(views.primary(), views.quorum)
         ):
             slot.prepared = claim
-            self._agenda.records.append(saved.prepared(claim))
-            self._authenticator.promise(Commit(claim.view, claim.slot, claim.digest))
-            self.fresh.append(claim)
+            self._agenda.records.append(saved.prepared_record(claim))
+            self._authenticator.send_when_durable(Commit(claim.view, claim.slot, claim.digest))
+            self.unpersisted_commits.append(claim)
 
     def on_commit(self, sender: NodeId, message: Commit) -> None:
         """Record a commit vote from any view.
@@ -163,7 +163,7 @@ class Agreement:
         if self.slots.is_within(message.slot):
             self._count(sender, Claim(message.slot, message.view, message.digest))
 
-    def persisted(self, claims: Sequence[Claim]) -> None:
+    def on_persisted(self, claims: Sequence[Claim]) -> None:
         """Count this member's own commits, now that they are durable."""
         for claim in claims:
             if self.slots.is_within(claim.slot):
@@ -175,14 +175,14 @@ class Agreement:
         if previous is None or previous.view < claim.view:
             commits[member] = claim
 
-    def decided(self, number: int) -> bytes | None:
+    def decided_batch(self, number: int) -> bytes | None:
         """Return the batch to execute for slot `number`, or None if it is undecided or not
         available locally.
         """
         slot = self.slots.get(number)
         if slot is None:
             return None
-        digest = slot.decided(self._views.quorum, self._views.faults)
+        digest = slot.decided_digest(self._views.quorum, self._views.max_faulty)
         if digest is None or digest not in slot.batches:
             return None
         slot.done[self._member] = digest
@@ -198,7 +198,7 @@ class Agreement:
     def missing(self) -> WantBatch | None:
         """Return a request for the first batch of which only the digest is known, or None."""
         for slot in self.slots.above(self.slots.stable):
-            digest = slot.decided(self._views.quorum, self._views.faults)
+            digest = slot.decided_digest(self._views.quorum, self._views.max_faulty)
             if digest is None and slot.view == self._views.view:
                 digest = slot.digest
             if digest is not None and digest not in slot.batches:
@@ -210,7 +210,7 @@ class Agreement:
         slot = self.slots.get(message.slot)
         batch = None if slot is None else slot.batches.get(message.digest)
         if batch is not None:
-            self._authenticator.say(GotBatch(message.slot, batch), sender)
+            self._authenticator.send(GotBatch(message.slot, batch), sender)
 
     def on_got_batch(self, sender: NodeId, message: GotBatch) -> None:  # noqa: ARG002 - handler signature
         """Store a received batch if its digest matches a missing one."""
@@ -219,11 +219,14 @@ class Agreement:
             return
         digest = digest_of(message.batch)
         views = self._views
-        if digest in slot.batches or digest not in {slot.digest, slot.decided(views.quorum, views.faults)}:
+        if digest in slot.batches or digest not in {
+            slot.digest,
+            slot.decided_digest(views.quorum, views.max_faulty),
+        }:
             return
         slot.batches[digest] = message.batch
         if slot.digest == digest and slot.view == self._views.view and self._views.is_active:
-            self._take(slot)
+            self._accept_pre_prepare(slot)
 
     def resend(self, to: NodeId, after: int) -> None:
         """Resend this member's messages for the slots after `after` to a member that is stalled or may be
@@ -237,13 +240,15 @@ class Agreement:
                 if self._member == views.primary():
                     batch = slot.batches[slot.digest]
                     size += len(batch)
-                    self._authenticator.promise(PrePrepare(slot.view, slot.number, slot.digest, batch), to)
+                    self._authenticator.send_when_durable(
+                        PrePrepare(slot.view, slot.number, slot.digest, batch), to
+                    )
                 else:
-                    self._authenticator.promise(Prepare(slot.view, slot.number, slot.digest), to)
+                    self._authenticator.send_when_durable(Prepare(slot.view, slot.number, slot.digest), to)
             if (done := slot.done.get(self._member)) is not None:
-                self._authenticator.promise(Done(slot.number, done), to)
+                self._authenticator.send_when_durable(Done(slot.number, done), to)
             if (claim := slot.commits.get(self._member)) is not None:
-                self._authenticator.promise(Commit(claim.view, claim.slot, claim.digest), to)
+                self._authenticator.send_when_durable(Commit(claim.view, claim.slot, claim.digest), to)
 
     _HANDLERS: Final[dict[type, Callable[[Any, NodeId, Any], None]]] = {
         PrePrepare: on_pre_prepare,

@@ -21,18 +21,18 @@ class Authenticator:
         self._keys: Final = keys
         self._agenda: Final = agenda
 
-    def say(self, message: Message, *to: NodeId) -> None:
+    def send(self, message: Message, *to: NodeId) -> None:
         """Send `message` immediately to the members `to`, or to all others if none are given."""
         for node, sealed in self._seal(message, to or self.others):
-            self._agenda.say(node, sealed)
+            self._agenda.send(node, sealed)
 
-    def promise(self, message: Message, *to: NodeId) -> None:
+    def send_when_durable(self, message: Message, *to: NodeId) -> None:
         """Like `say`, but send once all earlier writes are durable.
 
         Use it for messages that must never be contradicted.
         """
         for node, sealed in self._seal(message, to or self.others):
-            self._agenda.promise(node, sealed)
+            self._agenda.send_when_durable(node, sealed)
 
     def _seal(self, message: Message, nodes: Iterable[NodeId]) -> Iterator[tuple[NodeId, Sealed]]:
         body = ENCODER.encode(message)

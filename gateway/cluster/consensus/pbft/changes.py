@@ -14,7 +14,7 @@ import msgspec
 from gateway.cluster.consensus.pbft.messages import NULL, Checkpoint, Claim, ViewChange
 
 
-class Beginning(msgspec.Struct, frozen=True):
+class ViewStart(msgspec.Struct, frozen=True):
     """Initial state of a view: the newest stable checkpoint, its proof, and a digest for each later slot."""
 
     stable: int
@@ -22,7 +22,7 @@ class Beginning(msgspec.Struct, frozen=True):
     chosen: tuple[bytes, ...]
 
 
-def is_sound(change: ViewChange, window: int) -> bool:
+def is_well_formed(change: ViewChange, window: int) -> bool:
     """Return whether a correct member could have sent `change`. Signatures and the proof are not checked."""
     slots = [claim.slot for claim in change.prepared]
     return len(set(slots)) == len(slots) and all(
@@ -31,12 +31,12 @@ def is_sound(change: ViewChange, window: int) -> bool:
     )
 
 
-def first_of(changes: Sequence[ViewChange]) -> int:
+def first_new_slot(changes: Sequence[ViewChange]) -> int:
     """Return the first slot that a new view assigns: the one after the newest stable checkpoint."""
     return 1 + max(change.stable for change in changes)
 
 
-def begin(changes: Sequence[ViewChange], *, quorum: int, faults: int) -> Beginning | None:
+def compute_view_start(changes: Sequence[ViewChange], *, quorum: int, faults: int) -> ViewStart | None:
     """Compute the initial state of a new view.
 
     Return None if more view-change messages are needed. Those of all honest members always suffice.
@@ -49,7 +49,7 @@ def begin(changes: Sequence[ViewChange], *, quorum: int, faults: int) -> Beginni
         if digest is None:
             return None
         chosen.append(digest)
-    return Beginning(newest.stable, newest.proof, tuple(chosen))
+    return ViewStart(newest.stable, newest.proof, tuple(chosen))
 
 
 def choose(slot: int, changes: Sequence[ViewChange], *, quorum: int, faults: int) -> bytes | None:

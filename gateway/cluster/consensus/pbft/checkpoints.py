@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from gateway.cluster.consensus.pbft import sizes
-from gateway.cluster.consensus.pbft.keys import Keys, is_true
+from gateway.cluster.consensus.pbft.keys import Keys, has_valid_signature
 from gateway.cluster.consensus.pbft.messages import Checkpoint
 from gateway.cluster.consensus.strategy import NodeId
 
-KEPT: Final = 4  # checkpoints kept per member; a snapshot in transit may match any of them
+CHECKPOINTS_KEPT: Final = 4  # checkpoints kept per member; a snapshot in transit may match any of them
 
 
 class Checkpoints:
@@ -21,7 +21,7 @@ class Checkpoints:
         self._origin: Final = origin
         self._quorum: Final = quorum
         self._keys: Final = keys
-        self._known: Final[dict[NodeId, dict[int, Checkpoint]]] = {member: {} for member in members}
+        self._by_member: Final[dict[NodeId, dict[int, Checkpoint]]] = {member: {} for member in members}
         self._proofs: dict[int, tuple[Checkpoint, ...]] = {}  # the most recent proofs, by slot
 
     def add(self, checkpoint: Checkpoint) -> bool:
@@ -29,19 +29,19 @@ class Checkpoints:
 
         Each member gets one per slot.
         """
-        by_slot = self._known.get(checkpoint.member)
+        by_slot = self._by_member.get(checkpoint.member)
         if by_slot is None or checkpoint.slot in by_slot:
             return False
-        if len(by_slot) >= KEPT and checkpoint.slot < min(by_slot):
+        if len(by_slot) >= CHECKPOINTS_KEPT and checkpoint.slot < min(by_slot):
             return False
-        if not is_true(checkpoint, checkpoint.member, self._keys):
+        if not has_valid_signature(checkpoint, checkpoint.member, self._keys):
             return False
         by_slot[checkpoint.slot] = checkpoint
-        while len(by_slot) > KEPT:
+        while len(by_slot) > CHECKPOINTS_KEPT:
             del by_slot[min(by_slot)]
         return True
 
-    def learn(self, proof: tuple[Checkpoint, ...]) -> bool:
+    def add_proof(self, proof: tuple[Checkpoint, ...]) -> bool:
         """Store a complete proof from another member, and return whether it was new and valid.
 
         This is needed because a faulty member may have sent different digests to different members.
@@ -53,7 +53,7 @@ class Checkpoints:
 
     def _keep(self, proof: tuple[Checkpoint, ...]) -> None:
         self._proofs[proof[0].slot] = proof
-        while len(self._proofs) > KEPT:
+        while len(self._proofs) > CHECKPOINTS_KEPT:
             del self._proofs[min(self._proofs)]
 
     def proof(self, slot: int) -> tuple[Checkpoint, ...]:
@@ -61,7 +61,7 @@ class Checkpoints:
         if slot in self._proofs:
             return self._proofs[slot]
         by_digest: dict[bytes, list[Checkpoint]] = {}
-        for by_slot in self._known.values():
+        for by_slot in self._by_member.values():
             if (checkpoint := by_slot.get(slot)) is not None:
                 by_digest.setdefault(checkpoint.digest, []).append(checkpoint)
         agreed = next((tuple(same) for same in by_digest.values() if len(same) >= self._quorum), ())
@@ -69,15 +69,15 @@ class Checkpoints:
             self._keep(agreed)
         return agreed
 
-    def vouched(self, slot: int) -> bytes | None:
+    def attested_digest(self, slot: int) -> bytes | None:
         """Return the digest that f + 1 members report for `slot`, or None. At least one of them is honest.
 
         A full quorum is not required, because it might have to include the member that is missing the state.
         """
         if slot in self._proofs:
             return self._proofs[slot][0].digest
-        digests = [by_slot[slot].digest for by_slot in self._known.values() if slot in by_slot]
-        max_faulty = sizes.faults_of(len(self._known))
+        digests = [by_slot[slot].digest for by_slot in self._by_member.values() if slot in by_slot]
+        max_faulty = sizes.max_faulty_of(len(self._by_member))
         return next((digest for digest in digests if digests.count(digest) > max_faulty), None)
 
     def newest(self) -> int:
@@ -86,13 +86,15 @@ class Checkpoints:
 
     def reachable(self) -> int:
         """Return the highest slot whose state f + 1 members have, so that an honest member can supply it."""
-        slots = sorted({slot for by_slot in self._known.values() for slot in by_slot}, reverse=True)
-        vouched = next((slot for slot in slots if self.vouched(slot) is not None), 0)
+        slots = sorted({slot for by_slot in self._by_member.values() for slot in by_slot}, reverse=True)
+        vouched = next((slot for slot in slots if self.attested_digest(slot) is not None), 0)
         return max(vouched, self.newest())
 
-    def of(self, member: NodeId, after: int) -> tuple[Checkpoint, ...]:
+    def for_member(self, member: NodeId, after: int) -> tuple[Checkpoint, ...]:
         """Return the checkpoints of `member` for the slots after `after`."""
-        return tuple(checkpoint for slot, checkpoint in self._known.get(member, {}).items() if slot > after)
+        return tuple(
+            checkpoint for slot, checkpoint in self._by_member.get(member, {}).items() if slot > after
+        )
 
     def is_proof(self, slot: int, proof: tuple[Checkpoint, ...]) -> bool:
         """Return whether an untrusted `proof` is valid for `slot`. The origin slot needs no proof."""
@@ -101,14 +103,14 @@ class Checkpoints:
         members = {checkpoint.member for checkpoint in proof}
         return (
             self._quorum <= len(members) == len(proof)
-            and members <= self._known.keys()
+            and members <= self._by_member.keys()
             and len({(checkpoint.slot, checkpoint.digest) for checkpoint in proof}) == 1
             and proof[0].slot == slot
             and all(
-                self._is_known(checkpoint) or is_true(checkpoint, checkpoint.member, self._keys)
+                self._is_known(checkpoint) or has_valid_signature(checkpoint, checkpoint.member, self._keys)
                 for checkpoint in proof
             )
         )
 
     def _is_known(self, checkpoint: Checkpoint) -> bool:
-        return self._known[checkpoint.member].get(checkpoint.slot) == checkpoint
+        return self._by_member[checkpoint.member].get(checkpoint.slot) == checkpoint

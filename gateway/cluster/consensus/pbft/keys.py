@@ -45,11 +45,13 @@ class Keys(Protocol):
         ...
 
 
-def signed(message: SignedT, keys: Keys) -> SignedT:
+def sign_message(message: SignedT, keys: Keys) -> SignedT:
     """Return a copy of `message` with this member's signature."""
     return msgspec.structs.replace(message, signature=keys.sign(signed_part(message)))
 
 
-def is_true(message: Request | Checkpoint | ViewChange | NewView | Reply, signer: int, keys: Keys) -> bool:
+def has_valid_signature(
+    message: Request | Checkpoint | ViewChange | NewView | Reply, signer: int, keys: Keys
+) -> bool:
     """Return whether `message` has a valid signature from the given member or client."""
     return keys.is_signature(signer, signed_part(message), message.signature)

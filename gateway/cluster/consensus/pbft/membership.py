@@ -32,21 +32,23 @@ class MembershipState(msgspec.Struct, array_like=True):
         """Return a voter's vote on whether `of` should be a member, or None if it has not voted."""
         return self.opinions.get(voter, {}).get(of)
 
-    def agree(self, requests: Iterable[Request], voters: tuple[NodeId, ...], slot: int) -> tuple[NodeId, ...]:
+    def apply_votes(
+        self, requests: Iterable[Request], voters: tuple[NodeId, ...], slot: int
+    ) -> tuple[NodeId, ...]:
         """Count the membership votes in the `requests` of `slot`, and return the voters after that slot."""
         for request in requests:
             if request.client in voters:
-                self._note(request)
+                self._record_votes(request)
         for node in sorted({node for opinions in self.opinions.values() for node in opinions}):
             takes_part = node not in voters
             agreed = sum(self.opinion(voter, node) is takes_part for voter in voters)
             after = tuple(sorted({*voters, node} if takes_part else set(voters) - {node}))
-            if agreed >= sizes.quorum_of(len(voters)) and not sizes.problem_of(len(after)):
+            if agreed >= sizes.quorum_size(len(voters)) and not sizes.size_error(len(after)):
                 self._change(node, slot, takes_part=takes_part)
                 return after
         return voters
 
-    def _note(self, request: Request) -> None:
+    def _record_votes(self, request: Request) -> None:
         for opinion in request.opinions:
             if opinion.member not in self.gone:
                 votes = self.opinions.setdefault(request.client, {})

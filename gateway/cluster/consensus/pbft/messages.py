@@ -18,7 +18,7 @@ NULL: Final = hashlib.sha256(b"").digest()
 """The digest of the null request, whose execution is a no-op (section 4.4)."""
 
 
-class Opinion(msgspec.Struct, frozen=True, array_like=True):
+class MembershipVote(msgspec.Struct, frozen=True, array_like=True):
     """A member's vote on adding or removing `member`. The change happens when a quorum agrees."""
 
     member: NodeId
@@ -35,7 +35,7 @@ class Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
     timestamp: int
     commands: tuple[bytes, ...]
     signature: bytes = b""
-    opinions: tuple[Opinion, ...] = ()  # membership votes, if the client is a member
+    opinions: tuple[MembershipVote, ...] = ()  # membership votes, if the client is a member
 
 
 class PrePrepare(msgspec.Struct, frozen=True, array_like=True, tag=2):

@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.cluster.consensus.pbft.agreement import Agreement
 from gateway.cluster.consensus.pbft.messages import ENCODER, Batch, Request, decode_batch
-from gateway.cluster.consensus.pbft.requests import Name, Requests, size_of
+from gateway.cluster.consensus.pbft.requests import RequestKey, Requests, size_of
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.pbft.slots import Slots
 from gateway.core.decoding import DECODE_ERRORS
@@ -22,13 +22,13 @@ class Primary:
         self, slots: Slots, requests: Requests, settings: Settings, wall_ms: Callable[[], int]
     ) -> None:
         """Initialise the role. `wall_ms` returns the local wall-clock time."""
-        self.assigned: Final[set[Name]] = set()  # requests that have a slot in this view
+        self.assigned: Final[set[RequestKey]] = set()  # requests that have a slot in this view
         self._slots: Final = slots
         self._requests: Final = requests
         self._settings: Final = settings
         self._wall_ms: Final = wall_ms
 
-    def judge(self, data: bytes) -> bool:
+    def is_valid_batch(self, data: bytes) -> bool:
         """Return whether a batch is within the size limits, signed by its clients, and close enough to local
         time.
         """
@@ -44,7 +44,7 @@ class Primary:
             and all(map(self._requests.is_signed, batch.requests))
         )
 
-    def lead(self, agreement: Agreement, executed: int) -> None:
+    def propose_pending(self, agreement: Agreement, executed: int) -> None:
         """Assign slots to pending requests.
 
         While too many slots are in flight, requests accumulate into batches.

@@ -22,19 +22,19 @@ members that change (the papers have none):
   join and remove by a quorum, at one slot: {status: done, proof: [tests/cluster/consensus/test_pbft_members.py, tests/cluster/consensus/test_pbft_stories.py]}
   lying members, crashes and partitions during a change: {status: done, proof: [tests/simulation/test_doubting_members.py]}
   a leader hands over, but lying members cannot keep the lead among themselves: {status: done, proof: [tests/cluster/consensus/test_pbft_members.py]}
-  a member that lost its disk is replaced, with real gateways: {status: done, proof: [tests/cluster/test_doubting_members.py]}
+  a member that lost its disk is replaced, with real gateways: {status: done, proof: [tests/cluster/test_pbft_members.py]}
   a member that missed several changes: {status: todo, why: "it comes back if f + 1 of the members that it knew still take part; otherwise it joins again"}
 
 clients:
   "exactly once by timestamp (4.1)": {status: done, proof: [tests/cluster/consensus/test_pbft.py, tests/simulation/test_doubting_members.py]}
-  "f + 1 members confirm an answer (4.1)": {status: done, proof: [tests/cluster/consensus/test_pbft.py, tests/cluster/test_doubting_members.py]}
-  f + 1 members confirm what changed: {status: done, proof: [tests/cluster/test_quorum_reader.py, tests/cluster/test_doubting_members.py]}
+  "f + 1 members confirm an answer (4.1)": {status: done, proof: [tests/cluster/consensus/test_pbft.py, tests/cluster/test_pbft_members.py]}
+  f + 1 members confirm what changed: {status: done, proof: [tests/cluster/test_quorum_reader.py, tests/cluster/test_pbft_members.py]}
   sessions that only their client can use: {status: todo, why: "a lying member can use the session of a client that trusts it; clients that sign their requests have no sessions"}
 
 members:
   "HMAC between two members, Ed25519 for messages that are passed on": {status: done, proof: [tests/cluster/test_keyring.py]}
-  four real gateways, whose primary is killed: {status: done, proof: [tests/cluster/test_doubting_members.py]}
-  seven real gateways, two killed at once, then two others: {status: done, proof: [tests/cluster/test_doubting_members.py]}
-  a member that comes back votes at once: {status: done, proof: [tests/cluster/consensus/test_pbft_stories.py, tests/simulation/test_doubting_members.py, tests/cluster/test_doubting_members.py]}
+  four real gateways, whose primary is killed: {status: done, proof: [tests/cluster/test_pbft_members.py]}
+  seven real gateways, two killed at once, then two others: {status: done, proof: [tests/cluster/test_pbft_members.py]}
+  a member that comes back votes at once: {status: done, proof: [tests/cluster/consensus/test_pbft_stories.py, tests/simulation/test_doubting_members.py, tests/cluster/test_pbft_members.py]}
   "liars: equivocate, forge, replay, withhold, lie in view changes": {status: done, proof: [tests/simulation/test_doubting_members.py]}
   any message of a member is accepted or ignored: {status: done, proof: [tests/cluster/consensus/test_pbft_fuzz.py]}

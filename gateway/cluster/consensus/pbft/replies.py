@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from gateway.cluster.consensus.agenda import Agenda
 from gateway.cluster.consensus.pbft.clients import Clients
-from gateway.cluster.consensus.pbft.keys import Keys, signed
+from gateway.cluster.consensus.pbft.keys import Keys, sign_message
 from gateway.cluster.consensus.pbft.messages import Reply, Request
 from gateway.cluster.consensus.strategy import NodeId, Replied
 
@@ -32,20 +32,20 @@ class Replies:
         self._expected[name] = None
         if len(self._expected) > EXPECTED_MAX:
             del self._expected[next(iter(self._expected))]
-        result = clients.answer_to(*name)
+        result = clients.cached_reply(*name)
         if result is not None:
-            self.answer(*name, result, view)
+            self.send_reply(*name, result, view)
 
-    def answer(self, client: int, timestamp: int, result: bytes, view: int) -> None:
+    def send_reply(self, client: int, timestamp: int, result: bytes, view: int) -> None:
         """Send a signed reply if the client sent its request to this member."""
         name = (client, timestamp)
         if name in self._expected:
             del self._expected[name]
-            reply = signed(Reply(view, client, timestamp, self._member, result), self._keys)
+            reply = sign_message(Reply(view, client, timestamp, self._member, result), self._keys)
             self._agenda.events.append(Replied(reply))
 
 
-def agreed(replies: Mapping[NodeId, Reply], max_faulty: int) -> bytes | None:
+def agreed_result(replies: Mapping[NodeId, Reply], max_faulty: int) -> bytes | None:
     """Return the result reported by f + 1 members, at least one of them honest, or None if
     there is none yet.
     """

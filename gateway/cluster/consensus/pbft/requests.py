@@ -8,19 +8,21 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.cluster.consensus.pbft.clients import Clients
-from gateway.cluster.consensus.pbft.keys import Keys, is_true, signed
-from gateway.cluster.consensus.pbft.messages import Opinion, Request
+from gateway.cluster.consensus.pbft.keys import Keys, has_valid_signature, sign_message
+from gateway.cluster.consensus.pbft.messages import MembershipVote, Request
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.strategy import NodeId
 
-RESERVE: Final = 100_000  # timestamps reserved on disk at once, so that none is reused after a restart
+TIMESTAMP_BLOCK: Final = (
+    100_000  # timestamps reserved on disk at once, so that none is reused after a restart
+)
 _REQUEST_BYTES: Final = 128  # fixed size of a request, including its signature
 _COMMAND_BYTES: Final = 8  # overhead per command
-Name: TypeAlias = tuple[int, int]
+RequestKey: TypeAlias = tuple[int, int]
 """The key of a request: its client and timestamp."""
 
 
-class _Own(msgspec.Struct):
+class _OwnRequest(msgspec.Struct):
     reads: tuple[int, ...]
     sent_ns: int
 
@@ -32,7 +34,7 @@ class Requests:
         """Initialise the queue. Timestamps up to `reserved` may already have been used."""
         self.reserved = reserved
         self.durable = -1  # highest timestamp whose reservation is on disk
-        self.pending: Final[dict[Name, Request]] = {}  # oldest first
+        self.pending: Final[dict[RequestKey, Request]] = {}  # oldest first
         self._member: Final = member
         self._settings: Final = settings
         self._keys: Final = keys
@@ -40,8 +42,8 @@ class Requests:
         self._waiting: deque[bytes] = deque()
         self._reads: list[int] = []
         self._wants_checkpoint = False
-        self._opinions: dict[NodeId, bool] = {}
-        self._own: dict[int, _Own] = {}  # by timestamp
+        self._membership_votes: dict[NodeId, bool] = {}
+        self._own: dict[int, _OwnRequest] = {}  # by timestamp
         self._counts: Counter[int] = Counter()  # number of `pending` requests per client
         self._bytes: Counter[int] = Counter()  # size of `pending` requests per client
 
@@ -68,23 +70,23 @@ class Requests:
         """Ask for a checkpoint with the next request."""
         self._wants_checkpoint = True
 
-    def agree(self, node: NodeId, *, takes_part: bool) -> None:
+    def add_membership_vote(self, node: NodeId, *, takes_part: bool) -> None:
         """Queue a vote to add or remove `node`, to be sent with the next request."""
-        self._opinions[node] = takes_part
+        self._membership_votes[node] = takes_part
 
-    def may_tell(self, request: Request) -> bool:
+    def may_send(self, request: Request) -> bool:
         """Return whether `request` may be sent.
 
         This member's timestamps must first be reserved durably, or they could be reused after a restart.
         """
         return request.client != self._member or request.timestamp <= self.durable
 
-    def make(self, now_ns: int) -> Request | None:
+    def next_request(self, now_ns: int) -> Request | None:
         """Build one request from the queued work.
 
         Return None if there is none, or too many requests are in flight.
         """
-        is_idle = not (self._waiting or self._reads or self._wants_checkpoint or self._opinions)
+        is_idle = not (self._waiting or self._reads or self._wants_checkpoint or self._membership_votes)
         if is_idle or len(self._own) >= self._settings.flight:
             return None
         commands: list[bytes] = []
@@ -92,18 +94,20 @@ class Requests:
         while self._waiting and (not commands or size + len(self._waiting[0]) <= self._settings.batch_bytes):
             commands.append(self._waiting.popleft())
             size += len(commands[-1])
-        if not commands and (self._reads or self._opinions):
+        if not commands and (self._reads or self._membership_votes):
             commands.append(b"")  # a no-op that marks a position in the log
         if not commands:
             self._wants_checkpoint = False
         self._timestamp += 1
         if self._timestamp > self.reserved:
-            self.reserved = self._timestamp + RESERVE
-        opinions = tuple(Opinion(node, takes_part) for node, takes_part in self._opinions.items())
-        self._opinions.clear()
+            self.reserved = self._timestamp + TIMESTAMP_BLOCK
+        opinions = tuple(
+            MembershipVote(node, takes_part) for node, takes_part in self._membership_votes.items()
+        )
+        self._membership_votes.clear()
         request = Request(self._member, self._timestamp, tuple(commands), opinions=opinions)
-        request = signed(request, self._keys)
-        self._own[self._timestamp] = _Own(tuple(self._reads), now_ns)
+        request = sign_message(request, self._keys)
+        self._own[self._timestamp] = _OwnRequest(tuple(self._reads), now_ns)
         self._reads.clear()
         self._put(request)
         return request
@@ -118,10 +122,10 @@ class Requests:
 
     # Requests of all clients
 
-    def take(self, request: Request, clients: Clients) -> bool:
+    def add(self, request: Request, clients: Clients) -> bool:
         """Queue a client's request and return True if it is new, within the limits and correctly signed."""
         name = (request.client, request.timestamp)
-        if name in self.pending or clients.is_done(*name) or clients.is_gone(request.client):
+        if name in self.pending or clients.is_done(*name) or clients.is_removed(request.client):
             return False
         settings, size = self._settings, size_of(request)
         if (
@@ -138,14 +142,14 @@ class Requests:
         """Return whether `request` has a valid signature from its client."""
         if self.pending.get((request.client, request.timestamp)) == request:
             return True
-        return is_true(request, request.client, self._keys)
+        return has_valid_signature(request, request.client, self._keys)
 
     def _put(self, request: Request) -> None:
         self.pending[request.client, request.timestamp] = request
         self._counts[request.client] += 1
         self._bytes[request.client] += size_of(request)
 
-    def executed(self, client: int, timestamp: int) -> tuple[int, ...]:
+    def mark_executed(self, client: int, timestamp: int) -> tuple[int, ...]:
         """Remove an executed request and return the reads that were waiting for it."""
         request = self.pending.pop((client, timestamp), None)
         if request is not None:
@@ -154,12 +158,12 @@ class Requests:
         in_flight = self._own.pop(timestamp, None) if client == self._member else None
         return () if in_flight is None else in_flight.reads
 
-    def skip(self, clients: Clients) -> tuple[int, ...]:
+    def remove_executed(self, clients: Clients) -> tuple[int, ...]:
         """Remove the requests that a received snapshot has executed, and return the reads that were waiting
         for them.
         """
         done = [name for name in self.pending if clients.is_done(*name)]
-        return tuple(read for name in done for read in self.executed(*name))
+        return tuple(read for name in done for read in self.mark_executed(*name))
 
 
 def size_of(request: Request) -> int:

@@ -31,7 +31,7 @@ class Promise(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Saved:
-    """PBFT state recovered from a member's log. Implements `Fold`."""
+    """PBFT state recovered from a member's log. Implements `LogReplay`."""
 
     def __init__(self, members: Members, *, window: int) -> None:
         self.members: Final = members
@@ -41,7 +41,7 @@ class Saved:
         self.slots: Final = Slots(window)
         self.executed = 0
         self.clients = Clients()
-        self.found: Members = members  # membership in the newest snapshot
+        self.snapshot_members: Members = members  # membership in the newest snapshot
 
     def first_promise(self) -> Promise:
         """Return the initial state record for a new group, whose members all start from the
@@ -50,7 +50,9 @@ class Saved:
         voters = tuple(sorted(self.members.voters))
         return Promise(True, 0, self.executed, (), self.executed, 0, voters, ())
 
-    def begin(self, executed: int, clients: Clients, *, reserved: int, ended: tuple[Checkpoint, ...]) -> None:
+    def start_era(
+        self, executed: int, clients: Clients, *, reserved: int, ended: tuple[Checkpoint, ...]
+    ) -> None:
         """Initialise the state for a new era, from its first state or a later one."""
         self.view, self.executed, self.clients = first_view(clients.roll.era), executed, clients
         voters, origin = tuple(sorted(self.members.voters)), clients.roll.origin
@@ -61,7 +63,7 @@ class Saved:
         """Replay one record, oldest first. Raise `InvariantError` if it is not a PBFT record."""
         if record.kind == Kind.STATE:
             if era_of(record.term) > era_of(self.view):
-                self.slots.void()
+                self.slots.clear()
             self.view = record.term
             self.promise = msgspec.msgpack.decode(record.data, type=Promise)
             self.slots.discard(self.promise.stable)
@@ -70,9 +72,9 @@ class Saved:
         elif record.kind not in {Kind.BATCH, Kind.STAGE}:
             raise InvariantError(f"pbft log: unexpected record of kind {record.kind} in slot {record.index}")
         elif record.index > self.slots.stable and era_of(record.term) == era_of(self.view):
-            self._recall(record)
+            self._replay_slot_record(record)
 
-    def _recall(self, record: Record) -> None:
+    def _replay_slot_record(self, record: Record) -> None:
         slot = self.slots.at(record.index)
         if record.kind == Kind.BATCH:
             digest = digest_of(record.data)
@@ -83,26 +85,26 @@ class Saved:
                 slot.prepared = Claim(record.index, record.term, digest)
                 return
         slot.propose(record.term, digest)
-        slot.take()
+        slot.accept()
 
-    def settle(self, snapshot: Snapshot) -> None:
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
         """Apply the newest durable snapshot to the recovered state."""
-        self.executed, self.found = snapshot.index, snapshot.members
+        self.executed, self.snapshot_members = snapshot.index, snapshot.members
         self.clients = Clients(snapshot.data)
         if self.promise is None:  # the group starts from this snapshot
             self.slots.discard(snapshot.index)
 
 
-def began(new_view: NewView) -> Record:
+def new_view_record(new_view: NewView) -> Record:
     """Return the log record for the start of a view, kept so that it can be resent after a restart."""
     return Record(Kind.VIEW, 0, new_view.view, ENCODER.encode(new_view))
 
 
-def seen(claim: Claim) -> Record:
+def seen_record(claim: Claim) -> Record:
     """Return the log record for a new view's proposal of a batch that is already in the log."""
     return Record(Kind.STAGE, claim.slot, claim.view, _SEEN + claim.digest)
 
 
-def prepared(claim: Claim) -> Record:
+def prepared_record(claim: Claim) -> Record:
     """Return the log record that marks a slot as prepared."""
     return Record(Kind.STAGE, claim.slot, claim.view, _PREPARED + claim.digest)

@@ -34,7 +34,7 @@ class Slot(msgspec.Struct):
         """Record that the primary of `view` proposes `digest` for this slot."""
         self.view, self.digest, self.is_taken = view, digest, False
 
-    def take(self) -> None:
+    def accept(self) -> None:
         """Accept the current proposal."""
         self.is_taken = True
         self.seen[self.digest] = self.view
@@ -49,7 +49,7 @@ class Slot(msgspec.Struct):
         agreed = sum(digest == self.digest and member != primary for member, digest in self.prepares.items())
         return self.is_taken and agreed >= quorum - 1
 
-    def decided(self, quorum: int, max_faulty: int) -> bytes | None:
+    def decided_digest(self, quorum: int, max_faulty: int) -> bytes | None:
         """Return the decided digest, or None.
 
         A digest is decided if a quorum committed it in one view, so that f + 1 honest members have it
@@ -104,12 +104,12 @@ class Slots:
         for number in [number for number in self._slots if number <= stable]:
             del self._slots[number]
 
-    def void(self) -> None:
+    def clear(self) -> None:
         """Discard all slots. Proposals beyond the last slot of an era are void."""
         self._slots.clear()
         self.last = self.stable
 
-    def prepared(self) -> tuple[Claim, ...]:
+    def prepared_set(self) -> tuple[Claim, ...]:
         """Return the set P for a view-change message."""
         return tuple(slot.prepared for slot in self.above(self.stable) if slot.prepared is not None)
 

@@ -7,10 +7,10 @@ from typing import Any, Final
 from gateway.cluster.consensus.agenda import Agenda
 from gateway.cluster.consensus.pbft.authenticator import Authenticator
 from gateway.cluster.consensus.pbft.checkpoints import Checkpoints
-from gateway.cluster.consensus.pbft.keys import Keys, signed
+from gateway.cluster.consensus.pbft.keys import Keys, sign_message
 from gateway.cluster.consensus.pbft.messages import Checkpoint, Proof, Status
 from gateway.cluster.consensus.pbft.slots import Slots
-from gateway.cluster.consensus.strategy import Disposable, NodeId, WantsSnapshot
+from gateway.cluster.consensus.strategy import Compactable, NodeId, WantsSnapshot
 
 
 class StableCheckpoints:
@@ -34,7 +34,7 @@ class StableCheckpoints:
         """
         self.proof = proof
         self.ended: Final = ended
-        self.kept = 0  # index of this member's newest durable snapshot
+        self.snapshot_index = 0  # index of this member's newest durable snapshot
         self._member: Final = member
         self._slots: Final = slots
         self._checkpoints: Final = checkpoints
@@ -44,14 +44,14 @@ class StableCheckpoints:
         self._disposed = 0
         self._sending: set[NodeId] = set()  # members to which a snapshot is being sent
 
-    def keep(self, index: int, digest: bytes) -> None:
+    def add_local_checkpoint(self, index: int, digest: bytes) -> None:
         """Record that the state after slot `index` is durable, and broadcast a signed checkpoint."""
-        self.kept = max(self.kept, index)
-        checkpoint = signed(Checkpoint(index, digest, self._member), self._keys)
+        self.snapshot_index = max(self.snapshot_index, index)
+        checkpoint = sign_message(Checkpoint(index, digest, self._member), self._keys)
         self._checkpoints.add(checkpoint)
-        self._authenticator.say(checkpoint)
+        self._authenticator.send(checkpoint)
 
-    def settle(self, slot: int, executed: int) -> bool:
+    def try_stabilise(self, slot: int, executed: int) -> bool:
         """Make the checkpoint at `slot` stable if it has a proof, and return whether it became stable.
 
         A checkpoint ahead of `executed` is deferred to give this member time to catch up.
@@ -67,34 +67,34 @@ class StableCheckpoints:
         """Advance the stable checkpoint and discard the slots up to it."""
         self._slots.discard(stable)
         self.proof = proof
-        self._checkpoints.learn(proof)
+        self._checkpoints.add_proof(proof)
 
     def dispose(self) -> None:
         """Release the log up to the stable checkpoint, as far as a local snapshot covers it."""
-        upto = min(self._slots.stable, self.kept)
+        upto = min(self._slots.stable, self.snapshot_index)
         if upto > self._disposed:
             self._disposed = upto
-            self._agenda.events.append(Disposable(upto))
+            self._agenda.events.append(Compactable(upto))
 
-    def help_out(self, member: NodeId, after: int) -> None:
+    def send_snapshot(self, member: NodeId, after: int) -> None:
         """Send a snapshot to a member that has fallen behind the logs.
 
         `tell` has already sent it the proof.
         """
-        if self.kept > after and member not in self._sending:
+        if self.snapshot_index > after and member not in self._sending:
             self._sending.add(member)
             self._agenda.events.append(WantsSnapshot(member, after))
 
-    def sent(self, member: NodeId) -> None:
+    def snapshot_sent(self, member: NodeId) -> None:
         """Record that the snapshot transfer to `member` has ended."""
         self._sending.discard(member)
 
-    def tell(self, member: NodeId, status: Status) -> None:
+    def send_missing_proofs(self, member: NodeId, status: Status) -> None:
         """Send `member` the proofs and the newer local checkpoints that its `status` shows it lacks."""
         stable = self._slots.stable
         if status.stable < stable:
-            self._authenticator.say(Proof(self.proof), member)
+            self._authenticator.send(Proof(self.proof), member)
         if self.ended and status.stable < self.ended[0].slot:
-            self._authenticator.say(Proof(self.ended), member)
-        if newer := self._checkpoints.of(self._member, max(status.stable, stable)):
-            self._authenticator.say(Proof(newer), member)
+            self._authenticator.send(Proof(self.ended), member)
+        if newer := self._checkpoints.for_member(self._member, max(status.stable, stable)):
+            self._authenticator.send(Proof(newer), member)

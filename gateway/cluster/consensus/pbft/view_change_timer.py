@@ -5,24 +5,24 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
-DOUBLED_MAX: Final = 6  # maximum number of times the timeout doubles
+DOUBLINGS_MAX: Final = 6  # maximum number of times the timeout doubles
 
 
-class Since:
+class ValueAge:
     """Tracks how long a value has remained unchanged."""
 
     def __init__(self, now_ns: int) -> None:
-        self._what: Hashable = None
+        self._value: Hashable = None
         self._since_ns = now_ns
 
-    def note(self, value: Hashable, now_ns: int) -> None:
+    def update(self, value: Hashable, now_ns: int) -> None:
         """Record the current value, or None if there is none. A change restarts the clock."""
-        if value != self._what:
-            self._what, self._since_ns = value, now_ns
+        if value != self._value:
+            self._value, self._since_ns = value, now_ns
 
     def has_lasted(self, for_ns: int, now_ns: int) -> bool:
         """Return whether the value has been unchanged for `for_ns`. Always False if it is None."""
-        return self._what is not None and now_ns >= self._since_ns + for_ns
+        return self._value is not None and now_ns >= self._since_ns + for_ns
 
 
 class ViewChangeTimer:
@@ -30,7 +30,7 @@ class ViewChangeTimer:
 
     def __init__(self, usual_ns: int) -> None:
         self.due_ns: int | None = None
-        self._usual_ns: Final = usual_ns
+        self._base_timeout_ns: Final = usual_ns
         self._doubled = 0
         self._watched: Hashable = None
 
@@ -44,16 +44,16 @@ class ViewChangeTimer:
         if self._watched is not None and self._doubled:
             self._doubled -= 1  # the awaited event happened, so halve the timeout
         self._watched = waits
-        self.due_ns = None if waits is None else now_ns + (self._usual_ns << self._doubled)
+        self.due_ns = None if waits is None else now_ns + (self._base_timeout_ns << self._doubled)
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Reset the timer for a new view, so that pending events get a full timeout again."""
         self._watched = self.due_ns = None
 
-    def fail(self) -> None:
+    def back_off(self) -> None:
         """Double the timeout after it expired.
 
         A slow network cannot be distinguished from a faulty primary.
         """
-        self._doubled = min(self._doubled + 1, DOUBLED_MAX)
-        self.begin()
+        self._doubled = min(self._doubled + 1, DOUBLINGS_MAX)
+        self.reset()

@@ -18,25 +18,25 @@ class ViewChangeVotes:
 
     def __init__(self, quorum: int, max_faulty: int) -> None:
         self._quorum: Final = quorum
-        self._faults: Final = max_faulty
+        self._max_faulty: Final = max_faulty
         self._views: Final[dict[NodeId, int]] = {}
 
-    def hear(self, member: NodeId, view: int) -> None:
+    def record(self, member: NodeId, view: int) -> None:
         """Record that `member` wants `view` or a later one."""
-        self._views[member] = max(view, self.of(member))
+        self._views[member] = max(view, self.last_vote(member))
 
-    def of(self, member: NodeId) -> int:
+    def last_vote(self, member: NodeId) -> int:
         """Return the view that `member` last voted for, or 0."""
         return self._views.get(member, 0)
 
-    def vouched(self) -> int:
+    def attested_view(self) -> int:
         """Return the highest view that f + 1 members want, and so at least one honest member."""
-        return self._shared(self._faults + 1)
+        return self._highest_view_with_votes(self._max_faulty + 1)
 
-    def agreed(self) -> int:
+    def quorum_view(self) -> int:
         """Return the highest view that a quorum wants."""
-        return self._shared(self._quorum)
+        return self._highest_view_with_votes(self._quorum)
 
-    def _shared(self, count: int) -> int:
+    def _highest_view_with_votes(self, count: int) -> int:
         views = sorted(self._views.values(), reverse=True)
         return views[count - 1] if len(views) >= count else 0

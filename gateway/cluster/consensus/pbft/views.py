@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.cluster.consensus.pbft import changes, sizes
-from gateway.cluster.consensus.pbft.changes import Beginning
+from gateway.cluster.consensus.pbft.changes import ViewStart
 from gateway.cluster.consensus.pbft.checkpoints import Checkpoints
-from gateway.cluster.consensus.pbft.keys import Keys, is_true, signed
+from gateway.cluster.consensus.pbft.keys import Keys, has_valid_signature, sign_message
 from gateway.cluster.consensus.pbft.messages import NewView, ViewChange
 from gateway.cluster.consensus.strategy import NodeId
 
@@ -41,8 +41,8 @@ class Views:
         self.is_active = True  # False after leaving the previous view, until this one starts
         # the message that started the view, if known; resent to members that missed it
         self.new_view: NewView | None = None
-        self.quorum: Final = sizes.quorum_of(len(members))
-        self.faults: Final = sizes.faults_of(len(members))
+        self.quorum: Final = sizes.quorum_size(len(members))
+        self.max_faulty: Final = sizes.max_faulty_of(len(members))
         self.members: Final = members
         self._first: Final = first
         self._checkpoints: Final = checkpoints
@@ -54,7 +54,7 @@ class Views:
         """Return the primary of `view`, by default the current view: p = v mod |R|."""
         return self.members[((self.view if view is None else view) - self._first) % len(self.members)]
 
-    def next_of(self, member: NodeId) -> int:
+    def next_view_led_by(self, member: NodeId) -> int:
         """Return the next view in which `member` is the primary."""
         turns = (self.members.index(member) - (self.view - self._first)) % len(self.members)
         return self.view + (turns or len(self.members))
@@ -64,22 +64,22 @@ class Views:
         previous = self._changes.get(change.member)
         if previous is not None and previous.view >= change.view:
             return False
-        if not self._is_true(change):
+        if not self._is_valid(change):
             return False
         self._changes[change.member] = change
         return True
 
-    def _is_true(self, change: ViewChange) -> bool:
+    def _is_valid(self, change: ViewChange) -> bool:
         if self._changes.get(change.member) == change:
             return True
         return (
             change.member in self.members
-            and changes.is_sound(change, self._window)
-            and is_true(change, change.member, self._keys)
+            and changes.is_well_formed(change, self._window)
+            and has_valid_signature(change, change.member, self._keys)
             and self._checkpoints.is_proof(change.stable, change.proof)
         )
 
-    def own(self, member: NodeId) -> ViewChange | None:
+    def latest_change(self, member: NodeId) -> ViewChange | None:
         """Return the newest view-change message of `member`, or None."""
         return self._changes.get(member)
 
@@ -87,7 +87,7 @@ class Views:
         """Return whether a quorum is waiting for the current view, or a later one, to start."""
         return sum(change.view >= self.view for change in self._changes.values()) >= self.quorum
 
-    def begin(self) -> NewView | None:
+    def build_new_view(self) -> NewView | None:
         """Build the new primary's signed `NewView`, or return None if more view-change
         messages are needed.
         """
@@ -95,9 +95,13 @@ class Views:
             change for _, change in sorted(self._changes.items()) if change.view == self.view
         )
         start = self._compute(view_changes)
-        return None if start is None else signed(NewView(self.view, view_changes, start.chosen), self._keys)
+        return (
+            None
+            if start is None
+            else sign_message(NewView(self.view, view_changes, start.chosen), self._keys)
+        )
 
-    def judge(self, message: NewView) -> Beginning | None:
+    def verify_new_view(self, message: NewView) -> ViewStart | None:
         """Verify a `NewView` and return the view's initial state, or None if it is wrong or not from the
         primary.
 
@@ -107,14 +111,14 @@ class Views:
         if (
             len(members) < len(message.changes)
             or any(change.view != message.view for change in message.changes)
-            or not is_true(message, self.primary(message.view), self._keys)
-            or not all(map(self._is_true, message.changes))
+            or not has_valid_signature(message, self.primary(message.view), self._keys)
+            or not all(map(self._is_valid, message.changes))
         ):
             return None
         start = self._compute(message.changes)
         return start if start is not None and start.chosen == message.chosen else None
 
-    def _compute(self, view_changes: tuple[ViewChange, ...]) -> Beginning | None:
+    def _compute(self, view_changes: tuple[ViewChange, ...]) -> ViewStart | None:
         if len(view_changes) < self.quorum:
             return None
-        return changes.begin(view_changes, quorum=self.quorum, faults=self.faults)
+        return changes.compute_view_start(view_changes, quorum=self.quorum, faults=self.max_faulty)

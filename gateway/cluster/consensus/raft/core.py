@@ -10,7 +10,7 @@ from gateway.cluster.consensus.agenda import Agenda
 from gateway.cluster.consensus.raft.saved import Promise, Saved
 from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.replicated_log import Mark, ReplicatedLog
-from gateway.cluster.consensus.strategy import NOBODY, Kind, NodeId, Ready, Record, Refused
+from gateway.cluster.consensus.strategy import NOBODY, Kind, NodeId, Ready, Record, RequestRejected
 from gateway.core.errors import InvariantError
 
 
@@ -30,9 +30,9 @@ class Core:
         self.voted_durably = 0  # newest term in which this member's vote for itself is durable
         self._is_state_new = False
 
-    def refuse(self, id: int, reason: str) -> None:  # noqa: A002
+    def reject(self, id: int, reason: str) -> None:  # noqa: A002
         """Report that request `id` was rejected."""
-        self.agenda.events.append(Refused(id, reason, self.leader))
+        self.agenda.events.append(RequestRejected(id, reason, self.leader))
 
     # Term and vote
 
@@ -43,7 +43,7 @@ class Core:
         self.term, self.voted_for = term, voted_for
         self._is_state_new = True
 
-    def heal(self) -> None:
+    def end_quarantine(self) -> None:
         """End the quarantine, because the log is complete again."""
         self.is_quarantined = False
         self._is_state_new = True
@@ -58,19 +58,19 @@ class Core:
 
     # Output
 
-    def take(self) -> Ready | None:
+    def take_ready(self) -> Ready | None:
         """Return and clear all pending output, or return None if there is none."""
         if self._is_state_new:  # write it first: after a crash, no entry may be newer than the saved term
             self.agenda.records.insert(0, self._state())
             self._is_state_new = False
-        committed = self.log.take_committed()
+        committed = self.log.pop_committed()
         if self.agenda.is_empty() and not committed:
             return None
         own_vote = self.term if self.voted_for == self.id else 0
-        return self.agenda.take(committed, Mark(self.log.view.last, own_vote))
+        return self.agenda.pop_ready(committed, Mark(self.log.view.last, own_vote))
 
-    def persisted(self, ready_id: int) -> None:
+    def on_persisted(self, ready_id: int) -> None:
         """Record that the `Ready` with `ready_id` and all earlier ones are durable."""
-        for mark in self.agenda.persisted(ready_id):
-            self.log.persisted(mark)
+        for mark in self.agenda.on_persisted(ready_id):
+            self.log.on_persisted(mark)
             self.voted_durably = max(self.voted_durably, mark.state)

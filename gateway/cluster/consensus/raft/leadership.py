@@ -11,8 +11,8 @@ import msgspec
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.membership import encode_members
 from gateway.cluster.consensus.raft.core import Core
-from gateway.cluster.consensus.raft.messages import Append, Appended, ReadAt, TakeOver
-from gateway.cluster.consensus.raft.progress import Pace, Progress
+from gateway.cluster.consensus.raft.messages import Append, Appended, ReadIndexResponse, TimeoutNow
+from gateway.cluster.consensus.raft.progress import Progress, ReplicationMode
 from gateway.cluster.consensus.reads import Reads
 from gateway.cluster.consensus.strategy import (
     NOBODY,
@@ -41,16 +41,16 @@ class Leadership:
         self._reads: Final = Reads(core.settings.reads_max)
         self._transfer = NOBODY
         self._transfer_until_ns = 0
-        self._is_lease_over = False  # `TakeOver` was sent, so another member may become leader at any time
+        self._is_lease_over = False  # `TimeoutNow` was sent, so another member may become leader at any time
         self.lease_until_ns = 0
-        self.beat_ns = now_ns
+        self.next_heartbeat_ns = now_ns
         self.quorum_ns = now_ns + core.settings.election_ns
-        self._follow_members(core.log.view.last + 1)
+        self._update_peers(core.log.view.last + 1)
         self._append(Kind.NOTHING, b"")
 
     # Proposals
 
-    def refusal(self) -> str:
+    def rejection_reason(self) -> str:
         """Return the reason why proposals are currently rejected, or an empty string."""
         core = self._core
         if self._transfer:
@@ -76,7 +76,7 @@ class Leadership:
         """Start a membership change. Return the rejection reason, or an empty string."""
         core = self._core
         now = core.log.members
-        if problem := quorum.problem_of(target) or _turned(target, now):
+        if problem := quorum.membership_error(target) or _witness_change_error(target, now):
             return problem
         # otherwise two leaders could count different majorities for the same entry
         if not self._has_decided():
@@ -85,17 +85,17 @@ class Leadership:
             return "another membership change is in progress"
         witnesses = tuple(sorted({*target.witnesses, *now.witnesses}))  # outgoing witnesses are needed too
         joint = msgspec.structs.replace(target, outgoing=now.voters, witnesses=witnesses)
-        self._enter(joint if set(target.voters) != set(now.voters) else target)
+        self._append_membership(joint if set(target.voters) != set(now.voters) else target)
         return ""
 
-    def _enter(self, members: Members) -> None:
+    def _append_membership(self, members: Members) -> None:
         self._append(Kind.MEMBERS, encode_members(members))
-        self._follow_members(self._core.log.view.last)
+        self._update_peers(self._core.log.view.last)
 
-    def _follow_members(self, first: int) -> None:
+    def _update_peers(self, first: int) -> None:
         """Update the peers to match the membership. New peers are sent entries from index `first`."""
         core = self._core
-        peers = quorum.everybody(core.log.members) - {core.id}
+        peers = quorum.all_members(core.log.members) - {core.id}
         for node in peers - self._peers.keys():
             self._peers[node] = Progress(first, in_flight_max=core.settings.in_flight_max)
         for node in self._peers.keys() - peers:
@@ -107,7 +107,7 @@ class Leadership:
         members = core.log.members
         if members.outgoing and core.log.membership.changed_at <= core.log.committed:
             witnesses = tuple(node for node in members.witnesses if node in members.voters)
-            self._enter(msgspec.structs.replace(members, outgoing=(), witnesses=witnesses))
+            self._append_membership(msgspec.structs.replace(members, outgoing=(), witnesses=witnesses))
 
     # Replication
 
@@ -123,17 +123,17 @@ class Leadership:
         core = self._core
         view = core.log.view
         if view.term_of(progress.next - 1) is None:
-            self._ask_snapshot(node, progress)
+            self._request_snapshot(node, progress)
             return False
         entries = view.read(progress.next, view.last, core.settings.message_bytes)
         if entries is None:
-            progress.pace = Pace.LOAD
+            progress.mode = ReplicationMode.LOAD
             core.agenda.loads.append(Load(progress.next, view.first - 1, node))
             return False
         self._send(node, progress, entries)
         return True
 
-    def _ask_snapshot(self, node: NodeId, progress: Progress) -> None:
+    def _request_snapshot(self, node: NodeId, progress: Progress) -> None:
         progress.wait_for_snapshot()
         self._core.agenda.events.append(WantsSnapshot(node, progress.match))
 
@@ -147,7 +147,7 @@ class Leadership:
         previous = progress.next - 1
         previous_term = core.log.view.term_of(previous)
         assert previous_term is not None  # checked by the caller
-        core.agenda.say(
+        core.agenda.send(
             node,
             Append(
                 core.term,
@@ -161,13 +161,13 @@ class Leadership:
         )
         progress.sent(previous + len(entries))
 
-    def loaded(self, load: Load, entries: Sequence[Record]) -> None:
+    def on_loaded(self, load: Load, entries: Sequence[Record]) -> None:
         """Send a peer the entries that were loaded from disk for it."""
         progress = self._peers.get(load.reader)
-        if progress is None or progress.pace is not Pace.LOAD:
+        if progress is None or progress.mode is not ReplicationMode.LOAD:
             return
         if not entries:  # corrupt on disk, or deleted in the meantime
-            self._ask_snapshot(load.reader, progress)
+            self._request_snapshot(load.reader, progress)
             return
         progress.probe()
         term_of = self._core.log.view.term_of
@@ -181,13 +181,13 @@ class Leadership:
         Loads and snapshots complete separately.
         """
         progress = self._peers.get(node)
-        if progress is not None and progress.pace is Pace.STREAM:
+        if progress is not None and progress.mode is ReplicationMode.STREAM:
             progress.probe(progress.match + 1)
 
     def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:
         """Handle the end of a snapshot transfer to `node`, successful or not."""
         progress = self._peers.get(node)
-        if progress is None or progress.pace is not Pace.SNAPSHOT:
+        if progress is None or progress.mode is not ReplicationMode.SNAPSHOT:
             return
         if is_taken:
             progress.snapshot_taken(self._round + 1)
@@ -205,43 +205,43 @@ class Leadership:
             self._transfer = NOBODY
         if now_ns >= self.quorum_ns:
             self.quorum_ns = now_ns + self._core.settings.election_ns
-            if not self._hears_quorum(now_ns):
+            if not self._has_live_quorum(now_ns):
                 return False
-        if now_ns >= self.beat_ns:
-            self.beat(now_ns)
+        if now_ns >= self.next_heartbeat_ns:
+            self.send_heartbeat(now_ns)
         return True
 
     def deadline_ns(self) -> int:
         """Return the time of the next heartbeat or quorum check."""
-        return min(self.beat_ns, self.quorum_ns)
+        return min(self.next_heartbeat_ns, self.quorum_ns)
 
-    def _hears_quorum(self, now_ns: int) -> bool:
+    def _has_live_quorum(self, now_ns: int) -> bool:
         since_ns = now_ns - self._core.settings.election_ns
         responsive = {
             node
             for node, progress in self._peers.items()
-            if progress.heard_ns is not None and progress.heard_ns >= since_ns
+            if progress.last_response_ns is not None and progress.last_response_ns >= since_ns
         }
         return quorum.is_quorum(self._core.log.members, responsive | {self._core.id})
 
-    def beat(self, now_ns: int) -> None:
+    def send_heartbeat(self, now_ns: int) -> None:
         """Send a heartbeat to all peers.
 
         The times are aligned so that all groups of a member send together.
         """
         core = self._core
         every_ns = core.settings.heartbeat_ns
-        self.beat_ns = (now_ns // every_ns + 1) * every_ns
+        self.next_heartbeat_ns = (now_ns // every_ns + 1) * every_ns
         self._round += 1
         self._sent.append((self._round, now_ns))
         for node, progress in self._peers.items():
-            progress.beat()
+            progress.heartbeat_sent()
             previous = progress.next - 1
             previous_term = core.log.view.term_of(previous)
             # the response reports the peer's progress
-            if previous_term is None or progress.pace is Pace.SNAPSHOT:
+            if previous_term is None or progress.mode is ReplicationMode.SNAPSHOT:
                 previous, previous_term = core.log.view.last, core.log.view.last_term
-            core.agenda.say(
+            core.agenda.send(
                 node,
                 Append(
                     core.term,
@@ -252,20 +252,20 @@ class Leadership:
                     losses=progress.losses,
                 ),
             )
-        self._count_rounds()
+        self._confirm_rounds()
 
     # Responses
 
-    def appended(self, sender: NodeId, response: Appended, now_ns: int) -> None:
+    def on_append_response(self, sender: NodeId, response: Appended, now_ns: int) -> None:
         """Handle a member's response to `Append`."""
         progress = self._peers.get(sender)
         if progress is None:
             return
-        progress.heard_ns = now_ns
+        progress.last_response_ns = now_ns
         view = self._core.log.view
-        agreed = view.agrees_below(response.index, response.hint_term)[0] if response.is_refused else 0
-        progress.answered(response, agreed)
-        self._count_rounds()
+        agreed = view.last_possible_match(response.index, response.hint_term)[0] if response.is_refused else 0
+        progress.handle_response(response, agreed)
+        self._confirm_rounds()
         if sender == self._transfer:
             self._hand_over()
 
@@ -277,12 +277,12 @@ class Leadership:
         core = self._core
         if core.log.committed == core.log.view.last:
             return
-        index = quorum.reached(core.log.members, self._match_of)
+        index = quorum.quorum_value(core.log.members, self._match_index)
         if index > core.log.committed and core.log.view.term_of(index) == core.term:
             core.log.committed = index
             self._finish_change()
 
-    def _match_of(self, node: NodeId) -> int:
+    def _match_index(self, node: NodeId) -> int:
         return self._core.log.durable if node == self._core.id else self._peers[node].match
 
     @property
@@ -303,36 +303,36 @@ class Leadership:
         """
         core = self._core
         if self._has_decided() and now_ns < self.lease_until_ns and core.settings.lease_reads:
-            self._answer(id, by, core.log.committed)
+            self._complete_read(id, by, core.log.committed)
             return True
-        return self._reads.take(id, by)
+        return self._reads.add(id, by)
 
-    def ask_rounds(self, now_ns: int) -> None:
+    def start_read_round(self, now_ns: int) -> None:
         """Send one heartbeat round for all reads that arrived since the last round."""
-        if self._has_decided() and self._reads.begin(self._round + 1, self._core.log.committed):
-            self.beat(now_ns)
+        if self._has_decided() and self._reads.start_round(self._round + 1, self._core.log.committed):
+            self.send_heartbeat(now_ns)
 
-    def _count_rounds(self) -> None:
+    def _confirm_rounds(self) -> None:
         if not self._sent and not self._reads:
             return
         core = self._core
-        confirmed = quorum.reached(core.log.members, self._round_of)
+        confirmed = quorum.quorum_value(core.log.members, self._round_of)
         while self._sent and self._sent[0][0] <= confirmed:
             _, sent_ns = self._sent.popleft()
             if not self._is_lease_over:
                 self.lease_until_ns = sent_ns + core.settings.lease_ns
-        for request in self._reads.confirmed(confirmed):
-            self._answer(request.id, request.by, request.index)
+        for request in self._reads.pop_confirmed(confirmed):
+            self._complete_read(request.id, request.by, request.index)
 
     def _round_of(self, node: NodeId) -> int:
         return self._round if node == self._core.id else self._peers[node].round
 
-    def _answer(self, id: int, by: NodeId, index: int) -> None:  # noqa: A002
+    def _complete_read(self, id: int, by: NodeId, index: int) -> None:  # noqa: A002
         core = self._core
         if by == core.id:
             core.agenda.reads.append(Read(id, index))
         else:
-            core.agenda.say(by, ReadAt(core.term, id, index))
+            core.agenda.send(by, ReadIndexResponse(core.term, id, index))
 
     def _has_decided(self) -> bool:
         """Return whether an entry of this term is committed.
@@ -343,8 +343,8 @@ class Leadership:
 
     def end(self) -> None:
         """Reject the pending local reads, because this leadership has ended."""
-        for id_ in self._reads.of(self._core.id):
-            self._core.refuse(id_, "this member is no longer the leader")
+        for id_ in self._reads.pending_ids(self._core.id):
+            self._core.reject(id_, "this member is no longer the leader")
 
     # Transfer (dissertation, 3.10)
 
@@ -368,15 +368,15 @@ class Leadership:
         if progress.match == self._core.log.view.last:
             self._is_lease_over = True
             self.lease_until_ns = 0
-            self._core.agenda.say(self._transfer, TakeOver(self._core.term))
+            self._core.agenda.send(self._transfer, TimeoutNow(self._core.term))
 
 
-def _turned(target: Members, now: Members) -> str:
+def _witness_change_error(target: Members, now: Members) -> str:
     """Return an error if an existing member would become or stop being a witness, otherwise an empty string.
 
     A witness has no data for another role, and a full member cannot discard its data.
     """
-    stay = quorum.everybody(target) & quorum.everybody(now)
+    stay = quorum.all_members(target) & quorum.all_members(now)
     turned = stay & (set(target.witnesses) ^ set(now.witnesses))
     return (
         f"member {min(turned)} cannot become or stop being a witness: add it under a new ID" if turned else ""

@@ -57,25 +57,25 @@ class Appended(msgspec.Struct, frozen=True, array_like=True, tag=4):
     losses: int = 0
 
 
-class TakeOver(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class TimeoutNow(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """TimeoutNow (dissertation, 3.10): the receiver should start an election immediately."""
 
     term: int
 
 
-class AskRead(msgspec.Struct, frozen=True, array_like=True, tag=6):
+class ReadIndexRequest(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """A member's request to the leader for a read index."""
 
     term: int
     id: int
 
 
-class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Response to `AskRead`. Index 0 means that the read cannot be served now."""
+class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, tag=7):
+    """Response to `ReadIndexRequest`. Index 0 means that the read cannot be served now."""
 
     term: int
     id: int
     index: int
 
 
-Message: TypeAlias = Vote | Voted | Append | Appended | TakeOver | AskRead | ReadAt
+Message: TypeAlias = Vote | Voted | Append | Appended | TimeoutNow | ReadIndexRequest | ReadIndexResponse

@@ -18,9 +18,9 @@ from gateway.cluster.consensus.raft.leadership import Leadership
 from gateway.cluster.consensus.raft.messages import (
     Append,
     Appended,
-    AskRead,
-    ReadAt,
-    TakeOver,
+    ReadIndexRequest,
+    ReadIndexResponse,
+    TimeoutNow,
     Vote,
     Voted,
 )
@@ -32,7 +32,7 @@ from gateway.cluster.consensus.strategy import (
     NOBODY,
     Audit,
     Healed,
-    Led,
+    LeaderChanged,
     Load,
     Members,
     NodeId,
@@ -64,15 +64,15 @@ class Raft:
         """
         self._core: Final = Core(id, saved, settings)
         self._settings: Final = settings
-        self._chance: Final = SplitMix64(seed)
+        self._random: Final = SplitMix64(seed)
         self._role = Role.FOLLOWER
         self._leadership: Leadership | None = None
         self._votes: dict[NodeId, bool] = {}
-        self._errands: Final = PendingReads(settings.reads_max, settings.election_ns)
+        self._forwarded_reads: Final = PendingReads(settings.reads_max, settings.election_ns)
         # A response sent just before a crash may have extended a leader's lease, so assume recent contact.
-        self._heard_ns = now_ns
+        self._leader_contact_ns = now_ns
         self._election_ns = 0
-        self._answer: tuple[NodeId, Appended] | None = None
+        self._pending_response: tuple[NodeId, Appended] | None = None
         self._wait_for_leader(now_ns)
 
     # Messages
@@ -86,20 +86,20 @@ class Raft:
         if handle is None or sender == self._core.id:
             return
         if message.term > self._core.term:
-            if not self._takes_term(sender, message, now_ns):
+            if not self._should_adopt_term(sender, message, now_ns):
                 return
             leader = sender if isinstance(message, Append) else NOBODY
-            self._follow(message.term, leader, now_ns)
+            self._become_follower(message.term, leader, now_ns)
         handle(self, sender, message, now_ns)
 
-    def _takes_term(self, sender: NodeId, message: Any, now_ns: int) -> bool:
+    def _should_adopt_term(self, sender: NodeId, message: Any, now_ns: int) -> bool:
         """Return whether to adopt the message's higher term. If not, a pre-vote is still handled here."""
         if isinstance(message, Vote):
             if message.is_trial:
-                self._judge_trial(sender, message, now_ns)
+                self._on_pre_vote(sender, message, now_ns)
                 return False
             # ignore disruptive candidates (4.2.3)
-            return message.is_transfer or not self._hears_leader(now_ns)
+            return message.is_transfer or not self._has_live_leader(now_ns)
         if isinstance(message, Voted) and message.is_granted:  # a granted pre-vote carries the next term
             if self._role is Role.TRIAL:
                 self._count(sender, now_ns, is_granted=True)
@@ -109,21 +109,21 @@ class Raft:
     def _on_vote(self, sender: NodeId, vote: Vote, now_ns: int) -> None:
         core = self._core
         if vote.term < core.term or vote.is_trial:
-            core.agenda.say(sender, Voted(core.term, is_granted=False, is_trial=vote.is_trial))
+            core.agenda.send(sender, Voted(core.term, is_granted=False, is_trial=vote.is_trial))
             return
         # Another member's response may have raised the term while a leader's lease relies on this member
         # (6.4.1).
         is_free = core.voted_for == sender or (
-            core.voted_for == NOBODY and (vote.is_transfer or not self._hears_leader(now_ns))
+            core.voted_for == NOBODY and (vote.is_transfer or not self._has_live_leader(now_ns))
         )
         is_free = is_free and core.leader == NOBODY
         if is_free and not core.is_quarantined and self._is_up_to_date(vote):
             if core.voted_for != sender:
                 core.set_state(core.term, sender)
             self._wait_for_leader(now_ns)
-            core.agenda.promise(sender, Voted(core.term, is_granted=True))
+            core.agenda.send_when_durable(sender, Voted(core.term, is_granted=True))
         else:
-            core.agenda.say(sender, Voted(core.term, is_granted=False))
+            core.agenda.send(sender, Voted(core.term, is_granted=False))
 
     def _is_up_to_date(self, vote: Vote) -> bool:
         """Return whether the candidate's log is at least as up to date: by last term, then by
@@ -136,11 +136,11 @@ class Raft:
         core = self._core
         if message.term < core.term:
             rejection = Appended(core.term, 0, message.round, is_refused=True, losses=core.losses)
-            core.agenda.say(sender, rejection)
+            core.agenda.send(sender, rejection)
             return
         if core.leader != sender:
-            self._follow(core.term, sender, now_ns)
-        self._heard_ns = now_ns
+            self._become_follower(core.term, sender, now_ns)
+        self._leader_contact_ns = now_ns
         self._wait_for_leader(now_ns)
         previous = message.previous_index
         entries = message.entries
@@ -148,24 +148,27 @@ class Raft:
             entries = entries[core.log.committed - previous :]
             previous = core.log.committed
         elif core.log.view.term_of(previous) != message.previous_term:
-            index, term = core.log.view.agrees_below(previous, message.previous_term)
+            index, term = core.log.view.last_possible_match(previous, message.previous_term)
             rejection = Appended(
                 core.term, index, message.round, is_refused=True, hint_term=term, losses=core.losses
             )
-            core.agenda.say(sender, rejection)
+            core.agenda.send(sender, rejection)
             return
         verified = previous + len(entries)
-        core.log.take(entries)
+        core.log.merge(entries)
         core.log.committed = max(core.log.committed, min(message.committed, verified))
         if core.is_quarantined:
-            self._look_whole(message)
+            self._check_log_complete(message)
         if message.entries:
-            self._answer = (sender, Appended(core.term, verified, message.round, losses=core.losses))
+            self._pending_response = (
+                sender,
+                Appended(core.term, verified, message.round, losses=core.losses),
+            )
         else:  # acknowledges only what is already durable, so it need not wait for the disk
             durable = min(verified, core.log.durable)
-            core.agenda.say(sender, Appended(core.term, durable, message.round, losses=core.losses))
+            core.agenda.send(sender, Appended(core.term, durable, message.round, losses=core.losses))
 
-    def _look_whole(self, message: Append) -> None:
+    def _check_log_complete(self, message: Append) -> None:
         """End the quarantine if the log again contains everything that was ever committed.
 
         Any entry committed with this member's lost acknowledgement was committed before the leader learned of
@@ -176,41 +179,41 @@ class Raft:
         is_durable = message.committed <= core.log.durable
         is_of_now = core.log.view.term_of(message.committed) == core.term
         if is_durable and is_of_now and message.losses == core.losses:
-            core.heal()
+            core.end_quarantine()
             core.agenda.events.append(Healed())
 
     def _on_appended(self, sender: NodeId, response: Appended, now_ns: int) -> None:
         if self._leadership is not None and response.term == self._core.term:
-            self._leadership.appended(sender, response, now_ns)  # `ready` advances the commit index
+            self._leadership.on_append_response(sender, response, now_ns)  # `ready` advances the commit index
 
-    def _on_take_over(self, sender: NodeId, message: TakeOver, now_ns: int) -> None:
+    def _on_timeout_now(self, sender: NodeId, message: TimeoutNow, now_ns: int) -> None:
         if message.term == self._core.term and sender == self._core.leader and self._may_lead():
             self._campaign(now_ns, is_transfer=True)
 
-    def _on_ask_read(self, sender: NodeId, message: AskRead, now_ns: int) -> None:
+    def _on_read_index_request(self, sender: NodeId, message: ReadIndexRequest, now_ns: int) -> None:
         leadership = self._leadership
         if leadership is None or not leadership.read(message.id, sender, now_ns):
-            self._core.agenda.say(sender, ReadAt(self._core.term, message.id, 0))
+            self._core.agenda.send(sender, ReadIndexResponse(self._core.term, message.id, 0))
 
-    def _on_read_at(self, sender: NodeId, response: ReadAt, now_ns: int) -> None:  # noqa: ARG002 - handler
-        if not self._errands.end(response.id):
+    def _on_read_index_response(self, sender: NodeId, response: ReadIndexResponse, now_ns: int) -> None:  # noqa: ARG002 - handler
+        if not self._forwarded_reads.end(response.id):
             return
         if response.index:
             self._core.agenda.reads.append(Read(response.id, response.index))
         else:
-            self._core.refuse(response.id, "the leader cannot serve the read now")
+            self._core.reject(response.id, "the leader cannot serve the read now")
 
     # Elections
 
-    def _hears_leader(self, now_ns: int) -> bool:
+    def _has_live_leader(self, now_ns: int) -> bool:
         """Return whether a leader was in contact so recently that no other member may be elected."""
-        return now_ns < self._heard_ns + self._settings.election_ns or self._leadership is not None
+        return now_ns < self._leader_contact_ns + self._settings.election_ns or self._leadership is not None
 
-    def _judge_trial(self, sender: NodeId, vote: Vote, now_ns: int) -> None:
+    def _on_pre_vote(self, sender: NodeId, vote: Vote, now_ns: int) -> None:
         """Respond to a pre-vote. No state changes, so nothing needs to be persisted."""
         core = self._core
-        would = not core.is_quarantined and not self._hears_leader(now_ns) and self._is_up_to_date(vote)
-        core.agenda.say(sender, Voted(vote.term if would else core.term, is_granted=would, is_trial=True))
+        would = not core.is_quarantined and not self._has_live_leader(now_ns) and self._is_up_to_date(vote)
+        core.agenda.send(sender, Voted(vote.term if would else core.term, is_granted=would, is_trial=True))
 
     def _may_lead(self) -> bool:
         """Return whether this member may stand for election.
@@ -234,10 +237,10 @@ class Raft:
         term = core.term + 1 if is_trial else core.term
         vote = Vote(term, core.log.view.last, core.log.view.last_term, is_trial, is_transfer)
         for node in sorted(quorum.all_voters(core.log.members) - {core.id}):
-            core.agenda.say(node, vote)
+            core.agenda.send(node, vote)
         if is_trial:
             self._votes[core.id] = True
-            self._look_elected(now_ns)
+            self._check_elected(now_ns)
 
     def _on_voted(self, sender: NodeId, response: Voted, now_ns: int) -> None:
         """Count a vote response for the current term.
@@ -252,9 +255,9 @@ class Raft:
 
     def _count(self, voter: NodeId, now_ns: int, *, is_granted: bool) -> None:
         self._votes[voter] = is_granted
-        self._look_elected(now_ns)
+        self._check_elected(now_ns)
 
-    def _look_elected(self, now_ns: int) -> None:
+    def _check_elected(self, now_ns: int) -> None:
         core = self._core
         granted = {node for node, is_granted in self._votes.items() if is_granted}
         denied = self._votes.keys() - granted
@@ -264,16 +267,16 @@ class Raft:
             elif (
                 core.id in granted
             ):  # unless its own vote is durable, this member could lead the term twice after a crash
-                self._lead(now_ns)
+                self._become_leader(now_ns)
         elif quorum.is_lost(core.log.members, denied):
             self._role = Role.FOLLOWER  # until the next election timeout
 
-    def _lead(self, now_ns: int) -> None:
+    def _become_leader(self, now_ns: int) -> None:
         self._role = Role.LEADER
         self._set_leader(self._core.id)
         self._leadership = Leadership(self._core, now_ns)
 
-    def _follow(self, term: int, leader: NodeId, now_ns: int) -> None:
+    def _become_follower(self, term: int, leader: NodeId, now_ns: int) -> None:
         core = self._core
         if self._leadership is not None:
             self._leadership.end()
@@ -281,14 +284,14 @@ class Raft:
         if term > core.term:
             core.set_state(term, NOBODY)
         self._role = Role.FOLLOWER
-        self._answer = None
+        self._pending_response = None
         self._set_leader(leader)
         self._wait_for_leader(now_ns)
 
     def _set_leader(self, leader: NodeId) -> None:
         if leader != self._core.leader:
             self._core.leader = leader
-            self._core.agenda.events.append(Led(leader, self._core.term))
+            self._core.agenda.events.append(LeaderChanged(leader, self._core.term))
 
     # Time
 
@@ -300,7 +303,7 @@ class Raft:
         # even a sole voter must wait for its vote to reach the disk
         is_candidate = self._role is Role.CANDIDATE
         alone = quorum.all_voters(self._core.log.members) == {self._core.id} and not is_candidate
-        timeout_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
+        timeout_ns = self._settings.election_ns + self._random.below(self._settings.election_ns)
         self._election_ns = now_ns + (0 if alone else timeout_ns)
 
     def deadline_ns(self) -> int | None:
@@ -313,9 +316,9 @@ class Raft:
         """Send heartbeats as the leader, or start an election if the election timeout has expired."""
         if self._leadership is not None:
             if not self._leadership.tick(now_ns):
-                self._follow(self._core.term, NOBODY, now_ns)
+                self._become_follower(self._core.term, NOBODY, now_ns)
         elif now_ns >= self._election_ns:
-            self._give_up_reads(now_ns)
+            self._expire_reads(now_ns)
             if self._may_lead():
                 self._campaign(now_ns, is_trial=True)
             else:
@@ -328,29 +331,29 @@ class Raft:
         """As `Strategy.propose`."""
         leadership = self._leadership
         if leadership is None:
-            self._core.refuse(id, "this member is not the leader")
-        elif reason := leadership.refusal():
-            self._core.refuse(id, reason)
+            self._core.reject(id, "this member is not the leader")
+        elif reason := leadership.rejection_reason():
+            self._core.reject(id, reason)
         else:
             leadership.propose(data)
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`. A follower forwards the request to its leader."""
         core, leadership = self._core, self._leadership
-        self._give_up_reads(now_ns)
+        self._expire_reads(now_ns)
         if leadership is not None:
             if not leadership.read(id, core.id, now_ns):
-                core.refuse(id, f"{self._settings.reads_max} reads are already pending")
+                core.reject(id, f"{self._settings.reads_max} reads are already pending")
         elif core.leader == NOBODY:
-            core.refuse(id, "there is no leader")
-        elif not self._errands.take(id, now_ns):
-            core.refuse(id, f"{self._settings.reads_max} reads are already pending")
+            core.reject(id, "there is no leader")
+        elif not self._forwarded_reads.add(id, now_ns):
+            core.reject(id, f"{self._settings.reads_max} reads are already pending")
         else:
-            core.agenda.say(core.leader, AskRead(core.term, id))
+            core.agenda.send(core.leader, ReadIndexRequest(core.term, id))
 
-    def _give_up_reads(self, now_ns: int) -> None:
-        for id_ in self._errands.late(now_ns):
-            self._core.refuse(id_, "the leader did not respond")
+    def _expire_reads(self, now_ns: int) -> None:
+        for id_ in self._forwarded_reads.expired(now_ns):
+            self._core.reject(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
@@ -360,18 +363,18 @@ class Raft:
         elif isinstance(change, Transfer):
             reason = leadership.transfer(change, now_ns)
         else:
-            reason = leadership.refusal() or leadership.change(change)
+            reason = leadership.rejection_reason() or leadership.change(change)
         if reason:
-            self._core.refuse(id, reason)
+            self._core.reject(id, reason)
 
     # Completion callbacks
 
-    def persisted(self, ready_id: int) -> None:
-        """As `Strategy.persisted`. Any resulting output is returned by the next `ready`."""
-        self._core.persisted(ready_id)
+    def on_persisted(self, ready_id: int) -> None:
+        """As `Strategy.on_persisted`. Any resulting output is returned by the next `ready`."""
+        self._core.on_persisted(ready_id)
 
-    def applied(self, upto: int) -> None:
-        """As `Strategy.applied`."""
+    def on_applied(self, upto: int) -> None:
+        """As `Strategy.on_applied`."""
         core = self._core
         core.log.applied = max(core.log.applied, upto)
         core.log.view.trim(core.log.applied, self._settings.memory_bytes)
@@ -386,8 +389,8 @@ class Raft:
         if term < core.term:
             return
         if term > core.term or core.leader != sender:
-            self._follow(term, sender, now_ns)
-        self._heard_ns = now_ns
+            self._become_follower(term, sender, now_ns)
+        self._leader_contact_ns = now_ns
         self._wait_for_leader(now_ns)
         if snapshot.index > core.log.committed:
             if (
@@ -396,14 +399,14 @@ class Raft:
                 core.log.committed = snapshot.index
             else:
                 core.log.replace(snapshot)
-        self._answer = (sender, Appended(core.term, core.log.committed, 0, losses=core.losses))
+        self._pending_response = (sender, Appended(core.term, core.log.committed, 0, losses=core.losses))
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:  # noqa: ARG002
         """As `Strategy.entries_loaded`."""
         if load.reader == NOBODY:
-            self._core.log.fetched(load, entries)
+            self._core.log.on_fetched(load, entries)
         elif self._leadership is not None:
-            self._leadership.loaded(load, entries)
+            self._leadership.on_loaded(load, entries)
 
     def unreachable(self, peer: NodeId) -> None:
         """As `Strategy.unreachable`."""
@@ -425,14 +428,14 @@ class Raft:
         if self._leadership is not None:
             self._leadership.decide()
             if self._leadership.is_removed:  # step down once the removal is committed (section 6)
-                self._follow(core.term, NOBODY, now_ns)
+                self._become_follower(core.term, NOBODY, now_ns)
             else:
-                self._leadership.ask_rounds(now_ns)
+                self._leadership.start_read_round(now_ns)
                 self._leadership.replicate()
-        if self._answer is not None:
-            core.agenda.promise(*self._answer)
-            self._answer = None
-        return core.take()
+        if self._pending_response is not None:
+            core.agenda.send_when_durable(*self._pending_response)
+            self._pending_response = None
+        return core.take_ready()
 
     def carry(self) -> tuple[Record, ...]:
         """As `Strategy.carry`."""
@@ -467,7 +470,7 @@ class Raft:
         Voted: _on_voted,
         Append: _on_append,
         Appended: _on_appended,
-        TakeOver: _on_take_over,
-        AskRead: _on_ask_read,
-        ReadAt: _on_read_at,
+        TimeoutNow: _on_timeout_now,
+        ReadIndexRequest: _on_read_index_request,
+        ReadIndexResponse: _on_read_index_response,
     }

@@ -39,6 +39,6 @@ class Saved:
         else:
             self.log.add(record)
 
-    def settle(self, snapshot: Snapshot) -> None:
-        """Apply the newest durable snapshot. See `RecoveredLog.settle`."""
-        self.log.settle(snapshot)
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
+        """Apply the newest durable snapshot. See `RecoveredLog.apply_snapshot`."""
+        self.log.apply_snapshot(snapshot)

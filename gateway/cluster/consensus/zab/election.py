@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import Members, NodeId
-from gateway.cluster.consensus.zab.messages import Notification, Standing, Vote
+from gateway.cluster.consensus.zab.messages import Notification, PeerState, Vote
 from gateway.cluster.consensus.zab.settings import Settings
 
 
@@ -34,76 +34,78 @@ class Election:
         self.round = round_
         self.elected: NodeId | None = None
         self._node: Final = node
-        self._own: Final = own_vote
+        self._initial_vote: Final = own_vote
         self._vote = own_vote
         self._members: Final = members
         self._settings: Final = settings
-        self._say: Final = say
+        self._send: Final = say
         self._others: Final = set(quorum.all_voters(members) - {node})
         self._votes: dict[NodeId, Vote] = {node: own_vote}
         self._decide_ns: int | None = None  # the result is final unless a better vote arrives by this time
-        self._again_ns = now_ns
+        self._resend_ns = now_ns
         self._wait_ns = settings.heartbeat_ns
         self.tick(now_ns)
 
     def deadline_ns(self) -> int:
         """Return the time at which `tick` next has work to do."""
-        return self._again_ns if self._decide_ns is None else min(self._decide_ns, self._again_ns)
+        return self._resend_ns if self._decide_ns is None else min(self._decide_ns, self._resend_ns)
 
     def tick(self, now_ns: int) -> None:
         """Finalise the result when due, or resend the vote in case it was lost."""
         if self._decide_ns is not None and now_ns >= self._decide_ns:
             self.elected = self._vote.leader
-        elif now_ns >= self._again_ns:
-            self._tell()
-            self._again_ns = now_ns + self._wait_ns
+        elif now_ns >= self._resend_ns:
+            self._broadcast_vote()
+            self._resend_ns = now_ns + self._wait_ns
             self._wait_ns = min(2 * self._wait_ns, self._settings.election_ns)
-            self._look(now_ns)
+            self._check_quorum(now_ns)
 
-    def _tell(self) -> None:
+    def _broadcast_vote(self) -> None:
         for node in sorted(self._others):
-            self._say(node, self.notification())
+            self._send(node, self.notification())
 
     def notification(self) -> Notification:
         """Return the notification that carries this member's current vote."""
-        return Notification(self.round, self._vote, Standing.LOOKING)
+        return Notification(self.round, self._vote, PeerState.LOOKING)
 
-    def take(self, sender: NodeId, message: Notification, now_ns: int) -> None:
+    def handle_notification(self, sender: NodeId, message: Notification, now_ns: int) -> None:
         """Handle another member's vote.
 
         The sender may belong to a newer membership and need this member's vote, so it is added to the
         recipients.
         """
         self._others.add(sender)
-        if message.standing is Standing.LEADING:
+        if message.standing is PeerState.LEADING:
             self.round = max(self.round, message.round)
             self.elected = sender  # the local membership may be stale; discovery checks whether it may lead
             return
-        if message.standing is Standing.FOLLOWING:
+        if message.standing is PeerState.FOLLOWING:
             self._others.update({message.vote.leader} - {self._node})
             if message.vote.leader == self._node:
-                self._votes[sender] = self._own  # the sender is already waiting for this member to lead
-                self._look(now_ns)
+                self._votes[sender] = (
+                    self._initial_vote
+                )  # the sender is already waiting for this member to lead
+                self._check_quorum(now_ns)
             return
         if message.round > self.round:
             self.round = message.round
             self._votes = {}
-            self._change(max(self._own, message.vote))
+            self._change_vote(max(self._initial_vote, message.vote))
         elif message.round < self.round:
-            self._say(sender, self.notification())
+            self._send(sender, self.notification())
             return
         elif message.vote > self._vote:
-            self._change(message.vote)
+            self._change_vote(message.vote)
         self._votes[sender] = message.vote
-        self._look(now_ns)
+        self._check_quorum(now_ns)
 
-    def _change(self, vote: Vote) -> None:
+    def _change_vote(self, vote: Vote) -> None:
         self._vote = vote
         self._votes[self._node] = vote
         self._decide_ns = None
-        self._tell()
+        self._broadcast_vote()
 
-    def _look(self, now_ns: int) -> None:
+    def _check_quorum(self, now_ns: int) -> None:
         agreed = [node for node, vote in self._votes.items() if vote == self._vote]
         if not quorum.is_quorum(self._members, agreed):
             self._decide_ns = None

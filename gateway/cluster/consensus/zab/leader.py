@@ -30,7 +30,7 @@ from gateway.cluster.consensus.zab.messages import (
     HandOver,
     NewEpoch,
     Propose,
-    ReadAt,
+    ReadIndexResponse,
 )
 from gateway.cluster.consensus.zab.settings import Settings
 
@@ -65,7 +65,7 @@ class Leader:
         """Initialise the leader. `accepted` is the last epoch that this member accepted."""
         self.epoch = 0  # 0 until a majority has reported its last accepted epoch
         self.is_over = False
-        self.lead_index = 0  # index of the epoch's first entry; 0 before phase 2
+        self.epoch_start_index = 0  # index of the epoch's first entry; 0 before phase 2
         self._node: Final = node
         self._log_state: Final = replicated_log
         self._settings: Final = settings
@@ -73,60 +73,60 @@ class Leader:
         self._infos: dict[NodeId, int] = {node: accepted}
         self._acks: set[NodeId] = set()
         self._followers: dict[NodeId, _Follower] = {}
-        self._heard_ns: dict[NodeId, int] = {}
+        self._contact_ns: dict[NodeId, int] = {}
         self._round = 0
         self._reads: Final = Reads(settings.reads_max)
         self._is_full = False  # the epoch's entry counter is exhausted
         self._transfer = NOBODY
         self._transfer_until_ns = 0
-        self.beat_ns = now_ns
+        self.next_heartbeat_ns = now_ns
         self._quorum_ns = now_ns + settings.election_ns
 
     # Phase 1: discovery
 
-    def informed(self, sender: NodeId, info: FollowerInfo, now_ns: int) -> bool:
+    def on_follower_info(self, sender: NodeId, info: FollowerInfo, now_ns: int) -> bool:
         """Handle a `FollowerInfo` from a member that wants to follow.
 
         Return True if this determines the new epoch, which the caller must persist before it is announced.
         """
-        if sender not in quorum.everybody(self._log_state.members):
+        if sender not in quorum.all_members(self._log_state.members):
             return False
-        self._heard_ns[sender] = now_ns
+        self._contact_ns[sender] = now_ns
         self._infos[sender] = info.accepted
         if self.epoch:
             if info.accepted > self.epoch:
                 self.is_over = True
             elif sender not in self._followers:
-                self._agenda.promise(sender, NewEpoch(self.epoch))
+                self._agenda.send_when_durable(sender, NewEpoch(self.epoch))
             return False
-        return self.look_informed()
+        return self.try_choose_epoch()
 
-    def look_informed(self) -> bool:
+    def try_choose_epoch(self) -> bool:
         """Choose and announce the new epoch if a majority has reported its epochs. Return whether it has."""
         if not quorum.is_quorum(self._log_state.members, self._infos.keys()):
             return False
         self.epoch = max(self._infos.values()) + 1
         for node in self._infos.keys() - {self._node}:
-            self._agenda.promise(node, NewEpoch(self.epoch))
+            self._agenda.send_when_durable(node, NewEpoch(self.epoch))
         return True
 
-    def acknowledged(self, sender: NodeId, ack: AckEpoch, now_ns: int) -> None:
+    def on_ack_epoch(self, sender: NodeId, ack: AckEpoch, now_ns: int) -> None:
         """Handle an `AckEpoch`: the member will accept no lower epoch, and reports where its history ends."""
-        self._heard_ns[sender] = now_ns
+        self._contact_ns[sender] = now_ns
         view = self._log_state.view
         is_voter = sender in quorum.all_voters(self._log_state.members)
-        if is_voter and self._knows_more(ack):
+        if is_voter and self._has_newer_history(ack):
             self.is_over = True  # the sender has a newer history and should lead
             return
-        index, _ = view.agrees_below(ack.last_index, ack.last_term)
+        index, _ = view.last_possible_match(ack.last_index, ack.last_term)
         self._followers[sender] = _Follower(index + 1)
         if ack.is_promise:
             self._acks.add(sender)
-            self._look_acknowledged()
-        elif not self.lead_index:
+            self._try_start_sync()
+        elif not self.epoch_start_index:
             self.is_over = True  # another leader used this epoch number; retry with the next one
 
-    def _knows_more(self, ack: AckEpoch) -> bool:
+    def _has_newer_history(self, ack: AckEpoch) -> bool:
         """Return whether the sender's history is newer: by the last epoch it started ("currentEpoch"), then
         by length.
         """
@@ -136,15 +136,15 @@ class Leader:
     def durable_epoch(self) -> None:
         """Count this member's own acceptance of the epoch, now that it is durable."""
         self._acks.add(self._node)
-        self._look_acknowledged()
+        self._try_start_sync()
 
-    def _look_acknowledged(self) -> None:
+    def _try_start_sync(self) -> None:
         """Start phase 2 once a majority has acknowledged the epoch.
 
         The leader's history becomes that of the epoch, which its first entry marks.
         """
-        if not self.lead_index and quorum.is_quorum(self._log_state.members, self._acks):
-            self.lead_index = self._log_state.view.last + 1
+        if not self.epoch_start_index and quorum.is_quorum(self._log_state.members, self._acks):
+            self.epoch_start_index = self._log_state.view.last + 1
             self._append(Kind.NOTHING, b"")
 
     # Phase 3: broadcast
@@ -152,9 +152,9 @@ class Leader:
     @property
     def is_established(self) -> bool:
         """Whether a majority has the complete history. Proposals are accepted only after that."""
-        return 0 < self.lead_index <= self._log_state.committed
+        return 0 < self.epoch_start_index <= self._log_state.committed
 
-    def take(self, kind: Kind, data: bytes) -> str:
+    def append_entry(self, kind: Kind, data: bytes) -> str:
         """Append an entry. Return the rejection reason, or an empty string."""
         replicated_log, settings = self._log_state, self._settings
         if not self.is_established:
@@ -176,7 +176,7 @@ class Leader:
         """Return whether the epoch has only one entry number left, which is reserved for finishing a
         membership change.
         """
-        return self._log_state.view.last - self.lead_index >= self._settings.counter_max - 1
+        return self._log_state.view.last - self.epoch_start_index >= self._settings.counter_max - 1
 
     def _append(self, kind: Kind, data: bytes) -> None:
         self._log_state.append((Record(kind, self._log_state.view.last + 1, self.epoch, data),))
@@ -187,42 +187,42 @@ class Leader:
         now = replicated_log.members
         if target.witnesses:
             return "this algorithm does not support witnesses"
-        if problem := quorum.problem_of(target):
+        if problem := quorum.membership_error(target):
             return problem
         if now.outgoing or replicated_log.membership.changed_at > replicated_log.committed:
             return "another membership change is in progress"
-        return self.take(Kind.MEMBERS, encode_members(quorum.transition(target, now)))
+        return self.append_entry(Kind.MEMBERS, encode_members(quorum.transition(target, now)))
 
     def decide(self) -> None:
         """Commit the entries that a majority has.
 
         The earlier history commits with the epoch's first entry.
         """
-        if not self.lead_index:
+        if not self.epoch_start_index:
             return
         replicated_log = self._log_state
-        index = quorum.reached(replicated_log.members, self._match_of)
-        if index > replicated_log.committed and index >= self.lead_index:
+        index = quorum.quorum_value(replicated_log.members, self._match_index)
+        if index > replicated_log.committed and index >= self.epoch_start_index:
             replicated_log.committed = index
-            after = quorum.settled(replicated_log.members)
+            after = quorum.leave_joint(replicated_log.members)
             if after is not None and replicated_log.membership.changed_at <= index:
                 self._append(Kind.MEMBERS, encode_members(after))
 
-    def _match_of(self, node: NodeId) -> int:
+    def _match_index(self, node: NodeId) -> int:
         if node == self._node:
             return self._log_state.durable
         follower = self._followers.get(node)
         return 0 if follower is None else follower.match
 
-    def answered(self, sender: NodeId, ack: Ack, now_ns: int) -> None:
+    def on_ack(self, sender: NodeId, ack: Ack, now_ns: int) -> None:
         """Update a follower's progress from its acknowledgement."""
-        self._heard_ns[sender] = now_ns
+        self._contact_ns[sender] = now_ns
         follower = self._followers.get(sender)
         if follower is None:
             return
         follower.round = max(follower.round, ack.round)
         if ack.is_behind:
-            index, _ = self._log_state.view.agrees_below(ack.index, ack.term)
+            index, _ = self._log_state.view.last_possible_match(ack.index, ack.term)
             if index >= follower.match and not (follower.is_waiting and not follower.is_probing):
                 follower.next, follower.is_probing, follower.is_waiting = index + 1, True, False
                 follower.sent.clear()
@@ -235,7 +235,7 @@ class Leader:
 
     def replicate(self) -> None:
         """Send the history and new proposals, in order, to every follower that acknowledged the epoch."""
-        if not self.lead_index:
+        if not self.epoch_start_index:
             return
         view = self._log_state.view
         for node, follower in self._followers.items():
@@ -251,18 +251,18 @@ class Leader:
         view = self._log_state.view
         term = view.term_of(follower.next - 1)
         if term is None:
-            self._wait_aside(follower)
+            self._pause_replication(follower)
             self._agenda.events.append(WantsSnapshot(node, follower.match))
             return False
         entries = view.read(follower.next, view.last, self._settings.message_bytes)
         if entries is None:
-            self._wait_aside(follower)
+            self._pause_replication(follower)
             self._agenda.loads.append(Load(follower.next, view.first - 1, node))
             return False
         self._send(node, follower, tuple(entries), term)
         return True
 
-    def _wait_aside(self, follower: _Follower) -> None:
+    def _pause_replication(self, follower: _Follower) -> None:
         """Pause replication to `follower` until a snapshot transfer or a load from disk completes."""
         follower.is_waiting, follower.is_probing = True, False
 
@@ -271,14 +271,14 @@ class Leader:
     ) -> None:
         previous = follower.next - 1
         committed = self._log_state.committed
-        self._agenda.say(node, Propose(self.epoch, previous, previous_term, committed, self._round, entries))
+        self._agenda.send(node, Propose(self.epoch, previous, previous_term, committed, self._round, entries))
         if follower.is_probing:
             follower.is_waiting = True
         else:
             follower.sent.append(previous + len(entries))
             follower.next = previous + len(entries) + 1
 
-    def loaded(self, load: Load, entries: tuple[Record, ...]) -> None:
+    def on_loaded(self, load: Load, entries: tuple[Record, ...]) -> None:
         """Send a follower the entries that were loaded from disk for it."""
         follower = self._followers.get(load.reader)
         if follower is None:
@@ -320,25 +320,25 @@ class Leader:
         if now_ns >= self._quorum_ns:
             self._quorum_ns = now_ns + self._settings.election_ns
             since_ns = now_ns - self._settings.election_ns
-            responsive = {node for node, contact_ns in self._heard_ns.items() if contact_ns >= since_ns}
+            responsive = {node for node, contact_ns in self._contact_ns.items() if contact_ns >= since_ns}
             if not quorum.is_quorum(self._log_state.members, responsive | {self._node}):
                 self.is_over = True
                 return
-        if now_ns >= self.beat_ns:
-            self.beat(now_ns)
+        if now_ns >= self.next_heartbeat_ns:
+            self.send_heartbeat(now_ns)
 
     def deadline_ns(self) -> int:
         """Return the time of the next heartbeat or quorum check."""
-        return min(self.beat_ns, self._quorum_ns)
+        return min(self.next_heartbeat_ns, self._quorum_ns)
 
-    def beat(self, now_ns: int) -> None:
+    def send_heartbeat(self, now_ns: int) -> None:
         """Send a heartbeat to every follower. The responses also reveal lost messages."""
         every_ns = self._settings.heartbeat_ns
-        self.beat_ns = (now_ns // every_ns + 1) * every_ns
-        if not self.lead_index:
+        self.next_heartbeat_ns = (now_ns // every_ns + 1) * every_ns
+        if not self.epoch_start_index:
             return  # followers resend `FollowerInfo` until they receive an epoch
         self._round += 1
-        for node in self._followers.keys() - quorum.everybody(self._log_state.members):
+        for node in self._followers.keys() - quorum.all_members(self._log_state.members):
             del self._followers[node]
         view = self._log_state.view
         for node, follower in self._followers.items():
@@ -348,10 +348,10 @@ class Leader:
             term = view.term_of(previous)
             if term is None:
                 previous, term = view.base, view.term_of(view.base) or 0
-            self._agenda.say(
+            self._agenda.send(
                 node, Propose(self.epoch, previous, term, self._log_state.committed, self._round)
             )
-        self.count_rounds()
+        self.complete_reads()
 
     # Reads
 
@@ -360,21 +360,21 @@ class Leader:
 
         Return False if too many reads are pending.
         """
-        return self._reads.take(id_, by)
+        return self._reads.add(id_, by)
 
-    def ask_rounds(self, now_ns: int) -> None:
+    def start_read_round(self, now_ns: int) -> None:
         """Send one heartbeat round for all reads that arrived since the last round."""
-        if self.is_established and self._reads.begin(self._round + 1, self._log_state.committed):
-            self.beat(now_ns)
+        if self.is_established and self._reads.start_round(self._round + 1, self._log_state.committed):
+            self.send_heartbeat(now_ns)
 
-    def count_rounds(self) -> None:
+    def complete_reads(self) -> None:
         """Complete the reads whose heartbeat round a majority has acknowledged."""
-        confirmed = quorum.reached(self._log_state.members, self._round_of)
-        for request in self._reads.confirmed(confirmed):
+        confirmed = quorum.quorum_value(self._log_state.members, self._round_of)
+        for request in self._reads.pop_confirmed(confirmed):
             if request.by == self._node:
                 self._agenda.reads.append(Read(request.id, request.index))
             else:
-                self._agenda.say(request.by, ReadAt(self.epoch, request.id, request.index))
+                self._agenda.send(request.by, ReadIndexResponse(self.epoch, request.id, request.index))
 
     def _round_of(self, node: NodeId) -> int:
         if node == self._node:
@@ -382,9 +382,9 @@ class Leader:
         follower = self._followers.get(node)
         return 0 if follower is None else follower.round
 
-    def unanswered(self) -> list[int]:
+    def pending_request_ids(self) -> list[int]:
         """Return the IDs of the local reads that this leader has not served."""
-        return self._reads.of(self._node)
+        return self._reads.pending_ids(self._node)
 
     # The end of an epoch
 
@@ -412,14 +412,14 @@ class Leader:
         replicated_log = self._log_state
         if self._is_full:
             return self._node
-        if self._transfer and self._match_of(self._transfer) == replicated_log.view.last:
+        if self._transfer and self._match_index(self._transfer) == replicated_log.view.last:
             return self._transfer
         is_member = self._node in quorum.all_voters(replicated_log.members)
         if is_member or replicated_log.membership.changed_at > replicated_log.committed:
             return NOBODY
-        return max(replicated_log.members.voters, key=self._match_of)
+        return max(replicated_log.members.voters, key=self._match_index)
 
     def hand_over(self, to: NodeId) -> None:
         """Notify all followers that `to` leads the next epoch."""
         for node in self._followers:
-            self._agenda.say(node, HandOver(self.epoch, to))
+            self._agenda.send(node, HandOver(self.epoch, to))

@@ -14,7 +14,7 @@ import msgspec
 from gateway.cluster.consensus.strategy import Record
 
 
-class Standing(enum.IntEnum):
+class PeerState(enum.IntEnum):
     """A member's role: looking for a leader, following or leading."""
 
     LOOKING = 0
@@ -35,7 +35,7 @@ class Notification(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
     round: int
     vote: Vote
-    standing: Standing
+    standing: PeerState
 
 
 class FollowerInfo(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -100,15 +100,15 @@ class Ack(msgspec.Struct, frozen=True, array_like=True, tag=6):
     term: int = 0
 
 
-class AskRead(msgspec.Struct, frozen=True, array_like=True, tag=7):
+class ReadIndexRequest(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """A member's request to the leader for a read index."""
 
     epoch: int
     id: int
 
 
-class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Response to `AskRead`. Index 0 means that the read cannot be served now."""
+class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """Response to `ReadIndexRequest`. Index 0 means that the read cannot be served now."""
 
     epoch: int
     id: int
@@ -116,5 +116,13 @@ class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 Message: TypeAlias = (
-    Notification | FollowerInfo | NewEpoch | AckEpoch | HandOver | Propose | Ack | AskRead | ReadAt
+    Notification
+    | FollowerInfo
+    | NewEpoch
+    | AckEpoch
+    | HandOver
+    | Propose
+    | Ack
+    | ReadIndexRequest
+    | ReadIndexResponse
 )

@@ -21,17 +21,17 @@ class Saved:
 
     def __init__(self, members: Members, *, memory_bytes_max: int) -> None:
         self.accepted = 0
-        self.accepted_of = NOBODY
+        self.accepted_leader = NOBODY
         self.log: Final = RecoveredLog(members, memory_bytes_max=memory_bytes_max)
 
     def add(self, record: Record) -> None:
         """Replay one record. Raise `InvariantError` if it cannot follow the previous ones."""
         if record.kind == Kind.STATE:
             self.accepted = record.term
-            self.accepted_of = msgspec.msgpack.decode(record.data, type=Accepted).leader
+            self.accepted_leader = msgspec.msgpack.decode(record.data, type=Accepted).leader
         else:
             self.log.add(record)
 
-    def settle(self, snapshot: Snapshot) -> None:
-        """Apply the newest durable snapshot. See `RecoveredLog.settle`."""
-        self.log.settle(snapshot)
+    def apply_snapshot(self, snapshot: Snapshot) -> None:
+        """Apply the newest durable snapshot. See `RecoveredLog.apply_snapshot`."""
+        self.log.apply_snapshot(snapshot)

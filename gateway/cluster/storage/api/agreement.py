@@ -42,7 +42,7 @@ class Settlement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     do: Literal["write", "drop"]
 
 
-class LeadView(msgspec.Struct, frozen=True, kw_only=True):
+class LeaderView(msgspec.Struct, frozen=True, kw_only=True):
     """The leading site of a rule, which writes its keys."""
 
     match: str
@@ -73,7 +73,7 @@ class SetAsideView(msgspec.Struct, frozen=True, kw_only=True):
 class LeadsView(msgspec.Struct, frozen=True, kw_only=True):
     """All rules with `lead`, and the keys whose latest values only a former leading site had."""
 
-    leads: tuple[LeadView, ...] = ()
+    leads: tuple[LeaderView, ...] = ()
     beside: dict[str, str] = {}
     set_aside: tuple[SetAsideView, ...] = ()  # the same keys in detail, including deletions
     set_aside_count: int = 0  # including those that do not fit in the response
@@ -97,7 +97,7 @@ class SetAsideOutcome(msgspec.Struct, frozen=True, kw_only=True):
     failed: dict[str, str]  # the reason, by key
 
 
-class LeadChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class LeaderChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request to take over or give back the leadership of a rule.
 
     `is_confirmed` means that the operator knows that the former leading site has stopped leading.

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.request import Answer, Request
+from gateway.api.request import Request, Response
 from gateway.api.route import Route
 from gateway.core.role import Role
 
@@ -74,7 +74,7 @@ class NewSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     keep_old_s: Annotated[int, msgspec.Meta(ge=0, le=90 * 86_400)] = 86_400
 
 
-def said_of(fields: Mapping[str, object]) -> str:
+def describe_change(fields: Mapping[str, object]) -> str:
     """Format changed fields for the audit log."""
     return " ".join(
         f"{field}={'; '.join(value) if isinstance(value, tuple) else value}"
@@ -82,7 +82,7 @@ def said_of(fields: Mapping[str, object]) -> str:
     )
 
 
-AskStorage: TypeAlias = Callable[[str, str, bytes, str], Awaitable[Answer]]
+AskStorage: TypeAlias = Callable[[str, str, bytes, str], Awaitable[Response]]
 """A function that sends (method, path, body, caller) to the local storage service and returns the response.
 
 Never raises.
@@ -93,7 +93,7 @@ class ApplicationRoutes:
     """The `/applications` routes."""
 
     def __init__(self, forward: AskStorage, log: AccessLog) -> None:
-        self._ask: Final = forward
+        self._forward: Final = forward
         self._log: Final = log
 
     def routes(self) -> tuple[Route, ...]:
@@ -152,36 +152,36 @@ class ApplicationRoutes:
             ),
         )
 
-    async def _list(self, request: Request) -> Answer:
-        return await self._ask("GET", PATH, b"", request.caller.issuer)
+    async def _list(self, request: Request) -> Response:
+        return await self._forward("GET", PATH, b"", request.caller.issuer)
 
-    async def _add(self, request: Request) -> Answer:
+    async def _add(self, request: Request) -> Response:
         new = request.json(NewApplication)
-        return await self._pass_on(request, "add-application", f"{new.id}: {'; '.join(new.may)}")
+        return await self._audit_and_forward(request, "add-application", f"{new.id}: {'; '.join(new.may)}")
 
-    async def _change(self, request: Request) -> Answer:
+    async def _change(self, request: Request) -> Response:
         change, name = request.json(ApplicationChange), request.variables["id"]
         fields = msgspec.structs.asdict(change).items()
-        description = said_of({field: value for field, value in fields if value is not msgspec.UNSET})
-        return await self._pass_on(request, "change-application", f"{name}: {description}")
+        description = describe_change({field: value for field, value in fields if value is not msgspec.UNSET})
+        return await self._audit_and_forward(request, "change-application", f"{name}: {description}")
 
-    async def _rotate(self, request: Request) -> Answer:
+    async def _rotate(self, request: Request) -> Response:
         request.json(NewSecret)
-        return await self._pass_on(request, "change-application-secret", request.variables["id"])
+        return await self._audit_and_forward(request, "change-application-secret", request.variables["id"])
 
-    async def _revoke(self, request: Request) -> Answer:
-        return await self._pass_on(request, "revoke-application", request.variables["id"])
+    async def _revoke(self, request: Request) -> Response:
+        return await self._audit_and_forward(request, "revoke-application", request.variables["id"])
 
-    async def _remove(self, request: Request) -> Answer:
-        return await self._pass_on(request, "remove-application", request.variables["id"])
+    async def _remove(self, request: Request) -> Response:
+        return await self._audit_and_forward(request, "remove-application", request.variables["id"])
 
-    async def _pass_on(self, request: Request, action: str, target: str) -> Answer:
+    async def _audit_and_forward(self, request: Request, action: str, target: str) -> Response:
         caller = request.caller
         await self._log.change(caller, action, target)
         path = "/".join(["", *(quote(part, safe="") for part in request.path.strip("/").split("/"))])
-        response = await self._ask(request.method, path, request.body, caller.issuer)
+        response = await self._forward(request.method, path, request.body, caller.issuer)
         if response.code >= 400:
-            await self._log.note(
+            await self._log.record(
                 caller.issuer, caller.peer, action, whom=target, why_not=f"refused: {response.code}"
             )
         return response

@@ -9,10 +9,10 @@ import msgspec
 
 from gateway.api.handlers import not_served
 from gateway.api.ports import Ports
-from gateway.api.request import Answer, Listener, ProblemDetails, Refused, Request
+from gateway.api.request import ApiError, Listener, ProblemDetails, Request, Response
 from gateway.api.route import Fallback, Route
 from gateway.cluster.storage.api.applications import ApplicationRoutes
-from gateway.cluster.storage.api.lead_routes import LeadRoutes
+from gateway.cluster.storage.api.leader_routes import LeaderRoutes
 from gateway.cluster.storage.api.verification_routes import VerificationRoutes
 from gateway.core.role import Role
 
@@ -27,23 +27,23 @@ _ON_SOCKET: Final = {
 class _Storage(Protocol):
     """The part of the `storage` service that these routes use."""
 
-    async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer: ...
+    async def forward_request(self, method: str, path: str, body: bytes, by: str) -> Response: ...
 
 
 def console_routes(ports: Ports) -> tuple[Route, ...]:
     """Return the routes of `/api/v1`, which validate and audit a request before forwarding it."""
     from gateway.api.management.parts import management  # the control socket does not need it
 
-    async def forward(method: str, path: str, body: bytes, by: str) -> Answer:
+    async def forward(method: str, path: str, body: bytes, by: str) -> Response:
         storage = ports.service(_Storage, running_only=False)
         if storage is None:
-            return Refused(404, "this gateway's configuration has no `storage` section").answer()
-        return await storage.ask_process(method, path, body, by)
+            return ApiError(404, "this gateway's configuration has no `storage` section").to_response()
+        return await storage.forward_request(method, path, body, by)
 
     audit = management(ports).audit
     return (
         *ApplicationRoutes(forward, audit).routes(),
-        *LeadRoutes(forward, audit).routes(),
+        *LeaderRoutes(forward, audit).routes(),
         *VerificationRoutes(forward, audit).routes(),
     )
 
@@ -51,23 +51,23 @@ def console_routes(ports: Ports) -> tuple[Route, ...]:
 def socket_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     """Return the routes for `gateway app` and `gateway cluster`. The parameter `body` holds the JSON."""
 
-    async def pass_on(request: Request) -> Answer:
+    async def pass_on(request: Request) -> Response:
         storage = ports.service(_Storage)
         if storage is None:
             raise not_served(request)
         body = parse_qs(request.query).get("body", [""])[-1].encode()
         path, by = request.path.removeprefix("/v1"), f"terminal:{request.caller.name}"
-        response = await storage.ask_process(request.method, path, body, by)
+        response = await storage.forward_request(request.method, path, body, by)
         if response.code >= 300:
-            raise Refused(response.code, msgspec.json.decode(response.body, type=ProblemDetails).detail)
-        return Answer(200, response.body or b"{}")
+            raise ApiError(response.code, msgspec.json.decode(response.body, type=ProblemDetails).detail)
+        return Response(200, response.body or b"{}")
 
-    def explain(request: Request) -> Refused:
+    def explain(request: Request) -> ApiError:
         if ports.service(_Storage) is None:
             return not_served(request)
         if request.listener is not Listener.SOCKET:
-            return Refused(403, "only available through the `control` socket in the state directory")
-        return Refused(404, f"no route for {request.method} {request.path.removeprefix('/v1'):.200}")
+            return ApiError(403, "only available through the `control` socket in the state directory")
+        return ApiError(404, f"no route for {request.method} {request.path.removeprefix('/v1'):.200}")
 
     return (
         *(

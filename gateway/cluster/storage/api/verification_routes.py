@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.request import Answer, Request
+from gateway.api.request import Request, Response
 from gateway.api.route import Route
 from gateway.cluster.storage.api.applications import AskStorage
 from gateway.cluster.storage.api.verification import PATH, Verification, VerifyOptions
@@ -18,7 +18,7 @@ class VerificationRoutes:
     """The `/sites/verify` routes."""
 
     def __init__(self, forward: AskStorage, log: AccessLog) -> None:
-        self._ask: Final = forward
+        self._forward: Final = forward
         self._log: Final = log
 
     def routes(self) -> tuple[Route, ...]:
@@ -44,13 +44,13 @@ class VerificationRoutes:
             ),
         )
 
-    async def _start(self, request: Request) -> Answer:
+    async def _start(self, request: Request) -> Response:
         options = request.json(VerifyOptions)
         if options.repair:
             await self._log.change(request.caller, "repair-sites", options.keys)
-        return await self._ask("POST", PATH, msgspec.json.encode(options), request.caller.issuer)
+        return await self._forward("POST", PATH, msgspec.json.encode(options), request.caller.issuer)
 
-    async def _poll(self, request: Request) -> Answer:
-        return await self._ask(
+    async def _poll(self, request: Request) -> Response:
+        return await self._forward(
             "GET", PATH, msgspec.json.encode(request.variables["id"]), request.caller.issuer
         )

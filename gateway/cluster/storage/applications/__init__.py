@@ -1,4 +1,4 @@
 """Applications: programs that use the site's store, each with its own secret and rights.
 
-Start with `directory`; `judge` authorises a call.
+Start with `directory`; `authoriser` authorises a call.
 """

@@ -7,14 +7,14 @@ import contextlib
 import logging
 from typing import Final
 
-from gateway.api.management.wire import ApplicationState, Ask, Reply
+from gateway.api.management.wire import ApplicationState, Reply, WireRequest
 from gateway.cluster.storage.applications.access_notes import AccessNotes
 from gateway.cluster.storage.applications.administration import Administration
 from gateway.cluster.storage.applications.application_service import ApplicationService
+from gateway.cluster.storage.applications.authoriser import ApplicationAuthoriser
 from gateway.cluster.storage.applications.directory import Directory
-from gateway.cluster.storage.applications.feed import follow
+from gateway.cluster.storage.applications.feed import sync_directory
 from gateway.cluster.storage.applications.issuer import TokenIssuer
-from gateway.cluster.storage.applications.judge import ApplicationJudge
 from gateway.cluster.storage.applications.quotas import Count, Quotas
 from gateway.cluster.storage.applications.signing import SigningKeys
 from gateway.cluster.storage.copy import StoreCopy
@@ -25,8 +25,10 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-KNOWN_S: Final = 2.0  # maximum time that a response waits for this member's copy to include the change
-AGAIN_S: Final = 5.0
+CATCH_UP_TIMEOUT_S: Final = (
+    2.0  # maximum time that a response waits for this member's copy to include the change
+)
+RETRY_S: Final = 5.0
 
 
 class ApplicationAccess:
@@ -49,9 +51,9 @@ class ApplicationAccess:
         self._copy: Final = copy
         self.directory: Final = Directory()
         self._quotas: Final = Quotas(self.directory, copy, count, retention)
-        self._keys: Final = SigningKeys(engine, clock, published=self.directory.take)
+        self._keys: Final = SigningKeys(engine, clock, published=self.directory.apply_change)
         self.notes: Final = AccessNotes(clock)
-        self.judge: Final = ApplicationJudge(
+        self.judge: Final = ApplicationAuthoriser(
             self.directory, clock, audience=audience, quotas=self._quotas, notes=self.notes
         )
         self.issuer: Final = TokenIssuer(
@@ -62,14 +64,14 @@ class ApplicationAccess:
         )
         self.service: Final = ApplicationService(self.issuer)
 
-    async def answer(self, request: Ask) -> Reply:
+    async def handle_request(self, request: WireRequest) -> Reply:
         """Handle an application management request forwarded by the gateway."""
-        response = await self.administration.answer(
+        response = await self.administration.handle_request(
             request.method, request.path, request.body, request.credential
         )
         if request.method != "GET" and response.code < 300:  # make the change visible at this member first
             with contextlib.suppress(GatewayError, TimeoutError):  # the change has been made anyway
-                async with asyncio.timeout(KNOWN_S):
+                async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
                     await self._copy.catch_up()
         return Reply(request.number, response.code, response.body, response.content_type)
 
@@ -91,7 +93,7 @@ class ApplicationAccess:
     async def run(self) -> None:
         """Keep the directory, quotas and signing key up to date until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(follow(self._copy, self.directory))
+            tasks.create_task(sync_directory(self._copy, self.directory))
             tasks.create_task(self._quotas.run())
             tasks.create_task(self._prepare_key())
 
@@ -102,6 +104,6 @@ class ApplicationAccess:
                 await self._keys.current()
             except GatewayError as error:
                 _log.info("cannot sign tokens yet", extra={"reason": str(error)})
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_S)
             else:
                 return

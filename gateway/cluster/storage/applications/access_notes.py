@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 from urllib.parse import unquote
 
-from gateway.api.management.wire import AccessNote
-from gateway.cluster.storage.applications.rare_log import OnceAMinute
+from gateway.api.management.wire import AccessEvent
+from gateway.cluster.storage.applications.rate_limited_log import OnceAMinute
 from gateway.core.clock import Clock
 
 KINDS_MAX: Final = 10_000  # number of kinds whose last record time is kept
@@ -20,8 +20,8 @@ class AccessNotes:
     """
 
     def __init__(self, clock: Clock) -> None:
-        self.send: Callable[[AccessNote], None] = lambda _: None
-        self._lately: Final = OnceAMinute(clock, kinds_max=KINDS_MAX)
+        self.send: Callable[[AccessEvent], None] = lambda _: None
+        self._rate_limit: Final = OnceAMinute(clock, kinds_max=KINDS_MAX)
 
     def add(
         self, action: str, application: str, peer: str, *, name: str = "", whom: str = "", why_not: str = ""
@@ -30,9 +30,9 @@ class AccessNotes:
 
         For an unknown application, `application` is empty and `name` is the name it claimed.
         """
-        skipped = self._lately.admit((action, bool(why_not), application))
+        skipped = self._rate_limit.admit((action, bool(why_not), application))
         if skipped is not None:
-            self.send(AccessNote(application or name, address_of(peer), action, whom, why_not, skipped))
+            self.send(AccessEvent(application or name, address_of(peer), action, whom, why_not, skipped))
 
 
 def address_of(peer: str) -> str:

@@ -9,8 +9,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from gateway.api.request import Answer, Caller, Refused, Request, answer
-from gateway.cluster.client import Found
+from gateway.api.request import ApiError, Caller, Request, Response, json_response
+from gateway.cluster.client import RangeResult
 from gateway.cluster.storage.api.applications import (
     PATH,
     ApplicationChange,
@@ -31,18 +31,18 @@ from gateway.cluster.storage.applications.records import (
     key_of,
     new_secret,
 )
-from gateway.cluster.storage.applications.rights import WrongRight, checked
+from gateway.cluster.storage.applications.rights import InvalidRightError, normalise_rights
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import APPLICATIONS
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
-from gateway.cluster.wire.frames import Held
+from gateway.cluster.wire.frames import KeyValue
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
 APPLICATIONS_MAX: Final = 500
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-_TRIES: Final = 5  # attempts when the same application is changed concurrently
+_ATTEMPTS: Final = 5  # attempts when the same application is changed concurrently
 _LIMITS: Final = msgspec.structs.fields(Limits)
 
 
@@ -66,7 +66,7 @@ class Administration:
         self._directory: Final = directory
         self._clock: Final = clock
 
-    async def answer(self, method: str, path: str, body: bytes, by: str) -> Answer:
+    async def handle_request(self, method: str, path: str, body: bytes, by: str) -> Response:
         """Handle a request and return the response, also for errors.
 
         `by` is the caller's name in the audit log.
@@ -76,68 +76,68 @@ class Administration:
         try:
             match (method, *parts):
                 case ("GET",):
-                    return answer(await self._all())
+                    return json_response(await self._all())
                 case ("POST",):
                     return await self._add(request.json(NewApplication), by)
                 case ("PATCH", id_):
                     change = request.json(ApplicationChange)
-                    return answer(
-                        self._view(await self._replace(id_, lambda record: _changed(record, change)))
+                    return json_response(
+                        self._view(await self._replace(id_, lambda record: _apply_change(record, change)))
                     )
                 case ("POST", id_, "secret"):
                     return await self._rotate(id_, request.json(NewSecret))
                 case ("DELETE", id_, "secret"):
-                    return answer(self._view(await self._replace(id_, _revoked)))
+                    return json_response(self._view(await self._replace(id_, _revoke_secrets)))
                 case ("DELETE", id_):
                     return await self._remove(id_)
-            raise Refused(404, f"no route for {method} {path:.200}")
-        except Refused as rejection:
-            return rejection.answer()
-        except WrongRight as error:
-            return Refused(400, str(error), field="may").answer()
+            raise ApiError(404, f"no route for {method} {path:.200}")
+        except ApiError as rejection:
+            return rejection.to_response()
+        except InvalidRightError as error:
+            return ApiError(400, str(error), field="may").to_response()
         except GatewayError as error:
-            return Refused(503, f"the site's store is not responding: {error}").answer()
+            return ApiError(503, f"the site's store is not responding: {error}").to_response()
 
     async def _all(self) -> list[ApplicationView]:
         return [self._view(decode(stored.value)) for stored in await self._records()]
 
-    async def _records(self) -> list[Held]:
+    async def _records(self) -> list[KeyValue]:
         """Return all application records, reading as many pages as necessary."""
-        records: list[Held] = []
+        records: list[KeyValue] = []
         first, end, is_all = APPLICATIONS, end_of(APPLICATIONS), False
         while not is_all:
-            page: Found = await self._engine.look(first, end)
+            page: RangeResult = await self._engine.look(first, end)
             records += page.held
             is_all = page.is_all
             first = records[-1].key + b"\0" if records else first
         return records
 
-    async def _add(self, new: NewApplication, by: str) -> Answer:
+    async def _add(self, new: NewApplication, by: str) -> Response:
         if not _ID.fullmatch(new.id):
             expected = "1 to 64 letters, digits, dots, hyphens and underscores"
-            raise Refused(400, f"invalid name {new.id!r:.100}", field="id", expected=expected)
+            raise ApiError(400, f"invalid name {new.id!r:.100}", field="id", expected=expected)
         if not new.may:
-            raise Refused(
+            raise ApiError(
                 400, "found no rights", field="may", expected="one or more, such as 'read recipes/*'"
             )
         if len(await self._records()) >= APPLICATIONS_MAX:
-            raise Refused(409, f"the limit of {APPLICATIONS_MAX} applications has been reached")
+            raise ApiError(409, f"the limit of {APPLICATIONS_MAX} applications has been reached")
         now_ms, secret = self._now_ms(), new_secret()
         application = Application(
             id=new.id,
-            rights=checked(new.may),
+            rights=normalise_rights(new.may),
             secrets=(Secret(digest_of(secret)),),
             generation=now_ms,  # invalidates the tokens of an earlier application with this name
             limits=_limits_of(msgspec.structs.asdict(new)),
-            until_ms=_future(new.until_ms, now_ms),
+            until_ms=_validate_expiry(new.until_ms, now_ms),
             made_ms=now_ms,
             made_by=by,
         )
         if not await self._put(application, revision=0):
-            raise Refused(409, f"application {new.id} already exists")
-        return answer(msgspec.structs.replace(self._view(application), secret=secret), 201)
+            raise ApiError(409, f"application {new.id} already exists")
+        return json_response(msgspec.structs.replace(self._view(application), secret=secret), 201)
 
-    async def _rotate(self, id_: str, options: NewSecret) -> Answer:
+    async def _rotate(self, id_: str, options: NewSecret) -> Response:
         secret, now_ms = new_secret(), self._now_ms()
         until_ms = now_ms + options.keep_old_s * 1000
 
@@ -151,30 +151,30 @@ class Administration:
             secrets = (Secret(digest_of(secret)), *old)[:SECRETS_MAX]
             return msgspec.structs.replace(record, secrets=secrets, generation=generation)
 
-        return answer(
+        return json_response(
             msgspec.structs.replace(self._view(await self._replace(id_, rotated)), secret=secret), 201
         )
 
-    async def _remove(self, id_: str) -> Answer:
+    async def _remove(self, id_: str) -> Response:
         page = await self._engine.look(key_of(id_))
         if not page.held:
-            raise _unknown(id_)
+            raise _not_found(id_)
         outcome = await self._engine.change(Delete(key_of(id_)))
         if outcome.error:
             raise GatewayError(outcome.error)
-        return Answer(204, b"")
+        return Response(204, b"")
 
     async def _replace(self, id_: str, change: Callable[[Application], Application]) -> Application:
         """Apply `change` to an application's record, retrying if it is changed concurrently."""
-        for _ in range(_TRIES):
-            page: Found = await self._engine.look(key_of(id_))
+        for _ in range(_ATTEMPTS):
+            page: RangeResult = await self._engine.look(key_of(id_))
             if not page.held:
-                raise _unknown(id_)
+                raise _not_found(id_)
             stored = page.held[0]
             application = change(decode(stored.value))
             if await self._put(application, revision=stored.revision):
                 return application
-        raise Refused(409, f"{id_} is being changed by another user: check it and try again")
+        raise ApiError(409, f"{id_} is being changed by another user: check it and try again")
 
     async def _put(self, application: Application, *, revision: int) -> bool:
         """Store the record if it is still at `revision`, and return whether it was stored."""
@@ -187,7 +187,7 @@ class Administration:
 
     def _view(self, record: Application) -> ApplicationView:
         cached, now_ms = self._directory.find(record.id), self._now_ms()
-        state = "revoked" if record.is_revoked else "ended" if record.has_ended(now_ms) else "active"
+        state = "revoked" if record.is_revoked else "ended" if record.has_expired(now_ms) else "active"
         usage = Usage() if cached is None else cached.usage
         return ApplicationView(
             id=record.id,
@@ -210,16 +210,16 @@ class Administration:
         return self._clock.wall_ns() // 1_000_000
 
 
-def _changed(record: Application, change: ApplicationChange) -> Application:
+def _apply_change(record: Application, change: ApplicationChange) -> Application:
     changes = {
         name: value for name, value in msgspec.structs.asdict(change).items() if value is not msgspec.UNSET
     }
     if not changes:
         expected = ", ".join(field.name for field in msgspec.structs.fields(ApplicationChange))
-        raise Refused(400, "found no changes", expected=expected)
+        raise ApiError(400, "found no changes", expected=expected)
     return msgspec.structs.replace(
         record,
-        rights=checked(changes["may"]) if "may" in changes else record.rights,
+        rights=normalise_rights(changes["may"]) if "may" in changes else record.rights,
         until_ms=changes["until_ms"] or 0 if "until_ms" in changes else record.until_ms,
         limits=_limits_of(msgspec.structs.asdict(record.limits) | changes),
     )
@@ -229,15 +229,15 @@ def _limits_of(fields: dict[str, int]) -> Limits:
     return Limits(**{field.name: fields[field.name] for field in _LIMITS})
 
 
-def _revoked(record: Application) -> Application:
+def _revoke_secrets(record: Application) -> Application:
     return msgspec.structs.replace(record, secrets=(), generation=record.generation + 1)
 
 
-def _future(until_ms: int | None, now_ms: int) -> int:
+def _validate_expiry(until_ms: int | None, now_ms: int) -> int:
     if until_ms is not None and until_ms <= now_ms:
-        raise Refused(400, "found a time in the past", field="until_ms", expected="a future time, or null")
+        raise ApiError(400, "found a time in the past", field="until_ms", expected="a future time, or null")
     return until_ms or 0
 
 
-def _unknown(id_: str) -> Refused:
-    return Refused(404, f"application {id_:.100} not found")
+def _not_found(id_: str) -> ApiError:
+    return ApiError(404, f"application {id_:.100} not found")

@@ -6,7 +6,7 @@ from typing import Final
 
 import grpc
 
-from gateway.cluster.storage.applications.issuer import TokenIssuer, WrongSecret
+from gateway.cluster.storage.applications.issuer import InvalidCredentialsError, TokenIssuer
 from gateway.cluster.storage.calls import Call
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import application_service_pb2 as schema
@@ -27,7 +27,7 @@ class ApplicationService:
         """Issue an access token, valid for at most 10 minutes, for an application's ID and secret."""
         try:
             issued = await self._issuer.issue(request.id, request.secret, call.context.peer())
-        except WrongSecret as error:
+        except InvalidCredentialsError as error:
             raise Failure(REASON_DENIED, str(error), code=grpc.StatusCode.UNAUTHENTICATED) from None
         return schema.GetTokenResponse(token=issued.token, expires_in={"seconds": issued.expires_in_s})
 

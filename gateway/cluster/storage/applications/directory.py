@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from gateway.cluster.storage.applications.limits import Usage, UseRate
+from gateway.cluster.storage.applications.limits import RateLimits, Usage
 from gateway.cluster.storage.applications.records import Application, decode
-from gateway.cluster.storage.applications.rights import Rights, WrongRight
+from gateway.cluster.storage.applications.rights import InvalidRightError, Rights
 from gateway.cluster.storage.applications.signing import PREFIX as KEYS_PREFIX
 from gateway.cluster.storage.applications.signing import PublishedKey, decode_key
 from gateway.cluster.storage.entries import APPLICATIONS
@@ -22,7 +22,7 @@ PREFIXES: Final = (APPLICATIONS, KEYS_PREFIX)
 _log = logging.getLogger("gateway.storage")
 
 
-class KnownApplication:
+class ApplicationState:
     """The runtime state of one application, which outlives changes to its record."""
 
     __slots__ = ("calls", "denied", "is_gone", "listeners", "rates", "record", "rights", "usage", "used_ms")
@@ -31,7 +31,7 @@ class KnownApplication:
         self.record = record
         self.rights = _rights_of(record)
         self.is_gone = False
-        self.rates = UseRate(record.limits)
+        self.rates = RateLimits(record.limits)
         self.usage = Usage()
         # callbacks of streams, run when the record changes
         self.listeners: Final[set[Callable[[], None]]] = set()
@@ -39,17 +39,17 @@ class KnownApplication:
         self.denied = 0
         self.used_ms = 0
 
-    def use(self, record: Application | None) -> None:
+    def set_record(self, record: Application | None) -> None:
         """Replace the record and notify the listeners. None means that the application was removed."""
         if record is None:
             self.is_gone = True
         else:
             self.record, self.rights, self.is_gone = record, _rights_of(record), False
-            self.rates = UseRate(record.limits)
+            self.rates = RateLimits(record.limits)
         for listener in tuple(self.listeners):
             listener()
 
-    def holds(self, generation: int, now_ms: int) -> bool:
+    def accepts_generation(self, generation: int, now_ms: int) -> bool:
         """Return whether tokens of `generation` are currently valid for this application."""
         record = self.record
         return not (
@@ -65,10 +65,10 @@ class Directory:
 
     def __init__(self) -> None:
         self._loaded: Final[set[bytes]] = set()
-        self._applications: Final[dict[str, KnownApplication]] = {}
+        self._applications: Final[dict[str, ApplicationState]] = {}
         self._keys: Final[dict[str, tuple[PublishedKey, Ed25519PublicKey]]] = {}
 
-    def __iter__(self) -> Iterator[KnownApplication]:
+    def __iter__(self) -> Iterator[ApplicationState]:
         return iter([application for application in self._applications.values() if not application.is_gone])
 
     def check_loaded(self) -> None:
@@ -79,7 +79,7 @@ class Directory:
             text = "this gateway has not loaded the applications yet: the store has not responded"
             raise Failure(REASON_UNAVAILABLE, text)
 
-    def find(self, id_: str) -> KnownApplication | None:
+    def find(self, id_: str) -> ApplicationState | None:
         """Return the application with this ID, or None."""
         application = self._applications.get(id_)
         return None if application is None or application.is_gone else application
@@ -97,34 +97,34 @@ class Directory:
         """Replace all records under `prefix` with `items`."""
         for id_ in list(self._applications if prefix == APPLICATIONS else self._keys):
             if (key := prefix + id_.encode()) not in items:
-                self.take(key, None)
+                self.apply_change(key, None)
         for key, value in items.items():
-            self.take(key, value)
+            self.apply_change(key, value)
         self._loaded.add(prefix)
 
-    def take(self, key: bytes, value: bytes | None) -> None:
+    def apply_change(self, key: bytes, value: bytes | None) -> None:
         """Apply a change to a store key; a `value` of None means deletion. Unrelated keys are ignored."""
         try:
             if key.startswith(APPLICATIONS):
-                self._take_application(key.removeprefix(APPLICATIONS).decode(), value)
+                self._update_application(key.removeprefix(APPLICATIONS).decode(), value)
             elif key.startswith(KEYS_PREFIX):
-                self._take_key(key.removeprefix(KEYS_PREFIX).decode(), value)
+                self._update_key(key.removeprefix(KEYS_PREFIX).decode(), value)
         except (msgspec.MsgspecError, ValueError) as error:
             _log.error("cannot decode an application record", extra={"key": repr(key), "fault": str(error)})
             if key.startswith(APPLICATIONS):  # fail closed: the record might be a revocation
-                self._take_application(key.removeprefix(APPLICATIONS).decode(errors="replace"), None)
+                self._update_application(key.removeprefix(APPLICATIONS).decode(errors="replace"), None)
 
-    def _take_application(self, id_: str, value: bytes | None) -> None:
+    def _update_application(self, id_: str, value: bytes | None) -> None:
         record = None if value is None else decode(value)
         application = self._applications.get(id_)
         if application is not None:
             if record is None:
                 del self._applications[id_]
-            application.use(record)
+            application.set_record(record)
         elif record is not None:
-            self._applications[id_] = KnownApplication(record)
+            self._applications[id_] = ApplicationState(record)
 
-    def _take_key(self, key_id: str, value: bytes | None) -> None:
+    def _update_key(self, key_id: str, value: bytes | None) -> None:
         if value is None:
             self._keys.pop(key_id, None)
         else:
@@ -136,7 +136,7 @@ def _rights_of(record: Application) -> Rights:
     """Return the record's rights, or no rights if they cannot be parsed."""
     try:
         return Rights(record.rights)
-    except WrongRight as error:
+    except InvalidRightError as error:
         _log.error(
             "application has invalid rights and is denied all access",
             extra={"application": record.id, "fault": str(error)},

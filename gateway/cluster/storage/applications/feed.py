@@ -11,19 +11,19 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.wire.changes import end_of
 from gateway.core.errors import GatewayError
 
-AGAIN_S: Final = 0.5
+RETRY_S: Final = 0.5
 
 
-async def follow(copy: StoreCopy, directory: Directory) -> None:
+async def sync_directory(copy: StoreCopy, directory: Directory) -> None:
     """Apply the store's changes to `directory` until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         for prefix in PREFIXES:
-            tasks.create_task(_follow(copy, directory, prefix), name="applications")
+            tasks.create_task(_sync_prefix(copy, directory, prefix), name="applications")
 
 
-async def _follow(copy: StoreCopy, directory: Directory, prefix: bytes) -> None:
+async def _sync_prefix(copy: StoreCopy, directory: Directory, prefix: bytes) -> None:
     end = end_of(prefix)
-    await copy.reach(1)
+    await copy.wait_for_revision(1)
     while True:
         revision = copy.revision
         directory.replace(prefix, {key: item.value for key, item in copy.range(prefix, end)})
@@ -31,6 +31,6 @@ async def _follow(copy: StoreCopy, directory: Directory, prefix: bytes) -> None:
             async with aclosing(copy.subscribe(prefix, end, from_revision=revision + 1)) as updates:
                 async for update in updates:
                     for change in update.changes:
-                        directory.take(change.key, None if change.item is None else change.item.value)
+                        directory.apply_change(change.key, None if change.item is None else change.item.value)
         except GatewayError:  # changes were compacted, or too many watches: reload from the copy
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)

@@ -8,21 +8,21 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.applications.access_notes import AccessNotes
-from gateway.cluster.storage.applications.directory import Directory, KnownApplication
+from gateway.cluster.storage.applications.directory import ApplicationState, Directory
 from gateway.cluster.storage.applications.limits import Rate
-from gateway.cluster.storage.applications.rare_log import RareLog
+from gateway.cluster.storage.applications.rate_limited_log import RateLimitedLog
 from gateway.cluster.storage.applications.records import key_of
 from gateway.cluster.storage.applications.signing import SigningKeys, key_set
-from gateway.cluster.storage.applications.tokens import LIFE_S, Claims, sign
+from gateway.cluster.storage.applications.tokens import TOKEN_LIFETIME_S, Claims, sign
 from gateway.cluster.storage.engine import Engine
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-_LOOKS_PER_S: Final = 10  # store lookups for credentials that this process does not know yet
+_LOOKUPS_PER_S: Final = 10  # store lookups for credentials that this process does not know yet
 ID_CHARACTERS_MAX: Final = 64
-WRONG: Final = "invalid application ID or secret, or the application was revoked"
+INVALID_CREDENTIALS: Final = "invalid application ID or secret, or the application was revoked"
 
 
 class IssuedToken(msgspec.Struct, frozen=True):
@@ -32,7 +32,7 @@ class IssuedToken(msgspec.Struct, frozen=True):
     expires_in_s: int
 
 
-class WrongSecret(Exception):
+class InvalidCredentialsError(Exception):
     """An application's credentials are invalid. The exact reason is only logged."""
 
 
@@ -55,30 +55,30 @@ class TokenIssuer:
         self._engine: Final = engine
         self._clock: Final = clock
         self._audience: Final = audience
-        self._refusals: Final = RareLog(_log, "token request rejected", clock)
-        self._entries: Final = RareLog(_log, "application logged in", clock, level=logging.INFO)
-        self._looks: Final = Rate(_LOOKS_PER_S)
+        self._rejection_log: Final = RateLimitedLog(_log, "token request rejected", clock)
+        self._login_log: Final = RateLimitedLog(_log, "application logged in", clock, level=logging.INFO)
+        self._lookup_rate: Final = Rate(_LOOKUPS_PER_S)
 
     async def issue(self, id_: str, secret: str, peer: str) -> IssuedToken:
         """Check the credentials and return a token.
 
-        Raise `WrongSecret` if they are invalid, and `GatewayError` if no token can be signed now.
+        Raise `InvalidCredentialsError` if they are invalid, and `GatewayError` if no token can be signed now.
         """
         self._directory.check_loaded()
-        application = self._admitted(id_, secret)
+        application = self._authenticate(id_, secret)
         if application is None and 0 < len(id_) <= ID_CHARACTERS_MAX:  # it may have just been added
-            await self._look_again(id_)
-            application = self._admitted(id_, secret)
+            await self._refresh_record(id_)
+            application = self._authenticate(id_, secret)
         if application is None:
-            name, why_not = id_[:ID_CHARACTERS_MAX], self._why_not(id_)
+            name, why_not = id_[:ID_CHARACTERS_MAX], self._rejection_reason(id_)
             known_name = "" if self._directory.find(id_) is None else name
-            self._refusals.tell(why_not, application=name, peer=peer)
+            self._rejection_log.log(why_not, application=name, peer=peer)
             self._notes.add("log-in", known_name, peer, name=name, why_not=why_not)
-            raise WrongSecret(WRONG)
+            raise InvalidCredentialsError(INVALID_CREDENTIALS)
         key = await self._keys.current()
         now_s, record = self._clock.wall_ns() // 1_000_000_000, application.record
-        ends_s = min(now_s + LIFE_S, record.until_ms // 1000 or now_s + LIFE_S)
-        self._entries.tell(record.id, peer=peer)
+        ends_s = min(now_s + TOKEN_LIFETIME_S, record.until_ms // 1000 or now_s + TOKEN_LIFETIME_S)
+        self._login_log.log(record.id, peer=peer)
         self._notes.add("log-in", record.id, peer)
         claims = Claims(
             iss=self._audience,
@@ -94,28 +94,28 @@ class TokenIssuer:
         """Return the JSON Web Key Set for verifying the tokens of every member."""
         return key_set(self._directory.keys(), self._clock.wall_ns() // 1_000_000)
 
-    def _admitted(self, id_: str, secret: str) -> KnownApplication | None:
+    def _authenticate(self, id_: str, secret: str) -> ApplicationState | None:
         application, now_ms = self._directory.find(id_), self._clock.wall_ns() // 1_000_000
-        if application is None or application.record.has_ended(now_ms):
+        if application is None or application.record.has_expired(now_ms):
             return None
         return application if application.record.has_secret(secret, now_ms) else None
 
-    async def _look_again(self, id_: str) -> None:
+    async def _refresh_record(self, id_: str) -> None:
         """Refresh an application's record from the store.
 
         Rate-limited, because unauthenticated clients can trigger it.
         """
-        if self._looks.wait_s(self._clock.monotonic_ns()):
+        if self._lookup_rate.wait_s(self._clock.monotonic_ns()):
             return
-        self._looks.spend(1)
+        self._lookup_rate.spend(1)
         try:
             result = await self._engine.look(key_of(id_))
         except GatewayError:
             return
         for stored in result.held:
-            self._directory.take(stored.key, stored.value)
+            self._directory.apply_change(stored.key, stored.value)
 
-    def _why_not(self, id_: str) -> str:
+    def _rejection_reason(self, id_: str) -> str:
         application = self._directory.find(id_)
         if application is None:
             return "unknown application"
@@ -123,6 +123,6 @@ class TokenIssuer:
             return "application was revoked"
         return (
             "application has expired"
-            if application.record.has_ended(self._clock.wall_ns() // 1_000_000)
+            if application.record.has_expired(self._clock.wall_ns() // 1_000_000)
             else "wrong secret"
         )

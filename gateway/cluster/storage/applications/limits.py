@@ -21,7 +21,7 @@ class Rate(TokenBucket):
         return 0.0 if not self.per_s or self.refill(now_ns) > 0 else self.seconds_until(1)
 
 
-class UseRate:
+class RateLimits:
     """The call and byte rate limits of one application at this gateway."""
 
     __slots__ = ("bytes", "calls", "is_limited")

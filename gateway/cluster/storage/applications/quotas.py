@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.storage.applications.directory import Directory, KnownApplication
+from gateway.cluster.storage.applications.directory import ApplicationState, Directory
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import quota_bytes
 from gateway.cluster.storage.errors import Failure
@@ -32,19 +32,19 @@ Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int, int]]]]
 """A function that returns each application's usage, as `EntryIndex.usages` does."""
 
 
-def _of_write(write: Any) -> tuple[str, int]:
-    return _sized(write, len(write.value))
+def _write_size(write: Any) -> tuple[str, int]:
+    return _key_and_size(write, len(write.value))
 
 
-def _sized(request: Any, content_bytes: int) -> tuple[str, int]:
+def _key_and_size(request: Any, content_bytes: int) -> tuple[str, int]:
     labels = {name: label.text if label.HasField("text") else None for name, label in request.labels.items()}
     return request.key, quota_bytes(request.key.encode(), content_bytes, labels)
 
 
-def _of_transaction(request: Any) -> Written:
+def _transaction_writes(request: Any) -> Written:
     """Return the writes of the larger of the transaction's two branches."""
     branches = [
-        [_of_write(operation.write) for operation in operations if operation.WhichOneof("kind") == "write"]
+        [_write_size(operation.write) for operation in operations if operation.WhichOneof("kind") == "write"]
         for operations in (request.then, request.otherwise)
     ]
     return max(branches, key=lambda way: sum(size for _, size in way))
@@ -53,10 +53,10 @@ def _of_transaction(request: Any) -> Written:
 _STORAGE: Final = "edgegateway.v1.StorageService/"
 COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
 WRITTEN: Final[Mapping[str, Callable[[Any], Written]]] = {
-    f"{_STORAGE}Write": lambda request: (_of_write(request.write),),
-    f"{_STORAGE}WriteMany": lambda request: map(_of_write, request.writes),
-    f"{_STORAGE}Transact": _of_transaction,
-    COMMIT: lambda request: (_sized(request, sum(chunk.size for chunk in request.chunks)),),
+    f"{_STORAGE}Write": lambda request: (_write_size(request.write),),
+    f"{_STORAGE}WriteMany": lambda request: map(_write_size, request.writes),
+    f"{_STORAGE}Transact": _transaction_writes,
+    COMMIT: lambda request: (_key_and_size(request, sum(chunk.size for chunk in request.chunks)),),
 }
 _UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"
 
@@ -86,13 +86,13 @@ class Quotas:
         self._counting: Final = asyncio.Lock()
         self.is_counted = False  # usage is unknown until the first count
 
-    def check(self, application: KnownApplication, method: str, request: Any) -> None:
+    def check(self, application: ApplicationState, method: str, request: Any) -> None:
         """Reserve quota for a write. Raise `Failure` if it would exceed the application's quota."""
         limits, usage = application.record.limits, application.usage
         name, bytes_max, keys_max = application.record.id, limits.stored_bytes_max, limits.keys_max
         # the object's size is checked at commit
         if method == _UPLOAD and 0 < bytes_max <= usage.stored_bytes:
-            raise _full(f"{name} may store {bytes_max} bytes", usage.stored_bytes, bytes_max)
+            raise _quota_exceeded(f"{name} may store {bytes_max} bytes", usage.stored_bytes, bytes_max)
         written = WRITTEN.get(method)
         if written is None or not (keys_max or bytes_max):
             return
@@ -105,7 +105,7 @@ class Quotas:
             old = self._size_of(key, name)
             keys += old is None
             size += new - (old or 0)
-            if method == COMMIT and (version_bytes := self._kept_as_version(key.encode(), name, old or 0)):
+            if method == COMMIT and (version_bytes := self._version_growth(key.encode(), name, old or 0)):
                 size += version_bytes
                 hint = (
                     ", including older versions: delete the key first to drop them"
@@ -113,9 +113,9 @@ class Quotas:
                     else ""
                 )
         if keys_max and keys > max(keys_max, usage.keys):
-            raise _full(f"{name} may store {keys_max} keys", keys, keys_max)
+            raise _quota_exceeded(f"{name} may store {keys_max} keys", keys, keys_max)
         if bytes_max and size > max(bytes_max, usage.stored_bytes):
-            raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
+            raise _quota_exceeded(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
         reservation = self._reservation(name)
         reservation.keys += keys - usage.keys
         reservation.size += max(0, size - usage.stored_bytes)
@@ -135,7 +135,7 @@ class Quotas:
                 self._overlapping.append(reservation)
         return reservation
 
-    async def recount(self, application: KnownApplication) -> None:
+    async def recount(self, application: ApplicationState) -> None:
         """Lower an application's usage to what it stores now, plus its writes in progress. Once per call."""
         name, usage = application.record.id, application.usage
         own_reservation = self._reservation(name)
@@ -157,13 +157,13 @@ class Quotas:
         usage.keys = min(usage.keys, keys + sum(reservation.keys for reservation in reserved))
         usage.stored_bytes = min(usage.stored_bytes, size + sum(reservation.size for reservation in reserved))
 
-    def _kept_as_version(self, key: bytes, application: str, current_bytes: int) -> int:
+    def _version_growth(self, key: bytes, application: str, current_bytes: int) -> int:
         """Return by how much the older versions grow when the object at a key is replaced by another."""
         if self._retention is None or not self._retention.history(key):
             return 0
         return current_bytes - sum(
             quota_bytes(key, old.manifest.size, old.labels)
-            for old in self._retention.displaced(key)
+            for old in self._retention.versions_to_drop(key)
             if old.manifest is not None and old.application == application
         )
 
@@ -181,7 +181,7 @@ class Quotas:
 
     async def run(self) -> None:
         """Recount the usage periodically until cancelled."""
-        await self._copy.reach(0)
+        await self._copy.wait_for_revision(0)
         revision = None
         while True:
             if self._copy.revision != revision or self._admitted:  # an admitted write may have failed
@@ -189,7 +189,7 @@ class Quotas:
                 self._admitted.clear()
                 try:
                     async with self._counting:
-                        await self._count_anew()
+                        await self._recount_all()
                 except StorageError as error:  # the index is being rebuilt: keep the last count
                     _log.warning(
                         "cannot count the storage usage of applications", extra={"reason": str(error)}
@@ -197,7 +197,7 @@ class Quotas:
                     revision = None
             await asyncio.sleep(COUNT_EVERY_S)
 
-    async def _count_anew(self) -> None:
+    async def _recount_all(self) -> None:
         before = {
             known_application.record.id: (known_application.usage.keys, known_application.usage.stored_bytes)
             for known_application in self._directory
@@ -207,12 +207,12 @@ class Quotas:
             name, usage = application.record.id, application.usage
             keys, size, usage.content_bytes = usages.get(name, (0, 0, 0))
             keys_before, size_before = before.get(name, (0, 0))
-            usage.keys = _corrected(usage.keys, counted=keys, before=keys_before)
-            usage.stored_bytes = _corrected(usage.stored_bytes, counted=size, before=size_before)
+            usage.keys = _clamp_to_count(usage.keys, counted=keys, before=keys_before)
+            usage.stored_bytes = _clamp_to_count(usage.stored_bytes, counted=size, before=size_before)
         self.is_counted = True
 
 
-def _corrected(assumed: int, *, counted: int, before: int) -> int:
+def _clamp_to_count(assumed: int, *, counted: int, before: int) -> int:
     """Return the value closest to `assumed` that is consistent with the count.
 
     Writes admitted during the count may or may not be included in it.
@@ -221,7 +221,7 @@ def _corrected(assumed: int, *, counted: int, before: int) -> int:
     return min(max(assumed, least), most)
 
 
-def _full(text: str, actual: int, expected: int, hint: str = "") -> Failure:
+def _quota_exceeded(text: str, actual: int, expected: int, hint: str = "") -> Failure:
     return Failure(
         REASON_FULL,
         f"{text}, and has or would have {actual}{hint}",

@@ -48,7 +48,7 @@ class Application(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         """Whether the application is locked out until it gets a new secret."""
         return not self.secrets
 
-    def has_ended(self, now_ms: int) -> bool:
+    def has_expired(self, now_ms: int) -> bool:
         """Return whether the application has expired."""
         return 0 < self.until_ms <= now_ms
 

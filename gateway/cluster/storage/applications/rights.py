@@ -24,7 +24,7 @@ RIGHTS_MAX: Final = 100  # per application
 RIGHT_CHARACTERS_MAX: Final = 1100  # a key of 1024 bytes plus the verbs
 
 
-class WrongRight(GatewayError):
+class InvalidRightError(GatewayError):
     """The text of a right is invalid."""
 
 
@@ -59,7 +59,7 @@ class Pattern:
             position += len(part)
         return position <= end and name.endswith(self._last)
 
-    def reaches(self, first: str, end: str) -> bool:
+    def overlaps(self, first: str, end: str) -> bool:
         """Return whether the pattern can match a name from `first` up to but excluding `end` (empty for no
         bound).
         """
@@ -74,10 +74,10 @@ class Rights:
     __slots__ = ("_patterns",)
 
     def __init__(self, texts: Iterable[str]) -> None:
-        """Parse rights in the format of `--may`. Raise `WrongRight` if one is invalid."""
+        """Parse rights in the format of `--may`. Raise `InvalidRightError` if one is invalid."""
         self._patterns: Final[dict[str, tuple[Pattern, ...]]] = dict.fromkeys(VERBS, ())
         for text in texts:
-            verbs, pattern = _parts_of(text)
+            verbs, pattern = _parse_right(text)
             for verb in verbs:
                 self._patterns[verb] += (Pattern(pattern),)
 
@@ -94,32 +94,38 @@ class Rights:
 
     def may_within(self, verb: str, first: str, end: str) -> bool:
         """Return whether `verb` may be allowed for some name from `first` up to but excluding `end`."""
-        return any(pattern.reaches(first, end) for pattern in self._patterns[verb])
+        return any(pattern.overlaps(first, end) for pattern in self._patterns[verb])
 
 
-def _parts_of(text: str) -> tuple[list[str], str]:
+def _parse_right(text: str) -> tuple[list[str], str]:
     """Split a right such as `read,write recipes/*` into its verbs and pattern."""
     verb_list, _, pattern = text.strip().partition(" ")
     pattern = pattern.strip()
     verbs = [part for part in verb_list.split(",") if part]
     for verb in verbs:
         if verb not in VERBS:
-            raise WrongRight(f"found the verb {verb!r:.50} in {text!r:.100}, expected {', '.join(VERBS)}")
+            raise InvalidRightError(
+                f"found the verb {verb!r:.50} in {text!r:.100}, expected {', '.join(VERBS)}"
+            )
     if not verbs or not pattern:
-        raise WrongRight(f"found {text!r:.100}, expected verbs and a pattern, such as 'read,write recipes/*'")
+        raise InvalidRightError(
+            f"found {text!r:.100}, expected verbs and a pattern, such as 'read,write recipes/*'"
+        )
     if len(text) > RIGHT_CHARACTERS_MAX:
-        raise WrongRight(f"found a right of {len(text)} characters, expected at most {RIGHT_CHARACTERS_MAX}")
+        raise InvalidRightError(
+            f"found a right of {len(text)} characters, expected at most {RIGHT_CHARACTERS_MAX}"
+        )
     if not pattern.isprintable():
-        raise WrongRight(f"found {pattern!r:.100}, expected a pattern without control characters")
+        raise InvalidRightError(f"found {pattern!r:.100}, expected a pattern without control characters")
     return verbs, pattern
 
 
-def checked(texts: Iterable[str]) -> tuple[str, ...]:
-    """Validate and normalise rights, and remove duplicates. Raise `WrongRight` if one is invalid."""
+def normalise_rights(texts: Iterable[str]) -> tuple[str, ...]:
+    """Validate and normalise rights, and remove duplicates. Raise `InvalidRightError` if one is invalid."""
     unique: dict[str, None] = {}
     for text in texts:
-        verbs, pattern = _parts_of(text)
+        verbs, pattern = _parse_right(text)
         unique[f"{','.join(dict.fromkeys(verbs))} {pattern}"] = None
     if len(unique) > RIGHTS_MAX:
-        raise WrongRight(f"found {len(unique)} rights, expected at most {RIGHTS_MAX}")
+        raise InvalidRightError(f"found {len(unique)} rights, expected at most {RIGHTS_MAX}")
     return tuple(unique)

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from gateway.cluster.storage.applications.tokens import ALGORITHM, CLOCK_WRONG_S, LIFE_S
+from gateway.cluster.storage.applications.tokens import ALGORITHM, CLOCK_SKEW_S, TOKEN_LIFETIME_S
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import KEYS
 from gateway.cluster.wire.changes import end_of
@@ -28,8 +28,8 @@ from gateway.core.jwt import base64url, decode_base64url
 PREFIX: Final = KEYS + b"tokens/"
 RENEW_AFTER_MS: Final = 12 * 3_600_000
 SIGNS_FOR_MS: Final = 24 * 3_600_000  # the time beyond RENEW_AFTER_MS covers an outage of the store
-SETTLES_MS: Final = 10_000  # time for a new key to reach other members; the old key signs meanwhile
-_OVERLAP_MS: Final = (LIFE_S + 2 * CLOCK_WRONG_S) * 1000
+PROPAGATION_MS: Final = 10_000  # time for a new key to reach other members; the old key signs meanwhile
+_OVERLAP_MS: Final = (TOKEN_LIFETIME_S + 2 * CLOCK_SKEW_S) * 1000
 _CLEARED_MAX: Final = 100  # expired keys deleted per publication
 
 
@@ -85,7 +85,7 @@ class SigningKeys:
         """
         async with self._lock:
             now_ms = self._clock.wall_ns() // 1_000_000
-            if self._next is not None and _age_ms(self._next, now_ms) >= SETTLES_MS:
+            if self._next is not None and _age_ms(self._next, now_ms) >= PROPAGATION_MS:
                 self._current, self._next = self._next, None
             current = self._current
             if current is not None and _age_ms(current, now_ms) >= SIGNS_FOR_MS:
@@ -104,16 +104,16 @@ class SigningKeys:
             base64url(key.public_key().public_bytes_raw()), now_ms + SIGNS_FOR_MS + _OVERLAP_MS
         )
         put = Put(PREFIX + key_id.encode(), msgspec.json.encode(public))
-        ended = await self._ended(now_ms)
+        ended = await self._expired_keys(now_ms)
         outcome = await self._engine.change(Transaction((), (put, *map(Delete, ended))))
         if outcome.error:
             raise GatewayError(outcome.error)
         self._published(put.key, put.value)
         return SigningKey(key_id, key, now_ms)
 
-    async def _ended(self, now_ms: int) -> list[bytes]:
+    async def _expired_keys(self, now_ms: int) -> list[bytes]:
         result = await self._engine.look(PREFIX, end_of(PREFIX))
-        return [stored.key for stored in result.held if _has_ended(stored.value, now_ms)][:_CLEARED_MAX]
+        return [stored.key for stored in result.held if _has_expired(stored.value, now_ms)][:_CLEARED_MAX]
 
 
 def _age_ms(key: SigningKey, now_ms: int) -> int:
@@ -122,10 +122,10 @@ def _age_ms(key: SigningKey, now_ms: int) -> int:
     After a large backward clock step it counts as expired, as others may have deleted it.
     """
     age_ms = now_ms - key.made_ms
-    return age_ms if age_ms > -SETTLES_MS else SIGNS_FOR_MS
+    return age_ms if age_ms > -PROPAGATION_MS else SIGNS_FOR_MS
 
 
-def _has_ended(data: bytes, now_ms: int) -> bool:
+def _has_expired(data: bytes, now_ms: int) -> bool:
     try:
         return decode_key(data).until_ms < now_ms
     except DECODE_ERRORS:

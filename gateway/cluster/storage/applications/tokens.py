@@ -16,13 +16,13 @@ from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.jwt import MalformedTokenError, UnverifiedToken, encode_token
 
 ALGORITHM: Final = "EdDSA"
-LIFE_S: Final = 600
+TOKEN_LIFETIME_S: Final = 600
 TOKEN_CHARACTERS_MAX: Final = 2048
-CLOCK_WRONG_S: Final = 30  # tolerated clock skew between members
+CLOCK_SKEW_S: Final = 30  # tolerated clock skew between members
 _TYPES: Final = frozenset({"JWT", "at+jwt"})  # RFC 9068 §2.1
 
 
-class WrongToken(Exception):
+class InvalidTokenError(Exception):
     """A token is invalid.
 
     The message is constant for each cause, and is only logged, never sent to the client.
@@ -62,45 +62,45 @@ def sign(claims: Claims, key: Ed25519PrivateKey, key_id: str) -> str:
 def check(
     token: str, *, audience: str, key_of: Callable[[str], Ed25519PublicKey | None], now_s: float
 ) -> Claims:
-    """Verify a token and return its claims. `now_s` counts from 1970. Raises `WrongToken`."""
+    """Verify a token and return its claims. `now_s` counts from 1970. Raises `InvalidTokenError`."""
     try:
         claims = _signed_claims(UnverifiedToken(token, characters_max=TOKEN_CHARACTERS_MAX), key_of)
     except MalformedTokenError:
-        raise WrongToken("not a JSON Web Token") from None
+        raise InvalidTokenError("not a JSON Web Token") from None
     if audience not in ([claims.aud] if isinstance(claims.aud, str) else claims.aud):
-        raise WrongToken("wrong audience")
-    if max(claims.iat, claims.nbf or 0) > now_s + CLOCK_WRONG_S:
-        raise WrongToken("token is not valid yet")
+        raise InvalidTokenError("wrong audience")
+    if max(claims.iat, claims.nbf or 0) > now_s + CLOCK_SKEW_S:
+        raise InvalidTokenError("token is not valid yet")
     if claims.exp <= now_s:
-        raise WrongToken("token has expired")
-    if claims.exp > claims.iat + LIFE_S:
-        raise WrongToken(f"token lifetime exceeds {LIFE_S} s")
+        raise InvalidTokenError("token has expired")
+    if claims.exp > claims.iat + TOKEN_LIFETIME_S:
+        raise InvalidTokenError(f"token lifetime exceeds {TOKEN_LIFETIME_S} s")
     return claims
 
 
 def _signed_claims(token: UnverifiedToken, key_of: Callable[[str], Ed25519PublicKey | None]) -> Claims:
-    key = key_of(_header_of(token).kid)
+    key = key_of(_parse_header(token).kid)
     if key is None:
-        raise WrongToken("unknown signing key")
+        raise InvalidTokenError("unknown signing key")
     try:
         key.verify(token.signature, token.signing_input)
     except InvalidSignature:
-        raise WrongToken("invalid signature") from None
+        raise InvalidTokenError("invalid signature") from None
     try:
         return _CLAIMS.decode(token.claims)
     except DECODE_ERRORS:
-        raise WrongToken("missing or invalid claims") from None
+        raise InvalidTokenError("missing or invalid claims") from None
 
 
-def _header_of(token: UnverifiedToken) -> _Header:
+def _parse_header(token: UnverifiedToken) -> _Header:
     try:
         header = _HEADER.decode(token.header)
     except DECODE_ERRORS:
         raise MalformedTokenError from None
     if header.alg.lower() == "none":
-        raise WrongToken("token is not signed")
+        raise InvalidTokenError("token is not signed")
     if header.alg != ALGORITHM:
-        raise WrongToken("unsupported signature algorithm")
+        raise InvalidTokenError("unsupported signature algorithm")
     if header.crit is not None or header.typ not in _TYPES:  # RFC 7515 §4.1.11
-        raise WrongToken("unsupported token type or critical header")
+        raise InvalidTokenError("unsupported token type or critical header")
     return header

@@ -24,9 +24,9 @@ Q = TypeVar("Q", bound=Message)
 A = TypeVar("A", bound=Message)
 Stream: TypeAlias = Any  # a StreamStreamCall; grpc-stubs lacks its method for reading a single message
 
-PATIENCE_S: Final = 10.0  # long enough for a leader election, plus a margin
-ATTEMPT_S: Final = 3.0  # per attempt; then the next address is tried
-PAUSE_S: Final = 0.05
+TIMEOUT_S: Final = 10.0  # long enough for a leader election, plus a margin
+ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt; then the next address is tried
+RETRY_DELAY_S: Final = 0.05
 MESSAGE_BYTES_MAX: Final = 64 << 20  # maximum size of a response
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
@@ -39,7 +39,7 @@ _OPTIONS: Final = (
     ("grpc.enable_http_proxy", 0),
     ("grpc.enable_retries", 0),
 )
-_ELSEWHERE: Final = frozenset(
+_RETRYABLE_CODES: Final = frozenset(
     {
         grpc.StatusCode.UNAVAILABLE,
         grpc.StatusCode.DEADLINE_EXCEEDED,
@@ -50,8 +50,8 @@ _ELSEWHERE: Final = frozenset(
 )
 _FULL: Final = "database space exceeded"  # this and the following constants match etcd's error messages
 _BUSY: Final = "too many requests"
-_MANY: Final = "too many operations"
-_OLD_TOKENS: Final = (
+_TOO_MANY_OPERATIONS: Final = "too many operations"
+_STALE_TOKEN_ERRORS: Final = (
     "invalid auth token",
     "user name is empty",
     "revision of auth store is old",  # the JWT was issued before a user or role was changed
@@ -60,11 +60,11 @@ _OLD_TOKENS: Final = (
 _NOT_SENT: Final = "failed to connect"  # matches gRPC's error message
 
 
-class AnswerTooLarge(GatewayError):
+class EtcdResponseTooLargeError(GatewayError):
     """A response from etcd would exceed `MESSAGE_BYTES_MAX`."""
 
 
-class Refused(GatewayError):
+class EtcdError(GatewayError):
     """The etcd server rejected a request. Carries the gRPC status code and the reason."""
 
     def __init__(self, code: grpc.StatusCode, reason: str) -> None:
@@ -96,11 +96,11 @@ LOG_IN: Final = Method[m.LogInRequest, m.LogInResponse]("/etcdserverpb.Auth/Auth
 class EtcdClient:
     """A client for one etcd cluster. The caller must `close` it."""
 
-    def __init__(self, settings: EtcdSettings, *, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, settings: EtcdSettings, *, patience_s: float = TIMEOUT_S) -> None:
         self._settings: Final = settings
-        self._patience_s: Final = patience_s
+        self._timeout_s: Final = patience_s
         self._channels: Final = [self._open(address) for address in settings.addresses]
-        self._at = 0  # index of the channel in use
+        self._channel_index = 0  # index of the channel in use
         self._token = ""
 
     def _open(self, address: str) -> grpc.aio.Channel:
@@ -116,10 +116,11 @@ class EtcdClient:
         """Close all connections."""
         await asyncio.gather(*[channel.close(None) for channel in self._channels])
 
-    async def ask(self, method: Method[Q, A], request: Q) -> A:
+    async def request(self, method: Method[Q, A], request: Q) -> A:
         """Send an idempotent request, retrying if necessary, and return the response.
 
-        Raises `Refused`, `AnswerTooLarge` or `NoAnswer`. Raises `Failure` if etcd is full or the request has
+        Raises `EtcdError`, `EtcdResponseTooLargeError` or `NoAnswer`. Raises `Failure` if etcd is full or the
+        request has
         more operations than etcd allows.
         """
 
@@ -127,29 +128,29 @@ class EtcdClient:
             call = channel.unary_unary(
                 method.path, request_serializer=_to_bytes, response_deserializer=method.answer.FromString
             )
-            response: A = await call(request, timeout=ATTEMPT_S, metadata=self._metadata())
+            response: A = await call(request, timeout=ATTEMPT_TIMEOUT_S, metadata=self._metadata())
             return response
 
-        return await self._persist(attempt)
+        return await self._retry(attempt)
 
-    async def ask_stream(self, method: Method[Q, A], request: Q) -> A:
+    async def request_stream(self, method: Method[Q, A], request: Q) -> A:
         """Like `ask`, but for a streaming method: send one request and return the first response."""
 
         async def attempt(channel: grpc.aio.Channel) -> A:
-            call = self._stream(channel, method, timeout_s=ATTEMPT_S)
+            call = self._stream(channel, method, timeout_s=ATTEMPT_TIMEOUT_S)
             try:
                 await call.write(request)
-                response: A = await read_one(call)
+                response: A = await read_response(call)
                 return response
             finally:
                 call.cancel()
 
-        return await self._persist(attempt)
+        return await self._retry(attempt)
 
     async def open_stream(self, method: Method[Q, A]) -> Stream:
         """Open a stream to the current etcd member. The stream ends if that member has no leader."""
-        await self._log_in(self._channels[self._at])
-        return self._stream(self._channels[self._at], method, timeout_s=None)
+        await self._log_in(self._channels[self._channel_index])
+        return self._stream(self._channels[self._channel_index], method, timeout_s=None)
 
     def _stream(self, channel: grpc.aio.Channel, method: Method[Q, A], *, timeout_s: float | None) -> Stream:
         call = channel.stream_stream(
@@ -157,9 +158,9 @@ class EtcdClient:
         )
         return call(None, timeout=timeout_s, metadata=(*self._metadata(), ("hasleader", "true")))
 
-    def leave(self) -> None:
+    def switch_address(self) -> None:
         """Switch to the next address and discard the token, so that the next call logs in again."""
-        self._at = (self._at + 1) % len(self._channels)
+        self._channel_index = (self._channel_index + 1) % len(self._channels)
         self._token = ""
 
     def _metadata(self) -> tuple[tuple[str, str], ...]:
@@ -172,42 +173,42 @@ class EtcdClient:
                 LOG_IN.path, request_serializer=_to_bytes, response_deserializer=LOG_IN.answer.FromString
             )
             request = m.LogInRequest(name=settings.username, password=settings.password)
-            self._token = (await call(request, timeout=ATTEMPT_S)).token
+            self._token = (await call(request, timeout=ATTEMPT_TIMEOUT_S)).token
 
-    async def _persist(self, attempt: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
+    async def _retry(self, attempt: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
         now_s = asyncio.get_running_loop().time
-        until_s = now_s() + self._patience_s
+        until_s = now_s() + self._timeout_s
         was_sent = False
         while True:
-            at, token = self._at, ""
+            at, token = self._channel_index, ""
             try:
                 await self._log_in(self._channels[at])
                 token = self._token
                 return await attempt(self._channels[at])
             except grpc.aio.AioRpcError as error:
                 reason = error.details() or error.code().name
-                if any(text in reason for text in _OLD_TOKENS) and self._settings.username:
+                if any(text in reason for text in _STALE_TOKEN_ERRORS) and self._settings.username:
                     if self._token == token:  # otherwise another call has already replaced the token
                         self._token = ""
                     # a script may change many users, and each change invalidates the new token
                     if now_s() > until_s:
-                        raise Refused(error.code(), reason) from None
-                    await asyncio.sleep(PAUSE_S)
+                        raise EtcdError(error.code(), reason) from None
+                    await asyncio.sleep(RETRY_DELAY_S)
                     continue
-                _check(error.code(), reason)
+                _raise_if_permanent(error.code(), reason)
                 was_sent |= _NOT_SENT not in reason
-                if self._at == at:
-                    self._at = (at + 1) % len(self._channels)
+                if self._channel_index == at:
+                    self._channel_index = (at + 1) % len(self._channels)
             if now_s() > until_s:
                 raise NoAnswer(f"no response from etcd: {reason}", may_have_happened=was_sent)
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
 
-def _check(code: grpc.StatusCode, reason: str) -> None:
+def _raise_if_permanent(code: grpc.StatusCode, reason: str) -> None:
     """Raise an exception if the error is permanent, so that retrying on another address would not help."""
     if _FULL in reason:
         raise Failure(REASON_FULL, f"etcd is full: {reason}")
-    if _MANY in reason:
+    if _TOO_MANY_OPERATIONS in reason:
         raise Failure(
             REASON_INVALID,
             "found more keys and conditions in one call than this etcd allows, expected fewer, or an etcd "
@@ -215,9 +216,9 @@ def _check(code: grpc.StatusCode, reason: str) -> None:
             field="request",
         )
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "Received message larger" in reason:
-        raise AnswerTooLarge(reason)
-    if code not in _ELSEWHERE and _BUSY not in reason:
-        raise Refused(code, reason)
+        raise EtcdResponseTooLargeError(reason)
+    if code not in _RETRYABLE_CODES and _BUSY not in reason:
+        raise EtcdError(code, reason)
 
 
 def _to_bytes(message: Message) -> bytes:
@@ -225,7 +226,7 @@ def _to_bytes(message: Message) -> bytes:
     return data
 
 
-async def read_one(stream: Stream) -> Any:
+async def read_response(stream: Stream) -> Any:
     """Return the next response on the stream. Raises `AioRpcError` on errors and at the end of the stream."""
     response = await stream.read()
     if response is grpc.aio.EOF:  # type: ignore[attr-defined]  # missing from grpc-stubs

@@ -12,13 +12,13 @@ import grpc
 
 from gateway.api.management.wire import EtcdSettings
 from gateway.cluster.guards import GUARDS, GUARDS_END
-from gateway.cluster.queries import FOUND_MAX
+from gateway.cluster.queries import RESULT_KEYS_MAX
 from gateway.cluster.storage.engine import (
-    Found,
     Gather,
-    NeedsChanged,
+    LeaseNotFoundError,
     NoAnswer,
-    NoLease,
+    PreconditionChangedError,
+    RangeResult,
     Update,
     WriteIdentity,
 )
@@ -28,24 +28,24 @@ from gateway.cluster.storage.engines.etcd_client import (
     RANGE,
     REVOKE,
     TRANSACTION,
-    AnswerTooLarge,
     EtcdClient,
-    Refused,
+    EtcdError,
+    EtcdResponseTooLargeError,
 )
 from gateway.cluster.storage.engines.etcd_history import History, marker_of
-from gateway.cluster.storage.engines.etcd_watch import follow
+from gateway.cluster.storage.engines.etcd_watch import watch_etcd
 from gateway.cluster.storage.engines.etcd_writes import (
-    GuardsChanged,
-    IdentifiedChange,
-    KnownGuards,
+    CachedGuards,
+    GuardsChangedError,
+    IdempotentChange,
+    KeyLockedError,
     Layout,
-    Locked,
     Repeated,
     delete_request,
     encode_serial,
 )
 from gateway.cluster.storage.generated import etcd_pb2 as m
-from gateway.cluster.storage.own_session import OwnSession
+from gateway.cluster.storage.internal_session import InternalSession
 from gateway.cluster.wire.commands import (
     Close,
     Delete,
@@ -56,10 +56,10 @@ from gateway.cluster.wire.commands import (
     Put,
     Renew,
     Transaction,
-    problem_of,
+    operation_error,
 )
 from gateway.cluster.wire.files import FileReference
-from gateway.cluster.wire.frames import Held
+from gateway.cluster.wire.frames import KeyValue
 from gateway.core.errors import GatewayError
 
 SESSION_S: Final = 24 * 3600  # a session expires after this long without a write
@@ -76,12 +76,12 @@ class EtcdEngine:
         """Create the engine. `cluster` is the name under which the keys are stored in etcd."""
         self._client: Final = EtcdClient(settings)
         self._layout: Final = Layout(cluster)
-        self._own: Final = OwnSession(self.open_session, self._execute)
+        self._own_session: Final = InternalSession(self.open_session, self._execute)
         self._renewed_s: Final[dict[int, float]] = {}  # time of the last renewal, by session
-        self._guards: KnownGuards | None = None
-        self._history: Final = History(self._client, self._layout, on_restore=self._forget_guards)
+        self._guards: CachedGuards | None = None
+        self._history: Final = History(self._client, self._layout, on_restore=self._invalidate_guards)
 
-    def _forget_guards(self) -> None:
+    def _invalidate_guards(self) -> None:
         self._guards = None
 
     async def close(self) -> None:
@@ -90,34 +90,38 @@ class EtcdEngine:
 
     # Reading
 
-    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         """Read a key or a range of keys. See `Engine.look`."""
-        result = await self._look(first, end, limit)
+        result = await self._read_range(first, end, limit)
         if end and result.changed < result.revision:  # etcd may soon compact the history after `changed`
-            await self._mark()
-            result = await self._look(first, end, limit)
+            await self._write_marker()
+            result = await self._read_range(first, end, limit)
         return result
 
-    async def _look(self, first: bytes, end: bytes, limit: int) -> Found:
-        layout, limit = self._layout, max(1, min(limit, FOUND_MAX))
+    async def _read_range(self, first: bytes, end: bytes, limit: int) -> RangeResult:
+        layout, limit = self._layout, max(1, min(limit, RESULT_KEYS_MAX))
         while True:
             request = m.RangeRequest(
-                first=layout.of(first), end=layout.of(end) if end else b"", limit=limit if end else 0
+                first=layout.etcd_key(first),
+                end=layout.etcd_key(end) if end else b"",
+                limit=limit if end else 0,
             )
             steps = [m.Step(range=m.RangeRequest(first=layout.changed)), m.Step(range=request)]
             try:
-                response = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
-            except AnswerTooLarge:
+                response = await self._client.request(TRANSACTION, m.TransactionRequest(then=steps))
+            except EtcdResponseTooLargeError:
                 if limit == 1:
                     raise
                 limit = max(1, limit // 4)
                 continue
             changed, page = (step.range for step in response.steps)
             items = [
-                Held(item.key[len(layout.of(b"")) :], item.value, item.changed, item.created, item.lease)
+                KeyValue(
+                    item.key[len(layout.etcd_key(b"")) :], item.value, item.changed, item.created, item.lease
+                )
                 for item in page.found
             ]
-            return Found(
+            return RangeResult(
                 response.header.revision,
                 tuple(items),
                 is_all=not page.has_more,
@@ -131,17 +135,21 @@ class EtcdEngine:
         marker key first.
         """
         checkpoint = self._history.checkpoint()
-        response = await self._client.ask(RANGE, m.RangeRequest(first=self._layout.changed))
+        response = await self._client.request(RANGE, m.RangeRequest(first=self._layout.changed))
         revision = response.header.revision
         if not await checkpoint.check(revision, marker_of(response)):
             raise NoAnswer(
                 "etcd was restored and its keys have not been reloaded yet", may_have_happened=False
             )
-        return revision if response.found and response.found[0].changed == revision else await self._mark()
+        return (
+            revision
+            if response.found and response.found[0].changed == revision
+            else await self._write_marker()
+        )
 
-    async def _mark(self) -> int:
+    async def _write_marker(self) -> int:
         steps = [m.Step(put=m.PutRequest(key=self._layout.changed, value=os.urandom(8)))]
-        return (await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))).header.revision
+        return (await self._client.request(TRANSACTION, m.TransactionRequest(then=steps))).header.revision
 
     def watch(
         self,
@@ -152,7 +160,7 @@ class EtcdEngine:
         gather: Gather | None = None,  # noqa: ARG002 - etcd pushes changes without being polled
     ) -> AsyncGenerator[Update, None]:
         """Yield the changes to a range of keys. See `Engine.watch`."""
-        return follow(self._client, self._layout, self._history, first, end, from_revision=from_revision)
+        return watch_etcd(self._client, self._layout, self._history, first, end, from_revision=from_revision)
 
     async def read_file(self, reference: FileReference, _offset: int, _count: int) -> bytes:
         """Raise `NoAnswer`: `gateway cluster put --file` uploads to the embedded store, so etcd holds no
@@ -172,13 +180,13 @@ class EtcdEngine:
             result=m.Compare.LESS, target=m.Compare.VERSION, key=self._layout.changed, version=0
         )
         step = m.Step(put=m.PutRequest(key=self._layout.changed))
-        await self._client.ask(TRANSACTION, m.TransactionRequest(compares=[never], then=[step]))
+        await self._client.request(TRANSACTION, m.TransactionRequest(compares=[never], then=[step]))
 
     async def open_session(self) -> int:
         """Open a write session and return its ID. See `Engine.open_session`."""
-        session = (await self._client.ask(GRANT, m.GrantRequest(ttl_s=SESSION_S))).lease
+        session = (await self._client.request(GRANT, m.GrantRequest(ttl_s=SESSION_S))).lease
         put = m.PutRequest(key=self._layout.session(session), value=encode_serial(0), lease=session)
-        await self._client.ask(TRANSACTION, m.TransactionRequest(then=[m.Step(put=put)]))
+        await self._client.request(TRANSACTION, m.TransactionRequest(then=[m.Step(put=put)]))
         self._renewed_s[session] = asyncio.get_running_loop().time()
         return session
 
@@ -187,10 +195,10 @@ class EtcdEngine:
 
         Keys that are deleted by revoking a lease are not counted in the outcome.
         """
-        if problem := problem_of(operation):
+        if problem := operation_error(operation):
             raise GatewayError(problem)
         if identity is None:
-            return await self._own.change(operation)
+            return await self._own_session.change(operation)
         return await self._execute(operation, identity)
 
     async def _execute(self, operation: Operation, identity: WriteIdentity) -> Outcome:
@@ -204,37 +212,37 @@ class EtcdEngine:
         return Outcome(await (self._renew(lease) if isinstance(operation, Renew) else self._revoke(lease)))
 
     async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity) -> Outcome:
-        await self._keep(identity.session)
+        await self._keep_session_alive(identity.session)
         while True:
             cached_guards = self._guards
-            guards = cached_guards or await self._look_for_guards()
-            change = IdentifiedChange(self._layout, operation, identity, guards)
+            guards = cached_guards or await self._load_guards()
+            change = IdempotentChange(self._layout, operation, identity, guards)
             checkpoint = self._history.checkpoint()
             try:
-                response = await self._client.ask(TRANSACTION, change.request)
+                response = await self._client.request(TRANSACTION, change.request)
                 # After a restore, the stale local copy must not appear to contain this write.
                 await checkpoint.check(response.header.revision)
                 outcome = change.outcome(response)
-            except (GuardsChanged, Locked, NeedsChanged) as error:
-                if cached_guards is None and not isinstance(error, GuardsChanged):
+            except (GuardsChangedError, KeyLockedError, PreconditionChangedError) as error:
+                if cached_guards is None and not isinstance(error, GuardsChangedError):
                     raise
                 self._guards = None  # keys may have been locked or unlocked in the meantime
                 continue
-            except Refused as error:
+            except EtcdError as error:
                 # a lease is the only thing that a write can fail to find
                 if error.code is grpc.StatusCode.NOT_FOUND:
-                    raise NoLease(f"lease not found: {error.reason}") from None
+                    raise LeaseNotFoundError(f"lease not found: {error.reason}") from None
                 raise
             return await self._count(change, outcome) if isinstance(outcome, Repeated) else outcome
 
-    async def _look_for_guards(self) -> KnownGuards:
-        first, end = self._layout.of(GUARDS), self._layout.of(GUARDS_END)
-        response = await self._client.ask(RANGE, m.RangeRequest(first=first, end=end))
-        guards = [(item.key[len(self._layout.of(b"")) :], item.value) for item in response.found]
-        self._guards = KnownGuards(guards, response.header.revision)
+    async def _load_guards(self) -> CachedGuards:
+        first, end = self._layout.etcd_key(GUARDS), self._layout.etcd_key(GUARDS_END)
+        response = await self._client.request(RANGE, m.RangeRequest(first=first, end=end))
+        guards = [(item.key[len(self._layout.etcd_key(b"")) :], item.value) for item in response.found]
+        self._guards = CachedGuards(guards, response.header.revision)
         return self._guards
 
-    async def _count(self, change: IdentifiedChange, repeated: Repeated) -> Outcome:
+    async def _count(self, change: IdempotentChange, repeated: Repeated) -> Outcome:
         """Return the outcome of a repeated change, counting the keys that it set and deleted.
 
         The count is based on the revision before the change. If that has been compacted, each operation
@@ -256,14 +264,14 @@ class EtcdEngine:
         count = len(operations)
         if steps:
             try:
-                response = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
+                response = await self._client.request(TRANSACTION, m.TransactionRequest(then=steps))
                 count += sum(step.range.count for step in response.steps) - len(steps)
-            except Refused as error:
+            except EtcdError as error:
                 if error.code is not grpc.StatusCode.OUT_OF_RANGE:
                     raise
         return Outcome(repeated.revision, is_done=repeated.is_done, count=count)
 
-    async def _keep(self, session: int) -> None:
+    async def _keep_session_alive(self, session: int) -> None:
         """Renew the session's lease when it is due, so that the session lasts as long as it is used for
         writes.
         """
@@ -272,31 +280,34 @@ class EtcdEngine:
             if len(self._renewed_s) >= SESSIONS_MAX:
                 self._renewed_s.clear()
             self._renewed_s[session] = now_s
-            await self._client.ask_stream(KEEP_ALIVE, m.LeaseRequest(lease=session))
+            await self._client.request_stream(KEEP_ALIVE, m.LeaseRequest(lease=session))
 
     # Leases
 
     async def _grant(self, grant: Grant, identity: WriteIdentity) -> int:
         """Grant a lease and return its ID. The same write identity always yields the same lease."""
         name = b"%d/%d" % (identity.session, identity.serial)
-        number = int.from_bytes(hashlib.sha256(self._layout.of(name)).digest()[:8], "big") >> 64 - _LEASE_BITS
+        number = (
+            int.from_bytes(hashlib.sha256(self._layout.etcd_key(name)).digest()[:8], "big")
+            >> 64 - _LEASE_BITS
+        )
         try:
-            await self._client.ask(GRANT, m.GrantRequest(ttl_s=-(-grant.ttl_ms // 1000), lease=number))
-        except Refused as error:
+            await self._client.request(GRANT, m.GrantRequest(ttl_s=-(-grant.ttl_ms // 1000), lease=number))
+        except EtcdError as error:
             if _LEASE_EXISTS not in error.reason:
                 raise
         return number
 
     async def _renew(self, lease: int) -> int:
-        response = await self._client.ask_stream(KEEP_ALIVE, m.LeaseRequest(lease=lease))
+        response = await self._client.request_stream(KEEP_ALIVE, m.LeaseRequest(lease=lease))
         if response.ttl_s <= 0:
-            raise NoLease(f"lease {lease} not found")
+            raise LeaseNotFoundError(f"lease {lease} not found")
         return response.header.revision
 
     async def _revoke(self, lease: int) -> int:
         try:
-            return (await self._client.ask(REVOKE, m.LeaseRequest(lease=lease))).header.revision
-        except Refused as error:
+            return (await self._client.request(REVOKE, m.LeaseRequest(lease=lease))).header.revision
+        except EtcdError as error:
             if error.code is grpc.StatusCode.NOT_FOUND:
-                raise NoLease(f"lease {lease} not found") from None
+                raise LeaseNotFoundError(f"lease {lease} not found") from None
             raise

@@ -17,7 +17,7 @@ import grpc
 
 from gateway.aio.waiting import wait_at_most
 from gateway.cluster.storage.engine import Compacted
-from gateway.cluster.storage.engines.etcd_client import ATTEMPT_S, RANGE, EtcdClient, Refused
+from gateway.cluster.storage.engines.etcd_client import ATTEMPT_TIMEOUT_S, RANGE, EtcdClient, EtcdError
 from gateway.cluster.storage.engines.etcd_writes import Layout
 from gateway.cluster.storage.generated import etcd_pb2 as m
 
@@ -56,7 +56,7 @@ class History:
         """Check that a watch may continue after a revision. Raises `Compacted` if etcd was restored."""
         revision, expected = self._revision, self._marker
         if revision and await self._read(revision, after) not in {None, expected}:
-            raise self._note_restore(after)
+            raise self._handle_restore(after)
         if after != revision:
             marker = await self._read(after, after) if after else None
             self._revision, self._marker = (0, NO_MARKER) if marker is None else (after, marker)
@@ -65,15 +65,15 @@ class History:
         """Return the marker at a revision, or None if that revision is compacted."""
         request = m.RangeRequest(first=self._layout.changed, revision=revision)
         try:
-            return marker_of(await self._client.ask(RANGE, request))
-        except Refused as error:
+            return marker_of(await self._client.request(RANGE, request))
+        except EtcdError as error:
             if error.code is not grpc.StatusCode.OUT_OF_RANGE:
                 raise
             if _FUTURE in error.reason:
-                raise self._note_restore(after) from None
+                raise self._handle_restore(after) from None
             return None
 
-    def _note_restore(self, after: int) -> Compacted:
+    def _handle_restore(self, after: int) -> Compacted:
         _log.warning("etcd was restored or replaced: reloading all keys", extra={"revision": after})
         self._revision, self._marker = 0, NO_MARKER
         self._on_restore()
@@ -102,5 +102,5 @@ class Checkpoint:
         is_same = revision == self._revision and (marker is None or marker == self._marker)
         if revision > self._revision or is_same:
             return True
-        await wait_at_most(ATTEMPT_S, self._restored)
+        await wait_at_most(ATTEMPT_TIMEOUT_S, self._restored)
         return self._restored.is_set()

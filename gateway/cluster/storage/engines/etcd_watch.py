@@ -12,12 +12,12 @@ import grpc
 
 from gateway.cluster.storage.engine import Compacted, NoAnswer, Update
 from gateway.cluster.storage.engines.etcd_client import (
-    PATIENCE_S,
-    PAUSE_S,
+    RETRY_DELAY_S,
+    TIMEOUT_S,
     WATCH,
     EtcdClient,
     Stream,
-    read_one,
+    read_response,
 )
 from gateway.cluster.storage.engines.etcd_history import NO_MARKER, History, Marker
 from gateway.cluster.storage.engines.etcd_writes import Layout
@@ -25,15 +25,15 @@ from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.wire.changes import Change, Item
 from gateway.core.errors import GatewayError
 
-WORD_S: Final = 1.0  # idle time before a progress request is sent to the member
-SILENCE_S: Final = 4.0  # time to wait for the progress response before switching to another member
+PROGRESS_INTERVAL_S: Final = 1.0  # idle time before a progress request is sent to the member
+PROGRESS_TIMEOUT_S: Final = 4.0  # time to wait for the progress response before switching to another member
 
 
-class _Cancelled(GatewayError):
+class _WatchCancelledError(GatewayError):
     """The server has cancelled the watch, or refused to create it."""
 
 
-async def follow(
+async def watch_etcd(
     client: EtcdClient, layout: Layout, history: History, first: bytes, end: bytes, *, from_revision: int
 ) -> AsyncGenerator[Update, None]:
     """Yield the changes to a range of keys, like `Engine.watch`.
@@ -46,30 +46,34 @@ async def follow(
         try:
             stream = await client.open_stream(WATCH)
             try:
-                async with aclosing(_hear(stream, layout, history, after)) as updates:
+                async with aclosing(_receive_updates(stream, layout, history, after)) as updates:
                     async for update in updates:
                         after, last_received_s = max(after, update.revision), now_s()
-                        changes = [change for change in update.changes if _is_in(change.key, first, end)]
+                        changes = [
+                            change for change in update.changes if _is_in_range(change.key, first, end)
+                        ]
                         yield Update(after, tuple(changes))
             finally:
                 stream.cancel()
         except grpc.aio.AioRpcError as error:
             reason = error.details() or error.code().name
-        except _Cancelled as error:  # etcd also rejects an expired token by cancelling the watch
+        except _WatchCancelledError as error:  # etcd also rejects an expired token by cancelling the watch
             reason = str(error)
         except TimeoutError:
-            reason = f"no response from the etcd member for {SILENCE_S:g} s"
-        client.leave()
-        if now_s() - last_received_s > PATIENCE_S:
+            reason = f"no response from the etcd member for {PROGRESS_TIMEOUT_S:g} s"
+        client.switch_address()
+        if now_s() - last_received_s > TIMEOUT_S:
             raise NoAnswer(f"etcd watch failed: {reason}", may_have_happened=False)
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(RETRY_DELAY_S)
 
 
-def _is_in(key: bytes, first: bytes, end: bytes) -> bool:
+def _is_in_range(key: bytes, first: bytes, end: bytes) -> bool:
     return first <= key < end if end else key == first
 
 
-async def _hear(stream: Stream, layout: Layout, history: History, after: int) -> AsyncGenerator[Update, None]:
+async def _receive_updates(
+    stream: Stream, layout: Layout, history: History, after: int
+) -> AsyncGenerator[Update, None]:
     """Yield updates until the stream fails. Raises `TimeoutError` if the member stops responding."""
     first, end = layout.watched
     create = m.WatchRequest.Create(first=first, end=end, from_revision=after + 1, may_split=True)
@@ -81,7 +85,7 @@ async def _hear(stream: Stream, layout: Layout, history: History, after: int) ->
         if response.oldest_revision:
             raise Compacted(after + 1, response.oldest_revision)
         if response.is_over:
-            raise _Cancelled(f"etcd cancelled the watch: {response.reason}")
+            raise _WatchCancelledError(f"etcd cancelled the watch: {response.reason}")
         events += response.events
         # more events of this revision will follow
         partial_revision = _revision(events[-1]) if response.is_split and events else 0
@@ -96,11 +100,11 @@ async def _hear(stream: Stream, layout: Layout, history: History, after: int) ->
 
 
 async def _read(stream: Stream) -> m.WatchResponse:
-    reading: asyncio.Task[Any] = asyncio.ensure_future(read_one(stream))
+    reading: asyncio.Task[Any] = asyncio.ensure_future(read_response(stream))
     try:
-        if not (await asyncio.wait([reading], timeout=WORD_S))[0]:
+        if not (await asyncio.wait([reading], timeout=PROGRESS_INTERVAL_S))[0]:
             await stream.write(m.WatchRequest(progress=m.WatchRequest.Progress()))
-            if not (await asyncio.wait([reading], timeout=SILENCE_S))[0]:
+            if not (await asyncio.wait([reading], timeout=PROGRESS_TIMEOUT_S))[0]:
                 raise TimeoutError
         response: m.WatchResponse = reading.result()
         return response

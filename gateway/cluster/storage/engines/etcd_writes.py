@@ -12,16 +12,16 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import GUARDS, GUARDS_END, Guards, refusal
-from gateway.cluster.storage.engine import NeedsChanged, SessionEnded, WriteIdentity
+from gateway.cluster.guards import GUARDS, GUARDS_END, Guards, locked_message
+from gateway.cluster.storage.engine import PreconditionChangedError, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction
 from gateway.core.errors import GatewayError
 
 STEPS_MAX: Final = 25  # per nesting level; etcd allows 128 steps or conditions over all levels together
-SETTLE_EVERY: Final = 16  # acknowledged records are deleted once every this many serial numbers
-_HELD: Final = b"1"  # record value: the conditions were true
-_NOT_HELD: Final = b"0"
+CLEANUP_EVERY: Final = 16  # acknowledged records are deleted once every this many serial numbers
+_CONDITIONS_MET: Final = b"1"  # record value: the conditions were true
+_CONDITIONS_NOT_MET: Final = b"0"
 
 
 class Layout:
@@ -34,7 +34,7 @@ class Layout:
         self.changed: Final = root + b"changed"  # written with every change, so its revision is the latest
         self.watched: Final = self.changed, root + b"keys0"  # range that covers `changed` and all data keys
 
-    def of(self, key: bytes) -> bytes:
+    def etcd_key(self, key: bytes) -> bytes:
         """Return the etcd key under which `key` is stored."""
         return self._keys + key
 
@@ -61,15 +61,15 @@ class Repeated(msgspec.Struct, frozen=True):
     is_done: bool
 
 
-class Locked(GatewayError):
+class KeyLockedError(GatewayError):
     """A key is locked according to the cached guards. Nothing was written."""
 
 
-class GuardsChanged(GatewayError):
+class GuardsChangedError(GatewayError):
     """The guards changed since they were read. Nothing was written: reload the guards and retry."""
 
 
-class KnownGuards:
+class CachedGuards:
     """The guards (key locks) as of one revision.
 
     A change is applied only if no guard has been added or modified since.
@@ -81,10 +81,10 @@ class KnownGuards:
         self._guards: Final = Guards(self._texts)
         self.revision: Final = revision
 
-    def refusal(self, operations: Sequence[Put | Delete], checks: Iterable[Check] = ()) -> str:
+    def rejection_reason(self, operations: Sequence[Put | Delete], checks: Iterable[Check] = ()) -> str:
         """Return the reason why the guards reject the operations, or an empty string if they allow them."""
-        conflict = self._guards.refused_by(operations, checks) if self._guards else None
-        return "" if conflict is None else refusal(conflict[0], self._texts[conflict[1]])
+        conflict = self._guards.first_violation(operations, checks) if self._guards else None
+        return "" if conflict is None else locked_message(conflict[0], self._texts[conflict[1]])
 
 
 def encode_serial(serial: int) -> bytes:
@@ -92,7 +92,7 @@ def encode_serial(serial: int) -> bytes:
     return serial.to_bytes(8, "big")
 
 
-class IdentifiedChange:
+class IdempotentChange:
     """An idempotent write as an etcd transaction.
 
     Send `request` to etcd and pass the response to `outcome`.
@@ -103,13 +103,13 @@ class IdentifiedChange:
         layout: Layout,
         operation: Put | Delete | Transaction,
         identity: WriteIdentity,
-        guards: KnownGuards,
+        guards: CachedGuards,
     ) -> None:
         if not isinstance(operation, Transaction):
             operation = Transaction((), (operation,))
-        self._refusals: Final = (
-            guards.refusal(operation.then, (*operation.checks, *operation.then_needs)),
-            guards.refusal(operation.otherwise, operation.otherwise_needs),
+        self._rejections: Final = (
+            guards.rejection_reason(operation.then, (*operation.checks, *operation.then_needs)),
+            guards.rejection_reason(operation.otherwise, operation.otherwise_needs),
         )
         self._layout: Final = layout
         self._operation: Final = operation
@@ -129,24 +129,24 @@ class IdentifiedChange:
             m.Compare(
                 result=m.Compare.LESS,
                 target=m.Compare.CHANGED,
-                key=layout.of(GUARDS),
-                end=layout.of(GUARDS_END),
+                key=layout.etcd_key(GUARDS),
+                end=layout.etcd_key(GUARDS_END),
                 changed=guards.revision + 1,
             ),
         ]
-        then_rejection, otherwise_rejection = self._refusals
+        then_rejection, otherwise_rejection = self._rejections
         otherwise = m.TransactionRequest(
             compares=[*is_new, *self._compares(operation.otherwise_needs)],
             then=[]
             if otherwise_rejection
-            else [*self._records(_NOT_HELD), *self._steps(operation.otherwise)],
+            else [*self._records(_CONDITIONS_NOT_MET), *self._steps(operation.otherwise)],
         )
         checks = [*self._compares(operation.checks)]
         if operation.then_needs:  # without this, unmet `then_needs` would run the `otherwise` branch
             otherwise = m.TransactionRequest(compares=checks, otherwise=[m.Step(transaction=otherwise)])
         self.request: Final = m.TransactionRequest(
             compares=[*is_new, *checks, *self._compares(operation.then_needs)],
-            then=[] if then_rejection else [*self._records(_HELD), *self._steps(operation.then)],
+            then=[] if then_rejection else [*self._records(_CONDITIONS_MET), *self._steps(operation.then)],
             otherwise=[
                 m.Step(range=m.RangeRequest(first=session)),
                 m.Step(range=m.RangeRequest(first=record)),
@@ -156,7 +156,7 @@ class IdentifiedChange:
 
     def operations(self, *, is_done: bool) -> list[Put | Delete]:
         """Return the operations of the branch that was taken."""
-        return _last_of_each(self._operation.then if is_done else self._operation.otherwise)
+        return _last_per_key(self._operation.then if is_done else self._operation.otherwise)
 
     def _records(self, value: bytes) -> list[m.Step]:
         """Return the bookkeeping steps that accompany the write. Their number is always the same."""
@@ -168,7 +168,7 @@ class IdentifiedChange:
             m.Step(put=m.PutRequest(key=layout.changed, value=marker)),
         ]
         cleanup = m.TransactionRequest()
-        if acknowledged and identity.serial % SETTLE_EVERY == 0:
+        if acknowledged and identity.serial % CLEANUP_EVERY == 0:
             key, upto = layout.session(session), encode_serial(acknowledged)
             cleanup = m.TransactionRequest(
                 compares=[m.Compare(result=m.Compare.LESS, target=m.Compare.VALUE, key=key, value=upto)],
@@ -185,14 +185,14 @@ class IdentifiedChange:
 
     def _compares(self, checks: Iterable[Check]) -> Iterable[m.Compare]:
         for check in checks:
-            key = self._layout.of(check.key)
+            key = self._layout.etcd_key(check.key)
             if check.revision is not None:
                 yield m.Compare(target=m.Compare.CHANGED, key=key, changed=check.revision)
             if check.value is not None:
                 yield m.Compare(target=m.Compare.VALUE, key=key, value=check.value)
 
     def _steps(self, operations: Sequence[Put | Delete]) -> list[m.Step]:
-        steps = [self._step(operation) for operation in _last_of_each(operations)]
+        steps = [self._step(operation) for operation in _last_per_key(operations)]
         if len(steps) <= STEPS_MAX:
             return steps
         return [
@@ -201,7 +201,7 @@ class IdentifiedChange:
         ]
 
     def _step(self, operation: Put | Delete) -> m.Step:
-        key = self._layout.of(operation.key)
+        key = self._layout.etcd_key(operation.key)
         if isinstance(operation, Put):
             return m.Step(put=m.PutRequest(key=key, value=operation.value, lease=operation.lease))
         return m.Step(delete=delete_request(self._layout, operation))
@@ -209,14 +209,15 @@ class IdentifiedChange:
     def outcome(self, response: m.TransactionResponse) -> Outcome | Repeated:
         """Return the outcome of the change from etcd's response.
 
-        Raises `SessionEnded`, `Locked`, `GuardsChanged` or `NeedsChanged`. Raises `GatewayError` if the
+        Raises `SessionEndedError`, `KeyLockedError`, `GuardsChangedError` or `PreconditionChangedError`.
+        Raises `GatewayError` if the
         client acknowledged the response long ago.
         """
         revision, bookkeeping_count = response.header.revision, len(self._records(b""))
-        then_rejection, otherwise_rejection = self._refusals
+        then_rejection, otherwise_rejection = self._rejections
         if response.is_done:
             if then_rejection:
-                raise Locked(then_rejection)
+                raise KeyLockedError(then_rejection)
             return Outcome(revision, count=_count(response.steps[bookkeeping_count:]))
         session, record, alternative = response.steps
         otherwise = alternative.transaction
@@ -225,26 +226,28 @@ class IdentifiedChange:
             otherwise = m.TransactionResponse() if otherwise.is_done else otherwise.steps[0].transaction
         if otherwise.is_done:
             if otherwise_rejection:
-                raise Locked(otherwise_rejection)
+                raise KeyLockedError(otherwise_rejection)
             return Outcome(revision, is_done=False, count=_count(otherwise.steps[bookkeeping_count:]))
         if record.range.found:
             stored = record.range.found[0]
-            return Repeated(stored.changed, stored.value == _HELD)
+            return Repeated(stored.changed, stored.value == _CONDITIONS_MET)
         if session.range.found:
             if session.range.found[0].value < encode_serial(self._identity.serial):
                 if self._operation.then_needs or self._operation.otherwise_needs:
-                    raise NeedsChanged("a key that this write depends on has changed")
-                raise GuardsChanged("a key was locked or unlocked in the meantime")
+                    raise PreconditionChangedError("a key that this write depends on has changed")
+                raise GuardsChangedError("a key was locked or unlocked in the meantime")
             raise GatewayError("duplicate request: its response was already acknowledged")
-        raise SessionEnded("unknown session: open a new one")
+        raise SessionEndedError("unknown session: open a new one")
 
 
 def delete_request(layout: Layout, delete: Delete) -> m.DeleteRequest:
     """Convert a `Delete` operation to an etcd request."""
-    return m.DeleteRequest(first=layout.of(delete.key), end=layout.of(delete.end) if delete.end else b"")
+    return m.DeleteRequest(
+        first=layout.etcd_key(delete.key), end=layout.etcd_key(delete.end) if delete.end else b""
+    )
 
 
-def _last_of_each(operations: Sequence[Put | Delete]) -> list[Put | Delete]:
+def _last_per_key(operations: Sequence[Put | Delete]) -> list[Put | Delete]:
     """Return only the last operation on each key, because etcd allows a key only once per transaction."""
     return list(
         {

@@ -28,5 +28,5 @@ async def monitor_writes(health: HealthService) -> None:
         if can_write and not could_write:
             _log.info("the store accepts writes again")
         elif could_write and not can_write:
-            _log.error("the store does not accept writes", extra={"reason": health.trouble})
+            _log.error("the store does not accept writes", extra={"reason": health.write_error})
         could_write = can_write

@@ -14,25 +14,25 @@ from typing import Final
 from gateway.aio.supervisor import Supervisor
 from gateway.api.management.wire import NatsSettings
 from gateway.cluster.leases import Leases
-from gateway.cluster.queries import FOUND_MAX, look_back, look_up
-from gateway.cluster.storage.embedded_engine import refusal_of
-from gateway.cluster.storage.engine import Compacted, Found, Gather, NoAnswer, Update, WriteIdentity
-from gateway.cluster.storage.engines.nats_link import PATIENCE_S, NatsLink, tls_of
+from gateway.cluster.queries import RESULT_KEYS_MAX, look_up, read_changes
+from gateway.cluster.storage.embedded_engine import error_from_text
+from gateway.cluster.storage.engine import Compacted, Gather, NoAnswer, RangeResult, Update, WriteIdentity
+from gateway.cluster.storage.engines.nats_link import TIMEOUT_S, NatsLink, build_tls_context
 from gateway.cluster.storage.engines.nats_log import JetStream
 from gateway.cluster.storage.engines.nats_replica import LOG_BYTES, StoreReplica
 from gateway.cluster.storage.engines.nats_servers import ServerCheck
 from gateway.cluster.storage.engines.nats_snapshots import Snapshots
-from gateway.cluster.storage.engines.nats_writer import NOBODY, LogWriter
-from gateway.cluster.storage.own_session import OwnSession
-from gateway.cluster.wire.commands import Open, Operation, Outcome, Transaction, problem_of
+from gateway.cluster.storage.engines.nats_writer import NO_IDENTITY, LogWriter
+from gateway.cluster.storage.internal_session import InternalSession
+from gateway.cluster.wire.commands import Open, Operation, Outcome, Transaction, operation_error
 from gateway.cluster.wire.files import FileReference
-from gateway.cluster.wire.frames import Look, Reply
-from gateway.cluster.wire.watch import Course
+from gateway.cluster.wire.frames import RangeRequest, Reply
+from gateway.cluster.wire.watch import WatchCursor
 from gateway.core.errors import GatewayError
 
-WORD_S: Final = 1.0
-LEASES_S: Final = 0.2  # interval between checks for expired leases
-_NOTHING: Final = Transaction((), ())
+HEARTBEAT_INTERVAL_S: Final = 1.0
+LEASE_CHECK_INTERVAL_S: Final = 0.2  # interval between checks for expired leases
+_EMPTY_TRANSACTION: Final = Transaction((), ())
 
 
 class NatsEngine:
@@ -60,8 +60,8 @@ class NatsEngine:
         async def keepers() -> frozenset[str]:
             return (await log.state()).servers
 
-        self._servers: Final = ServerCheck(settings.monitoring, keepers, tls=tls_of(settings))
-        self._own: Final = OwnSession(self.open_session, self._execute)
+        self._servers: Final = ServerCheck(settings.monitoring, keepers, tls=build_tls_context(settings))
+        self._own_session: Final = InternalSession(self.open_session, self._execute)
         self._loads = 1  # the replica's load count as last seen by the watch
         self._running: Final = asyncio.create_task(self._run())
 
@@ -81,44 +81,44 @@ class NatsEngine:
 
     # Reading
 
-    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = RESULT_KEYS_MAX) -> RangeResult:
         """Read a key or a range of keys. See `Engine.look`."""
         await self.probe()
         store = self._replica.store
-        items, is_all = look_up(store, Look(first, end, limit))
-        return Found(store.revision, items, is_all, store.changed)
+        items, is_all = look_up(store, RangeRequest(first, end, limit))
+        return RangeResult(store.revision, items, is_all, store.last_change_revision)
 
     async def confirm(self) -> int:
         """Return the current revision. See `Engine.confirm`."""
         await self.probe()
-        return self._replica.store.changed
+        return self._replica.store.last_change_revision
 
     async def watch(
         self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
     ) -> AsyncGenerator[Update, None]:
         """Yield the changes to a range of keys. See `Engine.watch`."""
         await self.probe()
-        course, now_s = Course(first, end, after=from_revision - 1), asyncio.get_running_loop().time
+        course, now_s = WatchCursor(first, end, after=from_revision - 1), asyncio.get_running_loop().time
         while True:
-            replica, request = self._replica, course.question()
+            replica, request = self._replica, course.next_request()
             if replica.loads > self._loads:
                 self._loads = replica.loads
                 raise Compacted(request.after + 1, 0)
-            outcome, changes = look_back(replica.store, request)
+            outcome, changes = read_changes(replica.store, request)
             if replica.store.revision < request.after:
                 # the store was replaced, for example by a backup
                 raise Compacted(request.after + 1, replica.store.oldest)
             if changes or outcome.error or outcome.revision > request.after:
-                for update in course.take(Reply(0, outcome, changes=changes)):
+                for update in course.advance(Reply(0, outcome, changes=changes)):
                     yield update
                 if gather is not None:
                     await gather()
                 continue
-            await replica.changed(WORD_S)
-            idle_s = now_s() - replica.heard_s
-            if idle_s > PATIENCE_S:
-                raise NoAnswer(f"NATS watch failed: {replica.trouble}", may_have_happened=False)
-            if idle_s < 2 * WORD_S and replica.store.revision == request.after:
+            await replica.wait_for_change(HEARTBEAT_INTERVAL_S)
+            idle_s = now_s() - replica.last_received_s
+            if idle_s > TIMEOUT_S:
+                raise NoAnswer(f"NATS watch failed: {replica.last_error}", may_have_happened=False)
+            if idle_s < 2 * HEARTBEAT_INTERVAL_S and replica.store.revision == request.after:
                 yield Update(request.after)
 
     async def read_file(self, reference: FileReference, _offset: int, _count: int) -> bytes:
@@ -136,7 +136,7 @@ class NatsEngine:
         Once this empty write has been read back from the log, the replica holds all previously acknowledged
         writes.
         """
-        await self._write(_NOTHING)
+        await self._write(_EMPTY_TRANSACTION)
 
     async def open_session(self) -> int:
         """Open a write session and return its ID. See `Engine.open_session`."""
@@ -144,27 +144,27 @@ class NatsEngine:
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         """Execute a write operation. See `Engine.change`."""
-        if problem := problem_of(operation):
+        if problem := operation_error(operation):
             raise GatewayError(problem)
         if identity is None:
-            return await self._own.change(operation)
+            return await self._own_session.change(operation)
         return await self._execute(operation, identity)
 
     async def _execute(self, operation: Operation, identity: WriteIdentity) -> Outcome:
         return await self._write(operation, identity)
 
-    async def _write(self, operation: Operation, identity: WriteIdentity = NOBODY) -> Outcome:
+    async def _write(self, operation: Operation, identity: WriteIdentity = NO_IDENTITY) -> Outcome:
         await self._servers.require()
-        if self._replica.is_refused:
-            raise GatewayError(self._replica.trouble)
+        if self._replica.has_permanent_error:
+            raise GatewayError(self._replica.last_error)
         try:
             outcome = await self._writer.write(operation, identity)
         except NoAnswer as error:
-            if reason := self._replica.trouble:
+            if reason := self._replica.last_error:
                 raise NoAnswer(reason, may_have_happened=error.may_have_happened) from None
             raise
         if outcome.error:
-            raise refusal_of(outcome.error)
+            raise error_from_text(outcome.error)
         return outcome
 
     async def _end_leases(self) -> None:
@@ -178,4 +178,4 @@ class NatsEngine:
             for result in await asyncio.gather(*map(self._write, ended), return_exceptions=True):
                 if isinstance(result, BaseException) and not isinstance(result, GatewayError):
                     raise result
-            await asyncio.sleep(LEASES_S)
+            await asyncio.sleep(LEASE_CHECK_INTERVAL_S)

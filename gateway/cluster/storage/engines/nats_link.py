@@ -13,25 +13,25 @@ import msgspec
 from nats import errors
 from nats.aio.client import Client
 
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.api.management.wire import NatsSettings
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.core.errors import GatewayError
 
-PATIENCE_S: Final = 15.0  # NATS takes up to 10 s to elect a new leader
-ATTEMPT_S: Final = 3.0  # per attempt; then the request is retried
-PAUSE_S: Final = 0.05
-CLOSE_S: Final = 1.0  # limits the wait for a server that has stopped reading
+TIMEOUT_S: Final = 15.0  # NATS takes up to 10 s to elect a new leader
+ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt; then the request is retried
+RETRY_DELAY_S: Final = 0.05
+CLOSE_TIMEOUT_S: Final = 1.0  # limits the wait for a server that has stopped reading
 # error codes from the server's errors.json
 _FULL: Final = frozenset({10002, 10023, 10028, 10047, 10077, 10122})
 _NO_PEERS: Final = 10005  # the servers that should host a new stream are still starting
 _UNAVAILABLE: Final = 503
-_NOT_LET_IN: Final = "Authorization Violation"  # matches the server's error message
+_AUTHORIZATION_VIOLATION: Final = "Authorization Violation"  # matches the server's error message
 
 
-class Refused(GatewayError):
+class NatsError(GatewayError):
     """The NATS server rejected a request. `number` is the error code from the server's errors.json."""
 
     def __init__(self, number: int, reason: str) -> None:
@@ -45,20 +45,23 @@ class Connection:
     def __init__(self) -> None:
         self.client: Final = Client()
         self.lost: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
-        self.fault = ""  # the last error that the server reported, such as a missing permission
+        self.last_error = ""  # the last error that the server reported, such as a missing permission
 
     async def open(self, address: str, settings: NatsSettings, tls: ssl.SSLContext | None) -> None:
-        """Connect to a server. Raises `Refused` if authorisation fails and `GatewayError` on other errors."""
+        """Connect to a server.
+
+        Raises `NatsError` if authorisation fails and `GatewayError` on other errors.
+        """
 
         async def on_error(error: Exception) -> None:
-            self.fault = str(error) or type(error).__name__
+            self.last_error = str(error) or type(error).__name__
 
         async def on_closed() -> None:
             if not self.lost.done():
                 self.lost.set_result(None)
 
         try:
-            async with asyncio.timeout(ATTEMPT_S):
+            async with asyncio.timeout(ATTEMPT_TIMEOUT_S):
                 await self.client.connect(
                     f"nats://{address}",
                     name="edge-gateway",
@@ -73,10 +76,12 @@ class Connection:
                 )
         except (errors.Error, OSError, TimeoutError) as error:
             await self.close()
-            reason = f"{address}: {self.fault or str(error) or type(error).__name__}"
-            raise Refused(0, reason) if _NOT_LET_IN in reason else GatewayError(reason) from None
+            reason = f"{address}: {self.last_error or str(error) or type(error).__name__}"
+            raise (
+                NatsError(0, reason) if _AUTHORIZATION_VIOLATION in reason else GatewayError(reason)
+            ) from None
 
-    async def answers(self) -> bool:
+    async def is_responsive(self) -> bool:
         """Return whether the server responds to a ping."""
         try:
             await self.client.flush(1)
@@ -87,18 +92,18 @@ class Connection:
     async def close(self) -> None:
         """Close the connection, without blocking indefinitely if the server is unresponsive."""
         with contextlib.suppress(TimeoutError, errors.Error, OSError):
-            async with asyncio.timeout(CLOSE_S):
+            async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await self.client.close()
 
 
 class NatsLink:
     """A client for a NATS cluster that fails over between its addresses. The caller must `close` it."""
 
-    def __init__(self, settings: NatsSettings, *, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, settings: NatsSettings, *, patience_s: float = TIMEOUT_S) -> None:
         self._settings: Final = settings
-        self._patience_s: Final = patience_s
-        self._tls: Final = tls_of(settings)
-        self._at = 0  # index of the address in use
+        self._timeout_s: Final = patience_s
+        self._tls: Final = build_tls_context(settings)
+        self._address_index = 0  # index of the address in use
         self._connection: Connection | None = None
         self._connecting: Final = asyncio.Lock()
         self._closing: Final[set[asyncio.Task[None]]] = set()
@@ -109,7 +114,7 @@ class NatsLink:
     async def close(self) -> None:
         """Close all connections."""
         if self._connection is not None:
-            self._leave(self._connection)
+            self._drop_connection(self._connection)
         await asyncio.gather(*self._closing)
 
     async def connection(self) -> Connection:
@@ -120,25 +125,25 @@ class NatsLink:
         async with self._connecting:
             if self._connection is None or self._connection.lost.done():
                 connection = Connection()
-                address = self._settings.addresses[self._at]
+                address = self._settings.addresses[self._address_index]
                 try:
                     await connection.open(address, self._settings, self._tls)
                 except GatewayError:
-                    self._at = (self._at + 1) % len(self._settings.addresses)
+                    self._address_index = (self._address_index + 1) % len(self._settings.addresses)
                     raise
                 self._connection = connection
                 self.payload_bytes_max = connection.client.max_payload
             return self._connection
 
-    def _leave(self, connection: Connection) -> None:
+    def _drop_connection(self, connection: Connection) -> None:
         if self._connection is connection:
             self._connection = None
-            self._at = (self._at + 1) % len(self._settings.addresses)
+            self._address_index = (self._address_index + 1) % len(self._settings.addresses)
             closing = asyncio.create_task(connection.close())
             self._closing.add(closing)
             closing.add_done_callback(self._closing.discard)
 
-    async def ask(
+    async def request(
         self,
         subject: str,
         request: object = None,
@@ -150,48 +155,48 @@ class NatsLink:
 
         `request` is sent as JSON.
 
-        Raises `Refused` or `NoAnswer`. Raises `Failure` if NATS is full.
+        Raises `NatsError` or `NoAnswer`. Raises `Failure` if NATS is full.
         """
         payload = data if request is None else msgspec.json.encode(request)
         now_s = asyncio.get_running_loop().time
-        until_s = now_s() + self._patience_s
+        until_s = now_s() + self._timeout_s
         was_sent = False
         while True:
             try:
                 connection = await self.connection()
-            except Refused:
+            except NatsError:
                 raise
             except GatewayError as error:
                 reason = str(error)
             else:
                 was_sent = True
-                response = await self._ask_once(connection, subject, payload, headers)
+                response = await self._request_once(connection, subject, payload, headers)
                 if not isinstance(response, str):
                     return response
                 reason = response
             if now_s() > until_s:
                 raise NoAnswer(f"no response from NATS: {reason}", may_have_happened=was_sent)
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _ask_once(
+    async def _request_once(
         self, connection: Connection, subject: str, payload: bytes, headers: Mapping[str, str] | None
     ) -> dict[str, Any] | str:
         """Send a request once. Return the response, or a string with the reason why the attempt failed."""
         pending = asyncio.ensure_future(
-            connection.client.request(subject, payload, ATTEMPT_S, headers=dict(headers or {}))
+            connection.client.request(subject, payload, ATTEMPT_TIMEOUT_S, headers=dict(headers or {}))
         )
         try:
             await asyncio.wait((pending, connection.lost), return_when=asyncio.FIRST_COMPLETED)
             if not pending.done():
-                self._leave(connection)
+                self._drop_connection(connection)
                 return "connection lost"
             response: dict[str, Any] = msgspec.json.decode(pending.result().data)
         except errors.NoRespondersError:
             return "no server has JetStream enabled, or a leader election is in progress"
         except (errors.Error, OSError) as error:
-            if not await connection.answers():
-                self._leave(connection)
-            return connection.fault or str(error) or type(error).__name__
+            if not await connection.is_responsive():
+                self._drop_connection(connection)
+            return connection.last_error or str(error) or type(error).__name__
         finally:
             pending.cancel()
         api_error = response.get("error")
@@ -202,14 +207,14 @@ class NatsLink:
             raise Failure(REASON_FULL, f"NATS is full: {reason}")
         if api_error.get("code") == _UNAVAILABLE or number == _NO_PEERS:
             return str(reason)
-        raise Refused(number, reason)
+        raise NatsError(number, reason)
 
 
-def tls_of(settings: NatsSettings) -> ssl.SSLContext | None:
+def build_tls_context(settings: NatsSettings) -> ssl.SSLContext | None:
     """Return the TLS context for connections to the servers, or None if TLS is not configured."""
     if not settings.ca:
         return None
-    context = trusting(pem=settings.ca)
+    context = verifying_context(pem=settings.ca)
     if settings.certificate:
         with open(os.memfd_create("certificate"), "w+b") as file:  # `ssl` loads certificates only from files
             file.write(settings.certificate_key + b"\n" + settings.certificate)

@@ -14,19 +14,21 @@ from nats import errors
 from nats.aio.msg import Msg
 
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.engines.nats_link import Connection, NatsLink, Refused
+from gateway.cluster.storage.engines.nats_link import Connection, NatsError, NatsLink
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 
-WORD_S: Final = 1.0  # idle time before the stream leader is polled for newer messages
-SILENCE_S: Final = 4.0  # resubscribe if a message that the leader has is not delivered within this time
-GONE_S: Final = 10.0  # a stream that no server knows for this long is considered deleted
+POLL_INTERVAL_S: Final = 1.0  # idle time before the stream leader is polled for newer messages
+DELIVERY_TIMEOUT_S: Final = (
+    4.0  # resubscribe if a message that the leader has is not delivered within this time
+)
+DELETED_AFTER_S: Final = 10.0  # a stream that no server knows for this long is considered deleted
 HEARTBEAT_S: Final = 30  # flow control requires a heartbeat
 _MISSING: Final = 10059  # error codes from the server's errors.json
 _NO_MESSAGE: Final = 10037
 
 
-class Gap(GatewayError):
+class LogGapError(GatewayError):
     """The next message is not in the log: it was compacted into a snapshot, or the log was replaced."""
 
 
@@ -52,7 +54,7 @@ class JetStream:
     def __init__(self, link: NatsLink, name: str, subjects: tuple[str, ...], *, replicas: int) -> None:
         self._link: Final = link
         self._name: Final = name
-        self._wanted: Final[Mapping[str, Any]] = {
+        self._config: Final[Mapping[str, Any]] = {
             "name": name,
             "subjects": list(subjects),
             "retention": "limits",
@@ -75,10 +77,10 @@ class JetStream:
         """
         info = await self._info()
         if info is None and not self._created:
-            await self._link.ask(f"$JS.API.STREAM.CREATE.{self._name}", self._wanted)
+            await self._link.request(f"$JS.API.STREAM.CREATE.{self._name}", self._config)
             info = await self._info()
         if info is None:
-            raise self._missing()
+            raise self._missing_error()
         self._missing_since_s = None
         if not self._created:
             info = await self._check(info)
@@ -89,71 +91,71 @@ class JetStream:
 
     async def _info(self) -> dict[str, Any] | None:
         try:
-            return await self._link.ask(f"$JS.API.STREAM.INFO.{self._name}")
-        except Refused as error:
+            return await self._link.request(f"$JS.API.STREAM.INFO.{self._name}")
+        except NatsError as error:
             if error.number != _MISSING:
                 raise
             return None
 
-    def _missing(self) -> GatewayError:
+    def _missing_error(self) -> GatewayError:
         """Return the error for a missing stream, allowing for servers that have just started and not yet
         loaded it.
         """
         now_s = asyncio.get_running_loop().time()
         if self._missing_since_s is None:
             self._missing_since_s = now_s
-        if self._created and now_s - self._missing_since_s > GONE_S:
+        if self._created and now_s - self._missing_since_s > DELETED_AFTER_S:
             return GatewayError(f"stream {self._name} was deleted: it held all keys of this site")
         return NoAnswer(f"NATS stream {self._name} not found", may_have_happened=False)
 
     async def _check(self, info: dict[str, Any]) -> dict[str, Any]:
         config = info["config"]
-        for name, expected in self._wanted.items():
+        for name, expected in self._config.items():
             if config.get(name) != expected and name != "num_replicas":
                 raise GatewayError(
                     f"the stream {self._name} has {name}: {config.get(name)}, expected {expected}"
                 )
         if config.get("persist_mode", "default") != "default":
             raise GatewayError(f"the stream {self._name} has persist_mode: async, expected default")
-        if config["num_replicas"] == self._wanted["num_replicas"]:
+        if config["num_replicas"] == self._config["num_replicas"]:
             return info
-        changed = {**config, "num_replicas": self._wanted["num_replicas"]}
-        return await self._link.ask(f"$JS.API.STREAM.UPDATE.{self._name}", changed)
+        changed = {**config, "num_replicas": self._config["num_replicas"]}
+        return await self._link.request(f"$JS.API.STREAM.UPDATE.{self._name}", changed)
 
     async def append(self, subject: str, data: bytes, *, after: int | None = None) -> int:
         """Append a message and return its sequence number once a majority of the servers has it on disk.
 
-        If `after` is given, raise `Refused` unless that is the number of the subject's last message.
+        If `after` is given, raise `NatsError` unless that is the number of the subject's last message.
         """
         headers = {"Nats-Expected-Stream": self._name}
         if after is not None:
             headers["Nats-Expected-Last-Subject-Sequence"] = str(after)
-        number: int = (await self._link.ask(subject, data=data, headers=headers))["seq"]
+        number: int = (await self._link.request(subject, data=data, headers=headers))["seq"]
         return number
 
     async def read(self, **selector: object) -> dict[str, Any]:
-        """Return one message in the server's JSON form. Raises `Refused` if it does not exist."""
-        message: dict[str, Any] = (await self._link.ask(f"$JS.API.STREAM.MSG.GET.{self._name}", selector))[
-            "message"
-        ]
+        """Return one message in the server's JSON form. Raises `NatsError` if it does not exist."""
+        message: dict[str, Any] = (
+            await self._link.request(f"$JS.API.STREAM.MSG.GET.{self._name}", selector)
+        )["message"]
         return message
 
     async def remove_before(self, number: int) -> None:
         """Purge all messages with a sequence number below `number`."""
-        await self._link.ask(f"$JS.API.STREAM.PURGE.{self._name}", {"seq": number})
+        await self._link.request(f"$JS.API.STREAM.PURGE.{self._name}", {"seq": number})
 
     async def follow(self, after: int) -> AsyncGenerator[Entry | None]:
         """Yield the messages that follow number `after`, in order.
 
         Yield None once per second while the leader reports no newer messages. The iteration ends when a new
-        subscription is needed. Raises `Gap`.
+        subscription is needed. Raises `LogGapError`.
         """
         state = await self.state()
         if state.created != self._created:
             self._created = state.created
-            raise Gap(f"stream {self._name} was replaced")
+            raise LogGapError(f"stream {self._name} was replaced")
         if state.last < after or state.first > after + 1:
-            raise Gap(f"the log has messages {state.first} to {state.last}, expected {after + 1}")
+            raise LogGapError(f"the log has messages {state.first} to {state.last}, expected {after + 1}")
         connection = await self._link.connection()
         if state.first <= after:
             await self._check_last(after)
@@ -163,41 +165,41 @@ class JetStream:
             now_s = asyncio.get_running_loop().time
             started_after, last_received_s = after, now_s()
             while not connection.lost.done():
-                for entry in await subscription.take(WORD_S):
+                for entry in await subscription.receive(POLL_INTERVAL_S):
                     if entry.number != after + 1:
-                        await self._explain_gap(after, entry.number, begun=started_after)
+                        await self._check_gap(after, entry.number, begun=started_after)
                         return
                     after, last_received_s, self._last = entry.number, now_s(), entry
                     yield entry
-                if now_s() - last_received_s < WORD_S:
+                if now_s() - last_received_s < POLL_INTERVAL_S:
                     continue
                 state = await self.state()
                 if state.last < after or state.created != self._created:
-                    return  # restored while the connection stayed open: the next call raises `Gap`
+                    return  # restored while the connection stayed open: the next call raises `LogGapError`
                 if state.last == after:
                     last_received_s = now_s()
                     yield None
-                elif now_s() - last_received_s > SILENCE_S:
+                elif now_s() - last_received_s > DELIVERY_TIMEOUT_S:
                     return
         finally:
             await subscription.close()
 
     async def _check_last(self, after: int) -> None:
-        """Raise `Gap` if the stream was restored from a backup and has grown past `after` since."""
+        """Raise `LogGapError` if the stream was restored from a backup and has grown past `after` since."""
         last = self._last
         if last is None or last.number != after:
             return
         try:
             message = await self.read(seq=after)
-        except Refused as error:
+        except NatsError as error:
             if error.number != _NO_MESSAGE:
                 raise
             return  # purged meanwhile
         if base64.b64decode(message.get("data", "")) != last.data:
             self._last = None
-            raise Gap(f"stream {self._name} was restored: message {after} has changed")
+            raise LogGapError(f"stream {self._name} was restored: message {after} has changed")
 
-    async def _explain_gap(self, after: int, received: int, *, begun: int) -> None:
+    async def _check_gap(self, after: int, received: int, *, begun: int) -> None:
         """Raise `GatewayError` if a gap in the sequence numbers means that the stream is damaged.
 
         Otherwise the messages were lost in transit or compacted into a snapshot, and the next `follow`
@@ -242,9 +244,9 @@ class Subscription:
             "num_replicas": 1,
             "mem_storage": True,
         }
-        await link.ask(f"$JS.API.CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
+        await link.request(f"$JS.API.CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
 
-    async def take(self, wait_s: float) -> list[Entry]:
+    async def receive(self, wait_s: float) -> list[Entry]:
         """Return the messages received so far, waiting up to `wait_s` seconds if there are none."""
         if not self._messages:
             self._arrived.clear()
@@ -257,12 +259,12 @@ class Subscription:
         while self._messages:
             message = self._messages.popleft()
             if message.headers and "Status" in message.headers:
-                await self._go_on(message)
+                await self._acknowledge_flow_control(message)
             else:
                 entries.append(Entry(message.metadata.sequence.stream, message.data))
         return entries
 
-    async def _go_on(self, message: Msg) -> None:
+    async def _acknowledge_flow_control(self, message: Msg) -> None:
         """Reply to a flow control message. The server sends nothing more until it gets the reply."""
         stalled = (message.headers or {}).get("Nats-Consumer-Stalled")
         if reply := message.reply or stalled:
@@ -272,5 +274,5 @@ class Subscription:
         """Unsubscribe. The server detects this and removes the consumer."""
         self._connection.lost.remove_done_callback(self._wake)
         with contextlib.suppress(errors.Error, TimeoutError):
-            async with asyncio.timeout(WORD_S):
+            async with asyncio.timeout(POLL_INTERVAL_S):
                 await self._subscription.unsubscribe()

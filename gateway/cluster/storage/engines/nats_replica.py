@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.aio.waiting import wait_at_most
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.engines.nats_log import Entry, Gap, JetStream
+from gateway.cluster.storage.engines.nats_log import Entry, JetStream, LogGapError
 from gateway.cluster.storage.engines.nats_snapshots import Snapshot, SnapshotList, Snapshots
 from gateway.cluster.storage.engines.nats_writer import LogWriter
 from gateway.cluster.store import Store
@@ -24,7 +24,7 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-AGAIN_S: Final = 0.5  # delay before retrying to read the log
+RETRY_DELAY_S: Final = 0.5  # delay before retrying to read the log
 LOG_BYTES: Final = 16 << 20  # log growth since the last snapshot that triggers a new one
 _ENTRY_BYTES: Final = 256  # estimated overhead per message, in addition to its data
 _decode: Final = msgspec.msgpack.Decoder(list[Request]).decode
@@ -47,14 +47,16 @@ class StoreReplica:
         self._writer: Final = writer
         self._log_bytes: Final = log_bytes
         self._bytes = 0  # log size since the newest snapshot that this replica knows
-        self._kept = SnapshotList(0, (Snapshot(),))
+        self._snapshot_list = SnapshotList(0, (Snapshot(),))
         self._saving: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self.store = Store()
         self.loads = 0  # how often `store` was built; after a restore its revisions mean other changes
-        self.heard_s = asyncio.get_running_loop().time()  # time of the last message or status from the log
-        self.trouble = "no response from the log yet"  # why the log cannot be read; empty while it can
-        self.is_refused = False  # whether that error needs an operator to fix it
+        self.last_received_s = (
+            asyncio.get_running_loop().time()
+        )  # time of the last message or status from the log
+        self.last_error = "no response from the log yet"  # why the log cannot be read; empty while it can
+        self.has_permanent_error = False  # whether that error needs an operator to fix it
 
     async def run(self) -> None:
         """Read and apply the log until cancelled."""
@@ -63,37 +65,37 @@ class StoreReplica:
             while True:
                 try:
                     if not is_loaded:
-                        await self._begin()
+                        await self._load_snapshot()
                         is_loaded = True
                     await self._follow()
-                except Gap as gap:
-                    self._note(str(gap))
+                except LogGapError as gap:
+                    self._record_error(str(gap))
                     is_loaded = False
                 except NoAnswer as error:
-                    self._note(str(error))
+                    self._record_error(str(error))
                 except GatewayError as error:
-                    self._note(str(error))
-                    self.is_refused = True
-                    self._writer.refuse(self.trouble)
-                await asyncio.sleep(AGAIN_S)
+                    self._record_error(str(error))
+                    self.has_permanent_error = True
+                    self._writer.fail_all(self.last_error)
+                await asyncio.sleep(RETRY_DELAY_S)
         finally:
             if self._saving is not None:
                 self._saving.cancel()
 
-    async def changed(self, wait_s: float) -> None:
+    async def wait_for_change(self, wait_s: float) -> None:
         """Wait for the next message, for at most `wait_s` seconds."""
         changed = self._changed
         await wait_at_most(wait_s, changed)
 
-    def _note(self, error: str) -> None:
-        if error != self.trouble:
+    def _record_error(self, error: str) -> None:
+        if error != self.last_error:
             _log.warning("cannot read the store's log in NATS", extra={"reason": error})
-        self.trouble = error
+        self.last_error = error
 
-    async def _begin(self) -> None:
+    async def _load_snapshot(self) -> None:
         """Load the store from the older snapshot, which is where the log starts."""
-        self._kept = await self._snapshots.kept()
-        snapshot = self._kept.snapshots[0]
+        self._snapshot_list = await self._snapshots.read_list()
+        snapshot = self._snapshot_list.snapshots[0]
         self.store = Store.decode(await self._snapshots.load(snapshot)) if snapshot.applied else Store()
         self._bytes = 0
         self.loads += 1
@@ -105,11 +107,11 @@ class StoreReplica:
 
     async def _follow(self) -> None:
         now_s = asyncio.get_running_loop().time
-        async with aclosing(self._log.follow(self.store.applied)) as entries:
+        async with aclosing(self._log.follow(self.store.applied_index)) as entries:
             async for entry in entries:
                 if entry is not None:
                     self._apply(entry)
-                self.heard_s, self.trouble, self.is_refused = now_s(), "", False
+                self.last_received_s, self.last_error, self.has_permanent_error = now_s(), "", False
                 self._notify()
 
     def _apply(self, entry: Entry) -> None:
@@ -124,20 +126,24 @@ class StoreReplica:
             return
         is_own = False
         for request in requests:
-            is_own |= self._writer.answer(request.id, self.store.apply(entry.number, request))
-        if entry.number > self._kept.newest.applied:
+            is_own |= self._writer.complete(request.id, self.store.apply(entry.number, request))
+        if entry.number > self._snapshot_list.newest.applied:
             self._bytes += len(entry.data) + _ENTRY_BYTES
-        if is_own and self._saving is None and self._bytes > max(self._log_bytes, self._kept.newest.size):
+        if (
+            is_own
+            and self._saving is None
+            and self._bytes > max(self._log_bytes, self._snapshot_list.newest.size)
+        ):
             self._saving = asyncio.create_task(self._save())
 
     async def _save(self) -> None:
         """Save a snapshot and purge the log. The gateway whose message made the log too long does this."""
-        applied, data = self.store.applied, self.store.encode()
+        applied, data = self.store.applied_index, self.store.encode()
         try:
-            stored = await self._snapshots.kept()
-            if stored.newest.applied <= self._kept.newest.applied:
-                stored = await self._snapshots.add(applied, data, stored) or await self._snapshots.kept()
-            self._kept = stored
+            stored = await self._snapshots.read_list()
+            if stored.newest.applied <= self._snapshot_list.newest.applied:
+                stored = await self._snapshots.add(applied, data, stored) or await self._snapshots.read_list()
+            self._snapshot_list = stored
             if oldest_applied := stored.snapshots[0].applied:
                 await self._log.remove_before(oldest_applied + 1)
         except GatewayError as error:

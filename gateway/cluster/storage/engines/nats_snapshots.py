@@ -12,13 +12,13 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.storage.engines.nats_link import Refused
+from gateway.cluster.storage.engines.nats_link import NatsError
 from gateway.cluster.storage.engines.nats_log import JetStream
 from gateway.core.errors import GatewayError
 
 PART_BYTES: Final = 512 << 10  # leaves space for the Base64 encoding in the server's responses
-_NONE: Final = 10037  # error codes from the server's errors.json
-_CHANGED: Final = frozenset({10071, 10164})
+_NO_MESSAGE: Final = 10037  # error codes from the server's errors.json
+_WRONG_LAST_SEQUENCE: Final = frozenset({10071, 10164})
 
 
 class Snapshot(msgspec.Struct, frozen=True, array_like=True):
@@ -58,7 +58,7 @@ class Snapshots:
         """Return the subjects of the snapshot stream."""
         return (f"{subject}.list", f"{subject}.parts")
 
-    async def kept(self) -> SnapshotList:
+    async def read_list(self) -> SnapshotList:
         """Return the list of stored snapshots.
 
         Before the first is saved, the list holds a snapshot of the empty store.
@@ -66,14 +66,14 @@ class Snapshots:
         await self._stream.state()  # creates the stream if it does not exist
         try:
             message = await self._stream.read(last_by_subj=self._list)
-        except Refused as error:
-            if error.number != _NONE:
+        except NatsError as error:
+            if error.number != _NO_MESSAGE:
                 raise
             return SnapshotList(0, (Snapshot(),))
         return SnapshotList(message["seq"], _decode(base64.b64decode(message["data"])))
 
     async def load(self, snapshot: Snapshot) -> bytes:
-        """Return a snapshot's data. Raises `Refused` if the snapshot has been removed in the meantime."""
+        """Return a snapshot's data. Raises `NatsError` if the snapshot has been removed in the meantime."""
         parts = [base64.b64decode((await self._stream.read(seq=part))["data"]) for part in snapshot.parts]
         data = b"".join(parts)
         if hashlib.sha256(data).digest() != snapshot.sha256:
@@ -95,8 +95,8 @@ class Snapshots:
             number = await self._stream.append(
                 self._list, msgspec.msgpack.encode(snapshots), after=previous.number
             )
-        except Refused as error:
-            if error.number not in _CHANGED:
+        except NatsError as error:
+            if error.number not in _WRONG_LAST_SEQUENCE:
                 raise
             return None
         await self._stream.remove_before(min((*snapshots[0].parts, *parts)))

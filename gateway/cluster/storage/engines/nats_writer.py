@@ -15,15 +15,15 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
-from gateway.cluster.storage.engines.nats_link import PATIENCE_S, NatsLink
+from gateway.cluster.storage.engines.nats_link import TIMEOUT_S, NatsLink
 from gateway.cluster.storage.engines.nats_log import JetStream
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_INVALID
 from gateway.cluster.wire.commands import Operation, Outcome, Request, encode_request
 from gateway.core.errors import GatewayError
 
-_HEAD_BYTES: Final = 1024  # reserved in each message for its headers
-NOBODY: Final = WriteIdentity(0, 0)
+_HEADER_BYTES: Final = 1024  # reserved in each message for its headers
+NO_IDENTITY: Final = WriteIdentity(0, 0)
 
 
 class LogWriter:
@@ -40,9 +40,9 @@ class LogWriter:
         self._numbers: Final = count(secrets.randbits(62))
         self._waiting: Final[dict[int, asyncio.Future[Outcome]]] = {}
         self._queue: Final[deque[tuple[int, bytes]]] = deque()
-        self._wanted: Final = asyncio.Event()
+        self._has_requests: Final = asyncio.Event()
 
-    async def write(self, operation: Operation, identity: WriteIdentity = NOBODY) -> Outcome:
+    async def write(self, operation: Operation, identity: WriteIdentity = NO_IDENTITY) -> Outcome:
         """Append an operation to the log and return its outcome.
 
         Raises `GatewayError`, or `NoAnswer` if the outcome is unknown.
@@ -52,16 +52,16 @@ class LogWriter:
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self._waiting[number] = future
         self._queue.append((number, encode_request(request)))
-        self._wanted.set()
+        self._has_requests.set()
         try:
-            async with asyncio.timeout(2 * PATIENCE_S):
+            async with asyncio.timeout(2 * TIMEOUT_S):
                 return await future
         except TimeoutError:
             raise NoAnswer("timed out waiting for the result of a write to NATS") from None
         finally:
             del self._waiting[number]
 
-    def answer(self, number: int, outcome: Outcome) -> bool:
+    def complete(self, number: int, outcome: Outcome) -> bool:
         """Complete the pending write with this request ID.
 
         Return whether the request came from this writer.
@@ -71,24 +71,24 @@ class LogWriter:
             future.set_result(outcome)
         return future is not None
 
-    def refuse(self, reason: str) -> None:
+    def fail_all(self, reason: str) -> None:
         """Fail all pending writes with `reason`."""
         self._fail(self._waiting, NoAnswer(reason))
 
     async def run(self) -> None:
         """Append queued requests to the log until cancelled."""
         while True:
-            await self._wanted.wait()
-            numbers, data = self._take(self._link.payload_bytes_max - _HEAD_BYTES)
+            await self._has_requests.wait()
+            numbers, data = self._next_batch(self._link.payload_bytes_max - _HEADER_BYTES)
             try:
                 if numbers:
                     await self._log.append(self._subject, data)
             except GatewayError as error:
                 self._fail(numbers, error)
             if not self._queue:
-                self._wanted.clear()
+                self._has_requests.clear()
 
-    def _take(self, bytes_max: int) -> tuple[list[int], bytes]:
+    def _next_batch(self, bytes_max: int) -> tuple[list[int], bytes]:
         """Dequeue as many requests as fit in one message. Return their IDs and the encoded message."""
         numbers: list[int] = []
         requests: list[msgspec.Raw] = []

@@ -45,7 +45,7 @@ _INTEGERS: Final = frozenset(
 _FLOATS: Final = frozenset({FieldDescriptor.CPPTYPE_DOUBLE, FieldDescriptor.CPPTYPE_FLOAT})
 
 
-class WrongMessage(ValueError):
+class InvalidMessageError(ValueError):
     """The data is not a valid message of the expected type.
 
     `field` is the field path, such as `write.labels[line]`.
@@ -60,58 +60,60 @@ class WrongMessage(ValueError):
 
 def encode(message: Message) -> bytes:
     """Encode a protobuf message as MessagePack."""
-    return _ENCODE(_plain(message))
+    return _ENCODE(_to_builtins(message))
 
 
 def check_size(data: bytes) -> None:
-    """Raise `WrongMessage` if decoding a request would build too many objects."""
+    """Raise `InvalidMessageError` if decoding a request would build too many objects."""
     if exceeds(data, values_max=VALUES_MAX, items_max=LIST_ITEMS_MAX, nested=EXTENSIONS.values()):
-        raise WrongMessage("", "too many values", f"at most {VALUES_MAX}, and {LIST_ITEMS_MAX} in one list")
+        raise InvalidMessageError(
+            "", "too many values", f"at most {VALUES_MAX}, and {LIST_ITEMS_MAX} in one list"
+        )
 
 
 def decode(data: bytes, kind: Descriptor) -> Message:
-    """Decode MessagePack data as a message of type `kind`. Raises `WrongMessage`."""
+    """Decode MessagePack data as a message of type `kind`. Raises `InvalidMessageError`."""
     try:
         decoded = _DECODE(data)
     except DECODE_ERRORS as error:
-        raise WrongMessage("", f"undecodable data ({error})", "MessagePack") from None
-    return _message(decoded, kind, "", 0)
+        raise InvalidMessageError("", f"undecodable data ({error})", "MessagePack") from None
+    return _build_message(decoded, kind, "", 0)
 
 
-def _plain(message: Message) -> object:
+def _to_builtins(message: Message) -> object:
     fields: dict[int, object] = {}
     for field, value in message.ListFields():
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
-            convert = _shown(field.message_type.fields_by_name["value"])
+            convert = _converter_for(field.message_type.fields_by_name["value"])
             fields[field.number] = {key: convert(value[key]) for key in sorted(value)}
         elif field.is_repeated:
-            fields[field.number] = [_shown(field)(item) for item in value]
+            fields[field.number] = [_converter_for(field)(item) for item in value]
         else:
-            fields[field.number] = _shown(field)(value)
+            fields[field.number] = _converter_for(field)(value)
     code = EXTENSIONS.get(message.DESCRIPTOR.full_name)
     return fields if code is None else msgspec.msgpack.Ext(code, _ENCODE(fields))
 
 
-def _shown(field: FieldDescriptor) -> Callable[[Any], object]:
-    return _same if field.message_type is None else _plain
+def _converter_for(field: FieldDescriptor) -> Callable[[Any], object]:
+    return _identity if field.message_type is None else _to_builtins
 
 
-def _same(value: object) -> object:
+def _identity(value: object) -> object:
     return value
 
 
-def _message(decoded: object, kind: Descriptor, path: str, depth: int) -> Message:
+def _build_message(decoded: object, kind: Descriptor, path: str, depth: int) -> Message:
     if depth > DEPTH_MAX:
-        raise WrongMessage(path, "messages nested too deeply", f"at most {DEPTH_MAX} levels")
+        raise InvalidMessageError(path, "messages nested too deeply", f"at most {DEPTH_MAX} levels")
     code = EXTENSIONS.get(kind.full_name)
     if code is not None and isinstance(decoded, msgspec.msgpack.Ext) and decoded.code == code:
         try:
             decoded = _DECODE(bytes(decoded.data))
         except DECODE_ERRORS as error:
-            raise WrongMessage(path, f"undecodable data ({error})", "MessagePack") from None
+            raise InvalidMessageError(path, f"undecodable data ({error})", "MessagePack") from None
     if not isinstance(decoded, dict):
         expected = "a map of field numbers" if code is None else f"extension type {code}"
-        raise WrongMessage(path, _name_of(decoded), expected)
+        raise InvalidMessageError(path, _describe_type(decoded), expected)
     message = GetMessageClass(kind)()
     for number, value in decoded.items():
         field = kind.fields_by_number.get(number) if type(number) is int else None
@@ -123,33 +125,33 @@ def _message(decoded: object, kind: Descriptor, path: str, depth: int) -> Messag
 def _set(message: Message, field: FieldDescriptor, value: object, path: str, depth: int) -> None:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         if not isinstance(value, dict):
-            raise WrongMessage(path, _name_of(value), "a map")
+            raise InvalidMessageError(path, _describe_type(value), "a map")
         key_field, value_field = (field.message_type.fields_by_name[name] for name in ("key", "value"))
         for key, item in value.items():
             name = f"{path}[{str(key)[:100]}]"
-            _checked(key, key_field, name)
+            _validate_scalar(key, key_field, name)
             getattr(message, field.name)[key].CopyFrom(
-                _message(item, value_field.message_type, name, depth + 1)
+                _build_message(item, value_field.message_type, name, depth + 1)
             )
     elif field.is_repeated:
         if not isinstance(value, list):
-            raise WrongMessage(path, _name_of(value), "a list")
+            raise InvalidMessageError(path, _describe_type(value), "a list")
         target = getattr(message, field.name)
         for number, item in enumerate(value):
             target.append(_value(item, field, f"{path}[{number}]", depth))
     elif field.message_type is not None:
-        getattr(message, field.name).CopyFrom(_message(value, field.message_type, path, depth + 1))
+        getattr(message, field.name).CopyFrom(_build_message(value, field.message_type, path, depth + 1))
     else:
-        setattr(message, field.name, _checked(value, field, path))
+        setattr(message, field.name, _validate_scalar(value, field, path))
 
 
 def _value(value: object, field: FieldDescriptor, path: str, depth: int) -> object:
     if field.message_type is not None:
-        return _message(value, field.message_type, path, depth + 1)
-    return _checked(value, field, path)
+        return _build_message(value, field.message_type, path, depth + 1)
+    return _validate_scalar(value, field, path)
 
 
-def _checked(value: object, field: FieldDescriptor, path: str) -> object:
+def _validate_scalar(value: object, field: FieldDescriptor, path: str) -> object:
     """Validate a scalar value against the field's type and range, and return it."""
     kind = field.cpp_type
     if kind in _FLOATS and type(value) in {int, float}:
@@ -158,7 +160,7 @@ def _checked(value: object, field: FieldDescriptor, path: str) -> object:
         low, high = _RANGES[kind]
         if low <= value <= high:
             return value
-        raise WrongMessage(path, str(value), f"an integer from {low} to {high}")
+        raise InvalidMessageError(path, str(value), f"an integer from {low} to {high}")
     if kind == FieldDescriptor.CPPTYPE_BOOL and type(value) is bool:
         return value
     if kind == FieldDescriptor.CPPTYPE_STRING:
@@ -167,9 +169,9 @@ def _checked(value: object, field: FieldDescriptor, path: str) -> object:
         )
         if type(value) is expected_type:
             return value
-        raise WrongMessage(path, _name_of(value), name)
+        raise InvalidMessageError(path, _describe_type(value), name)
     names = {FieldDescriptor.CPPTYPE_BOOL: "true or false"} | dict.fromkeys(_FLOATS, "a number")
-    raise WrongMessage(path, _name_of(value), names.get(kind, "an integer"))
+    raise InvalidMessageError(path, _describe_type(value), names.get(kind, "an integer"))
 
 
 _RANGES: Final = MappingProxyType(
@@ -194,5 +196,5 @@ _NAMES: Final = MappingProxyType(
 )
 
 
-def _name_of(value: object) -> str:
+def _describe_type(value: object) -> str:
     return _NAMES.get(type(value), "another type")

@@ -19,9 +19,9 @@ from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
 from gateway.api.web_connection import mark_authenticated
-from gateway.cluster.storage.calls import Judge, RpcService, as_failure, handler_of
-from gateway.cluster.storage.errors import Failure, fault_of, invalid
-from gateway.cluster.storage.http.message_pack import WrongMessage, check_size, decode, encode
+from gateway.cluster.storage.calls import CallAuthoriser, RpcService, as_failure, build_handler
+from gateway.cluster.storage.errors import Failure, fault_from_trailers, invalid
+from gateway.cluster.storage.http.message_pack import InvalidMessageError, check_size, decode, encode
 from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX
 from gateway.cluster.storage.parsing import Authenticate, too_large
 from gateway.core.errors import GatewayError
@@ -44,13 +44,13 @@ _STATUS: Final = MappingProxyType(
 )
 
 
-class _Ended(grpc.aio.AbortError):
+class _CallAbortedError(grpc.aio.AbortError):
     """A call was aborted with a gRPC status code."""
 
     def __init__(self, code: grpc.StatusCode, text: str, trailers: tuple[tuple[str, bytes], ...]) -> None:
         super().__init__(text)
         self.code: Final = code
-        self.fault: Final = fault_of(trailers)
+        self.fault: Final = fault_from_trailers(trailers)
 
 
 class _HttpCall:
@@ -83,20 +83,23 @@ class _HttpCall:
         self, code: grpc.StatusCode, text: str = "", trailers: tuple[tuple[str, bytes], ...] = ()
     ) -> NoReturn:
         """Abort the call with a status code."""
-        raise _Ended(code, text, trailers)
+        raise _CallAbortedError(code, text, trailers)
 
 
 class RpcEndpoint:
     """The Starlette routes for the RPC services, one per method."""
 
     def __init__(
-        self, services: Iterable[RpcService], authorize: Judge, authenticate: Authenticate | None = None
+        self,
+        services: Iterable[RpcService],
+        authorize: CallAuthoriser,
+        authenticate: Authenticate | None = None,
     ) -> None:
         """Create the endpoint. `authenticate` is called before a request's body is read."""
         self._authenticate: Final = authenticate
         self._decoding: Final = asyncio.Lock()  # one large request at a time, to bound the memory
         self._services: Final = tuple(services)
-        self._judge: Final = authorize
+        self._authorize: Final = authorize
 
     def routes(self) -> tuple[Route, ...]:
         """Return the routes of all services."""
@@ -104,7 +107,7 @@ class RpcEndpoint:
         for descriptor in {
             service.descriptor.full_name: service.descriptor for service in self._services
         }.values():
-            handlers = handler_of(self._services, descriptor, self._judge)
+            handlers = build_handler(self._services, descriptor, self._authorize)
             for method in descriptor.methods:
                 details = _Details(f"/{descriptor.full_name}/{method.name}")
                 handler = handlers.service(details)  # type: ignore[arg-type]  # only the method name is read
@@ -118,7 +121,7 @@ class RpcEndpoint:
         if self._authenticate is not None:
             self._authenticate(_HttpCall(request))
         mark_authenticated(request.scope)
-        body = await _body_of(request)
+        body = await _read_body(request)
         if len(body) <= _INLINE_BYTES_MAX:
             return decode(body, kind)
         async with self._decoding:
@@ -145,29 +148,29 @@ def _endpoint(
             if handler.unary_unary is not None:
                 return Response(encode(await handler.unary_unary(message, call)), media_type=TYPE)
             if method.client_streaming:
-                responses = handler.stream_stream(_alone(message), call)
+                responses = handler.stream_stream(_single_message_stream(message), call)
             else:
                 responses = handler.unary_stream(message, call)
             # fetched first, so that a rejected call gets an error status
             first = await anext(responses, None)
-        except WrongMessage as malformed:
-            return _refusal(invalid(malformed.field, malformed.found, malformed.expected))
+        except InvalidMessageError as malformed:
+            return _failure_response(invalid(malformed.field, malformed.found, malformed.expected))
         except GatewayError as error:
             failure = as_failure(error)
             assert failure is not None
-            return _refusal(failure)
-        except _Ended as aborted:
-            return _refused(aborted)
-        return StreamingResponse(_encoded(first, responses), media_type=TYPE)
+            return _failure_response(failure)
+        except _CallAbortedError as aborted:
+            return _error_response(aborted)
+        return StreamingResponse(_encode_responses(first, responses), media_type=TYPE)
 
     return endpoint
 
 
-async def _alone(message: Any) -> AsyncIterator[Any]:
+async def _single_message_stream(message: Any) -> AsyncIterator[Any]:
     yield message
 
 
-async def _encoded(first: Any, responses: AsyncIterator[Any]) -> AsyncIterator[bytes]:
+async def _encode_responses(first: Any, responses: AsyncIterator[Any]) -> AsyncIterator[bytes]:
     """Yield the encoded responses.
 
     An error aborts the HTTP response, so the client can tell that it is incomplete.
@@ -178,7 +181,7 @@ async def _encoded(first: Any, responses: AsyncIterator[Any]) -> AsyncIterator[b
             yield encode(response)
 
 
-async def _body_of(request: Request) -> bytes:
+async def _read_body(request: Request) -> bytes:
     parts, size = [], 0
     async for part in request.stream():
         size += len(part)
@@ -188,11 +191,11 @@ async def _body_of(request: Request) -> bytes:
     return b"".join(parts)
 
 
-def _refusal(failure: Failure) -> Response:
-    return _refused(_Ended(failure.code, str(failure), failure.trailers()))
+def _failure_response(failure: Failure) -> Response:
+    return _error_response(_CallAbortedError(failure.code, str(failure), failure.trailers()))
 
 
-def _refused(aborted: _Ended) -> Response:
+def _error_response(aborted: _CallAbortedError) -> Response:
     """Return the error response: a map with the human-readable message at key 1 and the `Fault` at key 2."""
     fault_field = {} if aborted.fault is None else {2: msgspec.Raw(encode(aborted.fault))}
     body = msgspec.msgpack.encode({1: str(aborted), **fault_field})

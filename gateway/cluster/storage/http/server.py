@@ -32,7 +32,9 @@ class HttpServer:
     """The HTTP server that runs alongside the gRPC server in the same process."""
 
     def __init__(self, routes: Iterable[BaseRoute]) -> None:
-        self.app: Final = Starlette(routes=list(routes), exception_handlers={ClientDisconnect: _cut_short})
+        self.app: Final = Starlette(
+            routes=list(routes), exception_handlers={ClientDisconnect: _handle_disconnect}
+        )
         self._server: WebServer | None = None
         self._task: asyncio.Task[None] | None = None
 
@@ -76,6 +78,6 @@ class HttpServer:
             self._server = self._task = None
 
 
-async def _cut_short(_request: Request, _error: Exception) -> Response:
+async def _handle_disconnect(_request: Request, _error: Exception) -> Response:
     """Handle a client that disconnects in the middle of a request, without logging a traceback."""
     return Response(status_code=400)

@@ -15,19 +15,21 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from gateway.cluster.storage.applications.issuer import TokenIssuer, WrongSecret
+from gateway.cluster.storage.applications.issuer import InvalidCredentialsError, TokenIssuer
 from gateway.core.errors import GatewayError
 
 TOKEN_PATH: Final = "/oauth2/token"  # noqa: S105 - a URL path, not a secret
 KEYS_PATH: Final = "/.well-known/jwks.json"
 BODY_BYTES_MAX: Final = 16 << 10
 _FORM: Final = "application/x-www-form-urlencoded"
-_NOT_KEPT: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}  # RFC 6749 §5.1
+_NO_CACHE_HEADERS: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}  # RFC 6749 §5.1
 
-_UNSAID: Final = str.maketrans('"\\', "'/")  # RFC 6749 §5.2 forbids these characters in a description
+_DESCRIPTION_ESCAPES: Final = str.maketrans(
+    '"\\', "'/"
+)  # RFC 6749 §5.2 forbids these characters in a description
 
 
-class _Refusal(Exception):
+class _OAuthError(Exception):
     """An OAuth 2.0 error response (RFC 6749 §5.2)."""
 
     def __init__(self, error: str, description: str, status: int = 400) -> None:
@@ -54,14 +56,14 @@ class TokenEndpoint:
             id_, secret = await _credentials_of(request)
             peer = request.client.host if request.client is not None else ""
             issued = await self._issuer.issue(id_, secret, peer)
-        except _Refusal as rejection:
-            return _refused(rejection, request)
-        except WrongSecret as error:
-            return _refused(_Refusal("invalid_client", str(error), 401), request)
+        except _OAuthError as rejection:
+            return _error_response(rejection, request)
+        except InvalidCredentialsError as error:
+            return _error_response(_OAuthError("invalid_client", str(error), 401), request)
         except GatewayError as error:
-            return _refused(_Refusal("temporarily_unavailable", str(error), 503), request)
+            return _error_response(_OAuthError("temporarily_unavailable", str(error), 503), request)
         body = {"access_token": issued.token, "token_type": "Bearer", "expires_in": issued.expires_in_s}
-        return _json(body, 200, _NOT_KEPT)
+        return _json(body, 200, _NO_CACHE_HEADERS)
 
     async def _keys(self, _request: Request) -> Response:
         headers = {"Cache-Control": "public, max-age=60"}
@@ -70,15 +72,15 @@ class TokenEndpoint:
 
 async def _credentials_of(request: Request) -> tuple[str, str]:
     """Return the client ID and secret from the Authorization header or the form (RFC 6749 §2.3.1)."""
-    fields = await _form_of(request)
+    fields = await _parse_form(request)
     grant = fields.get("grant_type", "")
     if not grant:
-        raise _Refusal("invalid_request", "grant_type: found nothing, expected client_credentials")
+        raise _OAuthError("invalid_request", "grant_type: found nothing, expected client_credentials")
     if grant != "client_credentials":
         description = f"grant_type: found {grant!r:.50}, expected client_credentials"
-        raise _Refusal("unsupported_grant_type", description)
+        raise _OAuthError("unsupported_grant_type", description)
     if "scope" in fields:
-        raise _Refusal(
+        raise _OAuthError(
             "invalid_scope",
             "scope: not supported; an application's permissions come from its record, so omit this parameter",
         )
@@ -86,46 +88,46 @@ async def _credentials_of(request: Request) -> tuple[str, str]:
     if not scheme:
         return fields.get("client_id", ""), fields.get("client_secret", "")
     if "client_secret" in fields:
-        raise _Refusal(
+        raise _OAuthError(
             "invalid_request",
             "found a secret in both the header and the form, expected it in only one of them",
         )
     if scheme.lower() != "basic":
-        raise _Refusal("invalid_client", f"found the scheme {scheme!r:.50}, expected Basic", 401)
+        raise _OAuthError("invalid_client", f"found the scheme {scheme!r:.50}, expected Basic", 401)
     try:
         id_, _, secret = base64.b64decode(basic, validate=True).decode().partition(":")
     except (binascii.Error, ValueError):
-        raise _Refusal("invalid_request", "malformed Authorization header") from None
+        raise _OAuthError("invalid_request", "malformed Authorization header") from None
     return unquote_plus(id_), unquote_plus(secret)
 
 
-async def _form_of(request: Request) -> dict[str, str]:
+async def _parse_form(request: Request) -> dict[str, str]:
     """Parse the form in the request body. Fields without a value are treated as omitted (RFC 6749 §3.2)."""
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if kind != _FORM:
-        raise _Refusal("invalid_request", f"Content-Type: found {kind!r:.50}, expected {_FORM}")
+        raise _OAuthError("invalid_request", f"Content-Type: found {kind!r:.50}, expected {_FORM}")
     body = b""
     async for part in request.stream():
         body += part
         if len(body) > BODY_BYTES_MAX:
-            raise _Refusal("invalid_request", f"found over {BODY_BYTES_MAX} bytes, expected fewer", 413)
+            raise _OAuthError("invalid_request", f"found over {BODY_BYTES_MAX} bytes, expected fewer", 413)
     try:
         fields = parse_qs(body.decode(), errors="strict", max_num_fields=20)
     except ValueError:
-        raise _Refusal("invalid_request", "malformed form data") from None
+        raise _OAuthError("invalid_request", "malformed form data") from None
     for name, texts in fields.items():
         if len(texts) > 1:
-            raise _Refusal("invalid_request", f"{name:.50}: found {len(texts)} times, expected once")
+            raise _OAuthError("invalid_request", f"{name:.50}: found {len(texts)} times, expected once")
     return {name: texts[0] for name, texts in fields.items()}
 
 
-def _refused(rejection: _Refusal, request: Request) -> Response:
-    headers = dict(_NOT_KEPT)
+def _error_response(rejection: _OAuthError, request: Request) -> Response:
+    headers = dict(_NO_CACHE_HEADERS)
     if rejection.status == 401 and "authorization" in request.headers:
         headers["WWW-Authenticate"] = 'Basic realm="applications"'
     if rejection.status == 503:
         headers["Retry-After"] = "5"
-    description = str(rejection).encode("ascii", "replace").decode().translate(_UNSAID)
+    description = str(rejection).encode("ascii", "replace").decode().translate(_DESCRIPTION_ESCAPES)
     return _json({"error": rejection.error, "error_description": description}, rejection.status, headers)
 
 

@@ -13,12 +13,14 @@ from typing import Final
 
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.core.errors import StorageError, StorageFull
-from gateway.disk.filesystem import NO_ROOM, FileSystem
-from gateway.disk.room import check_room
+from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
+from gateway.disk.free_space import check_free_space
 
 DIGEST_BYTES: Final = 32
 FOLDERS: Final = 256  # one per value of the digest's first byte
-_NEW: Final = ".new"  # suffix of a randomly named temporary file, used until the chunk is durable
+_TEMPORARY_SUFFIX: Final = (
+    ".new"  # suffix of a randomly named temporary file, used until the chunk is durable
+)
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 
 
@@ -27,7 +29,7 @@ def digest_of(data: bytes) -> bytes:
     return hashlib.sha256(data).digest()
 
 
-class DamagedChunk(StorageError):
+class DamagedChunkError(StorageError):
     """A stored chunk cannot be read, or its content differs from what was written."""
 
 
@@ -41,16 +43,16 @@ class ChunkFiles:
         self.directory: Final = directory
         self._filesystem: Final = filesystem
 
-    def begin(self) -> None:
+    def prepare(self) -> None:
         """Remove temporary files left by an earlier run, and sync the directories so that its chunks are
         durable.
         """
         for folder in range(FOLDERS):
             directory = self._folder(folder)
-            with self._told():
+            with self._translate_errors():
                 names = self._names(directory)
                 for name in names:
-                    if name.endswith(_NEW):
+                    if name.endswith(_TEMPORARY_SUFFIX):
                         self._filesystem.unlink(directory / name)
                 if names:
                     self._filesystem.sync_directory(directory)
@@ -59,13 +61,13 @@ class ChunkFiles:
         """Store a chunk durably. An existing copy that is damaged is rewritten."""
         path = self._path(digest)
         directory = path.parent
-        if self._is_good(digest, data):
+        if self._is_intact(digest, data):
             self.touch(digest)
             return
-        with self._told():
+        with self._translate_errors():
             self._filesystem.make_directory(directory)
-            check_room(self._filesystem, directory, len(data))
-            new = directory / f"{secrets.token_hex(8)}{_NEW}"
+            check_free_space(self._filesystem, directory, len(data))
+            new = directory / f"{secrets.token_hex(8)}{_TEMPORARY_SUFFIX}"
             file = self._filesystem.create(new)
             try:
                 file.append(data)
@@ -79,14 +81,14 @@ class ChunkFiles:
             self._filesystem.rename(new, path)
             self._filesystem.sync_directory(directory)
 
-    def _is_good(self, digest: bytes, data: bytes) -> bool:
+    def _is_intact(self, digest: bytes, data: bytes) -> bool:
         try:
             return self.read(digest, checked=False) == data
-        except DamagedChunk:
+        except DamagedChunkError:
             return False
 
     def read(self, digest: bytes, *, checked: bool = True) -> bytes | None:
-        """Return a chunk, or None if it is not stored here. Raises `DamagedChunk` if it is corrupt.
+        """Return a chunk, or None if it is not stored here. Raises `DamagedChunkError` if it is corrupt.
 
         If `checked` is false, the digest is not verified. This is for callers that verify the data in another
         way.
@@ -101,14 +103,14 @@ class ChunkFiles:
         except FileNotFoundError:
             return None
         except OSError as error:  # for example an unreadable sector
-            raise DamagedChunk(f"{path}: {error.strerror or error}") from error
+            raise DamagedChunkError(f"{path}: {error.strerror or error}") from error
         if checked and digest_of(data) != digest:
-            raise DamagedChunk(f"{path}: content does not match its checksum")
+            raise DamagedChunkError(f"{path}: content does not match its checksum")
         return data
 
     def digests(self, folders: range) -> set[bytes]:
         """Return the digests of the stored chunks whose first byte is in `folders`."""
-        with self._told():
+        with self._translate_errors():
             names = [name for folder in folders for name in self._names(self._folder(folder))]
         return {bytes.fromhex(name) for name in names if _NAME.fullmatch(name)}
 
@@ -135,7 +137,7 @@ class ChunkFiles:
 
     def remove(self, digest: bytes) -> None:
         """Delete an unused chunk. Reads that are in progress are not affected."""
-        with self._told(), contextlib.suppress(FileNotFoundError):
+        with self._translate_errors(), contextlib.suppress(FileNotFoundError):
             self._filesystem.unlink(self._path(digest))
 
     def _folder(self, folder: int) -> Path:
@@ -151,10 +153,10 @@ class ChunkFiles:
             return []
 
     @contextlib.contextmanager
-    def _told(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         """Convert an `OSError` to a `StorageError` or `StorageFull` that names the directory."""
         try:
             yield
         except OSError as error:
-            kind = StorageFull if error.errno in NO_ROOM else StorageError
+            kind = StorageFull if error.errno in DISK_FULL_ERRNOS else StorageError
             raise kind(f"{self.directory}: {error.strerror or error}") from error

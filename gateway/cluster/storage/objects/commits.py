@@ -8,11 +8,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.storage.calls import Application, ProvisionalRefusal
+from gateway.cluster.storage.calls import Application, ProvisionalRejectionError
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.engine import Engine, NoAnswer, SessionEnded, WriteIdentity
+from gateway.cluster.storage.engine import Engine, NoAnswer, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.entries import CHUNK_BYTES, DETAILS, Details, Manifest, object_line
-from gateway.cluster.storage.entry_messages import content_type_of, key_of, labels_of
+from gateway.cluster.storage.entry_messages import content_type_of, encode_key, parse_labels
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated.error_pb2 import REASON_CHANGED, REASON_NOT_FOUND
 from gateway.cluster.storage.generated.object_service_pb2 import ChunkReceipt, CommitRequest
@@ -69,7 +69,7 @@ class Commits:
 
         Raises `Failure` and the exceptions of `Engine.change`.
         """
-        key = key_of(request.key, "key")
+        key = encode_key(request.key, "key")
         details = self._details(request, application)
         self._check_sizes(request.chunks)
         await self._copy.catch_up()
@@ -82,7 +82,7 @@ class Commits:
                 return await self._write(key, request, details, identity, only_as_retry=True)
             try:
                 check_quota()
-            except ProvisionalRefusal as provisional:
+            except ProvisionalRejectionError as provisional:
                 await provisional.recheck()
             await self._check_content(request, application)
             return await self._write(key, request, details, identity)
@@ -114,13 +114,13 @@ class Commits:
             outcome = await self.engine.change(
                 Transaction((Check(key, revision=_NO_REVISION),), (put,)), identity
             )
-        except (NoAnswer, SessionEnded):
+        except (NoAnswer, SessionEndedError):
             raise
         except GatewayError:  # rejected, so it is not a retry; the caller reports the original reason
             return None
-        return self._stored(key, outcome.revision) if outcome.is_done else None
+        return self._find_version(key, outcome.revision) if outcome.is_done else None
 
-    def _stored(self, key: bytes, revision: int) -> tuple[Item, Details] | None:
+    def _find_version(self, key: bytes, revision: int) -> tuple[Item, Details] | None:
         return next(
             (version for version in self._retention.history(key) if version[0].changed == revision), None
         )
@@ -148,7 +148,7 @@ class Commits:
         size = sum(chunk.size for chunk in request.chunks)
         return Details(
             content_type=content_type_of(request.content_type, "content_type"),
-            labels=labels_of(request.labels, "labels"),
+            labels=parse_labels(request.labels, "labels"),
             written_ms=now_ms,
             application=application.name,
             manifest=Manifest(size, request.sha256, b"".join(chunk.sha256 for chunk in request.chunks)),
@@ -187,7 +187,7 @@ class Commits:
                 )
 
     async def _may_read(self, digest: bytes, application: Application) -> bool:
-        keys = await self._indexer.ask(lambda index: index.keys_with(digest))
+        keys = await self._indexer.call(lambda index: index.keys_using_chunk(digest))
         return any(application.may_read(key) for key in keys)
 
     async def _check_content(self, request: CommitRequest, application: Application) -> None:
@@ -199,7 +199,7 @@ class Commits:
         hashed_count, object_hash = self._hashes.find(application.name, digests, size)
         # checked before the chunks are claimed
         if hashed_count == len(request.chunks) and object_hash.digest() != request.sha256:
-            raise _wrong_hash(request, object_hash.digest())
+            raise _hash_mismatch_error(request, object_hash.digest())
         missing = await self._replicas.claim([chunk.sha256 for chunk in request.chunks])
         for number, chunk in enumerate(request.chunks):
             if chunk.sha256 in missing:
@@ -209,7 +209,7 @@ class Commits:
         if actual != request.sha256:  # a damaged chunk or a wrong request: read again, verifying each chunk
             actual = await self._digest(request.chunks, hashlib.sha256(), 0, is_checked=True)
         if actual != request.sha256:
-            raise _wrong_hash(request, actual)
+            raise _hash_mismatch_error(request, actual)
 
     async def _digest(
         self,
@@ -265,19 +265,21 @@ class Commits:
         outcome = await self.engine.change(Transaction(tuple(checks), (*operations, *puts)), identity)
         if not outcome.is_done:
             await self._copy.catch_up()
-            raise _changed(request, self._copy.get(key))
-        await self._copy.reach(outcome.revision)  # so that a subsequent delete sees the object's lock
+            raise _changed_error(request, self._copy.get(key))
+        await self._copy.wait_for_revision(
+            outcome.revision
+        )  # so that a subsequent delete sees the object's lock
         created = outcome.revision if before is None else before.created
-        return self._stored(key, outcome.revision) or (Item(line, created, outcome.revision), details)
+        return self._find_version(key, outcome.revision) or (Item(line, created, outcome.revision), details)
 
 
-def _wrong_hash(request: CommitRequest, actual: bytes) -> Failure:
+def _hash_mismatch_error(request: CommitRequest, actual: bytes) -> Failure:
     return invalid(
         "sha256", request.sha256.hex(), f"{actual.hex()}, the SHA-256 of these chunks in this order"
     )
 
 
-def _changed(request: CommitRequest, item: Item | None) -> Failure:
+def _changed_error(request: CommitRequest, item: Item | None) -> Failure:
     current = "no such key" if item is None else f"revision {item.changed}"
     if request.HasField("if_revision"):
         expected = f"revision {request.if_revision}" if request.if_revision else "no such key"

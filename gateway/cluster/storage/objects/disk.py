@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.aio.threads import Worker
-from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunk
+from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
 from gateway.core.errors import StorageFull
 
@@ -36,9 +36,9 @@ class ChunkDisk:
         self._discardable: Final[dict[bytes, int]] = {}
         self._discarding: Final = threading.Lock()
 
-    async def begin(self) -> None:
+    async def prepare(self) -> None:
         """Prepare the chunk storage after a start. Raises `StorageError`."""
-        await self.writer.run(self.files.begin)
+        await self.writer.run(self.files.prepare)
 
     async def keep(self, digest: bytes, data: bytes) -> None:
         """Store a chunk durably. Raises `StorageError`."""
@@ -85,7 +85,7 @@ class ChunkDisk:
         """Return a chunk, or None if it is missing or damaged. A damaged chunk is recorded in `damaged`."""
         try:
             return await self.reader.run(lambda: self.files.read(self._pin(digest)))
-        except DamagedChunk:
+        except DamagedChunkError:
             if digest not in self.damaged:
                 self.damaged.add(digest)
                 self.damaged_count += 1

@@ -29,7 +29,7 @@ class ChunkExchange:
         """Create the service. `key` is the secret shared by the site's members."""
         self._disk: Final = disk
         self._key: Final = key
-        self._last_refusal = ""
+        self._last_error = ""
 
     def handler(self) -> Any:
         """Return the handler to pass to `add_generic_rpc_handlers`."""
@@ -53,8 +53,8 @@ class ChunkExchange:
         try:
             return await method(request, context)
         except GatewayError as error:
-            if str(error) != self._last_refusal:
-                self._last_refusal = str(error)
+            if str(error) != self._last_error:
+                self._last_error = str(error)
                 _log.warning("chunk request from another member failed", extra={"reason": str(error)})
             is_full = isinstance(error, StorageFull)
             code = grpc.StatusCode.RESOURCE_EXHAUSTED if is_full else grpc.StatusCode.UNAVAILABLE
@@ -62,30 +62,30 @@ class ChunkExchange:
             raise  # not reached: `abort` raises
 
     async def _keep(self, request: bytes, context: Any) -> bytes:
-        digest = await self._judged("Keep", request, context)
+        digest = await self._authenticate("Keep", request, context)
         await self._disk.keep(digest, request)
         return b""
 
     async def _discard(self, request: bytes, context: Any) -> bytes:
-        await self._judged("Discard", request, context)
+        await self._authenticate("Discard", request, context)
         if len(request) != DIGEST_BYTES:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "expected the digest of one chunk")
         await self._disk.discard(request)
         return b""
 
     async def _read(self, request: bytes, context: Any) -> bytes:
-        await self._judged("Read", request, context)
+        await self._authenticate("Read", request, context)
         return await self._disk.read(request) or b""
 
     async def _has(self, request: bytes, context: Any) -> bytes:
-        await self._judged("Has", request, context)
-        return await _answer(request, self._disk.has)
+        await self._authenticate("Has", request, context)
+        return await _presence_response(request, self._disk.has)
 
     async def _claim(self, request: bytes, context: Any) -> bytes:
-        await self._judged("Claim", request, context)
-        return await _answer(request, self._disk.claim)
+        await self._authenticate("Claim", request, context)
+        return await _presence_response(request, self._disk.claim)
 
-    async def _judged(self, method: str, request: bytes, context: Any) -> bytes:
+    async def _authenticate(self, method: str, request: bytes, context: Any) -> bytes:
         """Authenticate a request and return its digest."""
         digest = await self._disk.reader.run(lambda: digest_of(request))
         signature = next((value for name, value in context.invocation_metadata() if name == PROOF), b"")
@@ -96,7 +96,9 @@ class ChunkExchange:
         return digest
 
 
-async def _answer(request: bytes, lookup: Callable[[Sequence[bytes]], Awaitable[set[bytes]]]) -> bytes:
+async def _presence_response(
+    request: bytes, lookup: Callable[[Sequence[bytes]], Awaitable[set[bytes]]]
+) -> bytes:
     """Return one byte per digest in the request: 1 if the chunk is present, otherwise 0."""
     digests = [request[at : at + DIGEST_BYTES] for at in range(0, len(request), DIGEST_BYTES)]
     present = await lookup(digests)

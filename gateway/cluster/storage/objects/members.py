@@ -15,7 +15,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.shared_keys import SharedKey
-from gateway.core.backoff import PlainBackoff
+from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageFull
 
@@ -23,9 +23,9 @@ _log = logging.getLogger("gateway.storage")
 
 SERVICE: Final = "edgegateway.members.v1.Chunks"  # internal to a site's members, so it is not in the schema
 PROOF: Final = "edge-gateway-member-bin"
-ANSWER_S: Final = 10.0  # timeout of one chunk request
-AWAY_S: Final = 5.0  # initial delay before retrying an unresponsive member; doubles each time
-AWAY_S_MAX: Final = 60.0  # maximum retry delay
+REQUEST_TIMEOUT_S: Final = 10.0  # timeout of one chunk request
+RETRY_DELAY_S: Final = 5.0  # initial delay before retrying an unresponsive member; doubles each time
+RETRY_DELAY_S_MAX: Final = 60.0  # maximum retry delay
 _OPTIONS: Final = (
     ("grpc.max_reconnect_backoff_ms", 5_000),
     ("grpc.keepalive_time_ms", 20_000),  # a machine that loses power does not close its connections
@@ -42,7 +42,7 @@ class MemberRecord(msgspec.Struct, frozen=True):
     name: str = ""  # the name that the certificate was issued for
 
 
-class MemberAway(GatewayError):
+class MemberUnavailableError(GatewayError):
     """Another member did not respond or rejected the request."""
 
 
@@ -56,7 +56,7 @@ class ChunkHolder:
         self._key: Final = key
         self._clock: Final = clock
         self._away_until_ns = 0
-        self._backoff: Final = PlainBackoff(first_s=AWAY_S, limit_s=AWAY_S_MAX)
+        self._backoff: Final = BasicBackoff(first_s=RETRY_DELAY_S, limit_s=RETRY_DELAY_S_MAX)
         self.away_since_ns = 0  # 0 while the member responds
         if record.certificate:
             credentials = grpc.ssl_channel_credentials(record.certificate.encode())
@@ -71,47 +71,50 @@ class ChunkHolder:
         return self._clock.monotonic_ns() < self._away_until_ns
 
     async def keep(self, digest: bytes, data: bytes) -> None:
-        """Store a chunk on the member's disk. Raises `MemberAway` or `StorageFull`."""
-        await self._ask("Keep", digest, data)
+        """Store a chunk on the member's disk. Raises `MemberUnavailableError` or `StorageFull`."""
+        await self._request("Keep", digest, data)
 
     async def discard(self, digest: bytes) -> None:
-        """Undo a `keep`, like `ChunkDisk.discard`. Raises `MemberAway`."""
-        await self._ask("Discard", digest_of(digest), digest)
+        """Undo a `keep`, like `ChunkDisk.discard`. Raises `MemberUnavailableError`."""
+        await self._request("Discard", digest_of(digest), digest)
 
     async def read(self, digest: bytes) -> bytes | None:
-        """Return a chunk, or None if the member has no intact copy. Raises `MemberAway`."""
-        data = await self._ask("Read", digest_of(digest), digest)
+        """Return a chunk, or None if the member has no intact copy. Raises `MemberUnavailableError`."""
+        data = await self._request("Read", digest_of(digest), digest)
         return data if digest_of(data) == digest else None
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
         """Return the digests of those chunks that the member has, and protect them from removal for a day.
 
-        Raises `MemberAway`.
+        Raises `MemberUnavailableError`.
         """
-        return await self._which("Claim", digests)
+        return await self._query_presence("Claim", digests)
 
     async def has(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Return the digests of those chunks that the member has. Raises `MemberAway`."""
-        return await self._which("Has", digests)
+        """Return the digests of those chunks that the member has. Raises `MemberUnavailableError`."""
+        return await self._query_presence("Has", digests)
 
-    async def greet(self) -> None:
-        """Check whether an unreachable member responds again. Raises `MemberAway` if it does not."""
-        await self._ask("Has", digest_of(b""), b"")
+    async def ping(self) -> None:
+        """Check whether an unreachable member responds again.
 
-    async def _which(self, method: str, digests: Sequence[bytes]) -> set[bytes]:
+        Raises `MemberUnavailableError` if it does not.
+        """
+        await self._request("Has", digest_of(b""), b"")
+
+    async def _query_presence(self, method: str, digests: Sequence[bytes]) -> set[bytes]:
         present: set[bytes] = set()
         for at in range(0, len(digests), DIGESTS_MAX):
             batch = digests[at : at + DIGESTS_MAX]
             request = b"".join(batch)
-            flags = await self._ask(method, digest_of(request), request)
+            flags = await self._request(method, digest_of(request), request)
             present.update(digest for digest, is_present in zip(batch, flags, strict=False) if is_present)
         return present
 
-    async def _ask(self, method: str, digest: bytes, request: bytes) -> bytes:
+    async def _request(self, method: str, digest: bytes, request: bytes) -> bytes:
         call = self._channel.unary_unary(f"/{SERVICE}/{method}", None, None)
         metadata = ((PROOF, proof(self._key.value, method, digest)),)
         try:
-            response: bytes = await call(request, metadata=metadata, timeout=ANSWER_S)
+            response: bytes = await call(request, metadata=metadata, timeout=REQUEST_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
                 raise StorageFull(f"member {self.name}: {error.details()}") from None
@@ -125,7 +128,9 @@ class ChunkHolder:
                     extra={"member": self.name, "reason": error.details()},
                 )
             self._away_until_ns = now_ns + int(self._backoff.wait_s() * 1e9)
-            raise MemberAway(f"member {self.name}: {error.details() or error.code().name}") from None
+            raise MemberUnavailableError(
+                f"member {self.name}: {error.details() or error.code().name}"
+            ) from None
         if self.away_since_ns:
             self.away_since_ns = 0
             self._backoff.reset()
@@ -143,7 +148,7 @@ class Members:
     def __init__(self, own: str, copy: StoreCopy, *, key: SharedKey, clock: Clock) -> None:
         """Create the registry. `own` is this member's name."""
         self.own: Final = own
-        self._key_of_own: Final = MEMBERS + own.encode()
+        self._own_key: Final = MEMBERS + own.encode()
         self._copy: Final = copy
         self._key: Final = key
         self._clock: Final = clock
@@ -154,7 +159,7 @@ class Members:
     def others(self) -> list[ChunkHolder]:
         """Return all other members, whether they are reachable or not."""
         records = {
-            key: item for key, item in self._copy.range(MEMBERS, MEMBERS + b"\xff") if key != self._key_of_own
+            key: item for key, item in self._copy.range(MEMBERS, MEMBERS + b"\xff") if key != self._own_key
         }
         for key, (revision, holder) in list(self._holders.items()):
             if key not in records or records[key].changed != revision:
@@ -167,7 +172,7 @@ class Members:
             self._holders[key] = records[key].changed, holder
         return [holder for _, holder in self._holders.values()]
 
-    def ranked(self, digest: bytes) -> list[ChunkHolder]:
+    def rank_for_chunk(self, digest: bytes) -> list[ChunkHolder]:
         """Return the reachable members in an order that depends on the chunk, so that all
         disks fill evenly.
         """

@@ -8,16 +8,16 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
 
-from gateway.cluster.refusals import WriteDenied
+from gateway.cluster.rejections import WriteDeniedError
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.calls import Call
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.entries import CHUNK_BYTES, Details, Manifest
-from gateway.cluster.storage.entry_messages import entry_of, key_of
+from gateway.cluster.storage.entry_messages import build_entry, encode_key
 from gateway.cluster.storage.errors import Failure, invalid
 from gateway.cluster.storage.generated import object_service_pb2 as messages
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_NOT_FOUND, REASON_UNAVAILABLE
-from gateway.cluster.storage.given_up_copies import GivenUpCopies
 from gateway.cluster.storage.new_rules import wait_for_guards
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.cluster.storage.objects.commits import Commits
@@ -35,7 +35,7 @@ from gateway.core.clock import Clock
 # Limit (Storage platform): Uploads and downloads in progress.
 # Beyond: The call is rejected and can be retried.
 STREAMS_MAX: Final = 64  # concurrent uploads and downloads; each uses a few megabytes of memory
-IDLE_S: Final = 120.0  # an upload that is idle this long is ended; its receipts stay valid
+IDLE_TIMEOUT_S: Final = 120.0  # an upload that is idle this long is ended; its receipts stay valid
 _KEY_HEADER: Final = "object-key-bin"  # optional metadata of `PutChunks`: the key that will be committed
 _COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
 
@@ -65,9 +65,9 @@ class ObjectService:
         sessions: Sessions,
         files: FileReader,
         clock: Clock,
-        given_up: GivenUpCopies | None = None,
+        given_up: DroppedCopies | None = None,
     ) -> None:
-        self._given_up: Final = given_up
+        self._evicted: Final = given_up
         self._copy: Final = copy
         self._replicas: Final = replicas
         self._commits: Final = commits
@@ -80,7 +80,9 @@ class ObjectService:
         self._pending: Final = PendingChunks(replicas)
         self._streams = 0
         self.guards: RuleGuards | None = None  # set if the site is connected to other sites
-        self.reading: Callable[[bytes, int], None] | None = None  # called with key and size of each download
+        self.on_download: Callable[[bytes, int], None] | None = (
+            None  # called with key and size of each download
+        )
 
     async def PutChunks(  # noqa: N802
         self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
@@ -91,7 +93,7 @@ class ObjectService:
                 if header == _KEY_HEADER:
                     self.guards.writes.check_site(key if isinstance(key, bytes) else key.encode())
         with self._stream(), self._pending.upload(call.application.name) as upload:
-            running = self._hashes.begin(call.application.name)
+            running = self._hashes.start(call.application.name)
             while (data := await _next_data(requests)) is not None:
                 if not 0 < len(data) <= CHUNK_BYTES:
                     raise invalid("data", f"{len(data)} bytes", f"1 to {CHUNK_BYTES}")
@@ -120,20 +122,20 @@ class ObjectService:
         identity = (
             await self._sessions.identity(request.identity, name) if request.HasField("identity") else None
         )
-        key = key_of(request.key, "key")
-        await self._need(key)
+        key = encode_key(request.key, "key")
+        await self._restore_if_evicted(key)
         if self.guards is not None:
             try:  # first, because the commit keeps the chunks for a day
                 self.guards.writes.check_site(key)
-            except WriteDenied:
+            except WriteDeniedError:
                 await self._pending.discard(name, [chunk.sha256 for chunk in request.chunks])
                 raise
             await wait_for_guards(self.guards, self._copy, [Put(key, b"")])
         item, details = await self._commits.commit(
-            request, call.application, identity, check_quota=partial(call.judge, _COMMIT, request)
+            request, call.application, identity, check_quota=partial(call.authorise, _COMMIT, request)
         )
-        self._pending.committed(name, [chunk.sha256 for chunk in request.chunks])
-        return messages.CommitResponse(entry=entry_of(request.key, item, details))
+        self._pending.mark_committed(name, [chunk.sha256 for chunk in request.chunks])
+        return messages.CommitResponse(entry=build_entry(request.key, item, details))
 
     async def Download(  # noqa: N802
         self, request: messages.DownloadRequest, _call: Call
@@ -146,33 +148,33 @@ class ObjectService:
             address = request.address
             revision = address.revision if address.HasField("revision") else None
             item, details = await self._find(address.key, revision)
-            entry = entry_of(address.key, item, details)
+            entry = build_entry(address.key, item, details)
             size = entry.object.size if entry.HasField("object") else len(item.value)
             if not 0 <= request.offset <= size:
                 raise invalid("offset", request.offset, f"0 to {size}, the size of {address.key}")
             if request.length < 0:
                 raise invalid("length", request.length, "a number of bytes, or unset to read to the end")
             end = min(size, request.offset + request.length) if request.HasField("length") else size
-            if self.reading is not None:
-                self.reading(address.key.encode(), end - request.offset)
+            if self.on_download is not None:
+                self.on_download(address.key.encode(), end - request.offset)
             yield messages.DownloadResponse(entry=entry)
             async for data in self._content(item, details, request.offset, end):
                 yield messages.DownloadResponse(data=data)
 
-    async def _need(self, key: bytes) -> None:
-        if self._given_up is not None:
-            await self._given_up.need(key)
+    async def _restore_if_evicted(self, key: bytes) -> None:
+        if self._evicted is not None:
+            await self._evicted.ensure_range(key)
 
     async def _find(self, name: str, revision: int | None) -> tuple[Item, Details | None]:
         """Return the item and details of a key at a revision, or the latest if `revision` is None.
 
         Versions are immutable, so a specific revision can be served from the local copy without a quorum.
         """
-        key, copy = key_of(name, "address.key"), self._copy
+        key, copy = encode_key(name, "address.key"), self._copy
         for must_catch_up in (False, True) if revision is not None else (True,):
             if must_catch_up:
                 await copy.catch_up()
-            await self._need(key)
+            await self._restore_if_evicted(key)
             item = copy.get(key)
             if item is not None and revision in {None, item.changed}:
                 return item, copy.details(key, item)
@@ -220,24 +222,27 @@ class ObjectService:
         self, request: messages.ListVersionsRequest, _call: Call
     ) -> messages.ListVersionsResponse:
         """Return the current entry of a key, followed by its older versions."""
-        name, key = request.key, key_of(request.key, "key")
+        name, key = request.key, encode_key(request.key, "key")
         await self._copy.catch_up()
-        await self._need(key)
+        await self._restore_if_evicted(key)
         item = self._copy.get(key)
         if item is None:
             raise Failure(REASON_NOT_FOUND, f"key {name} not found", field="key", found=name)
-        entries = [entry_of(name, item, self._copy.details(key, item))]
-        entries += [entry_of(name, older, details) for older, details in self._retention.versions(key)]
+        entries = [build_entry(name, item, self._copy.details(key, item))]
+        entries += [build_entry(name, older, details) for older, details in self._retention.versions(key)]
         return messages.ListVersionsResponse(entries=entries)
 
 
 async def _next_data(requests: AsyncIterator[messages.PutChunksRequest]) -> bytes | None:
     """Return the data of the next chunk, or None at the end of the stream."""
     try:
-        async with asyncio.timeout(IDLE_S):
+        async with asyncio.timeout(IDLE_TIMEOUT_S):
             return (await anext(requests)).data
     except StopAsyncIteration:
         return None
     except TimeoutError:
-        text = f"no chunk received for {IDLE_S:g} s: resume within a day, using the receipts that you have"
+        text = (
+            f"no chunk received for {IDLE_TIMEOUT_S:g} s: resume within a day, using the receipts that "
+            "you have"
+        )
         raise Failure(REASON_UNAVAILABLE, text) from None

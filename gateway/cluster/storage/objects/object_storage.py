@@ -12,11 +12,11 @@ import msgspec
 
 from gateway.api.management.wire import ObjectState, S3Settings
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import MEMBERS
-from gateway.cluster.storage.given_up_copies import GivenUpCopies
 from gateway.cluster.storage.indexer import Indexer
-from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunk
+from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunkError
 from gateway.cluster.storage.objects.commits import Commits
 from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.exchange import ChunkExchange
@@ -36,8 +36,8 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import FileSystem, RealFileSystem
 
-AGAIN_S: Final = 1.0  # delay before retrying the store
-MOVE_AGAIN_S: Final = 10.0  # delay before retrying the S3 store
+RETRY_DELAY_S: Final = 1.0  # delay before retrying the store
+MOVE_RETRY_DELAY_S: Final = 10.0  # delay before retrying the S3 store
 
 _log = logging.getLogger("gateway.storage")
 
@@ -69,7 +69,7 @@ class ObjectStorage:
         settings: ObjectSettings,
         files: FileReader,
         clock: Clock,
-        given_up: GivenUpCopies | None = None,
+        given_up: DroppedCopies | None = None,
         filesystem: FileSystem | None = None,
     ) -> None:
         """Create the storage.
@@ -124,14 +124,14 @@ class ObjectStorage:
         self.upkeep: Final = Upkeep(
             engine, copy, indexer, self.replicas, retention=self.retention, clock=clock
         )
-        self._listens: Final = asyncio.Event()
-        self._has_begun = False
+        self._joined: Final = asyncio.Event()
+        self._has_started = False
         self._record: MemberRecord | None = None
         self.handler: Final[Any] = ChunkExchange(self.disk, self._key).handler()
 
     def write_through(self, engine: Engine) -> None:
         """Commit and expire objects through `engine`, which applies the rules of the sites."""
-        self._commits.engine = self.upkeep.programs = engine
+        self._commits.engine = self.upkeep.expiry_engine = engine
 
     def join(self, record: MemberRecord | None) -> None:
         """Announce that the server is listening or has a new certificate.
@@ -139,52 +139,52 @@ class ObjectStorage:
         `record` tells the other members how to reach it, and is None if they cannot.
         """
         self._record = record if self._shared is None else None
-        self._listens.set()
+        self._joined.set()
 
     async def run(self) -> None:
         """Register this member and run the background maintenance until cancelled."""
-        if not self._has_begun:
-            await self.disk.begin()
-            self._has_begun = True
-        await self._enter()
+        if not self._has_started:
+            await self.disk.prepare()
+            self._has_started = True
+        await self._register_on_join()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.upkeep.run())
-            tasks.create_task(self._stay())
+            tasks.create_task(self._keep_registered())
             if self._shared is not None:
-                tasks.create_task(self._move(self._shared))
+                tasks.create_task(self._move_to_s3(self._shared))
 
-    async def _enter(self) -> None:
+    async def _register_on_join(self) -> None:
         """Wait for the next `join`, then publish this member's record in the store."""
-        await self._listens.wait()
-        self._listens.clear()
+        await self._joined.wait()
+        self._joined.clear()
         while True:
             try:
                 await self._key.load(self._engine)
                 await self._register()
                 return
             except GatewayError:  # the store copy already reports why the store is unavailable
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _stay(self) -> None:
+    async def _keep_registered(self) -> None:
         while True:
-            await self._enter()
+            await self._register_on_join()
 
-    async def _move(self, shared: S3Chunks) -> None:
+    async def _move_to_s3(self, shared: S3Chunks) -> None:
         """Move the chunks that this member stored locally before the site had an S3 store."""
         is_done = False
         while not is_done:
             is_done = True
             for folder in range(FOLDERS):
                 folders = range(folder, folder + 1)
-                for digest in await self.disk.reader.run(partial(shared.before.digests, folders)):
+                for digest in await self.disk.reader.run(partial(shared.local_files.digests, folders)):
                     try:
                         await self.disk.writer.run(partial(shared.move, digest))
-                    except DamagedChunk as error:  # another member may have moved an intact copy
+                    except DamagedChunkError as error:  # another member may have moved an intact copy
                         _log.warning("damaged chunk not moved to S3", extra={"reason": str(error)})
                     except StorageError as error:
                         _log.warning("cannot move chunks to S3, will retry", extra={"reason": str(error)})
                         is_done = False
-                        await asyncio.sleep(MOVE_AGAIN_S)
+                        await asyncio.sleep(MOVE_RETRY_DELAY_S)
 
     async def _register(self) -> None:
         registered, record = self._copy.get(self._member), self._record
@@ -197,23 +197,23 @@ class ObjectStorage:
             await self._engine.change(Put(self._member, value))
 
     @property
-    def trouble(self) -> str:
+    def last_error(self) -> str:
         """The index error that prevents label lookups and the removal of unused chunks; empty if there is
         none.
         """
-        return self._indexer.trouble or self._indexer.warning
+        return self._indexer.error or self._indexer.warning
 
     def status(self) -> ObjectState:
         """Return the current status without any I/O."""
         return ObjectState(
             chunks=self.upkeep.chunks,
             damaged=self.disk.damaged_count,
-            mended=self.replicas.mended_count,
+            mended=self.replicas.repaired_count,
             lost=self.upkeep.lost,
             is_full=self.disk.is_full,
             members_away=tuple(member.name for member in self.members.others() if member.away_since_ns),
             index_revision=self._indexer.revision,
-            index_failure=self._indexer.trouble,
+            index_failure=self._indexer.error,
             index_warning=self._indexer.warning,
         )
 

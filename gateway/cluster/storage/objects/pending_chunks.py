@@ -81,7 +81,7 @@ class PendingChunks:
                 (old for old, pending in account.chunks.items() if not pending.upload.is_open), None
             )
             if abandoned is None:
-                raise await self._refuse(upload, account, account.size + chunk.size, quota_bytes)
+                raise await self._reject(upload, account, account.size + chunk.size, quota_bytes)
             await self._replicas.discard(abandoned, account.pop(abandoned))
         account.pop(digest)  # another stream may have sent it in the meantime
         if len(account.chunks) >= DISCARDABLE_MAX:
@@ -91,7 +91,7 @@ class PendingChunks:
         if is_retry:  # otherwise the earlier attempt would keep the chunk on disk
             await self._replicas.discard(digest, earlier_holders)
 
-    async def _refuse(self, upload: Upload, account: _Account, size: int, quota_bytes: int) -> Failure:
+    async def _reject(self, upload: Upload, account: _Account, size: int, quota_bytes: int) -> Failure:
         upload.is_open = False
         for digest in [digest for digest, pending in account.chunks.items() if pending.upload is upload]:
             await self._replicas.discard(digest, account.pop(digest))
@@ -107,7 +107,7 @@ class PendingChunks:
             for digest in digests:
                 await self._replicas.discard(digest, account.pop(digest))
 
-    def committed(self, application: str, digests: Iterable[bytes]) -> None:
+    def mark_committed(self, application: str, digests: Iterable[bytes]) -> None:
         """Stop tracking chunks that now belong to an object."""
         if (account := self._accounts.get(application)) is not None:
             for digest in digests:

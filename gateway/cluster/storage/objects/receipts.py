@@ -10,7 +10,7 @@ from typing import Final
 from gateway.cluster.storage.generated.object_service_pb2 import ChunkReceipt
 from gateway.cluster.storage.shared_keys import SharedKey
 
-KEPT_S: Final = 86_400  # how long an uploaded chunk is kept while it waits for its commit
+RECEIPT_LIFETIME_S: Final = 86_400  # how long an uploaded chunk is kept while it waits for its commit
 _SIGNATURE_BYTES: Final = 16
 
 
@@ -23,7 +23,7 @@ class ReceiptSigner:
     def sign(self, application: str, digest: bytes, size: int, *, now_s: int) -> ChunkReceipt:
         """Return a signed receipt for a chunk that has been stored."""
         receipt = ChunkReceipt(sha256=digest, size=size)
-        receipt.kept_until.seconds = now_s + KEPT_S
+        receipt.kept_until.seconds = now_s + RECEIPT_LIFETIME_S
         receipt.signature = self._signature(application, receipt)
         return receipt
 

@@ -32,16 +32,16 @@ class Replicas:
         self.members: Final = members
         self.copies: Final = copies
         self.copies_min: Final = min(copies_min, copies)
-        self.mended_count = 0
+        self.repaired_count = 0
 
     async def keep(self, digest: bytes, data: bytes) -> list[Holder]:
         """Sync the chunk to `copies` disks, and return them. Raises `Failure`."""
-        return await self._spread(digest, data, [self.disk, *self.members.ranked(digest)], held=0)
+        return await self._replicate(digest, data, [self.disk, *self.members.rank_for_chunk(digest)], held=0)
 
     async def discard(self, digest: bytes, holders: Sequence[Holder]) -> None:
         """Undo a `keep` that returned `holders`. The sweep removes a copy that cannot be discarded now."""
         for holder in holders:
-            if isinstance(holder, ChunkDisk) or holder in self.members.ranked(digest):
+            if isinstance(holder, ChunkDisk) or holder in self.members.rank_for_chunk(digest):
                 try:
                     await holder.discard(digest)
                 except GatewayError as error:
@@ -50,7 +50,7 @@ class Replicas:
                         extra={"reason": str(error)},
                     )
 
-    async def _spread(
+    async def _replicate(
         self, digest: bytes, data: bytes, targets: Sequence[Holder], *, held: int
     ) -> list[Holder]:
         """Copy a chunk to `targets` until there are enough copies, and return the new holders.
@@ -75,12 +75,12 @@ class Replicas:
                     holders.append(target)
         if held < self.copies_min:
             is_full = any(isinstance(error, StorageFull) for error in errors)
-            reasons = "; ".join(map(str, errors)) or self._why_alone()
+            reasons = "; ".join(map(str, errors)) or self._no_peers_reason()
             text = f"the chunk is stored on only {held} of the required {self.copies_min} members: {reasons}"
             raise Failure(REASON_FULL if is_full else REASON_UNAVAILABLE, text)
         return holders
 
-    def _why_alone(self) -> str:
+    def _no_peers_reason(self) -> str:
         if self.members.others():
             return "no other member is reachable"
         return (
@@ -100,7 +100,7 @@ class Replicas:
                 # cleared first, so that concurrent readers do not repair it again
                 self.disk.damaged.discard(digest)
                 await self.disk.keep(digest, data)
-                self.mended_count += 1
+                self.repaired_count += 1
         return data
 
     async def hash_into(self, object_hash: hashlib._Hash, digest: bytes, *, is_checked: bool) -> int:
@@ -124,14 +124,14 @@ class Replicas:
         await self.disk.reader.run(lambda: object_hash.update(data))
         return len(data)
 
-    async def bring(self, digest: bytes) -> None:
+    async def copy_to_local(self, digest: bytes) -> None:
         """Copy a chunk from another member to the local disk. Raises `StorageError`."""
         data = await self._fetch(digest)
         if data is not None:
             await self.disk.keep(digest, data)
 
     async def _fetch(self, digest: bytes) -> bytes | None:
-        for holder in self.members.ranked(digest):
+        for holder in self.members.rank_for_chunk(digest):
             try:
                 data = await holder.read(digest)
             except GatewayError:  # the holder has marked itself as unreachable
@@ -147,26 +147,26 @@ class Replicas:
 
         Raises `Failure` if too few members are reachable.
         """
-        holders = await self._claimed(digests)
+        holders = await self._claim_on_members(digests)
         missing: set[bytes] = set()
         for digest in dict.fromkeys(digests):
             current_holders = [holder for holder, present in holders.items() if digest in present]
-            targets = self._places_without(current_holders, digest)
+            targets = self._targets_without(current_holders, digest)
             if len(current_holders) >= (self.copies if targets else self.copies_min):
                 continue
             data = await self.read(digest)
             if data is None:
                 missing.add(digest)
                 continue
-            await self._spread(digest, data, targets, held=len(current_holders))
+            await self._replicate(digest, data, targets, held=len(current_holders))
         return missing
 
-    def _places_without(self, current_holders: Sequence[Holder], digest: bytes) -> list[Holder]:
+    def _targets_without(self, current_holders: Sequence[Holder], digest: bytes) -> list[Holder]:
         targets: list[Holder] = [self.disk]
-        targets += self.members.ranked(digest)
+        targets += self.members.rank_for_chunk(digest)
         return [target for target in targets if target not in current_holders]
 
-    async def _claimed(self, digests: Sequence[bytes]) -> dict[Holder, set[bytes]]:
+    async def _claim_on_members(self, digests: Sequence[bytes]) -> dict[Holder, set[bytes]]:
         """Claim the chunks on every reachable member, and return the digests that each member has."""
         targets: list[Holder] = [
             self.disk,

@@ -76,7 +76,7 @@ class Retention:
             return []
         return [(item, details), *self.versions(key)]
 
-    def displaced(self, key: bytes) -> list[Details]:
+    def versions_to_drop(self, key: bytes) -> list[Details]:
         """Return the versions that are dropped when another object is committed to a key."""
         return [details for _, details in self.history(key)[self._versions_max :]]
 

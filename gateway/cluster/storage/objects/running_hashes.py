@@ -14,14 +14,14 @@ class RunningHash:
     """The incremental hash of the chunks of one upload stream, in order."""
 
     def __init__(self) -> None:
-        self.whole: Final = hashlib.sha256()
+        self.object_hash: Final = hashlib.sha256()
         self.digests = bytearray()
         self.size = 0
 
     def add(self, data: bytes) -> bytes:
         """Add a chunk to the hash and return the chunk's own digest. Blocks for about a millisecond."""
         digest = digest_of(data)
-        self.whole.update(data)
+        self.object_hash.update(data)
         self.digests += digest
         self.size += len(data)
         return digest
@@ -31,14 +31,14 @@ class RunningHashes:
     """The running hashes of the most recent uploads of all applications."""
 
     def __init__(self) -> None:
-        self._found: Final[dict[RunningHash, str]] = {}  # hash -> application, oldest first
+        self._uploads: Final[dict[RunningHash, str]] = {}  # hash -> application, oldest first
 
-    def begin(self, application: str) -> RunningHash:
+    def start(self, application: str) -> RunningHash:
         """Start and return the running hash for a new upload stream."""
-        if len(self._found) >= UPLOADS_MAX:
-            del self._found[next(iter(self._found))]
+        if len(self._uploads) >= UPLOADS_MAX:
+            del self._uploads[next(iter(self._uploads))]
         running = RunningHash()
-        self._found[running] = application
+        self._uploads[running] = application
         return running
 
     def find(self, application: str, digests: bytes, size: int) -> tuple[int, hashlib._Hash]:
@@ -49,7 +49,7 @@ class RunningHashes:
         """
         fitting = [
             running
-            for running, owner in self._found.items()
+            for running, owner in self._uploads.items()
             if owner == application and running.size <= size and digests.startswith(running.digests)
         ]
         if not fitting:
@@ -58,4 +58,4 @@ class RunningHashes:
         is_whole = longest.digests == digests
         if is_whole and longest.size != size:
             return 0, hashlib.sha256()
-        return len(longest.digests) // DIGEST_BYTES, longest.whole.copy()
+        return len(longest.digests) // DIGEST_BYTES, longest.object_hash.copy()

@@ -13,7 +13,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.api.management.wire import S3Settings
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError, StorageFull
@@ -24,7 +24,7 @@ TIMEOUT_S: Final = 10.0
 TRIES: Final = 3
 # Limit (Storage platform): Size of one response from S3.
 # Beyond: The attempt fails; the third failure is reported to the caller.
-ANSWER_BYTES_MAX: Final = 8 << 20
+RESPONSE_BYTES_MAX: Final = 8 << 20
 _BYTES_PER_S_MIN: Final = 1000
 _FULL: Final = re.compile(rb"<Code>(QuotaExceeded|InsufficientStorage|InsufficientCapacity)</Code>")
 _REASON: Final = re.compile(rb"<Code>([^<]*)</Code>(?:.*?<Message>([^<]*)</Message>)?", re.DOTALL)
@@ -42,7 +42,7 @@ class S3Bucket:
         self._settings: Final = settings
         self._clock: Final = clock
         self._host: Final = parts.netloc
-        self._tls: Final = trusting(pem=settings.ca) if parts.scheme == "https" else None
+        self._tls: Final = verifying_context(pem=settings.ca) if parts.scheme == "https" else None
         self._connections: Final[dict[int, BoundedHttp]] = {}  # one per thread
 
     def close(self) -> None:
@@ -53,30 +53,30 @@ class S3Bucket:
 
     def put(self, name: str, data: bytes) -> None:
         """Store an object. It is durable on return, provided that the S3 store honours its guarantees."""
-        self._ask("PUT", name, data=data)
+        self._request("PUT", name, data=data)
 
     def get(self, name: str) -> bytes | None:
         """Return an object's content, or None if it does not exist."""
-        return self._ask("GET", name)
+        return self._request("GET", name)
 
     def copy(self, source: str, name: str) -> bool:
         """Copy an object within the bucket. Return False if `source` does not exist."""
         headers = {"x-amz-copy-source": f"/{self._settings.bucket}/{source}"}
-        body = self._ask("PUT", name, headers=headers)
+        body = self._request("PUT", name, headers=headers)
         # S3 may send status 200 and then report an error in the body
         if body is not None and b"<Error>" in body:
-            raise self._fault(200, body)
+            raise self._error_for(200, body)
         return body is not None
 
     def remove(self, name: str) -> None:
         """Delete an object, if it exists."""
-        self._ask("DELETE", name)
+        self._request("DELETE", name)
 
     def names(self, prefix: str, *, after: str = "") -> Iterator[str]:
         """Yield the object names that start with `prefix` and sort after `after`, in order."""
         while True:
             query = {"list-type": "2", "prefix": prefix} | ({"start-after": after} if after else {})
-            body = self._ask("GET", "", query=query)
+            body = self._request("GET", "", query=query)
             if body is None:
                 raise StorageError(f"{self._settings.url}: bucket {self._settings.bucket} not found")
             names = [key.decode() for key in _KEY.findall(body)]
@@ -85,7 +85,7 @@ class S3Bucket:
                 return
             after = names[-1]
 
-    def _ask(
+    def _request(
         self,
         method: str,
         name: str,
@@ -99,13 +99,13 @@ class S3Bucket:
             f"{key}={quote(value, safe='-_.~')}" for key, value in sorted((query or {}).items())
         )
         for retries_left in reversed(range(TRIES)):
-            signed = self._signed(method, path, query_string, data, headers or {})
+            signed = self._sign_headers(method, path, query_string, data, headers or {})
             try:
                 status, body = self._send(
                     method, f"{path}?{query_string}" if query_string else path, data, signed
                 )
             except REQUEST_ERRORS as error:
-                self._drop()
+                self._drop_connection()
                 if not retries_left:
                     raise StorageError(f"no response from {self._settings.url}: {error}") from error
             else:
@@ -113,10 +113,10 @@ class S3Bucket:
                     return body
                 if status == 404:
                     if b"NoSuchBucket" in body:
-                        raise self._fault(status, body)
+                        raise self._error_for(status, body)
                     return None
                 if status < 500 or not retries_left or _FULL.search(body):
-                    raise self._fault(status, body)
+                    raise self._error_for(status, body)
             time.sleep(0.1 * (TRIES - retries_left))
         raise AssertionError
 
@@ -126,7 +126,7 @@ class S3Bucket:
             connection = BoundedHttp(
                 self._host,
                 timeout_s=TIMEOUT_S,
-                bytes_max=ANSWER_BYTES_MAX,
+                bytes_max=RESPONSE_BYTES_MAX,
                 context=self._tls,
                 bytes_per_s_min=_BYTES_PER_S_MIN,
             )
@@ -134,19 +134,19 @@ class S3Bucket:
         reply = connection.fetch(method, target, data, headers)
         return reply.status, reply.body
 
-    def _drop(self) -> None:
+    def _drop_connection(self) -> None:
         connection = self._connections.pop(threading.get_ident(), None)
         if connection is not None:
             connection.close()
 
-    def _fault(self, status: int, body: bytes) -> StorageError:
+    def _error_for(self, status: int, body: bytes) -> StorageError:
         matched = _REASON.search(body)
         parts = [part.decode(errors="replace") for part in matched.groups() if part] if matched else []
         reason = unescape(": ".join(parts))
         kind = StorageFull if status == 507 or _FULL.search(body) else StorageError
         return kind(f"{self._settings.url} rejected the request: {reason or f'status {status}'}")
 
-    def _signed(
+    def _sign_headers(
         self, method: str, path: str, query: str, data: bytes, headers: Mapping[str, str]
     ) -> dict[str, str]:
         """Return `headers` plus the headers that authenticate the request."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunk, digest_of
+from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError, digest_of
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.core.clock import Clock
 
@@ -28,11 +28,11 @@ class S3Chunks:
         self._bucket: Final = bucket
         self._root: Final = f"{cluster}/chunks"
         self._clock: Final = clock
-        self.before: Final = before
+        self.local_files: Final = before
 
-    def begin(self) -> None:
+    def prepare(self) -> None:
         """Prepare the local files. The S3 store need not be reachable yet."""
-        self.before.begin()
+        self.local_files.prepare()
 
     def close(self) -> None:
         """Close the connections. Call this only when no thread is making requests."""
@@ -40,25 +40,25 @@ class S3Chunks:
 
     def keep(self, digest: bytes, data: bytes) -> None:
         """Store a chunk durably."""
-        self._bucket.put(self._today(digest), data)
+        self._bucket.put(self._name_for_today(digest), data)
         self._remove_older(digest)
 
     def read(self, digest: bytes, *, checked: bool = True) -> bytes | None:
         """Return a chunk, or None if it does not exist. See `ChunkFiles.read`."""
-        data = self._bucket.get(self._today(digest))
+        data = self._bucket.get(self._name_for_today(digest))
         for _ in range(TRIES):
             if data is not None or not (names := self._names(digest)):
                 break
             data = self._bucket.get(names[-1])
         if data is None:
-            return self.before.read(digest, checked=checked)
+            return self.local_files.read(digest, checked=checked)
         if checked and digest_of(data) != digest:
-            raise DamagedChunk(f"{digest.hex()}: content in the S3 store does not match its checksum")
+            raise DamagedChunkError(f"{digest.hex()}: content in the S3 store does not match its checksum")
         return data
 
     def digests(self, folders: range) -> set[bytes]:
         """Return the digests of the stored chunks whose first byte is in `folders`."""
-        digests = self.before.digests(folders)
+        digests = self.local_files.digests(folders)
         for name in self._bucket.names(f"{self._root}/", after=f"{self._root}/{folders[0]:02x}/"):
             digest = _digest_of(name)
             if digest and digest[0] > folders[-1]:
@@ -69,11 +69,11 @@ class S3Chunks:
 
     def has(self, digest: bytes) -> bool:
         """Return whether the chunk exists, whether intact or damaged."""
-        return bool(self._names(digest)) or self.before.has(digest)
+        return bool(self._names(digest)) or self.local_files.has(digest)
 
     def touch(self, digest: bytes) -> bool:
         """Mark a chunk as used today. Return False if it does not exist."""
-        today = self._today(digest)
+        today = self._name_for_today(digest)
         for _ in range(TRIES):
             names = self._names(digest)
             if today in names:
@@ -81,7 +81,7 @@ class S3Chunks:
             if names and self._bucket.copy(names[-1], today):
                 self._remove_older(digest)
                 return True
-        return self.before.touch(digest)
+        return self.local_files.touch(digest)
 
     def age_s(self, digest: bytes, *, now_ns: int) -> float:
         """Return the seconds since the end of the day on which the chunk was last used, or 0 if it does not
@@ -89,7 +89,7 @@ class S3Chunks:
         """
         names = self._names(digest)
         if not names:
-            return self.before.age_s(digest, now_ns=now_ns)
+            return self.local_files.age_s(digest, now_ns=now_ns)
         return max(0.0, now_ns / 1e9 - (_day_of(names[-1]) + 1) * DAY_S)
 
     def remove(self, digest: bytes) -> None:
@@ -100,14 +100,14 @@ class S3Chunks:
         for name in self._names(digest):
             if _day_of(name) < self._day() - 1:
                 self._bucket.remove(name)
-        self.before.remove(digest)
+        self.local_files.remove(digest)
 
     def move(self, digest: bytes) -> None:
-        """Move a chunk from this gateway's local files to S3. Also raises `DamagedChunk`."""
-        data = self.before.read(digest)
+        """Move a chunk from this gateway's local files to S3. Also raises `DamagedChunkError`."""
+        data = self.local_files.read(digest)
         if data is not None:
             self.keep(digest, data)
-            self.before.remove(digest)
+            self.local_files.remove(digest)
 
     def _remove_older(self, digest: bytes) -> None:
         for name in self._names(digest):
@@ -117,7 +117,7 @@ class S3Chunks:
     def _day(self) -> int:
         return self._clock.wall_ns() // 1_000_000_000 // DAY_S
 
-    def _today(self, digest: bytes) -> str:
+    def _name_for_today(self, digest: bytes) -> str:
         return f"{self._prefix(digest)}{self._day():06d}"
 
     def _prefix(self, digest: bytes) -> str:

@@ -18,11 +18,11 @@ from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.objects.chunk_files import FOLDERS
-from gateway.cluster.storage.objects.members import ChunkHolder, MemberAway, rank
-from gateway.cluster.storage.objects.receipts import KEPT_S
+from gateway.cluster.storage.objects.members import ChunkHolder, MemberUnavailableError, rank
+from gateway.cluster.storage.objects.receipts import RECEIPT_LIFETIME_S
 from gateway.cluster.storage.objects.replicas import Replicas
 from gateway.cluster.storage.objects.retention import Retention
-from gateway.cluster.storage.set_aside import chunks_set_aside
+from gateway.cluster.storage.set_aside import set_aside_chunks
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock
@@ -30,13 +30,13 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-GREET_EVERY_S: Final = 10.0  # interval for pinging unreachable members
-ENDED_EVERY_S: Final = 30.0  # interval for deleting expired objects and repairing damaged chunks
+PING_EVERY_S: Final = 10.0  # interval for pinging unreachable members
+EXPIRE_EVERY_S: Final = 30.0  # interval for deleting expired objects and repairing damaged chunks
 SWEEP_EVERY_S: Final = 3600.0  # interval for finding unused and missing chunks
 SCRUB_EVERY_S: Final = 7 * 86_400.0  # every chunk is read once per this interval
 SCRUB_BYTES_PER_S: Final = 4 << 20  # maximum read rate of the scrub
-UNUSED_S: Final = KEPT_S + 3600  # includes a margin for clock skew between members
-AWAY_S: Final = 3600.0  # the chunks of a member that is unreachable for longer are copied elsewhere
+UNUSED_S: Final = RECEIPT_LIFETIME_S + 3600  # includes a margin for clock skew between members
+MEMBER_GRACE_S: Final = 3600.0  # the chunks of a member that is unreachable for longer are copied elsewhere
 _FOLDERS_AT_ONCE: Final = 16
 _TIDY_MAX: Final = 50  # keys per transaction; each needs two conditions
 _DELETES_AT_ONCE: Final = 50
@@ -57,7 +57,7 @@ class Upkeep:
         clock: Clock,
     ) -> None:
         self._engine: Final = engine
-        self.programs = engine  # deletes expired objects; see `ObjectStorage.write_through`
+        self.expiry_engine = engine  # deletes expired objects; see `ObjectStorage.write_through`
         self._copy: Final = copy
         self._indexer: Final = indexer
         self._replicas: Final = replicas
@@ -70,8 +70,8 @@ class Upkeep:
     async def run(self) -> None:
         """Run the maintenance tasks until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._repeat(self.greet, GREET_EVERY_S), name="objects: members")
-            tasks.create_task(self._repeat(self.end_objects, ENDED_EVERY_S), name="objects: expiry")
+            tasks.create_task(self._repeat(self.ping_members, PING_EVERY_S), name="objects: members")
+            tasks.create_task(self._repeat(self.expire_objects, EXPIRE_EVERY_S), name="objects: expiry")
             tasks.create_task(self._repeat(self.sweep, SWEEP_EVERY_S), name="objects: sweep")
             tasks.create_task(self._repeat(self.scrub, SCRUB_EVERY_S), name="objects: scrub")
 
@@ -85,21 +85,21 @@ class Upkeep:
                 continue
             await asyncio.sleep(max(0.0, every_s - SWEEP_EVERY_S))
 
-    async def greet(self) -> None:
+    async def ping_members(self) -> None:
         """Check whether unreachable members respond again."""
         for member in self._replicas.members.others():
             if member.away_since_ns and not member.is_away:
-                with suppress(MemberAway):
-                    await member.greet()
+                with suppress(MemberUnavailableError):
+                    await member.ping()
 
     # Objects
 
-    async def end_objects(self) -> None:
+    async def expire_objects(self) -> None:
         """Delete expired objects, and repair chunks that were found to be damaged."""
         for digest in list(self._replicas.disk.damaged):
             await self._replicas.read(digest)
         now_ms = self._clock.wall_ns() // 1_000_000
-        expired = await self._indexer.ask(lambda index: index.ended(now_ms))
+        expired = await self._indexer.call(lambda index: index.expired_keys(now_ms))
         errors: list[BaseException] = []
         # concurrently, so that a rejected or slow delete does not block the others
         for at in range(0, len(expired), _DELETES_AT_ONCE):
@@ -117,7 +117,7 @@ class Upkeep:
         except Failure:  # the object is locked
             return
         unchanged = Check(key, revision=item.changed)
-        await self.programs.change(
+        await self.expiry_engine.change(
             Transaction((unchanged, *checks), (Delete(key), Delete(DETAILS + key), *operations))
         )
 
@@ -137,7 +137,7 @@ class Upkeep:
                         else internal_key[len(prefix) :]
                     )
                     holder = self._copy.get(key)
-                    if len(operations) < _TIDY_MAX and self._is_left(prefix, key, holder, item):
+                    if len(operations) < _TIDY_MAX and self._is_orphaned(prefix, key, holder, item):
                         revision = 0 if holder is None else holder.changed
                         checks += Check(internal_key, revision=item.changed), Check(key, revision=revision)
                         operations.append(Delete(internal_key))
@@ -146,7 +146,7 @@ class Upkeep:
         if operations:
             await self._engine.change(Transaction(tuple(dict.fromkeys(checks)), tuple(operations)))
 
-    def _is_left(self, prefix: bytes, key: bytes, holder: Item | None, item: Item) -> bool:
+    def _is_orphaned(self, prefix: bytes, key: bytes, holder: Item | None, item: Item) -> bool:
         if holder is None:
             return True
         if prefix == DETAILS:
@@ -160,13 +160,13 @@ class Upkeep:
         """Copy under-replicated chunks to this member and remove unused ones."""
         await self.tidy()
         # a stale index would miss chunks that are in use
-        await self._indexer.reach(await self._engine.confirm())
+        await self._indexer.wait_for_revision(await self._engine.confirm())
         chunks = lost = 0
-        disk, set_aside = self._replicas.disk, chunks_set_aside(self._copy)
+        disk, set_aside = self._replicas.disk, set_aside_chunks(self._copy)
         for first in range(0, FOLDERS, _FOLDERS_AT_ONCE):
             folders = range(first, first + _FOLDERS_AT_ONCE)
             local_chunks = await disk.reader.run(partial(disk.files.digests, folders))
-            used = await self._indexer.ask(partial(EntryIndex.used, folders=folders))
+            used = await self._indexer.call(partial(EntryIndex.used_chunks, folders=folders))
             used |= {digest for digest in set_aside if digest[0] in folders}
             await self._remove_unused(folders, local_chunks - used)
             lost += await self._balance((local_chunks & used) - disk.damaged, used)
@@ -178,8 +178,8 @@ class Upkeep:
     async def _remove_unused(self, folders: range, unused: set[bytes]) -> None:
         now_ns = self._clock.wall_ns()
         now_s = now_ns // 1_000_000_000
-        since = await self._indexer.ask(lambda index: index.unused_since(folders, unused, now_s))
-        old = [digest for digest in unused if now_s - since[digest] > KEPT_S]
+        since = await self._indexer.call(lambda index: index.unused_since(folders, unused, now_s))
+        old = [digest for digest in unused if now_s - since[digest] > RECEIPT_LIFETIME_S]
         if old:
             await self._remove(old, now_ns)
 
@@ -208,10 +208,10 @@ class Upkeep:
         for member in members.others():
             try:
                 chunks_by_member[member.name] = await member.has(digests)
-            except MemberAway:
+            except MemberUnavailableError:
                 away.append(member)
         now_ns = self._clock.monotonic_ns()
-        if any(now_ns - member.away_since_ns < AWAY_S * 1e9 for member in away):
+        if any(now_ns - member.away_since_ns < MEMBER_GRACE_S * 1e9 for member in away):
             return 0  # the member may return with all its chunks
         lost, surplus = 0, list[bytes]()
         for digest in digests:
@@ -221,7 +221,7 @@ class Upkeep:
             if not holders:
                 lost += 1
             elif members.own in without[: max(0, replicas.copies - len(holders))]:
-                await replicas.bring(digest)
+                await replicas.copy_to_local(digest)
             elif not away and members.own in holders[replicas.copies :][-1:]:
                 surplus.append(digest)  # only one member at a time removes a surplus copy
         if surplus:

@@ -11,7 +11,7 @@ from typing import Final
 from gateway.cluster.lease import Lease
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock
@@ -20,8 +20,8 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 LEASE_S: Final = 5.0  # time after which another member takes over from a failed agent
-RESIGN_S: Final = 1.0
-AGAIN_S: Final = 1.0  # delay before retrying an unresponsive store
+RESIGN_TIMEOUT_S: Final = 1.0
+RETRY_DELAY_S: Final = 1.0  # delay before retrying an unresponsive store
 
 
 class Agent:
@@ -44,11 +44,11 @@ class Agent:
         self._copy: Final = copy
         self._member: Final = member.encode()
         self._clock: Final = clock
-        self._speak: Final = speak
-        self.is_speaking = False
+        self._run_as_agent: Final = speak
+        self.is_active = False
 
     @property
-    def speaker(self) -> str:
+    def active_member(self) -> str:
         """The name of the member that is the site agent, or an empty string if there is none."""
         item = self._copy.get(AGENT)
         return "" if item is None else item.value.decode(errors="replace")
@@ -57,19 +57,19 @@ class Agent:
         """Compete for the agent role and act as the agent when elected, until cancelled."""
         while True:
             try:
-                await self._copy.reach(0)
+                await self._copy.wait_for_revision(0)
                 if self._copy.get(AGENT) is None:
-                    await self._take_over()
+                    await self._campaign()
                 else:
                     await self._wait_for_end(self._copy.revision)
-            except (NoAnswer, Compacted, NotAgent) as error:
+            except (NoAnswer, Compacted, NotAgentError) as error:
                 _log.info("this member is not the site agent", extra={"reason": str(error)})
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
             except GatewayError as error:
                 _log.warning("this member cannot reach other sites", extra={"reason": str(error)})
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _take_over(self) -> None:
+    async def _campaign(self) -> None:
         """Try to acquire the agent key and, unless another member got it first, act as the agent until the
         term ends.
         """
@@ -79,19 +79,19 @@ class Agent:
             if not acquired.is_done:
                 await self._copy.catch_up()
                 return
-            await self._copy.reach(acquired.revision)
+            await self._copy.wait_for_revision(acquired.revision)
             store = AgentStore(self._engine, self._copy, term=acquired.revision)
-            agent_task = asyncio.ensure_future(self._speak(store))
+            agent_task = asyncio.ensure_future(self._run_as_agent(store))
             term_ended = asyncio.ensure_future(self._wait_for_end(acquired.revision))
-            self.is_speaking = True
+            self.is_active = True
             _log.info("this member is now the site agent", extra={"member": self._member.decode()})
             try:
                 await asyncio.wait([agent_task, term_ended], return_when=asyncio.FIRST_COMPLETED)
                 if agent_task.done():
                     await agent_task
-                raise NotAgent("the agent's lease has expired")
+                raise NotAgentError("the agent's lease has expired")
             finally:
-                self.is_speaking = False
+                self.is_active = False
                 for task in (agent_task, term_ended):
                     task.cancel()
                 await asyncio.gather(agent_task, term_ended, return_exceptions=True)
@@ -103,7 +103,7 @@ class Agent:
         If that fails, it does when the lease expires.
         """
         with suppress(GatewayError, TimeoutError):
-            async with asyncio.timeout(RESIGN_S):
+            async with asyncio.timeout(RESIGN_TIMEOUT_S):
                 await self._engine.change(Transaction((Check(AGENT, revision=term),), (Delete(AGENT),)))
 
     async def _wait_for_end(self, since: int) -> None:

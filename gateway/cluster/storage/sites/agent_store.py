@@ -10,7 +10,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction, problem_of
+from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction, operation_error
 from gateway.cluster.write_rules import Changes
 from gateway.core.errors import GatewayError
 
@@ -18,7 +18,7 @@ _PREFIXES: Final = guard_of_prefix(b"")
 _PREFIXES_END: Final = end_of(_PREFIXES)
 
 
-class NotAgent(GatewayError):
+class NotAgentError(GatewayError):
     """This member is no longer the site agent. Nothing was changed."""
 
 
@@ -45,27 +45,28 @@ class AgentStore:
 
         Return None if a check failed.
 
-        Raises `NotAgent` and the exceptions of `Engine.change`. After `NoAnswer`, the change may have been
+        Raises `NotAgentError` and the exceptions of `Engine.change`. After `NoAnswer`, the change may have
+        been
         applied.
         """
-        all_checks = self._agent, *checks, *self._passing(operations)
+        all_checks = self._agent, *checks, *self._prefix_guard_checks(operations)
         transaction = Transaction(all_checks, tuple(operations))
         if self.with_locks is not None:
             locked = Transaction(all_checks, self.with_locks(transaction.then))
-            if not problem_of(locked):  # otherwise `Retention` adds the locks in the next transaction
+            if not operation_error(locked):  # otherwise `Retention` adds the locks in the next transaction
                 transaction = locked
         outcome = await self._engine.change(transaction)
         if outcome.is_done:
             if outcome.count:
-                await self.copy.reach(outcome.revision)
+                await self.copy.wait_for_revision(outcome.revision)
             return outcome
         await self.copy.catch_up()  # so that a retry sees the change that failed the check
         agent = self.copy.get(AGENT)
         if agent is None or agent.changed != self._agent.revision:
-            raise NotAgent("another member is now the site agent")
+            raise NotAgentError("another member is now the site agent")
         return None
 
-    def _passing(self, operations: Sequence[Put | Delete]) -> Iterator[Check]:
+    def _prefix_guard_checks(self, operations: Sequence[Put | Delete]) -> Iterator[Check]:
         for guard, item in self.copy.range(_PREFIXES, _PREFIXES_END):
             prefix = guard[len(_PREFIXES) :]
             if any(change.key.startswith(prefix) for change in operations):

@@ -13,7 +13,7 @@ from gateway.cluster.storage.config import StorageSection
 from gateway.config.model import Model, Name
 from gateway.config.reading import Reading
 from gateway.config.scalars import choice
-from gateway.config.tree import plain
+from gateway.config.tree import to_python
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, duration_text
 from gateway.core.alarms import ConnectedSites
 from gateway.core.clock import NS_PER_S
@@ -64,7 +64,7 @@ class SiteLine(Model):
         description="Bandwidth of this network link per second, such as 250kB: see `burst`.",
     )
 
-    def takes_ns(self, size: int) -> int:
+    def transfer_time_ns(self, size: int) -> int:
         """Return the time in nanoseconds to transfer `size` bytes and receive the acknowledgement."""
         return self.round_trip_ns + (size * NS_PER_S // self.bytes_per_s if self.bytes_per_s else 0)
 
@@ -224,7 +224,7 @@ class SiteRule(Model):
         """Whether a policy may pause or evict a copy while no client uses it."""
         return not {"adaptive", "predictive", "analyst"}.isdisjoint(self.policies)
 
-    def is_spare_at(self, site: str) -> bool:
+    def is_evictable_at(self, site: str) -> bool:
         """Return whether `site` may evict its copy."""
         return bool(self.always_at) and site in self.at and site not in self.always_at
 
@@ -285,11 +285,11 @@ class SiteRule(Model):
 
     def rpo_problem(self, site: str, other: OtherSite) -> Problem | None:
         """Return a problem if no network link to `site` is fast enough for the `rpo`, otherwise None."""
-        name, line = min(other.lines.items(), key=lambda item: item[1].takes_ns(self.burst))
+        name, line = min(other.lines.items(), key=lambda item: item[1].transfer_time_ns(self.burst))
         parts = {
             "to collect changes": TOGETHER_NS if self.together else GATHER_NS,
             f"for a round trip over {name}": line.round_trip_ns,
-            "for the `burst`": line.takes_ns(self.burst) - line.round_trip_ns,
+            "for the `burst`": line.transfer_time_ns(self.burst) - line.round_trip_ns,
         }
         parts = {purpose: -(-ns // MS_NS) * MS_NS for purpose, ns in parts.items() if ns}
         if not 0 < self.rpo_ns < sum(parts.values()):
@@ -458,10 +458,10 @@ def read_sites(reading: Reading) -> SitesSpec | None:
         if rule.commands and gateway.site in rule.at and storage is not None and storage.engine != "embedded":
             found = f"`commands` at a site whose keys are stored in {storage.engine}"
             reading.error(("rules", index, "commands"), found, "engine: embedded")
-    evictable = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
+    evictable = [rule.match for rule in section.rules if rule.is_evictable_at(gateway.site)]
     if evictable and reading.is_written("cache"):
         found = f"a cache at a site that may evict its copy of {evictable[0]}"
         expected = f"{gateway.site} in `always_at`, or no cache"
         reading.faults.add((reading.host.root.places["cache"], found, expected))
-    written = msgspec.json.encode(plain(reading.node)).decode()
+    written = msgspec.json.encode(to_python(reading.node)).decode()
     return SitesSpec(reading.with_files(section, reading.node), written, other_sites=tuple(section.others))

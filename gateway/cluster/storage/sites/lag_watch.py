@@ -9,9 +9,9 @@ from typing import ClassVar, Final, Protocol
 
 import msgspec
 
-from gateway.cluster.replication.decision import REST_S_MAX
+from gateway.cluster.replication.decision import IDLE_LAG_S_MAX
 from gateway.cluster.storage.sites.config import SitesSection
-from gateway.cluster.storage.sites.ports import AgentAnswer, Backlog, Handler, SiteLines, SiteRequest
+from gateway.cluster.storage.sites.ports import AgentResponse, Backlog, Handler, SiteLines, SiteRequest
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
@@ -28,7 +28,7 @@ class Delivery(Protocol):
     """The delivery state that the lag watch needs from the policies."""
 
     @property
-    def arrived(self) -> Mapping[tuple[str, str], int]:
+    def delivered_bytes(self) -> Mapping[tuple[str, str], int]:
         """Bytes delivered so far, by site and rule."""
         ...
 
@@ -37,14 +37,14 @@ class Delivery(Protocol):
         ...
 
 
-class LagNoted(msgspec.Struct, frozen=True, array_like=True):
+class CopiesBehindAck(msgspec.Struct, frozen=True, array_like=True):
     """The acknowledgement of `CopiesBehind`."""
 
 
 class CopiesBehind(SiteRequest, frozen=True, array_like=True):
     """The receiver's copies that are stuck or stale, by rule. It replaces the previous list."""
 
-    answer: ClassVar = LagNoted
+    answer: ClassVar = CopiesBehindAck
     states: dict[str, str]
 
 
@@ -78,18 +78,21 @@ class LagWatch:
         return {CopiesBehind: self._receive}
 
     @property
-    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+    def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
         """The handlers for operator requests; this part has none."""
         return {}
 
-    def troubles(self) -> Collection[str]:
+    def warnings(self) -> Collection[str]:
         """Return the current warnings. The texts contain no numbers, so that each remains one alarm."""
         warnings = [
-            _warning(match, site, self._lines.own, state) for (site, match), state in self._states.items()
+            _warning(match, site, self._lines.local_site, state)
+            for (site, match), state in self._states.items()
         ]
         for site, (until_s, states) in self._reported.items():
             if asyncio.get_running_loop().time() < until_s:
-                warnings += [_warning(match, self._lines.own, site, state) for match, state in states.items()]
+                warnings += [
+                    _warning(match, self._lines.local_site, site, state) for match, state in states.items()
+                ]
         return warnings
 
     def status(self, site: str, match: str) -> str:
@@ -115,15 +118,15 @@ class LagWatch:
             name = backlog.site, backlog.match
             rpo_s = self._rpo_s.get(backlog.match, 0.0)
             if self._delivery.is_paused(backlog):
-                if backlog.oldest_s > max(rpo_s, REST_S_MAX):
+                if backlog.oldest_s > max(rpo_s, IDLE_LAG_S_MAX):
                     states[name] = "stale"
                 continue
             # The time during which a copy was paused does not count once it is resumed.
             due_since_s[name] = self._due_since_s.get(name, now_s)
             if min(backlog.oldest_s, now_s - due_since_s[name]) > max(rpo_s, STALE_S):
                 states[name] = "stale"
-            if self._lines.is_reached(backlog.site):
-                delivered = self._delivery.arrived.get(name, 0)
+            if self._lines.is_reachable(backlog.site):
+                delivered = self._delivery.delivered_bytes.get(name, 0)
                 before, since_s = self._progress.get(name, (delivered, now_s))
                 since_s = since_s if delivered == before else now_s
                 progress[name] = delivered, since_s
@@ -134,17 +137,17 @@ class LagWatch:
 
     async def _report(self, site: str) -> None:
         states = {match: state for (target, match), state in self._states.items() if target == site}
-        if self._lines.is_reached(site):
+        if self._lines.is_reachable(site):
             try:
-                await self._lines.ask(site, CopiesBehind(states), within_s=POLL_S)
+                await self._lines.request(site, CopiesBehind(states), within_s=POLL_S)
             # the site may run an older version; the warning is still shown here
             except GatewayError as error:
                 _log.debug("a site was not notified of its lag", extra={"site": site, "reason": str(error)})
 
-    async def _receive(self, site: str, request: CopiesBehind) -> LagNoted:
+    async def _receive(self, site: str, request: CopiesBehind) -> CopiesBehindAck:
         states = {match: state for match, state in request.states.items() if match in self._rpo_s}
         self._reported[site] = asyncio.get_running_loop().time() + WARNING_S, states
-        return LagNoted()
+        return CopiesBehindAck()
 
 
 def _warning(match: str, site: str, sender: str, state: str) -> str:

@@ -15,21 +15,27 @@ from gateway.aio.pump import explain
 from gateway.aio.tcp import TcpOpener
 from gateway.cluster.storage.sites.config import site_name
 from gateway.cluster.storage.sites.link import SiteLink
-from gateway.cluster.storage.sites.ports import Figures, Handler, SiteRequest, SiteSilent, Urgency
+from gateway.cluster.storage.sites.ports import (
+    Handler,
+    LinkMetrics,
+    SiteRequest,
+    SiteUnreachableError,
+    Urgency,
+)
 from gateway.cluster.storage.sites.wire.frames import Hello
-from gateway.core.backoff import PlainBackoff
+from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.sites")
 
-CONNECT_S: Final = 10.0  # satellite links need several seconds
-AGAIN_S: Final = 1.0
-AGAIN_S_MAX: Final = 30.0
-BETTER_S: Final = 30.0  # interval between attempts to return to a better network link
+CONNECT_TIMEOUT_S: Final = 10.0  # satellite links need several seconds
+RETRY_DELAY_S: Final = 1.0
+RETRY_DELAY_S_MAX: Final = 30.0
+FAILBACK_INTERVAL_S: Final = 30.0  # interval between attempts to return to a better network link
 YIELD_S: Final = 3.0  # the site whose name sorts later waits this long, so that the other connects first
 
 
-class Way(msgspec.Struct, frozen=True):
+class SiteRoute(msgspec.Struct, frozen=True):
     """One configured network link to a site."""
 
     line: str
@@ -40,29 +46,29 @@ class Way(msgspec.Struct, frozen=True):
 class Neighbour:
     """The connection state of another site: the current connection, or the reason why there is none."""
 
-    def __init__(self, name: str, routes: Sequence[Way]) -> None:
+    def __init__(self, name: str, routes: Sequence[SiteRoute]) -> None:
         self.name: Final = name
-        self.ways: tuple[Way, ...] = tuple(sorted(routes, key=lambda way: way.price))
+        self.routes: tuple[SiteRoute, ...] = tuple(sorted(routes, key=lambda way: way.price))
         self.link: SiteLink | None = None
-        self.trouble = "no connection attempt yet"
+        self.last_error = "no connection attempt yet"
         self.since_s = 0.0  # event loop time of the last change
         self.changed = asyncio.Event()
 
     def set(self, link: SiteLink | None, error: str = "") -> None:
         """Set the current connection, or None after a disconnect, and wake the waiters."""
-        self.link, self.trouble = link, error
+        self.link, self.last_error = link, error
         self.since_s = asyncio.get_running_loop().time()
         self.changed.set()
         self.changed = asyncio.Event()
 
 
-class Lines:
+class SiteConnections:
     """The implementation of `SiteLines` over TLS. Start `run` while this member is the site agent."""
 
     def __init__(
         self,
         own_site: str,
-        neighbours: Mapping[str, Sequence[Way]],
+        neighbours: Mapping[str, Sequence[SiteRoute]],
         *,
         clock: Clock,
         tls: ssl.SSLContext | None,
@@ -80,7 +86,7 @@ class Lines:
         self._links: Final[set[SiteLink]] = set()
 
     @property
-    def own(self) -> str:
+    def local_site(self) -> str:
         """The name of this site."""
         return self._own
 
@@ -89,23 +95,23 @@ class Lines:
         """The names of all other configured sites."""
         return self.neighbours.keys()
 
-    def is_reached(self, site: str) -> bool:
+    def is_reachable(self, site: str) -> bool:
         """Return whether the connection to a site is up."""
         neighbour = self.neighbours.get(site)
         return neighbour is not None and neighbour.link is not None and neighbour.link.is_up
 
-    def figures(self, site: str) -> Figures | None:
+    def metrics(self, site: str) -> LinkMetrics | None:
         """Return the measurements of the connection to a site, or None if there is no connection."""
         link = self.neighbours[site].link if site in self.neighbours else None
-        return None if link is None else link.figures()
+        return None if link is None else link.metrics()
 
-    async def ask(
+    async def request(
         self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
     ) -> Any:
-        """Send a request to a site, waiting for a connection if necessary. See `SiteLines.ask`."""
+        """Send a request to a site, waiting for a connection if necessary. See `SiteLines.request`."""
         neighbour = self.neighbours.get(site)
         if neighbour is None:
-            raise SiteSilent(f"unknown site {site}", may_have_happened=False)
+            raise SiteUnreachableError(f"unknown site {site}", may_have_happened=False)
         loop = asyncio.get_running_loop()
         until_s = loop.time() + within_s
         while (link := neighbour.link) is None or not link.is_up:
@@ -114,9 +120,9 @@ class Lines:
                 async with asyncio.timeout_at(until_s):
                     await changed
             except TimeoutError:
-                text = f"{site} is unreachable: {neighbour.trouble}"
-                raise SiteSilent(text, may_have_happened=False) from None
-        return await link.ask(request, urgency, until_s - loop.time())
+                text = f"{site} is unreachable: {neighbour.last_error}"
+                raise SiteUnreachableError(text, may_have_happened=False) from None
+        return await link.request(request, urgency, until_s - loop.time())
 
     # Connections
 
@@ -131,12 +137,12 @@ class Lines:
             own=self._own,
             clock=self._clock,
             handlers=self.handlers,
-            judge=self._judge,
-            lost=self._forget,
+            judge=self._check_hello,
+            lost=self._on_link_lost,
             **endpoint,
         )
 
-    def _judge(self, link: SiteLink, hello: Hello) -> str:
+    def _check_hello(self, link: SiteLink, hello: Hello) -> str:
         """Validate a peer's handshake. Return the rejection reason, or an empty string to accept it.
 
         Of two duplicate connections, both ends keep the one opened by the site whose name sorts first.
@@ -169,13 +175,15 @@ class Lines:
         """Retire the previous connection, leaving time for its requests in flight to complete."""
         if previous is not None:
             previous.is_up = False
-            asyncio.get_running_loop().call_later(CONNECT_S, previous.drop, "replaced by another connection")
+            asyncio.get_running_loop().call_later(
+                CONNECT_TIMEOUT_S, previous.drop, "replaced by another connection"
+            )
 
-    def _forget(self, link: SiteLink) -> None:
+    def _on_link_lost(self, link: SiteLink) -> None:
         self._links.discard(link)
         neighbour = self.neighbours.get(link.site)
         if neighbour is not None and neighbour.link is link:
-            reason = link.greeted.result() if link.greeted.done() else ""
+            reason = link.handshake.result() if link.handshake.done() else ""
             neighbour.set(None, reason or "connection lost")
             _log.warning("connection to another site lost", extra={"site": link.site, "line": link.line})
 
@@ -184,30 +192,30 @@ class Lines:
         try:
             async with asyncio.TaskGroup() as tasks:
                 for neighbour in self.neighbours.values():
-                    if neighbour.ways:
-                        tasks.create_task(self._keep(neighbour))
+                    if neighbour.routes:
+                        tasks.create_task(self._keep_connected(neighbour))
                 await asyncio.get_running_loop().create_future()
         finally:
             await asyncio.gather(*(link.close() for link in list(self._links)))
 
-    async def _keep(self, neighbour: Neighbour) -> None:
+    async def _keep_connected(self, neighbour: Neighbour) -> None:
         """Keep a site connected: reconnect with backoff, and return to a better network link
         once it works.
         """
         if self._own > neighbour.name:
             await asyncio.sleep(YIELD_S)
-        backoff = PlainBackoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX)
+        backoff = BasicBackoff(first_s=RETRY_DELAY_S, limit_s=RETRY_DELAY_S_MAX)
         while True:
             link = neighbour.link
-            better = self._better(neighbour)
+            better = self._preferred_routes(neighbour)
             if link is not None and not better:
                 await neighbour.changed.wait()
                 if neighbour.link is None and self._own > neighbour.name:
                     await asyncio.sleep(YIELD_S)
                 continue
             if link is not None:
-                await asyncio.sleep(BETTER_S)
-            for route in self._better(neighbour):
+                await asyncio.sleep(FAILBACK_INTERVAL_S)
+            for route in self._preferred_routes(neighbour):
                 if await self._connect(neighbour, route):
                     backoff.reset()
                     break
@@ -216,20 +224,20 @@ class Lines:
                     await asyncio.sleep(backoff.wait_s())
 
     @staticmethod
-    def _better(neighbour: Neighbour) -> tuple[Way, ...]:
+    def _preferred_routes(neighbour: Neighbour) -> tuple[SiteRoute, ...]:
         """Return the network links that are preferred to the one in use.
 
         For an incoming connection there are none, because the connecting site chooses.
         """
         link = neighbour.link
         if link is None:
-            return neighbour.ways
-        lines = [route.line for route in neighbour.ways]
+            return neighbour.routes
+        lines = [route.line for route in neighbour.routes]
         if link.connection is not None or link.line not in lines:
             return ()
-        return neighbour.ways[: lines.index(link.line)]
+        return neighbour.routes[: lines.index(link.line)]
 
-    async def _connect(self, neighbour: Neighbour, route: Way) -> bool:
+    async def _connect(self, neighbour: Neighbour, route: SiteRoute) -> bool:
         """Try each address of one network link to find the other site's agent.
 
         Return whether a connection is up.
@@ -240,10 +248,10 @@ class Lines:
             opener = TcpOpener(host, port, tls=self._tls, server_name=site_name(neighbour.name))
             failure = "connection attempt cancelled"
             try:
-                async with asyncio.timeout(CONNECT_S):
+                async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     pump = link.pump
                     await opener.open(lambda: pump)  # noqa: B023 - called immediately
-                    failure = await link.greeted
+                    failure = await link.handshake
             except OSError as error:  # includes TimeoutError
                 failure = explain(error)
             finally:
@@ -259,11 +267,11 @@ class Lines:
                 return True
             if neighbour.link is not None and neighbour.link.is_up:
                 return True  # the other site has connected in the meantime
-            self._note(neighbour, f"{opener.address} over {route.line}: {failure}")
+            self._record_error(neighbour, f"{opener.address} over {route.line}: {failure}")
         return False
 
     @staticmethod
-    def _note(neighbour: Neighbour, error: str) -> None:
-        if error != neighbour.trouble:
+    def _record_error(neighbour: Neighbour, error: str) -> None:
+        if error != neighbour.last_error:
             _log.warning("cannot connect to another site", extra={"site": neighbour.name, "reason": error})
-        neighbour.trouble = error
+        neighbour.last_error = error

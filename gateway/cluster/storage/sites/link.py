@@ -13,21 +13,21 @@ from gateway.aio.listener import Connection
 from gateway.aio.pump import Pump, Traffic
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.ports import (
-    Figures,
     Handler,
-    SiteRefused,
+    LinkMetrics,
+    SiteRejectedError,
     SiteRequest,
-    SiteSilent,
+    SiteUnreachableError,
     Urgency,
 )
 from gateway.cluster.storage.sites.wire.frames import VERSION, Hello, Kind
 from gateway.cluster.storage.sites.wire.line_session import (
-    Answered,
-    Asked,
     Event,
-    GivenUp,
-    Greeted,
+    HelloReceived,
     LineSession,
+    RequestCancelled,
+    RequestReceived,
+    ResponseReceived,
 )
 from gateway.core.admission import Phase
 from gateway.core.clock import Clock
@@ -36,7 +36,7 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-ANSWERING_MAX: Final = 256  # concurrent requests from the other site; reading pauses at this limit
+INCOMING_REQUESTS_MAX: Final = 256  # concurrent requests from the other site; reading pauses at this limit
 # every version rejects an unknown request with this text
 UNKNOWN_REQUEST: Final = "does not know the question"
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -45,7 +45,8 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 class SiteLink:
     """A connection to another site. Implements `Owner`.
 
-    `greeted` completes after the handshake, with an empty string on success and otherwise with the reason for
+    `handshake` completes after the handshake, with an empty string on success and otherwise with the reason
+    for
     the failure.
     """
 
@@ -73,15 +74,15 @@ class SiteLink:
         self.own: Final = own
         self.site = to
         self.line = line
-        self.greeted: Final[asyncio.Future[str]] = loop.create_future()
+        self.handshake: Final[asyncio.Future[str]] = loop.create_future()
         self.is_up = False
         self.connection: Final = connection
         self._clock: Final = clock
         self._handlers: Final = {kind.__name__: (kind, handler) for kind, handler in handlers.items()}
-        self._judge: Final = judge
-        self._lost: Final = lost
-        self._waiting: Final[dict[int, asyncio.Future[Answered | str]]] = {}
-        self._answering: Final[dict[int, asyncio.Task[None]]] = {}
+        self._check_hello: Final = judge
+        self._on_lost: Final = lost
+        self._waiting: Final[dict[int, asyncio.Future[ResponseReceived | str]]] = {}
+        self._handler_tasks: Final[dict[int, asyncio.Task[None]]] = {}
         self.pump: Final = (
             Pump(self, clock=clock, loop=loop, traffic=Traffic()) if connection is None else None
         )
@@ -99,12 +100,12 @@ class SiteLink:
     @property
     def is_idle(self) -> bool:
         """Whether no request is in flight in either direction."""
-        return not (self._waiting or self._answering)
+        return not (self._waiting or self._handler_tasks)
 
-    def figures(self) -> Figures:
+    def metrics(self) -> LinkMetrics:
         """Return the current measurements of the connection."""
         session = self.session
-        return Figures(
+        return LinkMetrics(
             line=self.line,
             round_trip_s=session.round_trip_ns / 1e9,
             bytes_per_s=session.bytes_per_s,
@@ -114,55 +115,55 @@ class SiteLink:
 
     # Outgoing requests
 
-    async def ask(self, request: SiteRequest, urgency: Urgency, within_s: float) -> Any:
-        """Send a request and return the response. See `SiteLines.ask`."""
-        number = self.session.ask(type(request).__name__, _ENCODER.encode(request), urgency)
-        waiting: asyncio.Future[Answered | str] = asyncio.get_running_loop().create_future()
+    async def request(self, request: SiteRequest, urgency: Urgency, within_s: float) -> Any:
+        """Send a request and return the response. See `SiteLines.request`."""
+        number = self.session.send_request(type(request).__name__, _ENCODER.encode(request), urgency)
+        waiting: asyncio.Future[ResponseReceived | str] = asyncio.get_running_loop().create_future()
         self._waiting[number] = waiting
         self._wire.wake()
         try:
             async with asyncio.timeout(within_s):
                 response = await waiting
         except TimeoutError:
-            may_have_happened = self.session.give_up(number)
-            raise SiteSilent(
+            may_have_happened = self.session.cancel(number)
+            raise SiteUnreachableError(
                 f"no response from {self.site} within {within_s:g} s", may_have_happened=may_have_happened
             ) from None
         except asyncio.CancelledError:
-            self.session.give_up(number)
+            self.session.cancel(number)
             raise
         finally:
             self._waiting.pop(number, None)
         if isinstance(response, str):
-            raise SiteSilent(f"connection to {self.site} lost: {response}", may_have_happened=True)
+            raise SiteUnreachableError(f"connection to {self.site} lost: {response}", may_have_happened=True)
         if response.kind is Kind.ANSWER:
             try:
                 return msgspec.msgpack.decode(response.body, type=request.answer)
             except DECODE_ERRORS as error:
-                raise SiteRefused(f"invalid response from {self.site}: {error}") from error
+                raise SiteRejectedError(f"invalid response from {self.site}: {error}") from error
         text = response.body.decode(errors="replace")
         if response.kind is Kind.REFUSAL:
-            raise SiteRefused(text)
-        raise SiteSilent(text, may_have_happened=True)
+            raise SiteRejectedError(text)
+        raise SiteUnreachableError(text, may_have_happened=True)
 
     # Incoming requests
 
-    async def _answer(self, incoming: Asked) -> None:
+    async def _handle_request(self, incoming: RequestReceived) -> None:
         kind, body = Kind.ANSWER, b""
         try:
             registered = self._handlers.get(incoming.name)
             if registered is None:
-                raise SiteRefused(
+                raise SiteRejectedError(
                     f"{self.own} {UNKNOWN_REQUEST} {incoming.name}: do both sites run the same version?"
                 )
             try:
                 request = msgspec.msgpack.decode(incoming.body, type=registered[0])
             except DECODE_ERRORS as error:
-                raise SiteRefused(f"{incoming.name}: {error}") from error
+                raise SiteRejectedError(f"{incoming.name}: {error}") from error
             body = _ENCODER.encode(await registered[1](self.site, request))
         except msgspec.MsgspecError as error:
             kind, body = Kind.REFUSAL, f"{incoming.name}: {error}".encode()
-        except (NoAnswer, SiteSilent) as error:
+        except (NoAnswer, SiteUnreachableError) as error:
             kind = Kind.UNKNOWN if error.may_have_happened else Kind.REFUSAL
             body = str(error).encode()
         except GatewayError as error:
@@ -175,10 +176,10 @@ class SiteLink:
                 f"internal error at {self.own}: {type(error).__name__}: {error}".encode(),
             )
         finally:
-            self._answering.pop(incoming.number, None)
-            if len(self._answering) < ANSWERING_MAX // 2:
+            self._handler_tasks.pop(incoming.number, None)
+            if len(self._handler_tasks) < INCOMING_REQUESTS_MAX // 2:
                 self._wire.resume_reading()
-        self.session.answer(incoming, kind, body)
+        self.session.send_response(incoming, kind, body)
         self._wire.wake()
 
     # The `Owner` interface
@@ -187,35 +188,35 @@ class SiteLink:
         """Start the handshake. The connecting side sends its hello first."""
         self.session.set_wall(self._clock.wall_ns(), self._clock.monotonic_ns())
         if self.connection is None:
-            self.session.greet(Hello(VERSION, self.own, self.site, self.line))
+            self.session.send_hello(Hello(VERSION, self.own, self.site, self.line))
 
     def link_events(self, events: list[Event]) -> None:
         """Handle the events that were received on the connection."""
         self.session.set_wall(self._clock.wall_ns(), self._clock.monotonic_ns())
         for event in events:
-            if isinstance(event, Answered):
+            if isinstance(event, ResponseReceived):
                 waiting = self._waiting.get(event.number)
                 if waiting is not None and not waiting.done():
                     waiting.set_result(event)
-            elif isinstance(event, Asked):
+            elif isinstance(event, RequestReceived):
                 if not self.is_up:
                     continue
-                self._answering[event.number] = asyncio.create_task(self._answer(event))
-                if len(self._answering) >= ANSWERING_MAX:
+                self._handler_tasks[event.number] = asyncio.create_task(self._handle_request(event))
+                if len(self._handler_tasks) >= INCOMING_REQUESTS_MAX:
                     self._wire.pause_reading()
-            elif isinstance(event, GivenUp):
+            elif isinstance(event, RequestCancelled):
                 continue  # let the handler finish: the request may be repeated
-            elif isinstance(event, Greeted):
+            elif isinstance(event, HelloReceived):
                 self._on_hello(event.hello)
 
     def _on_hello(self, hello: Hello) -> None:
-        rejection = hello.refusal or self._judge(self, hello)
+        rejection = hello.refusal or self._check_hello(self, hello)
         if self.connection is not None:
             self.site, self.line = hello.site, hello.line
-            self.session.greet(Hello(VERSION, self.own, hello.site, hello.line, rejection))
+            self.session.send_hello(Hello(VERSION, self.own, hello.site, hello.line, rejection))
         self.is_up = self.session.is_accepted = not rejection
-        if not self.greeted.done():
-            self.greeted.set_result(rejection)
+        if not self.handshake.done():
+            self.handshake.set_result(rejection)
         if rejection and self.connection is None:
             self.drop(rejection)
 
@@ -236,13 +237,13 @@ class SiteLink:
         for waiting in self._waiting.values():
             if not waiting.done():
                 waiting.set_result(reason)
-        if not self.greeted.done():
-            self.greeted.set_result(reason)
-        self._lost(self)
+        if not self.handshake.done():
+            self.handshake.set_result(reason)
+        self._on_lost(self)
 
     async def close(self) -> None:
         """Cancel the handling of incoming requests and close the connection."""
-        answering = list(self._answering.values())
+        answering = list(self._handler_tasks.values())
         for task in answering:
             task.cancel()
         await asyncio.gather(*answering, return_exceptions=True)

@@ -31,7 +31,7 @@ class AgentPorts(msgspec.Struct, frozen=True):
     files: FileStore | None = None  # None where the store cannot hold files
 
 
-def parts_of(ports: AgentPorts) -> Sequence[Part]:
+def build_parts(ports: AgentPorts) -> Sequence[Part]:
     """Create the agent's components, in the order in which they start."""
     store, lines, rules, clock = ports.store, ports.lines, ports.section.rules, ports.clock
     policies = Policies(store, lines, ports.section, clock=clock, analyst=ports.analyst)
@@ -50,10 +50,10 @@ def parts_of(ports: AgentPorts) -> Sequence[Part]:
         rules,
         clock=clock,
         stream=changes.stream,
-        advised=policies.advisor.send_of,
+        advised=policies.advisor.send_mode,
     )
     policies.backlogs = changes.backlogs
-    policies.lead_by(agreement)
+    policies.set_lead_port(agreement)
     return (
         changes,
         agreement,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from gateway.cluster.storage.sites.config import SitesSection
 
 
-def sites_lines(section: SitesSection, own_site: str) -> list[str]:
+def describe_sites(section: SitesSection, own_site: str) -> list[str]:
     """Return the output lines about sites for `gateway plan`."""
     others = ", ".join(sorted(section.others))
     lines = [f"site {own_site}, others: {others}"]

@@ -14,21 +14,27 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from gateway.cluster.replication.cost import GIGABYTE, LineOffer
-from gateway.cluster.replication.decision import Decision, Memory, RuleFacts, SitePolicies, Situation
-from gateway.cluster.replication.predictive import SHIFTS, Habit, Prefetch, Reads
+from gateway.cluster.replication.cost import GIGABYTE, LinkOffer
+from gateway.cluster.replication.decision import (
+    Decision,
+    RuleFacts,
+    SavedPolicyState,
+    SitePolicies,
+    Situation,
+)
+from gateway.cluster.replication.predictive import SHIFTS, Prefetch, ReadForecaster, ReadHistory
 from gateway.cluster.replication.rivals import Costs
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.storage.sites.advisor import Advisor, Analyst
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.config import SiteRule, SitesSection
-from gateway.cluster.storage.sites.nearest_lead import LeadPort, NearestLead
+from gateway.cluster.storage.sites.nearest_leader import LeadershipPort, NearestLeader
 from gateway.cluster.storage.sites.ports import (
     SITES,
-    AgentAnswer,
+    AgentResponse,
     Backlog,
-    Figures,
     Handler,
+    LinkMetrics,
     Sending,
     SiteLines,
     SiteRequest,
@@ -45,25 +51,25 @@ from gateway.features.forecasts.forecast import autoregressive
 
 _log = logging.getLogger("gateway.sites")
 
-MEMORY: Final = SITES + b"policies"
-LOOK_S: Final = 10.0  # interval between samples of the local read and write counts
+STATE_KEY: Final = SITES + b"policies"
+POLL_INTERVAL_S: Final = 10.0  # interval between samples of the local read and write counts
 HOUR_S: Final = 3600
-SHIFT_BEGINS: Final = 6  # hour of the first shift in local time; shifts last eight hours
-AHEAD_S: Final = 3600  # a shift's keys are brought up to date this long before it starts
+FIRST_SHIFT_HOUR: Final = 6  # hour of the first shift in local time; shifts last eight hours
+PREFETCH_AHEAD_S: Final = 3600  # a shift's keys are brought up to date this long before it starts
 BUDGET_DAYS: Final = 30
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
 MEASURED: Final = frozenset({"adaptive", "predictive", "latency", "analyst"})
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-class Heard(msgspec.Struct, frozen=True, array_like=True):
+class UsageAck(msgspec.Struct, frozen=True, array_like=True):
     """The acknowledgement of `UseHere`."""
 
 
 class UseHere(SiteRequest, frozen=True, array_like=True):
     """A usage report: the reads and writes at the sending site since its last report, by rule."""
 
-    answer: ClassVar = Heard
+    answer: ClassVar = UsageAck
     bytes: dict[str, int]  # bytes read
     writes: dict[str, int]
     delays: dict[str, float]  # round-trip times in seconds from the sender, by site
@@ -72,8 +78,8 @@ class UseHere(SiteRequest, frozen=True, array_like=True):
 class PolicyState(msgspec.Struct, kw_only=True):
     """Policy state that is persisted so that the next site agent can resume."""
 
-    rules: dict[str, dict[str, Memory]] = {}  # by rule and site
-    habits: dict[str, dict[str, Habit]] = {}  # by site and rule
+    rules: dict[str, dict[str, SavedPolicyState]] = {}  # by rule and site
+    habits: dict[str, dict[str, ReadHistory]] = {}  # by site and rule
     costs: dict[str, Costs] = {}  # costs of prefetching, by site
     spent: dict[str, dict[int, float]] = {}  # money spent, by network link and day
     unused: dict[str, int] = {}  # hours without use, by rule
@@ -95,36 +101,38 @@ class Policies:
         self._lines: Final = lines
         self._section: Final = section
         self._clock: Final = clock
-        self._facts: Final = {rule.match: facts_of(rule) for rule in reversed(section.rules)}
+        self._facts: Final = {rule.match: rule_properties(rule) for rule in reversed(section.rules)}
         self._finder: Final = RuleFinder([rule.match for rule in section.rules])
         self._policies: Final[dict[tuple[str, str], SitePolicies]] = {}
-        self._ahead: Final[dict[str, Prefetch]] = {}
-        self._habits: Final[dict[str, dict[str, Habit]]] = {}
+        self._prefetchers: Final[dict[str, Prefetch]] = {}
+        self._habits: Final[dict[str, dict[str, ReadHistory]]] = {}
         self._spent: dict[str, dict[int, float]] = {}
         # returns the stream's backlogs: the changes that other sites lack
         self.backlogs: Callable[[], Iterable[Backlog]] = tuple
         self._read: Final[dict[tuple[str, str], float]] = {}  # bytes read in this hour, by site and rule
         self._read_at_s: Final[dict[tuple[str, str], float]] = {}
         self._written: Final[dict[tuple[str, str], float]] = {}
-        self._waited: dict[tuple[str, str], int] = {}  # backlog sizes in bytes one hour ago
-        self._untold: Final[dict[str, UseHere]] = {}
-        self._nearest: NearestLead | None = None
-        self.advisor: Final = Advisor(section.rules, lines.own, analyst)
-        self._unused: Final = UnusedCopies(store, section.rules, lines.own)
-        self._odd: Final[dict[str, str]] = {}  # warnings about implausible measurements
+        self._previous_backlogs: dict[tuple[str, str], int] = {}  # backlog sizes in bytes one hour ago
+        self._unsent_usage: Final[dict[str, UseHere]] = {}
+        self._nearest: NearestLeader | None = None
+        self.advisor: Final = Advisor(section.rules, lines.local_site, analyst)
+        self._unused: Final = UnusedCopies(store, section.rules, lines.local_site)
+        self._implausible: Final[dict[str, str]] = {}  # warnings about implausible measurements
         self._hour = self._shift = -1
         self._has_spent = False  # since the state was last persisted
-        self.arrived: Final = Counter[tuple[str, str]]()  # bytes that were delivered, by site and rule
+        self.delivered_bytes: Final = Counter[
+            tuple[str, str]
+        ]()  # bytes that were delivered, by site and rule
 
-    def lead_by(self, leads: LeadPort) -> None:
+    def set_lead_port(self, leads: LeadershipPort) -> None:
         """Let the policy `latency` transfer leadership through `leads`."""
-        self._nearest = NearestLead(self._lines, self._section.rules, leads) or None
+        self._nearest = NearestLeader(self._lines, self._section.rules, leads) or None
 
     # The `SendPolicy` interface
 
     def sending(self, backlog: Backlog) -> Sending | None:
         """Return how to send a backlog now, or None if its keys do not go to that site."""
-        decision, policies = self._decide(backlog), self._of(backlog.site, backlog.match)
+        decision, policies = self._decide(backlog), self._policies_for(backlog.site, backlog.match)
         if not decision.goes:
             return None
         urgency = URGENCIES[policies.rule.priority]
@@ -141,13 +149,13 @@ class Policies:
 
     def sent(self, backlog: Backlog, *, keys: int, size: int, delay_s: float) -> None:
         """Record delivered changes for tuning and cost accounting. See `SendPolicy.sent`."""
-        policies = self._of(backlog.site, backlog.match)
+        policies = self._policies_for(backlog.site, backlog.match)
         if keys and delay_s >= 0:  # otherwise the clock was set back
-            policies.arrived(keys, delay_s, now_s=self._now_s())
+            policies.record_delivery(keys, delay_s, now_s=self._now_s())
         key = backlog.site, backlog.match
         self._written[key] = self._written.get(key, 0.0) + size
-        self.arrived[key] += size
-        figures = self._lines.figures(backlog.site)
+        self.delivered_bytes[key] += size
+        figures = self._lines.metrics(backlog.site)
         if figures is not None and "cost" in policies.rule.policies:
             line = f"{backlog.site}/{figures.line}"
             price = self._price(backlog.site, figures.line)
@@ -159,21 +167,21 @@ class Policies:
 
     def is_paused(self, backlog: Backlog) -> bool:
         """Return whether a policy holds these changes back on purpose."""
-        return self._lines.is_reached(backlog.site) and not self._decide(backlog).is_due
+        return self._lines.is_reachable(backlog.site) and not self._decide(backlog).is_due
 
-    def _of(self, site: str, match: str) -> SitePolicies:
+    def _policies_for(self, site: str, match: str) -> SitePolicies:
         key = site, match
         if key not in self._policies:
             self._policies[key] = SitePolicies(self._facts[match], site)
         return self._policies[key]
 
     def _decide(self, backlog: Backlog) -> Decision:
-        policies = self._of(backlog.site, backlog.match)
+        policies = self._policies_for(backlog.site, backlog.match)
         read_at_s = self._read_at_s.get((backlog.site, backlog.match))
         policies.read_ago_s = math.inf if read_at_s is None else self._now_s() - read_at_s
-        policies.advised_send = self.advisor.send_of(backlog.match)
+        policies.advised_send = self.advisor.send_mode(backlog.match)
         policies.is_read_advised = self.advisor.expects_reads(backlog.site, backlog.match)
-        figures = self._lines.figures(backlog.site)
+        figures = self._lines.metrics(backlog.site)
         situation = Situation(
             size=backlog.size,
             oldest_s=backlog.oldest_s,
@@ -182,14 +190,14 @@ class Policies:
         )
         return policies.decide(situation)
 
-    def _offers(self, site: str, figures: Figures | None) -> list[LineOffer]:
+    def _offers(self, site: str, figures: LinkMetrics | None) -> list[LinkOffer]:
         """Return the network links to a site as offers. The one in use is the cheapest that works."""
         other = self._section.others.get(site)
         speed = 0.0 if figures is None else figures.bytes_per_s
-        if not self._is_sound(f"bandwidth to {site}", speed, most=1e12):
+        if not self._is_plausible(f"bandwidth to {site}", speed, most=1e12):
             speed = 0.0
         return [
-            LineOffer(
+            LinkOffer(
                 name=name,
                 price=line.price,
                 bytes_per_s=speed,
@@ -211,15 +219,15 @@ class Policies:
         spent = self._spent.get(f"{site}/{line}", {})
         return budget - sum([money for day, money in spent.items() if day > first])
 
-    def _is_sound(self, description: str, value: float, *, most: float) -> bool:
+    def _is_plausible(self, description: str, value: float, *, most: float) -> bool:
         """Return whether a measurement is plausible. An implausible one is logged once."""
         if math.isfinite(value) and 0 <= value <= most:
             return True
-        if description not in self._odd:
-            self._odd[description] = (
+        if description not in self._implausible:
+            self._implausible[description] = (
                 f"found {value:g} as {description}, expected 0 to {most:g}: the value is ignored"
             )
-            _log.warning("implausible measurement ignored", extra={"reason": self._odd[description]})
+            _log.warning("implausible measurement ignored", extra={"reason": self._implausible[description]})
         return False
 
     # The `Part` interface
@@ -227,16 +235,16 @@ class Policies:
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
         """The handlers for requests from other sites."""
-        return {UseHere: self._hear_use}
+        return {UseHere: self._handle_usage}
 
     @property
-    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+    def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
         """The handlers for operator requests, by path."""
         return {"explain": self._explain}
 
-    def troubles(self) -> Collection[str]:
+    def warnings(self) -> Collection[str]:
         """Return warnings about implausible measurements, ignored advice and exhausted budgets."""
-        warnings = [*self._odd.values(), *self.advisor.troubles()]
+        warnings = [*self._implausible.values(), *self.advisor.warnings()]
         for site, other in self._section.others.items():
             for line in other.lines:
                 left = self._budget(site, line)
@@ -249,7 +257,7 @@ class Policies:
 
     def _over_budget(self, backlog: Backlog) -> str:
         """Return a warning if changes wait because they cost more than the rest of the budget."""
-        figures = self._lines.figures(backlog.site)
+        figures = self._lines.metrics(backlog.site)
         if figures is None or "cost" not in self._facts[backlog.match].policies:
             return ""
         left = self._budget(backlog.site, figures.line)
@@ -263,8 +271,8 @@ class Policies:
 
     async def run(self) -> None:
         """Load the persisted state, then take measurements until cancelled."""
-        await self._store.copy.reach(0)
-        self._remember()
+        await self._store.copy.wait_for_revision(0)
+        self._load_state()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.advisor.run())
             tasks.create_task(self._measure())
@@ -272,32 +280,32 @@ class Policies:
     async def _measure(self) -> None:
         use = UseSums(self._store.copy)
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             read, written = (
                 {match: count for match, count in counts.items() if self._is_measured(match)}
-                for counts in use.take()
+                for counts in use.pop_totals()
             )
-            self._unused.note([*read, *written])
-            self.advisor.note_lags(self.backlogs)
+            self._unused.record_use([*read, *written])
+            self.advisor.record_lags(self.backlogs)
             if self._nearest is not None:
-                self._nearest.hear(self._lines.own, written, {})
+                self._nearest.record_writes(self._lines.local_site, written, {})
             for site in self._lines.others:
-                await self._tell(site, read, written)
+                await self._report_usage(site, read, written)
             if self._end_periods():
                 self.advisor.end_hour()
                 await self._unused.end_hour()
                 if self._nearest is not None:
                     await self._nearest.end_hour()
-                await self._keep()
+                await self._save_state()
             elif self._has_spent:  # a restart must not reset the budget
-                await self._keep()
+                await self._save_state()
 
     def _is_measured(self, match: str) -> bool:
         return match in self._facts and bool(MEASURED & self._facts[match].policies)
 
-    async def _tell(self, site: str, read: Mapping[str, int], written: Mapping[str, int]) -> None:
+    async def _report_usage(self, site: str, read: Mapping[str, int], written: Mapping[str, int]) -> None:
         """Send a site the local usage that it has not yet acknowledged."""
-        before = self._untold.pop(site, UseHere({}, {}, {}))
+        before = self._unsent_usage.pop(site, UseHere({}, {}, {}))
         usage = UseHere(
             _sum(before.bytes, read),
             _sum(before.writes, written),
@@ -305,34 +313,34 @@ class Policies:
         )
         if not (usage.bytes or usage.writes):
             return
-        self._untold[site] = usage
-        if self._lines.is_reached(site):
+        self._unsent_usage[site] = usage
+        if self._lines.is_reachable(site):
             try:
-                await self._lines.ask(site, usage, within_s=LOOK_S)
+                await self._lines.request(site, usage, within_s=POLL_INTERVAL_S)
             except GatewayError as error:
                 _log.debug(
                     "cannot send the usage report, will retry", extra={"site": site, "reason": str(error)}
                 )
             else:
-                del self._untold[site]
+                del self._unsent_usage[site]
 
-    async def _hear_use(self, site: str, usage: Any) -> Heard:
+    async def _handle_usage(self, site: str, usage: Any) -> UsageAck:
         for match, count in usage.bytes.items():
-            if match in self._facts and self._is_sound(f"bytes read at {site}", count, most=1e15):
+            if match in self._facts and self._is_plausible(f"bytes read at {site}", count, most=1e15):
                 key = site, match
                 self._read[key] = self._read.get(key, 0.0) + count
                 self._read_at_s[key] = self._now_s()
-                self.advisor.note_read(site, match)
-                if site in self._ahead:
-                    self._ahead[site].read(match, count)
+                self.advisor.record_read(site, match)
+                if site in self._prefetchers:
+                    self._prefetchers[site].read(match, count)
         delays = {
             other: delay_s
             for other, delay_s in usage.delays.items()
-            if self._is_sound(f"round trip from {site} to {other}", delay_s, most=HOUR_S)
+            if self._is_plausible(f"round trip from {site} to {other}", delay_s, most=HOUR_S)
         }
         if self._nearest is not None:
-            self._nearest.hear(site, usage.writes, delays)
-        return Heard()
+            self._nearest.record_writes(site, usage.writes, delays)
+        return UsageAck()
 
     # Hours, shifts and days
 
@@ -351,30 +359,30 @@ class Policies:
         if hour == self._hour:
             return False
         is_first, self._hour = self._hour < 0, hour
-        shift = shift_of(self._wall_s() + AHEAD_S)
+        shift = shift_of(self._wall_s() + PREFETCH_AHEAD_S)
         sizes = self._sizes()
         waiting = {(lag.site, lag.match): lag.size for lag in self.backlogs()}
         for site in self._lines.others:
             if shift != self._shift:
-                self._begin_shift(site, shift, sizes)
+                self._start_shift(site, shift, sizes)
             for match, facts in self._facts.items():
                 if is_first or not MEASURED & facts.policies or site not in facts.sites:
                     continue
                 key = site, match
-                self._of(site, match).end_hour(
+                self._policies_for(site, match).end_hour(
                     read=self._read.pop(key, 0.0),
                     written=self._written.pop(key, 0.0)
-                    + max(0, waiting.get(key, 0) - self._waited.get(key, 0)),
+                    + max(0, waiting.get(key, 0) - self._previous_backlogs.get(key, 0)),
                     size=sizes.get(match, 0.0),
                 )
                 if hour % 24 == 0:
-                    self._of(site, match).end_day()
-        self._shift, self._waited = shift, waiting
+                    self._policies_for(site, match).end_day()
+        self._shift, self._previous_backlogs = shift, waiting
         if hour % 24 == 0 and self._nearest is not None:
             self._nearest.end_day()
         return True
 
-    def _begin_shift(self, site: str, shift: int, sizes: Mapping[str, float]) -> None:
+    def _start_shift(self, site: str, shift: int, sizes: Mapping[str, float]) -> None:
         names = {
             match: sizes.get(match, 1.0)
             for match, facts in self._facts.items()
@@ -382,22 +390,22 @@ class Policies:
         }
         if not names:
             return
-        ahead = self._ahead.get(site)
+        ahead = self._prefetchers.get(site)
         if ahead is None:
-            ahead = self._ahead[site] = self._new_ahead(site, None)
+            ahead = self._prefetchers[site] = self._new_prefetcher(site, None)
         elif self._shift >= 0:
             ahead.end_shift(self._shift)
             if shift % 3 == 0:
                 ahead.rivals.end_day()
-        chosen = ahead.begin_shift(shift, names)
+        chosen = ahead.start_shift(shift, names)
         for match in names:
-            policies = self._of(site, match)
-            policies.chance = ahead.chances.get(match, 0.0)
-            policies.is_foreseen = match in chosen
+            policies = self._policies_for(site, match)
+            policies.read_probability = ahead.probabilities.get(match, 0.0)
+            policies.is_read_predicted = match in chosen
 
-    def _new_ahead(self, site: str, costs: Costs | None) -> Prefetch:
+    def _new_prefetcher(self, site: str, costs: Costs | None) -> Prefetch:
         habits = self._habits.setdefault(site, {})
-        reads = Reads(habits, other=lambda past, steps: autoregressive(past, steps, differences=0))
+        reads = ReadForecaster(habits, other=lambda past, steps: autoregressive(past, steps, differences=0))
         return Prefetch(math.inf, reads, costs)
 
     def _sizes(self) -> dict[str, float]:
@@ -415,8 +423,8 @@ class Policies:
 
     # State persisted for the next agent
 
-    def _remember(self) -> None:
-        item = self._store.copy.get(MEMORY)
+    def _load_state(self) -> None:
+        item = self._store.copy.get(STATE_KEY)
         if item is None:
             return
         try:
@@ -433,20 +441,20 @@ class Policies:
             for site, memory in sites.items() if match in self._facts else ():
                 self._policies[site, match] = SitePolicies(self._facts[match], site, memory)
         for site, costs in state.costs.items():
-            self._ahead[site] = self._new_ahead(site, costs)
+            self._prefetchers[site] = self._new_prefetcher(site, costs)
 
-    async def _keep(self) -> None:
+    async def _save_state(self) -> None:
         state = PolicyState(spent=self._spent, habits=self._habits, unused=self._unused.hours)
         for (site, match), policies in self._policies.items():
             if policies.rule.policies:
-                state.rules.setdefault(match, {})[site] = policies.memory()
-        state.costs = {site: ahead.rivals.costs for site, ahead in self._ahead.items()}
+                state.rules.setdefault(match, {})[site] = policies.saved_state()
+        state.costs = {site: ahead.rivals.costs for site, ahead in self._prefetchers.items()}
         if not (state.rules or state.spent or state.costs or state.unused):
             return
         self._has_spent = False
         try:
-            await self._store.change([Put(MEMORY, _encode(state))])
-        except NotAgent:
+            await self._store.change([Put(STATE_KEY, _encode(state))])
+        except NotAgentError:
             raise
         except GatewayError as error:
             self._has_spent = True
@@ -454,12 +462,12 @@ class Policies:
 
     # Operator requests
 
-    async def _explain(self, _method: str, body: bytes, _user: str) -> AgentAnswer:
+    async def _explain(self, _method: str, body: bytes, _user: str) -> AgentResponse:
         """Return the policies' decisions for a key or key prefix."""
         prefix = msgspec.json.decode(body or b'""', type=str)
         at = self._finder.find(prefix.removesuffix("*").encode())
         if at is None:
-            return AgentAnswer(code=404, fault=f"no rule matches {prefix}: such keys stay at this site")
+            return AgentResponse(code=404, fault=f"no rule matches {prefix}: such keys stay at this site")
         match, sites = self._section.rules[at].match, []
         backlog_by_site = {lag.site: lag for lag in self.backlogs() if lag.match == match}
         for site in sorted(self._lines.others):
@@ -471,14 +479,14 @@ class Policies:
             *(() if self._nearest is None else self._nearest.verdicts(match)),
             *self._unused.verdicts(match),
         ]
-        return AgentAnswer(msgspec.json.encode({"rule": match, "lead": verdicts, "sites": sites}))
+        return AgentResponse(msgspec.json.encode({"rule": match, "lead": verdicts, "sites": sites}))
 
 
 def _sum(first: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
     return {match: first.get(match, 0) + other.get(match, 0) for match in {**first, **other}}
 
 
-def facts_of(rule: SiteRule) -> RuleFacts:
+def rule_properties(rule: SiteRule) -> RuleFacts:
     """Return the properties of a rule that the policies need."""
     return RuleFacts(
         match=rule.match,
@@ -495,5 +503,5 @@ def facts_of(rule: SiteRule) -> RuleFacts:
 def shift_of(wall_s: float) -> int:
     """Return the number of the shift within the week. Shift 0 starts on Monday at 06:00 local time."""
     local = datetime.fromtimestamp(wall_s).astimezone()
-    hours = local.weekday() * 24 + local.hour - SHIFT_BEGINS
+    hours = local.weekday() * 24 + local.hour - FIRST_SHIFT_HOUR
     return hours // 8 % SHIFTS

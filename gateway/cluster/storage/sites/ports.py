@@ -29,7 +29,7 @@ class SiteRequest(msgspec.Struct, frozen=True, array_like=True):
     answer: ClassVar[type[msgspec.Struct]]  # the response type
 
 
-class SiteSilent(GatewayError):
+class SiteUnreachableError(GatewayError):
     """No response from another site: the connection failed or the request timed out."""
 
     def __init__(self, reason: str, *, may_have_happened: bool) -> None:
@@ -38,7 +38,7 @@ class SiteSilent(GatewayError):
         self.may_have_happened = may_have_happened
 
 
-class SiteRefused(GatewayError):
+class SiteRejectedError(GatewayError):
     """The other site rejected the request, with a reason. The request had no effect."""
 
 
@@ -49,7 +49,7 @@ A `GatewayError` is sent back as a rejection.
 """
 
 
-class Figures(msgspec.Struct, frozen=True, kw_only=True):
+class LinkMetrics(msgspec.Struct, frozen=True, kw_only=True):
     """Measurements of the connection to a site."""
 
     line: str = ""
@@ -63,7 +63,7 @@ class SiteLines(Protocol):
     """The connections to all other sites."""
 
     @property
-    def own(self) -> str:
+    def local_site(self) -> str:
         """The name of this site."""
         ...
 
@@ -72,20 +72,20 @@ class SiteLines(Protocol):
         """The names of all other configured sites."""
         ...
 
-    def is_reached(self, site: str) -> bool:
+    def is_reachable(self, site: str) -> bool:
         """Return whether the site's agent is currently reachable."""
         ...
 
-    def figures(self, site: str) -> Figures | None:
+    def metrics(self, site: str) -> LinkMetrics | None:
         """Return the measurements of the connection to a site, or None while it is unreachable."""
         ...
 
-    async def ask(
+    async def request(
         self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
     ) -> Any:
         """Send a request and return the response, whose type the request declares.
 
-        Raises `SiteSilent` or `SiteRefused`.
+        Raises `SiteUnreachableError` or `SiteRejectedError`.
         """
         ...
 
@@ -124,7 +124,7 @@ class SendPolicy(Protocol):
         ...
 
 
-class AgentAnswer(msgspec.Struct, frozen=True):
+class AgentResponse(msgspec.Struct, frozen=True):
     """The agent's response to the CLI or the console: a JSON body, or an error code and message."""
 
     body: bytes = b"{}"
@@ -144,14 +144,14 @@ class Part(Protocol):
         ...
 
     @property
-    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+    def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
         """The handlers for operator requests, by path after `/v1/sites/`.
 
         Each gets the method, body and user.
         """
         ...
 
-    def troubles(self) -> Collection[str]:
+    def warnings(self) -> Collection[str]:
         """Return the current warnings for operators. Each one also raises an alarm."""
         ...
 

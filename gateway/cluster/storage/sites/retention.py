@@ -12,15 +12,15 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_of
-from gateway.cluster.refusals import KEPT
-from gateway.cluster.replication.compliance import Compliance, Entry, Law, Violation
+from gateway.cluster.guards import guard_key
+from gateway.cluster.rejections import KEPT
+from gateway.cluster.replication.compliance import Compliance, ComplianceRule, Entry, Violation
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, Details, versions_prefix
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.config import SiteRule
-from gateway.cluster.storage.sites.ports import SITES, AgentAnswer, Handler, SiteLines, SiteRequest
+from gateway.cluster.storage.sites.ports import SITES, AgentResponse, Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.sizes import stored_size
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
@@ -33,9 +33,9 @@ _log = logging.getLogger("gateway.sites")
 
 SINCE: Final = SITES + b"since/"  # followed by a key that is subject to `keep` or `delete_after`
 FIRST: Final = b"\x01"  # keys below this are internal
-LOOK_S: Final = 60.0  # interval between checks for expired locks and keys
+CHECK_INTERVAL_S: Final = 60.0  # interval between checks for expired locks and keys
 LATE_S: Final = 600.0  # how late a deletion may be before it counts as a violation
-AT_ONCE: Final = 100  # keys per transaction
+BATCH_SIZE: Final = 100  # keys per transaction
 EXAMPLES_MAX: Final = 10
 REPORT_S: Final = 20.0
 _details: Final = msgspec.msgpack.Decoder(Details).decode
@@ -75,7 +75,7 @@ class AskReport(SiteRequest, frozen=True, array_like=True):
     """A request for a site's compliance report."""
 
     answer: ClassVar = SiteReport
-    laws: list[Law]
+    laws: list[ComplianceRule]
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
@@ -94,10 +94,10 @@ class Retention:
         self._store: Final = store
         self._lines: Final = lines
         self._clock: Final = clock
-        self._laws: Final = [law_of(rule) for rule in rules]
+        self._laws: Final = [compliance_requirements(rule) for rule in rules]
         self._compliance: Final = Compliance(self._laws)
         self._is_needed: Final = any(law.keep_s or law.delete_after_s for law in self._laws)
-        self._writes: Final = WriteRules(rules, lines.own)
+        self._writes: Final = WriteRules(rules, lines.local_site)
         if any(law.keep_s for law in self._laws):
             store.with_locks = self._with_locks
 
@@ -119,52 +119,52 @@ class Retention:
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
         """The handlers for requests from other sites."""
-        return {AskReport: self._hear}
+        return {AskReport: self._handle_report_request}
 
     @property
-    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+    def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
         """The handlers for operator requests, by path."""
-        return {"report": self._answer}
+        return {"report": self._collect_reports}
 
-    def troubles(self) -> Collection[str]:
+    def warnings(self) -> Collection[str]:
         """Return no warnings; this part has none."""
         return ()
 
     async def run(self) -> None:
         """Watch the store and enforce the retention rules until cancelled."""
         copy = self._store.copy
-        await copy.reach(0)
+        await copy.wait_for_revision(0)
         while self._is_needed:
             try:
                 revision = copy.revision
-                await self._look([key for key, _ in copy.range(FIRST)])
-                await self._follow(revision)
-            except NotAgent:
+                await self._enforce([key for key, _ in copy.range(FIRST)])
+                await self._watch_changes(revision)
+            except NotAgentError:
                 raise
             except (GatewayError, Compacted) as error:
                 _log.info("retention check failed, will retry", extra={"reason": str(error)})
                 await asyncio.sleep(1)
 
-    async def _follow(self, revision: int) -> None:
+    async def _watch_changes(self, revision: int) -> None:
         loop = asyncio.get_running_loop()
         checked_s = loop.time()
         changes = self._store.copy.subscribe(FIRST, LAST, from_revision=revision + 1)
         async with aclosing(changes) as updates:
             async for update in updates:
-                await self._look([change.key for change in update.changes])
-                if loop.time() - checked_s >= LOOK_S:
+                await self._enforce([change.key for change in update.changes])
+                if loop.time() - checked_s >= CHECK_INTERVAL_S:
                     checked_s = loop.time()
                     first = self._store.copy.range(SINCE, end_of(SINCE))
-                    await self._look([key[len(SINCE) :] for key, _ in first])
+                    await self._enforce([key[len(SINCE) :] for key, _ in first])
 
-    async def _look(self, keys: Sequence[bytes]) -> None:
+    async def _enforce(self, keys: Sequence[bytes]) -> None:
         """Apply the retention rules to the keys: record their write time, and lock, unlock or delete them as
         due.
         """
         now_ms = self._clock.wall_ns() // 1_000_000
         steps = [step for key in keys if (step := self._step(key, now_ms))]
-        for at in range(0, len(steps), AT_ONCE):
-            batch = steps[at : at + AT_ONCE]
+        for at in range(0, len(steps), BATCH_SIZE):
+            batch = steps[at : at + BATCH_SIZE]
             operations = sorted(
                 (operation for step in batch for operation in step[1]), key=lambda operation: operation.key
             )
@@ -176,40 +176,42 @@ class Retention:
 
     def _step(self, key: bytes, now_ms: int) -> tuple[list[Check], list[Put | Delete]] | None:
         """Return the checks and operations that one key needs now, or None if it needs none."""
-        law = self._compliance.law(key)
+        law = self._compliance.rule_for(key)
         if law is None or not (law.keep_s or law.delete_after_s):
             return None
         copy = self._store.copy
         item, record = copy.get(key), copy.get(SINCE + key)
         since = None if record is None else _since(record.value)
         if item is None:
-            return None if since is None or since.removed_ms else self._gone(key, law, since, now_ms)
+            return (
+                None if since is None or since.removed_ms else self._step_for_deleted(key, law, since, now_ms)
+            )
         checks = [Check(key, revision=item.changed)]
         if item.lease and (step := self._without_lease(key, item, law, since, now_ms)):
             return step
         if since is None or since.revision != item.changed:
             since = Since(self._written_ms(key, item, now_ms), item.changed)
             new: list[Put | Delete] = [Put(SINCE + key, _encode(since))]
-            if now_ms - since.ms < 1000 * law.keep_s and copy.get(guard_of(key)) is None:
+            if now_ms - since.ms < 1000 * law.keep_s and copy.get(guard_key(key)) is None:
                 new.append(keep_lock(key, law.match, until_s=since.ms / 1000 + law.keep_s))
-                checks.append(Check(guard_of(key), revision=0))
+                checks.append(Check(guard_key(key), revision=0))
             return checks, new
         if not self._clock.is_synchronised():
             return None  # never delete anything based on a clock that may be wrong
-        age_s, guard = (now_ms - since.ms) / 1000, copy.get(guard_of(key))
+        age_s, guard = (now_ms - since.ms) / 1000, copy.get(guard_key(key))
         is_ours = guard is not None and guard.value.startswith(KEPT)
         operations: list[Put | Delete] = []
         if guard is not None and is_ours and self._compliance.may_change(key, age_s):
-            checks.append(Check(guard_of(key), revision=guard.changed))
-            operations.append(Delete(guard_of(key)))
-        if self._compliance.must_go(key, age_s) and (guard is None or operations):
+            checks.append(Check(guard_key(key), revision=guard.changed))
+            operations.append(Delete(guard_key(key)))
+        if self._compliance.is_expired(key, age_s) and (guard is None or operations):
             versions = versions_prefix(key)
             operations += [Delete(key), Delete(DETAILS + key), Delete(SINCE + key)]
             operations.append(Delete(versions, end_of(versions)))
         return (checks, operations) if operations else None
 
     def _without_lease(
-        self, key: bytes, item: Item, law: Law, since: Since | None, now_ms: int
+        self, key: bytes, item: Item, law: ComplianceRule, since: Since | None, now_ms: int
     ) -> tuple[list[Check], list[Put | Delete]] | None:
         """Detach a retained key from a lease that it got before the rule existed, so that the
         lease can end.
@@ -218,17 +220,17 @@ class Retention:
         written_ms = since.ms if since is not None and is_known else self._written_ms(key, item, now_ms)
         if now_ms - written_ms >= 1000 * law.keep_s:
             return None
-        guard, details = self._store.copy.get(guard_of(key)), self._store.copy.get(DETAILS + key)
+        guard, details = self._store.copy.get(guard_key(key)), self._store.copy.get(DETAILS + key)
         if guard is not None and not guard.value.startswith(KEPT):
             return None  # a multi-site write is in progress; the next check retries
         operations: list[Put | Delete] = [Put(key, item.value)]
         if details is not None and details.changed == item.changed:
             operations.append(Put(DETAILS + key, details.value))
         guard_revision = 0 if guard is None else guard.changed
-        return [Check(key, revision=item.changed), Check(guard_of(key), revision=guard_revision)], operations
+        return [Check(key, revision=item.changed), Check(guard_key(key), revision=guard_revision)], operations
 
-    def _gone(
-        self, key: bytes, law: Law, since: Since, now_ms: int
+    def _step_for_deleted(
+        self, key: bytes, law: ComplianceRule, since: Since, now_ms: int
     ) -> tuple[list[Check], list[Put | Delete]]:
         """Return the step for a key that no longer exists. A premature deletion is recorded."""
         is_early = now_ms - since.ms < 1000 * law.keep_s
@@ -242,17 +244,17 @@ class Retention:
 
     # Reports
 
-    def report(self, laws: Sequence[Law]) -> SiteReport:
+    def report(self, laws: Sequence[ComplianceRule]) -> SiteReport:
         """Return this site's compliance report, evaluated against `laws`."""
         compliance, copy = Compliance(laws), self._store.copy
         counts: dict[str, list[int]] = {law.match: [0, 0, 0] for law in laws}
         examples: dict[str, list[Violation]] = {law.match: [] for law in laws}
         for key, item in copy.range(FIRST):
-            law = compliance.law(key)
+            law = compliance.rule_for(key)
             if law is not None:
                 counts[law.match][0] += 1
                 counts[law.match][1] += stored_size(copy, key, item)
-        for violation in compliance.violations(self._lines.own, self._entries(), late_s=LATE_S):
+        for violation in compliance.violations(self._lines.local_site, self._entries(), late_s=LATE_S):
             counts[violation.match][2] += 1
             if len(examples[violation.match]) < EXAMPLES_MAX:
                 examples[violation.match].append(violation)
@@ -262,7 +264,7 @@ class Retention:
             )
             for match, (keys, size, violation_count) in counts.items()
         ]
-        return SiteReport(site=self._lines.own, revision=copy.revision, rules=tuple(rules))
+        return SiteReport(site=self._lines.local_site, revision=copy.revision, rules=tuple(rules))
 
     def _entries(self) -> Iterator[Entry]:
         """Yield all existing keys, and those that were deleted before their retention ended."""
@@ -277,18 +279,21 @@ class Retention:
                 age_s = (since.removed_ms - since.ms) / 1000
                 yield Entry(name[len(SINCE) :], age_s, is_removed=True)
 
-    async def _hear(self, _site: str, request: Any) -> SiteReport:
+    async def _handle_report_request(self, _site: str, request: Any) -> SiteReport:
         await self._store.copy.catch_up()
         return self.report(request.laws)
 
-    async def _answer(self, _method: str, _body: bytes, _user: str) -> AgentAnswer:
+    async def _collect_reports(self, _method: str, _body: bytes, _user: str) -> AgentResponse:
         """Collect the reports of all sites for an operator."""
-        local_report, unreachable = await self._hear("", AskReport(self._laws)), dict[str, str]()
+        local_report, unreachable = (
+            await self._handle_report_request("", AskReport(self._laws)),
+            dict[str, str](),
+        )
         reports = [local_report]
 
         async def fetch_report(site: str) -> None:
             try:
-                reports.append(await self._lines.ask(site, AskReport(self._laws), within_s=REPORT_S))
+                reports.append(await self._lines.request(site, AskReport(self._laws), within_s=REPORT_S))
             except GatewayError as error:
                 unreachable[site] = str(error)
 
@@ -298,12 +303,12 @@ class Retention:
         report = Report(
             sites=tuple(sorted(reports, key=lambda site_report: site_report.site)), silent=unreachable
         )
-        return AgentAnswer(msgspec.json.encode(report))
+        return AgentResponse(msgspec.json.encode(report))
 
 
-def law_of(rule: SiteRule) -> Law:
+def compliance_requirements(rule: SiteRule) -> ComplianceRule:
     """Return the location and retention requirements of a rule."""
-    return Law(
+    return ComplianceRule(
         match=rule.match,
         sites=frozenset(rule.at),
         keep_s=rule.keep_ns / 1e9,

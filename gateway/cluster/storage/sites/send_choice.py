@@ -21,7 +21,7 @@ class SendRule(Protocol):
     def send_by(self) -> SendBy | None: ...
 
 
-def send_of(rule: SendRule, details: bytes) -> str:
+def send_mode(rule: SendRule, details: bytes) -> str:
     """Return the send mode of a key. `details` is the key's encoded `Details` from the store, or empty."""
     if rule.send_by is None or not details:
         return rule.send

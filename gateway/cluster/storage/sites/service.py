@@ -18,26 +18,30 @@ from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, M
 from gateway.aio.pump import Owner
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.management.wire import Ask, Reply, SiteLag, SitesSettings, SitesState, SiteState
+from gateway.api.management.wire import Reply, SiteLag, SitesSettings, SitesState, SiteState, WireRequest
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engines.choice import OpenEngine
-from gateway.cluster.storage.given_up_copies import GivenUpCopies
+from gateway.cluster.storage.error_replies import error_reply
 from gateway.cluster.storage.objects.object_storage import ObjectStorage
-from gateway.cluster.storage.refusals import refuse
 from gateway.cluster.storage.sites.agent import Agent
 from gateway.cluster.storage.sites.agent_store import AgentStore
-from gateway.cluster.storage.sites.agreement.asking_engine import programs_engine
+from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.changes.files import FileStore
 from gateway.cluster.storage.sites.config import SitesSection
-from gateway.cluster.storage.sites.gateway_analyst import ask_analyst
-from gateway.cluster.storage.sites.lines import Lines, Way
+from gateway.cluster.storage.sites.gateway_analyst import request_advice
+from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute
 from gateway.cluster.storage.sites.monitoring import find_part, monitoring_parts
-from gateway.cluster.storage.sites.parts import AgentPorts, parts_of
+from gateway.cluster.storage.sites.operator_requests import (
+    OperatorRequest,
+    send_to_agent,
+    serve_operator_requests,
+)
+from gateway.cluster.storage.sites.parts import AgentPorts, build_parts
 from gateway.cluster.storage.sites.policies import Policies
-from gateway.cluster.storage.sites.ports import AgentAnswer, Part
-from gateway.cluster.storage.sites.questions import PersonsQuestion, answer_questions, ask_agent
+from gateway.cluster.storage.sites.ports import AgentResponse, Part
 from gateway.cluster.storage.sites.use import UseCounter
 from gateway.cluster.storage.sites.verification.content import ContentCheck
 from gateway.core.abilities import implements
@@ -62,7 +66,7 @@ class SitesService:
         engine: OpenEngine,
         copy: StoreCopy,
         objects: ObjectStorage,
-        copies: GivenUpCopies,
+        copies: DroppedCopies,
         gateway: GatewayLink,
         clock: Clock,
         member: str,
@@ -74,12 +78,12 @@ class SitesService:
         self._engine: Final = engine
         self._copy: Final = copy
         self._objects: Final = objects
-        self._analyst: Final = partial(ask_analyst, gateway)
+        self._analyst: Final = partial(request_advice, gateway)
         self._clock: Final = clock
         self._files: Final = files
         self._client: ssl.SSLContext | None = None
-        self._trouble = ""  # error that prevents all connections to other sites
-        self._lines: Lines | None = None  # set while this member is the site agent
+        self._error = ""  # error that prevents all connections to other sites
+        self._lines: SiteConnections | None = None  # set while this member is the site agent
         self._parts: Sequence[Part] = ()
         self.programs: Final = programs_engine(
             engine, copy, self._section.rules, settings.own, clock=clock, copies=copies
@@ -93,9 +97,9 @@ class SitesService:
             run=secrets.token_hex(4),
             on_demand=[rule.match for rule in self._section.rules if rule.may_pause],
         )
-        copies.used = self.use.need
-        objects.service.reading = self.use.read
-        self._agent: Final = Agent(engine, copy, member=member, clock=clock, speak=self._speak)
+        copies.on_use = self.use.count_access
+        objects.service.on_download = self.use.read
+        self._agent: Final = Agent(engine, copy, member=member, clock=clock, speak=self._run_as_agent)
 
     async def run(self) -> None:
         """Listen for other sites and compete for the agent role, until cancelled."""
@@ -103,7 +107,7 @@ class SitesService:
             tls = _tls_files(self._settings, self._files)
             self._client, server = client_context(tls), server_context(tls)
         except ConfigError as error:
-            self._trouble = f"cannot connect to other sites: {error}"
+            self._error = f"cannot connect to other sites: {error}"
             _log.error("cannot connect to other sites", extra={"reason": str(error)})
             return
         host, _, port = self._settings.listen.rpartition(":")
@@ -128,11 +132,11 @@ class SitesService:
             return "this member is not the site agent"
         return self._lines.accept(connection)
 
-    async def _speak(self, store: AgentStore) -> None:
+    async def _run_as_agent(self, store: AgentStore) -> None:
         section, clock = self._section, self._clock
-        lines = Lines(self._settings.own, ways_of(section), clock=clock, tls=self._client)
+        lines = SiteConnections(self._settings.own, routes_of(section), clock=clock, tls=self._client)
         files = self._engine if implements(self._engine, FileStore) else None
-        parts = parts_of(AgentPorts(section, lines, store, clock, self._objects, self._analyst, files))
+        parts = build_parts(AgentPorts(section, lines, store, clock, self._objects, self._analyst, files))
         content = ContentCheck(self._objects.replicas, self._engine)
         parts = (*parts, *monitoring_parts(parts, section, lines, store.copy, content))
         lines.handlers = {kind: handler for part in parts for kind, handler in part.handlers.items()}
@@ -140,7 +144,7 @@ class SitesService:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(lines.run())
-                tasks.create_task(answer_questions(store, self._reply))
+                tasks.create_task(serve_operator_requests(store, self._reply))
                 for part in parts:
                     tasks.create_task(part.run())
         except* GatewayError as errors:
@@ -150,56 +154,58 @@ class SitesService:
 
     # Operator requests
 
-    async def answer(self, incoming: Ask) -> Reply:
+    async def handle_request(self, incoming: WireRequest) -> Reply:
         """Handle a request from the CLI or the console, forwarding it to the site agent if that is another
         member.
         """
         path = incoming.path.removeprefix(PATH).strip("/")
-        request = PersonsQuestion(path, incoming.method, incoming.body, incoming.credential)
+        request = OperatorRequest(path, incoming.method, incoming.body, incoming.credential)
         try:
             response = (
                 await self._reply(request)
                 if self._lines is not None
-                else await ask_agent(self._engine, self._copy, request)
+                else await send_to_agent(self._engine, self._copy, request)
             )
         except GatewayError as error:
-            response = AgentAnswer(code=503, fault=str(error))
+            response = AgentResponse(code=503, fault=str(error))
         if response.code < 300:
             return Reply(incoming.number, response.code, response.body)
-        return refuse(incoming, response.code, response.fault)
+        return error_reply(incoming, response.code, response.fault)
 
-    async def _reply(self, request: PersonsQuestion) -> AgentAnswer:
+    async def _reply(self, request: OperatorRequest) -> AgentResponse:
         """Handle an operator request on the site agent."""
         if not request.path:
-            return AgentAnswer(msgspec.json.encode(self.status()))
+            return AgentResponse(msgspec.json.encode(self.status()))
         for part in self._parts:
-            if handler := part.answers.get(request.path):
+            if handler := part.operator_handlers.get(request.path):
                 try:
                     return await handler(request.method, request.body, request.by)
                 except GatewayError as error:
-                    return AgentAnswer(code=409, fault=str(error))
-        return AgentAnswer(code=404, fault=f"unknown path under /sites: {request.path}")
+                    return AgentResponse(code=409, fault=str(error))
+        return AgentResponse(code=404, fault=f"unknown path under /sites: {request.path}")
 
     def status(self) -> SitesState:
         """Return the state of the sites as this member knows it."""
         lines = self._lines
         if lines is None:
-            errors = [self._trouble] if self._trouble else []
-            return SitesState(own=self._settings.own, speaker=self._agent.speaker, troubles=tuple(errors))
+            errors = [self._error] if self._error else []
+            return SitesState(
+                own=self._settings.own, speaker=self._agent.active_member, troubles=tuple(errors)
+            )
         now_s = asyncio.get_running_loop().time()
         backlogs, policies = find_part(self._parts, Changes).backlogs(), find_part(self._parts, Policies)
         sites = []
         for name, neighbour in lines.neighbours.items():
-            figures = lines.figures(name)
+            figures = lines.metrics(name)
             sites.append(
                 SiteState(
                     name=name,
-                    is_reached=lines.is_reached(name),
+                    is_reached=lines.is_reachable(name),
                     line="" if figures is None else figures.line,
                     round_trip_s=0.0 if figures is None else figures.round_trip_s,
                     bytes_per_s=0.0 if figures is None else figures.bytes_per_s,
                     since_s=now_s - neighbour.since_s,
-                    trouble=neighbour.trouble,
+                    trouble=neighbour.last_error,
                     lags=tuple(
                         [
                             SiteLag(
@@ -213,20 +219,24 @@ class SitesService:
                             if lag.site == name
                         ]
                     ),
-                    delivered_bytes=sum(size for (site, _), size in policies.arrived.items() if site == name),
+                    delivered_bytes=sum(
+                        size for (site, _), size in policies.delivered_bytes.items() if site == name
+                    ),
                 )
             )
-        warnings = tuple([warning for part in self._parts for warning in part.troubles()])
+        warnings = tuple([warning for part in self._parts for warning in part.warnings()])
         return SitesState(
-            own=self._settings.own, speaker=self._agent.speaker, others=tuple(sites), troubles=warnings
+            own=self._settings.own, speaker=self._agent.active_member, others=tuple(sites), troubles=warnings
         )
 
 
-def ways_of(section: SitesSection) -> Mapping[str, Sequence[Way]]:
+def routes_of(section: SitesSection) -> Mapping[str, Sequence[SiteRoute]]:
     """Return the configured network links to each site."""
     return {
         name: [
-            Way(line, tuple([(address.host, address.port) for address in settings.addresses]), settings.price)
+            SiteRoute(
+                line, tuple([(address.host, address.port) for address in settings.addresses]), settings.price
+            )
             for line, settings in other.lines.items()
         ]
         for name, other in section.others.items()

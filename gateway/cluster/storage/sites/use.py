@@ -23,7 +23,7 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 READS: Final = SITES + b"reads/"  # followed by the member's name
-TELL_S: Final = 10.0
+PUBLISH_INTERVAL_S: Final = 10.0
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -60,7 +60,7 @@ class UseCounter:
         self._run: Final = run
         self._bytes: Final[dict[str, int]] = {}
         self._writes: Final[dict[str, int]] = {}
-        self._is_new = False
+        self._is_dirty = False
 
     def read(self, key: bytes, size: int) -> None:
         """Count a read of a key, even if the key does not exist."""
@@ -70,7 +70,7 @@ class UseCounter:
         """Count an attempt to write or delete a key."""
         self._count(self._writes, key, 1)
 
-    def need(self, first: bytes, end: bytes) -> None:
+    def count_access(self, first: bytes, end: bytes) -> None:
         """Count any access to the keys from `first` up to `end`, or to `first` alone, as use of their copy.
 
         This covers lists, queries, watches and downloads, also of keys that have not arrived yet.
@@ -78,26 +78,26 @@ class UseCounter:
         for match, (start, stop) in self._on_demand.items():
             if start <= first < stop or first < start < end:
                 self._bytes[match] = self._bytes.get(match, 0) + 1
-                self._is_new = True
+                self._is_dirty = True
 
     def _count(self, counts: dict[str, int], key: bytes, count: int) -> None:
         at = self._rules.find(key)
         if at is not None:
             counts[self._matches[at]] = counts.get(self._matches[at], 0) + count
-            self._is_new = True
+            self._is_dirty = True
 
     async def run(self) -> None:
         """Publish the counts to the store periodically, until cancelled."""
         while True:
-            await asyncio.sleep(TELL_S)
-            if self._is_new:
-                self._is_new = False
+            await asyncio.sleep(PUBLISH_INTERVAL_S)
+            if self._is_dirty:
+                self._is_dirty = False
                 try:
                     await self._engine.change(
                         Put(self._key, _encode(Counts(self._run, self._bytes, self._writes)))
                     )
                 except GatewayError as error:
-                    self._is_new = True
+                    self._is_dirty = True
                     _log.debug("cannot publish the usage counts, will retry", extra={"reason": str(error)})
 
 
@@ -108,7 +108,7 @@ class UseSums:
         self._copy: Final = copy
         self._before: Final = {key: _counts(item.value) for key, item in copy.range(READS, end_of(READS))}
 
-    def take(self) -> tuple[dict[str, int], dict[str, int]]:
+    def pop_totals(self) -> tuple[dict[str, int], dict[str, int]]:
         """Return the bytes read and the number of writes since the last call, each by rule."""
         read, written = dict[str, int](), dict[str, int]()
         for key, item in self._copy.range(READS, end_of(READS)):

@@ -11,7 +11,7 @@ import msgspec
 from pydantic import Field
 
 from gateway.config.alarms import Priority
-from gateway.config.links import with_files
+from gateway.config.links import resolve_file_paths
 from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
 from gateway.config.reading import Reading
@@ -124,8 +124,8 @@ class Recipient(Model):
     )
 
     def problems(self) -> Iterable[Problem]:
-        if len(self.ways) != 1:
-            description = " and ".join(self.ways) or "no mail, webhook or mqtt"
+        if len(self.channels) != 1:
+            description = " and ".join(self.channels) or "no mail, webhook or mqtt"
             yield Problem((), description, "exactly one of mail, webhook and mqtt")
         for number, address in enumerate(self.mail):
             if not _ADDRESS.fullmatch(address):
@@ -140,7 +140,7 @@ class Recipient(Model):
         yield from template_problems(self.headers, self.body, has_token=self.token_file is not None)
 
     @property
-    def ways(self) -> list[str]:
+    def channels(self) -> list[str]:
         """The configured delivery channels: mail, webhook or mqtt. A valid recipient has exactly one."""
         configured = {
             "mail": bool(self.mail),
@@ -149,14 +149,14 @@ class Recipient(Model):
         }
         return [channel for channel, is_given in configured.items() if is_given]
 
-    def is_told_at(self, weekday: int, minute: int) -> bool:
+    def is_on_duty_at(self, weekday: int, minute: int) -> bool:
         """Return whether the recipient is notified at this time.
 
         Monday is 0, and `minute` counts from midnight.
         """
         if self.days and _DAYS[weekday] not in self.days:
             return False
-        return self.hours is None or self.hours.has(minute)
+        return self.hours is None or self.hours.contains(minute)
 
 
 def _is_http_url(url: str) -> bool:
@@ -167,7 +167,7 @@ def _is_http_url(url: str) -> bool:
     return parts.scheme in {"http", "https"} and bool(parts.hostname)
 
 
-def port_fault(url: str) -> str:
+def port_error(url: str) -> str:
     """Return an error message if the URL's port is invalid, otherwise ""."""
     try:
         is_valid = urlsplit(url).port != 0
@@ -217,17 +217,17 @@ def read_notify(reading: Reading) -> NotifySpec | None:
         return None
     server, recipients = section.server, dict(section.to)
     if server is not None:
-        server = with_files(server, node.items["server"], node.places["server"], errors)
+        server = resolve_file_paths(server, node.items["server"], node.places["server"], errors)
     listed = node.items["to"]
     assert isinstance(listed, MappingNode)
     for name, recipient in recipients.items():
         written = listed.items[name]
         if recipient.mqtt is not None and isinstance(written, MappingNode):
             mqtt = recipient.mqtt
-            topic = reading.own_topic(
+            topic = reading.reserve_topic(
                 mqtt.uplink, mqtt.topic, written.items["mqtt"], purpose="messages", owner=name
             )
             mqtt = mqtt.model_copy(update={"topic": topic})
             recipient = recipient.model_copy(update={"mqtt": mqtt})
-        recipients[name] = with_files(recipient, written, listed.places[name], errors)
+        recipients[name] = resolve_file_paths(recipient, written, listed.places[name], errors)
     return NotifySpec(server=server, console=section.console.rstrip("/"), to=recipients)

@@ -7,12 +7,12 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from gateway.config.device_tags import tags_with
+from gateway.config.device_tags import filter_tags
 from gateway.config.site import Site
 from gateway.config.tag import has_alarm
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, uplink_source
 from gateway.core.errors import Problem
-from gateway.features.alarms.config import alarms_of
+from gateway.features.alarms.config import alarms_section
 from gateway.features.alarms.notifications.config import NotifySpec, Recipient
 from gateway.pipeline.translate.match import Match
 
@@ -23,7 +23,7 @@ class AlarmFilter:
     """The `priority` and `match` of a recipient. Deliveries, tests and warnings all use this class."""
 
     def __init__(self, recipient: Recipient) -> None:
-        self.least: Final = AlarmPriority[recipient.priority.upper()]
+        self.min_priority: Final = AlarmPriority[recipient.priority.upper()]
         self._match: Final = Match(recipient.match)
 
     def covers(self, source: str) -> bool:
@@ -33,7 +33,7 @@ class AlarmFilter:
 
     def accepts(self, source: str, priority: AlarmPriority) -> bool:
         """Return whether the recipient is notified of an alarm with this source and priority."""
-        return priority >= self.least and self.covers(source)
+        return priority >= self.min_priority and self.covers(source)
 
 
 class Coverage(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,11 +67,12 @@ def coverage_of(site: Site, fault_sources: Iterable[str]) -> Coverage:
     unmatched = {
         name: problem
         for name, alarm_filter in filters.items()
-        if not accepted[name] and (problem := _unmatched(name, alarm_filter, missed, reported)) is not None
+        if not accepted[name]
+        and (problem := _unmatched_warning(name, alarm_filter, missed, reported)) is not None
     }
     # Of the system alarms, only this one means that data has stopped and is below the default `priority`.
     uplinks = [_Alarm(uplink_source(name), "line down", AlarmPriority.MEDIUM) for name in site.uplinks]
-    if alarms_of(site).section.own:
+    if alarms_section(site).section.own:
         missed += [
             uplink
             for uplink in uplinks
@@ -89,7 +90,7 @@ def _configured_alarms(site: Site) -> Iterator[_Alarm]:
     for device in site.devices.values():
         if device.model.alarm is not None:
             yield _Alarm(device.name, SILENT, AlarmPriority[device.model.alarm.priority.upper()])
-        for tag in tags_with(device.tags, has_alarm).values():
+        for tag in filter_tags(device.tags, has_alarm).values():
             for condition, priority in () if tag.model.alarm is None else tag.model.alarm.conditions():
                 yield _Alarm(tag.point.name, condition, AlarmPriority[priority.upper()])
 
@@ -104,14 +105,14 @@ def _reported_alarms(site: Site, fault_sources: Iterable[str]) -> Iterator[_Alar
         yield _Alarm(source, "", AlarmPriority.URGENT if can_be_urgent else AlarmPriority.HIGH)
 
 
-def _unmatched(
+def _unmatched_warning(
     name: str, alarm_filter: AlarmFilter, missed: Sequence[_Alarm], reported: Sequence[_Alarm]
 ) -> Problem | None:
     """Return a warning about a recipient that gets no configured alarm.
 
     Return None if it is plausibly meant for system alarms or device faults.
     """
-    path, least = ("notify", "to", name), alarm_filter.least.name.lower()
+    path, least = ("notify", "to", name), alarm_filter.min_priority.name.lower()
     below = [alarm for alarm in missed if alarm_filter.covers(alarm.source)]
     if below:
         highest = max(alarm.priority for alarm in below).name.lower()

@@ -11,17 +11,17 @@ import msgspec
 
 from gateway.aio.blocking_call import BlockingCall
 from gateway.core.alarms import AlarmPriority
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.features.alarms.notifications.config import MailServer, Recipient
 from gateway.features.alarms.notifications.mail import (
-    ContentRefused,
-    NotSent,
+    ContentRejectedError,
+    DeliveryError,
     Rejection,
-    UplinkUnavailable,
+    UplinkUnavailableError,
     read_secret,
     send_mail,
 )
-from gateway.features.alarms.notifications.outbox import Piece, worst_first
+from gateway.features.alarms.notifications.outbox import NotificationEntry, worst_first
 from gateway.features.alarms.notifications.template import render_body, render_headers
 from gateway.features.alarms.notifications.text import Sender, body, subject
 from gateway.features.alarms.notifications.uplink_message import Publish, publish
@@ -44,7 +44,7 @@ class AlarmMessage(msgspec.Struct, frozen=True, kw_only=True):
     gateway: str
     site: str
     time: str
-    alarms: tuple[Piece, ...] = ()
+    alarms: tuple[NotificationEntry, ...] = ()
     more: int = 0  # number of entries that follow in later messages
 
 
@@ -53,7 +53,7 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     wall_ns: int
-    pieces: tuple[Piece, ...] = ()
+    pieces: tuple[NotificationEntry, ...] = ()
     more: int = 0
     test_text: str = ""
 
@@ -66,7 +66,7 @@ class Courier:
         self._server: Final = server
         self._publish: Final = publish
 
-    def fits(self, recipient: Recipient, entries: Sequence[Piece]) -> bool:
+    def fits(self, recipient: Recipient, entries: Sequence[NotificationEntry]) -> bool:
         """Return whether these entries fit into one message."""
         if recipient.body is None:
             return True
@@ -81,11 +81,11 @@ class Courier:
         """
         try:
             return await self._send(recipient, addresses, message)
-        except ContentRefused as error:
+        except ContentRejectedError as error:
             return dict.fromkeys(addresses, Rejection(str(error), is_about_content=True))
-        except UplinkUnavailable as error:
+        except UplinkUnavailableError as error:
             return dict.fromkeys(addresses, Rejection(str(error), is_about_uplink=True))
-        except NotSent as error:
+        except DeliveryError as error:
             reason = str(error)
         except Exception as error:  # noqa: BLE001 - any failure must lead to a backoff and an alarm
             _log.exception("unexpected error while sending a notification")
@@ -152,7 +152,7 @@ def _token(file: str | None) -> str | None:
         return None
     token = read_secret(Path(file)).strip().decode("latin-1")
     if not (token and token.isascii() and token.isprintable()):
-        raise NotSent(f"{file}: expected a token as a single line of ASCII")
+        raise DeliveryError(f"{file}: expected a token as a single line of ASCII")
     return token
 
 

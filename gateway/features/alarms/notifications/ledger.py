@@ -11,11 +11,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from gateway.core.alarms import GONE, AlarmPriority, AlarmState
+from gateway.core.alarms import REMOVED_COMMENT, AlarmPriority, AlarmState
 from gateway.core.quality import BAD
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.coverage import AlarmFilter
-from gateway.features.alarms.notifications.outbox import Outbox, Piece, What
+from gateway.features.alarms.notifications.outbox import EntryKind, NotificationEntry, Outbox
 from gateway.features.alarms.payloads import alarm_view
 
 Find: TypeAlias = Callable[[str], AlarmState | None]
@@ -47,7 +47,7 @@ class SavedLedger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """A ledger on disk. Older releases read and write only `told` and `waiting`."""
 
     told: dict[str, int] = {}  # onset sequence of each open alarm
-    waiting: tuple[Piece, ...] = ()
+    waiting: tuple[NotificationEntry, ...] = ()
     records: dict[str, Record] | None = None
     addresses: tuple[str, ...] | None = None  # None: all of the recipient's addresses
     failures: int = 0
@@ -86,7 +86,7 @@ class Ledger:
         after_ns, repeat_ns = self._recipient.after_ns, self._recipient.repeat_ns
         records = saved.records
         if records is None:
-            least = self._filter.least
+            least = self._filter.min_priority
             # An undelivered "over" shows that its alarm was reported, although `told` no longer lists it.
             ended = {entry.alarm.name: 0 for entry in saved.waiting if entry.what == "over"}
             records = {
@@ -108,7 +108,7 @@ class Ledger:
             due_ns = None if wait_ns is None else now.monotonic_ns + wait_ns
             yield name, msgspec.structs.replace(record, due_ns=due_ns)
 
-    def saved(self, now: Now) -> SavedLedger:
+    def to_saved(self, now: Now) -> SavedLedger:
         """Return a snapshot that shares nothing mutable with the ledger."""
         offset_ns, replace = now.wall_ns - now.monotonic_ns, msgspec.structs.replace
         return SavedLedger(
@@ -123,15 +123,15 @@ class Ledger:
             fault=self.outbox.fault,
         )
 
-    def is_level_with(self, other: Ledger) -> bool:
+    def can_merge_with(self, other: Ledger) -> bool:
         """Return whether both ledgers have delivered everything and have equal records, so that they can be
         merged.
         """
         if any(ledger.outbox or ledger.outbox.failures for ledger in (self, other)):
             return False
-        return self._knowledge() == other._knowledge()
+        return self._comparable_state() == other._comparable_state()
 
-    def _knowledge(self) -> dict[str, tuple[int, bool, bool]]:
+    def _comparable_state(self) -> dict[str, tuple[int, bool, bool]]:
         return {
             name: (record.onset, record.is_announced, record.is_open)
             for name, record in self._records.items()
@@ -158,7 +158,7 @@ class Ledger:
                     condition=condition,
                     priority=record.priority,
                     text=record.text,
-                    comment=GONE,
+                    comment=REMOVED_COMMENT,
                 )
             elif state.quality & BAD and not state.sequence:
                 self._unverified.add(name)  # not read since the start, so it may still be active
@@ -172,7 +172,7 @@ class Ledger:
         needs_attention = (
             (state.is_active or state.is_latched)
             and not state.is_acknowledged
-            and not state.is_silenced_by_people
+            and not state.is_silenced_by_operator
             and self._filter.accepts(state.source, state.priority)
         )
         if record is None:
@@ -232,5 +232,5 @@ class Ledger:
         record.due_ns = due_ns
         self._next_due_ns = due_ns if self._next_due_ns is None else min(self._next_due_ns, due_ns)
 
-    def _add(self, kind: What, state: AlarmState, now: Now) -> None:
-        self.outbox.add(Piece(what=kind, alarm=alarm_view(state)), now.monotonic_ns)
+    def _add(self, kind: EntryKind, state: AlarmState, now: Now) -> None:
+        self.outbox.add(NotificationEntry(what=kind, alarm=alarm_view(state)), now.monotonic_ns)

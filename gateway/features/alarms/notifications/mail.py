@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from gateway.aio.bounded_smtp import BoundedSmtp
-from gateway.aio.tls import trusting
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.aio.tls import verifying_context
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
 from gateway.core.errors import GatewayError
 from gateway.features.alarms.notifications.config import MailServer
 
@@ -29,15 +29,15 @@ _PERMANENT: Final = 500  # this code and above; RFC 5321 §4.2.1
 _TOO_LARGE: Final = 552  # in reply to MAIL with a SIZE; RFC 1870 §6.1
 
 
-class NotSent(GatewayError):
+class DeliveryError(GatewayError):
     """No address accepted the notification. The exception's text gives the reason."""
 
 
-class ContentRefused(NotSent):
+class ContentRejectedError(DeliveryError):
     """The receiver rejected this message because of its size or content. It may accept another one."""
 
 
-class UplinkUnavailable(NotSent):
+class UplinkUnavailableError(DeliveryError):
     """The uplink is not connected to its broker, or received no acknowledgement."""
 
 
@@ -46,14 +46,14 @@ class Rejection(NamedTuple):
 
     reason: str
     is_permanent: bool = False
-    is_about_content: bool = False  # see `ContentRefused`
-    is_about_uplink: bool = False  # see `UplinkUnavailable`
+    is_about_content: bool = False  # see `ContentRejectedError`
+    is_about_uplink: bool = False  # see `UplinkUnavailableError`
 
 
 def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) -> dict[str, Rejection]:
     """Submit one mail, and return the addresses that the server rejected. It accepted all others.
 
-    Raises `NotSent` if the session fails as a whole.
+    Raises `DeliveryError` if the session fails as a whole.
     """
     with _session(server) as smtp:
         rejected = _submit(smtp, server.sender, to, subject, text)
@@ -64,7 +64,7 @@ def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) ->
 
 
 def check_server(server: MailServer) -> None:
-    """Connect and log in, without sending a mail. Raises `NotSent`."""
+    """Connect and log in, without sending a mail. Raises `DeliveryError`."""
     with _session(server):
         pass
 
@@ -73,7 +73,7 @@ def check_server(server: MailServer) -> None:
 def _session(server: MailServer) -> Iterator[smtplib.SMTP]:
     host, port = server.server.host, server.server.port
     try:
-        context = trusting(file=server.ca)
+        context = verifying_context(file=server.ca)
         implicit = context if server.tls == "always" else None
         with contextlib.closing(BoundedSmtp(host, port, timeout_s=TIMEOUT_S, context=implicit)) as smtp:
             if server.tls == "starttls":
@@ -85,16 +85,18 @@ def _session(server: MailServer) -> Iterator[smtplib.SMTP]:
             with contextlib.suppress(OSError):  # the mail is accepted; a retry would duplicate it
                 smtp.quit()
     except (OSError, UnicodeError) as error:  # SMTPException is an OSError
-        failure = ContentRefused if _is_about_content(error) else NotSent
+        failure = ContentRejectedError if _is_about_content(error) else DeliveryError
         raise failure(f"{server.server}: {_reason(error)}") from error
 
 
 def read_secret(path: Path) -> bytes:
-    """Read a password or token file, stripping any byte order mark and trailing newline. Raises `NotSent`."""
+    """Read a password or token file, stripping any byte order mark and trailing newline. Raises
+    `DeliveryError`.
+    """
     try:
-        return read_whole(path, SECRET_BYTES_MAX).removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
+        return read_bounded(path, SECRET_BYTES_MAX).removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
     except OSError as error:
-        raise NotSent(f"{path}: {error.strerror or error}") from error
+        raise DeliveryError(f"{path}: {error.strerror or error}") from error
 
 
 def _log_in(smtp: smtplib.SMTP, username: str, password: bytes) -> None:

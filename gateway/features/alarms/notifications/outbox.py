@@ -26,17 +26,17 @@ INTERVAL_NS: Final = 60 * NS_PER_S  # minimum interval between two delivered mes
 RETRY_NS: Final = (10 * NS_PER_S, 60 * NS_PER_S, 600 * NS_PER_S)
 URGENT_RETRY_NS: Final = 30 * NS_PER_S  # longest backoff while an urgent alarm is undelivered
 
-What: TypeAlias = Literal["new", "reminder", "over"]
+EntryKind: TypeAlias = Literal["new", "reminder", "over"]
 
 # First notifications go first and reminders last, because reminders recur and could starve the others.
-_TURN: Final = {"new": 0, "over": 1, "reminder": 2}
+_SEND_ORDER: Final = {"new": 0, "over": 1, "reminder": 2}
 _PRIORITY: Final = {priority.name.lower(): priority for priority in AlarmPriority}
 
 
-class Piece(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class NotificationEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One entry of a notification: an alarm that is new, still unacknowledged or cleared."""
 
-    what: What
+    what: EntryKind
     alarm: AlarmView
     occurrences: int = 1  # how often the alarm was raised while this entry was queued
 
@@ -51,7 +51,7 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.what != "over" and self.priority is AlarmPriority.URGENT
 
 
-def worst_first(entries: Iterable[Piece]) -> list[Piece]:
+def worst_first(entries: Iterable[NotificationEntry]) -> list[NotificationEntry]:
     """Sort entries by descending priority, with alarms that have only cleared last.
 
     An alarm's entries keep their order.
@@ -69,21 +69,23 @@ def new_message_id() -> str:
 class Outbox:
     """The queued notification entries, and those of the one message in flight. Times are monotonic."""
 
-    def __init__(self, pieces: Iterable[Piece] = ()) -> None:
+    def __init__(self, pieces: Iterable[NotificationEntry] = ()) -> None:
         self._waiting = _by_alarm(pieces)
-        self._in_flight: tuple[Piece, ...] = ()
+        self._in_flight: tuple[NotificationEntry, ...] = ()
         self._send_ns = 0  # earliest time of the next attempt
         self._quiet_ns = 0  # end of the interval after the last delivery
         self._failed_ns = 0
-        self._attempted: tuple[Piece, ...] = ()
+        self._attempted: tuple[NotificationEntry, ...] = ()
         self._message_id = ""
         self._entries_max = ENTRIES_MAX  # reduced after the receiver has rejected a message
-        self._refused: dict[str, str] = {}  # reason by alarm, for entries rejected on their own; oldest first
-        self._was_refused = False  # whether the last attempt was rejected for its content
+        self._rejected: dict[
+            str, str
+        ] = {}  # reason by alarm, for entries rejected on their own; oldest first
+        self._was_rejected = False  # whether the last attempt was rejected for its content
         self.failures = 0  # number of consecutive failures
         self.fault = ""  # the reason for the last failure
 
-    def __iter__(self) -> Iterator[Piece]:
+    def __iter__(self) -> Iterator[NotificationEntry]:
         yield from self._in_flight
         for queue in self._waiting.values():
             yield from queue
@@ -103,12 +105,12 @@ class Outbox:
         """Return whether the next message should be sent now."""
         return bool(self._waiting) and not self._in_flight and now_ns >= self._send_ns
 
-    def add(self, entry: Piece, now_ns: int) -> None:
+    def add(self, entry: NotificationEntry, now_ns: int) -> None:
         """Queue an entry. A new alarm cuts a long backoff short."""
         earliest_ns = max(now_ns + GATHER_NS, self._quiet_ns)
         if not self._waiting:
             self._send_ns = earliest_ns
-        elif entry.alarm.name not in self._refused and not self._has_untried():
+        elif entry.alarm.name not in self._rejected and not self._has_untried():
             # the backoff applies only to the rejected entries
             self._send_ns = min(self._send_ns, earliest_ns)
         elif entry.is_urgent:
@@ -124,29 +126,31 @@ class Outbox:
             queue.pop()
             if not queue:
                 del self._waiting[name]
-                if self._refused.pop(name, None) is not None and not self._refused:
+                if self._rejected.pop(name, None) is not None and not self._rejected:
                     self._send_ns = self._quiet_ns
                 if not self:  # no further attempt will be made that could end the failure
                     self.failures, self.fault = 0, ""
 
     def _has_untried(self) -> bool:
         """Return whether any queued entry has not yet been rejected on its own."""
-        return any(name not in self._refused for name in self._waiting)
+        return any(name not in self._rejected for name in self._waiting)
 
-    def _candidates(self) -> list[Piece]:
+    def _candidates(self) -> list[NotificationEntry]:
         """Return the entries for the next message.
 
         A rejected entry is sent alone, after the others. It alternates with reminders, which never run out.
         """
-        others = (queue for name, queue in self._waiting.items() if name not in self._refused)
-        first = nsmallest(self._entries_max, others, key=lambda own: (_TURN[own[0].what], -own[-1].priority))
-        if self._refused and (not first or (first[0][0].what == "reminder" and not self._was_refused)):
-            return self._waiting[next(iter(self._refused))][:1]
+        others = (queue for name, queue in self._waiting.items() if name not in self._rejected)
+        first = nsmallest(
+            self._entries_max, others, key=lambda own: (_SEND_ORDER[own[0].what], -own[-1].priority)
+        )
+        if self._rejected and (not first or (first[0][0].what == "reminder" and not self._was_rejected)):
+            return self._waiting[next(iter(self._rejected))][:1]
         return [entry for queue in first for entry in queue][: self._entries_max]
 
-    def take(self, fits: Callable[[Sequence[Piece]], bool]) -> tuple[Piece, ...]:
+    def pop_batch(self, fits: Callable[[Sequence[NotificationEntry]], bool]) -> tuple[NotificationEntry, ...]:
         """Dequeue at least one entry for the next message. Then call `delivered`, `failed` or `refused`."""
-        selected: list[Piece] = []
+        selected: list[NotificationEntry] = []
         for entry in self._candidates():
             if selected and not fits([*selected, entry]):
                 break
@@ -158,7 +162,7 @@ class Outbox:
         self._in_flight = tuple(selected)
         return self._in_flight
 
-    def message_id(self, entries: tuple[Piece, ...]) -> str:
+    def message_id(self, entries: tuple[NotificationEntry, ...]) -> str:
         """Return the message ID.
 
         It stays the same while the same entries are retried, so that receivers can deduplicate.
@@ -167,20 +171,20 @@ class Outbox:
             self._message_id, self._attempted = new_message_id(), entries
         return self._message_id
 
-    def delivered(self, now_ns: int) -> None:
+    def record_delivery(self, now_ns: int) -> None:
         """Record that the message in flight was delivered."""
         for entry in self._in_flight:
-            self._refused.pop(entry.alarm.name, None)
+            self._rejected.pop(entry.alarm.name, None)
         self._in_flight = self._attempted = ()
-        self._was_refused = False
+        self._was_rejected = False
         self._entries_max = min(2 * self._entries_max, ENTRIES_MAX) if self._waiting else ENTRIES_MAX
-        if self._refused:
-            self.fault = next(reversed(self._refused.values()))
+        if self._rejected:
+            self.fault = next(reversed(self._rejected.values()))
         else:
             self.failures, self.fault = 0, ""
         self._send_ns = self._quiet_ns = now_ns + INTERVAL_NS
 
-    def failed(self, reason: str, now_ns: int, *, is_permanent: bool = False) -> None:
+    def record_failure(self, reason: str, now_ns: int, *, is_permanent: bool = False) -> None:
         """Requeue the message in flight and schedule a retry.
 
         `is_permanent` means that the server rejects the address.
@@ -203,7 +207,7 @@ class Outbox:
         """Retry after the shortest delay, however often sending has failed."""
         self._send_ns = min(self._send_ns, self._failed_ns + RETRY_NS[0])
 
-    def refused(self, reason: str, now_ns: int) -> None:
+    def rejected(self, reason: str, now_ns: int) -> None:
         """Requeue a message that was rejected for its size or content, so that it blocks no other entry.
 
         The next message is half as long. An entry that is rejected on its own moves behind the others.
@@ -212,10 +216,10 @@ class Outbox:
             self._entries_max = len(self._in_flight) // 2
         else:
             name = self._in_flight[0].alarm.name
-            self._refused.pop(name, None)
-            reason = self._refused[name] = f"{reason} (for the message about {name})"
-        self._was_refused = True
-        self.failed(reason, now_ns)
+            self._rejected.pop(name, None)
+            reason = self._rejected[name] = f"{reason} (for the message about {name})"
+        self._was_rejected = True
+        self.record_failure(reason, now_ns)
         if self._has_untried():
             self._send_ns = now_ns + RETRY_NS[0]
 
@@ -224,21 +228,21 @@ class Outbox:
         if self.failures:
             self._send_ns = self._quiet_ns
 
-    def tested(self, error: str) -> None:
+    def record_test(self, error: str) -> None:
         """Record the result of a test message. A success ends the backoff."""
         if not error:
             self.end_backoff()
         self.failures, self.fault = self.failures + 1 if error else 0, error
 
 
-def _by_alarm(entries: Iterable[Piece]) -> dict[str, list[Piece]]:
-    groups: dict[str, list[Piece]] = {}
+def _by_alarm(entries: Iterable[NotificationEntry]) -> dict[str, list[NotificationEntry]]:
+    groups: dict[str, list[NotificationEntry]] = {}
     for entry in entries:
         groups.setdefault(entry.alarm.name, []).append(entry)
     return groups
 
 
-def _merge(queue: list[Piece], entry: Piece) -> None:
+def _merge(queue: list[NotificationEntry], entry: NotificationEntry) -> None:
     """Add an entry to its alarm's queue, and remove the entries that it supersedes."""
     new_entries = [queued for queued in queue if queued.what == "new"]
     if entry.what == "over":
@@ -247,6 +251,6 @@ def _merge(queue: list[Piece], entry: Piece) -> None:
         count = sum(item.occurrences for item in new_entries) + (
             entry.occurrences if entry.what == "new" else 0
         )
-        queue[:] = [Piece(what="new", alarm=entry.alarm, occurrences=count)]
+        queue[:] = [NotificationEntry(what="new", alarm=entry.alarm, occurrences=count)]
     else:
         queue[:] = [entry]

@@ -21,7 +21,7 @@ from gateway.core.components import (
     ComponentState,
     component_id,
 )
-from gateway.core.figures import rfc3339
+from gateway.core.formatting import rfc3339
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Find, Ledger, Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection
@@ -41,7 +41,7 @@ class RecipientState:
         self.source: Final = f"notify {name}"  # source of the alarm about this recipient
         self.ledgers = list(self._restore(saved or SavedLedger(), now))
         self.sent = 0
-        self._uplink_fault = ""  # the last `fault` that was caused by the uplink
+        self._uplink_error = ""  # the last `fault` that was caused by the uplink
         self.last_sent_ns: int | None = None
 
     def _restore(self, saved: SavedLedger, now: Now) -> Iterator[Ledger]:
@@ -63,14 +63,14 @@ class RecipientState:
         if new:
             yield Ledger(self.config, new, inherited, now)
 
-    def saved(self, now: Now) -> SavedLedger:
+    def to_saved(self, now: Now) -> SavedLedger:
         """Return a snapshot of all ledgers."""
-        first, *others = [ledger.saved(now) for ledger in self.ledgers]
+        first, *others = [ledger.to_saved(now) for ledger in self.ledgers]
         return msgspec.structs.replace(first, others=tuple(others))
 
     def set_local_time(self, *, weekday: int, minute: int) -> None:
         """Apply `hours` and `days`. Monday is 0, and `minute` counts from midnight."""
-        is_on_duty = self.config.is_told_at(weekday, minute)
+        is_on_duty = self.config.is_on_duty_at(weekday, minute)
         for ledger in self.ledgers:
             ledger.is_on_duty = is_on_duty
 
@@ -101,23 +101,23 @@ class RecipientState:
         is_permanent = all(rejection.is_permanent for rejection in rejected.values())
         accepted = tuple([address for address in ledger.addresses if address not in rejected])
         if not accepted:
-            ledger.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
+            ledger.outbox.record_failure(reasons, now.monotonic_ns, is_permanent=is_permanent)
             if any(rejection.is_about_uplink for rejection in rejected.values()):
-                self._uplink_fault = reasons
+                self._uplink_error = reasons
                 ledger.outbox.limit_backoff()  # the uplink has a backoff of its own
             return
         if rejected:
-            lagging = Ledger(self.config, tuple(rejected), ledger.saved(now), now)
+            lagging = Ledger(self.config, tuple(rejected), ledger.to_saved(now), now)
             lagging.is_on_duty = ledger.is_on_duty
-            lagging.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
+            lagging.outbox.record_failure(reasons, now.monotonic_ns, is_permanent=is_permanent)
             self.ledgers.append(lagging)
             ledger.addresses = accepted
-        ledger.outbox.delivered(now.monotonic_ns)
+        ledger.outbox.record_delivery(now.monotonic_ns)
         self.count_delivery(now)
         for other in [
             candidate
             for candidate in self.ledgers
-            if candidate is not ledger and candidate.is_level_with(ledger)
+            if candidate is not ledger and candidate.can_merge_with(ledger)
         ]:
             ledger.addresses += other.addresses
             self.ledgers.remove(other)
@@ -149,7 +149,7 @@ class RecipientState:
         """Return the recipient's status for the API and the console."""
         return RecipientStatus(
             name=self.name,
-            by=self.config.ways[0],
+            by=self.config.channels[0],
             waiting=self.waiting,
             sent_total=self.sent,
             last_sent=None if self.last_sent_ns is None else rfc3339(self.last_sent_ns),
@@ -163,7 +163,7 @@ class RecipientState:
         state = ComponentState.OK
         message = self.failure_text
         # counts as a stall only if the uplink is ok
-        is_blocked = bool(message) and self.fault == self._uplink_fault
+        is_blocked = bool(message) and self.fault == self._uplink_error
         if message and not is_blocked:
             state = (
                 ComponentState.DOWN

@@ -16,7 +16,7 @@ from gateway.aio.threads import Worker
 from gateway.api.ports import Ports, UplinkMessages
 from gateway.config.site import Site
 from gateway.config.values import duration_text
-from gateway.config.zones import zone_of
+from gateway.config.zones import load_zone
 from gateway.core.alarms import AlarmPriority, Alarms, AlarmState, Fault, FaultSources, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S, Clock
@@ -24,8 +24,8 @@ from gateway.core.components import Component
 from gateway.core.errors import ConfigError, GatewayError, StorageError
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import WholeFile
 from gateway.features.alarms.notifications.config import NotifySpec
 from gateway.features.alarms.notifications.coverage import Coverage, coverage_of
 from gateway.features.alarms.notifications.delivery import Courier, Message
@@ -68,7 +68,7 @@ class Notifications(Service[Site]):
         self._alarms: Final = alarms
         self._clock: Final = clock
         self._launch: Final = launch
-        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._file: Final = AtomicFile(filesystem, state / FILE)
         self._worker: Final = Worker("notify")
         self._recipients: dict[str, RecipientState] = {}
         self._unsubscribe: Callable[[], None] = lambda: None
@@ -78,7 +78,7 @@ class Notifications(Service[Site]):
         self._reported: dict[str, str] = {}  # the text of each recipient's `failing` alarm
         self._is_saving = False
         self._save_ns = 0  # earliest time of the next save
-        self._save_fault = ""
+        self._save_error = ""
 
     # Life cycle
 
@@ -103,7 +103,9 @@ class Notifications(Service[Site]):
         if spec is None or alarms is None:
             raise GatewayError("cannot send notifications: this site has no alarms")
         sources = alarms.fault_sources() if isinstance(alarms, FaultSources) else ()
-        zone, coverage = await self._worker.run(lambda: (zone_of(site.time_zone), coverage_of(site, sources)))
+        zone, coverage = await self._worker.run(
+            lambda: (load_zone(site.time_zone), coverage_of(site, sources))
+        )
         sender = Sender(gateway=site.name, site=site.site, zone=zone, console=spec.console)
         self._courier, self._coverage = Courier(sender, spec.server, self._publish), coverage
         self._warnings = tuple(map(warning_text, notify_warnings(spec, coverage)))
@@ -112,7 +114,7 @@ class Notifications(Service[Site]):
             recipient = previous.get(name)
             if recipient is None or recipient.config != config:
                 recipient = RecipientState(
-                    name, config, saved.get(name) if recipient is None else recipient.saved(now), now
+                    name, config, saved.get(name) if recipient is None else recipient.to_saved(now), now
                 )
             self._recipients[name] = recipient
             for ledger in recipient.ledgers:  # the server, an uplink or a secret may have been corrected
@@ -140,12 +142,12 @@ class Notifications(Service[Site]):
 
     def _is_unsaved(self) -> bool:
         ledgers = (ledger for recipient in self._recipients.values() for ledger in recipient.ledgers)
-        return bool(self._save_fault) or any(ledger.has_changed for ledger in ledgers)
+        return bool(self._save_error) or any(ledger.has_changed for ledger in ledgers)
 
     async def _save(self) -> None:
         now = self._now()
         data = msgspec.json.encode(
-            {name: recipient.saved(now) for name, recipient in self._recipients.items()}
+            {name: recipient.to_saved(now) for name, recipient in self._recipients.items()}
         )
         for recipient in self._recipients.values():
             for ledger in recipient.ledgers:
@@ -153,11 +155,11 @@ class Notifications(Service[Site]):
         self._save_ns = now.monotonic_ns + len(data) * SAVE_NS_PER_BYTE
         try:
             await self._worker.run(lambda: self._file.write(data))
-            self._save_fault = ""
+            self._save_error = ""
         except StorageError as error:
-            if not self._save_fault:
+            if not self._save_error:
                 _log.error("cannot save notifications", extra={"reason": str(error)})
-            self._save_fault = f"cannot save undelivered notifications: {error}"
+            self._save_error = f"cannot save undelivered notifications: {error}"
             self._save_ns += 10 * NS_PER_S
         finally:
             self._is_saving = False
@@ -200,7 +202,7 @@ class Notifications(Service[Site]):
 
     def _next_message(self, recipient: RecipientState, ledger: Ledger, now: Now) -> Message:
         outbox = ledger.outbox
-        entries = outbox.take(lambda pieces: self._courier.fits(recipient.config, pieces))
+        entries = outbox.pop_batch(lambda pieces: self._courier.fits(recipient.config, pieces))
         more = len(outbox) - len(entries)
         return Message(id=outbox.message_id(entries), wall_ns=now.wall_ns, pieces=entries, more=more)
 
@@ -211,7 +213,7 @@ class Notifications(Service[Site]):
         if content_rejection := next(
             (rejection for rejection in rejected.values() if rejection.is_about_content), None
         ):
-            ledger.outbox.refused(content_rejection.reason, now.monotonic_ns)  # this concerns all addresses
+            ledger.outbox.rejected(content_rejection.reason, now.monotonic_ns)  # this concerns all addresses
             ledger.has_changed = True
         else:
             recipient.finish(ledger, rejected, now)
@@ -256,7 +258,7 @@ class Notifications(Service[Site]):
         previous = recipient.fault
         for ledger in recipient.ledgers:
             reasons = [rejected[address].reason for address in ledger.addresses if address in rejected]
-            ledger.outbox.tested("; ".join(dict.fromkeys(reasons)))
+            ledger.outbox.record_test("; ".join(dict.fromkeys(reasons)))
         if len(rejected) < len(addresses):
             recipient.count_delivery(self._now())
         self._after_attempt(recipient, previous)
@@ -312,7 +314,7 @@ class Notifications(Service[Site]):
 
     def health(self) -> ServiceHealth:
         """Warn about recipients that cannot be reached, and about a failure to save."""
-        texts = (*(recipient.failure_text for recipient in self._recipients.values()), self._save_fault)
+        texts = (*(recipient.failure_text for recipient in self._recipients.values()), self._save_error)
         return ServiceHealth(warnings=tuple(filter(None, texts)))
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.template_check import PLACEHOLDER, TOKEN
-from gateway.features.alarms.notifications.text import plain
+from gateway.features.alarms.notifications.text import sanitise
 
 _WORD_BYTES: Final = 45  # the most that fits into an encoded word of 75 characters; RFC 2047 §2
 
@@ -62,7 +62,7 @@ def _fill(template: str, values: Mapping[str, object]) -> str:
 
 def _header_value(text: str) -> str:
     """Return one line of ASCII. Other text, and text that looks encoded, is encoded as in RFC 2047."""
-    text = plain(text).strip()
+    text = sanitise(text).strip()
     if text.isascii() and "=?" not in text:
         return text
     chunks = [b""]

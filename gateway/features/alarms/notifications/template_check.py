@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
-from gateway.config.scalars import did_you_mean, one_of, shown
+from gateway.config.scalars import did_you_mean, format_choices, format_value
 from gateway.core.errors import PathPart, Problem
 
 PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
@@ -29,7 +29,7 @@ def template_problems(headers: Mapping[str, str], body: object, *, has_token: bo
     for name, value in headers.items():
         path = ("headers", name)
         if not _HEADER_NAME.fullmatch(name):
-            yield Problem(path, f"the header name {shown(name)}", "letters, digits and hyphens")
+            yield Problem(path, f"the header name {format_value(name)}", "letters, digits and hyphens")
         elif name.lower() in _RESERVED_HEADERS:
             yield Problem(path, f"the header {name}", "no such header: the gateway sets it")
         if not value.isprintable():
@@ -46,7 +46,7 @@ def template_problems(headers: Mapping[str, str], body: object, *, has_token: bo
             expected = "a mapping or list for JSON, without quotes around it; a string is sent as text/plain"
             yield Problem(("body",), "a string that is not plain text", expected)
     elif body is not None and not isinstance(body, dict | list):
-        yield Problem(("body",), shown(body), "a mapping, a list or a string")
+        yield Problem(("body",), format_value(body), "a mapping, a list or a string")
     yield from _body_problems(body, ("body",))
 
 
@@ -73,5 +73,5 @@ def _unknown_placeholders(
 ) -> Iterator[Problem]:
     for name in PLACEHOLDER.findall(text):
         if name not in allowed:
-            listed = one_of([f"{{{placeholder}}}" for placeholder in allowed])
+            listed = format_choices([f"{{{placeholder}}}" for placeholder in allowed])
             yield Problem(path, f"unknown placeholder {{{name}}}", f"{listed}{did_you_mean(name, allowed)}")

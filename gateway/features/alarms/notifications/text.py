@@ -8,12 +8,12 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.alarms import GONE
-from gateway.core.figures import exact, zoned_time
-from gateway.features.alarms.notifications.outbox import Piece, worst_first
+from gateway.core.alarms import REMOVED_COMMENT
+from gateway.core.formatting import exact, zoned_time
+from gateway.features.alarms.notifications.outbox import NotificationEntry, worst_first
 
 SUBJECT_CHARACTERS_MAX: Final = 150
-_WORDS: Final = {"new": "", "reminder": "still: ", "over": "over: "}
+_PREFIXES: Final = {"new": "", "reminder": "still: ", "over": "over: "}
 
 
 class Sender(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,39 +25,39 @@ class Sender(msgspec.Struct, frozen=True, kw_only=True):
     console: str  # URL of the console; empty if none is configured
 
 
-def subject(sender: Sender, entries: Sequence[Piece]) -> str:
+def subject(sender: Sender, entries: Sequence[NotificationEntry]) -> str:
     """Return the subject line: the gateway's name, the most urgent alarm and the number of others."""
     first = worst_first(entries)[0]
     others = f" and {len(entries) - 1} more" if len(entries) > 1 else ""
-    text = f"[{sender.gateway}] {_WORDS[first.what]}{first.alarm.text or first.alarm.name}{others}"
-    return plain(text)[:SUBJECT_CHARACTERS_MAX]
+    text = f"[{sender.gateway}] {_PREFIXES[first.what]}{first.alarm.text or first.alarm.name}{others}"
+    return sanitise(text)[:SUBJECT_CHARACTERS_MAX]
 
 
-def body(sender: Sender, entries: Sequence[Piece], *, more: int) -> str:
+def body(sender: Sender, entries: Sequence[NotificationEntry], *, more: int) -> str:
     """Return the body text, most urgent alarm first. `more` is the number of entries in later messages."""
-    lines = [line for entry in worst_first(entries) for line in _of_piece(sender, entry)]
+    lines = [line for entry in worst_first(entries) for line in _entry_lines(sender, entry)]
     if more:
         lines += [f"… and {more} more alarms in the following messages."]
     origin = f"{sender.gateway} at {sender.site}" if sender.site else sender.gateway
-    lines += ["--", f"Edge gateway {plain(origin)}"]
+    lines += ["--", f"Edge gateway {sanitise(origin)}"]
     if sender.console:
         lines += [f"{sender.console}/alarms"]
     return "\n".join(lines) + "\n"
 
 
-def _of_piece(sender: Sender, entry: Piece) -> Iterator[str]:
+def _entry_lines(sender: Sender, entry: NotificationEntry) -> Iterator[str]:
     alarm = entry.alarm
-    yield plain(f"{alarm.priority.upper()}  {_WORDS[entry.what]}{alarm.text or alarm.name}")
+    yield sanitise(f"{alarm.priority.upper()}  {_PREFIXES[entry.what]}{alarm.text or alarm.name}")
     source = f"{alarm.device}/{alarm.tag}" if alarm.tag else alarm.device
     raised = alarm.value if alarm.onset_value is None else alarm.onset_value
     value = "" if raised is None else f" = {raised} {alarm.unit}".rstrip()
     limit = "" if alarm.limit is None else f", limit {exact(alarm.limit)}"
-    yield plain(f"  {source}{value}{limit}")
+    yield sanitise(f"  {source}{value}{limit}")
     if alarm.since:
         yield f"  since {zoned_time(alarm.since, sender.zone)}"
     if entry.what == "over":
         yield f"  until {zoned_time(alarm.changed, sender.zone)}"
-        if alarm.comment == GONE:
+        if alarm.comment == REMOVED_COMMENT:
             yield "  removed from the configuration: the condition may still exist"
     elif alarm.state == "latched":
         yield "  latched: the condition has cleared, but the alarm must still be acknowledged"
@@ -66,7 +66,7 @@ def _of_piece(sender: Sender, entry: Piece) -> Iterator[str]:
     yield ""
 
 
-def plain(text: str) -> str:
+def sanitise(text: str) -> str:
     """Replace newlines and control characters with spaces, because mail servers and terminals
     interpret them.
     """

@@ -8,7 +8,11 @@ from typing import Final, TypeAlias
 
 from gateway.core.errors import LinkError
 from gateway.features.alarms.notifications.config import MessageTopic
-from gateway.features.alarms.notifications.mail import ContentRefused, NotSent, UplinkUnavailable
+from gateway.features.alarms.notifications.mail import (
+    ContentRejectedError,
+    DeliveryError,
+    UplinkUnavailableError,
+)
 
 # Limit (Notifications): Time for a broker to acknowledge a notification.
 # Beyond: The attempt fails and is retried.
@@ -22,14 +26,14 @@ Raises `LinkError` while the broker is unreachable.
 
 
 async def publish(send: Publish, to: MessageTopic, data: bytes) -> None:
-    """Publish `data` and return once the broker has acknowledged it. Raises `NotSent`."""
+    """Publish `data` and return once the broker has acknowledged it. Raises `DeliveryError`."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
             rejection = await send(to.uplink, to.topic.encode(), data)
     except TimeoutError:
-        raise UplinkUnavailable(f"{to.uplink}: not acknowledged within {TIMEOUT_S:g} s") from None
+        raise UplinkUnavailableError(f"{to.uplink}: not acknowledged within {TIMEOUT_S:g} s") from None
     except LinkError as error:
-        raise UplinkUnavailable(f"{to.uplink}: {error}") from error
+        raise UplinkUnavailableError(f"{to.uplink}: {error}") from error
     if rejection is not None:
-        failure = ContentRefused if "too large" in rejection.lower() else NotSent
+        failure = ContentRejectedError if "too large" in rejection.lower() else DeliveryError
         raise failure(f"{to.uplink}: {rejection}")

@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.core.errors import Problem
-from gateway.features.alarms.notifications.config import MailServer, NotifySpec, Recipient, port_fault
+from gateway.features.alarms.notifications.config import MailServer, NotifySpec, Recipient, port_error
 from gateway.features.alarms.notifications.coverage import Coverage
 from gateway.features.alarms.notifications.template_check import TOKEN
 
@@ -43,7 +43,7 @@ def _webhook_warnings(name: str, recipient: Recipient) -> Iterator[Problem]:
     if recipient.webhook is None:
         return
     path, parts = ("notify", "to", name), urlsplit(recipient.webhook)
-    if port_fault(recipient.webhook):
+    if port_error(recipient.webhook):
         yield Problem((*path, "webhook"), f"an invalid port in the webhook of {name}", "1 to 65535")
     if recipient.ca is not None and parts.scheme == "http":
         yield Problem((*path, "ca"), f"ca, but the webhook of {name} uses http", "https, or no ca")

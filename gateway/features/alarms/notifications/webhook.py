@@ -17,15 +17,15 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.aio.http.single_request import send
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
-from gateway.features.alarms.notifications.config import port_fault
-from gateway.features.alarms.notifications.mail import ContentRefused, NotSent
+from gateway.config.bounded_read import SECRET_BYTES_MAX, read_bounded
+from gateway.features.alarms.notifications.config import port_error
+from gateway.features.alarms.notifications.mail import ContentRejectedError, DeliveryError
 
 # Limit (Notifications): Time for a request to a webhook, from the name lookup to the response.
 # Beyond: The attempt fails and is retried.
 TIMEOUT_S: Final = 15.0
 _PREFIX: Final = "whsec_"
-_ABOUT_CONTENT: Final = frozenset({400, 413, 422, 431})  # 431: a header can contain `{text}`
+_CONTENT_REJECTION_STATUSES: Final = frozenset({400, 413, 422, 431})  # 431: a header can contain `{text}`
 
 
 def post(
@@ -53,7 +53,7 @@ def post_with_key(
     headers: Mapping[str, str] | None = None,
     ca: str | None = None,
 ) -> None:
-    """Post `body`. Raises `NotSent` unless the status is 2xx.
+    """Post `body`. Raises `DeliveryError` unless the status is 2xx.
 
     A user name and password in `url` are sent with Basic authentication. `headers` override the defaults.
     """
@@ -73,17 +73,17 @@ def post_with_key(
     fields = {name: value for name, value in fields.items() if name.lower() not in overridden} | {
         **(headers or {})
     }
-    if problem := port_fault(url):
-        raise NotSent(f"{parts.hostname}: {problem}")
+    if problem := port_error(url):
+        raise DeliveryError(f"{parts.hostname}: {problem}")
     # Encode spaces and non-ASCII characters here: http.client's error would quote the path, often a secret.
     path, query = (quote(part, safe=string.punctuation) for part in (parts.path, parts.query))
     target = parts._replace(path=path, query=query).geturl()
     try:
         reply = send("POST", target, body, fields, timeout_s=TIMEOUT_S, bytes_max=4096, ca=ca)
     except (*REQUEST_ERRORS, UnicodeError) as error:
-        raise NotSent(f"{parts.hostname}: {str(error) or type(error).__name__}") from error
+        raise DeliveryError(f"{parts.hostname}: {str(error) or type(error).__name__}") from error
     if not 200 <= reply.status < 300:
-        failure = ContentRefused if reply.status in _ABOUT_CONTENT else NotSent
+        failure = ContentRejectedError if reply.status in _CONTENT_REJECTION_STATUSES else DeliveryError
         raise failure(f"{parts.hostname} returned {reply.status} {reply.reason}")
 
 
@@ -97,13 +97,13 @@ def signature(key: bytes, identity: str, now_s: int, body: bytes) -> str:
 
 
 def read_key(file: Path) -> bytes:
-    """Read a base64-encoded signing secret from a file. Raises `NotSent`."""
+    """Read a base64-encoded signing secret from a file. Raises `DeliveryError`."""
     try:
-        text = read_whole(file, SECRET_BYTES_MAX).decode("utf-8-sig").strip().removeprefix(_PREFIX)
+        text = read_bounded(file, SECRET_BYTES_MAX).decode("utf-8-sig").strip().removeprefix(_PREFIX)
         return base64.b64decode(text, validate=True)
     except OSError as error:
-        raise NotSent(f"{file}: {error.strerror}") from error
+        raise DeliveryError(f"{file}: {error.strerror}") from error
     except (binascii.Error, UnicodeDecodeError):
-        raise NotSent(
+        raise DeliveryError(
             f"{file}: expected a base64 secret, such as the output of `openssl rand -base64 32`"
         ) from None

@@ -62,7 +62,7 @@ class Calculations:
         else:
             self.unknown.append(name)
 
-    def take(self, name: str, value: object, *, at_ms: int, received_ms: int) -> None:
+    def record(self, name: str, value: object, *, at_ms: int, received_ms: int) -> None:
         """Record a received value of any tag. Values must be passed in the gateway's order."""
         if name in self._values:
             number = value if isinstance(value, int | float) else math.nan

@@ -23,8 +23,8 @@ from gateway.features.demo.whole_plant.readings import Readings
 
 TOPICS: Final = ("plant/#", "alarms/#")
 # allowed gap between a value and its message's timestamp, plus one step; covers link timeouts
-WAY_MS: Final = 5000
-FAULTS_MAX: Final = 10  # error messages kept for the report
+MAX_DELAY_MS: Final = 5000
+ERRORS_MAX: Final = 10  # error messages kept for the report
 _ARRIVED_MAX: Final = 1000  # delivered document items remembered to detect duplicates
 _ITEMS_MISSING: Final = "document items did not arrive"
 _ROUNDING: Final = 1e-9
@@ -52,11 +52,11 @@ class Checker:
         self.bridged: Final = Counts()
         self.alarms: Final = Counts()
         self.items: Final = Counts()  # document items, counted once per destination
-        self.faults: Final[list[str]] = []
+        self.errors: Final[list[str]] = []
         self.calculations: Final = Calculations(site)
         self._clock: Final = clock
         self._readings: Final = {
-            tag.point.name: Readings(age_ms=WAY_MS + step_ns // 10**6)
+            tag.point.name: Readings(age_ms=MAX_DELAY_MS + step_ns // 10**6)
             for device in site.devices.values()
             for tag in device.tags.values()
             if device.link in site.links
@@ -118,14 +118,14 @@ class Checker:
 
     # Messages from the broker
 
-    def take(self, topic: str, payload: bytes) -> None:
+    def on_message(self, topic: str, payload: bytes) -> None:
         """Check a message that was received on one of `TOPICS`."""
         try:
             fields = msgspec.json.decode(payload, type=dict[str, Any])
             if topic.startswith("alarms/"):
-                self._take_alarm(fields)
+                self._check_alarm(fields)
             elif self._is_new(topic, fields):
-                self._take_value(topic.split("/", 2)[2], fields)
+                self._check_value(topic.split("/", 2)[2], fields)
             else:
                 self.values.repeated += 1
         except (ValueError, LookupError, TypeError, msgspec.DecodeError):
@@ -148,16 +148,16 @@ class Checker:
         self._parts.add(part)
         return True
 
-    def _take_value(self, name: str, fields: dict[str, Any]) -> None:
+    def _check_value(self, name: str, fields: dict[str, Any]) -> None:
         value, quality, at_ms = fields["v"], fields["q"].partition("/")[0], fields["t"]
-        self.calculations.take(name, value, at_ms=at_ms, received_ms=fields["received"])
+        self.calculations.record(name, value, at_ms=at_ms, received_ms=fields["received"])
         self._last[name] = value if quality == "good" else None
         readings = self._readings.get(name)
         if quality == "bad" and value is not None:
             self._count(
                 self.values, False, f"{name}: found {value} with the quality {fields['q']}, expected null"
             )
-        elif quality == "bad" or name in self.calculations.unknown or _is_doubted(fields["q"]):
+        elif quality == "bad" or name in self.calculations.unknown or _is_unreliable(fields["q"]):
             self.values.unchecked += 1
             if readings is not None:
                 readings.interrupt()
@@ -177,7 +177,9 @@ class Checker:
             expected = ", ".join(map(str, readings.around(at_ms))) or "no value"
             self._count(self.values, False, f"{name} at {at_ms}: found {value}, expected one of {expected}")
         if skipped := readings.arrive(at_ms):
-            self._miss(self.values, skipped, f"{name}: {skipped} events before {at_ms} did not arrive")
+            self._count_missing(
+                self.values, skipped, f"{name}: {skipped} events before {at_ms} did not arrive"
+            )
 
     def _check_sum(self, name: str, value: float, at_ms: int, received_ms: int) -> None:
         """Check a sum against every combination of its operands' possible values.
@@ -200,7 +202,7 @@ class Checker:
             self.values, is_right, f"{name} at {at_ms}: found {value}, expected the sum of its operands"
         )
 
-    def _take_alarm(self, fields: dict[str, Any]) -> None:
+    def _check_alarm(self, fields: dict[str, Any]) -> None:
         if fields["sequence"] <= self._alarm_sequence:
             self.alarms.repeated += 1
             return
@@ -255,7 +257,7 @@ class Checker:
     def finish(self) -> None:
         """Count everything that is still outstanding as missing."""
         for description, number in self.outstanding().items():
-            self._miss(
+            self._count_missing(
                 self.items if _ITEMS_MISSING in description else self.values,
                 number,
                 f"{description} ({number})",
@@ -267,17 +269,17 @@ class Checker:
             counts.right += 1
         else:
             counts.wrong += 1
-            self._note(message)
+            self._record_error(message)
 
-    def _miss(self, counts: Counts, number: int, message: str) -> None:
+    def _count_missing(self, counts: Counts, number: int, message: str) -> None:
         counts.missing += number
-        self._note(message)
+        self._record_error(message)
 
-    def _note(self, message: str) -> None:
-        if len(self.faults) < FAULTS_MAX:
-            self.faults.append(message)
+    def _record_error(self, message: str) -> None:
+        if len(self.errors) < ERRORS_MAX:
+            self.errors.append(message)
 
 
-def _is_doubted(quality: str) -> bool:
+def _is_unreliable(quality: str) -> bool:
     """Return whether a quality marks the value as outdated, substituted or incomplete."""
     return any(reason in quality for reason in ("stale", "partial", "substituted", "blocked", "comm-lost"))

@@ -8,13 +8,13 @@ from typing import Any, Final, NamedTuple
 
 from gateway.core.point import Value
 
-SHOWN_MAX: Final = 100_000  # values kept per tag until their messages arrive; about a day of the plant
+HISTORY_MAX: Final = 100_000  # values kept per tag until their messages arrive; about a day of the plant
 SCAN_MS: Final = 15_000  # a scan is stamped at its first response; five more may each take almost 3 s
 LATE_MAX: Final = 100  # older values that a device may still deliver as events after a newer one
 _FLOAT32_ERROR: Final = 2**-23
 
 
-class _Shown(NamedTuple):
+class _Sample(NamedTuple):
     since_ms: int
     value: Value
 
@@ -28,16 +28,16 @@ class Readings:
         """
         self.resolution = 0.0
         self._age_ms: Final = age_ms
-        self._shown: Final[deque[_Shown]] = deque(maxlen=SHOWN_MAX)
+        self._history: Final[deque[_Sample]] = deque(maxlen=HISTORY_MAX)
         # times of events that have not arrived yet
-        self._events_ms: Final[deque[int]] = deque(maxlen=SHOWN_MAX)
-        self._is_following = False  # the last message was an event, so no later event may be skipped
+        self._events_ms: Final[deque[int]] = deque(maxlen=HISTORY_MAX)
+        self._is_in_event_sequence = False  # the last message was an event, so no later event may be skipped
 
     def show(self, value: Value, *, at_ms: int, is_event: bool) -> bool:
         """Record the device's current value and return whether it changed."""
-        if self._shown and self._shown[-1].value == value:
+        if self._history and self._history[-1].value == value:
             return False
-        self._shown.append(_Shown(at_ms, value))
+        self._history.append(_Sample(at_ms, value))
         if is_event:
             self._events_ms.append(at_ms)
         return True
@@ -45,7 +45,7 @@ class Readings:
     def around(self, at_ms: int) -> Iterator[Any]:
         """Yield the values that a message with this timestamp may have."""
         before = None
-        for sample in self._shown:
+        for sample in self._history:
             if sample.since_ms > at_ms + self._age_ms + SCAN_MS:
                 break
             if before is not None and sample.since_ms >= at_ms - self._age_ms:
@@ -62,23 +62,26 @@ class Readings:
         """Record the arrival of a good value with this timestamp, and return how many earlier events were
         skipped.
         """
-        while len(self._shown) > LATE_MAX and self._shown[LATE_MAX].since_ms < at_ms - self._age_ms:
-            self._shown.popleft()
+        while len(self._history) > LATE_MAX and self._history[LATE_MAX].since_ms < at_ms - self._age_ms:
+            self._history.popleft()
         skipped, events = 0, self._events_ms
         while events and events[0] < at_ms:
             events.popleft()
             skipped += 1
-        was_following, self._is_following = self._is_following, bool(events) and events[0] == at_ms
-        if self._is_following:
+        was_following, self._is_in_event_sequence = (
+            self._is_in_event_sequence,
+            bool(events) and events[0] == at_ms,
+        )
+        if self._is_in_event_sequence:
             events.popleft()
-        return skipped if was_following and self._is_following else 0
+        return skipped if was_following and self._is_in_event_sequence else 0
 
     def interrupt(self) -> None:
         """Record that the gateway was stopped or cannot read the device.
 
         Simulators buffer no events in that time.
         """
-        self._is_following = False
+        self._is_in_event_sequence = False
 
     def _is_same(self, expected: Value, value: object) -> bool:
         if isinstance(expected, float) and isinstance(value, int | float):

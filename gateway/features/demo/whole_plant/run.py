@@ -25,12 +25,12 @@ from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.clock import TrustedClock
 from gateway.core.errors import GatewayError, LinkError
-from gateway.core.figures import count, duration
+from gateway.core.formatting import count, duration
 from gateway.features.demo import broker as brokers
-from gateway.features.demo.child import Child, ChildFailed
+from gateway.features.demo.child import Child, ChildFailedError
 from gateway.features.demo.mqtt_client import MqttClient
 from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config
-from gateway.features.demo.run import CONSOLE, admit_visitor, gateway_command
+from gateway.features.demo.run import CONSOLE, create_guest_token, gateway_command
 from gateway.features.demo.whole_plant.checker import TOPICS, Checker, Counts
 from gateway.features.demo.whole_plant.simulators import require_extras, simulators_of
 from gateway.pipeline.plan.kinds import kinds
@@ -42,11 +42,11 @@ from gateway.terminal.watch import Screen, open_screen, refresh
 STEP_NS: Final = 10**9
 MESSAGE_EVERY_NS: Final = 5 * 10**9
 IMAGE_EVERY_NS: Final = 15 * 10**9
-PATIENCE_S: Final = 120.0  # for a process to start, or the last values to arrive; allows for a small machine
-LOOK_S: Final = 0.5
+TIMEOUT_S: Final = 120.0  # for a process to start, or the last values to arrive; allows for a small machine
+POLL_S: Final = 0.5
 
 
-def whole_plant(
+def run_whole_plant(
     for_s: float | None = None,
     *,
     config: Path | None = None,
@@ -69,10 +69,10 @@ def whole_plant(
         try:
             asyncio.run(plant.run(kind, for_s))
         except* (GatewayError, OSError) as errors:
-            failures.append(str(_first(errors)))
+            failures.append(str(_first_exception(errors)))
         finally:
             failures += plant.stop()
-        failures += plant.checker.faults
+        failures += plant.checker.errors
         plant.print_summary(failures)
     finally:
         if not failures:
@@ -95,7 +95,7 @@ class _Plant:
         self._broker_port: Final = int(dict(uplink.model)["url"].address.port)
         self._subscriber: Final = MqttClient(host=HOST, port=self._broker_port, client_id="checker")
         self._view: Final = TableView(glyphs=glyphs_for(console))
-        self._began_s = time.monotonic()
+        self._started_s = time.monotonic()
         self._ran_s = 0.0
 
     async def run(self, broker: brokers.BrokerKind, for_s: float | None) -> None:
@@ -122,12 +122,12 @@ class _Plant:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(simulate(simulated)) for simulate in simulators.values()]
             tasks.append(group.create_task(self._subscribe()))
-            self._say(f"simulated  {', '.join(simulators)}")
+            self._print(f"simulated  {', '.join(simulators)}")
             try:
                 await self._start_gateway()
                 with open_screen(self._console) as screen:
                     await self._watch(screen, for_s)
-                await self._await_the_rest()
+                await self._wait_for_outstanding()
             finally:
                 await asyncio.to_thread(self._children["gateway"].stop)  # while its devices are still running
             for task in tasks:
@@ -137,35 +137,35 @@ class _Plant:
         broker = brokers.start(kind, directory=self._directory, port=self._broker_port)
         self._children["broker"] = broker.child
         broker.wait_ready()
-        self._subscriber.connect(timeout_s=PATIENCE_S)
+        self._subscriber.connect(timeout_s=TIMEOUT_S)
         for topic in TOPICS:
-            self._subscriber.subscribe(topic, timeout_s=PATIENCE_S)
-        self._say(f"broker     {broker.description}, topics {' and '.join(TOPICS)}")
+            self._subscriber.subscribe(topic, timeout_s=TIMEOUT_S)
+        self._print(f"broker     {broker.description}, topics {' and '.join(TOPICS)}")
 
     async def _start_gateway(self) -> None:
         state, config = self._directory / "state", self._site.directory
         state.mkdir()
         os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would set it
-        visitor = admit_visitor(state)
+        visitor = create_guest_token(state)
         gateway = await self._start(
-            "gateway", gateway_command(config), lambda _child: self._gateway_answers()
+            "gateway", gateway_command(config), lambda _child: self._gateway_responds()
         )
-        self._say(f"gateway    pid {gateway.pids()[0]}, {self._client.url}/v1/status, {config}")
+        self._print(f"gateway    pid {gateway.pids()[0]}, {self._client.url}/v1/status, {config}")
         command = [*CONSOLE, "--state", str(state)]
         await self._start("console", command, lambda child: b"console listens" in child.log.read_bytes())
-        self._say(f"open in a browser: http://{self._site.console.listen}/display#{visitor}")
+        self._print(f"open in a browser: http://{self._site.console.listen}/display#{visitor}")
 
     async def _start(self, name: str, command: list[str], is_ready: Callable[[Child], bool]) -> Child:
         child = self._children[name] = Child(name, command, log=self._directory / f"{name}.log")
-        deadline_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + TIMEOUT_S
         while not await asyncio.to_thread(is_ready, child):
             child.require_running()
             if time.monotonic() > deadline_s:
-                raise ChildFailed(f"{name} is not ready after {PATIENCE_S:g} s:\n{child.last_words()}")
+                raise ChildFailedError(f"{name} is not ready after {TIMEOUT_S:g} s:\n{child.log_tail()}")
             await asyncio.sleep(0.1)
         return child
 
-    def _gateway_answers(self) -> bool:
+    def _gateway_responds(self) -> bool:
         try:
             self._client.status()
         except LinkError:
@@ -174,29 +174,29 @@ class _Plant:
 
     async def _subscribe(self) -> None:
         while True:
-            for message in await asyncio.to_thread(self._subscriber.messages, wait_s=LOOK_S):
-                self.checker.take(message.topic, message.payload)
+            for message in await asyncio.to_thread(self._subscriber.messages, wait_s=POLL_S):
+                self.checker.on_message(message.topic, message.payload)
             await asyncio.sleep(0.05)  # batch messages into fewer reads
 
     async def _watch(self, screen: Screen, for_s: float | None) -> None:
-        self._began_s = time.monotonic()
+        self._started_s = time.monotonic()
         while for_s is None or self._ran_s < for_s:
             for child in self._children.values():
                 child.require_running()
             await asyncio.to_thread(refresh, self._view, self._client)
             checker = self.checker
-            text = f"values: {_said(checker.values)}; documents: {_said(checker.items)}"
-            self._view.note(text, style="bold red" if checker.faults else "green", key="checked")
+            text = f"values: {_format_counts(checker.values)}; documents: {_format_counts(checker.items)}"
+            self._view.add_event(text, style="bold red" if checker.errors else "green", key="checked")
             screen.show(self._view)
-            await asyncio.sleep(LOOK_S)
-            self._ran_s = time.monotonic() - self._began_s
+            await asyncio.sleep(POLL_S)
+            self._ran_s = time.monotonic() - self._started_s
 
-    async def _await_the_rest(self) -> None:
+    async def _wait_for_outstanding(self) -> None:
         """Wait until everything that the gateway and the simulators have produced so far has arrived."""
         status = await asyncio.to_thread(self._client.status)
         self.checker.close_at({status.epoch: status.seq})
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 while self.checker.outstanding():  # noqa: ASYNC110 - the condition also depends on the time
                     await asyncio.sleep(0.1)
         self.checker.finish()
@@ -208,7 +208,7 @@ class _Plant:
         codes = {name: child.stop() for name, child in reversed(self._children.items())}
         if not codes.get("gateway") or not self._ran_s:
             return []
-        log_tail = self._children["gateway"].last_words()
+        log_tail = self._children["gateway"].log_tail()
         return [f"the gateway exited with code {codes['gateway']}, expected 0\n{log_tail}"]
 
     def print_summary(self, failures: list[str]) -> None:
@@ -217,25 +217,25 @@ class _Plant:
         if self._console.is_terminal and self._ran_s:
             self._console.print(self._view)  # keep the last table visible
             self._console.print()
-        self._say(f"plant ended after {duration(self._ran_s)}")
+        self._print(f"plant ended after {duration(self._ran_s)}")
         unchecked = "null, partial, or from " + ", ".join(checker.calculations.unknown)
-        self._say(f"  values     {_said(checker.values)}")
-        self._say(f"             {count(checker.values.unchecked)} not checked: {unchecked}")
-        self._say(f"  bridged    {checker.bridged.right} right, {checker.bridged.wrong} wrong")
-        self._say(f"  alarms     {checker.alarms.right} right, {checker.alarms.wrong} wrong")
-        self._say(f"  documents  {_said(checker.items)} (results and images, at each destination)")
+        self._print(f"  values     {_format_counts(checker.values)}")
+        self._print(f"             {count(checker.values.unchecked)} not checked: {unchecked}")
+        self._print(f"  bridged    {checker.bridged.right} right, {checker.bridged.wrong} wrong")
+        self._print(f"  alarms     {checker.alarms.right} right, {checker.alarms.wrong} wrong")
+        self._print(f"  documents  {_format_counts(checker.items)} (results and images, at each destination)")
         for failure in failures:
-            self._say(f"  failed     {failure}", style="red")
+            self._print(f"  failed     {failure}", style="red")
         if failures:
-            self._say(f"logs are kept in {self._directory}")
+            self._print(f"logs are kept in {self._directory}")
 
-    def _say(self, text: str, *, style: str = "") -> None:
+    def _print(self, text: str, *, style: str = "") -> None:
         self._console.print(text, markup=False, highlight=False, soft_wrap=True, style=style)
 
 
-def _said(counts: Counts) -> str:
+def _format_counts(counts: Counts) -> str:
     return f"{count(counts.right)} right, {counts.wrong} wrong, {counts.missing} missing"
 
 
-def _first(error: BaseException) -> BaseException:
-    return _first(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+def _first_exception(error: BaseException) -> BaseException:
+    return _first_exception(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

@@ -7,10 +7,10 @@ from importlib.util import find_spec
 from drivers.kinds import DRIVER_LIBRARIES
 from gateway.client.simulate.site import SiteSimulator
 from gateway.config.document_models import DocumentsSpec
-from gateway.config.installing import how_to_install
+from gateway.config.installing import install_instructions
 from gateway.config.site import Site
 from gateway.core.errors import GatewayError
-from gateway.pipeline.plan.plugins import part_of
+from gateway.pipeline.plan.plugins import load_driver_part
 
 
 def require_extras() -> None:
@@ -20,7 +20,7 @@ def require_extras() -> None:
     """
     missing = sorted({extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None})
     if missing:
-        command = how_to_install(*missing)
+        command = install_instructions(*missing)
         raise GatewayError(f"the plant needs extras that are not installed ({', '.join(missing)}): {command}")
 
 
@@ -32,7 +32,7 @@ def simulators_of(site: Site) -> dict[str, SiteSimulator]:
         kinds += [end.driver for end in documents.destinations.values()]
     simulators = {}
     for kind in kinds:
-        simulator = part_of(kind, lambda driver: driver.site_simulator())
+        simulator = load_driver_part(kind, lambda driver: driver.site_simulator())
         if simulator is None:
             raise GatewayError(
                 f"{site.directory}: found driver {kind}, expected one that simulates its devices"

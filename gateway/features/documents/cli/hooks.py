@@ -39,7 +39,7 @@ class Hooks(CommandHooks):
         """Yield the lane of the documents, if the journal has one."""
         from gateway.disk.filesystem import RealFileSystem
         from gateway.features.documents.cli.journal import stat_lines
-        from gateway.features.documents.inspection import look_at_documents
+        from gateway.features.documents.inspection import inspect_documents
 
-        if (view := look_at_documents(journal, RealFileSystem())) is not None:
+        if (view := inspect_documents(journal, RealFileSystem())) is not None:
             yield JournalPart("documents", tuple(stat_lines(view)), view.lane)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from gateway.core import figures
+from gateway.core import formatting
 from gateway.terminal.journal import parse_position, report_damage
 
 if TYPE_CHECKING:
@@ -28,12 +28,12 @@ def journal_documents(directory: Path, after: str) -> None:
     destinations that it is still queued for. The exit code is 1 if the journal is damaged.
     """
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.features.documents.inspection import look_at_documents
+    from gateway.features.documents.inspection import inspect_documents
     from gateway.pipeline.journal.inspection import journal_directory
 
     position = parse_position(after)
     filesystem = RealFileSystem()
-    view = look_at_documents(journal_directory(directory), filesystem)
+    view = inspect_documents(journal_directory(directory), filesystem)
     if view is None:
         return
     out = sys.stdout.buffer
@@ -45,7 +45,7 @@ def journal_documents(directory: Path, after: str) -> None:
 
 def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[str, Any]:
     """Return the fields to print. The routing fields are omitted because they may be patient data."""
-    from gateway.core.figures import rfc3339
+    from gateway.core.formatting import rfc3339
     from gateway.features.documents.records import id_text
 
     document = stored.document
@@ -68,13 +68,15 @@ def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[st
 def stat_lines(view: DocumentsView) -> Iterator[str]:
     """Yield the size of the stored documents, and the backlog of each destination."""
     count, size = view.objects()
-    spool = f", {count} large objects totalling {figures.size(size)}" if count else ""
+    spool = f", {count} large objects totalling {formatting.size(size)}" if count else ""
     records = sum(segment.records for segment in view.lane.files)
-    yield f"documents: {records} records, {figures.size(view.lane.size_bytes)}{spool}"
+    yield f"documents: {records} records, {formatting.size(view.lane.size_bytes)}{spool}"
     for queue in view.queues():
         hold_text = "" if queue.held is None else f"; held: {queue.held}"
         backlog = (
-            f"{queue.waiting} waiting, {figures.size(queue.waiting_bytes)}" if queue.waiting else "up to date"
+            f"{queue.waiting} waiting, {formatting.size(queue.waiting_bytes)}"
+            if queue.waiting
+            else "up to date"
         )
         lost = f", {queue.lost} lost" if queue.lost else ""
         yield f"  for {queue.name}: {backlog}{lost}{hold_text} (as last saved)"

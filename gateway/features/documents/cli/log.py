@@ -11,24 +11,24 @@ from typing import Any, Final
 import msgspec
 
 from gateway.client.audit_files import audit_lines
-from gateway.config.time_parsing import moment_ns
+from gateway.config.time_parsing import parse_time_ns
 from gateway.core.errors import GatewayError
-from gateway.core.figures import first_few, rfc3339
-from gateway.terminal.http_client import usual_state
+from gateway.core.formatting import first_few, rfc3339
+from gateway.terminal.http_client import default_state_dir
 from gateway.terminal.text import table
 
 RESOURCES_SHOWN: Final = 5
-_HEAD: Final = ("TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT")
+_HEADER: Final = ("TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT")
 
 
 def log_lines(
     state: Path | None, ids: Sequence[str], *, begin: str | None, end: str | None, limit: int, as_json: bool
 ) -> Iterator[str]:
     """Yield output lines for the newest `limit` audit records, oldest first. Raises `GatewayError`."""
-    since, until = _moment("--from", begin, "0"), _moment("--to", end, "9")
+    since, until = _timestamp_option("--from", begin, "0"), _timestamp_option("--to", end, "9")
     newest: deque[tuple[str, bytes]] = deque(maxlen=limit)
     count = 0
-    for at, line in audit_lines(state or usual_state(), since):
+    for at, line in audit_lines(state or default_state_dir(), since):
         if since <= at < until and (not ids or not set(ids).isdisjoint(_ids(msgspec.json.decode(line)))):
             newest.append((at, line))
             count += 1
@@ -37,17 +37,17 @@ def log_lines(
     elif not newest:
         yield "no matching records"
     else:
-        yield from table([_HEAD, *(_row(msgspec.json.decode(line)) for _, line in newest)])
+        yield from table([_HEADER, *(_row(msgspec.json.decode(line)) for _, line in newest)])
         if count > limit:
             yield f"and {count - limit} older records: see --limit, --from and --to"
 
 
-def _moment(option: str, text: str | None, default: str) -> str:
+def _timestamp_option(option: str, text: str | None, default: str) -> str:
     """Convert a time option to the audit records' timestamp format, so that they can be compared as text."""
     if text is None:
         return default
     try:
-        return rfc3339(moment_ns(text, time.time_ns())) or default
+        return rfc3339(parse_time_ns(text, time.time_ns())) or default
     except ValueError as error:
         raise GatewayError(f"{option}: {error}") from None
 

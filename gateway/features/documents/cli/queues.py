@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from gateway.core.errors import GatewayError
-from gateway.core.figures import duration, size
+from gateway.core.formatting import duration, size
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.text import echo, table, write_out
 
@@ -37,13 +37,13 @@ _MISSING: Final = (
 )
 
 
-def _person(command: Command) -> Command:
+def _operator_options(command: Command) -> Command:
     for option in (_STATE, BY_OPTION, _WHY):
         command = option(command)
     return command
 
 
-def _query(command: Command) -> Command:
+def _filter_options(command: Command) -> Command:
     """Add the document filter options to a command."""
     for option in (
         click.option(
@@ -83,7 +83,7 @@ def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as 
 
 
 @documents.command("list", short_help="List documents and their outcomes.")
-@_query
+@_filter_options
 @click.option("--for", "destination", metavar="DESTINATION", help="Only documents for this destination.")
 @click.option(
     "--outcome",
@@ -104,12 +104,12 @@ def list_(as_json: bool, directory: Path | None, destination: str | None, **quer
 
     Documents are listed oldest first, without their content.
     """
-    write_out("\n".join(listed(directory, {**query, "for": destination}, as_json=as_json)))
+    write_out("\n".join(list_lines(directory, {**query, "for": destination}, as_json=as_json)))
 
 
 @documents.command(short_help="Print a document's content (authorised users only).")
 @click.argument("id_", metavar="ID")
-@_person
+@_operator_options
 def show(id_: str, why: str, by: str, directory: Path | None) -> None:
     """Print a document's content.
 
@@ -158,55 +158,55 @@ def log(
 
 @documents.command(short_help="Pause delivery to a destination.")
 @_TO
-@_person
+@_operator_options
 def hold(destination: str, **person: Any) -> None:
     """Pause delivery to DESTINATION.
 
     Its documents stay queued until `gateway documents release`.
     """
-    _ask("hold", destination, person)
+    _run_action("hold", destination, person)
 
 
 @documents.command(short_help="End a hold, or retry immediately.")
 @_TO
-@_person
+@_operator_options
 def release(destination: str, **person: Any) -> None:
     """Resume delivery to DESTINATION.
 
     This ends a hold, or the delay before the next retry.
     """
-    _ask("release", destination, person)
+    _run_action("release", destination, person)
 
 
 @documents.command(short_help="Dead-letter the next document in a queue.")
 @_TO
-@_person
+@_operator_options
 def skip(destination: str, **person: Any) -> None:
     """Dead-letter the next document for DESTINATION.
 
     It is treated as rejected, so that the others are sent. `gateway documents retry` resends it, and `gateway
     documents delete` removes it permanently.
     """
-    _ask("aside", destination, person)
+    _run_action("aside", destination, person)
 
 
 @documents.command(short_help="Resend dead-lettered documents.")
 @_TO
 @_IDS
-@_person
+@_operator_options
 def retry(destination: str, ids: Texts, **person: Any) -> None:
     """Resend dead-lettered documents to DESTINATION.
 
     These are the documents that it rejected or that were skipped. Without IDs, all of them are resent.
     """
-    _ask("retry", destination, person, id=ids)
+    _run_action("retry", destination, person, id=ids)
 
 
 @documents.command(short_help="Resend any documents, including delivered ones.")
 @_TO
 @_IDS
-@_query
-@_person
+@_filter_options
+@_operator_options
 def replay(destination: str, ids: Texts, why: str, by: str, directory: Path | None, **query: Any) -> None:
     """Resend documents to DESTINATION, in order.
 
@@ -217,14 +217,14 @@ def replay(destination: str, ids: Texts, why: str, by: str, directory: Path | No
         raise click.UsageError(
             "found no ID and no filter such as --from or --to, expected a selection of documents to resend"
         )
-    _ask("replay", destination, {"why": why, "by": by, "directory": directory}, id=ids, **query)
+    _run_action("replay", destination, {"why": why, "by": by, "directory": directory}, id=ids, **query)
 
 
 @documents.command(short_help="Permanently remove dead-lettered documents.")
 @_TO
 @_IDS
 @click.option("--all", "is_all", is_flag=True, help="All dead-lettered documents.")
-@_person
+@_operator_options
 def delete(destination: str, ids: Texts, is_all: bool, **person: Any) -> None:  # noqa: FBT001 - as above
     """Permanently remove dead-lettered documents.
 
@@ -233,24 +233,24 @@ def delete(destination: str, ids: Texts, is_all: bool, **person: Any) -> None:  
     """
     if bool(ids) == is_all:
         raise click.UsageError("expected IDs, or --all")
-    _ask("delete", destination, person, id=ids)
+    _run_action("delete", destination, person, id=ids)
 
 
 @documents.command(short_help="Discard the queue of a removed destination.")
 @_TO
-@_person
+@_operator_options
 def forget(destination: str, **person: Any) -> None:
     """Discard the queue of a removed destination.
 
     This removes all waiting documents of DESTINATION, which must no longer be in the configuration.
     """
-    _ask("forget", destination, person)
+    _run_action("forget", destination, person)
 
 
-def _ask(action: str, destination: str, person: dict[str, Any], **query: Any) -> None:
+def _run_action(action: str, destination: str, person: dict[str, Any], **query: Any) -> None:
 
     directory = person.pop("directory")
-    echo(ask(action, destination, directory, {**person, **query}))
+    echo(request_action(action, destination, directory, {**person, **query}))
 
 
 def queues(state: Path | None, *, as_json: bool) -> Iterator[str]:
@@ -289,7 +289,7 @@ def _queue(queue: DocumentQueueView) -> tuple[str, ...]:
     )
 
 
-def listed(state: Path | None, query: Mapping[str, Any], *, as_json: bool) -> Iterator[str]:
+def list_lines(state: Path | None, query: Mapping[str, Any], *, as_json: bool) -> Iterator[str]:
     """Yield an output line for each matching document. Raises `GatewayError`."""
     from gateway.features.documents.api import LIST, DocumentList
 
@@ -331,7 +331,7 @@ def content(state: Path | None, fields: Mapping[str, Any]) -> bytes:
     """Fetch a document's content from the gateway. Raises `GatewayError`."""
     from gateway.features.documents.api import CONTENT
 
-    return _answer("GET", CONTENT, state, fields)
+    return _request("GET", CONTENT, state, fields)
 
 
 def as_text(document: bytes) -> str:
@@ -344,7 +344,7 @@ def as_text(document: bytes) -> str:
     return "\n".join(document.decode(errors="replace").splitlines())
 
 
-def ask(action: str, destination: str, state: Path | None, fields: Mapping[str, Any]) -> str:
+def request_action(action: str, destination: str, state: Path | None, fields: Mapping[str, Any]) -> str:
     """Request a queue action and return the description of its result. Raises `GatewayError`."""
     from gateway.features.documents.api import PATH, DocumentsDone
 
@@ -355,10 +355,10 @@ def ask(action: str, destination: str, state: Path | None, fields: Mapping[str, 
 def _call(
     method: str, target: str, state: Path | None, fields: Mapping[str, Any], response_type: type[T]
 ) -> T:
-    return msgspec.json.decode(_answer(method, target, state, fields), type=response_type)
+    return msgspec.json.decode(_request(method, target, state, fields), type=response_type)
 
 
-def _answer(method: str, target: str, state: Path | None, fields: Mapping[str, Any]) -> bytes:
+def _request(method: str, target: str, state: Path | None, fields: Mapping[str, Any]) -> bytes:
     from gateway.terminal.control_client import call
 
     parameters = {name: value for name, value in fields.items() if value not in {None, "", ()}}

@@ -13,15 +13,15 @@ import msgspec
 
 from gateway.api.handlers import (
     bad_request,
-    explain_list,
+    list_fallback_error,
     not_served,
 )
 from gateway.api.query import (
-    signed_by,
+    audit_name,
 )
-from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
-from gateway.config.time_parsing import moment_ns
+from gateway.config.time_parsing import parse_time_ns
 from gateway.core.role import Role
 
 if TYPE_CHECKING:  # the command line imports this module
@@ -64,10 +64,10 @@ class PatientRequest(msgspec.Struct, frozen=True, kw_only=True):
 class PatientSource(Protocol):
     """The assignments of devices to patients.
 
-    Both methods write to the audit log first, and may raise `Refused`.
+    Both methods write to the audit log first, and may raise `ApiError`.
     """
 
-    async def look(self, *, by: str) -> DeviceList:
+    async def list_assignments(self, *, by: str) -> DeviceList:
         """Return the devices and their patients."""
         ...
 
@@ -92,22 +92,24 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             raise not_served(request)
         return patients
 
-    async def show(request: Request) -> Answer:
-        return answer(await source(request).look(by=request.caller.name))
+    async def show(request: Request) -> Response:
+        return json_response(await source(request).list_assignments(by=request.caller.name))
 
-    async def change(request: Request) -> Answer:
+    async def change(request: Request) -> Response:
         patients = source(request)
         with bad_request():
-            patient_request = request_of(request.query, ports.clock.wall_ns(), who=request.caller.name)
-        return answer(await patients.execute(patient_request))
+            patient_request = parse_patient_request(
+                request.query, ports.clock.wall_ns(), who=request.caller.name
+            )
+        return json_response(await patients.execute(patient_request))
 
-    def explain(request: Request) -> Refused:
+    def explain(request: Request) -> ApiError:
         source(request)
         if request.path == PATH and request.listener is not Listener.SOCKET:
-            return Refused(
+            return ApiError(
                 403, "patient data is only available through the `control` socket in the state directory"
             )
-        return explain_list(request, PATH)
+        return list_fallback_error(request, PATH)
 
     route = partial(Route, path="/patients", role=Role.OPERATOR, served=Listener.SOCKET, gives=DeviceList)
     return (
@@ -117,7 +119,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     )
 
 
-def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
+def parse_patient_request(query: str, now_ns: int, *, who: str) -> PatientRequest:
     """Parse the query string of a change by user `who`. Raises `ValueError` with a user-facing message."""
     parsed = parse_qs(query, keep_blank_values=True, max_num_fields=len(_KEYS))
     for key, texts in parsed.items():
@@ -131,7 +133,7 @@ def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
         raise ValueError(f"do: found {action!r}, expected {' or '.join(ACTIONS)}")
     if not fields.get("device"):
         raise ValueError("device: found none, expected the name of a device")
-    at_ns = moment_ns(fields["at"], now_ns) if fields.get("at") else now_ns
+    at_ns = parse_time_ns(fields["at"], now_ns) if fields.get("at") else now_ns
     if at_ns > now_ns:
         raise ValueError("at: found a time in the future, expected one in the past")
     claimed = fields.get("by", "")
@@ -141,5 +143,5 @@ def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
         number=fields.get("number", ""),
         authority=fields.get("authority", ""),
         at_ns=at_ns,
-        by=signed_by(who, claimed),
+        by=audit_name(who, claimed),
     )

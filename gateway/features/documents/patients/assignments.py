@@ -60,7 +60,7 @@ class Assignments:
                 return assignment.patient
         return None
 
-    def begin(self, device: str, patient: Patient, from_ns: int, *, by: str) -> None:
+    def assign(self, device: str, patient: Patient, from_ns: int, *, by: str) -> None:
         """Assign a device to a patient from `from_ns` on, replacing any later assignments."""
         self.end(device, from_ns)
         before = self._by_device.get(device, ())
@@ -100,7 +100,7 @@ class Assignments:
             if (assignment := self.current(device)) is not None and is_meant(assignment.patient)
         ]
 
-    def end_patient(self, patient: Patient, at_ns: int) -> list[str]:
+    def release_patient(self, patient: Patient, at_ns: int) -> list[str]:
         """End all assignments of a patient who has left, and return the released devices."""
         devices = self.devices_of(patient)
         for device in devices:
@@ -158,7 +158,7 @@ def devices_at(location: str, beds: Mapping[str, tuple[str, ...]]) -> tuple[str,
     return ()
 
 
-def may_be_one(bed: str, location: str) -> bool:
+def may_match_bed(bed: str, location: str) -> bool:
     """Return whether a location in a message can refer to this bed.
 
     It may be more specific, or name only the room.

@@ -32,7 +32,7 @@ def patients(context: click.Context, as_json: bool, directory: Path | None) -> N
     Each access is recorded in the audit log.
     """
     if context.invoked_subcommand is None:
-        write_out("\n".join(listed(directory, as_json=as_json)))
+        write_out("\n".join(list_lines(directory, as_json=as_json)))
 
 
 @patients.command(short_help="Assign a device to a patient.")
@@ -50,7 +50,7 @@ def confirm(device: str, number: str, authority: str, at: str, by: str, director
     Default: the patient in the device's bed.
     """
     fields = {"do": "confirm", "device": device, "number": number, "authority": authority, "at": at, "by": by}
-    echo(ask(directory, fields))
+    echo(request_change(directory, fields))
 
 
 @patients.command(short_help="Release a device from its patient.")
@@ -60,10 +60,10 @@ def confirm(device: str, number: str, authority: str, at: str, by: str, director
 @_STATE
 def release(device: str, at: str, by: str, directory: Path | None) -> None:
     """Release DEVICE from its patient."""
-    echo(ask(directory, {"do": "release", "device": device, "at": at, "by": by}))
+    echo(request_change(directory, {"do": "release", "device": device, "at": at, "by": by}))
 
 
-def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
+def list_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """Yield an output line for each device. Raises `GatewayError`."""
     devices = _call("GET", state, {}).devices
     if as_json:
@@ -76,7 +76,7 @@ def _row(device: DeviceView) -> tuple[str, ...]:
     return (device.device, device.bed, device.patient or "nobody", device.since, device.by, device.in_bed)
 
 
-def ask(state: Path | None, fields: Mapping[str, str]) -> str:
+def request_change(state: Path | None, fields: Mapping[str, str]) -> str:
     """Request a change, and return a description of the device's new assignment. Raises `GatewayError`."""
     devices = _call("PUT", state, {name: text for name, text in fields.items() if text}).devices
     device = next(candidate for candidate in devices if candidate.device == fields["device"])

@@ -13,17 +13,17 @@ import msgspec
 
 from gateway.config.patients import PatientsSection
 from gateway.core.clock import Clock
-from gateway.core.patients import Admission, Event, Patient, TellsAdmissions
+from gateway.core.patients import Admission, AdmissionKind, Event, Patient
 from gateway.core.tasks import RunInThread
+from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import PATIENTS
-from gateway.disk.whole import WholeFile
 from gateway.features.documents.patients.assignments import (
     Assignment,
     Assignments,
     Beds,
     devices_at,
-    may_be_one,
+    may_match_bed,
 )
 
 
@@ -40,7 +40,7 @@ class PatientRegister:
     def __init__(
         self,
         section: PatientsSection,
-        kind: TellsAdmissions,
+        kind: AdmissionKind,
         *,
         filesystem: FileSystem,
         state: Path,
@@ -50,7 +50,7 @@ class PatientRegister:
         """Load the saved state. `kind` parses admission messages. Blocks, and raises `StorageError`."""
         self.section = section
         self._kind: Final = kind
-        self._file: Final = WholeFile(filesystem, state / PATIENTS)
+        self._file: Final = AtomicFile(filesystem, state / PATIENTS)
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
         saved = self._file.read_json(SavedPatients, default=SavedPatients())
@@ -79,7 +79,7 @@ class PatientRegister:
             None,
         )
 
-    async def take(self, data: bytes) -> None:
+    async def apply_message(self, data: bytes) -> None:
         """Apply an ADT message. The result is on disk when this returns.
 
         Raises `ValueError` with a user-facing message, or `StorageError`.
@@ -90,8 +90,8 @@ class PatientRegister:
         beds, assignments = dict(self.beds.patients), self.assignments.all()
         try:
             for admission in admissions:
-                self._follow(admission)
-            body = self._encoded()
+                self._apply_admission(admission)
+            body = self._encode()
         except Exception:  # the message will be dead-lettered, so no part of it may take effect
             self.beds.patients = beds
             self.assignments.restore(assignments)
@@ -100,21 +100,21 @@ class PatientRegister:
 
     async def save(self) -> None:
         """Write the beds and assignments to disk. Raises `StorageError`."""
-        body = self._encoded()
+        body = self._encode()
         await self._run_in_thread(lambda: self._file.write(body))
 
-    def _encoded(self) -> bytes:
+    def _encode(self) -> bytes:
         return msgspec.json.encode(SavedPatients(self.beds.patients, self.assignments.all()))
 
     # Applying admission events
 
-    def _follow(self, admission: Admission) -> None:
+    def _apply_admission(self, admission: Admission) -> None:
         patient, now_ns = admission.patient, self._clock.wall_ns()
         # the sender's clock may be fast
         at_ns = now_ns if admission.at_ns is None else min(admission.at_ns, now_ns)
         if admission.event is Event.LEAVES:
             self.beds.leave(patient)
-            self.assignments.end_patient(patient, at_ns)
+            self.assignments.release_patient(patient, at_ns)
         elif admission.event is Event.CHANGES or (
             admission.event is Event.IS_MERGED and admission.old is not None
         ):
@@ -128,7 +128,7 @@ class PatientRegister:
             for device in devices_at(before, self.section.beds):
                 self._free(device, patient, at_ns)
         if admission.event is Event.MOVES:
-            self._leave_others(patient, location, at_ns)
+            self._release_other_beds(patient, location, at_ns)
         self.beds.patients[location] = patient
         for device in devices_at(location, self.section.beds):
             current = self.assignments.current(device)
@@ -139,14 +139,14 @@ class PatientRegister:
             if admission.event is Event.RETURNS:
                 self.assignments.resume(device, patient)
             elif self.section.assign == "adt":
-                self.assignments.begin(device, patient, at_ns, by=admission.name)
+                self.assignments.assign(device, patient, at_ns, by=admission.name)
 
     def _free(self, device: str, patient: Patient, at_ns: int) -> None:
         current = self.assignments.current(device)
         if current is not None and current.patient.is_same(patient):
             self.assignments.end(device, at_ns)
 
-    def _leave_others(self, patient: Patient, location: str, at_ns: int) -> None:
+    def _release_other_beds(self, patient: Patient, location: str, at_ns: int) -> None:
         """End a moved patient's assignments at other beds.
 
         A user may have confirmed a device at a bed where no message had placed the patient.
@@ -154,7 +154,7 @@ class PatientRegister:
         for device in self.assignments.devices_of(patient):
             current = self.assignments.current(device)
             is_older = current is not None and current.from_ns < at_ns  # a newer assignment takes precedence
-            if is_older and not may_be_one(self.bed_of(device), location):
+            if is_older and not may_match_bed(self.bed_of(device), location):
                 self.assignments.end(device, at_ns)
 
     def _rename(self, old: Patient, new: Patient) -> None:

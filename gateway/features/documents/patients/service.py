@@ -10,13 +10,13 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.request import Refused
+from gateway.api.request import ApiError
 from gateway.config.patients import PatientsSection
 from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind
 from gateway.core.errors import StorageError
-from gateway.core.figures import rfc3339
-from gateway.core.patients import Patient, TellsAdmissions
+from gateway.core.formatting import rfc3339
+from gateway.core.patients import AdmissionKind, Patient
 from gateway.core.tasks import RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
@@ -24,7 +24,7 @@ from gateway.features.documents.patients.api import DeviceList, DeviceView, Pati
 from gateway.features.documents.patients.register import PatientRegister
 
 
-class PatientLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class PatientAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An audit record in `audit/patients-*`: a user listed the patients or changed a device assignment."""
 
     time: str
@@ -70,7 +70,7 @@ class AssignedDevices:
         audit = Series(self._filesystem, self._state / "audit", "patients")
         audit.open()
         self._audit = audit
-        kinds = (kind for kind in self._types.values() if isinstance(kind, TellsAdmissions))
+        kinds = (kind for kind in self._types.values() if isinstance(kind, AdmissionKind))
         self.register = PatientRegister(
             section,
             next(kinds),
@@ -87,23 +87,26 @@ class AssignedDevices:
             self._audit = None
         self.register = None
 
-    async def take(self, data: bytes) -> None:
-        """Apply an ADT message. See `PatientRegister.take`."""
+    async def apply_message(self, data: bytes) -> None:
+        """Apply an ADT message. See `PatientRegister.apply_message`."""
         if self.register is None:
             raise StorageError("patient tracking is not active")
-        await self.register.take(data)
+        await self.register.apply_message(data)
 
     # User requests
 
-    async def look(self, *, by: str) -> DeviceList:
-        """Audit the access and return the devices with their patients. See `PatientSource.look`."""
-        try:
-            await self._write(PatientLine(time=self._now(), by=by, did="look"))
-        except StorageError as error:
-            raise Refused(503, f"access denied because the audit log cannot be written: {error}") from None
-        return self._listed()
+    async def list_assignments(self, *, by: str) -> DeviceList:
+        """Audit the access and return the devices with their patients.
 
-    def _listed(self) -> DeviceList:
+        See `PatientSource.list_assignments`.
+        """
+        try:
+            await self._write(PatientAuditRecord(time=self._now(), by=by, did="look"))
+        except StorageError as error:
+            raise ApiError(503, f"access denied because the audit log cannot be written: {error}") from None
+        return self._device_list()
+
+    def _device_list(self) -> DeviceList:
         register = self.register
         if register is None:
             return DeviceList(())
@@ -133,20 +136,20 @@ class AssignedDevices:
                 raise ValueError("patients are not configured on this gateway")
             patient = self._patient(register, request)
             since = rfc3339(request.at_ns)
-            line = PatientLine(
+            line = PatientAuditRecord(
                 time=self._now(), by=request.by, did=request.action, device=request.device, since=since
             )
             await self._write(line)
             if patient is None:
                 register.assignments.end(request.device, request.at_ns)
             else:
-                register.assignments.begin(request.device, patient, request.at_ns, by=request.by)
+                register.assignments.assign(request.device, patient, request.at_ns, by=request.by)
             await register.save()
         except ValueError as error:
-            raise Refused(409, str(error)) from None
+            raise ApiError(409, str(error)) from None
         except StorageError as error:
-            raise Refused(503, str(error)) from None
-        return await self.look(by=request.by)
+            raise ApiError(503, str(error)) from None
+        return await self.list_assignments(by=request.by)
 
     @staticmethod
     def _patient(register: PatientRegister, request: PatientRequest) -> Patient | None:
@@ -179,7 +182,7 @@ class AssignedDevices:
             raise ValueError("several patients have this number: also specify the assigning authority")
         return candidates[0] if candidates else Patient(number=request.number, authority=request.authority)
 
-    async def _write(self, line: PatientLine) -> None:
+    async def _write(self, line: PatientAuditRecord) -> None:
         audit = self._audit
         if audit is not None:
             await self._run_in_thread(lambda: audit.write(line, sync=True))

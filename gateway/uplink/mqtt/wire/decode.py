@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.uplink.mqtt.wire import properties as props
 from gateway.uplink.mqtt.wire import topics
-from gateway.uplink.mqtt.wire.fields import Reader, malformed, protocol_error
+from gateway.uplink.mqtt.wire.fields import Reader, malformed_error, protocol_error
 from gateway.uplink.mqtt.wire.packets import (
     Acknowledgement,
     Auth,
@@ -39,7 +39,7 @@ _FLAGS: Final[dict[PacketType, int]] = {
 FIXED_HEADER_BYTES_MAX: Final = 5  # MQTT 5.0 §2.1.1
 
 
-def extent(data: bytes, position: int) -> tuple[int, int]:
+def parse_fixed_header(data: bytes, position: int) -> tuple[int, int]:
     """Return the fixed header size and the Remaining Length of the packet at `position`.
 
     If the header is incomplete, return the number of bytes available and -1.
@@ -53,7 +53,7 @@ def extent(data: bytes, position: int) -> tuple[int, int]:
         if byte < 0x80:
             return at - position, length
         if at - position == FIXED_HEADER_BYTES_MAX:
-            raise malformed(
+            raise malformed_error(
                 "fixed header (MQTT 5.0 section 2.1.4)",
                 found="a Remaining Length of five bytes",
                 expected="at most 4 (is this an MQTT broker?)",
@@ -66,7 +66,7 @@ def decode(first: int, body: bytes, version: Version) -> Packet:
     try:
         packet_type = PacketType(first >> 4)
     except ValueError:
-        raise malformed(
+        raise malformed_error(
             "fixed header (MQTT 5.0 section 2.1.2)",
             found="packet type 0",
             expected="1 to 15 (is this an MQTT broker?)",
@@ -74,7 +74,7 @@ def decode(first: int, body: bytes, version: Version) -> Packet:
     if packet_type is PacketType.PUBLISH:
         return _publish(first & 0x0F, body, version)
     if first & 0x0F != _FLAGS[packet_type]:
-        raise malformed(
+        raise malformed_error(
             f"{packet_type.name}, fixed header (MQTT 5.0 section 2.1.3)",
             found=f"flags {first & 0x0F}",
             expected=f"{_FLAGS[packet_type]}",
@@ -93,7 +93,7 @@ def _publish(flags: int, body: bytes, version: Version) -> Publish:
     reader = Reader(body, where="PUBLISH")
     qos, dup = flags >> 1 & 3, bool(flags & 8)
     if qos == 3:
-        raise malformed("PUBLISH (MQTT 5.0 section 3.3.1.2)", found="QoS 3", expected="0, 1 or 2")
+        raise malformed_error("PUBLISH (MQTT 5.0 section 3.3.1.2)", found="QoS 3", expected="0, 1 or 2")
     if dup and not qos:
         raise protocol_error("PUBLISH (MQTT 5.0 section 3.3.1.1)", found="DUP with QoS 0", expected="DUP 0")
     topic = reader.text("topic name")
@@ -131,7 +131,9 @@ def _acknowledgement(reader: Reader, packet_type: PacketType, version: Version) 
 def _connack(reader: Reader, _type: PacketType, version: Version) -> Connack:
     flags = reader.uint(1, "connect acknowledge flags")
     if flags > 1:
-        raise malformed("CONNACK (MQTT 5.0 section 3.2.2.1)", found=f"flags 0x{flags:02x}", expected="0 or 1")
+        raise malformed_error(
+            "CONNACK (MQTT 5.0 section 3.2.2.1)", found=f"flags 0x{flags:02x}", expected="0 or 1"
+        )
     reason = reader.uint(1, "reason code")
     return Connack(
         session_present=bool(flags), reason=reason, properties=_properties(reader, Carrier.CONNACK, version)
@@ -156,7 +158,7 @@ def _disconnect(reader: Reader, _type: PacketType, version: Version) -> Disconne
 
 def _auth(reader: Reader, _type: PacketType, version: Version) -> Auth:
     if version is not Version.V5:
-        raise malformed("AUTH (MQTT 3.1.1 section 2.2.1)", found="packet type 15", expected="1 to 14")
+        raise malformed_error("AUTH (MQTT 3.1.1 section 2.2.1)", found="packet type 15", expected="1 to 14")
     reason, properties = _reason(reader, Carrier.AUTH)
     return Auth(reason=reason, properties=properties)
 
@@ -180,7 +182,7 @@ def _pingresp(_reader: Reader, _type: PacketType, _version: Version) -> Pingresp
 def _connect(reader: Reader, _type: PacketType, _version: Version) -> Connect:
     name, level = reader.text("protocol name"), reader.uint(1, "protocol version")
     if name != "MQTT" or level not in tuple(Version):
-        raise malformed(
+        raise malformed_error(
             "CONNECT (sections 3.1.2.1, 3.1.2.2)", found=f"{name!r} version {level}", expected="'MQTT' 4 or 5"
         )
     version = Version(level)
@@ -216,7 +218,7 @@ def _check_connect_flags(flags: int, version: Version) -> None:
     will_flags_without_will = not flags & 0x04 and flags & 0x38
     password_alone = version is Version.V311 and flags & 0xC0 == 0x40
     if flags & 1 or will_flags_without_will or flags >> 3 & 3 == 3 or password_alone:
-        raise malformed(
+        raise malformed_error(
             "CONNECT, connect flags (section 3.1.2.3)", found=f"0x{flags:02x}", expected="a valid combination"
         )
 
@@ -229,7 +231,7 @@ def _subscribe(reader: Reader, _type: PacketType, version: Version) -> Subscribe
         reserved = 0xC0 if version is Version.V5 else 0xFC
         bad_no_local = options & 4 and topics.is_shared(topic_filter)
         if options & reserved or options & 3 == 3 or options >> 4 & 3 == 3 or bad_no_local:
-            raise malformed(
+            raise malformed_error(
                 "SUBSCRIBE (section 3.8.3.1)",
                 found=f"options 0x{options:02x}",
                 expected="valid subscription options",
@@ -257,13 +259,13 @@ def _unsubscribe(reader: Reader, _type: PacketType, version: Version) -> Unsubsc
 
 
 def _check_name(topic: str, context: str) -> None:
-    if problem := topics.name_fault(topic.encode()):
+    if problem := topics.topic_name_error(topic.encode()):
         raise protocol_error(f"{context} {topic!r}", found=problem, expected="a topic name")
 
 
 def _filter(reader: Reader) -> str:
     topic_filter = reader.text("topic filter")
-    if problem := topics.filter_fault(topic_filter):
+    if problem := topics.topic_filter_error(topic_filter):
         raise protocol_error(f"{reader.where}, {topic_filter!r}", found=problem, expected="a topic filter")
     return topic_filter
 

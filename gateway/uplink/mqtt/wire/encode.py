@@ -109,7 +109,7 @@ def _qos(qos: int, context: str) -> int:
 
 
 def _topic(topic: str, context: str) -> bytes:
-    if problem := topics.name_fault(topic.encode("utf-8", "surrogatepass")):
+    if problem := topics.topic_name_error(topic.encode("utf-8", "surrogatepass")):
         raise LocalProtocolError(f"{context}, topic {topic!r}: found {problem}")
     return fields.text(topic, what=f"{context}, topic")
 
@@ -190,7 +190,7 @@ def _options(subscription: Subscription, version: Version) -> int:
 
 
 def _filter(topic_filter: str, context: str) -> bytes:
-    if problem := topics.filter_fault(topic_filter):
+    if problem := topics.topic_filter_error(topic_filter):
         raise LocalProtocolError(f"{context}, filter {topic_filter!r}: found {problem}")
     return fields.text(topic_filter, what=f"{context}, filter")
 

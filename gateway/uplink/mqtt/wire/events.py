@@ -36,7 +36,7 @@ class Connected(msgspec.Struct, frozen=True, kw_only=True):
     server: Server
 
 
-class Refused(msgspec.Struct, frozen=True, kw_only=True):
+class ConnectRejected(msgspec.Struct, frozen=True, kw_only=True):
     """The server rejected the connection in CONNACK. 3.1.1 return codes are mapped to 5.0 reason codes."""
 
     reason: int
@@ -127,7 +127,7 @@ class NoResponse(msgspec.Struct, frozen=True, kw_only=True):
 
 Event: TypeAlias = (
     Connected
-    | Refused
+    | ConnectRejected
     | Acknowledged
     | Rejected
     | TooLarge

@@ -11,7 +11,7 @@ from gateway.uplink.mqtt.wire.terms import STRING_BYTES_MAX, VARINT_MAX
 VARINT_BYTES_MAX: Final = 4  # MQTT 5.0 §1.5.5
 
 
-class Violation(RemoteProtocolError):
+class MqttProtocolError(RemoteProtocolError):
     """The server violated the MQTT protocol. `reason` is the code to send in DISCONNECT (MQTT 5.0 §4.13)."""
 
     def __init__(self, context: str, *, found: str, expected: str, reason: ReasonCode) -> None:
@@ -19,14 +19,14 @@ class Violation(RemoteProtocolError):
         self.reason = reason
 
 
-def malformed(context: str, *, found: str, expected: str) -> Violation:
+def malformed_error(context: str, *, found: str, expected: str) -> MqttProtocolError:
     """Return the error for a packet that cannot be parsed (MQTT 5.0 §1.2, Malformed Packet)."""
-    return Violation(context, found=found, expected=expected, reason=ReasonCode.MALFORMED_PACKET)
+    return MqttProtocolError(context, found=found, expected=expected, reason=ReasonCode.MALFORMED_PACKET)
 
 
-def protocol_error(context: str, *, found: str, expected: str) -> Violation:
+def protocol_error(context: str, *, found: str, expected: str) -> MqttProtocolError:
     """Return the error for a well-formed packet that the state or the standard forbids (MQTT 5.0 §1.2)."""
-    return Violation(context, found=found, expected=expected, reason=ReasonCode.PROTOCOL_ERROR)
+    return MqttProtocolError(context, found=found, expected=expected, reason=ReasonCode.PROTOCOL_ERROR)
 
 
 def varint(value: int) -> bytes:
@@ -72,7 +72,10 @@ def text(value: str, *, what: str) -> bytes:
 
 
 class Reader:
-    """Reads the fields of one packet in order. Raises `Violation` if they are truncated or invalid."""
+    """Reads the fields of one packet in order.
+
+    Raises `MqttProtocolError` if they are truncated or invalid.
+    """
 
     __slots__ = ("_data", "_end", "_pos", "where")
 
@@ -86,11 +89,11 @@ class Reader:
         """Return the number of unread bytes."""
         return self._end - self._pos
 
-    def take(self, count: int, field_name: str) -> bytes:
+    def read_bytes(self, count: int, field_name: str) -> bytes:
         """Read the next `count` bytes."""
         start = self._pos
         if count > self._end - start:
-            raise malformed(
+            raise malformed_error(
                 f"{self.where}, {field_name} at byte {start}",
                 found=f"{self._end - start} bytes left",
                 expected=f"{count}",
@@ -100,7 +103,7 @@ class Reader:
 
     def uint(self, size_bytes: int, what: str) -> int:
         """Read a big-endian unsigned integer."""
-        return int.from_bytes(self.take(size_bytes, what), "big")
+        return int.from_bytes(self.read_bytes(size_bytes, what), "big")
 
     def varint(self, field_name: str) -> int:
         """Read a Variable Byte Integer of at most four bytes (MQTT 5.0 §1.5.5)."""
@@ -110,7 +113,7 @@ class Reader:
             value |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return value
-        raise malformed(
+        raise malformed_error(
             f"{self.where}, {field_name} (MQTT 5.0 section 1.5.5)",
             found="a continuation bit in the fourth byte",
             expected="a variable byte integer of at most 4 bytes",
@@ -118,7 +121,7 @@ class Reader:
 
     def binary(self, what: str) -> bytes:
         """Read length-prefixed Binary Data (MQTT 5.0 §1.5.6)."""
-        return self.take(self.uint(2, what), what)
+        return self.read_bytes(self.uint(2, what), what)
 
     def text(self, what: str) -> str:
         """Read a UTF-8 string, rejecting ill-formed data, surrogates and U+0000 (MQTT 5.0 §1.5.4)."""
@@ -126,13 +129,13 @@ class Reader:
         try:
             value = raw.decode("utf-8")
         except UnicodeDecodeError as error:
-            raise malformed(
+            raise malformed_error(
                 f"{self.where}, {what} (MQTT 5.0 section 1.5.4)",
                 found=f"{raw[:40]!r} ({error.reason})",
                 expected="well-formed UTF-8",
             ) from None
         if "\0" in value:
-            raise malformed(
+            raise malformed_error(
                 f"{self.where}, {what} (MQTT 5.0 section 1.5.4)",
                 found="U+0000",
                 expected="a string without it",
@@ -150,12 +153,12 @@ class Reader:
 
     def rest(self) -> bytes:
         """Read all remaining bytes."""
-        return self.take(self.remaining(), "payload")
+        return self.read_bytes(self.remaining(), "payload")
 
     def done(self) -> None:
-        """Raise `Violation` if any bytes are unread."""
+        """Raise `MqttProtocolError` if any bytes are unread."""
         if self._pos != self._end:
-            raise malformed(
+            raise malformed_error(
                 self.where,
                 found=f"{self._end - self._pos} extra bytes",
                 expected=f"{self._pos} bytes in total",

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.uplink.mqtt.wire.encode import encode
-from gateway.uplink.mqtt.wire.events import Refused, Server
-from gateway.uplink.mqtt.wire.fields import malformed
+from gateway.uplink.mqtt.wire.events import ConnectRejected, Server
+from gateway.uplink.mqtt.wire.fields import malformed_error
 from gateway.uplink.mqtt.wire.packets import Connack, Connect
 from gateway.uplink.mqtt.wire.properties import NONE, Properties
 from gateway.uplink.mqtt.wire.reasons import CONNECT_RETURN_CODES, FAILURE, ReasonCode
@@ -33,35 +33,37 @@ def connect_bytes(settings: Settings, *, client_id: str, clean_start: bool) -> b
     )
 
 
-def refusal(packet: Connack, version: Version) -> Refused | None:
-    """Return a `Refused` event if CONNACK reports a failure, otherwise None. Raises `Violation`."""
+def parse_rejection(packet: Connack, version: Version) -> ConnectRejected | None:
+    """Return a `ConnectRejected` event if CONNACK reports a failure, otherwise None. Raises `Violation`."""
     reason = packet.reason
     if version is Version.V311:
         if reason not in CONNECT_RETURN_CODES:
-            raise malformed("CONNACK (MQTT 3.1.1 section 3.2.2.3)", found=f"code {reason}", expected="0 to 5")
+            raise malformed_error(
+                "CONNACK (MQTT 3.1.1 section 3.2.2.3)", found=f"code {reason}", expected="0 to 5"
+            )
         reason = CONNECT_RETURN_CODES[reason]
     if 0 < reason < FAILURE:
-        raise malformed(
+        raise malformed_error(
             "CONNACK (MQTT 5.0 section 3.2.2.2)", found=f"reason 0x{reason:02x}", expected="0 or a failure"
         )
     if not reason:
         return None
-    return Refused(
+    return ConnectRejected(
         reason=reason,
         reason_string=packet.properties.reason_string or "",
         server_reference=packet.properties.server_reference or "",
     )
 
 
-def old_refusal(body: bytes) -> Refused | None:
+def parse_v311_rejection(body: bytes) -> ConnectRejected | None:
     """Parse a 3.1.1 server's rejection of a 5.0 CONNECT (3.1.1 §3.1.2.2). Return None for other CONNACKs."""
     if len(body) != 2 or not body[1]:
         return None
     reason = CONNECT_RETURN_CODES.get(body[1], ReasonCode.UNSUPPORTED_PROTOCOL_VERSION)
-    return Refused(reason=reason, reason_string="the server responds in MQTT 3.1.1, use that version")
+    return ConnectRejected(reason=reason, reason_string="the server responds in MQTT 3.1.1, use that version")
 
 
-def granted(properties: Properties, settings: Settings) -> Server:
+def server_limits(properties: Properties, settings: Settings) -> Server:
     """Return the server's limits from CONNACK, with defaults for absent properties (MQTT 5.0 §3.2.2.3)."""
 
     def or_default(value: int | None, default: int) -> int:

@@ -8,7 +8,7 @@ from typing import Final
 from gateway.core.errors import LocalProtocolError
 from gateway.uplink.mqtt.wire import encode
 from gateway.uplink.mqtt.wire.events import Message
-from gateway.uplink.mqtt.wire.fields import Violation, protocol_error
+from gateway.uplink.mqtt.wire.fields import MqttProtocolError, protocol_error
 from gateway.uplink.mqtt.wire.packets import Acknowledgement, Publish
 from gateway.uplink.mqtt.wire.reasons import FAILURE, ReasonCode
 from gateway.uplink.mqtt.wire.settings import Settings
@@ -80,7 +80,7 @@ class Incoming:
             lane.order[packet_id] = None
             self._check_receive_maximum()
             if packet.qos == 2 and (packet_id in self._received or packet_id in lane.held):
-                self._answer(2)
+                self._send_acknowledgements(2)
                 return None
         message = Message(
             topic=topic,
@@ -108,7 +108,7 @@ class Incoming:
                 f"message on {message.topic}: found a second acknowledgement, expected one"
             )
         lane.decided[message.packet_id] = reason if self._settings.version is Version.V5 else 0
-        self._answer(message.qos)
+        self._send_acknowledgements(message.qos)
         return True
 
     def pubrel(self, packet: Acknowledgement) -> bool:
@@ -128,7 +128,7 @@ class Incoming:
         self._reply(PacketType.PUBCOMP, packet.packet_id, reason)
         return is_known
 
-    def _answer(self, qos: int) -> None:
+    def _send_acknowledgements(self, qos: int) -> None:
         """Send acknowledgements in order, up to the first message that the caller has not acknowledged."""
         lane = self._lanes[qos]
         while lane.order:
@@ -156,7 +156,7 @@ class Incoming:
             return
         waiting = len(self._lanes[1].order) + len(self._on_this_link)
         if waiting > self._settings.receive_maximum + self._settings.receive_overrun_max:
-            raise Violation(
+            raise MqttProtocolError(
                 "PUBLISH (MQTT 5.0 section 3.3.4)",
                 found=f"{waiting} unacknowledged QoS 1 and 2 messages",
                 expected=f"at most our Receive Maximum {self._settings.receive_maximum}, and"
@@ -171,7 +171,7 @@ class Incoming:
             return packet.topic
         context = "PUBLISH, topic alias (MQTT 5.0 section 3.3.2.3.4)"
         if alias > self._settings.topic_alias_maximum:
-            raise Violation(
+            raise MqttProtocolError(
                 context,
                 found=str(alias),
                 expected=f"at most our Topic Alias Maximum {self._settings.topic_alias_maximum}",

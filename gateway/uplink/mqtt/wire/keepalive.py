@@ -42,20 +42,20 @@ class KeepAlive:
         """Record that data was sent."""
         self._sent_ns = now_ns
 
-    def received(self, now_ns: int) -> None:
+    def on_received(self, now_ns: int) -> None:
         """Record that data was received."""
         self._received_ns = now_ns
 
-    def moved(self, now_ns: int) -> None:
+    def on_send_progress(self, now_ns: int) -> None:
         """Record that the peer is still reading buffered data."""
         self._moved_ns = now_ns
 
-    def pinged(self, now_ns: int, token: object = None) -> None:
+    def on_ping_queued(self, now_ns: int, token: object = None) -> None:
         """Record a queued PINGREQ. `answered` returns `token` when the response arrives."""
         self._sent_ns = now_ns
         self._pings.append((now_ns, token))
 
-    def answered(self) -> object:
+    def on_ping_response(self) -> object:
         """Handle PINGRESP and return the token of the oldest unanswered PINGREQ (MQTT 5.0 §3.12.4)."""
         return self._pings.pop(0)[1] if self._pings else None
 
@@ -78,6 +78,6 @@ class KeepAlive:
             return None
         return max(self._pings[0][0], self._received_ns, self._moved_ns) + self._timeout_ns
 
-    def silent_ns(self, now_ns: int) -> int:
+    def idle_ns(self, now_ns: int) -> int:
         """Return the time since data was last received."""
         return now_ns - self._received_ns

@@ -15,15 +15,15 @@ from typing import Final, TypeAlias
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.uplink.mqtt.wire import topics
 from gateway.uplink.mqtt.wire.events import Event, Rejected, Server, TooLarge
-from gateway.uplink.mqtt.wire.fields import Violation, protocol_error, varint
+from gateway.uplink.mqtt.wire.fields import MqttProtocolError, protocol_error, varint
 from gateway.uplink.mqtt.wire.packets import Acknowledgement
 from gateway.uplink.mqtt.wire.properties import Carrier, decode_block
-from gateway.uplink.mqtt.wire.reasons import FAILURE, PASSING, ReasonCode
+from gateway.uplink.mqtt.wire.reasons import FAILURE, TRANSIENT, ReasonCode
 from gateway.uplink.mqtt.wire.settings import IN_FLIGHT_MAX, Settings
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, PACKET_ID_MAX, VARINT_MAX, Version
 
-TOPICS_REMEMBERED_MAX: Final = 65_536  # size of the cache of encoded topic names; not an MQTT limit
-PROPERTIES_REMEMBERED_MAX: Final = 1_024  # size of the cache of validated property blocks; not an MQTT limit
+TOPIC_CACHE_MAX: Final = 65_536  # size of the cache of encoded topic names; not an MQTT limit
+PROPERTIES_CACHE_MAX: Final = 1_024  # size of the cache of validated property blocks; not an MQTT limit
 FIXED_BYTES_MAX: Final = 2 + 2 + 4 + 3  # topic length, packet identifier, property length, alias property
 
 _BYTE_BYTE: Final = Struct(">BB").pack
@@ -50,8 +50,8 @@ class Outgoing:
     __slots__ = (
         "_aliases_left",
         "_checked_properties",
-        "_easy_bytes",
         "_events",
+        "_fast_path_bytes",
         "_in_flight_max",
         "_is_paced",
         "_is_v5",
@@ -67,10 +67,10 @@ class Outgoing:
         "_qos_2",
         "_qos_2_max",
         "_receive_maximum",
-        "_refused_for_now",
         "_replaced",
         "_resend_dup",
         "_seen_once",
+        "_temporary_rejections",
         "_topics",
         "in_flight",
         "late",
@@ -97,7 +97,7 @@ class Outgoing:
         self.reserved: Final[set[int]] = set()
         self.unsent: Final[list[object]] = []  # tokens of QoS 0 publishes still in the output buffer
         self.waiting: Final[deque[int]] = deque()  # identifiers of publishes waiting for retransmission
-        self.refusals: deque[Entry] = deque(maxlen=0)  # see `ClientSession.record_refusals`
+        self.refusals: deque[Entry] = deque(maxlen=0)  # see `ClientSession.record_rejections`
         self.late = 0  # late acknowledgements of publishes that `doubt` replaced
         self._order: Final = count()
         # by topic: a publish acknowledged before an older one
@@ -112,10 +112,10 @@ class Outgoing:
         self._aliases_left = 0
         self._next_alias = 1
         self._packet_bytes_max = PACKET_BYTES_MAX
-        self._easy_bytes = 0
+        self._fast_path_bytes = 0
         self._limit = 0  # send window; pending retransmissions count as in flight
         self._receive_maximum = 0  # the server's Receive Maximum
-        self._refused_for_now: Final[dict[int, int]] = {}  # packet identifier → reason code
+        self._temporary_rejections: Final[dict[int, int]] = {}  # packet identifier → reason code
         self._resend_dup = 0
 
     @property
@@ -130,16 +130,16 @@ class Outgoing:
         first = 0x30 | qos << 1 | retain
         if (
             first not in self._permitted
-            or len(topic) + len(payload) + len(properties) > self._easy_bytes
+            or len(topic) + len(payload) + len(properties) > self._fast_path_bytes
             or (properties and properties not in self._checked_properties)
         ):
-            return self._publish_carefully(topic, payload, first=first, token=token, properties=properties)
+            return self._publish_slow_path(topic, payload, first=first, token=token, properties=properties)
         in_flight = self.in_flight
         if (len(in_flight) >= self._limit) if qos else (len(self.unsent) >= self._in_flight_max):
             return False
         if qos == 2 and len(self._qos_2) >= self._qos_2_max:
             return False
-        field, alias = self._topics.get(topic) or self._learn(topic)
+        field, alias = self._topics.get(topic) or self._cache_topic(topic)
         length = len(alias) + len(properties)
         if qos:
             packet_id = self._next_id
@@ -173,7 +173,7 @@ class Outgoing:
         Return the number queued and the total size of their topics and payloads.
         """
         first = 0x30 | qos << 1 | retain
-        easy_bytes = self._easy_bytes if qos == 1 and first in self._permitted else -1
+        easy_bytes = self._fast_path_bytes if qos == 1 and first in self._permitted else -1
         in_flight, reserved, topics, out = self.in_flight, self.reserved, self._topics, self._out
         free_slots, packet_id, order = self._limit - len(in_flight), self._next_id, self._order
         count = size_bytes = 0
@@ -210,7 +210,7 @@ class Outgoing:
     def open(self, server: Server, *, session_present: bool) -> None:
         """Apply the server's limits to a new connection and resend publishes in flight (MQTT 5.0 §4.4)."""
         self._packet_bytes_max = min(server.maximum_packet_size or PACKET_BYTES_MAX, self._packet_bytes_cap)
-        self._easy_bytes = min(self._packet_bytes_max - 5, VARINT_MAX) - FIXED_BYTES_MAX
+        self._fast_path_bytes = min(self._packet_bytes_max - 5, VARINT_MAX) - FIXED_BYTES_MAX
         self._permitted = frozenset(
             0x30 | qos << 1 | retain
             for qos in range(server.maximum_qos + 1)
@@ -238,7 +238,7 @@ class Outgoing:
         self._permitted = _NOTHING_PERMITTED
         self._limit = 0
         self.waiting.clear()
-        self._refused_for_now.clear()
+        self._temporary_rejections.clear()
         self.reserved.difference_update(self._replaced)
         self._replaced.clear()
         self._topics = {}
@@ -251,7 +251,7 @@ class Outgoing:
         while waiting and free_slots > 0:
             packet_id = waiting.popleft()
             entry = self.in_flight.get(packet_id)
-            if entry is not None and packet_id not in self.released and self._send_again(packet_id):
+            if entry is not None and packet_id not in self.released and self._resend(packet_id):
                 free_slots -= 1
                 size += len(entry[2]) + len(entry[4]) + FIXED_BYTES_MAX
         return size
@@ -271,7 +271,7 @@ class Outgoing:
         entry = self.in_flight.get(self.waiting[0]) if self.waiting else None
         return None if entry is None else entry[0]
 
-    def note_order(self, done: list[Entry]) -> None:
+    def record_order(self, done: list[Entry]) -> None:
         """Record publishes acknowledged out of order (MQTT 5.0 §4.6), which may have to be repeated."""
         if not self.in_flight:
             if self._overtaking:
@@ -283,11 +283,11 @@ class Outgoing:
                 if (
                     entry[5] > oldest
                     and entry[1] < _QOS_2
-                    and (entry[2] in self._overtaking or len(self._overtaking) < TOPICS_REMEMBERED_MAX)
+                    and (entry[2] in self._overtaking or len(self._overtaking) < TOPIC_CACHE_MAX)
                 ):
                     self._overtaking[entry[2]] = entry
 
-    def doubt(self, packet_ids: Collection[int]) -> None:
+    def queue_retransmission(self, packet_ids: Collection[int]) -> None:
         """Queue retransmission, in order, of QoS 1 publishes that the server read but did not acknowledge.
 
         MQTT 5.0 §4.4 forbids resending a packet on the same connection, so each gets a new identifier. The
@@ -304,28 +304,28 @@ class Outgoing:
         if waiting:
             moved = {packet_id for packet_id, _ in to_resend}
             self.waiting.clear()
-            self.waiting.extend(packet_id for packet_id in sorted(waiting - moved, key=self._place))
+            self.waiting.extend(packet_id for packet_id in sorted(waiting - moved, key=self._sequence_number))
         for packet_id, entry in to_resend:
             del self.in_flight[packet_id]
-            if packet_id in waiting or self._refused_for_now.pop(packet_id, None) is not None:
-                self._wait_anew(entry, entry[0])  # unsent or already answered, so its identifier is free
+            if packet_id in waiting or self._temporary_rejections.pop(packet_id, None) is not None:
+                self._requeue(entry, entry[0])  # unsent or already answered, so its identifier is free
                 continue
             self.reserved.add(packet_id)
-            self._replaced[packet_id] = self._wait_anew(entry, entry[0])
+            self._replaced[packet_id] = self._requeue(entry, entry[0])
         self._limit = self._window()
         self._repeat_newest({entry[2]: entry[5] for _, entry in to_resend})
 
-    def refused_for_now(self) -> dict[int, int]:
+    def temporary_rejections(self) -> dict[int, int]:
         """Return the reason codes of temporarily rejected publishes. They stay in flight until `doubt`."""
-        return dict(self._refused_for_now)
+        return dict(self._temporary_rejections)
 
-    def has_taken_later(self, topic: bytes) -> bool:
+    def has_acknowledged_later(self, topic: bytes) -> bool:
         """Return whether a publish to `topic` was acknowledged ahead of an older one still in flight."""
         return topic in self._overtaking
 
-    def give_up(self, packet_id: int) -> object:
+    def abandon(self, packet_id: int) -> object:
         """Abandon a publish and return its token."""
-        self._refused_for_now.pop(packet_id, None)
+        self._temporary_rejections.pop(packet_id, None)
         self._qos_2.discard(packet_id)
         self.released.pop(packet_id, None)
         return self.in_flight.pop(packet_id)[0]
@@ -334,17 +334,17 @@ class Outgoing:
         """Remove publishes so that they are not resent. See `ClientSession.withdraw`."""
         sequence_numbers = {entry[5] for entry in entries}
         for packet_id in [key for key, entry in self.in_flight.items() if entry[5] in sequence_numbers]:
-            self.give_up(packet_id)
+            self.abandon(packet_id)
         waiting = [packet_id for packet_id in self.waiting if packet_id in self.in_flight]
         self.waiting.clear()
         self.waiting.extend(waiting)
 
-    def _refuse(self, entry: Entry, event: Rejected | TooLarge) -> None:
+    def _reject(self, entry: Entry, event: Rejected | TooLarge) -> None:
         self.refusals.append(entry)
         self._events.append(event)
 
     @property
-    def given_up(self) -> int:
+    def abandoned(self) -> int:
         """The number of publishes on this connection that were replaced and never acknowledged."""
         return len(self._replaced)
 
@@ -353,10 +353,10 @@ class Outgoing:
         """Whether abandoned publishes have reduced the window to less than half."""
         return bool(self._replaced) and 2 * self._limit < min(self._receive_maximum, self._in_flight_max)
 
-    def _place(self, packet_id: int) -> int:
+    def _sequence_number(self, packet_id: int) -> int:
         return self.in_flight[packet_id][5] if packet_id in self.in_flight else 0
 
-    def _wait_anew(self, entry: Entry, token: object) -> tuple[int, int]:
+    def _requeue(self, entry: Entry, token: object) -> tuple[int, int]:
         packet_id, sequence = self.new_id(), next(self._order)
         self.reserved.discard(packet_id)
         self.in_flight[packet_id] = (token, *entry[1:5], sequence)
@@ -370,7 +370,7 @@ class Outgoing:
         for topic in sequence_by_topic.keys() & self._overtaking.keys():
             entry = self._overtaking.pop(topic)
             if entry[5] > sequence_by_topic[topic]:
-                self._wait_anew(entry, REPEATED)
+                self._requeue(entry, REPEATED)
 
     def _window(self) -> int:
         """Return the send window: the lower of both sides' limits, allowing for abandoned publishes."""
@@ -455,8 +455,8 @@ class Outgoing:
     def _finish(self, packet: Acknowledgement, done: list[Entry]) -> None:
         self._qos_2.discard(packet.packet_id)
         entry = self.in_flight[packet.packet_id]
-        if packet.reason in PASSING and self._is_paced and entry[1] < _QOS_2:
-            self._refused_for_now[packet.packet_id] = packet.reason
+        if packet.reason in TRANSIENT and self._is_paced and entry[1] < _QOS_2:
+            self._temporary_rejections[packet.packet_id] = packet.reason
             return
         del self.in_flight[packet.packet_id]
         if packet.reason < FAILURE:
@@ -465,9 +465,9 @@ class Outgoing:
         if entry[0] is REPEATED:
             return
         reason_string = packet.properties.reason_string or ""
-        self._refuse(entry, Rejected(token=entry[0], reason=packet.reason, reason_string=reason_string))
+        self._reject(entry, Rejected(token=entry[0], reason=packet.reason, reason_string=reason_string))
 
-    def _publish_carefully(
+    def _publish_slow_path(
         self, topic: bytes, payload: bytes, *, first: int, token: object, properties: bytes
     ) -> bool:
         """Publish on the slow path: invalid arguments, rejections, sizes near the limit
@@ -486,7 +486,7 @@ class Outgoing:
         entry = (token, first, topic, properties, payload, next(self._order))
         if not self._is_sendable(entry):
             return True
-        if len(topic) + len(payload) + len(properties) <= self._easy_bytes:
+        if len(topic) + len(payload) + len(properties) <= self._fast_path_bytes:
             return self.publish(
                 topic, payload, qos=qos, retain=bool(first & 1), token=token, properties=properties
             )
@@ -499,11 +499,11 @@ class Outgoing:
                 self._qos_2.add(packet_id)
         else:
             self.unsent.append(token)
-        self._out += self._encoded(entry, packet_id=packet_id, dup=0)
+        self._out += self._encode(entry, packet_id=packet_id, dup=0)
         return True
 
     def _check(self, topic: bytes, properties: bytes) -> None:
-        if problem := topics.name_fault(topic):
+        if problem := topics.topic_name_error(topic):
             raise LocalProtocolError(f"PUBLISH, topic {topic[:80]!r}: found {problem}")
         if not properties or properties in self._checked_properties:
             return
@@ -519,25 +519,25 @@ class Outgoing:
                 "neither: the session assigns aliases, and the server sets identifiers (MQTT 5.0 "
                 "section 3.3.4)"
             )
-        if len(self._checked_properties) >= PROPERTIES_REMEMBERED_MAX:
+        if len(self._checked_properties) >= PROPERTIES_CACHE_MAX:
             self._checked_properties.clear()
         self._checked_properties.add(properties)
 
-    def _learn(self, topic: bytes) -> tuple[bytes, bytes]:
+    def _cache_topic(self, topic: bytes) -> tuple[bytes, bytes]:
         """Return the topic field and alias property of an uncached topic.
 
         A topic gets an alias on its second publish, if any are left, so that one-off topics (a birth, a
         status) do not use up aliases.
         """
-        if problem := topics.name_fault(topic):
+        if problem := topics.topic_name_error(topic):
             raise LocalProtocolError(f"PUBLISH, topic {topic[:80]!r}: found {problem}")
         field = len(topic).to_bytes(2, "big") + topic
         if self._aliases_left and topic not in self._seen_once:
-            if len(self._seen_once) >= TOPICS_REMEMBERED_MAX:
+            if len(self._seen_once) >= TOPIC_CACHE_MAX:
                 self._seen_once.clear()
             self._seen_once.add(topic)
             return field, b""
-        if len(self._topics) >= TOPICS_REMEMBERED_MAX:
+        if len(self._topics) >= TOPIC_CACHE_MAX:
             self._topics = {name: cached for name, cached in self._topics.items() if cached[1]}
         if not self._aliases_left:
             self._topics[topic] = field, b""
@@ -548,11 +548,11 @@ class Outgoing:
         self._topics[topic] = b"\0\0", alias
         return field, alias
 
-    def _send_again(self, packet_id: int) -> bool:
+    def _resend(self, packet_id: int) -> bool:
         """Resend a publish and return True, or reject it if it exceeds this server's limits."""
         entry = self.in_flight[packet_id]
         if self._is_sendable(entry):
-            self._out += self._encoded(entry, packet_id=packet_id, dup=self._resend_dup)
+            self._out += self._encode(entry, packet_id=packet_id, dup=self._resend_dup)
             return True
         del self.in_flight[packet_id]
         self._qos_2.discard(packet_id)
@@ -572,7 +572,7 @@ class Outgoing:
             is_retain = first & 1 and first & ~1 in self._permitted
             reason = ReasonCode.RETAIN_NOT_SUPPORTED if is_retain else ReasonCode.QOS_NOT_SUPPORTED
             reason_string = "not sent: the server announced that it does not support this"
-            self._refuse(entry, Rejected(token=token, reason=reason, reason_string=reason_string))
+            self._reject(entry, Rejected(token=token, reason=reason, reason_string=reason_string))
             return False
         remaining = 2 + len(topic) + (2 if first & 6 else 0) + len(payload)
         if self._is_v5:
@@ -581,11 +581,11 @@ class Outgoing:
         if size > self._packet_bytes_max and token is REPEATED:
             return False
         if size > self._packet_bytes_max:
-            self._refuse(entry, TooLarge(token=token, size_bytes=size, limit_bytes=self._packet_bytes_max))
+            self._reject(entry, TooLarge(token=token, size_bytes=size, limit_bytes=self._packet_bytes_max))
             return False
         return True
 
-    def _encoded(self, entry: Entry, *, packet_id: int, dup: int) -> tuple[bytes, ...]:
+    def _encode(self, entry: Entry, *, packet_id: int, dup: int) -> tuple[bytes, ...]:
         _, first, topic, properties, payload, _ = entry
         middle = packet_id.to_bytes(2, "big") if packet_id else b""
         if self._is_v5:
@@ -601,7 +601,7 @@ def _pubrel(packet_id: int, *, is_known: bool = True) -> bytes:
     return b"\x62\x03" + packet_id.to_bytes(2, "big") + bytes((ReasonCode.PACKET_IDENTIFIER_NOT_FOUND,))
 
 
-def _mismatch(packet: Acknowledgement, *, expected: str) -> Violation:
+def _mismatch(packet: Acknowledgement, *, expected: str) -> MqttProtocolError:
     return protocol_error(
         f"packet identifier {packet.packet_id} (MQTT 5.0 section 4.3)",
         found=packet.type.name,

@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.core.errors import LocalProtocolError
 from gateway.uplink.mqtt.wire import fields
-from gateway.uplink.mqtt.wire.fields import Reader, malformed, protocol_error
+from gateway.uplink.mqtt.wire.fields import Reader, malformed_error, protocol_error
 from gateway.uplink.mqtt.wire.terms import VARINT_MAX, PacketType
 
 
@@ -170,7 +170,7 @@ def decode(reader: Reader, carrier: Carrier) -> Properties:
     length = reader.varint("property length")
     if not length:
         return NONE
-    return decode_block(reader.take(length, "properties"), carrier)
+    return decode_block(reader.read_bytes(length, "properties"), carrier)
 
 
 def decode_block(block: bytes, carrier: Carrier) -> Properties:
@@ -181,7 +181,7 @@ def decode_block(block: bytes, carrier: Carrier) -> Properties:
         identifier = inner.varint("property identifier")
         row = TABLE.get(identifier)
         if row is None or carrier not in row.carriers:
-            raise malformed(
+            raise malformed_error(
                 f"{inner.where} (MQTT 5.0 section 2.2.2.2)",
                 found=f"identifier 0x{identifier:02x}" + (f", {row.name}" if row else ""),
                 expected="a property of this packet",

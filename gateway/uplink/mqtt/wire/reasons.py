@@ -57,7 +57,7 @@ class ReasonCode(enum.IntEnum):
 
 
 UNCLEAR: Final = frozenset({ReasonCode.UNSPECIFIED_ERROR, ReasonCode.IMPLEMENTATION_SPECIFIC_ERROR})
-PASSING: Final = UNCLEAR | {ReasonCode.QUOTA_EXCEEDED, ReasonCode.PACKET_IDENTIFIER_IN_USE}
+TRANSIENT: Final = UNCLEAR | {ReasonCode.QUOTA_EXCEEDED, ReasonCode.PACKET_IDENTIFIER_IN_USE}
 """PUBACK reason codes after which a retry may succeed (MQTT 5.0 §3.4.2.1). `UNCLEAR` may be permanent."""
 
 CONNECT_RETURN_CODES: Final[dict[int, ReasonCode]] = {

@@ -45,7 +45,7 @@ class Requests:
         """Queue SUBSCRIBE and return its identifier, or the results if the server supports none of the
         filters.
         """
-        results = [_refusal(subscription.filter, server) for subscription in subscriptions]
+        results = [_unsupported_reason(subscription.filter, server) for subscription in subscriptions]
         sent = tuple(
             subscription
             for subscription, result in zip(subscriptions, results, strict=True)
@@ -56,7 +56,7 @@ class Requests:
             packet = Subscribe(
                 packet_id=request, subscriptions=sent or tuple(subscriptions), properties=properties
             )
-            encoded = self._encoded(packet, server)
+            encoded = self._encode(packet, server)
         except LocalProtocolError:
             self._outgoing.reserved.discard(request)
             raise
@@ -73,7 +73,7 @@ class Requests:
         """Queue UNSUBSCRIBE and return its packet identifier."""
         request = self._new_id()
         try:
-            encoded = self._encoded(Unsubscribe(packet_id=request, filters=tuple(filters)), server)
+            encoded = self._encode(Unsubscribe(packet_id=request, filters=tuple(filters)), server)
         except LocalProtocolError:
             self._outgoing.reserved.discard(request)
             raise
@@ -81,7 +81,7 @@ class Requests:
         self._out.append(encoded)
         return request
 
-    def answered(self, packet: Suback | Unsuback) -> Subscribed | Unsubscribed:
+    def handle_response(self, packet: Suback | Unsuback) -> Subscribed | Unsubscribed:
         """Handle SUBACK or UNSUBACK and return the event. Raises `Violation` if it matches no request."""
         packet_name = "SUBACK" if isinstance(packet, Suback) else "UNSUBACK"
         request = self._open.get(packet.packet_id)
@@ -124,7 +124,7 @@ class Requests:
             raise LocalProtocolError(f"found {REQUESTS_MAX} pending subscribe requests, expected fewer")
         return self._outgoing.new_id()
 
-    def _encoded(self, packet: Subscribe | Unsubscribe, server: Server) -> bytes:
+    def _encode(self, packet: Subscribe | Unsubscribe, server: Server) -> bytes:
         encoded = encode(packet, self._version)
         limit = server.maximum_packet_size
         if limit is not None and len(encoded) > limit:
@@ -135,7 +135,7 @@ class Requests:
         return encoded
 
 
-def _refusal(topic_filter: str, server: Server) -> int | None:
+def _unsupported_reason(topic_filter: str, server: Server) -> int | None:
     """Return a reason code if the server does not support a filter (MQTT 5.0 §3.2.2.3.11, §3.2.2.3.13)."""
     if topics.is_shared(topic_filter) and not server.shared_subscription_available:
         return ReasonCode.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED

@@ -13,7 +13,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError
 from gateway.core.session import Address
 from gateway.uplink.mqtt.wire import encode, handshake
-from gateway.uplink.mqtt.wire.decode import decode, extent
+from gateway.uplink.mqtt.wire.decode import decode, parse_fixed_header
 from gateway.uplink.mqtt.wire.events import (
     Acknowledged,
     Connected,
@@ -25,7 +25,7 @@ from gateway.uplink.mqtt.wire.events import (
     Server,
     Unsent,
 )
-from gateway.uplink.mqtt.wire.fields import Violation, protocol_error
+from gateway.uplink.mqtt.wire.fields import MqttProtocolError, protocol_error
 from gateway.uplink.mqtt.wire.incoming import Incoming
 from gateway.uplink.mqtt.wire.keepalive import KeepAlive
 from gateway.uplink.mqtt.wire.outgoing import REPEATED, Entry, Outgoing
@@ -81,11 +81,10 @@ class ClientSession:
     Both are bound methods of `Outgoing`, to save a call on the hot path.
 
     The server may send anything within the client's limits at any time. For anything else, `receive` raises
-    `Violation` (a RemoteProtocolError), and `lost` returns the events parsed before it.
+    `MqttProtocolError` (a RemoteProtocolError), and `lost` returns the events parsed before it.
     """
 
     __slots__ = (
-        "_alive",
         "_buffer",
         "_client_id",
         "_connect_ns",
@@ -93,6 +92,7 @@ class ClientSession:
         "_events",
         "_has_state",
         "_incoming",
+        "_keep_alive",
         "_need",
         "_out",
         "_outgoing",
@@ -118,7 +118,7 @@ class ClientSession:
         self._events: Final[list[Event]] = []
         self._outgoing: Final = Outgoing(settings, out=self._out, events=self._events)
         self._incoming: Final = Incoming(settings, out=self._out)
-        self._alive: Final = KeepAlive(
+        self._keep_alive: Final = KeepAlive(
             response_timeout_s=max(settings.response_timeout_s, settings.silence_max_s)
         )
         self._requests: Final = Requests(version=settings.version, outgoing=self._outgoing, out=self._out)
@@ -159,9 +159,9 @@ class ClientSession:
         return len(self._outgoing.waiting)
 
     @property
-    def given_up(self) -> int:
+    def abandoned(self) -> int:
         """The number of replaced, unacknowledged publishes that still occupy this connection's window."""
-        return self._outgoing.given_up
+        return self._outgoing.abandoned
 
     @property
     def is_narrowed(self) -> bool:
@@ -258,10 +258,10 @@ class ClientSession:
         connection ends.
         """
         self._check_connected("round_trip")
-        if self._alive.round_trips >= ROUND_TRIPS_MAX:
+        if self._keep_alive.round_trips >= ROUND_TRIPS_MAX:
             return False
         self._out.append(encode.PINGREQ)
-        self._alive.pinged(now_ns, token)
+        self._keep_alive.on_ping_queued(now_ns, token)
         return True
 
     def unacknowledged(self) -> dict[int, Entry]:
@@ -285,21 +285,23 @@ class ClientSession:
         """The token of the next publish to resend, or None."""
         return self._outgoing.next_waiting
 
-    def doubt(self, packet_ids: Collection[int]) -> None:
-        """Queue retransmission of publishes that the server does not acknowledge. See `Outgoing.doubt`."""
-        self._outgoing.doubt(packet_ids)
+    def queue_retransmission(self, packet_ids: Collection[int]) -> None:
+        """Queue retransmission of publishes that the server does not acknowledge. See
+        `Outgoing.queue_retransmission`.
+        """
+        self._outgoing.queue_retransmission(packet_ids)
 
-    def refused_for_now(self) -> dict[int, int]:
+    def temporary_rejections(self) -> dict[int, int]:
         """Return the reason codes of temporarily rejected publishes that `doubt` has not yet requeued."""
-        return self._outgoing.refused_for_now()
+        return self._outgoing.temporary_rejections()
 
-    def has_taken_later(self, topic: bytes) -> bool:
+    def has_acknowledged_later(self, topic: bytes) -> bool:
         """Return whether a publish to `topic` was acknowledged ahead of an older one still in flight."""
-        return self._outgoing.has_taken_later(topic)
+        return self._outgoing.has_acknowledged_later(topic)
 
-    def give_up(self, packet_id: int) -> object:
+    def abandon(self, packet_id: int) -> object:
         """Abandon a publish in flight and return its token."""
-        return self._outgoing.give_up(packet_id)
+        return self._outgoing.abandon(packet_id)
 
     def publishes(self) -> list[Entry]:
         """Return all unacknowledged publishes, including those that wait to be sent again."""
@@ -309,7 +311,7 @@ class ClientSession:
         """Remove publishes after their connection has ended, so that they are not resent."""
         self._outgoing.withdraw(entries)
 
-    def record_refusals(self) -> deque[Entry]:
+    def record_rejections(self) -> deque[Entry]:
         """Return a queue that gets the publish of each `Rejected` and `TooLarge`. The caller empties it."""
         self._outgoing.refusals = deque()
         return self._outgoing.refusals
@@ -333,18 +335,20 @@ class ClientSession:
             properties = Properties(session_expiry_interval=session_expiry_s)
         self._out.append(encode.encode(Disconnect(reason=reason, properties=properties), self._version))
         self._outgoing.close()
-        self._alive.stop()
+        self._keep_alive.stop()
         self._state = State.OVER
 
     # Methods common to all protocol sessions
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """Parse received bytes and return events. After a `Violation`, `lost` returns the earlier events."""
+        """Parse received bytes and return events. After a `MqttProtocolError`, `lost` returns the earlier
+        events.
+        """
         if self._state is State.DOWN:
             raise LocalProtocolError("receive: found no connection, expected connect() first")
         if self._state is State.OVER:
-            return self._take_events()
-        self._alive.received(now_ns)
+            return self._drain_events()
+        self._keep_alive.on_received(now_ns)
         if self._skip:
             skipped = min(self._skip, len(data))
             self._skip -= skipped
@@ -352,28 +356,28 @@ class ClientSession:
         if self._buffer:
             self._buffer += data
             if len(self._buffer) < self._need:
-                return self._take_events()
+                return self._drain_events()
             data = bytes(self._buffer)
             self._buffer.clear()
         done: list[Entry] = []
         try:
             self._read(data, done, now_ns)
-        except Violation as violation:
-            self._give_up(violation)
+        except MqttProtocolError as violation:
+            self._abort(violation)
             raise
         finally:
             if done:
-                self._outgoing.note_order(done)
+                self._outgoing.record_order(done)
                 self._events.append(Acknowledged([entry[0] for entry in done if entry[0] is not REPEATED]))
             if self._outgoing.waiting and not self._settings.is_paced:
                 self._outgoing.send_waiting()
-        return self._take_events()
+        return self._drain_events()
 
     def to_send(self, now_ns: int) -> list[bytes]:
         """Return all queued output as a single chunk, and clear the queue."""
         if not self._out:
             return []
-        self._alive.sent(now_ns)
+        self._keep_alive.sent(now_ns)
         if self._outgoing.unsent:
             self._draining += self._outgoing.unsent
             self._outgoing.unsent.clear()
@@ -386,11 +390,11 @@ class ClientSession:
         if self._draining:
             self._events.append(Acknowledged(self._draining))
             self._draining = []
-        return self._take_events()
+        return self._drain_events()
 
-    def moved(self, now_ns: int) -> None:
+    def on_send_progress(self, now_ns: int) -> None:
         """Record that the peer is slowly reading sent data, which extends the ping timeout."""
-        self._alive.moved(now_ns)
+        self._keep_alive.on_send_progress(now_ns)
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
         """Handle the end of the connection and return the remaining events. Session state is kept."""
@@ -402,7 +406,7 @@ class ClientSession:
         self._incoming.close()
         self._requests.close()
         self._state = State.DOWN
-        return self._take_events()
+        return self._drain_events()
 
     def deadline_ns(self) -> int | None:
         """Return when `on_deadline` is due, or 0 if events are pending."""
@@ -412,7 +416,7 @@ class ClientSession:
             return self._connect_ns + self._timeout_ns
         if self._state is not State.CONNECTED:
             return None
-        due = [at for at in (self._alive.ping_ns(), self._alive.dead_ns()) if at is not None]
+        due = [at for at in (self._keep_alive.ping_ns(), self._keep_alive.dead_ns()) if at is not None]
         oldest = self._requests.oldest()
         if oldest is not None:
             due.append(oldest[0] + self._timeout_ns)
@@ -424,8 +428,8 @@ class ClientSession:
             if now_ns >= self._connect_ns + self._timeout_ns:
                 self._end(NoResponse(expected="CONNACK", waited_ns=now_ns - self._connect_ns))
         elif self._state is State.CONNECTED:
-            self._watch(now_ns)
-        return self._take_events()
+            self._check_deadlines(now_ns)
+        return self._drain_events()
 
     # Reading
 
@@ -451,7 +455,7 @@ class ClientSession:
                     done.append(entry)
                     position += step
                     continue
-            size = self._take_packet(data, position, done, now_ns)
+            size = self._handle_packet_at(data, position, done, now_ns)
             if not size:
                 break
             position += size
@@ -461,7 +465,7 @@ class ClientSession:
         if position < end:
             self._buffer += data[position:] if position else data
 
-    def _take_packet(self, data: bytes, position: int, done: list[Entry], now_ns: int) -> int:
+    def _handle_packet_at(self, data: bytes, position: int, done: list[Entry], now_ns: int) -> int:
         """Handle the packet at `position` and return its size.
 
         If it is incomplete, set `_need` and return 0.
@@ -472,15 +476,15 @@ class ClientSession:
                 found=f"packet type {data[position] >> 4}",
                 expected="CONNACK (is this an MQTT broker?)",
             )
-        header, length = extent(data, position)
+        header, length = parse_fixed_header(data, position)
         if length < 0:
             self._need = header + 1
             return 0
         size = header + length
         if size > self._settings.maximum_packet_size:
             if self._version is Version.V311 and data[position] >> 4 == PacketType.PUBLISH:
-                return self._take_head(data, position, header, length)
-            raise Violation(
+                return self._handle_oversized_publish(data, position, header, length)
+            raise MqttProtocolError(
                 f"packet type {data[position] >> 4} (MQTT 5.0 section 3.1.2.11.4)",
                 found=f"{size} bytes",
                 expected=f"at most our Maximum Packet Size {self._settings.maximum_packet_size}",
@@ -491,14 +495,14 @@ class ClientSession:
             return 0
         body = data[position + header : position + size]
         may_be_old = self._state is State.CONNECTING and self._version is Version.V5
-        rejection = handshake.old_refusal(body) if may_be_old else None
+        rejection = handshake.parse_v311_rejection(body) if may_be_old else None
         if rejection is not None:
             self._end(rejection)
         else:
             self._handle(decode(data[position], body, self._version), done, now_ns)
         return size
 
-    def _take_head(self, data: bytes, position: int, header: int, length: int) -> int:
+    def _handle_oversized_publish(self, data: bytes, position: int, header: int, length: int) -> int:
         """Deliver an oversized 3.1.1 publish without its payload, since 3.1.1 cannot limit the size.
 
         Return the number of bytes consumed, or 0 if more are needed.
@@ -527,11 +531,11 @@ class ClientSession:
             case Acknowledgement():
                 self._handle_acknowledgement(packet, done)
             case Pingresp():
-                token = self._alive.answered()
+                token = self._keep_alive.on_ping_response()
                 if token is not None:
                     self._events.append(RoundTrip(token))
             case Suback() | Unsuback():
-                self._events.append(self._requests.answered(packet))
+                self._events.append(self._requests.handle_response(packet))
             case Connack() if self._state is State.CONNECTING:
                 self._connack(packet, now_ns)
             case Disconnect() if self._version is Version.V5:
@@ -562,7 +566,7 @@ class ClientSession:
         self._strays += not is_known
 
     def _connack(self, packet: Connack, now_ns: int) -> None:
-        rejection = handshake.refusal(packet, self._version)
+        rejection = handshake.parse_rejection(packet, self._version)
         if rejection is not None:
             self._end(rejection)
             return
@@ -572,11 +576,11 @@ class ClientSession:
                 found="Session Present 1",
                 expected="0, because CONNECT requested a clean start",
             )
-        self._server = handshake.granted(packet.properties, self._settings)
+        self._server = handshake.server_limits(packet.properties, self._settings)
         self._client_id = packet.properties.assigned_client_identifier or self._client_id
         self._has_state = True
         self._state = State.CONNECTED
-        self._alive.start(keep_alive_s=self._server.keep_alive_s, now_ns=now_ns)
+        self._keep_alive.start(keep_alive_s=self._server.keep_alive_s, now_ns=now_ns)
         self._events.append(
             Connected(session_present=packet.session_present, client_id=self._client_id, server=self._server)
         )
@@ -591,17 +595,21 @@ class ClientSession:
                 f"{verb}: found a connection that is {self._state.value}, expected connected"
             )
 
-    def _watch(self, now_ns: int) -> None:
-        dead_ns, oldest, ping_ns = self._alive.dead_ns(), self._requests.oldest(), self._alive.ping_ns()
+    def _check_deadlines(self, now_ns: int) -> None:
+        dead_ns, oldest, ping_ns = (
+            self._keep_alive.dead_ns(),
+            self._requests.oldest(),
+            self._keep_alive.ping_ns(),
+        )
         if dead_ns is not None and now_ns >= dead_ns:
-            self._end(NoResponse(expected="PINGRESP", waited_ns=self._alive.silent_ns(now_ns)))
+            self._end(NoResponse(expected="PINGRESP", waited_ns=self._keep_alive.idle_ns(now_ns)))
         elif oldest is not None and now_ns >= oldest[0] + self._timeout_ns:
             self._end(NoResponse(expected=oldest[1], waited_ns=now_ns - oldest[0]))
         elif ping_ns is not None and now_ns >= ping_ns:
             self._out.append(encode.PINGREQ)
-            self._alive.pinged(now_ns)
+            self._keep_alive.on_ping_queued(now_ns)
 
-    def _give_up(self, violation: Violation) -> None:
+    def _abort(self, violation: MqttProtocolError) -> None:
         """End the connection, and in 5.0 queue DISCONNECT with the reason (MQTT 5.0 §4.13.1)."""
         was_connected = self._state is State.CONNECTED
         self._end(None)
@@ -613,7 +621,7 @@ class ClientSession:
         if event is not None:
             self._events.append(event)
         self._state = State.OVER
-        self._alive.stop()
+        self._keep_alive.stop()
         self._outgoing.close()
         self._unsent += self._outgoing.unsent
         self._outgoing.unsent.clear()
@@ -621,7 +629,7 @@ class ClientSession:
         self._buffer.clear()
         self._skip = 0
 
-    def _take_events(self) -> list[Event]:
+    def _drain_events(self) -> list[Event]:
         if not self._events:
             return []
         events = self._events.copy()

@@ -52,15 +52,15 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     user_properties: tuple[tuple[str, str], ...] = ()
 
     def __post_init__(self) -> None:
-        _within("keep_alive_s", self.keep_alive_s, 0, 65_535, "3.1.2.10")
-        _within("session_expiry_s", self.session_expiry_s, 0, SESSION_NEVER_EXPIRES, "3.1.2.11.2")
-        _within("receive_maximum", self.receive_maximum, 1, 65_535, "3.1.2.11.3")
-        _within("receive_overrun_max", self.receive_overrun_max, 0, 65_535, "3.3.4")
-        _within("maximum_packet_size", self.maximum_packet_size, 1, PACKET_BYTES_MAX, "3.1.2.11.4")
-        _within("outgoing_packet_size_max", self.outgoing_packet_size_max, 1, PACKET_BYTES_MAX, "2.1.4")
-        _within("topic_alias_maximum", self.topic_alias_maximum, 0, 65_535, "3.1.2.11.5")
-        _within("in_flight_max", self.in_flight_max, 1, IN_FLIGHT_MAX, "2.2.1")
-        _within("qos_2_in_flight_max", self.qos_2_in_flight_max, 1, IN_FLIGHT_MAX, "2.2.1")
+        _check_range("keep_alive_s", self.keep_alive_s, 0, 65_535, "3.1.2.10")
+        _check_range("session_expiry_s", self.session_expiry_s, 0, SESSION_NEVER_EXPIRES, "3.1.2.11.2")
+        _check_range("receive_maximum", self.receive_maximum, 1, 65_535, "3.1.2.11.3")
+        _check_range("receive_overrun_max", self.receive_overrun_max, 0, 65_535, "3.3.4")
+        _check_range("maximum_packet_size", self.maximum_packet_size, 1, PACKET_BYTES_MAX, "3.1.2.11.4")
+        _check_range("outgoing_packet_size_max", self.outgoing_packet_size_max, 1, PACKET_BYTES_MAX, "2.1.4")
+        _check_range("topic_alias_maximum", self.topic_alias_maximum, 0, 65_535, "3.1.2.11.5")
+        _check_range("in_flight_max", self.in_flight_max, 1, IN_FLIGHT_MAX, "2.2.1")
+        _check_range("qos_2_in_flight_max", self.qos_2_in_flight_max, 1, IN_FLIGHT_MAX, "2.2.1")
         if self.response_timeout_s <= 0:
             raise LocalProtocolError(f"response_timeout_s: found {self.response_timeout_s}, expected above 0")
         if self.version is Version.V311 and not self.client_id and not self.clean_start:
@@ -69,7 +69,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
             )
 
 
-def _within(name: str, value: int, low: int, high: int, section: str) -> None:
+def _check_range(name: str, value: int, low: int, high: int, section: str) -> None:
     if not low <= value <= high:
         raise LocalProtocolError(
             f"{name}: found {value}, expected {low} to {high} (MQTT 5.0 section {section})"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from gateway.uplink.mqtt.wire.terms import STRING_BYTES_MAX
 
 
-def name_fault(topic: bytes) -> str:
+def topic_name_error(topic: bytes) -> str:
     """Return why a Topic Name is invalid, or "" if it is valid (§4.7.1, §4.7.3, §1.5.4)."""
     if not topic:
         return "an empty topic name, expected at least one character (MQTT 5.0 section 4.7.3)"
@@ -22,7 +22,7 @@ def name_fault(topic: bytes) -> str:
     return ""
 
 
-def filter_fault(topic_filter: str) -> str:
+def topic_filter_error(topic_filter: str) -> str:
     """Return why a Topic Filter, shared or not, is invalid, or "" if it is valid (§4.7.1, §4.7.3, §4.8.2)."""
     levels = topic_filter.split("/")
     if levels[0] == "$share":

@@ -19,7 +19,7 @@ from gateway.uplink.sparkplug.wire.payload import DataType, Metric
 
 ALIASES: Final = 1 << 28  # number of aliases, so that each fits in four bytes; not a Sparkplug limit
 
-Known: TypeAlias = Callable[[Layout], Iterable[BirthRow]]
+CurrentValues: TypeAlias = Callable[[Layout], Iterable[BirthRow]]
 """A function that returns the current values of a layout's points."""
 
 
@@ -73,19 +73,19 @@ class Catalogue:
         """The device names, in the order of their births."""
         return self._points.keys()
 
-    def announces_as(self, other: Catalogue) -> bool:
+    def has_same_metrics(self, other: Catalogue) -> bool:
         """Return whether both catalogues define the same metrics, ignoring values."""
-        return self._announced() == other._announced()
+        return self._definitions() == other._definitions()
 
-    def births(self, device: str, current_values: Known) -> bytes:
+    def births(self, device: str, current_values: CurrentValues) -> bytes:
         """Return the encoded metrics of a device's DBIRTH."""
         metrics = []
         for layout, metric_columns in self._layouts.get(device, ()):
             rows = [row for row in current_values(layout) if row.column in metric_columns]
-            columns = self._columns_of(layout)
+            columns = self._encoder_for(layout)
             encoded = columns.births(rows)
             if columns.has_overflowed and self._retype(layout, ((row.column, row.value) for row in rows)):
-                encoded = self._columns_of(layout).births(rows)
+                encoded = self._encoder_for(layout).births(rows)
             metrics.append(encoded)
         self.retyped.discard(device)
         return b"".join(metrics)
@@ -99,7 +99,7 @@ class Catalogue:
         layout = batch.layout
         if layout.device not in self._points:
             return b""
-        columns = self._columns_of(layout)
+        columns = self._encoder_for(layout)
         encoded = columns.data(batch, historical=historical)
         if columns.has_overflowed and may_retype:
             self._retype(layout, zip(batch.columns or range(len(layout)), batch.values, strict=False))
@@ -111,7 +111,7 @@ class Catalogue:
 
     def _retype(self, layout: Layout, values: Iterable[tuple[int, Value]]) -> bool:
         """Switch between Int64 and UInt64 to fit (column, value) pairs. Return whether anything changed."""
-        columns, before = self._columns_of(layout), set(self.unsigned)
+        columns, before = self._encoder_for(layout), set(self.unsigned)
         columns.has_overflowed = False
         for column, value in values:
             point = layout.points[column]
@@ -141,12 +141,12 @@ class Catalogue:
                 )
             return point
         named = self._by_name.get((device, metric.name)) if metric.name is not None else None
-        return f"found {shown(metric)}, expected a metric of {device}" if named is None else named
+        return f"found {format_metric(metric)}, expected a metric of {device}" if named is None else named
 
     def _name_of(self, point: Point) -> str:
         return self._names.get(point.name, point.tag)
 
-    def _columns_of(self, layout: Layout) -> MetricColumns:
+    def _encoder_for(self, layout: Layout) -> MetricColumns:
         """Return the encoder for a layout.
 
         For old layouts from the journal, it encodes the points that are still metrics of the same type.
@@ -168,7 +168,7 @@ class Catalogue:
             self._columns[layout] = columns
         return columns
 
-    def _announced(self) -> dict[str, dict[str, tuple[object, ...]]]:
+    def _definitions(self) -> dict[str, dict[str, tuple[object, ...]]]:
         return {
             device: {
                 self._name_of(point): (alias, point.type, point.unit, point.low, point.high)
@@ -178,7 +178,7 @@ class Catalogue:
         }
 
 
-def shown(metric: Metric) -> str:
+def format_metric(metric: Metric) -> str:
     """Format a metric's name or alias for an error message."""
     if metric.name is not None:
         return repr(metric.name)

@@ -24,7 +24,13 @@ from gateway.core.quality import (
     Quality,
     worst,
 )
-from gateway.pipeline.translate.payload import DEVICE_TIME, GATEWAY_TIME, gateway_origin, honest, quality_text
+from gateway.pipeline.translate.payload import (
+    DEVICE_TIME,
+    GATEWAY_TIME,
+    gateway_origin,
+    quality_text,
+    sanitise,
+)
 from gateway.uplink.sparkplug.wire.encoders import (
     DOUBLE,
     DOUBLE_TAG,
@@ -33,7 +39,7 @@ from gateway.uplink.sparkplug.wire.encoders import (
     encode_unsigned,
 )
 from gateway.uplink.sparkplug.wire.payload import QUALITY, DataType
-from gateway.uplink.sparkplug.wire.protobuf import Wire, delimited, tag, varint
+from gateway.uplink.sparkplug.wire.protobuf import Wire, encode_delimited, tag, varint
 
 QUALITY_GOOD: Final = 192
 QUALITY_BAD: Final = 0
@@ -56,15 +62,17 @@ DATATYPES: Final = {
 
 NO_NAMES: Final[Mapping[str, str]] = {}
 
-_TEXTS_MAX: Final = 1024  # size of the cache of encoded quality and time origin combinations
+_PROPERTY_CACHE_SIZE: Final = 1024  # size of the cache of encoded quality and time origin combinations
 _CLOCK: Final = CLOCK_NOT_SYNCHRONISED | DATED_LATER
 _HISTORICAL: Final = tag(5, Wire.VARINT) + b"\x01"
 _NULL: Final = tag(7, Wire.VARINT) + b"\x01"
 _TIMESTAMP: Final = tag(3, Wire.VARINT)
 _DATATYPE: Final = tag(4, Wire.VARINT)
 _METRIC: Final = tag(2, Wire.LEN)
-_HEADS_MAX: Final = 256
-_HEADS: Final = tuple(_METRIC + varint(size) for size in range(_HEADS_MAX))  # metric headers by length
+_METRIC_HEADERS_MAX: Final = 256
+_METRIC_HEADERS: Final = tuple(
+    _METRIC + varint(size) for size in range(_METRIC_HEADERS_MAX)
+)  # metric headers by length
 
 
 def quality_code(quality: Quality) -> int:
@@ -111,10 +119,10 @@ class MetricColumns:
     """A deterministic encoder for the metrics of one layout."""
 
     __slots__ = (
-        "_abouts",
         "_aliases",
+        "_birth_property_fields",
         "_encoders",
-        "_is_all",
+        "_has_all_columns",
         "_is_all_doubles",
         "_names",
         "definitions",
@@ -146,7 +154,7 @@ class MetricColumns:
         for definition in self.definitions:
             name = alias_field = datatype_field = b""
             if definition is not None:
-                name = delimited(1, definition.name.encode())
+                name = encode_delimited(1, definition.name.encode())
                 alias_field = tag(2, Wire.VARINT) + varint(definition.alias) if uses_aliases else b""
                 datatype_field = _DATATYPE + varint(definition.datatype)
             # Hosts look up the datatype of an alias in the birth; not all of them do so for a name.
@@ -154,12 +162,12 @@ class MetricColumns:
             in_births.append(name + alias_field + datatype_field)
         self._aliases: Final = tuple(in_data)
         self._names: Final = tuple(in_births)
-        self._abouts: Final = tuple(map(_about, layout.points))
+        self._birth_property_fields: Final = tuple(map(_birth_properties, layout.points))
         self._encoders: Final = tuple(
             encode_unsigned if datatype is DataType.UINT64 else ENCODERS[point.type]
             for point, datatype in zip(layout.points, datatypes, strict=True)
         )
-        self._is_all: Final = None not in aliases
+        self._has_all_columns: Final = None not in aliases
         self._is_all_doubles: Final = all(point.type is ValueType.FLOAT for point in layout.points)
 
     def data(self, batch: Batch, *, historical: bool) -> bytes:
@@ -172,8 +180,8 @@ class MetricColumns:
         flag = _HISTORICAL if historical else b""
         has_shared_time = not isinstance(times, tuple) and not isinstance(clocks, tuple)
         stamps = _stamps(batch, flag)
-        if has_shared_time and self._is_all and batch.columns is None and qualities == GOOD:
-            write = self._doubles if self._is_all_doubles else self._plain
+        if has_shared_time and self._has_all_columns and batch.columns is None and qualities == GOOD:
+            write = self._doubles if self._is_all_doubles else self._encode_good_values
             try:
                 return write(batch.values, next(iter(stamps)).plain)
             except UnencodableError:  # fall back to encoding each value separately
@@ -196,9 +204,9 @@ class MetricColumns:
                 except UnencodableError:
                     body = b""
             if not body:
-                body = alias + self._said(column, value, quality, stamp, is_birth=False)
+                body = alias + self._encode_fields(column, value, quality, stamp, is_birth=False)
             size = len(body)
-            add(_HEADS[size] if size < _HEADS_MAX else _METRIC + varint(size))
+            add(_METRIC_HEADERS[size] if size < _METRIC_HEADERS_MAX else _METRIC + varint(size))
             add(body)
         return b"".join(chunks)
 
@@ -214,7 +222,10 @@ class MetricColumns:
                     time_and_origin, _Stamp.at(*time_and_origin, b"")
                 )
                 chunks.append(
-                    delimited(2, name + self._said(row.column, row.value, row.quality, stamp, is_birth=True))
+                    encode_delimited(
+                        2,
+                        name + self._encode_fields(row.column, row.value, row.quality, stamp, is_birth=True),
+                    )
                 )
         return b"".join(chunks)
 
@@ -226,27 +237,29 @@ class MetricColumns:
             rest = len(middle) + DOUBLE.size
             return b"".join(
                 [
-                    _HEADS[len(alias) + rest] + alias + middle + pack(value)
+                    _METRIC_HEADERS[len(alias) + rest] + alias + middle + pack(value)
                     for alias, value in zip(self._aliases, values, strict=True)
                 ]
             )
         except (TypeError, struct.error, OverflowError, IndexError):  # IndexError: a long name
             raise UnencodableError from None
 
-    def _plain(self, values: Sequence[Any], stamp: bytes) -> bytes:
+    def _encode_good_values(self, values: Sequence[Any], stamp: bytes) -> bytes:
         try:
             return b"".join(
                 [
-                    _HEADS[len(body := alias + stamp + encode(value))] + body
+                    _METRIC_HEADERS[len(body := alias + stamp + encode(value))] + body
                     for alias, encode, value in zip(self._aliases, self._encoders, values, strict=True)
                 ]
             )
         except IndexError:  # a long string exceeds the header table
             raise UnencodableError from None
 
-    def _said(self, column: int, value: Value, quality: Quality, stamp: _Stamp, *, is_birth: bool) -> bytes:
+    def _encode_fields(
+        self, column: int, value: Value, quality: Quality, stamp: _Stamp, *, is_birth: bool
+    ) -> bytes:
         """Encode the fields of a metric that follow its name and alias."""
-        value, quality = honest(value, quality)
+        value, quality = sanitise(value, quality)
         value_field = _NULL
         if value is not None:
             try:
@@ -256,8 +269,8 @@ class MetricColumns:
                 self.has_overflowed = True
         properties = _properties(quality, stamp.origin, is_birth=is_birth)
         if is_birth:
-            properties += self._abouts[column]
-        return stamp.bare + (delimited(9, properties) if properties else b"") + value_field
+            properties += self._birth_property_fields[column]
+        return stamp.bare + (encode_delimited(9, properties) if properties else b"") + value_field
 
 
 class _Stamp(NamedTuple):
@@ -274,7 +287,7 @@ class _Stamp(NamedTuple):
     def at(cls, time_ns: int, origin: str, flag: bytes) -> _Stamp:
         bare = _TIMESTAMP + varint(max(0, time_ns // 1_000_000)) + flag
         properties = _properties(GOOD, origin, is_birth=False)
-        return cls(bare, bare + delimited(9, properties) if properties else bare, origin)
+        return cls(bare, bare + encode_delimited(9, properties) if properties else bare, origin)
 
 
 def _time_of(source_ns: int | None, received_ns: int, clock: Quality) -> tuple[int, str]:
@@ -301,7 +314,7 @@ def _stamps(batch: Batch, flag: bytes) -> Iterator[_Stamp]:
     )
 
 
-@functools.lru_cache(maxsize=_TEXTS_MAX)
+@functools.lru_cache(maxsize=_PROPERTY_CACHE_SIZE)
 def _properties(quality: Quality, origin: str, *, is_birth: bool) -> bytes:
     """Encode a value's quality and time origin properties. Data messages omit good quality."""
     encoded = b""
@@ -314,7 +327,7 @@ def _properties(quality: Quality, origin: str, *, is_birth: bool) -> bytes:
     return encoded
 
 
-def _about(point: Point) -> bytes:
+def _birth_properties(point: Point) -> bytes:
     """Encode a point's unit, range and description as birth properties."""
     encoded = _text_property(UNIT, point.unit) if point.unit else b""
     for key, limit in ((LOW, point.low), (HIGH, point.high)):
@@ -324,8 +337,8 @@ def _about(point: Point) -> bytes:
 
 
 def _text_property(key: str, text: str) -> bytes:
-    return _property(key, DataType.STRING, delimited(8, text.encode()))
+    return _property(key, DataType.STRING, encode_delimited(8, text.encode()))
 
 
 def _property(key: str, kind: DataType, value: bytes) -> bytes:
-    return delimited(1, key.encode()) + delimited(2, tag(1, Wire.VARINT) + varint(kind) + value)
+    return encode_delimited(1, key.encode()) + encode_delimited(2, tag(1, Wire.VARINT) + varint(kind) + value)

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import msgspec
 
 from gateway.core.point import Point, Value, ValueType
-from gateway.pipeline.translate.command_value import Refused, parse_json
+from gateway.pipeline.translate.command_value import InvalidPayloadError, parse_json
 from gateway.uplink.sparkplug.wire.columns import DATATYPES
 from gateway.uplink.sparkplug.wire.payload import (
     DataSet,
@@ -41,7 +41,7 @@ class MetricCommand(msgspec.Struct, frozen=True):
     issued_ms: int | None
 
 
-class MetricRefused(msgspec.Struct, frozen=True):
+class RejectedMetric(msgspec.Struct, frozen=True):
     """An invalid metric or an invalid command, with the reason for rejecting it."""
 
     metric: str  # name or alias; empty if the whole command is invalid
@@ -67,7 +67,7 @@ def read_commands(
     payload: bytes,
     find: Callable[[Metric], Point | str],
     datatype: Callable[[Point], DataType] = lambda point: DATATYPES[point.type],
-) -> list[MetricCommand | MetricRefused]:
+) -> list[MetricCommand | RejectedMetric]:
     """Parse the metrics of an NCMD or DCMD, in order. Never raises.
 
     `find(metric)` returns the addressed point or an error message. `datatype(point)` returns the datatype
@@ -75,14 +75,14 @@ def read_commands(
     without loss: integers of any width, also for a floating-point point, and any text type.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
-        return [MetricRefused("", f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")]
+        return [RejectedMetric("", f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")]
     try:
         message = decode_payload(payload, fields_max=FIELDS_MAX)
     except Malformed as error:
-        return [MetricRefused("", str(error))]
+        return [RejectedMetric("", str(error))]
     if not 0 < len(message.metrics) <= METRICS_MAX:
         reason = f"found {len(message.metrics)} metrics, expected 1 to {METRICS_MAX} in a command"
-        return [MetricRefused("", reason)]
+        return [RejectedMetric("", reason)]
     return [_command(metric, find(metric), message.timestamp, datatype) for metric in message.metrics]
 
 
@@ -104,27 +104,27 @@ def read_state(payload: bytes) -> HostState | str:
 
 def _command(
     metric: Metric, point: Point | str, sent_ms: int | None, datatype: Callable[[Point], DataType]
-) -> MetricCommand | MetricRefused:
+) -> MetricCommand | RejectedMetric:
     name = metric.name if metric.name is not None else str(metric.alias)
     if isinstance(point, str):
-        return MetricRefused(name, point)
+        return RejectedMetric(name, point)
     try:
         metric_value = value_of(metric, datatype(point))
     except Malformed as error:
-        return MetricRefused(name, str(error))
-    value = _fitting(point.type, metric_value)
+        return RejectedMetric(name, str(error))
+    value = _convert(point.type, metric_value)
     if value is None:
         type_name = "no value" if metric_value is None else type(metric_value).__name__
         kind = metric.datatype if metric.datatype is not None else datatype(point)
         # A null value is accepted with any datatype, also an unknown one.
         kind_name = next((member.name for member in DataType if member == kind), f"datatype {kind}")
         reason = f"found {type_name} ({kind_name}), expected {point.type.value}"
-        return MetricRefused(name, reason)
+        return RejectedMetric(name, reason)
     issued_ms = metric.timestamp if metric.timestamp is not None else sent_ms
     return MetricCommand(point.device, point.tag, value, issued_ms)
 
 
-def _fitting(kind: ValueType, metric_value: MetricValue) -> Value:
+def _convert(kind: ValueType, metric_value: MetricValue) -> Value:
     """Convert a metric value to a point's type. Return None if that is impossible."""
     if metric_value is None or isinstance(metric_value, DataSet | Template):
         return None
@@ -141,7 +141,7 @@ def _fitting(kind: ValueType, metric_value: MetricValue) -> Value:
 def _structure(metric_value: MetricValue) -> Value:
     try:
         parsed = parse_json(metric_value.encode()) if isinstance(metric_value, str) else None
-    except Refused:
+    except InvalidPayloadError:
         return None
     return parsed if isinstance(parsed, list | dict) else None
 

@@ -13,22 +13,22 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.errors import LocalProtocolError
 from gateway.core.point import Layout, Point
-from gateway.uplink.sparkplug.wire.catalogue import Catalogue, Known, shown
+from gateway.uplink.sparkplug.wire.catalogue import Catalogue, CurrentValues, format_metric
 from gateway.uplink.sparkplug.wire.columns import NO_NAMES
 from gateway.uplink.sparkplug.wire.commands import (
     REBIRTH,
     REBIRTH_POINT,
     HostState,
     MetricCommand,
-    MetricRefused,
+    RejectedMetric,
     read_commands,
     read_state,
 )
 from gateway.uplink.sparkplug.wire.payload import DataType, Metric, Payload, encode_payload
 from gateway.uplink.sparkplug.wire.protobuf import Wire, tag, varint
-from gateway.uplink.sparkplug.wire.topics import Address, MessageType, name_fault, state_topic
+from gateway.uplink.sparkplug.wire.topics import Address, MessageType, name_error, state_topic
 
-NUMBERS: Final = 256  # seq and bdSeq run from 0 to 255 (tck-id-payloads-sequence-num-incrementing)
+SEQUENCE_MODULUS: Final = 256  # seq and bdSeq run from 0 to 255 (tck-id-payloads-sequence-num-incrementing)
 REBIRTH_EVERY_NS: Final = 1_000_000_000  # minimum interval between rebirths; not a Sparkplug limit
 _TIMESTAMP: Final = tag(1, Wire.VARINT)
 _SEQ: Final = tag(3, Wire.VARINT)
@@ -48,19 +48,20 @@ class Ignored(msgspec.Struct, frozen=True):
     reason: str
 
 
-OwnValue: TypeAlias = bool | int | float | str
+NodeMetricValue: TypeAlias = bool | int | float | str
 
-About: TypeAlias = Mapping[str, OwnValue]
+NodeMetrics: TypeAlias = Mapping[str, NodeMetricValue]
 """The node's own metrics by name. Names and types must not change during the node's lifetime."""
 
-Event: TypeAlias = HostOffline | Ignored | MetricCommand | MetricRefused
+Event: TypeAlias = HostOffline | Ignored | MetricCommand | RejectedMetric
 
 
 class EdgeNode:
     """An edge node that spans successive connections.
 
     For each connection, call `begin`, send CONNECT with the will it returns, subscribe to `subscriptions`,
-    and call `subscribed` on the response. Whenever `births_due` is true, publish `births` first. Publish data
+    and call `on_subscribed` on the response. Whenever `births_due` is true, publish `births` first. Publish
+    data
     only while `is_alive`. Every returned message has a sequence number: publish it in order, or drop the
     connection.
     """
@@ -89,7 +90,7 @@ class EdgeNode:
         self.is_host_doubtful = False  # the host's last STATE was offline, but older than its online STATE
         self._born_ns: int | None = None
         self._rebirth_ns: int | None = None  # when a requested rebirth is due
-        self._about: About = {}  # node metrics as last published
+        self._node_metrics: NodeMetrics = {}  # node metrics as last published
         self.is_alive = False  # whether data may be published
         self.define(layouts)
 
@@ -103,7 +104,7 @@ class EdgeNode:
         )
         for device in catalogue.devices:
             _check_name(device)
-        if not catalogue.announces_as(self._catalogue):
+        if not catalogue.has_same_metrics(self._catalogue):
             self.is_alive = False
         self._catalogue = catalogue
         self._topics = {device: self._topic(MessageType.DDATA, device) for device in catalogue.devices}
@@ -120,10 +121,10 @@ class EdgeNode:
     @property
     def births_due(self) -> bool:
         """Whether NBIRTH and DBIRTH must be published now, initially or as a rebirth."""
-        return not self.is_alive and not self.waits_for
+        return not self.is_alive and not self.waiting_reason
 
     @property
-    def waits_for(self) -> str:
+    def waiting_reason(self) -> str:
         """A description of what prevents the births, or an empty string."""
         if not self._is_subscribed:
             return "the broker to acknowledge the subscriptions"
@@ -139,14 +140,14 @@ class EdgeNode:
 
     # Connection lifecycle
 
-    def begin(self, bd_seq: int, now_ms: int) -> Outgoing:
+    def start_session(self, bd_seq: int, now_ms: int) -> Outgoing:
         """Start a connection and return its will, to be registered with QoS 1 and not retained.
 
         `bd_seq` is one more than that of the previous connection, even across a restart
         (tck-id-message-flow-edge-node-birth-publish-will-message-payload-bdSeq).
         """
-        if not 0 <= bd_seq < NUMBERS:
-            raise LocalProtocolError(f"bdSeq: found {bd_seq}, expected 0 to {NUMBERS - 1}")
+        if not 0 <= bd_seq < SEQUENCE_MODULUS:
+            raise LocalProtocolError(f"bdSeq: found {bd_seq}, expected 0 to {SEQUENCE_MODULUS - 1}")
         self.end()
         self._bd_seq = bd_seq
         return self.death(now_ms)
@@ -164,7 +165,7 @@ class EdgeNode:
             else [*command_filters, state_topic(self.primary_host)]
         )
 
-    def subscribed(self) -> None:
+    def on_subscribed(self) -> None:
         """Record that the broker has responded to the subscriptions."""
         self._is_subscribed = True
 
@@ -180,33 +181,33 @@ class EdgeNode:
 
     def births(
         self,
-        current_values: Known,
+        current_values: CurrentValues,
         *,
         now_ns: int,
         now_ms: int,
-        about: About | None = None,
+        about: NodeMetrics | None = None,
         dead: Container[str] = (),
     ) -> Iterator[Outgoing]:
         """Yield NBIRTH, then a DBIRTH with current values for each device not in `dead`. `seq` restarts.
 
         A DDEATH for each device removed since the last births comes first. Messages are built lazily, so the
         caller can do other work in between. A device's data may be sent once its DBIRTH has been yielded.
-        Raises `LocalProtocolError` if `waits_for` is not empty
+        Raises `LocalProtocolError` if `waiting_reason` is not empty
         (tck-id-message-flow-edge-node-birth-publish-phid-wait).
         """
-        if self.waits_for:
-            raise LocalProtocolError(f"NBIRTH: cannot be sent while waiting for {self.waits_for}")
+        if self.waiting_reason:
+            raise LocalProtocolError(f"NBIRTH: cannot be sent while waiting for {self.waiting_reason}")
         for device in sorted(self._alive.difference(self._topics)):
-            yield self._topic(MessageType.DDEATH, device), self._numbered(b"", now_ms)
+            yield self._topic(MessageType.DDEATH, device), self._encode_with_seq(b"", now_ms)
         self._seq = 0
         self._born_ns, self._rebirth_ns = now_ns, None
         self._alive.clear()
-        self._about = dict(about or {})
+        self._node_metrics = dict(about or {})
         self.is_alive = True
         metrics = [
             self._bd_seq_metric(now_ms),
             Metric(name=REBIRTH, timestamp=now_ms, datatype=DataType.BOOLEAN, boolean_value=False),
-            *(_own_metric(name, value, now_ms) for name, value in self._about.items()),
+            *(_build_node_metric(name, value, now_ms) for name, value in self._node_metrics.items()),
         ]  # without aliases: tck-id-operational-behavior-data-commands-rebirth-name-aliases
         payload = encode_payload(Payload(timestamp=now_ms, metrics=metrics, seq=self._next_seq()))
         yield self._topic(MessageType.NBIRTH), payload
@@ -214,29 +215,29 @@ class EdgeNode:
             if device not in self._alive and device not in dead:
                 yield self.device_birth(device, current_values, now_ms=now_ms)
 
-    def about(self, values: About, *, now_ms: int) -> Outgoing | None:
+    def about(self, values: NodeMetrics, *, now_ms: int) -> Outgoing | None:
         """Return an NDATA message with the node's changed metrics, or None if none changed."""
         self._check_alive("NDATA")
-        changed = {name: value for name, value in values.items() if self._about.get(name) != value}
+        changed = {name: value for name, value in values.items() if self._node_metrics.get(name) != value}
         if not changed:
             return None
-        self._about = {**self._about, **changed}
-        metrics = [_own_metric(name, value, now_ms) for name, value in changed.items()]
+        self._node_metrics = {**self._node_metrics, **changed}
+        metrics = [_build_node_metric(name, value, now_ms) for name, value in changed.items()]
         payload = encode_payload(Payload(timestamp=now_ms, metrics=metrics, seq=self._next_seq()))
         return self._topic(MessageType.NDATA), payload
 
-    def device_birth(self, device: str, current_values: Known, *, now_ms: int) -> Outgoing:
+    def device_birth(self, device: str, current_values: CurrentValues, *, now_ms: int) -> Outgoing:
         """Return a device's DBIRTH and mark the device alive."""
         self._check_alive("DBIRTH")
         metrics = self._catalogue.births(device, current_values)
         self._alive.add(device)
-        return self._topic(MessageType.DBIRTH, device), self._numbered(metrics, now_ms)
+        return self._topic(MessageType.DBIRTH, device), self._encode_with_seq(metrics, now_ms)
 
     def device_death(self, device: str, *, now_ms: int) -> Outgoing:
         """Return the DDEATH of an unreachable device (tck-id-operational-behavior-device-ddeath)."""
         self._check_alive("DDEATH", device)
         self._alive.discard(device)
-        return self._topic(MessageType.DDEATH, device), self._numbered(b"", now_ms)
+        return self._topic(MessageType.DDEATH, device), self._encode_with_seq(b"", now_ms)
 
     def metrics(self, batch: Batch, *, historical: bool, may_retype: bool = False) -> bytes:
         """Encode a batch's metrics for `data`. The result is empty if no point is a metric of this node.
@@ -252,7 +253,7 @@ class EdgeNode:
     def data(self, device: str, metrics: bytes, *, now_ms: int) -> Outgoing:
         """Return a DDATA message with the encoded metrics."""
         self._check_alive("DDATA", device)
-        return self._topics[device], self._numbered(metrics, now_ms)
+        return self._topics[device], self._encode_with_seq(metrics, now_ms)
 
     def data_topic(self, device: str) -> bytes:
         """Return a device's DDATA topic, or empty bytes if the device is unknown."""
@@ -289,7 +290,7 @@ class EdgeNode:
             return [Ignored(topic, "found a topic that belongs to no device of this node")]
         if self._born_ns is None:
             return [
-                MetricRefused("", f"found a command before the DBIRTH of {device}, expected it afterwards")
+                RejectedMetric("", f"found a command before the DBIRTH of {device}, expected it afterwards")
             ]
         catalogue = self._catalogue
         return list(read_commands(payload, lambda metric: catalogue.find(device, metric), catalogue.datatype))
@@ -329,8 +330,8 @@ class EdgeNode:
         self._host = state
         return [HostOffline()] if not state.online and self._born_ns is not None else []
 
-    def _node_command(self, topic: str, command: MetricCommand | MetricRefused, now_ns: int) -> Event | None:
-        if isinstance(command, MetricRefused):
+    def _node_command(self, topic: str, command: MetricCommand | RejectedMetric, now_ns: int) -> Event | None:
+        if isinstance(command, RejectedMetric):
             return command
         if command.value is not True:
             return Ignored(topic, f"found {REBIRTH} {command.value!r}, expected true")
@@ -344,19 +345,19 @@ class EdgeNode:
     def _node_metric(self, metric: Metric) -> Point | str:
         if metric.name == REBIRTH:
             return REBIRTH_POINT
-        return f"found {shown(metric)}, expected {REBIRTH}"
+        return f"found {format_metric(metric)}, expected {REBIRTH}"
 
     # Helpers
 
     def _bd_seq_metric(self, now_ms: int) -> Metric:
         return Metric(name="bdSeq", timestamp=now_ms, datatype=DataType.INT64, long_value=self._bd_seq)
 
-    def _numbered(self, metrics: bytes, now_ms: int) -> bytes:
+    def _encode_with_seq(self, metrics: bytes, now_ms: int) -> bytes:
         return _TIMESTAMP + varint(now_ms) + metrics + _SEQ + varint(self._next_seq())
 
     def _next_seq(self) -> int:
         seq = self._seq
-        self._seq = (seq + 1) % NUMBERS
+        self._seq = (seq + 1) % SEQUENCE_MODULUS
         return seq
 
     def _topic(self, kind: MessageType, device: str = "") -> bytes:
@@ -373,7 +374,7 @@ class EdgeNode:
             )
 
 
-def _own_metric(name: str, value: OwnValue, now_ms: int) -> Metric:
+def _build_node_metric(name: str, value: NodeMetricValue, now_ms: int) -> Metric:
     """Build a named metric of the node itself."""
     if isinstance(value, bool):
         return Metric(name=name, timestamp=now_ms, datatype=DataType.BOOLEAN, boolean_value=value)
@@ -385,5 +386,5 @@ def _own_metric(name: str, value: OwnValue, now_ms: int) -> Metric:
 
 
 def _check_name(name: str) -> None:
-    if problem := name_fault(name):
+    if problem := name_error(name):
         raise LocalProtocolError(f"Sparkplug name: found {problem}")

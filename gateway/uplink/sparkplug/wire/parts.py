@@ -14,7 +14,7 @@ def parts(metrics: bytes, bytes_max: int) -> Iterator[bytes]:
     """
     start = end = 0
     while end < len(metrics):
-        stop = _end_of(metrics, end)
+        stop = _metric_end(metrics, end)
         if stop - start > bytes_max and end > start:
             yield metrics[start:end]
             start = end
@@ -23,7 +23,7 @@ def parts(metrics: bytes, bytes_max: int) -> Iterator[bytes]:
         yield metrics[start:end]
 
 
-def _end_of(data: bytes, start: int) -> int:
+def _metric_end(data: bytes, start: int) -> int:
     """Return the end offset of the metric at `start`: a one-byte tag, a varint length and the content."""
     at, length, shift = start + 1, 0, 0
     while data[at] & _MORE:

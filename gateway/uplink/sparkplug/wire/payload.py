@@ -185,7 +185,7 @@ class Payload(msgspec.Struct, kw_only=True):
 MetricValue: TypeAlias = bool | int | float | str | bytes | DataSet | Template | None
 
 
-def _one_of(first: int, *more: Field) -> dict[int, Field]:
+def _oneof_fields(first: int, *more: Field) -> dict[int, Field]:
     """Return the scalar fields of a `oneof value`, followed by `more`, numbered from `first`."""
     scalars = (
         ("int_value", Kind.UINT32),
@@ -217,7 +217,7 @@ SCHEMA: Final[dict[type[msgspec.Struct], dict[int, Field]]] = {
         7: Field("is_null", Kind.BOOL),
         8: Field("metadata", Kind.MESSAGE, MetaData),
         9: Field("properties", Kind.MESSAGE, PropertySet),
-        **_one_of(
+        **_oneof_fields(
             10,
             Field("bytes_value", Kind.BYTES, is_oneof=True),
             Field("dataset_value", Kind.MESSAGE, DataSet, is_oneof=True),
@@ -242,7 +242,7 @@ SCHEMA: Final[dict[type[msgspec.Struct], dict[int, Field]]] = {
     PropertyValue: {
         1: Field("type", Kind.UINT32),
         2: Field("is_null", Kind.BOOL),
-        **_one_of(
+        **_oneof_fields(
             3,
             Field("propertyset_value", Kind.MESSAGE, PropertySet, is_oneof=True),
             Field("propertysets_value", Kind.MESSAGE, PropertySetList, is_oneof=True),
@@ -255,7 +255,7 @@ SCHEMA: Final[dict[type[msgspec.Struct], dict[int, Field]]] = {
         4: Field("rows", Kind.MESSAGE, Row, is_repeated=True),
     },
     Row: {1: Field("elements", Kind.MESSAGE, DataSetValue, is_repeated=True)},
-    DataSetValue: _one_of(1),
+    DataSetValue: _oneof_fields(1),
     Template: {
         1: Field("version", Kind.STRING),
         2: Field("metrics", Kind.MESSAGE, Metric, is_repeated=True),
@@ -263,7 +263,7 @@ SCHEMA: Final[dict[type[msgspec.Struct], dict[int, Field]]] = {
         4: Field("template_ref", Kind.STRING),
         5: Field("is_definition", Kind.BOOL),
     },
-    Parameter: {1: Field("name", Kind.STRING), 2: Field("type", Kind.UINT32), **_one_of(3)},
+    Parameter: {1: Field("name", Kind.STRING), 2: Field("type", Kind.UINT32), **_oneof_fields(3)},
 }
 
 
@@ -283,7 +283,7 @@ _BITS: Final = {
     DataType.DATE_TIME: 64,
 }  # fmt: skip
 _SIGNED: Final = frozenset({DataType.INT8, DataType.INT16, DataType.INT32, DataType.INT64})
-_HELD_IN: Final = {
+_VALUE_FIELDS: Final = {
     DataType.FLOAT: "float_value",
     DataType.DOUBLE: "double_value",
     DataType.BOOLEAN: "boolean_value",
@@ -316,10 +316,12 @@ def value_of(metric: Metric, datatype: int | None = None) -> MetricValue:
     if kind in _BITS:
         raw = metric.int_value if metric.int_value is not None else metric.long_value
         if raw is not None:
-            return _whole(context, kind, raw, (_BITS[kind], 32) if metric.int_value is not None else (64,))
+            return _decode_integer(
+                context, kind, raw, (_BITS[kind], 32) if metric.int_value is not None else (64,)
+            )
         value_field = "int_value or long_value"
     else:
-        value_field = _HELD_IN.get(kind, "bytes_value")
+        value_field = _VALUE_FIELDS.get(kind, "bytes_value")
         value: MetricValue = getattr(metric, value_field)
         if value is not None:
             return value
@@ -327,7 +329,7 @@ def value_of(metric: Metric, datatype: int | None = None) -> MetricValue:
     raise Malformed(context, found=actual_field, expected=f"{value_field} for {kind.name}")
 
 
-def _whole(context: str, kind: DataType, raw: int, widths: tuple[int, ...]) -> int:
+def _decode_integer(context: str, kind: DataType, raw: int, widths: tuple[int, ...]) -> int:
     """Decode and range-check an integer. `widths` are the accepted two's complement widths in bits."""
     bits = _BITS[kind]
     if kind not in _SIGNED:

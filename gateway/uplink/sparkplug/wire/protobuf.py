@@ -89,7 +89,7 @@ def tag(number: int, wire: Wire) -> bytes:
     return varint(number << 3 | wire)
 
 
-def delimited(number: int, content: bytes) -> bytes:
+def encode_delimited(number: int, content: bytes) -> bytes:
     """Encode a length-delimited field."""
     return tag(number, Wire.LEN) + varint(len(content)) + content
 
@@ -100,7 +100,7 @@ def encode_message(message: msgspec.Struct, schema: Schema) -> bytes:
     for number, field in schema[type(message)].items():
         attribute = getattr(message, field.name)
         values = attribute if field.is_repeated else () if attribute is None else (attribute,)
-        chunks += [tag(number, field.kind.wire) + _encoded(field, value, schema) for value in values]
+        chunks += [tag(number, field.kind.wire) + _encode_field(field, value, schema) for value in values]
     return b"".join(chunks)
 
 
@@ -109,7 +109,7 @@ def decode_message(kind: type[MessageT], data: bytes, schema: Schema, *, fields_
     return _Decoder(schema, fields_max).message(kind, data, depth=1)
 
 
-def _encoded(field: Field, value: Any, schema: Schema) -> bytes:
+def _encode_field(field: Field, value: Any, schema: Schema) -> bytes:
     kind = field.kind
     if kind is Kind.UINT32 or kind is Kind.UINT64:
         limit = _UINT32 if kind is Kind.UINT32 else _UINT64
@@ -154,7 +154,7 @@ class _Decoder:
             if wire is not field.kind.wire:
                 context = f"{name}.{field.name}"
                 if field.is_repeated and field.kind is Kind.UINT32 and isinstance(raw, bytes):
-                    for packed in _packed(context, raw):
+                    for packed in _iter_packed(context, raw):
                         self._count(name)
                         getattr(result, field.name).append(packed & _UINT32)
                     continue
@@ -221,7 +221,7 @@ def _fields(context: str, data: bytes) -> Iterator[tuple[int, Wire, int | bytes]
         at += size
 
 
-def _packed(context: str, data: bytes) -> Iterator[int]:
+def _iter_packed(context: str, data: bytes) -> Iterator[int]:
     """Yield the numbers of a packed repeated field. Parsers must accept both packed and unpacked forms."""
     at = 0
     while at < len(data):

@@ -41,7 +41,7 @@ def state_topic(host: str) -> str:
     return f"{NAMESPACE}/STATE/{host}"
 
 
-def name_fault(name: str) -> str:
+def name_error(name: str) -> str:
     """Return why a group, node, device or host ID is invalid, or "" if it is valid.
 
     See tck-id-intro-group-id-chars and its equivalents for the other IDs.

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from gateway.aio.clock import SystemClock
 from gateway.cluster.storage.applications.administration import Administration
+from gateway.cluster.storage.applications.authoriser import ApplicationAuthoriser
 from gateway.cluster.storage.applications.directory import Directory
-from gateway.cluster.storage.applications.feed import follow
+from gateway.cluster.storage.applications.feed import sync_directory
 from gateway.cluster.storage.applications.issuer import TokenIssuer
-from gateway.cluster.storage.applications.judge import ApplicationJudge
 from gateway.cluster.storage.applications.signing import SigningKeys
 from gateway.cluster.storage.applications.tokens import Claims, check
 from tests.cluster.storage.applications.site import Member
@@ -35,19 +35,19 @@ def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Non
 async def site() -> AsyncIterator[SimpleNamespace]:
     """Like `serving`, with applications. `log_in(id, *rights)` creates one and returns its call metadata."""
     directory, clock = Directory(), SystemClock()
-    authorizer = ApplicationJudge(directory, clock, audience="plant")
+    authorizer = ApplicationAuthoriser(directory, clock, audience="plant")
     async with serving(authorizer) as rig:
-        keys = SigningKeys(rig.engine, clock, published=directory.take)
+        keys = SigningKeys(rig.engine, clock, published=directory.apply_change)
         issuer = TokenIssuer(directory, keys, rig.engine, clock, audience="plant")
         rig.administration = Administration(rig.engine, directory, clock)
-        following = asyncio.create_task(follow(rig.copy, directory))
+        following = asyncio.create_task(sync_directory(rig.copy, directory))
 
         async def log_in(id_: str, *may: str, **more: Any) -> tuple[tuple[str, str], ...]:
             secret = await Member.add(rig, id_, *may, **more)
             return (("authorization", f"Bearer {(await issuer.issue(id_, secret, '')).token}"),)
 
         async def admin_request(*arguments: Any) -> Any:
-            response = await Member.ask(rig, *arguments)
+            response = await Member.request(rig, *arguments)
             await rig.copy.catch_up()
             return response
 
@@ -63,5 +63,5 @@ KEY = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
 CLAIMS = {"iss": "plant", "sub": "mes", "aud": "plant", "iat": NOW_S, "exp": NOW_S + 600, "gen": 7}
 
 
-def checked(token: str, *, now_s: float = NOW_S) -> Claims:
+def verify_token(token: str, *, now_s: float = NOW_S) -> Claims:
     return check(token, audience="plant", key_of={"k1": KEY.public_key()}.get, now_s=now_s)

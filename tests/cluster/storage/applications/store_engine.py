@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from gateway.cluster.storage.applications.directory import Directory
 from gateway.cluster.storage.engine import WriteIdentity
-from gateway.cluster.storage.entries import OWN
+from gateway.cluster.storage.entries import INTERNAL_PREFIX
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Operation, Outcome
 from tests.cluster.storage.store_engine import StoreEngine
 
 
-class ToldEngine(StoreEngine):
+class NotifyingEngine(StoreEngine):
     """An engine that passes each change to the directories in `feeds`."""
 
     def __init__(self) -> None:
@@ -22,8 +22,11 @@ class ToldEngine(StoreEngine):
         outcome = await super().change(operation, identity)
         for change in self.store.changes_after(before) or ():
             for feed in self.feeds:
-                feed.take(change.key, None if change.item is None else change.item.value)
+                feed.apply_change(change.key, None if change.item is None else change.item.value)
         return outcome
 
-    def everything_ours(self) -> dict[bytes, bytes]:
-        return {key: item.value for key, item in self.store.range(OWN, end_of(OWN), limit=10_000)}
+    def internal_items(self) -> dict[bytes, bytes]:
+        return {
+            key: item.value
+            for key, item in self.store.range(INTERNAL_PREFIX, end_of(INTERNAL_PREFIX), limit=10_000)
+        }

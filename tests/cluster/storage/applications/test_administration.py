@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from gateway.cluster.storage.applications.issuer import WrongSecret
+from gateway.cluster.storage.applications.issuer import InvalidCredentialsError
 from gateway.cluster.storage.errors import Failure
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
@@ -19,13 +19,13 @@ async def test_application_authenticates_with_its_secret() -> None:
     member = Member()
     secret = await member.add("mes", "read,write recipes/*", "command press/sp")
     assert secret.startswith("gws_")
-    assert not any(secret.encode() in value for _, value in member.engine.everything_ours().items())
+    assert not any(secret.encode() in value for _, value in member.engine.internal_items().items())
     issued = await member.issuer.issue("mes", secret, "")
     assert issued.expires_in_s == 600
     caller = member.caller(issued.token)
     assert caller.name == "mes"
     assert caller.may_read("recipes/7")
-    code, listed = await member.ask("GET")
+    code, listed = await member.request("GET")
     assert code == 200
     assert [
         (application["id"], application["may"], application["state"], application["made_by"])
@@ -42,12 +42,12 @@ async def test_every_member_accepts_every_members_tokens() -> None:
     first.engine.feeds = (first.directory,)  # the second member's copy lags
     secret = await first.add("mes", "read *")
     token = (await first.issuer.issue("mes", secret, "")).token
-    first.clock.go_on(1)
+    first.clock.advance(1)
     assert (await second.issuer.issue("mes", secret, "")).expires_in_s == 600
     with pytest.raises(Failure):  # the signing key is not known here yet
         second.caller(token)
-    for key, value in first.engine.everything_ours().items():
-        second.directory.take(key, value)
+    for key, value in first.engine.internal_items().items():
+        second.directory.apply_change(key, value)
     assert second.caller(token).name == "mes"
 
 
@@ -57,13 +57,13 @@ async def test_revoked_application_is_rejected_until_it_has_a_new_secret() -> No
     secret = await member.add("mes", "read *")
     token = (await member.issuer.issue("mes", secret, "")).token
     member.caller(token)
-    code, view = await member.ask("DELETE", "/mes/secret")
+    code, view = await member.request("DELETE", "/mes/secret")
     assert (code, view["state"]) == (200, "revoked")
     with pytest.raises(Failure):
         member.caller(token)
-    with pytest.raises(WrongSecret):
+    with pytest.raises(InvalidCredentialsError):
         await member.issuer.issue("mes", secret, "")
-    code, view = await member.ask("POST", "/mes/secret", {})
+    code, view = await member.request("POST", "/mes/secret", {})
     assert (code, view["state"]) == (201, "active")
     new = (await member.issuer.issue("mes", view["secret"], "")).token
     assert member.caller(new).name == "mes"
@@ -75,14 +75,14 @@ async def test_revoked_application_is_rejected_until_it_has_a_new_secret() -> No
 async def test_old_secret_stays_valid_for_the_grace_period() -> None:
     member = Member()
     old = await member.add("mes", "read *")
-    _, view = await member.ask("POST", "/mes/secret", {"keep_old_s": 60})
+    _, view = await member.request("POST", "/mes/secret", {"keep_old_s": 60})
     for secret in (old, view["secret"]):
         token = (await member.issuer.issue("mes", secret, "")).token
-    member.clock.go_on(61)
+    member.clock.advance(61)
     assert member.caller(token).name == "mes"
-    with pytest.raises(WrongSecret):
+    with pytest.raises(InvalidCredentialsError):
         await member.issuer.issue("mes", old, "")
-    _, newest = await member.ask("POST", "/mes/secret", {"keep_old_s": 0})
+    _, newest = await member.request("POST", "/mes/secret", {"keep_old_s": 0})
     with pytest.raises(Failure):  # tokens issued for the old secret expire with it
         member.caller(token)
     assert (await member.issuer.issue("mes", newest["secret"], "")).token
@@ -96,20 +96,20 @@ async def test_application_expires_at_its_end_date() -> None:
     issued = await member.issuer.issue("ward", secret, "")
     assert issued.expires_in_s == 100
     member.caller(issued.token)
-    member.clock.go_on(100)
+    member.clock.advance(100)
     with pytest.raises(Failure):
         member.caller(issued.token)
-    with pytest.raises(WrongSecret):
+    with pytest.raises(InvalidCredentialsError):
         await member.issuer.issue("ward", secret, "")
-    assert (await member.ask("GET"))[1][0]["state"] == "ended"
+    assert (await member.request("GET"))[1][0]["state"] == "ended"
 
 
 @in_loop
 async def test_recreated_application_does_not_accept_old_tokens() -> None:
     member = Member()
     token = (await member.issuer.issue("mes", await member.add("mes", "read *"), "")).token
-    assert await member.ask("DELETE", "/mes") == (204, None)
-    member.clock.go_on(1)
+    assert await member.request("DELETE", "/mes") == (204, None)
+    member.clock.advance(1)
     await member.add("mes", "read *")
     with pytest.raises(Failure):
         member.caller(token)
@@ -121,10 +121,10 @@ async def test_signing_keys_are_rotated_before_expiry_and_removed_after() -> Non
     secret = await member.add("mes", "read *")
     first = await member.keys.current()
     token = (await member.issuer.issue("mes", secret, "")).token
-    member.clock.go_on(12 * 3600 - 1)
+    member.clock.advance(12 * 3600 - 1)
     assert (await member.keys.current()).id == first.id
     assert len(member.directory.keys()) == 1
-    member.clock.go_on(1)
+    member.clock.advance(1)
     member.engine.trouble = (
         "no member is reachable"  # a new key cannot be stored, so the old one stays in use
     )
@@ -132,12 +132,12 @@ async def test_signing_keys_are_rotated_before_expiry_and_removed_after() -> Non
     member.engine.trouble = ""
     assert (await member.keys.current()).id == first.id
     assert member.issuer.key_set().count(b'"kid"') == 2  # the new key is published before it signs
-    member.clock.go_on(10)
+    member.clock.advance(10)
     second = await member.keys.current()
     assert set(member.directory.keys()) == {first.id, second.id}
     with pytest.raises(Failure):
         member.caller(token)  # that token expired long ago
-    member.clock.go_on(24 * 3600)
+    member.clock.advance(24 * 3600)
     third = await member.keys.current()
     assert set(member.directory.keys()) == {second.id, third.id}
 
@@ -163,7 +163,7 @@ async def test_invalid_request_is_rejected_with_a_reason(ask: tuple[Any, ...], c
     member = Member()
     await member.add("there", "read *")
     before = member.engine.store.revision
-    status, problem = await member.ask(*ask)
+    status, problem = await member.request(*ask)
     assert status == code
     assert says in problem["detail"]
     assert member.engine.store.revision == before
@@ -173,7 +173,7 @@ async def test_invalid_request_is_rejected_with_a_reason(ask: tuple[Any, ...], c
 async def test_unavailable_store_is_reported() -> None:
     member = Member()
     member.engine.trouble = "no member is reachable"
-    code, problem = await member.ask("GET")
+    code, problem = await member.request("GET")
     assert code == 503
     assert problem["detail"] == "the site's store is not responding: no member is reachable"
 
@@ -183,9 +183,9 @@ async def test_concurrent_changes_are_all_applied() -> None:
     member = Member()
     await member.add("mes", "read *")
     changes = ({"keys_max": 5}, {"calls_per_s": 7}, {"may": ["read a/*"]})
-    responses = await asyncio.gather(*(member.ask("PATCH", "/mes", change) for change in changes))
+    responses = await asyncio.gather(*(member.request("PATCH", "/mes", change) for change in changes))
     assert [code for code, _ in responses] == [200] * 3
-    view = (await member.ask("GET"))[1][0]
+    view = (await member.request("GET"))[1][0]
     assert (view["keys_max"], view["calls_per_s"], view["may"]) == (5, 7, ["read a/*"])
 
 

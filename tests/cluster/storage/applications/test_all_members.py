@@ -13,8 +13,8 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Metadata, Storage
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
 
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
 @pytest.fixture
 def storages(tmp_path: Path) -> Iterator[list[Storage]]:
     members = Members(tmp_path, site={"storage": {"listen": "127.0.0.1:0"}})
-    members.begin()
+    members.start_all()
     platforms = [Storage(gateway) for gateway in members.gateways.values()]
     for platform in platforms:
         platform.start()
@@ -37,7 +37,7 @@ def code_at(storage: Storage, metadata: Metadata) -> grpc.StatusCode | None:
     request = m.ReadRequest(key="a", freshness=m.FRESHNESS_MAY_BE_OLD)
     with grpc.insecure_channel(storage.address) as channel:
         try:
-            StorageServiceStub(channel).Read(request, metadata=metadata, timeout=patience(10))
+            StorageServiceStub(channel).Read(request, metadata=metadata, timeout=scaled_timeout(10))
         except grpc.RpcError as error:
             return error.code()  # type: ignore[attr-defined,no-any-return]  # every call has one
     return None
@@ -48,7 +48,7 @@ def test_tokens_and_revocation_apply_at_all_members(storages: list[Storage]) -> 
     metadata = first.log_in("mes", "read,write *")
     with grpc.insecure_channel(first.address) as channel:
         request = m.WriteRequest(write=m.Write(key="a", value=b"1"))
-        StorageServiceStub(channel).Write(request, metadata=metadata, timeout=patience(10))
+        StorageServiceStub(channel).Write(request, metadata=metadata, timeout=scaled_timeout(10))
     for platform in others:
         until(lambda platform=platform: code_at(platform, metadata) is None, "its token at another member")
     assert "mes is revoked" in first.app("revoke", "mes")

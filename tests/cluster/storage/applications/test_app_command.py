@@ -16,9 +16,9 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.kills
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.kills
 def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     section = {"storage": {"listen": "127.0.0.1:0", "http": "127.0.0.1:0"}}
     members = Members(tmp_path_factory.mktemp("site"), 1, site=section)
-    members.begin()
+    members.start_all()
     storage = Storage(members.gateways[1])
     assert "its process is not running" in storage.app("list")
     storage.start()
@@ -36,7 +36,7 @@ def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     members.stop()
 
 
-def code_of(call: Callable[[], None]) -> grpc.StatusCode | None:
+def error_code_of(call: Callable[[], None]) -> grpc.StatusCode | None:
     """Return the error code of a call, or None if it succeeds."""
     try:
         call()
@@ -55,19 +55,19 @@ def test_application_life_cycle_from_add_to_remove(storage: Storage) -> None:
 
         def write(key: str) -> None:
             request = m.WriteRequest(write=m.Write(key=key, value=b"1"))
-            stub.Write(request, metadata=token, timeout=patience(10))
+            stub.Write(request, metadata=token, timeout=scaled_timeout(10))
 
         write("recipes/7")
-        assert code_of(lambda: write("results/7")) == grpc.StatusCode.PERMISSION_DENIED
+        assert error_code_of(lambda: write("results/7")) == grpc.StatusCode.PERMISSION_DENIED
         assert "mes may read,write re*" in storage.app("change", "mes", "--may", "read,write re*")
-        until(lambda: code_of(lambda: write("results/7")) is None, "the new right", within_s=2)
+        until(lambda: error_code_of(lambda: write("results/7")) is None, "the new right", within_s=2)
         [listed] = [json.loads(line) for line in storage.app("list", "--json").splitlines()]
         assert (listed["id"], listed["state"], listed["denied"] >= 1) == ("mes", "active", True)
         sample = 'gateway_storage_denied_calls_total{application="mes"} 1.0'
         until(lambda: sample in storage.gateway.get("/metrics").body.decode(), "its metrics")
         assert "mes is revoked" in storage.app("revoke", "mes")
-        until(lambda: code_of(lambda: write("recipes/7")), "its token to be rejected", within_s=2)
-        assert code_of(lambda: write("recipes/7")) == grpc.StatusCode.UNAUTHENTICATED
+        until(lambda: error_code_of(lambda: write("recipes/7")), "its token to be rejected", within_s=2)
+        assert error_code_of(lambda: write("recipes/7")) == grpc.StatusCode.UNAUTHENTICATED
         assert "secret: gws_" in storage.app("rotate", "mes")
         assert storage.app("remove", "mes") == "mes was removed\n"
         assert "application mes not found" in storage.app("rotate", "mes")
@@ -92,14 +92,14 @@ def test_token_from_http_is_valid_for_grpc(storage: Storage) -> None:
     assert secret is not None, output
     form = {"grant_type": "client_credentials", "client_id": "reporting", "client_secret": secret[1]}
     request = urllib.request.Request(f"{address}/oauth2/token", urllib.parse.urlencode(form).encode())
-    with urllib.request.urlopen(request, timeout=patience(10)) as response:
+    with urllib.request.urlopen(request, timeout=scaled_timeout(10)) as response:
         token = json.loads(response.read())["access_token"]
     with grpc.insecure_channel(storage.address) as channel:
         stub = StorageServiceStub(channel)
         listed = stub.List(
             m.ListRequest(range=m.KeyRange(prefix="reports/")),
             metadata=(("authorization", f"Bearer {token}"),),
-            timeout=patience(10),
+            timeout=scaled_timeout(10),
         )
         assert not listed.entries
 

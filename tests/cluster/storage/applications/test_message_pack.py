@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from gateway.cluster.storage.generated import entry_pb2 as e
 from gateway.cluster.storage.generated import storage_service_pb2 as m
-from gateway.cluster.storage.http.message_pack import WrongMessage, decode, encode
+from gateway.cluster.storage.http.message_pack import InvalidMessageError, decode, encode
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.server import HttpServer
 from tests.cluster.storage.applications.application_rig import in_loop, site
@@ -67,7 +67,7 @@ def test_encoding_interoperates_with_a_generic_library() -> None:
     ],
 )
 def test_invalid_message_error_names_the_field(found: Any, says: str) -> None:
-    with pytest.raises(WrongMessage) as raised:
+    with pytest.raises(InvalidMessageError) as raised:
         decode(msgpack.packb(found), m.WriteRequest.DESCRIPTOR)
     assert str(raised.value).startswith(says)
 
@@ -76,7 +76,7 @@ def test_invalid_message_error_names_the_field(found: Any, says: str) -> None:
 def test_arbitrary_bytes_decode_or_raise_the_expected_error(data: bytes) -> None:
     try:
         decode(data, m.QueryRequest.DESCRIPTOR)
-    except WrongMessage:
+    except InvalidMessageError:
         pass
 
 

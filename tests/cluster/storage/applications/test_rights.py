@@ -6,7 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.cluster.storage.applications.rights import RIGHTS_MAX, Pattern, Rights, WrongRight, checked
+from gateway.cluster.storage.applications.rights import (
+    RIGHTS_MAX,
+    InvalidRightError,
+    Pattern,
+    Rights,
+    normalise_rights,
+)
 from tests.declared_limits import reaches
 
 NAMES = st.text("ab/*", max_size=8)
@@ -23,16 +29,16 @@ def test_pattern_overlaps_any_range_that_contains_a_match(
     pattern: str, name: str, first: str, end: str
 ) -> None:
     if first <= name and (not end or name < end) and Pattern(pattern).matches(name):
-        assert Pattern(pattern).reaches(first, end)
+        assert Pattern(pattern).overlaps(first, end)
 
 
 def test_pattern_does_not_overlap_adjacent_ranges() -> None:
     pattern = Pattern("recipes/*")
-    assert pattern.reaches("recipes/a", "recipes/b")
-    assert pattern.reaches("", "")
-    assert not pattern.reaches("results/", "results/z")
-    assert not pattern.reaches("a", "recipes")
-    assert not Pattern("recipes").reaches("recipes/", "")
+    assert pattern.overlaps("recipes/a", "recipes/b")
+    assert pattern.overlaps("", "")
+    assert not pattern.overlaps("results/", "results/z")
+    assert not pattern.overlaps("a", "recipes")
+    assert not Pattern("recipes").overlaps("recipes/", "")
 
 
 def test_long_name_and_many_stars_match_quickly() -> None:
@@ -68,12 +74,14 @@ def test_verbs_are_independent() -> None:
     ],
 )
 def test_invalid_right_is_rejected_with_a_reason(text: str, reason: str) -> None:
-    with pytest.raises(WrongRight, match=re.escape(reason)):
-        checked([text])
+    with pytest.raises(InvalidRightError, match=re.escape(reason)):
+        normalise_rights([text])
 
 
 @reaches("gateway.cluster.storage.applications.rights.RIGHTS_MAX")
 def test_rights_are_normalised_deduplicated_and_limited() -> None:
-    assert checked(["read,,write,read  recipes/* ", "read,write recipes/*"]) == ("read,write recipes/*",)
-    with pytest.raises(WrongRight, match="found 101 rights, expected at most 100"):
-        checked([f"read {number}" for number in range(RIGHTS_MAX + 1)])
+    assert normalise_rights(["read,,write,read  recipes/* ", "read,write recipes/*"]) == (
+        "read,write recipes/*",
+    )
+    with pytest.raises(InvalidRightError, match="found 101 rights, expected at most 100"):
+        normalise_rights([f"read {number}" for number in range(RIGHTS_MAX + 1)])

@@ -17,7 +17,7 @@ from gateway.cluster.storage.generated import error_pb2 as errors
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.indexer import Indexer
 from tests.cluster.storage.applications.application_rig import in_loop, site
-from tests.cluster.storage.serving import refusal
+from tests.cluster.storage.serving import expect_error
 
 
 async def fill(rig: SimpleNamespace) -> tuple[tuple[str, str], ...]:
@@ -43,7 +43,7 @@ async def test_lists_show_what_the_application_may_read() -> None:
         assert first == ["a/1", "a/2"]
         assert await keys(restricted, page_size=2, page_token=token) == (["c/2"], "")
         assert b"b/1" not in token.encode()
-        code, text, _ = await refusal(
+        code, text, _ = await expect_error(
             rig.storage.List(m.ListRequest(range={"prefix": "b/"}), metadata=restricted)
         )
         assert (code, text) == (grpc.StatusCode.PERMISSION_DENIED, "mes may not read b/")
@@ -79,7 +79,7 @@ async def test_watch_sends_only_readable_keys_and_ends_on_revocation() -> None:
             async for update in updates:
                 assert not update.changes
 
-        assert (await refusal(rest()))[0] == grpc.StatusCode.UNAUTHENTICATED
+        assert (await expect_error(rest()))[0] == grpc.StatusCode.UNAUTHENTICATED
         assert asyncio.get_running_loop().time() - began_s < 20  # each watch has a heartbeat every 2 s
 
 
@@ -106,12 +106,12 @@ async def test_lease_belongs_to_the_application_that_created_it() -> None:
         renewed = await rig.storage.RenewLeases(m.RenewLeasesRequest(leases=[lease]), metadata=other)
         assert list(renewed.ended) == [lease]
         foreign_write = m.WriteRequest(write={"key": "b/1", "value": b"1", "lease": lease})
-        assert (await refusal(rig.storage.Write(foreign_write, metadata=other)))[
+        assert (await expect_error(rig.storage.Write(foreign_write, metadata=other)))[
             2
         ].reason == errors.REASON_NOT_FOUND
         assert (await rig.storage.Read(m.ReadRequest(key="a/1"), metadata=owner)).entry.value == b"1"
         await rig.storage.RevokeLeases(m.RevokeLeasesRequest(leases=[lease]), metadata=owner)
-        assert (await refusal(rig.storage.Read(m.ReadRequest(key="a/1"), metadata=owner)))[2].reason == (
+        assert (await expect_error(rig.storage.Read(m.ReadRequest(key="a/1"), metadata=owner)))[2].reason == (
             errors.REASON_NOT_FOUND
         )
 
@@ -138,7 +138,7 @@ async def test_write_admitted_during_a_usage_count_is_counted_once(counted: int)
         await is_counted.wait()
         counting.cancel()
         await rig.storage.Write(b, metadata=mes)
-        assert "may store 2 keys" in (await refusal(rig.storage.Write(c, metadata=mes)))[1]
+        assert "may store 2 keys" in (await expect_error(rig.storage.Write(c, metadata=mes)))[1]
 
 
 @in_loop
@@ -153,7 +153,7 @@ async def test_quotas_count_stored_data_and_allow_overwrites(tmp_path: Path) -> 
         async def write(key: str, size: int) -> None:
             request = m.WriteRequest(write={"key": key, "value": b"x" * size})
             revision = (await rig.storage.Write(request, metadata=mes)).revision
-            await rig.copy.reach(revision)
+            await rig.copy.wait_for_revision(revision)
 
         await write("a", 10)
         await write("b", 10)
@@ -162,10 +162,10 @@ async def test_quotas_count_stored_data_and_allow_overwrites(tmp_path: Path) -> 
         await write("c", 10)
         for _ in range(5):
             await write("c", 20)
-        code, text, fault = await refusal(write("d", 0))
+        code, text, fault = await expect_error(write("d", 0))
         assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, errors.REASON_FULL)
         assert text == "mes may store 3 keys, and has or would have 4"
-        assert (await refusal(write("a", 11)))[1] == "mes may store 43 bytes, and has or would have 44"
+        assert (await expect_error(write("a", 11)))[1] == "mes may store 43 bytes, and has or would have 44"
         await write("a", 1)
         for task in (counting, indexing):
             task.cancel()

@@ -17,8 +17,8 @@ from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.http.token_endpoint import KEYS_PATH, TOKEN_PATH, TokenEndpoint
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 PEER = Path(__file__).with_name("peer")
 GRANT = {"grant_type": "client_credentials"}
@@ -62,7 +62,9 @@ async def test_tokens_are_served_over_tls_with_the_platform_certificate(tmp_path
     trust = ssl.create_default_context(cafile=tmp_path / AUTHORITY)
     try:
         async with httpx.AsyncClient(verify=trust, base_url=f"https://localhost:{port}") as client:
-            response = await client.post(TOKEN_PATH, data=GRANT, auth=("mes", secret), timeout=patience(10))
+            response = await client.post(
+                TOKEN_PATH, data=GRANT, auth=("mes", secret), timeout=scaled_timeout(10)
+            )
             assert response.json()["token_type"] == "Bearer"
             assert len((await client.get(KEYS_PATH)).json()["keys"]) == 1
     finally:
@@ -99,7 +101,7 @@ async def test_invalid_token_request_is_rejected_with_a_reason() -> None:
         await request_token(401, "invalid_client", data=GRANT)
         await request_token(413, "invalid_request", data=good | {"more": "x" * 20_000})
         member.engine.trouble = "no member is reachable"
-        member.clock.go_on(48 * 3600)
+        member.clock.advance(48 * 3600)
         assert "no member is reachable" in await request_token(503, "temporarily_unavailable", data=good)
         keys = (await client.get(KEYS_PATH)).json()["keys"]
         assert keys == []  # all keys have expired

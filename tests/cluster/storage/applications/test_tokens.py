@@ -17,12 +17,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster.storage.applications.signing import PublishedKey, key_set
-from gateway.cluster.storage.applications.tokens import Claims, WrongToken, sign
+from gateway.cluster.storage.applications.tokens import Claims, InvalidTokenError, sign
 from gateway.core.jwt import base64url
-from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, NOW_S, checked
+from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, NOW_S, verify_token
 from tests.peers import require
 
-STRANGER = Ed25519PrivateKey.from_private_bytes(bytes(32))
+FOREIGN_KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 PEER = Path(__file__).with_name("peer")
 
 
@@ -59,11 +59,11 @@ def test_pyjwt_verifies_gateway_tokens() -> None:
         options={"verify_exp": False, "verify_iat": False},
     )
     assert decoded == CLAIMS
-    assert checked(token) == Claims(**CLAIMS)
+    assert verify_token(token) == Claims(**CLAIMS)
 
 
 FORGED = {
-    "invalid signature": [(STRANGER, "EdDSA", "k1", CLAIMS)],
+    "invalid signature": [(FOREIGN_KEY, "EdDSA", "k1", CLAIMS)],
     "unknown signing key": [(KEY, "EdDSA", "k2", CLAIMS), (KEY, "EdDSA", None, CLAIMS)],
     "token is not signed": [(None, "none", "k1", CLAIMS)],
     "unsupported signature algorithm": [("a secret of thirty-two characters", "HS256", "k1", CLAIMS)],
@@ -84,13 +84,13 @@ FORGED = {
 @pytest.mark.parametrize("reason", FORGED)
 def test_tokens_forged_with_pyjwt_are_rejected(reason: str) -> None:
     for key, alg, kid, claims in FORGED[reason]:
-        with pytest.raises(WrongToken, match=reason):
-            checked(by_pyjwt(key, alg, kid, claims))
+        with pytest.raises(InvalidTokenError, match=reason):
+            verify_token(by_pyjwt(key, alg, kid, claims))
 
 
 def test_valid_tokens_from_pyjwt_are_accepted() -> None:
-    assert checked(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS | {"aud": ["other", "plant"]})).sub == "mes"
-    assert checked(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS), now_s=NOW_S + 599).gen == 7
+    assert verify_token(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS | {"aud": ["other", "plant"]})).sub == "mes"
+    assert verify_token(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS), now_s=NOW_S + 599).gen == 7
 
 
 def test_algorithm_confusion_and_critical_headers_are_rejected() -> None:
@@ -99,10 +99,10 @@ def test_algorithm_confusion_and_critical_headers_are_rejected() -> None:
     head = base64url(json.dumps({"alg": "HS256", "kid": "k1"}).encode())
     body = base64url(json.dumps(CLAIMS).encode())
     mac = base64url(hmac.digest(public, f"{head}.{body}".encode(), hashlib.sha256))
-    with pytest.raises(WrongToken, match="unsupported signature algorithm"):
-        checked(f"{head}.{body}.{mac}")
-    with pytest.raises(WrongToken, match="unsupported token type or critical header"):
-        checked(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS, crit=["b64"]))
+    with pytest.raises(InvalidTokenError, match="unsupported signature algorithm"):
+        verify_token(f"{head}.{body}.{mac}")
+    with pytest.raises(InvalidTokenError, match="unsupported token type or critical header"):
+        verify_token(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS, crit=["b64"]))
 
 
 @pytest.mark.interop
@@ -113,13 +113,13 @@ def test_valid_and_forged_tokens_interoperate_with_jose() -> None:
     public = PublishedKey(base64url(KEY.public_key().public_bytes_raw()), (now_s + 900) * 1000)
     good = sign(Claims(**fresh), KEY, "k1")
     head, body, signature = good.split(".")
-    header, foreign_jwk = {"alg": "EdDSA", "kid": "k1"}, jwk_of(STRANGER)
+    header, foreign_jwk = {"alg": "EdDSA", "kid": "k1"}, jwk_of(FOREIGN_KEY)
     secret = {"kty": "oct", "k": base64url(b"a secret of thirty-two characters")}
     output = by_jose(
         {
             "keys": json.loads(key_set({"k1": public}, now_s * 1000)),
             "audience": "plant",
-            "check": [good, f"{head}.{body}.{signature[::-1]}", sign(Claims(**fresh), STRANGER, "k1")],
+            "check": [good, f"{head}.{body}.{signature[::-1]}", sign(Claims(**fresh), FOREIGN_KEY, "k1")],
             "sign": [
                 {"key": jwk_of(KEY), "header": header, "claims": fresh},
                 {"key": foreign_jwk, "header": header, "claims": fresh},
@@ -138,8 +138,8 @@ def test_valid_and_forged_tokens_interoperate_with_jose() -> None:
     reasons = []
     for token in output["signed"]:
         try:
-            reasons.append(checked(token, now_s=now_s).sub)
-        except WrongToken as error:
+            reasons.append(verify_token(token, now_s=now_s).sub)
+        except InvalidTokenError as error:
             reasons.append(str(error))
     assert reasons == [
         "mes",
@@ -159,5 +159,5 @@ def test_arbitrary_text_raises_only_the_token_error(parts: Any) -> None:
         if isinstance(parts, str)
         else ".".join(base64.urlsafe_b64encode(part).decode() for part in parts)
     )
-    with pytest.raises(WrongToken):
-        checked(text)
+    with pytest.raises(InvalidTokenError):
+        verify_token(text)

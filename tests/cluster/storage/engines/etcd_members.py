@@ -11,8 +11,8 @@ from typing import Any, Final, Self
 from gateway.api.management.wire import EtcdSettings
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 HOST: Final = "127.0.0.1"
 
@@ -79,7 +79,7 @@ class EtcdMembers:
         """Kill a member with SIGKILL."""
         process = self._processes.pop(number)
         process.kill()
-        process.wait(patience(10))
+        process.wait(scaled_timeout(10))
 
     def data(self, number: int) -> Path:
         """Return a member's data directory."""
@@ -92,7 +92,7 @@ class EtcdMembers:
             url = f"http://{HOST}:{peer}"
             arguments += ("--name=m0", f"--initial-cluster=m0={url}", f"--initial-advertise-peer-urls={url}")
         command = [shutil.which("etcdctl") or "etcdctl", f"--endpoints={HOST}:{client}", *arguments]
-        subprocess.run(command, check=True, capture_output=True, timeout=patience(30))
+        subprocess.run(command, check=True, capture_output=True, timeout=scaled_timeout(30))
 
     def stand_still(self, number: int) -> None:
         """Suspend a member, like a hung machine whose connections stay open."""

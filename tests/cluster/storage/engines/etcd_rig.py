@@ -14,16 +14,16 @@ from gateway.cluster.storage.engines.etcd_client import EtcdClient, Method
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.generated import etcd_pb2 as m
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 _names = (f"plant-{number}" for number in itertools.count())
 
 
 @asynccontextmanager
-async def opened(etcd: EtcdMembers, name: str = "", **settings: Any) -> AsyncIterator[EtcdEngine]:
+async def open_engine(etcd: EtcdMembers, name: str = "", **settings: Any) -> AsyncIterator[EtcdEngine]:
     engine = EtcdEngine(etcd.settings(**settings), cluster=name or next(_names))
     try:
-        async with asyncio.timeout(patience(30)):
+        async with asyncio.timeout(scaled_timeout(30)):
             yield engine
     finally:
         await engine.close()
@@ -60,7 +60,7 @@ async def add_users(etcd: EtcdMembers) -> None:
             ("UserGrantRole", Request("gateway", "gateway")),
             ("AuthEnable", Request()),
         ):
-            await client.ask(Method[Any, Any](f"/etcdserverpb.Auth/{method}", m.LeaseResponse), request)
+            await client.request(Method[Any, Any](f"/etcdserverpb.Auth/{method}", m.LeaseResponse), request)
     finally:
         await client.close()
 

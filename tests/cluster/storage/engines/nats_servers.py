@@ -11,8 +11,8 @@ from typing import Any, Final, Self
 from gateway.api.management.wire import NatsSettings
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.patience import Limit, patience
 from tests.peers import require
+from tests.timeouts import Deadline, scaled_timeout
 
 HOST: Final = "127.0.0.1"
 
@@ -43,9 +43,9 @@ class NatsServers:
     def __enter__(self) -> Self:
         for number in range(len(self._ports)):
             self.start(number)
-        limit = Limit(20)
+        limit = Deadline(20)
         for log in self._folder.glob("nats?.log"):
-            while b"Server is ready" not in log.read_bytes() and not limit.passed():
+            while b"Server is ready" not in log.read_bytes() and not limit.has_expired():
                 time.sleep(0.02)
         return self
 
@@ -82,7 +82,7 @@ class NatsServers:
         """Kill a server with SIGKILL."""
         process = self._processes.pop(number)
         process.kill()
-        process.wait(patience(10))
+        process.wait(scaled_timeout(10))
 
     def stand_still(self, number: int) -> None:
         """Suspend a server, like a hung machine whose connections stay open."""

@@ -15,9 +15,9 @@ from gateway.api.management.wire import S3Settings
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 HOST: Final = "127.0.0.1"
 PORTS: Final = (
@@ -86,7 +86,7 @@ def _running(
         yield
     finally:
         process.kill()
-        process.wait(patience(10))
+        process.wait(scaled_timeout(10))
 
 
 def _await(settings: S3Settings, initialise: Any, folder: Path) -> None:

@@ -14,12 +14,12 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.engines.nats_engine import NatsEngine
 from gateway.cluster.wire.commands import Operation, Outcome, Put
-from gateway.cluster.wire.frames import Held
+from gateway.cluster.wire.frames import KeyValue
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.cluster.users import Users
-from tests.patience import patience
+from tests.cluster.workload import Workload
 from tests.system.waiting import Background, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
 
@@ -28,7 +28,7 @@ Make = Callable[[], Any]
 
 
 class Client:
-    """Adapts an engine to the cluster client interface that `Users` expects."""
+    """Adapts an engine to the cluster client interface that `Workload` expects."""
 
     def __init__(self, make: Make) -> None:
         self._make = make
@@ -40,7 +40,7 @@ class Client:
     async def __aexit__(self, *_: object) -> None:
         await self._engine.close()
 
-    async def get(self, key: bytes) -> Held | None:
+    async def get(self, key: bytes) -> KeyValue | None:
         items = (await self._engine.look(key)).held
         return items[0] if items else None
 
@@ -59,7 +59,7 @@ async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], 
     following = asyncio.create_task(copy.run())
     try:
         await stopped.wait()
-        async with asyncio.timeout(patience(30)):
+        async with asyncio.timeout(scaled_timeout(30)):
             await copy.catch_up()
         items = (await engine.look(b"\x00", b"\xff")).held
         return {key: item.value for key, item in copy.range(b"")}, {entry.key: entry.value for entry in items}
@@ -82,7 +82,7 @@ def test_client_histories_are_linearizable(new_servers: Any, new_engine: Any, tm
 
         stopped = asyncio.Event()
         copying = background.launch(follow(make, stopped))
-        users = Users(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]  # duck-typed
+        users = Workload(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]  # duck-typed
         try:
             users.await_progress(within_s=60)
             for round_number in range(6):
@@ -97,13 +97,13 @@ def test_client_histories_are_linearizable(new_servers: Any, new_engine: Any, tm
                     servers.go_on(member)
                 target = users.answered + 300
                 until(lambda: users.answered >= target, "300 more answers", within_s=60)  # noqa: B023
-                users.judge()
+                users.check_histories()
             users.end()
             background.do(stopped.set)
-            copied, stored = copying.result(patience(60))
+            copied, stored = copying.result(scaled_timeout(60))
         finally:
             background.close()
-    print(users.line())
+    print(users.summary())
     assert not users.faults
     assert users.answered > 1800
     assert copied == stored

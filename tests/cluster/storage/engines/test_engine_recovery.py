@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
 @asynccontextmanager
-async def copied(engine: Engine) -> AsyncIterator[StoreCopy]:
+async def running_copy(engine: Engine) -> AsyncIterator[StoreCopy]:
     copy = StoreCopy(engine)
     task = asyncio.create_task(copy.run())
     try:
@@ -49,12 +49,12 @@ async def write(engine: Engine, key: bytes, count: int) -> int:
 
 def test_a_write_after_a_restore_of_etcd_is_read_back_at_once(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with etcd_rig.opened(etcd) as engine, copied(engine) as copy:
+        async with etcd_rig.open_engine(etcd) as engine, running_copy(engine) as copy:
             await write(engine, b"saved", 1)
             etcd.control("snapshot", "save", str(tmp_path / "saved.db"))
-            await copy.reach(await write(engine, b"lost", 20))
+            await copy.wait_for_revision(await write(engine, b"lost", 20))
             restore_etcd(etcd, tmp_path / "saved.db")
-            await copy.reach(await write(engine, b"new", 1))
+            await copy.wait_for_revision(await write(engine, b"new", 1))
             assert contents(copy).keys() == {b"saved", b"new"}
 
     with EtcdMembers(tmp_path) as etcd:
@@ -69,7 +69,10 @@ async def watch_up_to(engine: Engine, first: int, last: int) -> None:
 
 def test_restored_etcd_is_detected_although_its_revision_passed_the_old_one(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with etcd_rig.opened(etcd, "plant") as engine, etcd_rig.opened(etcd, "plant") as other:
+        async with (
+            etcd_rig.open_engine(etcd, "plant") as engine,
+            etcd_rig.open_engine(etcd, "plant") as other,
+        ):
             await write(other, b"saved", 1)
             etcd.control("snapshot", "save", str(tmp_path / "saved.db"))
             reached = await write(other, b"lost", 5)
@@ -94,12 +97,12 @@ def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
 
     async def prepare_backup(nats: NatsServers) -> None:
         """Make the state that another gateway has reached when this one reconnects after the restore."""
-        async with nats_rig.opened(nats, "plant") as other:
+        async with nats_rig.open_engine(nats, "plant") as other:
             await write(other, b"saved", 1)
         nats.kill(0)
         shutil.copytree(data, tmp_path / "saved")
         nats.start(0)
-        async with nats_rig.opened(nats, "plant") as other:
+        async with nats_rig.open_engine(nats, "plant") as other:
             await write(other, b"new", writes)
         nats.kill(0)
         data.rename(backup)
@@ -108,8 +111,8 @@ def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
 
     async def run(nats: NatsServers) -> None:
         await prepare_backup(nats)
-        async with nats_rig.opened(nats, "plant") as engine, copied(engine) as copy:
-            await copy.reach(await write(engine, b"lost", 10))
+        async with nats_rig.open_engine(nats, "plant") as engine, running_copy(engine) as copy:
+            await copy.wait_for_revision(await write(engine, b"lost", 10))
             nats.kill(0)
             shutil.rmtree(data)
             backup.rename(data)
@@ -131,7 +134,7 @@ def test_user_changes_trigger_a_login_and_revoked_permission_shows_in_health(
 
     async def run(etcd: EtcdMembers) -> None:
         await etcd_rig.add_users(etcd)
-        async with etcd_rig.opened(etcd, "plant", username="gateway", password="pässword") as engine:
+        async with etcd_rig.open_engine(etcd, "plant", username="gateway", password="pässword") as engine:
             await write(engine, b"before", 1)
             etcd.control(root, "user", "add", "backup:secret")
             revision = await write(engine, b"after", 1)
@@ -141,9 +144,9 @@ def test_user_changes_trigger_a_login_and_revoked_permission_shows_in_health(
             health = HealthService(engine, StoreCopy(engine), ())
             task = asyncio.create_task(monitor.monitor_writes(health))
             etcd.control(root, "user", "revoke-role", "gateway", "gateway")
-            await until(lambda: "permission denied" in health.trouble)
+            await until(lambda: "permission denied" in health.write_error)
             etcd.control(root, "user", "grant-role", "gateway", "gateway")
-            await until(lambda: not health.trouble)
+            await until(lambda: not health.write_error)
             task.cancel()
 
     tokens = f"jwt,priv-key={tmp_path / 'key'},sign-method=HS256,ttl=1h"
@@ -153,13 +156,13 @@ def test_user_changes_trigger_a_login_and_revoked_permission_shows_in_health(
 
 def test_loading_a_copy_does_not_hold_the_history_of_etcd_in_memory(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with etcd_rig.opened(etcd) as engine:
+        async with etcd_rig.open_engine(etcd) as engine:
             for number in range(80):
                 revision = (await engine.change(Put(b"k", bytes([number]) * 1_000_000))).revision
             tracemalloc.start()
             try:
-                async with copied(engine) as copy:
-                    await copy.reach(revision)
+                async with running_copy(engine) as copy:
+                    await copy.wait_for_revision(revision)
                     assert tracemalloc.get_traced_memory()[1] < 30_000_000
                     assert contents(copy) == {b"k": bytes([79]) * 1_000_000}
                     assert copy.changes_at(revision - 1), "a recent watch can resume"

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from gateway.cluster.guards import guard_of, guard_of_prefix
+from gateway.cluster.guards import guard_key, guard_of_prefix
 from gateway.cluster.storage.copy import FIRST, LAST
-from gateway.cluster.storage.engine import NoLease, SessionEnded, WriteIdentity
+from gateway.cluster.storage.engine import LeaseNotFoundError, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.engines.nats_engine import NatsEngine
 from gateway.cluster.wire.commands import Check, Close, Delete, Grant, Put, Renew, Revoke, Transaction
@@ -20,7 +20,7 @@ from gateway.core.errors import GatewayError
 from tests.cluster.storage import service_checks
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 Make = Callable[..., Any]
@@ -40,10 +40,10 @@ def make(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 
 @asynccontextmanager
-async def opened(make: Make, name: str = "") -> AsyncIterator[Any]:
+async def open_engine(make: Make, name: str = "") -> AsyncIterator[Any]:
     engine = make(name)
     try:
-        async with asyncio.timeout(patience(30)):
+        async with asyncio.timeout(scaled_timeout(30)):
             yield engine
     finally:
         await engine.close()
@@ -52,15 +52,15 @@ async def opened(make: Make, name: str = "") -> AsyncIterator[Any]:
 @pytest.mark.parametrize(
     "story",
     [
-        service_checks.check_a_value_comes_back_with_everything_that_was_said_of_it,
+        service_checks.check_value_round_trips_with_its_metadata,
         service_checks.check_many_are_read_and_written_at_once,
         service_checks.check_as_many_conditions_as_writes_fit_a_call,
-        service_checks.check_a_write_holds_to_its_condition,
-        service_checks.check_a_transaction_does_one_or_the_other,
-        service_checks.check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction,
+        service_checks.check_conditional_write,
+        service_checks.check_transaction_runs_exactly_one_branch,
+        service_checks.check_unseen_lock_aborts_either_transaction_branch,
         service_checks.check_pages_stay_valid_while_others_write,
-        service_checks.check_a_repeated_write_is_done_once,
-        service_checks.check_keys_go_with_their_lease,
+        service_checks.check_retried_write_is_applied_once,
+        service_checks.check_keys_are_deleted_with_their_lease,
     ],
     ids=lambda story: story.__name__.removeprefix("check_"),
 )
@@ -73,8 +73,8 @@ def test_engine_behaves_like_the_built_in_cluster(
 
 def test_guarded_keys_change_only_in_transactions_that_check_the_guard(make: Make) -> None:
     async def run() -> None:
-        guard, prefix = guard_of(b"k"), guard_of_prefix(b"led/")
-        async with opened(make, "guarded") as engine, opened(make, "guarded") as other:
+        guard, prefix = guard_key(b"k"), guard_of_prefix(b"led/")
+        async with open_engine(make, "guarded") as engine, open_engine(make, "guarded") as other:
             await other.change(Put(b"k", b"1"))
             locked = await engine.change(
                 Transaction((), (Put(guard, b"promised"), Put(prefix, b"south leads")))
@@ -102,7 +102,7 @@ def test_guarded_keys_change_only_in_transactions_that_check_the_guard(make: Mak
 
 def test_retried_change_is_applied_once(make: Make) -> None:
     async def run() -> None:
-        async with opened(make) as engine:
+        async with open_engine(make) as engine:
             session = await engine.open_session()
             first = await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1))
             await engine.change(Put(b"k", b"2"), WriteIdentity(session, 2))
@@ -126,7 +126,7 @@ def test_retried_change_is_applied_once(make: Make) -> None:
 
 def test_acknowledged_serial_is_never_applied_again(make: Make) -> None:
     async def run() -> None:
-        async with opened(make) as engine:
+        async with open_engine(make) as engine:
             session = await engine.open_session()
             for serial in range(1, 40):
                 await engine.change(Put(b"k", b"%d" % serial), WriteIdentity(session, serial, serial - 1))
@@ -134,7 +134,7 @@ def test_acknowledged_serial_is_never_applied_again(make: Make) -> None:
                 await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1))
             assert (await engine.look(b"k")).held[0].value == b"39"
             await engine.change(Close(session))
-            with pytest.raises(SessionEnded):
+            with pytest.raises(SessionEndedError):
                 await engine.change(Put(b"k", b"40"), WriteIdentity(session, 40, 39))
 
     asyncio.run(run())
@@ -144,7 +144,7 @@ def test_keys_are_deleted_with_their_lease_and_grants_are_idempotent(
     make: Make,
 ) -> None:
     async def run() -> None:
-        async with opened(make) as engine:
+        async with open_engine(make) as engine:
             session = await engine.open_session()
             granted = await engine.change(Grant(60_000), WriteIdentity(session, 1))
             assert await engine.change(Grant(60_000), WriteIdentity(session, 1)) == granted
@@ -155,7 +155,7 @@ def test_keys_are_deleted_with_their_lease_and_grants_are_idempotent(
             await engine.change(Revoke(lease))
             assert not (await engine.look(b"k")).held
             for operation in (Renew(lease), Revoke(lease), Put(b"k", b"1", lease)):
-                with pytest.raises(NoLease):
+                with pytest.raises(LeaseNotFoundError):
                     await engine.change(operation)
 
             short = (await engine.change(Grant(1_000))).revision
@@ -171,7 +171,7 @@ def test_keys_are_deleted_with_their_lease_and_grants_are_idempotent(
 
 def test_watch_sends_each_revision_once_and_atomically_even_if_large(make: Make) -> None:
     async def run() -> None:
-        async with opened(make) as engine:
+        async with open_engine(make) as engine:
             value = b"x" * 100_000
             start_revision = (await engine.change(Put(b"first", b"1"))).revision
             written = []

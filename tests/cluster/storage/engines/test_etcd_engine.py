@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster.storage.copy import FIRST, LAST, StoreCopy
-from gateway.cluster.storage.engine import Compacted, SessionEnded, WriteIdentity
+from gateway.cluster.storage.engine import Compacted, SessionEndedError, WriteIdentity
 from gateway.cluster.storage.engines.etcd_client import RANGE, EtcdClient, Method
 from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.errors import Failure
@@ -20,7 +20,7 @@ from gateway.core.errors import GatewayError
 from tests.certificates import Authority
 from tests.cluster.members import Members
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
-from tests.cluster.storage.engines.etcd_rig import _names, add_users, opened
+from tests.cluster.storage.engines.etcd_rig import _names, add_users, open_engine
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
 
@@ -36,7 +36,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdMembers]:
 def test_acknowledged_results_are_deleted_and_never_applied_again(etcd: EtcdMembers) -> None:
     async def run() -> None:
         name = next(_names)
-        async with opened(etcd, name) as engine:
+        async with open_engine(etcd, name) as engine:
             session = await engine.open_session()
             for serial in range(1, 100):
                 await engine.change(Put(b"k", b"%d" % serial), WriteIdentity(session, serial, serial - 1))
@@ -46,7 +46,7 @@ def test_acknowledged_results_are_deleted_and_never_applied_again(etcd: EtcdMemb
             assert await count_keys(etcd, f"edge-gateway/{name}/answers/") < 20
 
             await engine.change(Revoke(session))
-            with pytest.raises(SessionEnded):
+            with pytest.raises(SessionEndedError):
                 await engine.change(Put(b"k", b"100"), WriteIdentity(session, 100, 99))
 
     asyncio.run(run())
@@ -56,14 +56,14 @@ async def count_keys(etcd: EtcdMembers, prefix: str) -> int:
     first = prefix.encode()
     client = EtcdClient(etcd.settings())
     try:
-        return (await client.ask(RANGE, m.RangeRequest(first=first, end=end_of(first)))).count
+        return (await client.request(RANGE, m.RangeRequest(first=first, end=end_of(first)))).count
     finally:
         await client.close()
 
 
 def test_copy_follows_a_shared_etcd_after_compaction(etcd: EtcdMembers) -> None:
     async def run() -> None:
-        async with opened(etcd) as engine, opened(etcd) as others:
+        async with open_engine(etcd) as engine, open_engine(etcd) as others:
             for number in range(30):
                 await engine.change(Put(b"k%d" % number, b"1"))
             old = (await engine.look(b"k1")).held[0].revision
@@ -94,7 +94,7 @@ async def compact(etcd: EtcdMembers, revision: int) -> None:
     client = EtcdClient(etcd.settings())
     try:
         compaction = Method[m.LeaseRequest, m.LeaseResponse]("/etcdserverpb.KV/Compact", m.LeaseResponse)
-        await client.ask(compaction, m.LeaseRequest(lease=revision))
+        await client.request(compaction, m.LeaseRequest(lease=revision))
     finally:
         await client.close()
 
@@ -103,7 +103,7 @@ def test_transaction_limit_and_full_etcd_give_specific_errors(
     tmp_path: Path,
 ) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with opened(etcd) as engine:
+        async with open_engine(etcd) as engine:
             puts = tuple(Put(b"k%d" % number, b"") for number in range(400))
             assert (await engine.change(Transaction((), puts))).count == 400
             checks = tuple(Check(b"c%d" % number, revision=0) for number in range(200))
@@ -128,13 +128,13 @@ async def fill(engine: EtcdEngine) -> None:
 def test_tls_and_a_user_restricted_to_the_gateway_keys(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
         await add_users(etcd)
-        async with opened(etcd, "plant", username="gateway", password="wrong") as engine:
+        async with open_engine(etcd, "plant", username="gateway", password="wrong") as engine:
             with pytest.raises(GatewayError, match="authentication failed"):
                 await engine.look(b"k")
-        async with opened(etcd, "other", username="gateway", password="pässword") as engine:
+        async with open_engine(etcd, "other", username="gateway", password="pässword") as engine:
             with pytest.raises(GatewayError, match="permission denied"):
                 await engine.change(Put(b"k", b"1"))
-        async with opened(etcd, "plant", username="gateway", password="pässword") as engine:
+        async with open_engine(etcd, "plant", username="gateway", password="pässword") as engine:
             copy = StoreCopy(engine)
             following = asyncio.create_task(copy.run())
             await engine.change(Put(b"k", b"1"))
@@ -161,7 +161,7 @@ def test_site_stores_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path:
     members = Members(tmp_path, 1, site={"storage": {"listen": "127.0.0.1:0", **section}})
     storage = Storage(members.gateways[1])
     try:
-        members.begin()
+        members.start_all()
         storage.start()
         asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
         metadata = storage.metadata()
@@ -178,5 +178,5 @@ def test_site_stores_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path:
 
 
 async def keys_of(etcd: EtcdMembers, name: str) -> list[bytes]:
-    async with opened(etcd, name) as engine:
+    async with open_engine(etcd, name) as engine:
         return [entry.key for entry in (await engine.look(b"a", LAST)).held]

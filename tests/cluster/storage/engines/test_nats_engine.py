@@ -19,11 +19,11 @@ from gateway.cluster.wire.commands import Grant, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.certificates import Authority
 from tests.cluster.members import Members
-from tests.cluster.storage.engines.nats_rig import _names, opened
+from tests.cluster.storage.engines.nats_rig import _names, open_engine
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
-from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.broken_cable import proxy_to
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
@@ -34,16 +34,16 @@ def nats(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsServers]:
         yield servers
 
 
-async def messages(nats: NatsServers, stream: str, **settings: Any) -> tuple[int, int]:
+async def sequence_range(nats: NatsServers, stream: str, **settings: Any) -> tuple[int, int]:
     """Return the first and last sequence numbers of a stream."""
-    state = (await ask(nats, f"$JS.API.STREAM.INFO.{stream}", **settings))["state"]
+    state = (await nats_request(nats, f"$JS.API.STREAM.INFO.{stream}", **settings))["state"]
     return state["first_seq"], state["last_seq"]
 
 
-async def ask(nats: NatsServers, subject: str, request: object = None, **settings: Any) -> Any:
+async def nats_request(nats: NatsServers, subject: str, request: object = None, **settings: Any) -> Any:
     link = NatsLink(nats.settings(**settings))
     try:
-        return await link.ask(subject, request)
+        return await link.request(subject, request)
     finally:
         await link.close()
 
@@ -51,7 +51,7 @@ async def ask(nats: NatsServers, subject: str, request: object = None, **setting
 def test_log_is_compacted_and_late_engines_get_the_full_state(nats: NatsServers) -> None:
     async def run() -> None:
         name = next(_names)
-        async with opened(nats, name, log_bytes=50_000) as engine, opened(nats, name) as lagging:
+        async with open_engine(nats, name, log_bytes=50_000) as engine, open_engine(nats, name) as lagging:
             await lagging.probe()
             session = await engine.open_session()
             lease = (await engine.change(Grant(60_000))).revision
@@ -59,12 +59,12 @@ def test_log_is_compacted_and_late_engines_get_the_full_state(nats: NatsServers)
             outcome = await engine.change(Put(b"once", b"1"), WriteIdentity(session, 1))
             for number in range(300):
                 await engine.change(Put(b"k%d" % (number % 50), b"%d" % number + bytes(1000)))
-            first, last = await messages(nats, f"edge-gateway-{name}")
+            first, last = await sequence_range(nats, f"edge-gateway-{name}")
             assert first > 1
             assert last - first < 250
             assert len((await lagging.look(b"k", b"l")).held) == 50
 
-            async with opened(nats, name) as later:
+            async with open_engine(nats, name) as later:
                 assert (await later.look(b"k", b"l")) == (await engine.look(b"k", b"l"))
                 assert await later.change(Put(b"once", b"1"), WriteIdentity(session, 1)) == outcome
                 assert (await later.look(b"leased")).held[0].lease == lease
@@ -81,7 +81,7 @@ def test_engine_disconnected_during_compaction_reloads_the_state(nats: NatsServe
     async def run() -> None:
         name = next(_names)
         settings = nats.settings()
-        async with cable_to(int(settings.addresses[0].rpartition(":")[2])) as cable:
+        async with proxy_to(int(settings.addresses[0].rpartition(":")[2])) as cable:
             settings = msgspec.structs.replace(settings, addresses=(cable.url.rpartition("/")[2],))
             lagging = NatsEngine(settings, cluster=name)
             copy = StoreCopy(lagging)
@@ -89,10 +89,10 @@ def test_engine_disconnected_during_compaction_reloads_the_state(nats: NatsServe
             await lagging.change(Put(b"old", b"1"))
             await copy.catch_up()
             cable.swallows = True
-            async with opened(nats, name, log_bytes=20_000) as engine:
+            async with open_engine(nats, name, log_bytes=20_000) as engine:
                 for number in range(200):
                     await engine.change(Put(b"k%d" % (number % 50), bytes(1000)))
-            assert (await messages(nats, f"edge-gateway-{name}"))[0] > 10
+            assert (await sequence_range(nats, f"edge-gateway-{name}"))[0] > 10
             cable.swallows = False
             cable.cut()
             await copy.catch_up()
@@ -107,7 +107,7 @@ def test_servers_that_can_lose_acknowledged_writes_are_rejected(tmp_path: Path) 
     """See nats-io/nats-server#7564."""
 
     async def run(nats: NatsServers) -> None:
-        async with opened(nats, "plant") as engine:
+        async with open_engine(nats, "plant") as engine:
             with pytest.raises(
                 GatewayError, match=r"n0 .* can be lost in a power cut: expected .*sync_interval: always"
             ):
@@ -147,16 +147,16 @@ def test_self_discarding_or_deleted_stream_is_rejected(nats: NatsServers) -> Non
         name = next(_names)
         stream = f"edge-gateway-{name}"
         config = {"name": stream, "subjects": [f"edge-gateway.{name}.log"], "max_msgs": 10, "discard": "old"}
-        await ask(
+        await nats_request(
             nats, f"$JS.API.STREAM.CREATE.{stream}", {"retention": "limits", "storage": "file", **config}
         )
-        async with opened(nats, name) as engine:
+        async with open_engine(nats, name) as engine:
             with pytest.raises(GatewayError, match="discard: old, expected new"):
                 await engine.look(b"k")
         name = next(_names)
-        async with opened(nats, name) as engine:
+        async with open_engine(nats, name) as engine:
             await engine.change(Put(b"k", b"1"))
-            await ask(nats, f"$JS.API.STREAM.DELETE.edge-gateway-{name}")
+            await nats_request(nats, f"$JS.API.STREAM.DELETE.edge-gateway-{name}")
             with pytest.raises(GatewayError, match="was deleted"):
                 await engine.change(Put(b"k", b"2"))
 
@@ -165,7 +165,7 @@ def test_self_discarding_or_deleted_stream_is_rejected(nats: NatsServers) -> Non
 
 def test_oversized_write_and_full_server_give_specific_errors(tmp_path: Path) -> None:
     async def run(nats: NatsServers) -> None:
-        async with opened(nats) as engine:
+        async with open_engine(nats) as engine:
             value = bytes(250_000)
             await engine.change(Transaction((), tuple(Put(b"%d" % number, value) for number in range(4))))
             await engine.change(Put(b"k", b"1"))
@@ -181,15 +181,15 @@ def test_oversized_write_and_full_server_give_specific_errors(tmp_path: Path) ->
 
 def test_tls_and_a_user_with_only_the_documented_permissions(tmp_path: Path) -> None:
     async def run(nats: NatsServers) -> None:
-        async with opened(nats, username="gateway", password="wrong") as engine:
+        async with open_engine(nats, username="gateway", password="wrong") as engine:
             with pytest.raises(GatewayError, match="Authorization Violation"):
                 await engine.look(b"k")
         user = {"username": "gateway", "password": "pässword"}
-        async with opened(nats, "plant", log_bytes=20_000, **user) as engine:
+        async with open_engine(nats, "plant", log_bytes=20_000, **user) as engine:
             for number in range(100):
                 await engine.change(Put(b"k%d" % number, bytes(1000)))
             assert len((await engine.look(b"k", b"l")).held) == 100
-        assert (await messages(nats, "edge-gateway-plant", **user))[0] > 1
+        assert (await sequence_range(nats, "edge-gateway-plant", **user))[0] > 1
 
     rights = (
         'publish: ["edge-gateway.>", "$JS.API.STREAM.>", "$JS.API.CONSUMER.CREATE.>", "$JS.FC.>"],'
@@ -209,7 +209,7 @@ def test_site_stores_its_keys_in_nats_as_configured(nats: NatsServers, tmp_path:
     members = Members(tmp_path, 1, site={"storage": storage_section})
     storage = Storage(members.gateways[1])
     try:
-        members.begin()
+        members.start_all()
         storage.start()
         asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
         metadata = storage.metadata()
@@ -222,5 +222,5 @@ def test_site_stores_its_keys_in_nats_as_configured(nats: NatsServers, tmp_path:
 
 
 async def keys_of(nats: NatsServers, name: str) -> list[bytes]:
-    async with opened(nats, name) as engine:
+    async with open_engine(nats, name) as engine:
         return [entry.key for entry in (await engine.look(b"a", b"z")).held]

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from gateway.api.management.wire import S3Settings
-from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunk, digest_of
+from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunkError, digest_of
 from gateway.cluster.storage.objects.s3_bucket import S3Bucket
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
 from gateway.core.errors import StorageError
@@ -83,7 +83,7 @@ def test_touching_an_old_chunk_prevents_its_removal(gateway: Callable[..., S3Chu
 def test_corruption_wrong_secret_and_unreachable_store_are_reported(gateway: Callable[..., S3Chunks]) -> None:
     chunks, digest = gateway(), digest_of(b"chunk")
     chunks.keep(digest, b"other bytes")
-    with pytest.raises(DamagedChunk):
+    with pytest.raises(DamagedChunkError):
         chunks.read(digest)
     for settings, message in (
         ({"secret": "wrong"}, "SignatureDoesNotMatch|Invalid signature"),
@@ -97,10 +97,10 @@ def test_corruption_wrong_secret_and_unreachable_store_are_reported(gateway: Cal
 @pytest.mark.parametrize(
     "story",
     [
-        object_rig.check_an_object_comes_back_as_it_was,
-        object_rig.check_an_object_is_found_by_its_labels,
-        object_rig.check_a_repeated_commit_is_done_once,
-        object_rig.check_a_hash_alone_opens_nothing,
+        object_rig.check_object_round_trips,
+        object_rig.check_query_by_labels,
+        object_rig.check_retried_commit_is_applied_once,
+        object_rig.check_hash_alone_grants_no_access,
     ],
     ids=lambda story: story.__name__.removeprefix("check_"),
 )
@@ -145,7 +145,7 @@ def test_site_stores_its_objects_in_s3_as_configured(store: S3Settings, tmp_path
     site = Members(tmp_path, 1, site={"storage": storage})
     platform = Storage(site.gateways[1])
     try:
-        site.begin()
+        site.start_all()
         platform.start()
         asyncio.run(Uploader([platform.address], platform.metadata).upload("film", Content(1, 3_000_000)))
         metadata = platform.metadata()

@@ -24,7 +24,7 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
 )
 from tests.cluster.storage.applications.site import Member as Administrator
 from tests.cluster.storage.objects.site import Member, members, until
-from tests.cluster.storage.serving import refusal
+from tests.cluster.storage.serving import expect_error
 
 CONTENT = random.Random(3).randbytes((5 << 19) + 11)  # two and a half chunks
 Scene = Callable[[Member], Awaitable[None]]
@@ -38,14 +38,14 @@ def with_member(directory: Path, scene: Scene, **options: Any) -> None:
     asyncio.run(main())
 
 
-async def refused(call: Awaitable[Any], reason: int, field: str = "") -> str:
+async def expect_failure(call: Awaitable[Any], reason: int, field: str = "") -> str:
     """Await a call that must fail with `reason` and `field`, and return the error message."""
-    code, text, fault = await refusal(call)
+    code, text, fault = await expect_error(call)
     assert (fault.reason, fault.field) == (reason, field), (code, text)
     return text
 
 
-def check_an_object_comes_back_as_it_was(tmp_path: Path) -> None:
+def check_object_round_trips(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         entry = await member.upload("pictures/1", CONTENT, content_type="image/png")
         assert (entry.object.size, entry.content_type) == (len(CONTENT), "image/png")
@@ -56,16 +56,16 @@ def check_an_object_comes_back_as_it_was(tmp_path: Path) -> None:
             assert data == CONTENT[offset : offset + length]
         await member.upload("pictures/empty", b"")
         assert (await member.download("pictures/empty"))[1] == b""
-        await refused(member.download("pictures/1", offset=-1), error_pb2.REASON_INVALID, "offset")
-        await refused(
+        await expect_failure(member.download("pictures/1", offset=-1), error_pb2.REASON_INVALID, "offset")
+        await expect_failure(
             member.download("pictures/1", offset=len(CONTENT) + 1), error_pb2.REASON_INVALID, "offset"
         )
-        await refused(member.download("pictures/2"), error_pb2.REASON_NOT_FOUND, "address.key")
+        await expect_failure(member.download("pictures/2"), error_pb2.REASON_NOT_FOUND, "address.key")
 
     with_member(tmp_path, scene)
 
 
-def check_an_object_is_found_by_its_labels(tmp_path: Path) -> None:
+def check_query_by_labels(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         labels = {"result": LabelValue(text="failed"), "line": LabelValue(integer=3)}
         entry = await member.upload("pictures/1", CONTENT, labels=labels)
@@ -85,13 +85,13 @@ def check_an_object_is_found_by_its_labels(tmp_path: Path) -> None:
             call = member.storage.Query(request, timeout=timeout_s)
             if await call.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
                 break
-        text = await refused(call, error_pb2.REASON_UNAVAILABLE, "min_revision")
+        text = await expect_failure(call, error_pb2.REASON_UNAVAILABLE, "min_revision")
         assert "expected 1000000" in text
 
     with_member(tmp_path, scene)
 
 
-def check_a_repeated_commit_is_done_once(tmp_path: Path) -> None:
+def check_retried_commit_is_applied_once(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         session = (await member.storage.OpenSession(storage_service_pb2.OpenSessionRequest())).session
         identity = WriteIdentity(session=session, serial=1)
@@ -116,20 +116,20 @@ class Caller:
         return key.startswith(f"{self.name}/")
 
 
-class NameJudge:
+class NameAuthorizer:
     """An authoriser that trusts the name in the call metadata."""
 
     def admit(self, _method: str, _request: Any, context: Any) -> Caller:
         return Caller(dict(context.invocation_metadata())["name"])
 
-    def judge(self, _method: str, _request: Any, _application: Any, _context: Any) -> None:
+    def authorise(self, _method: str, _request: Any, _application: Any, _context: Any) -> None:
         """Allow everything."""
 
     def readmit(self, _method: str, _request: Any, _application: Any, _response: Any) -> float:
         return 0.0
 
 
-def check_a_hash_alone_opens_nothing(tmp_path: Path) -> None:
+def check_hash_alone_grants_no_access(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         async def put(name: str) -> ChunkReceipt:
             call = member.stub.PutChunks(metadata=(("name", name),))
@@ -146,10 +146,12 @@ def check_a_hash_alone_opens_nothing(tmp_path: Path) -> None:
         receipt = await put("ward")
         await commit("ward", "ward/1", receipt)
         await member.copy.catch_up()
-        await member.indexer.reach(member.copy.revision)
+        await member.indexer.wait_for_revision(member.copy.revision)
         alone = ChunkReceipt(sha256=receipt.sha256, size=receipt.size)
         for attempt in (receipt, alone):  # another application's receipt is no better than none
-            text = await refused(commit("thief", "thief/1", attempt), error_pb2.REASON_INVALID, "chunks[0]")
+            text = await expect_failure(
+                commit("thief", "thief/1", attempt), error_pb2.REASON_INVALID, "chunks[0]"
+            )
             assert "expected a receipt that this application got from PutChunks" in text
         await commit("ward", "ward/2", alone)
         # an application that has the bytes may store them
@@ -160,7 +162,7 @@ def check_a_hash_alone_opens_nothing(tmp_path: Path) -> None:
             page = await member.storage.Query(query, metadata=(("name", name),))
             assert [entry.address.key for entry in page.entries] == expected_keys
 
-    with_member(tmp_path, scene, judge=NameJudge())
+    with_member(tmp_path, scene, judge=NameAuthorizer())
 
 
 class LoggedIn:
@@ -172,8 +174,8 @@ class LoggedIn:
     def admit(self, method: str, request: Any, _context: Any) -> Any:
         return self.access.judge.admit(method, request, self)
 
-    def judge(self, *arguments: Any) -> None:
-        self.access.judge.judge(*arguments)
+    def authorise(self, *arguments: Any) -> None:
+        self.access.judge.authorise(*arguments)
 
     def readmit(self, *arguments: Any) -> Any:
         return self.access.judge.readmit(*arguments)
@@ -184,8 +186,8 @@ class LoggedIn:
     def peer(self) -> str:
         return "ipv4:127.0.0.1:1"
 
-    async def ask(self, *request: Any) -> Any:
-        return await Administrator.ask(self.access, *request)
+    async def request(self, *request: Any) -> Any:
+        return await Administrator.request(self.access, *request)
 
 
 @asynccontextmanager

@@ -29,9 +29,9 @@ from gateway.cluster.storage.objects.object_storage import ObjectSettings, Objec
 from gateway.cluster.storage.query_service import QueryService
 from gateway.cluster.storage.server import RpcServer
 from gateway.cluster.storage.storage_service import StorageService
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.store_engine import StoreEngine
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class MovedClock(SystemClock):
@@ -67,7 +67,7 @@ class Member:
         storage = StorageService(engine, self.copy, clock=clock, replacing=self.objects.retention)
         self.server = RpcServer(
             [storage, QueryService(self.indexer), self.objects.service],
-            judge=judge or LocalJudge(),
+            judge=judge or LocalAuthorizer(),
             handlers=[self.objects.handler],
         )
         self.tasks: list[asyncio.Task[None]] = []
@@ -153,7 +153,7 @@ async def members(
         Member(f"{number}", engine, directory / f"{number}", settings=ObjectSettings(**settings), judge=judge)
         for number in range(1, count + 1)
     ]
-    async with asyncio.timeout(patience(30)):
+    async with asyncio.timeout(scaled_timeout(30)):
         for member in started:
             await member.start()
         try:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunk, digest_of
+from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError, digest_of
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.room import FREE_BYTES_MIN
+from gateway.disk.free_space import FREE_BYTES_MIN
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 DATA = b"picture" * 1000
@@ -36,7 +36,7 @@ def test_flipped_byte_is_detected_and_repaired_by_storing_again(tmp_path: Path) 
     spoilt = bytearray(DATA)
     spoilt[3000] ^= 1
     path.write_bytes(spoilt)
-    with pytest.raises(DamagedChunk, match=DIGEST.hex()):
+    with pytest.raises(DamagedChunkError, match=DIGEST.hex()):
         files.read(DIGEST)
     assert files.read(DIGEST, checked=False) == spoilt
     files.keep(DIGEST, DATA)
@@ -76,7 +76,7 @@ def test_each_chunk_is_complete_or_absent_after_a_power_cut() -> None:
         except Crash:
             crashes += 1
         after = ChunkFiles(Path("/chunks"), disk.after_crash(crash_at))
-        after.begin()
+        after.prepare()
         for data in others:
             recovered = after.read(digest_of(data))
             assert recovered == data or (recovered is None and data not in stored)

@@ -18,7 +18,7 @@ from gateway.cluster.storage.objects import upkeep
 from gateway.cluster.storage.objects.members import SERVICE
 from gateway.cluster.wire.commands import Delete
 from tests.cluster.storage.objects.site import Member, chunks_of, members
-from tests.cluster.storage.serving import refusal
+from tests.cluster.storage.serving import expect_error
 
 CONTENT = random.Random(5).randbytes((3 << 20) + 5)
 DAY_S = 86_400
@@ -38,7 +38,7 @@ def copies(*cluster: Member) -> dict[str, int]:
     return {name: names.count(name) for name in names}
 
 
-def spoil(path: Path) -> None:
+def corrupt(path: Path) -> None:
     """Flip one bit of a file, like silent disk corruption."""
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 16
@@ -48,7 +48,7 @@ def spoil(path: Path) -> None:
 async def caught_up(*cluster: Member) -> None:
     for member in cluster:
         await member.copy.catch_up()
-        await member.indexer.reach(member.copy.revision)
+        await member.indexer.wait_for_revision(member.copy.revision)
 
 
 def age(*cluster: Member, days: float) -> None:
@@ -77,7 +77,7 @@ def test_another_member_substitutes_for_an_unreachable_one(tmp_path: Path) -> No
         receipts = await first.put(chunks_of(CONTENT))
         assert set(copies(first, third).values()) == {2}
         await first.stop()  # the upload continues at another member
-        code, text, fault = await refusal(third.commit("a", CONTENT, receipts))
+        code, text, fault = await expect_error(third.commit("a", CONTENT, receipts))
         assert (code, fault.reason) == (grpc.StatusCode.UNAVAILABLE, error_pb2.REASON_UNAVAILABLE)
         assert "stored on only 1 of the required 2 members" in text
 
@@ -98,7 +98,7 @@ def test_returned_member_is_no_longer_reported_as_away(tmp_path: Path) -> None:
     async def scene(first: Member, _second: Member) -> None:
         first.objects.members.others()[0].away_since_ns = 1
         assert first.objects.status().members_away == ("2",)
-        await first.objects.upkeep.greet()
+        await first.objects.upkeep.ping_members()
         assert first.objects.status().members_away == ()
 
     with_members(tmp_path, 2, scene)
@@ -122,10 +122,10 @@ def test_flipped_byte_is_detected_repaired_and_counted(tmp_path: Path) -> None:
     async def scene(first: Member, second: Member) -> None:
         await first.upload("a", CONTENT)
         good = [path.read_bytes() for path in first.chunk_files()]
-        spoil(first.chunk_files()[0])
+        corrupt(first.chunk_files()[0])
         assert (await first.download("a"))[1] == CONTENT
-        spoil(first.chunk_files()[1])
-        spoil(second.chunk_files()[2])
+        corrupt(first.chunk_files()[1])
+        corrupt(second.chunk_files()[2])
         for member in (first, second):
             await member.objects.upkeep.scrub()
         assert [path.read_bytes() for member in (first, second) for path in member.chunk_files()] == good * 2
@@ -142,7 +142,7 @@ def test_chunk_corrupted_before_the_commit_is_repaired_first(tmp_path: Path) -> 
         data = chunks_of(CONTENT)
         # two streams, so the commit rereads the chunks
         receipts = [*await first.put(data[:1]), *await first.put(data[1:])]
-        spoil(next(path for path in first.chunk_files() if path.name == receipts[1].sha256.hex()))
+        corrupt(next(path for path in first.chunk_files() if path.name == receipts[1].sha256.hex()))
         await first.commit("a", CONTENT, receipts)
         assert first.objects.status().mended == 1
         assert copies(first) == copies(second)
@@ -181,7 +181,7 @@ def test_a_member_that_is_away_for_an_hour_is_replaced(
         for member in (second, third):
             await member.objects.upkeep.sweep()
         assert set(copies(second, third).values()) == {1}
-        monkeypatch.setattr(upkeep, "AWAY_S", 0)
+        monkeypatch.setattr(upkeep, "MEMBER_GRACE_S", 0)
         for member in (second, third):
             await member.objects.upkeep.sweep()
         assert set(copies(second, third).values()) == {2}

@@ -11,7 +11,7 @@ import pytest
 
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.site import until
-from tests.cluster.storage.objects.uploads import Content, CutLine, Uploader, digest_at
+from tests.cluster.storage.objects.uploads import Content, CuttingProxy, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
 from tests.system.process import no_tracebacks
 
@@ -25,7 +25,7 @@ def site(tmp_path: Path) -> Iterator[tuple[Members, dict[int, Storage]]]:
     members = Members(tmp_path, site={"storage": {"listen": "127.0.0.1:0"}})
     storages: dict[int, Storage] = {}
     try:
-        members.begin()
+        members.start_all()
         for number, gateway in members.gateways.items():
             storages[number] = Storage(gateway)
             storages[number].start()
@@ -56,7 +56,7 @@ def test_content_is_intact_and_each_cut_resends_at_most_one_chunk(
         warm = Uploader([storage.address for storage in storages.values()], metadata)
         await warm.upload("warm", Content(2, 8 << 20))
         before = memory_kb(storages[1], "VmRSS")
-        async with CutLine(storages[1].address, cut_offsets).up() as line:
+        async with CuttingProxy(storages[1].address, cut_offsets).up() as line:
             uploader = Uploader([line.address], metadata)
             uploading = asyncio.create_task(uploader.upload("film", content))
             await until(lambda: uploader.sent >= content.count // 2 or uploading.done())

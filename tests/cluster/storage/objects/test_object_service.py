@@ -19,24 +19,24 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
 from gateway.cluster.storage.objects import object_service
 from tests.cluster.storage.objects.object_rig import (
     CONTENT,
-    check_a_hash_alone_opens_nothing,
-    check_a_repeated_commit_is_done_once,
-    check_an_object_comes_back_as_it_was,
-    check_an_object_is_found_by_its_labels,
-    refused,
+    check_hash_alone_grants_no_access,
+    check_object_round_trips,
+    check_query_by_labels,
+    check_retried_commit_is_applied_once,
+    expect_failure,
     with_member,
 )
 from tests.cluster.storage.objects.site import Member, chunks_of, until
-from tests.cluster.storage.serving import refusal
+from tests.cluster.storage.serving import expect_error
 from tests.declared_limits import reaches
 
 
 def test_object_round_trips(tmp_path: Path) -> None:
-    check_an_object_comes_back_as_it_was(tmp_path)
+    check_object_round_trips(tmp_path)
 
 
 def test_an_object_is_found_by_its_labels(tmp_path: Path) -> None:
-    check_an_object_is_found_by_its_labels(tmp_path)
+    check_query_by_labels(tmp_path)
 
 
 @pytest.mark.parametrize("bytes_max", [1 << 20, 100])  # 100 simulates manifests too large for one transaction
@@ -54,13 +54,13 @@ def test_older_versions_are_kept_up_to_the_limit(
         for entry, content in zip(entries[1:], contents[1:], strict=True):
             downloaded = await download_revision(member, "recipe", entry.address.revision)
             assert downloaded == content
-        await refused(
+        await expect_failure(
             download_revision(member, "recipe", entries[0].address.revision),
             error_pb2.REASON_NOT_FOUND,
             "address.revision",
         )
         await member.storage.Delete(storage_service_pb2.DeleteRequest(key="recipe"))
-        await refused(
+        await expect_failure(
             member.stub.ListVersions(ListVersionsRequest(key="recipe")), error_pb2.REASON_NOT_FOUND, "key"
         )
         await member.copy.catch_up()
@@ -82,16 +82,16 @@ def test_locked_object_is_protected_and_expired_object_is_deleted(tmp_path: Path
             member.storage.Write(storage_service_pb2.WriteRequest(write=write)),
             member.storage.Delete(storage_service_pb2.DeleteRequest(key="film")),
         ):
-            assert "film is locked" in await refused(call, error_pb2.REASON_DENIED, "key")
+            assert "film is locked" in await expect_failure(call, error_pb2.REASON_DENIED, "key")
         await member.upload("note", b"short", keep_for={"nanos": 1_000_000})
         await member.upload("mark", b"unlocked", lock_for={"nanos": 1_000_000})
         await asyncio.sleep(0.01)
         await member.upload("mark", b"replaced")
-        await member.indexer.reach(await member.copy._engine.confirm())
-        await member.objects.upkeep.end_objects()
+        await member.indexer.wait_for_revision(await member.copy._engine.confirm())
+        await member.objects.upkeep.expire_objects()
         await member.copy.catch_up()
         assert [member.copy.get(key) is None for key in (b"film", b"note", b"mark")] == [False, True, False]
-        await refused(
+        await expect_failure(
             member.upload("film", b"", lock_for={"seconds": 2}, keep_for={"seconds": 1}),
             error_pb2.REASON_INVALID,
             "keep_for",
@@ -121,7 +121,7 @@ def test_commit_requires_valid_receipts_and_matching_content(tmp_path: Path) -> 
             ),
             ([first, ChunkReceipt(sha256=b"x", size=5)], "chunks[1].sha256", "expected 32"),
         ):
-            assert expected in await refused(member.commit("a", CONTENT, chunks), invalid, field)
+            assert expected in await expect_failure(member.commit("a", CONTENT, chunks), invalid, field)
         for fields, field in (
             ({"sha256": b"x"}, "sha256"),
             ({"sha256": bytes(32)}, "sha256"),
@@ -129,14 +129,14 @@ def test_commit_requires_valid_receipts_and_matching_content(tmp_path: Path) -> 
             ({"keep_for": {"seconds": -1}}, "keep_for"),
             ({"if_revision": -1}, "if_revision"),
         ):
-            await refused(member.commit("a", CONTENT, receipts, **fields), invalid, field)
-        await refused(member.commit("", CONTENT, receipts), invalid, "key")
-        await refused(member.put([b""]), invalid, "data")
-        await refused(member.put([bytes(CHUNK_BYTES + 1)]), invalid, "data")
+            await expect_failure(member.commit("a", CONTENT, receipts, **fields), invalid, field)
+        await expect_failure(member.commit("", CONTENT, receipts), invalid, "key")
+        await expect_failure(member.put([b""]), invalid, "data")
+        await expect_failure(member.put([bytes(CHUNK_BYTES + 1)]), invalid, "data")
         assert len(member.copy) == 2  # only the members' shared key and this member's record
         await member.commit("a", CONTENT, receipts)
         await member.copy.catch_up()
-        await member.indexer.reach(member.copy.revision)
+        await member.indexer.wait_for_revision(member.copy.revision)
         # allowed: it may read an object that has the chunk
         await member.commit("b", CONTENT, [alone, second, last])
         assert await member.download("b") == (await member.download("b"))
@@ -147,7 +147,7 @@ def test_commit_requires_valid_receipts_and_matching_content(tmp_path: Path) -> 
 def test_only_one_of_two_conditional_commits_succeeds(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         entry = await member.upload("a", b"one", if_revision=0)
-        text = await refused(
+        text = await expect_failure(
             member.upload("a", b"two", if_revision=0), error_pb2.REASON_CHANGED, "if_revision"
         )
         assert f"found revision {entry.address.revision}, expected no such key" in text
@@ -158,18 +158,18 @@ def test_only_one_of_two_conditional_commits_succeeds(tmp_path: Path) -> None:
 
 
 def test_retried_commit_is_applied_once(tmp_path: Path) -> None:
-    check_a_repeated_commit_is_done_once(tmp_path)
+    check_retried_commit_is_applied_once(tmp_path)
 
 
 def test_idle_upload_times_out_and_can_be_resumed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scene(member: Member) -> None:
         data = chunks_of(CONTENT)
         receipts = await member.put(data[:1])
-        monkeypatch.setattr(object_service, "IDLE_S", 0.05)
+        monkeypatch.setattr(object_service, "IDLE_TIMEOUT_S", 0.05)
         call = member.stub.PutChunks()
-        text = await refused(call.read(), error_pb2.REASON_UNAVAILABLE)
+        text = await expect_failure(call.read(), error_pb2.REASON_UNAVAILABLE)
         assert "resume within a day, using the receipts" in text
-        monkeypatch.setattr(object_service, "IDLE_S", 60)
+        monkeypatch.setattr(object_service, "IDLE_TIMEOUT_S", 60)
         receipts += await member.put(data[1:])
         await member.commit("a", CONTENT, receipts)
         assert (await member.download("a"))[1] == CONTENT
@@ -186,7 +186,7 @@ def test_streams_above_the_limit_are_rejected(tmp_path: Path, monkeypatch: pytes
         await call.write(PutChunksRequest(data=b"1"))
         await call.read()
         # Do not write: the gRPC client loses the error details if a rejection crosses a write.
-        await refused(member.stub.PutChunks().read(), error_pb2.REASON_FULL)
+        await expect_failure(member.stub.PutChunks().read(), error_pb2.REASON_FULL)
         call.cancel()
         await until(lambda: not member.objects.service._streams)
         await member.put([b"2"])
@@ -196,8 +196,8 @@ def test_streams_above_the_limit_are_rejected(tmp_path: Path, monkeypatch: pytes
 
 def test_full_disk_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scene(member: Member) -> None:
-        monkeypatch.setattr("gateway.disk.room.FREE_BYTES_MIN", 1 << 60)
-        code, text, fault = await refusal(member.put([b"1"]))
+        monkeypatch.setattr("gateway.disk.free_space.FREE_BYTES_MIN", 1 << 60)
+        code, text, fault = await expect_error(member.put([b"1"]))
         assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, error_pb2.REASON_FULL)
         assert "are reserved for measured values" in text
         assert member.objects.status().is_full
@@ -216,4 +216,4 @@ def test_a_value_can_be_read_as_a_stream_too(tmp_path: Path) -> None:
 
 
 def test_hash_alone_grants_no_access(tmp_path: Path) -> None:
-    check_a_hash_alone_opens_nothing(tmp_path)
+    check_hash_alone_grants_no_access(tmp_path)

@@ -16,8 +16,8 @@ from gateway.cluster.storage.generated.object_service_pb2 import CommitRequest, 
 from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.long]
 
@@ -27,7 +27,7 @@ def site(tmp_path: Path) -> Iterator[dict[int, Storage]]:
     members = Members(tmp_path, 2, site={"storage": {"listen": "127.0.0.1:0", "tls": "always"}})
     storages = {number: Storage(gateway) for number, gateway in members.gateways.items()}
     try:
-        members.begin()
+        members.start_all()
         for storage in storages.values():
             storage.start()
         yield storages
@@ -49,7 +49,7 @@ def test_members_replicate_chunks_over_tls(site: dict[int, Storage]) -> None:
         def token() -> str:
             request = GetTokenRequest(id="camera", secret=secret[0])
             try:
-                return ApplicationServiceStub(channel).GetToken(request, timeout=patience(10)).token
+                return ApplicationServiceStub(channel).GetToken(request, timeout=scaled_timeout(10)).token
             except grpc.RpcError:
                 return ""
 
@@ -60,13 +60,13 @@ def test_members_replicate_chunks_over_tls(site: dict[int, Storage]) -> None:
             """Try the upload, which succeeds once both members have joined."""
             try:
                 responses = stub.PutChunks(
-                    iter([PutChunksRequest(data=data)]), metadata=metadata, timeout=patience(10)
+                    iter([PutChunksRequest(data=data)]), metadata=metadata, timeout=scaled_timeout(10)
                 )
                 receipts = [response.receipt for response in responses]
                 request = CommitRequest(
                     key="pictures/1", chunks=receipts, sha256=hashlib.sha256(data).digest()
                 )
-                stub.Commit(request, metadata=metadata, timeout=patience(10))
+                stub.Commit(request, metadata=metadata, timeout=scaled_timeout(10))
             except grpc.RpcError as error:
                 if error.code() is not grpc.StatusCode.UNAVAILABLE:  # type: ignore[attr-defined]  # every call has one
                     raise

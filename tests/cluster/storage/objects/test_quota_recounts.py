@@ -15,8 +15,8 @@ from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.object_rig import new_identity, with_quota
-from tests.cluster.storage.serving import refusal
-from tests.patience import patience
+from tests.cluster.storage.serving import expect_error
+from tests.timeouts import scaled_timeout
 
 Code = grpc.StatusCode
 
@@ -24,10 +24,10 @@ Code = grpc.StatusCode
 @pytest.fixture(autouse=True)
 def _only_recounts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(quotas, "COUNT_EVERY_S", 3600)
-    monkeypatch.setattr(quotas, "RECOUNT_S", patience(10))
+    monkeypatch.setattr(quotas, "RECOUNT_S", scaled_timeout(10))
 
 
-def write_of(key: str, size: int, **fields: Any) -> m.WriteRequest:
+def write_request(key: str, size: int, **fields: Any) -> m.WriteRequest:
     return m.WriteRequest(write={"key": key, "value": bytes(size), **fields})
 
 
@@ -39,11 +39,11 @@ async def test_chunks_of_rejected_commits_are_evicted(
     tmp_path: Path, fields: dict[str, Any], code: grpc.StatusCode
 ) -> None:
     async with with_quota(tmp_path, CHUNK_BYTES + 100) as (member,):
-        await member.storage.Write(write_of("k", 1))
+        await member.storage.Write(write_request("k", 1))
         for _ in range(4):
             identity = await new_identity(member)
             upload = member.upload("k", os.urandom(CHUNK_BYTES), identity=identity, **fields)
-            assert (await refusal(upload))[0] is code
+            assert (await expect_error(upload))[0] is code
         assert len(member.chunk_files()) == 2
 
 
@@ -62,10 +62,12 @@ async def test_deletions_and_failed_writes_free_quota_immediately(tmp_path: Path
             await member.upload("k", os.urandom(999))  # so full that PutChunks is rejected too
             await storage.Delete(m.DeleteRequest(key="k"))
         for key in "ab":
-            assert (await refusal(storage.Write(write_of(key, 900, if_revision=1))))[0] is Code.ABORTED
+            assert (await expect_error(storage.Write(write_request(key, 900, if_revision=1))))[
+                0
+            ] is Code.ABORTED
         await member.upload("k", os.urandom(900))
         await storage.Delete(m.DeleteRequest(key="k"))
-        writes, identity = [write_of(key, 600) for key in "abc"], await new_identity(member)
+        writes, identity = [write_request(key, 600) for key in "abc"], await new_identity(member)
         for serial, write in enumerate(writes, 1):
             write.identity.session, write.identity.serial = identity["session"], serial
         results = (await storage.WriteEach(m.WriteEachRequest(writes=writes))).results
@@ -86,7 +88,9 @@ async def test_a_recount_includes_writes_in_progress(tmp_path: Path, monkeypatch
         monkeypatch.setattr(commits, "_write", delayed)
         first = asyncio.create_task(member.upload("a", bytes(600)))
         await is_waiting.wait()
-        assert (await refusal(member.storage.Write(write_of("b", 600))))[0] is Code.RESOURCE_EXHAUSTED
+        assert (await expect_error(member.storage.Write(write_request("b", 600))))[
+            0
+        ] is Code.RESOURCE_EXHAUSTED
         may_write.set()
         await first
 
@@ -98,5 +102,7 @@ async def test_hanging_recount_delays_a_rejection_only_briefly(
     async with with_quota(tmp_path, 1000) as (member,):
         monkeypatch.setattr(quotas, "RECOUNT_S", 0.01)
         monkeypatch.setattr(member.access._quotas, "_count", asyncio.Event().wait)
-        await member.storage.Write(write_of("a", 600))
-        assert (await refusal(member.storage.Write(write_of("b", 600))))[0] is Code.RESOURCE_EXHAUSTED
+        await member.storage.Write(write_request("a", 600))
+        assert (await expect_error(member.storage.Write(write_request("b", 600))))[
+            0
+        ] is Code.RESOURCE_EXHAUSTED

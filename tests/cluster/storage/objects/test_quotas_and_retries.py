@@ -23,7 +23,7 @@ from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member as Administrator
 from tests.cluster.storage.objects.object_rig import LoggedIn, new_identity, with_quota
 from tests.cluster.storage.objects.site import members, until
-from tests.cluster.storage.serving import refusal, serving
+from tests.cluster.storage.serving import expect_error, serving
 
 Code = grpc.StatusCode
 
@@ -33,7 +33,7 @@ async def test_rejected_upload_is_cleaned_up_except_for_chunks_in_use(tmp_path: 
     async with with_quota(tmp_path, 3 * CHUNK_BYTES // 2, count=2) as (first, second):
         content = os.urandom(CHUNK_BYTES)
         await first.upload("kept", content)
-        code, text, _ = await refusal(first.upload("large", content + os.urandom(2 * CHUNK_BYTES)))
+        code, text, _ = await expect_error(first.upload("large", content + os.urandom(2 * CHUNK_BYTES)))
         assert code is Code.RESOURCE_EXHAUSTED
         assert "uploads in progress" in text
         assert [len(member.chunk_files()) for member in (first, second)] == [1, 1]
@@ -72,7 +72,7 @@ async def test_older_versions_count_towards_the_quota(tmp_path: Path, versions: 
     async with with_quota(tmp_path, 2500, versions=versions) as (member,):
         for _ in range(accepted):
             await member.upload("k", os.urandom(1000))
-        code, text, _ = await refusal(member.upload("k", os.urandom(2500 if versions < 10 else 1000)))
+        code, text, _ = await expect_error(member.upload("k", os.urandom(2500 if versions < 10 else 1000)))
         assert code is Code.RESOURCE_EXHAUSTED
         assert ("older versions" in text) == (versions == 10)
 
@@ -83,8 +83,8 @@ async def test_keys_and_labels_count_and_reads_and_deletes_still_work(tmp_path: 
         storage, labels = member.storage, {"note": {"text": "x" * 900}}
         for write in ({"key": "k" * 901}, {"key": "k", "labels": labels}):
             request = m.WriteRequest(write={"value": b"", **write})
-            assert (await refusal(storage.Write(request)))[0] is Code.RESOURCE_EXHAUSTED
-        assert (await refusal(member.upload("k", b"x", labels=labels)))[0] is Code.RESOURCE_EXHAUSTED
+            assert (await expect_error(storage.Write(request)))[0] is Code.RESOURCE_EXHAUSTED
+        assert (await expect_error(member.upload("k", b"x", labels=labels)))[0] is Code.RESOURCE_EXHAUSTED
         await storage.Write(
             m.WriteRequest(write={"key": "k", "value": b"x", "labels": {"n": {"integer": 1}}})
         )
@@ -100,12 +100,14 @@ async def test_retried_commit_gets_its_first_response(tmp_path: Path, fields: di
         content, identity = os.urandom(1000), await new_identity(member)
         receipts = await member.put([content])
         failed = member.commit("k", content, receipts, identity=identity, sha256=bytes(32))
-        assert (await refusal(failed))[0] is Code.INVALID_ARGUMENT  # an attempt that stores nothing
+        assert (await expect_error(failed))[0] is Code.INVALID_ARGUMENT  # an attempt that stores nothing
         first = await member.commit("k", content, receipts, identity=identity, **fields)
         member.access._quotas._admitted.clear()  # as after the next count
         assert await member.commit("k", content, receipts, identity=identity, **fields) == first
         another = member.commit("k", content, receipts, identity=identity | {"serial": 2}, **fields)
-        assert (await refusal(another))[0] is (Code.PERMISSION_DENIED if fields else Code.RESOURCE_EXHAUSTED)
+        assert (await expect_error(another))[0] is (
+            Code.PERMISSION_DENIED if fields else Code.RESOURCE_EXHAUSTED
+        )
         assert (await member.download("k"))[0] == first
 
 
@@ -118,7 +120,7 @@ async def test_retried_write_is_not_rejected_by_its_own_lock(tmp_path: Path) -> 
         await member.copy.catch_up()
         assert await member.storage.Write(request) == first
         request.identity.serial = 2
-        assert (await refusal(member.storage.Write(request)))[0] is Code.PERMISSION_DENIED
+        assert (await expect_error(member.storage.Write(request)))[0] is Code.PERMISSION_DENIED
 
 
 @in_loop
@@ -144,7 +146,7 @@ async def test_usage_is_unknown_until_it_is_counted() -> None:
         return {"app": (3, 2_000_000, 1_000_000)}
 
     async def listed() -> tuple[str, ...]:
-        response = await authorizer.access.administration.answer("GET", PATH, b"", "")
+        response = await authorizer.access.administration.handle_request("GET", PATH, b"", "")
         return _row(msgspec.json.decode(response.body, type=list[ApplicationView])[0])[2:4]
 
     async with serving() as rig:

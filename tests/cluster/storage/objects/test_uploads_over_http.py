@@ -18,7 +18,7 @@ from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.core.errors import StorageFull
 from tests.cluster.storage.applications.application_rig import in_loop
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.local_authorizer import LocalAuthorizer
 from tests.cluster.storage.objects.site import CHUNK_BYTES, Member, chunks_of, members
 
 CONTENT = random.Random(7).randbytes(2 * CHUNK_BYTES + 5)
@@ -27,10 +27,10 @@ HEAD = bytes.fromhex("81 01 C6 00 10 00 00")  # as documented in docs/storage.md
 
 class Device:
     def __init__(self, member: Member) -> None:
-        app = HttpServer(RpcEndpoint([member.objects.service], LocalJudge()).routes()).app
+        app = HttpServer(RpcEndpoint([member.objects.service], LocalAuthorizer()).routes()).app
         self.client = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://gateway")
 
-    async def ask(self, method: str, body: Any) -> tuple[int, Any]:
+    async def post(self, method: str, body: Any) -> tuple[int, Any]:
         """Post a request and return the status code and the first message of the response."""
         response = await self.client.post(f"/v1/ObjectService/{method}", content=body)
         unpacker = msgpack.Unpacker(strict_map_key=False)
@@ -49,18 +49,18 @@ async def test_object_uploaded_in_chunks_is_identical_over_grpc(tmp_path: Path) 
                 for at in range(0, len(data), 4096):  # the device has only 4 KiB of buffer
                     yield data[at : at + 4096]
 
-            status, response = await device.ask("PutChunks", body())
+            status, response = await device.post("PutChunks", body())
             assert status == 200
             receipts.append(response[1])
         request = {1: "film", 2: receipts, 3: hashlib.sha256(CONTENT).digest()}
-        status, response = await device.ask("Commit", msgpack.packb(request))
+        status, response = await device.post("Commit", msgpack.packb(request))
         assert (status, msgpack.unpackb(response[1][3].data, strict_map_key=False)[2]) == (200, len(CONTENT))
         assert (await member.download("film"))[1] == CONTENT
 
         sent = await member.put([b"over gRPC"])  # receipts from gRPC also work over HTTP
         mixed = [{1: sent[0].sha256, 2: sent[0].size, 3: _time(sent[0]), 4: sent[0].signature}]
         request = {1: "note", 2: mixed, 3: hashlib.sha256(b"over gRPC").digest()}
-        assert (await device.ask("Commit", msgpack.packb(request)))[0] == 200
+        assert (await device.post("Commit", msgpack.packb(request)))[0] == 200
 
 
 def _time(receipt: ChunkReceipt) -> dict[int, int]:
@@ -71,18 +71,18 @@ def _time(receipt: ChunkReceipt) -> dict[int, int]:
 async def test_errors_match_those_of_grpc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with members(tmp_path) as (member,):
         device = Device(member)
-        status, error = await device.ask("PutChunks", msgpack.packb({1: bytes(CHUNK_BYTES + 1)}))
+        status, error = await device.post("PutChunks", msgpack.packb({1: bytes(CHUNK_BYTES + 1)}))
         assert (status, error[2][2], error[2][4]) == (400, "data", f"1 to {CHUNK_BYTES}")
-        status, error = await device.ask("PutChunks", msgpack.packb({}))
+        status, error = await device.post("PutChunks", msgpack.packb({}))
         assert (status, error[2][2]) == (400, "data")
-        _, response = await device.ask("PutChunks", msgpack.packb({1: b"x"}))
+        _, response = await device.post("PutChunks", msgpack.packb({1: b"x"}))
         request = {1: "film", 2: [response[1]], 3: bytes(32)}
-        status, error = await device.ask("Commit", msgpack.packb(request))
+        status, error = await device.post("Commit", msgpack.packb(request))
         assert (status, error[2][2]) == (400, "sha256")
 
         def full(*_: object) -> None:
             raise StorageFull("no room")
 
-        monkeypatch.setattr("gateway.cluster.storage.objects.chunk_files.check_room", full)
-        status, error = await device.ask("PutChunks", msgpack.packb({1: b"y"}))
+        monkeypatch.setattr("gateway.cluster.storage.objects.chunk_files.check_free_space", full)
+        status, error = await device.post("PutChunks", msgpack.packb({1: b"y"}))
         assert (status, error[2][1]) == (429, REASON_FULL)

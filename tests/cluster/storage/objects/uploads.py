@@ -24,20 +24,20 @@ Metadata = tuple[tuple[str, str], ...]
 OPTIONS = (("grpc.use_local_subchannel_pool", 1),)
 
 
-class CutLine:
+class CuttingProxy:
     """A TCP proxy that cuts all connections whenever its byte count reaches one of the given offsets."""
 
     def __init__(self, address: str, places: Sequence[int]) -> None:
         """Create a proxy to `address`. `places` are the total byte counts at which it cuts."""
         self._host, self._port = address.rsplit(":", 1)
-        self._places = sorted(places)
+        self._cut_offsets = sorted(places)
         self._passed = 0
         self._open: set[asyncio.StreamWriter] = set()
         self.cuts = 0
         self.address = ""
 
     @asynccontextmanager
-    async def up(self) -> AsyncIterator[CutLine]:
+    async def up(self) -> AsyncIterator[CuttingProxy]:
         server = await asyncio.start_server(self._connect, "127.0.0.1", 0)
         self.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
         try:
@@ -59,8 +59,8 @@ class CutLine:
         with suppress(OSError):
             while data := await reader.read(1 << 16):
                 self._passed += len(data)
-                if self._places and self._passed >= self._places[0]:
-                    del self._places[0]
+                if self._cut_offsets and self._passed >= self._cut_offsets[0]:
+                    del self._cut_offsets[0]
                     self.cuts += 1
                     self._cut()
                     return

@@ -7,9 +7,9 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from tests.cluster.storage.sites import combination_trial
-from tests.cluster.storage.sites.agreement import both_or_neither, leading, waiting
-from tests.cluster.storage.sites.changes_trial import try_seed
+from tests.cluster.storage.sites import combination_simulation
+from tests.cluster.storage.sites.agreement import all_or_none_simulation, leading, waiting
+from tests.cluster.storage.sites.changes_simulation import try_seed
 
 
 def _changes(seed: int) -> str | None:
@@ -20,7 +20,8 @@ def _changes(seed: int) -> str | None:
 def _agreement(seed: int) -> str | None:
     """Run one agreement simulation. Seeds cycle through the four kinds of rule."""
     trials = (
-        both_or_neither.simulate, both_or_neither.simulate_steps, waiting.simulate, leading.simulate
+        all_or_none_simulation.simulate, all_or_none_simulation.simulate_steps, waiting.simulate,
+        leading.simulate
     )  # fmt: skip
     simulate = trials[seed % len(trials)]
     try:
@@ -33,7 +34,7 @@ def _agreement(seed: int) -> str | None:
 TRIALS: Final[Mapping[str, Callable[[int], str | None]]] = {
     "changes": _changes,
     "agreement": _agreement,
-    "combinations": combination_trial.try_seed,
+    "combinations": combination_simulation.try_seed,
 }
 
 

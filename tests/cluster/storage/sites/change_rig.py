@@ -9,7 +9,7 @@ from tests.virtual_time import run
 TWO = ("north", "south")
 
 
-class ChunkShelf:
+class MemoryChunks:
     """The in-memory chunk store of one site."""
 
     def __init__(self):
@@ -31,7 +31,7 @@ def play(rules, story, *, seed=1, names=TWO, shelves=None, send_policy=None, **o
     runs = iter(range(1_000_000))
 
     def make_parts(site):
-        chunks = None if shelves is None else shelves[site.own]
+        chunks = None if shelves is None else shelves[site.local_site]
         name = f"run {next(runs)}"
         options = {"clock": site.clock, "chunks": chunks, "send_policy": send_policy}
         return [Changes(site.store, site, rules, run=name, **options, **other)]

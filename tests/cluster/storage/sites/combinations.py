@@ -93,7 +93,9 @@ class Combination(NamedTuple):
         return {**shared, **RULES[name or self.rule]}
 
 
-def section_of(own_site: str, sites: Sequence[str], rules: Sequence[Mapping[str, Any]]) -> SitesSection:
+def make_sites_section(
+    own_site: str, sites: Sequence[str], rules: Sequence[Mapping[str, Any]]
+) -> SitesSection:
     """Return the `sites` section of one site."""
     others = {name: {"lines": {"line": {"addresses": [name]}}} for name in sites if name != own_site}
     files = {"ca": "sites.pem", "cert": "site.pem", "key_file": "site.key"}
@@ -101,11 +103,13 @@ def section_of(own_site: str, sites: Sequence[str], rules: Sequence[Mapping[str,
 
 
 @cache
-def refusal_of(rule: str, merge: str, count: int) -> str:
+def rejection_reason(rule: str, merge: str, count: int) -> str:
     """Return why validation rejects this rule at some site, or an empty string if all accept it."""
     example = Combination(rule, Kind.KEY, merge, Event.OUTAGE, SITES[0], count)
     for own_site in example.sites:
-        for problem in section_of(own_site, example.sites, [example.rule_text()]).problems_at(own_site):
+        for problem in make_sites_section(own_site, example.sites, [example.rule_text()]).problems_at(
+            own_site
+        ):
             return f"found {problem.found}, expected {problem.expected}"
     return ""
 
@@ -118,11 +122,11 @@ def combinations() -> Sequence[Combination]:
     valid = [
         candidate
         for candidate in candidates
-        if not refusal_of(candidate.rule, candidate.merge, candidate.count)
+        if not rejection_reason(candidate.rule, candidate.merge, candidate.count)
     ]
     return sorted(valid, key=lambda each: hashlib.sha256(str(each).encode()).digest())
 
 
-def combination_of(seed: int) -> Combination:
+def combination_for_seed(seed: int) -> Combination:
     """Return the scenario of a seed. Any `len(combinations())` consecutive seeds cover all of them."""
     return combinations()[seed % len(combinations())]

@@ -137,7 +137,7 @@ class History:
         """Return the writes of a key that may have happened."""
         return [write for write in self.writes if write.key == key and write.result is not Result.REFUSED]
 
-    def write_with(self, key: bytes, value: bytes) -> Write | None:
+    def find_write(self, key: bytes, value: bytes) -> Write | None:
         """Return the write that stored this value; None for a merged or ambiguous one."""
         matches = [write for write in self.writes if write.key == key and write.value == value]
         return matches[0] if len(matches) == 1 else None
@@ -151,7 +151,7 @@ class Violation(AssertionError):
     """An invariant does not hold. The message begins with its name."""
 
 
-def rule_of(rules: Sequence[SiteRule], key: bytes) -> SiteRule | None:
+def matching_rule(rules: Sequence[SiteRule], key: bytes) -> SiteRule | None:
     """Return the first rule that matches, without using the product's own lookup."""
     for rule in rules:
         match = rule.match.encode()
@@ -166,10 +166,10 @@ def only_deletions_delete(history: History) -> Iterator[str]:
         if change.before is not None and change.after is None and not _may_remove(history, change):
             yield f"{change.site} removed {change.key!r} at {change.at_s:.2f} s, which nobody had deleted"
     for write in history.writes:
-        if write.result is not Result.CONFIRMED or write.is_private or _may_be_set_aside(history, write):
+        if write.result is not Result.CONFIRMED or write.is_private or _may_be_dead_lettered(history, write):
             continue
-        rule = rule_of(history.rules, write.key)
-        if rule is None or write.site not in rule.at or _is_kept_apart(history, write.key):
+        rule = matching_rule(history.rules, write.key)
+        if rule is None or write.site not in rule.at or _is_reported_conflict(history, write.key):
             continue  # `at` names "the sites where these keys may lie": no other one shares its changes
         if write.parent is None or not _has_survived(history, write):
             continue
@@ -177,7 +177,7 @@ def only_deletions_delete(history: History) -> Iterator[str]:
             stored = keys.get(write.key)
             if stored is None or stored.is_private or site not in rule.at:
                 continue
-            older = history.write_with(write.key, stored.value)
+            older = history.find_write(write.key, stored.value)
             if older is None or older not in write.ancestors:
                 continue
             if not (_counts_as_new(history, older) or _is_chosen_unaware(history, older, write)):
@@ -186,18 +186,18 @@ def only_deletions_delete(history: History) -> Iterator[str]:
 
 def _may_remove(history: History, change: Transition) -> bool:
     assert change.before is not None
-    removed = history.write_with(change.key, change.before)
+    removed = history.find_write(change.key, change.before)
     outdated = [] if removed is None else removed.ancestors
     for write in history.writes_of(change.key):
         is_deletion = write.value is None and write.began_s <= change.at_s
         if is_deletion and (write not in outdated or _is_chosen_after_restore(history, write)):
             return True
-    rule = rule_of(history.rules, change.key)
-    if rule is not None and rule.is_spare_at(change.site):
+    rule = matching_rule(history.rules, change.key)
+    if rule is not None and rule.is_evictable_at(change.site):
         return True  # "remove their copy once no program there has used it for eight days"
     if rule is not None and rule.all_or_none == "undo" and _is_step(history, change, removed):
         return True
-    return removed is not None and _may_be_set_aside(history, removed)
+    return removed is not None and _may_be_dead_lettered(history, removed)
 
 
 def _is_chosen_unaware(history: History, older: Write, write: Write) -> bool:
@@ -232,7 +232,7 @@ def _is_step(history: History, change: Transition, removed: Write | None) -> boo
     )
 
 
-def _may_be_set_aside(history: History, write: Write) -> bool:
+def _may_be_dead_lettered(history: History, write: Write) -> bool:
     """The manual: a deposed leader's "writes that the new leader never received are set aside".
 
     It also says: "With `send: wait` no confirmed write is lost with a site".
@@ -262,12 +262,12 @@ def _counts_as_new(history: History, write: Write) -> bool:
     )
 
 
-def _is_kept_apart(history: History, key: bytes) -> bool:
+def _is_reported_conflict(history: History, key: bytes) -> bool:
     """Return whether sites hold different values under `keep`, and `conflicts` says so.
 
     The manual: "a written key cannot be deleted or replaced, on any member or by any means".
     """
-    rule = rule_of(history.rules, key)
+    rule = matching_rule(history.rules, key)
     return rule is not None and rule.keep_ns > 0 and key in history.conflicts
 
 
@@ -280,7 +280,7 @@ def _has_survived(history: History, write: Write) -> bool:
         and (write.value is not None or (change.before in replaced and _is_only_deletion(history, write)))
         and change.at_s >= write.began_s
         and not history.is_lost(change.site, change.at_s)
-        and not (rule is not None and rule.is_spare_at(change.site))
+        and not (rule is not None and rule.is_evictable_at(change.site))
         for change in history.transitions
     )
 
@@ -324,14 +324,14 @@ def _meaning(value: bytes, write: Write) -> object:
 def sites_converge(history: History) -> Iterator[str]:
     """Check that all sites of a rule have the same keys and content once the links are restored."""
     for key in sorted({key for keys in history.final.values() for key in keys}):
-        rule = rule_of(history.rules, key)
+        rule = matching_rule(history.rules, key)
         if rule is None:
             continue
         stored_at = {site: history.final[site].get(key) for site in rule.at if site in history.final}
         for site, stored in stored_at.items():
             if stored is not None and not stored.is_readable:
                 yield f"{site} has {key!r} without its content"
-        if _is_kept_apart(history, key):
+        if _is_reported_conflict(history, key):
             continue
         # "If a key that other sites already have gets a label value listed under `never`, those sites keep
         # the old value."
@@ -356,13 +356,13 @@ def private_data_stays(history: History) -> Iterator[str]:
 def keep_holds_from_the_write(history: History) -> Iterator[str]:
     """Check that a key under `keep` is neither replaced nor deleted, from the moment it is written."""
     for change in history.transitions:
-        rule = rule_of(history.rules, change.key)
+        rule = matching_rule(history.rules, change.key)
         if change.before is None or change.after == change.before or rule is None or not rule.keep_ns:
             continue
-        write = history.write_with(change.key, change.before)
+        write = history.find_write(change.key, change.before)
         if write is None or write.rule is None or not write.rule.keep_ns:
             continue  # written before the rule had `keep`
-        new = None if change.after is None else history.write_with(change.key, change.after)
+        new = None if change.after is None else history.find_write(change.key, change.after)
         if new is not None and new.site == change.site and not (new.rule and new.rule.keep_ns):
             continue  # "A gateway enforces `at` and `keep` for the writes that it accepts", by its own rule
         if change.at_s < write.began_s + rule.keep_ns / 1e9:

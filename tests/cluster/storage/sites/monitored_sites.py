@@ -14,7 +14,7 @@ from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest, object_line
 from gateway.cluster.storage.sites.config import SitesSection
 from gateway.cluster.storage.sites.monitoring import monitoring_parts
-from gateway.cluster.storage.sites.parts import AgentPorts, parts_of
+from gateway.cluster.storage.sites.parts import AgentPorts, build_parts
 from gateway.cluster.storage.sites.verification.content import ContentCheck
 from gateway.cluster.wire.commands import Put, Transaction
 from tests.cluster.storage.sites.plant import Plant
@@ -62,19 +62,19 @@ class MonitoredPlant(Plant):
                 name: {"lines": {"line": {"addresses": ["127.0.0.1:1"], **(line or {})}}}
                 for name in site.others
             }
-            site_rules = rules[site.own] if isinstance(rules, dict) else rules
+            site_rules = rules[site.local_site] if isinstance(rules, dict) else rules
             section = SitesSection.model_validate(
                 {"ca": "a", "cert": "b", "key_file": "c", "others": others, "rules": site_rules}
             )
-            disk = self.disks[site.own]
-            parts = parts_of(
+            disk = self.disks[site.local_site]
+            parts = build_parts(
                 AgentPorts(section, site, site.store, site.clock, SimpleNamespace(replicas=disk))
             )
             return (*parts, *monitoring_parts(parts, section, site, site.copy, ContentCheck(disk, disk)))
 
         super().__init__(1, make, names=names)
         for site in self.sites.values():
-            site.hear = self._recording(site.own, site.hear)
+            site.handle_request = self._recording(site.local_site, site.handle_request)
 
     def _recording(self, name, handle):
         async def record(sender, request):
@@ -107,16 +107,16 @@ class MonitoredPlant(Plant):
         manifest = Manifest(len(content), hashlib.sha256(content).digest(), b"".join(digests))
         await self.write(site, key, object_line(manifest, ""), manifest=manifest)
 
-    async def ask(self, site, path, method="GET", body=b""):
-        return await next(part.answers[path] for part in self[site].parts if path in part.answers)(
-            method, body, "me"
-        )
+    async def request(self, site, path, method="GET", body=b""):
+        return await next(
+            part.operator_handlers[path] for part in self[site].parts if path in part.operator_handlers
+        )(method, body, "me")
 
     async def verify(self, site="north", **options):
-        response = await self.ask(site, "verify", "POST", msgspec.json.encode(VerifyOptions(**options)))
+        response = await self.request(site, "verify", "POST", msgspec.json.encode(VerifyOptions(**options)))
         while (result := msgspec.json.decode(response.body, type=Verification)).verdict is Verdict.RUNNING:
-            response = await self.ask(site, "verify", "GET", msgspec.json.encode(result.id))
+            response = await self.request(site, "verify", "GET", msgspec.json.encode(result.id))
         return result
 
     def warnings(self, site):
-        return [text for part in self[site].parts for text in part.troubles()]
+        return [text for part in self[site].parts for text in part.warnings()]

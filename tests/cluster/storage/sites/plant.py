@@ -26,11 +26,11 @@ from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.ports import (
     AGENT,
-    Figures,
+    LinkMetrics,
     Part,
-    SiteRefused,
+    SiteRejectedError,
     SiteRequest,
-    SiteSilent,
+    SiteUnreachableError,
     Urgency,
 )
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
@@ -63,7 +63,7 @@ class SiteClock:
         return self.is_right
 
 
-class ForgetfulEngine(StoreEngine):
+class LossyEngine(StoreEngine):
     """An engine that loses requests or responses with probability `loss`, and is slow if `disk_s` is set."""
 
     word_s = 15.0  # rare heartbeats make the mostly idle runs faster
@@ -83,11 +83,11 @@ class ForgetfulEngine(StoreEngine):
 
     async def _change_slowly(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
         store = self.store
-        await self._take_time()
+        await self._simulate_disk_delay()
         if store is not self.store:
             raise NoAnswer("the store was restored meanwhile", may_have_happened=False)
         outcome = await self._change(operation, identity)
-        await self._take_time()  # watches may report the write before its response arrives
+        await self._simulate_disk_delay()  # watches may report the write before its response arrives
         return outcome
 
     async def _change(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
@@ -99,17 +99,17 @@ class ForgetfulEngine(StoreEngine):
 
     async def confirm(self) -> int:
         revision = await super().confirm()
-        await self._take_time()
+        await self._simulate_disk_delay()
         return revision
 
     async def watch(self, first: bytes, end: bytes, **options: Any) -> AsyncGenerator[Update, None]:
         async with aclosing(super().watch(first, end, **options)) as updates:
             async for update in updates:
                 if update.changes and self.disk_s and self.chance.random() < 0.2:
-                    await self._take_time()
+                    await self._simulate_disk_delay()
                 yield update
 
-    async def _take_time(self) -> None:
+    async def _simulate_disk_delay(self) -> None:
         if self.disk_s:
             stall = STALL if self.chance.randrange(STALLS_ONE_IN) == 0 else 1
             await asyncio.sleep(self.disk_s * self.chance.random() * stall)
@@ -120,8 +120,8 @@ class PlantSite:
 
     def __init__(self, plant: Plant, name: str) -> None:
         self.plant = plant
-        self.own = name
-        self.engine = ForgetfulEngine(plant.chance)
+        self.local_site = name
+        self.engine = LossyEngine(plant.chance)
         self.contents = Contents()
         self.clock = SiteClock()
         self.copy = StoreCopy(self.engine)
@@ -132,30 +132,30 @@ class PlantSite:
 
     @property
     def others(self) -> Collection[str]:
-        return tuple(name for name in self.plant.sites if name != self.own)
+        return tuple(name for name in self.plant.sites if name != self.local_site)
 
     @property
     def is_running(self) -> bool:
         return bool(self._tasks)
 
-    def is_reached(self, site: str) -> bool:
-        return self.plant.is_through(self.own, site) and self.plant[site].is_running
+    def is_reachable(self, site: str) -> bool:
+        return self.plant.is_link_up(self.local_site, site) and self.plant[site].is_running
 
-    def figures(self, site: str) -> Figures | None:
-        """Return the link measurements; see `SiteLines.figures`."""
-        if not self.is_reached(site):
+    def metrics(self, site: str) -> LinkMetrics | None:
+        """Return the link measurements; see `SiteLines.metrics`."""
+        if not self.is_reachable(site):
             return None
         ahead_s = (self.plant[site].clock.wall_ns() - self.clock.wall_ns()) / 1e9
-        return Figures(line="line", round_trip_s=2 * self.plant.delay_s, clock_ahead_s=ahead_s)
+        return LinkMetrics(line="line", round_trip_s=2 * self.plant.delay_s, clock_ahead_s=ahead_s)
 
     async def start(self) -> None:
         """Start a new agent on the existing store."""
         self.parts = ()  # the previous agent's parts must not respond meanwhile
         self.copy = StoreCopy(self.engine)
-        self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.own}")]
+        self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.local_site}")]
         while True:
             with suppress(NoAnswer):
-                await self.engine.change(Put(AGENT, self.own.encode()))
+                await self.engine.change(Put(AGENT, self.local_site.encode()))
                 break
         await self.copy.catch_up()
         agent = self.copy.get(AGENT)
@@ -183,24 +183,26 @@ class PlantSite:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def ask(
+    async def request(
         self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
     ) -> Any:
-        """Send a request to another site; see `SiteLines.ask`."""
+        """Send a request to another site; see `SiteLines.request`."""
         plant, data = self.plant, msgspec.msgpack.encode(request)
         try:
             async with asyncio.timeout(within_s):
-                await plant.travel(self.own, site)
-                response = await plant[site].hear(self.own, msgspec.msgpack.decode(data, type=type(request)))
+                await plant.travel(self.local_site, site)
+                response = await plant[site].handle_request(
+                    self.local_site, msgspec.msgpack.decode(data, type=type(request))
+                )
                 data = msgspec.msgpack.encode(response)
-                await plant.travel(site, self.own)
+                await plant.travel(site, self.local_site)
                 return msgspec.msgpack.decode(data, type=request.answer)
         except TimeoutError:
-            raise SiteSilent(
+            raise SiteUnreachableError(
                 f"no response from {site} within {within_s:g} s", may_have_happened=True
             ) from None
 
-    async def hear(self, sender: str, request: SiteRequest) -> Any:
+    async def handle_request(self, sender: str, request: SiteRequest) -> Any:
         """Handle a request from another site, to completion even if the sender stops waiting."""
         for part in self.parts if self.is_running else ():
             if handler := part.handlers.get(type(request)):
@@ -214,9 +216,9 @@ class PlantSite:
                         raise
                     break  # the site crashed meanwhile
                 except NoAnswer as error:
-                    raise SiteSilent(str(error), may_have_happened=True) from error
+                    raise SiteUnreachableError(str(error), may_have_happened=True) from error
                 except GatewayError as error:
-                    raise SiteRefused(str(error)) from error
+                    raise SiteRejectedError(str(error)) from error
         await asyncio.sleep(3600)  # never respond
         raise AssertionError("the request had a timeout of more than an hour")
 
@@ -270,19 +272,19 @@ class Plant:
         for site in self.sites.values():
             site.engine.loss = 0.0
 
-    def is_through(self, sender: str, to: str) -> bool:
+    def is_link_up(self, sender: str, to: str) -> bool:
         return (sender, to) not in self._cut
 
     async def travel(self, sender: str, to: str) -> None:
         """Wait for a message's transit time, or for an hour if the message is lost."""
         await asyncio.sleep(self.delay_s * (0.5 + self.chance.random()))
-        if not self.is_through(sender, to) or self.chance.random() < self.loss:
+        if not self.is_link_up(sender, to) or self.chance.random() < self.loss:
             await asyncio.sleep(3600)
 
 
-def held(site: PlantSite) -> dict[bytes, bytes]:
+def user_keys(site: PlantSite) -> dict[bytes, bytes]:
     """Return the user-visible keys and values of a site."""
     return {key: item.value for key, item in site.copy.range(b"\x01")}
 
 
-__all__ = ["Delete", "Plant", "PlantSite", "Put", "held"]
+__all__ = ["Delete", "Plant", "PlantSite", "Put", "user_keys"]

@@ -14,7 +14,7 @@ from gateway.cluster.storage.sites.retention import Retention
 from tests.cluster.storage.sites.plant import Plant
 
 
-def plant_with(rules, *, seed=1, lines=None, analyst=None) -> Plant:
+def make_plant(rules, *, seed=1, lines=None, analyst=None) -> Plant:
     """Return such sites. `lines` configures the network links to each other site."""
 
     def make(site):
@@ -38,10 +38,10 @@ def plant_with(rules, *, seed=1, lines=None, analyst=None) -> Plant:
             section.rules,
             clock=site.clock,
             stream=changes.stream,
-            advised=policies.advisor.send_of,
+            advised=policies.advisor.send_mode,
         )
         policies.backlogs = changes.backlogs
-        policies.lead_by(agreement)
+        policies.set_lead_port(agreement)
         retention = Retention(site.store, site, section.rules, clock=site.clock)
         return [changes, policies, retention, agreement]
 
@@ -55,10 +55,10 @@ async def pass_time(plant, hours):
     await asyncio.sleep(70)
 
 
-async def ask(site, path, body=b""):
+async def management_get(site, path, body=b""):
     """Send a management request and return the decoded response, or the error message."""
     for part in site.parts:
-        if path in part.answers:
-            response = await part.answers[path]("GET", body, "me")
+        if path in part.operator_handlers:
+            response = await part.operator_handlers[path]("GET", body, "me")
             return msgspec.json.decode(response.body) if response.code == 200 else response.fault
     raise AssertionError(f"no part handles {path}")

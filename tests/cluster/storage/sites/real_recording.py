@@ -18,9 +18,9 @@ from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError
 from gateway.terminal.control_client import call
 from tests.cluster.storage.sites import invariants
-from tests.cluster.storage.sites.invariants import History, Result, Stored, Transition, Write, rule_of
+from tests.cluster.storage.sites.invariants import History, Result, Stored, Transition, Write, matching_rule
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
-from tests.patience import Limit, patience
+from tests.timeouts import Deadline, scaled_timeout
 
 ATTEMPT_S: Final = 3.0  # for one read, which is retried
 _OBJECT: Final = b"object of "
@@ -46,7 +46,7 @@ class RealRecorder:
             value = _digest(Path(arguments[3]).read_bytes())
         elif arguments[0] == "put":
             value = arguments[2].encode()
-        write = self._begin(site, arguments[1], value)
+        write = self._start_write(site, arguments[1], value)
         output = run()
         is_refused = "nothing was written" in output or "is locked" in output
         self._end(write, Result.CONFIRMED if "is done" in output else Result.REFUSED if is_refused else None)
@@ -54,7 +54,7 @@ class RealRecorder:
 
     def upload(self, site: str, key: str, content: bytes) -> Write:
         """Store an object with the Python client."""
-        write = self._begin(site, key, _digest(content))
+        write = self._start_write(site, key, _digest(content))
         try:
             with _client(self._sites[site]) as client:
                 client.upload(key, content)
@@ -66,12 +66,12 @@ class RealRecorder:
             self._end(write, Result.CONFIRMED)
         return write
 
-    def _begin(self, site: str, key: str, value: bytes | None) -> Write:
+    def _start_write(self, site: str, key: str, value: bytes | None) -> Write:
         self.observe()
         name = key.encode()
-        write = Write(site, name, value, rule_of(self.history.rules, name), time.monotonic())
+        write = Write(site, name, value, matching_rule(self.history.rules, name), time.monotonic())
         visible = self._values[site].get(name)
-        write.parent = None if visible is None else self.history.write_with(name, visible)
+        write.parent = None if visible is None else self.history.find_write(name, visible)
         self.history.writes.append(write)
         return write
 
@@ -106,16 +106,16 @@ class RealRecorder:
                 page = await (client.look(key) if key else client.look(b"\x01", b"\xff"))
                 assert page.is_all
                 return {
-                    entry.key: await _stored(site, client, entry.key, entry.value, is_checked=is_checked)
+                    entry.key: await _read_stored(site, client, entry.key, entry.value, is_checked=is_checked)
                     for entry in page.held
                 }
 
-        limit = Limit(30)
+        limit = Deadline(30)
         while site.is_up:
             try:
                 return asyncio.run(read())
             except GatewayError:
-                if limit.passed():
+                if limit.has_expired():
                     raise
         return {}
 
@@ -124,21 +124,21 @@ class RealRecorder:
 
         All sites must be running.
         """
-        history, limit = self.history, Limit(within_s)
+        history, limit = self.history, Deadline(within_s)
         while True:
             self.observe()
             history.final = {name: self.read(name) for name in self._sites}
-            if not any(invariants.sites_converge(history)) or limit.passed():
+            if not any(invariants.sites_converge(history)) or limit.has_expired():
                 break
             time.sleep(0.5)
         for name, site in self._sites.items():
-            history.set_aside |= {key.encode() for key in set_aside_at(site)}
+            history.set_aside |= {key.encode() for key in dead_lettered_at(site)}
             files = [path for gateway in site.members.gateways.values() for path in gateway.state.rglob("*")]
             history.disks[name] = [path.read_bytes() for path in files if history.secrets and path.is_file()]
         invariants.check(history)
 
 
-def set_aside_at(site: RealSite) -> dict[str, str]:
+def dead_lettered_at(site: RealSite) -> dict[str, str]:
     """Return the writes of a deposed leader that `gateway cluster leads` lists."""
     return json.loads(call("GET", "/v1/sites/leads", site.members.gateways[1].state, {}))["beside"]
 
@@ -150,10 +150,10 @@ def _digest(content: bytes) -> bytes:
 def _client(site: RealSite) -> eg.Client:
     storage = site.storages[1]
     application, secret = storage.credentials()
-    return eg.Client(storage.address, application=application, secret=secret, timeout_s=patience(10))
+    return eg.Client(storage.address, application=application, secret=secret, timeout_s=scaled_timeout(10))
 
 
-async def _stored(
+async def _read_stored(
     site: RealSite, cluster: ClusterClient, key: bytes, value: bytes, *, is_checked: bool
 ) -> Stored:
     reference = FileReference.of(value)

@@ -26,7 +26,7 @@ from tests.cluster.storage.sites.invariants import (
     Transition,
     Write,
     check,
-    rule_of,
+    matching_rule,
 )
 from tests.cluster.storage.sites.plant import Plant, PlantSite
 
@@ -51,10 +51,10 @@ class Recorder:
         self._plant: Final = plant
         self._values: Final[dict[str, dict[bytes, bytes | None]]] = {name: {} for name in plant.sites}
         for name, site in plant.sites.items():
-            site.engine.on_changes = partial(self._note, name)
+            site.engine.on_changes = partial(self._record_changes, name)
             site.contents.on_write = self.history.disks.setdefault(name, []).append
 
-    def _note(self, site: str, changes: Sequence[Change]) -> None:
+    def _record_changes(self, site: str, changes: Sequence[Change]) -> None:
         disk, values = self.history.disks[site], self._values[site]
         for change in changes:
             value = None if change.item is None else change.item.value
@@ -63,7 +63,7 @@ class Recorder:
                 before, values[change.key] = values.get(change.key), value
                 self.history.transitions.append(Transition(site, change.key, before, value, now_s()))
 
-    def note_loss(self, site: str, *, since_s: float) -> None:
+    def record_loss(self, site: str, *, since_s: float) -> None:
         """Record that the store of a site has just been replaced by its state at `since_s`."""
         self.history.losses.append(Loss(site, since_s, now_s()))
         self._values[site] = {key: stored.value for key, stored in self.read_all(site).items()}
@@ -75,7 +75,9 @@ class Recorder:
         steps = operation.then if isinstance(operation, Transaction) else (operation,)
         details = {step.key: step.value for step in steps if isinstance(step, Put)}
         writes = [
-            self._begin(site, step, details.get(DETAILS + step.key)) for step in steps if step.key >= FIRST
+            self._start_write(site, step, details.get(DETAILS + step.key))
+            for step in steps
+            if step.key >= FIRST
         ]
         result = Result.UNKNOWN
         try:
@@ -93,27 +95,27 @@ class Recorder:
                 others = () if write.rule is None else [name for name in write.rule.at if name != site]
                 write.elsewhere = {name: self.read(name, write.key) for name in others}
 
-    def _begin(self, site: str, step: Put | Delete, details: bytes | None) -> Write:
-        rule, value = rule_of(self.rules[site], step.key), step.value if isinstance(step, Put) else None
+    def _start_write(self, site: str, step: Put | Delete, details: bytes | None) -> Write:
+        rule, value = matching_rule(self.rules[site], step.key), step.value if isinstance(step, Put) else None
         write = Write(
             site,
             step.key,
             value,
             rule,
             now_s(),
-            parent=self._shown(site, step.key),
+            parent=self._visible_write(site, step.key),
         )
         if details is not None and rule is not None and rule.send_by is not None:
             write.label = str(_decode_details(details).labels.get(rule.send_by.label, ""))
         self.history.writes.append(write)
         return write
 
-    def _shown(self, site: str, key: bytes) -> Write | None:
+    def _visible_write(self, site: str, key: bytes) -> Write | None:
         """Return the write that is currently visible at a site, if that is unambiguous."""
         if key not in self._values[site]:
             return None
         if (value := self._values[site][key]) is not None:
-            return self.history.write_with(key, value)
+            return self.history.find_write(key, value)
         deletions = [write for write in self.history.writes_of(key) if write.value is None]
         return deletions[0] if len(deletions) == 1 and deletions[0].result is Result.CONFIRMED else None
 
@@ -128,7 +130,7 @@ class Recorder:
             if details_item and details_item.changed == item.changed
             else Details()
         )
-        rule = rule_of(self.rules[name], key)
+        rule = matching_rule(self.rules[name], key)
         send_by = None if rule is None else rule.send_by
         is_private = send_by is not None and details.labels.get(send_by.label) in send_by.never
         return Stored(item.value, _has_content(site, item.value, details), is_private)
@@ -144,8 +146,10 @@ class Recorder:
         history.final = {name: self.read_all(name) for name in self._plant.sites}
         history.conflicts = set()
         for site in self._plant.sites.values():
-            history.conflicts |= {conflict["key"].encode() for conflict in await ask(site, "conflicts") or ()}
-            listed = (await ask(site, "leads") or {}).get("set_aside", ())
+            history.conflicts |= {
+                conflict["key"].encode() for conflict in await management_request(site, "conflicts") or ()
+            }
+            listed = (await management_request(site, "leads") or {}).get("set_aside", ())
             history.set_aside |= {write["key"].encode() for write in listed}
         return history
 
@@ -170,10 +174,10 @@ def _has_content(site: PlantSite, value: bytes, details: Details) -> bool:
     return hashlib.sha256(b"".join(chunks)).digest() == details.manifest.sha256
 
 
-async def ask(site: PlantSite, path: str, body: dict[str, Any] | None = None) -> Any:
+async def management_request(site: PlantSite, path: str, body: dict[str, Any] | None = None) -> Any:
     """Return the agent's response to a `gateway cluster` command, or None on an error or unknown path."""
     for part in site.parts if site.is_running else ():
-        if handler := part.answers.get(path):
+        if handler := part.operator_handlers.get(path):
             method, data = ("GET", b"") if body is None else ("POST", json.dumps(body).encode())
             try:
                 response = await handler(method, data, "operator")

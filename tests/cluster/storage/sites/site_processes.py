@@ -48,7 +48,7 @@ class RealSite:
         asyncio.run(put())
 
     def start(self) -> None:
-        self.members.begin(self._run_command if self._before else None)
+        self.members.start_all(self._run_command if self._before else None)
         self.start_storage()
 
     def start_storage(self) -> None:

@@ -63,7 +63,7 @@ async def write(site, *changes):
     assert outcome.is_done
 
 
-def labelled(key, value, **labels):
+def labelled_puts(key, value, **labels):
     return Put(key, value), Put(DETAILS + key, msgspec.msgpack.encode(Details(labels=labels)))
 
 
@@ -82,10 +82,10 @@ def a_file(site, key, data):
 
 
 def warnings(site):
-    return "\n".join(site.parts[0].troubles())
+    return "\n".join(site.parts[0].warnings())
 
 
 async def conflicts(site):
     """Return the conflicts that `gateway cluster conflicts` lists, by key."""
-    response = await site.parts[0].answers["conflicts"]("GET", b"", "test")
+    response = await site.parts[0].operator_handlers["conflicts"]("GET", b"", "test")
     return {conflict["key"]: conflict for conflict in json.loads(response.body)}

@@ -6,7 +6,7 @@ import asyncio
 
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agent import Agent
-from gateway.cluster.storage.sites.agent_store import NotAgent
+from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.sites.plant import SiteClock
 from tests.cluster.storage.store_engine import StoreEngine
@@ -34,16 +34,16 @@ def test_another_member_takes_over_as_agent() -> None:
         second, others = member("2")
         await asyncio.sleep(60)
         assert agents == ["1"]
-        assert first.is_speaking
-        assert second.speaker == "1"
-        assert not second.is_speaking
+        assert first.is_active
+        assert second.active_member == "1"
+        assert not second.is_active
         tasks[1].cancel()  # after a clean stop, the other member takes over immediately
         await asyncio.sleep(3)
         assert agents == ["1", "2"]
         assert engine.store.get(b"by").value == b"2"
         try:
             await stores["1"].change([Put(b"by", b"1")])
-        except NotAgent:
+        except NotAgentError:
             pass
         else:
             raise AssertionError("an old agent changed the store")

@@ -7,29 +7,29 @@ import asyncio
 import msgspec
 import pytest
 
-from gateway.cluster.storage.sites.changes.messages import Changed, Taken
-from gateway.cluster.storage.sites.changes.records import HEARD
-from gateway.cluster.storage.sites.ports import SiteRefused
+from gateway.cluster.storage.sites.changes.messages import ApplyResult, Changed
+from gateway.cluster.storage.sites.changes.records import RECEIVED
+from gateway.cluster.storage.sites.ports import SiteRejectedError
 from gateway.cluster.wire.commands import Delete, Put
 from tests.cluster.storage.sites.change_rig import TWO, play
-from tests.cluster.storage.sites.changes_trial import DAY_NS, rule
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.changes_simulation import DAY_NS, rule
+from tests.cluster.storage.sites.plant import user_keys
 
 RULES = [rule("recipes/*", TWO, both_changed="newest")]
 KEY = b"recipes/1"
-NOT_TAKEN = "changes from another site rejected"
+REJECTED_MESSAGE = "changes from another site rejected"
 
 
-def overhear(site) -> list[Changed]:
+def record_sent_changes(site) -> list[Changed]:
     """Return a list that collects the changes which the site sends from now on."""
-    sent, original_ask = [], site.ask
+    sent, original_ask = [], site.request
 
     async def recording_ask(to, request, **options):
         if isinstance(request, Changed) and request.units:
             sent.append(request)
         return await original_ask(to, request, **options)
 
-    site.ask = recording_ask
+    site.request = recording_ask
     return sent
 
 
@@ -49,24 +49,24 @@ def test_invalid_change_stream_is_rejected(spoil, warning, caplog) -> None:
     async def story(plant) -> None:
         north, south = plant.sites.values()
         await asyncio.sleep(5)
-        sent = overhear(north)
+        sent = record_sent_changes(north)
         for value in (b"old", b"new"):
             await north.engine.change(Put(KEY, value))
             await asyncio.sleep(5)
-        position = south.copy.get(HEARD + b"north")
+        position = south.copy.get(RECEIVED + b"north")
         for _ in range(3):
             try:
-                assert (await north.ask("south", spoil(sent[0]))).taken is not Taken.YES
-            except SiteRefused:
+                assert (await north.request("south", spoil(sent[0]))).taken is not ApplyResult.YES
+            except SiteRejectedError:
                 assert "name" in warning
-        assert (held(south), south.copy.get(HEARD + b"north")) == ({KEY: b"new"}, position)
-        (reported,) = south.parts[0].troubles()
+        assert (user_keys(south), south.copy.get(RECEIVED + b"north")) == ({KEY: b"new"}, position)
+        (reported,) = south.parts[0].warnings()
         assert warning in reported
-        assert caplog.messages.count(NOT_TAKEN) == 1
+        assert caplog.messages.count(REJECTED_MESSAGE) == 1
         await north.engine.change(Put(KEY, b"goes on"))
         await asyncio.sleep(700)
-        assert held(south) == {KEY: b"goes on"}
-        assert not south.parts[0].troubles()
+        assert user_keys(south) == {KEY: b"goes on"}
+        assert not south.parts[0].warnings()
 
     play(RULES, story)
 
@@ -79,8 +79,8 @@ def test_clock_jump_is_reported(caplog) -> None:
         for number in range(3):
             await north.engine.change(Put(KEY, b"%d" % number))
             await asyncio.sleep(5)
-        assert held(south) == {KEY: b"2"}
-        (reported,) = south.parts[0].troubles()
+        assert user_keys(south) == {KEY: b"2"}
+        (reported,) = south.parts[0].warnings()
         assert "its clock is 86400 s ahead" in reported
         assert caplog.messages.count("clocks are too inaccurate to determine the newest change") == 1
 
@@ -103,7 +103,7 @@ def test_site_returning_after_months_does_not_resurrect_deleted_keys(caplog) -> 
         assert lag.oldest_s * 1e9 > 120 * DAY_NS
         await south.start()
         await asyncio.sleep(60)
-        assert held(north) == held(south) == {b"recipes/2": b"b"}
-        assert NOT_TAKEN not in caplog.messages
+        assert user_keys(north) == user_keys(south) == {b"recipes/2": b"b"}
+        assert REJECTED_MESSAGE not in caplog.messages
 
     play(RULES, story, removals_kept=0)

@@ -10,15 +10,15 @@ import msgspec
 import pytest
 
 from gateway.cluster.storage.entries import DETAILS, LOCKS, Details, Manifest, object_line
-from gateway.cluster.storage.sites.ports import Sending, SiteSilent
+from gateway.cluster.storage.sites.ports import Sending, SiteUnreachableError
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Delete, Put, Transaction
-from tests.cluster.storage.sites.change_rig import TWO, ChunkShelf, play
-from tests.cluster.storage.sites.changes_trial import rule
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.change_rig import TWO, MemoryChunks, play
+from tests.cluster.storage.sites.changes_simulation import rule
+from tests.cluster.storage.sites.plant import user_keys
 
 
-class OneByOne:
+class SingleChangePolicy:
     """A send policy with batches of one change."""
 
     def sending(self, _backlog):
@@ -40,14 +40,14 @@ def test_changes_replicate_to_the_sites_of_their_rule() -> None:
         await write(north, Put(b"pictures/1", b"p"))
         await write(south, Put(b"recipes/2", b"b"))
         await asyncio.sleep(20)
-        assert held(south) == {b"recipes/1": b"a", b"recipes/2": b"b"}
-        assert held(north) == {**held(south), b"pictures/1": b"p"}
-        assert held(west) == {}
+        assert user_keys(south) == {b"recipes/1": b"a", b"recipes/2": b"b"}
+        assert user_keys(north) == {**user_keys(south), b"pictures/1": b"p"}
+        assert user_keys(west) == {}
         await write(south, Delete(b"recipes/1"))
         await write(north, Put(b"recipes/2", b"c"))
         await asyncio.sleep(20)
-        assert held(south) == {b"recipes/2": b"c"}
-        assert held(north) == {**held(south), b"pictures/1": b"p"}
+        assert user_keys(south) == {b"recipes/2": b"c"}
+        assert user_keys(north) == {**user_keys(south), b"pictures/1": b"p"}
 
     play([rule("recipes/*", TWO)], story, names=("north", "south", "west"))
 
@@ -72,7 +72,7 @@ def test_site_that_was_down_receives_the_changes_it_missed() -> None:
         for number in range(10):
             await write(north, Put(b"recipes/%d" % number, b"a"))
         await asyncio.sleep(20)
-        assert len(held(south)) == 10
+        assert len(user_keys(south)) == 10
         await south.crash()
         await write(north, Delete(b"recipes/1"))
         await write(north, Put(b"recipes/2", b"b"))
@@ -82,8 +82,8 @@ def test_site_that_was_down_receives_the_changes_it_missed() -> None:
         await asyncio.sleep(600)
         await south.start()
         await asyncio.sleep(60)
-        assert held(south) == held(north)
-        assert len(held(south)) == 9
+        assert user_keys(south) == user_keys(north)
+        assert len(user_keys(south)) == 9
 
     play([rule("*", TWO)], story)
 
@@ -105,7 +105,7 @@ def test_replication_resumes_after_a_link_failure_and_lag_is_reported() -> None:
         assert 290 < lag.oldest_s < 310
         plant.heal()
         await asyncio.sleep(60)
-        assert held(south) == {b"recipes/1": b"b"}
+        assert user_keys(south) == {b"recipes/1": b"b"}
         assert not list(changes.backlogs())
 
     play([rule("*", TWO)], story)
@@ -119,12 +119,12 @@ def test_missing_keys_are_not_replicated_as_deletions() -> None:
         for number in range(20):
             await write(north, Put(b"recipes/%d" % number, b"a"))
         await asyncio.sleep(20)
-        full = held(south)
+        full = user_keys(south)
         await north.crash()
         north.engine.store = type(north.engine.store)()  # a new, empty store
         await north.start()
         await asyncio.sleep(120)
-        assert held(south) == held(north) == full
+        assert user_keys(south) == user_keys(north) == full
 
     play([rule("*", TWO)], story)
 
@@ -152,16 +152,16 @@ def test_set_written_key_by_key_is_replicated_atomically() -> None:
         for part in (b"steps", b"picture", b"limits"):
             await write(north, Put(b"recipes/bread/" + part, b"1"))
             await asyncio.sleep(0.4)
-            assert not held(south)
+            assert not user_keys(south)
         await asyncio.sleep(20)
-        assert len(held(south)) == 3
-        assert len({south.copy.get(key).changed for key in held(south)}) == 1
+        assert len(user_keys(south)) == 3
+        assert len({south.copy.get(key).changed for key in user_keys(south)}) == 1
 
     play([rule("recipes/*", TWO, together="recipes/{name}/*")], story)
 
 
 def test_object_content_is_sent_first_and_only_missing_chunks() -> None:
-    shelves = {name: ChunkShelf() for name in TWO}
+    shelves = {name: MemoryChunks() for name in TWO}
 
     async def story(plant):
         north, south = plant["north"], plant["south"]
@@ -175,11 +175,11 @@ def test_object_content_is_sent_first_and_only_missing_chunks() -> None:
         original_keep = shelves["south"].keep
 
         async def fail_once(digest, chunk):
-            assert b"pictures/1" not in held(south)
+            assert b"pictures/1" not in user_keys(south)
             if digest == digests[3] and shelves["south"].kept == 2:
                 shelves["south"].kept += 0
                 shelves["south"].keep = original_keep
-                raise SiteSilent("the line fails", may_have_happened=True)
+                raise SiteUnreachableError("the line fails", may_have_happened=True)
             await original_keep(digest, chunk)
 
         shelves["south"].keep = fail_once
@@ -187,7 +187,7 @@ def test_object_content_is_sent_first_and_only_missing_chunks() -> None:
             north, Put(b"pictures/1", object_line(manifest, "")), Put(DETAILS + b"pictures/1", details)
         )
         await asyncio.sleep(120)
-        assert held(south) == held(north)
+        assert user_keys(south) == user_keys(north)
         assert shelves["south"].chunks == shelves["north"].chunks
         assert shelves["south"].kept == 5
         assert south.copy.get(LOCKS + b"pictures/1").value == b"%d" % until_ms
@@ -203,10 +203,10 @@ def test_each_site_keeps_its_value_until_the_conflict_is_resolved() -> None:
         await write(south, Put(b"recipes/1", b"of south"))
         plant.heal()
         await asyncio.sleep(60)
-        assert held(north) == {b"recipes/1": b"of north"}
-        assert held(south) == {b"recipes/1": b"of south"}
-        assert any("gateway cluster conflicts" in warning for warning in north.parts[0].troubles())
-        handler = north.parts[0].answers["conflicts"]
+        assert user_keys(north) == {b"recipes/1": b"of north"}
+        assert user_keys(south) == {b"recipes/1": b"of south"}
+        assert any("gateway cluster conflicts" in warning for warning in north.parts[0].warnings())
+        handler = north.parts[0].operator_handlers["conflicts"]
         (conflict,) = json.loads((await handler("GET", b"", "ann")).body)
         values = {choice["site"]: choice["value"] for choice in conflict["choices"]}
         assert values == {"north": "of north", "south": "of south"}
@@ -214,8 +214,8 @@ def test_each_site_keeps_its_value_until_the_conflict_is_resolved() -> None:
         assert "north, south" in response.fault
         assert not (await handler("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
         await asyncio.sleep(60)
-        assert held(north) == held(south) == {b"recipes/1": b"of south"}
-        assert not north.parts[0].troubles()
+        assert user_keys(north) == user_keys(south) == {b"recipes/1": b"of south"}
+        assert not north.parts[0].warnings()
 
     play([rule("*", TWO)], story)
 
@@ -242,7 +242,7 @@ def test_merge_rule_resolves_concurrent_changes(way, before, of_north, of_south,
         await asyncio.sleep(1)
         plant.heal()
         await asyncio.sleep(60)
-        assert held(north) == held(south) == {b"key": found.encode()}
+        assert user_keys(north) == user_keys(south) == {b"key": found.encode()}
 
     play([rule("*", TWO, both_changed=way)], story)
 
@@ -257,9 +257,9 @@ def test_newest_rule_does_not_merge_while_clocks_differ() -> None:
         await asyncio.sleep(1)
         plant.heal()
         await asyncio.sleep(60)
-        assert held(north) == {b"key": b"n"}
-        assert held(south) == {b"key": b"s"}
-        assert any("120 s ahead" in warning for warning in north.parts[0].troubles())
+        assert user_keys(north) == {b"key": b"n"}
+        assert user_keys(south) == {b"key": b"s"}
+        assert any("120 s ahead" in warning for warning in north.parts[0].warnings())
 
     play([rule("*", TWO, both_changed="newest")], story)
 
@@ -284,10 +284,10 @@ def test_send_policy_decides_when_keys_are_sent() -> None:
         await write(north, Put(b"pictures/1", b"p"))
         await write(north, Put(b"recipes/1", b"r"))
         await asyncio.sleep(60)
-        assert held(south) == {b"recipes/1": b"r"}
+        assert user_keys(south) == {b"recipes/1": b"r"}
         send_policy.is_night = True
         await asyncio.sleep(60)
-        assert held(south) == held(north)
+        assert user_keys(south) == user_keys(north)
         assert send_policy.sizes > 0
 
     play([rule("pictures/*", TWO), rule("recipes/*", TWO)], story, send_policy=send_policy)
@@ -304,12 +304,12 @@ def test_set_stays_atomic_when_both_sites_changed_it() -> None:
         await write(south, Put(steps, b"south"))
         plant.heal()
         await asyncio.sleep(60)
-        assert held(south) == {steps: b"south", picture: b"1"}
-        assert held(north) == {steps: b"north", picture: b"north"}
-        handler = south.parts[0].answers["conflicts"]
+        assert user_keys(south) == {steps: b"south", picture: b"1"}
+        assert user_keys(north) == {steps: b"north", picture: b"north"}
+        handler = south.parts[0].operator_handlers["conflicts"]
         assert not (await handler("POST", b'{"key": "recipes/bread/steps", "site": "north"}', "ann")).fault
         await asyncio.sleep(60)
-        assert held(south) == held(north) == {steps: b"north", picture: b"north"}
+        assert user_keys(south) == user_keys(north) == {steps: b"north", picture: b"north"}
         assert south.copy.get(steps).changed == south.copy.get(picture).changed
 
     play([rule("*", TWO)], story)
@@ -331,17 +331,17 @@ def test_resolving_for_another_site_resolves_the_whole_transaction() -> None:
         north, south = plant["north"], plant["south"]
         plant.cut(*TWO)
         for site in (north, south):
-            value = site.own.encode()
+            value = site.local_site.encode()
             await write(site, Put(b"recipes/1", value), Put(b"recipes/2", value))
         plant.heal()
         await asyncio.sleep(60)
         send_policy.is_night = False  # further changes would be held back
         await asyncio.sleep(5)
-        handler = north.parts[0].answers["conflicts"]
+        handler = north.parts[0].operator_handlers["conflicts"]
         assert not (await handler("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
         response = await handler("POST", b'{"key": "recipes/2", "site": "north"}', "ann")
         assert response.fault == "recipes/2: this key has no conflict"
-        assert held(north) == held(south) == {b"recipes/1": b"south", b"recipes/2": b"south"}
+        assert user_keys(north) == user_keys(south) == {b"recipes/1": b"south", b"recipes/2": b"south"}
 
     play([rule("*", TWO)], story, send_policy=send_policy)
 
@@ -358,14 +358,14 @@ def test_deletions_made_without_an_agent_are_replicated_atomically() -> None:
         before = south.engine.store.revision
         await north.start()
         await asyncio.sleep(20)
-        assert held(south) == {}
+        assert user_keys(south) == {}
         removed = {}
         for change in south.engine.store.changes_after(before):
             if change.key >= b"a":
                 removed.setdefault(change.key[1:], set()).add(change.revision)
         assert [len(revisions) for revisions in removed.values()] == [1] * 5
 
-    play([rule("*", TWO)], story, send_policy=OneByOne())
+    play([rule("*", TWO)], story, send_policy=SingleChangePolicy())
 
 
 def test_deletion_record_is_kept_if_a_restored_site_has_lost_it() -> None:
@@ -384,7 +384,7 @@ def test_deletion_record_is_kept_if_a_restored_site_has_lost_it() -> None:
         north.engine.store = Store.decode(backup)
         await north.start()
         await asyncio.sleep(120)
-        assert held(north) == held(south) == {}
+        assert user_keys(north) == user_keys(south) == {}
 
     play([rule("*", TWO)], story, removals_kept=0)
 
@@ -397,6 +397,6 @@ def test_clock_set_back_does_not_delay_changes() -> None:
         await asyncio.sleep(5)
         south.clock.off_ns -= 3600 * 10**9
         await asyncio.sleep(60)
-        assert held(west) == held(south) == {b"key": b"a"}
+        assert user_keys(west) == user_keys(south) == {b"key": b"a"}
 
     play([rule("*", ("north", "south", "west"))], story, names=("north", "south", "west"))

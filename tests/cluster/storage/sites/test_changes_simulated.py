@@ -10,7 +10,7 @@ from gateway.cluster.storage.sites.changes.records import RECORDS
 from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import ChangeTable
-from tests.cluster.storage.sites.changes_trial import try_seed
+from tests.cluster.storage.sites.changes_simulation import try_seed
 
 SEEDS = 5
 SEEDS_OF_MUTANTS = 200
@@ -25,13 +25,13 @@ def test_invariants_hold_over_many_seeds() -> None:
     assert [failure[0] for seed in range(SEEDS, 60) if (failure := try_seed(seed))] == []
 
 
-def takes_an_older_version_for_a_newer_one(patch) -> None:
+def overwrites_with_older_versions(patch) -> None:
     patch.setattr(versions, "merge", lambda _local, theirs, _rule, **_: theirs)
 
 
 def sends_keys_to_sites_that_their_rule_does_not_name(patch) -> None:
-    patch.setattr(SiteSender, "rule_for", lambda self, key: self._rules.of(key))
-    patch.setattr(KeyRules, "shared", lambda self, key: self.of(key))
+    patch.setattr(SiteSender, "rule_for", lambda self, key: self._rules.for_key(key))
+    patch.setattr(KeyRules, "replicated_rule", lambda self, key: self.for_key(key))
     every = frozenset(("north", "south", "west"))
     init = KeyRules.__init__
 
@@ -44,11 +44,11 @@ def sends_keys_to_sites_that_their_rule_does_not_name(patch) -> None:
 
 
 def sends_each_key_alone(patch) -> None:
-    patch.setattr(ChangeTable, "together_with", lambda _self, key, entry, _is_missing: {key: entry})
+    patch.setattr(ChangeTable, "grouped_keys", lambda _self, key, entry, _is_missing: {key: entry})
 
 
 def forgets_removals_that_others_do_not_know(patch) -> None:
-    patch.setattr(upkeep.Upkeep, "_is_known", lambda *_: True)
+    patch.setattr(upkeep.Upkeep, "_is_known_everywhere", lambda *_: True)
     patch.setattr(upkeep, "REMOVALS_KEPT_MS", 0)
     init = upkeep.Upkeep.__init__
     patch.setattr(
@@ -59,15 +59,17 @@ def forgets_removals_that_others_do_not_know(patch) -> None:
 
 
 def does_not_know_that_its_store_is_from_a_backup(patch) -> None:
-    patch.setattr(identity, "fork_of", lambda *_: None)
+    patch.setattr(identity, "find_fork", lambda *_: None)
 
 
-def lets_the_other_site_win_where_people_must_decide(patch) -> None:
-    original = versions._settled
-    patch.setattr(versions, "_settled", lambda changes, rule, **_: original(changes, "newest", has_time=True))
+def resolves_conflicts_without_the_operator(patch) -> None:
+    original = versions._resolve_by_rule
+    patch.setattr(
+        versions, "_resolve_by_rule", lambda changes, rule, **_: original(changes, "newest", has_time=True)
+    )
 
 
-def gives_up_a_copy_without_asking(patch) -> None:
+def evicts_a_copy_without_confirmation(patch) -> None:
     async def trust(*_):
         """Assume that another site has the keys."""
 
@@ -76,10 +78,10 @@ def gives_up_a_copy_without_asking(patch) -> None:
 
 def removes_keys_and_keeps_their_records(patch) -> None:
     """Make a site treat evicted keys as deleted once it shares them again."""
-    clearing = copies._clearing
+    clearing = copies._clear_operations
     patch.setattr(
         copies,
-        "_clearing",
+        "_clear_operations",
         lambda rule: [operation for operation in clearing(rule) if RECORDS not in operation.key],
     )
 
@@ -90,14 +92,14 @@ def removes_keys_and_keeps_their_records(patch) -> None:
 
 
 MUTANTS = (
-    gives_up_a_copy_without_asking,
+    evicts_a_copy_without_confirmation,
     removes_keys_and_keeps_their_records,
-    takes_an_older_version_for_a_newer_one,
+    overwrites_with_older_versions,
     sends_keys_to_sites_that_their_rule_does_not_name,
     sends_each_key_alone,
     forgets_removals_that_others_do_not_know,
     does_not_know_that_its_store_is_from_a_backup,
-    lets_the_other_site_win_where_people_must_decide,
+    resolves_conflicts_without_the_operator,
 )
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.cluster.storage.sites.config import MERGES as NAMED_MERGES
 from gateway.cluster.storage.sites.config import SiteRule
-from tests.cluster.storage.sites.combination_trial import Trial, play, try_seed
+from tests.cluster.storage.sites.combination_simulation import CombinationSimulation, play, try_seed
 from tests.cluster.storage.sites.combinations import (
     MERGES,
     RULES,
@@ -16,13 +16,13 @@ from tests.cluster.storage.sites.combinations import (
     Combination,
     Event,
     Kind,
-    combination_of,
+    combination_for_seed,
     combinations,
-    refusal_of,
+    rejection_reason,
 )
 
 SHARDS = 16
-VALID_RULES = [name for name in RULES if not refusal_of(name, "ask", 2)]
+VALID_RULES = [name for name in RULES if not rejection_reason(name, "ask", 2)]
 
 
 def covering_sample() -> list[int]:
@@ -47,11 +47,11 @@ SAMPLE = covering_sample()
 
 
 def test_every_valid_combination_is_generated() -> None:
-    generated = {combination_of(seed) for seed in range(77, 77 + len(combinations()))}
+    generated = {combination_for_seed(seed) for seed in range(77, 77 + len(combinations()))}
     for values in itertools.product(RULES, Kind, MERGES, Event, ("north", "south"), (2, 3)):
         combination = Combination(*values)
         assert (combination in generated) == (
-            not refusal_of(combination.rule, combination.merge, combination.count)
+            not rejection_reason(combination.rule, combination.merge, combination.count)
         ), combination
     assert len(generated) == len(VALID_RULES) * 3 * 6 * 4 * 2 * 2
     rejected = {"all_or_none-label", "all_or_none-lead", "lead-label", "site_only-wait"}
@@ -59,7 +59,7 @@ def test_every_valid_combination_is_generated() -> None:
 
 
 def test_sample_covers_every_rule_option() -> None:
-    rules = [SiteRule.model_validate(combination_of(seed).rule_text()) for seed in SAMPLE]
+    rules = [SiteRule.model_validate(combination_for_seed(seed).rule_text()) for seed in SAMPLE]
     assert {rule.both_changed for rule in rules} == {*NAMED_MERGES, SITES[1]}
     assert {rule.all_or_none for rule in rules} == {False, True, "undo"}
     assert {rule.alone for rule in rules if rule.send == "wait"} == {"refuse", "continue"}
@@ -70,9 +70,9 @@ def test_sample_covers_every_rule_option() -> None:
     assert {len(rule.at) for rule in rules} == {1, 2, 3}
 
 
-@pytest.mark.parametrize("seed", SAMPLE, ids=lambda seed: f"{seed}-{combination_of(seed)}")
+@pytest.mark.parametrize("seed", SAMPLE, ids=lambda seed: f"{seed}-{combination_for_seed(seed)}")
 def test_invariants_hold_for_a_covering_sample(seed: int) -> None:
-    assert play(Trial(combination_of(seed), seed)) > 0
+    assert play(CombinationSimulation(combination_for_seed(seed), seed)) > 0
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_invariants_hold_for_a_covering_sample(seed: int) -> None:
     ],
 )
 def test_rare_cases(seed: int) -> None:
-    assert play(Trial(combination_of(seed), seed)) > 0
+    assert play(CombinationSimulation(combination_for_seed(seed), seed)) > 0
 
 
 @pytest.mark.long

@@ -11,11 +11,11 @@ from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
 from gateway.cluster.storage.generated.object_service_pb2 import PutChunksRequest
-from tests.cluster.storage.objects.object_rig import refused, with_member
+from tests.cluster.storage.objects.object_rig import expect_failure, with_member
 from tests.cluster.storage.objects.site import Member
-from tests.cluster.storage.sites.agreement.programs import rule_of
+from tests.cluster.storage.sites.agreement.programs import make_rule
 from tests.cluster.storage.sites.site_processes import RealSites
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 RULE = {"match": "a/*", "at": ["north"]}
 NOT_HERE = "a/1 may not be stored at south"
@@ -28,8 +28,8 @@ def test_upload_that_names_its_key_is_rejected_before_the_first_chunk(tmp_path: 
             call = member.stub.PutChunks([PutChunksRequest(data=key)], metadata=(("object-key-bin", key),))
             assert [response async for response in call]
 
-        member.objects.service.guards = RuleGuards([rule_of(**RULE)], "south")
-        assert NOT_HERE in await refused(put(b"a/1"), REASON_DENIED)
+        member.objects.service.guards = RuleGuards([make_rule(**RULE)], "south")
+        assert NOT_HERE in await expect_failure(put(b"a/1"), REASON_DENIED)
         assert member.chunk_files() == []
         await put(b"b/1")
 
@@ -38,11 +38,11 @@ def test_upload_that_names_its_key_is_rejected_before_the_first_chunk(tmp_path: 
 
 def test_rejected_commit_discards_unreferenced_chunks(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
-        member.objects.service.guards = RuleGuards([rule_of(**RULE)], "south")
+        member.objects.service.guards = RuleGuards([make_rule(**RULE)], "south")
         shared = bytes(CHUNK_BYTES)
         await member.upload("b/1", shared)
         before = member.chunk_files()
-        assert NOT_HERE in await refused(member.upload("a/1", shared + SECRET), REASON_DENIED)
+        assert NOT_HERE in await expect_failure(member.upload("a/1", shared + SECRET), REASON_DENIED)
         assert member.chunk_files() == before
         assert (await member.download("b/1"))[1] == shared
 
@@ -59,7 +59,7 @@ def test_the_command_and_the_client_leave_nothing_on_the_disk(tmp_path: Path) ->
         assert NOT_HERE in south.cluster("put", "a/1", "--file", str(file))
         storage = south.storages[1]
         name, secret = storage.credentials()
-        client = eg.Client(storage.address, application=name, secret=secret, timeout_s=patience(15))
+        client = eg.Client(storage.address, application=name, secret=secret, timeout_s=scaled_timeout(15))
         with client, file.open("rb") as source:
             with pytest.raises(eg.Denied, match=NOT_HERE):
                 client.upload("a/1", source)

@@ -9,8 +9,8 @@ import pytest
 
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.commands import Delete
-from tests.cluster.storage.sites.combination_trial import Trial, agent_of, play
-from tests.cluster.storage.sites.combinations import Combination, Event, Kind, section_of
+from tests.cluster.storage.sites.combination_simulation import CombinationSimulation, make_agent_parts, play
+from tests.cluster.storage.sites.combinations import Combination, Event, Kind, make_sites_section
 from tests.cluster.storage.sites.invariants import (
     History,
     Loss,
@@ -29,7 +29,7 @@ KEY = b"data/1"
 BOTH = ["north", "south"]
 
 
-def history_of(**rule) -> History:
+def valid_history(**rule) -> History:
     """Return a correct history: north writes a key, and south gets it."""
     history = History([SiteRule.model_validate({"match": "data/*", "at": BOTH, **rule})])
     write(history, b"a", at_s=1)
@@ -53,7 +53,7 @@ def remove_everywhere(history: History, *, at_s: float) -> None:
 
 
 def test_removal_requires_a_newer_deletion_that_was_not_rejected() -> None:
-    history = history_of()
+    history = valid_history()
     deletion = write(history, None, at_s=2)
     assert not violations(history)
     deletion.result = Result.REFUSED
@@ -66,7 +66,7 @@ def test_removal_requires_a_newer_deletion_that_was_not_rejected() -> None:
 
 @pytest.mark.parametrize("value", [b"b", None])
 def test_restored_site_must_not_revert_a_write_that_another_site_has(value: bytes | None) -> None:
-    history = history_of()
+    history = valid_history()
     write(history, value, at_s=2)
     history.losses.append(Loss("north", 1.5, 3))
     history.final = {site: {KEY: Stored(b"a")} for site in BOTH}
@@ -78,7 +78,7 @@ def test_restored_site_must_not_revert_a_write_that_another_site_has(value: byte
 def test_write_confirmed_under_wait_must_not_be_set_aside() -> None:
     lead_settings = {"lead": "north", "take_over": "automatic", "witness": "west"}
     for send, expected in (("later", set()), ("wait", {"only_deletions_delete"})):
-        history = history_of(send=send, **lead_settings)
+        history = valid_history(send=send, **lead_settings)
         remove_everywhere(history, at_s=2)
         assert violations(history).keys() == {"only_deletions_delete"}
         history.set_aside.add(KEY)
@@ -88,7 +88,7 @@ def test_write_confirmed_under_wait_must_not_be_set_aside() -> None:
 @pytest.mark.parametrize("elsewhere", [None, Stored(b"older"), Stored(b"a", is_readable=False)])
 def test_a_confirmed_write_must_be_readable_elsewhere(elsewhere: Stored | None) -> None:
     for alone, expected in (("refuse", {"confirmed_writes_are_elsewhere"}), ("continue", set())):
-        history = history_of(send="wait", alone=alone)
+        history = valid_history(send="wait", alone=alone)
         assert not violations(history)
         history.writes[0].elsewhere = {"south": elsewhere}
         assert violations(history).keys() == expected
@@ -96,13 +96,13 @@ def test_a_confirmed_write_must_be_readable_elsewhere(elsewhere: Stored | None) 
 
 @pytest.mark.parametrize("south", [{}, {KEY: Stored(b"b")}, {KEY: Stored(b"a", is_readable=False)}])
 def test_sites_must_end_with_the_same_keys_and_content(south: dict[bytes, Stored]) -> None:
-    history = history_of()
+    history = valid_history()
     history.final["south"] = south
     assert violations(history).keys() == {"sites_converge"}
 
 
 def test_a_secret_must_not_be_on_another_disk() -> None:
-    history = history_of()
+    history = valid_history()
     history.secrets.add(Secret(b"finding", frozenset(["north"])))
     history.disks = {"north": [b"a finding"], "south": [b"a bed"]}
     assert not violations(history)
@@ -113,18 +113,18 @@ def test_a_secret_must_not_be_on_another_disk() -> None:
 @pytest.mark.parametrize("value", [b"b", None])
 def test_key_under_keep_must_not_change_before_it_expires(value: bytes | None) -> None:
     for at_s, expected in ((1.001, {"keep_holds_from_the_write"}), (62, set())):
-        history = history_of(keep="1m")
+        history = valid_history(keep="1m")
         write(history, value, at_s=at_s)
         assert violations(history).keys() == expected
 
 
 def test_a_key_must_not_wait_behind_a_stuck_one() -> None:
-    history = history_of()
+    history = valid_history()
     history.probes.append(Probe(KEY, b"data/stuck", ("south",), 10))
     assert violations(history).keys() == {"stuck_keys_delay_no_other"}
 
 
-class MirrorsAbsence(Trial):
+class MirrorsAbsence(CombinationSimulation):
     """South deletes what north has lost."""
 
     def parts(self, site):
@@ -135,11 +135,11 @@ class MirrorsAbsence(Trial):
                 for key in sorted(lost) if self.recorder.history.losses else ():
                     await site.store.change([Delete(key)])
 
-        extra = SimpleNamespace(handlers={}, answers={}, run=mirror)
-        return [*super().parts(site), *([extra] if site.own == "south" else [])]
+        extra = SimpleNamespace(handlers={}, operator_handlers={}, run=mirror)
+        return [*super().parts(site), *([extra] if site.local_site == "south" else [])]
 
 
-class AsksForNoChunks(Trial):
+class AsksForNoChunks(CombinationSimulation):
     """A site claims to have the content of each object."""
 
     def parts(self, site):
@@ -150,31 +150,33 @@ class AsksForNoChunks(Trial):
         return super().parts(site)
 
 
-class IgnoresNever(Trial):
+class IgnoresNever(CombinationSimulation):
     """Agents send keys whatever their label says."""
 
     def parts(self, site):
-        section = section_of(site.own, self.combination.sites, [self.combination.rule_text("later")])
-        return agent_of(site, section)
+        section = make_sites_section(
+            site.local_site, self.combination.sites, [self.combination.rule_text("later")]
+        )
+        return make_agent_parts(site, section)
 
 
-class LocksLater(Trial):
+class LocksLater(CombinationSimulation):
     """Clients write without the `keep` lock, which the agent adds afterwards."""
 
     def engine(self, site):
         return site.engine
 
 
-class StopsAtAStuckKey(Trial):
+class StopsAtAStuckKey(CombinationSimulation):
     """A site sends nothing while another one lacks the stuck key."""
 
     def parts(self, site):
         async def delayed_ask(other, request, **options):
-            if self.recorder.read(site.own, b"data/stuck") and not self.recorder.history.probes:
+            if self.recorder.read(site.local_site, b"data/stuck") and not self.recorder.history.probes:
                 await asyncio.sleep(15)
-            return await type(site).ask(site, other, request, **options)
+            return await type(site).request(site, other, request, **options)
 
-        site.ask = delayed_ask
+        site.request = delayed_ask
         return super().parts(site)
 
 
@@ -202,7 +204,7 @@ def test_simulator_detects_a_faulty_agent(faulty, rule: str, kind: Kind, invaria
 
 
 def test_operator_may_choose_a_replaced_value_only_if_successor_is_unknown() -> None:
-    history = history_of()
+    history = valid_history()
     write(history, b"b", at_s=2)
     history.final = {site: {KEY: Stored(b"a")} for site in BOTH}
     history.resolutions = [Resolution(KEY, b"a", (b"a", b"b"))]
@@ -212,7 +214,7 @@ def test_operator_may_choose_a_replaced_value_only_if_successor_is_unknown() -> 
 
 
 def test_step_of_rejected_deletion_must_be_undone_unless_its_disk_is_lost() -> None:
-    history = history_of(all_or_none="undo")
+    history = valid_history(all_or_none="undo")
     history.writes.append(Write("north", KEY, None, history.rules[0], 2, 9, Result.REFUSED))
     history.transitions.append(Transition("south", KEY, b"a", None, 3))
     assert violations(history).keys() == {"only_deletions_delete"}

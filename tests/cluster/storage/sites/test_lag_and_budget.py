@@ -7,21 +7,21 @@ import asyncio
 import msgspec
 import pytest
 
-from gateway.cluster.storage.given_up_copies import GivenUpCopies
+from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.sites import lag_watch
 from gateway.cluster.storage.sites.changes.messages import Changed
 from gateway.cluster.storage.sites.config import SitesSection
-from gateway.cluster.storage.sites.ports import SiteSilent
+from gateway.cluster.storage.sites.ports import SiteUnreachableError
 from gateway.cluster.storage.sites.use import UseCounter
 from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.plant import user_keys
 
 RULE = {"match": "a/*", "at": TWO}
 
 
 def lose_changes(_site, request):
     if isinstance(request, Changed):
-        raise SiteSilent("lost", may_have_happened=False)
+        raise SiteUnreachableError("lost", may_have_happened=False)
 
 
 def lag_warnings(plant, site):
@@ -79,12 +79,12 @@ def test_objects_count_against_a_budget_even_after_a_restart():
         await asyncio.sleep(0.3)
         await plant.upload("north", b"a/2", b"2" * 6000)
         await asyncio.sleep(10)
-        assert list(held(plant["south"])) == [b"a/1", b"a/small"]
+        assert list(user_keys(plant["south"])) == [b"a/1", b"a/small"]
         assert len(plant.disks["south"].chunks) == 1
         assert any("cost more than the remaining budget" in text for text in plant.warnings("north"))
-        explained = msgspec.json.decode((await plant.ask("north", "explain", body=b'"a/2"')).body)
+        explained = msgspec.json.decode((await plant.request("north", "explain", body=b'"a/2"')).body)
         assert explained["sites"][0]["backlog"]["size"] > 6000
-        report = msgspec.json.decode((await plant.ask("north", "report")).body)
+        report = msgspec.json.decode((await plant.request("north", "report")).body)
         assert report["sites"][0]["rules"][0]["size"] == 12001
 
     plant.play(story)
@@ -107,14 +107,14 @@ def test_any_access_resumes_a_paused_copy(first, end, resumes):
     async def story():
         south = plant["south"]
         use = UseCounter(["a/*"], south.engine, member="1", run="a", on_demand=["a/*"])
-        copies = GivenUpCopies(south.engine, south.copy)
-        copies.used = use.need
+        copies = DroppedCopies(south.engine, south.copy)
+        copies.on_use = use.count_access
         counting = asyncio.create_task(use.run())
         await plant.write("north", b"a/1")
-        await copies.need(first, end)  # as downloads, queries, lists and watches do
+        await copies.ensure_range(first, end)  # as downloads, queries, lists and watches do
         await asyncio.sleep(25)
         counting.cancel()
-        assert bool(held(south)) is resumes
+        assert bool(user_keys(south)) is resumes
 
     plant.play(story)
 
@@ -128,7 +128,7 @@ def test_conflict_cannot_be_resolved_for_a_site_that_is_down():
         await asyncio.sleep(3)
         await plant["south"].crash()
         started_s = asyncio.get_running_loop().time()
-        response = await plant.ask("north", "conflicts", "POST", b'{"key": "a/1", "site": "south"}')
+        response = await plant.request("north", "conflicts", "POST", b'{"key": "a/1", "site": "south"}')
         assert "south does not respond" in response.fault
         assert "Nothing was changed" in response.fault
         assert asyncio.get_running_loop().time() == started_s
@@ -149,11 +149,11 @@ def test_conflicts_lists_stuck_keys_and_lost_fields():
         await plant.write("north", b"b/1", labels={"k": "p"})
         await plant.write("south", b"b/1", b"2")
         await asyncio.sleep(10)
-        fields, stuck = msgspec.json.decode((await plant.ask("north", "conflicts")).body)
+        fields, stuck = msgspec.json.decode((await plant.request("north", "conflicts")).body)
         assert [(change["site"], change["is_incoming"]) for change in stuck["stuck"]] == [("south", True)]
         loser = fields["fields"][0]["losers"][0]["site"]
-        await plant.ask("north", "conflicts", "POST", msgspec.json.encode({"key": "a/1", "site": loser}))
+        await plant.request("north", "conflicts", "POST", msgspec.json.encode({"key": "a/1", "site": loser}))
         await asyncio.sleep(3)
-        assert held(plant["south"])[b"a/1"] == b'{"by":"%s"}' % loser.encode()
+        assert user_keys(plant["south"])[b"a/1"] == b'{"by":"%s"}' % loser.encode()
 
     plant.play(story)

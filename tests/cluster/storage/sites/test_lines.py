@@ -11,19 +11,19 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
-from gateway.cluster.storage.sites.lines import Lines, Way, site_name
-from gateway.cluster.storage.sites.ports import SiteRefused, SiteRequest, SiteSilent, Urgency
+from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute, site_name
+from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteRequest, SiteUnreachableError, Urgency
 from gateway.cluster.storage.sites.wire import line_session
 from gateway.core.errors import GatewayError
 from tests.certificates import Authority
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 class Text(msgspec.Struct, frozen=True, array_like=True):
     text: str
 
 
-class Say(SiteRequest, frozen=True, array_like=True):
+class TextRequest(SiteRequest, frozen=True, array_like=True):
     answer: ClassVar = Text
     text: str
     takes_s: float = 0.0
@@ -37,13 +37,13 @@ class Site:
         self.client, self.server = client_context(files), server_context(files)
         self.lines = None
         self.listener = None
-        self.heard = []
+        self.received = []
 
     def _accept(self, connection):
         return self.lines.accept(connection)
 
-    async def say(self, sender, request):
-        self.heard.append((sender, request.text[:20]))
+    async def on_say(self, sender, request):
+        self.received.append((sender, request.text[:20]))
         await asyncio.sleep(request.takes_s)
         if request.text == "no":
             raise GatewayError("we will not")
@@ -56,10 +56,10 @@ class Site:
         await until(lambda: self.listener.bound)
         return self.listener.bound
 
-    def speak(self, tasks, **others):
-        links = {name: [Way("line", (address,))] if address else [] for name, address in others.items()}
-        self.lines = Lines(self.name, links, clock=SystemClock(), tls=self.client)
-        self.lines.handlers = {Say: self.say}
+    def start_links(self, tasks, **others):
+        links = {name: [SiteRoute("line", (address,))] if address else [] for name, address in others.items()}
+        self.lines = SiteConnections(self.name, links, clock=SystemClock(), tls=self.client)
+        self.lines.handlers = {TextRequest: self.on_say}
         tasks.append(asyncio.create_task(self.lines.run()))
 
 
@@ -72,7 +72,7 @@ def run(main, *sites):
     async def all_of_it():
         tasks = []
         try:
-            async with asyncio.timeout(patience(60)):
+            async with asyncio.timeout(scaled_timeout(60)):
                 await main(tasks, *sites)
         finally:
             for task in reversed(tasks):
@@ -88,25 +88,27 @@ def test_requests_pass_both_ways_over_one_connection(tmp_path) -> None:
 
     async def main(tasks, north, south):
         address = await south.listen(tasks)
-        south.speak(tasks, north=None)  # south has no address for north, and needs none
-        north.speak(tasks, south=address)
-        assert await north.lines.ask("south", Say("a" * 3_000_000)) == Text("south heard 3000000")
-        assert await south.lines.ask("north", Say("b"), urgency=Urgency.URGENT) == Text("north heard 1")
-        with pytest.raises(SiteRefused, match="we will not"):
-            await north.lines.ask("south", Say("no"))
-        with pytest.raises(SiteSilent) as raised:
-            await north.lines.ask("south", Say("slow", 60), within_s=0.3)
+        south.start_links(tasks, north=None)  # south has no address for north, and needs none
+        north.start_links(tasks, south=address)
+        assert await north.lines.request("south", TextRequest("a" * 3_000_000)) == Text("south heard 3000000")
+        assert await south.lines.request("north", TextRequest("b"), urgency=Urgency.URGENT) == Text(
+            "north heard 1"
+        )
+        with pytest.raises(SiteRejectedError, match="we will not"):
+            await north.lines.request("south", TextRequest("no"))
+        with pytest.raises(SiteUnreachableError) as raised:
+            await north.lines.request("south", TextRequest("slow", 60), within_s=0.3)
         assert raised.value.may_have_happened
-        await until(lambda: north.lines.figures("south").round_trip_s)
-        assert abs(north.lines.figures("south").clock_ahead_s) < 1
+        await until(lambda: north.lines.metrics("south").round_trip_s)
+        assert abs(north.lines.metrics("south").clock_ahead_s) < 1
         assert len(south.listener.connections) == 1
         # The connection drops during a request, and is re-established.
-        pending = asyncio.create_task(north.lines.ask("south", Say("slow", 60)))
-        await until(lambda: len(south.heard) == 4)
+        pending = asyncio.create_task(north.lines.request("south", TextRequest("slow", 60)))
+        await until(lambda: len(south.received) == 4)
         next(iter(south.listener.connections)).drop("the test")
-        with pytest.raises(SiteSilent):
+        with pytest.raises(SiteUnreachableError):
             await pending
-        assert await north.lines.ask("south", Say("again")) == Text("south heard 5")
+        assert await north.lines.request("south", TextRequest("again")) == Text("south heard 5")
 
     run(main, north, south)
 
@@ -117,14 +119,16 @@ def test_certificate_of_another_site_is_rejected(tmp_path) -> None:
 
     async def main(tasks, north, south, west):
         address = await south.listen(tasks)
-        south.speak(tasks, north=None)
+        south.start_links(tasks, north=None)
         west.name = "north"  # claims to be north, with west's certificate
-        west.speak(tasks, south=address)
+        west.start_links(tasks, south=address)
         await until(lambda: "certificate" in west.lines.neighbours["south"].trouble)
-        with pytest.raises(SiteSilent, match=r"certificate for site\.west, expected site\.north") as no:
-            await west.lines.ask("south", Say("a"), within_s=0.1)
+        with pytest.raises(
+            SiteUnreachableError, match=r"certificate for site\.west, expected site\.north"
+        ) as no:
+            await west.lines.request("south", TextRequest("a"), within_s=0.1)
         assert not no.value.may_have_happened
-        assert not south.heard
+        assert not south.received
 
     run(main, north, south, west)
 
@@ -135,11 +139,11 @@ def test_simultaneous_connects_leave_one_connection(tmp_path) -> None:
 
     async def main(tasks, north, south):
         north_address, south_address = await north.listen(tasks), await south.listen(tasks)
-        north.speak(tasks, south=south_address)
-        south.speak(tasks, north=north_address)
+        north.start_links(tasks, south=south_address)
+        south.start_links(tasks, north=north_address)
         for _ in range(50):
-            assert await north.lines.ask("south", Say("a")) == Text("south heard 1")
-            assert await south.lines.ask("north", Say("a")) == Text("north heard 1")
+            assert await north.lines.request("south", TextRequest("a")) == Text("south heard 1")
+            assert await south.lines.request("north", TextRequest("a")) == Text("north heard 1")
             await asyncio.sleep(0.1)
         assert len(south.listener.connections) + len(north.listener.connections) == 1
 
@@ -152,18 +156,18 @@ def test_one_way_link_counts_as_failed_at_both_ends(tmp_path, monkeypatch, caplo
 
     async def main(tasks, north, south):
         address = await south.listen(tasks)
-        south.speak(tasks, north=None)
-        north.speak(tasks, south=address)
-        assert await north.lines.ask("south", Say("a")) == Text("south heard 1")
+        south.start_links(tasks, north=None)
+        north.start_links(tasks, south=address)
+        assert await north.lines.request("south", TextRequest("a")) == Text("south heard 1")
         link = north.lines.neighbours["south"].link
         monkeypatch.setattr(link.session, "receive", lambda *_: [])  # drop everything that south sends
-        monkeypatch.setattr(north.lines.neighbours["south"], "ways", ())
-        monkeypatch.setattr(line_session, "SILENCE_NS", 10**9)
-        with pytest.raises(SiteSilent, match="no data received for 1 s") as raised:
-            await north.lines.ask("south", Say("b"))
+        monkeypatch.setattr(north.lines.neighbours["south"], "routes", ())
+        monkeypatch.setattr(line_session, "IDLE_TIMEOUT_NS", 10**9)
+        with pytest.raises(SiteUnreachableError, match="no data received for 1 s") as raised:
+            await north.lines.request("south", TextRequest("b"))
         assert raised.value.may_have_happened
-        await until(lambda: not south.lines.is_reached("north"))
-        assert not north.lines.is_reached("south")
+        await until(lambda: not south.lines.is_reachable("north"))
+        assert not north.lines.is_reachable("south")
         assert caplog.messages.count("connection to another site lost") == 2
 
     run(main, north, south)

@@ -14,8 +14,8 @@ import pytest
 
 from tests.cluster.storage.sites.real_recording import RealRecorder
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.long]
 RULES = [
@@ -60,14 +60,14 @@ def test_failover_keeps_all_confirmed_writes(tmp_path: Path) -> None:
             finally:
                 stop.set()  # otherwise, after a failure, the executor waits for the writer forever
             lost_s = time.monotonic()
-            writing.result(patience(60))
+            writing.result(scaled_timeout(60))
         assert len(confirmed) >= 5, "a write failed while north was running"
         until(
             lambda: "put is done" in south.cluster("put", "batches/after", "south"),
             "that south leads",
             within_s=90,
         )
-        assert time.monotonic() - lost_s < patience(60)
+        assert time.monotonic() - lost_s < scaled_timeout(60)
         assert set(confirmed) <= batches(south).keys(), "a confirmed batch is lost"
         for gateway in north.members.gateways.values():  # north returns as a follower
             gateway.start()

@@ -17,8 +17,8 @@ from gateway.cluster.storage.sites.config import SendByLabel
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.plant import held
-from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.cluster.storage.sites.plant import user_keys
+from tests.cluster.storage.sites.policy_sites import make_plant, management_get, pass_time
 from tests.cluster.storage.sites.stream_sites import conflicts, play, rule, warnings, write
 from tests.virtual_time import run
 
@@ -30,7 +30,7 @@ def written(side, by, origin, now_ms, *values):
     return side
 
 
-def merged(by, before, north, south):
+def merge_writes(by, before, north, south):
     """Merge north's writes with south's later ones, checking that both sites reach the same result."""
     base = written(Side(Version(), Content()), by, "west", 100, *before)
     first, second = written(base, by, "north", 200, *north), written(base, by, "south", 300, *south)
@@ -57,7 +57,7 @@ def lost(side, by):
     ],
 )
 def test_independent_parts_are_all_kept(by, before, north, south, expected) -> None:
-    result = merged(by, before, north, south)
+    result = merge_writes(by, before, north, south)
     assert (result.content.value, lost(result, by)) == (expected, [])
 
 
@@ -73,7 +73,7 @@ def test_independent_parts_are_all_kept(by, before, north, south, expected) -> N
     ],
 )
 def test_a_value_that_cannot_be_merged_is_listed(by, before, north, south, shown, losers, of_north) -> None:
-    result = merged(by, before, [north], [south])
+    result = merge_writes(by, before, [north], [south])
     assert (result.content.value, lost(result, by)) == (shown, losers)
     for site, expected in (("north", of_north), ("south", shown)):
         chosen = fields.choose(result, by, site, origin="west", now_ms=400)
@@ -81,7 +81,7 @@ def test_a_value_that_cannot_be_merged_is_listed(by, before, north, south, shown
 
 
 def test_merge_by_previous_release_is_corrected_by_a_covering_version() -> None:
-    right = merged("fields", [], ['{"a":1}'], ['{"b":2}'])
+    right = merge_writes("fields", [], ['{"a":1}'], ['{"b":2}'])
     seen = {origin: number for origin, number in right.version.seen.items() if origin != versions.UNITED}
     old = Side(Version(seen, right.version.paths), Content(b'{"b":2}'))
     assert versions.merge(right, old, "fields", has_time=False) == right
@@ -99,7 +99,7 @@ def test_sites_list_what_a_sum_cannot_add() -> None:
         assert '"abc"' in json.dumps((await conflicts(south))["k"]["fields"])
         await south.stream.choose_fields(b"k", "south")
         await sleep(10)
-        assert (held(north), held(south), warnings(north)) == ({b"k": b"3"}, {b"k": b"3"}, "")
+        assert (user_keys(north), user_keys(south), warnings(north)) == ({b"k": b"3"}, {b"k": b"3"}, "")
 
     play([rule(both_changed="sum")], story)
 
@@ -120,7 +120,7 @@ def test_numeric_labels_are_compared_by_value(text, value, expected) -> None:
     assert choose({"n": value}, SendByLabel(label="n", never=[text]), otherwise="later") == expected
 
 
-async def write_apart(plant, *values):
+async def write_concurrently(plant, *values):
     await sleep(5)
     plant.cut("north", "south")
     for name, value in zip(("north", "south"), values, strict=True):
@@ -134,12 +134,12 @@ async def write_apart(plant, *values):
 @pytest.mark.parametrize("by", ["ask", "north", "fields"])
 def test_identical_values_under_keep_are_not_a_conflict(by) -> None:
     async def main() -> None:
-        async with plant_with(
+        async with make_plant(
             [{"match": "*", "at": ["north", "south"], "keep": "1d", "both_changed": by}]
         ) as plant:
-            await write_apart(plant, b'{"a": 1}', b'{"a": 1}')
+            await write_concurrently(plant, b'{"a": 1}', b'{"a": 1}')
             for site in (plant["north"], plant["south"]):
-                assert (held(site), await ask(site, "conflicts")) == ({b"k": b'{"a": 1}'}, [])
+                assert (user_keys(site), await management_get(site, "conflicts")) == ({b"k": b'{"a": 1}'}, [])
                 with pytest.raises(GatewayError, match="kept until"):
                     await site.engine.change(Delete(b"k"))
 
@@ -148,20 +148,24 @@ def test_identical_values_under_keep_are_not_a_conflict(by) -> None:
 
 def test_resolve_is_rejected_while_the_losing_value_is_under_keep() -> None:
     async def resolve(site, winner):
-        [handler] = [part.answers["conflicts"] for part in site.parts if "conflicts" in part.answers]
+        [handler] = [
+            part.operator_handlers["conflicts"]
+            for part in site.parts
+            if "conflicts" in part.operator_handlers
+        ]
         return await handler("POST", json.dumps({"key": "k", "site": winner}).encode(), "test")
 
     async def main() -> None:
-        async with plant_with([{"match": "*", "at": ["north", "south"], "keep": "1h"}]) as plant:
+        async with make_plant([{"match": "*", "at": ["north", "south"], "keep": "1h"}]) as plant:
             north, south = plant["north"], plant["south"]
-            await write_apart(plant, b"N", b"S")
+            await write_concurrently(plant, b"N", b"S")
             for winner, loser in (("north", "south"), ("south", "north")):
                 error = (await resolve(north, winner)).fault
                 assert f"the value at {loser} cannot be replaced: the rule * keeps it until 20" in error
             await pass_time(plant, 2)
             assert not (await resolve(north, "south")).fault
             await sleep(60)
-            assert held(north) == held(south) == {b"k": b"S"}
+            assert user_keys(north) == user_keys(south) == {b"k": b"S"}
 
     run(main())
 
@@ -181,11 +185,11 @@ def test_unrecorded_write_in_a_backup_is_listed_and_loses_to_its_successor(by) -
         north.engine.store = Store.decode(backup)
         await north.start()
         await sleep(60)
-        assert held(south) == {b"k": new}
+        assert user_keys(south) == {b"k": new}
         assert list(await conflicts(north)) == list(await conflicts(south)) == ["k"]
-        handler = south.parts[0].answers["conflicts"]
+        handler = south.parts[0].operator_handlers["conflicts"]
         assert not (await handler("POST", b'{"key": "k", "site": "south"}', "test")).fault
         await sleep(30)
-        assert (held(north), held(south), warnings(north)) == ({b"k": new}, {b"k": new}, "")
+        assert (user_keys(north), user_keys(south), warnings(north)) == ({b"k": new}, {b"k": new}, "")
 
     play([rule(both_changed=by)], story)

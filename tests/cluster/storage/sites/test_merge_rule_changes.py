@@ -33,41 +33,41 @@ class Site:
             versions.write(self.side, content, self.rule, origin=self.name, now_ms=now_ms), content
         )
 
-    def hear(self, other: Site) -> None:
+    def merge_from(self, other: Site) -> None:
         if other.side.version.paths:
             self.side = versions.merge(self.side, other.side, self.rule, has_time=True)
 
 
-def sites_of(rule: str, other_rule: str) -> tuple[Site, Site]:
+def make_sites(rule: str, other_rule: str) -> tuple[Site, Site]:
     """Return two sites with the same value, which north wrote in two steps."""
     north, south = Site("north", rule), Site("south", other_rule)
     north.write(100, a=1, b=2)
     north.write(200, c=3)
-    south.hear(north)
+    south.merge_from(north)
     return north, south
 
 
 @pytest.mark.parametrize("rule", IN_PARTS)
 def test_version_returned_by_a_whole_value_site_changes_nothing(rule: str) -> None:
-    north, south = sites_of(rule, "newest")
-    north.hear(south)
+    north, south = make_sites(rule, "newest")
+    north.merge_from(south)
     assert north.value == {"a": 1, "b": 2, "c": 3}
     north.write(300, a=5)
-    north.hear(south)
+    north.merge_from(south)
     assert north.value == {"a": 5, "b": 2, "c": 3}
 
 
 @pytest.mark.parametrize("rule", IN_PARTS)
 @pytest.mark.parametrize("is_concurrent", [False, True])
 def test_switch_to_a_per_field_rule_keeps_the_other_fields(rule: str, is_concurrent: bool) -> None:
-    north, south = sites_of(rule, "newest")
+    north, south = make_sites(rule, "newest")
     south.side = versions.in_form_of("newest", south.side)  # as the previous release stored it
     south.rule = rule
     south.write(300, b=7)
     if is_concurrent:
         north.write(400, d=4)
-    north.hear(south)
-    south.hear(north)
+    north.merge_from(south)
+    south.merge_from(north)
     assert north.value == south.value == {"a": 1, "b": 7, "c": 3} | ({"d": 4} if is_concurrent else {})
 
 
@@ -85,7 +85,7 @@ def change_rules(rule: str, seed: int) -> None:
     sites[0].write(100, a=1, b=2)
     sites[0].write(200, c=3)
     for site in sites[1:]:
-        site.hear(sites[0])
+        site.merge_from(sites[0])
     for step in range(3, 20):
         site, other = chance.sample(sites, 2)
         if (dice := chance.random()) < 0.15:
@@ -93,13 +93,13 @@ def change_rules(rule: str, seed: int) -> None:
         elif dice < 0.45:
             site.write(step * 100, **{chance.choice("abde"): step})
         else:
-            site.hear(other)
+            site.merge_from(other)
         assert site.value.keys() >= {"a", "b", "c"}, seed
     for site in sites:
         site.rule = new
     for site in sites * 3:
         for other in sites:
-            site.hear(other)
+            site.merge_from(other)
     assert sites[0].value == sites[1].value == sites[2].value, seed
     # A whole value does not record increments, so `sum` adds all of it to a concurrent change.
     assert sites[0].value["c"] == 3 or rule == "sum", seed

@@ -24,13 +24,21 @@ from tests.clients.programs import CLIENTS
 from tests.cluster.networks import SUBNET, Network, network
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.sites import invariants
-from tests.cluster.storage.sites.far_line import FarLine
-from tests.cluster.storage.sites.invariants import History, Result, Secret, Stored, Transition, Write, rule_of
-from tests.cluster.storage.sites.judge import Porcupine
+from tests.cluster.storage.sites.invariants import (
+    History,
+    Result,
+    Secret,
+    Stored,
+    Transition,
+    Write,
+    matching_rule,
+)
+from tests.cluster.storage.sites.linearizability import Porcupine
 from tests.cluster.storage.sites.load import APPLICATION, REGISTER
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
-from tests.patience import patience
+from tests.cluster.storage.sites.wan_link import WanLink
 from tests.system.waiting import ROOT, Background, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(1200)]
 NUMBERS = {"north": 1, "south": 2, "west": 3}
@@ -55,7 +63,7 @@ PICTURE = "a picture that stays at north"
 RESULTS = {"done": Result.CONFIRMED, "unknown": Result.UNKNOWN}
 
 
-class Program:
+class LoadClient:
     """A `load.py` process in the network namespace of a site."""
 
     def __init__(self, name: str, site: RealSite, number: int, before: tuple[str, ...], folder: Path) -> None:
@@ -96,7 +104,7 @@ class Program:
 
     def end(self) -> None:
         """Stop the load generator once its calls in flight have completed."""
-        self._process.communicate(timeout=patience(120))
+        self._process.communicate(timeout=scaled_timeout(120))
 
     def close(self) -> None:
         self._process.kill()
@@ -104,7 +112,7 @@ class Program:
 
 
 def check_invariants(
-    sites: RealSites, programs: Sequence[Program], before: dict[str, str], final: dict[str, str]
+    sites: RealSites, programs: Sequence[LoadClient], before: dict[str, str], final: dict[str, str]
 ) -> None:
     """Check the run as south saw it; north stays lost. `before` holds south's keys just before the loss."""
     history = History(sites.rules, secrets={Secret(PICTURE.encode(), frozenset({"north"}))})
@@ -115,13 +123,13 @@ def check_invariants(
                 program.site,
                 key,
                 record["value"].encode(),
-                rule_of(sites.rules, key),
+                matching_rule(sites.rules, key),
                 began_s=record["begin"] / 1e9,
                 ended_s=record.get("end", math.inf) / 1e9,
                 result=RESULTS.get(record["outcome"], Result.REFUSED),
             )
             if record.get("expected"):
-                write.parent = history.write_with(key, record["expected"].encode())
+                write.parent = history.find_write(key, record["expected"].encode())
             history.writes.append(write)
     now_s = time.monotonic()
     for old, new in (({}, before), (before, final)):
@@ -146,11 +154,11 @@ def networks() -> Iterator[tuple[Network, Background]]:
 
 def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: Path) -> None:
     namespaces, switch = networks
-    porcupine, lines = Porcupine(tmp_path), dict[FarLine, set[str]]()
-    before = {name: namespaces.before(number) for name, number in NUMBERS.items()}
+    porcupine, lines = Porcupine(tmp_path), dict[WanLink, set[str]]()
+    before = {name: namespaces.command_prefix(number) for name, number in NUMBERS.items()}
 
     def link_address(source: str, target: str, port: int) -> str:
-        line = FarLine(
+        line = WanLink(
             port, switch, delay_s=DELAY_S, host=namespaces.host(NUMBERS[target]), listen=f"{SUBNET}.254"
         )
         lines[line] = {source, target}
@@ -179,8 +187,10 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         )
         until(lambda: re.search(r"orders/\* +north", south.cluster("leads")), "that south knows who leads")
         speaker = int(re.search(r"represented by member (\d)", north.cluster("sites"))[1])
-        at_north = stack.enter_context(closing(Program("north", north, speaker, before["north"], tmp_path)))
-        at_south = stack.enter_context(closing(Program("south", south, 1, before["south"], tmp_path)))
+        at_north = stack.enter_context(
+            closing(LoadClient("north", north, speaker, before["north"], tmp_path))
+        )
+        at_south = stack.enter_context(closing(LoadClient("south", south, 1, before["south"], tmp_path)))
         programs = at_north, at_south
         for program in programs:
             program.await_orders(10)

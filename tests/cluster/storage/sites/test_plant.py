@@ -9,7 +9,7 @@ from typing import ClassVar
 import msgspec
 import pytest
 
-from gateway.cluster.storage.sites.ports import SiteRequest, SiteSilent
+from gateway.cluster.storage.sites.ports import SiteRequest, SiteUnreachableError
 from tests.cluster.storage.sites.plant import Plant
 from tests.virtual_time import run
 
@@ -36,17 +36,17 @@ def test_requests_arrive_unless_a_link_is_cut() -> None:
     async def main() -> None:
         async with Plant(1, adding) as plant:
             north = plant["north"]
-            assert await north.ask("south", Add(1, 2)) == Sum(3)
+            assert await north.request("south", Add(1, 2)) == Sum(3)
             plant.cut("south", "north", one_way=True)
-            with pytest.raises(SiteSilent) as raised:
-                await north.ask("south", Add(1, 2))
+            with pytest.raises(SiteUnreachableError) as raised:
+                await north.request("south", Add(1, 2))
             assert raised.value.may_have_happened
             plant.heal()
             await plant["south"].crash()
-            with pytest.raises(SiteSilent):
-                await north.ask("south", Add(1, 2))
+            with pytest.raises(SiteUnreachableError):
+                await north.request("south", Add(1, 2))
             await plant["south"].start()
-            assert await north.ask("south", Add(2, 2)) == Sum(4)
+            assert await north.request("south", Add(2, 2)) == Sum(4)
             assert not north.failures
 
     run(main())

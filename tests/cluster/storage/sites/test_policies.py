@@ -9,13 +9,13 @@ import pytest
 
 from gateway.cluster.replication.auto_tune import Tuner
 from gateway.cluster.storage.sites.policies import UseHere, shift_of
-from gateway.cluster.storage.sites.ports import Figures
+from gateway.cluster.storage.sites.ports import LinkMetrics
 from gateway.cluster.storage.sites.use import UseCounter
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.change_rig import AT, verdicts
-from tests.cluster.storage.sites.plant import held
-from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.cluster.storage.sites.plant import user_keys
+from tests.cluster.storage.sites.policy_sites import make_plant, management_get, pass_time
 from tests.virtual_time import run
 
 
@@ -26,24 +26,24 @@ def test_changes_wait_for_a_cheaper_link_as_long_as_the_rpo_allows() -> None:
     ]
 
     async def main() -> None:
-        async with plant_with(rules, lines={"fibre": {}, "lte": {"price": 4}}) as plant:
+        async with make_plant(rules, lines={"fibre": {}, "lte": {"price": 4}}) as plant:
             north, south = plant["north"], plant["south"]
-            north.figures = lambda _site: Figures(line="lte", round_trip_s=0.05, bytes_per_s=1e5)
+            north.metrics = lambda _site: LinkMetrics(line="lte", round_trip_s=0.05, bytes_per_s=1e5)
             await north.engine.change(Put(b"alarms/1", b"a"))
             await north.engine.change(Put(b"recipes/1", b"a"))
             await asyncio.sleep(20)
-            assert held(south) == {b"alarms/1": b"a"}
-            cost = verdicts(await ask(north, "explain", b'"recipes/1"'))["cost"]
+            assert user_keys(south) == {b"alarms/1": b"a"}
+            cost = verdicts(await management_get(north, "explain", b'"recipes/1"'))["cost"]
             assert cost["says"] == "waiting for a cheaper network link"
             assert cost["figures"]["price of lte"] == 4
             await pass_time(plant, 3.3)
-            assert held(south) == {b"alarms/1": b"a", b"recipes/1": b"a"}
+            assert user_keys(south) == {b"alarms/1": b"a", b"recipes/1": b"a"}
             await north.engine.change(Put(b"recipes/2", b"a"))
             await asyncio.sleep(20)
-            assert b"recipes/2" not in held(south)
-            north.figures = lambda _site: Figures(line="fibre", round_trip_s=0.05)
+            assert b"recipes/2" not in user_keys(south)
+            north.metrics = lambda _site: LinkMetrics(line="fibre", round_trip_s=0.05)
             await asyncio.sleep(20)
-            assert held(south)[b"recipes/2"] == b"a"
+            assert user_keys(south)[b"recipes/2"] == b"a"
             assert not any(site.failures for site in plant.sites.values())
 
     run(main())
@@ -53,14 +53,14 @@ def test_unread_copy_is_paused_until_it_is_read() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive"]}]
 
     async def main() -> None:
-        async with plant_with(rules) as plant:
+        async with make_plant(rules) as plant:
             north, south = plant["north"], plant["south"]
             for hour in range(30):
                 await north.engine.change(Put(b"recipes/1", b"%d" % hour * 1000))
                 await pass_time(plant, 1)
-            resting = held(south)[b"recipes/1"]
-            assert resting != held(north)[b"recipes/1"]
-            verdict = verdicts(await ask(north, "explain", b'"recipes/*"'))["adaptive"]
+            resting = user_keys(south)[b"recipes/1"]
+            assert resting != user_keys(north)[b"recipes/1"]
+            verdict = verdicts(await management_get(north, "explain", b'"recipes/*"'))["adaptive"]
             assert verdict["says"].startswith("paused")
             assert verdict["rivals"]["no copy"] < verdict["rivals"]["a copy always"]
             reads = UseCounter(["recipes/*"], south.engine, member="1", run="a")
@@ -68,7 +68,7 @@ def test_unread_copy_is_paused_until_it_is_read() -> None:
             counting = asyncio.create_task(reads.run())
             await asyncio.sleep(60)
             counting.cancel()
-            assert held(south) == held(north)
+            assert user_keys(south) == user_keys(north)
             assert not any(site.failures for site in plant.sites.values())
 
     run(main())
@@ -80,7 +80,7 @@ def test_recipes_of_a_shift_are_replicated_before_it_begins() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["predictive"]}]
 
     async def main() -> None:
-        async with plant_with(rules) as plant:
+        async with make_plant(rules) as plant:
             north, south = plant["north"], plant["south"]
             fresh = []
             for hour in range(24 * 16):
@@ -91,8 +91,8 @@ def test_recipes_of_a_shift_are_replicated_before_it_begins() -> None:
                     before = b"%d" % hour
                 if shift % 3 == 1:
                     if begins:
-                        fresh.append(held(south).get(b"recipes/1") == before)
-                    await south.ask("north", UseHere({"recipes/*": 10}, {}, {}))
+                        fresh.append(user_keys(south).get(b"recipes/1") == before)
+                    await south.request("north", UseHere({"recipes/*": 10}, {}, {}))
                 for site in plant.sites.values():
                     site.clock.off_ns += 3600 * 10**9
                 await asyncio.sleep(12)
@@ -106,16 +106,16 @@ def test_invalid_measurements_are_ignored_and_reported_once() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["cost", "adaptive"]}]
 
     async def main() -> None:
-        async with plant_with(rules) as plant:
+        async with make_plant(rules) as plant:
             north = plant["north"]
             policies = north.parts[1]
-            north.figures = lambda _site: Figures(line="line", bytes_per_s=float("nan"))
+            north.metrics = lambda _site: LinkMetrics(line="line", bytes_per_s=float("nan"))
             for _ in range(3):
-                await plant["south"].ask("north", UseHere({"recipes/*": -(10**9)}, {}, {}))
-                before = await ask(north, "explain", b'"recipes/1"')
+                await plant["south"].request("north", UseHere({"recipes/*": -(10**9)}, {}, {}))
+                before = await management_get(north, "explain", b'"recipes/1"')
             assert verdicts(before)["cost"]["says"] == "send now over line"
             # two are link speeds
-            assert len([warning for warning in policies.troubles() if "the value is ignored" in warning]) == 3
+            assert len([warning for warning in policies.warnings() if "the value is ignored" in warning]) == 3
 
     run(main())
 
@@ -125,7 +125,7 @@ def test_tuner_measures_replication_delay(monkeypatch: pytest.MonkeyPatch) -> No
     rules = [{"match": "recipes/*", "at": AT, "policies": ["auto_tune"]}]
 
     async def main() -> None:
-        async with plant_with(rules) as plant:
+        async with make_plant(rules) as plant:
             north, measured = plant["north"], []
             monkeypatch.setattr(Tuner, "measure", lambda _tuner, cost: measured.append(cost))
             for number in range(600):
@@ -133,7 +133,7 @@ def test_tuner_measures_replication_delay(monkeypatch: pytest.MonkeyPatch) -> No
                 await asyncio.sleep(0.1)
             assert 2 <= len(measured) <= 3  # a period takes 20 s
             assert all(0.05 <= delay_s < 1 for delay_s in measured)  # changes are batched for 50 ms
-            verdict = verdicts(await ask(north, "explain", b'"recipes/*"'))["auto_tune"]
+            verdict = verdicts(await management_get(north, "explain", b'"recipes/*"'))["auto_tune"]
             assert verdict["says"] == "about 256 changes per message"
 
     run(main())
@@ -143,19 +143,19 @@ def test_learned_state_survives_an_agent_restart() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive", "auto_tune"]}]
 
     async def main() -> None:
-        async with plant_with(rules) as plant:
+        async with make_plant(rules) as plant:
             north = plant["north"]
             for hour in range(30):
                 await north.engine.change(Put(b"recipes/1", b"%d" % hour * 1000))
                 await pass_time(plant, 1)
-            before = verdicts(await ask(north, "explain", b'"recipes/1"'))["adaptive"]["rivals"]
+            before = verdicts(await management_get(north, "explain", b'"recipes/1"'))["adaptive"]["rivals"]
             assert before["a copy always"] > 0
             await north.crash()
             await north.start()
             await asyncio.sleep(20)
-            after = verdicts(await ask(north, "explain", b'"recipes/1"'))["adaptive"]["rivals"]
+            after = verdicts(await management_get(north, "explain", b'"recipes/1"'))["adaptive"]["rivals"]
             assert after == before
-            assert "no rule matches" in await ask(north, "explain", msgspec.json.encode("own/1"))
+            assert "no rule matches" in await management_get(north, "explain", msgspec.json.encode("own/1"))
 
     run(main())
 
@@ -164,7 +164,7 @@ def test_leadership_moves_to_the_site_with_the_most_writes() -> None:
     rules = [{"match": "orders/*", "at": AT, "lead": "north", "policies": ["latency"]}]
 
     async def main() -> None:
-        async with plant_with(rules) as plant:
+        async with make_plant(rules) as plant:
             north, south = plant["north"], plant["south"]
             await asyncio.sleep(10)
             await north.engine.change(Put(b"orders/1", b"a"))
@@ -175,14 +175,14 @@ def test_leadership_moves_to_the_site_with_the_most_writes() -> None:
                     writes.write(b"orders/1")
                 await pass_time(plant, 1)
             counting.cancel()
-            verdict = (await ask(north, "explain", b'"orders/1"'))["lead"][0]
+            verdict = (await management_get(north, "explain", b'"orders/1"'))["lead"][0]
             assert verdict["says"] == "south leads, south is the nearest"
             assert verdict["rivals"]["south"] < verdict["rivals"]["north"]
             with pytest.raises(GatewayError, match="by way of south, which leads these keys"):
                 await north.engine.change(Put(b"orders/1", b"b"))
             await south.engine.change(Put(b"orders/1", b"b"))
             await asyncio.sleep(20)
-            assert held(north) == {b"orders/1": b"b"}
+            assert user_keys(north) == {b"orders/1": b"b"}
 
     run(main())
 
@@ -193,7 +193,7 @@ def test_set_under_together_is_never_partially_visible(together) -> None:
 
     async def main() -> int:
         halves = 0
-        async with plant_with([{"match": "recipes/*", "at": AT, "together": together}]) as plant:
+        async with make_plant([{"match": "recipes/*", "at": AT, "together": together}]) as plant:
             north, south = plant["north"], plant["south"]
             for number in range(9):
                 prefix = b"recipes/%d/" % number
@@ -202,12 +202,12 @@ def test_set_under_together_is_never_partially_visible(together) -> None:
                     await asyncio.sleep(0.3)
                     if at == number % 3:
                         plant.cut("north", "south")
-                        halves += sum([name.startswith(prefix) for name in held(south)]) in {1, 2}
+                        halves += sum([name.startswith(prefix) for name in user_keys(south)]) in {1, 2}
                 await asyncio.sleep(2)
                 plant.heal()
                 await asyncio.sleep(2)
             await asyncio.sleep(60)
-            assert held(south) == held(north)
+            assert user_keys(south) == user_keys(north)
         return halves
 
     assert bool(run(main())) == (not together)

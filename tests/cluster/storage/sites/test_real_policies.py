@@ -10,20 +10,20 @@ from pathlib import Path
 import paho.mqtt.client as mqtt
 import pytest
 
-from gateway.cluster.given_up import NEEDLESS
+from gateway.cluster.evicted_copies import NEEDLESS
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.storage.objects.uploads import Content, Uploader
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
-from tests.patience import patience
 from tests.peers import mosquitto
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.long]
 BOTH = ["north", "south"]
 
 
-def give_up(site: RealSite) -> None:
+def evict(site: RealSite) -> None:
     """Evict the site's copy, as the policy does after eight days."""
 
     def is_given_up() -> bool:
@@ -41,18 +41,18 @@ def test_evicted_copy_is_refetched_for_the_command_line_and_for_clients(tmp_path
         north, south = sites["north"], sites["south"]
         north.cluster("put", "recipes/bread", "42")
         until(lambda: south.cluster("get", "recipes/bread").startswith("42"), "the copy")
-        give_up(south)
+        evict(south)
         assert "which are stored at north. It is being fetched: try again" in south.cluster(
             "get", "recipes/bread"
         )
         until(lambda: south.cluster("get", "recipes/bread").startswith("42"), "the copy again")
-        give_up(south)
+        evict(south)
         storage = north.storages[1]
         asyncio.run(
             Uploader([storage.address], storage.metadata).upload("recipes/film", Content(1, 3_000_000))
         )
         with south.storages[1].channel() as channel:
-            response = StorageServiceStub(channel).Query(messages.QueryRequest(), timeout=patience(30))
+            response = StorageServiceStub(channel).Query(messages.QueryRequest(), timeout=scaled_timeout(30))
         assert {entry.address.key for entry in response.entries} == {"recipes/bread", "recipes/film"}
         assert north.cluster("get", "recipes/bread").startswith("42")
 

@@ -14,8 +14,8 @@ from gateway.cluster.storage.sites import policies
 from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.plant import held
-from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.cluster.storage.sites.plant import user_keys
+from tests.cluster.storage.sites.policy_sites import make_plant, management_get, pass_time
 from tests.virtual_time import run
 
 ALL = ("north", "south", "west")
@@ -28,22 +28,22 @@ RULES = [
 
 def test_data_stays_at_its_sites_and_follows_keep_and_delete_after() -> None:
     async def main() -> None:
-        async with plant_with(RULES) as plant:
+        async with make_plant(RULES) as plant:
             north, south = plant["north"], plant["south"]
             for key in (b"pictures/1", b"logs/1", b"recipes/1"):
                 await north.engine.change(Put(key, b"a"))
             await asyncio.sleep(10)
-            assert held(south) == {b"logs/1": b"a", b"recipes/1": b"a"}
+            assert user_keys(south) == {b"logs/1": b"a", b"recipes/1": b"a"}
             for change in (Delete(b"pictures/1"), Put(b"pictures/1", b"b")):
                 with pytest.raises(GatewayError, match=r"pictures/1 is locked: kept until .* by the rule"):
                     await north.engine.change(change)
             await pass_time(plant, 49)
-            assert b"logs/1" not in held(north)
-            assert b"logs/1" not in held(south)
+            assert b"logs/1" not in user_keys(north)
+            assert b"logs/1" not in user_keys(south)
             await pass_time(plant, 8 * 24)
             await north.engine.change(Delete(b"pictures/1"))
             await asyncio.sleep(10)
-            report = await ask(north, "report")
+            report = await management_get(north, "report")
             assert not report["silent"]
             assert sum(rule["violations"] for site in report["sites"] for rule in site["rules"]) == 0
             assert not any(site.failures for site in plant.sites.values())
@@ -53,14 +53,14 @@ def test_data_stays_at_its_sites_and_follows_keep_and_delete_after() -> None:
 
 def test_nothing_is_removed_while_the_clock_is_wrong() -> None:
     async def main() -> None:
-        async with plant_with(RULES) as plant:
+        async with make_plant(RULES) as plant:
             north = plant["north"]
             await north.engine.change(Put(b"logs/1", b"a"))
             await asyncio.sleep(10)
             for site in plant.sites.values():
                 site.clock.is_right = False
             await pass_time(plant, 400 * 24)
-            assert held(north) == {b"logs/1": b"a"}
+            assert user_keys(north) == {b"logs/1": b"a"}
 
     run(main())
 
@@ -69,7 +69,7 @@ def test_report_finds_rule_violations() -> None:
     """This includes data that bypassed the guards and the change stream."""
 
     async def main() -> None:
-        async with plant_with(RULES) as plant:
+        async with make_plant(RULES) as plant:
             north, south = plant["north"], plant["south"]
             await north.engine.change(Put(b"pictures/1", b"a"))
             await south.engine.change(Put(b"pictures/2", b"a"))
@@ -78,7 +78,7 @@ def test_report_finds_rule_violations() -> None:
             await north.engine.change(Delete(b"pictures/1"))
             await asyncio.sleep(10)
             await plant["west"].crash()
-            report = await ask(north, "report")
+            report = await management_get(north, "report")
             violations = {
                 (site["site"], example["key"]): (example["found"], example["expected"])
                 for site in report["sites"]
@@ -96,7 +96,7 @@ def test_report_finds_rule_violations() -> None:
 
 def test_retention_continues_after_an_agent_restart() -> None:
     async def main() -> None:
-        async with plant_with(RULES) as plant:
+        async with make_plant(RULES) as plant:
             north = plant["north"]
             await north.engine.change(Put(b"logs/1", b"a"))
             await asyncio.sleep(10)
@@ -104,13 +104,13 @@ def test_retention_continues_after_an_agent_restart() -> None:
             await north.crash()
             await north.start()
             await pass_time(plant, 25)
-            assert held(north) == {}
+            assert user_keys(north) == {}
 
     run(main())
 
 
 def everywhere(monkeypatch):
-    original = KeyRules.of
+    original = KeyRules.for_key
 
     def of(self, key):
         rule = original(self, key)
@@ -118,11 +118,11 @@ def everywhere(monkeypatch):
             rule.at = frozenset(ALL)
         return rule
 
-    facts = policies.facts_of
+    facts = policies.rule_properties
     monkeypatch.setattr(
-        policies, "facts_of", lambda rule: msgspec.structs.replace(facts(rule), sites=frozenset(ALL))
+        policies, "rule_properties", lambda rule: msgspec.structs.replace(facts(rule), sites=frozenset(ALL))
     )
-    monkeypatch.setattr(KeyRules, "of", of)
+    monkeypatch.setattr(KeyRules, "for_key", of)
     monkeypatch.setattr(KeyRule, "is_sent", property(lambda _: True, lambda *_: None), raising=False)
 
 
@@ -130,14 +130,14 @@ BREAKS = {
     "none": lambda _: None,
     "where data may lie": everywhere,
     "how long it must stay": lambda patch: patch.setattr(Compliance, "may_change", lambda *_: True),
-    "how long it may stay": lambda patch: patch.setattr(Compliance, "must_go", lambda *_: False),
+    "how long it may stay": lambda patch: patch.setattr(Compliance, "is_expired", lambda *_: False),
 }
 
 
 @pytest.mark.parametrize("law", BREAKS)
 def test_report_detects_each_broken_enforcement(law, monkeypatch) -> None:
     async def main() -> int:
-        async with plant_with(RULES) as plant:
+        async with make_plant(RULES) as plant:
             north = plant["north"]
             for key in (b"pictures/1", b"pictures/2", b"logs/1", b"recipes/1"):
                 await north.engine.change(Put(key, b"a"))
@@ -146,7 +146,7 @@ def test_report_detects_each_broken_enforcement(law, monkeypatch) -> None:
             with suppress(GatewayError):
                 await north.engine.change(Delete(b"pictures/1"))
             await pass_time(plant, 25)
-            report = await ask(north, "report")
+            report = await management_get(north, "report")
             assert len(report["sites"]) == 3
             return sum(rule["violations"] for site in report["sites"] for rule in site["rules"])
 

@@ -14,7 +14,7 @@ from tests.system.waiting import until
 pytestmark = pytest.mark.kills
 
 
-def explained(site) -> str:
+def explain_output(site) -> str:
     """Return the output of `explain` once the other site has acknowledged all changes."""
     until(lambda: "up to date" in site.cluster("explain", "recipes/bread"), "the last change")
     return site.cluster("explain", "recipes/bread")
@@ -40,7 +40,9 @@ def test_sites_reconnect_after_their_agent_was_killed(tmp_path: Path) -> None:
         until(lambda: north.cluster("get", "recipes/bread").startswith("43"), "what changed meanwhile")
         assert "own" not in south.cluster("get", "*")
         assert "all data is stored according to the rules" in south.cluster("report")
-        assert re.search(r"north: up to date\n +compliance +may be stored at north, south", explained(south))
+        assert re.search(
+            r"north: up to date\n +compliance +may be stored at north, south", explain_output(south)
+        )
         recorder.check()
 
 

@@ -15,12 +15,12 @@ import pytest
 
 from gateway.aio.tls import TlsFiles, client_context
 from gateway.config.load import load
-from gateway.pipeline.plan.compiled import compile_site, says_the_same
+from gateway.pipeline.plan.compiled import compile_site, is_unchanged_on_disk
 from gateway.pipeline.plan.kinds import kinds
 from tests.client.simulate.simulator import gateway
 from tests.cluster.storage.sites.site_processes import RealSites
-from tests.patience import patience
 from tests.system.waiting import LOOPBACK, until
+from tests.timeouts import scaled_timeout
 
 MANUAL = Path(__file__).parents[4] / "docs" / "sites.md"
 BASE = """\
@@ -119,10 +119,10 @@ def test_a_rule_that_never_applies_is_a_warning(north):
 def test_a_reload_notices_each_replaced_file(north):
     compiled = compile_site(load(north, kinds()))
     for name in ("sites.pem", "north.pem", "north.key", "store.pem", "store.key"):
-        assert says_the_same(compiled)
+        assert is_unchanged_on_disk(compiled)
         original = (north / name).read_bytes()
         (north / name).write_bytes(original + b"\n")
-        assert not says_the_same(compiled), name
+        assert not is_unchanged_on_disk(compiled), name
         (north / name).write_bytes(original)
 
 
@@ -152,7 +152,7 @@ def test_real_sites_use_these_certificates_and_verify_their_copies(tmp_path):
         )
         try:
             with (
-                socket.create_connection((LOOPBACK, sites.ports["north", 1]), patience(5)) as raw,
+                socket.create_connection((LOOPBACK, sites.ports["north", 1]), scaled_timeout(5)) as raw,
                 context.wrap_socket(raw, server_hostname="site.north") as connection,
             ):
                 return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True))

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.storage.sites.changes import keeper, pace
+from gateway.cluster.storage.sites.changes import recorder, send_schedule
 from gateway.cluster.storage.sites.config import GATHER_NS, TOGETHER_NS, OtherSite, SiteRule, SitesSection
-from gateway.cluster.storage.sites.plan import sites_lines
+from gateway.cluster.storage.sites.plan import describe_sites
 from gateway.config.load import check
 from tests.config.kinds import kinds
 from tests.config.loading import HEAD, errors, written
@@ -27,10 +27,10 @@ sites:
 
 
 def faults(directory: Path, rule: str) -> list[str]:
-    return faults_of(directory, f"    - {{match: 'a/*', at: [north, south], {rule}}}\n")
+    return config_errors(directory, f"    - {{match: 'a/*', at: [north, south], {rule}}}\n")
 
 
-def faults_of(directory: Path, rules: str, sites: str = SITES) -> list[str]:
+def config_errors(directory: Path, rules: str, sites: str = SITES) -> list[str]:
     for name in ("ca.pem", "cert.pem", "key.pem"):
         written(directory, "-", name)
         (directory / name).chmod(0o600)
@@ -100,8 +100,8 @@ def test_rpo_is_checked_against_the_fastest_link() -> None:
 
 
 def test_configuration_uses_the_real_batching_delays() -> None:
-    assert keeper.GATHER_S * 1e9 == GATHER_NS
-    assert GATHER_NS + pace.QUIET_MS * 1e6 == TOGETHER_NS
+    assert recorder.GATHER_S * 1e9 == GATHER_NS
+    assert GATHER_NS + send_schedule.QUIET_MS * 1e6 == TOGETHER_NS
 
 
 @pytest.mark.parametrize(
@@ -117,24 +117,24 @@ def test_configuration_uses_the_real_batching_delays() -> None:
     ],
 )
 def test_rules_with_impossible_placement_are_rejected(tmp_path: Path, rules: list[str], fault: str) -> None:
-    (error,) = faults_of(tmp_path, "".join(f"    - {{match: {rule}}}\n" for rule in rules))
+    (error,) = config_errors(tmp_path, "".join(f"    - {{match: {rule}}}\n" for rule in rules))
     assert error.startswith(f"gateway.yaml:{12 + len(rules)}:")
     assert fault in error
 
 
 def test_cache_requires_a_permanent_copy_at_its_site(tmp_path: Path) -> None:
     rule = "    - {match: 'a/*', at: [north, south], always_at: [south], policies: [adaptive]}\n"
-    assert not faults_of(tmp_path, rule)
-    (error,) = faults_of(tmp_path, rule + "cache: {}\n")
+    assert not config_errors(tmp_path, rule)
+    (error,) = config_errors(tmp_path, rule + "cache: {}\n")
     assert "a cache at a site that may evict its copy of a/*" in error
 
 
 def test_commands_from_the_leading_site_need_the_embedded_store(tmp_path: Path) -> None:
     """With another engine, both sites would send commands to the device."""
     rule = "    - {match: 'a/*', at: [north, south], lead: north, commands: true}\n"
-    assert not faults_of(tmp_path, rule)
+    assert not config_errors(tmp_path, rule)
     on_etcd = SITES.replace("storage: {", 'storage: {engine: etcd, etcd: {addresses: ["127.0.0.1"]}, ')
-    (error,) = faults_of(tmp_path, rule, on_etcd)
+    (error,) = config_errors(tmp_path, rule, on_etcd)
     assert "`commands` at a site whose keys are stored in etcd, expected engine: embedded" in error
 
 
@@ -149,7 +149,7 @@ def test_plan_states_the_limits_of_two_sites() -> None:
     section = SitesSection.model_validate(
         {"ca": "a", "cert": "b", "key_file": "c", "others": {"south": {"lines": lines}}, "rules": rules}
     )
-    _, two, released, led = sites_lines(section, "north")
+    _, two, released, led = describe_sites(section, "north")
     assert two.startswith("two sites cannot distinguish a site failure from a network failure")
     assert released == "a/*: cannot be written while south does not respond"
     assert (

@@ -9,10 +9,10 @@ from asyncio import sleep
 
 import pytest
 
-from gateway.cluster.guards import guard_of
+from gateway.cluster.guards import guard_key
 from gateway.cluster.wire.commands import KEY_BYTES_MAX, VALUE_BYTES_MAX, Delete, Put
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.stream_sites import (
     a_file,
     an_object,
@@ -25,13 +25,13 @@ from tests.cluster.storage.sites.stream_sites import (
 )
 
 
-async def locked(north, south):
-    await write(south, Put(guard_of(b"stuck"), b"kept for a test"))
+async def lock_key(north, south):
+    await write(south, Put(guard_key(b"stuck"), b"kept for a test"))
     await write(north, Put(b"stuck", b"a"))
-    return lambda: write(south, Delete(guard_of(b"stuck")))
+    return lambda: write(south, Delete(guard_key(b"stuck")))
 
 
-async def refused_by_the_store(north, south):
+async def rejected_by_the_store(north, south):
     change = south.engine.change
 
     async def refuse(operation, identity=None):
@@ -67,7 +67,7 @@ async def lost_file(north, _south):
 
 
 @pytest.mark.parametrize("restarts", ["", "north", "south"])
-@pytest.mark.parametrize("cause", [locked, refused_by_the_store, lost_chunk, lost_file])
+@pytest.mark.parametrize("cause", [lock_key, rejected_by_the_store, lost_chunk, lost_file])
 def test_stuck_key_delays_no_other(cause, restarts) -> None:
     async def story(plant, north, south):
         await sleep(5)
@@ -76,7 +76,7 @@ def test_stuck_key_delays_no_other(cause, restarts) -> None:
         await sleep(1)
         await write(north, Put(b"later", b"c"))
         await sleep(1)
-        assert held(south) == {b"beside": b"b", b"later": b"c"}
+        assert user_keys(south) == {b"beside": b"b", b"later": b"c"}
         if restarts:
             await restart(plant[restarts])
         await sleep(20)
@@ -87,7 +87,7 @@ def test_stuck_key_delays_no_other(cause, restarts) -> None:
         assert list(await conflicts(north)) == ["stuck"]
         await release()
         await sleep(70)
-        assert held(south) == held(north)
+        assert user_keys(south) == user_keys(north)
         assert north.stream.is_elsewhere(b"stuck")
         assert warnings(north) == warnings(south) == ""
 
@@ -100,18 +100,18 @@ def test_keys_of_one_transaction_wait_for_each_other(cause) -> None:
         await sleep(5)
         changes, chunks = an_object(north, b"a", b"data"), dict(north.contents.chunks)
         if cause == "lock":
-            await write(south, Put(guard_of(b"a"), b"kept for a test"))
+            await write(south, Put(guard_key(b"a"), b"kept for a test"))
         else:
             north.contents.chunks.clear()
         await write(north, *changes, Put(b"b", b"2"))
         await write(north, Put(b"c", b"3"))
         await sleep(10)
-        assert held(south) == {b"c": b"3"}
+        assert user_keys(south) == {b"c": b"3"}
         assert "b cannot be delivered to south: it must arrive together with a" in warnings(north)
-        await write(south, Delete(guard_of(b"a")))
+        await write(south, Delete(guard_key(b"a")))
         north.contents.chunks.update(chunks)
         await sleep(30)
-        assert held(south) == held(north)
+        assert user_keys(south) == user_keys(north)
 
     play([rule()], story)
 
@@ -124,10 +124,10 @@ def test_a_locked_object_is_not_replaced_from_another_site() -> None:
         await write(north, Put(b"report", b"draft"))
         plant.heal()
         await sleep(60)
-        assert held(south)[b"report"].startswith(b"object of")
+        assert user_keys(south)[b"report"].startswith(b"object of")
         assert "report from north cannot be applied here: the object is locked" in warnings(south)
         await sleep(120)
-        assert held(south) == {b"report": b"draft"}
+        assert user_keys(south) == {b"report": b"draft"}
 
     play([rule(both_changed="north")], story)
 
@@ -149,7 +149,7 @@ def test_large_values_never_make_a_message_or_transaction_too_large(sizes, toget
         await sleep(5)
         plant.heal()
         await sleep(60)
-        assert held(south).keys() == held(north).keys()
+        assert user_keys(south).keys() == user_keys(north).keys()
         assert warnings(north) == warnings(south) == ""
 
     play([rule(together=together)], story)
@@ -165,7 +165,7 @@ def test_key_whose_record_the_store_rejects_delays_no_other(change) -> None:
         await write(north, change)
         await write(north, Put(b"other", b"1"))
         await sleep(10)
-        assert held(south) == {b"other": b"1"}
+        assert user_keys(south) == {b"other": b"1"}
         assert "cannot be delivered to other sites: the store rejected its record" in warnings(north)
         await write(north, Delete(change.key))
         await sleep(5)
@@ -189,13 +189,13 @@ def test_a_key_waits_until_the_other_site_has_its_rule(theirs) -> None:
     async def story(_plant, north, south):
         await write(north, Put(b"alarms/1", b"a"), Put(b"recipes/1", b"r"))
         await sleep(10)
-        assert held(south) == {b"recipes/1": b"r"}
+        assert user_keys(south) == {b"recipes/1": b"r"}
         assert north.stream.accepts("south", b"alarms/1") is False
         assert not north.stream.is_elsewhere(b"alarms/1")
         assert "alarms/* is not sent to south: no rule there shares these keys" in warnings(north)
         await restart(south, all_rules)
         await sleep(10)
-        assert held(south) == held(north)
+        assert user_keys(south) == user_keys(north)
         assert north.stream.is_elsewhere(b"alarms/1")
         assert warnings(north) == ""
 
@@ -227,14 +227,14 @@ def test_files_arrive_with_content_and_comparison_restores_missing_content() -> 
         await write(north, *an_object(north, b"picture", b"data"))
         await sleep(30)
         for site in (south, west):
-            assert held(site) == held(north)
+            assert user_keys(site) == user_keys(north)
             assert (site.contents.files, site.contents.chunks) == (
                 north.contents.files,
                 north.contents.chunks,
             )
         south.contents.files.clear()
         south.contents.chunks.clear()
-        north.stream.compare_again("south")
+        north.stream.force_comparison("south")
         await sleep(10)
         assert (south.contents.files, south.contents.chunks) == (north.contents.files, north.contents.chunks)
 

@@ -12,7 +12,7 @@ import pytest
 from tests.client.simulate.simulator import gateway
 from tests.cluster.storage.sites import invariants
 from tests.cluster.storage.sites.invariants import Result, Secret
-from tests.cluster.storage.sites.real_recording import RealRecorder, set_aside_at
+from tests.cluster.storage.sites.real_recording import RealRecorder, dead_lettered_at
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.release import release_prefix, unpack_release
 from tests.system.waiting import until
@@ -60,7 +60,7 @@ class Upgrade:
         write = self.recorder.upload(site, key, key.encode() * 100_000)
         assert write.result is Result.CONFIRMED, write
 
-    def await_lines(self) -> None:
+    def await_links(self) -> None:
         for site in self.sites.sites.values():
             until(
                 lambda site=site: re.search(r"(?<!not) (reached|connected) for", site.cluster("sites")),
@@ -102,16 +102,16 @@ class Upgrade:
         until(lambda: "south leads" in south.cluster("take-over", "moved/*", "--yes"), "the take-over")
         self.put("south", "moved/after", "first")
         north.start_storage()
-        self.await_lines()
+        self.await_links()
         self.await_same_keys(LEADERS)
-        assert set_aside_at(north).keys() == {"moved/unsent", "moved/stays"}
+        assert dead_lettered_at(north).keys() == {"moved/unsent", "moved/stays"}
 
     def upgrade(self, name: str) -> None:
         """Upgrade a site while the other site changes a key."""
         self.sites[name].shut_down()
         self.put(next(other for other in BOTH if other != name), f"plain/while-{name}-is-down", "x")
         self.sites[name].restart(before=())
-        self.await_lines()
+        self.await_links()
 
     def write_with_mixed_versions(self, new: str, old: str) -> None:
         for prefix in UNLED:
@@ -133,7 +133,7 @@ class Upgrade:
             lambda: f"a warning that names {old}: {self.sites[new].cluster('sites')}",
         )
         self.recorder.observe()
-        self.recorder.history.set_aside |= {key.encode() for key in set_aside_at(self.sites["north"])}
+        self.recorder.history.set_aside |= {key.encode() for key in dead_lettered_at(self.sites["north"])}
         assert list(invariants.only_deletions_delete(self.recorder.history)) == []
 
     def write_after_the_upgrade(self) -> None:
@@ -155,7 +155,7 @@ def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> N
     release = release_prefix(unpack_release(tmp_path / "release"))
     with RealSites(tmp_path, rules=RULES, before=dict.fromkeys(BOTH, release)) as sites:
         steps = Upgrade(sites, tmp_path)
-        steps.await_lines()
+        steps.await_links()
         steps.write_with_the_release()
         steps.depose_north()
         steps.upgrade(order[0])
@@ -164,7 +164,7 @@ def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> N
         steps.write_after_the_upgrade()
 
         steps.recorder.check()
-        listed = set_aside_at(sites["north"]) | set_aside_at(sites["south"])
+        listed = dead_lettered_at(sites["north"]) | dead_lettered_at(sites["south"])
         for prefix, leader in LEADERS.items():
             if leader == order[1]:  # the release does not record deletions, so the copy sets the key aside
                 listed.pop(f"{prefix}/goes", None)

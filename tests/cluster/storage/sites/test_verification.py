@@ -12,9 +12,9 @@ import pytest
 from gateway.cluster.cli import policies
 from gateway.cluster.cli.verification import format_verification
 from gateway.cluster.storage.api.verification import Verdict
-from gateway.cluster.storage.sites.changes.messages import Changed, Received, Taken
+from gateway.cluster.storage.sites.changes.messages import ApplyResult, Changed, Received
 from gateway.cluster.storage.sites.link import UNKNOWN_REQUEST
-from gateway.cluster.storage.sites.ports import SiteRefused, SiteSilent
+from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteUnreachableError
 from gateway.cluster.storage.sites.verification.content import ContentCheck
 from gateway.cluster.storage.sites.verification.inventory import SCANS_MAX
 from gateway.cluster.storage.sites.verification.messages import InspectKeys, ListLeaves, StartScan
@@ -23,7 +23,7 @@ from gateway.cluster.wire.commands import Delete
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.monitored_sites import TWO, Disk, MonitoredPlant
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.plant import user_keys
 from tests.declared_limits import reaches
 from tests.virtual_time import run
 
@@ -38,7 +38,7 @@ def drop_changes(plant):
     """Make all sites acknowledge changes without storing them."""
 
     def intercept(_site, request):
-        return Received(Taken.YES, request.upto) if isinstance(request, Changed) else None
+        return Received(ApplyResult.YES, request.upto) if isinstance(request, Changed) else None
 
     plant.intercept = intercept
 
@@ -90,13 +90,13 @@ def test_silent_losses_are_found_and_only_missing_data_is_repaired():
             Verdict.DIFFERENT,
             lasting | missing | {"a/object": "no_content"},
         )
-        before = {site: held(plant[site]) for site in TWO}
+        before = {site: user_keys(plant[site]) for site in TWO}
         result = await plant.verify(repair=True)
         assert {item.key for item in result.differences if item.is_repaired} == {*missing, "a/object"}
         assert result.verdict is Verdict.DIFFERENT
         assert causes(await plant.verify()) == lasting
         for site in TWO:
-            assert held(plant[site]) == before[site] | {b"a/north": b"1", b"a/south": b"1"}
+            assert user_keys(plant[site]) == before[site] | {b"a/north": b"1", b"a/south": b"1"}
 
     plant.play(story)
 
@@ -112,7 +112,7 @@ def test_differences_beyond_the_listed_ones_are_counted_and_repaired():
         result = await plant.verify(repair=True)
         assert (result.verdict, result.rules[0].repaired) == (Verdict.SAME, count)
         assert "  and 20 more" in format_verification(result)
-        assert len(held(plant["north"])) == count
+        assert len(user_keys(plant["north"])) == count
 
     plant.play(story)
 
@@ -159,15 +159,15 @@ def test_private_keys_and_their_names_stay_at_their_site():
             result = await plant.verify(site, repair=True)
             assert (result.verdict, causes(result)) == (Verdict.SAME, {"a/public": "never"})
         assert not [data for _, _, data in plant.traffic if b"secret" in data]
-        assert held(plant["south"]) == {b"a/public": b"1"}
+        assert user_keys(plant["south"]) == {b"a/public": b"1"}
         # A caller cannot bypass the rules of the responding site.
-        await plant["south"].ask("north", StartScan("x", ("a/home/*",), b"\x01", b"\xff", False))
+        await plant["south"].request("north", StartScan("x", ("a/home/*",), b"\x01", b"\xff", False))
         for request in (
             ListLeaves("x", "a/home/*", (65536,)),
             InspectKeys("x", "a/home/*", (b"a/home/secret",)),
         ):
-            with pytest.raises(SiteRefused):
-                await plant["south"].ask("north", request)
+            with pytest.raises(SiteRejectedError):
+                await plant["south"].request("north", request)
 
     plant.play(story)
 
@@ -177,7 +177,7 @@ def test_expected_differences_are_separated():
 
     def lose_changes(_site, request):
         if isinstance(request, Changed):
-            raise SiteSilent("lost", may_have_happened=False)
+            raise SiteUnreachableError("lost", may_have_happened=False)
 
     async def story():
         await plant.write("north", b"b/paused")
@@ -227,7 +227,7 @@ def test_unreachable_or_outdated_site_cannot_be_verified():
 
     def refuse(site, request):
         if site == "west" and isinstance(request, StartScan):
-            raise SiteRefused(f"west {UNKNOWN_REQUEST} StartScan: do both sites run the same version?")
+            raise SiteRejectedError(f"west {UNKNOWN_REQUEST} StartScan: do both sites run the same version?")
 
     async def story():
         plant.intercept = refuse
@@ -256,8 +256,8 @@ def test_long_verifications_are_polled_and_limited():
         with pytest.raises(GatewayError, match="verifications are running"):
             await plant.verify()
         assert {result.verdict for result in await asyncio.gather(*running)} == {Verdict.SAME}
-        assert (await plant.ask("north", "verify", "GET", b'"unknown"')).code == 404
-        assert (await plant.ask("north", "verify", "POST", b'{"keys": 1}')).code == 400
+        assert (await plant.request("north", "verify", "GET", b'"unknown"')).code == 404
+        assert (await plant.request("north", "verify", "POST", b'{"keys": 1}')).code == 400
 
     plant.play(story)
 
@@ -268,7 +268,7 @@ def test_report_does_not_accept_different_keys(monkeypatch, is_outdated, error):
 
     def refuse(_site, request):
         if is_outdated and isinstance(request, StartScan):
-            raise SiteRefused(f"south {UNKNOWN_REQUEST} StartScan")
+            raise SiteRejectedError(f"south {UNKNOWN_REQUEST} StartScan")
 
     async def story():
         drop_changes(plant)
@@ -276,11 +276,11 @@ def test_report_does_not_accept_different_keys(monkeypatch, is_outdated, error):
             await plant.write("north", b"a/%d" % number)
         await restore_changes(plant)
         plant.intercept = refuse
-        responses["report"] = (await plant.ask("north", "report")).body
+        responses["report"] = (await plant.request("north", "report")).body
         responses["verify"] = await plant.verify(content=False)
 
     plant.play(story)
-    monkeypatch.setattr(policies, "ask", lambda *_: responses["report"])
+    monkeypatch.setattr(policies, "request_sites", lambda *_: responses["report"])
     monkeypatch.setattr(policies, "verify", lambda *_: responses["verify"])
     lines, is_proven = policies.report(None, as_json=False)
     assert not is_proven

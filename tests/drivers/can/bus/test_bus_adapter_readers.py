@@ -29,7 +29,7 @@ class Port:
     def read(self, size: int) -> bytes:
         return os.read(self._out, size)
 
-    def say(self, data: bytes) -> None:
+    def feed(self, data: bytes) -> None:
         os.write(self._in, data)
 
     def close(self) -> None:
@@ -60,7 +60,7 @@ DAMAGED = (
 def test_corrupt_serial_line_does_not_affect_other_frames(port: Port) -> None:
     reader = SerialReader(port)
     for count, line in enumerate(DAMAGED, start=1):
-        port.say(b"t12320102\r" + line + b"\rz\r\a\rV1013\rF00\rt12420304\r")
+        port.feed(b"t12320102\r" + line + b"\rz\r\a\rV1013\rF00\rt12420304\r")
         assert [frame[:2] for frame in reader.read(1)] == [(0x123, b"\1\2"), (0x124, b"\3\4")], line
         assert reader.unreadable == count, line
 
@@ -75,9 +75,9 @@ def test_tcp_adapter_returns_all_frames_in_one_read() -> None:
 
 def test_line_split_across_reads_is_reassembled(port: Port) -> None:
     reader = SerialReader(port)
-    port.say(b"t1232")
+    port.feed(b"t1232")
     assert reader.read(1) == []
-    port.say(b"0102\r")
+    port.feed(b"0102\r")
     assert reader.read(1)[0][:2] == (0x123, b"\1\2")
     assert reader.unreadable == 0
 

@@ -18,7 +18,7 @@ from drivers.can.bus.network_interface import TransmitState, read_transmit_state
 from drivers.can.transmitting import Transmitter
 from drivers.can.wire.frame import Frame
 from gateway.core.command import Outcome
-from tests.drivers.can.driver_rig import LoopClock, within
+from tests.drivers.can.driver_rig import LoopClock, send_within
 from tests.drivers.can.rig import Received, command, make, until
 from tests.virtual_time import run
 
@@ -37,7 +37,7 @@ class Interface:
         self.transmitter.open(self._give, self.echoes)
 
     def send(self, identifier: int, wait_ms: int = 2000) -> asyncio.Future[None]:
-        return asyncio.ensure_future(within(self.transmitter, identifier, wait_ms))
+        return asyncio.ensure_future(send_within(self.transmitter, identifier, wait_ms))
 
     def _give(self, frame: Frame) -> bool:
         self.given.append(frame[0])
@@ -55,13 +55,13 @@ def test_each_frame_waits_for_the_echo_of_the_previous_one() -> None:
         bus = Interface()
         first, second = bus.send(1), bus.send(2)
         await asyncio.sleep(0.1)
-        bus.echoes.echoed(9, b"")
+        bus.echoes.on_echo(9, b"")
         await asyncio.sleep(0.1)
         assert (bus.given, first.done()) == ([1], False)
-        bus.echoes.echoed(1, b"")
+        bus.echoes.on_echo(1, b"")
         await first
         assert (bus.given, second.done()) == ([1, 2], False)
-        bus.echoes.echoed(2, b"")
+        bus.echoes.on_echo(2, b"")
         await second
 
     run(main())
@@ -78,7 +78,7 @@ def test_stuck_frame_blocks_later_frames_indefinitely(queued: int) -> None:
             failures.append(await failure_of(bus.send(number, 60_000)))
         assert failures == [UnconfirmedFrameError, *[TimeoutError] * 9]
         assert bus.echoes.is_stuck()
-        bus.echoes.echoed(0, b"")
+        bus.echoes.on_echo(0, b"")
         await asyncio.sleep(1)
         assert (bus.given, bus.echoes.is_stuck()) == ([0], False)
 
@@ -101,7 +101,7 @@ def test_a_lost_frame_is_unconfirmed_and_frees_the_bus(state: TransmitState, dro
         bus.state, bus.dropped = state, dropped
         with pytest.raises(UnconfirmedFrameError, match="dropped"):
             await first
-        bus.echoes.echoed(2, b"")
+        bus.echoes.on_echo(2, b"")
         await second
 
     run(main())
@@ -131,7 +131,7 @@ def test_long_message_is_confirmed_when_all_frames_are_echoed(echoed: int, failu
         flushing = asyncio.ensure_future(bus.transmitter.flush(since_ns=since_ns))
         for number in range(echoed):
             await asyncio.sleep(0.01)
-            bus.echoes.echoed(number, b"")
+            bus.echoes.on_echo(number, b"")
         assert await failure_of(flushing) is failure
 
     run(main())
@@ -143,7 +143,7 @@ def test_a_long_message_with_an_expired_frame_is_unconfirmed() -> None:
         since_ns = LoopClock().monotonic_ns()
         bus.transmitter.send_soon([(1, b"", 0), (2, b"", 0)])
         await asyncio.sleep(2)
-        bus.echoes.echoed(1, b"")
+        bus.echoes.on_echo(1, b"")
         with pytest.raises(UnconfirmedFrameError, match="not all frames"):
             await bus.transmitter.flush(since_ns=since_ns)
 

@@ -9,7 +9,7 @@ import struct
 import pytest
 
 from drivers.can.bus.network_interface import InterfaceState, parse_interface, read_interface
-from drivers.can.bus.opening import interface_fault
+from drivers.can.bus.opening import interface_problem
 from drivers.can.models import CanLink
 from gateway.core.errors import LinkError
 from tests.drivers.can.udp_as_can import CAN0
@@ -17,7 +17,7 @@ from tests.drivers.can.udp_as_can import CAN0
 UP = "ip link set can0 up type can"
 
 
-def setting(words: str) -> str:
+def setup_command(words: str) -> str:
     return f"ip link set can0 down; {UP} {words} restart-ms 100 || {UP} {words}"
 
 
@@ -26,7 +26,7 @@ def attribute(kind: int, data: bytes) -> bytes:
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
-def answer(*, flags: int = 1, can: bytes = b"", xstats: bytes = b"") -> bytes:
+def newlink_response(*, flags: int = 1, can: bytes = b"", xstats: bytes = b"") -> bytes:
     """Build an RTM_NEWLINK message with the attributes shown by `ip -details -statistics link show can0`."""
     info = attribute(1, b"can\0") + attribute(2, can) + attribute(3, xstats)
     attributes = attribute(3, b"can0\0") + attribute(4, struct.pack("=I", 16)) + attribute(18, info)
@@ -42,7 +42,7 @@ def test_controller_state_is_parsed_from_netlink_response() -> None:
     can += attribute(5, struct.pack("=2I", 2, 2)) + attribute(6, struct.pack("=I", 100))
     can += attribute(8, struct.pack("=2H", 128, 3))
     xstats = struct.pack("=6I", 9, 8, 7, 6, 5, 4)
-    assert parse_interface("can0", answer(can=can, xstats=xstats)) == InterfaceState(
+    assert parse_interface("can0", newlink_response(can=can, xstats=xstats)) == InterfaceState(
         name="can0",
         is_up=True,
         kind="can",
@@ -60,7 +60,7 @@ def test_controller_state_is_parsed_from_netlink_response() -> None:
 
 
 def test_missing_attributes_are_tolerated() -> None:
-    state = parse_interface("can0", answer(flags=0))
+    state = parse_interface("can0", newlink_response(flags=0))
     assert (state.is_up, state.bitrate, state.state) == (False, 0, "")
 
 
@@ -90,17 +90,17 @@ def link(**keys: object) -> CanLink:
         (
             {"bitrate": 100_000},
             {"bitrate": 95_238},
-            f"can0 runs at 95238 bit/s, expected 100000: {setting('bitrate 100000')}",
+            f"can0 runs at 95238 bit/s, expected 100000: {setup_command('bitrate 100000')}",
         ),
         (
             {"bitrate": 250_000},
             {},
-            f"can0 runs at 500000 bit/s, expected 250000: {setting('bitrate 250000')}",
+            f"can0 runs at 500000 bit/s, expected 250000: {setup_command('bitrate 250000')}",
         ),
         (
             {"bitrate": 500_000},
             {"is_up": False},
-            f"can0 is down: {setting('bitrate 500000')}",
+            f"can0 is down: {setup_command('bitrate 500000')}",
         ),
         ({}, {"is_up": False, "kind": "vcan"}, "can0 is down: ip link set can0 up"),
         (
@@ -111,7 +111,7 @@ def link(**keys: object) -> CanLink:
         (
             {"fd": True, "bitrate": 500_000, "data_bitrate": 2_000_000},
             {},
-            f"can0 does not support CAN FD frames: {setting('bitrate 500000 dbitrate 2000000 fd on')}",
+            f"can0 does not support CAN FD frames: {setup_command('bitrate 500000 dbitrate 2000000 fd on')}",
         ),
     ],
 )
@@ -119,4 +119,4 @@ def test_interface_error_suggests_command_to_fix_it(
     keys: dict[str, object], state: dict[str, object], said: str
 ) -> None:
     interface = InterfaceState(**{**{name: getattr(CAN0, name) for name in CAN0.__struct_fields__}, **state})
-    assert interface_fault(link(**keys), interface) == said
+    assert interface_problem(link(**keys), interface) == said

@@ -23,7 +23,7 @@ from tests.drivers.can.rig import until
 Scenario = Callable[[LibraryBus, list[Frame]], Awaitable[None]]
 
 
-def on_a_bus(
+def run_on_bus(
     scenario: Scenario,
     *,
     interface: str = "virtual",
@@ -63,7 +63,7 @@ def test_standard_extended_and_fd_frames_are_exchanged() -> None:
             assert sent is not None
             assert (sent.arbitration_id, sent.is_extended_id, bytes(sent.data)) == (0x123, True, b"\x02")
 
-    on_a_bus(scenario, channel="kinds")
+    run_on_bus(scenario, channel="kinds")
 
 
 def test_frames_of_busy_bus_are_delivered_in_batches() -> None:
@@ -86,9 +86,9 @@ def test_missing_adapter_raises_link_error() -> None:
         raise AssertionError("it cannot be open")
 
     with pytest.raises(LinkError, match=r"^/dev/no-such-port: No such file or directory$"):
-        on_a_bus(scenario, interface="slcan", channel="/dev/no-such-port")
+        run_on_bus(scenario, interface="slcan", channel="/dev/no-such-port")
     with pytest.raises(LinkError, match="no-such-kind"):
-        on_a_bus(scenario, interface="no-such-kind", channel="0")
+        run_on_bus(scenario, interface="no-such-kind", channel="0")
 
 
 def test_unplugged_adapter_ends_the_link() -> None:
@@ -102,15 +102,15 @@ def test_unplugged_adapter_ends_the_link() -> None:
         await asyncio.sleep(60)
 
     with pytest.raises(LinkError):
-        on_a_bus(scenario, interface="slcan", channel=name, settings={"sleep_after_open": 0.0})
+        run_on_bus(scenario, interface="slcan", channel=name, settings={"sleep_after_open": 0.0})
     os.close(slave_fd)
     assert name not in {str(path.resolve()) for path in Path("/proc/self/fd").iterdir()}
 
 
 def test_silent_serial_adapter_is_reopened(monkeypatch: pytest.MonkeyPatch) -> None:
     """Some adapters stay dead after bus-off until their channel is reopened (linux-can/can-utils#344)."""
-    monkeypatch.setattr(library, "WAIT_S", 0.01)
-    monkeypatch.setattr(library, "SILENCE_S", 0.05)
+    monkeypatch.setattr(library, "READ_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(library, "IDLE_TIMEOUT_S", 0.05)
     master_fd, slave_fd = os.openpty()
 
     async def scenario(_bus: LibraryBus, frames: list[Frame]) -> None:
@@ -120,7 +120,7 @@ def test_silent_serial_adapter_is_reopened(monkeypatch: pytest.MonkeyPatch) -> N
         await asyncio.sleep(60)
 
     with pytest.raises(LinkError, match="no frame received for"):
-        on_a_bus(
+        run_on_bus(
             scenario, interface="slcan", channel=os.ttyname(slave_fd), settings={"sleep_after_open": 0.0}
         )
     os.close(master_fd)

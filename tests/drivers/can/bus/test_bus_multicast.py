@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 NAMESPACE = "ip link set lo up multicast on && ip route add 224.0.0.0/4 dev lo && exec "
 PROGRAM = """
@@ -54,7 +54,7 @@ def test_multicast_bus_exchanges_frames_without_own_echoes() -> None:
         capture_output=True,
         text=True,
         cwd=Path(__file__).parents[4],
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
         check=False,
     )
     assert (done.returncode, done.stdout) == (0, "done\n"), done.stderr

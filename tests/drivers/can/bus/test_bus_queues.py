@@ -7,13 +7,13 @@ import time
 
 import pytest
 
-from drivers.can.routing import BEHIND, FrameRouter
+from drivers.can.routing import BACKLOG_FRAMES, FrameRouter
 from drivers.can.transmitting import WAITING_MAX, Transmitter
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
 from tests.declared_limits import reaches
-from tests.drivers.can.driver_rig import LoopClock, within
+from tests.drivers.can.driver_rig import LoopClock, send_within
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
 from tests.virtual_time import run
 
@@ -33,7 +33,7 @@ class Queue:
         return True
 
 
-def opened(queue: Queue) -> Transmitter:
+def open_transmitter(queue: Queue) -> Transmitter:
     transmitter = Transmitter(LoopClock(), is_silent=False)
     transmitter.open(queue.give)
     return transmitter
@@ -44,10 +44,10 @@ def test_send_waits_on_full_queue_until_deadline() -> None:
 
     async def main() -> None:
         queue = Queue(room=1)
-        transmitter = opened(queue)
-        await within(transmitter, 1, 100)
-        second = asyncio.ensure_future(within(transmitter, 2, 100))
-        third = asyncio.ensure_future(within(transmitter, 3, 500))
+        transmitter = open_transmitter(queue)
+        await send_within(transmitter, 1, 100)
+        second = asyncio.ensure_future(send_within(transmitter, 2, 100))
+        third = asyncio.ensure_future(send_within(transmitter, 3, 500))
         await asyncio.sleep(0.2)
         assert isinstance(second.exception(), TimeoutError)
         queue.room = 5
@@ -61,14 +61,14 @@ def test_send_waits_on_full_queue_until_deadline() -> None:
 def test_queued_frames_are_discarded_when_bus_goes_down() -> None:
     async def main() -> None:
         queue = Queue(room=0)
-        transmitter = opened(queue)
-        waiting = asyncio.ensure_future(within(transmitter, 1, 10_000))
+        transmitter = open_transmitter(queue)
+        waiting = asyncio.ensure_future(send_within(transmitter, 1, 10_000))
         await asyncio.sleep(0.1)
         transmitter.close("the interface went down")
         with pytest.raises(LinkError, match="went down"):
             await waiting
         with pytest.raises(LinkError, match="went down"):
-            await within(transmitter, 2, 100)
+            await send_within(transmitter, 2, 100)
         queue.room = 10
         transmitter.open(queue.give)
         await asyncio.sleep(1)
@@ -81,7 +81,7 @@ def test_queued_frames_are_discarded_when_bus_goes_down() -> None:
 def test_queued_protocol_responses_are_bounded_and_expire() -> None:
     async def main() -> None:
         queue = Queue(room=0)
-        transmitter = opened(queue)
+        transmitter = open_transmitter(queue)
         assert transmitter.send_soon([(number, b"", 0) for number in range(WAITING_MAX)])
         assert not transmitter.send_soon([(1, b"", 0)])
         assert (transmitter.level().depth, transmitter.level().lost) == (WAITING_MAX, 1)
@@ -106,8 +106,8 @@ def test_unsendable_frame_does_not_block_others() -> None:
         transmitter = Transmitter(LoopClock(), is_silent=False)
         transmitter.open(give)
         with pytest.raises(LinkError, match="too long"):
-            await within(transmitter, 1, 100)
-        await within(transmitter, 2, 100)
+            await send_within(transmitter, 1, 100)
+        await send_within(transmitter, 2, 100)
         assert queue.taken == [2]
 
     run(main())
@@ -120,7 +120,7 @@ def test_listen_only_link_sends_nothing() -> None:
         transmitter.open(queue.give)
         assert not transmitter.send_soon([(1, b"", 0)])
         with pytest.raises(LinkError, match="listen_only"):
-            await within(transmitter, 1, 100)
+            await send_within(transmitter, 1, 100)
         assert queue.taken == []
 
     run(main())
@@ -134,13 +134,13 @@ def test_newest_frame_per_message_is_kept_when_lagging() -> None:
     protocol.receiver = lambda _identifier: delivered.append  # type: ignore[method-assign]  # test stub
     router = FrameRouter("bus", [protocol], FrameLog(lambda *_: ("", "")))
     now_ns = time.time_ns()
-    frames = [(0x123, bytes([number % 256]), now_ns + number) for number in range(BEHIND)]
+    frames = [(0x123, bytes([number % 256]), now_ns + number) for number in range(BACKLOG_FRAMES)]
     frames[5:5] = [(0x200, bytes([number]), now_ns) for number in range(3)]
-    router.take(frames, 0)
+    router.route(frames, 0)
     assert [frame[:2] for frame in delivered] == [
         (0x200, b"\0"),
         (0x200, b"\1"),
         (0x200, b"\2"),
-        (0x123, bytes([(BEHIND - 1) % 256])),
+        (0x123, bytes([(BACKLOG_FRAMES - 1) % 256])),
     ]
-    assert (router.frames, router.skipped) == (BEHIND + 3, BEHIND - 1)
+    assert (router.frames, router.skipped) == (BACKLOG_FRAMES + 3, BACKLOG_FRAMES - 1)

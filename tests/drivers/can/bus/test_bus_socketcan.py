@@ -20,7 +20,7 @@ from tests.drivers.can.udp_as_can import CAN0, UdpWire
 Scenario = Callable[[SocketBus, UdpWire, list[Frame]], Awaitable[None]]
 
 
-def on_a_bus(scenario: Scenario, *, is_fd: bool = False) -> list[Frame]:
+def run_on_bus(scenario: Scenario, *, is_fd: bool = False) -> list[Frame]:
     """Run `scenario` on an open bus and return the frames that the gateway received."""
     frames: list[Frame] = []
 
@@ -46,13 +46,13 @@ def test_received_frames_keep_flags_data_and_kernel_timestamp() -> None:
     began_ns = time.time_ns()
 
     async def scenario(_bus: SocketBus, wire: UdpWire, frames: list[Frame]) -> None:
-        wire.say(0x123, b"\x01\x02\x03")
-        wire.say(0x123 | EXTENDED, b"")
-        wire.say(0x7FF | REMOTE, b"", length=8)
+        wire.send_frame(0x123, b"\x01\x02\x03")
+        wire.send_frame(0x123 | EXTENDED, b"")
+        wire.send_frame(0x7FF | REMOTE, b"", length=8)
         wire.far.send(struct.pack("=IBB2x64s", 0x55, 12, 0x01, bytes(range(12))))
         await until(lambda: len(frames) == 4)
 
-    frames = on_a_bus(scenario, is_fd=True)
+    frames = run_on_bus(scenario, is_fd=True)
     assert [(identifier, data) for identifier, data, _ in frames] == [
         (0x123, b"\x01\x02\x03"),
         (0x123 | EXTENDED, b""),
@@ -70,7 +70,7 @@ def test_frames_are_sent_in_socketcan_format() -> None:
         assert wire.far.recv(100) == bytes.fromhex("00f1fe98 02000000 0102000000000000")
         assert wire.far.recv(100) == struct.pack("=IBB2x64s", 0x10, 12, 0, bytes(64))
 
-    on_a_bus(scenario)
+    run_on_bus(scenario)
 
 
 def test_frames_dropped_by_kernel_are_counted() -> None:
@@ -78,10 +78,10 @@ def test_frames_dropped_by_kernel_are_counted() -> None:
         sent = 0
         while not bus.report().counters["frames dropped by Linux"]:
             for _ in range(50_000):  # overflow any buffer without yielding to the reader
-                wire.say(0x1, b"\x01")
+                wire.send_frame(0x1, b"\x01")
                 sent += 1
             await until(lambda: len(frames) and not _is_growing(frames))
-            wire.say(0x2, b"")
+            wire.send_frame(0x2, b"")
             sent += 1
             await until(lambda: frames[-1][0] == 0x2)
         assert len(frames) + bus.report().counters["frames dropped by Linux"] == sent
@@ -93,27 +93,27 @@ def test_frames_dropped_by_kernel_are_counted() -> None:
         counts.append(len(frames))
         return len(counts) < 5 or counts[-5] != counts[-1]
 
-    on_a_bus(scenario)
+    run_on_bus(scenario)
 
 
 @pytest.mark.parametrize("flags", [0x40, 0x44])
 def test_bus_off_ends_the_link(flags: int) -> None:
     async def scenario(_bus: SocketBus, wire: UdpWire, _frames: list[Frame]) -> None:
-        wire.say(0x2000_0000 | flags, bytes(8))
+        wire.send_frame(0x2000_0000 | flags, bytes(8))
         await asyncio.sleep(60)
 
     with pytest.raises(LinkError, match="bus-off"):
-        on_a_bus(scenario)
+        run_on_bus(scenario)
 
 
 def test_controller_error_frames_are_counted_and_not_delivered() -> None:
     async def scenario(bus: SocketBus, wire: UdpWire, frames: list[Frame]) -> None:
-        wire.say(0x2000_0004, b"\0\x20" + bytes(6))
-        wire.say(0x2000_0004, b"\0\x01" + bytes(6))
-        wire.say(0x1, b"")
+        wire.send_frame(0x2000_0004, b"\0\x20" + bytes(6))
+        wire.send_frame(0x2000_0004, b"\0\x01" + bytes(6))
+        wire.send_frame(0x1, b"")
         await until(lambda: frames)
         assert [identifier for identifier, _, _ in frames] == [0x1]
         counters = bus.report().counters
         assert (counters["times error passive"], counters["receive overflows"]) == (1, 1)
 
-    on_a_bus(scenario)
+    run_on_bus(scenario)

@@ -8,7 +8,7 @@ from pathlib import Path
 from drivers.can.canopen.address import parse
 from drivers.can.canopen.simulated_node import simulated_drive
 from drivers.can.wire.canopen.data_types import DATA_TYPES
-from tests.drivers.can.canopen_network import Network, of
+from tests.drivers.can.canopen_network import Network, good_values
 
 PAGE = (Path(__file__).parents[4] / "drivers/can/canopen/README.md").read_text()
 
@@ -19,7 +19,7 @@ def test_the_first_example_reads_a_drive(tmp_path: Path) -> None:
     network = Network(tmp_path, example, simulated_drive(5))
     network.run(2)
     values = network.shown["drive"].now
-    assert of(values, "status", "velocity", "state") == [0x0250, 0, "pre-operational"]
+    assert good_values(values, "status", "velocity", "state") == [0x0250, 0, "pre-operational"]
     assert network.write("drive", "target", 100) is None
 
 

@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.can.canopen.eds import DataSheet, EdsError, load_data_sheet, read_data_sheet
-from drivers.can.canopen.ini import number_of
+from drivers.can.canopen.ini import parse_number
 from drivers.can.canopen.pdo import SENT, SENT_MAPPING, pdos_of_sheet
 from drivers.can.canopen.simulated_node import POSITION, STATUS_WORD, VELOCITY, simulated_drive
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import fingerprint
 from gateway.pipeline.plan.kinds import kinds
-from tests.drivers.can.canopen_network import Network, compiled, of
+from tests.drivers.can.canopen_network import Network, compile_canopen, good_values
 
 SHEET = """\
 ; made by hand
@@ -134,7 +134,7 @@ DefaultValue=0x606C0020
 """
 
 
-def described(sheet: DataSheet) -> list[object]:
+def describe_objects(sheet: DataSheet) -> list[object]:
     return [(str(obj), obj.full_name, obj.type_text, obj.access, obj.value) for obj in sheet.objects.values()]
 
 
@@ -163,7 +163,7 @@ def test_file_is_read_regardless_of_encoding_and_formatting(data: bytes) -> None
             same.data_type,
             same.access,
         )
-        assert number_of(obj.value, 5) == number_of(same.value, 5)
+        assert parse_number(obj.value, 5) == parse_number(same.value, 5)
     assert other.text("DeviceInfo", "VendorName").lower() == "dürr & söhne"
     assert pdos_of_sheet(other, 5, SENT, SENT_MAPPING) == pdos_of_sheet(reference, 5, SENT, SENT_MAPPING)
 
@@ -186,27 +186,27 @@ def test_file_is_read_regardless_of_encoding_and_formatting(data: bytes) -> None
     ],
 )
 def test_numbers_and_formulas_are_evaluated(text: str, value: int | None) -> None:
-    assert number_of(text, 5) == value
+    assert parse_number(text, 5) == value
 
 
 def test_formula_requires_node_id() -> None:
-    assert number_of("$NODEID+0x180") is None
+    assert parse_number("$NODEID+0x180") is None
 
 
 def test_objects_are_found_by_name() -> None:
     sheet = read_data_sheet(SHEET.encode(), "drive.eds")
-    assert str(sheet.named("statusword")) == "0x6041/0"
-    assert str(sheet.named("Vendor-ID")) == "0x1018/1"
-    assert str(sheet.named("Identity object.Vendor-ID")) == "0x1018/1"
-    assert str(sheet.named("Temperatures.Bearing")) == "0x2000/2"
-    assert str(sheet.named("Temperatures3")) == "0x2000/3"
-    assert str(sheet.named("Bearing")) == "0x2002/0"
+    assert str(sheet.find_by_name("statusword")) == "0x6041/0"
+    assert str(sheet.find_by_name("Vendor-ID")) == "0x1018/1"
+    assert str(sheet.find_by_name("Identity object.Vendor-ID")) == "0x1018/1"
+    assert str(sheet.find_by_name("Temperatures.Bearing")) == "0x2000/2"
+    assert str(sheet.find_by_name("Temperatures3")) == "0x2000/3"
+    assert str(sheet.find_by_name("Bearing")) == "0x2002/0"
     with pytest.raises(
         EdsError, match=r"drive\.eds:\d+: found 2 objects named 'entry 1', expected 0x2003/1 \("
     ):
-        sheet.named("entry 1")
+        sheet.find_by_name("entry 1")
     with pytest.raises(EdsError, match=r"no object named 'Statusvord', .* did you mean 'Statusword'"):
-        sheet.named("Statusvord")
+        sheet.find_by_name("Statusvord")
 
 
 def test_dcf_parameter_value_overrides_default_value() -> None:
@@ -244,7 +244,7 @@ def test_arbitrary_bytes_parse_or_raise_eds_error(data: bytes) -> None:
         sheet = read_data_sheet(b"[1000]\n" + data, "a.eds")
     except EdsError:
         return
-    described(sheet)
+    describe_objects(sheet)
     pdos_of_sheet(sheet, 5, SENT, SENT_MAPPING)
 
 
@@ -264,7 +264,7 @@ devices:
 
 def problems(folder: Path, tags: str) -> list[str]:
     (folder / "drive.eds").write_text(SHEET)
-    parts, _ = compiled(folder, DEVICE.format(tags=tags))
+    parts, _ = compile_canopen(folder, DEVICE.format(tags=tags))
     return [
         f"{'.'.join(map(str, problem.path[3:]))}: {problem.found} | {problem.expected}"
         for problem in parts.problems
@@ -282,7 +282,7 @@ def test_tag_data_types_come_from_the_data_sheet(tmp_path: Path) -> None:
     # the NMT master starts the node
     network._queue += drive.receive((0, b"\x01\x05", 0), network.clock.now_ns)
     network.run(10)
-    assert of(network.shown["drive"].now, "status", "velocity") == [0x0250, 0]
+    assert good_values(network.shown["drive"].now, "status", "velocity") == [0x0250, 0]
     assert network.requests(5) == 0  # the PDOs make SDO requests unnecessary
 
 
@@ -319,14 +319,14 @@ def test_nmt_and_emcy_tags_have_fixed_types(tmp_path: Path) -> None:
 def test_data_sheet_of_another_node_is_rejected(tmp_path: Path) -> None:
     text = SHEET.replace("$NODEID+0x180", "0x400001A0")  # node 32, without remote frames
     (tmp_path / "drive.eds").write_text(text)
-    parts, _ = compiled(tmp_path, DEVICE.format(tags="a: {at: eds:Statusword}"))
+    parts, _ = compile_canopen(tmp_path, DEVICE.format(tags="a: {at: eds:Statusword}"))
     (problem,) = parts.problems
     assert problem.path == ("devices", "drive", "pdo")
     assert problem.found == "drive.eds with the PDO identifier 0x1A0, which belongs to node 32"
     (tmp_path / "drive.eds").write_text(
         f"{text}\n[DeviceComissioning]\nNodeID=5\n"
     )  # a DCF for this node is taken literally
-    parts, _ = compiled(tmp_path, DEVICE.format(tags="a: {at: eds:Statusword}"))
+    parts, _ = compile_canopen(tmp_path, DEVICE.format(tags="a: {at: eds:Statusword}"))
     assert not parts.problems
 
 
@@ -335,16 +335,18 @@ def test_data_sheet_limits_apply_to_commands(tmp_path: Path) -> None:
     tags = "control: {at: eds:Controlword, write: {}}\n      target: {at: eds:Target velocity, write: {}}"
     network = Network(tmp_path, DEVICE.format(tags=tags), simulated_drive(5))
     limits = "according to the node's data sheet"
-    assert network.protocol.objection("drive", "control", 256) == f"found 256, expected 0 to 255 {limits}"
-    assert network.protocol.objection("drive", "target", -4096) == ""
-    assert network.protocol.objection("drive", "target", -5000) == (
+    assert (
+        network.protocol.rejection_reason("drive", "control", 256) == f"found 256, expected 0 to 255 {limits}"
+    )
+    assert network.protocol.rejection_reason("drive", "target", -4096) == ""
+    assert network.protocol.rejection_reason("drive", "target", -5000) == (
         f"found -5000, expected -4096 to 4096 {limits}"
     )
     assert network.write("drive", "target", -100) is None
 
 
 def test_object_without_data_sheet_requires_explicit_type(tmp_path: Path) -> None:
-    parts, _ = compiled(tmp_path, "devices: {drive: {link: bus, node: 5, tags: {a: {at: 0x6041/0}}}}")
+    parts, _ = compile_canopen(tmp_path, "devices: {drive: {link: bus, node: 5, tags: {a: {at: 0x6041/0}}}}")
     (problem,) = parts.problems
     assert str(problem) == (
         "devices.drive.tags.a.at: found 0x6041/0 without its data type, expected 0x6041/0:uint16, or eds: on "
@@ -356,7 +358,7 @@ def test_listen_only_link_allows_only_pdo_mapped_objects(tmp_path: Path) -> None
     (tmp_path / "drive.eds").write_text(SHEET)
     tags = "a: {at: eds:Statusword}\n      b: {at: eds:Vendor-ID}"
     link = "links: {bus: {driver: can, channel: can0, listen_only: true}}"
-    parts, _ = compiled(tmp_path, link + DEVICE.format(tags=tags))
+    parts, _ = compile_canopen(tmp_path, link + DEVICE.format(tags=tags))
     assert [problem.path[-2:] for problem in parts.problems] == [("b", "at")]
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from drivers.can.canopen.emergencies import FAULTS_MAX
 from drivers.can.canopen.simulated_node import simulated_drive
-from tests.drivers.can.canopen_network import Network, of
+from tests.drivers.can.canopen_network import Network, good_values
 from tests.drivers.can.wireshark import dissect
 from tests.seeds import seeds
 
@@ -100,7 +100,7 @@ def test_random_frames_have_no_lasting_effect(tmp_path: Path) -> None:
     assert len(network.faults["drive"]) <= FAULTS_MAX
     network.nodes[0].start(network.clock.now_ns)
     network.run(30)
-    assert of(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
+    assert good_values(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
 
 
 @seeds(2, of=5)
@@ -120,4 +120,4 @@ def test_lost_frames_never_produce_wrong_values(tmp_path: Path, seed: int) -> No
     assert seen == {None, "A name of several segments"}
     network.drops = lambda _identifier, _data: False
     network.run(10)
-    assert of(network.shown["drive"].now, "name", "status") == ["A name of several segments", 0x0250]
+    assert good_values(network.shown["drive"].now, "name", "status") == ["A name of several segments", 0x0250]

@@ -11,9 +11,9 @@ from drivers.can.tools.import_eds import read_eds
 from gateway.config.draft import map_text
 from gateway.config.maps import load_map
 from gateway.core.errors import ConfigError
-from gateway.pipeline.maps.trial import run_cases, try_map, untested
+from gateway.pipeline.maps.device_cases import compile_test_map, run_cases, untested_tags
 from tests.drivers.can.canopen_data_sheet import data_sheet_of
-from tests.drivers.can.canopen_network import Network, of
+from tests.drivers.can.canopen_network import Network, good_values
 
 SHEET = data_sheet_of(simulated_drive(5), "Simulated drive")
 
@@ -30,7 +30,11 @@ def test_the_map_reads_and_writes_the_node(tmp_path: Path) -> None:
     network = Network(tmp_path, "devices: {drive: {link: bus, node: 5, use: simulated_drive}}", drive)
     network.run(2)
     values = network.shown["drive"].now
-    assert of(values, "statusword", "node_state", "fault") == [0x0250, "pre-operational", "0x0000 no error"]
+    assert good_values(values, "statusword", "node_state", "fault") == [
+        0x0250,
+        "pre-operational",
+        "0x0000 no error",
+    ]
     assert network.write("drive", "target_velocity", 70) is None
     assert drive[TARGET_VELOCITY] == 70
 
@@ -103,6 +107,6 @@ cases:
   - {name: start, example: computed, command: {tag: state, value: start}, sent: ["00000000 01 01"]}
   - {name: another, example: computed, command: {tag: state, value: run}, refused: expected start}
 """)
-    dry_run = try_map(load_map(path))
+    dry_run = compile_test_map(load_map(path))
     assert [str(error) for error in run_cases(dry_run)] == []
-    assert untested(dry_run) == ["state"]  # no case reads it
+    assert untested_tags(dry_run) == ["state"]  # no case reads it

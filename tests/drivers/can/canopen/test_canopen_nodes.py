@@ -16,7 +16,7 @@ from drivers.can.canopen.simulated_node import (
     simulated_drive,
     simulated_object,
 )
-from tests.drivers.can.canopen_network import Network, of
+from tests.drivers.can.canopen_network import Network, good_values
 
 DRIVE = """
 devices:
@@ -45,8 +45,8 @@ def test_objects_are_read_and_nmt_state_is_received(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
     network.run(1.5)
     values = network.shown["drive"].now
-    assert of(values, "status", "velocity", "name") == [0x0250, 0, "Simulated drive"]
-    assert of(values, "state", "fault", "fault_code") == ["pre-operational", "0x0000 no error", 0]
+    assert good_values(values, "status", "velocity", "name") == [0x0250, 0, "Simulated drive"]
+    assert good_values(values, "state", "fault", "fault_code") == ["pre-operational", "0x0000 no error", 0]
     assert values["temperature"][0] == pytest.approx(25, abs=1)
 
 
@@ -65,7 +65,7 @@ def test_objects_delivered_by_pdo_are_not_polled(tmp_path: Path) -> None:
     network.run(3)
     network.log.clear()
     network.run(5)
-    assert of(network.shown["drive"].now, "state", "status") == ["operational", 0x0237]
+    assert good_values(network.shown["drive"].now, "state", "status") == ["operational", 0x0237]
     assert network.shown["drive"].now["velocity"] == (drive[VELOCITY], "good")
     assert drive[VELOCITY] == 1000
     requested = {data[3:11] for identifier, data in network.log if identifier == 0x605}
@@ -81,7 +81,7 @@ def test_missing_pdo_falls_back_to_polling(tmp_path: Path) -> None:
     drive[STATUS_WORD] = 0x1234
     network.drops = lambda identifier, _data: identifier == 0x185
     network.run(4)
-    assert of(network.shown["drive"].now, "status") == [0x0250]  # the drive has reset the value
+    assert good_values(network.shown["drive"].now, "status") == [0x0250]  # the drive has reset the value
     assert any(identifier == 0x605 and data.startswith("40 41 60") for identifier, data in network.log)
 
 
@@ -92,7 +92,7 @@ def test_points_go_bad_after_heartbeat_consumer_time(tmp_path: Path) -> None:
     network.run(2)
     network.drops = lambda identifier, _data: identifier == 0x705
     network.run(0.9)
-    assert of(network.shown["drive"].now, "state", "status") == ["pre-operational", 0x0250]
+    assert good_values(network.shown["drive"].now, "state", "status") == ["pre-operational", 0x0250]
     network.run(0.2)
     assert network.reasons == {"drive": "node 5: no heartbeat for 1s"}
     assert {quality for _, quality in network.shown["drive"].now.values()} == {"bad/comm-lost"}
@@ -100,7 +100,7 @@ def test_points_go_bad_after_heartbeat_consumer_time(tmp_path: Path) -> None:
     assert {quality for _, quality in network.shown["drive"].now.values()} == {"bad/comm-lost"}
     network.drops = lambda _identifier, _data: False
     network.run(1.5)
-    assert of(network.shown["drive"].now, "state", "status") == ["pre-operational", 0x0250]
+    assert good_values(network.shown["drive"].now, "state", "status") == ["pre-operational", 0x0250]
     assert network.reasons == {"drive": ""}
 
 
@@ -109,7 +109,7 @@ def test_heartbeat_consumer_time_is_learnt(tmp_path: Path) -> None:
     network.run(3)
     network.drops = lambda _identifier, _data: True
     network.run(0.5)
-    assert of(network.shown["drive"].now, "status") == [0x0250]
+    assert good_values(network.shown["drive"].now, "status") == [0x0250]
     network.run(0.2)
     assert network.reasons["drive"].startswith("node 5: no heartbeat for 6")  # slightly over 600 ms
     assert network.reasons["drive"].endswith("0ms")
@@ -123,7 +123,7 @@ def test_guarded_node_stays_online_when_its_master_stops(tmp_path: Path) -> None
         network.run(0.1)
     network.run(10)
     assert network.reasons == {}
-    assert of(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
+    assert good_values(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
 
 
 def test_dead_node_does_not_block_other_nodes(tmp_path: Path) -> None:
@@ -134,7 +134,7 @@ devices:
 """
     network = Network(tmp_path, text, simulated_drive(5))
     network.run(0.05)
-    assert of(network.shown["drive"].now, "status") == [0x0250]
+    assert good_values(network.shown["drive"].now, "status") == [0x0250]
     network.run(0.2)
     assert network.reasons["dead"] == "node 4: no response"
     assert network.shown["dead"].now["status"] == (None, "bad/comm-lost")
@@ -143,7 +143,7 @@ devices:
     assert 4 <= network.requests(4) <= 14  # one attempt and one abort every 5 s
     network.nodes.append(simulated_drive(4))
     network.run(6)
-    assert of(network.shown["dead"].now, "status") == [0x0250]
+    assert good_values(network.shown["dead"].now, "status") == [0x0250]
 
 
 def test_stopped_node_reports_only_its_state(tmp_path: Path) -> None:
@@ -162,22 +162,22 @@ def test_stopped_node_reports_only_its_state(tmp_path: Path) -> None:
     assert network.requests(5) == 0
     network.write("drive", "state", "pre-operational")
     network.run(1.5)
-    assert of(values, "status") == [0x0250]
+    assert good_values(values, "status") == [0x0250]
 
 
 def test_nodes_are_started_only_if_configured(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     network.run(3)
-    assert of(network.shown["drive"].now, "state") == ["pre-operational"]
+    assert good_values(network.shown["drive"].now, "state") == ["pre-operational"]
     assert not [frame for frame in network.log if frame[0] == 0]
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive, "start_node: true")
     network.run(2)
-    assert of(network.shown["drive"].now, "state") == ["operational"]
+    assert good_values(network.shown["drive"].now, "state") == ["operational"]
     network._queue += drive.start(network.clock.now_ns)  # a reset
     network.run(2)
-    assert of(network.shown["drive"].now, "state") == ["operational"]
+    assert good_values(network.shown["drive"].now, "state") == ["operational"]
 
 
 def test_emergencies_are_events_and_faults(tmp_path: Path) -> None:
@@ -207,7 +207,7 @@ def test_fault_present_before_startup_is_reported(tmp_path: Path) -> None:
     drive.emergency(0x3210, 0b101)
     network = drive_network(tmp_path, drive)
     network.run(1)
-    assert of(network.shown["drive"].now, "fault_code") == [0x3210]
+    assert good_values(network.shown["drive"].now, "fault_code") == [0x3210]
     assert [fault.text for fault in network.faults["drive"]] == ["voltage inside the device"]
 
 
@@ -281,7 +281,7 @@ def test_write_is_confirmed_and_updates_the_tag_immediately(tmp_path: Path) -> N
     network.run(1.001)
     assert network.write("drive", "target", -1500) is None
     assert drive[TARGET_VELOCITY] == -1500
-    assert of(network.shown["drive"].now, "target") == [-1500]
+    assert good_values(network.shown["drive"].now, "target") == [-1500]
 
 
 def test_write_rejected_by_node_reports_the_reason(tmp_path: Path) -> None:
@@ -320,7 +320,7 @@ def test_write_waits_on_full_transmit_queue_until_deadline(tmp_path: Path) -> No
     network.is_full = False
     network.run(2)
     assert drive[TARGET_VELOCITY] == 0
-    assert of(network.shown["drive"].now, "status") == [0x0250]
+    assert good_values(network.shown["drive"].now, "status") == [0x0250]
 
 
 def test_pdo_write_keeps_current_values_of_other_objects(tmp_path: Path) -> None:
@@ -352,7 +352,7 @@ def test_pdo_write_keeps_current_values_of_other_objects(tmp_path: Path) -> None
 )
 def test_invalid_value_is_rejected_before_sending(tmp_path: Path, tag: str, value: object, why: str) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
-    reason = network.protocol.objection("drive", tag, value)
+    reason = network.protocol.rejection_reason("drive", tag, value)
     assert reason.startswith(why)
     assert bool(reason) == bool(why)
 
@@ -368,7 +368,7 @@ def test_position_is_updated_by_pdo_without_polling(tmp_path: Path) -> None:
     network.requests(5)
     network.run(10)
     assert network.requests(5) == 0  # the node sends a PDO with every heartbeat
-    assert of(network.shown["drive"].now, "position") == [drive[POSITION]]
+    assert good_values(network.shown["drive"].now, "position") == [drive[POSITION]]
 
 
 def test_read_now_reads_node_regardless_of_scan_rate(tmp_path: Path) -> None:
@@ -397,4 +397,4 @@ def test_read_now_retries_offline_node(tmp_path: Path) -> None:
     network.drops = lambda _identifier, _data: False
     network.protocol.read_now("drive", network.clock.now_ns)
     network.run(0.2)
-    assert of(network.shown["drive"].now, "status") == [0x0250]
+    assert good_values(network.shown["drive"].now, "status") == [0x0250]

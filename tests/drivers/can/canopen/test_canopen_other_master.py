@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from drivers.can.canopen.simulated_node import STATUS_WORD, VELOCITY, simulated_drive, simulated_object
-from drivers.can.wire.canopen.other_client import SILENCE_NS, OtherClient
-from tests.drivers.can.canopen_network import Network, of
+from drivers.can.wire.canopen.other_client import IDLE_TIMEOUT_NS, OtherClient
+from tests.drivers.can.canopen_network import Network, good_values
 
 DEVICE = """
 devices:
@@ -55,10 +55,10 @@ def test_sdo_channel_is_free_after_other_client_finishes(frames: str) -> None:
     for number, (side, data) in enumerate(sides, 1):
         now_ns += 1000
         if side == ">":
-            other.requested(data, now_ns)
+            other.on_request(data, now_ns)
         else:
-            other.answered(data, now_ns)
-        assert other.free_ns == (now_ns if number == len(sides) else now_ns + SILENCE_NS)
+            other.on_response(data, now_ns)
+        assert other.free_ns == (now_ns if number == len(sides) else now_ns + IDLE_TIMEOUT_NS)
 
 
 def test_reconfigured_node_is_read_correctly(tmp_path: Path) -> None:
@@ -79,7 +79,7 @@ def test_reconfigured_node_is_read_correctly(tmp_path: Path) -> None:
         network.run(0.01)
         statuses.add(network.shown["drive"].now["status"])
     assert statuses == {(0x0250, "good")}
-    assert of(network.shown["drive"].now, "velocity") == [0]
+    assert good_values(network.shown["drive"].now, "velocity") == [0]
 
 
 def test_a_transfer_of_the_plc_is_not_disturbed(tmp_path: Path) -> None:

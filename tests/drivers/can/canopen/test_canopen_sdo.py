@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from drivers.can.wire.canopen.abort_codes import AbortCode, describe_abort
 from drivers.can.wire.canopen.data_types import BY_CODE, DATA_TYPES
 from drivers.can.wire.canopen.sdo_client import SdoClient, SdoResult
-from drivers.can.wire.canopen.sdo_server import SdoAbort, SdoServer
+from drivers.can.wire.canopen.sdo_server import SdoAbortError, SdoServer
 from gateway.core.errors import LocalProtocolError
 
 SECOND = 10**9
@@ -36,7 +36,7 @@ class Objects:
 
     def _read(self, index: int, subindex: int) -> bytes:
         if (index, subindex) not in self.values:
-            raise SdoAbort(AbortCode.NO_OBJECT)
+            raise SdoAbortError(AbortCode.NO_OBJECT)
         return self.values[index, subindex]
 
     def _write(self, index: int, subindex: int, value: bytes) -> None:

@@ -17,14 +17,14 @@ def package(name, *elements):
     return f"<AR-PACKAGE><SHORT-NAME>{name}</SHORT-NAME><ELEMENTS>\n{inside}\n</ELEMENTS></AR-PACKAGE>"
 
 
-def named(tag, name, *inside):
+def named_element(tag, name, *inside):
     return f"<{tag}><SHORT-NAME>{name}</SHORT-NAME>\n" + "\n".join(inside) + f"\n</{tag}>"
 
 
 def system():
     """Return an ARXML file with three messages of one signal each."""
     triggerings = [
-        named(
+        named_element(
             "CAN-FRAME-TRIGGERING",
             name,
             f'<FRAME-REF DEST="CAN-FRAME">/Frames/{name}</FRAME-REF>',
@@ -33,7 +33,7 @@ def system():
         for number, name in enumerate(NAMES)
     ]
     frames = [
-        named(
+        named_element(
             "CAN-FRAME",
             name,
             "<FRAME-LENGTH>8</FRAME-LENGTH><PDU-TO-FRAME-MAPPINGS><PDU-TO-FRAME-MAPPING>",
@@ -43,11 +43,11 @@ def system():
         for name in NAMES
     ]
     pdus = [
-        named(
+        named_element(
             "I-SIGNAL-I-PDU",
             f"{name}Pdu",
             "<LENGTH>8</LENGTH><I-SIGNAL-TO-PDU-MAPPINGS>",
-            named(
+            named_element(
                 "I-SIGNAL-TO-I-PDU-MAPPING",
                 f"{name}Mapping",
                 f'<I-SIGNAL-REF DEST="I-SIGNAL">/Signals/{name}Speed</I-SIGNAL-REF>',
@@ -59,10 +59,13 @@ def system():
         for name in NAMES
     ]
     signals = [
-        named("I-SIGNAL", f"{name}Speed", f"<LENGTH>{8 + at}</LENGTH>") for at, name in enumerate(NAMES)
+        named_element("I-SIGNAL", f"{name}Speed", f"<LENGTH>{8 + at}</LENGTH>")
+        for at, name in enumerate(NAMES)
     ]
-    channel = named("CAN-PHYSICAL-CHANNEL", "Ch", "<FRAME-TRIGGERINGS>", *triggerings, "</FRAME-TRIGGERINGS>")
-    cluster = named(
+    channel = named_element(
+        "CAN-PHYSICAL-CHANNEL", "Ch", "<FRAME-TRIGGERINGS>", *triggerings, "</FRAME-TRIGGERINGS>"
+    )
+    cluster = named_element(
         "CAN-CLUSTER",
         "Bus",
         "<CAN-CLUSTER-VARIANTS><CAN-CLUSTER-CONDITIONAL><PHYSICAL-CHANNELS>",

@@ -44,11 +44,11 @@ VAL_ 291 Running 0 "off" 1 "on" ;
 """
 
 
-def faults(text):
+def problems_of(text):
     return [str(problem) for problem in read_dbc(text, "engine.dbc").problems]
 
 
-def changed(old, new):
+def edit_dbc(old, new):
     assert old in ENGINE
     return ENGINE.replace(old, new, 1)
 
@@ -112,7 +112,7 @@ def test_valid_file_is_parsed():
     ],
 )
 def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, said):
-    database = read_dbc(changed(old, new), "engine.dbc")
+    database = read_dbc(edit_dbc(old, new), "engine.dbc")
     problem = next(candidate for candidate in database.problems if candidate.about)
     assert (problem.about, problem.is_warning) == (left_out, False)
     assert str(problem).startswith(said)
@@ -140,20 +140,20 @@ def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, said
     ],
 )
 def test_harmless_problem_is_a_warning(old, new, said):
-    database = read_dbc(changed(old, new), "engine.dbc")
+    database = read_dbc(edit_dbc(old, new), "engine.dbc")
     assert {len(message.signals) for message in database.messages} == {3, 1}
     assert all(problem.is_warning for problem in database.problems)
     assert any(str(problem).startswith(said) for problem in database.problems), database.problems
 
 
 def test_nodes_may_be_listed_one_per_line():
-    assert faults(changed("BU_: ECU HMI", "BU_:\n\tECU\n\tHMI")) == []
+    assert problems_of(edit_dbc("BU_: ECU HMI", "BU_:\n\tECU\n\tHMI")) == []
 
 
 def test_names_may_start_with_a_digit():
-    text = changed("Speed :", "2ndSpeed :").replace("291 Speed", "291 2ndSpeed")
+    text = edit_dbc("Speed :", "2ndSpeed :").replace("291 Speed", "291 2ndSpeed")
     assert read_dbc(text, "engine.dbc").by_name["Engine"].signals[0].name == "2ndSpeed"
-    assert faults(text) == []
+    assert problems_of(text) == []
 
 
 def test_j1939_is_detected_from_protocol_type_alone():

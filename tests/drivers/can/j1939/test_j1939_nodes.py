@@ -26,14 +26,14 @@ def claims(frames: list[Frame]) -> list[tuple[int, int]]:
     ]
 
 
-def opened(name: int = OWN, address: int = 0xF9) -> AddressClaim:
+def open_claim(name: int = OWN, address: int = 0xF9) -> AddressClaim:
     claim = AddressClaim(name, address)
-    claim.opened(0)
+    claim.on_open(0)
     return claim
 
 
 def test_requests_claims_and_owns_address_after_250_ms() -> None:
-    claim = opened()
+    claim = open_claim()
     frames = claim.to_send()
     assert [f"{identifier & 0x1FFFFFFF:08X} {data.hex().upper()}" for identifier, data, _ in frames] == [
         "18EAFFFE 00EE00",
@@ -47,7 +47,7 @@ def test_requests_claims_and_owns_address_after_250_ms() -> None:
 
 def test_echo_of_own_claim_is_not_a_conflict() -> None:
     """A node that responds to its own echo sends ten thousand frames within seconds."""
-    claim = opened()
+    claim = open_claim()
     sent = 0
     for now_ns in range(0, 6000 * MS, MS):
         due = claim.deadline_ns()
@@ -57,39 +57,39 @@ def test_echo_of_own_claim_is_not_a_conflict() -> None:
             sent += 1
             header = split(identifier)
             if header.pgn == REQUEST:
-                claim.requested(header.source, now_ns)
+                claim.on_request(header.source, now_ns)
             else:
-                claim.claimed(header.source, int.from_bytes(data, "little"), (), now_ns)
+                claim.on_claim(header.source, int.from_bytes(data, "little"), (), now_ns)
     assert sent == 2
     assert claim.address == 0xF9
-    assert not claim.has_twin
+    assert not claim.has_duplicate_name
 
 
 @pytest.mark.parametrize("before_ns", [0, 300 * MS])
 def test_address_is_defended_against_higher_name(before_ns: int) -> None:
-    claim = opened()
+    claim = open_claim()
     claim.on_deadline(300 * MS)
     claim.to_send()
-    claim.claimed(0xF9, OWN + 1, (), before_ns + 300 * MS)
+    claim.on_claim(0xF9, OWN + 1, (), before_ns + 300 * MS)
     assert claims(claim.to_send()) == [(0xF9, OWN)]
     assert claim.address == 0xF9
 
 
 def test_address_is_defended_at_most_50_times_per_second() -> None:
-    claim = opened()
+    claim = open_claim()
     sent = 0
     for now_ns in range(0, 1000 * MS, MS):
-        claim.claimed(0xF9, OWN + 1, (), now_ns)
+        claim.on_claim(0xF9, OWN + 1, (), now_ns)
         claim.on_deadline(now_ns)
         sent += len(claims(claim.to_send()))
     assert 45 <= sent <= 51
 
 
 def test_yields_to_lower_name_and_claims_free_address() -> None:
-    claim = opened()
+    claim = open_claim()
     claim.on_deadline(300 * MS)
     claim.to_send()
-    claim.claimed(0xF9, OWN - 1, {0x80, 0x81, 0xF9}, 400 * MS)
+    claim.on_claim(0xF9, OWN - 1, {0x80, 0x81, 0xF9}, 400 * MS)
     assert claim.address is None
     assert claims(claim.to_send()) == [(0x82, OWN)]
     claim.on_deadline(650 * MS)
@@ -97,9 +97,9 @@ def test_yields_to_lower_name_and_claims_free_address() -> None:
 
 
 def test_fixed_address_conflict_sends_cannot_claim_once() -> None:
-    claim = opened(FIXED)
+    claim = open_claim(FIXED)
     claim.to_send()
-    claim.claimed(0xF9, FIXED - 1, (), 100 * MS)
+    claim.on_claim(0xF9, FIXED - 1, (), 100 * MS)
     due = claim.deadline_ns()
     assert due is not None
     assert 100 * MS <= due <= 253 * MS
@@ -107,17 +107,17 @@ def test_fixed_address_conflict_sends_cannot_claim_once() -> None:
     assert claims(claim.to_send()) == [(NULL, FIXED)]
     assert claim.address is None
     assert "0xF9 belongs to the node" in claim.conflict
-    claim.claimed(0xF9, FIXED - 1, (), 300 * MS)
+    claim.on_claim(0xF9, FIXED - 1, (), 300 * MS)
     assert claim.deadline_ns() is None
 
 
 def test_a_tool_can_command_another_address() -> None:
-    claim = opened(FIXED)
-    claim.claimed(0xF9, FIXED - 1, (), 100 * MS)
+    claim = open_claim(FIXED)
+    claim.on_claim(0xF9, FIXED - 1, (), 100 * MS)
     claim.to_send()
-    claim.commanded(FIXED + 1, 0x90, 200 * MS)
+    claim.on_commanded_address(FIXED + 1, 0x90, 200 * MS)
     assert claim.to_send() == []
-    claim.commanded(FIXED, 0x90, 200 * MS)
+    claim.on_commanded_address(FIXED, 0x90, 200 * MS)
     assert claims(claim.to_send()) == [(0x90, FIXED)]
     claim.on_deadline(450 * MS)
     assert (claim.address, claim.conflict) == (0x90, "")
@@ -125,9 +125,9 @@ def test_a_tool_can_command_another_address() -> None:
 
 @pytest.mark.parametrize("address", [0xF9, 0x33])
 def test_another_node_with_the_same_name_is_detected(address: int) -> None:
-    claim = opened()
-    claim.claimed(address, OWN, (), 100 * MS)
-    assert claim.has_twin
+    claim = open_claim()
+    claim.on_claim(address, OWN, (), 100 * MS)
+    assert claim.has_duplicate_name
 
 
 def test_name_fields_are_composed_and_extracted() -> None:
@@ -145,28 +145,28 @@ PATTERN = NamePattern(ENGINE)
 
 def test_node_is_tracked_across_address_change() -> None:
     nodes = NodeTable()
-    assert nodes.claimed(0x00, ENGINE, 0)
+    assert nodes.record_claim(0x00, ENGINE, 0)
     assert nodes.find(PATTERN) == (0x00, "")
-    assert not nodes.claimed(0x00, ENGINE, 5)
-    assert nodes.claimed(0x80, ENGINE, 1000 * MS)
+    assert not nodes.record_claim(0x00, ENGINE, 5)
+    assert nodes.record_claim(0x80, ENGINE, 1000 * MS)
     assert nodes.find(PATTERN) == (0x80, "")
-    assert not nodes.heard(0x00, 1100 * MS)  # frame was still in flight
+    assert not nodes.record_frame(0x00, 1100 * MS)  # frame was still in flight
     assert nodes.find(PATTERN) == (0x80, "")
 
 
 def test_duplicate_name_is_ambiguous_until_one_node_goes_silent() -> None:
     nodes = NodeTable()
-    nodes.claimed(0x00, ENGINE, 0)
-    nodes.claimed(0x80, ENGINE, 1000 * MS)
+    nodes.record_claim(0x00, ENGINE, 0)
+    nodes.record_claim(0x80, ENGINE, 1000 * MS)
     assert nodes.is_watched(0x00)
-    assert nodes.heard(0x00, 1300 * MS)  # the first node is still at its address
+    assert nodes.record_frame(0x00, 1300 * MS)  # the first node is still at its address
     address, reason = nodes.find(PATTERN)
     assert address is None
     assert reason == (
         f"more than one node has this NAME: 0x{ENGINE:016X} at 0x00 and 0x{ENGINE:016X} at 0x80"
     )
     for now_ns in range(2000 * MS, 20_000 * MS, 1000 * MS):
-        nodes.heard(0x80, now_ns)
+        nodes.record_frame(0x80, now_ns)
         nodes.on_deadline(now_ns)
     assert nodes.find(PATTERN) == (0x80, "")
 
@@ -174,18 +174,18 @@ def test_duplicate_name_is_ambiguous_until_one_node_goes_silent() -> None:
 def test_alternating_claims_of_one_name_are_ambiguous() -> None:
     nodes = NodeTable()
     for now_ns, address in enumerate([0x00, 0x80, 0x00]):
-        nodes.claimed(address, ENGINE, now_ns * MS)
+        nodes.record_claim(address, ENGINE, now_ns * MS)
     assert nodes.find(PATTERN)[0] is None
 
 
 def test_node_is_removed_when_another_claims_its_address() -> None:
     nodes = NodeTable()
-    nodes.claimed(0x00, SECOND, 0)
-    nodes.claimed(0x00, ENGINE, 1)
+    nodes.record_claim(0x00, SECOND, 0)
+    nodes.record_claim(0x00, ENGINE, 1)
     assert nodes.find(NamePattern(SECOND)) == (None, "no node with this NAME has claimed an address")
-    nodes.claimed(0x01, SECOND, 2)
+    nodes.record_claim(0x01, SECOND, 2)
     assert nodes.find(NamePattern(SECOND)) == (0x01, "")
-    nodes.claimed(NULL, SECOND, 3)  # "cannot claim address"
+    nodes.record_claim(NULL, SECOND, 3)  # "cannot claim address"
     assert nodes.find(NamePattern(SECOND))[0] is None
 
 
@@ -193,25 +193,25 @@ def test_function_is_assumed_at_preferred_address_until_claims_arrive() -> None:
     nodes = NodeTable()
     engine = NamePattern(0, compose(function=0xFF), expected_at=0x00)
     assert nodes.find(engine) == (0x00, "")
-    nodes.claimed(0x00, compose(function=3), 0)
+    nodes.record_claim(0x00, compose(function=3), 0)
     assert nodes.find(engine)[0] is None  # 0x00 now belongs to the transmission
-    nodes.claimed(0x05, ENGINE, 0)
+    nodes.record_claim(0x05, ENGINE, 0)
     assert nodes.find(engine) == (0x05, "")
-    nodes.claimed(0x06, SECOND, 0)
+    nodes.record_claim(0x06, SECOND, 0)
     assert nodes.find(engine)[0] is None
 
 
 def test_preferred_address_selects_between_two_engines() -> None:
     nodes = NodeTable()
-    nodes.claimed(0x00, ENGINE, 0)
-    nodes.claimed(0x01, SECOND, 0)
+    nodes.record_claim(0x00, ENGINE, 0)
+    nodes.record_claim(0x01, SECOND, 0)
     for address in (0x00, 0x01):
         assert nodes.find(NamePattern(0, compose(function=0xFF), expected_at=address)) == (address, "")
 
 
 def test_all_zero_name_does_not_match_engine() -> None:
     nodes = NodeTable()
-    nodes.claimed(0x03, 0, 0)
+    nodes.record_claim(0x03, 0, 0)
     assert nodes.find(NamePattern(0, compose(function=0xFF), expected_at=0x00)) == (0x00, "")
     assert nodes.find(NamePattern(0)) == (0x03, "")
 
@@ -221,8 +221,8 @@ def test_node_table_stays_bounded_under_random_claims() -> None:
     now_ns = 0
     for _ in range(20_000):
         now_ns += chance.randrange(100 * MS)
-        nodes.claimed(chance.randrange(256), chance.randrange(400), now_ns)
-        nodes.heard(chance.randrange(256), now_ns)
+        nodes.record_claim(chance.randrange(256), chance.randrange(400), now_ns)
+        nodes.record_frame(chance.randrange(256), now_ns)
         due = nodes.deadline_ns()
         if due is not None and due <= now_ns:
             nodes.on_deadline(now_ns)

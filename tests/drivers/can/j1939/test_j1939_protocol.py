@@ -27,7 +27,7 @@ devices:
 """
 
 
-def shown(bench: Bench, device: str = "engine") -> dict[str, object]:
+def current_values(bench: Bench, device: str = "engine") -> dict[str, object]:
     return {tag: value for tag, (value, _) in bench.devices[device].now.items()}
 
 
@@ -36,11 +36,11 @@ def test_values_match_by_pgn_and_source_regardless_of_priority() -> None:
     bench = Bench(LINK + ENGINE)
     assert bench.problems == []
     bench.receive("0CF00400 F0FF7D803EFFFFFF\n18FEEF00 FFFFFF6EFFFFFFFF")
-    assert shown(bench) == {"speed": 2000.0, "torque": 0.0, "oil": 440.0}
+    assert current_values(bench) == {"speed": 2000.0, "torque": 0.0, "oil": 440.0}
     bench.receive("18F00400 F0FF7D0000FFFFFF")
-    assert shown(bench)["speed"] == 0.0
+    assert current_values(bench)["speed"] == 0.0
     bench.receive("18F00403 F0FF7D803EFFFFFF")  # from another device
-    assert shown(bench)["speed"] == 0.0
+    assert current_values(bench)["speed"] == 0.0
 
 
 def test_reserved_raw_values_give_bad_quality() -> None:
@@ -58,7 +58,7 @@ def test_vehicle_position_is_decoded() -> None:
         LINK + ENGINE.replace("EEC1.EngineSpeed", "VP1.Latitude").replace("spn:100", "VP1.Longitude")
     )
     bench.receive("18FEF300 0010679C6078E384")  # 52.4 and 12.95 degrees
-    assert shown(bench) == {"speed": pytest.approx(52.4), "oil": pytest.approx(12.95)}
+    assert current_values(bench) == {"speed": pytest.approx(52.4), "oil": pytest.approx(12.95)}
 
 
 def test_short_frame_yields_only_the_signals_it_contains() -> None:
@@ -95,15 +95,15 @@ def test_silent_device_goes_offline_and_is_queried_again_on_return() -> None:
     speed, vin = "0CF00400 F0FF7D803EFFFFFF", "18FEEC00 414243442AFFFFFF"
     bench.wait(1 * S)
     bench.receive(speed + "\n" + vin)
-    assert shown(bench) == {"speed": 2000.0, "torque": 0.0, "vin": "ABCD"}
+    assert current_values(bench) == {"speed": 2000.0, "torque": 0.0, "vin": "ABCD"}
     bench.wait(4 * S)
     assert bench.states == {"engine": "all of its messages have stopped arriving"}
     assert set(bench.devices["engine"].now.values()) == {(None, "bad/comm-lost")}
-    bench.said()
+    bench.pop_sent()
     bench.receive(speed)
     bench.wait(5 * S)
     assert bench.states == {"engine": ""}
-    assert bench.said() == ["18EA00F9 ECFE00"]
+    assert bench.pop_sent() == ["18EA00F9 ECFE00"]
 
 
 def test_faults_are_raised_again_when_device_returns() -> None:
@@ -127,13 +127,13 @@ def test_device_is_tracked_across_address_change() -> None:
     bench = Bench(LINK + FOLLOWED)
     speed = "0CF004{} F0FF7D{}FFFFFF"
     bench.receive(speed.format("00", "803E"))
-    assert shown(bench) == {"speed": 2000.0}
+    assert current_values(bench) == {"speed": 2000.0}
     bench.receive("18EEFF00 0100000000000080\n" + speed.format("00", "401F"))
-    assert shown(bench) == {"speed": 1000.0, "at": 0}
+    assert current_values(bench) == {"speed": 1000.0, "at": 0}
     bench.receive("18EEFF81 0100000000000080\n" + speed.format("81", "803E"))
-    assert shown(bench) == {"speed": 2000.0, "at": 0x81}
+    assert current_values(bench) == {"speed": 2000.0, "at": 0x81}
     bench.receive(speed.format("00", "0000"))
-    assert shown(bench)["speed"] == 2000.0
+    assert current_values(bench)["speed"] == 2000.0
 
 
 def test_same_engine_is_tracked_when_there_are_two() -> None:
@@ -141,10 +141,10 @@ def test_same_engine_is_tracked_when_there_are_two() -> None:
     speed = "0CF004{} F0FF7D{}FFFFFF"
     bench.receive("18EEFF00 0100000000000080\n18EEFF01 0200000008000080")
     bench.receive(speed.format("00", "803E") + "\n" + speed.format("01", "0000"))
-    assert shown(bench)["speed"] == 2000.0
+    assert current_values(bench)["speed"] == 2000.0
     bench.receive("18EEFF81 0100000000000080\n18EEFF00 0200000008000080")  # both have moved
     bench.receive(speed.format("81", "401F") + "\n" + speed.format("00", "0000"))
-    assert shown(bench) == {"speed": 1000.0, "at": 0x81}
+    assert current_values(bench) == {"speed": 1000.0, "at": 0x81}
 
 
 def test_duplicate_name_takes_device_offline() -> None:
@@ -249,7 +249,7 @@ def test_on_request_parameters_are_requested() -> None:
     bench = Bench(NODE + IDENTITY)
     assert bench.problems == []
     bench.wait(1 * S)
-    sent = bench.said()
+    sent = bench.pop_sent()
     assert sent[:2] == ["18EAFFFE 00EE00", "18EEFFF9 05000000001C0080"]
     assert sorted(sent[2:]) == [
         "18EA00F9 CBFE00",
@@ -259,11 +259,11 @@ def test_on_request_parameters_are_requested() -> None:
         "18EA00F9 ECFE00",
     ]
     bench.receive("18FEDA00 01312E322A2020FF\n18FEE500 D0070000FFFFFFFF\n18FECB00 00FF64000103FFFF")
-    assert shown(bench) == {"software": "1.2", "hours": 100.0, "past": 1}
+    assert current_values(bench) == {"software": "1.2", "hours": 100.0, "past": 1}
     bench.receive("18E8FF00 01FFFFFFF9EBFE00")  # the device has no component identification
     assert bench.devices["engine"].now["make"] == (None, "bad/no-such-address")
     bench.wait(65 * S)
-    repeated = bench.said()
+    repeated = bench.pop_sent()
     assert "18EA00F9 DAFE00" not in repeated  # constant values are not requested again
     assert "18EA00F9 EBFE00" not in repeated
     assert "18EA00F9 ECFE00" in repeated
@@ -274,21 +274,21 @@ def test_read_now_repeats_the_requests() -> None:
     bench = Bench(NODE + IDENTITY)
     bench.wait(1 * S)
     bench.receive("18FEDA00 01312E322A2020FF\n18FEE500 D0070000FFFFFFFF\n18FECB00 00FF64000103FFFF")
-    bench.said()
+    bench.pop_sent()
     bench.protocol.read_now("engine", bench.clock.now_ns)
     bench.wait(2 * S)
-    assert {"18EA00F9 DAFE00", "18EA00F9 E5FE00", "18EA00F9 CBFE00"} <= set(bench.said())
+    assert {"18EA00F9 DAFE00", "18EA00F9 E5FE00", "18EA00F9 CBFE00"} <= set(bench.pop_sent())
 
 
 def test_identification_by_rts_cts() -> None:
     bench = Bench(NODE + IDENTITY)
     bench.wait(1 * S)
-    bench.said()
+    bench.pop_sent()
     bench.receive("1CECF900 1012000310ECFE00")
-    assert bench.said() == ["1CEC00F9 110301FFFFECFE00"]
+    assert bench.pop_sent() == ["1CEC00F9 110301FFFFECFE00"]
     bench.receive("1CEBF900 0157444239363334\n1CEBF900 023033314C313233\n1CEBF900 033435362AFFFFFF")
-    assert bench.said() == ["1CEC00F9 13120003FFECFE00"]
-    assert shown(bench)["vin"] == "WDB9634031L123456"
+    assert bench.pop_sent() == ["1CEC00F9 13120003FFECFE00"]
+    assert current_values(bench)["vin"] == "WDB9634031L123456"
 
 
 def test_device_status_includes_identity() -> None:
@@ -308,7 +308,7 @@ def test_gateway_without_address_sends_nothing() -> None:
     bench = Bench(LINK + IDENTITY)
     bench.receive("18EAFF00 00EE00\n18EAFFFE 00EE00\n1CECF900 1012000310ECFE00")
     bench.wait(100 * S)
-    assert bench.said() == []
+    assert bench.pop_sent() == []
 
 
 COMMANDS = """
@@ -332,7 +332,7 @@ def ready(text: str) -> Bench:
     bench = Bench(text)
     assert bench.problems == []
     bench.wait(1 * S)
-    bench.said()
+    bench.pop_sent()
     return bench
 
 
@@ -340,22 +340,22 @@ def test_commands_leave_unwritten_signals_not_available() -> None:
     bench = ready(NODE + COMMANDS)
     assert run(bench, "mode", 1) is None
     assert run(bench, "cruise", 1) is None
-    assert bench.said() == ["180000F9 FDFFFFFFFFFFFFFF", "18FEF1F9 F7FFFFFFFFFFFFFF"]
+    assert bench.pop_sent() == ["180000F9 FDFFFFFFFFFFFFFF", "18FEF1F9 F7FFFFFFFFFFFFFF"]
 
 
 def test_raw_bit_write_takes_precedence_over_database_signals() -> None:
     bench = ready(NODE + COMMANDS.replace("CCVS1.ParkingBrakeSwitch", "pgn:65265:2|3@1+"))
     assert run(bench, "cruise", 1) is None
-    assert bench.said() == ["18FEF1F9 E7FFFFFFFFFFFFFF"]
+    assert bench.pop_sent() == ["18FEF1F9 E7FFFFFFFFFFFFFF"]
 
 
 def test_repeated_command_stops_after_its_duration() -> None:
     bench = ready(NODE + COMMANDS)
     assert run(bench, "mode", 1) is None
-    bench.said()
+    bench.pop_sent()
     assert run(bench, "speed", 1200) is None
     bench.wait(5 * S)
-    assert bench.said() == ["180000F9 FD8025FFFFFFFFFF"] * 4
+    assert bench.pop_sent() == ["180000F9 FD8025FFFFFFFFFF"] * 4
 
 
 def test_repeated_long_command_does_not_queue_behind_itself() -> None:
@@ -370,7 +370,7 @@ def test_repeated_long_command_does_not_queue_behind_itself() -> None:
 
     asyncio.run(write())
     bench.wait(10 * S)
-    announced = [frame for frame in bench.said() if frame.startswith("1CECFFF9 20")]
+    announced = [frame for frame in bench.pop_sent() if frame.startswith("1CECFFF9 20")]
     assert len(announced) == 2  # a 100-byte broadcast takes 750 ms, longer than the command's duration
 
 
@@ -389,14 +389,14 @@ def test_long_command_that_expires_in_queue_is_never_sent() -> None:
         assert await first is None
 
     asyncio.run(write())
-    assert [frame for frame in bench.said() if "12FF00" in frame] == []
+    assert [frame for frame in bench.pop_sent() if "12FF00" in frame] == []
 
 
 def test_invalid_value_is_rejected_before_sending() -> None:
     bench = ready(NODE + COMMANDS)
-    assert "expected" in bench.protocol.objection("engine", "speed", 9000)
-    assert bench.protocol.objection("engine", "speed", 900) == ""
-    assert "expected true" in bench.protocol.objection("engine", "clear", value=False)
+    assert "expected" in bench.protocol.rejection_reason("engine", "speed", 9000)
+    assert bench.protocol.rejection_reason("engine", "speed", 900) == ""
+    assert "expected true" in bench.protocol.rejection_reason("engine", "clear", value=False)
 
 
 def test_commands_wait_for_an_address() -> None:
@@ -423,7 +423,7 @@ def test_clearing_faults_is_confirmed_or_rejected_by_device(answer: str, outcome
     async def clear() -> object:
         writing = asyncio.create_task(bench.protocol.write(command("engine", "clear", value=True)))
         await asyncio.sleep(0)
-        assert bench.said() == ["18EA00F9 D3FE00"]
+        assert bench.pop_sent() == ["18EA00F9 D3FE00"]
         bench.receive(answer)
         return await writing
 
@@ -434,7 +434,7 @@ def test_clearing_faults_is_confirmed_or_rejected_by_device(answer: str, outcome
 def test_unsupported_requests_to_gateway_get_nack() -> None:
     bench = ready(NODE + ENGINE)
     bench.receive("18EAF900 EBFE00\n18EAFF00 EBFE00")
-    assert bench.said() == ["18E8FFF9 01FFFFFF00EBFE00"]
+    assert bench.pop_sent() == ["18E8FFF9 01FFFFFF00EBFE00"]
 
 
 def test_echoed_frames_have_no_effect() -> None:
@@ -443,29 +443,29 @@ def test_echoed_frames_have_no_effect() -> None:
     count = 0
     for now_ns in range(0, 10 * S, 10 * MS):
         bench.wait(now_ns)
-        sent = bench.said()
+        sent = bench.pop_sent()
         count += len(sent)
         bench.receive("\n".join(sent))
     assert count == 2
     assert bench.protocol.counters()["nodes"] == 0
     bench.receive("0CF00400 F0FF7D803EFFFFFF")
-    assert shown(bench)["speed"] == 2000.0
+    assert current_values(bench)["speed"] == 2000.0
 
 
 def test_commanded_address_is_claimed() -> None:
     bench = ready(NODE + ENGINE)
     bench.receive("1CECFFFA 20090002FFD8FE00\n1CEBFFFA 0105000000001C00\n1CEBFFFA 028090FFFFFFFFFF")
-    assert bench.said()[0].startswith("18EEFF90 ")
+    assert bench.pop_sent()[0].startswith("18EEFF90 ")
 
 
 def test_frames_wait_while_transmit_queue_is_full() -> None:
     bench = ready(NODE + ENGINE)
     bench.is_full = True
     bench.receive("18EAF900 EBFE00")
-    assert bench.said() == []
+    assert bench.pop_sent() == []
     bench.is_full = False
     bench.wait(1100 * MS)
-    assert bench.said() == ["18E8FFF9 01FFFFFF00EBFE00"]
+    assert bench.pop_sent() == ["18E8FFF9 01FFFFFF00EBFE00"]
 
 
 @pytest.mark.parametrize(
@@ -539,13 +539,13 @@ def test_database_without_spns_is_completed_from_common_parameters(tmp_path: Pat
     site = f"devices: {{engine: {{link: bus, source: 0, tags: {tags}}}}}"
     bench = ready(NODE.replace("can0", f"can0, database: [{file}]") + "\n" + site)
     bench.receive("0CF00400 F0FF7D803EFFFF7D")
-    assert shown(bench) == {"own": 2000.0, "speed": 2000.0, "demand": 0.0}
+    assert current_values(bench) == {"own": 2000.0, "speed": 2000.0, "demand": 0.0}
     bench.protocol.lost()
-    bench.protocol.opened(bench.clock.now_ns)
+    bench.protocol.on_open(bench.clock.now_ns)
     bench.wait(bench.clock.now_ns + S)
-    bench.said()
+    bench.pop_sent()
     assert run(bench, "own", 1000) is None
-    assert bench.said()[0] == "0CF004F9 FFFFFF401FFFFFFF"
+    assert bench.pop_sent()[0] == "0CF004F9 FFFFFF401FFFFFFF"
 
 
 def test_11_bit_message_is_rejected_on_j1939_device(tmp_path: Path) -> None:

@@ -30,14 +30,14 @@ BYTES_MAX = (254 + CONNECTIONS_MAX) * 1785 + LONG_CONNECTIONS_MAX * LONG_MESSAGE
 
 # Meaningful PDU formats and destinations, and the first bytes of control messages.
 FORMATS = (0x00, 0xC7, 0xC8, 0xE8, 0xEA, 0xEB, 0xEC, 0xEE, 0xEF, 0xF0, 0xFE)
-PLACES = (0xFF, 0xF9, 0x00, 0x04, 0xCA, 0xCB, 0xD8, 0xEC)
+PDU_SPECIFICS = (0xFF, 0xF9, 0x00, 0x04, 0xCA, 0xCB, 0xD8, 0xEC)
 SOURCES = (0x00, 0x03, 0xF9, 0xFE, 0xFF)
 CONTROLS = (1, 2, 3, 16, 17, 19, 20, 21, 22, 23, 32, 255)
 
 
 def random_frame(chance: random.Random) -> Frame:
     """Return a random frame, usually an almost valid one."""
-    pdu_specific = chance.choice(PLACES) if chance.random() < 0.9 else chance.randrange(256)
+    pdu_specific = chance.choice(PDU_SPECIFICS) if chance.random() < 0.9 else chance.randrange(256)
     source = chance.choice(SOURCES) if chance.random() < 0.8 else chance.randrange(256)
     data = chance.randbytes(8 if chance.random() < 0.8 else chance.randrange(9))
     if data and chance.random() < 0.8:
@@ -47,7 +47,7 @@ def random_frame(chance: random.Random) -> Frame:
 
 
 @functools.cache
-def made() -> Bench:
+def shared_bench() -> Bench:
     """Return a shared bench, because loading the configuration takes longer than running an example."""
     return Bench(SITE)
 
@@ -55,17 +55,17 @@ def made() -> Bench:
 @settings(deadline=None)
 @given(st.integers(0, 1 << 32))
 def test_random_frames_have_no_lasting_effect(seed: int) -> None:
-    chance, bench = random.Random(seed), made()
+    chance, bench = random.Random(seed), shared_bench()
     bench.restart()
     bench.wait(S)
     for _ in range(FRAMES // 20):
         for _ in range(20):
-            bench.take(random_frame(chance))
+            bench.receive_frame(random_frame(chance))
         bench.wait(bench.clock.now_ns + chance.randrange(300) * MS)
         receiver = bench.protocol._transport.receiver
-        assert len(receiver) <= receiver.most
+        assert len(receiver) <= receiver.capacity
         assert receiver.size_bytes() <= BYTES_MAX
-        assert len(bench.said()) < 1000
+        assert len(bench.pop_sent()) < 1000
     bench.wait(bench.clock.now_ns + 30 * S)
     assert [level.depth for level in bench.protocol.levels()] == [0, 0]
     bench.receive("18FECA00 00FF00000000FFFF\n18FECA00 10FF64000103FFFF\n0CF00400 F0FF7D803EFFFFFF")

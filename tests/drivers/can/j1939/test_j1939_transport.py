@@ -36,11 +36,11 @@ def frames(text: str) -> list[Frame]:
     return [(int(number, 16), bytes.fromhex(data), 1000 + n) for n, (number, data) in enumerate(lines)]
 
 
-def hexed(sent: list[Frame]) -> list[str]:
+def format_frames(sent: list[Frame]) -> list[str]:
     return [f"{identifier & 0x1FFFFFFF:08X} {data.hex().upper()}" for identifier, data, _time in sent]
 
 
-def give(node: Transport, received: list[Frame], now_ns: int = 0) -> list[object]:
+def deliver(node: Transport, received: list[Frame], now_ns: int = 0) -> list[object]:
     return [
         event
         for identifier, data, time_ns in received
@@ -54,7 +54,7 @@ def node(address: int | None) -> Transport:
     return transport
 
 
-class Line:
+class SimulatedBus:
     """Simulated bus without latency. `lose` selects the frames to drop. Time jumps to the next deadline."""
 
     def __init__(self, *nodes: Transport, lose: Callable[[Frame], bool] = lambda _frame: False) -> None:
@@ -77,7 +77,7 @@ class Line:
                             continue
                         for other in self.nodes:
                             if other is not sender:
-                                self.events[other] += give(other, [frame], self.now_ns)
+                                self.events[other] += deliver(other, [frame], self.now_ns)
             due = [transport.deadline_ns() for transport in self.nodes]
             next_ns = min((time for time in due if time is not None), default=None)
             if next_ns is None or next_ns > until_ns:
@@ -93,17 +93,17 @@ def messages(events: list[object]) -> list[Message]:
 
 def test_recorded_broadcast_is_reassembled_with_time_of_last_packet() -> None:
     data = bytes.fromhex("901acba041d4a00fa74a20ddf430e7a041ffff7602f0550001fa9cfa")
-    assert give(Transport(), frames(EC1)) == [Message(0xFEE3, 0, GLOBAL, data, 1004)]
+    assert deliver(Transport(), frames(EC1)) == [Message(0xFEE3, 0, GLOBAL, data, 1004)]
 
 
 def test_sent_broadcast_matches_recording_with_50_ms_gaps() -> None:
     engine, listener = node(ENGINE), Transport()
-    bus = Line(engine, listener)
+    bus = SimulatedBus(engine, listener)
     data = bytes.fromhex("901acba041d4a00fa74a20ddf430e7a041ffff7602f0550001fa9cfa")
     number, outcomes = engine.send(0xFEE3, data, now_ns=0)
     assert outcomes == []
     bus.run()
-    assert hexed(bus.frames) == EC1.strip().splitlines()
+    assert format_frames(bus.frames) == EC1.strip().splitlines()
     assert bus.sent_ns == 200 * MS
     assert bus.events[engine] == [Sent(number, is_confirmed=False)]
     assert [message.data for message in messages(bus.events[listener])] == [data]
@@ -113,7 +113,7 @@ def test_sent_broadcast_matches_recording_with_50_ms_gaps() -> None:
 @pytest.mark.parametrize("destination", [GATEWAY, GLOBAL])
 def test_message_of_any_length_arrives_intact(size: int, destination: int) -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    bus = Line(engine, gateway)
+    bus = SimulatedBus(engine, gateway)
     data = bytes(n * 7 % 251 for n in range(size))
     number, _ = engine.send(PROPRIETARY, data, destination=destination, now_ns=0)
     bus.run()
@@ -127,15 +127,15 @@ def test_a_short_message_is_one_frame() -> None:
     engine = node(ENGINE)
     number, outcomes = engine.send(PROPRIETARY, b"12345678", destination=GATEWAY, priority=3, now_ns=0)
     assert outcomes == [Sent(number, is_confirmed=False)]
-    assert hexed(engine.to_send()) == ["0CEFF900 3132333435363738"]
+    assert format_frames(engine.to_send()) == ["0CEFF900 3132333435363738"]
 
 
 def test_rts_cts_frames_match_the_standard() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    bus = Line(engine, gateway)
+    bus = SimulatedBus(engine, gateway)
     engine.send(PROPRIETARY, bytes(range(10)), destination=GATEWAY, now_ns=0)
     bus.run()
-    assert hexed(bus.frames) == [
+    assert format_frames(bus.frames) == [
         "1CECF900 100A00021000EF00",  # request to send: 10 bytes, 2 packets
         "1CEC00F9 110201FFFF00EF00",  # clear to send: 2 packets from number 1
         "1CEBF900 0100010203040506",
@@ -147,7 +147,7 @@ def test_rts_cts_frames_match_the_standard() -> None:
 @pytest.mark.parametrize("size", [MESSAGE_BYTES_MAX + 1, 5000, LONG_MESSAGE_BYTES_MAX])
 def test_longer_messages_use_the_extended_protocol(size: int) -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    bus = Line(engine, gateway)
+    bus = SimulatedBus(engine, gateway)
     data = bytes(n * 11 % 253 for n in range(size))
     number, _ = engine.send(PROPRIETARY, data, destination=GATEWAY, now_ns=0)
     bus.run()
@@ -159,7 +159,7 @@ def test_longer_messages_use_the_extended_protocol(size: int) -> None:
 @reaches("drivers.can.wire.j1939.receiving.LONG_MESSAGE_BYTES_MAX")
 def test_receiver_rejects_oversized_message() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    bus = Line(engine, gateway)
+    bus = SimulatedBus(engine, gateway)
     engine.send(PROPRIETARY, bytes(LONG_MESSAGE_BYTES_MAX + 1), destination=GATEWAY, now_ns=0)
     bus.run()
     (failure,) = bus.events[engine]
@@ -180,7 +180,7 @@ def test_lost_packet_is_requested_again(size: int, lost: int) -> None:
         return len(sent) == lost + 1
 
     engine, gateway = node(ENGINE), node(GATEWAY)
-    bus = Line(engine, gateway, lose=lose)
+    bus = SimulatedBus(engine, gateway, lose=lose)
     data = bytes(n % 250 for n in range(size))
     engine.send(PROPRIETARY, data, destination=GATEWAY, now_ns=0)
     bus.run()
@@ -193,7 +193,9 @@ def is_second_packet(frame: Frame) -> bool:
 
 def test_transfer_is_aborted_when_packet_is_lost_repeatedly() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    bus = Line(engine, gateway, lose=lambda frame: split(frame[0]).pgn == TRANSPORT_DATA and frame[1][0] == 2)
+    bus = SimulatedBus(
+        engine, gateway, lose=lambda frame: split(frame[0]).pgn == TRANSPORT_DATA and frame[1][0] == 2
+    )
     engine.send(PROPRIETARY, bytes(100), destination=GATEWAY, now_ns=0)
     bus.run()
     assert messages(bus.events[gateway]) == []
@@ -205,24 +207,24 @@ def test_transfer_is_aborted_when_packet_is_lost_repeatedly() -> None:
 
 def test_incomplete_broadcast_is_dropped_and_next_one_is_received() -> None:
     listener, bam = Transport(), frames(EC1)
-    assert give(listener, [*bam[:2], *bam[3:]]) == []
-    assert give(listener, [bam[0], bam[1], bam[3], bam[2], bam[4]]) == []  # out of order
+    assert deliver(listener, [*bam[:2], *bam[3:]]) == []
+    assert deliver(listener, [bam[0], bam[1], bam[3], bam[2], bam[4]]) == []  # out of order
     assert listener.receiver.counts.incomplete == 2
-    assert len(messages(give(listener, bam))) == 1
+    assert len(messages(deliver(listener, bam))) == 1
 
 
 def test_duplicate_packets_are_ignored() -> None:
     listener = Transport()
-    assert len(messages(give(listener, [frame for frame in frames(EC1) for _ in range(2)]))) == 1
+    assert len(messages(deliver(listener, [frame for frame in frames(EC1) for _ in range(2)]))) == 1
 
 
 def test_stalled_broadcast_is_discarded_after_750_ms() -> None:
     listener = Transport()
-    give(listener, frames(EC1)[:3])
+    deliver(listener, frames(EC1)[:3])
     assert listener.deadline_ns() == 750 * MS
     listener.on_deadline(750 * MS)
     assert (len(listener.receiver), listener.receiver.counts.incomplete) == (0, 1)
-    assert give(listener, frames(EC1)[3:], 800 * MS) == []
+    assert deliver(listener, frames(EC1)[3:], 800 * MS) == []
     assert listener.deadline_ns() is None
 
 
@@ -233,10 +235,10 @@ def test_40_concurrent_broadcasts_use_one_session_per_sender() -> None:
         for identifier, data, time in frames(EC1)
         for source in range(count)
     ]
-    assert {message.source for message in messages(give(listener, mixed))} == set(range(count))
+    assert {message.source for message in messages(deliver(listener, mixed))} == set(range(count))
     # A second announcement from the same sender replaces the first.
     other = (0x1CECFF00, bytes.fromhex("20640010FFDAFE00"), 0)
-    give(listener, [mixed[0], other])
+    deliver(listener, [mixed[0], other])
     assert len(listener.receiver) == 1
 
 
@@ -245,11 +247,11 @@ def test_duplicate_cts_is_ignored() -> None:
     number, _ = engine.send(PROPRIETARY, bytes(range(10)), destination=GATEWAY, now_ns=0)
     engine.to_send()
     clear = frames("1CEC00F9 110201FFFF00EF00")
-    assert give(engine, clear, 5 * MS) == []
+    assert deliver(engine, clear, 5 * MS) == []
     assert len(engine.to_send()) == 2
-    assert give(engine, clear, 6 * MS) == []
+    assert deliver(engine, clear, 6 * MS) == []
     assert engine.to_send() == []
-    assert give(engine, frames("1CEC00F9 130A0002FF00EF00"), 7 * MS) == [Sent(number, is_confirmed=True)]
+    assert deliver(engine, frames("1CEC00F9 130A0002FF00EF00"), 7 * MS) == [Sent(number, is_confirmed=True)]
     assert engine.deadline_ns() is None
 
 
@@ -258,9 +260,9 @@ def test_duplicate_cts_triggers_resend_if_nothing_follows() -> None:
     engine.send(PROPRIETARY, bytes(range(10)), destination=GATEWAY, now_ns=0)
     clear = frames("1CEC00F9 110201FFFF00EF00")
     engine.to_send()
-    give(engine, clear, 5 * MS)
+    deliver(engine, clear, 5 * MS)
     first = engine.to_send()
-    give(engine, clear, 20 * MS)  # the receiver lost a packet
+    deliver(engine, clear, 20 * MS)  # the receiver lost a packet
     due = engine.deadline_ns()
     assert due is not None
     assert due <= 200 * MS
@@ -270,7 +272,7 @@ def test_duplicate_cts_triggers_resend_if_nothing_follows() -> None:
 
 def test_unexpected_responses_are_counted_and_ignored() -> None:
     engine = node(ENGINE)
-    assert give(engine, frames("1CEC00F9 110201FFFF00EF00\n1CEC00F9 130A0002FF00EF00")) == []
+    assert deliver(engine, frames("1CEC00F9 110201FFFF00EF00\n1CEC00F9 130A0002FF00EF00")) == []
     assert engine.to_send() == []
     assert engine.sender.unexpected == 2
 
@@ -281,31 +283,31 @@ def test_receiver_must_repeat_hold_to_keep_connection_open() -> None:
     engine.to_send()
     hold = frames("1CEC00F9 1100FFFFFF00EF00")
     for now_ns in range(0, 3000 * MS, 500 * MS):
-        assert give(engine, hold, now_ns) == []
+        assert deliver(engine, hold, now_ns) == []
         assert engine.to_send() == []
     assert engine.deadline_ns() == (2500 + 1050) * MS
     (failure,) = engine.on_deadline(3550 * MS)
     assert isinstance(failure, NotSent)
     assert failure.number == number
-    assert hexed(engine.to_send()) == ["1CECF900 FF03FFFFFF00EF00"]
+    assert format_frames(engine.to_send()) == ["1CECF900 FF03FFFFFF00EF00"]
 
 
 def test_an_abort_ends_the_connection_at_both_ends() -> None:
     engine = node(ENGINE)
     engine.send(PROPRIETARY, bytes(10), destination=GATEWAY, now_ns=0)
-    (failure,) = give(engine, frames("1CEC00F9 FF01FFFFFF00EF00"))
+    (failure,) = deliver(engine, frames("1CEC00F9 FF01FFFFFF00EF00"))
     assert isinstance(failure, NotSent)
     assert "busy" in failure.reason
     gateway = node(GATEWAY)
-    give(gateway, frames("1CECF900 100A00021000EF00"))
+    deliver(gateway, frames("1CECF900 100A00021000EF00"))
     assert len(gateway.receiver) == 1
-    give(gateway, frames("1CECF900 FF02FFFFFF00EF00"))
+    deliver(gateway, frames("1CECF900 FF02FFFFFF00EF00"))
     assert len(gateway.receiver) == 0
 
 
 def test_unresponsive_receiver_times_out_after_1250_ms() -> None:
     engine = node(ENGINE)
-    bus = Line(engine)
+    bus = SimulatedBus(engine)
     engine.send(PROPRIETARY, bytes(10), destination=GATEWAY, now_ns=0)
     engine.send(PROPRIETARY, bytes(11), destination=GATEWAY, now_ns=0)  # waits for the first
     bus.run()
@@ -325,7 +327,7 @@ def test_queued_message_can_be_withdrawn() -> None:
 
 def test_passive_gateway_reads_third_party_transfers_without_sending() -> None:
     engine, tool, listener = node(ENGINE), node(0xFA), Transport()
-    bus = Line(engine, tool, listener)
+    bus = SimulatedBus(engine, tool, listener)
     vin = b"WDB9634031L123456*"
     engine.send(0xFEEC, vin, destination=0xFA, now_ns=0)
     engine.send(PROPRIETARY, bytes(4000), destination=0xFA, now_ns=0)

@@ -21,7 +21,7 @@ def dissect(folder: Path, frames: list[Frame]) -> list[list[str]]:
     return wireshark.dissect(folder, untimed, [f"j1939.{field}" for field in FIELDS])
 
 
-def expected(frame: Frame) -> list[str]:
+def expected_fields(frame: Frame) -> list[str]:
     """Return the same fields as decoded by the gateway."""
     header = split(frame[0])
     destination = str(header.destination) if has_destination(header.pgn) else ""
@@ -32,7 +32,7 @@ def expected(frame: Frame) -> list[str]:
 def test_wireshark_decodes_random_identifiers_identically(tmp_path: Path) -> None:
     chance = random.Random(1939)
     frames = [(chance.randrange(1 << 29) | EXTENDED, chance.randbytes(8), 0) for _ in range(300)]
-    assert dissect(tmp_path, frames) == [expected(frame) for frame in frames]
+    assert dissect(tmp_path, frames) == [expected_fields(frame) for frame in frames]
 
 
 @pytest.mark.interop
@@ -44,7 +44,7 @@ def test_wireshark_decodes_frames_sent_by_gateway(tmp_path: Path) -> None:
     gateway.send(0xFEDA, bytes(2), now_ns=0)
     frames = gateway.to_send()
     rows = dissect(tmp_path, frames)
-    assert rows == [expected(frame) for frame in frames]
+    assert rows == [expected_fields(frame) for frame in frames]
     assert [line[:4] for line in rows] == [
         ["3", str(0xEF00), "249", "0"],
         ["7", str(0xEC00), "249", "0"],

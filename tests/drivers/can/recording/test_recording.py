@@ -19,7 +19,7 @@ LOGS = Path(__file__).parents[5] / "shared" / "can" / "logs"
 ERROR_FRAME = Recorded((ERROR, b"", START_NS + 5_000_000_000), "can0")
 
 
-def frames_of(path, zone=datetime.UTC):
+def read_frames(path, zone=datetime.UTC):
     recording = Recording(path, zone)
     frames = [(recorded.frame, recorded.is_sent) for recorded in recording]
     return frames, recording.notes
@@ -28,7 +28,7 @@ def frames_of(path, zone=datetime.UTC):
 @pytest.mark.parametrize("ending", FORMATS)
 def test_write_and_read_round_trip(ending, tmp_path):
     path = written(tmp_path / f"bus.{ending}", FRAMES)
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert frames == [(recorded.frame, recorded.is_sent) for recorded in FRAMES]
     assert (notes.unreadable, notes.has_date, notes.uses_zone) == (0, True, ending != "log")
 
@@ -39,7 +39,7 @@ def test_error_frames_are_recorded(ending, tmp_path):
     import can
 
     path = written(tmp_path / f"bus.{ending}", [FRAMES[0], ERROR_FRAME])
-    frame, error = [frame for frame, _ in frames_of(path)[0]]
+    frame, error = [frame for frame, _ in read_frames(path)[0]]
     assert frame == FRAMES[0].frame
     assert (error[0] & ERROR, error[1:]) == (ERROR, ERROR_FRAME.frame[1:])
     assert [message.is_error_frame for message in can.LogReader(path)] == [False, True]
@@ -49,13 +49,13 @@ def test_error_frames_are_recorded(ending, tmp_path):
 def test_local_times_need_the_zone_in_which_they_were_written(ending, tmp_path):
     berlin, utc = zone_named("Europe/Berlin"), zone_named("UTC")
     path = written(tmp_path / f"bus.{ending}", FRAMES, berlin)
-    assert frames_of(path, berlin)[0][0][0][2] == START_NS
-    assert frames_of(path, utc)[0][0][0][2] == START_NS + 2 * 3600 * 1_000_000_000  # summer time
+    assert read_frames(path, berlin)[0][0][0][2] == START_NS
+    assert read_frames(path, utc)[0][0][0][2] == START_NS + 2 * 3600 * 1_000_000_000  # summer time
 
 
 def test_candump_times_do_not_depend_on_time_zone(tmp_path):
     path = written(tmp_path / "bus.log", FRAMES, zone_named("Asia/Tokyo"))
-    frames, notes = frames_of(path, zone_named("America/New_York"))
+    frames, notes = read_frames(path, zone_named("America/New_York"))
     assert frames[0][0][2] == START_NS
     assert not notes.uses_zone
 
@@ -63,8 +63,8 @@ def test_candump_times_do_not_depend_on_time_zone(tmp_path):
 @pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
 @pytest.mark.parametrize("ending", ["asc", "blf"])
 def test_recording_has_same_frames_in_each_format(ending):
-    expected, _ = frames_of(LOGS / "tractor.log")
-    frames, notes = frames_of(LOGS / f"tractor.{ending}")
+    expected, _ = read_frames(LOGS / "tractor.log")
+    frames, notes = read_frames(LOGS / f"tractor.{ending}")
     assert len(frames) == 1800
     assert notes.unreadable == 0
     assert [frame[:2] for frame, _ in frames] == [frame[:2] for frame, _ in expected]
@@ -78,7 +78,7 @@ def lower(data):
     return data.decode().replace("Rx", "rx").replace("Tx", "tx").lower().encode()
 
 
-SAVED_AGAIN = {
+RESAVE_METHODS = {
     "by Windows": lambda data: data.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n"),
     "by an old Mac": lambda data: data.replace(b"\r\n", b"\n").replace(b"\n", b"\r"),
     "by Notepad": lambda data: b"\xef\xbb\xbf" + data,
@@ -91,12 +91,12 @@ SAVED_AGAIN = {
 
 
 @pytest.mark.parametrize("ending", ["log", "asc"])
-@pytest.mark.parametrize("how", SAVED_AGAIN)
+@pytest.mark.parametrize("how", RESAVE_METHODS)
 def test_text_recordings_resaved_by_other_tools_are_read(ending, how, tmp_path):
     path = written(tmp_path / f"bus.{ending}", FRAMES)
     resaved = tmp_path / f"again.{ending}"
-    resaved.write_bytes(SAVED_AGAIN[how](path.read_bytes()))
-    frames, notes = frames_of(resaved)
+    resaved.write_bytes(RESAVE_METHODS[how](path.read_bytes()))
+    frames, notes = read_frames(resaved)
     assert frames == [(recorded.frame, recorded.is_sent) for recorded in FRAMES]
     assert notes.unreadable == 0
 
@@ -108,7 +108,7 @@ def test_truncated_file_yields_its_complete_frames(ending, tmp_path):
     read_in_full = 0
     for size in range(200, len(data), 3):
         cut.write_bytes(data[:size])
-        frames = [frame for frame, _ in frames_of(cut)[0]]
+        frames = [frame for frame, _ in read_frames(cut)[0]]
         # a truncated last line may still parse as a frame
         complete = frames[:-1] if ending != "blf" else frames
         assert complete == expected[: len(complete)]
@@ -119,7 +119,7 @@ def test_truncated_file_yields_its_complete_frames(ending, tmp_path):
 def test_invalid_line_is_reported(tmp_path):
     path = tmp_path / "bus.log"
     path.write_text("(1.5) can0 123#01\n(1.6) can0 12G#01\n(1.7) can0 123#0\n(1.8) can0 123#02\n")
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert [frame[1] for frame, _ in frames] == [b"\x01", b"\x02"]
     assert notes.unreadable == 2
     assert notes.examples == [
@@ -147,7 +147,7 @@ def test_candump_console_output_is_parsed(tmp_path):
         " (2021-06-01 11:43:51.084000)  can0  7FF   [0]  remote request\n"
         " (1622547832.084000)  can0  TX B -  321  [12]  00 01 02 03 04 05 06 07 08 09 0A 0B\n"
     )
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert notes.unreadable == 0
     assert frames == [
         ((0x123, b"\x01\xff", START_NS), False),
@@ -165,7 +165,7 @@ def test_candump_line_with_invalid_time_is_skipped(time, tmp_path):
     path = tmp_path / "printed.log"
     good = " (2026-12-24 04:29:36.229269)  can0  123   [1]  FF\n"
     path.write_text(good + f" ({time})  can0  124   [1]  FF\n" + good)
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert [frame[0] for frame, _ in frames] == [0x123, 0x123]
     assert notes.unreadable == 1
 
@@ -178,7 +178,7 @@ def test_asc_with_decimal_numbers_and_relative_times(tmp_path):
         + "  0.200000 1  Statistic: D 0 R 0 XD 0 XR 0 E 0 O 0 B 0.00%\n"
         + "  0.300000 1  EngineData      Tx   d 1 1 Length = 0 BitCount = 0 ID = 419360256x\n"
     )
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     start = 1_611_321_612_005_000_000
     assert notes.unreadable == 0
     assert frames == [
@@ -194,7 +194,7 @@ def test_asc_with_a_broken_line_and_with_other_events(tmp_path):
         + "  0.1 1  123\u00a0 Rx d 1 01\n  0.2 1  12\x00 4 Rx d 1 01\n"
         + "  0.3 1  J1939TP FEE3p 6 0 0 - Rx d 9 01 02 03 04 05 06 07 08 09\n  0.4 SV: 2 0 1 ::Rx = 1\n"
     )
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert [frame[:2] for frame, _ in frames] == [(0x123, b"\x01")]
     assert notes.unreadable == 1
     assert notes.examples[0].startswith(f"{path}:5: found '0.2 1  12")
@@ -210,7 +210,7 @@ def test_asc_with_hex_like_names_and_classic_frames_on_fd_bus(tmp_path):
         + f"  0.3 CANFD 1 Tx 1C4D80A7x 0 0 1 1 05 {tail.format(flags=200000)}\n"
         + f"  0.4 CANFD 1 Tx 50005x 0 0 5 0 {tail.format(flags=200050)}\n"
     )
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert notes.unreadable == 0
     assert [frame[:2] for frame, _ in frames] == [
         (0x123, b"\x01"),
@@ -226,7 +226,7 @@ def test_late_trigger_block_does_not_shift_times(tmp_path):
         ASC_HEAD.format(base="hex", times="absolute")
         + "Begin Triggerblock Fre Jan 22 13:21:12.105 2021\n  60.100000 1  123 Rx d 1 01\nEnd TriggerBlock\n"
     )
-    assert frames_of(path)[0] == [((0x123, b"\x01", 1_611_321_672_105_000_000), False)]
+    assert read_frames(path)[0] == [((0x123, b"\x01", 1_611_321_672_105_000_000), False)]
 
 
 TRC = {
@@ -247,7 +247,7 @@ def test_each_version_of_trc(version, tmp_path):
     head = f";$FILEVERSION={version}\n;$STARTTIME=44218.5556945023\n" if version != "1.0" else ";##########\n"
     columns = ";$COLUMNS=N,O,T,B,I,d,R,L,D\n" if version == "2.1" else ""
     path.write_text(head + columns + TRC[version])
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert notes.unreadable == 0
     [((identifier, data, time_ns), is_sent)] = frames
     assert (identifier, data, is_sent) == (0x123, b"\x10\xff", False)
@@ -306,10 +306,10 @@ def test_flushed_frames_are_readable_before_close(tmp_path):
         writer.write(FRAMES[0])
         writer.write(FRAMES[1])
         writer.flush()
-        assert [frame for frame, _ in frames_of(path)[0]] == [FRAMES[0].frame, FRAMES[1].frame]
+        assert [frame for frame, _ in read_frames(path)[0]] == [FRAMES[0].frame, FRAMES[1].frame]
         writer.write(FRAMES[3])
         writer.close()
-        assert len(frames_of(path)[0]) == 3
+        assert len(read_frames(path)[0]) == 3
 
 
 def as_python_can(frame):
@@ -365,7 +365,7 @@ def test_files_written_by_python_can_are_read(ending, tmp_path):
     with can.Logger(path) as logger:
         for recorded in expected:
             logger.on_message_received(as_python_can(recorded))
-    frames, notes = frames_of(path, zone_named(None) if ending == "asc" else datetime.UTC)
+    frames, notes = read_frames(path, zone_named(None) if ending == "asc" else datetime.UTC)
     assert notes.unreadable == 0
     assert [(frame[:2], is_sent) for frame, is_sent in frames] == [
         (recorded.frame[:2], recorded.is_sent) for recorded in expected
@@ -388,7 +388,7 @@ def test_corrupt_files_yield_frames_or_gateway_error(ending, tmp_path):
             content[offset : offset + chance.randint(0, 3)] = chance.randbytes(chance.randint(0, 4))
         damaged.write_bytes(content)
         try:
-            frames, _ = frames_of(damaged)
+            frames, _ = read_frames(damaged)
         except GatewayError:
             continue
         assert [frame for frame, _ in frames if len(frame[1]) > 64 or frame[0] >= 1 << 35] == []
@@ -397,7 +397,7 @@ def test_corrupt_files_yield_frames_or_gateway_error(ending, tmp_path):
 def test_oversized_blf_container_is_skipped(tmp_path, monkeypatch):
     monkeypatch.setattr(blf, "_CONTAINER_BYTES_MAX", 1000)
     path = written(tmp_path / "bus.blf", FRAMES * 10)
-    frames, notes = frames_of(path)
+    frames, notes = read_frames(path)
     assert frames == []
     assert notes.examples == [
         f"{path}:container: found 'an oversized container', expected at most 1000 bytes"

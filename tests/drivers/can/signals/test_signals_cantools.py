@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from drivers.can.database.load import load_databases
-from drivers.can.signals.decoding import ELSEWHERE, compile_decoder
+from drivers.can.signals.decoding import NOT_SELECTED, compile_decoder
 from drivers.can.signals.encoding import compose
 from gateway.core.quality import BAD
 
@@ -77,7 +77,7 @@ def test_values_and_frames_match_cantools(file):
             if expected is None:
                 continue
             qualities = [quality] * len(names) if quality == 0 else quality
-            present = {name for name, code in zip(names, qualities, strict=True) if code != ELSEWHERE}
+            present = {name for name, code in zip(names, qualities, strict=True) if code != NOT_SELECTED}
             assert present == set(expected), message
             good = {}
             for name, value, code in zip(names, values, qualities, strict=True):
@@ -85,14 +85,14 @@ def test_values_and_frames_match_cantools(file):
                     assert is_same(value, expected[name]), (message.name, name)
                     good[name] = value
                     compared += 1
-            composed = compose(message, unlimited(message, good), data)
+            composed = compose(message, writable_values(message, good), data)
             assert composed == data, message
     assert compared or not any(
         signal.end <= message.length for message in messages for signal in message.signals
     )
 
 
-def unlimited(message, values):
+def writable_values(message, values):
     """Return the values that a command may set. Random payloads are often outside the database's range."""
     allowed = {}
     for name, value in values.items():

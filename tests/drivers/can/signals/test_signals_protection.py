@@ -39,10 +39,10 @@ def test_crc8_matches_sae_j1850_check_value():
 @pytest.mark.parametrize(("keys", "frame"), FRAMES)
 def test_reference_frames_pass_and_corrupted_frames_fail(keys, frame):
     data = bytes.fromhex(frame)
-    assert protection(**keys).fault_of(data) == ""
+    assert protection(**keys).check_frame(data) == ""
     for bit in range(64):
         spoilt = (int.from_bytes(data, "big") ^ 1 << bit).to_bytes(8, "big")
-        assert protection(**keys).fault_of(spoilt) == "checksum"
+        assert protection(**keys).check_frame(spoilt) == "checksum"
 
 
 @pytest.mark.parametrize(("keys", "frame"), FRAMES)
@@ -51,7 +51,7 @@ def test_sent_frame_has_next_counter_and_valid_checksum(keys, frame):
     data, counters = bytes.fromhex(frame), []
     for _ in range(40):
         data = sender.seal(data)
-        assert receiver.fault_of(data) == ""
+        assert receiver.check_frame(data) == ""
         counters.append(data[1] & 15)
     highest = 14 if keys["profile"] == "e2e-1" else 15
     first = counters[0]
@@ -61,12 +61,12 @@ def test_sent_frame_has_next_counter_and_valid_checksum(keys, frame):
 def test_repeated_or_skipped_counter_fails_and_next_frame_passes():
     sender, receiver = protection(), protection()
     frames = [sender.seal(bytes(8)) for _ in range(6)]
-    errors = [receiver.fault_of(frames[index]) for index in (0, 0, 1, 4, 5)]
+    errors = [receiver.check_frame(frames[index]) for index in (0, 0, 1, 4, 5)]
     assert errors == ["", "counter", "", "counter", ""]
 
 
 def test_truncated_frame_fails_with_length_error():
-    assert protection().fault_of(b"\x01") == "length"
+    assert protection().check_frame(b"\x01") == "length"
 
 
 @pytest.mark.parametrize(

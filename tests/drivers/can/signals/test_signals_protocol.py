@@ -49,9 +49,9 @@ def rig(folder, *, keys="", write="", database=DATABASE):
 def test_tags_report_their_signal_values(tmp_path):
     pump = rig(tmp_path)
     pump.receive(0x181, "70 17 01 00 00 00 00 00")
-    assert (pump.shown("speed"), pump.shown("running")) == ((3000.0, "good"), (True, "good"))
+    assert (pump.reading("speed"), pump.reading("running")) == ((3000.0, "good"), (True, "good"))
     assert pump.protocol.receiver(0x181 | EXTENDED) is None
-    assert pump.shown("level") == (None, "bad/not-yet-read")
+    assert pump.reading("level") == (None, "bad/not-yet-read")
 
 
 def test_bit_fields_need_no_database(tmp_path):
@@ -66,7 +66,7 @@ def test_bit_fields_need_no_database(tmp_path):
     assert pump.problems == []
     pump.receive(0x181, "6400")
     pump.receive(0x181 | EXTENDED, "00ff")
-    assert (pump.shown("speed"), pump.shown("raw")) == ((5.0, "good"), (-1, "good"))
+    assert (pump.reading("speed"), pump.reading("raw")) == ((5.0, "good"), (-1, "good"))
 
 
 def test_repeated_frames_are_reported_a_few_times_per_second(tmp_path):
@@ -82,33 +82,33 @@ def test_missing_message_goes_stale_then_bad_and_recovers(tmp_path):
     for _ in range(10):
         pump.receive(0x181, "7017010000000000")
         pump.pass_ms(100)
-    assert pump.shown("speed") == (3000.0, "good")
+    assert pump.reading("speed") == (3000.0, "good")
     pump.pass_ms(700)
-    assert pump.shown("speed") == (3000.0, "uncertain/stale")
+    assert pump.reading("speed") == (3000.0, "uncertain/stale")
     pump.pass_ms(1000)
-    assert pump.shown("speed") == (None, "bad/stale")
+    assert pump.reading("speed") == (None, "bad/stale")
     assert pump.states == {"pump": "all of its messages have stopped arriving"}
     pump.receive(0x181, "7017010000000000")  # the same data as before
-    assert pump.shown("speed") == (3000.0, "good")
+    assert pump.reading("speed") == (3000.0, "good")
 
 
 def test_signals_of_other_multiplexer_values_keep_their_last_value(tmp_path):
     pump = rig(tmp_path)
     pump.receive(0x182, "01 05 01")
     pump.receive(0x182, "02 07 00")
-    assert (pump.shown("level"), pump.shown("flow"), pump.shown("ready")) == (
+    assert (pump.reading("level"), pump.reading("flow"), pump.reading("ready")) == (
         (5, "good"),
         (7, "good"),
         (False, "good"),
     )
     pump.receive(0x182, "01 05 01")  # same as two frames ago, but the shared signal has changed since
-    assert pump.shown("ready") == (True, "good")
+    assert pump.reading("ready") == (True, "good")
 
 
 def test_unknown_multiplexer_value_is_counted_and_other_signals_decoded(tmp_path):
     pump = rig(tmp_path)
     pump.receive(0x182, "09 05 01")
-    assert (pump.shown("ready"), pump.shown("level")) == ((True, "good"), (None, "bad/not-yet-read"))
+    assert (pump.reading("ready"), pump.reading("level")) == ((True, "good"), (None, "bad/not-yet-read"))
     assert pump.protocol.counters()["frames with an unknown multiplexer value"] == 1
 
 
@@ -122,19 +122,19 @@ def test_wrong_checksum_or_counter_drops_frames_and_values_go_stale(tmp_path):
     for step in range(4):
         pump.receive(0x181, frame(10 + step, step))
         pump.pass_ms(100)
-    assert pump.shown("speed") == (6.5, "good")
+    assert pump.reading("speed") == (6.5, "good")
     for _ in range(8):  # the counter is stuck
         pump.receive(0x181, frame(20, 3))
         pump.pass_ms(100)
-    assert pump.shown("speed") == (6.5, "uncertain/stale")
+    assert pump.reading("speed") == (6.5, "uncertain/stale")
     for step in range(12):
         pump.receive(0x181, frame(20, step)[:-2] + "00")
         pump.pass_ms(100)
-    assert pump.shown("speed") == (None, "bad/stale")
+    assert pump.reading("speed") == (None, "bad/stale")
     counts = pump.protocol.counters()
     assert (counts["frames with a wrong checksum"], counts["frames with a wrong counter"]) == (12, 8)
     pump.receive(0x181, frame(30, 4))
-    assert pump.shown("speed") == (15.0, "good")
+    assert pump.reading("speed") == (15.0, "good")
 
 
 def test_command_is_merged_into_a_complete_frame(tmp_path):
@@ -149,8 +149,8 @@ def test_command_is_merged_into_a_complete_frame(tmp_path):
         (0x201, "c80003aa"),
         (0x201, "c80001aa"),
     ]
-    assert (pump.shown("wish"), pump.shown("mode")) == ((100.0, "good"), (1, "good"))
-    assert pump.protocol.objection("pump", "wish", 4000).startswith(
+    assert (pump.reading("wish"), pump.reading("mode")) == ((100.0, "good"), (1, "good"))
+    assert pump.protocol.rejection_reason("pump", "wish", 4000).startswith(
         "found 4000 for WishedSpeed, expected 0 to 3000 rpm"
     )
     pump.reason = "the bus is down"
@@ -174,7 +174,7 @@ def test_repeated_message_stops_after_its_duration(tmp_path):
     pump.pass_ms(10_000)
     assert len(pump.sent) == 11
     assert {data.hex() for _, data, _ in pump.sent[6:]} == {"c8000100"}
-    assert pump.shown("wish") == (100.0, "uncertain/stale")
+    assert pump.reading("wish") == (100.0, "uncertain/stale")
 
 
 @pytest.mark.parametrize(
@@ -231,9 +231,9 @@ def test_multiplexed_bit_fields_need_no_database(tmp_path):
     assert battery.problems == []
     battery.receive(0x300, "01 e803")
     battery.receive(0x300, "02 ceff")
-    assert (battery.shown("voltage"), battery.shown("current")) == ((10.0, "good"), (-5.0, "good"))
+    assert (battery.reading("voltage"), battery.reading("current")) == ((10.0, "good"), (-5.0, "good"))
     battery.receive(0x300, "01 ffff")
-    assert battery.shown("voltage") == (None, "bad/invalid")
+    assert battery.reading("voltage") == (None, "bad/invalid")
 
 
 def test_long_messages_are_sent_as_can_fd_frames(tmp_path):
@@ -266,10 +266,10 @@ def test_states_are_read_and_written_by_label(tmp_path):
     text = "devices: {car: {link: bus, tags: {lever: {at: Gear.Lever, type: string, write: {}}}}}"
     car = Rig(tmp_path, text, database)
     car.receive(0x200, "03")
-    assert car.shown("lever") == ("D", "good")
+    assert car.reading("lever") == ("D", "good")
     assert car.write("lever", "P") is None
     assert car.sent[0][1] == b"\0"
-    assert car.protocol.objection("car", "lever", "X") == "found 'X' for Lever, expected P or D"
+    assert car.protocol.rejection_reason("car", "lever", "X") == "found 'X' for Lever, expected P or D"
 
 
 @pytest.mark.parametrize(
@@ -285,4 +285,4 @@ def test_sent_value_does_not_count_as_readback(tmp_path, write, shown):
     pump = rig(tmp_path, write=write)
     pump.receive(0x201, "00000300")
     assert pump.write("wish", 100) is None
-    assert pump.shown("wish") == shown
+    assert pump.reading("wish") == shown

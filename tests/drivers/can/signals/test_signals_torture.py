@@ -5,7 +5,7 @@ import tracemalloc
 
 import pytest
 
-from drivers.can.database.dbc import FAULTS_MAX, read_dbc
+from drivers.can.database.dbc import PROBLEMS_MAX, read_dbc
 from drivers.can.missing import MissingMessages
 from drivers.can.signals.reading import PARTS_MAX, MessageReader, TagSignal
 
@@ -24,12 +24,12 @@ SG_MUL_VAL_ 1 Float Page 2-2;
 """
 
 
-class Counted:
+class CountingReadings:
     """Fake `Readings` that counts the values it receives."""
 
     values = 0
 
-    def take(self, columns, values, quality, time_ns):
+    def accept(self, columns, values, quality, time_ns):
         assert len(columns) == len(values)
         assert isinstance(quality, int) or len(quality) == len(values)
         self.values += len(values)
@@ -37,7 +37,7 @@ class Counted:
 
 def test_random_frames_use_bounded_memory():
     (message,) = read_dbc(DATABASE, "x.dbc").messages
-    readings, dice = Counted(), random.Random(5)
+    readings, dice = CountingReadings(), random.Random(5)
     tags = [TagSignal(column, signal, signal.type) for column, signal in enumerate(message.signals)]
     reader = MessageReader("x", message, tags, readings, MissingMessages(lambda *_: None))
     frames = [(1, dice.randbytes(dice.randrange(12)), 0) for _ in range(4000)]
@@ -68,4 +68,4 @@ def test_random_frames_use_bounded_memory():
     ids=lambda text: text.split("\n")[-2][:12] if "\n" in text else text[:12],
 )
 def test_corrupt_files_are_parsed_without_hanging(text):
-    assert len(read_dbc(text, "x.dbc").problems) <= FAULTS_MAX + 1
+    assert len(read_dbc(text, "x.dbc").problems) <= PROBLEMS_MAX + 1

@@ -28,9 +28,9 @@ def test_a_slower_cycle_is_learned(tmp_path, period_ms, counts):
     for number in range(20):
         rig.receive(0x101, f"07{number * counts:02x}")
         rig.pass_ms(dice.randint(*period_ms))
-        assert number < 8 or rig.shown("speed") == (7, "good")
+        assert number < 8 or rig.reading("speed") == (7, "good")
     rig.pass_ms(5 * period_ms[1])
-    assert rig.shown("speed")[1] != "good"
+    assert rig.reading("speed")[1] != "good"
 
 
 def test_one_outage_does_not_slow_the_cycle(tmp_path):
@@ -38,10 +38,10 @@ def test_one_outage_does_not_slow_the_cycle(tmp_path):
     send(rig, 30, 100)
     rig.pass_ms(60_000)
     send(rig, 1, 5000)
-    assert rig.shown("speed") == (7, "uncertain/stale")
+    assert rig.reading("speed") == (7, "uncertain/stale")
 
 
-def multiplexed(folder):
+def multiplexed_device(folder):
     return device(folder, HEAD + signal("P", "M", 0) + signal("W", "m0") + signal("X", "m1") + CYCLE)
 
 
@@ -51,7 +51,7 @@ def send_pages(rig, pages):
     for page in pages:
         rig.receive(256, f"{page:02x}07000000000000")
         rig.pass_ms(100)
-        qualities.add(rig.shown("x")[1])
+        qualities.add(rig.reading("x")[1])
     return qualities
 
 
@@ -60,24 +60,24 @@ def send_pages(rig, pages):
     [([*range(1, 21)], 0), ([1] + [0] * 19, 0), ([1] + [0] * 79, 0), ([1] * 10 + [0] * 70, 3)],
 )
 def test_the_interval_of_a_page_is_learned(tmp_path, pages, rounds_to_learn):
-    rig = multiplexed(tmp_path)
+    rig = multiplexed_device(tmp_path)
     send_pages(rig, pages * rounds_to_learn)
     assert send_pages(rig, pages * 8) == {"good"}
     send_pages(rig, [0] * 5 * len(pages))
-    assert rig.shown("x")[1] != "good"
+    assert rig.reading("x")[1] != "good"
 
 
 def test_rare_page_goes_stale_as_soon_as_its_message_stops(tmp_path):
-    rig = multiplexed(tmp_path)
+    rig = multiplexed_device(tmp_path)
     send_pages(rig, ([1] + [0] * 79) * 3)
     rig.pass_ms(1200)
-    assert rig.shown("x") == (7, "uncertain/stale")
+    assert rig.reading("x") == (7, "uncertain/stale")
 
 
 def test_one_outage_does_not_slow_a_page(tmp_path):
-    rig = multiplexed(tmp_path)
+    rig = multiplexed_device(tmp_path)
     send_pages(rig, [0, 1] * 20 + [0] * 300 + [0, 1] * 5 + [0] * 50)
-    assert rig.shown("x") == (7, "uncertain/stale")
+    assert rig.reading("x") == (7, "uncertain/stale")
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_cycle_time_of_event_driven_message_is_ignored(tmp_path, send_type, is_e
     rig = device(tmp_path, database)
     rig.receive(256, "00" * 8)
     rig.pass_ms(6000)
-    assert rig.shown("x")[1] == ("good" if is_event else "bad/stale")
+    assert rig.reading("x")[1] == ("good" if is_event else "bad/stale")
     draft = read_messages(database.encode(), "m.dbc", kind="dbc")
     assert ("cycle" not in draft.templates["B"].tags["X"].keys) is is_event
     assert any(send_type in remark.text for remark in draft.remarks) is is_event

@@ -3,7 +3,7 @@
 import pytest
 
 from drivers.can.tools.import_database import FORMATS
-from gateway.cli.importing import faults_of, texts
+from gateway.cli.importing import render_files, validate_files
 from gateway.core.errors import ConfigError
 
 DATABASE = """BU_: PUMP HMI
@@ -56,7 +56,7 @@ def test_each_sender_becomes_a_valid_device_map():
     (remark,) = draft.remarks
     assert str(remark).startswith("a/machine.dbc:9:1: EEC1: guessed the source address: 0x00")
     assert draft.templates["machine"].keys == {"source": 0}
-    assert faults_of(texts(draft, driver="can")) == []
+    assert validate_files(render_files(draft, driver="can")) == []
 
 
 def test_messages_can_be_filtered_by_name():
@@ -71,4 +71,4 @@ def test_can_fd_messages_give_a_valid_device_map():
         text.encode(), "machine.dbc"
     )
     assert draft.templates["PUMP"].tags["Pages.Speed"].keys["at"] == "0x182:0|8@1+=2:500|8@1-"
-    assert faults_of(texts(draft, driver="can")) == []
+    assert validate_files(render_files(draft, driver="can")) == []

@@ -25,7 +25,7 @@ def gateway(*args, stdin=""):
     return CliRunner().invoke(cli, [str(arg) for arg in args], input=stdin)
 
 
-def frames_of(path):
+def read_frames(path):
     return [recorded.frame[:2] for recorded in Recording(path, zone_named("UTC"))]
 
 
@@ -62,7 +62,7 @@ def test_recording_is_converted_to_another_format(tmp_path):
     assert done.output == f"{tmp_path}/bus.asc: 7 frames\n"
     done = gateway("can", "convert", tmp_path / "bus.asc", tmp_path / "again.log", "--zone", "Europe/Berlin")
     assert "has local times without a time zone: assuming Europe/Berlin, see --zone" in done.output
-    assert frames_of(tmp_path / "again.log") == frames_of(log)
+    assert read_frames(tmp_path / "again.log") == read_frames(log)
     assert (tmp_path / "again.log").read_text() == log.read_text()
 
 
@@ -83,7 +83,7 @@ def test_replayed_frames_are_recorded(tmp_path):
     asyncio.run(record_and_replay())
     # ESI is the sender's own state
     sent = [(recorded.frame[0] & ~ERROR_STATE, recorded.frame[1]) for recorded in FRAMES]
-    assert frames_of(tmp_path / "new.blf") == sent
+    assert read_frames(tmp_path / "new.blf") == sent
 
 
 def test_help_names_every_command():
@@ -98,10 +98,10 @@ def test_sending_on_physical_interface_requires_transmit_flag(kind, is_allowed, 
     monkeypatch.setattr(bus, "read_interface", lambda name: InterfaceState(name=name, is_up=True, kind=kind))
     link = CanLink.model_validate({"driver": "can", "channel": "can0"})
     assert bus.is_virtual(link) is is_allowed
-    bus.allow_sending(link, is_meant=True)
+    bus.check_may_send(link, is_meant=True)
     if not is_allowed:
         with pytest.raises(GatewayError, match="found can0, where machines may act on the frames"):
-            bus.allow_sending(link, is_meant=False)
+            bus.check_may_send(link, is_meant=False)
 
 
 def test_a_bus_that_cannot_be_opened_leaves_no_file(tmp_path):

@@ -8,7 +8,7 @@ from drivers.can.database.model import Database, Message, Signal
 from drivers.can.j1939.parameters import common_parameters
 from drivers.can.recording.open import Recording, zone_named
 from drivers.can.tools.probe import Listener
-from drivers.can.tools.sniff import plain_lines
+from drivers.can.tools.sniff import tab_separated_lines
 from drivers.can.tools.traffic import ROWS_MAX, Traffic
 from drivers.can.tools.traffic_table import CHANGE_SHOWN_NS, TrafficTable
 from drivers.can.wire.frame import ERROR, EXTENDED
@@ -45,7 +45,7 @@ def drawn(traffic, now_ns, *, width=100, height=20):
 def test_row_shows_rate_values_and_changed_bytes():
     traffic = Traffic(PUMP, by_pgn=False)
     frames = every(0x123, [20, 1], count=100)
-    traffic.take([*frames, (0x123, b"\x15\x01", frames[-1][2] + 10 * MS)])
+    traffic.record([*frames, (0x123, b"\x15\x01", frames[-1][2] + 10 * MS)])
     now_ns = frames[-1][2] + 20 * MS
     line = drawn(traffic, now_ns)[2]
     assert line.plain.split() == "0x123 Pump 100 15 01 Flow 10.5 l/min State 1 on".split()
@@ -60,13 +60,13 @@ def test_row_shows_rate_values_and_changed_bytes():
 
 def test_stopped_message_shows_its_age():
     traffic = Traffic(PUMP, by_pgn=False)
-    traffic.take(every(0x123, [20, 1], count=3))
+    traffic.record(every(0x123, [20, 1], count=3))
     assert "5.0 s ago" in drawn(traffic, START_NS + 5020 * MS)[2].plain
 
 
 def test_standard_and_extended_identifiers_get_separate_rows():
     traffic = Traffic(PUMP, by_pgn=False)
-    traffic.take([*every(0x123, [1, 0], count=1), *every(0x123 | EXTENDED, [2, 0], count=1)])
+    traffic.record([*every(0x123, [1, 0], count=1), *every(0x123 | EXTENDED, [2, 0], count=1)])
     assert [(row.identifier, row.name, row.data[0]) for row in traffic.sorted_rows()] == [
         (0x123, "Pump", 1),
         (0x123 | EXTENDED, "", 2),
@@ -75,7 +75,7 @@ def test_standard_and_extended_identifiers_get_separate_rows():
 
 def test_j1939_priority_does_not_create_a_separate_row():
     traffic = Traffic(common_parameters(), by_pgn=True)
-    traffic.take(
+    traffic.record(
         [*every(0x0CF00400 | EXTENDED, bytes(8), count=1), *every(0x18F00400 | EXTENDED, bytes(8), count=1)]
     )
     assert [(row.name, row.count) for row in traffic.sorted_rows()] == [("EEC1", 2)]
@@ -94,15 +94,15 @@ def test_j1939_priority_does_not_create_a_separate_row():
 def test_only_matching_messages_are_shown(pattern, names):
     traffic = Traffic(common_parameters(), by_pgn=True, only=[pattern])
     for identifier in (0x0CF00400, 0x18FEEE21):
-        traffic.take(every(identifier | EXTENDED, bytes(8), count=2))
+        traffic.record(every(identifier | EXTENDED, bytes(8), count=2))
     assert [row.name for row in traffic.sorted_rows()] == names
 
 
 @reaches("drivers.can.tools.traffic.ROWS_MAX")
 def test_random_identifiers_use_bounded_memory():
     traffic = Traffic(Database(), by_pgn=False)
-    traffic.take((identifier | EXTENDED, b"", START_NS) for identifier in range(ROWS_MAX + 10))
-    traffic.take(every(ERROR, b"", count=3))
+    traffic.record((identifier | EXTENDED, b"", START_NS) for identifier in range(ROWS_MAX + 10))
+    traffic.record(every(ERROR, b"", count=3))
     assert (len(traffic.rows), traffic.left_out, traffic.errors) == (ROWS_MAX, 10, 3)
     head = drawn(traffic, START_NS)[0].plain
     assert "3 error frames" in head
@@ -113,7 +113,7 @@ def test_random_identifiers_use_bounded_memory():
 def test_the_table_fits_any_window(width, height):
     traffic = Traffic(common_parameters(), by_pgn=True)
     for source in range(12):
-        traffic.take(every(0x0CF00400 | EXTENDED | source, bytes(range(8)), count=2))
+        traffic.record(every(0x0CF00400 | EXTENDED | source, bytes(range(8)), count=2))
     lines = drawn(traffic, START_NS, width=width, height=height)
     assert len(lines) <= height
     assert all(line.cell_len <= width for line in lines)
@@ -124,10 +124,10 @@ def test_the_table_fits_any_window(width, height):
 def test_long_j1939_messages_are_reassembled():
     traffic = Traffic(common_parameters(), by_pgn=True)
     vin = b"WDB9634031L738123*"
-    traffic.take([(0x1CECFF00 | EXTENDED, bytes((32, 18, 0, 3, 255, 0xEC, 0xFE, 0)), START_NS)])
+    traffic.record([(0x1CECFF00 | EXTENDED, bytes((32, 18, 0, 3, 255, 0xEC, 0xFE, 0)), START_NS)])
     for number in range(3):
         packet = bytes((number + 1,)) + vin[7 * number : 7 * number + 7].ljust(7, b"\xff")
-        traffic.take([(0x1CEBFF00 | EXTENDED, packet, START_NS + (number + 1) * 50 * MS)])
+        traffic.record([(0x1CEBFF00 | EXTENDED, packet, START_NS + (number + 1) * 50 * MS)])
     [vehicle] = [row for row in traffic.sorted_rows() if row.name == "Vehicle"]
     assert [*vehicle.values(vehicle.data)] == [("text", vin.decode())]
 
@@ -136,19 +136,19 @@ def test_long_j1939_messages_are_reassembled():
 def test_tractor_recording_is_summarised():
     frames = [recorded.frame for recorded in Recording(LOGS / "tractor.log", zone_named("UTC"))]
     listener = Listener()
-    listener.take(frames)
+    listener.record(frames)
     lines = [*listener.report(186.1)]
     assert lines[1] == "J1939: 5 control units"
     assert lines[2].startswith("  0x00  NAME unknown; sends ")
-    by_name = {line.split("\t")[2]: line.split("\t") for line in plain_lines(listener.traffic)}
+    by_name = {line.split("\t")[2]: line.split("\t") for line in tab_separated_lines(listener.traffic)}
     assert "EngineCoolantTemperature 85 °C" in by_name["ET1"][-1]
 
 
 def test_probe_lists_the_nodes_on_the_bus():
     listener = Listener()
     name = 0x8000_0300_FFE0_0002
-    listener.take([(0x18EEFF03 | EXTENDED, name.to_bytes(8, "little"), START_NS)])
-    listener.take(
+    listener.record([(0x18EEFF03 | EXTENDED, name.to_bytes(8, "little"), START_NS)])
+    listener.record(
         [
             (0x705, b"\x05", START_NS),
             (0x085, bytes(8), START_NS),
@@ -171,7 +171,7 @@ def test_header_shows_bus_load_and_warnings():
     table = TrafficTable(traffic, title="can0")
     table.bitrate, table.warning, table.lost = 500_000, "the controller is error passive", 7
     table.tick(START_NS)
-    traffic.take(every(0x123, bytes(8), count=1000, cycle_ms=1))
+    traffic.record(every(0x123, bytes(8), count=1000, cycle_ms=1))
     table.tick(START_NS + 1000 * MS)
     head = table.lines(width=200, height=10)[0].plain
     # 111 bits per frame plus 10 % bit stuffing

@@ -39,7 +39,7 @@ def test_engine_speed_at_point_5_matches_expected_values(node: str) -> None:
         bench.wait(round((time - times[0]) * S))
         engine.now.pop("point5", None)
         identifier, _, data = frame.partition("#")
-        bench.take((int(identifier, 16) | EXTENDED, bytes.fromhex(data), bench.clock.now_ns))
+        bench.receive_frame((int(identifier, 16) | EXTENDED, bytes.fromhex(data), bench.clock.now_ns))
         if "point5" in engine.now:
             readings.append((time, *engine.now["point5"]))
     expected = [json.loads(line) for line in EXPECTED.read_text().splitlines()]

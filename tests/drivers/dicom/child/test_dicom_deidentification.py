@@ -47,7 +47,7 @@ def clean(source: Path, folder: Path) -> Dataset:
     return dcmread(target)
 
 
-def planted(tag: int) -> DataElement:
+def marker_element(tag: int) -> DataElement:
     vr = dictionary_VR(tag)
     if vr != "SQ":
         return DataElement(tag, vr, PLANTED[vr])
@@ -62,7 +62,7 @@ def table() -> dict[int, str]:
     return {int(tag.replace(",", ""), 16): action for tag, action, _ in rows}
 
 
-def object_with(source: str, path: Path, *elements: DataElement, **values: Any) -> Path:
+def write_object(source: str, path: Path, *elements: DataElement, **values: Any) -> Path:
     dataset = dcmread(FILES[source])
     for element in elements:
         dataset.add(element)
@@ -79,9 +79,9 @@ def test_all_attributes_in_the_profile_table_are_cleaned(tmp_path: Path) -> None
     assert len(tags) > 600
     item = Dataset()
     for tag in tags:
-        item.add(planted(tag))
+        item.add(marker_element(tag))
     everywhere = DataElement(0x52009229, "SQ", Sequence([item]))  # shared functional groups
-    source = object_with("CT_small.dcm", tmp_path / "in.dcm", everywhere, *map(planted, tags))
+    source = write_object("CT_small.dcm", tmp_path / "in.dcm", everywhere, *map(marker_element, tags))
     cleaned = clean(source, tmp_path)
     left = (tmp_path / "clean.dcm").read_bytes()[: -len(cleaned.PixelData)].lower()
     assert [trace for trace in TRACES if trace in left] == []
@@ -111,7 +111,7 @@ def test_attributes_outside_the_profile_table_leak_no_patient_data(tmp_path: Pat
     ]
     values = {"PatientName": "Planted^Paula", "PatientID": "P77777", "Manufacturer": "for PAULA planted"}
     values |= {"FilterType": "p77777", "RTImageDescription": "a planted text", "PatientComments": "Planted"}
-    source = object_with("CT_small.dcm", tmp_path / "in.dcm", *elements, **values)
+    source = write_object("CT_small.dcm", tmp_path / "in.dcm", *elements, **values)
     source.write_bytes(b"Planted".ljust(128) + source.read_bytes()[128:])
     cleaned = clean(source, tmp_path)
     left = (tmp_path / "clean.dcm").read_bytes().lower()
@@ -140,12 +140,12 @@ def test_pixels_and_attributes_are_preserved_in_every_transfer_syntax(name: str,
 
 def test_pseudonyms_are_consistent_across_objects(tmp_path: Path) -> None:
     """Pseudonyms survive a restart. They differ between patients and between secrets."""
-    first = object_with("CT_small.dcm", tmp_path / "1.dcm", PatientID="1", FrameOfReferenceUID="1.2.3")
+    first = write_object("CT_small.dcm", tmp_path / "1.dcm", PatientID="1", FrameOfReferenceUID="1.2.3")
     reference = Dataset()
     reference.ReferencedSOPClassUID = "1.2.840.10008.5.1.4.1.1.2"
     reference.ReferencedSOPInstanceUID = dcmread(first).SOPInstanceUID
-    second = object_with("MR_small.dcm", tmp_path / "2.dcm", PatientID="1", FrameOfReferenceUID="1.2.3")
-    third = object_with("MR_small.dcm", tmp_path / "3.dcm", PatientID="2", SourceImageSequence=[reference])
+    second = write_object("MR_small.dcm", tmp_path / "2.dcm", PatientID="1", FrameOfReferenceUID="1.2.3")
+    third = write_object("MR_small.dcm", tmp_path / "3.dcm", PatientID="2", SourceImageSequence=[reference])
     one, two, three = (clean(path, tmp_path) for path in (first, second, third))
     assert one.FrameOfReferenceUID == two.FrameOfReferenceUID != "1.2.3"
     assert one.PatientID == two.PatientID != three.PatientID
@@ -176,7 +176,7 @@ def test_object_that_cannot_be_deidentified_is_rejected(
     name: str, values: dict[str, Any], reason: str, tmp_path: Path
 ) -> None:
     with pytest.raises(CannotDeidentifyError, match=reason):
-        clean(object_with(name, tmp_path / "in.dcm", **values), tmp_path)
+        clean(write_object(name, tmp_path / "in.dcm", **values), tmp_path)
 
 
 def test_uncleanable_object_is_rejected_and_invalid_secret_defers_sending(tmp_path: Path) -> None:
@@ -193,7 +193,7 @@ def test_uncleanable_object_is_rejected_and_invalid_secret_defers_sending(tmp_pa
 
 
 def test_overlays_embedded_in_pixel_data_are_rejected(tmp_path: Path) -> None:
-    source = object_with("CT_small.dcm", tmp_path / "in.dcm", DataElement(0x60000102, "US", 12))
+    source = write_object("CT_small.dcm", tmp_path / "in.dcm", DataElement(0x60000102, "US", 12))
     with pytest.raises(CannotDeidentifyError, match="an overlay is embedded in its pixel data"):
         clean(source, tmp_path)
 

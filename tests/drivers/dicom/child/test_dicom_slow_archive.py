@@ -14,7 +14,7 @@ from pynetdicom.sop_class import CTImageStorage
 
 from drivers.dicom.child.sending import Sending
 from tests.drivers.dicom.peers import enlarge, images
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 SIZE = 40_000_000
@@ -60,7 +60,7 @@ def test_object_is_streamed_from_disk_at_the_archive_speed(large, pdu_bytes):
     def slowly(pdu):
         time.sleep(len(pdu) / SIZE)
 
-    with sending_to_archive(slowly, timeout_s=patience(20), pdu_bytes=pdu_bytes) as sending:
+    with sending_to_archive(slowly, timeout_s=scaled_timeout(20), pdu_bytes=pdu_bytes) as sending:
         tracemalloc.start()
         try:
             assert sending.send(large) == {"status": 0}
@@ -70,8 +70,8 @@ def test_object_is_streamed_from_disk_at_the_archive_speed(large, pdu_bytes):
 
 
 def test_reactor_thread_does_not_consume_response_awaited_by_sender():
-    with sending_to_archive(lambda _: None, timeout_s=patience(20)) as sending:
-        association, _ = sending._associated((CTImageStorage, "1.2.840.10008.1.2"))
+    with sending_to_archive(lambda _: None, timeout_s=scaled_timeout(20)) as sending:
+        association, _ = sending._get_association((CTImageStorage, "1.2.840.10008.1.2"))
         association._reactor_checkpoint.clear()  # as a sender does
         association.dimse.msg_queue.put((1, "the answer"))
         assert association.dimse.get_msg(block=False) == (None, None)
@@ -81,7 +81,7 @@ def test_reactor_thread_does_not_consume_response_awaited_by_sender():
 
 @pytest.mark.long
 def test_progressing_transfer_may_exceed_the_timeout(large):
-    timeout_s = patience(1)
+    timeout_s = scaled_timeout(1)
     with sending_to_archive(
         lambda pdu: time.sleep(2 * timeout_s * len(pdu) / SIZE), timeout_s=timeout_s
     ) as sending:
@@ -91,7 +91,9 @@ def test_progressing_transfer_may_exceed_the_timeout(large):
 @pytest.mark.long
 def test_archive_that_stops_reading_times_out(large):
     over = threading.Event()
-    with sending_to_archive(lambda pdu: len(pdu) > 100_000 and over.wait(), timeout_s=patience(1)) as sending:
+    with sending_to_archive(
+        lambda pdu: len(pdu) > 100_000 and over.wait(), timeout_s=scaled_timeout(1)
+    ) as sending:
         try:
             assert "did not respond to the storage request within" in sending.send(large)["timeout"]
         finally:

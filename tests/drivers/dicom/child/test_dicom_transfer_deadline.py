@@ -100,5 +100,5 @@ def test_a_retrieval_ends_when_its_count_stops_rising(monkeypatch: pytest.Monkey
 
     association: Any = SimpleNamespace(abort=lambda: aborted.append(len(hours)))
     with pytest.raises(fetching.FetchError, match="no object in 4 h"):
-        fetching._follow(association, responses(), "", lambda _: True)
+        fetching._track_retrieval(association, responses(), "", lambda _: True)
     assert aborted == [15]

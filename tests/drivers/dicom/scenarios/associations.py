@@ -18,18 +18,18 @@ from tests.drivers.dicom.peers import (
     children_of,
     echo,
     images,
-    instance_of,
+    instance_uid,
     run,
     site,
 )
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 STATEMENT = ROOT / "drivers/dicom/conformance.md"
 
 
-def who_may_call(folder: Path) -> None:
+def caller_access_control(folder: Path) -> None:
     """Wrong AE titles are rejected with the standard reasons, and the per-caller limit does not affect
     others.
     """
@@ -46,18 +46,18 @@ def who_may_call(folder: Path) -> None:
     ):
         http_client.sendall(b"GET / HTTP/1.1\r\nHost: gateway.example\r\n\r\n")
         assert http_client.recv(100) == b""
-    limit_of_each_caller()
+    check_per_caller_limit()
     assert gateway.stop()[0] == 0
 
 
-def limit_of_each_caller() -> None:
+def check_per_caller_limit() -> None:
     """Check the per-caller limit of a gateway that allows three associations per address."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification
 
     modality = AE(ae_title="ECHOSCU")
     modality.add_requested_context(Verification)
-    modality.acse_timeout = patience(5)
+    modality.acse_timeout = scaled_timeout(5)
     callers: list[Any] = []
 
     def call(address: str = "127.0.0.1") -> Any:
@@ -113,7 +113,7 @@ def with_tls(folder: Path) -> None:
     idle = [socket.create_connection(("127.0.0.1", PORT)) for _ in range(3)]
     assert "0x124" in store("stranger")  # not authorised
     assert "(Success)" in store("scanner")
-    until(lambda: archive.objects().keys() == {instance_of(file)}, "the object at the archive")
+    until(lambda: archive.objects().keys() == {instance_uid(file)}, "the object at the archive")
     for connection in idle:
         connection.close()
     context = ssl.create_default_context(cafile=str(authority.file))
@@ -171,7 +171,7 @@ def open_associations(folder: Path) -> None:
     assert gateway.stop()[0] == 0
 
 
-def kept_association(folder: Path) -> None:
+def persistent_association(folder: Path) -> None:
     """The association to an archive sleeps between objects and leaks no sockets when it ends."""
     from drivers.dicom.child.sending import Sending
 
@@ -201,7 +201,7 @@ def kept_association(folder: Path) -> None:
     until(lambda: len(entries("fd")) == files, "the end of its sockets")
 
 
-def as_the_conformance_statement_says(folder: Path) -> None:
+def conformance_statement(folder: Path) -> None:
     """Every SOP class listed for the SCP role is accepted, and no other service is."""
     from pynetdicom import AE
     from pynetdicom.presentation import build_context
@@ -243,7 +243,7 @@ def too_many_callers(folder: Path) -> None:
     until(lambda: echo() == "", "an answer to C-ECHO")
     idle = [socket.create_connection(("127.0.0.1", PORT)) for _ in range(60)]
     for connection in idle:
-        connection.settimeout(patience(20))
+        connection.settimeout(scaled_timeout(20))
         assert connection.recv(10) == b""
         connection.close()
     modality = AE()
@@ -257,7 +257,7 @@ def too_many_callers(folder: Path) -> None:
     assert gateway.stop()[0] == 0
 
 
-def nonsense(folder: Path) -> None:
+def invalid_pdus(folder: Path) -> None:
     """Invalid input ends only its own association and frees the slot."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification

@@ -17,13 +17,13 @@ from tests.drivers.dicom.peers import (
     documents,
     echo,
     images,
-    instance_of,
+    instance_uid,
     send,
     site,
 )
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 
 def request_for(files: Iterable[Path], transaction: str) -> Dataset:
@@ -39,7 +39,7 @@ def request_for(files: Iterable[Path], transaction: str) -> Dataset:
     return request
 
 
-def reported(event: Any) -> tuple[int, list[str], list[str]]:
+def parse_report(event: Any) -> tuple[int, list[str], list[str]]:
     """Return (event type, committed UIDs, failed UIDs) from a commitment report."""
     information = event.event_information
     lists = (information.get("ReferencedSOPSequence") or [], information.get("FailedSOPSequence") or [])
@@ -55,7 +55,7 @@ def without_an_archive_nothing_is_committed(file: Path) -> None:
     reports: list[tuple[int, list[str], list[str]]] = []
 
     def on_report(event: evt.Event) -> tuple[int, None]:
-        reports.append(reported(event))
+        reports.append(parse_report(event))
         return 0, None
 
     modality = AE(ae_title="CT1")
@@ -65,7 +65,7 @@ def without_an_archive_nothing_is_committed(file: Path) -> None:
     request = request_for([file], "1.2.9")
     assert association.send_n_action(request, 1, Commitment, "1.2.840.10008.1.20.1.1")[0].Status == 0
     until(lambda: reports, "a report")
-    assert reports == [(2, [], [instance_of(file)])]
+    assert reports == [(2, [], [instance_uid(file)])]
     association.release()
 
 
@@ -90,7 +90,7 @@ def commitment_to_a_modality(folder: Path) -> None:
         return 0, None
 
     def on_report(event: evt.Event) -> tuple[int, None]:
-        reports.append(reported(event))
+        reports.append(parse_report(event))
         return 0, None
 
     archive, modality = AE(ae_title="ARCHIVE"), AE(ae_title="CT1")
@@ -126,10 +126,10 @@ def commitment_to_a_modality(folder: Path) -> None:
         association.release()
 
     request_commitment(file)
-    until(lambda: reports == [(1, [instance_of(file)], [])], "a commitment", within_s=30)
+    until(lambda: reports == [(1, [instance_uid(file)], [])], "a commitment", within_s=30)
     request_commitment(file, other)
     until(
-        lambda: reports[1:] == [(2, [instance_of(file)], [instance_of(other)])],
+        lambda: reports[1:] == [(2, [instance_uid(file)], [instance_uid(other)])],
         "what nobody has",
         within_s=30,
     )
@@ -153,7 +153,7 @@ def commitment_on_the_same_association(folder: Path) -> None:
 
     def report(association, request, is_failed) -> None:
         if not is_failed:
-            seen.wait(patience(60))
+            seen.wait(scaled_timeout(60))
         result = Dataset()
         result.TransactionUID = request.TransactionUID
         items = request.ReferencedSOPSequence
@@ -190,14 +190,14 @@ def commitment_on_the_same_association(folder: Path) -> None:
     seen.set()
     until(lambda: documents(gateway)["destinations"][0]["delivered_total"] == 1, "a commitment", within_s=30)
     assert [request.ReferencedSOPSequence[0].ReferencedSOPInstanceUID for request in requests] == [
-        instance_of(file)
+        instance_uid(file)
     ] * 2
     assert stored == [0xA700, 0xB000, 0xB000]
     assert gateway.stop()[0] == 0
     server.shutdown()
 
 
-def an_archive_that_takes_its_time(folder: Path) -> None:
+def late_commitment(folder: Path) -> None:
     """The archive commits late and out of order, and later objects do not wait for it."""
     from pynetdicom import AE, build_role, evt
     from pynetdicom.sop_class import StorageCommitmentPushModel as Commitment
@@ -236,30 +236,30 @@ def an_archive_that_takes_its_time(folder: Path) -> None:
         block=False,
         evt_handlers=[(evt.EVT_C_STORE, store), (evt.EVT_N_ACTION, on_request)],
     )
-    config, answers_within_s = site(), patience(1)
+    config, answers_within_s = site(), scaled_timeout(1)
     config["documents"]["destinations"]["pacs"] |= {"commit": True, "timeout": f"{answers_within_s:.0f}s"}
     gateway = Gateway(folder / "gateway", config)
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
-    instances = [instance_of(file) for file in files]
+    instances = [instance_uid(file) for file in files]
     for file in files:
         assert send(file).returncode == 0
     until(lambda: len(requests) == 2, "both objects at the archive")
-    until(lambda: "2 sent, awaiting confirmation" in queue_of(gateway)["reason"], "what they wait for")
+    until(lambda: "2 sent, awaiting confirmation" in queue_status(gateway)["reason"], "what they wait for")
     time.sleep(answers_within_s + 0.5)  # longer than the archive's response timeout
-    assert (queue_of(gateway)["state"], queue_of(gateway)["waiting"], stored) == ("ok", 2, instances)
+    assert (queue_status(gateway)["state"], queue_status(gateway)["waiting"], stored) == ("ok", 2, instances)
     commit(requests[1])
-    until(lambda: queue_of(gateway)["delivered_total"] == 1, "the second object committed")
+    until(lambda: queue_status(gateway)["delivered_total"] == 1, "the second object committed")
     gateway.kill()  # uncommitted objects are sent again
     gateway.start()
     until(lambda: len(requests) == 3, "the first object again")
     assert stored == [*instances, instances[0]]
     commit(requests[2])
-    until(lambda: queue_of(gateway)["waiting"] == 0, "the first object committed")
+    until(lambda: queue_status(gateway)["waiting"] == 0, "the first object committed")
     assert gateway.stop()[0] == 0
     server.shutdown()
 
 
-def queue_of(gateway: Gateway) -> dict[str, Any]:
+def queue_status(gateway: Gateway) -> dict[str, Any]:
     """Return the status of the archive's queue."""
     return documents(gateway)["destinations"][0]

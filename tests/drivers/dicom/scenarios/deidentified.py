@@ -7,11 +7,11 @@ from pathlib import Path
 from tests.drivers.dicom.peers import (
     ARCHIVE,
     Archive,
-    behind_header,
+    data_set_bytes,
     documents,
     echo,
     images,
-    instance_of,
+    instance_uid,
     run,
     send_unchanged,
     site,
@@ -20,7 +20,7 @@ from tests.system.process import Gateway
 from tests.system.waiting import until
 
 
-def without_the_patient(folder: Path) -> None:
+def deidentification(folder: Path) -> None:
     """One archive gets the original objects, the other de-identified ones.
 
     Uncleanable objects are dead-lettered.
@@ -40,7 +40,7 @@ def without_the_patient(folder: Path) -> None:
     files = {file.name: file for file in images()}
     sent = [files[name] for name in ("CT_small.dcm", "693_J2KI.dcm", "examples_palette.dcm")]
     send_unchanged(sent)
-    originals = {instance_of(file): behind_header(file.read_bytes()) for file in sent}
+    originals = {instance_uid(file): data_set_bytes(file.read_bytes()) for file in sent}
     until(lambda: clinical.objects() == originals, "the unchanged objects", within_s=60)
     until(
         lambda: (

@@ -19,21 +19,21 @@ from tests.drivers.dicom.peers import (
     documents,
     echo,
     images,
-    instance_of,
+    instance_uid,
     run,
     send_unchanged,
     site,
     start_orthanc,
 )  # fmt: skip
 from tests.drivers.dicom.scenarios.worklist import Site, order
-from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 FETCH = [sys.executable, "-m", "gateway.cli.main", "dicom", "fetch", f"127.0.0.1:{ARCHIVE}", "ARCHIVE"]
 
 
-def fetched_by_hand(folder: Path) -> None:
+def manual_fetch(folder: Path) -> None:
     """Fetch studies from Orthanc into a folder and to a running gateway."""
     files = {path.name: path for path in images()}
     ct, compressed = files["CT_small.dcm"], files["693_J2KI.dcm"]
@@ -46,7 +46,7 @@ def fetched_by_hand(folder: Path) -> None:
     study = f"StudyInstanceUID={dcmread(compressed).StudyInstanceUID}"
     assert "1 sent" in run(ROOT, *FETCH, study, "--into", str(into))
     for file in (ct, compressed):
-        received, sent = (dcmread(path) for path in (into / f"{instance_of(file)}.dcm", file))
+        received, sent = (dcmread(path) for path in (into / f"{instance_uid(file)}.dcm", file))
         assert received.file_meta.TransferSyntaxUID == sent.file_meta.TransferSyntaxUID
         assert received.PixelData == sent.PixelData
     assert len(list(into.iterdir())) == 2
@@ -64,7 +64,7 @@ def fetched_by_hand(folder: Path) -> None:
     archive.wait()
 
 
-def earlier_studies_for_an_order(folder: Path) -> None:
+def prior_studies_for_order(folder: Path) -> None:
     """Prior studies are fetched with C-GET or C-MOVE. Studies that do not match stay in the archive."""
     files = [path for path in images() if path.name in {"CT_small.dcm", "MR_small.dcm", "693_J2KI.dcm"}]
     archive = start_orthanc(folder)
@@ -119,7 +119,7 @@ def queue(site: Site, name: str) -> dict[str, Any]:
     )
 
 
-def cancelled(folder: Path) -> None:
+def cancel_retrieval(folder: Path) -> None:
     """Ctrl-C also cancels the operation at the archive."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import CTImageStorage, StudyRootQueryRetrieveInformationModelGet
@@ -150,7 +150,7 @@ def cancelled(folder: Path) -> None:
     process = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
     until(lambda: list(into.glob("*.dcm")), "the first image")
     process.send_signal(signal.SIGINT)
-    output, _ = process.communicate(timeout=patience(30))
+    output, _ = process.communicate(timeout=scaled_timeout(30))
     assert process.returncode == 1
     assert " skipped" in output
     assert len(cancels) == 1

@@ -15,20 +15,20 @@ from tests.drivers.dicom.peers import (
     ARCHIVE,
     PORT,
     Archive,
-    behind_header,
+    data_set_bytes,
     documents,
     echo,
     images,
-    instance_of,
+    instance_uid,
     run,
     send_unchanged,
     site,
 )
 from tests.drivers.dicom.scenarios.commitment import without_an_archive_nothing_is_committed
-from tests.drivers.dicom.scenarios.storage import objects_of_one_study
-from tests.patience import patience
+from tests.drivers.dicom.scenarios.storage import write_study_images
 from tests.system.process import Gateway
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 
 
 def search_and_fetch(folder: Path) -> None:
@@ -70,7 +70,7 @@ def search_and_fetch(folder: Path) -> None:
     ct_file = files["CT_small.dcm"]
     without_an_archive_nothing_is_committed(ct_file)
     until(
-        lambda: archive.objects() == {instance_of(ct_file): behind_header(ct_file.read_bytes())},
+        lambda: archive.objects() == {instance_uid(ct_file): data_set_bytes(ct_file.read_bytes())},
         "the study there",
     )
     move[move.index("ARCHIVE")] = "STRANGER"
@@ -96,20 +96,20 @@ def search_and_fetch(folder: Path) -> None:
     assert len(senders) == accepted
     assert all(sender.endswith(" at 127.0.0.1") for sender in senders)
     assert "1CT1" not in str(audit()), "of whom it is, and what was searched for"
-    assert [behind_header(path.read_bytes()) for path in fetched.iterdir()] == [
-        behind_header(ct_file.read_bytes())
+    assert [data_set_bytes(path.read_bytes()) for path in fetched.iterdir()] == [
+        data_set_bytes(ct_file.read_bytes())
     ]
-    cancelled_by_who_asked(folder)
+    check_move_cancelled_by_caller(folder)
     assert gateway.stop()[0] == 0
     archive.stop()
 
 
-def cancelled_by_who_asked(folder: Path) -> None:
+def check_move_cancelled_by_caller(folder: Path) -> None:
     """movescu cancels after the first image, and most of the 100 images are never sent."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import CTImageStorage
 
-    send_unchanged(objects_of_one_study(folder, 100))
+    send_unchanged(write_study_images(folder, 100))
     until(
         lambda: len(find(folder, "IMAGE", {"SOPInstanceUID": "", "StudyInstanceUID": "1.2.3"})) == 100, "all"
     )
@@ -117,7 +117,7 @@ def cancelled_by_who_asked(folder: Path) -> None:
 
     def on_store(event: evt.Event) -> int:
         if arrived:  # the first image is reported now, which triggers the cancel
-            cancelled.wait(patience(30))
+            cancelled.wait(scaled_timeout(30))
             time.sleep(0.02)
         arrived.append(event.request.AffectedSOPInstanceUID)
         return 0

@@ -21,10 +21,10 @@ from pydicom.filereader import dcmread
 from pydicom.uid import ExplicitVRLittleEndian
 
 from tests.certificates import Authority
-from tests.drivers.dicom.peers import ARCHIVE, PORT, documents, images, instance_of, run
+from tests.drivers.dicom.peers import ARCHIVE, PORT, documents, images, instance_uid, run
 from tests.drivers.dicom.scenarios.worklist import Site, order
-from tests.patience import patience
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 BOTH, SERVER, CALLER = {"server", "caller"}, {"server"}, {"caller"}
 SERVICES = {  # service → peer → the gateway's roles
@@ -37,7 +37,7 @@ SERVICES = {  # service → peer → the gateway's roles
     "storage commitment": {"Orthanc": BOTH},  # dcmtk has no program for it
 }
 """Neither peer supports procedure steps. They are tested with dcmjs-dimse in `worklist.py`."""
-TUNNEL = 100  # offset from a port to its tunnel's port
+TUNNEL_PORT_OFFSET = 100  # offset from a port to its tunnel's port
 WORKLIST, HTTP = 11114, 8042
 CALLERS = {name: [] for name in ("FINDSCU", "MOVESCU", "GETSCU", "ARCHIVE", "GATEWAY")}
 
@@ -74,7 +74,7 @@ class Hospital:
         self.ca = str(authority.file)
         self.cert, self.key = map(str, authority.issue("peer"))
         gateway_files = dict(zip(("cert", "key_file"), map(str, authority.issue("gateway")), strict=True))
-        self.own = {"transport": "tls", "ca": self.ca, **gateway_files} if has_tls else {}
+        self.gateway_tls = {"transport": "tls", "ca": self.ca, **gateway_files} if has_tls else {}
         self.site = Site(folder)
 
     def start(self, *, archive: int, commit: bool = False) -> None:
@@ -82,9 +82,9 @@ class Hospital:
         site = self.site
         address, sections = f"127.0.0.1:{archive}", site.config["documents"]
         source = sections["sources"]["modalities"]
-        source |= {"query": CALLERS, "worklist": CALLERS, "move_to": {"ARCHIVE": address}, **self.own}
+        source |= {"query": CALLERS, "worklist": CALLERS, "move_to": {"ARCHIVE": address}, **self.gateway_tls}
         source["report_to"] = {"ARCHIVE": address}
-        pacs = {"driver": "dicom", "host": address, "title": "ARCHIVE", "commit": commit, **self.own}
+        pacs = {"driver": "dicom", "host": address, "title": "ARCHIVE", "commit": commit, **self.gateway_tls}
         sections["destinations"]["pacs"] = pacs
         sections["routes"].append({"to": "pacs", "from": "modalities"})
         site.gateway.configure(site.config)
@@ -96,23 +96,29 @@ class Hospital:
         """Run a dcmtk program against the gateway. Return its output, or None if it fails."""
         tls = ["+tls", self.key, self.cert, "+cf", self.ca] if self.has_tls else []
         command = [name, "-v", *tls, "-aec", "GATEWAY", "127.0.0.1", str(port), *args]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=patience(60))
+        done = subprocess.run(
+            command, capture_output=True, text=True, check=False, timeout=scaled_timeout(60)
+        )
         return done.stdout + done.stderr if done.returncode == 0 else None
 
-    def tunnelled(self, name: str, *args: str) -> str | None:
+    def tunnelled_program(self, name: str, *args: str) -> str | None:
         """Like `program`, for a program without TLS support."""
-        port = PORT + (TUNNEL if self.has_tls else 0)
+        port = PORT + (TUNNEL_PORT_OFFSET if self.has_tls else 0)
         command = [name, "-v", "-aec", "GATEWAY", *args, "127.0.0.1", str(port)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=patience(60))
+        done = subprocess.run(
+            command, capture_output=True, text=True, check=False, timeout=scaled_timeout(60)
+        )
         return done.stdout + done.stderr if done.returncode == 0 else None
 
     def cli(self, *args: str) -> str:
         """Run a `gateway` command and return its output."""
         options = {"ca": "--ca", "cert": "--cert", "key_file": "--key"}
-        tls = [arg for key, option in options.items() if self.has_tls for arg in (option, self.own[key])]
+        tls = [
+            arg for key, option in options.items() if self.has_tls for arg in (option, self.gateway_tls[key])
+        ]
         return run(ROOT, sys.executable, "-m", "gateway.cli.main", *args, *tls)
 
-    def begin(self, *command: str) -> None:
+    def spawn(self, *command: str) -> None:
         """Start a program that runs until the scenario ends."""
         log = self.running.enter_context((self.folder / f"{Path(command[0]).name}.log").open("ab"))
         process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder)
@@ -124,24 +130,24 @@ class Hospital:
         if not self.has_tls:
             return PORT
         keys = f"cert={self.cert},key={self.key},cafile={self.ca}"
-        listen = f"TCP-LISTEN:{PORT + TUNNEL},bind=127.0.0.1,reuseaddr,fork"
-        self.begin("socat", listen, f"OPENSSL:127.0.0.1:{PORT},{keys}")
-        return PORT + TUNNEL
+        listen = f"TCP-LISTEN:{PORT + TUNNEL_PORT_OFFSET},bind=127.0.0.1,reuseaddr,fork"
+        self.spawn("socat", listen, f"OPENSSL:127.0.0.1:{PORT},{keys}")
+        return PORT + TUNNEL_PORT_OFFSET
 
     def tunnel_from_gateway(self, port: int) -> int:
         """Return the port at which the gateway reaches a peer that lacks TLS support."""
         if not self.has_tls:
             return port
         keys = f"cert={self.cert},key={self.key},cafile={self.ca},verify=1"
-        listen = f"OPENSSL-LISTEN:{port + TUNNEL},bind=127.0.0.1,reuseaddr,fork,{keys}"
-        self.begin("socat", listen, f"TCP:127.0.0.1:{port}")
-        return port + TUNNEL
+        listen = f"OPENSSL-LISTEN:{port + TUNNEL_PORT_OFFSET},bind=127.0.0.1,reuseaddr,fork,{keys}"
+        self.spawn("socat", listen, f"TCP:127.0.0.1:{port}")
+        return port + TUNNEL_PORT_OFFSET
 
-    def did(self, service: str, role: str) -> None:
+    def mark_covered(self, service: str, role: str) -> None:
         self.done.add((service, role))
 
     @contextmanager
-    def ended(self, peer: str) -> Iterator[None]:
+    def scenario(self, peer: str) -> Iterator[None]:
         """On exit, stop all programs and check that every service and role for `peer` was covered."""
         with self.running:
             yield
@@ -150,7 +156,7 @@ class Hospital:
 
 
 def _with_dcmtk(hospital: Hospital) -> None:
-    with hospital.ended("dcmtk"):
+    with hospital.scenario("dcmtk"):
         folder, image = hospital.folder, hospital.image
         study = str(dcmread(image, stop_before_pixels=True).StudyInstanceUID)
         keys = ["-k", "QueryRetrieveLevel=STUDY", "-k", f"StudyInstanceUID={study}"]
@@ -162,41 +168,41 @@ def _with_dcmtk(hospital: Hospital) -> None:
             "VendorTable BEGIN\nVendorTable END\n"
             f"AETable BEGIN\nARCHIVE {folder}/archive RW (200, 1024mb) ANY\nAETable END\n"
         )
-        hospital.begin("dcmqrscp", "-c", str(folder / "archive.cfg"))
+        hospital.spawn("dcmqrscp", "-c", str(folder / "archive.cfg"))
         archive = hospital.tunnel_from_gateway(ARCHIVE)
         hospital.start(archive=archive)
 
         # dcmtk calls the gateway
-        hospital.did("C-ECHO", "server")
+        hospital.mark_covered("C-ECHO", "server")
         assert hospital.program("storescu", str(image)) is not None
-        hospital.did("C-STORE", "server")
+        hospital.mark_covered("C-STORE", "server")
         patient_name = "CompressedSamples^CT1"
         until(
             lambda: patient_name in (hospital.program("findscu", "-S", *keys, "-k", "PatientName") or ""),
             patient_name,
         )
-        hospital.did("C-FIND", "server")
+        hospital.mark_covered("C-FIND", "server")
         assert "Muster^Max" in (hospital.program("findscu", "-W", "-k", "PatientName") or "")
-        hospital.did("worklist", "server")
-        assert "Success" in (hospital.tunnelled("movescu", "-S", "-aem", "ARCHIVE", *keys) or "")
-        hospital.did("C-MOVE", "server")
+        hospital.mark_covered("worklist", "server")
+        assert "Success" in (hospital.tunnelled_program("movescu", "-S", "-aem", "ARCHIVE", *keys) or "")
+        hospital.mark_covered("C-MOVE", "server")
         (folder / "got").mkdir()
-        assert hospital.tunnelled("getscu", "-S", "+B", "-od", str(folder / "got"), *keys) is not None
-        assert [instance_of(path) for path in (folder / "got").iterdir()] == [instance_of(image)]
-        hospital.did("C-GET", "server")
+        assert hospital.tunnelled_program("getscu", "-S", "+B", "-od", str(folder / "got"), *keys) is not None
+        assert [instance_uid(path) for path in (folder / "got").iterdir()] == [instance_uid(image)]
+        hospital.mark_covered("C-GET", "server")
 
         # The gateway calls dcmtk
         until(lambda: _queue(hospital)["delivered_total"] == 1, "the image at the archive", within_s=60)
-        hospital.did("C-STORE", "caller")
+        hospital.mark_covered("C-STORE", "caller")
         _commands(hospital, f"127.0.0.1:{archive}", study)
         _write_worklist(folder / "worklists" / "ARCHIVE")
         (folder / "worklists" / "ARCHIVE" / "lockfile").touch()
-        hospital.begin("wlmscpfs", "-dfr", "-dfp", str(folder / "worklists"), str(WORKLIST))
+        hospital.spawn("wlmscpfs", "-dfr", "-dfp", str(folder / "worklists"), str(WORKLIST))
         _search_worklist(hospital, f"127.0.0.1:{hospital.tunnel_from_gateway(WORKLIST)}")
 
 
 def _with_orthanc(hospital: Hospital) -> None:
-    with hospital.ended("Orthanc"):
+    with hospital.scenario("Orthanc"):
         folder, image = hospital.folder, hospital.image
         study = str(dcmread(image, stop_before_pixels=True).StudyInstanceUID)
         _write_worklist(folder / "worklists")
@@ -216,64 +222,64 @@ def _with_orthanc(hospital: Hospital) -> None:
                 "DicomTlsRemoteCertificateRequired": True,
             }  # fmt: skip
         (folder / "orthanc.json").write_text(json.dumps(settings))
-        hospital.begin(shutil.which("Orthanc") or "Orthanc", str(folder / "orthanc.json"))
+        hospital.spawn(shutil.which("Orthanc") or "Orthanc", str(folder / "orthanc.json"))
         hospital.start(archive=ARCHIVE, commit=True)
         until(lambda: _rest("/system"), "Orthanc")
 
         # The gateway calls Orthanc
         assert hospital.program("storescu", str(image)) is not None
         until(lambda: _queue(hospital)["delivered_total"] == 1, "the image committed", within_s=60)
-        hospital.did("C-STORE", "caller")
-        hospital.did("storage commitment", "caller")
+        hospital.mark_covered("C-STORE", "caller")
+        hospital.mark_covered("storage commitment", "caller")
         _commands(hospital, f"127.0.0.1:{ARCHIVE}", study)
         _search_worklist(hospital, f"127.0.0.1:{ARCHIVE}")
 
         # Orthanc calls the gateway
         assert _rest("/modalities/gateway/echo", {}) is not None
-        hospital.did("C-ECHO", "server")
+        hospital.mark_covered("C-ECHO", "server")
         (instance,) = _rest("/instances")
-        before = _accepted(hospital)
+        before = _accepted_count(hospital)
         assert _rest("/modalities/gateway/store", [instance])["FailedInstancesCount"] == 0
-        assert _accepted(hospital) >= before
-        hospital.did("C-STORE", "server")
+        assert _accepted_count(hospital) >= before
+        hospital.mark_covered("C-STORE", "server")
         query = {"Level": "Study", "Query": {"StudyInstanceUID": study, "PatientName": ""}}
         query_id = _rest("/modalities/gateway/query", query)["ID"]
         (match,) = _rest(f"/queries/{query_id}/answers?expand&simplify")
         assert match["PatientName"] == "CompressedSamples^CT1"
-        hospital.did("C-FIND", "server")
+        hospital.mark_covered("C-FIND", "server")
         _rest(f"/instances/{instance}", method="DELETE")
         _rest(f"/queries/{query_id}/retrieve", {"TargetAet": "ARCHIVE", "Synchronous": True})
         assert _rest("/instances") == [instance]
-        hospital.did("C-MOVE", "server")
+        hospital.mark_covered("C-MOVE", "server")
         (entry,) = _rest("/modalities/gateway/find-worklist", {"PatientName": "", "PatientID": ""})
         assert "Muster^Max" in json.dumps(entry)
-        hospital.did("worklist", "server")
+        hospital.mark_covered("worklist", "server")
         commitment = _rest("/modalities/gateway/storage-commitment", {"Resources": [instance]})
         status_path = f"/storage-commitment/{commitment['ID']}"
         until(lambda: _rest(status_path)["Status"] != "Pending", "a report of the gateway", within_s=60)
         assert _rest(status_path)["Status"] == "Success"
-        hospital.did("storage commitment", "server")
+        hospital.mark_covered("storage commitment", "server")
 
 
 def _commands(hospital: Hospital, archive: str, study: str) -> None:
     """Run the commissioning commands against an archive that has the image."""
     uid = f"StudyInstanceUID={study}"
     assert "C-ECHO: " in hospital.cli("probe", "dicom", archive, "ARCHIVE")
-    hospital.did("C-ECHO", "caller")
+    hospital.mark_covered("C-ECHO", "caller")
     output = hospital.cli("probe", "dicom", archive, "ARCHIVE", "--find", "PatientID=1CT1")
     assert "CompressedSamples^CT1" in output, output
     for level, key in {"patient": "PatientID=1CT1", "series": uid, "image": uid}.items():
         assert "1 found" in hospital.cli(
             "probe", "dicom", archive, "ARCHIVE", "--level", level, "--find", key
         ), level
-    hospital.did("C-FIND", "caller")
+    hospital.mark_covered("C-FIND", "caller")
     into = hospital.folder / "fetched"
     into.mkdir()
     assert "1 sent" in hospital.cli("dicom", "fetch", archive, "ARCHIVE", uid, "--into", str(into))
-    assert [instance_of(path) for path in into.iterdir()] == [instance_of(hospital.image)]
-    hospital.did("C-GET", "caller")
+    assert [instance_uid(path) for path in into.iterdir()] == [instance_uid(hospital.image)]
+    hospital.mark_covered("C-GET", "caller")
     assert "1 sent" in hospital.cli("dicom", "fetch", archive, "ARCHIVE", uid, "--to", "GATEWAY")
-    hospital.did("C-MOVE", "caller")
+    hospital.mark_covered("C-MOVE", "caller")
 
 
 def _search_worklist(hospital: Hospital, address: str) -> None:
@@ -284,7 +290,7 @@ def _search_worklist(hospital: Hospital, address: str) -> None:
 
     until(lambda: "Beispiel^Eva" in search("PatientID=77"), "an entry of the worklist")
     assert "0 found" in search("PatientID=78")
-    hospital.did("worklist", "caller")
+    hospital.mark_covered("worklist", "caller")
 
 
 def _write_worklist(folder: Path) -> None:
@@ -311,7 +317,7 @@ def _queue(hospital: Hospital) -> dict[str, Any]:
     return next(destination for destination in destinations if destination["name"] == "pacs")
 
 
-def _accepted(hospital: Hospital) -> int:
+def _accepted_count(hospital: Hospital) -> int:
     sources = documents(hospital.site.gateway)["sources"]
     return sum(source["accepted_total"] for source in sources if source["name"] == "modalities")
 
@@ -321,7 +327,7 @@ def _rest(path: str, body: Any = None, *, method: str | None = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://127.0.0.1:{HTTP}{path}", data=data, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=patience(60)) as response:
+        with urllib.request.urlopen(request, timeout=scaled_timeout(60)) as response:
             return json.loads(response.read() or b"{}")
     except OSError:
         return None

@@ -19,19 +19,19 @@ from tests.drivers.dicom.peers import (
     ARCHIVE,
     PORT,
     Archive,
-    behind_header,
     children_of,
+    data_set_bytes,
     documents,
     echo,
     enlarge,
     images,
     images_in_each_syntax,
-    instance_of,
-    name_of,
+    instance_uid,
     run,
     send,
     send_unchanged,
     site,
+    uid_and_syntax,
 )
 from tests.system.process import Gateway
 from tests.system.waiting import until
@@ -50,15 +50,15 @@ def every_transfer_syntax(folder: Path) -> None:
     gateway.start()
     until(lambda: echo("GATEWAY", *peer_tls) == "", "an answer to C-ECHO")
     files = images_in_each_syntax()
-    assert {name_of(path)[1] for path in files} == syntaxes_of_pydicom()
+    assert {uid_and_syntax(path)[1] for path in files} == syntaxes_of_pydicom()
     context = ssl.create_default_context(cafile=str(authority.file))
     context.load_cert_chain(certificate, key)
     send_unchanged(files, tls=context)
     assert documents(gateway)["sources"][0]["accepted_total"] == len(files)
     archive.start(*peer_tls)
     until(lambda: documents(gateway)["destinations"][0]["waiting"] == 0, "an empty queue", within_s=60)
-    sent = {name_of(path): behind_header(path.read_bytes()) for path in files}
-    deflated = name_of(next(path for path in files if path.name == "image_dfl.dcm"))
+    sent = {uid_and_syntax(path): data_set_bytes(path.read_bytes()) for path in files}
+    deflated = uid_and_syntax(next(path for path in files if path.name == "image_dfl.dcm"))
     sent[deflated] += b"\0"  # its length is odd, which the standard forbids
     stored = archive.objects_by_syntax()
     assert stored.keys() == sent.keys(), documents(gateway)["destinations"]
@@ -83,13 +83,13 @@ def kills(folder: Path) -> None:
     config["documents"]["routes"] = [{"to": "pacs"}, {"to": "fhir", "map": "study-to-fhir"}]
     archive, gateway = Archive(folder / "archive"), Gateway(folder / "gateway", config)
     archive.start()
-    files, sent = objects_of_one_study(folder, 6), set()
+    files, sent = write_study_images(folder, 6), set()
     for number in range(0, len(files), 3):
         gateway.start()
         until(lambda: echo() == "", "an answer to C-ECHO")
         for file in files[number : number + 3]:
             until(lambda file=file: send(file).returncode == 0, "an acknowledgement", within_s=30)
-            sent.add(instance_of(file))
+            sent.add(instance_uid(file))
         if number:
             for child in children_of(gateway.running.pid):
                 os.kill(child, signal.SIGKILL)
@@ -110,7 +110,7 @@ def kills(folder: Path) -> None:
     assert {instance["uid"] for entry in series for instance in entry["instance"]} == sent
 
 
-def objects_of_one_study(folder: Path, count: int) -> list[Path]:
+def write_study_images(folder: Path, count: int) -> list[Path]:
     """Write `count` images of one study that differ only in their SOP instance UIDs."""
     image, files = dcmread(next(path for path in images() if path.name == "CT_small.dcm")), []
     image.StudyInstanceUID = "1.2.3"
@@ -121,7 +121,7 @@ def objects_of_one_study(folder: Path, count: int) -> list[Path]:
     return files
 
 
-def another_class(folder: Path) -> None:
+def mismatched_sop_class(folder: Path) -> None:
     """If the request's SOP class differs from the object's, the sender gets an error and
     nothing is stored.
     """
@@ -134,7 +134,7 @@ def another_class(folder: Path) -> None:
     assert gateway.stop()[0] == 0
 
 
-def an_object_that_the_archive_cannot_take(folder: Path) -> None:
+def object_aborted_by_archive(folder: Path) -> None:
     """The archive aborts the association for one object every time. Later objects are still delivered."""
     from pynetdicom import AE, evt
 
@@ -143,7 +143,7 @@ def an_object_that_the_archive_cannot_take(folder: Path) -> None:
     arrived = []
 
     def store(event: evt.Event) -> int:
-        if event.request.AffectedSOPInstanceUID == instance_of(bad):
+        if event.request.AffectedSOPInstanceUID == instance_uid(bad):
             event.assoc.abort()
         else:
             arrived.append(event.request.AffectedSOPInstanceUID)
@@ -159,13 +159,13 @@ def an_object_that_the_archive_cannot_take(folder: Path) -> None:
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
     assert send(bad).returncode == send(good).returncode == 0
-    until(lambda: arrived == [instance_of(good)], "the next object", within_s=60)
+    until(lambda: arrived == [instance_uid(good)], "the next object", within_s=60)
     assert documents(gateway)["destinations"][0]["refused"] == 1
     assert gateway.stop()[0] == 0
     server.shutdown()
 
 
-def broken_off(folder: Path) -> None:
+def interrupted_transfer(folder: Path) -> None:
     """A sender that disconnects during a transfer leaves no file behind, and the next transfer succeeds."""
     archive, gateway = Archive(folder / "archive"), Gateway(folder / "gateway", site())
     archive.start()
@@ -184,11 +184,11 @@ def broken_off(folder: Path) -> None:
     until(lambda: not list(incoming.iterdir()), "an empty folder")
     assert documents(gateway)["sources"][0]["accepted_total"] == 0
     assert send(small).returncode == 0
-    until(lambda: instance_of(small) in archive.objects(), "a small object at the archive")
+    until(lambda: instance_uid(small) in archive.objects(), "a small object at the archive")
     before = memory_mb(gateway.running.pid)
     done = send(large)
     assert done.returncode == 0, done.stderr
-    until(lambda: instance_of(large) in archive.objects(), "the object at the archive", within_s=60)
+    until(lambda: instance_uid(large) in archive.objects(), "the object at the archive", within_s=60)
     used = memory_mb(gateway.running.pid) - before
     assert used < 30, f"{used} MB more, of {before}"
     assert gateway.stop()[0] == 0
@@ -206,7 +206,7 @@ def memory_mb(process: int) -> float:
     return peak / 1000
 
 
-def no_room(folder: Path) -> None:
+def full_queue(folder: Path) -> None:
     """Objects are rejected while the queue is full, and accepted again once the archive drains it."""
     archive = Archive(folder / "archive")
     config = site()
@@ -229,7 +229,7 @@ def no_room(folder: Path) -> None:
     archive.stop()
 
 
-def a_full_disk(folder: Path) -> None:
+def full_disk(folder: Path) -> None:
     """A full disk is reported to modalities.
 
     Accepted objects are still forwarded, which needs no free space.
@@ -248,7 +248,7 @@ def a_full_disk(folder: Path) -> None:
     def is_refused(number: int) -> bool:
         enlarge(image, large, 6_000_000, instance=f"1.2.3.{number}")
         result = send(large)
-        sent.update([instance_of(large)] if "status SUCCESS" in result.stderr else [])
+        sent.update([instance_uid(large)] if "status SUCCESS" in result.stderr else [])
         return "OutOfResources" in result.stderr
 
     assert any(is_refused(number) for number in range(10))
@@ -261,7 +261,7 @@ def a_full_disk(folder: Path) -> None:
     archive.stop()
 
 
-def what_wireshark_reads(folder: Path) -> None:
+def wireshark_capture(folder: Path) -> None:
     """Wireshark finds nothing malformed in the gateway's responses and requests."""
     archive, gateway = Archive(folder / "archive"), Gateway(folder / "gateway", site())
     archive.start()

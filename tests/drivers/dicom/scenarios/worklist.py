@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.certificates import Authority
-from tests.drivers.dicom.peers import ARCHIVE, PORT, Archive, documents, echo, images, instance_of, run
-from tests.patience import patience
+from tests.drivers.dicom.peers import ARCHIVE, PORT, Archive, documents, echo, images, instance_uid, run
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
+from tests.timeouts import scaled_timeout
 
 ORDERS = 2575
 PEER = Path(__file__).parents[1] / "peer"
@@ -79,14 +79,14 @@ class Site:
         """Send HL7 messages and return the worklist's status once all are processed."""
         for message in messages:
             data = message.encode() if isinstance(message, str) else message
-            with socket.create_connection(("127.0.0.1", ORDERS), timeout=patience(10)) as ris:
+            with socket.create_connection(("127.0.0.1", ORDERS), timeout=scaled_timeout(10)) as ris:
                 ris.sendall(b"\x0b" + data + b"\x1c\r")
                 assert b"MSA|AA" in ris.recv(1000)
         until(lambda: documents(self.gateway)["destinations"][0]["waiting"] == 0, "an empty queue")
         return documents(self.gateway)["destinations"][0]
 
 
-def ask(folder: Path, *keys: str, title: str = "FINDSCU") -> list[Any]:
+def query_worklist(folder: Path, *keys: str, title: str = "FINDSCU") -> list[Any]:
     """Run `findscu -W` and return the responses."""
     from pydicom.filereader import dcmread
 
@@ -101,7 +101,7 @@ def ask(folder: Path, *keys: str, title: str = "FINDSCU") -> list[Any]:
 
 
 def names(folder: Path, *keys: str) -> list[str]:
-    return [str(entry.PatientName) for entry in ask(folder, "PatientName", *keys)]
+    return [str(entry.PatientName) for entry in query_worklist(folder, "PatientName", *keys)]
 
 
 def orders_become_a_worklist(folder: Path) -> None:
@@ -117,7 +117,7 @@ def orders_become_a_worklist(folder: Path) -> None:
         "ScheduledProcedureStepID",
         "ScheduledProcedureStepDescription",
     ]
-    entry, other = ask(folder, *keys, *(f"{STEP}.{name}" for name in in_step))
+    entry, other = query_worklist(folder, *keys, *(f"{STEP}.{name}" for name in in_step))
     assert [str(entry[key].value) for key in keys] == ["Muster^Max", "1", "A1", "1.2.3.1", "R1"]
     step = entry.ScheduledProcedureStepSequence[0]
     assert [str(step[key].value) for key in in_step] == [
@@ -150,7 +150,7 @@ def orders_become_a_worklist(folder: Path) -> None:
     assert names(folder, "PatientID=9") == ["Neu^Max"]
     assert names(folder, "PatientID=1") == []
     site.send(order(3, name="Ohne^Ort", station=""))  # any station may perform it
-    (entry,) = ask(folder, "PatientName=Ohne*", f"{STEP}.ScheduledStationAETitle=MR7")
+    (entry,) = query_worklist(folder, "PatientName=Ohne*", f"{STEP}.ScheduledStationAETitle=MR7")
     assert entry.ScheduledProcedureStepSequence[0].ScheduledStationAETitle == "MR7"
     assert "Ohne^Ort" in names(folder, f"{STEP}.ScheduledStationAETitle=MR*")
     site.send(order(1, "CA"), order(2, "DC"), order(3, "CA"))
@@ -163,7 +163,7 @@ def orders_with_an_ipc_segment(folder: Path) -> None:
     site = Site(folder)
     site.start()
     assert site.send(IMAGING_ORDER.read_bytes())["refused"] == 0
-    (entry,) = ask(
+    (entry,) = query_worklist(
         folder, "PatientName", "ReferringPhysicianName", "AccessionNumber", "StudyInstanceUID", STEP[:-3]
     )
     assert str(entry.PatientName) == "Smith^Lucy^Mark"
@@ -197,12 +197,14 @@ def character_sets(folder: Path) -> None:
         (3, "ISO_IR 101", "ISO_IR 101", "Łukasz^Jan"),
         (3, "LATIN", "ISO_IR 192", "Łukasz^Jan"),
     ):
-        (entry,) = ask(folder, f"SpecificCharacterSet={requested}", "PatientName", f"PatientID={number}")
+        (entry,) = query_worklist(
+            folder, f"SpecificCharacterSet={requested}", "PatientName", f"PatientID={number}"
+        )
         assert (entry.SpecificCharacterSet, str(entry.PatientName)) == (expected, name), (number, requested)
     assert site.gateway.stop()[0] == 0
 
 
-def places_of_a_site(folder: Path) -> None:
+def custom_field_paths(folder: Path) -> None:
     """Field paths are configurable.
 
     An incomplete order is dead-lettered, and the reason names the missing field.
@@ -230,8 +232,10 @@ def procedure_steps(folder: Path) -> None:
     state = f"{STEP}.ScheduledProcedureStepStatus"
 
     def states() -> dict[str, str]:
-        entries = ask(folder, "PatientID", f"{state}=*") + ask(folder, "PatientID", f"{state}=COMPLETED")
-        entries += ask(folder, "PatientID", f"{state}=DISCONTINUED")
+        entries = query_worklist(folder, "PatientID", f"{state}=*") + query_worklist(
+            folder, "PatientID", f"{state}=COMPLETED"
+        )
+        entries += query_worklist(folder, "PatientID", f"{state}=DISCONTINUED")
         return {
             entry.PatientID: entry.ScheduledProcedureStepSequence[0].ScheduledProcedureStepStatus
             for entry in entries
@@ -276,7 +280,7 @@ def perform(
     done = subprocess.run(
         ["node", "perform.js", json.dumps({**request, "study": study, "step": step})],
         cwd=PEER, capture_output=True, text=True, check=False,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return int(done.stdout.split()[-1])
@@ -336,7 +340,7 @@ def procedure_steps_for_another_system(folder: Path) -> None:
     assert [(step["verb"], step["instance"], step["status"]) for step in steps] == [
         ("create", "1.9.1", "IN PROGRESS"), ("set", "1.9.1", "COMPLETED"),
     ]  # fmt: skip
-    assert archive.objects().keys() == {instance_of(image)}
+    assert archive.objects().keys() == {instance_uid(image)}
     ris.kill()
     ris.wait()
     assert site.gateway.stop()[0] == 0

@@ -8,7 +8,7 @@ import pytest
 
 from drivers.dicom.worklist.attributes import KNOWN, STATE, STUDY
 from drivers.dicom.worklist.match import is_match
-from drivers.dicom.worklist.orders import EntryReader, merged
+from drivers.dicom.worklist.orders import EntryReader, merge_steps
 from drivers.dicom.worklist.store import COMPLETED, DISCONTINUED, SCHEDULED, STARTED, Message, Worklist
 from drivers.hl7.documents import KIND
 from gateway.core.orders import OrderControl
@@ -20,7 +20,7 @@ DAY_S = 86400.0
 
 def entries(message: str, **paths: tuple[str, ...]) -> list[dict]:
     reader = EntryReader(KIND, paths)
-    return merged([reader.read(step.part) for step in KIND.orders(message.encode())])
+    return merge_steps([reader.read(step.part) for step in KIND.orders(message.encode())])
 
 
 def message(number: int, order: str = "CLINIC 1", keep_s: float = DAY_S) -> Message:
@@ -83,8 +83,8 @@ def test_entry_life_cycle(tmp_path: Path) -> None:
         return [entry[STATE] for entry in worklist.entries()]
 
     assert states() == [SCHEDULED]
-    assert worklist.begin("1.9", [("1.2.3.1", "")], keep_s=DAY_S)
-    assert not worklist.begin("1.9", [("1.2.3.1", "S1")], keep_s=DAY_S)
+    assert worklist.mark_started("1.9", [("1.2.3.1", "")], keep_s=DAY_S)
+    assert not worklist.mark_started("1.9", [("1.2.3.1", "S1")], keep_s=DAY_S)
     assert states() == [STARTED]
     worklist.enter(message(2), entries(order(1, "XO")), is_new=False)
     assert states() == [STARTED]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.drivers.dicom.apart import run_apart
+from tests.drivers.dicom.namespace import run_in_namespace
 from tests.drivers.dicom.scenarios import worklist
 from tests.peers import require
 
@@ -23,33 +23,33 @@ def _peers() -> None:
 
 @pytest.mark.long
 def test_orders_become_a_worklist(tmp_path: Path) -> None:
-    run_apart(worklist.orders_become_a_worklist, tmp_path)
+    run_in_namespace(worklist.orders_become_a_worklist, tmp_path)
 
 
 @pytest.mark.long
 def test_orders_with_an_ipc_segment(tmp_path: Path) -> None:
     if not worklist.IMAGING_ORDER.exists():
         pytest.skip(f"{worklist.IMAGING_ORDER} is missing: an order of dcm4che")
-    run_apart(worklist.orders_with_an_ipc_segment, tmp_path)
+    run_in_namespace(worklist.orders_with_an_ipc_segment, tmp_path)
 
 
 @pytest.mark.long
 def test_responses_use_a_suitable_character_set(tmp_path: Path) -> None:
-    run_apart(worklist.character_sets, tmp_path)
+    run_in_namespace(worklist.character_sets, tmp_path)
 
 
 @pytest.mark.long
 def test_custom_field_paths_and_incomplete_orders(tmp_path: Path) -> None:
-    run_apart(worklist.places_of_a_site, tmp_path)
+    run_in_namespace(worklist.custom_field_paths, tmp_path)
 
 
 @pytest.mark.long
 def test_procedure_steps_update_entry_status(tmp_path: Path) -> None:
     require("dcmjs-dimse")
-    run_apart(worklist.procedure_steps, tmp_path)
+    run_in_namespace(worklist.procedure_steps, tmp_path)
 
 
 @pytest.mark.long
 def test_procedure_steps_reach_another_system(tmp_path: Path) -> None:
     require("dcmjs-dimse")
-    run_apart(worklist.procedure_steps_for_another_system, tmp_path)
+    run_in_namespace(worklist.procedure_steps_for_another_system, tmp_path)

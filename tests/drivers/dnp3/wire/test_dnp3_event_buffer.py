@@ -76,12 +76,12 @@ def test_blocks_of_events_are_reported_like_single_events(
             results.append(
                 (b"".join(reported), has_room, buffer.indications(), buffer.waiting((1, 2, 3)), buffer.lost)
             )
-            (buffer.confirm if is_confirmed else buffer.forget)()
+            (buffer.confirm if is_confirmed else buffer.requeue_unconfirmed)()
             results[-1] += (buffer.capacity(1), buffer.capacity(2), buffer.capacity(3), buffer.indications())
         assert results[0] == results[1]
 
 
-def told(buffer: EventBuffer, space: int) -> list[Objects]:
+def reported_objects(buffer: EventBuffer, space: int) -> list[Objects]:
     octets, _ = buffer.report([Choice(frozenset({1}))], space)
     return codec.decode(b"".join(octets), Function.RESPONSE)
 
@@ -90,13 +90,13 @@ def test_token_is_returned_once_all_its_events_are_confirmed() -> None:
     buffer = EventBuffer()
     many = Events(32, 5, range(10), (1,) * 10, range(10), (0,) * 10, "many")
     buffer.add(1, [many, point_event(32, 5, 77, 1, token="one")], 0)
-    (first,) = told(buffer, 40)
+    (first,) = reported_objects(buffer, 40)
     assert first.indexes == (0, 1, 2, 3, 4)
     assert buffer.confirm() == []
-    (second,) = told(buffer, 2000)
+    (second,) = reported_objects(buffer, 2000)
     assert second.indexes == (5, 6, 7, 8, 9, 77)
-    assert buffer.forget() == ["many", "one"]
-    (resent,) = told(buffer, 2000)
+    assert buffer.requeue_unconfirmed() == ["many", "one"]
+    (resent,) = reported_objects(buffer, 2000)
     assert resent == second
     assert buffer.confirm() == ["many", "one"]
     assert not buffer.waiting((1,))
@@ -105,12 +105,12 @@ def test_token_is_returned_once_all_its_events_are_confirmed() -> None:
 def test_events_evicted_while_unconfirmed_are_not_removed_twice() -> None:
     buffer = EventBuffer((4, 4, 4))
     buffer.add(1, [Events(2, 1, range(4), (1,) * 4, (0,) * 4, (0,) * 4, "old")], 0)
-    told(buffer, 2000)
+    reported_objects(buffer, 2000)
     assert buffer.add(1, [Events(2, 1, range(3), (1,) * 3, (0,) * 3, (0,) * 3, "new")], 0) == []
     assert buffer.lost == 3
     assert buffer.confirm() == ["old"]
     assert buffer.capacity(1) == 1
-    assert [header.indexes for header in told(buffer, 2000)] == [(0, 1, 2)]
+    assert [header.indexes for header in reported_objects(buffer, 2000)] == [(0, 1, 2)]
 
 
 def test_classes_are_interleaved_by_event_time() -> None:

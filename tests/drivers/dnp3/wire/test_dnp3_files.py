@@ -12,7 +12,7 @@ from drivers.dnp3.wire import file_transfer, files
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.describe import describe_fragment
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.events import ResponseComplete
 from drivers.dnp3.wire.file_transfer import Download, Upload
 from drivers.dnp3.wire.files import Block, BlockState, Command, Credentials, Entry, FileStatus, Mode, State
 from drivers.dnp3.wire.master import Request
@@ -79,12 +79,14 @@ def test_oversized_names_and_numbers_are_rejected() -> None:
         files.encode(Entry("a", size=1 << 32))
 
 
-def say(*file_objects: files.Object) -> Answered:
-    objects = [codec.sized(70, files.VARIATIONS[type(item)], files.encode(item)) for item in file_objects]
-    return Answered("token", Indications(0), objects, 0, 0)
+def file_response(*file_objects: files.Object) -> ResponseComplete:
+    objects = [
+        codec.sized_objects(70, files.VARIATIONS[type(item)], files.encode(item)) for item in file_objects
+    ]
+    return ResponseComplete("token", Indications(0), objects, 0, 0)
 
 
-def words(request: Request | None) -> str:
+def describe_request(request: Request | None) -> str:
     assert request is not None
     return describe_fragment(bytes((0xC0, request.function)) + codec.encode(request.objects))
 
@@ -94,12 +96,15 @@ OPEN = State(7, 5, 1024, 0, FileStatus.SUCCESS)
 
 def test_download_in_blocks() -> None:
     download = Download("a.txt")
-    assert words(download.begin()) == "OPEN_FILE 0: g70v3 file: name a.txt, read, block size 1024"
-    assert words(download.take(say(OPEN))) == "READ 0: g70v5 file: handle 7"
-    assert words(download.take(say(Block(7, 0, data=b"abc")))) == "READ 0: g70v5 file: handle 7, number 1"
-    closing = download.take(say(Block(7, 1, is_last=True, data=b"de")))
-    assert words(closing) == "CLOSE_FILE 0: g70v4 file: handle 7, success"
-    assert download.take(say(OPEN)) is None
+    assert describe_request(download.start()) == "OPEN_FILE 0: g70v3 file: name a.txt, read, block size 1024"
+    assert describe_request(download.handle_response(file_response(OPEN))) == "READ 0: g70v5 file: handle 7"
+    assert (
+        describe_request(download.handle_response(file_response(Block(7, 0, data=b"abc"))))
+        == "READ 0: g70v5 file: handle 7, number 1"
+    )
+    closing = download.handle_response(file_response(Block(7, 1, is_last=True, data=b"de")))
+    assert describe_request(closing) == "CLOSE_FILE 0: g70v4 file: handle 7, success"
+    assert download.handle_response(file_response(OPEN)) is None
     assert (download.data, download.status) == (b"abcde", FileStatus.SUCCESS)
 
 
@@ -114,36 +119,41 @@ def test_download_in_blocks() -> None:
 )
 def test_failed_download_closes_its_file(found: files.Object, status: FileStatus) -> None:
     download = Download("a.txt", size_max=10)
-    download.begin()
-    download.take(say(OPEN))
-    closing = download.take(say(found))
+    download.start()
+    download.handle_response(file_response(OPEN))
+    closing = download.handle_response(file_response(found))
     assert closing is not None
     assert closing.function == Function.CLOSE_FILE
-    assert download.take(say(OPEN)) is None
+    assert download.handle_response(file_response(OPEN)) is None
     assert download.status is status
 
 
 def test_file_that_fails_to_open_is_not_closed() -> None:
     for transfer in (Download("a"), Upload("a", b"b")):
-        transfer.begin()
-        assert transfer.take(say(OPEN._replace(status=FileStatus.FILE_NOT_FOUND))) is None
+        transfer.start()
+        assert (
+            transfer.handle_response(file_response(OPEN._replace(status=FileStatus.FILE_NOT_FOUND))) is None
+        )
         assert transfer.status is FileStatus.FILE_NOT_FOUND
-    unreadable = Answered("token", Indications(0), [codec.sized(70, 4, b"short")], 0, 0)
-    assert file_transfer.status_of(file_transfer.answer(unreadable)) is FileStatus.UNDEFINED
+    unreadable = ResponseComplete("token", Indications(0), [codec.sized_objects(70, 4, b"short")], 0, 0)
+    assert file_transfer.status_of(file_transfer.response_object(unreadable)) is FileStatus.UNDEFINED
 
 
 def test_upload_uses_the_block_size_of_the_outstation() -> None:
     upload = Upload("a.txt", bytes(25))
-    assert words(upload.begin()).startswith(
+    assert describe_request(upload.start()).startswith(
         "OPEN_FILE 0: g70v3 file: name a.txt, write, size 25, block size 1024"
     )
     expected = ("handle 7, 10 octets", "handle 7, number 1, 10 octets", "handle 7, number 2, last, 5 octets")
     response: files.Object = OPEN._replace(block_size=10)
     for number, part in enumerate(expected):
-        assert words(upload.take(say(response))) == f"WRITE 0: g70v5 file: {part}"
+        assert (
+            describe_request(upload.handle_response(file_response(response)))
+            == f"WRITE 0: g70v5 file: {part}"
+        )
         response = BlockState(7, number, number == 2, FileStatus.SUCCESS)
-    assert words(upload.take(say(response))).startswith("CLOSE_FILE")
-    assert upload.take(say(OPEN)) is None
+    assert describe_request(upload.handle_response(file_response(response))).startswith("CLOSE_FILE")
+    assert upload.handle_response(file_response(OPEN)) is None
     assert upload.status is FileStatus.SUCCESS
 
 
@@ -153,18 +163,18 @@ def test_failed_upload_closes_its_file() -> None:
         (BlockState(7, 3, False, FileStatus.SUCCESS), FileStatus.BLOCK_SEQUENCE),
     ):
         upload = Upload("a.txt", b"abc")
-        upload.begin()
-        upload.take(say(OPEN))
-        assert words(upload.take(say(response))).startswith("CLOSE_FILE")
-        assert upload.take(say(OPEN)) is None
+        upload.start()
+        upload.handle_response(file_response(OPEN))
+        assert describe_request(upload.handle_response(file_response(response))).startswith("CLOSE_FILE")
+        assert upload.handle_response(file_response(OPEN)) is None
         assert upload.status is status
 
 
 def test_mode_names() -> None:
-    assert words(file_transfer.delete("b")) == "DELETE_FILE 0: g70v3 file: name b, delete"
-    assert words(file_transfer.information("b")) == "GET_FILE_INFO 0: g70v7 file: name b"
+    assert describe_request(file_transfer.delete("b")) == "DELETE_FILE 0: g70v3 file: name b, delete"
+    assert describe_request(file_transfer.information("b")) == "GET_FILE_INFO 0: g70v7 file: name b"
     assert (
-        words(file_transfer.authenticate("me", "secret"))
+        describe_request(file_transfer.authenticate("me", "secret"))
         == "AUTHENTICATE_FILE 0: g70v2 file: user me, password …"
     )
     assert [mode.name for mode in Mode] == ["DELETE", "READ", "WRITE", "APPEND"]

@@ -15,7 +15,7 @@ from drivers.dnp3.wire import link, requests
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.event_buffer import EventBuffer
-from drivers.dnp3.wire.events import Answered, Asked, Failed, Received
+from drivers.dnp3.wire.events import Failed, Received, RequestReceived, ResponseComplete
 from drivers.dnp3.wire.link import PRM, Deframer, Frame
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings
 from drivers.dnp3.wire.outstation import OutstationSession
@@ -53,7 +53,7 @@ def test_fifty_thousand_corrupted_fragments() -> None:
     assert accepted > SPOILED // 5
 
 
-def calls_of(data: bytes) -> int:
+def count_calls(data: bytes) -> int:
     """Count the Python and C calls that the link layer makes to parse `data`."""
     count = 0
 
@@ -82,8 +82,8 @@ def test_work_is_linear_in_input_size(kind: str, size: int) -> None:
         "headers without their data": link.encode(Frame(PRM | 4, 1, 10, bytes(250)))[:10],
         "starts": link.START,
     }[kind]
-    calls_of(unit)  # builds the lookup tables
-    assert calls_of(unit * (size // len(unit))) < CALLS_FOR_AN_OCTET_MAX * size
+    count_calls(unit)  # builds the lookup tables
+    assert count_calls(unit * (size // len(unit))) < CALLS_FOR_AN_OCTET_MAX * size
 
 
 # --- sessions ----------------------------------------------------------------------------------------------
@@ -100,7 +100,7 @@ def spoil(dice: random.Random, octets: bytes) -> bytes:
     return bytes(spoiled[: dice.randint(0, len(spoiled))] if dice.random() < 0.1 else spoiled)
 
 
-def held(session: object) -> int:
+def count_reachable(session: object) -> int:
     """Count the objects reachable from `session`, to detect leaks."""
     seen: set[int] = set()
     todo = [session]
@@ -117,16 +117,16 @@ def test_outstation_does_not_leak_on_corrupted_requests() -> None:
     dice = random.Random(1)
     settings = OutstationSettings(functions=frozenset(Function), confirm_s=1)
     session = OutstationSession(Plant(g1=20, g30=300, g20=5, g40=3), settings, EventBuffer((50, 50, 50)))
-    session.connected(0)
+    session.on_connect(0)
     sizes, handled = [], 0
     for number in range(20_000):
         now_ns = number * 100_000_000
         events = session.receive(spoil(dice, dice.choice(REQUESTS)), now_ns)
         events += session.on_deadline(now_ns)
         for event in events:
-            if isinstance(event, Asked) and dice.random() < 0.9:
+            if isinstance(event, RequestReceived) and dice.random() < 0.9:
                 handled += 1
-                session.answer(event.number, now_ns, event.objects if event.function in (3, 4, 5) else ())
+                session.respond(event.number, now_ns, event.objects if event.function in (3, 4, 5) else ())
         for octets in session.to_send(now_ns):
             assert len(octets) <= settings.fragment_size
             response = fragments.decode(octets)
@@ -134,7 +134,7 @@ def test_outstation_does_not_leak_on_corrupted_requests() -> None:
         if number % 10 == 0:
             session.buffer.add(1 + number % 3, [point_event(2, 2, 1, 0x81, 0, number, number)], now_ns)
         if number % 5000 == 4999:
-            sizes.append(held(session))
+            sizes.append(count_reachable(session))
     assert handled > 1000
     assert max(sizes) < HELD_MAX
 
@@ -144,12 +144,12 @@ def test_master_does_not_leak_on_corrupted_responses() -> None:
     session = MasterSession(
         MasterSettings(response_s=1, acknowledgement=Acknowledgement.BY_OWNER, acknowledge_s=1)
     )
-    session.connected(0)
+    session.on_connect(0)
     sizes, ends = [], Counter[type]()
     for number in range(20_000):
         now_ns = number * 100_000_000
         if session.capacity() > 60:
-            session.ask(
+            session.submit(
                 dice.choice((requests.integrity, requests.measure_delay, requests.events))(), token=number
             )
         sent = session.to_send(now_ns)
@@ -162,6 +162,6 @@ def test_master_does_not_leak_on_corrupted_responses() -> None:
             if isinstance(event, Received) and event.number and dice.random() < 0.8:
                 session.acknowledge(event.number, now_ns)
         if number % 5000 == 4999:
-            sizes.append(held(session))
-    assert min(ends[Answered], ends[Received], ends[Failed]) > 300
+            sizes.append(count_reachable(session))
+    assert min(ends[ResponseComplete], ends[Received], ends[Failed]) > 300
     assert max(sizes) < HELD_MAX

@@ -26,7 +26,7 @@ FRAMES = st.builds(
 )
 
 
-def frames_of(data: bytes) -> list[Frame]:
+def parse_frames(data: bytes) -> list[Frame]:
     parsed: list[Frame] = []
     Deframer().feed(data, parsed)
     return parsed
@@ -35,7 +35,7 @@ def frames_of(data: bytes) -> list[Frame]:
 def test_every_captured_frame_round_trips() -> None:
     spoiled = 0
     for segment in segments():
-        frames = frames_of(segment.payload)
+        frames = parse_frames(segment.payload)
         if frames:
             assert b"".join(map(link.encode, frames)) == segment.payload, segment[:3]
         spoiled += not frames
@@ -59,16 +59,16 @@ def test_frames_in_chunks_of_any_size(frames: list[Frame], size: int) -> None:
         deframer.feed(stream[at : at + size], parsed)
     assert parsed == frames
     assert not deframer.noise
-    assert not deframer.is_inside
+    assert not deframer.has_partial_frame
 
 
 @given(st.binary(max_size=400), FRAMES)
 def test_frame_after_noise_is_found_once_the_line_is_idle(noise: bytes, frame: Frame) -> None:
     deframer, parsed = Deframer(), list[Frame]()
     deframer.feed(noise + link.encode(frame), parsed)
-    deframer.give_up(parsed)
+    deframer.discard_partial(parsed)
     assert parsed[-1] == frame
-    assert not deframer.is_inside
+    assert not deframer.has_partial_frame
 
 
 def test_any_single_bit_error_invalidates_a_frame() -> None:
@@ -78,7 +78,7 @@ def test_any_single_bit_error_invalidates_a_frame() -> None:
         spoiled[bit // 8] ^= 1 << bit % 8
         deframer, parsed = Deframer(), list[Frame]()
         deframer.feed(bytes(spoiled), parsed)
-        deframer.give_up(parsed)
+        deframer.discard_partial(parsed)
         assert not parsed
         assert deframer.noise == len(octets)
 
@@ -90,7 +90,7 @@ def test_missing_octets_cost_only_one_frame() -> None:
     assert not parsed  # the first frame may still be incomplete
     deframer.feed(short, parsed)
     assert [frame.data[0] for frame in parsed] == [40, 40]
-    assert deframer.spoiled == 1
+    assert deframer.corrupt_frames == 1
 
 
 def test_oversized_data_and_address_are_rejected() -> None:
@@ -118,8 +118,8 @@ def pair(**values: object) -> tuple[LinkLayer, LinkLayer]:
     options = LinkSettings(**{"keep_alive_s": 0, **values})  # type: ignore[arg-type]  # each test names its own
     master = LinkLayer(options, from_master=True, local=1, remote=10)
     outstation = LinkLayer(options, from_master=False, local=10, remote=1)
-    master.connected(0)
-    outstation.connected(0)
+    master.on_connect(0)
+    outstation.on_connect(0)
     return master, outstation
 
 
@@ -127,7 +127,7 @@ def carry(sender: LinkLayer, receiver: LinkLayer, now_ns: int = 0) -> tuple[list
     """Deliver pending frames; return their function names and the segments received."""
     names, received = [], []
     for octets in sender.to_send(now_ns):
-        (frame,) = frames_of(octets)
+        (frame,) = parse_frames(octets)
         kind = Primary if frame.control & PRM else Secondary
         count = f" {int(bool(frame.control & FCB))}" if frame.control & FCV else ""
         names.append(kind(frame.function).name + count)
@@ -267,7 +267,7 @@ def test_confirmed_data_arrives_once_and_in_order_despite_loss(seed: int, both: 
             sender.on_deadline(second * S)
             for octets in sender.to_send(second * S):
                 if dice.random() > 0.3:
-                    segment = receiver.receive(frames_of(octets)[0], second * S)
+                    segment = receiver.receive(parse_frames(octets)[0], second * S)
                     if segment is not None:
                         received[receiver.local].append(segment[1:])
     sent = [bytes([number]) for number in range(10)]

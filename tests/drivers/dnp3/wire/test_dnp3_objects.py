@@ -66,9 +66,9 @@ def test_any_octets_decode_or_raise_error_with_indication(octets: bytes, functio
 
 def test_relative_times_use_the_preceding_common_time() -> None:
     fragment = [
-        codec.single(51, 2, 1_000_000), codec.indexed(2, 3, [7, 8], [0x81, 1], [5, 65_535]),
-        codec.single(51, 1, 2_000_000), codec.indexed(4, 3, [1], [0x41], [1]),
-        codec.indexed(2, 2, [1], [1], [3]), codec.indexed(2, 1, [1], [1]),
+        codec.single(51, 2, 1_000_000), codec.indexed_objects(2, 3, [7, 8], [0x81, 1], [5, 65_535]),
+        codec.single(51, 1, 2_000_000), codec.indexed_objects(4, 3, [1], [0x41], [1]),
+        codec.indexed_objects(2, 2, [1], [1], [3]), codec.indexed_objects(2, 1, [1], [1]),
     ]  # fmt: skip
     decoded = codec.decode(codec.encode(fragment), Function.RESPONSE)
     assert [header.times_ms() for header in decoded] == [
@@ -99,7 +99,7 @@ def test_inconsistent_headers_are_parameter_errors_with_location() -> None:
 
 
 def test_unknown_object_error_includes_the_preceding_objects() -> None:
-    good = codec.ranged(30, 2, 3, [1, 1], [100, -100])
+    good = codec.range_objects(30, 2, 3, [1, 1], [100, -100])
     with pytest.raises(ObjectsError, match="g99v1") as caught:
         codec.decode(codec.encode([good]) + bytes.fromhex("63 01 00 00 00 01"), Function.RESPONSE)
     assert caught.value.indication == Indications.OBJECT_UNKNOWN
@@ -108,7 +108,7 @@ def test_unknown_object_error_includes_the_preceding_objects() -> None:
 
 def test_requests_name_points_without_data() -> None:
     request = [
-        codec.event_class(1), codec.everything(30), codec.span(1, 3, 300), codec.at_most(2, 5),
+        codec.event_class(1), codec.all_points(30), codec.span(1, 3, 300), codec.at_most(2, 5),
         Objects(30, 1, 0x17, (4, 9)), Objects(0, 254, 0, range(1)),
     ]  # fmt: skip
     octets = codec.encode(request)
@@ -121,27 +121,29 @@ def test_requests_name_points_without_data() -> None:
 def test_descriptors_of_data_sets_are_shown_element_by_element() -> None:
     """Laid out as Zeek's analyzer has them (dnp3-objects.pac, DescEle); no capture has any."""
     octets = bytes((5, 9, 0, 0, 0xCA, 0xFE, 7, 5, 2, 4)) + b"flow"
-    assert describe_objects(codec.sized(86, 1, octets)) == (
+    assert describe_objects(codec.sized_objects(86, 1, octets)) == (
         "g86v1 data set descriptor: element 9 cafe, element 5 unsigned of 4 octets flow"
     )
-    assert describe_objects(codec.sized(86, 1, octets[:-1])).endswith(octets[:-1].hex(" ")), "cut off"
-    assert describe_objects(codec.sized(87, 1, octets)).endswith(octets.hex(" ")), "no source for values"
+    assert describe_objects(codec.sized_objects(86, 1, octets[:-1])).endswith(octets[:-1].hex(" ")), "cut off"
+    assert describe_objects(codec.sized_objects(87, 1, octets)).endswith(octets.hex(" ")), (
+        "no source for values"
+    )
 
 
 def test_a_freeze_at_a_time_has_its_time_and_points_without_data() -> None:
-    request = [codec.single(50, 2, 1_000, 60_000), codec.everything(20)]
+    request = [codec.single(50, 2, 1_000, 60_000), codec.all_points(20)]
     assert codec.decode(codec.encode(request), Function.FREEZE_AT_TIME) == request
 
 
 @pytest.mark.parametrize(
     ("wrong", "words"),
     [
-        (codec.ranged(30, 2, 0, [1], [40_000]), "g30v2"),
-        (codec.ranged(30, 2, 0, [1, 2], [1]), r"columns of \[2, 1\]"),
-        (codec.ranged(30, 2, 0, [1]), "columns"),
-        (codec.indexed(110, 5, [1], [b"four"]), "expected 5"),
+        (codec.range_objects(30, 2, 0, [1], [40_000]), "g30v2"),
+        (codec.range_objects(30, 2, 0, [1, 2], [1]), r"columns of \[2, 1\]"),
+        (codec.range_objects(30, 2, 0, [1]), "columns"),
+        (codec.indexed_objects(110, 5, [1], [b"four"]), "expected 5"),
         (Objects(1, 1, 0, (3, 1), ((1, 1),)), "range"),
-        (codec.indexed(30, 2, [70_000], [1], [1]), "g30v2"),
+        (codec.indexed_objects(30, 2, [70_000], [1], [1]), "g30v2"),
     ],
 )
 def test_unencodable_objects_raise_local_protocol_error(wrong: Objects, words: str) -> None:
@@ -200,7 +202,7 @@ def test_layout_sizes() -> None:
 )
 def test_any_attribute_round_trips(value: attributes.Value) -> None:
     (decoded,) = codec.decode(codec.encode_one(attributes.attribute(250, value)), Function.RESPONSE)
-    assert [attributes.value_of(*row) for row in zip(*decoded.columns, strict=True)] == [value]
+    assert [attributes.decode_value(*row) for row in zip(*decoded.columns, strict=True)] == [value]
 
 
 def test_attribute_descriptions_and_size_limits() -> None:
@@ -213,4 +215,4 @@ def test_attribute_descriptions_and_size_limits() -> None:
     for value in ("a" * 256, 1 << 64):
         with pytest.raises(LocalProtocolError):
             attributes.attribute(250, value)
-    assert attributes.value_of(attributes.Kind.FLOAT, b"abc") == b"abc"
+    assert attributes.decode_value(attributes.Kind.FLOAT, b"abc") == b"abc"

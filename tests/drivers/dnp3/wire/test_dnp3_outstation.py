@@ -13,7 +13,7 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import analog_output, crob, with_statuses
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.event_buffer import EventBuffer, Events
-from drivers.dnp3.wire.events import Asked, Confirmed, Declined, Deselected, Event, Unconfirmed
+from drivers.dnp3.wire.events import Confirmed, Declined, Deselected, Event, RequestReceived, Unconfirmed
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
@@ -36,7 +36,7 @@ class Setup:
         self.session = OutstationSession(self.plant, OutstationSettings(**options), EventBuffer((5, 5, 5)))
         self.now = 0
         self.events: list[Event] = []
-        self.session.connected(0)
+        self.session.on_connect(0)
         if introduced:
             self.write(requests.clear_restart(), 15)
 
@@ -46,12 +46,12 @@ class Setup:
 
     def send(self, octets: bytes, broadcast: Broadcast | None = None) -> list[str]:
         self.events += self.session.receive(octets, self.now, broadcast)
-        return self.hear()
+        return self.sent_fragments()
 
     def confirm(self, sequence: int, *, unsolicited: bool = False) -> list[str]:
         return self.send(fragments.confirmation(sequence, unsolicited=unsolicited))
 
-    def hear(self) -> list[str]:
+    def sent_fragments(self) -> list[str]:
         return [describe_fragment(octets) for octets in self.session.to_send(self.now)]
 
     def wait(self, seconds: float) -> list[str]:
@@ -63,22 +63,22 @@ class Setup:
                 break
             self.now = max(self.now, due_ns)
             self.events += self.session.on_deadline(self.now)
-            sent += self.hear()
+            sent += self.sent_fragments()
         self.now = until
         return sent
 
-    def told(self) -> list[Event]:
+    def drain_events(self) -> list[Event]:
         events, self.events = self.events, []
         return events
 
-    def answer(self, status: Status = Status.SUCCESS) -> list[str]:
+    def respond(self, status: Status = Status.SUCCESS) -> list[str]:
         """Complete the latest request with `status`, as the session's owner would."""
-        request = next(event for event in reversed(self.events) if isinstance(event, Asked))
-        assert self.session.answer(request.number, self.now, with_statuses(request.objects, [status]))
-        return self.hear()
+        request = next(event for event in reversed(self.events) if isinstance(event, RequestReceived))
+        assert self.session.respond(request.number, self.now, with_statuses(request.objects, [status]))
+        return self.sent_fragments()
 
 
-def happened(count: int, first: int = 0, **fields: Any) -> list[Events]:
+def make_events(count: int, first: int = 0, **fields: Any) -> list[Events]:
     return [point_event(2, 1, number, 0x81, token=number, **fields) for number in range(first, first + count)]
 
 
@@ -87,23 +87,23 @@ def happened(count: int, first: int = 0, **fields: Any) -> list[Events]:
 
 def test_only_confirmed_events_leave_the_buffer() -> None:
     setup = Setup()
-    setup.session.buffer.add(1, happened(2), 0)
-    setup.session.buffer.add(2, happened(1, 7), 0)
+    setup.session.buffer.add(1, make_events(2), 0)
+    setup.session.buffer.add(2, make_events(1, 7), 0)
     assert setup.write(requests.events(1), 3) == [
         "RESPONSE 3 CON, CLASS_2_EVENTS: g2v1 binary input event: 0: on online; 1: on online"
     ]
-    setup.session.buffer.add(1, happened(1, 2), 0)  # after the response was built
+    setup.session.buffer.add(1, make_events(1, 2), 0)  # after the response was built
     assert setup.confirm(2) == []  # another sequence number
-    assert setup.told() == []
+    assert setup.drain_events() == []
     assert setup.confirm(3, unsolicited=True) == []
-    assert setup.told() == []
+    assert setup.drain_events() == []
     setup.confirm(3)
-    assert setup.told() == [Confirmed([0, 1])]
+    assert setup.drain_events() == [Confirmed([0, 1])]
     assert setup.write(requests.events(), 4) == [
         "RESPONSE 4 CON: g2v1 binary input event: 7: on online; 2: on online"
     ]
     assert setup.wait(10) == []
-    assert setup.told() == [Unconfirmed(unsolicited=False, tokens=[7, 2])]
+    assert setup.drain_events() == [Unconfirmed(unsolicited=False, tokens=[7, 2])]
     (everything,) = setup.write(requests.integrity(), 5)
     assert everything.split(" | ") == [
         "RESPONSE 5 CON: g2v1 binary input event: 7: on online; 2: on online",
@@ -111,22 +111,22 @@ def test_only_confirmed_events_leave_the_buffer() -> None:
         "g30v5 analog input 0 to 1: online 0; online 0",
     ]
     setup.write(requests.events(), 6)  # instead of the CONFIRM
-    assert setup.told() == [Unconfirmed(unsolicited=False, tokens=[7, 2])]
+    assert setup.drain_events() == [Unconfirmed(unsolicited=False, tokens=[7, 2])]
     setup.confirm(6)
-    assert setup.told() == [Confirmed([7, 2])]
+    assert setup.drain_events() == [Confirmed([7, 2])]
 
 
 def test_long_response_sends_each_fragment_after_a_confirm() -> None:
     plant = Plant(g30=200)
     setup = Setup(plant, fragment_size=300)
     plant.points[30][1][:] = list(range(200))
-    setup.session.buffer.add(1, happened(3), 0)
+    setup.session.buffer.add(1, make_events(3), 0)
     (first,) = setup.write(requests.integrity(), 14)
     assert first.startswith("RESPONSE 14 not final CON: g2v1 binary input event: 0: on online;")
     plant.points[30][1][:] = [-1] * 200  # the response holds the values from the time of the request
     (second,) = setup.confirm(14)
     assert second.startswith("RESPONSE 15 not first not final CON: g30v5 analog input")
-    assert setup.told() == [Confirmed([0, 1, 2])]
+    assert setup.drain_events() == [Confirmed([0, 1, 2])]
     values: list[float] = []
     for sequence in (15, 0, 1, 2):
         assert not setup.session.receive(fragments.confirmation(sequence, unsolicited=False), 0)
@@ -154,7 +154,7 @@ def test_long_attributes_stay_within_their_fragments() -> None:
 
 def test_repeated_request_gets_same_response_until_confirmed() -> None:
     setup = Setup()
-    setup.session.buffer.add(1, happened(1), 0)
+    setup.session.buffer.add(1, make_events(1), 0)
     first = setup.write(requests.events(), 3)
     assert setup.write(requests.events(), 3) == first
     assert setup.session.counters.repeated == 1
@@ -162,7 +162,7 @@ def test_repeated_request_gets_same_response_until_confirmed() -> None:
     assert setup.write(requests.events(), 3) == first  # the confirm timeout restarts
     setup.wait(4)
     setup.confirm(3)
-    assert setup.told() == [Confirmed([0])]
+    assert setup.drain_events() == [Confirmed([0])]
     assert setup.write(requests.events(), 3) == ["RESPONSE 3"]
 
 
@@ -173,15 +173,15 @@ def test_events_by_group_variation_and_number() -> None:
         point_event(32, 1, 6, 1, 1e12, 10, "c"), point_event(2, 2, 1, 0x01, 0, 70_001, "d"),
     ]  # fmt: skip
     setup.session.buffer.add(3, events, 0)
-    (response,) = setup.write(requests.read(codec.everything(2, 3), codec.at_most(32, 1)), 0)
+    (response,) = setup.write(requests.read(codec.all_points(2, 3), codec.at_most(32, 1)), 0)
     assert response.split(" | ") == [
         "RESPONSE 0 CON, CLASS_3_EVENTS: g51v1 common time: 1970-01-01 00:01:10.000 UTC",
         "g2v3 binary input event: 1: on online 0 ms; 1: off online 1 ms",
         "g32v7 analog input event: 5: online 2.6 1970-01-01 00:00:00.009 UTC",
     ]
     setup.confirm(0)
-    assert setup.told() == [Confirmed(["b", "d", "a"])]
-    assert setup.write(requests.read(codec.everything(32, 2)), 1) == [
+    assert setup.drain_events() == [Confirmed(["b", "d", "a"])]
+    assert setup.write(requests.read(codec.all_points(32, 2)), 1) == [
         "RESPONSE 1 CON: g32v2 analog input event: 6: online OVER_RANGE 32767"
     ]
 
@@ -203,9 +203,9 @@ def test_ranges_and_missing_points() -> None:
         (codec.span(30, 11, 11, 6), "RESPONSE 0: g30v6 analog input 11: online OVER_RANGE 1.797693e+308"),
         (codec.span(1, 2, 9), "RESPONSE 0: g1v2 binary input 2: off online"),
         (codec.span(1, 5, 9), "RESPONSE 0, PARAMETER_ERROR"),
-        (codec.everything(20), "RESPONSE 0, OBJECT_UNKNOWN"),
-        (codec.everything(30, 77), "RESPONSE 0, OBJECT_UNKNOWN"),
-        (codec.everything(32, 77), "RESPONSE 0, OBJECT_UNKNOWN"),
+        (codec.all_points(20), "RESPONSE 0, OBJECT_UNKNOWN"),
+        (codec.all_points(30, 77), "RESPONSE 0, OBJECT_UNKNOWN"),
+        (codec.all_points(32, 77), "RESPONSE 0, OBJECT_UNKNOWN"),
         (codec.span(32, 1, 2), "RESPONSE 0, PARAMETER_ERROR"),
         (codec.event_class(7), "RESPONSE 0, OBJECT_UNKNOWN"),
     ):
@@ -231,7 +231,7 @@ def test_ranges_and_missing_points() -> None:
 def test_invalid_requests_are_rejected(octets: str, answer: str) -> None:
     setup = Setup()
     assert setup.send(bytes.fromhex(octets)) == [answer]
-    assert setup.told() == []
+    assert setup.drain_events() == []
 
 
 def test_fragments_that_are_not_requests_are_ignored() -> None:
@@ -247,7 +247,7 @@ def test_fragments_that_are_not_requests_are_ignored() -> None:
 def test_null_unsolicited_response_is_repeated_until_confirmed() -> None:
     setup = Setup(introduced=False, confirm_s=2, retries=1, retry_s=5)
     hello = "UNSOLICITED_RESPONSE 0 CON UNS, DEVICE_RESTART"
-    assert setup.hear() == [hello]
+    assert setup.sent_fragments() == [hello]
     assert setup.wait(4.5) == [hello]  # an identical retry
     assert setup.wait(5) == [hello.replace("0", "1")]
     setup.confirm(1, unsolicited=True)
@@ -257,69 +257,69 @@ def test_null_unsolicited_response_is_repeated_until_confirmed() -> None:
 
 def test_unconfirmed_response_is_resent_at_once_on_new_connection() -> None:
     setup = Setup(introduced=False, confirm_s=2, retries=0, retry_s=1000)
-    setup.hear()
+    setup.sent_fragments()
     setup.confirm(0, unsolicited=True)
     setup.write(requests.enable_unsolicited(1), 1)
-    setup.session.buffer.add(1, happened(1), 0)
-    assert len(setup.hear()) == 1
+    setup.session.buffer.add(1, make_events(1), 0)
+    assert len(setup.sent_fragments()) == 1
     assert setup.session.lost(0) == [Unconfirmed(unsolicited=True, tokens=[0])]
-    setup.session.connected(0)
-    assert len(setup.hear()) == 1
+    setup.session.on_connect(0)
+    assert len(setup.sent_fragments()) == 1
     setup.wait(3)  # retries are exhausted and the long pause starts
-    assert setup.hear() == []
+    assert setup.sent_fragments() == []
     setup.session.lost(setup.now)
-    setup.session.connected(setup.now)
-    assert len(setup.hear()) == 1
+    setup.session.on_connect(setup.now)
+    assert len(setup.sent_fragments()) == 1
 
 
 def test_events_are_batched_and_retried_unchanged() -> None:
     setup = Setup(introduced=False, hold_s=1, hold_count=3, confirm_s=2, retries=2, retry_s=10)
-    setup.hear()
+    setup.sent_fragments()
     setup.confirm(0, unsolicited=True)
     setup.write(requests.clear_restart(), 0)
-    setup.session.buffer.add(1, happened(1), 0)
+    setup.session.buffer.add(1, make_events(1), 0)
     assert setup.wait(5) == []  # unsolicited responses are not enabled
     response, first = setup.write(requests.enable_unsolicited(1), 1)
     assert response == "RESPONSE 1, CLASS_1_EVENTS"
     assert first == "UNSOLICITED_RESPONSE 1 CON UNS: g2v1 binary input event: 0: on online"
-    setup.session.buffer.add(1, happened(2, 1), setup.now)
+    setup.session.buffer.add(1, make_events(2, 1), setup.now)
     assert setup.wait(4.5) == [first, first]
     assert setup.wait(2) == []
-    assert setup.told() == [Unconfirmed(unsolicited=True, tokens=[0])]
+    assert setup.drain_events() == [Unconfirmed(unsolicited=True, tokens=[0])]
     (second,) = setup.wait(10)
     assert second.startswith(
         "UNSOLICITED_RESPONSE 2 CON UNS: g2v1 binary input event: 0: on online; 1: on online; 2:"
     )
     setup.confirm(1, unsolicited=True)  # too late
-    assert setup.told() == []
+    assert setup.drain_events() == []
     setup.confirm(2, unsolicited=True)
-    assert setup.told() == [Confirmed([0, 1, 2])]
-    setup.session.buffer.add(1, happened(1), setup.now)
-    assert setup.hear() == []
+    assert setup.drain_events() == [Confirmed([0, 1, 2])]
+    setup.session.buffer.add(1, make_events(1), setup.now)
+    assert setup.sent_fragments() == []
     assert len(setup.wait(1)) == 1
     setup.confirm(3, unsolicited=True)
-    setup.session.buffer.add(1, happened(3), setup.now)
-    assert len(setup.hear()) == 1  # `hold_count` is reached
+    setup.session.buffer.add(1, make_events(3), setup.now)
+    assert len(setup.sent_fragments()) == 1  # `hold_count` is reached
 
 
 def test_only_reads_wait_for_a_pending_unsolicited_response() -> None:
     setup = Setup(introduced=False, confirm_s=2, retries=3)
-    setup.hear()
+    setup.sent_fragments()
     setup.write(requests.integrity(), 0)  # shows that the master knows the outstation
     setup.write(requests.enable_unsolicited(), 1)
-    setup.session.buffer.add(1, happened(1), 0)
-    assert len(setup.hear()) == 1
+    setup.session.buffer.add(1, make_events(1), 0)
+    assert len(setup.sent_fragments()) == 1
     assert setup.write(requests.events(), 2) == []
     assert setup.confirm(1, unsolicited=True) == ["RESPONSE 2, DEVICE_RESTART"]
-    setup.session.buffer.add(1, happened(1), 0)
-    assert len(setup.hear()) == 1
+    setup.session.buffer.add(1, make_events(1), 0)
+    assert len(setup.sent_fragments()) == 1
     assert setup.write(requests.measure_delay(), 3) == ["RESPONSE 3, DEVICE_RESTART: g52v2 delay: 0 ms"]
     assert setup.write(requests.events(), 4) == []
     # not confirmed: instead of a retry, the response to the READ carries the event
     (response,) = setup.wait(3)
     assert response.startswith("RESPONSE 4 CON, DEVICE_RESTART: g2v1")
     setup.confirm(4)
-    setup.session.buffer.add(1, happened(1), setup.now)
+    setup.session.buffer.add(1, make_events(1), setup.now)
     setup.wait(5)
     assert setup.write(requests.disable_unsolicited(), 5) == ["RESPONSE 5, CLASS_1_EVENTS DEVICE_RESTART"]
     assert setup.wait(100) == []
@@ -332,31 +332,31 @@ def test_select_and_operate_are_each_executed_once() -> None:
     setup = Setup()
     assert setup.write(requests.select(LATCH), 7) == []
     assert setup.write(requests.select(LATCH), 7) == []  # the owner has not responded yet
-    (selected,) = setup.answer()
+    (selected,) = setup.respond()
     assert selected.startswith("RESPONSE 7: g12v1 binary command: 3: latch on")
     assert setup.write(requests.select(LATCH), 7) == [selected]
-    (request,) = setup.told()
-    assert isinstance(request, Asked)
+    (request,) = setup.drain_events()
+    assert isinstance(request, RequestReceived)
     assert setup.write(requests.operate(LATCH, selection=0), 8) == []
-    operated = setup.answer()
+    operated = setup.respond()
     assert setup.write(requests.operate(LATCH, selection=0), 8) == operated
-    (operate_request,) = setup.told()
-    assert isinstance(operate_request, Asked)
+    (operate_request,) = setup.drain_events()
+    assert isinstance(operate_request, RequestReceived)
     assert (operate_request.function, operate_request.selection) == (Function.OPERATE, request.number)
     assert setup.write(requests.operate(LATCH, selection=0), 9)[0].endswith("no select")
-    assert setup.told() == [Declined([LATCH], Status.NO_SELECT)]
+    assert setup.drain_events() == [Declined([LATCH], Status.NO_SELECT)]
 
 
 def test_same_control_on_a_new_connection_is_not_a_retry() -> None:
     setup = Setup()
     for _ in range(2):
         setup.write(requests.direct_operate(LATCH), 0)
-        assert [type(event) for event in setup.told()] == [Asked]
+        assert [type(event) for event in setup.drain_events()] == [RequestReceived]
         setup.session.lost(0)
-        setup.session.connected(0)
+        setup.session.on_connect(0)
 
 
-def operated(setup: Setup, sequence: int, *controls: Objects) -> str:
+def operate_status(setup: Setup, sequence: int, *controls: Objects) -> str:
     (response,) = setup.write(requests.operate(*controls, selection=0), sequence)
     return response.rsplit(" off ")[-1]
 
@@ -365,32 +365,34 @@ def test_mismatched_operate_is_rejected_and_clears_the_selection() -> None:
     def selected(**settings: Any) -> Setup:
         setup = Setup(**settings)
         setup.write(requests.select(LATCH), 15)
-        setup.answer()
-        (request,) = setup.told()
+        setup.respond()
+        (request,) = setup.drain_events()
         assert request.number == 1  # type: ignore[union-attr]  # an Asked, as the other tests show
         return setup
 
     setup = selected()
-    assert operated(setup, 1, LATCH) == "no select"  # 0 would be next
-    assert setup.told() == [Deselected(1), Declined([LATCH], Status.NO_SELECT)]
+    assert operate_status(setup, 1, LATCH) == "no select"  # 0 would be next
+    assert setup.drain_events() == [Deselected(1), Declined([LATCH], Status.NO_SELECT)]
     setup = selected()
     twice = crob(3, Operation.LATCH_ON, count=2)
-    assert operated(setup, 0, twice) == "no select"
-    assert setup.told() == [Deselected(1), Declined([twice], Status.NO_SELECT)]
+    assert operate_status(setup, 0, twice) == "no select"
+    assert setup.drain_events() == [Deselected(1), Declined([twice], Status.NO_SELECT)]
     setup = selected(select_s=2)
     assert setup.wait(3) == []
-    assert setup.told() == [Deselected(1)]
-    assert operated(setup, 0, LATCH) == "timeout"
-    assert setup.told() == [Declined([LATCH], Status.TIMEOUT)]
+    assert setup.drain_events() == [Deselected(1)]
+    assert operate_status(setup, 0, LATCH) == "timeout"
+    assert setup.drain_events() == [Declined([LATCH], Status.TIMEOUT)]
     setup.write(requests.select(LATCH), 1)
-    setup.answer()
-    setup.told()
+    setup.respond()
+    setup.drain_events()
     setup.write(requests.operate(LATCH, selection=0), 2)
-    assert [type(event) for event in setup.told()] == [Asked]  # the expired selection has no effect
+    assert [type(event) for event in setup.drain_events()] == [
+        RequestReceived
+    ]  # the expired selection has no effect
     setup = selected()  # another master with the same address sends a request
     setup.write(requests.events(), 0)
-    assert setup.told() == [Deselected(1)]
-    assert operated(setup, 0, LATCH) == "no select"
+    assert setup.drain_events() == [Deselected(1)]
+    assert operate_status(setup, 0, LATCH) == "no select"
     setup = selected()
     assert setup.session.lost(0) == [Deselected(1)]
 
@@ -399,32 +401,32 @@ def test_rejected_select_selects_nothing() -> None:
     setup = Setup()
     controls = (crob(1, Operation.LATCH_ON), analog_output(2, 1.5))
     setup.write(requests.select(*controls), 0)
-    assert setup.answer(Status.BLOCKED)[0].endswith("blocked | g41v3 analog command: 2: 1.5 blocked")
-    setup.told()
-    assert "no select" in operated(setup, 1, *controls)
+    assert setup.respond(Status.BLOCKED)[0].endswith("blocked | g41v3 analog command: 2: 1.5 blocked")
+    setup.drain_events()
+    assert "no select" in operate_status(setup, 1, *controls)
 
 
 def test_answer_after_the_next_request_is_discarded() -> None:
     setup = Setup()
     setup.write(requests.select(LATCH), 0)
-    (request,) = setup.told()
-    assert isinstance(request, Asked)
+    (request,) = setup.drain_events()
+    assert isinstance(request, RequestReceived)
     setup.write(requests.events(), 1)
-    assert not setup.session.answer(request.number, 0, request.objects)
-    assert setup.hear() == []
+    assert not setup.session.respond(request.number, 0, request.objects)
+    assert setup.sent_fragments() == []
 
 
 def test_broadcast_and_no_ack_control_get_no_response() -> None:
     setup = Setup()
     assert setup.write(requests.direct_operate_no_ack(LATCH), 0) == []
     assert setup.write(requests.direct_operate_no_ack(LATCH), 0) == []  # the same frame again
-    (request,) = setup.told()
-    assert isinstance(request, Asked)
+    (request,) = setup.drain_events()
+    assert isinstance(request, RequestReceived)
     assert not request.wants_answer
-    assert not setup.session.answer(request.number, 0)
+    assert not setup.session.respond(request.number, 0)
     for broadcast, confirmed in ((Broadcast.NO_CONFIRM, False), (Broadcast.CONFIRM, True)):
         assert setup.write(requests.direct_operate_no_ack(LATCH), 1, broadcast) == []
-        assert len(setup.told()) == 1
+        assert len(setup.drain_events()) == 1
         marks = " CON" if confirmed else ""
         assert setup.write(requests.events(), 2) == [f"RESPONSE 2{marks}, BROADCAST"]
         if confirmed:
@@ -445,39 +447,39 @@ def test_device_state_indications_and_recorded_time() -> None:
     setup.write(requests.record_time(), 1)
     setup.wait(1)
     setup.write(requests.write_recorded_time(5), 2)
-    (request,) = setup.told()
-    assert isinstance(request, Asked)
+    (request,) = setup.drain_events()
+    assert isinstance(request, RequestReceived)
     assert (request.recorded_ns, request.at_ns) == (S, 2 * S)
     setup.session.state = Indications(0)
-    assert setup.session.answer(request.number, setup.now)
-    assert setup.hear() == ["RESPONSE 2, DEVICE_RESTART"]
+    assert setup.session.respond(request.number, setup.now)
+    assert setup.sent_fragments() == ["RESPONSE 2, DEVICE_RESTART"]
     with pytest.raises(LocalProtocolError, match="state"):
         setup.session.state = Indications.EVENTS_LOST
 
 
 def test_overflow_is_reported_to_owner_and_master() -> None:
     setup = Setup()
-    assert setup.session.buffer.add(1, happened(7), 0) == [0, 1]
+    assert setup.session.buffer.add(1, make_events(7), 0) == [0, 1]
     assert setup.session.buffer.lost == 2
     assert "EVENTS_LOST" in setup.write(requests.measure_delay(), 0)[0]
     setup.write(requests.events(), 1)
     setup.confirm(1)
-    assert setup.told() == [Confirmed([2, 3, 4, 5, 6])]
+    assert setup.drain_events() == [Confirmed([2, 3, 4, 5, 6])]
     assert setup.write(requests.events(), 2) == ["RESPONSE 2"]
 
 
 def test_misuse_by_the_owner_raises_local_protocol_error() -> None:
     setup = Setup()
     with pytest.raises(LocalProtocolError, match="already connected"):
-        setup.session.connected(0)
+        setup.session.on_connect(0)
     with pytest.raises(LocalProtocolError, match="class 4"):
         setup.session.buffer.add(4, [], 0)
     with pytest.raises(LocalProtocolError, match="g2v9"):
         setup.session.buffer.add(1, [point_event(2, 9, 0, 1)], 0)
     setup.write(requests.select(LATCH), 0)
-    (request,) = setup.told()
-    assert isinstance(request, Asked)
+    (request,) = setup.drain_events()
+    assert isinstance(request, RequestReceived)
     with pytest.raises(LocalProtocolError, match="expected 2044 at most"):
-        setup.session.answer(request.number, 0, [codec.sized(70, 5, bytes(3000))])
+        setup.session.respond(request.number, 0, [codec.sized_objects(70, 5, bytes(3000))])
     with pytest.raises(LocalProtocolError, match="confirm_s"):
         OutstationSettings(confirm_s=0)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from drivers.dnp3.wire import reading
 from drivers.dnp3.wire.event_buffer import Choice, EventBuffer, Events
-from drivers.dnp3.wire.objects import everything
-from drivers.dnp3.wire.reading import Reading
+from drivers.dnp3.wire.objects import all_points
+from drivers.dnp3.wire.reading import ReadResponseBuilder
 from drivers.dnp3.wire.terms import Indications
 from tests.declared_limits import reaches
 from tests.drivers.dnp3.plant import Plant, point_event
@@ -20,11 +20,11 @@ def event(point: int, value: int, token: object) -> Events:
 @reaches("drivers.dnp3.wire.reading.VALUES_MAX")
 def test_request_with_repeated_headers_is_limited() -> None:
     plant = Plant(g30=1000)
-    repeated = Reading([everything(30)] * 600, plant)
+    repeated = ReadResponseBuilder([all_points(30)] * 600, plant)
     assert plant.reads == reading.VALUES_MAX // 1000 + 1
-    assert repeated.refusal == Indications.PARAMETER_ERROR
-    many = Reading([everything(30)], Plant(g30=2 * reading.VALUES_MAX // 3))
-    assert not many.refusal
+    assert repeated.error_bits == Indications.PARAMETER_ERROR
+    many = ReadResponseBuilder([all_points(30)], Plant(g30=2 * reading.VALUES_MAX // 3))
+    assert not many.error_bits
 
 
 def test_newer_event_replaces_one_that_is_not_in_flight() -> None:
@@ -44,7 +44,7 @@ def test_events_stored_or_lost_elsewhere_are_indicated() -> None:
     buffer = EventBuffer()
     buffer.elsewhere.add(3)
     assert buffer.indications() == Indications.CLASS_3_EVENTS
-    buffer.note_loss(1)
+    buffer.record_loss(1)
     assert buffer.indications() == Indications.CLASS_3_EVENTS | Indications.EVENTS_LOST
     buffer.add(1, [event(1, 1, "a")], 0)
     buffer.report([Choice(frozenset({1}))], 2000)

@@ -10,7 +10,7 @@ from collections import Counter
 from pathlib import Path
 
 from drivers.dnp3.wire import requests
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.seeds import seeds
 from tests.virtual_time import run
 
@@ -20,14 +20,14 @@ IN_ONE_MAX = 300  # events per response; all are repeated if its confirmation is
 MASTERS = "masters: {main: 1, backup: 2}, confirm: 1s, pause: 2s"
 
 
-async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> int:
+async def inject_fault(site: OutstationSite, centre: ControlCentre, dice: random.Random) -> int:
     """Apply one random action to a connection; return how many responses it may have lost."""
     chance = dice.random()
     if centre.is_cut:
         centre.cut()
         await centre.rest(dice.choice((0, 0.1, 30)))
         assert centre.connect()
-        centre.session.ask(requests.enable_unsolicited(), token=None)
+        centre.session.submit(requests.enable_unsolicited(), token=None)
         centre.flush()
         return 1
     if chance < 0.2:
@@ -35,7 +35,7 @@ async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> 
         return 1
     if chance < 0.3:  # half-open: the outstation does not notice
         centre.wire = None
-        centre._take(centre.channel.lost(0))
+        centre._handle_events(centre.channel.lost(0))
         return 1
     if chance < 0.4:
         centre.is_held = not centre.is_held
@@ -52,7 +52,7 @@ async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> 
             requests.enable_unsolicited(),
         )
     )
-    centre.session.ask(request, token=None)
+    centre.session.submit(request, token=None)
     centre.flush()
     return 0
 
@@ -64,13 +64,16 @@ def test_each_master_receives_every_event_in_order(tmp_path: Path, seed: int) ->
 
     async def main() -> None:
         async with site.serving():
-            centres = [Centre(site, local=1, response_s=3), Centre(site, "10.0.0.6", local=2, response_s=3)]
+            centres = [
+                ControlCentre(site, local=1, response_s=3),
+                ControlCentre(site, "10.0.0.6", local=2, response_s=3),
+            ]
             doubts = Counter[int]()
             for centre in centres:
                 await centre.start()
             for _ in range(TURNS):
                 centre = dice.choice(centres)
-                doubts[centre.local] += await trouble(site, centre, dice)
+                doubts[centre.local] += await inject_fault(site, centre, dice)
                 await centre.rest(dice.expovariate(1))
             for centre in centres:
                 centre.cut()

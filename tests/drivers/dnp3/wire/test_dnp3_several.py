@@ -7,10 +7,10 @@ from pathlib import Path
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
-from drivers.dnp3.wire.events import Answered, Event
+from drivers.dnp3.wire.events import Event, ResponseComplete
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.terms import Operation, Status
-from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.outstation_site import ControlCentre, OutstationSite
 from tests.virtual_time import now_ns, run
 
 EXPOSED = """\
@@ -28,8 +28,8 @@ expose:
 
 
 def token_of(event: Event) -> object:
-    """Return the token of an `Answered` event, otherwise None."""
-    return event.token if isinstance(event, Answered) else None
+    """Return the token of an `ResponseComplete` event, otherwise None."""
+    return event.token if isinstance(event, ResponseComplete) else None
 
 
 def site(folder: Path) -> OutstationSite:
@@ -41,7 +41,7 @@ def test_outstations_have_separate_connections_points_and_events(tmp_path: Path)
 
     async def main() -> None:
         async with served.serving():
-            first, second = Centre(served), Centre(served, remote=11)
+            first, second = ControlCentre(served), ControlCentre(served, remote=11)
             for master in (first, second):
                 await master.start()
                 await master.until(lambda one=master: len(one.events_of(22, 0)) > 20)  # type: ignore[misc]  # bound now
@@ -49,7 +49,7 @@ def test_outstations_have_separate_connections_points_and_events(tmp_path: Path)
             assert not served.outstation.exceptions["two masters with one address"]
             assert await first.operate(crob(0, Operation.LATCH_ON)) == [Status.SUCCESS]
             assert await second.operate(crob(5, Operation.LATCH_ON)) == [Status.NOT_SUPPORTED]
-            assert not (await first.ask(requests.freeze(clear=True))).refusal
+            assert not (await first.request(requests.freeze(clear=True))).rejection
             await first.rest(5)
             await second.rest(5)
             assert first.events_of(13, 0) == [0x80]
@@ -70,17 +70,17 @@ def test_one_connection_can_serve_all_outstations(tmp_path: Path) -> None:
 
     async def main() -> None:
         async with served.serving():
-            centre, other = Centre(served), MasterSession()
+            centre, other = ControlCentre(served), MasterSession()
             centre.channel.join(other, local=1, remote=11, now_ns=now_ns())
             await centre.start()
             for _ in range(3):
                 token = object()
-                other.ask(requests.read(codec.everything(10)), token=token)
+                other.submit(requests.read(codec.all_points(10)), token=token)
                 centre.flush()
-                await centre.ask(requests.read(codec.everything(10)))
+                await centre.request(requests.read(codec.all_points(10)))
                 await centre.until(lambda token=token: token in map(token_of, centre.events))  # type: ignore[misc]  # bound now
                 centre.cut()
                 assert centre.connect()
-            assert {point.index for point in centre.told if point.group == 10} == {0, 5}
+            assert {point.index for point in centre.received_values if point.group == 10} == {0, 5}
 
     run(main())

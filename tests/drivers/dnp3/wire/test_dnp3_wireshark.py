@@ -31,13 +31,13 @@ MISREAD = {(43, 1), (43, 3)}  # Wireshark 4.0 advances by only two octets after 
 def sample(group: int, variation: int) -> Objects:
     """Return two points of this variation, or one object if it has no index."""
     if (group, variation) in BITS:
-        return codec.ranged(group, variation, 7, [1, 0])
+        return codec.range_objects(group, variation, 7, [1, 0])
     columns = [VALUES.get(name, (1, 2)) for name in LAYOUTS[group, variation].fields]
     if group in (50, 51, 52, 120):
         return codec.single(group, variation, *[column[0] for column in columns])
     if group in (1, 3, 10, 20, 21, 30, 31, 34, 40):
-        return codec.ranged(group, variation, 7, *columns)
-    return codec.indexed(group, variation, [7, 300], *columns)
+        return codec.range_objects(group, variation, 7, *columns)
+    return codec.indexed_objects(group, variation, [7, 300], *columns)
 
 
 def points(packet: str) -> list[str]:
@@ -45,7 +45,7 @@ def points(packet: str) -> list[str]:
     return re.findall(r"Point Number (\d+.*)", packet)
 
 
-def shown_time(ms: int) -> str:
+def format_time(ms: int) -> str:
     moment = datetime.datetime.fromtimestamp(ms // 1000, datetime.UTC)
     return f"{moment:%b} {moment.day:2}, {moment:%Y %H:%M:%S}.{ms % 1000:03}000000"
 
@@ -78,18 +78,18 @@ def test_wireshark_reads_every_variation_with_the_same_values(tmp_path: Path) ->
                 assert ("Comm Fail" in line) == bool(number), (key, line)
             times = objects.times_ms()
             if times is not None:
-                assert f"Timestamp: {shown_time(times[number])}" in line, (key, line)
+                assert f"Timestamp: {format_time(times[number])}" in line, (key, line)
     assert strange == NOT_DISSECTED
 
 
 @pytest.mark.interop
 def test_wireshark_reads_controls_times_and_strings(tmp_path: Path) -> None:
     sent = [
-        codec.indexed(12, 1, [7], [0x41], [2], [250], [1500], [4]),
+        codec.indexed_objects(12, 1, [7], [0x41], [2], [250], [1500], [4]),
         codec.single(50, 1, WHEN_MS[0]),
         codec.single(52, 2, 1234),
-        codec.indexed(111, 5, [9], [b"gauge"]),
-        codec.indexed(41, 3, [3], [-2.5], [0]),
+        codec.indexed_objects(111, 5, [9], [b"gauge"]),
+        codec.indexed_objects(41, 3, [3], [-2.5], [0]),
     ]
     octets = [fragments.encode(Fragment(Function.RESPONSE, 3, codec.encode_one(header))) for header in sent]
     crob, moment, delay, string, analog = dissect(tmp_path, octets)
@@ -101,7 +101,7 @@ def test_wireshark_reads_controls_times_and_strings(tmp_path: Path) -> None:
         "Not Supported For This Point",
     ):
         assert text in crob
-    assert f"Timestamp: {shown_time(WHEN_MS[0])}" in moment
+    assert f"Timestamp: {format_time(WHEN_MS[0])}" in moment
     assert "Time Delay: 1234ms" in delay
     assert "Octet String" in string
     assert "-2.5" in analog

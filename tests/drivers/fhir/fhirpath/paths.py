@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.fhirpath.compiler import Compiler
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.model import TypedValue, types_of
+from drivers.fhir.fhirpath.model import TypedValue, get_type_registry
 from drivers.fhir.fhirpath.parser import parse
 
 Select: TypeAlias = Callable[[Mapping[str, Any], Context], list[Any]]
@@ -17,7 +17,7 @@ Select: TypeAlias = Callable[[Mapping[str, Any], Context], list[Any]]
 
 def compile_path(definitions: Definitions, type_name: str, expression: str) -> Select:
     """Compile a selector for resources of this type (`Resource`: any type). Raises `ExpressionError`."""
-    types = types_of(definitions)
+    types = get_type_registry(definitions)
     type_ = types.at(type_name)
     run = Compiler(types).compile(parse(expression), frozenset({type_})).run
 

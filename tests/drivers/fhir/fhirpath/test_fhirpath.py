@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError, Undecidable
+from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError, UndecidableError
 from drivers.fhir.fhirpath.expressions import compile_invariant
 from drivers.fhir.fhirpath.quantity import Quantity
 from drivers.fhir.fhirpath.temporal import Temporal
 from tests.declared_limits import reaches
 from tests.drivers.fhir.fhirpath.paths import compile_path
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 DEFINITIONS = Definitions()
 PATIENT = {
@@ -52,7 +52,7 @@ OBSERVATION = {
 }
 
 
-def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
+def evaluate(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
     values = compile_path(DEFINITIONS, resource["resourceType"], expression)(
         resource, Context(resource, **more)
     )
@@ -170,9 +170,9 @@ def test_expressions(expression: str, found: list[Any] | None) -> None:
     now = Temporal.read("2026-01-31T08:00:00Z")
     if found is None:
         with pytest.raises(EvaluationError):
-            ask(expression, now=now)
+            evaluate(expression, now=now)
     else:
-        result = ask(expression, now=now)
+        result = evaluate(expression, now=now)
         assert result == found
         assert [str(value) for value in result] == [str(value) for value in found]  # 4.10 is not 4.1
 
@@ -241,7 +241,7 @@ def test_invariant_is_evaluated_on_its_element() -> None:
 
 def test_indeterminate_comparison_is_undecidable() -> None:
     period = PATIENT["contact"][0]["period"]
-    with pytest.raises(Undecidable, match="precision or units"):
+    with pytest.raises(UndecidableError, match="precision or units"):
         is_met("Period", "start <= end", period)
     assert is_met("Period", "start <= end or start.exists()", period)  # the other operand decides
     assert not is_met("Period", "start <= end and start.empty()", period)
@@ -255,10 +255,10 @@ def test_member_of_and_conforms_to_use_callbacks() -> None:
 
     assert is_met("code", "memberOf('http://x.org/vs')", "a", is_member=is_member)
     assert not is_met("code", "memberOf('http://x.org/vs')", "b", is_member=is_member)
-    with pytest.raises(Undecidable, match=r"the codes of http://x.org/other are not available"):
+    with pytest.raises(UndecidableError, match=r"the codes of http://x.org/other are not available"):
         is_met("code", "memberOf('http://x.org/other')", "b", is_member=is_member)
     assert is_met("Patient", "conformsTo('http://x.org/p')", PATIENT, conforms=lambda _value, _url: True)
-    with pytest.raises(Undecidable, match=r"the profile http://x.org/p is not available"):
+    with pytest.raises(UndecidableError, match=r"the profile http://x.org/p is not available"):
         is_met("Patient", "conformsTo('http://x.org/p')", PATIENT)
 
 
@@ -271,14 +271,14 @@ def test_resolve_uses_the_callback() -> None:
 def test_untrusted_patterns_do_not_backtrack() -> None:
     started = time.process_time()
     text = "a" * 5_000 + "!"
-    assert ask(f"'{text}'.matches('^(a+)+$')") == [False]
-    assert ask(f"'{text}'.matches('^(a|a)*$')") == [False]
+    assert evaluate(f"'{text}'.matches('^(a+)+$')") == [False]
+    assert evaluate(f"'{text}'.matches('^(a|a)*$')") == [False]
     for pattern in ("(a+)+$", "(a|a)*$", "a*a*a*a*a*$"):
-        with pytest.raises(Undecidable, match="could backtrack excessively"):
-            ask(f"'{text}'.replaceMatches('{pattern}', '')")
+        with pytest.raises(UndecidableError, match="could backtrack excessively"):
+            evaluate(f"'{text}'.replaceMatches('{pattern}', '')")
     with pytest.raises(EvaluationError, match="invalid regular expression"):
-        ask("'a'.matches('(')")
-    assert time.process_time() - started < patience(1)
+        evaluate("'a'.matches('(')")
+    assert time.process_time() - started < scaled_timeout(1)
 
 
 @pytest.mark.long
@@ -287,9 +287,9 @@ def test_evaluation_steps_are_limited() -> None:
     deep: dict[str, Any] = {"resourceType": "Questionnaire"}
     deep["item"] = [{"linkId": str(number), "item": [{"linkId": "x"}] * 10} for number in range(10_000)]
     started = time.process_time()
-    with pytest.raises(Undecidable, match="evaluation steps"):
-        ask("item.where(%context.descendants().count() = 0)", deep)
-    assert time.process_time() - started < patience(30)
+    with pytest.raises(UndecidableError, match="evaluation steps"):
+        evaluate("item.where(%context.descendants().count() = 0)", deep)
+    assert time.process_time() - started < scaled_timeout(30)
 
 
 def test_intersecting_large_collections_is_fast() -> None:
@@ -309,14 +309,14 @@ def test_intersecting_large_collections_is_fast() -> None:
     assert obs_7(resource, Context(resource))
     resource["component"].append({"code": {"coding": codes[4_999:]}})
     assert not obs_7(resource, Context(resource))
-    assert time.process_time() - started < patience(2)
+    assert time.process_time() - started < scaled_timeout(2)
 
 
 def test_choice_types_are_distinguished() -> None:
-    assert ask("value.value", OBSERVATION) == [Decimal("4.10")]
-    assert ask("value > 4000 'mg'", OBSERVATION) == [True]
-    assert ask("component.value.ofType(integer)", OBSERVATION) == [3]
-    assert ask("component.value.ofType(uri)", OBSERVATION) == []
+    assert evaluate("value.value", OBSERVATION) == [Decimal("4.10")]
+    assert evaluate("value > 4000 'mg'", OBSERVATION) == [True]
+    assert evaluate("component.value.ofType(integer)", OBSERVATION) == [3]
+    assert evaluate("component.value.ofType(uri)", OBSERVATION) == []
 
 
 JSON = st.recursive(
@@ -338,13 +338,13 @@ def test_any_resource_content_can_be_evaluated(elements: dict[str, Any]) -> None
     ):
         try:
             compile_invariant(DEFINITIONS, "Patient", expression)(resource, Context(resource))
-        except Undecidable:
+        except UndecidableError:
             pass
 
 
 @given(st.text(alphabet="ab.()[]'\"`@1T:-+*/&|<>=~!%${} ,\\", max_size=30) | st.text(max_size=20))
 def test_any_text_is_an_expression_or_an_error(text: str) -> None:
     try:
-        ask(text)
-    except (ExpressionError, Undecidable):
+        evaluate(text)
+    except (ExpressionError, UndecidableError):
         pass

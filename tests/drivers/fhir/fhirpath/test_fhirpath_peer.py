@@ -16,8 +16,8 @@ from drivers.fhir.definitions.structure import Element
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.expressions import compile_invariant
 from tests.drivers.fhir.fhirpath.paths import compile_path
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()
@@ -25,7 +25,7 @@ NO_SUCH_ELEMENT = {"cid-0"}  # refers to ChargeItemDefinition.name, which R4 doe
 NO_RESOURCE = {"MetadataResource"}  # only describes what several resource types have in common
 
 
-def asked(path: str, expression: str) -> str:
+def per_element_expression(path: str, expression: str) -> str:
     """Return an expression that gives true, false or empty for each element at this path."""
     return f"{path}.select(iif(({expression}).exists(), iif({expression}, 'true', 'false'), 'empty'))"
 
@@ -68,7 +68,7 @@ def invariants() -> dict[str, dict[str, str]]:
         for below, element in [(path, type_.root), *elements(type_.root, path)]:
             for rule in element.constraints:
                 if element is type_.root or rule.key not in of_types(element):
-                    for_type[asked(below, rule.expression)] = rule.key
+                    for_type[per_element_expression(below, rule.expression)] = rule.key
     return expressions
 
 
@@ -105,7 +105,7 @@ def test_each_invariant_gives_the_same_result_as_the_peer(share: int) -> None:
         input=json.dumps(request).encode() + b"\n",
         capture_output=True,
         check=True,
-        timeout=patience(200),
+        timeout=scaled_timeout(200),
     )
     responses = done.stdout.splitlines()
     assert len(responses) == len(files) == 50

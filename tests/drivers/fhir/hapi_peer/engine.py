@@ -11,12 +11,12 @@ from typing import NamedTuple
 
 from tests.drivers.fhir.unpacked import unpack
 from tests.drivers.fhir.verdict_cases import US_CORE
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 HERE = Path(__file__).parent
 
 
-class Answer(NamedTuple):
+class EngineResult(NamedTuple):
     """The official engine's result for one file."""
 
     cpu_ms: float
@@ -28,16 +28,16 @@ def missing() -> str:
     return "" if shutil.which("mvn") and shutil.which("javac") else "Maven or a JDK is missing"
 
 
-def ask(folder: Path, files: Iterable[Path], *more: Path) -> list[Answer]:
+def validate_files(folder: Path, files: Iterable[Path], *more: Path) -> list[EngineResult]:
     """Validate `files` with the US Core definitions and those in the folders `more`."""
     subprocess.run(
         ["mvn", "-q", "-B", "-f", HERE, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/lib"],
         check=True,
-        timeout=patience(240),
+        timeout=scaled_timeout(240),
     )
     path = f"{folder}/lib/*:{folder}"
     subprocess.run(
-        ["javac", "-cp", path, "-d", folder, HERE / "Verdicts.java"], check=True, timeout=patience(60)
+        ["javac", "-cp", path, "-d", folder, HERE / "Verdicts.java"], check=True, timeout=scaled_timeout(60)
     )
     unpack(US_CORE, folder / "us")
     done = subprocess.run(
@@ -46,7 +46,7 @@ def ask(folder: Path, files: Iterable[Path], *more: Path) -> list[Answer]:
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         check=True,
-        timeout=patience(600),
+        timeout=scaled_timeout(600),
     )
     results = []
     for line in done.stdout.splitlines():
@@ -54,5 +54,5 @@ def ask(folder: Path, files: Iterable[Path], *more: Path) -> list[Answer]:
         errors = frozenset(
             (message[2], message[3]) for message in messages if message[0] in {"ERROR", "FATAL"}
         )
-        results.append(Answer(cpu_ms, errors))
+        results.append(EngineResult(cpu_ms, errors))
     return results

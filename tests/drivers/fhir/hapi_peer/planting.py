@@ -23,13 +23,13 @@ _CODED: Final = {
 _TIMES: Final = ("2012-13-01", "12.01.2012", "2012-01-01T10:00", "2012-02-30", "2012-01-01T10:00:00")
 
 
-def _places(value: Any) -> Iterator[tuple[Any, Any]]:
+def _value_locations(value: Any) -> Iterator[tuple[Any, Any]]:
     """Yield (container, key) for every value outside narratives."""
     pairs = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     for key, inner in pairs:
         if key not in {"resourceType", "text"}:
             yield value, key
-            yield from _places(inner)
+            yield from _value_locations(inner)
 
 
 def _delete(around: Any, key: Any, _random: Random) -> bool:
@@ -127,7 +127,7 @@ def plant(resource: Any, random: Random) -> tuple[str, Any]:
     """Return a description of the injected error and the modified copy."""
     while True:
         copied = copy.deepcopy(resource)
-        around, key = random.choice(list(_places(copied)))
+        around, key = random.choice(list(_value_locations(copied)))
         act = random.choice(PLANTS)
         if act(around, key, random):
             return f"{act.__name__[1:]} {key}", copied

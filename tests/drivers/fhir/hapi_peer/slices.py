@@ -109,7 +109,7 @@ def _patient(profile: str, *identifiers: dict[str, Any]) -> dict[str, Any]:
     return {"resourceType": "Patient", "meta": {"profile": [OWN + profile]}, "identifier": list(identifiers)}
 
 
-def _extended(extension: dict[str, Any]) -> dict[str, Any]:
+def _patient_with_extension(extension: dict[str, Any]) -> dict[str, Any]:
     return {"resourceType": "Patient", "meta": {"profile": [f"{OWN}extended"]}, "extension": [extension]}
 
 
@@ -148,11 +148,15 @@ CASES: tuple[tuple[str, bool, dict[str, Any]], ...] = (  # name, whether it conf
     ("value, another one in a closed list", False, _patient("value", SSN, OLD)),
     ("value, none", False, _patient("value")),
     ("value, no list", False, {"resourceType": "Patient", "meta": {"profile": [f"{OWN}value"]}}),
-    ("extension", True, _extended({"url": f"{CORE}patient-birthPlace", "valueAddress": {"city": "Bern"}})),
+    (
+        "extension",
+        True,
+        _patient_with_extension({"url": f"{CORE}patient-birthPlace", "valueAddress": {"city": "Bern"}}),
+    ),
     (
         "extension, another one",
         False,
-        _extended({"url": f"{CORE}patient-religion", "valueCodeableConcept": TEXT}),
+        _patient_with_extension({"url": f"{CORE}patient-religion", "valueCodeableConcept": TEXT}),
     ),
     ("extension, no list", False, {"resourceType": "Patient", "meta": {"profile": [f"{OWN}extended"]}}),
     ("value, without its value", False, _patient("value", {"system": "urn:oid:1.2.840.113619.1"})),

@@ -16,13 +16,13 @@ def _resource(type_name: str, profile: str, **elements: Any) -> dict[str, Any]:
     return {"resourceType": type_name, "meta": {"profile": [PROFILE + profile]}, **elements}
 
 
-def _coded(system: str, code: str) -> dict[str, Any]:
+def _codeable_concept(system: str, code: str) -> dict[str, Any]:
     return {"coding": [{"system": system, "code": code}]}
 
 
 def _agent(role: str, organization: str) -> dict[str, Any]:
     return {
-        "type": _coded(f"{TERMS}provenance-participant-type", role),
+        "type": _codeable_concept(f"{TERMS}provenance-participant-type", role),
         "who": {"reference": "Practitioner/1"},
         "onBehalfOf": {"reference": organization},
     }
@@ -31,32 +31,36 @@ def _agent(role: str, organization: str) -> dict[str, Any]:
 MORE: dict[str, dict[str, Any]] = {
     "allergy": _resource(
         "AllergyIntolerance", "allergyintolerance",
-        clinicalStatus=_coded(f"{TERMS}allergyintolerance-clinical", "active"),
-        verificationStatus=_coded(f"{TERMS}allergyintolerance-verification", "confirmed"),
-        code=_coded(SNOMED, "762952008"), patient=PATIENT,
+        clinicalStatus=_codeable_concept(f"{TERMS}allergyintolerance-clinical", "active"),
+        verificationStatus=_codeable_concept(f"{TERMS}allergyintolerance-verification", "confirmed"),
+        code=_codeable_concept(SNOMED, "762952008"), patient=PATIENT,
     ),
     "care plan": _resource(
         "CarePlan", "careplan", text={"status": "additional", "div": DIV}, status="active", intent="plan",
-        category=[_coded("http://hl7.org/fhir/us/core/CodeSystem/careplan-category", "assess-plan")],
+        category=[_codeable_concept("http://hl7.org/fhir/us/core/CodeSystem/careplan-category",
+        "assess-plan")],
         subject=PATIENT,
     ),
     "care team": _resource(
         "CareTeam", "careteam", status="active", subject=PATIENT,
-        participant=[{"role": [_coded(SNOMED, "17561000")], "member": {"reference": "Practitioner/1"}}],
+        participant=[{"role": [_codeable_concept(SNOMED, "17561000")],
+        "member": {"reference": "Practitioner/1"}}],
     ),
     "condition": _resource(
-        "Condition", "condition", clinicalStatus=_coded(f"{TERMS}condition-clinical", "active"),
-        verificationStatus=_coded(f"{TERMS}condition-ver-status", "confirmed"),
-        category=[_coded(f"{TERMS}condition-category", "problem-list-item")],
-        code=_coded(SNOMED, "195967001"), subject=PATIENT,
+        "Condition", "condition", clinicalStatus=_codeable_concept(f"{TERMS}condition-clinical", "active"),
+        verificationStatus=_codeable_concept(f"{TERMS}condition-ver-status", "confirmed"),
+        category=[_codeable_concept(f"{TERMS}condition-category", "problem-list-item")],
+        code=_codeable_concept(SNOMED, "195967001"), subject=PATIENT,
     ),
     "report": _resource(
         "DiagnosticReport", "diagnosticreport-lab", status="final",
-        category=[_coded(f"{TERMS}v2-0074", "LAB")], code=_coded(LOINC, "58410-2"), subject=PATIENT,
+        category=[_codeable_concept(f"{TERMS}v2-0074", "LAB")], code=_codeable_concept(LOINC, "58410-2"),
+        subject=PATIENT,
         effectiveDateTime="2020-01-01", issued="2020-01-01T00:00:00Z",
     ),
     "encounter": _resource(
-        "Encounter", "encounter", status="finished", type=[_coded(SNOMED, "270427003")], subject=PATIENT,
+        "Encounter", "encounter", status="finished", type=[_codeable_concept(SNOMED, "270427003")],
+        subject=PATIENT,
         **{"class": {"system": f"{TERMS}v3-ActCode", "code": "AMB"}},
         identifier=[{"system": "http://hospital.example.org", "value": "1"}],
         location=[{"location": {"reference": "Location/1"}}],
@@ -67,8 +71,8 @@ MORE: dict[str, dict[str, Any]] = {
     ),
     "immunization": _resource(
         "Immunization", "immunization", status="not-done",
-        statusReason=_coded(f"{TERMS}v3-ActReason", "PATOBJ"),
-        vaccineCode=_coded("http://hl7.org/fhir/sid/cvx", "158"), patient=PATIENT,
+        statusReason=_codeable_concept(f"{TERMS}v3-ActReason", "PATOBJ"),
+        vaccineCode=_codeable_concept("http://hl7.org/fhir/sid/cvx", "158"), patient=PATIENT,
         occurrenceDateTime="2020-01-01", primarySource=False,
     ),
     "location": _resource("Location", "location", name="Clinic", address={"state": "MA"}),
@@ -78,12 +82,13 @@ MORE: dict[str, dict[str, Any]] = {
     ),
     "prescription": _resource(
         "MedicationRequest", "medicationrequest", status="active", intent="order",
-        medicationCodeableConcept=_coded("http://www.nlm.nih.gov/research/umls/rxnorm", "582620"),
+        medicationCodeableConcept=_codeable_concept("http://www.nlm.nih.gov/research/umls/rxnorm", "582620"),
         subject=PATIENT, authoredOn="2020-01-01", requester={"reference": "Practitioner/1"},
         dosageInstruction=[{"text": "one a day"}],
     ),
     "procedure": _resource(
-        "Procedure", "procedure", status="completed", code=_coded(SNOMED, "80146002"), subject=PATIENT,
+        "Procedure", "procedure", status="completed", code=_codeable_concept(SNOMED, "80146002"),
+        subject=PATIENT,
         performedDateTime="2020-01-01",
     ),
     "provenance": _resource(
@@ -91,7 +96,7 @@ MORE: dict[str, dict[str, Any]] = {
         agent=[_agent("author", "Organization/1")],
     ),
     "implant": _resource(
-        "Device", "implantable-device", type=_coded(SNOMED, "14106009"), patient=PATIENT,
+        "Device", "implantable-device", type=_codeable_concept(SNOMED, "14106009"), patient=PATIENT,
         udiCarrier=[{"deviceIdentifier": "09504000059118", "carrierHRF": "(01)09504000059118(10)A1"}],
         lotNumber="A1",
     ),

@@ -19,11 +19,11 @@ from hypothesis import strategies as st
 
 from drivers.fhir.definitions.value_sets import ValueSets
 from drivers.fhir.packages import files
-from drivers.fhir.packages.errors import UnreadablePackage
+from drivers.fhir.packages.errors import UnreadablePackageError
 from drivers.fhir.packages.reading import load_definitions, read_package
 from tests.declared_limits import reaches
 from tests.drivers.fhir.unpacked import unpack
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 US_CORE = Path(__file__).parents[5] / "shared/medical/fhir/packages/hl7.fhir.us.core-3.1.0.tgz"
 PROFILE = {
@@ -111,7 +111,7 @@ def test_profile_project_is_read_recursively(tmp_path: Path) -> None:
     for path in (project, tmp_path / "project.zip"):
         assert [definition["url"] for definition in read_package(path).definitions] == ["http://x.org/p"]
     (project / "broken.json").write_text('{"resourceType":')
-    with pytest.raises(UnreadablePackage, match=r"broken.json, line 1: found invalid JSON"):
+    with pytest.raises(UnreadablePackageError, match=r"broken.json, line 1: found invalid JSON"):
         read_package(project)
 
 
@@ -198,7 +198,7 @@ def test_invalid_archives_are_rejected(
         monkeypatch.setattr(files, "UNPACKED_MAX", 1_000_000)
     monkeypatch.setattr(files, "FILES_MAX", 20)
     package = archive(tmp_path / "x.tgz", members)
-    with pytest.raises(UnreadablePackage) as caught:
+    with pytest.raises(UnreadablePackageError) as caught:
         read_package(package)
     assert str(caught.value).startswith(f"{package}: {reason}")
 
@@ -216,10 +216,10 @@ def test_decompression_bomb_is_rejected(tmp_path: Path, monkeypatch: pytest.Monk
             file.write(zeros)
     started = time.process_time()
     with pytest.raises(
-        UnreadablePackage, match=f"the unpacked package is larger than {files.UNPACKED_MAX} bytes"
+        UnreadablePackageError, match=f"the unpacked package is larger than {files.UNPACKED_MAX} bytes"
     ):
         read_package(path)
-    assert time.process_time() - started < patience(2)
+    assert time.process_time() - started < scaled_timeout(2)
 
 
 def test_links_and_corrupt_archives_are_rejected(tmp_path: Path) -> None:
@@ -236,7 +236,7 @@ def test_links_and_corrupt_archives_are_rejected(tmp_path: Path) -> None:
         "text.tgz": "found an unknown file format, expected a .tgz",
         "missing.tgz": "cannot read the file: No such file or directory",
     }.items():
-        with pytest.raises(UnreadablePackage, match=reason):
+        with pytest.raises(UnreadablePackageError, match=reason):
             read_package(tmp_path / name)
 
 
@@ -255,6 +255,6 @@ def test_any_file_is_loaded_or_rejected(tmp_path_factory: Any, data: bytes, plac
     path.write_bytes(before[:place] + data + before[place + len(data) :])
     try:
         load_definitions([path])
-    except UnreadablePackage:
+    except UnreadablePackageError:
         pass
     shutil.rmtree(folder)

@@ -11,8 +11,8 @@ import pytest
 
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.reduction import reduce_structure
-from drivers.fhir.packages.errors import UnreadablePackage
-from drivers.fhir.packages.files import files_of
+from drivers.fhir.packages.errors import UnreadablePackageError
+from drivers.fhir.packages.files import read_definition_files
 from drivers.fhir.packages.snapshots import SnapshotMaker
 from tests.peers import require
 
@@ -32,7 +32,9 @@ CORE = "http://hl7.org/fhir/StructureDefinition/"
 BY_URL = ([{"type": "value", "path": "url"}], "open", False)
 
 
-def made(definitions: Iterable[Mapping[str, Any]]) -> dict[str, tuple[dict[str, Any], dict[str, Any]]]:
+def generate_snapshots(
+    definitions: Iterable[Mapping[str, Any]],
+) -> dict[str, tuple[dict[str, Any], dict[str, Any]]]:
     """Map each definition's URL to its generated and published elements, both keyed by id."""
     by_url = {definition["url"]: definition for definition in definitions}
     maker = SnapshotMaker(lambda url: by_url.get(url) or STANDARD.resource(url))
@@ -46,10 +48,10 @@ def made(definitions: Iterable[Mapping[str, Any]]) -> dict[str, tuple[dict[str, 
 
 
 def by_id(structure: Mapping[str, Any]) -> dict[str, Any]:
-    return {element["id"]: plain(element) for element in structure["snapshot"]["element"]}
+    return {element["id"]: validation_fields(element) for element in structure["snapshot"]["element"]}
 
 
-def plain(element: Mapping[str, Any]) -> dict[str, Any]:
+def validation_fields(element: Mapping[str, Any]) -> dict[str, Any]:
     """Return the parts of an element that validation uses."""
     relevant = {
         name: value for name, value in element.items() if name not in {"id", "isModifier", "maxLength"}
@@ -87,9 +89,11 @@ def test_us_core_has_the_same_snapshots() -> None:
     if not US_CORE.is_file():
         pytest.skip("the package is not there")
     resources = [
-        json.loads(content) for name, content in files_of(US_CORE) if "/StructureDefinition-" in name
+        json.loads(content)
+        for name, content in read_definition_files(US_CORE)
+        if "/StructureDefinition-" in name
     ]
-    pairs = made(resources)
+    pairs = generate_snapshots(resources)
     assert len(pairs) == 29
     # HL7's contentReference points to one slice, where R4 refers to the whole element.
     provenance = "http://hl7.org/fhir/us/core/StructureDefinition/us-core-provenance"
@@ -116,7 +120,7 @@ def test_the_standard_has_the_same_snapshots() -> None:
     for name, count in (("profiles-resources", 145), ("profiles-others", 44)):
         bundle = json.loads((folder / f"{name}.json").read_text())
         resources = [entry["resource"] for entry in bundle["entry"]]
-        pairs = made(
+        pairs = generate_snapshots(
             definition for definition in resources if definition["resourceType"] == "StructureDefinition"
         )
         assert len(pairs) >= count
@@ -193,6 +197,6 @@ def test_missing_extension_loses_only_its_own_rules() -> None:
     ],
 )  # fmt: skip
 def test_snapshot_errors(changes: list[Any], more: dict[str, Any], reason: str) -> None:
-    with pytest.raises(UnreadablePackage) as caught:
+    with pytest.raises(UnreadablePackageError) as caught:
         snapshot(*changes, **more)
     assert reason in str(caught.value)

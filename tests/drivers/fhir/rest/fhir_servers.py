@@ -20,7 +20,7 @@ from gateway.core.document_transport import OutgoingDocument
 BASE = "/r4"
 
 
-class Asked(NamedTuple):
+class ReceivedRequest(NamedTuple):
     method: str
     target: str
     headers: dict[str, str]
@@ -31,30 +31,32 @@ class Asked(NamedTuple):
         return json.loads(self.body)
 
 
-class Said(NamedTuple):
+class StubResponse(NamedTuple):
     status: int
     body: object = None
     headers: tuple[tuple[str, str], ...] = ()
 
 
-CUT = Said(0)
+CUT = StubResponse(0)
 """Closes the connection instead of responding."""
 
 
 class FhirServerDouble:
     """An R4 server. `instead(request)` can override the response; None selects the normal behaviour."""
 
-    def __init__(self, instead: Callable[[Asked], Said | None], *, knows_conditions: bool = True) -> None:
+    def __init__(
+        self, instead: Callable[[ReceivedRequest], StubResponse | None], *, knows_conditions: bool = True
+    ) -> None:
         self.instead = instead
         self.knows_conditions = knows_conditions
-        self.asked: list[Asked] = []
+        self.asked: list[ReceivedRequest] = []
         self.resources: dict[str, dict[str, Any]] = {}  # Type/id
         self.cut_after: set[int] = set()  # numbers of requests that are executed but get no response
         self.connections = 0
         self.delay: Callable[[int], Awaitable[None]] | None = None  # awaited with the number of the request
         self.port = 0
 
-    def of(self, type_: str) -> list[dict[str, Any]]:
+    def resources_of_type(self, type_: str) -> list[dict[str, Any]]:
         return [stored for path, stored in self.resources.items() if path.startswith(f"{type_}/")]
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -65,7 +67,7 @@ class FhirServerDouble:
                 self.asked.append(request)
                 if self.delay is not None:
                     await self.delay(len(self.asked))
-                response = self.instead(request) or self.answer(request)
+                response = self.instead(request) or self.respond(request)
                 if response is CUT or len(self.asked) in self.cut_after:
                     break
                 data = b"" if response.body is None else json.dumps(response.body).encode()
@@ -80,7 +82,7 @@ class FhirServerDouble:
         finally:
             writer.close()
 
-    async def _next(self, http: h11.Connection, reader: asyncio.StreamReader) -> Asked | None:
+    async def _next(self, http: h11.Connection, reader: asyncio.StreamReader) -> ReceivedRequest | None:
         head, body = None, b""
         while True:
             event = http.next_event()
@@ -92,13 +94,13 @@ class FhirServerDouble:
                 body += event.data
             elif isinstance(event, h11.EndOfMessage):
                 headers = {name.decode(): value.decode() for name, value in head.headers}
-                return Asked(head.method.decode(), head.target.decode(), headers, body)
+                return ReceivedRequest(head.method.decode(), head.target.decode(), headers, body)
             else:
                 return None
 
     # Normal server behaviour
 
-    def answer(self, request: Asked) -> Said:
+    def respond(self, request: ReceivedRequest) -> StubResponse:
         parts = urlsplit(request.target)
         assert parts.path.startswith(BASE)
         path = parts.path.removeprefix(BASE).strip("/")
@@ -108,28 +110,32 @@ class FhirServerDouble:
         exists, version = headers.get("if-none-exist", ""), headers.get("if-match", "")
         if request.method == "GET" and "/" in path:
             existing = self.resources.get(path)
-            return Said(404, outcome("not-found")) if existing is None else Said(200, existing)
+            return (
+                StubResponse(404, outcome("not-found")) if existing is None else StubResponse(200, existing)
+            )
         if request.method == "GET":
             entries = [{"resource": stored} for stored in self.search(path, parts.query)]
-            return Said(200, {"resourceType": "Bundle", "type": "searchset", "entry": entries})
+            return StubResponse(200, {"resourceType": "Bundle", "type": "searchset", "entry": entries})
         return self.write(request.method, path, request.resource, exists, version)
 
-    def write(self, method: str, path: str, resource: dict[str, Any], exists: str, version: str) -> Said:
+    def write(
+        self, method: str, path: str, resource: dict[str, Any], exists: str, version: str
+    ) -> StubResponse:
         if method == "POST":
             matches = self.search(path, exists) if exists and self.knows_conditions else []
             if matches:
-                return Said(200 if len(matches) == 1 else 412)
+                return StubResponse(200 if len(matches) == 1 else 412)
             path = f"{path}/{len(self.resources) + 1}"
         existing = self.resources.get(path)
         number = int(existing["meta"]["versionId"]) if existing else 0
         if version and version != f'W/"{number}"':
-            return Said(412, outcome("conflict"))
+            return StubResponse(412, outcome("conflict"))
         meta = {**resource.get("meta", {}), "versionId": str(number + 1)}
         self.resources[path] = {**resource, "id": path.partition("/")[2], "meta": meta}
-        return Said(200 if existing else 201)
+        return StubResponse(200 if existing else 201)
 
     def search(self, type_: str, query: str) -> list[dict[str, Any]]:
-        matches = self.of(type_)
+        matches = self.resources_of_type(type_)
         for name, text in parse_qsl(query):
             system, _, value = text.partition("|")
             if name == "identifier":
@@ -144,7 +150,7 @@ class FhirServerDouble:
                 matches = [stored for stored in matches if tag in stored["meta"].get("tag", ())]
         return matches
 
-    def transaction(self, bundle: dict[str, Any]) -> Said:
+    def transaction(self, bundle: dict[str, Any]) -> StubResponse:
         assert bundle["type"] in {"transaction", "batch"}
         entries = []
         for entry in bundle["entry"]:
@@ -156,7 +162,9 @@ class FhirServerDouble:
             if response.status >= 400 and bundle["type"] == "transaction":
                 return response
             entries.append({"response": {"status": f"{response.status} X"}})
-        return Said(200, {"resourceType": "Bundle", "type": f"{bundle['type']}-response", "entry": entries})
+        return StubResponse(
+            200, {"resourceType": "Bundle", "type": f"{bundle['type']}-response", "entry": entries}
+        )
 
 
 def outcome(code: str, text: str = "", place: str = "") -> dict[str, Any]:
@@ -166,7 +174,7 @@ def outcome(code: str, text: str = "", place: str = "") -> dict[str, Any]:
 
 @asynccontextmanager
 async def serving(
-    instead: Callable[[Asked], Said | None] = lambda _request: None,
+    instead: Callable[[ReceivedRequest], StubResponse | None] = lambda _request: None,
     *,
     knows_conditions: bool = True,
     tls: ssl.SSLContext | None = None,
@@ -215,9 +223,9 @@ def observation(number: int, **more: object) -> dict[str, Any]:
             "valueQuantity": quantity, **more}  # fmt: skip
 
 
-def identified(number: int, value: str = "A", **more: object) -> dict[str, Any]:
+def identified_observation(number: int, value: str = "A", **more: object) -> dict[str, Any]:
     return observation(number, identifier=[{"system": "urn:lab", "value": value}], **more)
 
 
-def decoded(text: str) -> str:
+def url_decode(text: str) -> str:
     return unquote(text)

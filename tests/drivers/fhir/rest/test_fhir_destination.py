@@ -10,43 +10,45 @@ import socket
 
 import pytest
 
-from drivers.fhir.rest.answers import TryLater
+from drivers.fhir.rest.responses import RetryLaterError
 from gateway.aio.http.client_session import ClientSession
 from gateway.core.errors import LinkError, RemoteProtocolError
 from tests.dead_port import dead_port
 from tests.drivers.fhir.rest.fhir_servers import (
     CUT,
-    Asked,
-    Said,
-    decoded,
+    ReceivedRequest,
+    StubResponse,
     destination,
-    identified,
+    identified_observation,
     observation,
     outcome,
     outgoing,
     serving,
+    url_decode,
 )
-from tests.patience import within
+from tests.timeouts import within
 
 
 def test_resources_arrive_unchanged_over_one_connection() -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port) as client:
             for number in range(20):
-                data = json.dumps(identified(number, str(number))).replace("4.1", "4.10").encode()
+                data = json.dumps(identified_observation(number, str(number))).replace("4.1", "4.10").encode()
                 assert await client.send(outgoing(data, number)) is None
                 assert server.asked[-1].body == data
-            assert len(server.of("Observation")) == 20
+            assert len(server.resources_of_type("Observation")) == 20
             assert server.connections == 1
             request = server.asked[-1]
             assert request.headers["content-type"].startswith("application/fhir+json")
-            assert decoded(request.headers["if-none-exist"]) == "identifier=urn:lab|19"
+            assert url_decode(request.headers["if-none-exist"]) == "identifier=urn:lab|19"
 
     asyncio.run(work())
 
 
 @pytest.mark.parametrize("knows_conditions", [True, False])
-@pytest.mark.parametrize("resource", [observation(1), identified(1), {"resourceType": "Provenance"}])
+@pytest.mark.parametrize(
+    "resource", [observation(1), identified_observation(1), {"resourceType": "Provenance"}]
+)
 def test_lost_response_creates_no_duplicate(resource: dict, knows_conditions: bool) -> None:
     """This also holds if the server ignores conditions or the resource has no identifier."""
 
@@ -108,7 +110,7 @@ def test_resent_document_with_new_content_is_not_silently_lost(write: str) -> No
         async with serving(knows_conditions=False) as server, destination(server.port, write=write) as client:
             assert await client.send(outgoing(observation(1), 1)) is None
             rejection = await client.send(outgoing(observation(2), 1, again=True))
-            (stored,) = server.of("Observation")
+            (stored,) = server.resources_of_type("Observation")
             if write == "create":
                 assert "set `write: update` to replace it" in rejection
             assert (rejection, stored["code"]["text"]) == (
@@ -121,9 +123,9 @@ def test_resent_document_with_new_content_is_not_silently_lost(write: str) -> No
 def test_different_resource_with_same_identifier_is_not_silently_lost() -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port) as client:
-            assert await client.send(outgoing(identified(1), 1)) is None
-            assert await client.send(outgoing(identified(1), 2)) is None
-            rejection = await client.send(outgoing(identified(2), 3))
+            assert await client.send(outgoing(identified_observation(1), 1)) is None
+            assert await client.send(outgoing(identified_observation(1), 2)) is None
+            rejection = await client.send(outgoing(identified_observation(2), 3))
             assert "a different Observation" in rejection
             assert "write: update" in rejection
             assert len(server.resources) == 1
@@ -134,9 +136,9 @@ def test_different_resource_with_same_identifier_is_not_silently_lost() -> None:
 def test_an_update_replaces_the_resource_with_the_identifier_or_the_id() -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port, write="update") as client:
-            assert await client.send(outgoing(identified(1), 1)) is None
-            assert await client.send(outgoing(identified(2), 2)) is None
-            assert [stored["code"]["text"] for stored in server.of("Observation")] == ["K2"]
+            assert await client.send(outgoing(identified_observation(1), 1)) is None
+            assert await client.send(outgoing(identified_observation(2), 2)) is None
+            assert [stored["code"]["text"] for stored in server.resources_of_type("Observation")] == ["K2"]
             assert server.asked[-1].headers["if-match"] == 'W/"1"'
             assert await client.send(outgoing(observation(3, id="own"), 3)) is None
             assert server.resources["Observation/own"]["code"]["text"] == "K3"
@@ -215,7 +217,7 @@ def test_conflicting_update_is_overwritten_or_rejected(conflict: str, text: str)
 
 
 def test_change_between_read_and_write_is_detected() -> None:
-    def interfere(request: Asked) -> Said | None:
+    def interfere(request: ReceivedRequest) -> StubResponse | None:
         if request.method == "PUT" and len(server.asked) == 2:
             server.write("PUT", "Observation/own", observation(5), "", "")
         return None
@@ -265,7 +267,11 @@ def test_bundle_with_lost_response_creates_no_duplicates(type_: str, knows_condi
             if type_ == "batch":  # only part of it was done
                 del server.resources["Observation/3"]
             assert await client.send(outgoing(bundle, again=True)) is None
-            assert sorted(one["code"]["text"] for one in server.of("Observation")) == ["K0", "K1", "K2"]
+            assert sorted(one["code"]["text"] for one in server.resources_of_type("Observation")) == [
+                "K0",
+                "K1",
+                "K2",
+            ]
 
     asyncio.run(work())
 
@@ -274,7 +280,7 @@ def test_rejection_has_codes_and_paths_but_no_patient_data() -> None:
     body = outcome("invariant", "Patient Jane Doe, 4711, is not there", "Observation.subject")
 
     async def work() -> None:
-        async with serving(lambda _: Said(422, body)) as server, destination(server.port) as client:
+        async with serving(lambda _: StubResponse(422, body)) as server, destination(server.port) as client:
             rejection = await client.send(outgoing(observation(1)))
             phrases = {"Unprocessable Entity", "Unprocessable Content"}  # the name since Python 3.13
             assert rejection in {
@@ -286,15 +292,15 @@ def test_rejection_has_codes_and_paths_but_no_patient_data() -> None:
 
 
 def test_retry_after_is_honoured() -> None:
-    def busy(_request: Asked) -> Said | None:
-        return Said(429, None, (("Retry-After", "1"),)) if len(server.asked) == 1 else None
+    def busy(_request: ReceivedRequest) -> StubResponse | None:
+        return StubResponse(429, None, (("Retry-After", "1"),)) if len(server.asked) == 1 else None
 
     async def work() -> None:
         nonlocal server
         loop = asyncio.get_running_loop()
         async with serving(busy) as server, destination(server.port) as client:
             started = loop.time()
-            with pytest.raises(TryLater, match="429 Too Many Requests"):
+            with pytest.raises(RetryLaterError, match="429 Too Many Requests"):
                 await client.send(outgoing(observation(1)))
             assert await client.send(outgoing(observation(1), again=True)) is None
             assert loop.time() - started >= 1
@@ -304,7 +310,7 @@ def test_retry_after_is_honoured() -> None:
 
 
 def test_long_retry_after_is_reported_as_the_reason() -> None:
-    busy = Said(503, None, (("Retry-After", "Fri, 31 Dec 2100 23:59:59 GMT"),))
+    busy = StubResponse(503, None, (("Retry-After", "Fri, 31 Dec 2100 23:59:59 GMT"),))
 
     async def work() -> None:
         async with serving(lambda _: busy) as server, destination(server.port) as client:
@@ -332,15 +338,15 @@ def test_a_resource_in_xml_arrives_as_json_with_all_digits() -> None:
 @pytest.mark.parametrize(
     ("said", "reason"),
     [
-        (Said(503), "503"),
-        (Said(500, outcome("exception")), "exception"),
-        (Said(401), "the gateway is not authorised"),
-        (Said(404), "is this the URL of a FHIR server"),
-        (Said(307, None, (("Location", "http://elsewhere.example/r5/Observation"),)), "http://elsewhere.example/r5:"),
+        (StubResponse(503), "503"),
+        (StubResponse(500, outcome("exception")), "exception"),
+        (StubResponse(401), "the gateway is not authorised"),
+        (StubResponse(404), "is this the URL of a FHIR server"),
+        (StubResponse(307, None, (("Location", "http://elsewhere.example/r5/Observation"),)), "http://elsewhere.example/r5:"),
         (CUT, "before the response"),
     ],
 )  # fmt: skip
-def test_transient_errors_are_retried(said: Said, reason: str) -> None:
+def test_transient_errors_are_retried(said: StubResponse, reason: str) -> None:
     async def work() -> None:
         async with serving(lambda _: said) as server, destination(server.port) as client:
             with pytest.raises(LinkError, match=reason):
@@ -388,7 +394,7 @@ def test_id_that_is_invalid_in_a_url_is_rejected(id_: str) -> None:
 
 def test_login_page_does_not_count_as_delivery() -> None:
     async def work() -> None:
-        page = Said(200, "<html>", (("Content-Type", "text/html; charset=utf-8"),))
+        page = StubResponse(200, "<html>", (("Content-Type", "text/html; charset=utf-8"),))
         async with serving(lambda _request: page) as server, destination(server.port) as client:
             with pytest.raises(LinkError, match="an HTML page"):
                 await client.send(outgoing(observation(1)))
@@ -412,7 +418,7 @@ def test_bundle_with_malformed_type_is_sent_unchanged() -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port) as client:
             assert await client.send(outgoing({"resourceType": "Bundle", "type": ["batch"]})) is None
-            assert server.of("Bundle")[0]["type"] == ["batch"]
+            assert server.resources_of_type("Bundle")[0]["type"] == ["batch"]
 
     asyncio.run(work())
 
@@ -427,13 +433,13 @@ def test_malformed_search_response_counts_as_no_match() -> None:
         ]
     )
 
-    def instead(request: Asked) -> Said | None:
-        return Said(200, next(bundles)) if request.method == "GET" else None
+    def instead(request: ReceivedRequest) -> StubResponse | None:
+        return StubResponse(200, next(bundles)) if request.method == "GET" else None
 
     async def work() -> None:
         async with serving(instead) as server, destination(server.port) as client:
             for number in (1, 2):
                 assert await client.send(outgoing(malformed, number, again=True)) is None
-            assert len(server.of("Provenance")) == 2
+            assert len(server.resources_of_type("Provenance")) == 2
 
     asyncio.run(work())

@@ -23,7 +23,7 @@ REASONS = (f"{CODES} at Patient.gender", "unknown element at Patient", "pat-1 at
 def test_invalid_resource_is_rejected_with_rules_and_paths(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving() as server, destination(server.port, validate="refuse") as client:
-            client.store_in(tmp_path)
+            client.set_state_dir(tmp_path)
             rejection = await client.send(outgoing(WRONG, 7))
             assert rejection == f"not sent: {'; '.join(REASONS)}[0]"
             assert server.asked == []

@@ -46,19 +46,19 @@ def send(texts: list[str], work, *, delay_s: float = 0):
     return sending(texts, work, keys_of=keys_of)
 
 
-async def answer(peer, text: str) -> list[str]:
+async def accept_document(peer, text: str) -> list[str]:
     """Accept this document and return those still in flight."""
-    peer.open[text].set_result(None)
+    peer.in_flight[text].set_result(None)
     await asyncio.sleep(1)
-    return sorted(peer.open)
+    return sorted(peer.in_flight)
 
 
 def test_other_patients_and_plain_resources_pass_a_waiting_transaction() -> None:
     async def work(_sender, _bench, peer) -> None:
         await asyncio.sleep(1)
-        assert peer.got == ["a1", "b1", "1"]
-        assert await answer(peer, "a1") == ["1", "a2", "b1"]
-        assert await answer(peer, "1") == ["2", "a2", "b1"]
+        assert peer.received == ["a1", "b1", "1"]
+        assert await accept_document(peer, "a1") == ["1", "a2", "b1"]
+        assert await accept_document(peer, "1") == ["2", "a2", "b1"]
 
     send(["a1", "a2", "a3", "a4", "b1", "1", "2"], work)
 
@@ -70,8 +70,8 @@ def test_linked_identifiers_count_as_one_patient(both: str) -> None:
     async def work(_sender, _bench, peer) -> None:
         await asyncio.sleep(1)
         for text in texts:
-            assert list(peer.open) == [text]
-            await answer(peer, text)
+            assert list(peer.in_flight) == [text]
+            await accept_document(peer, text)
 
     send(texts, work)
 
@@ -81,13 +81,13 @@ def test_linked_identifiers_count_as_one_patient(both: str) -> None:
 def test_a_failed_transaction_is_retried_before_its_successors(error: Exception, delay_s: float) -> None:
     async def work(_sender, bench, peer) -> None:
         await asyncio.sleep(1)
-        peer.open["a1"].set_exception(error)
+        peer.in_flight["a1"].set_exception(error)
         await asyncio.sleep(10)
         bench.store.release("lab")
         await asyncio.sleep(10)
-        assert peer.got == ["a1", "a1"]
-        assert await answer(peer, "a1") == ["a2"]
-        assert await answer(peer, "a2") == ["a3"]
+        assert peer.received == ["a1", "a1"]
+        assert await accept_document(peer, "a1") == ["a2"]
+        assert await accept_document(peer, "a2") == ["a3"]
 
     send(["a1", "a2", "a3"], work, delay_s=delay_s)
 
@@ -100,6 +100,6 @@ def test_the_number_of_waiting_transactions_is_bounded() -> None:
         await asyncio.sleep(1)
         assert bench.store.queues["lab"].unconfirmed == BLOCKED_MAX + 1
         for text in texts:
-            await answer(peer, text)
+            await accept_document(peer, text)
 
-    assert send(texts, work)[1].got == texts
+    assert send(texts, work)[1].received == texts

@@ -15,14 +15,14 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from joserfc import jwt as other_jwt
 from joserfc.jwk import ECKey, KeySet, OctKey, RSAKey
 
-from drivers.fhir.rest.jwt import TokenRefused, TokenVerifier, public_jwk, read_private_key, sign
+from drivers.fhir.rest.jwt import InvalidTokenError, TokenVerifier, public_jwk, read_private_key, sign
 from gateway.aio.tls import TlsFiles, server_context
 from gateway.core.errors import LinkError
 from tests.certificates import Authority
 from tests.drivers.fhir.rest.fhir_servers import (
     BASE,
-    Asked,
-    Said,
+    ReceivedRequest,
+    StubResponse,
     destination,
     observation,
     outgoing,
@@ -68,7 +68,7 @@ def verifier(*jwks: dict[str, str]) -> TokenVerifier:
 def test_invalid_claims_are_rejected(changed: dict, reason: str) -> None:
     key = KEYS["ES384"]
     checker = verifier(public_jwk(key, kid="k1"))
-    with pytest.raises(TokenRefused, match=reason):
+    with pytest.raises(InvalidTokenError, match=reason):
         checker.verify(sign({**CLAIMS, **changed}, key, kid="k1"), NOW_S)
 
 
@@ -88,7 +88,7 @@ def test_only_issuer_key_with_its_algorithm_is_accepted() -> None:
     ]  # fmt: skip
     assert checker.verify(good, NOW_S) == CLAIMS
     for token in forged:
-        with pytest.raises(TokenRefused):
+        with pytest.raises(InvalidTokenError):
             checker.verify(token, NOW_S)
 
 
@@ -103,20 +103,22 @@ class AuthorizationServer:
 
     def __init__(self, life_s: float = 300) -> None:
         self.life_s = life_s
-        self.asked: list[Asked] = []
+        self.asked: list[ReceivedRequest] = []
         self.taken: set[str] = set()
         self.port = 0
 
-    def answer(self, request: Asked) -> Said | None:
+    def respond(self, request: ReceivedRequest) -> StubResponse | None:
         if request.target.endswith("/.well-known/smart-configuration"):
-            return Said(200, {"token_endpoint": f"https://127.0.0.1:{self.port}/token"})
+            return StubResponse(200, {"token_endpoint": f"https://127.0.0.1:{self.port}/token"})
         if request.target == "/token":
             self.asked.append(request)
             token = f"T{len(self.asked)}"
             self.taken.add(token)
-            return Said(200, {"access_token": token, "token_type": "Bearer", "expires_in": self.life_s})
+            return StubResponse(
+                200, {"access_token": token, "token_type": "Bearer", "expires_in": self.life_s}
+            )
         bearer = request.headers["authorization"].removeprefix("Bearer ")
-        return None if bearer in self.taken else Said(401)
+        return None if bearer in self.taken else StubResponse(401)
 
 
 @pytest.fixture
@@ -145,14 +147,14 @@ def test_smart_backend_services(algorithm: str, authority: Authority, tmp_path: 
 
     async def work() -> None:
         async with (
-            serving(login.answer, tls=tls_setup["context"]) as server,
+            serving(login.respond, tls=tls_setup["context"]) as server,
             destination(server.port, scheme="https", client="gw1", signing_key=str(file), key_id="k1",
                         scopes=["system/Observation.write"], **tls_setup["keys"]) as client,
         ):  # fmt: skip
             login.port = server.port
             for number in range(3):
                 assert await client.send(outgoing(observation(number), number)) is None
-            assert len(server.of("Observation")) == 3
+            assert len(server.resources_of_type("Observation")) == 3
             login.taken.clear()  # the server invalidates its tokens
             assert await client.send(outgoing(observation(4), 4)) is None
 
@@ -182,7 +184,7 @@ def test_token_is_renewed_before_expiry_and_never_logged(
 
     async def work() -> None:
         async with (
-            serving(login.answer, tls=tls_setup["context"]) as server,
+            serving(login.respond, tls=tls_setup["context"]) as server,
             destination(server.port, scheme="https", client="g:w", secret_file=str(file),
                         token_url=f"https://127.0.0.1:{server.port}/token", **tls_setup["keys"]) as client,
         ):  # fmt: skip
@@ -204,14 +206,19 @@ def test_token_is_renewed_before_expiry_and_never_logged(
 @pytest.mark.parametrize(
     ("said", "reason"),
     [
-        (Said(401, {"error": "invalid_client", "error_description": "unknown"}), "invalid_client: unknown"),
-        (Said(200, {"access_token": "a b", "token_type": "Bearer"}), "no valid access_token"),
-        (Said(200, {"access_token": "T", "token_type": "mac"}), "expected Bearer"),
-        (Said(302, None, (("Location", "https://elsewhere.example/token"),)), "302 Found"),
-        (Said(200, "no object"), "no valid access_token"),
+        (
+            StubResponse(401, {"error": "invalid_client", "error_description": "unknown"}),
+            "invalid_client: unknown",
+        ),
+        (StubResponse(200, {"access_token": "a b", "token_type": "Bearer"}), "no valid access_token"),
+        (StubResponse(200, {"access_token": "T", "token_type": "mac"}), "expected Bearer"),
+        (StubResponse(302, None, (("Location", "https://elsewhere.example/token"),)), "302 Found"),
+        (StubResponse(200, "no object"), "no valid access_token"),
     ],
 )
-def test_token_errors_give_the_reason(said: Said, reason: str, authority: Authority, tmp_path: Path) -> None:
+def test_token_errors_give_the_reason(
+    said: StubResponse, reason: str, authority: Authority, tmp_path: Path
+) -> None:
     tls_setup, file = tls(authority), tmp_path / "secret"
     file.write_text("secret")
 

@@ -15,15 +15,15 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from drivers.fhir.tools.simulation import simulate_server
 from gateway.cli.main import cli
 from gateway.config.values import HostPort
-from gateway.core.document_transport import KeepsRefusals
+from gateway.core.document_transport import RejectionStoringDestination
 from gateway.core.errors import GatewayError, LinkError
 from gateway.features.demo.ports import free_port
 from tests.dead_port import dead_port
 from tests.drivers.fhir.rest.fhir_servers import (
     BASE,
-    Asked,
     FhirServerDouble,
-    Said,
+    ReceivedRequest,
+    StubResponse,
     destination,
     observation,
     outcome,
@@ -40,11 +40,11 @@ CAPABLE = {
 }  # fmt: skip
 
 
-def refuses(request: Asked) -> Said | None:
+def refuses(request: ReceivedRequest) -> StubResponse | None:
     if request.target.endswith("/metadata"):
-        return Said(200, CAPABLE)
+        return StubResponse(200, CAPABLE)
     if b"refuse" in request.body:
-        return Said(422, outcome("invariant", "Jane Doe is not there", "Observation.subject"))
+        return StubResponse(422, outcome("invariant", "Jane Doe is not there", "Observation.subject"))
     return None
 
 
@@ -129,13 +129,13 @@ def test_server_response_to_rejected_document_can_be_shown(tmp_path: Path) -> No
 
     async def work() -> None:
         async with serving(refuses) as server, destination(server.port) as client:
-            client.store_in(tmp_path)
+            client.set_state_dir(tmp_path)
             rejection = await client.send(outgoing(observation(1, language="refuse"), 7))
             assert "Jane" not in rejection
-            assert isinstance(client, KeepsRefusals)
-            (text,) = client.refusals("1/7")  # shown in the console to users who may view the document
+            assert isinstance(client, RejectionStoringDestination)
+            (text,) = client.rejections("1/7")  # shown in the console to users who may view the document
             assert "Jane Doe is not there" in text
-            assert client.refusals("1/70") == []
+            assert client.rejections("1/70") == []
 
     asyncio.run(work())
     result = run("fhir", "refusal", "1/7", "--state", tmp_path)

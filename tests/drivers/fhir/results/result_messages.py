@@ -44,12 +44,12 @@ class Records(MemoryServer):
 
     def send(self, *bundles: Any) -> list[str | None]:
         async def work() -> list[str | None]:
-            async with serving(self.answer) as server, destination(server.port, timeout="60s") as client:
+            async with serving(self.respond) as server, destination(server.port, timeout="60s") as client:
                 return [await client.send(outgoing(item, number)) for number, item in enumerate(bundles)]
 
         return asyncio.run(work())
 
-    def of(self, type_: str) -> list[Any]:
+    def resources_of_type(self, type_: str) -> list[Any]:
         return [resource for resource in self.resources.values() if resource["resourceType"] == type_]
 
     def valid(self) -> list[str]:
@@ -57,7 +57,7 @@ class Records(MemoryServer):
         return sorted(
             f"{self.resources[observation['subject']['reference']]['identifier'][0]['value']} "
             f"{observation.get('valueString')} {observation['status']}"
-            for observation in self.of("Observation")
+            for observation in self.resources_of_type("Observation")
             if observation["status"] != WRONG
         )
 
@@ -65,14 +65,17 @@ class Records(MemoryServer):
         """Return the values that each report lists."""
         return [
             [self.resources[result["reference"]].get("valueString") for result in report.get("result", ())]
-            for report in self.of("DiagnosticReport")
+            for report in self.resources_of_type("DiagnosticReport")
         ]
 
 
 def after(*bundles: Any) -> Records:
     records = Records()
     assert records.send(*bundles) == [None] * len(bundles)
-    assert [errors_in(json.dumps(observation).encode()) for observation in records.of("Observation")[:1]] in (
+    assert [
+        errors_in(json.dumps(observation).encode())
+        for observation in records.resources_of_type("Observation")[:1]
+    ] in (
         [],
         [[]],
     )

@@ -73,7 +73,7 @@ def test_original_after_its_corrected_time_is_dead_lettered() -> None:
 @pytest.mark.parametrize("service", [[], ["OBR|1|P1||E"]])
 def test_an_older_order_does_not_undo_its_cancellation(service: list[str]) -> None:
     records = after(order(5, "ORC|CA|P1", *service), order(0, "ORC|NW|P1", "OBR|1|P1||E"))
-    assert {request["status"] for request in records.of("ServiceRequest")} == {"revoked"}
+    assert {request["status"] for request in records.resources_of_type("ServiceRequest")} == {"revoked"}
 
 
 def test_a_legacy_series_without_times_is_corrected_only_where_the_point_is_known() -> None:
@@ -87,7 +87,7 @@ def test_a_legacy_series_without_times_is_corrected_only_where_the_point_is_know
 
 def test_a_time_that_is_added_on_the_server_resolves_a_legacy_series() -> None:
     records = after(oru(point("1", "F", DAY), point("2", "F", DAY), at=DAY, old=True))
-    records.of("Observation")[1]["effectiveDateTime"] = "2020-01-06T07:55:00+01:00"
+    records.resources_of_type("Observation")[1]["effectiveDateTime"] = "2020-01-06T07:55:00+01:00"
     assert records.send(oru(point("3", "C", MONDAY_LATER))) == [None]
     assert records.valid() == ["A 1 final", "A 3 corrected"]
 
@@ -106,7 +106,7 @@ def test_the_original_does_not_undo_a_legacy_correction() -> None:
 @pytest.mark.parametrize(("first", "second"), [("F", "C"), ("P", "F")])
 def test_a_later_version_may_add_the_filler_number(old: bool, first: str, second: str) -> None:
     records = after(oru(obx("1", first), obr={2: "P1", 3: ""}, old=old), oru(obx("2", second), obr={2: "P1"}))
-    assert (len(records.of("Observation")), records.reports()) == (1, [["2"]])
+    assert (len(records.resources_of_type("Observation")), records.reports()) == (1, [["2"]])
 
 
 @pytest.mark.parametrize("old", [False, True])

@@ -21,7 +21,7 @@ from tests.drivers.fhir.results.result_messages import (
     obx,
     oru,
 )
-from tests.drivers.fhir.server.stored_resources import found, kept
+from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 from tests.drivers.fhir.updates.update_rig import NULL
 from tests.drivers.fhir.validation.map_rig import bundle, conditions, errors_in, resources
 
@@ -64,7 +64,7 @@ def test_a_correction_replaces_all_lines_and_keeps_other_results(
     records = after(oru(*lines, obx("other"), old=old), oru(corrected, at=at, obr={4: "E^Renamed"}))
     assert records.valid() == ["A normal corrected", "A other final"]
     assert records.reports() == [["normal", "other"]]
-    assert len(records.of("ServiceRequest")) == 1
+    assert len(records.resources_of_type("ServiceRequest")) == 1
 
 
 def test_other_isolates_and_other_parts_of_a_report_stay() -> None:
@@ -82,7 +82,7 @@ def test_other_isolates_and_other_parts_of_a_report_stay() -> None:
 def test_a_status_applies_to_all_lines(old: bool, at: str, status: str, expected: list[str]) -> None:
     records = after(oru(obx("1", "P"), obx("2", "P"), old=old), oru(obx("", status), at=at))
     assert records.valid() == expected
-    assert [observation["effectiveDateTime"] for observation in records.of("Observation")] == [
+    assert [observation["effectiveDateTime"] for observation in records.resources_of_type("Observation")] == [
         "2020-01-06T07:50:00+01:00"
     ] * 2
 
@@ -107,11 +107,13 @@ def test_a_new_value_loses_the_flag_and_keeps_other_empty_fields() -> None:
     first = oru(
         obx("6.8", more={2: "NM", 6: "mmol/L", 7: "3-5", 8: "H", 14: MONDAY_LATER, 17: "ISE", 20: "ARM"})
     )
-    (result,) = after(first, oru(obx("4.1", "C", more={2: "NM", 6: "mmol/L", 20: NULL}))).of("Observation")
+    (result,) = after(first, oru(obx("4.1", "C", more={2: "NM", 6: "mmol/L", 20: NULL}))).resources_of_type(
+        "Observation"
+    )
     assert {"interpretation", "bodySite"}.isdisjoint(result)
     assert {"referenceRange", "method"} <= result.keys()
     assert result["effectiveDateTime"] == "2020-01-06T07:55:00+01:00"
-    (result,) = after(first, oru(obx("120", "C", more={2: "NM", 6: "mg/L"}))).of("Observation")
+    (result,) = after(first, oru(obx("120", "C", more={2: "NM", 6: "mg/L"}))).resources_of_type("Observation")
     assert "referenceRange" not in result
 
 
@@ -122,8 +124,10 @@ def test_a_corrected_time_moves_the_result_its_report_and_its_specimen() -> None
         oru(obx("3", "C"), "SPM|1|S1", at=MONDAY_LATER),
     )
     assert records.valid() == ["A 2 final", "A 3 corrected"]
-    assert records.of("DiagnosticReport")[0]["effectiveDateTime"] == "2020-01-06T07:55:00+01:00"
-    assert (records.reports(), len(records.of("Specimen"))) == ([["3"], ["2"]], 2)
+    assert (
+        records.resources_of_type("DiagnosticReport")[0]["effectiveDateTime"] == "2020-01-06T07:55:00+01:00"
+    )
+    assert (records.reports(), len(records.resources_of_type("Specimen"))) == ([["3"], ["2"]], 2)
 
 
 def test_ambiguous_correction_is_dead_lettered_unless_its_value_decides() -> None:
@@ -151,7 +155,11 @@ def test_without_an_order_number_a_correction_finds_only_the_same_time() -> None
 
 def test_a_result_that_was_announced_without_a_time_gets_one() -> None:
     records = after(oru(obx("", "I"), "SPM|1|S1", at="", obr={25: "I"}), oru(obx("1"), "SPM|1|S1"))
-    assert (records.valid(), records.reports(), len(records.of("Specimen"))) == (["A 1 final"], [["1"]], 1)
+    assert (records.valid(), records.reports(), len(records.resources_of_type("Specimen"))) == (
+        ["A 1 final"],
+        [["1"]],
+        1,
+    )
 
 
 @pytest.mark.parametrize("at", [MONDAY, FRIDAY])
@@ -161,7 +169,7 @@ def test_resent_original_does_not_undo_its_correction(at: str) -> None:
         original, oru(obx("c", "C", more={4: "1"}), "SPM|1|S1", at=at, obr={25: "C"}, sent=5), original
     )
     assert (records.valid(), records.reports()) == (["A c corrected"], [["c"]])
-    assert [report["status"] for report in records.of("DiagnosticReport")] == ["corrected"]
+    assert [report["status"] for report in records.resources_of_type("DiagnosticReport")] == ["corrected"]
 
 
 def test_a_newer_result_may_use_a_time_that_was_corrected() -> None:
@@ -187,14 +195,21 @@ def test_a_result_that_was_filed_under_both_numbers_is_corrected_once() -> None:
         oru(obx("1")), oru(obx("1"), patient="B"), merge("A", "B"), oru(obx("2", "C"), patient="B")
     )
     assert records.valid() == ["B 2 corrected"]
-    assert [report["status"] for report in records.of("DiagnosticReport")] == [WRONG, "unknown"]
+    assert [report["status"] for report in records.resources_of_type("DiagnosticReport")] == [
+        WRONG,
+        "unknown",
+    ]
 
 
 def test_a_legacy_result_is_not_taken_by_another_patient_or_time() -> None:
     records = after(oru(obx("1"), old=True), oru(obx("2", "C"), patient="B"), oru(obx("3"), at=FRIDAY))
     assert records.valid() == ["A 1 final", "A 3 final", "B 2 corrected"]
     assert records.send(oru(obx("1"))) == [None]
-    assert len(records.of("Observation")) == len(records.of("DiagnosticReport")) == 3
+    assert (
+        len(records.resources_of_type("Observation"))
+        == len(records.resources_of_type("DiagnosticReport"))
+        == 3
+    )
 
 
 @pytest.mark.parametrize(
@@ -208,7 +223,7 @@ def test_a_legacy_result_with_only_a_date(value: str, status: str, expected: lis
 @pytest.mark.parametrize(("type_", "value"), [("ST", "low"), ("NM", "<5")])
 def test_a_legacy_result_without_its_unit_and_hour_is_recognised(type_: str, value: str) -> None:
     line = obx(value, more={2: type_, 6: "mg/L"})
-    assert len(after(oru(line, at="20200106", old=True), oru(line)).of("Observation")) == 1
+    assert len(after(oru(line, at="20200106", old=True), oru(line)).resources_of_type("Observation")) == 1
 
 
 def test_the_legacy_map_of_these_tests_writes_the_released_identifiers() -> None:
@@ -220,20 +235,22 @@ def test_the_legacy_map_of_these_tests_writes_the_released_identifiers() -> None
 
 def test_a_concurrent_change_of_a_result_survives() -> None:
     records = after(oru(obx("1")))
-    (stored,) = records.of("Observation")
+    (stored,) = records.resources_of_type("Observation")
     changed = {**stored, "method": {"text": "theirs"}}
     records.before_write.append(lambda: records.store(changed, f"Observation/{stored['id']}"))
     assert records.send(oru(obx("2", "C"))) == [None]
     assert [
-        (observation["valueString"], observation["method"]) for observation in records.of("Observation")
+        (observation["valueString"], observation["method"])
+        for observation in records.resources_of_type("Observation")
     ] == [("2", {"text": "theirs"})]
 
 
 def test_built_in_server_also_supersedes_results(tmp_path: Path) -> None:
     history = oru(obx("a"), obx("b"), old=True), merge("A", "B"), oru(obx("c", "C"), patient="B", at=FRIDAY)
-    rejections, store = kept(tmp_path, *history, oru(obx("d", "C"), patient="B", at=MONDAY_LATER))
+    rejections, store = store_documents(tmp_path, *history, oru(obx("d", "C"), patient="B", at=MONDAY_LATER))
     results = sorted(
-        (observation["valueString"], observation["status"]) for observation in found(store, "Observation")
+        (observation["valueString"], observation["status"])
+        for observation in search_resources(store, "Observation")
     )
     store.close()
     assert (rejections, results) == ([None] * 4, [("b", WRONG), ("d", "corrected")])
@@ -253,7 +270,7 @@ def test_a_cancellation_revokes_the_order_of_its_patient(
 ) -> None:
     new = ["ORC|NW|P1", "OBR|1|P1||E^Electrolytes", "ORC|NW|P1", "OBR|2|P1||G^Glucose"]
     first = bundle(LEGACY, header("ORM^O01"), "PID|||A^^^CLINIC", *new) if old else orm(*new)
-    orders = after(first, orm(*new[:2], patient="B"), orm(*lines)).of("ServiceRequest")
+    orders = after(first, orm(*new[:2], patient="B"), orm(*lines)).resources_of_type("ServiceRequest")
     assert [order["status"] for order in orders] == expected
     assert [order["code"]["coding"][0]["code"] for order in orders] == ["E", "G", "E"]
 

@@ -67,7 +67,10 @@ def test_a_new_reading_that_is_marked_as_corrected_keeps_the_previous_one() -> N
 
 def test_readings_without_a_time_are_separated_by_their_message() -> None:
     messages = [oru(obx(value, more={2: "NM"}), at="", sent=n) for n, value in enumerate("122")]
-    assert [observation["valueQuantity"]["value"] for observation in after(*messages).of("Observation")] == [
+    assert [
+        observation["valueQuantity"]["value"]
+        for observation in after(*messages).resources_of_type("Observation")
+    ] == [
         1,
         2,
     ]
@@ -80,7 +83,9 @@ def test_an_observation_that_admissions_repeat_is_stored_once() -> None:
     ]
     records = after(*messages)
     assert records.valid() == ["A 1 final", "A 2 final"]
-    assert len({len(observation["identifier"]) for observation in records.of("Observation")}) == 1
+    assert (
+        len({len(observation["identifier"]) for observation in records.resources_of_type("Observation")}) == 1
+    )
 
 
 @pytest.mark.parametrize("status", ["F", "R"])
@@ -88,7 +93,10 @@ def test_new_readings_are_added_to_a_legacy_one_of_the_same_day(status: str) -> 
     records = after(
         oru(obx("1", status), at="20200201", old=True), reading(1, "2", status), reading(1, "3", "C")
     )
-    assert [observation["valueString"] for observation in records.of("Observation")] == ["1", "3"]
+    assert [observation["valueString"] for observation in records.resources_of_type("Observation")] == [
+        "1",
+        "3",
+    ]
     assert len(records.valid()) == 2
 
 

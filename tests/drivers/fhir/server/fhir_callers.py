@@ -16,10 +16,10 @@ from joserfc.jwk import ECKey, KeySet
 
 from drivers.fhir.config import FhirSource
 from drivers.fhir.server.source import FhirServer
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError
 from tests.certificates import Authority
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 ISSUER = "https://login.example"
 AUDIENCE = "https://gw.example/fhir"
@@ -51,7 +51,7 @@ class Intake:
             raise self.error
         self.documents.append(json.loads(chunks))
 
-    async def accessed(
+    async def record_access(
         self, action: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
     ) -> None:
         if isinstance(self.error, StorageError):
@@ -59,7 +59,7 @@ class Intake:
         self.audit.append((action, by, (*resources, *places)))
 
 
-class Answered(NamedTuple):
+class ReceivedResponse(NamedTuple):
     status: int
     headers: dict[str, str]
     body: bytes
@@ -80,7 +80,7 @@ class Site(NamedTuple):
     ca: Path
     state: Path
 
-    async def ask(
+    async def request(
         self,
         method: str,
         path: str,
@@ -88,7 +88,7 @@ class Site(NamedTuple):
         *,
         bearer: str | None = "system/*.*",
         **headers: str,
-    ) -> Answered:
+    ) -> ReceivedResponse:
         """Send a request with the standard library's client, on a thread."""
         fields = {name.replace("_", "-"): value for name, value in headers.items()}
         if bearer is not None:
@@ -98,16 +98,20 @@ class Site(NamedTuple):
         data = body if isinstance(body, bytes | None) else json.dumps(body).encode()
         if data is not None:
             fields.setdefault("Content-Type", "application/fhir+json")
-        return await asyncio.to_thread(self._ask, method, path, data, fields)
+        return await asyncio.to_thread(self._request, method, path, data, fields)
 
-    def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Answered:
-        context = trusting(file=self.ca)
-        link = http.client.HTTPSConnection("127.0.0.1", self.port, context=context, timeout=patience(10))
+    def _request(
+        self, method: str, path: str, body: bytes | None, headers: dict[str, str]
+    ) -> ReceivedResponse:
+        context = verifying_context(file=self.ca)
+        link = http.client.HTTPSConnection(
+            "127.0.0.1", self.port, context=context, timeout=scaled_timeout(10)
+        )
         try:
             link.request(method, path if path.startswith("/") else f"/fhir/{path}", body, headers)
             response = link.getresponse()
             fields = {name.lower(): value for name, value in response.getheaders()}
-            return Answered(response.status, fields, response.read())
+            return ReceivedResponse(response.status, fields, response.read())
         finally:
             link.close()
 
@@ -136,7 +140,7 @@ async def until(condition: Callable[[], object]) -> None:
 async def serving(folder: Path, intake: Intake | None = None, **keys: object) -> AsyncIterator[Site]:
     intake = intake or Intake()
     server = FhirServer(FhirSource.model_validate(source_keys(folder, **keys)))
-    server.store_in(folder / "state")
+    server.set_state_dir(folder / "state")
     task = asyncio.create_task(server.run(intake))
     while server.listener is None or server.listener.bound is None:
         assert not task.done(), task.exception()

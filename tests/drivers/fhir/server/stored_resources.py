@@ -13,10 +13,12 @@ from drivers.fhir.server.store import ResourceStore
 from tests.drivers.fhir.rest.fhir_servers import outgoing
 
 
-def kept(folder: Path, *resources: object, numbers: str = "") -> tuple[list[str | None], ResourceStore]:
+def store_documents(
+    folder: Path, *resources: object, numbers: str = ""
+) -> tuple[list[str | None], ResourceStore]:
     async def work() -> list[str | None]:
         client = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        client.store_in(folder)
+        client.set_state_dir(folder)
         try:
             documents = zip(resources, numbers or range(len(resources)), strict=True)
             return [await client.send(outgoing(resource, int(number))) for resource, number in documents]
@@ -26,6 +28,6 @@ def kept(folder: Path, *resources: object, numbers: str = "") -> tuple[list[str 
     return asyncio.run(work()), ResourceStore(folder / "fhir")
 
 
-def found(store: ResourceStore, type_: str) -> list[dict]:
+def search_resources(store: ResourceStore, type_: str) -> list[dict]:
     page = store.search(read_query(type_, "", is_lenient=False))
     return [read_json(stored.content) for stored in page.resources]

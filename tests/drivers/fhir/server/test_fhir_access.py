@@ -9,13 +9,13 @@ import pytest
 from joserfc.jwk import ECKey, KeySet
 
 from drivers.fhir.config import FhirSource
-from drivers.fhir.rest.jwt import TokenRefused
-from drivers.fhir.server.access import PAUSE_NS, AccessControl, Client, read_scopes
+from drivers.fhir.rest.jwt import InvalidTokenError
+from drivers.fhir.server.access import KEYS_RELOAD_INTERVAL_NS, AccessControl, Client, read_scopes
 from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles, server_context
 from gateway.core.errors import LinkError
 from tests.certificates import Authority
-from tests.drivers.fhir.rest.fhir_servers import Asked, Said, serving
+from tests.drivers.fhir.rest.fhir_servers import ReceivedRequest, StubResponse, serving
 from tests.drivers.fhir.server.fhir_callers import AUDIENCE, KEY, token
 
 NEW = ECKey.generate_key("P-384", {"kid": "k2"})
@@ -42,13 +42,19 @@ class Issuer:
     def url(self) -> str:
         return f"https://127.0.0.1:{self.port}/realm"
 
-    def answer(self, request: Asked) -> Said:
+    def respond(self, request: ReceivedRequest) -> StubResponse:
         self.asked += 1
         if self.is_away:
-            return Said(503)
+            return StubResponse(503)
         if request.target == f"/realm/.well-known/{self.place}":
-            return Said(200, {"issuer": self.url, "jwks_uri": f"{self.scheme}://127.0.0.1:{self.port}/keys"})
-        return Said(200, KeySet(self.keys).as_dict(private=False)) if request.target == "/keys" else Said(404)
+            return StubResponse(
+                200, {"issuer": self.url, "jwks_uri": f"{self.scheme}://127.0.0.1:{self.port}/keys"}
+            )
+        return (
+            StubResponse(200, KeySet(self.keys).as_dict(private=False))
+            if request.target == "/keys"
+            else StubResponse(404)
+        )
 
 
 def access(issuer: Issuer, folder: Path, clock: Clock) -> AccessControl:
@@ -64,7 +70,7 @@ def test_keys_are_discovered_and_refetched_for_unknown_key_id(place: str, tmp_pa
     context = server_context(TlsFiles(cert=cert, key_file=key), takes_anybody=True)
 
     async def work() -> None:
-        async with serving(issuer.answer, tls=context) as server:
+        async with serving(issuer.respond, tls=context) as server:
             issuer.port = server.port
             control = access(issuer, tmp_path, clock)
             good = f"Bearer {token('system/Patient.read', iss=issuer.url)}"
@@ -75,14 +81,14 @@ def test_keys_are_discovered_and_refetched_for_unknown_key_id(place: str, tmp_pa
             new = f"Bearer {token('system/*.read', iss=issuer.url, key=NEW, kid='k2')}"
             issuer.keys = [KEY, NEW]
             # refetching is rate-limited, because any client could trigger it
-            with pytest.raises(TokenRefused):
+            with pytest.raises(InvalidTokenError):
                 await control.client(new)
-            clock.ahead_ns += PAUSE_NS
+            clock.ahead_ns += KEYS_RELOAD_INTERVAL_NS
             assert (await control.client(new)).may("read", "Device")
             issuer.is_away = True
             clock.ahead_ns += 10 * 3600 * 10**9
             assert (await control.client(good)).name == "emr"
-            assert "503" in control.trouble
+            assert "503" in control.last_error
 
     asyncio.run(work())
 
@@ -93,7 +99,7 @@ def test_unavailable_issuer(tmp_path: Path) -> None:
     context = server_context(TlsFiles(cert=cert, key_file=key), takes_anybody=True)
 
     async def work() -> None:
-        async with serving(issuer.answer, tls=context) as server:
+        async with serving(issuer.respond, tls=context) as server:
             issuer.port, issuer.is_away = server.port, True
             with pytest.raises(LinkError, match="503"):
                 await access(issuer, tmp_path, Clock()).client(f"Bearer {token(iss=issuer.url)}")

@@ -114,12 +114,12 @@ def test_server_shows_audit_events_to_authorised_clients(state: Path, tmp_path: 
     async def work() -> None:
         async with serving(tmp_path) as site:
             query = "AuditEvent?date=2026-05-01&_count=5"
-            assert (await site.ask("GET", query, bearer="system/Patient.*")).status == 403
-            response = await site.ask("GET", query, bearer="system/AuditEvent.s")
+            assert (await site.request("GET", query, bearer="system/Patient.*")).status == 403
+            response = await site.request("GET", query, bearer="system/AuditEvent.s")
             assert len(response.ids) == 5
             assert not [finding for finding in validate(response.body).findings if not finding.is_warning]
             assert site.intake.audit == [("search", "emr at 127.0.0.1", ("AuditEvent",))]
-            assert (await site.ask("GET", "AuditEvent?agent=x")).status == 400
+            assert (await site.request("GET", "AuditEvent?agent=x")).status == 400
 
     asyncio.run(work())
 

@@ -24,7 +24,7 @@ VALUES = {
 }
 
 
-def stated(writable: tuple[str, ...] = ("Patient",)) -> dict[str, dict[str, Any]]:
+def declared_resources(writable: tuple[str, ...] = ("Patient",)) -> dict[str, dict[str, Any]]:
     statement = capability_statement("https://gw.example/fhir", writable=writable, since_ns=0)
     return {resource["type"]: resource for resource in statement["rest"][0]["resource"]}
 
@@ -39,7 +39,7 @@ def test_the_parameters_are_those_of_the_standard() -> None:
     standard = {
         (base, parameter["code"]): parameter["type"] for parameter in listed for base in parameter["base"]
     }
-    for type_, resource in stated().items():
+    for type_, resource in declared_resources().items():
         for parameter in resource["searchParam"]:
             name = parameter["name"]
             assert parameter["type"] == standard.get((type_, name), standard.get(("Resource", name))), (
@@ -49,7 +49,7 @@ def test_the_parameters_are_those_of_the_standard() -> None:
 
 
 def test_each_parameter_can_be_searched() -> None:
-    for type_, resource in stated().items():
+    for type_, resource in declared_resources().items():
         for parameter in resource["searchParam"] if type_ != "AuditEvent" else ():
             assert read_query(
                 type_, f"{parameter['name']}={VALUES[parameter['type']]}", is_lenient=False
@@ -60,14 +60,14 @@ async def abilities(site: Site, type_: str) -> set[str]:
     """Try each interaction and return those that work."""
     resource, new = {"resourceType": type_, "id": "a"}, {"If_None_Exist": "identifier=x"}
     tried = {
-        "read": await site.ask("GET", f"{type_}/a"),
-        "search-type": await site.ask("GET", f"{type_}?_count=1"),
-        "create": await site.ask("POST", type_, resource, **new),
-        "update": await site.ask("PUT", f"{type_}/a", resource),
-        "patch": await site.ask("PATCH", f"{type_}/a", resource),
-        "delete": await site.ask("DELETE", f"{type_}/a"),
-        "history-instance": await site.ask("GET", f"{type_}/a/_history"),
-        "history-type": await site.ask("GET", f"{type_}/_history"),
+        "read": await site.request("GET", f"{type_}/a"),
+        "search-type": await site.request("GET", f"{type_}?_count=1"),
+        "create": await site.request("POST", type_, resource, **new),
+        "update": await site.request("PUT", f"{type_}/a", resource),
+        "patch": await site.request("PATCH", f"{type_}/a", resource),
+        "delete": await site.request("DELETE", f"{type_}/a"),
+        "history-instance": await site.request("GET", f"{type_}/a/_history"),
+        "history-type": await site.request("GET", f"{type_}/_history"),
     }
     missing = {"the resource, or this version of it, does not exist"}
     return {
@@ -81,9 +81,12 @@ def test_exactly_the_stated_interactions_work(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=["Patient"]) as site:
             for type_ in ("Patient", "Observation", "AuditEvent"):
-                declared = {interaction["code"] for interaction in stated()[type_]["interaction"]}
+                declared = {interaction["code"] for interaction in declared_resources()[type_]["interaction"]}
                 assert await abilities(site, type_) == declared, type_
-            for system in (site.ask("POST", "", {"resourceType": "Bundle"}), site.ask("GET", "?_id=a")):
+            for system in (
+                site.request("POST", "", {"resourceType": "Bundle"}),
+                site.request("GET", "?_id=a"),
+            ):
                 assert (await system).status in {404, 405}
 
     asyncio.run(work())

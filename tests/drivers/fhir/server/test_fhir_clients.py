@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.drivers.fhir.server.fhir_callers import serving, token
-from tests.patience import patience
 from tests.peers import require
 from tests.system.lossy_proxy import LossyProxy
 from tests.system.waiting import Background
+from tests.timeouts import scaled_timeout
 
 FHIRPY = """
 import asyncio, json, ssl, sys
@@ -64,7 +64,7 @@ asyncio.run(main(*sys.argv[1:]))
 KEPT = [f"L{number}" for number in range(10)]
 
 
-def served(folder: Path, command: list[str], **environment: str) -> dict[str, object]:
+def run_client(folder: Path, command: list[str], **environment: str) -> dict[str, object]:
     """Run a client and return its JSON output.
 
     It gets the URL, a token, a URL that drops responses, and the CA file.
@@ -82,7 +82,7 @@ def served(folder: Path, command: list[str], **environment: str) -> dict[str, ob
                 [*command, *arguments],
                 env={**os.environ, **environment},
                 capture_output=True,
-                timeout=patience(40),
+                timeout=scaled_timeout(40),
                 check=False,
             )
             assert done.returncode == 0, done.stderr.decode()
@@ -102,7 +102,7 @@ def served(folder: Path, command: list[str], **environment: str) -> dict[str, ob
 @pytest.mark.interop
 def test_fhir_kit_client(tmp_path: Path) -> None:
     program = Path(require("fhir-rest")) / "client.js"
-    output = served(tmp_path, ["node", str(program)], NODE_EXTRA_CA_CERTS=str(tmp_path / "ca.pem"))
+    output = run_client(tmp_path, ["node", str(program)], NODE_EXTRA_CA_CERTS=str(tmp_path / "ca.pem"))
     assert output == {
         "capabilities": "4.0.1", "made": "Doe", "again": True, "read": "female",
         "found": [f"K{number}" for number in range(5)], "kept": KEPT,
@@ -112,5 +112,5 @@ def test_fhir_kit_client(tmp_path: Path) -> None:
 
 @pytest.mark.interop
 def test_fhirpy(tmp_path: Path) -> None:
-    output = served(tmp_path, [require("fhirpy"), "-c", FHIRPY])
+    output = run_client(tmp_path, [require("fhirpy"), "-c", FHIRPY])
     assert output == {"read": "female", "found": [f"K{number}" for number in range(5)], "kept": KEPT}

@@ -9,7 +9,7 @@ import pytest
 
 from drivers.fhir.server.search_parameters import PARAMETERS
 from tests.drivers.fhir.rest.fhir_servers import observation
-from tests.drivers.fhir.server.stored_resources import found, kept
+from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 
 MRN = [{"system": "urn:mrn", "value": "4711"}]
 ORDER = [{"system": "urn:lab", "value": "O1"}]
@@ -20,8 +20,8 @@ def code(text: str) -> dict:
 
 
 def test_resent_document_is_the_same_resource(tmp_path: Path) -> None:
-    _, store = kept(tmp_path, observation(1), observation(1), observation(1), numbers="121")
-    assert len(found(store, "Observation")) == 2
+    _, store = store_documents(tmp_path, observation(1), observation(1), observation(1), numbers="121")
+    assert len(search_resources(store, "Observation")) == 2
     store.close()
 
 
@@ -31,8 +31,8 @@ def test_patient_is_identified_by_number_and_authority(tmp_path: Path) -> None:
         {"resourceType": "Patient", "identifier": MRN, "gender": "female"},
         {"resourceType": "Patient", "identifier": [{"system": "urn:other", "value": "4711"}]},
     ]
-    _, store = kept(tmp_path, *patients)
-    assert [patient.get("gender") for patient in found(store, "Patient")] == ["female", None]
+    _, store = store_documents(tmp_path, *patients)
+    assert [patient.get("gender") for patient in search_resources(store, "Patient")] == ["female", None]
     store.close()
 
 
@@ -41,8 +41,8 @@ def test_results_of_one_order_do_not_replace_each_other_but_corrections_do(tmp_p
         observation(number, identifier=ORDER, code=code(text), status=status)
         for number, (text, status) in enumerate((("1-1", "final"), ("2-2", "final"), ("1-1", "corrected")))
     ]
-    _, store = kept(tmp_path, *results)
-    assert [result["status"] for result in found(store, "Observation")] == ["corrected", "final"]
+    _, store = store_documents(tmp_path, *results)
+    assert [result["status"] for result in search_resources(store, "Observation")] == ["corrected", "final"]
     store.close()
 
 
@@ -57,10 +57,10 @@ def test_references_in_a_bundle_and_by_identifier_are_resolved(tmp_path: Path) -
     }
     later = observation(2, subject={"reference": "Patient?identifier=urn:mrn|4711"})
     unresolved = observation(3, subject={"reference": "Patient?identifier=urn:mrn|1"})
-    rejections, store = kept(tmp_path, bundle, later, unresolved)
+    rejections, store = store_documents(tmp_path, bundle, later, unresolved)
     assert rejections == [None, None, None]
-    (patient,) = found(store, "Patient")
-    subjects = [result["subject"] for result in found(store, "Observation")]
+    (patient,) = search_resources(store, "Patient")
+    subjects = [result["subject"] for result in search_resources(store, "Observation")]
     assert subjects[:2] == [{"reference": f"Patient/{patient['id']}"}] * 2
     assert subjects[2] == {"type": "Patient", "identifier": {"system": "urn:mrn", "value": "1"}}
     store.close()
@@ -88,10 +88,10 @@ def test_bundle_conditions_select_the_resources(tmp_path: Path) -> None:
             ],
         }  # fmt: skip
 
-    rejections, store = kept(tmp_path, transaction(0), transaction(1), transaction(1))
+    rejections, store = store_documents(tmp_path, transaction(0), transaction(1), transaction(1))
     assert rejections == [None, None, None]
-    assert len(found(store, "DiagnosticReport")) == 2
-    assert [patient["gender"] for patient in found(store, "Patient")] == ["female"]
+    assert len(search_resources(store, "DiagnosticReport")) == 2
+    assert [patient["gender"] for patient in search_resources(store, "Patient")] == ["female"]
     store.close()
 
 
@@ -109,11 +109,13 @@ def test_every_type_that_our_maps_write_can_be_stored() -> None:
 
 
 def test_unsupported_resources_are_rejected(tmp_path: Path) -> None:
-    rejections, store = kept(tmp_path, {"resourceType": "Medication"}, {"resourceType": "Bundle"}, b"{")
+    rejections, store = store_documents(
+        tmp_path, {"resourceType": "Medication"}, {"resourceType": "Bundle"}, b"{"
+    )
     assert "found Medication" in rejections[0]
     assert all(rejections)
     invalid = {"resource": observation(1), "request": {"method": "PUT", "url": "Observation?colour=red"}}
-    (rejection,), other = kept(tmp_path, {"resourceType": "Bundle", "entry": [invalid]})
+    (rejection,), other = store_documents(tmp_path, {"resourceType": "Bundle", "entry": [invalid]})
     assert "unsupported search condition" in rejection
     other.close()
     store.close()
@@ -135,11 +137,16 @@ def test_a_create_in_a_bundle_is_a_new_resource_whatever_its_id(tmp_path: Path) 
             ],
         }
 
-    rejections, store = kept(tmp_path, made("preliminary"), made("final"), made("final"), numbers="122")
+    rejections, store = store_documents(
+        tmp_path, made("preliminary"), made("final"), made("final"), numbers="122"
+    )
     assert rejections == [None, None, None]
-    patients = [patient["id"] for patient in found(store, "Patient")]
+    patients = [patient["id"] for patient in search_resources(store, "Patient")]
     assert len(patients) == 2
-    results = [(result["status"], result["subject"]["reference"]) for result in found(store, "Observation")]
+    results = [
+        (result["status"], result["subject"]["reference"])
+        for result in search_resources(store, "Observation")
+    ]
     assert results == [("preliminary", f"Patient/{patients[0]}"), ("final", f"Patient/{patients[1]}")]
     store.close()
 
@@ -154,7 +161,7 @@ def test_a_create_in_a_bundle_is_a_new_resource_whatever_its_id(tmp_path: Path) 
     ],
 )
 def test_malformed_resource_is_rejected_and_the_next_is_stored(wrong: object, tmp_path: Path) -> None:
-    rejections, store = kept(tmp_path, wrong, observation(1))
+    rejections, store = store_documents(tmp_path, wrong, observation(1))
     assert "expected" in rejections[0]
     assert rejections[1] is None
     store.close()
@@ -164,7 +171,7 @@ def test_resource_with_malformed_values_is_stored(tmp_path: Path) -> None:
     malformed = observation(
         1, identifier=ORDER, code={"coding": ["x"]}, valueQuantity={"value": 1, "unit": ["x"]}
     )
-    rejections, store = kept(tmp_path, malformed)
+    rejections, store = store_documents(tmp_path, malformed)
     assert rejections == [None]
-    assert len(found(store, "Observation")) == 1
+    assert len(search_resources(store, "Observation")) == 1
     store.close()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from drivers.fhir.server import store as store_module
-from drivers.fhir.server.search_parameters import rows_of
+from drivers.fhir.server.search_parameters import index_rows
 from drivers.fhir.server.store import ResourceStore
 from tests.drivers.fhir.server.fhir_callers import serving
 
@@ -22,9 +22,9 @@ def _poisoned_index(monkeypatch: pytest.MonkeyPatch) -> None:
     def rows(resource):
         if resource.get("valueString") == "JANE":
             raise RecursionError("JANE")
-        return rows_of(resource)
+        return index_rows(resource)
 
-    monkeypatch.setattr(store_module, "rows_of", rows)
+    monkeypatch.setattr(store_module, "index_rows", rows)
 
 
 @pytest.mark.usefixtures("_poisoned_index")
@@ -35,12 +35,12 @@ def test_write_that_raises_is_rejected_before_it_is_forwarded(
 
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
-            rejected = await site.ask("POST", "Observation", POISON)
+            rejected = await site.request("POST", "Observation", POISON)
             assert (rejected.status, site.intake.documents) == (422, [])
             assert "RecursionError" in str(rejected.json)
-            assert (await site.ask("POST", "Observation", huge)).status == 201
-            assert (await site.ask("POST", "Observation", RESULT)).status == 201
-            assert len((await site.ask("GET", "Observation")).ids) == 2
+            assert (await site.request("POST", "Observation", huge)).status == 201
+            assert (await site.request("POST", "Observation", RESULT)).status == 201
+            assert len((await site.request("GET", "Observation")).ids) == 2
 
     asyncio.run(work())
     assert "JANE" not in str([vars(record) for record in caplog.records])
@@ -50,13 +50,13 @@ def test_write_that_raises_is_rejected_before_it_is_forwarded(
 def test_an_interrupted_write_that_raises_does_not_stop_the_start(tmp_path: Path) -> None:
     store = ResourceStore(tmp_path / "state" / "fhir")
     for id_, resource in (("a", POISON), ("b", RESULT)):
-        store.note(json.dumps({**resource, "id": id_}).encode(), "emr at 10.0.3.7")
+        store.record_pending(json.dumps({**resource, "id": id_}).encode(), "emr at 10.0.3.7")
 
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
-            assert (await site.ask("GET", "Observation")).ids == ["b"]
+            assert (await site.request("GET", "Observation")).ids == ["b"]
             assert [document["id"] for document in site.intake.documents] == ["a", "b"]
 
     asyncio.run(work())
-    assert store.noted() == []
+    assert store.pending_writes() == []
     store.close()

@@ -15,9 +15,9 @@ from joserfc.jwk import ECKey
 from drivers.fhir.server.http_session import Response, ServerSession
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.validation import validate
-from gateway.aio.tls import trusting
+from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError
-from tests.drivers.fhir.server.fhir_callers import Answered, Site, serving, token
+from tests.drivers.fhir.server.fhir_callers import ReceivedResponse, Site, serving, token
 
 PATIENT = {
     "resourceType": "Patient", "id": "p1", "identifier": [{"system": "urn:mrn", "value": "4711"}],
@@ -31,11 +31,11 @@ RESULT = {
 WRITES = ["Patient", "Observation"]
 
 
-def is_valid(response: Answered) -> bool:
+def is_valid(response: ReceivedResponse) -> bool:
     return not [finding for finding in validate(response.body).findings if not finding.is_warning]
 
 
-def held(site: Site, *resources: dict) -> None:
+def store_resources(site: Site, *resources: dict) -> None:
     store = ResourceStore(site.state / "fhir")
     store.put(list(resources), time.time_ns())
     store.close()
@@ -44,7 +44,7 @@ def held(site: Site, *resources: dict) -> None:
 def test_capability_statement_needs_no_token_and_is_valid(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
-            response = await site.ask("GET", "metadata", bearer=None)
+            response = await site.request("GET", "metadata", bearer=None)
             assert response.status == 200
             assert is_valid(response), validate(response.body).findings
             types = {resource["type"]: resource for resource in response.json["rest"][0]["resource"]}
@@ -80,8 +80,8 @@ def test_capability_statement_needs_no_token_and_is_valid(tmp_path: Path) -> Non
 def test_read_authorisation(bearer: str | None, status: int, said: str, tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
-            held(site, PATIENT)
-            response = await site.ask("GET", "Patient/p1", bearer=bearer)
+            store_resources(site, PATIENT)
+            response = await site.request("GET", "Patient/p1", bearer=bearer)
             assert response.status == status
             assert said in response.body.decode()
             assert ("www-authenticate" in response.headers) is (status != 200)
@@ -94,17 +94,17 @@ def test_read_authorisation(bearer: str | None, status: int, said: str, tmp_path
 def test_a_resource_with_its_version(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
-            held(site, PATIENT)
-            response = await site.ask("GET", "Patient/p1")
+            store_resources(site, PATIENT)
+            response = await site.request("GET", "Patient/p1")
             assert response.json["name"] == PATIENT["name"]
             assert response.headers["etag"] == 'W/"1"'
             assert site.intake.audit == [("read", "emr at 127.0.0.1", ("Patient/p1",))]
-            assert (await site.ask("GET", "Patient/p1", If_None_Match='W/"1"')).status == 304
-            assert (await site.ask("GET", "Patient/p1/_history/1")).status == 200
-            assert (await site.ask("GET", "Patient/p1/_history/2")).status == 404
-            head = await site.ask("HEAD", "Patient/p1")
+            assert (await site.request("GET", "Patient/p1", If_None_Match='W/"1"')).status == 304
+            assert (await site.request("GET", "Patient/p1/_history/1")).status == 200
+            assert (await site.request("GET", "Patient/p1/_history/2")).status == 404
+            head = await site.request("HEAD", "Patient/p1")
             assert (head.status, head.body) == (200, b"")
-            in_xml = await site.ask("GET", "Patient/p1?_format=xml")
+            in_xml = await site.request("GET", "Patient/p1?_format=xml")
             assert in_xml.headers["content-type"].startswith("application/fhir+xml")
             assert b'<Patient xmlns="http://hl7.org/fhir"><id value="p1"/>' in in_xml.body
 
@@ -114,11 +114,11 @@ def test_a_resource_with_its_version(tmp_path: Path) -> None:
 def test_paged_search_by_get_and_post(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
-            held(site, PATIENT, *({**RESULT, "id": f"r{number}"} for number in range(5)))
+            store_resources(site, PATIENT, *({**RESULT, "id": f"r{number}"} for number in range(5)))
             query = "Observation?patient.identifier=urn:mrn%7C4711&_count=2"
             seen = []
             while query:
-                page = await site.ask("GET", query)
+                page = await site.request("GET", query)
                 assert is_valid(page), validate(page.body).findings
                 assert page.json["total"] == 5
                 seen += page.ids
@@ -131,10 +131,10 @@ def test_paged_search_by_get_and_post(tmp_path: Path) -> None:
                 ("Observation/r0", "Observation/r1", "patient.identifier", "_count"),
             )
             form = {"Content_Type": "application/x-www-form-urlencoded"}
-            response = await site.ask("POST", "Patient/_search", b"family=doe", **form)
+            response = await site.request("POST", "Patient/_search", b"family=doe", **form)
             assert response.ids == ["p1"]
-            assert (await site.ask("GET", "Patient?famly=doe")).status == 400
-            lenient = await site.ask("GET", "Patient?famly=x", Prefer="handling=lenient")
+            assert (await site.request("GET", "Patient?famly=doe")).status == 400
+            lenient = await site.request("GET", "Patient?famly=x", Prefer="handling=lenient")
             assert lenient.json["link"][0]["url"].endswith("/Patient")
             assert lenient.json["entry"][-1]["search"]["mode"] == "outcome"
 
@@ -145,18 +145,18 @@ def test_write_is_stored_as_a_document_before_it_is_served(tmp_path: Path) -> No
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             body = json.dumps(RESULT).replace("4.1", "4.10").encode()
-            created = await site.ask("POST", "Observation", body)
+            created = await site.request("POST", "Observation", body)
             assert created.status == 201
             assert b"4.10" in created.body
             (document,) = site.intake.documents
             assert document["id"] == created.json["id"]
             location = created.headers["location"].removeprefix(f"https://127.0.0.1:{site.port}/fhir/")
             assert location == f"Observation/{document['id']}/_history/1"
-            assert (await site.ask("GET", location)).body == created.body
+            assert (await site.request("GET", location)).body == created.body
             changed = {**created.json, "status": "amended"}
-            stale = await site.ask("PUT", f"Observation/{document['id']}", changed, If_Match='W/"7"')
+            stale = await site.request("PUT", f"Observation/{document['id']}", changed, If_Match='W/"7"')
             assert stale.status == 412
-            new = await site.ask("PUT", f"Observation/{document['id']}", changed, If_Match='W/"1"')
+            new = await site.request("PUT", f"Observation/{document['id']}", changed, If_Match='W/"1"')
             assert (new.status, new.headers["etag"]) == (200, 'W/"2"')
             assert len(site.intake.documents) == 2
 
@@ -167,7 +167,7 @@ def test_concurrent_conditional_creates_create_one_resource(tmp_path: Path) -> N
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             condition = "identifier=urn:mrn%7C4711"
-            requests = [site.ask("POST", "Patient", PATIENT, If_None_Exist=condition) for _ in range(5)]
+            requests = [site.request("POST", "Patient", PATIENT, If_None_Exist=condition) for _ in range(5)]
             responses = await asyncio.gather(*requests)
             assert sorted(response.status for response in responses) == [200, 200, 200, 200, 201]
             assert len({response.json["id"] for response in responses}) == 1
@@ -208,7 +208,7 @@ def test_every_error_has_an_operation_outcome(
 ) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
-            response = await site.ask(method, path, body)
+            response = await site.request(method, path, body)
             assert response.status == status, response.body
             assert response.json["resourceType"] == "OperationOutcome"
             assert said in response.body.decode()
@@ -221,30 +221,30 @@ def test_every_error_has_an_operation_outcome(
 def test_reads_and_writes_fail_when_storage_fails(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
-            held(site, PATIENT)
+            store_resources(site, PATIENT)
             site.intake.error = StorageError("the disk is full")
             for response in (
-                await site.ask("GET", "Patient/p1"),
-                await site.ask("GET", "Patient"),
-                await site.ask("POST", "Patient", PATIENT),
+                await site.request("GET", "Patient/p1"),
+                await site.request("GET", "Patient"),
+                await site.request("POST", "Patient", PATIENT),
             ):
                 assert (response.status, response.headers["retry-after"]) == (503, "5")
                 assert b"Doe" not in response.body
             site.intake.error = None
-            assert (await site.ask("GET", "Patient")).ids == ["p1"]
+            assert (await site.request("GET", "Patient")).ids == ["p1"]
 
     asyncio.run(work())
 
 
 def test_a_write_that_a_crash_interrupted_is_finished_at_the_next_start(tmp_path: Path) -> None:
     store = ResourceStore(tmp_path / "state" / "fhir")
-    store.note(json.dumps({**RESULT, "id": "x1"}).encode(), "emr at 10.0.3.7")
+    store.record_pending(json.dumps({**RESULT, "id": "x1"}).encode(), "emr at 10.0.3.7")
     store.close()
 
     async def work() -> None:
         async with serving(tmp_path) as site:
             assert [document["id"] for document in site.intake.documents] == ["x1"]
-            assert (await site.ask("GET", "Observation/x1")).status == 200
+            assert (await site.request("GET", "Observation/x1")).status == 200
 
     asyncio.run(work())
 
@@ -256,7 +256,7 @@ def test_plaintext_and_malformed_requests_are_not_served(tmp_path: Path) -> None
             writer.write(b"GET /fhir/metadata HTTP/1.1\r\nHost: x\r\n\r\n")
             assert b"HTTP" not in await reader.read()
             writer.close()
-            tls = trusting(file=site.ca)
+            tls = verifying_context(file=site.ca)
             reader, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=tls)
             writer.write(
                 b"GET /fhir/metadata HTTP/1.1\r\nHost: x\r\n\r\nGET /nothing HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -273,17 +273,17 @@ def test_plaintext_and_malformed_requests_are_not_served(tmp_path: Path) -> None
 def test_types_outside_the_token_scopes_are_not_disclosed(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
-            held(site, PATIENT, {**RESULT, "id": "r1"})
+            store_resources(site, PATIENT, {**RESULT, "id": "r1"})
             results = "system/Observation.read"
-            by_name = await site.ask("GET", "Observation?subject:Patient.family=doe", bearer=results)
+            by_name = await site.request("GET", "Observation?subject:Patient.family=doe", bearer=results)
             assert (by_name.status, "system/Patient.read" in by_name.body.decode()) == (403, True)
             both_scopes = f"{results} system/Patient.read"
-            assert (await site.ask("GET", "Observation?patient.family=doe", bearer=both_scopes)).ids
+            assert (await site.request("GET", "Observation?patient.family=doe", bearer=both_scopes)).ids
             by_number = "Observation?patient.identifier=urn:mrn%7C4711"
-            assert (await site.ask("GET", by_number, bearer=results)).ids
+            assert (await site.request("GET", by_number, bearer=results)).ids
             condition = "identifier=urn:mrn%7C4711"
             writer = "system/Patient.write"
-            existing = await site.ask("POST", "Patient", PATIENT, bearer=writer, If_None_Exist=condition)
+            existing = await site.request("POST", "Patient", PATIENT, bearer=writer, If_None_Exist=condition)
             assert (existing.status, existing.body) == (200, b"")
             assert "Patient/p1/_history/1" in existing.headers["location"]
 
@@ -293,8 +293,8 @@ def test_types_outside_the_token_scopes_are_not_disclosed(tmp_path: Path) -> Non
 def test_xml_conversion_error_does_not_reveal_content(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
-            held(site, {**PATIENT, "nickname": "Bobby"})
-            response = await site.ask("GET", "Patient/p1", Accept="application/fhir+xml")
+            store_resources(site, {**PATIENT, "nickname": "Bobby"})
+            response = await site.request("GET", "Patient/p1", Accept="application/fhir+xml")
             assert response.status == 406
             assert b"<OperationOutcome" in response.body
             assert b"Bobby" not in response.body
@@ -308,7 +308,7 @@ def test_the_rest_of_a_request_that_is_too_long_is_not_read() -> None:
     assert session.receive(head, 0) == []
     requests = [request for _ in range(90) for request in session.receive(b"x" * 100_000, 0)]
     assert [request.fault for request in requests] == [413]
-    assert session.answer(Response(status=413)) == []
+    assert session.respond(Response(status=413)) == []
     assert session.is_over
     assert session.receive(b"x" * 100_000, 0) == []
     assert b"Connection: close" in b"".join(session.to_send(0))
@@ -319,7 +319,7 @@ def test_malformed_head_request_does_not_affect_other_connections(tmp_path: Path
 
     async def work() -> None:
         async with serving(tmp_path) as site:
-            context = trusting(file=site.ca)
+            context = verifying_context(file=site.ca)
             reader, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=context)
             writer.write(
                 b"HEAD /fhir/Patient HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nZZ\r\n"
@@ -327,6 +327,6 @@ def test_malformed_head_request_does_not_affect_other_connections(tmp_path: Path
             head, _, body = (await reader.read()).partition(b"\r\n\r\n")
             writer.close()
             assert (head.split(b" ")[1], body) == (b"400", b"")
-            assert (await site.ask("GET", "metadata")).status == 200
+            assert (await site.request("GET", "metadata")).status == 200
 
     asyncio.run(work())

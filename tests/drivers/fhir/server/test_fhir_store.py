@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from drivers.fhir.definitions.resource import write_json
-from drivers.fhir.server.queries import WrongQuery, read_query
+from drivers.fhir.server.queries import InvalidSearchError, read_query
 from drivers.fhir.server.search_parameters import PARAMETERS
 from drivers.fhir.server.store import ResourceStore
 from tests.declared_limits import reaches
@@ -42,7 +42,7 @@ def store(tmp_path: Path) -> Iterator[ResourceStore]:
     resource_store.close()
 
 
-def found(store: ResourceStore, text: str) -> list[str]:
+def search_ids(store: ResourceStore, text: str) -> list[str]:
     type_, _, query = text.partition("?")
     return [stored.id for stored in store.search(read_query(type_, query, is_lenient=False)).resources]
 
@@ -105,7 +105,7 @@ def found(store: ResourceStore, text: str) -> list[str]:
     ],
 )
 def test_searches(store: ResourceStore, query: str, ids: str) -> None:
-    assert "".join(found(store, query)) == ids
+    assert "".join(search_ids(store, query)) == ids
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_searches(store: ResourceStore, query: str, ids: str) -> None:
      "name=" + ",".join("a" * 300), "name=%FF"],
 )  # fmt: skip
 def test_invalid_queries_are_rejected(query: str) -> None:
-    with pytest.raises(WrongQuery):
+    with pytest.raises(InvalidSearchError):
         read_query("Patient", query, is_lenient=False)
 
 
@@ -157,7 +157,7 @@ def test_only_changed_content_creates_a_new_version(store: ResourceStore) -> Non
     assert first.version == 2
     assert repeated == first
     assert b'"versionId":"2"' in first.content
-    assert found(store, "Observation?code=http://loinc.org|8867-4") == []
+    assert search_ids(store, "Observation?code=http://loinc.org|8867-4") == []
 
 
 @reaches("drivers.fhir.config.FhirSource.max_bytes")
@@ -166,26 +166,26 @@ def test_oldest_resources_are_evicted_above_the_limits(
 ) -> None:
     monkeypatch.setattr("drivers.fhir.server.store.PRUNE_EVERY", 1)
     store = ResourceStore(tmp_path)
-    store.limit(keep_ns=50, size_max=1_000_000)
+    store.set_limits(keep_ns=50, size_max=1_000_000)
     for number in range(10):
         store.put([{"resourceType": "Device", "id": str(number)}], number * 10)
-    assert found(store, "Device") == ["4", "5", "6", "7", "8", "9"]
-    store.limit(keep_ns=1000, size_max=300)
+    assert search_ids(store, "Device") == ["4", "5", "6", "7", "8", "9"]
+    store.set_limits(keep_ns=1000, size_max=300)
     store.put([{"resourceType": "Device", "id": "10"}], 100)
-    assert found(store, "Device")[-1] == "10"
-    assert len(found(store, "Device")) < 4
+    assert search_ids(store, "Device")[-1] == "10"
+    assert len(search_ids(store, "Device")) < 4
     store.close()
 
 
 def test_pending_write_survives_a_crash(tmp_path: Path) -> None:
     store = ResourceStore(tmp_path)
-    number = store.note(b'{"resourceType":"Device","id":"x"}', "emr")
+    number = store.record_pending(b'{"resourceType":"Device","id":"x"}', "emr")
     store.close()
     store = ResourceStore(tmp_path)
-    assert store.noted() == [(number, "emr", b'{"resourceType":"Device","id":"x"}')]
+    assert store.pending_writes() == [(number, "emr", b'{"resourceType":"Device","id":"x"}')]
     assert store.get("Device", "x") is None
-    assert store.settle(number, {"resourceType": "Device", "id": "x"}, 1).name == "Device/x"
-    assert store.noted() == []
+    assert store.finish_pending(number, {"resourceType": "Device", "id": "x"}, 1).name == "Device/x"
+    assert store.pending_writes() == []
     store.close()
 
 
@@ -208,13 +208,13 @@ def test_every_parameter_is_one_of_the_standard() -> None:
 def test_extreme_dates_used_as_open_ends(store: ResourceStore, begin: str, end: str) -> None:
     store.put([{"resourceType": "Encounter", "id": "e", "period": {"start": begin, "end": end}}], 5)
     for query in ("date=gt2025", "date=lt9999-12-31", f"date=ge{begin}", f"date=le{end}"):
-        assert found(store, f"Encounter?{query}") == ["e"]
-    assert found(store, "Encounter?date=gt9999") == []
+        assert search_ids(store, f"Encounter?{query}") == ["e"]
+    assert search_ids(store, "Encounter?date=gt9999") == []
 
 
 @pytest.mark.parametrize("query", ["_id=" + "a," * 1001, "_page=WzFlMzAsMSxudWxsXQ", f"_page={HUGE_PAGE}"])
 def test_queries_beyond_database_limits_are_rejected(query: str) -> None:
-    with pytest.raises(WrongQuery, match="expected"):
+    with pytest.raises(InvalidSearchError, match="expected"):
         read_query("Patient", query, is_lenient=False)
 
 
@@ -222,24 +222,24 @@ def test_a_change_of_tags_and_profiles_is_a_new_version(store: ResourceStore) ->
     tagged = {"resourceType": "Device", "id": "1", "meta": {"tag": [{"code": "x"}], "versionId": "9"}}
     first, second, repeated = store.put([{**tagged, "meta": {}}, tagged, tagged], 5)
     assert (first.version, second.version, repeated) == (1, 2, second)
-    assert found(store, "Device?_tag=x") == ["1"]
+    assert search_ids(store, "Device?_tag=x") == ["1"]
 
 
 def test_old_resources_expire_without_new_writes(store: ResourceStore) -> None:
-    store.limit(keep_ns=50, size_max=1_000_000)
+    store.set_limits(keep_ns=50, size_max=1_000_000)
     store.remove_old(52)
-    assert found(store, "Patient") == []
-    assert found(store, "Observation") == ["1", "2", "3"]
+    assert search_ids(store, "Patient") == []
+    assert search_ids(store, "Observation") == ["1", "2", "3"]
 
 
 def test_client_writes_also_trigger_eviction(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.fhir.server.store.PRUNE_EVERY", 1)
     store = ResourceStore(tmp_path)
-    store.limit(keep_ns=1000, size_max=300)
+    store.set_limits(keep_ns=1000, size_max=300)
     for number in range(10):
         device = {"resourceType": "Device", "id": str(number)}
-        store.settle(store.note(write_json(device), "emr"), device, number)
-    assert 0 < len(found(store, "Device")) < 4
+        store.finish_pending(store.record_pending(write_json(device), "emr"), device, number)
+    assert 0 < len(search_ids(store, "Device")) < 4
     store.close()
 
 

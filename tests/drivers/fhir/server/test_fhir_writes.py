@@ -14,8 +14,8 @@ from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.store import ResourceStore, StoredResource
 from drivers.fhir.server.writes import Creation, ResourceWrites
 from gateway.aio.clock import SystemClock
-from gateway.aio.patient_thread import PatientThread
-from gateway.aio.tls import trusting
+from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError, StorageFull
 from tests.drivers.fhir.server.fhir_callers import Intake, Site, serving, token, until
 
@@ -30,18 +30,18 @@ class FullStore(ResourceStore):
 
     full = 0
 
-    def settle(self, number: int, resource: Any, now_ns: int) -> StoredResource | None:
+    def finish_pending(self, number: int, resource: Any, now_ns: int) -> StoredResource | None:
         if self.full:
             self.full -= 1
             raise StorageFull("resources.sqlite: database or disk is full")
-        return super().settle(number, resource, now_ns)
+        return super().finish_pending(number, resource, now_ns)
 
 
 def written(folder: Path, work: Callable[[ResourceWrites, FullStore, Intake], Any]) -> list[dict[str, Any]]:
     """Run `work` and return the stored observations."""
 
     async def run() -> None:
-        thread, intake = PatientThread("test"), Intake()
+        thread, intake = DetachedWorker("test"), Intake()
         await work(ResourceWrites(store, thread=thread, intake=intake, clock=SystemClock()), store, intake)
         thread.close()
 
@@ -53,7 +53,7 @@ def written(folder: Path, work: Callable[[ResourceWrites, FullStore, Intake], An
 
 
 async def create(writes: ResourceWrites, resource: dict[str, Any], by: str = EMR) -> Creation:
-    async with writes.turn():
+    async with writes.exclusive():
         return await writes.create(resource, by=by)
 
 
@@ -90,7 +90,7 @@ def test_older_version_never_overwrites_a_newer_one(tmp_path: Path) -> None:
         store.full = 1
         with pytest.raises(StorageFull):
             await writes.write({**RESULT, "id": "a"}, by=EMR)
-        async with writes.turn():
+        async with writes.exclusive():
             await writes.write({**RESULT, "id": "a", "status": "amended"}, by=EMR)
         await writes.catch_up()
 
@@ -127,7 +127,7 @@ class SlowIntake(Intake):
 
 async def post(site: Site, resource: dict[str, Any]) -> asyncio.StreamWriter:
     """Send a POST without reading the response."""
-    tls, body = trusting(file=site.ca), json.dumps(resource)
+    tls, body = verifying_context(file=site.ca), json.dumps(resource)
     _, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=tls)
     head = f"POST /fhir/Observation HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token('system/*.*')}\r\n"
     head += f"Content-Type: application/fhir+json\r\nContent-Length: {len(body)}\r\n\r\n"
@@ -144,9 +144,9 @@ def test_retry_after_lost_response_returns_the_same_resource(tmp_path: Path) -> 
             line.transport.abort()
             await until(lambda: not site.server.listener.connections)
             intake.go_on.set()
-            retried = await site.ask("POST", "Observation", RESULT)
+            retried = await site.request("POST", "Observation", RESULT)
             assert (retried.status, retried.json["id"]) == (201, site.intake.documents[0]["id"])
-            assert (await site.ask("POST", "Observation", RESULT)).json["id"] != retried.json["id"]
+            assert (await site.request("POST", "Observation", RESULT)).json["id"] != retried.json["id"]
 
     asyncio.run(work())
 
@@ -154,13 +154,13 @@ def test_retry_after_lost_response_returns_the_same_resource(tmp_path: Path) -> 
 def test_update_retried_after_lost_response_is_not_a_conflict(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
-            created = (await site.ask("PUT", "Observation/a", {**RESULT, "id": "a"})).json
+            created = (await site.request("PUT", "Observation/a", {**RESULT, "id": "a"})).json
             changed = {**created, "status": "amended"}
             for _ in range(2):
-                response = await site.ask("PUT", "Observation/a", changed, If_Match='W/"1"')
+                response = await site.request("PUT", "Observation/a", changed, If_Match='W/"1"')
                 assert (response.status, response.headers["etag"]) == (200, 'W/"2"')
             assert len(site.intake.documents) == 2
-            other = await site.ask(
+            other = await site.request(
                 "PUT", "Observation/a", {**created, "status": "corrected"}, If_Match='W/"1"'
             )
             assert other.status == 412
@@ -169,7 +169,7 @@ def test_update_retried_after_lost_response_is_not_a_conflict(tmp_path: Path) ->
 
 
 def test_errors_do_not_reveal_the_database_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("drivers.fhir.server.source.LOOK_S", 0.01)
+    monkeypatch.setattr("drivers.fhir.server.source.STATUS_INTERVAL_S", 0.01)
 
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
@@ -178,7 +178,7 @@ def test_errors_do_not_reveal_the_database_path(tmp_path: Path, monkeypatch: pyt
                 (StorageError(f"{tmp_path}/x: broken"), "see the gateway's status for details"),
             ):
                 site.intake.error = error
-                response = await site.ask("POST", "Observation", RESULT)
+                response = await site.request("POST", "Observation", RESULT)
                 assert response.status == 503
                 assert expected in response.body.decode()
                 assert str(tmp_path) not in response.body.decode()
@@ -191,7 +191,7 @@ def test_validation_error_gives_the_line_in_the_request(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
             body = json.dumps({**RESULT, "status": "finished"}, indent=1).encode()
-            issues = (await site.ask("POST", "Observation", body)).json["issue"]
+            issues = (await site.request("POST", "Observation", body)).json["issue"]
             issue = next(candidate for candidate in issues if candidate["severity"] == "error")
             assert (issue["expression"], issue["location"]) == (["Observation.status"], ["line 3"])
 

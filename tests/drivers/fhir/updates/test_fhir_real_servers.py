@@ -26,8 +26,8 @@ class SlowIndex(Server):
         super().__init__()
         self.index = Server()
 
-    def _show(self, path: str, query: str) -> Response:
-        return self.index._show(path, query) if query else super()._show(path, query)
+    def _handle_read(self, path: str, query: str) -> Response:
+        return self.index._handle_read(path, query) if query else super()._handle_read(path, query)
 
 
 class KeepsMeta(Server):
@@ -35,9 +35,9 @@ class KeepsMeta(Server):
 
     meta_delete_status = 200
 
-    async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
+    async def handle(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
         if not request.target.endswith("/$meta-delete"):
-            return await super().answer(request, host, bound)
+            return await super().handle(request, host, bound)
         if self.meta_delete_status == 200:
             meta = self.kept["/".join(request.target.split("/")[-3:-1])]["meta"]
             removed = read_json(request.body)["parameter"][0]["valueMeta"]["security"]
@@ -56,10 +56,10 @@ def test_own_writes_are_found_before_they_are_indexed() -> None:
     server = SlowIndex()
     history = adt("A01"), adt("A03"), oru(8, "F", "old"), oru(7, "C", "new")
     assert server.send(*history) == [None] * 4
-    assert [encounter["status"] for encounter in server.of("Encounter")] == ["finished"]
+    assert [encounter["status"] for encounter in server.resources_of_type("Encounter")] == ["finished"]
     live = [
         observation["valueString"]
-        for observation in server.of("Observation")
+        for observation in server.resources_of_type("Observation")
         if observation["status"] != "entered-in-error"
     ]
     assert (live, len(server.writes)) == (["new"], 4)
@@ -73,7 +73,7 @@ def test_writes_of_others_are_merged_into_before_they_are_indexed(is_indexed: bo
         server.index.kept.update(server.kept)
     server.change("Patient", gender="female")
     assert server.send(adt("A03", {7: "19700131"})) == [None]
-    (patient,), (visit,) = server.of("Patient"), server.of("Encounter")
+    (patient,), (visit,) = server.resources_of_type("Patient"), server.resources_of_type("Encounter")
     assert (patient["gender"], patient["birthDate"], visit["status"]) == ("female", "1970-01-31", "finished")
 
 
@@ -93,7 +93,7 @@ def test_an_unexplained_conflict_is_retried_for_a_limited_time() -> None:
 def test_ambiguous_patient_is_rejected_at_once() -> None:
     server = Server()
     server.send(adt("A01"))
-    server.kept["Patient/twin"] = {**server.of("Patient")[0], "id": "twin"}
+    server.kept["Patient/twin"] = {**server.resources_of_type("Patient")[0], "id": "twin"}
     server.before_write = lambda: Response(status=412)
     assert "412" in str(server.send(oru(8, "F", "1"))[0])
 
@@ -103,16 +103,16 @@ def test_oldest_recent_writes_are_evicted() -> None:
     for number in range(RESOURCES_MAX + 1):
         patient = {"resourceType": "Patient", "identifier": [{"system": "s", "value": str(number)}]}
         recent.record_read(f"Patient/{number}", patient, "1")
-    assert recent.having("Patient", ["s|0", "s|1"], []) == ["Patient/1"]
+    assert recent.find_paths("Patient", ["s|0", "s|1"], []) == ["Patient/1"]
 
 
 def test_a_confirmed_value_is_protected_and_a_repeat_changes_nothing() -> None:
     server = KeepsMeta()
     server.send(*(adt("A08", {8: "F"}, at=at(hour)) for hour in (6, 8, 10)))
-    (confirmed,) = server.of("Patient")
+    (confirmed,) = server.resources_of_type("Patient")
     assert errors_in(json.dumps(confirmed).encode()) == []
     server.send(adt("A08", {8: "F"}, at=at(10)), adt("A08", {8: "M"}, at=at(9)))
-    assert server.of("Patient") == [confirmed]
+    assert server.resources_of_type("Patient") == [confirmed]
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_the_newest_message_decides_the_security_label(history: list[Any], is_re
     server = KeepsMeta()
     messages = [adt("A08", {}, {}, segment("PV2", {22: value}), at=at(hour)) for hour, value in history]
     assert not any(server.send(*messages))
-    assert bool(server.of("Encounter")[0]["meta"].get("security")) == is_restricted
+    assert bool(server.resources_of_type("Encounter")[0]["meta"].get("security")) == is_restricted
 
 
 def test_a_label_that_cannot_be_removed_is_reported() -> None:

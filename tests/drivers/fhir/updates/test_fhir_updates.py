@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from drivers.fhir.updates.event_times import LENGTH_MAX, PartTimes, parse_event_time, part_hash
-from drivers.fhir.updates.instructions import instructions_of
-from drivers.fhir.updates.merging import merged
-from drivers.fhir.updates.parts import part_of, pieces_of
+from drivers.fhir.updates.instructions import update_instructions
+from drivers.fhir.updates.merging import merge_resource
+from drivers.fhir.updates.parts import part_name, split_resource
 from gateway.core.errors import LinkError
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, local, remote, segment
 from tests.drivers.fhir.validation.map_rig import errors_in
@@ -39,12 +39,12 @@ def message(fields: dict[str, dict[int, str]]) -> Any:
     return adt("A08", fields.get("PID", {}), fields.get("PV1", {}), *others)
 
 
-def applied(*bundles: Any) -> list[Any]:
+def apply_transactions(*bundles: Any) -> list[Any]:
     """Return the patient and the visit after these transactions, merged without a server."""
     state: list[Any] = [None, None]
     for transaction in bundles:
         state = [
-            merged(stored, entry["resource"], instructions_of(entry), now_s=2e9)
+            merge_resource(stored, entry["resource"], update_instructions(entry), now_s=2e9)
             for stored, entry in zip(state, transaction["entry"], strict=True)
         ]
     return state
@@ -53,7 +53,10 @@ def applied(*bundles: Any) -> list[Any]:
 def content(resources: list[Any]) -> list[str]:
     ignored = {"meta.source", "subject", "status"}
     return sorted(
-        str(piece) for resource in resources for piece in pieces_of(resource) if piece.part not in ignored
+        str(piece)
+        for resource in resources
+        for piece in split_resource(resource)
+        if piece.part not in ignored
     )
 
 
@@ -63,13 +66,16 @@ def at(minute: int) -> str:
 
 def test_each_field_stays_when_empty_and_only_it_is_deleted_by_a_null() -> None:
     full = message(FIELDS)
-    complete = content(applied(full))
+    complete = content(apply_transactions(full))
     for name, fields in FIELDS.items():
         for number, value in fields.items():
-            rest = content(applied(message({**FIELDS, name: {**fields, number: ""}})))
+            rest = content(apply_transactions(message({**FIELDS, name: {**fields, number: ""}})))
             assert rest != complete, (name, number)
-            assert content(applied(full, message({name: {number: NULL}}))) == rest, (name, number)
-            assert content(applied(full, message({name: {number: value}}))) == complete, (name, number)
+            assert content(apply_transactions(full, message({name: {number: NULL}}))) == rest, (name, number)
+            assert content(apply_transactions(full, message({name: {number: value}}))) == complete, (
+                name,
+                number,
+            )
 
 
 def test_the_transaction_is_valid_for_receivers_that_do_not_merge() -> None:
@@ -97,11 +103,11 @@ def test_a_transfer_changes_only_what_it_names(tmp_path: Path, is_local: bool) -
 
 def test_fields_that_share_an_element() -> None:
     first = adt("A08", {11: "1 Main St^^Town", 25: "2", 29: "20200130"})
-    patient, _ = applied(first, adt("A08", {12: "North", 24: "Y", 30: "Y"}))
+    patient, _ = apply_transactions(first, adt("A08", {12: "North", 24: "Y", 30: "Y"}))
     assert patient["address"] == [{"line": ["1 Main St"], "city": "Town", "district": "North"}]
     assert (patient["deceasedDateTime"], patient["multipleBirthInteger"]) == ("2020-01-30", 2)
     assert "deceasedBoolean" not in patient
-    patient, _ = applied(first, adt("A08", {12: "North"}), adt("A08", {12: NULL, 30: "N"}))
+    patient, _ = apply_transactions(first, adt("A08", {12: "North"}), adt("A08", {12: NULL, 30: "N"}))
     assert patient["address"] == [{"line": ["1 Main St"], "city": "Town"}]
     assert (patient["deceasedBoolean"], "deceasedDateTime" in patient) == (False, False)
 
@@ -109,7 +115,7 @@ def test_fields_that_share_an_element() -> None:
 @pytest.mark.parametrize("zeros", ["00000000", "0000", "00000000000000"])
 def test_a_date_of_zeros_is_an_empty_field(zeros: str) -> None:
     unknown = adt("A08", {7: zeros, 29: zeros}, {2: "I", 44: zeros, 45: zeros})
-    patient, visit = applied(adt("A01", {7: "19700131"}), unknown)
+    patient, visit = apply_transactions(adt("A01", {7: "19700131"}), unknown)
     assert (patient["birthDate"], visit["status"], "period" in visit) == ("1970-01-31", "in-progress", False)
 
 
@@ -132,16 +138,18 @@ def test_a_date_of_zeros_is_an_empty_field(zeros: str) -> None:
 )
 def test_the_status_of_a_visit(events: str, status: str) -> None:
     steps = [step.partition("@") for step in events.split()]
-    _, visit = applied(*(adt(event, {}, {2: "I"}, at=at(int(minute or 0))) for event, _, minute in steps))
+    _, visit = apply_transactions(
+        *(adt(event, {}, {2: "I"}, at=at(int(minute or 0))) for event, _, minute in steps)
+    )
     assert visit["status"] == status
 
 
 def test_a_code_without_a_translation_does_not_leave_the_old_value() -> None:
-    assert "gender" not in applied(adt("A01", {8: "F"}), adt("A08", {8: "?"}))[0]
+    assert "gender" not in apply_transactions(adt("A01", {8: "F"}), adt("A08", {8: "?"}))[0]
 
 
 def test_a_cancelled_discharge_has_no_end() -> None:
-    _, visit = applied(
+    _, visit = apply_transactions(
         adt("A03", {}, {36: "01", 44: "20200101", 45: "20200102"}), adt("A13", {}, {45: "20200102"})
     )
     assert (visit["period"], "hospitalization" in visit) == ({"start": "2020-01-01"}, False)
@@ -159,7 +167,7 @@ def test_a_cancelled_discharge_has_no_end() -> None:
 )
 def test_a_deleted_person_is_not_active(events: str, active: bool | None) -> None:
     steps = [step.partition("@") for step in events.split()]
-    patient, _ = applied(*(adt(event, at=at(int(minute or 0))) for event, _, minute in steps))
+    patient, _ = apply_transactions(*(adt(event, at=at(int(minute or 0))) for event, _, minute in steps))
     assert patient.get("active") is active
 
 
@@ -171,8 +179,8 @@ def test_the_order_of_arrival_does_not_matter_where_times_differ() -> None:
         adt("A03", {}, {45: "20200131"}, at=at(4)),
     ]
     for order in permutations(history):
-        assert content(applied(*order)) == content(applied(*history))
-        assert applied(*order)[1]["status"] == "finished"
+        assert content(apply_transactions(*order)) == content(apply_transactions(*history))
+        assert apply_transactions(*order)[1]["status"] == "finished"
 
 
 @pytest.mark.parametrize(
@@ -189,13 +197,13 @@ def test_the_order_of_arrival_does_not_matter_where_times_differ() -> None:
     ],
 )
 def test_only_a_certainly_older_message_is_held_back(first: str, second: str, is_applied: bool) -> None:
-    patient, _ = applied(adt("A08", {8: "F"}, at=first), adt("A08", {8: "M"}, at=second))
+    patient, _ = apply_transactions(adt("A08", {8: "F"}, at=first), adt("A08", {8: "M"}, at=second))
     assert (patient["gender"] == "male") is is_applied
 
 
 def test_recorded_time_takes_precedence_over_header_time() -> None:
     resent = adt("A08", {8: "M"}, {}, f"EVN||{at(1)}", at=at(3))
-    assert applied(adt("A08", {8: "F"}, at=at(2)), resent)[0]["gender"] == "female"
+    assert apply_transactions(adt("A08", {8: "F"}, at=at(2)), resent)[0]["gender"] == "female"
 
 
 def test_times_fit_into_the_server_and_only_grow() -> None:
@@ -216,15 +224,15 @@ def test_times_fit_into_the_server_and_only_grow() -> None:
 def test_parts_of_the_shipped_map_have_times_of_their_own() -> None:
     nulls = message({name: dict.fromkeys(fields, NULL) for name, fields in FIELDS.items()})
     for entry, deleting in zip(message(FIELDS)["entry"], nulls["entry"], strict=True):
-        parts = {one.part for one in pieces_of(entry["resource"]) if not one.is_member} | {"active"}
-        parts |= set(map(part_of, instructions_of(deleting)["delete"]))
+        parts = {one.part for one in split_resource(entry["resource"]) if not one.is_member} | {"active"}
+        parts |= set(map(part_name, update_instructions(deleting)["delete"]))
         assert len(set(map(part_hash, parts))) == len(parts)
 
 
 def test_a_concurrent_change_and_unknown_elements_survive() -> None:
     server = Server()
     server.send(adt("A01", {13: "11", 17: "CHR"}))
-    (patient,) = server.of("Patient")
+    (patient,) = server.resources_of_type("Patient")
     foreign = {
         "identifier": [*patient["identifier"], {"system": "urn:other", "value": "9"}],
         "extension": [*patient["extension"], {"url": "https://other.example/x", "valueString": "x"}],
@@ -233,7 +241,7 @@ def test_a_concurrent_change_and_unknown_elements_survive() -> None:
     }
     server.before_write = lambda: server.change("Patient", **foreign) if len(server.writes) == 2 else None
     assert server.send(adt("A08", {8: "F", 13: "11", 17: "CHR"})) == [None]
-    (patient,) = server.of("Patient")
+    (patient,) = server.resources_of_type("Patient")
     assert patient == {**patient, **foreign, "gender": "female"}
     assert [write["entry"][0]["request"].get("ifMatch") for write in server.writes] == [
         None,
@@ -248,7 +256,7 @@ def test_a_concurrent_create_is_merged_into() -> None:
     foreign = {**transaction["entry"][0]["resource"], "id": "x", "gender": "unknown", "birthDate": "1970"}
     server.before_write = lambda: server.kept.update({"Patient/x": server.kept.get("Patient/x", foreign)})
     assert server.send(transaction) == [None]
-    (patient,), (_,) = server.of("Patient"), server.of("Encounter")
+    (patient,), (_,) = server.resources_of_type("Patient"), server.resources_of_type("Encounter")
     assert (patient["gender"], patient["birthDate"]) == ("female", "1970")
 
 
@@ -259,7 +267,7 @@ def test_endless_conflicts_are_retried_and_ambiguous_conditions_rejected() -> No
     with pytest.raises(ExceptionGroup) as raised:
         server.send(adt("A08"))
     assert raised.group_contains(LinkError, match="repeated version conflicts")
-    server.kept["Patient/twin"] = {**server.of("Patient")[0], "id": "twin"}
+    server.kept["Patient/twin"] = {**server.resources_of_type("Patient")[0], "id": "twin"}
     assert "several resources of type Patient" in str(server.send(adt("A08"))[0])
 
 
@@ -268,7 +276,10 @@ def test_a_bundle_without_instructions_replaces_as_before() -> None:
     for entry in without_instructions["entry"]:
         del entry["link"]
     server.send(adt("A01", {8: "F"}), without_instructions)
-    assert (server.writes[1], "gender" in server.of("Patient")[0]) == (without_instructions, False)
+    assert (server.writes[1], "gender" in server.resources_of_type("Patient")[0]) == (
+        without_instructions,
+        False,
+    )
 
 
 @pytest.mark.parametrize("is_local", [False, True])

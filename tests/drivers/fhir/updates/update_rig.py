@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from drivers.fhir.definitions.resource import read_json
-from drivers.fhir.server.caller import Caller
+from drivers.fhir.server.client_connection import ClientConnection
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.tools.simulation import SimulatedServer
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Listener
 from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
-from tests.drivers.fhir.server.stored_resources import found, kept
+from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 from tests.drivers.fhir.validation.map_rig import bundle
 
 NULL = '""'
@@ -48,19 +48,19 @@ class Server(SimulatedServer):
         self.before_write: Callable[[], Response | None] = lambda: None
         self.writes: list[Any] = []
 
-    async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
+    async def handle(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
         if request.method != "GET":
             self.writes.append(read_json(request.body))
             if (instead := self.before_write()) is not None:
                 return instead
-        return await super().answer(request, host, bound)
+        return await super().handle(request, host, bound)
 
-    def of(self, type_: str) -> list[Any]:
+    def resources_of_type(self, type_: str) -> list[Any]:
         return [resource for resource in self.kept.values() if resource["resourceType"] == type_]
 
     def change(self, type_: str, **elements: object) -> None:
         """Update the only resource of a type, as another system would."""
-        (resource,) = self.of(type_)
+        (resource,) = self.resources_of_type(type_)
         self._write(f"{type_}/{resource['id']}", {**resource, **elements})
 
     def send(self, *bundles: object) -> list[str | None]:
@@ -78,7 +78,7 @@ async def _listening(server: Server) -> AsyncIterator[int]:
         "fhir",
         "127.0.0.1",
         0,
-        accept=lambda connection: Caller(connection, server, tasks, lambda: ("127.0.0.1", 0)),
+        accept=lambda connection: ClientConnection(connection, server, tasks, lambda: ("127.0.0.1", 0)),
         clock=SystemClock(),
     )
     async with tasks:
@@ -95,13 +95,13 @@ def remote(*bundles: object) -> Callable[[str], list[Any]]:
     """Deliver transactions to the simulator. Return a function that lists its resources of a type."""
     server = Server()
     assert server.send(*bundles) == [None] * len(bundles)
-    return server.of
+    return server.resources_of_type
 
 
 def local(folder: Path, *bundles: object) -> Callable[[str], list[Any]]:
     """As `remote`, for the gateway's own server."""
-    rejections, store = kept(folder, *bundles)
-    resources = {type_: found(store, type_) for type_ in ("Patient", "Encounter")}
+    rejections, store = store_documents(folder, *bundles)
+    resources = {type_: search_resources(store, type_) for type_ in ("Patient", "Encounter")}
     store.close()
     assert rejections == [None] * len(bundles)
     return resources.__getitem__

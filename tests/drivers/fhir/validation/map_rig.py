@@ -13,8 +13,8 @@ from gateway.config.documents import load_document_map
 from gateway.core.document import Document
 from gateway.pipeline.plan.documents import document_translator
 from gateway.pipeline.translate.document import DocumentTranslator
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 ROOT = Path(__file__).parents[4]
 MAPS = ROOT / "translation_maps" / "documents"
@@ -62,6 +62,6 @@ def faults(resources: list[bytes]) -> list[Any]:
         input=b"\n".join(resources),
         capture_output=True,
         check=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     )
     return [json.loads(line) for line in done.stdout.splitlines()]

@@ -14,7 +14,7 @@ from drivers.fhir.packages.reading import load_definitions
 from drivers.fhir.validation import validate
 from drivers.fhir.validation.files import validate_file
 from drivers.fhir.validation.validator import Validator
-from tests.drivers.fhir.validation.own_profiles import URL, profile
+from tests.drivers.fhir.validation.custom_profiles import URL, profile
 
 SNOMED = "http://snomed.info/sct"
 UCUM = "http://unitsofmeasure.org"
@@ -53,7 +53,7 @@ def test_code_lookup_in_bundled_systems(system: str, code: str, is_right: bool |
     assert VALUE_SETS.has_code(system, code) is is_right
 
 
-def said(resource: dict[str, Any], validator: Validator | None = None) -> list[tuple[str, str]]:
+def describe_findings(resource: dict[str, Any], validator: Validator | None = None) -> list[tuple[str, str]]:
     """Return the path and text of each finding; unchecked items start with "?"."""
     data = json.dumps(resource).encode()
     findings = (validate(data) if validator is None else validate_file(data, validator)).findings
@@ -79,7 +79,7 @@ def test_display_name_is_checked(display: str, language: str | None, found: list
     patient = {"resourceType": "Patient", "maritalStatus": {"coding": [coding]}}
     if language is not None:
         patient["language"] = language
-    assert said(patient) == [("Patient.maritalStatus.coding[0].display", text) for text in found]
+    assert describe_findings(patient) == [("Patient.maritalStatus.coding[0].display", text) for text in found]
 
 
 def test_unit_suggestion_is_the_same_unit() -> None:
@@ -144,24 +144,26 @@ def brought(folder: Path, *definitions: dict[str, Any]) -> Validator:
 def test_snomed_codes_come_from_user_package(tmp_path: Path) -> None:
     asthma, appendectomy, unknown = condition("195967001"), condition("80146002"), condition("1")
     validator = brought(tmp_path, OWN, DISEASES, CODES)
-    assert said(asthma, validator) == []
-    assert said(appendectomy, validator) == [("Condition.code", f"'80146002' from {SNOMED}")]
-    assert ("Condition.code.coding[0].code", "'1'") in said(unknown, validator)
+    assert describe_findings(asthma, validator) == []
+    assert describe_findings(appendectomy, validator) == [("Condition.code", f"'80146002' from {SNOMED}")]
+    assert ("Condition.code.coding[0].code", "'1'") in describe_findings(unknown, validator)
     (tmp_path / "2.json").unlink()
     without = brought(tmp_path, OWN, DISEASES)
     for resource in (asthma, appendectomy, unknown):
-        assert said(resource, without) == [("Condition.code.coding[0]", f"?codes of {SNOMED}")]
+        assert describe_findings(resource, without) == [("Condition.code.coding[0]", f"?codes of {SNOMED}")]
 
 
 def test_complete_value_set_expansion_is_used(tmp_path: Path) -> None:
     contains = [{"system": SNOMED, "code": "195967001"}]
     expanded = {**DISEASES, "expansion": {"timestamp": "2026-01-31", "total": 1, "contains": contains}}
     validator = brought(tmp_path, OWN, expanded)
-    assert ("Condition.code", f"'80146002' from {SNOMED}") in said(condition("80146002"), validator)
+    assert ("Condition.code", f"'80146002' from {SNOMED}") in describe_findings(
+        condition("80146002"), validator
+    )
     page = {**expanded, "expansion": {**expanded["expansion"], "total": 200}}
     assert not [
         finding
-        for finding in said(condition("80146002"), brought(tmp_path, OWN, page))
+        for finding in describe_findings(condition("80146002"), brought(tmp_path, OWN, page))
         if finding[1][0] != "?"
     ]
 

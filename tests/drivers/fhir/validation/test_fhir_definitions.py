@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from drivers.fhir.definitions.definitions import Definitions
-from drivers.fhir.definitions.resource import UnreadableResource, read_json, write_json
+from drivers.fhir.definitions.resource import UnreadableResourceError, read_json, write_json
 from drivers.fhir.definitions.standard import read_standard, standard_urls
 from tests.peers import require
 
@@ -119,7 +119,7 @@ def test_numbers_keep_all_their_digits(number: str) -> None:
     ],
 )
 def test_unreadable_json_is_explained(data: bytes, said: str) -> None:
-    with pytest.raises(UnreadableResource) as raised:
+    with pytest.raises(UnreadableResourceError) as raised:
         read_json(data)
     assert str(raised.value).startswith(said)
 

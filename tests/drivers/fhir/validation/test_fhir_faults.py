@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from drivers.fhir.rest.outcomes import outcome_of
+from drivers.fhir.rest.outcomes import build_outcome
 from drivers.fhir.validation import validate
 from tests.drivers.fhir.validation.valid_samples import BUNDLE, CORE, GOOD, TERMS
 
 GONE = object()
 
 
-def planted(path: str, value: Any) -> dict[str, Any]:
+def with_value(path: str, value: Any) -> dict[str, Any]:
     """Return a copy with `value` at `path`, such as `Patient.name[0].given`. GONE removes the element."""
     name, *steps = path.replace("[", ".").replace("]", "").split(".")
     root = copy.deepcopy(GOOD[name])
@@ -112,7 +112,7 @@ def test_valid_resource_has_no_findings(name: str) -> None:
     ],
 )  # fmt: skip
 def test_each_error_is_reported_at_its_path(path: str, value: Any, place: str, said: str) -> None:
-    errors = faults(planted(path, value))
+    errors = faults(with_value(path, value))
     assert (errors[0][0], errors[0][1][: len(said)]) == (place, said)
     # Enclosing elements may be invalid too, as may the clinic once nothing refers to it
     assert all(
@@ -123,7 +123,7 @@ def test_each_error_is_reported_at_its_path(path: str, value: Any, place: str, s
 
 def test_unknown_extension_is_not_checked() -> None:
     """HL7 publishes more extensions than R4 contains. A near match in R4 is suggested."""
-    resource = planted("Patient.extension[0].url", f"{CORE}patient-birthplace")
+    resource = with_value("Patient.extension[0].url", f"{CORE}patient-birthplace")
     assert faults(resource) == []
     (unchecked,) = [
         finding for finding in validate(json.dumps(resource).encode()).findings if finding.not_checked
@@ -150,8 +150,8 @@ def test_document_must_contain_referenced_resources() -> None:
 
 
 def test_outcome_has_path_line_and_rule() -> None:
-    text = json.dumps(planted("Patient.contact[0]", {"gender": "male"}), indent=1)
-    issues = outcome_of(validate(text.encode()).findings)["issue"]
+    text = json.dumps(with_value("Patient.contact[0]", {"gender": "male"}), indent=1)
+    issues = build_outcome(validate(text.encode()).findings)["issue"]
     line = text[: text.index('"contact"')].count("\n") + 2
     assert issues == [
         {
@@ -175,6 +175,6 @@ def test_outcome_lists_error_before_many_warnings() -> None:
     resource = {"resourceType": "Patient", "identifier": kinds, "gender": "F"}
     findings = validate(json.dumps(resource).encode()).findings
     assert all(finding.is_warning for finding in findings[:100])
-    first, *_others, last = outcome_of(findings)["issue"]
+    first, *_others, last = build_outcome(findings)["issue"]
     assert (first["severity"], first["expression"]) == ("error", ["Patient.gender"])
     assert last["diagnostics"] == "too many issues: only the first 100 are shown"

@@ -21,7 +21,7 @@ from tests.drivers.fhir.validation.valid_samples import GOOD
 PATIENT = b'{"resourceType":"Patient",'
 
 
-def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
+def nested_patient(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
     return PATIENT + start * levels + inner + end * levels + b"}"
 
 
@@ -31,17 +31,17 @@ def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
     ("data", "found", "expected"),
     [
         (
-            nested(b'"a":{', b'"b":1', b"}", 100_000),
+            nested_patient(b'"a":{', b'"b":1', b"}", 100_000),
             "JSON with too many levels of nesting",
             "at most 100",
         ),
         (
-            nested(b'"extension":[{"url":"http://x",', b'"valueString":"x"', b"}]", 150),
+            nested_patient(b'"extension":[{"url":"http://x",', b'"valueString":"x"', b"}]", 150),
             "too many levels of nesting",
             "at most 100",
         ),
         (
-            nested(b'"managingOrganization":{"identifier":{"assigner":{', b'"display":"x"', b"}}}", 1)
+            nested_patient(b'"managingOrganization":{"identifier":{"assigner":{', b'"display":"x"', b"}}}", 1)
             .replace(b'"assigner":{', b'"assigner":{"identifier":{' * 1)
             .replace(
                 b'"display":"x"', b'"assigner":{"identifier":{' * 99 + b'"value":"x"' + b"}}" * 99 + b"}"
@@ -105,11 +105,11 @@ def xml(elements: str) -> bytes:
     return f'<Patient xmlns="http://hl7.org/fhir">{elements}</Patient>'.encode()
 
 
-def coded(count: int, coding: bytes) -> bytes:
+def patient_with_codings(count: int, coding: bytes) -> bytes:
     return PATIENT + b'"maritalStatus":{"coding":[' + b",".join([coding] * count) + b"]}}"
 
 
-def linked(count: int) -> bytes:
+def linked_bundle(count: int) -> bytes:
     """Return a Bundle in which each Patient refers to the next."""
     links = [{"other": {"reference": f"Patient/{index + 1}"}, "type": "refer"} for index in range(count)]
     entries = [
@@ -125,9 +125,9 @@ def linked(count: int) -> bytes:
 MANY: Mapping[str, Callable[[int], bytes]] = {
     "elements that repeat": lambda count: xml('<gender value="x"/>' * count),
     "faults on many lines": lambda count: xml('<name><use value="x"/></name>\n' * count),
-    "wrong types": lambda count: nested(b"", b'"name":[' + b",".join([b"7"] * count) + b"]", b"", 0),
-    "wrong codes": lambda count: coded(count, b'{"system":"urn:x","code":"y"}'),
-    "references to each other": linked,
+    "wrong types": lambda count: nested_patient(b"", b'"name":[' + b",".join([b"7"] * count) + b"]", b"", 0),
+    "wrong codes": lambda count: patient_with_codings(count, b'{"system":"urn:x","code":"y"}'),
+    "references to each other": linked_bundle,
 }
 
 
@@ -192,12 +192,12 @@ def test_suggestions_do_not_scan_all_snomed_codes() -> None:
     assert examination.hint("femal", ["male", "female"]) == " (did you mean female?)"
 
 
-def places(value: Any) -> Iterator[tuple[Any, Any]]:
+def value_locations(value: Any) -> Iterator[tuple[Any, Any]]:
     """Yield every object or list with each of its keys or indexes."""
     for key, inner in list(value.items() if isinstance(value, dict) else enumerate(value)):
         yield value, key
         if isinstance(inner, dict | list):
-            yield from places(inner)
+            yield from value_locations(inner)
 
 
 @pytest.mark.parametrize("name", GOOD)
@@ -205,7 +205,7 @@ def test_wrong_types_everywhere_are_errors(name: str) -> None:
     """Replace each value separately, then all at once."""
     other: tuple[Any, ...] = (None, 5, "x", [], {}, [[]], {"reference": 5}, {"resourceType": []})
     resource = copy.deepcopy(GOOD[name])
-    for holder, key in places(resource):
+    for holder, key in value_locations(resource):
         before = holder[key]
         for value in other:
             if type(value) is not type(before):
@@ -216,7 +216,7 @@ def test_wrong_types_everywhere_are_errors(name: str) -> None:
         holder[key] = before
     for value in other:
         everything = copy.deepcopy(GOOD[name])
-        for holder, key in list(places(everything)):
+        for holder, key in list(value_locations(everything)):
             if not isinstance(holder[key], dict | list):
                 holder[key] = value
         assert any(not finding.is_warning for finding in validate(json.dumps(everything).encode()).findings)

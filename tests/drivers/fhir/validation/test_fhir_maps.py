@@ -31,8 +31,8 @@ from tests.drivers.fhir.validation.map_rig import (
     resources,
     translator,
 )
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 SHARED = ROOT.parent / "shared" / "medical" / "hl7"
 SAMPLES = SHARED / "v2-to-fhir" / "samples"
@@ -58,7 +58,7 @@ def shared_bundles() -> dict[str, bytes]:
             for name in ("adt", "oru", "orm"):
                 converter = translator(f"hl7/{name}-to-fhir")
                 try:
-                    if converter.takes(message):
+                    if converter.applies_to(message):
                         several = converter.forward(Document.of("hl7v2", message))
                         bundles |= {
                             f"{path.name} {number}": output.document.data or b"" for output in several
@@ -180,7 +180,7 @@ def test_resent_transaction_adds_nothing() -> None:
         input=b"\n".join(shared_bundles().values()),
         capture_output=True,
         check=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     )
     responses = [json.loads(line) for line in done.stdout.splitlines()]
     accepted = [response["counts"] for response in responses if not response["refused"]]

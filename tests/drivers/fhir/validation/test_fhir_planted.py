@@ -13,12 +13,12 @@ import pytest
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import read_json, write_json
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.rest.outcomes import outcome_of
+from drivers.fhir.rest.outcomes import build_outcome
 from drivers.fhir.validation.files import standard_validator, validate, validate_file
 from drivers.fhir.validation.validator import Validator
 from drivers.fhir.xml.writing import write_xml
 from tests.drivers.fhir.fhirpath.paths import compile_path
-from tests.drivers.fhir.validation.own_profiles import URL, part, profile, sliced
+from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 CORE = "http://hl7.org/fhir/StructureDefinition/"
@@ -38,7 +38,7 @@ DEFINITIONS = Definitions()
 def by_pattern() -> list[dict[str, Any]]:
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "pattern", "type",
             part("Patient.identifier:record", IDENTIFIER, min=1, max="1"),
             part("Patient.identifier:record.type", [{"code": "CodeableConcept"}], min=1, max="1",
@@ -53,7 +53,7 @@ def by_type() -> list[dict[str, Any]]:
     systems = {"discriminator": [{"type": "value", "path": "system"}], "rules": "open"}
     custom = profile(
         "Observation",
-        *sliced(
+        *sliced_elements(
             "Observation.component", "type", "value",
             part("Observation.component:measured", COMPONENT, min=1, max="1"),
             part("Observation.component:measured.code", [{"code": "CodeableConcept"}], min=1, max="1"),
@@ -70,7 +70,7 @@ def by_type() -> list[dict[str, Any]]:
 def by_existence() -> list[dict[str, Any]]:
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "exists", "type",
             part("Patient.identifier:typed", IDENTIFIER, max="1"),
             part("Patient.identifier:typed.type", [{"code": "CodeableConcept"}], min=1, max="1"),
@@ -84,7 +84,7 @@ def by_profile() -> list[dict[str, Any]]:
     target = {"code": "Reference", "targetProfile": [f"{URL}/person"]}
     custom = profile(
         "CareTeam",
-        *sliced(
+        *sliced_elements(
             "CareTeam.participant", "profile", "member.resolve()",
             part("CareTeam.participant:person", COMPONENT, min=1, max="1"),
             part("CareTeam.participant:person.member", [target], min=1, max="1"),
@@ -97,7 +97,7 @@ def of_slices() -> list[dict[str, Any]]:
     reslicing = {"discriminator": [{"type": "value", "path": "use"}], "rules": "open"}
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "pattern", "type",
             part("Patient.identifier:record", IDENTIFIER, slicing=reslicing),
             part("Patient.identifier:record.type", [{"code": "CodeableConcept"}], min=1, max="1",
@@ -335,7 +335,7 @@ def example(name: str) -> Any:
     return read_json((EXAMPLES / f"{name}.json").read_bytes())
 
 
-def planted(fault: Fault) -> Any:
+def inject_fault(fault: Fault) -> Any:
     root = copy.deepcopy(example(fault.example))
     *parents, last = [
         int(segment) if segment.isdigit() else segment
@@ -365,8 +365,8 @@ def test_outcome_expression_locates_each_error() -> None:
     for name, fault in FAULTS.items():
         if name == "type, complex":
             continue  # a string in place of an object: our FHIRPath skips it
-        resource = planted(fault)
-        for issue in outcome_of(validate(write_json(resource)).findings)["issue"]:
+        resource = inject_fault(fault)
+        for issue in build_outcome(validate(write_json(resource)).findings)["issue"]:
             (path,) = issue["expression"]
             selected = compile_path(DEFINITIONS, resource["resourceType"], path)(resource, Context(resource))
             assert len(selected) == 1, path
@@ -378,7 +378,7 @@ def test_outcome_expression_locates_each_error() -> None:
 def test_injected_error_is_reported_at_its_path(name: str) -> None:
     fault = FAULTS[name]
     assert errors(write_json(example(fault.example)), fault) == []
-    resource = planted(fault)
+    resource = inject_fault(fault)
     assert errors(write_json(resource), fault) == list(fault.found)
     if name not in NOT_IN_XML:
         assert errors(write_xml(resource, DEFINITIONS), fault) == list(fault.found)

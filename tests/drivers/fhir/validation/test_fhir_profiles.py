@@ -13,21 +13,25 @@ from click.testing import CliRunner
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.packages.reading import load_definitions
 from drivers.fhir.validation import validate
-from drivers.fhir.validation.places import path_of
+from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.validator import Validator
 from gateway.cli.validate import validate_command
 from tests.drivers.fhir.hapi_peer import slices, us_core
-from tests.drivers.fhir.validation.own_profiles import URL, part, profile, sliced
+from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
 
 PACKAGES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "packages"
 US_CORE = PACKAGES / "hl7.fhir.us.core-3.1.0.tgz"
 
 
-def found(definition: dict[str, Any], resource: dict[str, Any], *others: dict[str, Any]) -> list[str]:
+def profile_errors(
+    definition: dict[str, Any], resource: dict[str, Any], *others: dict[str, Any]
+) -> list[str]:
     validator = Validator(Definitions([definition, *others]), profiles=[definition["url"]])
     findings = validator.examine(resource).faults
     return [
-        f"{path_of(finding.steps)}: found {finding.found}" for finding in findings if not finding.is_warning
+        f"{format_path(finding.steps)}: found {finding.found}"
+        for finding in findings
+        if not finding.is_warning
     ]
 
 
@@ -39,7 +43,7 @@ QUANTITY = {"resourceType": "Observation", "status": "final", "code": {"text": "
 def test_slice_by_value(rule: str) -> None:
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "value", "system",
             part("Patient.identifier:ssn", IDENTIFIER, min=1, max="1"),
             part("Patient.identifier:ssn.system", [{"code": "uri"}], min=1, max="1", **{rule: "urn:ssn"}),
@@ -48,11 +52,11 @@ def test_slice_by_value(rule: str) -> None:
         ),
     )  # fmt: skip
     patient = {"resourceType": "Patient", "identifier": [{"system": "urn:ssn", "value": "1"}]}
-    assert found(custom, patient) == []
-    assert found(custom, {**patient, "identifier": [{"system": "urn:ssn"}]}) == [
+    assert profile_errors(custom, patient) == []
+    assert profile_errors(custom, {**patient, "identifier": [{"system": "urn:ssn"}]}) == [
         "Patient.identifier[0].value: found nothing"
     ]
-    assert found(custom, {**patient, "identifier": [{"system": "urn:other"}]}) == [
+    assert profile_errors(custom, {**patient, "identifier": [{"system": "urn:other"}]}) == [
         "Patient.identifier[0]: found an item that matches no slice",
         "Patient.identifier: found nothing of slice ssn",
     ]
@@ -63,23 +67,23 @@ def test_slice_by_parent_pattern() -> None:
     mass = {"coding": [{"system": "http://loinc.org", "code": "29463-7"}]}
     custom = profile(
         "Observation",
-        *sliced(
+        *sliced_elements(
             "Observation.component", "value", "code.coding.code",
             part("Observation.component:mass", [{"code": "BackboneElement"}], min=1, max="1"),
             part("Observation.component:mass.code", [{"code": "CodeableConcept"}], min=1, max="1",
                  patternCodeableConcept=mass),
         ),
     )  # fmt: skip
-    assert found(custom, {**QUANTITY, "component": [{"code": mass, "valueString": "x"}]}) == []
-    assert found(custom, {**QUANTITY, "component": [{"code": {"text": "x"}, "valueString": "x"}]}) == [
-        "Observation.component: found nothing of slice mass"
-    ]
+    assert profile_errors(custom, {**QUANTITY, "component": [{"code": mass, "valueString": "x"}]}) == []
+    assert profile_errors(
+        custom, {**QUANTITY, "component": [{"code": {"text": "x"}, "valueString": "x"}]}
+    ) == ["Observation.component: found nothing of slice mass"]
 
 
 def test_slice_by_existence() -> None:
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "exists", "period",
             part("Patient.identifier:old", IDENTIFIER, max="1"),
             part("Patient.identifier:old.period", [{"code": "Period"}], min=1, max="1"),
@@ -88,8 +92,8 @@ def test_slice_by_existence() -> None:
         ),
     )  # fmt: skip
     old, now = {"value": "1", "period": {"end": "2020"}}, {"value": "2"}
-    assert found(custom, {"resourceType": "Patient", "identifier": [old, now]}) == []
-    assert found(custom, {"resourceType": "Patient", "identifier": [old, old]}) == [
+    assert profile_errors(custom, {"resourceType": "Patient", "identifier": [old, now]}) == []
+    assert profile_errors(custom, {"resourceType": "Patient", "identifier": [old, old]}) == [
         "Patient.identifier: found 2 of slice old",
         "Patient.identifier: found nothing of slice now",
     ]
@@ -99,7 +103,7 @@ def test_slice_by_resource_type() -> None:
     entry = [{"code": "BackboneElement"}]
     custom = profile(
         "Bundle",
-        *sliced(
+        *sliced_elements(
             "Bundle.entry", "type", "resource",
             part("Bundle.entry:patient", entry, min=1, max="1"),
             part("Bundle.entry:patient.resource", [{"code": "Patient"}], min=1, max="1"),
@@ -111,22 +115,22 @@ def test_slice_by_resource_type() -> None:
         for type_name in ("Patient", "Device")
     ]
     bundle = {"resourceType": "Bundle", "type": "collection", "entry": entries}
-    assert found(custom, bundle) == ["Bundle.entry[1]: found an item that matches no slice"]
+    assert profile_errors(custom, bundle) == ["Bundle.entry[1]: found an item that matches no slice"]
 
 
 def test_slice_by_reference_target_type() -> None:
     core = "http://hl7.org/fhir/StructureDefinition"
     custom = profile(
         "Observation",
-        *sliced(
+        *sliced_elements(
             "Observation.performer", "type", "resolve()",
             part("Observation.performer:person", max="1",
                  types=[{"code": "Reference", "targetProfile": [f"{core}/Practitioner"]}]),
         ),
     )  # fmt: skip
     performers = [{"reference": "Practitioner/1"}, {"reference": "Organization/1"}]
-    assert found(custom, {**QUANTITY, "performer": performers}) == []
-    assert found(custom, {**QUANTITY, "performer": [performers[0], performers[0]]}) == [
+    assert profile_errors(custom, {**QUANTITY, "performer": performers}) == []
+    assert profile_errors(custom, {**QUANTITY, "performer": [performers[0], performers[0]]}) == [
         "Observation.performer: found 2 of slice person"
     ]
 
@@ -135,7 +139,7 @@ def test_slice_by_reference_target_profile() -> None:
     adult = profile("Patient", {"id": "Patient.birthDate", "min": 1}, url=f"{URL}/adult")
     custom = profile(
         "Observation",
-        *sliced(
+        *sliced_elements(
             "Observation.focus", "profile", "resolve()",
             part("Observation.focus:adult", min=1,
                  types=[{"code": "Reference", "targetProfile": [f"{URL}/adult"]}]),
@@ -143,10 +147,10 @@ def test_slice_by_reference_target_profile() -> None:
     )  # fmt: skip
     patient = {"resourceType": "Patient", "id": "p", "birthDate": "1970"}
     resource = {**QUANTITY, "focus": [{"reference": "#p"}], "contained": [patient]}
-    assert found(custom, resource, adult) == []
-    assert found(custom, {**resource, "contained": [{"resourceType": "Patient", "id": "p"}]}, adult) == [
-        "Observation.focus: found nothing of slice adult"
-    ]
+    assert profile_errors(custom, resource, adult) == []
+    assert profile_errors(
+        custom, {**resource, "contained": [{"resourceType": "Patient", "id": "p"}]}, adult
+    ) == ["Observation.focus: found nothing of slice adult"]
 
 
 def linked_patients(**elements: Any) -> dict[str, Any]:
@@ -173,7 +177,7 @@ def test_resources_can_refer_to_each_other() -> None:
         linked_patients(name=[{"family": "Doe"}])
     )
     assert ([finding for finding in right.faults if not finding.is_warning], right.unchecked) == ([], {})
-    assert sorted(found(custom, linked_patients())) == [
+    assert sorted(profile_errors(custom, linked_patients())) == [
         f"Bundle.entry[{entry}].resource{suffix}"
         for entry in (0, 1)
         for suffix in (
@@ -203,7 +207,7 @@ def test_reference_target_is_validated_in_its_own_context() -> None:
     examination = Validator(Definitions([custom, adult]), profiles=[URL]).examine(bundle)
     assert [finding for finding in examination.faults if not finding.is_warning] == []
     reason = ("rule own-1", "it cannot be evaluated: unknown function mystery()")
-    assert path_of(examination.unchecked[reason].steps) == "Bundle.entry[1].resource"
+    assert format_path(examination.unchecked[reason].steps) == "Bundle.entry[1].resource"
 
 
 def test_slices_of_slices() -> None:
@@ -211,7 +215,7 @@ def test_slices_of_slices() -> None:
     system = {"types": [{"code": "uri"}], "min": 1, "max": "1", "fixedUri": "urn:a"}
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "value", "system",
             part("Patient.identifier:a", IDENTIFIER, max="3", slicing=reslicing),
             part("Patient.identifier:a.system", **system),
@@ -224,15 +228,15 @@ def test_slices_of_slices() -> None:
     unofficial = {"system": "urn:a", "value": "2"}
     official = {"system": "urn:a", "use": "official", "value": "1"}
     assert (
-        found(
+        profile_errors(
             custom, {"resourceType": "Patient", "identifier": [{"system": "urn:a", "value": "2"}, official]}
         )
         == []
     )
-    assert found(custom, {"resourceType": "Patient", "identifier": [unofficial]}) == [
+    assert profile_errors(custom, {"resourceType": "Patient", "identifier": [unofficial]}) == [
         "Patient.identifier: found nothing of slice a/official"
     ]
-    assert found(
+    assert profile_errors(
         custom, {"resourceType": "Patient", "identifier": [{"system": "urn:a", "use": "official"}]}
     ) == ["Patient.identifier[0].value: found nothing"]
 
@@ -241,7 +245,7 @@ def test_list_constraints_apply_to_its_slices() -> None:
     """Published snapshots do not repeat them in the slices."""
     custom = profile(
         "Patient",
-        *sliced(
+        *sliced_elements(
             "Patient.identifier", "value", "system",
             part("Patient.identifier:ssn", IDENTIFIER),
             part("Patient.identifier:ssn.system", [{"code": "uri"}], min=1, max="1", fixedUri="urn:ssn"),
@@ -257,7 +261,7 @@ def test_list_constraints_apply_to_its_slices() -> None:
         "resourceType": "Patient",
         "identifier": [{"system": "urn:ssn"}, {"system": "urn:ssn", "value": "1"}],
     }
-    assert found(custom, patient) == ["Patient.identifier[0].value: found nothing"]
+    assert profile_errors(custom, patient) == ["Patient.identifier[0].value: found nothing"]
 
 
 def test_error_from_two_profiles_is_reported_once() -> None:
@@ -284,7 +288,7 @@ def test_one_coding_of_the_value_set_is_enough() -> None:
     examination = validator.examine(patient)
     assert [finding for finding in examination.faults if not finding.is_warning] == []
     assert ("codes of http://example.org/own", "this code system is not available") in examination.unchecked
-    assert found(
+    assert profile_errors(
         custom, {**patient, "maritalStatus": {"coding": [{**member, "code": "seealso"}]}}, codes
     ) == ["Patient.maritalStatus: found 'seealso' from http://hl7.org/fhir/link-type"]
     other = profile(
@@ -312,7 +316,9 @@ def test_us_core_valid_and_invalid_resources() -> None:
 
     def errors(resource: dict[str, Any]) -> list[str]:
         findings = validator.examine(resource).faults
-        return [path_of(finding.steps).removesuffix("[x]") for finding in findings if not finding.is_warning]
+        return [
+            format_path(finding.steps).removesuffix("[x]") for finding in findings if not finding.is_warning
+        ]
 
     assert {
         name: error_paths for name, sample in us_core.GOOD.items() if (error_paths := errors(sample))

@@ -9,9 +9,9 @@ import pytest
 
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.validation import validate
-from drivers.fhir.validation.places import path_of
+from drivers.fhir.validation.locations import format_path
 from drivers.fhir.validation.validator import Validator
-from tests.drivers.fhir.validation.own_profiles import URL, part, profile, sliced
+from tests.drivers.fhir.validation.custom_profiles import URL, part, profile, sliced_elements
 
 CORE = "http://hl7.org/fhir/StructureDefinition/"
 UNKNOWN = "http://example.org/unknown"
@@ -22,12 +22,14 @@ RESULT: dict[str, Any] = {"resourceType": "Observation", "status": "final", "cod
 QUANTITY = {"value": 11, "system": UCUM, "code": "kg"}
 
 
-def examined(resource: dict[str, Any], *definitions: dict[str, Any]) -> tuple[list[str], list[str]]:
+def errors_and_unchecked(
+    resource: dict[str, Any], *definitions: dict[str, Any]
+) -> tuple[list[str], list[str]]:
     """Return the error paths and the unchecked items."""
     examination = Validator(Definitions(definitions), profiles=[URL]).examine(resource)
-    errors = [path_of(finding.steps) for finding in examination.faults if not finding.is_warning]
+    errors = [format_path(finding.steps) for finding in examination.faults if not finding.is_warning]
     return errors, [
-        f"{path_of(finding.steps)}: {subject}"
+        f"{format_path(finding.steps)}: {subject}"
         for (subject, _reason), finding in examination.unchecked.items()
     ]
 
@@ -55,7 +57,7 @@ def examined(resource: dict[str, Any], *definitions: dict[str, Any]) -> tuple[li
         (profile("Observation", {"id": "Observation.category", "slicing": {"rules": "open"}},
                  part("Observation.category:own", [{"code": "CodeableConcept"}], min=1)),
          {"category": [TEXT]}, "Observation.category: slice own"),
-        (profile("Observation", *sliced("Observation.component", "value", "code.where(text = 'x')",
+        (profile("Observation", *sliced_elements("Observation.component", "value", "code.where(text = 'x')",
                                         part("Observation.component:own", COMPONENT, min=1))),
          {"component": [{"code": TEXT}]}, "Observation.component: slice own"),
     ],
@@ -63,7 +65,7 @@ def examined(resource: dict[str, Any], *definitions: dict[str, Any]) -> tuple[li
 def test_undecidable_constraint_is_reported_as_unchecked(
     own: dict[str, Any], more: dict[str, Any], unchecked: str
 ) -> None:
-    assert examined({**RESULT, **more}, own) == ([], [unchecked])
+    assert errors_and_unchecked({**RESULT, **more}, own) == ([], [unchecked])
 
 
 def test_one_of_several_profiles_is_enough() -> None:
@@ -76,7 +78,10 @@ def test_one_of_several_profiles_is_enough() -> None:
         (QUANTITY, []),
         ({"value": 1}, ["Observation.valueQuantity"]),
     ):
-        assert examined({**RESULT, "valueQuantity": quantity}, custom, with_unit, with_code) == (errors, [])
+        assert errors_and_unchecked({**RESULT, "valueQuantity": quantity}, custom, with_unit, with_code) == (
+            errors,
+            [],
+        )
     named = profile("Patient", {"id": "Patient.name", "min": 1}, url=f"{URL}/named")
     gendered = profile("Patient", {"id": "Patient.gender", "min": 1}, url=f"{URL}/known")
     type_ = {"code": "Patient", "profile": [f"{URL}/named", f"{URL}/known"]}
@@ -87,7 +92,7 @@ def test_one_of_several_profiles_is_enough() -> None:
             "resource": {"resourceType": "Patient", "id": "1", **elements},
         }
         resource = {"resourceType": "Bundle", "type": "collection", "entry": [entry]}
-        assert examined(resource, bundle, named, gendered) == (errors, [])
+        assert errors_and_unchecked(resource, bundle, named, gendered) == (errors, [])
 
 
 def test_quantities_are_compared_in_their_units() -> None:
@@ -96,7 +101,7 @@ def test_quantities_are_compared_in_their_units() -> None:
     custom = profile("Observation", element)
     for value, errors in ((9_999, []), (10_001, ["Observation.valueQuantity"])):
         grams = {"value": value, "system": UCUM, "code": "g"}
-        assert examined({**RESULT, "valueQuantity": grams}, custom) == (errors, [])
+        assert errors_and_unchecked({**RESULT, "valueQuantity": grams}, custom) == (errors, [])
 
 
 @pytest.mark.parametrize(
@@ -137,7 +142,7 @@ def test_extension_context(kind: str, expression: str, errors: list[str], unchec
     extension = {"url": f"{URL}/own", "valueString": "x"}
     unconstrained = profile("Observation")
     resource = {**RESULT, "code": {"text": "x", "extension": [extension]}}
-    assert examined(resource, unconstrained, custom) == (errors, unchecked)
+    assert errors_and_unchecked(resource, unconstrained, custom) == (errors, unchecked)
 
 
 def test_reference_type_must_match_target() -> None:

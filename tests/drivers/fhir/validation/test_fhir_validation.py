@@ -18,7 +18,7 @@ from drivers.fhir.xml.writing import write_xml
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 
 
-def told(resource: Any) -> list[str]:
+def error_messages(resource: Any) -> list[str]:
     text = resource if isinstance(resource, bytes) else json.dumps(resource).encode()
     findings = [finding for finding in validate(text).findings if not finding.is_warning]
     return [f"{finding.place}: found {finding.found}, expected {finding.expected}" for finding in findings]
@@ -49,7 +49,7 @@ def told(resource: Any) -> list[str]:
     ],
 )  # fmt: skip
 def test_each_error_is_reported_with_its_path(elements: dict[str, Any], expected: str | None) -> None:
-    errors = told({"resourceType": "Patient", **elements})
+    errors = error_messages({"resourceType": "Patient", **elements})
     assert bool(errors) == (expected is not None), errors
     assert not expected or errors[0].startswith(expected)
 
@@ -67,7 +67,7 @@ def test_each_error_is_reported_with_its_path(elements: dict[str, Any], expected
     ],
 )
 def test_input_that_is_not_a_resource_is_reported(data: bytes, found: str) -> None:
-    assert told(data)[0].startswith(found)
+    assert error_messages(data)[0].startswith(found)
 
 
 def test_a_file_can_have_a_resource_on_each_line() -> None:
@@ -83,7 +83,7 @@ def test_a_file_can_have_a_resource_on_each_line() -> None:
 def test_official_examples_are_valid() -> None:
     files = sorted(EXAMPLES.glob("*.json"))
     assert len(files) == 400
-    assert {file.name: errors for file in files if (errors := told(file.read_bytes()))} == {}
+    assert {file.name: errors for file in files if (errors := error_messages(file.read_bytes()))} == {}
 
 
 @pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")

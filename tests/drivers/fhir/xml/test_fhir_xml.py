@@ -15,12 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.fhir.definitions.definitions import Definitions
-from drivers.fhir.definitions.resource import UnreadableResource, read_json, write_json
+from drivers.fhir.definitions.resource import UnreadableResourceError, read_json, write_json
 from drivers.fhir.xml.lines import find_lines
 from drivers.fhir.xml.reading import read_xml
-from drivers.fhir.xml.writing import UnwritableResource, write_xml
-from tests.patience import patience
+from drivers.fhir.xml.writing import UnwritableResourceError, write_xml
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()
@@ -91,7 +91,7 @@ def test_xml_interoperates_with_peer() -> None:
         input=b"\n".join(lines),
         capture_output=True,
         check=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     )
     responses = [json.loads(line) for line in done.stdout.splitlines()]
     assert len(responses) == 400
@@ -208,10 +208,10 @@ def test_xml_specific_errors_are_reported(xml: str, line: int, place: str, found
 )
 def test_unreadable_xml_is_reported(xml: bytes, reason: str) -> None:
     started = time.process_time()
-    with pytest.raises(UnreadableResource) as caught:
+    with pytest.raises(UnreadableResourceError) as caught:
         read_xml(xml, DEFINITIONS)
     assert str(caught.value).startswith(reason)
-    assert time.process_time() - started < patience(1)
+    assert time.process_time() - started < scaled_timeout(1)
 
 
 @pytest.mark.parametrize(
@@ -233,7 +233,7 @@ def test_unwritable_resource_is_reported(elements: dict[str, Any], reason: str |
     if reason is None:
         write_xml({"resourceType": "Patient", **elements}, DEFINITIONS)
         return
-    with pytest.raises(UnwritableResource) as caught:
+    with pytest.raises(UnwritableResourceError) as caught:
         write_xml({"resourceType": "Patient", **elements}, DEFINITIONS)
     assert str(caught.value).startswith(reason)
 
@@ -267,5 +267,5 @@ def test_any_bytes_are_a_resource_or_an_error(data: bytes) -> None:
     for start in (b"", f"<Patient {FHIR}>".encode(), f"<Patient {FHIR}><text><div {XHTML}>".encode()):
         try:
             read_xml(start + data, DEFINITIONS)
-        except UnreadableResource:
+        except UnreadableResourceError:
             pass

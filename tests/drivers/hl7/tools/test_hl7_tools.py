@@ -19,7 +19,7 @@ from gateway.client.audit_files import audit_lines
 from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
-from gateway.terminal.document_audit import TerminalDocuments
+from gateway.terminal.document_audit import TerminalDocumentAudit
 from tests.dead_port import dead_port
 from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import Caller, message, receiving
@@ -27,13 +27,13 @@ from tests.drivers.hl7.receivers import Caller, message, receiving
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
-def probed(
+def run_probe(
     behave, file: Path | None, capsys: pytest.CaptureFixture[str]
 ) -> tuple[int, list[str], list[bytes]]:
     async def work() -> tuple[int, list[bytes]]:
         async with receiving(behave) as lab:
             host = HostPort("127.0.0.1", lab.port)
-            audit = None if file is None else TerminalDocuments(file.parent)
+            audit = None if file is None else TerminalDocumentAudit(file.parent)
             return await probe_receiver(host, file, audit, tls=None, timeout_s=0.3), lab.messages
 
     code, messages = asyncio.run(work())
@@ -41,20 +41,20 @@ def probed(
 
 
 async def refuses(caller: Caller, data: bytes) -> None:
-    caller.answer(data, "AE")
+    caller.acknowledge(data, "AE")
 
 
-async def silent(_caller: Caller, _data: bytes) -> None:
+async def never_acknowledge(_caller: Caller, _data: bytes) -> None:
     """Send no acknowledgement."""
 
 
-async def enhanced(caller: Caller, data: bytes) -> None:
-    caller.answer(data, "CA")
-    caller.answer(data, "AA")
+async def acknowledge_enhanced(caller: Caller, data: bytes) -> None:
+    caller.acknowledge(data, "CA")
+    caller.acknowledge(data, "AA")
 
 
 def test_without_a_file_nothing_is_sent(capsys: pytest.CaptureFixture[str]) -> None:
-    code, output, messages = probed(refuses, None, capsys)
+    code, output, messages = run_probe(refuses, None, capsys)
     assert (code, output[-1], messages) == (0, "nothing was sent", [])
 
 
@@ -63,7 +63,7 @@ def test_each_message_of_a_file_is_sent_and_its_ack_shown(
 ) -> None:
     file = tmp_path / "orders.hl7"
     file.write_bytes((message(1) + message(2)).replace(b"\r", b"\r\n"))
-    code, output, messages = probed(refuses, file, capsys)
+    code, output, messages = run_probe(refuses, file, capsys)
     assert code == 1
     assert messages == [message(1), message(2)]
     assert [line.strip()[:3] for line in output if line[:1] == " "] == ["AE,", "AE,"]
@@ -79,13 +79,13 @@ def test_each_message_of_a_file_is_sent_and_its_ack_shown(
 def test_message_without_type_is_labelled(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1).replace(b"ORM^O01", b""))
-    assert probed(refuses, file, capsys)[1][1].startswith("(no type) C1, ")
+    assert run_probe(refuses, file, capsys)[1][1].startswith("(no type) C1, ")
 
 
 def test_both_acks_of_enhanced_mode_are_shown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1, accept="AL", application="AL"))
-    code, output, _ = probed(enhanced, file, capsys)
+    code, output, _ = run_probe(acknowledge_enhanced, file, capsys)
     assert code == 0
     assert [line.split()[0] for line in output if line[:1] == " "] == ["CA:", "AA,"]
 
@@ -93,7 +93,7 @@ def test_both_acks_of_enhanced_mode_are_shown(tmp_path: Path, capsys: pytest.Cap
 def test_ack_timeout_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1))
-    code, output, _ = probed(silent, file, capsys)
+    code, output, _ = run_probe(never_acknowledge, file, capsys)
     assert (code, output[-1]) == (1, "  no acknowledgement: timed out after 0.3 s")
 
 

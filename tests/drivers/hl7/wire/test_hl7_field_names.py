@@ -13,7 +13,7 @@ from tests.peers import require
 pytestmark = pytest.mark.interop
 
 
-def words(text: str) -> set[str]:
+def normalise_words(text: str) -> set[str]:
     """Return normalised words, so that `MOTHER_S_IDENTIFIER` matches `Mother's identifier`."""
     return set(re.findall(r"[A-Z0-9]{2,}", text.upper().replace("'S", "")))
 
@@ -27,7 +27,8 @@ def test_field_names_match_the_standard() -> None:
         for segment, names in FIELDS.items()
         for number, name in enumerate(names, 1)
         if (reference := THEIRS[f"{segment}_{number}"][3])
-        and len(words(name) & words(reference)) < min(len(words(name)), len(words(reference))) / 2
+        and len(normalise_words(name) & normalise_words(reference))
+        < min(len(normalise_words(name)), len(normalise_words(reference))) / 2
     }
     assert others == {}
     assert SEGMENTS.keys() >= {"MSH", "PID", "OBX"}

@@ -18,12 +18,12 @@ def session(size_max: int = 10_000) -> MllpSession:
     return MllpSession(size_max=size_max)
 
 
-def framed(*messages: bytes) -> bytes:
+def mllp_frames(*messages: bytes) -> bytes:
     return b"".join(b"\x0b" + message + b"\x1c\r" for message in messages)
 
 
 def test_messages_are_reassembled_from_any_chunks() -> None:
-    data, chance = framed(ONE, TWO, ONE), random.Random(3)
+    data, chance = mllp_frames(ONE, TWO, ONE), random.Random(3)
     for _ in range(200):
         mllp, received, at = session(), [], 0
         while at < len(data):
@@ -32,19 +32,19 @@ def test_messages_are_reassembled_from_any_chunks() -> None:
             at += size
         assert received == [ONE, TWO, ONE]
         assert mllp.deadline_ns() is None
-        assert mllp.held_bytes == 0
+        assert mllp.buffered_bytes == 0
 
 
 @pytest.mark.parametrize("between", [b"", b"\r\n", b"\n", b"\x00", b"  ", b"\x1c\r"])
 def test_padding_between_messages_is_ignored(between: bytes) -> None:
     mllp = session()
-    assert mllp.receive(framed(ONE) + between + framed(TWO), 0) == [ONE, TWO]
+    assert mllp.receive(mllp_frames(ONE) + between + mllp_frames(TWO), 0) == [ONE, TWO]
     assert mllp.noise_bytes == 0
 
 
 def test_noise_is_dropped_and_counted() -> None:
     mllp = session()
-    assert mllp.receive(b"hello" + framed(ONE) + b"??" + framed(TWO), 0) == [ONE, TWO]
+    assert mllp.receive(b"hello" + mllp_frames(ONE) + b"??" + mllp_frames(TWO), 0) == [ONE, TWO]
     assert mllp.noise_bytes == 7
 
 
@@ -62,7 +62,7 @@ def test_non_mllp_peer_is_detected() -> None:
     [
         (ONE, "unframed HL7 message"),
         (b"\r\n\xef\xbb\xbf" + ONE, "unframed HL7 message"),
-        (framed(TWO) + ONE + framed(TWO), "unframed HL7 message"),
+        (mllp_frames(TWO) + ONE + mllp_frames(TWO), "unframed HL7 message"),
         (
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
             "a TLS handshake, expected an unencrypted connection",
@@ -79,7 +79,7 @@ def test_end_marker_without_cr_is_accepted_after_timeout() -> None:
     assert mllp.receive(b"\x0b" + ONE + b"\x1c", 5) == []
     assert mllp.deadline_ns() == 5 + LAST_BYTE_NS
     assert mllp.on_deadline(5 + LAST_BYTE_NS) == [ONE]
-    assert mllp.receive(b"\r" + framed(TWO), 9) == [TWO]
+    assert mllp.receive(b"\r" + mllp_frames(TWO), 9) == [TWO]
 
 
 def test_end_marker_split_across_reads() -> None:
@@ -91,12 +91,12 @@ def test_end_marker_split_across_reads() -> None:
 
 def test_control_character_in_text_does_not_end_frame() -> None:
     strange = ONE.replace(b"4711", b"47\x1c11")
-    assert session().receive(framed(strange, TWO), 0) == [strange, TWO]
+    assert session().receive(mllp_frames(strange, TWO), 0) == [strange, TWO]
 
 
 def test_new_start_marker_discards_unfinished_message() -> None:
     mllp = session()
-    assert mllp.receive(b"\x0b" + ONE[:30] + framed(TWO), 0) == [TWO]
+    assert mllp.receive(b"\x0b" + ONE[:30] + mllp_frames(TWO), 0) == [TWO]
     assert mllp.unfinished == 1
 
 
@@ -109,17 +109,17 @@ def test_endless_frame_is_rejected_at_the_limit() -> None:
 
 def test_stalled_message_times_out_after_a_minute() -> None:
     mllp = session()
-    mllp.receive(framed(ONE) + b"\x0b" + TWO[:9], 5)
+    mllp.receive(mllp_frames(ONE) + b"\x0b" + TWO[:9], 5)
     mllp.receive(TWO[9:20], 7)
     assert mllp.deadline_ns() == 7 + STALL_NS
-    mllp.is_read = False  # reading is paused, so the sender is not at fault
+    mllp.is_reading = False  # reading is paused, so the sender is not at fault
     assert mllp.on_deadline(7 + STALL_NS) == []
     assert mllp.deadline_ns() == 7 + 2 * STALL_NS
-    mllp.is_read = True
+    mllp.is_reading = True
     with pytest.raises(RemoteProtocolError, match="incomplete message that stalled"):
         mllp.on_deadline(7 + 2 * STALL_NS)
     mllp = session()
-    mllp.receive(framed(ONE), 5)
+    mllp.receive(mllp_frames(ONE), 5)
     assert mllp.deadline_ns() is None
 
 

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.iec104.wire.asdu import Asdu, Codec
-from drivers.iec104.wire.files import AcknowledgeQualifier, Fetch, LastQualifier, checksum
+from drivers.iec104.wire.files import AcknowledgeQualifier, FileReceiver, LastQualifier, checksum
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.iec104.driver_rig import TRACE
@@ -20,14 +20,14 @@ CODEC = Codec()
 
 
 def test_traced_transfer() -> None:
-    fetch = Fetch(common_address=1, address=0, name=1)
-    requests = [fetch.begin()]
+    fetch = FileReceiver(common_address=1, address=0, name=1)
+    requests = [fetch.start()]
     for line in TRACE.strip().splitlines():
         asdu = bytes.fromhex(line[2:])[6:]
         if line[0] == "T":
             assert CODEC.encode(requests.pop(0)) == asdu
         else:
-            requests += fetch.take(CODEC.decode(asdu))
+            requests += fetch.handle(CODEC.decode(asdu))
     assert (fetch.is_done, bytes(fetch.data), requests) == (True, b"123456", [])
 
 
@@ -53,18 +53,18 @@ def section(number: int, data: bytes, size: int, *, wrong: int = 0) -> list[Asdu
 @given(st.lists(st.binary(max_size=600), max_size=5), st.integers(1, 230), st.data())
 def test_sections_and_segments_of_any_size(parts: list[bytes], size: int, data: st.DataObject) -> None:
     content = b"".join(parts)
-    fetch = Fetch(common_address=1, address=0, name=1)
-    fetch.begin()
-    fetch.take(ready(content))
+    fetch = FileReceiver(common_address=1, address=0, name=1)
+    fetch.start()
+    fetch.handle(ready(content))
     for number, part in enumerate(parts, 1):
         if data.draw(st.booleans()):  # a corrupted section is rejected and resent
             for asdu in section(number, part, size, wrong=1):
-                responses = fetch.take(asdu)
+                responses = fetch.handle(asdu)
             assert responses[0].column("afq") == (AcknowledgeQualifier.SECTION_REFUSED,)
         for asdu in section(number, part, size):
-            responses = fetch.take(asdu)
+            responses = fetch.handle(asdu)
         assert responses[0].column("afq") == (AcknowledgeQualifier.SECTION,)
-    fetch.take(station(TypeId.F_LS_NA_1, len(parts), LastQualifier.FILE, checksum(content)))
+    fetch.handle(station(TypeId.F_LS_NA_1, len(parts), LastQualifier.FILE, checksum(content)))
     assert (fetch.is_done, bytes(fetch.data)) == (True, content)
 
 
@@ -80,14 +80,14 @@ def test_sections_and_segments_of_any_size(parts: list[bytes], size: int, data: 
     ],
 )  # fmt: skip
 def test_station_errors_and_rejections_are_raised(asdus: list[Asdu], reason: str) -> None:
-    fetch = Fetch(common_address=1, address=0, name=1)
-    fetch.begin()
+    fetch = FileReceiver(common_address=1, address=0, name=1)
+    fetch.start()
     for asdu in asdus[:-1]:
-        fetch.take(asdu)
+        fetch.handle(asdu)
     with pytest.raises(RemoteProtocolError, match=reason):
-        fetch.take(asdus[-1])
+        fetch.handle(asdus[-1])
 
 
 def test_segments_of_another_file_are_ignored() -> None:
-    fetch = Fetch(common_address=1, address=0, name=1)
-    assert fetch.take(station(TypeId.F_SG_NA_1, 1, b"x", name=2)) == []
+    fetch = FileReceiver(common_address=1, address=0, name=1)
+    assert fetch.handle(station(TypeId.F_SG_NA_1, 1, b"x", name=2)) == []

@@ -40,7 +40,7 @@ def test_fifty_thousand_corrupted_apdus() -> None:
         if dice.random() < 0.5 and len(octets) > 6:  # use the expected sequence numbers
             octets[1:6] = bytes((len(octets) - 2, 0, 0, 0, 0))
         session = Session(Role.CONTROLLED, Settings(), CODEC)
-        session.connected(0)
+        session.on_connect(0)
         try:
             events = session.receive(started + bytes(octets), 0)
         except RemoteProtocolError:
@@ -53,7 +53,7 @@ def test_fifty_thousand_corrupted_apdus() -> None:
     assert accepted > SPOILED // 5
 
 
-def calls_of(session: Session, data: bytes) -> int:
+def count_calls(session: Session, data: bytes) -> int:
     """Count the Python and C calls needed to receive `data` and respond."""
     count = 0
 
@@ -88,8 +88,8 @@ def test_work_grows_linearly_with_input(kind: str, size: int, *, gathers: bool) 
         "pairs of reports": lambda n: apci.i_frame(n % 32_768, 0, bytes((1, 1, 3 + n // 2 % 2)) + bytes(7)),
     }[kind]
     session = Session(Role.CONTROLLED, Settings(), CODEC, gathers=gathers)
-    session.connected(0)
+    session.on_connect(0)
     session.receive(apci.u_frame(Function.STARTDT_ACT), 0)
     frame_size = len(make_frame(0))
     stream = b"".join(make_frame(n) for n in range(size // frame_size))
-    assert calls_of(session, stream) < CALLS_FOR_AN_OCTET_MAX * len(stream)
+    assert count_calls(session, stream) < CALLS_FOR_AN_OCTET_MAX * len(stream)

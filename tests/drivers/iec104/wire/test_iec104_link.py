@@ -96,7 +96,7 @@ class Plant:
         self.held = False
         self.committed = self.offered = 0
         for role, session in self.ends.items():
-            session.connected(self.now)
+            session.on_connect(self.now)
             self.arrives[role] = self.now
         self.ends[Role.CONTROLLING].start()
         if self.connections < 12 and self.random.random() < 0.8:
@@ -108,7 +108,7 @@ class Plant:
     def cut(self) -> None:
         self.link = 0
         for role, session in self.ends.items():
-            self.note(role, session.lost(self.now))
+            self.record_events(role, session.lost(self.now))
         self.later(self.random.randint(1, 500) * MS, self.connect)
 
     def hold(self) -> None:
@@ -161,7 +161,7 @@ class Plant:
         if self.link != link or deadline_ns is None or deadline_ns > self.now:
             return
         events = session.on_deadline(self.now)
-        self.note(role, events)
+        self.record_events(role, events)
         if any(isinstance(event, NoResponse) for event in events):
             self.timeouts += 1
             self.cut()
@@ -181,25 +181,27 @@ class Plant:
         if self.link != link or self.held:
             return
         other = Role.CONTROLLED if sender is Role.CONTROLLING else Role.CONTROLLING
-        self.note(other, self.ends[other].receive(chunk, self.now))
+        self.record_events(other, self.ends[other].receive(chunk, self.now))
         self.pump()
 
     def commit(self, number: int, link: int) -> None:
         if self.link == link:
             self.committed = max(self.committed, number)
-            self.note(Role.CONTROLLING, self.ends[Role.CONTROLLING].acknowledge(self.committed, self.now))
+            self.record_events(
+                Role.CONTROLLING, self.ends[Role.CONTROLLING].acknowledge(self.committed, self.now)
+            )
             self.pump()
 
     # --- session events ---
 
-    def note(self, role: Role, events: list[Event]) -> None:
+    def record_events(self, role: Role, events: list[Event]) -> None:
         for event in events:
             if role is Role.CONTROLLED:
-                self.note_controlled(event)
+                self.record_controlled(event)
             else:
-                self.note_controlling(event)
+                self.record_controlling(event)
 
-    def note_controlled(self, event: Event) -> None:
+    def record_controlled(self, event: Event) -> None:
         if isinstance(event, Received):
             self.commands_taken += event.asdu.addresses
         elif isinstance(event, Confirmed):
@@ -216,7 +218,7 @@ class Plant:
             assert self.buffer[: self.offered] == sent + unsent
             self.offered = 0
 
-    def note_controlling(self, event: Event) -> None:
+    def record_controlling(self, event: Event) -> None:
         if isinstance(event, Received):
             self.taken += event.asdu.addresses
             if self.ends[Role.CONTROLLING].settings.acknowledgement is Acknowledgement.BY_OWNER:

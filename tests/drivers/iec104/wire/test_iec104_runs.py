@@ -67,13 +67,13 @@ def stream_of(frames: list[Sent], codec: Codec, first: int) -> bytes:
     return stream
 
 
-def heard(
+def run_session(
     data: list[bytes], codec: Codec, first: int, *, gathers: bool
 ) -> tuple[list[object], object, list[bytes]]:
     """Feed `data` to a session; return the objects, the error with state and counts, and the frames sent."""
     settings = Settings(acknowledgement=Acknowledgement.ON_RECEIPT)
     session = Session(Role.CONTROLLING, settings, codec, gathers=gathers)
-    session.connected(0)
+    session.on_connect(0)
     session.start()
     session.to_send(0)
     session.receive(apci.u_frame(Function.STARTDT_CON), 0)
@@ -109,14 +109,14 @@ def test_merged_reports_give_the_same_objects(frames: list[Sent], sizes: Sizes, 
     codec = Codec(sizes)
     stream = stream_of(frames, codec, first)
     chunks = [stream[:cut], stream[cut:]]
-    assert heard(chunks, codec, first, gathers=True) == heard(chunks, codec, first, gathers=False)
+    assert run_session(chunks, codec, first, gathers=True) == run_session(chunks, codec, first, gathers=False)
 
 
 def test_reports_of_one_kind_are_one_event() -> None:
     codec = Codec()
     kinds = [Sent("float", 1, 1)] * 12 + [Sent("timed", 1, 1)] * 2 + [Sent("command", 1, 1)] * 2
     session = Session(Role.CONTROLLING, codec=codec, gathers=True)
-    session.connected(0)
+    session.on_connect(0)
     session.start()
     session.to_send(0)
     session.receive(apci.u_frame(Function.STARTDT_CON), 0)
@@ -128,7 +128,7 @@ def test_reports_of_one_kind_are_one_event() -> None:
 
 def test_sequence_numbers_may_wrap_within_a_merged_run() -> None:
     session = Session(Role.CONTROLLING, gathers=True)
-    session.connected(0)
+    session.on_connect(0)
     session.start()
     session.to_send(0)
     session.receive(apci.u_frame(Function.STARTDT_CON), 0)

@@ -46,31 +46,31 @@ def u(function: Function) -> bytes:
     return apci.u_frame(function)
 
 
-def went_out(session: Session, now_ns: int = 0) -> list[str]:
+def sent_frames(session: Session, now_ns: int = 0) -> list[str]:
     """Return descriptions of the frames to send, without their objects."""
     return [describe_frame(frame, CODEC).partition(":")[0] for frame in session.to_send(now_ns)]
 
 
-def made(role: Role, **settings: object) -> Session:
+def connected_session(role: Role, **settings: object) -> Session:
     session = Session(role, Settings(**settings))
-    session.connected(0)
+    session.on_connect(0)
     return session
 
 
 def controlling(**settings: object) -> Session:
     """Return a controlling session that was started at time 0."""
-    session = made(Role.CONTROLLING, **settings)
+    session = connected_session(Role.CONTROLLING, **settings)
     session.start()
-    assert went_out(session) == ["STARTDT act"]
+    assert sent_frames(session) == ["STARTDT act"]
     assert session.receive(u(F.STARTDT_CON), 0) == [Started()]
     return session
 
 
-def controlled(**settings: object) -> Session:
+def controlled_session(**settings: object) -> Session:
     """Return a controlled session that was started at time 0."""
-    session = made(Role.CONTROLLED, **settings)
+    session = connected_session(Role.CONTROLLED, **settings)
     assert session.receive(u(F.STARTDT_ACT), 0) == [Started()]
-    assert went_out(session) == ["STARTDT con"]
+    assert sent_frames(session) == ["STARTDT con"]
     return session
 
 
@@ -82,17 +82,17 @@ def numbers(events: list[Event]) -> list[int]:
 
 
 def test_the_controlled_station_sends_nothing_before_startdt() -> None:
-    session = made(Role.CONTROLLED)
+    session = connected_session(Role.CONTROLLED)
     session.send(value(1), token="a")
-    assert went_out(session) == []
+    assert sent_frames(session) == []
     session.receive(u(F.STARTDT_ACT), 0)
-    assert went_out(session) == ["STARTDT con", "I 0, acknowledges 0"]
+    assert sent_frames(session) == ["STARTDT con", "I 0, acknowledges 0"]
     assert session.receive(u(F.STARTDT_ACT), 1) == []  # a repeated request is confirmed again
-    assert went_out(session) == ["STARTDT con"]
+    assert sent_frames(session) == ["STARTDT con"]
 
 
 def test_the_controlling_station_may_not_send_before_startdt_is_confirmed() -> None:
-    session = made(Role.CONTROLLING)
+    session = connected_session(Role.CONTROLLING)
     with pytest.raises(LocalProtocolError, match="found data transfer stopped, expected started"):
         session.send(value(1), token="a")
     session.start()
@@ -103,7 +103,7 @@ def test_the_controlling_station_may_not_send_before_startdt_is_confirmed() -> N
 
 
 def test_only_the_controlling_station_starts_and_stops() -> None:
-    session = made(Role.CONTROLLED)
+    session = connected_session(Role.CONTROLLED)
     for verb in (session.start, session.stop):
         with pytest.raises(LocalProtocolError, match="only the controlling station"):
             verb()
@@ -117,19 +117,19 @@ def test_stopdt_of_a_quiet_connection() -> None:
     session.receive(i(0, 0), 1)
     session.stop()
     assert session.state is State.PENDING_STOPPED
-    assert went_out(session) == ["S, acknowledges 1", "STOPDT act"]
+    assert sent_frames(session) == ["S, acknowledges 1", "STOPDT act"]
     with pytest.raises(LocalProtocolError, match="pending stopped"):
         session.send(value(1), token="a")
     assert session.receive(u(F.STOPDT_CON), 2) == [Stopped()]
     assert session.state is State.STOPPED
     session.start()
-    assert went_out(session) == ["STARTDT act"]
+    assert sent_frames(session) == ["STARTDT act"]
     session.receive(u(F.STARTDT_CON), 3)
     assert numbers(session.receive(i(1, 0), 3)) == [2]  # same connection, so numbering continues
 
 
 def test_stopdt_while_both_directions_are_unconfirmed() -> None:
-    master, station = controlling(), controlled()
+    master, station = controlling(), controlled_session()
     master.send(value(1), token="command")
     station.send(value(2), token="event")
     to_theirs, to_ours = master.to_send(1), station.to_send(1)
@@ -146,13 +146,13 @@ def test_stopdt_while_both_directions_are_unconfirmed() -> None:
     ]  # fmt: skip
     assert master.receive(b"".join(to_ours), 3)[1:] == [Confirmed(["command"])]
     assert master.state is State.PENDING_STOPPED
-    assert went_out(master, 3) == ["S, acknowledges 1"]
+    assert sent_frames(master, 3) == ["S, acknowledges 1"]
     assert station.receive(apci.s_frame(1), 4) == [Confirmed(["event"]), Stopped()]
-    assert went_out(station, 4) == ["STOPDT con"]
+    assert sent_frames(station, 4) == ["STOPDT con"]
     assert master.receive(u(F.STOPDT_CON), 5) == [Stopped()]
     master.start()
     station.receive(b"".join(master.to_send(6)), 6)
-    assert went_out(station, 6) == ["STARTDT con", "I 1, acknowledges 1"]  # the queued ASDU
+    assert sent_frames(station, 6) == ["STARTDT con", "I 1, acknowledges 1"]  # the queued ASDU
 
 
 def test_a_peer_that_confirms_stopdt_before_our_command() -> None:
@@ -167,25 +167,25 @@ def test_a_peer_that_confirms_stopdt_before_our_command() -> None:
 
 
 def test_startdt_again_while_stopping() -> None:
-    session = controlled()
+    session = controlled_session()
     session.send(value(1), token="a")
     session.to_send(0)
     assert session.receive(u(F.STOPDT_ACT), 1) == [Stopping()]
     assert session.receive(u(F.STOPDT_ACT), 1) == []
     assert session.receive(u(F.STARTDT_ACT), 2) == [Started()]
-    assert went_out(session) == ["STARTDT con"]
+    assert sent_frames(session) == ["STARTDT con"]
     assert session.state is State.STARTED
 
 
 def test_stopdt_of_a_stopped_connection_is_confirmed() -> None:
-    session = made(Role.CONTROLLED)
+    session = connected_session(Role.CONTROLLED)
     assert session.receive(u(F.STOPDT_ACT), 0) == []
-    assert went_out(session) == ["STOPDT con"]
+    assert sent_frames(session) == ["STOPDT con"]
 
 
 @pytest.mark.parametrize("octets", [i(0, 0), apci.s_frame(0)], ids=["I", "S"])
 def test_data_while_stopped_ends_the_connection(octets: bytes) -> None:
-    for session in (made(Role.CONTROLLED), made(Role.CONTROLLING)):
+    for session in (connected_session(Role.CONTROLLED), connected_session(Role.CONTROLLING)):
         with pytest.raises(RemoteProtocolError, match="frame with data transfer"):
             session.receive(octets, 1)
         assert session.state is State.BROKEN
@@ -195,17 +195,17 @@ def test_data_while_stopped_ends_the_connection(octets: bytes) -> None:
 
 
 def test_data_before_startdt_confirmation_is_accepted() -> None:
-    session = made(Role.CONTROLLING, w=1)
+    session = connected_session(Role.CONTROLLING, w=1)
     session.start()
-    assert went_out(session) == ["STARTDT act"]
+    assert sent_frames(session) == ["STARTDT act"]
     (event,) = session.receive(i(0, 0), 1)
     assert isinstance(event, Received)
     assert session.receive(u(F.STARTDT_CON), 1) == [Started()]
-    assert went_out(session) == ["S, acknowledges 1"]
+    assert sent_frames(session) == ["S, acknowledges 1"]
 
 
 def test_stopping_controlled_station_accepts_only_s_frames() -> None:
-    session = controlled()
+    session = controlled_session()
     session.send(value(1), token="a")
     session.to_send(0)
     session.receive(u(F.STOPDT_ACT), 1)
@@ -218,12 +218,12 @@ def test_stopping_controlled_station_accepts_only_s_frames() -> None:
 
 
 def test_no_more_than_k_without_acknowledgement() -> None:
-    session = controlled(k=3)
+    session = controlled_session(k=3)
     for n in range(5):
         session.send(value(n), token=n)
-    assert went_out(session) == [f"I {n}, acknowledges 0" for n in range(3)]
+    assert sent_frames(session) == [f"I {n}, acknowledges 0" for n in range(3)]
     assert session.receive(apci.s_frame(2), 1) == [Confirmed([0, 1])]
-    assert went_out(session) == ["I 3, acknowledges 0", "I 4, acknowledges 0"]
+    assert sent_frames(session) == ["I 3, acknowledges 0", "I 4, acknowledges 0"]
     assert session.receive(apci.s_frame(2), 1) == []
     assert session.receive(i(0, 5), 1)[0] == Confirmed([2, 3, 4])
 
@@ -231,18 +231,18 @@ def test_no_more_than_k_without_acknowledgement() -> None:
 def test_an_acknowledgement_after_w() -> None:
     session = controlling(w=3)
     session.receive(i(0, 0) + i(1, 0), 1)
-    assert went_out(session) == []
+    assert sent_frames(session) == []
     session.receive(i(2, 0), 1)
-    assert went_out(session) == ["S, acknowledges 3"]
+    assert sent_frames(session) == ["S, acknowledges 3"]
     session.receive(b"".join(i(n, 0) for n in range(3, 10)), 1)
-    assert went_out(session) == ["S, acknowledges 10"]  # one acknowledgement for the whole segment
+    assert sent_frames(session) == ["S, acknowledges 10"]  # one acknowledgement for the whole segment
     session.receive(i(10, 0), 1)
     session.send(value(1), token="a")
-    assert went_out(session) == ["I 0, acknowledges 11"]  # piggybacked on data
+    assert sent_frames(session) == ["I 0, acknowledges 11"]  # piggybacked on data
 
 
 def test_capacity_and_withdraw() -> None:
-    session = controlled(k=1, queue_max=2)
+    session = controlled_session(k=1, queue_max=2)
     session.send(value(0), token=0)
     session.to_send(0)
     session.send(value(1), token=1)
@@ -260,13 +260,13 @@ def test_capacity_and_withdraw() -> None:
 
 @pytest.mark.parametrize("receive", [3, 32767])
 def test_acknowledgement_of_unsent_frame_ends_the_connection(receive: int) -> None:
-    session = controlled()
+    session = controlled_session()
     for n in range(2):
         session.send(value(n), token=n)
     session.to_send(0)
     with pytest.raises(RemoteProtocolError, match=rf"N\(R\): found {receive}, expected 0 to 2"):
         session.receive(apci.s_frame(receive), 1)
-    second = controlled()
+    second = controlled_session()
     for n in range(2):
         second.send(value(n), token=n)
     second.to_send(0)
@@ -285,7 +285,7 @@ def test_a_gap_or_a_repetition_ends_the_connection(send: int) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("role", Role)
 def test_numbers_wrap_at_32768(role: Role) -> None:
-    session = controlling() if role is Role.CONTROLLING else controlled()
+    session = controlling() if role is Role.CONTROLLING else controlled_session()
     count = 32_768 + 5
     for n in range(count):
         session.send(value(1), token=n)
@@ -299,11 +299,11 @@ def test_numbers_wrap_at_32768(role: Role) -> None:
 
 
 def test_a_window_across_the_wrap() -> None:
-    session = controlled(k=12)
+    session = controlled_session(k=12)
     session._outgoing.next = 32_760
     for n in range(12):
         session.send(value(n), token=n)
-    assert went_out(session)[-1] == "I 3, acknowledges 0"
+    assert sent_frames(session)[-1] == "I 3, acknowledges 0"
     assert session.receive(apci.s_frame(32_765), 1) == [Confirmed([0, 1, 2, 3, 4])]
     assert session.receive(apci.s_frame(4), 1) == [Confirmed([5, 6, 7, 8, 9, 10, 11])]
     with pytest.raises(RemoteProtocolError, match="found 5, expected 4 to 4"):
@@ -317,13 +317,13 @@ def test_nothing_is_acknowledged_before_the_owner_says_so() -> None:
     session = controlling(w=2, acknowledgement=BY_OWNER)
     assert numbers(session.receive(b"".join(i(n, 0) for n in range(5)), 1)) == [1, 2, 3, 4, 5]
     session.send(value(1), token="a")
-    assert went_out(session) == ["I 0, acknowledges 0"]
+    assert sent_frames(session) == ["I 0, acknowledges 0"]
     assert session.acknowledge(1, 2) == []
-    assert went_out(session) == []  # below w
+    assert sent_frames(session) == []  # below w
     session.acknowledge(3, 2)
-    assert went_out(session) == ["S, acknowledges 3"]
+    assert sent_frames(session) == ["S, acknowledges 3"]
     session.acknowledge(2, 2)  # a late acknowledgement of an older frame
-    assert went_out(session) == []
+    assert sent_frames(session) == []
     with pytest.raises(LocalProtocolError, match="found 6, expected at most 5"):
         session.acknowledge(6, 2)
 
@@ -337,22 +337,22 @@ def test_late_owner_is_notified_once() -> None:
     assert session.deadline_ns() == 201 * S + 4 * S
     assert session.on_deadline(12 * S) == []
     session.acknowledge(1, 13 * S)
-    assert went_out(session) == ["S, acknowledges 1"]  # overdue, so sent immediately
+    assert sent_frames(session) == ["S, acknowledges 1"]  # overdue, so sent immediately
     assert session.deadline_ns() == 15 * S
     assert session.on_deadline(15 * S) == [AcknowledgementDue(2, 10 * S)]
     session.stop()
-    assert went_out(session) == ["STOPDT act"]
+    assert sent_frames(session) == ["STOPDT act"]
     assert session.acknowledge(2, 16 * S) == []
-    assert went_out(session) == ["S, acknowledges 2"]
+    assert sent_frames(session) == ["S, acknowledges 2"]
 
 
 def test_stopdt_waits_for_the_owner() -> None:
-    session = controlled(acknowledgement=BY_OWNER)
+    session = controlled_session(acknowledgement=BY_OWNER)
     session.receive(i(0, 0) + u(F.STOPDT_ACT), 1)
     assert session.state is State.UNCONFIRMED_STOPPED
-    assert went_out(session) == []
+    assert sent_frames(session) == []
     assert session.acknowledge(1, 2) == [Stopped()]
-    assert went_out(session) == ["S, acknowledges 1", "STOPDT con"]
+    assert sent_frames(session) == ["S, acknowledges 1", "STOPDT con"]
 
 
 def test_a_peer_without_a_window_is_stopped_before_numbers_repeat() -> None:
@@ -367,7 +367,7 @@ def test_a_peer_without_a_window_is_stopped_before_numbers_repeat() -> None:
 
 
 def test_t1_of_startdt() -> None:
-    session = made(Role.CONTROLLING, t1_s=15)
+    session = connected_session(Role.CONTROLLING, t1_s=15)
     session.start()
     assert session.deadline_ns() == 20 * S  # t3, since nothing has been sent yet
     session.to_send(2 * S)
@@ -376,7 +376,7 @@ def test_t1_of_startdt() -> None:
     assert session.on_deadline(17 * S) == [NoResponse("STARTDT con", 15 * S)]
     assert session.state is State.BROKEN
     assert session.lost(18 * S) == [Lost([], [])]
-    session.connected(19 * S)
+    session.on_connect(19 * S)
     assert session.state is State.STOPPED
 
 
@@ -388,7 +388,7 @@ def test_t1_of_stopdt() -> None:
 
 
 def test_t1_of_an_i_frame_runs_from_its_own_sending() -> None:
-    session = controlled(k=2, t3_s=200)
+    session = controlled_session(k=2, t3_s=200)
     for n in range(3):
         session.send(value(n), token=n)
     session.to_send(1 * S)
@@ -408,20 +408,20 @@ def test_t2_acknowledges_without_data() -> None:
     assert session.deadline_ns() == 11 * S
     assert session.on_deadline(11 * S) == []
     assert session.deadline_ns() == 29 * S  # t3, from the last frame
-    assert went_out(session, 11 * S) == ["S, acknowledges 2"]
+    assert sent_frames(session, 11 * S) == ["S, acknowledges 2"]
     assert session.deadline_ns() == 29 * S
 
 
 def test_t3_tests_an_idle_connection_and_t1_ends_it() -> None:
-    for session in (made(Role.CONTROLLED), made(Role.CONTROLLING), controlling()):
+    for session in (connected_session(Role.CONTROLLED), connected_session(Role.CONTROLLING), controlling()):
         more = ["S, acknowledges 0"] if session.state is State.STARTED else []
         assert session.deadline_ns() == 20 * S
         session.on_deadline(20 * S)
-        assert went_out(session, 20 * S) == ["TESTFR act", *more]
+        assert sent_frames(session, 20 * S) == ["TESTFR act", *more]
         assert session.receive(u(F.TESTFR_CON), 21 * S) == []
         assert session.deadline_ns() == 41 * S
         session.on_deadline(41 * S)
-        assert went_out(session, 42 * S) == ["TESTFR act", *more]
+        assert sent_frames(session, 42 * S) == ["TESTFR act", *more]
         assert session.deadline_ns() == 57 * S
         assert session.on_deadline(57 * S) == [NoResponse("TESTFR con", 15 * S)]
 
@@ -429,16 +429,16 @@ def test_t3_tests_an_idle_connection_and_t1_ends_it() -> None:
 def test_any_frame_restarts_t3() -> None:
     session = controlling()
     session.receive(u(F.TESTFR_ACT), 19 * S)
-    assert went_out(session, 19 * S) == ["TESTFR con"]
+    assert sent_frames(session, 19 * S) == ["TESTFR con"]
     assert session.deadline_ns() == 39 * S
     assert session.receive(u(F.TESTFR_CON), 20 * S) == []  # unsolicited
     assert session.counters.unasked == 1
 
 
 def test_flood_of_test_frames_is_confirmed_once_per_segment() -> None:
-    session = made(Role.CONTROLLED)
+    session = connected_session(Role.CONTROLLED)
     session.receive(u(F.TESTFR_ACT) * 10_000, 0)
-    assert went_out(session) == ["TESTFR con"]
+    assert sent_frames(session) == ["TESTFR con"]
 
 
 @pytest.mark.parametrize(
@@ -473,7 +473,7 @@ def test_frames_before_garbage_are_not_lost() -> None:
 @pytest.mark.parametrize("gathers", [True, False])
 def test_malformed_asdu_does_not_affect_others(gathers: bool) -> None:
     session = Session(Role.CONTROLLING, gathers=gathers)
-    session.connected(0)
+    session.on_connect(0)
     session.start()
     session.receive(u(F.STARTDT_CON), 0)
     empty = bytes.fromhex("010103000100")
@@ -500,21 +500,21 @@ def test_invalid_u_frame_is_reported_and_ignored() -> None:
 
 def test_connecting_twice_raises_local_protocol_error() -> None:
     with pytest.raises(LocalProtocolError, match="found the session stopped, expected disconnected"):
-        made(Role.CONTROLLED).connected(1)
+        connected_session(Role.CONTROLLED).on_connect(1)
 
 
 def test_half_a_frame_does_not_survive_the_link() -> None:
     session = controlling()
     session.receive(i(0, 0)[:7], 1)
     session.lost(2)
-    session.connected(3)
+    session.on_connect(3)
     session.start()
     session.to_send(3)
     assert session.receive(u(F.STARTDT_CON), 3) == [Started()]
 
 
 def test_the_frame_log_has_every_frame() -> None:
-    session = made(Role.CONTROLLED)
+    session = connected_session(Role.CONTROLLED)
     session.frames.watch(0, 60 * S)
     session.receive(u(F.STARTDT_ACT), 1)
     session.to_send(1)
@@ -530,7 +530,7 @@ def test_the_frame_log_has_every_frame() -> None:
 @pytest.mark.parametrize("size", [1, 7, 1 << 20])
 def test_a_captured_connection_from_its_beginning(size: int) -> None:
     """iec104-dissect from packet 105 on: a connection from STARTDT on, seen by the controlling station."""
-    session = made(Role.CONTROLLING)
+    session = connected_session(Role.CONTROLLING)
     session.start()
     session.to_send(0)
     session._outgoing.next = 7  # frames that the captured client had sent, so that the acknowledgements match
@@ -565,7 +565,7 @@ def test_any_bytes_give_events_or_remote_protocol_error(
     role: Role, acknowledgement: Acknowledgement, chunks: list[bytes], data: st.DataObject
 ) -> None:
     session = Session(role, Settings(k=3, w=2, queue_max=8, acknowledgement=acknowledgement))
-    session.connected(0)
+    session.on_connect(0)
     if role is Role.CONTROLLING:
         session.start()
     now, received, given_back, tokens = 0, 0, [], []

@@ -18,15 +18,15 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.tools.formats import FORMATS as KNOWN
-from drivers.modbus.tools.importing.draft_builder import DraftBuilder, name_of
-from drivers.modbus.tools.importing.fields import number_of
-from drivers.modbus.tools.importing.table.words import COLUMNS
-from gateway.cli.importing import faults_of, texts
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder, make_valid_name
+from drivers.modbus.tools.importing.fields import to_number
+from drivers.modbus.tools.importing.table.column_titles import COLUMNS
+from gateway.cli.importing import render_files, validate_files
 from gateway.cli.main import cli
 from gateway.config.draft import Draft, flow
 from gateway.config.load import load
 from gateway.config.reader import read as read_yaml
-from gateway.config.tree import FilePosition, plain
+from gateway.config.tree import FilePosition, to_python
 from gateway.config.values import is_name
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
@@ -56,7 +56,7 @@ def result(name: str) -> dict[str, str]:
     kind = name.partition("-")[0]
     draft = FORMATS[KINDS.get(kind, kind)].read(source.read_bytes(), source.name)
     remarks = "".join(f"{remark}\n" for remark in draft.remarks)
-    return {**texts(draft, driver="modbus"), "remarks.txt": remarks}
+    return {**render_files(draft, driver="modbus"), "remarks.txt": remarks}
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -66,7 +66,7 @@ def test_import_matches_the_expected_files(name: str) -> None:
     files = [path for path in (CASES / name).rglob("*") if path.is_file() and path.stem != "input"]
     assert generated == {str(path.relative_to(CASES / name)): path.read_text() for path in files}
     del generated["remarks.txt"]
-    assert faults_of(generated) == []
+    assert validate_files(generated) == []
 
 
 def test_every_format_has_a_case() -> None:
@@ -381,7 +381,7 @@ def test_channels_of_wb_mqtt_serial(channel: str, keys: dict[str, object]) -> No
 
     assert tags_of(draft)["a"] == keys
     assert not draft.remarks
-    assert faults_of(texts(draft, driver="modbus")) == []
+    assert validate_files(render_files(draft, driver="modbus")) == []
 
 
 # Properties of all importers
@@ -398,12 +398,12 @@ def test_written_yaml_round_trips(value: object) -> None:
 
     assert not errors
     assert node is not None
-    assert plain(node) == {"a": value}
+    assert to_python(node) == {"a": value}
 
 
 @given(st.text(max_size=80))
 def test_every_name_is_legal(text: str) -> None:
-    assert is_name(name_of(text, "tag"))
+    assert is_name(make_valid_name(text, "tag"))
 
 
 @pytest.mark.parametrize(
@@ -412,7 +412,7 @@ def test_every_name_is_legal(text: str) -> None:
      ("nan", None), ("9" * 50, None), (True, None), (None, None)],
 )  # fmt: skip
 def test_number_parsing(text: object, number: object) -> None:
-    assert number_of(text) == number
+    assert to_number(text) == number
 
 
 def test_remarks_are_in_the_order_of_the_file() -> None:
@@ -450,7 +450,7 @@ def test_arbitrary_tree_does_not_crash_an_importer(tree: object) -> None:
             draft = draft_of(kind, f"{text}\n")
         except ConfigError:
             continue
-        for generated in texts(draft, driver="modbus").values():
+        for generated in render_files(draft, driver="modbus").values():
             _, errors = read_yaml(generated.encode(), "x")
             assert not errors
 
@@ -476,7 +476,7 @@ def test_corrupted_file_does_not_crash_an_importer(name: str, data: st.DataObjec
         draft = draft_of(KINDS.get(kind, kind), bad)
     except ConfigError:
         return
-    for text in texts(draft, driver="modbus").values():
+    for text in render_files(draft, driver="modbus").values():
         _, errors = read_yaml(text.encode(), "x")
         assert not errors
 

@@ -9,7 +9,7 @@ from drivers.modbus.tools.importing.table.importer import read
 from tests.drivers.modbus.driver_rig import tags_in
 
 
-def imported(orders, *tags):
+def import_slave(orders, *tags):
     series = [{"tag": f"t{n}", "functionCode": 3, "address": 4 * n, **tag} for n, tag in enumerate(tags)]
     slave = {"host": "h", "unitId": 1, "timeseries": series, **orders}
     return thingsboard.read(json.dumps({"master": {"slaves": [slave]}}).encode(), "x.json")
@@ -25,13 +25,13 @@ def imported(orders, *tags):
     ],
 )
 def test_thingsboard_orders_default_to_little(orders, order, guesses):
-    draft = imported(orders, {"type": "16int"}, {"type": "32float"})
+    draft = import_slave(orders, {"type": "16int"}, {"type": "32float"})
     assert tags_in(draft)["t1"].get("order") == order
     assert draft.guesses == guesses
 
 
 def test_thingsboard_bytes_bits_and_dividers():
-    draft = imported({}, {"type": "8uint", "divider": 10, "multiplier": 2}, {"type": "bits", "bit": 3})
+    draft = import_slave({}, {"type": "8uint", "divider": 10, "multiplier": 2}, {"type": "bits", "bit": 3})
     assert tags_in(draft)["t0"] == {"at": "hr:0", "type": "uint8", "byte": "high", "scale": 0.1}
     assert draft.guesses == {"address": 1}
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from drivers.modbus.tools.importing.homeassistant import read
-from gateway.cli.importing import faults_of, texts
+from gateway.cli.importing import render_files, validate_files
 from gateway.config.draft import Draft
 from gateway.core.errors import ConfigError
 
@@ -43,7 +43,7 @@ def tags_of(text: str) -> dict[str, dict[str, Any]]:
     return {name: tag.keys for device in draft.devices.values() for name, tag in device.tags.items()}
 
 
-def said_of(draft: Draft, config_dir: Path) -> list[str]:
+def remarks_of(draft: Draft, config_dir: Path) -> list[str]:
     return [str(remark).replace(f"{config_dir}/", "") for remark in draft.remarks]
 
 
@@ -57,7 +57,7 @@ def test_packages_includes_secrets_and_merge_keys_are_followed(home: Path) -> No
     assert draft.links["solar"]["host"] == "192.0.2.9:502"
     solar = draft.devices["solar-7"].tags
     assert (solar["Power"].keys["scan"], solar["Slow"].keys["scan"]) == ("every-30s", "every-10m")
-    assert said_of(draft, home) == [
+    assert remarks_of(draft, home) == [
         "sensors.yaml:2:3: 'Lost' is skipped: its slave is unknown",
         "sensors.yaml:2:16: 'Lost': slave is '!secret nope', expected a number",
         (
@@ -74,9 +74,9 @@ def test_single_package_finds_secrets_in_a_parent_directory(home: Path) -> None:
 def test_file_without_a_hub_reports_which_file_to_import(home: Path) -> None:
     assert (
         "'Level' is skipped: its hub is defined in the file with 'modbus:'"
-        in said_of(draft_of(home / "sensors.yaml"), home)[0]
+        in remarks_of(draft_of(home / "sensors.yaml"), home)[0]
     )
-    assert said_of(draft_of(home / "secrets.yaml"), home) == [
+    assert remarks_of(draft_of(home / "secrets.yaml"), home) == [
         "secrets.yaml:1:1: found no 'modbus:' in this file or its packages: import the file that contains it"
     ]
 
@@ -127,7 +127,7 @@ def test_hub_delay_and_string_byte_swap() -> None:
 
     assert draft.links["modbus"]["pause_after_connect"] == "2s"
     assert tags_of(text)["a"] | {"order": {"byte": "little"}, "length": 8} == tags_of(text)["a"]
-    assert faults_of(texts(draft, driver="modbus")) == []
+    assert validate_files(render_files(draft, driver="modbus")) == []
 
 
 def test_climate_with_target_scale_modes_and_switch() -> None:

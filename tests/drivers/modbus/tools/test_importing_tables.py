@@ -20,8 +20,8 @@ from hypothesis import strategies as st
 
 from drivers.modbus.tools.importing.table.importer import read
 from drivers.modbus.tools.importing.table.numbers import DecimalMark, parse_factor, parse_number, parse_unit
-from drivers.modbus.tools.importing.table.tables import table_of
-from drivers.modbus.tools.importing.table.types import type_of
+from drivers.modbus.tools.importing.table.tables import parse_table
+from drivers.modbus.tools.importing.table.types import parse_type
 from drivers.modbus.wire.pdu import Table
 from gateway.cli.main import cli
 from gateway.core.errors import ConfigError
@@ -29,7 +29,7 @@ from tests.declared_limits import reaches
 from tests.drivers.modbus.driver_rig import tags_in, tags_of
 
 
-def said_of(text: str | bytes) -> str:
+def remarks_of(text: str | bytes) -> str:
     draft = read(text.encode() if isinstance(text, str) else text, "list.csv")
     return "\n".join(map(str, draft.remarks))
 
@@ -187,7 +187,7 @@ def test_ambiguous_row_is_skipped_with_a_reason(row: str, reason: str) -> None:
     text = f"Name,Address,Type,Scale,Unit\ngood,40001,uint16,1,A\n{row}\n"
 
     assert set(tags_of(text)) == {"good"}
-    assert re.search(f"list.csv:3:1: 'x' is skipped: .*{re.escape(reason)}", said_of(text))
+    assert re.search(f"list.csv:3:1: 'x' is skipped: .*{re.escape(reason)}", remarks_of(text))
 
 
 @pytest.mark.parametrize(
@@ -206,8 +206,8 @@ def test_ambiguous_row_is_skipped_with_a_reason(row: str, reason: str) -> None:
 )
 def test_address_numbering_is_inferred_from_the_whole_column(text: str, at: str, remark: str) -> None:
     assert tags_of(text)["a"]["at"] == at
-    assert remark in said_of(text)
-    assert remark or not said_of(text)
+    assert remark in remarks_of(text)
+    assert remark or not remarks_of(text)
 
 
 def test_unclosed_quote_is_rejected() -> None:
@@ -218,22 +218,22 @@ def test_unclosed_quote_is_rejected() -> None:
 def test_missing_factor_is_reported_if_other_rows_with_that_unit_have_one() -> None:
     text = "Name,Address,Type,Unit,Scale\na,40001,U16,V,0.1\nb,40005,U16,V,\nc,40006,U16,,\n"
 
-    assert "list.csv:3:1: this row has no factor, although other rows in V have one" in said_of(text)
-    assert "list.csv:4:1" not in said_of(text)
+    assert "list.csv:3:1: this row has no factor, although other rows in V have one" in remarks_of(text)
+    assert "list.csv:4:1" not in remarks_of(text)
 
 
 def test_row_without_slave_in_a_multi_slave_list_is_skipped() -> None:
     text = "Device,Slave,Name,Address,Type\nA,2,x,40001,U16\nB,,y,40001,U16\n"
 
     assert set(tags_of(text)) == {"x"}
-    assert "'y' is skipped: its slave is unknown" in said_of(text)
+    assert "'y' is skipped: its slave is unknown" in remarks_of(text)
 
 
 def test_options_resolve_ambiguities() -> None:
     text = "Name,Address,Type,Scale\na,30775,uint16,10\n"
 
     assert tags_of(text)["a"] | {"at": "ir:774", "scale": 10} == tags_of(text)["a"]
-    assert "import with --scale divide" in said_of(text)
+    assert "import with --scale divide" in remarks_of(text)
     tag = tags_of(text, addresses="from-1", scale="divide")["a"]
     assert (tag["at"], tag["scale"]) == ("hr:30774", 0.1)
 
@@ -247,7 +247,7 @@ def test_value_copied_from_the_row_above_is_always_reported() -> None:
 
     assert tags["voltage-l2"]["scale"] == 0.1
     assert "scale" not in tags["State"]
-    assert "list.csv:3:1: 'Scale' is empty in this row: using 0.1 from the row above" in said_of(text)
+    assert "list.csv:3:1: 'Scale' is empty in this row: using 0.1 from the row above" in remarks_of(text)
 
 
 def test_bits_that_a_spreadsheet_has_saved_as_numbers() -> None:
@@ -257,7 +257,7 @@ def test_bits_that_a_spreadsheet_has_saved_as_numbers() -> None:
     text = f"Name,Address,Type\n{rows}"
 
     assert {name: keys["bit"] for name, keys in tags_of(text).items()} == {"b0": 0, "b9": 9}
-    assert "'b10' is skipped: found bit 1 after bit 9" in said_of(text)
+    assert "'b10' is skipped: found bit 1 after bit 9" in remarks_of(text)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "cp1252"])
@@ -276,7 +276,7 @@ def test_encodings_of_spreadsheets(encoding: str) -> None:
 )  # fmt: skip
 def test_encoding_is_detected_from_the_header(encoding: str, text: str, name: str) -> None:
     assert set(tags_of(text.encode(encoding))) == {name}
-    assert f"and is read as {encoding}" in said_of(text.encode(encoding))
+    assert f"and is read as {encoding}" in remarks_of(text.encode(encoding))
     assert set(tags_of(text.encode(encoding), encoding=encoding)) == {name}
 
 
@@ -298,7 +298,7 @@ def test_missing_header_error_lists_found_and_accepted_columns() -> None:
      ("holding", None), ("", None)],
 )  # fmt: skip
 def test_vendor_type_names(text: str, ours: str | None) -> None:
-    parsed = type_of(text)
+    parsed = parse_type(text)
 
     assert (parsed.name if parsed else None) == ours
 
@@ -318,7 +318,7 @@ def test_vendor_table_names(text: str, table: str | None) -> None:
         "co": Table.COILS,
     }
 
-    assert table_of(text) is (tables[table] if table else None)
+    assert parse_table(text) is (tables[table] if table else None)
 
 
 @pytest.mark.parametrize(

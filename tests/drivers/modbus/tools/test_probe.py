@@ -14,14 +14,14 @@ import serial
 
 from drivers.modbus.one_shot_client import Exchange
 from drivers.modbus.tools import report
-from drivers.modbus.tools.question import BadQuestion, changes_something, raw_pdu, span_of
+from drivers.modbus.tools.probe_request import ProbeArgumentError, build_span, may_change_device, raw_pdu
 from drivers.modbus.wire.client import TimedOut
 from tests.client.simulate.simulator import gateway as run
 from tests.client.simulate.simulator import simulator
 from tests.dead_port import dead_port
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 CASES = Path(__file__).parents[3] / "cases/probe"
 MAP = """
@@ -44,7 +44,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     path.write_text(MAP)
     with simulator("--map", str(path), "--listen", "127.0.0.1:0") as running:
         for line in ("set pump/speed 1482.5", "set pump/count -2", "set pump/on true"):
-            assert "until `release" in running.tell(line)
+            assert "until `release" in running.send(line)
         yield running.addresses[0]
 
 
@@ -134,7 +134,7 @@ def test_port_in_use_by_a_gateway_is_explained() -> None:
 def test_timeouts_and_unexpected_responses_are_distinguished(address: str) -> None:
     del address
     exchange = Exchange(event=TimedOut(None, was_sent=True), sent=b"\1\2", received=b"\3\4", took_ns=10**9)
-    lines = [line.plain for line in report.answered(b"\3\0\0\0\1", exchange, timeout_ns=10**9)]
+    lines = [line.plain for line in report.response_lines(b"\3\0\0\0\1", exchange, timeout_ns=10**9)]
     assert lines == ["< no response within 1000 ms", "  bytes received:", "  03 04"]
     with simulator("--map", "configs/demo", "--listen", "127.0.0.1:0") as running:
         for rule, expected in (
@@ -142,8 +142,8 @@ def test_timeouts_and_unexpected_responses_are_distinguished(address: str) -> No
             ("close", "connection lost"),
             ("wrong_unit", "unexpected response: found unit 2"),
         ):
-            running.tell("clear")
-            running.tell(f"fault {rule}")
+            running.send("clear")
+            running.send(f"fault {rule}")
             host = running.addresses[0]
             done = run("probe", "--host", host, "1", "hr:0", "--timeout", "200ms", columns=200)
             assert done.returncode == 1
@@ -182,7 +182,7 @@ class _Stubborn:
     def __exit__(self, *_error: object) -> None:
         self._loop.call_soon_threadsafe(self._server.close)
         self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join(patience(10))
+        self._thread.join(scaled_timeout(10))
         self._loop.run_until_complete(asyncio.sleep(0))
         self._loop.close()
 
@@ -193,26 +193,26 @@ WRITES = ["05 0000 ff00", "10 0000 0001 02 0001", "16 0000 0000 0000", "41 00", 
 
 @pytest.mark.parametrize("pdu", READS)
 def test_reads_need_no_confirmation(pdu: str) -> None:
-    assert not changes_something(raw_pdu(pdu))
+    assert not may_change_device(raw_pdu(pdu))
 
 
 @pytest.mark.parametrize("pdu", WRITES)
 def test_other_functions_need_confirmation(pdu: str) -> None:
-    assert changes_something(raw_pdu(pdu))
+    assert may_change_device(raw_pdu(pdu))
 
 
 def test_invalid_pdus_are_rejected() -> None:
     for invalid in ("", "00", "80 01", "03", "0g"):
-        with pytest.raises(BadQuestion, match="--pdu"):
+        with pytest.raises(ProbeArgumentError, match="--pdu"):
             raw_pdu(invalid)
 
 
 def test_several_values_of_a_type() -> None:
     from drivers.modbus.address import parse
 
-    span = span_of(parse("hr:4"), kind="int32", order="DCBA", count=2, length=None)
+    span = build_span(parse("hr:4"), kind="int32", order="DCBA", count=2, length=None)
     assert span.count == 4
-    assert span.decoded(bytes.fromhex("0100 0000 feff ffff")) == [1, -2]
+    assert span.decode(bytes.fromhex("0100 0000 feff ffff")) == [1, -2]
 
 
 @pytest.mark.interop

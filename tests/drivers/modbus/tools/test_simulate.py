@@ -14,15 +14,15 @@ import pytest
 from rich.console import Console
 
 from drivers.modbus.tools.board import Board
-from drivers.modbus.tools.simulate import Options, simulated
+from drivers.modbus.tools.simulate import Options, links_to_simulate
 from drivers.modbus.tools.simulator.faults import Faults, parse
 from drivers.modbus.tools.sources import load_map, modbus_links
 from gateway.client.simulate.screen import Prompt
 from gateway.config.values import HostPort
 from tests.certificates import Authority
-from tests.client.simulate.simulator import Done, gateway, simulator
-from tests.patience import patience
+from tests.client.simulate.simulator import CommandOutput, gateway, simulator
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 DEMO = str(Path(__file__).parents[4] / "configs/demo")
 MAP = """
@@ -54,13 +54,13 @@ def mbpoll(*arguments: str) -> str:
         ["mbpoll", "-0", "-1", "-q", *arguments],
         capture_output=True,
         text=True,
-        timeout=patience(20),
+        timeout=scaled_timeout(20),
         check=False,
     )
     return done.stdout + done.stderr
 
 
-def run(*arguments: str) -> Done:
+def run(*arguments: str) -> CommandOutput:
     """Run a simulator command that exits on its own."""
     return gateway("simulate", "modbus", *arguments, columns=200)
 
@@ -80,12 +80,12 @@ def test_mbpoll_reads_and_writes_a_file_of_templates_over_tcp(map_file: str) -> 
         assert "Illegal data address" in mbpoll("-a", "1", "-r", "11", "-t", "4", *tcp)
         assert re.search(r"\[0\]:", mbpoll("-a", "2", "-r", "0", "-t", "3:int", *tcp))
         # interactive commands take effect
-        assert running.tell("set pump/speed 77.5") == "pump/speed = 77.5, until `release pump/speed`"
+        assert running.send("set pump/speed 77.5") == "pump/speed = 77.5, until `release pump/speed`"
         assert re.search(r"\[0\]:\s+77.5", mbpoll("-a", "1", "-r", "0", "-t", "4:float", *tcp))
-        assert running.tell("fault exception,unit=2,code=6") == "fault 1: kind=exception,unit=2,code=6"
+        assert running.send("fault exception,unit=2,code=6") == "fault 1: kind=exception,unit=2,code=6"
         assert "busy" in mbpoll("-a", "2", "-r", "0", "-t", "3", *tcp).lower()
-        assert running.tell("faults") == "1: kind=exception,unit=2,code=6 (injected 1)"
-        assert running.tell("clear 1") == "1 cleared"
+        assert running.send("faults") == "1: kind=exception,unit=2,code=6 (injected 1)"
+        assert running.send("clear 1") == "1 cleared"
         assert re.search(r"\[0\]:", mbpoll("-a", "2", "-r", "0", "-t", "3", *tcp))
 
 
@@ -97,7 +97,7 @@ def test_mbpoll_on_a_pseudo_terminal_and_a_wrong_crc(map_file: str) -> None:
         assert re.search(r"\[0\]:", mbpoll("-a", "1", "-r", "0", "-c", "2", "-t", "4", *line))
         assert "Written 1 references" in mbpoll("-a", "1", "-r", "10", "-t", "4", *line, "42")
         assert re.search(r"\[10\]:\s+42", mbpoll("-a", "1", "-r", "10", "-t", "4", *line))
-        running.tell("fault crc,unit=1")
+        running.send("fault crc,unit=1")
         assert "CRC" in mbpoll("-a", "1", "-r", "0", "-t", "4", *line)
 
 
@@ -135,18 +135,21 @@ def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: 
     async def talk(address: str) -> None:
         host, _, port = address.rpartition(":")
         if transport == "udp":
-            client = AsyncModbusUdpClient(host, port=int(port), timeout=patience(3))
+            client = AsyncModbusUdpClient(host, port=int(port), timeout=scaled_timeout(3))
         elif transport == "ascii":
             client = AsyncModbusSerialClient(
-                address, framer=FramerType.ASCII, baudrate=19200, parity="N", timeout=patience(3)
+                address, framer=FramerType.ASCII, baudrate=19200, parity="N", timeout=scaled_timeout(3)
             )
         elif transport == "tls":
             context = ssl.create_default_context(cafile=authority.file)
             context.load_cert_chain(*client_files)
-            client = AsyncModbusTlsClient(host, port=int(port), sslctx=context, timeout=patience(3))
+            client = AsyncModbusTlsClient(host, port=int(port), sslctx=context, timeout=scaled_timeout(3))
         else:
             client = AsyncModbusTcpClient(
-                host, port=int(port), framer=framer.get(transport, FramerType.SOCKET), timeout=patience(3)
+                host,
+                port=int(port),
+                framer=framer.get(transport, FramerType.SOCKET),
+                timeout=scaled_timeout(3),
             )
         assert await client.connect()
         try:
@@ -189,7 +192,7 @@ def test_every_link_of_a_configuration_is_served(tmp_path: Path) -> None:
 def test_a_map_by_its_name_and_by_its_file() -> None:
     for source in ("eastron-sdm120", "translation_maps/modbus/eastron-sdm120.yaml"):
         with simulator("--map", source, "--listen", "127.0.0.1:0") as running:
-            assert running.tell("set eastron-sdm120/voltage 231").startswith("eastron-sdm120/voltage = 231")
+            assert running.send("set eastron-sdm120/voltage 231").startswith("eastron-sdm120/voltage = 231")
     done = run("--map", "eastron-sdm63")
     assert done.returncode == 78
     assert done.stderr.startswith("eastron-sdm63: found no such file, expected a configuration, a device map")
@@ -205,10 +208,10 @@ def test_exits_on_timeout_signal_or_quit_command() -> None:
     )
     with simulator("--map", DEMO, "--listen", "127.0.0.1:0") as running:
         running.process.send_signal(signal.SIGTERM)
-        assert running.process.wait(patience(10)) == 0
+        assert running.process.wait(scaled_timeout(10)) == 0
     with simulator("--map", DEMO, "--listen", "127.0.0.1:0") as running:
-        assert running.tell("quit").startswith("0 requests")
-        assert running.process.wait(patience(10)) == 0
+        assert running.send("quit").startswith("0 requests")
+        assert running.process.wait(scaled_timeout(10)) == 0
 
 
 def test_startup_errors_have_distinct_exit_codes(tmp_path: Path) -> None:
@@ -245,7 +248,7 @@ def test_default_ports_match_a_gateway_on_the_same_host(tmp_path: Path) -> None:
     site_links = modbus_links(load_map(tmp_path), None)
 
     def ports(options: Options) -> dict[str, int]:
-        return {link.name: link.place.port for link in simulated(site_links, options)}
+        return {link.name: link.place.port for link in links_to_simulate(site_links, options)}
 
     assert ports(Options()) == {"near": 15021, "far": 5021, "low": 5022}
     assert ports(Options(listen=HostPort("127.0.0.1", 7000))) == {"near": 7000, "far": 7001, "low": 7002}
@@ -263,10 +266,12 @@ def test_the_table_fits_the_terminal(width: int) -> None:
     for unit, name in ((1, "boiler"), (2, "a-device-with-a-very-long-name-indeed"), (247, "meter")):
         board.add_unit("plc", unit, name)
     faults = Faults([parse("exception,unit=2,probability=0.5")], now_ns=lambda: 0)
-    board.seen("plc", 1, bytes.fromhex("03 0000 007d"), bytes.fromhex("03 fa") + b"\1" * 250, at_s=1.0)
-    board.seen("plc", 2, bytes.fromhex("06 0000 0001"), bytes.fromhex("86 02"), at_s=2.0)
-    board.seen("plc", 247, bytes.fromhex("2b 0e 01 00"), None, at_s=3.0)
-    board.struck("plc", parse("drop,unit=1"), 1, at_s=3.5)
+    board.record_exchange(
+        "plc", 1, bytes.fromhex("03 0000 007d"), bytes.fromhex("03 fa") + b"\1" * 250, at_s=1.0
+    )
+    board.record_exchange("plc", 2, bytes.fromhex("06 0000 0001"), bytes.fromhex("86 02"), at_s=2.0)
+    board.record_exchange("plc", 247, bytes.fromhex("2b 0e 01 00"), None, at_s=3.0)
+    board.record_fault("plc", parse("drop,unit=1"), 1, at_s=3.5)
     console = Console(width=width, record=True, force_terminal=True, color_system=None)
     with console.capture() as captured:
         console.print(board.draw(faults, now_s=5.0, typed="fault dro"))

@@ -46,7 +46,7 @@ def site(transport: str) -> str:
     )
 
 
-def held(transport: str, *, offset: int = 0) -> SimulatedPlc:
+def plc_with_unique_values(transport: str, *, offset: int = 0) -> SimulatedPlc:
     """Return a PLC in which every numeric value is unique, so that any mix-up is visible."""
     plc = SimulatedPlc(site(transport), transport=transport)
     for device, more in (("p", 0), ("q", 7 + offset)):
@@ -69,7 +69,7 @@ def test_there_is_a_case_for_every_kind() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize(("transport", "rule"), CASES)
 def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: str) -> None:
-    plc = held(transport)
+    plc = plc_with_unique_values(transport)
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3)
@@ -94,7 +94,7 @@ def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
 def test_mixed_faults_cause_no_wrong_values(transport: str) -> None:
-    plc = held(transport)
+    plc = plc_with_unique_values(transport)
 
     async def script(rig: Rig) -> None:
         # On a serial line, a response later than twice the timeout is misattributed: see `exempt` in
@@ -115,7 +115,7 @@ def test_mixed_faults_cause_no_wrong_values(transport: str) -> None:
 @pytest.mark.parametrize("transport", TRANSPORTS)
 def test_lost_write_response_is_not_reported_as_a_failure(transport: str) -> None:
     """The register was written, so reporting a failure would be wrong."""
-    plc = held(transport)
+    plc = plc_with_unique_values(transport)
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from drivers.modbus.tools.simulator.faults import RULES_MAX, Faults, Kind, parse
-from drivers.modbus.tools.simulator.serve import Place, Server
+from drivers.modbus.tools.simulator.serve import ServeAddress, Server
 from drivers.modbus.tools.simulator.units import make_units
 from drivers.modbus.wire.ascii import encode as ascii_frame
 from drivers.modbus.wire.crc import crc16
@@ -66,26 +66,26 @@ def faults(*texts: str, seed: int = 1) -> tuple[Faults, Now]:
 
 def test_rule_matches_only_its_link_unit_and_function() -> None:
     injector, _now = faults("drop,link=a,unit=2,function=3")
-    assert [rule.kind for rule in injector.strike("a", 2, 3, of_request=False)] == [Kind.DROP]
+    assert [rule.kind for rule in injector.inject("a", 2, 3, of_request=False)] == [Kind.DROP]
     for link, unit, function in (("b", 2, 3), ("a", 1, 3), ("a", 2, 4)):
-        assert not injector.strike(link, unit, function, of_request=False)
-    assert not injector.strike("a", 2, 3, of_request=True)
-    assert injector.total == injector.rules[0].struck == 1
+        assert not injector.inject(link, unit, function, of_request=False)
+    assert not injector.inject("a", 2, 3, of_request=True)
+    assert injector.total == injector.rules[0].injected == 1
 
 
 def test_rule_expires_by_count_or_time() -> None:
     injector, now = faults("drop,count=2", "silence,for=10s")
-    assert sum(len(injector.strike("l", 1, 3, of_request=False)) for _ in range(5)) == 2
-    assert injector.strike("l", 1, 3, of_request=True)
+    assert sum(len(injector.inject("l", 1, 3, of_request=False)) for _ in range(5)) == 2
+    assert injector.inject("l", 1, 3, of_request=True)
     now.ns = 10 * S
-    assert not injector.strike("l", 1, 3, of_request=True)
+    assert not injector.inject("l", 1, 3, of_request=True)
     assert injector.rules == []
 
 
 def test_probability_is_respected_and_deterministic_per_seed() -> None:
     def story(seed: int) -> list[bool]:
         injector, _now = faults("drop,probability=0.1", seed=seed)
-        return [bool(injector.strike("l", 1, 3, of_request=False)) for _ in range(2000)]
+        return [bool(injector.inject("l", 1, 3, of_request=False)) for _ in range(2000)]
 
     assert story(3) == story(3)
     assert story(3) != story(4)
@@ -110,14 +110,14 @@ REQUEST = bytes.fromhex("03 0000 0001")
 ANSWER = bytes.fromhex("03 02 1234")
 
 
-def spoiled(transport: str, rule: str) -> list[tuple[int, bytes]]:
+def output_with_fault(transport: str, rule: str) -> list[tuple[int, bytes]]:
     """Return the output for one request to unit 1, as (delay in ms, bytes) pairs."""
     devices = devices_of("devices:\n  d: {host: 10.0.0.1, unit: 1, tags: {a: {at: 'hr:0', type: uint16}}}\n")
     units = make_units(devices, seed=0, start_ns=0, second=lambda: 0.0)
     units.hold("d/a", 0x1234)
     injector, _now = faults(*filter(None, [rule]))
     closed: list[str] = []
-    endpoint = Place(transport=transport, host="x")  # type: ignore[arg-type]  # its name
+    endpoint = ServeAddress(transport=transport, host="x")  # type: ignore[arg-type]  # its name
     server = Server("l", units, endpoint, faults=injector, clock=LoopClock())
     session = server.session(closed.append)
     request = {
@@ -143,33 +143,35 @@ GOOD = {
 @pytest.mark.parametrize("transport", GOOD)
 def test_what_each_fault_does_to_the_bytes(transport: str) -> None:
     good = GOOD[transport]
-    assert spoiled(transport, "") == [(0, good)]
+    assert output_with_fault(transport, "") == [(0, good)]
     for rule in ("drop", "silence"):
-        assert spoiled(transport, rule) == []
-    assert spoiled(transport, "delay,time=70ms") == [(70, good)]
-    assert spoiled(transport, "glue") == [(0, good + good)]
-    assert spoiled(transport, "cut") == [(0, good[: len(good) // 2])]
-    chunks = spoiled(transport, "split,pieces=3,time=5ms")
+        assert output_with_fault(transport, rule) == []
+    assert output_with_fault(transport, "delay,time=70ms") == [(70, good)]
+    assert output_with_fault(transport, "glue") == [(0, good + good)]
+    assert output_with_fault(transport, "cut") == [(0, good[: len(good) // 2])]
+    chunks = output_with_fault(transport, "split,pieces=3,time=5ms")
     assert [at for at, _data in chunks] == [0, 5, 10]
     assert b"".join(data for _at, data in chunks) == good
-    ((_, garbage),) = spoiled(transport, "garbage,bytes=9")
+    ((_, garbage),) = output_with_fault(transport, "garbage,bytes=9")
     assert len(garbage) == 9
     assert garbage != good[:9]
-    assert spoiled(transport, "close") == [(-1, b"the simulated device closed the connection")]
+    assert output_with_fault(transport, "close") == [(-1, b"the simulated device closed the connection")]
 
 
 def test_exceptions_other_units_and_wrong_checks_in_every_framing() -> None:
     exception = bytes.fromhex("83 06")
-    assert spoiled("tcp", "exception,code=6") == [(0, bytes.fromhex("0007 0000 0003 01") + exception)]
-    assert spoiled("rtu_over_tcp", "exception,code=6") == [(0, rtu_frame(1, exception))]
-    assert spoiled("tcp", "wrong_unit") == [(0, bytes.fromhex("0007 0000 0005 02") + ANSWER)]
-    assert spoiled("rtu_over_tcp", "wrong_unit") == [(0, rtu_frame(2, ANSWER))]
-    assert spoiled("ascii_over_tcp", "wrong_unit") == [(0, ascii_frame(2, ANSWER))]
-    assert spoiled("tcp", "wrong_transaction") == [(0, bytes.fromhex("5552 0000 0005 01") + ANSWER)]
-    ((_, damaged),) = spoiled("rtu_over_tcp", "crc")
+    assert output_with_fault("tcp", "exception,code=6") == [
+        (0, bytes.fromhex("0007 0000 0003 01") + exception)
+    ]
+    assert output_with_fault("rtu_over_tcp", "exception,code=6") == [(0, rtu_frame(1, exception))]
+    assert output_with_fault("tcp", "wrong_unit") == [(0, bytes.fromhex("0007 0000 0005 02") + ANSWER)]
+    assert output_with_fault("rtu_over_tcp", "wrong_unit") == [(0, rtu_frame(2, ANSWER))]
+    assert output_with_fault("ascii_over_tcp", "wrong_unit") == [(0, ascii_frame(2, ANSWER))]
+    assert output_with_fault("tcp", "wrong_transaction") == [(0, bytes.fromhex("5552 0000 0005 01") + ANSWER)]
+    ((_, damaged),) = output_with_fault("rtu_over_tcp", "crc")
     assert damaged[:-2] == GOOD["rtu_over_tcp"][:-2]
     assert crc16(damaged, 0, len(damaged)) != 0
-    ((_, damaged),) = spoiled("ascii_over_tcp", "crc")
+    ((_, damaged),) = output_with_fault("ascii_over_tcp", "crc")
     assert damaged[:-4] == GOOD["ascii_over_tcp"][:-4]
     assert sum(bytes.fromhex(damaged[1:-2].decode())) & 0xFF != 0
 
@@ -179,7 +181,7 @@ def test_request_before_garbage_gets_a_response_then_connection_closes() -> None
     units = make_units(devices, seed=0, start_ns=0, second=lambda: 0.0)
     closed: list[str] = []
     injector, _now = faults()
-    endpoint = Place(transport="tcp", host="x")
+    endpoint = ServeAddress(transport="tcp", host="x")
     session = Server("l", units, endpoint, faults=injector, clock=LoopClock()).session(closed.append)
     session.receive(bytes.fromhex("0007 0000 0006 01") + REQUEST + b"\xff" * 20, 0)
     (response,) = session.to_send(0)

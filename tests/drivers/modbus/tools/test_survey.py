@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.tools.survey.draft import draft
-from drivers.modbus.tools.survey.ranges import Range, Verdict, search
-from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, UnitFound
+from drivers.modbus.tools.survey.ranges import Range, ReadOutcome, search
+from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, UnitResult
 from drivers.modbus.wire.pdu import Table
 from gateway.config.load import check
 from tests.aio.memory import LoopClock
@@ -36,11 +36,11 @@ def play(present: set[int], first: int, last: int, *, step: int, most: int = 125
             assert 1 <= read.size <= 125
             assert first <= read.start <= read.start + read.size - 1 <= last
             if read.size > most:
-                verdict = Verdict.TOO_MANY
+                verdict = ReadOutcome.TOO_MANY
             elif all(at in present for at in range(read.start, read.start + read.size)):
-                verdict = Verdict.THERE
+                verdict = ReadOutcome.THERE
             else:
-                verdict = Verdict.NOT_THERE
+                verdict = ReadOutcome.NOT_THERE
             read = steps.send(verdict)
     except StopIteration as end:
         return end.value, requests
@@ -95,8 +95,8 @@ def survey(
     wanted: list[SearchRange],
     limits: Limits | None = None,
     is_parallel: bool = False,
-) -> tuple[list[UnitFound], Survey]:
-    async def main() -> tuple[list[UnitFound], Survey]:
+) -> tuple[list[UnitResult], Survey]:
+    async def main() -> tuple[list[UnitResult], Survey]:
         plc.network.install()
         async with OneShotClient(LINK, clock=LoopClock()) as client:
             scanner = Survey(client, limits or Limits(), clock=LoopClock())
@@ -113,7 +113,7 @@ def survey(
     return result
 
 
-def loaded(text: str, folder: Path) -> list[str]:
+def load_tag_names(text: str, folder: Path) -> list[str]:
     (folder / "gateway.yaml").write_text(text)
     report = check(folder, kinds())
     assert (report.errors, report.warnings) == ((), ()), text
@@ -157,7 +157,7 @@ def test_units_their_ranges_and_a_draft(tmp_path: Path) -> None:
     text = draft(LINK, "plc", units, scanner.notes, made="today")
     assert '      hr41:    {at: "hr:41",    type: uint16}  #    41  0x0029\n' in text
     assert "repeat: {count: 20, stride: 1, first: 0}}  # all 0\n" in text
-    names = loaded(text, tmp_path)
+    names = load_tag_names(text, tmp_path)
     assert len(names) == len(set(names)) == 37 + 20
     assert {"unit-3/hr129", "unit-9/hr0.19"} <= set(names)
 
@@ -173,7 +173,7 @@ def test_server_that_responds_for_every_unit_is_one_device() -> None:
 def test_gateway_exception_marks_a_unit_as_missing() -> None:
     def reply(plc: Plc, request: Request) -> bytes:
         if request[1] == 5:
-            return plc.answer((request[0], 1, request[2]))[:6] + b"\5" + plc.respond(1, request[2])
+            return plc.normal_response((request[0], 1, request[2]))[:6] + b"\5" + plc.respond(1, request[2])
         return frame(request[0], request[1], bytes((request[2][0] | 0x80, 0x0B)))
 
     plc = Readable()
@@ -195,7 +195,7 @@ def test_read_size_adapts_to_the_device_limit(tmp_path: Path) -> None:
     assert 8 <= units[0].read_max <= 20
     text = draft(LINK, "plc", units, scanner.notes, made="today")
     assert f"max_registers: {units[0].read_max}" in text
-    assert len(loaded(text, tmp_path)) == 200
+    assert len(load_tag_names(text, tmp_path)) == 200
 
 
 def test_scan_stops_at_request_or_time_limit_and_reports_where() -> None:
@@ -217,7 +217,9 @@ def test_scan_stops_at_request_or_time_limit_and_reports_where() -> None:
 
 def test_scan_stops_if_device_ignores_illegal_addresses() -> None:
     plc = Readable()
-    plc.reply = lambda plc, request: b"" if plc.respond(1, request[2])[0] & 0x80 else plc.answer(request)
+    plc.reply = lambda plc, request: (
+        b"" if plc.respond(1, request[2])[0] & 0x80 else plc.normal_response(request)
+    )
     units, _scanner = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 8)])
     (table,) = units[0].tables
     assert table.ranges == [Range(0, 199)]
@@ -231,7 +233,7 @@ def test_reconnects_if_device_closes_on_unsupported_functions() -> None:
         if request[2][0] in {17, 43, 1}:
             asyncio.get_running_loop().call_soon(plc.network.wire.close_by_peer)
             return b""
-        return plc.answer(request)
+        return plc.normal_response(request)
 
     plc.reply = reply
     units, _scanner = survey(plc, units=[3], wanted=WANTED)
@@ -240,18 +242,18 @@ def test_reconnects_if_device_closes_on_unsupported_functions() -> None:
 
 @pytest.mark.parametrize("number", [0, 300])
 def test_many_registers_become_an_array_with_a_value_dump(number: int, tmp_path: Path) -> None:
-    from drivers.modbus.tools.survey.survey import TableFound
+    from drivers.modbus.tools.survey.survey import TableResult
 
     data = {at: at + 1 for at in range(300)}
     bits = {at: at % 3 == 0 and number > 0 for at in range(120)}
-    unit = UnitFound(unit=1, answer_ns=10**6, identity=[("VendorName", "A\x00\nB: #")], server_id='01, "x"')
+    unit = UnitResult(unit=1, answer_ns=10**6, identity=[("VendorName", "A\x00\nB: #")], server_id='01, "x"')
     unit.tables = [
-        TableFound(table=HR, ranges=[Range(0, 299)], data=data),
-        TableFound(table=DI, ranges=[Range(0, 119)], data={at: int(bit) for at, bit in bits.items()}),
+        TableResult(table=HR, ranges=[Range(0, 299)], data=data),
+        TableResult(table=DI, ranges=[Range(0, 119)], data={at: int(bit) for at, bit in bits.items()}),
     ]
     text = draft(LINK, "plc", [unit], [], made="today")
     assert max(map(len, text.splitlines())) <= 110
-    assert len(loaded(text, tmp_path)) == 420
+    assert len(load_tag_names(text, tmp_path)) == 420
     assert "hr:296    0129 012a 012b 012c" in text
     assert ("1001001001 0010010010" in text) is (number > 0)
 
@@ -265,15 +267,15 @@ def test_draft_sets_max_in_flight_to_the_device_limit(limit: int, tmp_path: Path
         if plc.under_way > limit:  # the device closes the connection
             asyncio.get_running_loop().call_soon(plc.network.wire.close_by_peer)
             return b""
-        return plc.answer(request)
+        return plc.normal_response(request)
 
     plc.reply = reply
     units, scanner = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 300, 8)], is_parallel=True)
     assert units[0].at_once == min(limit, 8)
     text = draft(LINK, "plc", units, scanner.notes, made="today")
     assert (f"max_in_flight: {min(limit, 8)}}}" in text) is (limit > 1)
-    assert len(loaded(text, tmp_path)) == 200
+    assert len(load_tag_names(text, tmp_path)) == 200
 
 
 def test_no_unit_at_all(tmp_path: Path) -> None:
-    assert loaded(draft(LINK, "plc", [], ["nobody"], made="today"), tmp_path) == []
+    assert load_tag_names(draft(LINK, "plc", [], ["nobody"], made="today"), tmp_path) == []

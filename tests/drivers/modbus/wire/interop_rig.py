@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer, ClientSession, Event
+from drivers.modbus.wire.client import ClientSession, Event, Response
 from drivers.modbus.wire.pdu import Table
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 LOOPBACK = "127.0.0.1"
 PATIENCE_S = 10.0
@@ -25,9 +25,9 @@ class Pump:
 
     def __init__(self, port: int) -> None:
         self.session = ClientSession()
-        self._socket = socket.create_connection((LOOPBACK, port), patience(PATIENCE_S))
+        self._socket = socket.create_connection((LOOPBACK, port), scaled_timeout(PATIENCE_S))
 
-    def ask(self, request: bytes, unit: int = UNIT) -> Event:
+    def send_request(self, request: bytes, unit: int = UNIT) -> Event:
         now_ns = time.monotonic_ns()
         self.session.request(unit, request, token=request, timeout_ns=10 * 10**9, now_ns=now_ns)
         for frame in self.session.to_send(now_ns):
@@ -41,8 +41,8 @@ class Pump:
                 return event
 
     def read(self, table: Table, start: int, count: int) -> bytes:
-        event = self.ask(pdu.read(table, start=start, count=count))
-        assert isinstance(event, Answer), event
+        event = self.send_request(pdu.read(table, start=start, count=count))
+        assert isinstance(event, Response), event
         return event.data
 
     def close(self) -> None:
@@ -58,12 +58,12 @@ def dissect(folder: Path, conversation: list[tuple[str, bytes]]) -> list[dict[st
         input=dump.encode(),
         check=True,
         capture_output=True,
-        timeout=patience(30),
+        timeout=scaled_timeout(30),
     )
     output = subprocess.run(
         [require("tshark"), "-r", str(capture), "-T", "json", "-J", "mbtcp modbus _ws.expert"],
         check=True,
         capture_output=True,
-        timeout=patience(60),
+        timeout=scaled_timeout(60),
     ).stdout
     return [packet["_source"]["layers"] for packet in json.loads(output)]

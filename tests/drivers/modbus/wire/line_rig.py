@@ -10,7 +10,7 @@ from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_client import LineClientSession
 from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.line_server_session import LineServerSession
-from drivers.modbus.wire.model import Later
+from drivers.modbus.wire.model import DeferredWrite
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import Indication
@@ -36,11 +36,11 @@ class Line:
         self.sent: list[tuple[int, bytes]] = []
         self.events: list[Event] = []
 
-    def ask(self, unit: int = 1, request: bytes = READ, token: object = None) -> None:
+    def send_request(self, unit: int = 1, request: bytes = READ, token: object = None) -> None:
         self.session.request(unit, request, token=token or request, timeout_ns=TIMEOUT, now_ns=self.now)
         self._flush()
 
-    def say(self, data: bytes, *, apart_ns: int = 0) -> list[Event]:
+    def feed_bytes(self, data: bytes, *, apart_ns: int = 0) -> list[Event]:
         before = len(self.events)
         chunks = [data] if not apart_ns else [data[at : at + 1] for at in range(len(data))]
         for chunk in chunks:
@@ -49,8 +49,8 @@ class Line:
             self.wait(apart_ns)
         return self.events[before:]
 
-    def answer(self, body: bytes = GOOD, unit: int = 1) -> list[Event]:
-        return self.say(self.mode.encode(unit, body))
+    def respond(self, body: bytes = GOOD, unit: int = 1) -> list[Event]:
+        return self.feed_bytes(self.mode.encode(unit, body))
 
     def wait(self, ns: int) -> list[Event]:
         before, end = len(self.events), self.now + ns
@@ -78,8 +78,8 @@ def fuzz_line_client(data: bytes) -> None:
         for at in range(0, len(data), 7):
             if line.session.capacity():
                 request_count += 1
-                line.ask(at % 4, pdu.write_single_register(3, 4) if at % 4 == 0 else READ)
-            line.say(data[at : at + 7])
+                line.send_request(at % 4, pdu.write_single_register(3, 4) if at % 4 == 0 else READ)
+            line.feed_bytes(data[at : at + 7])
             line.wait(data[at] * 8 * MS)
         line.wait(3 * TIMEOUT)
         assert len(line.events) == request_count
@@ -108,12 +108,14 @@ class Registers:
         data = bytes(self.words[unit][2 * start : 2 * (start + count)])
         return data if len(data) == 2 * count else ExceptionCode.ILLEGAL_DATA_ADDRESS
 
-    def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
+    def write_bits(
+        self, unit: int, start: int, count: int, data: bytes
+    ) -> ExceptionCode | DeferredWrite | None:
         return ExceptionCode.ILLEGAL_DATA_ADDRESS
 
-    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
+    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | DeferredWrite | None:
         if self.is_slow:
-            return Later(("write", unit, start))
+            return DeferredWrite(("write", unit, start))
         self.words[unit][2 * start : 2 * start + len(data)] = data
         return None
 
@@ -133,12 +135,12 @@ class Slaves:
         self.said: list[tuple[int, bytes]] = []
         self.taken: list[Indication] = []
 
-    def hear(self, data: bytes) -> None:
+    def receive(self, data: bytes) -> None:
         self.taken += self.session.receive(data, self.now)
         self.flush()
 
-    def hear_frame(self, unit: int, body: bytes) -> None:
-        self.hear(self.mode.encode(unit, body))
+    def receive_frame(self, unit: int, body: bytes) -> None:
+        self.receive(self.mode.encode(unit, body))
 
     def wait(self, ns: int) -> None:
         end = self.now + ns
@@ -156,7 +158,7 @@ class Slaves:
     def flush(self) -> None:
         self.said += [(self.now, frame) for frame in self.session.to_send(self.now)]
 
-    def answers(self) -> list[bytes]:
+    def responses(self) -> list[bytes]:
         return [frame for _, frame in self.said]
 
 
@@ -167,9 +169,9 @@ def fuzz_line_server(data: bytes) -> None:
     for mode in Mode:
         slaves = Slaves(mode, has_echo=bool(data[:1] > b"\x80"))
         for at in range(0, len(data), 9):
-            slaves.hear(data[at : at + 9])
+            slaves.receive(data[at : at + 9])
             slaves.wait(data[at] * MS // 8)
         slaves.wait(2_000 * MS)
         assert slaves.session.deadline_ns() is None
         prefixes = [mode.encode(unit, b"")[: 1 if mode is Mode.RTU else 3] for unit in (OURS, 18)]
-        assert all(frame.startswith(tuple(prefixes)) for frame in slaves.answers())
+        assert all(frame.startswith(tuple(prefixes)) for frame in slaves.responses())

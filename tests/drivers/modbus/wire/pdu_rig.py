@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.describe import request_words, response_words
+from drivers.modbus.wire.describe import describe_request, describe_response
 from drivers.modbus.wire.line_server import LineServer
-from drivers.modbus.wire.model import Later
+from drivers.modbus.wire.model import DeferredWrite
 from drivers.modbus.wire.pdu import ExceptionCode, Table
-from drivers.modbus.wire.pdu_answer import fault_of
 from drivers.modbus.wire.pdu_files import FileRecord
 from drivers.modbus.wire.pdu_identity import Identity, IdentityReader, ReadDeviceId
-from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNTOLD, request_size, response_size
+from drivers.modbus.wire.pdu_response import response_error
+from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNKNOWN_SIZE, request_size, response_size
 from drivers.modbus.wire.respond import Responder
 from gateway.core.errors import RemoteProtocolError
 
@@ -59,11 +59,11 @@ def example(clause: str) -> tuple[bytes, bytes]:
 REQUESTS = [example(name.split(maxsplit=1)[0])[0] for name in EXAMPLES]
 
 
-def fuzz_answer(choice: int, data: bytes) -> None:
+def fuzz_response(choice: int, data: bytes) -> None:
     """Check that validating an arbitrary response never raises."""
     request = REQUESTS[choice % len(REQUESTS)]
     head, _ = pdu.response_head(request)
-    assert isinstance(fault_of(request, len(head), head + data), str)
+    assert isinstance(response_error(request, len(head), head + data), str)
 
 
 def fuzz_sizes(data: bytes) -> None:
@@ -72,7 +72,7 @@ def fuzz_sizes(data: bytes) -> None:
         previous = NEEDS_MORE
         for cut in range(min(len(data), 270) + 1):
             size = size_of(data[:cut])
-            assert size in {UNTOLD, NEEDS_MORE} or size > 0
+            assert size in {UNKNOWN_SIZE, NEEDS_MORE} or size > 0
             assert previous in {NEEDS_MORE, size}, "what was told does not change"
             previous = size
 
@@ -84,14 +84,18 @@ def fuzz_identity(parts: list[bytes]) -> None:
         if reader.request() is None:
             break
         try:
-            reader.take(part)
+            reader.handle_response(part)
         except RemoteProtocolError:
             break
 
 
-def fuzz_words(request: bytes, response: bytes) -> None:
+def fuzz_description(request: bytes, response: bytes) -> None:
     """Check that any bytes have a printable description of bounded length."""
-    for description in (request_words(request), response_words(response, request), response_words(response)):
+    for description in (
+        describe_request(request),
+        describe_response(response, request),
+        describe_response(response),
+    ):
         assert 0 < len(description) < 6000
         assert description.isprintable()
 
@@ -115,26 +119,30 @@ class Memory:
         return unit in {1, 2}
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or pdu.pack_bits(map(bool, self.bits[start : start + count]))
+        return self._exception_code(start, count) or pdu.pack_bits(
+            map(bool, self.bits[start : start + count])
+        )
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
+        return self._exception_code(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
 
-    def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
-        if exception := self._refusal(start, count):
+    def write_bits(
+        self, unit: int, start: int, count: int, data: bytes
+    ) -> ExceptionCode | DeferredWrite | None:
+        if exception := self._exception_code(start, count):
             return exception
         self.writes += 1
         self.bits[start : start + count] = bytes(pdu.unpack_bits(data, count))
         return None
 
-    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
-        if exception := self._refusal(start, len(data) // 2):
+    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | DeferredWrite | None:
+        if exception := self._exception_code(start, len(data) // 2):
             return exception
         self.writes += 1
         self.words[2 * start : 2 * start + len(data)] = data
         if self.later is not None:
             self.later.append(self.writes)
-            return Later(self.writes)
+            return DeferredWrite(self.writes)
         return None
 
     def read_file(self, unit: int, file: int, record: int, count: int) -> bytes | ExceptionCode:
@@ -153,7 +161,7 @@ class Memory:
     def read_queue(self, unit: int, address: int) -> bytes | ExceptionCode:
         return self.queues.get(address, ExceptionCode.ILLEGAL_DATA_ADDRESS)
 
-    def _refusal(self, start: int, count: int) -> ExceptionCode | None:
+    def _exception_code(self, start: int, count: int) -> ExceptionCode | None:
         return ExceptionCode.ILLEGAL_DATA_ADDRESS if start <= self.HOLE < start + count else None
 
 
@@ -171,7 +179,7 @@ def responder(memory: Memory, objects: dict[int, bytes] | None = None) -> Respon
     )
 
 
-def prepared() -> Memory:
+def example_memory() -> Memory:
     """Return a memory with the contents used in the standard's examples."""
     memory = Memory()
     memory.bits[19:38] = bytes(pdu.unpack_bits(bytes.fromhex("CD6B05"), 19))
@@ -194,7 +202,7 @@ SERVER = LineServer(responder(Memory()), set_delimiter=lambda _: None)
 
 def fuzz_server(unit: int, request: bytes) -> None:
     """Check that any non-empty request gets a valid response, an exception response, or none."""
-    response = SERVER.answer(unit, request)
+    response = SERVER.respond(unit, request)
     if response is None:
         return
     assert isinstance(response, bytes)
@@ -208,4 +216,4 @@ def fuzz_server(unit: int, request: bytes) -> None:
     head, size = pdu.response_head(request)
     assert response.startswith(head)
     assert size in {0, len(response)}
-    assert fault_of(request, len(head), response) == ""
+    assert response_error(request, len(head), response) == ""

@@ -14,14 +14,14 @@ from drivers.modbus.wire.rtu import Frame
 from tests.drivers.modbus.line_frames import REQUESTS, SLAVE, cuts
 
 
-def heard(chunks: list[bytes], *, silent: bool = False) -> tuple[list[Frame], Counters]:
+def decode_chunks(chunks: list[bytes], *, silent: bool = False) -> tuple[list[Frame], Counters]:
     counters, frames = Counters(), list[Frame]()
     framer = framing.Framer(counters)
     for chunk in chunks:
         framer.feed(chunk, frames)
         assert framer.buffered < framing.ADU_SIZE_MAX
     if silent:
-        framer.silence(frames)
+        framer.on_idle_timeout(frames)
         assert framer.buffered == 0
     return frames, counters
 
@@ -33,7 +33,7 @@ EXAMPLE = bytes.fromhex("3A 3131 3033 3030 3642 3030 3033 3745 0D0A")
 def test_the_published_frame() -> None:
     assert framing.encode(17, bytes.fromhex("03 006B 0003")) == EXAMPLE
     for chunks in cuts(EXAMPLE * 2):
-        frames, counters = heard(chunks)
+        frames, counters = decode_chunks(chunks)
         assert frames == [(17, bytes.fromhex("03 006B 0003"))] * 2
         assert counters == Counters(frames=2)
 
@@ -50,7 +50,7 @@ def test_the_published_checksums() -> None:
 )  # fmt: skip
 def test_noise_before_a_frame_drops_nothing_of_it(noise: bytes, errors: int) -> None:
     for chunks in cuts(noise + EXAMPLE):
-        frames, counters = heard(chunks)
+        frames, counters = decode_chunks(chunks)
         assert frames == [(17, bytes.fromhex("03 006B 0003"))]
         assert (counters.noise_bytes, counters.check_errors) == (len(noise), errors)
 
@@ -60,13 +60,13 @@ def test_the_longest_frame_and_one_character_more() -> None:
     longest = framing.encode(17, pdu)
     assert len(longest) == framing.ADU_SIZE_MAX
     for chunks in cuts(longest + longest.replace(b"\r", b"00\r") + EXAMPLE):
-        frames, counters = heard(chunks)
+        frames, counters = decode_chunks(chunks)
         assert [body for _, body in frames] == [pdu, bytes.fromhex("03 006B 0003")]
         assert counters.check_errors == 1
 
 
 def test_partial_frame_is_discarded_on_timeout() -> None:
-    frames, counters = heard([EXAMPLE[:9]], silent=True)
+    frames, counters = decode_chunks([EXAMPLE[:9]], silent=True)
     assert (frames, counters.noise_bytes, counters.check_errors) == ([], 9, 1)
 
 
@@ -79,7 +79,7 @@ def test_another_delimiter() -> None:
 
 def fuzz_ascii(data: bytes) -> None:
     """Check that arbitrary input raises nothing, leaves nothing buffered, and is fully accounted for."""
-    frames, counters = heard([data], silent=True)
+    frames, counters = decode_chunks([data], silent=True)
     assert sum(2 * len(pdu) + framing.OVERHEAD for _, pdu in frames) + counters.noise_bytes == len(data)
 
 
@@ -103,14 +103,16 @@ parts = st.lists(
 @given(parts, st.integers(1, 40))
 def test_result_is_independent_of_chunking(some: list[bytes], size: int) -> None:
     stream = b"".join(some)
-    expected = heard([stream], silent=True)
-    assert heard([stream[at : at + size] for at in range(0, len(stream), size)], silent=True) == expected
-    assert heard([stream[at : at + 1] for at in range(len(stream))], silent=True) == expected
+    expected = decode_chunks([stream], silent=True)
+    assert (
+        decode_chunks([stream[at : at + size] for at in range(0, len(stream), size)], silent=True) == expected
+    )
+    assert decode_chunks([stream[at : at + 1] for at in range(len(stream))], silent=True) == expected
 
 
 @given(st.integers(0, 255), st.binary(min_size=1, max_size=253))
 def test_frames_round_trip(unit: int, pdu: bytes) -> None:
-    assert heard([framing.encode(unit, pdu)]) == ([(unit, pdu)], Counters(frames=1))
+    assert decode_chunks([framing.encode(unit, pdu)]) == ([(unit, pdu)], Counters(frames=1))
 
 
 @given(parts.map(b"".join))

@@ -11,18 +11,18 @@ from hypothesis import strategies as st
 from drivers.modbus.wire import mbap, pdu, pdu_line
 from drivers.modbus.wire.client import (
     QUARANTINE_MAX,
-    Answer,
     ClientSession,
     Event,
+    ExceptionResponse,
     Lost,
     Mismatched,
-    Refused,
+    Response,
     TimedOut,
 )
-from drivers.modbus.wire.describe import frame_words
+from drivers.modbus.wire.describe import describe_for_frame_log
 from drivers.modbus.wire.pdu import Table
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from gateway.core.frames import AT_ONCE_MAX, FRAMES_MAX, WATCH_MAX_NS, FrameLog
+from gateway.core.frames import FRAMES_MAX, FRAMES_PER_READ_MAX, WATCH_MAX_NS, FrameLog
 from gateway.core.session import Session
 from tests.declared_limits import reaches
 
@@ -59,7 +59,7 @@ def session_with(*pdus: bytes, unit: int = 10, max_in_flight: int = 16) -> Clien
     return session
 
 
-def answer_to(transaction: int, response_hex: str, unit: int = 10) -> bytes:
+def response_frame(transaction: int, response_hex: str, unit: int = 10) -> bytes:
     return mbap.encode(transaction, unit, bytes.fromhex(response_hex))
 
 
@@ -77,7 +77,7 @@ def test_captured_exchanges(index: int) -> None:
     session.request(10, BUILT[index], token="t", timeout_ns=MS, now_ns=0)
     assert session.to_send(0) == [bytes.fromhex(request)]
     assert session.to_send(0) == []
-    assert session.receive(bytes.fromhex(response), 7) == [Answer("t", DATA[index], 7)]
+    assert session.receive(bytes.fromhex(response), 7) == [Response("t", DATA[index], 7)]
     assert session.counters.answers == 1
 
 
@@ -93,14 +93,14 @@ def test_exception_example_of_clause_7() -> None:
     # Specification V1.1b3 clause 7: read output 1185, rejected with exception 02.
     session = ClientSession()
     session.request(1, bytes.fromhex("01 04A1 0001"), token="t", timeout_ns=MS, now_ns=0)
-    assert session.receive(answer_to(1, "81 02", unit=1), 3) == [Refused("t", 2, 3)]
+    assert session.receive(response_frame(1, "81 02", unit=1), 3) == [ExceptionResponse("t", 2, 3)]
     assert session.counters.exceptions == {2: 1}
     assert ClientSession().counters.exceptions == {}, "counters are shared between sessions"
 
 
 def test_responses_may_be_reordered_coalesced_or_fragmented() -> None:
-    responses = [answer_to(n + 1, f"03 04 0000 {n:04x}") for n in range(16)]
-    expected: list[Event] = [Answer(n, bytes((0, 0, 0, n)), 5) for n in reversed(range(16))]
+    responses = [response_frame(n + 1, f"03 04 0000 {n:04x}") for n in range(16)]
+    expected: list[Event] = [Response(n, bytes((0, 0, 0, n)), 5) for n in reversed(range(16))]
     stream = b"".join(reversed(responses))
     assert session_with(*[READ_TWO] * 16).receive(stream, 5) == expected
     slow = session_with(*[READ_TWO] * 16)
@@ -115,7 +115,7 @@ def test_capacity_is_the_number_of_free_in_flight_slots() -> None:
     assert session.capacity() == 0
     with pytest.raises(LocalProtocolError, match="2 requests are already in flight"):
         session.request(10, READ_TWO, token=2, timeout_ns=MS, now_ns=0)
-    session.receive(answer_to(2, "03 04 0000 0000"), 1)
+    session.receive(response_frame(2, "03 04 0000 0000"), 1)
     assert session.capacity() == 1
 
 
@@ -138,20 +138,20 @@ def test_invalid_requests_are_rejected_without_side_effects() -> None:
     ("request_pdu", "wrong"),
     [
         (READ_TWO, mbap.encode(1, 11, bytes.fromhex("03 04 0009 0018"))),  # another unit
-        (READ_TWO, answer_to(1, "04 04 0009 0018")),  # another function
-        (READ_TWO, answer_to(1, "84 02")),  # another function's exception
-        (READ_TWO, answer_to(1, "03 02 0009")),  # one register
-        (READ_TWO, answer_to(1, "03 04 0009")),  # byte count exceeds the data
-        (READ_TWO, answer_to(1, "03 06 0009 0018 0000")),  # three registers
-        (READ_TWO, answer_to(1, "03 04 0009 0018 00")),
-        (READ_TWO, answer_to(1, "83")),
-        (BUILT[3], answer_to(1, "05 0002 ff00")),  # echo: the other state
-        (BUILT[3], answer_to(1, "05 0003 0000")),  # another coil
-        (BUILT[4], answer_to(1, "06 0005 000c")),
-        (pdu.write_multiple_registers(5, bytes(4)), answer_to(1, "10 0005 0001")),
-        (pdu.write_multiple_registers(5, bytes(4)), answer_to(1, "10 0006 0002")),
-        (pdu.write_multiple_coils(5, [True] * 9), answer_to(1, "0f 0005 0008")),
-        (pdu.mask_write_register(4, and_mask=0xF2, or_mask=0x25), answer_to(1, "16 0004 00f2 0024")),
+        (READ_TWO, response_frame(1, "04 04 0009 0018")),  # another function
+        (READ_TWO, response_frame(1, "84 02")),  # another function's exception
+        (READ_TWO, response_frame(1, "03 02 0009")),  # one register
+        (READ_TWO, response_frame(1, "03 04 0009")),  # byte count exceeds the data
+        (READ_TWO, response_frame(1, "03 06 0009 0018 0000")),  # three registers
+        (READ_TWO, response_frame(1, "03 04 0009 0018 00")),
+        (READ_TWO, response_frame(1, "83")),
+        (BUILT[3], response_frame(1, "05 0002 ff00")),  # echo: the other state
+        (BUILT[3], response_frame(1, "05 0003 0000")),  # another coil
+        (BUILT[4], response_frame(1, "06 0005 000c")),
+        (pdu.write_multiple_registers(5, bytes(4)), response_frame(1, "10 0005 0001")),
+        (pdu.write_multiple_registers(5, bytes(4)), response_frame(1, "10 0006 0002")),
+        (pdu.write_multiple_coils(5, [True] * 9), response_frame(1, "0f 0005 0008")),
+        (pdu.mask_write_register(4, and_mask=0xF2, or_mask=0x25), response_frame(1, "16 0004 00f2 0024")),
     ],
 )
 def test_mismatched_response_fails_its_request(request_pdu: bytes, wrong: bytes) -> None:
@@ -177,7 +177,7 @@ def test_late_response_is_dropped_and_never_matches_a_later_request() -> None:
         assert frame[:2] != b"\0\1"
         session.receive(frame[:4] + bytes.fromhex("0007 0a 03 04 0000 0001"), 0)
     session.request(10, READ_TWO, token="now", timeout_ns=MS, now_ns=0)
-    assert session.receive(answer_to(1, "03 04 dead beef"), 1) == []
+    assert session.receive(response_frame(1, "03 04 dead beef"), 1) == []
     assert session.counters.late == 1
     assert session.capacity() == 0
     assert session.counters.timeouts == 1
@@ -230,16 +230,16 @@ def test_link_loss_fails_all_requests_and_reports_which_were_sent() -> None:
     # The next connection starts with an empty buffer and new identifiers.
     session.request(10, READ_TWO, token="new", timeout_ns=50, now_ns=3)
     assert session.to_send(3)[0][:2] == b"\0\3"
-    assert session.receive(answer_to(1, "03 04 0000 0000"), 4) == []
-    assert session.receive(answer_to(3, "03 04 0000 0000"), 4) == [Answer("new", bytes(4), 4)]
+    assert session.receive(response_frame(1, "03 04 0000 0000"), 4) == []
+    assert session.receive(response_frame(3, "03 04 0000 0000"), 4) == [Response("new", bytes(4), 4)]
 
 
 def test_garbage_breaks_the_link_but_keeps_earlier_responses() -> None:
     session = session_with(READ_TWO, READ_TWO)
     with pytest.raises(RemoteProtocolError, match="byte 15: found protocol identifier 0x5450"):
-        session.receive(answer_to(2, "03 04 0009 0018") + b"HTTP/1.1", 1)
+        session.receive(response_frame(2, "03 04 0009 0018") + b"HTTP/1.1", 1)
     assert session.counters.garbage == 1
-    assert session.lost(2) == [Answer(1, bytes.fromhex("00090018"), 1), Lost(0, True)]
+    assert session.lost(2) == [Response(1, bytes.fromhex("00090018"), 1), Lost(0, True)]
 
 
 # Possible device output for three pipelined reads, as a list of byte strings.
@@ -289,7 +289,7 @@ def test_busy_time_counts_while_requests_are_in_flight() -> None:
     session.request(10, READ_TWO, token=1, timeout_ns=50 * MS, now_ns=12 * MS)
     assert counters.busy_until(14 * MS) == 4 * MS
     session.to_send(14 * MS)
-    session.receive(answer_to(1, "03 04 0000 0000"), 15 * MS)
+    session.receive(response_frame(1, "03 04 0000 0000"), 15 * MS)
     session.on_deadline(62 * MS)
     assert counters.busy_until(90 * MS) == counters.busy_ns == 52 * MS
     session.request(10, READ_TWO, token=2, timeout_ns=50 * MS, now_ns=100 * MS)
@@ -301,16 +301,16 @@ def test_frames_are_logged_only_while_watched() -> None:
     session = ClientSession()
     log = session.frames
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=1)
-    session.receive(answer_to(1, "03 04 0000 0000"), 2)
+    session.receive(response_frame(1, "03 04 0000 0000"), 2)
     assert log.read(0) == ([], 0), "nobody asked yet"
     log.watch(3, 100 * MS)
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=4)
-    session.receive(answer_to(2, "03 04 0001 0002"), 5)
+    session.receive(response_frame(2, "03 04 0001 0002"), 5)
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=6)
     session.on_deadline(2 * MS)
-    session.receive(answer_to(3, "03 04 0001 0002"), 3 * MS)
+    session.receive(response_frame(3, "03 04 0001 0002"), 3 * MS)
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=4 * MS)
-    session.receive(answer_to(4, "03 02 0001"), 5 * MS)
+    session.receive(response_frame(4, "03 02 0001"), 5 * MS)
     frames, missed = log.read(0)
     assert missed == 0
     malformed = "read holding registers, but malformed: 02 00 01"
@@ -331,12 +331,12 @@ def test_frames_are_logged_only_while_watched() -> None:
 
 @reaches("gateway.core.frames.FRAMES_MAX")
 def test_evicted_frames_are_counted() -> None:
-    log = FrameLog(frame_words)
+    log = FrameLog(describe_for_frame_log)
     log.watch(0, 10**18)
     for number in range(FRAMES_MAX + 20):
         log.add(number, "sent", 1, READ_TWO, None, "")
     frames, missed = log.read(5)
-    assert (missed, frames[0].number, len(frames)) == (15, 21, AT_ONCE_MAX)
+    assert (missed, frames[0].number, len(frames)) == (15, 21, FRAMES_PER_READ_MAX)
     assert log.until_ns == WATCH_MAX_NS
 
 
@@ -352,9 +352,9 @@ def test_variable_length_response_must_be_consistent() -> None:
         1,
     ):
         session.request(10, request, token=number, timeout_ns=100 * MS, now_ns=0)
-        (event,) = session.receive(answer_to(number, response), 1)
+        (event,) = session.receive(response_frame(number, response), 1)
         if data is None:
             assert isinstance(event, Mismatched)
         else:
-            assert event == Answer(number, bytes.fromhex(data), 1)
+            assert event == Response(number, bytes.fromhex(data), 1)
     assert session.counters.mismatched == 2

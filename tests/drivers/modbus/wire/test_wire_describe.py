@@ -6,8 +6,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.modbus.wire.describe import exchange_words, frame_words, request_words, response_words
-from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_words
+from drivers.modbus.wire.describe import (
+    describe_exchange,
+    describe_for_frame_log,
+    describe_request,
+    describe_response,
+)
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_description
 
 IN_WORDS = {
     "6.1": "read coils 19..37 → 19 bits 10110011 11010110 101",
@@ -36,7 +41,7 @@ IN_WORDS = {
 
 @pytest.mark.parametrize("clause", [name.split()[0] for name in EXAMPLES])
 def test_describes_the_examples_of_the_standard(clause: str) -> None:
-    assert exchange_words(1, *example(clause)) == f"unit 1 {IN_WORDS[clause]}"
+    assert describe_exchange(1, *example(clause)) == f"unit 1 {IN_WORDS[clause]}"
 
 
 @pytest.mark.parametrize(
@@ -59,35 +64,38 @@ def test_describes_the_examples_of_the_standard(clause: str) -> None:
     ],
 )
 def test_describes_unusual_responses(request_hex: str, answer_hex: str, words: str) -> None:
-    assert words in response_words(bytes.fromhex(answer_hex), bytes.fromhex(request_hex))
+    assert words in describe_response(bytes.fromhex(answer_hex), bytes.fromhex(request_hex))
 
 
 def test_describes_responses_without_their_request() -> None:
-    assert response_words(bytes.fromhex("03 02 1234")) == "1 register 1234"
-    assert response_words(bytes.fromhex("01 01 05")) == "8 bits 10100000"
-    assert response_words(bytes.fromhex("10 0001 0002")) == "done at 1..2"
-    assert response_words(b"") == request_words(b"") == "nothing"
+    assert describe_response(bytes.fromhex("03 02 1234")) == "1 register 1234"
+    assert describe_response(bytes.fromhex("01 01 05")) == "8 bits 10100000"
+    assert describe_response(bytes.fromhex("10 0001 0002")) == "done at 1..2"
+    assert describe_response(b"") == describe_request(b"") == "nothing"
 
 
 def test_malformed_requests() -> None:
-    assert request_words(bytes.fromhex("03 00")) == "read holding registers, but malformed: 00"
-    assert request_words(b"\x10") == "write multiple registers, but malformed: nothing more"
-    assert request_words(bytes.fromhex("05 0001 1234")) == "write coil 1 neither on nor off: 1234"
-    assert request_words(bytes.fromhex("08 0063 0000")) == "diagnostics: sub-function 99 00 00"
+    assert describe_request(bytes.fromhex("03 00")) == "read holding registers, but malformed: 00"
+    assert describe_request(b"\x10") == "write multiple registers, but malformed: nothing more"
+    assert describe_request(bytes.fromhex("05 0001 1234")) == "write coil 1 neither on nor off: 1234"
+    assert describe_request(bytes.fromhex("08 0063 0000")) == "diagnostics: sub-function 99 00 00"
 
 
 def test_describes_frames() -> None:
     request = bytes.fromhex("03 0000 0001")
-    assert frame_words("sent", 1, request, None, "") == ("01 0300000001", "unit 1 read holding registers 0")
-    assert frame_words("received", 1, bytes.fromhex("03021234"), request, "late") == (
+    assert describe_for_frame_log("sent", 1, request, None, "") == (
+        "01 0300000001",
+        "unit 1 read holding registers 0",
+    )
+    assert describe_for_frame_log("received", 1, bytes.fromhex("03021234"), request, "late") == (
         "01 03021234",
         "unit 1: 1 register 1234 (late)",
     )
     assert (
-        frame_words("fault", 1, request, None, "no response")[1]
+        describe_for_frame_log("fault", 1, request, None, "no response")[1]
         == "unit 1 read holding registers 0: no response"
     )
-    assert frame_words("fault", 0, b"", None, "wrong CRC") == ("", "wrong CRC")
+    assert describe_for_frame_log("fault", 0, b"", None, "wrong CRC") == ("", "wrong CRC")
 
 
 function = st.sampled_from([*range(1, 9), 11, 12, 15, 16, 17, 20, 21, 22, 23, 24, 43, 65, 0x83])
@@ -97,5 +105,5 @@ some_pdu = st.builds(lambda code, rest: bytes((code,)) + rest, function, st.bina
 @settings(deadline=None, max_examples=500)
 @given(st.one_of(some_pdu, st.binary(max_size=260)), st.one_of(some_pdu, st.binary(max_size=260)))
 def test_any_bytes_can_be_described(request_pdu: bytes, response: bytes) -> None:
-    fuzz_words(request_pdu, response)
-    fuzz_words(request_pdu, request_pdu[:1] + response)
+    fuzz_description(request_pdu, response)
+    fuzz_description(request_pdu, request_pdu[:1] + response)

@@ -44,25 +44,27 @@ class Plant:
         return unit == UNIT
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return _refusal(start, count) or pdu.pack_bits(map(bool, self.bits[table][start : start + count]))
+        return _exception_code(start, count) or pdu.pack_bits(
+            map(bool, self.bits[table][start : start + count])
+        )
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return _refusal(start, count) or bytes(self.words[table][2 * start : 2 * (start + count)])
+        return _exception_code(start, count) or bytes(self.words[table][2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        if exception := _refusal(start, count):
+        if exception := _exception_code(start, count):
             return exception
         self.bits[Table.COILS][start : start + count] = bytes(pdu.unpack_bits(data, count))
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        if exception := _refusal(start, len(data) // 2):
+        if exception := _exception_code(start, len(data) // 2):
             return exception
         self.words[Table.HOLDING_REGISTERS][2 * start : 2 * start + len(data)] = data
         return None
 
 
-def _refusal(start: int, count: int) -> ExceptionCode | None:
+def _exception_code(start: int, count: int) -> ExceptionCode | None:
     return ExceptionCode.ILLEGAL_DATA_ADDRESS if start + count > ITEMS else None
 
 
@@ -99,7 +101,7 @@ def some_request(rng: random.Random, functions: tuple[int, ...]) -> bytes:
             return bytes((function,))
 
 
-def damaged(rng: random.Random, request: bytes) -> bytes:
+def maybe_corrupt(rng: random.Random, request: bytes) -> bytes:
     """Return the request, sometimes truncated or with trailing bytes."""
     fate = rng.random()
     if fate < 0.1 and len(request) > 1:
@@ -119,7 +121,7 @@ class Peer:
         self._port = port
         self._socket = self._connect()
 
-    def ask(self, request: bytes, *, within_s: float = 60) -> bytes | None:
+    def send_request(self, request: bytes, *, within_s: float = 60) -> bytes | None:
         self._socket.settimeout(within_s)
         self._socket.sendall(mbap.encode(7, UNIT, request))
         framer, frames = mbap.Framer(), list[mbap.Frame]()
@@ -162,14 +164,14 @@ class Ours:
         self.plant = Plant()
         self._session = ServerSession(Responder(self.plant))
 
-    def ask(self, request: bytes) -> bytes:
+    def send_request(self, request: bytes) -> bytes:
         self._session.receive(mbap.encode(7, UNIT, request), 0)
         (frame,) = self._session.to_send(0)
         return frame[mbap.HEADER_SIZE :]
 
     def state(self) -> list[bytes]:
         """Return all coils and holding registers as read responses."""
-        return [self.ask(request) for request in READ_ALL]
+        return [self.send_request(request) for request in READ_ALL]
 
 
 READ_ALL = (
@@ -236,11 +238,15 @@ def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages
         for _ in range(REQUESTS):
             request = some_request(rng, FUNCTIONS)
             if damages:
-                request = damaged(rng, request)
-            we = us.ask(request)
+                request = maybe_corrupt(rng, request)
+            we = us.send_request(request)
             may_be_silent = any(is_why(request, we, None, False) for is_why in reasons.values())
-            they = remote.ask(request, within_s=SILENCE_S) if may_be_silent else remote.ask(request)
-            differs = us.state() != [remote.ask(read) for read in READ_ALL]
+            they = (
+                remote.send_request(request, within_s=SILENCE_S)
+                if may_be_silent
+                else remote.send_request(request)
+            )
+            differs = us.state() != [remote.send_request(read) for read in READ_ALL]
             if we == they and not differs:
                 decided["equal"] += 1
                 continue
@@ -253,7 +259,7 @@ def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages
                     f"{request[:16].hex()} ({len(request)}): {we[:8].hex()}, theirs {their_text}"
                 )
             for repair in write_all(us.plant):
-                remote.ask(repair)
+                remote.send_request(repair)
     assert unexplained == []
     assert set(decided) == {"equal", *reasons}, "each reason in the table was needed"
     return decided

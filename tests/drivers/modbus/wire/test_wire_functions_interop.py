@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from drivers.modbus.wire import mbap, pdu, pdu_files, pdu_identity, pdu_line
-from drivers.modbus.wire.client import Answer, ClientSession
+from drivers.modbus.wire.client import ClientSession, Response
 from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.pdu_files import FileRecord, FileSpan
 from drivers.modbus.wire.pdu_identity import IdentityReader, ReadDeviceId
@@ -22,9 +22,9 @@ from drivers.modbus.wire.server import ServerSession
 from tests.drivers.modbus import libmodbus
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.drivers.modbus.wire.interop_rig import Pump, dissect
-from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, EXTENDED, Memory, example, prepared, responder
-from tests.patience import patience
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, EXTENDED, Memory, example, example_memory, responder
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -49,9 +49,9 @@ def pump() -> Iterator[Pump]:
         pump.close()
 
 
-def asked(pump: Pump, request: bytes) -> bytes:
-    event = pump.ask(request, unit=UNIT)
-    assert isinstance(event, Answer), event
+def request_data(pump: Pump, request: bytes) -> bytes:
+    event = pump.send_request(request, unit=UNIT)
+    assert isinstance(event, Response), event
     return event.data
 
 
@@ -59,41 +59,41 @@ def test_we_read_and_write_registers_of_pymodbus_in_one_request(pump: Pump) -> N
     request = pdu.read_write_multiple_registers(
         read_start=9, read_count=3, write_start=10, data=b"\xbe\xef\0\1"
     )
-    assert asked(pump, request) == bytes.fromhex("0009 BEEF 0001")
+    assert request_data(pump, request) == bytes.fromhex("0009 BEEF 0001")
 
 
 def test_we_read_the_line_functions_of_pymodbus(pump: Pump) -> None:
-    assert len(asked(pump, pdu_line.read_exception_status())) == 1
-    assert asked(pump, pdu_line.return_query_data(b"\xa5\x37\1\2")) == b""
-    asked(pump, pdu_line.diagnostic(Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER))
+    assert len(request_data(pump, pdu_line.read_exception_status())) == 1
+    assert request_data(pump, pdu_line.return_query_data(b"\xa5\x37\1\2")) == b""
+    request_data(pump, pdu_line.diagnostic(Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER))
     for sub_function in Diagnostic:
         if sub_function not in pdu.ECHOED_DIAGNOSTICS:
-            assert len(asked(pump, pdu_line.diagnostic(sub_function))) == 2, sub_function
-    assert pdu_line.event_counter(asked(pump, pdu_line.get_comm_event_counter())).status in {0, 0xFFFF}
-    log = pdu_line.event_log(asked(pump, pdu_line.get_comm_event_log()))
+            assert len(request_data(pump, pdu_line.diagnostic(sub_function))) == 2, sub_function
+    assert pdu_line.event_counter(request_data(pump, pdu_line.get_comm_event_counter())).status in {0, 0xFFFF}
+    log = pdu_line.event_log(request_data(pump, pdu_line.get_comm_event_log()))
     assert len(log.log) <= pdu_line.EVENTS_MAX
 
 
 def test_we_write_files_and_read_queues_of_pymodbus(pump: Pump) -> None:
     records = [FileRecord(4, 7, bytes.fromhex("06AF04BE100D")), FileRecord(3, 0, b"\0\1")]
-    assert asked(pump, pdu_files.write_file_record(records)) == b""
-    assert pdu_files.fifo_queue(asked(pump, pdu_files.read_fifo_queue(1246))) == struct.pack(
+    assert request_data(pump, pdu_files.write_file_record(records)) == b""
+    assert pdu_files.fifo_queue(request_data(pump, pdu_files.read_fifo_queue(1246))) == struct.pack(
         ">4H", 0, 1, 2, 3
     )
 
 
 def test_we_read_the_identification_of_pymodbus(pump: Pump) -> None:
-    server_id = pdu_identity.server_id(asked(pump, pdu_identity.report_server_id()))
+    server_id = pdu_identity.server_id(request_data(pump, pdu_identity.report_server_id()))
     assert b"Company-Product" in server_id.data
     assert server_id.data.endswith(b"\xff"), "its run indicator"
     for code, ids in ((ReadDeviceId.BASIC, [0, 1, 2]), (ReadDeviceId.REGULAR, [0, 1, 2, 4])):
         reader = IdentityReader(code)
         while (request := reader.request()) is not None:
-            reader.take(asked(pump, request))
+            reader.handle_response(request_data(pump, request))
         assert sorted(reader.objects) == ids
         assert reader.objects[0] == b"Company"
     identification = pdu_identity.device_identification(
-        asked(pump, pdu_identity.read_device_identification(ReadDeviceId.INDIVIDUAL, 2))
+        request_data(pump, pdu_identity.read_device_identification(ReadDeviceId.INDIVIDUAL, 2))
     )
     assert identification.objects == ((2, b"V2.11"),)
 
@@ -101,7 +101,7 @@ def test_we_read_the_identification_of_pymodbus(pump: Pump) -> None:
 def test_we_read_the_extended_identification_of_pymodbus_in_two_requests(pump: Pump) -> None:
     reader, count = IdentityReader(ReadDeviceId.EXTENDED), 0
     while (request := reader.request()) is not None:
-        reader.take(asked(pump, request))
+        reader.handle_response(request_data(pump, request))
         count += 1
     assert count == 2
     assert {0x80, 0x81, 0x82} <= set(reader.objects)
@@ -110,14 +110,14 @@ def test_we_read_the_extended_identification_of_pymodbus_in_two_requests(pump: P
 def test_we_read_the_functions_of_libmodbus() -> None:
     with libmodbus.server() as port:
         pump = Pump(port)
-        server_id = pdu_identity.server_id(asked(pump, pdu_identity.report_server_id()))
+        server_id = pdu_identity.server_id(request_data(pump, pdu_identity.report_server_id()))
         assert server_id.data[2:].startswith(b"LMB3.")
         assert server_id.is_running() is True
         request = pdu.read_write_multiple_registers(
             read_start=9, read_count=3, write_start=10, data=b"\xbe\xef\0\1"
         )
-        assert asked(pump, request) == bytes.fromhex("0009 BEEF 0001")
-        assert asked(pump, pdu.mask_write_register(4, and_mask=0xF2, or_mask=0x25)) == b""
+        assert request_data(pump, request) == bytes.fromhex("0009 BEEF 0001")
+        assert request_data(pump, pdu.mask_write_register(4, and_mask=0xF2, or_mask=0x25)) == b""
         pump.close()
 
 
@@ -147,7 +147,7 @@ def our_server(memory: Memory) -> Iterator[int]:
         finally:
             stopping.set()
             socket.create_connection(listener.getsockname()).close()
-            thread.join(patience(PATIENCE_S))
+            thread.join(scaled_timeout(PATIENCE_S))
 
 
 def test_pymodbus_uses_every_function_of_our_server() -> None:
@@ -155,7 +155,7 @@ def test_pymodbus_uses_every_function_of_our_server() -> None:
     from pymodbus.client import ModbusTcpClient
     from pymodbus.pdu.file_message import FileRecord as TheirRecord
 
-    memory = prepared()
+    memory = example_memory()
     with our_server(memory) as port, ModbusTcpClient("127.0.0.1", port=port) as client:
         assert client.read_exception_status().status == 0x6D
         assert client.diag_query_data(b"\xa5\x37").message == b"\xa5\x37"
@@ -206,7 +206,7 @@ def test_pymodbus_uses_every_function_of_our_server() -> None:
 
 
 def test_libmodbus_uses_our_server() -> None:
-    with our_server(prepared()) as port:
+    with our_server(example_memory()) as port:
         client = libmodbus.Client(port, unit=UNIT)
         assert client.write_and_read(write_start=14, values=[0xFF] * 3, start=3, count=2) == [0xFE, 0xACD]
         client.mask_write(4, and_mask=0xF2, or_mask=0x25)
@@ -222,7 +222,7 @@ def test_libmodbus_uses_our_server() -> None:
 
 def test_wireshark_understands_every_function(tmp_path: Path) -> None:
     client = ClientSession()
-    server = ServerSession(LineServer(responder(prepared(), EXTENDED)))
+    server = ServerSession(LineServer(responder(example_memory(), EXTENDED)))
     clauses = [name.split()[0] for name in EXAMPLES]
     requests = [example(clause)[0] for clause in clauses]
     requests += [pdu_line.diagnostic(Diagnostic.RETURN_BUS_MESSAGE_COUNT), pdu_line.get_comm_event_log()]

@@ -20,15 +20,15 @@ from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode
 from drivers.modbus.field import ORDERS, DataType, Field
 from drivers.modbus.wire import mbap, pdu
-from drivers.modbus.wire.client import Answer, ClientSession, Refused
+from drivers.modbus.wire.client import ClientSession, ExceptionResponse, Response
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession, UnknownUnit
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.drivers.modbus.wire.interop_rig import LOOPBACK, PATIENCE_S, UNIT, Pump, dissect
-from tests.patience import patience
 from tests.peers import require
+from tests.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -63,8 +63,8 @@ def test_we_read_all_tables_of_pymodbus(pump: Pump) -> None:
 
 def test_we_write_registers_and_coils_of_pymodbus(pump: Pump) -> None:
     def write(request: bytes) -> None:
-        event = pump.ask(request)
-        assert isinstance(event, Answer), event
+        event = pump.send_request(request)
+        assert isinstance(event, Response), event
         assert event.data == b""
 
     write(pdu.write_single_register(110, 0))
@@ -83,8 +83,8 @@ def test_we_write_registers_and_coils_of_pymodbus(pump: Pump) -> None:
 
 
 def test_pymodbus_rejects_an_illegal_address(pump: Pump) -> None:
-    event = pump.ask(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
-    assert isinstance(event, Refused)
+    event = pump.send_request(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
+    assert isinstance(event, ExceptionResponse)
     assert event.code == ExceptionCode.ILLEGAL_DATA_ADDRESS
 
 
@@ -102,24 +102,24 @@ class Plant:
         return unit == UNIT
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or pdu.pack_bits(self.bits[start : start + count])
+        return self._exception_code(start, count) or pdu.pack_bits(self.bits[start : start + count])
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
+        return self._exception_code(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        if exception := self._refusal(start, count):
+        if exception := self._exception_code(start, count):
             return exception
         self.bits[start : start + count] = pdu.unpack_bits(data, count)
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        if exception := self._refusal(start, len(data) // 2):
+        if exception := self._exception_code(start, len(data) // 2):
             return exception
         self.words[2 * start : 2 * start + len(data)] = data
         return None
 
-    def _refusal(self, start: int, count: int) -> ExceptionCode | None:
+    def _exception_code(self, start: int, count: int) -> ExceptionCode | None:
         return ExceptionCode.ILLEGAL_DATA_ADDRESS if start + count > 100 else None
 
 
@@ -149,7 +149,7 @@ def our_server(plant: Plant, unknown_unit: UnknownUnit = UnknownUnit.EXCEPTION) 
         finally:
             stopping.set()
             socket.create_connection((LOOPBACK, port)).close()
-            thread.join(patience(PATIENCE_S))
+            thread.join(scaled_timeout(PATIENCE_S))
 
 
 def test_pymodbus_reads_and_writes_our_server() -> None:
@@ -186,7 +186,9 @@ def test_pymodbus_reads_and_writes_our_server() -> None:
 
 def mbpoll(port: int, *arguments: str) -> str:
     command = [require("mbpoll"), "-1", "-0", "-a", str(UNIT), "-p", str(port), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=patience(PATIENCE_S), check=False)
+    done = subprocess.run(
+        command, capture_output=True, text=True, timeout=scaled_timeout(PATIENCE_S), check=False
+    )
     return done.stdout + done.stderr
 
 

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer, Broadcast, Lost, Mismatched, Refused, TimedOut
+from drivers.modbus.wire.client import Broadcast, ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.pdu import Table
 from gateway.core.errors import LocalProtocolError
@@ -25,25 +25,25 @@ def line(request: pytest.FixtureRequest) -> Line:
 
 
 def test_request_and_response(line: Line) -> None:
-    line.ask()
+    line.send_request()
     assert line.sent == [(line.now, line.mode.encode(1, READ))]
     assert line.session.capacity() == 0
-    assert line.answer() == [Answer(READ, DATA, line.now)]
+    assert line.respond() == [Response(READ, DATA, line.now)]
     assert line.session.capacity() == 1
     assert line.session.deadline_ns() is None
     assert (line.session.counters.requests, line.session.counters.answers) == (1, 1)
 
 
 def test_response_received_byte_by_byte(line: Line) -> None:
-    line.ask()
-    (event,) = line.say(line.mode.encode(1, GOOD), apart_ns=line.timing.character_ns)
-    assert isinstance(event, Answer)
+    line.send_request()
+    (event,) = line.feed_bytes(line.mode.encode(1, GOOD), apart_ns=line.timing.character_ns)
+    assert isinstance(event, Response)
     assert line.session.counters.noise_bytes == 0
 
 
 def test_exception_response(line: Line) -> None:
-    line.ask()
-    assert line.answer(b"\x83\x02") == [Refused(READ, 2, line.now)]
+    line.send_request()
+    assert line.respond(b"\x83\x02") == [ExceptionResponse(READ, 2, line.now)]
     assert line.session.counters.exceptions == {2: 1}
 
 
@@ -52,10 +52,10 @@ def test_rtu_silence_precedes_every_frame() -> None:
     for baud, silence_ns in ((9600, 4_010_417), (19_200, 2_005_209), (115_200, 1_750_000)):
         line = Line(timing=Timing.serial(Mode.RTU, baud=baud))
         assert abs(line.timing.silence_ns - silence_ns) < 10
-        line.ask()
-        line.answer()
+        line.send_request()
+        line.respond()
         received_ns = line.now
-        line.ask(2)
+        line.send_request(2)
         assert len(line.sent) == 1
         line.wait(TIMEOUT)
         assert line.sent[1][0] == received_ns + line.timing.silence_ns
@@ -63,14 +63,14 @@ def test_rtu_silence_precedes_every_frame() -> None:
 
 def test_no_inter_frame_silence_over_tcp() -> None:
     line = Line(timing=Timing.over_tcp())
-    line.ask()
-    line.answer()
-    line.ask(2)
+    line.send_request()
+    line.respond()
+    line.send_request(2)
     assert len(line.sent) == 2
 
 
 def test_timeout_excludes_transmission_time_of_request_and_response(line: Line) -> None:
-    line.ask()
+    line.send_request()
     characters = len(line.mode.encode(1, READ)) + len(line.mode.encode(1, GOOD))
     assert line.wait(TIMEOUT) == []
     assert line.wait(characters * line.timing.character_ns) == [TimedOut(READ, was_sent=True)]
@@ -78,166 +78,166 @@ def test_timeout_excludes_transmission_time_of_request_and_response(line: Line) 
 
 
 def test_after_a_timeout_nothing_is_sent_until_the_line_is_silent(line: Line) -> None:
-    line.ask()
+    line.send_request()
     line.wait(2 * TIMEOUT)
     line = Line(line.mode)
-    line.ask()
+    line.send_request()
     line.events.clear()
     while not line.events:
         line.wait(MS)
-    line.ask(2, token="next")
+    line.send_request(2, token="next")
     late = line.mode.encode(1, GOOD)
-    line.say(late, apart_ns=line.timing.character_ns)  # the late response arrives at this moment
+    line.feed_bytes(late, apart_ns=line.timing.character_ns)  # the late response arrives at this moment
     received_ns = line.now - line.timing.character_ns
     assert len(line.sent) == 1
     assert line.session.counters.late == 1
     line.wait(TIMEOUT // 2)
     assert line.sent[1][0] == received_ns + line.timing.quiet_ns
-    (event,) = line.answer(unit=2)
-    assert isinstance(event, Answer)
+    (event,) = line.respond(unit=2)
+    assert isinstance(event, Response)
     assert event.token == "next"
 
 
 def test_late_response_from_another_slave_is_counted_and_ignored(line: Line) -> None:
-    line.ask(1)
+    line.send_request(1)
     line.wait(2 * TIMEOUT)
-    line.ask(2)
-    assert line.answer(unit=1) == []
+    line.send_request(2)
+    assert line.respond(unit=1) == []
     assert line.session.counters.late == 1
-    (event,) = line.answer(unit=2)
-    assert isinstance(event, Answer)
+    (event,) = line.respond(unit=2)
+    assert isinstance(event, Response)
 
 
 def test_request_waits_if_a_late_response_could_match_it(line: Line) -> None:
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(TIMEOUT + 100 * MS)
-    line.ask(1, OTHER)  # same slave, function and count: the responses would be indistinguishable
+    line.send_request(1, OTHER)  # same slave, function and count: the responses would be indistinguishable
     assert len(line.sent) == 1
-    assert line.answer() == []
+    assert line.respond() == []
     assert line.session.counters.late == 1
     line.wait(TIMEOUT + 200 * MS)
     assert [frame for _, frame in line.sent] == [line.mode.encode(1, READ), line.mode.encode(1, OTHER)]
 
 
 def test_retry_is_sent_without_waiting_and_accepts_either_response(line: Line) -> None:
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(TIMEOUT + 100 * MS)
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(line.timing.quiet_ns)
     assert len(line.sent) == 2
-    (event,) = line.answer()
-    assert isinstance(event, Answer)
-    line.ask(1, OTHER)  # one more response is outstanding
+    (event,) = line.respond()
+    assert isinstance(event, Response)
+    line.send_request(1, OTHER)  # one more response is outstanding
     line.wait(100 * MS)
     assert len(line.sent) == 2
-    assert line.answer() == []
+    assert line.respond() == []
     line.wait(2 * TIMEOUT)
     assert len(line.sent) == 3
 
 
 def test_response_of_another_shape_does_not_clear_an_outstanding_one(line: Line) -> None:
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(TIMEOUT + 100 * MS)
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(400 * MS)
-    line.answer()  # responds to the first request; the second response is outstanding
-    line.ask(1, LONGER)
+    line.respond()  # responds to the first request; the second response is outstanding
+    line.send_request(1, LONGER)
     line.wait(line.timing.silence_ns)
-    assert line.answer(bytes((3, 6)) + DATA + b"\0\3") == [Answer(LONGER, DATA + b"\0\3", line.now)]
-    line.ask(1, OTHER)
+    assert line.respond(bytes((3, 6)) + DATA + b"\0\3") == [Response(LONGER, DATA + b"\0\3", line.now)]
+    line.send_request(1, OTHER)
     line.wait(TIMEOUT)
     assert len(line.sent) == 3, "its response would be indistinguishable from the outstanding one"
-    assert line.answer() == []
+    assert line.respond() == []
     line.wait(TIMEOUT)
     assert len(line.sent) == 4
 
 
 def test_outstanding_response_may_arrive_after_reconnecting_to_a_converter(line: Line) -> None:
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(100 * MS)
     line.session.lost(line.now)
-    line.ask(1, OTHER)
+    line.send_request(1, OTHER)
     line.wait(100 * MS)
     assert len(line.sent) == 1
-    assert line.answer() == []
+    assert line.respond() == []
     line.wait(TIMEOUT)
     assert len(line.sent) == 2
 
 
 def test_late_response_of_another_shape_is_ignored(line: Line) -> None:
-    line.ask(1, READ)
+    line.send_request(1, READ)
     line.wait(TIMEOUT + 100 * MS)
-    line.ask(1, LONGER)
+    line.send_request(1, LONGER)
     line.wait(50 * MS)
     assert len(line.sent) == 2
-    assert line.answer() == []
-    assert line.answer(bytes((3, 6)) + DATA + b"\0\3") == [Answer(LONGER, DATA + b"\0\3", line.now)]
+    assert line.respond() == []
+    assert line.respond(bytes((3, 6)) + DATA + b"\0\3") == [Response(LONGER, DATA + b"\0\3", line.now)]
     assert (line.session.counters.late, line.session.counters.mismatched) == (1, 0)
 
 
 @pytest.mark.parametrize("body", [bytes((3, 2, 0, 1)), bytes((4, 4)) + DATA, b"\x84\x02"])
 def test_response_of_the_wrong_shape_is_a_mismatch(line: Line, body: bytes) -> None:
-    line.ask()
-    (event,) = line.answer(body)
+    line.send_request()
+    (event,) = line.respond(body)
     assert isinstance(event, Mismatched)
     assert event.found == f"unit 1, {len(body)} bytes {body.hex(' ')}"
 
 
 def test_a_write_must_be_echoed_exactly(line: Line) -> None:
     for body, expected in (
-        (pdu.write_single_register(7, 5), Answer),
+        (pdu.write_single_register(7, 5), Response),
         (pdu.write_single_register(7, 6), Mismatched),
     ):
-        line.ask(1, pdu.write_single_register(7, 5))
+        line.send_request(1, pdu.write_single_register(7, 5))
         line.wait(line.timing.silence_ns)
-        (event,) = line.answer(body)
+        (event,) = line.respond(body)
         assert type(event) is expected
         line.wait(TIMEOUT)
 
 
 def test_noise_before_the_response_is_only_counted(line: Line) -> None:
-    line.ask()
-    line.say(b"\xff\x00")
-    line.answer()
+    line.send_request()
+    line.feed_bytes(b"\xff\x00")
+    line.respond()
     line.wait(line.timing.patience_ns)
-    assert [type(event) for event in line.events] == [Answer]
+    assert [type(event) for event in line.events] == [Response]
     assert line.session.counters.noise_bytes == 2
 
 
 def test_noise_resembling_a_response_header_only_delays_the_response() -> None:
     line = Line()
-    line.ask()
-    line.say(bytes((9, 3, 250)))
-    assert line.answer() == []
-    assert [type(event) for event in line.wait(line.timing.patience_ns)] == [Answer]
+    line.send_request()
+    line.feed_bytes(bytes((9, 3, 250)))
+    assert line.respond() == []
+    assert [type(event) for event in line.wait(line.timing.patience_ns)] == [Response]
     assert line.session.counters.check_errors == 1
 
 
 def test_response_after_such_noise_is_found_at_the_timeout() -> None:
     line = Line(timing=Timing.over_tcp(patience_ns=10 * TIMEOUT))
-    line.ask()
-    line.say(bytes((9, 3, 250)))
-    line.answer()
-    assert [type(event) for event in line.wait(TIMEOUT)] == [Answer]
+    line.send_request()
+    line.feed_bytes(bytes((9, 3, 250)))
+    line.respond()
+    assert [type(event) for event in line.wait(TIMEOUT)] == [Response]
 
 
 def test_corrupted_response_causes_a_timeout(line: Line) -> None:
-    line.ask()
+    line.send_request()
     bad = bytearray(line.mode.encode(1, GOOD))
     bad[5] ^= 1
-    line.say(bytes(bad))
+    line.feed_bytes(bytes(bad))
     assert [type(event) for event in line.wait(2 * TIMEOUT)] == [TimedOut]
     assert line.session.counters.check_errors == 1
 
 
 def test_request_times_out_unsent_on_a_continuously_noisy_line(line: Line) -> None:
-    line.ask()
+    line.send_request()
     line.wait(2 * TIMEOUT)
     line.events.clear()
-    line.say(b"\xff")
-    line.ask(2)
+    line.feed_bytes(b"\xff")
+    line.send_request(2)
     for _ in range(3000):
-        line.say(b"\xff")
+        line.feed_bytes(b"\xff")
         line.wait(MS // 2)
     if line.timing.silence_ns:
         assert line.events == [TimedOut(READ, was_sent=False)]
@@ -246,11 +246,11 @@ def test_request_times_out_unsent_on_a_continuously_noisy_line(line: Line) -> No
 
 def test_custom_function_response_is_delimited_by_silence() -> None:
     line = Line()
-    line.ask(1, pdu.raw(100, b"\1\2"))
+    line.send_request(1, pdu.raw(100, b"\1\2"))
     body = bytes((100,)) + bytes(range(33))
-    assert line.answer(body) == []
+    assert line.respond(body) == []
     (event,) = line.wait(line.timing.patience_ns)
-    assert isinstance(event, Answer)
+    assert isinstance(event, Response)
     assert event.data == body[1:]
 
 
@@ -258,7 +258,7 @@ def test_custom_function_response_is_delimited_by_silence() -> None:
 
 
 def test_broadcast_completes_after_the_turnaround_delay(line: Line) -> None:
-    line.ask(0, pdu.write_single_register(1, 1))
+    line.send_request(0, pdu.write_single_register(1, 1))
     start, frame = line.sent[0]
     turnaround = len(frame) * line.timing.character_ns + line.timing.turnaround_ns
     assert line.wait(turnaround - 1) == []
@@ -269,7 +269,7 @@ def test_broadcast_completes_after_the_turnaround_delay(line: Line) -> None:
 
 def test_a_read_is_never_broadcast(line: Line) -> None:
     with pytest.raises(LocalProtocolError, match="function 3 as a broadcast"):
-        line.ask(0, READ)
+        line.send_request(0, READ)
     assert line.session.capacity() == 1
 
 
@@ -279,67 +279,67 @@ def test_a_read_is_never_broadcast(line: Line) -> None:
 def test_echo_is_stripped_exactly(line: Line) -> None:
     line = Line(line.mode, has_echo=True)
     write = pdu.write_single_register(1, 1)
-    line.ask(1, write)
-    assert line.answer(write) == []  # the echo
-    assert [type(event) for event in line.answer(write)] == [Answer]
+    line.send_request(1, write)
+    assert line.respond(write) == []  # the echo
+    assert [type(event) for event in line.respond(write)] == [Response]
     assert line.session.counters.echoes == 1
     line.wait(TIMEOUT)
-    line.ask()
+    line.send_request()
     echo_and_response = line.sent[-1][1] + line.mode.encode(1, GOOD)
-    assert [type(event) for event in line.say(echo_and_response, apart_ns=1)] == [Answer]
+    assert [type(event) for event in line.feed_bytes(echo_and_response, apart_ns=1)] == [Response]
     assert (line.session.counters.echoes, line.session.counters.collisions) == (2, 0)
 
 
 def test_a_damaged_echo_is_a_collision(line: Line) -> None:
     line = Line(line.mode, has_echo=True)
-    line.ask()
+    line.send_request()
     frame = line.sent[0][1]
-    line.say(frame[:5] + b"\0" + frame[6:])
+    line.feed_bytes(frame[:5] + b"\0" + frame[6:])
     assert line.session.counters.collisions == 1
-    line.answer()
+    line.respond()
     line.wait(line.timing.patience_ns)
-    assert [type(event) for event in line.events] == [Answer]
+    assert [type(event) for event in line.events] == [Response]
 
 
 def test_echo_is_detected_on_a_read_and_expected_afterwards(line: Line) -> None:
-    line.ask()
-    line.say(line.sent[0][1] + line.mode.encode(1, GOOD))
+    line.send_request()
+    line.feed_bytes(line.sent[0][1] + line.mode.encode(1, GOOD))
     write = pdu.write_single_register(1, 1)
     line.wait(TIMEOUT)
-    line.ask(1, write)
-    assert line.answer(write) == []
-    assert [type(event) for event in line.answer(write)] == [Answer]
+    line.send_request(1, write)
+    assert line.respond(write) == []
+    assert [type(event) for event in line.respond(write)] == [Response]
     assert line.session.counters.noise_bytes == 0
     line.session.lost(line.now)  # the adapter may have been replaced
-    line.ask(1, write)
-    assert [type(event) for event in line.answer(write)] == [Answer]
+    line.send_request(1, write)
+    assert [type(event) for event in line.respond(write)] == [Response]
 
 
 # --- session interface ---
 
 
 def test_link_loss_fails_the_request_and_resets_the_state(line: Line) -> None:
-    line.ask()
-    line.say(line.mode.encode(1, GOOD)[:4])
+    line.send_request()
+    line.feed_bytes(line.mode.encode(1, GOOD)[:4])
     assert line.session.lost(line.now) == [Lost(READ, was_sent=True)]
     assert line.session.deadline_ns() is None
-    line.ask(2)
-    assert [type(event) for event in line.answer(unit=2)] == [Answer]
-    line.ask(2)
+    line.send_request(2)
+    assert [type(event) for event in line.respond(unit=2)] == [Response]
+    line.send_request(2)
     assert line.session.lost(line.now) == [Lost(READ, was_sent=not line.timing.silence_ns)]
 
 
 def test_invalid_calls_raise_local_protocol_error(line: Line) -> None:
     with pytest.raises(LocalProtocolError, match="unit: found 256"):
-        line.ask(256)
-    line.ask()
+        line.send_request(256)
+    line.send_request()
     with pytest.raises(LocalProtocolError, match="check capacity"):
-        line.ask()
+        line.send_request()
 
 
 def test_blocked_link_causes_no_busy_loop(line: Line) -> None:
-    line.ask()
-    line.answer()
+    line.send_request()
+    line.respond()
     session = line.session
     session.request(1, READ, token=1, timeout_ns=TIMEOUT, now_ns=line.now)
     for _ in range(3):  # the transport cannot send

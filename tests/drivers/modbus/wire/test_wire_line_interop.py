@@ -24,7 +24,7 @@ from typing import Any
 import pytest
 
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer, ClientSession, Event, Refused, TimedOut
+from drivers.modbus.wire.client import ClientSession, Event, ExceptionResponse, Response, TimedOut
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_client import LineClientSession
 from drivers.modbus.wire.line_server import LineServer
@@ -33,8 +33,8 @@ from drivers.modbus.wire.pdu import Table
 from drivers.modbus.wire.respond import Responder
 from tests.drivers.modbus.pymodbus_server import serving
 from tests.drivers.modbus.wire.line_rig import Registers
-from tests.patience import Limit, patience
 from tests.peers import require
+from tests.timeouts import Deadline, scaled_timeout
 
 pytestmark = pytest.mark.interop
 
@@ -70,7 +70,7 @@ def port(path: Path) -> Channel:
 
 
 def connection(number: int) -> Channel:
-    link = socket.create_connection((LOOPBACK, number), patience(PATIENCE_S))
+    link = socket.create_connection((LOOPBACK, number), scaled_timeout(PATIENCE_S))
     return Channel(link.fileno(), link.close)
 
 
@@ -81,14 +81,14 @@ def wire(folder: Path) -> Iterator[tuple[Path, Path]]:
     command = [require("socat"), *(f"pty,raw,echo=0,link={end}" for end in ends)]
     process = subprocess.Popen(command)
     try:
-        limit = Limit(PATIENCE_S)
+        limit = Deadline(PATIENCE_S)
         while not all(end.exists() for end in ends):
-            assert not limit.passed(), "socat made no ports"
+            assert not limit.has_expired(), "socat made no ports"
             time.sleep(0.005)  # socat does not signal that it is ready
         yield ends
     finally:
         process.terminate()
-        process.wait(patience(PATIENCE_S))
+        process.wait(scaled_timeout(PATIENCE_S))
 
 
 class Client:
@@ -98,7 +98,7 @@ class Client:
         self.session = session
         self._channel = channel
 
-    def ask(self, request: bytes, unit: int = UNIT, timeout_ns: int = 3 * 10**9) -> Event:
+    def send_request(self, request: bytes, unit: int = UNIT, timeout_ns: int = 3 * 10**9) -> Event:
         session = self.session
         session.request(unit, request, token=request, timeout_ns=timeout_ns, now_ns=time.monotonic_ns())
         while True:
@@ -114,8 +114,8 @@ class Client:
                 return event
 
     def read(self, table: Table, start: int, count: int) -> bytes:
-        event = self.ask(pdu.read(table, start=start, count=count))
-        assert isinstance(event, Answer), event
+        event = self.send_request(pdu.read(table, start=start, count=count))
+        assert isinstance(event, Response), event
         return event.data
 
 
@@ -150,10 +150,10 @@ def use_all(client: Client) -> None:
         pdu.write_single_coil(30, on=True),
         pdu.write_multiple_coils(31, [True, False, True]),
     ):
-        assert isinstance(client.ask(request), Answer)
+        assert isinstance(client.send_request(request), Response)
     assert client.read(Table.HOLDING_REGISTERS, 112, 4) == bytes.fromhex("0102 0304 0072 0017")
-    rejected = client.ask(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
-    assert isinstance(rejected, Refused)
+    rejected = client.send_request(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
+    assert isinstance(rejected, ExceptionResponse)
     assert rejected.code == 2
     assert client.read(Table.HOLDING_REGISTERS, 5, 1) == b"\0\5"
     counters = client.session.counters
@@ -180,7 +180,9 @@ def test_we_use_a_pymodbus_server_on_a_port(mode: Mode, tmp_path: Path) -> None:
             if mode is Mode.RTU:
                 # the server's framer drops noise together with the request that follows it
                 channel.write([b"\xff\x00\x11"])
-                assert isinstance(client.ask(pdu.raw(3, b"\0\5\0\1"), unit=99, timeout_ns=10**8), TimedOut)
+                assert isinstance(
+                    client.send_request(pdu.raw(3, b"\0\5\0\1"), unit=99, timeout_ns=10**8), TimedOut
+                )
                 assert client.read(Table.HOLDING_REGISTERS, 5, 1) == b"\0\5"
             channel.close()
 
@@ -207,7 +209,7 @@ def test_we_use_a_pymodbus_server_over_udp() -> None:
         return ModbusUdpServer(pymodbus_device(), address=(LOOPBACK, 0))
 
     with serving(start) as server, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-        link.settimeout(patience(PATIENCE_S))
+        link.settimeout(scaled_timeout(PATIENCE_S))
         link.connect(server.transport.get_extra_info("sockname"))
         session = ClientSession(max_in_flight=4, has_datagrams=True)
         requests = [pdu.read(Table.HOLDING_REGISTERS, start=start, count=2) for start in (0, 10, 119)]
@@ -216,9 +218,9 @@ def test_we_use_a_pymodbus_server_over_udp() -> None:
             session.request(UNIT, request, token=request, timeout_ns=10**10, now_ns=0)
             link.send(*session.to_send(0))
             events.update({event.token: event for event in session.receive(link.recv(300), 0)})
-        assert events[requests[0]] == Answer(requests[0], b"\0\0\0\1", 0)
-        assert events[requests[1]] == Answer(requests[1], b"\0\x0a\0\x0b", 0)
-        assert events[requests[2]] == Refused(requests[2], 2, 0)
+        assert events[requests[0]] == Response(requests[0], b"\0\0\0\1", 0)
+        assert events[requests[1]] == Response(requests[1], b"\0\x0a\0\x0b", 0)
+        assert events[requests[2]] == ExceptionResponse(requests[2], 2, 0)
 
 
 # --- our server --------------------------------------------------------------------------------------------
@@ -247,7 +249,7 @@ def our_slaves(channel: Channel, mode: Mode, timing: Timing) -> Iterator[LineSer
         yield session
     finally:
         stopping.set()
-        thread.join(patience(PATIENCE_S))
+        thread.join(scaled_timeout(PATIENCE_S))
         channel.close()
 
 
@@ -276,7 +278,7 @@ def test_a_pymodbus_client_uses_our_slaves_on_a_port(mode: Mode, tmp_path: Path)
                 str(their_port),
                 framer=framer_type(mode),
                 baudrate=BAUD,
-                timeout=patience(PATIENCE_S),
+                timeout=scaled_timeout(PATIENCE_S),
                 retries=0,
             )
             pymodbus_uses(client)
@@ -293,7 +295,7 @@ def test_a_pymodbus_client_uses_our_slaves_over_tcp(mode: Mode) -> None:
             LOOPBACK,
             port=listener.getsockname()[1],
             framer=framer_type(mode),
-            timeout=patience(PATIENCE_S),
+            timeout=scaled_timeout(PATIENCE_S),
             retries=0,
         )
         assert client.connect()
@@ -305,7 +307,9 @@ def test_a_pymodbus_client_uses_our_slaves_over_tcp(mode: Mode) -> None:
 def mbpoll(path: Path, *arguments: str) -> str:
     options = ["-m", "rtu", "-b", str(BAUD), "-P", "none", "-1", "-0", "-a", "17"]
     command = [require("mbpoll"), *options, *arguments[:-1], str(path), *arguments[-1].split()]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=patience(PATIENCE_S), check=False)
+    done = subprocess.run(
+        command, capture_output=True, text=True, timeout=scaled_timeout(PATIENCE_S), check=False
+    )
     return done.stdout + done.stderr
 
 
@@ -351,10 +355,12 @@ def test_wireshark_understands_our_rtu_frames(tmp_path: Path) -> None:
     dump = "".join(f"{direction}\n000000 {data.hex(' ')}\n" for direction, data in conversation)
     capture = tmp_path / "frames.pcap"
     text2pcap = [require("text2pcap"), "-q", "-D", "-T", "4001,40000", "-", str(capture)]
-    subprocess.run(text2pcap, input=dump.encode(), check=True, capture_output=True, timeout=patience(30))
+    subprocess.run(
+        text2pcap, input=dump.encode(), check=True, capture_output=True, timeout=scaled_timeout(30)
+    )
     options = ["-d", "tcp.port==4001,mbrtu", "-o", "mbrtu.crc_verification:TRUE", "-T", "json"]
     tshark = [require("tshark"), "-r", str(capture), *options, "-J", "mbrtu modbus _ws.expert"]
-    output = subprocess.run(tshark, check=True, capture_output=True, timeout=patience(60)).stdout
+    output = subprocess.run(tshark, check=True, capture_output=True, timeout=scaled_timeout(60)).stdout
     layers = [packet["_source"]["layers"] for packet in json.loads(output)]
     assert len(layers) == len(conversation)
     for number, (layer, (_, data)) in enumerate(zip(layers, conversation, strict=True)):

@@ -14,7 +14,7 @@ from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
-from drivers.modbus.wire.server import OPEN_MAX, Indication
+from drivers.modbus.wire.server import DEFERRED_MAX, Indication
 from gateway.core.errors import LocalProtocolError
 from tests.drivers.modbus.wire.line_rig import MS, OTHER, OURS, Registers, Slaves, fuzz_line_server
 
@@ -30,7 +30,7 @@ def slaves(request: pytest.FixtureRequest) -> Slaves:
 
 def test_response_follows_the_inter_frame_silence(slaves: Slaves) -> None:
     received_ns = slaves.now
-    slaves.hear_frame(OURS, READ)
+    slaves.receive_frame(OURS, READ)
     slaves.wait(100 * MS)
     assert slaves.said == [(received_ns + slaves.timing.silence_ns, slaves.mode.encode(OURS, ANSWER))]
     assert slaves.taken == [Indication(OURS, 3, None)]
@@ -38,15 +38,15 @@ def test_response_follows_the_inter_frame_silence(slaves: Slaves) -> None:
 
 def test_each_unit_responds_with_its_own_address(slaves: Slaves) -> None:
     for unit in (OURS, 18):
-        slaves.hear_frame(unit, READ)
+        slaves.receive_frame(unit, READ)
         slaves.wait(100 * MS)
-    assert slaves.answers() == [slaves.mode.encode(unit, ANSWER) for unit in (OURS, 18)]
+    assert slaves.responses() == [slaves.mode.encode(unit, ANSWER) for unit in (OURS, 18)]
 
 
 def test_traffic_of_other_units_is_ignored(slaves: Slaves) -> None:
     bits = pdu.read(Table.COILS, start=0x300, count=20)
     for body in (READ, ANSWER, bits, bytes((1, 3, 1, 2, 3)), WRITE, WRITE, b"\x83\x02"):
-        slaves.hear_frame(OTHER, body)
+        slaves.receive_frame(OTHER, body)
         slaves.wait(5 * MS)
     slaves.wait(100 * MS)
     assert slaves.said == []
@@ -57,15 +57,15 @@ def test_traffic_of_other_units_is_ignored(slaves: Slaves) -> None:
 
 
 def test_request_directly_after_another_units_response_is_handled(slaves: Slaves) -> None:
-    slaves.hear(
+    slaves.receive(
         slaves.mode.encode(OTHER, READ) + slaves.mode.encode(OTHER, ANSWER) + slaves.mode.encode(OURS, READ)
     )
     slaves.wait(100 * MS)
-    assert slaves.answers() == [slaves.mode.encode(OURS, ANSWER)]
+    assert slaves.responses() == [slaves.mode.encode(OURS, ANSWER)]
 
 
 def test_response_is_dropped_if_the_client_sent_another_request(slaves: Slaves) -> None:
-    slaves.hear(slaves.mode.encode(OURS, READ) + slaves.mode.encode(OTHER, READ))
+    slaves.receive(slaves.mode.encode(OURS, READ) + slaves.mode.encode(OTHER, READ))
     slaves.wait(100 * MS)
     assert slaves.said == []
     assert slaves.session.counters.late == 1
@@ -73,12 +73,12 @@ def test_response_is_dropped_if_the_client_sent_another_request(slaves: Slaves) 
 
 def test_over_tcp_all_requests_of_a_segment_are_answered_in_order(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, timing=Timing.over_tcp())
-    slaves.hear(b"".join(slaves.mode.encode(OURS, READ) for _ in range(5)))
-    assert slaves.answers() == [slaves.mode.encode(OURS, ANSWER)] * 5
+    slaves.receive(b"".join(slaves.mode.encode(OURS, READ) for _ in range(5)))
+    assert slaves.responses() == [slaves.mode.encode(OURS, ANSWER)] * 5
 
 
 def test_broadcast_is_executed_by_all_units_without_a_response(slaves: Slaves) -> None:
-    slaves.hear_frame(0, WRITE)
+    slaves.receive_frame(0, WRITE)
     slaves.wait(100 * MS)
     assert slaves.said == []
     assert all(registers[10:12] == b"\xbe\xef" for registers in slaves.model.words.values())
@@ -86,43 +86,46 @@ def test_broadcast_is_executed_by_all_units_without_a_response(slaves: Slaves) -
 
 
 def test_illegal_address_and_unknown_function_give_exceptions(slaves: Slaves) -> None:
-    slaves.hear_frame(OURS, pdu.read(Table.HOLDING_REGISTERS, start=99, count=2))
+    slaves.receive_frame(OURS, pdu.read(Table.HOLDING_REGISTERS, start=99, count=2))
     slaves.wait(100 * MS)
-    slaves.hear_frame(OURS, bytes((100, 1, 2, 3)))
+    slaves.receive_frame(OURS, bytes((100, 1, 2, 3)))
     slaves.wait(slaves.timing.patience_ns + 100 * MS)
-    assert slaves.answers() == [slaves.mode.encode(OURS, b"\x83\x02"), slaves.mode.encode(OURS, b"\xe4\x01")]
+    assert slaves.responses() == [
+        slaves.mode.encode(OURS, b"\x83\x02"),
+        slaves.mode.encode(OURS, b"\xe4\x01"),
+    ]
     assert slaves.session.counters.exceptions == {2: 1, 1: 1}
 
 
 def test_corrupted_frame_is_counted_and_ignored(slaves: Slaves) -> None:
     bad = bytearray(slaves.mode.encode(OURS, WRITE))
     bad[4] ^= 1
-    slaves.hear(bytes(bad))
+    slaves.receive(bytes(bad))
     slaves.wait(slaves.timing.patience_ns)
     assert slaves.said == []
     assert slaves.model.words[OURS][10:12] == b"\0\5"
     assert (slaves.session.counters.check_errors, slaves.station.damaged_frames) == (1, 1)
-    slaves.hear_frame(OURS, READ)
+    slaves.receive_frame(OURS, READ)
     slaves.wait(100 * MS)
-    assert slaves.answers() == [slaves.mode.encode(OURS, ANSWER)]
+    assert slaves.responses() == [slaves.mode.encode(OURS, ANSWER)]
 
 
 def test_deferred_write_gets_its_response_when_completed(slaves: Slaves) -> None:
     slaves.model.is_slow = True
-    slaves.hear_frame(OURS, WRITE)
+    slaves.receive_frame(OURS, WRITE)
     slaves.wait(100 * MS)
     assert slaves.said == []
     assert slaves.session.conclude(("write", OURS, 5), None)
     slaves.flush()
-    assert slaves.answers() == [slaves.mode.encode(OURS, WRITE)]
+    assert slaves.responses() == [slaves.mode.encode(OURS, WRITE)]
     assert not slaves.session.conclude(("write", OURS, 5), None)
 
 
 def test_late_outcome_of_a_deferred_write_is_not_sent(slaves: Slaves) -> None:
     slaves.model.is_slow = True
-    slaves.hear_frame(OURS, WRITE)
+    slaves.receive_frame(OURS, WRITE)
     slaves.wait(100 * MS)
-    slaves.hear_frame(OTHER, READ)
+    slaves.receive_frame(OTHER, READ)
     assert not slaves.session.conclude(("write", OURS, 5), None)
     slaves.wait(100 * MS)
     assert slaves.said == []
@@ -131,29 +134,29 @@ def test_late_outcome_of_a_deferred_write_is_not_sent(slaves: Slaves) -> None:
 def test_over_tcp_later_responses_wait_for_a_pending_write(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, timing=Timing.over_tcp())
     slaves.model.is_slow = True
-    slaves.hear(slaves.mode.encode(OURS, WRITE) + slaves.mode.encode(OURS, READ))
+    slaves.receive(slaves.mode.encode(OURS, WRITE) + slaves.mode.encode(OURS, READ))
     assert slaves.said == []
     slaves.session.conclude(("write", OURS, 5), ExceptionCode.SERVER_DEVICE_FAILURE)
     slaves.flush()
-    assert slaves.answers() == [slaves.mode.encode(OURS, b"\x86\x04"), slaves.mode.encode(OURS, ANSWER)]
+    assert slaves.responses() == [slaves.mode.encode(OURS, b"\x86\x04"), slaves.mode.encode(OURS, ANSWER)]
 
 
 def test_over_tcp_pending_writes_are_limited_without_a_busy_exception(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, timing=Timing.over_tcp())
     slaves.model.is_slow = True
-    for at in range(OPEN_MAX + 1):
-        slaves.hear_frame(OURS, pdu.write_single_register(at, 1))
-    for at in range(OPEN_MAX):
+    for at in range(DEFERRED_MAX + 1):
+        slaves.receive_frame(OURS, pdu.write_single_register(at, 1))
+    for at in range(DEFERRED_MAX):
         assert slaves.session.conclude(("write", OURS, at), None)
     slaves.flush()
-    assert slaves.answers()[-1] == slaves.mode.encode(OURS, b"\x86\x04")
+    assert slaves.responses()[-1] == slaves.mode.encode(OURS, b"\x86\x04")
 
 
 def test_the_own_echo_is_not_a_request(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, has_echo=True)
-    slaves.hear_frame(OURS, WRITE)
+    slaves.receive_frame(OURS, WRITE)
     slaves.wait(100 * MS)
-    slaves.hear(slaves.said[0][1])
+    slaves.receive(slaves.said[0][1])
     slaves.wait(100 * MS)
     assert len(slaves.said) == 1
     assert slaves.session.counters.echoes == 1
@@ -161,22 +164,22 @@ def test_the_own_echo_is_not_a_request(slaves: Slaves) -> None:
 
 def test_echo_is_detected_on_a_read(slaves: Slaves) -> None:
     for request in (READ, WRITE):
-        slaves.hear_frame(OURS, request)
+        slaves.receive_frame(OURS, request)
         slaves.wait(100 * MS)
-        slaves.hear(slaves.said[-1][1])
+        slaves.receive(slaves.said[-1][1])
         slaves.wait(100 * MS)
     assert len(slaves.said) == 2
     assert slaves.session.counters.echoes == 2
 
 
 def test_link_loss_discards_partial_frames(slaves: Slaves) -> None:
-    slaves.hear_frame(OURS, READ)
-    slaves.hear(b":11" if slaves.mode is Mode.ASCII else b"\x11\x03")
+    slaves.receive_frame(OURS, READ)
+    slaves.receive(b":11" if slaves.mode is Mode.ASCII else b"\x11\x03")
     assert slaves.session.lost(slaves.now) == []
     assert slaves.session.deadline_ns() is None
-    slaves.hear_frame(18, READ)
+    slaves.receive_frame(18, READ)
     slaves.wait(100 * MS)
-    assert slaves.answers()[-1] == slaves.mode.encode(18, ANSWER)
+    assert slaves.responses()[-1] == slaves.mode.encode(18, ANSWER)
 
 
 def test_invalid_slave_addresses_are_rejected() -> None:

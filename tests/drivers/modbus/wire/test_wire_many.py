@@ -10,11 +10,11 @@ import pytest
 from tests.drivers.modbus.wire.pdu_rig import (
     EXAMPLES,
     example,
-    fuzz_answer,
+    fuzz_description,
     fuzz_identity,
+    fuzz_response,
     fuzz_server,
     fuzz_sizes,
-    fuzz_words,
 )
 
 INPUTS = 50_000
@@ -43,10 +43,10 @@ def some_bytes(rng: random.Random) -> Iterator[bytes]:
     "check",
     [
         pytest.param(lambda data: fuzz_server(data[-1] % 3, data), id="server"),
-        pytest.param(lambda data: fuzz_answer(data[0], data[1:]), id="answers"),
+        pytest.param(lambda data: fuzz_response(data[0], data[1:]), id="answers"),
         pytest.param(lambda data: fuzz_sizes(data[:24]), id="sizes"),
         pytest.param(lambda data: fuzz_identity([data[3:], data[1:]]), id="identity"),
-        pytest.param(lambda data: fuzz_words(data, data[1:]), id="words"),
+        pytest.param(lambda data: fuzz_description(data, data[1:]), id="words"),
     ],
 )
 def test_any_bytes_do_no_harm(check: Callable[[bytes], None]) -> None:

@@ -28,7 +28,7 @@ def feed(chunks: list[bytes]) -> tuple[list[mbap.Frame], str]:
     return frames, ""
 
 
-def pieces(data: bytes, cuts: list[int]) -> list[bytes]:
+def split_chunks(data: bytes, cuts: list[int]) -> list[bytes]:
     edges = sorted({0, len(data), *(cut % (len(data) + 1) for cut in cuts)})
     return [data[left:right] for left, right in itertools.pairwise(edges)]
 
@@ -45,7 +45,7 @@ def test_the_example_of_the_guide() -> None:
 def test_frames_round_trip_with_any_chunking(frames: list[mbap.Frame], cuts: list[int]) -> None:
     stream = b"".join(mbap.encode(*frame) for frame in frames)
     assert feed([stream]) == (frames, "")
-    assert feed(pieces(stream, cuts)) == (frames, "")
+    assert feed(split_chunks(stream, cuts)) == (frames, "")
     assert feed([stream[i : i + 1] for i in range(len(stream))]) == (frames, "")
 
 
@@ -53,7 +53,7 @@ def test_frames_round_trip_with_any_chunking(frames: list[mbap.Frame], cuts: lis
 @given(st.binary(max_size=1200), st.lists(st.integers(min_value=0)))
 def test_frames_and_errors_are_independent_of_chunking(data: bytes, cuts: list[int]) -> None:
     expected = feed([data])
-    assert feed(pieces(data, cuts)) == expected
+    assert feed(split_chunks(data, cuts)) == expected
     assert feed([data[i : i + 1] for i in range(len(data))]) == expected
 
 

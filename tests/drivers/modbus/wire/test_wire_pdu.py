@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 
 from drivers.modbus.wire import pdu, pdu_files, pdu_identity, pdu_line
 from drivers.modbus.wire.pdu import ExceptionCode, Table
-from drivers.modbus.wire.pdu_answer import fault_of
 from drivers.modbus.wire.pdu_files import FileRecord, FileSpan
 from drivers.modbus.wire.pdu_identity import IdentityReader, ReadDeviceId, ServerId
 from drivers.modbus.wire.pdu_line import Diagnostic
-from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNTOLD, request_size, response_size
+from drivers.modbus.wire.pdu_response import response_error
+from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNKNOWN_SIZE, request_size, response_size
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_answer, fuzz_identity, fuzz_sizes
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_identity, fuzz_response, fuzz_sizes
 
 COILS_20_TO_29 = (True, False, True, True, False, False, True, True, True, False)  # clause 6.11, written out
 
@@ -57,7 +57,7 @@ def test_responses_of_the_standard_are_accepted(name: str) -> None:
     head, size = pdu.response_head(request)
     assert response.startswith(head)
     assert size in {len(response), 0}
-    assert fault_of(request, len(head), response) == ""
+    assert response_error(request, len(head), response) == ""
 
 
 def test_bits_are_packed_from_the_least_significant_as_in_clause_6_1() -> None:
@@ -130,11 +130,14 @@ def test_arbitrary_request_is_rejected_or_has_a_valid_response_head(data: bytes)
 
 
 def test_exceptions_have_readable_descriptions() -> None:
-    assert pdu.meaning(2) == "exception 2 (illegal data address: the device has no such register or bit)"
-    assert "no response from the unit" in pdu.meaning(0x0B)
-    assert pdu.meaning(0x55).startswith("exception 85 (not defined by the standard")
+    assert (
+        pdu.describe_exception(2)
+        == "exception 2 (illegal data address: the device has no such register or bit)"
+    )
+    assert "no response from the unit" in pdu.describe_exception(0x0B)
+    assert pdu.describe_exception(0x55).startswith("exception 85 (not defined by the standard")
     for code in ExceptionCode:
-        assert "not defined" not in pdu.meaning(code)
+        assert "not defined" not in pdu.describe_exception(code)
     # Clause 7: function 01 rejected with illegal data address.
     assert pdu.exception_response(1, ExceptionCode.ILLEGAL_DATA_ADDRESS) == bytes.fromhex("81 02")
 
@@ -174,20 +177,20 @@ def test_identification_in_two_parts_as_in_clause_6_21() -> None:
     reader = IdentityReader()
     assert reader.request() == bytes.fromhex("2B0E0100")
     # The number of objects is 03 in both parts of the example: it is the total over both.
-    reader.take(
+    reader.handle_response(
         bytes.fromhex("01 FF 02 03") + b"\0\x16Company identification" + b"\1\x1cProduct codeXXXXXXXXXXXXXXXX"
     )
     assert reader.request() == bytes.fromhex("2B0E0102")
-    reader.take(bytes.fromhex("01 00 00 03 02 05") + b"V2.11")
+    reader.handle_response(bytes.fromhex("01 00 00 03 02 05") + b"V2.11")
     assert reader.request() is None
     assert list(reader.objects) == [0, 1, 2]
 
 
 def test_endless_identification_is_detected() -> None:
     reader = IdentityReader()
-    reader.take(bytes.fromhex("01 FF 01 01 00 00"))
+    reader.handle_response(bytes.fromhex("01 FF 01 01 00 00"))
     with pytest.raises(RemoteProtocolError, match="after object 1 the device continues with 1"):
-        reader.take(bytes.fromhex("01 FF 01 01 01 00"))
+        reader.handle_response(bytes.fromhex("01 FF 01 01 01 00"))
 
 
 @pytest.mark.parametrize(
@@ -217,16 +220,16 @@ def test_malformed_responses_are_reported(request_hex: str, answer_hex: str, fau
     head, size = pdu.response_head(request)
     assert size == 0
     assert response.startswith(head[:1])
-    assert fault in fault_of(request, len(head), response)
+    assert fault in response_error(request, len(head), response)
 
 
 def test_custom_requests_accept_any_response_data() -> None:
     request = pdu.raw(0x41, b"\1\2\3")
     assert request == bytes.fromhex("41010203")
     assert pdu.response_head(request) == (b"\x41", 0)
-    assert fault_of(request, 1, b"\x41anything") == ""
+    assert response_error(request, 1, b"\x41anything") == ""
     assert pdu.response_head(pdu.raw(0x2B, b"\x0d\0")) == (b"\x2b\x0d", 0)  # CANopen, clause 6.20
-    assert fault_of(b"\x2b\x0d\0", 2, b"\x2b\x0d??") == ""
+    assert response_error(b"\x2b\x0d\0", 2, b"\x2b\x0d??") == ""
     for function, data in ((0, b""), (128, b""), (1, bytes(253))):
         with pytest.raises(LocalProtocolError, match="expected"):
             pdu.raw(function, data)
@@ -268,7 +271,7 @@ def test_pdu_length_is_determined_from_its_prefix(name: str) -> None:
     ):
         sizes = {size_of(complete[:cut]) for cut in range(len(complete) + 1)}
         if name.startswith("6.8 "):
-            assert sizes == {NEEDS_MORE, UNTOLD}  # data of any length is looped back
+            assert sizes == {NEEDS_MORE, UNKNOWN_SIZE}  # data of any length is looped back
         else:
             assert sizes == {NEEDS_MORE, len(complete)}
             assert size_of(complete + b"more") == len(complete)
@@ -279,16 +282,16 @@ def test_lengths_of_other_pdus() -> None:
     assert request_size(b"\x08\x00\x0b") == response_size(b"\x08\x00\x0b") == 5
     assert response_size(b"\x11\x03abc") == 5
     for size_of in (request_size, response_size):
-        assert size_of(b"\x41") == size_of(b"\x2b\x0d") == UNTOLD
+        assert size_of(b"\x41") == size_of(b"\x2b\x0d") == UNKNOWN_SIZE
 
 
 def test_event_bytes_are_described_as_in_clause_6_10() -> None:
-    assert pdu_line.event_words(0x00) == "communication restarted"
-    assert pdu_line.event_words(0x04) == "entered listen only mode"
-    assert pdu_line.event_words(0xE2) == "received: communication error, in listen only mode, broadcast"
-    assert pdu_line.event_words(0x41) == "answered: exception 1 to 3 sent"
-    assert pdu_line.event_words(0x40) == "answered"
-    assert "not defined" in pdu_line.event_words(0x20)
+    assert pdu_line.describe_event(0x00) == "communication restarted"
+    assert pdu_line.describe_event(0x04) == "entered listen only mode"
+    assert pdu_line.describe_event(0xE2) == "received: communication error, in listen only mode, broadcast"
+    assert pdu_line.describe_event(0x41) == "answered: exception 1 to 3 sent"
+    assert pdu_line.describe_event(0x40) == "answered"
+    assert "not defined" in pdu_line.describe_event(0x20)
 
 
 # modbus-part1.pcap of ITI/ICS-Security-Tools (Creative Commons Attribution 4.0), by frame numbers.
@@ -307,7 +310,7 @@ def test_captured_responses_are_accepted(frames: str) -> None:
     head, size = pdu.response_head(request)
     assert response.startswith(head)
     assert size in {len(response), 0}
-    assert fault_of(request, len(head), response) == ""
+    assert response_error(request, len(head), response) == ""
     assert response_size(response) == len(response)
     assert request_size(request) == len(request)
 
@@ -327,7 +330,7 @@ def test_captured_server_id_is_parsed() -> None:
 @settings(deadline=None, max_examples=500)
 @given(st.integers(0, 30), st.binary(max_size=260))
 def test_any_response_is_valid_or_has_an_error_description(choice: int, data: bytes) -> None:
-    fuzz_answer(choice, data)
+    fuzz_response(choice, data)
 
 
 @settings(deadline=None, max_examples=300)

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from drivers.modbus.wire import mbap, pdu
 from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.pdu import ExceptionCode
-from drivers.modbus.wire.pdu_answer import fault_of
 from drivers.modbus.wire.pdu_identity import Identity, IdentityReader, ReadDeviceId
-from drivers.modbus.wire.respond import Open, Responder
-from drivers.modbus.wire.server import OPEN_MAX, ServerSession
+from drivers.modbus.wire.pdu_response import response_error
+from drivers.modbus.wire.respond import DeferredResponse, Responder
+from drivers.modbus.wire.server import DEFERRED_MAX, ServerSession
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from tests.declared_limits import reaches
 from tests.drivers.modbus.wire.pdu_rig import (
@@ -23,19 +23,19 @@ from tests.drivers.modbus.wire.pdu_rig import (
     OBJECTS,
     Memory,
     example,
+    example_memory,
     fuzz_server,
-    prepared,
     responder,
 )
 
 
-def ask(server: Responder | LineServer, request_hex: str, unit: int = 1) -> str:
-    reply = server.answer(unit, bytes.fromhex(request_hex))
-    assert not isinstance(reply, Open)
+def send_request(server: Responder | LineServer, request_hex: str, unit: int = 1) -> str:
+    reply = server.respond(unit, bytes.fromhex(request_hex))
+    assert not isinstance(reply, DeferredResponse)
     return "" if reply is None else reply.hex(" ").upper()
 
 
-def plain(text: str) -> str:
+def normalise_hex(text: str) -> str:
     return bytes.fromhex(text).hex(" ").upper()
 
 
@@ -49,21 +49,21 @@ CLAUSES = [
 @pytest.mark.parametrize("clause", CLAUSES)
 def test_the_examples_of_the_standard(clause: str) -> None:
     request, response = example(clause)
-    assert responder(prepared()).answer(1, request) == response
+    assert responder(example_memory()).respond(1, request) == response
 
 
 def test_example_writes_change_the_memory() -> None:
-    memory = prepared()
+    memory = example_memory()
     server = responder(memory)
     for clause in ("6.5", "6.6", "6.11", "6.15", "6.17"):
-        server.answer(1, example(clause)[0])
+        server.respond(1, example(clause)[0])
     assert memory.bits[172]
     assert memory.bits[19:29] == bytes((1, 0, 1, 1, 0, 0, 1, 1, 1, 0))
     assert memory.words[2:4] == b"\0\3"
     assert memory.files[4][14:20] == bytes.fromhex("06AF04BE100D")
     assert memory.words[28:34] == bytes.fromhex("00FF00FF00FF")
     memory.words[8:10] = b"\0\x12"
-    server.answer(1, example("6.16")[0])
+    server.respond(1, example("6.16")[0])
     assert memory.words[8:10] == b"\0\x17"
 
 
@@ -145,22 +145,22 @@ def test_example_writes_change_the_memory() -> None:
 def test_exceptions_follow_the_order_of_the_state_diagrams(request_hex: str, answer: str) -> None:
     memory = Memory()
     memory.queues.update({1: bytes(64), 0: b""})
-    assert ask(responder(memory), request_hex) == answer
+    assert send_request(responder(memory), request_hex) == answer
     assert memory.words == bytes(0x20000), "what is refused changes nothing"
 
 
 def test_unconfigured_functions_are_rejected() -> None:
     server = Responder(Memory())
     for function in (7, 8, 11, 12, 17, 20, 21, 24, 43, 65):
-        assert ask(server, f"{function:02X}0000") == f"{function | 0x80:02X} 01"
+        assert send_request(server, f"{function:02X}0000") == f"{function | 0x80:02X} 01"
 
 
 def test_function_23_writes_before_it_reads() -> None:
-    assert ask(responder(Memory()), "17 0000 0002 0001 0001 02 BEEF") == "17 04 00 00 BE EF"
+    assert send_request(responder(Memory()), "17 0000 0002 0001 0001 02 BEEF") == "17 04 00 00 BE EF"
 
 
 def test_a_failed_execution_is_exception_4() -> None:
-    assert ask(responder(Memory()), "07", unit=2) == "87 04"
+    assert send_request(responder(Memory()), "07", unit=2) == "87 04"
 
 
 # --- device identification ----------------------------------------------------------------------------------
@@ -169,11 +169,11 @@ def test_a_failed_execution_is_exception_4() -> None:
 def identify(objects: dict[int, bytes], code: ReadDeviceId) -> tuple[IdentityReader, int]:
     server, reader, count = responder(Memory(), objects), IdentityReader(code), 0
     while (request := reader.request()) is not None:
-        response = server.answer(1, request)
+        response = server.respond(1, request)
         assert isinstance(response, bytes)
         assert len(response) <= pdu.PDU_SIZE_MAX
-        assert fault_of(request, 3, response) == ""
-        reader.take(response[3:])
+        assert response_error(request, 3, response) == ""
+        reader.handle_response(response[3:])
         count += 1
     return reader, count
 
@@ -204,10 +204,12 @@ def test_unsupported_level_falls_back_to_the_supported_one() -> None:
 
 def test_individual_access_and_unknown_start_object() -> None:
     server = responder(Memory(), EXTENDED)
-    assert ask(server, "2B 0E 04 02") == plain("2B 0E 04 83 00 00 01 02 05") + " " + plain(b"V2.11".hex())
-    assert ask(server, "2B 0E 04 FF").endswith(plain(b"last".hex()))
+    assert send_request(server, "2B 0E 04 02") == normalise_hex(
+        "2B 0E 04 83 00 00 01 02 05"
+    ) + " " + normalise_hex(b"V2.11".hex())
+    assert send_request(server, "2B 0E 04 FF").endswith(normalise_hex(b"last".hex()))
     # "If the Object Id does not match any known object, the server responds as if object 0 were pointed out"
-    assert ask(server, "2B 0E 01 07") == ask(server, "2B 0E 01 00")
+    assert send_request(server, "2B 0E 01 07") == send_request(server, "2B 0E 01 00")
 
 
 def test_incomplete_or_oversized_identity_is_rejected() -> None:
@@ -241,21 +243,21 @@ def test_deferred_write_gets_its_response_when_completed() -> None:
     assert session.to_send(0) == [mbap.encode(3, 1, b"\x97\x03")]
 
 
-@reaches("drivers.modbus.wire.server.OPEN_MAX")
+@reaches("drivers.modbus.wire.server.DEFERRED_MAX")
 def test_pending_writes_are_limited_and_dropped_with_the_connection() -> None:
     memory = Memory()
     memory.later = []
     session = ServerSession(responder(memory))
     write, read = bytes.fromhex("10 0001 0001 02 BEEF"), bytes.fromhex("03 0005 0001")
     read_write = bytes.fromhex("17 0001 0001 0002 0001 02 CAFE")
-    session.receive(b"".join(mbap.encode(n, 1, write) for n in range(OPEN_MAX + 1)), 0)
-    assert session.to_send(0) == [mbap.encode(OPEN_MAX, 1, b"\x90\x04")], "never 6: do not try again"
+    session.receive(b"".join(mbap.encode(n, 1, write) for n in range(DEFERRED_MAX + 1)), 0)
+    assert session.to_send(0) == [mbap.encode(DEFERRED_MAX, 1, b"\x90\x04")], "never 6: do not try again"
     session.receive(mbap.encode(90, 1, read) + mbap.encode(91, 1, read_write), 0)
     assert session.to_send(0) == [
         mbap.encode(90, 1, bytes.fromhex("03 02 0000")),
         mbap.encode(91, 1, b"\x97\x04"),
     ], "who only reads is served"
-    assert len(memory.later) == OPEN_MAX
+    assert len(memory.later) == DEFERRED_MAX
     session.lost(0)
     assert not session.conclude(memory.later[0], None)
     assert session.to_send(0) == []
@@ -271,10 +273,10 @@ def line() -> tuple[Memory, LineServer]:
 
 def test_queries_are_looped_back() -> None:
     _, server = line()
-    assert ask(server, "08 0000 A537") == "08 00 00 A5 37"  # clause 6.8.2
-    assert ask(server, "08 0000") == "08 00 00"
-    assert server.answer(0, bytes.fromhex("08 0000")) is None
-    assert ask(server, "08 0000 A537 0102") == "08 00 00 A5 37 01 02"
+    assert send_request(server, "08 0000 A537") == "08 00 00 A5 37"  # clause 6.8.2
+    assert send_request(server, "08 0000") == "08 00 00"
+    assert server.respond(0, bytes.fromhex("08 0000")) is None
+    assert send_request(server, "08 0000 A537 0102") == "08 00 00 A5 37 01 02"
 
 
 @pytest.mark.parametrize(
@@ -294,64 +296,72 @@ def test_queries_are_looped_back() -> None:
     ],
 )
 def test_invalid_diagnostics_are_rejected(request_hex: str, answer: str) -> None:
-    assert ask(line()[1], request_hex) == answer
+    assert send_request(line()[1], request_hex) == answer
 
 
 def test_counters_follow_clause_6_8_1() -> None:
     _, server = line()
 
     def counts() -> list[int]:
-        return [int(ask(server, f"08 00{sub:02X} 0000")[-5:].replace(" ", ""), 16) for sub in range(11, 19)]
+        return [
+            int(send_request(server, f"08 00{sub:02X} 0000")[-5:].replace(" ", ""), 16)
+            for sub in range(11, 19)
+        ]
 
-    ask(server, "03 0000 0001")
-    ask(server, "03 0000 0000")  # an exception
-    ask(server, "03 0000 0001", unit=9)  # a request for another unit
+    send_request(server, "03 0000 0001")
+    send_request(server, "03 0000 0000")  # an exception
+    send_request(server, "03 0000 0001", unit=9)  # a request for another unit
     server.overheard()  # that unit's response
-    server.damaged()
+    server.count_bad_frame()
     server.overran()
     # messages, corrupted, exceptions, processed, no response, NAK, busy, overruns; each count includes the
     # preceding queries
     assert counts() == [5, 1, 1, 5, 0, 0, 0, 1]
     # one read and eight diagnostics; excludes this request and the exception
-    assert ask(server, "0B") == "0B 00 00 00 09"
-    assert ask(server, "0B") == "0B 00 00 00 09"
-    assert ask(server, "08 0014 0000") == "08 00 14 00 00"
+    assert send_request(server, "0B") == "0B 00 00 00 09"
+    assert send_request(server, "0B") == "0B 00 00 00 09"
+    assert send_request(server, "08 0014 0000") == "08 00 14 00 00"
     assert counts()[7] == 0
-    assert ask(server, "08 000A 0000") == "08 00 0A 00 00"
+    assert send_request(server, "08 000A 0000") == "08 00 0A 00 00"
     assert counts() == [1, 0, 0, 3, 0, 0, 0, 0]
-    assert ask(server, "08 0002 0000") == "08 00 02 00 00"
+    assert send_request(server, "08 0002 0000") == "08 00 02 00 00"
 
 
 def test_each_unit_has_its_own_counters() -> None:
     _, server = line()
-    ask(server, "03 0000 0001", unit=1)
-    ask(server, "08 000A 0000", unit=1)
-    assert ask(server, "08 000B 0000", unit=2) == "08 00 0B 00 03"
-    assert ask(server, "08 000B 0000", unit=1) == "08 00 0B 00 02"
-    assert ask(server, "08 000E 0000", unit=2) == "08 00 0E 00 01"
+    send_request(server, "03 0000 0001", unit=1)
+    send_request(server, "08 000A 0000", unit=1)
+    assert send_request(server, "08 000B 0000", unit=2) == "08 00 0B 00 03"
+    assert send_request(server, "08 000B 0000", unit=1) == "08 00 0B 00 02"
+    assert send_request(server, "08 000E 0000", unit=2) == "08 00 0E 00 01"
 
 
 def test_event_log_lists_the_newest_first() -> None:
     _, server = line()
-    ask(server, "03 0000 0001")
-    ask(server, "07 00")
-    assert ask(server, "0C") == "0C 0B 00 00 00 01 00 03 80 41 80 40 80"
+    send_request(server, "03 0000 0001")
+    send_request(server, "07 00")
+    assert send_request(server, "0C") == "0C 0B 00 00 00 01 00 03 80 41 80 40 80"
     for _ in range(100):
-        ask(server, "07")
-    assert len(ask(server, "0C").split()) == 2 + 6 + 64
+        send_request(server, "07")
+    assert len(send_request(server, "0C").split()) == 2 + 6 + 64
 
 
 def test_only_a_restart_ends_listen_only_mode() -> None:
     memory, server = line()
-    assert ask(server, "08 0004 0000") == ""
-    assert ask(server, "03 0000 0001") == ask(server, "08 0000 A537") == ask(server, "0C") == ""
-    server.answer(0, bytes.fromhex("06 0000 BEEF"))
+    assert send_request(server, "08 0004 0000") == ""
+    assert (
+        send_request(server, "03 0000 0001")
+        == send_request(server, "08 0000 A537")
+        == send_request(server, "0C")
+        == ""
+    )
+    server.respond(0, bytes.fromhex("06 0000 BEEF"))
     assert memory.writes == 1, "a broadcast reaches the other unit only"
-    assert ask(server, "03 0000 0001", unit=2) != "", "the other unit answers"
-    assert ask(server, "08 0001 0001") == ""
-    assert ask(server, "08 0001 0000") == "", "the restart that ends it is not answered"
-    assert ask(server, "03 0000 0001") == "03 02 BE EF"
-    log = ask(server, "0C").split()[8:]
+    assert send_request(server, "03 0000 0001", unit=2) != "", "the other unit answers"
+    assert send_request(server, "08 0001 0001") == ""
+    assert send_request(server, "08 0001 0000") == "", "the restart that ends it is not answered"
+    assert send_request(server, "03 0000 0001") == "03 02 BE EF"
+    log = send_request(server, "0C").split()[8:]
     assert log[:6] == ["80", "40", "80", "00", "60", "A0"]
     assert log[-2:] == ["40", "80"]
     assert "04" in log
@@ -359,33 +369,33 @@ def test_only_a_restart_ends_listen_only_mode() -> None:
 
 def test_restart_clears_the_counters_and_optionally_the_log() -> None:
     _, server = line()
-    ask(server, "03 0000 0001")
-    assert ask(server, "08 0001 0000") == "08 00 01 00 00"
-    assert ask(server, "0C") == "0C 0C 00 00 00 00 00 01 80 00 40 80 40 80"
-    assert ask(server, "08 0001 FF00") == "08 00 01 FF 00"
-    assert ask(server, "0C") == "0C 08 00 00 00 00 00 01 80 00"
+    send_request(server, "03 0000 0001")
+    assert send_request(server, "08 0001 0000") == "08 00 01 00 00"
+    assert send_request(server, "0C") == "0C 0C 00 00 00 00 00 01 80 00 40 80 40 80"
+    assert send_request(server, "08 0001 FF00") == "08 00 01 FF 00"
+    assert send_request(server, "0C") == "0C 08 00 00 00 00 00 01 80 00"
 
 
 def test_a_broadcast_writes_to_every_unit_and_is_never_answered() -> None:
     memory, server = line()
-    assert server.answer(0, bytes.fromhex("06 0000 BEEF")) is None
+    assert server.respond(0, bytes.fromhex("06 0000 BEEF")) is None
     assert memory.words[:2] == b"\xbe\xef"
     assert memory.writes == 2
-    assert server.answer(0, bytes.fromhex("03 0000 0001")) is None
-    assert ask(server, "0B") == "0B 00 00 00 01"
-    assert ask(server, "0C").split()[8:] == ["80", "40", "80", "40", "C0", "40", "C0"]
-    assert server.answer(0, bytes.fromhex("08 0004 0000")) is None
-    assert ask(server, "07") == ask(server, "07", unit=2) == ""
-    assert server.answer(0, bytes.fromhex("08 0001 0000")) is None
-    assert ask(server, "07") == "07 6D"
+    assert server.respond(0, bytes.fromhex("03 0000 0001")) is None
+    assert send_request(server, "0B") == "0B 00 00 00 01"
+    assert send_request(server, "0C").split()[8:] == ["80", "40", "80", "40", "C0", "40", "C0"]
+    assert server.respond(0, bytes.fromhex("08 0004 0000")) is None
+    assert send_request(server, "07") == send_request(server, "07", unit=2) == ""
+    assert server.respond(0, bytes.fromhex("08 0001 0000")) is None
+    assert send_request(server, "07") == "07 6D"
 
 
 def test_ascii_delimiter_change_calls_the_callback() -> None:
     delimiters: list[int] = []
     server = LineServer(responder(Memory()), set_delimiter=delimiters.append)
-    assert ask(server, "08 0003 3B00") == "08 00 03 3B 00"
+    assert send_request(server, "08 0003 3B00") == "08 00 03 3B 00"
     assert delimiters == [0x3B]
-    assert ask(server, "08 0003 3B01") == "88 03"
+    assert send_request(server, "08 0003 3B01") == "88 03"
 
 
 # --- fuzz ---------------------------------------------------------------------------------------------------
@@ -408,4 +418,4 @@ def test_any_request_gets_a_valid_response(unit: int, request: bytes) -> None:
 
 def test_malformed_identification_raises_remote_protocol_error() -> None:
     with pytest.raises(RemoteProtocolError):
-        IdentityReader().take(b"")
+        IdentityReader().handle_response(b"")

@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 from drivers.modbus.wire import crc, pdu, rtu, sieve
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.pdu import Table
-from drivers.modbus.wire.rtu import Frame, Framer, Hears
+from drivers.modbus.wire.rtu import Frame, FrameKinds, Framer
 from tests.drivers.modbus.line_frames import ANSWERS, FRAMES, REQUESTS, SLAVE, cuts
 
 
-def heard(
-    chunks: list[bytes], direction: Hears = Hears.ALL, *, silent: bool = False, **more: Any
+def decode_chunks(
+    chunks: list[bytes], direction: FrameKinds = FrameKinds.ALL, *, silent: bool = False, **more: Any
 ) -> tuple[list[Frame], Counters]:
     counters, frames = Counters(), list[Frame]()
     framer = Framer(direction, counters, **more)
@@ -25,7 +25,7 @@ def heard(
         framer.feed(chunk, frames)
         assert framer.buffered < rtu.ADU_SIZE_MAX
     if silent:
-        framer.silence(frames)
+        framer.on_idle_timeout(frames)
         assert framer.buffered == 0
     return frames, counters
 
@@ -57,16 +57,18 @@ def test_checksum_matches_a_bitwise_computation(data: bytes, before: bytes) -> N
 def test_published_requests_with_any_chunking() -> None:
     stream = b"".join(frame for frame, _ in FRAMES)
     for chunks in cuts(stream):
-        frames, counters = heard(chunks, own=(SLAVE,))
+        frames, counters = decode_chunks(chunks, own=(SLAVE,))
         assert frames == [expected for _, expected in FRAMES]
         assert (counters.frames, counters.noise_bytes, counters.check_errors) == (len(FRAMES), 0, 0)
 
 
 def test_published_responses_with_any_chunking() -> None:
     stream = b"".join(bytes((SLAVE,)) + bytes.fromhex(text + sent) for text, sent in ANSWERS)
-    for direction in Hears:
+    for direction in FrameKinds:
         for chunks in cuts(stream):
-            assert heard(chunks, direction)[0] == [(SLAVE, bytes.fromhex(text)) for text, _ in ANSWERS]
+            assert decode_chunks(chunks, direction)[0] == [
+                (SLAVE, bytes.fromhex(text)) for text, _ in ANSWERS
+            ]
 
 
 def test_requests_and_responses_of_other_units_on_one_line() -> None:
@@ -74,7 +76,7 @@ def test_requests_and_responses_of_other_units_on_one_line() -> None:
     stream = request_frames[0] + bytes((SLAVE,)) + bytes.fromhex("".join(ANSWERS[0]))
     stream += request_frames[7] + bytes((SLAVE,)) + bytes.fromhex("".join(ANSWERS[1]))
     for chunks in cuts(stream):
-        frames, counters = heard(chunks)
+        frames, counters = decode_chunks(chunks)
         assert [body[0] for _, body in frames] == [1, 1, 16, 16]
         assert counters.noise_bytes == 0
 
@@ -83,12 +85,12 @@ def test_requests_and_responses_of_other_units_on_one_line() -> None:
 def test_a_custom_function_ends_with_silence(function: int) -> None:
     response = bytes((function,)) + bytes(range(40))
     counters, frames = Counters(), list[Frame]()
-    framer = Framer(Hears.RESPONSES, counters)
+    framer = Framer(FrameKinds.RESPONSES, counters)
     framer.expect([bytes((SLAVE, function))])
     for byte in b"\xff" + rtu.encode(SLAVE, response):
         framer.feed(bytes((byte,)), frames)
     assert frames == []
-    framer.silence(frames)
+    framer.on_idle_timeout(frames)
     assert frames == [(SLAVE, response)]
     assert (counters.noise_bytes, counters.check_errors) == (1, 1)
 
@@ -96,14 +98,14 @@ def test_a_custom_function_ends_with_silence(function: int) -> None:
 def test_unexpected_custom_function_is_noise() -> None:
     frame = rtu.encode(SLAVE, bytes((65, 1, 2, 3)))
     good, _ = FRAMES[2]
-    frames, counters = heard([frame + good], silent=True)
+    frames, counters = decode_chunks([frame + good], silent=True)
     assert frames == [FRAMES[2][1]]
     assert counters.noise_bytes == len(frame)
 
 
 def test_diagnostic_of_any_expected_length() -> None:
     request = bytes((8, 0, 0)) + bytes(range(20))
-    framer, frames = Framer(Hears.RESPONSES, Counters()), list[Frame]()
+    framer, frames = Framer(FrameKinds.RESPONSES, Counters()), list[Frame]()
     framer.expect([bytes((SLAVE, 8))], len(request))
     framer.feed(rtu.encode(SLAVE, request) * 2, frames)
     assert frames == [(SLAVE, request)] * 2
@@ -115,7 +117,7 @@ def test_diagnostic_of_any_expected_length() -> None:
 def test_no_valid_byte_is_dropped_after_noise(noise: bytes) -> None:
     response = rtu.encode(SLAVE, bytes.fromhex("03 04 0001 0002"))
     for chunks in cuts(noise + response):
-        frames, counters = heard(chunks, Hears.RESPONSES, silent=True)
+        frames, counters = decode_chunks(chunks, FrameKinds.RESPONSES, silent=True)
         assert frames == [(SLAVE, bytes.fromhex("03 04 0001 0002"))]
         assert (counters.noise_bytes, counters.check_errors) == (len(noise), 1)
 
@@ -126,7 +128,7 @@ def test_frame_with_a_flipped_bit_is_rejected() -> None:
         for bit in range(8):
             bad = bytearray(good)
             bad[position] ^= 1 << bit
-            frames, counters = heard([bytes(bad) + good], silent=True)
+            frames, counters = decode_chunks([bytes(bad) + good], silent=True)
             assert expected in frames[-1:]
             assert len(frames) == 1
             assert counters.check_errors == 1
@@ -135,9 +137,9 @@ def test_frame_with_a_flipped_bit_is_rejected() -> None:
 def test_truncated_frame_is_discarded_on_silence_and_the_next_is_read() -> None:
     good, expected = FRAMES[2]
     counters, frames = Counters(), list[Frame]()
-    framer = Framer(Hears.ALL, counters)
+    framer = Framer(FrameKinds.ALL, counters)
     framer.feed(good[:5], frames)
-    framer.silence(frames)
+    framer.on_idle_timeout(frames)
     framer.feed(good, frames)
     assert frames == [expected]
     assert (counters.check_errors, counters.noise_bytes) == (1, 5)
@@ -150,7 +152,7 @@ def test_device_identification_ends_after_its_last_object() -> None:
     )
     response = bytes.fromhex("2b 0e 01 01 00 00 03") + objects
     for chunks in cuts(rtu.encode(SLAVE, response) * 2):
-        assert heard(chunks, Hears.RESPONSES)[0] == [(SLAVE, response)] * 2
+        assert decode_chunks(chunks, FrameKinds.RESPONSES)[0] == [(SLAVE, response)] * 2
 
 
 def test_work_on_noise_is_linear_in_its_length(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -169,7 +171,7 @@ def test_work_on_noise_is_linear_in_its_length(monkeypatch: pytest.MonkeyPatch) 
 
     def cost(data: bytes, step: int) -> int:
         work[0] = 0
-        heard([data[at : at + step] for at in range(0, len(data), step)])
+        decode_chunks([data[at : at + step] for at in range(0, len(data), step)])
         return work[0]
 
     random_bytes = random.Random(1).randbytes(8_000)
@@ -218,11 +220,11 @@ def test_sieve_gives_the_same_result_as_checking_every_offset(
             parts.append(generator.choice(good)[: generator.choice((7, 300))])
         stream = b"".join(parts)
         chunks = [stream[at : at + step] for at in range(0, len(stream), step)]
-        for direction in Hears:
-            sifted = heard(chunks, direction, silent=True, own=(17,))
+        for direction in FrameKinds:
+            sifted = decode_chunks(chunks, direction, silent=True, own=(17,))
             with monkeypatch.context() as patch:
                 patch.setattr(rtu, "FAILURES_MAX", len(stream))
-                assert heard(chunks, direction, silent=True, own=(17,)) == sifted
+                assert decode_chunks(chunks, direction, silent=True, own=(17,)) == sifted
             frame_count += len(sifted[0])
     assert frame_count > 20
 
@@ -233,7 +235,7 @@ def test_sieve_removes_almost_all_noise() -> None:
     assert len(sifted.places) < 20
 
 
-def counted(*head: int) -> st.SearchStrategy[bytes]:
+def pdus_with_byte_count(*head: int) -> st.SearchStrategy[bytes]:
     """Return a strategy for PDUs in which the last byte of `head` is replaced by the byte
     count of the data.
     """
@@ -245,11 +247,15 @@ requests = st.one_of(
         lambda table, start, count: pdu.read(table, start=start, count=count),
         st.sampled_from(Table), st.integers(0, 60_000), st.integers(1, 125),
     ),
-    counted(16, 0, 1, 0, 2, 0), counted(20, 0), counted(23, 0, 1, 0, 1, 0, 2, 0, 1, 0),
+    pdus_with_byte_count(16, 0, 1, 0, 2, 0), pdus_with_byte_count(20, 0),
+    pdus_with_byte_count(23, 0, 1, 0, 1, 0, 2, 0, 1, 0),
     st.sampled_from("07 0b 0c 11 080001ff00 1804de 2b0e0100".split()).map(bytes.fromhex),
 )  # fmt: skip
 answers = st.one_of(
-    *(counted(function, 0).filter(lambda answer: len(answer) > 2) for function in (1, 3, 12, 17, 20, 23)),
+    *(
+        pdus_with_byte_count(function, 0).filter(lambda answer: len(answer) > 2)
+        for function in (1, 3, 12, 17, 20, 23)
+    ),
     st.builds(lambda function, code: bytes((function | 0x80, code)), st.integers(1, 127), st.integers(1, 31)),
     st.sampled_from("0755 0bffff0108 080001ff00 2b0e010100000100023132".split()).map(bytes.fromhex),
 )
@@ -263,14 +269,14 @@ parts = st.lists(
 
 
 @settings(max_examples=400, deadline=None)
-@given(parts, st.sampled_from(Hears), st.data())
-def test_result_is_independent_of_chunking(some: list[bytes], hears: Hears, data: st.DataObject) -> None:
+@given(parts, st.sampled_from(FrameKinds), st.data())
+def test_result_is_independent_of_chunking(some: list[bytes], hears: FrameKinds, data: st.DataObject) -> None:
     stream = b"".join(some)
     offsets = data.draw(st.lists(st.integers(0, len(stream)), max_size=8).map(sorted))
     chunks = [stream[a:b] for a, b in zip([0, *offsets], [*offsets, len(stream)], strict=True)]
-    expected, counted = heard([stream], hears, silent=True, own=(1, 2))
+    expected, counted = decode_chunks([stream], hears, silent=True, own=(1, 2))
     for cut in (chunks, [stream[at : at + 1] for at in range(len(stream))]):
-        assert heard(cut, hears, silent=True, own=(1, 2)) == (expected, counted)
+        assert decode_chunks(cut, hears, silent=True, own=(1, 2)) == (expected, counted)
     assert sum(3 + len(body) for _, body in expected) + counted.noise_bytes == len(stream)
     assert counted.frames == len(expected)
 
@@ -279,34 +285,34 @@ def test_result_is_independent_of_chunking(some: list[bytes], hears: Hears, data
 @given(st.lists(st.tuples(st.integers(1, 247), requests), min_size=1, max_size=5))
 def test_requests_round_trip(sent: list[tuple[int, bytes]]) -> None:
     stream = b"".join(rtu.encode(*frame) for frame in sent)
-    assert heard([stream], own=range(256)) == (sent, Counters(frames=len(sent)))
+    assert decode_chunks([stream], own=range(256)) == (sent, Counters(frames=len(sent)))
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(st.integers(1, 247), answers), min_size=1, max_size=5))
 def test_responses_round_trip(sent: list[tuple[int, bytes]]) -> None:
     stream = b"".join(rtu.encode(*frame) for frame in sent)
-    assert heard([stream], Hears.RESPONSES) == (sent, Counters(frames=len(sent)))
+    assert decode_chunks([stream], FrameKinds.RESPONSES) == (sent, Counters(frames=len(sent)))
 
 
 def test_ambiguous_frame_is_a_request_for_the_addressed_slave() -> None:
     # The first 8 bytes also have a valid checksum, so units other than 201 may parse them as a response.
     frame = rtu.encode(201, bytes.fromhex("10 0001 0002 00"))
-    assert heard([frame], own=(201,))[0] == [(201, bytes.fromhex("10 0001 0002 00"))]
-    assert heard([frame], silent=True)[0] == [(201, bytes.fromhex("10 0001 0002"))]
+    assert decode_chunks([frame], own=(201,))[0] == [(201, bytes.fromhex("10 0001 0002 00"))]
+    assert decode_chunks([frame], silent=True)[0] == [(201, bytes.fromhex("10 0001 0002"))]
 
 
 def fuzz_rtu(data: bytes) -> None:
     """Check that arbitrary bytes raise nothing, leave nothing buffered, and are fully accounted for."""
-    for direction in Hears:
-        frames, counters = heard([data], direction, silent=True, own=(0, 17))
+    for direction in FrameKinds:
+        frames, counters = decode_chunks([data], direction, silent=True, own=(0, 17))
         assert sum(3 + len(body) for _, body in frames) + counters.noise_bytes == len(data)
 
 
 @pytest.mark.long
 def test_any_bytes() -> None:
     generator = random.Random(20)
-    for _ in range(25_000):  # each input runs in both `Hears` modes
+    for _ in range(25_000):  # each input runs in both `FrameKinds` modes
         size = generator.choice((1, 4, 8, 20, 60))
         fuzz_rtu(
             bytes(generator.choices((0, 1, 3, 16, 17, 43, 0x83, 0xFF, generator.randrange(256)), k=size))

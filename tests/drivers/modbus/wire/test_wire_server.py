@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.wire import mbap, pdu
-from drivers.modbus.wire.client import Answer, ClientSession, Lost, Mismatched, Refused, TimedOut
+from drivers.modbus.wire.client import ClientSession, ExceptionResponse, Lost, Mismatched, Response, TimedOut
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import QUEUED_BYTES_MAX, Indication, ServerSession, UnknownUnit
@@ -34,30 +34,30 @@ class Plant:
         return unit == 10
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or pdu.pack_bits(self.bits[table][start : start + count])
+        return self._exception_code(start, count) or pdu.pack_bits(self.bits[table][start : start + count])
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or bytes(self.words[table][2 * start : 2 * (start + count)])
+        return self._exception_code(start, count) or bytes(self.words[table][2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        if exception := self._refusal(start, count):
+        if exception := self._exception_code(start, count):
             return exception
         self.bits[Table.COILS][start : start + count] = pdu.unpack_bits(data, count)
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        if exception := self._refusal(start, len(data) // 2):
+        if exception := self._exception_code(start, len(data) // 2):
             return exception
         self.words[Table.HOLDING_REGISTERS][2 * start : 2 * start + len(data)] = data
         return None
 
-    def _refusal(self, start: int, count: int) -> ExceptionCode | None:
+    def _exception_code(self, start: int, count: int) -> ExceptionCode | None:
         if start + count > self.ITEMS or start <= self.FORBIDDEN < start + count:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         return None
 
 
-def ask(session: ServerSession, request_hex: str, *, unit: int = 10) -> str:
+def send_request(session: ServerSession, request_hex: str, *, unit: int = 10) -> str:
     session.receive(mbap.encode(0x1501, unit, bytes.fromhex(request_hex)), 0)
     (response,) = session.to_send(0)
     assert response[:4] == bytes.fromhex("1501 0000"), "transaction and protocol are the request's"
@@ -80,22 +80,24 @@ def test_the_examples_of_the_standard() -> None:
     plant.bits[Table.DISCRETE_INPUTS][170:192] = pdu.unpack_bits(bytes.fromhex("ACDB35"), 22)
     plant.words[Table.HOLDING_REGISTERS][2 * 107 : 2 * 110] = bytes.fromhex("022B 0000 0064")
     plant.words[Table.INPUT_REGISTERS][16:18] = bytes.fromhex("000A")
-    assert ask(session, "01 0013 0013") == "01 03 cd 6b 05"
-    assert ask(session, "02 00AA 0016") == "02 03 ac db 35"  # clause 6.2, 26 lower to stay within 200 items
-    assert ask(session, "03 006B 0003") == "03 06 02 2b 00 00 00 64"
-    assert ask(session, "04 0008 0001") == "04 02 00 0a"
-    assert ask(session, "05 00AC FF00") == "05 00 ac ff 00"
+    assert send_request(session, "01 0013 0013") == "01 03 cd 6b 05"
+    assert (
+        send_request(session, "02 00AA 0016") == "02 03 ac db 35"
+    )  # clause 6.2, 26 lower to stay within 200 items
+    assert send_request(session, "03 006B 0003") == "03 06 02 2b 00 00 00 64"
+    assert send_request(session, "04 0008 0001") == "04 02 00 0a"
+    assert send_request(session, "05 00AC FF00") == "05 00 ac ff 00"
     assert plant.bits[Table.COILS][172]
-    assert ask(session, "05 00AC 0000") == "05 00 ac 00 00"
+    assert send_request(session, "05 00AC 0000") == "05 00 ac 00 00"
     assert not plant.bits[Table.COILS][172]
-    assert ask(session, "06 0001 0003") == "06 00 01 00 03"
+    assert send_request(session, "06 0001 0003") == "06 00 01 00 03"
     assert plant.words[Table.HOLDING_REGISTERS][2:4] == b"\0\3"
-    assert ask(session, "0F 0013 000A 02 CD01") == "0f 00 13 00 0a"
+    assert send_request(session, "0F 0013 000A 02 CD01") == "0f 00 13 00 0a"
     assert plant.bits[Table.COILS][19:29] == [True, False, True, True, False, False, True, True, True, False]
-    assert ask(session, "10 0001 0002 04 000A 0102") == "10 00 01 00 02"
+    assert send_request(session, "10 0001 0002 04 000A 0102") == "10 00 01 00 02"
     assert plant.words[Table.HOLDING_REGISTERS][2:6] == bytes.fromhex("000A 0102")
     plant.words[Table.HOLDING_REGISTERS][8:10] = b"\0\x12"
-    assert ask(session, "16 0004 00F2 0025") == "16 00 04 00 f2 00 25"
+    assert send_request(session, "16 0004 00F2 0025") == "16 00 04 00 f2 00 25"
     assert plant.words[Table.HOLDING_REGISTERS][8:10] == b"\0\x17"
 
 
@@ -119,15 +121,15 @@ def test_the_examples_of_the_standard() -> None:
     ],
 )
 def test_exception_responses(request_hex: str, answer: str) -> None:
-    assert ask(ServerSession(Responder(Plant())), request_hex) == answer
+    assert send_request(ServerSession(Responder(Plant())), request_hex) == answer
 
 
 def test_unknown_unit_gets_an_exception_or_no_response() -> None:
-    assert ask(ServerSession(Responder(Plant())), "03 0000 0001", unit=11) == "83 0b"
+    assert send_request(ServerSession(Responder(Plant())), "03 0000 0001", unit=11) == "83 0b"
     silent = ServerSession(Responder(Plant()), unknown_unit=UnknownUnit.SILENCE)
     assert silent.receive(mbap.encode(1, 11, bytes.fromhex("0300000001")), 0) == [Indication(11, 3, 0x0B)]
     assert silent.to_send(0) == []
-    assert ask(silent, "03 0000 0001", unit=10) == "03 02 00 00"
+    assert send_request(silent, "03 0000 0001", unit=10) == "03 02 00 00"
 
 
 def test_all_requests_of_one_segment_are_answered_in_order() -> None:
@@ -149,7 +151,7 @@ def test_a_malformed_frame_harms_only_its_own_connection() -> None:
         bad.receive(mbap.encode(1, 10, pdu.write_single_register(1, 7)) + b"\0\2\0\1\0\6\x0a\3\0\0\0\1", 0)
     assert [response.hex() for response in bad.to_send(0)] == ["0001000000060a0600010007"]
     assert bad.lost(0) == [Indication(10, 6, None)]
-    assert ask(good, "03 0001 0001") == "03 02 00 07"
+    assert send_request(good, "03 0001 0001") == "03 02 00 07"
 
 
 @reaches("drivers.modbus.wire.server.QUEUED_BYTES_MAX")
@@ -240,8 +242,8 @@ def test_back_to_back_every_request_gets_a_response_or_exception(
     assert [event.token for event in events] == list(range(len(requests)))
     for event, request in zip(events, requests, strict=True):
         legal = int.from_bytes(request[1:3], "big") < 200
-        assert isinstance(event, Answer | Refused)
-        assert legal or isinstance(event, Refused)
+        assert isinstance(event, Response | ExceptionResponse)
+        assert legal or isinstance(event, ExceptionResponse)
     assert client.counters.mismatched == client.counters.late == 0
 
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.modbus.wire import mbap, pdu
-from drivers.modbus.wire.client import Answer, ClientSession, TimedOut
+from drivers.modbus.wire.client import ClientSession, Response, TimedOut
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession
@@ -23,7 +23,7 @@ def test_malformed_response_is_dropped_and_the_valid_one_accepted(bad: bytes) ->
     session = ClientSession(has_datagrams=True)
     session.request(17, READ, token="read", timeout_ns=100, now_ns=0)
     assert session.receive(bad, 1) == []
-    assert session.receive(GOOD, 2) == [Answer("read", bytes.fromhex("0001 0002"), 2)]
+    assert session.receive(GOOD, 2) == [Response("read", bytes.fromhex("0001 0002"), 2)]
     assert session.counters.garbage == 1
 
 
@@ -43,7 +43,7 @@ def test_responses_arrive_in_any_order_and_a_lost_one_times_out() -> None:
     assert len(session.to_send(0)) == 3
     for number in (3, 1):
         (event,) = session.receive(number.to_bytes(2, "big") + GOOD[2:], 5)
-        assert event == Answer(number, bytes.fromhex("0001 0002"), 5)
+        assert event == Response(number, bytes.fromhex("0001 0002"), 5)
     assert session.receive(GOOD, 6) == []  # a duplicated datagram
     assert session.counters.late == 1
     assert session.on_deadline(100) == [TimedOut(2, was_sent=True)]

@@ -14,7 +14,7 @@ from drivers.opcua.alarms.condition import (
 )
 from drivers.opcua.events.event import BASE, REFRESH_END, REFRESH_REQUIRED, REFRESH_START
 from drivers.opcua.nodes.node import AttributeId
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_NODE_ID, BuiltInType, LocalizedText, NodeId, QualifiedName, Variant
 from gateway.api.users.store import Role
@@ -117,7 +117,7 @@ class Plant:
                 )
             ]
         )
-        (result,) = self.client.ask(request).results
+        (result,) = self.client.call_service(request).results
         self.client.answers.pop()
         return result.status_code
 
@@ -226,7 +226,7 @@ def test_long_refresh_yields_and_reports_final_state(tmp_path):
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         assert not refreshing.done()
-        with pytest.raises(Refused, match="BadRefreshInProgress"):
+        with pytest.raises(SubscriptionError, match="BadRefreshInProgress"):
             await hub.refresh(items)
         alarms.change("press-1:fault 0", is_acknowledged=True)
         alarms.change("press-1:fault 1", is_active=False, is_acknowledged=True)  # it leaves the list
@@ -383,13 +383,13 @@ def test_a_panel_acknowledges_by_a_method_of_the_device(tmp_path):
 
 def test_server_subscribes_to_alarms_only_while_monitored(tmp_path):
     plant = Plant(tmp_path)
-    assert plant.alarms._told == []
+    assert plant.alarms._subscribers == []
     item = plant.watch()
-    assert len(plant.alarms._told) == 1
-    plant.client.ask(
+    assert len(plant.alarms._subscribers) == 1
+    plant.client.call_service(
         structures.DeleteMonitoredItemsRequest(subscription_id=plant.subscription, monitored_item_ids=[item])
     )
-    assert plant.alarms._told == []
+    assert plant.alarms._subscribers == []
 
 
 def test_alarms_added_by_reload_are_reported(tmp_path):

@@ -14,8 +14,8 @@ import pytest
 from tests.drivers.opcua.event_rig import HIGH, SILENT, two_alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
-from tests.patience import patience, within
 from tests.peers import require
+from tests.timeouts import scaled_timeout, within
 
 pytestmark = pytest.mark.interop
 
@@ -74,7 +74,7 @@ def test_asyncua_receives_and_acknowledges_alarms(tmp_path):
         async with live_plant(tmp_path) as server:
             server.serve_alarms(alarms)
             events = Events()
-            async with Client(url_of(server), timeout=patience(4)) as client:
+            async with Client(url_of(server), timeout=scaled_timeout(4)) as client:
                 subscription = await client.create_subscription(50, events)
                 await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
                 kind = client.get_node(ua.ObjectIds.ConditionType)

@@ -45,7 +45,7 @@ class RecordingServer(Server):
         value = DataValue(Variant(BuiltInType.DOUBLE, float(len(signal))), 0, time_ns, None)
         signal.append((now_ns() + self.lag_ms * MS, value))
         if self.session is not None:
-            self.session.changed(name, value)  # type: ignore[attr-defined] # it is a RecordingSession
+            self.session.on_change(name, value)  # type: ignore[attr-defined] # it is a RecordingSession
 
     def value(self, node: NodeId) -> DataValue:
         return self.signals[str(node.identifier)][-1][1]
@@ -80,7 +80,7 @@ class RecordingSession(Session):
         for handle, value in values:
             self.queues[handle].append(value)
 
-    def changed(self, name: str, value: DataValue) -> None:
+    def on_change(self, name: str, value: DataValue) -> None:
         for handle, node in self.items.get(1, []):
             if node.identifier == name:
                 queue = self.queues[handle]
@@ -102,11 +102,11 @@ class RecordingSession(Session):
         message = structures.NotificationMessage(sequence_number=1, notification_data=data)
         return structures.PublishResponse(subscription_id=1, notification_message=message)
 
-    async def ask(self, request: Any, *, timeout_s: float | None = None) -> Any:
+    async def send(self, request: Any, *, timeout_s: float | None = None) -> Any:
         if type(request).__name__ == "PublishRequest":
             async with self.turn:  # respond in request order
-                return await super().ask(request, timeout_s=timeout_s)
-        response = await super().ask(request, timeout_s=timeout_s)
+                return await super().send(request, timeout_s=timeout_s)
+        response = await super().send(request, timeout_s=timeout_s)
         if type(request).__name__ == "HistoryReadRequest":
             await asyncio.sleep(self.server.page_ms / 1000)  # type: ignore[attr-defined] # as above
         return response

@@ -24,7 +24,7 @@ def test_server_alarm_stays_until_certificate_is_renewed(tmp_path: Path, days: i
     server.report_faults_to(alarms)
     for ends_ns in (site.clock.wall_ns() + days * DAY, site.clock.wall_ns() + 7000 * DAY):
         server.endpoints = SimpleNamespace(identity=SimpleNamespace(ends_ns=ends_ns))
-        server._look_at_certificate()
+        server._check_certificate_expiry()
         ((source, texts),) = alarms.sets.items()
         assert source == ("link mes", "certificate")
         assert bool(texts) is bool(said)

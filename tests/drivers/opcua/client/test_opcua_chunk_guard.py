@@ -14,7 +14,7 @@ from drivers.opcua.client import chunk_guard
 from drivers.opcua.client.session import new_client
 from tests.declared_limits import reaches
 from tests.misbehaving_server import serving
-from tests.patience import patience
+from tests.timeouts import scaled_timeout
 
 
 def open_channel(chunks: Iterable[bytes], *, negotiated: int = 65_535) -> str:
@@ -29,11 +29,11 @@ def open_channel(chunks: Iterable[bytes], *, negotiated: int = 65_535) -> str:
         peer.recv(1)
 
     async def connect(port: int) -> str:
-        client = new_client(f"opc.tcp://127.0.0.1:{port}", patience(10))
+        client = new_client(f"opc.tcp://127.0.0.1:{port}", scaled_timeout(10))
         await client.connect_socket()
         protocol = client.uaclient.protocol
         await client.send_hello()
-        with pytest.raises(chunk_guard.OversizedResponse) as raised:
+        with pytest.raises(chunk_guard.OversizedResponseError) as raised:
             await client.open_secure_channel()
         await asyncio.sleep(0)
         assert protocol.is_closed

@@ -14,8 +14,8 @@ from tests.dead_port import dead_port
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import reading
 from tests.drivers.opcua.running_server import url_of
-from tests.patience import within
 from tests.peers import require
+from tests.timeouts import within
 
 pytestmark = pytest.mark.interop  # it needs asyncua
 TAGS = """
@@ -41,13 +41,13 @@ def test_a_server_is_read_and_written_once_it_trusts_us(tmp_path):
             for file in rejected.iterdir():
                 file.rename(tmp_path / "pki" / "trusted" / file.name)
 
-            await client.until(lambda: len(client.shown.of("ramp")) > 5)
+            await client.until(lambda: len(client.shown.for_tag("ramp")) > 5)
             assert client.value("name") == ("pump", "good")
             assert client.value("gone") == (None, "bad/no-such-address")
             (device,) = client.driver.report(0).devices
             assert device.state == "degraded"
             assert device.reason == "gone: nsu=urn:edge-gateway:g1;s=plant/Gone: BadNodeIdUnknown"
-            values = [value for value, quality in client.shown.of("ramp") if quality == "good"]
+            values = [value for value, quality in client.shown.for_tag("ramp") if quality == "good"]
             assert values == sorted(set(values))
 
             assert (await client.write("sp", 5.0)).outcome is Outcome.SENT

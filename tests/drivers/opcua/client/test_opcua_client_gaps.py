@@ -49,7 +49,7 @@ def cut(tmp_path, monkeypatch):
             changing.cancel()
             await asyncio.sleep(60)
             for name in names:
-                past, live = told(client, name)
+                past, live = history_and_live_values(client, name)
                 assert live == sorted(live), "what is true now never goes back"
                 count = Counter(
                     past + [value for value, _ in groupby(live)]
@@ -70,7 +70,7 @@ def cut(tmp_path, monkeypatch):
     return run_cuts
 
 
-def told(client: ReadingClient, tag: str) -> tuple[list[float], list[float]]:
+def history_and_live_values(client: ReadingClient, tag: str) -> tuple[list[float], list[float]]:
     """Return the good values from the history and the good live values."""
     values: tuple[list[float], list[float]] = [], []
     for batch in client.shown.batches:
@@ -112,7 +112,7 @@ def test_values_lost_to_queue_overflow_are_read_from_history(cut):
 
 
 def test_history_read_is_retried_if_continuation_points_run_out(cut, monkeypatch):
-    monkeypatch.setattr(gap, "PAGE", 20)
+    monkeypatch.setattr(gap, "PAGE_SIZE", 20)
     cut(Random(2), ("a", "b", "c", "d", "e"), ", sampling: 0s", points_max=2)
 
 
@@ -131,7 +131,7 @@ def test_history_is_read_for_node_that_appears_late(tmp_path, monkeypatch):
         server.unknown = set()
         await until(lambda: client.value("a") == (2.0, "good"))
         await asyncio.sleep(60)
-        assert told(client, "a") == ([1.0], [0.0, 2.0])
+        assert history_and_live_values(client, "a") == ([1.0], [0.0, 2.0])
 
     play(monkeypatch, tmp_path, tags("a", a=", sampling: 0s"), script, RecordingServer())
 
@@ -161,7 +161,7 @@ def test_server_clock_step_does_not_break_later_backfill(tmp_path, monkeypatch):
             server.change("a")
         server.is_there = True
         await until(lambda: client.value("a") == (5.0, "good"))
-        assert told(client, "a")[0] == [3.0, 4.0]
+        assert history_and_live_values(client, "a")[0] == [3.0, 4.0]
 
     play(monkeypatch, tmp_path, tags("a", a=", sampling: 0s"), script, RecordingServer())
 
@@ -189,10 +189,10 @@ def test_read_now_does_not_overtake_backfill(tmp_path, monkeypatch):
             await asyncio.sleep(0.1)
         await until(lambda: client.value("a") == (4.0, "good"))
         await asyncio.sleep(60)
-        past, live = told(client, "a")
+        past, live = history_and_live_values(client, "a")
         assert sorted(past + live) == [0.0, 1.0, 2.0, 3.0, 4.0]
         client.driver.read_now("d")
-        await until(lambda: told(client, "a")[1][-2:] == [4.0, 4.0])
+        await until(lambda: history_and_live_values(client, "a")[1][-2:] == [4.0, 4.0])
 
     play(monkeypatch, tmp_path, tags("a", a=", sampling: 0s"), script, RecordingServer())
 
@@ -202,7 +202,7 @@ def test_rarely_changing_tag_does_not_hide_history_of_others(tmp_path, monkeypat
     """A request has one start time for all nodes, so the first pages of the other tags contain only known
     values.
     """
-    monkeypatch.setattr(gap, "PAGE", 20)
+    monkeypatch.setattr(gap, "PAGE_SIZE", 20)
 
     async def script(client: ReadingClient, server: RecordingServer) -> None:
         server.has_points = has_points
@@ -221,6 +221,6 @@ def test_rarely_changing_tag_does_not_hide_history_of_others(tmp_path, monkeypat
         await asyncio.sleep(40)  # by then, both gaps start at about the same time
         server.is_there = True
         await until(lambda: client.value("a") == (199.0, "good"))
-        assert told(client, "a")[0] == [float(number) for number in range(100, 199)]
+        assert history_and_live_values(client, "a")[0] == [float(number) for number in range(100, 199)]
 
     play(monkeypatch, tmp_path, tags("a", "quiet", a=", sampling: 0s"), script, RecordingServer())

@@ -25,8 +25,8 @@ from tests.drivers.opcua.scripted_server import tags
 from tests.virtual_time import run
 
 
-def kill_again_and_again(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **changes):
-    monkeypatch.setattr(gap, "PAGE", 20)
+def kill_repeatedly(folder, monkeypatch, dice, *, names=("a", "b"), kills=5, **changes):
+    monkeypatch.setattr(gap, "PAGE_SIZE", 20)
     server = RecordingServer()
     vars(server).update(changes)
     monkeypatch.setattr(driver_module, "open_session", server.open)
@@ -64,7 +64,7 @@ def kill_again_and_again(folder, monkeypatch, dice, *, names=("a", "b"), kills=5
 
     run(main())
     for name in names:
-        stored = gateway.kept(name)
+        stored = gateway.stored_values(name)
         past = [value for value, cause in stored if cause is Cause.HISTORY]
         live = [value for value, cause in stored if cause is not Cause.HISTORY]
         assert live == sorted(live), "what is true now never goes back"
@@ -78,7 +78,7 @@ def kill_again_and_again(folder, monkeypatch, dice, *, names=("a", "b"), kills=5
 
 @seeds(1, of=4)
 def test_each_value_arrives_once_despite_repeated_kills(tmp_path, monkeypatch, seed):
-    kill_again_and_again(tmp_path, monkeypatch, Random(seed), page_ms=400)
+    kill_repeatedly(tmp_path, monkeypatch, Random(seed), page_ms=400)
 
 
 @pytest.mark.long
@@ -92,7 +92,7 @@ def test_each_value_arrives_once_with_imperfect_server(tmp_path, monkeypatch, se
         "tick_ms": dice.choice([1, 1, 16]),
         "ahead_ms": dice.choice([0, -3_600_000, 4 * 86_400_000]),
     }
-    kill_again_and_again(tmp_path, monkeypatch, dice, **changes)
+    kill_repeatedly(tmp_path, monkeypatch, dice, **changes)
 
 
 @pytest.fixture
@@ -101,7 +101,7 @@ def play(tmp_path, monkeypatch):
 
     The tag `a` has a slow history with the values of a 1000 s outage.
     """
-    monkeypatch.setattr(gap, "PAGE", 20)
+    monkeypatch.setattr(gap, "PAGE_SIZE", 20)
     server = RecordingServer()
     server.page_ms = 1000
     monkeypatch.setattr(driver_module, "open_session", server.open)
@@ -115,11 +115,11 @@ def play(tmp_path, monkeypatch):
             await asyncio.sleep(1)
             server.change("a")
         async with gateway.run() as client:
-            await until(lambda: client.driver.last_of("d", "a") is not None)
+            await until(lambda: client.driver.last_data_value("d", "a") is not None)
             await asyncio.sleep(1)
-        assert 20 < len(gateway.kept("a")) < 300
+        assert 20 < len(gateway.stored_values("a")) < 300
         await script(gateway, server)
-        return gateway.kept("a")
+        return gateway.stored_values("a")
 
     return lambda script: run(main(script))
 
@@ -151,11 +151,11 @@ def test_start_without_server_keeps_unread_spans(play):
 
 def test_history_is_not_backfilled_after_tag_address_changes(play):
     async def script(gateway, server):
-        read = len(gateway.kept("a"))
+        read = len(gateway.stored_values("a"))
         server.change("b")
         gateway.tags = gateway.tags.replace("s=a", "s=b")
         await read_all(gateway, server)
-        assert [value for value, _ in gateway.kept("a")][read:] == [0.0]
+        assert [value for value, _ in gateway.stored_values("a")][read:] == [0.0]
 
     play(script)
 
@@ -165,7 +165,7 @@ def test_corrupt_unread_history_file_is_logged_and_live_values_continue(play, ca
         gateway.unread_history.write_bytes(b"\0" * 100)
         server.change("a")
         await read_all(gateway, server)
-        assert gateway.kept("a")[-1][0] == 1001.0
+        assert gateway.stored_values("a")[-1][0] == 1001.0
 
     play(script)
     (logged,) = [record for record in caplog.records if "they will not be backfilled" in record.message]

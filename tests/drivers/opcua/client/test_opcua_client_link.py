@@ -27,7 +27,7 @@ devices:
 """
 
 
-def compiled(folder, url="opc.tcp://10.0.0.30:4840", at="nsu=urn:acme:press;s=Temp"):
+def compile_config(folder, url="opc.tcp://10.0.0.30:4840", at="nsu=urn:acme:press;s=Temp"):
     (folder / "gateway.yaml").write_text(SITE.format(url=url, at=at))
     return compile_site(load(folder, kinds()))
 
@@ -64,13 +64,13 @@ def test_invalid_address_is_rejected(text):
     ],
 )
 def test_default_port_is_optional(tmp_path, url, meant):
-    assert compiled(tmp_path, url).site.links["press"].model.peer() == meant
+    assert compile_config(tmp_path, url).site.links["press"].model.peer() == meant
 
 
 @pytest.mark.parametrize("url", ["http://10.0.0.30", "opc.tcp://anna:secret@plc", "opc.tcp://plc:x", ""])
 def test_a_wrong_url_is_named_without_its_password(tmp_path, url):
     with pytest.raises(ConfigErrors) as caught:
-        compiled(tmp_path, url)
+        compile_config(tmp_path, url)
     assert "opc.tcp://10.0.0.30:4840" in str(caught.value)
     assert "secret" not in str(caught.value)
 
@@ -98,11 +98,11 @@ def test_broken_library_affects_only_its_link(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ImportError, match="libssl"):
         import asyncua  # noqa: F401 - as it does where the driver is made, which the state of the link tells
-    assert list(compiled(tmp_path).links) == ["press"]
+    assert list(compile_config(tmp_path).links) == ["press"]
 
 
 def test_explain_shows_node_and_server_value(tmp_path):
-    parts = compiled(tmp_path).links["press"]
+    parts = compile_config(tmp_path).links["press"]
     octets: list[bytes] = []
     write_data_value(DataValue(Variant(BuiltInType.FLOAT, 21.5), 0, 1_800_000_000 * 10**9), octets.append)
     steps, value, quality = read_steps(parts, "press-1", "temp", b"".join(octets))

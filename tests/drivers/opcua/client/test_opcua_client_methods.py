@@ -10,7 +10,7 @@ from drivers.opcua.client.explain import read_steps
 from drivers.opcua.wire.binary import write_data_value
 from gateway.core.command import Outcome, RefusalCause
 from tests.drivers.opcua.asyncua_server import machine
-from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.event_rig import two_alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import reading
@@ -39,7 +39,7 @@ def test_command_calls_method_and_returns_outputs(tmp_path):
             assert (result.outcome, result.value) == (Outcome.SENT, [80.0, "running"])
             assert client.value("start") == (40.0, "good"), "what it was called with last"
             octets: list[bytes] = []
-            write_data_value(client.driver.last_of("d", "start"), octets.append)
+            write_data_value(client.driver.last_data_value("d", "start"), octets.append)
             steps, value, _ = read_steps(client.parts, "d", "start", b"".join(octets))
             assert ([step.name for step in steps], value) == (["node", "last call"], 40.0)
             await client.write("by_id", [1, 3])
@@ -79,12 +79,12 @@ def test_each_event_is_a_value(tmp_path):
             await client.until(lambda: client.driver._monitoring)
             for severity in range(100):
                 await server.alarm("too hot", severity)
-            await client.until(lambda: len(client.shown.of("alarms")) == 100)
-            assert client.shown.of("alarms")[7] == (
+            await client.until(lambda: len(client.shown.for_tag("alarms")) == 100)
+            assert client.shown.for_tag("alarms")[7] == (
                 {"Severity": 7, "Message": "too hot", "Batch": "b7", "SourceName": "Press", "Nothing": None},
                 "good",
             )
-            assert [value["Severity"] for value, _ in client.shown.of("alarms")] == [*range(100)]
+            assert [value["Severity"] for value, _ in client.shown.for_tag("alarms")] == [*range(100)]
 
     asyncio.run(scenario())
 
@@ -96,12 +96,12 @@ def test_events_of_an_outage_come_from_the_history_once(tmp_path):
     async def scenario() -> None:
         async with (
             machine() as server,
-            cable_to(server.server.bserver.port) as cable,
+            proxy_to(server.server.bserver.port) as cable,
             reading(tmp_path, cable.url, tags) as client,
         ):
 
             def texts() -> list[str]:
-                return [value["Message"] for value, _ in client.shown.of("alarms")]
+                return [value["Message"] for value, _ in client.shown.for_tag("alarms")]
 
             await client.until(lambda: client.driver._monitoring)
             for number in range(0, 9, 3):
@@ -129,13 +129,14 @@ def test_already_active_alarms_are_reported_once(tmp_path):
             async with reading(tmp_path, url_of(server), tags) as client:
                 for _ in range(2):
                     await client.until(lambda: client.driver._monitoring)
-                    await client.until(lambda: len(client.shown.of("alarms")) >= 2)
+                    await client.until(lambda: len(client.shown.for_tag("alarms")) >= 2)
                     client.driver._connection.drop("again")
                     await client.until(lambda: not client.driver._monitoring)
                 await client.until(lambda: client.driver._monitoring)
                 await asyncio.sleep(0.5)
                 received = [
-                    (value["SourceName"], value["ActiveState/Id"]) for value, _ in client.shown.of("alarms")
+                    (value["SourceName"], value["ActiveState/Id"])
+                    for value, _ in client.shown.for_tag("alarms")
                 ]
                 assert sorted(received) == [("plant", True), ("plant/Ramp", True)]
 

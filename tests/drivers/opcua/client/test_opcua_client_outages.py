@@ -11,11 +11,11 @@ import pytest
 
 from gateway.core.batch import Cause
 from gateway.core.command import Outcome
-from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.node_server import node_server
 from tests.drivers.opcua.reading_client import ReadingClient, reading
-from tests.patience import slowness
 from tests.peers import require
+from tests.timeouts import slowness
 
 pytestmark = pytest.mark.interop
 TAGS = """
@@ -34,7 +34,7 @@ status: {at: "i=2256", type: structure},
 
 def good_values(client, tag):
     """Return the good values of `tag` in order."""
-    return [value for value, quality in client.shown.of(tag) if quality == "good"]
+    return [value for value, quality in client.shown.for_tag(tag) if quality == "good"]
 
 
 async def check_types_and_writes(client: ReadingClient) -> None:
@@ -73,7 +73,7 @@ def test_no_value_is_lost_or_duplicated_across_outages(tmp_path):
         async with AsyncExitStack() as stack:
             server = await stack.enter_async_context(AsyncExitStack())
             cable = await stack.enter_async_context(
-                cable_to(await server.enter_async_context(node_server(tmp_path, sessions_max=1)))
+                proxy_to(await server.enter_async_context(node_server(tmp_path, sessions_max=1)))
             )
             client = await stack.enter_async_context(reading(tmp_path, cable.url, TAGS))
             await check_types_and_writes(client)
@@ -109,7 +109,7 @@ def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
     async def scenario() -> None:
         async with (
             node_server(tmp_path) as port,
-            cable_to(port) as cable,
+            proxy_to(port) as cable,
             reading(tmp_path, cable.url, TAGS, "security: sign_encrypt") as client,
         ):
             await client.until(lambda: client.value("name") == ("pump", "good"))
@@ -126,7 +126,7 @@ def test_values_resume_within_ten_seconds_after_any_outage(tmp_path):
     require("asyncua")
 
     async def recovery_time(port: int, folder: Path, lasts_s: float) -> float:
-        async with cable_to(port) as cable, reading(folder, cable.url, TAGS, waits="") as client:
+        async with proxy_to(port) as cable, reading(folder, cable.url, TAGS, waits="") as client:
             await client.until(lambda: client.value("name") == ("pump", "good"))
             cable.swallows = True
             await asyncio.sleep(lasts_s)

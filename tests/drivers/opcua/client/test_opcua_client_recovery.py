@@ -13,7 +13,7 @@ pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua import structures
 from drivers.opcua.client import items, tag_finder
-from drivers.opcua.client.calling import Caller
+from drivers.opcua.client.calling import MethodCaller
 from drivers.opcua.client.subscriptions import Subscription
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
@@ -52,7 +52,7 @@ async def shows(client: ReadingClient, tag: str, value: object, within_s: float 
 
 
 def good_values(client: ReadingClient, tag: str) -> list[float]:
-    return [value for value, quality in client.shown.of(tag) if quality == "good"]
+    return [value for value, quality in client.shown.for_tag(tag) if quality == "good"]
 
 
 async def count_up(server: LastingServer, values: range) -> None:
@@ -101,7 +101,7 @@ def test_a_node_that_returns_is_monitored_again(play, status, quality):
         await asyncio.sleep(40)
         assert server.count("CreateMonitoredItems") == requests
         assert [len(subscription.items) for subscription in server.subscriptions.values()] == [2]
-        assert client.shown.of("b") == [(1.0, "good")]
+        assert client.shown.for_tag("b") == [(1.0, "good")]
 
     play(tags("a", "b"), script)
 
@@ -138,7 +138,7 @@ def test_tags_that_match_are_searched_again_until_the_program_is_loaded(monkeypa
     async def find(_session, _model):
         return results.pop(0)
 
-    monkeypatch.setattr(tag_finder, "_find", find)
+    monkeypatch.setattr(tag_finder, "_discover", find)
 
     async def main():
         finder = tag_finder.TagFinder("press", [("d", SimpleNamespace(match=["/**"]))])
@@ -160,7 +160,7 @@ def test_fewer_publish_requests_are_queued_after_rejection(play, limit):
         await shows(client, "c", 1.0)
         await count_up(server, range(2, 22))
         await asyncio.sleep(1)
-        assert client.shown.of("a") == [(value, "good") for value in range(1, 22)]
+        assert client.shown.for_tag("a") == [(value, "good") for value in range(1, 22)]
         assert server.opened == 1
         assert server.count("Publish") < 40
         assert not any(subscription.sent for subscription in server.subscriptions.values()), (
@@ -243,7 +243,7 @@ def test_subscriptions_continue_after_a_short_outage(play, keeps_sessions, outag
         await count_up(server, range(30, 33))
         await asyncio.sleep(1)
         assert good_values(client, "a") == list(range(1, 33))
-        assert client.shown.of("still") == [(1.0, "good"), LOST, (1.0, "good")]
+        assert client.shown.for_tag("still") == [(1.0, "good"), LOST, (1.0, "good")]
         assert client.value("missing") == (None, "bad/no-such-address")
         assert server.count("CreateSubscription") == 1
         assert bool(server.count("Republish")) is (outage == "silent")
@@ -392,7 +392,7 @@ def test_a_method_call_has_the_same_outcomes(play, monkeypatch):
     async def find(_caller, item, _finder):
         return items.Method(item.node, item.node, ())
 
-    monkeypatch.setattr(Caller, "find", find)  # the scripted server cannot be browsed
+    monkeypatch.setattr(MethodCaller, "find", find)  # the scripted server cannot be browsed
 
     async def script(client, server):
         await until(lambda: client.driver.report(0).is_up)
@@ -410,14 +410,14 @@ def test_a_method_call_has_the_same_outcomes(play, monkeypatch):
 
 
 def test_an_exception_in_one_conversion_affects_only_its_tag(play, monkeypatch):
-    convert = items.shown
+    convert = items.to_tag_value
 
     def fail_for_13(kind, data, types):
         if data.value.value == 13:
             raise OverflowError("too large")
         return convert(kind, data, types)
 
-    monkeypatch.setattr(items, "shown", fail_for_13)
+    monkeypatch.setattr(items, "to_tag_value", fail_for_13)
 
     async def script(client, server):
         await shows(client, "a", (None, "bad/invalid"))

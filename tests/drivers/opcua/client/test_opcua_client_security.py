@@ -8,20 +8,20 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from gateway.api.users.store import Role, UserStore
-from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.live_plant import PLANT, live_plant
 from tests.drivers.opcua.node_server import node_server
 from tests.drivers.opcua.reading_client import ReadingClient, reading
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
-from tests.patience import slowness
 from tests.peers import require
+from tests.timeouts import slowness
 
 pytestmark = pytest.mark.interop
 RAMP = 'ramp: {at: "ns=1;s=plant/Ramp"}'
 
 
-def reason_of(client: ReadingClient) -> str:
+def link_down_reason(client: ReadingClient) -> str:
     """Return the reason why the link is down."""
     return str(client.driver.report(0).reason)
 
@@ -32,16 +32,16 @@ def test_different_server_certificate_is_rejected_until_trusted(tmp_path):
     async def scenario() -> None:
         async with live_plant(tmp_path) as server:
             client = ReadingClient(tmp_path, url_of(server), RAMP, "security: sign_encrypt")
-            client.trusted.mkdir(parents=True)
-            (client.trusted / "before.der").write_bytes(der(certificate_of("other")))
+            client.trusted_dir.mkdir(parents=True)
+            (client.trusted_dir / "before.der").write_bytes(der(certificate_of("other")))
             async with asyncio.TaskGroup() as tasks:
                 task = tasks.create_task(client.driver.run())
                 await client.until(
-                    lambda: "gateway opcua trust --link press Edge-Gateway-" in reason_of(client)
+                    lambda: "gateway opcua trust --link press Edge-Gateway-" in link_down_reason(client)
                 )
-                (rejected,) = (client.trusted.parent / "rejected").iterdir()
-                rejected.rename(client.trusted / rejected.name)
-                await client.until(lambda: "gateway opcua trust" not in reason_of(client))
+                (rejected,) = (client.trusted_dir.parent / "rejected").iterdir()
+                rejected.rename(client.trusted_dir / rejected.name)
+                await client.until(lambda: "gateway opcua trust" not in link_down_reason(client))
                 (client_file,) = (tmp_path / "pki" / "rejected").iterdir()  # now the server decides
                 client_file.rename(tmp_path / "pki" / "trusted" / client_file.name)
                 await client.until(lambda: client.driver.report(0).is_up)
@@ -63,8 +63,10 @@ def test_the_password_is_read_again_for_each_connection(tmp_path):
             node_server(tmp_path, "anna", "öffne dich") as port,
             reading(tmp_path, f"127.0.0.1:{port}", "level: {at: /Press/Level}", more) as client,
         ):
-            await client.until(lambda: "Bad" in reason_of(client))
-            assert "BadUserAccessDenied" in reason_of(client) or "BadIdentityToken" in reason_of(client)
+            await client.until(lambda: "Bad" in link_down_reason(client))
+            assert "BadUserAccessDenied" in link_down_reason(
+                client
+            ) or "BadIdentityToken" in link_down_reason(client)
             secret.write_text("öffne dich\n")
             await client.until(lambda: client.value("level") == (0.1, "good"))
 
@@ -88,10 +90,10 @@ def test_channel_renews_tokens_without_losing_values(tmp_path, monkeypatch, toke
         async with live_plant(tmp_path) as server, reading(tmp_path, url_of(server), tag) as client:
             await client.until(lambda: client.driver.report(0).is_up)
             await asyncio.sleep(lasts_s * slower)
-            count = len(client.shown.of("ramp"))
-            await client.until(lambda: len(client.shown.of("ramp")) > count + 5)
+            count = len(client.shown.for_tag("ramp"))
+            await client.until(lambda: len(client.shown.for_tag("ramp")) > count + 5)
             assert client.driver.report(0).connects == 1
-            values = client.shown.of("ramp")
+            values = client.shown.for_tag("ramp")
             assert values == [(values[0][0] + step, "good") for step in range(len(values))]
 
     asyncio.run(scenario())
@@ -107,7 +109,7 @@ def test_a_lost_session_is_closed_before_the_next_one(tmp_path):
     async def scenario() -> None:
         async with (
             live_plant(tmp_path) as server,
-            cable_to(server.listener.bound[1]) as cable,
+            proxy_to(server.listener.bound[1]) as cable,
             reading(tmp_path, cable.url, RAMP, "security: sign_encrypt") as client,
         ):
             rejected = tmp_path / "pki" / "rejected"
@@ -140,7 +142,9 @@ def test_a_user_logs_in_with_a_certificate(tmp_path):
             live_plant(tmp_path, plant) as server,
             reading(tmp_path, url_of(server), RAMP, more) as client,
         ):
-            await client.until(lambda: "found a different key, expected the RSA key of" in reason_of(client))
+            await client.until(
+                lambda: "found a different key, expected the RSA key of" in link_down_reason(client)
+            )
             key.write_bytes(key_of("user").private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()))
             rejected = tmp_path / "pki" / "rejected"
             await client.until(lambda: rejected.is_dir() and [*rejected.iterdir()])

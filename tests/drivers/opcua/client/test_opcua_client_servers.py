@@ -216,7 +216,7 @@ def test_gateway_starts_without_server_and_keeps_retrying(play):
         await asyncio.sleep(100)
         (device,) = client.driver.report(0).devices
         assert (device.state, device.reason) == ("demoted", "refused")
-        assert client.shown.of("a") == [(None, "bad/comm-lost")], "told once"
+        assert client.shown.for_tag("a") == [(None, "bad/comm-lost")], "told once"
         server.is_there = True
         async with asyncio.timeout(10):
             await until(lambda: all_good(client, 1))
@@ -306,12 +306,12 @@ def test_long_backfill_does_not_delay_live_values(play):
         client.driver._connection.drop("cut")
         async with asyncio.timeout(8):
             await until(lambda: client.value("a") == (12_000.0, "good"))
-        assert 3000 < len(client.shown.of("a")) < 8000
+        assert 3000 < len(client.shown.for_tag("a")) < 8000
         assert server.session is not None
         server.session.report(1, [(0, at(12_001))])
         await asyncio.sleep(20)
         for tag, newest in (("a", 12_001), ("b", 12_000)):
-            values = [value for value, quality in client.shown.of(tag) if quality == "good"]
+            values = [value for value, quality in client.shown.for_tag(tag) if quality == "good"]
             assert sorted(values) == [*range(1, newest + 1)]
 
     play(tags("a", "b"), script, values={"a": at(1), "b": at(1)})
@@ -329,7 +329,7 @@ def test_values_of_the_history_have_a_deadband_too(play):
         server.values["a"] = at(5, 2.9)
         client.driver._connection.drop("cut")
         await until(lambda: client.shown.batches[-1].cause is Cause.CYCLIC and client.value("a")[0] == 2.9)
-        assert [value for value, _ in client.shown.of("a")] == [1.0, None, 2.0, 2.9, 2.9]
+        assert [value for value, _ in client.shown.for_tag("a")] == [1.0, None, 2.0, 2.9, 2.9]
         assert [batch.cause for batch in client.shown.batches][-1] is not Cause.HISTORY
 
     play(tags("a", a=", deadband: 0.5"), script, values={"a": at(1, 1.0)}, items_max=0)
@@ -362,7 +362,7 @@ def test_deadband_is_applied_locally_if_server_lacks_it(play):
         for value in (1.2, 1.4, 2.0):
             server.session.report(1, [(handle, number(value))])
         await until(lambda: client.value("a") == (2.0, "good"))
-        assert [value for value, _ in client.shown.of("a")] == [1.0, 2.0]
+        assert [value for value, _ in client.shown.for_tag("a")] == [1.0, 2.0]
 
     play(tags("a", a=", deadband: 0.5"), script, has_deadbands=False)
 

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
-from gateway.pipeline.plan.open_doors import open_doors
+from gateway.pipeline.plan.security_warnings import security_warnings
 from tests.config.kinds import kinds
-from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.broken_cable import proxy_to
 from tests.drivers.opcua.event_rig import DAY, Alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import ReadingClient, reading
@@ -41,7 +41,7 @@ def test_standby_unavailable_for_failover_is_reported_in_advance(tmp_path, monke
     async def scenario() -> None:
         async with AsyncExitStack() as stack, live_plant(tmp_path / "second") as second:
             first = await stack.enter_async_context(live_plant(tmp_path / "first"))
-            cable = await stack.enter_async_context(cable_to(first.listener.bound[1]))
+            cable = await stack.enter_async_context(proxy_to(first.listener.bound[1]))
             keys = f'{SECURE}\n    standby: ["{url_of(second)}"]'
             async with reading(tmp_path, cable.url, RAMP, keys) as client:
                 await client.until(
@@ -54,7 +54,7 @@ def test_standby_unavailable_for_failover_is_reported_in_advance(tmp_path, monke
                 await client.until(lambda: "is not available for failover" in client.driver.report(0).warning)
                 await client.until(lambda: "opcua trust --link press" in client.driver.report(0).warning)
                 assert "standby server is not available for failover" in caplog.messages
-                await trust_rejected(client, client.trusted.parent)
+                await trust_rejected(client, client.trusted_dir.parent)
                 await trust_rejected(client, tmp_path / "second" / "pki")
                 await client.until(lambda: "standby server is ready" in caplog.messages, 30)
                 assert "failover" not in client.driver.report(0).warning
@@ -109,7 +109,7 @@ def test_an_expiring_server_certificate_is_announced_and_can_be_accepted(tmp_pat
 def test_check_warns_about_a_deprecated_policy(tmp_path, policy, count):
     require("asyncua")
     site = load(ReadingClient(tmp_path, "127.0.0.1", "", f"policy: {policy}").folder, kinds())
-    warnings = site.located(open_doors(site))
+    warnings = site.located(security_warnings(site))
     assert [f"found the deprecated policy {policy}" in line for line in warnings] == [True] * count
 
 
@@ -160,16 +160,16 @@ def test_no_value_is_lost_in_a_short_outage_of_a_server_without_history(tmp_path
     async def scenario() -> None:
         async with (
             live_plant(tmp_path) as server,
-            cable_to(server.listener.bound[1]) as cable,
+            proxy_to(server.listener.bound[1]) as cable,
             reading(tmp_path, cable.url, tags, "security: none" if keeps_session else SECURE) as client,
         ):
 
             def ramp() -> list[float]:
-                return [value for value, quality in client.shown.of("ramp") if quality == "good"]
+                return [value for value, quality in client.shown.for_tag("ramp") if quality == "good"]
 
             if not keeps_session:
                 await trust_rejected(client, tmp_path / "pki")
-                client.driver._left.recover = lambda *_: asyncio.sleep(0, False)
+                client.driver._left_session.recover = lambda *_: asyncio.sleep(0, False)
             await client.until(lambda: len(ramp()) > 10)
             cable.swallows = True
             await asyncio.sleep(0.3)  # messages are lost in transit

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from drivers.opcua.client.encodable import encodable, variant_of
-from drivers.opcua.client.own_types import Shape, StructureField, StructureType, standard_type
-from drivers.opcua.client.values import NO_TYPES, event_value, plain, shown, time_text
-from drivers.opcua.wire.binary import TICKS_MAX, read_array, read_data_value, time_of, write_variant
+from drivers.opcua.client.custom_types import Shape, StructureField, StructureType, standard_type
+from drivers.opcua.client.encodable import encodable, to_variant
+from drivers.opcua.client.values import NO_TYPES, event_value, time_text, to_python_value, to_tag_value
+from drivers.opcua.wire.binary import TICKS_MAX, read_array, read_data_value, ticks_to_ns, write_variant
 from drivers.opcua.wire.values import BuiltInType, DataValue, ExpandedNodeId, NodeId, Variant
 from gateway.core.point import ValueType
 from gateway.core.quality import describe
@@ -31,7 +31,7 @@ def octets_of(variant: Variant) -> bytes:
 def read(kind: str, variant: Variant | bytes):
     """Return the value, quality and reason of a tag that receives this Variant."""
     octets = variant if isinstance(variant, bytes) else octets_of(variant)
-    value, quality, reason = shown(ValueType(kind), read_data_value(b"\1" + octets, 0, 0)[0])
+    value, quality, reason = to_tag_value(ValueType(kind), read_data_value(b"\1" + octets, 0, 0)[0])
     return value, describe(quality), reason
 
 
@@ -86,7 +86,7 @@ def test_a_value_is_exact_or_not_good(kind, variant, value, quality, reason):
 @given(st.integers(-(2**63), TICKS_MAX))
 def test_no_date_raises(ticks):
     assert read("string", date(ticks))[1] in {"good", "bad/invalid"}
-    assert time_text(time_of(ticks) or 0).endswith("Z")
+    assert time_text(ticks_to_ns(ticks) or 0).endswith("Z")
 
 
 def test_the_value_after_an_inconsistent_matrix_is_read():
@@ -112,8 +112,8 @@ def test_an_event_with_an_unreadable_field_is_uncertain_and_keeps_the_others(fie
         Variant(B.STRING, ["a", None], (2, 1)),
         Variant(B.XML_ELEMENT, "<a/>"),
         Variant(B.XML_ELEMENT, ["<a/>", "<b/>"]),
-        Variant(B.DATE_TIME, time_of(TICKS_MAX)),
-        Variant(B.DATE_TIME, [time_of(1), None, 1_800_000_000_123_456_700]),
+        Variant(B.DATE_TIME, ticks_to_ns(TICKS_MAX)),
+        Variant(B.DATE_TIME, [ticks_to_ns(1), None, 1_800_000_000_123_456_700]),
         Variant(B.UINT64, 2**64 - 1),
         Variant(B.FLOAT, 3.4028234663852886e38),
         Variant(B.EXPANDED_NODE_ID, ExpandedNodeId(NodeId(0, 5), "urn:a;b")),
@@ -128,7 +128,7 @@ def test_read_value_is_written_back_byte_for_byte(variant):
 
     from drivers.opcua.client.library_values import library_variant
 
-    written = variant_of(variant.type, plain(B.VARIANT, variant), is_array=variant.is_array)
+    written = to_variant(variant.type, to_python_value(B.VARIANT, variant), is_array=variant.is_array)
     assert bytes(variant_to_binary(library_variant(written))) == octets_of(variant)
 
 
@@ -150,11 +150,11 @@ def test_read_value_is_written_back_byte_for_byte(variant):
 )
 def test_a_value_that_would_be_altered_is_not_written(kind, value, rank, message):
     with pytest.raises(ValueError, match=message):
-        variant_of(kind, value, is_array=isinstance(value, list), rank=rank)
+        to_variant(kind, value, is_array=isinstance(value, list), rank=rank)
 
 
 def test_a_large_integer_among_fractions_is_not_rounded():
-    assert plain(B.VARIANT, variant_of(B.VARIANT, [0.5, 2**53 + 1])) == [0.5, 2**53 + 1]
+    assert to_python_value(B.VARIANT, to_variant(B.VARIANT, [0.5, 2**53 + 1])) == [0.5, 2**53 + 1]
 
 
 def test_a_matrix_in_a_structure_is_written_with_its_dimensions():

@@ -42,7 +42,7 @@ class Recording:
         self.site.server.use_event_log(self)
         self.site.server.bind(self.site.image.snapshot)
 
-    def note(self, batch):
+    def record(self, batch):
         """Store `batch` in the journal, as `ServerEventLog.note` does."""
         self.bench.seq += 1
         batch.epoch, batch.seq = self.bench.journal.epoch, self.bench.seq
@@ -71,7 +71,7 @@ class Recording:
             nodes_to_read=[structures.HistoryReadValueId(node_id=node, continuation_point=point)],
         )
         self.session.role = role
-        response = self.site.ask(request, self.session)
+        response = self.site.call_service(request, self.session)
         return response if isinstance(response, int) else response.results[0]
 
     def kinds(self, *args, **more):
@@ -112,7 +112,7 @@ def test_events_are_recorded_without_connected_client(recording):
 
 
 def test_filtered_pages_add_up_to_full_result(recording, monkeypatch):
-    monkeypatch.setattr(past_events, "LOOKED_AT_MAX", 7)
+    monkeypatch.setattr(past_events, "EXAMINED_MAX", 7)
     recording.fail("press-1", 20)
     recording.fail("press-2", 3)
     page = recording.read(point("press-2"), count=2)
@@ -128,7 +128,7 @@ def test_command_history_requires_engineer_role(recording):
     command = Command(
         id="1", device="press-1", tag="sp", value=5.0, issuer="api", received_ns=1, deadline_monotonic_ns=1
     )
-    recording.site.server.commanded(command, command.result(Outcome.VERIFIED))
+    recording.site.server.on_command_result(command, command.result(Outcome.VERIFIED))
     recording.site.clock.now_ns += S
     assert recording.kinds(role=Role.OPERATOR) == []
     assert recording.kinds(role=Role.ENGINEER) == [(AUDIT_WRITE, "Attribute/Write")]

@@ -9,11 +9,11 @@ import pytest
 
 from drivers.opcua import structures
 from drivers.opcua.events.event import BASE, DEVICE_FAILURE, QUEUE_OVERFLOW, SYSTEM
-from drivers.opcua.events.event_items import event_queue
+from drivers.opcua.events.event_items import event_queue_size
 from drivers.opcua.events.like import like
 from drivers.opcua.events.where_clause import WhereClause
 from drivers.opcua.nodes.node import AttributeId
-from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.subscriptions.errors import SubscriptionError
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, QualifiedName
 from gateway.api.users.store import Role
@@ -99,7 +99,7 @@ def test_where_clause_evaluation(site, passes, elements):
     ],
 )
 def test_invalid_where_clause_is_rejected(status, elements):
-    with pytest.raises(Refused) as raised:
+    with pytest.raises(SubscriptionError) as raised:
         WhereClause(clause(*elements), lambda *_: True)
     assert raised.value.status is status
 
@@ -184,7 +184,7 @@ def events(client):
     ]
 
 
-def told(site, client):
+def received_events(site, client):
     client.publish()
     pass_time(site, 1)
     return [(kind, name, severity) for kind, name, _, severity in events(client)]
@@ -200,7 +200,7 @@ def test_device_failure_event_is_reported_on_device_and_server(tmp_path):
     site.put("press-1/temp", None, q.BAD | q.COMM_LOST)
     site.put("press-1/temp", 2.0)
     expected = [(DEVICE_FAILURE, "press-1", 900), (SYSTEM, "press-1", 100)]
-    assert [told(site, client) for client in clients] == [expected, expected, []]
+    assert [received_events(site, client) for client in clients] == [expected, expected, []]
 
 
 def test_command_audit_events_require_engineer_role(tmp_path):
@@ -218,13 +218,13 @@ def test_command_audit_events_require_engineer_role(tmp_path):
         received_ns=1,
         deadline_monotonic_ns=1,
     )
-    site.server.commanded(command, command.result(Outcome.REJECTED, "too hot"))
-    assert told(site, operator) == []
-    assert told(site, engineer) == [(NodeId(0, 2100), "Attribute/Write", 500)]
+    site.server.on_command_result(command, command.result(Outcome.REJECTED, "too hot"))
+    assert received_events(site, operator) == []
+    assert received_events(site, engineer) == [(NodeId(0, 2100), "Attribute/Write", 500)]
     assert events(engineer)[0][2].text == "press-1/sp = 5.0: rejected, too hot"
     engineer.role = Role.OPERATOR  # the role was changed in the meantime
-    site.server.commanded(command, command.result(Outcome.VERIFIED))
-    assert len(told(site, engineer)) == 1
+    site.server.on_command_result(command, command.result(Outcome.VERIFIED))
+    assert len(received_events(site, engineer)) == 1
 
 
 def test_queue_overflow_is_reported_by_one_event(tmp_path):
@@ -234,11 +234,15 @@ def test_queue_overflow_is_reported_by_one_event(tmp_path):
     assert watch(client, subscription, queue_size=3).revised_queue_size == 3
     for _ in range(5):
         site.server._point_services.events.report(FAILURE)
-    assert [kind for kind, *_ in told(site, client)] == [QUEUE_OVERFLOW, DEVICE_FAILURE, DEVICE_FAILURE]
+    assert [kind for kind, *_ in received_events(site, client)] == [
+        QUEUE_OVERFLOW,
+        DEVICE_FAILURE,
+        DEVICE_FAILURE,
+    ]
 
 
 def test_special_queue_sizes_select_server_default():
-    assert [event_queue(requested, 1000) for requested in (0, 1, 0xFFFF_FFFF, 5, 5000)] == [
+    assert [event_queue_size(requested, 1000) for requested in (0, 1, 0xFFFF_FFFF, 5, 5000)] == [
         1000,
         1000,
         1000,
@@ -266,7 +270,7 @@ def test_deleting_event_item_removes_watcher(tmp_path):
     request = structures.DeleteMonitoredItemsRequest(
         subscription_id=subscription, monitored_item_ids=[item.monitored_item_id]
     )
-    client.ask(request)
+    client.call_service(request)
     assert site.image.snapshot(layout).watchers == ()
 
 
@@ -276,7 +280,7 @@ def test_certificate_expiry_is_reported_as_event_and_logged(tmp_path, caplog):
     watch(client, client.subscribe().subscription_id)
     ends_ns = site.clock.wall_ns() + 30 * 86_400 * 10**9
     site.server.endpoints = SimpleNamespace(identity=SimpleNamespace(ends_ns=ends_ns))
-    site.server._look_at_certificate()
-    assert told(site, client) == [(SYSTEM, "Server", 500)]
+    site.server._check_certificate_expiry()
+    assert received_events(site, client) == [(SYSTEM, "Server", 500)]
     assert "expires in 30 days" in events(client)[0][2].text
     assert [record.next for record in caplog.records] == ["gateway opcua renew"]

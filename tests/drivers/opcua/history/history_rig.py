@@ -10,9 +10,9 @@ from drivers.opcua.wire.values import BuiltInType, NodeId
 from gateway.core import quality as q
 from gateway.pipeline.status.history import HistoryService
 from tests.drivers.opcua.served import Session
-from tests.patience import patience
-from tests.pipeline.journal.historian_model import PUMP, Past
+from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S
+from tests.timeouts import scaled_timeout
 
 TREND, OTHER = NodeId(1, "trend"), NodeId(1, "other")
 AVERAGE, SLOPED, MINIMUM, MAXIMUM, COUNT, START, END, DELTA, GOOD_MS, TIME_AVERAGE, INTERPOLATIVE = (
@@ -52,7 +52,7 @@ class Client(Session):
     def at(self, second):
         return None if second is None else self.begin_ns + int(second * S)
 
-    async def ask(self, details, node=TREND, point=None, **more):
+    async def read_history(self, details, node=TREND, point=None, **more):
         request = structures.HistoryReadRequest(
             history_read_details=details,
             nodes_to_read=[structures.HistoryReadValueId(node_id=node, continuation_point=point)],
@@ -71,10 +71,10 @@ class Client(Session):
         details = structures.ReadRawModifiedDetails(
             start_time=self.at(start), end_time=self.at(end), num_values_per_node=count, **more
         )
-        return await self.ask(details, point=point)
+        return await self.read_history(details, point=point)
 
-    async def processed(self, aggregate, start, end, every):
-        return await self.ask(
+    async def read_processed(self, aggregate, start, end, every):
+        return await self.read_history(
             structures.ReadProcessedDetails(
                 start_time=self.at(start),
                 end_time=self.at(end),
@@ -95,7 +95,7 @@ def run(scenario, *, bad=(), off_at=None):
     """Run `scenario` against a journal of fifty values, one per second: 0, 1, 2 …"""
 
     async def main():
-        past = Past()
+        past = HistoryModel()
         for number in range(50):
             if number == off_at:
                 past.restart(0)
@@ -113,7 +113,7 @@ def run(scenario, *, bad=(), off_at=None):
         reading.recall_from(service)
         client = Client(reading, past)
         try:
-            async with asyncio.timeout(patience(20)):
+            async with asyncio.timeout(scaled_timeout(20)):
                 await scenario(client)
         finally:
             service.close()

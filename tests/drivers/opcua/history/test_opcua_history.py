@@ -54,7 +54,7 @@ def test_backward_read_returns_newest_first():
 @pytest.mark.parametrize("ready", [50_000, 0])  # with and without read-ahead
 @pytest.mark.parametrize(("start", "end"), [(0, 60), (60, -1)])
 def test_pages_add_up_to_full_result_in_order(start, end, ready, monkeypatch):
-    monkeypatch.setattr(continuation, "READY_MAX", ready)
+    monkeypatch.setattr(continuation, "PREFETCHED_MAX", ready)
 
     async def scenario(client):
         all_values = client.values(await client.raw(start, end))
@@ -75,7 +75,7 @@ def test_pages_add_up_to_full_result_in_order(start, end, ready, monkeypatch):
     ("start", "end", "expected"), [(0, 50, numbers(0, 50)), (60, -1, numbers(49, -1, -1))]
 )
 def test_new_values_do_not_move_a_continuation_point(start, end, expected, ready, monkeypatch):
-    monkeypatch.setattr(continuation, "READY_MAX", ready)
+    monkeypatch.setattr(continuation, "PREFETCHED_MAX", ready)
 
     async def scenario(client):
         page = await client.raw(start, end, 7)
@@ -94,7 +94,7 @@ def test_new_values_do_not_move_a_continuation_point(start, end, expected, ready
 def test_released_and_unknown_continuation_points_are_invalid():
     async def scenario(client):
         page = await client.raw(0, 50, 7)
-        release = await client.ask(
+        release = await client.read_history(
             structures.ReadRawModifiedDetails(),
             point=page.continuation_point,
             release_continuation_points=True,
@@ -120,7 +120,7 @@ def test_bounds_are_values_before_and_after_range():
 def test_read_at_time_returns_preceding_value():
     async def scenario(client):
         times = [client.at(second) for second in (7, 3.5, -1)]
-        result = await client.ask(structures.ReadAtTimeDetails(req_times=times))
+        result = await client.read_history(structures.ReadAtTimeDetails(req_times=times))
         assert client.values(result) == [(7.0, 7.0), (3.5, 3.0), (-1.0, None)]
         status = [data_value.status for data_value in result.history_data.data_values]
         assert status == [0, 0x402, StatusCode.BadNoData]
@@ -150,9 +150,9 @@ def test_read_at_time_returns_preceding_value():
 )
 def test_aggregates_over_spans(aggregate, expected):
     async def scenario(client):
-        result = await client.processed(aggregate, 0, 20, 10)
+        result = await client.read_processed(aggregate, 0, 20, 10)
         assert [value for _, value in client.values(result)] == expected
-        backwards = await client.processed(aggregate, 20, 0, 10)
+        backwards = await client.read_processed(aggregate, 20, 0, 10)
         assert [value for _, value in client.values(backwards)] == expected[::-1]
 
     run(scenario)
@@ -160,13 +160,13 @@ def test_aggregates_over_spans(aggregate, expected):
 
 def test_bad_values_are_excluded_and_make_result_uncertain():
     async def scenario(client):
-        (average,) = (await client.processed(AVERAGE, 0, 10, 10)).history_data.data_values
+        (average,) = (await client.read_processed(AVERAGE, 0, 10, 10)).history_data.data_values
         assert average.value.value == pytest.approx(sum(range(8)) / 8)
         assert average.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
-        (good,) = (await client.processed(GOOD_MS, 0, 10, 10)).history_data.data_values
+        (good,) = (await client.read_processed(GOOD_MS, 0, 10, 10)).history_data.data_values
         assert good.value.value == 8000.0
         for aggregate, expected in ((PERCENT_GOOD, 80.0), (PERCENT_BAD, 20.0), (BAD_MS, 2000.0)):
-            (data_value,) = (await client.processed(aggregate, 0, 10, 10)).history_data.data_values
+            (data_value,) = (await client.read_processed(aggregate, 0, 10, 10)).history_data.data_values
             assert data_value.value.value == expected
 
     run(scenario, bad=(8, 9))
@@ -185,14 +185,16 @@ def test_gateway_downtime_is_bad_data_lost():
 def test_unsupported_history_request_returns_status():
     async def scenario(client):
         raw = structures.ReadRawModifiedDetails(start_time=client.at(0), end_time=client.at(5))
-        assert (await client.ask(raw, OTHER)).status_code == StatusCode.BadHistoryOperationUnsupported
-        assert (await client.ask(raw, NodeId(1, "x"))).status_code == StatusCode.BadNodeIdUnknown
+        assert (
+            await client.read_history(raw, OTHER)
+        ).status_code == StatusCode.BadHistoryOperationUnsupported
+        assert (await client.read_history(raw, NodeId(1, "x"))).status_code == StatusCode.BadNodeIdUnknown
         assert (await client.raw(0, None)).status_code == StatusCode.BadHistoryOperationInvalid
         modified = structures.ReadRawModifiedDetails(is_read_modified=True)
-        assert await client.ask(modified) == StatusCode.BadHistoryOperationUnsupported
-        unknown = await client.processed(NodeId(0, 2351), 0, 10, 10)
+        assert await client.read_history(modified) == StatusCode.BadHistoryOperationUnsupported
+        unknown = await client.read_processed(NodeId(0, 2351), 0, 10, 10)
         assert unknown.status_code == StatusCode.BadAggregateNotSupported
         with pytest.raises(ServiceError, match="BadTimestampsToReturnInvalid"):
-            await client.ask(raw, timestamps_to_return=3)
+            await client.read_history(raw, timestamps_to_return=3)
 
     run(scenario)

@@ -15,7 +15,7 @@ NUMERIC = ("AVERAGE", "SLOPED", "TIME_AVERAGE", "TOTAL", "TOTAL_2", "MINIMUM", "
 
 async def status_and_value(client, name, start, end):
     [result] = (
-        await client.processed(getattr(history, name), start, end, end - start)
+        await client.read_processed(getattr(history, name), start, end, end - start)
     ).history_data.data_values
     return result.status & CODE_MASK, result.value and result.value.value
 
@@ -72,10 +72,13 @@ def test_long_reads_go_page_by_page(monkeypatch):
     monkeypatch.setattr(past_values, "PAGE_ROWS", 3)
 
     async def scenario(client):
-        assert client.values(await client.processed(history.AVERAGE, 0, 40, 20)) == [(0, 9.5), (20, 29.5)]
+        assert client.values(await client.read_processed(history.AVERAGE, 0, 40, 20)) == [
+            (0, 9.5),
+            (20, 29.5),
+        ]
         assert client.values(await client.raw(None, 40, 5)) == numbers(40, 35, -1)
         times = [client.at(second) for second in (45.5, 1, 20.5)]
-        assert client.values(await client.ask(structures.ReadAtTimeDetails(req_times=times))) == [
+        assert client.values(await client.read_history(structures.ReadAtTimeDetails(req_times=times))) == [
             (45.5, 45), (1, 1), (20.5, 20),
         ]  # fmt: skip
 
@@ -91,7 +94,9 @@ def test_history_configuration_of_tag_is_stepped(tmp_path):
         path = structures.BrowsePath(
             starting_node=point(tag), relative_path=structures.RelativePath(elements=elements)
         )
-        [result] = site.ask(structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path])).results
+        [result] = site.call_service(
+            structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path])
+        ).results
         return result.targets
 
     for names, expected in ((["Stepped"], True), (["AggregateConfiguration", "PercentDataGood"], 100)):
@@ -100,5 +105,5 @@ def test_history_configuration_of_tag_is_stepped(tmp_path):
         request = structures.ReadRequest(
             nodes_to_read=[structures.ReadValueId(node_id=node, attribute_id=13)]
         )
-        assert site.ask(request).results[0].value.value == expected
+        assert site.call_service(request).results[0].value.value == expected
     assert not follow("press-1/sp", "HA Configuration")

@@ -10,11 +10,11 @@ from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.variables import Branch, Browsed, Variable
 from drivers.opcua.one_shot_client import Login
-from drivers.opcua.tools.import_nodes import draft_of
-from drivers.opcua.tools.machines import machines_of
+from drivers.opcua.tools.import_nodes import build_draft
+from drivers.opcua.tools.machines import find_machines
 from drivers.opcua.tools.probe import APPLICATION_URI
 from drivers.opcua.wire.values import NodeId
-from gateway.cli.importing import faults_of, texts
+from gateway.cli.importing import render_files, validate_files
 from gateway.core.alarms import AlarmState
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.asyncua_server import machine
@@ -36,7 +36,7 @@ def test_types_ranges_and_units_are_imported(tmp_path, monkeypatch):
             (tmp_path / "pki" / "trusted" / "us.der").write_bytes(identity.certificate)
             high = AlarmState(source="plant/Ramp", condition="high")  # an alarm has variables too
             server.serve_alarms(AlarmList(high, now_ns=lambda: WALL_NS))
-            return await draft_of(url_of(server), Login())
+            return await build_draft(url_of(server), Login())
 
     draft = asyncio.run(scenario())
     (device,) = draft.devices.values()
@@ -47,7 +47,7 @@ def test_types_ranges_and_units_are_imported(tmp_path, monkeypatch):
         "plant.Name": {"at": f"{at}Name", "type": "string"},
         "plant.Setpoint": {"at": f"{at}Setpoint"},
     }
-    assert faults_of(texts(draft, driver="opcua")) == []
+    assert validate_files(render_files(draft, driver="opcua")) == []
 
 
 @pytest.mark.long
@@ -57,7 +57,7 @@ def test_server_limited_to_three_nodes_per_request_is_browsed(tmp_path, monkeypa
 
     async def scenario():
         async with node_server(tmp_path) as port:
-            return await draft_of(f"opc.tcp://127.0.0.1:{port}/", Login())
+            return await build_draft(f"opc.tcp://127.0.0.1:{port}/", Login())
 
     (press,) = asyncio.run(scenario()).devices.values()
     assert [*press.tags] == ["Ramp", "Level", "Count", "Flag", "Name", "Doubt", "Dead", "Clamped"]
@@ -82,7 +82,7 @@ expose: [{link: mes, points: {"press-*/*": {}}}]
     async def scenario(*patterns):
         async with live_plant(tmp_path, plant, lambda count: (1.0, 1)) as server:
             (tmp_path / "pki" / "trusted" / "us.der").write_bytes(identity.certificate)
-            return [await draft_of(url_of(server), Login(), PathGlob(pattern)) for pattern in patterns]
+            return [await build_draft(url_of(server), Login(), PathGlob(pattern)) for pattern in patterns]
 
     draft, hot, none = asyncio.run(scenario("/**", "/*/press-?/Temp", "/press-1/**"))
     assert {name: device.keys for name, device in draft.devices.items()} == {
@@ -93,9 +93,9 @@ expose: [{link: mes, points: {"press-*/*": {}}}]
         "Temp": {"at": "/Temp"},
         "Mode": {"at": "/Mode", "type": "int", "enum": {0: "off", 1: "auto"}},
     }
-    files = texts(draft, driver="opcua")
+    files = render_files(draft, driver="opcua")
     assert [*files] == ["maps/press.yaml", "gateway.yaml"]
-    assert faults_of(files) == []
+    assert validate_files(files) == []
     assert [*hot.templates["press"].tags] == ["Temp"]
     assert none.tag_count == 0
 
@@ -109,7 +109,7 @@ def test_similar_siblings_of_generic_type_are_recognised_as_machines():
     paths = [f"Hall/pump-{n}/{tag}" for n in (1, 2) for tag in ("Speed", "Flow/Value")] + ["Hall/Light"]
     folders = ["Hall", *(f"Hall/pump-{n}{more}" for n in (1, 2) for more in ("", "/Flow"))]
     objects = {tuple(path.split("/")): Branch(NodeId(1, path), NodeId(0, 58)) for path in folders}
-    machines, others = machines_of(Browsed([*map(variable, paths)], objects), {})
+    machines, others = find_machines(Browsed([*map(variable, paths)], objects), {})
     assert [(candidate.names, candidate.type, len(candidate.variables)) for candidate in machines] == [
         (("Hall", "pump-1"), "pump", 2),
         (("Hall", "pump-2"), "pump", 2),
@@ -131,11 +131,11 @@ def test_paths_with_wildcards(glob, fitting, others):
         return path.split("|") if "|" in path else path.split("/")
 
     pattern = PathGlob(glob)
-    assert [path for path in (*fitting, *others) if pattern.fits(names(path))] == fitting
+    assert [path for path in (*fitting, *others) if pattern.matches(names(path))] == fitting
     for path in fitting:
         parts = names(path)
-        assert all(pattern.leads_on(parts[:length]) for length in range(len(parts)))
-    assert not PathGlob("/a/b").leads_on(["b"])
+        assert all(pattern.may_match_below(parts[:length]) for length in range(len(parts)))
+    assert not PathGlob("/a/b").may_match_below(["b"])
 
 
 @pytest.mark.interop
@@ -145,7 +145,7 @@ def test_a_variable_of_unknown_type_gets_the_default_type_and_is_reported(tmp_pa
     async def scenario():
         async with machine() as server:
             await server.node("Press").add_variable(server.space, "Unset", None)
-            return await draft_of(server.url, Login(), PathGlob("/Press/*et*"), default_type="string")
+            return await build_draft(server.url, Login(), PathGlob("/Press/*et*"), default_type="string")
 
     draft = asyncio.run(scenario())
     tags = draft.devices["Press"].tags
@@ -163,7 +163,7 @@ def test_an_abstract_type_is_not_taken_from_the_current_value_silently(tmp_path,
 
             for name, data_type in (("AsNumber", 26), ("AsAnything", 24), ("AsInteger", 27)):
                 await server.node("Press").add_variable(server.space, name, 1, datatype=ua.NodeId(data_type))
-            return await draft_of(server.url, Login(), PathGlob("/Press/As*"))
+            return await build_draft(server.url, Login(), PathGlob("/Press/As*"))
 
     draft = asyncio.run(scenario())
     tags = {name: (tag.keys.get("type"), tag.guessed) for name, tag in draft.devices["Press"].tags.items()}

@@ -33,12 +33,12 @@ def test_resumed_session_gets_missed_values_in_order(plant):
     client = plant.subscriber()
     publish(client, 3)
     plant.pass_time(1)
-    assert values(client.heard()) == [0.0]
+    assert values(client.receive_messages()) == [0.0]
     client.leave()
     for value in (1.0, 2.0, 3.0):
         plant.read(value)
         plant.pass_time(1)
-    client = plant.again(client)
+    client = plant.reconnect(client)
     responses = publish(client, 2)  # the first message could not be delivered earlier
     assert values(responses) == [1.0, 2.0, 3.0]
     assert [response.notification_message.sequence_number for response in responses] == [2, 3]
@@ -50,7 +50,7 @@ def test_anonymous_transfer_without_security_is_denied(plant):
     other = plant.connect()
     other.log_in()
     (subscription,) = plant.server._point_services.subscribing.subscriptions._all
-    response = other.ask(structures.TransferSubscriptionsRequest(subscription_ids=[subscription]))
+    response = other.send_request(structures.TransferSubscriptionsRequest(subscription_ids=[subscription]))
     assert response.results[0].status_code == StatusCode.BadUserAccessDenied
 
 

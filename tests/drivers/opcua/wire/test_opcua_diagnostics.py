@@ -23,9 +23,9 @@ def plant(tmp_path):
 
 def read(client, node):
     """Return the value as a client decodes it, or the status code if there is no value."""
-    client.heard()  # discard pending Publish responses
+    client.receive_messages()  # discard pending Publish responses
     read_value_id = structures.ReadValueId(node_id=node, attribute_id=13)
-    (result,) = client.ask(
+    (result,) = client.send_request(
         structures.ReadRequest(nodes_to_read=[read_value_id], timestamps_to_return=2)
     ).results
     if result.status:
@@ -39,8 +39,8 @@ def read(client, node):
 def test_summary_counts_sessions_subscriptions_and_rejections(plant):
     client, other = plant.subscriber(), plant.subscriber()
     assert read(client, ENABLED) is True
-    other.ask(structures.CloseSessionRequest(delete_subscriptions=True))
-    assert client.ask(structures.QueryFirstRequest()) == StatusCode.BadServiceUnsupported
+    other.send_request(structures.CloseSessionRequest(delete_subscriptions=True))
+    assert client.send_request(structures.QueryFirstRequest()) == StatusCode.BadServiceUnsupported
     assert other.log_in(structures.IssuedIdentityToken()) != 0
     summary = read(client, SUMMARY)
     assert (summary.current_session_count, summary.cumulated_session_count) == (2, 3)
@@ -55,7 +55,7 @@ def test_summary_counts_sessions_subscriptions_and_rejections(plant):
 def test_session_diagnostics_count_requests(plant):
     client = plant.subscriber()
     publish(client, 3)
-    client.ask(structures.WriteRequest())  # nothing to do
+    client.send_request(structures.WriteRequest())  # nothing to do
     plant.pass_time(5)
     (diagnostics,) = read(client, SESSIONS)
     assert (diagnostics.session_name, diagnostics.client_description.application_uri) == ("test", CLIENT_URI)
@@ -87,8 +87,8 @@ def test_subscription_diagnostics_count_sent_and_lost_values(plant):
     request = structures.RepublishRequest(
         subscription_id=diagnostics.subscription_id, retransmit_sequence_number=1
     )
-    client.ask(request)
-    client.ask(structures.SetPublishingModeRequest(subscription_ids=[diagnostics.subscription_id]))
+    client.send_request(request)
+    client.send_request(structures.SetPublishingModeRequest(subscription_ids=[diagnostics.subscription_id]))
     (diagnostics,) = read(client, SUBSCRIPTIONS)
     assert (diagnostics.late_publish_request_count, diagnostics.republish_message_count) == (1, 1)
     assert (diagnostics.disable_count, diagnostics.publishing_enabled) == (1, False)

@@ -30,7 +30,7 @@ def site(tmp_path_factory):
     return ServedSite(tmp_path_factory.mktemp("site"))
 
 
-def told(site, number):
+def read_limit(site, number):
     (result,) = site.read(NodeId(0, number))
     return result.value.value
 
@@ -44,20 +44,20 @@ def told(site, number):
     "drivers.opcua.history.history_reading.NODES_MAX",
 )
 def test_advertised_operation_limits_are_enforced(site, number):
-    most, make = told(site, number), REQUESTS[number]
+    most, make = read_limit(site, number), REQUESTS[number]
     assert most > 0
-    assert not isinstance(site.ask(make(most)), int)
-    assert site.ask(make(most + 1)) == StatusCode.BadTooManyOperations
+    assert not isinstance(site.call_service(make(most)), int)
+    assert site.call_service(make(most + 1)) == StatusCode.BadTooManyOperations
 
 
 def test_advertised_item_and_subscription_limits_are_enforced(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
-    most = told(site, 11714)
+    most = read_limit(site, 11714)
     assert len(client.monitor(subscription, *[NodeId(0, 1)] * most)) == most
     assert client.monitor(subscription, *[NodeId(0, 1)] * (most + 1)) == StatusCode.BadTooManyOperations
     (item,) = client.monitor(subscription, NodeId(0, 2258), queue_size=1 << 31)
-    assert item.revised_queue_size == told(site, 31916)
-    for _ in range(told(site, 24098) - 1):
+    assert item.revised_queue_size == read_limit(site, 31916)
+    for _ in range(read_limit(site, 24098) - 1):
         assert not isinstance(client.subscribe(), int)
     assert client.subscribe() == StatusCode.BadTooManySubscriptions

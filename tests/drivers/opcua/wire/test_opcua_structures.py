@@ -141,17 +141,17 @@ def test_structure_in_variant_is_decoded_on_demand():
     assert structures.decode_extension(unknown) is unknown
 
 
-def nested(levels: int) -> bytes:
+def nested_operand(levels: int) -> bytes:
     """Return an encoded operand with `levels` nested arrays of Variants."""
     return structures.encode(structures.LiteralOperand())[:-1] + b"\x98\1\0\0\0" * levels + b"\1\1"
 
 
 @reaches("drivers.opcua.wire.binary.DEPTH_MAX")
 def test_nesting_depth_is_limited():
-    structures.decode(nested(DEPTH_MAX - 1))
+    structures.decode(nested_operand(DEPTH_MAX - 1))
     for levels in (DEPTH_MAX + 2, 100_000):
         with pytest.raises(RemoteProtocolError, match="values nested more than"):
-            structures.decode(nested(levels))
+            structures.decode(nested_operand(levels))
 
 
 @pytest.mark.parametrize(

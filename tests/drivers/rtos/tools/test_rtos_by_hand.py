@@ -6,13 +6,13 @@ from click.testing import CliRunner
 from drivers.rtos.tools import actions
 from drivers.rtos.tools.agent_actions import AGENT_ACTIONS
 from drivers.rtos.tools.commands import probe
-from drivers.rtos.tools.probe import ask_guarded
+from drivers.rtos.tools.probe import run_unlocked
 from drivers.rtos.tools.selftest import selftest
 from firmware_bridge.agent_client import GROUP
 from firmware_bridge.simulation.board import SimulatedBoard
 from gateway.core.errors import GatewayError
-from tests.firmware_bridge.agent_rig import made
-from tests.firmware_bridge.board_rig import asked, simulated
+from tests.firmware_bridge.agent_rig import signed_image
+from tests.firmware_bridge.board_rig import run_with_board, simulated_board
 
 SHOWN = {
     "agent": "boiler 1.4",
@@ -26,7 +26,7 @@ SHOWN = {
 }
 
 
-def said(lines):
+def normalise_output(lines):
     """Join `lines` and collapse their column padding."""
     return "\n".join(" ".join(line.split()) for line in lines)
 
@@ -35,27 +35,27 @@ def test_all_agent_listings_are_shown():
     async def work(_board, agent):
         for action, expected in SHOWN.items():
             run_action, _, _ = AGENT_ACTIONS[action]
-            assert expected in said(await run_action(agent, ())), action
+            assert expected in normalise_output(await run_action(agent, ())), action
 
-    asked(work)
+    run_with_board(work)
 
 
 def test_events_are_shown_with_names_and_durations():
-    board = simulated()
+    board = simulated_board()
     board.set_fault("overrun", is_there=True)
     board.advance(1_000_000)
 
     async def work(_board, agent):
         run_action, _, _ = AGENT_ACTIONS["events"]
-        assert "deadline missed control, after " in said(await run_action(agent, ()))
+        assert "deadline missed control, after " in normalise_output(await run_action(agent, ()))
 
-    asked(work, board)
+    run_with_board(work, board)
 
 
 def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
     recipe = tmp_path / "recipe"
     recipe.write_text("setpoint 70")
-    board = simulated()
+    board = simulated_board()
 
     def states():
         (radio,) = [task for task in board.kernel.tasks if task.plan.name == "radio"]
@@ -66,7 +66,7 @@ def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
         async def do(action, *args):
             run_action, numbers, _ = AGENT_ACTIONS[action]
             assert len(args) in numbers
-            return said(await run_action(agent, args))
+            return normalise_output(await run_action(agent, args))
 
         assert states() == (False, 3, False)
         await do("suspend", "radio", "5s")
@@ -87,38 +87,40 @@ def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
         with pytest.raises(GatewayError, match="found 'door', expected control"):
             await do("suspend", "door")
 
-    asked(work, board)
+    run_with_board(work, board)
 
 
 def test_info_warns_about_board_without_key():
     async def check(board, _agent):
-        is_open = "anyone who can reach this board can change it" in said(await actions.info(board))
+        is_open = "anyone who can reach this board can change it" in normalise_output(
+            await actions.info(board)
+        )
         assert is_open is (key is None)
 
     for key in (None, bytes(32)):
-        asked(check, SimulatedBoard(random_bytes=bytes, key=key), key=key)
+        run_with_board(check, SimulatedBoard(random_bytes=bytes, key=key), key=key)
 
 
 def test_board_with_key_is_unlocked_for_one_action_only():
     key = bytes(32)
 
     async def check(board, _agent):
-        assert "images locked: requires the board's key" in said(await selftest(board))
+        assert "images locked: requires the board's key" in normalise_output(await selftest(board))
         opened = {"group": GROUP, "key": key, "is_reset": False}
-        assert "images works: 1" in said(await ask_guarded(selftest, board, **opened))
+        assert "images works: 1" in normalise_output(await run_unlocked(selftest, board, **opened))
         with pytest.raises(GatewayError, match="access denied"):
             await actions.reset(board)
 
-    asked(check, SimulatedBoard(random_bytes=bytes, key=key), key=key)
+    run_with_board(check, SimulatedBoard(random_bytes=bytes, key=key), key=key)
 
 
 def test_manual_update_requires_signed_image(tmp_path):
     """Nothing is sent: either the confirmation is missing or the image is rejected first."""
     image, key, other = (tmp_path / name for name in ("new.bin", "maker.pem", "other.pem"))
-    data, public = made("ed25519")
+    data, public = signed_image("ed25519")
     image.write_bytes(data)
     key.write_bytes(public)
-    other.write_bytes(made("ecdsa-p256")[1])
+    other.write_bytes(signed_image("ecdsa-p256")[1])
 
     def update(*options):
         return CliRunner().invoke(probe, ["--host", "127.0.0.1", *options, "update", str(image)])

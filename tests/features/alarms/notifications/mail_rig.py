@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Any
 
 from gateway.features.alarms.notifications.config import MailServer
-from gateway.features.alarms.notifications.outbox import Piece
+from gateway.features.alarms.notifications.outbox import NotificationEntry
 from gateway.features.alarms.payloads import AlarmView
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
+from tests.timeouts import scaled_timeout
 
 ANNA = "anna@plant.example"
 
@@ -51,7 +51,9 @@ def serving(**options: Any) -> Iterator[tuple[Mailbox, int]]:
     from aiosmtpd.controller import Controller
 
     box = Mailbox()
-    controller = Controller(box, hostname=LOOPBACK, port=free_port(), ready_timeout=patience(10), **options)
+    controller = Controller(
+        box, hostname=LOOPBACK, port=free_port(), ready_timeout=scaled_timeout(10), **options
+    )
     controller.start()
     try:
         yield box, controller.port
@@ -59,11 +61,11 @@ def serving(**options: Any) -> Iterator[tuple[Mailbox, int]]:
         controller.stop()
 
 
-def piece(what: str = "new", **fields: Any) -> Piece:
+def sample_notification(what: str = "new", **fields: Any) -> NotificationEntry:
     defaults = {
         "name": "tank/level:high", "state": "active", "priority": "high", "device": "tank", "tag": "level",
         "condition": "high", "text": "Feed tank above 90 %", "active": True, "acknowledged": False,
         "confirmed": False, "value": 91, "unit": "%", "limit": 90.0, "quality": "good",
         "since": "2026-05-01T07:10:51.317Z", "changed": "2026-05-01T07:12:00Z", "sequence": 1,
     }  # fmt: skip
-    return Piece(what=what, alarm=AlarmView(**{**defaults, **fields}))
+    return NotificationEntry(what=what, alarm=AlarmView(**{**defaults, **fields}))

@@ -14,7 +14,7 @@ from gateway.core.alarms import AlarmPriority, AlarmState, Fault
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.alarms.notifications.service import Notifications
 from gateway.pipeline.plan.kinds import kinds
-from tests.pipeline.flow.hub_rig import S, Told
+from tests.pipeline.flow.hub_rig import ManualClock, S
 
 SITE = """
 version: 1
@@ -34,14 +34,14 @@ class Plant:
     """A notification service with a fake alarm service and a fake broker."""
 
     def __init__(self, state: Path) -> None:
-        self.clock = Told()
+        self.clock = ManualClock()
         self.states: dict[str, AlarmState] = {}
         self.faults: dict[str, Any] = {}
         self.messages: list[tuple[str, Any]] = []
-        self.refusal: Exception | str | None = None
-        self.tried: list[bytes] = []
-        self.is_silent = False
-        self._told: Any = None
+        self.rejection: Exception | str | None = None
+        self.attempts: list[bytes] = []
+        self.is_unresponsive = False
+        self._callback: Any = None
         self._tasks: list[Coroutine[Any, Any, None]] = []
         self.service = Notifications(
             alarms=lambda: self,  # type: ignore[arg-type, return-value]  # partial fake
@@ -54,14 +54,14 @@ class Plant:
 
     async def _publish(self, uplink: str, topic: bytes, payload: bytes) -> str | None:
         assert uplink == "cloud"
-        self.tried.append(payload)
-        if self.is_silent:
+        self.attempts.append(payload)
+        if self.is_unresponsive:
             await asyncio.Event().wait()
-        if isinstance(self.refusal, Exception):
-            raise self.refusal
-        if self.refusal is None:
+        if isinstance(self.rejection, Exception):
+            raise self.rejection
+        if self.rejection is None:
             self.messages.append((topic.decode(), msgspec.json.decode(payload)))
-        return self.refusal
+        return self.rejection
 
     # The `Alarms` interface
 
@@ -72,7 +72,7 @@ class Plant:
         return self.states.get(name)
 
     def subscribe(self, callback: Any) -> Any:
-        self._told = callback
+        self._callback = callback
         return lambda: None
 
     def report(self, source: str, faults: list[Fault], *, part: str = "") -> None:
@@ -93,7 +93,7 @@ class Plant:
             source=source, quality=0, onset_sequence=1, **{"is_active": True, **defaults, **fields}
         )
         self.states[state.name] = state
-        self._told(state)
+        self._callback(state)
 
     async def seconds(self, count: int) -> None:
         for _ in range(count):

@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 
 from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState
-from gateway.features.alarms.actions import Request, changes, objection
+from gateway.features.alarms.actions import Request, rejection_reason, state_changes
 from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Reading
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection
-from gateway.features.alarms.notifications.outbox import Piece
+from gateway.features.alarms.notifications.outbox import NotificationEntry
 from gateway.features.alarms.notifications.recipient import RecipientState
 from gateway.features.alarms.register import AlarmRegister
 
@@ -34,7 +34,7 @@ class Plant:
         self.second = self.boot_second = 0
         self.minute = 12 * 60
         self.down: set[str] = set()
-        self.mails: list[tuple[str, tuple[Piece, ...]]] = []
+        self.mails: list[tuple[str, tuple[NotificationEntry, ...]]] = []
         self.attempts: list[int] = []
         self.register = AlarmRegister(lambda *_: None)
         self.start(b"{}")
@@ -45,7 +45,7 @@ class Plant:
 
     def start(self, saved: bytes) -> None:
         self.boot_second = self.second
-        saved_states, first = list(self.register.saved()), self.register.last + 1
+        saved_states, first = list(self.register.persistent_states()), self.register.last + 1
         self.register = AlarmRegister(lambda state, _: self.recipient.observe(state, self.now), first=first)
         self.register.set(self.specs, ClockReading(*self.now), known=saved_states)
         config = Recipient.model_validate(self.config)
@@ -53,31 +53,31 @@ class Plant:
             "shift", config, msgspec.json.decode(saved, type=SavedLedger), self.now
         )
         self.recipient.reconcile(
-            [registered.state for registered in self.register.listed()], self.find, self.now
+            [registered.state for registered in self.register.list_alarms()], self.find, self.now
         )
         self.recipient.set_local_time(weekday=0, minute=self.minute)
 
     def restart(self, *, after_s: int = 0) -> None:
-        saved = msgspec.json.encode(self.recipient.saved(self.now))
+        saved = msgspec.json.encode(self.recipient.to_saved(self.now))
         self.second += after_s
         self.start(saved)
 
     def find(self, name: str) -> AlarmState | None:
         registered = self.register.find(name)
-        return None if registered is None else registered.shown()
+        return None if registered is None else registered.current_state()
 
     def set(self, holds: bool, source: str = "tank") -> None:
         reading = Reading(value=95 if holds else 0)
-        self.register.judge(
+        self.register.evaluate(
             self.register.get(f"{source}:high"), reading, ClockReading(*self.now), holds=holds
         )
 
-    def do(self, action: AlarmAction, source: str = "tank", **fields: Any) -> None:
+    def perform(self, action: AlarmAction, source: str = "tank", **fields: Any) -> None:
         registered, now = self.register.get(f"{source}:high"), ClockReading(*self.now)
         request = Request(action=action, by="anna", comment="seen", **fields)
-        if not objection(request, registered.state, shelve_max_ns=3600 * S):
+        if not rejection_reason(request, registered.state, shelve_max_ns=3600 * S):
             self.register.accept(
-                self.register.proposed(registered, now, **changes(request, now.wall_ns)), now
+                self.register.propose_state(registered, now, **state_changes(request, now.wall_ns)), now
             )
 
     def run(self, seconds: int, address: str = ANNA) -> list[str]:
@@ -90,7 +90,7 @@ class Plant:
             for ledger in list(self.recipient.ledgers):
                 ledger.advance(self.find, self.now)
                 if ledger.outbox.is_due(self.now.monotonic_ns):
-                    notifications = ledger.outbox.take(lambda _: True)
+                    notifications = ledger.outbox.pop_batch(lambda _: True)
                     self.attempts.append(self.second)
                     self.mails += [(to, notifications) for to in ledger.addresses if to not in self.down]
                     rejected = {to: Rejection(f"450 {to}") for to in ledger.addresses if to in self.down}

@@ -12,8 +12,8 @@ from gateway.config.load import load
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.alarms.notifications.service import Notifications
 from gateway.pipeline.plan.kinds import kinds
-from tests.patience import patience
-from tests.pipeline.flow.hub_rig import Told
+from tests.pipeline.flow.hub_rig import ManualClock
+from tests.timeouts import scaled_timeout
 
 SITE = """
 version: 1
@@ -30,7 +30,7 @@ notify:
 """
 
 
-async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     await reader.readuntil(b"\r\n\r\n")
     writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
     writer.close()
@@ -39,7 +39,7 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 def test_hanging_mail_server_delays_neither_the_webhook_nor_shutdown(tmp_path: Path) -> None:
     async def main() -> None:
         hangs = socket.create_server(("127.0.0.1", 0))  # accepts connections but never responds
-        pager = await asyncio.start_server(answer, "127.0.0.1", 0)
+        pager = await asyncio.start_server(respond, "127.0.0.1", 0)
         ports = {"hangs": hangs.getsockname()[1], "answers": pager.sockets[0].getsockname()[1]}
         (tmp_path / "gateway.yaml").write_text(SITE.format(**ports))
         alarms: Any = SimpleNamespace(
@@ -51,7 +51,7 @@ def test_hanging_mail_server_delays_neither_the_webhook_nor_shutdown(tmp_path: P
         )
         service = Notifications(
             alarms=lambda: alarms,
-            clock=Told(),
+            clock=ManualClock(),
             filesystem=RealFileSystem(),
             state=tmp_path,
             launch=lambda _name, work: work.close(),
@@ -60,7 +60,7 @@ def test_hanging_mail_server_delays_neither_the_webhook_nor_shutdown(tmp_path: P
         await service.start(load(tmp_path, kinds()))
         mail = asyncio.create_task(service.test("shift"))
         link, _ = await asyncio.get_running_loop().run_in_executor(None, hangs.accept)
-        async with asyncio.timeout(patience(5)):  # the mail would take six times as long
+        async with asyncio.timeout(scaled_timeout(5)):  # the mail would take six times as long
             assert await service.test("pager") == ""
             assert not mail.done()
             await service.stop()

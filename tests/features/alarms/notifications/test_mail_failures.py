@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway.features.alarms.notifications import mail, webhook
-from gateway.features.alarms.notifications.mail import NotSent, send_mail
+from gateway.features.alarms.notifications.mail import DeliveryError, send_mail
 from tests.certificates import Authority
 from tests.declared_limits import reaches
 from tests.features.alarms.notifications.mail_rig import ANNA, mail_server, serving
@@ -30,7 +30,7 @@ def test_only_the_rejected_addresses_are_reported() -> None:
         }
         assert rejected["550@plant.example"].reason.endswith("rejected 550@plant.example: 550 no")
         assert list(send_mail(server, ["550@plant.example"], "a", "b")) == ["550@plant.example"]
-        with pytest.raises(NotSent, match="421"):  # anna was accepted, but gets nothing
+        with pytest.raises(DeliveryError, match="421"):  # anna was accepted, but gets nothing
             send_mail(server, [ANNA, "421@plant.example"], "a", "b")
         assert box.delivered == [[ANNA]]
 
@@ -56,7 +56,7 @@ def test_a_non_ascii_login_is_sent_as_utf_8(excluded: str, tmp_path: Path) -> No
         file.write_bytes("Gebläse\r\n".encode("utf-8-sig"))
         assert send_mail(server, [ANNA], "a", "b") == {}
         file.write_bytes("Gebläse".encode("latin-1"))
-        with pytest.raises(NotSent, match="535"):
+        with pytest.raises(DeliveryError, match="535"):
             send_mail(server, [ANNA], "a", "b")
         assert box.delivered == [[ANNA]]
 
@@ -70,7 +70,7 @@ def test_unresponsive_server_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(webhook, "TIMEOUT_S", 0.05)
     with socket.create_server((LOOPBACK, 0)) as listener:
         port = listener.getsockname()[1]
-        with pytest.raises(NotSent, match="timed out"):
+        with pytest.raises(DeliveryError, match="timed out"):
             send_mail(mail_server(port), [ANNA], "a", "b")
-        with pytest.raises(NotSent, match="timed out"):
+        with pytest.raises(DeliveryError, match="timed out"):
             webhook.post(f"http://{LOOPBACK}:{port}/", None, "msg_1", b"{}", now_s=0)

@@ -16,12 +16,12 @@ from typing import Any
 import pytest
 
 from gateway.features.alarms.notifications.config import MailServer
-from gateway.features.alarms.notifications.mail import NotSent, send_mail
+from gateway.features.alarms.notifications.mail import DeliveryError, send_mail
 from gateway.features.alarms.notifications.text import Sender, body, subject
 from gateway.features.alarms.notifications.webhook import post
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.features.alarms.notifications.mail_rig import piece
+from tests.features.alarms.notifications.mail_rig import sample_notification
 from tests.peers import LOOPBACK, require
 
 SENDER = Sender(
@@ -33,8 +33,8 @@ SENDER = Sender(
 
 
 def test_mail_shows_the_alarm_its_source_and_its_times() -> None:
-    notifications = [piece("over", value=0, onset_value=91),
-              piece(name="pump:silent", text="", tag="", device="pump", value=None, limit=None,
+    notifications = [sample_notification("over", value=0, onset_value=91),
+              sample_notification(name="pump:silent", text="", tag="", device="pump", value=None, limit=None,
                                    priority="urgent")]  # fmt: skip
     assert subject(SENDER, notifications) == "[gw1] pump:silent and 1 more"
     assert body(SENDER, notifications, more=3).splitlines() == [
@@ -59,11 +59,11 @@ class Mailbox:
 
     def __init__(self) -> None:
         self.mails: list[Any] = []
-        self.refuses = ""
+        self.rejection = ""
 
     async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:
-        if self.refuses:
-            return self.refuses
+        if self.rejection:
+            return self.rejection
         self.mails.append(envelope)
         return "250 OK"
 
@@ -107,7 +107,7 @@ def test_mail_arrives_over_tls_and_alarm_text_cannot_inject_a_header(
         {"server": f"localhost:{port}", "from": "gw1@plant.example", "username": "gw1",
          "password_file": str(tmp_path / "password"), "ca": str(ca)}
     )  # fmt: skip
-    notifications = [piece(text="Türe offen\r\nBcc: all@plant.example")]
+    notifications = [sample_notification(text="Türe offen\r\nBcc: all@plant.example")]
     send_mail(
         server, ["anna@plant.example"], subject(SENDER, notifications), body(SENDER, notifications, more=0)
     )
@@ -118,11 +118,11 @@ def test_mail_arrives_over_tls_and_alarm_text_cannot_inject_a_header(
     assert message["Subject"] == "[gw1] Türe offen  Bcc: all@plant.example"
     assert "Türe offen" in message.get_content()
 
-    box.refuses = "552 mailbox full"
-    with pytest.raises(NotSent, match="552 mailbox full"):
+    box.rejection = "552 mailbox full"
+    with pytest.raises(DeliveryError, match="552 mailbox full"):
         send_mail(server, ["anna@plant.example"], "x", "x")
     (tmp_path / "password").write_text("wrong")
-    with pytest.raises(NotSent, match="535"):
+    with pytest.raises(DeliveryError, match="535"):
         send_mail(server, ["anna@plant.example"], "x", "x")
 
 
@@ -153,10 +153,10 @@ def test_webhook_signature_is_accepted_by_the_standardwebhooks_library(tmp_path:
         post(f"{url}/gw1?a=b", tmp_path / "secret", "msg_1", json.dumps({"a": 1}).encode(), now_s=now_s)
         fields, data = received[0]
         assert Webhook(secret).verify(data, {name.lower(): text for name, text in fields.items()}) == {"a": 1}
-        with pytest.raises(NotSent, match="returned 410"):
+        with pytest.raises(DeliveryError, match="returned 410"):
             post(url, None, "msg_2", b"{}", now_s=now_s)
         (tmp_path / "secret").write_text("no base64!")
-        with pytest.raises(NotSent, match="openssl rand -base64 32"):
+        with pytest.raises(DeliveryError, match="openssl rand -base64 32"):
             post(url, tmp_path / "secret", "msg_3", b"{}", now_s=now_s)
     finally:
         server.shutdown()

@@ -43,14 +43,14 @@ def test_notifications_missed_during_a_broker_outage_are_sent_after_restart(tmp_
     async def main() -> None:
         plant = Plant(tmp_path)
         await plant.service.start(site(tmp_path))
-        plant.refusal = LinkError("not connected to the broker")
+        plant.rejection = LinkError("not connected to the broker")
         plant.alarm()
         await plant.seconds(30)
         assert plant.faults["notify board"] == [
             "cannot send alarm notifications to board: cloud: not connected to the broker"
         ]
         # retries keep the same ID
-        assert len({msgspec.json.decode(payload)["id"] for payload in plant.tried}) == 1
+        assert len({msgspec.json.decode(payload)["id"] for payload in plant.attempts}) == 1
         [status] = plant.service.recipients()
         assert (status.by, status.waiting) == ("mqtt", 1)
         await plant.service.stop()
@@ -76,10 +76,10 @@ def test_test_message_reports_why_delivery_failed(tmp_path: Path) -> None:
         await plant.service.start(site(tmp_path))
         assert await plant.service.test("board") == ""
         assert plant.messages[0][1]["type"] == "test"
-        plant.refusal = "not authorised"
+        plant.rejection = "not authorised"
         assert await plant.service.test("board") == "cloud: not authorised"
 
-        plant.is_silent = True
+        plant.is_unresponsive = True
         assert await plant.service.test("board") == "cloud: not acknowledged within 30 s"
         await plant.service.stop()
 

@@ -74,7 +74,7 @@ def test_a_test_message_must_pass_the_filter(tmp_path: Path) -> None:
         await plant.service.start(site(tmp_path, BOARD.replace("priority: medium", "priority: high")))
         with pytest.raises(ConfigError, match=r"no test was sent: .* expected priority: medium"):
             await plant.service.test("board")
-        assert plant.tried == []
+        assert plant.attempts == []
         assert "matches no alarm" in plant.service.recipients()[0].warning
         assert "can reach no recipient" in plant.service.warnings()[0]
 

@@ -35,7 +35,7 @@ def test_an_alarm_that_ends_or_is_acknowledged_in_time_is_not_sent() -> None:
     plant.set(True, "pump")
     assert plant.run(119) == []
     plant.set(False)
-    plant.do(AlarmAction.ACKNOWLEDGE, "pump")
+    plant.perform(AlarmAction.ACKNOWLEDGE, "pump")
     assert plant.run(600) == []
 
 
@@ -44,18 +44,18 @@ def test_reminders_end_with_the_acknowledgement_even_if_one_is_queued() -> None:
     plant.set(True)
     assert plant.run(1801) == ["new:tank", "reminder:tank", "reminder:tank"]
     assert plant.recipient.waiting == 1
-    plant.do(AlarmAction.ACKNOWLEDGE)
+    plant.perform(AlarmAction.ACKNOWLEDGE)
     assert plant.run(1300) == []
 
 
 def test_filtered_and_silenced_alarms_are_not_sent() -> None:
     low = alarm("door", priority=AlarmPriority.MEDIUM)
     plant = Plant(low, alarm("boiler"), alarm("tank"), match=["*/*", "!boiler/*"])
-    plant.do(AlarmAction.OUT_OF_SERVICE)
+    plant.perform(AlarmAction.OUT_OF_SERVICE)
     for source in ("door", "boiler", "tank"):
         plant.set(True, source)
     assert plant.run(100) == []
-    plant.do(AlarmAction.IN_SERVICE)
+    plant.perform(AlarmAction.IN_SERVICE)
     assert plant.run(100) == ["new:tank"]
 
 
@@ -69,7 +69,7 @@ def test_alarms_outside_the_hours_are_sent_later_only_if_still_active() -> None:
     plant.set(False, "pump")
     plant.minute = 6 * 60
     assert plant.run(100) == ["new:tank"]
-    assert not plant.recipient.config.is_told_at(1, plant.minute)
+    assert not plant.recipient.config.is_on_duty_at(1, plant.minute)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -84,7 +84,7 @@ def test_a_latched_trip_is_sent_although_it_is_short_or_chatters(restarts: bool)
     assert plant.run(10) == ["new:tank"]
     assert plant.mails[0][1][0].alarm.state == "latched"
     assert plant.run(180) == ["reminder:tank"]
-    plant.do(AlarmAction.ACKNOWLEDGE)
+    plant.perform(AlarmAction.ACKNOWLEDGE)
     assert plant.run(300) == ["over:tank"]
 
 
@@ -94,7 +94,7 @@ def test_the_end_of_shelving_is_sent(before_s: int, expected: str, restarts: boo
     plant = Plant(after="10s")
     plant.set(True)
     plant.run(before_s)
-    plant.do(AlarmAction.SHELVE, for_ns=100 * S)
+    plant.perform(AlarmAction.SHELVE, for_ns=100 * S)
     assert plant.run(90) == []
     if restarts:
         plant.restart(after_s=60)
@@ -132,7 +132,7 @@ def test_a_change_during_a_delivery_is_neither_lost_nor_repeated(arrives: bool, 
     plant = Plant()
     plant.set(True)
     [ledger] = plant.recipient.ledgers
-    ledger.outbox.take(lambda _: True)
+    ledger.outbox.pop_batch(lambda _: True)
     plant.set(False)
     plant.recipient.finish(ledger, {} if arrives else {ANNA: Rejection("timed out")}, plant.now)
     assert plant.run(200) == [expected]
@@ -141,7 +141,7 @@ def test_a_change_during_a_delivery_is_neither_lost_nor_repeated(arrives: bool, 
 def test_an_acknowledgement_does_not_change_what_is_already_queued() -> None:
     plant = Plant()
     plant.set(True)
-    plant.do(AlarmAction.ACKNOWLEDGE)
+    plant.perform(AlarmAction.ACKNOWLEDGE)
     assert plant.run(10) == ["new:tank"]
     assert plant.mails[0][1][0].alarm.state == "active"
 
@@ -196,7 +196,7 @@ def test_the_end_of_an_acknowledged_alarm_is_sent_after_a_restart() -> None:
     plant = Plant()
     plant.set(True)
     plant.run(100)
-    plant.do(AlarmAction.ACKNOWLEDGE)
+    plant.perform(AlarmAction.ACKNOWLEDGE)
     plant.restart()
     plant.restart()
     assert plant.run(100) == []
@@ -234,7 +234,7 @@ def test_state_of_an_older_release_is_migrated_completely() -> None:
         waiting.append({"what": "new" if holds else "over", "alarm": view})
     plant.start(msgspec.json.encode({"told": {"tank:high": 1}, "waiting": waiting}))
     assert plant.run(100) == ["new:pump over:pump new:pump over:pump"]
-    assert plant.recipient.saved(plant.now).told == {"tank:high": 1}  # for a rollback
+    assert plant.recipient.to_saved(plant.now).told == {"tank:high": 1}  # for a rollback
     plant.set(False)
     assert plant.run(100) == ["over:tank"]
 
@@ -249,9 +249,9 @@ def test_each_address_ends_up_with_the_current_state_after_any_history(seed: int
         if step < 3:
             plant.set(chance.random() < 0.6, source)
         elif step == 3:
-            plant.do(AlarmAction.ACKNOWLEDGE, source)
+            plant.perform(AlarmAction.ACKNOWLEDGE, source)
         elif step == 4:
-            plant.do(AlarmAction.SHELVE, source, for_ns=30 * S)
+            plant.perform(AlarmAction.SHELVE, source, for_ns=30 * S)
         elif step == 5:
             plant.restart(after_s=chance.randrange(40))
         else:

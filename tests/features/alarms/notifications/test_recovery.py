@@ -20,8 +20,8 @@ from gateway.config.load import load
 from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState, Fault
 from gateway.features.alarms.alarm import ClockReading
 from gateway.features.alarms.notifications.config import MessageTopic
-from gateway.features.alarms.notifications.mail import ContentRefused, NotSent, send_mail
-from gateway.features.alarms.notifications.outbox import Outbox, Piece
+from gateway.features.alarms.notifications.mail import ContentRejectedError, DeliveryError, send_mail
+from gateway.features.alarms.notifications.outbox import NotificationEntry, Outbox
 from gateway.features.alarms.notifications.service import Notifications
 from gateway.features.alarms.notifications.text import Sender
 from gateway.features.alarms.notifications.text import body as text_of
@@ -30,7 +30,7 @@ from gateway.features.alarms.payloads import alarm_view
 from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.plan.kinds import kinds
 from tests.disk.faulty import FaultyFileSystem
-from tests.features.alarms.alarm_rig import SITE, STATE, Room, compiled
+from tests.features.alarms.alarm_rig import SITE, STATE, AlarmRig, compile_config
 from tests.features.alarms.notifications.mail_rig import ANNA, mail_server, serving
 from tests.features.alarms.notifications.recipient_rig import WALL_NS, Plant, S, alarm
 
@@ -44,7 +44,7 @@ class Pager:
         self.status: Callable[[bytes], int] = lambda _: 200
         self.received: list[str] = []
         self.directory = directory
-        self.room = Room(FaultyFileSystem())
+        self.room = AlarmRig(FaultyFileSystem())
         self.site = SITE + f'notify: {{to: {{pager: {{webhook: "http://127.0.0.1:{port}/", repeat: 10m}}}}}}'
         self.service = Notifications(
             alarms=lambda: self.room.service,
@@ -55,7 +55,7 @@ class Pager:
             publish=None,  # type: ignore[arg-type]  # no recipient uses MQTT
         )
 
-    async def answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         length = re.search(rb"(?i)content-length: (\d+)", await reader.readuntil(b"\r\n\r\n"))
         assert length is not None
         body = await reader.readexactly(int(length[1]))
@@ -74,7 +74,7 @@ class Pager:
         for _ in range(seconds // 5):
             self.room.rig.clock.now_ns += 5 * S
             self.service.each_second()
-            await self.room.settle()
+            await self.room.wait_for_tasks()
 
     async def reload(self) -> None:
         await self.service.reload(load(self.directory, kinds()))
@@ -90,11 +90,11 @@ class Pager:
 @contextlib.asynccontextmanager
 async def running(directory: Path) -> AsyncIterator[Pager]:
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await pager.answer(reader, writer)
+        await pager.respond(reader, writer)
 
     async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
         pager: Pager = Pager(directory, server.sockets[0].getsockname()[1])
-        await pager.room.started(compiled(directory, pager.site))
+        await pager.room.start(compile_config(directory, pager.site))
         await pager.service.start(load(directory, kinds()))
         try:
             yield pager
@@ -136,44 +136,47 @@ def test_rejected_entry_is_kept_and_does_not_block_others(tmp_path: Path, status
 
 def test_rejected_entry_alternates_with_reminders() -> None:
     rejected, other = [alarm_view(AlarmState(source=name, condition="high")) for name in "ab"]
-    outbox, sent = Outbox([Piece(what="new", alarm=rejected)]), []
+    outbox, sent = Outbox([NotificationEntry(what="new", alarm=rejected)]), []
     for _ in range(4):
-        outbox.add(Piece(what="reminder", alarm=other), 0)
-        (notification,) = outbox.take(lambda pieces: len(pieces) == 1)
+        outbox.add(NotificationEntry(what="reminder", alarm=other), 0)
+        (notification,) = outbox.pop_batch(lambda pieces: len(pieces) == 1)
         sent.append(notification.what)
         if notification.what == "new":
-            outbox.refused("400", 0)
+            outbox.rejected("400", 0)
         else:
-            outbox.delivered(0)
+            outbox.record_delivery(0)
     assert sent == ["new", "reminder", "new", "reminder"]
 
 
-@pytest.mark.parametrize(("code", "expected"), [(552, ContentRefused), (554, ContentRefused), (451, NotSent)])
-def test_smtp_reply_to_data_determines_the_error_type(code: int, expected: type[NotSent]) -> None:
+@pytest.mark.parametrize(
+    ("code", "expected"), [(552, ContentRejectedError), (554, ContentRejectedError), (451, DeliveryError)]
+)
+def test_smtp_reply_to_data_determines_the_error_type(code: int, expected: type[DeliveryError]) -> None:
     async def refuse(*_: Any) -> str:
         return f"{code} no"
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tests.features.alarms.notifications.mail_rig.Mailbox.handle_DATA", refuse)
-        with serving() as (_, port), pytest.raises(NotSent) as caught:
+        with serving() as (_, port), pytest.raises(DeliveryError) as caught:
             send_mail(mail_server(port, tls="off"), [ANNA], "subject", "text")
     assert caught.type is expected
 
 
 def test_smtp_size_limit_is_a_content_rejection() -> None:
-    with serving(data_size_limit=1000) as (_, port), pytest.raises(ContentRefused) as caught:
+    with serving(data_size_limit=1000) as (_, port), pytest.raises(ContentRejectedError) as caught:
         send_mail(mail_server(port, tls="off"), [ANNA], "subject", "text\n" * 1000)
     assert isinstance(caught.value.__cause__, smtplib.SMTPSenderRefused)
 
 
 @pytest.mark.parametrize(
-    ("refusal", "expected"), [("payload too large: found 900 bytes", ContentRefused), ("forbidden", NotSent)]
+    ("refusal", "expected"),
+    [("payload too large: found 900 bytes", ContentRejectedError), ("forbidden", DeliveryError)],
 )
-def test_broker_rejection_determines_the_error_type(refusal: str, expected: type[NotSent]) -> None:
+def test_broker_rejection_determines_the_error_type(refusal: str, expected: type[DeliveryError]) -> None:
     async def refuse(*_: object) -> str:
         return refusal
 
-    with pytest.raises(NotSent) as caught:
+    with pytest.raises(DeliveryError) as caught:
         asyncio.run(publish(refuse, MessageTopic(uplink="cloud", topic="pager"), b"{}"))
     assert caught.type is expected
 
@@ -201,7 +204,7 @@ def test_a_reload_ends_the_backoff(tmp_path: Path, is_in_flight: bool) -> None:
             pager.raise_alarms("a")
             await pager.run(100)
             if is_in_flight:
-                reloaded, respond = asyncio.Event(), pager.answer
+                reloaded, respond = asyncio.Event(), pager.respond
                 connected = asyncio.Event()
 
                 async def respond_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -209,13 +212,13 @@ def test_a_reload_ends_the_backoff(tmp_path: Path, is_in_flight: bool) -> None:
                     await reloaded.wait()
                     await respond(reader, writer)
 
-                pager.answer = respond_late  # type: ignore[method-assign]  # the response must be late
+                pager.respond = respond_late  # type: ignore[method-assign]  # the response must be late
                 pager.room.rig.clock.now_ns += 600 * S
                 pager.service.each_second()
                 await connected.wait()
                 await pager.reload()
                 reloaded.set()
-                await pager.room.settle()
+                await pager.room.wait_for_tasks()
             else:
                 await pager.reload()
             pager.status = lambda _: 200
@@ -244,7 +247,7 @@ def test_an_upgrade_keeps_the_undelivered_end_of_a_latched_alarm() -> None:
     plant = Plant(alarm("tank", latch=True))
     plant.set(True)
     plant.set(False)
-    over = Piece(what="over", alarm=alarm_view(plant.register.get("tank:high").state))
+    over = NotificationEntry(what="over", alarm=alarm_view(plant.register.get("tank:high").state))
     plant.start(msgspec.json.encode({"told": {}, "waiting": [over]}))
     assert plant.run(200) == ["over:tank"]
     plant.set(True)
@@ -257,26 +260,28 @@ def test_an_upgrade_keeps_the_undelivered_end_of_a_latched_alarm() -> None:
 )
 def test_shelving_ends_after_a_start_with_a_slow_clock(changed_ns: int, corrected: bool, end_s: int) -> None:
     plant = Plant()
-    plant.do(AlarmAction.SHELVE, for_ns=600 * S)
-    saved_states = [msgspec.structs.replace(state, changed_ns=changed_ns) for state in plant.register.saved()]
+    plant.perform(AlarmAction.SHELVE, for_ns=600 * S)
+    saved_states = [
+        msgspec.structs.replace(state, changed_ns=changed_ns) for state in plant.register.persistent_states()
+    ]
     register = AlarmRegister(lambda *_: None)
     register.shelve_max_ns = 3600 * S
     register.set(plant.specs, ClockReading(WALL_NS - 30 * DAY, 0), known=saved_states)
     for second in (end_s - 1, end_s):
         register.each_second(ClockReading(WALL_NS - (0 if corrected else 30 * DAY) + second * S, second * S))
-        assert register.get("tank:high").state.is_silenced_by_people == (second < end_s)
+        assert register.get("tank:high").state.is_silenced_by_operator == (second < end_s)
 
 
 def test_a_flood_continues_across_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
-        site = compiled(tmp_path, SITE.replace("    alarm: {silent: 30s, priority: urgent}\n", ""))
-        rig = await Room(FaultyFileSystem()).started(site)
+        site = compile_config(tmp_path, SITE.replace("    alarm: {silent: 30s, priority: urgent}\n", ""))
+        rig = await AlarmRig(FaultyFileSystem()).start(site)
         rig.service.report("tank", [Fault(code=str(number), text="x") for number in range(11)])
         await rig.service.stop()
-        rig = await Room(rig.disk).started(site)
+        rig = await AlarmRig(rig.disk).start(site)
         await rig.seconds(590)
-        assert rig.listed()["gw:flood"].is_active
+        assert rig.alarms_by_name()["gw:flood"].is_active
         await rig.seconds(20)
-        assert not rig.listed()["gw:flood"].is_active
+        assert not rig.alarms_by_name()["gw:flood"].is_active
 
     asyncio.run(main())

@@ -20,17 +20,17 @@ import pytest
 from gateway.config.load import check, load
 from gateway.features.alarms.notifications.config import NotifySpec, Recipient
 from gateway.features.alarms.notifications.delivery import TEXT_BYTES_MAX, Courier, Message
-from gateway.features.alarms.notifications.outbox import Outbox, Piece
+from gateway.features.alarms.notifications.outbox import NotificationEntry, Outbox
 from gateway.features.alarms.notifications.text import Sender
 from gateway.pipeline.plan.kinds import kinds
 from tests.certificates import Authority
 from tests.declared_limits import reaches
-from tests.features.alarms.alarm_rig import AROUND, DEVICES, blocks
-from tests.features.alarms.notifications.mail_rig import piece
+from tests.features.alarms.alarm_rig import BASE_CONFIG, DEVICES, blocks
+from tests.features.alarms.notifications.mail_rig import sample_notification
 from tests.peers import LOOPBACK
 
 AWKWARD = 'Tür "3" \\ {token} {text} <!channel> [a](b)\r\nX-Added: 1 ' + "€" * 30
-SHOWN = AWKWARD.replace("\r\n", "  ")
+SANITISED = AWKWARD.replace("\r\n", "  ")
 COURIER = Courier(Sender(gateway="gw1", site="hall", zone=datetime.UTC, console=""), None, None)  # type: ignore[arg-type]  # no uplink
 
 
@@ -66,9 +66,9 @@ def receiver() -> Iterator[Receiver]:
         thread.join()
 
 
-def send(recipient: Recipient, *notifications: Piece) -> str:
+def send(recipient: Recipient, *notifications: NotificationEntry) -> str:
     message = Message(
-        id="msg_1", wall_ns=0, pieces=notifications or (piece(text=AWKWARD, priority="urgent"),)
+        id="msg_1", wall_ns=0, pieces=notifications or (sample_notification(text=AWKWARD, priority="urgent"),)
     )
     return "".join(
         rejection.reason for rejection in asyncio.run(COURIER.send(recipient, [""], message)).values()
@@ -79,7 +79,7 @@ def example(name: str, receiver: Receiver, folder: Path) -> Recipient:
     """Load a recipient of the manual, with only its host replaced."""
     [text] = [block for block in blocks("yaml") if f"    {name}:\n" in block]
     text = re.sub(r"https://[\w.]+", receiver.url, text).replace("credential:ntfy", "token")
-    (folder / "gateway.yaml").write_text(AROUND + DEVICES + text)
+    (folder / "gateway.yaml").write_text(BASE_CONFIG + DEVICES + text)
     (folder / "token").write_text("tk_secret\n")
     notify = load(folder, kinds()).section(NotifySpec)
     assert notify is not None
@@ -97,8 +97,8 @@ def test_the_example_for_teams(receiver: Receiver, tmp_path: Path) -> None:
     assert (card["type"], card["version"]) == ("AdaptiveCard", "1.4")
     runs = [run for block in card["body"] for run in block["inlines"]]
     assert {run["type"] for run in runs} == {"TextRun"}  # which, unlike TextBlock, is not Markdown
-    assert runs[0]["text"] == f"[gw1] {SHOWN}"
-    assert f"URGENT  {SHOWN}\n" in runs[1]["text"]
+    assert runs[0]["text"] == f"[gw1] {SANITISED}"
+    assert f"URGENT  {SANITISED}\n" in runs[1]["text"]
 
 
 def test_the_example_for_slack(receiver: Receiver, tmp_path: Path) -> None:
@@ -106,9 +106,12 @@ def test_the_example_for_slack(receiver: Receiver, tmp_path: Path) -> None:
     message = json.loads(receiver.requests[0][2])
     assert message["text"] == "gw1: alarms (urgent)"  # Slack parses this field, so it has no alarm text
     header, section = message["blocks"]
-    assert (header["type"], header["text"]) == ("header", {"type": "plain_text", "text": f"[gw1] {SHOWN}"})
+    assert (header["type"], header["text"]) == (
+        "header",
+        {"type": "plain_text", "text": f"[gw1] {SANITISED}"},
+    )
     assert (section["type"], section["text"]["type"]) == ("section", "plain_text")
-    assert SHOWN in section["text"]["text"]
+    assert SANITISED in section["text"]["text"]
 
 
 def test_the_example_for_ntfy(receiver: Receiver, tmp_path: Path) -> None:
@@ -116,19 +119,21 @@ def test_the_example_for_ntfy(receiver: Receiver, tmp_path: Path) -> None:
     [(path, headers, data)] = receiver.requests
     assert (path, headers["Priority"], headers["Authorization"]) == ("/plant-alarms", "5", "Bearer tk_secret")
     assert headers["Content-Type"] == "text/plain; charset=utf-8"
-    assert str(email.header.make_header(email.header.decode_header(headers["Title"]))) == f"[gw1] {SHOWN}"
+    assert str(email.header.make_header(email.header.decode_header(headers["Title"]))) == f"[gw1] {SANITISED}"
     assert max(map(len, headers["Title"].split())) <= 75
     assert headers["X-Added"] is None
-    assert data.decode().startswith(f"URGENT  {SHOWN}\n")
+    assert data.decode().startswith(f"URGENT  {SANITISED}\n")
 
 
 @reaches("gateway.features.alarms.notifications.delivery.TEXT_BYTES_MAX")
 def test_a_flood_is_split_to_fit_a_chat_message(receiver: Receiver) -> None:
     recipient = Recipient.model_validate({"webhook": receiver.url, "body": "{text}"})
-    outbox = Outbox([piece(name=f"d{number}:high", text=f"Tür {number} offen") for number in range(50)])
+    outbox = Outbox(
+        [sample_notification(name=f"d{number}:high", text=f"Tür {number} offen") for number in range(50)]
+    )
     while outbox:
-        assert send(recipient, *outbox.take(lambda pieces: COURIER.fits(recipient, pieces))) == ""
-        outbox.delivered(0)
+        assert send(recipient, *outbox.pop_batch(lambda pieces: COURIER.fits(recipient, pieces))) == ""
+        outbox.record_delivery(0)
     bodies = [data for _, _, data in receiver.requests]
     assert len(bodies) == 2
     assert max(map(len, bodies)) <= TEXT_BYTES_MAX
@@ -204,6 +209,6 @@ def test_a_private_ca_verifies_the_webhook(tmp_path: Path) -> None:
 )
 def test_invalid_template_is_a_configuration_error(keys: str, expected: str, tmp_path: Path) -> None:
     notify = f"notify: {{to: {{chat: {{webhook: 'http://b', {keys}}}}}}}\n"
-    (tmp_path / "gateway.yaml").write_text(AROUND + DEVICES + notify)
+    (tmp_path / "gateway.yaml").write_text(BASE_CONFIG + DEVICES + notify)
     [error] = check(tmp_path, kinds()).errors
     assert expected in error

@@ -16,8 +16,8 @@ def test_a_transfer_that_raises_is_rolled_back(tmp_path: Path, monkeypatch: pyte
 
     ward = Ward(tmp_path)
     ward.adt("A01", "1", "ICU^3^A", at=10)
-    monkeypatch.setattr(Assignments, "begin", fail)
+    monkeypatch.setattr(Assignments, "assign", fail)
     with pytest.raises(OverflowError):
         ward.adt("A02", "1", "ICU^4", at=20)
-    assert ward.who("monitor-3", 30) == "1"
+    assert ward.patient_number("monitor-3", 30) == "1"
     assert ward.register.patient_in("ICU^4") is None

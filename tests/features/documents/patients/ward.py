@@ -9,7 +9,7 @@ from drivers.hl7.documents import KIND
 from gateway.config.patients import PatientsSection
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.patients.register import PatientRegister
-from tests.pipeline.journal.support import ToldClock
+from tests.pipeline.journal.support import ManualClock
 
 S = 1_000_000_000
 NOON = 1_767_225_600 * S  # 2026-01-01T00:00:00Z
@@ -20,12 +20,12 @@ class Ward:
     """A patient register with a virtual clock."""
 
     def __init__(self, folder: Path, assign: str = "adt") -> None:
-        self.clock = ToldClock()
+        self.clock = ManualClock()
         self.clock.now_wall_ns = NOON
         self.folder, self.assign = folder, assign
-        self.register = self.opened()
+        self.register = self.open_register()
 
-    def opened(self) -> PatientRegister:
+    def open_register(self) -> PatientRegister:
         async def now(work) -> None:
             work()
 
@@ -41,8 +41,8 @@ class Ward:
             f"PID|||{number}^^^CLINIC||DOE^JANE\rPV1||I|{bed}\r{rest}"
         )
         self.clock.now_wall_ns = max(self.clock.now_wall_ns, NOON + at * S)
-        asyncio.run(self.register.take(message.encode()))
+        asyncio.run(self.register.apply_message(message.encode()))
 
-    def who(self, device: str, at: float) -> str:
+    def patient_number(self, device: str, at: float) -> str:
         patient = self.register.patient_of(device, NOON + int(at * S))
         return "" if patient is None else patient.number

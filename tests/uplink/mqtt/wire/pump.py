@@ -15,7 +15,7 @@ from paho.mqtt.enums import CallbackAPIVersion
 from gateway.uplink.mqtt.wire.events import Acknowledged, Connected, Event, Message
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
-from tests.patience import Limit
+from tests.timeouts import Deadline
 
 WAIT_S = 10.0
 EventT = TypeVar("EventT")
@@ -45,7 +45,7 @@ class Pump:
         self.is_closed_by_peer = False
         self.session.connect(self.now_ns())
 
-    def turn(self, wait_s: float = 0.05) -> None:
+    def step(self, wait_s: float = 0.05) -> None:
         """Run one iteration: send the queued data and process the received data."""
         assert self._socket is not None
         deadline_ns = self.session.deadline_ns()
@@ -62,11 +62,11 @@ class Pump:
                 self.events += self.session.receive(data, self.now_ns())
 
     def until(self, is_done: Callable[[], bool]) -> None:
-        limit = Limit(WAIT_S)
+        limit = Deadline(WAIT_S)
         while not is_done():
-            assert not limit.passed(), self.events
+            assert not limit.has_expired(), self.events
             assert not self.is_closed_by_peer, self.events
-            self.turn()
+            self.step()
 
     def until_event(self, kind: type[EventT]) -> EventT:
         """Wait for the next event of this type, remove it from the list and return it."""
@@ -79,7 +79,7 @@ class Pump:
         self.events.remove(event)  # type: ignore[arg-type]  # it came from this list
         return event
 
-    def forge(self, stream: bytes) -> None:
+    def send_raw(self, stream: bytes) -> None:
         """Send raw bytes, bypassing the session."""
         assert self._socket is not None
         self._socket.sendall(stream)
@@ -126,9 +126,9 @@ class Paho:
         self._is_ready = 0
 
     def until(self, is_done: Callable[[], bool]) -> None:
-        limit = Limit(WAIT_S)
+        limit = Deadline(WAIT_S)
         while not is_done():
-            assert not limit.passed(), [message.payload for message in self.messages]
+            assert not limit.has_expired(), [message.payload for message in self.messages]
             self.client.loop(0.05)
 
     def subscribe(self, topic_filter: str, qos: int) -> None:

@@ -23,7 +23,7 @@ def packets_in(stream: bytes, version: Version) -> list[Packet]:
     decoded, reader = [], Reader(stream, where="stream")
     while reader.remaining():
         first, length = reader.uint(1, "first"), reader.varint("length")
-        decoded.append(decode(first, reader.take(length, "body"), version))
+        decoded.append(decode(first, reader.read_bytes(length, "body"), version))
     return decoded
 
 
@@ -46,7 +46,7 @@ class Script:
         """Tell the session that its output has been written, and return its events."""
         return self.session.sent(self.now_ns)
 
-    def say(self, *packets: Packet) -> list[Event]:
+    def receive(self, *packets: Packet) -> list[Event]:
         """Feed packets from the server to the session in one chunk, and return its events."""
         return self.session.receive(b"".join(encode(p, self.version) for p in packets), self.now_ns)
 
@@ -55,7 +55,7 @@ class Script:
         self.session.connect(self.now_ns)
         (connect,) = self.out()
         assert isinstance(connect, Connect)
-        self.events = self.say(Connack(session_present=session_present, reason=0, properties=properties))
+        self.events = self.receive(Connack(session_present=session_present, reason=0, properties=properties))
         return connect
 
     def publish(

@@ -15,9 +15,9 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties as PahoProperties
 
 from gateway.uplink.mqtt.wire.events import (
+    ConnectRejected,
     Disconnected,
     NoResponse,
-    Refused,
     Subscribed,
     TooLarge,
     Unsubscribed,
@@ -80,7 +80,7 @@ def test_publishes_of_every_qos_arrive_once_and_in_order(start: Start, version: 
         while not pump.session.publish(
             b"plant/q%d" % (number % 3), payload, qos=number % 3, retain=False, token=number
         ):
-            pump.turn()
+            pump.step()
     pump.until(lambda: len(pump.done()) == 90)
     reader.until(lambda: len(reader.messages) == 90)
     assert sorted(map(str, pump.done())) == sorted(map(str, range(90)))
@@ -102,7 +102,7 @@ def test_messages_of_every_qos_are_received_and_acknowledged(start: Start, versi
     for number in range(30):
         writer.client.publish(f"cmd/{number % 3}", b"%d" % number, qos=number % 3)
         writer.client.loop(0.01)
-        pump.turn(0.01)
+        pump.step(0.01)
     acknowledged = 0
 
     def all_there() -> bool:
@@ -134,7 +134,7 @@ def test_credentials(start: Start, version: Version, tmp_path: Path) -> None:
             pump.open()
             continue
         pump.link()
-        assert pump.until_event(Refused).reason == reason
+        assert pump.until_event(ConnectRejected).reason == reason
         assert pump.session.state is State.OVER
 
 
@@ -149,7 +149,7 @@ def test_will_is_published_on_connection_loss_but_not_after_disconnect(
     pump = bench.pump(version, will=will)
     pump.open()
     pump.session.disconnect()
-    pump.turn()
+    pump.step()
     pump.close()
     pump.open()
     assert reader.messages == []
@@ -330,7 +330,7 @@ def test_publishes_survive_connection_resets_in_mid_flight(start: Start, version
             if pump.session.publish(b"t/%d" % qos, b"%d" % sent, qos=qos, retain=False, token=sent):
                 sent += 1
         for _ in range(index * 7 % 13):
-            pump.turn(0.002)
+            pump.step(0.002)
         pump.cut()
         present.append(pump.open().session_present)
     pump.until(lambda: pump.session.in_flight == 0)
@@ -373,15 +373,15 @@ def test_keep_alive_detects_an_unresponsive_broker(start: Start, version: Versio
     pump.open()
     for _ in range(3):
         pump.forward_ns += 31 * S
-        pump.turn(1.0)
+        pump.step(1.0)
         deadline_ns = pump.session.deadline_ns()
         assert deadline_ns is not None
         assert deadline_ns > pump.now_ns() + 25 * S, "PINGRESP came"
     bench.broker.freeze()
     pump.forward_ns += 31 * S
-    pump.turn(0.01)
+    pump.step(0.01)
     pump.forward_ns += 6 * S
-    pump.turn(0.01)
+    pump.step(0.01)
     assert pump.until_event(NoResponse).expected == "PINGRESP"
     bench.broker.thaw()
 
@@ -391,7 +391,7 @@ def test_disconnect_reason_of_the_broker_is_reported(start: Start) -> None:
     pump = bench.pump(Version.V5)
     pump.open()
     assert pump.session.publish(b"a", b"", qos=0, retain=False, token=1)
-    pump.forge(bytes.fromhex("30 06 0000 03 23 0063"))  # alias 99, never introduced and above its maximum
+    pump.send_raw(bytes.fromhex("30 06 0000 03 23 0063"))  # alias 99, never introduced and above its maximum
     assert pump.until_event(Disconnected).reason == ReasonCode.TOPIC_ALIAS_INVALID
 
 

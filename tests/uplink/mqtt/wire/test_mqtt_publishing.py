@@ -42,7 +42,7 @@ def test_a_burst_of_acknowledgements_is_one_event(version: Version) -> None:
     assert [(p.packet_id, p.payload) for p in sent if isinstance(p, Publish)] == [
         (i + 1, b"%d" % i) for i in range(100)
     ]
-    assert script.say(*(ack(i + 1) for i in range(100))) == [Acknowledged(list(range(100)))]
+    assert script.receive(*(ack(i + 1) for i in range(100))) == [Acknowledged(list(range(100)))]
     assert script.session.in_flight == 0
 
 
@@ -129,12 +129,12 @@ def test_qos_2_takes_four_packets(version: Version) -> None:
     script.connect()
     assert script.publish("a", qos=2)
     script.out()
-    assert script.say(ack(1, PUBREC)) == []
+    assert script.receive(ack(1, PUBREC)) == []
     assert script.out() == [ack(1, PUBREL)]
     assert script.session.in_flight == 1
-    assert script.say(ack(1, PUBREC)) == []
+    assert script.receive(ack(1, PUBREC)) == []
     assert script.out() == [ack(1, PUBREL)]
-    assert script.say(ack(1, PUBCOMP)) == [Acknowledged(["a"])]
+    assert script.receive(ack(1, PUBCOMP)) == [Acknowledged(["a"])]
     assert (script.session.in_flight, script.session.strays) == (0, 0)
 
 
@@ -148,7 +148,9 @@ def test_rejected_publish_frees_its_window_slot(qos: int, answer: PacketType) ->
     rejection = Acknowledgement(
         type=answer, packet_id=1, reason=0x97, properties=Properties(reason_string="quota of the tenant")
     )
-    assert script.say(rejection) == [Rejected(token="a", reason=0x97, reason_string="quota of the tenant")]
+    assert script.receive(rejection) == [
+        Rejected(token="a", reason=0x97, reason_string="quota of the tenant")
+    ]
     assert script.session.quota == 1
     assert script.out() == []
 
@@ -175,19 +177,19 @@ def test_acknowledgement_of_the_wrong_type_is_a_protocol_error(qos: int, answer:
     script.connect()
     script.publish("a", qos=qos)
     with pytest.raises(RemoteProtocolError, match=f"{answer.name}.*4.3|4.3.*{answer.name}"):
-        script.say(ack(1, answer))
+        script.receive(ack(1, answer))
 
 
 def test_stray_acknowledgements_are_counted_and_harmless() -> None:
     script = Script()
     script.connect()
-    assert script.say(ack(9), ack(9, PUBREC), ack(9, PUBCOMP), ack(9, PUBREC, 0x91), ack(9, PUBREL)) == []
+    assert script.receive(ack(9), ack(9, PUBREC), ack(9, PUBCOMP), ack(9, PUBREC, 0x91), ack(9, PUBREL)) == []
     assert script.session.strays == 5
     not_found = ReasonCode.PACKET_IDENTIFIER_NOT_FOUND
     assert script.out() == [ack(9, PUBREL, not_found), ack(9, PUBCOMP, not_found)]
     old = Script(Version.V311)
     old.connect()
-    assert old.say(ack(9, PUBREC), ack(9, PUBREL)) == []
+    assert old.receive(ack(9, PUBREC), ack(9, PUBREL)) == []
     assert old.out() == [ack(9, PUBREL), ack(9, PUBCOMP)]
 
 
@@ -199,11 +201,11 @@ def test_the_receive_maximum_of_the_server_is_the_window() -> None:
     assert script.session.quota == 0
     assert script.publish("free", qos=0)
     script.out()
-    script.say(ack(1))
+    script.receive(ack(1))
     assert script.session.quota == 1
-    script.say(ack(2, PUBREC))
+    script.receive(ack(2, PUBREC))
     assert script.session.quota == 1
-    script.say(ack(2, PUBCOMP))
+    script.receive(ack(2, PUBCOMP))
     assert script.session.quota == 2
 
 
@@ -214,11 +216,11 @@ def test_3_1_1_has_a_separate_small_window_for_qos_2() -> None:
     assert [script.publish(token, qos=2) for token in "abc"] == [True, True, False]
     assert script.publish("c", qos=2, payload=b"x" * 20) is False
     assert script.publish("d", qos=1)
-    script.say(ack(1, PUBREC), ack(1, PUBCOMP), ack(2, PUBREC))
+    script.receive(ack(1, PUBREC), ack(1, PUBCOMP), ack(2, PUBREC))
     assert [script.publish(token, qos=2, payload=b"x" * 20) for token in "cd"] == [True, False]
     script.lose()
     script.connect(session_present=True)
-    script.say(ack(2, PUBCOMP, 0), ack(4, PUBREC), ack(4, PUBCOMP))
+    script.receive(ack(2, PUBCOMP, 0), ack(4, PUBREC), ack(4, PUBCOMP))
     assert [script.publish(token, qos=2) for token in "efg"] == [True, True, False]
 
 
@@ -232,7 +234,7 @@ def test_packet_identifiers_are_not_reused_while_in_flight() -> None:
     request = script.session.subscribe([Subscription(filter="a")], 0)
     assert request == 65_472
     script.session.to_send(0)
-    assert flat(script.say(ack(5), ack(7))) == [("done", 4), ("done", 6)]
+    assert flat(script.receive(ack(5), ack(7))) == [("done", 4), ("done", 6)]
     seen = []
     for token in ("x", "y"):
         assert script.publish(token)
@@ -240,7 +242,7 @@ def test_packet_identifiers_are_not_reused_while_in_flight() -> None:
         assert isinstance(packet, Publish)
         seen.append(packet.packet_id)
     assert seen == [65_473, 65_474]
-    script.say(*(ack(i) for i in range(10, 100)))
+    script.receive(*(ack(i) for i in range(10, 100)))
     for token in range(90):
         assert script.publish(token)
     ids = [packet.packet_id for packet in script.out() if isinstance(packet, Publish)]

@@ -37,7 +37,9 @@ def test_manual_acknowledgements_are_sent_in_order_of_arrival(
     """MQTT 5.0 §4.6 and 3.1.1 §4.6: PUBACK and PUBREC in the order of arrival."""
     script = Script(version)
     script.connect()
-    events = script.say(*(Publish(topic="cmd", payload=b"%d" % i, qos=qos, packet_id=i) for i in (3, 1, 2)))
+    events = script.receive(
+        *(Publish(topic="cmd", payload=b"%d" % i, qos=qos, packet_id=i) for i in (3, 1, 2))
+    )
     messages = [event for event in events if isinstance(event, Message)]
     assert [message.payload for message in messages] == [b"3", b"1", b"2"]
     assert script.out() == []
@@ -53,7 +55,7 @@ def test_message_can_be_rejected_in_5_0_but_is_acknowledged_in_3_1_1() -> None:
     for version in Version:
         script = Script(version)
         script.connect()
-        (message,) = script.say(Publish(topic="cmd", payload=b"", qos=1, packet_id=1))
+        (message,) = script.receive(Publish(topic="cmd", payload=b"", qos=1, packet_id=1))
         assert isinstance(message, Message)
         assert script.session.acknowledge(message, ReasonCode.NOT_AUTHORIZED)
         assert script.out() == [ack(1, reason=0x87 if version is Version.V5 else 0)]
@@ -62,7 +64,7 @@ def test_message_can_be_rejected_in_5_0_but_is_acknowledged_in_3_1_1() -> None:
 def test_acknowledging_a_pending_message_twice_is_an_error() -> None:
     script = Script()
     script.connect()
-    _, second = script.say(*(Publish(topic="c", payload=b"", qos=1, packet_id=i) for i in (1, 2)))
+    _, second = script.receive(*(Publish(topic="c", payload=b"", qos=1, packet_id=i) for i in (1, 2)))
     assert isinstance(second, Message)
     assert script.session.acknowledge(second)
     with pytest.raises(LocalProtocolError, match="second"):
@@ -76,24 +78,24 @@ def test_qos_2_is_delivered_exactly_once(version: Version) -> None:
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=2, packet_id=5)
     duplicate = msgspec.structs.replace(publish, dup=True)
-    (message,) = script.say(publish)
-    assert script.say(duplicate) == []
+    (message,) = script.receive(publish)
+    assert script.receive(duplicate) == []
     assert script.out() == []
     assert isinstance(message, Message)
     script.session.acknowledge(message)
     assert script.out() == [ack(5, PUBREC)]
-    assert script.say(duplicate) == []
+    assert script.receive(duplicate) == []
     assert script.out() == [ack(5, PUBREC)]
-    assert script.say(ack(5, PUBREL)) == []
+    assert script.receive(ack(5, PUBREL)) == []
     assert script.out() == [ack(5, PUBCOMP)]
-    assert len(script.say(publish)) == 1
+    assert len(script.receive(publish)) == 1
 
 
 def test_rejected_qos_2_message_frees_its_identifier() -> None:
     script = Script(receive_maximum=1, receive_overrun_max=0)
     script.connect()
     for _ in range(3):
-        (message,) = script.say(Publish(topic="c", payload=b"x", qos=2, packet_id=5))
+        (message,) = script.receive(Publish(topic="c", payload=b"x", qos=2, packet_id=5))
         assert isinstance(message, Message)
         script.session.acknowledge(message, ReasonCode.QUOTA_EXCEEDED)
         assert script.out() == [ack(5, PUBREC, 0x97)]
@@ -117,7 +119,7 @@ def test_server_that_exceeds_the_client_limits_is_disconnected(packets: list[Pac
     script = Script(receive_maximum=2, receive_overrun_max=0, topic_alias_maximum=2)
     script.connect()
     with pytest.raises(RemoteProtocolError, match=what):
-        script.say(*packets)
+        script.receive(*packets)
     (disconnect,) = script.out()
     assert isinstance(disconnect, Disconnect)
     assert disconnect.reason >= 0x80
@@ -127,13 +129,13 @@ def test_receive_maximum_counts_until_pubcomp() -> None:
     script = Script(receive_maximum=1, receive_overrun_max=0)
     script.connect()
     for packet_id in (1, 2, 3):
-        (message,) = script.say(Publish(topic="c", payload=b"", qos=2, packet_id=packet_id))
+        (message,) = script.receive(Publish(topic="c", payload=b"", qos=2, packet_id=packet_id))
         assert isinstance(message, Message)
         script.session.acknowledge(message)
-        script.say(ack(packet_id, PUBREL))
-    script.say(Publish(topic="c", payload=b"", qos=1, packet_id=4))
+        script.receive(ack(packet_id, PUBREL))
+    script.receive(Publish(topic="c", payload=b"", qos=1, packet_id=4))
     with pytest.raises(RemoteProtocolError, match=r"3\.3\.4"):
-        script.say(Publish(topic="c", payload=b"", qos=1, packet_id=5))
+        script.receive(Publish(topic="c", payload=b"", qos=1, packet_id=5))
 
 
 def test_messages_come_with_all_their_properties_and_aliases_resolved() -> None:
@@ -148,7 +150,7 @@ def test_messages_come_with_all_their_properties_and_aliases_resolved() -> None:
         user_properties=(("a", "b"),),
         topic_alias=1,
     )
-    events = script.say(
+    events = script.receive(
         Publish(topic="first", payload=b"1", retain=True, properties=properties),
         Publish(topic="", payload=b"2", properties=Properties(topic_alias=1)),
         Publish(topic="second", payload=b"3", properties=Properties(topic_alias=1)),
@@ -167,16 +169,16 @@ def test_messages_come_with_all_their_properties_and_aliases_resolved() -> None:
     script.lose()
     script.connect(session_present=True)
     with pytest.raises(RemoteProtocolError, match="without a topic"):
-        script.say(Publish(topic="", payload=b"", properties=Properties(topic_alias=1)))
+        script.receive(Publish(topic="", payload=b"", properties=Properties(topic_alias=1)))
 
 
 def test_receive_maximum_overrun_is_tolerated_up_to_a_limit() -> None:
     script = Script(receive_maximum=2, receive_overrun_max=3)
     script.connect()
     messages = [Publish(topic="c", payload=b"", qos=1, packet_id=i) for i in range(1, 7)]
-    assert len(script.say(*messages[:5])) == 5
+    assert len(script.receive(*messages[:5])) == 5
     with pytest.raises(RemoteProtocolError, match="found 6 unacknowledged QoS 1 and 2 messages"):
-        script.say(messages[5])
+        script.receive(messages[5])
 
 
 # Subscribing
@@ -194,7 +196,7 @@ def test_subscribe_and_unsubscribe(version: Version) -> None:
         Unsubscribe(packet_id=second, filters=("a/#", "x")),
     ]
     reasons = (0, 0x11) if version is Version.V5 else ()
-    assert script.say(
+    assert script.receive(
         Unsuback(packet_id=second, reasons=reasons), Suback(packet_id=first, reasons=(1, 0x80))
     ) == [
         Unsubscribed(request=second, results=reasons or (0, 0)),
@@ -215,7 +217,7 @@ def test_unsupported_subscriptions_are_not_sent() -> None:
     subscriptions = [Subscription(filter=name) for name in ("a/#", "plain", "$share/g/b")]
     request = script.session.subscribe(subscriptions, 0, subscription_identifier=4)
     assert script.out() == [Subscribe(packet_id=request, subscriptions=(Subscription(filter="plain"),))]
-    assert script.say(Suback(packet_id=request, reasons=(0,))) == [
+    assert script.receive(Suback(packet_id=request, reasons=(0,))) == [
         Subscribed(request=request, results=(0xA2, 0, 0x9E))
     ]
     request = script.session.subscribe([Subscription(filter="+")], 0)
@@ -240,7 +242,7 @@ def test_response_must_match_its_request() -> None:
         script.connect()
         script.session.subscribe([Subscription(filter="a")], 0)
         with pytest.raises(RemoteProtocolError, match=r"reason codes|packet identifier"):
-            script.say(response)
+            script.receive(response)
 
 
 def test_requests_are_bounded_and_checked() -> None:

@@ -20,7 +20,7 @@ BOTH = pytest.mark.parametrize("version", Version)
 PUBREC, PUBREL, PUBCOMP = PacketType.PUBREC, PacketType.PUBREL, PacketType.PUBCOMP
 
 
-def sent_again(script: Script) -> list[tuple[int, bytes, bool]]:
+def resent_publishes(script: Script) -> list[tuple[int, bytes, bool]]:
     return [(p.packet_id, p.payload, p.dup) for p in script.out() if isinstance(p, Publish)]
 
 
@@ -49,11 +49,11 @@ def test_publishes_are_resent_in_order_as_duplicates_if_the_session_is_present(v
     for token in (b"a", b"b", b"c", b"d"):
         script.publish(token, payload=token, qos=2 if token == b"b" else 1)
     script.out()
-    script.say(ack(1))
+    script.receive(ack(1))
     assert script.lose() == []
     script.connect(session_present=True)
-    assert sent_again(script) == [(2, b"b", True), (3, b"c", True), (4, b"d", True)]
-    assert flat(script.say(ack(3), ack(2, PUBREC), ack(2, PUBCOMP), ack(4))) == [
+    assert resent_publishes(script) == [(2, b"b", True), (3, b"c", True), (4, b"d", True)]
+    assert flat(script.receive(ack(3), ack(2, PUBREC), ack(2, PUBCOMP), ack(4))) == [
         ("done", b"c"),
         ("done", b"b"),
         ("done", b"d"),
@@ -67,12 +67,12 @@ def test_publishes_are_resent_as_new_with_their_tokens_if_the_session_is_lost(ve
     script.publish("a", payload=b"a")
     script.publish("b", payload=b"b", qos=2)
     script.out()
-    script.say(ack(2, PUBREC))
+    script.receive(ack(2, PUBREC))
     script.out()
     script.lose()
     script.connect(session_present=False)
-    assert sent_again(script) == [(1, b"a", False), (2, b"b", False)]
-    assert script.say(ack(1), ack(2, PUBREC), ack(2, PUBCOMP)) == [Acknowledged(["a", "b"])]
+    assert resent_publishes(script) == [(1, b"a", False), (2, b"b", False)]
+    assert script.receive(ack(1), ack(2, PUBREC), ack(2, PUBCOMP)) == [Acknowledged(["a", "b"])]
 
 
 @BOTH
@@ -83,13 +83,13 @@ def test_qos_2_publish_resumes_with_pubrel(version: Version) -> None:
     for token in "abc":
         script.publish(token, qos=2)
     script.out()
-    script.say(ack(2, PUBREC), ack(1, PUBREC))
+    script.receive(ack(2, PUBREC), ack(1, PUBREC))
     script.lose()
     script.connect(session_present=True)
     packets = script.out()
     assert packets[:2] == [ack(2, PUBREL), ack(1, PUBREL)]
     assert [p.packet_id for p in packets[2:] if isinstance(p, Publish)] == [3]
-    assert flat(script.say(ack(1, PUBCOMP), ack(2, PUBCOMP))) == [("done", "a"), ("done", "b")]
+    assert flat(script.receive(ack(1, PUBCOMP), ack(2, PUBCOMP))) == [("done", "a"), ("done", "b")]
 
 
 def test_pubcomp_not_found_is_success_only_during_recovery() -> None:
@@ -100,12 +100,12 @@ def test_pubcomp_not_found_is_success_only_during_recovery() -> None:
     script.publish("a", qos=2)
     script.publish("b", qos=2)
     script.out()
-    script.say(ack(1, PUBREC))
+    script.receive(ack(1, PUBREC))
     script.lose()
     script.connect(session_present=True)
-    assert script.say(ack(1, PUBCOMP, not_found)) == [Acknowledged(["a"])]
-    script.say(ack(2, PUBREC))
-    assert script.say(ack(2, PUBCOMP, not_found)) == [Rejected(token="b", reason=not_found)]
+    assert script.receive(ack(1, PUBCOMP, not_found)) == [Acknowledged(["a"])]
+    script.receive(ack(2, PUBREC))
+    assert script.receive(ack(2, PUBCOMP, not_found)) == [Rejected(token="b", reason=not_found)]
 
 
 def test_a_smaller_window_after_resumption_is_honoured_and_new_publishes_wait() -> None:
@@ -117,17 +117,17 @@ def test_a_smaller_window_after_resumption_is_honoured_and_new_publishes_wait() 
     script.out()
     script.lose()
     script.connect(Properties(receive_maximum=2), session_present=True)
-    assert sent_again(script) == [(1, b"0", True), (2, b"1", True)]
+    assert resent_publishes(script) == [(1, b"0", True), (2, b"1", True)]
     assert script.publish("new") is False
     assert script.session.quota == 0
-    assert script.say(ack(1)) == [Acknowledged([0])]
-    assert sent_again(script) == [(3, b"2", True)]
-    assert script.say(ack(2), ack(3)) == [Acknowledged([1, 2])]
-    assert sent_again(script) == [(4, b"3", True), (5, b"4", True)]
+    assert script.receive(ack(1)) == [Acknowledged([0])]
+    assert resent_publishes(script) == [(3, b"2", True)]
+    assert script.receive(ack(2), ack(3)) == [Acknowledged([1, 2])]
+    assert resent_publishes(script) == [(4, b"3", True), (5, b"4", True)]
     assert script.publish("new") is False
-    script.say(ack(4))
+    script.receive(ack(4))
     assert script.publish("new")
-    assert sent_again(script) == [(6, b"", False)]
+    assert resent_publishes(script) == [(6, b"", False)]
 
 
 def test_publishes_that_the_new_server_does_not_support_are_rejected() -> None:
@@ -142,16 +142,16 @@ def test_publishes_that_the_new_server_does_not_support_are_rejected() -> None:
     script.connect(
         Properties(maximum_packet_size=50, maximum_qos=1, retain_available=0), session_present=False
     )
-    assert sent_again(script) == [(4, b"", False)]
+    assert resent_publishes(script) == [(4, b"", False)]
     assert [event for event in script.events if isinstance(event, TooLarge | Rejected)] == [
         TooLarge(token="large", size_bytes=108, limit_bytes=50),
-        Rejected(token="qos 2", reason=0x9B, reason_string=_WHY),
-        Rejected(token="retain", reason=0x9A, reason_string=_WHY),
+        Rejected(token="qos 2", reason=0x9B, reason_string=_REASON),
+        Rejected(token="retain", reason=0x9A, reason_string=_REASON),
     ]
-    assert script.say(ack(4)) == [Acknowledged(["good"])]
+    assert script.receive(ack(4)) == [Acknowledged(["good"])]
 
 
-_WHY = "not sent: the server announced that it does not support this"
+_REASON = "not sent: the server announced that it does not support this"
 
 
 def test_identifier_that_a_resumed_server_may_still_hold_is_not_reused(
@@ -170,7 +170,7 @@ def test_identifier_that_a_resumed_server_may_still_hold_is_not_reused(
         (packet,) = script.out()
         assert isinstance(packet, Publish)
         assert packet.packet_id != 1
-        script.say(ack(packet.packet_id))
+        script.receive(ack(packet.packet_id))
         if packet.packet_id == 99:
             break
     assert script.publish("again")
@@ -179,7 +179,7 @@ def test_identifier_that_a_resumed_server_may_still_hold_is_not_reused(
     assert packet.packet_id == 2
     script.lose()
     script.connect(session_present=False)
-    script.say(ack(2))
+    script.receive(ack(2))
     assert script.session.in_flight == 0
 
 
@@ -190,7 +190,7 @@ def test_request_is_discarded_on_connection_loss_and_frees_its_identifier() -> N
     script.lose()
     script.connect(session_present=True)
     with pytest.raises(RemoteProtocolError, match="packet identifier"):
-        script.say(Suback(packet_id=request, reasons=(0,)))
+        script.receive(Suback(packet_id=request, reasons=(0,)))
 
 
 # Inbound
@@ -203,10 +203,10 @@ def test_qos_1_message_is_redelivered_after_reconnect_and_stale_ack_is_ignored(
     script = Script(version)
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=1, packet_id=1)
-    (old,) = script.say(publish)
+    (old,) = script.receive(publish)
     script.lose()
     script.connect(session_present=True)
-    (new,) = script.say(msgspec.structs.replace(publish, dup=True))
+    (new,) = script.receive(msgspec.structs.replace(publish, dup=True))
     assert isinstance(old, Message)
     assert isinstance(new, Message)
     assert new.dup is True
@@ -222,17 +222,17 @@ def test_qos_2_message_is_not_delivered_twice_after_a_reconnect(version: Version
     script = Script(version)
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=2, packet_id=9)
-    (message,) = script.say(publish)
+    (message,) = script.receive(publish)
     script.lose()
     assert isinstance(message, Message)
     assert script.session.acknowledge(message) is True
     script.connect(session_present=True)
     assert script.out() == []
-    assert script.say(msgspec.structs.replace(publish, dup=True)) == []
+    assert script.receive(msgspec.structs.replace(publish, dup=True)) == []
     assert script.out() == [ack(9, PUBREC)]
     script.lose()
     script.connect(session_present=True)
-    assert script.say(ack(9, PUBREL)) == []
+    assert script.receive(ack(9, PUBREL)) == []
     assert script.out() == [ack(9, PUBCOMP)]
 
 
@@ -240,17 +240,17 @@ def test_pending_qos_2_message_survives_reconnects_but_not_the_session() -> None
     script = Script()
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=2, packet_id=9)
-    (message,) = script.say(publish)
+    (message,) = script.receive(publish)
     assert isinstance(message, Message)
     script.lose()
     script.connect(session_present=True)
-    assert script.say(msgspec.structs.replace(publish, dup=True)) == []
+    assert script.receive(msgspec.structs.replace(publish, dup=True)) == []
     assert script.out() == []
     assert script.session.acknowledge(message) is True
     assert script.out() == [ack(9, PUBREC)]
     script.lose()
     script.connect(session_present=False)
-    assert len(script.say(publish)) == 1
+    assert len(script.receive(publish)) == 1
     assert script.session.acknowledge(message) is False
 
 
@@ -261,26 +261,26 @@ class Peer:
     """A server with a session that records the payloads it receives, and loses packets on a disconnect."""
 
     def __init__(self) -> None:
-        self.taken: list[bytes] = []
+        self.payloads: list[bytes] = []
         self.received: set[int] = set()
-        self.answers: list[Acknowledgement] = []
+        self.responses: list[Acknowledgement] = []
 
-    def take(self, packets: list[object]) -> None:
+    def receive(self, packets: list[object]) -> None:
         for packet in packets:
             if isinstance(packet, Publish) and packet.qos == 1:
-                self.taken.append(packet.payload)
-                self.answers.append(ack(packet.packet_id))
+                self.payloads.append(packet.payload)
+                self.responses.append(ack(packet.packet_id))
             elif isinstance(packet, Publish) and packet.qos == 2:
                 if packet.packet_id not in self.received:
                     self.received.add(packet.packet_id)
-                    self.taken.append(packet.payload)
-                self.answers.append(ack(packet.packet_id, PUBREC))
+                    self.payloads.append(packet.payload)
+                self.responses.append(ack(packet.packet_id, PUBREC))
             elif isinstance(packet, Acknowledgement) and packet.type is PUBREL:
                 was_received = packet.packet_id in self.received
                 self.received.discard(packet.packet_id)
-                self.answers.append(ack(packet.packet_id, PUBCOMP, 0 if was_received else 0x92))
+                self.responses.append(ack(packet.packet_id, PUBCOMP, 0 if was_received else 0x92))
 
-    def forget(self) -> None:
+    def drop_session(self) -> None:
         self.received.clear()
 
 
@@ -300,33 +300,33 @@ def test_every_token_is_returned_once_despite_any_disconnects(data: st.DataObjec
             if script.publish(token, payload=b"%d" % token, qos=qos):
                 accepted[token] = qos
         elif step == "move":
-            peer.take(list(script.out()))
+            peer.receive(list(script.out()))
             events += script.drain()
-            count = data.draw(st.integers(0, len(peer.answers)))
-            events += script.say(*peer.answers[:count])
-            del peer.answers[:count]
+            count = data.draw(st.integers(0, len(peer.responses)))
+            events += script.receive(*peer.responses[:count])
+            del peer.responses[:count]
         else:
             if data.draw(st.booleans()):
-                peer.take(list(script.out()))  # the packets arrive, but the responses are lost
+                peer.receive(list(script.out()))  # the packets arrive, but the responses are lost
             events += script.lose()
-            peer.answers.clear()
+            peer.responses.clear()
             if step == "forget":
-                peer.forget()
+                peer.drop_session()
                 forgot = True
             window = Properties(receive_maximum=data.draw(st.integers(1, 8)))
             script.connect(window, session_present=step == "cut")
             events += script.events
     for _ in range(40):
-        peer.take(list(script.out()))
+        peer.receive(list(script.out()))
         events += script.drain()
-        events += script.say(*peer.answers)
-        peer.answers.clear()
+        events += script.receive(*peer.responses)
+        peer.responses.clear()
     back = [token for event in events if isinstance(event, Acknowledged | Unsent) for token in event.tokens]
     assert sorted(map(str, back)) == sorted(map(str, accepted))
     assert script.session.in_flight == 0
     assert script.session.strays == 0
     for token, qos in accepted.items():
-        times = peer.taken.count(b"%d" % token)
+        times = peer.payloads.count(b"%d" % token)
         if qos == 1:
             assert times >= 1
         if qos == 2:

@@ -8,9 +8,9 @@ from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.uplink.mqtt.wire.events import (
     Acknowledged,
     Connected,
+    ConnectRejected,
     Disconnected,
     NoResponse,
-    Refused,
     RoundTrip,
     Server,
 )
@@ -136,10 +136,12 @@ def test_rejected_connection_reports_its_reason(version: Version, code: int, rea
     script = Script(version)
     script.session.connect(0)
     more = Properties(reason_string="why", server_reference="b:1") if version is Version.V5 else Properties()
-    events = script.say(Connack(session_present=False, reason=code, properties=more))
+    events = script.receive(Connack(session_present=False, reason=code, properties=more))
     v5 = version is Version.V5
     assert events == [
-        Refused(reason=reason, reason_string="why" if v5 else "", server_reference="b:1" if v5 else "")
+        ConnectRejected(
+            reason=reason, reason_string="why" if v5 else "", server_reference="b:1" if v5 else ""
+        )
     ]
     assert script.session.state is State.OVER
     assert script.session.receive(b"garbage", 0) == []
@@ -151,7 +153,7 @@ def test_3_1_1_connack_in_response_to_a_5_0_connect_is_understood() -> None:
     script = Script()
     script.session.connect(0)
     (event,) = script.session.receive(bytes.fromhex("20 02 00 01"), 0)
-    assert isinstance(event, Refused)
+    assert isinstance(event, ConnectRejected)
     assert event.reason == ReasonCode.UNSUPPORTED_PROTOCOL_VERSION
     assert "3.1.1" in event.reason_string
 
@@ -216,7 +218,7 @@ def test_disconnect_from_the_server_is_reported() -> None:
     script = Script()
     script.connect()
     properties = Properties(reason_string="maintenance", server_reference="b2:1883")
-    assert script.say(Disconnect(reason=0x8B, properties=properties)) == [
+    assert script.receive(Disconnect(reason=0x8B, properties=properties)) == [
         Disconnected(reason=0x8B, reason_string="maintenance", server_reference="b2:1883")
     ]
     assert script.session.state is State.OVER
@@ -259,7 +261,7 @@ def test_ping_is_sent_only_when_the_connection_is_idle() -> None:
     script.publish("a")
     script.out()
     script.now_ns = 9 * S
-    script.say(ack(1))
+    script.receive(ack(1))
     assert script.session.deadline_ns() == 14 * S
     assert script.session.on_deadline(13 * S) == []
     assert script.out() == []
@@ -268,7 +270,7 @@ def test_ping_is_sent_only_when_the_connection_is_idle() -> None:
     assert script.out() == [Pingreq()]
     assert script.session.deadline_ns() == 17 * S
     script.now_ns = 15 * S
-    assert script.say(Pingresp()) == []
+    assert script.receive(Pingresp()) == []
     assert script.session.deadline_ns() == 24 * S
 
 
@@ -312,9 +314,11 @@ def test_round_trip_probe_is_a_ping_after_the_queued_publishes() -> None:
     assert not script.session.round_trip("another", 0)
     assert len(script.out()) == ROUND_TRIPS_MAX - 1
     script.drain()
-    assert script.say(Pingresp()) == [RoundTrip("behind a")]
-    assert script.say(*[Pingresp()] * (ROUND_TRIPS_MAX - 1)) == [RoundTrip("more")] * (ROUND_TRIPS_MAX - 1)
-    assert script.say(Pingresp()) == []  # an unsolicited PINGRESP
+    assert script.receive(Pingresp()) == [RoundTrip("behind a")]
+    assert script.receive(*[Pingresp()] * (ROUND_TRIPS_MAX - 1)) == [RoundTrip("more")] * (
+        ROUND_TRIPS_MAX - 1
+    )
+    assert script.receive(Pingresp()) == []  # an unsolicited PINGRESP
     assert script.session.round_trip("another", 0)
 
 
@@ -325,9 +329,9 @@ def test_round_trip_probe_is_not_completed_by_an_earlier_ping() -> None:
     script.now_ns = 11 * S
     assert script.session.round_trip("mine", 11 * S)
     assert script.out() == [Pingreq(), Pingreq()]
-    assert script.say(Pingresp()) == []
+    assert script.receive(Pingresp()) == []
     assert script.session.deadline_ns() == 14 * S  # the probe is still pending
-    assert script.say(Pingresp()) == [RoundTrip("mine")]
+    assert script.receive(Pingresp()) == [RoundTrip("mine")]
     assert script.session.deadline_ns() == 21 * S
 
 
@@ -347,9 +351,9 @@ def test_round_trip_probe_is_discarded_on_connection_loss() -> None:
     script.session.round_trip("old", 0)
     script.lose()
     script.connect()
-    assert script.say(Pingresp()) == []
+    assert script.receive(Pingresp()) == []
     assert script.session.round_trip("new", 0)
-    assert script.say(Pingresp()) == [RoundTrip("new")]
+    assert script.receive(Pingresp()) == [RoundTrip("new")]
 
 
 def test_keep_alive_0_never_pings() -> None:

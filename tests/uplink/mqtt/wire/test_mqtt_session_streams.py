@@ -29,7 +29,7 @@ from tests.uplink.mqtt.wire.script import Script, ack, feed, flat
 from tests.uplink.mqtt.wire.session_rig import BOTH, PUBCOMP, PUBREC, busy, relaxed
 
 
-def a_day_of_packets(version: Version) -> bytes:
+def sample_stream(version: Version) -> bytes:
     """Return a stream that a server may send to a session with ten QoS 1 and two QoS 2
     publishes in flight.
     """
@@ -56,7 +56,7 @@ def a_day_of_packets(version: Version) -> bytes:
 @relaxed
 @given(sizes=st.lists(st.integers(1, 40), min_size=1, max_size=5))
 def test_events_do_not_depend_on_how_the_stream_is_fragmented(version: Version, sizes: list[int]) -> None:
-    stream = a_day_of_packets(version)
+    stream = sample_stream(version)
     unfragmented, _ = feed(busy(version), stream, [len(stream)])
 
     def key(event: object) -> str:
@@ -90,7 +90,7 @@ def test_any_bytes_give_events_or_a_remote_error(version: Version, stream: bytes
 @relaxed
 @given(data=st.data())
 def test_corrupted_stream_neither_loses_nor_duplicates_a_token(version: Version, data: st.DataObject) -> None:
-    stream = bytearray(a_day_of_packets(version))
+    stream = bytearray(sample_stream(version))
     for _ in range(data.draw(st.integers(1, 4))):
         stream[data.draw(st.integers(0, len(stream) - 1))] = data.draw(st.integers(0, 255))
     session = busy(version)

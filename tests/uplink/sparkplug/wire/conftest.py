@@ -1,11 +1,11 @@
 import pytest
 
-from tests.uplink.sparkplug.wire.node_life import Life
+from tests.uplink.sparkplug.wire.node_rig import NodeRig
 
 
 @pytest.fixture
-def alive() -> Life:
-    life = Life()
+def alive() -> NodeRig:
+    life = NodeRig()
     life.connect()
-    life.be_born()
+    life.publish_births()
     return life

@@ -32,7 +32,7 @@ def columns(of: Layout) -> MetricColumns:
     return MetricColumns(of, range(100, 100 + len(of)))
 
 
-def said(of: Layout, batch: Batch, *, historical: bool = False) -> list[Metric]:
+def round_trip(of: Layout, batch: Batch, *, historical: bool = False) -> list[Metric]:
     return decode_payload(columns(of).data(batch, historical=historical)).metrics
 
 
@@ -52,7 +52,7 @@ def properties(metric: Metric) -> dict[str, object]:
 def test_data_has_only_alias_timestamp_and_value() -> None:
     """tck-id-payloads-alias-data-cmd-requirement, -name-birth-data-requirement, -metric-datatype-not-req"""
     all_types = layout(*TYPES)
-    metrics = said(all_types, batch(all_types, *GOOD_VALUES))
+    metrics = round_trip(all_types, batch(all_types, *GOOD_VALUES))
     kinds = [DATATYPES[point.type] for point in all_types.points]
     assert [value_of(*pair) for pair in zip(metrics, kinds, strict=True)] == list(GOOD_VALUES)
     assert [metric.alias for metric in metrics] == [100, 101, 102, 103, 104]
@@ -66,21 +66,21 @@ def test_integers_are_int64() -> None:
     single = layout(ValueType.INT)
     around = {sign * 2**bits + more for bits in range(64) for sign in (1, -1) for more in (-1, 0, 1)}
     for number in (True, *sorted(number for number in around if -(2**63) <= number < 2**63)):
-        (metric,) = said(single, batch(single, number))
+        (metric,) = round_trip(single, batch(single, number))
         assert value_of(metric, DataType.INT64) == number
 
 
 @pytest.mark.parametrize("value", [[1, 2.5, None], {"speed": 1.5, "name": "Gerät"}, []])
 def test_array_or_structure_is_encoded_as_json(value: Value) -> None:
     single = layout(ValueType.STRUCTURE)
-    (metric,) = said(single, batch(single, value))
+    (metric,) = round_trip(single, batch(single, value))
     assert json.loads(value_of(metric, DataType.STRING)) == value
 
 
 @pytest.mark.parametrize("size", [0, 200, 230, 256, 300, 20_000])
 def test_strings_of_any_length_can_be_mixed_with_numbers(size: int) -> None:
     two = layout(ValueType.STRING, ValueType.INT)
-    text, number = said(two, batch(two, "ä" * size, 5))
+    text, number = round_trip(two, batch(two, "ä" * size, 5))
     assert (text.string_value, text.properties, number.long_value) == ("ä" * size, None, 5)
 
 
@@ -94,7 +94,7 @@ def test_strings_of_any_length_can_be_mixed_with_numbers(size: int) -> None:
 )  # fmt: skip
 def test_a_value_the_type_cannot_hold_is_null_and_bad(kind: ValueType, value: Value) -> None:
     single = layout(kind)
-    (metric,) = said(single, batch(single, value))
+    (metric,) = round_trip(single, batch(single, value))
     assert (metric.is_null, properties(metric)) == (True, {"Quality": 0, "Detail": "bad/overflow"})
 
 
@@ -107,7 +107,7 @@ def test_nan_infinity_and_none_are_null_and_bad(
     value: Value, detail: str, kinds: tuple[ValueType, ...]
 ) -> None:
     two = layout(*kinds)
-    first, second = said(two, batch(two, value, 3))
+    first, second = round_trip(two, batch(two, value, 3))
     assert (first.is_null, properties(first)) == (True, {"Quality": 0, "Detail": detail})
     assert (second.is_null, second.properties) == (None, None)
 
@@ -127,7 +127,7 @@ def test_quality_is_0_192_or_500(
 ) -> None:
     """tck-id-payloads-propertyset-quality-value-type, -quality-value-value"""
     single = layout(ValueType.FLOAT)
-    (metric,) = said(single, batch(single, 2.5, quality=quality))
+    (metric,) = round_trip(single, batch(single, 2.5, quality=quality))
     assert metric.is_null is is_null
     assert metric.double_value == (None if is_null else 2.5)
     assert properties(metric) == ({} if code is None else {"Quality": code, "Detail": detail})
@@ -138,10 +138,12 @@ def test_quality_is_0_192_or_500(
 def test_values_from_the_journal_are_marked_historical() -> None:
     two = layout(ValueType.FLOAT, ValueType.INT)
     bad = batch(two, 1.0, None, quality=(q.GOOD, q.BAD))
-    assert [metric.is_historical for metric in said(two, bad, historical=True)] == [True, True]
-    assert [metric.is_historical for metric in said(two, batch(two, 1.0, 2), historical=True)] == [True] * 2
+    assert [metric.is_historical for metric in round_trip(two, bad, historical=True)] == [True, True]
+    assert [metric.is_historical for metric in round_trip(two, batch(two, 1.0, 2), historical=True)] == [
+        True
+    ] * 2
     floats = layout(ValueType.FLOAT)
-    assert said(floats, batch(floats, 1.0), historical=True)[0].is_historical is True
+    assert round_trip(floats, batch(floats, 1.0), historical=True)[0].is_historical is True
 
 
 @pytest.mark.parametrize(
@@ -158,9 +160,11 @@ def test_time_origin_is_reported_as_a_property(
 ) -> None:
     for kinds in ((ValueType.FLOAT, ValueType.FLOAT), (ValueType.INT, ValueType.INT)):
         two = layout(*kinds)
-        uniform = said(two, batch(two, 1, 2, source_time_ns=source_ns, time_quality=clock))
+        uniform = round_trip(two, batch(two, 1, 2, source_time_ns=source_ns, time_quality=clock))
         assert [(metric.timestamp, properties(metric)) for metric in uniform] == [(time_ms, origin)] * 2
-        mixed = said(two, batch(two, 1, 2, source_time_ns=(None, source_ns), time_quality=(q.GOOD, clock)))
+        mixed = round_trip(
+            two, batch(two, 1, 2, source_time_ns=(None, source_ns), time_quality=(q.GOOD, clock))
+        )
         assert [(metric.timestamp, properties(metric)) for metric in mixed] == [
             (NOW_MS, {}),
             (time_ms, origin),
@@ -169,7 +173,9 @@ def test_time_origin_is_reported_as_a_property(
 
 def test_events_repeat_a_point_and_keep_their_order() -> None:
     two = layout(ValueType.INT, ValueType.INT)
-    metrics = said(two, batch(two, 1, 2, 3, columns=(1, 1, 0), source_time_ns=(10**6, 2 * 10**6, 3 * 10**6)))
+    metrics = round_trip(
+        two, batch(two, 1, 2, 3, columns=(1, 1, 0), source_time_ns=(10**6, 2 * 10**6, 3 * 10**6))
+    )
     assert [(m.alias, m.long_value, m.timestamp) for m in metrics] == [(101, 1, 1), (101, 2, 2), (100, 3, 3)]
 
 
@@ -229,7 +235,7 @@ def test_every_value_is_encoded_exactly_or_as_bad(data: st.DataObject) -> None:
         quality=qualities if data.draw(st.booleans()) else q.GOOD,
         source_time_ns=times if data.draw(st.booleans()) else None,
     )
-    metrics = said(of, drawn)
+    metrics = round_trip(of, drawn)
     assert len(metrics) == count
     for (point, value, quality, time_ns), metric in zip(drawn.rows(), metrics, strict=True):
         assert metric.timestamp == max(0, NOW_NS if time_ns is None else time_ns) // 1_000_000

@@ -12,7 +12,7 @@ from gateway.uplink.sparkplug.wire.commands import (
     METRICS_MAX,
     PAYLOAD_BYTES_MAX,
     MetricCommand,
-    MetricRefused,
+    RejectedMetric,
 )
 from gateway.uplink.sparkplug.wire.node import (
     REBIRTH_EVERY_NS,
@@ -26,7 +26,7 @@ from gateway.uplink.sparkplug.wire.payload import (
     value_of,
 )
 from tests.declared_limits import reaches
-from tests.uplink.sparkplug.wire.node_life import (
+from tests.uplink.sparkplug.wire.node_rig import (
     DCMD,
     HOURS,
     NAME,
@@ -38,51 +38,51 @@ from tests.uplink.sparkplug.wire.node_life import (
     START_MS,
     START_NS,
     STATE,
-    Life,
+    NodeRig,
     command,
 )
 
 
-def test_rebirth_restarts_seq_and_keeps_bdseq(alive: Life) -> None:
+def test_rebirth_restarts_seq_and_keeps_bdseq(alive: NodeRig) -> None:
     """tck-id-operational-behavior-data-commands-rebirth-action-1, -2, -3"""
     alive.data()
     alive.now_ns += REBIRTH_EVERY_NS
-    assert alive.hear(NCMD, REBIRTH) == []
+    assert alive.receive(NCMD, REBIRTH) == []
     assert alive.node.births_due
     with pytest.raises(LocalProtocolError, match="found no current NBIRTH"):
         alive.data()
-    (_, nbirth), *devices = alive.be_born()
+    (_, nbirth), *devices = alive.publish_births()
     assert (nbirth.seq, value_of(nbirth.metrics[0]), len(devices)) == (0, 0, 2)
     assert alive.data()[0][1].seq == 3
 
 
-def test_rebirths_are_limited_to_one_per_second(alive: Life) -> None:
+def test_rebirths_are_limited_to_one_per_second(alive: NodeRig) -> None:
     for _ in range(50):
-        assert alive.hear(NCMD, REBIRTH) == []
+        assert alive.receive(NCMD, REBIRTH) == []
     assert alive.node.deadline_ns() == START_NS + REBIRTH_EVERY_NS
     assert not alive.wait(REBIRTH_EVERY_NS - 1)
     assert alive.data()
     assert alive.wait(1)
-    alive.be_born()
+    alive.publish_births()
     assert alive.node.deadline_ns() is None
     assert not alive.wait(10 * REBIRTH_EVERY_NS)
 
 
 def test_a_host_that_goes_offline_while_a_rebirth_is_due_ends_the_connection() -> None:
-    life = Life(primary_host="h1")
+    life = NodeRig(primary_host="h1")
     life.connect()
     life.state(True)
-    life.be_born()
+    life.publish_births()
     life.now_ns += REBIRTH_EVERY_NS
-    life.hear(NCMD, REBIRTH)
+    life.receive(NCMD, REBIRTH)
     assert life.state(False) == [HostOffline()]
     assert not life.node.births_due
 
 
 def test_rebirth_request_before_the_first_birth_is_ignored() -> None:
-    life = Life(primary_host="h1")
+    life = NodeRig(primary_host="h1")
     life.connect()
-    (event,) = life.hear(NCMD, REBIRTH)
+    (event,) = life.receive(NCMD, REBIRTH)
     assert isinstance(event, Ignored)
     assert life.node.deadline_ns() is None
 
@@ -96,18 +96,18 @@ def test_rebirth_request_before_the_first_birth_is_ignored() -> None:
         Metric(alias=SPEED, datatype=11, boolean_value=True),
     ],
 )
-def test_other_commands_to_the_node_are_rejected(alive: Life, metric: Metric) -> None:
+def test_other_commands_to_the_node_are_rejected(alive: NodeRig, metric: Metric) -> None:
     alive.now_ns += REBIRTH_EVERY_NS
-    (event,) = alive.hear(NCMD, command(metric))
-    assert isinstance(event, Ignored | MetricRefused)
+    (event,) = alive.receive(NCMD, command(metric))
+    assert isinstance(event, Ignored | RejectedMetric)
     assert "expected" in event.reason
 
 
-def test_retained_command_is_rejected(alive: Life) -> None:
+def test_retained_command_is_rejected(alive: NodeRig) -> None:
     """tck-id-payloads-ncmd-retain, -dcmd-retain"""
     alive.now_ns += REBIRTH_EVERY_NS
     for topic in (NCMD, f"{DCMD}pump"):
-        (event,) = alive.hear(topic, REBIRTH, retained=True)
+        (event,) = alive.receive(topic, REBIRTH, retained=True)
         assert isinstance(event, Ignored)
         assert "retained" in event.reason
 
@@ -125,8 +125,8 @@ def test_retained_command_is_rejected(alive: Life) -> None:
         ("valve", Metric(alias=RAW, bytes_value=b"x"), "raw", b"x"),
     ],
 )
-def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: str, value: object) -> None:
-    (event,) = alive.hear(DCMD + device, command(metric))
+def test_a_command_sets_a_point(alive: NodeRig, device: str, metric: Metric, tag: str, value: object) -> None:
+    (event,) = alive.receive(DCMD + device, command(metric))
     assert event == MetricCommand(device, tag, value, START_MS)  # type: ignore[arg-type]  # parametrised
     assert type(event.value) is type(value)  # type: ignore[attr-defined]  # checked above
 
@@ -157,26 +157,28 @@ def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: s
         (Metric(name="speed", datatype=77, int_value=1), "datatype 77"),
     ],
 )
-def test_invalid_command_metric_is_rejected_with_a_reason(alive: Life, metric: Metric, reason: str) -> None:
-    (event,) = alive.hear(f"{DCMD}pump", command(metric))
-    assert isinstance(event, MetricRefused)
+def test_invalid_command_metric_is_rejected_with_a_reason(
+    alive: NodeRig, metric: Metric, reason: str
+) -> None:
+    (event,) = alive.receive(f"{DCMD}pump", command(metric))
+    assert isinstance(event, RejectedMetric)
     assert reason in event.reason
 
 
-def test_metrics_of_one_command_are_validated_individually(alive: Life) -> None:
+def test_metrics_of_one_command_are_validated_individually(alive: NodeRig) -> None:
     later = Metric(name="hours", datatype=4, long_value=1, timestamp=START_MS + 9)
-    events = alive.hear(f"{DCMD}pump", command(Metric(name="x"), later))
-    assert isinstance(events[0], MetricRefused)
+    events = alive.receive(f"{DCMD}pump", command(Metric(name="x"), later))
+    assert isinstance(events[0], RejectedMetric)
     assert events[1:] == [MetricCommand("pump", "hours", 1, START_MS + 9)]
-    (event,) = alive.hear(f"{DCMD}pump", command(Metric(alias=HOURS, long_value=1), timestamp=None))
+    (event,) = alive.receive(f"{DCMD}pump", command(Metric(alias=HOURS, long_value=1), timestamp=None))
     assert event == MetricCommand("pump", "hours", 1, None)
 
 
 @reaches("gateway.uplink.sparkplug.wire.commands.PAYLOAD_BYTES_MAX")
 @reaches("gateway.uplink.sparkplug.wire.commands.METRICS_MAX")
-def test_command_size_and_metric_count_are_limited(alive: Life) -> None:
+def test_command_size_and_metric_count_are_limited(alive: NodeRig) -> None:
     metric = Metric(alias=HOURS, long_value=1)
-    assert len(alive.hear(f"{DCMD}pump", command(*[metric] * METRICS_MAX))) == METRICS_MAX
+    assert len(alive.receive(f"{DCMD}pump", command(*[metric] * METRICS_MAX))) == METRICS_MAX
     for payload in (
         command(*[metric] * (METRICS_MAX + 1)),
         command(),
@@ -184,8 +186,8 @@ def test_command_size_and_metric_count_are_limited(alive: Life) -> None:
         b"\xff",
         command(metric) + b"\x38\x01" * FIELDS_MAX,
     ):
-        (event,) = alive.hear(f"{DCMD}pump", payload)
-        assert isinstance(event, MetricRefused)
+        (event,) = alive.receive(f"{DCMD}pump", payload)
+        assert isinstance(event, RejectedMetric)
 
 
 TOPICS = [NCMD, STATE, f"{DCMD}pump", f"{DCMD}no", DCMD, "spBv1.0/north/DCMD/gw1", "x"]
@@ -194,16 +196,16 @@ TOPICS = [NCMD, STATE, f"{DCMD}pump", f"{DCMD}no", DCMD, "spBv1.0/north/DCMD/gw1
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(TOPICS), st.binary(max_size=80), st.booleans())
 def test_arbitrary_message_yields_only_known_events(topic: str, payload: bytes, retained: bool) -> None:
-    life = Life(primary_host="h1")
+    life = NodeRig(primary_host="h1")
     life.connect()
     life.state(True)
-    life.be_born()
-    for event in life.hear(topic, payload, retained=retained):
-        assert isinstance(event, Ignored | MetricRefused | MetricCommand)
+    life.publish_births()
+    for event in life.receive(topic, payload, retained=retained):
+        assert isinstance(event, Ignored | RejectedMetric | MetricCommand)
 
 
 def test_command_before_the_birth_of_its_device_is_rejected() -> None:
-    life = Life()
+    life = NodeRig()
     life.connect()
-    (event,) = life.hear(f"{DCMD}pump", command(Metric(alias=SPEED, double_value=1.0)))
-    assert event == MetricRefused("", "found a command before the DBIRTH of pump, expected it afterwards")
+    (event,) = life.receive(f"{DCMD}pump", command(Metric(alias=SPEED, double_value=1.0)))
+    assert event == RejectedMetric("", "found a command before the DBIRTH of pump, expected it afterwards")

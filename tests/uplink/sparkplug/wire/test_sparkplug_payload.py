@@ -180,7 +180,7 @@ def test_corrupted_payload_decodes_or_raises_a_remote_error(payload: Payload, da
         pass
 
 
-def nested(templates: int) -> bytes:
+def nested_payload(templates: int) -> bytes:
     """Return a payload whose metric has `templates` levels of nested templates."""
     metric = Metric(name="m")
     for _ in range(templates):
@@ -221,9 +221,11 @@ def test_malformed_payload_error_describes_the_problem(data: str, fault: str) ->
 
 @reaches("gateway.uplink.sparkplug.wire.protobuf.DEPTH_MAX")
 def test_depth_and_number_of_fields_are_bounded() -> None:
-    assert decode_payload(nested((DEPTH_MAX - 2) // 2)).metrics  # payload, metric, then two per template
+    assert decode_payload(
+        nested_payload((DEPTH_MAX - 2) // 2)
+    ).metrics  # payload, metric, then two per template
     with pytest.raises(Malformed, match=f"{DEPTH_MAX + 1} levels deep, expected at most {DEPTH_MAX}"):
-        decode_payload(nested(DEPTH_MAX // 2))
+        decode_payload(nested_payload(DEPTH_MAX // 2))
     assert len(decode_payload(b"\x12\x00" * 99, fields_max=99).metrics) == 99
     packed = bytes.fromhex("12 07 8a01 04 1a 02 09 0a")  # metric, data set, types field, and two types
     assert decode_payload(packed, fields_max=5).metrics

@@ -21,18 +21,18 @@ from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 
 _FOOTNOTES: Final = str.maketrans("", "", "⁰¹²³⁴⁵⁶⁷⁸⁹*†‡")
 _FULL_WIDTH: Final = str.maketrans("０１２３４５６７８９：", "0123456789:")
-_OURS: Final = re.compile(r"(?:hr|ir|co|di):\s*(?:0x[0-9a-f]+|\d+)", re.IGNORECASE)
+_NATIVE_ADDRESS: Final = re.compile(r"(?:hr|ir|co|di):\s*(?:0x[0-9a-f]+|\d+)", re.IGNORECASE)
 _PREFIXED: Final = re.compile(r"([134])(?:x(\d{1,5})|:(\d{4,5}))", re.IGNORECASE)
 _HEX: Final = re.compile(r"(?:0x|x|&h|16#|\$|#)([0-9a-f]{1,5})|([0-9a-f]{1,5})h(?:ex)?", re.IGNORECASE)
 _BARE_HEX: Final = re.compile(r"[0-9a-f]{1,4}", re.IGNORECASE)
 _DIGITS: Final = re.compile(r"\d{1,6}", re.ASCII)
 _GROUPED: Final = re.compile(r"(\d{1,3})[.,'\u00a0 ](\d{3})")
 _BIT: Final = re.compile(r"(.*[\da-f])(?:\.b?|\s*/\s*bit\s*|\s+bit\s*)(\d{1,2})", re.IGNORECASE)
-_BEYOND: Final = re.compile(
+_RANGE: Final = re.compile(
     r"(.+?)\s*(?:-|–|—|~|…|\.{2,3}|&|\+|/|,|;|\s(?:to|bis|a|à|al|do|t/m|and|und|et|y|e)\s|至|到|\n|\s)\s*(.+)",
     re.DOTALL,
 )
-_POWER: Final = re.compile(r"\d(?:[.,]\d+)?e\+?\d+", re.IGNORECASE)
+_SCIENTIFIC: Final = re.compile(r"\d(?:[.,]\d+)?e\+?\d+", re.IGNORECASE)
 
 
 _TEXT_MAX: Final = 60  # characters
@@ -72,12 +72,12 @@ class AddressCell(msgspec.Struct):
 def is_address(text: str) -> bool:
     """Return whether a cell can be parsed as an address."""
     try:
-        return find(text, is_hex=True) is not None
+        return parse_address_cell(text, is_hex=True) is not None
     except ValueError:
         return False
 
 
-def find(text: str, *, is_hex: bool) -> AddressCell | None:
+def parse_address_cell(text: str, *, is_hex: bool) -> AddressCell | None:
     """Parse a cell, or return None if it is not an address.
 
     With `is_hex`, numbers without a prefix are hexadecimal.
@@ -90,7 +90,7 @@ def find(text: str, *, is_hex: bool) -> AddressCell | None:
         return None
     if (single := _single(text, is_hex=is_hex)) is not None:
         return single
-    if _POWER.fullmatch(text):
+    if _SCIENTIFIC.fullmatch(text):
         raise ValueError(
             f"found address {text}, which a spreadsheet has converted to scientific notation: format the "
             "column as text and re-enter it"
@@ -101,7 +101,7 @@ def find(text: str, *, is_hex: bool) -> AddressCell | None:
         return cell
     if match := _GROUPED.fullmatch(text):
         return _single(match[1] + match[2], is_hex=False)
-    if match := _BEYOND.fullmatch(text):
+    if match := _RANGE.fullmatch(text):
         first, last = (_single(part.strip(" ()[]"), is_hex=is_hex) for part in match.groups())
         if first is None or last is None:
             return None
@@ -110,7 +110,7 @@ def find(text: str, *, is_hex: bool) -> AddressCell | None:
 
 
 def _single(text: str, *, is_hex: bool) -> AddressCell | None:
-    if _OURS.fullmatch(text):
+    if _NATIVE_ADDRESS.fullmatch(text):
         return AddressCell(text, address=parse(text.lower().replace(" ", "")))
     if match := _PREFIXED.fullmatch(text):  # 4x0001 and 4:0001 are one-based
         digits = match[2] or match[3]
@@ -156,7 +156,7 @@ class Cell(msgspec.Struct):
     type: str  # the gateway's type name; empty if there is none
 
 
-def counting_of(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
+def detect_numbering(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
     """Return a column's numbering and the evidence for it, or AUTO if nothing rules out Modicon numbers."""
     candidates = [
         (cell, cell.found.modicon) for cell in cells if cell.found.address is None and not cell.found.is_hex
@@ -176,7 +176,7 @@ def counting_of(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
         if (
             modicon.table.has_bits
             and cell.found.bit is None
-            and _is_no_bit(cell.type, begins_at_1=modicon.table in first)
+            and _rules_out_bits(cell.type, begins_at_1=modicon.table in first)
         ):
             return (
                 AddressBase.FROM_0,
@@ -185,7 +185,7 @@ def counting_of(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
     return AddressBase.AUTO, ""
 
 
-def _is_no_bit(kind: str, *, begins_at_1: bool) -> bool:
+def _rules_out_bits(kind: str, *, begins_at_1: bool) -> bool:
     """Return whether a type rules out a bit table.
 
     A list that starts at 10001 holds bits, even if the type is UINT16.
@@ -220,7 +220,7 @@ class Choice(msgspec.Struct):
 
 def choose(titles: Sequence[str], cells: Sequence[Sequence[AddressCell | None]]) -> Choice:
     """Select the most informative address column, since vendors often print several."""
-    chosen = Choice(0, said_by(titles[0]))
+    chosen = Choice(0, numbering_from_title(titles[0]))
     for other in range(1, len(titles)):
         pairs = [
             (current, candidate)
@@ -258,7 +258,7 @@ def _is_modicon_of(cell: AddressCell, other: AddressCell) -> bool:
     return modicon is not None and other.number - modicon.offset in {0, 1}
 
 
-def said_by(title: str) -> AddressBase:
+def numbering_from_title(title: str) -> AddressBase:
     """Return the numbering that a column's title indicates."""
     text = title.lower()
     if re.search(r"1[- ]based|base[- ]1|(?:from|at|ab|with) 1\b", text):

@@ -12,11 +12,17 @@ import msgspec
 
 from drivers.modbus.tools.importing.table import nibe
 from drivers.modbus.tools.importing.table.addresses import is_address
+from drivers.modbus.tools.importing.table.column_titles import (
+    FILLERS,
+    IGNORED,
+    MEANINGS,
+    normalize_title,
+    tokenize_title,
+)
 from drivers.modbus.tools.importing.table.numbers import is_empty
 from drivers.modbus.tools.importing.table.sheet import Row, Sheet
-from drivers.modbus.tools.importing.table.tables import table_of
-from drivers.modbus.tools.importing.table.types import type_of
-from drivers.modbus.tools.importing.table.words import FILLERS, IGNORED, MEANINGS, tokens_of, word_of
+from drivers.modbus.tools.importing.table.tables import parse_table
+from drivers.modbus.tools.importing.table.types import parse_type
 
 _BRACKETS: Final = re.compile(r"[(\[{（【].*?[)\]}）】]")
 _SAMPLE: Final = 200  # rows sampled to determine a column's contents
@@ -57,18 +63,18 @@ class Header(msgspec.Struct):
 
 
 @lru_cache(maxsize=4096)
-def meaning_of(title: str) -> str | None:
+def classify_title(title: str) -> str | None:
     """Return the meaning of a column title, or None if it is not recognised."""
-    if meaning := MEANINGS.get(word_of(title)):
+    if meaning := MEANINGS.get(normalize_title(title)):
         return meaning
     bare = _BRACKETS.sub(" ", title)
-    if meaning := MEANINGS.get(word_of(bare)):
+    if meaning := MEANINGS.get(normalize_title(bare)):
         return meaning
-    parts = [part for part in re.split(r"[/\n|,;:]", bare) if word_of(part)]
-    meanings = [MEANINGS.get(word_of(part)) for part in parts]
+    parts = [part for part in re.split(r"[/\n|,;:]", bare) if normalize_title(part)]
+    meanings = [MEANINGS.get(normalize_title(part)) for part in parts]
     if len(parts) > 1 and meanings[0] is not None:  # "Scale / unit", "Name\nBezeichnung"
         return meanings[0]
-    tokens = tokens_of(bare)
+    tokens = tokenize_title(bare)
     if _COUNT.match(" ".join(tokens)):
         return "quantity"
     significant = [token for token in tokens if token not in FILLERS]
@@ -78,11 +84,11 @@ def meaning_of(title: str) -> str | None:
     return None
 
 
-def _end_of(title: str, assigned: Sequence[str | None]) -> str | None:
+def _meaning_of_suffix(title: str, assigned: Sequence[str | None]) -> str | None:
     """Return the meaning of a title's last words, as in "SMA Modbus data type", unless another column already
     has it.
     """
-    tokens = tokens_of(_BRACKETS.sub(" ", title))
+    tokens = tokenize_title(_BRACKETS.sub(" ", title))
     for start in range(1, min(len(tokens), _TITLE_WORDS)):
         meaning = MEANINGS.get("".join(tokens[start:]))
         # "Range of signal"
@@ -93,7 +99,7 @@ def _end_of(title: str, assigned: Sequence[str | None]) -> str | None:
     return None
 
 
-def headers_of(sheet: Sheet) -> list[Header]:
+def find_headers(sheet: Sheet) -> list[Header]:
     """Return the tables of a sheet. Each starts with a header that has a name and an address column."""
     headers: list[Header] = []
     rows, start, position = sheet.rows, 0, 0
@@ -112,7 +118,7 @@ def headers_of(sheet: Sheet) -> list[Header]:
     if headers:
         headers[-1].rows = rows[start:]
     for header in headers:
-        _look_into_columns(header)
+        _resolve_by_contents(header)
     return [column for column in headers if column.all("name") and column.all("address")]
 
 
@@ -125,16 +131,20 @@ def _header_at(rows: Sequence[Row], position: int) -> tuple[Header, int] | None:
         group = rows[position : position + height]
         if len(group) < height or any(_is_data(row) for row in group):
             return None
-        if height > 1 and _is_header(_joined(group[-1:])):
+        if height > 1 and _is_header(_join_header_rows(group[-1:])):
             return None
-        header = _joined(group)
+        header = _join_header_rows(group)
         if not header.columns:
             return None
         if not _is_header(header):
             continue
-        while position + height < len(rows) and height < _HEADER_ROWS and _is_below(rows[position + height]):
+        while (
+            position + height < len(rows)
+            and height < _HEADER_ROWS
+            and _is_subtitle_row(rows[position + height])
+        ):
             height += 1
-        return _joined(rows[position : position + height]), height
+        return _join_header_rows(rows[position : position + height]), height
     return None
 
 
@@ -148,34 +158,36 @@ def _is_data(row: Row) -> bool:
     return any(re.fullmatch(r"(?:0x|[a-z]{2}:)?\d[\d.,a-fA-F]*", cell) for cell in row.cells)
 
 
-def _is_below(row: Row) -> bool:
+def _is_subtitle_row(row: Row) -> bool:
     """Return whether a row only qualifies the titles above it, as "(dec)" or "[V]" do."""
     texts = [cell for cell in row.cells if cell]
-    return bool(texts) and all(set(tokens_of(text)) <= FILLERS or _BRACKETS.fullmatch(text) for text in texts)
+    return bool(texts) and all(
+        set(tokenize_title(text)) <= FILLERS or _BRACKETS.fullmatch(text) for text in texts
+    )
 
 
-def _joined(group: Sequence[Row]) -> Header:
+def _join_header_rows(group: Sequence[Row]) -> Header:
     width = max(len(row.cells) for row in group)
     titles = [
         " ".join(dict.fromkeys(row.cells[at] for row in group if at < len(row.cells) and row.cells[at]))
         for at in range(width)
     ]
     columns, unknown = [], []
-    meanings = [meaning_of(title) for title in titles]
+    meanings = [classify_title(title) for title in titles]
     for at, title in enumerate(titles):
-        if meanings[at] is None and word_of(title) not in IGNORED:
-            meanings[at] = _end_of(title, meanings)
+        if meanings[at] is None and normalize_title(title) not in IGNORED:
+            meanings[at] = _meaning_of_suffix(title, meanings)
         meaning = meanings[at]
         if meaning == "offset" and "address" not in meanings and "scale" not in meanings:
             meaning = "address"  # here, the offset of a register in its table
         if meaning is not None:
             columns.append(Column(at, title, meaning))
-        elif title and word_of(title) not in IGNORED:
+        elif title and normalize_title(title) not in IGNORED:
             unknown.append(title)
     return Header(group[0], columns, [], width, unknown)
 
 
-def _look_into_columns(header: Header) -> None:
+def _resolve_by_contents(header: Header) -> None:
     """Resolve ambiguous column titles by examining the cells below them."""
     cells = {
         column.at: [
@@ -185,7 +197,11 @@ def _look_into_columns(header: Header) -> None:
         ]
         for column in header.columns
     }
-    fits: dict[str, Callable[[str], object]] = {"table": table_of, "type": type_of, "address": is_address}
+    fits: dict[str, Callable[[str], object]] = {
+        "table": parse_table,
+        "type": parse_type,
+        "address": is_address,
+    }
 
     def holds(column: Column, meaning: str) -> bool:
         listed = cells[column.at]
@@ -220,17 +236,17 @@ def _look_into_columns(header: Header) -> None:
         elif (column.meaning != "type" and len(header.all(column.meaning)) > 1) or column.meaning == "table":
             column.meaning = "text"
             unreadable.append(column)
-    _settle_by_cells(header, cells, holds)
+    _resolve_remaining(header, cells, holds)
     header.unknown = [*header.unknown, *(column.title for column in unreadable if column.meaning == "text")]
 
 
-def _settle_by_cells(
+def _resolve_remaining(
     header: Header, cells: Mapping[int, list[str]], holds: Callable[[Column, str], bool]
 ) -> None:
     """Resolve the scaling and quantity columns, and find the name column if no title identifies it."""
     for column in header.all("scaling"):
         if cells[column.at] and not any(
-            word_of(cell) in {"linear", "none", "squareroot"} for cell in cells[column.at]
+            normalize_title(cell) in {"linear", "none", "squareroot"} for cell in cells[column.at]
         ):
             column.meaning = "scale"
     for column in header.all("quantity"):  # in ABB's lists, "Quantity" is the measured quantity
@@ -250,7 +266,7 @@ def _any_fits(header: Header, meaning: str, holds: Callable[[Column, str], bool]
     return any(holds(column, meaning) for column in header.all(meaning))
 
 
-def refusal(sheets: Iterable[Sheet]) -> str:
+def no_header_message(sheets: Iterable[Sheet]) -> str:
     """Return an error message for a file without a table.
 
     It lists the columns found and the accepted ones.
@@ -260,9 +276,9 @@ def refusal(sheets: Iterable[Sheet]) -> str:
     for sheet in sheets:
         for row in sheet.rows[:_SAMPLE]:
             titles = [cell for cell in row.cells if cell]
-            recognised = [title for title in titles if meaning_of(title)]
+            recognised = [title for title in titles if classify_title(title)]
             rank = (len(recognised), len(titles) if not _is_data(row) else 0)
-            best = (sum(meaning_of(title) is not None for title in nearest), len(nearest))
+            best = (sum(classify_title(title) is not None for title in nearest), len(nearest))
             if len(titles) > 1 and rank > best:
                 nearest, location = (
                     titles,

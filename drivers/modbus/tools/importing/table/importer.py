@@ -1,7 +1,7 @@
 """Import tag tables from CSV files and workbooks: vendors' register lists, spreadsheets and exports of other
 servers.
 
-Many column titles are recognised (`words.py`), including those of Kepware's tag export. Based on
+Many column titles are recognised (`column_titles.py`), including those of Kepware's tag export. Based on
 kepware.com/Products/feature-csvimportexport.htm, toolboxopc.com/html/csvimportexport.html, and the register
 lists published by vendors of inverters, meters and drives.
 """
@@ -11,11 +11,11 @@ from __future__ import annotations
 import msgspec
 
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
-from drivers.modbus.tools.importing.table.header import headers_of, refusal
+from drivers.modbus.tools.importing.table.header import find_headers, no_header_message
 from drivers.modbus.tools.importing.table.options import Options
 from drivers.modbus.tools.importing.table.reader import TableReader
 from drivers.modbus.tools.importing.table.text_file import read_text
-from drivers.modbus.tools.importing.table.types import type_of
+from drivers.modbus.tools.importing.table.types import parse_type
 from drivers.modbus.tools.importing.table.workbook import is_workbook, read_workbook
 from gateway.config.draft import Draft
 from gateway.config.tree import FilePosition
@@ -28,7 +28,7 @@ def read(data: bytes, file: str, **raw_options: str) -> Draft:
     Raises `ConfigError` if no table has a name and an address column.
     """
     options = msgspec.convert(raw_options, Options)
-    if options.default_type is not None and type_of(options.default_type) is None:
+    if options.default_type is not None and parse_type(options.default_type) is None:
         raise ConfigError(
             f"found --default-type {options.default_type}, expected a type such as uint16 or float32"
         )
@@ -39,9 +39,9 @@ def read(data: bytes, file: str, **raw_options: str) -> Draft:
         raise ConfigError(f"{file}:1:1: found text, expected a workbook, because a sheet was specified")
     else:
         sheets = [read_text(data, file, builder, options.encoding)]
-    tables = [(sheet, headers_of(sheet)) for sheet in sheets]
+    tables = [(sheet, find_headers(sheet)) for sheet in sheets]
     if not any(headers for _, headers in tables):
-        raise ConfigError(f"{file}:1:1: {refusal(sheets)}")
+        raise ConfigError(f"{file}:1:1: {no_header_message(sheets)}")
     for sheet, headers in tables:
         if not headers:
             builder.remark(

@@ -16,7 +16,7 @@ _LINK: Final = "{http://schemas.openxmlformats.org/officeDocument/2006/relations
 _PERCENT: Final = frozenset({9, 10})  # the built-in formats 0% and 0.00%
 _CELL: Final = re.compile(rb"<c\s([^>]*?)/?>(?:[^<]*<f[^>]*?(?:/>|>[^<]*</f>))?(?:\s*<v>([^<]*)</v>)?")
 _ATTRIBUTE: Final = re.compile(rb'\b(r|s|t)="([^"]*)"')
-_PLACE: Final = re.compile(rb"([A-Z]{1,3})(\d+)")
+_CELL_REFERENCE: Final = re.compile(rb"([A-Z]{1,3})(\d+)")
 
 
 def marked_cells(data: bytes) -> dict[str, dict[tuple[int, int], str]]:
@@ -29,7 +29,7 @@ def marked_cells(data: bytes) -> dict[str, dict[tuple[int, int], str]]:
             if "xl/workbook.xml" not in archive.namelist():
                 return {}
             percent = _percent_styles(archive)
-            return {name: _marked(archive.read(path), percent) for name, path in _sheets(archive)}
+            return {name: _find_marked_cells(archive.read(path), percent) for name, path in _sheets(archive)}
     except (zipfile.BadZipFile, KeyError, ElementTree.ParseError):  # the workbook library reports the error
         return {}
 
@@ -61,7 +61,7 @@ def _percent_styles(archive: zipfile.ZipFile) -> frozenset[bytes]:
     )
 
 
-def _marked(text: bytes, percent: frozenset[bytes]) -> dict[tuple[int, int], str]:
+def _find_marked_cells(text: bytes, percent: frozenset[bytes]) -> dict[tuple[int, int], str]:
     marks: dict[tuple[int, int], str] = {}
     if b't="e"' not in text and not any(b's="%b"' % style in text for style in percent):
         return marks
@@ -74,7 +74,11 @@ def _marked(text: bytes, percent: frozenset[bytes]) -> dict[tuple[int, int], str
             if cell_attributes.get(b"s") in percent
             else ""
         )
-        if mark and value and (reference := _PLACE.fullmatch(cell_attributes.get(b"r", b""))) is not None:
+        if (
+            mark
+            and value
+            and (reference := _CELL_REFERENCE.fullmatch(cell_attributes.get(b"r", b""))) is not None
+        ):
             column = 0
             for letter in reference[1]:
                 column = 26 * column + letter - 64

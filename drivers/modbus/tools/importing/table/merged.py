@@ -6,12 +6,12 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from drivers.modbus.tools.importing.table.column_titles import tokenize_title
 from drivers.modbus.tools.importing.table.numbers import is_empty
 from drivers.modbus.tools.importing.table.sheet import Row
-from drivers.modbus.tools.importing.table.types import registers_of, type_of
-from drivers.modbus.tools.importing.table.words import tokens_of
+from drivers.modbus.tools.importing.table.types import parse_type, register_count
 
-_PLACE: Final = ("device", "host", "slave")
+_DEVICE_COLUMNS: Final = ("device", "host", "slave")
 _SCALING: Final = ("unit", "scale", "gain", "divider", "decimals")
 _GUESS: Final = {"table": "address", "gain": "scale", "divider": "scale", "decimals": "scale"}
 """The kind of guess for each column whose name differs from it."""
@@ -41,11 +41,11 @@ class MergedCells:
         filled.
         """
         self._titles = titles
-        self._rooms = rooms
+        self._distances = rooms
         self._are_known = are_known
         self._has_default_type = has_default_type
         self._names_uint16 = any(
-            kind is not None and kind.name == "uint16" for kind in map(type_of, set(types))
+            kind is not None and kind.name == "uint16" for kind in map(parse_type, set(types))
         )
         self._above: dict[str, str] = {}
         self._address_above = -1
@@ -53,8 +53,8 @@ class MergedCells:
     def fill(self, row: dict[str, str], address: int, report: ReportGuess) -> None:
         """Fill the row's empty cells. `address` is the address number as written, or -1 if there is none."""
         above = self._above
-        is_same_device = all(row.get(key, "") in {"", above.get(key, "")} for key in _PLACE)
-        fillable = [key for key in _PLACE if is_same_device]
+        is_same_device = all(row.get(key, "") in {"", above.get(key, "")} for key in _DEVICE_COLUMNS)
+        fillable = [key for key in _DEVICE_COLUMNS if is_same_device]
         fillable += ["table"]
         if not self._are_known and self._continues(row, address):
             is_alike = _is_alike(row.get("name", ""), above.get("name", ""))
@@ -75,19 +75,19 @@ class MergedCells:
 
     def _continues(self, row: Mapping[str, str], address: int) -> bool:
         """Return whether the address directly follows the value in the row above, given that value's type."""
-        type_above = type_of(self._above.get("type", ""))
+        type_above = parse_type(self._above.get("type", ""))
         if type_above is None or self._address_above < 0 or type_above.name in {"string", "bool"}:
             return False
-        return address == self._address_above + registers_of(type_above.name) and not is_empty(
+        return address == self._address_above + register_count(type_above.name) and not is_empty(
             row.get("name", "")
         )
 
     def _shares_type(self, address: int, *, is_alike: bool) -> bool:
         """Return whether a row without a type, which continues the row above, probably has the same type."""
-        kind = type_of(self._above["type"])
+        kind = parse_type(self._above["type"])
         if kind is None or self._has_default_type or kind.name in {"int8", "uint8"}:
             return False
-        registers, available = registers_of(kind.name), self._rooms.get(address)
+        registers, available = register_count(kind.name), self._distances.get(address)
         if available is not None and available < registers:
             return False
         return is_alike or self._names_uint16 or (registers > 1 and (available == registers or kind.is_float))
@@ -95,7 +95,9 @@ class MergedCells:
 
 def _is_alike(first_name: str, other: str) -> bool:
     """Return whether two names start with the same word, like Voltage L1 and Voltage L2."""
-    first, second = ([word for word in tokens_of(name) if not word.isdigit()] for name in (first_name, other))
+    first, second = (
+        [word for word in tokenize_title(name) if not word.isdigit()] for name in (first_name, other)
+    )
     return len(first) > 1 and first[:1] == second[:1]
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from drivers.modbus.tools.importing.table.words import word_of
+from drivers.modbus.tools.importing.table.column_titles import normalize_title
 
 WORD_ORDER: Final = "CDAB"
 _TYPE_CODES: Final = {"1": "s8", "2": "s16", "3": "s32", "4": "u8", "5": "u16", "6": "u32"}
@@ -15,7 +15,7 @@ _TYPE_CODES: Final = {"1": "s8", "2": "s16", "3": "s32", "4": "u8", "5": "u16", 
 
 def is_type_column(title: str) -> bool:
     """Return whether a title is that of the type column in NIBE's export."""
-    return word_of(title) == "sizeofvariable"
+    return normalize_title(title) == "sizeofvariable"
 
 
 def decode_type(text: str) -> str | None:

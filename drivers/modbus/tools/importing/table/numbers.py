@@ -7,10 +7,10 @@ import re
 from enum import Enum
 from typing import Final, NamedTuple
 
-from drivers.modbus.tools.importing.fields import number_of
-from drivers.modbus.tools.importing.table.words import words
+from drivers.modbus.tools.importing.fields import to_number
+from drivers.modbus.tools.importing.table.column_titles import word_set
 
-DASHES: Final = words("- -- --- – — − / \\ n/a n.a. na none nil null * ? … ... 无")
+PLACEHOLDERS: Final = word_set("- -- --- – — − / \\ n/a n.a. na none nil null * ? … ... 无")
 """Placeholders that mean that a cell has no value."""
 _GROUPS: Final = re.compile(r"[-+]?\d{1,3}(?:[.,'’\u00a0\u202f ]\d{3})+")
 _TIMES: Final = r"[x×*·]"
@@ -21,8 +21,10 @@ _FRACTION: Final = re.compile(rf"({_NUMBER})\s*[/÷:]\s*({_NUMBER})", re.IGNOREC
 _MULTIPLIED: Final = re.compile(rf"{_TIMES}\s*({_NUMBER})|({_NUMBER})\s*{_TIMES}", re.IGNORECASE)
 _DIVIDED: Final = re.compile(rf"[/÷:]\s*({_NUMBER})", re.IGNORECASE)
 _LETTERS: Final = r"[^\W\d_]|[%‰°µΩ℃℉㎾㎐]"
-_LED: Final = re.compile(rf"({_NUMBER}|{_NUMBER}\s*/\s*{_NUMBER})\s*((?:{_LETTERS})[^*×÷]*)", re.IGNORECASE)
-_TRAILED: Final = re.compile(
+_FACTOR_THEN_UNIT: Final = re.compile(
+    rf"({_NUMBER}|{_NUMBER}\s*/\s*{_NUMBER})\s*((?:{_LETTERS})[^*×÷]*)", re.IGNORECASE
+)
+_UNIT_THEN_FACTOR: Final = re.compile(
     rf"((?:{_LETTERS}).*?)\s*(?:[(\[]\s*)?([x×*·/÷])\s*({_NUMBER})(?:\s*[)\]])?", re.IGNORECASE
 )
 
@@ -52,7 +54,7 @@ class Scaled(NamedTuple):
 
 def is_empty(text: str) -> bool:
     """Return whether a cell is empty or holds a placeholder."""
-    return not text or text.lower() in DASHES
+    return not text or text.lower() in PLACEHOLDERS
 
 
 def parse_number(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | int | None:
@@ -69,7 +71,7 @@ def parse_number(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | 
         if len(separators) > 1 or separators[0] not in ".,":
             return integer if len(set(separators)) == 1 else None
         if mark is DecimalMark.UNKNOWN:
-            decimal = number_of(text.replace(",", "."))
+            decimal = to_number(text.replace(",", "."))
             raise ValueError(
                 f"found {text}, which could be {integer} or {decimal}; write it without a thousands separator"
             )
@@ -78,7 +80,7 @@ def parse_number(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | 
     if "," in text and "." in text:  # 1.234,5 or 1,234.5: the last separator is the decimal mark
         thousands = "," if text.rfind(".") > text.rfind(",") else "."
         text = text.replace(thousands, "")
-    return None if "_" in text or text.count(",") > 1 else number_of(text.replace(",", "."))
+    return None if "_" in text or text.count(",") > 1 else to_number(text.replace(",", "."))
 
 
 def parse_factor(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | int | None:
@@ -109,9 +111,9 @@ def parse_unit(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> Scaled:
     text = re.sub(r"^[x×*]\s*(?=\d)", "", text)  # "x0.1 V"
     if len(text) > _UNIT_MAX:
         return Scaled(None, text)
-    if match := _LED.fullmatch(text):
+    if match := _FACTOR_THEN_UNIT.fullmatch(text):
         return Scaled(parse_factor(match[1], mark), match[2].strip().rstrip(")]").strip())
-    if (match := _TRAILED.fullmatch(text)) and "^" not in text:
+    if (match := _UNIT_THEN_FACTOR.fullmatch(text)) and "^" not in text:
         number = parse_number(match[3], mark)
         if number:
             # "V*10": the register holds volts times ten. "V*0.1": volts are the register times 0.1.
@@ -130,10 +132,10 @@ def power_of_ten(exponent: int) -> float | int:
 
 def inverse(number: float) -> float | int:
     """Return 1 / number without rounding artefacts."""
-    return short(1 / number)
+    return round_off(1 / number)
 
 
-def short(value: float) -> float | int:
+def round_off(value: float) -> float | int:
     """Remove binary rounding artefacts from a number: 0.1 instead of 0.10000000000000002."""
     value = float(f"{value:.12g}")
     return int(value) if value == int(value) else value
@@ -143,4 +145,4 @@ def _quotient(above: str, below: str, mark: DecimalMark) -> float | int | None:
     numerator, denominator = parse_number(above, mark), parse_number(below, mark)
     if numerator is None or not denominator:
         return None
-    return short(numerator / denominator)
+    return round_off(numerator / denominator)

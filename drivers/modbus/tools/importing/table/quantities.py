@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from drivers.modbus.tools.importing.table.column_titles import fold_text
 from drivers.modbus.tools.importing.table.numbers import is_empty
-from drivers.modbus.tools.importing.table.types import registers_of, type_of
-from drivers.modbus.tools.importing.table.words import letters
+from drivers.modbus.tools.importing.table.types import parse_type, register_count
 
 _UNITS: Final = (
     (2, re.compile(r"byte|octet|字节|バイト|바이트")),
@@ -34,7 +34,7 @@ class Quantities:
 
 
 def _per_register(text: str) -> int:
-    normalised = letters(text)
+    normalised = fold_text(text)
     return next((count for count, pattern in _UNITS if pattern.search(normalised)), 0)
 
 
@@ -45,10 +45,10 @@ def _by_types(rows: Iterable[Mapping[str, str]]) -> int:
     counts = dict.fromkeys((1, 2, 16), 0)
     others = 0
     for row in rows:
-        kind, match = type_of(row.get("type", "")), _CELL.fullmatch(row.get("quantity", ""))
+        kind, match = parse_type(row.get("type", "")), _CELL.fullmatch(row.get("quantity", ""))
         if kind is None or match is None or not kind.is_wide or kind.name in {"string", "bool"}:
             continue
-        per_register = int(match[1]) / registers_of(kind.name)
+        per_register = int(match[1]) / register_count(kind.name)
         if per_register in counts:
             counts[int(per_register)] += 1
         else:

@@ -18,8 +18,8 @@ from drivers.modbus.tools.importing.table.addresses import (
     Cell,
     Choice,
     choose,
-    counting_of,
-    find,
+    detect_numbering,
+    parse_address_cell,
     resolve,
     uses_hex,
 )
@@ -31,8 +31,8 @@ from drivers.modbus.tools.importing.table.quantities import Quantities
 from drivers.modbus.tools.importing.table.row import RowReader
 from drivers.modbus.tools.importing.table.scales import Scales
 from drivers.modbus.tools.importing.table.sheet import Row, Sheet
-from drivers.modbus.tools.importing.table.tables import table_in, table_of
-from drivers.modbus.tools.importing.table.types import registers_of, type_of
+from drivers.modbus.tools.importing.table.tables import find_mentioned_table, parse_table
+from drivers.modbus.tools.importing.table.types import parse_type, register_count
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.tree import FilePosition
 
@@ -44,7 +44,7 @@ _WEIGHT: Final = re.compile(r"(?:value )?weight:?\s*(\S+)", re.IGNORECASE)
 """A scale in the notes of Carlo Gavazzi's lists, such as "Value weight: Volt*10"."""
 
 
-class Line(msgspec.Struct):
+class ParsedRow(msgspec.Struct):
     """A parsed row that is being converted to a tag."""
 
     place: FilePosition
@@ -62,7 +62,7 @@ class TableReader:
         self._header = header
         self._builder = builder
         self._options = options
-        self._where = sheet.place(header.row)
+        self._header_position = sheet.row_position(header.row)
         self._titles = {column.meaning: column.title for column in reversed(header.columns)}
         self._is_hex = False
         self._is_nibe = nibe.is_type_column(self._titles.get("type", ""))
@@ -72,7 +72,7 @@ class TableReader:
     def convert(self) -> None:
         """Convert all rows to tags, with a remark for each row that is skipped."""
         for title in self._header.unknown:
-            self._builder.remark(self._where, f"unknown column '{title}' is not imported")
+            self._builder.remark(self._header_position, f"unknown column '{title}' is not imported")
         rows = [row for row in self._header.rows if not row.cells[0].startswith("#")]
         choice = self._choose_addresses(rows)
         lines = [self._line(row, choice.column) for row in rows]
@@ -81,7 +81,7 @@ class TableReader:
         numbers = sorted({address_cell.number for address_cell in address_cells})
         distances = {number: after - number for number, after in pairwise(numbers)}
         self._find_tables(lines, distances)
-        counting = self._counting(lines, choice)
+        counting = self._numbering(lines, choice)
         reader = RowReader(
             self._builder,
             self._titles,
@@ -90,9 +90,9 @@ class TableReader:
             self._sheet.mark,
         )
         reader.addresses = self._addresses(lines, counting)
-        reader.rooms = distances
+        reader.distances = distances
         reader.default_type = (
-            type_of(self._options.default_type or "") if self._options.default_type else None
+            parse_type(self._options.default_type or "") if self._options.default_type else None
         )
         if self._is_nibe:
             reader.word_order = nibe.WORD_ORDER
@@ -103,7 +103,7 @@ class TableReader:
         for line in lines:
             self._convert(line, reader, counting)
 
-    def _convert(self, line: Line, reader: RowReader, counting: AddressBase) -> None:
+    def _convert(self, line: ParsedRow, reader: RowReader, counting: AddressBase) -> None:
         name, texts = line.cells.get("name", ""), set(line.cells.values())
         if line.found is None and not line.fault:
             line.fault = _no_address(line.cells)
@@ -117,14 +117,14 @@ class TableReader:
             except ValueError as error:
                 line.fault = str(error)
             else:
-                self._say_default(line, counting)
+                self._report_address_guesses(line, counting)
                 if self._is_victron and line.cells.get("scale", "") not in {"", "1"}:
                     self._builder.mark_guessed(line.place, "scale")
                 reader.convert(line.cells, line.place, address, line.found)
                 return
         self._builder.remark(line.place, f"'{name}' is skipped: {line.fault}")
 
-    def _line(self, row: Row, address_at: int) -> Line:
+    def _line(self, row: Row, address_at: int) -> ParsedRow:
         cells: dict[str, str] = {}
         for column in self._header.columns:
             text = row.cells[column.at] if column.at < len(row.cells) else ""
@@ -137,7 +137,7 @@ class TableReader:
                 cells.setdefault("format", text)
         if "unit" not in cells and (match := _WEIGHT.search(cells.get("description", ""))):
             cells["unit"] = match[1]
-        line = Line(self._sheet.place(row), cells)
+        line = ParsedRow(self._sheet.row_position(row), cells)
         if self._is_nibe and (name := nibe.decode_type(cells.get("type", ""))):
             message = f"type {cells['type']} is read as {name}, following the type codes of NIBE heat pumps"
             self._builder.guess(line.place, "type", message)
@@ -148,14 +148,14 @@ class TableReader:
                 "text that contains the separator"
             )
         try:
-            line.found = find(cells.get("address", ""), is_hex=self._is_hex)
+            line.found = parse_address_cell(cells.get("address", ""), is_hex=self._is_hex)
         except ValueError as error:
             line.fault = str(error)
         return line
 
     def _choose_addresses(self, rows: list[Row]) -> Choice:
         columns = self._header.all("address")
-        listed = [self._found_in(column, rows) for column in columns]
+        listed = [self._parse_addresses(column, rows) for column in columns]
         choice = choose([column.title for column in columns], listed)
         if choice.remark:
             self._guess_addresses(choice.remark)
@@ -170,15 +170,17 @@ class TableReader:
     def _guess_addresses(self, text: str) -> None:
         """Report a guess about the whole address column."""
         self._are_addresses_guessed = True
-        self._builder.remark(self._where, text)
+        self._builder.remark(self._header_position, text)
 
-    def _found_in(self, column: Column, rows: list[Row]) -> list[AddressCell | None]:
+    def _parse_addresses(self, column: Column, rows: list[Row]) -> list[AddressCell | None]:
         is_hex = uses_hex(_texts(column, rows), column.title)
         address_cells: list[AddressCell | None] = []
         for row in rows:
             try:
                 address_cells.append(
-                    find(row.cells[column.at] if column.at < len(row.cells) else "", is_hex=is_hex)
+                    parse_address_cell(
+                        row.cells[column.at] if column.at < len(row.cells) else "", is_hex=is_hex
+                    )
                 )
             except ValueError:  # reported when the row is converted
                 address_cells.append(None)
@@ -190,16 +192,16 @@ class TableReader:
         """
         if self._is_victron:
             self._builder.remark(
-                self._where,
+                self._header_position,
                 "Victron columns detected: raw values are divided by their factors, so 10 means 0.1",
             )
             return "divide"
         return self._options.scale
 
-    def _columns(self, lines: list[Line]) -> dict[str, list[str]]:
+    def _columns(self, lines: list[ParsedRow]) -> dict[str, list[str]]:
         return {meaning: [line.cells.get(meaning, "") for line in lines] for meaning in self._titles}
 
-    def _find_tables(self, lines: list[Line], distances: dict[int, int]) -> None:
+    def _find_tables(self, lines: list[ParsedRow], distances: dict[int, int]) -> None:
         """Determine each row's Modbus table from its own cell, or else from the rows above, the titles or the
         sheet name.
         """
@@ -215,11 +217,11 @@ class TableReader:
         for line in lines:
             if line.found is None:
                 texts = set(line.cells.values())
-                heading = (table_in(texts.pop()) if len(texts) == 1 else None) or heading
+                heading = (find_mentioned_table(texts.pop()) if len(texts) == 1 else None) or heading
                 continue
             merged.fill(line.cells, line.found.number, partial(self._builder.guess, line.place))
             text = line.cells.get("table", "")
-            line.table = heading if is_empty(text) else table_of(text)
+            line.table = heading if is_empty(text) else parse_table(text)
             if line.table is None and is_empty(text):
                 line.table = _table_of_type(line.cells.get("type", ""))
             if line.table is None and not is_empty(text):
@@ -232,7 +234,7 @@ class TableReader:
                 message = f"no column specifies a table: assuming {name}, based on the heading"
                 self._builder.guess_for_all(line.place, "address", message)
 
-    def _drop_areas(self, lines: list[Line]) -> None:
+    def _drop_areas(self, lines: list[ParsedRow]) -> None:
         """Ignore a table column that holds 3 and 4 for 30001 and 40001, because those are memory areas, not
         function codes.
         """
@@ -257,11 +259,11 @@ class TableReader:
         name.
         """
         for text in (self._titles["address"], *reversed(self._header.above), self._sheet.name):
-            if (table := table_in(text)) is not None:
+            if (table := find_mentioned_table(text)) is not None:
                 return table
         return None
 
-    def _counting(self, lines: list[Line], choice: Choice) -> AddressBase:
+    def _numbering(self, lines: list[ParsedRow], choice: Choice) -> AddressBase:
         """Return the address numbering, with a remark if it is uncertain."""
         if self._options.addresses is not AddressBase.AUTO:
             return self._options.addresses
@@ -274,7 +276,7 @@ class TableReader:
             for line in lines
             if line.found is not None
         ]
-        counting, reason = counting_of(cells)
+        counting, reason = detect_numbering(cells)
         if any(_SMA.fullmatch(line.cells.get("format", "")) for line in lines):
             counting, reason = AddressBase.FROM_0, "the table uses SMA's formats"
         title = self._titles["address"]
@@ -284,7 +286,7 @@ class TableReader:
                 "--addresses modicon or from-1",
             )
             return counting
-        self._doubt_zero(lines)
+        self._warn_if_one_based(lines)
         pairs = [
             (address_cell.modicon.offset, address_cell)
             for address_cell in (cell.found for cell in cells)
@@ -301,12 +303,12 @@ class TableReader:
             )
         return counting
 
-    def _doubt_zero(self, lines: list[Line]) -> None:
+    def _warn_if_one_based(self, lines: list[ParsedRow]) -> None:
         """Add a remark if the list may be one-based: it starts at 1, or its multi-register values have odd
         addresses.
         """
         numbered = [
-            (line.found.number, registers_of(_type_name(line.cells)))
+            (line.found.number, register_count(_type_name(line.cells)))
             for line in lines
             if line.found is not None and line.found.address is None and line.found.modicon is None
         ]
@@ -328,11 +330,11 @@ class TableReader:
                 "zero-based addresses. If it is one-based, import with --addresses from-1"
             )
 
-    def _is_sunspec(self, lines: list[Line]) -> bool:
+    def _is_sunspec(self, lines: list[ParsedRow]) -> bool:
         texts = [*self._header.above, *(line.cells.get("name", "") for line in lines[:5])]
         return any("sunspec" in text.lower().replace("_", "") for text in texts)
 
-    def _addresses(self, lines: list[Line], counting: AddressBase) -> dict[str, Address]:
+    def _addresses(self, lines: list[ParsedRow], counting: AddressBase) -> dict[str, Address]:
         """Return the address of each named row, because a scale may refer by name to the register with the
         power of ten.
         """
@@ -345,7 +347,7 @@ class TableReader:
                     continue
         return addresses
 
-    def _say_default(self, line: Line, counting: AddressBase) -> None:
+    def _report_address_guesses(self, line: ParsedRow, counting: AddressBase) -> None:
         address_cell = line.found
         if address_cell is None or address_cell.address is not None:
             return
@@ -360,12 +362,12 @@ class TableReader:
 
 def _table_of_type(text: str) -> Table | None:
     """Return the table if the type cell names coils or discrete inputs, otherwise None."""
-    table = table_in(text)
+    table = find_mentioned_table(text)
     return table if table is not None and table.has_bits else None
 
 
 def _type_name(cells: dict[str, str]) -> str:
-    kind = type_of(cells.get("type", ""))
+    kind = parse_type(cells.get("type", ""))
     return "" if kind is None else kind.name
 
 

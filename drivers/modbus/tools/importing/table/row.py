@@ -10,21 +10,21 @@ from typing import Any, Final
 
 from drivers.modbus.address import Address
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
-from drivers.modbus.tools.importing.fields import number_of
+from drivers.modbus.tools.importing.fields import to_number
 from drivers.modbus.tools.importing.table.addresses import AddressCell
+from drivers.modbus.tools.importing.table.column_titles import fold_text, normalize_title
 from drivers.modbus.tools.importing.table.numbers import DecimalMark, is_empty, parse_number
 from drivers.modbus.tools.importing.table.quantities import Quantities
 from drivers.modbus.tools.importing.table.scales import Scales
 from drivers.modbus.tools.importing.table.tables import ORDERS, WRITE_CODES, function_codes, is_writable
 from drivers.modbus.tools.importing.table.types import (
     Type,
-    is_sign_open,
-    is_width_open,
-    registers_of,
-    type_of,
+    is_sign_ambiguous,
+    is_width_ambiguous,
+    parse_type,
+    register_count,
     with_registers,
 )
-from drivers.modbus.tools.importing.table.words import letters, word_of
 from gateway.config.draft import DraftDevice
 from gateway.config.tree import FilePosition
 
@@ -54,7 +54,7 @@ class RowReader:
         self.default_type: Type | None = None  # for register rows that specify no type
         self.word_order = "ABCD"  # assumed for rows that specify no order
         self.is_site = False  # whether the rows specify hosts or slaves
-        self.rooms: dict[int, int] = {}  # address number → registers until the next address
+        self.distances: dict[int, int] = {}  # address number → registers until the next address
         self._builder = builder
         self._titles = titles
         self._scales = scales
@@ -120,8 +120,8 @@ class RowReader:
         if kind is None and is_register and is_empty(row.get("type", "")):
             kind = self._default_type(row, position, cell)
         elif kind is not None and not is_bit:
-            self._report_open_type(row, position, cell, kind)
-        type_name = kind.name if kind is not None else word_of(row.get("type", ""))
+            self._report_ambiguous_type(row, position, cell, kind)
+        type_name = kind.name if kind is not None else normalize_title(row.get("type", ""))
         if not type_name and not is_bit:
             raise ValueError(
                 "it has no type: add a column Type with uint16, int16, uint32, float32 …, or import with "
@@ -143,7 +143,7 @@ class RowReader:
             )
             unit = None
         keys["unit"] = unit
-        scan = number_of(row.get("scan", ""))
+        scan = to_number(row.get("scan", ""))
         is_site = "host" in row or "slave" in row  # a device map has no scan classes
         keys["scan"] = self._builder.scan(int(scan * 10**6)) if scan and is_site else None
         if self._is_written(row, position) and address.table.is_writable:
@@ -194,12 +194,12 @@ class RowReader:
     def _type(self, row: Mapping[str, str], cell: AddressCell) -> Type | None:
         """Return a row's type, adjusted to the sign and length given in other columns. Raises ValueError."""
         text = row.get("type", "")
-        kind = type_of(text) if text else None
+        kind = parse_type(text) if text else None
         registers = self._quantities.registers(row) or cell.registers
-        sign = letters(row.get("signed", "")).strip()
+        sign = fold_text(row.get("signed", "")).strip()
         if kind is None:
             return (
-                type_of(f"{'int' if _is_signed(sign) else 'uint'}{16 * registers}")
+                parse_type(f"{'int' if _is_signed(sign) else 'uint'}{16 * registers}")
                 if sign and not text
                 else None
             )
@@ -216,7 +216,7 @@ class RowReader:
         kind = self.default_type
         if kind is None:
             return None
-        if sign := letters(row.get("signed", "")).strip():
+        if sign := fold_text(row.get("signed", "")).strip():
             kind = kind.with_sign(is_signed=_is_signed(sign))
         registers = self._quantities.registers(row) or cell.registers
         fitting = with_registers(kind._replace(is_wide=False), registers)
@@ -229,18 +229,18 @@ class RowReader:
             self._builder.guess(position, "type", message)
         return fitting
 
-    def _report_open_type(
+    def _report_ambiguous_type(
         self, row: Mapping[str, str], position: FilePosition, cell: AddressCell, kind: Type
     ) -> None:
         """Report a guess for a type name with an ambiguous sign or width, unless other columns resolve it."""
         text = row.get("type", "")
-        fills_room = self.rooms.get(cell.number) == registers_of(kind.name)
+        fills_room = self.distances.get(cell.number) == register_count(kind.name)
         has_size = fills_room or self._quantities.registers(row) or cell.registers
-        if is_sign_open(text) and not row.get("signed"):
+        if is_sign_ambiguous(text) and not row.get("signed"):
             self._builder.guess(
                 position, "type", f"'{text}' does not specify whether it is signed: assuming {kind.name}"
             )
-        elif is_width_open(text, kind) and not has_size:
+        elif is_width_ambiguous(text, kind) and not has_size:
             self._builder.guess(position, "type", f"'{text}' does not specify a width: assuming {kind.name}")
 
     def _bits(
@@ -295,7 +295,9 @@ class RowReader:
         if registers and type_name == "string":
             return 2 * registers
         if kind is not None and kind.length is not None:
-            if self.rooms.get(cell.number) == kind.length:  # the next value starts that many registers later
+            if (
+                self.distances.get(cell.number) == kind.length
+            ):  # the next value starts that many registers later
                 return 2 * kind.length
             self._builder.guess(
                 position,
@@ -312,7 +314,7 @@ class RowReader:
         text = row.get("order", "")
         order = kind.order if kind is not None else None
         if not is_empty(text):
-            order = ORDERS.get(word_of(text), text.upper().replace(" ", "").replace("-", ""))
+            order = ORDERS.get(normalize_title(text), text.upper().replace(" ", "").replace("-", ""))
         if order is None and type_name.endswith(("32", "48", "64")):
             order = self.word_order
             message = f"no byte order for multi-register values: assuming {order}; verify the values"
@@ -355,7 +357,7 @@ class RowReader:
         text = row.get(key, "")
         if is_empty(text):
             return None
-        number = number_of(text) if text.lower().startswith("0x") else parse_number(text, self._mark)
+        number = to_number(text) if text.lower().startswith("0x") else parse_number(text, self._mark)
         if number is None:
             raise ValueError(f"found {key} {text!r}, expected a number")
         return number
@@ -368,7 +370,7 @@ def _enumeration(text: str) -> dict[int, str]:
 
 
 def _invalid(row: Mapping[str, str]) -> list[float | int] | None:
-    numbers = [number_of(part) for part in re.split(r"[\s|/]+", row.get("invalid", "")) if part]
+    numbers = [to_number(part) for part in re.split(r"[\s|/]+", row.get("invalid", "")) if part]
     return [number for number in numbers if number is not None] or None
 
 

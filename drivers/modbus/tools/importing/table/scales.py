@@ -8,7 +8,8 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
-from drivers.modbus.tools.importing.draft_builder import scale_of
+from drivers.modbus.tools.importing.draft_builder import scale_setting
+from drivers.modbus.tools.importing.table.column_titles import MEANINGS, tokenize_title, word_set
 from drivers.modbus.tools.importing.table.numbers import (
     DecimalMark,
     inverse,
@@ -17,16 +18,15 @@ from drivers.modbus.tools.importing.table.numbers import (
     parse_number,
     parse_unit,
     power_of_ten,
-    short,
+    round_off,
 )
-from drivers.modbus.tools.importing.table.words import MEANINGS, tokens_of, words
 
 _UNIT_MAX: Final = 8  # maximum length of a unit; longer text is a note
 _FIXED: Final = re.compile(r"fix\s?(\d)", re.IGNORECASE)
 Scale = float | int | dict[str, Any] | None
 AddRemark = Callable[[str], None]
 """Reports that the scale of the current row is a guess."""
-_PRECISION: Final = words(
+_PRECISION: Final = word_set(
     "resolution res accuracy auflosung resolucion risoluzione rozdzielczosc 分辨率 精度 分解能"
 )
 """Titles that give the step of an integer, but only the precision of a float."""
@@ -45,7 +45,7 @@ class Scales:
         self._titles = titles
         self._mark = mark
         self._action = action
-        numbers = _sure_numbers(cells.get("scale", ()), mark)
+        numbers = _unambiguous_numbers(cells.get("scale", ()), mark)
         small = all(number == int(number) and -9 <= number <= 9 for number in numbers)
         units, factors = cells.get("unit", ()), cells.get("scale") or cells.get("gain") or ()
         self._scaled_units = {
@@ -84,7 +84,7 @@ class Scales:
                 f"this row has no factor, although other rows in {row['unit']} have one: using the raw value"
             )
             report_guess(message)
-        return scale_of(factor or 1, self._number(row, "offset") or 0), unit or unit_of_scale
+        return scale_setting(factor or 1, self._number(row, "offset") or 0), unit or unit_of_scale
 
     def unit(self, row: Mapping[str, str], report_guess: AddRemark) -> tuple[float | int | None, str | None]:
         """Return the factor within a row's unit, and the unit without it. Raises ValueError."""
@@ -103,18 +103,18 @@ class Scales:
     ) -> tuple[float | int | None, str | None]:
         factor, unit = self._scale_column(row, report_guess)
         title = self._titles.get("scale", "")
-        if not is_whole and factor not in {None, 1} and not _PRECISION.isdisjoint(tokens_of(title)):
+        if not is_whole and factor not in {None, 1} and not _PRECISION.isdisjoint(tokenize_title(title)):
             report_guess(
                 f"'{title}' ({row['scale']}) is assumed to be the precision of the float, which is not scaled"
             )
             factor = None
         factor = self._gain(row, factor, report_guess)
         if (divider := self._number(row, "divider")) is not None and divider:
-            factor = short((factor or 1) / divider)
+            factor = round_off((factor or 1) / divider)
         if (exponent := self._number(row, "exponent")) is not None:
-            factor = short((factor or 1) * power_of_ten(int(exponent)))
+            factor = round_off((factor or 1) * power_of_ten(int(exponent)))
         if is_whole and (match := _FIXED.fullmatch(row.get("format", ""))):
-            factor = short((factor or 1) * power_of_ten(-int(match[1])))
+            factor = round_off((factor or 1) * power_of_ten(-int(match[1])))
         return factor, unit
 
     def _with_decimals(
@@ -154,7 +154,7 @@ class Scales:
         factor, unit = _number(text, self._mark), None
         if factor is None:
             factor, unit, is_sure = parse_unit(text, self._mark)
-            has_units = any(MEANINGS.get(word) == "unit" for word in tokens_of(title))
+            has_units = any(MEANINGS.get(word) == "unit" for word in tokenize_title(title))
             if factor is None and has_units and not re.search(r"\d", unit) and len(unit) <= _UNIT_MAX:
                 return None, unit  # a "Scale and unit" column that holds only a unit, such as V
             if factor is None or not is_sure or ("%" in text and not has_units):
@@ -185,7 +185,7 @@ class Scales:
         if divides and self._action is None:
             message = f"raw values are divided by column '{title}' ({text} here), as is usual for inverters"
             report_guess(f"{message}. To multiply instead, import with --scale multiply")
-        return short((factor or 1) * (inverse(gain) if divides else gain))
+        return round_off((factor or 1) * (inverse(gain) if divides else gain))
 
     def _number(self, row: Mapping[str, str], meaning: str) -> float | int | None:
         text = row.get(meaning, "")
@@ -201,7 +201,7 @@ def _number(text: str, mark: DecimalMark) -> float | int | None:
     return None if is_empty(text) else parse_factor(text, mark)
 
 
-def _sure_numbers(cells: Sequence[str], mark: DecimalMark) -> list[float | int]:
+def _unambiguous_numbers(cells: Sequence[str], mark: DecimalMark) -> list[float | int]:
     numbers = []
     for cell in cells:
         try:

@@ -34,7 +34,7 @@ class Sheet(msgspec.Struct):
     is_workbook: bool = False
     mark: DecimalMark = DecimalMark.POINT
 
-    def place(self, row: Row) -> FilePosition:
+    def row_position(self, row: Row) -> FilePosition:
         """Return the file position of a row."""
         return FilePosition(self.file, row.number, 1)
 

@@ -5,7 +5,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from drivers.modbus.tools.importing.table.words import letters, tokens_of, word_of, words
+from drivers.modbus.tools.importing.table.column_titles import (
+    fold_text,
+    normalize_title,
+    tokenize_title,
+    word_set,
+)
 from drivers.modbus.wire.pdu import Table
 
 _TABLES: Final = (
@@ -36,7 +41,7 @@ _BY_CODE: Final = {
 }  # fmt: skip
 WRITE_CODES: Final = frozenset({5, 6, 15, 16, 22, 23})
 _CODE: Final = re.compile(r"(?:fc|f)?(?:0x([0-9a-f]{1,2})|([0-9a-f]{2})h|(\d{1,2}))")
-_BESIDE_CODES: Final = words("fc function code read write r w and und et y e or")
+_CODE_FILLERS: Final = word_set("fc function code read write r w and und et y e or")
 
 
 def function_codes(text: str) -> frozenset[int]:
@@ -46,19 +51,19 @@ def function_codes(text: str) -> frozenset[int]:
     """
     codes: set[int] = set()
     text = re.sub(r"^(\d+)[.,]0+$", r"\1", text)  # spreadsheets save 4 as 4.0
-    for token in re.split(r"[\s,;:/&+.()-]+", letters(text)):
+    for token in re.split(r"[\s,;:/&+.()-]+", fold_text(text)):
         if match := _CODE.fullmatch(token):
             codes.add(int(match[1] or match[2], 16) if match[3] is None else int(match[3]))
-        elif token and token not in _BESIDE_CODES:
+        elif token and token not in _CODE_FILLERS:
             return frozenset()
     return frozenset(codes) if codes <= set(_BY_CODE) else frozenset()
 
 
-def table_of(text: str) -> Table | None:
+def parse_table(text: str) -> Table | None:
     """Return the table that a cell specifies by name or function code, or None if there is
     not exactly one.
     """
-    word = word_of(text)
+    word = normalize_title(text)
     if word in _EXACT:
         return _EXACT[word]
     if codes := function_codes(text):
@@ -66,23 +71,26 @@ def table_of(text: str) -> Table | None:
         if tables == {Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS}:
             return Table.HOLDING_REGISTERS  # the value can be read with either function
         return tables.pop() if len(tables) == 1 else None
-    return table_in(text)
+    return find_mentioned_table(text)
 
 
-def table_in(text: str) -> Table | None:
+def find_mentioned_table(text: str) -> Table | None:
     """Return the table mentioned in a text such as a heading or sheet name, or None if there is not exactly
     one.
     """
-    word, tokens = word_of(text), set(tokens_of(text))
+    word, tokens = normalize_title(text), set(tokenize_title(text))
     matches = {
-        table for table, listed in _TABLES for keyword in listed.split() if _is_in(keyword, word, tokens)
+        table
+        for table, listed in _TABLES
+        for keyword in listed.split()
+        if _matches_keyword(keyword, word, tokens)
     }
     if Table.DISCRETE_INPUTS in matches:
         matches.discard(Table.INPUT_REGISTERS)
     return matches.pop() if len(matches) == 1 else None
 
 
-def _is_in(keyword: str, word: str, tokens: set[str]) -> bool:
+def _matches_keyword(keyword: str, word: str, tokens: set[str]) -> bool:
     is_short = keyword.isascii() and len(keyword) <= 3  # short keywords such as "ir" occur inside many words
     return keyword in tokens if is_short else keyword in word
 
@@ -94,14 +102,14 @@ ORDERS: Final = {
     "lswfirst": "CDAB", "word": "CDAB", "3412": "CDAB", "littleendian": "DCBA", "le": "DCBA", "intel": "DCBA",
     "4321": "DCBA", "byteswap": "BADC", "byte": "BADC", "2143": "BADC",
 }  # fmt: skip
-_WRITABLE: Final = words(
+_WRITABLE: Final = word_set(
     """rw rdwr readwrite w wr wo write writable writeable 1 true yes y ja oui si sim tak rwa writeonly
     readandwrite
     ls lesenschreiben lesenundschreiben schreiben le lectureecriture ecriture lecturaescritura escritura
     letturascrittura scrittura leituraescrita escrita lezenschrijven odczytzapis rwp
     读写 可读写 写 只写 可写 讀寫 読み書き чтениезапись запись"""
 )
-_READ_ONLY: Final = words(
+_READ_ONLY: Final = word_set(
     """r ro rd read readonly lezen lees 0 false no n nein non nie nee l lesen nurlesen lecture lectureseule e
     lectura
     sololectura lettura solalettura leitura somenteleitura alleenlezen odczyt tylkoodczyt constant const
@@ -111,7 +119,7 @@ _READ_ONLY: Final = words(
 
 def is_writable(text: str) -> bool | None:
     """Return whether a cell's access right allows writing, or None if it is not recognised."""
-    word = word_of(text)
+    word = normalize_title(text)
     if word in _WRITABLE:
         return True
     if word in _READ_ONLY:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from drivers.modbus.tools.importing.draft_builder import DraftBuilder
-from drivers.modbus.tools.importing.table.header import headers_of
+from drivers.modbus.tools.importing.table.header import find_headers
 from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row, Sheet, decimal_mark
 from gateway.config.reader import FILE_BYTES_MAX
@@ -47,7 +47,7 @@ def read_text(data: bytes, file: str, builder: DraftBuilder, encoding: str | Non
         (text, name, separator) for text, name in _texts(data, file, encoding) for separator in _SEPARATORS
     ]
     text, name, separator = max(
-        candidates, key=lambda candidate: _known_columns(candidate[0], candidate[2], file)
+        candidates, key=lambda candidate: _score_separator(candidate[0], candidate[2], file)
     )
     position = FilePosition(file, 1, 1)
     if name == "latin-1":
@@ -58,7 +58,7 @@ def read_text(data: bytes, file: str, builder: DraftBuilder, encoding: str | Non
     return _sheet(text, separator, file)
 
 
-def _known_columns(text: str, separator: str, file: str) -> tuple[int, int]:
+def _score_separator(text: str, separator: str, file: str) -> tuple[int, int]:
     """Score a separator by the number of recognised header columns or, without a header, by
     the longest row.
     """
@@ -67,7 +67,7 @@ def _known_columns(text: str, separator: str, file: str) -> tuple[int, int]:
         sheet = _sheet(sample, separator, file)
     except ConfigError:  # reported when the whole file is read; the first lines suffice here
         sheet = _sheet("\n".join(sample.replace('"', "").splitlines()[:_FIRST_LINES]), separator, file)
-    recognised = max((len(header.columns) for header in headers_of(sheet)), default=0)
+    recognised = max((len(header.columns) for header in find_headers(sheet)), default=0)
     return recognised, 0 if recognised else max((len(row.cells) for row in sheet.rows), default=0)
 
 

@@ -5,9 +5,14 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from drivers.modbus.tools.importing.table.words import letters, tokens_of, word_of, words
+from drivers.modbus.tools.importing.table.column_titles import (
+    fold_text,
+    normalize_title,
+    tokenize_title,
+    word_set,
+)
 
-_KNOWN: Final = {
+_ALIASES: Final = {
     "bool": "bool", "boolean": "bool", "bit": "bool", "coil": "bool", "binary": "bool", "digital": "bool",
     "char": "int8", "byte": "uint8", "sint": "int8", "usint": "uint8",
     "short": "int16", "int": "int16", "integer": "int16", "signed": "int16", "ganzzahl": "int16",
@@ -36,12 +41,12 @@ _KNOWN: Final = {
     "字符": "string", "布尔": "bool",
     "文字列": "string", "符号なし": "uint16", "符号付き": "int16", "浮動小数点": "float32",
 }  # fmt: skip
-_OURS: Final = words(
+_NATIVE_TYPES: Final = word_set(
     """bool int8 uint8 int16 uint16 int24 uint24 int32 uint32 int48 uint48 int64 uint64 float16 float32
     float64 bcd16 bcd32 bcd64 mod10k32 mod10k48 mod10k64 bits unix32 ti081 ymdhms string"""
 )
-_ALWAYS_WIDE: Final = words("dint udint lint ulint real lreal usint double qword dword lword")
-_CUSTOMARY_WIDTH: Final = words(
+_ALWAYS_WIDE: Final = word_set("dint udint lint ulint real lreal usint double qword dword lword")
+_CUSTOMARY_WIDTH: Final = word_set(
     "char byte sint short ushort word unsignedshort unsignedword signedshort signedword bcd sunssf"
 )
 _UNSIGNED: Final = (
@@ -64,7 +69,7 @@ _FLOATS: Final = (
     "single",
     "fp32",
 )
-_WHOLE: Final = (
+_INTEGER_WORDS: Final = (
     "uint", "int", "word", "enum", "bitmap", "bitfield", "bitmask", "flags", "flag", "integer", "entier",
     "entero", "intero", "inteiro", "ganzzahl", "acc", "unit", "整", "dword", "long", "register",
     "bits", "bit",
@@ -103,42 +108,44 @@ class Type(NamedTuple):
         return self._replace(name=f"int{width}" if is_signed else f"uint{width}")
 
 
-def type_of(text: str) -> Type | None:
+def parse_type(text: str) -> Type | None:
     """Return the type that a cell names, or None if there is no equivalent."""
-    normalised = letters(text).strip()
-    word = word_of(normalised)
-    if word in _OURS:
+    normalised = fold_text(text).strip()
+    word = normalize_title(normalised)
+    if word in _NATIVE_TYPES:
         return Type(word)
-    if word in _KNOWN:
-        return Type(_KNOWN[word], is_wide=_KNOWN[word] in {"bool", "string", "bcd32"} or word in _ALWAYS_WIDE)
+    if word in _ALIASES:
+        return Type(
+            _ALIASES[word], is_wide=_ALIASES[word] in {"bool", "string", "bcd32"} or word in _ALWAYS_WIDE
+        )
     for suffix, order in _SUFFIXES.items():
-        if word.endswith(suffix) and (base := _plain_type(word.removesuffix(suffix))) is not None:
+        if word.endswith(suffix) and (base := _parse_short_type(word.removesuffix(suffix))) is not None:
             return base._replace(order=order)
-    return _text_type(normalised) or _plain_type(word) or _described(normalised)
+    return _text_type(normalised) or _parse_short_type(word) or _parse_spelled_out_type(normalised)
 
 
-def is_width_open(text: str, kind: Type) -> bool:
+def is_width_ambiguous(text: str, kind: Type) -> bool:
     """Return whether vendors use this name for integers of several widths, such as integer, long or enum."""
-    return not (kind.is_wide or kind.is_float or word_of(text) in _CUSTOMARY_WIDTH)
+    return not (kind.is_wide or kind.is_float or normalize_title(text) in _CUSTOMARY_WIDTH)
 
 
-def is_sign_open(text: str) -> bool:
+def is_sign_ambiguous(text: str) -> bool:
     """Return whether a name gives only a width: 16 bit, 2 words."""
-    return re.fullmatch(r"\d+(?:bits?|words?|registers?)", word_of(text)) is not None
+    return re.fullmatch(r"\d+(?:bits?|words?|registers?)", normalize_title(text)) is not None
 
 
-def _plain_type(word: str) -> Type | None:
-    if word in _OURS:
+def _parse_short_type(word: str) -> Type | None:
+    if word in _NATIVE_TYPES:
         return Type(word)
     if word in {"float", "double"}:
-        return Type(_KNOWN[word], is_wide=word == "double")
+        return Type(_ALIASES[word], is_wide=word == "double")
     match = _SHORT.fullmatch(word)
     if match is None:
         return None
     kind, bits, suffix = match.groups()
     if kind in {"f", "float", "real"}:
-        return _wide("float", int(bits))
-    return _wide("uint" if kind.startswith("u") or suffix == "u" else "int", int(bits))
+        return _sized_type("float", int(bits))
+    return _sized_type("uint" if kind.startswith("u") or suffix == "u" else "int", int(bits))
 
 
 def _text_type(normalised: str) -> Type | None:
@@ -146,17 +153,17 @@ def _text_type(normalised: str) -> Type | None:
     match = _LENGTH.search(normalised)
     if match is None:
         return None
-    word = word_of(normalised[: match.start()])
-    if _KNOWN.get(word) == "string" or word in {"char", "chars"}:
+    word = normalize_title(normalised[: match.start()])
+    if _ALIASES.get(word) == "string" or word in {"char", "chars"}:
         return Type("string", length=int(match[1]))
     return None
 
 
-def _described(normalised: str) -> Type | None:
+def _parse_spelled_out_type(normalised: str) -> Type | None:
     """Parse a spelled-out type, such as "16-bit unsigned integer", "Float (32 bit)" or "unsigned int 2
     bytes".
     """
-    joined = word_of(normalised)
+    joined = normalize_title(normalised)
     numbers = {int(digits) for digits in re.findall(r"\d+", normalised.replace("754", ""))}
     if len(numbers) > 1:
         return None
@@ -167,11 +174,11 @@ def _described(normalised: str) -> Type | None:
         bits *= 16
     rest = re.sub(r"\d+", "", joined)
     if any(keyword in rest for keyword in _FLOATS):
-        return _wide("float", bits) if bits else Type("float32", is_wide=False)
-    is_unsigned = any(word_of(keyword) in rest for keyword in _UNSIGNED)
+        return _sized_type("float", bits) if bits else Type("float32", is_wide=False)
+    is_unsigned = any(normalize_title(keyword) in rest for keyword in _UNSIGNED)
     is_signed = not is_unsigned and any(keyword in rest for keyword in _SIGNED)
     is_integer = (
-        any(keyword in tokens_of(re.sub(r"\d+", " ", normalised)) for keyword in _WHOLE)
+        any(keyword in tokenize_title(re.sub(r"\d+", " ", normalised)) for keyword in _INTEGER_WORDS)
         or is_signed
         or is_unsigned
     )
@@ -181,12 +188,12 @@ def _described(normalised: str) -> Type | None:
         any(keyword in rest for keyword in ("int", "entier", "ganz", "整", "long")) and "uint" not in rest
     )
     kind = "int" if is_signed or (is_int and not is_unsigned) else "uint"
-    return _wide(kind, bits) if bits else Type(f"{kind}16", is_wide=False)
+    return _sized_type(kind, bits) if bits else Type(f"{kind}16", is_wide=False)
 
 
-def _wide(kind: str, bits: int) -> Type | None:
+def _sized_type(kind: str, bits: int) -> Type | None:
     name = f"{kind}{bits}"
-    return Type(name) if name in _OURS else None
+    return Type(name) if name in _NATIVE_TYPES else None
 
 
 def with_registers(base: Type, registers: int) -> Type | None:
@@ -197,11 +204,11 @@ def with_registers(base: Type, registers: int) -> Type | None:
     if base.name in {"string", "bool", "bits"} or registers < 1:
         return base
     if not base.is_wide and kind in {"int", "uint", "float", "bcd"}:
-        return _wide(kind, 16 * registers)
-    return base if registers_of(base.name) == registers else None
+        return _sized_type(kind, 16 * registers)
+    return base if register_count(base.name) == registers else None
 
 
-def registers_of(name: str) -> int:
+def register_count(name: str) -> int:
     """Return the number of registers that a type occupies, or 1 if it has no fixed width."""
     match = re.search(r"(\d+)$", name)
     return max(1, (int(match[1]) + 15) // 16) if match and name != "ti081" else 1

@@ -28,7 +28,7 @@ _SECONDS_MAX: Final = 60
 _CHILD: Final = "drivers.modbus.tools.importing.table.workbook_child"
 
 
-class Answer(msgspec.Struct):
+class WorkbookResult(msgspec.Struct):
     """The child process's result: the rows of each sheet, or an error message."""
 
     sheets: list[tuple[str, list[Row]]] = []
@@ -47,8 +47,8 @@ def read_workbook(data: bytes, file: str, sheet_name: str | None) -> list[Sheet]
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{start}: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
     if data.startswith(_ZIP):
-        _measure(data, start)
-    result = _ask(data, sheet_name, start)
+        _check_unpacked_size(data, start)
+    result = _read_in_child(data, sheet_name, start)
     if sheet_name is not None and sheet_name not in result.names:
         raise ConfigError(
             f"{start}: found no sheet '{sheet_name}', expected one of {', '.join(result.names)}"
@@ -68,7 +68,7 @@ def read_workbook(data: bytes, file: str, sheet_name: str | None) -> list[Sheet]
     ]
 
 
-def _measure(data: bytes, start: str) -> None:
+def _check_unpacked_size(data: bytes, start: str) -> None:
     try:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
             size = sum(member.file_size for member in archive.infolist())
@@ -81,7 +81,7 @@ def _measure(data: bytes, start: str) -> None:
         )
 
 
-def _ask(data: bytes, sheet_name: str | None, start: str) -> Answer:
+def _read_in_child(data: bytes, sheet_name: str | None, start: str) -> WorkbookResult:
     command = python_command("-m", _CHILD, sheet_name or "")
     try:
         # our own module
@@ -93,4 +93,4 @@ def _ask(data: bytes, sheet_name: str | None, start: str) -> Answer:
             f"{start}: found a workbook that needs too much memory or time, expected at most {ROWS_MAX} "
             "rows: delete any cells far from the table, or save the sheet as CSV"
         )
-    return msgspec.msgpack.decode(done.stdout, type=Answer)
+    return msgspec.msgpack.decode(done.stdout, type=WorkbookResult)

@@ -1,4 +1,6 @@
-"""The child process that reads a workbook from standard input and writes an `Answer` to standard output."""
+"""The child process that reads a workbook from standard input and writes an `WorkbookResult` to standard
+output.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ from python_calamine import CalamineError, CalamineWorkbook, PasswordError, Shee
 from drivers.modbus.tools.importing.table.marked_cells import marked_cells
 from drivers.modbus.tools.importing.table.merged import spread
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row
-from drivers.modbus.tools.importing.table.workbook import Answer
+from drivers.modbus.tools.importing.table.workbook import WorkbookResult
 
 _MEMORY_MAX: Final = 1024 * 1024 * 1024
 _COLUMNS_MAX: Final = 512
@@ -27,17 +29,17 @@ def main() -> None:
     try:
         result = read(sys.stdin.buffer.read(), sys.argv[1] or None)
     except PasswordError:
-        result = Answer(fault="found a password-protected workbook, expected one without a password")
+        result = WorkbookResult(fault="found a password-protected workbook, expected one without a password")
     except CalamineError as error:
-        result = Answer(fault=f"found an unreadable workbook: {error}")
+        result = WorkbookResult(fault=f"found an unreadable workbook: {error}")
     sys.stdout.buffer.write(msgspec.msgpack.encode(result))
 
 
-def read(data: bytes, sheet_name: str | None) -> Answer:
+def read(data: bytes, sheet_name: str | None) -> WorkbookResult:
     """Read all worksheets, or only the named one."""
     book = CalamineWorkbook.from_filelike(io.BytesIO(data))
     names = [metadata.name for metadata in book.sheets_metadata if metadata.typ is SheetTypeEnum.WorkSheet]
-    result = Answer(names=names)
+    result = WorkbookResult(names=names)
     marked = marked_cells(data)
     for name in names:
         if sheet_name not in {None, name}:

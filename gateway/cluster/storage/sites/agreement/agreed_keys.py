@@ -10,8 +10,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_of
-from gateway.cluster.refusals import KEPT
+from gateway.cluster.guards import guard_key
+from gateway.cluster.rejections import KEPT
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.records import open_step
 from gateway.cluster.storage.sites.changes import versions
@@ -32,7 +32,7 @@ class AgreedKeys(Arbiter):
 
     def hold(self, key: bytes) -> str:
         """Return why the stream must hold a key back, or an empty string. See `Arbiter.hold`."""
-        guard = self._copy.get(guard_of(key))
+        guard = self._copy.get(guard_key(key))
         if guard is not None and not guard.value.startswith(KEPT):
             return guard.value.decode(errors="replace")
         step = open_step(self._copy, (key,))
@@ -66,7 +66,7 @@ def after(version: Version, seen: Mapping[str, int]) -> Version:
     return msgspec.structs.replace(version, seen=united, paths={"": (change,)})
 
 
-def recorded(stream: ChangeStream, key: bytes) -> Version:
+def recorded_version(stream: ChangeStream, key: bytes) -> Version:
     """Return the version that this site has of a key; an empty one if it has none."""
     entry = stream.entry(key)
     return Version() if entry is None else entry.record.version

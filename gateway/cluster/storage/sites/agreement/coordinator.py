@@ -13,12 +13,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.asked_writes import WRITES, AskedWrite, WriteAnswer, answering
-from gateway.cluster.guards import guard_of
-from gateway.cluster.refusals import WriteDenied, WriteInvalid
+from gateway.cluster.guards import guard_key
+from gateway.cluster.rejections import InvalidWriteError, WriteDeniedError
 from gateway.cluster.storage.engine import Compacted, NoAnswer
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.cluster.storage.sites.agreement.agreed_keys import after, recorded, union
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
+from gateway.cluster.storage.sites.agreement.agreed_keys import after, recorded_version, union
 from gateway.cluster.storage.sites.agreement.messages import (
     DecideWrite,
     DecisionStored,
@@ -31,44 +30,45 @@ from gateway.cluster.storage.sites.agreement.records import (
     COMMITTED,
     OTHER_RULES,
     RUNS,
-    Begun,
     Changes,
     Committed,
     RunRecord,
     Seen,
+    StartedWrite,
     Versions,
+    changed_keys,
     content_of,
     decode_begun,
     decode_committed,
     decode_run,
     encode,
-    keys_of,
     open_step,
     split_name,
-    unlocking,
+    unlock_operations,
 )
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import persist, unchanged
+from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
 from gateway.cluster.storage.sites.agreement.waiting import WaitingWrites
 from gateway.cluster.storage.sites.agreement.write_plan import WritePlan, plan_write
 from gateway.cluster.storage.sites.changes.agreed import contents_of
 from gateway.cluster.storage.sites.changes.records import digest_of
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
+from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteUnreachableError
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
-from gateway.core.backoff import PlainBackoff
+from gateway.cluster.write_requests import WRITE_REQUESTS, WriteRequest, WriteResponse, response_operations
+from gateway.core.backoff import BasicBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
-PROMISE_S: Final = 10.0  # the write is aborted if a site does not promise within this time
-LOCKED_S: Final = 12.0  # how long a write waits for other writes to the same keys
-PAUSE_S: Final = 0.05  # initial retry delay; grows with each attempt
-PAUSE_S_MAX: Final = 1.0
-TELL_S: Final = 15.0  # timeout for the acknowledgement of a decision
-AGAIN_S: Final = 2.0  # delay before a decision is resent
-CONTENT_S: Final = 20.0  # timeout for sending the content of files to the other sites
-GREETING_POLL_S: Final = 0.05  # interval between checks for the other sites' handshakes
+PROMISE_TIMEOUT_S: Final = 10.0  # the write is aborted if a site does not promise within this time
+LOCK_TIMEOUT_S: Final = 12.0  # how long a write waits for other writes to the same keys
+RETRY_DELAY_S: Final = 0.05  # initial retry delay; grows with each attempt
+RETRY_DELAY_S_MAX: Final = 1.0
+DECISION_TIMEOUT_S: Final = 15.0  # timeout for the acknowledgement of a decision
+RESEND_DELAY_S: Final = 2.0  # delay before a decision is resent
+CONTENT_TIMEOUT_S: Final = 20.0  # timeout for sending the content of files to the other sites
+HANDSHAKE_POLL_S: Final = 0.05  # interval between checks for the other sites' handshakes
 
 
 class Coordinator:
@@ -94,7 +94,7 @@ class Coordinator:
         self._clock: Final = clock
         self._run: Final = run
         self._number = 0
-        self._untold: Final[asyncio.Queue[str]] = asyncio.Queue()
+        self._unannounced: Final[asyncio.Queue[str]] = asyncio.Queue()
         self._finishing: Final = asyncio.Lock()  # held while a `Committed` is updated
 
     def state_of(self, name: str) -> State:
@@ -115,15 +115,15 @@ class Coordinator:
     def is_committed(self, name: str) -> bool:
         """Return whether a stepwise write in the state `OVER` is known to have succeeded."""
         _, run, number = split_name(name)
-        return number in self._committed(run)
+        return number in self._read_committed(run)
 
-    def _committed(self, run: str) -> Committed:
+    def _read_committed(self, run: str) -> Committed:
         item = self._store.copy.get(COMMITTED + run.encode())
         return Committed() if item is None else decode_committed(item.value)
 
     # Executing a write
 
-    async def write(self, name: bytes, request: AskedWrite) -> None:
+    async def write(self, name: bytes, request: WriteRequest) -> None:
         """Process a write request until it is applied here, rejected or withdrawn.
 
         `name` identifies the request.
@@ -132,21 +132,21 @@ class Coordinator:
             await self._waiting.wait(name, request)
             return
         now_s, copy, operation = asyncio.get_running_loop().time, self._store.copy, request.operation
-        until_s, seen = now_s() + LOCKED_S, Seen()
-        backoff = PlainBackoff(first_s=PAUSE_S, limit_s=PAUSE_S_MAX)
-        while copy.get(WRITES + name) is not None:
+        until_s, seen = now_s() + LOCK_TIMEOUT_S, Seen()
+        backoff = BasicBackoff(first_s=RETRY_DELAY_S, limit_s=RETRY_DELAY_S_MAX)
+        while copy.get(WRITE_REQUESTS + name) is not None:
             started_s = now_s()
             try:
                 locked = await self._attempt(name, operation, seen)
-            except (NoAnswer, NotAgent):
+            except (NoAnswer, NotAgentError):
                 raise
             except GatewayError as error:
-                await self._refuse(name, error)
+                await self._reject(name, error)
                 return
             if not locked:
                 return
             if now_s() > until_s:
-                await self._refuse(name, GatewayError(f"nothing was written: {locked}"))
+                await self._reject(name, GatewayError(f"nothing was written: {locked}"))
                 return
             await asyncio.sleep(backoff.wait_s() + self._rank() * 2 * (now_s() - started_s))
 
@@ -154,15 +154,15 @@ class Coordinator:
         """Return this site's position in name order, which staggers the retries of competing sites."""
         return sorted([self._rules.own, *self._lines.others]).index(self._rules.own)
 
-    async def _refuse(self, name: bytes, error: GatewayError) -> None:
+    async def _reject(self, name: bytes, error: GatewayError) -> None:
         copy = self._store.copy
 
         async def refuse() -> None:
-            if copy.get(WRITES + name) is not None:
-                response = answering(name, WriteAnswer.refusing(error))
-                await self._store.change(response, checks=[unchanged(copy, WRITES + name)])
+            if copy.get(WRITE_REQUESTS + name) is not None:
+                response = response_operations(name, WriteResponse.from_error(error))
+                await self._store.change(response, checks=[unchanged_condition(copy, WRITE_REQUESTS + name)])
 
-        await persist(copy, refuse)
+        await retry_until_response(copy, refuse)
 
     async def _attempt(self, name: bytes, operation: Transaction, seen: Seen) -> str:
         """Attempt a write once. Return the reason to retry, or an empty string once the response is stored.
@@ -174,67 +174,71 @@ class Coordinator:
         is_waiting = self._waiting.concerns(plan.then)
         if is_waiting and plan.shares:
             text = "found keys with `send: wait` together with keys under `all_or_none`"
-            raise WriteInvalid(f"{text}, expected a separate write for each kind")
+            raise InvalidWriteError(f"{text}, expected a separate write for each kind")
         if not plan.shares:
             awaited = tuple(self._rules.waiting(plan.then, copy.get))
-            written = AskedWrite(operation, msgspec.structs.replace(plan.answer(), awaited=awaited))
-            end = (Put(WRITES + name, encode(written)),) if is_waiting else answering(name, plan.answer())
+            written = WriteRequest(operation, msgspec.structs.replace(plan.response(), awaited=awaited))
+            end = (
+                (Put(WRITE_REQUESTS + name, encode(written)),)
+                if is_waiting
+                else response_operations(name, plan.response())
+            )
             operations = [*plan.then, *end]
             return (
                 ""
                 if await self._store.change(operations, checks=plan.checks)
                 else "a concurrent write changed the keys"
             )
-        await self._wait_for_greetings(plan)
-        await self._bring_content(plan)
+        await self._wait_for_handshakes(plan)
+        await self._send_content(plan)
         with suppress(Compacted):  # the stream then reloads all keys automatically
             await self._stream.catch_up()
         keys = () if plan.is_stepwise else plan.keys
-        if locked := next((item for key in keys if (item := copy.get(guard_of(key)))), None):
+        if locked := next((item for key in keys if (item := copy.get(guard_key(key)))), None):
             return locked.value.decode(errors="replace")
         if plan.is_stepwise and (step := open_step(copy, plan.keys)):
             return f"{step} may still be rolled back"
         self._number += 1
         write = f"{self._rules.own}-{self._run}-{self._number}"
-        if not await persist(copy, lambda: self._begin(write, plan)):
+        if not await retry_until_response(copy, lambda: self._start_write(write, plan)):
             return "a concurrent write changed the keys"
         versions = {
             key: after(version, seen.get(key, {}))
-            for key, version in self._stream.versions_for(plan.shared).items()
+            for key, version in self._stream.versions_for(plan.shared_changes).items()
         }
         plan = msgspec.structs.replace(plan, versions=versions)
-        errors, locks = await self._ask_for_promises(write, plan, seen)
-        if errors or locks or not await persist(copy, lambda: self._decide(write, name, plan)):
-            await persist(copy, lambda: self._drop(write))
-        self._untold.put_nowait(write)
+        errors, locks = await self._request_promises(write, plan, seen)
+        if errors or locks or not await retry_until_response(copy, lambda: self._decide(write, name, plan)):
+            await retry_until_response(copy, lambda: self._abort(write))
+        self._unannounced.put_nowait(write)
         if errors:
             text = f"nothing was written: {'; '.join(errors)}"
-            raise WriteDenied(text) if OTHER_RULES in text else GatewayError(text)
-        if copy.get(WRITES + name) is None:
+            raise WriteDeniedError(text) if OTHER_RULES in text else GatewayError(text)
+        if copy.get(WRITE_REQUESTS + name) is None:
             return ""
         return locks[0] if locks else "a concurrent write changed the keys"
 
-    async def _wait_for_greetings(self, plan: WritePlan) -> None:
+    async def _wait_for_handshakes(self, plan: WritePlan) -> None:
         """Wait for each site's handshake with this agent, since only a handshake reveals that the store was
         restored.
         """
         now_s = asyncio.get_running_loop().time
-        until_s = now_s() + PROMISE_S
+        until_s = now_s() + PROMISE_TIMEOUT_S
         while sites := [site for site in sorted(plan.shares) if self._stream.level(site) is None]:
             if unreachable := [
-                site for site in sites if now_s() > until_s or not self._lines.is_reached(site)
+                site for site in sites if now_s() > until_s or not self._lines.is_reachable(site)
             ]:
                 errors = [f"{site} does not respond" for site in unreachable]
                 raise GatewayError(f"nothing was written: {'; '.join(errors)}")
-            await asyncio.sleep(GREETING_POLL_S)
+            await asyncio.sleep(HANDSHAKE_POLL_S)
 
-    async def _bring_content(self, plan: WritePlan) -> None:
+    async def _send_content(self, plan: WritePlan) -> None:
         """Send the content of files first: a site that promises a write must be able to apply it."""
 
         async def send_content(site: str, share: Changes) -> str:
             try:
-                async with asyncio.timeout(CONTENT_S):
-                    await self._stream.bring_content(site, contents_of(share).values())
+                async with asyncio.timeout(CONTENT_TIMEOUT_S):
+                    await self._stream.send_content(site, contents_of(share).values())
             except TimeoutError:
                 return f"{site} does not have the whole file yet; a retry resumes the transfer"
             except GatewayError as error:
@@ -247,18 +251,18 @@ class Coordinator:
         if errors := [message for message in results if message]:
             raise GatewayError(f"nothing was written: {'; '.join(errors)}")
 
-    def _note_newer(self, plan: WritePlan, newer: Versions, seen: Seen) -> None:
+    def _record_newer(self, plan: WritePlan, newer: Versions, seen: Seen) -> None:
         """Let the next attempt supersede another site's versions that the stream has not delivered yet.
 
         A write with a condition on such a key waits for the stream, unless the content is the same.
         """
-        checked = plan.checked
+        checked = plan.condition_keys
         for key, version in newer.items():
             digest = digest_of(content_of(self._store.copy, key))
             if key not in checked or all(change.value == digest for change in version.changes):
                 seen[key] = union(seen.get(key, {}), version.seen)
 
-    async def _begin(self, write: str, plan: WritePlan) -> bool:
+    async def _start_write(self, write: str, plan: WritePlan) -> bool:
         """Lock the keys locally and record the write with its participating sites.
 
         Return whether that succeeded.
@@ -267,10 +271,10 @@ class Coordinator:
         if copy.get(key) is not None:
             return True
         keys = () if plan.is_stepwise else plan.keys
-        guards = [guard_of(written_key) for written_key in keys]
+        guards = [guard_key(written_key) for written_key in keys]
         lock = f"an all-or-none write is in progress ({write})".encode()
         now_ms = self._clock.wall_ns() // 1_000_000
-        record = Begun(plan.shares, keys, now_ms, is_stepwise=plan.is_stepwise, is_versioned=True)
+        record = StartedWrite(plan.shares, keys, now_ms, is_stepwise=plan.is_stepwise, is_versioned=True)
         operations = [
             Put(key, encode(record)),
             Put(RUNS + self._run.encode(), encode(RunRecord(self._number))),
@@ -279,7 +283,7 @@ class Coordinator:
         checks = [*plan.checks, Check(key, revision=0), *[Check(guard, revision=0) for guard in guards]]
         return await self._store.change(operations, checks=checks) is not None
 
-    async def _ask_for_promises(self, write: str, plan: WritePlan, seen: Seen) -> tuple[list[str], list[str]]:
+    async def _request_promises(self, write: str, plan: WritePlan, seen: Seen) -> tuple[list[str], list[str]]:
         """Request a promise from each site.
 
         Return the errors that abort the write and the locks that delay it.
@@ -288,20 +292,20 @@ class Coordinator:
 
         async def prepare(site: str) -> tuple[str, str]:
             share = plan.shares[site]
-            versions = {key: plan.versions[key] for key in keys_of(share) if key in plan.versions}
+            versions = {key: plan.versions[key] for key in changed_keys(share) if key in plan.versions}
             seen_versions = {
-                key: union(recorded(self._stream, key).seen, seen.get(key, {}))
-                for key in (*versions, *plan.checked)
-                if site in self._rules.others_of(key)
+                key: union(recorded_version(self._stream, key).seen, seen.get(key, {}))
+                for key in (*versions, *plan.condition_keys)
+                if site in self._rules.other_participants(key)
             }
             try:
                 request = Prepare(write, sites, share, plan.is_stepwise, versions, seen_versions)
-                response: Promised = await self._lines.ask(site, request, within_s=PROMISE_S)
-            except SiteSilent:
+                response: Promised = await self._lines.request(site, request, within_s=PROMISE_TIMEOUT_S)
+            except SiteUnreachableError:
                 return f"{site} does not respond", ""
-            except SiteRefused as error:
+            except SiteRejectedError as error:
                 return f"{site} rejected the write: {error}", ""
-            self._note_newer(plan, response.newer, seen)
+            self._record_newer(plan, response.newer, seen)
             return "", response.locked and f"at {site}, {response.locked}"
 
         results = []
@@ -322,32 +326,32 @@ class Coordinator:
         decided = msgspec.structs.replace(record, is_decided=True, is_done=True)
         operations = [
             *plan.then,
-            *unlocking(record.keys),
+            *unlock_operations(record.keys),
             Put(key, encode(decided)),
-            *answering(name, plan.answer()),
+            *response_operations(name, plan.response()),
         ]
-        guards = [unchanged(copy, guard_of(written_key)) for written_key in record.keys]
-        checks = [*plan.checks, unchanged(copy, key), *guards]
+        guards = [unchanged_condition(copy, guard_key(written_key)) for written_key in record.keys]
+        checks = [*plan.checks, unchanged_condition(copy, key), *guards]
         if plan.is_stepwise:  # make sure that no step of another site has intervened
             if open_step(copy, plan.keys):
                 return False
-            checks += [unchanged(copy, written_key) for written_key in plan.keys]
+            checks += [unchanged_condition(copy, written_key) for written_key in plan.keys]
         try:
             return await self._stream.commit(operations, plan.versions, checks=checks) is not None
-        except (NoAnswer, NotAgent):
+        except (NoAnswer, NotAgentError):
             raise
         except GatewayError:  # for example, a local-only key in the write is locked
             return False
 
-    async def _drop(self, write: str) -> None:
+    async def _abort(self, write: str) -> None:
         copy, key = self._store.copy, BEGUN + write.encode()
         while (item := copy.get(key)) is not None:
             record = decode_begun(item.value)
             if record.is_decided:
                 return
             decided = msgspec.structs.replace(record, is_decided=True)
-            operations = [*unlocking(record.keys), Put(key, encode(decided))]
-            if await self._store.change(operations, checks=[unchanged(copy, key)]) is not None:
+            operations = [*unlock_operations(record.keys), Put(key, encode(decided))]
+            if await self._store.change(operations, checks=[unchanged_condition(copy, key)]) is not None:
                 return
 
     # Decisions
@@ -357,13 +361,13 @@ class Coordinator:
         copy = self._store.copy
         for key, _ in list(copy.range(BEGUN, end_of(BEGUN))):
             write = key[len(BEGUN) :].decode()
-            await persist(copy, lambda: self._drop(write))  # noqa: B023 - awaited immediately
-            self._untold.put_nowait(write)
+            await retry_until_response(copy, lambda: self._abort(write))  # noqa: B023 - awaited immediately
+            self._unannounced.put_nowait(write)
         async with asyncio.TaskGroup() as tasks:
             while True:
-                tasks.create_task(self._tell(await self._untold.get()))
+                tasks.create_task(self._announce(await self._unannounced.get()))
 
-    async def _tell(self, write: str) -> None:
+    async def _announce(self, write: str) -> None:
         """Send the decision on a write to all other sites, retrying until each has it."""
         key = BEGUN + write.encode()
         item = self._store.copy.get(key)
@@ -371,10 +375,10 @@ class Coordinator:
         record = decode_begun(item.value)
         sites = sorted(record.shares, reverse=True)  # steps are rolled back in this order
         for group in [[site] for site in sites] if record.is_stepwise else [sites]:
-            await asyncio.gather(*[self._tell_site(site, write, record) for site in group])
-        await persist(self._store.copy, lambda: self._finish(write, record))
+            await asyncio.gather(*[self._announce_to_site(site, write, record) for site in group])
+        await retry_until_response(self._store.copy, lambda: self._finish(write, record))
 
-    async def _finish(self, write: str, record: Begun) -> None:
+    async def _finish(self, write: str, record: StartedWrite) -> None:
         """Delete the record of a write whose decision all sites have.
 
         Only a successful stepwise write is remembered.
@@ -387,27 +391,29 @@ class Coordinator:
         copy, key = self._store.copy, COMMITTED + run.encode()
         async with self._finishing:
             while copy.get(delete_record.key) is not None:
-                mark_committed = Put(key, encode(self._committed(run).adding(number)))
-                await self._store.change([delete_record, mark_committed], checks=[unchanged(copy, key)])
+                mark_committed = Put(key, encode(self._read_committed(run).adding(number)))
+                await self._store.change(
+                    [delete_record, mark_committed], checks=[unchanged_condition(copy, key)]
+                )
 
-    async def _tell_site(self, site: str, write: str, record: Begun) -> None:
+    async def _announce_to_site(self, site: str, write: str, record: StartedWrite) -> None:
         while True:
             try:
-                response: DecisionStored = await self._lines.ask(
-                    site, DecideWrite(write, record.is_done), within_s=TELL_S
+                response: DecisionStored = await self._lines.request(
+                    site, DecideWrite(write, record.is_done), within_s=DECISION_TIMEOUT_S
                 )
                 level = self._stream.level(site)
                 if response.is_known or (record.is_versioned and level):
                     return
                 if record.is_versioned and level is None:  # repeating the write could replace a newer one
-                    await asyncio.sleep(AGAIN_S)
+                    await asyncio.sleep(RESEND_DELAY_S)
                     continue
                 share = record.shares[site]
                 prepare = Prepare(write, tuple(sorted(record.shares)), share, record.is_stepwise)
                 # The site's store was restored to before its promise, and the stream will not deliver this
                 # write.
-                promised: Promised = await self._lines.ask(site, prepare, within_s=TELL_S)
+                promised: Promised = await self._lines.request(site, prepare, within_s=DECISION_TIMEOUT_S)
                 if promised.locked:
-                    await asyncio.sleep(AGAIN_S)
-            except (SiteSilent, SiteRefused):
-                await asyncio.sleep(AGAIN_S)
+                    await asyncio.sleep(RESEND_DELAY_S)
+            except (SiteUnreachableError, SiteRejectedError):
+                await asyncio.sleep(RESEND_DELAY_S)

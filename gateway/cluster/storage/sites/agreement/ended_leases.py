@@ -15,23 +15,23 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.asked_writes import is_for_agent
-from gateway.cluster.given_up import PREFIXES, PREFIXES_END
-from gateway.cluster.guards import guard_of
+from gateway.cluster.evicted_copies import PREFIXES, PREFIXES_END
+from gateway.cluster.guards import guard_key
 from gateway.cluster.leases import ENDING, ending_key, request_detach
-from gateway.cluster.refusals import KEPT
+from gateway.cluster.rejections import KEPT
 from gateway.cluster.rule_guards import LEADS
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
 from gateway.cluster.storage.entries import DETAILS
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.agreement.leads import Leads
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
-from gateway.cluster.storage.sites.agreement.store_steps import unchanged
+from gateway.cluster.storage.sites.agreement.store_steps import unchanged_condition
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
-from gateway.cluster.storage.sites.changes.transactions import BYTES_AT_ONCE, bytes_of
+from gateway.cluster.storage.sites.changes.transactions import BYTES_AT_ONCE, transaction_bytes
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Revoke
+from gateway.cluster.write_requests import is_for_agent
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
@@ -61,14 +61,14 @@ class EndedLeases:
         self._stream: Final = stream
 
     async def run(self) -> None:
-        """Run until cancelled. Raises `NotAgent`."""
+        """Run until cancelled. Raises `NotAgentError`."""
         copy = self._store.copy
         while True:
             seen = copy.revision
             for work in (self._delete, self._detach):
                 try:
                     await work()
-                except NotAgent:
+                except NotAgentError:
                     raise
                 except GatewayError as error:
                     _log.info(
@@ -87,9 +87,9 @@ class EndedLeases:
         leased = await self._guarded_keys(requests)
         # records must include the lease, so that a deletion counts as an expiry
         await self._stream.catch_up()
-        locked = {item.lease for key, item in leased.items() if copy.get(guard_of(key)) is not None}
+        locked = {item.lease for key, item in leased.items() if copy.get(guard_key(key)) is not None}
         await self._apply(
-            [self._detaching(key, item) for key, item in leased.items() if item.lease not in locked]
+            [self._detach_step(key, item) for key, item in leased.items() if item.lease not in locked]
         )
         # a caller that is still rejected submits a new request
         for lease in sorted(requests.keys() - locked):
@@ -109,7 +109,7 @@ class EndedLeases:
                     await asyncio.sleep(0)
         return leased
 
-    def _detaching(self, key: bytes, item: Item) -> Step:
+    def _detach_step(self, key: bytes, item: Item) -> Step:
         operations: list[Put | Delete] = [Put(key, item.value), Put(DETACHED + key, b"%d" % item.lease)]
         details = self._store.copy.get(DETAILS + key)
         if details is not None and details.changed == item.changed:
@@ -125,15 +125,15 @@ class EndedLeases:
         ]
         # decide just before each write, because the leader may change
         for at in range(0, len(ended), KEYS_AT_ONCE):
-            steps = [self._deleting(key, mark) for key, mark in ended[at : at + KEYS_AT_ONCE]]
+            steps = [self._delete_step(key, mark) for key, mark in ended[at : at + KEYS_AT_ONCE]]
             await self._apply([step for step in steps if step is not None])
 
-    def _deleting(self, key: bytes, mark: Item) -> Step | None:
+    def _delete_step(self, key: bytes, mark: Item) -> Step | None:
         """Return the step that deletes a detached key or keeps it permanently, or None if that cannot be
         decided yet.
         """
-        copy, own_site, rule = self._store.copy, self._rules.own, self._rules.of(key)
-        item, guard = copy.get(key), copy.get(guard_of(key))
+        copy, own_site, rule = self._store.copy, self._rules.own, self._rules.for_key(key)
+        item, guard = copy.get(key), copy.get(guard_key(key))
         keep_step: Step = [Check(DETACHED + key, revision=mark.changed)], [Delete(DETACHED + key)]
         if item is None or item.changed != mark.changed:
             return keep_step
@@ -141,11 +141,11 @@ class EndedLeases:
             return keep_step if guard.value.startswith(KEPT) else None
         checks = [Check(key, revision=item.changed)]
         if rule is not None and rule.lead and own_site in rule.at:
-            if self._leads.of(rule).site != own_site:
+            if self._leads.for_rule(rule).site != own_site:
                 return keep_step
-            if self._leads.hand_over_refusal(rule):
+            if self._leads.hand_over_rejection_reason(rule):
                 return None
-            checks.append(unchanged(copy, LEADS + rule.match.encode()))
+            checks.append(unchanged_condition(copy, LEADS + rule.match.encode()))
         return checks, [Delete(key), Delete(DETAILS + key), Delete(DETACHED + key)]
 
     async def _apply(self, steps: Sequence[Step]) -> None:
@@ -159,7 +159,7 @@ class EndedLeases:
 def _batches(steps: Sequence[Step]) -> Iterator[list[Step]]:
     batch, size = list[Step](), 0
     for step in steps:
-        added = bytes_of(step[1])
+        added = transaction_bytes(step[1])
         if batch and (len(batch) == KEYS_AT_ONCE or size + added > BYTES_AT_ONCE):
             yield batch
             batch, size = [], 0
@@ -179,7 +179,9 @@ async def revoke(engine: Engine, copy: StoreCopy, operation: Revoke, *, timeout_
             while outcome is None:
                 request = copy.get(ending_key(operation.lease))
                 if request is None or not request.value:
-                    await copy.reach((await engine.change(request_detach(operation.lease))).revision)
+                    await copy.wait_for_revision(
+                        (await engine.change(request_detach(operation.lease))).revision
+                    )
                 await asyncio.sleep(RETRY_S)
                 outcome = await _try_revoke(engine, operation)
             await copy.catch_up()

@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.guards import guard_of
+from gateway.cluster.guards import guard_key
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.entries import DETAILS, OWN
+from gateway.cluster.storage.entries import DETAILS, INTERNAL_PREFIX
 from gateway.cluster.storage.sites.changes.records import Content, Version
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
@@ -38,7 +38,7 @@ Versions: TypeAlias = dict[bytes, Version]  # stored by all sites with a write; 
 Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key, in the form of `Version.seen`
 
 
-class Begun(msgspec.Struct, frozen=True, array_like=True):
+class StartedWrite(msgspec.Struct, frozen=True, array_like=True):
     """The coordinator's record of a write in progress. A decision is stored here before it is announced."""
 
     shares: dict[str, Changes]  # the changes for each other site
@@ -107,7 +107,7 @@ class Committed(msgspec.Struct, frozen=True, array_like=True):
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
-decode_begun: Final = msgspec.msgpack.Decoder(Begun).decode
+decode_begun: Final = msgspec.msgpack.Decoder(StartedWrite).decode
 decode_promise: Final = msgspec.msgpack.Decoder(Promise).decode
 decode_decision: Final = msgspec.msgpack.Decoder(Decision).decode
 decode_conflict: Final = msgspec.msgpack.Decoder(Conflict).decode
@@ -115,26 +115,26 @@ decode_committed: Final = msgspec.msgpack.Decoder(Committed).decode
 decode_run: Final = msgspec.msgpack.Decoder(RunRecord).decode
 
 
-def subject_of(key: bytes) -> bytes:
+def user_key_of(key: bytes) -> bytes:
     """Return the user key to which a store key belongs. A details key maps to the key that it describes."""
     return key.removeprefix(DETAILS)
 
 
-def keys_of(changes: Changes) -> tuple[bytes, ...]:
+def changed_keys(changes: Changes) -> tuple[bytes, ...]:
     """Return the distinct user keys that the changes affect, sorted."""
-    subjects = {subject_of(change.key) for change in changes}
-    return tuple(sorted(key for key in subjects if not key.startswith(OWN)))
+    subjects = {user_key_of(change.key) for change in changes}
+    return tuple(sorted(key for key in subjects if not key.startswith(INTERNAL_PREFIX)))
 
 
-def keys_in(operation: Put | Delete | Transaction) -> tuple[bytes, ...]:
+def operation_keys(operation: Put | Delete | Transaction) -> tuple[bytes, ...]:
     """Return the user keys that an operation changes or has conditions on."""
     if not isinstance(operation, Transaction):
-        return keys_of((operation,))
+        return changed_keys((operation,))
     checks = (*operation.checks, *operation.then_needs, *operation.otherwise_needs)
-    return keys_of((*operation.then, *operation.otherwise, *[Delete(check.key) for check in checks]))
+    return changed_keys((*operation.then, *operation.otherwise, *[Delete(check.key) for check in checks]))
 
 
-def name_of(key: bytes) -> str:
+def format_key(key: bytes) -> str:
     """Return a key formatted for messages."""
     return key.decode(errors="backslashreplace")
 
@@ -147,9 +147,9 @@ def content_of(copy: StoreCopy, key: bytes) -> Content:
     return Content(item.value, details.value if details and details.changed == item.changed else b"")
 
 
-def unlocking(keys: tuple[bytes, ...]) -> Changes:
+def unlock_operations(keys: tuple[bytes, ...]) -> Changes:
     """Return the operations that delete the guards of the keys."""
-    return tuple([Delete(guard_of(key)) for key in keys])
+    return tuple([Delete(guard_key(key)) for key in keys])
 
 
 def split_name(name: str) -> tuple[str, str, int]:
@@ -163,6 +163,6 @@ def open_step(copy: StoreCopy, keys: tuple[bytes, ...]) -> str:
     string.
     """
     for name, item in copy.range(PROMISES, end_of(PROMISES)):
-        if not {*keys}.isdisjoint(keys_of(decode_promise(item.value).undo)):
+        if not {*keys}.isdisjoint(changed_keys(decode_promise(item.value).undo)):
             return name[len(PROMISES) :].decode()
     return ""

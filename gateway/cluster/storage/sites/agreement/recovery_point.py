@@ -12,7 +12,7 @@ from gateway.core.clock import NS_PER_S
 WARN_AT: Final = 0.5  # fraction of the `rpo` at which the warning starts
 
 
-def late(rules: Sequence[SiteRule], lags: Iterable[tuple[str, str, float]]) -> Iterator[str]:
+def rpo_warnings(rules: Sequence[SiteRule], lags: Iterable[tuple[str, str, float]]) -> Iterator[str]:
     """Yield a warning for each lag that approaches its `rpo`.
 
     `lags` holds (rule match, site, lag in seconds).

@@ -9,9 +9,9 @@ from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.rule_guards import ReadKey
 from gateway.cluster.storage.entries import DETAILS
-from gateway.cluster.storage.sites.agreement.records import Changes, keys_of, subject_of
+from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, user_key_of
 from gateway.cluster.storage.sites.config import SiteRule
-from gateway.cluster.storage.sites.send_choice import send_of
+from gateway.cluster.storage.sites.send_choice import send_mode
 from gateway.cluster.wire.commands import Delete, Put
 
 
@@ -21,22 +21,22 @@ class AgreementRules:
     def __init__(
         self, rules: Sequence[SiteRule], own_site: str, advised: Callable[[str], str] = lambda _match: ""
     ) -> None:
-        """Create the lookup. `advised` returns the advised send mode, like `Advisor.send_of`."""
+        """Create the lookup. `advised` returns the advised send mode, like `Advisor.send_mode`."""
         self._advised: Final = advised
         self.all: Final = tuple(rules)
         self.own: Final = own_site
         self._finder: Final = RuleFinder([rule.match for rule in rules])
 
-    def of(self, key: bytes) -> SiteRule | None:
+    def for_key(self, key: bytes) -> SiteRule | None:
         """Return the rule for a key, or None if no rule matches and the key stays at its site."""
         at = self._finder.find(key)
         return None if at is None else self.all[at]
 
-    def others_of(self, key: bytes) -> Sequence[str]:
+    def other_participants(self, key: bytes) -> Sequence[str]:
         """Return the other sites that take part in an all-or-none write of the key; empty under any other
         rule.
         """
-        rule = self.of(key)
+        rule = self.for_key(key)
         if rule is None or not rule.all_or_none or self.own not in rule.at:
             return ()
         return [site for site in rule.at if site != self.own]
@@ -46,7 +46,7 @@ class AgreementRules:
 
         `details` are the key's encoded details.
         """
-        return self._is_shared(rule) and (self._advised(rule.match) or send_of(rule, details)) == WAIT
+        return self._is_shared(rule) and (self._advised(rule.match) or send_mode(rule, details)) == WAIT
 
     def _is_shared(self, rule: SiteRule) -> bool:
         return not rule.all_or_none and self.own in rule.at and {*rule.at} != {self.own}
@@ -65,11 +65,11 @@ class AgreementRules:
             and stored.changed == item.changed
         }
         details = {
-            subject_of(change.key): change.value
+            user_key_of(change.key): change.value
             for change in changes
             if isinstance(change, Put) and change.key.startswith(DETAILS)
         }
-        rule_by_key = {key: self.of(key) for key in keys_of(changes)}
+        rule_by_key = {key: self.for_key(key) for key in changed_keys(changes)}
         return {
             key: rule
             for key, rule in rule_by_key.items()

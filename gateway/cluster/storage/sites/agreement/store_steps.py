@@ -12,10 +12,10 @@ from gateway.cluster.wire.commands import Check
 
 T = TypeVar("T")
 
-AGAIN_S: Final = 0.5
+RETRY_DELAY_S: Final = 0.5
 
 
-async def persist(copy: StoreCopy, step: Callable[[], Awaitable[T]]) -> T:
+async def retry_until_response(copy: StoreCopy, step: Callable[[], Awaitable[T]]) -> T:
     """Call `step` until the store responds, and return its result.
 
     `step` must check the current state first, because an attempt whose response was lost may have been
@@ -25,14 +25,14 @@ async def persist(copy: StoreCopy, step: Callable[[], Awaitable[T]]) -> T:
         try:
             return await step()
         except NoAnswer:
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
         try:
             await copy.catch_up()
         except NoAnswer:
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
 
-def unchanged(copy: StoreCopy, key: bytes) -> Check:
+def unchanged_condition(copy: StoreCopy, key: bytes) -> Check:
     """Return a condition that is true while a key has the revision in the local copy, or is still absent."""
     item = copy.get(key)
     return Check(key, revision=0 if item is None else item.changed)

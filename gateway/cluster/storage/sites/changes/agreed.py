@@ -6,17 +6,17 @@ from collections.abc import Mapping, Sequence
 
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS
-from gateway.cluster.storage.sites.agent_store import NotAgent
+from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.storage.sites.changes import versions
-from gateway.cluster.storage.sites.changes.keeper import FIRST, RecordKeeper
+from gateway.cluster.storage.sites.changes.recorder import FIRST, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of
 from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.transactions import (
     BYTES_AT_ONCE,
     OPERATIONS_AT_ONCE,
     Pending,
-    bytes_of,
-    packed,
+    pack_batches,
+    transaction_bytes,
 )
 from gateway.cluster.storage.sites.changes.versions import Side
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put
@@ -34,28 +34,28 @@ def contents_of(changes: Sequence[Put | Delete]) -> dict[bytes, Content]:
 
 
 def versions_for(
-    record_keeper: RecordKeeper, rules: KeyRules, changes: Sequence[Put | Delete]
+    record_keeper: ChangeRecorder, rules: KeyRules, changes: Sequence[Put | Delete]
 ) -> dict[bytes, Version]:
     """Return, for each shared key, a version that replaces the recorded one."""
     return {
         key: versions.decide(
-            _recorded(record_keeper, key),
+            _recorded_version(record_keeper, key),
             content,
             origin=record_keeper.origin,
-            now_ms=record_keeper.next_place(),
+            now_ms=record_keeper.next_position(),
         )
         for key, content in contents_of(changes).items()
-        if rules.shared(key)
+        if rules.replicated_rule(key)
     }
 
 
-def _recorded(record_keeper: RecordKeeper, key: bytes) -> Version:
+def _recorded_version(record_keeper: ChangeRecorder, key: bytes) -> Version:
     record = record_keeper.record(key)
     return Version() if record is None else record.version
 
 
 async def commit(
-    record_keeper: RecordKeeper,
+    record_keeper: ChangeRecorder,
     rules: KeyRules,
     operations: Sequence[Put | Delete],
     agreed: Mapping[bytes, Version],
@@ -65,35 +65,37 @@ async def commit(
     async with record_keeper.lock:
         written = contents_of(operations)  # the other keys were written by an earlier step
         contents = {key: written.get(key) or record_keeper.content(key)[0] for key in agreed}
-        sets = (record_keeper.next_place(),) if len(contents) > 1 else ()
+        sets = (record_keeper.next_position(),) if len(contents) > 1 else ()
         pending = []
         for key, content in contents.items():
-            if rule := rules.shared(key):
+            if rule := rules.replicated_rule(key):
                 # The write also replaces changes that only this site had.
                 side = versions.overrule(
-                    Side(agreed[key], content), Side(_recorded(record_keeper, key), Content())
+                    Side(agreed[key], content), Side(_recorded_version(record_keeper, key), Content())
                 )
-                position, digest = record_keeper.take_place(), digest_of(content)
+                position, digest = record_keeper.reserve_position(), digest_of(content)
                 record = Record(position, side.version, digest, rule.urgency, sets=sets, is_agreed=True)
                 pending.append(Pending(key, record, content, 0, is_new=False))
         everything = [*operations, *[key.record_operation() for key in pending]]
-        locks = sum(bool(rule.keep_ms) for key in written if (rule := rules.of(key)))
-        fits = len(everything) + locks <= OPERATIONS_AT_ONCE and bytes_of(everything) <= BYTES_AT_ONCE
+        locks = sum(bool(rule.keep_ms) for key in written if (rule := rules.for_key(key)))
+        fits = (
+            len(everything) + locks <= OPERATIONS_AT_ONCE and transaction_bytes(everything) <= BYTES_AT_ONCE
+        )
         if fits and all(map(record_keeper.is_recordable, pending)):
             try:
                 outcome = await record_keeper.store.change(everything, checks=checks)
             except NoAnswer:
-                record_keeper.look_again(contents)
+                record_keeper.schedule_recheck(contents)
                 raise
-            record_keeper.enter(pending if outcome is not None else ())
+            record_keeper.add_to_table(pending if outcome is not None else ())
             return outcome
         outcome = await record_keeper.store.change(operations, checks=checks)
-        for part in packed([key] for key in pending) if outcome is not None else ():
+        for part in pack_batches([key] for key in pending) if outcome is not None else ():
             try:
                 await record_keeper.commit(part)
-            except NotAgent:
+            except NotAgentError:
                 raise
             except GatewayError:
                 break  # the keeper records them as local changes, and equal content merges silently
-            record_keeper.enter(part)
+            record_keeper.add_to_table(part)
         return outcome

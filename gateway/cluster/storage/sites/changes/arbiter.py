@@ -13,7 +13,7 @@ from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.errors import GatewayError
 
 
-class Postponed(GatewayError):
+class PostponedError(GatewayError):
     """A received key cannot be applied now. It is not acknowledged, and its sender retries it."""
 
 
@@ -71,12 +71,14 @@ class Arbiter:
         version = versions.write(before, change.content, rule, origin=change.origin, now_ms=change.now_ms)
         return (
             msgspec.structs.replace(version, is_expiry=True)
-            if change.is_expiry and not version.is_open
+            if change.is_expiry and not version.is_in_conflict
             else version
         )
 
     def merge(self, arrival: Arrival) -> Merged:
-        """Combine two versions. All sites must reach the same result in any order. May raise `Postponed`."""
+        """Combine two versions. All sites must reach the same result in any order. May raise
+        `PostponedError`.
+        """
         local, remote, rule = arrival.mine, arrival.theirs, arrival.rule.both_changed
         if arrival.rule.keep_ms and rule != "sum" and (side := merge_twins(local, remote)) is not None:
             return Merged(side)

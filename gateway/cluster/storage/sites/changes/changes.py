@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final
 
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes import conflicts
 from gateway.cluster.storage.sites.changes.chunks import ChunkExchange, ChunkStore, Keep, Lacks
 from gateway.cluster.storage.sites.changes.comparison import Compare
@@ -16,17 +16,17 @@ from gateway.cluster.storage.sites.changes.conflicts import Conflicts, PreferYou
 from gateway.cluster.storage.sites.changes.copies import LocalCopies
 from gateway.cluster.storage.sites.changes.copy_source import CopySource, Fetch, Holds
 from gateway.cluster.storage.sites.changes.files import FileStore, KeepFilePiece
-from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
 from gateway.cluster.storage.sites.changes.messages import Changed, Greet
 from gateway.cluster.storage.sites.changes.receiver import Receiver
+from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
 from gateway.cluster.storage.sites.changes.rules import KeyRules, Rule
 from gateway.cluster.storage.sites.changes.sender import SiteSender
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.changes.stuck import warnings_of
 from gateway.cluster.storage.sites.changes.table import Entry, stream_of
-from gateway.cluster.storage.sites.changes.upkeep import REMOVALS_KEPT, Upkeep, told
+from gateway.cluster.storage.sites.changes.upkeep import REMOVALS_KEPT, Upkeep, acknowledged_positions
 from gateway.cluster.storage.sites.ports import (
-    AgentAnswer,
+    AgentResponse,
     Backlog,
     Handler,
     SendPolicy,
@@ -38,7 +38,7 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-AGAIN_S: Final = 1.0
+RETRY_DELAY_S: Final = 1.0
 
 
 class Changes:
@@ -65,18 +65,20 @@ class Changes:
         """
         self._store: Final = store
         self._lines: Final = lines
-        self._rules: Final = KeyRules(rules, lines.own)
+        self._rules: Final = KeyRules(rules, lines.local_site)
         self._clock: Final = clock
         self._send_policy: Final = send_policy
-        self._keeper: Final = RecordKeeper(
+        self._keeper: Final = ChangeRecorder(
             store,
             self._rules,
-            own=lines.own,
+            own=lines.local_site,
             run=run or secrets.token_hex(4),
             clock=clock,
-            is_known=self._is_known,
+            is_known=self._is_known_everywhere,
         )
-        self._receiver: Final = Receiver(store, lines, self._keeper, self._rules, clock=clock, met=self._meet)
+        self._receiver: Final = Receiver(
+            store, lines, self._keeper, self._rules, clock=clock, met=self._restart_handshake
+        )
         self._senders: Final[dict[str, SiteSender]] = {}
         self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files)
         self.stream: Final = ChangeStream(
@@ -99,50 +101,53 @@ class Changes:
         content: dict[type[SiteRequest], Handler] = {}
         if self._chunks is not None:
             content = {
-                Lacks: self._chunks.hear_lacks,
-                Keep: self._chunks.hear_keep,
-                KeepFilePiece: self._chunks.files.hear,
+                Lacks: self._chunks.handle_lacks,
+                Keep: self._chunks.handle_keep,
+                KeepFilePiece: self._chunks.files.handle_piece,
             }
         return {
             **content,
-            Greet: self._receiver.greet,
-            Changed: self._receiver.take,
+            Greet: self._receiver.handle_handshake,
+            Changed: self._receiver.handle_changes,
             Compare: self._receiver.compare,
-            PreferYours: self._conflicts.hear,
+            PreferYours: self._conflicts.handle_prefer_yours,
             Holds: self._source.holds,
             Fetch: self._source.fetch,
         }
 
     @property
-    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+    def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
         """The handlers for operator requests, by path."""
         return {
-            "conflicts": lambda method, body, _user: conflicts.answer(self._conflicts, method, body),
+            "conflicts": lambda method, body, _user: conflicts.handle_request(self._conflicts, method, body),
         }
 
-    def troubles(self) -> Collection[str]:
+    def warnings(self) -> Collection[str]:
         """Return warnings about failing streams, paused rules, stuck keys and conflicts."""
-        warnings = [f"{site}: {sender.trouble}" for site, sender in self._senders.items() if sender.trouble]
+        warnings = [
+            f"{site}: {sender.last_error}" for site, sender in self._senders.items() if sender.last_error
+        ]
         warnings += [
             f"{site} sends {key.decode(errors='backslashreplace')}, which the local rules do not allow at "
             "this site"
-            for site, key in self._receiver.refused.items()
+            for site, key in self._receiver.disallowed.items()
         ]
         warnings += [
             f"cannot determine whether a change here or at {site} is newer: {reason}"
-            for site, reason in self._receiver.merger.timeless.items()
+            for site, reason in self._receiver.merger.clock_problems.items()
         ]
         warnings += [text for sender in self._senders.values() for text in sender.peer.paused.values()]
         warnings += warnings_of(self.stream.stuck())
-        warnings += [*self._receiver.oddities(), *self._copies.troubles.values()]
+        warnings += [*self._receiver.anomalies(), *self._copies.warnings.values()]
         if count := len({*self._keeper.table.conflicts, *self._keeper.table.lost_fields}):
             keys = "a key that" if count == 1 else f"{count} keys that"
             warnings.append(f"{keys} several sites changed: see `gateway cluster conflicts`")
         return warnings
 
-    def _is_known(self, entry: Entry) -> bool:
+    def _is_known_everywhere(self, entry: Entry) -> bool:
         return all(
-            entry.record.place <= sender.place(stream_of(entry.record)) for sender in self._senders.values()
+            entry.record.place <= sender.position(stream_of(entry.record))
+            for sender in self._senders.values()
         )
 
     def is_elsewhere(self, key: bytes) -> bool:
@@ -153,9 +158,9 @@ class Changes:
         """Return the changes that each other site lacks, by rule."""
         return self.stream.backlogs()
 
-    def _meet(self, site: str) -> None:
+    def _restart_handshake(self, site: str) -> None:
         if site in self._senders:
-            self._senders[site].meet()
+            self._senders[site].restart_handshake()
 
     async def run(self) -> None:
         """Load the records, then replicate changes until cancelled."""
@@ -169,11 +174,11 @@ class Changes:
             try:
                 await self._keeper.load()
                 break
-            except NotAgent:
+            except NotAgentError:
                 raise
             except GatewayError as error:
                 _log.info("cannot load this site's change records, will retry", extra={"reason": str(error)})
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
         for site in sorted(self._rules.partners() & set(self._lines.others)):
             self._senders[site] = SiteSender(
                 site,
@@ -183,7 +188,7 @@ class Changes:
                 clock=self._clock,
                 send_policy=self._send_policy,
                 chunks=self._chunks,
-                streams=told(self._store, site),
+                streams=acknowledged_positions(self._store, site),
             )
         self._receiver.ready.set()
         async with asyncio.TaskGroup() as tasks:

@@ -12,12 +12,12 @@ from gateway.cluster.storage.entries import Details
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES, digest_of
 from gateway.cluster.storage.sites.changes.files import FileStore, FileTransfer, file_of
 from gateway.cluster.storage.sites.changes.records import Content, has_content
-from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, Urgency
+from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteRequest, Urgency
 from gateway.core.errors import GatewayError
 
 DIGESTS_MAX: Final = 4096  # maximum number of digests per request
 FILES_AT_ONCE: Final = 16  # files whose presence at a site is queried concurrently
-WITHIN_S: Final = 120.0  # timeout for one chunk
+CHUNK_TIMEOUT_S: Final = 120.0  # timeout for one chunk
 _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
@@ -37,7 +37,7 @@ class ChunkStore(Protocol):
         ...
 
 
-class Lacking(msgspec.Struct, frozen=True, array_like=True):
+class MissingChunks(msgspec.Struct, frozen=True, array_like=True):
     """The response to `Lacks`: the concatenated digests of the missing chunks."""
 
     digests: bytes
@@ -46,7 +46,7 @@ class Lacking(msgspec.Struct, frozen=True, array_like=True):
 class Lacks(SiteRequest, frozen=True, array_like=True):
     """A request for which of these chunks the receiving site is missing."""
 
-    answer: ClassVar = Lacking
+    answer: ClassVar = MissingChunks
     digests: bytes
 
 
@@ -69,7 +69,7 @@ class ChunkExchange:
         self._lines: Final = lines
         self.files: Final = FileTransfer(files, lines)
 
-    async def bring(
+    async def send_missing(
         self,
         site: str,
         contents: Collection[Content],
@@ -83,40 +83,47 @@ class ChunkExchange:
         `count` is called with the size of each piece sent. `has_files` says whether the site's release can
         receive files. Raises `GatewayError`; data that has already arrived stays there.
         """
-        for digest in await self._lacking(site, contents, urgency):
+        for digest in await self._missing_chunks(site, contents, urgency):
             data = await self._chunks.read(digest)
             if data is None:
-                raise LostChunk(f"chunk {digest.hex()} is not on any reachable member")
-            await self._lines.ask(site, Keep(data), urgency=urgency, within_s=WITHIN_S)
+                raise LostChunkError(f"chunk {digest.hex()} is not on any reachable member")
+            await self._lines.request(site, Keep(data), urgency=urgency, within_s=CHUNK_TIMEOUT_S)
             count(len(data))
         for file in filter(None, map(file_of, contents)):
             if not has_files:
                 raise GatewayError(
                     f"{site} runs an older release, which does not receive files; upgrade {site}"
                 )
-            await self.files.bring(site, file, urgency, count)
+            await self.files.send_missing(site, file, urgency, count)
 
-    async def _lacking(self, site: str, contents: Collection[Content], urgency: Urgency) -> list[bytes]:
+    async def _missing_chunks(
+        self, site: str, contents: Collection[Content], urgency: Urgency
+    ) -> list[bytes]:
         digests = list(dict.fromkeys(digest for content in contents for digest in chunks_of(content)))
         missing: list[bytes] = []
         for at in range(0, len(digests), DIGESTS_MAX):
             batch = b"".join(digests[at : at + DIGESTS_MAX])
-            response = await self._lines.ask(site, Lacks(batch), urgency=urgency, within_s=WITHIN_S)
+            response = await self._lines.request(
+                site, Lacks(batch), urgency=urgency, within_s=CHUNK_TIMEOUT_S
+            )
             missing += _split(response.digests)
         return missing
 
     async def without_content(
         self, site: str, contents: Mapping[bytes, Content], *, has_files: bool = True
     ) -> list[bytes]:
-        """Return the keys whose chunks or file a site lacks or cannot confirm. Raises `SiteSilent`."""
+        """Return the keys whose chunks or file a site lacks or cannot confirm.
+
+        Raises `SiteUnreachableError`.
+        """
         contents = {key: content for key, content in contents.items() if has_content(content)}
-        objects = {key: content for key, content in contents.items() if _of_object(content)}
+        objects = {key: content for key, content in contents.items() if _object_details(content)}
         try:
-            missing_chunks = set(await self._lacking(site, objects.values(), Urgency.NORMAL))
+            missing_chunks = set(await self._missing_chunks(site, objects.values(), Urgency.NORMAL))
             keys = [
                 key for key, content in objects.items() if not missing_chunks.isdisjoint(chunks_of(content))
             ]
-        except SiteRefused:
+        except SiteRejectedError:
             keys = list(objects)
         files = [(key, file) for key, content in contents.items() if has_files and (file := file_of(content))]
         for at in range(0, len(files), FILES_AT_ONCE):
@@ -132,36 +139,36 @@ class ChunkExchange:
             return False
         return all([await self.files.is_here(file) for file in filter(None, map(file_of, contents))])
 
-    async def hear_lacks(self, _site: str, request: Lacks) -> Lacking:
+    async def handle_lacks(self, _site: str, request: Lacks) -> MissingChunks:
         """Handle a `Lacks` request."""
         digests = list(_split(request.digests))
         missing = await self._chunks.claim(digests)
-        return Lacking(b"".join(digest for digest in digests if digest in missing))
+        return MissingChunks(b"".join(digest for digest in digests if digest in missing))
 
-    async def hear_keep(self, _site: str, request: Keep) -> ChunkStored:
+    async def handle_keep(self, _site: str, request: Keep) -> ChunkStored:
         """Handle a `Keep` request."""
         await self._chunks.keep(digest_of(request.data), request.data)
         return ChunkStored()
 
 
-class LostChunk(GatewayError):
+class LostChunkError(GatewayError):
     """An object cannot be sent because one of its chunks is unavailable."""
 
 
 def chunks_of(content: Content) -> Iterator[bytes]:
     """Yield the digests of an object's chunks. Yields nothing for a plain value."""
-    details = _of_object(content)
+    details = _object_details(content)
     if details is not None and details.manifest is not None:
         yield from _split(details.manifest.chunks)
 
 
 def locked_until_ms(content: Content) -> int:
     """Return the time until which an object is locked, or 0 if it has no lock or is a plain value."""
-    details = _of_object(content)
+    details = _object_details(content)
     return 0 if details is None else details.locked_until_ms
 
 
-def _of_object(content: Content) -> Details | None:
+def _object_details(content: Content) -> Details | None:
     is_object = content.value is not None and content.value.startswith(b"object of ") and content.details
     return _details(content.details) if is_object else None
 

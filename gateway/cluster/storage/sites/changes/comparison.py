@@ -24,7 +24,7 @@ PARTS: Final = 16  # subranges per range
 LEVELS_MAX: Final = 2 * HASH_BYTES
 LISTED_MAX: Final = 24  # a range with more versions is split instead of listed
 RANGES_MAX: Final = 2048  # maximum number of ranges per request
-WITHIN_S: Final = 30.0
+REQUEST_TIMEOUT_S: Final = 30.0
 _STEP: Final = 2000  # versions to hash before yielding to other tasks
 _encode: Final = msgspec.msgpack.Encoder(order="sorted").encode
 
@@ -45,7 +45,7 @@ class Range(msgspec.Struct, frozen=True, array_like=True):
         return self.number * width, (self.number + 1) * width
 
 
-class Found(msgspec.Struct, frozen=True, array_like=True):
+class CompareResponse(msgspec.Struct, frozen=True, array_like=True):
     """The response to `Compare`, with one item per range.
 
     An item is True if the range is equal, False if it differs and is large, and otherwise the hashes of its
@@ -58,12 +58,12 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
 class Compare(SiteRequest, frozen=True, array_like=True):
     """A request to compare these ranges with the receiving site's."""
 
-    answer: ClassVar = Found
+    answer: ClassVar = CompareResponse
     ranges: tuple[Range, ...]
     is_first: bool = False
 
 
-class Sums:
+class VersionHashes:
     """One site's hashes of all the versions that two sites share."""
 
     def __init__(self) -> None:
@@ -81,7 +81,7 @@ class Sums:
         first, end = hash_range.bounds()
         return self._items[bisect_left(self._items, (first,)) : bisect_left(self._items, (end,))]
 
-    def answer(self, compare: Compare) -> Found:
+    def respond(self, compare: Compare) -> CompareResponse:
         """Return the response to another site's `Compare` request. Raises `GatewayError`."""
         if len(compare.ranges) > RANGES_MAX:
             raise GatewayError(f"found {len(compare.ranges)} ranges, expected at most {RANGES_MAX}")
@@ -97,9 +97,9 @@ class Sums:
             else:
                 listed = [number.to_bytes(HASH_BYTES, "big") for item in items for number in item[:2]]
                 results.append(b"".join(listed))
-        return Found(tuple(results))
+        return CompareResponse(tuple(results))
 
-    def begin(self) -> list[Range]:
+    def initial_ranges(self) -> list[Range]:
         """Return the ranges for the first request."""
         return self._split(Range(0, 0))
 
@@ -109,7 +109,9 @@ class Sums:
         parts = [(part := Range(parent.level + 1, number), self._within(part)) for number in numbers]
         return [Range(part.level, part.number, _digest(items)) for part, items in parts if items]
 
-    def judge(self, requested: Sequence[Range], response: Found) -> tuple[list[Range], dict[bytes, bool]]:
+    def evaluate(
+        self, requested: Sequence[Range], response: CompareResponse
+    ) -> tuple[list[Range], dict[bytes, bool]]:
         """Evaluate a response, and return the ranges to compare next and the keys that differ.
 
         Each key maps to whether the other site has a different version of it, rather than none.
@@ -136,14 +138,14 @@ async def differences(
     """Return the keys whose versions a site lacks, each mapped to whether the site has a
     different version.
     """
-    sums, differing = Sums(), dict[bytes, bool]()
+    sums, differing = VersionHashes(), dict[bytes, bool]()
     await sums.add(versions)
-    pending, is_first = sums.begin(), True
+    pending, is_first = sums.initial_ranges(), True
     while pending:
         batch, pending = pending[:RANGES_MAX], pending[RANGES_MAX:]
-        response = await lines.ask(site, Compare(tuple(batch), is_first), within_s=WITHIN_S)
+        response = await lines.request(site, Compare(tuple(batch), is_first), within_s=REQUEST_TIMEOUT_S)
         is_first = False
-        next_ranges, more = sums.judge(batch, response)
+        next_ranges, more = sums.evaluate(batch, response)
         pending += next_ranges
         differing |= more
     return differing

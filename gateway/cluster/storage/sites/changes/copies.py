@@ -1,7 +1,8 @@
 """Evict this site's copy of a rule's keys when it is unused, and refetch it when it is needed.
 
 The keys and their records are removed in one transaction, so no other site sees a deletion. They are removed
-only after each site in `always_at` has confirmed that it has them all. See `gateway.cluster.given_up` for the
+only after each site in `always_at` has confirmed that it has them all. See `gateway.cluster.evicted_copies`
+for the
 readers' side.
 """
 
@@ -15,30 +16,45 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.given_up import COPIES, GIVEN_UP, NEEDLESS, PREFIXES, PREFIXES_END, WANTED, given_up
+from gateway.cluster.evicted_copies import (
+    COPIES,
+    EVICTED,
+    NEEDLESS,
+    PREFIXES,
+    PREFIXES_END,
+    WANTED,
+    evicted_prefixes,
+)
 from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, LOCKS, versions_prefix
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.cluster.storage.sites.agreement.store_steps import persist, unchanged
-from gateway.cluster.storage.sites.changes.copy_source import PAGE_KEYS, Fetch, Fetched, Held, HeldKey, Holds
-from gateway.cluster.storage.sites.changes.keeper import FIRST, Pending, RecordKeeper, packed
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
+from gateway.cluster.storage.sites.agreement.store_steps import retry_until_response, unchanged_condition
+from gateway.cluster.storage.sites.changes.copy_source import (
+    PAGE_KEYS,
+    Fetch,
+    Fetched,
+    Holds,
+    HoldsResponse,
+    KeyToConfirm,
+)
+from gateway.cluster.storage.sites.changes.recorder import FIRST, ChangeRecorder, Pending, pack_batches
 from gateway.cluster.storage.sites.changes.records import RECORDS, Copies, decode_copies
 from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
 from gateway.cluster.storage.sites.changes.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import Entry
-from gateway.cluster.storage.sites.ports import SiteLines, SiteSilent
+from gateway.cluster.storage.sites.ports import SiteLines, SiteUnreachableError
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-GUARD_S: Final = 10.0  # time for all members to see the guard before anything is removed
-WITHIN_S: Final = 30.0
-PAGE_S: Final = 120.0  # timeout for one page, including the content of its objects
-AGAIN_S: Final = 2.0
+GUARD_DELAY_S: Final = 10.0  # time for all members to see the guard before anything is removed
+REQUEST_TIMEOUT_S: Final = 30.0
+PAGE_TIMEOUT_S: Final = 120.0  # timeout for one page, including the content of its objects
+RETRY_DELAY_S: Final = 2.0
 
 
 class LocalCopies:
@@ -48,7 +64,7 @@ class LocalCopies:
         self,
         store: AgentStore,
         lines: SiteLines,
-        record_keeper: RecordKeeper,
+        record_keeper: ChangeRecorder,
         rules: KeyRules,
         senders: Mapping[str, SiteSender],
     ) -> None:
@@ -57,69 +73,69 @@ class LocalCopies:
         self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._senders: Final = senders
-        self.troubles: Final[dict[bytes, str]] = {}  # by prefix: why a needed copy cannot be fetched
+        self.warnings: Final[dict[bytes, str]] = {}  # by prefix: why a needed copy cannot be fetched
 
     async def run(self) -> None:
-        """Manage every evictable or evicted copy until cancelled. Raises `NotAgent`."""
-        guarded = given_up(self._store.copy.range(PREFIXES, PREFIXES_END), FIRST, LAST)
-        evictable = [rule.prefix for rule in self._rules.all if self._rules.may_give_up(rule)]
+        """Manage every evictable or evicted copy until cancelled. Raises `NotAgentError`."""
+        guarded = evicted_prefixes(self._store.copy.range(PREFIXES, PREFIXES_END), FIRST, LAST)
+        evictable = [rule.prefix for rule in self._rules.all if self._rules.may_evict(rule)]
         async with asyncio.TaskGroup() as tasks:
-            for prefix in sorted({*guarded, *evictable, *self._rules.given_up}):
-                tasks.create_task(self._look_after(prefix))
+            for prefix in sorted({*guarded, *evictable, *self._rules.evicted}):
+                tasks.create_task(self._manage(prefix))
 
-    async def _look_after(self, prefix: bytes) -> None:
+    async def _manage(self, prefix: bytes) -> None:
         copy = self._store.copy
         while True:
             seen = copy.revision
             try:
                 await self._step(prefix)
-            except NotAgent:
+            except NotAgentError:
                 raise
             except GatewayError as error:
-                if prefix in self._rules.given_up:
-                    self._note(
+                if prefix in self._rules.evicted:
+                    self._warn(
                         prefix, f"{prefix.decode()}* is needed at this site but cannot be fetched: {error}"
                     )
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
                 continue
-            self.troubles.pop(prefix, None)
+            self.warnings.pop(prefix, None)
             async with aclosing(copy.subscribe(NEEDLESS, end_of(WANTED), from_revision=seen + 1)) as updates:
                 with suppress(Compacted):
                     async for update in updates:
                         if update.changes:
                             break
 
-    def _note(self, prefix: bytes, warning: str) -> None:
-        if prefix not in self.troubles:
+    def _warn(self, prefix: bytes, warning: str) -> None:
+        if prefix not in self.warnings:
             _log.warning("cannot fetch an evicted copy", extra={"reason": warning})
-        self.troubles[prefix] = warning
+        self.warnings[prefix] = warning
 
     async def _step(self, prefix: bytes) -> None:
         """Evict or refetch one copy, as the markers in the store require. Raises `GatewayError`."""
         copy = self._store.copy
         rule = next((candidate for candidate in self._rules.all if candidate.prefix == prefix), None)
-        is_evictable = rule is not None and self._rules.may_give_up(rule)
+        is_evictable = rule is not None and self._rules.may_evict(rule)
         is_needed = copy.get(WANTED + prefix) is not None
-        if prefix not in self._rules.given_up:
+        if prefix not in self._rules.evicted:
             if (
                 rule is not None
                 and is_evictable
                 and not is_needed
                 and copy.get(NEEDLESS + prefix) is not None
             ):
-                await self._give_up(rule)
-            if prefix not in self._rules.given_up and (left := self._marks(prefix)):
+                await self._evict(rule)
+            if prefix not in self._rules.evicted and (left := self._marker_deletions(prefix)):
                 await self._store.change(left)
         elif rule is None or not self._rules.is_shared(rule) or not self._is_guarded(prefix):
-            await self._take_back(prefix, ())  # the configuration changed: keep whatever is here now
+            await self._restore(prefix, ())  # the configuration changed: keep whatever is here now
         elif is_needed or not is_evictable:
-            await self._take_back(prefix, await self._fetch(rule))
+            await self._restore(prefix, await self._fetch(rule))
 
     def _is_guarded(self, prefix: bytes) -> bool:
         guard = self._store.copy.get(guard_of_prefix(prefix))
-        return guard is not None and guard.value.startswith(GIVEN_UP)
+        return guard is not None and guard.value.startswith(EVICTED)
 
-    def _marks(self, prefix: bytes) -> list[Put | Delete]:
+    def _marker_deletions(self, prefix: bytes) -> list[Put | Delete]:
         """Return the operations that delete a copy's guard and its eviction and fetch requests, if they
         exist.
         """
@@ -128,15 +144,15 @@ class LocalCopies:
 
     # Eviction
 
-    async def _give_up(self, rule: KeyRule) -> None:
+    async def _evict(self, rule: KeyRule) -> None:
         """Evict the copy of a rule's keys, unless a precondition fails."""
         prefix, table = rule.prefix, self._keeper.table
         try:
-            if not all(map(self._lines.is_reached, rule.always_at)):
+            if not all(map(self._lines.is_reachable, rule.always_at)):
                 raise GatewayError(f"one of {', '.join(rule.always_at)} does not respond")
             self._check_keys(prefix)
             await self._store.change([_guard(rule)])
-            await asyncio.sleep(GUARD_S)
+            await asyncio.sleep(GUARD_DELAY_S)
             await self._keeper.catch_up()
             entries = self._entries(prefix)
             for site in rule.always_at:
@@ -145,11 +161,11 @@ class LocalCopies:
                 self._check_keys(prefix)
                 if entries != self._entries(prefix):
                     raise GatewayError("changes arrived in the meantime")
-                if await self._switch({*self._rules.given_up, prefix}, lambda: self._removal(rule)):
+                if await self._set_evicted({*self._rules.evicted, prefix}, lambda: self._removal(rule)):
                     for key in entries:
-                        table.forget(key)
+                        table.remove(key)
                     _log.info("copy evicted", extra={"keys": rule.match, "count": len(entries)})
-        except NotAgent:
+        except NotAgentError:
             raise
         except GatewayError as error:
             _log.info("unused copy not evicted", extra={"keys": rule.match, "reason": str(error)})
@@ -171,23 +187,25 @@ class LocalCopies:
     async def _confirm(self, site: str, rule: KeyRule, entries: Mapping[bytes, Entry]) -> None:
         """Raise `GatewayError` unless the site has all of these versions or newer ones."""
         keys = [
-            HeldKey(key, entry.record.version.seen, may_be_forgotten=self._is_told(key, entry))
+            KeyToConfirm(
+                key, entry.record.version.seen, may_be_forgotten=self._is_replicated_deletion(key, entry)
+            )
             for key, entry in entries.items()
         ]
         for at in range(0, len(keys) or 1, PAGE_KEYS):
             request = Holds(rule.match, tuple(keys[at : at + PAGE_KEYS]))
-            response: Held = await self._lines.ask(site, request, within_s=WITHIN_S)
+            response: HoldsResponse = await self._lines.request(site, request, within_s=REQUEST_TIMEOUT_S)
             if response.lacks is not None:
                 raise GatewayError(f"{site} lacks {response.lacks.decode(errors='backslashreplace')}")
 
-    def _is_told(self, key: bytes, entry: Entry) -> bool:
+    def _is_replicated_deletion(self, key: bytes, entry: Entry) -> bool:
         """Return whether an entry is a deletion that all other sites have received."""
         return entry.record.is_removed and all(
             sender.is_compared and not sender.lacks(key, entry) for sender in self._senders.values()
         )
 
     def _removal(self, rule: KeyRule) -> tuple[list[Put | Delete], list[Check]]:
-        operations = [*_clearing(rule), Delete(NEEDLESS + rule.prefix)]
+        operations = [*_clear_operations(rule), Delete(NEEDLESS + rule.prefix)]
         return operations, [Check(WANTED + rule.prefix, revision=0)]
 
     # Fetching
@@ -197,12 +215,14 @@ class LocalCopies:
 
         Raises `GatewayError`.
         """
-        error: GatewayError = SiteSilent("no site that has these keys is reachable", may_have_happened=False)
+        error: GatewayError = SiteUnreachableError(
+            "no site that has these keys is reachable", may_have_happened=False
+        )
         for site in dict.fromkeys([*rule.always_at, *sorted(rule.at)]):
-            if self._lines.is_reached(site):
+            if self._lines.is_reachable(site):
                 try:
                     return await self._fetch_from(site, rule)
-                except NotAgent:
+                except NotAgentError:
                     raise
                 except GatewayError as failed:
                     error = failed
@@ -210,40 +230,44 @@ class LocalCopies:
 
     async def _fetch_from(self, site: str, rule: KeyRule) -> Sequence[Pending]:
         record_keeper, fetched = self._keeper, list[Pending]()
-        if await self._store.change(_clearing(rule)) is None:  # clear what an earlier attempt left behind
+        if (
+            await self._store.change(_clear_operations(rule)) is None
+        ):  # clear what an earlier attempt left behind
             raise GatewayError("a concurrent write changed the keys")
         name = f"{record_keeper.run}/{self._store.copy.revision}"
         while True:
-            page: Fetched = await self._lines.ask(
-                site, Fetch(rule.match, name, len(fetched)), within_s=PAGE_S
+            page: Fetched = await self._lines.request(
+                site, Fetch(rule.match, name, len(fetched)), within_s=PAGE_TIMEOUT_S
             )
             async with record_keeper.lock:
                 pending = []
                 for key, entry in page.entries:
                     if not key.startswith(rule.prefix) or key < FIRST:
                         raise GatewayError(f"{site} sent keys outside {rule.match}")
-                    position = record_keeper.take_place()
+                    position = record_keeper.reserve_position()
                     record = msgspec.structs.replace(entry.record, place=position, source=page.origin)
                     pending.append(Pending(key, record, entry.content, 0, is_new=True))
-                for part in packed([change] for change in pending):
+                for part in pack_batches([change] for change in pending):
                     if not await record_keeper.commit(part):
                         raise GatewayError("a concurrent write changed the keys")
             fetched += pending
             if page.is_last:
                 return fetched
 
-    async def _take_back(self, prefix: bytes, fetched: Sequence[Pending]) -> None:
+    async def _restore(self, prefix: bytes, fetched: Sequence[Pending]) -> None:
         """Mark a copy as no longer evicted, and add the fetched keys to the table."""
         async with self._keeper.lock:
-            if not await self._switch(self._rules.given_up - {prefix}, lambda: (self._marks(prefix), [])):
+            if not await self._set_evicted(
+                self._rules.evicted - {prefix}, lambda: (self._marker_deletions(prefix), [])
+            ):
                 raise GatewayError("a concurrent write changed the keys")
             for change in fetched:
                 self._keeper.table.put(change.key, Entry(change.record, change.content))
         _log.info("evicted copy restored", extra={"keys": f"{prefix.decode()}*", "count": len(fetched)})
         if not fetched:
-            await persist(self._store.copy, self._keeper.load)
+            await retry_until_response(self._store.copy, self._keeper.load)
 
-    async def _switch(
+    async def _set_evicted(
         self,
         prefixes: frozenset[bytes] | set[bytes],
         also: Callable[[], tuple[list[Put | Delete], list[Check]]],
@@ -253,7 +277,7 @@ class LocalCopies:
         Hold the keeper's lock.
         """
         copy = self._store.copy
-        new = Copies(tuple(sorted(prefixes)), self._keeper.take_place())
+        new = Copies(tuple(sorted(prefixes)), self._keeper.reserve_position())
 
         async def write() -> bool:
             item = copy.get(COPIES)
@@ -261,23 +285,26 @@ class LocalCopies:
                 return True
             operations, checks = also()
             operations.append(Put(COPIES, msgspec.msgpack.encode(new)))
-            return await self._store.change(operations, checks=[*checks, unchanged(copy, COPIES)]) is not None
+            return (
+                await self._store.change(operations, checks=[*checks, unchanged_condition(copy, COPIES)])
+                is not None
+            )
 
         # The check also fails if an attempt whose response was lost has been applied, so try twice.
-        if not (await persist(copy, write) or await persist(copy, write)):
+        if not (await retry_until_response(copy, write) or await retry_until_response(copy, write)):
             return False
-        self._rules.use(new)
+        self._rules.set_evicted(new)
         for sender in self._senders.values():
-            sender.meet()
+            sender.restart_handshake()
         return True
 
 
 def _guard(rule: KeyRule) -> Put:
-    text = f"{GIVEN_UP.decode()} of these keys, which are stored at {' and '.join(rule.always_at)}"
+    text = f"{EVICTED.decode()} of these keys, which are stored at {' and '.join(rule.always_at)}"
     return Put(guard_of_prefix(rule.prefix), text.encode())
 
 
-def _clearing(rule: KeyRule) -> list[Put | Delete]:
+def _clear_operations(rule: KeyRule) -> list[Put | Delete]:
     """Return the operations that remove a rule's keys with their details, locks and records.
 
     The guard is written too, so that watches can tell why the keys disappeared.

@@ -36,13 +36,13 @@ def is_expiry(rule: KeyRule, record: Record, content: Content | None, now_ms: in
     return bool(rule.delete_after_ms) and now_ms - written_ms >= rule.delete_after_ms // 2
 
 
-def noting_rules(copy: StoreCopy, rules: KeyRules) -> Put | None:
+def store_rules_operation(copy: StoreCopy, rules: KeyRules) -> Put | None:
     """Return the operation that stores which keys are now shared, or None if the store is up to date."""
     item, now = copy.get(SHARED), msgspec.msgpack.encode(rules.summaries())
     return Put(SHARED, now) if item is None or item.value != now else None
 
 
-def gone_unshared(copy: StoreCopy, rules: KeyRules, records: Mapping[bytes, Record]) -> list[bytes]:
+def missing_unshared_keys(copy: StoreCopy, rules: KeyRules, records: Mapping[bytes, Record]) -> list[bytes]:
     """Return the recorded keys that are missing and that the previous agent's rules did not share."""
     item = copy.get(SHARED)
     before = rules.summaries() if item is None else _summaries(item.value)

@@ -11,7 +11,7 @@ import msgspec
 from gateway.cluster.storage.sites.changes import versions
 from gateway.cluster.storage.sites.changes.records import UNDATED, Version, site_of
 from gateway.cluster.storage.sites.changes.versions import WHOLE, Side
-from gateway.core.both_changed import ELEMENT, IN_PARTS, is_number, is_same, overflows
+from gateway.core.conflict_resolution import ELEMENT, SPLITTING_RULES, is_number, is_same, overflows
 from gateway.core.replica import Change, Changes, Replica, State
 
 
@@ -28,7 +28,7 @@ class LostField(msgspec.Struct, frozen=True):
 def lost_fields(key: bytes, version: Version, rule: str) -> Iterator[LostField]:
     """Yield the fields of a key in which a change has lost."""
     paths = version.paths
-    if rule not in IN_PARTS or WHOLE not in paths:
+    if rule not in SPLITTING_RULES or WHOLE not in paths:
         return
     hidden = _hidden(paths, rule)
     parents = {path.rpartition("/")[0] for path in hidden}
@@ -131,4 +131,4 @@ def choose(side: Side, rule: str, site: str, *, origin: str, now_ms: int) -> Sid
     replica.write(values, now_ms, removed=(chosen.keys() | hidden.keys()) - values.keys(), above=parents)
     if replaced := _hidden(replica.state().paths, rule):  # the parts of an object or list that has just lost
         replica.write({}, now_ms, removed=replaced)
-    return versions.sealed(replica, side.content, rule, now_ms)
+    return versions.side_from_replica(replica, side.content, rule, now_ms)

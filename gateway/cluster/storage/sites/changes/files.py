@@ -8,13 +8,13 @@ from typing import ClassVar, Final, Protocol, runtime_checkable
 import msgspec
 
 from gateway.cluster.storage.sites.changes.records import Content
-from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, Urgency
+from gateway.cluster.storage.sites.ports import SiteLines, SiteRejectedError, SiteRequest, Urgency
 from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError
 
 # timeout for a piece; after the last one, it includes copying the file to the members
-WITHIN_S: Final = 120.0
-SETBACKS_MAX: Final = 3  # responses without progress before the transfer fails and is retried later
+PIECE_TIMEOUT_S: Final = 120.0
+STALLS_MAX: Final = 3  # responses without progress before the transfer fails and is retried later
 
 
 @runtime_checkable
@@ -66,17 +66,17 @@ class FileTransfer:
         self._lines: Final = lines
 
     async def is_at(self, site: str, file: FileReference) -> bool:
-        """Return whether a site has the whole file. Raises `SiteSilent`."""
+        """Return whether a site has the whole file. Raises `SiteUnreachableError`."""
         try:
             return await self._send(site, KeepFilePiece(file.digest, file.size), Urgency.NORMAL) is None
-        except SiteRefused:
+        except SiteRejectedError:
             return False
 
     async def is_here(self, file: FileReference) -> bool:
         """Return whether this site has the whole file. Raises `GatewayError`."""
         return await self._store().keep_file(file, 0, b"") is None
 
-    async def bring(
+    async def send_missing(
         self, site: str, file: FileReference, urgency: Urgency, count: Callable[[int], None]
     ) -> None:
         """Send the part of a file that a site lacks. Raises `GatewayError`."""
@@ -87,19 +87,23 @@ class FileTransfer:
             offset = await self._send(site, KeepFilePiece(file.digest, file.size, offset, data), urgency)
             count(len(data))
             setbacks += offset is not None and offset <= before
-            if setbacks > SETBACKS_MAX:
+            if setbacks > STALLS_MAX:
                 raise GatewayError(f"file transfer to {site} stalled after {offset} of {file.size} bytes")
 
     async def _send(self, site: str, request: KeepFilePiece, urgency: Urgency) -> int | None:
-        progress: FileProgress = await self._lines.ask(site, request, urgency=urgency, within_s=WITHIN_S)
+        progress: FileProgress = await self._lines.request(
+            site, request, urgency=urgency, within_s=PIECE_TIMEOUT_S
+        )
         return progress.offset
 
-    async def hear(self, _site: str, request: KeepFilePiece) -> FileProgress:
+    async def handle_piece(self, _site: str, request: KeepFilePiece) -> FileProgress:
         """Handle a `KeepFilePiece` request."""
         reference = FileReference(request.digest, request.size)
         return FileProgress(await self._store().keep_file(reference, request.offset, request.data))
 
     def _store(self) -> FileStore:
         if self._files is None:
-            raise GatewayError(f"the store of {self._lines.own} cannot hold files; write it as an object")
+            raise GatewayError(
+                f"the store of {self._lines.local_site} cannot hold files; write it as an object"
+            )
         return self._files

@@ -19,13 +19,13 @@ encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(Identity).decode
 
 
-def begun(identity: Identity, run: str, position: int) -> Identity:
+def with_new_run(identity: Identity, run: str, position: int) -> Identity:
     """Return the identity with a new run that starts after the position `position`."""
     runs = dict([*identity.runs.items()][-RUNS_MAX + 1 :])
     return msgspec.structs.replace(identity, runs={**runs, run: position})
 
 
-def fork_of(identity: Identity, received: Mapping[str, int]) -> int | None:
+def find_fork(identity: Identity, received: Mapping[str, int]) -> int | None:
     """Return the position at which this store diverges from what another site received, or None if it does
     not.
 
@@ -47,7 +47,7 @@ def fork_of(identity: Identity, received: Mapping[str, int]) -> int | None:
     return None
 
 
-def renamed(record: Record, old: str, new: str, *, since: int, place: int) -> Record | None:
+def rename_origin(record: Record, old: str, new: str, *, since: int, place: int) -> Record | None:
     """Return a record whose changes after `since` have the new origin name, or None if it has no such
     changes.
     """
@@ -61,12 +61,12 @@ def renamed(record: Record, old: str, new: str, *, since: int, place: int) -> Re
     shown_origin = new if version.shown == old else version.shown
     paths = state.paths
     if record.is_undated and WHOLE in paths:
-        paths = {path: _backdated(changes, new, since + 1) for path, changes in paths.items()}
+        paths = {path: _backdate(changes, new, since + 1) for path, changes in paths.items()}
     version = msgspec.structs.replace(version, seen=state.seen, paths=paths, shown=shown_origin)
     return msgspec.structs.replace(record, place=place, source="", version=version, is_undated=False)
 
 
-def _backdated(changes: Changes, origin: str, number: int) -> Changes:
+def _backdate(changes: Changes, origin: str, number: int) -> Changes:
     """Give the changes of an origin the earliest possible number, so that they lose to their successors."""
     dated = [msgspec.structs.replace(old, number=number) if old.site == origin else old for old in changes]
     return tuple(sorted(dated, key=lambda change: (change.number, change.site)))

@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.sites.changes.gaps import GapMarker
-from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
-from gateway.cluster.storage.sites.changes.messages import Received, Taken
+from gateway.cluster.storage.sites.changes.messages import ApplyResult, Received
 from gateway.cluster.storage.sites.changes.peer import Peer
+from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
 from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
 from gateway.cluster.storage.sites.changes.stuck import StuckKeys
 from gateway.cluster.storage.sites.changes.table import STREAMS, Entry, stream_of
@@ -39,7 +39,7 @@ class Ledger:
     def __init__(
         self,
         site: str,
-        record_keeper: RecordKeeper,
+        record_keeper: ChangeRecorder,
         rules: KeyRules,
         *,
         clock: Clock,
@@ -58,7 +58,9 @@ class Ledger:
             number: Stream(streams.get(number, 0), must_compare=self._gaps.is_set) for number in STREAMS
         }
         self._ahead: Final[dict[bytes, int]] = {}  # keys sent ahead of their stream, with their positions
-        self._wanted: Final[set[bytes]] = set()  # offered keys whose content the site has requested
+        self._content_requested: Final[set[bytes]] = (
+            set()
+        )  # offered keys whose content the site has requested
         self._origin = ""
         self.is_compared = False  # whether `lacks` is reliable; false until the handshake is complete
 
@@ -67,7 +69,7 @@ class Ledger:
         """The name under which the site numbered its changes at its last handshake."""
         return self._origin
 
-    def place(self, stream: int) -> int:
+    def position(self, stream: int) -> int:
         """Return the position up to which the site has all changes of a stream."""
         state = self._streams[stream]
         return 0 if state.is_unsure else state.place
@@ -81,12 +83,12 @@ class Ledger:
         record = entry.record
         stream = self._streams[stream_of(record)]
         if self._origin and record.source == self._origin and key not in stream.missing:
-            return bool(self.stuck) and self.stuck.is_of(key, record.place)
+            return bool(self.stuck) and self.stuck.is_stuck_at(key, record.place)
         is_behind = record.place > stream.place or key in stream.missing or key in self.stuck
         if not is_behind or self._ahead.get(key) == record.place:
             return False
         rule = self.rule_for(key)
-        return rule is not None and not rule.stays(entry.content)
+        return rule is not None and not rule.is_local_only(entry.content)
 
     def lacking(self) -> Iterable[tuple[bytes, Entry]]:
         """Yield all entries that the site lacks. Consume them before the next `await`."""
@@ -108,7 +110,11 @@ class Ledger:
             self.is_compared
             and rule is not None
             and self.peer.stores(key)
-            and not (self.lacks(key, entry) or entry.record.version.is_open or rule.stays(entry.content))
+            and not (
+                self.lacks(key, entry)
+                or entry.record.version.is_in_conflict
+                or rule.is_local_only(entry.content)
+            )
             and self._superseded.get(key) != entry.record.place
         )
 
@@ -118,7 +124,7 @@ class Ledger:
 
     async def tidy(self) -> None:
         """Drop the keys that are no longer stuck or superseded. Raises like `AgentStore.change`."""
-        self._forget_settled()
+        self._drop_resolved()
         self._superseded = {
             key: position
             for key, position in self._superseded.items()
@@ -126,7 +132,7 @@ class Ledger:
         }
         await self._gaps.update(self._has_gaps)
 
-    def _forget_settled(self) -> None:
+    def _drop_resolved(self) -> None:
         for key in list(self.stuck):
             entry = self._table.get(key)
             if entry is None or not self.lacks(key, entry):
@@ -141,36 +147,36 @@ class Ledger:
             if (entry := self._table.get(key)) is not None:
                 self._streams[stream_of(entry.record)].missing[key] = False
                 self._ahead.pop(key, None)
-                self.stuck.hurry([key])
-        self._table.tell()
+                self.stuck.retry_now([key])
+        self._table.notify()
 
-    def _set_aside(self, key: bytes, entry: Entry, reason: str) -> None:
+    def _mark_stuck(self, key: bytes, entry: Entry, reason: str) -> None:
         self.stuck.add(key, reason, place=entry.record.place, size=entry.content.size)
         self._streams[stream_of(entry.record)].missing.pop(key, None)
 
-    def _note(self, sent: Mapping[bytes, Entry], response: Received) -> Mapping[bytes, Entry]:
+    def _record_response(self, sent: Mapping[bytes, Entry], response: Received) -> Mapping[bytes, Entry]:
         """Record the outcome of each sent key, and return those that the site accepted."""
-        if response.taken is Taken.PARTLY:
+        if response.taken is ApplyResult.PARTLY:
             for key in response.rejected.keys() & sent.keys():
-                self._set_aside(key, sent[key], response.rejected[key])
+                self._mark_stuck(key, sent[key], response.rejected[key])
             self._superseded |= {key: sent[key].record.place for key in response.superseded if key in sent}
             sent = {key: entry for key, entry in sent.items() if key not in response.rejected}
         if len(self._recent) > RECENT_MAX:
             self._recent.clear()
         for key, entry in sent.items():
             self.stuck.discard(key, upto=entry.record.place)
-            if self._superseded.get(key) != entry.record.place and not entry.record.version.is_open:
+            if self._superseded.get(key) != entry.record.place and not entry.record.version.is_in_conflict:
                 self._recent[key] = entry.record.place
             stream = self._streams[stream_of(entry.record)]
             stream.missing.pop(key, None)
-            self._wanted.discard(key)
+            self._content_requested.discard(key)
             if entry.record.place > stream.place:
                 self._ahead[key] = entry.record.place
         if len(self._ahead) > AHEAD_MAX:
             oldest = min(stream.place for stream in self._streams.values())
             for key in [key for key, position in self._ahead.items() if position <= oldest]:
                 del self._ahead[key]
-        self._table.note_progress()
+        self._table.notify_progress()
         return sent
 
     def _entries(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, Entry]]:
@@ -189,7 +195,7 @@ class Ledger:
             return False
         for key, entry in unit.items():
             if key not in self.stuck:
-                self.stuck.add_beside(key, stuck, place=entry.record.place)
-            elif not self.stuck.is_of(key, entry.record.place):
-                self.stuck.hurry([key])
+                self.stuck.add_dependent(key, stuck, place=entry.record.place)
+            elif not self.stuck.is_stuck_at(key, entry.record.place):
+                self.stuck.retry_now([key])
         return True

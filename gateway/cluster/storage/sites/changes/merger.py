@@ -11,29 +11,29 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.guards import guard_of
-from gateway.cluster.refusals import KEPT
+from gateway.cluster.guards import guard_key
+from gateway.cluster.rejections import KEPT
 from gateway.cluster.storage.sites.changes import versions
-from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, Postponed
+from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, PostponedError
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
-from gateway.cluster.storage.sites.changes.keeper import SETS_MAX, RecordKeeper
 from gateway.cluster.storage.sites.changes.messages import SentKey, Unit
+from gateway.cluster.storage.sites.changes.recorder import SETS_MAX, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of
 from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
-from gateway.cluster.storage.sites.changes.stuck import together_with
+from gateway.cluster.storage.sites.changes.stuck import blocked_reason
 from gateway.cluster.storage.sites.changes.transactions import Pending
 from gateway.cluster.storage.sites.changes.twins import are_twins
 from gateway.cluster.storage.sites.changes.versions import Side
 from gateway.cluster.storage.sites.ports import SiteLines
 from gateway.cluster.wire.commands import Check
-from gateway.core.both_changed import IN_PARTS
 from gateway.core.clock import Clock
+from gateway.core.conflict_resolution import SPLITTING_RULES
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-CLOCKS_S: Final = 5.0  # maximum clock difference at which `newest` still applies
-BESIDE_BYTES_MAX: Final = 1000  # bytes retained of another site's conflicting value
+CLOCK_SKEW_MAX_S: Final = 5.0  # maximum clock difference at which `newest` still applies
+OTHER_VALUE_BYTES_MAX: Final = 1000  # bytes retained of another site's conflicting value
 
 
 class Merger:
@@ -43,22 +43,22 @@ class Merger:
     """
 
     def __init__(
-        self, lines: SiteLines, record_keeper: RecordKeeper, rules: KeyRules, *, clock: Clock
+        self, lines: SiteLines, record_keeper: ChangeRecorder, rules: KeyRules, *, clock: Clock
     ) -> None:
         self._lines: Final = lines
         self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._clock: Final = clock
-        self.timeless: Final[
+        self.clock_problems: Final[
             dict[str, str]
         ] = {}  # by site: why the clocks cannot determine the newest change
 
-    def wanted(self, units: Iterable[Unit]) -> tuple[bytes, ...]:
+    def keys_needing_content(self, units: Iterable[Unit]) -> tuple[bytes, ...]:
         """Return the keys that were offered without content and whose content is needed."""
         offers = [sent for unit in units for sent in unit if sent.content is None]
-        return tuple([sent.key for sent in offers if self._is_news(sent) and not self._hold(sent.key)])
+        return tuple([sent.key for sent in offers if self._is_new(sent) and not self._hold(sent.key)])
 
-    def _is_news(self, sent: SentKey) -> bool:
+    def _is_new(self, sent: SentKey) -> bool:
         record = self._keeper.record(sent.key)
         local_version = Version() if record is None else record.version
         is_settled = (
@@ -71,7 +71,7 @@ class Merger:
         )
 
     def _hold(self, key: bytes) -> str:
-        rule = self._rules.shared(key)
+        rule = self._rules.replicated_rule(key)
         return "" if rule is None else self._keeper.arbiters[rule.kind].hold(key)
 
     def merge(self, site: str, origin: str, unit: Unit) -> tuple[Sequence[Pending], dict[bytes, str]]:
@@ -80,14 +80,14 @@ class Merger:
         If one key cannot be applied, the whole unit is rejected.
         """
         changes, rejected = self._merge_all(site, origin, unit, is_kept=False)
-        if len(unit) > 1 and any(key.record.version.is_open and not key.is_new for key in changes):
+        if len(unit) > 1 and any(key.record.version.is_in_conflict and not key.is_new for key in changes):
             changes, rejected = self._merge_all(site, origin, unit, is_kept=True)
         if not rejected:
             return changes, rejected
-        reason = together_with(next(iter(rejected)))
+        reason = blocked_reason(next(iter(rejected)))
         return (), {sent.key: rejected.get(sent.key, reason) for sent in unit}
 
-    def superseded(
+    def superseded_keys(
         self, units: Sequence[Unit], pending: Sequence[Sequence[Pending]], rejected: Collection[bytes]
     ) -> tuple[bytes, ...]:
         """Return the keys whose received content lost the merge, so that this site holds no part of it."""
@@ -103,8 +103,8 @@ class Merger:
         )
 
     def _joins_parts(self, key: bytes) -> bool:
-        rule = self._rules.shared(key)
-        return rule is not None and rule.kind == PLAIN and rule.both_changed in IN_PARTS
+        rule = self._rules.replicated_rule(key)
+        return rule is not None and rule.kind == PLAIN and rule.both_changed in SPLITTING_RULES
 
     def _merge_all(
         self, site: str, origin: str, unit: Unit, *, is_kept: bool
@@ -112,13 +112,13 @@ class Merger:
         changes, rejected = list[Pending](), dict[bytes, str]()
         for sent in unit:
             try:
-                if (pending := self._merged(site, origin, sent, is_kept=is_kept)) is not None:
+                if (pending := self._merge_key(site, origin, sent, is_kept=is_kept)) is not None:
                     changes.append(pending)
             except GatewayError as error:
                 rejected[sent.key] = str(error)
         return changes, rejected
 
-    def _merged(self, site: str, origin: str, sent: SentKey, *, is_kept: bool) -> Pending | None:
+    def _merge_key(self, site: str, origin: str, sent: SentKey, *, is_kept: bool) -> Pending | None:
         """Return the merge result for a key, or None if nothing changes.
 
         Raises `GatewayError` if it cannot be applied.
@@ -126,27 +126,27 @@ class Merger:
         `is_kept` means that another key of the unit has a conflict, so this site keeps its own value of this
         key too.
         """
-        record_keeper, key, own_site = self._keeper, sent.key, self._lines.own
-        rule = self._rules.shared(key)
+        record_keeper, key, own_site = self._keeper, sent.key, self._lines.local_site
+        rule = self._rules.replicated_rule(key)
         if rule is None or site not in rule.at:
-            raise Postponed(f"no rule at {own_site} shares it with {site}")
+            raise PostponedError(f"no rule at {own_site} shares it with {site}")
         arbiter = record_keeper.arbiters[rule.kind]
         reason = arbiter.hold(key)
         if not reason and rule.labels and self._is_private(key, rule):
             reason = f"its value at {own_site} has a label that keeps it there; replace or delete that value"
-        if reason and self._is_news(sent):
-            raise Postponed(reason)
+        if reason and self._is_new(sent):
+            raise PostponedError(reason)
         if reason or sent.content is None:
             return None
         local, record, revision = record_keeper.side(key, rule)
-        has_time = rule.both_changed == versions.NEWEST and self._has_time(site, sent.version)
+        has_time = rule.both_changed == versions.NEWEST and self._are_clocks_reliable(site, sent.version)
         remote = Side(sent.version, sent.content)
         arrival = Arrival(
             key=key, rule=rule, site=site, mine=local, theirs=remote, revision=revision, has_time=has_time
         )
         merged = arbiter.merge(arrival)
         if is_kept and merged.side.content != local.content:
-            position = record_keeper.take_place()
+            position = record_keeper.reserve_position()
             rewritten = versions.write(
                 local, local.content, rule.both_changed, origin=record_keeper.origin, now_ms=position
             )
@@ -157,7 +157,7 @@ class Merger:
             return None
         new = self._record(sent, rule, merged, record, origin)
         if is_new and rule.keep_ms and are_twins(local.content, content):
-            merged = self._past_keep(key, merged)
+            merged = self._bypass_keep(key, merged)
         if is_new:
             self._check_locks(key, local.content, content, merged)
         return Pending(key, new, content, revision, is_new, merged.also, merged.checks, bool(rule.keep_ms))
@@ -165,26 +165,28 @@ class Merger:
     def _is_private(self, key: bytes, rule: KeyRule) -> bool:
         """Return whether a key holds a value that was written at this site and must not leave it."""
         content = self._keeper.content(key)[0]
-        if not rule.stays(content):
+        if not rule.is_local_only(content):
             return False
         record = self._keeper.record(key)
         return record is None or not record.source or record.digest != digest_of(content)
 
-    def _past_keep(self, key: bytes, merged: Merged) -> Merged:
+    def _bypass_keep(self, key: bytes, merged: Merged) -> Merged:
         """Add the check that lets a write bypass the `keep` lock. The lock itself stays."""
-        guard = self._keeper.store.copy.get(guard_of(key))
+        guard = self._keeper.store.copy.get(guard_key(key))
         if guard is None or not guard.value.startswith(KEPT):
             return merged
-        check = Check(guard_of(key), revision=guard.changed)
+        check = Check(guard_key(key), revision=guard.changed)
         return msgspec.structs.replace(merged, checks=(*merged.checks, check))
 
     def _check_locks(self, key: bytes, local: Content, new: Content, merged: Merged) -> None:
-        """Raise `Postponed` if the value at this site must not be replaced."""
-        guard = self._keeper.store.copy.get(guard_of(key))
-        if guard is not None and not any(check.key == guard_of(key) for check in merged.checks):
-            raise Postponed(f"it is locked at {self._lines.own}: {guard.value.decode(errors='replace')}")
+        """Raise `PostponedError` if the value at this site must not be replaced."""
+        guard = self._keeper.store.copy.get(guard_key(key))
+        if guard is not None and not any(check.key == guard_key(key) for check in merged.checks):
+            raise PostponedError(
+                f"it is locked at {self._lines.local_site}: {guard.value.decode(errors='replace')}"
+            )
         if new.value != local.value and locked_until_ms(local) > self._now_ms():
-            raise Postponed(f"the object is locked at {self._lines.own}")
+            raise PostponedError(f"the object is locked at {self._lines.local_site}")
 
     def _record(
         self, sent: SentKey, rule: KeyRule, merged: Merged, before: Record | None, origin: str
@@ -197,15 +199,17 @@ class Merger:
         )
         if rivals and sent.content != content:
             other_values[sent.version.shown or sent.version.last.site] = (sent.content.value or b"")[
-                :BESIDE_BYTES_MAX
+                :OTHER_VALUE_BYTES_MAX
             ]
         sets = sent.sets
-        if version.is_open:  # resolving a conflict covers the keys that belong with this one at any site
+        if (
+            version.is_in_conflict
+        ):  # resolving a conflict covers the keys that belong with this one at any site
             stored = self._keeper.record(sent.key)
             sets = tuple(sorted({*sets, *(stored.sets if stored else ())}))[-SETS_MAX:]
         item = self._keeper.store.copy.get(sent.key)
         return Record(
-            self._keeper.take_place(),
+            self._keeper.reserve_position(),
             version,
             digest_of(content),
             urgency=min(sent.urgency, rule.urgency),
@@ -218,20 +222,22 @@ class Merger:
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000
 
-    def _has_time(self, site: str, version: Version) -> bool:
+    def _are_clocks_reliable(self, site: str, version: Version) -> bool:
         """Return whether the clocks of both sites are accurate enough to determine the newest change."""
-        figures = self._lines.figures(site)
+        figures = self._lines.metrics(site)
         ahead_s = 0.0 if figures is None else figures.clock_ahead_s
-        had_time = site not in self.timeless
+        had_time = site not in self.clock_problems
         if not self._clock.is_synchronised():
-            self.timeless[site] = "the clock of this site is not synchronised"
-        elif abs(ahead_s) > CLOCKS_S:
-            self.timeless[site] = f"its clock is {abs(ahead_s):.0f} s {'ahead' if ahead_s > 0 else 'behind'}"
-        elif version.last.number > self._now_ms() + 1000 * CLOCKS_S:
-            self.timeless[site] = "it sent a change with a timestamp in the future"
+            self.clock_problems[site] = "the clock of this site is not synchronised"
+        elif abs(ahead_s) > CLOCK_SKEW_MAX_S:
+            self.clock_problems[site] = (
+                f"its clock is {abs(ahead_s):.0f} s {'ahead' if ahead_s > 0 else 'behind'}"
+            )
+        elif version.last.number > self._now_ms() + 1000 * CLOCK_SKEW_MAX_S:
+            self.clock_problems[site] = "it sent a change with a timestamp in the future"
         else:
-            self.timeless.pop(site, None)
-        if had_time and site in self.timeless:
-            facts = {"site": site, "reason": self.timeless[site]}
+            self.clock_problems.pop(site, None)
+        if had_time and site in self.clock_problems:
+            facts = {"site": site, "reason": self.clock_problems[site]}
             _log.warning("clocks are too inaccurate to determine the newest change", extra=facts)
-        return site not in self.timeless
+        return site not in self.clock_problems

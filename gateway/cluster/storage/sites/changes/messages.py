@@ -39,7 +39,7 @@ Unit: TypeAlias = tuple[SentKey, ...]
 """Keys that must be applied together."""
 
 
-class Greeting(msgspec.Struct, frozen=True, array_like=True):
+class HandshakeResponse(msgspec.Struct, frozen=True, array_like=True):
     """The handshake response: where the streams resume, and data that lets the requester detect a restore."""
 
     origin: str  # the responder's origin name
@@ -54,14 +54,14 @@ class Greeting(msgspec.Struct, frozen=True, array_like=True):
 class Greet(SiteRequest, frozen=True, array_like=True):
     """The handshake: an agent's first request to another site."""
 
-    answer: ClassVar = Greeting
+    answer: ClassVar = HandshakeResponse
     origin: str
     run: str
     rules: bytes  # digest of its rules
     level: int = 0
 
 
-class Taken(enum.Enum):
+class ApplyResult(enum.Enum):
     """The outcome of a `Changed` request."""
 
     YES = "yes"  # the changes are stored
@@ -74,7 +74,7 @@ class Taken(enum.Enum):
 class Received(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     """The response to `Changed`. `place` is the stream's current position at the receiver."""
 
-    taken: Taken
+    taken: ApplyResult
     place: int | None = None
     wanted: tuple[bytes, ...] = ()  # keys whose content is requested
     rejected: dict[bytes, str] = {}  # keys that cannot be applied now, with the reason
@@ -94,13 +94,13 @@ class Changed(SiteRequest, frozen=True, array_like=True):
     units: bytes = b""
     is_compressed: bool = False
     rules: bytes = b""  # digest of the receiver's rules, from its handshake response
-    level: int = 0  # a sender of level 0 does not know `Taken.PARTLY`
+    level: int = 0  # a sender of level 0 does not know `ApplyResult.PARTLY`
 
 
 _units: Final = msgspec.msgpack.Decoder(tuple[Unit, ...]).decode
 
 
-def line_bytes(key: bytes, entry: Entry) -> int:
+def message_bytes(key: bytes, entry: Entry) -> int:
     """Return the approximate bytes that a key adds to a message.
 
     The version of a value in parts repeats the value.
@@ -110,7 +110,7 @@ def line_bytes(key: bytes, entry: Entry) -> int:
     return KEY_BYTES + len(key) + entry.content.size + parts
 
 
-def cut(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
+def truncate_unit(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
     """Return the first keys of a unit that fit in one message.
 
     No store could apply more in one transaction.
@@ -119,7 +119,7 @@ def cut(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
         return unit
     fitting, size = dict[bytes, Entry](), 0
     for key, entry in unit.items():
-        size += line_bytes(key, entry)
+        size += message_bytes(key, entry)
         if fitting and size > UNIT_BYTES:
             break
         fitting[key] = entry

@@ -5,56 +5,60 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.cluster.replication.rules import RuleFinder
-from gateway.cluster.storage.sites.changes.messages import Greeting
+from gateway.cluster.storage.sites.changes.messages import HandshakeResponse
 from gateway.cluster.storage.sites.changes.rules import ALL_OR_NONE, LEAD, PLAIN, KeyRule, KeyRules
 
-_WORDS: Final = {PLAIN: "neither `lead` nor `all_or_none`", LEAD: "`lead`", ALL_OR_NONE: "`all_or_none`"}
+_KIND_DESCRIPTIONS: Final = {
+    PLAIN: "neither `lead` nor `all_or_none`",
+    LEAD: "`lead`",
+    ALL_OR_NONE: "`all_or_none`",
+}
 
 
 class Peer:
     """The rules of another site. Before the first handshake they are assumed to equal this site's."""
 
-    def __init__(self, site: str, rules: KeyRules, handshake: Greeting | None = None) -> None:
+    def __init__(self, site: str, rules: KeyRules, handshake: HandshakeResponse | None = None) -> None:
         self._site: Final = site
         self._rules: Final = rules
-        self._theirs: Final = () if handshake is None else handshake.shared
-        self._finder: Final = RuleFinder([rule.match for rule in self._theirs])
-        self._is_alike: Final = handshake is None or self._theirs == rules.summaries()
-        self._given_up: Final = () if handshake is None else handshake.given_up
+        self._remote_rules: Final = () if handshake is None else handshake.shared
+        self._finder: Final = RuleFinder([rule.match for rule in self._remote_rules])
+        self._has_same_rules: Final = handshake is None or self._remote_rules == rules.summaries()
+        self._evicted: Final = () if handshake is None else handshake.given_up
         self.level: Final = None if handshake is None else handshake.level
         self.unshared: Final[set[str]] = set()  # rules that a site of level 0 has denied having
         self.paused: Final[dict[str, str]] = {}  # by match: why keys of that rule are not sent
         for rule in rules.all:
             sample = rule.prefix + b"\x01" * rule.match.endswith("*")
-            if rules.of(sample) is rule:
+            if rules.for_key(sample) is rule:
                 self.rule_for(sample)
 
     def rule_for(self, key: bytes) -> KeyRule | None:
         """Return this site's rule for a key, or None if the key is not sent to the peer."""
-        rule = self._rules.shared(key)
-        if rule is None or self._site not in rule.at or rule.prefix in self._given_up:
+        rule = self._rules.replicated_rule(key)
+        if rule is None or self._site not in rule.at or rule.prefix in self._evicted:
             return None
-        if self._is_alike:
+        if self._has_same_rules:
             return rule
         if self.level == 0 and rule.kind == ALL_OR_NONE:
             return None  # the two-phase commit carries the values
-        if reason := self._objection(key, rule):
+        if reason := self._rejection_reason(key, rule):
             self.paused[rule.match] = f"{rule.match} is not sent to {self._site}: {reason}"
             return None
         return rule
 
-    def _objection(self, key: bytes, rule: KeyRule) -> str:
+    def _rejection_reason(self, key: bytes, rule: KeyRule) -> str:
         site = self._site
         if self.level == 0:
             return "" if rule.kind == PLAIN else f"it runs an older release; upgrade {site}"
         at = self._finder.find(key)
-        remote_rule = None if at is None else self._theirs[at]
+        remote_rule = None if at is None else self._remote_rules[at]
         if remote_rule is None or not remote_rule.kind or self._rules.own not in remote_rule.at:
             return f"no rule there shares these keys with {self._rules.own}"
         if remote_rule.kind != rule.kind:
             return (
-                f"the rule there has {_WORDS.get(remote_rule.kind, remote_rule.kind)}, this one "
-                f"has {_WORDS[rule.kind]}"
+                f"the rule there has {_KIND_DESCRIPTIONS.get(remote_rule.kind, remote_rule.kind)}, this one "
+                f"has {_KIND_DESCRIPTIONS[rule.kind]}"
             )
         return ""
 

@@ -13,23 +13,23 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.cluster.storage.sites.changes.comparison import Compare, Found, Sums
-from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
+from gateway.cluster.storage.sites.changes.comparison import Compare, CompareResponse, VersionHashes
 from gateway.cluster.storage.sites.changes.merger import Merger
 from gateway.cluster.storage.sites.changes.messages import (
+    ApplyResult,
     Changed,
     Greet,
-    Greeting,
+    HandshakeResponse,
     Received,
-    Taken,
     Unit,
     decode_units,
 )
-from gateway.cluster.storage.sites.changes.records import HEARD, RUNS_MAX, Heard, site_of
+from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
+from gateway.cluster.storage.sites.changes.records import RECEIVED, RUNS_MAX, ReceivedProgress, site_of
 from gateway.cluster.storage.sites.changes.rules import LEVEL, PLAIN, KeyRules
 from gateway.cluster.storage.sites.changes.stuck import StuckKeys
-from gateway.cluster.storage.sites.changes.transactions import Pending, packed
+from gateway.cluster.storage.sites.changes.transactions import Pending, pack_batches
 from gateway.cluster.storage.sites.ports import SiteLines
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
@@ -38,10 +38,10 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 TRIES_MAX: Final = 50  # attempts while local writes to the same keys interfere
-ODD_S: Final = 600.0  # how long a warning about an inconsistent stream is shown
+ANOMALY_WARNING_S: Final = 600.0  # how long a warning about an inconsistent stream is shown
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_heard: Final = msgspec.msgpack.Decoder(Heard).decode
+_heard: Final = msgspec.msgpack.Decoder(ReceivedProgress).decode
 
 
 class Receiver:
@@ -51,14 +51,14 @@ class Receiver:
         self,
         store: AgentStore,
         lines: SiteLines,
-        record_keeper: RecordKeeper,
+        record_keeper: ChangeRecorder,
         rules: KeyRules,
         *,
         clock: Clock,
         met: Callable[[str], None],
     ) -> None:
         """Create the receiver. `met` is called with each site whose agent or rules have changed."""
-        self._met: Final = met
+        self._on_peer_changed: Final = met
         self._store: Final = store
         self.merger: Final = Merger(lines, record_keeper, rules, clock=clock)
         self._keeper: Final = record_keeper
@@ -68,46 +68,48 @@ class Receiver:
         self._runs: Final[
             dict[str, tuple[str, bytes]]
         ] = {}  # by site: the run and rules digest from its last handshake
-        self._sums: Final[dict[str, Sums]] = {}
+        self._hashes: Final[dict[str, VersionHashes]] = {}
         self.unapplied: Final[dict[str, StuckKeys]] = {}  # by site
-        self.refused: Final[dict[str, bytes]] = {}  # by site: a key that it sent but that is not allowed here
+        self.disallowed: Final[
+            dict[str, bytes]
+        ] = {}  # by site: a key that it sent but that is not allowed here
         # protocol anomalies, with the time at which each was last seen
-        self._odd: Final[dict[str, float]] = {}
+        self._anomalies: Final[dict[str, float]] = {}
 
-    def oddities(self) -> list[str]:
+    def anomalies(self) -> list[str]:
         """Return warnings about recent protocol anomalies from other sites.
 
         The affected changes were not applied.
         """
         now_s = asyncio.get_running_loop().time()
-        return [text for text, seen_s in self._odd.items() if now_s - seen_s < ODD_S]
+        return [text for text, seen_s in self._anomalies.items() if now_s - seen_s < ANOMALY_WARNING_S]
 
-    def _note(self, text: str) -> None:
-        if text not in self.oddities():
+    def _record_anomaly(self, text: str) -> None:
+        if text not in self.anomalies():
             _log.warning("changes from another site rejected", extra={"reason": text})
-        self._odd[text] = asyncio.get_running_loop().time()
+        self._anomalies[text] = asyncio.get_running_loop().time()
 
     def _check_origin(self, site: str, origin: str) -> None:
         """Raise `GatewayError` if `origin` does not belong to the sending site."""
         if site_of(origin) != site:
-            self._note(f"{site} sends changes in the name of another site")
+            self._record_anomaly(f"{site} sends changes in the name of another site")
             raise GatewayError(f"found changes from {origin:.100}, expected changes from {site}")
 
-    def heard(self, site: str) -> Heard:
+    def progress_of(self, site: str) -> ReceivedProgress:
         """Return the stored stream positions and runs of another site."""
-        item = self._store.copy.get(HEARD + site.encode())
-        return Heard() if item is None else _heard(item.value)
+        item = self._store.copy.get(RECEIVED + site.encode())
+        return ReceivedProgress() if item is None else _heard(item.value)
 
-    def run_of(self, site: str) -> str:
+    def run_id_of(self, site: str) -> str:
         """Return the run ID from a site's last handshake, or an empty string if there was none."""
         return self._runs.get(site, ("", b""))[0]
 
-    async def greet(self, site: str, greet: Greet) -> Greeting:
+    async def handle_handshake(self, site: str, greet: Greet) -> HandshakeResponse:
         """Handle the handshake of another site's agent that is new or has reconnected."""
         self._check_origin(site, greet.origin)
         await self.ready.wait()
         async with self._keeper.lock:
-            progress = self.heard(site)
+            progress = self.progress_of(site)
             rules = self._rules.digest + greet.rules
             is_unchanged = progress.origin == greet.origin and progress.rules == rules
             streams = progress.streams if is_unchanged else {}
@@ -115,87 +117,93 @@ class Receiver:
             latest = {**runs, greet.run: progress.runs.get(greet.run, 0)}
             while len(latest) > RUNS_MAX:
                 del latest[next(iter(latest))]
-            new = Heard(greet.origin, streams, latest, rules)
+            new = ReceivedProgress(greet.origin, streams, latest, rules)
             if new != progress:
-                await self._store.change([Put(HEARD + site.encode(), _encode(new))])
+                await self._store.change([Put(RECEIVED + site.encode(), _encode(new))])
             if (greet.run, greet.rules) != self._runs.get(site):
                 self._runs[site] = greet.run, greet.rules
-                self._met(site)
-                self.refused.pop(site, None)
+                self._on_peer_changed(site)
+                self.disallowed.pop(site, None)
                 self.unapplied.pop(site, None)  # the site's next comparison sends them again
-            given_up = tuple(sorted(self._rules.given_up))
+            given_up = tuple(sorted(self._rules.evicted))
             digest, shared = self._rules.digest, self._rules.summaries()
-            return Greeting(self._keeper.origin, streams, progress.runs, digest, given_up, LEVEL, shared)
+            return HandshakeResponse(
+                self._keeper.origin, streams, progress.runs, digest, given_up, LEVEL, shared
+            )
 
-    async def take(self, site: str, changed: Changed) -> Received:
+    async def handle_changes(self, site: str, changed: Changed) -> Received:
         """Handle a `Changed` request. Accepted changes are in the store when this returns."""
         self._check_origin(site, changed.origin)
         await self.ready.wait()
         units = decode_units(changed)
         for _ in range(TRIES_MAX):
             async with self._keeper.lock:
-                progress = self.heard(site)
+                progress = self.progress_of(site)
                 is_known = changed.to == self._keeper.origin and progress.origin == changed.origin
                 is_greeted = changed.run == next(reversed(progress.runs), None)
                 if not (is_known and is_greeted and changed.rules == self._rules.digest):
-                    return Received(Taken.STRANGER)
+                    return Received(ApplyResult.STRANGER)
                 position = progress.streams.get(changed.stream)
                 if changed.after is not None and changed.after != position:
                     if position is not None and changed.after > position:
-                        self._note(
+                        self._record_anomaly(
                             f"{site} sent changes after a gap: the missing changes are being requested"
                         )
                     # otherwise a response was lost
                     elif position is not None and (changed.upto or 0) < position:
-                        self._note(f"{site} is resending old changes")
-                    return Received(Taken.ELSEWHERE, position)
-                if needed := self.merger.wanted(units):
-                    return Received(Taken.WANTED, position, needed)
+                        self._record_anomaly(f"{site} is resending old changes")
+                    return Received(ApplyResult.ELSEWHERE, position)
+                if needed := self.merger.keys_needing_content(units):
+                    return Received(ApplyResult.WANTED, position, needed)
                 if (received := await self._apply(site, changed, progress, units)) is not None:
                     return received
         raise GatewayError(
             "cannot apply the changes: the same keys are constantly being written at this site"
         )
 
-    async def compare(self, site: str, compare: Compare) -> Found:
+    async def compare(self, site: str, compare: Compare) -> CompareResponse:
         """Handle a `Compare` request. All requests of one comparison use the same snapshot."""
         await self.ready.wait()
-        sums = self._sums.get(site)
+        sums = self._hashes.get(site)
         if sums is None or compare.is_first:
-            sums = Sums()
+            sums = VersionHashes()
             await sums.add(
                 [
                     (key, entry.record.version)
                     for key, entry in self._keeper.table.items()
-                    if (rule := self._rules.shared(key)) and site in rule.at
+                    if (rule := self._rules.replicated_rule(key)) and site in rule.at
                 ]
             )
-            self._sums[site] = sums
-        return sums.answer(compare)
+            self._hashes[site] = sums
+        return sums.respond(compare)
 
     async def _apply(
-        self, site: str, changed: Changed, progress: Heard, units: Sequence[Unit]
+        self, site: str, changed: Changed, progress: ReceivedProgress, units: Sequence[Unit]
     ) -> Received | None:
         """Apply units and return the response, or None if a local write interfered; some units may then be
         applied.
         """
         if not changed.level:
-            units = [self._known_part(site, unit) for unit in units]
+            units = [self._allowed_part(site, unit) for unit in units]
         pending, rejected = list[Sequence[Pending]](), dict[bytes, str]()
         for unit in units:
             changes, reasons = self.merger.merge(site, changed.origin, unit)
             pending.append(changes)
             rejected |= reasons
-        superseded = self.merger.superseded(units, pending, rejected) if changed.level else ()
-        parts = list(packed(pending)) or [[]]
+        superseded = self.merger.superseded_keys(units, pending, rejected) if changed.level else ()
+        parts = list(pack_batches(pending)) or [[]]
         for part in parts:
             is_whole = not (rejected or superseded)
-            also = self._noting(site, changed, progress, is_whole=is_whole) if part is parts[-1] else []
+            also = (
+                self._progress_operations(site, changed, progress, is_whole=is_whole)
+                if part is parts[-1]
+                else []
+            )
             try:
                 if (part or also) and not await self._keeper.commit(part, also):
                     return None
-                self._keeper.enter(part)
-            except (NoAnswer, NotAgent):
+                self._keeper.add_to_table(part)
+            except (NoAnswer, NotAgentError):
                 raise
             except GatewayError:
                 if not part:
@@ -204,15 +212,15 @@ class Receiver:
                     return None
                 if also:
                     await self._store.change(
-                        self._noting(site, changed, progress, is_whole=is_whole and not rejected)
+                        self._progress_operations(site, changed, progress, is_whole=is_whole and not rejected)
                     )
-        self._note_unapplied(site, units, rejected)
+        self._record_unapplied(site, units, rejected)
         position = progress.streams.get(changed.stream)
         if rejected and not changed.level:
             raise GatewayError(next(iter(rejected.values())))
         if rejected or superseded:
-            return Received(Taken.PARTLY, position, rejected=rejected, superseded=superseded)
-        return Received(Taken.YES, position if changed.upto is None else changed.upto)
+            return Received(ApplyResult.PARTLY, position, rejected=rejected, superseded=superseded)
+        return Received(ApplyResult.YES, position if changed.upto is None else changed.upto)
 
     async def _apply_singly(
         self, part: Sequence[Pending], units: Iterable[Unit], rejected: dict[bytes, str]
@@ -224,28 +232,30 @@ class Receiver:
             try:
                 if pending and not await self._keeper.commit(pending):
                     return False
-                self._keeper.enter(pending)
-            except (NoAnswer, NotAgent):
+                self._keeper.add_to_table(pending)
+            except (NoAnswer, NotAgentError):
                 raise
             except GatewayError as error:
                 rejected |= dict.fromkeys([sent.key for sent in unit], f"the store rejected it: {error}")
         return True
 
-    def _known_part(self, site: str, unit: Unit) -> Unit:
+    def _allowed_part(self, site: str, unit: Unit) -> Unit:
         """Drop the keys that a sender of level 0 may not send.
 
         They are sent again after a change of rules.
         """
         allowed = []
         for sent in unit:
-            rule = self._rules.shared(sent.key)
+            rule = self._rules.replicated_rule(sent.key)
             if rule is not None and site in rule.at and rule.kind == PLAIN:
                 allowed.append(sent)
             else:
-                self.refused[site] = sent.key
+                self.disallowed[site] = sent.key
         return tuple(allowed)
 
-    def _noting(self, site: str, changed: Changed, progress: Heard, *, is_whole: bool) -> list[Put]:
+    def _progress_operations(
+        self, site: str, changed: Changed, progress: ReceivedProgress, *, is_whole: bool
+    ) -> list[Put]:
         """Return the operation that stores the run's position and, if all keys are acknowledged, the
         stream's.
         """
@@ -254,10 +264,13 @@ class Receiver:
         streams = {**progress.streams, changed.stream: changed.upto} if is_whole else progress.streams
         runs = {**progress.runs, changed.run: max(changed.upto, progress.runs[changed.run])}
         return [
-            Put(HEARD + site.encode(), _encode(msgspec.structs.replace(progress, streams=streams, runs=runs)))
+            Put(
+                RECEIVED + site.encode(),
+                _encode(msgspec.structs.replace(progress, streams=streams, runs=runs)),
+            )
         ]
 
-    def _note_unapplied(self, site: str, units: Iterable[Unit], rejected: dict[bytes, str]) -> None:
+    def _record_unapplied(self, site: str, units: Iterable[Unit], rejected: dict[bytes, str]) -> None:
         if rejected and site not in self.unapplied:
             self.unapplied[site] = StuckKeys(site, clock=self._clock, is_incoming=True)
         if (unapplied := self.unapplied.get(site)) is None:

@@ -11,8 +11,10 @@ from gateway.cluster.storage.sites.ports import SITES
 from gateway.core.replica import Change, Changes
 
 RECORDS: Final = SITES + b"r/"  # followed by the key that the record describes
-HEARD: Final = SITES + b"heard/"  # followed by a site name; the stream positions received from it
-TOLD: Final = SITES + b"told/"  # followed by a site name; the stream positions that it has acknowledged
+RECEIVED: Final = SITES + b"heard/"  # followed by a site name; the stream positions received from it
+ACKNOWLEDGED: Final = (
+    SITES + b"told/"
+)  # followed by a site name; the stream positions that it has acknowledged
 GAPS: Final = SITES + b"gaps/"  # followed by a site name; the streams to it have skipped stuck keys
 SHARED: Final = SITES + b"shared"  # the rules that shared their keys when an agent last started
 IDENTITY: Final = SITES + b"identity"
@@ -66,7 +68,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
         )
 
     @property
-    def is_open(self) -> bool:
+    def is_in_conflict(self) -> bool:
         """Whether the key has conflicting changes that an operator must resolve."""
         return len(self.paths) == 1 and len(self.changes) > 1
 
@@ -95,7 +97,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
         return not self.digest
 
 
-class Heard(msgspec.Struct, frozen=True, array_like=True):
+class ReceivedProgress(msgspec.Struct, frozen=True, array_like=True):
     """The progress received from another site: the position of each of its streams and of
     each of its runs.
     """

@@ -13,7 +13,7 @@ from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.replication.semantic import KeySet
 from gateway.cluster.storage.sites.changes.records import Content, Copies
 from gateway.cluster.storage.sites.ports import Urgency
-from gateway.cluster.storage.sites.send_choice import send_of
+from gateway.cluster.storage.sites.send_choice import send_mode
 
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
 # protocol level; level 0 streams only plain rules, and neither rejects keys nor transfers files
@@ -80,20 +80,22 @@ class KeyRule:
         self._rule: Final = rule
         self._together: Final = KeySet(rule.together) if rule.together else None
 
-    def stays(self, content: Content) -> bool:
+    def is_local_only(self, content: Content) -> bool:
         """Return whether this content has a label that keeps it at its site.
 
         A later value of the key may be sent.
         """
         return (
-            bool(self.labels) and content.value is not None and send_of(self._rule, content.details) == NEVER
+            bool(self.labels)
+            and content.value is not None
+            and send_mode(self._rule, content.details) == NEVER
         )
 
     def is_awaited(self, content: Content) -> bool:
         """Return whether the writer of this content waits until another site has it."""
-        return send_of(self._rule, content.details) == WAIT
+        return send_mode(self._rule, content.details) == WAIT
 
-    def set_of(self, key: bytes) -> bytes:
+    def group_of(self, key: bytes) -> bytes:
         """Return the name of the key's `together` group, or empty bytes if it has none."""
         return self._together.find(key) if self._together else b""
 
@@ -106,12 +108,12 @@ class KeyRules:
         self.all: Final = tuple(map(KeyRule, rules))
         self._finder: Final = RuleFinder([rule.match for rule in rules])
         self._kinds: Final = {PLAIN}
-        self.use(Copies())
+        self.set_evicted(Copies())
 
     def enable(self, kind: str) -> None:
         """Enable replication for a kind of rule."""
         self._kinds.add(kind)
-        self.use(self._copies)
+        self.set_evicted(self._copies)
 
     def summaries(self) -> tuple[RuleSummary, ...]:
         """Return the summaries of all rules, for the handshake."""
@@ -120,38 +122,36 @@ class KeyRules:
             for rule in self.all
         )
 
-    def named(self, match: str) -> KeyRule | None:
+    def find_by_match(self, match: str) -> KeyRule | None:
         """Return the first rule with this `match`, or None."""
         return next((rule for rule in self.all if rule.match == match), None)
 
-    def use(self, copies: Copies) -> None:
+    def set_evicted(self, copies: Copies) -> None:
         """Set the evicted copies, whose keys are not shared.
 
         Each change triggers a comparison with all sites.
         """
         self._copies = copies
-        self.given_up = frozenset(copies.given_up)
+        self.evicted = frozenset(copies.given_up)
         merging = [(rule.both_changed, *rule.labels) for rule in self.all]
         described = msgspec.msgpack.encode((LEVEL, self.summaries(), merging, copies.place))
         self.digest = hashlib.blake2b(described, digest_size=8).digest()
 
-    def of(self, key: bytes) -> KeyRule | None:
+    def for_key(self, key: bytes) -> KeyRule | None:
         """Return the rule for a key, or None if no rule matches and the key stays at its site."""
         at = self._finder.find(key)
         return None if at is None else self.all[at]
 
-    def shared(self, key: bytes) -> KeyRule | None:
+    def replicated_rule(self, key: bytes) -> KeyRule | None:
         """Return the rule for a key if this site currently replicates it, otherwise None."""
-        rule = self.of(key)
-        return (
-            rule if rule is not None and self.is_shared(rule) and rule.prefix not in self.given_up else None
-        )
+        rule = self.for_key(key)
+        return rule if rule is not None and self.is_shared(rule) and rule.prefix not in self.evicted else None
 
     def is_shared(self, rule: KeyRule) -> bool:
         """Return whether the configuration replicates the rule's keys to and from this site."""
         return rule.is_sent and self.own in rule.at and rule.kind in self._kinds
 
-    def may_give_up(self, rule: KeyRule) -> bool:
+    def may_evict(self, rule: KeyRule) -> bool:
         """Return whether this site may evict its copy of the rule's keys."""
         return self.is_shared(rule) and self.own not in rule.always_at
 

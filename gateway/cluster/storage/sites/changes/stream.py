@@ -10,8 +10,8 @@ from gateway.cluster.storage.sites.changes import agreed, fields
 from gateway.cluster.storage.sites.changes.arbiter import Arbiter, Merged
 from gateway.cluster.storage.sites.changes.chunks import ChunkExchange
 from gateway.cluster.storage.sites.changes.fields import LostField
-from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
 from gateway.cluster.storage.sites.changes.receiver import TRIES_MAX, Receiver
+from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of, site_of
 from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sender import SiteSender
@@ -32,7 +32,7 @@ class ChangeStream:
 
     def __init__(
         self,
-        record_keeper: RecordKeeper,
+        record_keeper: ChangeRecorder,
         receiver: Receiver,
         rules: KeyRules,
         senders: Mapping[str, SiteSender],
@@ -63,15 +63,15 @@ class ChangeStream:
         return self._keeper.origin
 
     @property
-    def place(self) -> int:
+    def position(self) -> int:
         """The stream position of the newest record."""
-        return self._table.place
+        return self._table.position
 
     async def catch_up(self) -> int:
         """Record all local writes that the store copy has, and return the resulting stream position."""
         await self._ready.wait()
         await self._keeper.catch_up()
-        return self._table.place
+        return self._table.position
 
     def entry(self, key: bytes) -> Entry | None:
         """Return a key's record with the content that it describes, or None."""
@@ -79,10 +79,10 @@ class ChangeStream:
 
     def entries(self, match: str) -> list[tuple[bytes, Entry]]:
         """Return all recorded keys of a rule, including deleted ones."""
-        return [(key, entry) for key, entry in self._table.items() if self._is_of(key, match)]
+        return [(key, entry) for key, entry in self._table.items() if self._belongs_to_rule(key, match)]
 
-    def _is_of(self, key: bytes, match: str) -> bool:
-        rule = self._rules.of(key)
+    def _belongs_to_rule(self, key: bytes, match: str) -> bool:
+        rule = self._rules.for_key(key)
         return rule is not None and rule.match == match
 
     async def has_content(self, contents: Collection[Content]) -> bool:
@@ -92,7 +92,7 @@ class ChangeStream:
         """
         return self._chunks is None or await self._chunks.is_here(contents)
 
-    async def changed(self, timeout_s: float) -> None:
+    async def wait_for_change(self, timeout_s: float) -> None:
         """Wait until a record changes or a site acknowledges something, at most for `timeout_s`."""
         await self._table.wait_for_progress(timeout_s)
 
@@ -102,7 +102,7 @@ class ChangeStream:
         record_keeper = self._keeper
         for _ in range(TRIES_MAX):
             async with record_keeper.lock:
-                rule = self._rules.shared(key)
+                rule = self._rules.replicated_rule(key)
                 if rule is None:
                     return False
                 local, _, revision = record_keeper.side(key, rule)
@@ -111,12 +111,12 @@ class ChangeStream:
                     return False
                 content = merged.side.content
                 record = Record(
-                    record_keeper.take_place(), merged.side.version, digest_of(content), rule.urgency
+                    record_keeper.reserve_position(), merged.side.version, digest_of(content), rule.urgency
                 )
                 is_new = content != local.content
                 pending = Pending(key, record, content, revision, is_new, merged.also, merged.checks)
                 if await record_keeper.commit([pending]):
-                    record_keeper.enter([pending])
+                    record_keeper.add_to_table([pending])
                     return True
         raise GatewayError(
             f"cannot update {key.decode(errors='backslashreplace')}: it is constantly being written at "
@@ -150,7 +150,7 @@ class ChangeStream:
 
     def origin_of(self, site: str) -> str:
         """Return the last known origin name under which a site numbers its changes."""
-        return self._receiver.heard(site).origin or site
+        return self._receiver.progress_of(site).origin or site
 
     def is_compared(self, site: str) -> bool:
         """Return whether this agent knows which keys a site's current agent lacks."""
@@ -190,20 +190,24 @@ class ChangeStream:
         Complete only if the site is compared and not paused.
         """
         sender = self._senders.get(site)
-        return [] if sender is None else [pair for pair in sender.lacking() if self._is_of(pair[0], match)]
+        return (
+            []
+            if sender is None
+            else [pair for pair in sender.lacking() if self._belongs_to_rule(pair[0], match)]
+        )
 
     def why_paused(self, site: str, match: str) -> str:
         """Return why a rule's keys are not sent to a site (its release or its rules), or an empty string."""
         return self._senders[site].peer.paused.get(match, "") if site in self._senders else ""
 
     def _count_lacking(self, site: str, match: str, position: int) -> int | None:
-        sender, rule = self._senders.get(site), self._rules.named(match)
+        sender, rule = self._senders.get(site), self._rules.find_by_match(match)
         if sender is None or rule is None or not sender.is_compared or match in sender.peer.paused:
             return None
         if site not in rule.at or not self._rules.is_shared(rule):
             return None
         missing = [key for key, entry in sender.lacking() if entry.record.place <= position]
-        return sum(self._is_of(key, match) for key in (*missing, *self._keeper.unrecorded))
+        return sum(self._belongs_to_rule(key, match) for key in (*missing, *self._keeper.unrecorded))
 
     def backlogs(self) -> Sequence[Backlog]:
         """Return the changes that each other site lacks, by rule."""
@@ -212,17 +216,17 @@ class ChangeStream:
     async def send_now(self, site: str, key: bytes) -> None:
         """Send a key now if the site lacks it, bypassing the policies. Raises `GatewayError`."""
         if site in self._senders:
-            await self._senders[site].bring(key)
+            await self._senders[site].send_now(key)
 
-    async def bring_content(self, site: str, contents: Collection[Content]) -> None:
+    async def send_content(self, site: str, contents: Collection[Content]) -> None:
         """Send a site the chunks and files that `contents` refer to. Raises `GatewayError`."""
         if self._chunks is not None:
-            await self._chunks.bring(site, contents, Urgency.NORMAL, has_files=self.level(site) != 0)
+            await self._chunks.send_missing(site, contents, Urgency.NORMAL, has_files=self.level(site) != 0)
 
-    def compare_again(self, site: str) -> None:
+    def force_comparison(self, site: str) -> None:
         """Compare with a site again, and send the keys and chunks that it lacks."""
         if site in self._senders:
-            self._senders[site].compare_again()
+            self._senders[site].force_comparison()
 
     def resend(self, site: str, keys: Iterable[bytes]) -> None:
         """Send keys with their content, even if the site has acknowledged them."""
@@ -234,7 +238,9 @@ class ChangeStream:
     def stuck(self) -> list[StuckKey]:
         """Return all keys that cannot be recorded, sent or applied, sorted by key."""
         lists = [self._keeper.unrecorded, *[sender.stuck for sender in self._senders.values()]]
-        stuck_keys = [key for keys in (*lists, *self._receiver.unapplied.values()) for key in keys.listed()]
+        stuck_keys = [
+            key for keys in (*lists, *self._receiver.unapplied.values()) for key in keys.list_reportable()
+        ]
         return sorted(stuck_keys, key=lambda stuck: (stuck.key, stuck.site, stuck.is_incoming))
 
     def lost_fields(self) -> list[LostField]:
@@ -243,7 +249,7 @@ class ChangeStream:
 
     async def choose_fields(self, key: bytes, site: str) -> None:
         """Resolve the `lost_fields` of a key in favour of a site's values. Raises `GatewayError`."""
-        lost, rule = self._table.lost_fields.get(key), self._rules.shared(key)
+        lost, rule = self._table.lost_fields.get(key), self._rules.replicated_rule(key)
         if lost is None or rule is None:
             name = key.decode(errors="backslashreplace")
             raise GatewayError(f"{name}: no field of this key was changed at several sites")
@@ -252,9 +258,9 @@ class ChangeStream:
             raise GatewayError(f"found the site {site}, expected one that changed it: {', '.join(sites)}")
 
         def decide(local: Side) -> Merged | None:
-            if rule.stays(local.content):
+            if rule.is_local_only(local.content):
                 raise GatewayError("the value of this key has a label that keeps it at this site")
-            now_ms = self._keeper.next_place()
+            now_ms = self._keeper.next_position()
             return Merged(fields.choose(local, rule.both_changed, site, origin=self.origin, now_ms=now_ms))
 
         await self.rewrite(key, decide)

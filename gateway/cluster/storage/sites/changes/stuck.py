@@ -89,12 +89,12 @@ class StuckKeys:
             if len(self._keys) <= NAMED_MAX:
                 _log.warning("a shared key is stuck", extra={"reason": waiting.shown.text})
 
-    def add_beside(self, key: bytes, stuck: bytes, *, place: int) -> None:
+    def add_dependent(self, key: bytes, stuck: bytes, *, place: int) -> None:
         """Add a key that must arrive together with a stuck one, and is retried with it."""
-        self.add(key, together_with(stuck), place=place)
+        self.add(key, blocked_reason(stuck), place=place)
         self._keys[key].retry_s = self._keys[stuck].retry_s
 
-    def is_of(self, key: bytes, position: int) -> bool:
+    def is_stuck_at(self, key: bytes, position: int) -> bool:
         """Return whether the key's record at this position is stuck."""
         return key in self._keys and self._keys[key].place == position
 
@@ -107,7 +107,7 @@ class StuckKeys:
         if waiting is not None and (upto is None or waiting.place <= upto):
             del self._keys[key]
 
-    def hurry(self, keys: Iterable[bytes]) -> None:
+    def retry_now(self, keys: Iterable[bytes]) -> None:
         """Make these keys due for an immediate retry."""
         for key in keys:
             if waiting := self._keys.get(key):
@@ -129,22 +129,22 @@ class StuckKeys:
                     await self._changed.wait()
             await asyncio.sleep(GATHER_S)
 
-    def _forget_overdue(self) -> None:
+    def _drop_overdue(self) -> None:
         """At a receiver, drop the keys that their sender no longer retries."""
         now_s = asyncio.get_running_loop().time()
         for key, waiting in list(self._keys.items()):
             if now_s > waiting.retry_s + waiting.pause_s + OVERDUE_S:
                 del self._keys[key]
 
-    def listed(self) -> list[StuckKey]:
+    def list_reportable(self) -> list[StuckKey]:
         """Return the keys that have been stuck long enough to be reported."""
         if self._is_incoming:
-            self._forget_overdue()
+            self._drop_overdue()
         now_s = asyncio.get_running_loop().time()
         return [waiting.shown for waiting in self._keys.values() if now_s - waiting.since_s >= REPORT_S]
 
 
-def together_with(stuck: bytes) -> str:
+def blocked_reason(stuck: bytes) -> str:
     """Return the reason text for a key that waits for a stuck one."""
     return f"it must arrive together with {stuck.decode(errors='backslashreplace')}"
 

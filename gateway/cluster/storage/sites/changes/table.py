@@ -50,7 +50,7 @@ class ChangeTable:
         self._order: Final[dict[int, list[tuple[int, bytes]]]] = {stream: [] for stream in STREAMS}
         self._sets: Final[dict[int | bytes, dict[bytes, None]]] = {}
         self._changed = asyncio.Event()
-        self.place = 0  # position of the last change
+        self.position = 0  # position of the last change
         self.removed: Final[dict[bytes, None]] = {}  # deleted keys that have no conflict
         self.conflicts: Final[dict[bytes, None]] = {}  # keys with an unresolved conflict
         self.lost_fields: Final[dict[bytes, list[LostField]]] = {}
@@ -73,33 +73,33 @@ class ChangeTable:
         if before is not None:
             self._leave_sets(key, before)
         self._entries[key] = entry
-        if entry.record.is_removed and not entry.record.version.is_open:
+        if entry.record.is_removed and not entry.record.version.is_in_conflict:
             self.removed[key] = None
         else:
             self.removed.pop(key, None)
-        if entry.record.version.is_open:
+        if entry.record.version.is_in_conflict:
             self.conflicts[key] = None
         else:
             self.conflicts.pop(key, None)
         if len(entry.record.version.paths) > 1 or self.lost_fields:
-            self._note_fields(key, entry)
-        for group in self._sets_of(key, entry):
+            self._update_lost_fields(key, entry)
+        for group in self._groups_of(key, entry):
             self._sets.setdefault(group, {})[key] = None
         if before is None or before.record.place != entry.record.place:
             order = self._order[stream_of(entry.record)]
             insort(order, (entry.record.place, key))
             if len(order) > 1000 and len(order) > 4 * len(self._entries):
                 order[:] = [item for item in order if self._is_current(*item)]
-        self.place = max(self.place, entry.record.place)
-        self.tell()
+        self.position = max(self.position, entry.record.place)
+        self.notify()
 
-    def _note_fields(self, key: bytes, entry: Entry) -> None:
+    def _update_lost_fields(self, key: bytes, entry: Entry) -> None:
         self.lost_fields.pop(key, None)
-        rule = self._rules.shared(key)
+        rule = self._rules.replicated_rule(key)
         if rule is not None and (lost := list(lost_fields(key, entry.record.version, rule.both_changed))):
             self.lost_fields[key] = lost
 
-    def forget(self, key: bytes) -> None:
+    def remove(self, key: bytes) -> None:
         """Remove an entry whose record has been deleted from the store."""
         self.lost_fields.pop(key, None)
         self.conflicts.pop(key, None)
@@ -108,14 +108,14 @@ class ChangeTable:
         if entry is not None:
             self._leave_sets(key, entry)
 
-    def _sets_of(self, key: bytes, entry: Entry) -> Iterator[int | bytes]:
+    def _groups_of(self, key: bytes, entry: Entry) -> Iterator[int | bytes]:
         yield from entry.record.sets
-        rule = self._rules.shared(key)
-        if rule is not None and (name := rule.set_of(key)):
+        rule = self._rules.replicated_rule(key)
+        if rule is not None and (name := rule.group_of(key)):
             yield name
 
     def _leave_sets(self, key: bytes, entry: Entry) -> None:
-        for group in self._sets_of(key, entry):
+        for group in self._groups_of(key, entry):
             keys = self._sets.get(group, {})
             keys.pop(key, None)
             if not keys:
@@ -135,26 +135,26 @@ class ChangeTable:
                 if stream_of(entry.record) == stream:
                     yield key, entry
 
-    def together_with(self, key: bytes, entry: Entry, is_missing: Lacks) -> dict[bytes, Entry]:
+    def grouped_keys(self, key: bytes, entry: Entry, is_missing: Lacks) -> dict[bytes, Entry]:
         """Return the key and all keys that must arrive with it, limited to those that the site
         `is_missing`.
         """
         unit, waiting = {key: entry}, [(key, entry)]
         while waiting:
-            for group in self._sets_of(*waiting.pop()):
+            for group in self._groups_of(*waiting.pop()):
                 for other in self._sets.get(group, {}):
                     if other not in unit and is_missing(other, self._entries[other]):
                         unit[other] = self._entries[other]
                         waiting.append((other, unit[other]))
         return unit
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Wake all tasks that wait for changes."""
         self._changed.set()
         self._changed = asyncio.Event()
-        self.note_progress()
+        self.notify_progress()
 
-    def note_progress(self) -> None:
+    def notify_progress(self) -> None:
         """Wake the tasks in `wait_for_progress`."""
         if self._progress is not None:
             self._progress.set()

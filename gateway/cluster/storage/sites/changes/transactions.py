@@ -18,7 +18,7 @@ from gateway.cluster.wire.commands import (
     Delete,
     Put,
     Transaction,
-    problem_of,
+    operation_error,
 )
 from gateway.core.errors import GatewayError
 
@@ -66,7 +66,7 @@ class Pending(msgspec.Struct, frozen=True):
         return (Check(self.key, revision=self.before), *self.checks) if self.is_new else self.checks
 
 
-def bytes_of(operations: Iterable[Put | Delete]) -> int:
+def transaction_bytes(operations: Iterable[Put | Delete]) -> int:
     """Return the number of bytes that count against the store's limit for one transaction."""
     return sum([len(operation.value) for operation in operations if isinstance(operation, Put)])
 
@@ -80,14 +80,14 @@ async def store_together(store: AgentStore, pending: Sequence[Pending], also: Se
     keys = [operation for change in pending for operation in change.key_operations()]
     records = [*[change.record_operation() for change in pending], *also]
     checks = [check for change in pending for check in change.all_checks()]
-    if len(pending) > 1 or not keys or bytes_of([*keys, *records]) <= VALUE_BYTES_MAX:
+    if len(pending) > 1 or not keys or transaction_bytes([*keys, *records]) <= VALUE_BYTES_MAX:
         return await store.change([*records, *keys], checks=checks) is not None
     steps = [keys, records]
-    if bytes_of(keys) > VALUE_BYTES_MAX:  # content that an arbiter sets aside must be stored first
+    if transaction_bytes(keys) > VALUE_BYTES_MAX:  # content that an arbiter sets aside must be stored first
         first = len(pending[0].also)
         steps[:1] = [*[[operation] for operation in keys[:first]], keys[first:]]
     for step in steps:
-        if problem := problem_of(Transaction((), tuple(step))):
+        if problem := operation_error(Transaction((), tuple(step))):
             raise GatewayError(problem)
     for step in steps:
         if await store.change(step, checks=() if step is records else checks) is None:
@@ -117,10 +117,10 @@ class _Load(msgspec.Struct, frozen=True):
 def _load_of(pending: Pending) -> _Load:
     operations = [pending.record_operation(), *pending.key_operations()]
     checks = len(pending.checks) + pending.is_new + pending.is_kept
-    return _Load(len(operations) + pending.is_kept, checks, bytes_of(operations))
+    return _Load(len(operations) + pending.is_kept, checks, transaction_bytes(operations))
 
 
-def packed(units: Iterable[Sequence[Pending]]) -> Iterator[list[Pending]]:
+def pack_batches(units: Iterable[Sequence[Pending]]) -> Iterator[list[Pending]]:
     """Yield batches of whole units that fit in one transaction. A unit that is too large is split."""
     part, load = list[Pending](), _Load()
     for unit in units:

@@ -16,7 +16,7 @@ from gateway.core.decoding import DECODE_ERRORS
 def merge_twins(local: Side, remote: Side) -> Side | None:
     """Return the later of two concurrent writes of the same value, or None for any other pair."""
     first, second = local.version, remote.version
-    if first.is_open or second.is_open or covers(first, second) or covers(second, first):
+    if first.is_in_conflict or second.is_in_conflict or covers(first, second) or covers(second, first):
         return None
     if not are_twins(local.content, remote.content):
         return None

@@ -11,9 +11,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
-from gateway.cluster.storage.sites.changes.records import RECORDS, TOLD
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
+from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
+from gateway.cluster.storage.sites.changes.records import ACKNOWLEDGED, RECORDS
 from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import STREAMS, Entry, stream_of
@@ -24,16 +24,16 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-EVERY_S: Final = 15.0
+INTERVAL_S: Final = 15.0
 # deletion records kept after all sites have them, for a site that is later restored
 REMOVALS_KEPT: Final = 10_000
 REMOVALS_KEPT_MS: Final = 86_400_000  # younger deletion records are never purged
 _streams: Final = msgspec.msgpack.Decoder(dict[int, int]).decode
 
 
-def told(store: AgentStore, site: str) -> dict[int, int]:
+def acknowledged_positions(store: AgentStore, site: str) -> dict[int, int]:
     """Return the last persisted position of each stream at a site."""
-    item = store.copy.get(TOLD + site.encode())
+    item = store.copy.get(ACKNOWLEDGED + site.encode())
     return {} if item is None else _streams(item.value)
 
 
@@ -43,7 +43,7 @@ class Upkeep:
     def __init__(
         self,
         store: AgentStore,
-        record_keeper: RecordKeeper,
+        record_keeper: ChangeRecorder,
         rules: KeyRules,
         senders: Mapping[str, SiteSender],
         *,
@@ -58,25 +58,27 @@ class Upkeep:
         self._removals_kept: Final = removals_kept
 
     async def run(self) -> None:
-        """Run the maintenance periodically until cancelled. Raises `NotAgent`."""
+        """Run the maintenance periodically until cancelled. Raises `NotAgentError`."""
         while True:
-            await asyncio.sleep(EVERY_S)
+            await asyncio.sleep(INTERVAL_S)
             try:
-                await self._note_places()
-                await self._forget_removals()
-            except NotAgent:
+                await self._save_positions()
+                await self._purge_removals()
+            except NotAgentError:
                 raise
             except GatewayError as error:
                 _log.info("change stream maintenance failed, will retry", extra={"reason": str(error)})
 
-    async def _note_places(self) -> None:
+    async def _save_positions(self) -> None:
         for site, sender in self._senders.items():
             await sender.tidy()
-            positions = {stream: sender.place(stream) for stream in STREAMS}
-            if positions != told(self._store, site):
-                await self._store.change([Put(TOLD + site.encode(), msgspec.msgpack.encode(positions))])
+            positions = {stream: sender.position(stream) for stream in STREAMS}
+            if positions != acknowledged_positions(self._store, site):
+                await self._store.change(
+                    [Put(ACKNOWLEDGED + site.encode(), msgspec.msgpack.encode(positions))]
+                )
 
-    async def _forget_removals(self) -> None:
+    async def _purge_removals(self) -> None:
         async with self._keeper.lock:
             table = self._keeper.table
             removed = [(key, entry) for key in table.removed if (entry := table.get(key)) is not None]
@@ -88,23 +90,23 @@ class Upkeep:
             keys = [
                 key
                 for key, entry in removed[:count]
-                if entry.record.place < oldest_ms and self._is_known(key, entry)
+                if entry.record.place < oldest_ms and self._is_known_everywhere(key, entry)
             ][:OPERATIONS_AT_ONCE]
             if keys:
                 await self._store.change([Delete(RECORDS + key) for key in keys])
             for key in keys:
-                table.forget(key)
+                table.remove(key)
 
-    def _is_known(self, key: bytes, entry: Entry) -> bool:
+    def _is_known_everywhere(self, key: bytes, entry: Entry) -> bool:
         """Return whether all sites of the rule have an entry.
 
         A site may have lost what it acknowledged, so this counts only after a handshake with it.
         """
-        rule = self._rules.shared(key)
+        rule = self._rules.replicated_rule(key)
         stream, position = stream_of(entry.record), entry.record.place
         return rule is not None and all(
             sender.is_compared
-            and sender.place(stream) >= position
+            and sender.position(stream) >= position
             and key not in sender.stuck
             and rule.match not in sender.peer.paused
             for site, sender in self._senders.items()

@@ -19,16 +19,16 @@ from gateway.cluster.storage.sites.changes.records import (
     has_content,
     site_of,
 )
-from gateway.core import both_changed
-from gateway.core.both_changed import IN_PARTS, BothChanged
+from gateway.core import conflict_resolution
+from gateway.core.conflict_resolution import SPLITTING_RULES, BothChanged
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.core.replica import Change, Changes, News, Replica, State
+from gateway.core.replica import Change, Changes, Replica, ReplicaUpdate, State
 
 ASK: Final = "ask"
 NEWEST: Final = "newest"
 WHOLE: Final = "~"  # path of the last change to any part; that change's labels apply
-UNITED: Final = "~united"  # an entry of `seen` that belongs to no site, see `_marked`
+UNITED: Final = "~united"  # an entry of `seen` that belongs to no site, see `_seen_with_marker`
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -42,9 +42,9 @@ def write(side: Side, content: Content, rule: str, *, origin: str, now_ms: int) 
     """Return the version for a local write of `content` to a key whose previous state is `side`."""
     if side.version.is_baseline:
         side = Side(Version(), Content())
-    if rule in IN_PARTS:
+    if rule in SPLITTING_RULES:
         return _write_parts(in_form_of(rule, side).version, content, rule, origin, now_ms)
-    return _write_whole(in_form_of(rule, side).version, content, origin, now_ms, decides=False)
+    return _whole_value_version(in_form_of(rule, side).version, content, origin, now_ms, decides=False)
 
 
 def baseline(content: Content) -> Version:
@@ -67,10 +67,12 @@ def overrule(winner: Side, loser: Side) -> Side:
 
 def decide(version: Version, content: Content, *, origin: str, now_ms: int) -> Version:
     """Return the version for content that was chosen explicitly. It replaces all conflicting changes."""
-    return _write_whole(version, content, origin, now_ms, decides=True)
+    return _whole_value_version(version, content, origin, now_ms, decides=True)
 
 
-def _write_whole(version: Version, content: Content, origin: str, now_ms: int, *, decides: bool) -> Version:
+def _whole_value_version(
+    version: Version, content: Content, origin: str, now_ms: int, *, decides: bool
+) -> Version:
     """Return the version for a write of the whole value.
 
     In an unresolved conflict, a write replaces only the value that is visible at its site, unless it
@@ -86,7 +88,7 @@ def _write_whole(version: Version, content: Content, origin: str, now_ms: int, *
     number = max([now_ms, version.seen.get(origin, 0) + 1, *[candidate.number + 1 for candidate in before]])
     change = Change(origin, number, digest_of(content), is_removed=content.value is None)
     seen = {**version.seen, origin: number}
-    return Version(seen, {"": _ordered([*remaining, change])}, origin if remaining else "")
+    return Version(seen, {"": _sort_changes([*remaining, change])}, origin if remaining else "")
 
 
 def merge(local: Side, remote: Side, rule: str, *, has_time: bool) -> Side:
@@ -95,7 +97,7 @@ def merge(local: Side, remote: Side, rule: str, *, has_time: bool) -> Side:
     `has_time` says whether the sites' clocks can determine the newest change.
     """
     if local.version.is_baseline or remote.version.is_baseline:
-        return max(local, remote, key=_rank_beside_baseline)
+        return max(local, remote, key=_rank_against_baseline)
     for expired, other in ((local, remote), (remote, local)):
         is_unseen = expired.version.is_expiry and not covers(expired.version, other.version)
         if is_unseen and other.content.value is not None:
@@ -109,13 +111,13 @@ def merge(local: Side, remote: Side, rule: str, *, has_time: bool) -> Side:
         side.version for side in (local, remote) if side.version.paths and side.content == merged.content
     ]
     epoch = max([version.epoch for version in surviving or (local.version, remote.version)])
-    is_expiry = not merged.version.is_open and any(
+    is_expiry = not merged.version.is_in_conflict and any(
         version.is_expiry and version.last == merged.version.last for version in surviving
     )
     return Side(msgspec.structs.replace(merged.version, epoch=epoch, is_expiry=is_expiry), merged.content)
 
 
-def _rank_beside_baseline(side: Side) -> tuple[bool, bool, bytes]:
+def _rank_against_baseline(side: Side) -> tuple[bool, bool, bytes]:
     return bool(side.version.seen), bool(side.version.paths), digest_of(side.content)
 
 
@@ -126,23 +128,28 @@ def _merge(local: Side, remote: Side, rule: str, *, has_time: bool) -> Side:
     successors = [a for a, b in ((local, remote), (remote, local)) if covers(a.version, b.version)]
     # Converting renumbers the parts of a value, so only concurrent versions are converted.
     if successors and forms == {False}:
-        rule = ASK if rule in IN_PARTS else rule
-    elif successors and (len(forms) > 1 or rule not in IN_PARTS):
+        rule = ASK if rule in SPLITTING_RULES else rule
+    elif successors and (len(forms) > 1 or rule not in SPLITTING_RULES):
         return max(successors, key=lambda side: (WHOLE in side.version.paths, digest_of(side.content)))
     local, remote = in_form_of(rule, local), in_form_of(rule, remote)
     replica = Replica(State(site="", seen=local.version.seen, paths=local.version.paths))
-    update = News(sender="", seen=remote.version.seen, paths=remote.version.paths, is_everything=True)
+    update = ReplicaUpdate(
+        sender="", seen=remote.version.seen, paths=remote.version.paths, is_everything=True
+    )
     replica.merge(update)
     merged = replica.state()
-    if rule in IN_PARTS:
-        paths = {**merged.paths, **_unreplaced(local.version, remote.version)}
+    if rule in SPLITTING_RULES:
+        paths = {**merged.paths, **_renumbered_parts(local.version, remote.version)}
         return _join(local, remote, msgspec.structs.replace(merged, paths=paths), rule)
     changes = merged.paths.get("", ())
     if not changes:  # each replaced the other's change, because the sites had different rules
-        changes = _ordered([*local.version.changes, *remote.version.changes])[-1:]
+        changes = _sort_changes([*local.version.changes, *remote.version.changes])[-1:]
     # If the clocks were wrong earlier, only the digest of the winner may be known; then the key stays in
     # conflict.
-    for possible in (_settled(changes, rule, has_time=has_time), _settled(changes, ASK, has_time=False)):
+    for possible in (
+        _resolve_by_rule(changes, rule, has_time=has_time),
+        _resolve_by_rule(changes, ASK, has_time=False),
+    ):
         for side in (local, remote):
             digest = digest_of(side.content)
             visible = next((candidate for candidate in possible if candidate.value == digest), None)
@@ -158,10 +165,10 @@ def in_form_of(rule: str, side: Side) -> Side:
     The key may have had another rule before.
     """
     version = side.version
-    if not version.seen or (WHOLE in version.paths) is (rule in IN_PARTS):
+    if not version.seen or (WHOLE in version.paths) is (rule in SPLITTING_RULES):
         return side
     last = version.last
-    if rule in IN_PARTS:
+    if rule in SPLITTING_RULES:
         bare = Version({last.site: last.number - 1})
         parts = _write_parts(bare, side.content, rule, last.site, last.number)
         return Side(Version(version.seen, parts.paths), side.content)
@@ -169,15 +176,15 @@ def in_form_of(rule: str, side: Side) -> Side:
     return Side(Version(version.seen, {"": (change,)}), side.content)
 
 
-def _ordered(changes: Iterable[Change]) -> Changes:
+def _sort_changes(changes: Iterable[Change]) -> Changes:
     return tuple(sorted(changes, key=lambda candidate: (candidate.number, candidate.site)))
 
 
-def _settled(changes: Changes, rule: str, *, has_time: bool) -> Changes:
+def _resolve_by_rule(changes: Changes, rule: str, *, has_time: bool) -> Changes:
     """Return the changes without duplicates of a newer change's content, and without those that lose by the
     rule.
     """
-    changes = _ordered({candidate.value: candidate for candidate in changes}.values())
+    changes = _sort_changes({candidate.value: candidate for candidate in changes}.values())
     if rule == ASK or (rule == NEWEST and not has_time):
         return changes
     preferred = [candidate for candidate in changes if site_of(candidate.site) == rule]
@@ -190,13 +197,15 @@ def _settled(changes: Changes, rule: str, *, has_time: bool) -> Changes:
 
 def _write_parts(version: Version, content: Content, rule: str, origin: str, now_ms: int) -> Version:
     replica = Replica(State(site=origin, seen=version.seen, paths=version.paths))
-    both_changed.write(replica, "", _parsed(content.value), cast("BothChanged", rule), now_ms, unites=True)
+    conflict_resolution.write(
+        replica, "", _parse_json(content.value), cast("BothChanged", rule), now_ms, unites=True
+    )
     replica.write({WHOLE: digest_of(content)}, now_ms)
     state = replica.state()
-    return Version(_marked(state, rule) if UNITED in state.seen else state.seen, state.paths)
+    return Version(_seen_with_marker(state, rule) if UNITED in state.seen else state.seen, state.paths)
 
 
-def _marked(state: State, rule: str) -> dict[str, int]:
+def _seen_with_marker(state: State, rule: str) -> dict[str, int]:
     """Return the `seen` of a state, with `UNITED` raised if a site on the previous release reads another
     value.
 
@@ -206,15 +215,18 @@ def _marked(state: State, rule: str) -> dict[str, int]:
     if len({change.site for changes in state.paths.values() for change in changes}) <= 1:
         return state.seen
     replica, by = Replica(state), cast("BothChanged", rule)
-    if not (rule == "sum" and any(map(both_changed.overflows, state.paths.values()))):
-        old, new = both_changed.read(replica, "", by), both_changed.read(replica, "", by, unites=True)
+    if not (rule == "sum" and any(map(conflict_resolution.overflows, state.paths.values()))):
+        old, new = (
+            conflict_resolution.read(replica, "", by),
+            conflict_resolution.read(replica, "", by, unites=True),
+        )
         if old is None or new is None or old.value == new.value:
             return state.seen
     total = sum(number for origin, number in state.seen.items() if origin != UNITED)
     return {**state.seen, UNITED: max(total, state.seen.get(UNITED, 0))}
 
 
-def _unreplaced(first: Version, second: Version) -> dict[str, Changes]:
+def _renumbered_parts(first: Version, second: Version) -> dict[str, Changes]:
     """Return the parts that only seem to be replaced, because `in_form_of` has renumbered them at one site.
 
     A replica drops a change that the other side has seen and does not hold. That is right only if the other
@@ -223,7 +235,7 @@ def _unreplaced(first: Version, second: Version) -> dict[str, Changes]:
 
     def has_news(version: Version, other: Version, path: str) -> bool:
         changes = version.paths.get(path) or version.changes
-        return any(not change.is_in(other.seen) for change in changes)
+        return any(not change.is_covered_by(other.seen) for change in changes)
 
     unreplaced = {}
     for path in sorted({*first.paths, *second.paths} - {WHOLE}):
@@ -240,15 +252,15 @@ def _unreplaced(first: Version, second: Version) -> dict[str, Changes]:
 
 def _join(local: Side, remote: Side, merged: State, rule: str) -> Side:
     whole_changes = merged.paths.get(WHOLE) or (*local.version.paths[WHOLE], *remote.version.paths[WHOLE])
-    last = _ordered(whole_changes)[-1]
-    version = Version(_marked(merged, rule), {**merged.paths, WHOLE: (last,)})
+    last = _sort_changes(whole_changes)[-1]
+    version = Version(_seen_with_marker(merged, rule), {**merged.paths, WHOLE: (last,)})
     for side in (local, remote):
         if side.version.is_same(version):
             return Side(version, side.content)
-    result = both_changed.read(Replica(merged), "", cast("BothChanged", rule), unites=True)
+    result = conflict_resolution.read(Replica(merged), "", cast("BothChanged", rule), unites=True)
     if result is None:
         return Side(version, Content())
-    value = result.value if isinstance(result.value, bytes) else _worded(result.value)
+    value = result.value if isinstance(result.value, bytes) else _encode_json(result.value)
     sides = (local, remote) if last in local.version.paths[WHOLE] else (remote, local)
     # An object's details describe its value, so the two are never combined with another value or other
     # details.
@@ -262,25 +274,25 @@ def _join(local: Side, remote: Side, merged: State, rule: str) -> Side:
     return _join(local, remote, msgspec.structs.replace(merged, paths={**merged.paths, "": root}), rule)
 
 
-def sealed(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
+def side_from_replica(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
     """Return the content and version of a key whose parts were edited in a replica.
 
     Raises `GatewayError` for an object or file that this site does not have.
     """
-    result = both_changed.read(replica, "", cast("BothChanged", rule), unites=True)
+    result = conflict_resolution.read(replica, "", cast("BothChanged", rule), unites=True)
     content = Content()
     if result is not None:
-        content = Content(result.value if isinstance(result.value, bytes) else _worded(result.value))
+        content = Content(result.value if isinstance(result.value, bytes) else _encode_json(result.value))
         if content.value == before.value or not (has_content(content) or has_content(before)):
             content = Content(content.value, before.details)
         elif has_content(content):
             raise GatewayError("that value is an object or a file whose content was replaced: write it again")
     replica.write({WHOLE: digest_of(content)}, now_ms)
     state = replica.state()
-    return Side(Version(_marked(state, rule), state.paths), content)
+    return Side(Version(_seen_with_marker(state, rule), state.paths), content)
 
 
-def _parsed(value: bytes | None) -> Any:
+def _parse_json(value: bytes | None) -> Any:
     """Parse a value as JSON. A value that is not JSON is returned unchanged, and is merged as a whole."""
     if value is None:
         return None
@@ -292,5 +304,5 @@ def _parsed(value: bytes | None) -> Any:
     return value if parsed is None else parsed
 
 
-def _worded(value: Any) -> bytes:
+def _encode_json(value: Any) -> bytes:
     return msgspec.json.encode(value, order="sorted")

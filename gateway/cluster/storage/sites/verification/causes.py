@@ -49,7 +49,7 @@ def _compare(states: Mapping[str, KeyState]) -> Finding | None:
     absent = [site for site in states if site not in fingerprints]
     if len(variants) + bool(absent) <= 1:
         return None
-    if (finding := _known_to_stream(states)) is not None:
+    if (finding := _cause_from_stream(states)) is not None:
         return finding
     if len({value for value, _ in variants}) > 1:
         return _finding(Cause.VALUE, fingerprints, "{} have different values: write the correct one again")
@@ -61,7 +61,7 @@ def _compare(states: Mapping[str, KeyState]) -> Finding | None:
     return _finding(Cause.MISSING, absent, "it is missing at {}", *sources[:1])
 
 
-def _known_to_stream(states: Mapping[str, KeyState]) -> Finding | None:
+def _cause_from_stream(states: Mapping[str, KeyState]) -> Finding | None:
     for site, state in states.items():
         if state.stuck:
             return Finding(Cause.STUCK, (site,), f"{site} reports: {state.stuck}")

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.given_up import PREFIXES, PREFIXES_END, given_up
+from gateway.cluster.evicted_copies import PREFIXES, PREFIXES_END, evicted_prefixes
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import Details
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
@@ -75,7 +75,7 @@ class Inventory:
         differences.
         """
         self._lines: Final = lines
-        self._own: Final = lines.own
+        self._own: Final = lines.local_site
         self._copy: Final = copy
         self._rules: Final = rules
         self._content: Final = content
@@ -122,12 +122,14 @@ class Inventory:
         if scan.task.cancelled():
             raise GatewayError(f"the scan at {self._own} was cancelled: verify again")
         shared = [
-            rule.match for rule in self._rules.within(request.first, request.end) if self._may(caller, rule)
+            rule.match
+            for rule in self._rules.within(request.first, request.end)
+            if self._is_shared_with(caller, rule)
         ]
         unrequested = tuple(match for match in shared if match not in request.matches)
         return messages.ScanState(scan.keys, scan.task.result(), unrequested)
 
-    def _may(self, site: str, rule: SiteRule) -> bool:
+    def _is_shared_with(self, site: str, rule: SiteRule) -> bool:
         return site in rule.at and self._own in rule.at
 
     async def _scan(self, caller: str, scan: Scan) -> tuple[RuleScan, ...]:
@@ -136,10 +138,10 @@ class Inventory:
         results = []
         for match in scan.request.matches:
             rule = self._rules.by_match.get(match)
-            if rule is None or not self._may(caller, rule):
+            if rule is None or not self._is_shared_with(caller, rule):
                 reason = self._rules.why_not_shared(match, (self._own, caller))
                 results.append(RuleScan(Holding.NO_RULE, reason=reason))
-            elif given_up(self._copy.range(PREFIXES, PREFIXES_END), range_of(match)[0]):
+            elif evicted_prefixes(self._copy.range(PREFIXES, PREFIXES_END), range_of(match)[0]):
                 results.append(RuleScan(Holding.GIVEN_UP))
             else:
                 results.append(await self._scan_rule(scan, rule))
@@ -248,7 +250,7 @@ class Inventory:
         return KeyState(
             fingerprint,
             is_deleted=entry is not None and entry.record.is_removed,
-            is_in_conflict=entry is not None and entry.record.version.is_open,
+            is_in_conflict=entry is not None and entry.record.version.is_in_conflict,
             stuck=stuck,
             queued=queued,
         )
@@ -278,7 +280,7 @@ class Inventory:
 
     def _obstacle(self, site: str, rule: SiteRule, keys: Collection[bytes]) -> str:
         """Return why none of these keys will arrive soon, or an empty string while it is worth waiting."""
-        if not self._lines.is_reached(site):
+        if not self._lines.is_reachable(site):
             return f"{site} does not respond"
         stuck = {entry.key: entry.reason for entry in self._stream.stuck() if entry.site in {site, ""}}
         for key in keys:

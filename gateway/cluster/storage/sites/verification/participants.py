@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from gateway.cluster.storage.api.verification import UnverifiedSite
 from gateway.cluster.storage.sites.link import UNKNOWN_REQUEST
-from gateway.cluster.storage.sites.ports import Handler, SiteLines, SiteRequest, SiteSilent
+from gateway.cluster.storage.sites.ports import Handler, SiteLines, SiteRequest, SiteUnreachableError
 from gateway.cluster.storage.sites.verification.messages import InspectKeys, ResendKeys
 from gateway.core.errors import GatewayError
 
-REQUEST_S: Final = 30.0
+REQUEST_TIMEOUT_S: Final = 30.0
 # timeout for requests that read or send objects; a lost connection ends them earlier
-CONTENT_S: Final = 3600.0
+CONTENT_TIMEOUT_S: Final = 3600.0
 
 
 class Participants:
@@ -28,12 +28,12 @@ class Participants:
 
     async def request(self, site: str, request: SiteRequest) -> Any:
         """Return the response of one site. Raises `GatewayError`."""
-        if site == self._lines.own:
+        if site == self._lines.local_site:
             return await self._local[type(request)](site, request)
-        if not self._lines.is_reached(site):
-            raise SiteSilent("it does not respond", may_have_happened=False)
-        timeout_s = CONTENT_S if isinstance(request, InspectKeys | ResendKeys) else REQUEST_S
-        return await self._lines.ask(site, request, within_s=timeout_s)
+        if not self._lines.is_reachable(site):
+            raise SiteUnreachableError("it does not respond", may_have_happened=False)
+        timeout_s = CONTENT_TIMEOUT_S if isinstance(request, InspectKeys | ResendKeys) else REQUEST_TIMEOUT_S
+        return await self._lines.request(site, request, within_s=timeout_s)
 
     async def broadcast(self, sites: Iterable[str], request: SiteRequest) -> dict[str, Any]:
         """Send one request to several sites. See `gather`."""

@@ -23,7 +23,7 @@ from gateway.cluster.storage.api.verification import (
     verdict_of,
 )
 from gateway.cluster.storage.sites.config import SiteRule
-from gateway.cluster.storage.sites.ports import AgentAnswer, Handler, SiteLines, SiteRequest
+from gateway.cluster.storage.sites.ports import AgentResponse, Handler, SiteLines, SiteRequest
 from gateway.cluster.storage.sites.verification.digest_tree import DAMAGED
 from gateway.cluster.storage.sites.verification.inventory import SCANS_MAX, Inventory
 from gateway.cluster.storage.sites.verification.messages import (
@@ -58,14 +58,14 @@ class VerificationRun:
         self.id: Final = secrets.token_hex(8)
         self.scanned = 0
         self._options: Final = options
-        self._own: Final = lines.own
+        self._own: Final = lines.local_site
         self._shared: Final = rules
         self._participants: Final = participants
         first, end = rules.select(options.keys)
         selected = rules.within(first, end)
-        self._rules: Final = [rule for rule in selected if lines.own in rule.at]
-        self._elsewhere: Final = tuple(rule.match for rule in selected if lines.own not in rule.at)
-        sites = {lines.own, *lines.others}
+        self._rules: Final = [rule for rule in selected if lines.local_site in rule.at]
+        self._elsewhere: Final = tuple(rule.match for rule in selected if lines.local_site not in rule.at)
+        sites = {lines.local_site, *lines.others}
         if options.keys != "*":
             if not self._rules and (local := rules.local_rule(options.keys)) is not None:
                 reason = "has `send: never`" if len(set(local.at)) > 1 else "lists no other site"
@@ -75,7 +75,7 @@ class VerificationRun:
                 )
             if not self._rules:
                 raise GatewayError(
-                    f"found {options.keys}, expected keys that {lines.own} shares with another site"
+                    f"found {options.keys}, expected keys that {lines.local_site} shares with another site"
                 )
             sites = {site for rule in self._rules for site in rule.at}
         self._requests: Final = {
@@ -190,14 +190,14 @@ class Verifier:
         return self._inventory.handlers
 
     @property
-    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+    def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
         """The handlers for operator requests.
 
         POST takes `VerifyOptions`, and GET takes the ID of a verification.
         """
-        return {"verify": self._answer}
+        return {"verify": self._handle_request}
 
-    def troubles(self) -> Collection[str]:
+    def warnings(self) -> Collection[str]:
         """Return no warnings; this part has none."""
         return ()
 
@@ -209,26 +209,26 @@ class Verifier:
             for _, task in self._runs.values():
                 task.cancel()
 
-    async def _answer(self, method: str, body: bytes, _user: str) -> AgentAnswer:
+    async def _handle_request(self, method: str, body: bytes, _user: str) -> AgentResponse:
         try:
             if method == "GET":
                 name = msgspec.json.decode(body, type=str)
             else:
                 name = self._start(msgspec.json.decode(body or b"{}", type=VerifyOptions))
         except DECODE_ERRORS as error:
-            return AgentAnswer(code=400, fault=str(error))
+            return AgentResponse(code=400, fault=str(error))
         if name not in self._runs:
-            return AgentAnswer(code=404, fault="this verification is no longer known: start another one")
+            return AgentResponse(code=404, fault="this verification is no longer known: start another one")
         run, task = self._runs[name]
         await asyncio.wait([task], timeout=WAIT_S)
         if not task.done():
             running = Verification(id=name, verdict=Verdict.RUNNING, scanned=run.scanned)
-            return AgentAnswer(msgspec.json.encode(running))
+            return AgentResponse(msgspec.json.encode(running))
         if task.cancelled() or task.exception() is not None:
-            return AgentAnswer(
+            return AgentResponse(
                 code=503, fault="the verification was aborted: see the log, and start another one"
             )
-        return AgentAnswer(msgspec.json.encode(task.result()))
+        return AgentResponse(msgspec.json.encode(task.result()))
 
     def _start(self, options: VerifyOptions) -> str:
         finished = [name for name, (_, task) in self._runs.items() if task.done()]

@@ -22,9 +22,9 @@ MESSAGE_BYTES_MAX: Final = (4 << 20) + 1024  # a request of the maximum size, pl
 # Limit (Sites): Incomplete messages on one connection.
 # Beyond: The connection is closed and reopened.
 OPEN_MAX: Final = 1024  # messages whose last slice has not arrived
-_HEAD: Final = struct.Struct(">IIB")
+_HEADER: Final = struct.Struct(">IIB")
 _LAST: Final = 0x80  # flag in the kind byte: this slice ends the message
-_URGENCY: Final = 4  # bit offset of the urgency in the kind byte
+_URGENCY_SHIFT: Final = 4  # bit offset of the urgency in the kind byte
 
 
 class Kind(enum.IntEnum):
@@ -71,10 +71,10 @@ class Slice(msgspec.Struct, frozen=True, gc=False):
     is_last: bool
 
 
-def frame_of(chunk: Slice) -> bytes:
+def encode_frame(chunk: Slice) -> bytes:
     """Encode a slice as a frame."""
-    kind = chunk.kind | chunk.urgency << _URGENCY | (_LAST if chunk.is_last else 0)
-    return _HEAD.pack(len(chunk.data), chunk.number, kind) + chunk.data
+    kind = chunk.kind | chunk.urgency << _URGENCY_SHIFT | (_LAST if chunk.is_last else 0)
+    return _HEADER.pack(len(chunk.data), chunk.number, kind) + chunk.data
 
 
 class SliceReader:
@@ -89,35 +89,35 @@ class SliceReader:
         buffer += data
         start = 0
         try:
-            while len(buffer) - start >= _HEAD.size:
-                size, number, kind = _HEAD.unpack_from(buffer, start)
+            while len(buffer) - start >= _HEADER.size:
+                size, number, kind = _HEADER.unpack_from(buffer, start)
                 if size > SLICE_BYTES_MAX:
                     raise RemoteProtocolError(
                         f"found a slice of {size} bytes, expected at most {SLICE_BYTES_MAX}"
                     )
-                end = start + _HEAD.size + size
+                end = start + _HEADER.size + size
                 if len(buffer) < end:
                     return
-                payload = bytes(buffer[start + _HEAD.size : end])
+                payload = bytes(buffer[start + _HEADER.size : end])
                 start = end
                 try:
-                    message_kind = Kind(kind & (1 << _URGENCY) - 1)
+                    message_kind = Kind(kind & (1 << _URGENCY_SHIFT) - 1)
                 except ValueError:
                     raise RemoteProtocolError(f"found a message of kind {kind}, expected 0 to 6") from None
                 yield Slice(
-                    message_kind, kind >> _URGENCY & 0b111, number, payload, is_last=bool(kind & _LAST)
+                    message_kind, kind >> _URGENCY_SHIFT & 0b111, number, payload, is_last=bool(kind & _LAST)
                 )
         finally:
             del buffer[:start]
 
 
-class Joiner:
+class MessageAssembler:
     """Reassembles messages from slices. Raises `RemoteProtocolError`."""
 
     def __init__(self) -> None:
         self._open: dict[tuple[Kind, int], bytearray] = {}
 
-    def take(self, chunk: Slice) -> bytes | None:
+    def add(self, chunk: Slice) -> bytes | None:
         """Add a slice. Return the complete message if this was its last slice, otherwise None."""
         key = (chunk.kind, chunk.number)
         if chunk.is_last and key not in self._open:
@@ -134,6 +134,6 @@ class Joiner:
             )
         return bytes(self._open.pop(key)) if chunk.is_last else None
 
-    def forget(self, kind: Kind, number: int) -> None:
+    def discard(self, kind: Kind, number: int) -> None:
         """Discard an incomplete message whose remaining slices will not arrive."""
         self._open.pop((kind, number), None)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from gateway.cluster.replication.priority import Turns
+from gateway.cluster.replication.priority import WeightedRoundRobin
 from gateway.cluster.storage.sites.wire.frames import SLICE_BYTES_MAX, Kind, Slice
 
 
@@ -30,7 +30,7 @@ class SendQueue:
 
     def __init__(self) -> None:
         self._waiting: Final[tuple[deque[Outgoing], ...]] = (deque(), deque(), deque())
-        self._turns: Final = Turns()
+        self._turns: Final = WeightedRoundRobin()
 
     def __bool__(self) -> bool:
         return any(self._waiting)

@@ -11,7 +11,7 @@ from gateway.cluster.storage.sites.ports import Part
 from tests.cluster.storage.sites.plant import PlantSite
 
 
-def parts_with(rules: Sequence[SiteRule], site: PlantSite) -> Sequence[Part]:
+def make_agent_parts(rules: Sequence[SiteRule], site: PlantSite) -> Sequence[Part]:
     """Return a site's agent parts. `Agreement` comes first, because tests access it by index."""
     run = f"{site.plant.chance.getrandbits(32):x}"
     assert site.store is not None

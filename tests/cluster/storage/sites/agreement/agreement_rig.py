@@ -7,18 +7,18 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 from gateway.cluster.embedded.agent_writes import AgentWrite
-from gateway.cluster.requests import Refusal
-from gateway.cluster.storage.sites.agreement.asking_engine import programs_engine
+from gateway.cluster.requests import Rejection
+from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.store import Store
 from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.agreement.agents import parts_with
-from tests.cluster.storage.sites.combination_trial import agent_of
-from tests.cluster.storage.sites.combinations import section_of
+from tests.cluster.storage.sites.agreement.agents import make_agent_parts
+from tests.cluster.storage.sites.combination_simulation import make_agent_parts as agent_of
+from tests.cluster.storage.sites.combinations import make_sites_section
 from tests.cluster.storage.sites.plant import Plant, PlantSite
-from tests.cluster.storage.sites.recording import ask
+from tests.cluster.storage.sites.recording import management_request
 from tests.virtual_time import run
 
 MATCH = "orders/*"
@@ -33,8 +33,8 @@ class Sites(Plant):
     def __init__(self, at: list[str] = TWO, **options: object) -> None:
         names = THREE if "witness" in options else at
         rule = {"match": MATCH, "at": at, "lead": "north", **options}
-        self.sections = {name: section_of(name, names, [rule]) for name in names}
-        super().__init__(1, lambda site: agent_of(site, self.sections[site.own]), names=names)
+        self.sections = {name: make_sites_section(name, names, [rule]) for name in names}
+        super().__init__(1, lambda site: agent_of(site, self.sections[site.local_site]), names=names)
 
     async def write(self, name: str, operation: Put | Delete | Transaction) -> bool:
         site = self[name]
@@ -51,10 +51,12 @@ class Sites(Plant):
         for other in self[name].others:
             self.cut(name, other)
 
-    async def take_over(self, name: str) -> None:
-        assert await ask(self[name], "leads", {"match": MATCH, "do": "take-over", "is_confirmed": True})
+    async def fail_over_to(self, name: str) -> None:
+        assert await management_request(
+            self[name], "leads", {"match": MATCH, "do": "take-over", "is_confirmed": True}
+        )
 
-    async def settle(self) -> None:
+    async def converge(self) -> None:
         self.heal()
         await asyncio.sleep(45)
 
@@ -70,11 +72,11 @@ def play(story, at: list[str] = TWO, **options: object) -> None:
 
 
 def warnings(site: PlantSite) -> list[str]:
-    return [text for part in site.parts for text in part.troubles()]
+    return [text for part in site.parts for text in part.warnings()]
 
 
-async def set_aside(site: PlantSite) -> dict[str, str]:
-    return {write["key"]: write["kind"] for write in (await ask(site, "leads"))["set_aside"]}
+async def dead_lettered_writes(site: PlantSite) -> dict[str, str]:
+    return {write["key"]: write["kind"] for write in (await management_request(site, "leads"))["set_aside"]}
 
 
 RULES = [
@@ -85,11 +87,11 @@ RULES = [
 
 
 def parts(site):
-    return parts_with(RULES, site)
+    return make_agent_parts(RULES, site)
 
 
 @asynccontextmanager
-async def plant_of(seed=1):
+async def running_plant(seed=1):
     async with Plant(seed, parts) as plant:
         await asyncio.sleep(1)
         yield plant
@@ -105,14 +107,14 @@ class GatewayMember:
         self._site = site
         self._tasks = set()
 
-    def ask(self, operation, callback, _now_ns, *, until_ns) -> None:
+    def submit(self, operation, callback, _now_ns, *, until_ns) -> None:
         assert until_ns
 
         async def change():
             try:
                 callback(await self._site.engine.change(operation))
             except GatewayError as error:
-                callback(Refusal(str(error)))
+                callback(Rejection(str(error)))
 
         task = asyncio.create_task(change())
         self._tasks.add(task)
@@ -121,7 +123,7 @@ class GatewayMember:
     async def run(self) -> None:
         while True:
             await asyncio.sleep(0.05)
-            self.watchers.tell(self.store, self._site.clock.monotonic_ns(), str)
+            self.watchers.notify(self.store, self._site.clock.monotonic_ns(), str)
 
     async def put(self, key, value):
         result = asyncio.get_running_loop().create_future()
@@ -132,5 +134,5 @@ class GatewayMember:
             result.set_result,
             clock=self._site.clock,
             wake=SimpleNamespace,
-        ).begin()
+        ).start()
         return await result

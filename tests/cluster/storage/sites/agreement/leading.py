@@ -13,14 +13,14 @@ from collections.abc import Sequence
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agreement.agreement import Agreement
-from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import Part
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.agreement.agents import parts_with
-from tests.cluster.storage.sites.agreement.troubles import lose_sites, recover
-from tests.cluster.storage.sites.plant import Plant, PlantSite, held
+from tests.cluster.storage.sites.agreement.agents import make_agent_parts
+from tests.cluster.storage.sites.agreement.fault_injection import lose_sites, recover
+from tests.cluster.storage.sites.plant import Plant, PlantSite, user_keys
 from tests.cluster.storage.sites.recording import Recorder
 from tests.virtual_time import run
 
@@ -29,12 +29,12 @@ RULE = SiteRule(
 )
 LASTS_S = 300.0
 SETTLES_S = 120.0
-LOOK_S = 0.1
+CHECK_INTERVAL_S = 0.1
 
 
 def parts(site: PlantSite) -> Sequence[Part]:
     """Return the production agent parts."""
-    return parts_with([RULE], site)
+    return make_agent_parts([RULE], site)
 
 
 def simulate(seed: int) -> tuple[int, int]:
@@ -56,7 +56,7 @@ async def _simulate(seed: int) -> tuple[int, int]:
         copies = {name: StoreCopy(site.engine) for name, site in plant.sites.items()}
         running = [asyncio.create_task(copy.run()) for copy in copies.values()]
         until_s = now_s() + LASTS_S
-        checking = asyncio.create_task(_look(plant))
+        checking = asyncio.create_task(_check_single_leader(plant))
         writing = [
             asyncio.create_task(
                 _write(recorder, plant[name], copies[name], random.Random(f"{name} {seed}"), until_s)
@@ -72,14 +72,14 @@ async def _simulate(seed: int) -> tuple[int, int]:
         checking.cancel()
         changes = (await asyncio.gather(checking, return_exceptions=True))[0]
         assert isinstance(changes, asyncio.CancelledError), f"seed {seed}: {changes}"
-        north, south = held(plant["north"]), held(plant["south"])
+        north, south = user_keys(plant["north"]), user_keys(plant["south"])
         assert north == south, f"seed {seed}: {north.keys() ^ south.keys()} differ"
         lost = [key for key in acknowledged if key not in north]
         assert not lost, f"seed {seed}: {lost} were acknowledged"
         for site in plant.sites.values():
-            assert not site.failures, f"seed {seed}: at {site.own} {site.failures}"
+            assert not site.failures, f"seed {seed}: at {site.local_site} {site.failures}"
         await recorder.check()
-        leads = [part.leads.of(RULE).epoch for part in _agreements(plant)]
+        leads = [part.leads.for_rule(RULE).epoch for part in _agreements(plant)]
     return len(acknowledged), max(leads) - 1
 
 
@@ -92,11 +92,11 @@ def _agreements(plant: Plant) -> list[Agreement]:
     ]
 
 
-async def _look(plant: Plant) -> None:
+async def _check_single_leader(plant: Plant) -> None:
     while True:
-        leading = [part for part in _agreements(plant) if part.leads.is_own(RULE)]
+        leading = [part for part in _agreements(plant) if part.leads.is_local_leader(RULE)]
         assert len(leading) < 2, f"two sites lead at {asyncio.get_running_loop().time():.1f}"
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(CHECK_INTERVAL_S)
 
 
 async def _jump(plant: Plant, chance: random.Random) -> None:
@@ -108,19 +108,19 @@ async def _jump(plant: Plant, chance: random.Random) -> None:
 async def _write(
     recorder: Recorder, site: PlantSite, copy: StoreCopy, chance: random.Random, until_s: float
 ) -> list[bytes]:
-    engine = AskingEngine(
+    engine = AgentRoutingEngine(
         site.engine,
         copy,
-        guards=RuleGuards([RULE], site.own),
-        new_name=lambda: f"{site.own}/{chance.getrandbits(64):x}",
+        guards=RuleGuards([RULE], site.local_site),
+        new_name=lambda: f"{site.local_site}/{chance.getrandbits(64):x}",
     )
     acknowledged, number = list[bytes](), 0
     while asyncio.get_running_loop().time() < until_s:
         await asyncio.sleep(chance.random() * 3)
         number += 1
-        key = f"led/{site.own}/{number}".encode()
+        key = f"led/{site.local_site}/{number}".encode()
         try:
-            await recorder.write(site.own, engine.change, Put(key, key))
+            await recorder.write(site.local_site, engine.change, Put(key, key))
         except GatewayError:
             continue
         acknowledged.append(key)

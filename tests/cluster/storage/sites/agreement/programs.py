@@ -10,12 +10,12 @@ from typing import Any
 import msgspec
 
 from gateway.cluster.storage.entries import DETAILS, Details
-from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine, programs_engine
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine, programs_engine
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.retention import Retention
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put, Transaction
-from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.agents import make_agent_parts
 from tests.cluster.storage.sites.plant import Plant, PlantSite
 
 BOTH = ["north", "south"]
@@ -30,10 +30,10 @@ class Sites(Plant):
 
     def _parts(self, site: PlantSite) -> Sequence[Any]:
         assert site.store is not None
-        rules = self.rules[site.own]
-        return *parts_with(rules, site), Retention(site.store, site, rules, clock=site.clock)
+        rules = self.rules[site.local_site]
+        return *make_agent_parts(rules, site), Retention(site.store, site, rules, clock=site.clock)
 
-    def program(self, name: str) -> AskingEngine:
+    def program(self, name: str) -> AgentRoutingEngine:
         site = self[name]
         return programs_engine(site.engine, site.copy, self.rules[name], name, clock=site.clock)
 
@@ -51,23 +51,23 @@ class Sites(Plant):
     def backup(self, name: str) -> bytes:
         return self[name].engine.store.encode()
 
-    def troubles(self) -> list[str]:
-        return [text for site in self.sites.values() for part in site.parts for text in part.troubles()]
+    def errors(self) -> list[str]:
+        return [text for site in self.sites.values() for part in site.parts for text in part.warnings()]
 
 
 @asynccontextmanager
-async def sites_with(*rules: Mapping[str, Any], names: Sequence[str] = BOTH) -> AsyncIterator[Sites]:
+async def running_sites(*rules: Mapping[str, Any], names: Sequence[str] = BOTH) -> AsyncIterator[Sites]:
     """Run sites that have completed their handshakes. A rule without `at` covers all of them."""
-    async with Sites([rule_of(**{"at": list(names), **rule}) for rule in rules], names) as sites:
+    async with Sites([make_rule(**{"at": list(names), **rule}) for rule in rules], names) as sites:
         await asyncio.sleep(5)
         yield sites
         assert not [failure for site in sites.sites.values() for failure in site.failures]
 
 
-def rule_of(**settings: Any) -> SiteRule:
+def make_rule(**settings: Any) -> SiteRule:
     return SiteRule.model_validate({"at": BOTH, **settings})
 
 
-def labelled(key: bytes, value: bytes, **labels: str) -> Transaction:
+def labelled_write(key: bytes, value: bytes, **labels: str) -> Transaction:
     details = msgspec.msgpack.encode(Details(labels=dict(labels)))
     return Transaction((), (Put(key, value), Put(DETAILS + key, details)))

@@ -12,9 +12,9 @@ from gateway.cluster.storage.sites.agreement.coordinator import Coordinator
 from gateway.cluster.storage.sites.agreement.messages import DecideWrite, Promised, State
 from gateway.cluster.storage.sites.agreement.participant import Participant
 from gateway.cluster.storage.sites.agreement.records import BEGUN
-from gateway.cluster.storage.sites.ports import SiteRefused, SiteSilent
+from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteUnreachableError
 from gateway.cluster.wire.commands import Put
-from tests.cluster.storage.sites.agreement.both_or_neither import simulate, simulate_steps
+from tests.cluster.storage.sites.agreement.all_or_none_simulation import simulate, simulate_steps
 
 SEEDS = 3
 SEEDS_OF_MUTANTS = 40
@@ -41,51 +41,51 @@ def test_steps_are_undone_over_many_seeds() -> None:
         simulate_steps(seed)
 
 
-def assert_noticed(simulation) -> None:
+def assert_detected(simulation) -> None:
     """Require a violated invariant. A mutant that only raises an exception proves nothing."""
     with pytest.raises(AssertionError) as caught:
         sum(map(simulation, range(SEEDS_OF_MUTANTS)))
     assert "Error(" not in str(caught.value)
 
 
-def takes_a_step_over_one_that_may_be_undone(patch) -> None:
+def overwrites_an_open_step(patch) -> None:
     patch.setattr(coordinator, "open_step", lambda *_: "")
     patch.setattr(participant, "open_step", lambda *_: "")
 
 
 def forgets_to_undo(patch) -> None:
-    patch.setattr(Participant, "_undoing", lambda *_: iter(()))
+    patch.setattr(Participant, "_undo_operations", lambda *_: iter(()))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(
     "mutant",
-    [takes_a_step_over_one_that_may_be_undone, forgets_to_undo],
+    [overwrites_an_open_step, forgets_to_undo],
     ids=lambda mutant: mutant.__name__,
 )
 def test_stepwise_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
-    assert_noticed(simulate_steps)
+    assert_detected(simulate_steps)
 
 
 def writes_without_all_promises(patch) -> None:
-    original = Coordinator._ask_for_promises
+    original = Coordinator._request_promises
 
     async def ask_some(self, write, plan, seen):
         errors, locks = await original(self, write, plan, seen)
         return [error for error in errors if "does not respond" not in error], locks
 
-    patch.setattr(Coordinator, "_ask_for_promises", ask_some)
+    patch.setattr(Coordinator, "_request_promises", ask_some)
 
 
-def tells_before_it_has_decided(patch) -> None:
+def notifies_before_deciding(patch) -> None:
     decide = Coordinator._decide
 
     async def notify_first(self, write, name, plan):
         for site in plan.shares:
             try:
-                await self._lines.ask(site, DecideWrite(write, True), within_s=1)
-            except (SiteSilent, SiteRefused):
+                await self._lines.request(site, DecideWrite(write, True), within_s=1)
+            except (SiteUnreachableError, SiteRejectedError):
                 pass
         await asyncio.sleep(2)  # otherwise a crash rarely falls between the two steps
         return await decide(self, write, name, plan)
@@ -94,7 +94,7 @@ def tells_before_it_has_decided(patch) -> None:
 
 
 def forgets_a_decision_before_all_have_it(patch) -> None:
-    original = Coordinator._tell_site
+    original = Coordinator._announce_to_site
 
     async def notify_once(self, site, write, started):
         try:
@@ -103,16 +103,16 @@ def forgets_a_decision_before_all_have_it(patch) -> None:
         except TimeoutError:
             pass
 
-    patch.setattr(Coordinator, "_tell_site", notify_once)
+    patch.setattr(Coordinator, "_announce_to_site", notify_once)
 
 
 def frees_its_keys_after_a_while(patch) -> None:
-    original = Participant._hear
+    original = Participant._apply_state
 
     async def give_up(self, name, state):
         await original(self, name, State.DROPPED if state is State.UNKNOWN else state)
 
-    patch.setattr(Participant, "_hear", give_up)
+    patch.setattr(Participant, "_apply_state", give_up)
 
 
 def promises_without_a_lock(patch) -> None:
@@ -126,7 +126,7 @@ def promises_without_a_lock(patch) -> None:
     patch.setattr(Participant, "prepare", prepare)
 
 
-def goes_on_with_what_another_agent_had_begun(patch) -> None:
+def commits_undecided_writes_of_a_previous_agent(patch) -> None:
     """Make a new agent commit its predecessor's undecided writes, as if all sites had promised them."""
 
     async def finish(self, write):
@@ -134,10 +134,10 @@ def goes_on_with_what_another_agent_had_begun(patch) -> None:
         started = coordinator.decode_begun(copy.get(key).value)
         if not started.is_decided:
             decided = msgspec.structs.replace(started, is_decided=True, is_done=True)
-            operations = [*coordinator.unlocking(started.keys), Put(key, coordinator.encode(decided))]
+            operations = [*coordinator.unlock_operations(started.keys), Put(key, coordinator.encode(decided))]
             await self._store.change(operations)
 
-    patch.setattr(Coordinator, "_drop", finish)
+    patch.setattr(Coordinator, "_abort", finish)
 
 
 @pytest.mark.long
@@ -145,14 +145,14 @@ def goes_on_with_what_another_agent_had_begun(patch) -> None:
     "mutant",
     [
         writes_without_all_promises,
-        tells_before_it_has_decided,
+        notifies_before_deciding,
         forgets_a_decision_before_all_have_it,
         frees_its_keys_after_a_while,
         promises_without_a_lock,
-        goes_on_with_what_another_agent_had_begun,
+        commits_undecided_writes_of_a_previous_agent,
     ],
     ids=lambda mutant: mutant.__name__,
 )
 def test_commit_protocol_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
-    assert_noticed(simulate)
+    assert_detected(simulate)

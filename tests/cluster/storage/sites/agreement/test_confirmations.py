@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from gateway.cluster.refusals import WriteDenied
+from gateway.cluster.rejections import WriteDeniedError
 from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.agreement.programs import labelled, rule_of, sites_with
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.agreement.programs import labelled_write, make_rule, running_sites
+from tests.cluster.storage.sites.plant import user_keys
 from tests.virtual_time import run
 
 WAIT = {"match": "a/*", "send": "wait"}
@@ -19,12 +19,12 @@ WAIT = {"match": "a/*", "send": "wait"}
 
 def test_a_write_that_the_other_site_would_discard_is_denied() -> None:
     async def main() -> None:
-        async with sites_with(WAIT, {"match": "b/*"}) as sites:
-            await sites.restart("south", rules=[rule_of(match="b/*")])
+        async with running_sites(WAIT, {"match": "b/*"}) as sites:
+            await sites.restart("south", rules=[make_rule(match="b/*")])
             await asyncio.sleep(5)
-            with pytest.raises(WriteDenied, match="a/1 must also be stored at south"):
+            with pytest.raises(WriteDeniedError, match="a/1 must also be stored at south"):
                 await sites.program("north").change(Put(b"a/1", b"x"))
-            assert held(sites["north"]) == {}
+            assert user_keys(sites["north"]) == {}
 
     run(main())
 
@@ -32,17 +32,17 @@ def test_a_write_that_the_other_site_would_discard_is_denied() -> None:
 @pytest.mark.parametrize("both_changed", ["ask", "south"])
 def test_a_write_is_not_confirmed_if_the_other_site_keeps_its_own_value(both_changed: str) -> None:
     async def main() -> None:
-        async with sites_with({**WAIT, "both_changed": both_changed}) as sites:
+        async with running_sites({**WAIT, "both_changed": both_changed}) as sites:
             sites.delay_s = 0.5
             results = await asyncio.gather(
                 *[sites.program(name).change(Put(b"a/1", name.encode())) for name in sites.sites],
                 return_exceptions=True,
             )
-            assert held(sites["south"]) == {b"a/1": b"south"}
+            assert user_keys(sites["south"]) == {b"a/1": b"south"}
             assert isinstance(results[0], NoAnswer)
             if both_changed == "ask":
                 assert "gateway cluster conflicts" in str(results[0])
-                with pytest.raises(WriteDenied, match="gateway cluster conflicts"):
+                with pytest.raises(WriteDeniedError, match="gateway cluster conflicts"):
                     await sites.program("north").change(Put(b"a/1", b"again"))
 
     run(main())
@@ -51,9 +51,9 @@ def test_a_write_is_not_confirmed_if_the_other_site_keeps_its_own_value(both_cha
 @pytest.mark.parametrize("rule", [WAIT, {"match": "a/*", "send_by": {"label": "urgency", "wait": ["alarm"]}}])
 def test_deletion_waits_for_another_site(rule) -> None:
     async def main() -> None:
-        async with sites_with(rule) as sites:
+        async with running_sites(rule) as sites:
             program, south = sites.program("north"), sites["south"].engine.store
-            await program.change(labelled(b"a/1", b"x", urgency="alarm"))
+            await program.change(labelled_write(b"a/1", b"x", urgency="alarm"))
             assert south.get(b"a/1")
             await program.change(Transaction((), (Delete(b"a/1"),)))
             assert not south.get(b"a/1")
@@ -64,7 +64,7 @@ def test_deletion_waits_for_another_site(rule) -> None:
 
 def test_writes_of_a_constantly_changing_key_are_confirmed() -> None:
     async def main() -> None:
-        async with sites_with(WAIT) as sites:
+        async with running_sites(WAIT) as sites:
             sites.delay_s = 0.3
             program = sites.program("north")
             first = asyncio.create_task(program.change(Put(b"a/1", b"first")))
@@ -80,7 +80,7 @@ def test_writes_of_a_constantly_changing_key_are_confirmed() -> None:
 
 def test_a_retry_resumes_the_wait_and_does_not_write_again() -> None:
     async def main() -> None:
-        async with sites_with(WAIT) as sites:
+        async with running_sites(WAIT) as sites:
             north, program = sites["north"], sites.program("north")
             identity = WriteIdentity(await program.open_session(), 1, 0)
             create = Transaction((Check(b"a/1", revision=0),), (Put(b"a/1", b"x"),))
@@ -92,6 +92,6 @@ def test_a_retry_resumes_the_wait_and_does_not_write_again() -> None:
             outcome = await program.change(create, identity)
             assert outcome.is_done
             assert outcome.revision == north.engine.store.get(b"a/1").changed
-            assert held(sites["south"]) == {b"a/1": b"x"}
+            assert user_keys(sites["south"]) == {b"a/1": b"x"}
 
     run(main())

@@ -11,29 +11,29 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.supervisor import Supervisor
-from gateway.cluster.embedded.begin import begin
+from gateway.cluster.embedded.initialise import initialise_member
 from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.cluster.guards import guard_of_prefix
-from gateway.cluster.rule_guards import LEADS, Lead, RuleGuards
+from gateway.cluster.rule_guards import LEADS, RuleGuards, RuleLeader
 from gateway.cluster.storage import new_rules
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.generated import error_pb2
-from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.cluster.storage.sites.agreement.lead_records import encode
+from gateway.cluster.storage.sites.agreement.leadership_records import encode
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.changes.records import IDENTITY
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
-from tests.cluster.embedded.cluster_site import section_of, site
-from tests.cluster.storage.objects.object_rig import refused, with_member
-from tests.cluster.storage.sites.agreement.agents import parts_with
-from tests.cluster.storage.sites.plant import Plant, held
+from tests.cluster.embedded.cluster_site import load_section, site
+from tests.cluster.storage.objects.object_rig import expect_failure, with_member
+from tests.cluster.storage.sites.agreement.agents import make_agent_parts
+from tests.cluster.storage.sites.plant import Plant, user_keys
 from tests.cluster.storage.sites.site_processes import RealSites
-from tests.patience import patience
 from tests.system.waiting import until
+from tests.timeouts import scaled_timeout
 from tests.virtual_time import run
 
 BOTH = ["north", "south"]
@@ -48,17 +48,17 @@ def rule(match: str = "a/*", **more) -> SiteRule:
 def test_a_write_waits_until_the_agent_has_the_rule(new: SiteRule) -> None:
     async def main() -> None:
         rules: list[SiteRule] = []
-        async with Plant(1, lambda site: parts_with(rules, site)) as plant:
+        async with Plant(1, lambda site: make_agent_parts(rules, site)) as plant:
             north, south = plant["north"], plant["south"]
             copy = StoreCopy(north.engine)  # the copy of a member that is not the agent
             following = asyncio.create_task(copy.run())
-            engine = AskingEngine(north.engine, copy, guards=RuleGuards([new], "north"))
+            engine = AgentRoutingEngine(north.engine, copy, guards=RuleGuards([new], "north"))
             await engine.change(Put(b"other", b"x"))
             with pytest.raises(NoAnswer) as error:
                 await engine.change(Put(b"a/1", b"early"))
             assert str(error.value).startswith(NEW)
             assert not error.value.may_have_happened
-            assert held(north) == {b"other": b"x"}
+            assert user_keys(north) == {b"other": b"x"}
 
             writing = asyncio.create_task(engine.change(Put(b"a/1", b"v")))
             await asyncio.sleep(3)
@@ -68,7 +68,7 @@ def test_a_write_waits_until_the_agent_has_the_rule(new: SiteRule) -> None:
                 await restarted.start()
             assert (await writing).is_done
             await asyncio.sleep(1)
-            assert held(south) == {b"a/1": b"v"}
+            assert user_keys(south) == {b"a/1": b"v"}
             following.cancel()
 
     run(main())
@@ -79,7 +79,7 @@ def test_only_a_missing_guard_delays_a_write() -> None:
         site_rule: SiteRule, change: Put | Delete, store: dict[bytes, bytes], own: str = "north"
     ) -> str:
         items = {key: Item(value, 1, 1) for key, value in store.items()}
-        return RuleGuards([site_rule], own).why_not_yet([change], items.get)
+        return RuleGuards([site_rule], own).missing_guard_error([change], items.get)
 
     put, led = Put(b"a/1", b""), rule(lead="north")
     assert delay_reason(rule(all_or_none=True), Delete(b"", b"b"), {}).startswith(NEW)
@@ -89,14 +89,14 @@ def test_only_a_missing_guard_delays_a_write() -> None:
     assert delay_reason(led, put, {}), "it may be the empty replacement of a leader"
     assert not delay_reason(led, put, {IDENTITY: b""})
     assert delay_reason(led, put, {}, own="south")
-    taken_over = {IDENTITY: b"", LEADS + b"a/*": encode(Lead(2, "south"))}
+    taken_over = {IDENTITY: b"", LEADS + b"a/*": encode(RuleLeader(2, "south"))}
     assert delay_reason(led, put, taken_over)
     assert not delay_reason(led, put, taken_over, own="south")
 
 
 def test_later_rule_with_the_same_prefix_does_not_remove_a_guard() -> None:
     guards = RuleGuards([rule("a", all_or_none=True), rule("a*")], "north")
-    assert list(guards.wanted({}.get)) == [guard_of_prefix(b"a")]
+    assert list(guards.required({}.get)) == [guard_of_prefix(b"a")]
 
 
 def test_object_upload_does_not_bypass_a_new_rule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -104,7 +104,7 @@ def test_object_upload_does_not_bypass_a_new_rule(tmp_path: Path, monkeypatch: p
 
     async def scene(member) -> None:
         member.objects.service.guards = RuleGuards([rule(all_or_none=True)], "north")
-        assert NEW in await refused(member.upload("a/1", b"x"), error_pb2.REASON_UNAVAILABLE)
+        assert NEW in await expect_failure(member.upload("a/1", b"x"), error_pb2.REASON_UNAVAILABLE)
         assert (await member.upload("b/1", b"x")).object.size == 1
 
     with_member(tmp_path, scene)
@@ -112,7 +112,7 @@ def test_object_upload_does_not_bypass_a_new_rule(tmp_path: Path, monkeypatch: p
 
 def test_commands_are_blocked_until_the_agent_reports_the_leading_site(tmp_path: Path) -> None:
     config = site(tmp_path / "site", members=f'{{1: "127.0.0.1:{free_port()}"}}')
-    begin(config, tmp_path, is_joining=False)
+    initialise_member(config, tmp_path, is_joining=False)
 
     async def main() -> None:
         rules, supervisor = [rule(lead="south")], Supervisor()
@@ -124,8 +124,8 @@ def test_commands_are_blocked_until_the_agent_reports_the_leading_site(tmp_path:
             supervisor=supervisor,
             guards=lambda: RuleGuards(rules, "north"),
         )
-        async with supervisor, asyncio.timeout(patience(20)):
-            await member.start(section_of(config)[1])
+        async with supervisor, asyncio.timeout(scaled_timeout(20)):
+            await member.start(load_section(config)[1])
             while not await member.leads():  # noqa: ASYNC110 - waits for the election
                 await asyncio.sleep(0.05)
             rules[0] = rule(lead="south", commands=True)
@@ -140,7 +140,7 @@ def test_write_without_an_agent_fails_with_an_explanation(tmp_path: Path) -> Non
     sites = RealSites(tmp_path, rules=[{"match": "a/*", "at": BOTH, "all_or_none": True}])
     north, south = sites["north"], sites["south"]
     try:
-        north.members.begin()  # without the storage process, in which the agent runs
+        north.members.start_all()  # without the storage process, in which the agent runs
         assert "done" in north.cluster("put", "b/1", "x")
         assert NEW in north.cluster("put", "a/1", "early")
         assert "key a/1 does not exist" in north.cluster("get", "a/1")

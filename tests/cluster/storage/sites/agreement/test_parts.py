@@ -9,7 +9,7 @@ from gateway.cluster.storage.sites.ports import SiteRequest
 
 
 def test_request_types_have_unique_names() -> None:
-    assert parts.parts_of
+    assert parts.build_parts
     request_types = [kind for kind in SiteRequest.__subclasses__() if kind.__module__.startswith("gateway.")]
     assert len(request_types) > 10
     twice = [name for name, count in Counter(kind.__name__ for kind in request_types).items() if count > 1]

@@ -7,9 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.cluster.asked_writes import PASSED, WRITES, decode_write
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.sites.agreement.asking_engine import programs_engine
 from gateway.cluster.storage.sites.agreement.records import (
     BEGUN,
     PROMISES,
@@ -17,14 +15,16 @@ from gateway.cluster.storage.sites.agreement.records import (
     Committed,
     decode_begun,
 )
+from gateway.cluster.storage.sites.agreement.routing_engine import programs_engine
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.wire.commands import Put
+from gateway.cluster.write_requests import FORWARDED, WRITE_REQUESTS, decode_write
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember
 from tests.cluster.storage.sites.agreement.histories import observe, record
-from tests.cluster.storage.sites.agreement.programs import Sites, sites_with
-from tests.cluster.storage.sites.combination_trial import try_seed
-from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.agreement.programs import Sites, running_sites
+from tests.cluster.storage.sites.combination_simulation import try_seed
+from tests.cluster.storage.sites.plant import user_keys
 from tests.virtual_time import run
 
 KEY = b"a/1"
@@ -49,16 +49,16 @@ def back_up_when(
 
 
 IN_FLIGHT = {  # the rule, the writing site, the restored site, and what its backup holds
-    "requested": (AGREED, "north", "north", WRITES, bool),
+    "requested": (AGREED, "north", "north", WRITE_REQUESTS, bool),
     "begun": (AGREED, "north", "north", BEGUN, bool),
     "decided": (AGREED, "north", "north", BEGUN, lambda value: decode_begun(value).is_decided),
     "promised": (AGREED, "north", "south", PROMISES, bool),
     "steps begun": (STEPS, "north", "north", BEGUN, bool),
     "step taken": (STEPS, "north", "south", PROMISES, bool),
-    "waiting requested": (WAIT, "north", "north", WRITES, bool),
-    "to be forwarded": (LED, "south", "south", WRITES, bool),
-    "forwarded": (LED, "south", "south", WRITES, lambda value: decode_write(value).passed),
-    "at the leader": (LED, "south", "north", WRITES + PASSED, bool),
+    "waiting requested": (WAIT, "north", "north", WRITE_REQUESTS, bool),
+    "to be forwarded": (LED, "south", "south", WRITE_REQUESTS, bool),
+    "forwarded": (LED, "south", "south", WRITE_REQUESTS, lambda value: decode_write(value).passed),
+    "at the leader": (LED, "south", "north", WRITE_REQUESTS + FORWARDED, bool),
 }
 
 
@@ -67,7 +67,7 @@ def test_a_write_in_a_backup_does_not_replace_a_newer_one(case: str, monkeypatch
     rule, writer, restored, prefix, holds = IN_FLIGHT[case]
 
     async def main() -> None:
-        async with sites_with(rule) as sites:
+        async with running_sites(rule) as sites:
             backup = back_up_when(sites, restored, prefix, holds)
             for value in (b"old", b"new"):
                 await sites.program(writer).change(Put(KEY, value))
@@ -80,16 +80,16 @@ def test_a_write_in_a_backup_does_not_replace_a_newer_one(case: str, monkeypatch
                 await asyncio.sleep(1)
             await asyncio.sleep(20)
             assert not history
-            assert held(sites["north"]) == held(sites["south"]) == {KEY: b"new"}
-            assert not sites.troubles()
+            assert user_keys(sites["north"]) == user_keys(sites["south"]) == {KEY: b"new"}
+            assert not sites.errors()
 
     run(main())
 
 
 def test_a_forwarded_write_that_never_arrived_is_not_sent_after_a_restore() -> None:
     async def main() -> None:
-        async with sites_with(LED) as sites:
-            backup = back_up_when(sites, "south", WRITES, lambda value: decode_write(value).passed)
+        async with running_sites(LED) as sites:
+            backup = back_up_when(sites, "south", WRITE_REQUESTS, lambda value: decode_write(value).passed)
             sites.loss = 1.0
             with pytest.raises(GatewayError):
                 await sites.program("south").change(Put(KEY, b"old"))
@@ -97,7 +97,7 @@ def test_a_forwarded_write_that_never_arrived_is_not_sent_after_a_restore() -> N
             await sites.program("north").change(Put(KEY, b"new"))
             await sites.restart("south", backup=backup.result())
             await asyncio.sleep(20)
-            assert held(sites["north"]) == held(sites["south"]) == {KEY: b"new"}
+            assert user_keys(sites["north"]) == user_keys(sites["south"]) == {KEY: b"new"}
 
     run(main())
 
@@ -108,7 +108,7 @@ def test_committed_step_in_a_backup_is_kept_or_replicated_again(is_remembered: b
         monkeypatch.setattr(Committed, "adding", lambda self, _number: self)
 
     async def main() -> None:
-        async with sites_with(STEPS) as sites:
+        async with running_sites(STEPS) as sites:
             await sites.program("north").change(Put(KEY, b"before"))
             await asyncio.sleep(1)
             backup = back_up_when(sites, "south", PROMISES, bool)
@@ -119,14 +119,14 @@ def test_committed_step_in_a_backup_is_kept_or_replicated_again(is_remembered: b
             await asyncio.sleep(40)
             assert not north
             assert south == ({} if is_remembered else {KEY: [b"before", b"step"]})
-            assert not sites.troubles()
+            assert not sites.errors()
 
     run(main())
 
 
 def test_an_aborted_step_in_a_backup_is_undone() -> None:
     async def main() -> None:
-        async with sites_with(STEPS, names=["north", "south", "west"]) as sites:
+        async with running_sites(STEPS, names=["north", "south", "west"]) as sites:
             await sites.program("north").change(Put(KEY, b"before"))
             await asyncio.sleep(1)
             backup = back_up_when(sites, "south", PROMISES, bool)
@@ -138,7 +138,7 @@ def test_an_aborted_step_in_a_backup_is_undone() -> None:
             await sites.program("north").change(Put(b"a/2", b"later"))
             await sites.restart("south", backup=backup.result())
             await asyncio.sleep(40)
-            assert all(held(site) == {KEY: b"before", b"a/2": b"later"} for site in sites.sites.values())
+            assert all(user_keys(site) == {KEY: b"before", b"a/2": b"later"} for site in sites.sites.values())
 
     run(main())
 
@@ -149,7 +149,7 @@ def test_waiting_write_survives_an_agent_restart_and_applies_once(case: str, is_
     rule, writer, restarted, prefix, holds = IN_FLIGHT[case]
 
     async def main() -> None:
-        async with sites_with(rule) as sites, asyncio.TaskGroup() as tasks:
+        async with running_sites(rule) as sites, asyncio.TaskGroup() as tasks:
             site, history = sites[writer], record(sites["north"])
             member, copy = GatewayMember(site), StoreCopy(site.engine)  # of a gateway that keeps running
             running = tasks.create_task(member.run() if is_command else copy.run())

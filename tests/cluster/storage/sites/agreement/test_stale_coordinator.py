@@ -9,13 +9,13 @@ import pytest
 
 from gateway.cluster.storage.sites.agreement.records import BEGUN
 from gateway.cluster.storage.sites.changes.messages import Changed, Greet
-from gateway.cluster.storage.sites.ports import SiteSilent
+from gateway.cluster.storage.sites.ports import SiteUnreachableError
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.histories import observe
-from tests.cluster.storage.sites.agreement.programs import Sites, sites_with
-from tests.cluster.storage.sites.plant import PlantSite, held
+from tests.cluster.storage.sites.agreement.programs import Sites, running_sites
+from tests.cluster.storage.sites.plant import PlantSite, user_keys
 from tests.virtual_time import run
 
 KEY, OTHER = b"a/1", b"a/2"
@@ -24,15 +24,15 @@ KINDS = [True, "undo"]
 
 def block(monkeypatch: pytest.MonkeyPatch, kinds: tuple[type, ...], *, for_s: float) -> None:
     """Make requests of these kinds fail for a while. All other requests pass."""
-    now_s, original_ask = asyncio.get_running_loop().time, PlantSite.ask
+    now_s, original_ask = asyncio.get_running_loop().time, PlantSite.request
     until_s = now_s() + for_s
 
     async def ask_unless_blocked(self, site, request, **options):
         if isinstance(request, kinds) and now_s() < until_s:
-            raise SiteSilent(f"{site} does not respond", may_have_happened=False)
+            raise SiteUnreachableError(f"{site} does not respond", may_have_happened=False)
         return await original_ask(self, site, request, **options)
 
-    monkeypatch.setattr(PlantSite, "ask", ask_unless_blocked)
+    monkeypatch.setattr(PlantSite, "request", ask_unless_blocked)
 
 
 async def lose_a_write(sites: Sites, *, is_empty: bool = False, after_s: float = 1) -> bytes:
@@ -54,7 +54,7 @@ def test_a_condition_is_not_decided_by_a_store_that_lost_the_key(
     kind: object, written: bytes, loss: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
-        async with sites_with({"match": "a/*", "all_or_none": kind}) as sites:
+        async with running_sites({"match": "a/*", "all_or_none": kind}) as sites:
             after_s = 20 if loss == "restored later" else 1  # by then the stream has reported its position
             backup = await lose_a_write(sites, is_empty=loss == "empty", after_s=after_s)
             block(monkeypatch, (Greet,), for_s=1)
@@ -67,8 +67,8 @@ def test_a_condition_is_not_decided_by_a_store_that_lost_the_key(
             assert outcome is not None
             assert not outcome.is_done
             await asyncio.sleep(20)
-            assert held(sites["north"]) == held(sites["south"]) == {KEY: b"v1"}
-            assert not sites.troubles()
+            assert user_keys(sites["north"]) == user_keys(sites["south"]) == {KEY: b"v1"}
+            assert not sites.errors()
 
     run(main())
 
@@ -78,7 +78,7 @@ def test_unconditional_write_waits_only_for_the_handshake(
     kind: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
-        async with sites_with({"match": "a/*", "all_or_none": kind}) as sites:
+        async with running_sites({"match": "a/*", "all_or_none": kind}) as sites:
             backup = await lose_a_write(sites, after_s=20)
             block(monkeypatch, (Greet,), for_s=1)
             block(monkeypatch, (Changed,), for_s=15)
@@ -88,8 +88,8 @@ def test_unconditional_write_waits_only_for_the_handshake(
             assert (await sites.program("north").change(Put(KEY, b"v2"))).is_done
             await asyncio.sleep(30)
             assert origins == {stream.origin} != {"north"}
-            assert held(sites["north"]) == held(sites["south"]) == {KEY: b"v2"}
-            assert not sites.troubles()
+            assert user_keys(sites["north"]) == user_keys(sites["south"]) == {KEY: b"v2"}
+            assert not sites.errors()
 
     run(main())
 
@@ -100,13 +100,13 @@ def test_a_waiting_write_after_a_restore_conflicts_with_the_lost_one(
     loss: str, names: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
-        async with sites_with({"match": "a/*", "send": "wait"}, names=names) as sites:
+        async with running_sites({"match": "a/*", "send": "wait"}, names=names) as sites:
             backup = await lose_a_write(sites, is_empty=loss == "empty")
             block(monkeypatch, (Greet, Changed), for_s=1)
             await sites.restart("north", backup=backup)
             with pytest.raises(GatewayError, match="several sites changed it"):
                 await sites.program("north").change(if_absent(KEY))
             await asyncio.sleep(20)
-            assert held(sites["south"]) == {KEY: b"v1"}
+            assert user_keys(sites["south"]) == {KEY: b"v1"}
 
     run(main())

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 
 from gateway.cluster.storage.engine import NoAnswer
-from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.agreement.waiting import WaitingWrites
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.waiting import parts, simulate
-from tests.cluster.storage.sites.plant import Plant, held
+from tests.cluster.storage.sites.plant import Plant, user_keys
 from tests.virtual_time import run
 
 
@@ -21,10 +21,10 @@ def test_a_write_waits_until_another_site_has_it() -> None:
         async with Plant(1, parts) as plant:
             await asyncio.sleep(5)
             north, south, west = plant.sites.values()
-            engine = AskingEngine(north.engine, north.copy)
+            engine = AgentRoutingEngine(north.engine, north.copy)
             outcome = await engine.change(Put(b"alarms/1", b"a"))
             assert south.engine.store.get(b"alarms/1").value == b"a"
-            assert held(west) == {}
+            assert user_keys(west) == {}
             condition = Check(b"alarms/1", revision=outcome.revision)
             assert (await engine.change(Transaction((condition,), (Put(b"alarms/1", b"b"),)))).is_done
             plant.cut("north", "south")
@@ -32,14 +32,14 @@ def test_a_write_waits_until_another_site_has_it() -> None:
                 await engine.change(Put(b"alarms/1", b"c"))
             assert north.engine.store.get(b"alarms/1").value == b"b"
             assert (await engine.change(Put(b"notes/1", b"c"))).is_done
-            (warning,) = north.parts[0].troubles()
+            (warning,) = north.parts[0].warnings()
             assert warning == "notes/*: writes are being confirmed although no other site has them"
             assert (await engine.change(Put(b"others", b"c"))).is_done
             plant.heal()
             await asyncio.sleep(60)
-            assert not north.parts[0].troubles()
+            assert not north.parts[0].warnings()
             plant.cut("south", "north", one_way=True)  # the write arrives, but its acknowledgement is lost
-            north.is_reached = lambda _site: True
+            north.is_reachable = lambda _site: True
             with pytest.raises(NoAnswer, match="no other site has confirmed it yet"):
                 await engine.change(Put(b"alarms/1", b"d"))
 

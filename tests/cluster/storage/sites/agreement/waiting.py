@@ -6,12 +6,12 @@ import asyncio
 import random
 
 from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.agreement.agents import parts_with
-from tests.cluster.storage.sites.agreement.troubles import trouble
+from tests.cluster.storage.sites.agreement.agents import make_agent_parts
+from tests.cluster.storage.sites.agreement.fault_injection import inject_faults
 from tests.cluster.storage.sites.invariants import check
 from tests.cluster.storage.sites.plant import Plant
 from tests.cluster.storage.sites.recording import Recorder
@@ -24,7 +24,7 @@ RULES = [
 
 
 def parts(site):
-    return parts_with(RULES, site)
+    return make_agent_parts(RULES, site)
 
 
 def simulate(seed) -> int:
@@ -41,7 +41,7 @@ def simulate(seed) -> int:
             until_s = now_s() + 10 + chance.random() * 100
 
             async def write() -> int:
-                engine, number, acknowledged = AskingEngine(north.engine, copy), 0, 0
+                engine, number, acknowledged = AgentRoutingEngine(north.engine, copy), 0, 0
                 while now_s() < until_s:
                     number += 1
                     await asyncio.sleep(chance.random())
@@ -53,7 +53,7 @@ def simulate(seed) -> int:
                 return acknowledged
 
             writing = asyncio.create_task(write())
-            await trouble(plant, chance, until_s=until_s)
+            await inject_faults(plant, chance, until_s=until_s)
             await north.crash()  # permanently, including its store
             running.cancel()
             if not south.is_running:

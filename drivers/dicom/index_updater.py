@@ -1,0 +1,142 @@
+"""Keeps the query index of a DICOM source up to date with the stored objects."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sqlite3
+import time
+from collections.abc import Callable
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from drivers.dicom.index import ObjectIndex, remove_index
+from drivers.dicom.reindexing import redecode
+from gateway.aio.detached_worker import DetachedWorker
+from gateway.aio.waiting import wait_at_most
+from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.core.document_transport import ArchivedDocument, DocumentArchive
+from gateway.core.errors import StorageError
+from gateway.core.poison import PoisonInputError, isolated
+
+_log = logging.getLogger("gateway.documents")
+
+RETRY_S: Final = 5.0
+CLEAN_S: Final = 60.0  # interval for removing deleted objects from the index
+BATCH_MAX: Final = 500  # objects added to the index per transaction
+_DISK_ERRORS: Final = (sqlite3.Error, StorageError, OSError)
+
+
+class IndexUpdater:
+    """Maintains the query index. The source runs `run` as a task.
+
+    An object that cannot be indexed is skipped. It remains stored and is retried at each start.
+    """
+
+    def __init__(self, thread: DetachedWorker) -> None:
+        """All index operations run on `thread`."""
+        self._thread: Final = thread
+        self._index: ObjectIndex | None = None
+        self._added: Final = asyncio.Event()
+        self._pending = 0  # objects stored since the index was last complete
+        self._indexed = 0
+        self._skipped = ""  # the last object that could not be indexed, and why
+        self._failure = ""
+
+    def wake(self) -> None:
+        """Signal that an object was stored."""
+        self._pending += 1
+        self._added.set()
+
+    async def remove(self, document: str) -> None:
+        """Remove an object that is no longer stored."""
+        if self._index is not None:
+            await self._thread.run(partial(self._index.remove, document))
+
+    def component(self, source: str) -> Component:
+        """Return the state of the index for the health model."""
+        state = ComponentState.DEGRADED if self._skipped else ComponentState.OK
+        return Component(
+            kind=ComponentKind.INDEX,
+            name=source,
+            state=ComponentState.DOWN if self._failure else state,
+            reason=self._failure or self._skipped,
+            pending=self._pending,
+            unit="objects",
+            progress=self._indexed,
+        )
+
+    async def run(self, path: Path, archive: DocumentArchive) -> None:
+        """Index the stored objects, then each new one, until cancelled. A damaged index is rebuilt."""
+        is_damaged = False
+        while True:
+            try:
+                with isolated(*_DISK_ERRORS):
+                    if is_damaged:
+                        await self._thread.run(partial(remove_index, path))
+                    self._index = await self._thread.run(partial(ObjectIndex, path))
+                    await self._fill(self._index, archive)
+            except (*_DISK_ERRORS, PoisonInputError) as error:
+                if str(error) != self._failure:
+                    _log.warning("rebuilding the DICOM query index", extra={"reason": str(error)})
+                self._failure, is_damaged = str(error), True
+            finally:
+                index, self._index = self._index, None
+                if index is not None:
+                    index.close()
+            await asyncio.sleep(RETRY_S)
+
+    async def _fill(self, index: ObjectIndex, archive: DocumentArchive) -> None:
+        await self._thread.run(index.retry_skipped)
+        await self._thread.run(index.upgrade)
+        add_backlog = partial(self._add_next, index, archive, partial(redecode, archive))
+        while await self._thread.run(add_backlog):  # an older release may have stored these
+            pass
+        clean_at_s = 0.0
+        while True:
+            self._added.clear()
+            pending = self._pending
+            while await self._thread.run(partial(self._add_next, index, archive, lambda document: document)):
+                pass
+            self._pending -= pending
+            if time.monotonic() >= clean_at_s:
+                await self._thread.run(lambda: index.remove_before(_oldest(archive)))
+                clean_at_s = time.monotonic() + CLEAN_S
+            if self._skipped and not await self._thread.run(index.has_skipped):
+                self._skipped = ""
+            self._failure = ""
+            await wait_at_most(CLEAN_S, self._added)
+
+    def _add_next(
+        self,
+        index: ObjectIndex,
+        archive: DocumentArchive,
+        prepare: Callable[[ArchivedDocument], ArchivedDocument],
+    ) -> int:
+        """Index the next batch of objects and return their number. Blocks."""
+        documents = list(islice(archive.read_archive(after=index.last()), BATCH_MAX))
+        try:
+            with isolated(*_DISK_ERRORS):
+                index.add([prepare(document) for document in documents])
+        except PoisonInputError:
+            for document in documents:
+                try:
+                    with isolated(*_DISK_ERRORS):
+                        index.add([prepare(document)])
+                except PoisonInputError as error:
+                    self._skip(index, document, str(error))
+        self._indexed += len(documents)
+        return len(documents)
+
+    def _skip(self, index: ObjectIndex, document: ArchivedDocument, reason: str) -> None:
+        index.skip(document.id)
+        if not self._skipped.endswith(reason):
+            fields = {"document": document.id, "reason": reason}
+            _log.warning("cannot add a DICOM object to the query index", extra=fields)
+        self._skipped = f"document {document.id} is missing from the query index: {reason}"
+
+
+def _oldest(archive: DocumentArchive) -> str:
+    return next((document.id for document in archive.read_archive(after="")), "")

@@ -1,0 +1,61 @@
+"""Classifies a server's response to a write: accepted, permanently rejected, or to be retried."""
+
+from __future__ import annotations
+
+from email.utils import parsedate_to_datetime
+from typing import Final
+
+from drivers.fhir.rest.outcomes import read_outcome, summary
+from gateway.aio.http.client_session import HttpResponse
+from gateway.core.errors import LinkError
+
+RETRY_STATUSES: Final = frozenset({408, 425, 429, 500, 502, 503, 504, 507})
+# without an OperationOutcome, these suggest that the URL is not a FHIR server
+WRONG_URL_STATUSES: Final = frozenset({404, 405, 410})
+RETRY_S_MAX: Final = 3600.0
+
+
+class RetryLaterError(LinkError):
+    """The server is temporarily unable to process the request."""
+
+    def __init__(self, reason: str, wait_s: float) -> None:
+        """Create the error. `wait_s` is the delay that the server requests, or 0."""
+        super().__init__(reason)
+        self.wait_s: Final = wait_s
+
+
+def rejection_reason(response: HttpResponse, *, now_s: float) -> str | None:
+    """Return the reason for a permanent rejection, or None on success.
+
+    Raises `LinkError` if a retry is needed.
+
+    The reason has only codes and element paths, because the server's texts may contain patient data.
+    """
+    if 200 <= response.status < 300:
+        if "html" in response.headers.get("content-type", "").lower():  # probably a login page or a proxy
+            raise LinkError(
+                f"received an HTML page ({response.status_text}): is this the URL of a FHIR server?"
+            )
+        return None
+    outcome = read_outcome(response.body)
+    details = "" if outcome is None else summary(outcome)
+    reason = f"the server responded with {response.status_text}{details and f': {details}'}"
+    if response.status in RETRY_STATUSES:
+        raise RetryLaterError(reason, _wait_s(response.headers.get("retry-after", ""), now_s))
+    if response.status == 401 or "insufficient_scope" in response.headers.get("www-authenticate", ""):
+        raise LinkError(f"{reason}: the gateway is not authorised, or not for this resource type")
+    if response.status in WRONG_URL_STATUSES and outcome is None:
+        raise LinkError(f"{reason}: is this the URL of a FHIR server?")
+    return reason
+
+
+def _wait_s(text: str, now_s: float) -> float:
+    """Parse a Retry-After header (RFC 9110, 10.2.3), given as seconds or a date, and return the delay in
+    seconds.
+    """
+    if text.isascii() and text.isdigit():
+        return min(float(text[:6]), RETRY_S_MAX)
+    try:
+        return min(max(0.0, parsedate_to_datetime(text).timestamp() - now_s), RETRY_S_MAX)
+    except (ValueError, TypeError):
+        return 0.0

@@ -1,0 +1,27 @@
+"""Final steps after a change is confirmed, for every source of changes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from gateway.api.management.configuration_drafts import Drafts
+from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.change.transaction_record import TransactionState
+from gateway.core.clock import Clock
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import configuration_change
+
+
+def draft_store(filesystem: FileSystem, state: Path) -> Drafts:
+    """Return the store of the users' drafts."""
+    return Drafts(filesystem, configuration_change(state).with_name("drafts"))
+
+
+def record_confirmed(
+    change: TransactionState, *, filesystem: FileSystem, home: Path, state: Path, clock: Clock
+) -> None:
+    """Store the revision and discard its author's draft. Blocks. Raises `StorageError`."""
+    files = ConfigurationFiles(filesystem, home, state)
+    files.revisions.record(files.read(), by=change.by, why=change.why, at_ms=clock.wall_ns() // 1_000_000)
+    if change.has_files:
+        draft_store(filesystem, state).discard(change.by)

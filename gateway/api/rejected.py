@@ -1,0 +1,110 @@
+"""`/v1/uplinks/refused`: lists, resends or discards the messages that receivers reject.
+
+`GET` lists their topics. `PUT …?do=resend|discard&uplink=NAME&topic=…` is served only on the control socket.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final, Protocol
+
+from gateway.api.handlers import (
+    bad_request,
+    future_from_callbacks,
+    not_allowed,
+    not_served,
+)
+from gateway.api.query import audit_name, parameters, printable_parameter
+from gateway.api.request import ApiError, Listener, Request, Response, json_response
+from gateway.api.route import Route
+from gateway.core.role import Role
+from gateway.pipeline.views.rejected import RejectedActionRequest, RejectedActionResult, RejectedList
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
+    from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler
+
+PATH: Final = "/v1/uplinks/refused"
+_KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
+
+
+class RejectedMessageSource(Protocol):
+    """The uplink service, as the source of rejected messages."""
+
+    def rejected_message_handler(self) -> RejectedRequestHandler:
+        """Return the handler of operators' requests about rejected messages."""
+        ...
+
+
+def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the routes for rejected messages."""
+
+    def requests(request: Request) -> RejectedRequestHandler:
+        uplinks = ports.service(RejectedMessageSource)
+        if uplinks is None:
+            raise not_served(request)
+        return uplinks.rejected_message_handler()
+
+    def change(request: Request) -> asyncio.Future[Response]:
+        execute = requests(request).execute
+        with bad_request():
+            return future_from_callbacks(
+                partial(execute, parse_request(request.query, who=request.caller.name))
+            )
+
+    return (
+        Route(
+            method="GET",
+            path="/uplinks/refused",
+            role=Role.VIEWER,
+            handle=lambda request: json_response(requests(request).topics()),
+            summary="List the topics of the messages that receivers have rejected.",
+            served=Listener.V1,
+            gives=RejectedList,
+        ),
+        Route(
+            method="PUT",
+            path="/uplinks/refused",
+            role=Role.ENGINEER,
+            handle=change,
+            summary="Resend or discard rejected messages.",
+            served=Listener.SOCKET,
+            gives=RejectedActionResult,
+            is_slow=True,
+        ),
+    )
+
+
+def unmatched_route_error(request: Request) -> ApiError:
+    """Return the error for a request for `PATH`, or below it, that matches no route."""
+    if request.path != PATH:
+        return ApiError(404, f"found {request.path}, expected {PATH}")
+    if request.method != "PUT":
+        return not_allowed("found another method, expected GET or PUT", "GET, PUT")
+    return ApiError(403, "changes are accepted only over the socket `control` in the state directory")
+
+
+def parse_request(query: str, *, who: str) -> RejectedActionRequest:
+    """Parse the query of a `PUT` by the user `who`. Raises `ValueError`."""
+    fields = parameters(query, _KEYS, repeated=("topic",))
+    action, to = printable_parameter(fields, "do"), printable_parameter(fields, "to")
+    topics = tuple(dict.fromkeys(fields.get("topic", ())))
+    if action not in {"resend", "discard"}:
+        raise ValueError(f"do: found {action!r}, expected resend or discard")
+    if to and (action != "resend" or len(topics) != 1 or to in topics):
+        raise ValueError("to: expected it only with resend and exactly one other topic")
+    if "+" in to or "#" in to:
+        raise ValueError(f"to: found {to!r}, expected a topic without wildcards")
+    via = printable_parameter(fields, "via")
+    if via and (action != "resend" or via == printable_parameter(fields, "uplink")):
+        raise ValueError("via: expected it only with resend and another uplink")
+    return RejectedActionRequest(
+        action="resend" if action == "resend" else "discard",
+        uplink=printable_parameter(fields, "uplink"),
+        topics=topics,
+        to=to,
+        via=via,
+        by=audit_name(who, printable_parameter(fields, "by")),
+        why=printable_parameter(fields, "why"),
+    )

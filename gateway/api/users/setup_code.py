@@ -1,0 +1,79 @@
+"""The one-time setup code for creating the first administrator.
+
+Generating a code requires write access to the gateway's state directory.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import secrets
+import time
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.errors import GatewayError
+from gateway.disk.atomic_file import give_to_owner, replace_file
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import FIRST_CODE
+
+VALID_MINUTES: Final = 15
+LETTERS: Final = "23456789ABCDEFGHJKMNPQRSTVWXYZ"  # omits characters that are easily confused
+LENGTH: Final = 8
+_BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
+
+
+class _StoredCode(msgspec.Struct, frozen=True):
+    digest: str
+    boot: str
+    until_ns: int  # monotonic expiry time, so setting the system time has no effect
+
+
+class SetupCode:
+    """Stores the setup code. Generating a new code invalidates the previous one. Every method blocks."""
+
+    def __init__(self, state: Path) -> None:
+        self._path: Final = state / FIRST_CODE
+
+    def generate(self) -> str:
+        """Generate a new code and return it formatted for display. Raises `GatewayError`."""
+        code = "".join(secrets.choice(LETTERS) for _ in range(LENGTH))
+        until_ns = time.monotonic_ns() + VALID_MINUTES * 60_000_000_000
+        data = msgspec.json.encode(_StoredCode(_digest(code), boot_id(), until_ns))
+        try:
+            replace_file(RealFileSystem(), self._path, data, mode=0o600)
+            give_to_owner(self._path)
+        except OSError as error:
+            raise GatewayError(f"cannot write {self._path}: {error.strerror or error}") from error
+        return f"{code[: LENGTH // 2]}-{code[LENGTH // 2 :]}"
+
+    def verify(self, typed: str) -> bool:
+        """Return whether `typed` matches the code, ignoring case and separators.
+
+        Return False if there is no code or it has expired.
+        """
+        try:
+            stored = msgspec.json.decode(self._path.read_bytes(), type=_StoredCode)
+        except (OSError, msgspec.MsgspecError):
+            return False
+        is_valid = stored.boot == boot_id() and time.monotonic_ns() < stored.until_ns
+        normalised = "".join(letter for letter in typed.upper() if letter.isalnum())
+        return hmac.compare_digest(_digest(normalised), stored.digest) and is_valid
+
+    def delete(self) -> None:
+        """Delete the code after it has been used."""
+        self._path.unlink(missing_ok=True)
+
+
+def boot_id() -> str:
+    """Return the kernel's boot ID, which changes at every boot, or "" if it is unavailable."""
+    try:
+        return _BOOT.read_text().strip()
+    except OSError:
+        return ""
+
+
+def _digest(code: str) -> str:
+    return hashlib.sha256(code.encode(errors="replace")).hexdigest()

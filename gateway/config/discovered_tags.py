@@ -1,0 +1,238 @@
+"""Discovered tags: tags that a driver finds on a device with `match` or `watch: health`.
+
+The gateway stores them in `found/DEVICE.yaml` in the state directory, so that the configuration is complete
+before the device responds. They are treated like the device's configured tags, and the configuration can add
+settings to them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from collections.abc import Mapping as MappingOf
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from gateway.config.draft import DraftTag, tag_lines
+from gateway.config.faults import Collector
+from gateway.config.reader import read
+from gateway.config.scalars import did_you_mean
+from gateway.config.site import DeviceSpec
+from gateway.config.sources import Sources
+from gateway.config.tree import FilePosition, Mapping, Node, is_null, merge_nodes, to_python, without
+from gateway.core.formatting import format_count
+
+MATCH: Final = "match"
+WATCH: Final = "watch"
+DIRECTORY: Final = "found"
+TAGS: Final = "tags"
+GONE: Final = "gone"
+_TAGS_NAMED_MAX: Final = 3  # maximum tags named in a message; the rest are only counted
+_HEADER: Final = (
+    "# Tags that the gateway discovered on {device}. It rewrites this file when they change.\n# Override a "
+    "tag in the configuration: `tags: {{NAME: {{unit: bar}}}}`; `tags: {{NAME: null}}` omits it.\n# Tags "
+    "under `gone` no longer exist on the device. To remove them, delete their lines and reload the gateway.\n"
+)
+
+TagKeys = dict[str, dict[str, Any]]
+"""Tag name → its settings, as they would appear in the configuration."""
+
+
+class DeviceDiscovery(msgspec.Struct, frozen=True):
+    """The discovered tags of one device: current ones, and those that have disappeared."""
+
+    tags: TagKeys = {}
+    gone: TagKeys = {}
+
+    def updated(self, tags: Iterable[tuple[str, dict[str, Any]]]) -> DeviceDiscovery:
+        """Return the state after a new discovery, given `tags` as (preferred name, settings) pairs.
+
+        A tag keeps its name as long as its address (`at`) or its name is unchanged.
+        """
+        previous = {**self.gone, **self.tags}
+        names = {keys["at"]: name for name, keys in previous.items()}
+        discovered = list(tags)
+        kept_names = {names[keys["at"]] for _, keys in discovered if keys["at"] in names}
+        result: TagKeys = {}
+        for preferred, keys in discovered:
+            name = names.get(keys["at"]) or free_name(preferred, {*kept_names, *result})
+            result[name] = keys
+        return DeviceDiscovery(result, {name: keys for name, keys in previous.items() if name not in result})
+
+    def text(self, device: str) -> bytes:
+        """Serialise the tags as the content of the device's file."""
+        lines = [_HEADER.format(device=device)]
+        for section, tags in ((TAGS, self.tags), (GONE, self.gone)):
+            if tags:
+                listed = [DraftTag(name, keys) for name, keys in tags.items()]
+                lines += [f"{section}:\n", *(f"{line}\n" for line in tag_lines(listed, indent=2))]
+        return "".join(lines).encode()
+
+
+def free_name(preferred: str, used_names: Iterable[str]) -> str:
+    """Return the preferred name, with a numeric suffix if it is already in use."""
+    name, count = preferred, 1
+    while name in used_names:
+        count += 1
+        name = f"{preferred}-{count}"
+    return name
+
+
+def discovered_tags_path(directory: Path, device: str) -> Path:
+    """Return the path of a device's discovered tags file in the state directory `directory`."""
+    return directory / DIRECTORY / f"{device}.yaml"
+
+
+def parse_discovered(data: bytes) -> DeviceDiscovery:
+    """Parse a discovered tags file. Invalid content gives an empty result, as discovery then runs again."""
+    node, _ = read(data, "")
+    sections = to_python(node) if isinstance(node, Mapping) else {}
+    return DeviceDiscovery(*(_valid_entries(sections.get(section)) for section in (TAGS, GONE)))
+
+
+def _valid_entries(tags: object) -> TagKeys:
+    entries = tags if isinstance(tags, dict) else {}
+    return {
+        str(name): keys
+        for name, keys in entries.items()
+        if isinstance(keys, dict) and isinstance(keys.get("at"), str)
+    }
+
+
+class DiscoveredTags:
+    """The discovered tags of all devices in a configuration."""
+
+    def __init__(self, state: Path | None, tried: MappingOf[str, bytes], sources: Sources) -> None:
+        """`state` is the gateway's state directory.
+
+        `tried` maps devices to file contents that are not yet saved.
+        """
+        self._state: Final = state
+        self._unsaved: Final = tried
+        self._sources: Final = sources
+        self.names: Final[dict[str, frozenset[str]]] = {}  # names of discovered tags, by device
+        self.files: Final[dict[str, str]] = {}  # path of the discovered tags file, by device
+        self.awaited: Final[dict[str, FilePosition]] = {}  # devices whose tags have not been discovered yet
+
+    def add_to(self, root: Mapping, errors: Collector) -> None:
+        """Merge the discovered tags into their devices' tags. Invalid ones are skipped with a warning."""
+        devices, templates = root.items.get("devices"), root.items.get("templates")
+        if self._state is None or not isinstance(devices, Mapping):
+            return
+        for name, node in [*devices.items.items()]:
+            if not isinstance(name, str) or not isinstance(node, Mapping):
+                continue
+            use = node.items.get("use")
+            template = _child(templates, None if use is None else to_python(use))
+            if _discovers_tags(node) or _discovers_tags(template):
+                errors.discovering_devices.add(name)
+                discovered = self._read(name, devices.places[name], errors)
+                if discovered is None:
+                    self.awaited[name] = devices.places[name]
+                tags_node = node.items.get(TAGS)
+                if tags_node is None or is_null(tags_node) or isinstance(tags_node, Mapping):
+                    device = devices.items[name] = without(node)
+                    configured = tags_node if isinstance(tags_node, Mapping) else Mapping(node.place)
+                    position = node.places.get(TAGS, devices.places[name])
+                    device.put(
+                        TAGS,
+                        position,
+                        self._merge_tags(name, discovered, configured, _child(template, TAGS), errors),
+                    )
+
+    def _read(self, device: str, position: FilePosition, errors: Collector) -> Mapping | None:
+        """Read a device's discovered tags, or return None if none have been stored or
+        the file is unreadable.
+        """
+        assert self._state is not None
+        path = discovered_tags_path(self._state, device)
+        data = self._unsaved.get(device)
+        if data is None:
+            if not self._sources.matches(path.parent, path.name):
+                return None
+            try:
+                data = self._sources.read(path)
+            except OSError as error:
+                expected = "a readable file; the tags will be discovered again"
+                errors.leave_out((position, f"{path}, which cannot be read ({error.strerror})", expected))
+                return None
+        self.files[device] = str(path)
+        errors.lenient.add(str(path))
+        root, parse_errors = read(data, str(path))
+        errors.read(parse_errors)
+        if parse_errors or not isinstance(root, Mapping):
+            return None
+        missing_tags = _child(root, GONE)
+        if missing_tags.items:
+            problem = (
+                f"{_format_names([*map(str, missing_tags.items)])} of {device}, no longer present on "
+                "the device"
+            )
+            errors.warn(
+                (missing_tags.place, problem, "these lines to be deleted, unless the tags will return")
+            )
+        return merge_nodes(missing_tags, _child(root, TAGS))
+
+    def _merge_tags(
+        self,
+        device: str,
+        discovered: Mapping | None,
+        configured: Mapping,
+        template: Mapping,
+        errors: Collector,
+    ) -> Mapping:
+        """Merge a device's discovered tags with its configured tags.
+
+        `template` holds the tags of its template.
+        """
+        known_names = {*template.items, *(() if discovered is None else discovered.items)}
+        waiting = [
+            key for key, tag in configured.items.items() if key not in known_names and not _has_source(tag)
+        ]
+        if discovered is None:
+            discovered = Mapping(configured.place)
+        else:
+            for key in waiting:
+                if not is_null(configured.items[key]):
+                    hint = did_you_mean(str(key), map(str, known_names))
+                    text = f"tag {key}, which {device} does not have"
+                    errors.leave_out((configured.places[key], text, f"an existing tag, or `at`{hint}"))
+        configured = without(configured, *waiting)
+        addressed = {
+            key for key, tag in configured.items.items() if isinstance(tag, Mapping) and "at" in tag.items
+        }
+        tags = merge_nodes(discovered, configured)
+        self.names[device] = frozenset(
+            str(key) for key in discovered.items if key in tags.items and key not in addressed
+        )
+        return tags
+
+
+def describe_discovered(devices: Iterable[DeviceSpec]) -> Iterator[str]:
+    """Yield one line for each device with discovered tags, giving their number and their file."""
+    for device in devices:
+        if device.found:
+            count = len(device.found)
+            tags = format_count(count, "tag")
+            yield f"{device.name}: {tags} discovered on the device, stored in {device.found_in}"
+
+
+def _discovers_tags(device: Mapping) -> bool:
+    watch = device.items.get(WATCH)  # other drivers use `watch` with different values and meanings
+    return MATCH in device.items or (watch is not None and to_python(watch) == "health")
+
+
+def _has_source(tag: Node) -> bool:
+    """Return whether a tag specifies the source of its value, with `at` or `expr`."""
+    return isinstance(tag, Mapping) and ("at" in tag.items or "expr" in tag.items)
+
+
+def _child(node: Node | None, key: Any) -> Mapping:
+    child = node.items.get(key) if isinstance(node, Mapping) and isinstance(key, str) else None
+    return child if isinstance(child, Mapping) else Mapping(FilePosition("", 1, 1))
+
+
+def _format_names(names: list[str]) -> str:
+    more = len(names) - _TAGS_NAMED_MAX
+    return ", ".join(names[:_TAGS_NAMED_MAX]) + (f" and {more} more tags" if more > 0 else "")

@@ -1,0 +1,95 @@
+"""Small checksummed files that are replaced atomically: a crash leaves either the old or the new contents."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+from typing import Final, TypeVar
+from zlib import crc32
+
+import msgspec
+
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import FileSystem
+
+UNFINISHED: Final = ".new"  # suffix of the temporary file
+_CHECK_DIGITS: Final = 8
+T = TypeVar("T")
+
+
+def replace_file(
+    filesystem: FileSystem, path: Path, data: bytes, *, mode: int | None = None, by_way_of: Path | None = None
+) -> None:
+    """Replace a file's contents atomically and durably. Blocking. Raises `OSError`.
+
+    `mode` sets the permissions of a real file before any data is written. `by_way_of` is the temporary file,
+    in the same directory; it defaults to the file's name plus `UNFINISHED`.
+    """
+    new = by_way_of or path.with_name(path.name + UNFINISHED)
+    with contextlib.suppress(FileNotFoundError):
+        filesystem.unlink(new)
+    file = filesystem.create(new)
+    try:
+        if mode is not None:
+            new.chmod(mode)
+        file.append(data)
+        file.fdatasync()
+    finally:
+        file.close()
+    filesystem.rename(new, path)
+    filesystem.sync_directory(path.parent)
+
+
+def give_to_owner(path: Path) -> None:
+    """If running as root, give the file to its directory's owner, the gateway's user. Raises `OSError`."""
+    if os.geteuid() == 0:
+        owner = path.parent.stat()
+        # that user may have created a symlink here
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+class AtomicFile:
+    """A checksummed file that is replaced atomically. Every method blocks and may raise `StorageError`."""
+
+    def __init__(self, filesystem: FileSystem, path: Path) -> None:
+        self._filesystem = filesystem
+        self.path: Final = path
+
+    def read(self) -> bytes | None:
+        """Return the contents, or None if the file does not exist. A corrupt file raises `StorageError`."""
+        try:
+            file = self._filesystem.open_read(self.path)
+        except FileNotFoundError:
+            return None
+        except OSError as error:
+            raise StorageError(f"{self.path}: cannot be read: {error.strerror or error}") from error
+        try:
+            data = file.pread(file.size(), 0)
+        except OSError as error:
+            raise StorageError(f"{self.path}: cannot be read: {error.strerror or error}") from error
+        finally:
+            file.close()
+        check, _, body = data.partition(b"\n")
+        if check != _check(body):
+            raise StorageError(f"{self.path}: is corrupt: checksum mismatch")
+        return body
+
+    def read_json(self, kind: type[T], *, default: T) -> T:
+        """Decode the contents as JSON of type `kind`. Return `default` if the file does not exist."""
+        body = self.read()
+        try:
+            return default if body is None else msgspec.json.decode(body, type=kind)
+        except msgspec.MsgspecError as error:
+            raise StorageError(f"{self.path}: has an incompatible format: {error}") from error
+
+    def write(self, body: bytes) -> None:
+        """Replace the contents atomically and durably."""
+        try:
+            replace_file(self._filesystem, self.path, _check(body) + b"\n" + body)
+        except OSError as error:
+            raise StorageError(f"{self.path}: cannot be written: {error.strerror or error}") from error
+
+
+def _check(body: bytes) -> bytes:
+    return b"%0*x" % (_CHECK_DIGITS, crc32(body))

@@ -1,0 +1,397 @@
+"""Runtime wrappers around the drivers of document sources and destinations."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from types import MappingProxyType
+from typing import Final, TypeAlias
+
+from gateway.aio.detached_worker import DetachedWorker
+from gateway.config.document_models import PATIENTS, UPLINK, DestinationModel, EndpointSpec, SourceModel
+from gateway.core.document import Document
+from gateway.core.document_transport import (
+    ArchivedDocument,
+    DocumentDestination,
+    DocumentIntake,
+    DocumentSource,
+    OrderedDestination,
+    OrderKeys,
+    OutgoingDocument,
+    RejectingSource,
+    RejectionStoringDestination,
+)
+from gateway.core.errors import LinkError, StorageError
+from gateway.core.poison import isolated
+from gateway.disk.record import Position
+from gateway.features.documents.acknowledgements import apply_acknowledgement
+from gateway.features.documents.api import DocumentRefusal
+from gateway.features.documents.fields import FieldReader, sanitise_label
+from gateway.features.documents.queue import Delivery
+from gateway.features.documents.records import TAKEN_OVER, StoredDocument, id_text, parse_id
+from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.split_files import FileSplitter, Origin
+from gateway.features.documents.translation import Translation
+from gateway.pipeline.plan.plugins import load_destination_factory, load_source_factory
+
+Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
+"""A function that takes (uplink, topic, payload) and returns the result of `UplinkMessages.publish`."""
+ALWAYS_NS: Final = 1 << 62
+NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
+NO_MAPS: Final = frozenset[str]()
+INLINE_BYTES_MAX: Final = 20_000  # a larger document is parsed in a worker thread
+SIZE_CHECK_BYTES: Final = 200_000  # a smaller document cannot exceed the limits of maps
+
+
+class RunningSource:
+    """A running source: its driver, and the intake through which the driver submits documents."""
+
+    def __init__(
+        self,
+        spec: EndpointSpec[SourceModel],
+        service: DocumentService,
+        reader: Callable[[], FieldReader],
+        translations: DocumentTranslations,
+        destinations: Callable[[], Mapping[str, DocumentDestination]] = dict,
+    ) -> None:
+        """`destinations` returns the running destinations by name, for acknowledgements that arrive here."""
+        self._destinations: Final = destinations
+        self._translations: Final = translations
+        self.spec: Final = spec
+        self.transport: Final[DocumentSource] = (
+            UplinkSource() if spec.driver == UPLINK else load_source_factory(spec.driver)(spec.model)
+        )
+        self._accepted = 0
+        self._refused = 0
+        self._service: Final = service
+        self._thread: Final = DetachedWorker("documents-in")
+        self._reader: Final = reader  # returns the field reader for the current routes
+        self._files: Final = FileSplitter(service, self._thread, self._inspect_blocking)
+
+    @property
+    def accepted(self) -> int:
+        """The number of documents stored since the start."""
+        return self._accepted + self._files.stored
+
+    @property
+    def refused(self) -> int:
+        """The number of documents permanently rejected since the start."""
+        transport = self.transport
+        return self._refused + (transport.refused if isinstance(transport, RejectingSource) else 0)
+
+    async def run(self) -> None:
+        """Run the source's driver. See `DocumentSource.run`."""
+        await self.transport.run(self)
+
+    def close(self) -> None:
+        """Close the driver and the worker thread. Call this after `run` has ended."""
+        self.transport.close()
+        self._thread.close()
+
+    async def accept(
+        self,
+        chunks: Iterable[bytes] | bytes,
+        *,
+        sender: str = "",
+        file_name: str = "",
+        is_repetition_possible: bool = False,
+        may_be_several: bool = False,
+        label: str = "",
+        not_to: Collection[str] = (),
+    ) -> None:
+        """Implement `DocumentIntake.accept`. The document is not routed to the destinations in `not_to`."""
+        document = await self._service.receive(self.spec.model.type, chunks, thread=self._thread)
+        origin = Origin(self.spec.name, sender, file_name, ALWAYS_NS if is_repetition_possible else 0, not_to)
+        try:
+            with isolated(ValueError, StorageError, OSError):
+                if may_be_several and await self._files.accept(document, self._reader().kind, origin):
+                    return
+                title, fields, unfit = (
+                    (sanitise_label(label), NO_FIELDS, NO_MAPS)
+                    if not may_be_several and self._can_skip_parsing(label)
+                    else await self._inspect(document)
+                )
+                await self._service.accept(
+                    document, fields=fields, label=title, unfit=unfit, **origin._asdict()
+                )
+        except ValueError:
+            self._refused += 1
+            self._service.require_open()[0].discard(document)
+            raise
+        self._accepted += 1
+
+    async def resend(self, data: bytes, *, sender: str) -> None:
+        """Implement `ResendingIntake.resend`: accept the document again if a destination is missing it."""
+        store, _ = self._service.require_open()
+        digest = (await self._thread.run(partial(Document.of, self.spec.model.type, data))).digest
+        configured = (name for name, queue in store.queues.items() if queue.is_configured)
+        if store.repetitions.is_missing(digest, configured):
+            await self.accept(data, sender=sender, is_repetition_possible=True)
+
+    async def accept_acknowledgement(
+        self, data: bytes, *, sender: str, is_repetition_possible: bool, label: str
+    ) -> bool:
+        """Implement `AcknowledgementIntake.accept_acknowledgement`."""
+        with isolated(ValueError):
+            origins = apply_acknowledgement(self._destinations(), data, sender=sender)
+        await self.accept(
+            data, sender=sender, is_repetition_possible=is_repetition_possible, label=label, not_to=origins
+        )
+        return len(origins) == 1
+
+    def accept_short(
+        self, data: bytes, *, sender: str, label: str, then: Callable[[StorageError | None], None]
+    ) -> bool:
+        """Implement `DocumentIntake.accept_short`, the fast path for small documents."""
+        service = self._service
+        if len(data) > INLINE_BYTES_MAX or not service.has_capacity:
+            return False
+
+        def on_stored(error: StorageError | None) -> None:
+            self._accepted += error is None
+            then(error)
+
+        document = service.in_memory(self.spec.model.type, data)
+        try:
+            title, fields, unfit = (
+                (sanitise_label(label), NO_FIELDS, NO_MAPS)
+                if self._can_skip_parsing(label)
+                else self._inspect_blocking(document)
+            )
+            service.put(
+                document,
+                fields=fields,
+                label=title,
+                source=self.spec.name,
+                sender=sender,
+                repeated_within_ns=ALWAYS_NS,
+                unfit=unfit,
+                then=on_stored,
+            )
+        except Exception:  # noqa: BLE001 - `accept` hits the same exception and reports it
+            return False
+        return True
+
+    def read_archive(self, *, after: str) -> Iterator[ArchivedDocument]:
+        """Implement `DocumentArchive.read_archive`: yield the stored documents of this source's type."""
+        start = parse_id(after) if after else (0, 0)
+        for stored in self._service.documents(after=start):
+            if stored.document.type == self.spec.model.type and stored.origin is None:
+                yield ArchivedDocument(id=id_text(stored.position), fields=stored.fields)
+
+    def content(self, document: str, *, by: str = "") -> Iterator[bytes]:
+        """Implement `DocumentArchive.content`: audit the access and return the document's chunks."""
+        epoch, number = parse_id(document)
+        stored = next(self._service.documents(after=(epoch, number - 1)), None)
+        if stored is None or stored.position != (epoch, number):
+            raise StorageError(f"document {document} no longer exists")
+        store, _ = self._service.require_open()
+        self._service.trail.read(stored.position, source=self.spec.name, by=by)
+        return store.spool.chunks(stored.document)
+
+    def record_search(self, field_paths: Sequence[str], *, by: str) -> None:
+        """Implement `DocumentArchive.record_search`: record a search in the audit log."""
+        self._service.trail.record_search(field_paths, source=self.spec.name, by=by)
+
+    async def record_access(
+        self, action: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
+    ) -> None:
+        """Implement `AccessAudit.record_access`: record an access in the audit log."""
+        trail = self._service.trail
+        await trail.record_access(action, source=self.spec.name, by=by, resources=resources, places=places)
+
+    def _load(self, document: Document, max_bytes: int = 0) -> bytes:
+        store, _ = self._service.require_open()
+        return store.spool.read(document, max_bytes)
+
+    def _can_skip_parsing(self, label: str) -> bool:
+        """Return whether parsing can be skipped: the source supplied a label, and no route or map needs
+        fields.
+        """
+        return bool(label) and not self._translations and not self._reader().paths
+
+    async def _inspect(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
+        is_long = document.size_bytes > INLINE_BYTES_MAX
+        if is_long or document.data is None:
+            return await self._thread.run(partial(self._inspect_blocking, document))
+        return self._inspect_blocking(document)
+
+    def _inspect_blocking(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
+        """Return a document's label, the fields that routes need, and the names of the maps that do not apply
+        to it.
+        """
+        load = partial(self._load, document)
+        label, fields = self._reader().read(document, load)
+        unfit = self._translations.unfit(document, load)
+        if document.size_bytes > SIZE_CHECK_BYTES and self._translations:
+            routed = self._service.preview_routing(document.type, fields, source=self.spec.name, unfit=unfit)
+            self._translations.check_size(
+                document, load, [name for translation in routed.values() for name in translation.maps]
+            )
+        return label, fields, unfit
+
+
+class UplinkSource:
+    """A `DocumentSource` that does nothing: the uplink submits its messages itself, see
+    `Documents.intake_of`.
+    """
+
+    trouble: Final = ""
+
+    async def run(self, intake: DocumentIntake) -> None:  # noqa: ARG002 - required by the protocol
+        """Wait until cancelled."""
+        await asyncio.Event().wait()
+
+    def close(self) -> None:
+        """Do nothing: the uplink keeps running."""
+
+
+class UplinkDestination:
+    """A `DocumentDestination` that publishes the output of maps through an uplink."""
+
+    def __init__(self, name: str, publish: Publish) -> None:
+        self._name: Final = name
+        self._publish: Final = publish
+
+    async def send(self, document: OutgoingDocument) -> str | None:
+        """Publish the document through the uplink. See `DocumentDestination.send`."""
+        return await self._publish(self._name, document.topic, b"".join(document.chunks()))
+
+    def close(self) -> None:
+        """Do nothing: the uplink keeps running."""
+
+
+class AdmissionsDestination:
+    """A `DocumentDestination` that updates patient locations from ADT messages."""
+
+    def __init__(self, admit: Callable[[bytes], Awaitable[None]]) -> None:
+        self._admit: Final = admit
+
+    async def send(self, document: OutgoingDocument) -> str | None:
+        """Apply an ADT message. See `DocumentDestination.send`."""
+        try:
+            await self._admit(b"".join(document.chunks()))
+        except ValueError as error:
+            return str(error)
+        except StorageError as error:
+            raise LinkError(str(error)) from error
+        return None
+
+    def close(self) -> None:
+        """Do nothing: the patient locations are kept."""
+
+
+class RunningDestination:
+    """A running destination: its driver, and the delivery of its queue."""
+
+    def __init__(
+        self,
+        spec: EndpointSpec[DestinationModel],
+        service: DocumentService,
+        translations: DocumentTranslations,
+        publish: Publish,
+        admit: Callable[[bytes], Awaitable[None]],
+    ) -> None:
+        """`publish` is used if the destination is an uplink. `admit` processes an ADT message."""
+        self._translations: Final = translations
+        self._partial: dict[Position, PartialDelivery] = {}  # progress of the documents in flight
+        self.spec: Final = spec
+        self.transport: Final[DocumentDestination] = (
+            UplinkDestination(spec.name, publish)
+            if spec.driver == UPLINK
+            else AdmissionsDestination(admit)
+            if spec.driver == PATIENTS
+            else load_destination_factory(spec.driver)(spec.model)
+        )
+        self._service: Final = service
+
+    async def run(self) -> None:
+        """Deliver until cancelled."""
+        transport: object = self.transport
+        await self._service.deliver(
+            self.spec.name,
+            self._send,
+            left=self._remaining_parts,
+            at_once=self.spec.model.at_once(),
+            keys_of=partial(self._order_keys, transport)
+            if isinstance(transport, OrderedDestination)
+            else None,
+            is_held_when_refused=self.spec.model.refused == "hold",
+        )
+
+    async def _order_keys(self, transport: OrderedDestination, delivery: Delivery) -> OrderKeys:
+        translation = delivery.stored.translations.get(self.spec.name)
+        try:
+            if translation is None:
+                return await transport.order_keys(self._outgoing(delivery))
+            parts = (await self._translate_delivery(delivery, translation)).unsent
+            return frozenset().union(*[await transport.order_keys(part) for part in parts])
+        except (ValueError, StorageError):  # `_send` fails in the same way, and the document is dead-lettered
+            return frozenset()
+
+    async def _send(self, delivery: Delivery) -> str | None:
+        translation = delivery.stored.translations.get(self.spec.name)
+        if translation is None:
+            return await self.transport.send(self._outgoing(delivery))
+        try:
+            partial_delivery = await self._translate_delivery(delivery, translation)
+        except ValueError as error:
+            return str(error)
+        return await partial_delivery.send(self.transport)
+
+    def _outgoing(self, delivery: Delivery) -> OutgoingDocument:
+        stored, store = delivery.stored, self._service.require_open()[0]
+        return OutgoingDocument(
+            id=id_text(stored.position).replace("/", "-"),
+            origin=id_text(stored.id),
+            document=stored.document,
+            label=stored.label,
+            file_name=stored.file_name,
+            may_be_repeated=_may_be_duplicate(delivery),
+            chunks=lambda: store.spool.chunks(stored.document),
+            file=store.spool.path_of(stored.document),
+        )
+
+    async def _translate_delivery(self, delivery: Delivery, translation: Translation) -> PartialDelivery:
+        """Return the delivery of a document's mapped parts.
+
+        Raises `ValueError` if a map rejects the document.
+        """
+        stored, store = delivery.stored, self._service.require_open()[0]
+        partial_delivery = self._partial.get(stored.position)
+        if partial_delivery is None:
+            chunks = partial(store.spool.chunks, stored.document)
+            parts = await self._translations.written(
+                stored, translation, chunks, needs_topic=self.spec.driver == UPLINK
+            )
+            partial_delivery = PartialDelivery(parts, may_be_repeated=_may_be_duplicate(delivery))
+            in_flight = {position: other for position, other in self._partial.items() if not other.is_tried}
+            self._partial = {**in_flight, stored.position: partial_delivery}
+        return partial_delivery
+
+    def rejections(self, document: str) -> Iterator[DocumentRefusal]:
+        """Yield the responses with which the remote system rejected a document. Blocks.
+
+        Show them only to users who may read document content.
+        """
+        transport: object = self.transport
+        if isinstance(transport, RejectionStoringDestination):
+            with suppress(OSError):  # the document lists still show the reason
+                for text in transport.rejections(document):
+                    yield DocumentRefusal(destination=self.spec.name, text=text)
+
+    def _remaining_parts(self, stored: StoredDocument) -> tuple[int, ...]:
+        partial_delivery = self._partial.get(stored.position)
+        return () if partial_delivery is None else partial_delivery.left
+
+
+def _may_be_duplicate(delivery: Delivery) -> bool:
+    """Return whether the destination may already have the document.
+
+    This is always true for a resent document, whatever its earlier outcome.
+    """
+    stored = delivery.stored
+    return delivery.may_be_repeated or stored.origin is not None or stored.note == TAKEN_OVER

@@ -1,0 +1,136 @@
+"""The stores of rejected messages for all uplinks."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Collection
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from gateway.core.clock import Clock
+from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
+from gateway.pipeline.delivery.rejected import RejectedMessages
+from gateway.pipeline.delivery.rejected_changes import RejectedBuffer
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.journal.cursor import OverflowPolicy
+
+if TYPE_CHECKING:
+    from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler
+
+_log = logging.getLogger("gateway.uplink")
+
+DIRECTORY: Final = "refused"
+SUFFIX: Final = ".db"
+_FILE: Final = re.compile(r"[^.].*\.(db|damaged\d*)")
+
+
+class RejectedStores:
+    """One store for each uplink, and an orphaned one for each file of an uplink that is not configured."""
+
+    def __init__(
+        self,
+        *,
+        clock: Clock,
+        hub: Hub,
+        deliveries: Deliveries,
+        filesystem: FileSystem,
+        state: Path,
+        launch: Launch,
+        run_in_thread: RunInThread,
+    ) -> None:
+        self.by_uplink: Final[dict[str, RejectedMessages]] = {}
+        self.kinds: Final[dict[str, str]] = {}  # kind of each uplink, for `resend --via`
+        self._clock: Final = clock
+        self._hub: Final = hub
+        self._deliveries: Final = deliveries
+        self._filesystem: Final = filesystem
+        self._state: Final = state
+        self._launch: Final = launch
+        self._run_in_thread: Final = run_in_thread
+        self._requests: RejectedRequestHandler | None = None
+
+    async def set_uplinks(self, names: Collection[str]) -> None:
+        """Open the stores of new uplinks. Those of other uplinks stay only if they hold something."""
+        on_disk = {Path(file).stem for file in self._list_files() if _FILE.fullmatch(file)}
+        for name in [
+            name for name in dict.fromkeys([*names, *sorted(on_disk)]) if name not in self.by_uplink
+        ]:
+            store = self.by_uplink[name] = RejectedMessages(
+                name,
+                self._state / DIRECTORY / f"{name}{SUFFIX}",
+                clock=self._clock,
+                launch=self._launch,
+                run_in_thread=self._run_in_thread,
+                republish=partial(self._republish, name),
+            )
+            store.is_orphaned = name not in names
+            if name in on_disk:
+                self.attach(name, lambda: None)
+                await store.sync()
+        for name, store in list(self.by_uplink.items()):
+            if store.is_orphaned and name in names:
+                self.attach(name, lambda: None)  # its own limits apply before anything is dropped
+            store.is_orphaned = name not in names
+            if not store.is_orphaned:
+                continue
+            if store.topics or store.error or store.contents.damaged:
+                _log.warning(
+                    "stored rejected messages belong to an uplink that is not configured",
+                    extra={"uplink": name},
+                )
+            else:
+                await self.by_uplink.pop(name).close()
+
+    def attach(self, uplink: str, wake: Callable[[], None]) -> None:
+        """Connect a store to its uplink and to the buffers of the current rules."""
+        buffers = {
+            delivery.outbox: RejectedBuffer(
+                _buffer_name(delivery),
+                delivery.cursor.max_bytes,
+                delivery.cursor.keep_ns,
+                is_blocking=delivery.cursor.full is OverflowPolicy.BLOCK,
+            )
+            for delivery in self._deliveries.for_consumer(uplink)
+        }
+        self.by_uplink[uplink].attach(wake, buffers)
+
+    def requests(self) -> RejectedRequestHandler:
+        """Return the handler of operators' requests."""
+        if self._requests is None:
+            from gateway.pipeline.delivery.rejected_requests import RejectedRequestHandler  # rarely needed
+
+            self._requests = RejectedRequestHandler(
+                self.by_uplink,
+                kinds=self.kinds,
+                clock=self._clock,
+                filesystem=self._filesystem,
+                state=self._state,
+                launch=self._launch,
+                run_in_thread=self._run_in_thread,
+            )
+        return self._requests
+
+    def _list_files(self) -> list[str]:
+        try:
+            return self._filesystem.listdir(self._state / DIRECTORY)
+        except FileNotFoundError:
+            return []
+        except OSError as error:
+            _log.error("cannot read the stored rejected messages", extra={"reason": str(error)})
+            return []
+
+    def _republish(self, uplink: str, buffer: str) -> bool:
+        if self._hub.is_blocked():
+            return False
+        for delivery in self._deliveries.for_consumer(uplink):
+            if _buffer_name(delivery) == buffer and delivery.kept.rule is not None:
+                self._hub.resend(delivery.stream)
+        return True
+
+
+def _buffer_name(delivery: Delivery) -> str:
+    return f"{delivery.lane.name.lower()} {delivery.kept.name}"

@@ -1,0 +1,44 @@
+"""Views of messages that receivers rejected, and requests to resend or discard them."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+
+class RejectedTopicView(msgspec.Struct, frozen=True, kw_only=True):
+    """The stored rejected messages of one topic. Payloads are never shown."""
+
+    uplink: str
+    topic: str
+    messages: int
+    size_bytes: int
+    since: str  # time of the first rejection
+    reason: str  # reason for the last rejection
+    is_resending: bool  # the receiver accepts the topic again
+
+
+class RejectedList(msgspec.Struct, frozen=True, kw_only=True):
+    """The topics that have rejected messages, as the response to `GET`."""
+
+    topics: tuple[RejectedTopicView, ...]
+
+
+class RejectedActionRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """An operator's request to resend or discard rejected messages."""
+
+    action: Literal["resend", "discard"]
+    uplink: str
+    topics: tuple[str, ...]  # empty means all topics
+    to: str = ""  # another topic to resend to
+    via: str = ""  # another uplink to resend through
+    by: str
+    why: str = ""
+
+
+class RejectedActionResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The numbers of topics and messages affected, as the response to `PUT`."""
+
+    topics: int
+    messages: int

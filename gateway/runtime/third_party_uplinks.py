@@ -1,0 +1,129 @@
+"""Wrappers for third-party uplinks.
+
+Their exceptions appear in the status while the rest of the gateway keeps running.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from gateway.config.site import UplinkSpec
+from gateway.core.bounded import Level
+from gateway.core.driver import LinkState
+from gateway.core.errors import LinkError
+from gateway.pipeline.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
+
+_log = logging.getLogger("gateway.uplink")
+
+T = TypeVar("T")
+
+
+class FailedUplink:
+    """Placeholder for an `Uplink` that could not be created. Its data stays queued in the journal."""
+
+    is_idle: Final = True
+
+    def __init__(self, reason: str) -> None:
+        self._report: Final = UplinkReport(state=LinkState.DOWN, address="", reason=reason, refusal=reason)
+
+    def connect(self, feed: UplinkFeed) -> None:
+        """Ignore the feed, as nothing can be sent."""
+
+    async def run(self) -> None:
+        """Return immediately, as there is nothing to run."""
+
+    def wake(self) -> None:
+        """Ignore the notification, as nothing can be sent."""
+
+    def report(self) -> UplinkReport:
+        """Return a report with the state down and the reason for the failure."""
+        return self._report
+
+    def levels(self) -> tuple[Level, ...]:
+        """Return no queue levels, as there are no queues."""
+        return ()
+
+
+class GuardedUplink:
+    """Wraps a third-party `Uplink` and catches its exceptions.
+
+    Those of `run` are handled by the supervisor.
+    """
+
+    def __init__(self, uplink: Uplink, spec: UplinkSpec) -> None:
+        self._uplink: Final = uplink
+        self._spec: Final = spec
+        self._errors: dict[str, str] = {}  # method name → error from its last call
+
+    def connect(self, feed: UplinkFeed) -> None:
+        """Connect the wrapped uplink to its feed, recording any exception."""
+        self._try("connect", lambda: self._uplink.connect(feed), None)
+
+    async def run(self) -> None:
+        """Run the wrapped uplink."""
+        await self._uplink.run()
+
+    def wake(self) -> None:
+        """Wake the wrapped uplink, recording any exception. Called while a driver submits its values."""
+        self._try("wake", self._uplink.wake, None)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the wrapped uplink is idle. True if the check raises an exception."""
+        return self._try("is_idle", lambda: bool(self._uplink.is_idle), True)
+
+    def report(self) -> UplinkReport:
+        """Return the uplink's report, or a down report with the error if one of its methods is failing."""
+        failed = UplinkReport(state=LinkState.DOWN, address="")
+        report = self._try("report", self._checked_report, failed)
+        if not self._errors:
+            return report
+        method, message = next(iter(self._errors.items()))
+        reason = f"the {self._spec.kind} plug-in failed in {method}: {message}"
+        return UplinkReport(state=LinkState.DOWN, address=report.address, reason=reason, refusal=reason)
+
+    def levels(self) -> tuple[Level, ...]:
+        """Return the uplink's queue levels, or none if they are invalid or the call fails."""
+        return self._try("levels", self._checked_levels, ())
+
+    async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
+        """Publish a document through the wrapped uplink.
+
+        Raise `LinkError` if it does not support documents.
+        """
+        if not isinstance(self._uplink, TakesDocuments):
+            raise LinkError(f"uplinks of kind {self._spec.kind} do not support documents")
+        return await self._uplink.publish_document(topic, payload)
+
+    def _checked_report(self) -> UplinkReport:
+        report: object = self._uplink.report()
+        if not isinstance(report, UplinkReport):
+            raise TypeError(f"found {type(report).__name__}, expected an UplinkReport")
+        return report
+
+    def _checked_levels(self) -> tuple[Level, ...]:
+        levels = tuple(self._uplink.levels())
+        for level in levels:
+            if len(level.labels) + 1 != len(level.bound.labels):
+                expected = (
+                    f"a label for each of {level.bound.labels} except the first, which names the uplink"
+                )
+                raise ValueError(f"{level.bound.noun}: found {level.labels}, expected {expected}")
+        return levels
+
+    def _try(self, method: str, call: Callable[[], T], otherwise: T) -> T:
+        try:
+            result = call()
+        # third-party code may raise anything; the traceback is logged
+        except Exception as error:  # noqa: BLE001
+            message = f"{type(error).__name__}: {error}"
+            if self._errors.get(method) != message:
+                self._errors[method] = message
+                facts = {"uplink": self._spec.name, "kind": self._spec.kind, "asked": method}
+                _log.error("uplink plug-in raised an unexpected exception", extra=facts, exc_info=error)
+            return otherwise
+        if self._errors:
+            self._errors.pop(method, None)
+        return result

@@ -1,0 +1,147 @@
+"""Handles what a broker rejects from an edge node: topics of individual devices, and oversized metrics.
+
+Sparkplug messages have QoS 0 and are valid only after the births of their connection. A rejection therefore
+shows only as a disconnect or a missing echo, and whole records are stored instead of messages.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import Final, cast
+
+from gateway.core.clock import NS_PER_S
+from gateway.pipeline.flow.outbox import Entry, Outbox
+from gateway.pipeline.flow.rejected import RejectedMessage, RejectedStore, Rejection
+from gateway.uplink.mqtt.hangups import HANG_UP, Denials
+from gateway.uplink.sparkplug.dead_store import decode_records, encode_records
+
+_log = logging.getLogger("gateway.uplink")
+
+ONE_AT_A_TIME_AFTER: Final = 2  # consecutive hang-ups before messages are sent one at a time
+REJECTED_AFTER: Final = 2  # hang-ups with only a message of this topic in flight
+STABLE_NS: Final = 20 * NS_PER_S  # time online without a hang-up that ends a series of hang-ups
+_DEVICE_LEVEL: Final = 4  # spBv1.0/group/type/node/device
+
+
+class ForbiddenDevices:
+    """Finds devices whose topics make the broker disconnect. They get no DBIRTH until a retry succeeds."""
+
+    def __init__(self, uplink: str, devices: set[str]) -> None:
+        """`devices` is updated in place with the names of the forbidden devices."""
+        self.denied: Final = Denials[str]()
+        self.is_one_at_a_time = False  # each message is followed by a round trip
+        self.alone = b""  # the topic of the only message in flight, while messages are sent one at a time
+        self._uplink: Final = uplink
+        self._devices: Final = devices
+        self._series = 0
+        self._suspect = (b"", 0)
+        self._retried: str | None = None
+        self._online_ns: int | None = None
+
+    def check(self, now_ns: int) -> None:
+        """End a search or a retry that caused no hang-up, or begin a retry. Call it each second online."""
+        if self._online_ns is None:
+            self._online_ns = now_ns
+        if now_ns - self._online_ns >= STABLE_NS:
+            self._series, self.is_one_at_a_time, self._suspect = 0, False, (b"", 0)
+            if self._retried is not None:
+                self.denied.allow(self._retried)
+                self._retried = None
+        if self._retried is None and self.denied.reasons:
+            self._retried = self.denied.next_due(now_ns)
+            if self._retried is not None:
+                self._devices.discard(self._retried)
+                self._online_ns = now_ns
+
+    def lost(self, now_ns: int, *, is_hang_up: bool) -> bool:
+        """Handle the end of a connection, and return whether a device is assumed to be its cause."""
+        topic, self.alone, self._online_ns = self.alone, b"", None
+        if not is_hang_up:
+            return False
+        if self._retried is not None:
+            device, self._retried = self._retried, None
+            self._deny(device, now_ns)
+            return True
+        self._series += 1
+        self.is_one_at_a_time = self._series >= ONE_AT_A_TIME_AFTER
+        if not topic:
+            return False
+        suspect, times = self._suspect
+        self._suspect = topic, times + 1 if topic == suspect else 1
+        levels = topic.decode().split("/")
+        is_of_device = len(levels) > _DEVICE_LEVEL
+        if self._suspect[1] == REJECTED_AFTER:
+            _log.error(
+                "broker rejects a Sparkplug topic; its values stay on disk and are retried",
+                extra={"uplink": self._uplink, "topic": topic.decode(), "reason": HANG_UP},
+            )
+            if is_of_device:
+                self._suspect = (b"", 0)
+                self._deny(levels[_DEVICE_LEVEL], now_ns)
+        return is_of_device and suspect in {topic, b""}  # hang-ups at changing topics have another cause
+
+    def on_dropped(self, topics: Iterable[str], reason: str, now_ns: int) -> None:
+        """Forbid the devices of topics whose messages the broker drops without closing the connection."""
+        for device, topic in {topic.split("/")[_DEVICE_LEVEL]: topic for topic in topics}.items():
+            if device == self._retried:
+                self._retried = None
+            if device not in self.denied.reasons:
+                _log.error(
+                    "broker rejects a Sparkplug topic; its values stay on disk and are retried",
+                    extra={"uplink": self._uplink, "topic": topic, "reason": reason},
+                )
+            self._deny(device, now_ns, reason)
+
+    def describe(self) -> str:
+        """Return the forbidden devices for the status, or an empty string."""
+        return self.denied.describe("the topics of the device", str)
+
+    def _deny(self, device: str, now_ns: int, reason: str = HANG_UP) -> None:
+        self.denied.deny(device, reason, now_ns, is_disruptive=True)
+        self._devices.add(device)
+
+
+class RejectedRecords:
+    """Adapts a `RejectedStore` to records. It acts as the outbox of the entries that `take` returns."""
+
+    def __init__(self, store: RejectedStore) -> None:
+        self.store: Final = store
+        self.sent_bytes = 0
+        self._taken: Final[dict[Entry, RejectedMessage]] = {}
+
+    def store_rejected(self, entry: Entry, topic: bytes, rejection: Rejection | None) -> None:
+        """Store a rejected record, and take responsibility for acknowledging it."""
+        if entry in self._taken:
+            self.store.rejected(self._taken.pop(entry), rejection)
+            return
+        entry.waiting = 1
+        payload = encode_records({(entry.position, entry.stream): entry.batch})
+        self.store.keep(
+            entry, topic, payload, rejection, retain=True
+        )  # hosts need the current values afterwards
+
+    def take(self) -> Entry | None:
+        """Return the next record to resend."""
+        message = self.store.take()
+        if message is None:
+            return None
+        (((position, stream), batch),) = decode_records(message.payload)
+        entry = Entry(cast("Outbox", self), position, position, batch, stream, is_historical=True)
+        self._taken[entry] = message
+        return entry
+
+    def owns(self, entry: Entry) -> bool:
+        """Return whether an entry came from `take`."""
+        return entry in self._taken
+
+    def hold(self, entry: Entry) -> None:
+        """Do nothing: a record stays in the store until it is acknowledged."""
+
+    def acknowledge(self, entry: Entry) -> None:
+        """Mark a stored record as delivered."""
+        self.store.accepted(self._taken.pop(entry))
+
+    def requeue(self, entry: Entry) -> None:
+        """Return a record to the store for a later retry."""
+        self.store.rejected(self._taken.pop(entry), None)

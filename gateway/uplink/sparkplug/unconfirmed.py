@@ -1,0 +1,74 @@
+"""Retains sent records until the primary host is known to have been online to receive them.
+
+A failed host is reported offline only when its keep-alive expires, and it misses the data sent in between.
+Records therefore stay unacknowledged in the journal for that long, and are resent to the next host session.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from gateway.core.batch import Batch
+from gateway.core.bounded import Bound, Level
+from gateway.core.point import Layout
+from gateway.pipeline.flow.outbox import Entry
+
+# Limit (Sparkplug): Sent records that are kept in case the primary host has failed.
+# Beyond: The oldest record counts as delivered.
+HELD_MAX: Final = 100_000
+HELD: Final = Bound(
+    noun="uplink_held",
+    unit="records",
+    what="records sent to a Sparkplug host that may have failed since",
+    beyond="the oldest record counts as delivered",
+    lost="released",
+    labels=("uplink",),
+    holds=("UnconfirmedDeliveries._entries",),
+)
+_IN_THE_JOURNAL: Final = Batch(layout=Layout(device="", scan="", points=()), values=(), received_ns=0)
+
+
+class UnconfirmedDeliveries:
+    """Sent records, in the order the broker confirmed them. If `hold_ns` is 0, none are retained."""
+
+    def __init__(self, hold_ns: int) -> None:
+        self._hold_ns = hold_ns
+        self._entries: deque[tuple[int, Entry]] = deque()
+        self._host_since: int | None = None  # STATE timestamp of the host that the records were sent to
+        self._released = 0
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def level(self) -> Level:
+        """Return the queue's depth, limit and overflow count."""
+        return HELD.at(len(self._entries), HELD_MAX, self._released)
+
+    def add(self, entry: Entry, now_ns: int) -> None:
+        """Retain a record that the broker has read."""
+        if not self._hold_ns:
+            entry.acknowledge()
+            return
+        entry.outbox.hold(entry)
+        entry.batch = _IN_THE_JOURNAL  # its values need not stay in memory
+        self._entries.append((now_ns, entry))
+        if len(self._entries) > HELD_MAX:
+            self._released += 1
+            self._entries.popleft()[1].acknowledge()
+
+    def release(self, now_ns: int) -> None:
+        """Acknowledge records older than the hold time, within which a host failure
+        would have been reported.
+        """
+        while self._entries and self._entries[0][0] + self._hold_ns <= now_ns:
+            self._entries.popleft()[1].acknowledge()
+
+    def set_host(self, since: int | None) -> list[Entry]:
+        """Set the current host by its STATE timestamp. If it has changed, return the records to resend."""
+        if since == self._host_since:
+            return []
+        self._host_since = since
+        to_resend = [entry for _, entry in self._entries]
+        self._entries.clear()
+        return to_resend

@@ -1,0 +1,39 @@
+"""Check the writes of one key for linearizability with porcupine, a third-party checker."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.timeouts import scaled_timeout
+
+
+class Porcupine:
+    """The porcupine checker, built in `folder`. The test is skipped if Go is not installed."""
+
+    def __init__(self, folder: Path) -> None:
+        if shutil.which("go") is None:
+            pytest.skip("go is missing")
+        self._program = folder / "porcupine"
+        source = Path(__file__).with_name("porcupine")
+        subprocess.run(
+            ["go", "build", "-o", self._program, "."], cwd=source, check=True, timeout=scaled_timeout(300)
+        )
+
+    def is_linearizable(self, writes: Iterable[Mapping[str, Any]]) -> bool:
+        """Return whether the writes are linearizable.
+
+        Each write has `value` and `begin`, plus `end` if it was confirmed and `expected` if it was
+        conditional.
+        """
+        done = subprocess.run(
+            [self._program], input=json.dumps(list(writes)), capture_output=True, text=True, check=True
+        )
+        assert done.stdout.strip() in {"Ok", "Illegal"}, done.stdout
+        return done.stdout.strip() == "Ok"

@@ -1,0 +1,37 @@
+"""Unit tests of the C agent under the sanitisers, on a fake system whose time and tasks the test controls."""
+
+import re
+import subprocess
+
+import pytest
+
+from tests.firmware_bridge.damage import damaged_messages
+from tests.firmware_bridge.desk_program import DESK, desk_program
+from tests.timeouts import scaled_timeout
+
+CHECKS = re.findall(r"CHECK\((\w+)\),", (DESK / "checks.c").read_text())
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module")
+def checks(tmp_path_factory):
+    return desk_program(tmp_path_factory.mktemp("desk"), "checks", without="agent.c")
+
+
+@pytest.mark.parametrize("check", CHECKS)
+def test_c_unit_check_passes(checks, check):
+    done = subprocess.run(
+        [checks, check], capture_output=True, text=True, timeout=scaled_timeout(20), check=False
+    )
+    assert not done.returncode, done.stderr
+
+
+@pytest.mark.long
+def test_corrupted_messages_get_an_error_or_no_response():
+    """`script/torture --boards 1000000` runs more iterations."""
+    summary = damaged_messages(20_000, seed=7, within_s=scaled_timeout(20))
+    responses, changes, from_lines = (int(number) for number in re.findall(r"\d+", summary))
+    assert responses > 10_000
+    assert changes > 100
+    assert from_lines > 500

@@ -1,0 +1,121 @@
+"""Run the "Try it" section of each protocol's page exactly as printed, from a simulator to a broker.
+
+The pages use the standard ports, so each walkthrough runs in its own network namespace.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import socket
+import subprocess
+import sys
+import time
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.drivers.dicom.namespace import run_in_namespace
+from tests.peers import require
+from tests.system.waiting import ROOT, until
+
+KINDS = ("modbus", "dnp3", "iec104", "opcua", "s7", "can", "rtos", "hl7", "dicom", "fhir")
+CHANGING = {"v"}  # fields of a printed message that differ from run to run
+
+
+class Walkthrough:
+    """The configuration, commands and expected output of a page's "Try it" section."""
+
+    def __init__(self, kind: str) -> None:
+        page = (ROOT / "drivers" / kind / "README.md").read_text()
+        heading, _, self.text = page.split("\n## ")[1].partition("\n")
+        assert heading == "Try it", "the page begins with it"
+        blocks = dict(re.findall(r"^```(\w+)\n(.*?)^```$", self.text, re.DOTALL | re.MULTILINE))
+        prose = re.sub(r"^```.*?^```$", "", self.text, flags=re.DOTALL | re.MULTILINE)
+        self.configuration = blocks["yaml"]
+        self.commands = [shlex.split(line) for line in re.findall(r"^    (\S.*)$", prose, re.MULTILINE)]
+        self.documented = [message(line.replace(",…}", "}")) for line in blocks["text"].splitlines()]
+
+    def missing_topics(self, output: str) -> list[str]:
+        """Return the topics of the documented messages that are missing from the subscriber's output."""
+        received = [message(line) for line in output.split("\n")[:-1]]
+        return [
+            topic
+            for topic, printed in self.documented
+            if not any(topic == other and is_like(payload, printed) for other, payload in received)
+        ]
+
+
+def message(line: str) -> tuple[str, dict[str, object]]:
+    topic, _, payload = line.partition(" ")
+    return topic, json.loads(payload)
+
+
+def is_like(payload: dict[str, object], printed: dict[str, object]) -> bool:
+    return all(
+        type(payload.get(key)) is type(value) if key in CHANGING else payload.get(key) == value
+        for key, value in printed.items()
+    )
+
+
+def has_broker() -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", 1883)) == 0
+
+
+def follow_the_page(folder: Path) -> None:
+    """Run the walkthrough. The caller provides private namespaces, so all programs exit with this one."""
+    walkthrough = Walkthrough(folder.name)
+    (folder / "trial.yaml").write_text(walkthrough.configuration)
+    subprocess.run(["ip", "link", "set", "lo", "multicast", "on"], check=True)
+    subprocess.run(["ip", "route", "add", "224.0.0.0/4", "dev", "lo"], check=True)
+    activated = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    programs: dict[Path, subprocess.Popen[bytes]] = {}
+
+    def start(command: list[str]) -> Path:
+        terminal = folder / f"terminal-{len(programs)}"
+        with terminal.open("wb") as output:
+            programs[terminal] = subprocess.Popen(
+                command, cwd=folder, env=activated, stdin=subprocess.PIPE, stdout=output, stderr=output
+            )
+        return terminal
+
+    def screens() -> str:
+        return "".join(f"\n$ {process.args}\n{path.read_text()[-900:]}" for path, process in programs.items())
+
+    def shows_all(subscriber: Path) -> bool:
+        time.sleep(0.25)  # each poll rereads the whole output
+        return not walkthrough.missing_topics(subscriber.read_text())
+
+    broker = start([require("mosquitto"), "-v"])
+    until(has_broker, screens)
+    subscriber = start(walkthrough.commands[0])
+    until(lambda: "SUBACK" in broker.read_text(), screens)
+    for command in walkthrough.commands[1:]:
+        start(command)
+    until(lambda: shows_all(subscriber), screens)
+    if folder.name == "fhir":
+        until(lambda: re.search(r"POST /r4.*: 200", screens()), screens)
+    assert all(process.poll() is None for process in programs.values()), screens()
+    assert "Traceback" not in screens(), screens()
+
+
+@pytest.mark.long
+@pytest.mark.interop
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("kind", KINDS)
+def test_walkthrough_produces_the_documented_output(kind: str, tmp_path: Path) -> None:
+    for peer in ("mosquitto", "mosquitto_sub", "ip"):
+        require(peer)
+    (tmp_path / kind).mkdir()
+    run_in_namespace(follow_the_page, tmp_path / kind)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_readme_links_to_the_walkthrough_which_names_its_required_extra(kind: str) -> None:
+    assert f"(drivers/{kind}/README.md#try-it)" in (ROOT / "README.md").read_text()
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    assert (f"pip install -e '.[{kind}]'" in Walkthrough(kind).text) is (kind in extras)
